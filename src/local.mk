@@ -62,8 +62,6 @@ libcore_a_SOURCES = \
 	src/audit/audit_read.c \
 	src/audit/audit_read.h \
 	src/audit/audit_verify.c \
-	src/backup/io.c \
-	src/backup/io.h \
 	src/blob/cache.c \
 	src/blob/cache.h \
 	src/blob/chunk.c \
@@ -140,6 +138,8 @@ libcore_a_SOURCES = \
 	src/offline/raftdir_segment.c \
 	src/offline/salvage.c \
 	src/offline/salvage.h \
+	src/repo/blob_bucket.c \
+	src/repo/blob_bucket.h \
 	src/repo/catalog.c \
 	src/repo/changes.c \
 	src/repo/changes.h \
@@ -148,6 +148,8 @@ libcore_a_SOURCES = \
 	src/repo/crypt.h \
 	src/repo/describe.c \
 	src/repo/describe.h \
+	src/repo/envelope.c \
+	src/repo/envelope.h \
 	src/repo/filter.c \
 	src/repo/filter.h \
 	src/repo/journal_writer.c \
@@ -181,10 +183,6 @@ libcore_a_SOURCES = \
 	src/repo/resolve.h \
 	src/repo/restore.c \
 	src/repo/restore.h \
-	src/repo/blob_bucket.c \
-	src/repo/blob_bucket.h \
-	src/repo/envelope.c \
-	src/repo/envelope.h \
 	src/repo/schedule.c \
 	src/repo/schedule.h \
 	src/repo/segment.c \

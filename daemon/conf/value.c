@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "base/json_writer.h"
 #include "base/mem.h"
 #include "base/text.h"

@@ -6,6 +6,8 @@
 
 #include <inttypes.h>
 
+#include "base/text.h"
+
 enum { LIST_BYTES_MAX = 16 << 20, SHOWN_PATH_MAX = 200 };
 
 static const struct {

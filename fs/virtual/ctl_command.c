@@ -8,6 +8,7 @@
 #include <poll.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/json_writer.h"
 #include "client/call.h"
 #include "fs/rpc/remote.h"

@@ -42,7 +42,7 @@ static const struct {
     {"api", {"daemon/api/", "daemon/handlers/"}},
     {"archive", {"src/repo/journal", "daemon/recovery/upkeep"}},
     {"backup",
-	{"src/backup/", "daemon/recovery/backup", "daemon/recovery/restore"}},
+	{"src/repo/", "daemon/recovery/backup", "daemon/recovery/restore"}},
     {"blob", {"src/blob/", "daemon/blob/"}},
     {"cluster", {"daemon/cluster/"}},
     {"http", {"daemon/http/"}},

@@ -59,9 +59,6 @@ char *dir_read_file(const struct cli_dir *d, const char *name);
 int dir_write_file(const struct cli_dir *d, const char *name, const char *text,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* If running as root, transfer root's files below path to the owner of path. */
-void dir_give_to_owner(const char *path);
-
 /* Begin the output of log-info and recover --report; see cli_document_begin. */
 void dir_describe(const struct cli_dir *d, struct json_writer *w);
 /* Return this node's entry in the last configuration, or NULL. */
@@ -70,6 +67,19 @@ const struct raftdir_member *dir_self(const struct cli_dir *d);
 bool dir_has_peers(const struct cli_dir *d);
 /* Print what the operator must do after a recovery. */
 void dir_print_next_steps(void);
+
+/* --- dir_root.c */
+
+/* If another user owns the directory path, fail with TALLY_EPERM if a file that
+ * the offline commands open is a symbolic link or a special file. */
+int dir_check_links(
+    const char *path, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* If running as root, transfer root's files below path to the owner of path. */
+void dir_give_to_owner(const char *path);
+/* Do that, and from now on access files with the owner's rights, in this thread
+ * and those that it starts. Root keeps its rights if the owner cannot reach
+ * path, as with a container's volume, so call dir_give_to_owner at the end. */
+void dir_act_as_owner(const char *path);
 
 /* --- salvage.c */
 

@@ -18,9 +18,12 @@ static int compare_manifests(const void *a, const void *b)
 	return order ? order : strcmp(manifest_name(x).s, manifest_name(y).s);
 }
 
-static struct manifest *find(const struct catalog *c, const struct manifest *name)
+static struct manifest *find(
+    const struct catalog *c, const struct manifest *name)
 {
-	return c->count ? bsearch(name, c->items, c->count, sizeof(*name), compare_manifests) : NULL;
+	return c->count ? bsearch(name, c->items, c->count, sizeof(*name),
+			      compare_manifests)
+			: NULL;
 }
 
 static void insert(struct catalog *c, const struct manifest *m)
@@ -29,7 +32,8 @@ static void insert(struct catalog *c, const struct manifest *m)
 
 	/* The capacity is the next power of two. */
 	if (!(i & (i - 1)))
-		c->items = tally_realloc(c->items, (i ? 2 * i : 1) * sizeof(*m));
+		c->items =
+		    tally_realloc(c->items, (i ? 2 * i : 1) * sizeof(*m));
 	for (; i && compare_manifests(&c->items[i - 1], m) > 0; i--)
 		c->items[i] = c->items[i - 1];
 	c->items[i] = *m;
@@ -37,7 +41,8 @@ static void insert(struct catalog *c, const struct manifest *m)
 
 void catalog_drop(struct catalog *c, size_t i)
 {
-	memmove(&c->items[i], &c->items[i + 1], (--c->count - i) * sizeof(*c->items));
+	memmove(&c->items[i], &c->items[i + 1],
+	    (--c->count - i) * sizeof(*c->items));
 }
 
 void catalog_copy(const struct catalog *c, struct catalog *out)
@@ -61,13 +66,15 @@ struct manifest *catalog_find(const struct catalog *c, const char *id)
 	return NULL;
 }
 
-struct manifest *catalog_newest(const struct catalog *c, const uint8_t *cluster, const char *tenant)
+struct manifest *catalog_newest(
+    const struct catalog *c, const uint8_t *cluster, const char *tenant)
 {
 	for (size_t i = c->count; i-- > 0;) {
 		struct manifest *m = &c->items[i];
 
 		if (!m->is_base && manifest_is_of(m, cluster) &&
-		    m->status == BACKUP_COMPLETE && strcmp(m->tenant, tenant) == 0)
+		    m->status == BACKUP_COMPLETE &&
+		    strcmp(m->tenant, tenant) == 0)
 			return m;
 	}
 	return NULL;
@@ -75,36 +82,43 @@ struct manifest *catalog_newest(const struct catalog *c, const uint8_t *cluster,
 
 /* --- loading */
 
-static int load_legacy(struct repo *r, struct manifest *m, struct tally_errmsg *msg)
+static int load_legacy(
+    struct repo *r, struct manifest *m, struct tally_errmsg *msg)
 {
 	struct tally_errmsg why = {""};
 	struct manifest found;
-	int err = object_stat(r->objects, manifest_name(m).s, &m->stored_size, msg);
+	int err =
+	    object_stat(r->objects, manifest_name(m).s, &m->stored_size, msg);
 
 	if (err)
 		return err;
-	err = repo_file_describe(r->objects, backup_file_name(m->id, "data").s, &r->opts, &found, &why);
+	err = repo_file_describe(r->objects, backup_file_name(m->id, "data").s,
+	    &r->opts, &found, &why);
 	if (!err && strcmp(found.id, m->id) != 0)
-		err = tally_fail(&why, TALLY_ECORRUPT, "%s/data holds backup %s", m->id, found.id);
+		err = tally_fail(&why, TALLY_ECORRUPT,
+		    "%s/data holds backup %s", m->id, found.id);
 	if (!err) {
 		found.stored_size = m->stored_size;
 		*m = found;
 	} else if (err == TALLY_ENOTFOUND || repo_is_untrusted(err)) {
-		manifest_distrust(m, err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err, &why);
+		manifest_distrust(
+		    m, err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err, &why);
 		err = 0;
 	}
 	return err ? tally_fail(msg, err, "%s", why.text) : 0;
 }
 
 /* Add the manifest with this name unless c has it, or it does not exist. */
-static int request(struct repo *r, struct catalog *c, const char *name, struct tally_errmsg *msg)
+static int request(struct repo *r, struct catalog *c, const char *name,
+    struct tally_errmsg *msg)
 {
 	struct manifest m;
 	int err;
 
 	if (!manifest_parse_name(name, &m) || find(c, &m))
 		return 0;
-	err = m.is_legacy ? load_legacy(r, &m, msg) : manifest_load(r, &m, NULL, msg);
+	err = m.is_legacy ? load_legacy(r, &m, msg)
+			  : manifest_load(r, &m, NULL, msg);
 	if (!err)
 		insert(c, &m);
 	return err == TALLY_ENOTFOUND ? 0 : err;
@@ -165,12 +179,14 @@ int catalog_load(struct repo *r, struct catalog *c, struct tally_errmsg *msg)
 	if (!err)
 		err = object_list(r->objects, "2", NULL, on_object, &l, msg);
 	if (!err)
-		err = object_list(r->objects, MANIFEST_BASES, NULL, on_object, &l, msg);
+		err = object_list(
+		    r->objects, MANIFEST_BASES, NULL, on_object, &l, msg);
 	for (size_t i = 0; !err && i < c->count; i++)
 		err = request(r, &l.found, manifest_name(&c->items[i]).s, msg);
 	if (!err)
 		err = repo_buf_error(&l.verdicts, msg);
-	for (size_t at = 0; !err && at < l.verdicts.len; at += strlen((char *)l.verdicts.p + at) + 1)
+	for (size_t at = 0; !err && at < l.verdicts.len;
+	     at += strlen((char *)l.verdicts.p + at) + 1)
 		err = load_verdict(&l, (char *)l.verdicts.p + at);
 	tally_buf_fini(&l.verdicts);
 	catalog_fini(err ? &l.found : c);
@@ -191,7 +207,8 @@ int catalog_complete(struct repo *r, struct catalog *c, const uint8_t *cluster,
 	for (size_t i = c->count; !err && i-- > 0;) {
 		struct manifest m = c->items[i];
 
-		if (!manifest_is_of(&m, cluster) || m.is_legacy || has_read[m.is_base])
+		if (!manifest_is_of(&m, cluster) || m.is_legacy ||
+		    has_read[m.is_base])
 			continue;
 		err = manifest_load(r, &m, &known, msg);
 		has_read[m.is_base] = !err && m.is_trusted;
@@ -202,7 +219,8 @@ int catalog_complete(struct repo *r, struct catalog *c, const uint8_t *cluster,
 	}
 	if (!err)
 		err = repo_buf_error(&known, msg);
-	for (size_t at = 0; !err && at < known.len; at += strlen((char *)known.p + at) + 1)
+	for (size_t at = 0; !err && at < known.len;
+	     at += strlen((char *)known.p + at) + 1)
 		err = request(r, c, (char *)known.p + at, msg);
 	tally_buf_fini(&known);
 	return err;
@@ -223,12 +241,13 @@ static struct repo_name deletion_name(const uint8_t *cluster)
 {
 	struct repo_name name;
 
-	(void)snprintf(name.s, sizeof(name.s), "deleted/%s", repo_cluster_hex(cluster).s);
+	(void)snprintf(
+	    name.s, sizeof(name.s), "deleted/%s", repo_cluster_hex(cluster).s);
 	return name;
 }
 
-static int get_deletion(struct repo *r, const uint8_t *cluster, struct deletion *out,
-    struct tally_errmsg *msg)
+static int get_deletion(struct repo *r, const uint8_t *cluster,
+    struct deletion *out, struct tally_errmsg *msg)
 {
 	struct tally_buf raw;
 	int err;
@@ -238,7 +257,8 @@ static int get_deletion(struct repo *r, const uint8_t *cluster, struct deletion 
 	err = repo_get(r, NULL, deletion_name(cluster).s, &raw, msg);
 	if (!err && raw.len == sizeof(*out))
 		memcpy(out, raw.p, raw.len);
-	if (!backup_id_valid(out->highest) || (*out->survivor && !backup_id_valid(out->survivor)))
+	if (!backup_id_valid(out->highest) ||
+	    (*out->survivor && !backup_id_valid(out->survivor)))
 		*out = (struct deletion){"", ""};
 	tally_buf_fini(&raw);
 	return err == TALLY_ENOTFOUND || repo_is_untrusted(err) ? 0 : err;
@@ -255,24 +275,28 @@ int catalog_deleted_id(struct repo *r, const uint8_t *cluster,
 }
 
 /* Return the newest backup of all tenants in any status, except one. */
-static const char *newest_id(const struct catalog *c, const uint8_t *cluster, const char *except)
+static const char *newest_id(
+    const struct catalog *c, const uint8_t *cluster, const char *except)
 {
 	for (size_t i = c->count; i-- > 0;) {
 		const struct manifest *m = &c->items[i];
 
-		if (!m->is_base && manifest_is_of(m, cluster) && !*m->tenant && strcmp(m->id, except) != 0)
+		if (!m->is_base && manifest_is_of(m, cluster) && !*m->tenant &&
+		    strcmp(m->id, except) != 0)
 			return m->id;
 	}
 	return "";
 }
 
-static bool has_reached(const struct catalog *c, const uint8_t *cluster, const char *id)
+static bool has_reached(
+    const struct catalog *c, const uint8_t *cluster, const char *id)
 {
-	return strcmp(newest_id(c, cluster, ""), id) >= 0 || catalog_find(c, id);
+	return strcmp(newest_id(c, cluster, ""), id) >= 0 ||
+	       catalog_find(c, id);
 }
 
-int catalog_check_head(struct repo *r, struct catalog *c, const uint8_t *cluster,
-    const char *head, struct tally_errmsg *msg)
+int catalog_check_head(struct repo *r, struct catalog *c,
+    const uint8_t *cluster, const char *head, struct tally_errmsg *msg)
 {
 	struct deletion d;
 	int err;
@@ -288,11 +312,12 @@ int catalog_check_head(struct repo *r, struct catalog *c, const uint8_t *cluster
 		return err;
 	return tally_fail(msg, TALLY_ESTALE,
 	    "backup %s has disappeared from %s, so that location was rolled "
-	    "back or has lost objects", head, r->location);
+	    "back or has lost objects",
+	    head, r->location);
 }
 
-static int put_deletion(struct repo *r, const struct catalog *c, const struct manifest *m,
-    struct tally_errmsg *msg)
+static int put_deletion(struct repo *r, const struct catalog *c,
+    const struct manifest *m, struct tally_errmsg *msg)
 {
 	const uint8_t *cluster = m->timeline.cluster;
 	struct timeline_id t;
@@ -302,22 +327,27 @@ static int put_deletion(struct repo *r, const struct catalog *c, const struct ma
 	if (strcmp(m->id, d.highest) > 0)
 		memcpy(d.highest, m->id, sizeof(d.highest));
 	memset(d.survivor, 0, sizeof(d.survivor));
-	(void)snprintf(d.survivor, sizeof(d.survivor), "%s", newest_id(c, cluster, m->id));
+	(void)snprintf(
+	    d.survivor, sizeof(d.survivor), "%s", newest_id(c, cluster, m->id));
 	if (!err)
 		err = repo_own_timeline(r, cluster, &t, msg);
-	return err ? err : repo_put(r, &t, deletion_name(cluster).s, tally_bytes(&d, sizeof(d)), false, msg);
+	return err ? err
+		   : repo_put(r, &t, deletion_name(cluster).s,
+			 tally_bytes(&d, sizeof(d)), false, msg);
 }
 
-int backup_delete(struct repo *r, const struct catalog *c, const struct manifest *m,
-    struct tally_errmsg *msg)
+int backup_delete(struct repo *r, const struct catalog *c,
+    const struct manifest *m, struct tally_errmsg *msg)
 {
 	bool is_full;
 	int err;
 
 	for (size_t i = 0; m->is_legacy && i < c->count; i++)
-		if (c->items[i].is_legacy && strcmp(c->items[i].parent, m->id) == 0)
+		if (c->items[i].is_legacy &&
+		    strcmp(c->items[i].parent, m->id) == 0)
 			return tally_fail(msg, TALLY_ENOTEMPTY,
-			    "the incremental backup %s depends on backup %s; delete it first",
+			    "the incremental backup %s depends on backup %s; "
+			    "delete it first",
 			    c->items[i].id, m->id);
 	err = m->is_trusted ? put_deletion(r, c, m, msg) : 0;
 	is_full = err == TALLY_EFULL;
@@ -346,8 +376,8 @@ static int on_purged(const char *name, uint64_t size, void *arg)
 	return repo_delete(p->repo, &t, name, p->msg);
 }
 
-int repo_purge_cluster(struct repo *r, const uint8_t *cluster, uint64_t *out_bytes,
-    struct tally_errmsg *msg)
+int repo_purge_cluster(struct repo *r, const uint8_t *cluster,
+    uint64_t *out_bytes, struct tally_errmsg *msg)
 {
 	struct purge p = {r, out_bytes, msg};
 	struct timeline_id t = {{0}, {0}};
@@ -359,7 +389,8 @@ int repo_purge_cluster(struct repo *r, const uint8_t *cluster, uint64_t *out_byt
 	for (size_t i = 0; !err && i < c.count; i++) {
 		const struct manifest *m = &c.items[i];
 
-		if (m->is_legacy || memcmp(m->timeline.cluster, cluster, STORE_CLUSTER_ID_LEN) != 0)
+		if (m->is_legacy || memcmp(m->timeline.cluster, cluster,
+					STORE_CLUSTER_ID_LEN) != 0)
 			continue;
 		*out_bytes += m->stored_size;
 		err = manifest_delete(r, m, msg);
@@ -369,6 +400,8 @@ int repo_purge_cluster(struct repo *r, const uint8_t *cluster, uint64_t *out_byt
 	prefix = repo_name(&t, "%s", "");
 	*strchr(prefix.s, '/') = '\0'; /* to include every key */
 	if (!err)
-		err = object_list(r->objects, prefix.s, NULL, on_purged, &p, msg);
-	return err ? err : object_delete(r->objects, deletion_name(cluster).s, msg);
+		err =
+		    object_list(r->objects, prefix.s, NULL, on_purged, &p, msg);
+	return err ? err
+		   : object_delete(r->objects, deletion_name(cluster).s, msg);
 }

@@ -11,7 +11,8 @@
 
 enum { KEYS_BYTES_MAX = 16 << 20 };
 
-static void add_bound(struct tally_buf *keys, struct tally_bytes key, const char *suffix, size_t len)
+static void add_bound(struct tally_buf *keys, struct tally_bytes key,
+    const char *suffix, size_t len)
 {
 	tally_buf_le16(keys, (uint16_t)(key.len + len));
 	tally_buf_put(keys, key.p, key.len);
@@ -19,13 +20,14 @@ static void add_bound(struct tally_buf *keys, struct tally_bytes key, const char
 }
 
 /* Add the entry and what is below it, and each directory above it. */
-static void add_path(struct key_ranges *k, const struct fsm_change *c, struct tally_bytes path)
+static void add_path(
+    struct key_ranges *k, const struct fsm_change *c, struct tally_bytes path)
 {
 	uint8_t entry[ENTRY_KEY_MAX], buf[LAYER_KEY_MAX];
 
 	for (bool is_self = true;; is_self = false) {
-		const struct tally_bytes key =
-		    layer_key(buf, STORE_ENTRY, entry_key(entry, c->space, c->tenant, path));
+		const struct tally_bytes key = layer_key(buf, STORE_ENTRY,
+		    entry_key(entry, c->space, c->tenant, path));
 
 		add_bound(&k->keys, key, "", 0);
 		add_bound(&k->keys, key, "\0", 1);
@@ -34,7 +36,8 @@ static void add_path(struct key_ranges *k, const struct fsm_change *c, struct ta
 			return;
 		if (is_self) {
 			add_bound(&k->keys, key, "/", 1);
-			add_bound(&k->keys, key, "0", 1); /* follows the slash */
+			add_bound(
+			    &k->keys, key, "0", 1); /* follows the slash */
 			k->count++;
 		}
 		path.len = tally_path_parent(path);
@@ -55,7 +58,8 @@ static int on_change(const struct fsm_change *c, void *arg)
 
 static int compare_ranges(const void *a, const void *b)
 {
-	return tally_bytes_cmp(((const struct key_range *)a)->low, ((const struct key_range *)b)->low);
+	return tally_bytes_cmp(((const struct key_range *)a)->low,
+	    ((const struct key_range *)b)->low);
 }
 
 static void sort_and_join(struct key_ranges *k)
@@ -74,7 +78,8 @@ static void sort_and_join(struct key_ranges *k)
 	k->count = kept;
 }
 
-int key_ranges_since(struct store_txn *txn, uint64_t revision, struct key_ranges *out)
+int key_ranges_since(
+    struct store_txn *txn, uint64_t revision, struct key_ranges *out)
 {
 	struct tally_reader in;
 	uint64_t oldest;

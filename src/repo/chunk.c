@@ -59,18 +59,20 @@ static int missing(struct repo *r, const char *name, struct tally_errmsg *msg)
 	return tally_fail(msg, TALLY_ECORRUPT, "%s is missing", name);
 }
 
-static int check_size(const char *name, uint64_t size, const struct chunk_ref *ref,
-    struct tally_errmsg *msg)
+static int check_size(const char *name, uint64_t size,
+    const struct chunk_ref *ref, struct tally_errmsg *msg)
 {
 	return size == ref->size || !ref->size
 		   ? 0
 		   : tally_fail(msg, TALLY_ECORRUPT,
-			 "%s is corrupt: it has %" PRIu64 " bytes instead of %" PRIu32,
+			 "%s is corrupt: it has %" PRIu64
+			 " bytes instead of %" PRIu32,
 			 name, size, ref->size);
 }
 
 static int check_hash(struct repo *r, const struct timeline_id *t,
-    const struct chunk_ref *ref, struct tally_bytes data, struct tally_errmsg *msg)
+    const struct chunk_ref *ref, struct tally_bytes data,
+    struct tally_errmsg *msg)
 {
 	uint8_t hash[BLOB_HASH_LEN];
 	struct chunk_ref actual;
@@ -81,7 +83,8 @@ static int check_hash(struct repo *r, const struct timeline_id *t,
 	if (!err && (!data.len || data.len > BLOB_CHUNK ||
 			memcmp(actual.tag, ref->tag, sizeof(ref->tag)) != 0))
 		err = tally_fail(msg, TALLY_ECORRUPT,
-		    "%s is corrupt: it does not match its hash", chunk_ref_name(t, ref).s);
+		    "%s is corrupt: it does not match its hash",
+		    chunk_ref_name(t, ref).s);
 	return err;
 }
 
@@ -103,22 +106,26 @@ static int get(struct repo *r, const struct timeline_id *t,
 }
 
 int chunk_ref_get(struct repo *r, const struct timeline_id *t,
-    const struct chunk_ref *ref, struct tally_buf *raw, struct tally_errmsg *msg)
+    const struct chunk_ref *ref, struct tally_buf *raw,
+    struct tally_errmsg *msg)
 {
 	return get(r, t, ref, false, raw, msg);
 }
 
 int chunk_ref_get_blob(struct repo *r, const struct timeline_id *t,
-    const struct chunk_ref *ref, struct tally_buf *raw, struct tally_errmsg *msg)
+    const struct chunk_ref *ref, struct tally_buf *raw,
+    struct tally_errmsg *msg)
 {
 	return get(r, t, ref, true, raw, msg);
 }
 
 int repo_get_blob_chunk(struct repo *r, const struct timeline_id *t,
-    const uint8_t *hash, uint8_t *buf, uint32_t *out_len, struct tally_errmsg *msg)
+    const uint8_t *hash, uint8_t *buf, uint32_t *out_len,
+    struct tally_errmsg *msg)
 {
 	/* It never grows beyond its limit, so buf is not reallocated. */
-	struct tally_buf raw = {.p = buf, .cap = BLOB_CHUNK, .limit = BLOB_CHUNK};
+	struct tally_buf raw = {
+	    .p = buf, .cap = BLOB_CHUNK, .limit = BLOB_CHUNK};
 	struct chunk_ref ref;
 	int err = chunk_ref_init(r, t, hash, &ref, msg);
 
@@ -143,7 +150,8 @@ int chunk_ref_put(struct repo *r, const struct timeline_id *t,
 	if (!err)
 		err = repo_lock_renew(r->lock, msg);
 	if (!err)
-		err = object_put_deferred(r->objects, name.s, tally_buf_bytes(&r->stored), msg);
+		err = object_put_deferred(
+		    r->objects, name.s, tally_buf_bytes(&r->stored), msg);
 	if (!err)
 		job_progress_add(r->opts.progress, 0, ref->size);
 	return err;
@@ -157,13 +165,17 @@ int repo_put_blob_chunk(struct repo *r, const struct timeline_id *t,
 	char hex[BLOB_HEX_LEN + 1];
 	struct tally_bytes payload;
 	uint32_t len = 0;
-	int err = buf ? origin->get_chunk(hash, buf, &len, origin->arg) : TALLY_ENOMEM;
+	int err = buf ? origin->get_chunk(hash, buf, &len, origin->arg)
+		      : TALLY_ENOMEM;
 
 	blob_hex(hash, hex);
 	if (err)
-		err = tally_fail(msg, err == TALLY_ECORRUPT ? TALLY_ENODATA : err,
-		    "cannot read blob chunk %s: %s; run `tally blob verify KEY` "
-		    "to find the affected blob", hex, tally_err_text(err));
+		err =
+		    tally_fail(msg, err == TALLY_ECORRUPT ? TALLY_ENODATA : err,
+			"cannot read blob chunk %s: %s; run `tally blob verify "
+			"KEY` "
+			"to find the affected blob",
+			hex, tally_err_text(err));
 	if (!err)
 		err = frame_compress(r, tally_bytes(buf, len), &payload, msg);
 	if (!err)
@@ -179,9 +191,11 @@ void chunk_refs_sort(struct tally_buf *refs)
 	size_t count = chunk_refs_count(refs), kept = 0;
 
 	if (count)
-		qsort(refs->p, count, sizeof(struct chunk_ref), chunk_ref_compare);
+		qsort(refs->p, count, sizeof(struct chunk_ref),
+		    chunk_ref_compare);
 	for (size_t i = 0; i < count; i++)
-		if (!kept || chunk_ref_compare(chunk_refs_at(refs, kept - 1), chunk_refs_at(refs, i)))
+		if (!kept || chunk_ref_compare(chunk_refs_at(refs, kept - 1),
+				 chunk_refs_at(refs, i)))
 			*chunk_refs_at(refs, kept++) = *chunk_refs_at(refs, i);
 	refs->len = kept * sizeof(struct chunk_ref);
 }
@@ -202,9 +216,11 @@ struct chunk_ref *chunk_refs_find(
 static int on_listed(const char *name, uint64_t size, void *arg)
 {
 	const char *hex = strstr(name, "/" CHUNKS) + strlen("/" CHUNKS);
-	struct chunk_ref ref = {.size = size < UINT32_MAX ? (uint32_t)size : UINT32_MAX};
+	struct chunk_ref ref = {
+	    .size = size < UINT32_MAX ? (uint32_t)size : UINT32_MAX};
 
-	if (strlen(hex) == BLOB_HEX_LEN && repo_parse_hex(hex, ref.tag, sizeof(ref.tag)))
+	if (strlen(hex) == BLOB_HEX_LEN &&
+	    repo_parse_hex(hex, ref.tag, sizeof(ref.tag)))
 		tally_buf_put(arg, &ref, sizeof(ref));
 	return 0;
 }
@@ -215,7 +231,8 @@ int chunk_refs_list(struct repo *r, const struct timeline_id *t,
 	int err;
 
 	tally_buf_init(out, SIZE_MAX);
-	err = object_list(r->objects, repo_name(t, CHUNKS).s, NULL, on_listed, out, msg);
+	err = object_list(
+	    r->objects, repo_name(t, CHUNKS).s, NULL, on_listed, out, msg);
 	return err ? err : repo_buf_error(out, msg);
 }
 

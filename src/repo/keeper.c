@@ -28,7 +28,7 @@ enum {
 	RETRY_MS = 5000,
 	PATIENCE_MS = 3000, /* of a node that is neither leader nor writer */
 	WAITING_MS = 250,
-	SWEEP_MS = 5000,    /* for which writers may have to wait */
+	SWEEP_MS = 5000,     /* for which writers may have to wait */
 	BYTES_PER_MS = 1024, /* at which a size limit is assumed to fill */
 };
 
@@ -97,7 +97,8 @@ static void add_timeline(struct keeper *k, const struct timeline_id *id)
 	for (size_t i = 0; i < k->count; i++)
 		if (timeline_id_eq(&k->surveys[i].timeline.id, id))
 			return;
-	k->surveys = tally_realloc(k->surveys, (k->count + 1) * sizeof(*k->surveys));
+	k->surveys =
+	    tally_realloc(k->surveys, (k->count + 1) * sizeof(*k->surveys));
 	k->surveys[k->count++] = (struct survey){.timeline.id = *id};
 }
 
@@ -108,7 +109,8 @@ static int find_timelines(struct keeper *k, struct tally_errmsg *msg)
 	int err = 0;
 
 	for (size_t i = 0; !err; i++)
-		if (!(err = repo_nth_timeline(k->repo, i, cluster(k), &id, msg)))
+		if (!(err = repo_nth_timeline(
+			  k->repo, i, cluster(k), &id, msg)))
 			add_timeline(k, &id);
 	if (err != TALLY_ENOTFOUND)
 		return err;
@@ -123,7 +125,8 @@ static int find_timelines(struct keeper *k, struct tally_errmsg *msg)
 
 static uint64_t limits_id(const struct repo_limits *limits)
 {
-	const uint64_t values[] = {(uint64_t)limits->archive_max_age_ns, limits->archive_max_bytes};
+	const uint64_t values[] = {
+	    (uint64_t)limits->archive_max_age_ns, limits->archive_max_bytes};
 
 	return XXH3_64bits(values, sizeof(values)) | 1;
 }
@@ -142,36 +145,53 @@ static void report_window(struct keeper *k, const struct keeper_facts *f)
 	for (size_t i = k->catalog.count; i-- > 0;)
 		if (timeline_has_base(&s->timeline, &k->catalog.items[i]))
 			oldest = &k->catalog.items[i];
-	if (!oldest || !f->time.is_confirmed || oldest->created_ns <= f->time.ns - limits->archive_max_age_ns)
+	if (!oldest || !f->time.is_confirmed ||
+	    oldest->created_ns <= f->time.ns - limits->archive_max_age_ns)
 		k->is_cut = false;
 	(void)policy_oldest_base(&k->catalog, s, limits, f->time, &is_cut);
 	if (!oldest)
 		return;
 	tally_clock_rfc3339(oldest->created_ns, since);
-	if (is_cut && (limits->archive_max_age_ns || oldest == policy_newest_base(&k->catalog, &s->timeline)))
+	if (is_cut &&
+	    (limits->archive_max_age_ns ||
+		oldest == policy_newest_base(&k->catalog, &s->timeline)))
 		(void)tally_fail(&k->report.short_window, 0,
-		    "the archive needs %" PRIu64 " bytes to reach back to %s, but archive.max_bytes is %" PRIu64,
+		    "the archive needs %" PRIu64
+		    " bytes to reach back to %s, but archive.max_bytes is "
+		    "%" PRIu64,
 		    oldest->archive_bytes, since, limits->archive_max_bytes);
-	else if (k->is_cut || (oldest->limits == limits_id(limits) && f->time.is_confirmed &&
-				  oldest->created_ns > f->time.ns - limits->archive_max_age_ns && limits->archive_max_age_ns))
+	else if (k->is_cut ||
+		 (oldest->limits == limits_id(limits) && f->time.is_confirmed &&
+		     oldest->created_ns >
+			 f->time.ns - limits->archive_max_age_ns &&
+		     limits->archive_max_age_ns))
 		(void)tally_fail(&k->report.short_window, 0,
-		    "the archive reaches back only to %s, which is less than archive.max_age, because %s", since,
-		    limits->archive_max_bytes ? "of archive.max_bytes" : "older objects have disappeared");
+		    "the archive reaches back only to %s, which is less than "
+		    "archive.max_age, because %s",
+		    since,
+		    limits->archive_max_bytes
+			? "of archive.max_bytes"
+			: "older objects have disappeared");
 }
 
 /* Report whether a revision of the old ranges is no longer restorable, although
  * it has not expired. */
-static bool find_loss(const struct survey *s, const struct timeline_range *old, size_t count, struct tally_errmsg *out)
+static bool find_loss(const struct survey *s, const struct timeline_range *old,
+    size_t count, struct tally_errmsg *out)
 {
 	for (size_t i = 0; i < count; i++) {
-		const uint64_t first = MAX(old[i].first, s->range_count ? s->ranges[0].first : 0);
+		const uint64_t first =
+		    MAX(old[i].first, s->range_count ? s->ranges[0].first : 0);
 		bool is_kept = first > old[i].last;
 
 		for (size_t j = 0; j < s->range_count; j++)
-			is_kept |= s->ranges[j].first <= first && old[i].last <= s->ranges[j].last;
+			is_kept |= s->ranges[j].first <= first &&
+				   old[i].last <= s->ranges[j].last;
 		if (!is_kept)
 			return tally_fail(out, 1,
-			    "objects have disappeared, so some revisions from %" PRIu64 " to %" PRIu64 " can no longer be restored",
+			    "objects have disappeared, so some revisions from "
+			    "%" PRIu64 " to %" PRIu64
+			    " can no longer be restored",
 			    first, old[i].last);
 	}
 	return false;
@@ -182,7 +202,8 @@ static void report_archive(struct keeper *k, const struct keeper_facts *f,
 {
 	struct keeper_report *r = &k->report;
 	const struct survey *s = k->surveys;
-	const struct manifest *base = policy_newest_base(&k->catalog, &s->timeline);
+	const struct manifest *base =
+	    policy_newest_base(&k->catalog, &s->timeline);
 	const uint64_t end = timeline_end(&s->timeline, &k->catalog);
 
 	if (base) {
@@ -199,7 +220,8 @@ static void report_archive(struct keeper *k, const struct keeper_facts *f,
 		r->holes += find_loss(s, old, old_count, &r->hole);
 	} else if (base && r->range.last < end) {
 		r->holes++;
-		(void)tally_fail(&r->hole, 0, "revision %" PRIu64 " is missing", r->range.last + 1);
+		(void)tally_fail(&r->hole, 0, "revision %" PRIu64 " is missing",
+		    r->range.last + 1);
 	}
 	k->damaged = s->damaged;
 	report_window(k, f);
@@ -209,7 +231,8 @@ static void report_archive(struct keeper *k, const struct keeper_facts *f,
 static void report_backups(struct keeper *k)
 {
 	const struct timeline_id unknown = {{0}, {0}};
-	const struct manifest *newest = catalog_newest(&k->catalog, cluster(k), "");
+	const struct manifest *newest =
+	    catalog_newest(&k->catalog, cluster(k), "");
 	struct keeper_report *r = &k->report;
 	bool is_blocked = false;
 
@@ -217,26 +240,34 @@ static void report_backups(struct keeper *k)
 		r->backup = *newest;
 	for (size_t i = 0; i < k->count; i++) {
 		r->bytes += k->surveys[i].bytes;
-		is_blocked |= k->surveys[i].has_opaque_pin && k->surveys[i].unpinned.len;
+		is_blocked |=
+		    k->surveys[i].has_opaque_pin && k->surveys[i].unpinned.len;
 	}
 	for (size_t i = 0; i < k->catalog.count; i++) {
 		struct manifest *m = &k->catalog.items[i];
-		const bool is_unknown = !m->is_trusted && timeline_id_eq(&m->timeline, &unknown);
+		const bool is_unknown =
+		    !m->is_trusted && timeline_id_eq(&m->timeline, &unknown);
 
-		if (m->is_base || (!is_unknown && !manifest_is_of(m, cluster(k))))
+		if (m->is_base ||
+		    (!is_unknown && !manifest_is_of(m, cluster(k))))
 			continue;
 		if (m->status == BACKUP_CORRUPT)
-			(void)tally_fail(&r->corrupt, 0, "backup %s is corrupt: %s", m->id, m->error.text);
+			(void)tally_fail(&r->corrupt, 0,
+			    "backup %s is corrupt: %s", m->id, m->error.text);
 		if (is_blocked && is_unknown && !m->is_legacy)
 			(void)tally_fail(&r->blocked, 0,
-			    "unused chunks are retained until backup %s is deleted, because it cannot be read", m->id);
-		if (m->is_trusted && (m->status == BACKUP_CORRUPT) != m->is_error_stored)
+			    "unused chunks are retained until backup %s is "
+			    "deleted, because it cannot be read",
+			    m->id);
+		if (m->is_trusted &&
+		    (m->status == BACKUP_CORRUPT) != m->is_error_stored)
 			(void)!manifest_put_error(k->repo, m, NULL);
 	}
 }
 
 /* Survey all timelines and renew the report. */
-static int observe(struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+static int observe(
+    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
 {
 	struct keeper_report *r = &k->report;
 	struct survey *own = k->surveys;
@@ -247,7 +278,8 @@ static int observe(struct keeper *k, const struct keeper_facts *f, struct tally_
 
 	own->ranges = NULL;
 	own->range_count = 0;
-	if (!err && (err = catalog_check_head(k->repo, &k->catalog, cluster(k), f->head, &lost)) != TALLY_ESTALE) {
+	if (!err && (err = catalog_check_head(k->repo, &k->catalog, cluster(k),
+			 f->head, &lost)) != TALLY_ESTALE) {
 		if (err)
 			(void)tally_fail(msg, err, "%s", lost.text);
 		*lost.text = '\0';
@@ -262,7 +294,10 @@ static int observe(struct keeper *k, const struct keeper_facts *f, struct tally_
 		own->range_count = old_count;
 		return err;
 	}
-	*r = (struct keeper_report){.is_valid = r->is_valid, .holes = r->holes, .hole = r->hole, .lost = lost};
+	*r = (struct keeper_report){.is_valid = r->is_valid,
+	    .holes = r->holes,
+	    .hole = r->hole,
+	    .lost = lost};
 	report_backups(k);
 	if (f->has_archive)
 		report_archive(k, f, old, old_count);
@@ -271,15 +306,18 @@ static int observe(struct keeper *k, const struct keeper_facts *f, struct tally_
 	return 0;
 }
 
-int keeper_check(struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+int keeper_check(
+    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
 {
 	int err;
 
 	k->checked_ms = repo_now_ms(k->repo);
-	if (!k->has_begun && f->has_archive && !store_begin_read(k->origin.store, &k->cut))
+	if (!k->has_begun && f->has_archive &&
+	    !store_begin_read(k->origin.store, &k->cut))
 		k->cut_ns = f->time.ns;
 	k->has_begun = true;
-	/* Read the manifests again, instead of relying on their cached copies. */
+	/* Read the manifests again, instead of relying on their cached copies.
+	 */
 	for (size_t i = 0; i < k->catalog.count; i++)
 		if (!k->catalog.items[i].is_legacy)
 			k->catalog.items[i].stored_size = UINT64_MAX;
@@ -294,26 +332,32 @@ int keeper_check(struct keeper *k, const struct keeper_facts *f, struct tally_er
 
 /* --- bases */
 
-static void next_base_id(const struct keeper *k, tally_nsec now_ns, char out[BACKUP_ID_LEN + 1])
+static void next_base_id(
+    const struct keeper *k, tally_nsec now_ns, char out[BACKUP_ID_LEN + 1])
 {
 	char after[BACKUP_ID_LEN + 1] = "", limit[BACKUP_ID_LEN + 1];
 
 	backup_id_next("", now_ns + NS_PER_S, 0, 0, limit);
-	for (const struct manifest *m = k->catalog.items; m != k->catalog.items + k->catalog.count; m++)
+	for (const struct manifest *m = k->catalog.items;
+	     m != k->catalog.items + k->catalog.count; m++)
 		if (manifest_is_of(m, cluster(k)) || strcmp(m->id, limit) < 0)
 			memcpy(after, m->id, sizeof(after));
 	backup_id_next(after, now_ns, 0, 0, out);
 }
 
-static bool needs_base(struct keeper *k, const struct keeper_facts *f, const struct store_state *st)
+static bool needs_base(struct keeper *k, const struct keeper_facts *f,
+    const struct store_state *st)
 {
 	const struct survey *s = k->surveys;
 	const struct keeper_report *r = &k->report;
 
 	/* The store lags behind the archive, or was rolled back. */
-	if (st->revision < MAX(f->writer.archived, timeline_end(&s->timeline, &k->catalog)))
+	if (st->revision <
+	    MAX(f->writer.archived, timeline_end(&s->timeline, &k->catalog)))
 		return false;
-	return !r->is_sound || (f->writer.is_open && policy_base_is_due(&k->catalog, s, &f->limits, st->revision, f->time.ns));
+	return !r->is_sound ||
+	       (f->writer.is_open && policy_base_is_due(&k->catalog, s,
+					 &f->limits, st->revision, f->time.ns));
 }
 
 /* Report whether the state from the start can still begin the timeline. */
@@ -323,20 +367,26 @@ static bool cut_is_usable(struct keeper *k)
 	const uint64_t revision = k->cut ? store_state(k->cut)->revision : 0;
 
 	return k->cut && !k->surveys->range_count &&
-	       (timeline_find(t, revision + 1, 0) || revision >= timeline_end(t, &k->catalog));
+	       (timeline_find(t, revision + 1, 0) ||
+		   revision >= timeline_end(t, &k->catalog));
 }
 
-static int renew_cut(struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+static int renew_cut(
+    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
 {
 	int err;
 
 	end_cut(k);
-	k->cut_ns = f->time.ns + (repo_now_ms(k->repo) - k->checked_ms) * NS_PER_MS;
+	k->cut_ns =
+	    f->time.ns + (repo_now_ms(k->repo) - k->checked_ms) * NS_PER_MS;
 	err = store_begin_read(k->origin.store, &k->cut);
-	return err ? tally_fail(msg, err, "cannot read the store: %s", tally_err_text(err)) : 0;
+	return err ? tally_fail(msg, err, "cannot read the store: %s",
+			 tally_err_text(err))
+		   : 0;
 }
 
-static int write_base(struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+static int write_base(
+    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
 {
 	struct snapshot_order order = {.origin = k->origin,
 	    .yields = !f->is_leader && !f->writer.is_writer,
@@ -346,7 +396,8 @@ static int write_base(struct keeper *k, const struct keeper_facts *f, struct tal
 	struct manifest m;
 	int err = is_first ? 0 : renew_cut(k, f, msg);
 
-	if (err || f->is_diverged || (!is_first && !needs_base(k, f, store_state(k->cut)))) {
+	if (err || f->is_diverged ||
+	    (!is_first && !needs_base(k, f, store_state(k->cut)))) {
 		k->is_waiting = false;
 		end_cut(k);
 		return err;
@@ -369,13 +420,17 @@ static int write_base(struct keeper *k, const struct keeper_facts *f, struct tal
 /* --- retention */
 
 /* Delete the bases and segments that precede oldest, or all if it is NULL. */
-static int expire_archive(struct keeper *k, const struct timeline *t, const struct manifest *oldest, struct tally_errmsg *msg)
+static int expire_archive(struct keeper *k, const struct timeline *t,
+    const struct manifest *oldest, struct tally_errmsg *msg)
 {
 	const uint64_t revision = oldest ? oldest->state.revision : UINT64_MAX;
 	int err = 0;
 
-	for (const struct manifest *m = k->catalog.items; !err && m != oldest && m != k->catalog.items + k->catalog.count; m++) {
-		if (!m->is_base || !timeline_id_eq(&m->timeline, &t->id) || m->state.revision > revision)
+	for (const struct manifest *m = k->catalog.items;
+	     !err && m != oldest && m != k->catalog.items + k->catalog.count;
+	     m++) {
+		if (!m->is_base || !timeline_id_eq(&m->timeline, &t->id) ||
+		    m->state.revision > revision)
 			continue;
 		err = manifest_delete(k->repo, m, msg);
 		k->has_changed |= !err;
@@ -385,46 +440,57 @@ static int expire_archive(struct keeper *k, const struct timeline *t, const stru
 
 		if (MAX(s->first, s->last) > revision)
 			continue;
-		err = repo_delete(k->repo, &t->id, segment_name(&t->id, s->level, s->first).s, msg);
+		err = repo_delete(k->repo, &t->id,
+		    segment_name(&t->id, s->level, s->first).s, msg);
 		k->has_changed |= !err;
 	}
 	return err;
 }
 
 /* The archive under an earlier key ends, and expires as a whole. */
-static bool has_expired(const struct keeper *k, const struct keeper_facts *f, const struct survey *s)
+static bool has_expired(const struct keeper *k, const struct keeper_facts *f,
+    const struct survey *s)
 {
-	return k->report.is_sound && f->limits.archive_max_age_ns && f->time.is_confirmed &&
-	       (!s->range_count || s->ranges[s->range_count - 1].last_ns <= f->time.ns - f->limits.archive_max_age_ns);
+	return k->report.is_sound && f->limits.archive_max_age_ns &&
+	       f->time.is_confirmed &&
+	       (!s->range_count ||
+		   s->ranges[s->range_count - 1].last_ns <=
+		       f->time.ns - f->limits.archive_max_age_ns);
 }
 
-static int expire(struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+static int expire(
+    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
 {
 	const struct manifest *oldest;
 	bool is_cut;
 	int err = 0;
 
 	for (size_t i = 0; !err && i < k->catalog.count; i++) {
-		if (!policy_backup_is_expired(&k->catalog, i, cluster(k), &f->limits, f->time))
+		if (!policy_backup_is_expired(
+			&k->catalog, i, cluster(k), &f->limits, f->time))
 			continue;
 		err = manifest_delete(k->repo, &k->catalog.items[i], msg);
 		k->has_changed |= !err;
 		if (!err)
-			tally_log(TALLY_LOG_INFO, "deleted an expired backup", F_STR("id", k->catalog.items[i].id), F_END);
+			tally_log(TALLY_LOG_INFO, "deleted an expired backup",
+			    F_STR("id", k->catalog.items[i].id), F_END);
 	}
 	if (err || !f->has_archive || f->is_diverged)
 		return err;
-	oldest = policy_oldest_base(&k->catalog, k->surveys, &f->limits, f->time, &is_cut);
+	oldest = policy_oldest_base(
+	    &k->catalog, k->surveys, &f->limits, f->time, &is_cut);
 	k->is_cut |= is_cut;
 	if (oldest)
 		err = expire_archive(k, &k->surveys->timeline, oldest, msg);
 	for (size_t i = 1; !err && i < k->count; i++)
 		if (has_expired(k, f, &k->surveys[i]))
-			err = expire_archive(k, &k->surveys[i].timeline, NULL, msg);
+			err = expire_archive(
+			    k, &k->surveys[i].timeline, NULL, msg);
 	return err;
 }
 
-static int merge(struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+static int merge(
+    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
 {
 	const struct timeline *t = &k->surveys->timeline;
 	const struct segment *parts[MERGE_SEGMENTS];
@@ -432,14 +498,18 @@ static int merge(struct keeper *k, const struct keeper_facts *f, struct tally_er
 	size_t from = 0;
 	int err = 0;
 
-	while (!err && f->has_archive && f->writer.is_writer && policy_find_merge(&k->catalog, t, &from, parts)) {
+	while (!err && f->has_archive && f->writer.is_writer &&
+	       policy_find_merge(&k->catalog, t, &from, parts)) {
 		if (!lock.repo)
 			err = repo_lock(k->repo, &t->id, false, &lock, msg);
 		if (!err)
-			err = segment_merge(k->repo, &t->id, parts, MERGE_SEGMENTS, msg);
+			err = segment_merge(
+			    k->repo, &t->id, parts, MERGE_SEGMENTS, msg);
 		k->has_changed |= !err;
-		/* Another node was first, or the next survey reports the part. */
-		if (err == TALLY_EEXIST || err == TALLY_ENOTFOUND || err == TALLY_ECORRUPT)
+		/* Another node was first, or the next survey reports the part.
+		 */
+		if (err == TALLY_EEXIST || err == TALLY_ENOTFOUND ||
+		    err == TALLY_ECORRUPT)
 			err = 0;
 	}
 	repo_unlock(&lock);
@@ -453,7 +523,8 @@ static bool may_sweep(const struct keeper *k, const struct survey *s)
 	return s->unpinned.len && !s->has_opaque_pin && !*k->report.lost.text;
 }
 
-static int sweep(struct keeper *k, const struct keeper_facts *f, struct survey *s, struct tally_errmsg *msg)
+static int sweep(struct keeper *k, const struct keeper_facts *f,
+    struct survey *s, struct tally_errmsg *msg)
 {
 	const struct timeline_id *t = &s->timeline.id;
 	struct tally_buf before = s->unpinned;
@@ -465,14 +536,18 @@ static int sweep(struct keeper *k, const struct keeper_facts *f, struct survey *
 	if (!err)
 		err = observe(k, f, msg);
 	until_ms = repo_now_ms(k->repo) + MAX(SWEEP_MS, k->survey_ms);
-	for (size_t i = 0; !err && may_sweep(k, s) && i < chunk_refs_count(&before) && repo_now_ms(k->repo) < until_ms; i++) {
+	for (size_t i = 0;
+	     !err && may_sweep(k, s) && i < chunk_refs_count(&before) &&
+	     repo_now_ms(k->repo) < until_ms;
+	     i++) {
 		const struct chunk_ref *ref = chunk_refs_at(&before, i);
 
 		if (!chunk_refs_find(&s->unpinned, ref))
 			continue;
 		err = repo_lock_confirm(&lock, msg);
 		if (!err)
-			err = repo_delete(k->repo, t, chunk_ref_name(t, ref).s, msg);
+			err = repo_delete(
+			    k->repo, t, chunk_ref_name(t, ref).s, msg);
 		k->has_changed |= !err;
 	}
 	repo_unlock(&lock);
@@ -482,23 +557,28 @@ static int sweep(struct keeper *k, const struct keeper_facts *f, struct survey *
 
 /* --- a pass */
 
-static tally_msec period_ms(const struct keeper *k, const struct keeper_facts *f)
+static tally_msec period_ms(
+    const struct keeper *k, const struct keeper_facts *f)
 {
 	const struct repo_limits *l = &f->limits;
 	const tally_msec bounds[] = {l->backup_max_age_ns / NS_PER_MS / 4,
 	    f->has_archive ? l->archive_max_age_ns / NS_PER_MS / 4 : 0,
 	    f->has_archive ? l->base_every_ns / NS_PER_MS : 0,
-	    f->has_archive ? (tally_msec)(l->archive_max_bytes / BYTES_PER_MS) : 0};
-	tally_msec ms = f->has_archive && !k->report.is_sound ? PASS_MIN_MS : PASS_MS;
+	    f->has_archive ? (tally_msec)(l->archive_max_bytes / BYTES_PER_MS)
+			   : 0};
+	tally_msec ms =
+	    f->has_archive && !k->report.is_sound ? PASS_MIN_MS : PASS_MS;
 
 	for (size_t i = 0; i < sizeof(bounds) / sizeof(*bounds); i++)
 		if (bounds[i])
 			ms = MIN(ms, bounds[i]);
-	return MAX(MAX(ms, PASS_MIN_MS), MIN(PASS_COST_FACTOR * k->survey_ms, PASS_MAX_MS));
+	return MAX(MAX(ms, PASS_MIN_MS),
+	    MIN(PASS_COST_FACTOR * k->survey_ms, PASS_MAX_MS));
 }
 
 /* Survey again if the last step has changed something. */
-static int settle(struct keeper *k, const struct keeper_facts *f, bool *has_changed, struct tally_errmsg *msg)
+static int settle(struct keeper *k, const struct keeper_facts *f,
+    bool *has_changed, struct tally_errmsg *msg)
 {
 	const bool is_outdated = k->has_changed;
 
@@ -507,7 +587,8 @@ static int settle(struct keeper *k, const struct keeper_facts *f, bool *has_chan
 	return is_outdated ? observe(k, f, msg) : 0;
 }
 
-static int tidy(struct keeper *k, const struct keeper_facts *f, bool *has_changed, struct tally_errmsg *msg)
+static int tidy(struct keeper *k, const struct keeper_facts *f,
+    bool *has_changed, struct tally_errmsg *msg)
 {
 	int err = expire(k, f, msg);
 
@@ -523,7 +604,8 @@ static int tidy(struct keeper *k, const struct keeper_facts *f, bool *has_change
 	return err;
 }
 
-int keeper_act(struct keeper *k, const struct keeper_facts *f, tally_msec *out_wait_ms, struct tally_errmsg *msg)
+int keeper_act(struct keeper *k, const struct keeper_facts *f,
+    tally_msec *out_wait_ms, struct tally_errmsg *msg)
 {
 	struct tally_errmsg why = {""};
 	const int base_err = f->has_archive ? write_base(k, f, &why) : 0;
@@ -537,14 +619,16 @@ int keeper_act(struct keeper *k, const struct keeper_facts *f, tally_msec *out_w
 	if (!err)
 		err = tidy(k, f, &has_changed, msg);
 	if (base_err)
-		err = tally_fail(msg, base_err, "cannot write a base snapshot: %s", why.text);
+		err = tally_fail(msg, base_err,
+		    "cannot write a base snapshot: %s", why.text);
 	*out_wait_ms = period_ms(k, f);
 	if (k->is_waiting)
 		*out_wait_ms = MIN(*out_wait_ms, WAITING_MS);
 	if (err == TALLY_EBUSY) /* another writer holds a lock */
 		err = 0;
 	if (err)
-		*out_wait_ms = MIN(*out_wait_ms, MAX(RETRY_MS, PASS_COST_FACTOR * k->survey_ms));
+		*out_wait_ms = MIN(*out_wait_ms,
+		    MAX(RETRY_MS, PASS_COST_FACTOR * k->survey_ms));
 	if (has_changed && !err)
 		*out_wait_ms = 0;
 	return err;

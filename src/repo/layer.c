@@ -10,7 +10,8 @@
 
 enum { PAGE_MAX = 64 << 20, PAGE_ENTRY_MIN = BACKUP_HASH_LEN + 4 + 2 };
 
-struct tally_bytes layer_key(uint8_t *buf, enum store_db db, struct tally_bytes key)
+struct tally_bytes layer_key(
+    uint8_t *buf, enum store_db db, struct tally_bytes key)
 {
 	tally_assert(key.len < LAYER_KEY_MAX);
 	buf[0] = db == STORE_ENTRY;
@@ -30,7 +31,8 @@ static bool is_valid_key(struct tally_bytes key)
 	return key.len >= 2 && key.len <= LAYER_KEY_MAX && key.p[0] <= 1;
 }
 
-void layer_page_put(struct tally_buf *page, struct tally_bytes key, struct tally_bytes value)
+void layer_page_put(
+    struct tally_buf *page, struct tally_bytes key, struct tally_bytes value)
 {
 	tally_buf_le16(page, (uint16_t)key.len);
 	tally_buf_le32(page, (uint32_t)value.len);
@@ -49,11 +51,13 @@ int layer_index_decode(struct layer_index *x)
 	if (count > in.left / PAGE_ENTRY_MIN)
 		return TALLY_ECORRUPT;
 	x->pages = tally_alloc((count + 1) * sizeof(*x->pages));
-	for (struct layer_page *p = x->pages; x->page_count < count; p++, x->page_count++) {
+	for (struct layer_page *p = x->pages; x->page_count < count;
+	     p++, x->page_count++) {
 		chunk_ref_decode(&in, &p->ref);
 		p->first_key = rd_bytes(&in, rd_le16(&in));
 		if (!is_valid_key(p->first_key) ||
-		    (x->page_count && tally_bytes_cmp(p[-1].first_key, p->first_key) >= 0))
+		    (x->page_count &&
+			tally_bytes_cmp(p[-1].first_key, p->first_key) >= 0))
 			return TALLY_ECORRUPT;
 	}
 	while (!in.bad && in.left) {
@@ -66,7 +70,8 @@ int layer_index_decode(struct layer_index *x)
 }
 
 int layer_index_load(struct repo *r, const struct timeline_id *t,
-    const struct chunk_ref *ref, struct layer_index *out, struct tally_errmsg *msg)
+    const struct chunk_ref *ref, struct layer_index *out,
+    struct tally_errmsg *msg)
 {
 	int err;
 
@@ -74,7 +79,8 @@ int layer_index_load(struct repo *r, const struct timeline_id *t,
 	tally_buf_init(&out->raw, FRAME_RAW_MAX);
 	err = chunk_ref_get(r, t, ref, &out->raw, msg);
 	if (!err && (err = layer_index_decode(out)))
-		(void)tally_fail(msg, err, "cannot decode %s: %s", chunk_ref_name(t, ref).s, tally_err_text(err));
+		(void)tally_fail(msg, err, "cannot decode %s: %s",
+		    chunk_ref_name(t, ref).s, tally_err_text(err));
 	return err;
 }
 
@@ -132,7 +138,8 @@ int layer_cursor_open(struct repo *r, const struct manifest *m,
 	c->timeline = m->timeline;
 	for (; !err && c->count < m->layer_count; c->count++) {
 		tally_buf_init(&c->layers[c->count].page, PAGE_MAX);
-		err = layer_index_load(r, &m->timeline, &m->layers[c->count], &c->layers[c->count].index, msg);
+		err = layer_index_load(r, &m->timeline, &m->layers[c->count],
+		    &c->layers[c->count].index, msg);
 	}
 	if (err)
 		layer_cursor_close(c);
@@ -150,7 +157,8 @@ void layer_cursor_close(struct layer_cursor *c)
 }
 
 /* Move to the next record. Its key must lie within the bounds of its page. */
-static int reader_next(struct layer_cursor *c, struct reader *l, struct tally_errmsg *msg)
+static int reader_next(
+    struct layer_cursor *c, struct reader *l, struct tally_errmsg *msg)
 {
 	const struct layer_index *x = &l->index;
 	const struct tally_bytes previous = l->record.key;
@@ -164,7 +172,8 @@ static int reader_next(struct layer_cursor *c, struct reader *l, struct tally_er
 
 		if (l->next_page == x->page_count)
 			return 0;
-		err = chunk_ref_get(c->repo, &c->timeline, &x->pages[l->next_page++].ref, &l->page, msg);
+		err = chunk_ref_get(c->repo, &c->timeline,
+		    &x->pages[l->next_page++].ref, &l->page, msg);
 		if (err)
 			return err;
 		l->rest = tally_reader(l->page.p, l->page.len);
@@ -174,28 +183,33 @@ static int reader_next(struct layer_cursor *c, struct reader *l, struct tally_er
 	l->record.key = rd_bytes(&l->rest, key_len);
 	l->record.value = rd_bytes(&l->rest, value_len);
 	if (!l->rest.bad && is_valid_key(l->record.key) &&
-	    (is_first ? tally_bytes_eq(l->record.key, x->pages[l->next_page - 1].first_key)
+	    (is_first ? tally_bytes_eq(
+			    l->record.key, x->pages[l->next_page - 1].first_key)
 		      : tally_bytes_cmp(previous, l->record.key) < 0) &&
 	    (l->rest.left || l->next_page == x->page_count ||
-		tally_bytes_cmp(l->record.key, x->pages[l->next_page].first_key) < 0))
+		tally_bytes_cmp(
+		    l->record.key, x->pages[l->next_page].first_key) < 0))
 		return 0;
-	return tally_fail(msg, TALLY_ECORRUPT, "%s is corrupt: it has an invalid record",
+	return tally_fail(msg, TALLY_ECORRUPT,
+	    "%s is corrupt: it has an invalid record",
 	    chunk_ref_name(&c->timeline, &x->pages[l->next_page - 1].ref).s);
 }
 
 static bool reader_is_before(const struct reader *l, struct tally_bytes key)
 {
-	return !l->has_begun || (l->record.key.len && tally_bytes_cmp(l->record.key, key) < 0);
+	return !l->has_begun ||
+	       (l->record.key.len && tally_bytes_cmp(l->record.key, key) < 0);
 }
 
-static int reader_seek(struct layer_cursor *c, struct reader *l, struct tally_bytes key,
-    struct tally_errmsg *msg)
+static int reader_seek(struct layer_cursor *c, struct reader *l,
+    struct tally_bytes key, struct tally_errmsg *msg)
 {
 	const struct layer_index *x = &l->index;
 	size_t after = l->next_page; /* the first page that begins after key */
 	int err = 0;
 
-	while (after < x->page_count && tally_bytes_cmp(x->pages[after].first_key, key) <= 0)
+	while (after < x->page_count &&
+	       tally_bytes_cmp(x->pages[after].first_key, key) <= 0)
 		after++;
 	if (after > l->next_page) {
 		l->next_page = after - 1;
@@ -219,16 +233,19 @@ static int skip(struct layer_cursor *c, struct tally_errmsg *msg)
 }
 
 /* Select the smallest key that is not deleted, in the newest layer. */
-static int settle(struct layer_cursor *c, struct layer_record *out, struct tally_errmsg *msg)
+static int settle(
+    struct layer_cursor *c, struct layer_record *out, struct tally_errmsg *msg)
 {
 	int err = 0;
 
 	*out = (struct layer_record){{NULL, 0}, {NULL, 0}};
 	while (!err) {
 		c->current = NULL;
-		for (struct reader *l = c->layers; l < c->layers + c->count; l++)
+		for (struct reader *l = c->layers; l < c->layers + c->count;
+		     l++)
 			if (l->record.key.len &&
-			    (!c->current || tally_bytes_cmp(l->record.key, c->current->record.key) <= 0))
+			    (!c->current || tally_bytes_cmp(l->record.key,
+						c->current->record.key) <= 0))
 				c->current = l;
 		if (!c->current)
 			break;
@@ -251,7 +268,8 @@ int layer_cursor_seek(struct layer_cursor *c, struct tally_bytes key,
 	return err ? err : settle(c, out, msg);
 }
 
-int layer_cursor_next(struct layer_cursor *c, struct layer_record *out, struct tally_errmsg *msg)
+int layer_cursor_next(
+    struct layer_cursor *c, struct layer_record *out, struct tally_errmsg *msg)
 {
 	int err = c->current ? skip(c, msg) : 0;
 

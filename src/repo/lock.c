@@ -31,7 +31,8 @@ struct census {
 static tally_msec observe(struct census *c, const char *name)
 {
 	const struct repo *r = c->repo;
-	struct repo_lock_sighting s = {XXH3_64bits(name, strlen(name)), repo_now_ms(r)};
+	struct repo_lock_sighting s = {
+	    XXH3_64bits(name, strlen(name)), repo_now_ms(r)};
 
 	for (size_t i = 0; i < r->lock_count; i++)
 		if (r->locks[i].name_hash == s.name_hash)
@@ -50,8 +51,9 @@ static int on_lock(const char *name, uint64_t size, void *arg)
 
 	(void)size;
 	if (strcmp(name, c->own) == 0 ||
-	    sscanf(strchr(name, '/') + 1, LOCK_PREFIX "%c-%16" SCNx64 "-%16" SCNx64,
-		&mode, &node_id, &run_id) != 3)
+	    sscanf(strchr(name, '/') + 1,
+		LOCK_PREFIX "%c-%16" SCNx64 "-%16" SCNx64, &mode, &node_id,
+		&run_id) != 3)
 		return 0;
 	if ((node_id && node_id == own->node_id && run_id != own->run_id) ||
 	    observe(c, name) >= LOCK_STALE_MS) {
@@ -69,7 +71,8 @@ static int take_census(struct repo *r, const struct timeline_id *t,
 	int err;
 
 	*out = (struct census){.repo = r, .own = own};
-	err = object_list(r->objects, repo_name(t, LOCK_PREFIX).s, NULL, on_lock, out, msg);
+	err = object_list(
+	    r->objects, repo_name(t, LOCK_PREFIX).s, NULL, on_lock, out, msg);
 	if (!err) {
 		memcpy(r->locks, out->seen, sizeof(r->locks));
 		r->lock_count = out->seen_count;
@@ -79,7 +82,8 @@ static int take_census(struct repo *r, const struct timeline_id *t,
 
 static int busy(struct tally_errmsg *msg)
 {
-	return tally_fail(msg, TALLY_EBUSY, "another writer is using the location");
+	return tally_fail(
+	    msg, TALLY_EBUSY, "another writer is using the location");
 }
 
 static void release(struct repo_lock *l)
@@ -101,7 +105,8 @@ static int create(struct repo_lock *l, struct tally_errmsg *msg)
 	l->renewed_ms = repo_now_ms(l->repo);
 	l->name = repo_name(&l->timeline,
 	    LOCK_PREFIX "%c-%016" PRIx64 "-%016" PRIx64 "-%08" PRIx32,
-	    l->is_exclusive ? 'x' : 's', opts->node_id, opts->run_id, randombytes_random());
+	    l->is_exclusive ? 'x' : 's', opts->node_id, opts->run_id,
+	    randombytes_random());
 	return object_put(l->repo->objects, l->name.s, tally_bytes("", 0), msg);
 }
 
@@ -116,7 +121,8 @@ static int acquire_shared(struct repo_lock *l, struct tally_errmsg *msg)
 		if (!c.exclusive)
 			err = create(l, msg);
 		if (!err)
-			err = take_census(l->repo, &l->timeline, l->name.s, &c, msg);
+			err = take_census(
+			    l->repo, &l->timeline, l->name.s, &c, msg);
 		if (err || (!c.exclusive && *l->name.s))
 			break;
 		release(l);
@@ -131,15 +137,18 @@ static int acquire_exclusive(struct repo_lock *l, struct tally_errmsg *msg)
 	struct census c;
 	int err = create(l, msg);
 
-	/* A full disk must not prevent the deletions that free it. Meanwhile, no
-	 * writer can create a lock either. */
+	/* A full disk must not prevent the deletions that free it. Meanwhile,
+	 * no writer can create a lock either. */
 	if (err == TALLY_EFULL) {
 		l->is_unwritten = true;
 		err = 0;
 	}
-	while (!err && !(err = take_census(l->repo, &l->timeline, l->name.s, &c, msg)) &&
-	       (c.shared || c.exclusive))
-		err = c.exclusive || repo_now_ms(l->repo) - l->renewed_ms >= EXCLUSIVE_WAIT_MS
+	while (
+	    !err &&
+	    !(err = take_census(l->repo, &l->timeline, l->name.s, &c, msg)) &&
+	    (c.shared || c.exclusive))
+		err = c.exclusive || repo_now_ms(l->repo) - l->renewed_ms >=
+					 EXCLUSIVE_WAIT_MS
 			  ? busy(msg)
 			  : repo_sleep(l->repo, POLL_MS, msg);
 	return err;
@@ -150,8 +159,10 @@ int repo_lock(struct repo *r, const struct timeline_id *t, bool is_exclusive,
 {
 	int err;
 
-	*out = (struct repo_lock){.repo = r, .timeline = *t, .is_exclusive = is_exclusive};
-	err = is_exclusive ? acquire_exclusive(out, msg) : acquire_shared(out, msg);
+	*out = (struct repo_lock){
+	    .repo = r, .timeline = *t, .is_exclusive = is_exclusive};
+	err = is_exclusive ? acquire_exclusive(out, msg)
+			   : acquire_shared(out, msg);
 	r->lock = out;
 	if (err)
 		repo_unlock(out);
@@ -176,7 +187,8 @@ int repo_lock_renew(struct repo_lock *l, struct tally_errmsg *msg)
 	const struct repo_lock old = *l;
 	int err = repo_check_cancel(l->repo, msg);
 
-	if (err || l->is_unwritten || repo_now_ms(l->repo) - l->renewed_ms < RENEW_MS)
+	if (err || l->is_unwritten ||
+	    repo_now_ms(l->repo) - l->renewed_ms < RENEW_MS)
 		return err;
 	if (*l->old_name.s)
 		(void)!object_delete(l->repo->objects, l->old_name.s, NULL);
@@ -204,8 +216,8 @@ void repo_unlock(struct repo_lock *l)
 	*l = (struct repo_lock){.repo = NULL};
 }
 
-int repo_check_idle(struct repo *r, const struct timeline_id *t,
-    struct tally_errmsg *msg)
+int repo_check_idle(
+    struct repo *r, const struct timeline_id *t, struct tally_errmsg *msg)
 {
 	struct census c;
 	int err = take_census(r, t, "", &c, msg);

@@ -39,7 +39,8 @@ int repo_lock_renew(
     struct repo_lock *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Call before each deletion. Like repo_lock_renew, but this also fails with
  * TALLY_EBUSY once a location that was too full for the lock has space. */
-int repo_lock_confirm(struct repo_lock *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+int repo_lock_confirm(
+    struct repo_lock *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void repo_unlock(struct repo_lock *l);
 /* Fail with TALLY_EBUSY if another node holds a lock that is not stale. */
 int repo_check_idle(struct repo *r, const struct timeline_id *t,

@@ -89,7 +89,8 @@ int backup_label_check(
 /* Report whether m is a trusted manifest of this cluster. */
 bool manifest_is_of(const struct manifest *m, const uint8_t *cluster);
 /* Fail with the reason unless m is trusted. */
-int manifest_check_trusted(const struct manifest *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+int manifest_check_trusted(
+    const struct manifest *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Add the members that doc/FORMAT.md describes to the open JSON object. */
 void manifest_put_json(const struct manifest *m, struct json_writer *w);
 

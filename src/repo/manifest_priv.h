@@ -26,7 +26,8 @@ int manifest_decode(struct tally_bytes in, struct manifest *m,
 int manifest_load(struct repo *r, struct manifest *m, struct tally_buf *known,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Reduce m to its name, because reading it has failed with err. */
-void manifest_distrust(struct manifest *m, int err, const struct tally_errmsg *why);
+void manifest_distrust(
+    struct manifest *m, int err, const struct tally_errmsg *why);
 /* Delete m with its verdicts. */
 int manifest_delete(struct repo *r, const struct manifest *m,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

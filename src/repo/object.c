@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Objects of one frame, and the records of those found to be corrupt.
  *
- * A survey sees only names and sizes. The record lets it report every state that
- * shares a corrupt object, and makes the next writer store that object again. */
+ * A survey sees only names and sizes. The record lets it report every state
+ * that shares a corrupt object, and makes the next writer store that object
+ * again. */
 #include <config.h>
 
 #include "repo/lock.h"
@@ -29,7 +30,8 @@ int repo_put(struct repo *r, const struct timeline_id *t, const char *name,
 int repo_fetch(struct repo *r, const char *name, struct tally_buf *out,
     struct tally_errmsg *msg)
 {
-	int err = r->lock ? repo_lock_renew(r->lock, msg) : repo_check_cancel(r, msg);
+	int err =
+	    r->lock ? repo_lock_renew(r->lock, msg) : repo_check_cancel(r, msg);
 
 	tally_buf_reset(out);
 	if (!err)
@@ -50,7 +52,8 @@ int repo_get(struct repo *r, const struct timeline_id *t, const char *name,
 	in = tally_reader(r->stored.p, r->stored.len);
 	err = frame_decode(r, t, name, &in, raw, msg);
 	if (!err && in.left)
-		err = tally_fail(msg, TALLY_ECORRUPT, "%s is corrupt: it is too long", name);
+		err = tally_fail(
+		    msg, TALLY_ECORRUPT, "%s is corrupt: it is too long", name);
 	return err;
 }
 
@@ -128,13 +131,16 @@ void repo_record_damage(
 		if (found)
 			return;
 		add_record(r, tally_bytes_str(name));
-		if (r->opts.may_record_damage && !repo_own_timeline(r, t->cluster, &own, NULL))
-			(void)!repo_put(r, &own, record_name(name).s, tally_bytes_str(name), false, NULL);
+		if (r->opts.may_record_damage &&
+		    !repo_own_timeline(r, t->cluster, &own, NULL))
+			(void)!repo_put(r, &own, record_name(name).s,
+			    tally_bytes_str(name), false, NULL);
 	} else if (!err && found) {
 		r->damaged.len -= sizeof(*found);
 		memmove(found, r->damaged.p + r->damaged.len, sizeof(*found));
 		if (r->opts.may_record_damage)
-			(void)!object_delete(r->objects, record_name(name).s, NULL);
+			(void)!object_delete(
+			    r->objects, record_name(name).s, NULL);
 	}
 }
 

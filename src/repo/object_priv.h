@@ -39,12 +39,15 @@ int repo_select_keys(struct repo *r, const struct timeline_id *t,
 /* Report whether err means that an object exists, but cannot be believed. */
 static inline bool repo_is_untrusted(int err)
 {
-	return err == TALLY_ECORRUPT || err == TALLY_EAUTH || err == TALLY_EVERSION;
+	return err == TALLY_ECORRUPT || err == TALLY_EAUTH ||
+	       err == TALLY_EVERSION;
 }
 
-static inline int repo_buf_error(const struct tally_buf *b, struct tally_errmsg *msg)
+static inline int repo_buf_error(
+    const struct tally_buf *b, struct tally_errmsg *msg)
 {
-	return b->err ? tally_fail(msg, b->err, "%s", tally_err_text(b->err)) : 0;
+	return b->err ? tally_fail(msg, b->err, "%s", tally_err_text(b->err))
+		      : 0;
 }
 
 tally_msec repo_now_ms(const struct repo *r);

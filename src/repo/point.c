@@ -7,12 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "backup/blobs.h"
-#include "backup/db.h"
 #include "repo/filter.h"
-#include "backup/io.h"
+#include "base/file.h"
 #include "base/mem.h"
 #include "blob/chunk.h"
+#include "repo/repo.h"
 #include "wire/entry.h"
 
 /* Map size per record byte, allowing for partly filled pages and derived
@@ -26,7 +25,7 @@ struct build {
 	struct record_filter filter;
 	struct state_hash skipped; /* of the records that the filter rejects */
 	struct store_load *load;
-	struct backup_blobs blobs;
+	struct tally_buf hashes; /* of the referenced chunks */
 	struct chunks *chunks;
 	struct recovery_result result;
 	struct tally_errmsg *msg;
@@ -46,21 +45,19 @@ static int on_record(enum store_db db, struct tally_bytes key,
     struct tally_bytes value, void *arg)
 {
 	struct build *b = arg;
-	struct backup_progress *progress = b->opts->progress;
+	struct job_progress *progress = b->opts->progress;
 	int rc;
 
-	if (backup_progress_cancelled(progress))
+	if (job_is_cancelled(progress))
 		return tally_fail(b->msg, TALLY_EINTR, "cancelled");
-	if (progress && db == STORE_ENTRY)
-		backup_progress_set(&progress->entries_done,
-		    backup_progress_get(&progress->entries_done) + 1);
+	job_progress_add(progress, db == STORE_ENTRY, 0);
 	if (!record_filter_accepts(&b->filter, db, key, value)) {
 		state_hash_add(&b->skipped, db, key, value);
 		return 0;
 	}
 	rc = store_load_put(b->load, db, key, value);
-	if (rc == 0 && db == STORE_ENTRY && b->opts->with_chunks)
-		rc = backup_blobs_record(&b->blobs, key, value);
+	if (b->opts->with_chunks || b->opts->on_chunk)
+		recovery_record_chunks(db, key, value, &b->hashes);
 	b->result.entries += db == STORE_ENTRY;
 	b->result.bytes += key.len + value.len;
 	return rc ? write_failed(b, rc) : 0;
@@ -103,58 +100,129 @@ static int build_store(struct build *b)
 	return rc;
 }
 
-static int on_chunk(const uint8_t *hash, struct tally_bytes data, void *arg)
-{
-	struct build *b = arg;
-	int rc;
+/* --- chunks */
 
-	if (backup_progress_cancelled(b->opts->progress))
-		return tally_fail(b->msg, TALLY_EINTR, "cancelled");
-	if (!backup_blobs_mark(&b->blobs, hash))
-		return 0;
-	b->result.chunks++;
-	b->result.bytes += BLOB_HASH_LEN + data.len;
-	rc = chunk_put(b->chunks, hash, data);
-	return rc ? write_failed(b, rc) : 0;
+void recovery_record_chunks(enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, struct tally_buf *hashes)
+{
+	struct blob_list l;
+	struct entry e;
+
+	/* Corrupt records are detected by the state hash and the store. */
+	if (db == STORE_ENTRY && key.len && key.p[0] == TALLY_SPACE_BLOBS &&
+	    !entry_decode(value, &e) && e.is_blob &&
+	    !blob_list_decode(e.value, &l))
+		tally_buf_put(hashes, l.hashes, (size_t)l.n * BLOB_HASH_LEN);
 }
 
-static int get_each_chunk(struct build *b)
+struct delivery {
+	const uint8_t *hashes; /* sorted */
+	size_t count, delivered;
+	bool *is_delivered;
+	recovery_chunk_fn fn;
+	void *arg;
+	struct recovery_result *result;
+};
+
+static int compare_hashes(const void *a, const void *b)
+{
+	return memcmp(a, b, BLOB_HASH_LEN);
+}
+
+static int deliver(const uint8_t *hash, struct tally_bytes data, void *arg)
+{
+	struct delivery *d = arg;
+	const uint8_t *found =
+	    bsearch(hash, d->hashes, d->count, BLOB_HASH_LEN, compare_hashes);
+	bool *is_delivered =
+	    found ? &d->is_delivered[(found - d->hashes) / BLOB_HASH_LEN]
+		  : NULL;
+
+	if (!is_delivered || *is_delivered)
+		return 0;
+	*is_delivered = true;
+	d->delivered++;
+	d->result->chunks++;
+	d->result->bytes += BLOB_HASH_LEN + data.len;
+	return d->fn(hash, data, d->arg);
+}
+
+static int get_each_chunk(
+    struct recovery_point *p, struct delivery *d, struct tally_errmsg *msg)
 {
 	uint8_t *buf = tally_try_alloc(BLOB_CHUNK);
-	int rc = buf ? 0 : write_failed(b, TALLY_ENOMEM);
+	int rc = buf ? 0 : tally_fail(msg, TALLY_ENOMEM, "out of memory");
 
-	for (size_t i = 0; rc == 0 && i < b->blobs.count; i++) {
-		const uint8_t *hash = b->blobs.hashes.p + i * BLOB_HASH_LEN;
+	for (size_t i = 0; rc == 0 && i < d->count; i++) {
+		const uint8_t *hash = d->hashes + i * BLOB_HASH_LEN;
 		uint32_t len;
 
-		rc = b->point->get_chunk(b->point, hash, buf, &len, b->msg);
-		if (rc == 0)
-			rc = on_chunk(hash, tally_bytes(buf, len), b);
+		rc = p->get_chunk(p, hash, buf, &len, msg);
+		if (rc == 0) {
+			rc = deliver(hash, tally_bytes(buf, len), d);
+		} else if (rc == TALLY_ENODATA) {
+			d->result->lost_chunks++;
+			d->delivered++;
+			rc = 0;
+		}
 	}
 	free(buf);
 	return rc;
 }
 
-static int build_chunks(struct build *b)
+int recovery_each_chunk(struct recovery_point *p, struct tally_buf *hashes,
+    recovery_chunk_fn fn, void *arg, struct recovery_result *result,
+    struct tally_errmsg *msg)
 {
-	struct recovery_point *p = b->point;
-	struct tally_path dir;
+	struct delivery d = {
+	    .hashes = hashes->p, .fn = fn, .arg = arg, .result = result};
 	int rc;
 
-	if (backup_blobs_complete(&b->blobs))
+	if (hashes->err)
+		return tally_fail(msg, hashes->err, "out of memory");
+	if (!hashes->len)
 		return 0;
-	rc = tally_file_join(b->dir, RECOVERY_BLOBS, &dir, b->msg);
-	if (rc == 0)
+	d.count = chunk_sort(hashes->p, hashes->len / BLOB_HASH_LEN);
+	d.is_delivered = tally_alloc(d.count);
+	rc = p->scan_chunks ? p->scan_chunks(p, deliver, &d, msg)
+			    : get_each_chunk(p, &d, msg);
+	if (rc == 0 && d.delivered != d.count)
+		rc = tally_fail(msg, TALLY_ECORRUPT,
+		    "%s: blob chunks are missing", p->name);
+	free(d.is_delivered);
+	return rc;
+}
+
+static int on_chunk(const uint8_t *hash, struct tally_bytes data, void *arg)
+{
+	struct build *b = arg;
+	struct tally_path dir;
+	int rc = 0;
+
+	if (job_is_cancelled(b->opts->progress))
+		return tally_fail(b->msg, TALLY_EINTR, "cancelled");
+	if (b->opts->on_chunk)
+		return b->opts->on_chunk(hash, data, b->opts->arg);
+	if (!b->chunks &&
+	    !(rc = tally_file_join(b->dir, RECOVERY_BLOBS, &dir, b->msg)))
 		rc = chunks_open(dir.s, 0, &b->chunks, b->msg);
 	if (rc)
 		return rc;
-	rc = p->scan_chunks ? p->scan_chunks(p, on_chunk, b, b->msg)
-			    : get_each_chunk(b);
-	chunks_close(b->chunks);
-	if (rc == 0 && !backup_blobs_complete(&b->blobs))
-		rc = tally_fail(b->msg, TALLY_ECORRUPT,
-		    "%s: blob chunks are missing", p->name);
-	return rc;
+	rc = chunk_put(b->chunks, hash, data);
+	return rc ? write_failed(b, rc) : 0;
+}
+
+/* --- points */
+
+void recovery_close(struct recovery_point *p)
+{
+	struct repo *repo = p ? p->repo : NULL,
+		    *outer = p ? p->outer_repo : NULL;
+
+	if (p)
+		p->close(p);
+	repo_close(repo);
+	repo_close(outer);
 }
 
 int recovery_materialize(struct recovery_point *p, const char *dir,
@@ -171,15 +239,17 @@ int recovery_materialize(struct recovery_point *p, const char *dir,
 
 	tally_assert(opts->tenant || !opts->prefix);
 	if (opts->progress) {
-		backup_progress_set(&opts->progress->entries_done, 0);
-		backup_progress_set(
-		    &opts->progress->entries_total, p->state.entries);
+		opts->progress->done = 0;
+		opts->progress->total = p->state.entries;
 	}
-	backup_blobs_init(&b.blobs);
+	tally_buf_init(&b.hashes, SIZE_MAX);
 	rc = build_store(&b);
 	if (rc == 0)
-		rc = build_chunks(&b);
-	backup_blobs_fini(&b.blobs);
+		rc = recovery_each_chunk(
+		    p, &b.hashes, on_chunk, &b, &b.result, msg);
+	if (b.chunks)
+		chunks_close(b.chunks);
+	tally_buf_fini(&b.hashes);
 	if (rc == 0)
 		*out = b.result;
 	return rc;
@@ -224,9 +294,7 @@ static int scan_db(struct store_txn *txn, enum store_db db,
 int recovery_scan_store(struct store_txn *txn, recovery_record_fn fn, void *arg,
     struct tally_errmsg *msg)
 {
-	int rc = 0;
+	int rc = scan_db(txn, STORE_TENANT, fn, arg, msg);
 
-	for (size_t i = 0; rc == 0 && i < BACKUP_DB_COUNT; i++)
-		rc = scan_db(txn, backup_dbs[i].db, fn, arg, msg);
-	return rc;
+	return rc ? rc : scan_db(txn, STORE_ENTRY, fn, arg, msg);
 }

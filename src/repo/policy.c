@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* When bases and marks are due, what has expired, and which segments to merge. */
+/* When bases and marks are due, what has expired, and which segments to merge.
+ */
 #include <config.h>
 
 #include "repo/policy.h"
@@ -11,7 +12,8 @@
 
 enum {
 	BASE_JOURNAL_BYTES = 64 << 20, /* justify a new base */
-	/* Reading an object costs about as much as replaying this many bytes. */
+	/* Reading an object costs about as much as replaying this many bytes.
+	 */
 	SEGMENT_COST_MIN = 16 << 10,
 	MERGE_RAW_MAX = 256 << 10, /* of each part */
 	/* Marks follow a change closely for this long, and are then rare enough
@@ -20,9 +22,11 @@ enum {
 	MARK_IDLE_S = 360,
 };
 
-static bool is_older(tally_nsec created_ns, tally_nsec max_age_ns, struct repo_time now)
+static bool is_older(
+    tally_nsec created_ns, tally_nsec max_age_ns, struct repo_time now)
 {
-	return max_age_ns && now.is_confirmed && created_ns <= now.ns - max_age_ns;
+	return max_age_ns && now.is_confirmed &&
+	       created_ns <= now.ns - max_age_ns;
 }
 
 static bool is_own_backup(const struct manifest *m, const uint8_t *cluster)
@@ -31,7 +35,8 @@ static bool is_own_backup(const struct manifest *m, const uint8_t *cluster)
 }
 
 bool policy_backup_is_expired(const struct catalog *c, size_t i,
-    const uint8_t *cluster, const struct repo_limits *limits, struct repo_time now)
+    const uint8_t *cluster, const struct repo_limits *limits,
+    struct repo_time now)
 {
 	const struct manifest *m = &c->items[i];
 	size_t newer = 0;
@@ -39,13 +44,17 @@ bool policy_backup_is_expired(const struct catalog *c, size_t i,
 	if (!is_own_backup(m, cluster))
 		return false;
 	while (++i < c->count)
-		newer += is_own_backup(&c->items[i], cluster) && c->items[i].status == BACKUP_COMPLETE &&
+		newer += is_own_backup(&c->items[i], cluster) &&
+			 c->items[i].status == BACKUP_COMPLETE &&
 			 strcmp(c->items[i].tenant, m->tenant) == 0;
-	return newer && ((limits->keep && newer >= limits->keep) || is_older(m->created_ns, limits->backup_max_age_ns, now));
+	return newer &&
+	       ((limits->keep && newer >= limits->keep) ||
+		   is_older(m->created_ns, limits->backup_max_age_ns, now));
 }
 
-const struct manifest *policy_oldest_base(const struct catalog *c, const struct survey *s,
-    const struct repo_limits *limits, struct repo_time now, bool *out_is_cut)
+const struct manifest *policy_oldest_base(const struct catalog *c,
+    const struct survey *s, const struct repo_limits *limits,
+    struct repo_time now, bool *out_is_cut)
 {
 	const uint64_t max_bytes = limits->archive_max_bytes;
 	const struct manifest *later = NULL;
@@ -55,13 +64,16 @@ const struct manifest *policy_oldest_base(const struct catalog *c, const struct 
 		const struct manifest *m = &c->items[i];
 		const bool is_intact = timeline_has_base(&s->timeline, m);
 
-		if (!m->is_base || !timeline_id_eq(&m->timeline, &s->timeline.id))
+		if (!m->is_base ||
+		    !timeline_id_eq(&m->timeline, &s->timeline.id))
 			continue;
-		if (max_bytes && m->archive_bytes > max_bytes && (later || is_intact)) {
+		if (max_bytes && m->archive_bytes > max_bytes &&
+		    (later || is_intact)) {
 			*out_is_cut = true;
 			return later ? later : m;
 		}
-		if (is_intact && is_older(m->created_ns, limits->archive_max_age_ns, now))
+		if (is_intact &&
+		    is_older(m->created_ns, limits->archive_max_age_ns, now))
 			return m;
 		if (is_intact)
 			later = m;
@@ -69,12 +81,15 @@ const struct manifest *policy_oldest_base(const struct catalog *c, const struct 
 	return NULL;
 }
 
-const struct manifest *policy_newest_base(const struct catalog *c, const struct timeline *t)
+const struct manifest *policy_newest_base(
+    const struct catalog *c, const struct timeline *t)
 {
 	const struct manifest *newest = NULL;
 
 	for (size_t i = 0; i < c->count; i++)
-		if (timeline_has_base(t, &c->items[i]) && (!newest || c->items[i].state.revision >= newest->state.revision))
+		if (timeline_has_base(t, &c->items[i]) &&
+		    (!newest ||
+			c->items[i].state.revision >= newest->state.revision))
 			newest = &c->items[i];
 	return newest;
 }
@@ -90,7 +105,8 @@ bool policy_base_is_due(const struct catalog *c, const struct survey *s,
 
 	if (!base || revision <= base->state.revision)
 		return !base;
-	for (const struct segment *g = t->segments; g != t->segments + t->count; g++) {
+	for (const struct segment *g = t->segments; g != t->segments + t->count;
+	     g++) {
 		if (g->last <= base->state.revision)
 			continue;
 		cost += MAX(g->size, SEGMENT_COST_MIN);
@@ -104,10 +120,13 @@ bool policy_base_is_due(const struct catalog *c, const struct survey *s,
 }
 
 /* Report whether a base lies after revision low and before high. */
-static bool has_base_between(const struct catalog *c, const struct timeline *t, uint64_t low, uint64_t high)
+static bool has_base_between(const struct catalog *c, const struct timeline *t,
+    uint64_t low, uint64_t high)
 {
 	for (size_t i = 0; i < c->count; i++)
-		if (timeline_has_base(t, &c->items[i]) && c->items[i].state.revision > low && c->items[i].state.revision < high)
+		if (timeline_has_base(t, &c->items[i]) &&
+		    c->items[i].state.revision > low &&
+		    c->items[i].state.revision < high)
 			return true;
 	return false;
 }
@@ -120,11 +139,16 @@ bool policy_find_merge(const struct catalog *c, const struct timeline *t,
 	while (*from + 1 < t->count) {
 		const struct segment *s = &t->segments[(*from)++];
 
-		if (n && (s->level != out[0]->level || s->first != out[n - 1]->last + 1 ||
-			     (s->previous_clock_ns && s->previous_clock_ns != out[n - 1]->clock_ns) ||
-			     has_base_between(c, t, out[0]->first - 1, s->last)))
+		if (n &&
+		    (s->level != out[0]->level ||
+			s->first != out[n - 1]->last + 1 ||
+			(s->previous_clock_ns &&
+			    s->previous_clock_ns != out[n - 1]->clock_ns) ||
+			has_base_between(c, t, out[0]->first - 1, s->last)))
 			n = 0;
-		if (s->is_damaged || s->frames != 1 || s->raw_bytes > MERGE_RAW_MAX || s->level + 1 == SEGMENT_LEVELS)
+		if (s->is_damaged || s->frames != 1 ||
+		    s->raw_bytes > MERGE_RAW_MAX ||
+		    s->level + 1 == SEGMENT_LEVELS)
 			n = 0;
 		else
 			out[n++] = s;
@@ -139,5 +163,7 @@ tally_nsec policy_mark_due_ns(tally_nsec changed_ns, tally_nsec marked_ns)
 	const tally_nsec idle_ns = MAX(marked_ns - changed_ns, 0);
 
 	return changed_ns + idle_ns +
-	       (idle_ns / NS_PER_S < MARK_RECENT_S ? MAX(idle_ns / 4, NS_PER_S) : (tally_nsec)MARK_IDLE_S * NS_PER_S);
+	       (idle_ns / NS_PER_S < MARK_RECENT_S
+		       ? MAX(idle_ns / 4, NS_PER_S)
+		       : (tally_nsec)MARK_IDLE_S * NS_PER_S);
 }

@@ -38,7 +38,8 @@ const struct manifest *policy_oldest_base(const struct catalog *c,
     struct repo_time now, bool *out_is_cut);
 
 /* Return the intact base with the highest revision, or NULL. */
-const struct manifest *policy_newest_base(const struct catalog *c, const struct timeline *t);
+const struct manifest *policy_newest_base(
+    const struct catalog *c, const struct timeline *t);
 /* Report whether the age of the newest base, or the amount of journal after it,
  * calls for a new one. revision is the store's. */
 bool policy_base_is_due(const struct catalog *c, const struct survey *s,

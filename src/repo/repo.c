@@ -126,7 +126,8 @@ struct repo_cluster_hex repo_cluster_hex(const uint8_t *cluster)
 {
 	struct repo_cluster_hex hex;
 
-	(void)sodium_bin2hex(hex.s, sizeof(hex.s), cluster, STORE_CLUSTER_ID_LEN);
+	(void)sodium_bin2hex(
+	    hex.s, sizeof(hex.s), cluster, STORE_CLUSTER_ID_LEN);
 	return hex;
 }
 
@@ -139,7 +140,8 @@ struct repo_name repo_name(const struct timeline_id *t, const char *fmt, ...)
 
 	if (timeline_is_sealed(t)) {
 		key[0] = '-';
-		(void)sodium_bin2hex(key + 1, sizeof(key) - 1, t->key, sizeof(t->key));
+		(void)sodium_bin2hex(
+		    key + 1, sizeof(key) - 1, t->key, sizeof(t->key));
 	}
 	len = (size_t)snprintf(name.s, sizeof(name.s), TIMELINE_PREFIX "%s%s/",
 	    repo_cluster_hex(t->cluster).s, key);
@@ -164,20 +166,22 @@ const char *repo_parse_timeline(const char *name, struct timeline_id *out)
 	    !repo_parse_hex(name + len, out->cluster, sizeof(out->cluster)))
 		return NULL;
 	name += len + 2 * sizeof(out->cluster);
-	if (*name == '-' && repo_parse_hex(name + 1, out->key, sizeof(out->key)) &&
+	if (*name == '-' &&
+	    repo_parse_hex(name + 1, out->key, sizeof(out->key)) &&
 	    timeline_is_sealed(out))
 		name += 1 + 2 * sizeof(out->key);
 	return *name == '/' ? name + 1 : NULL;
 }
 
 /* Make the keys of secret number i current. */
-static int select_secret(struct repo *r, size_t i, const uint8_t *cluster,
-    struct tally_errmsg *msg)
+static int select_secret(
+    struct repo *r, size_t i, const uint8_t *cluster, struct tally_errmsg *msg)
 {
 	int err = crypt_subkeys(r->opts.key, i, cluster, &r->keys);
 
 	if (err == TALLY_ENOMEM)
-		return tally_fail(msg, err, "out of memory while deriving the key");
+		return tally_fail(
+		    msg, err, "out of memory while deriving the key");
 	if (!err) {
 		memcpy(r->keys_of.cluster, cluster, STORE_CLUSTER_ID_LEN);
 		memcpy(r->keys_of.key, r->keys.id, CRYPT_ID_LEN);
@@ -217,12 +221,14 @@ int repo_select_keys(
 				 "--allow-plaintext or backup.allow_plaintext");
 	if (!r->opts.key)
 		return tally_fail(msg, TALLY_EAUTH,
-		    "it is encrypted, and its key file or passphrase is required");
+		    "it is encrypted, and its key file or passphrase is "
+		    "required");
 	for (size_t i = 0; !err && !timeline_id_eq(t, &r->keys_of); i++)
 		err = select_secret(r, i, t->cluster, msg);
 	return err == TALLY_ENOTFOUND
 		   ? tally_fail(msg, TALLY_EAUTH,
-			 "wrong key or passphrase: it was encrypted with another "
+			 "wrong key or passphrase: it was encrypted with "
+			 "another "
 			 "one; see --old-key-files and backup.old_key_files")
 		   : err;
 }
@@ -270,7 +276,8 @@ int frame_compress(struct repo *r, struct tally_bytes raw,
 	p = tally_buf_room(&r->packed, bound);
 	if (!p || !r->compressor)
 		return no_memory(msg);
-	len = ZSTD_compressCCtx(r->compressor, p, bound, raw.p, raw.len, r->opts.level);
+	len = ZSTD_compressCCtx(
+	    r->compressor, p, bound, raw.p, raw.len, r->opts.level);
 	if (ZSTD_isError(len))
 		return no_memory(msg);
 	if (len < raw.len)
@@ -284,7 +291,8 @@ struct associated {
 	size_t len;
 };
 
-static void associate(const uint8_t *head, const char *context, struct associated *out)
+static void associate(
+    const uint8_t *head, const char *context, struct associated *out)
 {
 	const size_t len = strlen(context);
 
@@ -312,13 +320,14 @@ static void seal(const struct crypt_subkeys *keys, const struct associated *ad,
 {
 	crypto_generichash_state h;
 
-	(void)crypto_generichash_init(&h, keys->nonce, CRYPT_KEY_LEN, NONCE_LEN);
+	(void)crypto_generichash_init(
+	    &h, keys->nonce, CRYPT_KEY_LEN, NONCE_LEN);
 	(void)crypto_generichash_update(&h, ad->p, ad->len);
 	(void)crypto_generichash_update(&h, payload.p, payload.len);
 	(void)crypto_generichash_final(&h, frame + AT_NONCE, NONCE_LEN);
 	(void)crypto_aead_xchacha20poly1305_ietf_encrypt(frame + FRAME_HEAD_LEN,
-	    NULL, payload.p, payload.len, ad->p, ad->len, NULL, frame + AT_NONCE,
-	    keys->seal);
+	    NULL, payload.p, payload.len, ad->p, ad->len, NULL,
+	    frame + AT_NONCE, keys->seal);
 }
 
 int frame_wrap(struct repo *r, const struct timeline_id *t, const char *context,
@@ -326,17 +335,20 @@ int frame_wrap(struct repo *r, const struct timeline_id *t, const char *context,
     struct tally_errmsg *msg)
 {
 	const bool is_sealed = timeline_is_sealed(t);
-	const size_t len = FRAME_HEAD_LEN + payload.len + (is_sealed ? TAG_LEN : 0);
+	const size_t len =
+	    FRAME_HEAD_LEN + payload.len + (is_sealed ? TAG_LEN : 0);
 	struct associated ad;
 	uint8_t *p;
 	int err;
 
 	if (!is_sealed && r->opts.key)
-		return tally_fail(msg, TALLY_EAUTH, "refusing to write %s without encryption", context);
+		return tally_fail(msg, TALLY_EAUTH,
+		    "refusing to write %s without encryption", context);
 	if ((err = repo_select_keys(r, t, msg)))
 		return err;
 	if (raw_len > FRAME_RAW_MAX)
-		return tally_fail(msg, TALLY_ETOOBIG, "%s is too large", context);
+		return tally_fail(
+		    msg, TALLY_ETOOBIG, "%s is too large", context);
 	if (!(p = tally_buf_room(out, len)))
 		return no_memory(msg);
 	if (!payload.len)
@@ -365,7 +377,8 @@ int frame_encode(struct repo *r, const struct timeline_id *t,
 	struct tally_bytes payload;
 	int err = frame_compress(r, raw, &payload, msg);
 
-	return err ? err : frame_wrap(r, t, context, payload, raw.len, out, msg);
+	return err ? err
+		   : frame_wrap(r, t, context, payload, raw.len, out, msg);
 }
 
 /* Verify a whole frame. Returns 0, TALLY_ECORRUPT or TALLY_ENOMEM. */
@@ -379,20 +392,23 @@ static int unwrap(struct repo *r, const struct frame_head *head,
 	*out = tally_bytes(frame.p + FRAME_HEAD_LEN, head->payload_len);
 	if (!timeline_is_sealed(&head->timeline)) {
 		checksum(&ad, *out, sum);
-		return memcmp(sum, frame.p + AT_NONCE, NONCE_LEN) ? TALLY_ECORRUPT : 0;
+		return memcmp(sum, frame.p + AT_NONCE, NONCE_LEN)
+			   ? TALLY_ECORRUPT
+			   : 0;
 	}
 	tally_buf_reset(&r->packed);
 	if (!(p = tally_buf_room(&r->packed, out->len + 1)))
 		return TALLY_ENOMEM;
 	if (crypto_aead_xchacha20poly1305_ietf_decrypt(p, NULL, NULL, out->p,
-		out->len + TAG_LEN, ad.p, ad.len, frame.p + AT_NONCE, r->keys.seal))
+		out->len + TAG_LEN, ad.p, ad.len, frame.p + AT_NONCE,
+		r->keys.seal))
 		return TALLY_ECORRUPT;
 	out->p = p;
 	return 0;
 }
 
-static int decompress(struct repo *r, struct tally_bytes payload, size_t raw_len,
-    struct tally_buf *raw)
+static int decompress(struct repo *r, struct tally_bytes payload,
+    size_t raw_len, struct tally_buf *raw)
 {
 	uint8_t *p;
 
@@ -407,7 +423,8 @@ static int decompress(struct repo *r, struct tally_bytes payload, size_t raw_len
 		return TALLY_ENOMEM;
 	if (!(p = tally_buf_room(raw, raw_len)))
 		return raw->err;
-	if (ZSTD_decompressDCtx(r->decompressor, p, raw_len, payload.p, payload.len) != raw_len)
+	if (ZSTD_decompressDCtx(
+		r->decompressor, p, raw_len, payload.p, payload.len) != raw_len)
 		return TALLY_ECORRUPT;
 	raw->len = raw_len;
 	return 0;
@@ -422,18 +439,22 @@ int frame_decode(struct repo *r, const struct timeline_id *t,
 	int err = frame_peek(tally_bytes(in->p, in->left), &head);
 
 	if (err == TALLY_EVERSION)
-		return tally_fail(msg, err, "%s was written by a later version", context);
-	if (!err && (head.len > in->left || (t && !timeline_id_eq(t, &head.timeline))))
+		return tally_fail(
+		    msg, err, "%s was written by a later version", context);
+	if (!err &&
+	    (head.len > in->left || (t && !timeline_id_eq(t, &head.timeline))))
 		err = TALLY_ECORRUPT;
 	if (!err && (err = repo_select_keys(r, &head.timeline, msg)))
 		return err;
 	if (!err)
-		err = unwrap(r, &head, context, rd_bytes(in, head.len), &payload);
+		err =
+		    unwrap(r, &head, context, rd_bytes(in, head.len), &payload);
 	if (!err && raw)
 		err = decompress(r, payload, head.raw_len, raw);
 	if (err == TALLY_ENOMEM)
 		return no_memory(msg);
-	return err ? tally_fail(msg, TALLY_ECORRUPT, "%s is corrupt: it fails its %s",
-			 context, r->opts.key ? "authentication" : "checksum")
+	return err ? tally_fail(msg, TALLY_ECORRUPT,
+			 "%s is corrupt: it fails its %s", context,
+			 r->opts.key ? "authentication" : "checksum")
 		   : 0;
 }

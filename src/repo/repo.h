@@ -67,7 +67,7 @@ struct repo {
 	struct timeline_id keys_of;
 	struct crypt_subkeys keys;
 	struct tally_buf damaged; /* struct repo_name of corrupt objects */
-	struct repo_lock *lock; /* renewed by reads and writes of chunks */
+	struct repo_lock *lock;   /* renewed by reads and writes of chunks */
 	uint64_t faults;          /* corrupt or missing objects seen */
 	bool is_writing;          /* reads do not count as progress */
 	struct repo_lock_sighting {

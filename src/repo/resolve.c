@@ -24,7 +24,8 @@ struct search {
 	struct repo_choice *choice;
 	bool is_found;
 
-	/* Of the archive: its newest range, and the last revision with a trace. */
+	/* Of the archive: its newest range, and the last revision with a trace.
+	 */
 	struct timeline_range newest;
 	uint64_t end;
 	struct timeline_range shown[SHOWN_MAX]; /* a ring */
@@ -37,10 +38,12 @@ struct position {
 	size_t site, next;
 };
 
-static struct manifest *next_manifest(const struct search *s, struct position *at)
+static struct manifest *next_manifest(
+    const struct search *s, struct position *at)
 {
 	for (; at->site < s->count; at->site++, at->next = 0)
-		if (s->sites[at->site].repo && at->next < s->sites[at->site].catalog.count)
+		if (s->sites[at->site].repo &&
+		    at->next < s->sites[at->site].catalog.count)
 			return &s->sites[at->site].catalog.items[at->next++];
 	return NULL;
 }
@@ -57,7 +60,8 @@ static bool has_no_cluster(const struct manifest *m)
 
 static bool is_label(const struct search *s, const struct manifest *m)
 {
-	return m->is_trusted && !m->is_base && strcmp(m->label, s->query->name) == 0;
+	return m->is_trusted && !m->is_base &&
+	       strcmp(m->label, s->query->name) == 0;
 }
 
 static void choose(struct search *s, size_t site, const struct manifest *m)
@@ -80,19 +84,29 @@ static const char *first_unreachable(const struct search *s)
 static int not_found(const struct search *s)
 {
 	const struct repo_query *q = s->query;
-	const char *down = first_unreachable(s), *where = s->count == 1 ? s->sites->name : "the location";
+	const char *down = first_unreachable(s),
+		   *where = s->count == 1 ? s->sites->name : "the location";
 	char cluster[64] = "";
 
 	if (q->cluster)
-		(void)snprintf(cluster, sizeof(cluster), " of cluster %s", repo_cluster_hex(q->cluster).s);
+		(void)snprintf(cluster, sizeof(cluster), " of cluster %s",
+		    repo_cluster_hex(q->cluster).s);
 	if (q->kind == REPO_NAME)
-		return tally_fail(s->msg, TALLY_ENOTFOUND, "backup \"%.64s\" not found%s%s; see `tally backup list`",
-		    q->name, down ? ", and a location is unreachable: " : "", down ? down : "");
+		return tally_fail(s->msg, TALLY_ENOTFOUND,
+		    "backup \"%.64s\" not found%s%s; see `tally backup list`",
+		    q->name, down ? ", and a location is unreachable: " : "",
+		    down ? down : "");
 	if (q->kind != REPO_NEWEST && q->kind != REPO_NEWEST_BACKUP)
-		return tally_fail(s->msg, TALLY_ENOTFOUND, "%s holds no archive%s", where, cluster);
+		return tally_fail(s->msg, TALLY_ENOTFOUND,
+		    "%s holds no archive%s", where, cluster);
 	if (q->tenant)
-		return tally_fail(s->msg, TALLY_ENOTFOUND, "%s holds no backups%s with tenant \"%s\"; see `tally backup list`", where, cluster, q->tenant);
-	return tally_fail(s->msg, TALLY_ENOTFOUND, "%s holds no backups%s with all tenants; see `tally backup list`", where, cluster);
+		return tally_fail(s->msg, TALLY_ENOTFOUND,
+		    "%s holds no backups%s with tenant \"%s\"; see `tally "
+		    "backup list`",
+		    where, cluster, q->tenant);
+	return tally_fail(s->msg, TALLY_ENOTFOUND,
+	    "%s holds no backups%s with all tenants; see `tally backup list`",
+	    where, cluster);
 }
 
 /* --- the cluster */
@@ -108,7 +122,8 @@ static bool is_candidate(const struct search *s, const struct manifest *m)
 
 /* Collect the newest manifest of each cluster, a trusted one if possible. The
  * caller frees *out. */
-static size_t list_clusters(const struct search *s, const struct manifest ***out)
+static size_t list_clusters(
+    const struct search *s, const struct manifest ***out)
 {
 	struct position at = {0, 0};
 	const struct manifest *m, **list = NULL;
@@ -122,15 +137,20 @@ static size_t list_clusters(const struct search *s, const struct manifest ***out
 		while (i < n && !is_cluster(list[i], m->timeline.cluster))
 			i++;
 		if (i == n)
-			list = tally_realloc(list, ++n * sizeof(struct manifest *)), list[i] = m;
-		else if (m->is_trusted > list[i]->is_trusted || (m->is_trusted == list[i]->is_trusted && strcmp(m->id, list[i]->id) > 0))
+			list = tally_realloc(
+			    list, ++n * sizeof(struct manifest *)),
+			list[i] = m;
+		else if (m->is_trusted > list[i]->is_trusted ||
+			 (m->is_trusted == list[i]->is_trusted &&
+			     strcmp(m->id, list[i]->id) > 0))
 			list[i] = m;
 	}
 	*out = list;
 	return n;
 }
 
-static int refuse_clusters(const struct search *s, const struct manifest *const *list, size_t n)
+static int refuse_clusters(
+    const struct search *s, const struct manifest *const *list, size_t n)
 {
 	struct tally_buf text;
 
@@ -140,25 +160,32 @@ static int refuse_clusters(const struct search *s, const struct manifest *const 
 		char time[32];
 
 		tally_clock_rfc3339(m->created_ns, time);
-		tally_buf_printf(&text, "%s%s (", i ? ", " : "", repo_cluster_hex(m->timeline.cluster).s);
+		tally_buf_printf(&text, "%s%s (", i ? ", " : "",
+		    repo_cluster_hex(m->timeline.cluster).s);
 		if (m->is_trusted)
-			tally_buf_printf(&text, "%" PRIu64 " entries at %s", m->state.entries, time);
+			tally_buf_printf(&text, "%" PRIu64 " entries at %s",
+			    m->state.entries, time);
 		else
-			tally_buf_str(&text, "encrypted with a key that was not given");
+			tally_buf_str(
+			    &text, "encrypted with a key that was not given");
 		if (m->ancestry.count)
-			tally_buf_printf(&text, ", restored from %.8s", repo_cluster_hex(m->ancestry.items[0]).s);
+			tally_buf_printf(&text, ", restored from %.8s",
+			    repo_cluster_hex(m->ancestry.items[0]).s);
 		tally_buf_u8(&text, ')');
 	}
 	(void)tally_fail(s->msg, 0,
-	    "%zu clusters have used this location; see `tally backup status`, and choose one with --cluster: %.*s%s",
-	    n, (int)text.len, (const char *)text.p, n > SHOWN_MAX ? ", ..." : "");
+	    "%zu clusters have used this location; see `tally backup status`, "
+	    "and choose one with --cluster: %.*s%s",
+	    n, (int)text.len, (const char *)text.p,
+	    n > SHOWN_MAX ? ", ..." : "");
 	tally_buf_fini(&text);
 	return TALLY_EINVAL;
 }
 
 /* Get the last revision that a cluster shares with all others, if they descend
  * from it. */
-static bool find_shared(const struct manifest *const *list, size_t n, size_t root, uint64_t *out)
+static bool find_shared(
+    const struct manifest *const *list, size_t n, size_t root, uint64_t *out)
 {
 	*out = UINT64_MAX;
 	for (size_t i = 0; i < n; i++) {
@@ -183,29 +210,37 @@ static int find_id(struct search *s)
 	const struct manifest *m;
 
 	while ((m = next_manifest(s, &at)))
-		if (!m->is_base && strcmp(m->id, s->query->name) == 0 && (!s->is_found || m->status < s->choice->manifest.status))
+		if (!m->is_base && strcmp(m->id, s->query->name) == 0 &&
+		    (!s->is_found || m->status < s->choice->manifest.status))
 			choose(s, at.site, m);
 	return s->is_found ? 0 : not_found(s);
 }
 
 /* Report whether a backup could serve the query. */
-static bool is_eligible(const struct search *s, const struct manifest *m, const char *tenant)
+static bool is_eligible(
+    const struct search *s, const struct manifest *m, const char *tenant)
 {
 	const struct repo_query *q = s->query;
 
-	if (m->is_base || !manifest_is_of(m, s->cluster) || (*m->tenant && (!tenant || strcmp(m->tenant, tenant) != 0)))
+	if (m->is_base || !manifest_is_of(m, s->cluster) ||
+	    (*m->tenant && (!tenant || strcmp(m->tenant, tenant) != 0)))
 		return false;
-	return q->kind == REPO_NAME ? is_label(s, m) : q->kind != REPO_REVISION || m->state.revision == q->revision;
+	return q->kind == REPO_NAME ? is_label(s, m)
+				    : q->kind != REPO_REVISION ||
+					  m->state.revision == q->revision;
 }
 
 /* Return the newest backup that is complete, or that is not. */
-static const struct manifest *find_backup(const struct search *s, const char *tenant, bool is_complete, size_t *out_site)
+static const struct manifest *find_backup(const struct search *s,
+    const char *tenant, bool is_complete, size_t *out_site)
 {
 	struct position at = {0, 0};
 	const struct manifest *m, *best = NULL;
 
 	while ((m = next_manifest(s, &at))) {
-		if (!is_eligible(s, m, tenant) || (m->status == BACKUP_COMPLETE) != is_complete || (best && strcmp(m->id, best->id) <= 0))
+		if (!is_eligible(s, m, tenant) ||
+		    (m->status == BACKUP_COMPLETE) != is_complete ||
+		    (best && strcmp(m->id, best->id) <= 0))
 			continue;
 		best = m;
 		*out_site = at.site;
@@ -231,20 +266,25 @@ static int find_label_scope(const struct search *s, const char **out)
 		*out = m->tenant;
 	}
 	return other ? tally_fail(s->msg, TALLY_EINVAL,
-			   "backups of the tenants \"%s\" and \"%s\" have this label; name the tenant or an ID", other, *out)
+			   "backups of the tenants \"%s\" and \"%s\" have this "
+			   "label; name the tenant or an ID",
+			   other, *out)
 		     : 0;
 }
 
 /* The newer state has the higher revision and the later clock, unless the data
  * directory was rolled back between the two. */
-static int compare_with_archive(struct search *s, const struct manifest *m, bool *out_is_newer)
+static int compare_with_archive(
+    struct search *s, const struct manifest *m, bool *out_is_newer)
 {
 	*out_is_newer = m->state.revision > s->newest.last;
-	if (m->state.revision == s->newest.last || *out_is_newer == (m->state.clock_ns > s->newest.clock_ns))
+	if (m->state.revision == s->newest.last ||
+	    *out_is_newer == (m->state.clock_ns > s->newest.clock_ns))
 		return 0;
 	return tally_fail(s->msg, TALLY_EINVAL,
-	    "the cluster was rolled back, so either backup %s (revision %" PRIu64
-	    ") or the archive (revision %" PRIu64 ") may be meant; name the ID or use --revision",
+	    "the cluster was rolled back, so either backup %s (revision "
+	    "%" PRIu64 ") or the archive (revision %" PRIu64
+	    ") may be meant; name the ID or use --revision",
 	    m->id, m->state.revision, s->newest.last);
 }
 
@@ -254,7 +294,9 @@ static int search_backups(struct search *s)
 	const struct manifest *best, *corrupt;
 	size_t site = 0, corrupt_site = 0;
 	bool is_newer = true;
-	int err = s->query->kind == REPO_NAME && !tenant ? find_label_scope(s, &tenant) : 0;
+	int err = s->query->kind == REPO_NAME && !tenant
+		      ? find_label_scope(s, &tenant)
+		      : 0;
 
 	best = find_backup(s, tenant, true, &site);
 	corrupt = find_backup(s, tenant, false, &corrupt_site);
@@ -269,9 +311,15 @@ static int search_backups(struct search *s)
 	if (!s->is_found && s->query->kind == REPO_NAME)
 		choose(s, corrupt_site, corrupt);
 	else if (!s->is_found)
-		return tally_fail(s->msg, TALLY_ECORRUPT, "backup %s is corrupt, and no other is usable: %s", corrupt->id, corrupt->error.text);
-	else if (s->choice->manifest.is_base ? corrupt->state.revision > s->choice->revision : strcmp(corrupt->id, s->choice->manifest.id) > 0)
-		(void)tally_fail(&s->choice->warning, 0, "the newer backup %s is corrupt, and was passed over", corrupt->id);
+		return tally_fail(s->msg, TALLY_ECORRUPT,
+		    "backup %s is corrupt, and no other is usable: %s",
+		    corrupt->id, corrupt->error.text);
+	else if (s->choice->manifest.is_base
+		     ? corrupt->state.revision > s->choice->revision
+		     : strcmp(corrupt->id, s->choice->manifest.id) > 0)
+		(void)tally_fail(&s->choice->warning, 0,
+		    "the newer backup %s is corrupt, and was passed over",
+		    corrupt->id);
 	return 0;
 }
 
@@ -282,13 +330,17 @@ static bool range_serves(const struct search *s, const struct timeline_range *r)
 	const struct repo_query *q = s->query;
 
 	if (q->kind == REPO_TIME)
-		return r->first_ns <= q->time_ns && q->time_ns <= r->last_ns && r->first <= s->choice->revision_max;
+		return r->first_ns <= q->time_ns && q->time_ns <= r->last_ns &&
+		       r->first <= s->choice->revision_max;
 	if (q->kind == REPO_REVISION)
-		return r->first <= q->revision && q->revision <= MIN(r->last, s->choice->revision_max);
-	return !s->is_found || r->last > s->newest.last || (r->last == s->newest.last && r->last_ns > s->newest.last_ns);
+		return r->first <= q->revision &&
+		       q->revision <= MIN(r->last, s->choice->revision_max);
+	return !s->is_found || r->last > s->newest.last ||
+	       (r->last == s->newest.last && r->last_ns > s->newest.last_ns);
 }
 
-static void choose_base(struct search *s, size_t site, const struct timeline *t, const struct timeline_range *r)
+static void choose_base(struct search *s, size_t site, const struct timeline *t,
+    const struct timeline_range *r)
 {
 	const struct repo_query *q = s->query;
 	const struct catalog *c = &s->sites[site].catalog;
@@ -296,18 +348,23 @@ static void choose_base(struct search *s, size_t site, const struct timeline *t,
 	const struct manifest *best = NULL;
 
 	for (const struct manifest *m = c->items; m != c->items + c->count; m++)
-		if (timeline_has_base(t, m) && m->state.revision >= r->first && m->state.revision <= last &&
-		    (q->kind != REPO_TIME || m->created_ns <= q->time_ns) && (!best || m->state.revision >= best->state.revision))
+		if (timeline_has_base(t, m) && m->state.revision >= r->first &&
+		    m->state.revision <= last &&
+		    (q->kind != REPO_TIME || m->created_ns <= q->time_ns) &&
+		    (!best || m->state.revision >= best->state.revision))
 			best = m;
 	tally_assert(best);
 	choose(s, site, best);
 	s->newest = *r;
 	s->choice->revision = last;
 	s->choice->stops_at_time = q->kind == REPO_TIME;
-	s->choice->time_ns = q->kind == REPO_TIME ? q->time_ns : q->kind == REPO_REVISION ? 0 : r->last_ns;
+	s->choice->time_ns = q->kind == REPO_TIME       ? q->time_ns
+			     : q->kind == REPO_REVISION ? 0
+							: r->last_ns;
 }
 
-static int search_timeline(struct search *s, size_t site, const struct timeline_id *id)
+static int search_timeline(
+    struct search *s, size_t site, const struct timeline_id *id)
 {
 	struct repo_site *at = &s->sites[site];
 	struct survey survey = {.timeline.id = *id};
@@ -315,13 +372,17 @@ static int search_timeline(struct search *s, size_t site, const struct timeline_
 	int err;
 
 	for (size_t i = 0; i < at->catalog.count; i++)
-		has_base |= at->catalog.items[i].is_base && timeline_id_eq(&at->catalog.items[i].timeline, id);
-	err = has_base ? survey_run(at->repo, &at->catalog, &survey, s->msg) : timeline_load(at->repo, NULL, &survey.timeline, s->msg);
+		has_base |= at->catalog.items[i].is_base &&
+			    timeline_id_eq(&at->catalog.items[i].timeline, id);
+	err = has_base
+		  ? survey_run(at->repo, &at->catalog, &survey, s->msg)
+		  : timeline_load(at->repo, NULL, &survey.timeline, s->msg);
 	s->end = MAX(s->end, timeline_end(&survey.timeline, &at->catalog));
 	for (size_t i = 0; !err && i < survey.range_count; i++) {
 		s->shown[s->range_count++ % SHOWN_MAX] = survey.ranges[i];
 		if (range_serves(s, &survey.ranges[i]))
-			choose_base(s, site, &survey.timeline, &survey.ranges[i]);
+			choose_base(
+			    s, site, &survey.timeline, &survey.ranges[i]);
 	}
 	survey_fini(&survey);
 	return err;
@@ -336,10 +397,12 @@ static int search_archive(struct search *s)
 		struct timeline_id *ids = NULL;
 		size_t n = 0;
 
-		if (at->repo && !(err = catalog_complete(at->repo, &at->catalog, s->cluster, s->msg)))
+		if (at->repo && !(err = catalog_complete(at->repo, &at->catalog,
+				      s->cluster, s->msg)))
 			n = survey_timelines(&at->catalog, &ids);
 		for (size_t i = 0; !err && i < n; i++)
-			if (memcmp(ids[i].cluster, s->cluster, sizeof(s->cluster)) == 0)
+			if (memcmp(ids[i].cluster, s->cluster,
+				sizeof(s->cluster)) == 0)
 				err = search_timeline(s, site, &ids[i]);
 		free(ids);
 	}
@@ -349,7 +412,8 @@ static int search_archive(struct search *s)
 /* Fail with TALLY_ERANGE, and list the newest ranges after the problem. */
 static int refuse_range(const struct search *s, const char *problem)
 {
-	const size_t first = s->range_count > SHOWN_MAX ? s->range_count - SHOWN_MAX : 0;
+	const size_t first =
+	    s->range_count > SHOWN_MAX ? s->range_count - SHOWN_MAX : 0;
 	struct tally_buf text;
 
 	tally_buf_init(&text, sizeof(s->msg->text));
@@ -360,11 +424,15 @@ static int refuse_range(const struct search *s, const char *problem)
 		/* Round inwards, so that the printed times are accepted. */
 		tally_clock_rfc3339(r->first_ns + NS_PER_MS - 1, from);
 		tally_clock_rfc3339(r->last_ns, to);
-		tally_buf_printf(&text, "%s%s to %s (revisions %" PRIu64 " to %" PRIu64 ")", i > first ? ", " : "", from, to, r->first, r->last);
+		tally_buf_printf(&text,
+		    "%s%s to %s (revisions %" PRIu64 " to %" PRIu64 ")",
+		    i > first ? ", " : "", from, to, r->first, r->last);
 	}
 	if (!s->range_count)
-		tally_buf_str(&text, "only backups, if any (see `tally backup list`)");
-	(void)tally_fail(s->msg, 0, "%s; available: %.*s%s", problem, (int)text.len, (const char *)text.p,
+		tally_buf_str(
+		    &text, "only backups, if any (see `tally backup list`)");
+	(void)tally_fail(s->msg, 0, "%s; available: %.*s%s", problem,
+	    (int)text.len, (const char *)text.p,
 	    first ? ", and older ranges (see `tally archive list`)" : "");
 	tally_buf_fini(&text);
 	return TALLY_ERANGE;
@@ -379,11 +447,17 @@ static int refuse_point(const struct search *s)
 		return not_found(s);
 	tally_clock_rfc3339(q->time_ns, time);
 	if (q->kind == REPO_REVISION)
-		(void)snprintf(problem, sizeof(problem), "revision %" PRIu64 " is outside the archive", q->revision);
-	else if (q->time_ns > s->shown[(s->range_count - 1) % SHOWN_MAX].last_ns)
-		(void)snprintf(problem, sizeof(problem), "for the newest state, omit the time: %s is outside the archive", time);
+		(void)snprintf(problem, sizeof(problem),
+		    "revision %" PRIu64 " is outside the archive", q->revision);
+	else if (q->time_ns >
+		 s->shown[(s->range_count - 1) % SHOWN_MAX].last_ns)
+		(void)snprintf(problem, sizeof(problem),
+		    "for the newest state, omit the time: %s is outside the "
+		    "archive",
+		    time);
 	else
-		(void)snprintf(problem, sizeof(problem), "%s is outside the archive", time);
+		(void)snprintf(problem, sizeof(problem),
+		    "%s is outside the archive", time);
 	return refuse_range(s, problem);
 }
 
@@ -397,15 +471,22 @@ static int check_sites(const struct search *s)
 		struct repo_site *at = &s->sites[i];
 		int err;
 
-		if (s->is_found && !m->is_base && at->has_head && !s->query->tenant && !*m->tenant && strcmp(at->head, m->id) <= 0)
+		if (s->is_found && !m->is_base && at->has_head &&
+		    !s->query->tenant && !*m->tenant &&
+		    strcmp(at->head, m->id) <= 0)
 			continue;
 		if (!at->repo)
 			return tally_fail(s->msg, TALLY_EAGAIN,
-			    "%s is unreachable, and may hold a newer backup%s%s; bring it back, or name an ID%s%s%s",
-			    at->name, *at->head ? ", such as " : "", at->head, s->is_found ? " (the newest reachable one is " : "",
+			    "%s is unreachable, and may hold a newer "
+			    "backup%s%s; bring it back, or name an ID%s%s%s",
+			    at->name, *at->head ? ", such as " : "", at->head,
+			    s->is_found ? " (the newest reachable one is " : "",
 			    s->is_found ? m->id : "", s->is_found ? ")" : "");
-		if (at->has_head && !m->is_base && s->query->kind != REPO_NAME && strcmp(at->head, m->id) > 0 &&
-		    (err = catalog_check_head(at->repo, &at->catalog, s->cluster, at->head, s->msg)))
+		if (at->has_head && !m->is_base &&
+		    s->query->kind != REPO_NAME &&
+		    strcmp(at->head, m->id) > 0 &&
+		    (err = catalog_check_head(
+			 at->repo, &at->catalog, s->cluster, at->head, s->msg)))
 			return err;
 	}
 	return 0;
@@ -419,19 +500,31 @@ static int check_unreadable(const struct search *s)
 	struct position at = {0, 0};
 	const struct manifest *m;
 
-	while (has_archive && s->choice->manifest.is_base && (m = next_manifest(s, &at)))
-		if (manifest_is_of(m, s->cluster) && m->state.revision <= s->choice->revision && strcmp(m->id, newest) > 0)
+	while (has_archive && s->choice->manifest.is_base &&
+	       (m = next_manifest(s, &at)))
+		if (manifest_is_of(m, s->cluster) &&
+		    m->state.revision <= s->choice->revision &&
+		    strcmp(m->id, newest) > 0)
 			newest = m->id;
 	at = (struct position){0, 0};
 	while ((m = next_manifest(s, &at))) {
-		if (m->is_trusted || strcmp(m->id, newest) <= 0 || (m->is_base && (!has_archive || m->status == BACKUP_CORRUPT)))
+		if (m->is_trusted || strcmp(m->id, newest) <= 0 ||
+		    (m->is_base &&
+			(!has_archive || m->status == BACKUP_CORRUPT)))
 			continue;
 		if (!is_cluster(m, s->cluster) && !has_no_cluster(m))
 			continue;
-		(void)tally_fail(s->msg, 0, "%s %s may be the newest state, but cannot be read: %s%s%s", m->is_base ? "the base" : "backup",
-		    m->id, m->error.text, s->is_found && !s->choice->manifest.is_base ? "; the newest readable backup is " : "",
-		    s->is_found && !s->choice->manifest.is_base ? s->choice->manifest.id : "");
-		return m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT : TALLY_EAUTH;
+		(void)tally_fail(s->msg, 0,
+		    "%s %s may be the newest state, but cannot be read: %s%s%s",
+		    m->is_base ? "the base" : "backup", m->id, m->error.text,
+		    s->is_found && !s->choice->manifest.is_base
+			? "; the newest readable backup is "
+			: "",
+		    s->is_found && !s->choice->manifest.is_base
+			? s->choice->manifest.id
+			: "");
+		return m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT
+						   : TALLY_EAUTH;
 	}
 	return 0;
 }
@@ -440,7 +533,9 @@ static int check_unreadable(const struct search *s)
 static int check_not_replacement(const struct search *s)
 {
 	const struct manifest **list;
-	const size_t n = s->query->ancestry && !s->choice->revision ? list_clusters(s, &list) : 0;
+	const size_t n = s->query->ancestry && !s->choice->revision
+			     ? list_clusters(s, &list)
+			     : 0;
 	const int err = n > 1 ? refuse_clusters(s, list, n) : 0;
 
 	if (n)
@@ -464,7 +559,10 @@ static int search_newest(struct search *s)
 		return err;
 	if (s->end > s->choice->revision) {
 		(void)snprintf(problem, sizeof(problem),
-		    "the archive reached revision %" PRIu64 ", but objects are missing or corrupt; name a revision or a backup", s->end);
+		    "the archive reached revision %" PRIu64
+		    ", but objects are missing or corrupt; name a revision or "
+		    "a backup",
+		    s->end);
 		return refuse_range(s, problem);
 	}
 	return s->is_found ? check_not_replacement(s) : not_found(s);
@@ -477,7 +575,8 @@ static int search_one(struct search *s)
 	const struct repo_query *q = s->query;
 	int err = q->kind == REPO_NAME ? 0 : search_archive(s);
 
-	if (!err && !s->is_found && q->kind != REPO_TIME && (q->kind == REPO_NAME || q->revision <= s->choice->revision_max))
+	if (!err && !s->is_found && q->kind != REPO_TIME &&
+	    (q->kind == REPO_NAME || q->revision <= s->choice->revision_max))
 		err = search_backups(s);
 	return err;
 }
@@ -488,7 +587,8 @@ static int search_lineage(struct search *s)
 	int err = search_one(s);
 
 	for (size_t i = 0; !err && !s->is_found && a && i < a->count; i++) {
-		struct search older = *s; /* so that a refusal shows our own ranges */
+		struct search older =
+		    *s; /* so that a refusal shows our own ranges */
 
 		memcpy(older.cluster, a->items[i], sizeof(older.cluster));
 		s->choice->revision_max = store_ancestor_last(a, i);
@@ -507,7 +607,9 @@ static int search_cluster(struct search *s, const uint8_t *cluster)
 	const enum repo_target_kind kind = s->query->kind;
 
 	memcpy(s->cluster, cluster, sizeof(s->cluster));
-	return kind == REPO_NAME || kind == REPO_TIME || kind == REPO_REVISION ? search_lineage(s) : search_newest(s);
+	return kind == REPO_NAME || kind == REPO_TIME || kind == REPO_REVISION
+		   ? search_lineage(s)
+		   : search_newest(s);
 }
 
 /* Of several clusters, only a point that all of them share is unambiguous. */
@@ -529,23 +631,33 @@ static int search_any_cluster(struct search *s)
 	s->msg = &refusal; /* before a survey changes the catalogs */
 	(void)refuse_clusters(s, list, n);
 	s->msg = msg;
-	while (root < n && !find_shared(list, n, root, &s->choice->revision_max))
+	while (
+	    root < n && !find_shared(list, n, root, &s->choice->revision_max))
 		root++;
-	if (n == 1 || (root < n && (kind == REPO_TIME || kind == REPO_REVISION)))
+	if (n == 1 ||
+	    (root < n && (kind == REPO_TIME || kind == REPO_REVISION)))
 		err = search_cluster(s, list[root]->timeline.cluster);
 	free(list);
-	return n > 1 && (err == TALLY_ERANGE || err == TALLY_ENOTFOUND) ? tally_fail(msg, TALLY_EINVAL, "%s", refusal.text) : err;
+	return n > 1 && (err == TALLY_ERANGE || err == TALLY_ENOTFOUND)
+		   ? tally_fail(msg, TALLY_EINVAL, "%s", refusal.text)
+		   : err;
 }
 
-int repo_resolve(struct repo_site *sites, size_t count, const struct repo_query *query,
-    struct repo_choice *out, struct tally_errmsg *msg)
+int repo_resolve(struct repo_site *sites, size_t count,
+    const struct repo_query *query, struct repo_choice *out,
+    struct tally_errmsg *msg)
 {
-	struct search s = {.sites = sites, .count = count, .query = query, .choice = out, .msg = msg};
+	struct search s = {.sites = sites,
+	    .count = count,
+	    .query = query,
+	    .choice = out,
+	    .msg = msg};
 
 	*out = (struct repo_choice){.revision_max = UINT64_MAX};
 	if (query->kind == REPO_NAME && !*query->name)
 		return not_found(&s);
 	if (query->kind == REPO_NAME && backup_id_valid(query->name))
 		return find_id(&s);
-	return query->cluster ? search_cluster(&s, query->cluster) : search_any_cluster(&s);
+	return query->cluster ? search_cluster(&s, query->cluster)
+			      : search_any_cluster(&s);
 }

@@ -104,19 +104,23 @@ static int window_seek(struct window *w, uint64_t revision, struct head *out)
 			return err;
 		}
 		out->len -= in.left;
-		if (out->r.revision >= revision || (err = window_take(w, out->len + out->effects_len, NULL)))
+		if (out->r.revision >= revision ||
+		    (err = window_take(w, out->len + out->effects_len, NULL)))
 			return err;
 	}
 }
 
-static int window_open(struct window *w, struct store *store, uint64_t revision, struct tally_errmsg *msg)
+static int window_open(struct window *w, struct store *store, uint64_t revision,
+    struct tally_errmsg *msg)
 {
 	int err;
 
 	*w = (struct window){.position.revision = revision, .msg = msg};
 	tally_buf_init(&w->bytes, FRAME_RAW_MAX);
 	err = store_begin_read(store, &w->txn);
-	return err ? tally_fail(msg, err, "cannot read the store: %s", tally_err_text(err)) : 0;
+	return err ? tally_fail(msg, err, "cannot read the store: %s",
+			 tally_err_text(err))
+		   : 0;
 }
 
 static void window_close(struct window *w)
@@ -126,8 +130,8 @@ static void window_close(struct window *w)
 }
 
 /* A store that merely lags has an earlier clock than the archive. */
-int segment_check_history(struct store *store, uint64_t revision, tally_nsec clock_ns,
-    bool is_exact, struct tally_errmsg *msg)
+int segment_check_history(struct store *store, uint64_t revision,
+    tally_nsec clock_ns, bool is_exact, struct tally_errmsg *msg)
 {
 	struct window w;
 	struct head h;
@@ -136,15 +140,20 @@ int segment_check_history(struct store *store, uint64_t revision, tally_nsec clo
 
 	if (!err && store_state(w.txn)->revision < revision)
 		has_diverged = store_state(w.txn)->clock_ns > clock_ns;
-	else if (!err && revision && !window_seek(&w, revision, &h) && h.r.revision == revision)
-		has_diverged = is_exact ? h.r.clock_ns != clock_ns : h.r.clock_ns > clock_ns;
+	else if (!err && revision && !window_seek(&w, revision, &h) &&
+		 h.r.revision == revision)
+		has_diverged = is_exact ? h.r.clock_ns != clock_ns
+					: h.r.clock_ns > clock_ns;
 	window_close(&w);
-	return has_diverged
-		   ? tally_fail(msg, TALLY_ESTALE,
-			 "its revision %" PRIu64 " is from another history, so this "
-			 "data directory was rolled back, or a copy of it is running; "
-			 "give it a new cluster ID with `tally recover`, or choose another location", revision)
-		   : err;
+	return has_diverged ? tally_fail(msg, TALLY_ESTALE,
+				  "its revision %" PRIu64
+				  " is from another history, so this "
+				  "data directory was rolled back, or a copy "
+				  "of it is running; "
+				  "give it a new cluster ID with `tally "
+				  "recover`, or choose another location",
+				  revision)
+			    : err;
 }
 
 /* --- frames */
@@ -158,7 +167,9 @@ static bool read_appended(struct building *b, struct journal_effect *e)
 
 	if (!b->chunk)
 		b->chunk = tally_alloc(BLOB_CHUNK);
-	if (b->appended >= APPENDED_BYTES || b->origin->get_chunk(e->key.p, b->chunk, &len, b->origin->arg) || len <= e->prefix)
+	if (b->appended >= APPENDED_BYTES ||
+	    b->origin->get_chunk(e->key.p, b->chunk, &len, b->origin->arg) ||
+	    len <= e->prefix)
 		return false;
 	chunk_hash(tally_bytes(b->chunk, e->prefix), hash);
 	e->data = tally_bytes(b->chunk + e->prefix, len - e->prefix);
@@ -168,7 +179,8 @@ static bool read_appended(struct building *b, struct journal_effect *e)
 
 /* Copy effects. Each extension either receives its appended bytes, or becomes a
  * reference to the whole chunk. */
-static int copy_effects(struct building *b, struct tally_reader in, struct tally_buf *out)
+static int copy_effects(
+    struct building *b, struct tally_reader in, struct tally_buf *out)
 {
 	tally_buf_reset(out);
 	while (in.left) {
@@ -202,7 +214,8 @@ static int flush(struct building *b)
 	while (!err && in.left) {
 		struct journal_revision r;
 
-		if ((err = journal_next_revision(&in, &r)) || (err = copy_effects(b, r.effects, &effects)))
+		if ((err = journal_next_revision(&in, &r)) ||
+		    (err = copy_effects(b, r.effects, &effects)))
 			break;
 		r.effects = tally_reader(effects.p, effects.len);
 		journal_encode_revision_head(&frame, &r);
@@ -210,7 +223,8 @@ static int flush(struct building *b)
 		err = frame.err;
 	}
 	err = err ? unreadable(b->msg, err)
-		  : segment_add_frame(b->repo, b->id, b->segment, tally_buf_bytes(&frame), &b->body, b->msg);
+		  : segment_add_frame(b->repo, b->id, b->segment,
+			tally_buf_bytes(&frame), &b->body, b->msg);
 	tally_buf_fini(&effects);
 	tally_buf_fini(&frame);
 	tally_buf_reset(&b->raw);
@@ -231,7 +245,8 @@ static int split(struct building *b, struct head h)
 		struct tally_reader in;
 		struct journal_effect e;
 
-		if ((err = window_peek(&b->window, MIN(h.effects_len, PART_BYTES), &in)))
+		if ((err = window_peek(
+			 &b->window, MIN(h.effects_len, PART_BYTES), &in)))
 			break;
 		/* The window usually ends within an effect. */
 		r->effects = tally_reader(in.p, 0);
@@ -256,8 +271,10 @@ static int fill(struct building *b, uint64_t *out_next)
 	int err = 0;
 
 	s->last = s->first - 1;
-	while (!err && b->raw.len < SEGMENT_BYTES && !(err = window_seek(&b->window, s->last + 1, &h)) &&
-	       h.r.revision == s->last + 1 && (h.effects_len <= PART_BYTES || s->last < s->first)) {
+	while (!err && b->raw.len < SEGMENT_BYTES &&
+	       !(err = window_seek(&b->window, s->last + 1, &h)) &&
+	       h.r.revision == s->last + 1 &&
+	       (h.effects_len <= PART_BYTES || s->last < s->first)) {
 		s->last++;
 		s->time_ns = h.r.time_ns;
 		s->clock_ns = h.r.clock_ns;
@@ -269,12 +286,14 @@ static int fill(struct building *b, uint64_t *out_next)
 		return err;
 	if (h.r.revision)
 		*out_next = h.r.revision;
-	return tally_fail(b->msg, TALLY_ENODATA, "revision %" PRIu64 " is not in the local journal", s->first);
+	return tally_fail(b->msg, TALLY_ENODATA,
+	    "revision %" PRIu64 " is not in the local journal", s->first);
 }
 
 /* --- chunks */
 
-static int put_chunk(struct building *b, const uint8_t *hash, struct tally_buf *repaired)
+static int put_chunk(
+    struct building *b, const uint8_t *hash, struct tally_buf *repaired)
 {
 	struct repo *r = b->repo;
 	struct repo_name name;
@@ -289,7 +308,8 @@ static int put_chunk(struct building *b, const uint8_t *hash, struct tally_buf *
 		err = object_stat(r->objects, name.s, &size, b->msg);
 	ref.size = (uint32_t)size;
 	if (err == TALLY_ENOTFOUND || (!err && size <= FRAME_HEAD_LEN))
-		err = repo_put_blob_chunk(r, b->id, b->origin, hash, &ref, b->msg);
+		err = repo_put_blob_chunk(
+		    r, b->id, b->origin, hash, &ref, b->msg);
 	tally_buf_put(&b->segment->chunks, &ref, sizeof(ref));
 	return err ? err : repo_lock_renew(r->lock, b->msg);
 }
@@ -309,7 +329,8 @@ static int put_chunks(struct building *b)
 	else
 		err = object_sync(b->repo->objects, b->msg);
 	for (size_t i = 0; !err && i < chunk_refs_count(&repaired); i++)
-		repo_record_damage(b->repo, b->id, chunk_ref_name(b->id, chunk_refs_at(&repaired, i)).s, 0);
+		repo_record_damage(b->repo, b->id,
+		    chunk_ref_name(b->id, chunk_refs_at(&repaired, i)).s, 0);
 	tally_buf_fini(&repaired);
 	chunk_refs_sort(&b->segment->chunks);
 	return err;
@@ -320,15 +341,18 @@ static int store_with_chunks(struct building *b)
 	struct repo_lock lock;
 	int err = repo_lock(b->repo, b->id, false, &lock, b->msg);
 
-	b->hashes.len = BLOB_HASH_LEN * chunk_sort(b->hashes.p, b->hashes.len / BLOB_HASH_LEN);
+	b->hashes.len = BLOB_HASH_LEN *
+			chunk_sort(b->hashes.p, b->hashes.len / BLOB_HASH_LEN);
 	if (!err)
 		err = repo_load_damage(b->repo, b->msg);
 	if (!err)
 		err = put_chunks(b);
 	if (!err)
-		err = segment_create(b->repo, b->id, b->segment, tally_buf_bytes(&b->body), b->msg);
+		err = segment_create(b->repo, b->id, b->segment,
+		    tally_buf_bytes(&b->body), b->msg);
 	/* If the lock has lapsed, the collector may have deleted chunks. */
-	while (!err && !(err = repo_lock_renew(&lock, b->msg)) && lock.has_lapsed) {
+	while (!err && !(err = repo_lock_renew(&lock, b->msg)) &&
+	       lock.has_lapsed) {
 		lock.has_lapsed = false;
 		err = put_chunks(b);
 	}
@@ -336,10 +360,12 @@ static int store_with_chunks(struct building *b)
 	return err;
 }
 
-int segment_append(struct repo *r, const struct timeline_id *t, const struct repo_origin *origin,
-    struct segment *s, uint64_t *out_next, struct tally_errmsg *msg)
+int segment_append(struct repo *r, const struct timeline_id *t,
+    const struct repo_origin *origin, struct segment *s, uint64_t *out_next,
+    struct tally_errmsg *msg)
 {
-	struct building b = {.repo = r, .id = t, .origin = origin, .segment = s, .msg = msg};
+	struct building b = {
+	    .repo = r, .id = t, .origin = origin, .segment = s, .msg = msg};
 	int err = window_open(&b.window, origin->store, s->first, msg);
 
 	tally_buf_init(&s->chunks, SIZE_MAX);
@@ -347,14 +373,17 @@ int segment_append(struct repo *r, const struct timeline_id *t, const struct rep
 	tally_buf_init(&b.body, FRAME_RAW_MAX);
 	tally_buf_init(&b.hashes, FRAME_RAW_MAX);
 	if (!err) {
-		*out_next = MAX(store_state(b.window.txn)->revision, s->first) + 1;
+		*out_next =
+		    MAX(store_state(b.window.txn)->revision, s->first) + 1;
 		err = fill(&b, out_next);
 	}
 	window_close(&b.window);
 	if (!err)
 		err = flush(&b);
 	if (!err)
-		err = b.hashes.len ? store_with_chunks(&b) : segment_create(r, t, s, tally_buf_bytes(&b.body), msg);
+		err = b.hashes.len ? store_with_chunks(&b)
+				   : segment_create(r, t, s,
+					 tally_buf_bytes(&b.body), msg);
 	tally_buf_fini(&b.raw);
 	tally_buf_fini(&b.body);
 	tally_buf_fini(&b.hashes);

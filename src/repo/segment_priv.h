@@ -14,7 +14,8 @@ struct repo_name segment_name(
 void segment_fini(struct segment *s);
 
 /* Decode the data of a header frame into s, whose first revision is set. */
-int segment_decode_header(struct tally_bytes raw, struct segment *s) TALLY_MUST_CHECK;
+int segment_decode_header(
+    struct tally_bytes raw, struct segment *s) TALLY_MUST_CHECK;
 /* Read the header of the segment whose level and first revision are set in s.
  * Fails with TALLY_ENOTFOUND if it does not exist. */
 int segment_load(struct repo *r, const struct timeline_id *t, struct segment *s,
@@ -53,7 +54,8 @@ int segment_append(struct repo *r, const struct timeline_id *t,
 /* Fail with TALLY_ESTALE if the store has another history than an archive whose
  * state clock after this revision was clock_ns, or later unless is_exact. */
 int segment_check_history(struct store *store, uint64_t revision,
-    tally_nsec clock_ns, bool is_exact, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+    tally_nsec clock_ns, bool is_exact,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* A mark that is missing or corrupt reads as zero. */
 int mark_get(struct repo *r, const struct timeline_id *t,

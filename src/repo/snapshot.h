@@ -50,11 +50,14 @@ int snapshot_verify(struct repo *r, struct manifest *m,
 int snapshot_check_state(struct repo *r, const struct manifest *m,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* The scan and get_chunk of struct recovery_point, for a manifest with layers. */
-int snapshot_scan(struct repo *r, const struct manifest *m, recovery_record_fn fn,
-    void *arg, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-int snapshot_get_chunk(struct repo *r, const struct manifest *m, const uint8_t *hash,
-    uint8_t *buf, uint32_t *out_len, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* The scan and get_chunk of struct recovery_point, for a manifest with layers.
+ */
+int snapshot_scan(struct repo *r, const struct manifest *m,
+    recovery_record_fn fn, void *arg,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+int snapshot_get_chunk(struct repo *r, const struct manifest *m,
+    const uint8_t *hash, uint8_t *buf, uint32_t *out_len,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Open the state of m, also a legacy one. r must outlive the point. */
 int snapshot_point_open(struct repo *r, const struct manifest *m,
     struct recovery_point **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;

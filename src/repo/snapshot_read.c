@@ -20,8 +20,8 @@ struct snapshot_point {
 	struct manifest m;
 };
 
-int snapshot_scan(struct repo *r, const struct manifest *m, recovery_record_fn fn,
-    void *arg, struct tally_errmsg *msg)
+int snapshot_scan(struct repo *r, const struct manifest *m,
+    recovery_record_fn fn, void *arg, struct tally_errmsg *msg)
 {
 	struct layer_cursor *c;
 	struct layer_record record;
@@ -42,14 +42,18 @@ int snapshot_scan(struct repo *r, const struct manifest *m, recovery_record_fn f
 }
 
 /* Report whether a base lacks this chunk because the cluster did. */
-static bool was_lost(struct repo *r, const struct manifest *m, const uint8_t *hash)
+static bool was_lost(
+    struct repo *r, const struct manifest *m, const uint8_t *hash)
 {
 	struct layer_index x = {.pages = NULL};
 	struct chunk_ref ref;
 	uint64_t size;
-	bool is_lost = m->lost_chunks && !chunk_ref_init(r, &m->timeline, hash, &ref, NULL) &&
-		       object_stat(r->objects, chunk_ref_name(&m->timeline, &ref).s, &size, NULL) == TALLY_ENOTFOUND &&
-		       !layer_index_load(r, &m->timeline, &m->layers[0], &x, NULL);
+	bool is_lost =
+	    m->lost_chunks &&
+	    !chunk_ref_init(r, &m->timeline, hash, &ref, NULL) &&
+	    object_stat(r->objects, chunk_ref_name(&m->timeline, &ref).s, &size,
+		NULL) == TALLY_ENOTFOUND &&
+	    !layer_index_load(r, &m->timeline, &m->layers[0], &x, NULL);
 
 	if (is_lost) {
 		chunk_refs_sort(&x.blobs);
@@ -59,20 +63,22 @@ static bool was_lost(struct repo *r, const struct manifest *m, const uint8_t *ha
 	return is_lost;
 }
 
-int snapshot_get_chunk(struct repo *r, const struct manifest *m, const uint8_t *hash,
-    uint8_t *buf, uint32_t *out_len, struct tally_errmsg *msg)
+int snapshot_get_chunk(struct repo *r, const struct manifest *m,
+    const uint8_t *hash, uint8_t *buf, uint32_t *out_len,
+    struct tally_errmsg *msg)
 {
 	int err = repo_get_blob_chunk(r, &m->timeline, hash, buf, out_len, msg);
 
 	return err == TALLY_ECORRUPT && was_lost(r, m, hash)
-		   ? tally_fail(msg, TALLY_ENODATA, "the cluster had already lost a chunk of this blob")
+		   ? tally_fail(msg, TALLY_ENODATA,
+			 "the cluster had already lost a chunk of this blob")
 		   : err;
 }
 
 /* --- the recovery point */
 
-static int point_scan(struct recovery_point *point, recovery_record_fn fn, void *arg,
-    struct tally_errmsg *msg)
+static int point_scan(struct recovery_point *point, recovery_record_fn fn,
+    void *arg, struct tally_errmsg *msg)
 {
 	struct snapshot_point *p = (struct snapshot_point *)point;
 
@@ -94,10 +100,13 @@ static void point_close(struct recovery_point *point)
 
 int manifest_check_trusted(const struct manifest *m, struct tally_errmsg *msg)
 {
-	return m->is_trusted
-		   ? 0
-		   : tally_fail(msg, m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT : TALLY_EAUTH,
-			 "cannot read %s %s: %s", m->is_base ? "the base" : "backup", m->id, m->error.text);
+	return m->is_trusted ? 0
+			     : tally_fail(msg,
+				   m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT
+							       : TALLY_EAUTH,
+				   "cannot read %s %s: %s",
+				   m->is_base ? "the base" : "backup", m->id,
+				   m->error.text);
 }
 
 int snapshot_point_open(struct repo *r, const struct manifest *m,
@@ -107,19 +116,24 @@ int snapshot_point_open(struct repo *r, const struct manifest *m,
 	int err = manifest_check_trusted(m, msg);
 
 	if (err || m->is_legacy)
-		return err ? err : repo_file_point(r->objects, backup_file_name(m->id, "data").s, &r->opts, out, msg);
+		return err ? err
+			   : repo_file_point(r->objects,
+				 backup_file_name(m->id, "data").s, &r->opts,
+				 out, msg);
 	p = tally_new(struct snapshot_point);
 	p->repo = r;
 	p->m = *m;
-	p->point = (struct recovery_point){.tenant = *m->tenant ? p->m.tenant : NULL,
-	    .time_ns = m->created_ns,
-	    .state = m->state,
-	    .ancestry = m->ancestry,
-	    .scan = point_scan,
-	    .get_chunk = point_get_chunk,
-	    .close = point_close};
+	p->point =
+	    (struct recovery_point){.tenant = *m->tenant ? p->m.tenant : NULL,
+		.time_ns = m->created_ns,
+		.state = m->state,
+		.ancestry = m->ancestry,
+		.scan = point_scan,
+		.get_chunk = point_get_chunk,
+		.close = point_close};
 	(void)snprintf(p->point.name, sizeof(p->point.name), "%s", m->id);
-	store_ancestry_add(&p->point.ancestry, m->timeline.cluster, m->state.revision);
+	store_ancestry_add(
+	    &p->point.ancestry, m->timeline.cluster, m->state.revision);
 	*out = &p->point;
 	return 0;
 }
@@ -131,7 +145,8 @@ struct check {
 	struct tally_buf hashes; /* of the blob chunks */
 };
 
-static int on_record(enum store_db db, struct tally_bytes key, struct tally_bytes value, void *arg)
+static int on_record(enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
 {
 	struct check *c = arg;
 
@@ -149,7 +164,8 @@ static int ignore_chunk(const uint8_t *hash, struct tally_bytes data, void *arg)
 }
 
 /* The chunks of a layer are read by tar_verify, and those of a file here. */
-int snapshot_check_state(struct repo *r, const struct manifest *m, struct tally_errmsg *msg)
+int snapshot_check_state(
+    struct repo *r, const struct manifest *m, struct tally_errmsg *msg)
 {
 	struct recovery_point *p = NULL;
 	struct recovery_result result = {.chunks = 0};
@@ -161,19 +177,23 @@ int snapshot_check_state(struct repo *r, const struct manifest *m, struct tally_
 		err = p->scan(p, on_record, &c, msg);
 	if (!err && !state_hash_eq(&c.hash, &m->state.hash))
 		err = tally_fail(msg, TALLY_ECORRUPT,
-		    "%s is corrupt: its records do not match its state hash", m->id);
+		    "%s is corrupt: its records do not match its state hash",
+		    m->id);
 	if (!err && m->is_legacy)
-		err = recovery_each_chunk(p, &c.hashes, ignore_chunk, NULL, &result, msg);
+		err = recovery_each_chunk(
+		    p, &c.hashes, ignore_chunk, NULL, &result, msg);
 	tally_buf_fini(&c.hashes);
 	recovery_close(p);
 	return err;
 }
 
-static int verify_objects(struct repo *r, struct manifest *m, struct tally_errmsg *msg)
+static int verify_objects(
+    struct repo *r, struct manifest *m, struct tally_errmsg *msg)
 {
 	const struct repo_name name = manifest_name(m);
 	struct tally_buf object;
-	int err = m->is_legacy ? 0 : repo_get(r, &m->timeline, name.s, NULL, msg);
+	int err =
+	    m->is_legacy ? 0 : repo_get(r, &m->timeline, name.s, NULL, msg);
 
 	if (!m->is_legacy)
 		repo_record_damage(r, &m->timeline, name.s, err);
@@ -186,7 +206,8 @@ static int verify_objects(struct repo *r, struct manifest *m, struct tally_errms
 	return err;
 }
 
-int snapshot_verify(struct repo *r, struct manifest *m, struct tally_errmsg *msg)
+int snapshot_verify(
+    struct repo *r, struct manifest *m, struct tally_errmsg *msg)
 {
 	const uint64_t faults = r->faults;
 	struct tally_errmsg why = {""};
@@ -196,13 +217,16 @@ int snapshot_verify(struct repo *r, struct manifest *m, struct tally_errmsg *msg
 	if (err)
 		return err;
 	if (r->opts.progress)
-		r->opts.progress->bytes_total += m->size + (m->is_legacy ? m->size : m->page_bytes);
+		r->opts.progress->bytes_total +=
+		    m->size + (m->is_legacy ? m->size : m->page_bytes);
 	err = verify_objects(r, m, &why);
 	if (!err)
 		err = snapshot_check_state(r, m, &why);
 	if (err == TALLY_ENOTFOUND || err == TALLY_ECORRUPT)
-		err = object_stat(r->objects, manifest_name(m).s, &size, NULL) == TALLY_ENOTFOUND
-			  ? tally_fail(&why, TALLY_ENOTFOUND, "%s has been deleted", m->id)
+		err = object_stat(r->objects, manifest_name(m).s, &size,
+			  NULL) == TALLY_ENOTFOUND
+			  ? tally_fail(&why, TALLY_ENOTFOUND,
+				"%s has been deleted", m->id)
 			  : TALLY_ECORRUPT;
 	if (err && err != TALLY_ECORRUPT)
 		return tally_fail(msg, err, "%s", why.text);

@@ -2,8 +2,8 @@
 /* Writes a snapshot or a delta of the store, and publishes its manifest.
  *
  * Both are the difference between the store and a parent, which is empty for a
- * snapshot. Pages end at records chosen by their keys, so the unchanged pages of
- * successive snapshots are the same chunks. */
+ * snapshot. Pages end at records chosen by their keys, so the unchanged pages
+ * of successive snapshots are the same chunks. */
 #include <config.h>
 
 #include "repo/snapshot.h"
@@ -54,14 +54,17 @@ static int store_failed(struct writing *w, int err)
 {
 	if (err == TALLY_ECORRUPT && store_bad_count(w->order->origin.store))
 		return tally_fail(w->msg, err,
-		    "cannot read the store: it has a corrupt record; see `tally status`");
-	return tally_fail(w->msg, err, "cannot read the store: %s", tally_err_text(err));
+		    "cannot read the store: it has a corrupt record; see "
+		    "`tally status`");
+	return tally_fail(
+	    w->msg, err, "cannot read the store: %s", tally_err_text(err));
 }
 
 /* --- chunks */
 
 /* Account for a new chunk, sleeping as the rate limit requires. */
-static int add_new(struct writing *w, struct tally_buf *list, const struct chunk_ref *ref)
+static int add_new(
+    struct writing *w, struct tally_buf *list, const struct chunk_ref *ref)
 {
 	struct repo *r = w->repo;
 	tally_msec left_ms;
@@ -74,9 +77,11 @@ static int add_new(struct writing *w, struct tally_buf *list, const struct chunk
 	/* Idle time earns at most a second's worth of credit. */
 	if (w->paced_until_ms < repo_now_ms(r) - MS_PER_S)
 		w->paced_until_ms = repo_now_ms(r) - MS_PER_S;
-	w->paced_until_ms += (tally_msec)((uint64_t)ref->size * MS_PER_S / r->opts.rate_limit);
+	w->paced_until_ms +=
+	    (tally_msec)((uint64_t)ref->size * MS_PER_S / r->opts.rate_limit);
 	while (!err && (left_ms = w->paced_until_ms - repo_now_ms(r)) > 0) {
-		err = repo_sleep(r, left_ms < PACE_SLICE_MS ? left_ms : PACE_SLICE_MS, w->msg);
+		err = repo_sleep(r,
+		    left_ms < PACE_SLICE_MS ? left_ms : PACE_SLICE_MS, w->msg);
 		if (!err)
 			err = repo_lock_renew(&w->lock, w->msg);
 	}
@@ -89,15 +94,19 @@ static bool exists(const struct writing *w, struct chunk_ref *ref)
 	const struct chunk_ref *found = chunk_refs_find(&w->listed, ref);
 
 	if (!found || found->size <= FRAME_HEAD_LEN ||
-	    (w->repo->damaged.len && repo_is_damaged(w->repo, chunk_ref_name(&w->m.timeline, ref).s)))
+	    (w->repo->damaged.len &&
+		repo_is_damaged(
+		    w->repo, chunk_ref_name(&w->m.timeline, ref).s)))
 		return false;
 	ref->size = found->size;
 	return true;
 }
 
-/* Store a page or an index, unless an intact copy exists. Hashing the compressed
- * bytes is cheaper, and the key keeps the result apart from a blob's hash. */
-static int put_records(struct writing *w, const struct tally_buf *raw, struct chunk_ref *out)
+/* Store a page or an index, unless an intact copy exists. Hashing the
+ * compressed bytes is cheaper, and the key keeps the result apart from a blob's
+ * hash. */
+static int put_records(
+    struct writing *w, const struct tally_buf *raw, struct chunk_ref *out)
 {
 	const struct timeline_id *t = &w->m.timeline;
 	uint8_t key[16] = "records", hash[BLOB_HASH_LEN];
@@ -110,7 +119,8 @@ static int put_records(struct writing *w, const struct tally_buf *raw, struct ch
 	if (err)
 		return err;
 	put_le64(key + 8, raw->len);
-	(void)crypto_generichash(hash, sizeof(hash), payload.p, payload.len, key, sizeof(key));
+	(void)crypto_generichash(
+	    hash, sizeof(hash), payload.p, payload.len, key, sizeof(key));
 	err = chunk_ref_init(r, t, hash, out, w->msg);
 	if (!err && exists(w, out)) {
 		err = chunk_ref_get(r, t, out, NULL, w->msg);
@@ -152,7 +162,8 @@ static int put_blob(struct writing *w, const uint8_t *hash)
 	int err = chunk_ref_init(w->repo, t, hash, &ref, w->msg);
 
 	if (!err && !exists(w, &ref)) {
-		err = repo_put_blob_chunk(w->repo, t, &w->order->origin, hash, &ref, w->msg);
+		err = repo_put_blob_chunk(
+		    w->repo, t, &w->order->origin, hash, &ref, w->msg);
 		if (!err)
 			err = add_new(w, &w->new_blobs, &ref);
 	}
@@ -165,10 +176,12 @@ static int put_blob(struct writing *w, const uint8_t *hash)
 	return 0;
 }
 
-/* Store the blob chunks and the index of the layer, which becomes the newest. */
+/* Store the blob chunks and the index of the layer, which becomes the newest.
+ */
 static int put_layer(struct writing *w, size_t pages_len)
 {
-	const size_t count = chunk_sort(w->hashes.p, w->hashes.len / BLOB_HASH_LEN);
+	const size_t count =
+	    chunk_sort(w->hashes.p, w->hashes.len / BLOB_HASH_LEN);
 	int err = repo_buf_error(&w->hashes, w->msg);
 
 	w->hashes.len = count * BLOB_HASH_LEN;
@@ -179,31 +192,35 @@ static int put_layer(struct writing *w, size_t pages_len)
 	if (!err && !w->index.err)
 		put_le32(w->index.p, w->page_count);
 	if (!err)
-		err = put_records(w, &w->index, &w->m.layers[w->m.layer_count - 1]);
+		err = put_records(
+		    w, &w->index, &w->m.layers[w->m.layer_count - 1]);
 	return err ? err : object_sync(w->repo->objects, w->msg);
 }
 
 /* --- records */
 
-static int put_record(struct writing *w, struct tally_bytes key, struct tally_bytes value)
+static int put_record(
+    struct writing *w, struct tally_bytes key, struct tally_bytes value)
 {
 	layer_page_put(&w->page, key, value);
 	if (w->page.len < PAGE_BYTES_MIN ||
 	    (w->page.len < PAGE_BYTES_MAX &&
-		XXH3_64bits(key.p, key.len) % PAGE_BYTES_EXTRA >= key.len + value.len))
+		XXH3_64bits(key.p, key.len) % PAGE_BYTES_EXTRA >=
+		    key.len + value.len))
 		return 0;
 	return flush_page(w);
 }
 
 /* Add a record to a state's hash and counters, or subtract it. */
-static void count(struct store_state *st, enum store_db db, struct tally_bytes key,
-    struct tally_bytes value, bool is_added)
+static void count(struct store_state *st, enum store_db db,
+    struct tally_bytes key, struct tally_bytes value, bool is_added)
 {
 	(is_added ? state_hash_add : state_hash_sub)(&st->hash, db, key, value);
 	if (db != STORE_ENTRY)
 		return;
 	st->entries = is_added ? st->entries + 1 : st->entries - 1;
-	st->bytes = is_added ? st->bytes + key.len + value.len : st->bytes - key.len - value.len;
+	st->bytes = is_added ? st->bytes + key.len + value.len
+			     : st->bytes - key.len - value.len;
 }
 
 /* Pass the parent's record, which is replaced or deleted unless is_retained. */
@@ -222,7 +239,8 @@ static int delete_old(struct writing *w, struct tally_bytes limit)
 {
 	int err = 0;
 
-	while (!err && w->old.key.len && tally_bytes_cmp(w->old.key, limit) < 0) {
+	while (
+	    !err && w->old.key.len && tally_bytes_cmp(w->old.key, limit) < 0) {
 		err = put_record(w, w->old.key, tally_bytes(NULL, 0));
 		if (!err)
 			err = pass_old(w, false);
@@ -230,7 +248,8 @@ static int delete_old(struct writing *w, struct tally_bytes limit)
 	return err;
 }
 
-static int on_record(struct writing *w, struct tally_bytes full_key, struct tally_bytes value)
+static int on_record(
+    struct writing *w, struct tally_bytes full_key, struct tally_bytes value)
 {
 	struct tally_bytes key;
 	const enum store_db db = layer_key_split(full_key, &key);
@@ -261,15 +280,20 @@ static int diff_range(struct writing *w, const struct key_range *range)
 	struct tally_bytes key, value;
 	const enum store_db db = layer_key_split(range->low, &key);
 	struct store_iter *it;
-	int rc, err = w->parent ? layer_cursor_seek(w->parent, range->low, &w->old, w->msg) : 0;
+	int rc, err = w->parent ? layer_cursor_seek(
+				      w->parent, range->low, &w->old, w->msg)
+				: 0;
 
 	if (err)
 		return err;
 	if ((rc = store_iter_open(w->txn, db, &it)))
 		return store_failed(w, rc);
-	rc = key.len ? store_iter_seek(it, key, &key, &value) : store_iter_first(it, &key, &value);
-	while (!rc && tally_bytes_cmp(key = layer_key(buf, db, key), range->high) < 0 &&
-	       !(err = on_record(w, key, value)))
+	rc = key.len ? store_iter_seek(it, key, &key, &value)
+		     : store_iter_first(it, &key, &value);
+	while (
+	    !rc &&
+	    tally_bytes_cmp(key = layer_key(buf, db, key), range->high) < 0 &&
+	    !(err = on_record(w, key, value)))
 		rc = store_iter_next(it, &key, &value);
 	store_iter_close(it);
 	if (rc && rc != TALLY_ENOTFOUND)
@@ -277,13 +301,15 @@ static int diff_range(struct writing *w, const struct key_range *range)
 	return err ? err : delete_old(w, range->high);
 }
 
-/* Write the pages of a layer. parent may be NULL. Fails with TALLY_ESTALE if the
- * result is not the state of the store. */
+/* Write the pages of a layer. parent may be NULL. Fails with TALLY_ESTALE if
+ * the result is not the state of the store. */
 static int diff(struct writing *w, const struct manifest *parent,
     const struct key_range *ranges, size_t n)
 {
-	const struct store_state empty = {0}, *from = parent ? &parent->state : &empty;
-	int err = parent ? layer_cursor_open(w->repo, parent, &w->parent, w->msg) : 0;
+	const struct store_state empty = {0},
+				 *from = parent ? &parent->state : &empty;
+	int err =
+	    parent ? layer_cursor_open(w->repo, parent, &w->parent, w->msg) : 0;
 
 	w->m.state = w->expected;
 	if (parent || w->order->tenant) {
@@ -305,7 +331,8 @@ static int diff(struct writing *w, const struct manifest *parent,
 	w->old = (struct layer_record){{NULL, 0}, {NULL, 0}};
 	if (!err)
 		err = record_filter_finish(&w->filter, w->msg);
-	if (!err && !w->order->tenant && !state_hash_eq(&w->m.state.hash, &w->expected.hash))
+	if (!err && !w->order->tenant &&
+	    !state_hash_eq(&w->m.state.hash, &w->expected.hash))
 		err = TALLY_ESTALE;
 	return err ? err : flush_page(w);
 }
@@ -328,7 +355,8 @@ static int diff_changes(struct writing *w, const struct manifest *parent)
 	struct key_ranges ranges = {.count = 0};
 	int err = TALLY_ESTALE;
 
-	if (!w->order->tenant && !key_ranges_since(w->txn, parent->state.revision, &ranges))
+	if (!w->order->tenant &&
+	    !key_ranges_since(w->txn, parent->state.revision, &ranges))
 		err = diff(w, parent, ranges.items, ranges.count);
 	key_ranges_fini(&ranges);
 	return err == TALLY_ESTALE ? diff_all(w, parent) : err;
@@ -337,7 +365,8 @@ static int diff_changes(struct writing *w, const struct manifest *parent)
 /* --- the state */
 
 /* Subtract the records of db whose first byte is from low to high. */
-static int subtract(struct writing *w, enum store_db db, uint8_t low, uint8_t high)
+static int subtract(
+    struct writing *w, enum store_db db, uint8_t low, uint8_t high)
 {
 	struct tally_bytes key, value;
 	struct store_iter *it;
@@ -355,7 +384,8 @@ static int subtract(struct writing *w, enum store_db db, uint8_t low, uint8_t hi
 /* The cache, sessions and locks are not stored. */
 static int begin_state(struct writing *w)
 {
-	int err = w->txn ? 0 : store_begin_read(w->order->origin.store, &w->txn);
+	int err =
+	    w->txn ? 0 : store_begin_read(w->order->origin.store, &w->txn);
 
 	if (err)
 		return store_failed(w, err);
@@ -364,7 +394,8 @@ static int begin_state(struct writing *w)
 	if (!err)
 		err = subtract(w, STORE_LOCK, 0, UINT8_MAX);
 	if (!err)
-		err = subtract(w, STORE_ENTRY, TALLY_SPACE_CACHE, TALLY_SPACE_CACHE);
+		err = subtract(
+		    w, STORE_ENTRY, TALLY_SPACE_CACHE, TALLY_SPACE_CACHE);
 	if (!err)
 		err = store_get_ancestry(w->txn, &w->m.ancestry);
 	if (w->expected.clock_ns > w->m.created_ns &&
@@ -382,7 +413,8 @@ static int list_pinned(struct writing *w, const struct manifest *m)
 
 	tally_buf_reset(&w->pinned);
 	for (size_t i = 0; !err && i < m->layer_count; i++)
-		err = layer_list_chunks(w->repo, &m->timeline, &m->layers[i], &w->pinned, &w->pinned, w->msg);
+		err = layer_list_chunks(w->repo, &m->timeline, &m->layers[i],
+		    &w->pinned, &w->pinned, w->msg);
 	chunk_refs_sort(&w->pinned);
 	return err;
 }
@@ -392,19 +424,23 @@ static int check_pinned(struct writing *w)
 	int err = 0;
 
 	for (size_t i = 0; !err && i < chunk_refs_count(&w->pinned); i++)
-		err = chunk_ref_check(w->repo, &w->m.timeline, &w->listed, chunk_refs_at(&w->pinned, i), w->msg);
+		err = chunk_ref_check(w->repo, &w->m.timeline, &w->listed,
+		    chunk_refs_at(&w->pinned, i), w->msg);
 	return err;
 }
 
 /* Write the pages of a delta if the parent allows it, or else of a snapshot. */
 static int write_pages(struct writing *w, const struct catalog *catalog)
 {
-	const struct manifest *parent = catalog_newest(catalog, w->m.timeline.cluster, w->m.tenant);
+	const struct manifest *parent =
+	    catalog_newest(catalog, w->m.timeline.cluster, w->m.tenant);
 	int err;
 
 	w->m.layer_count = 1;
-	if (!parent || parent->is_legacy || !timeline_id_eq(&parent->timeline, &w->m.timeline) ||
-	    parent->layer_count >= w->order->layers_max || parent->layer_count == MANIFEST_LAYERS_MAX)
+	if (!parent || parent->is_legacy ||
+	    !timeline_id_eq(&parent->timeline, &w->m.timeline) ||
+	    parent->layer_count >= w->order->layers_max ||
+	    parent->layer_count == MANIFEST_LAYERS_MAX)
 		return diff_all(w, NULL);
 	err = list_pinned(w, parent);
 	if (!err)
@@ -412,7 +448,9 @@ static int write_pages(struct writing *w, const struct catalog *catalog)
 	if (!err)
 		err = diff_changes(w, parent);
 	if (err)
-		return err == TALLY_ECORRUPT || err == TALLY_ESTALE ? diff_all(w, NULL) : err;
+		return err == TALLY_ECORRUPT || err == TALLY_ESTALE
+			   ? diff_all(w, NULL)
+			   : err;
 	memcpy(w->m.parent, parent->id, sizeof(w->m.parent));
 	memcpy(w->m.layers, parent->layers, sizeof(w->m.layers));
 	w->m.layer_count += parent->layer_count;
@@ -421,14 +459,16 @@ static int write_pages(struct writing *w, const struct catalog *catalog)
 
 /* --- verifying and publishing */
 
-static int encode_manifest(struct writing *w, const struct catalog *catalog, struct tally_buf *out)
+static int encode_manifest(
+    struct writing *w, const struct catalog *catalog, struct tally_buf *out)
 {
 	struct tally_buf known, raw;
 	int err = list_pinned(w, &w->m);
 
 	w->m.member_bytes = 0;
 	for (size_t i = 0; i < chunk_refs_count(&w->pinned); i++)
-		w->m.member_bytes += tar_member_bytes(chunk_refs_at(&w->pinned, i)->size);
+		w->m.member_bytes +=
+		    tar_member_bytes(chunk_refs_at(&w->pinned, i)->size);
 	tally_buf_init(&known, SIZE_MAX);
 	tally_buf_init(&raw, SIZE_MAX);
 	for (size_t i = 0; i < catalog->count; i++) {
@@ -442,7 +482,8 @@ static int encode_manifest(struct writing *w, const struct catalog *catalog, str
 	if (!err)
 		err = repo_buf_error(known.err ? &known : &raw, w->msg);
 	if (!err)
-		err = frame_encode(w->repo, &w->m.timeline, manifest_name(&w->m).s, tally_buf_bytes(&raw), out, w->msg);
+		err = frame_encode(w->repo, &w->m.timeline,
+		    manifest_name(&w->m).s, tally_buf_bytes(&raw), out, w->msg);
 	w->m.stored_size = out->len;
 	w->m.size = tar_file_bytes(&w->m);
 	tally_buf_fini(&known);
@@ -456,15 +497,18 @@ static int read_back_new(struct writing *w)
 	int err = 0;
 
 	for (size_t i = 0; !err && i < chunk_refs_count(&w->new_records); i++)
-		err = chunk_ref_get(w->repo, t, chunk_refs_at(&w->new_records, i), &w->page, w->msg);
+		err = chunk_ref_get(w->repo, t,
+		    chunk_refs_at(&w->new_records, i), &w->page, w->msg);
 	for (size_t i = 0; !err && i < chunk_refs_count(&w->new_blobs); i++)
-		err = chunk_ref_get_blob(w->repo, t, chunk_refs_at(&w->new_blobs, i), &w->page, w->msg);
+		err = chunk_ref_get_blob(w->repo, t,
+		    chunk_refs_at(&w->new_blobs, i), &w->page, w->msg);
 	return err;
 }
 
 /* Complete the layer and encode the manifest. The first attempt may find that a
  * reused blob chunk is corrupt, and the second then stores it again. */
-static int finish(struct writing *w, const struct catalog *catalog, struct tally_buf *object)
+static int finish(
+    struct writing *w, const struct catalog *catalog, struct tally_buf *object)
 {
 	const bool is_full = w->m.layer_count == 1;
 	const size_t pages_len = w->index.len;
@@ -476,10 +520,12 @@ static int finish(struct writing *w, const struct catalog *catalog, struct tally
 		err = encode_manifest(w, catalog, object);
 		if (!err)
 			err = is_full && !w->m.is_base
-				  ? tar_verify(w->repo, &w->m, tally_buf_bytes(object), w->msg)
+				  ? tar_verify(w->repo, &w->m,
+					tally_buf_bytes(object), w->msg)
 				  : read_back_new(w);
 	}
-	return err || !is_full ? err : snapshot_check_state(w->repo, &w->m, w->msg);
+	return err || !is_full ? err
+			       : snapshot_check_state(w->repo, &w->m, w->msg);
 }
 
 /* If the lock has lapsed, the collector may have deleted chunks. */
@@ -490,7 +536,8 @@ static int confirm(struct writing *w)
 	while (!err && w->lock.has_lapsed) {
 		w->lock.has_lapsed = false;
 		tally_buf_fini(&w->listed);
-		err = chunk_refs_list(w->repo, &w->m.timeline, &w->listed, w->msg);
+		err = chunk_refs_list(
+		    w->repo, &w->m.timeline, &w->listed, w->msg);
 		if (!err)
 			err = check_pinned(w);
 		if (!err)
@@ -498,7 +545,8 @@ static int confirm(struct writing *w)
 	}
 	if (err != TALLY_ECORRUPT)
 		return err;
-	tally_fail_prefix(w->msg, "the backup stalled and lost its lock; try again");
+	tally_fail_prefix(
+	    w->msg, "the backup stalled and lost its lock; try again");
 	return TALLY_EAGAIN;
 }
 
@@ -507,7 +555,8 @@ static int publish(struct writing *w, struct tally_bytes object)
 	int err = confirm(w);
 
 	if (!err)
-		err = object_create(w->repo->objects, manifest_name(&w->m).s, object, w->msg);
+		err = object_create(
+		    w->repo->objects, manifest_name(&w->m).s, object, w->msg);
 	if (err)
 		return err;
 	/* This also finds a volume that was absent for a part of the time. */
@@ -528,10 +577,13 @@ static int begin(struct writing *w, struct catalog *catalog)
 	int err = backup_label_check(o->label ? o->label : "", w->msg);
 
 	memcpy(w->m.id, o->id, sizeof(w->m.id));
-	(void)snprintf(w->m.label, sizeof(w->m.label), "%s", o->label ? o->label : "");
-	(void)snprintf(w->m.tenant, sizeof(w->m.tenant), "%s", o->tenant ? o->tenant : "");
+	(void)snprintf(
+	    w->m.label, sizeof(w->m.label), "%s", o->label ? o->label : "");
+	(void)snprintf(
+	    w->m.tenant, sizeof(w->m.tenant), "%s", o->tenant ? o->tenant : "");
 	if (!err)
-		err = repo_own_timeline(r, store_cluster_id(o->origin.store), t, w->msg);
+		err = repo_own_timeline(
+		    r, store_cluster_id(o->origin.store), t, w->msg);
 	if (!err && o->yields)
 		err = repo_check_idle(r, t, w->msg);
 	if (!err)
@@ -539,12 +591,14 @@ static int begin(struct writing *w, struct catalog *catalog)
 	if (!err)
 		err = catalog_load(r, catalog, w->msg);
 	if (!err && !o->is_base && catalog_find(catalog, o->id))
-		err = tally_fail(w->msg, TALLY_EEXIST, "backup %s exists", o->id);
+		err =
+		    tally_fail(w->msg, TALLY_EEXIST, "backup %s exists", o->id);
 	return err ? err : chunk_refs_list(r, t, &w->listed, w->msg);
 }
 
 int snapshot_take(struct repo *r, struct catalog *catalog,
-    const struct snapshot_order *order, struct manifest *out, struct tally_errmsg *msg)
+    const struct snapshot_order *order, struct manifest *out,
+    struct tally_errmsg *msg)
 {
 	struct writing w = {.repo = r,
 	    .order = order,
@@ -556,8 +610,9 @@ int snapshot_take(struct repo *r, struct catalog *catalog,
 		.limits = order->limits},
 	    .paced_until_ms = repo_now_ms(r)};
 	struct tally_buf object;
-	struct tally_buf *const buffers[] = {&w.listed, &w.pinned, &w.new_records,
-	    &w.new_blobs, &w.page, &w.index, &w.hashes, &object};
+	struct tally_buf *const buffers[] = {&w.listed, &w.pinned,
+	    &w.new_records, &w.new_blobs, &w.page, &w.index, &w.hashes,
+	    &object};
 	const size_t count = sizeof(buffers) / sizeof(*buffers);
 	int err;
 

@@ -34,7 +34,7 @@ struct run {
 struct sorter {
 	const char *dir;
 	size_t run_bytes;
-	const struct backup_progress *progress;
+	uint64_t min_free_bytes;
 	struct tally_buf effects; /* encoded, in the order of their arrival */
 	struct tally_buf items;   /* struct item[] */
 	struct tally_buf output;
@@ -46,12 +46,14 @@ struct sorter {
 };
 
 struct sorter *sorter_new(
-    const char *dir, size_t run_bytes, const struct backup_progress *progress)
+    const char *dir, size_t run_bytes, uint64_t min_free_bytes)
 {
 	struct sorter *s = tally_new(struct sorter);
 
-	*s = (struct sorter){
-	    .dir = dir, .run_bytes = run_bytes, .progress = progress, .fd = -1};
+	*s = (struct sorter){.dir = dir,
+	    .run_bytes = run_bytes,
+	    .min_free_bytes = min_free_bytes,
+	    .fd = -1};
 	tally_buf_init(&s->effects, UINT32_MAX);
 	tally_buf_init(&s->items, SIZE_MAX);
 	tally_buf_init(&s->output, SIZE_MAX);
@@ -122,9 +124,9 @@ static int flush_output(struct sorter *s)
 {
 	int err = s->output.err;
 
-	if (!err)
-		err = backup_progress_check_space(
-		    s->progress, s->dir, s->output.len);
+	if (!err &&
+	    tally_file_free_bytes(s->dir) < s->min_free_bytes + s->output.len)
+		err = TALLY_EFULL;
 	if (!err)
 		err = tally_file_write(s->fd, tally_buf_bytes(&s->output));
 	s->file_bytes += s->output.len;

@@ -9,16 +9,15 @@
 #ifndef TALLY_REPO_SORTER_H
 #define TALLY_REPO_SORTER_H
 
-#include "backup/progress.h"
 #include "store/journal.h"
 
 struct sorter;
 
 /* Create a sorter that buffers about run_bytes of effects in memory, and the
- * rest in an unlinked file in dir. That file respects the min_free_bytes of
- * progress, which may be NULL. dir and progress must outlive the sorter. */
+ * rest in an unlinked file in dir, which must outlive it. That file leaves
+ * min_free_bytes free. */
 struct sorter *sorter_new(
-    const char *dir, size_t run_bytes, const struct backup_progress *progress);
+    const char *dir, size_t run_bytes, uint64_t min_free_bytes);
 /* s may be NULL. */
 void sorter_free(struct sorter *s);
 

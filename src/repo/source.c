@@ -20,8 +20,9 @@ enum { SUFFIXES_MAX = 3 }; /* /CLUSTER/ID/data */
 
 /* Open the repository in a tar file, and get its only backup. Fails with
  * TALLY_ENOTSUP for any other file. The caller closes *out_repo. */
-static int open_tar(struct object_store *store, const char *name, const struct repo_opts *opts,
-    struct repo **out_repo, struct manifest *out, struct tally_errmsg *msg)
+static int open_tar(struct object_store *store, const char *name,
+    const struct repo_opts *opts, struct repo **out_repo, struct manifest *out,
+    struct tally_errmsg *msg)
 {
 	struct catalog c = {NULL, 0};
 	struct object_store *objects;
@@ -34,7 +35,10 @@ static int open_tar(struct object_store *store, const char *name, const struct r
 	(*out_repo)->opts.may_record_damage = false;
 	err = catalog_load(*out_repo, &c, msg);
 	if (!err && (c.count != 1 || c.items->is_base || c.items->is_legacy))
-		err = tally_fail(msg, TALLY_ECORRUPT, "%s is not a backup; if it holds a directory of backups, extract it first", name);
+		err = tally_fail(msg, TALLY_ECORRUPT,
+		    "%s is not a backup; if it holds a directory of backups, "
+		    "extract it first",
+		    name);
 	if (!err)
 		*out = *c.items;
 	catalog_fini(&c);
@@ -42,21 +46,25 @@ static int open_tar(struct object_store *store, const char *name, const struct r
 }
 
 int repo_file_describe(struct object_store *store, const char *name,
-    const struct repo_opts *opts, struct manifest *out, struct tally_errmsg *msg)
+    const struct repo_opts *opts, struct manifest *out,
+    struct tally_errmsg *msg)
 {
 	struct repo *r;
 	int err = open_tar(store, name, opts, &r, out, msg);
 
 	repo_close(r);
 	if (err)
-		return err == TALLY_ENOTSUP ? legacy_describe(store, name, opts, out, msg) : err;
+		return err == TALLY_ENOTSUP
+			   ? legacy_describe(store, name, opts, out, msg)
+			   : err;
 	out->is_legacy = true;
 	*out->parent = '\0';
 	return 0;
 }
 
 int repo_file_point(struct object_store *store, const char *name,
-    const struct repo_opts *opts, struct recovery_point **out, struct tally_errmsg *msg)
+    const struct repo_opts *opts, struct recovery_point **out,
+    struct tally_errmsg *msg)
 {
 	struct manifest m;
 	struct repo *r;
@@ -68,7 +76,9 @@ int repo_file_point(struct object_store *store, const char *name,
 		repo_close(r);
 	else
 		(*out)->repo = r;
-	return err == TALLY_ENOTSUP ? legacy_point_open(store, name, opts, out, msg) : err;
+	return err == TALLY_ENOTSUP
+		   ? legacy_point_open(store, name, opts, out, msg)
+		   : err;
 }
 
 /* --- locations */
@@ -77,13 +87,16 @@ static bool has_type(const char *dir, const char *name, mode_t type)
 {
 	char *path = tally_format("%s%s", dir, name);
 	struct stat st;
-	const bool is_found = !object_store_is_s3(dir) && stat(path, &st) == 0 && (st.st_mode & S_IFMT) == type;
+	const bool is_found = !object_store_is_s3(dir) &&
+			      stat(path, &st) == 0 &&
+			      (st.st_mode & S_IFMT) == type;
 
 	free(path);
 	return is_found;
 }
 
-static int open_site(const char *location, const struct repo_opts *opts, struct repo_site *out, struct tally_errmsg *msg)
+static int open_site(const char *location, const struct repo_opts *opts,
+    struct repo_site *out, struct tally_errmsg *msg)
 {
 	int err;
 
@@ -101,14 +114,20 @@ static bool take_suffix(char *path, struct repo_source *s)
 {
 	char *slash = strrchr(path, '/');
 	const char *last = slash ? slash + 1 : path;
-	const char *hex = strncmp(last, "cluster-", strlen("cluster-")) ? last : last + strlen("cluster-");
+	const char *hex = strncmp(last, "cluster-", strlen("cluster-"))
+			      ? last
+			      : last + strlen("cluster-");
 
-	if (s->has_cluster || !*last || !strcmp(last, ".") || !strcmp(last, "..") || strlen(last) >= sizeof(s->name) ||
+	if (s->has_cluster || !*last || !strcmp(last, ".") ||
+	    !strcmp(last, "..") || strlen(last) >= sizeof(s->name) ||
 	    (object_store_is_s3(path) && slash < path + strlen("s3://")))
 		return false;
-	if (repo_parse_hex(hex, s->cluster, sizeof(s->cluster)) && strchr("-", hex[2 * sizeof(s->cluster)]))
+	if (repo_parse_hex(hex, s->cluster, sizeof(s->cluster)) &&
+	    strchr("-", hex[2 * sizeof(s->cluster)]))
 		s->has_cluster = true;
-	else if (!*s->name || (!strcmp(s->name, "data") && (backup_id_valid(last) || !strcmp(last, "latest"))))
+	else if (!*s->name ||
+		 (!strcmp(s->name, "data") &&
+		     (backup_id_valid(last) || !strcmp(last, "latest"))))
 		(void)snprintf(s->name, sizeof(s->name), "%s", last);
 	else
 		return false;
@@ -122,10 +141,12 @@ static bool take_suffix(char *path, struct repo_source *s)
 static bool has_name(const struct repo_source *s)
 {
 	const struct catalog *c = &s->site.catalog;
-	bool is_found = !*s->name || backup_id_valid(s->name) || !strcmp(s->name, "latest");
+	bool is_found =
+	    !*s->name || backup_id_valid(s->name) || !strcmp(s->name, "latest");
 
 	for (size_t i = 0; i < c->count; i++)
-		is_found |= !strcmp(c->items[i].label, s->name) || !c->items[i].is_trusted;
+		is_found |= !strcmp(c->items[i].label, s->name) ||
+			    !c->items[i].is_trusted;
 	return c->count && is_found;
 }
 
@@ -134,25 +155,29 @@ static int on_old_archive(const char *name, uint64_t size, void *arg)
 	(void)name;
 	(void)size;
 	return tally_fail(arg, TALLY_EVERSION,
-	    "this archive was written by an earlier version; restore it with that version, and take a backup");
+	    "this archive was written by an earlier version; restore it with "
+	    "that version, and take a backup");
 }
 
 /* Try the path itself, and then its parents. Fails with TALLY_ENOTFOUND if none
  * holds what the rest names. */
-static int search_parents(char *path, const struct repo_opts *opts, struct repo_source *out, struct tally_errmsg *msg)
+static int search_parents(char *path, const struct repo_opts *opts,
+    struct repo_source *out, struct tally_errmsg *msg)
 {
 	for (int i = 0; i < SUFFIXES_MAX && take_suffix(path, out); i++) {
 		int err = open_site(path, opts, &out->site, msg);
 
 		if (!err && has_name(out))
 			return 0;
-		if (err && err != TALLY_EPERM && err != TALLY_EACCES && err != TALLY_ENOTDIR)
+		if (err && err != TALLY_EPERM && err != TALLY_EACCES &&
+		    err != TALLY_ENOTDIR)
 			return err;
 	}
 	return TALLY_ENOTFOUND;
 }
 
-int repo_source_open(const char *from, const struct repo_opts *opts, struct repo_source *out, struct tally_errmsg *msg)
+int repo_source_open(const char *from, const struct repo_opts *opts,
+    struct repo_source *out, struct tally_errmsg *msg)
 {
 	const bool is_data_dir = has_type(from, "/backups", S_IFDIR);
 	char *path = tally_format("%s%s", from, is_data_dir ? "/backups" : "");
@@ -165,13 +190,16 @@ int repo_source_open(const char *from, const struct repo_opts *opts, struct repo
 	if (!err && !out->site.catalog.count && is_data_dir)
 		err = open_site(path, opts, &out->site, msg);
 	if (!err && !out->site.catalog.count)
-		err = object_list(out->site.repo->objects, "clusters/", NULL, on_old_archive, msg, msg);
-	if (!err && !out->site.catalog.count && !is_data_dir && (err = search_parents(path, opts, out, msg)) == TALLY_ENOTFOUND) {
+		err = object_list(out->site.repo->objects, "clusters/", NULL,
+		    on_old_archive, msg, msg);
+	if (!err && !out->site.catalog.count && !is_data_dir &&
+	    (err = search_parents(path, opts, out, msg)) == TALLY_ENOTFOUND) {
 		*out->name = '\0';
 		out->has_cluster = false;
 		err = object_store_is_s3(from) || has_type(from, "", S_IFDIR)
 			  ? open_site(from, opts, &out->site, msg)
-			  : tally_fail(msg, TALLY_ENOTFOUND, "%s does not exist, and names no backup", from);
+			  : tally_fail(msg, TALLY_ENOTFOUND,
+				"%s does not exist, and names no backup", from);
 	}
 	if (strcmp(out->name, "latest") == 0)
 		*out->name = '\0';
@@ -195,11 +223,13 @@ static bool is_point_in_time(const struct repo_query *q)
 
 static int needs_archive(struct tally_errmsg *msg)
 {
-	return tally_fail(msg, TALLY_EINVAL, "--time and --revision require an archive, not a backup");
+	return tally_fail(msg, TALLY_EINVAL,
+	    "--time and --revision require an archive, not a backup");
 }
 
-static int open_location(const char *from, const struct repo_opts *opts, struct repo_query q,
-    const struct repo_scratch *scratch, struct recovery_point **out, struct tally_errmsg *msg)
+static int open_location(const char *from, const struct repo_opts *opts,
+    struct repo_query q, const struct repo_scratch *scratch,
+    struct recovery_point **out, struct tally_errmsg *msg)
 {
 	struct repo_source s;
 	struct repo_choice choice;
@@ -219,15 +249,17 @@ static int open_location(const char *from, const struct repo_opts *opts, struct 
 		err = repo_point_open(s.site.repo, &choice, scratch, out, msg);
 	if (!err) {
 		/* A point in a file of the location has a handle of its own. */
-		*((*out)->repo ? &(*out)->outer_repo : &(*out)->repo) = s.site.repo;
+		*((*out)->repo ? &(*out)->outer_repo : &(*out)->repo) =
+		    s.site.repo;
 		s.site.repo = NULL;
 	}
 	repo_source_fini(&s);
 	return err;
 }
 
-int repo_source_point(const char *from, const struct repo_opts *opts, const struct repo_query *query,
-    const struct repo_scratch *scratch, struct recovery_point **out, struct tally_errmsg *msg)
+int repo_source_point(const char *from, const struct repo_opts *opts,
+    const struct repo_query *query, const struct repo_scratch *scratch,
+    struct recovery_point **out, struct tally_errmsg *msg)
 {
 	const bool is_file = has_type(from, "", S_IFREG);
 	char *file = tally_format("%s%s", from, is_file ? "" : "/data");
@@ -237,11 +269,18 @@ int repo_source_point(const char *from, const struct repo_opts *opts, const stru
 	if (!is_file && !has_type(file, "", S_IFREG))
 		err = open_location(from, opts, *query, scratch, out, msg);
 	else
-		err = is_point_in_time(query) ? needs_archive(msg) : repo_file_point(NULL, file, opts, out, msg);
+		err = is_point_in_time(query)
+			  ? needs_archive(msg)
+			  : repo_file_point(NULL, file, opts, out, msg);
 	free(file);
-	if (!err && query->cluster && memcmp((*out)->ancestry.items[0], query->cluster, STORE_CLUSTER_ID_LEN) != 0 && !query->ancestry) {
-		err = tally_fail(msg, TALLY_EINVAL, "%s is of cluster %s, not of the requested one",
-		    (*out)->name, repo_cluster_hex((*out)->ancestry.items[0]).s);
+	if (!err && query->cluster &&
+	    memcmp((*out)->ancestry.items[0], query->cluster,
+		STORE_CLUSTER_ID_LEN) != 0 &&
+	    !query->ancestry) {
+		err = tally_fail(msg, TALLY_EINVAL,
+		    "%s is of cluster %s, not of the requested one",
+		    (*out)->name,
+		    repo_cluster_hex((*out)->ancestry.items[0]).s);
 		recovery_close(*out);
 		*out = NULL;
 	}

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Finds what the pins of a timeline need, and what of it is missing.
  *
- * Pins are read before the chunks are listed. A writer stores them in the opposite
- * order, so the chunks of every known pin must be there. */
+ * Pins are read before the chunks are listed. A writer stores them in the
+ * opposite order, so the chunks of every known pin must be there. */
 #include <config.h>
 
 #include "repo/survey.h"
@@ -21,34 +21,40 @@ struct marking {
 	struct survey *survey;
 	const struct timeline_id *id;
 	struct tally_buf listed;
-	bool *is_pinned;     /* per listed chunk */
-	uint64_t bytes;      /* of those, and of the segments so far */
+	bool *is_pinned; /* per listed chunk */
+	uint64_t bytes;  /* of those, and of the segments so far */
 	struct tally_buf refs;
 	struct tally_errmsg *msg;
 };
 
 /* Pin a list of chunks. Fails with TALLY_ECORRUPT only after pinning all. */
-static int pin(struct marking *k, const struct tally_buf *refs, struct tally_errmsg *why)
+static int pin(
+    struct marking *k, const struct tally_buf *refs, struct tally_errmsg *why)
 {
 	int err = 0;
 
 	for (size_t i = 0; i < chunk_refs_count(refs); i++) {
 		const struct chunk_ref *ref = chunk_refs_at(refs, i);
-		const struct chunk_ref *found = chunk_refs_find(&k->listed, ref);
-		bool *flag = found ? &k->is_pinned[found - chunk_refs_at(&k->listed, 0)] : NULL;
+		const struct chunk_ref *found =
+		    chunk_refs_find(&k->listed, ref);
+		bool *flag =
+		    found ? &k->is_pinned[found - chunk_refs_at(&k->listed, 0)]
+			  : NULL;
 
 		if (flag && !*flag) {
 			*flag = true;
 			k->bytes += found->size;
 		}
 		if (!err)
-			err = chunk_ref_check(k->repo, k->id, &k->listed, ref, why);
+			err = chunk_ref_check(
+			    k->repo, k->id, &k->listed, ref, why);
 	}
 	return err;
 }
 
 /* A pin is corrupt only if it still exists. Returns TALLY_ENOTFOUND if not. */
-static int confirm_damage(struct marking *k, const char *name, int err, const struct tally_errmsg *why)
+static int confirm_damage(struct marking *k, const char *name, int err,
+    const struct tally_errmsg *why)
 {
 	uint64_t size;
 
@@ -90,7 +96,8 @@ static int survey_manifest(struct marking *k, struct manifest *m)
 
 	tally_buf_reset(&k->refs);
 	for (size_t i = 0; !err && i < m->layer_count; i++)
-		err = layer_list_chunks(k->repo, k->id, &m->layers[i], &k->refs, &k->refs, &why);
+		err = layer_list_chunks(
+		    k->repo, k->id, &m->layers[i], &k->refs, &k->refs, &why);
 	is_opaque |= err != 0;
 	if (!err)
 		err = pin(k, &k->refs, &why);
@@ -100,7 +107,8 @@ static int survey_manifest(struct marking *k, struct manifest *m)
 	k->survey->has_opaque_pin |= is_opaque;
 	if (err && m->is_base)
 		count_damage(k->survey, &why);
-	if (m->is_trusted && (m->status == BACKUP_COMPLETE || m->is_error_of_object)) {
+	if (m->is_trusted &&
+	    (m->status == BACKUP_COMPLETE || m->is_error_of_object)) {
 		m->status = err ? BACKUP_CORRUPT : BACKUP_COMPLETE;
 		m->error = err ? why : (struct tally_errmsg){""};
 		m->is_error_of_object = true;
@@ -111,8 +119,10 @@ static int survey_manifest(struct marking *k, struct manifest *m)
 /* Report whether m may pin chunks of the timeline. */
 static bool may_pin(const struct manifest *m, const struct timeline_id *id)
 {
-	return !m->is_legacy && (timeline_id_eq(&m->timeline, id) ||
-				    (!m->is_trusted && timeline_id_eq(&m->timeline, &(struct timeline_id){{0}, {0}})));
+	return !m->is_legacy &&
+	       (timeline_id_eq(&m->timeline, id) ||
+		   (!m->is_trusted && timeline_id_eq(&m->timeline,
+					  &(struct timeline_id){{0}, {0}})));
 }
 
 /* Survey the bases or the backups, from the newest to the oldest. Each base
@@ -128,8 +138,11 @@ static int survey_pins(struct marking *k, struct catalog *c, bool is_base)
 
 		if (m->is_base != is_base || !may_pin(m, k->id))
 			continue;
-		while (!err && segments && m->is_trusted && s->timeline.segments[segments - 1].reach > m->state.revision)
-			err = survey_segment(k, &s->timeline.segments[--segments]);
+		while (!err && segments && m->is_trusted &&
+		       s->timeline.segments[segments - 1].reach >
+			   m->state.revision)
+			err = survey_segment(
+			    k, &s->timeline.segments[--segments]);
 		if (!err)
 			err = survey_manifest(k, m);
 		m->archive_bytes = k->bytes;
@@ -143,9 +156,11 @@ static int survey_pins(struct marking *k, struct catalog *c, bool is_base)
 	return err;
 }
 
-int survey_run(struct repo *r, struct catalog *c, struct survey *s, struct tally_errmsg *msg)
+int survey_run(struct repo *r, struct catalog *c, struct survey *s,
+    struct tally_errmsg *msg)
 {
-	struct marking k = {.repo = r, .survey = s, .id = &s->timeline.id, .msg = msg};
+	struct marking k = {
+	    .repo = r, .survey = s, .id = &s->timeline.id, .msg = msg};
 	int err;
 
 	free(s->ranges);
@@ -210,8 +225,8 @@ static int on_revision(const struct journal_revision *r, void *arg)
 }
 
 /* Verify the records of the bases, and list their blob chunks. */
-static int verify_bases(struct repo *r, const struct catalog *c, const struct timeline *t,
-    struct tally_buf *blobs, struct tally_errmsg *msg)
+static int verify_bases(struct repo *r, const struct catalog *c,
+    const struct timeline *t, struct tally_buf *blobs, struct tally_errmsg *msg)
 {
 	struct tally_buf records;
 	int err = 0;
@@ -224,7 +239,8 @@ static int verify_bases(struct repo *r, const struct catalog *c, const struct ti
 			continue;
 		err = snapshot_check_state(r, m, msg);
 		if (!err)
-			err = layer_list_chunks(r, &t->id, &m->layers[0], &records, blobs, msg);
+			err = layer_list_chunks(
+			    r, &t->id, &m->layers[0], &records, blobs, msg);
 		chunk_refs_sort(blobs);
 	}
 	tally_buf_fini(&records);
@@ -242,23 +258,32 @@ int survey_verify_archive(struct repo *r, struct catalog *c, struct survey *s,
 	if (s->damaged)
 		return tally_fail(msg, TALLY_ECORRUPT, "%s", s->damage.text);
 	if (!s->range_count)
-		return tally_fail(msg, TALLY_ECORRUPT, "the archive has no base snapshot, so nothing can be restored");
+		return tally_fail(msg, TALLY_ECORRUPT,
+		    "the archive has no base snapshot, so nothing can be "
+		    "restored");
 	if (s->ranges[s->range_count - 1].last < end)
 		return tally_fail(msg, TALLY_ECORRUPT,
-		    "the archive reaches revision %" PRIu64 ", but revision %" PRIu64 " is missing", end, s->ranges[s->range_count - 1].last + 1);
+		    "the archive reaches revision %" PRIu64
+		    ", but revision %" PRIu64 " is missing",
+		    end, s->ranges[s->range_count - 1].last + 1);
 	tally_buf_init(&blobs, SIZE_MAX);
 	tally_buf_init(&raw, FRAME_RAW_MAX);
 	for (size_t i = 0; i < t->count; i++)
-		tally_buf_put(&blobs, t->segments[i].chunks.p, t->segments[i].chunks.len);
+		tally_buf_put(
+		    &blobs, t->segments[i].chunks.p, t->segments[i].chunks.len);
 	err = verify_bases(r, c, t, &blobs, msg);
-	for (const struct timeline_range *range = s->ranges; !err && range < s->ranges + s->range_count; range++) {
+	for (const struct timeline_range *range = s->ranges;
+	     !err && range < s->ranges + s->range_count; range++) {
 		totals->bases += range->bases;
 		totals->segments += range->segments;
 		totals->gaps += range != s->ranges;
-		err = timeline_walk(r, t, range->first + 1, range->last, on_revision, totals, msg);
+		err = timeline_walk(r, t, range->first + 1, range->last,
+		    on_revision, totals, msg);
 	}
-	for (size_t i = 0; !err && i < chunk_refs_count(&blobs); i++, totals->chunks++)
-		err = chunk_ref_get_blob(r, &t->id, chunk_refs_at(&blobs, i), &raw, msg);
+	for (size_t i = 0; !err && i < chunk_refs_count(&blobs);
+	     i++, totals->chunks++)
+		err = chunk_ref_get_blob(
+		    r, &t->id, chunk_refs_at(&blobs, i), &raw, msg);
 	tally_buf_fini(&blobs);
 	tally_buf_fini(&raw);
 	return err;

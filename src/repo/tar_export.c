@@ -62,7 +62,7 @@ static void put_summary(const struct manifest *m, struct tally_buf *out)
 
 uint64_t tar_member_bytes(uint64_t size)
 {
-	return USTAR_BLOCK + roundup(size, USTAR_BLOCK);
+	return USTAR_BLOCK + roundup(size, (uint64_t)USTAR_BLOCK);
 }
 
 uint64_t tar_file_bytes(const struct manifest *m)
@@ -71,19 +71,22 @@ uint64_t tar_file_bytes(const struct manifest *m)
 	uint64_t bytes;
 
 	put_summary(m, &summary);
-	bytes = tar_member_bytes(summary.len) + tar_member_bytes(m->stored_size) +
-		m->member_bytes + 2 * USTAR_BLOCK;
+	bytes = tar_member_bytes(summary.len) +
+		tar_member_bytes(m->stored_size) + m->member_bytes +
+		2 * USTAR_BLOCK;
 	tally_buf_fini(&summary);
 	return bytes;
 }
 
-static const struct chunk_ref *member_ref(const struct tar_export *e, size_t i, bool *out_is_blob)
+static const struct chunk_ref *member_ref(
+    const struct tar_export *e, size_t i, bool *out_is_blob)
 {
 	const size_t records = chunk_refs_count(&e->records);
 
 	i -= MEMBER_CHUNKS;
 	*out_is_blob = i >= records;
-	return *out_is_blob ? chunk_refs_at(&e->blobs, i - records) : chunk_refs_at(&e->records, i);
+	return *out_is_blob ? chunk_refs_at(&e->blobs, i - records)
+			    : chunk_refs_at(&e->records, i);
 }
 
 static int lay_out(struct tar_export *e, struct tally_errmsg *msg)
@@ -93,23 +96,32 @@ static int lay_out(struct tar_export *e, struct tally_errmsg *msg)
 	int err = 0;
 
 	for (size_t i = 0; !err && i < m->layer_count; i++)
-		err = layer_list_chunks(e->repo, &m->timeline, &m->layers[i], &e->records, &e->blobs, msg);
+		err = layer_list_chunks(e->repo, &m->timeline, &m->layers[i],
+		    &e->records, &e->blobs, msg);
 	if (err)
 		return err;
 	chunk_refs_sort(&e->records);
 	chunk_refs_sort(&e->blobs);
-	e->loaded = e->count = MEMBER_CHUNKS + chunk_refs_count(&e->records) + chunk_refs_count(&e->blobs) + 1;
+	e->loaded = e->count = MEMBER_CHUNKS + chunk_refs_count(&e->records) +
+			       chunk_refs_count(&e->blobs) + 1;
 	e->offsets = tally_alloc((e->count + 1) * sizeof(*e->offsets));
 	e->offsets[MEMBER_MANIFEST] = tar_member_bytes(e->summary.len);
-	e->offsets[MEMBER_CHUNKS] = e->offsets[MEMBER_MANIFEST] + tar_member_bytes(e->manifest.len);
+	e->offsets[MEMBER_CHUNKS] =
+	    e->offsets[MEMBER_MANIFEST] + tar_member_bytes(e->manifest.len);
 	for (size_t i = MEMBER_CHUNKS; i < e->count; i++)
-		e->offsets[i + 1] = e->offsets[i] + (i + 1 < e->count ? tar_member_bytes(member_ref(e, i, &is_blob)->size) : 2 * USTAR_BLOCK);
+		e->offsets[i + 1] =
+		    e->offsets[i] +
+		    (i + 1 < e->count
+			    ? tar_member_bytes(member_ref(e, i, &is_blob)->size)
+			    : 2 * USTAR_BLOCK);
 	return e->offsets[e->count] == m->size
 		   ? 0
-		   : tally_fail(msg, TALLY_ECORRUPT, "%s is corrupt: it does not match its size", m->id);
+		   : tally_fail(msg, TALLY_ECORRUPT,
+			 "%s is corrupt: it does not match its size", m->id);
 }
 
-static struct tar_export *export_new(struct repo *r, const struct manifest *m, struct tally_bytes manifest)
+static struct tar_export *export_new(
+    struct repo *r, const struct manifest *m, struct tally_bytes manifest)
 {
 	struct tar_export *e = tally_new(struct tar_export);
 
@@ -134,7 +146,8 @@ int tar_export_open(struct repo *r, const struct manifest *m,
 		err = repo_get(r, &m->timeline, manifest_name(m).s, NULL, msg);
 	if (err)
 		return err;
-	*out = export_new(r, m, m->is_legacy ? tally_bytes(NULL, 0) : tally_buf_bytes(&r->stored));
+	*out = export_new(r, m,
+	    m->is_legacy ? tally_bytes(NULL, 0) : tally_buf_bytes(&r->stored));
 	if (!m->is_legacy && (err = lay_out(*out, msg))) {
 		tar_export_close(*out);
 		*out = NULL;
@@ -155,7 +168,8 @@ void tar_export_close(struct tar_export *e)
 	free(e);
 }
 
-static void put_member(struct tar_export *e, const char *name, const struct tally_buf *data)
+static void put_member(
+    struct tar_export *e, const char *name, const struct tally_buf *data)
 {
 	static const uint8_t zeros[USTAR_BLOCK];
 	struct ustar_header h;
@@ -163,29 +177,34 @@ static void put_member(struct tar_export *e, const char *name, const struct tall
 	ustar_encode(name, data->len, (uint64_t)e->m.created_ns / NS_PER_S, &h);
 	tally_buf_put(&e->bytes, &h, sizeof(h));
 	tally_buf_put(&e->bytes, data->p, data->len);
-	tally_buf_put(&e->bytes, zeros, roundup(data->len, USTAR_BLOCK) - data->len);
+	tally_buf_put(
+	    &e->bytes, zeros, roundup(data->len, (uint64_t)USTAR_BLOCK) - data->len);
 }
 
 /* With a buffer for its data, the hash of a blob chunk is verified too. */
-static int load_chunk(struct tar_export *e, size_t i, struct tally_buf *raw, struct tally_errmsg *msg)
+static int load_chunk(struct tar_export *e, size_t i, struct tally_buf *raw,
+    struct tally_errmsg *msg)
 {
 	const struct timeline_id *t = &e->m.timeline;
 	struct repo *r = e->repo;
 	bool is_blob;
 	const struct chunk_ref *ref = member_ref(e, i, &is_blob);
 	const struct repo_name name = chunk_ref_name(t, ref);
-	int err = is_blob && raw ? chunk_ref_get_blob(r, t, ref, raw, msg) : chunk_ref_get(r, t, ref, NULL, msg);
+	int err = is_blob && raw ? chunk_ref_get_blob(r, t, ref, raw, msg)
+				 : chunk_ref_get(r, t, ref, NULL, msg);
 
 	if (!err && r->stored.len != ref->size) {
 		r->faults++;
-		err = tally_fail(msg, TALLY_ECORRUPT, "%s was stored again with another size", name.s);
+		err = tally_fail(msg, TALLY_ECORRUPT,
+		    "%s was stored again with another size", name.s);
 	}
 	if (!err)
 		put_member(e, name.s, &r->stored);
 	return err;
 }
 
-static int load_member(struct tar_export *e, size_t i, struct tally_buf *raw, struct tally_errmsg *msg)
+static int load_member(struct tar_export *e, size_t i, struct tally_buf *raw,
+    struct tally_errmsg *msg)
 {
 	static const uint8_t end[2 * USTAR_BLOCK];
 	int err = 0;
@@ -221,7 +240,8 @@ int tar_export_read(struct tar_export *e, uint64_t offset, size_t len,
     struct tally_buf *out, struct tally_errmsg *msg)
 {
 	if (e->m.is_legacy)
-		return object_read(e->repo->objects, backup_file_name(e->m.id, "data").s, offset, len, out, msg);
+		return object_read(e->repo->objects,
+		    backup_file_name(e->m.id, "data").s, offset, len, out, msg);
 	while (len && offset < e->m.size) {
 		const size_t i = find_member(e, offset);
 		const size_t n = MIN(len, e->offsets[i + 1] - offset);
@@ -247,10 +267,12 @@ struct digest {
 static void digest_add(struct digest *d, const struct tally_buf *bytes)
 {
 	(void)crypto_generichash_update(&d->blake2b, bytes->p, bytes->len);
-	d->has_failed = d->has_failed || !EVP_DigestUpdate(d->sha256, bytes->p, bytes->len);
+	d->has_failed =
+	    d->has_failed || !EVP_DigestUpdate(d->sha256, bytes->p, bytes->len);
 }
 
-static int digest_file(struct tar_export *e, struct digest *d, struct tally_errmsg *msg)
+static int digest_file(
+    struct tar_export *e, struct digest *d, struct tally_errmsg *msg)
 {
 	int err = 0;
 
@@ -258,14 +280,16 @@ static int digest_file(struct tar_export *e, struct digest *d, struct tally_errm
 		tally_buf_reset(&e->bytes);
 		err = repo_check_cancel(e->repo, msg);
 		if (!err)
-			err = tar_export_read(e, at, FILE_READ_BYTES, &e->bytes, msg);
+			err = tar_export_read(
+			    e, at, FILE_READ_BYTES, &e->bytes, msg);
 		job_progress_add(e->repo->opts.progress, 0, e->bytes.len);
 		digest_add(d, &e->bytes);
 	}
 	return err;
 }
 
-static int digest_members(struct tar_export *e, struct digest *d, struct tally_errmsg *msg)
+static int digest_members(
+    struct tar_export *e, struct digest *d, struct tally_errmsg *msg)
 {
 	struct tally_buf raw;
 	bool is_corrupt = false;
@@ -288,19 +312,24 @@ static int digest_members(struct tar_export *e, struct digest *d, struct tally_e
 	return !err && is_corrupt ? TALLY_ECORRUPT : err;
 }
 
-int tar_verify(struct repo *r, struct manifest *m, struct tally_bytes manifest, struct tally_errmsg *msg)
+int tar_verify(struct repo *r, struct manifest *m, struct tally_bytes manifest,
+    struct tally_errmsg *msg)
 {
 	struct tar_export *e = export_new(r, m, manifest);
 	struct digest d = {.sha256 = EVP_MD_CTX_new()};
 	int err;
 
-	d.has_failed = !d.sha256 || !EVP_DigestInit_ex(d.sha256, EVP_sha256(), NULL);
+	d.has_failed =
+	    !d.sha256 || !EVP_DigestInit_ex(d.sha256, EVP_sha256(), NULL);
 	(void)crypto_generichash_init(&d.blake2b, NULL, 0, BACKUP_HASH_LEN);
 	err = (m->is_legacy ? digest_file : digest_members)(e, &d, msg);
-	if (!err && (d.has_failed || !EVP_DigestFinal_ex(d.sha256, m->sha256, NULL)))
-		err = tally_fail(msg, TALLY_EINTERNAL, "cannot compute SHA-256");
+	if (!err &&
+	    (d.has_failed || !EVP_DigestFinal_ex(d.sha256, m->sha256, NULL)))
+		err =
+		    tally_fail(msg, TALLY_EINTERNAL, "cannot compute SHA-256");
 	if (!err) {
-		(void)crypto_generichash_final(&d.blake2b, m->data_hash, BACKUP_HASH_LEN);
+		(void)crypto_generichash_final(
+		    &d.blake2b, m->data_hash, BACKUP_HASH_LEN);
 		m->has_digest = true;
 	}
 	EVP_MD_CTX_free(d.sha256);

@@ -27,13 +27,17 @@ static int compare_segments(const void *a, const void *b)
 {
 	const struct segment *x = a, *y = b;
 
-	return x->first != y->first ? (x->first > y->first) - (x->first < y->first)
-				    : (int)x->level - (int)y->level;
+	return x->first != y->first
+		   ? (x->first > y->first) - (x->first < y->first)
+		   : (int)x->level - (int)y->level;
 }
 
-static struct segment *lookup(const struct timeline *t, const struct segment *name)
+static struct segment *lookup(
+    const struct timeline *t, const struct segment *name)
 {
-	return t->count ? bsearch(name, t->segments, t->count, sizeof(*name), compare_segments) : NULL;
+	return t->count ? bsearch(name, t->segments, t->count, sizeof(*name),
+			      compare_segments)
+			: NULL;
 }
 
 static void append(struct timeline *t, const struct segment *s)
@@ -41,16 +45,19 @@ static void append(struct timeline *t, const struct segment *s)
 	const size_t i = t->count++;
 
 	if (!(i & (i - 1)))
-		t->segments = tally_realloc(t->segments, (i ? 2 * i : 1) * sizeof(*s));
+		t->segments =
+		    tally_realloc(t->segments, (i ? 2 * i : 1) * sizeof(*s));
 	t->segments[i] = *s;
 }
 
 static void sort(struct timeline *t)
 {
 	if (t->count)
-		qsort(t->segments, t->count, sizeof(*t->segments), compare_segments);
+		qsort(t->segments, t->count, sizeof(*t->segments),
+		    compare_segments);
 	for (size_t i = 0; i < t->count; i++)
-		t->segments[i].reach = MAX(t->segments[i].last, i ? t->segments[i - 1].reach : 0);
+		t->segments[i].reach =
+		    MAX(t->segments[i].last, i ? t->segments[i - 1].reach : 0);
 }
 
 /* Return the number of segments that begin at or before revision. */
@@ -69,15 +76,18 @@ static size_t count_until(const struct timeline *t, uint64_t revision)
 	return low;
 }
 
-const struct segment *timeline_find(const struct timeline *t, uint64_t revision, tally_nsec clock_ns)
+const struct segment *timeline_find(
+    const struct timeline *t, uint64_t revision, tally_nsec clock_ns)
 {
 	const struct segment *best = NULL;
 
-	for (size_t i = count_until(t, revision); i-- > 0 && t->segments[i].reach >= revision;) {
+	for (size_t i = count_until(t, revision);
+	     i-- > 0 && t->segments[i].reach >= revision;) {
 		const struct segment *s = &t->segments[i];
 
 		if (s->is_damaged || s->last < revision ||
-		    (s->first == revision && clock_ns && s->previous_clock_ns && s->previous_clock_ns != clock_ns))
+		    (s->first == revision && clock_ns && s->previous_clock_ns &&
+			s->previous_clock_ns != clock_ns))
 			continue;
 		if (!best || s->last > best->last)
 			best = s;
@@ -95,7 +105,8 @@ struct loading {
 };
 
 /* Add a segment if it exists. size is that of the listing, or 0. */
-static int request(struct loading *l, unsigned level, uint64_t first, uint64_t size)
+static int request(
+    struct loading *l, unsigned level, uint64_t first, uint64_t size)
 {
 	struct segment s = {.level = level, .first = first};
 	struct segment *cached = size ? lookup(l->cache, &s) : NULL;
@@ -110,7 +121,9 @@ static int request(struct loading *l, unsigned level, uint64_t first, uint64_t s
 	if (err && err != TALLY_ECORRUPT)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	s.is_damaged = err || (size && size != s.size) ||
-		       (l->repo->damaged.len && repo_is_damaged(l->repo, segment_name(&l->found.id, level, first).s));
+		       (l->repo->damaged.len &&
+			   repo_is_damaged(l->repo,
+			       segment_name(&l->found.id, level, first).s));
 	append(&l->found, &s);
 	return 0;
 }
@@ -121,8 +134,10 @@ static int on_segment(const char *name, uint64_t size, void *arg)
 	uint64_t first;
 	unsigned level;
 
-	if (sscanf(strchr(name, '/'), "/journal/%1u/%16" SCNx64, &level, &first) != 2 ||
-	    level >= SEGMENT_LEVELS || !first || strcmp(segment_name(&l->found.id, level, first).s, name) != 0)
+	if (sscanf(strchr(name, '/'), "/journal/%1u/%16" SCNx64, &level,
+		&first) != 2 ||
+	    level >= SEGMENT_LEVELS || !first ||
+	    strcmp(segment_name(&l->found.id, level, first).s, name) != 0)
 		return 0;
 	return request(l, level, first, size ? size : UINT64_MAX);
 }
@@ -131,7 +146,8 @@ static bool is_covered(const struct timeline *t, uint64_t revision)
 {
 	const size_t n = count_until(t, revision);
 
-	return n && (t->segments[n - 1].reach >= revision || t->segments[n - 1].first == revision);
+	return n && (t->segments[n - 1].reach >= revision ||
+			t->segments[n - 1].first == revision);
 }
 
 /* Request what may begin at a revision that the listing does not cover, and
@@ -145,7 +161,9 @@ static int probe(struct loading *l, uint64_t revision)
 		const size_t before = t->count;
 
 		/* In this order, a concurrent merge cannot hide it. */
-		for (unsigned level = 0; !err && level < SEGMENT_LEVELS && t->count == before; level++)
+		for (unsigned level = 0;
+		     !err && level < SEGMENT_LEVELS && t->count == before;
+		     level++)
 			err = request(l, level, revision, 0);
 		if (t->count == before)
 			break;
@@ -171,14 +189,17 @@ static int probe_ends(struct loading *l, const struct catalog *c)
 	return err;
 }
 
-int timeline_load(struct repo *r, const struct catalog *c, struct timeline *t, struct tally_errmsg *msg)
+int timeline_load(struct repo *r, const struct catalog *c, struct timeline *t,
+    struct tally_errmsg *msg)
 {
-	struct loading l = {.repo = r, .cache = t, .found.id = t->id, .msg = msg};
+	struct loading l = {
+	    .repo = r, .cache = t, .found.id = t->id, .msg = msg};
 	/* The mark is read first, so that it is not ahead of the segments. */
 	int err = mark_get(r, &t->id, &l.found.mark, msg);
 
 	if (!err)
-		err = object_list(r->objects, repo_name(&t->id, "journal/").s, NULL, on_segment, &l, msg);
+		err = object_list(r->objects, repo_name(&t->id, "journal/").s,
+		    NULL, on_segment, &l, msg);
 	sort(&l.found);
 	if (!err)
 		err = probe_ends(&l, c);
@@ -193,7 +214,8 @@ int timeline_load(struct repo *r, const struct catalog *c, struct timeline *t, s
 
 bool timeline_has_base(const struct timeline *t, const struct manifest *m)
 {
-	return m->is_base && m->is_trusted && m->status == BACKUP_COMPLETE && timeline_id_eq(&m->timeline, &t->id);
+	return m->is_base && m->is_trusted && m->status == BACKUP_COMPLETE &&
+	       timeline_id_eq(&m->timeline, &t->id);
 }
 
 uint64_t timeline_end(const struct timeline *t, const struct catalog *c)
@@ -203,7 +225,8 @@ uint64_t timeline_end(const struct timeline *t, const struct catalog *c)
 	for (size_t i = 0; i < t->count; i++)
 		end = MAX(end, t->segments[i].last);
 	for (size_t i = 0; i < c->count; i++)
-		if (c->items[i].is_base && timeline_id_eq(&c->items[i].timeline, &t->id))
+		if (c->items[i].is_base &&
+		    timeline_id_eq(&c->items[i].timeline, &t->id))
 			end = MAX(end, c->items[i].state.revision);
 	/* The name of an unreadable segment counts only if it is the next. */
 	return end + is_covered(t, end + 1);
@@ -213,15 +236,18 @@ static int compare_ranges(const void *a, const void *b)
 {
 	const struct timeline_range *x = a, *y = b;
 
-	return x->first != y->first ? (x->first > y->first) - (x->first < y->first)
-				    : (x->first_ns > y->first_ns) - (x->first_ns < y->first_ns);
+	return x->first != y->first
+		   ? (x->first > y->first) - (x->first < y->first)
+		   : (x->first_ns > y->first_ns) - (x->first_ns < y->first_ns);
 }
 
 static void extend(const struct timeline *t, struct timeline_range *range)
 {
 	const struct segment *s;
 
-	for (tally_nsec clock_ns = 0; (s = timeline_find(t, range->last + 1, clock_ns)); clock_ns = s->clock_ns) {
+	for (tally_nsec clock_ns = 0;
+	     (s = timeline_find(t, range->last + 1, clock_ns));
+	     clock_ns = s->clock_ns) {
 		range->last = s->last;
 		range->last_ns = MAX(range->last_ns, s->time_ns);
 		range->clock_ns = s->clock_ns;
@@ -232,20 +258,23 @@ static void extend(const struct timeline *t, struct timeline_range *range)
 		range->last_ns = MAX(range->last_ns, t->mark.time_ns);
 }
 
-size_t timeline_ranges(const struct timeline *t, const struct catalog *c, struct timeline_range **out)
+size_t timeline_ranges(const struct timeline *t, const struct catalog *c,
+    struct timeline_range **out)
 {
-	struct timeline_range *r = *out = tally_alloc((c->count + 1) * sizeof(*r));
+	struct timeline_range *r = *out =
+	    tally_alloc((c->count + 1) * sizeof(*r));
 	size_t bases = 0, n = 0;
 
 	for (const struct manifest *m = c->items; m != c->items + c->count; m++)
 		if (timeline_has_base(t, m))
-			r[bases++] = (struct timeline_range){.first = m->state.revision,
-			    .last = m->state.revision,
-			    .first_ns = m->created_ns,
-			    .last_ns = m->created_ns,
-			    .clock_ns = m->state.clock_ns,
-			    .bases = 1,
-			    .bytes = m->page_bytes};
+			r[bases++] =
+			    (struct timeline_range){.first = m->state.revision,
+				.last = m->state.revision,
+				.first_ns = m->created_ns,
+				.last_ns = m->created_ns,
+				.clock_ns = m->state.clock_ns,
+				.bases = 1,
+				.bytes = m->page_bytes};
 	qsort(r, bases, sizeof(*r), compare_ranges);
 	for (size_t i = 0; i < bases; i++) {
 		if (n && r[i].first <= r[n - 1].last) {
@@ -294,8 +323,8 @@ static int walk_frame(struct tally_bytes raw, bool is_last, void *arg)
 	return 0;
 }
 
-int timeline_walk(struct repo *r, struct timeline *t, uint64_t first, uint64_t last,
-    timeline_revision_fn fn, void *arg, struct tally_errmsg *msg)
+int timeline_walk(struct repo *r, struct timeline *t, uint64_t first,
+    uint64_t last, timeline_revision_fn fn, void *arg, struct tally_errmsg *msg)
 {
 	struct walk w = {.next = first, .last = last, .fn = fn, .arg = arg};
 	tally_nsec clock_ns = 0;
@@ -306,16 +335,21 @@ int timeline_walk(struct repo *r, struct timeline *t, uint64_t first, uint64_t l
 		struct tally_errmsg why = {""};
 
 		w.expected = s ? s->first : 0;
-		err = s ? segment_read(r, &t->id, s, walk_frame, &w, &why) : TALLY_ENOTFOUND;
+		err = s ? segment_read(r, &t->id, s, walk_frame, &w, &why)
+			: TALLY_ENOTFOUND;
 		if (err == TALLY_ENOTFOUND && reloads++ < RELOADS_MAX) {
 			err = timeline_load(r, NULL, t, msg);
 		} else if (err == TALLY_ENOTFOUND) {
 			err = tally_fail(msg, TALLY_ECORRUPT,
-			    "the segment with revision %" PRIu64 " is missing or corrupt in %s", w.next, repo_name(&t->id, "journal/").s);
+			    "the segment with revision %" PRIu64
+			    " is missing or corrupt in %s",
+			    w.next, repo_name(&t->id, "journal/").s);
 		} else if (*why.text && err < 0) {
 			(void)tally_fail(msg, err, "%s", why.text);
 		} else if (err < 0 || (!err && w.expected != s->last + 1)) {
-			err = tally_fail(msg, TALLY_ECORRUPT, "%s is corrupt: it has an invalid revision", segment_name(&t->id, s->level, s->first).s);
+			err = tally_fail(msg, TALLY_ECORRUPT,
+			    "%s is corrupt: it has an invalid revision",
+			    segment_name(&t->id, s->level, s->first).s);
 		} else {
 			clock_ns = s->clock_ns;
 			reloads = 0;

@@ -27,7 +27,7 @@ struct segment {
 	struct tally_buf chunks; /* a set of struct chunk_ref; owned */
 	/* Not stored. */
 	uint64_t size;
-	uint64_t reach; /* the highest last revision up to this segment */
+	uint64_t reach;  /* the highest last revision up to this segment */
 	bool is_damaged; /* or lacks a chunk */
 };
 
@@ -46,8 +46,8 @@ struct timeline {
 };
 
 /* Load the headers of the segments, using what t holds as a cache. The bases of
- * the catalog, which may be NULL, show where else the journal may continue, in case the listing is
- * incomplete. On failure, t is empty. */
+ * the catalog, which may be NULL, show where else the journal may continue, in
+ * case the listing is incomplete. On failure, t is empty. */
 int timeline_load(struct repo *r, const struct catalog *c, struct timeline *t,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void timeline_fini(struct timeline *t);

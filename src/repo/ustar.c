@@ -37,11 +37,14 @@ static uint64_t checksum(struct ustar_header h)
 	return sum;
 }
 
-void ustar_encode(const char *name, uint64_t size, uint64_t mtime_s, struct ustar_header *out)
+void ustar_encode(
+    const char *name, uint64_t size, uint64_t mtime_s, struct ustar_header *out)
 {
-	const char *slash = strrchr(name, '/'), *base = slash ? slash + 1 : name;
+	const char *slash = strrchr(name, '/'),
+		   *base = slash ? slash + 1 : name;
 
-	*out = (struct ustar_header){.type = '0', .magic = "ustar", .version = {'0', '0'}};
+	*out = (struct ustar_header){
+	    .type = '0', .magic = "ustar", .version = {'0', '0'}};
 	memcpy(out->name, base, strlen(base));
 	if (slash)
 		memcpy(out->prefix, name, (size_t)(slash - name));
@@ -53,12 +56,14 @@ void ustar_encode(const char *name, uint64_t size, uint64_t mtime_s, struct usta
 	put_octal(out->checksum, sizeof(out->checksum), checksum(*out));
 }
 
-bool ustar_decode(const struct ustar_header *h, char name[USTAR_NAME_SIZE], uint64_t *out_size)
+bool ustar_decode(const struct ustar_header *h, char name[USTAR_NAME_SIZE],
+    uint64_t *out_size)
 {
 	*out_size = get_octal(h->size, sizeof(h->size));
 	*name = '\0';
 	if (h->type == '0')
-		(void)snprintf(name, USTAR_NAME_SIZE, "%.155s%s%.100s", h->prefix, *h->prefix ? "/" : "", h->name);
+		(void)snprintf(name, USTAR_NAME_SIZE, "%.155s%s%.100s",
+		    h->prefix, *h->prefix ? "/" : "", h->name);
 	return memcmp(h->magic, "ustar", strlen("ustar")) == 0 &&
 	       get_octal(h->checksum, sizeof(h->checksum)) == checksum(*h);
 }

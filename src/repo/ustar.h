@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The header of a tar member (POSIX.1-2017, pax, "ustar Interchange Format").
- * libarchive cannot be used here, because it neither writes nor reads at offsets.
+ * libarchive cannot be used here, because it neither writes nor reads at
+ * offsets.
  */
 #ifndef TALLY_REPO_USTAR_H
 #define TALLY_REPO_USTAR_H
@@ -24,9 +25,11 @@ struct ustar_header {
 
 /* Describe a regular file of less than 8 GiB. Its directory and its last
  * component must fit into prefix and name. */
-void ustar_encode(const char *name, uint64_t size, uint64_t mtime_s, struct ustar_header *out);
+void ustar_encode(const char *name, uint64_t size, uint64_t mtime_s,
+    struct ustar_header *out);
 /* Returns false unless h is a valid header. The name is "" unless the member is
  * a regular file. */
-bool ustar_decode(const struct ustar_header *h, char name[USTAR_NAME_SIZE], uint64_t *out_size);
+bool ustar_decode(const struct ustar_header *h, char name[USTAR_NAME_SIZE],
+    uint64_t *out_size);
 
 #endif
