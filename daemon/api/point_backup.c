@@ -126,7 +126,7 @@ static int fail_search(struct search *s)
 	}
 	/* Other messages name locations, and a client must not mistake a
 	 * bucket's key for its own. */
-	if (s->sees_all || err == TALLY_EINVAL)
+	if (s->sees_all)
 		r->msg = s->job.msg;
 	else
 		(void)request_fail(r, err, "cannot search the backups: %s",

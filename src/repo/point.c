@@ -237,7 +237,6 @@ int recovery_materialize(struct recovery_point *p, const char *dir,
 	    .msg = msg};
 	int rc;
 
-	tally_assert(opts->tenant || !opts->prefix);
 	if (opts->progress) {
 		opts->progress->done = 0;
 		opts->progress->total = p->state.entries;

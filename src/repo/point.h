@@ -56,7 +56,7 @@ struct recovery_opts {
 	/* Retain only this tenant and its API keys; NULL retains all. */
 	const char *tenant;
 	/* Retain only the keys and blobs whose path starts with this, and their
-	 * parent directories. Requires tenant. NULL retains all. */
+	 * parent directories. NULL retains all. */
 	const char *prefix;
 	bool may_be_empty; /* the filter need not match anything */
 	/* Also copy the referenced chunks to dir/RECOVERY_BLOBS. */

@@ -288,6 +288,19 @@ static int compare_with_archive(
 	    m->id, m->state.revision, s->newest.last);
 }
 
+static void note_older_label(struct search *s, const char *tenant)
+{
+	struct position at = {0, 0};
+	const struct manifest *m;
+
+	while ((m = next_manifest(s, &at)))
+		if (is_eligible(s, m, tenant) &&
+		    strcmp(m->id, s->choice->manifest.id) < 0)
+			(void)tally_fail(&s->choice->warning, 0,
+			    "several backups have this label; %s is the newest",
+			    s->choice->manifest.id);
+}
+
 static int search_backups(struct search *s)
 {
 	const char *tenant = s->query->tenant;
@@ -306,6 +319,8 @@ static int search_backups(struct search *s)
 		return err;
 	if (best && is_newer)
 		choose(s, site, best);
+	if (best && s->query->kind == REPO_NAME)
+		note_older_label(s, tenant);
 	if (!corrupt)
 		return 0;
 	if (!s->is_found && s->query->kind == REPO_NAME)

@@ -582,8 +582,9 @@ static int begin(struct writing *w, struct catalog *catalog)
 	(void)snprintf(
 	    w->m.tenant, sizeof(w->m.tenant), "%s", o->tenant ? o->tenant : "");
 	if (!err)
-		err = repo_own_timeline(
-		    r, store_cluster_id(o->origin.store), t, w->msg);
+		err = repo_own_timeline(r,
+		    o->cluster ? o->cluster : store_cluster_id(o->origin.store),
+		    t, w->msg);
 	if (!err && o->yields)
 		err = repo_check_idle(r, t, w->msg);
 	if (!err)

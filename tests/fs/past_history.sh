@@ -103,8 +103,8 @@ expect_err 'was not found'
 expect_status 0 tally -k "$work/key" get --at release app/host
 expect_status 1 tally -k "$work/key" get --at release many/z
 second=$(tally backup new release)
-expect_status 1 tally get --at release app/host
-expect_err "2 backups .*: $second, $id"
+expect_status 0 tally get --at release app/host
+expect_err "warning: several backups .* $second is the newest"
 
 echo "moving points are links"
 [ "$(readlink "$h/$id")" = "$old" ] || fail "$(ls -l "$h/$id")"
