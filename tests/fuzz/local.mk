@@ -13,8 +13,6 @@ endif
 fuzz_targets =
 fuzz_targets += tests/fuzz/fuzz_apply
 tests_fuzz_fuzz_apply_LDADD = $(fuzz_ldadd)
-fuzz_targets += tests/fuzz/fuzz_archive
-tests_fuzz_fuzz_archive_LDADD = $(fuzz_ldadd)
 fuzz_targets += tests/fuzz/fuzz_backup
 tests_fuzz_fuzz_backup_LDADD = $(fuzz_ldadd)
 fuzz_targets += tests/fuzz/fuzz_cmd

@@ -8,10 +8,6 @@ libtest_a_SOURCES = \
 	tests/lib/audit.c \
 	tests/lib/audit.h \
 	tests/lib/audit_history.c \
-	tests/lib/bak.c \
-	tests/lib/bak.h \
-	tests/lib/bakstore.c \
-	tests/lib/bakstore.h \
 	tests/lib/client_fix.h \
 	tests/lib/conf_fix.h \
 	tests/lib/fake.c \
@@ -35,7 +31,6 @@ libtest_a_SOURCES = \
 	tests/lib/transport_fix.h \
 	$(END)
 check_PROGRAMS += \
-	tests/fault/test_backup_faults \
 	tests/fault/test_fault \
 	tests/unit/daemon/apply/test_apply \
 	tests/unit/daemon/blob/test_directory \
@@ -74,14 +69,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/util/test_disk_space \
 	tests/unit/daemon/util/test_net \
 	tests/unit/daemon/util/test_rate \
-	tests/unit/src/archive/test_archive \
 	tests/unit/src/audit/test_audit \
-	tests/unit/src/backup/test_backup \
-	tests/unit/src/backup/test_catalog \
-	tests/unit/src/backup/test_chain \
-	tests/unit/src/backup/test_crypt \
-	tests/unit/src/backup/test_policy \
-	tests/unit/src/backup/test_restore \
 	tests/unit/src/base/test_backoff \
 	tests/unit/src/base/test_base \
 	tests/unit/src/base/test_dir_owner \
@@ -121,6 +109,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_query \
 	tests/unit/src/offline/test_raftdir \
 	tests/unit/src/object/test_object_store \
+	tests/unit/src/repo/test_crypt \
 	tests/unit/src/repo/test_legacy \
 	tests/unit/src/store/test_store \
 	tests/unit/src/store/test_store_integrity \

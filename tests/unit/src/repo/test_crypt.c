@@ -2,14 +2,14 @@
 /* Tests of keys and sealed messages. */
 #include <config.h>
 
-#include "lib/bak.h"
 #include "lib/run.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#include "repo/crypt.h"
+#include "base/file.h"
 #include "base/mem.h"
+#include "repo/envelope.h"
 
 #define SECRET "0123456789abcdef0123456789abcdef"
 
@@ -21,7 +21,7 @@ static int try_load(
 	char *dir = run_tmpdir(), *path = tally_format("%s/key", dir);
 	int rc;
 
-	bak_spill(path, text, strlen(text));
+	ck_assert_int_eq(tally_file_put(dir, "key", tally_bytes_str(text)), 0);
 	rc = crypt_key_load(is_passphrase ? NULL : path,
 	    is_passphrase ? path : NULL, out, NULL);
 	run_rmtree(dir);
