@@ -260,15 +260,17 @@ void cli_print_verified(const cJSON *json)
 static int verify_file(struct cli_location *l, struct json_writer *w)
 {
 	const struct cli *c = l->cli;
-	const struct repo_query query = {
-	    .kind = c->n_args ? REPO_NAME : REPO_NEWEST_BACKUP,
-	    .name = c->args[0]};
-	struct recovery_point *p;
-	int err = cli_repo_point(
-	    &l->options, c->given[CLI_FROM_FILE], query, NULL, &p, &l->msg);
+	struct recovery_point *p = NULL;
+	int err = repo_file_point(
+	    NULL, c->given[CLI_FROM_FILE], &l->options.opts, &p, &l->msg);
 
 	if (!err)
-		err = TALLY_ENOTSUP;
+		err = cli_repo_check_cluster(&l->options, p, &l->msg);
+	if (!err && c->n_args && strcmp(c->args[0], p->name) != 0)
+		err = tally_fail(&l->msg, TALLY_ENOTFOUND,
+		    "the file holds backup %s", p->name);
+	if (!err)
+		err = snapshot_check_point(p, true, &l->msg);
 	if (!err) {
 		json_str(w, "id", p->name);
 		json_u64(w, "revision", p->state.revision);
@@ -285,9 +287,6 @@ static int verify_location(struct cli_location *l, struct json_writer *w)
 	struct repo_choice choice;
 	int err = cli_location_open(l, from, true);
 
-	/* A bucket shows a file as an empty prefix. */
-	if (!err && !l->source.site.catalog.count && object_store_is_s3(from))
-		return verify_file(l, w);
 	if (!err)
 		err = choose(l, &choice);
 	if (!err)

@@ -169,13 +169,11 @@ static int open_sites(struct cli_location *l, struct repo_site *sites,
 		if (!err && l->cluster)
 			opts->cluster =
 			    memcpy(cluster, l->cluster, STORE_CLUSTER_ID_LEN);
-		sites[i] = (struct repo_site){.name = c->args[i],
-		    .repo = l->source.site.repo,
-		    .catalog = l->source.site.catalog,
-		    .error = l->msg};
-		l->source.site.repo = NULL;
-		l->source.site.catalog = (struct catalog){NULL, 0};
-		repo_source_fini(&l->source);
+		if (err)
+			repo_source_fini(&l->source);
+		sites[i] = l->source.site;
+		sites[i].name = c->args[i];
+		sites[i].error = l->msg;
 		l->source = (struct repo_source){0};
 	}
 	return c->given[CLI_CLUSTER] && !opts->cluster ? TALLY_ENOTFOUND : 0;
@@ -327,9 +325,8 @@ static int prune(struct cli_location *l)
 	put_holdings(l, &w);
 	l->options.unit = "objects";
 	cli_repo_show_progress(&l->options, l->cli->cmd->name);
-	err = deletes ? repo_purge_cluster(
-			    l->source.site.repo, l->cluster, &bytes, &l->msg)
-		      : 0;
+	err = repo_purge_cluster(
+	    l->source.site.repo, l->cluster, !deletes, &bytes, &l->msg);
 	if (!err && !bytes)
 		err = tally_fail(&l->msg, TALLY_ENOTFOUND,
 		    "the location holds nothing of cluster %s",

@@ -170,6 +170,28 @@ static int load_verdict(struct loading *l, const char *name)
 	return 0;
 }
 
+/* No survey covers a legacy backup, which needs its file and its parent. */
+static int check_legacy(struct loading *l, struct manifest *m)
+{
+	const struct manifest *parent = catalog_find(&l->found, m->parent);
+	uint64_t size = 0;
+	int err = object_stat(
+	    l->repo->objects, backup_file_name(m->id, "data").s, &size, l->msg);
+
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	if (size != m->size)
+		(void)tally_fail(
+		    &m->error, 0, "%s/data is missing or has changed", m->id);
+	else if (*m->parent && (!parent || parent->status != BACKUP_COMPLETE))
+		(void)tally_fail(&m->error, 0, "its parent %s is %s", m->parent,
+		    parent ? backup_state_name(parent->status) : "missing");
+	else
+		return 0;
+	m->status = BACKUP_CORRUPT;
+	return 0;
+}
+
 int catalog_load(struct repo *r, struct catalog *c, struct tally_errmsg *msg)
 {
 	struct loading l = {.repo = r, .cache = c, .msg = msg};
@@ -188,6 +210,10 @@ int catalog_load(struct repo *r, struct catalog *c, struct tally_errmsg *msg)
 	for (size_t at = 0; !err && at < l.verdicts.len;
 	     at += strlen((char *)l.verdicts.p + at) + 1)
 		err = load_verdict(&l, (char *)l.verdicts.p + at);
+	for (size_t i = 0; !err && i < l.found.count; i++)
+		if (l.found.items[i].is_legacy &&
+		    l.found.items[i].status == BACKUP_COMPLETE)
+			err = check_legacy(&l, &l.found.items[i]);
 	tally_buf_fini(&l.verdicts);
 	catalog_fini(err ? &l.found : c);
 	if (!err)
@@ -360,6 +386,7 @@ int backup_delete(struct repo *r, const struct catalog *c,
 
 struct purge {
 	struct repo *repo;
+	bool is_dry_run;
 	uint64_t *bytes;
 	struct tally_errmsg *msg;
 };
@@ -373,27 +400,27 @@ static int on_purged(const char *name, uint64_t size, void *arg)
 		return 0;
 	*p->bytes += size;
 	job_progress_add(p->repo->opts.progress, 1, size);
-	return repo_delete(p->repo, &t, name, p->msg);
+	return p->is_dry_run ? 0 : repo_delete(p->repo, &t, name, p->msg);
 }
 
-int repo_purge_cluster(struct repo *r, const uint8_t *cluster,
+int repo_purge_cluster(struct repo *r, const uint8_t *cluster, bool is_dry_run,
     uint64_t *out_bytes, struct tally_errmsg *msg)
 {
-	struct purge p = {r, out_bytes, msg};
+	struct purge p = {r, is_dry_run, out_bytes, msg};
 	struct timeline_id t = {{0}, {0}};
 	struct catalog c = {NULL, 0};
 	struct repo_name prefix;
 	int err = catalog_load(r, &c, msg);
 
 	*out_bytes = 0;
-	for (size_t i = 0; !err && i < c.count; i++) {
+	/* A legacy backup must go before its parent. */
+	for (size_t i = c.count; !err && i-- > 0;) {
 		const struct manifest *m = &c.items[i];
 
-		if (m->is_legacy || memcmp(m->timeline.cluster, cluster,
-					STORE_CLUSTER_ID_LEN) != 0)
+		if (memcmp(m->timeline.cluster, cluster, STORE_CLUSTER_ID_LEN))
 			continue;
-		*out_bytes += m->stored_size;
-		err = manifest_delete(r, m, msg);
+		*out_bytes += m->stored_size + (m->is_legacy ? m->size : 0);
+		err = is_dry_run ? 0 : manifest_delete(r, m, msg);
 	}
 	catalog_fini(&c);
 	memcpy(t.cluster, cluster, sizeof(t.cluster));
@@ -402,6 +429,7 @@ int repo_purge_cluster(struct repo *r, const uint8_t *cluster,
 	if (!err)
 		err =
 		    object_list(r->objects, prefix.s, NULL, on_purged, &p, msg);
-	return err ? err
+	return err || is_dry_run
+		   ? err
 		   : object_delete(r->objects, deletion_name(cluster).s, msg);
 }

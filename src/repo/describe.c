@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/text.h"
 #include "repo/legacy.h"
+#include "repo/manifest_priv.h"
 
 static bool is_cluster(const struct timeline_id *t, const uint8_t *cluster)
 {
@@ -19,10 +20,16 @@ static bool is_cluster(const struct timeline_id *t, const uint8_t *cluster)
 int survey_list_run(struct repo_site *site, const uint8_t *cluster,
     struct survey_list *out, struct tally_errmsg *msg)
 {
-	struct timeline_id *ids = NULL;
-	const size_t count = survey_timelines(&site->catalog, &ids);
+	struct timeline_id *ids;
+	size_t count = survey_timelines(&site->catalog, &ids);
 	int err = 0;
 
+	for (size_t i = 0; !err && i < count; i++)
+		if (is_cluster(&ids[i], cluster))
+			err = catalog_complete(
+			    site->repo, &site->catalog, ids[i].cluster, msg);
+	free(ids);
+	count = survey_timelines(&site->catalog, &ids);
 	*out = (struct survey_list){
 	    .items = tally_alloc((count + 1) * sizeof(*out->items))};
 	for (size_t i = 0; !err && i < count; i++) {
@@ -76,6 +83,12 @@ struct description {
 	struct tally_buf clusters; /* their IDs, in the order of the document */
 	bool is_damaged, is_restorable;
 };
+
+/* Return the only cluster to describe, or NULL. */
+static const uint8_t *only(const struct description *d)
+{
+	return d->opts->is_daemon ? NULL : d->opts->cluster;
+}
 
 static void add_cluster(struct description *d, const uint8_t *cluster)
 {
@@ -184,7 +197,6 @@ static void put_damage(struct description *d, size_t i)
 {
 	const struct catalog *c = &d->sites[i].catalog;
 	const struct survey_list *l = &d->surveys[i];
-	const uint8_t *only = d->opts->is_daemon ? NULL : d->opts->cluster;
 
 	for (size_t k = 0; k < c->count; k++) {
 		const struct manifest *m = &c->items[k];
@@ -192,7 +204,7 @@ static void put_damage(struct description *d, size_t i)
 		/* The surveys report their bases. */
 		if (m->status == BACKUP_COMPLETE ||
 		    (m->is_trusted &&
-			(m->is_base || !is_cluster(&m->timeline, only))))
+			(m->is_base || !is_cluster(&m->timeline, only(d)))))
 			continue;
 		begin_problem(d, backup_state_name(m->status), &m->timeline,
 		    m->error.text);
@@ -219,8 +231,7 @@ static int check_site(struct description *d, size_t i, struct tally_errmsg *msg)
 		put_problem(d, "lost", NULL, msg->text);
 	else if (err)
 		return err;
-	err = survey_list_run(
-	    site, d->opts->is_daemon ? NULL : cluster, &d->surveys[i], msg);
+	err = survey_list_run(site, only(d), &d->surveys[i], msg);
 	if (err)
 		return err;
 	put_damage(d, i);
@@ -246,8 +257,12 @@ static int put_site(struct description *d, size_t i, struct tally_errmsg *msg)
 		survey_list_fini(&d->surveys[i]);
 	}
 	json_end(d->w);
-	for (size_t k = 0; k < d->surveys[i].count; k++)
-		add_cluster(d, d->surveys[i].items[k].timeline.id.cluster);
+	for (size_t k = 0; !err && k < site->catalog.count; k++) {
+		const struct manifest *m = &site->catalog.items[k];
+
+		if (m->is_trusted && is_cluster(&m->timeline, only(d)))
+			add_cluster(d, m->timeline.cluster);
+	}
 	json_array(d->w, "clusters");
 	for (size_t at = 0; !err && at < d->clusters.len;
 	     at += STORE_CLUSTER_ID_LEN)
@@ -316,25 +331,6 @@ static void put_command(
 	tally_buf_fini(&text);
 }
 
-/* Add the end of the range that a replay onto the chosen base reaches. */
-static void put_range_end(
-    const struct description *d, const struct repo_choice *choice)
-{
-	const struct survey_list *l = &d->surveys[choice->site];
-
-	for (const struct survey *s = l->items; s < l->items + l->count; s++) {
-		const struct timeline_range *r;
-
-		if (!s->range_count || !timeline_id_eq(&s->timeline.id,
-					   &choice->manifest.timeline))
-			continue;
-		r = &s->ranges[s->range_count - 1];
-		json_u64(d->w, "revision", r->last);
-		json_time(d->w, "time", r->last_ns);
-		put_age(d, r->last_ns);
-	}
-}
-
 static void put_choice(
     const struct description *d, const struct repo_choice *choice)
 {
@@ -342,13 +338,9 @@ static void put_choice(
 
 	json_str(d->w, "location", d->sites[choice->site].name);
 	json_str(d->w, "source", m->is_base ? "archive" : m->id);
-	if (m->is_base) {
-		put_range_end(d, choice);
-	} else {
-		json_u64(d->w, "revision", m->state.revision);
-		json_time(d->w, "time", m->created_ns);
-		put_age(d, m->created_ns);
-	}
+	json_u64(d->w, "revision", choice->revision);
+	json_time(d->w, "time", choice->time_ns);
+	put_age(d, choice->time_ns);
 	if (*choice->warning.text)
 		json_str(d->w, "warning", choice->warning.text);
 	put_command(d, choice);
@@ -357,9 +349,12 @@ static void put_choice(
 static int put_newest(
     struct description *d, const uint8_t *cluster, struct tally_errmsg *msg)
 {
-	const struct repo_query query = {
-	    .kind = REPO_NEWEST, .cluster = cluster};
+	static const struct store_ancestry no_ancestors;
 	const bool counts = !d->opts->cluster || cluster == d->clusters.p;
+	/* An ancestry marks the cluster as the daemon's, and not as chosen. */
+	const struct repo_query query = {.kind = REPO_NEWEST,
+	    .cluster = cluster,
+	    .ancestry = d->opts->is_daemon && counts ? &no_ancestors : NULL};
 	struct repo_choice choice;
 	int err = repo_resolve(d->sites, d->site_count, &query, &choice, msg);
 

@@ -131,10 +131,10 @@ int catalog_deleted_id(struct repo *r, const uint8_t *cluster,
 int backup_delete(struct repo *r, const struct catalog *c,
     const struct manifest *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Delete everything that a cluster has stored, under any key, except for legacy
- * backups. The manifests go first. *out_bytes is the size of what was deleted.
- */
-int repo_purge_cluster(struct repo *r, const uint8_t *cluster,
+/* Delete everything that a cluster has stored, under any key. The manifests go
+ * first. *out_bytes is the size of what was, or with is_dry_run would be,
+ * deleted. */
+int repo_purge_cluster(struct repo *r, const uint8_t *cluster, bool is_dry_run,
     uint64_t *out_bytes, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Form the ID of a backup that starts at now_ns. It exceeds `after`, which is

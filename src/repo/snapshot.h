@@ -49,6 +49,9 @@ int snapshot_verify(struct repo *r, struct manifest *m,
  * legacy backup has their blob chunks. */
 int snapshot_check_state(struct repo *r, const struct manifest *m,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Likewise for any point. */
+int snapshot_check_point(struct recovery_point *p, bool with_chunks,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* The scan and get_chunk of struct recovery_point, for a manifest with layers.
  */

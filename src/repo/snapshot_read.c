@@ -163,26 +163,35 @@ static int ignore_chunk(const uint8_t *hash, struct tally_bytes data, void *arg)
 	return 0;
 }
 
+int snapshot_check_point(
+    struct recovery_point *p, bool with_chunks, struct tally_errmsg *msg)
+{
+	struct recovery_result result = {.chunks = 0};
+	struct check c = {.hash = {{0}}};
+	int err;
+
+	tally_buf_init(&c.hashes, with_chunks ? SIZE_MAX : 0);
+	err = p->scan(p, on_record, &c, msg);
+	if (!err && !state_hash_eq(&c.hash, &p->state.hash))
+		err = tally_fail(msg, TALLY_ECORRUPT,
+		    "%s is corrupt: its records do not match its state hash",
+		    p->name);
+	if (!err && with_chunks)
+		err = recovery_each_chunk(
+		    p, &c.hashes, ignore_chunk, NULL, &result, msg);
+	tally_buf_fini(&c.hashes);
+	return err;
+}
+
 /* The chunks of a layer are read by tar_verify, and those of a file here. */
 int snapshot_check_state(
     struct repo *r, const struct manifest *m, struct tally_errmsg *msg)
 {
 	struct recovery_point *p = NULL;
-	struct recovery_result result = {.chunks = 0};
-	struct check c = {.hash = {{0}}};
 	int err = snapshot_point_open(r, m, &p, msg);
 
-	tally_buf_init(&c.hashes, m->is_legacy ? SIZE_MAX : 0);
 	if (!err)
-		err = p->scan(p, on_record, &c, msg);
-	if (!err && !state_hash_eq(&c.hash, &m->state.hash))
-		err = tally_fail(msg, TALLY_ECORRUPT,
-		    "%s is corrupt: its records do not match its state hash",
-		    m->id);
-	if (!err && m->is_legacy)
-		err = recovery_each_chunk(
-		    p, &c.hashes, ignore_chunk, NULL, &result, msg);
-	tally_buf_fini(&c.hashes);
+		err = snapshot_check_point(p, m->is_legacy, msg);
 	recovery_close(p);
 	return err;
 }

@@ -150,15 +150,6 @@ static bool has_name(const struct repo_source *s)
 	return c->count && is_found;
 }
 
-static int on_old_archive(const char *name, uint64_t size, void *arg)
-{
-	(void)name;
-	(void)size;
-	return tally_fail(arg, TALLY_EVERSION,
-	    "this archive was written by an earlier version; restore it with "
-	    "that version, and take a backup");
-}
-
 /* Try the path itself, and then its parents. Fails with TALLY_ENOTFOUND if none
  * holds what the rest names. */
 static int search_parents(char *path, const struct repo_opts *opts,
@@ -190,8 +181,7 @@ int repo_source_open(const char *from, const struct repo_opts *opts,
 	if (!err && !out->site.catalog.count && is_data_dir)
 		err = open_site(path, opts, &out->site, msg);
 	if (!err && !out->site.catalog.count)
-		err = object_list(out->site.repo->objects, "clusters/", NULL,
-		    on_old_archive, msg, msg);
+		err = legacy_check_archive(out->site.repo, msg);
 	if (!err && !out->site.catalog.count && !is_data_dir &&
 	    (err = search_parents(path, opts, out, msg)) == TALLY_ENOTFOUND) {
 		*out->name = '\0';
@@ -227,6 +217,20 @@ static int needs_archive(struct tally_errmsg *msg)
 	    "--time and --revision require an archive, not a backup");
 }
 
+/* An archive of an earlier version may hold what is missing, or newer. */
+static int resolve(struct repo_site *site, const struct repo_query *q,
+    struct repo_choice *out, struct tally_errmsg *msg)
+{
+	const int err = repo_resolve(site, 1, q, out, msg);
+	struct tally_errmsg old;
+
+	if (q->kind == REPO_NAME ||
+	    (err ? err != TALLY_ENOTFOUND : !out->manifest.is_legacy) ||
+	    legacy_check_archive(site->repo, &old) != TALLY_EVERSION)
+		return err;
+	return tally_fail(err ? msg : &out->warning, err, "%s", old.text);
+}
+
 static int open_location(const char *from, const struct repo_opts *opts,
     struct repo_query q, const struct repo_scratch *scratch,
     struct recovery_point **out, struct tally_errmsg *msg)
@@ -244,7 +248,7 @@ static int open_location(const char *from, const struct repo_opts *opts,
 	if (s.has_cluster)
 		q.cluster = s.cluster;
 	if (!err)
-		err = repo_resolve(&s.site, 1, &q, &choice, msg);
+		err = resolve(&s.site, &q, &choice, msg);
 	if (!err)
 		err = repo_point_open(s.site.repo, &choice, scratch, out, msg);
 	if (!err) {

@@ -218,9 +218,17 @@ size_t survey_timelines(const struct catalog *c, struct timeline_id **out)
 
 /* --- verifying the archive */
 
+struct counters {
+	struct archive_totals *totals;
+	struct job_progress *progress;
+};
+
 static int on_revision(const struct journal_revision *r, void *arg)
 {
-	((struct archive_totals *)arg)->revisions += !r->is_partial;
+	const struct counters *t = arg;
+
+	t->totals->revisions += !r->is_partial;
+	job_progress_add(t->progress, !r->is_partial, 0);
 	return 0;
 }
 
@@ -278,7 +286,8 @@ int survey_verify_archive(struct repo *r, struct catalog *c, struct survey *s,
 		totals->segments += range->segments;
 		totals->gaps += range != s->ranges;
 		err = timeline_walk(r, t, range->first + 1, range->last,
-		    on_revision, totals, msg);
+		    on_revision, &(struct counters){totals, r->opts.progress},
+		    msg);
 	}
 	for (size_t i = 0; !err && i < chunk_refs_count(&blobs);
 	     i++, totals->chunks++)
