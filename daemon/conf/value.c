@@ -170,6 +170,11 @@ static int conf_set_word(
 	void *at = conf_at(c, id);
 	char list[64] = "";
 
+	/* YAML's own spelling. */
+	if (kind == CONF_KIND_BOOL && strcmp(text, "true") == 0)
+		text = "yes";
+	if (kind == CONF_KIND_BOOL && strcmp(text, "false") == 0)
+		text = "no";
 	for (size_t i = 0; i < w.n; i++) {
 		if (strcmp(text, w.word[i]) == 0) {
 			if (kind == CONF_KIND_ROLE)
