@@ -23,7 +23,7 @@ extern const struct service upkeep_service;
  * to have held, or "". Returns false if that member has recorded no head. */
 bool upkeep_backup_head(
     struct host *h, uint64_t node_id, char out[BACKUP_ID_LEN + 1]);
-/* Fail with TALLY_EAGAIN if the location's volume is not mounted. Call this
+/* Fail with TALLY_EIO if the location's volume is not mounted. Call this
  * before writing to it. */
 int upkeep_check_volume(struct host *h, enum location_kind kind,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -103,7 +103,7 @@ int upkeep_check_volume(
 	p->mount_len = len;
 	upkeep_unlock(u);
 	return is_unmounted
-		   ? tally_fail(msg, TALLY_EAGAIN,
+		   ? tally_fail(msg, TALLY_EIO,
 			 "the volume %.*s is not mounted; mount it, or run "
 			 "`tally backup accept` on this node to continue "
 			 "without it",

@@ -1,7 +1,8 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 # Nothing is written below a backup volume that is not mounted, even after a
-# restart, until the operator accepts that.
+# restart, until the operator accepts that. A frozen one shows as lag, and does
+# not hold up a shutdown.
 set -eu
 # shellcheck source=tests/fault/lib.sh
 . "${top_srcdir:?}/tests/fault/lib.sh"
@@ -37,6 +38,19 @@ mount -o loop "$work/image" "$disk"
 caught_up
 tally --json archive verify | jq -e '.gaps == 0'
 tally scrub
+
+fsfreeze -f "$disk"
+tally set k frozen
+wait_for status_is '.lag_ms >= 1000'
+[ "${TEST_FULL:-}" != 1 ] || wait_for status_is '.state == "failing"'
+kill -TERM "$daemon_pid"
+wait_for grep 'abandoning jobs' "$work/node/log"
+fsfreeze -u "$disk" # until then, the kernel retains the blocked thread
+wait "$daemon_pid"
+forget "$daemon_pid"
+start
+caught_up
+tally archive cat | grep frozen
 
 umount --lazy "$disk"
 wait_for status_is '.state == "failing"'

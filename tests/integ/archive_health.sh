@@ -1,6 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Locations that lose objects, are rolled back or hang raise alarms, and what
+# Locations that lose objects or are rolled back raise alarms, and what
 # the status then calls archived can be restored.
 set -eu
 # shellcheck source=tests/integ/lib.sh
@@ -84,18 +84,6 @@ start a "$(sed 1d a.yaml)"
 tally backup delete "$(tally backup new)"
 tally scrub
 has_no_alarm
-
-echo "a hung destination shows as lag, and does not prevent a shutdown"
-caught_up
-# shellcheck disable=SC2046 # the names have no spaces
-block_opens $(find repo -type f)
-tally scrub --wait=false
-tally set k hung
-stop_daemon
-grep 'abandoning jobs' a/log
-rm blocked
-start a "$(sed 1d a.yaml)"
-restores_the_present repo
 stop_daemon
 
 echo "a size limit that leaves no window"
