@@ -58,7 +58,7 @@ SHAPES = {
         compression?, location?, warning?: string}""",
     "PROGRESS": """{id, state, label, entries_done, entries_total, bytes_written, percent, error: string?,
         warning?: string}""",
-    "LOCATION": """{location, problems: [{kind: corrupt|lost|unreadable|unreachable, message, cluster_id?,
+    "LOCATION": """{location, path?: string, problems: [{kind: corrupt|lost|unreadable|unreachable, message, cluster_id?,
         backup?: string, base?: string}], clusters: [{cluster_id, parent_cluster_id?: string, fork_revision?,
         backups: integer, bytes, newest_backups: [{MANIFEST..., age_s}], ranges: [{timeline, from: string,
         to: string, first_revision, last_revision, after_gap: boolean, bases: integer, segments: integer,

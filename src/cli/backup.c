@@ -5,7 +5,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "base/mem.h"
 #include "cli/location.h"
@@ -299,10 +298,8 @@ static int verify_location(struct cli_location *l, struct json_writer *w)
 
 static int verify_offline(struct cli_location *l)
 {
+	const bool is_file = cli_location_is_file(l->cli->given[CLI_FROM_FILE]);
 	struct json_writer w;
-	struct stat st;
-	const bool is_file = stat(l->cli->given[CLI_FROM_FILE], &st) == 0 &&
-			     !S_ISDIR(st.st_mode);
 
 	cli_document_begin(&w);
 	json_bool(&w, "ok", true);

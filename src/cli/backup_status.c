@@ -57,7 +57,10 @@ static void print_location(const cJSON *location, const char *own)
 	const cJSON *problems = cJSON_GetObjectItem(location, "problems");
 	const cJSON *item;
 
-	(void)printf("location %s\n", cli_field(location, "location"));
+	(void)printf("location %s", cli_field(location, "location"));
+	if (*cli_field(location, "path"))
+		(void)printf(" (%s)", cli_field(location, "path"));
+	(void)putchar('\n');
 	cJSON_ArrayForEach(item, clusters) print_cluster(item, own);
 	cJSON_ArrayForEach(item, problems)
 	{
@@ -137,12 +140,12 @@ static const char *setting(const char *name, const char *otherwise)
  * location. */
 static bool use_settings(struct cli *c)
 {
-	const char *backups =
-	    setting("TALLY_BACKUP_S3", setting("TALLY_BACKUP_DIR", NULL));
+	const char *backups = setting("TALLY_BACKUP_S3",
+	    setting("TALLY_BACKUP_DIR", getenv("TALLY_DATA_DIR")));
 	const char *archive =
 	    setting("TALLY_ARCHIVE_S3", setting("TALLY_ARCHIVE_DIR", NULL));
 
-	if (backups)
+	if (backups && *backups)
 		c->args[c->n_args++] = backups;
 	if (archive && (!backups || strcmp(archive, backups) != 0))
 		c->args[c->n_args++] = archive;

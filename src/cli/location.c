@@ -4,6 +4,7 @@
 #include "cli/location.h"
 
 #include <stdlib.h>
+#include <sys/stat.h>
 
 int cli_location_check_options(const struct cli *c, bool is_offline)
 {
@@ -29,12 +30,25 @@ int cli_location_run(struct cli *c, cli_location_fn fn)
 	return status;
 }
 
+bool cli_location_is_file(const char *from)
+{
+	struct stat st;
+
+	return stat(from, &st) == 0 && !S_ISDIR(st.st_mode);
+}
+
 int cli_location_open(
     struct cli_location *l, const char *from, bool allows_backup)
 {
 	struct repo_source *s = &l->source;
-	int err = repo_source_open(from, &l->options.opts, s, &l->msg);
+	int err;
 
+	if (cli_location_is_file(from))
+		return tally_fail(&l->msg, TALLY_EINVAL,
+		    "%s is a file; only `tally backup verify` and `tally "
+		    "restore` read one",
+		    from);
+	err = repo_source_open(from, &l->options.opts, s, &l->msg);
 	if (!err && *s->name && !allows_backup)
 		return tally_fail(&l->msg, TALLY_EINVAL,
 		    "%s is not a location; give the directory or s3:// URL "

@@ -25,6 +25,7 @@ typedef int (*cli_location_fn)(struct cli_location *l);
 int cli_location_check_options(const struct cli *c, bool is_offline);
 /* Load the keys, call fn, and release what it has opened. */
 int cli_location_run(struct cli *c, cli_location_fn fn);
+bool cli_location_is_file(const char *from);
 
 /* These return a TALLY_E* code with l->msg. */
 

@@ -248,6 +248,8 @@ static int put_site(struct description *d, size_t i, struct tally_errmsg *msg)
 
 	json_object(d->w, NULL);
 	json_str(d->w, "location", site->name);
+	if (site->repo && strcmp(site->repo->location, site->name) != 0)
+		json_str(d->w, "path", site->repo->location);
 	json_array(d->w, "problems");
 	if (site->repo)
 		err = check_site(d, i, msg);

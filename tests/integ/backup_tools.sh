@@ -83,6 +83,16 @@ status_has 1 '.locations[1].problems[0].kind == "unreachable"' "$repo" absent --
 expect_status 1 tally backup list --from absent
 expect_status 2 offline backup list -s sock
 
+echo "objects of other programs are ignored"
+find "$repo" -type d >directories
+while read -r directory; do
+	echo notes | tee "$directory/22" "$directory/notes" >"$directory/0000000000000001.txt"
+done <directories
+offline archive verify
+offline archive cat | grep '"value":"archived"'
+status_has 0 '.locations[0].problems == []' --from "$repo" --key-file key
+find "$repo" -type f \( -name 22 -o -name notes -o -name '*.txt' \) -delete
+
 echo "two clusters"
 start second
 second=$(tally --json status | jq -r .cluster_id)

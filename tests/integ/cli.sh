@@ -206,7 +206,8 @@ test_backup() {
 	grep -qx "state_hash $hash" "$work/out" || fail "the state hash is not $hash"
 	expect_status 1 tally restore --from "$1/data/backups/$id/data" \
 		--data-dir "$work/b/data"
-	printf x | dd of="$1/data/backups/$id/data" bs=1 seek=40 conv=notrunc \
+	chunk=$(tally backup download "$id" | tar t | grep /chunks/ | tail -n 1)
+	printf corrupt | dd of="$1/data/backups/$chunk" bs=1 seek=70 conv=notrunc \
 		2>/dev/null
 	expect_status 1 tally backup verify "$id"
 	expect_status 1 tally restore --from "$1/data/backups/$id/data" \
@@ -215,8 +216,8 @@ test_backup() {
 	expect_status 0 tally backup delete "$id"
 	expect_status 1 tally backup show "$id"
 	expect_status 2 tally backup show ../x
-	expect_status 1 tally restore --from x
-	expect_err "x: cannot open"
+	expect_status 1 tally restore --from ./x
+	expect_err "x does not exist"
 }
 
 # The restored node has the data of the original.
