@@ -190,9 +190,11 @@ static int open_below(const struct tally_dir *dir, const char *name, int flags,
 
 	if (err)
 		return err;
-	/* O_NONBLOCK has no effect on regular files and directories. */
-	fd = openat(p.parent_fd, p.leaf,
-	    flags | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC, 0600);
+	flags |= O_NOFOLLOW | O_NOCTTY | O_CLOEXEC;
+	fd = openat(p.parent_fd, p.leaf, flags | O_NONBLOCK, 0600);
+	/* Only a regular file can have a lease, so this waits for no FIFO. */
+	if (fd < 0 && errno == EWOULDBLOCK)
+		fd = openat(p.parent_fd, p.leaf, flags, 0600);
 	if (fd < 0 || fstat(fd, &st) < 0)
 		err = fail_open(p.parent_fd, p.leaf, p.path.s, msg);
 	else if (!(flags & O_DIRECTORY) && !S_ISREG(st.st_mode))

@@ -1,0 +1,300 @@
+// SPDX-License-Identifier: Apache-2.0
+/* A simulated object store, and the scheduler of the tasks that use it. */
+#include <config.h>
+
+#include "sim/bucket.h"
+
+#include <pthread.h>
+#include <semaphore.h>
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "base/mem.h"
+#include "lib/run.h"
+#include "object/backend.h"
+
+enum { TASKS_MAX = 16, OBJECTS_MAX = 8192, LATENCY_MS = 4, STALL_MS = 45000 };
+
+struct task {
+	pthread_t thread;
+	sem_t turn;
+	void (*fn)(struct task *t, void *arg);
+	void *arg;
+	const bool *is_dead;
+	struct repo_clock clock;
+	tally_msec wake_ms;
+	bool has_returned;
+};
+
+struct handle {
+	struct object_store base;
+	struct task *task;
+	bool has_stalled;
+};
+
+struct bucket_faults bucket_faults;
+tally_msec bucket_now_ms, bucket_loss_ms;
+
+static uint64_t random_state;
+static struct task tasks[TASKS_MAX];
+static size_t task_count;
+static sem_t scheduler;
+static tally_msec run_until_ms;
+/* Oldest first. */
+static struct object {
+	char *name, *data;
+	size_t len;
+} objects[OBJECTS_MAX];
+static size_t object_count;
+
+unsigned bucket_rand(unsigned n)
+{
+	return (unsigned)((run_rand(&random_state) >> 16) % n);
+}
+
+static bool chance(unsigned per_10000)
+{
+	return per_10000 && bucket_rand(10000) < per_10000;
+}
+
+/* --- tasks */
+
+static void await(sem_t *s)
+{
+	while (sem_wait(s))
+		;
+}
+
+static void *task_main(void *arg)
+{
+	struct task *t = arg;
+
+	await(&t->turn);
+	t->fn(t, t->arg);
+	t->has_returned = true;
+	sem_post(&scheduler);
+	return NULL;
+}
+
+static tally_msec clock_now(void *arg)
+{
+	(void)arg;
+	return bucket_now_ms;
+}
+
+static void clock_sleep(tally_msec ms, void *arg)
+{
+	task_sleep(arg, ms);
+}
+
+void task_start(void (*fn)(struct task *t, void *arg), void *arg, const bool *is_dead)
+{
+	struct task *t = &tasks[task_count++];
+
+	*t = (struct task){.fn = fn, .arg = arg, .is_dead = is_dead, .clock = {clock_now, clock_sleep, t}};
+	RUN_MUST(!sem_init(&t->turn, 0, 0));
+	RUN_MUST(!pthread_create(&t->thread, NULL, task_main, t));
+}
+
+void task_sleep(struct task *t, tally_msec ms)
+{
+	t->wake_ms = bucket_now_ms + ms;
+	for (size_t i = 0; i < task_count; i++)
+		if (&tasks[i] != t && !tasks[i].has_returned && tasks[i].wake_ms <= t->wake_ms)
+			goto yield;
+	if (t->wake_ms <= run_until_ms) { /* it would be next anyway */
+		bucket_now_ms = t->wake_ms;
+		return;
+	}
+yield:
+	sem_post(&scheduler);
+	await(&t->turn);
+}
+
+bool tasks_run(tally_msec ms)
+{
+	run_until_ms = bucket_now_ms + ms;
+	for (;;) {
+		struct task *next = NULL;
+
+		for (struct task *t = tasks; t < tasks + task_count; t++)
+			if (!t->has_returned && (!next || t->wake_ms < next->wake_ms))
+				next = t;
+		if (!next || next->wake_ms > run_until_ms) {
+			bucket_now_ms = run_until_ms;
+			return next != NULL;
+		}
+		bucket_now_ms = MAX(bucket_now_ms, next->wake_ms);
+		sem_post(&next->turn);
+		await(&scheduler);
+	}
+}
+
+/* --- objects */
+
+static struct object *find(const char *name)
+{
+	for (size_t i = object_count; i-- > 0;)
+		if (strcmp(objects[i].name, name) == 0)
+			return &objects[i];
+	return NULL;
+}
+
+static void drop(struct object *o)
+{
+	if (!o)
+		return;
+	free(o->name);
+	free(o->data);
+	memmove(o, o + 1, (size_t)(objects + --object_count - o) * sizeof(*o));
+}
+
+static int fault(struct handle *h, struct tally_errmsg *msg)
+{
+	return h->task && (*h->task->is_dead || chance(bucket_faults.error / 2))
+		   ? tally_fail(msg, TALLY_ECONN, "simulated failure")
+		   : 0;
+}
+
+/* Deliver a request. */
+static int arrive(struct handle *h, struct tally_errmsg *msg)
+{
+	h->has_stalled = h->task && chance(bucket_faults.stall);
+	if (h->task && !*h->task->is_dead)
+		task_sleep(h->task, h->has_stalled ? STALL_MS : 1 + bucket_rand(chance(100) ? 100 * LATENCY_MS : LATENCY_MS));
+	return fault(h, msg);
+}
+
+static int missing(const char *name, struct tally_errmsg *msg)
+{
+	return tally_fail(msg, TALLY_ENOTFOUND, "%s does not exist", name);
+}
+
+static int on_put(struct object_store *s, const char *name, struct tally_bytes data, bool exclusive, struct tally_errmsg *msg)
+{
+	struct handle *h = (struct handle *)s;
+	int err = arrive(h, msg);
+
+	if (err)
+		return err;
+	if (exclusive && find(name))
+		return tally_fail(msg, TALLY_EEXIST, "%s exists", name);
+	if (bucket_faults.is_full)
+		return tally_fail(msg, TALLY_EFULL, "the bucket is full");
+	drop(find(name));
+	RUN_MUST(object_count < OBJECTS_MAX);
+	objects[object_count++] = (struct object){tally_strdup(name), tally_memdup(data.p, data.len), data.len};
+	return fault(h, msg);
+}
+
+static int on_stat(struct object_store *s, const char *name, uint64_t *out_size, struct tally_errmsg *msg)
+{
+	int err = arrive((struct handle *)s, msg);
+	const struct object *o = find(name);
+
+	*out_size = o ? o->len : 0;
+	return err || o ? err : missing(name, msg);
+}
+
+static int on_read(struct object_store *s, const char *name, uint64_t offset, size_t len, struct tally_buf *out, struct tally_errmsg *msg)
+{
+	int err = arrive((struct handle *)s, msg);
+	const struct object *o = find(name);
+
+	if (err || !o)
+		return err ? err : missing(name, msg);
+	if (offset < o->len)
+		tally_buf_put(out, o->data + offset, MIN(len, o->len - offset));
+	return out->err;
+}
+
+static int on_remove(struct object_store *s, const char *name, struct tally_errmsg *msg)
+{
+	struct handle *h = (struct handle *)s;
+	int err = arrive(h, msg);
+
+	if (err)
+		return err;
+	if (h->has_stalled && strstr(name, "/chunks/"))
+		bucket_loss_ms = bucket_now_ms;
+	drop(find(name));
+	return fault(h, msg);
+}
+
+static int on_list(struct object_store *s, struct object_listing *l, struct tally_errmsg *msg)
+{
+	struct handle *h = (struct handle *)s;
+	int err = arrive(h, msg);
+
+	for (const struct object *o = objects; !err && o < objects + object_count; o++) {
+		if (strncmp(o->name, l->prefix, strlen(l->prefix)) != 0 ||
+		    (h->task && (strstr(o->name, "/lock-") ? bucket_faults.hides_locks : chance(bucket_faults.omission))))
+			continue;
+		err = object_listing_add(l, o->name, o->len, msg);
+	}
+	return err;
+}
+
+static void on_close(struct object_store *s)
+{
+	free(s);
+}
+
+struct repo *bucket_open(struct task *t, struct repo_opts opts)
+{
+	static const struct object_backend backend = {.close = on_close,
+	    .put = on_put, .stat = on_stat, .read = on_read, .remove = on_remove, .list = on_list};
+	struct handle *h = tally_new(struct handle);
+
+	*h = (struct handle){.base = {&backend}, .task = t};
+	opts.clock = t ? &t->clock : NULL;
+	return repo_adopt(&h->base, "the bucket", &opts);
+}
+
+static void lose(struct object *o)
+{
+	if (!strstr(o->name, "/lock-"))
+		drop(o);
+	bucket_loss_ms = bucket_now_ms;
+}
+
+void bucket_lose_any(void)
+{
+	if (object_count)
+		lose(&objects[bucket_rand((unsigned)object_count)]);
+}
+
+void bucket_lose_newest(size_t n)
+{
+	for (size_t i = object_count; i > 0 && n > 0; n--)
+		lose(&objects[--i]);
+}
+
+size_t bucket_count(const char *text)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < object_count; i++)
+		n += strstr(objects[i].name, text) != NULL;
+	return n;
+}
+
+void bucket_init(uint64_t seed)
+{
+	random_state = seed * UINT64_C(0x9e3779b97f4a7c15) | 1;
+	bucket_faults = (struct bucket_faults){0};
+	bucket_now_ms = 1;
+	bucket_loss_ms = 0;
+	RUN_MUST(!sem_init(&scheduler, 0, 0));
+}
+
+void bucket_fini(void)
+{
+	while (task_count) {
+		RUN_MUST(!pthread_join(tasks[--task_count].thread, NULL));
+		sem_destroy(&tasks[task_count].turn);
+	}
+	while (object_count)
+		drop(&objects[object_count - 1]);
+	sem_destroy(&scheduler);
+}
