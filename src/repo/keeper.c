@@ -211,6 +211,9 @@ static void report_archive(struct keeper *k, const struct keeper_facts *f,
 		r->base_revision = base->state.revision;
 		r->base_ns = base->created_ns;
 	}
+	for (size_t i = s->range_count;
+	     i-- > 0 && s->ranges[i].last >= f->writer.archived;)
+		r->sound_from = s->ranges[i].first;
 	r->generation = f->writer.generation;
 	r->is_sound = base && r->range.last >= MAX(end, f->writer.archived);
 	if (s->damaged > k->damaged) {

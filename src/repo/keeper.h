@@ -41,9 +41,10 @@ struct keeper_report {
 	struct tally_errmsg lost;    /* the location is behind its head */
 	struct tally_errmsg blocked; /* why chunks cannot be collected */
 
-	/* The writer's last revision, in this generation, can be restored. */
+	/* Whatever the writer of this generation archives can be restored, from
+	 * the revision sound_from on. */
 	bool is_sound;
-	uint64_t generation;
+	uint64_t generation, sound_from;
 	struct timeline_range range; /* the newest; zero if there is none */
 	uint64_t base_revision;      /* of the newest intact base */
 	tally_nsec base_ns;
@@ -76,7 +77,8 @@ static inline bool keeper_vouches_for(
     const struct keeper_report *report, const struct writer_view *writer)
 {
 	return writer->is_open && report->is_sound &&
-	       report->generation == writer->generation;
+	       report->generation == writer->generation &&
+	       writer->archived >= report->sound_from;
 }
 
 #endif

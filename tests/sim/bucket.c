@@ -87,11 +87,15 @@ static void clock_sleep(tally_msec ms, void *arg)
 	task_sleep(arg, ms);
 }
 
-void task_start(void (*fn)(struct task *t, void *arg), void *arg, const bool *is_dead)
+void task_start(
+    void (*fn)(struct task *t, void *arg), void *arg, const bool *is_dead)
 {
 	struct task *t = &tasks[task_count++];
 
-	*t = (struct task){.fn = fn, .arg = arg, .is_dead = is_dead, .clock = {clock_now, clock_sleep, t}};
+	*t = (struct task){.fn = fn,
+	    .arg = arg,
+	    .is_dead = is_dead,
+	    .clock = {clock_now, clock_sleep, t}};
 	RUN_MUST(!sem_init(&t->turn, 0, 0));
 	RUN_MUST(!pthread_create(&t->thread, NULL, task_main, t));
 }
@@ -100,7 +104,8 @@ void task_sleep(struct task *t, tally_msec ms)
 {
 	t->wake_ms = bucket_now_ms + ms;
 	for (size_t i = 0; i < task_count; i++)
-		if (&tasks[i] != t && !tasks[i].has_returned && tasks[i].wake_ms <= t->wake_ms)
+		if (&tasks[i] != t && !tasks[i].has_returned &&
+		    tasks[i].wake_ms <= t->wake_ms)
 			goto yield;
 	if (t->wake_ms <= run_until_ms) { /* it would be next anyway */
 		bucket_now_ms = t->wake_ms;
@@ -118,7 +123,8 @@ bool tasks_run(tally_msec ms)
 		struct task *next = NULL;
 
 		for (struct task *t = tasks; t < tasks + task_count; t++)
-			if (!t->has_returned && (!next || t->wake_ms < next->wake_ms))
+			if (!t->has_returned &&
+			    (!next || t->wake_ms < next->wake_ms))
 				next = t;
 		if (!next || next->wake_ms > run_until_ms) {
 			bucket_now_ms = run_until_ms;
@@ -161,7 +167,11 @@ static int arrive(struct handle *h, struct tally_errmsg *msg)
 {
 	h->has_stalled = h->task && chance(bucket_faults.stall);
 	if (h->task && !*h->task->is_dead)
-		task_sleep(h->task, h->has_stalled ? STALL_MS : 1 + bucket_rand(chance(100) ? 100 * LATENCY_MS : LATENCY_MS));
+		task_sleep(h->task,
+		    h->has_stalled
+			? STALL_MS
+			: 1 + bucket_rand(
+				  chance(100) ? 100 * LATENCY_MS : LATENCY_MS));
 	return fault(h, msg);
 }
 
@@ -170,7 +180,8 @@ static int missing(const char *name, struct tally_errmsg *msg)
 	return tally_fail(msg, TALLY_ENOTFOUND, "%s does not exist", name);
 }
 
-static int on_put(struct object_store *s, const char *name, struct tally_bytes data, bool exclusive, struct tally_errmsg *msg)
+static int on_put(struct object_store *s, const char *name,
+    struct tally_bytes data, bool exclusive, struct tally_errmsg *msg)
 {
 	struct handle *h = (struct handle *)s;
 	int err = arrive(h, msg);
@@ -183,11 +194,13 @@ static int on_put(struct object_store *s, const char *name, struct tally_bytes d
 		return tally_fail(msg, TALLY_EFULL, "the bucket is full");
 	drop(find(name));
 	RUN_MUST(object_count < OBJECTS_MAX);
-	objects[object_count++] = (struct object){tally_strdup(name), tally_memdup(data.p, data.len), data.len};
+	objects[object_count++] = (struct object){
+	    tally_strdup(name), tally_memdup(data.p, data.len), data.len};
 	return fault(h, msg);
 }
 
-static int on_stat(struct object_store *s, const char *name, uint64_t *out_size, struct tally_errmsg *msg)
+static int on_stat(struct object_store *s, const char *name, uint64_t *out_size,
+    struct tally_errmsg *msg)
 {
 	int err = arrive((struct handle *)s, msg);
 	const struct object *o = find(name);
@@ -196,7 +209,8 @@ static int on_stat(struct object_store *s, const char *name, uint64_t *out_size,
 	return err || o ? err : missing(name, msg);
 }
 
-static int on_read(struct object_store *s, const char *name, uint64_t offset, size_t len, struct tally_buf *out, struct tally_errmsg *msg)
+static int on_read(struct object_store *s, const char *name, uint64_t offset,
+    size_t len, struct tally_buf *out, struct tally_errmsg *msg)
 {
 	int err = arrive((struct handle *)s, msg);
 	const struct object *o = find(name);
@@ -208,7 +222,8 @@ static int on_read(struct object_store *s, const char *name, uint64_t offset, si
 	return out->err;
 }
 
-static int on_remove(struct object_store *s, const char *name, struct tally_errmsg *msg)
+static int on_remove(
+    struct object_store *s, const char *name, struct tally_errmsg *msg)
 {
 	struct handle *h = (struct handle *)s;
 	int err = arrive(h, msg);
@@ -221,14 +236,18 @@ static int on_remove(struct object_store *s, const char *name, struct tally_errm
 	return fault(h, msg);
 }
 
-static int on_list(struct object_store *s, struct object_listing *l, struct tally_errmsg *msg)
+static int on_list(
+    struct object_store *s, struct object_listing *l, struct tally_errmsg *msg)
 {
 	struct handle *h = (struct handle *)s;
 	int err = arrive(h, msg);
 
-	for (const struct object *o = objects; !err && o < objects + object_count; o++) {
+	for (const struct object *o = objects;
+	     !err && o < objects + object_count; o++) {
 		if (strncmp(o->name, l->prefix, strlen(l->prefix)) != 0 ||
-		    (h->task && (strstr(o->name, "/lock-") ? bucket_faults.hides_locks : chance(bucket_faults.omission))))
+		    (h->task && (strstr(o->name, "/lock-")
+					? bucket_faults.hides_locks
+					: chance(bucket_faults.omission))))
 			continue;
 		err = object_listing_add(l, o->name, o->len, msg);
 	}
@@ -243,7 +262,11 @@ static void on_close(struct object_store *s)
 struct repo *bucket_open(struct task *t, struct repo_opts opts)
 {
 	static const struct object_backend backend = {.close = on_close,
-	    .put = on_put, .stat = on_stat, .read = on_read, .remove = on_remove, .list = on_list};
+	    .put = on_put,
+	    .stat = on_stat,
+	    .read = on_read,
+	    .remove = on_remove,
+	    .list = on_list};
 	struct handle *h = tally_new(struct handle);
 
 	*h = (struct handle){.base = {&backend}, .task = t};

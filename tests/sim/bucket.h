@@ -33,8 +33,10 @@ void bucket_fini(void);
 /* Return a number below n. */
 unsigned bucket_rand(unsigned n);
 
-/* Start fn as a task. While *is_dead is set, its requests fail without effect. */
-void task_start(void (*fn)(struct task *t, void *arg), void *arg, const bool *is_dead);
+/* Start fn as a task. While *is_dead is set, its requests fail without effect.
+ */
+void task_start(
+    void (*fn)(struct task *t, void *arg), void *arg, const bool *is_dead);
 void task_sleep(struct task *t, tally_msec ms);
 /* Let the tasks run for this long. Returns false once all have returned. */
 bool tasks_run(tally_msec ms);

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Two nodes archive, back up and collect in one faulty object store, and crash.
  *
- * Invariants: what a node's status calls restorable does restore, unless the store
- * has lost an object since that node last checked; what a fresh survey calls
- * restorable always does; whatever restores is exact; and once the faults end, the
- * archive becomes current and the garbage is collected.
+ * Invariants: what a node's status calls restorable does restore, unless the
+ * store has lost an object since that node last checked; what a fresh survey
+ * calls restorable always does; whatever restores is exact; and once the faults
+ * end, the archive becomes current and the garbage is collected.
  *
  * $TEST_SIM_SEEDS sets the number of runs, and $TEST_SIM_SEED replays one. */
 #include <config.h>
@@ -75,7 +75,8 @@ static const uint8_t *cluster(void)
 	return store_cluster_id(sim.f.store);
 }
 
-static int get_chunk(const uint8_t *hash, uint8_t *buf, uint32_t *out_len, void *arg)
+static int get_chunk(
+    const uint8_t *hash, uint8_t *buf, uint32_t *out_len, void *arg)
 {
 	uint8_t actual[BLOB_HASH_LEN];
 
@@ -93,8 +94,10 @@ static int get_chunk(const uint8_t *hash, uint8_t *buf, uint32_t *out_len, void 
 
 static struct repo *open_repo(struct task *t, const struct node *n)
 {
-	return bucket_open(t, (struct repo_opts){.key = sim.key, .may_record_damage = n != NULL,
-	    .node_id = n ? n->id : 0, .run_id = n ? n->run_id : 0});
+	return bucket_open(t, (struct repo_opts){.key = sim.key,
+				  .may_record_damage = n != NULL,
+				  .node_id = n ? n->id : 0,
+				  .run_id = n ? n->run_id : 0});
 }
 
 /* Wait until the node runs. Returns NULL at the end of the simulation. */
@@ -120,9 +123,13 @@ static void run_writer(struct task *t, void *arg)
 		struct journal_writer *w = journal_writer_new(r, &sim.origin);
 
 		for (uint64_t holes = 0; !n->is_dead;) {
-			const struct writer_facts facts = {.now_ms = bucket_now_ms,
-			    .time_ns = now_ns(), .revision = sim.revision, .is_current = true,
-			    .is_leader = sim.leader == n, .head = sim.head};
+			const struct writer_facts facts = {
+			    .now_ms = bucket_now_ms,
+			    .time_ns = now_ns(),
+			    .revision = sim.revision,
+			    .is_current = true,
+			    .is_leader = sim.leader == n,
+			    .head = sim.head};
 			struct tally_errmsg msg;
 			bool has_more;
 			int err;
@@ -142,8 +149,12 @@ static void run_writer(struct task *t, void *arg)
 
 static void pass(struct node *n, struct keeper *k, tally_msec *out_wait_ms)
 {
-	struct keeper_facts facts = {.now_ms = bucket_now_ms, .time = {now_ns(), true},
-	    .limits = sim.limits, .is_leader = sim.leader == n, .has_archive = true, .writer = n->writer};
+	struct keeper_facts facts = {.now_ms = bucket_now_ms,
+	    .time = {now_ns(), true},
+	    .limits = sim.limits,
+	    .is_leader = sim.leader == n,
+	    .has_archive = true,
+	    .writer = n->writer};
 	struct tally_errmsg msg;
 
 	memcpy(facts.head, sim.backup_head, sizeof(facts.head));
@@ -152,7 +163,7 @@ static void pass(struct node *n, struct keeper *k, tally_msec *out_wait_ms)
 		return;
 	n->report = *keeper_report(k);
 	n->checked_ms = facts.now_ms;
-	(void)keeper_act(k, &facts, out_wait_ms, &msg);
+	(void)!keeper_act(k, &facts, out_wait_ms, &msg);
 	n->report = *keeper_report(k);
 }
 
@@ -165,7 +176,8 @@ static void run_keeper(struct task *t, void *arg)
 		tally_msec wait_ms = 0;
 
 		for (; !n->is_dead; wait_ms -= TICK_MS) {
-			if (wait_ms <= 0 || n->report.generation != n->writer.generation)
+			if (wait_ms <= 0 ||
+			    n->report.generation != n->writer.generation)
 				pass(n, k, &wait_ms);
 			wait_ms = MIN(wait_ms, 10 * MS_PER_S);
 			task_sleep(t, TICK_MS);
@@ -177,7 +189,9 @@ static void run_keeper(struct task *t, void *arg)
 
 static void back_up(struct repo *r)
 {
-	struct snapshot_order order = {.origin = sim.origin, .time_ns = now_ns(), .layers_max = bucket_rand(5)};
+	struct snapshot_order order = {.origin = sim.origin,
+	    .time_ns = now_ns(),
+	    .layers_max = bucket_rand(5)};
 	struct catalog c = {NULL, 0};
 	struct tally_errmsg msg;
 	struct manifest m;
@@ -218,7 +232,8 @@ struct reading {
 	struct tally_buf hashes;
 };
 
-static int on_record(enum store_db db, struct tally_bytes key, struct tally_bytes value, void *arg)
+static int on_record(enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
 {
 	struct reading *r = arg;
 
@@ -227,7 +242,8 @@ static int on_record(enum store_db db, struct tally_bytes key, struct tally_byte
 	return 0;
 }
 
-static int restore(struct repo_site *site, struct repo_query q, struct tally_errmsg *msg)
+static int restore(
+    struct repo_site *site, struct repo_query q, struct tally_errmsg *msg)
 {
 	struct reading r = {.hash = {{0}}};
 	struct recovery_result result = {.chunks = 0};
@@ -237,65 +253,102 @@ static int restore(struct repo_site *site, struct repo_query q, struct tally_err
 
 	tally_buf_init(&r.hashes, SIZE_MAX);
 	if (!err)
-		err = repo_point_open(site->repo, &choice, &(struct repo_scratch){sim.f.dir, 0}, &p, msg);
+		err = repo_point_open(site->repo, &choice,
+		    &(struct repo_scratch){sim.f.dir, 0}, &p, msg);
 	if (!err)
 		err = p->scan(p, on_record, &r, msg);
 	if (!err)
-		err = recovery_each_chunk(p, &r.hashes, ignore_chunk, NULL, &result, msg);
-	if (!err && (!state_hash_eq(&r.hash, &sim.hashes[p->state.revision]) || (q.kind == REPO_REVISION && p->state.revision != q.revision)))
-		tally_fail(&sim.violation, 0, "revision %" PRIu64 " was restored wrongly", p->state.revision);
+		err = recovery_each_chunk(
+		    p, &r.hashes, ignore_chunk, NULL, &result, msg);
+	if (!err &&
+	    (!state_hash_eq(&r.hash, &sim.hashes[p->state.revision]) ||
+		(q.kind == REPO_REVISION && p->state.revision != q.revision)))
+		tally_fail(&sim.violation, 0,
+		    "revision %" PRIu64 " was restored wrongly",
+		    p->state.revision);
 	totals.restores += !err;
 	tally_buf_fini(&r.hashes);
 	recovery_close(p);
 	return err;
 }
 
-static void require(struct repo_site *site, struct repo_query q, const char *claimant)
+static void require(
+    struct repo_site *site, struct repo_query q, const char *claimant)
 {
 	struct tally_errmsg msg = {""};
 
 	if (restore(site, q, &msg))
-		tally_fail(&sim.violation, 0, "at %" PRId64 " ms, %s claims %s (revision %" PRIu64 "), but: %s",
-		    bucket_now_ms, claimant, q.name ? q.name : "the archive", q.revision, msg.text);
+		tally_fail(&sim.violation, 0,
+		    "at %" PRId64 " ms, %s claims %s (revision %" PRIu64
+		    "), but: %s",
+		    bucket_now_ms, claimant, q.name ? q.name : "the archive",
+		    q.revision, msg.text);
 }
 
-static void check_node(struct repo_site *site, const struct survey *s, const struct node *n)
+static void check_node(
+    struct repo_site *site, const struct survey *s, const struct node *n)
 {
-	const struct manifest *newest = catalog_newest(&site->catalog, cluster(), "");
+	const struct manifest *newest =
+	    catalog_newest(&site->catalog, cluster(), "");
 
 	if (n->is_dead || n->checked_ms <= bucket_loss_ms)
 		return;
-	/* Another node may have let either expire in favour of a newer state. */
-	if (keeper_vouches_for(&n->report, &n->writer) && (!s->range_count || n->writer.archived >= s->ranges[0].first))
-		require(site, (struct repo_query){.kind = REPO_REVISION, .revision = n->writer.archived}, "a node");
-	if (n->report.has_backup && (!newest || strcmp(newest->id, n->report.backup.id) <= 0))
-		require(site, (struct repo_query){.kind = REPO_NAME, .name = n->report.backup.id}, "a node");
+	/* Another node may have let either expire in favour of a newer state.
+	 */
+	if (keeper_vouches_for(&n->report, &n->writer) &&
+	    (!s->range_count || n->writer.archived >= s->ranges[0].first))
+		require(site,
+		    (struct repo_query){
+			.kind = REPO_REVISION, .revision = n->writer.archived},
+		    "a node");
+	if (n->report.has_backup &&
+	    (!newest || strcmp(newest->id, n->report.backup.id) <= 0))
+		require(site,
+		    (struct repo_query){
+			.kind = REPO_NAME, .name = n->report.backup.id},
+		    "a node");
 }
 
 /* Returns the number of unpinned chunks. */
 static size_t check(void)
 {
-	struct repo_site site = {.name = "the bucket", .repo = open_repo(NULL, NULL)};
+	struct repo_site site = {
+	    .name = "the bucket", .repo = open_repo(NULL, NULL)};
 	struct survey s = {.range_count = 0};
 	struct tally_errmsg msg;
 	size_t garbage;
 
-	RUN_MUST(!repo_own_timeline(site.repo, cluster(), &s.timeline.id, &msg));
-	RUN_MUST(!catalog_load(site.repo, &site.catalog, &msg) && !survey_run(site.repo, &site.catalog, &s, &msg));
+	RUN_MUST(
+	    !repo_own_timeline(site.repo, cluster(), &s.timeline.id, &msg));
+	RUN_MUST(!catalog_load(site.repo, &site.catalog, &msg) &&
+		 !survey_run(site.repo, &site.catalog, &s, &msg));
 	if (!bucket_loss_ms && s.damaged && !bucket_faults.stall)
-		tally_fail(&sim.violation, 0, "at %" PRId64 " ms, the collector has caused damage: %s", bucket_now_ms, s.damage.text);
+		tally_fail(&sim.violation, 0,
+		    "at %" PRId64 " ms, the collector has caused damage: %s",
+		    bucket_now_ms, s.damage.text);
 	for (size_t i = 0; i < NODES; i++)
 		check_node(&site, &s, &sim.nodes[i]);
 	if (s.range_count) {
-		const struct timeline_range *r = &s.ranges[bucket_rand((unsigned)s.range_count)];
+		const struct timeline_range *r =
+		    &s.ranges[bucket_rand((unsigned)s.range_count)];
 
-		require(&site, (struct repo_query){.kind = REPO_REVISION, .revision = r->first + bucket_rand((unsigned)(r->last - r->first + 1))}, "a survey");
+		require(&site,
+		    (struct repo_query){.kind = REPO_REVISION,
+			.revision =
+			    r->first +
+			    bucket_rand((unsigned)(r->last - r->first + 1))},
+		    "a survey");
 	}
 	if (site.catalog.count) {
-		const struct manifest m = site.catalog.items[bucket_rand((unsigned)site.catalog.count)];
+		const struct manifest m =
+		    site.catalog
+			.items[bucket_rand((unsigned)site.catalog.count)];
 
 		if (!m.is_base && m.status == BACKUP_COMPLETE)
-			require(&site, (struct repo_query){.kind = REPO_NAME, .name = m.id}, "a survey");
+			require(&site,
+			    (struct repo_query){
+				.kind = REPO_NAME, .name = m.id},
+			    "a survey");
 	}
 	garbage = s.has_opaque_pin ? 0 : s.unpinned.len;
 	survey_fini(&s);
@@ -327,7 +380,8 @@ static void write_something(void)
 	const unsigned kind = bucket_rand(8);
 	char key[32], other[32];
 
-	(void)snprintf(key, sizeof(key), "d%u/k%u", bucket_rand(2), bucket_rand(kind < 2 ? 2 : 6));
+	(void)snprintf(key, sizeof(key), "d%u/k%u", bucket_rand(2),
+	    bucket_rand(kind < 2 ? 2 : 6));
 	(void)snprintf(other, sizeof(other), "d%u", bucket_rand(1000));
 	sim.f.now_ns = MAX(sim.f.now_ns, now_ns());
 	if (kind < 2)
@@ -347,7 +401,8 @@ static void supervise(bool may_crash)
 {
 	for (struct node *n = sim.nodes; n < sim.nodes + NODES; n++) {
 		if (n->is_dead && !n->tasks && !bucket_rand(20))
-			*n = (struct node){.id = n->id, .run_id = n->run_id + 1};
+			*n =
+			    (struct node){.id = n->id, .run_id = n->run_id + 1};
 		if (!n->is_dead && may_crash && !bucket_rand(400)) {
 			n->is_dead = true;
 			totals.crashes++;
@@ -376,7 +431,9 @@ static void disturb(bool loses)
 static bool has_converged(void)
 {
 	for (const struct node *n = sim.nodes; n < sim.nodes + NODES; n++)
-		if (n->is_dead || !keeper_vouches_for(&n->report, &n->writer) || n->writer.archived != sim.revision || n->checked_ms <= bucket_loss_ms)
+		if (n->is_dead || !keeper_vouches_for(&n->report, &n->writer) ||
+		    n->writer.archived != sim.revision ||
+		    n->checked_ms <= bucket_loss_ms)
 			return false;
 	return !check();
 }
@@ -397,7 +454,8 @@ static void heal(void)
 		(void)tasks_run(MS_PER_S);
 		supervise(false);
 		if (bucket_now_ms > until_ms + HEAL_MS)
-			tally_fail(&sim.violation, 0, "the archive does not converge");
+			tally_fail(
+			    &sim.violation, 0, "the archive does not converge");
 	}
 }
 
@@ -411,14 +469,16 @@ static void begin(uint64_t seed)
 	RUN_MUST(!store_set_cluster_id(sim.f.store, id));
 	sim.f.journal_bytes = 64 << 20;
 	tfsm_reopen(&sim.f);
-	sim.origin = (struct repo_origin){.store = sim.f.store, .get_chunk = get_chunk};
+	sim.origin =
+	    (struct repo_origin){.store = sim.f.store, .get_chunk = get_chunk};
 	sim.limits = (struct repo_limits){.keep = 1 + bucket_rand(3),
 	    .archive_max_age_ns = (tally_nsec)(2 + bucket_rand(30)) * NS_PER_S,
 	    .base_every_ns = (tally_nsec)(bucket_rand(2) ? 3 : 50) * NS_PER_S};
 	if (bucket_rand(2)) {
 		char *path = tally_format("%s/key", sim.f.dir);
 
-		RUN_MUST(!tally_file_put(sim.f.dir, "key", tally_bytes_str("0123456789abcdef0123456789abcdef")));
+		RUN_MUST(!tally_file_put(sim.f.dir, "key",
+		    tally_bytes_str("0123456789abcdef0123456789abcdef")));
 		RUN_MUST(!crypt_key_load(path, NULL, &sim.key, NULL));
 		free(path);
 	}
@@ -472,18 +532,26 @@ static bool simulate(uint64_t seed, bool hides_locks)
 
 START_TEST(what_is_called_restorable_restores)
 {
-	const char *count = getenv("TEST_SIM_SEEDS"), *one = getenv("TEST_SIM_SEED");
+	const char *count = getenv("TEST_SIM_SEEDS"),
+		   *one = getenv("TEST_SIM_SEED");
 	const uint64_t n = count ? strtoull(count, NULL, 10) : one ? 1 : SEEDS;
 	const uint64_t first = one ? strtoull(one, NULL, 10) : run_seed() << 20;
 
 	for (uint64_t seed = first; seed < first + n; seed++)
-		RUN_MUST_MSG(simulate(seed, false), "%s; TEST_SIM_SEED=%" PRIu64 " tests/sim/test_repo replays it", sim.violation.text, seed);
-	(void)printf("%" PRIu64 " seeds: %" PRIu64 " restores, %" PRIu64 " backups, %" PRIu64 " deltas, %" PRIu64
-		     " crashes, %" PRIu64 " holes, %" PRIu64 " ticks with merged segments\n",
-	    n, totals.restores, totals.backups, totals.deltas, totals.crashes, totals.holes, totals.merged);
+		RUN_MUST_MSG(simulate(seed, false),
+		    "%s; TEST_SIM_SEED=%" PRIu64
+		    " tests/sim/test_repo replays it",
+		    sim.violation.text, seed);
+	(void)printf("%" PRIu64 " seeds: %" PRIu64 " restores, %" PRIu64
+		     " backups, %" PRIu64 " deltas, %" PRIu64
+		     " crashes, %" PRIu64 " holes, %" PRIu64
+		     " ticks with merged segments\n",
+	    n, totals.restores, totals.backups, totals.deltas, totals.crashes,
+	    totals.holes, totals.merged);
 	/* Guard against a run that exercised nothing. */
 	if (n >= SEEDS)
-		RUN_MUST(totals.restores > 30 * n && totals.deltas > n && totals.crashes > n);
+		RUN_MUST(totals.restores > 30 * n && totals.deltas > n &&
+			 totals.crashes > n);
 }
 END_TEST
 
@@ -502,8 +570,9 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {what_is_called_restorable_restores, a_collector_without_locks_is_found};
+	const TTest *tests[] = {what_is_called_restorable_restores,
+	    a_collector_without_locks_is_found};
 
-	tally_log_setup(TALLY_LOG_ERROR, TALLY_LOG_TEXT);
+	tally_log_setup("error", TALLY_LOG_TEXT);
 	return RUN_TESTS("repo simulation", tests);
 }
