@@ -151,7 +151,7 @@ OP(restore,
         "the scope are repaired; lost_chunks counts those that remain lost. "
         "There is a warning only if something needs attention.",
     .result = "{source, source_revision, cluster_id, time: string, age_s, "
-        "scope: string, entries, repaired_chunks, lost_chunks, warning: string, "
+        "scope: string, entries, repaired_chunks, lost_chunks, warning?: string, "
         "api_keys_not_restored, "
         UNDO_RESULT "}; only a dry run has changes and refusal")
 
