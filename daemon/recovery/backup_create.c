@@ -228,7 +228,9 @@ static int take_once(struct creation *c)
 	    .label = c->order->label,
 	    .tenant = c->order->tenant,
 	    .layers_max = c->order->layers_max,
-	    .yields = c->order->yields};
+	    .yields = c->order->yields,
+	    .is_needed = c->order->is_needed,
+	    .arg = c->order};
 	int err;
 
 	memcpy(order.id, c->attempt.id, sizeof(order.id));
@@ -281,9 +283,6 @@ static int store_backup(struct creation *c)
 		    h, LOCATION_BACKUPS, true, &c->job.progress, &c->repo, msg);
 	if (!err)
 		err = location_catalog(h, c->repo, &c->catalog, msg);
-	if (!err && c->is_scheduled &&
-	    !c->order->is_needed(c->order, &c->catalog))
-		err = tally_fail(msg, TALLY_EBUSY, "another node has taken it");
 	if (!err)
 		err = choose_id(c);
 	return err ? err : take(c);

@@ -71,9 +71,9 @@ static int64_t find_last_run(
 }
 
 /* Update due_s, and report whether that time has come. */
-static bool is_needed(struct backup_order *o, const struct catalog *c)
+static bool is_needed(const struct catalog *c, void *arg)
 {
-	struct scheduler *s = list_of(o, struct scheduler, order);
+	struct scheduler *s = list_of(arg, struct scheduler, order);
 	const int64_t now = now_s();
 	const int64_t last_s = find_last_run(
 	    c, store_cluster_id(s->backups->host->opts.store), now);
@@ -102,7 +102,7 @@ static int run_check(struct job *j)
 	if (!err)
 		err = location_catalog(h, r, &c, &j->msg);
 	if (!err)
-		(void)is_needed(&s->order, &c);
+		(void)is_needed(&c, &s->order);
 	catalog_fini(&c);
 	repo_close(r);
 	return err;

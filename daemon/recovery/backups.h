@@ -36,9 +36,8 @@ struct backup_order {
 	const char *tenant; /* NULL for all tenants */
 	size_t layers_max;  /* as in struct snapshot_order */
 	bool yields;        /* likewise */
-	/* Set only by the schedule, and called on a worker with a fresh catalog
-	 * of the location. If it returns false, the result is TALLY_EBUSY. */
-	bool (*is_needed)(struct backup_order *o, const struct catalog *c);
+	/* Likewise; set only by the schedule. arg is the order. */
+	bool (*is_needed)(const struct catalog *c, void *arg);
 	/* Optional; called once the backup has an ID. */
 	void (*on_started)(struct backup_order *o, const char *id);
 	/* m is NULL after an error, and is valid only during the call. */

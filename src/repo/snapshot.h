@@ -24,6 +24,10 @@ struct snapshot_order {
 	size_t layers_max;
 	/* Fail with TALLY_EBUSY if another node is writing to this timeline. */
 	bool yields;
+	/* Optional. Called under the lock with the reloaded catalog. If it
+	 * returns false, fail with TALLY_EBUSY. */
+	bool (*is_needed)(const struct catalog *c, void *arg);
+	void *arg;
 	bool is_base;
 	uint64_t limits; /* see struct manifest */
 };

@@ -589,8 +589,14 @@ static int begin(struct writing *w, struct catalog *catalog)
 		err = repo_check_idle(r, t, w->msg);
 	if (!err)
 		err = repo_lock(r, t, false, &w->lock, w->msg);
+	/* Of two that have found it idle, at least one now sees the other. */
+	if (!err && o->yields && o->is_needed)
+		err = repo_check_idle(r, t, w->msg);
 	if (!err)
 		err = catalog_load(r, catalog, w->msg);
+	if (!err && o->is_needed && !o->is_needed(catalog, o->arg))
+		err = tally_fail(
+		    w->msg, TALLY_EBUSY, "another node has taken the backup");
 	if (!err && !o->is_base && catalog_find(catalog, o->id))
 		err =
 		    tally_fail(w->msg, TALLY_EEXIST, "backup %s exists", o->id);
