@@ -220,6 +220,8 @@ int backups_list(const struct backup_request *r, struct json_writer *w)
 	json_str(w, "cluster_id",
 	    repo_cluster_hex(store_cluster_id(r->backups->host->opts.store)).s);
 	put_unreachable(&v.sites, w);
+	json_str(w, "cluster_id",
+	    repo_cluster_hex(store_cluster_id(r->backups->host->opts.store)).s);
 	if (!err) {
 		json_str(w, "latest", latest.manifest.id);
 		put_warning(&latest, w);

@@ -175,13 +175,9 @@ static void add_site(struct host *h, struct site_list *sites, size_t slot,
 		s->repo = r;
 	else
 		repo_close(r);
-	/* A separate archive has no head. The directories that S3 has replaced
-	 * receive no backups, so they cannot hold a newer one. */
-	if (slot == LOCATION_BACKUPS ||
-	    (slot >= SLOT_MEMBERS && !*h->opts.conf->backup.s3))
+	s->is_retired = slot >= SLOT_DIRECTORY && *h->opts.conf->backup.s3;
+	if (!s->is_retired && slot != LOCATION_ARCHIVE)
 		s->has_head = upkeep_backup_head(h, node_id, s->head);
-	else
-		s->has_head = slot != LOCATION_ARCHIVE;
 }
 
 static void add_members(
@@ -295,7 +291,9 @@ int sites_resolve(struct host *h, struct site_list *sites,
 		own.cluster = store_cluster_id(h->opts.store);
 		own.ancestry = &ancestry;
 	}
-	return repo_resolve(sites->items, sites->count, &own, out, msg);
+	err = repo_resolve(sites->items, sites->count, &own, out, msg);
+	/* This is a refusal, which a client must show rather than retry. */
+	return err == TALLY_EAGAIN ? TALLY_EIO : err;
 }
 
 int location_resolve(struct host *h, const struct repo_query *query,

@@ -56,7 +56,8 @@ void sites_close(struct site_list *sites);
 /* Return the query for an ID, a label or "latest", which is a backup. */
 struct repo_query location_query(const char *name, const char *tenant);
 /* Call repo_resolve for this cluster and its ancestors, unless the query names
- * a cluster. A revision beyond the store's is TALLY_ERANGE. */
+ * a cluster. A revision beyond the store's is TALLY_ERANGE, and an unreachable
+ * site that may hold a newer state is TALLY_EIO. */
 int sites_resolve(struct host *h, struct site_list *sites,
     const struct repo_query *query, struct repo_choice *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -59,6 +59,11 @@ int cli_backup_new(struct cli *c)
 	c->subject = id = tally_strdup(cli_field(cli_json(c), "id"));
 	if (waits)
 		status = backup_wait(c, id);
+	/* The ID changes if another cluster in the location has taken it. */
+	if (!status && waits) {
+		free(id);
+		c->subject = id = tally_strdup(cli_field(cli_json(c), "id"));
+	}
 	if (!status && waits && c->given[CLI_JSON]) {
 		backup_begin(c, "backup_show", id);
 		status = cli_send(c, NULL);

@@ -575,7 +575,6 @@ static int call_encode_route(struct call *call,
 	const char *route = call->op->routes[0], *open = strchrnul(route, '{');
 	const struct call_value *v;
 	char name[CALL_NAME_MAX];
-	bool is_valid;
 
 	tally_buf_put(&call->target, route, (size_t)(open - route));
 	if (!*open)
@@ -584,15 +583,13 @@ static int call_encode_route(struct call *call,
 	    name, sizeof(name), "%.*s", (int)strcspn(open + 1, "}"), open + 1);
 	*out_captured = v = call_find(call, name);
 	tally_assert(v && "the route names no argument");
-	is_valid = v->text.len > 0;
-	for (size_t i = 0; is_valid && i < v->text.len; i++)
-		is_valid =
-		    isgraph(v->text.p[i]) && !strchr("/?#%", v->text.p[i]);
-	if (!is_valid)
+	if (!v->text.len)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "invalid %s '%.*s': expected %s",
 		    call_arg_name(v->arg, name), QUOTED(v->text), v->arg->help);
-	tally_buf_put(&call->target, v->text.p, v->text.len);
+	for (const uint8_t *c = v->text.p; c < v->text.p + v->text.len; c++)
+		tally_buf_printf(&call->target,
+		    isgraph(*c) && !strchr("/?#%", *c) ? "%c" : "%%%02X", *c);
 	tally_buf_str(&call->target, strchrnul(open, '}') + 1);
 	return 0;
 }

@@ -486,6 +486,8 @@ static int check_sites(const struct search *s)
 		struct repo_site *at = &s->sites[i];
 		int err;
 
+		if (at->is_retired)
+			continue;
 		if (s->is_found && !m->is_base && at->has_head &&
 		    !s->query->tenant && !*m->tenant &&
 		    strcmp(at->head, m->id) <= 0)

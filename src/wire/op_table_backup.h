@@ -34,7 +34,7 @@ OP_NO_ARGS(backup_list,
         "needs the admin role. latest is this cluster's newest complete "
         "backup of all tenants; latest_error says why it cannot be determined.",
     .result = "{backups: [{MANIFEST..., location} or {PROGRESS..., "
-        "location}], cluster_id, unreachable?: [string], latest?: string, "
+        "location}], cluster_id, unreachable?: [string], cluster_id, latest?: string, "
         "latest_error?: string, warning?: string}")
 
 OP_NO_ARGS(backup_survey,

@@ -111,7 +111,7 @@ guide_run revision 'curl -sS --unix-socket "$TALLY_SOCKET" -d "{\"tenant\":\"def
 
 # --- backup and recovery
 equivalent 'systemctl stop insid; tar -czf backup-node.tar.gz /var/lib/insid/node/' \
-	'`tally backup new` creates a tar file while the node runs' '/manifest' \
+	'`tally backup new` creates a tar file while the node runs' 'manifest.json' \
 	'tally backup new nightly && curl -sS -H "$root" -o "$work/backup.tar" "https://${private[0]}/db/api/v1/backups/latest/data" && tar -tf "$work/backup.tar"'
 
 pack() { # status 1 means that a file changed while it was read

@@ -66,7 +66,7 @@ test_archive() {
 	wait_for nothing_expires
 	take quiet
 	expect_status 0 tar tf "$data"
-	grep -qx "$id/manifest" "$work/out" || fail "tar sees $(cat "$work/out")"
+	grep -qx manifest.json "$work/out" || fail "tar sees $(cat "$work/out")"
 	mkdir "$work/x"
 	tar xf "$data" -C "$work/x"
 	while read -r f; do
@@ -160,7 +160,8 @@ test_corruption() {
 	size=$(stat -c %s "$work/copy")
 	python3 -c 'import sys, tarfile
 for m in tarfile.open(sys.argv[1]):
-    print(m.name, m.offset_data, m.size // 2)' "$work/copy" >"$work/parts"
+    if m.name != "manifest.json":  # a summary for people
+        print(m.name, m.offset_data, m.size // 2)' "$work/copy" >"$work/parts"
 	[ "$(wc -l <"$work/parts")" -ge 3 ] || fail "too few members: $(cat "$work/parts")"
 	while read -r name start middle; do
 		expect_corrupt "$name" flip $((start + middle))

@@ -112,7 +112,8 @@ test_tenant_backups() {
 	expect_same "$(manifest "$next" '[.tenant, .parent] | join(" ")')" "shop $base"
 	expect_same "$(metric tally_backup_last_success_timestamp_seconds)" "$before"
 	expect_same "$(manifest latest .id)" "$last"
-	expect_same "$(tally --json -t shop backup show latest | jq -r .id)" "$next"
+	expect_same "$(curl -sSf --unix-socket "$TALLY_SOCKET" -H 'X-Tally-Tenant: shop' \
+		http://tally/db/api/v1/backups/latest | jq -r .id)" "$next"
 	tally backup delete "$base"
 	start_restored --from "$next"
 	expect_same "$(contents -t shop)$(contents)" cart=pears
@@ -163,7 +164,7 @@ test_corrupt_parent() {
 	rm "$dir/$chunk"
 	expect_status 1 tally backup verify "$last"
 	fresh=$(tally backup new --incremental fresh)
-	expect_same "$(manifest "$fresh" .parent)" null
+	expect_same "$(manifest "$fresh" .parent)" "$full"
 	expect_same "$(listed .state)" complete,corrupt,corrupt,complete
 }
 

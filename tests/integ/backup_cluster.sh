@@ -172,7 +172,7 @@ test_simultaneous_backups
 stop_all
 start_all "schedule: ${interval}s, full_every: 2"
 test_schedule_with_local_directories
-tally blob delete large
+tally blob rm large
 stop_all
 start_all "schedule: ${interval}s, dir: $work/shared"
 test_schedule_with_a_shared_directory

@@ -215,7 +215,8 @@ test_backup() {
 	[ ! -e "$work/c/data/state" ] || fail "a corrupt backup was restored"
 	expect_status 0 tally backup delete "$id"
 	expect_status 1 tally backup show "$id"
-	expect_status 2 tally backup show ../x
+	expect_status 1 tally backup show ../x
+	expect_err 'backup "../x" not found'
 	expect_status 1 tally restore --from ./x
 	expect_err "x does not exist"
 }

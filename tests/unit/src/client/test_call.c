@@ -59,6 +59,7 @@ START_TEST(words_become_requests)
 		"{\"async\":true}"},
 	    {"backup_verify", "latest", "GET",
 		"/db/api/v1/backups/latest/verify", ""},
+	    {"backup_show", "../x", "GET", "/db/api/v1/backups/..%2Fx", ""},
 	    {"backup_delete", "7", "DELETE", "/db/api/v1/backups/7", ""},
 	};
 
@@ -94,7 +95,6 @@ START_TEST(errors_name_the_argument)
 	    {"lock_renew", "0", "expected at least 1"},
 	    {"rate_limit", "valeus 10", "invalid CATEGORY 'valeus'"},
 	    {"backup_new", "--async=yes", "expected true|false"},
-	    {"backup_show", "../x", "invalid ID '../x'"},
 	    {"limits_set", "--limits {},\"x\":1", "expected JSON"},
 	};
 
