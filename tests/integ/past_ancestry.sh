@@ -42,7 +42,7 @@ echo "another cluster's revisions and backups are refused"
 start parent
 first=$(put parent first)
 time=$(date +%Y-%m-%dT%H:%M:%S.%N%:z)
-cp -r stranger/data/backups/"$foreign" parent/data/backups/
+cp -r stranger/data/backups/. parent/data/backups
 for point in 7 "$foreign" release latest; do
 	expect_status 1 on parent get --at "$point" k
 done
@@ -84,10 +84,12 @@ echo "the ancestors are inherited through backups and the archive"
 own=$(put child own)
 backup=$(on child backup new)
 tally restore --from "$work/child/data/backups/$backup" --data-dir heir1/data >/dev/null
-tally restore --from "$work/archive" --revision "$own" --data-dir heir2/data >/dev/null
+expect_status 1 tally restore --from "$work/archive" --revision "$own" --data-dir heir2/data
+tally restore --from "$work/archive" --cluster "$(on child --json status | jq -r .cluster_id)" \
+	--revision "$own" --data-dir heir2/data >/dev/null
 for heir in heir1 heir2; do
 	start $heir
-	cp -r parent/data/backups/"$oldest" $heir/data/backups/
+	cp -r parent/data/backups/. $heir/data/backups
 	expect_read $heir "$own" own
 	expect_read $heir "$first" first
 	expect_read $heir "$oldest" first
