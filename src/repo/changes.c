@@ -44,11 +44,26 @@ static void add_path(
 	}
 }
 
+static void add_events(struct key_ranges *k)
+{
+	for (uint8_t i = 0; i < 2; i++) {
+		const uint8_t space = (uint8_t)(TALLY_SPACE_EVENTS + i);
+		uint8_t buf[LAYER_KEY_MAX];
+
+		add_bound(&k->keys,
+		    layer_key(buf, STORE_ENTRY, tally_bytes(&space, 1)), "", 0);
+	}
+	k->count++;
+}
+
 static int on_change(const struct fsm_change *c, void *arg)
 {
 	struct key_ranges *k = arg;
 
-	if (c->space == TALLY_SPACE_CACHE)
+	/* The feed omits events unless they are a revision's first change. */
+	if (c->space == TALLY_SPACE_EVENTS || c->kind == FSM_CHANGE_EXPIRE)
+		add_events(k);
+	if (c->space == TALLY_SPACE_CACHE || c->space == TALLY_SPACE_EVENTS)
 		return 0;
 	add_path(k, c, c->path);
 	if (c->from.len)

@@ -194,12 +194,19 @@ int repo_lock_renew(struct repo_lock *l, struct tally_errmsg *msg)
 		(void)!object_delete(l->repo->objects, l->old_name.s, NULL);
 	l->old_name = l->name;
 	err = create(l, msg);
-	if (err) /* so that the next call does not trust it */
+	if (err) { /* the next call must neither trust it nor delete the old one
+		    */
+		l->old_name = l->name;
+		l->name = old.name;
 		l->renewed_ms = old.renewed_ms;
-	if (err || repo_now_ms(l->repo) - old.renewed_ms < LAPSE_MS)
 		return err;
-	if (l->is_exclusive)
+	}
+	if (repo_now_ms(l->repo) - old.renewed_ms < LAPSE_MS)
+		return 0;
+	if (l->is_exclusive) {
+		l->renewed_ms = old.renewed_ms; /* it remains lapsed */
 		return busy(msg);
+	}
 	l->has_lapsed = true;
 	release(l);
 	return acquire_shared(l, msg);

@@ -19,6 +19,7 @@ enum {
 	FRAME_VERSION = 1,
 	/* Offsets in the head of a frame. */
 	AT_VERSION = 4,
+	AT_CHECK = 6,
 	AT_CLUSTER = 8,
 	AT_KEY = AT_CLUSTER + STORE_CLUSTER_ID_LEN,
 	AT_RAW_LEN = AT_KEY + CRYPT_ID_LEN,
@@ -235,14 +236,23 @@ int repo_select_keys(
 
 /* --- frames */
 
+/* Without this, a corrupt timeline would look like another cluster or key. */
+static uint16_t timeline_check(const uint8_t *head)
+{
+	return (uint16_t)XXH3_64bits(
+	    head + AT_CLUSTER, AT_RAW_LEN - AT_CLUSTER);
+}
+
 int frame_peek(struct tally_bytes in, struct frame_head *out)
 {
 	if (in.len < FRAME_HEAD_LEN || memcmp(in.p, magic, sizeof(magic)) != 0)
 		return TALLY_ECORRUPT;
-	if (get_le32(in.p + AT_VERSION) != FRAME_VERSION)
-		return get_le32(in.p + AT_VERSION) == FRAME_VERSION + 1
+	if (get_le16(in.p + AT_VERSION) != FRAME_VERSION)
+		return get_le16(in.p + AT_VERSION) == FRAME_VERSION + 1
 			   ? TALLY_EVERSION
 			   : TALLY_ECORRUPT;
+	if (get_le16(in.p + AT_CHECK) != timeline_check(in.p))
+		return TALLY_ECORRUPT;
 	memcpy(out->timeline.cluster, in.p + AT_CLUSTER, STORE_CLUSTER_ID_LEN);
 	memcpy(out->timeline.key, in.p + AT_KEY, CRYPT_ID_LEN);
 	out->raw_len = get_le32(in.p + AT_RAW_LEN);
@@ -354,9 +364,10 @@ int frame_wrap(struct repo *r, const struct timeline_id *t, const char *context,
 	if (!payload.len)
 		payload.p = p;
 	memcpy(p, magic, sizeof(magic));
-	put_le32(p + AT_VERSION, FRAME_VERSION);
+	put_le16(p + AT_VERSION, FRAME_VERSION);
 	memcpy(p + AT_CLUSTER, t->cluster, sizeof(t->cluster));
 	memcpy(p + AT_KEY, t->key, sizeof(t->key));
+	put_le16(p + AT_CHECK, timeline_check(p));
 	put_le32(p + AT_RAW_LEN, (uint32_t)raw_len);
 	put_le32(p + AT_PAYLOAD_LEN, (uint32_t)payload.len);
 	associate(p, context, &ad);

@@ -512,7 +512,8 @@ static int check_sites(const struct search *s)
 /* IDs increase, so the name of an unreadable manifest tells its age. */
 static int check_unreadable(const struct search *s)
 {
-	const bool has_archive = s->query->kind != REPO_NEWEST_BACKUP;
+	const bool has_archive =
+	    s->query->kind != REPO_NEWEST_BACKUP && s->query->kind != REPO_NAME;
 	const char *newest = s->choice->manifest.id;
 	struct position at = {0, 0};
 	const struct manifest *m;
@@ -612,6 +613,8 @@ static int search_lineage(struct search *s)
 		err = search_one(&older);
 		s->is_found = older.is_found;
 	}
+	if (!err && s->is_found && s->query->kind == REPO_NAME)
+		err = check_unreadable(s);
 	if (err || s->query->kind == REPO_NAME)
 		return err ? err : s->is_found ? check_sites(s) : not_found(s);
 	if (!s->is_found && !s->range_count)

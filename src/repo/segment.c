@@ -45,6 +45,7 @@ static struct context frame_context(
 int segment_decode_header(struct tally_bytes raw, struct segment *s)
 {
 	struct tally_reader in = tally_reader(raw.p, raw.len);
+	int err;
 
 	s->last = rd_le64(&in);
 	s->time_ns = (tally_nsec)rd_le64(&in);
@@ -63,9 +64,10 @@ int segment_decode_header(struct tally_bytes raw, struct segment *s)
 	if (!in.bad && !s->chunks.err && s->frames && s->last >= s->first &&
 	    s->last < UINT64_MAX)
 		return 0;
+	err = s->chunks.err ? TALLY_ENOMEM : TALLY_ECORRUPT;
 	segment_fini(s);
 	s->last = 0;
-	return in.bad || !s->chunks.err ? TALLY_ECORRUPT : TALLY_ENOMEM;
+	return err;
 }
 
 /* Consume the header frame, and set s->size to what the object must have. */
