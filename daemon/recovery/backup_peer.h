@@ -8,8 +8,7 @@
 #include "daemon/recovery/remote.h"
 #include "daemon/service/host.h"
 
-/* Open another member's backup directory, without any I/O. The object store
- * does not support object_writer_open. */
+/* Open another member's backup directory, without any I/O. */
 struct object_store *backup_peer_open(struct host *h, uint64_t node_id);
 /* Send a request that the member responds to from memory, and append the
  * response to out unless it is NULL. Blocks for a few seconds at most. */

@@ -9,8 +9,6 @@
 
 #include <string.h>
 
-#include "base/json_writer.h"
-
 /* Restricting the second byte excludes overlong forms, surrogates and values
  * above U+10FFFF. */
 size_t tally_utf8_len(const uint8_t *p, size_t left)
@@ -87,22 +85,6 @@ int tally_base64_decode(struct tally_bytes in, struct tally_buf *out)
 		return TALLY_EINVAL;
 	out->len += len;
 	return 0;
-}
-
-void tally_json_string(struct tally_buf *out, struct tally_bytes s)
-{
-	struct json_writer w;
-
-	json_init(&w, out);
-	json_text(&w, NULL, s);
-}
-
-void tally_json_member(
-    struct tally_buf *out, const char *name, struct tally_bytes value)
-{
-	struct json_writer w = {.buf = out, .depth = 1};
-
-	json_bytes(&w, name, value);
 }
 
 void tally_shell_word(struct tally_buf *out, struct tally_bytes word)

@@ -28,14 +28,6 @@ void tally_base64_encode(struct tally_bytes in, struct tally_buf *out);
 int tally_base64_decode(
     struct tally_bytes in, struct tally_buf *out) TALLY_MUST_CHECK;
 
-/* Append s as a JSON string. New code uses base/json_writer.h instead of this
- * function and the next. */
-void tally_json_string(struct tally_buf *out, struct tally_bytes s);
-/* Append "name":"value", or "name_base64":"..." when value cannot be a JSON
- * string. name needs no escapes. */
-void tally_json_member(
-    struct tally_buf *out, const char *name, struct tally_bytes value);
-
 /* Append a word so that a shell reads it unchanged, quoted if necessary. */
 void tally_shell_word(struct tally_buf *out, struct tally_bytes word);
 

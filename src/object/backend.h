@@ -33,13 +33,6 @@ struct object_backend {
 	int (*put_deferred)(struct object_store *s, const char *name,
 	    struct tally_bytes data, struct tally_errmsg *msg);
 	int (*sync)(struct object_store *s, struct tally_errmsg *msg);
-	int (*writer_open)(struct object_store *s, const char *name,
-	    struct object_writer **out, struct tally_errmsg *msg);
-	int (*write)(struct object_writer *w, struct tally_bytes data,
-	    struct tally_errmsg *msg);
-	int (*commit)(struct object_writer *w, struct tally_errmsg *msg);
-	/* Free the writer and discard anything uncommitted. */
-	void (*writer_close)(struct object_writer *w);
 	int (*stat)(struct object_store *s, const char *name,
 	    uint64_t *out_size, struct tally_errmsg *msg);
 	int (*read)(struct object_store *s, const char *name, uint64_t offset,
@@ -50,13 +43,9 @@ struct object_backend {
 	    struct tally_errmsg *msg);
 };
 
-/* Backends embed these as the first member of their own structs. */
+/* Backends embed this as the first member of their own structs. */
 struct object_store {
 	const struct object_backend *backend;
-};
-
-struct object_writer {
-	struct object_store *store;
 };
 
 struct object_store *object_directory_open(

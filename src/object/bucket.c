@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The S3 backend. See PutObject, GetObject, ListObjectsV2 and the multipart
- * upload actions in the Amazon S3 API Reference.
+ * The S3 backend. See PutObject, GetObject and ListObjectsV2 in the Amazon S3
+ * API Reference.
  */
 #include <config.h>
 
@@ -17,11 +17,6 @@
 #include "object/xml.h"
 
 enum {
-	/* S3 allows 10,000 parts. They grow after the first thousand, which
-	 * limits an object to 570 GiB. */
-	SMALL_PARTS = 1000,
-	SMALL_PART_BYTES = 8 << 20,
-	LARGE_PART_BYTES = 64 << 20,
 	DOCUMENT_MAX = 8 << 20,
 	/* A listing must find a new object within this many pages. Some are
 	 * empty in a bucket with many deletion markers. */
@@ -31,16 +26,6 @@ enum {
 struct bucket {
 	struct object_store base;
 	struct s3_client *client;
-};
-
-struct upload {
-	struct object_writer base;
-	char *name;
-	char
-	    id[S3_XML_TEXT_MAX]; /* of the unfinished multipart upload, or "" */
-	unsigned parts_sent;
-	struct tally_buf part;
-	struct tally_buf completion; /* body of CompleteMultipartUpload */
 };
 
 static struct s3_client *client_of(struct object_store *s)
@@ -62,129 +47,6 @@ static int bucket_put(struct object_store *s, const char *name,
 		    "the server does not support conditional writes "
 		    "(If-None-Match); upgrade it or use another location");
 	return err;
-}
-
-static int upload_open(struct object_store *s, const char *name,
-    struct object_writer **out, struct tally_errmsg *msg)
-{
-	struct upload *u = tally_new(struct upload);
-
-	(void)msg;
-	u->base.store = s;
-	u->name = tally_strdup(name);
-	tally_buf_init(&u->part, LARGE_PART_BYTES);
-	tally_buf_init(&u->completion, DOCUMENT_MAX);
-	*out = &u->base;
-	return 0;
-}
-
-/* Start or complete the upload, and return one element of the response. */
-static int upload_post(struct upload *u, const char *parameter,
-    const char *element, char out[S3_XML_TEXT_MAX], struct tally_errmsg *msg)
-{
-	struct tally_buf response;
-	struct s3_request r = {.method = "POST",
-	    .name = u->name,
-	    .query = {{parameter, u->id}},
-	    .body = tally_buf_bytes(&u->completion),
-	    .response = &response};
-	int err;
-
-	if (u->completion.err)
-		return tally_fail(
-		    msg, u->completion.err, "cannot list parts of %s", u->name);
-	tally_buf_init(&response, DOCUMENT_MAX);
-	err = s3_send(client_of(u->base.store), &r, msg);
-	if (!err && !s3_xml_find(tally_buf_bytes(&response), element, out))
-		err = tally_fail(msg, TALLY_EIO,
-		    "the S3 response for %s has no %s", u->name, element);
-	tally_buf_fini(&response);
-	return err;
-}
-
-static int upload_part(struct upload *u, struct tally_errmsg *msg)
-{
-	char number[16];
-	struct s3_request r = {.method = "PUT",
-	    .name = u->name,
-	    .query = {{"partNumber", number}, {"uploadId", u->id}},
-	    .body = tally_buf_bytes(&u->part)};
-	int err;
-
-	if (u->parts_sent == 0) {
-		err = upload_post(u, "uploads", "UploadId", u->id, msg);
-		if (err)
-			return err;
-		tally_buf_str(&u->completion, "<CompleteMultipartUpload>");
-	}
-	snprintf(number, sizeof(number), "%u", ++u->parts_sent);
-	err = s3_send(client_of(u->base.store), &r, msg);
-	tally_buf_printf(&u->completion,
-	    "<Part><PartNumber>%s</PartNumber><ETag>%s</ETag></Part>", number,
-	    r.etag);
-	tally_buf_reset(&u->part);
-	return err;
-}
-
-static int upload_write(
-    struct object_writer *w, struct tally_bytes data, struct tally_errmsg *msg)
-{
-	struct upload *u = (struct upload *)w;
-	int err = 0;
-
-	while (!err && data.len > 0) {
-		size_t part_bytes = u->parts_sent < SMALL_PARTS
-					? SMALL_PART_BYTES
-					: LARGE_PART_BYTES;
-		size_t n = part_bytes - u->part.len;
-
-		if (n > data.len)
-			n = data.len;
-		tally_buf_put(&u->part, data.p, n);
-		data = tally_bytes(data.p + n, data.len - n);
-		if (u->part.err)
-			err = tally_fail(msg, u->part.err,
-			    "out of memory while uploading %s", u->name);
-		else if (data.len > 0)
-			err = upload_part(u, msg);
-	}
-	return err;
-}
-
-static int upload_commit(struct object_writer *w, struct tally_errmsg *msg)
-{
-	struct upload *u = (struct upload *)w;
-	char etag[S3_XML_TEXT_MAX];
-	int err;
-
-	if (u->parts_sent == 0)
-		return bucket_put(
-		    w->store, u->name, tally_buf_bytes(&u->part), false, msg);
-	err = upload_part(u, msg);
-	tally_buf_str(&u->completion, "</CompleteMultipartUpload>");
-	if (!err)
-		err = upload_post(u, "uploadId", "ETag", etag, msg);
-	if (!err)
-		u->id[0] = '\0';
-	return err;
-}
-
-static void upload_close(struct object_writer *w)
-{
-	struct upload *u = (struct upload *)w;
-	struct s3_request r = {.method = "DELETE",
-	    .name = u->name,
-	    .query = {{"uploadId", u->id}},
-	    .no_retry = true};
-
-	/* If this fails, the parts remain until a lifecycle rule expires them.
-	 */
-	if (u->id[0])
-		s3_send(client_of(w->store), &r, NULL);
-	tally_buf_fini(&u->part);
-	tally_buf_fini(&u->completion);
-	free(u->name);
-	free(u);
 }
 
 static int bucket_stat(struct object_store *s, const char *name,
@@ -387,10 +249,6 @@ int object_bucket_open(const char *url, const struct object_store_opts *opts,
 	static const struct object_backend backend = {
 	    .close = bucket_close,
 	    .put = bucket_put,
-	    .writer_open = upload_open,
-	    .write = upload_write,
-	    .commit = upload_commit,
-	    .writer_close = upload_close,
 	    .stat = bucket_stat,
 	    .read = bucket_read,
 	    .remove = bucket_remove,

@@ -50,13 +50,6 @@ struct directory {
 	struct batch deferred;
 };
 
-struct file_writer {
-	struct object_writer base;
-	struct batch batch;
-	char *name;
-	int fd;
-};
-
 static struct directory *directory_of(struct object_store *s)
 {
 	return (struct directory *)s;
@@ -339,50 +332,6 @@ static int directory_sync(struct object_store *s, struct tally_errmsg *msg)
 	return err;
 }
 
-static void writer_close(struct object_writer *base)
-{
-	struct file_writer *w = (struct file_writer *)base;
-
-	if (w->fd >= 0)
-		close(w->fd);
-	batch_discard(&w->batch);
-	free(w->name);
-	free(w);
-}
-
-static int writer_open(struct object_store *s, const char *name,
-    struct object_writer **out, struct tally_errmsg *msg)
-{
-	struct file_writer *w = tally_new(struct file_writer);
-	int err;
-
-	*w = (struct file_writer){{s}, .name = tally_strdup(name), .fd = -1};
-	err = batch_begin_file(directory_of(s), &w->batch, &w->fd, msg);
-	if (err)
-		writer_close(&w->base);
-	else
-		*out = &w->base;
-	return err;
-}
-
-static int writer_write(struct object_writer *base, struct tally_bytes data,
-    struct tally_errmsg *msg)
-{
-	struct file_writer *w = (struct file_writer *)base;
-
-	return write_file(directory_of(base->store), w->fd, w->name, data, msg);
-}
-
-static int writer_commit(struct object_writer *base, struct tally_errmsg *msg)
-{
-	struct file_writer *w = (struct file_writer *)base;
-	struct directory *d = directory_of(base->store);
-	int err = batch_end_file(d, &w->batch, w->name, w->fd, msg);
-
-	w->fd = -1;
-	return err ? err : batch_commit(d, &w->batch, false, msg);
-}
-
 /* Remove the directories above name for as long as they are empty. */
 static void remove_empty_parents(const struct tally_dir *root, const char *name)
 {
@@ -557,10 +506,6 @@ struct object_store *object_directory_open(
 	    .put = directory_put,
 	    .put_deferred = directory_put_deferred,
 	    .sync = directory_sync,
-	    .writer_open = writer_open,
-	    .write = writer_write,
-	    .commit = writer_commit,
-	    .writer_close = writer_close,
 	    .stat = directory_stat,
 	    .read = directory_read,
 	    .remove = directory_remove,

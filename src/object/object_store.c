@@ -9,14 +9,12 @@
 #include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
-#include "base/file.h"
 #include "base/mem.h"
 
 #define LISTING_BYTES_MAX ((size_t)2 << 30)
 
-enum { TRANSFER_BYTES = 4 << 20, PROBE_BYTES = 16 };
+enum { PROBE_BYTES = 16 };
 
 static bool is_valid_name(const char *name)
 {
@@ -134,58 +132,6 @@ int object_probe(
 	    "location");
 }
 
-int object_writer_open(struct object_store *s, const char *name,
-    struct object_writer **out, struct tally_errmsg *msg)
-{
-	int err = check_name(name, msg);
-
-	return err ? err : s->backend->writer_open(s, name, out, msg);
-}
-
-int object_writer_write(
-    struct object_writer *w, struct tally_bytes data, struct tally_errmsg *msg)
-{
-	return w->store->backend->write(w, data, msg);
-}
-
-int object_writer_commit(struct object_writer *w, struct tally_errmsg *msg)
-{
-	int err = w->store->backend->commit(w, msg);
-
-	w->store->backend->writer_close(w);
-	return err;
-}
-
-void object_writer_abort(struct object_writer *w)
-{
-	if (w)
-		w->store->backend->writer_close(w);
-}
-
-int object_upload(
-    struct object_store *s, const char *name, int fd, struct tally_errmsg *msg)
-{
-	struct object_writer *w = NULL;
-	uint8_t *block = tally_alloc(TRANSFER_BYTES);
-	int err = object_writer_open(s, name, &w, msg);
-	off_t offset = 0;
-	ssize_t n;
-
-	while (!err && (n = pread(fd, block, TRANSFER_BYTES, offset)) != 0) {
-		if (n < 0)
-			err = tally_fail_errno(msg, "read the source of", name);
-		else
-			err = object_writer_write(
-			    w, tally_bytes(block, (size_t)n), msg);
-		offset += n;
-	}
-	free(block);
-	if (!err)
-		return object_writer_commit(w, msg);
-	object_writer_abort(w);
-	return err;
-}
-
 int object_stat(struct object_store *s, const char *name, uint64_t *out_size,
     struct tally_errmsg *msg)
 {
@@ -208,25 +154,6 @@ int object_get(struct object_store *s, const char *name, struct tally_buf *out,
     struct tally_errmsg *msg)
 {
 	return object_read(s, name, 0, OBJECT_WHOLE, out, msg);
-}
-
-int object_download(
-    struct object_store *s, const char *name, int fd, struct tally_errmsg *msg)
-{
-	struct tally_buf block;
-	uint64_t offset = 0;
-	int err;
-
-	tally_buf_init(&block, TRANSFER_BYTES);
-	do {
-		tally_buf_reset(&block);
-		err = object_read(s, name, offset, TRANSFER_BYTES, &block, msg);
-		if (!err && tally_file_write(fd, tally_buf_bytes(&block)))
-			err = tally_fail_errno(msg, "write a copy of", name);
-		offset += block.len;
-	} while (!err && block.len == TRANSFER_BYTES);
-	tally_buf_fini(&block);
-	return err;
 }
 
 int object_delete(

@@ -49,7 +49,6 @@ struct object_store_opts {
 };
 
 struct object_store;
-struct object_writer;
 
 /* Report whether location has the form s3://... */
 bool object_store_is_s3(const char *location);
@@ -87,20 +86,6 @@ int object_put_deferred(struct object_store *s, const char *name,
 int object_sync(
     struct object_store *s, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Store the contents of the regular file fd, using bounded memory. */
-int object_upload(struct object_store *s, const char *name, int fd,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
-
-/* Store an object of unknown size (a multipart upload on S3). Both commit and
- * abort free the writer. After a failed write, only abort is allowed. */
-int object_writer_open(struct object_store *s, const char *name,
-    struct object_writer **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-int object_writer_write(struct object_writer *w, struct tally_bytes data,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
-int object_writer_commit(
-    struct object_writer *w, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-void object_writer_abort(struct object_writer *w);
-
 /* Return the size of an object in bytes. */
 int object_stat(struct object_store *s, const char *name, uint64_t *out_size,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
@@ -111,10 +96,6 @@ int object_get(struct object_store *s, const char *name, struct tally_buf *out,
 int object_read(struct object_store *s, const char *name, uint64_t offset,
     size_t len, struct tally_buf *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Write a whole object to fd, using bounded memory. Does not sync fd. */
-int object_download(struct object_store *s, const char *name, int fd,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
-
 /* Delete an object. A missing object is not an error. */
 int object_delete(struct object_store *s, const char *name,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

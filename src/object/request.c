@@ -353,14 +353,13 @@ static void set_method(CURL *h, const struct s3_request *r)
 	    h, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)r->body.len);
 	libcurl.easy_setopt(
 	    h, CURLOPT_POSTFIELDS, r->body.len ? (const char *)r->body.p : "");
-	if (strcmp(r->method, "PUT") && strcmp(r->method, "POST"))
+	if (strcmp(r->method, "PUT"))
 		libcurl.easy_setopt(h, CURLOPT_HTTPGET, 1L);
 	if (!strcmp(r->method, "HEAD"))
 		libcurl.easy_setopt(h, CURLOPT_NOBODY, 1L);
 	libcurl.easy_setopt(h, CURLOPT_CUSTOMREQUEST, r->method);
-	/* While it completes an upload, the server sends only a few spaces. */
-	libcurl.easy_setopt(h, CURLOPT_LOW_SPEED_LIMIT,
-	    strcmp(r->method, "POST") ? (long)STALL_BYTES_PER_S : 1L);
+	libcurl.easy_setopt(
+	    h, CURLOPT_LOW_SPEED_LIMIT, (long)STALL_BYTES_PER_S);
 }
 
 bool s3_parse_size(const char *text, uint64_t *out)
@@ -471,8 +470,6 @@ static int check_response(struct s3_client *c, struct tally_errmsg *msg)
 	    strstr(response_header(c->curl, "Transfer-Encoding"), "chunked");
 	snprintf(r->content_range, sizeof(r->content_range), "%s",
 	    response_header(c->curl, "Content-Range"));
-	snprintf(
-	    r->etag, sizeof(r->etag), "%s", response_header(c->curl, "ETag"));
 	return 0;
 }
 
@@ -594,7 +591,7 @@ int s3_send(struct s3_client *c, struct s3_request *r, struct tally_errmsg *msg)
 	set_method(c->curl, r);
 	while (!err && (err = attempt_if_allowed(c, msg))) {
 		attempts += c->outcome.is_stalled ? STALL_ATTEMPTS : 1;
-		if (err == TALLY_ECONN && !r->no_retry &&
+		if (err == TALLY_ECONN &&
 		    attempts < (c->outcome.is_throttled ? c->throttled_attempts
 							: c->opts.attempts))
 			err = back_off(c, &backoff, msg);

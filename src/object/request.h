@@ -21,14 +21,12 @@ struct s3_request {
 	const char *header; /* one additional header line, or NULL */
 	struct tally_bytes body;
 	struct tally_buf *response; /* a successful body is appended, if set */
-	bool no_retry;
 
 	/* Results. */
 	long status;
 	uint64_t content_length; /* or S3_UNKNOWN */
 	char content_range[80];
 	bool is_delimited; /* a truncated body would have been noticed */
-	char etag[128];
 };
 
 /* Create a client for s3://BUCKET[/PREFIX]. Returns TALLY_EINVAL for invalid

@@ -10,8 +10,6 @@ set -eu
 
 start_minio
 TEST_BUCKET=s3://tally "${top_builddir:?}/tests/unit/src/object/test_object_store"
-s3_curl 'tally?uploads=' >"$work/uploads"
-! grep '<UploadId>' "$work/uploads" || fail "a multipart upload was left over"
 
 s3_curl locked -X PUT -H 'x-amz-bucket-object-lock-enabled: true'
 mkdir "$work/proxy"

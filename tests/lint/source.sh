@@ -45,10 +45,6 @@ awk '
 	}
 	END { end_of_file(); exit bad }' $code || rc=1
 
-# The recovery code has yet to be converted to the JSON writer. base/text.[ch]
-# retains two functions for it.
-unconverted='^src/(backup/|cli/(archive|restore)\.c|base/text\.)'
-unconverted="$unconverted|^daemon/(recovery/|handlers/backup\.c)"
 # A member name in a string that is printed or appended. In prose, a space
 # follows the colon.
 # shellcheck disable=SC2046 # file names contain no spaces
@@ -56,13 +52,12 @@ awk '
 	FNR == 1 { is_output = 0 }
 	/(printf|puts|tally_format|tally_buf_str|tally_buf_put)\(/ { is_output = 1 }
 	(is_output && /\\"[^ "]+\\":[^ ]/) ||
-	    /tally_json_(member|string)\(|cJSON_CreateObject\(/ {
+	    /cJSON_CreateObject\(/ {
 		print "FAIL: " FILENAME ":" FNR ": use base/json_writer.h"
 		bad = 1
 	}
 	/;$/ { is_output = 0 }
-	END { exit bad }' $(find src daemon fs -name '*.[ch]' |
-	grep -Ev "$unconverted") || rc=1
+	END { exit bad }' $(find src daemon fs -name '*.[ch]') || rc=1
 
 n=$(echo "$code" | grep -c .)
 echo "$n C files read"

@@ -175,29 +175,16 @@ START_TEST(listing_spans_pages)
 }
 END_TEST
 
-START_TEST(large_objects_appear_only_on_commit)
+START_TEST(large_objects_round_trip)
 {
 	uint8_t *data = tally_alloc(LARGE_BYTES);
 	struct tally_bytes all = tally_bytes(data, LARGE_BYTES);
-	struct object_writer *committed, *aborted;
-	FILE *file = tmpfile();
 
-	ck_assert_ptr_nonnull(file);
 	randombytes_buf(data, LARGE_BYTES);
-	OK(object_writer_open(store, "a", &committed, &msg));
-	OK(object_writer_open(store, "b", &aborted, &msg));
-	OK(object_writer_write(committed, all, &msg));
-	OK(object_writer_write(aborted, all, &msg));
-	expect_list("", NULL, "");
-	OK(object_writer_commit(committed, &msg));
-	object_writer_abort(aborted);
-	expect_list("", NULL, "a=16777216 ");
-
-	OK(object_download(store, "a", fileno(file), &msg));
-	OK(object_upload(store, "c", fileno(file), &msg));
+	OK(object_put(store, "c", all, &msg));
+	expect_list("", NULL, "c=16777216 ");
 	OK(object_get(store, "c", &buf, &msg));
 	ck_assert(tally_bytes_eq(tally_buf_bytes(&buf), all));
-	fclose(file);
 	free(data);
 }
 END_TEST
@@ -592,21 +579,20 @@ int main(void)
 	    create_is_exclusive_and_repeatable, probe_is_repeatable,
 	    deferred_objects_exist_after_sync, ranges_end_with_the_object,
 	    get_respects_the_buffer_limit, listing_is_sorted_and_filtered,
-	    large_objects_appear_only_on_commit, names_cannot_leave_the_root};
+	    large_objects_round_trip, names_cannot_leave_the_root};
 	const TTest *s3[] = {listing_spans_pages,
 	    wrong_credentials_are_reported, missing_bucket_is_not_empty};
 	const TTest *directory[] = {missing_volume_is_an_error,
 	    links_are_not_followed, crash_leaves_nothing,
 	    deletion_does_not_disturb_a_writer,
 	    reserve_stops_writes_but_not_deletions};
-	const TTest *proxy[] = {probe_is_repeatable,
-	    large_objects_appear_only_on_commit, probe_finds_faulty_conditions,
-	    listings_are_distrusted, transient_errors_are_retried,
-	    throttling_is_outlasted, truncated_bodies_are_errors,
-	    silent_server_times_out, credentials_file_is_reread,
-	    process_is_rerun_on_rejection, failed_refresh_retains_credentials,
-	    instance_role_is_used, container_role_is_used,
-	    web_identity_is_used};
+	const TTest *proxy[] = {probe_is_repeatable, large_objects_round_trip,
+	    probe_finds_faulty_conditions, listings_are_distrusted,
+	    transient_errors_are_retried, throttling_is_outlasted,
+	    truncated_bodies_are_errors, silent_server_times_out,
+	    credentials_file_is_reread, process_is_rerun_on_rejection,
+	    failed_refresh_retains_credentials, instance_role_is_used,
+	    container_role_is_used, web_identity_is_used};
 	int status;
 
 	if (getenv("TEST_PROXY"))
