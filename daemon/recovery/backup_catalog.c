@@ -15,6 +15,7 @@
 #include "daemon/recovery/upkeep.h"
 #include "daemon/util/cluster_clock.h"
 #include "repo/describe.h"
+#include "daemon/util/alarm.h"
 #include "repo/snapshot.h"
 
 enum { SURVEY_FLUSH_MS = 2000 };
@@ -311,6 +312,22 @@ int backups_status(const struct backup_request *r, struct json_writer *w)
 	return err;
 }
 
+/* Raise the alarm for a failed verification that no keeper reports. If reason
+ * is NULL, clear it, provided that it concerns this backup. */
+static void set_unverified(
+    struct backups *b, const struct manifest *m, const char *reason)
+{
+	(void)pthread_mutex_lock(&b->lock);
+	if (reason) {
+		memcpy(b->unverified_id, m->id, sizeof(m->id));
+		alarm_raise(
+		    ALARM_VERIFY_FAILED, "backup %s: %s", m->id, reason);
+	} else if (strcmp(b->unverified_id, m->id) == 0) {
+		alarm_clear(ALARM_VERIFY_FAILED);
+	}
+	(void)pthread_mutex_unlock(&b->lock);
+}
+
 static int delete_attempt(
     const struct backup_request *r, const struct backup_attempt *a)
 {
@@ -342,6 +359,8 @@ int backups_delete(const struct backup_request *r, struct json_writer *w)
 		const struct repo_site *s = &v.sites.items[c.site];
 
 		err = backup_delete(s->repo, &s->catalog, &c.manifest, r->msg);
+		if (!err)
+			set_unverified(r->backups, &c.manifest, NULL);
 		attempts_forget(r->backups, c.manifest.id);
 		upkeep_wake(r->backups->host);
 		json_str(w, "id", c.manifest.id);
@@ -373,7 +392,8 @@ int backups_find(const struct backup_request *r, struct repo_choice *out,
 static void count_verification(struct backups *b, int err, const char *reason)
 {
 	if (err)
-		tally_log(TALLY_LOG_ERROR, "backup is corrupt",
+		tally_log(TALLY_LOG_ERROR,
+		    "a backup has failed its verification",
 		    F_STR("reason", reason), F_END);
 	else
 		metrics_set(METRIC_BACKUP_LAST_VERIFIED,
@@ -386,19 +406,29 @@ static void count_verification(struct backups *b, int err, const char *reason)
 
 int backups_verify(const struct backup_request *r, struct json_writer *w)
 {
-	struct repo_choice c;
+	struct backups *b = r->backups;
+	struct repo_choice c = {.site = 0};
 	struct manifest *m = &c.manifest;
 	struct repo *repo;
 	int err = backups_find(r, &c, &repo);
+	/* Keepers watch this cluster's backups, where new ones are stored. */
+	const bool is_watched =
+	    !err && manifest_is_of(m, store_cluster_id(b->host->opts.store)) &&
+	    (!*b->conf->backup.s3 || c.site == 0);
 
+	if (err && (!*m->id || m->is_trusted))
+		return err;
 	if (!err) {
 		r->progress->bytes_done = 0;
 		r->progress->bytes_total = m->size;
 		err = snapshot_verify(repo, m, r->msg);
 	}
 	repo_close(repo);
-	if (!err || err == TALLY_ECORRUPT)
-		count_verification(r->backups, err, r->msg->text);
+	if (!err || err == TALLY_ECORRUPT || err == TALLY_EAUTH) {
+		if (!is_watched || err != TALLY_ECORRUPT)
+			set_unverified(b, m, err ? r->msg->text : NULL);
+		count_verification(b, err, r->msg->text);
+	}
 	if (err)
 		return err;
 	json_bool(w, "ok", true);

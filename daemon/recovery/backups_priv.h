@@ -24,6 +24,7 @@ struct backups {
 	pthread_mutex_t lock; /* protects the rest; never held across I/O */
 	struct list attempts; /* of backup_create.c, oldest first */
 	char last_id[BACKUP_ID_LEN + 1];
+	char unverified_id[BACKUP_ID_LEN + 1]; /* of ALARM_VERIFY_FAILED */
 };
 
 /* A backup that has no manifest, because it is running or has failed. */

@@ -39,6 +39,7 @@ X(DRAINING, "draining", "finish the maintenance, then restart the node or run `t
 X(COMPACTING, "compacting", "wait for the compaction to finish", .impact = ALARM_HARMLESS)
 X(SECRET_ROTATION, "secret_rotation", "start or remove the member, or run `tally rotate-secret --emergency`")
 X(BACKUP_CORRUPT, "backup_corrupt", "take a new backup, then run `tally backup delete` on the corrupt one")
+X(VERIFY_FAILED, "verify_failed", "supply its key or repair it and verify it again, or run `tally backup delete`, on this node")
 X(DRILL_FAILED, "drill_failed", "fix the cause or take a new backup, then run `tally backup drill` on this node again")
 X(BACKUP_FAILED, "backup_failed", "fix the cause; the scheduled backup is retried every minute")
 X(BACKUP_LOST, "backup_lost", "put the backups back; or find out what removed them, and take a new backup or run `tally backup accept`")

@@ -22,7 +22,8 @@ struct repo_site {
 	/* The newest backup of all tenants that it is known to have held, or
 	 * "". Without has_head, an unreachable site may hold anything. */
 	bool has_head;
-	bool is_retired; /* receives no backups, so it cannot hide a newer one */
+	bool
+	    is_retired; /* receives no backups, so it cannot hide a newer one */
 	char head[BACKUP_ID_LEN + 1];
 };
 

@@ -204,6 +204,7 @@ test_encryption() {
 	restart "$1: $work/wrong"
 	expect_status 1 tally backup verify "$id"
 	expect_same "$(manifest "$id" .state)" unreadable
+	has_alarm verify_failed
 	restart "$1: $work/wrong, old_key_files: $work/right"
 	expect_status 0 tally backup verify "$id"
 	expect_same "$(manifest "$(tally backup new --incremental)" .parent)" null
@@ -241,6 +242,29 @@ test_drill_restores_the_archive() {
 	stop_daemon
 }
 
+# Each keeps its own latest backup, even if they start at the same moment.
+test_two_clusters_in_one_location() {
+	TALLY_BACKUP_DIR=$work/both start_daemon "$work/x"
+	tally set k x
+	other_pid=$daemon_pid
+	TALLY_BACKUP_DIR=$work/both start_daemon "$work/y"
+	tally set k y
+	tally -s "$work/x/sock" backup new x >"$work/x/id" &
+	own=$(tally backup new y)
+	wait $!
+	other=$(cat "$work/x/id")
+	expect_same "$(manifest "$own" .label),$(manifest "$other" .label)" y,x
+	expect_same "$(manifest latest .id)" "$own"
+	flip "$work/both/$(added_chunk "$other")"
+	expect_status 1 tally backup verify "$other"
+	has_alarm verify_failed
+	tally backup delete "$other"
+	lacks_alarm verify_failed
+	stop_daemon
+	daemon_pid=$other_pid
+	stop_daemon
+}
+
 test_unusable_location() {
 	: >"$work/file"
 	TALLY_BACKUP_DIR=$work/file/backups start_daemon "$work/c"
@@ -274,5 +298,6 @@ test_encryption key_file --key-file
 test_encryption passphrase_file --passphrase-file
 test_compression_and_rate_limit
 test_drill_restores_the_archive
+test_two_clusters_in_one_location
 test_unusable_location
 test_settings_are_checked

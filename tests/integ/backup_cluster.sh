@@ -159,8 +159,7 @@ test_progress_on_another_node() {
 	use 2
 	curl -sSf --unix-socket "$TALLY_SOCKET" "http://tally/db/api/v1/backups/$id/status" |
 		jq -e '.state == "running"'
-	expect_status 1 tally backup delete "$id"
-	expect_err 'still running'
+	curl -sS --unix-socket "$TALLY_SOCKET" -X DELETE "http://tally/db/api/v1/backups/$id" | grep 'still running'
 }
 
 make_secret
