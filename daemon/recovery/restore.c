@@ -118,7 +118,12 @@ static int write_piece(struct job *j)
 		return tally_fail(&j->msg, TALLY_ERANGE,
 		    "the upload has only %" PRIu64 " bytes", s->upload_bytes);
 	err = past_check_space(job_host(j), p->data.len, &j->msg);
-	if (!err)
+	if (err)
+		(void)tally_fail(&j->msg, err,
+		    "the data directory has no space for the upload; narrow "
+		    "the scope, or give the source to the daemon "
+		    "(ctl/restore), which needs no space for blobs");
+	else
 		err = tally_file_write_at(
 		    s->upload_fd, p->offset, p->data, dir, &j->msg);
 	if (err)

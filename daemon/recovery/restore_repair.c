@@ -6,6 +6,7 @@
 #include "daemon/recovery/restore_priv.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/mem.h"
 #include "daemon/recovery/job_command.h"
@@ -104,51 +105,87 @@ int restore_put_chunk(struct job *j, struct tally_bytes data)
 	return err;
 }
 
-/* Only what p refers to may be requested, or it would count as corrupt. */
+static void forget(struct tally_buf *hashes, const uint8_t *hash)
+{
+	uint8_t *at = hashes->p;
+
+	while (memcmp(at, hash, BLOB_HASH_LEN) != 0)
+		at += BLOB_HASH_LEN;
+	hashes->len -= BLOB_HASH_LEN;
+	memmove(at, at + BLOB_HASH_LEN, hashes->len - (size_t)(at - hashes->p));
+}
+
+/* Remove from r->lost what p supplies. Only what p refers to may be requested,
+ * or p would count as corrupt. */
 static int repair_from(
     struct repair *r, struct recovery_point *p, struct restore_facts *facts)
 {
 	uint8_t *chunk = tally_alloc(BLOB_CHUNK);
-	int err = p->scan(p, on_point_record, r, &r->msg);
+	int err;
 
+	tally_buf_reset(&r->wanted);
+	err = p->scan(p, on_point_record, r, &r->msg);
 	sort_hashes(&r->wanted);
+	facts->lost_chunks = r->wanted.len / BLOB_HASH_LEN;
 	for (size_t i = 0; !err && i < r->wanted.len; i += BLOB_HASH_LEN) {
-		struct tally_errmsg msg = {""};
 		uint32_t len;
-		int failed =
-		    p->get_chunk(p, r->wanted.p + i, chunk, &len, &msg);
 
-		if (!failed && !r->scope->is_dry_run)
-			failed =
-			    restore_put_chunk(r->job, tally_bytes(chunk, len));
-		if (failed && !facts->lost_chunks++)
-			restore_facts_warn(facts,
-			    *msg.text ? msg.text : tally_err_text(failed));
-		facts->repaired_chunks += !failed;
-		if (failed && failed != TALLY_ENODATA &&
-		    failed != TALLY_ECORRUPT) {
-			facts->lost_chunks +=
-			    (r->wanted.len - i) / BLOB_HASH_LEN - 1;
-			break;
+		err = p->get_chunk(p, r->wanted.p + i, chunk, &len, &r->msg);
+		if (err == TALLY_ENODATA || err == TALLY_ECORRUPT) {
+			*r->msg.text = '\0';
+			err = 0;
+			continue;
 		}
+		if (!err && !r->scope->is_dry_run)
+			err =
+			    restore_put_chunk(r->job, tally_bytes(chunk, len));
+		if (err)
+			break;
+		forget(&r->lost, r->wanted.p + i);
+		facts->repaired_chunks++;
+		facts->lost_chunks--;
 	}
 	free(chunk);
 	return err;
 }
 
-/* A blob that has not changed since then may also be in a backup. */
-static int open_source(struct repair *r, const struct repo_query *query,
-    const char *dir, struct recovery_point **out)
+static int repair_from_query(struct repair *r, const struct repo_query *query,
+    struct restore_facts *facts)
+{
+	struct recovery_point *p = NULL;
+	char *dir = NULL;
+	int err;
+
+	if (!r->lost.len)
+		return 0;
+	err = restore_scratch_make(r->host, &dir, &r->msg);
+	if (!err)
+		err = past_open_point(
+		    r->host, query, dir, &r->job->progress, &p, &r->msg);
+	if (!err)
+		err = repair_from(r, p, facts);
+	recovery_close(p);
+	restore_scratch_remove(&dir);
+	return err;
+}
+
+/* The history is the source, and promises no copy of its own. The latest backup
+ * may have one, and needs no replay. */
+static int repair_revision(struct repair *r, const struct repo_query *query,
+    struct restore_facts *facts)
 {
 	const struct repo_query latest =
 	    location_query("latest", query->tenant);
-	struct job_progress *progress = &r->job->progress;
-	int err = past_open_point(r->host, query, dir, progress, out, &r->msg);
 
-	if (err && query->kind == REPO_REVISION)
-		err = past_open_point(
-		    r->host, &latest, dir, progress, out, &r->msg);
-	return err;
+	(void)repair_from_query(r, &latest, facts);
+	(void)repair_from_query(r, query, facts);
+	facts->lost_chunks = 0;
+	if (!r->lost.len)
+		return 0;
+	return tally_fail(&r->msg, TALLY_ENODATA,
+	    "neither the latest backup nor the archive supplies %zu of them; "
+	    "see `tally blob lost`",
+	    r->lost.len / BLOB_HASH_LEN);
 }
 
 static void repair_init(
@@ -191,21 +228,14 @@ void restore_repair(struct job *j, const struct restore_scope *scope,
 void restore_repair_query(struct job *j, const struct restore_scope *scope,
     const struct repo_query *query, struct restore_facts *facts)
 {
-	struct recovery_point *p = NULL;
-	char *dir = NULL;
+	const bool is_backup = query->kind == REPO_NAME;
 	struct repair r;
 	int err;
 
 	repair_init(&r, j, scope);
-	err = find_lost(&r, query->kind == REPO_NAME);
-	if (!err && r.lost.len) {
-		err = restore_scratch_make(r.host, &dir, &r.msg);
-		if (!err)
-			err = open_source(&r, query, dir, &p);
-		if (!err)
-			err = repair_from(&r, p, facts);
-	}
-	recovery_close(p);
-	restore_scratch_remove(&dir);
+	err = find_lost(&r, is_backup);
+	if (!err)
+		err = is_backup ? repair_from_query(&r, query, facts)
+				: repair_revision(&r, query, facts);
 	repair_fini(&r, err, facts);
 }

@@ -199,7 +199,9 @@ static int open_point(struct restore *r)
 static int fail(struct restore *r, int err)
 {
 	cli_repo_hide_progress(&r->repo);
-	if (err == TALLY_ECONN && backup_name(r->from))
+	/* Any other name is more likely a mistyped file than a label. */
+	if (err == TALLY_ECONN &&
+	    (backup_id_valid(r->from) || strcmp(r->from, "latest") == 0))
 		return cli_fail(r->cli, NULL, err, r->msg.text);
 	return cli_repo_fail(r->cli, err, &r->msg);
 }
@@ -465,7 +467,8 @@ static int check_usage(
 	if (blobs_url(c) ? is_offline && !object_store_is_s3(blobs_url(c))
 			 : !!c->given[CLI_BLOBS_KEY_FILE])
 		return tally_fail(msg, TALLY_EINVAL,
-		    "--blobs-s3 must be given as s3://BUCKET[/PREFIX]");
+		    "the bucket for blobs must be given as --blobs-s3 "
+		    "s3://BUCKET[/PREFIX]");
 	if (!is_offline &&
 	    (c->given[CLI_BLOBS_S3] || c->given[CLI_BLOBS_KEY_FILE]))
 		return tally_fail(msg, TALLY_EINVAL,

@@ -303,8 +303,14 @@ static int on_get_chunk(
     const uint8_t *hash, uint8_t *buf, uint32_t *out_len, void *arg)
 {
 	struct pack *k = arg;
+	const int err =
+	    k->point->get_chunk(k->point, hash, buf, out_len, &k->failure);
 
-	return k->point->get_chunk(k->point, hash, buf, out_len, &k->failure);
+	if (err == TALLY_ENODATA)
+		tally_fail_prefix(
+		    &k->failure, "narrow the scope, or give the source to the "
+				 "daemon (ctl/restore)");
+	return err;
 }
 
 static int pack_make(struct pack *k, const char *dir,
@@ -332,6 +338,10 @@ static int pack_make(struct pack *k, const char *dir,
 		    snapshot_take(k->repo, &catalog, &order, &k->manifest, msg);
 	if (err && *k->failure.text)
 		*msg = k->failure;
+	if (err == TALLY_EFULL)
+		tally_fail_prefix(msg,
+		    "set TMPDIR, narrow the scope, or give the source to the "
+		    "daemon (ctl/restore), which needs no space for blobs");
 	catalog_fini(&catalog);
 	store_close(order.origin.store);
 	return err;

@@ -37,8 +37,8 @@ static int write_failed(const struct build *b, int rc)
 		return tally_fail(b->msg, rc,
 		    "%s contains an invalid record: %s", b->point->name,
 		    tally_err_text(rc));
-	return tally_fail(
-	    b->msg, rc, "cannot write %s: %s", b->dir, tally_err_text(rc));
+	return tally_fail(b->msg, rc, "cannot write %s: %s", b->dir,
+	    rc == TALLY_EFULL ? "no space is left" : tally_err_text(rc));
 }
 
 static int on_record(enum store_db db, struct tally_bytes key,

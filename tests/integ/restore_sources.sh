@@ -96,6 +96,7 @@ for source in "$good" nightly "--from sealed.tar --key-file key"; do
 	}
 	tally blob get app/photo | cmp - photo
 done
+wait_for eval '! tally status | grep chunk_lost'
 stop_daemon
 
 echo "a restored cluster lists its parent's changes to administrators"
@@ -121,3 +122,17 @@ expect_status 0 tally restore --from site --key-file key -D parent \
 	--cluster "$(echo "$cluster" | cut -c 1-8)"
 expect_source 'all tenants' 3
 expect_status 1 tally restore --from sealed.tar --key-file key -D wrong --cluster 00000000
+
+echo "a chunk that no source has is reported, and prevents nothing else"
+start_daemon "$work/other"
+head -c 200000 /dev/urandom | tally blob put gone -
+stop_daemon
+find other/data/blobs -type f -size +190k -delete
+export TALLY_ARCHIVE_DIR="$work/incomplete"
+start_daemon "$work/other"
+wait_for is_archived
+expect_status 0 tally restore now --yes
+expect_err 'warning: lost chunks of blobs were not repaired'
+expect_status 1 tally restore --from incomplete -D partial
+expect_err '1 lost blob chunks cannot be restored'
+[ -d partial/state ] || fail "the rest was not retained"
