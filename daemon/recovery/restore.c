@@ -260,12 +260,8 @@ static void on_second(struct host *h, void *state)
 
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 {
-	char *dir = tally_format("%s/" RESTORE_SCRATCH, h->opts.conf->data_dir);
-	const int err = tally_file_remove_tree(NULL, dir, msg);
-
-	free(dir);
 	((struct restores *)state)->pool = host_pool_new(h, "restore", 2, 2);
-	return err;
+	return restore_scratch_sweep(h, msg);
 }
 
 static void on_close(struct host *h, void *state)

@@ -9,10 +9,10 @@
 #include "daemon/recovery/past.h"
 #include "daemon/recovery/restore.h"
 
-/* The parent of the scratch directories, in the data directory. */
-#define RESTORE_SCRATCH "restore.tmp"
-
-/* Create a scratch directory. *dir is NULL after an error. */
+/* Remove the scratch directories that a crash has left behind. */
+int restore_scratch_sweep(
+    struct host *h, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Create one in the data directory. *dir is NULL after an error. */
 int restore_scratch_make(
     struct host *h, char **dir, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Remove it unless *dir is NULL, and reset *dir. */

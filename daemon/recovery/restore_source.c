@@ -4,8 +4,10 @@
 
 #include "daemon/recovery/restore_priv.h"
 
+#include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/file.h"
 #include "base/mem.h"
@@ -13,20 +15,38 @@
 #include "repo/filter.h"
 #include "repo/source.h"
 
+#define SCRATCH_PREFIX "restore.tmp-"
+
 int restore_scratch_make(struct host *h, char **dir, struct tally_errmsg *msg)
 {
-	char *parent =
-	    tally_format("%s/" RESTORE_SCRATCH, h->opts.conf->data_dir);
-	int err = tally_dir_make(NULL, parent, 0700, msg);
+	const char *parent = h->opts.conf->data_dir;
+	int err;
 
-	*dir = tally_format("%s/XXXXXX", parent);
-	if (!err && !mkdtemp(*dir))
-		err = tally_fail_errno(msg, "create a directory in", parent);
-	if (err) {
-		free(*dir);
-		*dir = NULL;
-	}
-	free(parent);
+	*dir = tally_format("%s/" SCRATCH_PREFIX "XXXXXX", parent);
+	if (mkdtemp(*dir))
+		return 0;
+	err = tally_fail_errno(msg, "create a directory in", parent);
+	free(*dir);
+	*dir = NULL;
+	return err;
+}
+
+int restore_scratch_sweep(struct host *h, struct tally_errmsg *msg)
+{
+	const char *parent = h->opts.conf->data_dir;
+	DIR *d = opendir(parent);
+	const struct dirent *e;
+	struct tally_path path;
+	int err = 0;
+
+	if (!d)
+		return tally_fail_errno(msg, "open", parent);
+	while (!err && (e = readdir(d)))
+		if (strncmp(e->d_name, SCRATCH_PREFIX,
+			strlen(SCRATCH_PREFIX)) == 0 &&
+		    !(err = tally_file_join(parent, e->d_name, &path, msg)))
+			err = tally_file_remove_tree(NULL, path.s, msg);
+	(void)closedir(d);
 	return err;
 }
 

@@ -235,4 +235,4 @@ kill -CONT "$daemon_pid"
 wait $client || fail "$(cat verifying)"
 stop_daemon
 tally doctor -D node/data
-[ -z "$(ls -A tmp)$(ls -A node/data/restore.tmp)" ] || fail "temporary files remain"
+[ -z "$(ls -A tmp)$(find node/data -name 'restore.tmp*')" ] || fail "temporary files remain"

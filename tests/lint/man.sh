@@ -41,7 +41,7 @@ for program in tallyd tally $([ "${enable_fs:?}" = no ] || echo tallyfs); do
 		continue
 	}
 	help "$program" | grep -oE -e \
-		'(^|[ ,|[])(-[A-Za-z]|--[a-z][a-z-]*|-o [a-z_]+)\b' |
+		'(^|[ ,|[])(-[A-Za-z]|--[a-z][a-z0-9-]*|-o [a-z_]+)\b' |
 		sed 's/^[][ ,|]*//; s/^-o //' | sort -u >"$dir/options"
 	while read -r option; do
 		options=$((options + 1))
