@@ -34,7 +34,8 @@ static int jump_previous(struct jump *s)
 {
 	struct tally_bytes key, value;
 	struct store_iter *it;
-	int err = store_iter_open(s->txn, STORE_ENTRY, &it);
+	int err =
+	    s->key.err ? s->key.err : store_iter_open(s->txn, STORE_ENTRY, &it);
 
 	if (err)
 		return err;
