@@ -33,7 +33,7 @@ size_t crypt_sealed_size(size_t len)
 	return HEADER_LEN + len + (len / SEGMENT_LEN + 1) * TAG_LEN;
 }
 
-bool crypt_is_sealed(struct tally_bytes data)
+static bool crypt_is_sealed(struct tally_bytes data)
 {
 	return data.len >= sizeof(magic) &&
 	       memcmp(data.p, magic, sizeof(magic)) == 0;

@@ -9,8 +9,6 @@
 #include "repo/crypt.h"
 
 size_t crypt_sealed_size(size_t len);
-/* Report whether data starts like a sealed message. */
-bool crypt_is_sealed(struct tally_bytes data);
 
 /* Append the sealed form of plain to out. context, such as the object's name,
  * is authenticated but not stored. Each call derives a key, so this is slow

@@ -25,6 +25,8 @@ libtest_a_SOURCES = \
 	tests/lib/nodes.c \
 	tests/lib/nodes.h \
 	tests/lib/peers.h \
+	tests/lib/repo_fix.c \
+	tests/lib/repo_fix.h \
 	tests/lib/run.c \
 	tests/lib/run.h \
 	tests/lib/snapshots.h \
@@ -110,7 +112,14 @@ check_PROGRAMS += \
 	tests/unit/src/offline/test_raftdir \
 	tests/unit/src/object/test_object_store \
 	tests/unit/src/repo/test_crypt \
+	tests/unit/src/repo/test_integrity \
+	tests/unit/src/repo/test_journal \
+	tests/unit/src/repo/test_keeper \
 	tests/unit/src/repo/test_legacy \
+	tests/unit/src/repo/test_policy \
+	tests/unit/src/repo/test_resolve \
+	tests/unit/src/repo/test_restore \
+	tests/unit/src/repo/test_snapshot \
 	tests/unit/src/store/test_store \
 	tests/unit/src/store/test_store_integrity \
 	tests/unit/src/store/test_store_lineage \

@@ -1,0 +1,230 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Tests of the states that the resolver chooses, and of its refusals. */
+#include <config.h>
+
+#include "lib/repo_fix.h"
+
+#include <unistd.h>
+
+#include "repo/manifest_priv.h"
+#include "repo/segment_priv.h"
+
+static const uint8_t other_cluster[STORE_CLUSTER_ID_LEN] = {0xcd};
+
+/* An archive of revisions 0 to 5, with a backup after each of 1 to 4. */
+static struct manifest backups[5];
+
+static void populate(void)
+{
+	static const struct snapshot_order orders[] = {{.is_base = true},
+	    {.label = "daily"}, {.label = "once"}, {.label = "daily"},
+	    {.label = "part", .tenant = "default"}};
+
+	for (size_t i = 0; i < 5; i++) {
+		backups[i] = fix_take(one, orders[i]);
+		fix_set(one, "a", "1");
+		fix_flush(one);
+	}
+}
+
+static void remove_object(struct repo_name name)
+{
+	OK(unlink(fix_path(name.s)));
+}
+
+enum mishap {
+	NONE,
+	NO_ARCHIVE,
+	HOLE,            /* revision 4 is missing */
+	BAD_MANIFEST,    /* of backup 3 */
+	BAD_BACKUP,      /* backup 3 is known to be corrupt */
+	SECOND_CLUSTER,  /* has a backup with the label "daily" */
+	DOWN,            /* a second site, of which nothing is known */
+	DOWN_WITH_OLDER, /* its head is backup 2 */
+	ROLLED_BACK,     /* the head, backup 3, has disappeared */
+	DELETED,         /* likewise, but on request */
+};
+
+static void prepare(enum mishap mishap)
+{
+	struct catalog c = {NULL, 0};
+
+	populate();
+	OK(catalog_load(one->repo, &c, &fix.msg));
+	if (mishap == NO_ARCHIVE) {
+		run_rmtree(fix_path("bases"));
+		run_rmtree(
+		    fix_path(repo_name(&backups->timeline, "journal").s));
+	} else if (mishap == HOLE) {
+		remove_object(segment_name(&backups->timeline, 0, 4));
+	} else if (mishap == BAD_MANIFEST) {
+		fix_flip(manifest_name(&backups[3]).s);
+	} else if (mishap == BAD_BACKUP) {
+		fix_flip(
+		    chunk_ref_name(&backups->timeline, backups[3].layers).s);
+		FAILS(snapshot_verify(one->repo, &backups[3], &fix.msg),
+		    TALLY_ECORRUPT);
+	} else if (mishap == SECOND_CLUSTER) {
+		fix_take(one, (struct snapshot_order){
+				  .cluster = other_cluster, .label = "daily"});
+	} else if (mishap == ROLLED_BACK) {
+		remove_object(manifest_name(&backups[3]));
+	} else if (mishap == DELETED) {
+		OK(backup_delete(one->repo, &c, &backups[3], &fix.msg));
+	}
+	catalog_fini(&c);
+}
+
+/* Return the chosen revision or an error. The message includes the warning. */
+static int64_t choose(enum mishap mishap, const struct repo_query *query)
+{
+	struct repo_site sites[2] = {{.name = "first", .repo = two->repo},
+	    {.name = "second", .has_head = mishap == DOWN_WITH_OLDER}};
+	struct repo_choice choice;
+	int err;
+
+	sites[0].has_head = true;
+	memcpy(sites[0].head, backups[3].id, sizeof(sites[0].head));
+	if (sites[1].has_head)
+		memcpy(sites[1].head, backups[2].id, sizeof(sites[1].head));
+	OK(catalog_load(two->repo, &sites[0].catalog, &fix.msg));
+	err = repo_resolve(sites,
+	    mishap == DOWN || mishap == DOWN_WITH_OLDER ? 2 : 1, query, &choice,
+	    &fix.msg);
+	catalog_fini(&sites[0].catalog);
+	if (!err)
+		fix.msg = choice.warning;
+	return err ? err : (int64_t)choice.revision;
+}
+
+static const struct row {
+	enum mishap mishap;
+	struct repo_query query;
+	int64_t answer;
+	const char *says; /* NULL if there is no warning */
+} rows[] = {
+    /* clang-format off */
+	{NONE, {.kind = REPO_NEWEST}, 5, NULL},
+	{NONE, {.kind = REPO_NEWEST_ARCHIVED}, 5, NULL},
+	{NONE, {.kind = REPO_NEWEST_BACKUP}, 3, NULL},
+	{NONE, {.kind = REPO_NEWEST_BACKUP, .tenant = "default"}, 4, NULL},
+	{NONE, {.kind = REPO_NEWEST_BACKUP, .tenant = "shop"}, 3, NULL},
+	{NONE, {.kind = REPO_NAME, .name = backups[1].id}, 1, NULL},
+	{NONE, {.kind = REPO_NAME, .name = "once"}, 2, NULL},
+	{NONE, {.kind = REPO_NAME, .name = "part"}, 4, NULL},
+	{NONE, {.kind = REPO_NAME, .name = "daily"}, 3, "several backups"},
+	{NONE, {.kind = REPO_NAME, .name = "part", .tenant = "shop"},
+	    TALLY_ENOTFOUND, "not found"},
+	{NONE, {.kind = REPO_NAME, .name = ""}, TALLY_ENOTFOUND, "not found"},
+	{NONE, {.kind = REPO_REVISION, .revision = 6}, TALLY_ERANGE,
+	    "revisions 0 to 5"},
+	{NONE, {.kind = REPO_TIME, .time_ns = 1}, TALLY_ERANGE, "outside"},
+	{NONE, {.kind = REPO_TIME, .time_ns = INT64_MAX / 2}, TALLY_ERANGE,
+	    "omit the time"},
+	{NO_ARCHIVE, {.kind = REPO_NEWEST}, 3, NULL},
+	{NO_ARCHIVE, {.kind = REPO_REVISION, .revision = 2}, 2, NULL},
+	{NO_ARCHIVE, {.kind = REPO_NEWEST_ARCHIVED}, TALLY_ENOTFOUND,
+	    "no archive"},
+	{HOLE, {.kind = REPO_NEWEST}, TALLY_ERANGE, "reached revision 5"},
+	{HOLE, {.kind = REPO_REVISION, .revision = 3}, 3, NULL},
+	{HOLE, {.kind = REPO_REVISION, .revision = 5}, TALLY_ERANGE,
+	    "revisions 0 to 3"},
+	{BAD_MANIFEST, {.kind = REPO_NEWEST_BACKUP}, TALLY_ECORRUPT,
+	    "may be the newest"},
+	{BAD_MANIFEST, {.kind = REPO_NAME, .name = "daily"}, TALLY_ECORRUPT,
+	    "may be the newest"},
+	{BAD_MANIFEST, {.kind = REPO_NAME, .name = backups[2].id}, 2, NULL},
+	{BAD_MANIFEST, {.kind = REPO_NAME, .name = "part"}, 4, NULL},
+	{BAD_MANIFEST, {.kind = REPO_NEWEST}, 5, NULL},
+	{BAD_BACKUP, {.kind = REPO_NEWEST_BACKUP}, 2, "passed over"},
+	{BAD_BACKUP, {.kind = REPO_NAME, .name = "daily"}, 1, "passed over"},
+	{BAD_BACKUP, {.kind = REPO_NEWEST}, 5, NULL},
+	{SECOND_CLUSTER, {.kind = REPO_NEWEST}, TALLY_EINVAL, "--cluster"},
+	{SECOND_CLUSTER, {.kind = REPO_REVISION, .revision = 2}, TALLY_EINVAL,
+	    "--cluster"},
+	{SECOND_CLUSTER, {.kind = REPO_NAME, .name = "daily"}, TALLY_EINVAL,
+	    "--cluster"},
+	{SECOND_CLUSTER, {.kind = REPO_NAME, .name = "once"}, 2, NULL},
+	{SECOND_CLUSTER, {.kind = REPO_NEWEST_BACKUP,
+	    .cluster = backups[0].timeline.cluster}, 3, NULL},
+	{SECOND_CLUSTER, {.kind = REPO_NEWEST, .cluster = other_cluster}, 5,
+	    NULL},
+	{DOWN, {.kind = REPO_NEWEST_BACKUP}, TALLY_EAGAIN, "unreachable"},
+	{DOWN, {.kind = REPO_NAME, .name = backups[1].id}, 1, NULL},
+	{DOWN_WITH_OLDER, {.kind = REPO_NEWEST_BACKUP}, 3, NULL},
+	{ROLLED_BACK, {.kind = REPO_NEWEST_BACKUP}, TALLY_ESTALE,
+	    "disappeared"},
+	{DELETED, {.kind = REPO_NEWEST_BACKUP}, 2, NULL},
+    /* clang-format on */
+};
+
+START_TEST(each_request_gets_its_answer_or_refusal)
+{
+	for (size_t i = 0; i < sizeof(rows) / sizeof(*rows); i++) {
+		const struct row *r = &rows[i];
+		int64_t got;
+
+		if (!i || r->mishap != r[-1].mishap) {
+			fix_close();
+			fix_open();
+			prepare(r->mishap);
+		}
+		got = choose(r->mishap, &r->query);
+		ck_assert_msg(
+		    got == r->answer &&
+			(r->says ? strstr(fix.msg.text, r->says) != NULL
+				 : !*fix.msg.text),
+		    "row %zu gives %d: %s", i, (int)got, fix.msg.text);
+	}
+}
+END_TEST
+
+START_TEST(an_ancestor_is_searched_up_to_the_fork)
+{
+	struct store_ancestry ancestry = {0};
+	struct repo_query q = {.kind = REPO_REVISION,
+	    .revision = 2,
+	    .cluster = other_cluster,
+	    .ancestry = &ancestry};
+
+	populate();
+	store_ancestry_add(&ancestry, backups->timeline.cluster, 2);
+	FAILS(fix_resolve(q), 2);
+	q.revision = 3;
+	ck_assert_int_lt(fix_resolve(q), 0);
+	q.kind = REPO_TIME;
+	q.time_ns = backups[2].created_ns;
+	FAILS(fix_resolve(q), 2);
+	q.time_ns = backups[3].created_ns;
+	FAILS(fix_resolve(q), TALLY_ERANGE);
+}
+END_TEST
+
+START_TEST(a_path_can_select_a_backup)
+{
+	char *const location = fix.location;
+	const struct {
+		const char *first, *rest;
+		int64_t answer;
+	} cases[] = {{"latest", "", 5}, {"once", "/", 2},
+	    {backups[1].id, "", 1}, {backups[1].id, "/data", 1},
+	    {"unknown", "", TALLY_ENOTFOUND}};
+
+	populate();
+	for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+		fix.location = tally_format(
+		    "%s/%s%s", location, cases[i].first, cases[i].rest);
+		FAILS(fix_resolve(NEWEST), cases[i].answer);
+		free(fix.location);
+	}
+	fix.location = location;
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *tests[] = {each_request_gets_its_answer_or_refusal,
+	    an_ancestor_is_searched_up_to_the_fork, a_path_can_select_a_backup};
+
+	return RUN_TESTS_WITHIN("repo_resolve", fix_open, fix_close, tests);
+}
