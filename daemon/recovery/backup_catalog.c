@@ -218,8 +218,6 @@ int backups_list(const struct backup_request *r, struct json_writer *w)
 	int err = view_find(r, &v, &latest, &unused);
 
 	put_rows(&v, w);
-	json_str(w, "cluster_id",
-	    repo_cluster_hex(store_cluster_id(r->backups->host->opts.store)).s);
 	put_unreachable(&v.sites, w);
 	json_str(w, "cluster_id",
 	    repo_cluster_hex(store_cluster_id(r->backups->host->opts.store)).s);

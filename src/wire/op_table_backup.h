@@ -34,7 +34,7 @@ OP_NO_ARGS(backup_list,
         "needs the admin role. latest is this cluster's newest complete "
         "backup of all tenants; latest_error says why it cannot be determined.",
     .result = "{backups: [{MANIFEST..., location} or {PROGRESS..., "
-        "location}], cluster_id, unreachable?: [string], cluster_id, latest?: string, "
+        "location}], cluster_id, unreachable?: [string], latest?: string, "
         "latest_error?: string, warning?: string}")
 
 OP_NO_ARGS(backup_survey,
@@ -195,6 +195,7 @@ OP_NO_ARGS(backup_drill_status,
 OP_NO_ARGS(backup_accept,
     .routes = {V1 "admin/accept-backup-loss"}, .methods = OP_POST,
     .role = OP_ADMIN, .cli = "backup accept",
+    .ctl = "ctl/accept-backup-loss",
     .help = "continue without a missing backup volume or backup",
     .details = "This node forgets the volume that is not mounted and the "
         "backup that has disappeared, and uses its locations as they are now. "

@@ -70,8 +70,12 @@ test_secret() {
 test_paths_and_addresses() {
 	rejects 'is not a socket' "socket: $work/c.yaml"
 	rejects 'No such file' "socket: $work/a/b/sock"
-	rejects 'backup.dir .*No such file' "backup: {dir: $work/a/b}"
-	rejects 'backup.dir .*Not a directory' "backup: {dir: $work/c.yaml}"
+	# A node starts without its backup location; see backup_chain.sh.
+	for case in 'a/b:No such file' 'c.yaml:Not a directory'; do
+		configure "backup: {dir: $work/${case%:*}}"
+		run 1 --check-config
+		expect_err "backup.dir .*${case#*:}"
+	done
 	rejects 'listen.peer: cannot listen' 'listen: {peer: "203.0.113.77:0"}'
 	rejects 'both use port' \
 		"listen: {public: '127.0.0.1:$port', peer: '127.0.0.1:$port'}"
