@@ -94,11 +94,10 @@ has_split_value n4 || fail "the value is no longer split"
 echo "an online restore"
 TALLY_SOCKET=$work/n1/sock
 expect_status 0 tally backup new saved
-backup=$(dirname "$(find n?/data/backups -name manifest.json)")
-cp -R "$backup" backup
+tally backup download saved >backup
 cp expected saved
 grow 3
-expect_status 0 tally restore --from "$(basename "$backup")" --yes
+expect_status 0 tally restore --from backup:saved --yes
 cp saved expected
 verify
 grow 3

@@ -58,6 +58,7 @@ start node 'archive: {dir: dest/archive, spool_bytes: 64K}'
 caught_up
 tally set app/host first
 first=$(revision)
+original=$(tally --json archive status | jq -r .timeline)
 between=$(now)
 tally set app/host second
 caught_up
@@ -144,14 +145,16 @@ tally restore --from dest/archive --revision "$first" --data-dir next/data
 start next 'archive: {dir: dest/archive}'
 caught_up
 tally set app/host next
+next=$(tally --json archive status | jq -r .timeline)
 stop_daemon
-restored_has app/host next --from dest/archive
-restored_has app/host first --from dest/archive --time "$between"
+refused '2 clusters' --from dest/archive
+restored_has app/host next --from dest/archive --cluster "$next"
+restored_has app/host first --from dest/archive --cluster "$original" --time "$between"
 
 echo "a corrupt segment is refused"
-segment=$(find dest/archive -path '*/journal/000000000000/0001')
+segment=$(find "dest/archive/cluster-$original/journal" -type f | sort | head -n 1)
 printf corrupt | dd of="$segment" bs=1 seek=90 conv=notrunc 2>/dev/null
-refused 'journal/000000000000/0001: checksum' --from dest/archive --revision "$first"
+refused "${segment#dest/archive/}" --from dest/archive --cluster "$original" --revision "$first"
 expect_status 1 tally archive verify --from dest/archive
 
 echo "crashes under load leave no gap"
