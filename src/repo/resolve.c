@@ -30,6 +30,7 @@ struct search {
 	uint64_t end;
 	struct timeline_range shown[SHOWN_MAX]; /* a ring */
 	size_t range_count;
+	struct tally_errmsg damage; /* one reason for missing ranges, or "" */
 	struct tally_errmsg *msg;
 };
 
@@ -393,6 +394,8 @@ static int search_timeline(
 		  ? survey_run(at->repo, &at->catalog, &survey, s->msg)
 		  : timeline_load(at->repo, NULL, &survey.timeline, s->msg);
 	s->end = MAX(s->end, timeline_end(&survey.timeline, &at->catalog));
+	if (survey.damaged)
+		s->damage = survey.damage;
 	for (size_t i = 0; !err && i < survey.range_count; i++) {
 		s->shown[s->range_count++ % SHOWN_MAX] = survey.ranges[i];
 		if (range_serves(s, &survey.ranges[i]))
@@ -446,8 +449,9 @@ static int refuse_range(const struct search *s, const char *problem)
 	if (!s->range_count)
 		tally_buf_str(
 		    &text, "only backups, if any (see `tally backup list`)");
-	(void)tally_fail(s->msg, 0, "%s; available: %.*s%s", problem,
-	    (int)text.len, (const char *)text.p,
+	(void)tally_fail(s->msg, 0, "%s%s%s; available: %.*s%s", problem,
+	    *s->damage.text ? "; " : "", s->damage.text, (int)text.len,
+	    (const char *)text.p,
 	    first ? ", and older ranges (see `tally archive list`)" : "");
 	tally_buf_fini(&text);
 	return TALLY_ERANGE;

@@ -37,7 +37,11 @@ restores_the_present() {
 		fail "the restored state differs"
 }
 
-echo "a node without backups creates nothing, and records nothing"
+# This node's scheduled backups are too slow. It is examined last.
+start slow 'backup: {schedule: 1s, rate_limit: 1K}'
+head -c 1000000 /dev/urandom | tally blob put b
+
+echo "a node without backups creates nothing"
 start plain 'backup: {dir: unused}'
 tally scrub
 stop_daemon
@@ -110,3 +114,7 @@ wait_for has_alarm backup_key
 tally member remove "$(on 2 --json status | jq -r .node_id)"
 crash 2
 wait_for has_no_alarm
+
+echo "a schedule that is not met"
+TALLY_SOCKET=$work/slow/sock
+wait_for has_alarm backup_overdue
