@@ -219,6 +219,7 @@ libdaemon_a_SOURCES = \
 	daemon/repair/scrub.c \
 	daemon/repair/scrub.h \
 	daemon/recovery/upkeep.c \
+	daemon/recovery/upkeep_archive.c \
 	daemon/recovery/upkeep_head.c \
 	daemon/recovery/upkeep_health.c \
 	daemon/recovery/upkeep_priv.h \

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The state of the upkeep service. upkeep.c runs the workers, upkeep_head.c
- * maintains the heads, and upkeep_health.c draws conclusions from both.
+ * The state of the upkeep service. upkeep.c runs the workers, with
+ * upkeep_archive.c for the journal writer. upkeep_head.c maintains the heads,
+ * and upkeep_health.c draws conclusions from all of them.
  *
  * Times in milliseconds are monotonic. The functions declared here require
  * upkeep.lock, which is never held across I/O.
@@ -14,7 +15,7 @@
 #include "daemon/recovery/upkeep.h"
 #include "wire/head.h"
 
-enum { LAG_SAMPLES = 64 };
+enum { TICK_MS = 100, KEEPER_RETRY_MS = 5000, LAG_SAMPLES = 64 };
 
 /* A thread that does one job at a time in one location. */
 struct worker {
@@ -53,6 +54,7 @@ struct place {
 	tally_msec wait_ms;
 
 	bool is_woken;
+	bool is_checked; /* the pass has to act, or is acting */
 	uint64_t passes_begun, passes_ended;
 	struct keeper_report report;
 	char report_head[BACKUP_ID_LEN + 1]; /* that it was checked against */
@@ -148,6 +150,24 @@ void upkeep_unlock(struct upkeep *u);
 struct place *upkeep_place(struct upkeep *u, enum location_kind kind);
 /* Request a pass that begins after this call, and return its number. */
 uint64_t upkeep_request_pass(struct upkeep *u, struct place *p);
+
+void worker_start(struct worker *w, int (*run)(struct job *j));
+/* Make the result of the finished job that of the step or pass. */
+void worker_take_result(struct worker *w);
+/* Open the repository, and learn the ID of the key. Runs on the worker, without
+ * the lock. */
+int worker_open(struct worker *w, bool is_patient) TALLY_MUST_CHECK;
+
+void archiver_start_if_due(struct upkeep *u);
+void archiver_finish_job(struct upkeep *u);
+/* Retain the journal and the chunks that the writer or a base may need. */
+void archiver_retain(struct upkeep *u);
+/* Make the writer hurry until it has reached the present, or until the caller
+ * decrements archiver.flushes. */
+void archiver_request_flush(struct upkeep *u);
+/* Report whether the state of that revision and time can be restored. */
+bool archiver_is_flushed(
+    const struct upkeep *u, uint64_t revision, tally_nsec ns);
 
 static inline bool archiver_is_vouched_for(const struct archiver *a)
 {

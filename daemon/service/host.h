@@ -59,7 +59,7 @@ struct host {
 	struct http_server *http;
 	bool is_stopping;
 	bool has_stuck_jobs; /* see host_drain */
-	int64_t start_ns; /* monotonic */
+	int64_t start_ns;    /* monotonic */
 	/* Clients that wait for changes to become visible, and clients that
 	 * are notified as soon as a change has been executed. */
 	unsigned watchers;

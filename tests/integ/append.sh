@@ -94,7 +94,7 @@ has_split_value n4 || fail "the value is no longer split"
 echo "an online restore"
 TALLY_SOCKET=$work/n1/sock
 expect_status 0 tally backup new saved
-tally backup download saved >backup
+tally backup download saved >saved.tar
 cp expected saved
 grow 3
 expect_status 0 tally restore --from backup:saved --yes
@@ -117,7 +117,7 @@ for name in replayed n1; do
 done
 
 echo "a restored cluster splits nothing until it is finalized"
-expect_status 0 tally restore --from backup -D restored/data
+expect_status 0 tally restore --from saved.tar -D restored/data
 start_daemon "$work/restored"
 cp saved expected
 grow 3

@@ -1,0 +1,232 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Gives the journal writer its steps, and lets other threads wait for it.
+ *
+ * The journal is released only up to a revision that a successful step has
+ * reported, and blob chunks are retained while the archive may need them. Both
+ * yield to writes that need the disk space.
+ */
+#include <config.h>
+
+#include "daemon/recovery/upkeep_priv.h"
+
+#include <sys/param.h>
+#include <sys/stat.h>
+
+#include "base/thread.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/util/cluster_clock.h"
+#include "store/journal.h"
+
+enum {
+	WRITER_RETRY_MS = 1000,
+	WANT_LAG_MS = 300,  /* after which executed writes are committed */
+	HOLD_LAG_MS = 2000, /* after which chunks are retained */
+	/* Free space, in multiples of min_free_bytes, below which the archive
+	 * yields to writes. Blobs are refused below 4. */
+	DISK_FREE_FACTOR = 6,
+};
+
+static bool disk_is_low(const struct upkeep *u)
+{
+	const uint64_t low =
+	    DISK_FREE_FACTOR * u->host->opts.conf->min_free_bytes;
+
+	return u->node.disk_full ||
+	       (u->node.disk_free && u->node.disk_free < low);
+}
+
+/* An archive on the data disk must leave its last space to the store. */
+static int check_shared_disk(const struct archiver *a, struct tally_errmsg *msg)
+{
+	const struct conf *conf = a->worker.upkeep->host->opts.conf;
+	struct stat data, archive;
+
+	if (a->is_disk_low && stat(a->place->path, &archive) == 0 &&
+	    stat(conf->data_dir, &data) == 0 && data.st_dev == archive.st_dev)
+		return tally_fail(msg, TALLY_EFULL,
+		    "the disk that it shares with the data is almost full");
+	return 0;
+}
+
+static int run_step(struct job *j)
+{
+	struct archiver *a = list_of(j, struct archiver, worker.job);
+	struct host *h = a->worker.upkeep->host;
+	const tally_nsec start_ns = tally_clock_mono_ns();
+	int err = a->writer ? 0 : worker_open(&a->worker, false);
+	const struct writer_view *view;
+	uint64_t before;
+
+	if (err)
+		return err;
+	if (!a->writer) {
+		const struct repo_origin origin = location_origin(h);
+
+		a->writer = journal_writer_new(a->worker.repo, &origin);
+	}
+	view = journal_writer_view(a->writer);
+	before = view->archived;
+	err = upkeep_check_volume(h, a->place->kind, &j->msg);
+	if (!err && (!view->is_open || a->facts.revision > before))
+		err = check_shared_disk(a, &j->msg);
+	if (err || a->must_close)
+		journal_writer_close(a->writer);
+	if (!err)
+		err = journal_writer_step(
+		    a->writer, &a->facts, &a->has_more, &j->msg);
+	view = journal_writer_view(a->writer);
+	if (!err && view->is_writer && view->archived > before)
+		metrics_observe(METRIC_H_ARCHIVE_WRITE,
+		    (uint64_t)(tally_clock_mono_ns() - start_ns));
+	return err;
+}
+
+/* Without a leader, no node can tell until when a revision was current. */
+bool archiver_is_flushed(
+    const struct upkeep *u, uint64_t revision, tally_nsec ns)
+{
+	const struct archiver *a = &u->archiver;
+
+	return !a->worker.err && archiver_is_vouched_for(a) &&
+	       a->view.archived >= revision &&
+	       (a->view.covered_ns >= ns || !u->node.leader_id);
+}
+
+static bool follows_leader(const struct upkeep *u)
+{
+	struct peer_self self = {0};
+
+	if (u->host->parts.peer)
+		peer_self(u->host->parts.peer, &self);
+	return u->node.is_leader ? u->node.ready
+				 : u->node.leader_id && !self.is_stale;
+}
+
+void archiver_start_if_due(struct upkeep *u)
+{
+	struct archiver *a = &u->archiver;
+	struct apply *apply = u->host->parts.apply;
+	const tally_nsec time_ns = cluster_clock_ns();
+	const uint64_t executed = apply_executed_revision(apply);
+	const uint64_t visible = apply_visible_revision(apply);
+	const bool is_urgent =
+	    a->flushes &&
+	    !archiver_is_flushed(u, a->flush_revision, a->flush_ns);
+
+	if (visible < executed &&
+	    (is_urgent || health_lag_ms(u) >= WANT_LAG_MS))
+		apply_want(apply, apply_executed(apply));
+	if (a->worker.is_busy || u->now_ms < a->worker.due_ms)
+		return;
+	a->facts = (struct writer_facts){.now_ms = u->now_ms,
+	    .time_ns = time_ns,
+	    .revision = visible,
+	    .is_current = visible >= executed && follows_leader(u),
+	    .is_leader = u->node.is_leader,
+	    .is_alone = u->node.members == 1,
+	    .is_urgent = is_urgent,
+	    .head = heads_revision(u)};
+	a->must_close = a->keeper_holes != a->place->report.holes;
+	a->keeper_holes = a->place->report.holes;
+	a->is_disk_low = disk_is_low(u);
+	a->has_more = false;
+	worker_start(&a->worker, run_step);
+}
+
+void archiver_finish_job(struct upkeep *u)
+{
+	struct archiver *a = &u->archiver;
+	struct worker *w = &a->worker, *keeper = &a->place->worker;
+
+	if (w->err && !w->job.err) /* the destination is back */
+		a->place->is_woken = true;
+	worker_take_result(w);
+	if (a->writer)
+		a->view = *journal_writer_view(a->writer);
+	if (!w->err && a->view.is_open)
+		a->released = MIN(a->view.archived, a->facts.revision);
+	if (w->err == TALLY_EFULL) /* retention may help */
+		keeper->due_ms =
+		    MIN(keeper->due_ms, u->now_ms + KEEPER_RETRY_MS);
+	w->due_ms = u->now_ms + (w->err           ? WRITER_RETRY_MS
+				    : a->has_more ? 0
+						  : TICK_MS / 2);
+}
+
+void archiver_retain(struct upkeep *u)
+{
+	struct archiver *a = &u->archiver;
+	const bool is_acting = a->place->is_checked;
+	const bool is_behind = a->worker.err || health_lag_ms(u) >= HOLD_LAG_MS;
+	const bool is_failing = *u->health.failure.text;
+	const bool holds_chunks = u->phase < UPKEEP_CANCELLED && u->is_active &&
+				  (disk_is_low(u) ? is_acting && !is_failing
+						  : is_acting || is_behind);
+
+	if (holds_chunks != a->holds_chunks)
+		blob_hold_later(u->host->parts.blob, holds_chunks);
+	a->holds_chunks = holds_chunks;
+	store_journal_release(u->host->opts.store,
+	    is_failing && u->node.disk_full ? host_revision(u->host)
+					    : a->released);
+}
+
+/* --- Flushing */
+
+void archiver_request_flush(struct upkeep *u)
+{
+	struct archiver *a = &u->archiver;
+
+	a->flushes++;
+	a->flush_ns = cluster_clock_ns();
+	a->flush_revision = apply_executed_revision(u->host->parts.apply);
+	if (!a->worker.err)
+		a->worker.due_ms = 0;
+}
+
+static int fail_disabled(struct tally_errmsg *msg)
+{
+	return tally_fail(msg, TALLY_ENOTSUP,
+	    "this node has no archive; set archive.enabled, archive.dir or "
+	    "archive.s3");
+}
+
+static int wait_for_flush(
+    struct upkeep *u, tally_nsec until_ns, struct tally_errmsg *msg)
+{
+	const struct archiver *a = &u->archiver;
+	const uint64_t revision = a->flush_revision;
+	const tally_nsec ns = a->flush_ns;
+
+	while (!archiver_is_flushed(u, revision, ns)) {
+		if (a->worker.err == TALLY_ESTALE)
+			return tally_fail(
+			    msg, TALLY_ESTALE, "%s", a->worker.msg.text);
+		if (u->phase >= UPKEEP_CANCELLED ||
+		    !tally_cond_wait_until(&u->changed, &u->lock, until_ns))
+			return tally_fail(msg, TALLY_EAGAIN,
+			    "the archive in %s is behind%s%s", a->place->path,
+			    *u->health.failure.text ? ": " : "",
+			    u->health.failure.text);
+	}
+	return 0;
+}
+
+int upkeep_flush_archive(
+    struct host *h, unsigned timeout_ms, struct tally_errmsg *msg)
+{
+	struct upkeep *u;
+	int err;
+
+	if (!location_path(h, LOCATION_ARCHIVE))
+		return fail_disabled(msg);
+	u = upkeep_lock(h);
+	archiver_request_flush(u);
+	(void)uv_async_send(&u->wake);
+	err = wait_for_flush(
+	    u, tally_clock_mono_ns() + (tally_nsec)timeout_ms * NS_PER_MS, msg);
+	u->archiver.flushes--;
+	upkeep_unlock(u);
+	return err;
+}
