@@ -221,15 +221,73 @@ int catalog_load(struct repo *r, struct catalog *c, struct tally_errmsg *msg)
 	return err;
 }
 
+/* No manifest mentions the newest ones, so a list of the latest names does. */
+
+enum { RECENT_BYTES = 1024 };
+
+static struct repo_name recent_name(const uint8_t *cluster)
+{
+	struct repo_name name;
+
+	(void)snprintf(
+	    name.s, sizeof(name.s), "recent/%s", repo_cluster_hex(cluster).s);
+	return name;
+}
+
+static int get_recent(struct repo *r, const uint8_t *cluster,
+    struct tally_buf *out, struct tally_errmsg *msg)
+{
+	int err = repo_get(r, NULL, recent_name(cluster).s, out, msg);
+
+	if (err || !out->len || out->p[out->len - 1])
+		tally_buf_reset(out);
+	return err == TALLY_ENOTFOUND || repo_is_untrusted(err) ? 0 : err;
+}
+
+int catalog_announce(
+    struct repo *r, const struct manifest *m, struct tally_errmsg *msg)
+{
+	const struct repo_name name = manifest_name(m);
+	struct tally_buf names;
+	int err;
+
+	tally_buf_init(&names, 2 * RECENT_BYTES);
+	err = get_recent(r, m->timeline.cluster, &names, msg);
+	tally_buf_put(&names, name.s, strlen(name.s) + 1);
+	while (names.len > RECENT_BYTES)
+		tally_buf_drop(&names, strlen((char *)names.p) + 1);
+	if (!err)
+		err = repo_put(r, &m->timeline,
+		    recent_name(m->timeline.cluster).s, tally_buf_bytes(&names),
+		    false, msg);
+	tally_buf_fini(&names);
+	return err;
+}
+
+static int request_all(struct repo *r, struct catalog *c,
+    const struct tally_buf *names, struct tally_errmsg *msg)
+{
+	int err = repo_buf_error(names, msg);
+
+	for (size_t at = 0; !err && at < names->len;
+	     at += strlen((char *)names->p + at) + 1)
+		err = request(r, c, (char *)names->p + at, msg);
+	return err;
+}
+
 /* Backups and bases have separate IDs, so read the newest of each. */
 int catalog_complete(struct repo *r, struct catalog *c, const uint8_t *cluster,
     struct tally_errmsg *msg)
 {
 	bool has_read[2] = {false, false};
 	struct tally_buf known;
-	int err = 0;
+	int err;
 
 	tally_buf_init(&known, SIZE_MAX);
+	err = get_recent(r, cluster, &known, msg);
+	if (!err)
+		err = request_all(r, c, &known, msg);
+	tally_buf_reset(&known);
 	for (size_t i = c->count; !err && i-- > 0;) {
 		struct manifest m = c->items[i];
 
@@ -244,10 +302,7 @@ int catalog_complete(struct repo *r, struct catalog *c, const uint8_t *cluster,
 			err = 0;
 	}
 	if (!err)
-		err = repo_buf_error(&known, msg);
-	for (size_t at = 0; !err && at < known.len;
-	     at += strlen((char *)known.p + at) + 1)
-		err = request(r, c, (char *)known.p + at, msg);
+		err = request_all(r, c, &known, msg);
 	tally_buf_fini(&known);
 	return err;
 }
@@ -429,7 +484,9 @@ int repo_purge_cluster(struct repo *r, const uint8_t *cluster, bool is_dry_run,
 	if (!err)
 		err =
 		    object_list(r->objects, prefix.s, NULL, on_purged, &p, msg);
-	return err || is_dry_run
-		   ? err
+	if (err || is_dry_run)
+		return err;
+	err = object_delete(r->objects, recent_name(cluster).s, msg);
+	return err ? err
 		   : object_delete(r->objects, deletion_name(cluster).s, msg);
 }

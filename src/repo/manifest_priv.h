@@ -43,8 +43,11 @@ int manifest_get_error(struct repo *r, struct manifest *m,
 int manifest_get_digest(struct repo *r, struct manifest *m,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Add the manifests that the newest ones of cluster mention, but that the
- * listing omitted. */
+/* Record the name of a manifest that is about to be published. */
+int catalog_announce(struct repo *r, const struct manifest *m,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Add the manifests that were announced last or that the newest ones of cluster
+ * mention, but that the listing omitted. */
 int catalog_complete(struct repo *r, struct catalog *c, const uint8_t *cluster,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Remove an item. */

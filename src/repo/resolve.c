@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "repo/manifest_priv.h"
 #include "repo/survey.h"
+#include "wire/op.h"
 
 enum { SHOWN_MAX = 3 }; /* ranges or clusters in a message */
 
@@ -225,6 +226,9 @@ static bool is_eligible(
 
 	if (m->is_base || !manifest_is_of(m, s->cluster) ||
 	    (*m->tenant && (!tenant || strcmp(m->tenant, tenant) != 0)))
+		return false;
+	/* Earlier versions saved what a restore overwrote under this label. */
+	if (q->kind != REPO_NAME && strcmp(m->label, OP_SAFETY_LABEL) == 0)
 		return false;
 	return q->kind == REPO_NAME ? is_label(s, m)
 				    : q->kind != REPO_REVISION ||

@@ -552,8 +552,10 @@ static int confirm(struct writing *w)
 
 static int publish(struct writing *w, struct tally_bytes object)
 {
-	int err = confirm(w);
+	int err = catalog_announce(w->repo, &w->m, w->msg);
 
+	if (!err)
+		err = confirm(w);
 	if (!err)
 		err = object_create(
 		    w->repo->objects, manifest_name(&w->m).s, object, w->msg);

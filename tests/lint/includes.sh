@@ -42,7 +42,7 @@ awk '
 		restrict("yaml[.]h", "daemon/conf/")
 		restrict("fuse|fs/", "fs/")
 		restrict("daemon/", "daemon/")
-		restrict("store/", "src/(store|fsm|repo|audit)/|src/offline/(peek|salvage)[.]c|daemon/")
+		restrict("store/", "src/(store|fsm|repo|audit)/|src/offline/(peek[.][ch]|salvage[.]c)|daemon/")
 		restrict("fsm/", "src/(fsm/|(repo/(changes|plan)|offline/salvage)[.]c)|daemon/")
 		restrict("blob/", "src/(blob|repo)/|daemon/")
 		restrict("offline/", "src/(offline|cli)/|daemon/(consensus|repair)/")

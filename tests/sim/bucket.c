@@ -4,8 +4,10 @@
 
 #include "sim/bucket.h"
 
+#include <inttypes.h>
 #include <pthread.h>
 #include <semaphore.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
@@ -162,6 +164,13 @@ static int fault(struct handle *h, struct tally_errmsg *msg)
 		   : 0;
 }
 
+static void trace(const struct handle *h, const char *action, const char *name)
+{
+	if (getenv("TEST_SIM_TRACE"))
+		(void)printf("%" PRId64 " task %td: %s %s\n", bucket_now_ms,
+		    h->task ? h->task - tasks : -1, action, name);
+}
+
 /* Deliver a request. */
 static int arrive(struct handle *h, struct tally_errmsg *msg)
 {
@@ -192,6 +201,7 @@ static int on_put(struct object_store *s, const char *name,
 		return tally_fail(msg, TALLY_EEXIST, "%s exists", name);
 	if (bucket_faults.is_full)
 		return tally_fail(msg, TALLY_EFULL, "the bucket is full");
+	trace(h, "put", name);
 	drop(find(name));
 	RUN_MUST(object_count < OBJECTS_MAX);
 	objects[object_count++] = (struct object){
@@ -232,6 +242,7 @@ static int on_remove(
 		return err;
 	if (h->has_stalled && strstr(name, "/chunks/"))
 		bucket_loss_ms = bucket_now_ms;
+	trace(h, "delete", name);
 	drop(find(name));
 	return fault(h, msg);
 }

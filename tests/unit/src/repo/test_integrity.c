@@ -40,7 +40,8 @@ static int on_object(const char *name, uint64_t size, void *arg)
 	(void)size;
 	(void)arg;
 	/* Nothing is restored from these. */
-	if (strstr(name, "/probe") || strstr(name, "/digest"))
+	if (strstr(name, "/probe") || strstr(name, "/digest") ||
+	    strstr(name, "recent/"))
 		return 0;
 	RUN_MUST(++object_count < OBJECTS_MAX);
 	(void)snprintf(o->name.s, sizeof(o->name.s), "%s", name);
