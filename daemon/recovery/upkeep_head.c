@@ -321,8 +321,7 @@ static size_t changed_rows(
 
 static bool can_propose(const struct upkeep *u)
 {
-	return u->is_active && u->heads.is_loaded && u->node.leader_id &&
-	       apply_log_format(u->host->parts.apply) >= CMD_VERSION_HEADS;
+	return u->is_active && u->heads.is_loaded && u->node.leader_id;
 }
 
 bool heads_are_settled(const struct upkeep *u)
