@@ -361,7 +361,8 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	if (conf->archive.enabled)
 		set_path(l, LOCATION_ARCHIVE, conf_archive_location(conf));
 	set_path(l, SLOT_DIRECTORY, conf->backup.dir);
-	/* The default directory exists from the start, for copies of backups. */
+	/* The default directory exists from the start, for copies of backups.
+	 */
 	if (conf->source[CONF_BACKUP_DIR] == CONF_FROM_DEFAULT)
 		(void)mkdir(conf->backup.dir, 0700);
 	return conf_backup_key(conf, &l->key, msg);

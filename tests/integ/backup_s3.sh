@@ -57,7 +57,7 @@ test_chain() {
 	child=$(tally backup new --incremental child)
 	expect_same "$(listed .location)" "$url,$url"
 	expect_same "$(manifest "$child" .parent)" "$full"
-	[ ! -e "$work/a/data/backups" ] || fail "the backup used the local directory"
+	expect_same "$(ls "$work/a/data/backups")" ''
 	expect_status 0 tally backup verify "$child"
 	expect_status 0 tally backup drill
 	data_of "$full" | tar xO "$full/manifest" >"$work/copy"
