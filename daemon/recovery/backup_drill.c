@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -88,12 +89,14 @@ static int drill_state(
 	struct recovery_point *p = NULL;
 	struct recovery_result result = {.revision = 0};
 	char time[32] = "";
+	double age_s = 0;
 	int err = repo_point_open(repo, c, &scratch, &p, &d->job.msg);
 
 	if (*c->warning.text)
 		d->warning = c->warning;
 	if (!err) {
 		tally_clock_rfc3339(p->time_ns, time);
+		age_s = (double)(tally_clock_real_ns() - p->time_ns) / NS_PER_S;
 		err = restore_and_check(d, p, &result);
 	}
 	recovery_close(p);
@@ -110,11 +113,16 @@ static int drill_state(
 	d->archive_revision = result.revision;
 	(void)snprintf(d->report + len, sizeof(d->report) - len,
 	    "%srestored and verified %s%s in %.1f s: %" PRIu64
-	    " entries, %" PRIu64 " blob chunks, revision %" PRIu64 " of %s",
+	    " entries, %" PRIu64 " blob chunks, revision %" PRIu64
+	    " of %s (age %s, cluster %s, scope %s%s)",
 	    len ? "; " : "", is_backup ? "backup " : "the archive",
 	    is_backup ? c->manifest.id : "",
 	    (double)(tally_clock_mono_ns() - start_ns) / NS_PER_S,
-	    result.entries, result.chunks, result.revision, time);
+	    result.entries, result.chunks, result.revision, time,
+	    tally_duration_format(age_s).text,
+	    repo_cluster_hex(c->manifest.timeline.cluster).s,
+	    *c->manifest.tenant ? "tenant " : "all tenants",
+	    c->manifest.tenant);
 	return 0;
 }
 
