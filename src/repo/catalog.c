@@ -345,6 +345,22 @@ static int get_deletion(struct repo *r, const uint8_t *cluster,
 	return err == TALLY_ENOTFOUND || repo_is_untrusted(err) ? 0 : err;
 }
 
+int catalog_check_downgrade(const struct repo *r, const struct catalog *c,
+    const uint8_t *cluster, struct tally_errmsg *msg)
+{
+	size_t n = r->opts.key || r->opts.allows_plaintext ? 0 : c->count;
+
+	while (n && memcmp(c->items[n - 1].timeline.cluster, cluster,
+			STORE_CLUSTER_ID_LEN) != 0)
+		n--;
+	if (!n || !timeline_is_sealed(&c->items[n - 1].timeline))
+		return 0;
+	return tally_fail(msg, TALLY_EINVAL,
+	    "this cluster's backups are encrypted, but this node has no key; "
+	    "set backup.key_file or backup.passphrase_file, or "
+	    "backup.allow_plaintext to stop encrypting");
+}
+
 int catalog_deleted_id(struct repo *r, const uint8_t *cluster,
     char out[BACKUP_ID_LEN + 1], struct tally_errmsg *msg)
 {

@@ -219,6 +219,8 @@ static int open_timeline(struct journal_writer *w, const struct writer_facts *f,
 	if (!err)
 		err = catalog_complete(r, &c, w->id.cluster, msg);
 	if (!err)
+		err = catalog_check_downgrade(r, &c, w->id.cluster, msg);
+	if (!err)
 		err = timeline_load(r, &c, &t, msg);
 	if (!err)
 		adopt(w, f, &c, &t);

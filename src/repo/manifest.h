@@ -121,6 +121,10 @@ struct manifest *catalog_newest(
 int catalog_check_head(struct repo *r, struct catalog *c,
     const uint8_t *cluster, const char *head,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Fail with TALLY_EINVAL if r would write plaintext, although the newest
+ * manifest of cluster is encrypted and plaintext was not allowed. */
+int catalog_check_downgrade(const struct repo *r, const struct catalog *c,
+    const uint8_t *cluster, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Get the highest ID that backup_delete has deleted for cluster, or "". */
 int catalog_deleted_id(struct repo *r, const uint8_t *cluster,
     char out[BACKUP_ID_LEN + 1], struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -596,6 +596,8 @@ static int begin(struct writing *w, struct catalog *catalog)
 		err = repo_check_idle(r, t, w->msg);
 	if (!err)
 		err = catalog_load(r, catalog, w->msg);
+	if (!err)
+		err = catalog_check_downgrade(r, catalog, t->cluster, w->msg);
 	if (!err && o->is_needed && !o->is_needed(catalog, o->arg))
 		err = tally_fail(
 		    w->msg, TALLY_EBUSY, "another node has taken the backup");

@@ -212,7 +212,11 @@ test_encryption() {
 
 test_compression_and_rate_limit() {
 	yes compressible | head -c 500000 | tally -t text set k -
-	restart 'compression: 19'
+	# Encryption does not end by accident.
+	restart ''
+	expect_status 1 tally backup new
+	expect_err 'this node has no key'
+	restart 'compression: 19, allow_plaintext: yes'
 	expect_same "$(manifest "$(tally backup new -t text)" '.size < 10000')" true
 	restart 'compression: 0, rate_limit: 500K'
 	yes compressible | head -c 500001 | tally -t text set k -
