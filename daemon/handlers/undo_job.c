@@ -48,8 +48,8 @@ static int find_backup(struct run *r, const char *name, struct past_backup *out)
 
 	if (err == TALLY_ENOTFOUND && name == u->point &&
 	    !backup_id_valid(name) && strcmp(name, "latest") != 0)
-		(void)tally_fail(
-		    r->msg, err, "\"%.100s\" is not " POINT_SYNTAX, name);
+		tally_fail_prefix(
+		    r->msg, "\"%.100s\" is not " POINT_SYNTAX, name);
 	/* Clients would repeat the request after a 503. */
 	return err == TALLY_EAGAIN || err == TALLY_ECONN ? TALLY_EIO : err;
 }

@@ -63,8 +63,9 @@ static int daemon_stat(struct object_store *s, const char *name,
 	int err = daemon_request(c, "backup_show", name, NULL, msg);
 
 	if (!err && !cli_to_number(cli_field(cli_json(c), "size"), out_size))
-		err =
-		    tally_fail(msg, TALLY_ECORRUPT, "the manifest has no size");
+		err = tally_fail(msg, TALLY_ECORRUPT, "backup %.*s is %s: %s",
+		    BACKUP_ID_LEN, name, cli_field(cli_json(c), "state"),
+		    cli_field(cli_json(c), "error"));
 	return err;
 }
 

@@ -83,21 +83,49 @@ static const char *first_unreachable(const struct search *s)
 	return NULL;
 }
 
+/* Return a backup or a base that cannot be read, or NULL. */
+static const struct manifest *any_unreadable(
+    const struct search *s, bool is_base)
+{
+	struct position at = {0, 0};
+	const struct manifest *m;
+
+	while ((m = next_manifest(s, &at)))
+		if (m->status == BACKUP_UNREADABLE && m->is_base == is_base)
+			break;
+	return m;
+}
+
+static int name_not_found(const struct search *s)
+{
+	const struct repo_query *q = s->query;
+	const bool is_id = backup_id_valid(q->name);
+	const struct manifest *m = is_id ? NULL : any_unreadable(s, false);
+	const char *down = first_unreachable(s);
+	const char *tenant = is_id ? NULL : q->tenant;
+
+	if (m)
+		return tally_fail(s->msg, TALLY_ENOTFOUND,
+		    "backup \"%.64s\" not found, unless it is one that cannot "
+		    "be read, such as %s: %s",
+		    q->name, m->id, m->error.text);
+	return tally_fail(s->msg, TALLY_ENOTFOUND,
+	    "backup \"%.64s\" not found%s%s%s%s; see `tally backup list`",
+	    q->name, tenant ? " for tenant " : "", tenant ? tenant : "",
+	    down ? ", and a location is unreachable: " : "", down ? down : "");
+}
+
 static int not_found(const struct search *s)
 {
 	const struct repo_query *q = s->query;
-	const char *down = first_unreachable(s),
-		   *where = s->count == 1 ? s->sites->name : "the location";
+	const char *where = s->count == 1 ? s->sites->name : "the location";
 	char cluster[64] = "";
 
 	if (q->cluster)
 		(void)snprintf(cluster, sizeof(cluster), " of cluster %s",
 		    repo_cluster_hex(q->cluster).s);
 	if (q->kind == REPO_NAME)
-		return tally_fail(s->msg, TALLY_ENOTFOUND,
-		    "backup \"%.64s\" not found%s%s; see `tally backup list`",
-		    q->name, down ? ", and a location is unreachable: " : "",
-		    down ? down : "");
+		return name_not_found(s);
 	if (q->kind != REPO_NEWEST && q->kind != REPO_NEWEST_BACKUP)
 		return tally_fail(s->msg, TALLY_ENOTFOUND,
 		    "%s holds no archive%s", where, cluster);
@@ -177,9 +205,9 @@ static int refuse_clusters(
 	}
 	(void)tally_fail(s->msg, 0,
 	    "%zu clusters have used this location; see `tally backup status`, "
-	    "and choose one with --cluster: %.*s%s",
-	    n, (int)text.len, (const char *)text.p,
-	    n > SHOWN_MAX ? ", ..." : "");
+	    "and choose one with %s--cluster: %.*s%s",
+	    n, s->query->ancestry ? "--from LOCATION and " : "", (int)text.len,
+	    (const char *)text.p, n > SHOWN_MAX ? ", ..." : "");
 	tally_buf_fini(&text);
 	return TALLY_EINVAL;
 }
@@ -461,13 +489,17 @@ static int refuse_range(const struct search *s, const char *problem)
 	return TALLY_ERANGE;
 }
 
-static int refuse_point(const struct search *s)
+static int refuse_point(struct search *s)
 {
 	const struct repo_query *q = s->query;
+	const struct manifest *m = any_unreadable(s, true);
 	char problem[160], time[32];
 
 	if (!s->range_count)
 		return not_found(s);
+	if (m && !*s->damage.text)
+		(void)tally_fail(
+		    &s->damage, 0, "a part cannot be read: %s", m->error.text);
 	tally_clock_rfc3339(q->time_ns, time);
 	if (q->kind == REPO_REVISION)
 		(void)snprintf(problem, sizeof(problem),
@@ -486,46 +518,67 @@ static int refuse_point(const struct search *s)
 
 /* --- what may be newer than the choice */
 
+/* IDs are unique, so a site that lists a member's head shares its directory. */
+static bool is_shared(const struct search *s, const struct repo_site *down)
+{
+	for (size_t i = 0; i < s->count; i++)
+		if (s->sites[i].repo &&
+		    catalog_find(&s->sites[i].catalog, down->head))
+			return true;
+	return false;
+}
+
 static int check_sites(const struct search *s)
 {
 	const struct manifest *m = &s->choice->manifest;
 
 	for (size_t i = 0; i < s->count; i++) {
 		struct repo_site *at = &s->sites[i];
+		const bool is_ahead =
+		    at->has_head && strcmp(at->head, m->id) > 0;
+		struct tally_errmsg lost;
 		int err;
 
-		if (at->is_retired)
+		if (at->is_retired || (!at->repo && is_shared(s, at)))
 			continue;
 		if (s->is_found && !m->is_base && at->has_head &&
-		    !s->query->tenant && !*m->tenant &&
-		    strcmp(at->head, m->id) <= 0)
+		    !s->query->tenant && !*m->tenant && !is_ahead)
 			continue;
 		if (!at->repo)
 			return tally_fail(s->msg, TALLY_EAGAIN,
 			    "%s is unreachable, and may hold a newer "
 			    "backup%s%s; bring it back, or name an ID%s%s%s",
-			    at->name, *at->head ? ", such as " : "", at->head,
+			    at->name, is_ahead ? ", such as " : "",
+			    is_ahead ? at->head : "",
 			    s->is_found ? " (the newest reachable one is " : "",
 			    s->is_found ? m->id : "", s->is_found ? ")" : "");
-		if (at->has_head && !m->is_base &&
-		    s->query->kind != REPO_NAME &&
-		    strcmp(at->head, m->id) > 0 &&
-		    (err = catalog_check_head(
-			 at->repo, &at->catalog, s->cluster, at->head, s->msg)))
-			return err;
+		if (!is_ahead || m->is_base ||
+		    !(err = catalog_check_head(
+			  at->repo, &at->catalog, s->cluster, at->head, &lost)))
+			continue;
+		if (s->query->kind != REPO_NAME)
+			return tally_fail(s->msg, err, "%s", lost.text);
+		(void)tally_fail(&s->choice->warning, 0,
+		    "a newer backup may have had this label: %s", lost.text);
 	}
 	return 0;
 }
 
-/* IDs increase, so the name of an unreadable manifest tells its age. */
+/* IDs increase, so the name of an unreadable manifest tells its age. The chosen
+ * archive includes the backups from before its end. The journal of another key
+ * goes on for an unknown time, so only a later base supersedes its base. */
 static int check_unreadable(const struct search *s)
 {
 	const bool has_archive =
 	    s->query->kind != REPO_NEWEST_BACKUP && s->query->kind != REPO_NAME;
-	const char *newest = s->choice->manifest.id;
+	const char *chosen = s->choice->manifest.id, *newest = chosen;
+	char end[BACKUP_ID_LEN + 1];
 	struct position at = {0, 0};
 	const struct manifest *m;
 
+	backup_id_next("", s->choice->time_ns - NS_PER_S, 0, 1, end);
+	if (s->choice->manifest.is_base && strcmp(end, newest) > 0)
+		newest = end;
 	while (has_archive && s->choice->manifest.is_base &&
 	       (m = next_manifest(s, &at)))
 		if (manifest_is_of(m, s->cluster) &&
@@ -534,7 +587,8 @@ static int check_unreadable(const struct search *s)
 			newest = m->id;
 	at = (struct position){0, 0};
 	while ((m = next_manifest(s, &at))) {
-		if (m->is_trusted || strcmp(m->id, newest) <= 0 ||
+		if (m->is_trusted ||
+		    strcmp(m->id, m->is_base ? chosen : newest) <= 0 ||
 		    (m->is_base &&
 			(!has_archive || m->status == BACKUP_CORRUPT)))
 			continue;

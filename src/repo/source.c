@@ -4,6 +4,7 @@
 
 #include "repo/source.h"
 
+#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -186,10 +187,19 @@ int repo_source_open(const char *from, const struct repo_opts *opts,
 	    (err = search_parents(path, opts, out, msg)) == TALLY_ENOTFOUND) {
 		*out->name = '\0';
 		out->has_cluster = false;
-		err = object_store_is_s3(from) || has_type(from, "", S_IFDIR)
-			  ? open_site(from, opts, &out->site, msg)
-			  : tally_fail(msg, TALLY_ENOTFOUND,
-				"%s does not exist, and names no backup", from);
+		if (has_type(from, "/manifest", S_IFREG))
+			err = tally_fail(msg, TALLY_ENOTFOUND,
+			    "%s is only the manifest of a backup; copy the "
+			    "whole location, or use `tally backup download`",
+			    from);
+		else
+			err =
+			    object_store_is_s3(from) ||
+				    has_type(from, "", S_IFDIR)
+				? open_site(from, opts, &out->site, msg)
+				: tally_fail(msg, TALLY_ENOTFOUND,
+				      "%s does not exist, and names no backup",
+				      from);
 	}
 	if (strcmp(out->name, "latest") == 0)
 		*out->name = '\0';
@@ -261,6 +271,24 @@ static int open_location(const char *from, const struct repo_opts *opts,
 	return err;
 }
 
+/* Check that ID/data holds that backup, and not another genuine one. */
+static int check_name(
+    const char *file, const struct recovery_point *p, struct tally_errmsg *msg)
+{
+	char *copy = tally_strdup(file);
+	const bool is_data = strcmp(basename(copy), "data") == 0;
+	const char *id = basename(dirname(copy));
+	const bool is_other =
+	    is_data && backup_id_valid(id) && strcmp(id, p->name) != 0;
+
+	free(copy);
+	return is_other ? tally_fail(msg, TALLY_ECORRUPT,
+			      "%s holds another backup, %s; if you want that "
+			      "one, move the file to another directory",
+			      file, p->name)
+			: 0;
+}
+
 int repo_source_point(const char *from, const struct repo_opts *opts,
     const struct repo_query *query, const struct repo_scratch *scratch,
     struct recovery_point **out, struct tally_errmsg *msg)
@@ -276,15 +304,18 @@ int repo_source_point(const char *from, const struct repo_opts *opts,
 		err = is_point_in_time(query)
 			  ? needs_archive(msg)
 			  : repo_file_point(NULL, file, opts, out, msg);
+	if (!err && has_type(file, "", S_IFREG))
+		err = check_name(file, *out, msg);
 	free(file);
 	if (!err && query->cluster &&
 	    memcmp((*out)->ancestry.items[0], query->cluster,
 		STORE_CLUSTER_ID_LEN) != 0 &&
-	    !query->ancestry) {
+	    !query->ancestry)
 		err = tally_fail(msg, TALLY_EINVAL,
 		    "%s is of cluster %s, not of the requested one",
 		    (*out)->name,
 		    repo_cluster_hex((*out)->ancestry.items[0]).s);
+	if (err) {
 		recovery_close(*out);
 		*out = NULL;
 	}

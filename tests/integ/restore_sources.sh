@@ -77,6 +77,12 @@ expect_status 1 tally restore --from "$from" --key-file key -D refused
 expect_status 0 tally restore --from "$from" --allow-plaintext --dry-run
 expect_status 0 tally restore --from sealed.tar --key-file key --dry-run
 
+echo "a genuine backup is refused under the ID of another"
+cp sealed.tar "site/$shop/data"
+expect_status 1 tally restore --from "site/$shop" --key-file key -D swapped
+expect_err "holds another backup, $all"
+rm "site/$shop/data"
+
 echo "lost chunks of unchanged blobs are repaired"
 for source in "$good" nightly "--from sealed.tar --key-file key"; do
 	wait_for is_archived
@@ -122,6 +128,30 @@ expect_status 0 tally restore --from site --key-file key -D parent \
 	--cluster "$(echo "$cluster" | cut -c 1-8)"
 expect_source 'all tenants' 3
 expect_status 1 tally restore --from sealed.tar --key-file key -D wrong --cluster 00000000
+
+echo "in a rolling rotation, only the new key restores the newest state"
+head -c 32 /dev/urandom | base64 >next
+is_based() {
+	tally --json backup status --from rolled --key-file "$1" |
+		jq -e 'any(..; objects and .bases? > 0)'
+}
+with_key() { # KEY COMMAND...
+	TALLY_BACKUP_DIR=$work/rolled TALLY_BACKUP_KEY_FILE=$work/$1 TALLY_ARCHIVE_ENABLED=yes \
+		start_daemon "$work/rolling"
+	wait_for is_based "$1"
+	shift
+	"$@"
+	wait_for is_archived
+	stop_daemon
+}
+with_key key true
+with_key next true
+with_key key tally backup new
+with_key next tally set k last
+expect_status 1 tally restore --from rolled --key-file key -D stale
+expect_err 'may be the newest state'
+expect_status 0 tally restore --from rolled --key-file next --old-key-files key -D rotated
+expect_line ' 1 entries$'
 
 echo "a chunk that no source has is reported, and prevents nothing else"
 start_daemon "$work/other"

@@ -41,6 +41,7 @@ enum mishap {
 	SECOND_CLUSTER,  /* has a backup with the label "daily" */
 	DOWN,            /* a second site, of which nothing is known */
 	DOWN_WITH_OLDER, /* its head is backup 2 */
+	DOWN_WITH_OWN,   /* its head is older, and in no other site */
 	ROLLED_BACK,     /* the head, backup 3, has disappeared */
 	DELETED,         /* likewise, but on request */
 };
@@ -79,7 +80,7 @@ static void prepare(enum mishap mishap)
 static int64_t choose(enum mishap mishap, const struct repo_query *query)
 {
 	struct repo_site sites[2] = {{.name = "first", .repo = two->repo},
-	    {.name = "second", .has_head = mishap == DOWN_WITH_OLDER}};
+	    {.name = "second", .has_head = mishap != DOWN}};
 	struct repo_choice choice;
 	int err;
 
@@ -87,9 +88,11 @@ static int64_t choose(enum mishap mishap, const struct repo_query *query)
 	memcpy(sites[0].head, backups[3].id, sizeof(sites[0].head));
 	if (sites[1].has_head)
 		memcpy(sites[1].head, backups[2].id, sizeof(sites[1].head));
+	if (mishap == DOWN_WITH_OWN)
+		backup_id_next("", 0, 0, 1, sites[1].head);
 	OK(catalog_load(two->repo, &sites[0].catalog, &fix.msg));
 	err = repo_resolve(sites,
-	    mishap == DOWN || mishap == DOWN_WITH_OLDER ? 2 : 1, query, &choice,
+	    mishap >= DOWN && mishap <= DOWN_WITH_OWN ? 2 : 1, query, &choice,
 	    &fix.msg);
 	catalog_fini(&sites[0].catalog);
 	if (!err)
@@ -152,8 +155,14 @@ static const struct row {
 	{DOWN, {.kind = REPO_NEWEST_BACKUP}, TALLY_EAGAIN, "unreachable"},
 	{DOWN, {.kind = REPO_NAME, .name = backups[1].id}, 1, NULL},
 	{DOWN_WITH_OLDER, {.kind = REPO_NEWEST_BACKUP}, 3, NULL},
+	{DOWN_WITH_OLDER, {.kind = REPO_NEWEST_BACKUP, .tenant = "default"}, 4,
+	    NULL},
+	{DOWN_WITH_OWN, {.kind = REPO_NEWEST_BACKUP}, 3, NULL},
+	{DOWN_WITH_OWN, {.kind = REPO_NEWEST_BACKUP, .tenant = "default"},
+	    TALLY_EAGAIN, "a newer backup; bring"},
 	{ROLLED_BACK, {.kind = REPO_NEWEST_BACKUP}, TALLY_ESTALE,
 	    "disappeared"},
+	{ROLLED_BACK, {.kind = REPO_NAME, .name = "daily"}, 1, "disappeared"},
 	{DELETED, {.kind = REPO_NEWEST_BACKUP}, 2, NULL},
     /* clang-format on */
 };
