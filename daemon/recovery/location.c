@@ -217,19 +217,23 @@ static int open_sites(struct host *h, bool with_archive, bool is_patient,
 	*out = (struct site_list){tally_alloc(SLOTS * sizeof(*out->items)), 0};
 	for (size_t i = 0; i < SLOT_MEMBERS; i++) {
 		const char *path = i == LOCATION_ARCHIVE ? archive : paths[i];
-		struct repo *r;
-		int err;
+		struct tally_errmsg absent = {""};
+		struct repo *r = NULL;
+		int err = 0;
 
 		if (!path || (i != LOCATION_BACKUPS && path == paths[0]) ||
 		    (i == SLOT_DIRECTORY && path == archive))
 			continue;
-		err = repo_open(path, &opts, &r, msg);
+		if (i == SLOT_DIRECTORY || !upkeep_check_volume(h, i, &absent))
+			err = repo_open(path, &opts, &r, msg);
 		if (err)
 			return err;
 		add_site(h, out, i, h->opts.node_id,
 		    path == paths[SLOT_DIRECTORY] ? node_name(h->parts.node)
 						  : path,
 		    r);
+		if (!r)
+			out->items[out->count - 1].error = absent;
 	}
 	add_members(h, &opts, out);
 	return job_is_cancelled(progress)

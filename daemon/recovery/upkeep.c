@@ -129,15 +129,15 @@ static int run_check(struct job *j)
 {
 	struct place *p = list_of(j, struct place, worker.job);
 	struct host *h = p->worker.upkeep->host;
-	int err = p->keeper ? 0 : worker_open(&p->worker, true);
+	int err = upkeep_check_volume(h, p->kind, &j->msg);
 
+	if (!err && !p->keeper)
+		err = worker_open(&p->worker, true);
 	if (!err && !p->keeper) {
 		const struct repo_origin origin = location_origin(h);
 
 		p->keeper = keeper_new(p->worker.repo, &origin);
 	}
-	if (!err)
-		err = upkeep_check_volume(h, p->kind, &j->msg);
 	return err ? err : keeper_check(p->keeper, &p->facts, &j->msg);
 }
 

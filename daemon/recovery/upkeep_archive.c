@@ -54,11 +54,11 @@ static int run_step(struct job *j)
 	struct archiver *a = list_of(j, struct archiver, worker.job);
 	struct host *h = a->worker.upkeep->host;
 	const tally_nsec start_ns = tally_clock_mono_ns();
-	int err = a->writer ? 0 : worker_open(&a->worker, false);
+	int err = upkeep_check_volume(h, a->place->kind, &j->msg);
 	const struct writer_view *view;
 	uint64_t before;
 
-	if (err)
+	if (!a->writer && (err || (err = worker_open(&a->worker, false))))
 		return err;
 	if (!a->writer) {
 		const struct repo_origin origin = location_origin(h);
@@ -67,7 +67,6 @@ static int run_step(struct job *j)
 	}
 	view = journal_writer_view(a->writer);
 	before = view->archived;
-	err = upkeep_check_volume(h, a->place->kind, &j->msg);
 	if (!err && (!view->is_open || a->facts.revision > before))
 		err = check_shared_disk(a, &j->msg);
 	if (err || a->must_close)

@@ -155,7 +155,8 @@ void worker_start(struct worker *w, int (*run)(struct job *j));
 /* Make the result of the finished job that of the step or pass. */
 void worker_take_result(struct worker *w);
 /* Open the repository, and learn the ID of the key. Runs on the worker, without
- * the lock. */
+ * the lock. The volume must be mounted, because this also determines whether it
+ * is the data disk. */
 int worker_open(struct worker *w, bool is_patient) TALLY_MUST_CHECK;
 
 void archiver_start_if_due(struct upkeep *u);
