@@ -237,13 +237,16 @@ int backups_survey(const struct backup_request *r, struct json_writer *w)
 {
 	struct host *h = r->backups->host;
 	const struct conf *conf = h->opts.conf;
-	struct site_list sites;
-	int err;
-
 	/* An archive that has fallen behind is described as it is. */
-	if (upkeep_flush_archive(h, SURVEY_FLUSH_MS, r->msg) == TALLY_EINTR)
-		return TALLY_EINTR;
-	err = sites_open(h, true, r->progress, &sites, r->msg);
+	const bool is_current =
+	    !upkeep_flush_archive(h, SURVEY_FLUSH_MS, r->msg) &&
+	    !host_check_following(h, r->msg);
+	struct site_list sites;
+	int err = sites_open(h, true, r->progress, &sites, r->msg);
+
+	/* No other member can then hold a newer state. */
+	for (size_t i = 1; is_current && i < sites.count; i++)
+		sites.items[i].is_retired |= !sites.items[i].repo;
 	if (!err)
 		err = describe_sites(sites.items, sites.count,
 		    &(struct describe_opts){.now_ns = cluster_clock_ns(),
