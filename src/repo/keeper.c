@@ -599,6 +599,9 @@ static int tidy(struct keeper *k, const struct keeper_facts *f,
 		err = settle(k, f, has_changed, msg);
 	if (!err)
 		err = merge(k, f, msg);
+	/* Only a lasting handle can see a lock become stale, and remove it. */
+	if (!err)
+		(void)!repo_check_idle(k->repo, &k->surveys->timeline.id, NULL);
 	for (size_t i = 0; !err && i < k->count; i++)
 		if (may_sweep(k, &k->surveys[i]))
 			err = sweep(k, f, &k->surveys[i], msg);
