@@ -36,6 +36,11 @@ int handle_backup_accept(struct request *r)
 
 /* --- Ranges */
 
+struct ranges {
+	struct scan scan;
+	bool verifies;
+};
+
 static int put_timeline(struct scan *s, struct repo *repo, struct catalog *c,
     const struct timeline_id *id)
 {
@@ -53,6 +58,15 @@ static int put_timeline(struct scan *s, struct repo *repo, struct catalog *c,
 		json_u64(w, "first_revision", range->first);
 		json_u64(w, "last_revision", range->last);
 		json_end(w);
+	}
+	if (!err && list_of(s, struct ranges, scan)->verifies &&
+	    survey.range_count) {
+		err = survey_verify_archive(
+		    repo, c, &survey, &(struct archive_totals){0}, &s->job.msg);
+		if (err ==
+		    TALLY_ECORRUPT) /* the keeper reports and repairs it */
+			(void)!upkeep_run(s->request->host, LOCATION_ARCHIVE,
+			    &s->job.progress, NULL);
 	}
 	survey_fini(&survey);
 	return err;
@@ -87,11 +101,14 @@ static int run_ranges(struct job *j)
 	return err;
 }
 
-int handle_archive_ranges(struct request *r)
+int handle_archive_ranges(
+    struct request *r, const struct archive_ranges_args *a)
 {
+	struct ranges *call = arena_alloc(&r->arena, sizeof(*call));
+
+	call->verifies = a->verify;
 	if (!r->host->parts.node)
 		return request_fail(r, TALLY_EAGAIN, "the node is starting");
 	json_array(reply_begin(r), "ranges");
-	return scan_start(arena_alloc(&r->arena, sizeof(struct scan)), r,
-	    SCAN_PAGE_MAX, run_ranges);
+	return scan_start(&call->scan, r, SCAN_PAGE_MAX, run_ranges);
 }

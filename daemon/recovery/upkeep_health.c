@@ -231,25 +231,26 @@ static void judge_age(const struct upkeep *u, struct tally_errmsg *msg)
 	const struct keeper_report *r = &u->places->report;
 	const int64_t now_s = cluster_clock_ns() / NS_PER_S;
 	const int64_t created_s = r->backup.created_ns / NS_PER_S;
-	int64_t limit_s = INT64_MAX;
+	int64_t limit_s;
 	struct schedule schedule;
 
 	if (*conf->backup.schedule) {
 		if (!u->node.is_voter || !host_revision(u->host) ||
 		    schedule_parse(conf->backup.schedule, &schedule, NULL))
 			return;
-		if (!r->has_backup)
-			(void)tally_fail(msg, 0,
-			    "%s holds no restorable backup of all tenants",
-			    u->places->path);
-		else if ((limit_s = schedule_next(&schedule, created_s)) <
-			 now_s)
+		if ((limit_s = schedule_next(&schedule, created_s)) < now_s)
 			limit_s = schedule_next(&schedule, limit_s);
-	} else if (r->has_backup &&
-		   conf->backup.max_age_s >= OVERDUE_AGE_MIN_S) {
+	} else if (conf->backup.max_age_s >= OVERDUE_AGE_MIN_S &&
+		   host_revision(u->host)) {
 		limit_s = created_s + conf->backup.max_age_s;
+	} else {
+		return;
 	}
-	if (now_s > limit_s)
+	if (!r->has_backup)
+		(void)tally_fail(msg, 0,
+		    "%s holds no restorable backup of all tenants",
+		    u->places->path);
+	else if (now_s > limit_s)
 		(void)tally_fail(msg, 0,
 		    "the newest restorable backup of all tenants in %s, %s, is "
 		    "%s old",
@@ -334,6 +335,9 @@ static void find_defect(
 		*msg = r->lost;
 	else if (p == u->archiver.place && s->hole_ms >= s->scrub_ms)
 		*msg = s->hole;
+	else if (*r->short_window.text && !p->facts.limits.archive_max_bytes)
+		*msg =
+		    r->short_window; /* the oldest objects have disappeared */
 	else
 		*msg = r->blocked;
 }

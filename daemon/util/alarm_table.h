@@ -34,7 +34,7 @@ X(BUCKET, "bucket", "restore access to blobs.s3, and give every node the same bl
 X(BUCKET_SHARED, "bucket_shared", "stop the copy; once its blobs are not needed, delete the objects below CLUSTER_ID/positions/ in blobs.s3")
 X(ARCHIVE, "archive", "repair the archive's destination before archive.spool_bytes is exhausted; see `tally archive status`")
 X(ARCHIVE_HOLE, "archive_hole", "find out what removed the objects or stopped the archive; a new base closes the hole, and `tally archive list` shows what can be restored")
-X(ARCHIVE_WINDOW, "archive_window", "raise archive.max_bytes, or lower archive.max_age")
+X(ARCHIVE_WINDOW, "archive_window", "raise archive.max_bytes, or stop whatever deletes old objects; a change of archive.max_age accepts the loss")
 X(DRAINING, "draining", "finish the maintenance, then restart the node or run `tally undrain` on it")
 X(COMPACTING, "compacting", "wait for the compaction to finish", .impact = ALARM_HARMLESS)
 X(SECRET_ROTATION, "secret_rotation", "start or remove the member, or run `tally rotate-secret --emergency`")

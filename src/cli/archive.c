@@ -131,6 +131,14 @@ void cli_print_archive_totals(const cJSON *json)
 	    cli_field(json, "gaps"));
 }
 
+/* Only the daemon writes to its location, so it has to find the defect too. */
+static void alert_daemon(struct cli *c)
+{
+	cli_begin(c, "archive_ranges");
+	call_put_text(&c->call, "verify", "true");
+	(void)!cli_request(c, NULL);
+}
+
 static int run_verify(struct cli_location *l)
 {
 	struct repo_site *site = &l->source.site;
@@ -151,6 +159,8 @@ static int run_verify(struct cli_location *l)
 			err = survey_verify_archive(
 			    site->repo, &site->catalog, s, &t, &l->msg);
 	}
+	if (err == TALLY_ECORRUPT && !l->cli->given[CLI_FROM_FILE])
+		alert_daemon(l->cli);
 	if (err)
 		return cli_location_status(l, err);
 	cli_document_begin(&w);

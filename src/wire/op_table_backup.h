@@ -202,7 +202,9 @@ OP_NO_ARGS(backup_accept,
         "Nothing is deleted.",
     .result = "{status, message}")
 
-OP_NO_ARGS(archive_ranges,
+OP(archive_ranges,
+    ARG(verify, BOOL, 0, "also read every object; a corrupt one fails the "
+        "request and raises the alarm archive_hole"),
     .routes = {V1 "archive/ranges"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .slow = true,
     .help = "list the times and revisions that can be restored",

@@ -41,6 +41,10 @@ restores_the_present() {
 start slow 'backup: {schedule: 1s, rate_limit: 1K}'
 head -c 1000000 /dev/urandom | tally blob put b
 
+# So is this one, whose backups nothing takes.
+start never 'backup: {max_age: 1d}'
+tally set k v
+
 echo "a node without backups creates nothing"
 start plain 'backup: {dir: unused}'
 tally scrub
@@ -59,6 +63,13 @@ expect_err 'the archive has a hole'
 has_alarm archive_hole
 restores_the_present repo
 tally metrics | grep '^tally_archive_gaps_total [1-9]'
+
+echo "the daemon learns of a corrupt chunk from a verification"
+printf XXXX | dd of="$(find repo -path '*/chunks/*' -type f -size +90k)" bs=1 seek=5000 conv=notrunc
+expect_status 1 tally archive verify
+status_is '.hole | test("corrupt")'
+restores_the_present repo
+tally archive verify
 tally backup new
 stop_daemon
 
@@ -90,6 +101,17 @@ tally scrub
 has_no_alarm
 stop_daemon
 
+echo "a scrub notices that the oldest base has disappeared"
+start old 'archive: {dir: old/archive, base_every: 1}'
+has_two_bases() {
+	tally bump counter && [ "$(find old/archive/bases -type f | wc -l)" -ge 2 ]
+}
+wait_for has_two_bases
+rm "$(find old/archive/bases -type f | sort | head -n 1)"
+expect_status 1 tally scrub
+expect_err disappeared
+stop_daemon
+
 echo "a size limit that leaves no window"
 start small 'archive: {dir: small/archive, max_bytes: 100K}'
 head -c 200000 /dev/urandom | tally blob put b
@@ -118,3 +140,9 @@ wait_for has_no_alarm
 echo "a schedule that is not met"
 TALLY_SOCKET=$work/slow/sock
 wait_for has_alarm backup_overdue
+
+echo "a maximum age without any backup"
+TALLY_SOCKET=$work/never/sock
+wait_for has_alarm backup_overdue
+tally backup new
+wait_for has_no_alarm
