@@ -531,6 +531,7 @@ static bool is_shared(const struct search *s, const struct repo_site *down)
 static int check_sites(const struct search *s)
 {
 	const struct manifest *m = &s->choice->manifest;
+	const bool is_backup = s->is_found && !m->is_base;
 
 	for (size_t i = 0; i < s->count; i++) {
 		struct repo_site *at = &s->sites[i];
@@ -541,8 +542,8 @@ static int check_sites(const struct search *s)
 
 		if (at->is_retired || (!at->repo && is_shared(s, at)))
 			continue;
-		if (s->is_found && !m->is_base && at->has_head &&
-		    !s->query->tenant && !*m->tenant && !is_ahead)
+		if (is_backup && at->has_head && !s->query->tenant &&
+		    !*m->tenant && !is_ahead)
 			continue;
 		if (!at->repo)
 			return tally_fail(s->msg, TALLY_EAGAIN,
@@ -550,8 +551,8 @@ static int check_sites(const struct search *s)
 			    "backup%s%s; bring it back, or name an ID%s%s%s",
 			    at->name, is_ahead ? ", such as " : "",
 			    is_ahead ? at->head : "",
-			    s->is_found ? " (the newest reachable one is " : "",
-			    s->is_found ? m->id : "", s->is_found ? ")" : "");
+			    is_backup ? " (the newest reachable one is " : "",
+			    is_backup ? m->id : "", is_backup ? ")" : "");
 		if (!is_ahead || m->is_base ||
 		    !(err = catalog_check_head(
 			  at->repo, &at->catalog, s->cluster, at->head, &lost)))
