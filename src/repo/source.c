@@ -289,22 +289,37 @@ static int check_name(
 			: 0;
 }
 
+/* Report whether dir is the directory of one backup. A location is not, even if
+ * someone has put a file of that name into it. */
+static bool holds_data_file(const char *dir, const struct repo_opts *opts)
+{
+	struct repo_site site = {.repo = NULL};
+	const bool holds =
+	    has_type(dir, "/data", S_IFREG) &&
+	    (open_site(dir, opts, &site, NULL) || !site.catalog.count);
+
+	catalog_fini(&site.catalog);
+	repo_close(site.repo);
+	return holds;
+}
+
 int repo_source_point(const char *from, const struct repo_opts *opts,
     const struct repo_query *query, const struct repo_scratch *scratch,
     struct recovery_point **out, struct tally_errmsg *msg)
 {
 	const bool is_file = has_type(from, "", S_IFREG);
+	const bool is_backup = is_file || holds_data_file(from, opts);
 	char *file = tally_format("%s%s", from, is_file ? "" : "/data");
 	int err;
 
 	*out = NULL;
-	if (!is_file && !has_type(file, "", S_IFREG))
+	if (!is_backup)
 		err = open_location(from, opts, *query, scratch, out, msg);
 	else
 		err = is_point_in_time(query)
 			  ? needs_archive(msg)
 			  : repo_file_point(NULL, file, opts, out, msg);
-	if (!err && has_type(file, "", S_IFREG))
+	if (!err && is_backup)
 		err = check_name(file, *out, msg);
 	free(file);
 	if (!err && query->cluster &&

@@ -81,7 +81,10 @@ echo "a genuine backup is refused under the ID of another"
 cp sealed.tar "site/$shop/data"
 expect_status 1 tally restore --from "site/$shop" --key-file key -D swapped
 expect_err "holds another backup, $all"
-rm "site/$shop/data"
+mv "site/$shop/data" site/data
+expect_status 0 tally --json restore --from site -t shop --key-file key -D planted
+[ "$(jq -r .id "$work/out")" != "$all" ] || fail "a file has displaced the location"
+rm site/data
 
 echo "lost chunks of unchanged blobs are repaired"
 for source in "$good" nightly "--from sealed.tar --key-file key"; do
