@@ -307,9 +307,9 @@ static int on_get_chunk(
 	    k->point->get_chunk(k->point, hash, buf, out_len, &k->failure);
 
 	if (err == TALLY_ENODATA)
-		tally_fail_prefix(
-		    &k->failure, "narrow the scope, or give the source to the "
-				 "daemon (ctl/restore)");
+		tally_fail_prefix(&k->failure,
+		    "narrow the scope, or give the source to the "
+		    "daemon (ctl/restore)");
 	return err;
 }
 

@@ -15,6 +15,7 @@ enum {
 	/* Reading an object costs about as much as replaying this many bytes.
 	 */
 	SEGMENT_COST_MIN = 16 << 10,
+	INCOMPLETE_BASE_S = 3600,
 	MERGE_RAW_MAX = 256 << 10, /* of each part */
 	/* Marks follow a change closely for this long, and are then rare enough
 	 * for ten uploads an hour. */
@@ -103,6 +104,10 @@ bool policy_base_is_due(const struct catalog *c, const struct survey *s,
 	const uint64_t quarter = limits->archive_max_bytes / 4;
 	uint64_t cost = 0, bytes = 0;
 
+	/* The cluster may have got its chunks back, which takes no revision. */
+	if (base && base->lost_chunks &&
+	    (now_ns - base->created_ns) / NS_PER_S >= INCOMPLETE_BASE_S)
+		return true;
 	if (!base || revision <= base->state.revision)
 		return !base;
 	for (const struct segment *g = t->segments; g != t->segments + t->count;

@@ -177,8 +177,8 @@ static void put_member(
 	ustar_encode(name, data->len, (uint64_t)e->m.created_ns / NS_PER_S, &h);
 	tally_buf_put(&e->bytes, &h, sizeof(h));
 	tally_buf_put(&e->bytes, data->p, data->len);
-	tally_buf_put(
-	    &e->bytes, zeros, roundup(data->len, (uint64_t)USTAR_BLOCK) - data->len);
+	tally_buf_put(&e->bytes, zeros,
+	    roundup(data->len, (uint64_t)USTAR_BLOCK) - data->len);
 }
 
 /* With a buffer for its data, the hash of a blob chunk is verified too. */

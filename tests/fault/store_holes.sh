@@ -36,10 +36,12 @@ test_the_history_gives_way_to_a_blob() {
 	[ "$after" -gt $((before / 2)) ] || fail "only $after MB of $before are left"
 }
 
-# The node first releases its reserve and shortens its log.
+# The node first releases its reserve and shortens its log. It trims only while
+# the disk is full, so in this order the space from trimming is never refilled.
 fill_until_trimmed() {
+	alarms=$(tally status --json | jq -c .alarms)
 	[ "$(history_mb)" -ge "$before" ] || return 0
-	tally status --json | grep -q disk_full || leave 2
+	echo "$alarms" | grep -q disk_full || leave 2
 	return 1
 }
 

@@ -120,7 +120,8 @@ START_TEST(wrong_lines_are_refused)
 	    "get --ttl 5 a", "get --nothing a", "get -x a", "-s", "--socket",
 	    "set --ttl", "set --ttl x a b", "set --ttl -1 a b",
 	    "set --ttl 18446744073709551616 a b", "ls --long=1", "set a",
-	    "backup delete", "txn a b", "get a -l", "ls a -q", "set k --nothing"};
+	    "backup delete", "txn a b", "get a -l", "ls a -q",
+	    "set k --nothing"};
 
 	for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
 		ck_assert_msg(parse(bad[i]) == TALLY_EINVAL, "'%s'", bad[i]);
