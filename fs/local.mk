@@ -7,6 +7,8 @@ libfs_a_SOURCES = \
 	fs/blob/draft.h \
 	fs/blob/edits.c \
 	fs/blob/edits.h \
+	fs/blob/incomplete.c \
+	fs/blob/incomplete.h \
 	fs/blob/reader.c \
 	fs/blob/reader.h \
 	fs/blob/transfer.c \

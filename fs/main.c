@@ -21,6 +21,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/notify.h"
+#include "fs/blob/incomplete.h"
 #include "fs/core/content_cache.h"
 #include "fs/core/invalidator.h"
 #include "fs/core/writeback.h"
@@ -81,6 +82,7 @@ static int fs_init(
 	fs->writeback = writeback_new(fs);
 	fs->retries = retry_table_new();
 	fs->locks = locks_new(fs->remote, opts->lease_s, holder);
+	fs->incomplete = incomplete_new();
 	fs->ctl = ctl_new();
 	fs->render = render_new();
 	fs->hidden = virtual_hidden_new();
@@ -96,6 +98,7 @@ static void fs_fini(struct fs *fs)
 	virtual_hidden_free(fs->hidden);
 	render_free(fs->render);
 	ctl_free(fs->ctl);
+	incomplete_free(fs->incomplete);
 	retry_table_free(fs->retries);
 	writeback_free(fs->writeback);
 	content_cache_free(fs->content);

@@ -425,6 +425,10 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 	err = upload_begin(r, a->ttl, &u);
 	if (err)
 		return err;
+	/* This is a write to an open file, which keeps its TTL as in fs/write.
+	 */
+	if (r->args.common.at && !r->args.path.len && !a->has_ttl)
+		u->cmd.flags |= CMD_F_KEEP_TTL;
 	if (a->has_revision)
 		err = propose_expect_revision(r, &u->cmd, a->revision);
 	set_target(u, a->has_revision || r->headers.has_if_match);

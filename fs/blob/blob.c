@@ -11,6 +11,7 @@
 
 #include "base/mem.h"
 #include "fs/blob/edits.h"
+#include "fs/blob/incomplete.h"
 #include "fs/blob/reader.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/writeback.h"
@@ -45,6 +46,8 @@ struct blob {
 	uint64_t size_max;   /* ... and the quota allowed this size */
 	bool is_unavailable; /* ... but the bucket was unreachable */
 	bool has_failed;
+	bool is_owed;     /* the edits were made before any removal was known */
+	bool is_in_doubt; /* an attempt to commit them may have succeeded */
 	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
 };
 
@@ -52,6 +55,7 @@ struct blob {
 struct blob_file {
 	struct reader *reader;
 	uint64_t generation; /* when it was opened */
+	bool has_lost; /* writes, to a removal; protected by the I/O lock */
 };
 
 static struct blob *blob_of(struct inode *n)
@@ -235,7 +239,7 @@ static void end_edits(struct inode *n)
 
 	set_dirty(n, false);
 	edits_reset(&b->edits);
-	b->is_checked = b->has_failed = false;
+	b->is_checked = b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
 	inode_lock(n);
 	handle_each(h, n)
@@ -245,7 +249,7 @@ static void end_edits(struct inode *n)
 	inode_unlock(n);
 }
 
-static void blob_discard(struct fs *fs, struct inode *n)
+static void drop_changes(struct fs *fs, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 
@@ -254,6 +258,16 @@ static void blob_discard(struct fs *fs, struct inode *n)
 	end_edits(n);
 	drop_draft(b);
 	entry_discard_batch(fs, n);
+}
+
+static void blob_discard(struct fs *fs, struct inode *n)
+{
+	const struct blob *b = blob_of(n);
+
+	if (b->is_dirty && !n->is_removed)
+		incomplete_add(
+		    fs->incomplete, n->ino, INCOMPLETE_DISCARDED, b->base);
+	drop_changes(fs, n);
 }
 
 static int rebase(struct fs *fs, struct caller *c, struct inode *n)
@@ -302,13 +316,16 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 	if (!err) {
 		entry_changed(fs, c, n, &attr);
 		err = set_base_to_list(n, &list, &attr);
+		incomplete_update(fs->incomplete, n->ino, b->base);
 	}
+	b->is_in_doubt |= err == TALLY_EUNKNOWN || err == TALLY_EINTR;
 	/* Until the outcome is known, a retry needs the same idempotency key,
 	 * or it could append the same bytes again. */
 	if (err != TALLY_EUNKNOWN && err != TALLY_EINTR &&
 	    err != TALLY_ENOQUORUM && err != TALLY_EBUSY &&
 	    err != TALLY_ERATE && err != TALLY_ENOMEM)
 		b->commit_id[0] = '\0';
+	b->is_in_doubt &= b->commit_id[0] != '\0';
 	return entry_check(fs, c, n, &at, err);
 }
 
@@ -346,12 +363,43 @@ static void retain_chunks(struct fs *fs, struct caller *c, struct blob *b)
 	(void)err; /* the timer tries again */
 }
 
+static int fail_removed(struct caller *c)
+{
+	return tally_fail(&c->msg, TALLY_EIO,
+	    "another client removed this blob before the data written to it "
+	    "was stored");
+}
+
+/* On a disk, the other client would have seen the data before removing it. */
+static void report_removal(struct fs *fs, struct caller *c, struct inode *n)
+{
+	blob_of(n)->is_owed = false;
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		if (h->data && handle_is_writable(h))
+			((struct blob_file *)h->data)->has_lost = true;
+	}
+	inode_unlock(n);
+	writeback_report(fs, c, n, fail_removed(c));
+}
+
+/* A removal through this mount loses nothing that its processes could miss. */
+static void blob_retain(struct fs *fs, struct caller *c, struct inode *n)
+{
+	(void)fs;
+	(void)c;
+	blob_of(n)->is_owed = false;
+}
+
 static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	int err = b->is_dirty && !n->is_removed ? commit_draft(fs, c, n) : 0;
 
 	if (b->is_dirty && n->is_removed && !n->is_obsolete && n->opens) {
+		if (b->is_owed)
+			report_removal(fs, c, n);
 		if (c->is_job && b->size > BLOB_CHUNK)
 			retain_chunks(fs, c, b);
 		b->has_failed = false;
@@ -362,12 +410,48 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 		return TALLY_ESTALE;
 	b->has_failed = err && !n->is_removed;
 	if (b->has_failed)
-		return err;
+		return b->is_in_doubt && err != TALLY_EINTR ? TALLY_EUNKNOWN
+							    : err;
 	if (b->is_dirty) {
 		end_edits(n);
 		(void)fs->invalidate(n->id, false);
 	}
 	return entry_commit_batch(fs, c, n);
+}
+
+/* Commit for a system call that tells h's user whether the data is stored. */
+static int settle(struct fs *fs, struct caller *c, struct handle *h)
+{
+	const struct blob_file *f = h->data;
+	int err = writeback_settle(fs, c, h->inode);
+
+	return !err && f->has_lost ? fail_removed(c) : err;
+}
+
+static int blob_fsync(struct fs *fs, struct caller *c, struct handle *h)
+{
+	int err = inode_begin_io(c, h->inode);
+
+	if (err)
+		return err;
+	err = settle(fs, c, h);
+	inode_end_io(h->inode);
+	return err;
+}
+
+static int blob_check_complete(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct shared_buf *list = NULL;
+	bool is_incomplete = incomplete_has(fs->incomplete, n->ino, NULL);
+
+	if (is_incomplete && !entry_read(fs, c, n, NULL, true, &list))
+		is_incomplete = incomplete_has(fs->incomplete, n->ino, list);
+	shared_buf_unref(list);
+	return is_incomplete ? tally_fail(&c->msg, TALLY_EIO,
+				   "data written to this blob could not be "
+				   "stored, so it cannot "
+				   "replace another file; write it again")
+			     : 0;
 }
 
 /* --- changes, with the I/O lock held */
@@ -449,6 +533,7 @@ static int write_draft(
 		b->is_checked = false;
 	if (w->done)
 		edits_write(&b->edits, offset, w->done, w->appends);
+	b->is_owed |= w->done && !n->is_removed;
 	if (w->done || draft_size(b->draft) != old_size)
 		set_dirty(n, true);
 	return w->done && !w->is_mapping ? 0 : err;
@@ -465,11 +550,16 @@ static int blob_write(
 	err = begin_change(fs, c, n);
 	if (!err)
 		err = write_draft(fs, c, n, w);
+	if (!err)
+		incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_REFUSED);
+	else if (err != TALLY_EINTR)
+		incomplete_add(fs->incomplete, n->ino, INCOMPLETE_REFUSED,
+		    blob_of(n)->base);
 	/* As in keys/, a refused first write leaves the old content. */
 	if (err && err != TALLY_EINTR && has_only_truncation(blob_of(n)))
 		writeback_discard(fs, n, err);
 	if (!err && (h->flags & (O_SYNC | O_DSYNC)))
-		err = writeback_commit(fs, c, n);
+		err = settle(fs, c, h);
 	inode_end_io(n);
 	return err;
 }
@@ -486,8 +576,9 @@ static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 		return err;
 	drop_draft(b);
 	b->draft = draft_new(fs->remote, &(struct blob_list){0});
-	b->has_failed = false;
+	b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
+	incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_DISCARDED);
 	edits_truncate(&b->edits, 0);
 	set_dirty(n, true);
 	return 0;
@@ -504,7 +595,7 @@ static int blob_truncate(
 	if (err && (size || err == TALLY_EINTR))
 		return err;
 	if (supersedes) /* truncating to 0 must work over the quota */
-		blob_discard(fs, n);
+		drop_changes(fs, n);
 	err = begin_change(fs, c, n);
 	if (!err && n->is_removed && !was_removed)
 		err = TALLY_ESTALE; /* the caller may have meant the name */
@@ -515,10 +606,12 @@ static int blob_truncate(
 		set_dirty(n, true);
 		err = blob_commit(fs, c, n);
 	}
+	if (!err && !size)
+		incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_DISCARDED);
 	if (err && supersedes) {
 		writeback_discard(fs, n, err);
 	} else if (err && !was_removed) {
-		blob_discard(fs, n);
+		drop_changes(fs, n);
 		writeback_remove(fs, n);
 	}
 	return err;
@@ -659,7 +752,7 @@ static int commit_on_close(
 	    (!h->truncation ||
 		(!is_release && !handle_is_last_close(fs, c, h))))
 		return 0;
-	return writeback_commit(fs, c, n);
+	return settle(fs, c, h);
 }
 
 static int blob_flush(
@@ -709,7 +802,7 @@ static const struct file_ops blob_file_ops = {
     .read = blob_read,
     .write = blob_write,
     .flush = blob_flush,
-    .fsync = entry_fsync,
+    .fsync = blob_fsync,
     .release = blob_release,
     .free = blob_free_file,
 };
@@ -723,9 +816,9 @@ static int open_version(struct fs *fs, struct caller *c, struct handle *h)
 	int err = 0;
 
 	attr_cache_last(n, &attr);
-	if ((h->flags & O_CREAT) && !b->base && !attr.size)
+	if ((h->flags & O_CREAT) && !b->base && (!attr.size || n->is_removed))
 		return set_base_to_list(n, &(struct blob_list){0}, &attr);
-	if (!b->is_dirty)
+	if (!b->is_dirty && !((h->flags & O_CREAT) && n->is_removed))
 		err = load(fs, c, n,
 		    c->is_retry && handle_is_writable(h) ? LOAD_IN_PLACE
 							 : LOAD_OR_FREEZE);
@@ -789,6 +882,8 @@ const struct inode_ops blob_ops = {
     .truncate = blob_truncate,
     .commit = blob_commit,
     .discard = blob_discard,
+    .retain = blob_retain,
+    .check_complete = blob_check_complete,
     .revalidate = blob_revalidate,
     .refresh = blob_refresh,
 };

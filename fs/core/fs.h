@@ -38,6 +38,7 @@ struct fs {
 	struct writeback *writeback;
 	struct retry_table *retries;
 	/* Features, which are opaque to the core. */
+	struct incomplete *incomplete;
 	struct locks *locks;
 	struct ctl *ctl;
 	struct render *render;

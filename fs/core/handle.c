@@ -177,6 +177,17 @@ int handle_check(struct caller *c, struct handle *h, bool clear)
 		   : 0;
 }
 
+int handle_check_write(struct caller *c, struct handle *h, bool appends)
+{
+	bool is_reported;
+
+	inode_lock(h->inode);
+	is_reported = h->has_refused_write && !h->inode->is_obsolete;
+	h->has_refused_write = h->error != 0;
+	inode_unlock(h->inode);
+	return appends && is_reported ? 0 : handle_check(c, h, false);
+}
+
 bool handle_is_last_close(
     const struct fs *fs, const struct caller *c, const struct handle *h)
 {

@@ -43,6 +43,7 @@ struct handle {
 	struct list link;
 	enum handle_truncation truncation;
 	int error; /* buffered writes were discarded for this reason */
+	bool has_refused_write;      /* write(2) has returned that error */
 	struct shared_buf *snapshot; /* the version being read, or NULL */
 	bool was_read;
 	bool was_sized;   /* fstat(2) has reported the snapshot's size */
@@ -81,6 +82,11 @@ void handle_free(struct fs *fs, struct handle *h);
  * earlier data was lost. With "clear", it is reported for the last time. */
 int handle_check(
     struct caller *c, struct handle *h, bool clear) TALLY_MUST_CHECK;
+
+/* The same for write(2). An append leaves no hole, so it fails only once, and a
+ * log continues after an outage. */
+int handle_check_write(
+    struct caller *c, struct handle *h, bool appends) TALLY_MUST_CHECK;
 
 /* Return true if a FLUSH request closes the opener's last descriptor of h's
  * file. A shell closes a duplicate before it writes, so FLUSH alone cannot

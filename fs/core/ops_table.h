@@ -87,6 +87,8 @@ struct inode_ops {
 	void (*discard)(struct fs *fs, struct inode *n);
 	/* Fetch what open handles will need once n is unlinked. */
 	void (*retain)(struct fs *fs, struct caller *c, struct inode *n);
+	/* Before a rename: TALLY_EIO if n must not replace another file. */
+	int (*check_complete)(struct fs *fs, struct caller *c, struct inode *n);
 	/* After a lookup: TALLY_ESTALE if the name needs a new inode. */
 	int (*revalidate)(struct fs *fs, struct caller *c, struct inode *n);
 	/* After a lock was granted: make reads observe the newest version. Does

@@ -126,8 +126,10 @@ void writeback_discard(struct fs *fs, struct inode *n, int err)
 	inode_lock(n);
 	handle_each(h, n)
 	{
-		if (handle_is_writable(h))
+		if (handle_is_writable(h)) {
 			h->error = err;
+			h->has_refused_write = false;
+		}
 	}
 	inode_unlock(n);
 	n->ops->discard(fs, n);
@@ -192,15 +194,22 @@ static struct inode **collect(
 	return all;
 }
 
+int writeback_settle(struct fs *fs, struct caller *c, struct inode *n)
+{
+	int err = writeback_commit(fs, c, n);
+
+	if (err && err != TALLY_EINTR)
+		writeback_discard(fs, n, err);
+	return err;
+}
+
 static int commit_or_discard(struct fs *fs, struct caller *c, struct inode *n)
 {
 	int err = inode_begin_io(c, n);
 
 	if (err)
 		return err;
-	err = writeback_commit(fs, c, n);
-	if (err && err != TALLY_EINTR)
-		writeback_discard(fs, n, err);
+	err = writeback_settle(fs, c, n);
 	inode_end_io(n);
 	return err;
 }

@@ -5,7 +5,9 @@
  *
  * A commit is sent in the name of the last writer and under the lock session in
  * which the changes were made. If it fails, the changes are retained for
- * another attempt, unless that session has ended.
+ * another attempt, unless that session has ended or the failure is the result
+ * of close(2), fsync(2) or an unlock: what those report as lost is never
+ * stored.
  */
 #ifndef TALLY_FS_CORE_WRITEBACK_H
 #define TALLY_FS_CORE_WRITEBACK_H
@@ -26,7 +28,7 @@ void writeback_start(struct writeback *w);
 void writeback_stop(struct writeback *w);
 void writeback_free(struct writeback *w);
 
-/* The following four need n's I/O lock. */
+/* The following five need n's I/O lock. */
 
 /* Prepare for a deferred change by c, first committing any that were made under
  * another lock session. */
@@ -35,6 +37,9 @@ int writeback_add(
 /* Record that n has no deferred changes. */
 void writeback_remove(struct fs *fs, struct inode *n);
 int writeback_commit(
+    struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+/* Like writeback_commit(), but discard the changes if they cannot be stored. */
+int writeback_settle(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 /* Drop n's deferred changes, and have its writable handles report err. */
 void writeback_discard(struct fs *fs, struct inode *n, int err);

@@ -21,6 +21,7 @@
 enum {
 	LIST_MAX = 1 << 20,    /* bytes in one READDIR reply */
 	PENDING_ATTR_MS = 20,  /* long enough for the rest of open(2) */
+	CREATE_ATTEMPTS = 32,  /* while other clients create and remove it */
 	OPEN_TO_EXECUTE = 040, /* __FMODE_EXEC, in the flags of OPEN */
 };
 
@@ -79,6 +80,21 @@ static unsigned rights_to_open(int flags)
 	       ((flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY ? W_OK : 0u);
 }
 
+/* The file was removed after the lookup of the kernel's last attempt. OPEN does
+ * not reveal O_CREAT, with which ENOENT would be wrong, so let an appender open
+ * the file as it would have on a disk, just before the removal. */
+static int open_removed(struct ops_call *o, struct open_request *rq)
+{
+	struct inode *n = o->inodes[0];
+
+	if (!n || !n->is_removed || n->is_obsolete ||
+	    (rq->flags & (O_ACCMODE | O_APPEND | O_TRUNC)) !=
+		(O_WRONLY | O_APPEND))
+		return TALLY_ENOTFOUND;
+	rq->flags |= O_CREAT;
+	return do_open(o, n, rq);
+}
+
 static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 {
 	struct open_request rq = {.flags = fi->flags & ~(O_CREAT | O_EXCL)};
@@ -88,6 +104,8 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 	ops_begin(&o, req);
 	o.open_rights = rights_to_open(rq.flags);
 	err = ops_run(&o, id, OPS_BY_PATH, do_open, &rq);
+	if (err == TALLY_ENOTFOUND && o.c.is_retry)
+		err = open_removed(&o, &rq);
 	if (err) {
 		ops_done(&o, NULL, "open", err);
 		return;
@@ -99,6 +117,49 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 	if (fuse_reply_open(req, fi) == -ENOENT)
 		abandon(&o, rq.handle);
 	ops_end(&o);
+}
+
+/* Open a file that another client created after the kernel's lookup. The kernel
+ * would repeat open(2) only once, which is not enough while a log is rotated.
+ * Returns TALLY_ENOTFOUND if the name has changed again. */
+static int open_existing(struct ops_call *o, struct inode *dir,
+    const char *name, struct open_request *rq, struct inode **out)
+{
+	struct open_request existing = {.flags = rq->flags & ~O_CREAT};
+	int err = dir->ops->lookup(o->fs, &o->c, dir, name, out);
+
+	o->open_rights = rights_to_open(existing.flags);
+	if (err || !ops_may_open(o, dir, *out))
+		return err ? err : TALLY_EEXIST;
+	o->c.is_retry = true;
+	err = do_open(o, *out, &existing);
+	rq->handle = existing.handle;
+	return err == TALLY_ESTALE ? TALLY_ENOTFOUND : err;
+}
+
+/* The caller releases *out, also after a failure. */
+static int create_or_open(struct ops_call *o, struct inode *dir,
+    const char *name, const struct remote_make *m, struct open_request *rq,
+    struct inode **out)
+{
+	for (int i = 0; i < CREATE_ATTEMPTS; i++) {
+		int err =
+		    dir->ops->make(o->fs, &o->c, dir, name, m, rq->flags, out);
+
+		if (!err)
+			return do_open(o, *out, rq);
+		if (err != TALLY_EEXIST || (rq->flags & O_EXCL))
+			return ops_check_dirs(o, err);
+		err = dir->space == SPACE_VIRTUAL
+			  ? TALLY_EEXIST
+			  : open_existing(o, dir, name, rq, out);
+		if (err != TALLY_ENOTFOUND)
+			return err == TALLY_EEXIST ? ops_refuse(o)
+						   : ops_check_dirs(o, err);
+		inode_put(o->fs->inodes, *out);
+		*out = NULL;
+	}
+	return ops_refuse(o);
 }
 
 static int do_create(struct ops_call *o, fuse_ino_t parent, const char *name,
@@ -113,17 +174,10 @@ static int do_create(struct ops_call *o, fuse_ino_t parent, const char *name,
 	if (!err)
 		err = ops_check_writer(o, dir);
 	if (!err)
-		err = ops_fence(o, NULL);
-	if (!err)
-		err = dir->ops->make ? dir->ops->make(o->fs, &o->c, dir, name,
-					   &m, rq->flags, &n)
-				     : TALLY_EPERM;
-	/* Another client was first. The kernel must check that file's mode. */
-	if (err == TALLY_EEXIST && !(rq->flags & O_EXCL))
-		return ops_refuse(o);
+		err = dir->ops->make ? ops_fence(o, NULL) : TALLY_EPERM;
 	if (err)
 		return ops_check_dirs(o, err);
-	err = do_open(o, n, rq);
+	err = create_or_open(o, dir, name, &m, rq, &n);
 	if (!err && (err = ops_entry(o, n, out)))
 		abandon(o, rq->handle);
 	inode_put(o->fs->inodes, n);
@@ -262,7 +316,7 @@ static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 
 static int do_write(struct ops_call *o, struct handle *h, struct file_write *w)
 {
-	int err = handle_check(&o->c, h, false);
+	int err = handle_check_write(&o->c, h, w->appends);
 
 	w->done = w->bytes.len;
 	if (!err)

@@ -215,6 +215,20 @@ int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
 		   : err;
 }
 
+bool ops_may_open(struct ops_call *o, struct inode *dir, struct inode *n)
+{
+	struct tally_attr attr, parent;
+
+	attr_cache_last(n, &attr);
+	attr_cache_last(dir, &parent);
+	/* Leave fs.protected_regular to the kernel. */
+	if (n->kind != TALLY_KIND_FILE ||
+	    ((parent.mode & S_ISVTX) && attr.uid != o->c.uid &&
+		attr.uid != parent.uid))
+		return false;
+	return o->c.uid == 0 || !(o->open_rights & ~rights_of(o, &attr));
+}
+
 int ops_get_dir(struct ops_call *o, fuse_ino_t id, struct inode **out)
 {
 	bool is_retry = !o->inodes[0] || o->c.is_retry;

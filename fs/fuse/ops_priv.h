@@ -70,6 +70,9 @@ int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
 /* Check o->open_rights if n has been rebound, because the kernel may then have
  * checked the mode of another file. Call this before handle_open(). */
 int ops_authorize_open(struct ops_call *o, struct inode *n) TALLY_MUST_CHECK;
+/* Return true if n, an entry of dir, is a regular file that the kernel would
+ * let the caller open with O_CREAT and o->open_rights. */
+bool ops_may_open(struct ops_call *o, struct inode *dir, struct inode *n);
 /* Get a directory in which the request changes a name. */
 int ops_get_dir(
     struct ops_call *o, fuse_ino_t id, struct inode **out) TALLY_MUST_CHECK;

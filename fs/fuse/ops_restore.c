@@ -7,6 +7,7 @@
 #include "fs/fuse/ops_priv.h"
 
 #include "base/log.h"
+#include "fs/blob/incomplete.h"
 #include "fs/core/attr_cache.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/supervisor.h"
@@ -62,6 +63,9 @@ void ops_restore(struct fs *fs)
 		if (!n)
 			n = inode_get(fs->inodes, INODE_ROOT);
 		lost += !h;
+		if (r->unstored && n->space == SPACE_BLOBS)
+			incomplete_add(
+			    fs->incomplete, n->ino, INCOMPLETE_DISCARDED, NULL);
 		if (!h)
 			h = handle_open_lost(fs, n, r);
 		if (r->locked)

@@ -427,6 +427,29 @@ static void rename_inode(struct fs *fs, const struct caller *c, struct inode *n,
 	}
 }
 
+static int check_complete(struct fs *fs, struct caller *c, struct inode *n)
+{
+	return n && n->ops->check_complete ? n->ops->check_complete(fs, c, n)
+					   : 0;
+}
+
+/* A file that lacks written data may only move to a name that is free. */
+static int rename_complete(struct fs *fs, struct caller *c,
+    const struct inode_rename *r, struct inode *n, struct tally_attr *out)
+{
+	struct inode_rename careful = *r;
+	int refusal = r->flags ? 0 : check_complete(fs, c, n), err;
+	struct tally_errmsg msg = c->msg;
+
+	if (refusal)
+		careful.flags = RENAME_NOREPLACE;
+	err = rename_stored(fs, c, &careful, out);
+	if (!refusal || err != TALLY_EEXIST)
+		return err;
+	c->msg = msg;
+	return refusal;
+}
+
 static int exchange(struct fs *fs, struct caller *c,
     const struct inode_rename *r, struct inode *a, struct inode *b)
 {
@@ -434,6 +457,10 @@ static int exchange(struct fs *fs, struct caller *c,
 	struct remote_at at;
 	int err = b ? writeback_sync(fs, c, b) : 0;
 
+	if (!err)
+		err = check_complete(fs, c, a);
+	if (!err)
+		err = check_complete(fs, c, b);
 	if (!err)
 		err = rename_stored(fs, c, r, &attr);
 	if (err)
@@ -457,7 +484,7 @@ static int directory_rename(
 	if (!err && (r->flags & RENAME_EXCHANGE)) {
 		err = exchange(fs, c, r, n, old);
 	} else if (!err && !(err = unlink_begin(fs, c, old))) {
-		err = rename_stored(fs, c, r, &attr);
+		err = rename_complete(fs, c, r, n, &attr);
 		unlink_end(fs, c, old, !err, 0);
 		if (!err)
 			rename_inode(fs, c, n, r->to_dir, r->to, &attr);

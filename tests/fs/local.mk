@@ -3,6 +3,7 @@ dist_check_SCRIPTS += \
 	tests/fs/append.sh \
 	tests/fs/backups.sh \
 	tests/fs/bad_records.sh \
+	tests/fs/blob_errors.sh \
 	tests/fs/blobs.sh \
 	tests/fs/blobs_s3.sh \
 	tests/fs/cache.sh \
@@ -55,6 +56,7 @@ dist_check_SCRIPTS += \
 	tests/fs/writes.sh \
 	$(END)
 EXTRA_DIST += \
+	tests/fs/blob_errors.py \
 	tests/fs/blobs.py \
 	tests/fs/busy.py \
 	tests/fs/close_to_open.py \
