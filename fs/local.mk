@@ -51,6 +51,7 @@ libfs_a_SOURCES = \
 	fs/lock/lock.c \
 	fs/lock/lock.h \
 	fs/lock/lock_priv.h \
+	fs/lock/reclaim.c \
 	fs/lock/session.c \
 	fs/options.c \
 	fs/options.h \

@@ -89,6 +89,7 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_history_lost.c \
 	src/fsm/fsm_idem.c \
 	src/fsm/fsm_lock.c \
+	src/fsm/fsm_reclaim.c \
 	src/fsm/fsm_lost.c \
 	src/fsm/fsm_lost.h \
 	src/fsm/fsm_parents.c \
@@ -333,6 +334,8 @@ libcli_a_SOURCES = \
 	src/cli/metrics.c \
 	src/cli/node.c \
 	src/cli/print.c \
+	src/cli/process_group.c \
+	src/cli/process_group.h \
 	src/cli/recover.c \
 	src/cli/repo.c \
 	src/cli/repo.h \

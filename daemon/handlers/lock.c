@@ -147,7 +147,10 @@ static int range_command(
 	    .lock_owner = a->owner,
 	    .wait = a->wait,
 	    .number = (int64_t)a->pid,
+	    .version = a->reclaim,
 	    .flags = a->posix ? CMD_F_POSIX : 0};
+	if (a->reclaim && (a->wait || r->op->methods != OP_POST))
+		return request_reject(r, "reclaim", "POST without \"wait\"");
 	if (!r->args.common.ino && !r->args.common.at && !a->has_path)
 		return request_fail(r, TALLY_EINVAL,
 		    "argument \"ino\", \"at\" or \"path\" is missing");
@@ -189,6 +192,11 @@ static int lock_range(struct request *r, const struct fs_lock_args *a)
 		err = need_session(r, a);
 	if (!err)
 		err = check_addressing(r);
+	if (!err && a->reclaim &&
+	    apply_log_format(r->host->parts.apply) < CMD_VERSION_FILES)
+		err = request_fail(r, TALLY_ENOTSUP,
+		    "locks can be reclaimed once the cluster's upgrade is "
+		    "complete");
 	cmd.flags |= CMD_F_MUST_EXIST;
 	return err ? err : propose_lock(r, &cmd, a->shared);
 }

@@ -14,7 +14,8 @@ struct held {
 	struct list link;
 	struct lock_request rq; /* the ranges of one owner never overlap */
 	bool lost;
-	bool closing; /* the file is closed, and the release is under way */
+	uint64_t expired; /* the session to reclaim it from, or 0 */
+	bool closing;     /* the file is closed, and the release is under way */
 };
 
 #define held_of(node) list_of(node, struct held, link)

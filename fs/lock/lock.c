@@ -53,14 +53,31 @@ static int locks_check_held(
 	return 0;
 }
 
+/* Return a range locked through file, or without one a range that covers c. */
+static const struct held *locks_covering(
+    struct locks *l, const struct caller *c, const void *file)
+{
+	const struct held *h;
+
+	session_check_history(l);
+	h = file ? held_by_file(&l->held, file)
+		 : held_by_user(&l->held, c->uid);
+	/* The daemon decides whether a change by a user is still covered. */
+	if (!h || !(h->expired || (file && !h->lost &&
+				      tally_clock_boot_ms() >= l->until_ms)))
+		return h;
+	reclaim_settle(l, c);
+	return file ? held_by_file(&l->held, file)
+		    : held_by_user(&l->held, c->uid);
+}
+
 int locks_check(struct locks *l, struct caller *c, const void *file)
 {
 	const struct held *h;
 	int err;
 
 	(void)pthread_mutex_lock(&l->mutex);
-	session_check_history(l);
-	h = held_by_file(&l->held, file);
+	h = locks_covering(l, c, file);
 	err = h ? locks_check_held(l, c, h) : 0;
 	(void)pthread_mutex_unlock(&l->mutex);
 	return err;
@@ -72,7 +89,7 @@ static int locks_fence_user(struct locks *l, struct caller *c)
 	    tally_clock_mono_ns() + (tally_nsec)LOCKS_LOST_GRACE_MS * NS_PER_MS;
 	const struct held *h;
 
-	while ((h = held_by_user(&l->held, c->uid)) && h->lost) {
+	while ((h = locks_covering(l, c, NULL)) && h->lost) {
 		if (tally_clock_mono_ns() >= until_ns)
 			return locks_fail_lost(c, h);
 		(void)tally_cond_wait_until(&l->changed, &l->mutex, until_ns);
@@ -88,8 +105,7 @@ int locks_fence(struct locks *l, struct caller *c, const void *file)
 
 	c->fence = (struct caller_fence){0};
 	(void)pthread_mutex_lock(&l->mutex);
-	session_check_history(l);
-	h = file ? held_by_file(&l->held, file) : NULL;
+	h = file ? locks_covering(l, c, file) : NULL;
 	err = h ? locks_check_held(l, c, h) : locks_fence_user(l, c);
 	if (h && !err)
 		c->fence = (struct caller_fence){l->session, h->rq.ino};
@@ -125,13 +141,10 @@ void locks_note_failure(struct locks *l, const struct caller *c, int err)
 	if (!err || !c->fence.session)
 		return;
 	(void)pthread_mutex_lock(&l->mutex);
-	if (c->fence.session == l->session && err == TALLY_ESESSION) {
-		l->renew_ms = 0; /* find out whether the session has ended */
-		session_wake(l);
-	} else if (c->fence.session == l->session) {
+	if (l->intact_since ? c->fence.session >= l->intact_since
+			    : c->fence.session == l->session)
 		l->write_in_doubt |= err == TALLY_EUNKNOWN ||
 				     err == TALLY_EINTR || err == TALLY_EIO;
-	}
 	(void)pthread_mutex_unlock(&l->mutex);
 }
 
@@ -244,11 +257,24 @@ static bool locks_await_rival(struct locks *l, const struct caller *c,
 
 /* --- requests */
 
+/* Remove rq's range from the list. May release the mutex before that. */
+static void locks_forget(struct locks *l, const struct lock_request *rq)
+{
+	const struct held *own;
+
+	reclaim_await(l);
+	own = held_by_owner(&l->held, rq);
+	if (own && own->lost)
+		l->intact_since = 0;
+	held_remove(&l->held, rq);
+}
+
 static int locks_try(struct locks *l, struct caller *c,
     const struct lock_request *rq, uint64_t wait, bool *out_granted)
 {
 	int err = locks_await_own_release(l, c, rq);
 	const struct held *own;
+	uint64_t session;
 
 	if (!err)
 		err = session_ensure(l, c);
@@ -260,7 +286,10 @@ static int locks_try(struct locks *l, struct caller *c,
 		return locks_fail_lost(c, own);
 	/* Abandoning the request could cost the owner the lock that it has. */
 	c->at_once = !own;
-	return session_lock(l, c, rq, wait, out_granted);
+	err = session_lock(l, c, rq, wait, out_granted);
+	session = l->session;
+	reclaim_await(l); /* the caller changes the list */
+	return !err && session != l->session ? TALLY_ESESSION : err;
 }
 
 static int locks_enqueue(struct locks *l, const struct caller *c,
@@ -329,7 +358,7 @@ void locks_unset(
 	struct caller mount = locks_caller(c);
 
 	(void)pthread_mutex_lock(&l->mutex);
-	held_remove(&l->held, rq);
+	locks_forget(l, rq);
 	session_unlock(l, &mount, rq);
 	(void)pthread_cond_broadcast(&l->changed);
 	(void)pthread_mutex_unlock(&l->mutex);
@@ -404,17 +433,23 @@ bool locks_detach(struct locks *l, const void *file)
 
 void locks_release(struct locks *l, const void *file)
 {
-	const struct held *h;
+	struct held *h;
 
 	(void)pthread_mutex_lock(&l->mutex);
+	reclaim_await(l);
 	while ((h = held_by_file(&l->held, file))) {
 		struct lock_request all = h->rq;
 		struct caller mount = {0};
 
 		all.start = 0;
 		all.end = LOCK_END;
+		/* It stays listed during the request, but is not reclaimed. */
+		if (h->expired)
+			reclaim_give_up(l, h,
+			    "lock lost because it was closed before it was "
+			    "reclaimed");
 		session_unlock(l, &mount, &all);
-		held_remove(&l->held, &all);
+		locks_forget(l, &all);
 		(void)pthread_cond_broadcast(&l->changed);
 	}
 	(void)pthread_mutex_unlock(&l->mutex);

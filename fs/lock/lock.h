@@ -12,7 +12,8 @@
  * root covers all users. Covered changes carry the session, and the state
  * machine rejects them once the session has ended (Kleppmann, "Designing
  * Data-Intensive Applications", chapter 8, "Fencing tokens"). The locks of an
- * ended session are lost: covered changes fail until they are unlocked.
+ * ended session are lost, unless they can be reclaimed (reclaim.c): covered
+ * changes fail until they are unlocked.
  *
  * Every function is thread-safe. "file" identifies an open file description
  * and is never dereferenced.

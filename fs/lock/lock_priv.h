@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * State shared by the request path (lock.c) and the session (session.c).
+ * State shared by the request path (lock.c), the session (session.c) and
+ * reclaim.c.
  */
 #ifndef TALLY_FS_LOCK_LOCK_PRIV_H
 #define TALLY_FS_LOCK_LOCK_PRIV_H
@@ -66,7 +67,11 @@ struct locks {
 	tally_msec used_ms;  /* time of the last lock or unlock */
 	bool lapsed;         /* the passing of until_ms has been handled */
 	bool write_in_doubt; /* a fenced write has an unknown outcome */
-	uint64_t seen;       /* grant count in the last poll's response */
+	bool is_reclaiming;  /* no range may be added or removed meanwhile */
+	/* No lock was lost from this session up to the current one; 0 = none.
+	 */
+	uint64_t intact_since;
+	uint64_t seen; /* grant count in the last poll's response */
 	struct list held;
 	struct list waits;
 	struct list undos;
@@ -75,9 +80,10 @@ struct locks {
 /* The following functions are called with the mutex held. Those that contact
  * the daemon or complete requests release it temporarily. */
 
-/* Ensure that there is a session whose lease is known to be valid. */
+/* Ensure that there is a session whose lease is known to be valid, and that
+ * no lock is waiting to be reclaimed. */
 int session_ensure(struct locks *l, struct caller *c) TALLY_MUST_CHECK;
-/* The daemon has reported that session has ended: mark its locks as lost and
+/* The daemon has reported that session has ended: have its locks reclaimed and
  * fail its queued requests. */
 void session_lost(struct locks *l, uint64_t session);
 /* If the store was rolled back since the session was opened, mark its locks as
@@ -102,5 +108,20 @@ void session_complete(struct locks *l, struct lock_wait *w, int err);
 struct lock_wait *session_find_wait(struct locks *l, uint64_t id);
 struct remote_lock session_call(
     const struct locks *l, const struct lock_request *rq, uint64_t wait);
+/* Whether a request that failed with err should be repeated. */
+bool session_is_transient(int err);
+
+/* Whether any lock is waiting to be reclaimed. */
+bool reclaim_is_due(const struct locks *l);
+/* Request the first such lock. Needs a session, and no other such call. */
+int reclaim_next(struct locks *l, struct caller *c) TALLY_MUST_CHECK;
+/* Wait until no call of reclaim_next() is in progress. */
+void reclaim_await(struct locks *l);
+/* If it is unknown whether the locks are still held, try to find out. */
+void reclaim_settle(struct locks *l, const struct caller *c);
+/* Mark h as lost for good, and log the reason. */
+void reclaim_give_up(struct locks *l, struct held *h, const char *reason);
+/* For remote_on_fence_refused(). Unlike the others, it takes the mutex. */
+uint64_t locks_successor(void *locks, const struct caller *c);
 
 #endif

@@ -76,39 +76,41 @@ static void session_forget(struct locks *l)
 	session_wake(l);
 }
 
-static void session_lose_locks(struct locks *l, const char *reason)
+void session_lost(struct locks *l, uint64_t session)
 {
-	l->lost_session = l->session;
+	if (!session || session != l->session)
+		return;
+	/* A lock that was released meanwhile may have covered a change. */
+	if (!list_empty(&l->undos) || list_empty(&l->held))
+		l->intact_since = 0;
+	l->lost_session = session;
 	session_forget(l);
 	list_each(p, &l->held)
 	{
 		struct held *h = held_of(p);
 
-		if (!h->lost && !h->closing)
-			tally_log(TALLY_LOG_ERROR, reason,
-			    F_U64("ino", h->rq.ino), F_U64("pid", h->rq.pid),
-			    F_U64("uid", h->rq.uid), F_END);
+		if (!h->lost)
+			h->expired = session;
 		h->lost = true;
 	}
-}
-
-void session_lost(struct locks *l, uint64_t session)
-{
-	if (!session || session != l->session)
-		return;
-	session_lose_locks(l, "lock lost because its lease expired; the writes "
-			      "it covers fail until it is released");
 	session_fail_waits(l, session);
 }
 
 void session_check_history(struct locks *l)
 {
-	if (!l->session || l->rollbacks == remote_rollbacks(l->remote))
+	if (l->rollbacks == remote_rollbacks(l->remote) ||
+	    (!l->session && !reclaim_is_due(l)))
 		return;
-	l->abandoned = l->session;
-	session_lose_locks(l,
-	    "lock lost because the store was rolled back; the "
-	    "writes it covers fail until it is released");
+	if (l->session)
+		l->abandoned = l->lost_session = l->session;
+	l->intact_since = 0;
+	session_forget(l);
+	list_each(p, &l->held)
+	{
+		reclaim_give_up(l, held_of(p),
+		    "lock lost because the store was rolled back; the "
+		    "writes it covers fail until it is released");
+	}
 }
 
 static int session_renew(struct locks *l, struct caller *c)
@@ -151,6 +153,8 @@ static int session_open(struct locks *l, struct caller *c)
 		l->session = *supervisor_session() = id;
 		l->rollbacks = rollbacks;
 		l->changes = 0;
+		if (!reclaim_is_due(l))
+			l->intact_since = id;
 		session_extend(l, sent_ms);
 	}
 	session_wake(l);
@@ -162,17 +166,22 @@ int session_ensure(struct locks *l, struct caller *c)
 	int err = 0;
 
 	while (!err) {
+		bool is_valid;
+
 		session_check_history(l);
 		l->used_ms = tally_clock_boot_ms();
-		if (l->session && l->used_ms < l->until_ms)
+		is_valid = l->session && l->used_ms < l->until_ms;
+		if (is_valid && !reclaim_is_due(l))
 			return 0;
 		if (c->interrupted && c->interrupted(c->arg))
 			return TALLY_EINTR;
 		if (atomic_load(&l->stopping))
 			return TALLY_ESESSION;
-		if (l->opening)
+		if (l->opening || l->is_reclaiming)
 			(void)tally_cond_wait_ms(
 			    &l->changed, &l->mutex, LOCKS_TICK_MS);
+		else if (is_valid)
+			err = reclaim_next(l, c);
 		else
 			err = l->session ? session_renew(l, c)
 					 : session_open(l, c);
@@ -200,6 +209,7 @@ static void session_close(struct locks *l)
 
 	if (!session)
 		return;
+	l->intact_since = 0;
 	session_forget(l);
 	session_send_close(l, session);
 }
@@ -227,7 +237,8 @@ static bool session_is_unused(const struct locks *l)
 {
 	list_each(p, &l->held)
 	{
-		if (!held_of(p)->lost && !held_of(p)->closing)
+		if ((!held_of(p)->lost || held_of(p)->expired) &&
+		    !held_of(p)->closing)
 			return false;
 	}
 	return list_empty(&l->waits);
@@ -294,8 +305,11 @@ static void session_lose_range(struct locks *l, const struct lock_request *rq)
 	{
 		struct held *h = held_of(p);
 
-		h->lost |= held_same_owner(&h->rq, rq) &&
-			   h->rq.start <= rq->end && rq->start <= h->rq.end;
+		if (held_same_owner(&h->rq, rq) && h->rq.start <= rq->end &&
+		    rq->start <= h->rq.end)
+			reclaim_give_up(l, h,
+			    "lock lost because its conversion had an unknown "
+			    "outcome");
 	}
 }
 
@@ -367,6 +381,8 @@ struct lock_wait *session_find_wait(struct locks *l, uint64_t id)
 void session_complete(struct locks *l, struct lock_wait *w, int err)
 {
 	list_del(&w->link);
+	if (!err)
+		reclaim_await(l);
 	session_check_history(l);
 	if (w->session != l->session)
 		err = TALLY_ESESSION;
@@ -406,7 +422,7 @@ static struct caller session_caller(
 	    .interrupted = interrupted, .arg = l, .at_once = true};
 }
 
-static bool session_is_transient(int err)
+bool session_is_transient(int err)
 {
 	return err == TALLY_EINTR || err == TALLY_ENOQUORUM ||
 	       err == TALLY_EUNKNOWN || err == TALLY_EAGAIN ||
@@ -564,6 +580,12 @@ static tally_msec session_step(struct locks *l)
 		(void)session_renew(l, &c);
 		return 0;
 	}
+	if (reclaim_is_due(l)) {
+		struct caller c =
+		    session_caller(l, on_call_check, LOCKS_CALL_MS);
+
+		return session_ensure(l, &c) ? SESSION_RETRY_MS : 0;
+	}
 	if (!list_empty(&l->undos))
 		return session_send_undo(l) ? 0 : SESSION_RETRY_MS;
 	if (!l->session)
@@ -598,6 +620,7 @@ struct locks *locks_new(struct remote *r, unsigned lease_s, const char *name)
 	struct locks *l = tally_new(struct locks);
 
 	l->remote = r;
+	remote_on_fence_refused(r, locks_successor, l);
 	l->lease_s = lease_s;
 	l->name = tally_strdup(name);
 	(void)pthread_mutex_init(&l->mutex, NULL);

@@ -51,6 +51,8 @@ struct remote {
 	unsigned slow_max;
 	bool has_key;
 	bool is_root;
+	uint64_t (*find_successor)(void *arg, const struct caller *c);
+	void *successor_arg;
 	_Atomic(const char *) node; /* the source that was used last */
 	_Atomic uint64_t sequence;
 	_Atomic uint64_t epoch;
@@ -318,25 +320,21 @@ static void note_outcome(const struct attempt *a, int status, int err)
 	}
 }
 
-int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
-    struct tally_response *a)
+static int run_once(struct remote *r, struct caller *c,
+    struct tally_request *call, struct tally_response *a)
 {
 	struct attempt attempt = {.r = r,
 	    .c = c,
 	    .is_read = call->is_read,
 	    .began_ms = tally_clock_mono_ms()};
 	struct tally_request rq = *call;
-	char id[REMOTE_ID_LEN], fence[48], *user;
+	char fence[48], *user;
 	int err;
 
 	/* Leave some workers for interrupts and for requests that are local. */
 	if (!c->is_job && r->slow >= r->slow_max)
 		return tally_fail(&c->msg, translate(TALLY_ECONN, rq.is_read),
 		    "too many requests are waiting for the daemon");
-	if (!rq.is_read && !rq.idempotency) {
-		make_id(r, c, &rq, id);
-		rq.idempotency = id;
-	}
 	if (!rq.is_read && c->fence.session) {
 		(void)snprintf(fence, sizeof(fence),
 		    c->fence.ino ? "%" PRIu64 ":%" PRIu64 : "%" PRIu64,
@@ -366,6 +364,45 @@ int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
 	if (err)
 		c->msg = a->error;
 	return translate(err, rq.is_read);
+}
+
+void remote_on_fence_refused(struct remote *r,
+    uint64_t (*fn)(void *arg, const struct caller *c), void *arg)
+{
+	r->find_successor = fn;
+	r->successor_arg = arg;
+}
+
+/* The refusal is saved under the idempotency key, which proves that no attempt
+ * with that key was applied. The repetition needs another one. */
+int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
+    struct tally_response *a)
+{
+	char id[REMOTE_ID_LEN], next_id[REMOTE_ID_LEN + 20];
+	struct tally_request rq = *call;
+	struct caller again;
+	int err;
+
+	if (!rq.is_read && !rq.idempotency) {
+		make_id(r, c, &rq, id);
+		rq.idempotency = id;
+	}
+	err = run_once(r, c, &rq, a);
+	if (err != TALLY_ESESSION || rq.is_read || !c->fence.session ||
+	    !r->find_successor)
+		return err;
+	again = *c;
+	again.msg.text[0] = '\0';
+	again.fence.session = r->find_successor(r->successor_arg, c);
+	if (!again.fence.session)
+		return err;
+	(void)snprintf(next_id, sizeof(next_id), "%s-again", rq.idempotency);
+	rq.idempotency = next_id;
+	tally_buf_reset(&a->body);
+	err = run_once(r, &again, &rq, a);
+	c->seen = again.seen;
+	c->msg = again.msg;
+	return err;
 }
 
 int remote_run_fresh(struct remote *r, struct caller *c,

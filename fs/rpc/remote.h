@@ -45,6 +45,11 @@ struct remote_opts {
 int remote_new(const struct remote_opts *opts, struct remote **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void remote_free(struct remote *r);
+/* When a write is refused because c's lock session has ended, fn may return
+ * another one under which to repeat it, or else 0. Call before remote_start().
+ */
+void remote_on_fence_refused(struct remote *r,
+    uint64_t (*fn)(void *arg, const struct caller *c), void *arg);
 /* Start the thread that monitors the daemon, after the last fork. */
 void remote_start(struct remote *r);
 /* Interrupt all present and future requests. */

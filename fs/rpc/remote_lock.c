@@ -58,6 +58,7 @@ static void lock_target(
 			tally_target_add(t, "end", tally_bytes_str("0"));
 	}
 	lock_add(t, "wait", l->wait);
+	lock_add(t, "reclaim", l->reclaim);
 	lock_add(t, "pid", l->pid);
 	tally_buf_u8(t, 0);
 }

@@ -26,8 +26,9 @@ struct remote_lock {
 	uint64_t ino;
 	uint64_t owner;
 	uint64_t start;
-	uint64_t end;  /* inclusive */
-	uint64_t wait; /* ID under which to queue the request; 0 = do not */
+	uint64_t end;     /* inclusive */
+	uint64_t wait;    /* ID under which to queue the request; 0 = do not */
+	uint64_t reclaim; /* the expired session that held the lock, or 0 */
 	uint32_t pid;
 	bool shared;
 	const char *idempotency; /* NULL = generate a key */

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /* The lock command: run a program while holding a lock, renewing the lease and
- * terminating the program if the lock is lost. */
+ * terminating the program if the lock is lost. The lock is held until every
+ * process in the program's process group has ended. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -10,10 +11,12 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
+#include <sys/param.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
+
+#include "cli/process_group.h"
 
 enum {
 	LOCK_LEASE_S = 15,
@@ -24,10 +27,10 @@ enum {
 	LOCK_CALL_MS = 2000,
 	LOCK_TIMEOUT_S = 10, /* without --timeout */
 	LOCK_RETRY_MS = 200,
-	LOCK_KILL_MS = 5000, /* from SIGTERM to SIGKILL */
-	LOCK_RENEWALS = 3,   /* per lease period */
-	LOCK_SAFETY = 10,    /* the last 1/10 of a lease is a safety margin */
-	LOCK_NO_EXEC = 127,
+	LOCK_KILL_MS = 5000,  /* from SIGTERM to SIGKILL */
+	LOCK_RENEWALS = 3,    /* per lease period */
+	LOCK_SAFETY = 10,     /* the last 1/10 of a lease is a safety margin */
+	LOCK_POLL_MS = 250,   /* not every process of the group sends SIGCHLD */
 	LOCK_BY_SIGNAL = 128, /* plus the signal number, as in sh(1) */
 };
 
@@ -43,7 +46,7 @@ struct lock_run {
 	tally_msec renew; /* time of the next renewal */
 	tally_msec give_up;
 	sigset_t signals;
-	pid_t child;
+	struct process_group group;
 	bool lost;
 	tally_msec kill_at; /* when to send SIGKILL after losing the lock */
 };
@@ -324,30 +327,21 @@ static int lock_get(struct lock_run *r)
 
 /* --- the command */
 
-static _Noreturn void lock_exec(const struct lock_run *r, pid_t parent)
+static void lock_export(const struct lock_run *r)
 {
 	char number[24], fence[LOCK_FENCE_LEN];
 
-	(void)sigprocmask(SIG_UNBLOCK, &r->signals, NULL);
-	/* The command must not outlive the process that renews the lease. */
-	(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
-	if (getppid() != parent)
-		_exit(LOCK_NO_EXEC);
 	(void)snprintf(number, sizeof(number), "%" PRIu64, r->fence);
 	(void)setenv("TALLY_LOCK", r->name, 1);
 	(void)setenv("TALLY_LOCK_FENCE", number, 1);
 	(void)setenv("TALLY_FENCE", lock_fence(r, fence), 1);
-	(void)execvp(r->c->tail[0], r->c->tail);
-	(void)fprintf(
-	    stderr, "tally: %s: %s\n", r->c->tail[0], strerror(errno));
-	_exit(LOCK_NO_EXEC);
 }
 
 /* Sleep until the next timer or signal. */
-static void lock_sleep(const struct lock_run *r)
+static void lock_sleep(struct lock_run *r)
 {
 	tally_msec until = r->lost ? r->kill_at : r->renew;
-	tally_msec ms = until - tally_clock_mono_ms();
+	tally_msec ms = MIN(until - tally_clock_mono_ms(), LOCK_POLL_MS);
 	struct timespec t = {0};
 	int sig;
 
@@ -356,9 +350,10 @@ static void lock_sleep(const struct lock_run *r)
 	t.tv_sec = ms / MS_PER_S;
 	t.tv_nsec = (ms % MS_PER_S) * NS_PER_MS;
 	sig = sigtimedwait(&r->signals, NULL, &t);
-	/* The terminal sends SIGINT and SIGQUIT to the command directly. */
-	if (sig == SIGTERM || sig == SIGHUP)
-		(void)kill(r->child, sig);
+	if (sig == SIGTSTP)
+		process_group_suspend(&r->group);
+	else if (sig > 0 && sig != SIGCHLD)
+		process_group_signal(&r->group, sig);
 }
 
 static void lock_supervise(struct lock_run *r)
@@ -367,7 +362,7 @@ static void lock_supervise(struct lock_run *r)
 
 	if (r->lost) {
 		if (now >= r->kill_at) {
-			(void)kill(r->child, SIGKILL);
+			process_group_signal(&r->group, SIGKILL);
 			r->kill_at = now + LOCK_KILL_MS;
 		}
 		return;
@@ -376,31 +371,32 @@ static void lock_supervise(struct lock_run *r)
 		return;
 	lock_renew(r);
 	if (r->lost) {
-		(void)kill(r->child, SIGTERM);
+		process_group_signal(&r->group, SIGTERM);
 		r->kill_at = tally_clock_mono_ms() + LOCK_KILL_MS;
 	}
 }
 
 static int lock_command(struct lock_run *r)
 {
-	pid_t parent = getpid();
-	int status = 0;
+	int status, error;
 
 	(void)fflush(stdout);
 	lock_signal = 0;
 	(void)sigprocmask(SIG_BLOCK, &r->signals, NULL);
-	r->child = fork();
-	if (r->child < 0)
+	lock_export(r);
+	/* If this process dies, two thirds of the lease are left. */
+	error = process_group_start(&r->group, r->c->tail, &r->signals,
+	    (unsigned)MIN(LOCK_KILL_MS, r->lease_ms / LOCK_RENEWALS));
+	if (error)
 		return cli_fail(
-		    r->c, r->c->tail[0], TALLY_ENOMEM, strerror(errno));
-	if (r->child == 0)
-		lock_exec(r, parent);
-	while (waitpid(r->child, &status, WNOHANG) == 0) {
+		    r->c, r->c->tail[0], TALLY_ENOMEM, strerror(error));
+	while (process_group_poll(&r->group)) {
 		lock_supervise(r);
 		lock_sleep(r);
 	}
 	if (r->lost)
 		return CLI_UNKNOWN;
+	status = r->group.status;
 	return WIFEXITED(status) ? WEXITSTATUS(status)
 				 : LOCK_BY_SIGNAL + WTERMSIG(status);
 }
@@ -421,6 +417,8 @@ static void lock_catch(struct lock_run *r)
 			(void)sigaction(caught[i], &was, NULL);
 	}
 	(void)sigaddset(&r->signals, SIGCHLD);
+	(void)sigaddset(&r->signals, SIGTSTP);
+	(void)sigaddset(&r->signals, SIGWINCH);
 }
 
 static int lock_check(struct cli *c)

@@ -117,7 +117,9 @@ static int lock_serve(struct fsm_ctx *c, struct fsm_locks *l)
 				continue;
 			lock_remove(l, i);
 			lock_grant(c, l, &e, &granted);
-			err = fsm_session_adjust(c, e.session, 0, 1);
+			err = fsm_reclaim_revoke(c, l, &e, 0);
+			if (!err)
+				err = fsm_session_adjust(c, e.session, 0, 1);
 			c->fsm->lock_events++;
 			again = true;
 			break;
@@ -232,8 +234,8 @@ static int lock_save(struct fsm_ctx *c, struct fsm_locks *l)
 		   : fsm_record_put(c, STORE_LOCK, key, tally_buf_bytes(rec));
 }
 
-int fsm_lock_drop(
-    struct fsm_ctx *c, enum lock_kind kind, uint64_t ino, uint64_t session)
+int fsm_lock_drop(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
+    uint64_t session, uint32_t *reclaimable)
 {
 	struct fsm_locks *l;
 	int err = lock_load(c, kind, ino, &l);
@@ -242,12 +244,19 @@ int fsm_lock_drop(
 		return err;
 	if (!l->n)
 		return TALLY_ECORRUPT; /* the session lists this file */
-	for (uint32_t i = 0; i < l->n;)
-		if (l->v[i].session == session)
-			lock_remove(l, i);
-		else
+	for (uint32_t i = 0; !err && i < l->n;) {
+		if (l->v[i].session != session) {
 			i++;
-	err = lock_serve(c, l);
+			continue;
+		}
+		if (l->v[i].fence && *reclaimable) {
+			--*reclaimable;
+			err = fsm_reclaim_add(c, l, &l->v[i]);
+		}
+		lock_remove(l, i);
+	}
+	if (!err)
+		err = lock_serve(c, l);
 	return err ? err : lock_save(c, l);
 }
 
@@ -396,10 +405,11 @@ static int lock_put(struct fsm_ctx *c, const struct cmd *op,
     struct fsm_locks *l, struct lock_entry *e, bool now)
 {
 	struct lock_entry request = *e;
-	int err;
+	int err = 0;
 
 	if (now) {
 		lock_grant(c, l, &request, e);
+		err = fsm_reclaim_revoke(c, l, &request, op->version);
 	} else {
 		/* Conversion first releases the old lock; see flock(2). */
 		if (!(op->flags & CMD_F_POSIX))
@@ -407,7 +417,8 @@ static int lock_put(struct fsm_ctx *c, const struct cmd *op,
 		lock_insert(l, l->n, e);
 	}
 	/* A release or downgrade may have unblocked waiters. */
-	err = lock_serve(c, l);
+	if (!err)
+		err = lock_serve(c, l);
 	for (uint32_t i = 0; !err && !now && i < l->n; i++)
 		if (l->v[i].session == e->session && l->v[i].wait == e->wait)
 			*e = l->v[i];
@@ -451,6 +462,8 @@ static int lock_acquire(
 		return 0;
 	}
 	err = lock_check(c, l, &e, op, s.s.held, &now);
+	if (!err && op->version)
+		err = fsm_reclaim_check(c, l, &e, op->version);
 	if (!err && !ino)
 		err = lock_create(c, op, r, &l->ino);
 	if (!err && !op->session)

@@ -393,9 +393,22 @@ int fsm_session_adjust(
 int fsm_session_count_change(struct fsm_ctx *c, uint64_t id);
 int fsm_lock_count(
     struct fsm_ctx *c, int64_t sessions, int64_t locks, int64_t waits);
-/* Remove a session's grants and waits on one file. */
-int fsm_lock_drop(
-    struct fsm_ctx *c, enum lock_kind kind, uint64_t ino, uint64_t session);
+/* Remove a session's grants and waits on one file. Up to *reclaimable grants
+ * are recorded as expired, and subtracted from it. */
+int fsm_lock_drop(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
+    uint64_t session, uint32_t *reclaimable);
+/* Drop old expired grants, and return how many more may be recorded. */
+int fsm_reclaim_trim(struct fsm_ctx *c, uint32_t *out_left);
+/* Record a grant on l's file as expired. */
+int fsm_reclaim_add(struct fsm_ctx *c, const struct fsm_locks *l,
+    const struct lock_entry *grant);
+/* Return TALLY_ELOCKED unless an expired grant of session covers request. */
+int fsm_reclaim_check(struct fsm_ctx *c, const struct fsm_locks *l,
+    const struct lock_entry *request, uint64_t session);
+/* Remove the expired grants that a new one supersedes. session is the one from
+ * which it was reclaimed, or 0. */
+int fsm_reclaim_revoke(struct fsm_ctx *c, const struct fsm_locks *l,
+    const struct lock_entry *grant, uint64_t session);
 /* Return TALLY_EDEADLOCK if queuing the fcntl request would close a cycle. l
  * must match the stored record. */
 int fsm_lock_check_deadlock(struct fsm_ctx *c, const struct fsm_locks *l,

@@ -193,7 +193,8 @@ static int session_first_held(
 }
 
 /* Release the session's locks, granting them to waiters, and remove it. */
-static int session_end(struct fsm_ctx *c, uint64_t id, uint32_t tenant)
+static int session_end(
+    struct fsm_ctx *c, uint64_t id, uint32_t tenant, uint32_t reclaimable)
 {
 	uint8_t key[LOCK_SESSION_KEY_LEN];
 	enum lock_kind kind;
@@ -201,7 +202,7 @@ static int session_end(struct fsm_ctx *c, uint64_t id, uint32_t tenant)
 	int err;
 
 	while (!(err = session_first_held(c, id, &kind, &ino))) {
-		err = fsm_lock_drop(c, kind, ino, id);
+		err = fsm_lock_drop(c, kind, ino, id, &reclaimable);
 		if (err)
 			return err;
 	}
@@ -227,6 +228,7 @@ int fsm_op_session(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct fsm_session s;
+	uint32_t reclaimable = 0;
 	uint64_t id = 0;
 	int err;
 
@@ -254,5 +256,7 @@ int fsm_op_session(
 		return TALLY_ECOMPARE;
 	r->number = s.s.held;
 	r->has_number = true;
-	return session_end(c, op->session, s.s.tenant);
+	if (op->type == CMD_SESSION_EXPIRE && s.s.held)
+		err = fsm_reclaim_trim(c, &reclaimable);
+	return err ? err : session_end(c, op->session, s.s.tenant, reclaimable);
 }

@@ -19,7 +19,8 @@ enum {
 	CMD_VERSION = 7,
 	/* The same commands, but nodes may store split records and chunks. */
 	CMD_VERSION_APPEND = 8,
-	CMD_VERSION_HEADS = 9, /* adds CMD_HEADS */
+	CMD_VERSION_HEADS = 9,  /* adds CMD_HEADS */
+	CMD_VERSION_FILES = 10, /* entries have a generation */
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
 	CMD_ENTRY_HEAD_LEN = 40,

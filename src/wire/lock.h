@@ -19,6 +19,7 @@ enum {
 	LOCK_SESSION_KEY_LEN = 8,
 	LOCK_HELD_KEY_LEN = 17,
 	LOCK_KEY_LEN = 9,
+	LOCK_EXPIRED_TAG = 'x', /* first byte of such keys in STORE_USAGE */
 	LOCK_HEAD_LEN = 8,
 	LOCK_ENTRY_LEN = 56,
 };

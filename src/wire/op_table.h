@@ -386,6 +386,8 @@ OP(fs_lock,
     ARG(start, U64, 0, "first byte of an fcntl lock")
     ARG(end, U64, 0, "last byte; omit both to lock the whole file")
     ARG(pid, U64, 0, "process ID to report", .max = UINT32_MAX)
+    ARG(reclaim, U64, 0, "an expired session that held this lock; refuse "
+        "if a conflicting one was granted since", .min = 1)
     ARG(wait, U64, 0, "number of a queued request, unique in the session"),
     .routes = {V1 "fs/lock"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_SPACE | OP_INO | OP_GROWS,

@@ -38,6 +38,7 @@ dist_check_SCRIPTS += \
 	tests/fs/past.sh \
 	tests/fs/past_history.sh \
 	tests/fs/readme.sh \
+	tests/fs/reclaim.sh \
 	tests/fs/remote_changes.sh \
 	tests/fs/replaced.sh \
 	tests/fs/restart.sh \
@@ -70,6 +71,7 @@ EXTRA_DIST += \
 	tests/fs/lib.sh \
 	tests/fs/locks.py \
 	tests/fs/matrix_faults.py \
+	tests/fs/reclaim.py \
 	tests/fs/remote_changes.py \
 	tests/fs/replaced.py \
 	tests/fs/rules.py \

@@ -105,4 +105,30 @@ touch "$work/end"
 wait "$holder" || fail "the holder exited with $?"
 wait "$waiter" || fail "the waiter exited with $?"
 [ -e "$work/got" ] || fail "the command did not run"
+
+# --- The lock covers the command's whole process group.
+has_ended() { ! grep -qs '^State:.[^Z]' "/proc/$1/status"; }
+tally lock group -- sh -c "(sleep 0.2; tally lock -n group -- true || touch $work/held) &"
+[ -e "$work/held" ] || fail "the lock was released before a background process ended"
+for signal in TERM HUP KILL; do
+	rm -f "$work/pid"
+	tally lock "$signal" -- sh -c "sh -c 'echo \$\$ >$work/pid; exec sleep 600'; :" &
+	holder=$!
+	wait_for test -s "$work/pid"
+	kill "-$signal" "$holder"
+	wait "$holder" || :
+	[ "$signal" != KILL ] || wait_for has_ended "$(cat "$work/pid")"
+	has_ended "$(cat "$work/pid")" || fail "a process survived SIG$signal"
+done
+
+# --- The command can use the terminal, and its caller can afterwards.
+python3 - <<'END' || fail "the terminal was not handed over"
+import os, pty, signal
+signal.alarm(60)
+pid, fd = pty.fork()
+if not pid:
+    os.execlp("sh", "sh", "-c", "tally lock tty -- sh -c 'read a && exit $a'; a=$?; read b; exit $((a + b))")
+os.write(fd, b"3\n4\n")
+assert os.waitpid(pid, 0)[1] == 7 << 8
+END
 stop_daemon

@@ -234,6 +234,11 @@ static const char *audit_usage(
 
 	if (key.p[0] == SPLIT_TAG) /* verified by reading the entry */
 		return NULL;
+	if (key.p[0] == LOCK_EXPIRED_TAG)
+		return lock_entries_decode(
+			   value, &(struct lock_entry){0}, 1, &(uint32_t){0})
+			   ? "an expired grant is malformed"
+			   : NULL;
 	if (key.p[0] == 'h')
 		return query_heads(a->txn, &value) ? "the heads are malformed"
 						   : NULL;

@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The group gets the terminal only when it tries to use it, because other
+ * members of a pipeline may need it. Until then, the caller forwards the
+ * terminal's signals. */
+#include <config.h>
+
+#include "cli/process_group.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum { GUARD_POLL_MS = 50 };
+
+/* Receive the group's ID, and end the group at the end of the pipe. The guard
+ * is in neither group, so it survives a signal to either. */
+static _Noreturn void guard_main(int fd, unsigned kill_ms)
+{
+	pid_t id;
+	char end;
+
+	(void)setpgid(0, 0);
+	(void)dup2(fd, STDIN_FILENO);
+	closefrom(STDIN_FILENO + 1);
+	if (read(STDIN_FILENO, &id, sizeof(id)) != sizeof(id) ||
+	    read(STDIN_FILENO, &end, 1) != 0)
+		_exit(0);
+	(void)kill(-id, SIGTERM);
+	for (unsigned ms = 0; kill(-id, SIGCONT) == 0; ms += GUARD_POLL_MS) {
+		if (ms >= kill_ms) {
+			(void)kill(-id, SIGKILL);
+			break;
+		}
+		(void)poll(NULL, 0, GUARD_POLL_MS);
+	}
+	_exit(0);
+}
+
+static _Noreturn void command_main(
+    char **argv, const sigset_t *blocked, int guard_fd, pid_t parent)
+{
+	const pid_t id = getpid();
+
+	(void)sigprocmask(SIG_UNBLOCK, blocked, NULL);
+	(void)prctl(PR_SET_PDEATHSIG, SIGTERM); /* if the guard is killed too */
+	if (setpgid(0, 0) || getppid() != parent ||
+	    write(guard_fd, &id, sizeof(id)) != sizeof(id))
+		_exit(PROCESS_GROUP_NO_EXEC);
+	(void)execvp(argv[0], argv);
+	(void)fprintf(stderr, "tally: %s: %s\n", argv[0], strerror(errno));
+	_exit(PROCESS_GROUP_NO_EXEC);
+}
+
+static void dismiss_guard(struct process_group *g)
+{
+	if (g->guard > 0 && kill(g->guard, SIGKILL) == 0)
+		(void)waitpid(g->guard, NULL, 0);
+	(void)close(g->guard_fd);
+}
+
+int process_group_start(struct process_group *g, char **argv,
+    const sigset_t *blocked, unsigned kill_ms)
+{
+	const pid_t parent = getpid();
+	int fds[2], error;
+
+	/* An orphan that has ended stays in the group until it is collected. */
+	if (prctl(PR_SET_CHILD_SUBREAPER, 1) || pipe2(fds, O_CLOEXEC))
+		return errno;
+	*g = (struct process_group){.guard_fd = fds[1], .guard = fork()};
+	if (g->guard == 0) {
+		(void)close(fds[1]);
+		guard_main(fds[0], kill_ms);
+	}
+	g->id = g->guard < 0 ? -1 : fork();
+	if (g->id == 0)
+		command_main(argv, blocked, fds[1], parent);
+	error = errno;
+	(void)close(fds[0]);
+	if (g->id < 0) {
+		dismiss_guard(g);
+		return error;
+	}
+	(void)setpgid(g->id, g->id);
+	g->terminal = open("/dev/tty", O_RDWR | O_CLOEXEC);
+	(void)signal(SIGTTOU, SIG_IGN); /* this may be in the background now */
+	return 0;
+}
+
+void process_group_signal(const struct process_group *g, int sig)
+{
+	(void)kill(-g->id, sig);
+	if (sig != SIGWINCH)
+		(void)kill(-g->id, SIGCONT);
+}
+
+static bool move_terminal(const struct process_group *g, pid_t from, pid_t to)
+{
+	return tcgetpgrp(g->terminal) == from && !tcsetpgrp(g->terminal, to);
+}
+
+/* Have the shell see the job as stopped, along with the rest of "who". */
+static void stop_job(const struct process_group *g, pid_t who)
+{
+	sigset_t stop, old;
+
+	(void)move_terminal(g, g->id, getpgrp());
+	(void)sigemptyset(&stop);
+	(void)sigaddset(&stop, SIGTSTP);
+	(void)kill(who, SIGTSTP);
+	(void)sigprocmask(SIG_UNBLOCK, &stop, &old);
+	(void)sigprocmask(SIG_SETMASK, &old, NULL);
+}
+
+void process_group_suspend(struct process_group *g)
+{
+	(void)kill(-g->id, SIGSTOP);
+	stop_job(g, getpid());
+	(void)kill(-g->id, SIGCONT);
+}
+
+static void on_stopped(const struct process_group *g, int sig)
+{
+	const pid_t owner = tcgetpgrp(g->terminal);
+
+	if (sig == SIGSTOP || owner < 0)
+		return;
+	if (sig == SIGTSTP || (owner != g->id && owner != getpgrp()))
+		stop_job(g, 0);
+	if (sig != SIGTSTP)
+		(void)move_terminal(g, getpgrp(), g->id);
+	/* In an orphaned background job, it would only stop again. */
+	if (sig == SIGTSTP || tcgetpgrp(g->terminal) == g->id)
+		(void)kill(-g->id, SIGCONT);
+}
+
+bool process_group_poll(struct process_group *g)
+{
+	int status;
+	pid_t pid;
+
+	while ((pid = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0) {
+		if (WIFSTOPPED(status) && getpgid(pid) == g->id)
+			on_stopped(g, WSTOPSIG(status));
+		else if (!WIFSTOPPED(status) && pid == g->id)
+			g->status = status;
+		else if (!WIFSTOPPED(status) && pid == g->guard)
+			g->guard = 0;
+	}
+	/* The command itself may have moved to another group. */
+	if (kill(-g->id, 0) == 0 || errno == EPERM ||
+	    waitid(P_PID, (id_t)g->id, &(siginfo_t){0},
+		WEXITED | WNOHANG | WNOWAIT) == 0)
+		return true;
+	dismiss_guard(g);
+	(void)move_terminal(g, g->id, getpgrp());
+	if (g->terminal >= 0)
+		(void)close(g->terminal);
+	return false;
+}

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * A command that runs in a process group of its own, so that everything it
+ * starts can be signalled and waited for. Single-threaded use only.
+ */
+#ifndef TALLY_CLI_PROCESS_GROUP_H
+#define TALLY_CLI_PROCESS_GROUP_H
+
+#include <signal.h>
+#include <stdbool.h>
+#include <sys/types.h>
+
+enum { PROCESS_GROUP_NO_EXEC = 127 }; /* exit status, as in sh(1) */
+
+struct process_group {
+	pid_t id;    /* also the command's process ID */
+	pid_t guard; /* ends the group if this process dies */
+	int guard_fd;
+	int terminal; /* -1 if there is none */
+	int status;   /* of the command, as from waitpid(2) */
+};
+
+/* Run argv with the signals in "blocked" unblocked. If this process dies, the
+ * group receives SIGTERM, and SIGKILL after kill_ms. Returns 0 or an errno. */
+int process_group_start(struct process_group *g, char **argv,
+    const sigset_t *blocked, unsigned kill_ms);
+/* Send a signal to every process, including those that are stopped. */
+void process_group_signal(const struct process_group *g, int sig);
+/* Stop the group and this process, until this one is continued. */
+void process_group_suspend(struct process_group *g);
+/* Collect the processes that have ended, and return true if any is left. Call
+ * this after SIGCHLD, and now and then, until it returns false. */
+bool process_group_poll(struct process_group *g);
+
+#endif

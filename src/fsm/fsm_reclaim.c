@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The grants of sessions whose lease has expired. They block nothing, but their
+ * holder can reclaim them, as in NFSv4 (RFC 7530, section 9.6.3.1).
+ *
+ * Invariant: while an expired grant is recorded, no conflicting lock has been
+ * granted since its session ended. Every grant therefore removes the records
+ * that it conflicts with. Dropping a record is always safe, so their number and
+ * age are simply limited. */
+#include <config.h>
+
+#include "fsm/fsm_priv.h"
+
+#include <string.h>
+
+#include "base/clock.h"
+
+enum {
+	EXPIRED_FILE_LEN = 1 + LOCK_KEY_LEN,
+	EXPIRED_KEY_LEN = EXPIRED_FILE_LEN + 3 * 8,
+	EXPIRED_MAX = 16384,
+	EXPIRED_AGE_MAX_S = 7 * 86400,
+};
+
+struct expired_scan {
+	const struct lock_entry *request;
+	uint64_t session; /* that the request reclaims from, or 0 */
+	int64_t now_ns;
+	uint32_t count;
+};
+
+/* Returns true to remove the record. e->fence is the time of the expiry. */
+typedef bool expired_fn(const struct lock_entry *e, struct expired_scan *s);
+
+static struct tally_bytes file_prefix(
+    uint8_t buf[EXPIRED_FILE_LEN], const struct fsm_locks *l)
+{
+	buf[0] = LOCK_EXPIRED_TAG;
+	(void)lock_key(buf + 1, l->kind, l->ino);
+	return tally_bytes(buf, EXPIRED_FILE_LEN);
+}
+
+static int expired_each(struct fsm_ctx *c, struct tally_bytes prefix,
+    expired_fn *visit, struct expired_scan *s)
+{
+	struct tally_bytes key, value;
+	struct store_iter *it;
+	int err = store_iter_open(c->txn, STORE_USAGE, &it);
+
+	if (err)
+		return err;
+	err = store_iter_seek(it, prefix, &key, &value);
+	while (!err && tally_bytes_starts(key, prefix)) {
+		uint8_t at[EXPIRED_KEY_LEN];
+		struct lock_entry e;
+		uint32_t n;
+
+		err = key.len == sizeof(at)
+			  ? lock_entries_decode(value, &e, 1, &n)
+			  : TALLY_ECORRUPT;
+		if (err)
+			break;
+		if (!visit(&e, s)) {
+			err = store_iter_next(it, &key, &value);
+			continue;
+		}
+		memcpy(at, key.p, sizeof(at));
+		c->fsm->meter.writes += EFFECT_DEL_BYTES;
+		err = store_iter_del(it);
+		if (!err)
+			err = store_iter_seek(
+			    it, tally_bytes(at, sizeof(at)), &key, &value);
+	}
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+static bool is_too_old(const struct lock_entry *e, struct expired_scan *s)
+{
+	const bool is_old = (int64_t)e->fence / NS_PER_S + EXPIRED_AGE_MAX_S <
+			    s->now_ns / NS_PER_S;
+
+	s->count += !is_old;
+	return is_old;
+}
+
+int fsm_reclaim_trim(struct fsm_ctx *c, uint32_t *out_left)
+{
+	static const uint8_t tag = LOCK_EXPIRED_TAG;
+	struct expired_scan s = {.now_ns = c->now_ns};
+	int err;
+
+	*out_left = 0;
+	if (fsm_log_format(store_state(c->txn)) < CMD_VERSION_FILES)
+		return 0;
+	err = expired_each(c, tally_bytes(&tag, 1), is_too_old, &s);
+	if (s.count < EXPIRED_MAX)
+		*out_left = EXPIRED_MAX - s.count;
+	return err;
+}
+
+int fsm_reclaim_add(struct fsm_ctx *c, const struct fsm_locks *l,
+    const struct lock_entry *grant)
+{
+	struct tally_buf *rec = &c->fsm->record;
+	struct lock_entry e = *grant;
+	uint8_t key[EXPIRED_KEY_LEN];
+
+	(void)file_prefix(key, l);
+	put_be64(key + EXPIRED_FILE_LEN, e.session);
+	put_be64(key + EXPIRED_FILE_LEN + 8, e.owner);
+	put_be64(key + EXPIRED_FILE_LEN + 16, e.start);
+	e.fence = fsm_fence(c);
+	tally_buf_reset(rec);
+	lock_entries_encode(&e, 1, rec);
+	return rec->err
+		   ? TALLY_ENOMEM
+		   : fsm_record_put(c, STORE_USAGE,
+			 tally_bytes(key, sizeof(key)), tally_buf_bytes(rec));
+}
+
+static bool count_covering(const struct lock_entry *e, struct expired_scan *s)
+{
+	const struct lock_entry *rq = s->request;
+
+	s->count += e->session == s->session && e->owner == rq->owner &&
+		    e->type == rq->type && e->start <= rq->start &&
+		    e->end >= rq->end;
+	return false;
+}
+
+int fsm_reclaim_check(struct fsm_ctx *c, const struct fsm_locks *l,
+    const struct lock_entry *request, uint64_t session)
+{
+	struct expired_scan s = {.request = request, .session = session};
+	uint8_t buf[EXPIRED_FILE_LEN];
+	int err = expired_each(c, file_prefix(buf, l), count_covering, &s);
+
+	return err || s.count ? err : TALLY_ELOCKED;
+}
+
+/* A holder may reclaim a range in parts, so the record stays for the others. */
+static bool is_superseded(const struct lock_entry *e, struct expired_scan *s)
+{
+	const struct lock_entry *rq = s->request;
+
+	if (e->session != s->session || e->owner != rq->owner)
+		return lock_conflicts(e, rq);
+	return rq->start <= e->start && rq->end >= e->end;
+}
+
+int fsm_reclaim_revoke(struct fsm_ctx *c, const struct fsm_locks *l,
+    const struct lock_entry *grant, uint64_t session)
+{
+	struct expired_scan s = {.request = grant, .session = session};
+	uint8_t buf[EXPIRED_FILE_LEN];
+
+	return expired_each(c, file_prefix(buf, l), is_superseded, &s);
+}
