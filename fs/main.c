@@ -68,6 +68,7 @@ static int fs_init(
 	    .gid = getegid(),
 	    .began_ns = tally_clock_real_ns(),
 	    .no_open = opts->no_open,
+	    .maps_shared = opts->shared_mmap || opts->read_only,
 	    .has_tenant = opts->tenant && strcmp(opts->tenant, "default") != 0,
 	    .invalidate = ops_invalidate,
 	    .note_error = ctl_note};
@@ -268,7 +269,8 @@ static int run_mounted(struct fuse_session *se, struct fs *fs,
 {
 	int err = TALLY_EIO;
 
-	if (channel_start(se) == 0 && fuse_daemonize(opts->foreground) == 0) {
+	if (channel_start(se, fs->maps_shared) == 0 &&
+	    fuse_daemonize(opts->foreground) == 0) {
 		if (log_fd >= 0) {
 			(void)dup2(log_fd, STDERR_FILENO);
 			(void)close(log_fd);

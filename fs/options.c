@@ -42,6 +42,11 @@ static const struct fuse_opt options_table[] = {
     OPT("umask=%s", umask),
     OPT("lease=%s", lease),
     OPT("noopen", no_open),
+    OPT("shared_mmap", shared_mmap),
+    OPT("ro", read_only),
+    {"rw", offsetof(struct options, read_only), 0},
+    KEY("ro", FUSE_OPT_KEY_KEEP),
+    KEY("rw", FUSE_OPT_KEY_KEEP),
     OPT("-f", foreground),
     KEY("-h", OPTIONS_HELP),
     KEY("--help", OPTIONS_HELP),
@@ -82,6 +87,8 @@ static const char options_help[] =
     "  -o ro                 mount read-only\n"
     "  -o noopen             mount only keys/, read-only, for the fastest "
     "reads\n"
+    "  -o shared_mmap        allow writable shared mappings; safe on one host "
+    "only\n"
     "  -o allow_other        admit all users, subject to the file modes\n"
     "  -o uid=U,gid=G        show this owner and group for every file\n"
     "  -o umask=MODE         hide these permission bits\n"

@@ -23,6 +23,8 @@ struct options {
 	char *lease;
 	int foreground;
 	int no_open;
+	int shared_mmap;
+	int read_only;
 
 	bool linearizable;
 	bool coherent; /* caching is enabled */

@@ -50,9 +50,10 @@ struct fs {
 	uint32_t gid;
 	tally_nsec began_ns;
 	dev_t device;
-	bool has_tenant;            /* a tenant other than the default */
-	bool no_open;               /* -o noopen */
-	_Atomic uint64_t grants;    /* number of locks granted so far */
+	bool has_tenant;         /* a tenant other than the default */
+	bool no_open;            /* -o noopen */
+	bool maps_shared;        /* MAP_SHARED is allowed on direct_io files */
+	_Atomic uint64_t grants; /* number of locks granted so far */
 	_Atomic uint64_t rollbacks; /* see invalidator_check_history() */
 
 	/* Make the kernel drop the cached attributes of a node ID, and with

@@ -223,10 +223,13 @@ void ops_done(struct ops_call *o, const char *what, const char *name, int err)
 
 static void ops_init(void *userdata, struct fuse_conn_info *conn)
 {
-	(void)userdata;
+	const struct fs *fs = userdata;
+
+	(void)fs;
 	conn->want &= ~(unsigned)FUSE_CAP_HANDLE_KILLPRIV;
 #ifdef FUSE_CAP_DIRECT_IO_ALLOW_MMAP /* otherwise channel.c requests it */
-	conn->want |= conn->capable & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
+	if (fs->maps_shared)
+		conn->want |= conn->capable & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
 #endif
 	if (!(conn->capable & FUSE_CAP_ATOMIC_O_TRUNC))
 		tally_log(TALLY_LOG_WARN,

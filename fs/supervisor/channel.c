@@ -48,6 +48,7 @@ enum {
 
 /* The unanswered INIT, if the kernel offers CHANNEL_MMAP; otherwise 0. */
 static _Atomic uint64_t channel_init;
+static uint32_t channel_flags2; /* to add to that reply */
 /* Held by the one thread that waits for the next request. */
 static pthread_mutex_t channel_turn = PTHREAD_MUTEX_INITIALIZER;
 static unsigned channel_misses; /* protected by channel_turn */
@@ -125,8 +126,7 @@ static void channel_add_flags(const struct iovec *v)
 {
 	uint8_t *p = v[1].iov_base;
 	uint32_t flags = channel_u32(p + CHANNEL_OUT_FLAGS) | CHANNEL_EXT;
-	uint32_t flags2 = channel_u32(p + CHANNEL_OUT_FLAGS2) | CHANNEL_MMAP |
-			  CHANNEL_NO_EXPORT;
+	uint32_t flags2 = channel_u32(p + CHANNEL_OUT_FLAGS2) | channel_flags2;
 
 	memcpy(p + CHANNEL_OUT_FLAGS, &flags, sizeof(flags));
 	memcpy(p + CHANNEL_OUT_FLAGS2, &flags2, sizeof(flags2));
@@ -149,12 +149,13 @@ static ssize_t channel_writev(
 	return writev(supervisor_device(fd, mine), v, count);
 }
 
-int channel_start(struct fuse_session *se)
+int channel_start(struct fuse_session *se, bool maps_shared)
 {
 	static const struct fuse_custom_io io = {
 	    .writev = channel_writev, .read = channel_read};
 	int rc = fuse_session_custom_io(se, &io, fuse_session_fd(se));
 
+	channel_flags2 = CHANNEL_NO_EXPORT | (maps_shared ? CHANNEL_MMAP : 0);
 	/* Custom I/O is a build option from libfuse 3.18. */
 	if (rc != -ENOTSUP)
 		return rc;

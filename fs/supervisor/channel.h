@@ -1,16 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Intercepts libfuse's I/O on /dev/fuse. This lets the supervisor see requests,
- * and enables FUSE_DIRECT_IO_ALLOW_MMAP (Linux 6.6), which libfuse supports
+ * and can enable FUSE_DIRECT_IO_ALLOW_MMAP (Linux 6.6), which libfuse supports
  * only from 3.17. Without it, MAP_SHARED fails with ENODEV on direct_io files.
+ * That is the only way to refuse a mapping, because mmap(2) sends no request.
  */
 #ifndef TALLY_FS_SUPERVISOR_CHANNEL_H
 #define TALLY_FS_SUPERVISOR_CHANNEL_H
 
 #define FUSE_USE_VERSION 312
 #include <fuse_lowlevel.h>
+#include <stdbool.h>
 
 /* Call after fuse_session_mount(). Returns 0 or a negative errno. */
-int channel_start(struct fuse_session *se);
+int channel_start(struct fuse_session *se, bool maps_shared);
 
 #endif

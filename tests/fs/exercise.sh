@@ -6,7 +6,7 @@ set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
 start_daemon "$work/node"
-start_mount mnt
+start_mount mnt -o shared_mmap
 k=$mnt/keys
 b=$mnt/blobs
 quietly() { # NAME COMMAND...

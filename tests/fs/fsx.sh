@@ -5,7 +5,7 @@ set -eu
 . "${top_srcdir:?}/tests/fs/lib.sh"
 
 start_daemon "$work/node"
-start_mount mnt
+start_mount mnt -o shared_mmap
 run_python fsx.py "$mnt/keys/file"
 TEST_STEPS=${TEST_STEPS:-400} run_python fsx.py "$mnt/blobs/file"
 if [ -z "$CAN_MAP" ]; then

@@ -26,6 +26,7 @@ dist_check_SCRIPTS += \
 	tests/fs/keyfile.sh \
 	tests/fs/locks.sh \
 	tests/fs/logs.sh \
+	tests/fs/mappings.sh \
 	tests/fs/matrix_faults.sh \
 	tests/fs/matrix_readers.sh \
 	tests/fs/matrix_writers.sh \

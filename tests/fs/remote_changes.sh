@@ -7,7 +7,7 @@ set -eu
 
 start_daemon "$work/d"
 chmod 711 "$work" # some tests switch to another user
-start_mount here -o allow_other
+start_mount here -o allow_other,shared_mmap
 here=$mnt
-start_mount there
+start_mount there -o shared_mmap
 run_python remote_changes.py "$here" "$mnt"
