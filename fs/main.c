@@ -31,6 +31,7 @@
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/invalidation_map.h"
 #include "fs/util/retry.h"
+#include "fs/util/tree.h"
 #include "fs/virtual/ctl.h"
 #include "fs/virtual/render.h"
 #include "fs/virtual/virtual.h"
@@ -79,6 +80,9 @@ static int fs_init(
 	(void)snprintf(holder, sizeof(holder), "%s:%s", host, opts->mountpoint);
 	fs->cache = opts->coherent ? invalidation_map_new() : NULL;
 	fs->inodes = inode_table_new(ops_select);
+	if (opts->subdir_space)
+		inode_table_set_root(
+		    fs->inodes, opts->subdir_space, opts->subdir_path);
 	fs->content = content_cache_new(fs->inodes, CONTENT_CACHE_BYTES);
 	fs->writeback = writeback_new(fs);
 	fs->retries = retry_table_new();
@@ -111,8 +115,10 @@ static void fs_fini(struct fs *fs)
 /* --- checks before mounting */
 
 /* Mounting does not need the daemon, but a mistyped source or key deserves a
- * warning. This uses its own connection, because workers must not share one. */
-static void check_daemon(const struct options *opts)
+ * warning. This uses its own connection, because workers must not share one.
+ * Returns false if -o subdir is known not to name a directory. */
+static bool check_daemon(
+    const struct options *opts, const struct remote_at *root)
 {
 	struct remote_ask ask = {.target = "/healthz",
 	    .deadline_ms = REMOTE_QUICK_MS / 2,
@@ -121,10 +127,11 @@ static void check_daemon(const struct options *opts)
 	struct tally_attr attr;
 	struct tally_buf body;
 	struct remote *r;
+	bool is_missing = false;
 	int err;
 
 	if (connect_remote(opts, &r, &c.msg))
-		return; /* fs_init() has succeeded with the same options */
+		return true; /* fs_init() has succeeded with the same options */
 	tally_buf_init(&body, 4096);
 	if (remote_get(r, &c, &ask, &body)) {
 		(void)fprintf(stderr,
@@ -133,7 +140,10 @@ static void check_daemon(const struct options *opts)
 		    opts->source, c.msg.text);
 	} else {
 		c.only_looks = true;
-		err = remote_stat(r, &c, &(struct remote_at){0}, &attr);
+		err = remote_stat(r, &c, root, &attr);
+		is_missing = *root->path && (err ? err == TALLY_ENOTFOUND ||
+							err == TALLY_ENOTDIR
+						 : attr.kind != TALLY_KIND_DIR);
 		if (err == TALLY_EAUTH || err == TALLY_EPERM)
 			(void)fprintf(stderr,
 			    "tallyfs: %s denies this mount access: %s\n",
@@ -141,6 +151,24 @@ static void check_daemon(const struct options *opts)
 	}
 	tally_buf_fini(&body);
 	remote_free(r);
+	return !is_missing;
+}
+
+/* A mount that is continued has open files, and so is not refused. */
+static bool check_source(
+    struct fs *fs, const struct options *opts, bool is_inherited)
+{
+	struct inode *n = inode_get(fs->inodes, INODE_ROOT);
+	struct remote_at root;
+	int err = inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &root);
+
+	inode_put(fs->inodes, n);
+	if (err || check_daemon(opts, &root) || is_inherited)
+		return true;
+	(void)fprintf(stderr,
+	    "tallyfs: subdir %s/%s is not a directory; create it first\n",
+	    tree_name(opts->subdir_space), root.path);
+	return false;
 }
 
 /* If a tallyfs is mounted on path, return its source in buf; otherwise NULL. */
@@ -217,7 +245,8 @@ static int serve(
 		    F_STR("source", opts->source),
 		    F_STR("mountpoint", opts->mountpoint), F_END);
 	}
-	if (fs->cache) {
+	if (fs->cache &&
+	    (!opts->subdir_space || opts->subdir_space->kind == TREE_KEYS)) {
 		invalidator = invalidator_new(fs);
 		invalidator_start(invalidator);
 	}
@@ -315,10 +344,10 @@ static int run(struct fs *fs, struct options *opts, int inherited_fd)
 		return opts->usage_status;
 	ops_set_session(se);
 	if (fuse_set_signal_handlers(se) == 0) {
-		check_daemon(opts);
 		(void)snprintf(
 		    device, sizeof(device), "/dev/fd/%d", inherited_fd);
-		if (fuse_session_mount(
+		if (check_source(fs, opts, inherited_fd >= 0) &&
+		    fuse_session_mount(
 			se, inherited_fd < 0 ? opts->mountpoint : device) == 0)
 			err = run_mounted(se, fs, opts, inherited_fd, log_fd);
 		fuse_remove_signal_handlers(se);

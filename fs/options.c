@@ -16,6 +16,8 @@
 #include "base/duration.h"
 #include "base/mem.h"
 #include "fs/lock/lock.h"
+#include "fs/util/tree.h"
+#include "wire/path.h"
 
 enum { OPTIONS_HELP = 1, OPTIONS_VERSION };
 
@@ -41,6 +43,7 @@ static const struct fuse_opt options_table[] = {
     OPT("gid=%s", gid),
     OPT("umask=%s", umask),
     OPT("lease=%s", lease),
+    OPT("subdir=%s", subdir),
     OPT("noopen", no_open),
     OPT("shared_mmap", shared_mmap),
     OPT("ro", read_only),
@@ -77,6 +80,7 @@ static const char options_help[] =
     "  -V, --version         show the version\n"
     "\n"
     "  -o tenant=NAME        tenant to mount (default: default)\n"
+    "  -o subdir=PATH        mount only this directory, such as keys/app\n"
     "  -o keyfile=FILE       file that contains an API key\n"
     "  -o ca=FILE            CA certificate for an https:// source\n"
     "  -o consistency=local  read from this node, after own writes (default)\n"
@@ -260,6 +264,34 @@ static int options_lease(struct options *o)
 	return 0;
 }
 
+/* Split o->subdir into its namespace and the path. */
+static int options_subdir(struct options *o)
+{
+	const struct tree_row *row;
+	char *space, *path;
+
+	if (!o->subdir)
+		return 0;
+	space = o->subdir + strspn(o->subdir, "/");
+	space[tally_path_trim(tally_bytes_str(space)).len] = '\0';
+	path = space + strcspn(space, "/");
+	if (*path)
+		*path++ = '\0';
+	row = tree_child(tree_root(), space);
+	if (!row || (row->kind != TREE_KEYS && row->kind != TREE_CACHE &&
+			row->kind != TREE_BLOBS))
+		return options_bad(
+		    "subdir begins with keys, cache or blobs, not \"", space,
+		    "\"");
+	if (*path && tally_path_check(tally_bytes_str(path)))
+		return options_bad("subdir has an invalid path: ", path, "");
+	if (o->no_open && row->kind != TREE_KEYS)
+		return options_bad("noopen needs a subdir in keys", NULL, "");
+	o->subdir_space = row;
+	o->subdir_path = path;
+	return 0;
+}
+
 static int options_choices(struct options *o)
 {
 	if (o->consistency && strcmp(o->consistency, "linearizable") == 0)
@@ -316,6 +348,8 @@ static int options_complete(struct options *o)
 	if (!err)
 		err = options_lease(o);
 	if (!err)
+		err = options_subdir(o);
+	if (!err)
 		err = options_choices(o);
 	if (err)
 		return err;
@@ -371,7 +405,7 @@ void options_fini(struct options *o)
 {
 	char **all[] = {&o->source, &o->mountpoint, &o->tenant, &o->keyfile,
 	    &o->ca, &o->consistency, &o->cache, &o->log, &o->uid, &o->gid,
-	    &o->umask, &o->lease};
+	    &o->umask, &o->lease, &o->subdir};
 
 	for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
 		options_replace(all[i], NULL);

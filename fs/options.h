@@ -21,6 +21,7 @@ struct options {
 	char *gid;
 	char *umask;
 	char *lease;
+	char *subdir;
 	int foreground;
 	int no_open;
 	int shared_mmap;
@@ -29,6 +30,8 @@ struct options {
 	bool linearizable;
 	bool coherent; /* caching is enabled */
 	unsigned lease_s;
+	const struct tree_row *subdir_space; /* NULL without -o subdir */
+	const char *subdir_path; /* within that namespace; may be empty */
 	struct fs_show show;
 	struct fuse_args fuse; /* the remaining options, for libfuse */
 	bool done;             /* --help, --version or a fake mount */

@@ -24,6 +24,7 @@ struct inode_table {
 	pthread_mutex_t lock;
 	inode_select_fn *select;
 	struct inode *root;
+	const char *root_path;
 	struct inode **slots[INODE_INDEXES];
 	size_t nslots;
 	size_t count;
@@ -269,12 +270,35 @@ struct inode_table *inode_table_new(inode_select_fn *select)
 
 	(void)pthread_mutex_init(&t->lock, NULL);
 	t->select = select;
+	t->root_path = "";
 	t->next_id = INODE_PRIVATE + FIXED_IDS;
 	list_init(&t->pending);
 	t->root = inode_new(
 	    t, INODE_ROOT, tree_root(), SPACE_VIRTUAL, TALLY_KIND_DIR);
 	t->root->refs = 1;
 	return t;
+}
+
+static enum inode_space space_of(const struct tree_row *row)
+{
+	return row->kind == TREE_KEYS    ? SPACE_KEYS
+	       : row->kind == TREE_CACHE ? SPACE_CACHE
+	       : row->kind == TREE_BLOBS ? SPACE_BLOBS
+					 : SPACE_VIRTUAL;
+}
+
+void inode_table_set_root(
+    struct inode_table *t, const struct tree_row *space, const char *path)
+{
+	t->root->row = space;
+	t->root->space = space_of(space);
+	t->root->ops = t->select(t->root);
+	t->root_path = path;
+}
+
+const char *inode_root_path(const struct inode_table *t)
+{
+	return t->root_path;
 }
 
 void inode_table_free(struct inode_table *t)
@@ -354,11 +378,15 @@ struct inode *inode_nearest(
 	char copy[TALLY_PATH_MAX + 1], *rest = NULL, *name;
 	struct inode *n, *next;
 
+	*out_exact = false;
+	if (!tally_path_within(path, tally_bytes_str(t->root_path)))
+		return NULL;
 	(void)snprintf(copy, sizeof(copy), "%.*s", (int)path.len,
 	    path.len ? (const char *)path.p : "");
 	table_lock(t);
-	n = find_name(t, t->root, "keys");
-	name = strtok_r(copy, "/", &rest);
+	n = t->root->space == SPACE_KEYS ? t->root
+					 : find_name(t, t->root, "keys");
+	name = strtok_r(copy + strlen(t->root_path), "/", &rest);
 	while (n && name && (next = find_name(t, n, name))) {
 		n = next;
 		name = strtok_r(NULL, "/", &rest);
@@ -507,17 +535,12 @@ static struct inode *enter_row(
     struct inode_table *t, const struct inode_where *w)
 {
 	struct inode *n = find_name(t, w->parent, w->name);
-	enum tree_kind kind = w->row->kind;
 
 	if (n && !n->is_detached && !(w->is_unshared && n->opens))
 		return n;
 	return inode_new(t,
 	    choose_id(t, strchr(w->row->path, '*') ? 0 : tree_id(w->row)),
-	    w->row,
-	    kind == TREE_KEYS    ? SPACE_KEYS
-	    : kind == TREE_CACHE ? SPACE_CACHE
-	    : kind == TREE_BLOBS ? SPACE_BLOBS
-				 : SPACE_VIRTUAL,
+	    w->row, space_of(w->row),
 	    w->kind               ? w->kind
 	    : tree_is_dir(w->row) ? TALLY_KIND_DIR
 				  : TALLY_KIND_FILE);
@@ -704,13 +727,13 @@ void inode_each_pending(struct inode_table *t, const struct inode *dir,
 	table_unlock(t);
 }
 
-/* Insert a component before path[*start]. */
+/* Insert one or more components before path[*start]. */
 static int prepend(
     char path[TALLY_PATH_MAX + 1], size_t *start, const char *name)
 {
 	size_t len = strlen(name), slash = *start < TALLY_PATH_MAX;
 
-	if (len > TALLY_NAME_MAX || len + slash > *start)
+	if (strcspn(name, "/") > TALLY_NAME_MAX || len + slash > *start)
 		return TALLY_ENAMETOOLONG;
 	if (slash)
 		path[--*start] = '/';
@@ -741,6 +764,8 @@ int inode_address(struct inode_table *t, const struct inode *n,
 		}
 	}
 	table_unlock(t);
+	if (!err && !out->at && *t->root_path)
+		err = prepend(out->path, &start, t->root_path);
 	memmove(out->path, out->path + start, sizeof(out->path) - start);
 	return err;
 }

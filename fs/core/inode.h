@@ -144,6 +144,12 @@ typedef const struct inode_ops *inode_select_fn(const struct inode *n);
 
 struct inode_table *inode_table_new(inode_select_fn *select);
 void inode_table_free(struct inode_table *t);
+/* Make the root the directory at path in a namespace (-o subdir), before the
+ * table is used. It is always addressed by that path, which is not copied. */
+void inode_table_set_root(
+    struct inode_table *t, const struct tree_row *space, const char *path);
+/* Return that path; it is empty by default. */
+const char *inode_root_path(const struct inode_table *t);
 /* Load the recovery records of a crashed worker, before serving requests. */
 void inode_table_restore(struct inode_table *t);
 /* After a rollback of the store, forget all inode numbers. Directories are
@@ -161,7 +167,8 @@ struct inode *inode_by_ino(struct inode_table *t, uint64_t ino);
 struct inode *inode_child(
     struct inode_table *t, const struct inode *dir, const char *name);
 struct inode *inode_parent(struct inode_table *t, const struct inode *n);
-/* Return the inode at a path in keys/, or else its deepest known ancestor. */
+/* Return the inode at a path in keys/, or else its deepest known ancestor.
+ * Returns NULL for a path outside the mount. */
 struct inode *inode_nearest(
     struct inode_table *t, struct tally_bytes path, bool *out_exact);
 struct inode *inode_ref(struct inode_table *t, struct inode *n);

@@ -5,7 +5,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
@@ -125,6 +124,17 @@ static bool apply_move(struct invalidator *f, const struct tally_event *e,
 	return is_dir;
 }
 
+/* Return true if e puts another directory, or none, at the mount's root. */
+static bool moves_root(const struct invalidator *f, const struct tally_event *e)
+{
+	struct tally_bytes root =
+	    tally_bytes_str(inode_root_path(f->fs->inodes));
+
+	return e->kind == TALLY_EVENT_RENAME &&
+	       (tally_path_within(root, e->path) ||
+		   tally_path_within(root, e->from));
+}
+
 static void apply_change(struct invalidator *f, const struct tally_event *e)
 {
 	/* Version 1 of an attribute change makes a directory explicit. */
@@ -134,7 +144,10 @@ static void apply_change(struct invalidator *f, const struct tally_event *e)
 	apply_path(f, e->path, is_name);
 	if (e->kind == TALLY_EVENT_RENAME) {
 		apply_path(f, e->from, true);
-		if (apply_move(f, e, e->from)) { /* all paths below it change */
+		if (moves_root(f, e))
+			inode_each(f->fs->inodes, detach, f);
+		/* All paths below a directory change. */
+		if (apply_move(f, e, e->from) || moves_root(f, e)) {
 			invalidation_map_raise(f->fs->cache, e->revision);
 			f->revision = UINT64_MAX;
 			inode_each(f->fs->inodes, recall, f);
@@ -215,21 +228,28 @@ static int on_input(struct tally_bytes part, void *arg)
 
 static int follow(struct invalidator *f)
 {
-	char target[128], from[32] = "";
+	struct tally_buf target;
+	int err;
 
 	invalidator_check_history(f->fs);
 	f->has_position &= f->rollbacks == f->fs->rollbacks;
 	f->rollbacks = f->fs->rollbacks;
+	tally_buf_init(&target, SIZE_MAX);
+	tally_buf_str(&target, "/db/api/v1/watch");
+	/* Without a final slash, this includes the root's own attributes. */
+	tally_target_add(
+	    &target, "prefix", tally_bytes_str(inode_root_path(f->fs->inodes)));
+	tally_buf_printf(&target, "&early=1&progress=%d", PROGRESS_MS);
 	if (f->has_position)
-		(void)snprintf(
-		    from, sizeof(from), "&from=%" PRIu64, f->position);
-	(void)snprintf(target, sizeof(target),
-	    "/db/api/v1/watch?prefix=&early=1&progress=%d%s", PROGRESS_MS,
-	    from);
+		tally_buf_printf(&target, "&from=%" PRIu64, f->position);
+	tally_buf_u8(&target, 0);
 	tally_buf_reset(&f->input);
 	f->reported = 0;
-	return remote_follow(
-	    f->fs->remote, target, QUIET_MS, &f->reported, on_input, f);
+	err = target.err ? target.err
+			 : remote_follow(f->fs->remote, (const char *)target.p,
+			       QUIET_MS, &f->reported, on_input, f);
+	tally_buf_fini(&target);
+	return err;
 }
 
 static void *invalidator_main(void *arg)

@@ -49,6 +49,33 @@ static int directory_getattr(
 	return 0;
 }
 
+static bool is_subdir(const struct fs *fs, const struct inode *dir)
+{
+	return dir->row && *inode_root_path(fs->inodes);
+}
+
+/* The root of -o subdir must have attributes even while nothing has its path.
+ */
+static int check_subdir(struct fs *fs, struct caller *c, struct inode *dir)
+{
+	struct tally_attr attr;
+	int err = is_subdir(fs, dir) ? entry_get_attr(fs, c, dir, &attr) : 0;
+
+	if (err != TALLY_ENOTFOUND && err != TALLY_ESTALE &&
+	    err != TALLY_ENOTDIR)
+		return err;
+	/* An implicit directory comes and goes with its entries. */
+	attr_cache_last(dir, &attr);
+	return attr.flags & TALLY_ATTR_IMPLICIT ? 0 : TALLY_ENOTFOUND;
+}
+
+static int directory_open(struct fs *fs, struct caller *c, struct handle *h)
+{
+	int err = c->only_looks ? 0 : check_subdir(fs, c, h->inode);
+
+	return err ? err : dir_open(fs, c, h);
+}
+
 /* --- finding entries */
 
 static struct inode *directory_enter(
@@ -215,7 +242,8 @@ static void make_explicit(struct fs *fs, struct caller *c, struct inode *dir)
 	struct remote_at at;
 
 	attr_cache_last(dir, &attr);
-	if (dir->row || !(attr.flags & TALLY_ATTR_IMPLICIT) ||
+	if ((dir->row && !is_subdir(fs, dir)) ||
+	    !(attr.flags & TALLY_ATTR_IMPLICIT) ||
 	    entry_address(fs, dir, NULL, &at))
 		return;
 	same.perm = attr.mode;
@@ -230,6 +258,10 @@ static void make_explicit(struct fs *fs, struct caller *c, struct inode *dir)
 static int address_change(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, struct remote_at *out)
 {
+	int err = check_subdir(fs, c, dir);
+
+	if (err)
+		return err;
 	make_explicit(fs, c, dir);
 	if (c->is_retry || dir->is_removed ||
 	    inode_address(fs->inodes, dir, name, INODE_BY_PATH, out))
@@ -504,7 +536,7 @@ const struct inode_ops directory_ops = {
     .setattr = entry_setattr,
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
-    .open = dir_open,
+    .open = directory_open,
     .free = directory_free,
     .lookup = directory_lookup,
     .list = directory_list,

@@ -1,0 +1,85 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# -o subdir mounts whichever directory has a path.
+set -eu
+. "${top_srcdir:?}/tests/fs/lib.sh"
+
+exchange() {
+	python3 -c 'import ctypes, sys
+sys.exit(ctypes.CDLL(None).renameat2(-100, sys.argv[1].encode(), -100, sys.argv[2].encode(), 2))' "$@"
+}
+has_mode() { [ "$(stat -c %a "$1")" = "$2" ]; }
+is_missing() { ! ls "$1" >/dev/null 2>&1; }
+
+# make_release DIRECTORY TEXT
+make_release() {
+	mkdir -p "$1/sub"
+	echo "$2" | tee "$1/file" >"$1/sub/file"
+}
+
+shows() {
+	wait_for has_value "$mnt/file" "$1"
+	wait_for has_value "$mnt/sub/file" "$1"
+}
+
+test_space() {
+	local top=$whole/$1 revision
+
+	make_release "$top/site/app" one
+	make_release "$top/site/app2" two
+	make_release "$top/next/app" three
+	start_mount "$1" -o "subdir=/$1/site/app/"
+	[ "$1" != keys ] || wait_for is_caching keys
+	[ "$(ls "$mnt")" = "$(printf 'file\nsub')" ] || fail "the root has $(ls "$mnt")"
+	shows one
+	echo written >"$mnt/new"
+	flock "$mnt/new" mv "$mnt/new" "$mnt/sub/moved"
+	wait_for has_value "$top/site/app/sub/moved" written
+	chmod 750 "$top/site/app"
+	wait_for has_mode "$mnt" 750
+	make_release "$top/site/app" changed
+	shows changed
+
+	exec 5<"$mnt/file"
+	exchange "$top/site/app" "$top/site/app2"
+	shows two
+	[ "$(cat <&5)" = changed ] || fail "an open file changed"
+	exec 5<&-
+	exchange "$top/site" "$top/next"
+	shows three
+
+	revision=$(tally --json set mark 1 | jq .revision)
+	rm -r "$top/site"
+	wait_for is_missing "$mnt"
+	expect_errno ENOENT touch "$mnt/file"
+	tally restore "$revision" site/ --yes
+	shows three
+	echo again >"$mnt/sub/file"
+	wait_for has_value "$top/site/app/sub/file" again
+	stop_mount
+}
+
+start_daemon "$work/node"
+start_mount whole
+whole=$mnt
+test_space keys
+test_space blobs
+
+# An implicit directory outlives its last key.
+tally set implied/key 1
+start_mount implied -o subdir=keys/implied
+tally delete implied/key
+wait_for is_missing "$mnt/key"
+ls "$mnt"
+echo 2 >"$mnt/other"
+expect_status 0 tally get implied/other
+stop_mount
+
+for bad in keys/missing keys/mark; do
+	expect_status 1 tallyfs -f -o "subdir=$bad" "$TALLY_SOCKET" "$mnt"
+	expect_err 'is not a directory'
+done
+for bad in ctl app keys/a/../b ''; do
+	expect_status 2 tallyfs -f -o "subdir=$bad" "$TALLY_SOCKET" "$mnt"
+	expect_err subdir
+done
