@@ -10,6 +10,7 @@
 
 #include <inttypes.h>
 
+#include "daemon/apply/apply.h"
 #include "daemon/http/multipart.h"
 
 enum {
@@ -393,8 +394,9 @@ static const char *entry_argument(
 		const char *name;
 		bool is_given;
 	} args[] = {{"ttl", a->has_ttl}, {"revision", a->has_revision},
-	    {"ino", c->has_ino}, {"parent", c->has_parent},
-	    {"perm", c->has_perm}, {"uid", c->has_uid}, {"gid", c->has_gid},
+	    {"in_place", a->in_place}, {"ino", c->has_ino},
+	    {"parent", c->has_parent}, {"perm", c->has_perm},
+	    {"uid", c->has_uid}, {"gid", c->has_gid},
 	    {"If-Match", r->headers.has_if_match},
 	    {"If-None-Match", r->headers.if_absent}};
 
@@ -431,6 +433,9 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 		u->cmd.flags |= CMD_F_KEEP_TTL;
 	if (a->has_revision)
 		err = propose_expect_revision(r, &u->cmd, a->revision);
+	if (a->in_place &&
+	    apply_log_format(r->host->parts.apply) >= CMD_VERSION_FILES)
+		u->cmd.flags |= CMD_F_IN_PLACE;
 	set_target(u, a->has_revision || r->headers.has_if_match);
 	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);
 	if (!err && a->size && transfer_checks_chunks(r))

@@ -84,6 +84,9 @@ static int store_wanted(
 		c->moved_to.len = 0;
 	wanted.ino = cur.e.ino;
 	wanted.create_revision = cur.e.create_revision;
+	wanted.generation = cur.e.generation;
+	if (cur.exists && !tally_bytes_eq(wanted.value, cur.e.value))
+		fsm_mark_replaced(c, &wanted);
 	return fsm_store(c, path, &cur, &wanted, kind, &unused);
 }
 

@@ -97,6 +97,12 @@ static int value_load(struct fsm_ctx *c, const struct cmd *op,
 	return err ? err : value_target(c, op, cur);
 }
 
+static bool value_is_replacement(const struct cmd *op)
+{
+	return op->type != CMD_APPEND && op->type != CMD_WRITE_AT &&
+	       op->type != CMD_TRUNCATE && !(op->flags & CMD_F_IN_PLACE);
+}
+
 /* Store a new value, preserving the entry's other attributes. */
 static int value_store(struct fsm_ctx *c, const struct cmd *op,
     const struct fsm_entry *cur, struct tally_bytes value, bool keep_ttl,
@@ -112,6 +118,8 @@ static int value_store(struct fsm_ctx *c, const struct cmd *op,
 		e = cur->e;
 		e.mtime_ns = c->file_time_ns;
 		fsm_drop_setid(c, &e);
+		if (value_is_replacement(op))
+			fsm_mark_replaced(c, &e);
 		if (!keep_ttl)
 			e.expires_at_ms = fsm_expires(c, op);
 	} else {

@@ -53,7 +53,7 @@ void tally_attr_encode(const struct tally_attr *a, uint8_t out[TALLY_ATTR_LEN])
 	put_le64(out + 24, tally_kind_is_device(a->kind) ? a->rdev : a->size);
 	put_le64(out + 32, a->revision);
 	put_le64(out + 40, a->create_revision);
-	put_le64(out + 48, a->version);
+	put_le64(out + 48, tally_version_pack(a->version, a->generation));
 	put_le64(out + 56, (uint64_t)a->mtime_ns);
 	put_le64(out + 64, (uint64_t)a->ctime_ns);
 	put_le64(out + 72, (uint64_t)a->expires_at_ms);
@@ -82,7 +82,8 @@ int tally_attr_decode(struct tally_bytes in, struct tally_attr *out)
 	    .size = get_le64(p + 24),
 	    .revision = get_le64(p + 32),
 	    .create_revision = get_le64(p + 40),
-	    .version = get_le64(p + 48),
+	    .version = tally_version_of(get_le64(p + 48)),
+	    .generation = tally_generation_of(get_le64(p + 48)),
 	    .mtime_ns = (int64_t)get_le64(p + 56),
 	    .ctime_ns = (int64_t)get_le64(p + 64),
 	    .expires_at_ms = (int64_t)get_le64(p + 72),

@@ -52,12 +52,33 @@ struct tally_attr {
 	uint64_t revision; /* store revision of the last change; ETag */
 	uint64_t create_revision;
 	uint64_t version; /* changes since creation, 1 = just created */
+	/* Counts replacements of a file's whole content, modulo
+	 * TALLY_GENERATIONS. Changes in place do not affect it. */
+	uint32_t generation;
 	int64_t mtime_ns; /* from the leader's clock */
 	int64_t ctime_ns;
 	int64_t atime_ns; /* valid if has_atime; otherwise use mtime_ns */
 	bool has_atime;
 	int64_t expires_at_ms; /* since 1970; 0 = never */
 };
+
+/* The version and the generation are encoded in one number. */
+enum { TALLY_VERSION_BITS = 44, TALLY_GENERATIONS = 1 << 20 };
+
+static inline uint64_t tally_version_pack(uint64_t version, uint32_t generation)
+{
+	return version | (uint64_t)generation << TALLY_VERSION_BITS;
+}
+
+static inline uint64_t tally_version_of(uint64_t packed)
+{
+	return packed & ((UINT64_C(1) << TALLY_VERSION_BITS) - 1);
+}
+
+static inline uint32_t tally_generation_of(uint64_t packed)
+{
+	return (uint32_t)(packed >> TALLY_VERSION_BITS);
+}
 
 static inline bool tally_kind_is_device(enum tally_kind kind)
 {

@@ -100,7 +100,8 @@ enum cmd_flags {
 	 * in which an idempotent retry may differ. CHUNKS: a revert has rebuilt
 	 * them, so no limit applies. */
 	CMD_F_PATCHES = 1 << 18,
-	CMD_F_ALL = (1 << 19) - 1,
+	CMD_F_IN_PLACE = 1 << 19, /* SET: keep the generation */
+	CMD_F_ALL = (1 << 20) - 1,
 };
 
 /* The attributes that SETATTR changes. */

@@ -64,7 +64,8 @@ int entry_decode(struct tally_bytes in, struct entry *out)
 	    .ino = get_le64(p + 16),
 	    .revision = get_le64(p + 24),
 	    .create_revision = get_le64(p + 32),
-	    .version = get_le64(p + 40),
+	    .version = tally_version_of(get_le64(p + 40)),
+	    .generation = tally_generation_of(get_le64(p + 40)),
 	    .mtime_ns = (int64_t)get_le64(p + 48),
 	    .ctime_ns = (int64_t)get_le64(p + 56),
 	    .expires_at_ms = (int64_t)get_le64(p + 64),
@@ -94,7 +95,7 @@ void entry_encode(const struct entry *e, struct tally_buf *out)
 	put_le64(p + 16, e->ino);
 	put_le64(p + 24, e->revision);
 	put_le64(p + 32, e->create_revision);
-	put_le64(p + 40, e->version);
+	put_le64(p + 40, tally_version_pack(e->version, e->generation));
 	put_le64(p + 48, (uint64_t)e->mtime_ns);
 	put_le64(p + 56, (uint64_t)e->ctime_ns);
 	put_le64(p + 64, (uint64_t)e->expires_at_ms);
@@ -131,6 +132,7 @@ void entry_attr(const struct entry *e, struct tally_attr *out)
 	    .revision = e->revision,
 	    .create_revision = e->create_revision,
 	    .version = e->version,
+	    .generation = e->generation,
 	    .mtime_ns = e->mtime_ns,
 	    .ctime_ns = e->ctime_ns,
 	    .expires_at_ms = e->expires_at_ms,

@@ -41,6 +41,7 @@ struct entry {
 	uint64_t revision;
 	uint64_t create_revision;
 	uint64_t version;
+	uint32_t generation; /* see struct tally_attr */
 	int64_t mtime_ns;
 	int64_t ctime_ns;
 	int64_t expires_at_ms;

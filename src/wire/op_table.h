@@ -561,6 +561,8 @@ OP(blob_commit,
     ARG(hashes, BYTES, ARG_BODY, "32 bytes for each chunk",
         .max = BLOB_CHUNKS_MAX * BLOB_HASH_LEN)
     ARG(revision, U64, 0, "the expected revision")
+    ARG(in_place, BOOL, 0,
+        "this edits the blob rather than replacing it, so open files see it")
     TTL_ARG,
     .routes = {V1 "blob/commit"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,

@@ -38,7 +38,8 @@ static struct entry sample(void)
 	    .ino = 0x3132333435363738,
 	    .revision = 0x4142434445464748,
 	    .create_revision = 0x5152535455565758,
-	    .version = 0x6162636465666768,
+	    .version = 0x36465666768,
+	    .generation = 0x61626,
 	    .mtime_ns = 0x7172737475767778,
 	    .ctime_ns = -2,
 	    .expires_at_ms = 0x0192939495969798,
@@ -76,6 +77,7 @@ START_TEST(a_record_reads_back)
 	ck_assert_uint_eq(d.ino, e.ino);
 	ck_assert_uint_eq(d.revision, e.revision);
 	ck_assert_uint_eq(d.create_revision, e.create_revision);
+	ck_assert_uint_eq(d.generation, e.generation);
 	ck_assert_uint_eq(d.version, e.version);
 	ck_assert_int_eq(d.mtime_ns, e.mtime_ns);
 	ck_assert_int_eq(d.ctime_ns, e.ctime_ns);
