@@ -29,12 +29,12 @@ enum {
 struct blob {
 	/* Changed with both the I/O lock and inode.lock held. */
 	struct shared_buf *base; /* the chunk list that reads and edits use */
-	bool is_frozen;          /* base is outdated, but readers retain it */
 	bool is_dirty;
 	uint64_t size; /* of the draft, if is_dirty */
 	int64_t mtime_ns;
-	uint64_t generation; /* incremented when the content changes */
-	uint64_t grants;     /* fs->grants when base was loaded */
+	uint64_t generation;      /* incremented when the content changes */
+	uint64_t locked_revision; /* of the last lock on this file */
+	uint64_t grants;          /* fs->grants when base was loaded */
 
 	_Atomic uint64_t paged_generation; /* content of the page cache */
 	_Atomic bool must_load;            /* a lock was taken on this file */
@@ -48,6 +48,7 @@ struct blob {
 	bool has_failed;
 	bool is_owed;     /* the edits were made before any removal was known */
 	bool is_in_doubt; /* an attempt to commit them may have succeeded */
+	bool is_replacement;           /* the edits began with O_TRUNC */
 	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
 };
 
@@ -84,7 +85,7 @@ static void blob_free(struct inode *n)
 	free(b);
 }
 
-/* buf must be NULL or have been validated by fetch_list(). */
+/* buf must be NULL or have been validated by check_list(). */
 static struct blob_list list_of_buf(const struct shared_buf *buf)
 {
 	struct blob_list list = {0};
@@ -116,18 +117,26 @@ static unsigned count_writers(struct inode *n)
 
 /* --- versions, with the I/O lock held */
 
+static int check_list(struct caller *c, const struct shared_buf *buf)
+{
+	struct blob_list list;
+
+	return blob_list_decode(tally_bytes(buf->p, buf->len), &list)
+		   ? tally_fail(&c->msg, TALLY_EIO,
+			 "the chunk list of this blob is malformed")
+		   : 0;
+}
+
 static int fetch_list(struct fs *fs, struct caller *c, struct inode *n,
     bool needs_quorum, struct shared_buf **out)
 {
-	struct blob_list list;
-	int err = entry_read(fs, c, n, blob_of(n)->base, needs_quorum, out);
+	struct shared_buf *base = blob_of(n)->base;
+	int err = entry_read(fs, c, n,
+	    base && base->attr.ino == n->ino ? base : NULL, needs_quorum, out);
 
-	if (!err &&
-	    blob_list_decode(tally_bytes((*out)->p, (*out)->len), &list)) {
+	if (!err && (err = check_list(c, *out))) {
 		shared_buf_unref(*out);
 		*out = NULL;
-		err = tally_fail(&c->msg, TALLY_EIO,
-		    "the chunk list of this blob is malformed");
 	}
 	return err;
 }
@@ -138,15 +147,28 @@ static void set_base(
 {
 	struct blob *b = blob_of(n);
 	struct shared_buf *old = b->base;
+	bool is_replaced =
+	    n->is_superseded && old &&
+	    attr_generation(&old->attr) != attr_generation(&new->attr);
+	bool follows_lock;
 
 	inode_lock(n);
+	/* The only change since old was made after the lock had been granted.
+	 */
+	follows_lock = is_replaced &&
+		       new->attr.version == old->attr.version + 1 &&
+		       new->attr.revision > b->locked_revision;
 	b->base = new;
-	b->is_frozen = false;
 	b->generation += has_new_content;
 	handle_each(h, n)
 	{
-		if (!handle_is_writable(h))
+		if (handle_is_writable(h) || h->snapshot)
+			continue;
+		if (is_replaced && (!h->is_outdated || follows_lock))
+			h->snapshot = shared_buf_ref(old);
+		else
 			h->note->revision = new->attr.revision;
+		h->is_outdated = false;
 	}
 	inode_unlock(n);
 	shared_buf_unref(old);
@@ -174,46 +196,38 @@ static void drop_draft(struct blob *b)
 	b->draft = NULL;
 }
 
-enum load {
-	LOAD_OR_FREEZE, /* readers may retain their version: TALLY_ESTALE */
-	LOAD_IN_PLACE,
-	LOAD_TO_WRITE, /* the same, with a quorum */
-};
+/* Make new, whose reference is taken over, the base of a blob without changes.
+ */
+static void install(struct inode *n, struct shared_buf *new)
+{
+	struct blob *b = blob_of(n);
+	bool differs = !is_same_list(b->base, new);
+
+	if (b->is_dirty) {
+		shared_buf_unref(new);
+		return;
+	}
+	if (differs)
+		drop_draft(b);
+	set_base(n, new, differs);
+}
 
 /* Bring a blob without changes up to date. TALLY_ESTALE if it is removed. */
-static int load(struct fs *fs, struct caller *c, struct inode *n, enum load how)
+static int load(
+    struct fs *fs, struct caller *c, struct inode *n, bool needs_quorum)
 {
 	struct blob *b = blob_of(n);
 	uint64_t grants = fs->grants;
 	struct shared_buf *new;
-	bool differs, in_place = true;
-	int err = fetch_list(fs, c, n, how == LOAD_TO_WRITE, &new);
+	int err = fetch_list(fs, c, n, needs_quorum, &new);
 
 	if (err)
 		return err;
-	differs = !is_same_list(b->base, new);
-	if (differs && how == LOAD_OR_FREEZE && b->base && n->opens &&
-	    !count_writers(n)) {
-		struct blob_list from = list_of_buf(b->base),
-				 to = list_of_buf(new);
-
-		err = reader_is_extension(fs->remote, c, &from, &to, &in_place);
-	}
-	if (err || !in_place || b->is_dirty) {
-		shared_buf_unref(new);
-	} else {
-		if (differs)
-			drop_draft(b);
-		set_base(n, new, differs);
-	}
+	install(n, new);
 	inode_lock(n);
 	b->grants = grants;
-	b->is_frozen |= !err && !in_place;
 	inode_unlock(n);
-	if (err || in_place)
-		return err;
-	inode_retire(fs->inodes, n);
-	return TALLY_ESTALE;
+	return 0;
 }
 
 /* --- committing, with the I/O lock held */
@@ -239,6 +253,7 @@ static void end_edits(struct inode *n)
 
 	set_dirty(n, false);
 	edits_reset(&b->edits);
+	b->is_replacement = false;
 	b->is_checked = b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
 	inode_lock(n);
@@ -311,13 +326,16 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 		return err;
 	if (!b->commit_id[0])
 		remote_new_id(fs->remote, b->commit_id);
+	attr_cache_set_replacing(n, b->is_replacement);
 	err = remote_commit(fs->remote, c, &at, &list,
-	    replaces ? 0 : b->base->attr.revision, b->commit_id, &attr);
+	    replaces ? 0 : b->base->attr.revision, !b->is_replacement,
+	    b->commit_id, &attr);
 	if (!err) {
 		entry_changed(fs, c, n, &attr);
 		err = set_base_to_list(n, &list, &attr);
 		incomplete_update(fs->incomplete, n->ino, b->base);
 	}
+	attr_cache_set_replacing(n, false);
 	b->is_in_doubt |= err == TALLY_EUNKNOWN || err == TALLY_EINTR;
 	/* Until the outcome is known, a retry needs the same idempotency key,
 	 * or it could append the same bytes again. */
@@ -462,7 +480,7 @@ static int check_store(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	struct remote_blob_space space;
-	int err = load(fs, c, n, LOAD_TO_WRITE);
+	int err = load(fs, c, n, true);
 	const bool is_known = !err && !remote_blob_space(fs->remote, c, &space);
 
 	b->is_unavailable = is_known && space.is_unavailable;
@@ -579,6 +597,7 @@ static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 	b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
 	incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_DISCARDED);
+	b->is_replacement = true;
 	edits_truncate(&b->edits, 0);
 	set_dirty(n, true);
 	return 0;
@@ -630,7 +649,6 @@ static int update(
 
 	inode_lock(n);
 	is_outdated = compares_attr && n->opens && b->base && !b->is_dirty &&
-		      !b->is_frozen &&
 		      b->base->attr.revision < n->attr.last.revision;
 	handle_each(h, n)
 	{
@@ -646,27 +664,29 @@ static int update(
 	if (atomic_exchange(&b->must_load, false))
 		err = writeback_commit(fs, c, n);
 	if (!err)
-		err =
-		    load(fs, c, n, is_locked ? LOAD_IN_PLACE : LOAD_OR_FREEZE);
+		err = load(fs, c, n, false);
 	if (err && is_locked)
 		b->must_load = true;
 	inode_end_io(n);
 	return n->is_removed ? 0 : err;
 }
 
-static int blob_revalidate(struct fs *fs, struct caller *c, struct inode *n)
-{
-	return n->opens ? update(fs, c, n, true) : 0;
-}
-
 static bool blob_refresh(struct fs *fs, struct handle *locked)
 {
-	(void)fs;
+	struct blob *b = blob_of(locked->inode);
+
 	inode_lock(locked->inode);
-	shared_buf_unref(locked->snapshot);
-	locked->snapshot = NULL;
+	b->locked_revision = remote_seen_revision(fs->remote);
+	handle_each(h, locked->inode)
+	{
+		if (h->pid != locked->pid)
+			continue;
+		h->is_outdated = true;
+		shared_buf_unref(h->snapshot);
+		h->snapshot = NULL;
+	}
 	inode_unlock(locked->inode);
-	blob_of(locked->inode)->must_load = true;
+	b->must_load = true;
 	return true;
 }
 
@@ -679,9 +699,13 @@ static int blob_getattr(
 
 	if (err)
 		return err;
-	err = blob_revalidate(fs, c, n);
+	err = n->opens ? update(fs, c, n, true) : 0;
 	if (err && err != TALLY_ESTALE)
 		return err;
+	if (entry_get_kept(c, n, &attr)) {
+		entry_stat(fs, n, &attr, false, out);
+		return 0;
+	}
 	inode_lock(n);
 	b = n->data;
 	if (b && (b->is_dirty || (n->opens && b->base))) {
@@ -694,7 +718,10 @@ static int blob_getattr(
 	}
 	inode_unlock(n);
 	entry_stat(fs, n, &attr, false, out);
-	out->attr_ms = fs->cache && !count_writers(n) ? ATTR_MS : 0;
+	out->attr_ms =
+	    fs->cache && !count_writers(n) && !n->is_superseded && !n->rebinds
+		? ATTR_MS
+		: 0;
 	return 0;
 }
 
@@ -710,7 +737,7 @@ static int read_base(struct caller *c, struct handle *h, uint64_t offset,
 	inode_lock(h->inode);
 	base = shared_buf_ref(h->snapshot ? h->snapshot : b->base);
 	/* The kernel has dropped older pages when it opened h. */
-	if (h->uses_pages && f->generation == b->generation)
+	if (h->uses_pages && !h->snapshot && f->generation == b->generation)
 		b->paged_generation = b->generation;
 	inode_unlock(h->inode);
 	list = list_of_buf(base);
@@ -752,6 +779,9 @@ static int commit_on_close(
 	    (!h->truncation ||
 		(!is_release && !handle_is_last_close(fs, c, h))))
 		return 0;
+	/* An O_TRUNC without a write is a truncation, which followers see. */
+	if (has_only_truncation(blob_of(n)) && !blob_of(n)->commit_id[0])
+		blob_of(n)->is_replacement = false;
 	return settle(fs, c, h);
 }
 
@@ -807,6 +837,25 @@ static const struct file_ops blob_file_ops = {
     .free = blob_free_file,
 };
 
+/* Open a stale inode with the version that the kernel's lookup found. */
+static int open_stale(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct inode *n = h->inode;
+	struct blob *b = blob_of(n);
+	struct shared_buf *kept = entry_fallback(fs, c, n);
+	int err = kept ? check_list(c, kept) : 0;
+
+	if (!err && kept && n->is_superseded && !handle_is_writable(h))
+		h->snapshot = shared_buf_ref(kept);
+	if (!err && kept && n->is_removed && (!n->opens || !b->base))
+		install(n, shared_buf_ref(kept));
+	else if (!err && n->is_removed &&
+		 !(c->is_retry && n->opens && b->base && !n->is_obsolete))
+		err = TALLY_ESTALE;
+	shared_buf_unref(kept);
+	return err;
+}
+
 /* Find the version that h starts with, with the I/O lock held. */
 static int open_version(struct fs *fs, struct caller *c, struct handle *h)
 {
@@ -819,16 +868,12 @@ static int open_version(struct fs *fs, struct caller *c, struct handle *h)
 	if ((h->flags & O_CREAT) && !b->base && (!attr.size || n->is_removed))
 		return set_base_to_list(n, &(struct blob_list){0}, &attr);
 	if (!b->is_dirty && !((h->flags & O_CREAT) && n->is_removed))
-		err = load(fs, c, n,
-		    c->is_retry && handle_is_writable(h) ? LOAD_IN_PLACE
-							 : LOAD_OR_FREEZE);
-	/* The second attempt cannot get another inode, so it reads its own
-	 * version without pages, or else what is left of a removed blob. */
-	if (err == TALLY_ESTALE && c->is_retry && !n->is_removed)
-		err = fetch_list(fs, c, n, false, &h->snapshot);
-	if (err == TALLY_ESTALE && c->is_retry && n->opens && b->base &&
-	    !n->is_obsolete)
-		err = 0;
+		err = load(fs, c, n, false);
+	if ((!err || err == TALLY_ESTALE) && inode_is_stale(n) &&
+	    !(h->flags & O_CREAT))
+		err = open_stale(fs, c, h);
+	if (!err)
+		err = entry_finish_open(fs, c, h);
 	if (!err && (h->flags & O_TRUNC) && handle_is_writable(h)) {
 		err = begin_replacement(fs, c, n);
 		h->truncation = TRUNC_PENDING;
@@ -847,19 +892,19 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	err = entry_check_binding(c, n);
-	if (!err)
-		err = open_version(fs, c, h);
+	err = open_version(fs, c, h);
 	if (!err) {
 		f = h->data = tally_new(struct blob_file);
 		f->reader = reader_new(fs->remote);
 		f->generation = b->generation;
 		h->ops = &blob_file_ops;
-		h->uses_pages =
-		    fs->cache && !handle_is_writable(h) && !h->snapshot;
-		h->keeps_pages = b->paged_generation == b->generation;
+		h->uses_pages = fs->cache && !handle_is_writable(h);
+		h->keeps_pages =
+		    b->paged_generation == b->generation && !h->snapshot;
 		h->note->revision =
-		    handle_is_writable(h) ? 0 : b->base->attr.revision;
+		    handle_is_writable(h)
+			? 0
+			: (h->snapshot ? h->snapshot : b->base)->attr.revision;
 		h->note->unstored = b->is_dirty && handle_is_writable(h);
 		handle_attach(h);
 	}
@@ -876,7 +921,6 @@ const struct inode_ops blob_ops = {
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
     .open = blob_open,
-    .find_successor = entry_find_successor,
     .rebind = entry_rebind,
     .free = blob_free,
     .truncate = blob_truncate,
@@ -884,6 +928,5 @@ const struct inode_ops blob_ops = {
     .discard = blob_discard,
     .retain = blob_retain,
     .check_complete = blob_check_complete,
-    .revalidate = blob_revalidate,
     .refresh = blob_refresh,
 };

@@ -9,10 +9,10 @@
  * are applied to the newer version. After a failed commit, the draft is
  * retained, and writes fail until a commit succeeds.
  *
- * Read-only handles use the kernel's page cache, which has one content per
- * inode. If another client changes a blob that is open here only for reading,
- * other than by appending, the readers retain their version and the name gets a
- * new inode.
+ * Read-only handles use the kernel's page cache, which it drops when the size
+ * or mtime changes. They share the committed version too, until another client
+ * replaces the blob (core/inode.h); each then keeps the old chunk list as its
+ * snapshot. Those chunks remain for at least blobs.grace.
  */
 #ifndef TALLY_FS_BLOB_BLOB_H
 #define TALLY_FS_BLOB_BLOB_H

@@ -159,26 +159,3 @@ int reader_read(struct reader *r, struct caller *c,
 	(void)pthread_mutex_unlock(&r->lock);
 	return err ? err : out->buf.err;
 }
-
-int reader_is_extension(struct remote *remote, struct caller *c,
-    const struct blob_list *old, const struct blob_list *new, bool *out)
-{
-	uint64_t whole = old->size / BLOB_CHUNK;
-	size_t rest = old->size % BLOB_CHUNK;
-	struct reader_chunk *a = NULL, *b = NULL;
-	struct reader *r;
-	int err;
-
-	*out = new->size >= old->size &&
-	       (!whole || memcmp(old->hashes, new->hashes,
-			      whole * BLOB_HASH_LEN) == 0);
-	if (!*out || !rest)
-		return 0;
-	r = reader_new(remote);
-	err = get_chunk(r, c, old, whole, &a);
-	if (!err)
-		err = get_chunk(r, c, new, whole, &b);
-	*out = !err && memcmp(a->job.data.p, b->job.data.p, rest) == 0;
-	reader_free(r);
-	return err;
-}

@@ -19,9 +19,4 @@ int reader_read(struct reader *r, struct caller *c,
     const struct blob_list *list, uint64_t offset, size_t len,
     struct file_data *out) TALLY_MUST_CHECK;
 
-/* Determine whether blob "new" starts with all of blob "old". */
-int reader_is_extension(struct remote *remote, struct caller *c,
-    const struct blob_list *old, const struct blob_list *new,
-    bool *out) TALLY_MUST_CHECK;
-
 #endif

@@ -5,6 +5,7 @@
 
 #include <sys/param.h>
 
+#include "fs/core/content_cache.h"
 #include "fs/util/invalidation_map.h"
 
 enum { CATCH_UP_MS = 1000 }; /* by then the feed counts as disconnected */
@@ -61,11 +62,37 @@ bool attr_is_same_version(
 	       a->mtime_ns == b->mtime_ns;
 }
 
+uint64_t attr_generation(const struct tally_attr *attr)
+{
+	return attr->create_revision * TALLY_GENERATIONS + attr->generation;
+}
+
+/* Adopt attr's generation or mark n as superseded, and return true if either
+ * was necessary. Without open requests, the kernel cannot keep a version. */
+static bool track_generation(
+    const struct fs *fs, struct inode *n, const struct tally_attr *attr)
+{
+	struct inode_attr *a = &n->attr;
+
+	if (n->kind != TALLY_KIND_FILE || n->is_superseded ||
+	    attr->ino != n->ino || n->generation == attr_generation(attr) ||
+	    (n->generation && attr->revision < a->last.revision))
+		return false;
+	if (!n->generation || a->is_replacing || fs->no_open) {
+		n->generation = attr_generation(attr);
+	} else {
+		a->kept_size = a->last.size;
+		a->kept_mtime_ns = a->last.mtime_ns;
+		n->is_superseded = true;
+	}
+	return true;
+}
+
 void attr_cache_set(struct fs *fs, struct inode *n,
     const struct tally_attr *attr, const struct caller_seen *seen, bool is_own)
 {
 	struct inode_attr *a = &n->attr;
-	bool is_outdated = false;
+	bool is_outdated = false, has_moved_on = false;
 
 	inode_lock(n);
 	if (seen->revision >= a->seen.revision) {
@@ -74,13 +101,36 @@ void attr_cache_set(struct fs *fs, struct inode *n,
 			a->has_foreign_change |=
 			    !is_own || attr->version != a->last.version + 1;
 		}
+		has_moved_on = track_generation(fs, n, attr);
 		a->last = *attr;
 		a->seen = *seen;
 	}
 	inode_unlock(n);
+	if (has_moved_on)
+		inode_note_generation(fs->inodes, n, attr->revision);
+	if (has_moved_on && n->is_superseded) {
+		is_outdated = true;
+		if (!n->rebinds) /* see entry_rebind() */
+			content_cache_drop(fs->content, n);
+	}
 	/* The feed may be slower, and fstat(2) must match what is read. */
 	if (is_outdated)
 		(void)fs->invalidate(n->id, false);
+}
+
+void attr_cache_set_replacing(struct inode *n, bool is_replacing)
+{
+	inode_lock(n);
+	n->attr.is_replacing = is_replacing;
+	inode_unlock(n);
+}
+
+void attr_cache_forget_generation(struct inode *n)
+{
+	inode_lock(n);
+	n->generation = 0;
+	n->is_superseded = false;
+	inode_unlock(n);
 }
 
 void attr_cache_last(struct inode *n, struct tally_attr *out)
@@ -130,7 +180,7 @@ bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out)
 	a = n->attr;
 	inode_unlock(n);
 	*out = a.last;
-	if (!is_watched(fs, n) || n->is_removed ||
+	if (!is_watched(fs, n) || inode_is_stale(n) ||
 	    inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at))
 		return false;
 	if (a.own_revision > a.seen.revision && a.own_ns > a.last.ctime_ns &&

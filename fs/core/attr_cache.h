@@ -10,9 +10,14 @@
 #include "fs/core/inode.h"
 
 /* Store attributes from the response "seen" unless newer ones are known. is_own
- * means that they result from a change through this inode. */
+ * means that they result from a change through this inode. Those of another
+ * generation make n superseded (inode.h). */
 void attr_cache_set(struct fs *fs, struct inode *n,
     const struct tally_attr *attr, const struct caller_seen *seen, bool is_own);
+/* Bracket a request that replaces the content through n, under the I/O lock. */
+void attr_cache_set_replacing(struct inode *n, bool is_replacing);
+/* Let n, which is being rebound, take the next generation that is stored. */
+void attr_cache_forget_generation(struct inode *n);
 /* Get the last known attributes, and with attr_cache_get whether they are
  * valid. */
 void attr_cache_last(struct inode *n, struct tally_attr *out);
@@ -45,6 +50,8 @@ void attr_cache_lend_any(struct inode *n);
 /* Return true, once, if the kernel caches something older than revision. */
 bool attr_cache_recall(struct inode *n, uint64_t revision);
 
+/* Return a number that changes when an entry's content is replaced. */
+uint64_t attr_generation(const struct tally_attr *attr);
 bool attr_is_same_version(
     const struct tally_attr *a, const struct tally_attr *b);
 /* Convert between entry kinds and the S_IFMT bits; 0 if there is no match. */

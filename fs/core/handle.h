@@ -45,6 +45,7 @@ struct handle {
 	int error; /* buffered writes were discarded for this reason */
 	bool has_refused_write;      /* write(2) has returned that error */
 	struct shared_buf *snapshot; /* the version being read, or NULL */
+	uint64_t grants; /* fs->grants when it was last brought up to date */
 	bool was_read;
 	bool was_sized;   /* fstat(2) has reported the snapshot's size */
 	bool at_end;      /* a read has reported the end of the snapshot */

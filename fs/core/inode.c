@@ -67,6 +67,8 @@ uint64_t inode_st_ino(const struct inode *n)
 {
 	uint64_t ino = n->ino;
 
+	if (n->st_ino)
+		return n->st_ino;
 	return inode_is_addressable(ino) && !is_implicit(n->id) ? ino : n->id;
 }
 
@@ -141,12 +143,14 @@ static void index_grow(struct inode_table *t)
 	}
 }
 
+/* By inode number, this passes over superseded inodes. */
 static struct inode *find(
     struct inode_table *t, enum inode_index by, uint64_t number)
 {
 	struct inode *n = *slot_of(t, by, number);
 
-	while (n && key_of(n, by) != number)
+	while (n && (key_of(n, by) != number ||
+			(by == INODE_BY_INO && n->is_superseded)))
 		n = n->next[by];
 	return n;
 }
@@ -226,6 +230,8 @@ static void record(struct inode *n)
 	r->id = 0;
 	atomic_thread_fence(memory_order_release);
 	r->ino = n->ino;
+	r->generation = n->generation;
+	r->st_ino = n->st_ino;
 	r->parent = n->parent->id;
 	r->lookups = n->lookups;
 	r->row = tree_number(n->row);
@@ -518,7 +524,8 @@ static void renumber(struct inode_table *t, struct inode *n, uint64_t ino)
 {
 	index_remove(t, n, INODE_BY_INO);
 	n->ino = ino;
-	if (inode_is_addressable(ino) && !find(t, INODE_BY_INO, ino))
+	if (inode_is_addressable(ino) &&
+	    (n->is_superseded || !find(t, INODE_BY_INO, ino)))
 		index_add(t, n, INODE_BY_INO);
 	else if (inode_is_addressable(ino))
 		detach(t, n);
@@ -529,6 +536,24 @@ static void renumber(struct inode_table *t, struct inode *n, uint64_t ino)
 static uint64_t choose_id(struct inode_table *t, uint64_t wanted)
 {
 	return wanted && !find(t, INODE_BY_ID, wanted) ? wanted : t->next_id++;
+}
+
+/* Return an st_ino for one generation. All names of the file get the same. */
+static uint64_t generation_ino(uint64_t ino, uint64_t generation)
+{
+	return INODE_PRIVATE | INODE_IMPLICIT |
+	       tally_hash_add(ino * UINT64_C(0x9E3779B97F4A7C15),
+		   tally_bytes(&generation, sizeof(generation)));
+}
+
+/* Return true if the readers of an older generation know a file as ino. */
+static bool is_ino_in_use(struct inode_table *t, uint64_t ino)
+{
+	for (const struct inode *n = *slot_of(t, INODE_BY_INO, ino); n;
+	     n = n->next[INODE_BY_INO])
+		if (n->ino == ino && n->is_superseded && n->opens && !n->st_ino)
+			return true;
+	return false;
 }
 
 static struct inode *enter_row(
@@ -588,6 +613,8 @@ static struct inode *enter_entry(
 	if (n && (n == old || can_move(t, n)))
 		return n;
 	n = inode_new(t, choose_id(t, w->ino), NULL, w->parent->space, w->kind);
+	if (is_ino_in_use(t, w->ino))
+		n->st_ino = generation_ino(w->ino, w->generation);
 	renumber(t, n, w->ino);
 	n->ino_seed = w->ino_seed;
 	n->is_pending = w->ino_seed != 0;
@@ -621,7 +648,8 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 
 	table_lock(t);
 	other = find(t, INODE_BY_INO, n->ino);
-	if (other && other != n) { /* from a lookup during the rename */
+	if (other && other != n &&
+	    !n->is_superseded) { /* from a lookup during the rename */
 		detach(t, other);
 		index_remove(t, other, INODE_BY_INO);
 	}
@@ -631,6 +659,8 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 		place(t, n, dir, name, revision);
 		n->name_stale_ms = 0;
 	}
+	if (n->is_superseded)
+		detach(t, n);
 	table_unlock(t);
 }
 
@@ -665,6 +695,30 @@ void inode_retire(struct inode_table *t, struct inode *n)
 	table_lock(t);
 	displace(t, n);
 	index_remove(t, n, INODE_BY_INO);
+	table_unlock(t);
+}
+
+void inode_note_generation(
+    struct inode_table *t, struct inode *n, uint64_t revision)
+{
+	table_lock(t);
+	if (n->is_superseded) {
+		detach(t, n);
+		renumber(t, n, n->ino);
+		n->name_revision = MAX(revision, n->name_revision);
+	}
+	if (n->note)
+		n->note->generation = n->generation;
+	table_unlock(t);
+}
+
+void inode_separate(struct inode_table *t, struct inode *n)
+{
+	table_lock(t);
+	if (!n->st_ino) {
+		n->st_ino = generation_ino(n->ino, n->generation);
+		record(n);
+	}
 	table_unlock(t);
 }
 
@@ -783,6 +837,8 @@ void inode_table_restore(struct inode_table *t)
 
 		n->note = r;
 		n->lookups = r->lookups;
+		n->generation = r->generation;
+		n->st_ino = r->st_ino;
 		n->is_detached = r->is_detached;
 		free(n->name);
 		n->name = tally_strdup(r->name);

@@ -8,6 +8,25 @@
  * for files that are not stored yet. An inode is "detached" when its name is
  * known to be wrong; it then remembers its last name.
  *
+ * An inode of a regular file stands for one generation of it: the content from
+ * one replacement to the next (wire/attr.h). Its states are:
+ *
+ *   pending     created here, and not stored yet
+ *   current     it is the file's present generation; a replacement through this
+ *               inode moves it to the next one
+ *   superseded  the file was replaced by other means. The inode is detached,
+ * and the next lookup creates another. Readers keep the old content; writes,
+ * attribute changes and locks still reach the file. removed     the file no
+ * longer exists, and lives on in the handles
+ *
+ * Invariants:
+ *
+ * 1. The kernel has one size and one page cache per inode. Both describe the
+ *    inode's generation, unless a writer or a lock needs the present one.
+ * 2. An open superseded inode and the file's current one differ in st_ino.
+ * 3. A superseded or removed inode becomes current again only by a rebind, and
+ *    only while it is not open (fuse/ops_path.c).
+ *
  * All functions are thread-safe. Those that return an inode add a reference,
  * which the caller releases with inode_put().
  */
@@ -38,6 +57,9 @@ struct inode_attr {
 	uint64_t own_revision; /* last own change to a name in this directory */
 	int64_t own_ns;        /* and its time */
 	bool has_foreign_change; /* since attr_cache_take_foreign() */
+	bool is_replacing;       /* a new generation is this inode's own */
+	uint64_t kept_size;      /* the last of its generation, if superseded */
+	int64_t kept_mtime_ns;
 };
 
 /* Owned by content_cache.c and protected by its lock. */
@@ -73,6 +95,7 @@ struct inode {
 
 	/* Changed under the table's lock. */
 	_Atomic uint64_t ino;
+	_Atomic uint64_t st_ino;  /* 0 = as the store numbers it */
 	_Atomic bool is_pending;  /* its creation is deferred */
 	_Atomic bool is_removed;  /* it no longer exists in the store */
 	_Atomic bool is_obsolete; /* it predates a rollback of the store */
@@ -82,7 +105,10 @@ struct inode {
 
 	/* Incremented before and after each rebind, under the I/O lock. */
 	_Atomic unsigned rebinds;
-	_Atomic bool is_claimed; /* by the one thread that may rebind it */
+
+	/* Changed by attr_cache.c under inode.lock. */
+	_Atomic uint64_t generation; /* attr_generation(); 0 = not known yet */
+	_Atomic bool is_superseded;
 
 	/* Protected by the table's lock. Virtual inodes are never renamed, so
 	 * their parent and name may be read without it. */
@@ -127,6 +153,12 @@ void inode_end_io(struct inode *n);
 static inline bool inode_is_addressable(uint64_t ino)
 {
 	return ino && ino < INODE_IMPLICIT;
+}
+
+/* Return true if the name that n had leads to another inode now, or to none. */
+static inline bool inode_is_stale(const struct inode *n)
+{
+	return n->is_removed || n->is_superseded;
 }
 
 /* Return st_ino, which does not change when a directory becomes explicit. */
@@ -189,6 +221,7 @@ struct inode_where {
 	/* An entry. */
 	enum tally_kind kind; /* also overrides that of a row */
 	uint64_t ino;
+	uint64_t generation; /* see attr_generation() */
 	uint64_t revision;   /* at which it had this name */
 	uint64_t ino_seed;   /* if not 0, its creation is deferred */
 	bool is_created;     /* by this mount, just now */
@@ -211,6 +244,11 @@ void inode_drop_name(
     struct inode_table *t, struct inode *n, tally_msec grace_ms);
 /* Detach n and let a later lookup of the same entry create another inode. */
 void inode_retire(struct inode_table *t, struct inode *n);
+/* Record a change of n->generation or n->is_superseded, seen at revision. */
+void inode_note_generation(
+    struct inode_table *t, struct inode *n, uint64_t revision);
+/* Give a superseded inode that has just been opened an st_ino of its own. */
+void inode_separate(struct inode_table *t, struct inode *n);
 /* Record that n exists in the store with this inode number. */
 void inode_set_ino(struct inode_table *t, struct inode *n, uint64_t ino);
 

@@ -52,13 +52,8 @@ struct inode_ops {
 	    const struct remote_setxattr *x);
 	/* Set h->ops and initialize the rest of h. */
 	int (*open)(struct fs *fs, struct caller *c, struct handle *h);
-	/* Get the entry that now has the name of a removed inode, in a single
-	 * request. Without with_content, only (*out)->attr is valid. */
-	int (*find_successor)(struct fs *fs, struct caller *c, struct inode *n,
-	    bool with_content, struct shared_buf **out);
-	/* Make n refer to that entry. Returns TALLY_ESTALE if n is open. */
-	int (*rebind)(struct fs *fs, struct caller *c, struct inode *n,
-	    const struct tally_attr *successor);
+	/* Unless n is open, make it refer to what has its name now. */
+	int (*rebind)(struct fs *fs, struct caller *c, struct inode *n);
 	void (*free)(struct inode *n); /* release n->data */
 
 	/* Directories. Inodes are returned with a reference. */
@@ -89,8 +84,6 @@ struct inode_ops {
 	void (*retain)(struct fs *fs, struct caller *c, struct inode *n);
 	/* Before a rename: TALLY_EIO if n must not replace another file. */
 	int (*check_complete)(struct fs *fs, struct caller *c, struct inode *n);
-	/* After a lookup: TALLY_ESTALE if the name needs a new inode. */
-	int (*revalidate)(struct fs *fs, struct caller *c, struct inode *n);
 	/* After a lock was granted: make reads observe the newest version. Does
 	 * not block. Returns true if the kernel's pages may be outdated. */
 	bool (*refresh)(struct fs *fs, struct handle *locked);

@@ -138,7 +138,7 @@ int ops_inode(struct ops_call *o, fuse_ino_t id, struct inode **out)
 	*out = o->inodes[o->inodes[0] != NULL] = inode_get(o->fs->inodes, id);
 	if (!*out)
 		return TALLY_ESTALE;
-	o->c.is_retry = retry_is_trusted(o->fs->retries, o->c.pid, id);
+	retry_describe(o->fs->retries, &o->c, id);
 	/* The modes of virtual files do not decide what a user may do. */
 	if ((*out)->space == SPACE_VIRTUAL) {
 		o->c.identity = CALLER_USER;
@@ -200,6 +200,7 @@ void ops_end(struct ops_call *o)
 {
 	inode_put(o->fs->inodes, o->inodes[0]);
 	inode_put(o->fs->inodes, o->inodes[1]);
+	shared_buf_unref(o->c.found);
 	free(o->groups);
 }
 

@@ -1,5 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Requests on open files and directories. */
+/* Requests on open files and directories.
+ *
+ * A handle exists from the reply to OPEN or CREATE until RELEASE, which follows
+ * the last close and unmapping asynchronously. FLUSH arrives at every close.
+ *
+ * Invariants:
+ *
+ * 1. Only the open resolves a name (ops_path.c). Later requests use the handle,
+ *    so they work after a rename, a replacement or a removal.
+ * 2. Writable handles bypass the page cache, so a write's result is its own.
+ * 3. A handle whose reply the kernel did not take is released here. */
 #include <config.h>
 
 #include "fs/fuse/ops_priv.h"

@@ -1,5 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Requests on names and attributes. */
+/* Requests on names and attributes.
+ *
+ * The kernel holds an inode from the first reply that names it until FORGET has
+ * returned as many lookups, and may cache its name and attributes meanwhile.
+ *
+ * Invariants:
+ *
+ * 1. A lookup is counted before the reply, so the change feed can recall what
+ *    the reply lends, and is taken back if the kernel does not take the reply.
+ * 2. The table knows until when the kernel may use each name. Names are never
+ *    recalled; a request through a wrong one is refused (ops_path.c).
+ * 3. No name is lent while a second attempt holds a version of its inode, so a
+ *    later system call cannot be served that version. */
 #include <config.h>
 
 #include "fs/fuse/ops_priv.h"
@@ -10,6 +22,7 @@
 #include <string.h>
 
 #include "fs/core/attr_cache.h"
+#include "fs/supervisor/supervisor.h"
 #include "fs/util/retry.h"
 
 static double seconds(unsigned ms)
@@ -30,7 +43,9 @@ int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 		return err;
 	}
 	/* A later system call must not be mistaken for the second attempt. */
-	if (retry_trust(o->fs->retries, o->c.pid, n->id) && !n->row)
+	if ((retry_trust(o->fs->retries, o->c.pid, n->id) ||
+		retry_is_reserved(o->fs->retries, n->id)) &&
+	    !n->row)
 		s.name_ms = 0;
 	inode_lend_name(o->fs->inodes, n, n->row ? 0 : s.name_ms);
 	*out = (struct fuse_entry_param){.ino = n->id,
@@ -72,6 +87,8 @@ static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 		err = strlen(name) > TALLY_NAME_MAX
 			  ? TALLY_ENAMETOOLONG
 			  : dir->ops->lookup(o.fs, &o.c, dir, name, &n);
+	if (!err && n->kind != TALLY_KIND_DIR)
+		retry_set_found(o.fs->retries, o.c.pid, n->id, o.c.found);
 	/* After a failed revalidation the kernel repeats only this lookup, so
 	 * keep refusing until it has dropped the directory's name. */
 	if (err == TALLY_ESTALE && dir &&
@@ -246,8 +263,9 @@ static void ops_getattr(
 	int err;
 
 	ops_begin(&o, req);
-	err = ops_run(&o, id, OPS_STAT, do_getattr, &s);
-	(void)fi;
+	o.c.handle = fi && !o.fs->no_open ? supervisor_object(fi->fh) : NULL;
+	err = ops_run(
+	    &o, id, o.c.handle ? OPS_BY_HANDLE : OPS_STAT, do_getattr, &s);
 	/* A working directory or O_PATH descriptor outlives its entry. */
 	n = o.inodes[0];
 	if (err == TALLY_ENOTFOUND && n && n->is_removed) {
@@ -326,6 +344,7 @@ static void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
 						    : OPS_BY_ANY,
 		    do_setattr, &changes);
 	o.c.has_attr = true;
+	o.c.handle = h;
 	if (!err)
 		err = do_getattr(&o, o.inodes[0], &s);
 	if (err != TALLY_ESTALE)

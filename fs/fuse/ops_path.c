@@ -1,25 +1,36 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Corrects the kernel's cached names after changes by other clients.
  *
- * A request for an inode whose cached name is wrong fails with ESTALE, which
- * makes the kernel resolve the path again (util/retry.h). If the second attempt
- * reaches the same inode, for example from a working directory, it is served.
- * Calls on a descriptor are never retried, so they must not be refused. */
+ * A request for an inode that is stale (core/inode.h), or whose cached name is
+ * wrong, fails with ESTALE. The kernel then resolves the path again and repeats
+ * the call, but only once (util/retry.h). The second attempt has either
+ *
+ * - looked the name up. That lookup was linearizable and read the content too,
+ *   so the call takes effect as of then, however often the file is replaced; or
+ * - reached the same inode without a name, as through a working directory, a
+ *   bind mount or /proc/PID/fd. It is served from that inode, which is first
+ *   rebound to what has its name now if it is stale and not open.
+ *
+ * Invariants:
+ *
+ * 1. Calls on a descriptor are never repeated, so they are never refused. The
+ *    kernel does not mark fstat(2) or fchmod(2) as such; /proc tells.
+ * 2. An open never rebinds. The kernel's permission check sends a GETATTR
+ *    before it, whose reply carries the size of the new content.
+ * 3. An inode is not rebound between another thread's second lookup and the end
+ *    of that call. */
 #include <config.h>
 
 #include "fs/fuse/ops_priv.h"
 
 #include <stdlib.h>
-#include <sys/param.h>
 #include <unistd.h>
 
 #include "fs/core/attr_cache.h"
 #include "fs/util/retry.h"
 
 enum {
-	REBIND_ATTEMPTS = 64, /* while the removed file is still open */
-	REBIND_PAUSE_MS = 16, /* at most, between two of them */
-	OWNER = 010,          /* a right besides R_OK, W_OK and X_OK */
+	OWNER = 010, /* a right besides R_OK, W_OK and X_OK */
 	TRUSTED_DEPTH = RETRY_INODES / 4,
 };
 
@@ -27,7 +38,7 @@ int ops_refuse(struct ops_call *o)
 {
 	struct fs *fs = o->fs;
 
-	retry_begin(fs->retries, o->c.pid);
+	retry_begin(fs->retries, o->c.pid, o->inodes[0] ? o->inodes[0]->id : 0);
 	for (int i = 0; i < 2 && o->inodes[i]; i++) {
 		struct inode *n = inode_ref(fs->inodes, o->inodes[i]), *parent;
 
@@ -90,8 +101,6 @@ static int check_rights(struct ops_call *o, enum ops_access access,
 {
 	if (access == OPS_STAT || o->c.uid == 0 || old->ino == new->ino)
 		return 0;
-	if (o->open_rights)
-		return o->open_rights & ~rights_of(o, new) ? TALLY_EACCES : 0;
 	return rights_of(o, old) & ~rights_of(o, new) ? TALLY_ESTALE : 0;
 }
 
@@ -106,85 +115,38 @@ int ops_authorize_open(struct ops_call *o, struct inode *n)
 	return o->open_rights & ~rights_of(o, &attr) ? TALLY_EACCES : 0;
 }
 
-/* Bind a removed inode to the entry that has its name now, and set
- * o->c.successor. Leaves that NULL if n has been opened meanwhile. */
-static int rebind(struct ops_call *o, struct inode *n, enum ops_access access,
-    const struct tally_attr *checked)
-{
-	struct shared_buf *found = NULL;
-	int err = n->ops->find_successor(
-	    o->fs, &o->c, n, access == OPS_BY_PATH && !o->is_change, &found);
-
-	if (!err)
-		err = check_rights(o, access, checked, &found->attr);
-	if (!err) {
-		err = n->ops->rebind(o->fs, &o->c, n, &found->attr);
-		o->c.successor = err ? NULL : shared_buf_ref(found);
-		o->c.has_attr = !err;
-		err = err == TALLY_ESTALE ? 0 : err;
-	}
-	shared_buf_unref(found);
-	return err;
-}
-
-/* Call fn once, after rebinding n if necessary. n->is_claimed is held. Sets
- * *out_repeat if another attempt may succeed. */
-static int run_claimed(struct ops_call *o, struct inode *n,
-    enum ops_access access, const struct tally_attr *checked, ops_inode_fn *fn,
-    void *arg, bool *out_repeat)
-{
-	bool is_current = n->opens;
-	struct tally_attr attr;
-	int err;
-
-	attr_cache_last(n, &attr); /* another thread may have rebound n */
-	if (n->is_removed && !is_current) {
-		err = rebind(o, n, access, checked);
-		is_current = true;
-	} else {
-		err = check_rights(o, access, checked, &attr);
-	}
-	if (err)
-		return err;
-	err = fn(o, n, arg);
-	shared_buf_unref(o->c.successor);
-	o->c.successor = NULL;
-	o->c.has_attr = false;
-	/* It was removed during this call, as if after the change. */
-	if (err == TALLY_ESTALE && is_current && o->is_change &&
-	    n->is_removed && !n->is_obsolete && is_by_path(o, n, access))
-		return 0;
-	*out_repeat = err == TALLY_ESTALE;
-	return err;
-}
-
-/* Repeat fn with the file that has n's name now. This also serves bind mounts
- * of a file, for which the kernel resolves no name.
- *
- * The file may be replaced faster than requests complete. A read therefore uses
- * the response that found the successor, and threads take turns, so that none
- * rebinds n under another. */
-static int run_rebound(struct ops_call *o, struct inode *n,
+/* Call fn once more, for a request other than an open that has found n stale.
+ */
+static int run_stale(struct ops_call *o, struct inode *n,
     enum ops_access access, const struct tally_attr *checked, ops_inode_fn *fn,
     void *arg)
 {
-	bool repeats = true;
+	struct tally_attr attr;
 	int err = 0;
 
 	if (!n->ops->rebind)
 		return TALLY_ENOTFOUND;
-	for (unsigned i = 0; repeats && i < REBIND_ATTEMPTS; i++) {
-		/* Its last handle may be about to be released. */
-		if (i && n->opens && is_by_path(o, n, access))
-			remote_pause(
-			    o->fs->remote, MIN(i, (unsigned)REBIND_PAUSE_MS));
-		/* The other thread's requests have a deadline. */
-		while (atomic_exchange(&n->is_claimed, true))
-			remote_pause(o->fs->remote, 1);
-		repeats = false;
-		err = run_claimed(o, n, access, checked, fn, arg, &repeats);
-		n->is_claimed = false;
+	if (o->c.found || (!n->opens && !o->c.is_nameless &&
+			      retry_is_reserved(o->fs->retries, n->id)))
+		o->c.has_attr = true;
+	else if (!n->opens)
+		err = n->ops->rebind(o->fs, &o->c, n);
+	attr_cache_last(n, &attr);
+	if (!err)
+		err = check_rights(o, access, checked, &attr);
+	if (err)
+		return err;
+	err = fn(o, n, arg);
+	/* It has gone from superseded to removed, or has just been closed. */
+	if (err == TALLY_ESTALE && !o->is_change && !n->is_obsolete) {
+		o->c.has_attr = true;
+		err = fn(o, n, arg);
 	}
+	/* It was removed during this call, as if after the change. */
+	if (err == TALLY_ESTALE && o->is_change && o->c.has_attr &&
+	    (o->c.found || n->rebinds) && n->is_removed && !n->is_obsolete &&
+	    is_by_path(o, n, access))
+		return 0;
 	return err;
 }
 
@@ -193,26 +155,24 @@ int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
 {
 	struct tally_attr checked;
 	struct inode *n;
-	bool may_retry;
 	int err = ops_inode(o, id, &n);
 
 	if (err)
 		return err;
+	if (access != OPS_BY_HANDLE)
+		o->c.found = retry_found(o->fs->retries, o->c.pid, id);
 	attr_cache_last(n, &checked);
 	err = may_be_misnamed(o, n, access) ? TALLY_ESTALE : fn(o, n, arg);
 	if (err != TALLY_ESTALE)
 		return err;
-	if (may_be_misnamed(o, n, access))
+	if (may_be_misnamed(o, n, access) ||
+	    (!o->c.found && !o->c.is_nameless && access != OPS_STAT &&
+		is_by_path(o, n, access) && (n->ops->rebind || !o->c.is_retry)))
 		return ops_refuse(o);
-	/* The kernel retries only once, so do not spend that on a change that
-	 * can be completed here. An open needs the right inode. */
-	may_retry =
-	    !o->c.is_retry && access != OPS_STAT && is_by_path(o, n, access);
-	if (!may_retry || o->is_change)
-		err = run_rebound(o, n, access, &checked, fn, arg);
-	return may_retry && (err == TALLY_ESTALE || err == TALLY_ENOTFOUND)
-		   ? ops_refuse(o)
-		   : err;
+	if (!o->open_rights)
+		return run_stale(o, n, access, &checked, fn, arg);
+	return n->is_removed || !n->ops->rebind ? TALLY_ENOTFOUND
+						: ops_refuse(o);
 }
 
 bool ops_may_open(struct ops_call *o, struct inode *dir, struct inode *n)

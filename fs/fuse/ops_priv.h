@@ -64,7 +64,7 @@ enum ops_access {
 typedef int ops_inode_fn(struct ops_call *o, struct inode *n, void *arg);
 
 /* Call fn for an inode. TALLY_ESTALE has the kernel resolve the path again; the
- * second attempt falls back to the entry that now has the name. */
+ * second attempt is served as ops_path.c describes. */
 int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
     ops_inode_fn *fn, void *arg) TALLY_MUST_CHECK;
 /* Check o->open_rights if n has been rebound, because the kernel may then have

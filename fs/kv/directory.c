@@ -87,6 +87,26 @@ static struct inode *directory_enter(
 				: NULL;
 }
 
+/* Get the attributes at a name and, for c->wants_content, c->found. */
+static int fetch_name(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, const struct remote_at *at, struct tally_attr *out)
+{
+	struct inode *old =
+	    c->wants_content ? inode_child(fs->inodes, dir, name) : NULL;
+	bool reads = c->wants_content && (!old || old->kind != TALLY_KIND_DIR);
+	int err = reads ? entry_fetch(fs, c, at, &c->found) : 0;
+
+	inode_put(fs->inodes, old);
+	if (c->found)
+		*out = c->found->attr;
+	/* After any other failure, the entry may have no readable content. */
+	if (c->found || err == TALLY_ENOTFOUND || err == TALLY_EINTR ||
+	    err == TALLY_EAGAIN)
+		return err;
+	c->msg.text[0] = '\0';
+	return remote_stat(fs->remote, c, at, out);
+}
+
 /* Ask the daemon for a name. *out is NULL if the response was outdated. */
 static int request_name(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, bool is_repeated, struct inode **out)
@@ -99,30 +119,36 @@ static int request_name(struct fs *fs, struct caller *c, struct inode *dir,
 	if (is_repeated)
 		at.consistency = REMOTE_PREFER_NEWEST;
 	if (!err)
-		err = remote_stat(fs->remote, c, &at, &attr);
+		err = fetch_name(fs, c, dir, name, &at, &attr);
 	if (err)
 		return err == TALLY_ENOTFOUND
 			   ? err
 			   : entry_check(fs, c, dir, &at, err);
 	*out = entry_enter(fs, &where, &attr, &c->seen);
-	if (*out && (*out)->ops->revalidate)
-		err = (*out)->ops->revalidate(fs, c, *out);
-	if (err) {
+	/* Another thread has found a later generation. */
+	if (*out && c->found && attr.kind == TALLY_KIND_FILE &&
+	    (*out)->generation != where.generation) {
 		inode_put(fs->inodes, *out);
 		*out = NULL;
 	}
-	return err == TALLY_ESTALE ? 0 : err;
+	if (!*out) {
+		shared_buf_unref(c->found);
+		c->found = NULL;
+	}
+	return 0;
 }
 
 /* Return the inode at a name if that needs no request. */
 static struct inode *find_cached(
-    struct fs *fs, struct inode *dir, const char *name)
+    struct fs *fs, const struct caller *c, struct inode *dir, const char *name)
 {
 	struct inode *n = inode_child(fs->inodes, dir, name);
 	struct tally_attr attr;
 
-	if (n && (n->is_pending ? !inode_is_detached(fs->inodes, n)
-				: attr_cache_get(fs, n, &attr)))
+	if (n &&
+	    (n->is_pending ? !inode_is_detached(fs->inodes, n)
+			   : (!c->wants_content || n->kind == TALLY_KIND_DIR) &&
+				 attr_cache_get(fs, n, &attr)))
 		return n;
 	inode_put(fs->inodes, n);
 	return NULL;
@@ -135,7 +161,9 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 	int attempts = 0, err = 0;
 
 	*out = NULL;
-	while (!err && !*out && !(*out = find_cached(fs, dir, name)))
+	shared_buf_unref(c->found);
+	c->found = NULL;
+	while (!err && !*out && !(*out = find_cached(fs, c, dir, name)))
 		err = attempts < LOOKUP_ATTEMPTS
 			  ? request_name(fs, c, dir, name, attempts++ > 0, out)
 			  : TALLY_EAGAIN;

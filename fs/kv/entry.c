@@ -64,11 +64,17 @@ struct inode *entry_enter(struct fs *fs, struct inode_where *where,
 
 	where->kind = attr->kind;
 	where->ino = attr->ino;
+	where->generation = attr_generation(attr);
 	where->revision = seen->revision;
-	n = inode_enter(fs->inodes, where);
+	/* The attributes may show that the name needs a new inode. */
+	while ((n = inode_enter(fs->inodes, where))) {
+		attr_cache_set(fs, n, attr, seen, false);
+		if (!n->is_superseded)
+			break;
+		inode_put(fs->inodes, n);
+	}
 	if (!n)
 		return NULL;
-	attr_cache_set(fs, n, attr, seen, false);
 	/* The feed may have reported a rename before the inode existed. */
 	if (fs->cache && n->space == SPACE_KEYS &&
 	    invalidation_map_last_move(fs->cache, attr->ino) >
@@ -104,28 +110,84 @@ static void apply_changes(
 	}
 }
 
+/* Returns TALLY_ESTALE if this shows that n is removed or superseded. */
 static int fetch_attr(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct tally_attr attr;
 	struct remote_at at;
+	bool was_superseded = n->is_superseded;
 	int err = entry_address(fs, n, NULL, &at);
 
 	if (!err)
 		err = remote_stat(fs->remote, c, &at, &attr);
 	if (!err && attr.kind != n->kind)
 		err = TALLY_ESTALE;
-	if (!err)
-		entry_update(fs, c, n, &attr, false);
-	return entry_check(fs, c, n, &at, err);
+	if (err)
+		return entry_check(fs, c, n, &at, err);
+	entry_update(fs, c, n, &attr, false);
+	return n->is_superseded && !was_superseded ? TALLY_ESTALE : 0;
+}
+
+/* n->lock is held. */
+static bool reads_old_generation(const struct handle *h)
+{
+	return h->snapshot && !h->is_outdated && !handle_is_writable(h) &&
+	       attr_generation(&h->snapshot->attr) !=
+		   attr_generation(&h->inode->attr.last);
+}
+
+/* Return the handle that c's GETATTR is about, or NULL. fstat(2) names none, so
+ * prefer the caller's own, and then a writer, which may write at that size. */
+static const struct handle *choose_handle(
+    const struct caller *c, struct inode *n)
+{
+	const struct handle *best = c->handle;
+	int best_rank = c->found ? 1 : -1;
+
+	if (best)
+		return best;
+	handle_each(h, n)
+	{
+		int rank = 2 * (h->pid == c->pid) + !reads_old_generation(h);
+
+		if (rank > best_rank ||
+		    (best && rank == best_rank && rank % 2 == 0 &&
+			h->snapshot->attr.revision >
+			    best->snapshot->attr.revision)) {
+			best = h;
+			best_rank = rank;
+		}
+	}
+	return best;
+}
+
+bool entry_get_kept(
+    const struct caller *c, struct inode *n, struct tally_attr *attr)
+{
+	const struct handle *h;
+	bool is_kept;
+
+	if (!n->is_superseded)
+		return false;
+	inode_lock(n);
+	h = choose_handle(c, n);
+	is_kept = !h || reads_old_generation(h);
+	if (is_kept) {
+		attr->size = h ? h->snapshot->attr.size : n->attr.kept_size;
+		attr->mtime_ns =
+		    h ? h->snapshot->attr.mtime_ns : n->attr.kept_mtime_ns;
+	}
+	inode_unlock(n);
+	return is_kept;
 }
 
 int entry_get_attr(
     struct fs *fs, struct caller *c, struct inode *n, struct tally_attr *out)
 {
-	if (n->is_removed && !n->opens && !c->has_attr)
+	if (inode_is_stale(n) && !n->opens && !c->has_attr)
 		return TALLY_ESTALE;
 	if (!attr_cache_get(fs, n, out) && !c->has_attr && !n->is_pending &&
-	    !n->is_removed) {
+	    !n->is_removed && !entry_get_kept(c, n, out)) {
 		int err = fetch_attr(fs, c, n);
 
 		if (err)
@@ -341,7 +403,7 @@ static int fail_no_memory(struct caller *c)
 	    "too much data is open on this mount; close some files");
 }
 
-static int read_stored(struct fs *fs, struct caller *c, struct inode *n,
+int entry_read(struct fs *fs, struct caller *c, struct inode *n,
     struct shared_buf *known, bool needs_quorum, struct shared_buf **out)
 {
 	struct tally_attr attr;
@@ -376,17 +438,71 @@ static int read_stored(struct fs *fs, struct caller *c, struct inode *n,
 	return 0;
 }
 
-int entry_read(struct fs *fs, struct caller *c, struct inode *n,
-    struct shared_buf *known, bool needs_quorum, struct shared_buf **out)
+int entry_fetch(struct fs *fs, struct caller *c, const struct remote_at *at,
+    struct shared_buf **out)
 {
-	if (!c->successor || needs_quorum)
-		return read_stored(fs, c, n, known, needs_quorum, out);
-	*out = shared_buf_ref(
-	    known && known->attr.ino == n->ino &&
-		    known->attr.revision > c->successor->attr.revision
-		? known
-		: c->successor);
-	return 0;
+	struct remote_at newest = *at;
+	struct tally_attr attr;
+	struct tally_buf body;
+	int err;
+
+	newest.consistency = REMOTE_PREFER_NEWEST;
+	err = remote_read(fs->remote, c, &newest, 0, &attr, &body);
+	if (!err && !(*out = shared_buf_new(&body)))
+		err = fail_no_memory(c);
+	if (!err)
+		(*out)->attr = attr;
+	tally_buf_fini(&body);
+	return err;
+}
+
+static bool is_better(const struct shared_buf *a, const struct shared_buf *best,
+    uint64_t generation)
+{
+	return a && (!generation || attr_generation(&a->attr) == generation) &&
+	       (!best || a->attr.revision > best->attr.revision);
+}
+
+struct shared_buf *entry_newest_known(
+    struct fs *fs, struct inode *n, uint64_t generation)
+{
+	struct shared_buf *cached = content_cache_get(fs->content, n);
+	struct shared_buf *best =
+	    is_better(cached, NULL, generation) ? cached : NULL;
+
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		if (is_better(h->snapshot, best, generation))
+			best = h->snapshot;
+	}
+	best = shared_buf_ref(best);
+	inode_unlock(n);
+	shared_buf_unref(cached);
+	return best;
+}
+
+struct shared_buf *entry_fallback(
+    struct fs *fs, const struct caller *c, struct inode *n)
+{
+	bool has_reader = false;
+
+	if (n->is_obsolete)
+		return NULL;
+	if (c->found)
+		return shared_buf_ref(c->found);
+	if (!c->is_nameless)
+		return NULL;
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		has_reader |= !handle_is_writable(h);
+	}
+	inode_unlock(n);
+	/* An inode that only writers have open shows the present content. */
+	return has_reader || !n->opens
+		   ? entry_newest_known(fs, n, n->generation)
+		   : NULL;
 }
 
 static int entry_readlink(
@@ -398,10 +514,12 @@ static int entry_readlink(
 		      ? entry_read(fs, c, n, known, false, &target)
 		      : TALLY_EINVAL;
 
-	if (!err) {
+	if (!err)
 		content_cache_put(fs->content, n, target);
+	else if (err == TALLY_ESTALE && (target = shared_buf_ref(c->found)))
+		err = 0;
+	if (!err)
 		tally_buf_put(out, target->p, target->len);
-	}
 	shared_buf_unref(target);
 	shared_buf_unref(known);
 	return err;
@@ -432,6 +550,7 @@ static int verify_name(struct fs *fs, struct caller *c, struct inode *n)
 int entry_open(struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
+	struct shared_buf *kept;
 	int err = 0;
 
 	if (h->flags & O_CREAT) {
@@ -441,75 +560,110 @@ int entry_open(struct fs *fs, struct caller *c, struct handle *h)
 		inode_unlock(n);
 		return 0;
 	}
+	/* The kernel's size may be that of the previous binding. */
+	if ((n->rebinds || n->is_superseded) && !c->is_retry)
+		return TALLY_ESTALE;
 	if (handle_is_writable(h) && !n->is_pending && !n->is_removed &&
 	    !c->only_looks)
 		err = verify_name(fs, c, n);
 	if (!err && (h->flags & O_TRUNC))
 		err = entry_drop_setid(fs, c, n);
 	/* A removed file can be reopened through /proc/PID/fd. */
-	if (n->is_removed)
-		return (c->successor || (c->is_retry && n->opens)) &&
-			       !n->is_obsolete
-			   ? 0
-			   : TALLY_ESTALE;
+	if (!n->is_removed)
+		return err;
+	kept = entry_fallback(fs, c, n);
+	err = kept || (c->is_retry && n->opens && !n->is_obsolete)
+		  ? 0
+		  : TALLY_ESTALE;
+	shared_buf_unref(kept);
 	return err;
 }
 
-int entry_check_binding(const struct caller *c, const struct inode *n)
+static bool may_open(const struct caller *c, const struct handle *h)
 {
-	return c->rebinds == n->rebinds && c->rebinds % 2 == 0 ? 0
-							       : TALLY_ESTALE;
+	const struct inode *n = h->inode;
+
+	if (c->rebinds != n->rebinds || c->rebinds % 2)
+		return false;
+	return !n->is_superseded || (h->flags & O_CREAT) ||
+	       (c->is_retry &&
+		   (handle_is_writable(h) || c->found || c->is_nameless));
 }
 
-int entry_find_successor(struct fs *fs, struct caller *c, struct inode *n,
-    bool with_content, struct shared_buf **out)
+int entry_finish_open(struct fs *fs, const struct caller *c, struct handle *h)
 {
-	struct tally_attr attr = {0};
-	struct tally_buf body;
+	struct inode *n = h->inode;
+
+	/* Before, so that no GETATTR describes h; after, so that whatever
+	 * changes n later sees h. */
+	if (!may_open(c, h))
+		return TALLY_ESTALE;
+	handle_attach(h);
+	if (!may_open(c, h))
+		return TALLY_ESTALE;
+	/* Its successor may exist already, with the same st_ino. */
+	if (n->is_superseded && n->opens == 1 && !handle_is_writable(h) &&
+	    c->found)
+		inode_separate(fs->inodes, n);
+	return 0;
+}
+
+/* Read the present generation of n or, if it is removed, what has its name. */
+static int fetch_successor(
+    struct fs *fs, struct caller *c, struct inode *n, struct shared_buf **out)
+{
 	struct remote_at at;
-	int err = inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);
+	int err = entry_address(fs, n, NULL, &at);
 
-	at.consistency = REMOTE_PREFER_NEWEST;
-	tally_buf_init(&body, 0);
 	if (!err)
-		err = with_content
-			  ? remote_read(fs->remote, c, &at, 0, &attr, &body)
-			  : remote_stat(fs->remote, c, &at, &attr);
+		err = entry_check(fs, c, n, &at, entry_fetch(fs, c, &at, out));
+	if (err != TALLY_ESTALE)
+		return err;
+	err = inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);
+	if (!err)
+		err = entry_fetch(fs, c, &at, out);
 	if (err == TALLY_ESTALE || err == TALLY_ENOTDIR)
-		err = TALLY_ENOTFOUND;
-	if (err == TALLY_EISDIR || (!err && attr.kind != n->kind))
-		err = TALLY_ESTALE;
-	if (!err && !(*out = shared_buf_new(&body)))
-		err = fail_no_memory(c);
-	if (!err)
-		(*out)->attr = attr;
-	tally_buf_fini(&body);
-	return err;
+		return TALLY_ENOTFOUND;
+	return err == TALLY_EISDIR || err == TALLY_ENOTREG ||
+		       (!err && (*out)->attr.kind != n->kind)
+		   ? TALLY_ESTALE
+		   : err;
 }
 
-int entry_rebind(struct fs *fs, struct caller *c, struct inode *n,
-    const struct tally_attr *successor)
+/* The content stays in the cache for the open that may follow, even if it is
+ * replaced again. */
+int entry_rebind(struct fs *fs, struct caller *c, struct inode *n)
 {
+	struct shared_buf *next = NULL;
 	int err = inode_begin_io(c, n);
 
 	if (err)
 		return err;
-	/* In this order, either an open sees the count or we see the handle. */
-	n->rebinds++;
-	if (n->opens) {
-		err = TALLY_ESTALE;
-	} else {
-		/* Changes of the removed file must not reach its successor. */
-		if (n->ops->discard)
-			n->ops->discard(fs, n);
-		writeback_remove(fs, n);
+	if (inode_is_stale(n) && !n->opens)
+		err = fetch_successor(fs, c, n, &next);
+	if (err)
 		content_cache_drop(fs->content, n);
-		attr_cache_set(fs, n, successor, &c->seen, false);
-		inode_set_ino(fs->inodes, n, successor->ino);
-		inode_retire(fs->inodes, n);
+	if (!err && next) {
+		/* In this order, either an open sees the count or we see the
+		 * handle. */
+		n->rebinds++;
+		if (!n->opens) {
+			/* Changes of a removed file must not reach its
+			 * successor. */
+			if (n->ops->discard)
+				n->ops->discard(fs, n);
+			writeback_remove(fs, n);
+			inode_set_ino(fs->inodes, n, next->attr.ino);
+			inode_retire(fs->inodes, n);
+			attr_cache_forget_generation(n);
+			attr_cache_set(fs, n, &next->attr, &c->seen, false);
+			content_cache_put(fs->content, n, next);
+			c->has_attr = true;
+		}
+		n->rebinds++;
 	}
-	n->rebinds++;
 	inode_end_io(n);
+	shared_buf_unref(next);
 	return err;
 }
 
@@ -569,6 +723,5 @@ const struct inode_ops entry_ops = {
     .readlink = entry_readlink,
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
-    .find_successor = entry_find_successor,
     .rebind = entry_rebind,
 };

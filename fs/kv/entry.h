@@ -39,6 +39,22 @@ int entry_get_attr(struct fs *fs, struct caller *c, struct inode *n,
 /* Fill *out from attr. With may_cache, the kernel can cache it while valid. */
 void entry_stat(struct fs *fs, struct inode *n, const struct tally_attr *attr,
     bool may_cache, struct inode_stat *out);
+/* If n is superseded and c is one of its readers, put the size and mtime of the
+ * old content into *attr and return true. Otherwise c needs the present ones.
+ */
+bool entry_get_kept(
+    const struct caller *c, struct inode *n, struct tally_attr *attr);
+/* Return a reference to the newest content of a generation, or of any with 0,
+ * that n's handles or the cache hold; or NULL. */
+struct shared_buf *entry_newest_known(
+    struct fs *fs, struct inode *n, uint64_t generation);
+/* Return a reference to the content with which c may open a stale inode, or
+ * NULL if the kernel has to look the name up again. */
+struct shared_buf *entry_fallback(
+    struct fs *fs, const struct caller *c, struct inode *n);
+/* Read the attributes and content of the newest version at an address. */
+int entry_fetch(struct fs *fs, struct caller *c, const struct remote_at *at,
+    struct shared_buf **out) TALLY_MUST_CHECK;
 /* Get a reference to the stored content of n. "known" is an earlier version or
  * NULL, and is returned if it is still current. */
 int entry_read(struct fs *fs, struct caller *c, struct inode *n,
@@ -51,10 +67,10 @@ int entry_read(struct fs *fs, struct caller *c, struct inode *n,
 int entry_open(
     struct fs *fs, struct caller *c, struct handle *h) TALLY_MUST_CHECK;
 
-/* Return TALLY_ESTALE if n has been rebound since c's open was authorized. Call
- * this with the I/O lock held, or after attaching the handle. */
-int entry_check_binding(
-    const struct caller *c, const struct inode *n) TALLY_MUST_CHECK;
+/* The common end, which attaches h. Returns TALLY_ESTALE if the inode has been
+ * rebound or superseded meanwhile. */
+int entry_finish_open(
+    struct fs *fs, const struct caller *c, struct handle *h) TALLY_MUST_CHECK;
 
 /* Clear the set-ID bits before c changes n's content, unless c is root. The
  * daemon does this too, but only when the change is stored. */
@@ -78,10 +94,7 @@ int entry_getxattr(struct fs *fs, struct caller *c, struct inode *n,
     const char *name, struct tally_buf *out);
 int entry_setxattr(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_setxattr *x);
-int entry_find_successor(struct fs *fs, struct caller *c, struct inode *n,
-    bool with_content, struct shared_buf **out);
-int entry_rebind(struct fs *fs, struct caller *c, struct inode *n,
-    const struct tally_attr *successor);
+int entry_rebind(struct fs *fs, struct caller *c, struct inode *n);
 /* A file's fsync operation. */
 int entry_fsync(struct fs *fs, struct caller *c, struct handle *h);
 

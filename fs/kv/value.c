@@ -13,36 +13,28 @@
 #include "fs/kv/prefetch.h"
 #include "fs/supervisor/supervisor.h"
 
-enum { CREATE_ATTEMPTS = 8 /* while other clients create and remove it */ };
+enum {
+	CREATE_ATTEMPTS = 8, /* while other clients create and remove it */
+	UNWATCHED_MS =
+	    10, /* how long a value in cache/ is read without a request */
+};
 
 /* --- reading */
-
-/* Return a reference to the newest version in memory, or NULL. */
-static struct shared_buf *newest_known(struct fs *fs, struct inode *n)
-{
-	struct shared_buf *cached = content_cache_get(fs->content, n);
-	struct shared_buf *best = cached;
-
-	inode_lock(n);
-	handle_each(h, n)
-	{
-		if (h->snapshot &&
-		    (!best || h->snapshot->attr.revision > best->attr.revision))
-			best = h->snapshot;
-	}
-	best = shared_buf_ref(best);
-	inode_unlock(n);
-	shared_buf_unref(cached);
-	return best;
-}
 
 int value_get(
     struct fs *fs, struct caller *c, struct inode *n, struct shared_buf **out)
 {
-	struct shared_buf *known = newest_known(fs, n);
-	int err = entry_read(fs, c, n, known, false, out);
+	struct shared_buf *known = entry_newest_known(fs, n, 0);
+	int err;
 
-	if (!err && *out != known)
+	if (c->found &&
+	    (!known || c->found->attr.revision > known->attr.revision)) {
+		shared_buf_unref(known);
+		known = shared_buf_ref(c->found);
+		content_cache_put(fs->content, n, known);
+	}
+	err = entry_read(fs, c, n, known, false, out);
+	if (!err && *out != known && !n->is_superseded)
 		content_cache_put(fs->content, n, *out);
 	shared_buf_unref(known);
 	return err;
@@ -60,7 +52,7 @@ static int get_open(
 	err = n->is_pending ? 0 : value_get(fs, c, n, out);
 	if (*out || !n->is_removed)
 		return err;
-	*out = newest_known(fs, n);
+	*out = entry_newest_known(fs, n, 0);
 	attr_cache_last(n, &attr);
 	return *out || !attr.size
 		   ? 0
@@ -80,45 +72,98 @@ static bool has_truncation(struct inode *n, int32_t pid)
 	return false;
 }
 
-/* n->lock is held. */
-static bool needs_current(const struct handle *h, uint64_t offset)
+/* Return true if a read at offset may take a version of any generation.
+ * n->lock is held. */
+static bool can_move_on(const struct handle *h, uint64_t offset)
 {
 	if (!h->snapshot || h->is_outdated || handle_is_writable(h))
 		return true;
+	if (h->inode->is_superseded)
+		return false;
 	if (offset == 0)
-		return h->was_read ||
-		       (!h->was_sized && h->snapshot->attr.revision <
-					     h->inode->attr.last.revision);
+		return h->was_read || !h->was_sized;
 	return h->at_end && offset >= h->snapshot->len;
+}
+
+/* Return true if h's snapshot is at least as new as a read must see, without
+ * the help of the change feed. n->lock is held. */
+static bool is_fresh(const struct fs *fs, const struct handle *h)
+{
+	const struct inode *n = h->inode;
+
+	return n->space == SPACE_CACHE && fs->cache && h->snapshot &&
+	       !h->is_outdated && !h->at_end && !handle_is_writable(h) &&
+	       h->grants == fs->grants &&
+	       h->snapshot->attr.revision == n->attr.last.revision &&
+	       tally_clock_mono_ms() - n->attr.seen.asked_ms < UNWATCHED_MS;
+}
+
+/* Move h's snapshot to new, which may be NULL, if the rule in value.h allows
+ * it. */
+static void advance(struct handle *h, uint64_t offset, struct shared_buf *new)
+{
+	inode_lock(h->inode);
+	if (new && (!h->snapshot ||
+		       (new->attr.revision >= h->snapshot->attr.revision &&
+			   (can_move_on(h, offset) ||
+			       attr_generation(&new->attr) ==
+				   attr_generation(&h->snapshot->attr)))))
+		handle_set_snapshot(h, new);
+	inode_unlock(h->inode);
+	shared_buf_unref(new);
+}
+
+/* Bring h's snapshot up to date for a read at offset. */
+static int update(
+    struct fs *fs, struct caller *c, struct handle *h, uint64_t offset)
+{
+	struct inode *n = h->inode;
+	struct shared_buf *current = NULL;
+	uint64_t grants = fs->grants, generation;
+	bool is_needed, is_optional;
+	int err = 0;
+
+	inode_lock(n);
+	generation = h->snapshot ? attr_generation(&h->snapshot->attr) : 0;
+	is_needed = !is_fresh(fs, h) &&
+		    (can_move_on(h, offset) ||
+			generation == attr_generation(&n->attr.last));
+	/* A running program or a copy in progress outlasts an outage. */
+	is_optional =
+	    h->snapshot && !h->is_outdated && !handle_is_writable(h) &&
+	    h->grants == grants &&
+	    (offset ? !h->at_end || offset < h->snapshot->len : !h->was_read);
+	inode_unlock(n);
+	c->only_looks = is_optional;
+	if (is_needed)
+		err = get_open(fs, c, n, &current);
+	c->only_looks = false;
+	if (err && !is_optional)
+		return err;
+	advance(h, offset, current);
+	if (n->is_superseded)
+		advance(h, offset, entry_newest_known(fs, n, generation));
+	inode_lock(n);
+	h->is_outdated = false;
+	h->grants = grants;
+	inode_unlock(n);
+	return 0;
 }
 
 static int value_read(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
-	struct inode *n = h->inode;
-	struct shared_buf *current;
-	bool is_truncated, updates;
+	bool is_truncated;
 	int err;
 
-	inode_lock(n);
-	is_truncated = has_truncation(n, handle_is_writable(h) ? 0 : h->pid);
-	updates = needs_current(h, offset);
-	inode_unlock(n);
+	inode_lock(h->inode);
+	is_truncated =
+	    has_truncation(h->inode, handle_is_writable(h) ? 0 : h->pid);
+	inode_unlock(h->inode);
 	if (is_truncated)
 		return 0;
-	if (updates) {
-		err = get_open(fs, c, n, &current);
-		if (err)
-			return err;
-		inode_lock(n);
-		if (current && (!h->snapshot || current->attr.revision >=
-						    h->snapshot->attr.revision))
-			handle_set_snapshot(h, current);
-		h->is_outdated = false;
-		inode_unlock(n);
-		shared_buf_unref(current);
-	}
-	return handle_read_snapshot(fs, c, h, offset, len, out);
+	err = update(fs, c, h, offset);
+	return err ? err : handle_read_snapshot(fs, c, h, offset, len, out);
 }
 
 static int value_getattr(
@@ -131,8 +176,14 @@ static int value_getattr(
 
 	if (err)
 		return err;
-	opened = handle_just_opened(c, n);
-	may_cache = !opened || opened->len == attr.size;
+	if (entry_get_kept(c, n, &attr)) {
+		entry_stat(fs, n, &attr, false, out);
+		return 0;
+	}
+	/* It may have been overwritten through this inode since the open. */
+	opened = n->is_superseded ? NULL : handle_just_opened(c, n);
+	may_cache = !opened || opened->len == attr.size ||
+		    attr_generation(&opened->attr) == attr_generation(&attr);
 	if (!may_cache) {
 		attr.size = opened->len;
 		attr.mtime_ns = opened->attr.mtime_ns;
@@ -209,8 +260,10 @@ static void publish(const struct caller *c, struct inode *n,
 	inode_lock(n);
 	handle_each(h, n)
 	{
-		if (ch->mode == REMOTE_REPLACE && !n->is_removed &&
-		    !handle_is_writable(h) && h->pid != c->pid)
+		if (!handle_is_writable(h) &&
+		    (n->is_superseded ||
+			(ch->mode == REMOTE_REPLACE && !n->is_removed &&
+			    h->pid != c->pid)))
 			continue;
 		if (new)
 			handle_set_snapshot(h, new);
@@ -243,7 +296,7 @@ static int change_removed(
 		return fail_too_large(fs, c);
 	attr.revision++;
 	attr.mtime_ns = attr.ctime_ns = tally_clock_real_ns();
-	old = newest_known(fs, n);
+	old = entry_newest_known(fs, n, 0);
 	new = patch(old, ch, &attr);
 	shared_buf_unref(old);
 	if (!new)
@@ -268,7 +321,9 @@ static int send_change(struct fs *fs, struct caller *c, struct inode *n,
 
 	attr_cache_last(n, &last);
 	w.perm = last.mode;
-	if (ch->mode == REMOTE_AT && !ch->body.p)
+	/* An O_TRUNC without a write is a truncation, which followers see. */
+	if (!ch->body.p &&
+	    (ch->mode == REMOTE_AT || (!ch->offset && !n->is_pending)))
 		return remote_setattr(fs->remote, c, at,
 		    &(struct remote_setattr){
 			.set = REMOTE_SET_SIZE, .size = ch->offset},
@@ -360,7 +415,7 @@ static int change_stored(
 	if (err)
 		return err == TALLY_ETOOBIG ? fail_too_large(fs, c) : err;
 	entry_changed(fs, c, n, &attr);
-	old = newest_known(fs, n);
+	old = entry_newest_known(fs, n, 0);
 	if ((attr.size <= ENTRY_COPY_MAX || has_reader(n)) &&
 	    (ch->mode == REMOTE_REPLACE ||
 		(old && old->attr.version + 1 == attr.version)))
@@ -416,9 +471,11 @@ static int change(struct fs *fs, struct caller *c, struct inode *n,
 	inode_unlock(n);
 	if (!err && ch.offset + ch.body.len > TALLY_VALUE_HARD_MAX)
 		err = fail_too_large(fs, c);
+	attr_cache_set_replacing(n, ch.mode == REMOTE_REPLACE);
 	if (!err)
 		err =
 		    n->is_removed ? TALLY_ESTALE : change_stored(fs, c, n, &ch);
+	attr_cache_set_replacing(n, false);
 	if (err == TALLY_ESTALE && may_be_removed && n->is_removed &&
 	    !n->is_obsolete)
 		err = change_removed(fs, c, n, &ch);
@@ -472,12 +529,13 @@ static void value_retain(struct fs *fs, struct caller *c, struct inode *n)
 
 	if (n->is_pending || !has_reader(n) || value_get(fs, c, n, &current))
 		return;
-	/* A reader in the middle of an older version still finishes that. */
+	/* A reader in the middle of an older generation still finishes that. */
 	inode_lock(n);
 	handle_each(h, n)
 	{
-		if (!h->was_read || h->at_end || h->is_outdated ||
-		    handle_is_writable(h))
+		if (can_move_on(h, h->was_read ? UINT64_MAX : 0) ||
+		    attr_generation(&h->snapshot->attr) ==
+			attr_generation(&current->attr))
 			handle_set_snapshot(h, current);
 	}
 	inode_unlock(n);
@@ -488,14 +546,19 @@ static bool value_refresh(struct fs *fs, struct handle *locked)
 {
 	struct inode *n = locked->inode;
 	struct tally_attr attr;
+	const bool is_valid = attr_cache_get(fs, n, &attr);
 
+	/* A replacement that follows the grant must not move the readers. */
 	inode_lock(n);
 	handle_each(h, n)
 	{
-		h->is_outdated |= h->pid == locked->pid;
+		h->is_outdated |= h->pid == locked->pid &&
+				  !(is_valid && h->snapshot &&
+				      attr_generation(&h->snapshot->attr) ==
+					  attr_generation(&attr));
 	}
 	inode_unlock(n);
-	return attr_cache_take_foreign(n) || !attr_cache_get(fs, n, &attr);
+	return attr_cache_take_foreign(n) || !is_valid;
 }
 
 /* --- opening and closing */
@@ -550,6 +613,32 @@ static const struct file_ops value_file_ops = {
     .release = value_release,
 };
 
+/* Fetch the version that h starts with, so that it survives a removal. */
+static int get_first(
+    struct fs *fs, struct caller *c, struct handle *h, struct shared_buf **out)
+{
+	struct inode *n = h->inode;
+	struct shared_buf *kept = entry_fallback(fs, c, n);
+	bool was_removed = n->is_removed;
+	int err;
+
+	prefetch_read(fs, c, n);
+	err =
+	    n->is_pending ? get_open(fs, c, n, out) : value_get(fs, c, n, out);
+	if (kept && (err ? n->is_removed
+			 : n->is_superseded && !handle_is_writable(h))) {
+		shared_buf_unref(*out);
+		*out = kept;
+		return 0;
+	}
+	shared_buf_unref(kept);
+	if (err == TALLY_ESTALE && (was_removed || (c->is_retry && n->opens)) &&
+	    !n->is_obsolete)
+		err = get_open(fs, c, n, out);
+	/* Its content is gone, but the name may have a successor. */
+	return err && n->is_removed ? TALLY_ESTALE : err;
+}
+
 static int value_open(struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
@@ -561,6 +650,7 @@ static int value_open(struct fs *fs, struct caller *c, struct handle *h)
 	if (err)
 		return err;
 	h->ops = &value_file_ops;
+	h->grants = fs->grants;
 	if (n->is_pending ? handle_is_writable(h) && (h->flags & O_TRUNC)
 			  : (h->flags & (O_TRUNC | O_CREAT)) == O_TRUNC) {
 		truncates = true;
@@ -570,24 +660,13 @@ static int value_open(struct fs *fs, struct caller *c, struct handle *h)
 			    ? NULL
 			    : shared_buf_copy(tally_bytes(NULL, 0), &attr);
 	} else if ((h->flags & O_ACCMODE) != O_WRONLY) {
-		/* Fetch it now, so that it survives a removal. */
-		prefetch_read(fs, c, n);
-		err = n->is_removed || n->is_pending
-			  ? get_open(fs, c, n, &first)
-			  : value_get(fs, c, n, &first);
-		if (err == TALLY_ESTALE && c->is_retry && n->opens &&
-		    !n->is_obsolete)
-			err = get_open(fs, c, n, &first);
-		/* Its content is gone, but the name may have a successor. */
-		if (err && n->is_removed)
-			err = TALLY_ESTALE;
+		err = get_first(fs, c, h, &first);
 	}
 	handle_set_snapshot(h, first);
 	shared_buf_unref(first);
 	if (err)
 		return err;
-	handle_attach(h);
-	err = entry_check_binding(c, n);
+	err = entry_finish_open(fs, c, h);
 	if (!err && truncates) {
 		inode_lock(n);
 		h->truncation = TRUNC_PENDING;
@@ -603,7 +682,6 @@ const struct inode_ops value_ops = {
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
     .open = value_open,
-    .find_successor = entry_find_successor,
     .rebind = entry_rebind,
     .truncate = value_truncate,
     .commit = value_commit,

@@ -7,9 +7,13 @@
  * so "echo v >key" replaces a value atomically. Without a write it takes effect
  * at fsync or at the last close.
  *
- * A read-only handle reads one version until it starts again at offset 0, reads
- * past the end a second time, takes a lock, or this mount changes the file in
- * place. A removed file lives on in the snapshots of its handles.
+ * Values bypass the page cache, except for mappings and splice(2). Each handle
+ * holds a snapshot, and each read first advances it to the newest version of
+ * the same generation (core/inode.h). A handle moves to another generation only
+ * if it is writable, after a lock, or after an overwrite through its own inode.
+ * In the last case it finishes the old value first: it moves when it starts
+ * again at offset 0 or reads past the end a second time. A removed file lives
+ * on in the snapshots of its handles.
  */
 #ifndef TALLY_FS_KV_VALUE_H
 #define TALLY_FS_KV_VALUE_H

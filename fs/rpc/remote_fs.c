@@ -477,12 +477,13 @@ int remote_chunks_retain(
 
 int remote_commit(struct remote *r, struct caller *c,
     const struct remote_at *at, const struct blob_list *list, uint64_t revision,
-    const char *id, struct tally_attr *out)
+    bool in_place, const char *id, struct tally_attr *out)
 {
 	struct call k;
 	char etag[24];
 
 	call_init_commit(&k, at, list);
+	call_option(&k, "in_place", in_place);
 	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", revision);
 	k.request.if_match = revision ? etag : NULL;
 	k.request.idempotency = id;

@@ -180,10 +180,11 @@ int remote_chunks_retain(struct remote *r, struct caller *c,
     const struct blob_list *list) TALLY_MUST_CHECK;
 
 /* Replace a blob's chunk list. Returns TALLY_EPRECOND unless revision is 0 or
- * the blob's current revision. id is the idempotency key. */
+ * the blob's current revision. id is the idempotency key. With in_place, open
+ * readers on other mounts see the change. */
 int remote_commit(struct remote *r, struct caller *c,
     const struct remote_at *at, const struct blob_list *list, uint64_t revision,
-    const char *id, struct tally_attr *out) TALLY_MUST_CHECK;
+    bool in_place, const char *id, struct tally_attr *out) TALLY_MUST_CHECK;
 
 /* Ask the daemon for the role of c's user. Returns TALLY_EPERM unless that role
  * permits writes. */

@@ -38,6 +38,8 @@ enum {
 struct supervisor_inode {
 	uint64_t id; /* the kernel's node ID; 0 = unused or incomplete */
 	uint64_t ino;
+	uint64_t generation;
+	uint64_t st_ino;
 	uint64_t parent;
 	uint64_t lookups;
 	uint32_t row;  /* tree_number() */

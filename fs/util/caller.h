@@ -32,6 +32,7 @@ enum caller_identity {
 	CALLER_USER,    /* the daemon checks the user's rights */
 };
 
+struct handle;
 struct shared_buf;
 
 struct caller {
@@ -51,9 +52,14 @@ struct caller {
 	bool only_looks; /* do not wait for an unreachable daemon */
 	bool is_retry;   /* the kernel has just resolved the path (retry.h) */
 	bool has_attr;   /* the inode's attributes were just received */
-	/* The version that the inode was just rebound to (ops_path.c), or NULL.
-	 * It serves this request even if it has been replaced again. */
-	struct shared_buf *successor;
+	/* The retry has reached the refused inode without a lookup, as it does
+	 * through a bind mount or /proc/PID/fd. */
+	bool is_nameless;
+	bool wants_content; /* a lookup is to set "found" */
+	/* The version that the lookup of this system call found, or NULL. It
+	 * serves the call even if it has been replaced since. */
+	struct shared_buf *found;
+	const struct handle *handle; /* that a GETATTR names, or NULL */
 	unsigned rebinds; /* of the inode, when an open was authorized */
 
 	struct caller_seen seen; /* out: the last response */

@@ -106,14 +106,15 @@ test_pages() {
 	[ "$(stat -c %a "$mnt/blobs/pages")" = 600 ] || fail "wrong mode"
 }
 
-# Opening /proc/PID/fd/N involves no lookup, but must find the current version.
+# Opening /proc/PID/fd/N involves no lookup, and finds the version that is open.
 test_reopened() {
 	cp "$work/file" "$mnt/blobs/again"
 	wait_for cmp "$work/file" "$second/blobs/again"
 	exec 5<"$mnt/blobs/again"
 	head -c 1000 <&5 >"$work/begin"
 	cp "$work/other" "$second/blobs/again"
-	wait_for cmp "$work/other" "/proc/$$/fd/5"
+	wait_for cmp "$work/other" "$mnt/blobs/again"
+	expect_same "$work/file" "/proc/$$/fd/5"
 	exec 5<&-
 	rm "$mnt/blobs/again"
 }

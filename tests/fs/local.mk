@@ -27,6 +27,7 @@ dist_check_SCRIPTS += \
 	tests/fs/locks.sh \
 	tests/fs/logs.sh \
 	tests/fs/mappings.sh \
+	tests/fs/matrix_changes.sh \
 	tests/fs/matrix_faults.sh \
 	tests/fs/matrix_readers.sh \
 	tests/fs/matrix_writers.sh \
@@ -72,6 +73,7 @@ EXTRA_DIST += \
 	tests/fs/interfaces.py \
 	tests/fs/lib.sh \
 	tests/fs/locks.py \
+	tests/fs/matrix_changes.py \
 	tests/fs/matrix_faults.py \
 	tests/fs/reclaim.py \
 	tests/fs/remote_changes.py \

@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """A proxy. usage: proxy.py LISTEN TARGET [LISTEN TARGET]..., as HOST:PORT or as
-the absolute path of a Unix socket. PROXY_DELAY_MS delays data to the target."""
+the absolute path of a Unix socket. PROXY_DELAY_MS delays data to the target, and
+PROXY_FEED_DELAY_MS the responses on connections that begin with a watch."""
 import asyncio
 import functools
 import os
 import sys
 
 DELAY_S = int(os.environ.get("PROXY_DELAY_MS", 0)) / 1000
+FEED_DELAY_S = int(os.environ.get("PROXY_FEED_DELAY_MS", 0)) / 1000
 
 
 async def copy(reader, writer, delay_s=0):
@@ -28,7 +30,10 @@ async def relay(target, reader, writer):
     except OSError:
         writer.close()
         return
-    await asyncio.gather(copy(reader, far_writer, DELAY_S), copy(far_reader, writer))
+    first = await reader.read(1 << 16) if FEED_DELAY_S else b""
+    far_writer.write(first)
+    await asyncio.gather(copy(reader, far_writer, DELAY_S),
+                         copy(far_reader, writer, FEED_DELAY_S if b"/watch?" in first else 0))
 
 
 def serve(listen, handler):
