@@ -30,6 +30,7 @@ libfs_a_SOURCES = \
 	fs/core/writeback.c \
 	fs/core/writeback.h \
 	fs/fuse/ops.c \
+	fs/fuse/ops_allocate.c \
 	fs/fuse/ops.h \
 	fs/fuse/ops_file.c \
 	fs/fuse/ops_lock.c \

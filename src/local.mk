@@ -88,6 +88,7 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_history_limit.c \
 	src/fsm/fsm_history_lost.c \
 	src/fsm/fsm_idem.c \
+	src/fsm/fsm_link.c \
 	src/fsm/fsm_lock.c \
 	src/fsm/fsm_reclaim.c \
 	src/fsm/fsm_lost.c \
@@ -112,6 +113,7 @@ libcore_a_SOURCES = \
 	src/fsm/query_lock.c \
 	src/fsm/undo.h \
 	src/fsm/undo_check.c \
+	src/fsm/undo_link.c \
 	src/fsm/undo_plan.c \
 	src/fsm/undo_priv.h \
 	src/fsm/undo_select.c \

@@ -189,7 +189,7 @@ static void record_change(const struct request *r, const struct cmd *top,
 	json_str(line, "space", spaces[top->space]);
 	add_nonempty(line, "tenant_id", top->tenant);
 	add_nonempty(line, "path", path);
-	if (cmd->type == CMD_RENAME)
+	if (cmd_has(cmd->type, CMD_T_TARGET))
 		add_nonempty(line, "to_path", to);
 	if (result->time_ns)
 		json_u64(line, "from", result->was_revision);

@@ -56,8 +56,8 @@ struct write {
 
 /* --- Refusals */
 
-_Static_assert(
-    FSM_RENAME_ENTRIES_MAX == 100000 && FSM_RENAME_BYTES_MAX == 64 << 20,
+_Static_assert(FSM_RENAME_ENTRIES_MAX == 100000 &&
+		   FSM_RENAME_BYTES_MAX == 64 << 20 && ENTRY_NAMES_MAX == 128,
     "refusal_text names these limits");
 
 static const char *refusal_text(const struct request *r, int err)
@@ -99,6 +99,8 @@ static const char *refusal_text(const struct request *r, int err)
 		       "limited "
 		       "to 100,000 entries and 64 MiB; move the parts one by "
 		       "one";
+	case TALLY_EMLINK:
+		return "a file is limited to 128 names; make a copy instead";
 	case TALLY_ELOCKED:
 		return "the lock is held by another owner (GET lock?key= lists "
 		       "the holders)";

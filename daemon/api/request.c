@@ -211,6 +211,7 @@ int request_set_view(struct request *r, struct store_txn *t)
 	int err = query_scope(t, r->space, r->client.tenant, &v->scope);
 
 	v->txn = t;
+	v->scope.caller = &r->client.caller;
 	v->scope.now_ms = cluster_clock_passed_ms(store_state(t)->clock_ns);
 	v->scope.shows_lost =
 	    r->op->flags & OP_SHOWS_LOST && bad_record_all_lost(r->host);

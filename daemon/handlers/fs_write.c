@@ -133,7 +133,7 @@ static int on_unlinked(struct request *r, const struct cmd_result *result)
 	struct cmd_result unlinked = *result;
 
 	if (result->time_ns) {
-		unlinked.attr.nlink = 0;
+		unlinked.attr.nlink--;
 		unlinked.attr.ctime_ns = result->time_ns;
 	}
 	return reply_result_attr(r, &unlinked);
@@ -194,6 +194,26 @@ int handle_fs_rename(struct request *r, const struct fs_rename_args *a)
 	int err = a->to_at ? 0 : request_check_prefix(r, a->to);
 
 	return err ? err : propose_on_target(r, &cmd, reply_result_attr);
+}
+
+int handle_fs_link(struct request *r, const struct fs_link_args *a)
+{
+	struct cmd cmd = {.type = CMD_LINK, .key2 = a->to, .at2 = a->to_at};
+	int err = a->to_at ? 0 : request_check_prefix(r, a->to);
+
+	if (!err)
+		err = host_check_serving(r->host, TALLY_ENOQUORUM, &r->msg);
+	if (err)
+		return err;
+	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
+		return request_fail(r, TALLY_ENOTSUP,
+		    "only keys and blobs can have hard links");
+	if (apply_log_format(r->host->parts.apply) < CMD_VERSION_FILES)
+		return request_fail(r, TALLY_ENOTSUP,
+		    "hard links need log format %d; upgrade every node and run "
+		    "`tally upgrade finalize`",
+		    CMD_VERSION_FILES);
+	return propose_on_target(r, &cmd, reply_result_attr);
 }
 
 int handle_fs_symlink(struct request *r, const struct fs_symlink_args *a)

@@ -517,7 +517,7 @@ static int begin_change(struct fs *fs, struct caller *c, struct inode *n)
 static bool has_only_truncation(const struct blob *b)
 {
 	return b->is_dirty && b->edits.truncates && !b->edits.count &&
-	       !b->edits.appends;
+	       !b->edits.appends && !b->edits.min_size;
 }
 
 static int write_draft(
@@ -549,7 +549,7 @@ static int write_draft(
 		err = draft_write(b->draft, c, offset, w->bytes, &w->done);
 	if (err) /* the next write checks again */
 		b->is_checked = false;
-	if (w->done)
+	if (w->done || (!err && end > old_size))
 		edits_write(&b->edits, offset, w->done, w->appends);
 	b->is_owed |= w->done && !n->is_removed;
 	if (w->done || draft_size(b->draft) != old_size)

@@ -59,6 +59,8 @@ void edits_write(struct edits *e, uint64_t offset, size_t len, bool is_append)
 		end = MIN(end, e->append_offset);
 	if (offset < end)
 		add_range(e, (struct edit_range){offset, end});
+	if (!len)
+		e->min_size = MAX(e->min_size, end);
 }
 
 static int copy_range(struct caller *c, struct draft *from, struct edit_range r,
@@ -90,6 +92,8 @@ int edits_rebase(
 
 	for (size_t i = 0; !err && i < e->count; i++)
 		err = copy_range(c, from, e->ranges[i], to, e->ranges[i].start);
+	if (!err && draft_size(to) < e->min_size)
+		err = draft_resize(to, c, e->min_size);
 	end = draft_size(to);
 	if (!err && e->appends)
 		err = copy_range(c, from,

@@ -20,6 +20,7 @@ struct edits {
 	uint64_t truncated_size;
 	struct edit_range *ranges; /* sorted, and not adjacent */
 	size_t count;
+	uint64_t min_size; /* from writes of no bytes; see ops_allocate.c */
 	bool appends;
 	uint64_t append_offset; /* everything from here moves with the end */
 };

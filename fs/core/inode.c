@@ -17,7 +17,14 @@
 enum {
 	SLOTS_MIN = 256,  /* a power of two */
 	FIXED_IDS = 4096, /* private node IDs reserved for tree_id() */
+	EXTRA_NAMES = 1024,
 	INTERRUPT_POLL_MS = 50,
+};
+
+/* A recent lookup of an extra name. */
+struct extra_name {
+	uint64_t key; /* name_key() */
+	uint64_t id;
 };
 
 struct inode_table {
@@ -30,6 +37,7 @@ struct inode_table {
 	size_t count;
 	uint64_t next_id;
 	struct list pending;
+	struct extra_name extra[EXTRA_NAMES];
 	struct inode *dead; /* to be freed once the lock is released */
 	_Atomic tally_msec name_stale_ms; /* maximum over all inodes */
 };
@@ -372,6 +380,19 @@ struct inode *inode_child(
 	return table_return(t, find_name(t, dir, name));
 }
 
+struct inode *inode_named(struct inode_table *t, const struct inode *dir,
+    const char *name, bool *out_extra)
+{
+	const uint64_t key = name_key(dir, name);
+	const struct extra_name *x = &t->extra[key % EXTRA_NAMES];
+	struct inode *n;
+
+	table_lock(t);
+	n = find_name(t, dir, name);
+	*out_extra = !n && x->key == key && (n = find(t, INODE_BY_ID, x->id));
+	return table_return(t, n);
+}
+
 struct inode *inode_parent(struct inode_table *t, const struct inode *n)
 {
 	table_lock(t);
@@ -610,7 +631,8 @@ static struct inode *enter_entry(
 		return NULL;
 	if (w->is_unrequested && (old || n))
 		return NULL;
-	if (n && (n == old || can_move(t, n)))
+	if (n &&
+	    (n == old || (w->is_linked && !n->is_detached) || can_move(t, n)))
 		return n;
 	n = inode_new(t, choose_id(t, w->ino), NULL, w->parent->space, w->kind);
 	if (is_ino_in_use(t, w->ino))
@@ -621,6 +643,18 @@ static struct inode *enter_entry(
 	if (n->is_pending)
 		list_add_tail(&t->pending, &n->pending);
 	return n;
+}
+
+/* Record a lookup that has found n, which keeps its name in the tree. */
+static void enter_extra(
+    struct inode_table *t, const struct inode *n, const struct inode_where *w)
+{
+	const uint64_t key = name_key(w->parent, w->name);
+	struct inode *old = find_name(t, w->parent, w->name);
+
+	if (old)
+		displace(t, old);
+	t->extra[key % EXTRA_NAMES] = (struct extra_name){key, n->id};
 }
 
 struct inode *inode_enter(struct inode_table *t, struct inode_where *w)
@@ -635,7 +669,12 @@ struct inode *inode_enter(struct inode_table *t, struct inode_where *w)
 		n->refs++;
 		w->is_new =
 		    n->is_detached || n != find_name(t, w->parent, w->name);
-		place(t, n, w->parent, w->name, w->revision);
+		w->is_extra = w->is_linked && w->is_new && !n->is_detached &&
+			      n->indexed[INODE_BY_NAME];
+		if (w->is_extra)
+			enter_extra(t, n, w);
+		else
+			place(t, n, w->parent, w->name, w->revision);
 	}
 	table_unlock(t);
 	return n;

@@ -8,6 +8,10 @@
  * for files that are not stored yet. An inode is "detached" when its name is
  * known to be wrong; it then remembers its last name.
  *
+ * An inode has one name in the tree. Further hard links are "extra" names,
+ * which neither the kernel nor the mount caches. That suffices because the feed
+ * reports every change of a file under each of its names.
+ *
  * An inode of a regular file stands for one generation of it: the content from
  * one replacement to the next (wire/attr.h). Its states are:
  *
@@ -15,9 +19,9 @@
  *   current     it is the file's present generation; a replacement through this
  *               inode moves it to the next one
  *   superseded  the file was replaced by other means. The inode is detached,
- * and the next lookup creates another. Readers keep the old content; writes,
- * attribute changes and locks still reach the file. removed     the file no
- * longer exists, and lives on in the handles
+ *               and the next lookup creates another. Readers keep the old
+ *               content; writes, attribute changes and locks reach the file.
+ *   removed     the file no longer exists, and lives on in the handles
  *
  * Invariants:
  *
@@ -198,6 +202,10 @@ struct inode *inode_get(struct inode_table *t, uint64_t id);
 struct inode *inode_by_ino(struct inode_table *t, uint64_t ino);
 struct inode *inode_child(
     struct inode_table *t, const struct inode *dir, const char *name);
+/* Like inode_child, but also find an extra name that was just looked up, as the
+ * kernel does before it removes or renames one. */
+struct inode *inode_named(struct inode_table *t, const struct inode *dir,
+    const char *name, bool *out_extra);
 struct inode *inode_parent(struct inode_table *t, const struct inode *n);
 /* Return the inode at a path in keys/, or else its deepest known ancestor.
  * Returns NULL for a path outside the mount. */
@@ -224,6 +232,8 @@ struct inode_where {
 	uint64_t generation; /* see attr_generation() */
 	uint64_t revision;   /* at which it had this name */
 	uint64_t ino_seed;   /* if not 0, its creation is deferred */
+	bool is_linked;      /* it has several names */
+	bool is_extra;       /* out: this is an extra name */
 	bool is_created;     /* by this mount, just now */
 	bool is_new;         /* out: the inode did not have this name before */
 	bool is_unrequested; /* the kernel will not learn of this name */

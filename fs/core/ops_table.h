@@ -68,6 +68,8 @@ struct inode_ops {
 	int (*make)(struct fs *fs, struct caller *c, struct inode *dir,
 	    const char *name, const struct remote_make *m, int flags,
 	    struct inode **out);
+	int (*link)(struct fs *fs, struct caller *c, struct inode *dir,
+	    const char *name, struct inode *n, struct inode **out);
 	int (*remove)(struct fs *fs, struct caller *c, struct inode *dir,
 	    const char *name, bool is_dir);
 	int (*rename)(

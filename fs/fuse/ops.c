@@ -271,6 +271,7 @@ void ops_get_table(bool no_open, struct fuse_lowlevel_ops *out)
 	ops_add_name(out);
 	ops_add_file(out);
 	ops_add_lock(out);
+	ops_add_allocate(out);
 	if (no_open)
 		ops_use_noopen(out);
 }

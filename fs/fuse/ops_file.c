@@ -324,7 +324,7 @@ static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 	free_data(&data);
 }
 
-static int do_write(struct ops_call *o, struct handle *h, struct file_write *w)
+int ops_write_file(struct ops_call *o, struct handle *h, struct file_write *w)
 {
 	int err = handle_check_write(&o->c, h, w->appends);
 
@@ -364,7 +364,7 @@ static void ops_write(fuse_req_t req, fuse_ino_t id, const char *buf,
 	struct handle *h = ops_begin_file(&o, req, fi);
 
 	(void)id;
-	reply_write(&o, &w, do_write(&o, h, &w));
+	reply_write(&o, &w, ops_write_file(&o, h, &w));
 }
 
 /* The kernel's fallback would split a value into several writes. */
@@ -392,7 +392,7 @@ static void ops_copy_file_range(fuse_req_t req, fuse_ino_t from_id,
 	o.c.msg = source.c.msg;
 	w.bytes = data.bytes;
 	if (!err && w.bytes.len)
-		err = do_write(&o, to, &w);
+		err = ops_write_file(&o, to, &w);
 	reply_write(&o, &w, err);
 	free_data(&data);
 }

@@ -47,6 +47,8 @@ int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 		retry_is_reserved(o->fs->retries, n->id)) &&
 	    !n->row)
 		s.name_ms = 0;
+	if (o->c.has_extra_name)
+		s.name_ms = 0;
 	inode_lend_name(o->fs->inodes, n, n->row ? 0 : s.name_ms);
 	*out = (struct fuse_entry_param){.ino = n->id,
 	    .attr = s.st,
@@ -141,17 +143,33 @@ static void ops_symlink(
 		.kind = TALLY_KIND_SYMLINK, .target = target});
 }
 
+static int do_link(struct ops_call *o, struct inode *dir, const char *name,
+    struct inode *from, struct inode **out)
+{
+	int err;
+
+	if (dir->space != from->space)
+		return TALLY_EXDEV;
+	if (dir->space != SPACE_KEYS && dir->space != SPACE_BLOBS)
+		return tally_fail(&o->c.msg, TALLY_EPERM,
+		    "only keys/ and blobs/ support hard links");
+	err = ops_fence(o, NULL);
+	return err ? err : dir->ops->link(o->fs, &o->c, dir, name, from, out);
+}
+
 static void ops_link(
     fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char *name)
 {
+	struct inode *dir, *from, *n = NULL;
 	struct ops_call o;
+	int err, from_err;
 
-	(void)id;
-	(void)parent;
 	ops_begin(&o, req);
-	ops_done(&o, "link", name,
-	    tally_fail(&o.c.msg, TALLY_EPERM,
-		"hard links are not supported; use a symbolic link or a copy"));
+	err = ops_get_dir(&o, parent, &dir);
+	from_err = ops_get_dir(&o, id, &from);
+	if (!err)
+		err = from_err ? from_err : do_link(&o, dir, name, from, &n);
+	reply_entry(&o, n, "link", name, ops_check_dirs(&o, err));
 }
 
 /* Reply to the last request of a system call. */

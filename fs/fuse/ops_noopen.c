@@ -81,6 +81,7 @@ void ops_use_noopen(struct fuse_lowlevel_ops *t)
 	t->setattr = NULL;
 	t->write = NULL;
 	t->copy_file_range = NULL;
+	t->fallocate = NULL;
 	t->flush = NULL;
 	t->fsync = NULL;
 	t->create = NULL;

@@ -73,7 +73,7 @@ int ops_authorize_open(struct ops_call *o, struct inode *n) TALLY_MUST_CHECK;
 /* Return true if n, an entry of dir, is a regular file that the kernel would
  * let the caller open with O_CREAT and o->open_rights. */
 bool ops_may_open(struct ops_call *o, struct inode *dir, struct inode *n);
-/* Get a directory in which the request changes a name. */
+/* Get a directory in which the request changes a name, or a file to link. */
 int ops_get_dir(
     struct ops_call *o, fuse_ino_t id, struct inode **out) TALLY_MUST_CHECK;
 /* Translate the result of an operation in the request's directories. */
@@ -85,10 +85,15 @@ int ops_refuse(struct ops_call *o) TALLY_MUST_CHECK;
 int ops_entry(struct ops_call *o, struct inode *n,
     struct fuse_entry_param *out) TALLY_MUST_CHECK;
 
+/* Write through h, with the checks and the fence of a WRITE request. */
+int ops_write_file(struct ops_call *o, struct handle *h,
+    struct file_write *w) TALLY_MUST_CHECK;
+
 /* Set the handlers that each file defines. */
 void ops_add_file(struct fuse_lowlevel_ops *t);
 void ops_add_name(struct fuse_lowlevel_ops *t);
 void ops_add_lock(struct fuse_lowlevel_ops *t);
+void ops_add_allocate(struct fuse_lowlevel_ops *t);
 void ops_use_noopen(struct fuse_lowlevel_ops *t);
 
 /* On FLUSH, release owner's fcntl locks on h's file. Returns the error of the

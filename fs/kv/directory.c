@@ -83,8 +83,10 @@ static struct inode *directory_enter(
 {
 	struct inode_where where = {.parent = dir, .name = e->name};
 
-	return e->attr.revision ? entry_enter(fs, &where, &e->attr, &e->seen)
-				: NULL;
+	/* The kernel would cache an extra name. */
+	return e->attr.revision && e->attr.nlink <= 1
+		   ? entry_enter(fs, &where, &e->attr, &e->seen)
+		   : NULL;
 }
 
 /* Get the attributes at a name and, for c->wants_content, c->found. */
@@ -125,6 +127,7 @@ static int request_name(struct fs *fs, struct caller *c, struct inode *dir,
 			   ? err
 			   : entry_check(fs, c, dir, &at, err);
 	*out = entry_enter(fs, &where, &attr, &c->seen);
+	c->has_extra_name = where.is_extra;
 	/* Another thread has found a later generation. */
 	if (*out && c->found && attr.kind == TALLY_KIND_FILE &&
 	    (*out)->generation != where.generation) {
@@ -364,6 +367,64 @@ static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
 	return *out ? 0 : TALLY_ESTALE;
 }
 
+/* As in address_change(), the first attempt verifies the cached name of n. */
+static int link_stored(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_at *to, struct tally_attr *out)
+{
+	struct remote_at from;
+	int err = 0;
+
+	if (c->is_retry || n->is_removed ||
+	    inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &from))
+		err = entry_address(fs, n, NULL, &from);
+	from.ino = n->ino;
+	if (!err)
+		err = remote_link(fs->remote, c, &from, to, out);
+	if (err)
+		return err;
+	entry_changed(fs, c, n, out);
+	entry_keep_content(fs, n, out);
+	return 0;
+}
+
+static int directory_link(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, struct inode *n, struct inode **out)
+{
+	struct inode_where where = {
+	    .parent = dir, .name = name, .is_created = true};
+	struct tally_attr attr;
+	struct remote_at to;
+	int err = writeback_sync(fs, c, n);
+
+	if (!err)
+		err = address_change(fs, c, dir, name, &to);
+	if (!err)
+		err = link_stored(fs, c, n, &to, &attr);
+	if (err)
+		return check_change(fs, c, dir, err);
+	attr_cache_note(fs, c, dir, name, true);
+	attr_cache_touch_dir(dir, attr.revision, attr.ctime_ns);
+	*out = entry_enter(fs, &where, &attr, &c->seen);
+	c->has_attr = true;
+	c->has_extra_name = where.is_extra;
+	return *out ? 0 : TALLY_ESTALE;
+}
+
+/* The inode, if any, that has a name which is to change. */
+struct named {
+	struct inode *n; /* referenced */
+	bool is_extra;
+};
+
+static struct named find_named(
+    struct fs *fs, const struct inode *dir, const char *name)
+{
+	struct named f;
+
+	f.n = inode_named(fs->inodes, dir, name, &f.is_extra);
+	return f;
+}
+
 static void count_pending(const struct inode *n, void *arg)
 {
 	(void)n;
@@ -386,15 +447,19 @@ static int unlink_begin(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
-/* removed_ino is the entry that the daemon has removed, or 0 if unknown. */
-static void unlink_end(struct fs *fs, const struct caller *c, struct inode *n,
+/* removed_ino is the file that has lost its last name, or 0 if unknown. */
+static void unlink_end(struct fs *fs, const struct caller *c, struct named f,
     bool is_unlinked, uint64_t removed_ino)
 {
+	struct inode *n = f.n;
+
 	if (!n)
 		return;
-	if (is_unlinked) {
-		if (n->is_pending || n->ino == removed_ino)
-			n->is_removed = true;
+	if (is_unlinked && (n->is_pending || n->ino == removed_ino))
+		n->is_removed = true;
+	if (is_unlinked && f.is_extra) { /* its link count has changed */
+		attr_cache_note(fs, c, n, NULL, false);
+	} else if (is_unlinked) {
 		(void)inode_detach(
 		    fs->inodes, n, n->is_pending ? 0 : c->seen.revision);
 		inode_drop_name(fs->inodes, n, 0);
@@ -431,7 +496,8 @@ static int remove_stored(struct fs *fs, struct caller *c, struct inode *dir,
 static int directory_remove(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, bool is_dir)
 {
-	struct inode *n = inode_child(fs->inodes, dir, name);
+	const struct named f = find_named(fs, dir, name);
+	struct inode *n = f.n;
 	struct tally_attr removed = {0};
 	int err = unlink_begin(fs, c, n);
 
@@ -439,7 +505,8 @@ static int directory_remove(struct fs *fs, struct caller *c, struct inode *dir,
 		if (!n || !n->is_pending || inode_is_detached(fs->inodes, n))
 			err = remove_stored(
 			    fs, c, dir, name, is_dir, n, &removed);
-		unlink_end(fs, c, n, !err, removed.ino);
+		unlink_end(
+		    fs, c, f, !err, is_dir || !removed.nlink ? removed.ino : 0);
 	}
 	inode_put(fs->inodes, n);
 	return err;
@@ -472,10 +539,14 @@ static int rename_stored(struct fs *fs, struct caller *c,
 
 /* The kernel has moved n to a name at which the store has "attr". They differ
  * if another client replaced n just before. */
-static void rename_inode(struct fs *fs, const struct caller *c, struct inode *n,
+static void rename_inode(struct fs *fs, const struct caller *c, struct named f,
     struct inode *dir, const char *name, const struct tally_attr *attr)
 {
-	if (!n)
+	struct inode *n = f.n;
+
+	if (f.is_extra)
+		attr_cache_note(fs, c, n, NULL, false);
+	if (!n || f.is_extra)
 		return;
 	inode_move(fs->inodes, n, dir, name, c->seen.revision);
 	if (inode_is_addressable(n->ino) ? attr->ino != n->ino
@@ -511,16 +582,16 @@ static int rename_complete(struct fs *fs, struct caller *c,
 }
 
 static int exchange(struct fs *fs, struct caller *c,
-    const struct inode_rename *r, struct inode *a, struct inode *b)
+    const struct inode_rename *r, struct named a, struct named b)
 {
 	struct tally_attr attr;
 	struct remote_at at;
-	int err = b ? writeback_sync(fs, c, b) : 0;
+	int err = b.n ? writeback_sync(fs, c, b.n) : 0;
 
 	if (!err)
-		err = check_complete(fs, c, a);
+		err = check_complete(fs, c, a.n);
 	if (!err)
-		err = check_complete(fs, c, b);
+		err = check_complete(fs, c, b.n);
 	if (!err)
 		err = rename_stored(fs, c, r, &attr);
 	if (err)
@@ -536,18 +607,19 @@ static int exchange(struct fs *fs, struct caller *c,
 static int directory_rename(
     struct fs *fs, struct caller *c, const struct inode_rename *r)
 {
-	struct inode *n = inode_child(fs->inodes, r->from_dir, r->from);
-	struct inode *old = inode_child(fs->inodes, r->to_dir, r->to);
+	const struct named from = find_named(fs, r->from_dir, r->from);
+	const struct named to = find_named(fs, r->to_dir, r->to);
+	struct inode *n = from.n, *old = to.n;
 	int err = n ? writeback_sync(fs, c, n) : 0;
 	struct tally_attr attr;
 
 	if (!err && (r->flags & RENAME_EXCHANGE)) {
-		err = exchange(fs, c, r, n, old);
+		err = exchange(fs, c, r, from, to);
 	} else if (!err && !(err = unlink_begin(fs, c, old))) {
 		err = rename_complete(fs, c, r, n, &attr);
-		unlink_end(fs, c, old, !err, 0);
+		unlink_end(fs, c, to, !err, 0);
 		if (!err)
-			rename_inode(fs, c, n, r->to_dir, r->to, &attr);
+			rename_inode(fs, c, from, r->to_dir, r->to, &attr);
 	}
 	inode_put(fs->inodes, n);
 	inode_put(fs->inodes, old);
@@ -570,6 +642,7 @@ const struct inode_ops directory_ops = {
     .list = directory_list,
     .enter = directory_enter,
     .make = directory_make,
+    .link = directory_link,
     .remove = directory_remove,
     .rename = directory_rename,
 };

@@ -4,6 +4,7 @@
 #include "fs/kv/entry.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "fs/core/attr_cache.h"
 #include "fs/core/content_cache.h"
@@ -65,6 +66,7 @@ struct inode *entry_enter(struct fs *fs, struct inode_where *where,
 	where->kind = attr->kind;
 	where->ino = attr->ino;
 	where->generation = attr_generation(attr);
+	where->is_linked = attr->nlink > 1;
 	where->revision = seen->revision;
 	/* The attributes may show that the name needs a new inode. */
 	while ((n = inode_enter(fs->inodes, where))) {
@@ -79,7 +81,7 @@ struct inode *entry_enter(struct fs *fs, struct inode_where *where,
 	if (fs->cache && n->space == SPACE_KEYS &&
 	    invalidation_map_last_move(fs->cache, attr->ino) >
 		n->name_revision &&
-	    where->is_new)
+	    where->is_new && !where->is_extra)
 		(void)inode_detach(fs->inodes, n, 0);
 	return n;
 }
@@ -198,7 +200,7 @@ int entry_get_attr(
 	apply_changes(out, &n->batch.changes);
 	inode_unlock(n);
 	out->kind = n->kind;
-	out->nlink = !n->is_removed;
+	out->nlink = n->is_removed ? 0 : MAX(out->nlink, 1);
 	return 0;
 }
 

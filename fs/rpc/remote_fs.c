@@ -93,6 +93,22 @@ static void call_init(struct call *k, const char *method, const char *route,
 	}
 }
 
+/* Begin a request that gives the entry "from" the name "to". */
+static void call_init_pair(struct call *k, const char *route,
+    const struct remote_at *from, const struct remote_at *to)
+{
+	call_init(k, "POST", route, NULL);
+	if (from->space)
+		call_text(k, "space", from->space);
+	call_option(k, "at", from->at);
+	if (*from->path || !from->at)
+		call_text(k, "from", from->path);
+	call_option(k, "ino", from->ino);
+	call_option(k, "to_at", to->at);
+	call_text(k, "to", to->path);
+	call_option(k, "parent", to->parent);
+}
+
 static int call_run(struct remote *r, struct caller *c, struct call *k)
 {
 	int err;
@@ -327,22 +343,24 @@ int remote_remove(struct remote *r, struct caller *c,
 	return call_for_any_attr(r, c, &k, out);
 }
 
+int remote_link(struct remote *r, struct caller *c,
+    const struct remote_at *from, const struct remote_at *to,
+    struct tally_attr *out)
+{
+	struct call k;
+
+	call_init_pair(&k, "fs/link", from, to);
+	return call_for_attr(r, c, &k, out);
+}
+
 int remote_rename(struct remote *r, struct caller *c,
     const struct remote_at *from, const struct remote_at *to, unsigned flags,
     struct tally_attr *out)
 {
 	struct call k;
 
-	call_init(&k, "POST", "fs/rename", NULL);
-	if (from->space)
-		call_text(&k, "space", from->space);
-	call_option(&k, "at", from->at);
-	call_text(&k, "from", from->path);
-	call_option(&k, "ino", from->ino);
+	call_init_pair(&k, "fs/rename", from, to);
 	call_option(&k, "from_parent", from->parent);
-	call_option(&k, "to_at", to->at);
-	call_text(&k, "to", to->path);
-	call_option(&k, "parent", to->parent);
 	call_option(&k, "noreplace", (flags & RENAME_NOREPLACE) != 0);
 	call_option(&k, "exchange", (flags & RENAME_EXCHANGE) != 0);
 	return call_for_any_attr(r, c, &k, out);

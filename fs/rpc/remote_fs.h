@@ -121,10 +121,15 @@ struct remote_make {
 int remote_make(struct remote *r, struct caller *c, const struct remote_at *at,
     const struct remote_make *m, struct tally_attr *out) TALLY_MUST_CHECK;
 
-/* *out receives the last attributes, or zeros. If nlink is 0, ctime_ns is the
- * time of the removal. */
+/* *out receives the last attributes, or zeros. If nlink is 0, the file is gone
+ * and ctime_ns is the time of the removal. */
 int remote_remove(struct remote *r, struct caller *c,
     const struct remote_at *at, bool is_dir,
+    struct tally_attr *out) TALLY_MUST_CHECK;
+
+/* Create a hard link, or return TALLY_EEXIST. */
+int remote_link(struct remote *r, struct caller *c,
+    const struct remote_at *from, const struct remote_at *to,
     struct tally_attr *out) TALLY_MUST_CHECK;
 
 /* flags are those of renameat2(2). *out describes the renamed entry, or is zero

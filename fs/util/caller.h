@@ -60,6 +60,7 @@ struct caller {
 	 * serves the call even if it has been replaced since. */
 	struct shared_buf *found;
 	const struct handle *handle; /* that a GETATTR names, or NULL */
+	bool has_extra_name; /* out: the kernel must not cache it (inode.h) */
 	unsigned rebinds; /* of the inode, when an open was authorized */
 
 	struct caller_seen seen; /* out: the last response */

@@ -53,3 +53,4 @@ X(TALLY_EACCES, -5044, EACCES, 403, "permission denied by the file mode")
 X(TALLY_EREADONLY, -5045, EROFS, 403, "past states are read-only")
 X(TALLY_ECLOCK, -5046, EAGAIN, 503,
     "the members' clocks differ by more than this TTL; synchronize them")
+X(TALLY_EMLINK, -5047, EMLINK, 409, "too many hard links")

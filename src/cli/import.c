@@ -115,7 +115,7 @@ static int take_type(
 	const char *target = archive_entry_symlink(e);
 
 	if (archive_entry_hardlink(e))
-		return refuse(im, "hard links are not supported; create the "
+		return refuse(im, "hard links are not imported; create the "
 				  "archive with tar --hard-dereference");
 	switch (archive_entry_filetype(e)) {
 	case AE_IFREG:

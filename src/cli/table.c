@@ -163,6 +163,7 @@ static const struct cli_cmd table_overrides[] = {
     {CHANGE_FILE("fs_mknod", "mknod")},
     {CHANGE_FILE("fs_rmdir", "rmdir")},
     {CHANGE_FILE("fs_rename", "mv"), .omit = "to_at|from_parent"},
+    {CHANGE_FILE("fs_link", "link"), .omit = "to_at"},
     {CHANGE_FILE("fs_symlink", "symlink")},
     {.op = "fs_setattr", .name = "ttl",
         .opts = CLI_BIT(CLI_SPACE) | CLI_BIT(CLI_AT), .operands = "PATH [DURATION|never]",

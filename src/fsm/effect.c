@@ -88,6 +88,7 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 	case CMD_SLOTS:
 		return estimate_entry(op->key, op->key2.len + op->value.len);
 	case CMD_RENAME:
+	case CMD_LINK:
 		return estimate_entry(op->key2, 0);
 	case CMD_TXN:
 		return estimate_txn(op);

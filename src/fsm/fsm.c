@@ -103,12 +103,13 @@ int fsm_afford_entry(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, const struct entry *e)
 {
 	const uint64_t key_len = ENTRY_KEY_HEAD_LEN + path.len;
-	const uint64_t len = ENTRY_HEAD_LEN + e->xattrs.len + e->value.len;
+	const uint64_t len = entry_len(e);
 	const uint64_t was = cur->exists ? key_len + cur->raw.len : 0;
+	struct cmd_effect sum = fsm_links_effect(&cur->e, e);
 
-	return fsm_afford(
-	    c, (struct cmd_effect){.writes = effect_of_put(key_len, len),
-		   .grows = key_len + len > was ? key_len + len - was : 0});
+	sum.writes += effect_of_put(key_len, len);
+	sum.grows += key_len + len > was ? key_len + len - was : 0;
+	return fsm_afford(c, sum);
 }
 
 static int fsm_check_key(const struct cmd *op)
@@ -167,7 +168,19 @@ static int fsm_execute(
 
 struct query_scope fsm_query_scope(const struct fsm_ctx *c)
 {
-	return (struct query_scope){.space = c->space, .tenant = c->tenant.id};
+	return (struct query_scope){
+	    .space = c->space, .tenant = c->tenant.id, .caller = &c->caller};
+}
+
+/* An inode number alone does not say which of several names is to go. */
+static int fsm_check_one_name(struct fsm_ctx *c, const struct cmd *op)
+{
+	struct tally_bytes names = {NULL, 0};
+	int err = cmd_has(op->type, CMD_T_REMOVES)
+		      ? query_names(c->txn, op->at, &names)
+		      : 0;
+
+	return !err && entry_names_count(names) > 1 ? TALLY_EINVAL : err;
 }
 
 /* Execute a command whose paths are relative to inodes. */
@@ -176,8 +189,11 @@ static int fsm_execute_at(
 {
 	const struct query_scope s = fsm_query_scope(c);
 	uint8_t key[TALLY_PATH_MAX], key2[TALLY_PATH_MAX];
+	const bool is_bare = op.at && !op.key.len;
 	int err = query_resolve(c->txn, &s, op.at, key, &op.key);
 
+	if (!err && is_bare)
+		err = fsm_check_one_name(c, &op);
 	if (!err)
 		err = query_resolve(c->txn, &s, op.at2, key2, &op.key2);
 	if (!err)
@@ -186,7 +202,7 @@ static int fsm_execute_at(
 		return err;
 	/* The audit log needs the paths. */
 	tally_buf_put(&r->data, op.key.p, op.key.len);
-	if (op.type == CMD_RENAME) {
+	if (cmd_has(op.type, CMD_T_TARGET)) {
 		tally_buf_u8(&r->data, 0);
 		tally_buf_put(&r->data, op.key2.p, op.key2.len);
 	}

@@ -238,6 +238,28 @@ static int access_check_rename(
 	return err;
 }
 
+/* As with fs.protected_hardlinks (proc(5)), a user may link another's file only
+ * if it is an ordinary one that the user can read and write. */
+static int access_check_link(
+    struct fsm_ctx *c, const struct cmd *op, const struct tally_attr *from)
+{
+	const struct query_scope s = fsm_query_scope(c);
+	const uint32_t setgid = S_ISGID | S_IXGRP;
+	struct lookup to = {0};
+	int err = tally_path_check(op->key2);
+
+	if (!err)
+		err = access_lookup(c->txn, &s, &c->caller, op->key2, &to);
+	if (err || to.exists)
+		return err ? err : TALLY_EEXIST;
+	if (from->uid != c->caller.uid &&
+	    (from->kind != TALLY_KIND_FILE || from->mode & S_ISUID ||
+		(from->mode & setgid) == setgid ||
+		query_check_mode(&c->caller, from, QUERY_READ | QUERY_WRITE)))
+		return TALLY_EPERM;
+	return access_check_name(&c->caller, &to);
+}
+
 static int access_check_setattr(const struct cmd_caller *caller,
     const struct cmd *op, const struct tally_attr *a)
 {
@@ -296,6 +318,8 @@ static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
 		err = access_check_name(&c->caller, &l);
 	if (!err && op->type == CMD_RENAME)
 		err = access_check_rename(c, op, &l);
+	if (!err && op->type == CMD_LINK)
+		err = access_check_link(c, op, &l.entry);
 	if (!err && op->type == CMD_SETATTR)
 		err = access_check_setattr(&c->caller, op, &l.entry);
 	return err;
@@ -311,18 +335,43 @@ static bool access_in_scope(const struct cmd *op, struct tally_bytes prefix)
 	    prefix.p[op->key.len] == '/')
 		return tally_bytes_starts(prefix, op->key);
 	return tally_bytes_starts(op->key, prefix) &&
-	       (op->type != CMD_RENAME || tally_bytes_starts(op->key2, prefix));
+	       (!cmd_has(op->type, CMD_T_TARGET) ||
+		   tally_bytes_starts(op->key2, prefix));
+}
+
+/* Expiry removes all names of a file, so it needs the right to each. */
+static int access_check_links(struct fsm_ctx *c, const struct cmd *op)
+{
+	const struct query_scope s = fsm_query_scope(c);
+	struct tally_bytes names, key;
+	struct fsm_entry cur;
+	int err = fsm_load(c, op->key, &cur);
+
+	if (err || !cur.e.links)
+		return err;
+	err = query_names(c->txn, cur.e.ino, &names);
+	while (!err && entry_names_take(&names, &key))
+		if (!tally_bytes_starts(entry_key_path(key), c->caller.prefix))
+			err = TALLY_EPERM;
+		else if (c->caller.flags & CMD_CALLER_CHECK_MODES)
+			err = query_access_name(
+			    c->txn, &s, &c->caller, entry_key_path(key));
+	return err;
 }
 
 int fsm_check_access(struct fsm_ctx *c, const struct cmd *op)
 {
-	if (!cmd_has(op->type, CMD_T_PATH))
+	const bool checks_modes = c->caller.flags & CMD_CALLER_CHECK_MODES;
+	int err;
+
+	if (!cmd_has(op->type, CMD_T_PATH) ||
+	    (!checks_modes && !c->caller.prefix.len))
 		return 0;
 	if (c->caller.prefix.len && !access_in_scope(op, c->caller.prefix))
 		return TALLY_EPERM;
-	return c->caller.flags & CMD_CALLER_CHECK_MODES
-		   ? access_check_modes(c, op)
-		   : 0;
+	err = checks_modes ? access_check_modes(c, op) : 0;
+	return !err && access_sets_expiry(c, op) ? access_check_links(c, op)
+						 : err;
 }
 
 int fsm_check_api_key(struct fsm_ctx *c)

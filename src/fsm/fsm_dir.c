@@ -62,18 +62,10 @@ int fsm_op_rmdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 static int dir_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,
     struct cmd_result *r)
 {
-	bool children = false;
-	struct fsm_entry cur;
-	int err = fsm_load(c, op->key, &cur);
+	int err = fsm_check_new_name(c, op);
 
-	if (!err)
-		err = fsm_check_parents(c, op->parent, op->key);
-	if (!err)
-		err = fsm_has_children(c, op->key, &children);
 	if (err)
 		return err;
-	if (cur.exists || children)
-		return TALLY_EEXIST;
 	if (c->space != TALLY_SPACE_CACHE)
 		e->expires_at_ms = 0;
 	return fsm_create(c, op, e,

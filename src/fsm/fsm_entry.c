@@ -219,9 +219,16 @@ int fsm_check_growth(
 }
 
 /* Check and update usage together, so concurrent writers cannot exceed it. */
-static int usage_charge(struct fsm_ctx *c, uint64_t was, uint64_t is,
-    bool is_new, struct cmd_result *r)
+static int usage_charge(struct fsm_ctx *c, struct tally_bytes path,
+    const struct fsm_entry *cur, const struct entry *e, struct cmd_result *r)
 {
+	const bool is_new = !cur->exists;
+	const uint64_t others = is_new || c->defers_links ? 0 : e->links;
+	const uint64_t was = is_new ? 0
+				    : entry_charge(path.len, &cur->e) +
+					  others * entry_charge(0, &cur->e);
+	const uint64_t is =
+	    entry_charge(path.len, e) + others * entry_charge(0, e);
 	int err = is_new ? fsm_check_growth(c, is, 1, r)
 			 : fsm_check_quota(c, was, is, r);
 
@@ -269,35 +276,6 @@ struct tally_bytes fsm_moved_key(uint8_t buf[FSM_MOVED_KEY_LEN], uint64_t ino)
 	return tally_bytes(buf, FSM_MOVED_KEY_LEN);
 }
 
-/* Events cannot be addressed by inode number, so they are not indexed. */
-static int inode_index(
-    struct fsm_ctx *c, struct tally_bytes key, uint64_t ino, bool add)
-{
-	const struct tally_bytes none = {NULL, 0};
-	uint8_t buf[ENTRY_INODE_KEY_LEN];
-	struct tally_bytes number = entry_inode_key(buf, ino);
-	int err;
-
-	if (c->space == TALLY_SPACE_EVENTS)
-		return 0;
-	if (add)
-		return store_put(c->txn, STORE_INODE, number, key, none);
-	err = store_del(c->txn, STORE_INODE, number, none);
-	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
-}
-
-int fsm_check_ino_unused(struct fsm_ctx *c, uint64_t ino)
-{
-	uint8_t buf[ENTRY_INODE_KEY_LEN];
-	struct tally_bytes key;
-	int err =
-	    store_get(c->txn, STORE_INODE, entry_inode_key(buf, ino), &key);
-
-	if (err == TALLY_ENOTFOUND)
-		return 0;
-	return err ? err : TALLY_EEXIST;
-}
-
 /* Replace cur with fsm->record, the encoding of e, and update the indexes and
  * the history. change has its kind and paths. */
 static int record_put(struct fsm_ctx *c, struct history_change change,
@@ -330,7 +308,7 @@ static int record_put(struct fsm_ctx *c, struct history_change change,
 	st->bytes = st->bytes - was_len + key.len + record.len;
 	st->entries += cur->exists ? 0 : 1;
 	if (!err && !cur->exists)
-		err = inode_index(c, key, e->ino, true);
+		err = fsm_index_name(c, key, e, true);
 	if (!err && was_ms != e->expires_at_ms) {
 		err = expiry_index(c, key, was_ms, false);
 		if (!err)
@@ -369,19 +347,34 @@ static enum history_kind history_kind_of(enum fsm_change_kind kind)
 	return kinds[kind];
 }
 
+int fsm_store_name(struct fsm_ctx *c, struct tally_bytes path,
+    const struct fsm_entry *cur, const struct entry *e,
+    enum fsm_change_kind kind)
+{
+	const struct history_change change = {
+	    .kind = history_kind_of(kind), .path = path, .other = c->moved_to};
+	struct entry shown = *e;
+	int err = c->space == TALLY_SPACE_BLOBS
+		      ? record_put_blob(c, change, cur, e)
+		      : record_put(c, change, cur, e);
+
+	if (!cur->exists) /* watchers recognize a new name by this */
+		shown.version = 1;
+	return err ? err
+		   : fsm_change_put(
+			 c, kind, path, tally_bytes(NULL, 0), &shown);
+}
+
 int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, struct entry *e, enum fsm_change_kind kind,
     struct cmd_result *r)
 {
-	const struct history_change change = {
-	    .kind = history_kind_of(kind), .path = path, .other = c->moved_to};
 	const bool had_tenant = c->tenant.id && c->tenant_name.len;
+	const bool spreads = e->links && !c->defers_links;
 	int err = fsm_tenant_create(c);
 
-	if (err)
-		return err;
-	err = usage_charge(c, cur->exists ? entry_charge(path.len, &cur->e) : 0,
-	    entry_charge(path.len, e), !cur->exists, r);
+	if (!err)
+		err = usage_charge(c, path, cur, e, r);
 	if (!err)
 		err = fsm_touch(c);
 	/* A session or a refused write creates a tenant without a revision, so
@@ -394,8 +387,10 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 		return err;
 	e->revision = c->revision;
 	e->ctime_ns = c->file_time_ns;
-	e->version = cur->exists ? cur->e.version + 1 : 1;
-	if (!cur->exists) {
+	e->version = cur->exists ? cur->e.version + 1
+		     : spreads   ? e->version + 1
+				 : 1;
+	if (!cur->exists && !spreads) {
 		e->create_revision = c->revision;
 		if (!e->ino)
 			e->ino = store_state(c->txn)->next_ino++;
@@ -404,10 +399,10 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 	entry_encode(e, &c->fsm->record);
 	fsm_result_entry(r, e);
 	r->was_revision = cur->exists ? cur->e.revision : 0;
-	err = c->space == TALLY_SPACE_BLOBS ? record_put_blob(c, change, cur, e)
-					    : record_put(c, change, cur, e);
-	if (!err)
-		err = fsm_change_put(c, kind, path, tally_bytes(NULL, 0), e);
+	err = fsm_store_name(c, path, cur, e, kind);
+	if (!err && spreads)
+		err = fsm_links_spread(
+		    c, path, cur->exists ? kind : FSM_CHANGE_ATTR);
 	if (!err && !cur->exists)
 		err = fsm_touch_parent(c, path);
 	return err;
@@ -445,7 +440,7 @@ static int record_del(struct fsm_ctx *c, struct history_change change,
 	if (!err)
 		err = fsm_history_add(c, &change);
 	if (!err)
-		err = inode_index(c, key, cur->e.ino, false);
+		err = fsm_index_name(c, key, &cur->e, false);
 	return err ? err : expiry_index(c, key, was_ms, false);
 }
 
@@ -467,6 +462,8 @@ int fsm_remove(struct fsm_ctx *c, struct tally_bytes path,
 		err = fsm_chunks_update(c, NULL);
 	if (!err)
 		err = fsm_change_put(c, kind, path, tally_bytes(NULL, 0), &e);
+	if (!err && e.links && !c->defers_links)
+		err = fsm_links_recount(c, e.ino);
 	if (!err)
 		err = fsm_expire_emptied(c, path);
 	return err ? err : fsm_touch_parent(c, path);

@@ -287,7 +287,7 @@ int fsm_expire_targets(struct fsm_ctx *c, const struct cmd *op)
 	if (!cmd_has(op->type, CMD_T_PATH))
 		return 0;
 	err = expire_path(c, op, op->at, op->key);
-	if (!err && op->type == CMD_RENAME)
+	if (!err && cmd_has(op->type, CMD_T_TARGET))
 		err = expire_path(c, op, op->at2, op->key2);
 	return err;
 }

@@ -37,7 +37,7 @@ static int index_find(struct store_txn *t, enum store_db db,
 		value = tally_bytes(key.p + 8, key.len - 8);
 		if (db == STORE_INODE && store_iter_value(it, &value)) {
 			has_bad = true;
-		} else if (tally_bytes_eq(value, entry)) {
+		} else if (entry_names_have(value, entry)) {
 			*out = get_be64(key.p);
 			break;
 		}
@@ -180,8 +180,48 @@ static struct fsm_ctx context_of(
 	    .tenant.id = get_be32(key.p + 1)};
 }
 
-static int lost_substitute(
-    const struct fsm_ctx *outer, const struct cmd *op, struct tally_bytes key)
+/* Copy the record of an intact name of a lost entry's file to fsm->record,
+ * which otherwise becomes empty. *out_links is the number of other names. */
+static int lost_find_link(
+    struct fsm_ctx *c, struct tally_bytes key, uint16_t *out_links)
+{
+	struct tally_bytes names, other, raw;
+	struct store_iter *it;
+	uint64_t ino = 0;
+	int err = c->space == TALLY_SPACE_KEYS || c->space == TALLY_SPACE_BLOBS
+		      ? index_find(c->txn, STORE_INODE, key, &ino)
+		      : 0;
+
+	tally_buf_reset(&c->fsm->record);
+	*out_links = 0;
+	if (err || !ino || (err = query_names(c->txn, ino, &names)) ||
+	    (err = store_iter_open(c->txn, STORE_ENTRY, &it)))
+		return err;
+	*out_links = (uint16_t)(entry_names_count(names) - 1);
+	while (!err && !c->fsm->record.len && entry_names_take(&names, &other))
+		if (!tally_bytes_eq(other, key) &&
+		    !(err = store_iter_seek(it, other, &raw, NULL)) &&
+		    tally_bytes_eq(raw, other) && !store_iter_value(it, &raw))
+			tally_buf_put(&c->fsm->record, raw.p, raw.len);
+	store_iter_close(it);
+	return err ? err : c->fsm->record.err;
+}
+
+/* Give a lost entry an inode of its own, so that replacing it does not make the
+ * file's other names, which are lost too, appear to be intact. */
+static int lost_separate(
+    struct fsm_ctx *c, struct tally_bytes key, struct entry *e)
+{
+	int err = fsm_index_name(c, key, e, false);
+
+	e->links = 0;
+	e->ino = store_state(c->txn)->next_ino++;
+	return err ? err : fsm_index_name(c, key, e, true);
+}
+
+/* Build a substitute in fsm->record. */
+static int lost_invent(const struct fsm_ctx *outer, const struct cmd *op,
+    struct tally_bytes key, uint16_t links)
 {
 	struct fsm_ctx c = context_of(outer, key);
 	const struct tally_bytes path = entry_key_path(key);
@@ -189,7 +229,6 @@ static int lost_substitute(
 	struct tally_buf *value = &c.fsm->value, *record = &c.fsm->record;
 	uint8_t topic[TOPIC_LEN];
 	struct entry e;
-	size_t len = 0;
 	int err;
 
 	if (op->caller.flags & CMD_CALLER_OWNS_STORE) {
@@ -197,9 +236,8 @@ static int lost_substitute(
 		s.dir_gid = op->caller.gid;
 	}
 	err = query_lost(c.txn, &s, path, &e);
-	if (!err)
-		err = store_entry_length(c.txn, key, &len);
-	if (err)
+	e.links = links;
+	if (err || (links && (err = lost_separate(&c, key, &e))))
 		return err;
 	if (op->type == CMD_RMDIR) /* an empty one looks like a file */
 		e.kind = TALLY_KIND_DIR;
@@ -219,8 +257,25 @@ static int lost_substitute(
 	e.value = tally_buf_bytes(value);
 	tally_buf_reset(record);
 	entry_encode(&e, record);
-	if (value->err || record->err)
-		return TALLY_ENOMEM;
+	return value->err || record->err ? TALLY_ENOMEM : 0;
+}
+
+static int lost_substitute(
+    const struct fsm_ctx *outer, const struct cmd *op, struct tally_bytes key)
+{
+	struct fsm_ctx c = context_of(outer, key);
+	const struct tally_buf *record = &c.fsm->record;
+	uint16_t links;
+	struct entry e;
+	size_t len = 0;
+	int err = lost_find_link(&c, key, &links);
+
+	if (!err && !record->len)
+		err = lost_invent(outer, op, key, links);
+	if (!err)
+		err = store_entry_length(c.txn, key, &len);
+	if (err || (err = entry_decode(tally_buf_bytes(record), &e)))
+		return err;
 	store_state(c.txn)->bytes += record->len - len;
 	err = store_bad_substitute(c.txn, key, tally_buf_bytes(record));
 	if (!err && e.ctime_ns)
@@ -269,7 +324,10 @@ static bool lost_is_target(
 	uint8_t buf[TALLY_PATH_MAX];
 	struct query_scope s;
 	bool is_dir = false;
+	uint16_t links;
 
+	if (!lost_find_link(&c, key, &links) && c.fsm->record.len)
+		return true;
 	/* An open restore would stage the substitute as the previous record. */
 	if (!fsm_lost_may_replace(op) || c.fsm->restore.id)
 		return false;

@@ -5,10 +5,11 @@
  * intact record would get another result.
  *
  * A command that replaces or removes a lost entry without using its contents
- * runs on a substitute (query_lost). Any other command that needs a lost record
- * is refused with TALLY_ECORRUPT. Neither reads the corrupt bytes, so members
- * with the same lost records reach the same state.
- * Lost records of the history refuse nothing; see fsm_history_lost.c.
+ * runs on a substitute (query_lost). So does any command if the file has an
+ * intact name, whose record is then the substitute. Any other command that
+ * needs a lost record is refused with TALLY_ECORRUPT. Neither reads the corrupt
+ * bytes, so members with the same lost records reach the same state. Lost
+ * records of the history refuse nothing; see fsm_history_lost.c.
  *
  * A command cannot be undone halfway, so the treatment of each is planned in
  * trial runs:

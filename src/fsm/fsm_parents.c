@@ -83,20 +83,35 @@ static int parents_store(struct fsm_ctx *c, const struct cmd *op,
 	return err;
 }
 
+int fsm_check_new_name(struct fsm_ctx *c, const struct cmd *op)
+{
+	bool children = false;
+	struct fsm_entry cur;
+	int err = fsm_load(c, op->key, &cur);
+
+	if (!err)
+		err = fsm_check_parents(c, op->parent, op->key);
+	if (!err)
+		err = fsm_has_children(c, op->key, &children);
+	return !err && (cur.exists || children) ? TALLY_EEXIST : err;
+}
+
 int fsm_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,
     enum fsm_change_kind kind, struct cmd_result *r)
 {
 	const uint64_t key_len = ENTRY_KEY_HEAD_LEN + op->key.len;
-	const uint64_t len = ENTRY_HEAD_LEN + e->xattrs.len + e->value.len;
+	const uint64_t len = entry_len(e);
 	const struct cmd_effect own = {
-	    effect_of_put(key_len, len), key_len + len};
+	    effect_of_put(key_len, len) + fsm_links_effect(e, e).writes,
+	    key_len + len};
 	const struct fsm_entry none = {0};
 	struct parents p;
 	int err = parents_find(c, op->key, &p);
 
 	if (err)
 		return err;
-	parents_inherit(&p, e);
+	if (!e->links)
+		parents_inherit(&p, e);
 	err = fsm_check_privilege(c, e);
 	if (!err)
 		err = p.count ? parents_afford(c, &p, own) : fsm_afford(c, own);

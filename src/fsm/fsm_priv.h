@@ -114,6 +114,7 @@ struct fsm_ctx {
 	enum cmd_type command; /* that causes the changes */
 	struct fsm_retained retained;
 	struct tally_bytes moved_to; /* while an undo moves an entry back */
+	bool defers_links;           /* during an undo; see fsm_link.c */
 	struct tally_bytes patches; /* while a blob with CMD_F_PATCHES is set */
 	enum tally_space space;
 	struct fsm_tenant tenant;
@@ -161,10 +162,15 @@ void fsm_clock(struct fsm_ctx *c);
 /* Allocate the command's revision. Call before the first change. */
 int fsm_touch(struct fsm_ctx *c);
 /* Replace cur, which need not exist, with e. Checks the quota, sets revision,
- * version and ctime, and records the change. */
+ * version and ctime, and records the change, for all names of the file. If cur
+ * does not exist and e has links, path becomes another name of e->ino. */
 int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, struct entry *e, enum fsm_change_kind kind,
     struct cmd_result *r);
+/* Write fsm->record, the encoding of e, to one name that has been charged. */
+int fsm_store_name(struct fsm_ctx *c, struct tally_bytes path,
+    const struct fsm_entry *cur, const struct entry *e,
+    enum fsm_change_kind kind);
 int fsm_remove(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, enum fsm_change_kind kind);
 /* Check that a charge may go from was to is bytes. On TALLY_EQUOTA, fills in
@@ -178,6 +184,18 @@ int fsm_change_put(struct fsm_ctx *c, enum fsm_change_kind kind,
     struct tally_bytes path, struct tally_bytes from, const struct entry *e);
 /* Update the times of path's parent, if it has a record. */
 int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path);
+
+/* Add key to the names of e in the inode index, or remove it. */
+int fsm_index_name(
+    struct fsm_ctx *c, struct tally_bytes key, const struct entry *e, bool add);
+/* Copy fsm->record, which was stored at path, to the file's other names. */
+int fsm_links_spread(
+    struct fsm_ctx *c, struct tally_bytes path, enum fsm_change_kind kind);
+/* Make the records of an inode agree after it has gained or lost names. */
+int fsm_links_recount(struct fsm_ctx *c, uint64_t ino);
+/* Return the effect of a change on the file's other names. */
+struct cmd_effect fsm_links_effect(
+    const struct entry *was, const struct entry *is);
 
 /* If path was the last entry below a directory of the cache that has no expiry
  * time, give the directory one. */
@@ -459,6 +477,8 @@ int fsm_check_privilege(const struct fsm_ctx *c, const struct entry *e);
 /* Clear the set-ID bits of a file if the caller is unprivileged. */
 void fsm_drop_setid(const struct fsm_ctx *c, struct entry *e);
 
+/* Check that op->key is unused, and that its ancestors are directories. */
+int fsm_check_new_name(struct fsm_ctx *c, const struct cmd *op);
 /* Store e as a new entry at op->key, with its missing parents if the caller
  * has CMD_CALLER_OWNS_PARENTS. A refusal changes nothing. */
 int fsm_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,

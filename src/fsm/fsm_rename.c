@@ -33,11 +33,18 @@ static uint64_t rename_writes(
 }
 
 static int rename_add(const struct cmd *op, struct tally_bytes path,
-    size_t record_len, struct rename_list *l)
+    struct tally_bytes record, struct rename_list *l)
 {
+	struct entry e;
+	int err = entry_decode(record, &e);
+
+	if (err)
+		return err;
 	l->count++;
-	l->bytes += record_len;
-	l->writes += rename_writes(op, path.len, record_len);
+	l->bytes += record.len;
+	/* The list of its names is rewritten too. */
+	l->writes +=
+	    rename_writes(op, path.len, record.len) + e.links * path.len;
 	if (l->count > FSM_RENAME_ENTRIES_MAX ||
 	    l->bytes > FSM_RENAME_BYTES_MAX ||
 	    l->writes > EFFECT_COMMAND_MAX - CMD_ENTRY_MAX)
@@ -66,7 +73,7 @@ static int rename_collect(
 	err = store_iter_seek(it, low, &key, &value);
 	while (
 	    !err && key.len > low.len && memcmp(key.p, low.p, low.len) == 0) {
-		err = rename_add(op, entry_key_path(key), value.len, l);
+		err = rename_add(op, entry_key_path(key), value, l);
 		if (!err)
 			err = store_iter_next(it, &key, &value);
 	}
@@ -143,7 +150,10 @@ static int rename_self(struct fsm_ctx *c, const struct cmd *op,
 	out->version++;
 	out->ctime_ns = c->file_time_ns;
 	fsm_result_entry(r, out);
-	return fsm_move(c, op->key, op->key2, &cur, out);
+	err = fsm_move(c, op->key, op->key2, &cur, out);
+	return err || !out->links
+		   ? err
+		   : fsm_links_spread(c, op->key2, FSM_CHANGE_ATTR);
 }
 
 static int rename_do(struct fsm_ctx *c, const struct cmd *op,
@@ -189,8 +199,9 @@ static int rename_afford(struct fsm_ctx *c, const struct cmd *op,
     const struct fsm_entry *from, const struct rename_list *l)
 {
 	struct cmd_effect e = {
-	    .writes =
-		l->writes + rename_writes(op, op->key.len, from->raw.len)};
+	    .writes = l->writes +
+		      rename_writes(op, op->key.len, from->raw.len) +
+		      fsm_links_effect(&from->e, &from->e).writes};
 
 	if (op->key2.len > op->key.len)
 		e.grows = (uint64_t)(l->count + from->exists) *
@@ -198,8 +209,9 @@ static int rename_afford(struct fsm_ctx *c, const struct cmd *op,
 	return fsm_afford(c, e);
 }
 
+/* As in rename(2), nothing is to be done if both paths are the same file. */
 static int rename_check(struct fsm_ctx *c, const struct cmd *op,
-    struct rename_list *l, struct cmd_result *r)
+    struct rename_list *l, bool *out_same, struct cmd_result *r)
 {
 	struct fsm_entry from, to;
 	bool is_dir;
@@ -224,11 +236,13 @@ static int rename_check(struct fsm_ctx *c, const struct cmd *op,
 		err = TALLY_ESTALE;
 	if (!err && tally_path_under(op->key2, op->key))
 		err = TALLY_EINVAL; /* into itself */
-	if (err || tally_bytes_eq(op->key, op->key2))
+	*out_same = tally_bytes_eq(op->key, op->key2);
+	if (err || *out_same || (err = rename_target(c, op, is_dir, &to)))
 		return err;
-	err = rename_target(c, op, is_dir, &to);
-	if (!err)
-		err = rename_quota(c, op, l->count + from.exists, &to, r);
+	*out_same = from.e.links && from.e.ino == to.e.ino;
+	if (*out_same)
+		return 0;
+	err = rename_quota(c, op, l->count + from.exists, &to, r);
 	return err ? err : rename_afford(c, op, &from, l);
 }
 
@@ -238,14 +252,15 @@ static int rename_one(
 	size_t longer =
 	    op->key2.len > op->key.len ? op->key2.len - op->key.len : 0;
 	struct rename_list l = {0};
+	bool is_same = false;
 	int err;
 
 	tally_buf_init(&l.paths, RENAME_LIST_MAX);
-	err = rename_check(c, op, &l, r);
+	err = rename_check(c, op, &l, &is_same, r);
 	if (!err && !(op->flags & CMD_F_EXCHANGE))
 		err =
 		    fsm_create_target_parents(c, op, (l.count + 1) * longer, r);
-	if (!err && !tally_bytes_eq(op->key, op->key2))
+	if (!err && !is_same)
 		err = rename_do(c, op, &l, r);
 	tally_buf_fini(&l.paths);
 	return err;

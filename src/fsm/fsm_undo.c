@@ -34,7 +34,7 @@ static int remove_unwanted(
 	struct fsm_entry cur;
 	int err;
 
-	if (!undo_applies(i) || !i->kind_now || i->kind_now == i->kind_wanted)
+	if (!undo_applies(i) || !i->kind_now || undo_is_in_place(i))
 		return 0;
 	err = enter(c, p, i);
 	if (err || (err = fsm_load(c, path, &cur)))
@@ -58,12 +58,14 @@ static int name_tenant(struct fsm_ctx *c, uint8_t buf[TALLY_TENANT_MAX])
 }
 
 /* An entry that exists retains its inode number, and so its locks and open
- * descriptors. Any other gets a new number, since its old one may be in use. */
+ * descriptors. Any other gets a new number, since its old one may be in use,
+ * unless it is to be another name of a file. */
 static int store_wanted(
     struct fsm_ctx *c, struct undo_plan *p, const struct undo_item *i)
 {
 	const struct tally_bytes path = entry_key_path(i->key);
 	enum fsm_change_kind kind = FSM_CHANGE_SET;
+	uint64_t *host = i->flags & UNDO_LINKED ? undo_link_host(p, i) : NULL;
 	bool was_visible = i->kind_now == TALLY_KIND_DIR || !path.len;
 	struct cmd_result unused;
 	struct fsm_entry cur;
@@ -82,12 +84,26 @@ static int store_wanted(
 		kind = FSM_CHANGE_SYMLINK;
 	if (!cur.exists)
 		c->moved_to.len = 0;
-	wanted.ino = cur.e.ino;
+	wanted.ino = host ? *host : cur.e.ino;
+	wanted.links = cur.e.links;
 	wanted.create_revision = cur.e.create_revision;
 	wanted.generation = cur.e.generation;
 	if (cur.exists && !tally_bytes_eq(wanted.value, cur.e.value))
 		fsm_mark_replaced(c, &wanted);
-	return fsm_store(c, path, &cur, &wanted, kind, &unused);
+	err = fsm_store(c, path, &cur, &wanted, kind, &unused);
+	if (host)
+		*host = wanted.ino;
+	return err;
+}
+
+static int on_recount(
+    struct undo_plan *p, const struct undo_item *i, uint64_t ino, void *arg)
+{
+	struct fsm_ctx *c = arg;
+	int err = enter(c, p, i);
+
+	c->moved_to.len = 0;
+	return err ? err : fsm_links_recount(c, ino);
 }
 
 static int apply(struct fsm_ctx *c, struct undo_plan *p)
@@ -98,6 +114,7 @@ static int apply(struct fsm_ctx *c, struct undo_plan *p)
 	int err = 0;
 
 	c->tenant_name = p->op.tenant;
+	c->defers_links = true;
 	for (const struct undo_item *i = end; !err && i-- > p->items;)
 		err = remove_unwanted(c, p, i);
 	for (const struct undo_item *i = p->items; !err && i < end; i++) {
@@ -110,6 +127,9 @@ static int apply(struct fsm_ctx *c, struct undo_plan *p)
 		if (!err)
 			err = store_wanted(c, p, i);
 	}
+	c->defers_links = false;
+	if (!err)
+		err = undo_link_each(p, on_recount, c);
 	c->tenant_name = p->op.tenant;
 	c->moved_to.len = 0;
 	if (!err)

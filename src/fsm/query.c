@@ -88,26 +88,46 @@ static int query_attributes(struct store_txn *t, const struct query_scope *s,
 	return query_lost(t, s, path, out);
 }
 
+/* Choose the first name that the caller may use, or else the last. */
+static int query_choose_name(struct store_txn *t, const struct query_scope *s,
+    struct tally_bytes names, struct tally_bytes *out)
+{
+	struct tally_bytes key;
+
+	while (entry_names_take(&names, &key)) {
+		int err;
+
+		*out = entry_key_path(key);
+		if (!s->caller || !names.len)
+			break;
+		if (!tally_bytes_starts(*out, s->caller->prefix))
+			continue;
+		err = query_access(t, s, s->caller, *out, 0);
+		if (!err || fsm_is_local(err))
+			return err;
+	}
+	return 0;
+}
+
 int query_resolve(struct store_txn *t, const struct query_scope *s, uint64_t at,
     uint8_t buf[TALLY_PATH_MAX], struct tally_bytes *path)
 {
-	uint8_t number[ENTRY_INODE_KEY_LEN];
-	struct tally_bytes key, base;
+	struct tally_bytes names, base = {NULL, 0};
 	struct entry e;
 	size_t offset;
 	int err;
 
 	if (!at)
 		return 0;
-	err = store_get(t, STORE_INODE, entry_inode_key(number, at), &key);
+	err = query_names(t, at, &names);
 	if (err)
-		return err == TALLY_ENOTFOUND ? TALLY_ESTALE : err;
-	if (key.len < ENTRY_KEY_HEAD_LEN || key.len > ENTRY_KEY_MAX)
-		return TALLY_ECORRUPT;
-	if (key.p[0] != s->space || get_be32(key.p + 1) != s->tenant)
+		return err;
+	if (!names.len || names.p[0] != s->space ||
+	    get_be32(names.p + 1) != s->tenant)
 		return TALLY_ESTALE;
-	base = entry_key_path(key);
-	err = query_attributes(t, s, base, &e);
+	err = query_choose_name(t, s, names, &base);
+	if (!err)
+		err = query_attributes(t, s, base, &e);
 	if (err)
 		return err == TALLY_ENOTFOUND ? TALLY_ESTALE : err;
 	if (e.ino != at)

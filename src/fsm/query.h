@@ -30,6 +30,8 @@ struct query_scope {
 	int64_t now_ms;   /* hide entries that have expired by this time */
 	uint32_t dir_uid; /* owner to report for directories without a record */
 	uint32_t dir_gid;
+	/* query_resolve prefers a name that this caller may use. */
+	const struct cmd_caller *caller;
 	/* query_stat and query_resolve use query_lost for a bad entry. */
 	bool shows_lost;
 	/* Read this past state of keys or blobs. The queries on entries then
@@ -65,6 +67,10 @@ int query_stat(struct store_txn *t, const struct query_scope *s,
  */
 int query_resolve(struct store_txn *t, const struct query_scope *s, uint64_t at,
     uint8_t buf[TALLY_PATH_MAX], struct tally_bytes *path) TALLY_MUST_CHECK;
+/* Get the names of an inode for entry_names_take; *out is empty if it does not
+ * exist. */
+int query_names(struct store_txn *t, uint64_t ino,
+    struct tally_bytes *out) TALLY_MUST_CHECK;
 
 enum { QUERY_SEARCH = 1, QUERY_WRITE = 2, QUERY_READ = 4 };
 /* Check the permission bits of one entry. Returns 0 or TALLY_EACCES. */

@@ -22,6 +22,8 @@
  *    except for an editor's temporary file (undo_is_temporary).
  * 6. A change that the caller may not see is not selected, or else refuses the
  *    whole plan without being named.
+ * 7. No content changes at a path outside the plan. A path is separated from
+ *    the other names of its file if that is necessary (undo_link.c).
  *
  * The functions run on the thread that owns the transaction.
  */
@@ -121,6 +123,7 @@ struct undo_item {
 	uint32_t group;
 	uint32_t from;   /* the one that has the wanted entry's inode now */
 	uint32_t to;     /* the reverse */
+	uint32_t family; /* index in undo_plan.links, with UNDO_LINKED */
 	uint64_t target; /* a revision */
 };
 
@@ -142,6 +145,7 @@ struct undo_plan {
 	uint64_t hidden_until;    /* see history_window_narrow */
 	bool needs_backup;        /* it overwrites an excluded path */
 	struct tally_buf keys;
+	struct tally_buf links;  /* struct undo_link[] */
 	struct tally_buf record; /* see undo_target */
 	struct history_view views[2];
 };

@@ -324,13 +324,13 @@ static int check_modes(struct undo_plan *p, const struct undo_item *i,
 	struct tally_attr a;
 	int err = TALLY_EACCES;
 
-	if (i->kind_now == i->kind_wanted)
+	if (undo_is_in_place(i))
 		err = check_in_place(p, i, &cur->e, wanted);
 	/* The caller may also be able to replace a file. */
 	if (!err || fsm_is_local(err) ||
 	    (i->kind_now == TALLY_KIND_DIR &&
 		i->kind_wanted == TALLY_KIND_DIR) ||
-	    (wanted && cur->exists && cur->e.ino == wanted->ino))
+	    (wanted && undo_is_in_place(i) && cur->e.ino == wanted->ino))
 		return err;
 	if (!(i->flags & UNDO_SELECTED) && !wanted)
 		return 0; /* an automatic directory */
@@ -403,7 +403,7 @@ int undo_check_item(struct undo_plan *p, struct undo_item *i)
 	err = is_unrecorded(p, i, &cur, &is_lost);
 	if (is_lost)
 		i->conflict = UNDO_UNRECORDED;
-	if (err || is_lost || i->kind_now == i->kind_wanted)
+	if (err || is_lost || undo_is_in_place(i))
 		return err;
 	err = query_fence(p->txn, cur.e.ino, &fence);
 	if (!err)
@@ -453,7 +453,7 @@ static void add_demand(struct totals *t, uint32_t tenant, uint64_t bytes)
 static int count_entry(struct undo_plan *p, struct totals *t,
     const struct undo_item *i, const struct entry *e, int sign)
 {
-	const uint64_t len = ENTRY_HEAD_LEN + e->xattrs.len + e->value.len;
+	const uint64_t len = entry_len(e);
 	struct reference r = {.tenant = undo_tenant(i), .sign = sign};
 	struct blob_list list = {0};
 	int err = e->is_blob ? blob_list_decode(e->value, &list) : 0;
@@ -465,7 +465,7 @@ static int count_entry(struct undo_plan *p, struct totals *t,
 	p->effect.writes += (uint64_t)list.n * EFFECT_PUT_BYTES;
 	if (sign > 0)
 		p->effect.writes += effect_of_put(i->key.len, len);
-	else if (i->kind_now != i->kind_wanted) /* with its change record */
+	else if (!undo_is_in_place(i)) /* with its change record */
 		p->effect.writes += 2 * effect_of_del(i->key.len);
 	for (size_t n = 0; !err && n < list.n; n++) {
 		memcpy(r.hash, list.hashes + n * BLOB_HASH_LEN, BLOB_HASH_LEN);
@@ -474,12 +474,39 @@ static int count_entry(struct undo_plan *p, struct totals *t,
 	return err ? err : t->references.err;
 }
 
+/* Account for updating the link count in records that are like e. */
+static void count_recount(struct undo_plan *p, struct totals *t,
+    const struct undo_item *i, const struct entry *e, uint64_t names)
+{
+	const struct cmd_caller *caller = &p->op.caller;
+	const uint64_t bytes =
+	    names * (CHANGE_BYTES + 2 * i->key.len + entry_len(e) +
+			caller->name.len + caller->node.len);
+
+	p->effect.writes += names * effect_of_put(i->key.len, entry_len(e));
+	t->history_records += bytes;
+	add_demand(t, undo_tenant(i), bytes);
+}
+
+static int on_count_inode(
+    struct undo_plan *p, const struct undo_item *i, uint64_t ino, void *totals)
+{
+	struct tally_bytes names, key;
+	struct fsm_entry cur;
+	int err = query_names(p->txn, ino, &names);
+
+	if (!err && entry_names_take(&names, &key) &&
+	    !(err = undo_current(p, key, &cur)))
+		count_recount(p, totals, i, &cur.e, cur.e.links + 1U);
+	return err;
+}
+
 static int count_item(
     struct undo_plan *p, struct totals *t, const struct undo_item *i)
 {
 	const struct cmd_caller *caller = &p->op.caller;
 	/* Adding or removing a name also changes its directory. */
-	const unsigned changes = i->kind_now == i->kind_wanted   ? 1
+	const unsigned changes = undo_is_in_place(i)             ? 1
 				 : i->kind_now && i->kind_wanted ? 4
 								 : 2;
 	uint64_t bytes = changes * (CHANGE_BYTES + 2 * i->key.len +
@@ -493,8 +520,10 @@ static int count_item(
 		t->newest = MAX(t->newest, MAX(cur.e.revision, 1));
 		err = count_entry(p, t, i, &cur.e, -1);
 	}
-	if (!err && i->kind_wanted && !(err = undo_target(p, i, &wanted)))
+	if (!err && i->kind_wanted && !(err = undo_target(p, i, &wanted))) {
+		count_recount(p, t, i, &wanted, !!(i->flags & UNDO_LINKED));
 		err = count_entry(p, t, i, &wanted, 1);
+	}
 	t->history_records += bytes;
 	add_demand(t, undo_tenant(i), bytes);
 	return err;
@@ -658,6 +687,8 @@ int undo_check_totals(struct undo_plan *p)
 	     i++)
 		if (undo_applies(&p->items[i]))
 			err = count_item(p, &t, &p->items[i]);
+	if (!err)
+		err = undo_link_each(p, on_count_inode, &t);
 	p->effect.grows = (uint64_t)MAX(t.grows, 0);
 	if (!err && p->effect.writes > EFFECT_COMMAND_MAX)
 		err = undo_refuse(p, UNDO_TOO_LARGE);

@@ -11,8 +11,8 @@
  * plan is refused. */
 enum { ROUNDS_MAX = 16 };
 
-static const unsigned PER_ROUND =
-    UNDO_FILLED | UNDO_EMPTIED | UNDO_STAYS | UNDO_IMPLIED;
+static const unsigned PER_ROUND = UNDO_FILLED | UNDO_EMPTIED | UNDO_STAYS |
+				  UNDO_IMPLIED | UNDO_RELINKED | UNDO_HOSTS;
 
 void undo_summary_encode(const struct undo_summary *s, struct tally_buf *out)
 {
@@ -98,20 +98,28 @@ static bool is_only_ancestor(const struct undo_item *i,
 /* Link i to the item from which it takes the entry with this inode, if any. */
 static int link_source(struct undo_plan *p, struct undo_item *i, uint64_t ino)
 {
-	uint8_t buf[ENTRY_INODE_KEY_LEN];
-	struct undo_item *from;
-	struct tally_bytes key;
-	int err =
-	    store_get(p->txn, STORE_INODE, entry_inode_key(buf, ino), &key);
+	struct tally_bytes names, key;
+	int err = query_names(p->txn, ino, &names);
 
-	if (err)
-		return err == TALLY_ENOTFOUND ? 0 : err;
-	from = undo_find(p, key);
-	if (from && from != i && from->to == UNDO_NO_ITEM) {
+	while (!err && entry_names_take(&names, &key)) {
+		struct undo_item *from = undo_find(p, key);
+		struct entry e;
+
+		if (!from || from == i || from->to != UNDO_NO_ITEM)
+			continue;
+		/* Another name of the file may stay where it is. */
+		if (i->flags & UNDO_LINKED) {
+			if (!(from->flags & UNDO_SELECTED))
+				continue;
+			err = undo_target(p, from, &e);
+			if (fsm_is_local(err) || (!err && e.ino == ino))
+				continue;
+		}
 		from->to = (uint32_t)(i - p->items);
 		i->from = (uint32_t)(from - p->items);
+		return 0;
 	}
-	return 0;
+	return err;
 }
 
 /* Set the action of an item from its two states alone. */
@@ -145,6 +153,9 @@ static int compare(struct undo_plan *p, struct undo_item *i)
 		i->action = i->kind_now ? UNDO_REMOVE : UNDO_ADD;
 	else if (i->kind_now && !stage_entry_eq(&cur.e, &wanted))
 		i->action = UNDO_CHANGE;
+	err = undo_link_add(p, i, &cur.e, err ? NULL : &wanted);
+	if (err)
+		return err;
 	/* The inode numbers of a backup may be those of another cluster. */
 	return i->kind_wanted && p->op.type != CMD_RESTORE_COMMIT &&
 		       cur.e.ino != wanted.ino
@@ -433,6 +444,8 @@ static int run_round(struct undo_plan *p)
 		    (i->kind_now || i->flags & UNDO_EMPTIED))
 			note_removal(parent_of(p, i), i);
 	}
+	if (!err)
+		err = undo_link_plan(p);
 	for (struct undo_item *i = p->items; !err && i < end; i++)
 		if (is_planned(p, i) && !i->conflict)
 			err = undo_check_item(p, i);
@@ -527,6 +540,7 @@ int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
 	*out = (struct undo_plan){
 	    .txn = t, .op = *op, .now_ms = now_ms, .disk_bytes = disk_bytes};
 	tally_buf_init(&out->gaps, SIZE_MAX);
+	tally_buf_init(&out->links, SIZE_MAX);
 	tally_buf_init(&out->keys, UNDO_KEY_BYTES_MAX);
 	tally_buf_init(&out->record, CMD_RESULT_DATA_MAX);
 	tally_buf_init(&out->views[0].value, TALLY_VALUE_HARD_MAX);
@@ -555,6 +569,7 @@ void undo_plan_fini(struct undo_plan *p)
 	free(p->items);
 	tally_buf_fini(&p->gaps);
 	tally_buf_fini(&p->keys);
+	tally_buf_fini(&p->links);
 	tally_buf_fini(&p->record);
 	history_view_close(&p->views[0]);
 	history_view_close(&p->views[1]);

@@ -22,11 +22,22 @@ enum undo_flags {
 	UNDO_EXPIRED = 1 << 5,
 	UNDO_SKIPPED = 1 << 6,
 	/* Set anew in each round of settling the tree. */
-	UNDO_FILLED = 1 << 7,   /* an entry is added below it */
-	UNDO_EMPTIED = 1 << 8,  /* an entry is removed below it */
-	UNDO_STAYS = 1 << 9,    /* a directory that is not removed after all */
-	UNDO_IMPLIED = 1 << 10, /* a directory that loses only its record */
+	UNDO_FILLED = 1 << 7,    /* an entry is added below it */
+	UNDO_EMPTIED = 1 << 8,   /* an entry is removed below it */
+	UNDO_STAYS = 1 << 9,     /* a directory that is not removed after all */
+	UNDO_IMPLIED = 1 << 10,  /* a directory that loses only its record */
+	UNDO_RELINKED = 1 << 11, /* it moves to another inode */
+	UNDO_HOSTS = 1 << 12,    /* its inode is the host of a family */
+	/* Set by the comparison if the entry or its target has several names.
+	 */
+	UNDO_LINKED = 1 << 13,
 };
+
+/* Return true if the entry of i, if any, retains its inode. */
+static inline bool undo_is_in_place(const struct undo_item *i)
+{
+	return i->kind_now == i->kind_wanted && !(i->flags & UNDO_RELINKED);
+}
 
 static inline int undo_refuse(struct undo_plan *p, enum undo_problem problem)
 {
@@ -62,6 +73,33 @@ struct history_view *undo_view(
 /* Load the current record of an entry key. */
 int undo_current(
     const struct undo_plan *p, struct tally_bytes key, struct fsm_entry *out);
+
+/* --- undo_link.c */
+
+enum { UNDO_FAMILY_LEN = 32 };
+
+/* An item with UNDO_LINKED. */
+struct undo_link {
+	uint8_t family[UNDO_FAMILY_LEN]; /* hash of the target; zero if none */
+	struct undo_item *item;
+	uint64_t ino_now; /* 0 if there is no entry */
+	uint64_t ino_wanted;
+	uint64_t host;  /* in the first of a family; 0 = a new inode */
+	uint8_t action; /* that the contents need */
+};
+
+/* Note i if it has or had links. cur is zero, or wanted NULL, without one. */
+int undo_link_add(struct undo_plan *p, struct undo_item *i,
+    const struct entry *cur, const struct entry *wanted);
+/* Choose the inode of each such item, given the conflicts so far. */
+int undo_link_plan(struct undo_plan *p);
+/* Return where the number of that inode is. It is 0 until a new one exists. */
+uint64_t *undo_link_host(const struct undo_plan *p, const struct undo_item *i);
+/* Call fn once for each inode that such an item changes, leaves or joins. i has
+ * the inode's namespace and tenant. */
+typedef int undo_inode_fn(
+    struct undo_plan *p, const struct undo_item *i, uint64_t ino, void *arg);
+int undo_link_each(struct undo_plan *p, undo_inode_fn *fn, void *arg);
 
 /* --- undo_check.c */
 

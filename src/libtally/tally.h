@@ -65,6 +65,7 @@ extern "C" {
 #define TALLY_EACCES (-5044)
 #define TALLY_EREADONLY (-5045)
 #define TALLY_ECLOCK (-5046)
+#define TALLY_EMLINK (-5047)
 /* Return the message of this thread's last failed libtally function. The next
  * failure in this thread overwrites it. */
 const char *tally_last_error(void);

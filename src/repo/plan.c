@@ -105,11 +105,11 @@ static int compare(struct walk *w, struct tally_bytes path, bool is_forced)
 	if (action == UNDO_REMOVE && is_dir(&live) &&
 	    !query_stat(w->point.txn, &w->point.scope, path, &implicit))
 		action = UNDO_CHANGE; /* it only loses its record */
-	if (is_forced)
-		return action == UNDO_KEEP
-			   ? emit(w, action, path, &wanted, &live)
-			   : 0;
-	return action == UNDO_KEEP ? 0 : emit(w, action, path, &wanted, &live);
+	/* The commit can keep or separate only the links that are staged. */
+	if (action != UNDO_KEEP ||
+	    (live.record.len && (live.e.links || wanted.e.links)))
+		return is_forced ? 0 : emit(w, action, path, &wanted, &live);
+	return is_forced ? emit(w, action, path, &wanted, &live) : 0;
 }
 
 static int on_point_entry(struct walk *w, struct tally_bytes path)

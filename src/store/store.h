@@ -44,7 +44,7 @@ enum store_db {
 	STORE_IDEM,    /* idempotency records and their time index */
 	STORE_LEASE,   /* sessions and their locks; in the state hash */
 	STORE_LOCK,    /* kind, ino -> locks and waits; in the state hash */
-	STORE_INODE,   /* inode number -> entry key, except for events */
+	STORE_INODE,   /* inode number -> entry keys, except for events */
 	STORE_STAGE,   /* entry key -> record that an online restore will set */
 	STORE_HISTORY, /* tenant, revision -> change; see fsm/history.h */
 	STORE_VERSION, /* entry key, revision -> kind of that change */

@@ -22,6 +22,7 @@ struct store_load {
 	uint64_t tenant_entries;
 	/* Entries whose inode number was taken: le16 length and key. */
 	struct tally_buf duplicates;
+	struct tally_buf linked; /* le64 inode numbers of files with links */
 };
 
 /* A store counts as used even if all its entries have been deleted. */
@@ -52,6 +53,7 @@ int store_load_begin(const char *dir, uint64_t map_bytes,
 		return err;
 	}
 	tally_buf_init(&l->duplicates, UINT32_MAX);
+	tally_buf_init(&l->linked, UINT32_MAX);
 	*out = l;
 	return 0;
 }
@@ -98,32 +100,65 @@ static int load_decode(
 	if (!err && e->kind == TALLY_KIND_FILE &&
 	    e->is_blob != (key.p[0] == TALLY_SPACE_BLOBS))
 		err = TALLY_ECORRUPT;
+	if (!err && e->links && key.p[0] != TALLY_SPACE_KEYS &&
+	    key.p[0] != TALLY_SPACE_BLOBS)
+		err = TALLY_ECORRUPT;
+	return err;
+}
+
+/* Check whether a record that has links is another name of this file. */
+static int load_is_link(struct store_load *l, struct tally_bytes names,
+    struct tally_bytes key, struct tally_bytes value, bool *out)
+{
+	const size_t count = entry_names_count(names);
+	struct tally_bytes first, record;
+	int err = entry_names_take(&names, &first)
+		      ? store_get(l->txn, STORE_ENTRY, first, &record)
+		      : TALLY_ECORRUPT;
+
+	*out = !err && count < ENTRY_NAMES_MAX &&
+	       !memcmp(first.p, key.p, ENTRY_KEY_HEAD_LEN) &&
+	       tally_bytes_eq(record, value);
 	return err;
 }
 
 /* Add an entry to the inode index, or record it as a duplicate. */
-static int load_index(
-    struct store_load *l, struct tally_bytes key, uint64_t ino)
+static int load_index(struct store_load *l, struct tally_bytes key,
+    struct tally_bytes value, const struct entry *e)
 {
 	uint8_t buf[ENTRY_INODE_KEY_LEN];
-	struct tally_bytes number = entry_inode_key(buf, ino), old;
+	struct tally_bytes number = entry_inode_key(buf, e->ino), old;
+	struct tally_buf names;
+	bool is_link = false;
 	int err = store_get(l->txn, STORE_INODE, number, &old);
 
-	if (err == TALLY_ENOTFOUND)
+	if (err == TALLY_ENOTFOUND) {
+		if (e->links)
+			tally_buf_le64(&l->linked, e->ino);
 		return store_put(
 		    l->txn, STORE_INODE, number, key, tally_bytes(NULL, 0));
-	if (err)
+	}
+	if (err ||
+	    (e->links && (err = load_is_link(l, old, key, value, &is_link))))
 		return err;
-	tally_buf_le16(&l->duplicates, (uint16_t)key.len);
-	tally_buf_put(&l->duplicates, key.p, key.len);
-	return l->duplicates.err;
+	if (!is_link) {
+		tally_buf_le16(&l->duplicates, (uint16_t)key.len);
+		tally_buf_put(&l->duplicates, key.p, key.len);
+		return l->duplicates.err;
+	}
+	tally_buf_init(&names, SIZE_MAX);
+	entry_names_edit(old, key, true, &names);
+	err = names.err ? names.err
+			: store_put(l->txn, STORE_INODE, number,
+			      tally_buf_bytes(&names), tally_bytes(NULL, 0));
+	tally_buf_fini(&names);
+	return err;
 }
 
-/* Give an entry a new inode number. Backups made before numbers were enforced
- * to be unique can contain duplicates. */
-static int load_renumber(struct store_load *l, struct tally_bytes key)
+/* Set the inode number and the number of names in an entry. */
+static int load_correct(
+    struct store_load *l, struct tally_bytes key, uint64_t ino, size_t names)
 {
-	uint8_t buf[ENTRY_INODE_KEY_LEN];
 	struct tally_buf record;
 	struct tally_bytes old;
 	struct entry e;
@@ -131,9 +166,10 @@ static int load_renumber(struct store_load *l, struct tally_bytes key)
 
 	if (!err)
 		err = entry_decode(old, &e);
-	if (err)
+	if (err || (e.ino == ino && e.links + 1U == names))
 		return err;
-	e.ino = store_state(l->txn)->next_ino++;
+	e.ino = ino;
+	e.links = (uint16_t)(names - 1);
 	tally_buf_init(&record, old.len);
 	entry_encode(&e, &record);
 	err = record.err;
@@ -141,9 +177,43 @@ static int load_renumber(struct store_load *l, struct tally_bytes key)
 		err = store_put(
 		    l->txn, STORE_ENTRY, key, tally_buf_bytes(&record), old);
 	tally_buf_fini(&record);
+	return err;
+}
+
+/* Give an entry a new inode number. Backups made before numbers were enforced
+ * to be unique can contain duplicates, and a salvaged store can contain
+ * different versions of one file. */
+static int load_renumber(struct store_load *l, struct tally_bytes key)
+{
+	const uint64_t ino = store_state(l->txn)->next_ino++;
+	uint8_t buf[ENTRY_INODE_KEY_LEN];
+	int err = load_correct(l, key, ino, 1);
+
 	return err ? err
-		   : store_put(l->txn, STORE_INODE, entry_inode_key(buf, e.ino),
+		   : store_put(l->txn, STORE_INODE, entry_inode_key(buf, ino),
 			 key, tally_bytes(NULL, 0));
+}
+
+/* Correct the link count of a file, in case only some names were loaded. */
+static int load_recount(struct store_load *l, uint64_t ino)
+{
+	uint8_t buf[ENTRY_INODE_KEY_LEN];
+	struct tally_bytes names, key;
+	struct tally_buf copy;
+	size_t count;
+	int err =
+	    store_get(l->txn, STORE_INODE, entry_inode_key(buf, ino), &names);
+
+	if (err)
+		return err;
+	tally_buf_init(&copy, SIZE_MAX);
+	tally_buf_put(&copy, names.p, names.len);
+	names = tally_buf_bytes(&copy);
+	count = entry_names_count(names);
+	for (err = copy.err; !err && entry_names_take(&names, &key);)
+		err = load_correct(l, key, ino, count);
+	tally_buf_fini(&copy);
+	return err;
 }
 
 /* Add the references of a blob to the chunk index. */
@@ -179,7 +249,7 @@ static int load_node(
 	if (!err)
 		err = store_append(l->txn, STORE_ENTRY, key, value);
 	if (!err && key.p[0] != TALLY_SPACE_EVENTS)
-		err = load_index(l, key, e.ino);
+		err = load_index(l, key, value, &e);
 	if (!err && e.is_blob)
 		err = load_chunks(l, get_be32(key.p + 1), &e);
 	if (err)
@@ -245,7 +315,9 @@ int store_load_finish(struct store_load *l, const struct store_state *saved,
 	st->next_ino = saved->next_ino;
 	st->next_tenant = saved->next_tenant;
 	st->clock_ns = saved->clock_ns;
-	err = load_count(l);
+	err = l->linked.err ? l->linked.err : load_count(l);
+	for (size_t at = 0; !err && at < l->linked.len; at += 8)
+		err = load_recount(l, get_le64(l->linked.p + at));
 	while (!err && dups.left)
 		err = load_renumber(l, rd_bytes(&dups, rd_le16(&dups)));
 	if (!err)
@@ -269,5 +341,6 @@ void store_load_abort(struct store_load *l)
 	store_abort(l->txn);
 	store_close(l->store);
 	tally_buf_fini(&l->duplicates);
+	tally_buf_fini(&l->linked);
 	free(l);
 }

@@ -142,7 +142,7 @@ static bool copier_wants(
 		return false;
 	if (c->is_whole[STORE_INODE] &&
 	    !(copier_get(c, STORE_INODE, entry_inode_key(buf, e.ino), &found) &&
-		tally_bytes_eq(found, key)))
+		entry_names_have(found, key)))
 		return false;
 	return !copier_get(c, STORE_ENTRY, key, &found) ||
 	       (!entry_decode(found, &other) && other.revision < e.revision);
@@ -223,15 +223,16 @@ static void copier_join(struct copier *c)
 /* The inode index names the entries whose own keys are unreadable. */
 static void copier_find_lost(struct copier *c)
 {
-	struct tally_bytes ino, key, value;
+	struct tally_bytes ino, names, key, value;
 	struct store_iter *it = NULL;
 	int err = c->err ? c->err : store_iter_open(c->txn, STORE_INODE, &it);
 
 	if (!err)
-		err = store_iter_first(it, &ino, &key);
-	for (; !err; err = store_iter_next(it, &ino, &key))
-		if (!copier_get(c, STORE_ENTRY, key, &value))
-			copier_report(c, STORE_LOST, STORE_ENTRY, key);
+		err = store_iter_first(it, &ino, &names);
+	for (; !err; err = store_iter_next(it, &ino, &names))
+		while (entry_names_take(&names, &key))
+			if (!copier_get(c, STORE_ENTRY, key, &value))
+				copier_report(c, STORE_LOST, STORE_ENTRY, key);
 	store_iter_close(it);
 	if (err != TALLY_ENOTFOUND)
 		c->err = err;

@@ -41,7 +41,7 @@ struct tally_attr {
 	uint32_t mode; /* permission bits only (07777) */
 	uint32_t uid;
 	uint32_t gid;
-	uint32_t nlink;       /* always 1 */
+	uint32_t nlink;       /* its names; 1 for a directory */
 	uint32_t xattr_bytes; /* 0 = no user extended attributes */
 	/* Unique and the same on every node. Allocated numbers are below 2^61,
 	 * seeded ones below 2^62, and those of implicit directories below 2^63.

@@ -20,7 +20,7 @@ enum {
 	/* The same commands, but nodes may store split records and chunks. */
 	CMD_VERSION_APPEND = 8,
 	CMD_VERSION_HEADS = 9,  /* adds CMD_HEADS */
-	CMD_VERSION_FILES = 10, /* entries have a generation */
+	CMD_VERSION_FILES = 10, /* entries have a generation and links */
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
 	CMD_ENTRY_HEAD_LEN = 40,
@@ -51,6 +51,7 @@ enum cmd_trait {
 	CMD_T_SESSION = 1 << 6,       /* manages a lock session */
 	CMD_T_IF_MATCH = 1 << 7,      /* honors CMD_F_IF_MATCH */
 	CMD_T_IF_NONE_MATCH = 1 << 8, /* honors CMD_F_CREATE_ONLY */
+	CMD_T_TARGET = 1 << 13,       /* key2 is the path of a new name */
 
 	/* What it does to the entry, for permission checks. */
 	CMD_T_READS = 1 << 9,
@@ -171,10 +172,11 @@ struct cmd {
 	struct cmd_fence fence;
 
 	struct tally_bytes key;
-	/* RENAME: target. SETXATTR: attribute. SESSION_OPEN: holder's name. */
+	/* RENAME, LINK: target. SETXATTR: attribute. SESSION_OPEN: holder's
+	 * name. */
 	struct tally_bytes key2;
 	uint64_t at;  /* inode that key is relative to; 0 = the root */
-	uint64_t at2; /* RENAME: the same for key2 */
+	uint64_t at2; /* RENAME, LINK: the same for key2 */
 	/* SYMLINK: target. TXN: see struct cmd_txn. SETATTR: le64 access time.
 	 * LIMITS: pairs of u8 enum quota and le64 limit. */
 	struct tally_bytes value;
@@ -200,7 +202,7 @@ struct cmd {
 
 	/* Preconditions. A wrong inode number gives TALLY_ESTALE; 0 = any. */
 	uint64_t ino;
-	uint64_t parent;      /* directory of key, or of a RENAME's target */
+	uint64_t parent;      /* directory of key, or of the target */
 	uint64_t from_parent; /* directory of a RENAME's source */
 	uint64_t revision;
 	uint64_t version;
@@ -317,7 +319,7 @@ struct cmd_result {
 	enum quota limited;     /* ... and which quota it is */
 	/* Owned. GET: the value. TXN: encoded results. LOCK: le64 session and
 	 * inode number. Other commands with at or at2: the resolved key, and
-	 * for RENAME a NUL and the resolved target. */
+	 * with CMD_T_TARGET a NUL and the resolved target. */
 	struct tally_buf data;
 
 	/* Not encoded; 0 if unknown. */

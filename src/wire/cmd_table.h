@@ -17,7 +17,8 @@ X(CMD_WRITE_AT, 5, "write", write, CMD_T_VALUE | CMD_T_IF_NONE_MATCH)
 X(CMD_TRUNCATE, 6, "truncate", write, CMD_T_VALUE)
 X(CMD_MKDIR, 7, "mkdir", mkdir, CMD_T_NEW_ENTRY)
 X(CMD_RMDIR, 8, "rmdir", rmdir, CMD_T_ENTRY | CMD_T_REMOVES)
-X(CMD_RENAME, 9, "rename", rename, CMD_T_ENTRY | CMD_T_REMOVES | CMD_T_GROWS)
+X(CMD_RENAME, 9, "rename", rename,
+    CMD_T_ENTRY | CMD_T_REMOVES | CMD_T_GROWS | CMD_T_TARGET)
 X(CMD_SYMLINK, 10, "symlink", symlink, CMD_T_NEW_ENTRY)
 X(CMD_SETATTR, 11, "setattr", setattr,
     CMD_T_ENTRY | CMD_T_EMPTY_PATH | CMD_T_GROWS)
@@ -57,4 +58,5 @@ X(CMD_HISTORY_GAP, 36, "history_gap", history_gap, 0)
 X(CMD_RESTORE, 37, "restore", undo, CMD_T_NO_TENANT | CMD_T_GROWS)
 X(CMD_REVERT, 38, "revert", undo, CMD_T_NO_TENANT | CMD_T_GROWS)
 X(CMD_HEADS, 39, "heads", heads, CMD_T_NO_TENANT)
+X(CMD_LINK, 40, "link", link, CMD_T_ENTRY | CMD_T_GROWS | CMD_T_TARGET)
 /* clang-format on */

@@ -41,13 +41,20 @@ static int entry_decode_blob(struct entry *e)
 int entry_decode(struct tally_bytes in, struct entry *out)
 {
 	const uint8_t *p = in.p;
-	uint32_t xattr_len;
+	uint16_t xattr_len, links;
+	int version;
 
 	if (in.len < ENTRY_HEAD_LEN)
 		return TALLY_ECORRUPT;
-	if (p[0] < ENTRY_VERSION || p[0] > ENTRY_VERSION_BLOB)
+	if (p[0] < ENTRY_VERSION ||
+	    p[0] > ENTRY_VERSION_BLOB + ENTRY_VERSION_LINKED)
 		return p[0] ? TALLY_EVERSION : TALLY_ECORRUPT;
-	xattr_len = get_le32(p + 12);
+	xattr_len = get_le16(p + 12);
+	links = get_le16(p + 14);
+	version = links ? p[0] - ENTRY_VERSION_LINKED : p[0];
+	if (version < ENTRY_VERSION || version > ENTRY_VERSION_BLOB ||
+	    links >= ENTRY_NAMES_MAX || (links && p[1] == TALLY_KIND_DIR))
+		return TALLY_ECORRUPT;
 	if (p[1] < TALLY_KIND_FILE || p[1] > TALLY_KIND_BLOCK ||
 	    (get_le16(p + 2) & ~MODE_AUTOMATIC) > 07777 ||
 	    xattr_len > TALLY_XATTRS_MAX ||
@@ -61,6 +68,7 @@ int entry_decode(struct tally_bytes in, struct entry *out)
 	    .is_automatic = get_le16(p + 2) & MODE_AUTOMATIC,
 	    .uid = get_le32(p + 4),
 	    .gid = get_le32(p + 8),
+	    .links = links,
 	    .ino = get_le64(p + 16),
 	    .revision = get_le64(p + 24),
 	    .create_revision = get_le64(p + 32),
@@ -76,7 +84,7 @@ int entry_decode(struct tally_bytes in, struct entry *out)
 	if (!entry_xattrs_valid(out->xattrs) ||
 	    (tally_kind_is_device(out->kind) && out->value.len != 8))
 		return TALLY_ECORRUPT;
-	return p[0] == ENTRY_VERSION_BLOB ? entry_decode_blob(out) : 0;
+	return version == ENTRY_VERSION_BLOB ? entry_decode_blob(out) : 0;
 }
 
 void entry_encode(const struct entry *e, struct tally_buf *out)
@@ -86,12 +94,15 @@ void entry_encode(const struct entry *e, struct tally_buf *out)
 	if (!p)
 		return;
 	p[0] = e->is_blob ? ENTRY_VERSION_BLOB : ENTRY_VERSION;
+	if (e->links)
+		p[0] += ENTRY_VERSION_LINKED;
 	p[1] = (uint8_t)e->kind;
 	put_le16(p + 2,
 	    (uint16_t)(e->is_automatic ? e->mode | MODE_AUTOMATIC : e->mode));
 	put_le32(p + 4, e->uid);
 	put_le32(p + 8, e->gid);
-	put_le32(p + 12, (uint32_t)e->xattrs.len);
+	put_le16(p + 12, (uint16_t)e->xattrs.len);
+	put_le16(p + 14, e->links);
 	put_le64(p + 16, e->ino);
 	put_le64(p + 24, e->revision);
 	put_le64(p + 32, e->create_revision);
@@ -125,7 +136,7 @@ void entry_attr(const struct entry *e, struct tally_attr *out)
 	    .mode = e->mode,
 	    .uid = e->uid,
 	    .gid = e->gid,
-	    .nlink = 1,
+	    .nlink = e->links + 1U,
 	    .xattr_bytes = (uint32_t)e->xattrs.len,
 	    .ino = e->ino,
 	    .size = entry_size(e),
@@ -168,6 +179,68 @@ struct tally_bytes entry_inode_key(
 {
 	put_be64(buf, ino);
 	return tally_bytes(buf, ENTRY_INODE_KEY_LEN);
+}
+
+bool entry_names_take(struct tally_bytes *names, struct tally_bytes *out_key)
+{
+	const uint8_t *end = NULL;
+
+	if (!names->len)
+		return false;
+	if (names->len > ENTRY_KEY_HEAD_LEN) /* the head may contain NULs */
+		end = memchr(names->p + ENTRY_KEY_HEAD_LEN, 0,
+		    names->len - ENTRY_KEY_HEAD_LEN);
+	*out_key =
+	    tally_bytes(names->p, end ? (size_t)(end - names->p) : names->len);
+	names->p += out_key->len + (end != NULL);
+	names->len -= out_key->len + (end != NULL);
+	return true;
+}
+
+bool entry_names_have(struct tally_bytes names, struct tally_bytes key)
+{
+	struct tally_bytes name;
+
+	while (entry_names_take(&names, &name))
+		if (tally_bytes_eq(name, key))
+			return true;
+	return false;
+}
+
+size_t entry_names_count(struct tally_bytes names)
+{
+	struct tally_bytes name;
+	size_t count = 0;
+
+	while (entry_names_take(&names, &name))
+		count++;
+	return count;
+}
+
+static void entry_names_put(struct tally_buf *out, struct tally_bytes key)
+{
+	if (out->len)
+		tally_buf_u8(out, 0);
+	tally_buf_put(out, key.p, key.len);
+}
+
+void entry_names_edit(struct tally_bytes names, struct tally_bytes key,
+    bool add, struct tally_buf *out)
+{
+	struct tally_bytes name;
+
+	while (entry_names_take(&names, &name)) {
+		const int order = tally_bytes_cmp(name, key);
+
+		if (add && order >= 0) {
+			entry_names_put(out, key);
+			add = false;
+		}
+		if (order)
+			entry_names_put(out, name);
+	}
+	if (add)
+		entry_names_put(out, key);
 }
 
 bool entry_xattr_next(struct tally_bytes block, size_t *pos,

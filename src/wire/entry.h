@@ -14,8 +14,10 @@
 
 enum {
 	ENTRY_VERSION = 1,
-	ENTRY_VERSION_BLOB = 2, /* the value is a list of chunks */
-	ENTRY_HEAD_LEN = 72,    /* bytes before xattrs and value */
+	ENTRY_VERSION_BLOB = 2,   /* the value is a list of chunks */
+	ENTRY_VERSION_LINKED = 2, /* added to either if it has several names */
+	ENTRY_NAMES_MAX = 128,    /* of one file */
+	ENTRY_HEAD_LEN = 72,      /* bytes before xattrs and value */
 };
 
 enum tally_space {
@@ -47,6 +49,7 @@ struct entry {
 	int64_t expires_at_ms;
 	struct tally_bytes xattrs; /* encoded block */
 	struct tally_bytes value;  /* or link target, or le64 device number */
+	uint16_t links;            /* the number of its other names */
 	bool is_automatic;  /* a directory that is removed with its last key */
 	bool is_blob;       /* value is an encoded struct blob_list */
 	uint64_t blob_size; /* in bytes */
@@ -58,6 +61,12 @@ int entry_decode(struct tally_bytes in, struct entry *out);
 /* Append the record to out. */
 void entry_encode(const struct entry *e, struct tally_buf *out);
 void entry_attr(const struct entry *e, struct tally_attr *out);
+/* Return the length of the record. */
+static inline uint64_t entry_len(const struct entry *e)
+{
+	return ENTRY_HEAD_LEN + e->xattrs.len + e->value.len;
+}
+
 static inline uint64_t entry_size(const struct entry *e)
 {
 	return e->is_blob ? e->blob_size : e->value.len;
@@ -86,6 +95,14 @@ struct tally_bytes entry_key_path(struct tally_bytes key);
 /* Build the key of the inode index in buf. */
 struct tally_bytes entry_inode_key(
     uint8_t buf[ENTRY_INODE_KEY_LEN], uint64_t ino);
+/* The values of that index are the keys of the inode's names, in ascending
+ * order and separated by NUL. Consume the first, or return false at the end. */
+bool entry_names_take(struct tally_bytes *names, struct tally_bytes *out_key);
+bool entry_names_have(struct tally_bytes names, struct tally_bytes key);
+size_t entry_names_count(struct tally_bytes names);
+/* Copy names to the empty buffer out, adding or removing key. */
+void entry_names_edit(struct tally_bytes names, struct tally_bytes key,
+    bool add, struct tally_buf *out);
 
 /* Extended attributes are name and value pairs sorted by name. User attributes
  * start with "user."; ENTRY_ATIME holds the access time, if set, as le64

@@ -280,7 +280,7 @@ OP(fs_unlink,
     .routes = {V1 "fs/unlink"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = ON_FILE | OP_IF_MATCH,
     .help = "remove a file or symbolic link",
-    .result = "ATTRIBUTES; the last ones, with nlink 0")
+    .result = "ATTRIBUTES; the last ones, with nlink reduced by 1")
 
 OP(fs_mkdir,
     PATH_ARG,
@@ -319,6 +319,18 @@ OP(fs_rename,
     .kind = OP_WRITE, .flags = ON_FILE | OP_GROWS | OP_IF_MATCH,
     .help = "rename a file or directory atomically",
     .details = "Fails with TALLY_EXDEV for more than 100000 entries.",
+    .result = "ATTRIBUTES")
+
+OP(fs_link,
+    ARG(from, PATH, ARG_OPERAND | ARG_TARGET,
+        "the existing name, to which ino refers")
+    ARG(to, PATH, ARG_OPERAND, "the new name, to which parent refers")
+    ARG(to_at, U64, 0, "inode number that the new name is relative to"),
+    .routes = {V1 "fs/link"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = ON_FILE | OP_GROWS | OP_IF_MATCH,
+    .help = "give a key or blob another name (a hard link)",
+    .details = "A change through one name applies to all of them. Fails with "
+        "TALLY_EMLINK if the file has 128 names.",
     .result = "ATTRIBUTES")
 
 OP(fs_symlink,

@@ -21,8 +21,10 @@ dist_check_SCRIPTS += \
 	tests/fs/failover.sh \
 	tests/fs/fencing.sh \
 	tests/fs/fsx.sh \
+	tests/fs/hard_links.sh \
 	tests/fs/installed.sh \
 	tests/fs/interfaces.sh \
+	tests/fs/link_tools.sh \
 	tests/fs/keyfile.sh \
 	tests/fs/locks.sh \
 	tests/fs/logs.sh \

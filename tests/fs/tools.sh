@@ -102,7 +102,7 @@ expect_errno ENOTEMPTY rmdir "$k/d/e"
 expect_errno EEXIST mkdir "$k/d"
 expect_errno ENOTDIR cat "$k/a/b"
 expect_errno EISDIR cat "$k/d"
-expect_errno EPERM ln "$k/a" "$k/hard"
+expect_errno EEXIST ln "$k/a" "$k/a"
 [ "$(find "$k/d" | wc -l)" -eq 7 ] || fail "find: $(find "$k/d")"
 [ "$(cd "$k/d" && find . -type l | sort | tr '\n' ' ')" = './dangling ./link ' ] ||
 	fail "find -type l"

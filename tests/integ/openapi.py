@@ -187,7 +187,8 @@ def files():
     call("fs_list", path="d", values_max=100)
     call("fs_list")
     call("fs_rename", **{"from": "d/f", "to": "f"})
-    for name in "d/l", "d/p":
+    call("fs_link", **{"from": "f", "to": "d/h"})
+    for name in "d/h", "d/l", "d/p":
         call("fs_unlink", path=name)
     call("fs_rmdir", path="d")
     revision = call("set", key="last", value="")["revision"]

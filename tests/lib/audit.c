@@ -116,27 +116,45 @@ static const char *audit_expiry_of(
 		   : NULL;
 }
 
-static const char *audit_indexed(
-    struct audit *a, struct tally_bytes key, uint64_t ino)
+static const char *audit_indexed(struct audit *a, struct tally_bytes key,
+    struct tally_bytes value, const struct entry *e)
 {
-	uint8_t buf[ENTRY_INODE_KEY_LEN];
-	struct tally_bytes found;
+	struct tally_bytes names, first, record;
 
-	if (key.p[0] == TALLY_SPACE_EVENTS)
+	if (key.p[0] == TALLY_SPACE_EVENTS) {
+		tally_buf_le64(&a->inos, e->ino);
 		return NULL;
+	}
 	a->indexed++;
-	if (store_get(a->txn, STORE_INODE, entry_inode_key(buf, ino), &found) ||
-	    !tally_bytes_eq(found, key))
+	if (query_names(a->txn, e->ino, &names) ||
+	    !entry_names_have(names, key))
 		return "an entry is missing from the inode index";
+	if (entry_names_count(names) != e->links + 1U)
+		return "an entry has a wrong link count";
+	if (!entry_names_take(&names, &first) ||
+	    memcmp(first.p, key.p, ENTRY_KEY_HEAD_LEN) != 0 ||
+	    store_get(a->txn, STORE_ENTRY, first, &record) ||
+	    !tally_bytes_eq(record, value))
+		return "the names of a file have different records";
+	if (tally_bytes_eq(first, key))
+		tally_buf_le64(&a->inos, e->ino);
 	return NULL;
 }
 
 static const char *audit_inode(
     struct audit *a, struct tally_bytes key, struct tally_bytes value)
 {
-	(void)key;
-	(void)value;
-	return a->indexed-- ? NULL : "the inode index has a stale record";
+	struct tally_bytes last = {value.p, 0};
+
+	if (!value.len)
+		return "the inode index has an empty record";
+	for (; entry_names_take(&value, &key); last = key) {
+		if (tally_bytes_cmp(last, key) >= 0)
+			return "the names of an inode are out of order";
+		if (!a->indexed--)
+			return "the inode index has a stale record";
+	}
+	return NULL;
 }
 
 static const char *audit_node(
@@ -172,8 +190,7 @@ static const char *audit_node(
 	a->is.entries++;
 	a->is.bytes += key.len + value.len;
 	state_hash_add(&a->is.hash, STORE_ENTRY, key, value);
-	tally_buf_le64(&a->inos, e.ino);
-	wrong = audit_indexed(a, key, e.ino);
+	wrong = audit_indexed(a, key, value, &e);
 	if (!wrong)
 		wrong = audit_parents(a, key);
 	return wrong ? wrong : audit_expiry_of(a, key, &e);

@@ -146,6 +146,9 @@ static void gen_details(struct gen *g, struct cmd *op)
 		if (!op->flags && gen_below(g, 3) == 0)
 			op->flags = CMD_F_EXCHANGE;
 		break;
+	case CMD_LINK:
+		op->key2 = gen_path(g, g->key2);
+		break;
 	case CMD_SYMLINK:
 		op->value = tally_bytes("../target", gen_below(g, 10));
 		break;
@@ -270,6 +273,8 @@ void gen_op(struct gen *g, struct cmd *out)
 	enum cmd_type type =
 	    types[gen_below(g, sizeof(types) / sizeof(types[0]))];
 
+	if (g->makes_links && gen_below(g, 6) == 0)
+		type = CMD_LINK;
 	if (type == CMD_TXN)
 		gen_txn(g, out);
 	else

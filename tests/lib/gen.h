@@ -20,6 +20,7 @@ struct gen {
 	uint64_t state;
 	gen_peek_fn peek;      /* NULL: guess */
 	bool has_foreign_keys; /* the store has entries that must not change */
+	bool makes_links;
 	void *arg;
 	char key[GEN_PATH_MAX];
 	char key2[GEN_PATH_MAX];

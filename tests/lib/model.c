@@ -163,38 +163,75 @@ static void model_tenant_create(struct model *m)
 		m->s.tenant_id[m->tenant] = m->s.next_tenant++;
 }
 
+/* Return the first name of an inode after "after", which may be NULL. */
+static struct model_node *model_next_name(
+    struct model *m, uint64_t ino, const struct model_node *after)
+{
+	struct model_node *first = NULL;
+
+	for (struct model_node *n = m->s.nodes;
+	     n < m->s.nodes + MODEL_NODES_MAX; n++)
+		if (n->used && n->a.ino == ino && n->tenant == m->tenant &&
+		    (!after || strcmp(n->path, after->path) > 0) &&
+		    (!first || strcmp(n->path, first->path) < 0))
+			first = n;
+	return first;
+}
+
+/* Make the other names of a file like n. */
+static void model_spread(
+    struct model *m, const struct model_node *n, enum fsm_change_kind kind)
+{
+	for (struct model_node *o = NULL;
+	     n->a.nlink > 1 && (o = model_next_name(m, n->a.ino, o));) {
+		if (o == n)
+			continue;
+		o->a = n->a;
+		memcpy(o->value, n->value, sizeof(o->value));
+		memcpy(o->xattr, n->xattr, sizeof(o->xattr));
+		model_change(
+		    m, kind, tally_bytes_str(o->path), tally_bytes(NULL, 0));
+	}
+}
+
 /* Replace cur with next, or add next if cur is NULL. */
 static int model_store(struct model *m, struct tally_bytes path,
     struct model_node *cur, struct model_node *next, enum fsm_change_kind kind,
     struct cmd_result *r)
 {
 	int64_t was = cur ? (int64_t)model_charge(cur) : 0;
-	bool is_new = !cur;
+	const bool is_new = !cur, is_link = is_new && next->a.nlink;
 	int err;
 
 	next->used = true;
 	next->tenant = m->tenant;
 	memcpy(next->path, path.len ? (const char *)path.p : "", path.len);
 	next->path[path.len] = '\0';
-	err = model_quota(
-	    m, (int64_t)model_charge(next) - was, is_new ? 1 : 0, r);
+	err = model_quota(m,
+	    ((int64_t)model_charge(next) - was) * (cur ? cur->a.nlink : 1),
+	    is_new ? 1 : 0, r);
 	if (err)
 		return err;
 	model_tenant_create(m);
 	model_touch(m);
 	next->a.revision = m->op_revision;
 	next->a.ctime_ns = m->file_time_ns;
-	next->a.version = cur ? cur->a.version + 1 : 1;
-	next->a.nlink = 1;
-	if (is_new) {
+	next->a.version = cur       ? cur->a.version + 1
+			  : is_link ? next->a.version + 1
+				    : 1;
+	next->a.nlink += is_new;
+	if (is_new && !is_link) {
 		next->a.create_revision = m->op_revision;
 		next->a.ino = m->s.next_ino++;
+	}
+	if (is_new) {
 		for (int i = 0; i < MODEL_NODES_MAX && !cur; i++)
 			cur = m->s.nodes[i].used ? NULL : &m->s.nodes[i];
 		RUN_MUST_MSG(cur, "the model is full");
 	}
 	*cur = *next;
 	model_change(m, kind, path, tally_bytes(NULL, 0));
+	model_spread(m, cur, is_new ? FSM_CHANGE_ATTR : kind);
 	if (is_new)
 		model_touch_parent(m, path);
 	r->has_attr = true;
@@ -211,6 +248,16 @@ static void model_remove(
 	n->used = false;
 	model_change(m, kind, path, tally_bytes(NULL, 0));
 	model_touch_parent(m, path);
+	if (n->a.nlink == 1)
+		return;
+	n = model_next_name(m, n->a.ino, NULL);
+	n->a.nlink--;
+	n->a.version++;
+	n->a.revision = m->op_revision;
+	n->a.ctime_ns = m->file_time_ns;
+	model_change(
+	    m, FSM_CHANGE_ATTR, tally_bytes_str(n->path), tally_bytes(NULL, 0));
+	model_spread(m, n, FSM_CHANGE_ATTR);
 }
 
 static int model_not_a_value(enum tally_kind kind)
@@ -606,7 +653,8 @@ static int model_rename(
 	int64_t more = from ? longer : 0;
 	int err = model_rename_check(m, op, from, to);
 
-	if (err || tally_bytes_eq(op->key, op->key2))
+	if (err || tally_bytes_eq(op->key, op->key2) ||
+	    (from && to && from->a.ino == to->a.ino))
 		return err;
 	for (int i = 0; i < MODEL_NODES_MAX; i++)
 		if (model_is_below(m, i, op->key))
@@ -630,11 +678,40 @@ static int model_rename(
 		r->has_attr = true;
 		r->attr = from->a;
 		model_move(from, op->key, op->key2);
+		model_spread(m, from, FSM_CHANGE_ATTR);
 	}
 	model_change(m, FSM_CHANGE_RENAME, op->key2, op->key);
 	model_touch_parent(m, op->key);
 	model_touch_parent(m, op->key2);
 	return 0;
+}
+
+static int model_link(
+    struct model *m, const struct cmd *op, struct cmd_result *r)
+{
+	const struct model_node *from = model_find(m, m->tenant, op->key);
+	struct model_node next;
+	int err = op->ino && !from ? TALLY_ESTALE : model_check_old(op, from);
+
+	if (err)
+		return err;
+	if (!from)
+		return model_has_children(m, op->key) ? TALLY_EPERM
+						      : TALLY_ENOTFOUND;
+	if (from->a.kind == TALLY_KIND_DIR)
+		return TALLY_EPERM;
+	if (from->a.nlink == ENTRY_NAMES_MAX)
+		return TALLY_EMLINK;
+	if (model_below_value(m, op->key2))
+		return TALLY_ENOTDIR;
+	if (model_find(m, m->tenant, op->key2) ||
+	    model_has_children(m, op->key2))
+		return TALLY_EEXIST;
+	next = *from;
+	return model_store(m, op->key2, NULL, &next,
+	    next.a.kind == TALLY_KIND_SYMLINK ? FSM_CHANGE_SYMLINK
+					      : FSM_CHANGE_SET,
+	    r);
 }
 
 /* Entries with this path, and below it. */
@@ -818,6 +895,8 @@ static int model_execute(
 	case CMD_RENAME:
 		return (op->flags & CMD_F_EXCHANGE ? model_exchange
 						   : model_rename)(m, op, r);
+	case CMD_LINK:
+		return model_link(m, op, r);
 	case CMD_SETATTR:
 		return model_setattr(m, op, r);
 	case CMD_SETXATTR:
@@ -836,24 +915,6 @@ static int model_execute(
 	ck_abort_msg("the model does not support this command");
 }
 
-/* Rewrite op->key, which is relative to op->at, as a full path in buf. */
-static int model_resolve(
-    struct model *m, struct cmd *op, char buf[2 * TALLY_PATH_MAX])
-{
-	for (int i = 0; op->at && i < MODEL_NODES_MAX; i++) {
-		const struct model_node *n = &m->s.nodes[i];
-
-		if (!n->used || n->tenant != m->tenant || n->a.ino != op->at)
-			continue;
-		(void)snprintf(buf, 2 * TALLY_PATH_MAX, "%s%s%.*s", n->path,
-		    *n->path && op->key.len ? "/" : "", (int)op->key.len,
-		    op->key.len ? (const char *)op->key.p : "");
-		op->key = tally_bytes_str(buf);
-		return 0;
-	}
-	return op->at ? TALLY_ESTALE : 0;
-}
-
 /* Return true if the caller has a permission bit (4, 2 or 1) on n. NULL is a
  * directory without a record. */
 static bool model_allows(
@@ -866,6 +927,55 @@ static bool model_allows(
 	return n->a.mode & (n->a.gid == m->caller.gid ? bit * 010 : bit);
 }
 
+static bool model_may_search(const struct model *m, struct tally_bytes path)
+{
+	for (int i = 0; i < MODEL_NODES_MAX; i++) {
+		const struct model_node *dir = &m->s.nodes[i];
+
+		if (dir->used && dir->tenant == m->tenant &&
+		    dir->a.kind == TALLY_KIND_DIR &&
+		    tally_path_under(path, tally_bytes_str(dir->path)) &&
+		    !model_allows(m, dir, 1))
+			return false;
+	}
+	return true;
+}
+
+/* Rewrite op->key, which is relative to op->at, as a full path in buf. */
+static int model_resolve(
+    struct model *m, struct cmd *op, char buf[2 * TALLY_PATH_MAX])
+{
+	const struct model_node *n = model_next_name(m, op->at, NULL), *next;
+
+	if (!n)
+		return op->at ? TALLY_ESTALE : 0;
+	while (m->caller.flags & CMD_CALLER_CHECK_MODES &&
+	       !model_may_search(m, tally_bytes_str(n->path)) &&
+	       (next = model_next_name(m, op->at, n)))
+		n = next;
+	(void)snprintf(buf, 2 * TALLY_PATH_MAX, "%s%s%.*s", n->path,
+	    *n->path && op->key.len ? "/" : "", (int)op->key.len,
+	    op->key.len ? (const char *)op->key.p : "");
+	op->key = tally_bytes_str(buf);
+	return 0;
+}
+
+static bool model_may_remove_links(struct model *m, const struct model_node *n)
+{
+	for (const struct model_node *o = NULL;
+	     n && (o = model_next_name(m, n->a.ino, o));) {
+		const struct tally_bytes path = tally_bytes_str(o->path);
+
+		if (!model_may_search(m, path) ||
+		    !model_allows(m,
+			model_find(m, m->tenant,
+			    tally_bytes(path.p, tally_path_parent(path))),
+			2))
+			return false;
+	}
+	return true;
+}
+
 /* File modes, for SET, BUMP, APPEND and DELETE. */
 static int model_access(struct model *m, const struct cmd *op)
 {
@@ -873,14 +983,8 @@ static int model_access(struct model *m, const struct cmd *op)
 	const bool deletes = op->type == CMD_DELETE;
 	struct tally_bytes up = op->key;
 
-	for (int i = 0; i < MODEL_NODES_MAX; i++) {
-		dir = &m->s.nodes[i];
-		if (dir->used && dir->tenant == m->tenant &&
-		    dir->a.kind == TALLY_KIND_DIR &&
-		    tally_path_under(op->key, tally_bytes_str(dir->path)) &&
-		    !model_allows(m, dir, 1))
-			return TALLY_EACCES;
-	}
+	if (!model_may_search(m, op->key))
+		return TALLY_EACCES;
 	do
 		up.len = tally_path_parent(up);
 	while (up.len && !model_count(m, up));
@@ -897,11 +1001,11 @@ static int model_access(struct model *m, const struct cmd *op)
 	if ((op->type == CMD_BUMP || (op->flags & CMD_F_OLD_VALUE)) &&
 	    !model_allows(m, n, 4))
 		return TALLY_EACCES;
-	/* A time to live removes the entry later. */
+	/* A time to live removes the entry later, under all its names. */
 	if (op->ttl_ms &&
 	    (op->type == CMD_BUMP ||
 		(op->type == CMD_SET && !(op->flags & CMD_F_KEEP_TTL))) &&
-	    !model_allows(m, dir, 2))
+	    (!model_allows(m, dir, 2) || !model_may_remove_links(m, n)))
 		return TALLY_EACCES;
 	return model_allows(m, deletes ? dir : n, 2) ? 0 : TALLY_EACCES;
 }
@@ -912,6 +1016,10 @@ static int model_op(struct model *m, const struct cmd *op, struct cmd_result *r)
 	struct cmd full = *op;
 	int err = model_resolve(m, &full, buf);
 
+	if (!err && op->at && !op->key.len &&
+	    cmd_has(op->type, CMD_T_REMOVES) &&
+	    model_next_name(m, op->at, NULL)->a.nlink > 1)
+		err = TALLY_EINVAL;
 	if (!err && op->at && !full.key.len && op->type != CMD_SETATTR &&
 	    op->type != CMD_SETXATTR)
 		err = TALLY_EINVAL;
@@ -959,7 +1067,7 @@ static void model_expire_targets(struct model *m, struct cmd op)
 	}
 	if (cmd_has(op.type, CMD_T_PATH) && !model_resolve(m, &op, buf))
 		model_expire_path(m, op.key);
-	if (op.type == CMD_RENAME)
+	if (cmd_has(op.type, CMD_T_TARGET))
 		model_expire_path(m, op.key2);
 }
 

@@ -95,6 +95,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_event \
 	tests/unit/src/fsm/test_fsm_head \
 	tests/unit/src/fsm/test_fsm_limits \
+	tests/unit/src/fsm/test_fsm_link \
 	tests/unit/src/fsm/test_fsm_lock \
 	tests/unit/src/fsm/test_fsm_lost \
 	tests/unit/src/fsm/test_fsm_random \

@@ -44,8 +44,8 @@ static const struct row cli_indirect[] = {
 static const struct row mount_indirect[] = {
     {"get|set|delete|iterate|dump|load", "keys"},
     {"fs_stat|fs_read|fs_list|fs_write|fs_truncate|fs_unlink|fs_mkdir|fs_mknod|"
-        "fs_rmdir|fs_rename|fs_symlink|fs_setattr|fs_xattr_get|fs_xattr_set|"
-        "fs_xattr_delete", "keys"},
+        "fs_rmdir|fs_rename|fs_link|fs_symlink|fs_setattr|fs_xattr_get|"
+        "fs_xattr_set|fs_xattr_delete", "keys"},
     {"fs_lock|fs_unlock|fs_lock_test|lock_open|lock_acquire|lock_renew|"
         "lock_release|lock_wait", "keys"},
     {"lock_show", "locks.json"},

@@ -403,6 +403,42 @@ START_TEST(lost_entry_expires)
 }
 END_TEST
 
+static void link_thrice(void)
+{
+	struct cmd op = tfsm_op(CMD_LINK, "link1");
+
+	both(tfsm_op_value(CMD_SET, "link1", "value"));
+	op.key2 = tally_bytes_str("link2");
+	both(op);
+	op.key2 = tally_bytes_str("link3");
+	both(op);
+	corrupt(TALLY_SPACE_KEYS, "link1");
+	corrupt(TALLY_SPACE_KEYS, "link3");
+}
+
+START_TEST(an_intact_name_cures_the_others)
+{
+	link_thrice();
+	ck_assert_int_eq(run_lost(tfsm_op_value(CMD_APPEND, "link2", "s")), 0);
+	ck_assert(tfsm_has(&f, "link1", "values"));
+	expect_intact();
+}
+END_TEST
+
+START_TEST(lost_names_are_cured_separately)
+{
+	link_thrice();
+	corrupt(TALLY_SPACE_KEYS, "link2");
+	ck_assert_int_eq(run_lost(tfsm_op(CMD_DELETE, "link1")), 0);
+	ck_assert_int_eq(run_lost(tfsm_op_value(CMD_SET, "link2", "new")), 0);
+	ck_assert_int_eq(
+	    run_lost(tfsm_op_value(CMD_APPEND, "link3", "s")), TALLY_ECORRUPT);
+	ck_assert_int_eq(run_lost(tfsm_op(CMD_DELETE, "link3")), 0);
+	ck_assert(tfsm_has(&f, "link2", "new"));
+	expect_intact();
+}
+END_TEST
+
 START_TEST(several_lost_entries_are_cured_in_turn)
 {
 	struct cmd op =
@@ -496,6 +532,7 @@ int main(void)
 	    sum_proves_a_value_without_its_checksum,
 	    one_bit_of_the_journal_is_corrected, every_kind_of_entry_is_cured,
 	    lost_entry_expires, several_lost_entries_are_cured_in_turn,
+	    an_intact_name_cures_the_others, lost_names_are_cured_separately,
 	    refusal_leaves_the_record_restorable,
 	    new_file_does_not_give_up_its_directory,
 	    no_record_of_the_history_blocks_a_write,

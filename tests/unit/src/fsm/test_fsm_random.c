@@ -175,6 +175,7 @@ static void run_sequence(uint64_t seed)
 	gen_init(&g, seed);
 	g.peek = model_peek;
 	g.arg = m;
+	g.makes_links = true;
 	tally_buf_init(&want_changes, 1 << 20);
 	for (int i = 0; i < LENGTH; i++) {
 		(void)snprintf(where, sizeof(where),

@@ -129,6 +129,19 @@ struct state {
 	char text[1024];
 };
 
+/* Return the index of the first path within top that has this inode. */
+static int first_name(const char *top, uint64_t ino)
+{
+	struct tally_attr a;
+	int i = 0;
+
+	while (!tally_path_within(
+		   tally_bytes_str(paths[i]), tally_bytes_str(top)) ||
+	       tfsm_stat(&f, paths[i], &a) || a.ino != ino)
+		i++;
+	return i;
+}
+
 static struct state describe(const char *top)
 {
 	struct state s = {""};
@@ -140,8 +153,9 @@ static struct state describe(const char *top)
 			tally_bytes_str(paths[i]), tally_bytes_str(top)) &&
 		    !tfsm_stat(&f, paths[i], &a))
 			len += (size_t)snprintf(s.text + len,
-			    sizeof(s.text) - len, "%s:%d,%o,%x,%d ", paths[i],
-			    (int)a.kind, a.mode, a.flags,
+			    sizeof(s.text) - len, "%s=%d:%d,%o,%x,%d ",
+			    paths[i], first_name(top, a.ino), (int)a.kind,
+			    a.mode, a.flags,
 			    a.kind == TALLY_KIND_DIR ? 0 : (int)a.size);
 	}
 	return s;
@@ -164,15 +178,15 @@ static void random_change(void)
 {
 	static const enum cmd_type types[] = {CMD_SET, CMD_SET, CMD_DELETE,
 	    CMD_DELETE, CMD_MKDIR, CMD_RMDIR, CMD_RENAME, CMD_SYMLINK,
-	    CMD_SETATTR};
+	    CMD_SETATTR, CMD_LINK, CMD_LINK};
 
 	for (const uint64_t before = revision(); revision() == before;) {
-		const enum cmd_type type = types[pick(9)];
+		const enum cmd_type type = types[pick(11)];
 		struct cmd op = tfsm_op(type, paths[pick(PATHS)]);
 
 		if (op.type == CMD_SET || op.type == CMD_SYMLINK)
 			op.value = tally_bytes("xyz", 1 + pick(3));
-		if (op.type == CMD_RENAME)
+		if (cmd_has(op.type, CMD_T_TARGET))
 			op.key2 = tally_bytes_str(paths[pick(PATHS)]);
 		op.mask = op.type == CMD_SETATTR ? CMD_M_MODE : 0;
 		op.mode = 0700 + pick(8);
@@ -233,6 +247,71 @@ START_TEST(any_selection_leaves_a_valid_tree)
 		    (enum undo_policy)pick(3));
 		tfsm_audit(&f);
 	}
+}
+END_TEST
+
+/* --- hard links */
+
+static uint64_t link_to(const char *from, const char *to)
+{
+	struct cmd op = tfsm_op(CMD_LINK, from);
+
+	op.key2 = tally_bytes_str(to);
+	return run(op);
+}
+
+static struct tally_attr attr_of(const char *path)
+{
+	struct tally_attr a;
+
+	ck_assert_int_eq(tfsm_stat(&f, path, &a), 0);
+	return a;
+}
+
+START_TEST(restoring_some_names_separates_them)
+{
+	uint64_t point, ino;
+
+	set("in/a", "old");
+	link_to("in/a", "in/b");
+	point = link_to("in/a", "out");
+	ino = attr_of("out").ino;
+	set("out", "new");
+	ck_assert(!restore("", point));
+	ck_assert(tfsm_has(&f, "in/b", "old"));
+	ck_assert(attr_of("in/b").ino == ino && attr_of("out").nlink == 3);
+	set("out", "new");
+	ck_assert(!restore("in", point));
+	ck_assert(tfsm_has(&f, "in/b", "old") && tfsm_has(&f, "out", "new"));
+	ck_assert(attr_of("out").ino == ino && attr_of("out").nlink == 1);
+	ck_assert_uint_eq(attr_of("in/a").nlink, 2);
+}
+END_TEST
+
+START_TEST(undoing_a_removal_or_rename_retains_the_link)
+{
+	set("a", "value");
+	link_to("a", "d/b");
+	ck_assert(!revert("", run(tfsm_op(CMD_DELETE, "d/b")), 0, UNDO_REFUSE));
+	ck_assert_uint_eq(attr_of("d/b").ino, attr_of("a").ino);
+	ck_assert(!revert("", run(tfsm_op_rename("d", "e")), 0, UNDO_REFUSE));
+	ck_assert_uint_eq(attr_of("d/b").ino, attr_of("a").ino);
+	ck_assert_uint_eq(attr_of("a").nlink, 2);
+}
+END_TEST
+
+START_TEST(a_locked_name_is_not_separated)
+{
+	struct cmd lock = tfsm_op(CMD_LOCK, "a");
+	uint64_t point;
+
+	set("a", "old");
+	point = link_to("a", "b");
+	set("a", "new");
+	lock.ttl_ms = 60000;
+	run(lock);
+	must_conflict(restore("b", point), UNDO_LOCKED);
+	ck_assert(!restore("", point));
 }
 END_TEST
 
@@ -469,6 +548,9 @@ int main(void)
 	    reverting_newest_to_oldest_retraces_every_state,
 	    a_restore_reaches_its_point_and_can_be_reverted,
 	    any_selection_leaves_a_valid_tree,
+	    restoring_some_names_separates_them,
+	    undoing_a_removal_or_rename_retains_the_link,
+	    a_locked_name_is_not_separated,
 	    a_write_between_selected_changes_is_a_conflict,
 	    a_rename_is_undone_whole_or_not_at_all,
 	    an_editors_temporary_file_does_not_return,

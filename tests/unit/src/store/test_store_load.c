@@ -305,6 +305,36 @@ START_TEST(duplicate_inode_numbers_are_replaced)
 }
 END_TEST
 
+/* One of five names is missing, one differs, and one has another tenant. */
+START_TEST(only_equal_records_stay_linked)
+{
+	struct entry e = {.kind = TALLY_KIND_FILE,
+	    .version = 1,
+	    .links = 4,
+	    .ino = tally_ino_from_seed(1)};
+	struct tally_bytes names;
+	struct state_hash h;
+	struct store_txn *t;
+	struct store *s;
+
+	fill();
+	ck_assert_int_eq(load_node("a", 1, &e), 0);
+	ck_assert_int_eq(load_node("b", 1, &e), 0);
+	e.version++;
+	ck_assert_int_eq(load_node("c", 1, &e), 0);
+	e.version--;
+	ck_assert_int_eq(load_node("a", 2, &e), 0);
+	finish(&h);
+	s = open_loaded();
+	ck_assert_pstr_eq(audit_store(s), NULL);
+	ck_assert_int_eq(store_begin_read(s, &t), 0);
+	ck_assert_int_eq(query_names(t, e.ino, &names), 0);
+	ck_assert_uint_eq(entry_names_count(names), 2);
+	store_abort(t);
+	store_close(s);
+}
+END_TEST
+
 START_TEST(records_must_ascend)
 {
 	struct entry e = {.kind = TALLY_KIND_FILE, .version = 1};
@@ -442,7 +472,8 @@ int main(void)
 	const TTest *tests[] = {a_loaded_store_has_the_same_hash,
 	    event_positions_are_not_reused, loaded_store_accepts_writes,
 	    an_empty_state_loads, a_large_state_loads_in_parts,
-	    duplicate_inode_numbers_are_replaced, records_must_ascend,
+	    duplicate_inode_numbers_are_replaced,
+	    only_equal_records_stay_linked, records_must_ascend,
 	    malformed_records_are_refused, a_used_directory_is_refused,
 	    golden_store_is_usable};
 

@@ -61,6 +61,13 @@ START_TEST(a_record_is_as_documented)
 	ck_assert_int_eq(b.err, 0);
 	ck_assert_uint_eq(b.len, ENTRY_HEAD_LEN + e.xattrs.len + e.value.len);
 	run_golden("entry-1.bin", b.p, b.len);
+	tally_buf_reset(&b);
+	e.kind = TALLY_KIND_FILE;
+	e.links = 2;
+	entry_encode(&e, &b);
+	run_golden("entry-3.bin", b.p, b.len);
+	ck_assert_int_eq(entry_decode(tally_buf_bytes(&b), &e), 0);
+	ck_assert_uint_eq(e.links, 2);
 }
 END_TEST
 
@@ -120,7 +127,10 @@ START_TEST(invalid_fields_are_corrupt)
 	entry_encode(&e, &b);
 	ck_assert_int_eq(decode_with(0, 0), TALLY_ECORRUPT);
 	ck_assert_int_eq(
-	    decode_with(0, ENTRY_VERSION_BLOB + 1), TALLY_EVERSION);
+	    decode_with(0, ENTRY_VERSION_BLOB + ENTRY_VERSION_LINKED + 1),
+	    TALLY_EVERSION);
+	ck_assert_int_eq(decode_with(0, ENTRY_VERSION + ENTRY_VERSION_LINKED),
+	    TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(1, 0), TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(1, 8), TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(3, 0x10), TALLY_ECORRUPT);
