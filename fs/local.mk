@@ -15,6 +15,8 @@ libfs_a_SOURCES = \
 	fs/blob/transfer.h \
 	fs/core/attr_cache.c \
 	fs/core/attr_cache.h \
+	fs/core/barrier.c \
+	fs/core/barrier.h \
 	fs/core/content_cache.c \
 	fs/core/content_cache.h \
 	fs/core/dir.c \

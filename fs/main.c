@@ -22,6 +22,7 @@
 #include "base/mem.h"
 #include "base/notify.h"
 #include "fs/blob/incomplete.h"
+#include "fs/core/barrier.h"
 #include "fs/core/content_cache.h"
 #include "fs/core/invalidator.h"
 #include "fs/core/writeback.h"
@@ -86,6 +87,7 @@ static int fs_init(
 	fs->content = content_cache_new(fs->inodes, CONTENT_CACHE_BYTES);
 	fs->writeback = writeback_new(fs);
 	fs->retries = retry_table_new();
+	fs->barrier = barrier_new();
 	fs->locks = locks_new(fs->remote, opts->lease_s, holder);
 	fs->incomplete = incomplete_new();
 	fs->ctl = ctl_new();
@@ -104,6 +106,7 @@ static void fs_fini(struct fs *fs)
 	render_free(fs->render);
 	ctl_free(fs->ctl);
 	incomplete_free(fs->incomplete);
+	barrier_free(fs->barrier);
 	retry_table_free(fs->retries);
 	writeback_free(fs->writeback);
 	content_cache_free(fs->content);

@@ -20,6 +20,10 @@
 /* Send all metrics as Prometheus text, without checking the client's role. */
 int reply_metrics(struct request *r);
 
+/* r may have taken a lock for a mount, which then waits for its change feed to
+ * reach this revision. Have the feeds of r's tenant report their progress. */
+void watch_send_progress(struct request *r);
+
 extern const struct service backup_data_service;
 extern const struct service control_service;
 extern const struct service download_service;

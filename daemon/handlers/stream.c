@@ -195,7 +195,7 @@ void stream_schedule(struct stream *s)
 	(void)uv_idle_start(&all->idle, on_idle);
 }
 
-static void send_progress(struct stream *s)
+void stream_send_progress(struct stream *s)
 {
 	s->sent_ms = tally_clock_mono_ms();
 	if (s->websocket && !s->progress_ms)
@@ -219,7 +219,7 @@ static void send_due_progress(struct host *h, void *state)
 						? (tally_msec)s->progress_ms
 						: PROGRESS_DEFAULT_MS) &&
 		    !http_stream_queued(s->request->http))
-			send_progress(s);
+			stream_send_progress(s);
 	}
 }
 
@@ -303,7 +303,7 @@ int stream_begin(struct stream *s, struct request *r, struct list *owner,
 		(void)uv_timer_start(
 		    &all->tick, on_tick, PROGRESS_TICK_MS, PROGRESS_TICK_MS);
 	if (progress_ms)
-		send_progress(s);
+		stream_send_progress(s);
 	stream_run(s);
 	return 0;
 }

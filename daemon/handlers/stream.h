@@ -53,6 +53,8 @@ int stream_begin(struct stream *s, struct request *r, struct list *owner,
     uint64_t progress_ms) TALLY_MUST_CHECK;
 /* Send what is new. s may be freed. */
 void stream_run(struct stream *s);
+/* Send a progress line now. s may be freed. */
+void stream_send_progress(struct stream *s);
 /* Call stream_run soon, without delaying other requests. */
 void stream_schedule(struct stream *s);
 /* Send request->out and end the response. s may be freed. */

@@ -385,6 +385,21 @@ const struct service watch_service = {
 	[SERVICE_SECOND] = on_second},
 };
 
+void watch_send_progress(struct request *r)
+{
+	struct watches *all = host_state(r->host, &watch_service);
+
+	list_each_safe(i, next, &all->immediate)
+	{
+		struct stream *s = list_of(i, struct stream, owner_node);
+
+		if (s->is_raw && s->progress_ms &&
+		    !http_stream_queued(s->request->http) &&
+		    tally_bytes_eq(s->request->client.tenant, r->client.tenant))
+			stream_send_progress(s);
+	}
+}
+
 static struct list *list_for(const struct request *r, const struct stream *s)
 {
 	struct watches *all = host_state(r->host, &watch_service);

@@ -638,23 +638,35 @@ static int blob_truncate(
 
 /* --- reading */
 
+/* Apply the edits to the newest version, unless that may contain them already.
+ */
+static int update_draft(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct blob *b = blob_of(n);
+	const uint64_t grants = fs->grants;
+	const bool is_empty = b->edits.truncates && !b->edits.truncated_size;
+	int err = b->commit_id[0] || is_empty ? 0 : rebase(fs, c, n);
+
+	inode_lock(n);
+	b->grants = err ? b->grants : grants;
+	inode_unlock(n);
+	return err;
+}
+
 /* Load a newer version if a lock demands it, or if the attributes show one. A
- * lock on any file can protect one that is open for writing. */
+ * lock on any file can protect this one. */
 static int update(
     struct fs *fs, struct caller *c, struct inode *n, bool compares_attr)
 {
 	struct blob *b = blob_of(n);
-	bool is_locked = b->must_load, is_outdated;
+	const bool was_locked = b->must_load;
+	bool is_locked = was_locked, is_outdated;
 	int err;
 
 	inode_lock(n);
 	is_outdated = compares_attr && n->opens && b->base && !b->is_dirty &&
 		      b->base->attr.revision < n->attr.last.revision;
-	handle_each(h, n)
-	{
-		is_locked |= handle_is_writable(h) && b->grants != fs->grants &&
-			     !b->is_dirty;
-	}
+	is_locked |= b->base && n->opens && b->grants != fs->grants;
 	inode_unlock(n);
 	if ((!is_locked && !is_outdated) || n->is_removed)
 		return 0;
@@ -663,9 +675,11 @@ static int update(
 		return err;
 	if (atomic_exchange(&b->must_load, false))
 		err = writeback_commit(fs, c, n);
-	if (!err)
+	if (!err && b->is_dirty && is_locked)
+		err = update_draft(fs, c, n);
+	else if (!err)
 		err = load(fs, c, n, false);
-	if (err && is_locked)
+	if (err && was_locked)
 		b->must_load = true;
 	inode_end_io(n);
 	return n->is_removed ? 0 : err;
@@ -865,6 +879,8 @@ static int open_version(struct fs *fs, struct caller *c, struct handle *h)
 	int err = 0;
 
 	attr_cache_last(n, &attr);
+	if (!b->base)
+		b->grants = fs->grants;
 	if ((h->flags & O_CREAT) && !b->base && (!attr.size || n->is_removed))
 		return set_base_to_list(n, &(struct blob_list){0}, &attr);
 	if (!b->is_dirty && !((h->flags & O_CREAT) && n->is_removed))

@@ -37,6 +37,7 @@ struct fs {
 	struct content_cache *content;
 	struct writeback *writeback;
 	struct retry_table *retries;
+	struct barrier *barrier;
 	/* Features, which are opaque to the core. */
 	struct incomplete *incomplete;
 	struct locks *locks;
@@ -53,7 +54,7 @@ struct fs {
 	bool has_tenant;         /* a tenant other than the default */
 	bool no_open;            /* -o noopen */
 	bool maps_shared;        /* MAP_SHARED is allowed on direct_io files */
-	_Atomic uint64_t grants; /* number of locks granted so far */
+	_Atomic uint64_t grants; /* number of barriers (barrier.h) */
 	_Atomic uint64_t rollbacks; /* see invalidator_check_history() */
 
 	/* Make the kernel drop the cached attributes of a node ID, and with

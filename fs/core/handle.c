@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "fs/core/barrier.h"
 #include "fs/core/writeback.h"
 #include "fs/supervisor/supervisor.h"
 
@@ -24,6 +25,7 @@ static struct handle *handle_new(
 	h->gid = note->gid;
 	h->opened_ms = tally_clock_mono_ms();
 	list_init(&h->link);
+	list_init(&h->barrier_link);
 	return h;
 }
 
@@ -79,6 +81,7 @@ int handle_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
 	if (!note)
 		r->fh = supervisor_number(h);
 	handle_attach(h);
+	barrier_add(fs->barrier, h);
 	*out = h;
 	return 0;
 }
@@ -134,6 +137,7 @@ void handle_free(struct fs *fs, struct handle *h)
 {
 	struct inode *n = h->inode;
 
+	barrier_remove(fs->barrier, h);
 	inode_lock(n);
 	n->opens -= !list_empty(&h->link);
 	list_del(&h->link);

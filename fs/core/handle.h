@@ -34,6 +34,7 @@ struct handle {
 	bool is_stream;   /* not seekable */
 	struct supervisor_handle *note; /* recovery record; never NULL */
 	bool has_private_note;          /* the supervisor had no room for it */
+	struct list barrier_link;       /* owned by barrier.c */
 	void *data;                     /* private to ops */
 
 	/* The lock session that covered a buffered, unterminated line, or 0. */

@@ -298,6 +298,28 @@ void invalidator_free(struct invalidator *f)
 	free(f);
 }
 
+static void distrust(struct inode *n, void *arg)
+{
+	struct fs *fs = arg;
+
+	if (n->space != SPACE_KEYS || n->is_pending)
+		return;
+	if (!n->row)
+		(void)inode_detach(fs->inodes, n, 0);
+	(void)fs->invalidate(n->id, false);
+}
+
+void invalidator_await(struct fs *fs, uint64_t revision)
+{
+	const struct caller mount = {0};
+
+	if (!invalidation_map_is_on(fs->cache) ||
+	    invalidation_map_wait(fs->cache, &mount, revision, QUIET_MS))
+		return;
+	invalidation_map_raise(fs->cache, revision);
+	inode_each(fs->inodes, distrust, fs);
+}
+
 static void reset_inode(struct inode *n, void *arg)
 {
 	struct fs *fs = arg;

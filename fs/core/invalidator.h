@@ -30,6 +30,10 @@ int invalidator_apply(
     struct invalidator *f, const struct tally_event *e) TALLY_MUST_CHECK;
 void invalidator_disconnect(struct invalidator *f, int err);
 
+/* Wait until the feed has been applied up to revision. If it is too slow, drop
+ * what the mount and the kernel have cached of keys/ instead. Any thread. */
+void invalidator_await(struct fs *fs, uint64_t revision);
+
 /* If libtally has detected a rollback of the store since the last call, drop
  * all caches, revisions and inode numbers. Any thread. */
 void invalidator_check_history(struct fs *fs);

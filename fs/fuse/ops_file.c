@@ -156,6 +156,8 @@ static int create_or_open(struct ops_call *o, struct inode *dir,
 		int err =
 		    dir->ops->make(o->fs, &o->c, dir, name, m, rq->flags, out);
 
+		if (!err && (rq->flags & O_EXCL))
+			ops_barrier(o, *out);
 		if (!err)
 			return do_open(o, *out, rq);
 		if (err != TALLY_EEXIST || (rq->flags & O_EXCL))

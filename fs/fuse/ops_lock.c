@@ -12,7 +12,7 @@
 #include <sys/file.h>
 
 #include "base/mem.h"
-#include "fs/core/attr_cache.h"
+#include "fs/core/barrier.h"
 #include "fs/core/writeback.h"
 #include "fs/lock/lock.h"
 
@@ -68,11 +68,9 @@ static int ops_lock_commit(struct ops_call *o, struct handle *h)
 /* After a grant, make later reads observe the newest revision. */
 static void ops_lock_refresh(struct fs *fs, struct handle *h)
 {
-	const struct caller mount = {0};
 	struct inode *n = h->inode;
 
-	fs->grants++;
-	(void)attr_cache_catch_up(fs, &mount);
+	barrier_pass(fs, remote_seen_revision(fs->remote));
 	if (n->ops->refresh(fs, h))
 		(void)fs->invalidate(n->id, true);
 }

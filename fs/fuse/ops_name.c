@@ -22,6 +22,7 @@
 #include <string.h>
 
 #include "fs/core/attr_cache.h"
+#include "fs/core/barrier.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/retry.h"
 
@@ -57,12 +58,15 @@ int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 	return 0;
 }
 
-/* Reply with n, if err is 0, and release it. */
+/* Reply with n, if err is 0, and release it. what is NULL for a lookup, and
+ * otherwise names the call that has created the name. */
 static void reply_entry(struct ops_call *o, struct inode *n, const char *what,
     const char *name, int err)
 {
 	struct fuse_entry_param e;
 
+	if (!err && what)
+		ops_barrier(o, n);
 	if (!err)
 		err = ops_entry(o, n, &e);
 	inode_put(o->fs->inodes, n);
@@ -97,6 +101,13 @@ static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	    inode_has_stale_name(o.fs->inodes, dir))
 		o.c.is_retry = false;
 	reply_entry(&o, n, NULL, name, ops_check_dirs(&o, err));
+}
+
+/* The creation itself is known already, so do not wait for its event. */
+void ops_barrier(struct ops_call *o, const struct inode *n)
+{
+	if (n->space != SPACE_VIRTUAL && o->c.seen.revision)
+		barrier_pass(o->fs, o->c.seen.revision - 1);
 }
 
 static void make(fuse_req_t req, fuse_ino_t parent, const char *what,

@@ -89,6 +89,9 @@ int ops_entry(struct ops_call *o, struct inode *n,
 int ops_write_file(struct ops_call *o, struct handle *h,
     struct file_write *w) TALLY_MUST_CHECK;
 
+/* After the exclusive creation of a name for n, which may serve as a lock. */
+void ops_barrier(struct ops_call *o, const struct inode *n);
+
 /* Set the handlers that each file defines. */
 void ops_add_file(struct fuse_lowlevel_ops *t);
 void ops_add_name(struct fuse_lowlevel_ops *t);

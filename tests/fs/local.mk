@@ -3,6 +3,7 @@ dist_check_SCRIPTS += \
 	tests/fs/append.sh \
 	tests/fs/backups.sh \
 	tests/fs/bad_records.sh \
+	tests/fs/barrier.sh \
 	tests/fs/blob_errors.sh \
 	tests/fs/blobs.sh \
 	tests/fs/blobs_s3.sh \
@@ -62,6 +63,7 @@ dist_check_SCRIPTS += \
 	tests/fs/writes.sh \
 	$(END)
 EXTRA_DIST += \
+	tests/fs/barrier.py \
 	tests/fs/blob_errors.py \
 	tests/fs/blobs.py \
 	tests/fs/busy.py \
