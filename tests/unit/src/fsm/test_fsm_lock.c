@@ -474,6 +474,64 @@ START_TEST(the_end_of_a_session_frees_all)
 }
 END_TEST
 
+static int reclaim(uint64_t s, uint64_t from, uint64_t first, uint64_t last)
+{
+	struct cmd op = range(CMD_LOCK, s, 0, first, last);
+
+	op.version = from;
+	return run_lock(&op);
+}
+
+/* Lock a range in a new session, end that, and return its ID. */
+static uint64_t held_until(enum cmd_type type, uint64_t first, uint64_t last)
+{
+	uint64_t s = session();
+
+	ck_assert_int_eq(do_range(s, 0, first, last), 0);
+	ck_assert_int_eq(end(type, s), 0);
+	return s;
+}
+
+static void allow_reclaims(void)
+{
+	struct cmd op = tfsm_op(CMD_FORMAT, "");
+
+	op.version = CMD_VERSION_FILES;
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+}
+
+START_TEST(only_an_expired_grant_can_be_reclaimed)
+{
+	uint64_t s = session(), old = held_until(CMD_SESSION_EXPIRE, 1, 9);
+
+	ck_assert_int_eq(reclaim(s, old, 1, 9), TALLY_ELOCKED); /* old format */
+	allow_reclaims();
+	old = held_until(CMD_SESSION_CLOSE, 1, 9);
+	ck_assert_int_eq(reclaim(s, old, 1, 9), TALLY_ELOCKED);
+	old = held_until(CMD_SESSION_EXPIRE, 1, 9);
+	ck_assert_int_eq(reclaim(s, old, 1, 10), TALLY_ELOCKED);
+	ck_assert_int_eq(reclaim(s, old, 1, 4), 0);
+	ck_assert_int_eq(reclaim(s, old, 5, 9), 0);
+}
+END_TEST
+
+START_TEST(a_grant_to_a_waiter_prevents_the_reclaim)
+{
+	uint64_t old = session(), waiter = session();
+	struct cmd wait = range(CMD_LOCK, waiter, CMD_F_WAIT, 5, 5);
+
+	allow_reclaims();
+	wait.wait = 1;
+	ck_assert_int_eq(do_range(old, 0, 1, 9), 0);
+	ck_assert_int_eq(do_range(old, 0, 21, 29), 0);
+	ck_assert_int_eq(run_lock(&wait), 0);
+	ck_assert_int_eq(end(CMD_SESSION_EXPIRE, old), 0);
+	ck_assert_int_eq(end(CMD_SESSION_CLOSE, waiter), 0);
+	ck_assert_int_eq(reclaim(session(), old, 1, 9), TALLY_ELOCKED);
+	ck_assert_int_eq(reclaim(session(), old, 21, 29), 0);
+}
+END_TEST
+
 START_TEST(a_renewal_that_came_first_wins)
 {
 	uint64_t a = session();
@@ -936,6 +994,8 @@ int main(void)
 	    a_range_waits_for_what_it_overlaps,
 	    late_cancellation_keeps_earlier_ranges,
 	    the_end_of_a_session_frees_all,
+	    only_an_expired_grant_can_be_reclaimed,
+	    a_grant_to_a_waiter_prevents_the_reclaim,
 	    a_renewal_that_came_first_wins,
 	    session_is_bound_to_tenant_and_user,
 	    lock_by_path_locks_the_inode,
