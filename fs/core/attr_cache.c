@@ -8,6 +8,8 @@
 #include "fs/core/content_cache.h"
 #include "fs/util/invalidation_map.h"
 
+/* A directory is being filled after this many changes, until such a pause. */
+enum { FILLING_CHANGES = 16, FILLING_PAUSE_MS = 20 };
 enum { CATCH_UP_MS = 1000 }; /* by then the feed counts as disconnected */
 
 static const uint32_t file_types[] = {
@@ -224,8 +226,35 @@ void attr_cache_touch_dir(struct inode *dir, uint64_t revision, int64_t ns)
 	if (revision > dir->attr.own_revision) {
 		dir->attr.own_revision = revision;
 		dir->attr.own_ns = ns;
+		dir->attr.own_ms = tally_clock_mono_ms();
+		dir->attr.own_changes++;
 	}
 	inode_unlock(dir);
+}
+
+void attr_cache_set_empty(struct inode *dir, const struct caller_seen *seen)
+{
+	inode_lock(dir);
+	dir->attr.empty = *seen;
+	inode_unlock(dir);
+}
+
+bool attr_cache_is_absent(struct fs *fs, struct inode *dir, const char *name)
+{
+	struct caller_seen empty;
+	struct remote_at at;
+	bool is_filling;
+
+	inode_lock(dir);
+	empty = dir->attr.empty;
+	is_filling =
+	    dir->attr.own_changes >= FILLING_CHANGES &&
+	    tally_clock_mono_ms() - dir->attr.own_ms <= FILLING_PAUSE_MS;
+	inode_unlock(dir);
+	return is_filling && is_watched(fs, dir) &&
+	       !inode_address(fs->inodes, dir, name, INODE_BY_PATH, &at) &&
+	       invalidation_map_is_valid(
+		   fs->cache, tally_bytes_str(at.path), &empty, 0);
 }
 
 uint64_t attr_cache_min_revision(

@@ -60,9 +60,12 @@ struct inode_attr {
 	uint64_t lent_revision; /* oldest that the kernel may cache; 0 = none */
 	uint64_t own_revision; /* last own change to a name in this directory */
 	int64_t own_ns;        /* and its time */
-	bool has_foreign_change; /* since attr_cache_take_foreign() */
-	bool is_replacing;       /* a new generation is this inode's own */
-	uint64_t kept_size;      /* the last of its generation, if superseded */
+	bool has_foreign_change;  /* since attr_cache_take_foreign() */
+	struct caller_seen empty; /* when this mount created this directory */
+	unsigned own_changes;     /* of names in it */
+	tally_msec own_ms;        /* when it made the last of those */
+	bool is_replacing;        /* a new generation is this inode's own */
+	uint64_t kept_size; /* the last of its generation, if superseded */
 	int64_t kept_mtime_ns;
 };
 

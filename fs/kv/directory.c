@@ -166,6 +166,8 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 	*out = NULL;
 	shared_buf_unref(c->found);
 	c->found = NULL;
+	if (!old && !c->is_retry && attr_cache_is_absent(fs, dir, name))
+		return TALLY_ENOTFOUND;
 	while (!err && !*out && !(*out = find_cached(fs, c, dir, name)))
 		err = attempts < LOOKUP_ATTEMPTS
 			  ? request_name(fs, c, dir, name, attempts++ > 0, out)
@@ -364,6 +366,9 @@ static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
 	attr_cache_note(fs, c, dir, name, true);
 	attr_cache_touch_dir(dir, attr.revision, attr.ctime_ns);
 	*out = entry_enter(fs, &where, &attr, &c->seen);
+	if (*out && m->kind == TALLY_KIND_DIR)
+		attr_cache_set_empty(*out,
+		    &(struct caller_seen){attr.revision, c->seen.asked_ms});
 	return *out ? 0 : TALLY_ESTALE;
 }
 

@@ -345,6 +345,19 @@ def test_path_descriptor_follows_name(space):
     os.close(fd)
 
 
+# A mount that is filling a new directory knows which names are absent.
+def test_created_in_a_directory_being_filled():
+    os.mkdir(f"{here}/keys/filled")
+    wait("the directory", lambda: os.path.isdir(f"{there}/keys/filled"))
+    put(f"{there}/keys/filled/file", b"theirs")
+    subprocess.run(["tally", "set", "filled/implicit/key", "x"], check=True)
+    catch_up()
+    for name in "file", "implicit":
+        for i in range(20):
+            put(f"{here}/keys/filled/{name}{i}", b"mine")
+        assert os.path.exists(f"{here}/keys/filled/{name}"), name
+
+
 def test_link_removed(space):
     f = f"{space}/link"
     os.symlink("nowhere", f"{here}/{f}")
