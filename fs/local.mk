@@ -7,12 +7,16 @@ libfs_a_SOURCES = \
 	fs/blob/draft.h \
 	fs/blob/edits.c \
 	fs/blob/edits.h \
+	fs/blob/incomplete.c \
+	fs/blob/incomplete.h \
 	fs/blob/reader.c \
 	fs/blob/reader.h \
 	fs/blob/transfer.c \
 	fs/blob/transfer.h \
 	fs/core/attr_cache.c \
 	fs/core/attr_cache.h \
+	fs/core/barrier.c \
+	fs/core/barrier.h \
 	fs/core/content_cache.c \
 	fs/core/content_cache.h \
 	fs/core/dir.c \
@@ -28,6 +32,7 @@ libfs_a_SOURCES = \
 	fs/core/writeback.c \
 	fs/core/writeback.h \
 	fs/fuse/ops.c \
+	fs/fuse/ops_allocate.c \
 	fs/fuse/ops.h \
 	fs/fuse/ops_file.c \
 	fs/fuse/ops_lock.c \
@@ -49,6 +54,7 @@ libfs_a_SOURCES = \
 	fs/lock/lock.c \
 	fs/lock/lock.h \
 	fs/lock/lock_priv.h \
+	fs/lock/reclaim.c \
 	fs/lock/session.c \
 	fs/options.c \
 	fs/options.h \

@@ -88,7 +88,9 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_history_limit.c \
 	src/fsm/fsm_history_lost.c \
 	src/fsm/fsm_idem.c \
+	src/fsm/fsm_link.c \
 	src/fsm/fsm_lock.c \
+	src/fsm/fsm_reclaim.c \
 	src/fsm/fsm_lost.c \
 	src/fsm/fsm_lost.h \
 	src/fsm/fsm_parents.c \
@@ -111,6 +113,7 @@ libcore_a_SOURCES = \
 	src/fsm/query_lock.c \
 	src/fsm/undo.h \
 	src/fsm/undo_check.c \
+	src/fsm/undo_link.c \
 	src/fsm/undo_plan.c \
 	src/fsm/undo_priv.h \
 	src/fsm/undo_select.c \
@@ -333,6 +336,8 @@ libcli_a_SOURCES = \
 	src/cli/metrics.c \
 	src/cli/node.c \
 	src/cli/print.c \
+	src/cli/process_group.c \
+	src/cli/process_group.h \
 	src/cli/recover.c \
 	src/cli/repo.c \
 	src/cli/repo.h \

@@ -10,6 +10,7 @@
 
 #include <inttypes.h>
 
+#include "daemon/apply/apply.h"
 #include "daemon/http/multipart.h"
 
 enum {
@@ -111,6 +112,8 @@ static int ensure_quorum(
 
 static int on_created(struct request *r, const struct cmd_result *result)
 {
+	if (r->headers.accepts_raw && r->headers.if_absent)
+		watch_send_progress(r);
 	if (r->headers.accepts_raw)
 		return reply_result_attr(r, result);
 	reply_header(r, "X-Blob-Already-Exists: %s",
@@ -393,8 +396,9 @@ static const char *entry_argument(
 		const char *name;
 		bool is_given;
 	} args[] = {{"ttl", a->has_ttl}, {"revision", a->has_revision},
-	    {"ino", c->has_ino}, {"parent", c->has_parent},
-	    {"perm", c->has_perm}, {"uid", c->has_uid}, {"gid", c->has_gid},
+	    {"in_place", a->in_place}, {"ino", c->has_ino},
+	    {"parent", c->has_parent}, {"perm", c->has_perm},
+	    {"uid", c->has_uid}, {"gid", c->has_gid},
 	    {"If-Match", r->headers.has_if_match},
 	    {"If-None-Match", r->headers.if_absent}};
 
@@ -425,8 +429,15 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 	err = upload_begin(r, a->ttl, &u);
 	if (err)
 		return err;
+	/* This is a write to an open file, which keeps its TTL as in fs/write.
+	 */
+	if (r->args.common.at && !r->args.path.len && !a->has_ttl)
+		u->cmd.flags |= CMD_F_KEEP_TTL;
 	if (a->has_revision)
 		err = propose_expect_revision(r, &u->cmd, a->revision);
+	if (a->in_place &&
+	    apply_log_format(r->host->parts.apply) >= CMD_VERSION_FILES)
+		u->cmd.flags |= CMD_F_IN_PLACE;
 	set_target(u, a->has_revision || r->headers.has_if_match);
 	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);
 	if (!err && a->size && transfer_checks_chunks(r))

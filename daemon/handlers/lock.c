@@ -86,6 +86,8 @@ static int on_locked(struct request *r, const struct cmd_result *result)
 	const uint64_t *wait = r->context;
 	struct json_writer *w = reply_begin(r);
 
+	if (result->succeeded)
+		watch_send_progress(r);
 	json_bool(w, "granted", result->succeeded);
 	json_u64_str(w, "session", session);
 	json_u64_str(w, "ino", ino);
@@ -147,7 +149,10 @@ static int range_command(
 	    .lock_owner = a->owner,
 	    .wait = a->wait,
 	    .number = (int64_t)a->pid,
+	    .version = a->reclaim,
 	    .flags = a->posix ? CMD_F_POSIX : 0};
+	if (a->reclaim && (a->wait || r->op->methods != OP_POST))
+		return request_reject(r, "reclaim", "POST without \"wait\"");
 	if (!r->args.common.ino && !r->args.common.at && !a->has_path)
 		return request_fail(r, TALLY_EINVAL,
 		    "argument \"ino\", \"at\" or \"path\" is missing");
@@ -189,6 +194,11 @@ static int lock_range(struct request *r, const struct fs_lock_args *a)
 		err = need_session(r, a);
 	if (!err)
 		err = check_addressing(r);
+	if (!err && a->reclaim &&
+	    apply_log_format(r->host->parts.apply) < CMD_VERSION_FILES)
+		err = request_fail(r, TALLY_ENOTSUP,
+		    "locks can be reclaimed once the cluster's upgrade is "
+		    "complete");
 	cmd.flags |= CMD_F_MUST_EXIST;
 	return err ? err : propose_lock(r, &cmd, a->shared);
 }
@@ -433,6 +443,7 @@ static int reply_waits(struct request *r, struct store_txn *t, uint64_t id)
 	request_set_revision(r, store_state(t)->revision);
 	if (query_session(t, id, &session))
 		return fail_session(r);
+	watch_send_progress(r);
 	json_u64_str(reply_begin(r), "seen", session.grants);
 	json_array(&r->json, "locks");
 	err = query_session_locks(t, id, on_session_lock, &r->json);

@@ -11,6 +11,7 @@
 
 #include "base/mem.h"
 #include "fs/blob/edits.h"
+#include "fs/blob/incomplete.h"
 #include "fs/blob/reader.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/writeback.h"
@@ -28,12 +29,12 @@ enum {
 struct blob {
 	/* Changed with both the I/O lock and inode.lock held. */
 	struct shared_buf *base; /* the chunk list that reads and edits use */
-	bool is_frozen;          /* base is outdated, but readers retain it */
 	bool is_dirty;
 	uint64_t size; /* of the draft, if is_dirty */
 	int64_t mtime_ns;
-	uint64_t generation; /* incremented when the content changes */
-	uint64_t grants;     /* fs->grants when base was loaded */
+	uint64_t generation;      /* incremented when the content changes */
+	uint64_t locked_revision; /* of the last lock on this file */
+	uint64_t grants;          /* fs->grants when base was loaded */
 
 	_Atomic uint64_t paged_generation; /* content of the page cache */
 	_Atomic bool must_load;            /* a lock was taken on this file */
@@ -45,6 +46,9 @@ struct blob {
 	uint64_t size_max;   /* ... and the quota allowed this size */
 	bool is_unavailable; /* ... but the bucket was unreachable */
 	bool has_failed;
+	bool is_owed;     /* the edits were made before any removal was known */
+	bool is_in_doubt; /* an attempt to commit them may have succeeded */
+	bool is_replacement;           /* the edits began with O_TRUNC */
 	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
 };
 
@@ -52,6 +56,7 @@ struct blob {
 struct blob_file {
 	struct reader *reader;
 	uint64_t generation; /* when it was opened */
+	bool has_lost; /* writes, to a removal; protected by the I/O lock */
 };
 
 static struct blob *blob_of(struct inode *n)
@@ -80,7 +85,7 @@ static void blob_free(struct inode *n)
 	free(b);
 }
 
-/* buf must be NULL or have been validated by fetch_list(). */
+/* buf must be NULL or have been validated by check_list(). */
 static struct blob_list list_of_buf(const struct shared_buf *buf)
 {
 	struct blob_list list = {0};
@@ -112,18 +117,26 @@ static unsigned count_writers(struct inode *n)
 
 /* --- versions, with the I/O lock held */
 
+static int check_list(struct caller *c, const struct shared_buf *buf)
+{
+	struct blob_list list;
+
+	return blob_list_decode(tally_bytes(buf->p, buf->len), &list)
+		   ? tally_fail(&c->msg, TALLY_EIO,
+			 "the chunk list of this blob is malformed")
+		   : 0;
+}
+
 static int fetch_list(struct fs *fs, struct caller *c, struct inode *n,
     bool needs_quorum, struct shared_buf **out)
 {
-	struct blob_list list;
-	int err = entry_read(fs, c, n, blob_of(n)->base, needs_quorum, out);
+	struct shared_buf *base = blob_of(n)->base;
+	int err = entry_read(fs, c, n,
+	    base && base->attr.ino == n->ino ? base : NULL, needs_quorum, out);
 
-	if (!err &&
-	    blob_list_decode(tally_bytes((*out)->p, (*out)->len), &list)) {
+	if (!err && (err = check_list(c, *out))) {
 		shared_buf_unref(*out);
 		*out = NULL;
-		err = tally_fail(&c->msg, TALLY_EIO,
-		    "the chunk list of this blob is malformed");
 	}
 	return err;
 }
@@ -134,15 +147,28 @@ static void set_base(
 {
 	struct blob *b = blob_of(n);
 	struct shared_buf *old = b->base;
+	bool is_replaced =
+	    n->is_superseded && old &&
+	    attr_generation(&old->attr) != attr_generation(&new->attr);
+	bool follows_lock;
 
 	inode_lock(n);
+	/* The only change since old was made after the lock had been granted.
+	 */
+	follows_lock = is_replaced &&
+		       new->attr.version == old->attr.version + 1 &&
+		       new->attr.revision > b->locked_revision;
 	b->base = new;
-	b->is_frozen = false;
 	b->generation += has_new_content;
 	handle_each(h, n)
 	{
-		if (!handle_is_writable(h))
+		if (handle_is_writable(h) || h->snapshot)
+			continue;
+		if (is_replaced && (!h->is_outdated || follows_lock))
+			h->snapshot = shared_buf_ref(old);
+		else
 			h->note->revision = new->attr.revision;
+		h->is_outdated = false;
 	}
 	inode_unlock(n);
 	shared_buf_unref(old);
@@ -170,46 +196,38 @@ static void drop_draft(struct blob *b)
 	b->draft = NULL;
 }
 
-enum load {
-	LOAD_OR_FREEZE, /* readers may retain their version: TALLY_ESTALE */
-	LOAD_IN_PLACE,
-	LOAD_TO_WRITE, /* the same, with a quorum */
-};
+/* Make new, whose reference is taken over, the base of a blob without changes.
+ */
+static void install(struct inode *n, struct shared_buf *new)
+{
+	struct blob *b = blob_of(n);
+	bool differs = !is_same_list(b->base, new);
+
+	if (b->is_dirty) {
+		shared_buf_unref(new);
+		return;
+	}
+	if (differs)
+		drop_draft(b);
+	set_base(n, new, differs);
+}
 
 /* Bring a blob without changes up to date. TALLY_ESTALE if it is removed. */
-static int load(struct fs *fs, struct caller *c, struct inode *n, enum load how)
+static int load(
+    struct fs *fs, struct caller *c, struct inode *n, bool needs_quorum)
 {
 	struct blob *b = blob_of(n);
 	uint64_t grants = fs->grants;
 	struct shared_buf *new;
-	bool differs, in_place = true;
-	int err = fetch_list(fs, c, n, how == LOAD_TO_WRITE, &new);
+	int err = fetch_list(fs, c, n, needs_quorum, &new);
 
 	if (err)
 		return err;
-	differs = !is_same_list(b->base, new);
-	if (differs && how == LOAD_OR_FREEZE && b->base && n->opens &&
-	    !count_writers(n)) {
-		struct blob_list from = list_of_buf(b->base),
-				 to = list_of_buf(new);
-
-		err = reader_is_extension(fs->remote, c, &from, &to, &in_place);
-	}
-	if (err || !in_place || b->is_dirty) {
-		shared_buf_unref(new);
-	} else {
-		if (differs)
-			drop_draft(b);
-		set_base(n, new, differs);
-	}
+	install(n, new);
 	inode_lock(n);
 	b->grants = grants;
-	b->is_frozen |= !err && !in_place;
 	inode_unlock(n);
-	if (err || in_place)
-		return err;
-	inode_retire(fs->inodes, n);
-	return TALLY_ESTALE;
+	return 0;
 }
 
 /* --- committing, with the I/O lock held */
@@ -235,7 +253,8 @@ static void end_edits(struct inode *n)
 
 	set_dirty(n, false);
 	edits_reset(&b->edits);
-	b->is_checked = b->has_failed = false;
+	b->is_replacement = false;
+	b->is_checked = b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
 	inode_lock(n);
 	handle_each(h, n)
@@ -245,7 +264,7 @@ static void end_edits(struct inode *n)
 	inode_unlock(n);
 }
 
-static void blob_discard(struct fs *fs, struct inode *n)
+static void drop_changes(struct fs *fs, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 
@@ -254,6 +273,16 @@ static void blob_discard(struct fs *fs, struct inode *n)
 	end_edits(n);
 	drop_draft(b);
 	entry_discard_batch(fs, n);
+}
+
+static void blob_discard(struct fs *fs, struct inode *n)
+{
+	const struct blob *b = blob_of(n);
+
+	if (b->is_dirty && !n->is_removed)
+		incomplete_add(
+		    fs->incomplete, n->ino, INCOMPLETE_DISCARDED, b->base);
+	drop_changes(fs, n);
 }
 
 static int rebase(struct fs *fs, struct caller *c, struct inode *n)
@@ -297,18 +326,24 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 		return err;
 	if (!b->commit_id[0])
 		remote_new_id(fs->remote, b->commit_id);
+	attr_cache_set_replacing(n, b->is_replacement);
 	err = remote_commit(fs->remote, c, &at, &list,
-	    replaces ? 0 : b->base->attr.revision, b->commit_id, &attr);
+	    replaces ? 0 : b->base->attr.revision, !b->is_replacement,
+	    b->commit_id, &attr);
 	if (!err) {
 		entry_changed(fs, c, n, &attr);
 		err = set_base_to_list(n, &list, &attr);
+		incomplete_update(fs->incomplete, n->ino, b->base);
 	}
+	attr_cache_set_replacing(n, false);
+	b->is_in_doubt |= err == TALLY_EUNKNOWN || err == TALLY_EINTR;
 	/* Until the outcome is known, a retry needs the same idempotency key,
 	 * or it could append the same bytes again. */
 	if (err != TALLY_EUNKNOWN && err != TALLY_EINTR &&
 	    err != TALLY_ENOQUORUM && err != TALLY_EBUSY &&
 	    err != TALLY_ERATE && err != TALLY_ENOMEM)
 		b->commit_id[0] = '\0';
+	b->is_in_doubt &= b->commit_id[0] != '\0';
 	return entry_check(fs, c, n, &at, err);
 }
 
@@ -346,12 +381,43 @@ static void retain_chunks(struct fs *fs, struct caller *c, struct blob *b)
 	(void)err; /* the timer tries again */
 }
 
+static int fail_removed(struct caller *c)
+{
+	return tally_fail(&c->msg, TALLY_EIO,
+	    "another client removed this blob before the data written to it "
+	    "was stored");
+}
+
+/* On a disk, the other client would have seen the data before removing it. */
+static void report_removal(struct fs *fs, struct caller *c, struct inode *n)
+{
+	blob_of(n)->is_owed = false;
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		if (h->data && handle_is_writable(h))
+			((struct blob_file *)h->data)->has_lost = true;
+	}
+	inode_unlock(n);
+	writeback_report(fs, c, n, fail_removed(c));
+}
+
+/* A removal through this mount loses nothing that its processes could miss. */
+static void blob_retain(struct fs *fs, struct caller *c, struct inode *n)
+{
+	(void)fs;
+	(void)c;
+	blob_of(n)->is_owed = false;
+}
+
 static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	int err = b->is_dirty && !n->is_removed ? commit_draft(fs, c, n) : 0;
 
 	if (b->is_dirty && n->is_removed && !n->is_obsolete && n->opens) {
+		if (b->is_owed)
+			report_removal(fs, c, n);
 		if (c->is_job && b->size > BLOB_CHUNK)
 			retain_chunks(fs, c, b);
 		b->has_failed = false;
@@ -362,12 +428,48 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 		return TALLY_ESTALE;
 	b->has_failed = err && !n->is_removed;
 	if (b->has_failed)
-		return err;
+		return b->is_in_doubt && err != TALLY_EINTR ? TALLY_EUNKNOWN
+							    : err;
 	if (b->is_dirty) {
 		end_edits(n);
 		(void)fs->invalidate(n->id, false);
 	}
 	return entry_commit_batch(fs, c, n);
+}
+
+/* Commit for a system call that tells h's user whether the data is stored. */
+static int settle(struct fs *fs, struct caller *c, struct handle *h)
+{
+	const struct blob_file *f = h->data;
+	int err = writeback_settle(fs, c, h->inode);
+
+	return !err && f->has_lost ? fail_removed(c) : err;
+}
+
+static int blob_fsync(struct fs *fs, struct caller *c, struct handle *h)
+{
+	int err = inode_begin_io(c, h->inode);
+
+	if (err)
+		return err;
+	err = settle(fs, c, h);
+	inode_end_io(h->inode);
+	return err;
+}
+
+static int blob_check_complete(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct shared_buf *list = NULL;
+	bool is_incomplete = incomplete_has(fs->incomplete, n->ino, NULL);
+
+	if (is_incomplete && !entry_read(fs, c, n, NULL, true, &list))
+		is_incomplete = incomplete_has(fs->incomplete, n->ino, list);
+	shared_buf_unref(list);
+	return is_incomplete ? tally_fail(&c->msg, TALLY_EIO,
+				   "data written to this blob could not be "
+				   "stored, so it cannot "
+				   "replace another file; write it again")
+			     : 0;
 }
 
 /* --- changes, with the I/O lock held */
@@ -378,7 +480,7 @@ static int check_store(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	struct remote_blob_space space;
-	int err = load(fs, c, n, LOAD_TO_WRITE);
+	int err = load(fs, c, n, true);
 	const bool is_known = !err && !remote_blob_space(fs->remote, c, &space);
 
 	b->is_unavailable = is_known && space.is_unavailable;
@@ -415,7 +517,7 @@ static int begin_change(struct fs *fs, struct caller *c, struct inode *n)
 static bool has_only_truncation(const struct blob *b)
 {
 	return b->is_dirty && b->edits.truncates && !b->edits.count &&
-	       !b->edits.appends;
+	       !b->edits.appends && !b->edits.min_size;
 }
 
 static int write_draft(
@@ -447,8 +549,9 @@ static int write_draft(
 		err = draft_write(b->draft, c, offset, w->bytes, &w->done);
 	if (err) /* the next write checks again */
 		b->is_checked = false;
-	if (w->done)
+	if (w->done || (!err && end > old_size))
 		edits_write(&b->edits, offset, w->done, w->appends);
+	b->is_owed |= w->done && !n->is_removed;
 	if (w->done || draft_size(b->draft) != old_size)
 		set_dirty(n, true);
 	return w->done && !w->is_mapping ? 0 : err;
@@ -465,11 +568,16 @@ static int blob_write(
 	err = begin_change(fs, c, n);
 	if (!err)
 		err = write_draft(fs, c, n, w);
+	if (!err)
+		incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_REFUSED);
+	else if (err != TALLY_EINTR)
+		incomplete_add(fs->incomplete, n->ino, INCOMPLETE_REFUSED,
+		    blob_of(n)->base);
 	/* As in keys/, a refused first write leaves the old content. */
 	if (err && err != TALLY_EINTR && has_only_truncation(blob_of(n)))
 		writeback_discard(fs, n, err);
 	if (!err && (h->flags & (O_SYNC | O_DSYNC)))
-		err = writeback_commit(fs, c, n);
+		err = settle(fs, c, h);
 	inode_end_io(n);
 	return err;
 }
@@ -486,8 +594,10 @@ static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 		return err;
 	drop_draft(b);
 	b->draft = draft_new(fs->remote, &(struct blob_list){0});
-	b->has_failed = false;
+	b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
+	incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_DISCARDED);
+	b->is_replacement = true;
 	edits_truncate(&b->edits, 0);
 	set_dirty(n, true);
 	return 0;
@@ -504,7 +614,7 @@ static int blob_truncate(
 	if (err && (size || err == TALLY_EINTR))
 		return err;
 	if (supersedes) /* truncating to 0 must work over the quota */
-		blob_discard(fs, n);
+		drop_changes(fs, n);
 	err = begin_change(fs, c, n);
 	if (!err && n->is_removed && !was_removed)
 		err = TALLY_ESTALE; /* the caller may have meant the name */
@@ -515,10 +625,12 @@ static int blob_truncate(
 		set_dirty(n, true);
 		err = blob_commit(fs, c, n);
 	}
+	if (!err && !size)
+		incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_DISCARDED);
 	if (err && supersedes) {
 		writeback_discard(fs, n, err);
 	} else if (err && !was_removed) {
-		blob_discard(fs, n);
+		drop_changes(fs, n);
 		writeback_remove(fs, n);
 	}
 	return err;
@@ -526,24 +638,35 @@ static int blob_truncate(
 
 /* --- reading */
 
+/* Apply the edits to the newest version, unless that may contain them already.
+ */
+static int update_draft(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct blob *b = blob_of(n);
+	const uint64_t grants = fs->grants;
+	const bool is_empty = b->edits.truncates && !b->edits.truncated_size;
+	int err = b->commit_id[0] || is_empty ? 0 : rebase(fs, c, n);
+
+	inode_lock(n);
+	b->grants = err ? b->grants : grants;
+	inode_unlock(n);
+	return err;
+}
+
 /* Load a newer version if a lock demands it, or if the attributes show one. A
- * lock on any file can protect one that is open for writing. */
+ * lock on any file can protect this one. */
 static int update(
     struct fs *fs, struct caller *c, struct inode *n, bool compares_attr)
 {
 	struct blob *b = blob_of(n);
-	bool is_locked = b->must_load, is_outdated;
+	const bool was_locked = b->must_load;
+	bool is_locked = was_locked, is_outdated;
 	int err;
 
 	inode_lock(n);
 	is_outdated = compares_attr && n->opens && b->base && !b->is_dirty &&
-		      !b->is_frozen &&
 		      b->base->attr.revision < n->attr.last.revision;
-	handle_each(h, n)
-	{
-		is_locked |= handle_is_writable(h) && b->grants != fs->grants &&
-			     !b->is_dirty;
-	}
+	is_locked |= b->base && n->opens && b->grants != fs->grants;
 	inode_unlock(n);
 	if ((!is_locked && !is_outdated) || n->is_removed)
 		return 0;
@@ -552,28 +675,32 @@ static int update(
 		return err;
 	if (atomic_exchange(&b->must_load, false))
 		err = writeback_commit(fs, c, n);
-	if (!err)
-		err =
-		    load(fs, c, n, is_locked ? LOAD_IN_PLACE : LOAD_OR_FREEZE);
-	if (err && is_locked)
+	if (!err && b->is_dirty && is_locked)
+		err = update_draft(fs, c, n);
+	else if (!err)
+		err = load(fs, c, n, false);
+	if (err && was_locked)
 		b->must_load = true;
 	inode_end_io(n);
 	return n->is_removed ? 0 : err;
 }
 
-static int blob_revalidate(struct fs *fs, struct caller *c, struct inode *n)
-{
-	return n->opens ? update(fs, c, n, true) : 0;
-}
-
 static bool blob_refresh(struct fs *fs, struct handle *locked)
 {
-	(void)fs;
+	struct blob *b = blob_of(locked->inode);
+
 	inode_lock(locked->inode);
-	shared_buf_unref(locked->snapshot);
-	locked->snapshot = NULL;
+	b->locked_revision = remote_seen_revision(fs->remote);
+	handle_each(h, locked->inode)
+	{
+		if (h->pid != locked->pid)
+			continue;
+		h->is_outdated = true;
+		shared_buf_unref(h->snapshot);
+		h->snapshot = NULL;
+	}
 	inode_unlock(locked->inode);
-	blob_of(locked->inode)->must_load = true;
+	b->must_load = true;
 	return true;
 }
 
@@ -586,9 +713,13 @@ static int blob_getattr(
 
 	if (err)
 		return err;
-	err = blob_revalidate(fs, c, n);
+	err = n->opens ? update(fs, c, n, true) : 0;
 	if (err && err != TALLY_ESTALE)
 		return err;
+	if (entry_get_kept(c, n, &attr)) {
+		entry_stat(fs, n, &attr, false, out);
+		return 0;
+	}
 	inode_lock(n);
 	b = n->data;
 	if (b && (b->is_dirty || (n->opens && b->base))) {
@@ -601,7 +732,10 @@ static int blob_getattr(
 	}
 	inode_unlock(n);
 	entry_stat(fs, n, &attr, false, out);
-	out->attr_ms = fs->cache && !count_writers(n) ? ATTR_MS : 0;
+	out->attr_ms =
+	    fs->cache && !count_writers(n) && !n->is_superseded && !n->rebinds
+		? ATTR_MS
+		: 0;
 	return 0;
 }
 
@@ -617,7 +751,7 @@ static int read_base(struct caller *c, struct handle *h, uint64_t offset,
 	inode_lock(h->inode);
 	base = shared_buf_ref(h->snapshot ? h->snapshot : b->base);
 	/* The kernel has dropped older pages when it opened h. */
-	if (h->uses_pages && f->generation == b->generation)
+	if (h->uses_pages && !h->snapshot && f->generation == b->generation)
 		b->paged_generation = b->generation;
 	inode_unlock(h->inode);
 	list = list_of_buf(base);
@@ -659,7 +793,10 @@ static int commit_on_close(
 	    (!h->truncation ||
 		(!is_release && !handle_is_last_close(fs, c, h))))
 		return 0;
-	return writeback_commit(fs, c, n);
+	/* An O_TRUNC without a write is a truncation, which followers see. */
+	if (has_only_truncation(blob_of(n)) && !blob_of(n)->commit_id[0])
+		blob_of(n)->is_replacement = false;
+	return settle(fs, c, h);
 }
 
 static int blob_flush(
@@ -709,10 +846,29 @@ static const struct file_ops blob_file_ops = {
     .read = blob_read,
     .write = blob_write,
     .flush = blob_flush,
-    .fsync = entry_fsync,
+    .fsync = blob_fsync,
     .release = blob_release,
     .free = blob_free_file,
 };
+
+/* Open a stale inode with the version that the kernel's lookup found. */
+static int open_stale(struct fs *fs, struct caller *c, struct handle *h)
+{
+	struct inode *n = h->inode;
+	struct blob *b = blob_of(n);
+	struct shared_buf *kept = entry_fallback(fs, c, n);
+	int err = kept ? check_list(c, kept) : 0;
+
+	if (!err && kept && n->is_superseded && !handle_is_writable(h))
+		h->snapshot = shared_buf_ref(kept);
+	if (!err && kept && n->is_removed && (!n->opens || !b->base))
+		install(n, shared_buf_ref(kept));
+	else if (!err && n->is_removed &&
+		 !(c->is_retry && n->opens && b->base && !n->is_obsolete))
+		err = TALLY_ESTALE;
+	shared_buf_unref(kept);
+	return err;
+}
 
 /* Find the version that h starts with, with the I/O lock held. */
 static int open_version(struct fs *fs, struct caller *c, struct handle *h)
@@ -723,19 +879,17 @@ static int open_version(struct fs *fs, struct caller *c, struct handle *h)
 	int err = 0;
 
 	attr_cache_last(n, &attr);
-	if ((h->flags & O_CREAT) && !b->base && !attr.size)
+	if (!b->base)
+		b->grants = fs->grants;
+	if ((h->flags & O_CREAT) && !b->base && (!attr.size || n->is_removed))
 		return set_base_to_list(n, &(struct blob_list){0}, &attr);
-	if (!b->is_dirty)
-		err = load(fs, c, n,
-		    c->is_retry && handle_is_writable(h) ? LOAD_IN_PLACE
-							 : LOAD_OR_FREEZE);
-	/* The second attempt cannot get another inode, so it reads its own
-	 * version without pages, or else what is left of a removed blob. */
-	if (err == TALLY_ESTALE && c->is_retry && !n->is_removed)
-		err = fetch_list(fs, c, n, false, &h->snapshot);
-	if (err == TALLY_ESTALE && c->is_retry && n->opens && b->base &&
-	    !n->is_obsolete)
-		err = 0;
+	if (!b->is_dirty && !((h->flags & O_CREAT) && n->is_removed))
+		err = load(fs, c, n, false);
+	if ((!err || err == TALLY_ESTALE) && inode_is_stale(n) &&
+	    !(h->flags & O_CREAT))
+		err = open_stale(fs, c, h);
+	if (!err)
+		err = entry_finish_open(fs, c, h);
 	if (!err && (h->flags & O_TRUNC) && handle_is_writable(h)) {
 		err = begin_replacement(fs, c, n);
 		h->truncation = TRUNC_PENDING;
@@ -754,19 +908,19 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		err = inode_begin_io(c, n);
 	if (err)
 		return err;
-	err = entry_check_binding(c, n);
-	if (!err)
-		err = open_version(fs, c, h);
+	err = open_version(fs, c, h);
 	if (!err) {
 		f = h->data = tally_new(struct blob_file);
 		f->reader = reader_new(fs->remote);
 		f->generation = b->generation;
 		h->ops = &blob_file_ops;
-		h->uses_pages =
-		    fs->cache && !handle_is_writable(h) && !h->snapshot;
-		h->keeps_pages = b->paged_generation == b->generation;
+		h->uses_pages = fs->cache && !handle_is_writable(h);
+		h->keeps_pages =
+		    b->paged_generation == b->generation && !h->snapshot;
 		h->note->revision =
-		    handle_is_writable(h) ? 0 : b->base->attr.revision;
+		    handle_is_writable(h)
+			? 0
+			: (h->snapshot ? h->snapshot : b->base)->attr.revision;
 		h->note->unstored = b->is_dirty && handle_is_writable(h);
 		handle_attach(h);
 	}
@@ -783,12 +937,12 @@ const struct inode_ops blob_ops = {
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
     .open = blob_open,
-    .find_successor = entry_find_successor,
     .rebind = entry_rebind,
     .free = blob_free,
     .truncate = blob_truncate,
     .commit = blob_commit,
     .discard = blob_discard,
-    .revalidate = blob_revalidate,
+    .retain = blob_retain,
+    .check_complete = blob_check_complete,
     .refresh = blob_refresh,
 };

@@ -5,8 +5,11 @@
 
 #include <sys/param.h>
 
+#include "fs/core/content_cache.h"
 #include "fs/util/invalidation_map.h"
 
+/* A directory is being filled after this many changes, until such a pause. */
+enum { FILLING_CHANGES = 16, FILLING_PAUSE_MS = 20 };
 enum { CATCH_UP_MS = 1000 }; /* by then the feed counts as disconnected */
 
 static const uint32_t file_types[] = {
@@ -61,11 +64,37 @@ bool attr_is_same_version(
 	       a->mtime_ns == b->mtime_ns;
 }
 
+uint64_t attr_generation(const struct tally_attr *attr)
+{
+	return attr->create_revision * TALLY_GENERATIONS + attr->generation;
+}
+
+/* Adopt attr's generation or mark n as superseded, and return true if either
+ * was necessary. Without open requests, the kernel cannot keep a version. */
+static bool track_generation(
+    const struct fs *fs, struct inode *n, const struct tally_attr *attr)
+{
+	struct inode_attr *a = &n->attr;
+
+	if (n->kind != TALLY_KIND_FILE || n->is_superseded ||
+	    attr->ino != n->ino || n->generation == attr_generation(attr) ||
+	    (n->generation && attr->revision < a->last.revision))
+		return false;
+	if (!n->generation || a->is_replacing || fs->no_open) {
+		n->generation = attr_generation(attr);
+	} else {
+		a->kept_size = a->last.size;
+		a->kept_mtime_ns = a->last.mtime_ns;
+		n->is_superseded = true;
+	}
+	return true;
+}
+
 void attr_cache_set(struct fs *fs, struct inode *n,
     const struct tally_attr *attr, const struct caller_seen *seen, bool is_own)
 {
 	struct inode_attr *a = &n->attr;
-	bool is_outdated = false;
+	bool is_outdated = false, has_moved_on = false;
 
 	inode_lock(n);
 	if (seen->revision >= a->seen.revision) {
@@ -74,13 +103,36 @@ void attr_cache_set(struct fs *fs, struct inode *n,
 			a->has_foreign_change |=
 			    !is_own || attr->version != a->last.version + 1;
 		}
+		has_moved_on = track_generation(fs, n, attr);
 		a->last = *attr;
 		a->seen = *seen;
 	}
 	inode_unlock(n);
+	if (has_moved_on)
+		inode_note_generation(fs->inodes, n, attr->revision);
+	if (has_moved_on && n->is_superseded) {
+		is_outdated = true;
+		if (!n->rebinds) /* see entry_rebind() */
+			content_cache_drop(fs->content, n);
+	}
 	/* The feed may be slower, and fstat(2) must match what is read. */
 	if (is_outdated)
 		(void)fs->invalidate(n->id, false);
+}
+
+void attr_cache_set_replacing(struct inode *n, bool is_replacing)
+{
+	inode_lock(n);
+	n->attr.is_replacing = is_replacing;
+	inode_unlock(n);
+}
+
+void attr_cache_forget_generation(struct inode *n)
+{
+	inode_lock(n);
+	n->generation = 0;
+	n->is_superseded = false;
+	inode_unlock(n);
 }
 
 void attr_cache_last(struct inode *n, struct tally_attr *out)
@@ -130,7 +182,7 @@ bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out)
 	a = n->attr;
 	inode_unlock(n);
 	*out = a.last;
-	if (!is_watched(fs, n) || n->is_removed ||
+	if (!is_watched(fs, n) || inode_is_stale(n) ||
 	    inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at))
 		return false;
 	if (a.own_revision > a.seen.revision && a.own_ns > a.last.ctime_ns &&
@@ -174,8 +226,35 @@ void attr_cache_touch_dir(struct inode *dir, uint64_t revision, int64_t ns)
 	if (revision > dir->attr.own_revision) {
 		dir->attr.own_revision = revision;
 		dir->attr.own_ns = ns;
+		dir->attr.own_ms = tally_clock_mono_ms();
+		dir->attr.own_changes++;
 	}
 	inode_unlock(dir);
+}
+
+void attr_cache_set_empty(struct inode *dir, const struct caller_seen *seen)
+{
+	inode_lock(dir);
+	dir->attr.empty = *seen;
+	inode_unlock(dir);
+}
+
+bool attr_cache_is_absent(struct fs *fs, struct inode *dir, const char *name)
+{
+	struct caller_seen empty;
+	struct remote_at at;
+	bool is_filling;
+
+	inode_lock(dir);
+	empty = dir->attr.empty;
+	is_filling =
+	    dir->attr.own_changes >= FILLING_CHANGES &&
+	    tally_clock_mono_ms() - dir->attr.own_ms <= FILLING_PAUSE_MS;
+	inode_unlock(dir);
+	return is_filling && is_watched(fs, dir) &&
+	       !inode_address(fs->inodes, dir, name, INODE_BY_PATH, &at) &&
+	       invalidation_map_is_valid(
+		   fs->cache, tally_bytes_str(at.path), &empty, 0);
 }
 
 uint64_t attr_cache_min_revision(

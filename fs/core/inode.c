@@ -17,18 +17,27 @@
 enum {
 	SLOTS_MIN = 256,  /* a power of two */
 	FIXED_IDS = 4096, /* private node IDs reserved for tree_id() */
+	EXTRA_NAMES = 1024,
 	INTERRUPT_POLL_MS = 50,
+};
+
+/* A recent lookup of an extra name. */
+struct extra_name {
+	uint64_t key; /* name_key() */
+	uint64_t id;
 };
 
 struct inode_table {
 	pthread_mutex_t lock;
 	inode_select_fn *select;
 	struct inode *root;
+	const char *root_path;
 	struct inode **slots[INODE_INDEXES];
 	size_t nslots;
 	size_t count;
 	uint64_t next_id;
 	struct list pending;
+	struct extra_name extra[EXTRA_NAMES];
 	struct inode *dead; /* to be freed once the lock is released */
 	_Atomic tally_msec name_stale_ms; /* maximum over all inodes */
 };
@@ -66,6 +75,8 @@ uint64_t inode_st_ino(const struct inode *n)
 {
 	uint64_t ino = n->ino;
 
+	if (n->st_ino)
+		return n->st_ino;
 	return inode_is_addressable(ino) && !is_implicit(n->id) ? ino : n->id;
 }
 
@@ -140,12 +151,14 @@ static void index_grow(struct inode_table *t)
 	}
 }
 
+/* By inode number, this passes over superseded inodes. */
 static struct inode *find(
     struct inode_table *t, enum inode_index by, uint64_t number)
 {
 	struct inode *n = *slot_of(t, by, number);
 
-	while (n && key_of(n, by) != number)
+	while (n && (key_of(n, by) != number ||
+			(by == INODE_BY_INO && n->is_superseded)))
 		n = n->next[by];
 	return n;
 }
@@ -225,6 +238,8 @@ static void record(struct inode *n)
 	r->id = 0;
 	atomic_thread_fence(memory_order_release);
 	r->ino = n->ino;
+	r->generation = n->generation;
+	r->st_ino = n->st_ino;
 	r->parent = n->parent->id;
 	r->lookups = n->lookups;
 	r->row = tree_number(n->row);
@@ -269,12 +284,35 @@ struct inode_table *inode_table_new(inode_select_fn *select)
 
 	(void)pthread_mutex_init(&t->lock, NULL);
 	t->select = select;
+	t->root_path = "";
 	t->next_id = INODE_PRIVATE + FIXED_IDS;
 	list_init(&t->pending);
 	t->root = inode_new(
 	    t, INODE_ROOT, tree_root(), SPACE_VIRTUAL, TALLY_KIND_DIR);
 	t->root->refs = 1;
 	return t;
+}
+
+static enum inode_space space_of(const struct tree_row *row)
+{
+	return row->kind == TREE_KEYS    ? SPACE_KEYS
+	       : row->kind == TREE_CACHE ? SPACE_CACHE
+	       : row->kind == TREE_BLOBS ? SPACE_BLOBS
+					 : SPACE_VIRTUAL;
+}
+
+void inode_table_set_root(
+    struct inode_table *t, const struct tree_row *space, const char *path)
+{
+	t->root->row = space;
+	t->root->space = space_of(space);
+	t->root->ops = t->select(t->root);
+	t->root_path = path;
+}
+
+const char *inode_root_path(const struct inode_table *t)
+{
+	return t->root_path;
 }
 
 void inode_table_free(struct inode_table *t)
@@ -342,6 +380,19 @@ struct inode *inode_child(
 	return table_return(t, find_name(t, dir, name));
 }
 
+struct inode *inode_named(struct inode_table *t, const struct inode *dir,
+    const char *name, bool *out_extra)
+{
+	const uint64_t key = name_key(dir, name);
+	const struct extra_name *x = &t->extra[key % EXTRA_NAMES];
+	struct inode *n;
+
+	table_lock(t);
+	n = find_name(t, dir, name);
+	*out_extra = !n && x->key == key && (n = find(t, INODE_BY_ID, x->id));
+	return table_return(t, n);
+}
+
 struct inode *inode_parent(struct inode_table *t, const struct inode *n)
 {
 	table_lock(t);
@@ -354,11 +405,15 @@ struct inode *inode_nearest(
 	char copy[TALLY_PATH_MAX + 1], *rest = NULL, *name;
 	struct inode *n, *next;
 
+	*out_exact = false;
+	if (!tally_path_within(path, tally_bytes_str(t->root_path)))
+		return NULL;
 	(void)snprintf(copy, sizeof(copy), "%.*s", (int)path.len,
 	    path.len ? (const char *)path.p : "");
 	table_lock(t);
-	n = find_name(t, t->root, "keys");
-	name = strtok_r(copy, "/", &rest);
+	n = t->root->space == SPACE_KEYS ? t->root
+					 : find_name(t, t->root, "keys");
+	name = strtok_r(copy + strlen(t->root_path), "/", &rest);
 	while (n && name && (next = find_name(t, n, name))) {
 		n = next;
 		name = strtok_r(NULL, "/", &rest);
@@ -490,7 +545,8 @@ static void renumber(struct inode_table *t, struct inode *n, uint64_t ino)
 {
 	index_remove(t, n, INODE_BY_INO);
 	n->ino = ino;
-	if (inode_is_addressable(ino) && !find(t, INODE_BY_INO, ino))
+	if (inode_is_addressable(ino) &&
+	    (n->is_superseded || !find(t, INODE_BY_INO, ino)))
 		index_add(t, n, INODE_BY_INO);
 	else if (inode_is_addressable(ino))
 		detach(t, n);
@@ -503,21 +559,34 @@ static uint64_t choose_id(struct inode_table *t, uint64_t wanted)
 	return wanted && !find(t, INODE_BY_ID, wanted) ? wanted : t->next_id++;
 }
 
+/* Return an st_ino for one generation. All names of the file get the same. */
+static uint64_t generation_ino(uint64_t ino, uint64_t generation)
+{
+	return INODE_PRIVATE | INODE_IMPLICIT |
+	       tally_hash_add(ino * UINT64_C(0x9E3779B97F4A7C15),
+		   tally_bytes(&generation, sizeof(generation)));
+}
+
+/* Return true if the readers of an older generation know a file as ino. */
+static bool is_ino_in_use(struct inode_table *t, uint64_t ino)
+{
+	for (const struct inode *n = *slot_of(t, INODE_BY_INO, ino); n;
+	     n = n->next[INODE_BY_INO])
+		if (n->ino == ino && n->is_superseded && n->opens && !n->st_ino)
+			return true;
+	return false;
+}
+
 static struct inode *enter_row(
     struct inode_table *t, const struct inode_where *w)
 {
 	struct inode *n = find_name(t, w->parent, w->name);
-	enum tree_kind kind = w->row->kind;
 
 	if (n && !n->is_detached && !(w->is_unshared && n->opens))
 		return n;
 	return inode_new(t,
 	    choose_id(t, strchr(w->row->path, '*') ? 0 : tree_id(w->row)),
-	    w->row,
-	    kind == TREE_KEYS    ? SPACE_KEYS
-	    : kind == TREE_CACHE ? SPACE_CACHE
-	    : kind == TREE_BLOBS ? SPACE_BLOBS
-				 : SPACE_VIRTUAL,
+	    w->row, space_of(w->row),
 	    w->kind               ? w->kind
 	    : tree_is_dir(w->row) ? TALLY_KIND_DIR
 				  : TALLY_KIND_FILE);
@@ -562,15 +631,30 @@ static struct inode *enter_entry(
 		return NULL;
 	if (w->is_unrequested && (old || n))
 		return NULL;
-	if (n && (n == old || can_move(t, n)))
+	if (n &&
+	    (n == old || (w->is_linked && !n->is_detached) || can_move(t, n)))
 		return n;
 	n = inode_new(t, choose_id(t, w->ino), NULL, w->parent->space, w->kind);
+	if (is_ino_in_use(t, w->ino))
+		n->st_ino = generation_ino(w->ino, w->generation);
 	renumber(t, n, w->ino);
 	n->ino_seed = w->ino_seed;
 	n->is_pending = w->ino_seed != 0;
 	if (n->is_pending)
 		list_add_tail(&t->pending, &n->pending);
 	return n;
+}
+
+/* Record a lookup that has found n, which keeps its name in the tree. */
+static void enter_extra(
+    struct inode_table *t, const struct inode *n, const struct inode_where *w)
+{
+	const uint64_t key = name_key(w->parent, w->name);
+	struct inode *old = find_name(t, w->parent, w->name);
+
+	if (old)
+		displace(t, old);
+	t->extra[key % EXTRA_NAMES] = (struct extra_name){key, n->id};
 }
 
 struct inode *inode_enter(struct inode_table *t, struct inode_where *w)
@@ -585,7 +669,12 @@ struct inode *inode_enter(struct inode_table *t, struct inode_where *w)
 		n->refs++;
 		w->is_new =
 		    n->is_detached || n != find_name(t, w->parent, w->name);
-		place(t, n, w->parent, w->name, w->revision);
+		w->is_extra = w->is_linked && w->is_new && !n->is_detached &&
+			      n->indexed[INODE_BY_NAME];
+		if (w->is_extra)
+			enter_extra(t, n, w);
+		else
+			place(t, n, w->parent, w->name, w->revision);
 	}
 	table_unlock(t);
 	return n;
@@ -598,7 +687,8 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 
 	table_lock(t);
 	other = find(t, INODE_BY_INO, n->ino);
-	if (other && other != n) { /* from a lookup during the rename */
+	if (other && other != n &&
+	    !n->is_superseded) { /* from a lookup during the rename */
 		detach(t, other);
 		index_remove(t, other, INODE_BY_INO);
 	}
@@ -608,6 +698,8 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 		place(t, n, dir, name, revision);
 		n->name_stale_ms = 0;
 	}
+	if (n->is_superseded)
+		detach(t, n);
 	table_unlock(t);
 }
 
@@ -642,6 +734,30 @@ void inode_retire(struct inode_table *t, struct inode *n)
 	table_lock(t);
 	displace(t, n);
 	index_remove(t, n, INODE_BY_INO);
+	table_unlock(t);
+}
+
+void inode_note_generation(
+    struct inode_table *t, struct inode *n, uint64_t revision)
+{
+	table_lock(t);
+	if (n->is_superseded) {
+		detach(t, n);
+		renumber(t, n, n->ino);
+		n->name_revision = MAX(revision, n->name_revision);
+	}
+	if (n->note)
+		n->note->generation = n->generation;
+	table_unlock(t);
+}
+
+void inode_separate(struct inode_table *t, struct inode *n)
+{
+	table_lock(t);
+	if (!n->st_ino) {
+		n->st_ino = generation_ino(n->ino, n->generation);
+		record(n);
+	}
 	table_unlock(t);
 }
 
@@ -704,13 +820,13 @@ void inode_each_pending(struct inode_table *t, const struct inode *dir,
 	table_unlock(t);
 }
 
-/* Insert a component before path[*start]. */
+/* Insert one or more components before path[*start]. */
 static int prepend(
     char path[TALLY_PATH_MAX + 1], size_t *start, const char *name)
 {
 	size_t len = strlen(name), slash = *start < TALLY_PATH_MAX;
 
-	if (len > TALLY_NAME_MAX || len + slash > *start)
+	if (strcspn(name, "/") > TALLY_NAME_MAX || len + slash > *start)
 		return TALLY_ENAMETOOLONG;
 	if (slash)
 		path[--*start] = '/';
@@ -741,6 +857,8 @@ int inode_address(struct inode_table *t, const struct inode *n,
 		}
 	}
 	table_unlock(t);
+	if (!err && !out->at && *t->root_path)
+		err = prepend(out->path, &start, t->root_path);
 	memmove(out->path, out->path + start, sizeof(out->path) - start);
 	return err;
 }
@@ -758,6 +876,8 @@ void inode_table_restore(struct inode_table *t)
 
 		n->note = r;
 		n->lookups = r->lookups;
+		n->generation = r->generation;
+		n->st_ino = r->st_ino;
 		n->is_detached = r->is_detached;
 		free(n->name);
 		n->name = tally_strdup(r->name);

@@ -138,7 +138,7 @@ int ops_inode(struct ops_call *o, fuse_ino_t id, struct inode **out)
 	*out = o->inodes[o->inodes[0] != NULL] = inode_get(o->fs->inodes, id);
 	if (!*out)
 		return TALLY_ESTALE;
-	o->c.is_retry = retry_is_trusted(o->fs->retries, o->c.pid, id);
+	retry_describe(o->fs->retries, &o->c, id);
 	/* The modes of virtual files do not decide what a user may do. */
 	if ((*out)->space == SPACE_VIRTUAL) {
 		o->c.identity = CALLER_USER;
@@ -200,6 +200,7 @@ void ops_end(struct ops_call *o)
 {
 	inode_put(o->fs->inodes, o->inodes[0]);
 	inode_put(o->fs->inodes, o->inodes[1]);
+	shared_buf_unref(o->c.found);
 	free(o->groups);
 }
 
@@ -223,10 +224,13 @@ void ops_done(struct ops_call *o, const char *what, const char *name, int err)
 
 static void ops_init(void *userdata, struct fuse_conn_info *conn)
 {
-	(void)userdata;
+	const struct fs *fs = userdata;
+
+	(void)fs;
 	conn->want &= ~(unsigned)FUSE_CAP_HANDLE_KILLPRIV;
 #ifdef FUSE_CAP_DIRECT_IO_ALLOW_MMAP /* otherwise channel.c requests it */
-	conn->want |= conn->capable & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
+	if (fs->maps_shared)
+		conn->want |= conn->capable & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;
 #endif
 	if (!(conn->capable & FUSE_CAP_ATOMIC_O_TRUNC))
 		tally_log(TALLY_LOG_WARN,
@@ -267,6 +271,7 @@ void ops_get_table(bool no_open, struct fuse_lowlevel_ops *out)
 	ops_add_name(out);
 	ops_add_file(out);
 	ops_add_lock(out);
+	ops_add_allocate(out);
 	if (no_open)
 		ops_use_noopen(out);
 }

@@ -64,13 +64,16 @@ enum ops_access {
 typedef int ops_inode_fn(struct ops_call *o, struct inode *n, void *arg);
 
 /* Call fn for an inode. TALLY_ESTALE has the kernel resolve the path again; the
- * second attempt falls back to the entry that now has the name. */
+ * second attempt is served as ops_path.c describes. */
 int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
     ops_inode_fn *fn, void *arg) TALLY_MUST_CHECK;
 /* Check o->open_rights if n has been rebound, because the kernel may then have
  * checked the mode of another file. Call this before handle_open(). */
 int ops_authorize_open(struct ops_call *o, struct inode *n) TALLY_MUST_CHECK;
-/* Get a directory in which the request changes a name. */
+/* Return true if n, an entry of dir, is a regular file that the kernel would
+ * let the caller open with O_CREAT and o->open_rights. */
+bool ops_may_open(struct ops_call *o, struct inode *dir, struct inode *n);
+/* Get a directory in which the request changes a name, or a file to link. */
 int ops_get_dir(
     struct ops_call *o, fuse_ino_t id, struct inode **out) TALLY_MUST_CHECK;
 /* Translate the result of an operation in the request's directories. */
@@ -82,10 +85,18 @@ int ops_refuse(struct ops_call *o) TALLY_MUST_CHECK;
 int ops_entry(struct ops_call *o, struct inode *n,
     struct fuse_entry_param *out) TALLY_MUST_CHECK;
 
+/* Write through h, with the checks and the fence of a WRITE request. */
+int ops_write_file(struct ops_call *o, struct handle *h,
+    struct file_write *w) TALLY_MUST_CHECK;
+
+/* After the exclusive creation of a name for n, which may serve as a lock. */
+void ops_barrier(struct ops_call *o, const struct inode *n);
+
 /* Set the handlers that each file defines. */
 void ops_add_file(struct fuse_lowlevel_ops *t);
 void ops_add_name(struct fuse_lowlevel_ops *t);
 void ops_add_lock(struct fuse_lowlevel_ops *t);
+void ops_add_allocate(struct fuse_lowlevel_ops *t);
 void ops_use_noopen(struct fuse_lowlevel_ops *t);
 
 /* On FLUSH, release owner's fcntl locks on h's file. Returns the error of the

@@ -49,6 +49,33 @@ static int directory_getattr(
 	return 0;
 }
 
+static bool is_subdir(const struct fs *fs, const struct inode *dir)
+{
+	return dir->row && *inode_root_path(fs->inodes);
+}
+
+/* The root of -o subdir must have attributes even while nothing has its path.
+ */
+static int check_subdir(struct fs *fs, struct caller *c, struct inode *dir)
+{
+	struct tally_attr attr;
+	int err = is_subdir(fs, dir) ? entry_get_attr(fs, c, dir, &attr) : 0;
+
+	if (err != TALLY_ENOTFOUND && err != TALLY_ESTALE &&
+	    err != TALLY_ENOTDIR)
+		return err;
+	/* An implicit directory comes and goes with its entries. */
+	attr_cache_last(dir, &attr);
+	return attr.flags & TALLY_ATTR_IMPLICIT ? 0 : TALLY_ENOTFOUND;
+}
+
+static int directory_open(struct fs *fs, struct caller *c, struct handle *h)
+{
+	int err = c->only_looks ? 0 : check_subdir(fs, c, h->inode);
+
+	return err ? err : dir_open(fs, c, h);
+}
+
 /* --- finding entries */
 
 static struct inode *directory_enter(
@@ -56,8 +83,30 @@ static struct inode *directory_enter(
 {
 	struct inode_where where = {.parent = dir, .name = e->name};
 
-	return e->attr.revision ? entry_enter(fs, &where, &e->attr, &e->seen)
-				: NULL;
+	/* The kernel would cache an extra name. */
+	return e->attr.revision && e->attr.nlink <= 1
+		   ? entry_enter(fs, &where, &e->attr, &e->seen)
+		   : NULL;
+}
+
+/* Get the attributes at a name and, for c->wants_content, c->found. */
+static int fetch_name(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, const struct remote_at *at, struct tally_attr *out)
+{
+	struct inode *old =
+	    c->wants_content ? inode_child(fs->inodes, dir, name) : NULL;
+	bool reads = c->wants_content && (!old || old->kind != TALLY_KIND_DIR);
+	int err = reads ? entry_fetch(fs, c, at, &c->found) : 0;
+
+	inode_put(fs->inodes, old);
+	if (c->found)
+		*out = c->found->attr;
+	/* After any other failure, the entry may have no readable content. */
+	if (c->found || err == TALLY_ENOTFOUND || err == TALLY_EINTR ||
+	    err == TALLY_EAGAIN)
+		return err;
+	c->msg.text[0] = '\0';
+	return remote_stat(fs->remote, c, at, out);
 }
 
 /* Ask the daemon for a name. *out is NULL if the response was outdated. */
@@ -72,30 +121,37 @@ static int request_name(struct fs *fs, struct caller *c, struct inode *dir,
 	if (is_repeated)
 		at.consistency = REMOTE_PREFER_NEWEST;
 	if (!err)
-		err = remote_stat(fs->remote, c, &at, &attr);
+		err = fetch_name(fs, c, dir, name, &at, &attr);
 	if (err)
 		return err == TALLY_ENOTFOUND
 			   ? err
 			   : entry_check(fs, c, dir, &at, err);
 	*out = entry_enter(fs, &where, &attr, &c->seen);
-	if (*out && (*out)->ops->revalidate)
-		err = (*out)->ops->revalidate(fs, c, *out);
-	if (err) {
+	c->has_extra_name = where.is_extra;
+	/* Another thread has found a later generation. */
+	if (*out && c->found && attr.kind == TALLY_KIND_FILE &&
+	    (*out)->generation != where.generation) {
 		inode_put(fs->inodes, *out);
 		*out = NULL;
 	}
-	return err == TALLY_ESTALE ? 0 : err;
+	if (!*out) {
+		shared_buf_unref(c->found);
+		c->found = NULL;
+	}
+	return 0;
 }
 
 /* Return the inode at a name if that needs no request. */
 static struct inode *find_cached(
-    struct fs *fs, struct inode *dir, const char *name)
+    struct fs *fs, const struct caller *c, struct inode *dir, const char *name)
 {
 	struct inode *n = inode_child(fs->inodes, dir, name);
 	struct tally_attr attr;
 
-	if (n && (n->is_pending ? !inode_is_detached(fs->inodes, n)
-				: attr_cache_get(fs, n, &attr)))
+	if (n &&
+	    (n->is_pending ? !inode_is_detached(fs->inodes, n)
+			   : (!c->wants_content || n->kind == TALLY_KIND_DIR) &&
+				 attr_cache_get(fs, n, &attr)))
 		return n;
 	inode_put(fs->inodes, n);
 	return NULL;
@@ -108,7 +164,11 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 	int attempts = 0, err = 0;
 
 	*out = NULL;
-	while (!err && !*out && !(*out = find_cached(fs, dir, name)))
+	shared_buf_unref(c->found);
+	c->found = NULL;
+	if (!old && !c->is_retry && attr_cache_is_absent(fs, dir, name))
+		return TALLY_ENOTFOUND;
+	while (!err && !*out && !(*out = find_cached(fs, c, dir, name)))
 		err = attempts < LOOKUP_ATTEMPTS
 			  ? request_name(fs, c, dir, name, attempts++ > 0, out)
 			  : TALLY_EAGAIN;
@@ -215,7 +275,8 @@ static void make_explicit(struct fs *fs, struct caller *c, struct inode *dir)
 	struct remote_at at;
 
 	attr_cache_last(dir, &attr);
-	if (dir->row || !(attr.flags & TALLY_ATTR_IMPLICIT) ||
+	if ((dir->row && !is_subdir(fs, dir)) ||
+	    !(attr.flags & TALLY_ATTR_IMPLICIT) ||
 	    entry_address(fs, dir, NULL, &at))
 		return;
 	same.perm = attr.mode;
@@ -230,6 +291,10 @@ static void make_explicit(struct fs *fs, struct caller *c, struct inode *dir)
 static int address_change(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, struct remote_at *out)
 {
+	int err = check_subdir(fs, c, dir);
+
+	if (err)
+		return err;
 	make_explicit(fs, c, dir);
 	if (c->is_retry || dir->is_removed ||
 	    inode_address(fs->inodes, dir, name, INODE_BY_PATH, out))
@@ -301,7 +366,68 @@ static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
 	attr_cache_note(fs, c, dir, name, true);
 	attr_cache_touch_dir(dir, attr.revision, attr.ctime_ns);
 	*out = entry_enter(fs, &where, &attr, &c->seen);
+	if (*out && m->kind == TALLY_KIND_DIR)
+		attr_cache_set_empty(*out,
+		    &(struct caller_seen){attr.revision, c->seen.asked_ms});
 	return *out ? 0 : TALLY_ESTALE;
+}
+
+/* As in address_change(), the first attempt verifies the cached name of n. */
+static int link_stored(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_at *to, struct tally_attr *out)
+{
+	struct remote_at from;
+	int err = 0;
+
+	if (c->is_retry || n->is_removed ||
+	    inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &from))
+		err = entry_address(fs, n, NULL, &from);
+	from.ino = n->ino;
+	if (!err)
+		err = remote_link(fs->remote, c, &from, to, out);
+	if (err)
+		return err;
+	entry_changed(fs, c, n, out);
+	entry_keep_content(fs, n, out);
+	return 0;
+}
+
+static int directory_link(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, struct inode *n, struct inode **out)
+{
+	struct inode_where where = {
+	    .parent = dir, .name = name, .is_created = true};
+	struct tally_attr attr;
+	struct remote_at to;
+	int err = writeback_sync(fs, c, n);
+
+	if (!err)
+		err = address_change(fs, c, dir, name, &to);
+	if (!err)
+		err = link_stored(fs, c, n, &to, &attr);
+	if (err)
+		return check_change(fs, c, dir, err);
+	attr_cache_note(fs, c, dir, name, true);
+	attr_cache_touch_dir(dir, attr.revision, attr.ctime_ns);
+	*out = entry_enter(fs, &where, &attr, &c->seen);
+	c->has_attr = true;
+	c->has_extra_name = where.is_extra;
+	return *out ? 0 : TALLY_ESTALE;
+}
+
+/* The inode, if any, that has a name which is to change. */
+struct named {
+	struct inode *n; /* referenced */
+	bool is_extra;
+};
+
+static struct named find_named(
+    struct fs *fs, const struct inode *dir, const char *name)
+{
+	struct named f;
+
+	f.n = inode_named(fs->inodes, dir, name, &f.is_extra);
+	return f;
 }
 
 static void count_pending(const struct inode *n, void *arg)
@@ -326,15 +452,19 @@ static int unlink_begin(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
-/* removed_ino is the entry that the daemon has removed, or 0 if unknown. */
-static void unlink_end(struct fs *fs, const struct caller *c, struct inode *n,
+/* removed_ino is the file that has lost its last name, or 0 if unknown. */
+static void unlink_end(struct fs *fs, const struct caller *c, struct named f,
     bool is_unlinked, uint64_t removed_ino)
 {
+	struct inode *n = f.n;
+
 	if (!n)
 		return;
-	if (is_unlinked) {
-		if (n->is_pending || n->ino == removed_ino)
-			n->is_removed = true;
+	if (is_unlinked && (n->is_pending || n->ino == removed_ino))
+		n->is_removed = true;
+	if (is_unlinked && f.is_extra) { /* its link count has changed */
+		attr_cache_note(fs, c, n, NULL, false);
+	} else if (is_unlinked) {
 		(void)inode_detach(
 		    fs->inodes, n, n->is_pending ? 0 : c->seen.revision);
 		inode_drop_name(fs->inodes, n, 0);
@@ -371,7 +501,8 @@ static int remove_stored(struct fs *fs, struct caller *c, struct inode *dir,
 static int directory_remove(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, bool is_dir)
 {
-	struct inode *n = inode_child(fs->inodes, dir, name);
+	const struct named f = find_named(fs, dir, name);
+	struct inode *n = f.n;
 	struct tally_attr removed = {0};
 	int err = unlink_begin(fs, c, n);
 
@@ -379,7 +510,8 @@ static int directory_remove(struct fs *fs, struct caller *c, struct inode *dir,
 		if (!n || !n->is_pending || inode_is_detached(fs->inodes, n))
 			err = remove_stored(
 			    fs, c, dir, name, is_dir, n, &removed);
-		unlink_end(fs, c, n, !err, removed.ino);
+		unlink_end(
+		    fs, c, f, !err, is_dir || !removed.nlink ? removed.ino : 0);
 	}
 	inode_put(fs->inodes, n);
 	return err;
@@ -412,10 +544,14 @@ static int rename_stored(struct fs *fs, struct caller *c,
 
 /* The kernel has moved n to a name at which the store has "attr". They differ
  * if another client replaced n just before. */
-static void rename_inode(struct fs *fs, const struct caller *c, struct inode *n,
+static void rename_inode(struct fs *fs, const struct caller *c, struct named f,
     struct inode *dir, const char *name, const struct tally_attr *attr)
 {
-	if (!n)
+	struct inode *n = f.n;
+
+	if (f.is_extra)
+		attr_cache_note(fs, c, n, NULL, false);
+	if (!n || f.is_extra)
 		return;
 	inode_move(fs->inodes, n, dir, name, c->seen.revision);
 	if (inode_is_addressable(n->ino) ? attr->ino != n->ino
@@ -427,13 +563,40 @@ static void rename_inode(struct fs *fs, const struct caller *c, struct inode *n,
 	}
 }
 
+static int check_complete(struct fs *fs, struct caller *c, struct inode *n)
+{
+	return n && n->ops->check_complete ? n->ops->check_complete(fs, c, n)
+					   : 0;
+}
+
+/* A file that lacks written data may only move to a name that is free. */
+static int rename_complete(struct fs *fs, struct caller *c,
+    const struct inode_rename *r, struct inode *n, struct tally_attr *out)
+{
+	struct inode_rename careful = *r;
+	int refusal = r->flags ? 0 : check_complete(fs, c, n), err;
+	struct tally_errmsg msg = c->msg;
+
+	if (refusal)
+		careful.flags = RENAME_NOREPLACE;
+	err = rename_stored(fs, c, &careful, out);
+	if (!refusal || err != TALLY_EEXIST)
+		return err;
+	c->msg = msg;
+	return refusal;
+}
+
 static int exchange(struct fs *fs, struct caller *c,
-    const struct inode_rename *r, struct inode *a, struct inode *b)
+    const struct inode_rename *r, struct named a, struct named b)
 {
 	struct tally_attr attr;
 	struct remote_at at;
-	int err = b ? writeback_sync(fs, c, b) : 0;
+	int err = b.n ? writeback_sync(fs, c, b.n) : 0;
 
+	if (!err)
+		err = check_complete(fs, c, a.n);
+	if (!err)
+		err = check_complete(fs, c, b.n);
 	if (!err)
 		err = rename_stored(fs, c, r, &attr);
 	if (err)
@@ -449,18 +612,19 @@ static int exchange(struct fs *fs, struct caller *c,
 static int directory_rename(
     struct fs *fs, struct caller *c, const struct inode_rename *r)
 {
-	struct inode *n = inode_child(fs->inodes, r->from_dir, r->from);
-	struct inode *old = inode_child(fs->inodes, r->to_dir, r->to);
+	const struct named from = find_named(fs, r->from_dir, r->from);
+	const struct named to = find_named(fs, r->to_dir, r->to);
+	struct inode *n = from.n, *old = to.n;
 	int err = n ? writeback_sync(fs, c, n) : 0;
 	struct tally_attr attr;
 
 	if (!err && (r->flags & RENAME_EXCHANGE)) {
-		err = exchange(fs, c, r, n, old);
+		err = exchange(fs, c, r, from, to);
 	} else if (!err && !(err = unlink_begin(fs, c, old))) {
-		err = rename_stored(fs, c, r, &attr);
-		unlink_end(fs, c, old, !err, 0);
+		err = rename_complete(fs, c, r, n, &attr);
+		unlink_end(fs, c, to, !err, 0);
 		if (!err)
-			rename_inode(fs, c, n, r->to_dir, r->to, &attr);
+			rename_inode(fs, c, from, r->to_dir, r->to, &attr);
 	}
 	inode_put(fs->inodes, n);
 	inode_put(fs->inodes, old);
@@ -477,12 +641,13 @@ const struct inode_ops directory_ops = {
     .setattr = entry_setattr,
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
-    .open = dir_open,
+    .open = directory_open,
     .free = directory_free,
     .lookup = directory_lookup,
     .list = directory_list,
     .enter = directory_enter,
     .make = directory_make,
+    .link = directory_link,
     .remove = directory_remove,
     .rename = directory_rename,
 };

@@ -114,6 +114,7 @@ struct fsm_ctx {
 	enum cmd_type command; /* that causes the changes */
 	struct fsm_retained retained;
 	struct tally_bytes moved_to; /* while an undo moves an entry back */
+	bool defers_links;           /* during an undo; see fsm_link.c */
 	struct tally_bytes patches; /* while a blob with CMD_F_PATCHES is set */
 	enum tally_space space;
 	struct fsm_tenant tenant;
@@ -161,10 +162,15 @@ void fsm_clock(struct fsm_ctx *c);
 /* Allocate the command's revision. Call before the first change. */
 int fsm_touch(struct fsm_ctx *c);
 /* Replace cur, which need not exist, with e. Checks the quota, sets revision,
- * version and ctime, and records the change. */
+ * version and ctime, and records the change, for all names of the file. If cur
+ * does not exist and e has links, path becomes another name of e->ino. */
 int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, struct entry *e, enum fsm_change_kind kind,
     struct cmd_result *r);
+/* Write fsm->record, the encoding of e, to one name that has been charged. */
+int fsm_store_name(struct fsm_ctx *c, struct tally_bytes path,
+    const struct fsm_entry *cur, const struct entry *e,
+    enum fsm_change_kind kind);
 int fsm_remove(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, enum fsm_change_kind kind);
 /* Check that a charge may go from was to is bytes. On TALLY_EQUOTA, fills in
@@ -178,6 +184,18 @@ int fsm_change_put(struct fsm_ctx *c, enum fsm_change_kind kind,
     struct tally_bytes path, struct tally_bytes from, const struct entry *e);
 /* Update the times of path's parent, if it has a record. */
 int fsm_touch_parent(struct fsm_ctx *c, struct tally_bytes path);
+
+/* Add key to the names of e in the inode index, or remove it. */
+int fsm_index_name(
+    struct fsm_ctx *c, struct tally_bytes key, const struct entry *e, bool add);
+/* Copy fsm->record, which was stored at path, to the file's other names. */
+int fsm_links_spread(
+    struct fsm_ctx *c, struct tally_bytes path, enum fsm_change_kind kind);
+/* Make the records of an inode agree after it has gained or lost names. */
+int fsm_links_recount(struct fsm_ctx *c, uint64_t ino);
+/* Return the effect of a change on the file's other names. */
+struct cmd_effect fsm_links_effect(
+    const struct entry *was, const struct entry *is);
 
 /* If path was the last entry below a directory of the cache that has no expiry
  * time, give the directory one. */
@@ -393,9 +411,22 @@ int fsm_session_adjust(
 int fsm_session_count_change(struct fsm_ctx *c, uint64_t id);
 int fsm_lock_count(
     struct fsm_ctx *c, int64_t sessions, int64_t locks, int64_t waits);
-/* Remove a session's grants and waits on one file. */
-int fsm_lock_drop(
-    struct fsm_ctx *c, enum lock_kind kind, uint64_t ino, uint64_t session);
+/* Remove a session's grants and waits on one file. Up to *reclaimable grants
+ * are recorded as expired, and subtracted from it. */
+int fsm_lock_drop(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
+    uint64_t session, uint32_t *reclaimable);
+/* Drop old expired grants, and return how many more may be recorded. */
+int fsm_reclaim_trim(struct fsm_ctx *c, uint32_t *out_left);
+/* Record a grant on l's file as expired. */
+int fsm_reclaim_add(struct fsm_ctx *c, const struct fsm_locks *l,
+    const struct lock_entry *grant);
+/* Return TALLY_ELOCKED unless an expired grant of session covers request. */
+int fsm_reclaim_check(struct fsm_ctx *c, const struct fsm_locks *l,
+    const struct lock_entry *request, uint64_t session);
+/* Remove the expired grants that a new one supersedes. session is the one from
+ * which it was reclaimed, or 0. */
+int fsm_reclaim_revoke(struct fsm_ctx *c, const struct fsm_locks *l,
+    const struct lock_entry *grant, uint64_t session);
 /* Return TALLY_EDEADLOCK if queuing the fcntl request would close a cycle. l
  * must match the stored record. */
 int fsm_lock_check_deadlock(struct fsm_ctx *c, const struct fsm_locks *l,
@@ -411,6 +442,8 @@ void fsm_entry_init(struct fsm_ctx *c, const struct cmd *op,
 int64_t fsm_expires(const struct fsm_ctx *c, const struct cmd *op);
 /* Return the time from which the age of a new record counts. */
 int64_t fsm_age_start_ns(const struct fsm_ctx *c);
+/* Record in e that its whole value is replaced; see tally_attr.generation. */
+void fsm_mark_replaced(struct fsm_ctx *c, struct entry *e);
 void fsm_result_entry(struct cmd_result *r, const struct entry *e);
 /* Return the inode number of a directory without a record. */
 uint64_t fsm_implicit_ino(
@@ -444,6 +477,8 @@ int fsm_check_privilege(const struct fsm_ctx *c, const struct entry *e);
 /* Clear the set-ID bits of a file if the caller is unprivileged. */
 void fsm_drop_setid(const struct fsm_ctx *c, struct entry *e);
 
+/* Check that op->key is unused, and that its ancestors are directories. */
+int fsm_check_new_name(struct fsm_ctx *c, const struct cmd *op);
 /* Store e as a new entry at op->key, with its missing parents if the caller
  * has CMD_CALLER_OWNS_PARENTS. A refusal changes nothing. */
 int fsm_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,

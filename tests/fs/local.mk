@@ -3,6 +3,8 @@ dist_check_SCRIPTS += \
 	tests/fs/append.sh \
 	tests/fs/backups.sh \
 	tests/fs/bad_records.sh \
+	tests/fs/barrier.sh \
+	tests/fs/blob_errors.sh \
 	tests/fs/blobs.sh \
 	tests/fs/blobs_s3.sh \
 	tests/fs/cache.sh \
@@ -20,11 +22,15 @@ dist_check_SCRIPTS += \
 	tests/fs/failover.sh \
 	tests/fs/fencing.sh \
 	tests/fs/fsx.sh \
+	tests/fs/hard_links.sh \
 	tests/fs/installed.sh \
 	tests/fs/interfaces.sh \
+	tests/fs/link_tools.sh \
 	tests/fs/keyfile.sh \
 	tests/fs/locks.sh \
 	tests/fs/logs.sh \
+	tests/fs/mappings.sh \
+	tests/fs/matrix_changes.sh \
 	tests/fs/matrix_faults.sh \
 	tests/fs/matrix_readers.sh \
 	tests/fs/matrix_writers.sh \
@@ -37,6 +43,7 @@ dist_check_SCRIPTS += \
 	tests/fs/past.sh \
 	tests/fs/past_history.sh \
 	tests/fs/readme.sh \
+	tests/fs/reclaim.sh \
 	tests/fs/remote_changes.sh \
 	tests/fs/replaced.sh \
 	tests/fs/restart.sh \
@@ -47,6 +54,7 @@ dist_check_SCRIPTS += \
 	tests/fs/rules.sh \
 	tests/fs/service.sh \
 	tests/fs/special_files.sh \
+	tests/fs/subdir.sh \
 	tests/fs/survive.sh \
 	tests/fs/tools.sh \
 	tests/fs/unlink_open.sh \
@@ -55,6 +63,8 @@ dist_check_SCRIPTS += \
 	tests/fs/writes.sh \
 	$(END)
 EXTRA_DIST += \
+	tests/fs/barrier.py \
+	tests/fs/blob_errors.py \
 	tests/fs/blobs.py \
 	tests/fs/busy.py \
 	tests/fs/close_to_open.py \
@@ -67,7 +77,9 @@ EXTRA_DIST += \
 	tests/fs/interfaces.py \
 	tests/fs/lib.sh \
 	tests/fs/locks.py \
+	tests/fs/matrix_changes.py \
 	tests/fs/matrix_faults.py \
+	tests/fs/reclaim.py \
 	tests/fs/remote_changes.py \
 	tests/fs/replaced.py \
 	tests/fs/rules.py \

@@ -38,7 +38,8 @@ static struct entry sample(void)
 	    .ino = 0x3132333435363738,
 	    .revision = 0x4142434445464748,
 	    .create_revision = 0x5152535455565758,
-	    .version = 0x6162636465666768,
+	    .version = 0x36465666768,
+	    .generation = 0x61626,
 	    .mtime_ns = 0x7172737475767778,
 	    .ctime_ns = -2,
 	    .expires_at_ms = 0x0192939495969798,
@@ -60,6 +61,13 @@ START_TEST(a_record_is_as_documented)
 	ck_assert_int_eq(b.err, 0);
 	ck_assert_uint_eq(b.len, ENTRY_HEAD_LEN + e.xattrs.len + e.value.len);
 	run_golden("entry-1.bin", b.p, b.len);
+	tally_buf_reset(&b);
+	e.kind = TALLY_KIND_FILE;
+	e.links = 2;
+	entry_encode(&e, &b);
+	run_golden("entry-3.bin", b.p, b.len);
+	ck_assert_int_eq(entry_decode(tally_buf_bytes(&b), &e), 0);
+	ck_assert_uint_eq(e.links, 2);
 }
 END_TEST
 
@@ -76,6 +84,7 @@ START_TEST(a_record_reads_back)
 	ck_assert_uint_eq(d.ino, e.ino);
 	ck_assert_uint_eq(d.revision, e.revision);
 	ck_assert_uint_eq(d.create_revision, e.create_revision);
+	ck_assert_uint_eq(d.generation, e.generation);
 	ck_assert_uint_eq(d.version, e.version);
 	ck_assert_int_eq(d.mtime_ns, e.mtime_ns);
 	ck_assert_int_eq(d.ctime_ns, e.ctime_ns);
@@ -118,7 +127,10 @@ START_TEST(invalid_fields_are_corrupt)
 	entry_encode(&e, &b);
 	ck_assert_int_eq(decode_with(0, 0), TALLY_ECORRUPT);
 	ck_assert_int_eq(
-	    decode_with(0, ENTRY_VERSION_BLOB + 1), TALLY_EVERSION);
+	    decode_with(0, ENTRY_VERSION_BLOB + ENTRY_VERSION_LINKED + 1),
+	    TALLY_EVERSION);
+	ck_assert_int_eq(decode_with(0, ENTRY_VERSION + ENTRY_VERSION_LINKED),
+	    TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(1, 0), TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(1, 8), TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(3, 0x10), TALLY_ECORRUPT);
