@@ -595,7 +595,7 @@ static int main_bootstrap(struct daemon *d, struct tally_errmsg *msg)
 		err = peer_file_save(d->conf.data_dir, &d->saved, msg);
 	if (!err)
 		err = main_run(d, msg);
-	/* A restore may be part of an upgrade that is not finalized. */
+	/* A restored store has the format of its source. */
 	if (!err && !d->inspection.has_state)
 		main_raise_format(d);
 	if (!err)

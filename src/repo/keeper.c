@@ -352,15 +352,19 @@ static bool needs_base(struct keeper *k, const struct keeper_facts *f,
     const struct store_state *st)
 {
 	const struct survey *s = k->surveys;
-	const struct keeper_report *r = &k->report;
+	const struct manifest *base =
+	    policy_newest_base(&k->catalog, &s->timeline);
 
 	/* The store lags behind the archive, or was rolled back. */
 	if (st->revision <
 	    MAX(f->writer.archived, timeline_end(&s->timeline, &k->catalog)))
 		return false;
-	return !r->is_sound ||
-	       (f->writer.is_open && policy_base_is_due(&k->catalog, s,
-					 &f->limits, st->revision, f->time.ns));
+	/* The journal does not record a change of the log format. */
+	return !k->report.is_sound ||
+	       (f->writer.is_open &&
+		   (base->state.log_format < st->log_format ||
+		       policy_base_is_due(&k->catalog, s, &f->limits,
+			   st->revision, f->time.ns)));
 }
 
 /* Report whether the state from the start can still begin the timeline. */

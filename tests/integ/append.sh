@@ -116,10 +116,22 @@ for name in replayed n1; do
 	stop_daemon
 done
 
-echo "a restored cluster splits nothing until it is finalized"
+echo "a restored cluster has the format of its source"
 expect_status 0 tally restore --from saved.tar -D restored/data
+for name in restored replayed; do
+	start_daemon "$work/$name"
+	tally --json upgrade status | jq -e '.state == "finalized"'
+	[ $name = replayed ] || tally get log | cmp - saved
+	[ $name = replayed ] || tally blob get log | cmp - saved
+	stop_daemon
+done
+
+echo "a cluster of the previous format splits nothing until it is finalized"
+rm -r restored/data
+expect_status 0 tally restore --from "$top_srcdir/tests/data/backup-0.1.0.data" -D restored/data
 start_daemon "$work/restored"
 cp saved expected
+tally set log - <expected
 grow 3
 verify
 ! has_split_value restored || fail "a value was split"
