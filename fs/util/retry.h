@@ -24,7 +24,9 @@
 enum {
 	RETRY_THREADS = 128, /* beyond this, the oldest retry is forgotten */
 	RETRY_INODES = 32,   /* per thread; likewise */
-	RETRY_READS = 8, /* lookups of files that read content, per refusal */
+	/* Lookups of files that read content, per refusal. One attempt can need
+	 * many: the kernel repeats a lookup while threads race for the name. */
+	RETRY_READS = 64,
 	RETRY_MS = 2000, /* after this, a retry is assumed to be over */
 };
 
