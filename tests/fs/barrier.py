@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """barrier.py test HERE THERE: see barrier.sh.
-barrier.py relay SOCKET TARGET: forward connections, delaying the change feed."""
+barrier.py relay SOCKET TARGET: forward connections, delaying the change feed
+and printing the request for it."""
 import asyncio
 import fcntl
 import os
@@ -19,7 +20,9 @@ async def serve(from_mount, to_mount):
     async def requests():
         nonlocal is_feed
         while data := await from_mount.read(65536):
-            is_feed |= b"/watch?" in data[:100]
+            if b"/watch?" in data[:100]:
+                is_feed = True
+                print(data.split()[1].decode(), flush=True)
             to_node.write(data)
         to_node.close()
 

@@ -9,8 +9,7 @@ start_daemon "$work/node"
 start_mount there
 there=$mnt
 python3 "$top_srcdir/tests/fs/barrier.py" relay "$work/late" "$TALLY_SOCKET" &
-relay=$!
-mount_pids="$mount_pids $relay"
+daemon_pids="$daemon_pids $!"
 wait_for test -S "$work/late"
 TALLY_SOCKET=$work/late start_mount here
 wait_for is_caching here

@@ -65,9 +65,13 @@ whole=$mnt
 test_space keys
 test_space blobs
 
-# An implicit directory outlives its last key.
+# Only the prefix is watched, and an implicit directory outlives its last key.
 tally set implied/key 1
-start_mount implied -o subdir=keys/implied
+python3 "$top_srcdir/tests/fs/barrier.py" relay "$work/relay" "$TALLY_SOCKET" >"$work/feeds" &
+daemon_pids="$daemon_pids $!"
+wait_for test -S "$work/relay"
+TALLY_SOCKET=$work/relay start_mount implied -o subdir=keys/implied
+wait_for grep -q 'prefix=implied&' "$work/feeds"
 tally delete implied/key
 wait_for is_missing "$mnt/key"
 ls "$mnt"
