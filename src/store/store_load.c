@@ -9,6 +9,7 @@
 
 #include "base/mem.h"
 #include "store/chunk_index.h"
+#include "wire/cmd.h"
 #include "wire/entry.h"
 #include "wire/path.h"
 
@@ -262,6 +263,10 @@ static int load_node(
 	l->tenant_entries++;
 	st->entries++;
 	st->bytes += key.len + value.len;
+	/* The source had finalized this format, and no older release can read
+	 * the record. */
+	if (e.generation || e.links)
+		st->log_format = CMD_VERSION_FILES;
 	if (!err && e.expires_at_ms) {
 		put_be64(expiry, (uint64_t)e.expires_at_ms);
 		memcpy(expiry + 8, key.p, key.len);

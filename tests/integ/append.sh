@@ -94,11 +94,10 @@ has_split_value n4 || fail "the value is no longer split"
 echo "an online restore"
 TALLY_SOCKET=$work/n1/sock
 expect_status 0 tally backup new saved
-backup=$(dirname "$(find n?/data/backups -name manifest.json)")
-cp -R "$backup" backup
+tally backup download saved >saved.tar
 cp expected saved
 grow 3
-expect_status 0 tally restore --from "$(basename "$backup")" --yes
+expect_status 0 tally restore --from backup:saved --yes
 cp saved expected
 verify
 grow 3
@@ -117,8 +116,23 @@ for name in replayed n1; do
 	stop_daemon
 done
 
+echo "a replaced file shows that the source of a restore was finalized"
+mkdir finalized unchanged
+expect_status 0 tally restore --from saved.tar -D finalized/data
+start_daemon "$work/finalized"
+cp saved expected
+grow 3
+has_split_value finalized || fail "the value was not split"
+stop_daemon
+start_daemon "$work/unchanged"
+tally set log - <saved
+tally blob put log saved
+expect_status 0 tally backup new saved
+tally backup download saved >saved.tar
+stop_daemon
+
 echo "a restored cluster splits nothing until it is finalized"
-expect_status 0 tally restore --from backup -D restored/data
+expect_status 0 tally restore --from saved.tar -D restored/data
 start_daemon "$work/restored"
 cp saved expected
 grow 3
