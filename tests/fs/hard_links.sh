@@ -109,3 +109,11 @@ has_links "$a/f" 1 || fail "the names were not separated"
 tally link f cli
 [ "$(tally --json stat cli | jq .nlink)" = 2 ] || fail "tally link"
 stop_mount
+
+echo "so does a restore into a new data directory"
+mkdir "$work/restored"
+tally restore --from "$work/node/data/backups" -D "$work/restored/data"
+start_daemon "$work/restored"
+tally set f again
+[ "$(tally get d/g)" = again ] || fail "the link was not restored"
+tally link f cli
