@@ -194,6 +194,22 @@ bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out)
 	    fs->cache, tally_bytes_str(at.path), &a.seen, known);
 }
 
+bool attr_cache_was_current(struct fs *fs, struct inode *n,
+    const struct tally_attr *attr, uint64_t revision)
+{
+	struct remote_at at;
+	uint64_t seen;
+
+	inode_lock(n);
+	seen = attr_is_same_version(attr, &n->attr.last) ? n->attr.seen.revision
+							 : 0;
+	inode_unlock(n);
+	return seen && fs->cache && n->space == SPACE_KEYS &&
+	       !inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at) &&
+	       invalidation_map_was_valid(
+		   fs->cache, tally_bytes_str(at.path), seen, revision);
+}
+
 bool attr_cache_catch_up(struct fs *fs, const struct caller *c)
 {
 	uint64_t seen = remote_seen_revision(fs->remote);

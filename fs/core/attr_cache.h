@@ -22,6 +22,10 @@ void attr_cache_forget_generation(struct inode *n);
  * valid. */
 void attr_cache_last(struct inode *n, struct tally_attr *out);
 bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out);
+/* Return true if the feed has shown that the version attr was still n's newest
+ * at revision. The feed need not be connected any longer. */
+bool attr_cache_was_current(struct fs *fs, struct inode *n,
+    const struct tally_attr *attr, uint64_t revision);
 /* Replace the attributes of a file that is not in the store. */
 void attr_cache_set_local(struct inode *n, const struct tally_attr *attr);
 /* Return true, once, if n was changed other than through this inode. */

@@ -51,8 +51,10 @@ void barrier_pass(struct fs *fs, uint64_t revision)
 	struct barrier *b = fs->barrier;
 
 	invalidator_await(fs, revision);
-	fs->grants++;
 	(void)pthread_mutex_lock(&b->lock);
+	if (revision > fs->granted_revision)
+		fs->granted_revision = revision;
+	fs->grants++;
 	list_each(p, &b->blobs)
 	{
 		(void)fs->invalidate(

@@ -55,7 +55,8 @@ struct fs {
 	bool no_open;            /* -o noopen */
 	bool maps_shared;        /* MAP_SHARED is allowed on direct_io files */
 	_Atomic uint64_t grants; /* number of barriers (barrier.h) */
-	_Atomic uint64_t rollbacks; /* see invalidator_check_history() */
+	_Atomic uint64_t granted_revision; /* the newest that one required */
+	_Atomic uint64_t rollbacks;        /* see invalidator_check_history() */
 
 	/* Make the kernel drop the cached attributes of a node ID, and with
 	 * "pages" its content. Only the latter can block, on I/O to that inode.

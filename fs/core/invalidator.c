@@ -345,6 +345,7 @@ void invalidator_check_history(struct fs *fs)
 			invalidation_map_reset(fs->cache);
 		inode_table_forget_numbers(fs->inodes);
 		inode_each(fs->inodes, reset_inode, fs);
+		fs->granted_revision = 0;
 		fs->rollbacks = rollbacks;
 	}
 	(void)pthread_mutex_unlock(&lock);

@@ -120,7 +120,8 @@ static int update(
 	struct inode *n = h->inode;
 	struct shared_buf *current = NULL;
 	uint64_t grants = fs->grants, generation;
-	bool is_needed, is_optional;
+	struct tally_attr held = {0};
+	bool is_needed, is_optional, follows_barrier;
 	int err = 0;
 
 	inode_lock(n);
@@ -131,9 +132,14 @@ static int update(
 	/* A running program or a copy in progress outlasts an outage. */
 	is_optional =
 	    h->snapshot && !h->is_outdated && !handle_is_writable(h) &&
-	    h->grants == grants &&
 	    (offset ? !h->at_end || offset < h->snapshot->len : !h->was_read);
+	follows_barrier = is_optional && h->grants != grants;
+	if (follows_barrier)
+		held = h->snapshot->attr;
 	inode_unlock(n);
+	if (follows_barrier)
+		is_optional =
+		    attr_cache_was_current(fs, n, &held, fs->granted_revision);
 	c->only_looks = is_optional;
 	if (is_needed)
 		err = get_open(fs, c, n, &current);

@@ -167,6 +167,17 @@ bool invalidation_map_is_valid_list(struct invalidation_map *m,
 	       seen->revision >= m->child[slot_of(path)];
 }
 
+bool invalidation_map_was_valid(struct invalidation_map *m,
+    struct tally_bytes path, uint64_t seen, uint64_t revision)
+{
+	bool reached;
+
+	(void)pthread_mutex_lock(&m->lock);
+	reached = m->reached >= revision;
+	(void)pthread_mutex_unlock(&m->lock);
+	return reached && seen >= invalidation_map_last(m, path);
+}
+
 bool invalidation_map_wait(struct invalidation_map *m, const struct caller *c,
     uint64_t revision, unsigned timeout_ms)
 {

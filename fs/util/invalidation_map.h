@@ -61,6 +61,11 @@ bool invalidation_map_is_valid(struct invalidation_map *m,
 bool invalidation_map_is_valid_list(struct invalidation_map *m,
     struct tally_bytes path, const struct caller_seen *seen);
 
+/* Return true if the feed, even if it is disconnected now, has shown that what
+ * was seen of path at revision "seen" was still valid at revision. */
+bool invalidation_map_was_valid(struct invalidation_map *m,
+    struct tally_bytes path, uint64_t seen, uint64_t revision);
+
 /* Wait until the feed has reached revision. Returns false after timeout_ms, on
  * an interrupt of c, or if the feed disconnects first. */
 bool invalidation_map_wait(struct invalidation_map *m, const struct caller *c,
