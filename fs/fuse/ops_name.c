@@ -178,6 +178,15 @@ static void ops_link(
 	ops_begin(&o, req);
 	err = ops_get_dir(&o, parent, &dir);
 	from_err = ops_get_dir(&o, id, &from);
+	/* The kernel ignores a refusal during its check of protected_hardlinks,
+	 * so this is still the first attempt. */
+	if (!err && o.c.is_nameless) {
+		o.c.is_retry = false;
+		err = TALLY_ESTALE;
+	}
+	o.c.found = retry_found(o.fs->retries, o.c.pid, id);
+	if (o.c.found)
+		ops_load_groups(&o);
 	if (!err)
 		err = from_err ? from_err : do_link(&o, dir, name, from, &n);
 	reply_entry(&o, n, "link", name, ops_check_dirs(&o, err));

@@ -372,6 +372,19 @@ static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
 	return *out ? 0 : TALLY_ESTALE;
 }
 
+/* n was replaced after the lookup of the kernel's last attempt. Link what has
+ * its name now; the kernel has not checked the caller's rights to that. */
+static int link_successor(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_at *to, struct tally_attr *out)
+{
+	struct remote_at from;
+	int err = inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &from);
+
+	if (c->uid != 0 && c->uid != fs->uid)
+		c->identity = CALLER_USER;
+	return err ? err : remote_link(fs->remote, c, &from, to, out);
+}
+
 /* As in address_change(), the first attempt verifies the cached name of n. */
 static int link_stored(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_at *to, struct tally_attr *out)
@@ -385,6 +398,8 @@ static int link_stored(struct fs *fs, struct caller *c, struct inode *n,
 	from.ino = n->ino;
 	if (!err)
 		err = remote_link(fs->remote, c, &from, to, out);
+	if (err == TALLY_ESTALE && c->found && c->found->attr.nlink == 1)
+		return link_successor(fs, c, n, to, out);
 	if (err)
 		return err;
 	entry_changed(fs, c, n, out);

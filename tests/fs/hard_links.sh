@@ -62,6 +62,15 @@ for space in keys blobs; do
 	exec 3>&-
 	expect_value "$b/linked" data
 
+	echo "$space: a name that another host has replaced can be linked"
+	echo old >"$a/cached"
+	expect_value "$a/cached" old
+	echo new >"$b/next"
+	mv "$b/next" "$b/cached"
+	mkdir "$a/barrier"
+	ln "$a/cached" "$a/current"
+	expect_value "$a/current" new
+
 	echo "$space: fallocate"
 	printf abcdef >"$a/room"
 	fallocate -l 2 "$a/room"

@@ -95,6 +95,15 @@ def test_slow_writer(space):
          [update, read])
 
 
+def test_hard_link(space):
+    def link(path):
+        os.link(path, f"{path}.link")
+        read(f"{path}.link")
+        os.unlink(f"{path}.link")
+
+    race(f"{space}/linked", make_file, [other, other], near, [link])
+
+
 def test_link():
     race("keys/link", lambda path, i: os.symlink("target", path), [near, other], far,
          [lambda path: equal(os.readlink(path), "target"), os.lstat])
