@@ -48,7 +48,7 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 	int flags = rq->flags, err = flags & O_TRUNC ? ops_fence(o, NULL) : 0;
 
 	if (!err)
-		err = ops_authorize_open(o, n);
+		err = ops_authorize(o, n, o->open_rights);
 	if (!err && !(flags & O_CREAT))
 		err = (flags & O_ACCMODE) == O_RDONLY ? ops_check_reader(o, n)
 						      : ops_check_writer(o, n);

@@ -20,6 +20,7 @@
 #include <linux/limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "fs/core/attr_cache.h"
 #include "fs/core/barrier.h"
@@ -164,7 +165,11 @@ static int do_link(struct ops_call *o, struct inode *dir, const char *name,
 	if (dir->space != SPACE_KEYS && dir->space != SPACE_BLOBS)
 		return tally_fail(&o->c.msg, TALLY_EPERM,
 		    "only keys/ and blobs/ support hard links");
-	err = ops_fence(o, NULL);
+	err = ops_authorize(o, from, OPS_OWNER);
+	if (err)
+		err = ops_authorize(o, from, R_OK | W_OK);
+	if (!err)
+		err = ops_fence(o, NULL);
 	return err ? err : dir->ops->link(o->fs, &o->c, dir, name, from, out);
 }
 
@@ -349,16 +354,45 @@ static struct remote_setattr to_changes(const struct stat *st, int set)
 		set & FUSE_SET_ATTR_ATIME_NOW ? now : to_ns(&st->st_atim)};
 }
 
-static int do_setattr(struct ops_call *o, struct inode *n, void *changes)
+struct setattr_request {
+	struct remote_setattr changes;
+	int set; /* FUSE_SET_ATTR_* */
+	bool has_handle;
+};
+
+/* Return true if the right to write suffices. A write drops the setid bits. */
+static bool suits_writer(struct inode *n, const struct setattr_request *rq)
 {
-	return n->ops->setattr ? n->ops->setattr(o->fs, &o->c, n, changes)
-			       : TALLY_EPERM;
+	const uint32_t setid = S_ISUID | S_ISGID, perm = rq->changes.perm;
+	struct tally_attr attr;
+
+	attr_cache_last(n, &attr);
+	return !(rq->set & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)) &&
+	       (!(rq->set & FUSE_SET_ATTR_MODE) ||
+		   (!(perm & ~attr.mode) && !(attr.mode & ~perm & ~setid))) &&
+	       (!(rq->set & FUSE_SET_ATTR_MTIME) ||
+		   (rq->set &
+		       (FUSE_SET_ATTR_MTIME_NOW | FUSE_SET_ATTR_SIZE))) &&
+	       (!(rq->set & FUSE_SET_ATTR_ATIME) ||
+		   (rq->set & FUSE_SET_ATTR_ATIME_NOW));
+}
+
+static int do_setattr(struct ops_call *o, struct inode *n, void *arg)
+{
+	const struct setattr_request *rq = arg;
+	int err = ops_authorize(o, n, rq->has_handle ? 0 : OPS_OWNER);
+
+	if (err && suits_writer(n, rq))
+		err = ops_authorize(o, n, W_OK);
+	if (err || !n->ops->setattr)
+		return err ? err : TALLY_EPERM;
+	return n->ops->setattr(o->fs, &o->c, n, &rq->changes);
 }
 
 static void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
     struct fuse_file_info *fi)
 {
-	struct remote_setattr changes = to_changes(st, set);
+	struct setattr_request rq = {to_changes(st, set), set, fi != NULL};
 	struct inode_stat s = {0};
 	struct handle *h = NULL;
 	struct ops_call o;
@@ -369,7 +403,7 @@ static void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
 	else
 		ops_begin(&o, req);
 	o.is_change = true;
-	if (changes.set & (REMOTE_SET_PERM | REMOTE_SET_GID))
+	if (rq.changes.set & (REMOTE_SET_PERM | REMOTE_SET_GID))
 		ops_load_groups(&o);
 	if (h)
 		err = handle_check(&o.c, h, false);
@@ -377,10 +411,10 @@ static void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
 		err = ops_fence(&o, h);
 	if (!err)
 		err = ops_run(&o, id,
-		    h                               ? OPS_BY_HANDLE
-		    : changes.set & REMOTE_SET_SIZE ? OPS_BY_PATH
-						    : OPS_BY_ANY,
-		    do_setattr, &changes);
+		    h                                  ? OPS_BY_HANDLE
+		    : rq.changes.set & REMOTE_SET_SIZE ? OPS_BY_PATH
+						       : OPS_BY_ANY,
+		    do_setattr, &rq);
 	o.c.has_attr = true;
 	o.c.handle = h;
 	if (!err)
@@ -429,6 +463,8 @@ static int do_getxattr(struct ops_call *o, struct inode *n, void *arg)
 	struct xattr_query *q = arg;
 	int err = ops_check_reader(o, n);
 
+	if (!err)
+		err = ops_authorize(o, n, q->name ? R_OK : 0);
 	if (err)
 		return err;
 	if (n->ops->getxattr)
@@ -474,7 +510,10 @@ static void ops_listxattr(fuse_req_t req, fuse_ino_t id, size_t size)
 static int do_setxattr(struct ops_call *o, struct inode *n, void *arg)
 {
 	const struct remote_setxattr *x = arg;
+	const int err = ops_authorize(o, n, W_OK);
 
+	if (err)
+		return err;
 	/* Expiry removes the name, and the kernel has checked only the file. */
 	if (!x->removes && strcmp(x->name, "user.tally.ttl") == 0 &&
 	    o->c.uid != o->fs->uid) {

@@ -18,7 +18,10 @@
  * 2. An open never rebinds. The kernel's permission check sends a GETATTR
  *    before it, whose reply carries the size of the new content.
  * 3. An inode is not rebound between another thread's second lookup and the end
- *    of that call. */
+ *    of that call.
+ * 4. The kernel may have checked a caller's rights on an earlier binding. Each
+ *    request that needs a right to a rebound inode therefore checks it again,
+ *    and gives ESTALE if another rebind follows that check. */
 #include <config.h>
 
 #include "fs/fuse/ops_priv.h"
@@ -29,10 +32,7 @@
 #include "fs/core/attr_cache.h"
 #include "fs/util/retry.h"
 
-enum {
-	OWNER = 010, /* a right besides R_OK, W_OK and X_OK */
-	TRUSTED_DEPTH = RETRY_INODES / 4,
-};
+enum { TRUSTED_DEPTH = RETRY_INODES / 4 };
 
 int ops_refuse(struct ops_call *o)
 {
@@ -91,20 +91,11 @@ static unsigned rights_of(struct ops_call *o, const struct tally_attr *attr)
 
 	attr_to_stat(o->fs, attr, &st);
 	if (st.st_uid == o->c.uid)
-		return OWNER | (st.st_mode >> 6 & 7);
+		return OPS_OWNER | (st.st_mode >> 6 & 7);
 	return st.st_mode >> (is_in_group(o, st.st_gid) ? 3 : 0) & 7;
 }
 
-/* The kernel has checked the caller's rights on old, but not on new. */
-static int check_rights(struct ops_call *o, enum ops_access access,
-    const struct tally_attr *old, const struct tally_attr *new)
-{
-	if (access == OPS_STAT || o->c.uid == 0 || old->ino == new->ino)
-		return 0;
-	return rights_of(o, old) & ~rights_of(o, new) ? TALLY_ESTALE : 0;
-}
-
-int ops_authorize_open(struct ops_call *o, struct inode *n)
+int ops_authorize(struct ops_call *o, struct inode *n, unsigned rights)
 {
 	struct tally_attr attr;
 
@@ -112,16 +103,14 @@ int ops_authorize_open(struct ops_call *o, struct inode *n)
 	if (!o->c.rebinds || o->c.uid == 0)
 		return 0;
 	attr_cache_last(n, &attr);
-	return o->open_rights & ~rights_of(o, &attr) ? TALLY_EACCES : 0;
+	return rights & ~rights_of(o, &attr) ? TALLY_EACCES : 0;
 }
 
 /* Call fn once more, for a request other than an open that has found n stale.
  */
 static int run_stale(struct ops_call *o, struct inode *n,
-    enum ops_access access, const struct tally_attr *checked, ops_inode_fn *fn,
-    void *arg)
+    enum ops_access access, ops_inode_fn *fn, void *arg)
 {
-	struct tally_attr attr;
 	int err = 0;
 
 	if (!n->ops->rebind)
@@ -131,9 +120,6 @@ static int run_stale(struct ops_call *o, struct inode *n,
 		o->c.has_attr = true;
 	else if (!n->opens)
 		err = n->ops->rebind(o->fs, &o->c, n);
-	attr_cache_last(n, &attr);
-	if (!err)
-		err = check_rights(o, access, checked, &attr);
 	if (err)
 		return err;
 	err = fn(o, n, arg);
@@ -153,7 +139,6 @@ static int run_stale(struct ops_call *o, struct inode *n,
 int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
     ops_inode_fn *fn, void *arg)
 {
-	struct tally_attr checked;
 	struct inode *n;
 	int err = ops_inode(o, id, &n);
 
@@ -161,7 +146,6 @@ int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
 		return err;
 	if (access != OPS_BY_HANDLE)
 		o->c.found = retry_found(o->fs->retries, o->c.pid, id);
-	attr_cache_last(n, &checked);
 	err = may_be_misnamed(o, n, access) ? TALLY_ESTALE : fn(o, n, arg);
 	if (err != TALLY_ESTALE)
 		return err;
@@ -170,7 +154,7 @@ int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
 		is_by_path(o, n, access) && (n->ops->rebind || !o->c.is_retry)))
 		return ops_refuse(o);
 	if (!o->open_rights)
-		return run_stale(o, n, access, &checked, fn, arg);
+		return run_stale(o, n, access, fn, arg);
 	return n->is_removed || !n->ops->rebind ? TALLY_ENOTFOUND
 						: ops_refuse(o);
 }

@@ -67,9 +67,12 @@ typedef int ops_inode_fn(struct ops_call *o, struct inode *n, void *arg);
  * second attempt is served as ops_path.c describes. */
 int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
     ops_inode_fn *fn, void *arg) TALLY_MUST_CHECK;
-/* Check o->open_rights if n has been rebound, because the kernel may then have
- * checked the mode of another file. Call this before handle_open(). */
-int ops_authorize_open(struct ops_call *o, struct inode *n) TALLY_MUST_CHECK;
+enum { OPS_OWNER = 010 }; /* a right besides R_OK, W_OK and X_OK */
+
+/* Set o->c.rebinds and, if n was ever rebound, check that the caller has all of
+ * these rights to it. Returns TALLY_EACCES otherwise. */
+int ops_authorize(
+    struct ops_call *o, struct inode *n, unsigned rights) TALLY_MUST_CHECK;
 /* Return true if n, an entry of dir, is a regular file that the kernel would
  * let the caller open with O_CREAT and o->open_rights. */
 bool ops_may_open(struct ops_call *o, struct inode *dir, struct inode *n);

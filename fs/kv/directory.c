@@ -397,6 +397,8 @@ static int link_stored(struct fs *fs, struct caller *c, struct inode *n,
 		err = entry_address(fs, n, NULL, &from);
 	from.ino = n->ino;
 	if (!err)
+		err = entry_check_binding(c, n);
+	if (!err)
 		err = remote_link(fs->remote, c, &from, to, out);
 	if (err == TALLY_ESTALE && c->found && c->found->attr.nlink == 1)
 		return link_successor(fs, c, n, to, out);

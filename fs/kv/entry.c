@@ -28,6 +28,13 @@ int entry_address(
 	return n->is_pending ? TALLY_ENOTFOUND : err;
 }
 
+int entry_check_binding(const struct caller *c, const struct inode *n)
+{
+	return c->uid == 0 || (c->rebinds == n->rebinds && c->rebinds % 2 == 0)
+		   ? 0
+		   : TALLY_ESTALE;
+}
+
 int entry_check(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_at *at, int err)
 {
@@ -383,7 +390,8 @@ int entry_setattr(struct fs *fs, struct caller *c, struct inode *n,
 	if (err)
 		return err;
 	rest.set &= ~(unsigned)REMOTE_SET_SIZE;
-	if (s->set & REMOTE_SET_SIZE)
+	err = entry_check_binding(c, n);
+	if (!err && (s->set & REMOTE_SET_SIZE))
 		err = n->ops->truncate ? n->ops->truncate(fs, c, n, s->size)
 				       : TALLY_EINVAL;
 	if (!err && rest.set)
@@ -691,6 +699,8 @@ int entry_getxattr(struct fs *fs, struct caller *c, struct inode *n,
 				 !attr.xattr_bytes && !is_computed))
 		return name ? TALLY_ENODATA : 0;
 	err = entry_address(fs, n, NULL, &at);
+	if (!err && entry_check_binding(c, n))
+		return TALLY_ESTALE;
 	if (!err)
 		err = remote_getxattr(fs->remote, c, &at, name, out);
 	return entry_check(fs, c, n, &at, err);
@@ -707,6 +717,8 @@ int entry_setxattr(struct fs *fs, struct caller *c, struct inode *n,
 	err = n->is_pending ? writeback_sync(fs, c, n) : 0;
 	if (!err)
 		err = entry_address(fs, n, NULL, &at);
+	if (!err && entry_check_binding(c, n))
+		return TALLY_ESTALE;
 	if (!err)
 		err = remote_setxattr(fs->remote, c, &at, x);
 	if (!err)

@@ -17,6 +17,10 @@ extern const struct inode_ops entry_ops;
  * to be removed, and TALLY_ENOTFOUND if it is not stored yet. */
 int entry_address(struct fs *fs, struct inode *n, const char *name,
     struct remote_at *out) TALLY_MUST_CHECK;
+/* Return TALLY_ESTALE if n was rebound after c's rights were checked. Call this
+ * after entry_address(), or with the I/O lock held. */
+int entry_check_binding(
+    const struct caller *c, const struct inode *n) TALLY_MUST_CHECK;
 /* Process the result of a request for n. If n was not found, detach it and
  * return TALLY_ESTALE; otherwise return err. */
 int entry_check(struct fs *fs, struct caller *c, struct inode *n,

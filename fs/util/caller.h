@@ -61,7 +61,7 @@ struct caller {
 	struct shared_buf *found;
 	const struct handle *handle; /* that a GETATTR names, or NULL */
 	bool has_extra_name; /* out: the kernel must not cache it (inode.h) */
-	unsigned rebinds; /* of the inode, when an open was authorized */
+	unsigned rebinds;    /* of the inode, when the call was authorized */
 
 	struct caller_seen seen; /* out: the last response */
 	struct tally_errmsg msg; /* out: may be empty */

@@ -128,4 +128,35 @@ def test_private_successor(space):
              [unprivileged(read_public), unprivileged(read_public), os.stat])
 
 
+def test_private_successor_is_not_changed(space):
+    def make(path, i):
+        if i % 2 and path != f"{near}/{name}":  # the name has a private file
+            time.sleep(0.005)
+            equal(os.listxattr(f"{other}/{name}"), ["user.token"])
+            equal(os.stat(f"{other}/{name}").st_size, 6)
+        put(path, b"public" if i % 2 else b"secret")
+        os.chmod(path, 0o666 if i % 2 else 0o600)
+        if i % 2 == 0:
+            os.setxattr(path, "user.token", b"secret")
+
+    def refusable(call):
+        def run(path):
+            with contextlib.suppress(OSError):
+                call(path)
+
+        return unprivileged(run)
+
+    def read_token(path):
+        assert os.getxattr(path, "user.token") != b"secret"
+
+    def plant(path):
+        os.setxattr(path, "user.planted", b"1")
+
+    name = f"{space}/guarded"
+    if os.getuid() == 0:
+        race(name, make, [other], near,
+             [refusable(read_token), refusable(plant), refusable(plant),
+              refusable(lambda path: os.truncate(path, 0)), os.stat])
+
+
 run_tests(globals(), "keys", "blobs")
