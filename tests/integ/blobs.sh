@@ -105,7 +105,7 @@ test_backup() {
 	api -X POST "$fs/symlink?space=blobs&path=x/link&target=file" >/dev/null
 	id=$(tally backup new blobs)
 	tally backup verify "$id" >/dev/null
-	cp "$work/a/data/backups/$id/data" "$work/backup"
+	tally backup download "$id" "$work/backup"
 	mkdir "$work/b"
 	tally restore --from "$work/backup" --data-dir "$work/b/data" >/dev/null
 	first=$daemon_pid
