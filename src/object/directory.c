@@ -190,8 +190,8 @@ static int write_file(const struct directory *d, int fd, const char *name,
 	if (d->min_free_bytes &&
 	    tally_file_free_bytes(d->root) < d->min_free_bytes + data.len)
 		return tally_fail(msg, TALLY_EFULL,
-		    "cannot write %s/%s: less than %" PRIu64
-		    " bytes would remain free on its volume",
+		    "cannot write %s/%s: less than min_free_bytes (%" PRIu64
+		    ") would remain free on its volume",
 		    d->root, name, d->min_free_bytes);
 	return tally_file_write(fd, data) ? fail(d, "write", name, msg) : 0;
 }
