@@ -565,6 +565,33 @@ static int check_sites(const struct search *s)
 	return 0;
 }
 
+/* The journal of another key goes on after its bases. The names of its segments
+ * tell how far. */
+static int check_other_journals(const struct search *s)
+{
+	struct timeline_id checked = {{0}, {0}};
+	struct position at = {0, 0};
+	const struct manifest *m;
+	uint64_t first = 0;
+	int err = 0;
+
+	while (!err && (m = next_manifest(s, &at))) {
+		if (!m->is_base || m->status != BACKUP_UNREADABLE ||
+		    !is_cluster(m, s->cluster) ||
+		    timeline_id_eq(&m->timeline, &checked))
+			continue;
+		checked = m->timeline;
+		err = timeline_peek_end(
+		    s->sites[at.site].repo, &checked, &first, s->msg);
+		if (!err && first > s->choice->revision)
+			err = tally_fail(s->msg, TALLY_EAUTH,
+			    "revision %" PRIu64
+			    " may be the newest state, but cannot be read: %s",
+			    first, m->error.text);
+	}
+	return err;
+}
+
 /* IDs increase, so the name of an unreadable manifest tells its age. The chosen
  * archive includes the backups from before its end. The journal of another key
  * goes on for an unknown time, so only a later base supersedes its base. */
@@ -634,6 +661,8 @@ static int search_newest(struct search *s)
 		err = search_backups(s);
 	if (!err)
 		err = check_unreadable(s);
+	if (!err && kind != REPO_NEWEST_BACKUP)
+		err = check_other_journals(s);
 	if (!err && kind != REPO_NEWEST_ARCHIVED)
 		err = check_sites(s);
 	if (err)

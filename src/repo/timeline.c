@@ -128,18 +128,47 @@ static int request(
 	return 0;
 }
 
+static bool parse_name(
+    const struct timeline_id *id, const char *name, struct segment *out)
+{
+	return sscanf(strchr(name, '/'), "/journal/%1u/%16" SCNx64, &out->level,
+		   &out->first) == 2 &&
+	       out->level < SEGMENT_LEVELS && out->first &&
+	       strcmp(segment_name(id, out->level, out->first).s, name) == 0;
+}
+
 static int on_segment(const char *name, uint64_t size, void *arg)
 {
 	struct loading *l = arg;
-	uint64_t first;
-	unsigned level;
+	struct segment s;
 
-	if (sscanf(strchr(name, '/'), "/journal/%1u/%16" SCNx64, &level,
-		&first) != 2 ||
-	    level >= SEGMENT_LEVELS || !first ||
-	    strcmp(segment_name(&l->found.id, level, first).s, name) != 0)
-		return 0;
-	return request(l, level, first, size ? size : UINT64_MAX);
+	return parse_name(&l->found.id, name, &s)
+		   ? request(l, s.level, s.first, size ? size : UINT64_MAX)
+		   : 0;
+}
+
+struct peek {
+	const struct timeline_id *id;
+	uint64_t *highest;
+};
+
+static int on_peeked(const char *name, uint64_t size, void *arg)
+{
+	struct peek *p = arg;
+	struct segment s;
+
+	(void)size;
+	if (parse_name(p->id, name, &s))
+		*p->highest = MAX(*p->highest, s.first);
+	return 0;
+}
+
+int timeline_peek_end(struct repo *r, const struct timeline_id *id,
+    uint64_t *out, struct tally_errmsg *msg)
+{
+	*out = 0;
+	return object_list(r->objects, repo_name(id, "journal/").s, NULL,
+	    on_peeked, &(struct peek){id, out}, msg);
 }
 
 static bool is_covered(const struct timeline *t, uint64_t revision)

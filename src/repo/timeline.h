@@ -51,6 +51,10 @@ struct timeline {
 int timeline_load(struct repo *r, const struct catalog *c, struct timeline *t,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void timeline_fini(struct timeline *t);
+/* Get the highest revision at which a segment claims to begin, or 0. This needs
+ * no key, and authenticates nothing. */
+int timeline_peek_end(struct repo *r, const struct timeline_id *id,
+    uint64_t *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Report whether m is an intact base of t. */
 bool timeline_has_base(const struct timeline *t, const struct manifest *m);

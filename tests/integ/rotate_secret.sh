@@ -5,7 +5,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-require curl jq openssl zstd
+require curl jq openssl
 
 # Node 0 has a writable file, nodes 1 and 3 a read-only one, and node 2 has the
 # secret in its environment. The secret spans two lines.
@@ -153,9 +153,9 @@ serve 0 1 2
 # --- The secrets are in no other file.
 expect_status 0 at 0 backup new
 expect_status 0 at 0 support-bundle "$work/bundle.tar.gz"
-zstd -dcf "$work"/n0/backups/*/data >"$work/backup.tar"
+expect_status 0 tally restore --from "$work/n0/backups" -D "$work/restored"
 gzip -dc "$work/bundle.tar.gz" >"$work/bundle.tar"
-! grep -rlFf "$work/secrets" "$work"/{n?,log?,backup.tar,bundle.tar} --exclude secret --exclude keyring ||
+! grep -rlFf "$work/secrets" "$work"/{n?,log?,restored,bundle.tar} --exclude secret --exclude keyring ||
 	fail "a secret has leaked"
 
 # --- A node without peers has only API keys.

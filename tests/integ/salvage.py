@@ -201,7 +201,7 @@ def test_address_limit_is_not_corruption():
     if os.environ["enable_sanitizers"] != "no":
         return  # sanitizers reserve terabytes of address space
     copy(FRESH)
-    archive = glob.glob(DIR + "/backups/*/data")[0]
+    archive = os.path.dirname(glob.glob(DIR + "/backups/*/manifest")[0])
     for args in (["doctor", "-D", DIR], ["restore", "--from", archive, "-D", WORK + "/small"]):
         subprocess.run(["prlimit", "--as=2000000000", "tally", *args],
                        check=True, stdout=subprocess.DEVNULL)

@@ -209,6 +209,24 @@ START_TEST(an_ancestor_is_searched_up_to_the_fork)
 }
 END_TEST
 
+START_TEST(a_later_base_does_not_hide_the_journal_of_another_key)
+{
+	fix_use_key(FIX_OTHER_SECRET, NULL);
+	fix_set(one, "k", "old");
+	fix_base(one);
+	fix_use_key(FIX_SECRET, NULL);
+	fix_base(one);
+	ck_assert_int_eq(fix_resolve(NEWEST), 1);
+	fix_use_key(FIX_OTHER_SECRET, NULL);
+	fix_set(one, "k", "new");
+	fix_flush(one);
+	fix_use_key(FIX_SECRET, NULL);
+	FAILS(fix_resolve(NEWEST), TALLY_EAUTH);
+	fix_use_key(FIX_SECRET, FIX_OTHER_SECRET);
+	ck_assert_int_eq(fix_resolve(NEWEST), 2);
+}
+END_TEST
+
 START_TEST(a_path_can_select_a_backup)
 {
 	char *const location = fix.location;
@@ -233,7 +251,9 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {each_request_gets_its_answer_or_refusal,
-	    an_ancestor_is_searched_up_to_the_fork, a_path_can_select_a_backup};
+	    an_ancestor_is_searched_up_to_the_fork,
+	    a_later_base_does_not_hide_the_journal_of_another_key,
+	    a_path_can_select_a_backup};
 
 	return RUN_TESTS_WITHIN("repo_resolve", fix_open, fix_close, tests);
 }
