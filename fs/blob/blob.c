@@ -23,7 +23,6 @@ enum {
 	CONFLICTS_MS = 60000,   /* how long a commit competes with others */
 	BACKOFF_STEP_US = 1000, /* random delay per conflict so far ... */
 	BACKOFF_STEPS = 20,     /* ... up to this many */
-	DROPPERS_MAX = 8, /* threads that may wait for the kernel's pages */
 };
 
 /* inode.data, from the first open or truncation. */
@@ -36,12 +35,6 @@ struct blob {
 	uint64_t generation;      /* incremented when the content changes */
 	uint64_t locked_revision; /* of the last lock on this file */
 	uint64_t grants;          /* fs->grants when base was loaded */
-
-	/* Protected by inode.lock: the generations of the oldest and the newest
-	 * padded page that the kernel may have (blob.h); 0 = none. */
-	uint64_t first_padded;
-	uint64_t last_padded;
-	_Atomic uint64_t shown_max; /* the size before a write in progress */
 
 	_Atomic uint64_t paged_generation; /* content of the page cache */
 	_Atomic bool must_load;            /* a lock was taken on this file */
@@ -74,7 +67,6 @@ static struct blob *blob_of(struct inode *n)
 	if (!n->data) {
 		b = n->data = tally_new(struct blob);
 		b->generation = 1;
-		b->shown_max = UINT64_MAX;
 	}
 	b = n->data;
 	inode_unlock(n);
@@ -121,42 +113,6 @@ static unsigned count_writers(struct inode *n)
 	}
 	inode_unlock(n);
 	return count;
-}
-
-/* --- padded pages (blob.h) */
-
-/* Note that the kernel is about to read pages up to end. n->lock is held. */
-static void note_pages(struct blob *b, uint64_t end)
-{
-	if (end <= (b->is_dirty ? b->size : b->base->attr.size))
-		return;
-	b->last_padded = b->generation;
-	if (!b->first_padded)
-		b->first_padded = b->generation;
-}
-
-/* Call this without the I/O lock. It waits for the reads in progress, which
- * need other threads. */
-static void drop_padded_pages(struct fs *fs, struct inode *n)
-{
-	static _Atomic unsigned droppers;
-	struct blob *b = blob_of(n);
-	uint64_t generation;
-	bool is_needed;
-
-	inode_lock(n);
-	generation = b->generation;
-	is_needed = b->first_padded && b->first_padded < generation;
-	inode_unlock(n);
-	if (!is_needed)
-		return;
-	if (++droppers <= DROPPERS_MAX) {
-		(void)fs->invalidate(n->id, true);
-		inode_lock(n);
-		b->first_padded = b->last_padded >= generation ? generation : 0;
-		inode_unlock(n);
-	}
-	droppers--;
 }
 
 /* --- versions, with the I/O lock held */
@@ -610,8 +566,6 @@ static int blob_write(
 	if (err)
 		return err;
 	err = begin_change(fs, c, n);
-	if (!err && !w->is_mapping)
-		blob_of(n)->shown_max = draft_size(blob_of(n)->draft);
 	if (!err)
 		err = write_draft(fs, c, n, w);
 	if (!err)
@@ -625,10 +579,6 @@ static int blob_write(
 	if (!err && (h->flags & (O_SYNC | O_DSYNC)))
 		err = settle(fs, c, h);
 	inode_end_io(n);
-	if (!w->is_mapping) { /* the kernel sends these one at a time */
-		drop_padded_pages(fs, n);
-		blob_of(n)->shown_max = UINT64_MAX;
-	}
 	return err;
 }
 
@@ -773,10 +723,7 @@ static int blob_getattr(
 	inode_lock(n);
 	b = n->data;
 	if (b && (b->is_dirty || (n->opens && b->base))) {
-		const uint64_t shown_max = b->shown_max;
-
 		attr.size = b->is_dirty ? b->size : b->base->attr.size;
-		attr.size = MIN(attr.size, shown_max);
 		if (!(n->batch.changes.set & REMOTE_SET_MTIME))
 			attr.mtime_ns =
 			    b->is_dirty ? b->mtime_ns : b->base->attr.mtime_ns;
@@ -823,17 +770,9 @@ static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
 
 	inode_lock(n);
 	uses_draft = (b->is_dirty && !h->snapshot) || handle_is_writable(h);
-	if (h->uses_pages && !h->snapshot && !uses_draft)
-		note_pages(b, offset + len);
 	inode_unlock(n);
 	if (!err && uses_draft && !(err = inode_begin_io(c, n))) {
-		/* The kernel asks for pages only if it has the old size. */
-		uses_draft = b->draft && !(h->uses_pages && !b->size &&
-					     has_only_truncation(b));
-		inode_lock(n);
-		if (h->uses_pages)
-			note_pages(b, offset + len);
-		inode_unlock(n);
+		uses_draft = b->draft != NULL;
 		if (uses_draft)
 			err = draft_read(b->draft, c, offset, len, &out->buf);
 		inode_end_io(n);

@@ -13,12 +13,6 @@
  * or mtime changes. They share the committed version too, until another client
  * replaces the blob (core/inode.h); each then keeps the old chunk list as its
  * snapshot. Those chunks remain for at least blobs.grace.
- *
- * The kernel pads a short read with zeros, and compares the page with the size
- * only later. To keep readers from seeing those zeros, a write drops padded
- * pages before the kernel learns the new size, and pages are read from the old
- * version while the kernel may not have applied an O_TRUNC. A GETATTR must not
- * drop pages, because the kernel would then ignore its reply.
  */
 #ifndef TALLY_FS_BLOB_BLOB_H
 #define TALLY_FS_BLOB_BLOB_H

@@ -62,11 +62,8 @@ int ops_invalidate(uint64_t id, bool pages)
 {
 	struct fuse_session *se = session;
 
-	if (!se)
-		return 0;
-	/* Dropping pages waits for reads, which an exiting loop leaves. */
-	return fuse_lowlevel_notify_inval_inode(
-	    se, id, pages && !fuse_session_exited(se) ? 0 : -1, 0);
+	return se ? fuse_lowlevel_notify_inval_inode(se, id, pages ? 0 : -1, 0)
+		  : 0;
 }
 
 static bool is_exiting(void)

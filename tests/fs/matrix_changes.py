@@ -180,26 +180,6 @@ def test_hot_truncate(space):
          [mapped_start if r is mapping else r for r in READERS])
 
 
-# The kernel pads the last page with zeros, and a write then raises the size.
-def test_own_writes_show_no_padding(space):
-    path = f"{near}/{space}/padded"
-    put(path, LINE)
-    until = time.monotonic() + max(SECONDS, 1)
-
-    def read_all():
-        while time.monotonic() < until:
-            with opened(path, os.O_RDONLY) as fd:
-                for _ in range(5):
-                    equal(os.pread(fd, 1 << 20, 0).count(0), 0)
-
-    readers = [spawn(read_all) for _ in range(3)]
-    while time.monotonic() < until:
-        write(path, LINE * 300)
-        for _ in range(3):
-            write(path, LINE, os.O_WRONLY | os.O_APPEND)
-    join(*readers)
-
-
 # --- files that stay open
 
 @contextlib.contextmanager
