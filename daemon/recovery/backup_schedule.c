@@ -134,12 +134,13 @@ static void on_checked(struct job *j)
 
 	s->checked_ms = tally_clock_mono_ms();
 	s->order.yields = !s->is_leader;
-	s->is_busy = now_s() >= s->due_s &&
-		     backups_create(s->backups, &s->order, NULL) == 0;
 	if (!j->err && !s->empty_since_s && now_s() < s->due_s) {
 		s->has_failed = false;
 		alarm_clear(ALARM_BACKUP_FAILED);
 	}
+	/* From here on, the backup's job owns due_s and empty_since_s. */
+	s->is_busy = now_s() >= s->due_s &&
+		     backups_create(s->backups, &s->order, NULL) == 0;
 }
 
 static bool is_current(struct host *h, const struct node_view *view)

@@ -37,6 +37,9 @@ struct handle {
 	struct list barrier_link;       /* owned by barrier.c */
 	void *data;                     /* private to ops */
 
+	/* Set before the kernel learns the handle, and read by each request for
+	 * it, which orders the members above for the other threads. */
+	atomic_bool is_published;
 	/* The lock session that covered a buffered, unterminated line, or 0. */
 	_Atomic uint64_t line_session;
 

@@ -100,6 +100,7 @@ struct handle *ops_begin_file(
 	struct handle *h = supervisor_object(fi->fh);
 
 	tally_assert(h && "more files were open than could be recovered");
+	(void)atomic_load(&h->is_published);
 	ops_begin(o, req);
 	if (h->ops->acts_as_opener) {
 		o->c.identity = CALLER_USER;

@@ -73,6 +73,7 @@ static void describe(
 	/* Any close by a process releases its fcntl locks on the file. */
 	fi->noflush = !handle_is_writable(h) &&
 		      !locks_has_posix(o->fs->locks, h->inode->ino);
+	h->is_published = true;
 }
 
 /* The caller was interrupted and will never have the descriptor. */

@@ -26,7 +26,7 @@ struct job_pool {
 	pthread_cond_t wake;
 	struct list queued, running;
 	unsigned jobs; /* in both lists */
-	bool is_cancelled;
+	bool is_cancelled, is_stopped;
 	unsigned threads;
 	pthread_t thread[];
 };
@@ -37,7 +37,7 @@ static struct job *take(struct job_pool *p)
 	struct list *node;
 
 	pthread_mutex_lock(&p->lock);
-	while (!(node = list_pop(&p->queued)) && !p->is_cancelled)
+	while (!(node = list_pop(&p->queued)) && !p->is_stopped)
 		(void)pthread_cond_wait(&p->wake, &p->lock);
 	if (node)
 		list_add_tail(&p->running, node);
@@ -124,13 +124,16 @@ void job_pool_cancel(struct job_pool *p)
 	p->is_cancelled = true;
 	list_each(i, &p->queued) job_cancel(list_of(i, struct job, node));
 	list_each(i, &p->running) job_cancel(list_of(i, struct job, node));
-	(void)pthread_cond_broadcast(&p->wake);
 	pthread_mutex_unlock(&p->lock);
 }
 
 void job_pool_stop(struct job_pool *p)
 {
 	job_pool_cancel(p);
+	pthread_mutex_lock(&p->lock);
+	p->is_stopped = true;
+	(void)pthread_cond_broadcast(&p->wake);
+	pthread_mutex_unlock(&p->lock);
 	/* job_submit no longer reads the number of threads. */
 	while (p->threads)
 		(void)pthread_join(p->thread[--p->threads], NULL);
