@@ -44,6 +44,8 @@ libbase_a_SOURCES = \
 	src/base/mem.h \
 	src/base/notify.c \
 	src/base/notify.h \
+	src/base/process_group.c \
+	src/base/process_group.h \
 	src/base/text.c \
 	src/base/text.h \
 	src/base/thread.c \
@@ -336,8 +338,6 @@ libcli_a_SOURCES = \
 	src/cli/metrics.c \
 	src/cli/node.c \
 	src/cli/print.c \
-	src/cli/process_group.c \
-	src/cli/process_group.h \
 	src/cli/recover.c \
 	src/cli/repo.c \
 	src/cli/repo.h \

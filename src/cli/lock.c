@@ -16,7 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "cli/process_group.h"
+#include "base/process_group.h"
 
 enum {
 	LOCK_LEASE_S = 15,

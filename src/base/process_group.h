@@ -3,8 +3,8 @@
  * A command that runs in a process group of its own, so that everything it
  * starts can be signalled and waited for. Single-threaded use only.
  */
-#ifndef TALLY_CLI_PROCESS_GROUP_H
-#define TALLY_CLI_PROCESS_GROUP_H
+#ifndef TALLY_BASE_PROCESS_GROUP_H
+#define TALLY_BASE_PROCESS_GROUP_H
 
 #include <signal.h>
 #include <stdbool.h>

@@ -4,7 +4,7 @@
  * terminal's signals. */
 #include <config.h>
 
-#include "cli/process_group.h"
+#include "base/process_group.h"
 
 #include <errno.h>
 #include <fcntl.h>
