@@ -5,6 +5,7 @@ dist_man_MANS += %D%/man/tally.1 %D%/man/libtally.3
 EXTRA_DIST += %D%/examples
 EXTRA_DIST += %D%/FORMAT.md %D%/HISTORY.md %D%/RECOVERY.md
 EXTRA_DIST += %D%/LOGGING.md
+EXTRA_DIST += %D%/FLEET.md
 EXTRA_DIST += %D%/MONITORING.md %D%/OPERATIONS.md %D%/ui.png
 EXTRA_DIST += %D%/SECURITY.md
 dist_man_MANS += %D%/man/tallyfs.8 %D%/man/tallyd-setup.8

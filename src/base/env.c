@@ -18,6 +18,7 @@ static const char *const env_known[] = {
     "TALLY_KEY",
     "TALLY_LOCK",
     "TALLY_LOCK_FENCE",
+    "TALLY_STAGED",
     "TALLY_TENANT",
     "TALLY_URL",
 #define X(id, ...) "TALLY_" #id,

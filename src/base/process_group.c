@@ -10,12 +10,16 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { GUARD_POLL_MS = 50 };
+#include "base/duration.h"
+#include "base/mem.h"
+
+enum { GUARD_POLL_MS = 50, RUN_KILL_MS = 1000, STATUS_NONE = -1 };
 
 /* Receive the group's ID, and end the group at the end of the pipe. The guard
  * is in neither group, so it survives a signal to either. */
@@ -72,7 +76,8 @@ int process_group_start(struct process_group *g, char **argv,
 	/* An orphan that has ended stays in the group until it is collected. */
 	if (prctl(PR_SET_CHILD_SUBREAPER, 1) || pipe2(fds, O_CLOEXEC))
 		return errno;
-	*g = (struct process_group){.guard_fd = fds[1], .guard = fork()};
+	*g = (struct process_group){
+	    .guard_fd = fds[1], .guard = fork(), .status = STATUS_NONE};
 	if (g->guard == 0) {
 		(void)close(fds[1]);
 		guard_main(fds[0], kill_ms);
@@ -139,6 +144,14 @@ static void on_stopped(const struct process_group *g, int sig)
 		(void)kill(-g->id, SIGCONT);
 }
 
+static void release(struct process_group *g)
+{
+	dismiss_guard(g);
+	(void)move_terminal(g, g->id, getpgrp());
+	if (g->terminal >= 0)
+		(void)close(g->terminal);
+}
+
 bool process_group_poll(struct process_group *g)
 {
 	int status;
@@ -157,9 +170,71 @@ bool process_group_poll(struct process_group *g)
 	    waitid(P_PID, (id_t)g->id, &(siginfo_t){0},
 		WEXITED | WNOHANG | WNOWAIT) == 0)
 		return true;
-	dismiss_guard(g);
-	(void)move_terminal(g, g->id, getpgrp());
-	if (g->terminal >= 0)
-		(void)close(g->terminal);
+	release(g);
 	return false;
+}
+
+/* Wait until the shell has exited or must end, and then end its group. */
+static int supervise(struct process_group *g, const sigset_t *child,
+    tally_msec limit_ms, bool (*interrupted)(void *arg), void *arg)
+{
+	const struct timespec pause = {.tv_nsec = GUARD_POLL_MS * NS_PER_MS};
+	const tally_msec start_ms = tally_clock_mono_ms();
+	tally_msec killed_ms = 0;
+	int err = 0;
+
+	while (process_group_poll(g)) {
+		const tally_msec now_ms = tally_clock_mono_ms();
+		const bool is_running = !err && g->status == STATUS_NONE;
+
+		if (is_running && limit_ms && now_ms - start_ms >= limit_ms) {
+			err = TALLY_ETIMEDOUT;
+		} else if (is_running && interrupted && interrupted(arg)) {
+			err = TALLY_EINTR;
+		} else if (!is_running && !killed_ms) {
+			process_group_signal(g, SIGKILL);
+			killed_ms = now_ms;
+		} else if (!is_running && now_ms - killed_ms > RUN_KILL_MS) {
+			release(g); /* it waits for a frozen file system */
+			break;
+		} else {
+			(void)sigtimedwait(child, NULL, &pause);
+		}
+	}
+	return err;
+}
+
+int process_group_run(const char *command, tally_msec limit_ms,
+    bool (*interrupted)(void *arg), void *arg, struct tally_errmsg *msg)
+{
+	char shell[] = "/bin/sh", option[] = "-c";
+	char *argv[] = {shell, option, tally_strdup(command), NULL};
+	struct process_group g = {0};
+	sigset_t child, old;
+	int err = 0, sys;
+
+	(void)fflush(stdout);
+	(void)signal(SIGCHLD, SIG_DFL); /* SIG_IGN would discard the status */
+	(void)sigemptyset(&child);
+	(void)sigaddset(&child, SIGCHLD);
+	(void)sigprocmask(SIG_BLOCK, &child, &old);
+	sys = process_group_start(&g, argv, &child, RUN_KILL_MS);
+	if (!sys)
+		err = supervise(&g, &child, limit_ms, interrupted, arg);
+	(void)sigprocmask(SIG_SETMASK, &old, NULL);
+	free(argv[2]);
+	if (sys)
+		return tally_fail(
+		    msg, TALLY_EPRECOND, "could not be run: %s", strerror(sys));
+	if (err == TALLY_ETIMEDOUT)
+		return tally_fail(msg, err, "exceeded its time limit of %s",
+		    tally_duration_format((double)limit_ms / MS_PER_S).text);
+	if (err)
+		return tally_fail(msg, err, "was interrupted");
+	if (WIFSIGNALED(g.status))
+		return tally_fail(msg, TALLY_EPRECOND,
+		    "was killed by signal %d", WTERMSIG(g.status));
+	return g.status ? tally_fail(msg, TALLY_EPRECOND,
+			      "exited with status %d", WEXITSTATUS(g.status))
+			: 0;
 }

@@ -10,6 +10,9 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
+#include "base/clock.h"
+#include "base/err.h"
+
 enum { PROCESS_GROUP_NO_EXEC = 127 }; /* exit status, as in sh(1) */
 
 struct process_group {
@@ -31,5 +34,16 @@ void process_group_suspend(struct process_group *g);
 /* Collect the processes that have ended, and return true if any is left. Call
  * this after SIGCHLD, and now and then, until it returns false. */
 bool process_group_poll(struct process_group *g);
+
+/* Run a command line with sh(1), and kill what remains of its group when the
+ * shell exits. interrupted may be NULL, and is called about every 50 ms.
+ *
+ * Returns 0 for exit status 0. Otherwise fails with TALLY_ETIMEDOUT after
+ * limit_ms (0 = no limit), with TALLY_EINTR if interrupted returns true, or
+ * with TALLY_EPRECOND. msg is then a predicate such as "exited with status 1".
+ */
+int process_group_run(const char *command, tally_msec limit_ms,
+    bool (*interrupted)(void *arg), void *arg,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif
