@@ -4,8 +4,8 @@
 # `sudo systemctl restart tallyd`. `sudo tally config` shows the values in use.
 # To form a cluster, see tallyd-setup(8).
 
-# Members of the group "tally" can use the socket, with this role. Root is
-# always an administrator.
+# Members of the group "tally" can use the socket, with this role and within
+# the modes of the files. Root is always an administrator.
 #socket_role: readwrite
 
 # TCP is disabled by default. Clients need a key from `tally key create`.

@@ -137,6 +137,8 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/blob.h \
 	daemon/handlers/blob_read.c \
 	daemon/handlers/blob_write.c \
+	daemon/handlers/chunk_grant.c \
+	daemon/handlers/chunk_grant.h \
 	daemon/handlers/cluster.c \
 	daemon/handlers/compare.c \
 	daemon/handlers/compare.h \

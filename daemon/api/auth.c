@@ -1,6 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Determines a client's rights from its connection, its API key and the user on
- * whose behalf it acts. */
+ * whose behalf it acts.
+ *
+ * An ordinary user on the socket who presents no API key is always subject to
+ * file modes, and no header changes who it is. Any other client is exempt from
+ * them, and so loses nothing by naming a user or by saying that it has checked
+ * the modes itself. */
 #include <config.h>
 
 #include "daemon/api/auth.h"
@@ -201,15 +206,45 @@ static int parse_caller(struct request *r, struct cmd_caller *out)
 }
 
 /* Get the supplementary groups of a local client from the kernel. */
-static struct tally_bytes peer_groups(struct request *r)
+static int load_peer_groups(struct request *r)
 {
 	gid_t gids[CMD_GROUPS_MAX];
-	const size_t n = http_req_peer_groups(r->http, gids, CMD_GROUPS_MAX);
-	uint8_t *groups = arena_alloc(&r->arena, 4 * n);
+	const ssize_t n = http_req_peer_groups(r->http, gids, CMD_GROUPS_MAX);
+	uint8_t *groups;
 
-	for (size_t i = 0; i < n; i++)
+	/* A group can have fewer rights than others, so none may be omitted. */
+	if (n < 0 && !r->client.has_key)
+		return request_fail(r, TALLY_EPERM,
+		    "this user has more than %d groups; use an API key",
+		    CMD_GROUPS_MAX);
+	if (n <= 0)
+		return 0;
+	groups = arena_alloc(&r->arena, 4 * (size_t)n);
+	for (ssize_t i = 0; i < n; i++)
 		put_le32(groups + 4 * i, gids[i]);
-	return tally_bytes(groups, 4 * n);
+	r->client.caller.groups = tally_bytes(groups, 4 * (size_t)n);
+	return 0;
+}
+
+bool auth_describe_socket(const struct request *r, struct tally_attr *out)
+{
+	struct stat st;
+
+	if (!http_req_peer(r->http)->is_unix || r->client.has_key ||
+	    stat(r->host->opts.conf->socket, &st) != 0)
+		return false;
+	*out = (struct tally_attr){.mode = st.st_mode & ACCESSPERMS,
+	    .uid = st.st_uid,
+	    .gid = st.st_gid};
+	return true;
+}
+
+static bool may_connect(const struct request *r, const struct cmd_caller *c)
+{
+	struct tally_attr socket;
+
+	return auth_describe_socket(r, &socket) &&
+	       !query_check_mode(c, &socket, QUERY_WRITE);
 }
 
 /* Root and the daemon's own user administer it through the socket. */
@@ -226,6 +261,18 @@ static bool in_backup_group(const struct request *r, const struct cmd_caller *c)
 	return gid != (gid_t)-1 && cmd_caller_in_group(c, gid);
 }
 
+/* An ordinary user remains itself. A mount in a user namespace knows its own
+ * user as root. */
+static int check_own_name(struct request *r, uint32_t named)
+{
+	if (named == r->client.user || named == 0)
+		return 0;
+	return request_fail(r, TALLY_EPERM,
+	    "user %" PRIu32 " may not act for user %" PRIu32
+	    "; only root and the daemon's user may",
+	    r->client.user, named);
+}
+
 /* Narrow the connection's rights to those of the user in X-Tally-Caller. */
 static int identify_caller(struct request *r)
 {
@@ -237,6 +284,10 @@ static int identify_caller(struct request *r)
 
 	if (err)
 		return err;
+	if (request_checks_modes(r))
+		return check_own_name(r, named.uid);
+	if (peer->is_unix && is_administrator(r, peer->uid))
+		c->user = named.uid;
 	c->caller.flags = named.flags |= CMD_CALLER_OWNS_PARENTS;
 	if (c->is_trusted) {
 		c->uid = named.uid;
@@ -248,7 +299,7 @@ static int identify_caller(struct request *r)
 		return 0;
 	}
 	c->names_caller = !peer->is_unix || named.uid != peer->uid;
-	/* The kernel knows an ordinary client's own groups better. */
+	/* The kernel knows the groups of the key's holder better. */
 	if (c->is_trusted || c->names_caller)
 		c->caller = named;
 	c->may_back_up = (c->may_back_up || c->role == CONF_ROLE_ADMIN) &&
@@ -258,6 +309,9 @@ static int identify_caller(struct request *r)
 	c->caller.flags |= CMD_CALLER_UNPRIVILEGED;
 	if (!r->headers.modes_checked)
 		c->caller.flags |= CMD_CALLER_CHECK_MODES;
+	if (!r->headers.modes_checked && r->op->kind == OP_WRITE &&
+	    may_connect(r, &c->caller))
+		c->caller.flags |= CMD_CALLER_SHARES_TOP;
 	return 0;
 }
 
@@ -269,7 +323,8 @@ static int identify(struct request *r)
 	struct client *c = &r->client;
 	int err = peer->is_unix ? 0 : identify_address(r);
 
-	c->uid = c->caller.uid = peer->uid;
+	c->has_user = peer->is_unix;
+	c->user = c->uid = c->caller.uid = peer->uid;
 	c->gid = c->caller.gid = peer->gid;
 	c->tenant = r->headers.tenant.p ? r->headers.tenant
 					: tally_bytes_str("default");
@@ -285,12 +340,15 @@ static int identify(struct request *r)
 		c->caller.flags = CMD_CALLER_UNPRIVILEGED;
 	if (!c->is_trusted && peer->is_unix) {
 		c->caller.flags |= CMD_CALLER_OWNS_PARENTS;
-		c->caller.groups = peer_groups(r);
+		if (!c->has_key)
+			c->caller.flags |=
+			    CMD_CALLER_CHECK_MODES | CMD_CALLER_SHARES_TOP;
+		err = load_peer_groups(r);
 		c->may_back_up = !c->has_key && in_backup_group(r, &c->caller);
 	}
 	if (!request_sees_tenants(r))
 		c->caller.flags |= CMD_CALLER_FOREIGN;
-	if (r->headers.caller.p)
+	if (!err && r->headers.caller.p)
 		err = identify_caller(r);
 	if (peer->is_unix && c->uid && c->uid == geteuid())
 		c->caller.flags |= CMD_CALLER_OWNS_STORE;
@@ -414,6 +472,9 @@ int auth_arguments(struct request *r)
 		      ? fail_outdated(r)
 		      : check_owner(r);
 
+	if (request_checks_modes(r) && !a->path.len &&
+	    (a->common.at || a->common.ino) && !r->client.is_trusted)
+		r->client.caller.flags |= CMD_CALLER_HAS_OPEN;
 	/* A relative target is checked once it has been resolved, and the state
 	 * machine checks the paths of every command again. */
 	if (err || !a->target || a->common.at ||

@@ -26,4 +26,8 @@ int auth_recheck_key(struct request *r, struct store_txn *t,
 bool auth_allows_address(
     const struct conf *conf, const uint8_t address[NET_LEN]);
 
+/* Get the present owner, group and mode of the socket. Returns false unless the
+ * client has come through it without an API key. */
+bool auth_describe_socket(const struct request *r, struct tally_attr *out);
+
 #endif

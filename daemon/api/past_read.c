@@ -97,7 +97,8 @@ static bool lists_path(struct request *r, struct tally_bytes path)
 		       ? tally_bytes_eq(dir, r->args.path)
 		       : tally_bytes_starts(path, r->args.path)) &&
 	       tally_bytes_starts(path, r->client.caller.prefix) &&
-	       !request_access(r, dir, QUERY_READ);
+	       !query_access_listed(r->view.txn, &r->view.scope,
+		   &r->client.caller, path, r->args.path.len);
 }
 
 static void put_gap(struct tally_buf *out, struct tally_bytes path)

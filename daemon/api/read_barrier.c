@@ -156,7 +156,9 @@ static int resolve_target(struct request *r, uint8_t buf[TALLY_PATH_MAX])
 	dir = tally_bytes(v->path.p, tally_path_parent(v->path));
 	if (err || !a->parent || !dir.len)
 		return err;
-	err = query_stat(v->txn, &v->scope, dir, &attr);
+	err = request_access(r, v->path, 0);
+	if (!err)
+		err = query_stat(v->txn, &v->scope, dir, &attr);
 	if (err == TALLY_ENOTFOUND || (!err && attr.ino != a->parent))
 		return TALLY_ESTALE;
 	return err;

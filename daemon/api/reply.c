@@ -5,8 +5,10 @@
 #include "daemon/api/reply.h"
 
 #include <inttypes.h>
+#include <sys/stat.h>
 
 #include "daemon/api/audit.h"
+#include "daemon/api/auth.h"
 #include "daemon/api/bad_record.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
@@ -93,8 +95,25 @@ int reply_ok(struct request *r)
 	return reply_json(r);
 }
 
-int reply_attr(struct request *r, const struct tally_attr *attr)
+/* A mount's kernel must let those write who may connect to the socket. It is
+ * not shown a sticky bit, with which fs.protected_regular would deny even root
+ * the files of other owners. */
+static void show_common(const struct request *r, struct tally_attr *top)
 {
+	struct tally_attr socket;
+
+	if (r->args.common.point || !auth_describe_socket(r, &socket))
+		return;
+	top->mode |= socket.mode & (S_IWGRP | S_IWOTH);
+	top->gid = socket.gid;
+}
+
+int reply_attr(struct request *r, const struct tally_attr *stored)
+{
+	struct tally_attr shown = *stored, *attr = &shown;
+
+	if (attr->flags & TALLY_ATTR_COMMON)
+		show_common(r, attr);
 	reply_entry_headers(r, attr);
 	if (!r->headers.accepts_raw) {
 		tally_attr_json(attr, reply_begin(r));
@@ -152,6 +171,12 @@ static void count_refusal(int err)
 void reply_error(struct request *r, int err)
 {
 	err = bad_record_explain(r, err);
+	if (err == TALLY_EACCES && !*r->msg.text && request_checks_modes(r))
+		(void)request_fail(r, err,
+		    "permission denied to user %" PRIu32
+		    " by the mode of the entry or of a directory above it; see "
+		    "`tally ls -l`",
+		    r->client.caller.uid);
 	if (err == TALLY_EAUTH || err == TALLY_EPERM || err == TALLY_EACCES)
 		audit_refusal(r, err);
 	request_count(r);

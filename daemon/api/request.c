@@ -232,6 +232,15 @@ int request_access(
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+int request_access_prefix(struct request *r, struct tally_bytes prefix)
+{
+	const bool is_whole = !prefix.len || prefix.p[prefix.len - 1] == '/';
+
+	return request_access(r,
+	    tally_bytes(prefix.p, tally_path_parent(prefix)),
+	    is_whole ? QUERY_READ : QUERY_SEARCH);
+}
+
 int request_stat(struct request *r, struct tally_attr *out)
 {
 	const uint64_t ino = r->args.common.ino;

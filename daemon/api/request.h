@@ -65,6 +65,11 @@ struct client {
 	uint64_t data_rate; /* limits of its tenant per second; 0 = none */
 	uint64_t event_rate;
 
+	/* The verified local user: the socket's peer, or the user that root or
+	 * the daemon's user acts for. A client on TCP has none. */
+	bool has_user;
+	uint32_t user;
+
 	/* Credentials for permission checks, and the API key's prefix. */
 	struct cmd_caller caller;
 	bool names_caller; /* X-Tally-Caller names another user ... */
@@ -178,6 +183,10 @@ int request_set_view(struct request *r, struct store_txn *t) TALLY_MUST_CHECK;
  * passes. Returns 0, TALLY_EACCES or a store error. */
 int request_access(const struct request *r, struct tally_bytes path,
     unsigned want) TALLY_MUST_CHECK;
+/* Check that the caller may list the directory in which a prefix ends or, if
+ * the prefix goes on to spell out part of a name, search it. */
+int request_access_prefix(
+    struct request *r, struct tally_bytes prefix) TALLY_MUST_CHECK;
 /* Get the attributes of r->view.path, honoring the `ino` argument. */
 int request_stat(struct request *r, struct tally_attr *out) TALLY_MUST_CHECK;
 
@@ -196,6 +205,11 @@ static inline bool request_sees_tenants(const struct request *r)
 	const struct client *c = &r->client;
 
 	return !c->has_key || (!c->is_confined && c->role == CONF_ROLE_ADMIN);
+}
+
+static inline bool request_checks_modes(const struct request *r)
+{
+	return r->client.caller.flags & CMD_CALLER_CHECK_MODES;
 }
 
 static inline bool request_is_cluster_admin(const struct request *r)

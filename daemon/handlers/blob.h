@@ -6,6 +6,7 @@
 #ifndef TALLY_DAEMON_HANDLERS_BLOB_H
 #define TALLY_DAEMON_HANDLERS_BLOB_H
 
+#include "daemon/handlers/chunk_grant.h"
 #include "daemon/handlers/handlers.h"
 
 /* Embedded in an upload or download, which lives in the request's arena. */

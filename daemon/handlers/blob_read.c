@@ -188,7 +188,9 @@ int handle_blob_chunk_get(
 	if (!blob_unhex(tally_bytes_str(a->hash), hash))
 		return request_fail(r, TALLY_EINVAL,
 		    "\"hash\" must be %d hexadecimal digits", BLOB_HEX_LEN);
-	err = transfer_checks_chunks(r) ? check_chunk(r, hash) : 0;
+	err = chunk_grant_check(r, tally_bytes(hash, BLOB_HASH_LEN));
+	if (!err && transfer_checks_chunks(r))
+		err = check_chunk(r, hash);
 	/* Only a miss needs a quorum: the tenant may just have stored it. */
 	if (err == TALLY_ENOTFOUND)
 		return r->view.barrier ? transfer_fail_missing(r)

@@ -153,6 +153,7 @@ static int finish_chunk(struct upload *u)
 
 	if (!u->size)
 		return request_fail(r, TALLY_EINVAL, "the chunk is empty");
+	chunk_grant(r, u->hash);
 	json_hex(reply_begin(r), "hash", tally_bytes(u->hash, BLOB_HASH_LEN));
 	return transfer_end(&u->transfer, reply_json(r));
 }
@@ -426,7 +427,9 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 	if (!has_target && entry_argument(r, a))
 		return request_reject(
 		    r, entry_argument(r, a), "\"key\" or \"at\"");
-	err = upload_begin(r, a->ttl, &u);
+	err = chunk_grant_check(r, a->hashes);
+	if (!err)
+		err = upload_begin(r, a->ttl, &u);
 	if (err)
 		return err;
 	/* This is a write to an open file, which keeps its TTL as in fs/write.

@@ -365,12 +365,11 @@ static const char *backup_name(struct request *r, const char *id)
 
 int handle_backup_diff(struct request *r, const struct backup_diff_args *a)
 {
-	static const struct cmd_caller root = {0};
 	struct diff *d = diff_new(r, a->limit);
 	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
 
 	d->is_of_backups = true;
-	d->compare.caller = &root;
+	d->compare.caller = &r->client.caller;
 	d->old.name = backup_name(r, a->old);
 	d->new.name = backup_name(r, a->new);
 	d->space = a->blobs ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;

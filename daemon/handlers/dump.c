@@ -310,6 +310,22 @@ static int open_state(struct dump *d, uint64_t *out_revision)
 				   : err;
 }
 
+/* Whether the dump fails must not depend on names that the caller cannot list.
+ * The directories below this one are checked before their entries. */
+static int check_listable(const struct dump *d)
+{
+	const struct cmd_caller *caller = &d->transfer.request->client.caller;
+	const struct tally_bytes dir = {
+	    d->prefix.p, tally_path_parent(d->prefix)};
+	struct query_scope s = d->scope;
+	int err = query_access(d->txn, &s, caller, dir, QUERY_READ);
+
+	s.space = TALLY_SPACE_BLOBS;
+	if ((!err || err == TALLY_ENOTFOUND) && d->includes_blobs)
+		err = query_access(d->txn, &s, caller, dir, QUERY_READ);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 int handle_dump(struct request *r, const struct dump_args *a)
 {
 	struct dumps *s = host_state(r->host, &dump_service);
@@ -334,6 +350,8 @@ int handle_dump(struct request *r, const struct dump_args *a)
 	if (!r->client.is_confined)
 		blob_hold(r->host->parts.blob, true);
 	err = open_state(d, &revision);
+	if (!err)
+		err = check_listable(d);
 	if (err)
 		return transfer_end(t, err);
 	t->is_sending = true;

@@ -240,8 +240,10 @@ int handle_fs_topic(struct request *r, const struct fs_topic_args *a)
 	struct byte_walk w = {
 	    .out = &r->out, .left = MIN(a->size, RAW_BYTES_MAX)};
 	struct query_topic topic;
-	int err = event_find_topic(r, 0, &topic);
+	int err = a->size ? request_access(r, a->path, QUERY_READ) : 0;
 
+	if (!err)
+		err = event_find_topic(r, 0, &topic);
 	if (err)
 		return err;
 	w.position = MAX(a->offset, topic.begin);

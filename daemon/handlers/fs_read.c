@@ -5,6 +5,7 @@
 #include "daemon/handlers/handlers.h"
 
 #include "daemon/api/past_read.h"
+#include "daemon/handlers/chunk_grant.h"
 
 enum {
 	LIST_MAX = 4096,            /* entries in a page */
@@ -37,6 +38,8 @@ int handle_fs_read(struct request *r, const struct fs_read_args *a)
 	if (!err)
 		err =
 		    query_entry(r->view.txn, &r->view.scope, r->view.path, &e);
+	if (!err && e.is_blob)
+		err = chunk_grant_list(r, e.value);
 	if (err)
 		return err;
 	reply_entry_headers(r, &attr);
@@ -61,6 +64,7 @@ struct listing {
 	uint64_t values_max;
 	uint64_t left;
 	struct tally_bytes name_prefix; /* other names are omitted */
+	bool hides_attributes;          /* the directory is not searchable */
 	bool has_entries;
 	bool has_more;
 };
@@ -94,9 +98,13 @@ static int on_child(
 	struct listing *l = arg;
 	struct tally_buf *out = &l->request->out;
 	struct json_writer *w = &l->request->json;
+	const struct tally_attr type = {
+	    .kind = attr->kind, .ino = attr->ino, .nlink = 1};
 	struct entry e = {0};
 	int err;
 
+	if (l->hides_attributes)
+		attr = &type;
 	if (!tally_bytes_starts(name, l->name_prefix))
 		return tally_bytes_cmp(name, l->name_prefix) < 0 ? 0
 								 : TALLY_EINTR;
@@ -170,6 +178,7 @@ int handle_fs_list(struct request *r, const struct fs_list_args *a)
 	struct tally_attr attr;
 	int err = request_stat(r, &attr);
 
+	l.hides_attributes = request_access(r, v->path, QUERY_SEARCH) != 0;
 	if (!r->headers.accepts_raw)
 		json_array(reply_begin(r), "entries");
 	if (!err && v->path.len < r->client.caller.prefix.len)

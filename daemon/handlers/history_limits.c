@@ -24,15 +24,11 @@ enum {
 static bool may_see(struct request *r, struct tally_bytes path)
 {
 	const struct tally_bytes prefix = r->client.caller.prefix;
-	int err;
 
 	if (!tally_bytes_starts(path, prefix))
 		return !path.len || tally_path_under(prefix, path);
-	err = path.len ? request_access(r,
-			     tally_bytes(path.p, tally_path_parent(path)),
-			     QUERY_READ)
-		       : 0;
-	return !err;
+	return !query_access_listed(
+	    r->view.txn, &r->view.scope, &r->client.caller, path, 0);
 }
 
 static void put_gaps(struct request *r, const struct history_window *w)

@@ -5,6 +5,7 @@
 #include "daemon/handlers/blob.h"
 
 #include <inttypes.h>
+#include <sys/stat.h>
 
 #include "wire/dump.h"
 
@@ -44,6 +45,8 @@ static int put_chunk_list(struct request *r, struct load *l,
 		    "\"chunks\" must have one %d-byte hash for each 4 MiB of "
 		    "\"size\"",
 		    BLOB_HASH_LEN);
+	if (chunk_grant_check(r, record->chunks))
+		return TALLY_EACCES;
 	*list = (struct blob_list){.size = record->size,
 	    .n = (uint32_t)blob_chunks(record->size),
 	    .hashes = arena_copy(&r->arena, record->chunks).p};
@@ -60,6 +63,8 @@ static int add_creation(struct request *r, struct load *l,
 
 	tally_buf_init(&list, CMD_ENTRY_MAX);
 	cmd.value = record->value;
+	if (record->xattrs.len) /* add_attributes needs this, and corrects it */
+		cmd.mode |= S_IWUSR;
 	if (record->kind == TALLY_KIND_FILE) {
 		cmd.type = CMD_SET;
 		cmd.ttl_ms = record->ttl_ms;

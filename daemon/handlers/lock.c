@@ -321,8 +321,8 @@ static int on_listed_lock(
 	int err = find_locked_file(r, ino, buf, &path, &space);
 
 	if (!err && space)
-		err = request_access(r,
-		    tally_bytes(path.p, tally_path_parent(path)), QUERY_READ);
+		err = query_access_listed(r->view.txn, &r->view.scope,
+		    &r->client.caller, path, r->args.path.len);
 	if (err || !tally_bytes_starts(path, r->args.path) ||
 	    !tally_bytes_starts(path, r->client.caller.prefix))
 		return err == TALLY_EACCES ? 0 : err;
@@ -378,6 +378,9 @@ static int test_range(struct request *r, const struct fs_lock_args *a)
 		err = check_addressing(r);
 	if (!err && (a->has_path || r->args.common.at))
 		err = request_stat(r, &attr);
+	if (!err)
+		err = query_access_ino(r->view.txn, &r->view.scope,
+		    &r->client.caller, attr.ino, QUERY_READ | QUERY_WRITE);
 	if (err)
 		return err == TALLY_ENOTFOUND ? TALLY_ESTALE : err;
 	want = (struct lock_entry){.session = a->session,
@@ -549,7 +552,8 @@ int handle_lock_wait(struct request *r, const struct lock_wait_args *a)
 
 	if (err)
 		return err;
-	if (r->client.has_key &&
+	if ((r->client.has_key ||
+		(request_checks_modes(r) && !r->client.is_trusted)) &&
 	    (query_session(r->view.txn, a->session, &session) ||
 		session.tenant != r->view.scope.tenant ||
 		session.uid != session_uid(r)))

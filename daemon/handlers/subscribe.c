@@ -216,11 +216,20 @@ static int reply_disconnected(struct request *r, uint64_t n)
 	return reply_json(r);
 }
 
+static int refuse_user(struct request *r)
+{
+	return request_fail(r, TALLY_EPERM,
+	    "an ordinary user may not disconnect other users' subscriptions; "
+	    "run this as root");
+}
+
 int handle_disconnect_local(struct request *r)
 {
 	struct subscriptions *all = host_state(r->host, &subscribe_service);
 	uint64_t n = 0;
 
+	if (request_checks_modes(r))
+		return refuse_user(r);
 	for (unsigned b = 0; b < BUCKETS; b++) {
 		list_each_safe(i, next, &all->buckets[b])
 		{
@@ -247,7 +256,8 @@ static int on_disconnected(struct request *r, const struct cmd_result *result)
 int handle_disconnect_all(struct request *r)
 {
 	struct cmd cmd = {.type = CMD_LIMITS, .flags = CMD_F_REMOVE};
-	int err = request_open_view(r, 0);
+	int err =
+	    request_checks_modes(r) ? refuse_user(r) : request_open_view(r, 0);
 
 	r->context = arena_alloc(&r->arena, sizeof(uint64_t));
 	if (!err)

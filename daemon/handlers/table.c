@@ -4,6 +4,7 @@
 
 #include "daemon/handlers/handlers.h"
 
+#include "daemon/handlers/chunk_grant.h"
 #include "daemon/recovery/backups.h"
 #include "daemon/service/key_use.h"
 #include "daemon/service/lease_expiry.h"
@@ -43,6 +44,7 @@ static const struct service *const services[] = {
     &lock_wait_service,
     &upload_service,
     &download_service,
+    &chunk_grant_service,
     &dump_service,
     &load_service,
     &location_service,

@@ -45,6 +45,7 @@ int handle_get(struct request *r, const struct get_args *a)
 
 struct iteration {
 	struct request *request;
+	size_t prefix_len;
 	bool with_values;
 	bool has_entries;
 	uint64_t skip;
@@ -58,11 +59,11 @@ static int on_entry(struct tally_bytes path, const struct entry *e, void *arg)
 	struct json_writer *out = &r->json;
 	const struct view *v = &r->view;
 	struct entry whole;
-	int err = request_access(
-	    r, tally_bytes(path.p, tally_path_parent(path)), QUERY_READ);
+	int err = query_access_listed(
+	    v->txn, &v->scope, &r->client.caller, path, it->prefix_len);
 
-	if (!err)
-		err = request_access(r, path, it->with_values ? QUERY_READ : 0);
+	if (!err && it->with_values)
+		err = request_access(r, path, QUERY_READ);
 	if (err)
 		return err == TALLY_EACCES ? 0 : err;
 	if (it->skip) {
@@ -112,7 +113,10 @@ int handle_iterate(struct request *r, const struct iterate_args *a)
 		    ITERATE_SKIP_MAX);
 	r->view.scope.omits_values = r->view.scope.past != NULL;
 	json_array(reply_begin(r), "data");
+	it.prefix_len = prefix.len;
 	err = request_check_prefix(r, prefix);
+	if (!err)
+		err = request_access_prefix(r, prefix);
 	if (!err)
 		err = query_prefix(r->view.txn, &r->view.scope, prefix,
 		    a->after, on_entry, &it);

@@ -49,7 +49,8 @@ static bool in_scope(const struct view *v, const struct fsm_change *c)
 	       c->tenant == v->scope.tenant;
 }
 
-/* --- File modes. The feed does not record them, so current modes apply. */
+/* --- File modes. The feed does not record them, so current modes apply. A name
+ * that no longer exists must also have been visible at the time. */
 
 struct removal_scan {
 	const struct view *view;
@@ -87,6 +88,27 @@ static bool was_displaced(
 	return query_changes(v->txn, revision, &oldest, on_later_change, &s);
 }
 
+/* Check in the history that the caller could list path before and after the
+ * revision. Returns TALLY_ERANGE if the history does not have that. */
+static int check_past_modes(
+    const struct watch *w, struct tally_bytes path, uint64_t revision)
+{
+	const struct request *r = w->stream.request;
+	struct query_scope then = r->view.scope;
+	struct history_view past;
+	int err = 0;
+
+	then.past = &past;
+	for (uint64_t at = revision - 1; !err && at <= revision; at++) {
+		err = history_view_open(r->view.txn, then.tenant, at, &past);
+		if (!err)
+			err = query_access_listed(r->view.txn, &then,
+			    &r->client.caller, path, w->prefix.len);
+		history_view_close(&past);
+	}
+	return err;
+}
+
 /* The caller must be able to reach the entry, to list every directory whose
  * names the prefix does not already spell out, and to read it if it is a file.
  */
@@ -97,7 +119,7 @@ static bool modes_allow(
 	const struct cmd_caller *caller = &r->client.caller;
 	const struct view *v = &r->view;
 	struct tally_bytes rest = path, dir = {path.p, 0};
-	bool is_displaced = false;
+	bool is_displaced = false, has_changed = false;
 	struct tally_attr attr;
 	int err = query_stat(v->txn, &v->scope, dir, &attr);
 
@@ -106,6 +128,7 @@ static bool modes_allow(
 
 		is_displaced |= dir.len && attr.create_revision > revision &&
 				!(attr.flags & TALLY_ATTR_IMPLICIT);
+		has_changed |= attr.revision > revision;
 		dir.len = (size_t)(name.p - path.p) + name.len;
 		err = query_check_mode(caller, &attr,
 		    QUERY_SEARCH | (dir.len > w->prefix.len ? QUERY_READ : 0));
@@ -116,8 +139,13 @@ static bool modes_allow(
 		err = query_check_mode(caller, &attr, QUERY_READ);
 	if (err && err != TALLY_ENOTFOUND)
 		return false;
-	return !(
-	    (is_displaced || rest.len) && was_displaced(v, path, revision));
+	is_displaced |= rest.len > 0;
+	if (!is_displaced && !(err && has_changed))
+		return true;
+	err = check_past_modes(w, path, revision);
+	if (err != TALLY_ERANGE)
+		return !err;
+	return !is_displaced || !was_displaced(v, path, revision);
 }
 
 static bool may_see(
@@ -449,6 +477,14 @@ int handle_watch(struct request *r, const struct watch_args *a)
 	int err = a->prefix.len > TALLY_PATH_MAX ? TALLY_ENAMETOOLONG
 						 : check_start(r, from);
 
+	/* A mount would serve stale data, since it would miss some changes. */
+	if (!err && a->early && r->headers.accepts_raw &&
+	    request_checks_modes(r))
+		err = request_fail(r, TALLY_ENOTSUP,
+		    "an ordinary user's mount cannot cache, because file modes "
+		    "may hide changes from it");
+	if (!err)
+		err = request_access_prefix(r, a->prefix);
 	if (err)
 		return err;
 	w->includes_ancestors = a->prefix.len < caller->prefix.len;

@@ -159,8 +159,9 @@ struct tally_bytes http_req_header_last(
 bool http_req_field(const struct http_req *req, unsigned nth,
     struct tally_bytes *out_name, struct tally_bytes *out_value);
 /* Store up to max supplementary groups of a client on the Unix socket and
- * return their number; 0 if there are more, or for other clients. */
-size_t http_req_peer_groups(const struct http_req *req, gid_t *out, size_t max);
+ * return their number; -1 if there are more, or for other clients. */
+ssize_t http_req_peer_groups(
+    const struct http_req *req, gid_t *out, size_t max);
 /* A request id, counted from a random start. */
 uint64_t http_req_number(const struct http_req *req);
 struct tally_bytes http_req_body(const struct http_req *req);

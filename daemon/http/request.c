@@ -240,14 +240,14 @@ bool http_req_field(const struct http_req *req, unsigned nth,
 	return true;
 }
 
-size_t http_req_peer_groups(const struct http_req *req, gid_t *out, size_t max)
+ssize_t http_req_peer_groups(const struct http_req *req, gid_t *out, size_t max)
 {
 	socklen_t len = (socklen_t)(max * sizeof(*out));
 
 	if (!req->conn || !req->peer.is_unix ||
 	    getsockopt(req->conn->fd, SOL_SOCKET, SO_PEERGROUPS, out, &len))
-		return 0;
-	return len / sizeof(*out);
+		return -1;
+	return (ssize_t)(len / sizeof(*out));
 }
 
 uint64_t http_req_number(const struct http_req *req)

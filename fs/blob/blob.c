@@ -760,7 +760,7 @@ static int read_base(struct caller *c, struct handle *h, uint64_t offset,
 	return err;
 }
 
-static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
+static int read_once(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
 	struct inode *n = h->inode;
@@ -778,6 +778,22 @@ static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
 		inode_end_io(n);
 	}
 	return err || uses_draft ? err : read_base(c, h, offset, len, out);
+}
+
+/* A restarted node lets an ordinary user's mount read chunks only after it has
+ * read their list again. */
+static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
+    uint64_t offset, size_t len, struct file_data *out)
+{
+	struct shared_buf *list = NULL;
+	int err = read_once(fs, c, h, offset, len, out);
+
+	if (err != TALLY_EACCES)
+		return err;
+	err = entry_read(fs, c, h->inode, NULL, false, &list);
+	shared_buf_unref(list);
+	tally_buf_reset(&out->buf);
+	return err ? err : read_once(fs, c, h, offset, len, out);
 }
 
 /* --- opening and closing */

@@ -51,6 +51,10 @@ void attr_to_stat(
 	    .st_blocks = ((off_t)attr->size + 511) / 512,
 	    /* opendir(3) allocates a buffer of this size. */
 	    .st_blksize = attr->kind == TALLY_KIND_DIR ? 65536 : FS_IO_BLOCK};
+	/* That right belongs to the socket's group only. */
+	if (attr->flags & TALLY_ATTR_COMMON && out->st_gid != attr->gid &&
+	    !(attr->mode & S_IWOTH))
+		out->st_mode &= ~(mode_t)S_IWGRP;
 	fs_set_time(&out->st_mtim, attr->mtime_ns);
 	fs_set_time(&out->st_ctim, attr->ctime_ns);
 	fs_set_time(

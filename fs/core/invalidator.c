@@ -263,6 +263,13 @@ static void *invalidator_main(void *arg)
 		if (remote_is_stopping(fs->remote))
 			return NULL;
 		invalidator_disconnect(f, err);
+		if (err == TALLY_ENOTSUP) {
+			tally_log(TALLY_LOG_INFO,
+			    "the change feed is restricted for this user; "
+			    "caching disabled",
+			    F_END);
+			return NULL;
+		}
 		remote_pause(fs->remote,
 		    tally_backoff_next(&f->backoff, tally_clock_mono_ns()));
 	}

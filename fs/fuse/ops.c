@@ -9,6 +9,7 @@
 
 #include "base/log.h"
 #include "fs/blob/blob.h"
+#include "fs/core/attr_cache.h"
 #include "fs/core/invalidator.h"
 #include "fs/kv/directory.h"
 #include "fs/kv/entry.h"
@@ -167,6 +168,31 @@ int ops_check_writer(struct ops_call *o, const struct inode *n)
 	return needs_role_check(o, n)
 		   ? remote_check_writer(o->fs->remote, &o->c)
 		   : 0;
+}
+
+int ops_check_top(struct ops_call *o, struct inode *n, const char *name)
+{
+	const struct fs_show *show = &o->fs->show;
+	struct tally_attr attr;
+	struct inode *child;
+	int err = 0;
+
+	if (!n->row || o->c.uid == 0 ||
+	    (show->set_uid && o->c.uid == show->uid))
+		return 0;
+	attr_cache_last(n, &attr);
+	if (!(attr.flags & TALLY_ATTR_COMMON) || o->c.uid == attr.uid)
+		return 0;
+	o->c.identity = CALLER_USER;
+	ops_load_groups(o);
+	/* The daemon has not yet seen a file that is still being created. */
+	child = name ? inode_child(o->fs->inodes, n, name) : NULL;
+	if (child && child->is_pending) {
+		attr_cache_last(child, &attr);
+		err = attr.uid == o->c.uid ? 0 : TALLY_EPERM;
+	}
+	inode_put(o->fs->inodes, child);
+	return err;
 }
 
 int ops_fence(struct ops_call *o, const struct handle *h)

@@ -218,6 +218,8 @@ static void remove_name(
 	if (!err)
 		err = ops_fence(&o, NULL);
 	if (!err)
+		err = ops_check_top(&o, dir, name);
+	if (!err)
 		err = dir->ops->remove(o.fs, &o.c, dir, name, is_dir);
 	finish(&o, is_dir ? "rmdir" : "unlink", name, ops_check_dirs(&o, err));
 }
@@ -243,6 +245,10 @@ static int do_rename(struct ops_call *o, const struct inode_rename *r)
 		return TALLY_EXDEV;
 	if (!r->from_dir->ops->rename)
 		return TALLY_EPERM;
+	if (!err)
+		err = ops_check_top(o, r->from_dir, r->from);
+	if (!err)
+		err = ops_check_top(o, r->to_dir, r->to);
 	return err ? err : r->from_dir->ops->rename(o->fs, &o->c, r);
 }
 
@@ -384,6 +390,8 @@ static int do_setattr(struct ops_call *o, struct inode *n, void *arg)
 
 	if (err && suits_writer(n, rq))
 		err = ops_authorize(o, n, W_OK);
+	if (!err)
+		err = ops_check_top(o, n, NULL);
 	if (err || !n->ops->setattr)
 		return err ? err : TALLY_EPERM;
 	return n->ops->setattr(o->fs, &o->c, n, &rq->changes);
@@ -510,8 +518,10 @@ static void ops_listxattr(fuse_req_t req, fuse_ino_t id, size_t size)
 static int do_setxattr(struct ops_call *o, struct inode *n, void *arg)
 {
 	const struct remote_setxattr *x = arg;
-	const int err = ops_authorize(o, n, W_OK);
+	int err = ops_authorize(o, n, W_OK);
 
+	if (!err)
+		err = ops_check_top(o, n, NULL);
 	if (err)
 		return err;
 	/* Expiry removes the name, and the kernel has checked only the file. */

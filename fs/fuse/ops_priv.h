@@ -45,6 +45,11 @@ int ops_check_reader(
  * or for buffered writes, which share one commit. */
 int ops_check_writer(
     struct ops_call *o, const struct inode *n) TALLY_MUST_CHECK;
+/* Before a change to n or to a name in it, have the daemon check the modes if n
+ * is a common top directory, whose rules the kernel does not know. name is to
+ * be removed or replaced, and may be NULL. */
+int ops_check_top(
+    struct ops_call *o, struct inode *n, const char *name) TALLY_MUST_CHECK;
 /* Set the fence for a change, made through h unless that is NULL. */
 int ops_fence(struct ops_call *o, const struct handle *h) TALLY_MUST_CHECK;
 

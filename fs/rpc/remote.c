@@ -723,7 +723,8 @@ int remote_check_reader(struct remote *r, struct caller *c)
 	remote_answer_init(&a);
 	err = remote_run(r, &user, &call, &a);
 	tally_response_fini(&a);
-	if (err) {
+	/* An ordinary user's mount may not name others. It reads as itself. */
+	if (err && (err != TALLY_EPERM || remote_has_key(r))) {
 		c->msg = user.msg;
 		return err;
 	}

@@ -13,6 +13,8 @@
 #include "fs/util/line.h"
 #include "fs/virtual/virtual.h"
 
+enum { TOP_ATTR_MS = 1000 };
+
 struct topic_file {
 	uint64_t base; /* position of offset 0; protected by inode.lock */
 	pthread_mutex_t lock; /* protects the rest; held while publishing */
@@ -42,6 +44,29 @@ static int fetch(struct fs *fs, struct caller *c, const char *name,
 }
 
 /* --- the directory */
+
+/* The daemon decides who may create topics. Like the other top directories,
+ * this one never waits for it. */
+static int dir_getattr(
+    struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
+{
+	struct caller quick = *c;
+	struct remote_at at = address(&quick, "");
+	struct tally_attr attr;
+	int err = virtual_getattr(fs, c, n, out);
+	struct stat st;
+
+	quick.only_looks = true;
+	out->attr_ms = 0;
+	if (err || !remote_is_up(fs->remote) ||
+	    remote_stat(fs->remote, &quick, &at, &attr))
+		return err;
+	attr_to_stat(fs, &attr, &st);
+	out->st.st_mode = st.st_mode;
+	out->st.st_gid = st.st_gid;
+	out->attr_ms = TOP_ATTR_MS;
+	return 0;
+}
 
 static int dir_lookup(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, struct inode **out)
@@ -90,10 +115,15 @@ static int dir_remove(struct fs *fs, struct caller *c, struct inode *dir,
 {
 	struct remote_at at = address(c, name);
 	struct tally_attr unused;
-	int err = is_dir ? TALLY_EPERM
-			 : remote_remove(fs->remote, c, &at, false, &unused);
-	struct inode *n = err ? NULL : inode_child(fs->inodes, dir, name);
+	struct inode *n;
+	int err;
 
+	/* Only the daemon knows that users may remove just their own topics. */
+	if (c->uid != (fs->show.set_uid ? fs->show.uid : fs->uid))
+		c->identity = CALLER_USER;
+	err = is_dir ? TALLY_EPERM
+		     : remote_remove(fs->remote, c, &at, false, &unused);
+	n = err ? NULL : inode_child(fs->inodes, dir, name);
 	if (n)
 		inode_retire(fs->inodes, n);
 	inode_put(fs->inodes, n);
@@ -101,7 +131,7 @@ static int dir_remove(struct fs *fs, struct caller *c, struct inode *dir,
 }
 
 const struct inode_ops topic_dir_ops = {
-    .getattr = virtual_getattr,
+    .getattr = dir_getattr,
     .open = dir_open,
     .lookup = dir_lookup,
     .list = dir_list,

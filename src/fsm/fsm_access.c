@@ -1,11 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Permission checks, following path_resolution(7) and inode(7). Writes are
- * checked when they are applied, so no chmod or rename can come in between. */
+ * checked when they are applied, so no chmod or rename can come in between.
+ *
+ * A topic is stored as a directory, but is a file for all of these rules. A
+ * TALLY_ATTR_COMMON directory is like a sticky one that is writable for the
+ * callers with CMD_CALLER_SHARES_TOP. */
 #include <config.h>
 
 #include <sodium.h>
 #include <sys/stat.h>
 
+#include "base/clock.h"
 #include "fsm/fsm_priv.h"
 #include "fsm/query.h"
 #include "wire/api_key.h"
@@ -15,6 +20,8 @@ int query_check_mode(
 {
 	unsigned granted = a->mode;
 
+	if (a->uid == caller->uid && caller->flags & CMD_CALLER_HAS_OPEN)
+		return 0;
 	if (a->uid == caller->uid)
 		granted >>= 6;
 	else if (cmd_caller_in_group(caller, a->gid))
@@ -181,6 +188,13 @@ int query_access(struct store_txn *t, const struct query_scope *s,
 		return 0;
 	if (s->past)
 		return access_past(t, s, caller, path, want);
+	/* The blocks below a topic are its contents. */
+	if (s->space == TALLY_SPACE_EVENTS && tally_path_parent(path)) {
+		struct tally_bytes rest = path;
+
+		path = tally_bytes_cut(&rest, '/');
+		want = QUERY_READ;
+	}
 	err = access_lookup(t, s, caller, path, &l);
 	if (err)
 		return err;
@@ -188,16 +202,68 @@ int query_access(struct store_txn *t, const struct query_scope *s,
 			: TALLY_ENOTFOUND;
 }
 
+int query_access_listed(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path, size_t named)
+{
+	int err = 0;
+
+	if (!(caller->flags & CMD_CALLER_CHECK_MODES))
+		return 0;
+	while (path.len && (!err || err == TALLY_ENOTFOUND)) {
+		const bool is_named = path.len <= named;
+
+		path.len = tally_path_parent(path);
+		err = query_access(
+		    t, s, caller, path, is_named ? QUERY_SEARCH : QUERY_READ);
+		if (is_named) /* that has covered the directories above */
+			break;
+	}
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+int query_access_ino(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, uint64_t ino, unsigned want)
+{
+	struct tally_bytes names = {NULL, 0}, key;
+	struct query_scope in = *s;
+	int err = caller->flags & CMD_CALLER_CHECK_MODES
+		      ? query_names(t, ino, &names)
+		      : 0;
+
+	if (err || !names.len)
+		return err;
+	if (get_be32(names.p + 1) != s->tenant)
+		return TALLY_EACCES;
+	in.space = (enum tally_space)names.p[0];
+	while (entry_names_take(&names, &key)) {
+		for (unsigned one = QUERY_WRITE; one <= QUERY_READ; one <<= 1) {
+			err = want & one ? query_access(t, &in, caller,
+					       entry_key_path(key), one)
+					 : TALLY_EACCES;
+			if (err != TALLY_EACCES)
+				return err;
+		}
+	}
+	return TALLY_EACCES;
+}
+
+static bool is_sticky(const struct tally_attr *dir)
+{
+	return dir->mode & S_ISVTX || dir->flags & TALLY_ATTR_COMMON;
+}
+
 /* Check that the caller may add, remove or replace the name. */
 static int access_check_name(
     const struct cmd_caller *caller, const struct lookup *l)
 {
-	int err;
+	int err = 0;
 
 	if (l->dir.kind != TALLY_KIND_DIR)
 		return TALLY_ENOTDIR;
-	err = query_check_mode(caller, &l->dir, QUERY_WRITE);
-	if (!err && l->exists && (l->dir.mode & S_ISVTX) &&
+	if (!(l->dir.flags & TALLY_ATTR_COMMON &&
+		caller->flags & CMD_CALLER_SHARES_TOP))
+		err = query_check_mode(caller, &l->dir, QUERY_WRITE);
+	if (!err && l->exists && is_sticky(&l->dir) &&
 	    l->dir.uid != caller->uid && l->entry.uid != caller->uid)
 		err = TALLY_EPERM;
 	return err;
@@ -220,6 +286,7 @@ static int access_check_rename(
     struct fsm_ctx *c, const struct cmd *op, const struct lookup *from)
 {
 	const struct query_scope s = fsm_query_scope(c);
+	const struct tally_bytes dir = {op->key.p, tally_path_parent(op->key)};
 	struct lookup to = {0};
 	int err = tally_path_check(op->key2);
 
@@ -227,7 +294,8 @@ static int access_check_rename(
 		err = access_lookup(c->txn, &s, &c->caller, op->key2, &to);
 	if (!err)
 		err = access_check_name(&c->caller, &to);
-	if (err || from->dir.ino == to.dir.ino)
+	if (err || tally_bytes_eq(dir,
+		       tally_bytes(op->key2.p, tally_path_parent(op->key2))))
 		return err;
 	/* A directory that changes its parent must be writable (rename(2)). */
 	if (from->entry.kind == TALLY_KIND_DIR)
@@ -260,12 +328,42 @@ static int access_check_link(
 	return access_check_name(&c->caller, &to);
 }
 
-static int access_check_setattr(const struct cmd_caller *caller,
-    const struct cmd *op, const struct tally_attr *a)
+/* The client's clock supplies "now", which is the only time that a user other
+ * than the owner may set (utimensat(2)). */
+static bool is_now(const struct fsm_ctx *c, int64_t time_ns)
 {
+	const int64_t margin_ns = (int64_t)60 * NS_PER_S;
+
+	return time_ns > c->file_time_ns - margin_ns &&
+	       time_ns < c->file_time_ns + margin_ns;
+}
+
+/* Report whether the right to write suffices for a SETATTR. Before a write, the
+ * kernel removes the set-ID bits in the writer's name. */
+static bool access_suits_writer(
+    const struct fsm_ctx *c, const struct cmd *op, const struct tally_attr *a)
+{
+	const uint32_t setid = a->mode & (S_ISUID | S_ISGID);
+
+	if (op->mask & CMD_M_MODE &&
+	    (!(c->caller.flags & CMD_CALLER_HAS_OPEN) || !setid ||
+		a->kind != TALLY_KIND_FILE || (op->mode | setid) != a->mode))
+		return false;
+	if (op->value.len == sizeof(uint64_t) &&
+	    !is_now(c, (int64_t)get_le64(op->value.p)))
+		return false;
+	return !(op->mask & (CMD_M_UID | CMD_M_GID)) &&
+	       !(a->flags & TALLY_ATTR_COMMON) &&
+	       (!(op->mask & CMD_M_MTIME) || is_now(c, op->mtime_ns));
+}
+
+static int access_check_setattr(
+    const struct fsm_ctx *c, const struct cmd *op, const struct tally_attr *a)
+{
+	const struct cmd_caller *caller = &c->caller;
 	const bool is_owner = a->uid == caller->uid;
 
-	if (!is_owner && (op->mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID)))
+	if (!is_owner && !access_suits_writer(c, op, a))
 		return TALLY_EPERM;
 	if ((op->mask & CMD_M_UID) && op->uid != a->uid)
 		return TALLY_EPERM;
@@ -289,6 +387,27 @@ static bool access_sets_expiry(const struct fsm_ctx *c, const struct cmd *op)
 	       (op->type == CMD_SET && !(op->flags & CMD_F_KEEP_TTL));
 }
 
+/* See "User extended attributes" in xattr(7). */
+static int access_check_xattr(
+    const struct cmd_caller *caller, const struct tally_attr *a)
+{
+	if (a->kind == TALLY_KIND_DIR)
+		return is_sticky(a) && a->uid != caller->uid ? TALLY_EPERM : 0;
+	return a->kind == TALLY_KIND_FILE ? 0 : TALLY_EPERM;
+}
+
+/* flock(2) needs any open file, and fcntl(2) one that suits the lock's type. */
+static int access_check_lock(
+    struct fsm_ctx *c, const struct cmd *op, uint64_t ino)
+{
+	const struct query_scope s = fsm_query_scope(c);
+	unsigned want = QUERY_READ | QUERY_WRITE;
+
+	if (op->flags & CMD_F_POSIX)
+		want = op->flags & CMD_F_SHARED ? QUERY_READ : QUERY_WRITE;
+	return query_access_ino(c->txn, &s, &c->caller, ino, want);
+}
+
 static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
 {
 	const struct query_scope s = fsm_query_scope(c);
@@ -303,6 +422,9 @@ static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
 		return creates && !(op->flags & CMD_F_MUST_EXIST)
 			   ? access_check_name(&c->caller, &l)
 			   : 0;
+	if (op->type == CMD_LOCK)
+		return access_check_lock(
+		    c, op, op->key.len ? l.entry.ino : op->ino);
 	/* MKDIR would otherwise take over an implicit directory. */
 	if ((op->type == CMD_MKDIR && !(op->flags & CMD_F_KEEP_DIR)) ||
 	    (creates && (op->flags & CMD_F_CREATE_ONLY)))
@@ -321,7 +443,9 @@ static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
 	if (!err && op->type == CMD_LINK)
 		err = access_check_link(c, op, &l.entry);
 	if (!err && op->type == CMD_SETATTR)
-		err = access_check_setattr(&c->caller, op, &l.entry);
+		err = access_check_setattr(c, op, &l.entry);
+	if (!err && op->type == CMD_SETXATTR)
+		err = access_check_xattr(&c->caller, &l.entry);
 	return err;
 }
 
@@ -399,6 +523,11 @@ int fsm_check_api_key(struct fsm_ctx *c)
 /* Callers with one of these flags do not have the privileges of root. */
 enum { RESTRICTED = CMD_CALLER_UNPRIVILEGED | CMD_CALLER_FOREIGN };
 
+static bool is_file(const struct fsm_ctx *c, const struct entry *e)
+{
+	return e->kind == TALLY_KIND_FILE || c->space == TALLY_SPACE_EVENTS;
+}
+
 int fsm_check_privilege(const struct fsm_ctx *c, const struct entry *e)
 {
 	static const struct cmd_caller nobody = {
@@ -410,7 +539,7 @@ int fsm_check_privilege(const struct fsm_ctx *c, const struct entry *e)
 		return 0;
 	if (tally_kind_is_device(e->kind))
 		return TALLY_EPERM;
-	if (e->kind != TALLY_KIND_FILE)
+	if (!is_file(c, e))
 		return 0;
 	if ((e->mode & S_ISUID) && e->uid != caller->uid)
 		return TALLY_EPERM;
@@ -421,6 +550,6 @@ int fsm_check_privilege(const struct fsm_ctx *c, const struct entry *e)
 
 void fsm_drop_setid(const struct fsm_ctx *c, struct entry *e)
 {
-	if ((c->caller.flags & RESTRICTED) && e->kind == TALLY_KIND_FILE)
+	if ((c->caller.flags & RESTRICTED) && is_file(c, e))
 		e->mode &= ~(uint32_t)(S_ISUID | S_ISGID);
 }

@@ -105,6 +105,26 @@ int fsm_op_mknod(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	return dir_create(c, op, &e, r);
 }
 
+/* Report whether a top directory that is TALLY_ATTR_COMMON remains so. */
+static bool dir_stays_common(const struct cmd *op)
+{
+	return !op->key.len &&
+	       !(op->mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID));
+}
+
+static int dir_store(struct fsm_ctx *c, const struct cmd *op,
+    const struct fsm_entry *cur, struct entry *e, enum fsm_change_kind kind,
+    struct cmd_result *r)
+{
+	int err = fsm_afford_entry(c, op->key, cur, e);
+
+	if (!err)
+		err = fsm_store(c, op->key, cur, e, kind, r);
+	if (!err && e->is_automatic)
+		r->attr.flags |= TALLY_ATTR_COMMON;
+	return err;
+}
+
 /* Load an entry into *e to change its attributes. An implicit directory becomes
  * explicit. */
 static int dir_load_any(struct fsm_ctx *c, const struct cmd *op,
@@ -118,7 +138,7 @@ static int dir_load_any(struct fsm_ctx *c, const struct cmd *op,
 		return err;
 	if (cur->exists) {
 		*e = cur->e;
-		e->is_automatic = false;
+		e->is_automatic &= dir_stays_common(op);
 		return fsm_check_old(op, cur);
 	}
 	if (!children)
@@ -134,6 +154,7 @@ static int dir_load_any(struct fsm_ctx *c, const struct cmd *op,
 	}
 	fsm_entry_init(c, &fresh, TALLY_KIND_DIR, e);
 	e->expires_at_ms = 0; /* in the cache, see fsm_expire_emptied */
+	e->is_automatic = dir_stays_common(op);
 	return 0;
 }
 
@@ -214,9 +235,7 @@ int fsm_op_setattr(
 	if (op->mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID))
 		err = fsm_check_privilege(c, &e);
 	if (!err)
-		err = fsm_afford_entry(c, op->key, &cur, &e);
-	if (!err)
-		err = fsm_store(c, op->key, &cur, &e, kind, r);
+		err = dir_store(c, op, &cur, &e, kind, r);
 out:
 	tally_buf_fini(&xattrs);
 	return err;
@@ -251,6 +270,5 @@ int fsm_op_setxattr(
 	if (err)
 		return err;
 	e.xattrs = tally_buf_bytes(block);
-	err = fsm_afford_entry(c, op->key, &cur, &e);
-	return err ? err : fsm_store(c, op->key, &cur, &e, FSM_CHANGE_ATTR, r);
+	return dir_store(c, op, &cur, &e, FSM_CHANGE_ATTR, r);
 }

@@ -6,6 +6,7 @@
 #include "fsm/fsm_priv.h"
 
 #include <string.h>
+#include <sys/stat.h>
 
 #include "wire/topic.h"
 
@@ -63,6 +64,8 @@ static int event_put_dir(struct fsm_ctx *c, const struct cmd *op,
 		e = dir->e;
 	else
 		fsm_entry_init(c, op, TALLY_KIND_DIR, &e);
+	if (dir->exists && op->type == CMD_PUBLISH)
+		fsm_drop_setid(c, &e);
 	e.value = value;
 	e.mtime_ns = c->file_time_ns;
 	e.expires_at_ms = 0;
@@ -220,6 +223,9 @@ int fsm_op_publish(
 		return err;
 	if (dir.exists && (op->flags & CMD_F_CREATE_ONLY))
 		return TALLY_EEXIST;
+	fsm_entry_init(c, op, TALLY_KIND_FILE, &e);
+	if (!dir.exists && (err = fsm_check_privilege(c, &e)))
+		return err;
 	if (!op->value.len)
 		return dir.exists ? 0 : event_new(c, op, &t, r);
 	if (op->value.p[op->value.len - 1] != '\n')
@@ -232,7 +238,7 @@ int fsm_op_publish(
 	if (err)
 		return err;
 	begin = t.end;
-	fsm_entry_init(c, op, TALLY_KIND_FILE, &e);
+	e.mode &= ACCESSPERMS;
 	e.value = op->value;
 	err = fsm_store(
 	    c, topic_block(buf, op->key, begin), &none, &e, FSM_CHANGE_SET, r);

@@ -163,15 +163,28 @@ static void query_implicit(const struct query_scope *s, struct tally_bytes path,
 	};
 }
 
-/* The root of a namespace always exists. */
-static void query_root(
+/* The root of a namespace always exists. Its record may hold no more than
+ * times, extended attributes or the first position for new topics. */
+static int query_root(
     struct store_txn *t, const struct query_scope *s, struct tally_attr *out)
 {
+	const struct tally_bytes root = {NULL, 0};
 	struct entry e = {0};
+	int err = query_attributes(t, s, root, &e);
 
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	if (!err && s->space != TALLY_SPACE_EVENTS) {
+		entry_attr(&e, out);
+		out->flags |= e.is_automatic ? TALLY_ATTR_COMMON : 0;
+		return 0;
+	}
+	e = (struct entry){0};
 	e.mtime_ns = e.ctime_ns =
 	    s->past ? s->past->time_ns : store_state(t)->clock_ns;
-	query_implicit(s, tally_bytes(NULL, 0), &e, out);
+	query_implicit(s, root, &e, out);
+	out->flags |= TALLY_ATTR_COMMON;
+	return 0;
 }
 
 static int query_stat_implicit(struct store_txn *t, const struct query_scope *s,
@@ -203,16 +216,15 @@ int query_stat(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes path, struct tally_attr *out)
 {
 	struct entry e;
-	int err = query_attributes(t, s, path, &e);
+	int err;
 
+	if (!path.len)
+		return query_root(t, s, out);
+	err = query_attributes(t, s, path, &e);
 	if (!err)
 		entry_attr(&e, out);
-	if (err != TALLY_ENOTFOUND)
-		return err;
-	if (path.len)
-		return query_stat_implicit(t, s, path, out);
-	query_root(t, s, out);
-	return 0;
+	return err == TALLY_ENOTFOUND ? query_stat_implicit(t, s, path, out)
+				      : err;
 }
 
 /* A walk over the children of one directory. */

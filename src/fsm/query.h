@@ -84,6 +84,17 @@ int query_check_mode(const struct cmd_caller *caller,
 int query_access(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     unsigned want) TALLY_MUST_CHECK;
+/* Check that the caller could learn of path by listing directories, given that
+ * it has supplied the first `named` bytes. Returns 0, TALLY_EACCES or a store
+ * error, whether or not path exists. */
+int query_access_listed(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path,
+    size_t named) TALLY_MUST_CHECK;
+/* Check that the caller could open an inode of the tenant, in any namespace,
+ * with at least one of the rights in want. An unlinked inode passes. */
+int query_access_ino(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, uint64_t ino,
+    unsigned want) TALLY_MUST_CHECK;
 /* Check that the caller may now add, remove or replace the name, whose missing
  * parents it would create. Refuses with TALLY_EACCES or TALLY_EPERM. */
 int query_access_name(struct store_txn *t, const struct query_scope *s,

@@ -30,6 +30,8 @@ enum {
 
 enum tally_attr_flags {
 	TALLY_ATTR_IMPLICIT = 1, /* a directory without a record */
+	/* A top directory that has never been given an owner or a mode. */
+	TALLY_ATTR_COMMON = 2,
 };
 
 /* Set in a name length in fs/list output if the value follows the name. */

@@ -128,7 +128,13 @@ enum cmd_caller_flags {
 	 * if it may set owners, it cannot produce devices, or set-ID files of
 	 * an owner other than CMD_NOBODY. */
 	CMD_CALLER_FOREIGN = 1 << 4,
-	CMD_CALLER_ALL = (1 << 5) - 1,
+	/* May connect to the socket of the node that received the request, and
+	 * so may create entries in a TALLY_ATTR_COMMON directory. */
+	CMD_CALLER_SHARES_TOP = 1 << 5,
+	/* Names its target by inode number alone, as for an open file. Modes
+	 * that the caller could change anyway do not restrict it. */
+	CMD_CALLER_HAS_OPEN = 1 << 6,
+	CMD_CALLER_ALL = (1 << 7) - 1,
 };
 
 /* The user on whose behalf a command runs. All zero is root. */

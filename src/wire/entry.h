@@ -50,7 +50,9 @@ struct entry {
 	struct tally_bytes xattrs; /* encoded block */
 	struct tally_bytes value;  /* or link target, or le64 device number */
 	uint16_t links;            /* the number of its other names */
-	bool is_automatic;  /* a directory that is removed with its last key */
+	/* A directory that is removed with its last key, or a top directory
+	 * whose owner and mode have never been set. */
+	bool is_automatic;
 	bool is_blob;       /* value is an encoded struct blob_list */
 	uint64_t blob_size; /* in bytes */
 };

@@ -715,7 +715,7 @@ OP(fs_topic,
     ARG(size, U64, 0, "bytes to read (capped at 1 MiB)"),
     .routes = {V1 "fs/topic"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_EVENTS,
-    .flags = OP_TENANT | OP_SPACE,
+    .flags = OP_TENANT | OP_SPACE | OP_METADATA,
     .help = "read a topic as a file of lines",
     .result = "application/octet-stream; binary attributes, u64 positions of "
         "the oldest byte, the end and the first byte returned, and the "

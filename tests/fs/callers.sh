@@ -47,7 +47,7 @@ as 1001 'echo "{\"then\":[{\"op\":\"set\",\"key\":\"job/t\",\"value\":\"t\"}]}" 
 refused 1001 'root +1' ctl/bump
 refused 1001 'private/n +1' ctl/bump
 refused 1002 'job/n +1' ctl/bump
-refused 1001 '{"key":"top","value":"x"}' ctl/setnx
+refused 1002 '{"key":"top","value":"x"}' ctl/setnx
 refused 1001 '{"key":"root","old_value":"1"}' ctl/cad
 as 1001 'exec 3<>ctl/txn; echo "{\"then\":[{\"op\":\"get\",\"key\":\"group\"}]}" >&3
 	cat <&3' >"$work/out"

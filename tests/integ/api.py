@@ -152,7 +152,7 @@ OTHER_CASES = [
      b"TALLY_EPERM"),
     ("POST", "fs/write?path=theirs&setattr=1&perm=600", b"2", {}, 200,
      b'"mode":"0600","uid":65534'),
-    ("POST", "fs/setattr?path=a&uid=65534", b"", {}, 200, b""),
+    ("POST", "fs/setattr?path=a&uid=65534", b"", {}, 403, b"TALLY_EPERM"),
     ("GET", "backups/latest/data", None, {}, 403, b"TALLY_EPERM"),
     ("POST", "backups", b"{}", {}, 403, b"TALLY_EPERM"),
     ("POST", "admin/limits/set", b"{}", {}, 403, b"TALLY_EPERM"),

@@ -183,8 +183,15 @@ def test_new_entries_belong_to_the_caller():
 
 def test_a_caller_gains_nothing():
     root.post("fs/mkdir?path=g&perm=777")
-    for claim in "0:0", "1000:1000", f"1001:0:{BACKUP_GROUP}":
-        impostor = Client(1001, X_Tally_Caller=claim)
+    write("g/secret", 640, owner="&gid=2000")
+    write("g/program", 755)
+    impostor = Client(1001, X_Tally_Caller="1000:1000")
+    assert "may not act for" in impostor.get("get?key=g/program", fails="EPERM")["error"]
+    impostor.post("fs/write?path=g/forged", "x", fails="EPERM")
+    for claim in "0:0", f"1001:0:2000,{BACKUP_GROUP}":
+        impostor = Client(1001, X_Tally_Caller=claim, X_Tally_Modes="checked")
+        impostor.get("get?key=g/secret", fails="EACCES")
+        impostor.post("fs/write?path=g/secret", "x", fails="EACCES")
         impostor.post("backups", fails="EPERM")
         path = "g/" + claim.split(":")[0]
         impostor.post(f"fs/write?path={path}", "x")
@@ -192,9 +199,9 @@ def test_a_caller_gains_nothing():
         assert audit_line(path=path)["user_id"] == 1001
         impostor.post(f"fs/mknod?path={path}.dev&type=char&rdev=259", fails="EPERM")
         impostor.post(f"fs/setattr?path={path}&gid=0", fails="EPERM")
-    write("g/program", 755)
-    Client(1001, X_Tally_Caller="0:0").post(
-        "fs/setattr?path=g/program&perm=4755", fails="EPERM")
+        impostor.post("fs/setattr?path=g/program&perm=4755", fails="EPERM")
+    # A group can also take rights away, so none of them may be ignored.
+    Client(1001, range(5000, 5300)).get("get?key=g/program", fails="EPERM")
     user.post("admin/reload", X_Tally_Modes="checked", fails="EPERM")
     user.post("fs/mknod?path=g/null&type=char&rdev=259", fails="EPERM")
     assert user.post("fs/mknod?path=g/fifo&type=fifo")["type"] == "fifo"
