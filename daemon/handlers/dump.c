@@ -41,7 +41,7 @@ struct dump {
 	struct history_view past; /* if scope.past is set */
 	struct history_iter cursor;
 	uint8_t low[ENTRY_KEY_MAX]; /* its prefix */
-	bool is_in_space;
+	bool is_in_space, has_seen_top;
 	uint64_t entries;
 	bool is_complete;
 
@@ -75,12 +75,29 @@ static void dump_fini(struct transfer *t)
 	free(d->chunk);
 }
 
+/* Get the directory that a prefix with a final slash names. */
+static int top_entry(struct dump *d, struct entry *out)
+{
+	int err;
+
+	d->has_seen_top = true;
+	d->path = tally_path_trim(d->prefix);
+	if (d->path.len + 1 != d->prefix.len || tally_path_check(d->path))
+		return TALLY_ENOTFOUND;
+	err = query_entry(d->txn, &d->scope, d->path, out);
+	return err == TALLY_ERANGE || (!err && out->kind != TALLY_KIND_DIR)
+		   ? TALLY_ENOTFOUND
+		   : err;
+}
+
 /* Advance to the next entry of the space, or return TALLY_ENOTFOUND. */
 static int next_entry(struct dump *d, struct entry *out)
 {
 	struct tally_bytes key = {0};
 	int err;
 
+	if (!d->has_seen_top && (err = top_entry(d, out)) != TALLY_ENOTFOUND)
+		return err;
 	if (d->is_in_space) {
 		err = history_iter_next(&d->cursor, &key);
 	} else {
@@ -106,7 +123,7 @@ static int open_entry(struct dump *d, struct entry *e)
 	int err = 0;
 
 	/* The error must not name an entry that the caller cannot list. */
-	if (d->scope.past && !tally_bytes_eq(path, d->prefix)) {
+	if (d->scope.past && path.len > d->prefix.len) {
 		d->path.len = tally_path_parent(path);
 		err = query_access(
 		    d->txn, &d->scope, caller, d->path, QUERY_READ);
@@ -115,7 +132,7 @@ static int open_entry(struct dump *d, struct entry *e)
 		return err;
 	d->path = path;
 	err = query_access(d->txn, &d->scope, caller, path, QUERY_READ);
-	return err || !d->scope.past
+	return err || !d->scope.past || e->kind == TALLY_KIND_DIR
 		   ? err
 		   : history_iter_entry(&d->cursor, HISTORY_CONTENTS, e);
 }
@@ -123,7 +140,7 @@ static int open_entry(struct dump *d, struct entry *e)
 static void end_space(struct dump *d)
 {
 	history_iter_close(&d->cursor);
-	d->is_in_space = false;
+	d->is_in_space = d->has_seen_top = false;
 	d->is_complete =
 	    d->scope.space == TALLY_SPACE_BLOBS || !d->includes_blobs;
 	d->scope.space = TALLY_SPACE_BLOBS;
@@ -131,6 +148,13 @@ static void end_space(struct dump *d)
 		dump_encode(&(struct dump_record){.type = DUMP_END,
 				.entries = d->entries},
 		    &d->transfer.request->out);
+}
+
+/* Automatic directories are left out, except for the one that the prefix names,
+ * which has an owner to preserve. */
+static bool is_omitted(const struct dump *d, const struct entry *e)
+{
+	return e->is_automatic && (!d->path.len || d->path.len > d->prefix.len);
 }
 
 static int put_next_entry(struct dump *d)
@@ -146,8 +170,7 @@ static int put_next_entry(struct dump *d)
 	}
 	if (err == TALLY_EAGAIN && d->past.is_paused)
 		return 0;
-	if (err || !d->path.len || e.is_automatic ||
-	    entry_is_expired(&e, d->scope.now_ms))
+	if (err || is_omitted(d, &e) || entry_is_expired(&e, d->scope.now_ms))
 		return err;
 	err = open_entry(d, &e);
 	if (err)

@@ -117,6 +117,17 @@ static void add_attributes(
 		add_step(l, &cmd);
 }
 
+/* An API key for "app/" may create the directory "app", but not change it. */
+static bool is_top_of_key(
+    const struct request *r, const struct dump_record *record)
+{
+	const struct tally_bytes prefix = r->client.caller.prefix;
+
+	return record->kind == TALLY_KIND_DIR &&
+	       prefix.len == record->key.len + 1 &&
+	       tally_bytes_eq(tally_path_trim(prefix), record->key);
+}
+
 static int check_record(struct request *r, const struct dump_record *record)
 {
 	const size_t value_max = r->host->opts.conf->max_value_size;
@@ -138,7 +149,8 @@ static int check_record(struct request *r, const struct dump_record *record)
 		(CMD_CALLER_UNPRIVILEGED | CMD_CALLER_OWNS_STORE))
 		return request_fail(
 		    r, TALLY_EPERM, "only root may create a device node");
-	return request_check_prefix(r, record->key);
+	return is_top_of_key(r, record) ? 0
+					: request_check_prefix(r, record->key);
 }
 
 static int add_record(
@@ -172,8 +184,13 @@ static int add_record(
 	cmd.gid = record->has & DUMP_HAS_GID ? (uint32_t)record->gid : c->gid;
 	if (record->has & DUMP_HAS_MODE)
 		cmd.mode = (uint32_t)record->mode;
-	err = add_creation(r, l, record, cmd);
-	add_attributes(l, record, cmd);
+	if (is_top_of_key(r, record)) {
+		cmd.type = CMD_MKDIR;
+		add_step(l, &cmd);
+	} else {
+		err = record->key.len ? add_creation(r, l, record, cmd) : 0;
+		add_attributes(l, record, cmd);
+	}
 	l->entries++;
 	return err ? err : l->steps.err;
 }

@@ -32,6 +32,8 @@ char *bulk_directory(const struct cli *c);
 /* Like cli_fail for an entry, whose untrusted name is printed safely. */
 int bulk_fail(
     const struct cli *c, struct tally_bytes name, int err, const char *text);
+/* Open a file to read, as tally_file_open does. */
+int bulk_open(const struct cli *c, const char *path, FILE **out);
 /* Send c->call, a dump request, and pass every record with its text to
  * on_record, which returns an exit status. Fails unless the dump is complete.
  */
@@ -53,6 +55,10 @@ int loader_run(
     struct cli *c, loader_source_fn source, void *arg, bool can_reread);
 /* A dump_record_fn whose arg is the loader. Returns an exit status. */
 int loader_add(const struct dump_record *r, void *arg);
+/* Fail unless the directory that r describes already keeps out those whom r
+ * keeps out. why says why it is not changed. */
+int loader_check_private(
+    struct cli *c, const struct dump_record *r, const char *why);
 /* Return true during validation, when blob data may be omitted. */
 bool loader_is_checking(const struct loader *l);
 

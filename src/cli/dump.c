@@ -5,12 +5,14 @@
 #include "cli/bulk.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/mem.h"
 
 enum {
@@ -92,6 +94,17 @@ int bulk_fail(
 	free(what);
 	free(why);
 	return status;
+}
+
+int bulk_open(const struct cli *c, const char *path, FILE **out)
+{
+	struct tally_errmsg msg;
+	int fd;
+	const int err = tally_file_open(NULL, path, O_RDONLY, &fd, &msg);
+
+	*out = err ? NULL : fdopen(fd, "r");
+	tally_assert(err || *out);
+	return err ? cli_fail(c, NULL, err, msg.text) : CLI_DONE;
 }
 
 /* --- dump */
@@ -214,14 +227,13 @@ int cli_load(struct cli *c)
 {
 	const bool is_stdin = !c->n_args || strcmp(c->args[0], "-") == 0;
 	struct input in = {.name = is_stdin ? "standard input" : c->args[0],
-	    .file = is_stdin ? stdin : fopen(c->args[0], "re"),
+	    .file = stdin,
 	    .start = -1};
 	struct stat st;
 	int status;
 
-	if (!in.file)
-		return cli_fail(
-		    c, in.name, tally_err_from_errno(errno), strerror(errno));
+	if (!is_stdin && (status = bulk_open(c, in.name, &in.file)))
+		return status;
 	if (fstat(fileno(in.file), &st) == 0 && S_ISREG(st.st_mode))
 		in.start = ftello(in.file);
 	status = loader_run(c, read_input, &in, in.start >= 0);

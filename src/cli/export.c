@@ -24,6 +24,9 @@ struct export_job {
 	char *prefix;
 	struct tally_draft file; /* the archive file, if file.fd is not -1 */
 	bool is_directory;
+	struct stat top; /* what the directory becomes at the end */
+	bool has_top;    /* the prefix has a record, which top describes */
+	bool is_private; /* the directory has been closed to other users */
 	bool has_failed; /* further output is discarded */
 	struct archive *archive;
 	struct archive_entry *entry;
@@ -82,7 +85,9 @@ static void describe(const struct export_job *x, const struct dump_record *r)
 	    [TALLY_KIND_FIFO] = AE_IFIFO};
 	struct archive_entry *e = archive_entry_clear(x->entry);
 	const size_t skip = strlen(x->prefix);
-	char *text = tally_memdup(r->key.p + skip, r->key.len - skip);
+	char *text = r->key.len > skip
+			 ? tally_memdup(r->key.p + skip, r->key.len - skip)
+			 : tally_strdup(".");
 	struct tally_bytes name, value;
 
 	archive_entry_copy_pathname(e, text);
@@ -106,11 +111,20 @@ static void describe(const struct export_job *x, const struct dump_record *r)
 	}
 }
 
+static bool is_top(const struct export_job *x, const struct dump_record *r)
+{
+	return r->type == DUMP_ENTRY && r->kind == TALLY_KIND_DIR &&
+	       tally_bytes_eq(
+		   r->key, tally_path_trim(tally_bytes_str(x->prefix)));
+}
+
 static int write_header(struct export_job *x, const struct dump_record *r)
 {
 	int rc;
 
-	if (r->key.len <= strlen(x->prefix))
+	if (is_top(x, r) && x->is_directory)
+		return CLI_DONE;
+	if (r->key.len <= strlen(x->prefix) && !is_top(x, r))
 		return bulk_fail(x->cli, r->key, TALLY_EIO,
 		    "the daemon sent a key outside the prefix");
 	if (r->kind > TALLY_KIND_FIFO) {
@@ -137,23 +151,75 @@ static bool ends_with(const char *text, const char *suffix)
 	return len >= n && strcmp(text + len - n, suffix) == 0;
 }
 
-/* Make the destination the working directory. It must be empty, so nothing in
- * it can be overwritten or redirect a write. */
-static int open_directory(struct export_job *x)
+static int check_empty(const struct export_job *x)
 {
 	const struct dirent *d;
 	unsigned names = 0;
-	DIR *dir;
+	DIR *dir = opendir(".");
 
-	if ((mkdir(x->path, 0777) && errno != EEXIST) || chdir(x->path) ||
-	    !(dir = opendir(".")))
+	if (!dir)
 		return fail_system(x);
 	while ((d = readdir(dir)))
 		names += strcmp(d->d_name, ".") && strcmp(d->d_name, "..");
 	(void)closedir(dir);
-	if (names)
-		return cli_fail(x->cli, x->path, TALLY_ENOTEMPTY,
-		    "the directory is not empty; export to a new one");
+	return names ? cli_fail(x->cli, x->path, TALLY_ENOTEMPTY,
+			   "the directory is not empty; export to a new one")
+		     : CLI_DONE;
+}
+
+/* Close the working directory to other users until the export ends, so that
+ * they can neither read it early nor plant a link. */
+static int make_private(struct export_job *x, bool is_new)
+{
+	const mode_t mask = umask(0);
+	struct stat st;
+
+	(void)umask(mask);
+	if (stat(".", &st))
+		return fail_system(x);
+	if (!x->has_top) {
+		x->top = st;
+		x->top.st_mode |= is_new ? 0777 & ~mask : 0;
+	}
+	x->is_private = (geteuid() || !chown(".", 0, (gid_t)-1)) &&
+			!chmod(".", (st.st_mode & S_ISGID) | 0700);
+	/* An ordinary user may fill another's directory. */
+	if (x->is_private ||
+	    (geteuid() && !(st.st_mode & ~x->top.st_mode & 055)))
+		return CLI_DONE;
+	return cli_fail(x->cli, x->path, TALLY_EPERM,
+	    "the directory cannot be made private; export to a new one");
+}
+
+static int finish_directory(const struct export_job *x)
+{
+	const struct timespec times[] = {{0, UTIME_OMIT}, x->top.st_mtim};
+
+	if ((x->has_top && utimensat(AT_FDCWD, ".", times, 0)) ||
+	    (!geteuid() && chown(".", x->top.st_uid, x->top.st_gid)) ||
+	    chmod(".", x->top.st_mode & 07777))
+		return fail_system(x);
+	return CLI_DONE;
+}
+
+/* Make the destination the working directory. It must be empty, so nothing in
+ * it can be overwritten or redirect a write. */
+static int open_directory(struct export_job *x)
+{
+	struct tally_errmsg msg;
+	struct tally_dir dir;
+	int status, err = tally_dir_create(NULL, x->path, &msg);
+	const bool is_new = !err;
+
+	if (!err || err == TALLY_EEXIST)
+		err = tally_dir_open(NULL, x->path, &dir, &msg);
+	if (err)
+		return cli_fail(x->cli, NULL, err, msg.text);
+	status = fchdir(dir.fd) ? fail_system(x) : check_empty(x);
+	tally_dir_close(&dir);
+	if (status || (status = make_private(x, is_new)) ||
+	    (status = check_empty(x)))
+		return status;
 	x->is_directory = true;
 	x->archive = archive_write_disk_new();
 	tally_assert(x->archive);
@@ -215,6 +281,8 @@ static int close_output(struct export_job *x, int status)
 	 */
 	x->has_failed = status != CLI_DONE;
 	(void)archive_write_free(x->archive);
+	if (x->is_private && finish_directory(x) && !status)
+		status = CLI_REFUSED;
 	if (x->file.fd < 0)
 		return status;
 	if (!status && (err = tally_draft_commit(&x->file, &msg)))
@@ -232,8 +300,15 @@ static int on_record(
 	(void)text;
 	/* Opening a directory changes the working directory, so it waits until
 	 * the socket, whose path may be relative, has been connected. */
-	if (r->type == DUMP_HEADER)
-		return open_output(x);
+	if (r->type == DUMP_HEADER || (r->type == DUMP_END && *x->prefix))
+		return CLI_DONE;
+	if (is_top(x, r)) {
+		describe(x, r);
+		x->top = *archive_entry_stat(x->entry);
+		x->has_top = true;
+	}
+	if (!x->archive && (status = open_output(x)))
+		return status;
 	if (r->type == DUMP_ENTRY) {
 		x->entries++;
 		status = write_header(x, r);

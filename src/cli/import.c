@@ -11,12 +11,14 @@
 #include <archive.h>
 #include <archive_entry.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/mem.h"
 
 enum { READ_BYTES = 64 << 10 };
@@ -207,6 +209,26 @@ static int add_file(struct import *im, struct dump_record *r, uint64_t size)
 	return status || is_blob ? status : loader_add(r, im->loader);
 }
 
+/* Without a prefix, the destination is the top of the namespace, which others
+ * share. It changes only to protect the input, and only if it is empty. */
+static int add_root(struct import *im, const struct dump_record *r)
+{
+	struct cli *c = im->cli;
+	int status;
+
+	if ((r->mode & 05) == 05 || loader_is_checking(im->loader))
+		return CLI_DONE;
+	cli_begin(c, "fs_list");
+	cli_put_space(c, r->space);
+	call_put_number(&c->call, "limit", 1);
+	status = cli_send(c, NULL);
+	if (status)
+		return status;
+	return cJSON_GetArraySize(cJSON_GetObjectItem(cli_json(c), "entries"))
+		   ? loader_check_private(c, r, "has other entries")
+		   : loader_add(r, im->loader);
+}
+
 static int add_member(struct import *im, struct archive_entry *e)
 {
 	const char *name = archive_entry_pathname(e);
@@ -226,13 +248,12 @@ static int add_member(struct import *im, struct archive_entry *e)
 		status = take_xattrs(im, e);
 	if (status)
 		return status;
-	/* The top directory is the destination, whose attributes are kept. */
-	if (im->key.len <= strlen(im->prefix))
-		return r.kind == TALLY_KIND_DIR
-			   ? CLI_DONE
-			   : refuse(im, "the name is not valid for a file");
+	if (im->key.len <= strlen(im->prefix) && r.kind != TALLY_KIND_DIR)
+		return refuse(im, "the name is not valid for a file");
 	r.key = tally_buf_bytes(&im->key);
 	r.xattrs = tally_buf_bytes(&im->xattrs);
+	if (!r.key.len)
+		return add_root(im, &r);
 	return r.kind == TALLY_KIND_FILE
 		   ? add_file(im, &r, (uint64_t)archive_entry_size(e))
 		   : loader_add(&r, im->loader);
@@ -293,14 +314,19 @@ static int read_members(struct cli *c, struct loader *l, void *arg)
 int cli_import(struct cli *c)
 {
 	struct import im = {.cli = c};
+	struct tally_errmsg msg;
 	struct stat st = {0};
-	int status;
+	int fd, err, status;
 
 	if (strcmp(c->args[0], "-") != 0)
 		im.path = c->args[0];
-	if (im.path && stat(im.path, &st))
-		return cli_fail(
-		    c, im.path, tally_err_from_errno(errno), strerror(errno));
+	if (im.path) {
+		err = tally_file_open(NULL, im.path, O_PATH, &fd, &msg);
+		if (err)
+			return cli_fail(c, NULL, err, msg.text);
+		(void)fstat(fd, &st);
+		(void)close(fd);
+	}
 	im.prefix = bulk_directory(c);
 	if (!im.prefix)
 		return CLI_USAGE;

@@ -11,6 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/mem.h"
+
 enum {
 	BATCH_BYTES = 256 << 10,
 	BATCH_AGE_MS = 1000, /* well within the grace period of its chunks */
@@ -43,6 +45,10 @@ struct loader {
 	 * are stored again at the end. NULL if there are none. */
 	FILE *directories;
 	bool is_replaying;
+
+	/* The first entry of a space, if it is a directory; see store_top. */
+	enum tally_space begun_space;
+	struct tally_buf tops;
 };
 
 bool loader_is_checking(const struct loader *l)
@@ -226,6 +232,75 @@ static int begin_blob(struct loader *l, const struct dump_record *r)
 	return add_data(l, tally_bytes(NULL, 0));
 }
 
+/* --- The top directory */
+
+/* Request the attributes of r's path, and return true if it is a directory. */
+static bool stat_directory(struct cli *c, const struct dump_record *r)
+{
+	cli_begin(c, "fs_stat");
+	cli_put_space(c, r->space);
+	call_put(&c->call, "path", r->key);
+	return !cli_request(c, NULL) &&
+	       strcmp(cli_field(cli_json(c), "type"), "dir") == 0;
+}
+
+int loader_check_private(
+    struct cli *c, const struct dump_record *r, const char *why)
+{
+	const unsigned closed = r->has & DUMP_HAS_MODE ? ~r->mode & 055 : 0;
+	char *text;
+	int status;
+
+	if (!closed)
+		return CLI_DONE;
+	if (stat_directory(c, r) &&
+	    !(strtoul(cli_field(cli_json(c), "mode"), NULL, 8) & closed))
+		return CLI_DONE;
+	text = tally_format("this directory %s, and would expose what the "
+			    "source protects with mode %04" PRIo64
+			    "; choose a new directory, or change either mode",
+	    why, r->mode);
+	status = bulk_fail(
+	    c, r->key.len ? r->key : tally_bytes_str("/"), TALLY_EPERM, text);
+	free(text);
+	return status;
+}
+
+/* The top directory is stored before its contents, which it may protect. The
+ * caller may be allowed to fill a directory, but not to change it. */
+static int store_top(struct loader *l, const struct dump_record *r)
+{
+	const size_t at = l->tops.len;
+	struct tally_errmsg why;
+	int err, status = flush(l);
+
+	dump_encode(r, &l->tops);
+	if (status || l->tops.err)
+		return status ? status
+			      : bulk_fail(l->cli, r->key, l->tops.err,
+				    tally_err_text(l->tops.err));
+	l->space = r->space;
+	err = send_lines(l, tally_bytes(l->tops.p + at, l->tops.len - at), 1);
+	if (!err)
+		return CLI_DONE;
+	l->tops.len = at;
+	why = l->cli->response.error;
+	if ((err != TALLY_EPERM && err != TALLY_EACCES &&
+		err != TALLY_EEXIST) ||
+	    !stat_directory(l->cli, r)) {
+		l->cli->response.error = why;
+		return bulk_fail(
+		    l->cli, r->key, err, failure_text(l->cli, err));
+	}
+	status = loader_check_private(l->cli, r, "cannot be changed by you");
+	if (!status && !l->cli->given[CLI_JSON])
+		(void)fputs(
+		    "tally: warning: the top directory retains its owner "
+		    "and mode, because you may not change them\n",
+		    stderr);
+	return status;
+}
+
 /* --- Entries */
 
 int loader_add(const struct dump_record *r, void *arg)
@@ -245,6 +320,13 @@ int loader_add(const struct dump_record *r, void *arg)
 		    "the entry has too many extended attributes to be loaded");
 	if (l->is_checking)
 		return CLI_DONE;
+	if (l->begun_space != r->space) {
+		l->begun_space = r->space;
+		if (r->kind == TALLY_KIND_DIR)
+			return store_top(l, r);
+	}
+	if (!r->key.len)
+		return store_top(l, r);
 	l->is_skipping = r->expires_at_ms && r->expires_at_ms <= now_ms;
 	l->expired += l->is_skipping;
 	if (l->is_skipping)
@@ -274,6 +356,27 @@ static int restore_directory_times(struct loader *l)
 	if (result < 0)
 		return cli_fail(l->cli, "temporary file", result, msg.text);
 	return result ? result : flush(l);
+}
+
+static int restore_top_times(struct loader *l)
+{
+	struct tally_bytes rest = tally_buf_bytes(&l->tops);
+	int err = 0;
+
+	l->is_replaying = true;
+	/* An API key cannot change the directory of its prefix. */
+	while (rest.len && (!err || err == TALLY_EEXIST)) {
+		const struct tally_bytes line = tally_bytes_cut(&rest, '\n');
+		const struct dump_record top = decode_line(l, line);
+
+		l->space = top.space;
+		if (top.has & DUMP_HAS_MTIME)
+			err =
+			    send_lines(l, tally_bytes(line.p, line.len + 1), 1);
+	}
+	return !err || err == TALLY_EEXIST
+		   ? CLI_DONE
+		   : cli_fail(l->cli, NULL, err, failure_text(l->cli, err));
 }
 
 /* --- Reporting */
@@ -351,6 +454,7 @@ int loader_run(
 	tally_buf_init(&l.batch, DUMP_RECORD_MAX);
 	tally_buf_init(&l.line, DUMP_RECORD_MAX);
 	tally_buf_init(&l.last_line, DUMP_RECORD_MAX);
+	tally_buf_init(&l.tops, DUMP_RECORD_MAX);
 	tally_buf_init(&l.chunk, BLOB_CHUNK);
 	dump_decoder_init(&l.decoder);
 	l.is_checking = false;
@@ -361,11 +465,14 @@ int loader_run(
 		status = flush(&l);
 	if (!status && l.directories)
 		status = restore_directory_times(&l);
+	if (!status)
+		status = restore_top_times(&l);
 	report(&l, status);
 	if (l.directories)
 		(void)fclose(l.directories);
 	dump_decoder_fini(&l.decoder);
 	tally_buf_fini(&l.upload.hashes);
+	tally_buf_fini(&l.tops);
 	tally_buf_fini(&l.chunk);
 	tally_buf_fini(&l.last_line);
 	tally_buf_fini(&l.line);

@@ -400,7 +400,7 @@ static void take_entry(struct object *o, struct dump_record *r)
 	r->space = space ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
 	require(o, M_KEY);
 	r->key = take_bytes(o, M_KEY, &o->decoder->key);
-	if (!o->err)
+	if (!o->err && (r->key.len || r->kind != TALLY_KIND_DIR))
 		o->err = dump_check_key(r->key, o->msg);
 	take_contents(o, r);
 	text = take_bytes(o, M_MODE, scratch);

@@ -174,7 +174,7 @@ test_trees_round_trip() {
 	chmod 0700 "$tree/d"
 	touch -d '2001-02-03 04:05:06.789' "$tree/d" "$tree/many/1"
 	expect_status 0 tally -t tree import "$tree" a/b
-	expect_out "stored 156 entries"
+	expect_out "stored 157 entries"
 	tally -t tree export "$work/copy" a/b/
 	same_tree "$tree" "$work/copy"
 	expect_status 1 tally -t tree export "$work/copy" a/b
@@ -194,6 +194,47 @@ test_trees_round_trip() {
 	tally -t tree export - a/b | tally -t tree2 import - a/b
 	[ "$(dump_of tree2 | grep '"key')" = "$(dump_of tree | grep '"space":"keys"')" ] ||
 		fail "export and import changed the entries"
+}
+
+# top_of TENANT [ROUTE]: print the mode and owner of the directory "top".
+top_of() {
+	tally -t "$1" --json stat "${2-top}" | jq -r '"\(.mode) \(.uid)"'
+}
+
+test_top_directory_is_preserved() {
+	private=$work/private
+	mkdir -m 750 "$private" "$work/existing"
+	chmod 777 "$work/existing"
+	echo secret >"$private/key"
+	[ "$(id -u)" -ne 0 ] || chown 4242 "$private"
+	owner=$(stat -c %u "$private")
+	tally -t top import "$private" top
+	tally -t top dump top/ | tally -t top2 load
+	tally -t top export - top | tally -t top3 import - top
+	for tenant in top top2 top3; do
+		[ "$(top_of $tenant)" = "0750 $owner" ] || fail "$tenant has $(top_of $tenant)"
+	done
+	for copy in new existing; do
+		tally -t top export "$work/$copy" top
+		[ "$(stat -c '%a %u' "$work/$copy")" = "750 $owner" ] || fail "$copy is exposed"
+	done
+
+	# The top of a namespace is not closed to the users of other entries.
+	expect_status 1 tally -t top import "$private"
+	expect_err 'has other entries, and would expose'
+	tally -t top4 import "$private"
+	tally -t top4 dump | tally -t top5 load
+	[ "$(top_of top5 '')" = "0750 $owner" ] || fail "the namespace is exposed"
+
+	# A key can create the directory of its prefix, but not change it.
+	(umask 077 && tally -t top key create --prefix own/ own >"$work/own.key")
+	tally -k "$work/own.key" import "$private" own
+	tally -k "$work/own.key" import "$private" own
+	top_of top own | grep '^0750 '
+	tally -t top chmod 755 own
+	echo more >"$private/more"
+	expect_status 1 tally -k "$work/own.key" import "$private" own
+	expect_status 1 tally -t top get own/more
 }
 
 test_hostile_archives() {
@@ -303,7 +344,8 @@ head -c 9000000 /dev/urandom >"$work/big"
 start_daemon "$work/node"
 for test in golden_dump_round_trips large_values_and_expiry dump_is_one_revision \
 	bad_dump_stores_nothing refusal_names_what_was_stored rights_are_enforced \
-	trees_round_trip hostile_archives progress_on_a_terminal etcd_output \
+	trees_round_trip top_directory_is_preserved \
+	hostile_archives progress_on_a_terminal etcd_output \
 	rate_limits_are_waited_for interrupted_dump_fails; do
 	echo "$test"
 	"test_$test"
