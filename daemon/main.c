@@ -847,7 +847,7 @@ int main(int argc, char **argv)
 	if (sodium_init() < 0)
 		return EXIT_CANNOT;
 	tally_mem_keep();
-	if (fd_limit_raise(&msg))
+	if (fd_limit_raise(&msg) || preflight_guard(&d->conf, &msg))
 		main_fail(&msg);
 	/* Raft's writes share libuv's pool with backups and file reads. */
 	(void)setenv("UV_THREADPOOL_SIZE", "8", 0);

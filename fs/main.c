@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "base/env.h"
+#include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/notify.h"
@@ -325,18 +326,17 @@ static int run_mounted(struct fuse_session *se, struct fs *fs,
  * Returns the exit status. */
 static int run(struct fs *fs, struct options *opts, int inherited_fd)
 {
-	int log_fd = opts->log
-			 ? open(opts->log,
-			       O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640)
-			 : -1;
+	struct tally_errmsg msg;
+	int log_fd = -1;
 	struct fuse_lowlevel_ops ops;
 	struct fuse_session *se;
 	int err = TALLY_EIO;
 	char device[32];
 
-	if (opts->log && log_fd < 0) {
-		(void)fprintf(stderr, "tallyfs: cannot write the log %s: %s\n",
-		    opts->log, strerror(errno));
+	if (opts->log && tally_file_open(NULL, opts->log,
+			     O_WRONLY | O_CREAT | O_APPEND, &log_fd, &msg)) {
+		(void)fprintf(
+		    stderr, "tallyfs: cannot write the log: %s\n", msg.text);
 		if (inherited_fd <
 		    0) /* otherwise files are open on the mount */
 			return opts->failure_status;

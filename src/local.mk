@@ -25,6 +25,8 @@ libbase_a_SOURCES = \
 	src/base/err_table.h \
 	src/base/file.c \
 	src/base/file.h \
+	src/base/guard.c \
+	src/base/guard.h \
 	src/base/hash.h \
 	src/base/json_writer.c \
 	src/base/json_writer.h \

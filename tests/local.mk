@@ -99,6 +99,7 @@ dist_check_SCRIPTS += \
 	tests/integ/restore_online.sh \
 	tests/integ/restore_sources.sh \
 	tests/integ/revert.sh \
+	tests/integ/root_links.sh \
 	tests/integ/start.sh \
 	tests/integ/stop.sh \
 	tests/integ/tcp.sh \

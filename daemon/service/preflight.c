@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/guard.h"
 #include "daemon/http/http.h"
 #include "daemon/util/data_dir.h"
 
@@ -179,6 +180,18 @@ static int check_addresses(
 				    name[i], port[i]);
 	}
 	return 0;
+}
+
+int preflight_guard(const struct conf *c, struct tally_errmsg *msg)
+{
+	const char *const paths[] = {c->data_dir, c->blobs.dir, c->backup.dir,
+	    c->archive.dir, c->socket, c->pid_file, c->instance_secret_file,
+	    *c->log.output == '/' ? c->log.output : ""};
+	int err = 0;
+
+	for (size_t i = 0; !err && i < sizeof(paths) / sizeof(*paths); i++)
+		err = guard_path(paths[i], msg);
+	return err;
 }
 
 int preflight_check(

@@ -17,5 +17,8 @@ int preflight_check(const struct conf *c, bool allow_in_use,
  * missing or hangs must not prevent the node from serving. */
 int preflight_check_backups(
     const struct conf *c, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Call guard_path for the files and directories that the daemon writes. */
+int preflight_guard(
+    const struct conf *c, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

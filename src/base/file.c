@@ -117,11 +117,23 @@ static int place_make(
 	return sync_dir_at(p->parent_fd, p->path.s, msg);
 }
 
-/* Make p->leaf the new parent. */
-static int place_descend(struct place *p, int flags, struct tally_errmsg *msg)
+/* Return O_NOFOLLOW if p->leaf must not be a link, and otherwise 0. */
+static int place_flags(const struct tally_dir *dir, const struct place *p)
 {
-	const int fd = openat(
-	    p->parent_fd, p->leaf, O_PATH | O_DIRECTORY | O_CLOEXEC | flags);
+	struct stat st;
+
+	return dir || (geteuid() == 0 &&
+			  (fstat(p->parent_fd, &st) < 0 || st.st_uid))
+		   ? O_NOFOLLOW
+		   : 0;
+}
+
+/* Make p->leaf the new parent. */
+static int place_descend(
+    const struct tally_dir *dir, struct place *p, struct tally_errmsg *msg)
+{
+	const int fd = openat(p->parent_fd, p->leaf,
+	    O_PATH | O_DIRECTORY | O_CLOEXEC | place_flags(dir, p));
 
 	if (fd < 0)
 		return fail_open(p->parent_fd, p->leaf, p->path.s, msg);
@@ -170,7 +182,7 @@ static int place_open(const struct tally_dir *dir, const char *name,
 		if (make_mode)
 			err = place_make(p, make_mode, msg);
 		if (!err)
-			err = place_descend(p, dir ? O_NOFOLLOW : 0, msg);
+			err = place_descend(dir, p, msg);
 		*slash = '/';
 		p->leaf = at;
 	}
@@ -208,6 +220,35 @@ static int open_below(const struct tally_dir *dir, const char *name, int flags,
 	return err;
 }
 
+static int open_as_root(
+    const char *path, int flags, int *out_fd, struct tally_errmsg *msg)
+{
+	const char *verb = flags & O_CREAT ? "create" : "open";
+	struct place p;
+	struct stat st;
+	int fd, err = place_open(NULL, path, 0, &p, msg);
+
+	if (err == TALLY_ENOTFOUND || err == TALLY_ENOTDIR)
+		return tally_fail_errno(msg, verb, path);
+	if (err)
+		return err;
+	fd = openat(p.parent_fd, *p.leaf ? p.leaf : path,
+	    flags | O_CLOEXEC | place_flags(NULL, &p), 0600);
+	/* O_PATH opens the link itself. */
+	if (fd >= 0 && fstat(fd, &st) == 0 && S_ISLNK(st.st_mode)) {
+		(void)close(fd);
+		fd = -1;
+		errno = ELOOP;
+	}
+	if (fd < 0 && flags & O_CREAT && errno != ELOOP)
+		err = tally_fail_errno(msg, verb, path);
+	else if (fd < 0)
+		err = fail_open(p.parent_fd, p.leaf, path, msg);
+	(void)close(p.parent_fd);
+	*out_fd = fd;
+	return err;
+}
+
 int tally_file_open(const struct tally_dir *dir, const char *name, int flags,
     int *out_fd, struct tally_errmsg *msg)
 {
@@ -218,6 +259,8 @@ int tally_file_open(const struct tally_dir *dir, const char *name, int flags,
 		return tally_fail_errno(msg, verb, name);
 	if (dir)
 		return open_below(dir, name, flags, out_fd, msg);
+	if (geteuid() == 0)
+		return open_as_root(name, flags, out_fd, msg);
 	*out_fd = open(name, flags | O_CLOEXEC, 0600);
 	return *out_fd < 0 ? tally_fail_errno(msg, verb, name) : 0;
 }
@@ -252,7 +295,7 @@ int tally_dir_make(const struct tally_dir *dir, const char *name, mode_t mode,
 		return err;
 	err = place_make(&p, mode, msg);
 	if (!err)
-		err = place_descend(&p, dir ? O_NOFOLLOW : 0, msg);
+		err = place_descend(dir, &p, msg);
 	(void)close(p.parent_fd);
 	return err;
 }
@@ -490,7 +533,7 @@ int tally_file_scratch(const struct tally_dir *dir, const char *name,
 	if (err)
 		return err;
 	if (*p.leaf)
-		err = place_descend(&p, dir ? O_NOFOLLOW : 0, msg);
+		err = place_descend(dir, &p, msg);
 	if (!err && (*out_fd = create_temp(p.parent_fd, temp)) < 0)
 		err = tally_fail_errno(msg, "create a file in", p.path.s);
 	if (!err)

@@ -9,7 +9,8 @@
  * ".." and absolute names are refused (TALLY_EINVAL).
  *
  * If the directory is NULL, the name is an ordinary path that the operator
- * chose, and is resolved as the system call would resolve it.
+ * chose, and is resolved as the system call would resolve it, except that root
+ * follows no link that is in another user's directory.
  *
  * Errors are translated from errno, and the message names the file. msg may be
  * NULL. Descriptors are close-on-exec and belong to the caller.

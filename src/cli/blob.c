@@ -15,6 +15,7 @@
 
 #include "base/file.h"
 #include "base/mem.h"
+#include "cli/bulk.h"
 #include "wire/blob.h"
 
 enum {
@@ -103,16 +104,13 @@ int cli_upload_chunk(
 int cli_blob_put(struct cli *c)
 {
 	bool is_stdin = c->n_args < 2 || strcmp(c->args[1], "-") == 0;
-	FILE *in = is_stdin ? stdin : fopen(c->args[1], "re");
+	FILE *in = stdin;
 	uint8_t *buf = tally_alloc(BLOB_CHUNK);
 	size_t len = BLOB_CHUNK;
 	struct cli_upload u;
-	int status = CLI_DONE;
+	int status = is_stdin ? CLI_DONE : bulk_open(c, c->args[1], &in);
 
 	cli_upload_init(&u);
-	if (!in)
-		status = cli_fail(c, c->args[1], tally_err_from_errno(errno),
-		    strerror(errno));
 	while (status == CLI_DONE && len == BLOB_CHUNK) {
 		status = blob_read(c, in, buf, &len);
 		if (status == CLI_DONE && len)
@@ -149,24 +147,44 @@ static mode_t out_new_mode(void)
 	return 0666 & ~mask;
 }
 
+/* Examine an existing output, and resolve its links into *out_path, which the
+ * caller frees. */
+static int out_examine(struct blob_out *o, struct stat *out, char **out_path)
+{
+	int fd, err = tally_file_open(NULL, o->path, O_PATH, &fd, &o->msg);
+	char *name;
+
+	if (err)
+		return err;
+	if (fstat(fd, out) < 0)
+		err = tally_fail_errno(&o->msg, "examine", o->path);
+	name = tally_format("/proc/self/fd/%d", fd);
+	*out_path = err || !S_ISREG(out->st_mode) ? NULL : realpath(name, NULL);
+	free(name);
+	(void)close(fd);
+	return err;
+}
+
 /* Open the output. A regular file is replaced atomically, preserving its owner
  * and mode; a device or pipe is written directly. */
 static int out_open(struct blob_out *o)
 {
-	struct stat st;
+	struct stat st = {0};
 	bool exists;
-	char *target;
+	char *target = NULL;
 	int err;
 
 	if (!o->path)
 		o->fd = STDOUT_FILENO;
 	if (o->fd >= 0)
 		return 0;
-	exists = stat(o->path, &st) == 0;
+	err = out_examine(o, &st, &target);
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	exists = !err;
 	if (exists && !S_ISREG(st.st_mode))
 		return tally_file_open(
 		    NULL, o->path, O_WRONLY, &o->fd, &o->msg);
-	target = exists ? realpath(o->path, NULL) : NULL;
 	err = tally_draft_open(
 	    NULL, target ? target : o->path, 0, &o->draft, &o->msg);
 	free(target);

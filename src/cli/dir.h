@@ -70,16 +70,13 @@ void dir_print_next_steps(void);
 
 /* --- dir_root.c */
 
-/* If another user owns the directory path, fail with TALLY_EPERM if a file that
- * the offline commands open is a symbolic link or a special file. */
+/* Call guard_path. If another user owns the directory, also fail with
+ * TALLY_EPERM if a file that the offline commands open is a symbolic link or a
+ * special file. */
 int dir_check_links(
     const char *path, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* If running as root, transfer root's files below path to the owner of path. */
 void dir_give_to_owner(const char *path);
-/* Do that, and from now on access files with the owner's rights, in this thread
- * and those that it starts. Root keeps its rights if the owner cannot reach
- * path, as with a container's volume, so call dir_give_to_owner at the end. */
-void dir_act_as_owner(const char *path);
 
 /* --- salvage.c */
 

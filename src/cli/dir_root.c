@@ -2,11 +2,9 @@
 /*
  * Working as root in a data directory that the service user owns.
  *
- * That user must not be able to make root read or change a file elsewhere. Our
- * own file operations follow no links (base/file.h), but LMDB and libraft open
- * files by path. Therefore a command refuses a directory in which links were
- * planted beforehand, and recovery gives up root's access to files before it
- * writes, which also defeats a link that is planted meanwhile.
+ * That user must not be able to make root read or change a file elsewhere,
+ * which base/guard.h ensures. Links that were planted beforehand are also
+ * reported by name, so that they are not mistaken for corruption.
  */
 #include <config.h>
 
@@ -16,11 +14,11 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
-#include <sys/fsuid.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/guard.h"
 
 /* Refuse name if it exists and is neither a regular file nor a directory. */
 static int check_entry(
@@ -69,10 +67,10 @@ int dir_check_links(const char *path, struct tally_errmsg *msg)
 	    RAFTDIR_MARK_FILE, NULL};
 	struct tally_dir top;
 	struct stat st;
-	int err = 0;
+	int err = guard_path(path, msg);
 
-	if (tally_dir_open(NULL, path, &top, NULL))
-		return 0;
+	if (err || tally_dir_open(NULL, path, &top, NULL))
+		return err;
 	if (fstat(top.fd, &st) < 0 || st.st_uid != geteuid())
 		for (size_t i = 0; !err && parts[i]; i++)
 			err = check_part(&top, parts[i], msg);
@@ -94,19 +92,20 @@ static void dir_give(int fd, const struct stat *owner)
 		return;
 	}
 	while ((e = readdir(dir))) {
-		int at = dirfd(dir);
+		/* One descriptor serves all calls, since a name can change. */
+		const int at = strcmp(e->d_name, ".") && strcmp(e->d_name, "..")
+				   ? openat(dirfd(dir), e->d_name,
+					 O_PATH | O_NOFOLLOW | O_CLOEXEC)
+				   : -1;
 
-		if (strcmp(e->d_name, ".") == 0 ||
-		    strcmp(e->d_name, "..") == 0 ||
-		    fstatat(at, e->d_name, &st, AT_SYMLINK_NOFOLLOW))
+		if (at < 0)
 			continue;
-		if (st.st_uid == 0 && (S_ISDIR(st.st_mode) || st.st_nlink == 1))
-			(void)!fchownat(at, e->d_name, owner->st_uid,
-			    owner->st_gid, AT_SYMLINK_NOFOLLOW);
-		fd = S_ISDIR(st.st_mode)
-			 ? openat(at, e->d_name,
-			       O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
-			 : -1;
+		if (fstat(at, &st) == 0 && st.st_uid == 0 &&
+		    (S_ISDIR(st.st_mode) || st.st_nlink == 1))
+			(void)!fchownat(at, "", owner->st_uid, owner->st_gid,
+			    AT_EMPTY_PATH);
+		fd = openat(at, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+		(void)close(at);
 		if (fd >= 0)
 			dir_give(fd, owner);
 	}
@@ -122,25 +121,4 @@ void dir_give_to_owner(const char *path)
 		dir_give(fd, &owner);
 	else if (fd >= 0)
 		(void)close(fd);
-}
-
-void dir_act_as_owner(const char *path)
-{
-	struct stat owner;
-	int fd;
-
-	if (geteuid() != 0 || stat(path, &owner) < 0 || owner.st_uid == 0)
-		return;
-	dir_give_to_owner(path);
-	(void)setfsgid(owner.st_gid);
-	(void)setfsuid(owner.st_uid);
-	/* Test the way to the directory and not its mode, which the owner
-	 * controls. */
-	fd = open(path, O_PATH | O_CLOEXEC);
-	if (fd >= 0) {
-		(void)close(fd);
-	} else if (errno == EACCES) {
-		(void)setfsuid(0);
-		(void)setfsgid(getegid());
-	}
 }

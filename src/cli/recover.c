@@ -417,7 +417,6 @@ static int recover_run(struct recover *r, struct tally_errmsg *msg)
 		    "this node is already the only member: start tallyd here");
 	if (err || !r->c->given[CLI_YES])
 		return err;
-	dir_act_as_owner(r->d.path);
 	err = recover_do(r, msg);
 	dir_give_to_owner(r->d.path);
 	if (!err)

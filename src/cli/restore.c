@@ -14,6 +14,7 @@
 
 #include "audit/audit.h"
 #include "base/file.h"
+#include "base/guard.h"
 #include "base/mem.h"
 #include "cli/dir.h"
 #include "cli/restore.h"
@@ -154,12 +155,14 @@ static int spool(struct restore *r, int fd)
 static int open_stream(struct restore *r, const char *from)
 {
 	bool is_stdin = strcmp(from, "-") == 0;
-	int fd = is_stdin ? STDIN_FILENO : open(from, O_RDONLY | O_CLOEXEC);
+	int fd = STDIN_FILENO;
 	int err =
-	    fd < 0 ? tally_fail_errno(&r->msg, "open", from) : spool(r, fd);
+	    is_stdin ? 0 : tally_file_open(NULL, from, O_RDONLY, &fd, &r->msg);
 	char path[32];
 	size_t len;
 
+	if (!err)
+		err = spool(r, fd);
 	if (!is_stdin && fd >= 0)
 		(void)close(fd);
 	if (err)
@@ -494,6 +497,8 @@ int cli_restore(struct cli *c)
 	if (take_operands(c, &point, &r.msg) ||
 	    check_usage(c, &r.query, &r.msg))
 		return cli_misuse(c, "restore", r.msg.text);
+	if (r.dir && (err = guard_path(r.dir, &r.msg)))
+		return cli_fail(c, NULL, err, r.msg.text);
 	/* The operation determines whether a tenant applies. */
 	if (!r.dir && (status = cli_reopen(c, "restore")))
 		return status;

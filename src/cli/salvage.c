@@ -296,7 +296,6 @@ static int run_exchange(const struct run *r, struct tally_errmsg *msg)
 	if (!err)
 		err =
 		    move(r, DIR_RECOVERING, run_name(r, DIR_RECOVERING).s, msg);
-	dir_give_to_owner(dir);
 	if (err)
 		return err;
 	(void)printf("recovered: %s is the first node of a new cluster\n"
@@ -381,14 +380,14 @@ int salvage_run(
     const struct cli *c, const struct cli_dir *d, struct tally_errmsg *msg)
 {
 	struct run r = {.dir = d};
-	int err;
+	int err = tally_dir_open(NULL, d->path, &r.top, msg);
 
-	dir_act_as_owner(d->path);
-	err = tally_dir_open(NULL, d->path, &r.top, msg);
 	if (!err && !salvage_is_interrupted(d))
 		err = run_new(c, &r, msg);
 	else if (!err && c->given[CLI_YES])
 		err = run_resume(&r, msg);
+	if (c->given[CLI_YES])
+		dir_give_to_owner(d->path);
 	tally_dir_close(&r.top);
 	return err;
 }

@@ -17,6 +17,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/file.h"
+
 enum { BUNDLE_FILE_MAX = 64 << 20 };
 
 struct bundle_part {
@@ -172,18 +174,18 @@ static int bundle_write(struct bundle *b, int fd)
 
 static int bundle_write_file(struct bundle *b)
 {
-	int fd = open(b->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	int status;
+	struct tally_errmsg msg;
+	int fd, status;
+	const int err = tally_file_open(
+	    NULL, b->path, O_WRONLY | O_CREAT | O_EXCL, &fd, &msg);
 
-	if (fd < 0)
-		return cli_fail(b->cli, b->path,
-		    errno == EEXIST ? TALLY_EEXIST : TALLY_EIO,
-		    strerror(errno));
+	if (err)
+		return cli_fail(b->cli, NULL, err, msg.text);
 	status = bundle_write(b, fd);
 	if (close(fd) != 0 && !status)
 		status = cli_fail(b->cli, b->path, TALLY_EIO, strerror(errno));
 	if (status)
-		(void)unlink(b->path);
+		(void)!tally_file_unlink(NULL, b->path, NULL);
 	else
 		(void)puts(b->path);
 	return status;

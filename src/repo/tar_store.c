@@ -181,10 +181,12 @@ static int read_headers(
 
 static int open_file(struct tar_store *s, struct tally_errmsg *msg)
 {
+	const int err = tally_file_open(NULL, s->name, O_RDONLY, &s->fd, msg);
 	struct stat st;
 
-	s->fd = open(s->name, O_RDONLY | O_CLOEXEC);
-	if (s->fd < 0 || fstat(s->fd, &st))
+	if (err)
+		return err;
+	if (fstat(s->fd, &st))
 		return tally_fail_errno(msg, "open", s->name);
 	s->size = (uint64_t)st.st_size;
 	return 0;

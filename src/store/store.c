@@ -273,6 +273,8 @@ static int env_open_readers(MDB_env *mdb, const char *dir, unsigned flags)
 	(void)unlink(path);
 	if (fd >= 0 && access(target, R_OK | W_OK) == 0)
 		is_memory = symlink(target, path) == 0;
+	if (is_memory && access(path, F_OK) < 0) /* see base/guard.h */
+		is_memory = unlink(path) < 0;
 	rc = mdb_env_open(mdb, dir, flags, 0600);
 	if (is_memory)
 		(void)unlink(path);

@@ -44,7 +44,9 @@ static int on_record(const struct dump_record *r, void *arg)
 		*blob_left -= r->value.len;
 	} else {
 		tally_assert(r->type == DUMP_ENTRY && !*blob_left);
-		tally_assert(!tally_path_check(r->key) && !r->chunks.len);
+		tally_assert(r->key.len ? !tally_path_check(r->key)
+					: r->kind == TALLY_KIND_DIR);
+		tally_assert(!r->chunks.len);
 		*blob_left = r->size;
 	}
 	check_round_trip(r);
