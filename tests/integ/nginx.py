@@ -161,6 +161,7 @@ def repeat(step):
     client, name = Client(), uuid.uuid4().hex
     for n in itertools.count(1):
         step(client, name, n)
+        pathlib.Path("served." + name).touch()
         if os.path.exists("stop"):
             return f"{step.__name__} {n}"
 

@@ -115,8 +115,13 @@ has_become_ready() {
 		"http://$(public "$1")/readyz" "http://$(public "$1")/db/api/v1/get?key=through")
 	[ "${codes%% *}" = 200 ]
 }
+# nginx tries each node twice, which covers one crash but not all three. So let
+# every client finish its request before the next one.
+all_were_served() { [ "$(find . -name 'served.*' | wc -l)" = 5 ]; }
 crash_each() {
 	for n in 1 2 3; do
+		rm -f served.*
+		wait_for all_were_served
 		crash $n
 		start_node $n
 		wait_for has_become_ready $n
