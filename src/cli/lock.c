@@ -47,6 +47,7 @@ struct lock_run {
 	tally_msec give_up;
 	sigset_t signals;
 	struct process_group group;
+	bool has_started; /* the command; until then, a loss is harmless */
 	bool lost;
 	tally_msec kill_at; /* when to send SIGKILL after losing the lock */
 };
@@ -146,7 +147,7 @@ static void lock_abandon(struct lock_run *r)
 	r->lost = true;
 	r->until = tally_clock_mono_ms() + LOCK_CALL_MS;
 	(void)lock_close(r);
-	if (r->fence)
+	if (r->has_started)
 		(void)cli_fail(r->c, r->name, TALLY_ESESSION,
 		    "the lock was lost: the store was rolled back");
 }
@@ -172,7 +173,7 @@ static void lock_renew(struct lock_run *r)
 	r->renew = tally_clock_mono_ms() + LOCK_RETRY_MS;
 	if (err == TALLY_ESESSION || tally_clock_mono_ms() >= r->until) {
 		r->lost = true;
-		if (!r->fence) /* only the position in the queue was lost */
+		if (!r->has_started) /* lock_get() requests it again */
 			return;
 		(void)cli_fail(r->c, r->name, TALLY_ESESSION,
 		    err == TALLY_ESESSION
@@ -304,8 +305,8 @@ static int lock_wait(struct lock_run *r)
 	return lock_signal ? TALLY_EINTR : err;
 }
 
-/* Acquire the lock, opening a new session if the current one expires while
- * waiting. */
+/* Acquire the lock, opening a new session if the current one expires before
+ * the command has started. */
 static int lock_get(struct lock_run *r)
 {
 	int err;
@@ -317,10 +318,11 @@ static int lock_get(struct lock_run *r)
 		}
 		r->lost = false;
 		r->session = 0;
+		r->fence = 0;
 		err = lock_open(r);
 		if (!err)
 			err = lock_wait(r);
-	} while (err == TALLY_ESESSION && !r->fence && !lock_signal &&
+	} while (err == TALLY_ESESSION && !lock_signal &&
 		 (!r->give_up || tally_clock_mono_ms() < r->give_up));
 	return err;
 }
@@ -384,6 +386,7 @@ static int lock_command(struct lock_run *r)
 	lock_signal = 0;
 	(void)sigprocmask(SIG_BLOCK, &r->signals, NULL);
 	lock_export(r);
+	r->has_started = true;
 	/* If this process dies, two thirds of the lease are left. */
 	error = process_group_start(&r->group, r->c->tail, &r->signals,
 	    (unsigned)MIN(LOCK_KILL_MS, r->lease_ms / LOCK_RENEWALS));

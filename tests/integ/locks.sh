@@ -77,9 +77,10 @@ wait "$holder" || fail "the holder exited with $?"
 expect_status 0 tally lock -n y -- true
 
 # --- A holder that is stopped for longer than its lease loses the lock.
-tally lock --lease 2 z -- sh -c "while [ -d $work ]; do sleep 0.2; done" 2>"$work/err" &
+tally lock --lease 2 z -- sh -c "touch $work/started; while [ -d $work ]; do sleep 0.2; done" \
+	2>"$work/err" &
 holder=$!
-wait_for tally get z
+wait_for test -e "$work/started"
 kill -STOP "$holder"
 expect_status 0 tally lock z -- true
 kill -CONT "$holder"
@@ -101,8 +102,13 @@ wait_for sh -c "! curl -sS --unix-socket '$TALLY_SOCKET' \
 	'http://tally/db/api/v1/lock?key=w' | grep -q '\"granted\":false'"
 kill -CONT "$waiter"
 wait_for waits_for w
+
+# --- So does one whose grant expires before it can start the command.
+kill -STOP "$waiter"
 touch "$work/end"
 wait "$holder" || fail "the holder exited with $?"
+expect_status 0 tally lock w -- true
+kill -CONT "$waiter"
 wait "$waiter" || fail "the waiter exited with $?"
 [ -e "$work/got" ] || fail "the command did not run"
 
