@@ -170,6 +170,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/stream.h \
 	daemon/handlers/subscribe.c \
 	daemon/handlers/table.c \
+	daemon/handlers/tenant.c \
 	daemon/handlers/tenant_metrics.c \
 	daemon/handlers/upgrade.c \
 	daemon/handlers/ui.c \

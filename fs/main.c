@@ -120,7 +120,8 @@ static void fs_fini(struct fs *fs)
 
 /* Mounting does not need the daemon, but a mistyped source or key deserves a
  * warning. This uses its own connection, because workers must not share one.
- * Returns false if -o subdir is known not to name a directory. */
+ * Returns false, and says why, if the tenant or -o subdir is known to be
+ * missing. */
 static bool check_daemon(
     const struct options *opts, const struct remote_at *root)
 {
@@ -148,6 +149,14 @@ static bool check_daemon(
 		is_missing = *root->path && (err ? err == TALLY_ENOTFOUND ||
 							err == TALLY_ENOTDIR
 						 : attr.kind != TALLY_KIND_DIR);
+		if (is_missing)
+			(void)fprintf(stderr,
+			    "tallyfs: subdir %s/%s is not a directory; create "
+			    "it first\n",
+			    tree_name(opts->subdir_space), root->path);
+		if (err == TALLY_ENOTENANT)
+			(void)fprintf(stderr, "tallyfs: %s\n", c.msg.text);
+		is_missing |= err == TALLY_ENOTENANT;
 		if (err == TALLY_EAUTH || err == TALLY_EPERM)
 			(void)fprintf(stderr,
 			    "tallyfs: %s denies this mount access: %s\n",
@@ -167,12 +176,7 @@ static bool check_source(
 	int err = inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &root);
 
 	inode_put(fs->inodes, n);
-	if (err || check_daemon(opts, &root) || is_inherited)
-		return true;
-	(void)fprintf(stderr,
-	    "tallyfs: subdir %s/%s is not a directory; create it first\n",
-	    tree_name(opts->subdir_space), root.path);
-	return false;
+	return err || check_daemon(opts, &root) || is_inherited;
 }
 
 /* If a tallyfs is mounted on path, return its source in buf; otherwise NULL. */

@@ -103,6 +103,7 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_restore.c \
 	src/fsm/fsm_session.c \
 	src/fsm/fsm_tenant.c \
+	src/fsm/fsm_tenant_delete.c \
 	src/fsm/fsm_txn.c \
 	src/fsm/fsm_undo.c \
 	src/fsm/fsm_value.c \
@@ -115,6 +116,7 @@ libcore_a_SOURCES = \
 	src/fsm/query.h \
 	src/fsm/query_event.c \
 	src/fsm/query_lock.c \
+	src/fsm/tenant.h \
 	src/fsm/undo.h \
 	src/fsm/undo_check.c \
 	src/fsm/undo_link.c \
@@ -284,6 +286,7 @@ libcore_a_SOURCES = \
 	src/wire/op_table_history.h \
 	src/wire/op_table_logs.h \
 	src/wire/op_table_secret.h \
+	src/wire/op_table_tenant.h \
 	src/wire/op_table_ui.h \
 	src/wire/op_table_upgrade.h \
 	src/wire/peer_stream.c \

@@ -72,6 +72,7 @@ dist_check_SCRIPTS += \
 	tests/integ/keys.sh \
 	tests/integ/tenant_limits.sh \
 	tests/integ/tenant_scope.sh \
+	tests/integ/tenants.sh \
 	tests/integ/lag.sh \
 	tests/integ/libtally_install.sh \
 	tests/integ/locks.sh \

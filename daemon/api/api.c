@@ -183,6 +183,20 @@ static enum metrics_category category(const struct request *r)
 	return r->space == TALLY_SPACE_CACHE ? METRICS_CACHE : METRICS_VALUES;
 }
 
+/* A read is checked in its view, and a write when it is applied. */
+static bool lacks_tenant(struct request *r)
+{
+	struct fsm_tenant unused;
+	struct store_txn *t;
+
+	if (tally_tenant_is_default(r->client.tenant) ||
+	    r->op->kind == OP_WRITE || r->op->role == OP_ANYONE ||
+	    r->op->may_lack_tenant || !r->host->parts.node)
+		return false;
+	return host_snapshot_latest(r->host, &t) ||
+	       tenant_get_active(t, r->client.tenant, &unused);
+}
+
 static int dispatch(struct request *r)
 {
 	int err;
@@ -191,6 +205,8 @@ static int dispatch(struct request *r)
 		return past_read_run(r);
 	if (r->op->barrier)
 		return read_barrier_run(r, r->op->barrier);
+	if (lacks_tenant(r)) /* another node may just have created it */
+		return read_barrier_run(r, OP_BARRIER_ALL);
 	err = read_barrier_check(r);
 	if (!err)
 		err = r->handler(r);

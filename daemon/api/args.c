@@ -12,7 +12,7 @@
 #include "base/text.h"
 #include "daemon/http/http.h"
 #include "daemon/service/key_store.h"
-#include "daemon/service/subscribers.h"
+#include "fsm/tenant.h"
 #include "wire/json.h"
 
 enum {
@@ -70,10 +70,8 @@ bool args_parse_i64(struct tally_bytes text, int64_t *out)
 
 int args_check_tenant(struct tally_bytes name)
 {
-	if (tally_bytes_eq(name, tally_bytes_str(KEY_STORE_TENANT)) ||
-	    tally_bytes_eq(name, tally_bytes_str(SUBSCRIBERS_TENANT)))
-		return TALLY_EINVAL;
-	return tally_path_check_tenant(name);
+	return tenant_is_internal(name) ? TALLY_EINVAL
+					: tally_path_check_tenant(name);
 }
 
 bool args_has_parent_component(struct tally_bytes path)

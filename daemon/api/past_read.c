@@ -198,6 +198,20 @@ struct rebuild {
 	struct tally_errmsg range; /* why the history has refused the point */
 };
 
+/* The name may have belonged to another tenant then. */
+static int check_same_tenant(struct request *r, const struct past_point *point)
+{
+	struct fsm_tenant then;
+	const int err = tenant_get(point->txn, r->client.tenant, &then);
+
+	if (err || !then.id || then.created == r->view.scope.created)
+		return err;
+	return request_fail(r, TALLY_ERANGE,
+	    "%s has an earlier tenant of this name, which was deleted; only "
+	    "`tally restore` can bring its data back",
+	    point->name);
+}
+
 static int check_source(struct request *r, const struct past_point *point)
 {
 	struct stored_key key;
@@ -210,7 +224,7 @@ static int check_source(struct request *r, const struct past_point *point)
 	if (!err && point->tenant &&
 	    !tally_bytes_eq(tally_bytes_str(point->tenant), r->client.tenant))
 		err = point_fail_tenant(&r->msg, point->name, point->tenant);
-	return err;
+	return err ? err : check_same_tenant(r, point);
 }
 
 static void on_point(struct past_waiter *w, struct past_point *point, int err,

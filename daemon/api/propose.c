@@ -154,6 +154,34 @@ static int fail_newline(struct request *r, const struct cmd_result *result)
 		: "the expected value has");
 }
 
+/* Explain the refusals that concern a tenant. Returns 0 for any other. */
+static int fail_tenant(const struct write *w, int err)
+{
+	struct request *r = w->request;
+	const struct tally_bytes name = r->named_tenant;
+
+	if (err == TALLY_ENOTENANT)
+		return err; /* see reply_error */
+	if (w->summary.type == CMD_TENANT_DELETE && err == TALLY_EEXIST)
+		return request_fail(r, TALLY_ELOCKED,
+		    "an online restore covers this tenant; try again when it "
+		    "has ended");
+	if (w->summary.type != CMD_TENANT_CREATE)
+		return 0;
+	if (err == TALLY_EEXIST)
+		return request_fail(r, err,
+		    "tenant \"%.*s\" exists already, or is still being "
+		    "deleted; "
+		    "see `tally tenant list`",
+		    (int)name.len, (const char *)name.p);
+	return err != TALLY_EQUOTA
+		   ? 0
+		   : request_fail(r, err,
+			 "the cluster has %d tenants; remove one with `tally "
+			 "tenant delete`",
+			 STORE_TENANTS_MAX);
+}
+
 static int fail(struct request *r, int err)
 {
 	const char *text = refusal_text(r, err);
@@ -219,6 +247,7 @@ static void answer(struct write *w, int err)
 	const struct cmd_result *result = &w->proposal.result;
 	const propose_done_fn on_done = w->on_done;
 	struct request *r = w->request;
+	int refusal;
 
 	list_del(&w->unanswered);
 	w->on_done = NULL;
@@ -229,7 +258,9 @@ static void answer(struct write *w, int err)
 	    1);
 	if (!err)
 		request_set_revision(r, result->revision);
-	if (!err && result->err == TALLY_EQUOTA)
+	if (!err && (refusal = fail_tenant(w, result->err)))
+		err = refusal;
+	else if (!err && result->err == TALLY_EQUOTA)
 		err = propose_fail_quota(r, result);
 	else if (!err && result->err == TALLY_ECOMPARE && result->has_number)
 		err = fail_newline(r, result);
@@ -507,8 +538,9 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 	w->proposal.is_awaited = r->host->early_watchers > 0; /* must_delay */
 	w->request = r;
 	w->changes_api_keys =
-	    cmd->space == TALLY_SPACE_AUTH &&
-	    tally_bytes_eq(cmd->tenant, tally_bytes_str(KEY_STORE_TENANT));
+	    cmd->type == CMD_TENANT_CREATE || cmd->type == CMD_TENANT_DELETE ||
+	    (cmd->space == TALLY_SPACE_AUTH &&
+		tally_bytes_eq(cmd->tenant, tally_bytes_str(KEY_STORE_TENANT)));
 	w->on_done = on_done;
 	w->start_ns = tally_clock_mono_ns();
 	audit_summarize(r, cmd, &w->summary);

@@ -201,7 +201,10 @@ static bool is_current_for_target(struct read *rd)
 	    resolve_target(r, path) || !v->path.len)
 		return false;
 	key = entry_key(buf, v->scope.space, v->scope.tenant, v->path);
-	if (is_newer(r, key) || has_moved(r, a->at) || has_moved(r, a->parent))
+	if (is_newer(r, key) || has_moved(r, a->at) ||
+	    has_moved(r, a->parent) ||
+	    (!tally_tenant_is_default(r->client.tenant) &&
+		is_newer(r, fsm_tenant_key(buf, v->scope.tenant))))
 		return false;
 	rd->index = 0;
 	/* The client will demand the reported revision from now on, and a node
@@ -252,10 +255,10 @@ static int run_on_view(const struct read *rd)
 	int err = rd->borrowed ? request_set_view(r, rd->borrowed)
 			       : request_open_view(r, rd->index);
 
-	*r->msg.text = '\0';
 	r->view.barrier = rd->barrier;
 	if (err)
 		return err;
+	*r->msg.text = '\0';
 	request_set_revision(
 	    r, MAX(store_state(r->view.txn)->revision, rd->valid_revision));
 	err = resolve_target(r, path);

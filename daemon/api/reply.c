@@ -177,6 +177,9 @@ void reply_error(struct request *r, int err)
 		    " by the mode of the entry or of a directory above it; see "
 		    "`tally ls -l`",
 		    r->client.caller.uid);
+	if (err == TALLY_ENOTENANT && !*r->msg.text)
+		(void)request_fail_tenant(r,
+		    r->named_tenant.len ? r->named_tenant : r->client.tenant);
 	if (err == TALLY_EAUTH || err == TALLY_EPERM || err == TALLY_EACCES)
 		audit_refusal(r, err);
 	request_count(r);

@@ -160,6 +160,24 @@ int request_reject(struct request *r, const char *name, const char *requires)
 	    "argument \"%s\" is valid only with %s", name, requires);
 }
 
+int request_fail_tenant(struct request *r, struct tally_bytes name)
+{
+	return request_fail(r, TALLY_ENOTENANT,
+	    "there is no tenant \"%.*s\"; check the name, or have a cluster "
+	    "administrator run `tally tenant create %.*s`",
+	    (int)name.len, (const char *)name.p, (int)name.len,
+	    (const char *)name.p);
+}
+
+int request_check_tenant(
+    struct request *r, struct store_txn *t, struct tally_bytes name)
+{
+	struct fsm_tenant unused;
+	const int err = tenant_get_active(t, name, &unused);
+
+	return err == TALLY_ENOTENANT ? request_fail_tenant(r, name) : err;
+}
+
 int request_check_prefix(struct request *r, struct tally_bytes path)
 {
 	const struct tally_bytes prefix = r->client.caller.prefix;
@@ -204,6 +222,25 @@ int request_open_view(struct request *r, uint64_t min_index)
 	return err ? err : request_set_view(r, t);
 }
 
+/* A request never passes from a tenant to its successor. */
+static int check_scope(struct request *r)
+{
+	const struct query_scope *s = &r->view.scope;
+
+	if (tally_tenant_is_default(r->client.tenant) || r->op->may_lack_tenant)
+		return 0;
+	if (r->has_seen_tenant &&
+	    (!s->tenant || s->created != r->tenant_created))
+		return request_fail(
+		    r, TALLY_ENOTENANT, "the tenant has been deleted");
+	r->has_seen_tenant = s->tenant;
+	r->tenant_created = s->created;
+	/* The view of a write may be outdated, so the state machine decides. */
+	return s->tenant || r->op->kind == OP_WRITE
+		   ? 0
+		   : request_fail_tenant(r, r->client.tenant);
+}
+
 int request_set_view(struct request *r, struct store_txn *t)
 {
 	const struct http_peer *peer = http_req_peer(r->http);
@@ -220,7 +257,7 @@ int request_set_view(struct request *r, struct store_txn *t)
 		v->scope.dir_uid = peer->uid;
 		v->scope.dir_gid = peer->gid;
 	}
-	return err;
+	return err ? err : check_scope(r);
 }
 
 int request_access(

@@ -108,6 +108,10 @@ struct request {
 	struct request_headers headers;
 	struct client client;
 	struct args args;
+	struct tally_bytes named_tenant; /* by the arguments; may be empty */
+	/* Identifies client.tenant once a view has had it; see fsm/tenant.h. */
+	uint64_t tenant_created;
+	bool has_seen_tenant;
 	enum tally_space space;
 	struct view view;
 	struct share *share; /* of the client, once it is admitted */
@@ -166,6 +170,11 @@ void request_release(struct request *r, enum share_pool pool);
 #define request_fail(r, err, ...) tally_fail(&(r)->msg, err, __VA_ARGS__)
 /* Fail with TALLY_EINVAL: the argument is meaningless in this request. */
 int request_reject(struct request *r, const char *name, const char *requires);
+/* Fail with TALLY_ENOTENANT and a message about that tenant. */
+int request_fail_tenant(struct request *r, struct tally_bytes name);
+/* Likewise, unless the tenant is active in t. */
+int request_check_tenant(struct request *r, struct store_txn *t,
+    struct tally_bytes name) TALLY_MUST_CHECK;
 /* Fail with TALLY_EPERM unless path starts with the API key's prefix. */
 int request_check_prefix(
     struct request *r, struct tally_bytes path) TALLY_MUST_CHECK;
@@ -175,7 +184,9 @@ int request_check_target(
 /* Like host_check_following, but the error is always TALLY_EAGAIN for a
  * client that has other addresses. */
 int request_check_following(struct request *r) TALLY_MUST_CHECK;
-/* Set r->view.txn and r->view.scope from the shared snapshot. */
+/* Set r->view.txn and r->view.scope from the shared snapshot. Fails with
+ * TALLY_ENOTENANT if the tenant is not active, or not the one of an earlier
+ * view. */
 int request_open_view(struct request *r, uint64_t min_index) TALLY_MUST_CHECK;
 /* Likewise from t, which the caller keeps open while the view is used. */
 int request_set_view(struct request *r, struct store_txn *t) TALLY_MUST_CHECK;

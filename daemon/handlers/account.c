@@ -67,6 +67,7 @@ int account_find_key(
 
 int account_check_tenant(struct request *r, struct tally_bytes tenant)
 {
+	r->named_tenant = arena_copy(&r->arena, tenant);
 	if (!account_may_manage(r, tenant))
 		return request_fail(r, TALLY_EPERM,
 		    "this API key administers only the tenant \"%.*s\"",
@@ -114,6 +115,8 @@ int handle_limits_get(struct request *r, const struct limits_get_args *a)
 	struct tally_bytes tenant;
 	int err = select_tenant(r, a->tenant, a->api_key, &tenant);
 
+	if (!err)
+		err = request_check_tenant(r, r->view.txn, tenant);
 	return err ? err : reply_usage(r, tenant);
 }
 

@@ -235,13 +235,15 @@ static int set_tenant(struct creation *c, struct tally_bytes name)
 {
 	struct request *r = c->request;
 	char *text = arena_alloc(&r->arena, name.len + 1);
-	struct query_scope scope;
-	int err = query_scope(r->view.txn, TALLY_SPACE_KEYS, name, &scope);
+	struct fsm_tenant tenant;
+	int err = tenant_get_active(r->view.txn, name, &tenant);
 
 	c->order.tenant = memcpy(text, name.p, name.len);
-	if (!err && !scope.tenant)
+	if (err == TALLY_ENOTENANT)
+		return request_fail_tenant(r, name);
+	if (!err && !tenant.id)
 		return request_fail(
-		    r, TALLY_ENOTFOUND, "there is no tenant \"%s\"", text);
+		    r, TALLY_ENOTFOUND, "tenant \"%s\" is empty", text);
 	return err;
 }
 

@@ -36,6 +36,7 @@ extern const struct service metrics_port_service;
 extern const struct service scan_service;
 extern const struct service stream_service;
 extern const struct service subscribe_service;
+extern const struct service tenant_service;
 extern const struct service undo_service;
 extern const struct service upload_service;
 extern const struct service watch_service;

@@ -142,13 +142,16 @@ void stream_run(struct stream *s)
 	struct request *r = s->request;
 	int err;
 
-	if (!has_news(s) || http_stream_queued(r->http) > QUEUED_MAX ||
-	    request_open_view(r, apply_visible(r->host->parts.apply)))
+	if (!has_news(s) || http_stream_queued(r->http) > QUEUED_MAX)
 		return;
-	if (!key_is_valid(s)) {
+	err = request_open_view(r, apply_visible(r->host->parts.apply));
+	if (err && err != TALLY_ENOTENANT)
+		return;
+	if (err || !key_is_valid(s)) {
 		if (!s->is_raw)
 			stream_put_ended(
-			    s, "the API key was revoked or has expired");
+			    s, err ? "the tenant has been deleted"
+				   : "the API key was revoked or has expired");
 		stream_end(s);
 		return;
 	}

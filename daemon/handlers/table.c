@@ -58,6 +58,7 @@ static const struct service *const services[] = {
     &backup_schedule_service,
     &restore_service,
     &undo_service,
+    &tenant_service,
     &status_service,
     &trend_service,
     &metrics_port_service,

@@ -6,7 +6,7 @@
 
 #include <inttypes.h>
 
-enum { TENANTS_MAX = 4096 }; /* further ones are omitted */
+enum { SHOWN_MAX = 4096 }; /* further ones are omitted */
 
 /* One metric family. Samples that are 0 are omitted. */
 struct family {
@@ -47,7 +47,7 @@ static int on_tenant(
 			    f->name, (int)tenant.len, (const char *)tenant.p,
 			    resources[i].name, n);
 	}
-	return ++f->tenants < TENANTS_MAX ? 0 : TALLY_EINTR;
+	return ++f->tenants < SHOWN_MAX ? 0 : TALLY_EINTR;
 }
 
 static void put_family(struct store_txn *t, struct family f, const char *help)

@@ -153,6 +153,38 @@ static int resolve_revert(struct run *r)
 	return err;
 }
 
+/* The history of a deleted tenant went with it. Fail if the restore may need
+ * that: it covers all tenants, or one that did not exist at the point. */
+static int check_deletions(struct run *r, const struct resolved_point *p)
+{
+	const struct tally_bytes name = r->cmd->tenant;
+	struct fsm_tenant tenant = {0};
+	uint64_t revision;
+	int64_t time_ns;
+	int err = tenant_last_deletion(r->txn, &revision, &time_ns);
+
+	if (!err && name.len)
+		err = tenant_get_active(r->txn, name, &tenant);
+	if (err == TALLY_ENOTENANT) {
+		r->undo->is_outside = true;
+		return tally_fail(r->msg, TALLY_ERANGE,
+		    "there is no tenant \"%.*s\" (see `tally tenant create`), "
+		    "so it has no history",
+		    (int)name.len, (const char *)name.p);
+	}
+	if (name.len) {
+		revision = MIN(revision, tenant.created);
+		time_ns = MIN(time_ns, tenant.created_ns);
+	}
+	if (err ||
+	    (p->time_ns ? p->time_ns >= time_ns : r->cmd->revision >= revision))
+		return err;
+	r->undo->is_outside = true;
+	return tally_fail(r->msg, TALLY_ERANGE,
+	    "a tenant was deleted with its history after that point, so the "
+	    "history can restore only a tenant that existed then (-t NAME)");
+}
+
 static int resolve_restore(struct run *r)
 {
 	struct undo *u = r->undo;
@@ -164,7 +196,7 @@ static int resolve_restore(struct run *r)
 	if (*u->backup.manifest.id) {
 		r->cmd->revision = u->backup.manifest.state.revision;
 		u->is_outside = err == TALLY_ERANGE;
-		return err;
+		return err ? err : check_deletions(r, &p);
 	}
 	u->query.kind = p.time_ns ? REPO_TIME : REPO_REVISION;
 	u->query.time_ns = p.time_ns;
@@ -172,7 +204,7 @@ static int resolve_restore(struct run *r)
 		(void)args_parse_u64(
 		    tally_bytes_str(u->point), 10, &u->query.revision);
 	u->is_outside = err == TALLY_ERANGE && p.is_too_old;
-	return err;
+	return err ? err : check_deletions(r, &p);
 }
 
 /* Find the backups that a restore names, and decide whether it can use the

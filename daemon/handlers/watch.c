@@ -202,7 +202,10 @@ static void put_progress(struct stream *s)
 
 static bool matches(const struct watch *w, const struct fsm_change *c)
 {
-	if (!in_scope(&w->stream.request->view, c))
+	const struct view *v = &w->stream.request->view;
+
+	/* Earlier changes are those of another tenant with this ID. */
+	if (!in_scope(v, c) || c->revision <= v->scope.created)
 		return false;
 	if (tally_bytes_starts(c->path, w->prefix) ||
 	    (c->from.len && tally_bytes_starts(c->from, w->prefix)))
@@ -449,7 +452,7 @@ static int on_first_change(const struct fsm_change *c, void *arg)
 static int check_start(struct request *r, uint64_t from)
 {
 	const uint64_t newest = store_state(r->view.txn)->revision;
-	uint64_t oldest = 0;
+	uint64_t oldest = 0, deleted;
 	int err;
 
 	if (from > newest)
@@ -457,7 +460,15 @@ static int check_start(struct request *r, uint64_t from)
 		    "revision %" PRIu64
 		    " does not exist yet; the newest is %" PRIu64,
 		    from, newest);
-	err = query_changes(r->view.txn, from, &oldest, on_first_change, NULL);
+	err = tenant_last_deletion(r->view.txn, &deleted, &(int64_t){0});
+	if (!err && from && from < deleted && from < r->view.scope.created)
+		return request_fail(r, TALLY_ERANGE,
+		    "this tenant was created at revision %" PRIu64
+		    "; read the state again and watch from its revision",
+		    r->view.scope.created);
+	if (!err)
+		err = query_changes(
+		    r->view.txn, from, &oldest, on_first_change, NULL);
 	if (err == TALLY_ERANGE)
 		return request_fail(r, err,
 		    "the changes after revision %" PRIu64 " are no longer "

@@ -43,6 +43,8 @@ struct restore_job {
 	struct undo_summary summary;
 	int64_t growth; /* of the store, in bytes */
 	uint64_t lost_api_keys;
+	uint64_t new_tenants;
+	bool creates_tenants;  /* rather than counting them */
 	struct undo_list list; /* for a dry run */
 	struct restore_facts facts;
 };
@@ -130,6 +132,69 @@ static int begin(struct restore_job *j)
 	       open_id != j->run->id)
 		if (!job_pause(j->job, deadline_ms))
 			err = TALLY_ETIMEDOUT;
+	return err;
+}
+
+/* --- Tenants */
+
+static int create_tenant(struct restore_job *j, struct tally_bytes name,
+    const struct fsm_tenant *tenant)
+{
+	uint8_t limits[QUOTAS][9];
+	struct cmd_result result;
+	int err;
+
+	for (unsigned i = 0; i < QUOTAS; i++) {
+		limits[i][0] = (uint8_t)i;
+		put_le64(limits[i] + 1, tenant->max[i]);
+	}
+	err = job_execute(j->job,
+	    &(struct cmd){.type = CMD_TENANT_CREATE,
+		.space = TALLY_SPACE_AUTH,
+		.tenant = name,
+		.value = tally_bytes(limits, sizeof(limits)),
+		.caller = j->order->caller},
+	    true, &result, j->msg);
+	cmd_result_fini(&result);
+	if (err == TALLY_EQUOTA)
+		return tally_fail(
+		    j->msg, err, "the cluster has too many tenants");
+	return err == TALLY_EEXIST     ? 0
+	       : err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM
+				       : err;
+}
+
+/* Count or create a tenant of the source, if it is in scope and missing. */
+static int on_source_tenant(
+    struct tally_bytes name, const struct fsm_tenant *tenant, void *arg)
+{
+	struct restore_job *j = arg;
+	struct fsm_tenant live;
+	int err;
+
+	if (tenant->is_deleting ||
+	    (*j->source.tenant &&
+		!tally_bytes_eq(name, tally_bytes_str(j->source.tenant))))
+		return 0;
+	err = tenant_get_active(j->plan.live, name, &live);
+	if (err != TALLY_ENOTENANT)
+		return err;
+	if (j->creates_tenants)
+		return create_tenant(j, name, tenant);
+	j->new_tenants++;
+	return 0;
+}
+
+static int visit_tenants(struct restore_job *j, bool creates)
+{
+	int err = store_begin_read(j->host->opts.store, &j->plan.live);
+
+	j->creates_tenants = creates;
+	if (!err)
+		err = tenant_each(
+		    j->source.txn, tally_bytes(NULL, 0), on_source_tenant, j);
+	store_abort(j->plan.live);
+	j->plan.live = NULL;
 	return err;
 }
 
@@ -271,7 +336,10 @@ static int survey(struct restore_job *j)
 	p->live = NULL;
 	j->summary.n[UNDO_F_EXPIRED] = p->expired;
 	j->facts.entries = p->entries;
-	if (!err && !p->matches && j->order->query.tenant)
+	if (!err)
+		err = visit_tenants(j, false);
+	if (!err && !p->matches && j->order->query.tenant &&
+	    (p->prefix || !j->new_tenants))
 		return tally_fail(j->msg, TALLY_ENOTFOUND,
 		    "tenant \"%s\" has no keys or blobs%s%s, either now or in "
 		    "%s",
@@ -305,6 +373,7 @@ static void report(struct restore_job *j, struct tally_buf *out)
 	    &j->facts, j->commit.tenant, j->commit.key, cluster_clock_ns(), &w);
 	json_bool(&w, "dry_run", j->order->is_dry_run);
 	json_u64(&w, "api_keys_not_restored", j->lost_api_keys);
+	json_u64(&w, "tenants_created", j->new_tenants);
 	undo_put_result(
 	    &j->commit, &j->summary, j->run->revision, j->order->saved, &w);
 	if (j->order->is_dry_run) {
@@ -324,6 +393,10 @@ static int explain(struct restore_job *j, int err)
 	else if (err == TALLY_ESTALE || err == TALLY_EEXIST)
 		err = tally_fail(j->msg, TALLY_ECOMPARE,
 		    "another restore was started in the meantime");
+	else if (err == TALLY_ENOTENANT)
+		(void)tally_fail(j->msg, err,
+		    "a tenant is being deleted; try again when `tally tenant "
+		    "list` no longer shows it");
 	else if (err == TALLY_ETIMEDOUT)
 		err = tally_fail(j->msg, TALLY_EIO,
 		    "this node does not keep up with the cluster");
@@ -332,7 +405,10 @@ static int explain(struct restore_job *j, int err)
 		err = tally_fail(j->msg, TALLY_EIO, BLOB_OUTAGE_TEXT);
 	else if (!*j->msg->text)
 		(void)tally_fail(j->msg, err, "%s", tally_err_text(err));
-	tally_fail_prefix(j->msg, "nothing was restored");
+	tally_fail_prefix(j->msg, j->creates_tenants
+				      ? "nothing was restored, but empty "
+					"tenants may have been created"
+				      : "nothing was restored");
 	/* Clients must not mistake a fault of the source for their own. */
 	if (err == TALLY_EAUTH)
 		return TALLY_EINVAL;
@@ -367,8 +443,10 @@ static int apply_source(struct restore_job *j)
 	    &(struct restore_scope){
 		j->commit.tenant, j->commit.key, o->is_dry_run},
 	    j->source.point, &j->facts);
-	if (o->is_dry_run || !undo_changes(&j->summary))
-		return 0;
+	if (!o->is_dry_run && j->new_tenants)
+		err = visit_tenants(j, true);
+	if (err || o->is_dry_run || !undo_changes(&j->summary))
+		return err;
 	set_step(j, RESTORE_COMPARING);
 	err = stage_all(j);
 	restore_source_close(&j->source);

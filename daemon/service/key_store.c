@@ -160,6 +160,12 @@ int key_authenticate(struct store_txn *t, struct tally_bytes text,
 		err = TALLY_ENOTFOUND;
 	if (!err)
 		err = key_follow_alias(t, out_root);
+	/* The deletion of a tenant removes its keys last. */
+	if (!err && !tally_tenant_is_default(out_root->record.tenant))
+		err = tenant_get_active(
+		    t, out_root->record.tenant, &(struct fsm_tenant){0});
+	if (err == TALLY_ENOTENANT)
+		return TALLY_ENOTFOUND;
 	return !err && out_root->state == KEY_DISABLED ? TALLY_EAUTH : err;
 }
 

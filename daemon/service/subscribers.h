@@ -12,9 +12,6 @@
 
 #include "daemon/service/host.h"
 
-/* The internal tenant that holds the counts. */
-#define SUBSCRIBERS_TENANT "_subscribers"
-
 extern const struct service subscribers_service;
 
 /* Adjust this node's count for tenant by delta. */

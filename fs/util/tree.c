@@ -168,6 +168,8 @@ static const struct tree_row tree_fixed[] = {
     API_KEY("prefix", "path prefix that the key is restricted to"),
     API_KEY("created", "creation time"),
     API_KEY("expires", "expiry time; empty if none"),
+    {"auth/tenants.json", TREE_FILE, 0440, TREE_ROUTE, API "admin/tenant/list",
+	NULL, 0, "the tenants with their state and size"},
     {"debug", TREE_DIR, 0700, TREE_NOTHING, NULL, NULL, 0,
 	"the state of the daemon (administrators only)"},
     METRIC("debug/threads", "/debug/threads", "its threads as JSON"),
@@ -438,7 +440,8 @@ bool tree_is_slow(const struct tree_row *row)
 bool tree_spans_tenants(const struct tree_row *row)
 {
 	return row->kind == TREE_API_KEYS || row->kind == TREE_DATA ||
-	       row->kind == TREE_LOG || tree_is_slow(row);
+	       row->kind == TREE_LOG || tree_is_slow(row) ||
+	       strcmp(row->path, "auth/tenants.json") == 0;
 }
 
 void tree_readme(struct tally_buf *out)

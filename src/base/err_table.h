@@ -54,3 +54,5 @@ X(TALLY_EREADONLY, -5045, EROFS, 403, "past states are read-only")
 X(TALLY_ECLOCK, -5046, EAGAIN, 503,
     "the members' clocks differ by more than this TTL; synchronize them")
 X(TALLY_EMLINK, -5047, EMLINK, 409, "too many hard links")
+X(TALLY_ENOTENANT, -5048, ENXIO, 400,
+    "no such tenant; see `tally tenant create`")

@@ -117,6 +117,18 @@ void cli_print_keys(const cJSON *json)
 	}
 }
 
+void cli_print_tenants(const cJSON *json)
+{
+	const cJSON *tenant;
+
+	cJSON_ArrayForEach(tenant, cJSON_GetObjectItem(json, "tenants"))
+	{
+		(void)printf("%-20s %-8s %10s entries %14s bytes\n",
+		    cli_field(tenant, "name"), cli_field(tenant, "state"),
+		    cli_field(tenant, "entries"), cli_field(tenant, "bytes"));
+	}
+}
+
 void cli_print_key(const cJSON *json)
 {
 	static const char *const fields[] = {"id", "key_name", "role", "state",

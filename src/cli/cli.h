@@ -326,6 +326,7 @@ void cli_print_deleted(const cJSON *json);
 void cli_print_history_status(const cJSON *json);
 void cli_print_key(const cJSON *json);
 void cli_print_keys(const cJSON *json);
+void cli_print_tenants(const cJSON *json);
 void cli_print_leader(const cJSON *json);
 void cli_print_upgrade(const cJSON *json);
 void cli_print_limits(const cJSON *json);

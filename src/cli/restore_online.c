@@ -168,6 +168,10 @@ static void print_result(
 	    cli_field(json, "removed"));
 	if (*cli_field(json, "scope"))
 		cli_restore_print_source(json);
+	if (is_nonzero(json, "tenants_created"))
+		(void)printf("%s %s missing tenants\n",
+		    is_preview ? "would create" : "created",
+		    cli_field(json, "tenants_created"));
 	if (is_nonzero(json, "repaired_chunks"))
 		(void)printf("%s %s lost blob chunks\n",
 		    is_preview ? "would repair" : "repaired",

@@ -294,6 +294,8 @@ static const struct cli_cmd table_overrides[] = {
         .print = cli_print_limits, .run = cli_limits,
         .help = "show the tenant's usage, or change its limits",
         .details = "Only administrators can change limits. 0 means unlimited."},
+    {.op = "tenant_list", .print = cli_print_tenants},
+    {.op = "tenant_delete", .run = cli_history_bound},
     {.op = "tenant_clear", .opts = CLI_BIT(CLI_YES), .run = run_clear},
 
     {.op = "cluster", .print = cli_print_cluster},

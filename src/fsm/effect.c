@@ -97,6 +97,7 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 		return estimate_removals(1);
 	case CMD_EXPIRE:
 	case CMD_CLEAR:
+	case CMD_TENANT_DELETE:
 		return estimate_removals(op->number);
 	case CMD_HISTORY_LIMITS:
 	case CMD_HISTORY_TRIM:
@@ -122,6 +123,7 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 	case CMD_SESSION_EXPIRE:
 	case CMD_UNLOCK:
 	case CMD_LIMITS:
+	case CMD_TENANT_CREATE:
 	case CMD_FORMAT:
 		return (struct cmd_effect){.writes = 2 * EFFECT_PUT_BYTES};
 	case CMD_COMPARE:

@@ -159,6 +159,8 @@ static int fsm_execute(
 		err = TALLY_ENOTSUP;
 	if (!err)
 		err = fsm_check_access(c, op);
+	if (!err)
+		err = fsm_tenant_check_key(c, op);
 	if (err)
 		return err;
 	if (c->space == TALLY_SPACE_EVENTS)
@@ -265,9 +267,10 @@ static int fsm_scope(struct fsm_ctx *c, const struct cmd *op)
 	c->space = (enum tally_space)op->space;
 	c->caller = op->caller;
 	c->command = op->type;
-	/* A revert may be fenced by a lock of its tenant. */
+	/* A revert or restore may be limited to one tenant. */
 	if (cmd_has(op->type, CMD_T_NO_TENANT) &&
-	    !(op->type == CMD_REVERT && op->tenant.len))
+	    !((op->type == CMD_REVERT || op->type == CMD_RESTORE) &&
+		op->tenant.len))
 		return 0;
 	return fsm_tenant_get(c, op->tenant);
 }

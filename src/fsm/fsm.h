@@ -38,7 +38,6 @@ enum {
 	 * and this much more. Each counts as at least one disk block. */
 	FSM_LOOSE_BYTES_EXTRA = 16 << 20,
 	FSM_LOOSE_CHUNK_MIN = 4096,
-	FSM_TENANTS_MAX = 65536,
 	FSM_SESSIONS_MAX = 10000,         /* above: TALLY_ENOLOCK */
 	FSM_LOCKS_SESSION_MAX = 4096,     /* grants and waits per session */
 	FSM_LOCKS_TENANT_MAX = 65536,     /* per tenant, except the operator */
@@ -68,6 +67,8 @@ void fsm_on_touch(struct fsm *f, fsm_touch_fn fn, void *arg);
  * which begins with FSM_MOVED_TAG. The result points into buf. */
 enum { FSM_MOVED_TAG = 0xff, FSM_MOVED_KEY_LEN = 9 };
 struct tally_bytes fsm_moved_key(uint8_t buf[FSM_MOVED_KEY_LEN], uint64_t ino);
+/* The key that is touched when the deletion of a tenant begins. */
+struct tally_bytes fsm_tenant_key(uint8_t buf[FSM_MOVED_KEY_LEN], uint32_t id);
 
 /* Called once per command, in order. The callee takes ownership of the result
  * and must call cmd_result_fini. */

@@ -222,6 +222,21 @@ int fsm_chunks_recount(struct fsm_ctx *c)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+int fsm_chunks_purge(struct fsm_ctx *c, int64_t *work)
+{
+	uint8_t hash[BLOB_HASH_LEN] = {0};
+	struct chunk_record was;
+	int err = fsm_counter_set(c->txn, FSM_COUNT_GRACE, c->tenant.id, 0);
+
+	while (!err && *work > 0 &&
+	       !(err = chunk_index_next(c->txn, c->tenant.id, hash)) &&
+	       !(err = chunk_index_get(c->txn, c->tenant.id, hash, &was))) {
+		err = chunk_replace(c, hash, &was, &(struct chunk_record){0});
+		--*work;
+	}
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 int fsm_chunks_remember(struct fsm_ctx *c, const struct fsm_entry *cur)
 {
 	struct tally_buf *list = &c->fsm->chunks;

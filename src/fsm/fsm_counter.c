@@ -49,6 +49,16 @@ int fsm_counter_add(
 	    t, STORE_USAGE, key, tally_bytes(raw, sizeof(raw)), none);
 }
 
+int fsm_counter_set(
+    struct store_txn *t, enum fsm_counter which, uint64_t owner, uint64_t value)
+{
+	uint64_t was;
+	const int err = fsm_counter_get(t, which, owner, &was);
+
+	return err ? err
+		   : fsm_counter_add(t, which, owner, (int64_t)(value - was));
+}
+
 bool fsm_is_operator(const struct fsm_ctx *c)
 {
 	return !c->caller.key_id.len && tally_tenant_is_default(c->tenant_name);
@@ -79,44 +89,49 @@ static int holdings_get(struct store_txn *t, struct tally_bytes name,
 	return err;
 }
 
+struct name_search {
+	uint32_t id;
+	struct tally_bytes *out;
+};
+
+static int on_name(
+    struct tally_bytes name, const struct fsm_tenant *tenant, void *arg)
+{
+	const struct name_search *s = arg;
+
+	*s->out = name;
+	return tenant->id == s->id ? TALLY_EINTR : 0;
+}
+
 int query_tenant_name(struct store_txn *t, uint32_t id, struct tally_bytes *out)
 {
-	struct fsm_tenant tenant;
-	struct tally_bytes value;
-	struct store_iter *it;
-	int err = store_iter_open(t, STORE_TENANT, &it);
+	const int err = tenant_each(
+	    t, tally_bytes(NULL, 0), on_name, &(struct name_search){id, out});
 
-	if (err)
-		return err;
-	err = store_iter_first(it, out, &value);
-	while (!err && !(err = fsm_tenant_decode(value, &tenant)) &&
-	       tenant.id != id)
-		err = store_iter_next(it, out, &value);
-	store_iter_close(it);
-	return err;
+	return err == TALLY_EINTR ? 0 : err ? err : TALLY_ENOTFOUND;
+}
+
+struct holdings_walk {
+	struct store_txn *txn;
+	query_holdings_fn on_tenant;
+	void *arg;
+};
+
+static int on_holder(
+    struct tally_bytes name, const struct fsm_tenant *tenant, void *arg)
+{
+	const struct holdings_walk *w = arg;
+	struct query_holdings holdings;
+	int err;
+
+	if (tenant->is_deleting)
+		return 0;
+	err = holdings_get(w->txn, name, tenant, &holdings);
+	return err ? err : w->on_tenant(name, &holdings, w->arg);
 }
 
 int query_holdings(struct store_txn *t, query_holdings_fn on_tenant, void *arg)
 {
-	struct tally_bytes name, value;
-	struct store_iter *it;
-	int err = store_iter_open(t, STORE_TENANT, &it);
-
-	if (err)
-		return err;
-	err = store_iter_first(it, &name, &value);
-	while (!err) {
-		struct query_holdings holdings;
-		struct fsm_tenant tenant;
-
-		err = fsm_tenant_decode(value, &tenant);
-		if (!err)
-			err = holdings_get(t, name, &tenant, &holdings);
-		if (!err)
-			err = on_tenant(name, &holdings, arg);
-		if (!err)
-			err = store_iter_next(it, &name, &value);
-	}
-	store_iter_close(it);
-	return err == TALLY_ENOTFOUND ? 0 : err;
+	return tenant_each(t, tally_bytes(NULL, 0), on_holder,
+	    &(struct holdings_walk){t, on_tenant, arg});
 }

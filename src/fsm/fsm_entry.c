@@ -377,8 +377,8 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 		err = usage_charge(c, path, cur, e, r);
 	if (!err)
 		err = fsm_touch(c);
-	/* A session or a refused write creates a tenant without a revision, so
-	 * the journal receives the tenant with its first entry. */
+	/* A session or a refused write stores a built-in tenant without a
+	 * revision, so the journal receives it with its first entry. */
 	if (!err && !cur->exists && c->usage.used[QUOTA_ENTRIES] == 1 &&
 	    had_tenant)
 		err =

@@ -218,7 +218,8 @@ int fsm_history_remember(struct fsm_ctx *c, struct history_change *change,
 	int err;
 
 	change->space = c->space;
-	if (c->space != TALLY_SPACE_KEYS && c->space != TALLY_SPACE_BLOBS) {
+	if (c->tenant.is_deleting ||
+	    (c->space != TALLY_SPACE_KEYS && c->space != TALLY_SPACE_BLOBS)) {
 		change->kind = 0;
 		return 0;
 	}

@@ -257,6 +257,25 @@ static int trim(
 	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 }
 
+int fsm_idem_purge(struct fsm_ctx *c, uint64_t owner, int64_t *work)
+{
+	struct store_iter *it;
+	uint64_t bytes;
+	int err = store_iter_open(c->txn, STORE_IDEM, &it);
+
+	if (err)
+		return err;
+	while (
+	    !err && *work > 0 &&
+	    !(err = fsm_counter_get(c->txn, FSM_COUNT_IDEM, owner, &bytes)) &&
+	    bytes) {
+		err = queue_pop(c, it, owner, true);
+		--*work;
+	}
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+}
+
 int fsm_idem_save(struct fsm_ctx *c, const struct cmd *op,
     const uint8_t request[FSM_IDEM_HASH_LEN], const struct cmd_result *r)
 {

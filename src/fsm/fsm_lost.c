@@ -309,7 +309,8 @@ bool fsm_lost_may_replace(const struct cmd *op)
 	return op->type == CMD_SET || op->type == CMD_DELETE ||
 	       op->type == CMD_RMDIR || op->type == CMD_RENAME ||
 	       op->type == CMD_EXPIRE || op->type == CMD_CLEAR ||
-	       op->type == CMD_PUBLISH || op->type == CMD_SLOTS;
+	       op->type == CMD_TENANT_DELETE || op->type == CMD_PUBLISH ||
+	       op->type == CMD_SLOTS;
 }
 
 /* Return whether op may run on a substitute for the entry key. c->txn is as it
@@ -331,7 +332,8 @@ static bool lost_is_target(
 	/* An open restore would stage the substitute as the previous record. */
 	if (!fsm_lost_may_replace(op) || c.fsm->restore.id)
 		return false;
-	if (op->type == CMD_EXPIRE || op->type == CMD_CLEAR)
+	if (op->type == CMD_EXPIRE || op->type == CMD_CLEAR ||
+	    op->type == CMD_TENANT_DELETE)
 		return true;
 	if (query_scope(c.txn, (enum tally_space)op->space, op->tenant, &s) ||
 	    s.space != c.space || s.tenant != c.tenant.id)

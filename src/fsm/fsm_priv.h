@@ -14,14 +14,6 @@
 #include "wire/entry.h"
 #include "wire/lock.h"
 
-struct fsm_tenant {
-	uint32_t id;
-	uint64_t max[QUOTAS]; /* 0 = no limit */
-	uint64_t events;      /* published in the current 24-hour window */
-	int64_t events_ns;    /* start of that window */
-	uint64_t ended;       /* older API keys and subscriptions are revoked */
-};
-
 struct fsm_usage {
 	uint64_t used[QUOTA_CACHE + 1];
 };
@@ -201,13 +193,15 @@ struct cmd_effect fsm_links_effect(
  * time, give the directory one. */
 int fsm_expire_emptied(struct fsm_ctx *c, struct tally_bytes path);
 
-/* Decode stored records. Returns 0, TALLY_ECORRUPT or TALLY_EVERSION. */
-int fsm_tenant_decode(struct tally_bytes rec, struct fsm_tenant *out);
 int fsm_usage_get(struct store_txn *t, uint32_t tenant, struct fsm_usage *out);
-/* Load c->tenant. An unknown tenant has ID 0 and no entries; it is created by
- * its first write. */
+/* Load c->tenant, or refuse with TALLY_ENOTENANT. A built-in tenant has the ID
+ * 0 and no entries until fsm_tenant_create stores it. */
 int fsm_tenant_get(struct fsm_ctx *c, struct tally_bytes name);
 int fsm_tenant_create(struct fsm_ctx *c);
+/* Refuse with TALLY_ENOTENANT if op stores an API key of an inactive tenant. */
+int fsm_tenant_check_key(struct fsm_ctx *c, const struct cmd *op);
+/* Give a change of c->tenant a revision, and add it to the change feed. */
+int fsm_tenant_change(struct fsm_ctx *c);
 /* Store c->tenant, which must exist. */
 int fsm_tenant_update(struct fsm_ctx *c);
 /* Charge n events to c->tenant, or return TALLY_EQUOTA. */
@@ -223,7 +217,10 @@ enum fsm_counter {
 	FSM_COUNT_IDEM = 'i',  /* bytes of idempotency records */
 	FSM_COUNT_LOCKS = 'l', /* grants and waits */
 	FSM_COUNT_SESSIONS = 's',
+	FSM_COUNT_DELETED = 'z', /* see tenant_last_deletion */
 };
+
+enum { FSM_DELETED_REVISION, FSM_DELETED_TIME }; /* owners of the last */
 
 /* Read or adjust a counter. owner is the tenant's ID or, for FSM_COUNT_IDEM,
  * the result of fsm_idem_owner. A counter does not fall below zero. */
@@ -231,6 +228,8 @@ int fsm_counter_get(
     struct store_txn *t, enum fsm_counter which, uint64_t owner, uint64_t *out);
 int fsm_counter_add(
     struct store_txn *t, enum fsm_counter which, uint64_t owner, int64_t delta);
+int fsm_counter_set(struct store_txn *t, enum fsm_counter which, uint64_t owner,
+    uint64_t value);
 
 /* Return true for a client of the default tenant without an API key, to which
  * the tenants' shares of sessions and locks do not apply. */
@@ -245,6 +244,9 @@ int fsm_chunks_update(struct fsm_ctx *c, const struct entry *e);
 /* Recompute the references in the tenant's chunk index from its intact blobs.
  */
 int fsm_chunks_recount(struct fsm_ctx *c);
+/* Empty the index of a tenant without blobs. Subtracts its cost from *work, and
+ * has finished if that is still positive. */
+int fsm_chunks_purge(struct fsm_ctx *c, int64_t *work);
 
 /* Fail with TALLY_ENOTFOUND if e has a chunk that the tenant's history retains
  * as a patch, and that was neither referenced nor claimed within its grace
@@ -356,6 +358,8 @@ int fsm_idem_find(struct fsm_ctx *c, const struct cmd *op,
     bool *out_found);
 int fsm_idem_save(struct fsm_ctx *c, const struct cmd *op,
     const uint8_t request[FSM_IDEM_HASH_LEN], const struct cmd_result *r);
+/* Remove an owner's records, with *work as for fsm_chunks_purge. */
+int fsm_idem_purge(struct fsm_ctx *c, uint64_t owner, int64_t *work);
 
 /* Commands return 0 with r filled in, a refusal, or a local failure. A refused
  * command changes nothing. fsm_op resolves paths, checks access and

@@ -92,6 +92,15 @@ static int check_open(const struct fsm_ctx *c, const struct cmd *op)
 								: TALLY_ESTALE;
 }
 
+/* An open restore would stage the entries that the deletion removes. */
+static int refuse_deleting(
+    struct tally_bytes name, const struct fsm_tenant *tenant, void *arg)
+{
+	(void)name;
+	(void)arg;
+	return tenant->is_deleting ? TALLY_ENOTENANT : 0;
+}
+
 int fsm_op_restore_begin(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
@@ -106,7 +115,8 @@ int fsm_op_restore_begin(
 	if (!op->session ||
 	    (op->key.len && (!op->tenant.len || tally_path_check(op->key))))
 		return TALLY_EINVAL;
-	err = op->tenant.len ? fsm_tenant_get(c, op->tenant) : 0;
+	err = op->tenant.len ? fsm_tenant_get(c, op->tenant)
+			     : tenant_each(c->txn, none, refuse_deleting, NULL);
 	if (!err && op->tenant.len)
 		err = fsm_tenant_create(c);
 	if (err)

@@ -5,22 +5,39 @@
 
 #include <string.h>
 
+#include "wire/api_key.h"
 #include "wire/path.h"
 
-/* Tenant records (see doc/FORMAT.md), their limits, and clearing a tenant. */
+/* Tenant records (see doc/FORMAT.md), their creation and their limits. */
 enum {
-	TENANT_VERSION = 2,
+	TENANT_VERSION = 3,
 	TENANT_1_LEN = 24,
-	TENANT_LEN = 8 + 8 * QUOTAS + 24,
+	TENANT_2_LEN = 8 + 8 * QUOTAS + 24,
+	TENANT_LEN = TENANT_2_LEN + 17,
 };
 
 static const int64_t TENANT_EVENTS_NS = 86400 * INT64_C(1000000000);
 
+bool tenant_is_internal(struct tally_bytes name)
+{
+	return tally_bytes_eq(name, tally_bytes_str(KEY_STORE_TENANT)) ||
+	       tally_bytes_eq(name, tally_bytes_str(SUBSCRIBERS_TENANT));
+}
+
+bool tenant_is_built_in(struct tally_bytes name)
+{
+	return tally_tenant_is_default(name) || tenant_is_internal(name);
+}
+
+/* Use the lowest version that can hold t. */
 static struct tally_bytes tenant_encode(
     const struct fsm_tenant *t, uint8_t rec[TENANT_LEN])
 {
+	static const size_t lengths[] = {
+	    0, TENANT_1_LEN, TENANT_2_LEN, TENANT_LEN};
 	uint64_t more = t->events | (uint64_t)t->events_ns | t->ended;
 	uint8_t *p = rec + 8;
+	uint32_t version;
 
 	for (int i = 0; i < QUOTAS; i++, p += 8) {
 		put_le64(p, t->max[i]);
@@ -29,9 +46,13 @@ static struct tally_bytes tenant_encode(
 	put_le64(p, t->events);
 	put_le64(p + 8, (uint64_t)t->events_ns);
 	put_le64(p + 16, t->ended);
-	put_le32(rec, more ? TENANT_VERSION : 1);
+	put_le64(p + 24, t->created);
+	put_le64(p + 32, (uint64_t)t->created_ns);
+	p[40] = t->is_deleting;
+	version = t->created || t->is_deleting ? 3 : more ? 2 : 1;
+	put_le32(rec, version);
 	put_le32(rec + 4, t->id);
-	return tally_bytes(rec, more ? TENANT_LEN : TENANT_1_LEN);
+	return tally_bytes(rec, lengths[version]);
 }
 
 int fsm_tenant_decode(struct tally_bytes rec, struct fsm_tenant *out)
@@ -46,10 +67,15 @@ int fsm_tenant_decode(struct tally_bytes rec, struct fsm_tenant *out)
 	t.id = rd_le32(&r);
 	for (int i = 0; i < n; i++)
 		t.max[i] = rd_le64(&r);
-	if (version == TENANT_VERSION) {
+	if (version >= 2) {
 		t.events = rd_le64(&r);
 		t.events_ns = (int64_t)rd_le64(&r);
 		t.ended = rd_le64(&r);
+	}
+	if (version >= 3) {
+		t.created = rd_le64(&r);
+		t.created_ns = (int64_t)rd_le64(&r);
+		t.is_deleting = rd_u8(&r);
 	}
 	if (r.bad || r.left || version == 0 || version > TENANT_VERSION)
 		return TALLY_ECORRUPT;
@@ -57,18 +83,89 @@ int fsm_tenant_decode(struct tally_bytes rec, struct fsm_tenant *out)
 	return 0;
 }
 
-int fsm_tenant_get(struct fsm_ctx *c, struct tally_bytes name)
+/* --- queries */
+
+int tenant_get(
+    struct store_txn *t, struct tally_bytes name, struct fsm_tenant *out)
 {
 	struct tally_bytes rec;
 	int err = tally_path_check_tenant(name);
 
-	if (err)
-		return err;
-	c->tenant_name = name;
-	err = store_get(c->txn, STORE_TENANT, name, &rec);
+	*out = (struct fsm_tenant){0};
+	if (!err)
+		err = store_get(t, STORE_TENANT, name, &rec);
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
-	return fsm_tenant_decode(rec, &c->tenant);
+	return fsm_tenant_decode(rec, out);
+}
+
+int tenant_get_active(
+    struct store_txn *t, struct tally_bytes name, struct fsm_tenant *out)
+{
+	const int err = tenant_get(t, name, out);
+
+	if (err || (out->id ? !out->is_deleting : tenant_is_built_in(name)))
+		return err;
+	*out = (struct fsm_tenant){0};
+	return TALLY_ENOTENANT;
+}
+
+int tenant_each(struct store_txn *t, struct tally_bytes after,
+    tenant_fn on_tenant, void *arg)
+{
+	struct tally_bytes name, value;
+	struct fsm_tenant tenant;
+	struct store_iter *it;
+	int stop = 0, err = store_iter_open(t, STORE_TENANT, &it);
+
+	if (err)
+		return err;
+	err = after.len ? store_iter_seek(it, after, &name, &value)
+			: store_iter_first(it, &name, &value);
+	while (!err && !(err = fsm_tenant_decode(value, &tenant)) &&
+	       (tally_bytes_eq(name, after) ||
+		   !(stop = on_tenant(name, &tenant, arg))))
+		err = store_iter_next(it, &name, &value);
+	store_iter_close(it);
+	return stop || err == TALLY_ENOTFOUND ? stop : err;
+}
+
+int tenant_last_deletion(
+    struct store_txn *t, uint64_t *out_revision, int64_t *out_ns)
+{
+	uint64_t time_ns = 0;
+	int err = fsm_counter_get(
+	    t, FSM_COUNT_DELETED, FSM_DELETED_REVISION, out_revision);
+
+	if (!err)
+		err = fsm_counter_get(
+		    t, FSM_COUNT_DELETED, FSM_DELETED_TIME, &time_ns);
+	*out_ns = (int64_t)time_ns;
+	return err;
+}
+
+/* --- the tenant of a command */
+
+struct tally_bytes fsm_tenant_key(uint8_t buf[FSM_MOVED_KEY_LEN], uint32_t id)
+{
+	return entry_key(buf, 0, id, tally_bytes(NULL, 0));
+}
+
+int fsm_tenant_get(struct fsm_ctx *c, struct tally_bytes name)
+{
+	c->tenant_name = name;
+	return tenant_get_active(c->txn, name, &c->tenant);
+}
+
+int fsm_tenant_check_key(struct fsm_ctx *c, const struct cmd *op)
+{
+	struct apikey_record key;
+	struct fsm_tenant unused;
+
+	if (c->space != TALLY_SPACE_AUTH || op->type != CMD_SET ||
+	    apikey_record_decode(op->value, &key) || !key.tenant.len)
+		return 0;
+	return tenant_get_active(c->txn, key.tenant, &unused);
 }
 
 static int tenant_put(struct fsm_ctx *c, struct tally_bytes old)
@@ -85,8 +182,6 @@ int fsm_tenant_create(struct fsm_ctx *c)
 
 	if (c->tenant.id)
 		return 0;
-	if (st->next_tenant > FSM_TENANTS_MAX)
-		return TALLY_EQUOTA;
 	c->tenant.id = st->next_tenant++;
 	return tenant_put(c, tally_bytes(NULL, 0));
 }
@@ -103,15 +198,15 @@ int fsm_tenant_update(struct fsm_ctx *c)
 
 /* --- limits */
 
-/* Record new limits as an attribute change of the root. Every revision needs a
- * change record, or watchers would conclude that they had missed it. */
-static int tenant_change(struct fsm_ctx *c)
+/* The record is an attribute change of the root. Every revision needs one, or
+ * watchers would conclude that they had missed it. */
+int fsm_tenant_change(struct fsm_ctx *c)
 {
 	const struct tally_bytes root = {NULL, 0};
 	struct fsm_entry node;
-	int err = fsm_load(c, root, &node);
+	int err = fsm_touch(c);
 
-	if (err)
+	if (err || (err = fsm_load(c, root, &node)))
 		return err;
 	if (!node.exists)
 		node.e = (struct entry){
@@ -157,8 +252,60 @@ int fsm_op_limits(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	if (op->flags & CMD_F_REMOVE)
 		t.ended = c->revision;
 	c->tenant = t;
-	err = tenant_change(c);
+	err = fsm_tenant_change(c);
 	return err ? err : fsm_tenant_update(c);
+}
+
+/* --- creation */
+
+static int on_used_id(
+    struct tally_bytes name, const struct fsm_tenant *tenant, void *arg)
+{
+	uint8_t *used = arg;
+
+	(void)name;
+	if (tenant->id <= STORE_TENANTS_MAX)
+		used[tenant->id / 8] |= (uint8_t)(1 << tenant->id % 8);
+	return 0;
+}
+
+/* Take an ID that was never used, or else the lowest free one. */
+static int tenant_allocate(struct fsm_ctx *c, uint32_t *out)
+{
+	struct store_state *st = store_state(c->txn);
+	uint8_t used[STORE_TENANTS_MAX / 8 + 1] = {0};
+	int err;
+
+	if (st->next_tenant <= STORE_TENANTS_MAX) {
+		*out = st->next_tenant++;
+		return 0;
+	}
+	err = tenant_each(c->txn, tally_bytes(NULL, 0), on_used_id, used);
+	for (*out = 1; !err && *out <= STORE_TENANTS_MAX; ++*out)
+		if (!(used[*out / 8] & 1 << *out % 8))
+			return 0;
+	return err ? err : TALLY_EQUOTA;
+}
+
+int fsm_op_tenant_create(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	struct fsm_tenant *t = &c->tenant;
+	int err = tenant_get(c->txn, op->tenant, t);
+
+	(void)r;
+	if (!err && (t->id || tenant_is_built_in(op->tenant)))
+		err = TALLY_EEXIST;
+	if (!err)
+		err = tenant_set(t, op);
+	if (!err)
+		err = tenant_allocate(c, &t->id);
+	if (err || (err = fsm_tenant_change(c)))
+		return err;
+	t->created = c->revision;
+	t->created_ns = c->file_time_ns;
+	c->tenant_name = op->tenant;
+	return tenant_put(c, tally_bytes(NULL, 0));
 }
 
 /* --- event and subscriber quotas */
@@ -213,88 +360,4 @@ int fsm_op_slots(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	put_le64(value, op->size);
 	set.value = tally_bytes(value, sizeof(value));
 	return fsm_op_set(c, &set, r);
-}
-
-/* --- clearing a tenant */
-
-/* Find the first entry after the root. The root is retained because it holds
- * the floor for event positions. */
-static int tenant_first(
-    struct fsm_ctx *c, uint8_t buf[TALLY_PATH_MAX], struct tally_bytes *out)
-{
-	uint8_t low[ENTRY_KEY_MAX + 1];
-	struct tally_bytes key;
-	struct store_iter *it;
-	int err = store_iter_open(c->txn, STORE_ENTRY, &it);
-
-	if (err)
-		return err;
-	key = entry_key(low, c->space, c->tenant.id, tally_bytes(NULL, 0));
-	low[key.len] = 1;
-	err = store_iter_seek(it, tally_bytes(low, key.len + 1), &key, NULL);
-	if (!err && memcmp(key.p, low, ENTRY_KEY_HEAD_LEN) != 0)
-		err = TALLY_ENOTFOUND;
-	if (!err) {
-		*out = entry_key_path(key);
-		memcpy(buf, out->p, out->len);
-		out->p = buf;
-	}
-	store_iter_close(it);
-	return err;
-}
-
-static int tenant_clear_one(struct fsm_ctx *c, const struct cmd *op)
-{
-	uint8_t buf[TALLY_PATH_MAX];
-	struct cmd removal = *op;
-	struct cmd_result unused = {0};
-	struct fsm_entry cur;
-	int err = tenant_first(c, buf, &removal.key);
-
-	if (err)
-		return err;
-	if (c->space == TALLY_SPACE_EVENTS)
-		return fsm_delete_topic(c, &removal, &unused);
-	err = fsm_load(c, removal.key, &cur);
-	return err ? err : fsm_remove(c, removal.key, &cur, FSM_CHANGE_DELETE);
-}
-
-/* A directory that is removed before its contents becomes implicit. A topic can
- * be very large, so it ends the batch. */
-static int tenant_clear(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
-{
-	static const enum tally_space spaces[] = {TALLY_SPACE_KEYS,
-	    TALLY_SPACE_CACHE, TALLY_SPACE_BLOBS, TALLY_SPACE_EVENTS};
-	int err = 0;
-
-	r->has_number = true;
-	for (size_t i = 0; i < sizeof(spaces) / sizeof(spaces[0]); i++) {
-		c->space = spaces[i];
-		while (!err && c->tenant.id && r->number < op->number &&
-		       !fsm_is_spent(c->fsm)) {
-			err = tenant_clear_one(c, op);
-			r->number += !err;
-			if (!err && c->space == TALLY_SPACE_EVENTS)
-				return 0;
-		}
-		if (err && err != TALLY_ENOTFOUND)
-			return err;
-		err = 0;
-	}
-	return 0;
-}
-
-/* See history_window_narrow. An empty tenant may have a history too. */
-int fsm_op_clear(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
-{
-	struct history_account *a = &c->fsm->history.account;
-	int err = tenant_clear(c, op, r);
-
-	if (err || !c->tenant.id || (err = fsm_history_select(c, c->tenant.id)))
-		return err;
-	a->last_clear = store_state(c->txn)->revision;
-	a->first_clear = a->first_clear ? a->first_clear : a->last_clear;
-	c->fsm->history.is_account_dirty = true;
-	return 0;
 }

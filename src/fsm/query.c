@@ -13,40 +13,26 @@
 int query_scope(struct store_txn *t, enum tally_space space,
     struct tally_bytes tenant, struct query_scope *out)
 {
-	struct fsm_tenant found = {0};
-	struct tally_bytes rec;
-	int err = tally_path_check_tenant(tenant);
+	struct fsm_tenant found;
+	const int err = tenant_get_active(t, tenant, &found);
 
-	if (err)
-		return err;
-	*out = (struct query_scope){.space = space};
-	err = store_get(t, STORE_TENANT, tenant, &rec);
-	if (!err)
-		err = fsm_tenant_decode(rec, &found);
-	out->tenant = found.id;
-	out->ended = found.ended;
+	*out = (struct query_scope){.space = space,
+	    .tenant = found.id,
+	    .ended = found.ended,
+	    .created = found.created};
 	memcpy(out->max, found.max, sizeof(out->max));
-	return err == TALLY_ENOTFOUND ? 0 : err;
+	return err == TALLY_ENOTENANT ? 0 : err;
 }
 
 int query_limits(
     struct store_txn *t, struct tally_bytes tenant, struct query_limits *out)
 {
 	struct fsm_tenant found;
-	struct tally_bytes rec;
 	struct fsm_usage used;
-	int err = tally_path_check_tenant(tenant);
+	int err = tenant_get(t, tenant, &found);
 
 	*out = (struct query_limits){0};
-	if (err)
-		return err;
-	err = store_get(t, STORE_TENANT, tenant, &rec);
-	if (err)
-		return err == TALLY_ENOTFOUND ? 0 : err;
-	err = fsm_tenant_decode(rec, &found);
-	if (!err)
-		err = fsm_usage_get(t, found.id, &used);
-	if (err)
+	if (err || !found.id || (err = fsm_usage_get(t, found.id, &used)))
 		return err;
 	memcpy(out->used, used.used, sizeof(used.used));
 	out->used[QUOTA_EVENTS] = found.events;

@@ -12,19 +12,21 @@
 
 #include "fsm/fsm.h"
 #include "fsm/history.h"
+#include "fsm/tenant.h"
 #include "store/store.h"
 #include "wire/attr.h"
 #include "wire/entry.h"
 #include "wire/lock.h"
 #include "wire/quota.h"
 
-/* The namespace and tenant of a query. An unknown tenant has ID 0 and is
- * empty. */
+/* The namespace and tenant of a query. A tenant that is not active has ID 0
+ * and is empty. */
 struct query_scope {
 	enum tally_space space;
 	uint32_t tenant;
 	uint64_t max[QUOTAS]; /* limits of the tenant, 0 = none */
 	uint64_t ended;       /* older API keys and subscriptions are revoked */
+	uint64_t created;     /* the tenant's first revision; see tenant.h */
 
 	/* Zero after query_scope; the caller may set them. */
 	int64_t now_ms;   /* hide entries that have expired by this time */
@@ -175,7 +177,7 @@ typedef int (*query_holdings_fn)(
  * tenants, and returns TALLY_ENOTFOUND if none has it. */
 int query_tenant_name(
     struct store_txn *t, uint32_t id, struct tally_bytes *out) TALLY_MUST_CHECK;
-/* Visit all tenants, including the internal ones, in name order. */
+/* Visit the active tenants, including the internal ones, in name order. */
 int query_holdings(struct store_txn *t, query_holdings_fn on_tenant,
     void *arg) TALLY_MUST_CHECK;
 

@@ -395,7 +395,7 @@ static int select_all_tenants(struct selection *s)
 		err = TALLY_ENOTFOUND;
 	while (!err && !undo_is_refused(s->plan) &&
 	       !(err = fsm_tenant_decode(raw, &tenant)) &&
-	       !(err = select_tenant(s, tenant.id)))
+	       (tenant.is_deleting || !(err = select_tenant(s, tenant.id))))
 		err = store_iter_next(it, &name, &raw);
 	store_iter_close(it);
 	return err == TALLY_ENOTFOUND ? 0 : err;

@@ -66,6 +66,7 @@ extern "C" {
 #define TALLY_EREADONLY (-5045)
 #define TALLY_ECLOCK (-5046)
 #define TALLY_EMLINK (-5047)
+#define TALLY_ENOTENANT (-5048)
 /* Return the message of this thread's last failed libtally function. The next
  * failure in this thread overwrites it. */
 const char *tally_last_error(void);

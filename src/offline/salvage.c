@@ -12,6 +12,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "fsm/fsm.h"
+#include "fsm/tenant.h"
 #include "store/salvage.h"
 #include "wire/entry.h"
 #include "wire/topic.h"
@@ -40,7 +41,7 @@ struct salvage {
 	struct store *scratch;
 	struct fsm *fsm;
 	struct tally_buf losses; /* array of struct loss; sorted once copied */
-	char *tenants[FSM_TENANTS_MAX + 1]; /* names by id */
+	char *tenants[TENANT_ID_MAX + 1]; /* names by id */
 };
 
 /* --- the list of affected records */
@@ -153,7 +154,7 @@ static void print_loss(const struct salvage *s, const struct loss *l, FILE *out)
 	    spaces[l->key.p[0] <= TALLY_SPACE_AUTH ? l->key.p[0] : 0]);
 	print_path(out, entry_key_path(l->key));
 	id = get_be32(l->key.p + 1);
-	if (id <= FSM_TENANTS_MAX && s->tenants[id] &&
+	if (id <= TENANT_ID_MAX && s->tenants[id] &&
 	    strcmp(s->tenants[id], "default") != 0)
 		(void)fprintf(out, " (tenant %s)", s->tenants[id]);
 }
@@ -204,7 +205,7 @@ static int on_tenant(struct store_txn *t, struct tally_bytes key,
 	struct salvage *s = arg;
 	uint32_t id = value.len >= 8 ? get_le32(value.p + 4) : 0;
 
-	if (id == 0 || id > FSM_TENANTS_MAX)
+	if (id == 0 || id > TENANT_ID_MAX)
 		return TALLY_ECORRUPT;
 	if (id >= store_state(t)->next_tenant)
 		store_state(t)->next_tenant = id + 1;
@@ -228,6 +229,27 @@ static void tenant_name(const struct salvage *s, uint32_t id, bool is_only,
 		    out, SALVAGE_NAME_MAX + 1, "recovered-%" PRIu32, id);
 }
 
+/* An ID without a record and without entries belonged to a deleted tenant. */
+static bool is_lost_tenant(struct salvage *s, struct store_txn *t, uint32_t id)
+{
+	struct store_iter *it;
+	int err = TALLY_ENOTFOUND;
+
+	if (s->tenants[id] || store_iter_open(t, STORE_ENTRY, &it))
+		return !s->tenants[id];
+	for (enum tally_space space = TALLY_SPACE_KEYS;
+	     err == TALLY_ENOTFOUND && space <= TALLY_SPACE_AUTH; space++) {
+		uint8_t buf[ENTRY_KEY_MAX];
+		struct tally_bytes key =
+		    entry_key(buf, space, id, tally_bytes(NULL, 0));
+
+		store_iter_limit(it, key);
+		err = store_iter_seek(it, key, &key, NULL);
+	}
+	store_iter_close(it);
+	return err != TALLY_ENOTFOUND;
+}
+
 /* Recreate lost tenant records, without which their entries are unreachable. */
 static int salvage_tenants(struct salvage *s, struct store_txn *t)
 {
@@ -236,15 +258,15 @@ static int salvage_tenants(struct salvage *s, struct store_txn *t)
 	int err = each_record(t, STORE_TENANT, none, on_tenant, s);
 
 	end = store_state(t)->next_tenant;
-	if (end > FSM_TENANTS_MAX + 1)
+	if (end > TENANT_ID_MAX + 1)
 		return TALLY_ECORRUPT;
 	for (uint32_t id = 1; id < end; id++)
-		missing += !s->tenants[id];
+		missing += is_lost_tenant(s, t, id);
 	for (uint32_t id = 1; !err && id < end; id++) {
 		uint8_t record[SALVAGE_TENANT_LEN] = {1};
 		char name[SALVAGE_NAME_MAX + 1];
 
-		if (s->tenants[id])
+		if (!is_lost_tenant(s, t, id))
 			continue;
 		tenant_name(s, id, missing == 1, name);
 		s->tenants[id] = tally_strdup(name);
@@ -339,7 +361,7 @@ void salvage_free(struct salvage *s)
 	if (!s)
 		return;
 	losses_clear(s);
-	for (size_t id = 0; id <= FSM_TENANTS_MAX; id++)
+	for (size_t id = 0; id <= TENANT_ID_MAX; id++)
 		free(s->tenants[id]);
 	tally_buf_fini(&s->losses);
 	fsm_free(s->fsm);

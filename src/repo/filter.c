@@ -6,20 +6,21 @@
 
 #include <string.h>
 
+#include "fsm/tenant.h"
 #include "wire/api_key.h"
 #include "wire/entry.h"
-
-enum { TENANT_ID_AT = 4 }; /* see "Tenant" in doc/FORMAT.md */
 
 static bool accepts_tenant(
     struct record_filter *f, struct tally_bytes name, struct tally_bytes value)
 {
-	if (value.len < TENANT_ID_AT + 4)
+	struct fsm_tenant tenant;
+
+	if (fsm_tenant_decode(value, &tenant) || tenant.is_deleting)
 		return false;
 	if (tally_bytes_eq(name, tally_bytes_str(f->tenant)))
-		f->tenant_id = get_le32(value.p + TENANT_ID_AT);
+		f->tenant_id = tenant.id;
 	else if (!f->prefix && tally_bytes_eq(name, tally_bytes_str("_keys")))
-		f->api_key_tenant_id = get_le32(value.p + TENANT_ID_AT);
+		f->api_key_tenant_id = tenant.id;
 	else
 		return false;
 	return true;

@@ -26,11 +26,12 @@
 #include "wire/lineage.h"
 
 enum {
-	STORE_FORMAT = 6,
+	STORE_FORMAT = 7,
 	STORE_CHECKSUM_LEN = 8, /* precedes every value */
 	STORE_CLUSTER_ID_LEN = 16,
 	STORE_KEY_MAX = 511, /* LMDB's limit */
 	STORE_READERS_MAX = 126,
+	STORE_TENANTS_MAX = 65536, /* the highest ID of a created tenant */
 	/* Commit a write transaction after this many modified bytes. */
 	STORE_TXN_SOFT_MAX = 64 << 20,
 };

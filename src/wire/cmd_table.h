@@ -59,4 +59,7 @@ X(CMD_RESTORE, 37, "restore", undo, CMD_T_NO_TENANT | CMD_T_GROWS)
 X(CMD_REVERT, 38, "revert", undo, CMD_T_NO_TENANT | CMD_T_GROWS)
 X(CMD_HEADS, 39, "heads", heads, CMD_T_NO_TENANT)
 X(CMD_LINK, 40, "link", link, CMD_T_ENTRY | CMD_T_GROWS | CMD_T_TARGET)
+X(CMD_TENANT_CREATE, 41, "tenant_create", tenant_create,
+    CMD_T_NO_TENANT | CMD_T_GROWS)
+X(CMD_TENANT_DELETE, 42, "tenant_delete", tenant_delete, CMD_T_NO_TENANT)
 /* clang-format on */

@@ -147,6 +147,7 @@ struct op {
 	/* Open to the API keys of all tenants, although it is administrative or
 	 * lacks OP_TENANT. The handler must confine them to their tenant. */
 	bool for_tenants;
+	bool may_lack_tenant; /* serves a restore, which creates the tenant */
 	bool is_download; /* exports data in bulk, and so is always audited */
 	bool returns_secret; /* clients must not retain the response */
 	const char *cli;     /* command words; NULL: none */

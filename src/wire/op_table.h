@@ -903,6 +903,8 @@ OP(limits_set,
     .help = "change a tenant's limits",
     .result = REVISION_RESULT)
 
+#include "wire/op_table_tenant.h"
+
 OP(tenant_clear,
     ARG(tenant, TENANT, ARG_OPERAND, "the tenant"),
     .routes = {V1 "admin/tenant/clear"}, .methods = OP_POST, .role = OP_ADMIN,

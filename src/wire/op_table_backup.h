@@ -141,23 +141,25 @@ OP(restore,
     ARG(yes, BOOL, 0, "confirm that current data is to be replaced"),
     .routes = {V1 "restore"}, .methods = OP_POST, .role = OP_ADMIN,
     .barrier = OP_BARRIER_LOCKS, .flags = OP_TENANT | OP_NO_PREFIX,
-    .slow = true, .ctl = "ctl/restore",
+    .slow = true, .may_lack_tenant = true, .ctl = "ctl/restore",
     .help = "restore keys and blobs into the running cluster",
     .details = "Makes all changes visible under one revision, which the "
         "command in undo reverts. A point outside the history comes from a "
         "backup or the archive. Without tenant, path or X-Tally-Tenant, it "
-        "restores every tenant that the source covers. API keys, limits, "
+        "restores every tenant that the source covers. Missing tenants are "
+        "created with their limits. Otherwise API keys, limits, "
         "events and the cache are not changed. Lost chunks of the blobs in "
         "the scope are repaired; lost_chunks counts those that remain lost. "
         "There is a warning only if something needs attention.",
     .result = "{source, source_revision, cluster_id, time: string, age_s, "
         "scope: string, entries, repaired_chunks, lost_chunks, warning?: string, "
-        "api_keys_not_restored, "
+        "api_keys_not_restored, tenants_created?: integer, "
         UNDO_RESULT "}; only a dry run has changes and refusal")
 
 OP_NO_ARGS(restore_status,
     .routes = {V1 "restore"}, .methods = OP_GET, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | OP_NO_PREFIX,
+    .may_lack_tenant = true,
     .help = "show the progress of a restore on this node",
     .result = PROGRESS_RESULT)
 
@@ -169,6 +171,7 @@ OP(restore_upload,
         "file", .max = 1 << 20),
     .routes = {V1 "restore/upload"}, .methods = OP_POST, .role = OP_ADMIN,
     .flags = OP_ANY_TENANT | OP_NO_PREFIX | OP_RAW_BODY | OP_OWN_BUCKET,
+    .may_lack_tenant = true,
     .help = "upload a backup for one restore",
     .details = "Send the pieces in order, and all requests to one node. The "
         "node retains one upload, until it is used or ten minutes have passed.",

@@ -49,6 +49,8 @@ class Test:
         self.log = []
 
     def make_authors(self, tenant):
+        if tenant.name != "default":
+            self.cluster.call(1, "POST", "admin/tenant/create", {"tenant": tenant.name})
         scope = {"X-Tally-Tenant": tenant.name}
         authors = [Author("root", 0, scope)]
         for name in ("deploy", "deploy2"):

@@ -82,6 +82,7 @@ make_disk 320M
 head -c 1000000 /dev/urandom >"$work/value0"
 head -c 1000000 /dev/urandom >"$work/value1"
 start_daemon "$work/a"
+create_tenants quiet
 tally -t quiet set k old
 tally -t quiet set k new
 test_retained_chunks_give_way_to_a_blob # while the Raft log's size is steady

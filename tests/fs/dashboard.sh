@@ -23,6 +23,7 @@ mkdir "$work/files"
 tally import "$work/files" files >/dev/null
 tally key create a --role admin >/dev/null
 for _ in 1 2; do tally --json key create r --role readonly | jq -r .key >"$work/reader"; done
+create_tenants shop
 tally --json -t shop key create s | jq -r .key >"$work/shop"
 expect_status 1 tally cas files/1 wrong new
 wait_for shows 'Aborted +1 '

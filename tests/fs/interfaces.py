@@ -90,6 +90,7 @@ def plain(doc):
                   r'"\1": 0', text)
 
 
+by_socket("POST", "/db/api/v1/admin/tenant/create", {"tenant": "socket"})
 wrong = 0
 for verb, body in COMMANDS:
     status, want = by_socket("POST", ROUTES.get(verb, "/db/api/v1/" + verb), body,

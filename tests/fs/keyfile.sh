@@ -21,6 +21,7 @@ key deep --prefix deep/er/down/
 key reader --role readonly
 key writer
 key root --role admin
+create_tenants shop
 tally -t shop key create shop >"$work/shop.key"
 
 # with_key NAME: mount with that key on $mnt.

@@ -110,6 +110,7 @@ stop_mount
 # --- tenants
 start_mount mine
 echo mine >"$mnt/keys/k"
+create_tenants other
 start_mount other -o tenant=other
 tally backup new >/dev/null
 expect_status 0 find "$mnt" -type f -exec cat {} +

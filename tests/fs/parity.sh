@@ -137,6 +137,7 @@ is $'held exclusive keys/job\nheld shared blobs/job\nwaiting exclusive keys/job'
 	eval "tally locks | awk '{print \$1, \$2, \$NF}' | sort"
 wait_for jq -e '.locks | length == 3' "$mnt/locks.json"
 is '' tally locks other
+create_tenants shop
 is '' tally -t shop locks
 is '[2,true]' eval "api 'locks?limit=2' | jq -c '[(.locks | length), .more]'"
 is '[1,false]' eval "api 'locks?offset=2' | jq -c '[(.locks | length), .more]'"
@@ -174,6 +175,10 @@ tally -t shop set a 1
 expect_status 1 tally -t shop set b 1
 echo shop >"$mnt/ctl/tenant/clear"
 is '' tally -t shop ls
+echo mounted >"$mnt/ctl/tenant/create"
+is 'default mounted shop' jq -r '[.tenants[].name] | join(" ")' "$mnt/auth/tenants.json"
+echo '{"tenant":"mounted","yes":true}' >"$mnt/ctl/tenant/delete"
+expect_status 1 tally -t mounted ls
 echo 'rate_limiters.events 77' >"$mnt/ctl/config"
 tally rate-limit cache 55
 tally config >"$work/config"

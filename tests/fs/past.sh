@@ -43,6 +43,7 @@ ln -s host "$k/app/link"
 mkfifo "$k/fifo"
 head -c 9000000 /dev/urandom >"$work/big"
 cp "$work/big" "$mnt/blobs/big"
+create_tenants other
 tally -t other set theirs 1
 describe "$mnt" >"$work/then"
 first=$(revision)

@@ -92,6 +92,7 @@ expect_status 2 tally cache ls --at now
 expect_status 1 tally stat --space cache --at now app
 
 echo "a backup's name selects one backup of the tenant"
+create_tenants other
 tally -t other set theirs 1
 theirs=$(tally -t other backup new private)
 (umask 077 && tally key create --prefix app/ --role readonly reader >"$work/key")

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "fsm/fsm.h"
+#include "fsm/tenant.h"
 #include "fsm/undo.h"
 #include "store/split.h"
 #include "wire/chunk_patch.h"
@@ -270,6 +271,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	fuzz_stage(in);
 	fuzz_history(in);
 	fuzz_heads(in);
+	(void)!fsm_tenant_decode(in, &(struct fsm_tenant){0});
 	if (size)
 		fuzz_xattrs(in);
 	return 0;

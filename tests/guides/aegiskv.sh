@@ -110,6 +110,7 @@ not_applicable 'watch curl -s localhost:7702/metrics | grep shards_owned' 'every
 # --- emergencies
 many_keys() {
 	seq 12000 | sed 's|.*|{"key":"many/&","value":"&"}|' | tally load >/dev/null &&
+		create_tenants copy &&
 		tally dump many/ >"$work/dump" && tally -t copy load "$work/dump" >/dev/null &&
 		echo "$(tally -t copy ls -r | wc -l) $(tally -t copy get many/12000)"
 }

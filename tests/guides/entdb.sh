@@ -38,6 +38,7 @@ equivalent 'a report with the version, configuration and logs' '`tally support-b
 	'tally support-bundle "$work/bundle.tar.gz" >/dev/null && tar -tf "$work/bundle.tar.gz"'
 
 # --- backup
+create_tenants shop
 tally -t shop set a shop
 verbatim '^complete$' 'curl -sSf -o /dev/null -X POST "$admin/admin/snapshot" -H "Authorization: Bearer $ADMIN_TOKEN" &&
 	tally --json backup show latest | jq -r .state'

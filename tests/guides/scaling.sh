@@ -40,17 +40,20 @@ serves() {
 	on "$1" tally -t "$2" limits | grep '^bytes .* 100000000$'
 }
 
-is_empty() { # NODE TENANT
-	on "$1" tally -t "$2" dump | tail -n 1 | jq -e '.entries == 0'
+is_absent() { # NODE TENANT
+	expect_status 1 on "$1" tally -t "$2" dump
+	expect_err 'there is no tenant'
 }
 
 read -ra port <<<"$(free_ports 4)"
 make_secret
 pair old "${port[0]}" "${port[1]}"
 pair running "${port[2]}" "${port[3]}"
+on running tally tenant create resident
 on running tally -t resident set app/name resident
 for tenant in shop blog shop2; do
 	head -c 5000000 /dev/urandom >"$work/$tenant.blob"
+	on old tally tenant create $tenant
 	(umask 077 && on old tally -t $tenant key create app >"$work/$tenant.key")
 	on old tally -t $tenant limits bytes=100000000
 	on old tally -t $tenant set app/name $tenant
@@ -77,9 +80,9 @@ serves new shop "$work/shop.key"
 on new tally -k "$work/shop.key" events orders | grep 'for shop'
 expect_status 1 on new tally -k "$work/suspended.key" get app/name
 expect_status 1 on new tally -k "$work/blog.key" get app/name
-is_empty new blog
+is_absent new blog
 runbook old delete tenant=shop
-is_empty old shop
+is_absent old shop
 expect_status 1 on old tally -k "$work/shop.key" set app/late 1
 
 # To a running cluster. The first attempt misses a write on the socket.
@@ -98,10 +101,10 @@ move_blog
 runbook running credentials tenant=blog limits='bytes=100000000 rate=500'
 [ "$(checksum running blog)" = "$expected" ] || fail "blog differs in the running cluster"
 runbook old delete tenant=blog
-is_empty old blog
+is_absent old blog
 serves running0 blog "$work/running/app.key"
 expect_status 1 on running tally -k "$work/blog.key" get app/name
 expect_status 0 on running tally -t resident get app/name
 expect_out resident
-is_empty running shop2
+is_absent running shop2
 serves old0 shop2 "$work/shop2.key"

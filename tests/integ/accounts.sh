@@ -46,6 +46,7 @@ head_has() {
 	grep -qi "^$1" "$work/head" || fail "no $1: $(cat "$work/head")"
 }
 
+create_tenants shop other lab gone roaming
 key=$(root api/create '{"key_name":"shop","tenant":"shop"}' | jq -r .key)
 # The second node learns of the API key shortly afterwards.
 # shellcheck disable=SC2317 # wait_for calls it
@@ -300,7 +301,8 @@ has_ended() {
 }
 wait_for has_ended
 wait "$stream" || fail "the stream ended with $?"
-# It also reports the first change of a tenant that is not yet visible.
+# It also reports the first changes of a new tenant.
+create_tenants young
 curl -sSN --max-time 60 --unix-socket "$work/two/sock" -H 'X-Tally-Tenant: young' \
 	'http://tally/db/api/v1/watch?early=1&progress=100' >"$work/young" &
 young=$!

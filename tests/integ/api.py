@@ -117,6 +117,9 @@ def check(c, case):
 
 def check_limits(c):
     """A read that waits for a write retains its arguments."""
+    for tenant in "one", "other":
+        check(c, ("POST", "admin/tenant/create", json.dumps({"tenant": tenant}),
+                  {"Content_Type": JSON}, 200, b""))
     for i in range(50):
         for tenant in "one", "other":
             limits = {"bytes_on_disk": 0, "entries": ord(tenant[1]) + i}

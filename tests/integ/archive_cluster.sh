@@ -111,6 +111,7 @@ wait_for find_leader
 on_follower() {
 	tally -s "$work/n$((leader % 3 + 1))/sock" -t online "$@"
 }
+tally -s "$work/n$leader/sock" tenant create online
 on_follower set k old
 on_follower blob put b secret
 before=$(on_follower --json set marker '' | jq .revision)

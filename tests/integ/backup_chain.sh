@@ -25,6 +25,7 @@ make_chain() {
 	for key in app/a app/b apple old/x old/y deleted; do
 		tally set "$key" "$key"
 	done
+	create_tenants shop
 	tally -t shop set cart apples
 	tally -t shop key create till >"$work/shop.key"
 	tally key create other >/dev/null
@@ -211,6 +212,7 @@ test_encryption() {
 }
 
 test_compression_and_rate_limit() {
+	create_tenants text
 	yes compressible | head -c 500000 | tally -t text set k -
 	# Encryption does not end by accident.
 	restart ''

@@ -36,6 +36,7 @@ is_archived() {
 echo "a tenant's backup does not make the cluster restorable"
 start_daemon "$work/plain"
 status_has 1 '.restorable == false and .damaged == false'
+create_tenants shop
 tally -t shop set cart apples
 tally backup new -t shop
 status_has 1 '.locations[0].clusters[0].newest_backups[0].tenant == "shop"'

@@ -214,6 +214,7 @@ END
 test_places() {
 	stop_daemon
 	start_daemon "$work/a" -c "$work/conf" --listen-public 127.0.0.1:0
+	create_tenants other
 	places "$(tally key create slow)" "$(tally -t other key create slow)" \
 		"$(sed -n 's/.*listening for HTTP public=\([^ ]*\).*/\1/p' "$work/a/log" | tail -n 1)"
 	wait_for tally blob put small "$work/conf" # the clients have disconnected

@@ -85,6 +85,7 @@ test_standby_without_a_chunk_is_not_promoted() {
 
 # Nothing reads the first blob, so only the audit can notice its loss.
 test_lost_blobs_are_named_to_administrators() {
+	on 1 tenant create shop
 	put 1000 deleted shop
 	put 1000 corrupt
 	for n in 1 2 3; do

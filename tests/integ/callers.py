@@ -226,6 +226,7 @@ def test_backup_group():
 def test_inodes_respect_prefix_and_tenant():
     key = root.post("admin/api/create", {"key_name": "k", "prefix": "i/app/"})["key"]
     keyed = Client(Authorization=key)
+    root.post("admin/tenant/create", {"tenant": "other"})
     stranger = Client(X_Tally_Tenant="other")
     stranger.post("set", {"key": "x", "value": "1"})
     parent = root.post("fs/mkdir?path=i")["ino"]

@@ -13,6 +13,7 @@ test_values() {
 	expect_out '{"data":"hello"}'
 	expect_status 1 tally get nope
 	expect_err '^tally: nope: no such entry$'
+	create_tenants other
 	expect_status 1 tally get a/b --json --tenant=other
 	expect_err '"code":"TALLY_ENOTFOUND"'
 	expect_status 1 tally set a/b/c x

@@ -111,6 +111,7 @@ test_a_purged_secret_leaves_the_disks() {
 }
 
 test_a_new_owner_does_not_see_a_cleared_tenant() {
+	on 1 tenant create shop
 	on 1 key create old -t shop --role admin >"$work/old.key"
 	on 1 -t shop set card 1234
 	before=$(revision 1)

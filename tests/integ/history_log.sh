@@ -54,6 +54,7 @@ is "$(changes --author expiry app/brief)" "expire app/brief"
 is "$(changes --author "$me" app/brief)" "put app/brief"
 is "$(changes --author deploy@two)" "put app/host"
 is "$(changes --blob)" "put app/host (blob)"
+create_tenants other
 is "$(changes -t other)" ""
 
 echo "Points"

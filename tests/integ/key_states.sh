@@ -83,6 +83,7 @@ wait "$stream"
 grep -q '"op":"ended"' "$work/stream" || fail "the stream: $(cat "$work/stream")"
 
 # --- Filters
+on 0 tenant create shop
 on 0 -t shop key create --role admin boss >"$work/boss"
 on 0 key create --role readonly reader >"$work/out"
 is 'app boss reader' "$(names)"

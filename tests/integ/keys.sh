@@ -31,6 +31,7 @@ expect() {
 
 tally set app/k 1
 tally set other/k 2
+create_tenants shop
 tally -t shop set k 3
 
 # --- Missing and invalid API keys.

@@ -93,6 +93,13 @@ stop_daemon() {
 		fail "tallyd exited with status $daemon_status"
 }
 
+# create_tenants NAME...: create them through $TALLY_SOCKET.
+create_tenants() {
+	for new_tenant; do
+		tally tenant create "$new_tenant" >/dev/null
+	done
+}
+
 # start_writers SEED THREADS: start self-verifying clients
 # (tests/fault/writers.c) on $TALLY_SOCKET. Sets $writers_pid.
 start_writers() {

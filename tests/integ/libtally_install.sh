@@ -35,6 +35,7 @@ build_with_libtally "$top_srcdir/tests/integ/libtally_api.c" "$work/api"
 sed -n '/^\.EX/,/^\.EE/{/^\.E/d;s/\\e/\\/g;p}' "$top_srcdir/doc/man/libtally.3" >"$work/manual.c"
 build_with_libtally "$work/manual.c" "$work/manual"
 start_daemon "$work/a"
+create_tenants t
 "$work/api" "$(tally --version | grep -oE '[0-9]+\.[0-9]+\.[0-9]+' | head -n 1)"
 expect_status 0 "$work/manual"
 expect_out 1

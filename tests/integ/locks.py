@@ -127,6 +127,7 @@ def refused(c):
     c.expect(200, "POST", "fs/mkdir?path=l/dir")
     c.expect(409, "POST", "lock/acquire", {"key": "l/dir"}, has="TALLY_EISDIR")
     s = c.expect(200, "POST", "lock/open", {})["session"]
+    c.expect(200, "POST", "admin/tenant/create", {"tenant": "other"})
     c.expect(410, "POST", "lock/renew", {"session": s}, X_Tally_Tenant="other")
     c.expect(400, "POST", f"fs/lock?session={s}")
     c.expect(404, "POST", f"fs/lock?session={s}&ino=4000000")

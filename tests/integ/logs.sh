@@ -13,6 +13,7 @@ export TALLY_LOG_LEVEL=INFO TALLY_LOG_FORMAT=json TALLY_LOG_OUTPUT=$log \
 port=$(free_ports 1)
 start_daemon "$work/node" --listen-public "127.0.0.1:$port"
 api=http://127.0.0.1:$port/db/api/v1
+create_tenants acme
 key=$(tally -t acme key create app)
 
 client() { curl -s -o /dev/null -H "Authorization: Bearer $key" "$@"; }

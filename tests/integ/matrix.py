@@ -160,6 +160,10 @@ for op in operations:
             expect(f"{m} {path} by another tenant's administrator",
                    ask(private, m, path, keys["other"]), [403], b"TALLY_EPERM")
         check_arguments(op, path, m)
+        # A restore creates its tenant, and an empty commit does nothing.
+        if op["tenant"] and op["role"] != "none" and not op["name"].startswith(("restore", "blob_commit")):
+            expect(f"{m} {path} for an unknown tenant",
+                   ask(sock, m, path, **{"X-Tally-Tenant": "misspelt"}), [400])
         if m == "GET":
             check_listeners(path)
 for path, methods in taken.items():

@@ -8,6 +8,7 @@ set -eu
 
 start_daemon "$work/node" --listen-public 127.0.0.1:0 --listen-private 127.0.0.1:0 \
 	--listen-peer 127.0.0.1:0
+create_tenants other
 address() {
 	sed -n "s/.*listening for HTTP $1=\([^ ]*\).*/\1/p" "$work/node/log"
 }

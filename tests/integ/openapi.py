@@ -256,6 +256,8 @@ def backups():
 
 
 def accounts():
+    call("tenant_create", tenant="acme")
+    call("tenant_list")
     key = call("key_create", key_name="k", tenant="acme", allow=["10.0.0.0/8", "127.0.0.1"], ttl=600)
     plain = call("key_create", key_name="plain", tenant="acme")
     as_key = {"Authorization": "Bearer " + plain["key"]}
@@ -271,6 +273,8 @@ def accounts():
     call("key_list")
     call("key_list", state="revoked")
     call("tenant_clear", tenant="acme")
+    call("tenant_delete", tenant="acme")
+    call("tenant_delete", tenant="acme", yes=True)
 
 
 def node():

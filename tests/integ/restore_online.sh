@@ -52,6 +52,7 @@ undo() {
 }
 
 start
+create_tenants shop late filler
 head -c 4300000 /dev/urandom >big
 tally set app/a 1
 tally set app/b 2

@@ -34,6 +34,7 @@ wait_for is_archived
 head -c 100000 /dev/urandom >photo
 tally blob put app/photo photo
 good=$(tally --json set app/host good | jq .revision)
+create_tenants shop
 tally -t shop set cart 1
 all=$(tally backup new nightly)
 shop=$(tally backup new -t shop handover)

@@ -41,6 +41,7 @@ read -r port1 port2 <<<"$(free_ports 2 | xargs)"
 start_daemon "$work/n1" --name one --secret-file secret --listen-peer "127.0.0.1:$port1"
 start_daemon "$work/n2" --name two --secret-file secret --listen-peer "127.0.0.1:$port2" \
 	--join "127.0.0.1:$port1"
+create_tenants shop late
 (umask 077 && tally key create --role readwrite --prefix app/ deploy >deploy.key)
 
 echo "Only the author's changes are undone"

@@ -191,6 +191,7 @@ def idempotency(c):
     c.expect(200, "POST", "delete", {"key": "idem/n"})
     c.expect(409, "POST", "setnx", {"key": "idem/n", "value": "x"},
              Idempotency_Key="k3")
+    c.expect(200, "POST", "admin/tenant/create", {"tenant": "else"})
     # Idempotency keys are scoped to the tenant.
     c.same(c.expect(200, "POST", "bump", bump, Idempotency_Key="k1",
                     X_Tally_Tenant="else")["data"], "1")
@@ -291,6 +292,8 @@ def expiry(c):
 
 
 def tenants(c):
+    for name in "one", "two":
+        c.expect(200, "POST", "admin/tenant/create", {"tenant": name})
     one = {"X_Tally_Tenant": "one"}
     c.expect(200, "POST", "set", {"key": "t", "value": "1"}, **one)
     c.expect(404, "GET", "get?key=t")
@@ -302,6 +305,7 @@ def tenants(c):
 
 
 def quotas(c):
+    c.expect(200, "POST", "admin/tenant/create", {"tenant": "q"})
     q = {"X_Tally_Tenant": "q"}
     c.expect(200, "POST", "admin/limits/set",
              {"tenant": "q", "limits": {"entries": 2, "bytes_on_disk": 2000}})

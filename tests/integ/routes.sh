@@ -29,7 +29,7 @@ test_role() {
 		as_nobody $2 "$v1/get?key=there"
 		as_nobody $2 http://tally/status
 		as_nobody $3 -d '{"key":"new","value":"1"}' "$v1/set"
-		as_nobody $4 -d '{"tenant":"x"}' "$v1/admin/limits/get"
+		as_nobody $4 -d '{"tenant":"default"}' "$v1/admin/limits/get"
 		as_nobody $4 -d '{}' "$v1/backups"
 	}
 	as_nobody 200 - http://tally/health

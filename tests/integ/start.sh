@@ -127,7 +127,7 @@ newer_format() {
 import sys
 p = sys.argv[1]
 b = open(p, "rb").read()
-old = b"format" + bytes([6, 0, 0, 0, 255 - 6])
+old = b"format" + bytes([7, 0, 0, 0, 255 - 7])
 if old not in b:
     sys.exit("no format in " + p)
 open(p, "wb").write(b.replace(old, b"format" + bytes([9, 0, 0, 0, 255 - 9])))

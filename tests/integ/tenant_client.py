@@ -47,6 +47,8 @@ def administer(path, route, **arguments):
 class Tenant:
     def __init__(self, path, port, name, role="readwrite", **limits):
         self.name, self.port, self.held = name, port, []
+        if name not in (t["name"] for t in administer(path, "admin/tenant/list")["tenants"]):
+            administer(path, "admin/tenant/create", tenant=name)
         self.key = administer(path, "admin/api/create", key_name=name,
                               tenant=name, role=role)["key"]
         if limits:

@@ -162,7 +162,7 @@ def test_streams():
 
 def test_idle_watches_miss_nothing():
     """The watches of a tenant sleep while only others write."""
-    new = Tenant(path, public, "new")  # it has no ID until its first write
+    new = Tenant(path, public, "new")
     watches = {t: t.begin("GET", "watch?prefix=seen").makefile("rb") for t in (new, other)}
     wait_for(lambda: held("streams", "new") and held("streams", "other"))
     for tenant, lines in watches.items():

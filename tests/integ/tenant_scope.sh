@@ -23,6 +23,7 @@ body_has() {
 	jq -e "$1" "$work/body" >/dev/null || fail "not $1: $(cat "$work/body")"
 }
 
+create_tenants bank shop late mall
 tally -t bank set pin 4711
 tally -t shop set a 1
 bank=$(tally -t bank key create teller)

@@ -323,6 +323,7 @@ def test_roles():
     see("#sign-in-error", "revoked")
     assert not find("#view").text
 
+    tally("tenant", "create", "shop")
     tally("-t", "shop", "set", "cart/1", "socks")
     tally("-t", "shop", "set", "hidden", "secret")
     sign_in(public, new_key("-t", "shop", "--prefix", "cart/"))

@@ -21,6 +21,7 @@ enum {
 	AUDIT_INO_BYTES = 8,
 	AUDIT_TENANT_LEN = 24, /* version 1 */
 	AUDIT_TENANT_2_LEN = 88,
+	AUDIT_TENANT_3_LEN = 105,
 	AUDIT_IDEM_K_LEN = 17
 };
 
@@ -210,7 +211,8 @@ static const char *audit_tenant(
     struct audit *a, struct tally_bytes key, struct tally_bytes value)
 {
 	if (tally_path_check_tenant(key) ||
-	    (value.len != AUDIT_TENANT_LEN && value.len != AUDIT_TENANT_2_LEN))
+	    (value.len != AUDIT_TENANT_LEN && value.len != AUDIT_TENANT_2_LEN &&
+		value.len != AUDIT_TENANT_3_LEN))
 		return "a tenant's record is malformed";
 	if (get_le32(value.p + 4) >= store_state(a->txn)->next_tenant)
 		return "a tenant ID was never allocated";
@@ -235,7 +237,7 @@ static const char *audit_holding(
 					      : FSM_LOOSE_CHUNK_MIN;
 	} else if (key.p[0] == 'd' && key.len == 13 + BLOB_HASH_LEN) {
 		a->loose_chunks--;
-	} else if (strchr("bgils", key.p[0]) && key.len == 9 &&
+	} else if (strchr("bgilsz", key.p[0]) && key.len == 9 &&
 		   value.len == 8) {
 		a->counters[key.p[0]] += get_le64(value.p);
 	} else {

@@ -163,6 +163,22 @@ int tfsm_rename(struct tfsm *f, const char *from, const char *to)
 	return tfsm_run(f, &op);
 }
 
+struct tally_bytes tfsm_tenant(struct tfsm *f, const char *name)
+{
+	struct cmd op = tfsm_op(CMD_TENANT_CREATE, "");
+	struct fsm_tenant tenant;
+	struct store_txn *t;
+	int err;
+
+	op.tenant = tally_bytes_str(name);
+	RUN_MUST(store_begin_read(f->store, &t) == 0);
+	err = tenant_get_active(t, op.tenant, &tenant);
+	store_abort(t);
+	if (err)
+		RUN_MUST(tfsm_apply(f, tfsm_pack(f, &op, 1), 1, NULL) == 0);
+	return op.tenant;
+}
+
 struct cmd tfsm_op_txn(struct tfsm *f, struct tfsm_branch compares,
     struct tfsm_branch thens, struct tfsm_branch elses)
 {

@@ -52,6 +52,8 @@ int tfsm_run(struct tfsm *f, const struct cmd *op);
 int tfsm_set(struct tfsm *f, const char *key, const char *value);
 int tfsm_do(struct tfsm *f, enum cmd_type type, const char *key);
 int tfsm_rename(struct tfsm *f, const char *from, const char *to);
+/* Create the tenant unless it exists, and return its name. Preserves f->r. */
+struct tally_bytes tfsm_tenant(struct tfsm *f, const char *name);
 /* Build a transaction. It has an else branch if elses.ops is not NULL. */
 struct tfsm_branch {
 	const struct cmd *ops;

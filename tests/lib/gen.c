@@ -168,6 +168,9 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_MKNOD:
 		op->kind = TALLY_KIND_FIFO + gen_below(g, 2);
 		break;
+	case CMD_TENANT_CREATE:
+		op->tenant = tally_bytes_str("other");
+		break;
 	case CMD_MKDIR:
 	case CMD_TXN:
 		break;
@@ -191,7 +194,8 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_HISTORY_LIMITS: /* covered by test_history_bounds.c */
 	case CMD_HISTORY_TRIM:
 	case CMD_HISTORY_GAP:
-	case CMD_HEADS: /* covered by test_fsm_head.c */
+	case CMD_TENANT_DELETE: /* covered by test_fsm_tenant.c */
+	case CMD_HEADS:         /* covered by test_fsm_head.c */
 		break;
 	}
 }
@@ -269,7 +273,8 @@ void gen_op(struct gen *g, struct cmd *out)
 	    CMD_BUMP, CMD_APPEND, CMD_WRITE_AT, CMD_TRUNCATE, CMD_MKDIR,
 	    CMD_MKDIR, CMD_RMDIR, CMD_RENAME, CMD_RENAME, CMD_RENAME,
 	    CMD_SYMLINK, CMD_MKNOD, CMD_SETATTR, CMD_SETATTR, CMD_SETXATTR,
-	    CMD_SETXATTR, CMD_TXN, CMD_TXN, CMD_EXPIRE, CMD_LIMITS};
+	    CMD_SETXATTR, CMD_TXN, CMD_TXN, CMD_EXPIRE, CMD_LIMITS,
+	    CMD_TENANT_CREATE};
 	enum cmd_type type =
 	    types[gen_below(g, sizeof(types) / sizeof(types[0]))];
 

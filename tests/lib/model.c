@@ -905,6 +905,10 @@ static int model_execute(
 		return model_txn(m, op, r);
 	case CMD_EXPIRE:
 		return model_expire(m, op, r);
+	case CMD_TENANT_CREATE:
+		return m->s.tenant_id[m->tenant]
+			   ? TALLY_EEXIST
+			   : model_limits(m, &(struct cmd){0});
 	case CMD_LIMITS:
 		return model_limits(m, op);
 	case CMD_COMPARE:
@@ -1111,6 +1115,12 @@ void model_run(struct model *m, const struct cmd *op, int64_t entry_ns,
 	m->op_revision = 0;
 	m->tenant = tenant;
 	tally_buf_reset(&m->changes);
+	if (tenant == 1 && !m->s.tenant_id[1] &&
+	    op->type != CMD_TENANT_CREATE) {
+		*r = (struct cmd_result){
+		    .err = TALLY_ENOTENANT, .revision = m->s.revision};
+		return;
+	}
 	if (op->idem.len)
 		slot = model_idem_slot(m, op, request);
 	if (slot && slot->used) {

@@ -54,7 +54,7 @@ START_TEST(inode_numbers_are_unique_across_tenants)
 
 	op.new_ino = tally_ino_from_seed(1);
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	op.tenant = tally_bytes_str("other");
+	op.tenant = tfsm_tenant(&f, "other");
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EEXIST);
 }
 END_TEST
@@ -71,7 +71,7 @@ START_TEST(inode_addressing_respects_scope)
 	op.space = TALLY_SPACE_CACHE;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESTALE);
 	op.space = TALLY_SPACE_KEYS;
-	op.tenant = tally_bytes_str("other");
+	op.tenant = tfsm_tenant(&f, "other");
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESTALE);
 	ck_assert(tfsm_has(&f, "db/f", "12"));
 }

@@ -191,7 +191,7 @@ static int claim(const char *tenant, uint8_t id, uint32_t len, uint32_t flags)
 
 	memset(item, id, BLOB_HASH_LEN);
 	put_le32(item + BLOB_HASH_LEN, len);
-	op.tenant = tally_bytes_str(tenant);
+	op.tenant = tfsm_tenant(&f, tenant);
 	op.value = tally_bytes(item, sizeof(item));
 	op.flags = flags;
 	op.ttl_ms = GRACE_MS;

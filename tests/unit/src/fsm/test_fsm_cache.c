@@ -25,7 +25,7 @@ static int cache(const char *tenant, const char *key, uint64_t ttl_ms)
 	struct cmd op = tfsm_op_value(CMD_SET, key, "12345678");
 
 	op.space = TALLY_SPACE_CACHE;
-	op.tenant = tally_bytes_str(tenant);
+	op.tenant = tfsm_tenant(&f, tenant);
 	op.ttl_ms = ttl_ms;
 	return tfsm_run(&f, &op);
 }

@@ -38,7 +38,7 @@ static int do_set_ttl(const char *key, const char *tenant, uint64_t ttl_ms)
 {
 	struct cmd op = tfsm_op_value(CMD_SET, key, "v");
 
-	op.tenant = tally_bytes_str(tenant);
+	op.tenant = tfsm_tenant(&f, tenant);
 	op.ttl_ms = ttl_ms;
 	return tfsm_run(&f, &op);
 }
@@ -158,14 +158,14 @@ START_TEST(tenants_do_not_see_each_other)
 	struct entry e;
 
 	ck_assert_int_eq(tfsm_set(&f, "k", "ours"), 0);
-	op.tenant = tally_bytes_str("other");
+	op.tenant = tfsm_tenant(&f, "other");
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert(tfsm_has(&f, "k", "ours"));
 	op.type = CMD_DELETE;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert(tfsm_has(&f, "k", "ours"));
 	op.tenant = tally_bytes_str("nobody");
-	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ENOTENANT);
 	ck_assert(!f.r.changed);
 	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
 	ck_assert_int_eq(
@@ -176,23 +176,6 @@ START_TEST(tenants_do_not_see_each_other)
 	    query_entry(t, &scope, tally_bytes_str("k"), &e), TALLY_ENOTFOUND);
 	store_abort(t);
 	ck_assert_uint_eq(tfsm_usage(&f).used[QUOTA_ENTRIES], 1);
-}
-END_TEST
-
-START_TEST(tenant_count_is_limited)
-{
-	struct cmd op = tfsm_op_value(CMD_SET, "k", "v");
-	struct store_txn *t;
-
-	ck_assert_int_eq(tfsm_set(&f, "k", "v"), 0);
-	ck_assert_int_eq(store_begin_write(f.store, &t), 0);
-	store_state(t)->next_tenant = FSM_TENANTS_MAX;
-	ck_assert_int_eq(store_commit(t), 0);
-	op.tenant = tally_bytes_str("last");
-	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	op.tenant = tally_bytes_str("one-too-many");
-	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EQUOTA);
-	ck_assert_int_eq(tfsm_set(&f, "k", "w"), 0);
 }
 END_TEST
 
@@ -630,9 +613,9 @@ int main(void)
 	const TTest *tests[] = {bytes_are_charged_and_given_back,
 	    entries_are_counted_and_given_back, tenant_over_quota_can_shrink,
 	    limits_take_a_revision, tenants_do_not_see_each_other,
-	    tenant_count_is_limited, entries_expire_in_order_and_not_early,
-	    the_longest_path_expires, expiry_batch_is_limited,
-	    expiry_counts_for_each_tenant, renewed_entry_does_not_expire,
+	    entries_expire_in_order_and_not_early, the_longest_path_expires,
+	    expiry_batch_is_limited, expiry_counts_for_each_tenant,
+	    renewed_entry_does_not_expire,
 	    a_corrupt_expiry_index_is_a_local_failure, feed_is_trimmed_by_count,
 	    feed_is_trimmed_by_size, feed_is_trimmed_by_age,
 	    partly_trimmed_revision_is_unavailable, each_limit_is_set_alone,

@@ -564,7 +564,7 @@ START_TEST(session_is_bound_to_tenant_and_user)
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	op.uid = 0;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	op.tenant = tally_bytes_str("other");
+	op.tenant = tfsm_tenant(&f, "other");
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESESSION);
 	op.session = 0;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESESSION);
@@ -738,7 +738,7 @@ static struct cmd session_of(const char *tenant)
 {
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 
-	op.tenant = tally_bytes_str(tenant);
+	op.tenant = tfsm_tenant(&f, tenant);
 	op.ttl_ms = 1000;
 	return op;
 }

@@ -362,7 +362,7 @@ START_TEST(another_request_under_the_same_key_is_refused)
 	ck_assert_int_eq(tfsm_run(&f, &other), TALLY_EINVAL);
 	ck_assert(tfsm_has(&f, "k", "1"));
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	other.tenant = tally_bytes_str("other");
+	other.tenant = tfsm_tenant(&f, "other");
 	ck_assert_int_eq(tfsm_run(&f, &other), 0);
 	ck_assert(tfsm_has(&f, "k", "1"));
 	ck_assert_uint_eq(tfsm_state(&f).idem_count, 2);
@@ -439,7 +439,7 @@ START_TEST(idempotency_records_are_trimmed_by_size)
 	struct cmd victim = with_idem(tfsm_op(CMD_BUMP, "n"), "id");
 	struct cmd op;
 
-	victim.tenant = tally_bytes_str("other");
+	victim.tenant = tfsm_tenant(&f, "other");
 	victim.number = 1;
 	ck_assert_int_eq(tfsm_run(&f, &victim), 0);
 	limits.limit_bytes = 2 * TALLY_VALUE_MAX;
@@ -475,7 +475,7 @@ START_TEST(idempotency_records_of_an_idle_tenant_expire)
 	struct cmd idle = with_idem(tfsm_op(CMD_BUMP, "n"), "id");
 	uint64_t own = 0;
 
-	idle.tenant = tally_bytes_str("other");
+	idle.tenant = tfsm_tenant(&f, "other");
 	ck_assert_int_eq(tfsm_run(&f, &idle), 0);
 	tfsm_sleep_ms(&f, FSM_IDEM_AGE_MAX_S * 1000LL + 1000);
 	for (char id[] = "0"; id[0] <= 'z'; id[0]++, own++) {

@@ -512,7 +512,7 @@ START_TEST(what_is_overwritten_must_fit_the_tenants_share)
 	set("three", large);
 	set("four", large);
 	other.value = tally_bytes_str(large);
-	other.tenant = tally_bytes_str("other");
+	other.tenant = tfsm_tenant(&f, "other");
 	for (int i = 0; i < 3; i++) {
 		memset(large, 'a' + i, sizeof(large) - 1);
 		run(other);

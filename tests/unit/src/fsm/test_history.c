@@ -360,7 +360,7 @@ START_TEST(a_busy_tenant_does_not_push_out_a_smaller_history)
 	for (int i = 0; i < 300; i++) {
 		struct cmd op = tfsm_op(CMD_SET, "k");
 
-		op.tenant = tally_bytes_str("busy");
+		op.tenant = tfsm_tenant(&f, "busy");
 		op.value = tally_bytes(noise + i, 2000);
 		(void)must_run(op);
 	}

@@ -53,7 +53,7 @@ static void churn(const char *tenant, int count)
 	static uint8_t value[VALUE_LEN];
 	struct cmd op = tfsm_op(CMD_SET, "k");
 
-	op.tenant = tally_bytes_str(tenant);
+	op.tenant = tfsm_tenant(&f, tenant);
 	op.value = tally_bytes(value, sizeof(value));
 	while (count--) {
 		memset(value, value[0] + 1, sizeof(value));

@@ -216,7 +216,7 @@ static void set_in_shop(const char *key)
 {
 	struct cmd op = tfsm_op_value(CMD_SET, key, "1");
 
-	op.tenant = tally_bytes_str("shop");
+	op.tenant = tfsm_tenant(&one->f, "shop");
 	OK(tfsm_run(&one->f, &op));
 }
 

@@ -46,7 +46,7 @@ static void fill(void)
 	    tfsm_op(CMD_SETATTR, "")};
 
 	ops[4].ttl_ms = 5000;
-	ops[5].tenant = tally_bytes_str("other");
+	ops[5].tenant = tfsm_tenant(&f, "other");
 	ops[5].ttl_ms = 1000;
 	ops[6].key2 = tally_bytes_str("user.x");
 	ops[6].idem = tally_bytes_str("once");
@@ -403,7 +403,7 @@ END_TEST
 
 /* --- golden file */
 
-static const char old_store[] = TEST_DATA "/store-6.mdb";
+static const char old_store[] = TEST_DATA "/store-7.mdb";
 
 /* With TEST_GOLDEN=write: make the file that later programs must open. */
 static void write_old_store(void)
@@ -461,7 +461,7 @@ START_TEST(golden_store_is_usable)
 	ck_assert_uint_eq(old.entries, fresh.entries);
 	ck_assert(state_hash_eq(&old.hash, &fresh.hash));
 	ck_assert(tfsm_has(&f, "a/b/c", "value"));
-	ck_assert_str_eq(tfsm_changes(&f, 6), "attr a-b;attr ;attr ;");
+	ck_assert_str_eq(tfsm_changes(&f, 7), "attr a-b;attr ;attr ;");
 	ck_assert_int_eq(tfsm_set(&f, "a/b/c", "new"), 0);
 	tfsm_audit(&f);
 }

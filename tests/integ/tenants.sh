@@ -1,0 +1,141 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Tenants are created and deleted explicitly, and a new one inherits nothing
+# from a deleted one of its name.
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+require jq curl
+cd "$work"
+umask 077
+
+names() {
+	tally --json tenant list | jq -r '[.tenants[].name] | join(" ")'
+}
+
+test_unknown_tenants_are_refused() {
+	while read -r command; do
+		# shellcheck disable=SC2086 # the words of the command
+		expect_status 1 tally -t shpo $command </dev/null
+		expect_err 'there is no tenant "shpo"'
+	done <<-'EOF'
+		get k
+		set k v
+		delete k
+		ls
+		dump
+		watch k
+		limits
+		limits bytes=1
+		history k
+		locks
+		key create k
+		blob put b photo
+		blob ls
+		publish topic event
+		subscribe topic
+		backup new
+	EOF
+	for command in clear 'tenant delete'; do
+		# shellcheck disable=SC2086 # likewise
+		expect_status 1 tally $command shpo --yes
+		expect_err 'there is no tenant "shpo"'
+	done
+	expect_status 0 names
+	expect_out 'default shop shop2'
+}
+
+test_only_cluster_administrators_manage_tenants() {
+	tally key create writer >writer.key
+	for key in shop.key writer.key; do
+		expect_status 1 tally -k $key tenant create mine
+		expect_status 1 tally -k $key tenant list
+		expect_status 1 tally -k $key tenant delete shop --yes
+	done
+	expect_status 1 tally tenant create shop
+	expect_err 'exists already'
+	expect_status 1 tally tenant delete default --yes
+	expect_status 2 tally tenant delete shop
+	expect_status 0 tally -k shop.key get secret
+}
+
+test_a_new_tenant_inherits_nothing() {
+	old=$(tally --json -t shop set secret old | jq .revision)
+	tally -t shop limits rate=12345
+	tally -t shop watch --from $((old - 1)) '' >watched 2>&1 &
+	watcher=$!
+	daemon_pids="$daemon_pids $watcher"
+	wait_for grep -q secret watched
+	id=$(tally --json backup new | jq -r .id)
+	tally backup download "$id" saved.backup
+	tally tenant delete shop --yes
+	! wait "$watcher" || fail "the watch reported success"
+	forget "$watcher"
+	expect_status 0 names
+	expect_out 'default shop2'
+
+	tally tenant create shop
+	expect_status 1 tally -k shop.key ls
+	expect_status 0 tally -t shop ls -r
+	expect_out ''
+	expect_status 0 tally -t shop blob ls
+	expect_out ''
+	! tally --json key list --state all | grep '"shop"' || fail "a key remains"
+	! tally -t shop limits | grep 12345 || fail "a limit was inherited"
+	! tally -t shop history | grep secret || fail "the history was inherited"
+	expect_status 1 tally -t shop get --at "$old" secret
+	expect_status 1 tally -t shop watch --from $((old - 1)) ''
+	expect_status 0 tally -t shop2 get k
+	expect_status 0 tally -k shop2.key get k
+}
+
+test_a_restore_creates_a_missing_tenant() {
+	tally tenant delete shop --yes
+	expect_status 0 tally -t shop restore --from ./saved.backup --dry-run
+	expect_status 0 names
+	expect_out 'default shop2'
+	tally -t shop restore --from ./saved.backup --yes
+	expect_status 0 tally -t shop get secret
+	expect_out old
+	tally -t shop blob get photo | cmp - photo
+	expect_status 1 tally -k shop.key ls
+}
+
+test_a_deletion_survives_a_crash() {
+	seq 9000 | sed 's|.*|{"key":"many/&","value":"&"}|' | tally -t shop load
+	tally --timeout 1 tenant delete shop --yes &
+	client=$!
+	wait_for is_refused
+	kill_daemon
+	kill "$client" || :
+	wait "$client" || :
+	start_daemon "$work/node"
+	wait_for is_gone
+}
+
+is_refused() {
+	tally -t shop get secret 2>&1 | grep 'tenant'
+}
+
+is_gone() {
+	[ "$(names)" = 'default shop2' ]
+}
+
+export TALLY_BACKUP_DIR="$work/backups"
+start_daemon "$work/node"
+head -c 100000 /dev/urandom >photo
+for tenant in shop shop2; do
+	tally tenant create $tenant
+	tally -t $tenant key create --role admin boss >$tenant.key
+done
+tally -t shop set secret older
+tally -t shop blob put photo photo
+tally -t shop publish topic event
+tally -t shop2 set k v
+for test in unknown_tenants_are_refused only_cluster_administrators_manage_tenants \
+	a_new_tenant_inherits_nothing a_restore_creates_a_missing_tenant \
+	a_deletion_survives_a_crash; do
+	echo "$test"
+	"test_$test"
+done
+stop_daemon
