@@ -9,6 +9,8 @@ libfs_a_SOURCES = \
 	fs/blob/edits.h \
 	fs/blob/incomplete.c \
 	fs/blob/incomplete.h \
+	fs/blob/pages.c \
+	fs/blob/pages.h \
 	fs/blob/reader.c \
 	fs/blob/reader.h \
 	fs/blob/transfer.c \
@@ -67,6 +69,8 @@ libfs_a_SOURCES = \
 	fs/rpc/remote_priv.h \
 	fs/supervisor/channel.c \
 	fs/supervisor/channel.h \
+	fs/supervisor/dropper.c \
+	fs/supervisor/dropper.h \
 	fs/supervisor/supervisor.c \
 	fs/supervisor/supervisor.h \
 	fs/util/caller.c \

@@ -30,6 +30,7 @@
 #include "fs/lock/lock.h"
 #include "fs/options.h"
 #include "fs/supervisor/channel.h"
+#include "fs/supervisor/dropper.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/invalidation_map.h"
 #include "fs/util/retry.h"
@@ -312,6 +313,7 @@ static int run_mounted(struct fuse_session *se, struct fs *fs,
 			(void)dup2(log_fd, STDERR_FILENO);
 			(void)close(log_fd);
 		}
+		dropper_start(se);
 		notify_manager(fuse_session_fd(se));
 		if (supervisor_serve())
 			err = serve(se, fs, opts);

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "fs/blob/edits.h"
 #include "fs/blob/incomplete.h"
+#include "fs/blob/pages.h"
 #include "fs/blob/reader.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/writeback.h"
@@ -36,6 +37,7 @@ struct blob {
 	uint64_t locked_revision; /* of the last lock on this file */
 	uint64_t grants;          /* fs->grants when base was loaded */
 
+	struct pages pages;
 	_Atomic uint64_t paged_generation; /* content of the page cache */
 	_Atomic bool must_load;            /* a lock was taken on this file */
 
@@ -81,6 +83,7 @@ static void blob_free(struct inode *n)
 		return;
 	shared_buf_unref(b->base);
 	draft_free(b->draft);
+	draft_free(b->pages.previous);
 	edits_reset(&b->edits);
 	free(b);
 }
@@ -196,9 +199,16 @@ static void drop_draft(struct blob *b)
 	b->draft = NULL;
 }
 
+static struct draft *draft_of_base(struct fs *fs, const struct blob *b)
+{
+	struct blob_list list = list_of_buf(b->base);
+
+	return draft_new(fs->remote, &list);
+}
+
 /* Make new, whose reference is taken over, the base of a blob without changes.
  */
-static void install(struct inode *n, struct shared_buf *new)
+static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 {
 	struct blob *b = blob_of(n);
 	bool differs = !is_same_list(b->base, new);
@@ -209,6 +219,9 @@ static void install(struct inode *n, struct shared_buf *new)
 	}
 	if (differs)
 		drop_draft(b);
+	if (b->base && new->attr.size < b->base->attr.size && !n->is_superseded)
+		pages_shrink(
+		    n, &b->pages, draft_of_base(fs, b), new->attr.size);
 	set_base(n, new, differs);
 }
 
@@ -223,7 +236,7 @@ static int load(
 
 	if (err)
 		return err;
-	install(n, new);
+	install(fs, n, new);
 	inode_lock(n);
 	b->grants = grants;
 	inode_unlock(n);
@@ -506,11 +519,8 @@ static int begin_change(struct fs *fs, struct caller *c, struct inode *n)
 		err = entry_drop_setid(fs, c, n);
 	if (!err)
 		err = writeback_add(fs, c, n);
-	if (!err && !b->draft) {
-		struct blob_list list = list_of_buf(b->base);
-
-		b->draft = draft_new(fs->remote, &list);
-	}
+	if (!err && !b->draft)
+		b->draft = draft_of_base(fs, b);
 	return err;
 }
 
@@ -561,24 +571,33 @@ static int blob_write(
     struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
 {
 	struct inode *n = h->inode;
+	struct blob *b = blob_of(n);
 	int err = inode_begin_io(c, n);
+	uint64_t size;
+	bool may_grow;
 
 	if (err)
 		return err;
 	err = begin_change(fs, c, n);
+	may_grow = !err && !w->is_mapping; /* the kernel serializes these */
+	if (may_grow)
+		pages_begin_write(n, &b->pages, draft_size(b->draft));
 	if (!err)
 		err = write_draft(fs, c, n, w);
+	size = may_grow ? draft_size(b->draft) : 0;
 	if (!err)
 		incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_REFUSED);
 	else if (err != TALLY_EINTR)
-		incomplete_add(fs->incomplete, n->ino, INCOMPLETE_REFUSED,
-		    blob_of(n)->base);
+		incomplete_add(
+		    fs->incomplete, n->ino, INCOMPLETE_REFUSED, b->base);
 	/* As in keys/, a refused first write leaves the old content. */
-	if (err && err != TALLY_EINTR && has_only_truncation(blob_of(n)))
+	if (err && err != TALLY_EINTR && has_only_truncation(b))
 		writeback_discard(fs, n, err);
 	if (!err && (h->flags & (O_SYNC | O_DSYNC)))
 		err = settle(fs, c, h);
 	inode_end_io(n);
+	if (may_grow)
+		pages_end_write(n, &b->pages, size);
 	return err;
 }
 
@@ -592,7 +611,8 @@ static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 		err = writeback_add(fs, c, n);
 	if (err)
 		return err;
-	drop_draft(b);
+	pages_shrink(
+	    n, &b->pages, b->draft ? b->draft : draft_of_base(fs, b), 0);
 	b->draft = draft_new(fs->remote, &(struct blob_list){0});
 	b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
@@ -618,6 +638,8 @@ static int blob_truncate(
 	err = begin_change(fs, c, n);
 	if (!err && n->is_removed && !was_removed)
 		err = TALLY_ESTALE; /* the caller may have meant the name */
+	if (!err && size < draft_size(b->draft))
+		pages_shrink(n, &b->pages, draft_of_base(fs, b), size);
 	if (!err)
 		err = draft_resize(b->draft, c, size);
 	if (!err) {
@@ -704,11 +726,27 @@ static bool blob_refresh(struct fs *fs, struct handle *locked)
 	return true;
 }
 
+static int show_growth(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct blob *b = blob_of(n);
+	struct blob_list list;
+	int err = inode_begin_io(c, n);
+
+	if (err)
+		return err;
+	list = list_of_buf(b->base);
+	if (!b->is_dirty && !n->is_superseded)
+		pages_grow(fs, c, n, &b->pages, &list);
+	inode_end_io(n);
+	return 0;
+}
+
 static int blob_getattr(
     struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
+	bool is_safe = true;
 	struct tally_attr attr;
-	const struct blob *b;
+	struct blob *b;
 	int err = entry_get_attr(fs, c, n, &attr);
 
 	if (err)
@@ -723,14 +761,21 @@ static int blob_getattr(
 	inode_lock(n);
 	b = n->data;
 	if (b && (b->is_dirty || (n->opens && b->base))) {
-		attr.size = b->is_dirty ? b->size : b->base->attr.size;
+		attr.size = pages_limit(
+		    &b->pages, b->is_dirty ? b->size : b->base->attr.size);
 		if (!(n->batch.changes.set & REMOTE_SET_MTIME))
 			attr.mtime_ns =
 			    b->is_dirty ? b->mtime_ns : b->base->attr.mtime_ns;
 		if (b->is_dirty)
 			attr.ctime_ns = MAX(attr.ctime_ns, b->mtime_ns);
+		else if (!n->is_superseded)
+			is_safe = pages_admit(n, &b->pages, attr.size);
 	}
 	inode_unlock(n);
+	if (!is_safe && (err = show_growth(fs, c, n)))
+		return err;
+	if (b)
+		pages_wait(n, &b->pages);
 	entry_stat(fs, n, &attr, false, out);
 	out->attr_ms =
 	    fs->cache && !count_writers(n) && !n->is_superseded && !n->rebinds
@@ -768,6 +813,8 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 	bool uses_draft;
 	int err = update(fs, c, n, false);
 
+	if (h->uses_pages)
+		pages_begin_read(n, &b->pages);
 	inode_lock(n);
 	uses_draft = (b->is_dirty && !h->snapshot) || handle_is_writable(h);
 	inode_unlock(n);
@@ -777,7 +824,11 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 			err = draft_read(b->draft, c, offset, len, &out->buf);
 		inode_end_io(n);
 	}
-	return err || uses_draft ? err : read_base(c, h, offset, len, out);
+	if (!err && !uses_draft)
+		err = read_base(c, h, offset, len, out);
+	if (!err && h->uses_pages)
+		pages_end_read(c, n, &b->pages, offset, len, out);
+	return err;
 }
 
 /* A restarted node lets an ordinary user's mount read chunks only after it has
@@ -834,6 +885,10 @@ static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
 	struct blob *b = blob_of(n);
 	int err;
 
+	if (b->pages.previous_ms && n->opens == 1 && !inode_begin_io(c, n)) {
+		pages_shrink(n, &b->pages, NULL, UINT64_MAX);
+		inode_end_io(n);
+	}
 	if (!handle_is_writable(h) && !n->is_removed)
 		return 0;
 	err = inode_begin_io(c, n);
@@ -878,7 +933,7 @@ static int open_stale(struct fs *fs, struct caller *c, struct handle *h)
 	if (!err && kept && n->is_superseded && !handle_is_writable(h))
 		h->snapshot = shared_buf_ref(kept);
 	if (!err && kept && n->is_removed && (!n->opens || !b->base))
-		install(n, shared_buf_ref(kept));
+		install(fs, n, shared_buf_ref(kept));
 	else if (!err && n->is_removed &&
 		 !(c->is_retry && n->opens && b->base && !n->is_obsolete))
 		err = TALLY_ESTALE;
@@ -930,7 +985,9 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		f->reader = reader_new(fs->remote);
 		f->generation = b->generation;
 		h->ops = &blob_file_ops;
+		inode_lock(n);
 		h->uses_pages = fs->cache && !handle_is_writable(h);
+		inode_unlock(n);
 		h->keeps_pages =
 		    b->paged_generation == b->generation && !h->snapshot;
 		h->note->revision =
@@ -941,6 +998,8 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		handle_attach(h);
 	}
 	inode_end_io(n);
+	if (!err && (h->flags & O_TRUNC))
+		pages_wait(n, &b->pages);
 	if (!err && !h->keeps_pages)
 		(void)fs->invalidate(
 		    n->id, false); /* the size may be outdated */

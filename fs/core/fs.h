@@ -59,7 +59,7 @@ struct fs {
 	_Atomic uint64_t rollbacks;        /* see invalidator_check_history() */
 
 	/* Make the kernel drop the cached attributes of a node ID, and with
-	 * "pages" its content. Only the latter can block, on I/O to that inode.
+	 * "pages" its content. Only the latter blocks (supervisor/dropper.h).
 	 * Returns 0 or -errno. */
 	int (*invalidate)(uint64_t id, bool pages);
 	/* Record a failure in the caller's ctl/last_error. name may be NULL. */

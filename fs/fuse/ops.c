@@ -15,6 +15,7 @@
 #include "fs/kv/entry.h"
 #include "fs/kv/value.h"
 #include "fs/lock/lock.h"
+#include "fs/supervisor/dropper.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/retry.h"
 #include "fs/util/tree.h"
@@ -62,9 +63,11 @@ void ops_set_session(struct fuse_session *se)
 int ops_invalidate(uint64_t id, bool pages)
 {
 	struct fuse_session *se = session;
+	int rc = se ? fuse_lowlevel_notify_inval_inode(se, id, -1, 0) : 0;
 
-	return se ? fuse_lowlevel_notify_inval_inode(se, id, pages ? 0 : -1, 0)
-		  : 0;
+	if (se && !rc && pages)
+		dropper_wait(dropper_send(id, 0, 0));
+	return rc;
 }
 
 static bool is_exiting(void)

@@ -26,7 +26,6 @@
 #include "fs/util/tree.h"
 
 /* From FUSE 7.40, which is newer than some installed linux/fuse.h. */
-static const int32_t SUPERVISOR_NOTIFY_RESEND = 7;
 static const uint64_t SUPERVISOR_UNIQUE_RESEND = UINT64_C(1) << 63;
 static const uint32_t SUPERVISOR_HAS_RESEND = 1u << 7; /* in flags2 */
 

@@ -33,6 +33,7 @@ enum {
 	 */
 	SUPERVISOR_CRASHES_MAX = 5,
 	SUPERVISOR_WINDOW_S = 60,
+	SUPERVISOR_NOTIFY_RESEND = 7, /* from FUSE 7.40 */
 };
 
 struct supervisor_inode {

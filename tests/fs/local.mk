@@ -37,6 +37,7 @@ dist_check_SCRIPTS += \
 	tests/fs/model.sh \
 	tests/fs/noopen.sh \
 	tests/fs/options.sh \
+	tests/fs/pages.sh \
 	tests/fs/parity.sh \
 	tests/fs/poison.sh \
 	tests/fs/programs.sh \
@@ -79,6 +80,7 @@ EXTRA_DIST += \
 	tests/fs/locks.py \
 	tests/fs/matrix_changes.py \
 	tests/fs/matrix_faults.py \
+	tests/fs/pages.py \
 	tests/fs/reclaim.py \
 	tests/fs/remote_changes.py \
 	tests/fs/replaced.py \

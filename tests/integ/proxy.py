@@ -1,14 +1,24 @@
 # SPDX-License-Identifier: Apache-2.0
 """A proxy. usage: proxy.py LISTEN TARGET [LISTEN TARGET]..., as HOST:PORT or as
 the absolute path of a Unix socket. PROXY_DELAY_MS delays data to the target, and
-PROXY_FEED_DELAY_MS the responses on connections that begin with a watch."""
+PROXY_FEED_DELAY_MS the responses on connections that begin with a watch. Requests
+for chunks wait while the file PROXY_HOLD_CHUNKS exists, and write to it."""
 import asyncio
+import contextlib
 import functools
 import os
 import sys
 
 DELAY_S = int(os.environ.get("PROXY_DELAY_MS", 0)) / 1000
 FEED_DELAY_S = int(os.environ.get("PROXY_FEED_DELAY_MS", 0)) / 1000
+HOLD = os.environ.get("PROXY_HOLD_CHUNKS")
+
+
+async def hold():
+    with contextlib.suppress(FileNotFoundError), open(HOLD, "r+") as f:
+        f.write("held\n")
+    while os.path.exists(HOLD):
+        await asyncio.sleep(0.01)
 
 
 async def copy(reader, writer, delay_s=0):
@@ -16,6 +26,8 @@ async def copy(reader, writer, delay_s=0):
         while data := await reader.read(1 << 16):
             if delay_s:
                 await asyncio.sleep(delay_s)
+            if HOLD and data.startswith(b"GET /db/api/v1/blob/chunk?"):
+                await hold()
             writer.write(data)
             await writer.drain()
     except OSError:

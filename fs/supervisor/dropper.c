@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "fs/supervisor/dropper.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <linux/fuse.h>
+#include <linux/futex.h>
+#include <poll.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "fs/supervisor/channel.h"
+#include "fs/supervisor/supervisor.h"
+
+enum {
+	WAIT_MS = 10000,
+	WAITERS_MAX = 32,
+	EXIT_POLL_NS = 50000000,
+	SUCCESSOR_MS = 1000, /* for the service's next process to take over */
+	REQUEST_PAGES = 258, /* libfuse's largest request */
+};
+
+struct drop {
+	uint64_t ticket;
+	uint64_t id;
+	uint64_t size;
+	uint64_t last_byte;
+};
+
+/* Shared by the dropper and all workers. Tickets are served in order. */
+struct dropper_shared {
+	uint64_t sent;
+	_Atomic uint64_t done;
+	_Atomic uint32_t futex; /* changes after done */
+};
+
+static struct {
+	struct fuse_session *se;
+	struct dropper_shared *shared;
+	int socket;
+	_Atomic unsigned waiters;
+	pthread_mutex_t lock; /* protects shared->sent and has_failed */
+	bool has_failed;
+} state = {.socket = -1, .lock = PTHREAD_MUTEX_INITIALIZER};
+
+/* --- the dropper */
+
+/* Send a reply, or with unique 0 a notification. The kernel refuses it only if
+ * it has forgotten the request or the inode. */
+static void dropper_write(uint64_t unique, int32_t code, void *p, size_t len)
+{
+	struct fuse_out_header head = {
+	    (uint32_t)(sizeof(head) + len), code, unique};
+	const struct iovec v[] = {{&head, sizeof(head)}, {p, len}};
+	ssize_t written = writev(fuse_session_fd(state.se), v, 2);
+
+	(void)written;
+}
+
+static void dropper_drop(const struct drop *d)
+{
+	struct fuse_notify_inval_inode_out all = {.ino = d->id};
+	struct {
+		struct fuse_notify_store_out where;
+		uint8_t byte;
+	} last = {{.nodeid = d->id, .offset = d->size - 1, .size = 1},
+	    (uint8_t)d->last_byte};
+
+	dropper_write(0, FUSE_NOTIFY_INVAL_INODE, &all, sizeof(all));
+	if (d->size)
+		dropper_write(
+		    0, FUSE_NOTIFY_STORE, &last, sizeof(last.where) + 1);
+}
+
+/* If the process outlives all workers, a drop is waiting for a request. */
+static void *dropper_rescue(void *arg)
+{
+	const size_t size = REQUEST_PAGES * (size_t)getpagesize();
+	struct fuse_in_header *rq;
+
+	while (poll(&(struct pollfd){.fd = state.socket}, 1, -1) < 1)
+		;
+	(void)poll(NULL, 0, SUCCESSOR_MS);
+	rq = tally_alloc(size);
+	dropper_write(0, SUPERVISOR_NOTIFY_RESEND, NULL, 0);
+	while (read(fuse_session_fd(state.se), rq, size) > 0)
+		if (rq->opcode == FUSE_READ || rq->opcode == FUSE_WRITE)
+			dropper_write(rq->unique, -ENOTCONN, NULL, 0);
+	return arg;
+}
+
+static _Noreturn void dropper_main(int socket)
+{
+	pthread_t rescuer;
+	sigset_t all;
+	struct drop d;
+
+	/* Signals for tallyfs, by group or by name, are not meant for it. */
+	(void)sigfillset(&all);
+	(void)sigprocmask(SIG_BLOCK, &all, NULL);
+	(void)setsid();
+	(void)prctl(PR_SET_NAME, "page-dropper");
+	state.socket = socket;
+	if (pthread_create(&rescuer, NULL, dropper_rescue, NULL))
+		_exit(1);
+	while (recv(socket, &d, sizeof(d), 0) == sizeof(d)) {
+		dropper_drop(&d);
+		state.shared->done = d.ticket;
+		state.shared->futex++;
+		(void)syscall(SYS_futex, &state.shared->futex, FUTEX_WAKE,
+		    INT_MAX, NULL, NULL, 0);
+	}
+	_exit(0);
+}
+
+/* --- the supervisor and its workers */
+
+static void dropper_report(void)
+{
+	if (!state.has_failed)
+		tally_log(TALLY_LOG_ERROR,
+		    "cannot drop cached pages: reads of changing blobs may be "
+		    "wrong; mount again",
+		    F_STR("error", strerror(errno)), F_END);
+	state.has_failed = true;
+}
+
+void dropper_start(struct fuse_session *se)
+{
+	void *p = mmap(NULL, sizeof(*state.shared), PROT_READ | PROT_WRITE,
+	    MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	int ends[2];
+	pid_t child;
+
+	if (p == MAP_FAILED ||
+	    socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends)) {
+		dropper_report();
+		return;
+	}
+	state.se = se;
+	state.shared = p;
+	/* Fork twice, so that the worker is the supervisor's only child. */
+	child = fork();
+	if (child == 0) {
+		(void)close(ends[0]);
+		if (fork() == 0)
+			dropper_main(ends[1]);
+		_exit(0);
+	}
+	(void)close(ends[1]);
+	state.socket = ends[0];
+	if (child > 0)
+		(void)waitpid(child, NULL, 0);
+}
+
+uint64_t dropper_send(uint64_t id, uint64_t size, uint8_t last_byte)
+{
+	struct drop d = {.id = id, .size = size, .last_byte = last_byte};
+
+	if (!state.shared)
+		return 0;
+	(void)pthread_mutex_lock(&state.lock);
+	d.ticket = ++state.shared->sent;
+	if (send(state.socket, &d, sizeof(d), MSG_DONTWAIT | MSG_NOSIGNAL) <
+	    0) {
+		dropper_report();
+		d.ticket = 0;
+	}
+	(void)pthread_mutex_unlock(&state.lock);
+	return d.ticket;
+}
+
+static bool dropper_is_running(void)
+{
+	return poll(&(struct pollfd){.fd = state.socket}, 1, 0) < 1;
+}
+
+void dropper_wait(uint64_t ticket)
+{
+	tally_msec until;
+
+	if (!ticket || state.shared->done >= ticket)
+		return;
+	until = tally_clock_mono_ms() + WAIT_MS;
+	for (bool may_wait = ++state.waiters <= WAITERS_MAX; may_wait;) {
+		const uint32_t seen = state.shared->futex;
+
+		may_wait = state.shared->done < ticket &&
+			   dropper_is_running() &&
+			   !fuse_session_exited(state.se) &&
+			   tally_clock_mono_ms() < until;
+		if (may_wait)
+			(void)syscall(SYS_futex, &state.shared->futex,
+			    FUTEX_WAIT, seen,
+			    &(struct timespec){.tv_nsec = EXIT_POLL_NS}, NULL,
+			    0);
+	}
+	state.waiters--;
+}

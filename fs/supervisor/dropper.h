@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The process that makes the kernel drop a file's cached pages.
+ *
+ * That notification waits, uninterruptibly, for each READ of the file that is
+ * in progress. A worker that sent it could not exit or dump core while one was
+ * unanswered, and so could never be replaced by a worker that answers it.
+ *
+ * A drop cannot deadlock, because:
+ *
+ * 1. Only the dropper waits in the kernel, and no READ waits for the dropper.
+ * 2. Workers wait for it without holding locks, for a limited time, and with at
+ *    most half of their threads. They stop waiting when the mount ends.
+ * 3. After a crash, the next worker answers the READ, or the kernel aborts it.
+ * 4. If the supervisor is gone too, the dropper fails the READ itself.
+ *
+ * Only if all three processes are killed during such a wait does the READ
+ * remain, until the service is started again or "umount -f" aborts it.
+ */
+#ifndef TALLY_FS_SUPERVISOR_DROPPER_H
+#define TALLY_FS_SUPERVISOR_DROPPER_H
+
+#include <stdint.h>
+
+struct fuse_session;
+
+/* Fork the dropper, before supervisor_serve(). A failure is logged. */
+void dropper_start(struct fuse_session *se);
+
+/* Queue a drop of all pages of node ID id. Unless size is 0, the kernel's size
+ * is then raised to it; last_byte is the content at size - 1. Does not block.
+ * Returns a ticket, or 0 if there is no dropper. Any thread. */
+uint64_t dropper_send(uint64_t id, uint64_t size, uint8_t last_byte);
+/* Wait for the drop with this ticket, which may be 0, within the limits above.
+ * Any thread, with no lock held. */
+void dropper_wait(uint64_t ticket);
+
+#endif
