@@ -124,6 +124,8 @@ libdaemon_a_SOURCES = \
 	daemon/consensus/node.c \
 	daemon/consensus/node.h \
 	daemon/consensus/node_priv.h \
+	daemon/consensus/pipeline.c \
+	daemon/consensus/pipeline.h \
 	daemon/consensus/queue.c \
 	daemon/consensus/truncate.c \
 	daemon/consensus/workarounds.c \

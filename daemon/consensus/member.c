@@ -248,7 +248,7 @@ static void on_announce(uv_timer_t *h)
 	struct node *n = h->data;
 
 	/* The next entry will carry the commit index. */
-	if (n->ninflight &&
+	if (n->pipeline.entries &&
 	    tally_clock_mono_ms() - n->submit_ms < NODE_ANNOUNCE_MS)
 		(void)uv_timer_start(h, on_announce, NODE_ANNOUNCE_MS, 0);
 	else

@@ -519,10 +519,11 @@ int node_start(
 	if (uv_loop_init(&n->loop) ||
 	    uv_async_init(&n->loop, &n->wake, on_wake) ||
 	    uv_timer_init(&n->loop, &n->failover.timer) ||
+	    uv_timer_init(&n->loop, &n->pace_timer) ||
 	    uv_timer_init(&n->loop, &n->announce_timer))
 		return tally_fail(
 		    msg, TALLY_ENOMEM, "cannot create the Raft event loop");
-	n->wake.data = n->announce_timer.data = n;
+	n->wake.data = n->pace_timer.data = n->announce_timer.data = n;
 	node_queue_init(n);
 	node_fsm_init(n);
 	node_member_init(n);

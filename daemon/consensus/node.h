@@ -17,7 +17,6 @@
 enum {
 	NODE_QUEUE_OPS_MAX = 65536, /* waiting proposals; more: TALLY_EBUSY */
 	NODE_QUEUE_BYTES_MAX = 64 << 20,
-	NODE_INFLIGHT_MAX = 2, /* uncommitted log entries */
 	NODE_BACKLOG_BYTES_MAX =
 	    8 << 20, /* apply backlog that pauses submission */
 	/* Wait for a leader before failing with TALLY_ENOQUORUM. Two attempts

@@ -18,6 +18,7 @@
 #include "daemon/consensus/adapter.h"
 #include "daemon/util/disk_space.h"
 #include "daemon/consensus/budget.h"
+#include "daemon/consensus/pipeline.h"
 #include "offline/raftdir.h"
 
 enum {
@@ -155,7 +156,8 @@ struct node {
 	/* queue.c */
 	struct list waiting;  /* proposals not yet packed */
 	struct list inflight; /* batches not yet committed */
-	unsigned ninflight;
+	struct pipeline pipeline;
+	uv_timer_t pace_timer;
 	uint64_t seq;        /* of the last entry; see wire/lineage.h */
 	int64_t submit_ms;   /* of the last entry */
 	int64_t no_space_ms; /* first RAFT_NOSPACE in a row; 0 = none */

@@ -316,6 +316,8 @@ struct node_apply_req {
 	struct raft_apply req;
 	struct node *node;
 	uint64_t seq;
+	size_t bytes;
+	int64_t submit_ns;
 };
 
 static void on_applied(struct raft_apply *req, int status, void *result)
@@ -325,8 +327,10 @@ static void on_applied(struct raft_apply *req, int status, void *result)
 	struct proposal_batch *b = node_find_batch(n, r->seq);
 
 	(void)result;
-	(void)status;
-	n->ninflight--;
+	pipeline_remove(&n->pipeline, r->bytes);
+	if (!status)
+		pipeline_sample(
+		    &n->pipeline, tally_clock_mono_ns() - r->submit_ns);
 	if (b) { /* it may still be committed */
 		list_del(&b->node);
 		node_fail_list(n, &b->proposals, TALLY_EUNKNOWN);
@@ -375,14 +379,17 @@ static int node_submit(
 	buf.base = raft_malloc(entry.len);
 	tally_assert(buf.base && "out of memory");
 	memcpy(buf.base, entry.p, entry.len);
-	*r = (struct node_apply_req){.node = n, .seq = b->seq};
+	*r = (struct node_apply_req){.node = n,
+	    .seq = b->seq,
+	    .bytes = entry.len,
+	    .submit_ns = tally_clock_mono_ns()};
 	r->req.data = r;
 	list_add_tail(&n->inflight, &b->node);
-	n->ninflight++;
+	pipeline_add(&n->pipeline, entry.len);
 	reservation->index = raft_last_index(&n->raft) + 1;
 	rc = raft_apply(&n->raft, &r->req, &buf, 1, on_applied);
 	if (rc) {
-		n->ninflight--;
+		pipeline_remove(&n->pipeline, entry.len);
 		list_del(&b->node);
 		n->seq--; /* the entries of an epoch are numbered without gaps
 			   */
@@ -453,6 +460,24 @@ static bool node_submit_next(struct node *n)
 	return apply_executed(n->opts.apply) != executed;
 }
 
+static void on_paced(uv_timer_t *timer)
+{
+	node_pump(timer->data);
+}
+
+/* Return true if the pipeline accepts an entry now. If it will do so after a
+ * pause, pump again then. */
+static bool node_may_submit(struct node *n)
+{
+	const int64_t pause_ms = pipeline_pause_ms(
+	    &n->pipeline, tally_clock_mono_ms() - n->submit_ms);
+
+	if (pause_ms > 0 && !uv_is_active((uv_handle_t *)&n->pace_timer))
+		(void)uv_timer_start(
+		    &n->pace_timer, on_paced, (uint64_t)pause_ms, 0);
+	return pause_ms == 0;
+}
+
 void node_pump(struct node *n)
 {
 	if (list_empty(&n->waiting))
@@ -463,7 +488,7 @@ void node_pump(struct node *n)
 	}
 	while (node_ready(n) && cluster_clock_is_confirmed() &&
 	       !raft_transferee(&n->raft) && !list_empty(&n->waiting) &&
-	       n->ninflight < NODE_INFLIGHT_MAX && !node_is_throttled(n) &&
+	       node_may_submit(n) && !node_is_throttled(n) &&
 	       apply_queue_bytes(n->opts.apply) < NODE_BACKLOG_BYTES_MAX)
 		if (!node_submit_next(n))
 			return;

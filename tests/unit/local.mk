@@ -51,6 +51,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/consensus/test_node \
 	tests/unit/daemon/consensus/test_node_change \
 	tests/unit/daemon/consensus/test_node_quiet \
+	tests/unit/daemon/consensus/test_pipeline \
 	tests/unit/daemon/http/test_http \
 	tests/unit/daemon/http/test_http_life \
 	tests/unit/daemon/http/test_http_text \
