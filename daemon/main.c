@@ -339,6 +339,7 @@ static int main_transport(struct daemon *d, struct tally_errmsg *msg)
 	    .was_member = d->inspection.member.npeers > 0,
 	    .on_request = on_peer_request,
 	    .max_handshakes = fd_limit_handshakes(),
+	    .branch_loop = d->loop,
 	    .arg = d};
 	int err = startup_load_secrets(
 	    &d->conf, &d->inspection.member, false, &d->keyring, msg);
@@ -671,6 +672,9 @@ static void on_joined(uv_async_t *h)
 	(void)pthread_join(d->joiner, NULL);
 	if (d->join_err)
 		main_fail(msg);
+	/* Shutdown would miss the parts that start now. */
+	if (d->host->is_stopping)
+		return;
 	d->saved.join_index = d->found.joined.index;
 	if (d->found.is_founder)
 		transport_set_cluster(

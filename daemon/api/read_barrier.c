@@ -38,9 +38,6 @@ struct barriers {
 	uint64_t round; /* the last one that began */
 	bool round_wanted;
 	bool round_running;
-	struct task round_done; /* with the following two results */
-	int round_err;
-	uint64_t round_index;
 };
 
 struct read {
@@ -376,14 +373,32 @@ int read_barrier_run(struct request *r, enum op_barrier barrier)
 
 /* --- ReadIndex rounds */
 
-/* Runs on the peer thread. */
-static void on_read_index(int err, uint64_t index, void *arg)
+static void on_retry(uv_timer_t *timer)
+{
+	struct barriers *b = timer->data;
+
+	b->round_running = false;
+}
+
+static void end_round(int err, uint64_t index, void *arg)
 {
 	struct barriers *b = arg;
 
-	b->round_err = err;
-	b->round_index = index;
-	host_post(b->host, &b->round_done);
+	list_each(i, &b->waiting)
+	{
+		struct read *rd = list_of(i, struct read, node);
+
+		if (rd->round != b->round)
+			continue;
+		rd->round = err ? b->round + 1 : 0;
+		rd->index = err ? 0 : index;
+		b->round_wanted |= err != 0;
+	}
+	if (err)
+		(void)uv_timer_start(&b->retry, on_retry, ROUND_RETRY_MS, 0);
+	else
+		b->round_running = false;
+	check_waiting(b->host, b);
 }
 
 static void begin_round(struct host *h, void *state)
@@ -395,34 +410,21 @@ static void begin_round(struct host *h, void *state)
 	b->round_wanted = false;
 	b->round_running = true;
 	b->round++;
-	peer_read_index(h->parts.peer, on_read_index, b);
+	peer_read_index_direct(h->parts.peer, end_round, b);
 }
 
-static void on_retry(uv_timer_t *timer)
+static void on_rounds_stopped(void *host)
 {
-	struct barriers *b = timer->data;
-
-	b->round_running = false;
+	host_job_end(host);
 }
 
-static void end_round(struct task *t)
+static void stop_rounds(struct host *h, void *state)
 {
-	struct barriers *b = list_of(t, struct barriers, round_done);
-
-	list_each(i, &b->waiting)
-	{
-		struct read *rd = list_of(i, struct read, node);
-
-		if (rd->round != b->round)
-			continue;
-		rd->round = b->round_err ? b->round + 1 : 0;
-		rd->index = b->round_err ? 0 : b->round_index;
-		b->round_wanted |= b->round_err != 0;
-	}
-	if (b->round_err)
-		(void)uv_timer_start(&b->retry, on_retry, ROUND_RETRY_MS, 0);
-	else
-		b->round_running = false;
+	(void)state;
+	if (!h->parts.peer)
+		return;
+	host_job_begin(h);
+	peer_stop_direct(h->parts.peer, on_rounds_stopped, h);
 }
 
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
@@ -431,7 +433,6 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 
 	(void)msg;
 	b->host = h;
-	b->round_done.run = end_round;
 	list_init(&b->waiting);
 	(void)uv_timer_init(h->opts.loop, &b->tick);
 	(void)uv_timer_init(h->opts.loop, &b->retry);
@@ -454,5 +455,6 @@ const struct service read_barrier_service = {
     .open = on_open,
     .on = {[SERVICE_VISIBLE] = check_waiting,
 	[SERVICE_IDLE] = begin_round,
+	[SERVICE_CANCEL] = stop_rounds,
 	[SERVICE_CLOSE] = on_close},
 };

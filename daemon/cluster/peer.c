@@ -199,7 +199,6 @@ static void on_tick(void *arg)
 	if (p->is_stopped)
 		return;
 	peer_forward_tick(p, now);
-	peer_read_tick(p, now);
 	if (now - p->status_ms < PEER_STATUS_MS)
 		return;
 	p->status_ms = now;
@@ -261,7 +260,6 @@ int peer_start(
 		memcpy(p->advertise, opts->advertise, strlen(opts->advertise));
 	(void)pthread_mutex_init(&p->lock, NULL);
 	list_init(&p->entries);
-	list_init(&p->readers);
 	list_init(&p->held);
 	list_init(&p->queued_txns);
 	list_init(&p->messages);
@@ -271,6 +269,7 @@ int peer_start(
 						     : PEER_JOIN_OFF;
 	p->file = peer_file_start(opts->data_dir);
 	*out = p;
+	peer_read_start(p);
 	transport_every(opts->transport, PEER_TICK_MS, on_tick, p);
 	return 0;
 }
@@ -303,8 +302,8 @@ void peer_free(struct peer *p)
 {
 	if (!p)
 		return;
-	tally_assert(
-	    !p->round && list_empty(&p->readers) && list_empty(&p->held));
+	tally_assert(!p->rounds.round && list_empty(&p->rounds.readers) &&
+		     list_empty(&p->held));
 	for (struct list *i = list_pop(&p->entries); i;
 	     i = list_pop(&p->entries))
 		free(list_of(i, struct peer_entry, node));

@@ -131,6 +131,12 @@ void peer_forward(struct peer *p, uint64_t leader_id, struct list *proposals);
  * no majority confirms a leader. */
 void peer_read_index(
     struct peer *p, void (*cb)(int err, uint64_t index, void *arg), void *arg);
+/* The same without the peer thread. Only on the thread of the transport's
+ * branch, where cb runs, possibly within this call. */
+void peer_read_index_direct(
+    struct peer *p, void (*cb)(int err, uint64_t index, void *arg), void *arg);
+/* Fail present and future direct reads, and call transport_branch_stop. */
+void peer_stop_direct(struct peer *p, void (*cb)(void *arg), void *arg);
 
 /* Request a membership or leadership change from the leader. Any thread; cb
  * runs once on the peer thread, with the results listed at node_change. Unless

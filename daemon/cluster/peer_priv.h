@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * State shared by the files of daemon/cluster. Only the peer thread writes it;
- * other threads read the fields under the lock.
+ * other threads read the fields under the lock. The exception is `direct`.
  *
  * An entry is another known node, not necessarily a member. A round is one
  * leadership confirmation, shared by all readers that arrived before it.
@@ -33,7 +33,6 @@ struct peer_entry {
 	uint64_t stamp;   /* its start stamp; 0 = address not confirmed */
 	bool is_polling;  /* a MSG_STATUS is outstanding */
 	bool has_status;  /* status is valid */
-	unsigned terms;   /* outstanding MSG_TERM requests */
 	int64_t since_ms; /* when the entry was created */
 	int64_t seen_ms;  /* 0 = never */
 	int64_t rtt_us;   /* -1 = unknown */
@@ -52,18 +51,29 @@ struct peer_entry {
 	struct msg_status status;
 };
 
+/* The rounds of one thread, which runs one at a time. */
+struct peer_rounds {
+	struct peer *peer;
+	struct transport *transport; /* that thread's */
+	struct list readers;         /* for the next round */
+	struct list terms;           /* outstanding MSG_TERM requests */
+	struct peer_round *round;
+	int64_t round_ms; /* when the last round began */
+	bool is_stopped;
+};
+
 struct peer_reader {
 	struct list node;
 	void (*cb)(int err, uint64_t index, void *arg);
 	void *arg;
-	struct peer *peer;
+	struct peer_rounds *rounds;
 	struct transport_req *req; /* set instead of cb for a remote reader */
 	uint64_t visible;          /* the remote reader's visible index */
 	int64_t since_ms;
 };
 
 struct peer_round {
-	struct peer *peer;
+	struct peer_rounds *rounds;
 	struct list readers;
 	uint64_t term;
 	uint64_t index;
@@ -120,10 +130,10 @@ struct peer {
 	struct coverage_report chunks; /* see peer_set_chunks */
 	int64_t chunks_until_ms;
 
+	struct peer_rounds direct; /* only the thread of the branch */
+
 	/* Peer thread only. */
-	struct list readers; /* for the next round */
-	struct peer_round *round;
-	int64_t round_ms;     /* when the last round began */
+	struct peer_rounds rounds;
 	struct list messages; /* forwarded batches in flight */
 	struct list held;     /* proposals awaiting a retry */
 	struct msg_hash hashes[PEER_HASHES];
@@ -199,7 +209,7 @@ void peer_full_address(
 
 void peer_on_read_index(struct peer *p, struct transport_req *r);
 void peer_on_term(struct peer *p, struct transport_req *r);
-void peer_read_tick(struct peer *p, int64_t now_ms);
+void peer_read_start(struct peer *p);
 void peer_read_stop(struct peer *p);
 
 /* --- forward.c */

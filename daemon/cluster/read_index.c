@@ -18,7 +18,11 @@
  *
  * A requesting follower reads its term after its reads arrived, so it counts
  * toward the majority. With up to three voters L can then reply immediately.
- * Otherwise L polls all voters, once for all readers already waiting. */
+ * Otherwise L polls all voters, once for all readers already waiting.
+ *
+ * The peer thread runs the rounds for other nodes and for background work. The
+ * API thread runs those of its clients itself, on the transport's branch. The
+ * argument holds for each round alone, so the two need no coordination. */
 #include <config.h>
 
 #include <stdlib.h>
@@ -33,6 +37,7 @@ enum { READ_BODY_MAX = 64, READ_VOTERS_FEW = 3 };
 
 /* An outstanding MSG_TERM request. */
 struct peer_term {
+	struct list node; /* peer_rounds.terms */
 	struct peer_round *round;
 	uint64_t id;
 };
@@ -84,8 +89,8 @@ static void read_complete(
 		struct msg_read m = {round->term, round->index};
 
 		if (round->index > r->visible)
-			node_announce_now(
-			    r->peer->opts.node, r->req->peer_id, round->index);
+			node_announce_now(r->rounds->peer->opts.node,
+			    r->req->peer_id, round->index);
 		tally_buf_init(&body, READ_BODY_MAX);
 		msg_read_encode(&m, &body);
 		peer_reply(r->req, &body);
@@ -100,35 +105,45 @@ static void read_complete_all(
 		read_complete(list_of(i, struct peer_reader, node), round, err);
 }
 
-static void read_start(struct peer *p);
+static void read_call(
+    struct peer_round *r, struct transport_call *call, struct tally_buf *body)
+{
+	call->body = tally_buf_bytes(body);
+	call->timeout_ms = PEER_CALL_MS;
+	r->calls++;
+	transport_call(r->rounds->transport, call);
+	tally_buf_fini(body);
+}
+
+static void read_start(struct peer_rounds *s);
 
 /* Notify all readers. r is freed when its last call completes. */
 static void read_end(struct peer_round *r, int err)
 {
-	struct peer *p = r->peer;
+	struct peer_rounds *s = r->rounds;
 
 	r->is_over = true;
-	p->round = NULL;
+	s->round = NULL;
 	if (!err)
-		read_fresh(p, r->index, r->since_ms);
+		read_fresh(s->peer, r->index, r->since_ms);
 	read_complete_all(&r->readers, r, err);
 	if (r->calls == 0)
 		free(r);
-	if (!p->is_stopped && !list_empty(&p->readers))
-		read_start(p);
+	if (!s->is_stopped && !s->round && !list_empty(&s->readers))
+		read_start(s);
 }
 
 /* Leader only: end the round once a majority has confirmed or no calls
  * remain. */
 static void read_count(struct peer_round *r)
 {
+	struct node *node = r->rounds->peer->opts.node;
 	uint64_t term;
 
 	if (2 * r->yes > r->voters)
-		read_end(
-		    r, node_leads(r->peer->opts.node, &term) && term == r->term
-			   ? 0
-			   : TALLY_EAGAIN);
+		read_end(r, node_leads(node, &term) && term == r->term
+				? 0
+				: TALLY_EAGAIN);
 	else if (r->calls == 0)
 		read_end(r, TALLY_EAGAIN);
 }
@@ -137,12 +152,10 @@ static void on_term(int err, struct tally_bytes body, void *arg)
 {
 	struct peer_term *t = arg;
 	struct peer_round *r = t->round;
-	struct peer_entry *e = peer_find(r->peer, t->id);
 	uint64_t term;
 
+	list_del(&t->node);
 	free(t);
-	if (e)
-		e->terms--;
 	r->calls--;
 	if (r->is_over) {
 		if (r->calls == 0)
@@ -154,22 +167,30 @@ static void on_term(int err, struct tally_bytes body, void *arg)
 	read_count(r);
 }
 
-static void read_request_term(struct peer_round *r, struct peer_entry *e)
+/* Count the MSG_TERM requests to which id has not responded. */
+static unsigned read_outstanding(struct peer_rounds *s, uint64_t id)
+{
+	unsigned count = 0;
+
+	list_each(i, &s->terms)
+	{
+		count += list_of(i, struct peer_term, node)->id == id;
+	}
+	return count;
+}
+
+static void read_request_term(struct peer_round *r, uint64_t id)
 {
 	struct peer_term *t = tally_new(struct peer_term);
-	struct peer_request request = {.id = e->id,
-	    .type = MSG_TERM,
-	    .timeout_ms = PEER_CALL_MS,
-	    .cb = on_term,
-	    .arg = t};
+	struct transport_call call = {
+	    .id = id, .type = MSG_TERM, .cb = on_term, .arg = t};
 	struct tally_buf body;
 
-	*t = (struct peer_term){r, e->id};
-	e->terms++;
-	r->calls++;
+	*t = (struct peer_term){.round = r, .id = id};
+	list_add_tail(&r->rounds->terms, &t->node);
 	tally_buf_init(&body, READ_BODY_MAX);
 	msg_term_encode(r->term, &body);
-	peer_call(r->peer, &request, &body);
+	read_call(r, &call, &body);
 }
 
 static uint64_t read_committed(struct peer *p)
@@ -184,23 +205,19 @@ static uint64_t read_committed(struct peer *p)
 static void read_lead(struct peer_round *r)
 {
 	struct node_member members[MSG_MEMBERS_MAX];
-	struct peer *p = r->peer;
+	struct peer *p = r->rounds->peer;
 	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
 
 	r->index = read_committed(p);
 	for (size_t i = 0; i < n; i++) {
-		struct peer_entry *e;
-
 		if (members[i].role != MSG_ROLE_VOTER)
 			continue;
 		r->voters++;
-		if (members[i].id == p->opts.id) {
+		if (members[i].id == p->opts.id)
 			r->yes++;
-			continue;
-		}
-		e = peer_get(p, members[i].id);
-		if (e && e->terms < PEER_TERMS_MAX)
-			read_request_term(r, e);
+		else if (read_outstanding(r->rounds, members[i].id) <
+			 PEER_TERMS_MAX)
+			read_request_term(r, members[i].id);
 	}
 	read_count(r);
 }
@@ -224,12 +241,10 @@ static void on_read_index(int err, struct tally_bytes body, void *arg)
 
 static void read_follow(struct peer_round *r)
 {
-	struct peer *p = r->peer;
+	struct peer *p = r->rounds->peer;
 	struct msg_read m = {r->term, apply_visible(p->opts.apply)};
-	struct peer_request request = {.type = MSG_READ_INDEX,
-	    .timeout_ms = PEER_CALL_MS,
-	    .cb = on_read_index,
-	    .arg = r};
+	struct transport_call call = {
+	    .type = MSG_READ_INDEX, .cb = on_read_index, .arg = r};
 	struct node_view v;
 	struct tally_buf body;
 
@@ -238,24 +253,24 @@ static void read_follow(struct peer_round *r)
 		read_end(r, TALLY_EAGAIN);
 		return;
 	}
-	request.id = v.leader_id;
-	r->calls = 1;
+	call.id = v.leader_id;
 	tally_buf_init(&body, READ_BODY_MAX);
 	msg_read_encode(&m, &body);
-	peer_call(p, &request, &body);
+	read_call(r, &call, &body);
 }
 
 /* Start a round for all waiting readers. */
-static void read_start(struct peer *p)
+static void read_start(struct peer_rounds *s)
 {
 	struct peer_round *r = tally_new(struct peer_round);
+	struct peer *p = s->peer;
 
-	r->peer = p;
+	r->rounds = s;
 	r->since_ms = tally_clock_mono_ms();
 	list_init(&r->readers);
-	list_splice_tail(&r->readers, &p->readers);
-	p->round = r;
-	p->round_ms = r->since_ms;
+	list_splice_tail(&r->readers, &s->readers);
+	s->round = r;
+	s->round_ms = r->since_ms;
 	metrics_add(METRIC_READ_INDEX_ROUNDS, 1);
 	if (node_leads(p->opts.node, &r->term)) {
 		read_lead(r);
@@ -267,24 +282,20 @@ static void read_start(struct peer *p)
 
 /* --- readers */
 
-static void read_add(struct peer *p, struct peer_reader *r)
+static void read_add(void *reader)
 {
+	struct peer_reader *r = reader;
+	struct peer_rounds *s = r->rounds;
+
 	/* A wrong clock would hide keys that have not expired. */
-	if (p->is_stopped || !cluster_clock_is_confirmed()) {
+	if (s->is_stopped || !cluster_clock_is_confirmed()) {
 		read_complete(r, NULL, TALLY_EAGAIN);
 		return;
 	}
 	r->since_ms = tally_clock_mono_ms();
-	list_add_tail(&p->readers, &r->node);
-	if (!p->round)
-		read_start(p);
-}
-
-static void on_reader(void *arg)
-{
-	struct peer_reader *r = arg;
-
-	read_add(r->peer, r);
+	list_add_tail(&s->readers, &r->node);
+	if (!s->round)
+		read_start(s);
 }
 
 void peer_read_index(
@@ -292,8 +303,17 @@ void peer_read_index(
 {
 	struct peer_reader *r = tally_new(struct peer_reader);
 
-	*r = (struct peer_reader){.cb = cb, .arg = arg, .peer = p};
-	transport_post(p->opts.transport, on_reader, r);
+	*r = (struct peer_reader){.cb = cb, .arg = arg, .rounds = &p->rounds};
+	transport_post(p->opts.transport, read_add, r);
+}
+
+void peer_read_index_direct(
+    struct peer *p, void (*cb)(int err, uint64_t index, void *arg), void *arg)
+{
+	struct peer_reader *r = tally_new(struct peer_reader);
+
+	*r = (struct peer_reader){.cb = cb, .arg = arg, .rounds = &p->direct};
+	transport_branch_run(p->direct.transport, read_add, r);
 }
 
 /* Return true if the requester and this node form a majority. */
@@ -315,7 +335,7 @@ static bool read_is_enough(struct peer *p, uint64_t requester)
 
 void peer_on_read_index(struct peer *p, struct transport_req *req)
 {
-	struct peer_round now = {.peer = p};
+	struct peer_round now = {0};
 	struct peer_reader *r;
 	uint64_t term;
 	struct msg_read m;
@@ -328,13 +348,14 @@ void peer_on_read_index(struct peer *p, struct transport_req *req)
 		return;
 	}
 	r = tally_new(struct peer_reader);
-	*r = (struct peer_reader){.peer = p, .req = req, .visible = m.index};
+	*r = (struct peer_reader){
+	    .rounds = &p->rounds, .req = req, .visible = m.index};
 	now.index = read_committed(p);
 	if (m.term == now.term && read_is_enough(p, req->peer_id) &&
 	    node_leads(p->opts.node, &term) && term == now.term)
 		read_complete(r, &now, 0);
 	else
-		read_add(p, r);
+		read_add(r);
 }
 
 void peer_on_term(struct peer *p, struct transport_req *r)
@@ -352,11 +373,11 @@ void peer_on_term(struct peer *p, struct transport_req *r)
 	peer_reply(r, &body);
 }
 
-/* --- timeouts */
+/* --- timeouts and lifecycle */
 
-static void read_time_out(struct peer *p, int64_t now_ms)
+static void read_time_out(struct peer_rounds *s, int64_t now_ms)
 {
-	list_each_safe(i, tmp, &p->readers)
+	list_each_safe(i, tmp, &s->readers)
 	{
 		struct peer_reader *r = list_of(i, struct peer_reader, node);
 
@@ -367,20 +388,54 @@ static void read_time_out(struct peer *p, int64_t now_ms)
 	}
 }
 
-/* Fail a round whose term has ended. When idle, run rounds to measure
- * staleness. */
-void peer_read_tick(struct peer *p, int64_t now_ms)
+/* Fail a round whose term has ended. When idle, run rounds to measure staleness
+ * and to have the connections ready. */
+static void on_tick(void *rounds)
 {
-	if (p->round && node_term(p->opts.node) != p->round->term)
-		read_end(p->round, TALLY_EAGAIN);
-	read_time_out(p, now_ms);
-	if (!p->round && now_ms - p->round_ms >= PEER_STATUS_MS)
-		read_start(p);
+	struct peer_rounds *s = rounds;
+	const int64_t now_ms = tally_clock_mono_ms();
+
+	if (s->is_stopped)
+		return;
+	if (s->round && node_term(s->peer->opts.node) != s->round->term)
+		read_end(s->round, TALLY_EAGAIN);
+	read_time_out(s, now_ms);
+	if (!s->round && now_ms - s->round_ms >= PEER_STATUS_MS)
+		read_start(s);
+}
+
+static void read_open(
+    struct peer_rounds *s, struct peer *p, struct transport *transport)
+{
+	s->peer = p;
+	s->transport = transport;
+	list_init(&s->readers);
+	list_init(&s->terms);
+	if (transport)
+		transport_every(transport, PEER_TICK_MS, on_tick, s);
+}
+
+void peer_read_start(struct peer *p)
+{
+	read_open(&p->rounds, p, p->opts.transport);
+	read_open(&p->direct, p, transport_branch(p->opts.transport));
+}
+
+static void read_stop(struct peer_rounds *s)
+{
+	s->is_stopped = true;
+	if (s->round)
+		read_end(s->round, TALLY_EAGAIN);
+	read_complete_all(&s->readers, NULL, TALLY_EAGAIN);
 }
 
 void peer_read_stop(struct peer *p)
 {
-	if (p->round)
-		read_end(p->round, TALLY_EAGAIN);
-	read_complete_all(&p->readers, NULL, TALLY_EAGAIN);
+	read_stop(&p->rounds);
+}
+
+void peer_stop_direct(struct peer *p, void (*cb)(void *arg), void *arg)
+{
+	read_stop(&p->direct);
+	transport_branch_stop(p->direct.transport, cb, arg);
 }

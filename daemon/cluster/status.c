@@ -370,7 +370,7 @@ static bool status_is_forgotten(const struct peer_entry *e, int64_t now_ms)
 {
 	int64_t last = e->seen_ms ? e->seen_ms : e->since_ms;
 
-	return !e->is_member && !e->is_polling && e->terms == 0 &&
+	return !e->is_member && !e->is_polling &&
 	       now_ms - last >= PEER_FORGET_MS;
 }
 

@@ -95,6 +95,8 @@ void transport_set_address(
 {
 	struct transport_setting *s = tally_new(struct transport_setting);
 
+	if (l->branch)
+		transport_set_address(l->branch, id, address);
 	s->work.fn = do_set_address;
 	s->id = id;
 	s->address = address && *address ? tally_strdup(address) : NULL;
@@ -129,6 +131,8 @@ void transport_set_cluster(
 {
 	struct transport_setting *s = tally_new(struct transport_setting);
 
+	if (l->branch)
+		transport_set_cluster(l->branch, cluster, id);
 	s->work.fn = do_set_cluster;
 	s->id = id;
 	memcpy(s->cluster, cluster, sizeof(s->cluster));

@@ -71,7 +71,7 @@ struct transport_conn *transport_conn_new(
 
 void transport_conn_take(struct transport_conn *c, int fd)
 {
-	tally_assert(uv_poll_init(&c->transport->loop, &c->tcp.poll, fd) == 0);
+	tally_assert(uv_poll_init(c->transport->loop, &c->tcp.poll, fd) == 0);
 	c->tcp.poll.data = c;
 	c->tcp.fd = fd;
 	c->tcp.events = 0;

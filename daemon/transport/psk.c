@@ -99,6 +99,8 @@ void transport_set_secrets(struct transport *l,
 {
 	struct psk_change *change = tally_new(struct psk_change);
 
+	if (l->branch)
+		transport_set_secrets(l->branch, secrets, disconnect);
 	change->work.fn = do_set_secrets;
 	change->disconnect = disconnect;
 	psk_derive_all(secrets, &change->psks);

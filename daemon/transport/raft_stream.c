@@ -74,7 +74,7 @@ void transport_raft_begin(struct transport_conn *c)
 	r = c->raft = tally_new(struct transport_raft);
 	tally_buf_init(&r->back, TRANSPORT_READ_LEN);
 	r->sock.fd = fds[1];
-	tally_assert(uv_poll_init(&l->loop, &r->sock.poll, fds[1]) == 0);
+	tally_assert(uv_poll_init(l->loop, &r->sock.poll, fds[1]) == 0);
 	r->sock.poll.data = c;
 	r->sock.is_on = true;
 	c->pending++;

@@ -244,7 +244,7 @@ int transport_listen(struct transport *l, struct tally_errmsg *msg)
 		    "cannot listen on %s: %s", address, strerror(sys));
 	l->port = listen_port(l->listener.fd);
 	tally_assert(
-	    uv_poll_init(&l->loop, &l->listener.poll, l->listener.fd) == 0);
+	    uv_poll_init(l->loop, &l->listener.poll, l->listener.fd) == 0);
 	l->listener.poll.data = l;
 	l->listener.is_on = true;
 	transport_sock_watch(&l->listener, UV_READABLE, on_listener);
@@ -304,7 +304,7 @@ static void dial_lookup(
 		return;
 	}
 	d->lookup.data = c;
-	if (uv_getaddrinfo(&c->transport->loop, &d->lookup, on_lookup, host,
+	if (uv_getaddrinfo(c->transport->loop, &d->lookup, on_lookup, host,
 		port, &sock_hints) != 0)
 		transport_conn_kill(
 		    c, TALLY_ECONN, "cannot resolve the host name");

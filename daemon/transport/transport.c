@@ -35,7 +35,8 @@ struct transport_timer {
 
 bool transport_is_here(const struct transport *l)
 {
-	return transport_of_thread == l;
+	/* Only its own thread makes calls on a branch. */
+	return transport_of_thread == l || l->loop != &l->own_loop;
 }
 
 /* --- work queue */
@@ -118,7 +119,7 @@ static void do_every(struct transport *l, struct transport_work *w)
 		free(t);
 		return;
 	}
-	(void)uv_timer_init(&l->loop, &t->timer);
+	(void)uv_timer_init(l->loop, &t->timer);
 	t->timer.data = t;
 	(void)uv_timer_start(&t->timer, on_every, t->period_ms, t->period_ms);
 	list_add_tail(&l->timers, &t->node);
@@ -145,6 +146,14 @@ void transport_enter(struct transport *l)
 	l->depth++;
 }
 
+static void on_wake_closed(uv_handle_t *h)
+{
+	const struct transport *l = h->data;
+
+	if (l->on_stopped)
+		l->on_stopped(l->stopped_arg);
+}
+
 /* End the event loop, unless more work arrived during shutdown. */
 static void transport_finish(struct transport *l)
 {
@@ -156,7 +165,7 @@ static void transport_finish(struct transport *l)
 		l->is_stopped = true;
 	tally_assert(pthread_mutex_unlock(&l->lock) == 0);
 	if (is_done)
-		uv_close((uv_handle_t *)&l->wake, NULL);
+		uv_close((uv_handle_t *)&l->wake, on_wake_closed);
 }
 
 static struct list *transport_pop_work(struct transport *l)
@@ -267,11 +276,13 @@ static void *transport_main(void *arg)
 	struct transport *l = arg;
 
 	transport_of_thread = l;
-	(void)uv_run(&l->loop, UV_RUN_DEFAULT);
+	(void)uv_run(l->loop, UV_RUN_DEFAULT);
 	return NULL;
 }
 
-static struct transport *transport_new(const struct transport_opts *opts)
+/* Without a loop, the transport gets one of its own. */
+static struct transport *transport_new(
+    const struct transport_opts *opts, uv_loop_t *loop)
 {
 	struct transport *l = tally_new(struct transport);
 
@@ -295,9 +306,10 @@ static struct transport *transport_new(const struct transport_opts *opts)
 	list_init(&l->addrs);
 	list_init(&l->timers);
 	tally_assert(pthread_mutex_init(&l->lock, NULL) == 0);
-	tally_assert(uv_loop_init(&l->loop) == 0);
-	tally_assert(uv_async_init(&l->loop, &l->wake, on_wake) == 0);
-	tally_assert(uv_timer_init(&l->loop, &l->tick) == 0);
+	l->loop = loop ? loop : &l->own_loop;
+	tally_assert(loop || uv_loop_init(l->loop) == 0);
+	tally_assert(uv_async_init(l->loop, &l->wake, on_wake) == 0);
+	tally_assert(uv_timer_init(l->loop, &l->tick) == 0);
 	l->wake.data = l->tick.data = l;
 	return l;
 }
@@ -306,6 +318,11 @@ void transport_unref(struct transport *l)
 {
 	if (atomic_fetch_sub(&l->refs, 1) != 1)
 		return;
+	if (l->branch) {
+		transport_call_free_all(l->branch);
+		transport_tls_fini(l->branch);
+		transport_unref(l->branch);
+	}
 	sodium_memzero(l->plain, sizeof(l->plain));
 	tally_assert(pthread_mutex_destroy(&l->lock) == 0);
 	free(l);
@@ -343,9 +360,19 @@ static void transport_begin_stop(struct transport *l)
 
 static void transport_close_loop(struct transport *l)
 {
-	tally_assert(uv_loop_close(&l->loop) == 0);
+	tally_assert(uv_loop_close(l->loop) == 0);
 	transport_call_free_all(l);
 	transport_tls_fini(l);
+}
+
+static struct transport *transport_new_branch(const struct transport_opts *opts)
+{
+	struct transport *l = transport_new(opts, opts->branch_loop);
+	const int err = transport_tls_init(l, NULL);
+
+	tally_assert(!err && "out of memory"); /* it worked for the parent */
+	l->opts = (struct transport_opts){.was_member = opts->was_member};
+	return l;
 }
 
 int transport_start(const struct transport_opts *opts, struct transport **out,
@@ -357,7 +384,7 @@ int transport_start(const struct transport_opts *opts, struct transport **out,
 	if (sodium_init() < 0)
 		return tally_fail(
 		    msg, TALLY_EINTERNAL, "cannot initialize libsodium");
-	l = transport_new(opts);
+	l = transport_new(opts, NULL);
 	rc = transport_tls_init(l, msg);
 	l->opts.secrets = (struct transport_secrets){0};
 	if (rc == 0 && opts->listen)
@@ -369,13 +396,36 @@ int transport_start(const struct transport_opts *opts, struct transport **out,
 		    msg, TALLY_ENOMEM, "cannot start the peer thread");
 	if (rc) {
 		transport_begin_stop(l);
-		(void)uv_run(&l->loop, UV_RUN_DEFAULT);
+		(void)uv_run(l->loop, UV_RUN_DEFAULT);
 		transport_close_loop(l);
 		transport_unref(l);
 		return rc;
 	}
+	if (opts->branch_loop)
+		l->branch = transport_new_branch(opts);
 	*out = l;
 	return 0;
+}
+
+struct transport *transport_branch(const struct transport *l)
+{
+	return l->branch;
+}
+
+void transport_branch_run(
+    struct transport *branch, void (*fn)(void *arg), void *arg)
+{
+	transport_enter(branch);
+	fn(arg);
+	transport_leave(branch);
+}
+
+void transport_branch_stop(
+    struct transport *branch, void (*cb)(void *arg), void *arg)
+{
+	branch->on_stopped = cb;
+	branch->stopped_arg = arg;
+	transport_begin_stop(branch);
 }
 
 void transport_stop(struct transport *l)

@@ -8,6 +8,11 @@
  * and never run from within the call that registered them. The functions below
  * may be called on any thread.
  *
+ * A branch is a second transport that only makes calls, on connections of its
+ * own and on another thread's event loop. That thread thereby avoids two
+ * wake-ups per call, and takes the place of the peer thread for the branch. The
+ * branch follows the secrets, identity and addresses of its parent.
+ *
  * An unauthenticated connection costs about 100 KiB for at most
  * TRANSPORT_HANDSHAKE_MS. The kernel closes a connection that makes no progress
  * for TRANSPORT_USER_TIMEOUT_MS.
@@ -41,6 +46,7 @@ enum {
 };
 
 struct transport;
+struct uv_loop_s;
 
 /* An inbound request, valid until transport_reply. */
 struct transport_req {
@@ -67,6 +73,8 @@ struct transport_opts {
 	uint64_t id;
 	const char *listen;      /* "[HOST]:PORT" (port 0 = any), or NULL */
 	unsigned max_handshakes; /* 0 = TRANSPORT_HANDSHAKES_MAX */
+	/* Optional: an event loop of the calling thread, for a branch. */
+	struct uv_loop_s *branch_loop;
 	/* A peer opened a Raft stream. The callee owns fd. */
 	void (*on_raft)(uint64_t peer_id, int fd, void *arg);
 	/* Optional. A peer's Raft stream has ended and its address refuses
@@ -91,6 +99,16 @@ void transport_stop(struct transport *l);
 /* Free after transport_stop. Outstanding requests remain valid until replied
  * to. */
 void transport_free(struct transport *l);
+/* Return the branch, which transport_free frees, or NULL. */
+struct transport *transport_branch(const struct transport *l);
+/* Run fn(arg) like a callback, so that its calls are sent before this returns.
+ * Those that fail may have completed by then. The branch's thread only. */
+void transport_branch_run(
+    struct transport *branch, void (*fn)(void *arg), void *arg);
+/* Fail present and future calls, close all handles, and then run cb(arg) on the
+ * loop. Call once, before the loop ends. The branch's thread only. */
+void transport_branch_stop(
+    struct transport *branch, void (*cb)(void *arg), void *arg);
 /* Return the listening port, or 0. */
 unsigned transport_port(const struct transport *l);
 /* Set the 16-byte cluster id and the node id after admission and close guest

@@ -213,7 +213,11 @@ struct transport {
 	BIO_METHOD *bio;
 	struct hello self; /* version, cluster and id */
 	pthread_t thread;
-	uv_loop_t loop;
+	uv_loop_t *loop; /* &own_loop, except in a branch */
+	uv_loop_t own_loop;
+	struct transport *branch;      /* owned, or NULL */
+	void (*on_stopped)(void *arg); /* see transport_branch_stop */
+	void *stopped_arg;
 	uv_async_t wake;
 	uv_timer_t tick;
 	bool is_ticking;

@@ -11,6 +11,7 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
+#include <uv.h>
 
 #include "base/clock.h"
 #include "base/mem.h"
@@ -546,6 +547,61 @@ START_TEST(a_revoked_secret_ends_connections_on_request)
 }
 END_TEST
 
+/* --- branches */
+
+static int echo_on_branch(uv_loop_t *loop)
+{
+	struct fix_end branch = {.l = transport_branch(a.l)};
+	struct fix_wait w;
+	int err;
+
+	/* The callback runs on this thread, so w needs no lock. */
+	fix_begin(&branch, 2, FIX_ECHO, "x", 1, FIX_WAIT_S * 1000, &w);
+	while (!w.done)
+		(void)uv_run(loop, UV_RUN_ONCE);
+	err = w.err;
+	fix_wait_fini(&w);
+	return err;
+}
+
+static void on_branch_stopped(void *is_stopped)
+{
+	*(bool *)is_stopped = true;
+}
+
+START_TEST(a_branch_follows_its_parent)
+{
+	const struct transport_secrets only_new = {.current = new_secret};
+	bool is_stopped = false;
+	uv_loop_t loop;
+
+	ck_assert_int_eq(uv_loop_init(&loop), 0);
+	a = (struct fix_end){.id = 1, .opts.branch_loop = &loop};
+	fix_start_with(&a);
+	fix_start(&b, 2, 0);
+	ck_assert_int_eq(echo_on_branch(&loop), TALLY_EAGAIN);
+	fix_know(&a, &b);
+	ck_assert_int_eq(echo_on_branch(&loop), 0);
+	ck_assert_uint_eq(b.last_peer, 1);
+
+	transport_set_secrets(a.l, &only_new, true);
+	ck_assert_int_ne(echo_on_branch(&loop), 0);
+	transport_set_secrets(b.l, &only_new, true);
+	fix_settle(&b);
+	transport_set_cluster(a.l, fix_cluster, 3);
+	ck_assert_int_eq(echo_on_branch(&loop), 0);
+	ck_assert_uint_eq(b.last_peer, 3);
+
+	transport_branch_stop(
+	    transport_branch(a.l), on_branch_stopped, &is_stopped);
+	(void)uv_run(&loop, UV_RUN_DEFAULT);
+	ck_assert(is_stopped);
+	ck_assert_int_eq(uv_loop_close(&loop), 0);
+	ck_assert_int_eq(echo_on_branch(&loop), TALLY_EAGAIN);
+	two_end();
+}
+END_TEST
+
 /* --- posts, timers and shutdown */
 
 struct order {
@@ -739,6 +795,7 @@ int main(void)
 	    foreign_nodes_are_refused,
 	    an_old_secret_is_tried_within_the_same_call,
 	    a_revoked_secret_ends_connections_on_request,
+	    a_branch_follows_its_parent,
 	    posts_run_in_order_and_timers_tick,
 	    a_stop_ends_everything,
 	    listen_failure_is_reported,
