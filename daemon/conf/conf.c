@@ -242,6 +242,9 @@ static const char *conf_lookup(
 	case CONF_FROM_FILE:
 		return in->file.value[id];
 	case CONF_FROM_ENV:
+		/* Clients use TALLY_SOCKET too, possibly for another node. */
+		if (id == CONF_SOCKET && in->file.value[id])
+			return NULL;
 		env = getenv(conf_fields[id].env);
 		return env && *env ? env : NULL;
 	case CONF_FROM_FLAG:

@@ -64,9 +64,11 @@ static int check_directories(const struct conf *c, struct tally_errmsg *msg)
 
 int preflight_check_backups(const struct conf *c, struct tally_errmsg *msg)
 {
-	return is_usable(c, c->backup.dir, R_OK)
-		   ? 0
-		   : tally_fail_errno(msg, "use backup.dir", c->backup.dir);
+	if (!is_usable(c, c->backup.dir, READ_WRITE))
+		return tally_fail_errno(msg, "use backup.dir", c->backup.dir);
+	if (*c->archive.dir && !is_usable(c, c->archive.dir, READ_WRITE))
+		return tally_fail_errno(msg, "use archive.dir", c->archive.dir);
+	return 0;
 }
 
 /* Check a setting that names a file to write, unless it is empty. */

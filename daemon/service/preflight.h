@@ -13,8 +13,8 @@
  * Blocks on the disk and on DNS. */
 int preflight_check(const struct conf *c, bool allow_in_use,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Likewise for backup.dir. Startup omits this, because a backup volume that is
- * missing or hangs must not prevent the node from serving. */
+/* Likewise for backup.dir and archive.dir. Startup omits this, because a volume
+ * that is missing or hangs must not prevent the node from serving. */
 int preflight_check_backups(
     const struct conf *c, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Call guard_path for the files and directories that the daemon writes. */

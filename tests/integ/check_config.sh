@@ -114,6 +114,12 @@ test_permissions() {
 	rejects 'Permission denied'
 	chmod 777 "$work/user"
 	accepts
+	mkdir -m 555 "$work/read-only"
+	for setting in backup archive; do
+		configure "$setting: {dir: $work/read-only}"
+		run 1 --check-config
+		expect_err "$setting.dir .*Permission denied"
+	done
 	rejects 'not a member' 'socket_group: 54321'
 	as_user=
 }

@@ -63,6 +63,7 @@ START_TEST(sources_follow_precedence)
 	(void)setenv("TALLY_MAX_CONNS", "2", 1);
 	(void)setenv("TALLY_RAFT_HEARTBEAT_MS", "20", 1);
 	(void)setenv("TALLY_SPIN_US", "", 1);
+	(void)setenv("TALLY_SOCKET", "/of/a/client", 1);
 	ck_assert_int_eq(fix_from(ARGS("--config", fix_file, "--node-id=3",
 				      "--data-dir", "/3"),
 			     &c, &msg),
