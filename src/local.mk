@@ -341,6 +341,7 @@ libcli_a_SOURCES = \
 	src/cli/logs.c \
 	src/cli/member.c \
 	src/cli/metrics.c \
+	src/cli/names.c \
 	src/cli/node.c \
 	src/cli/print.c \
 	src/cli/recover.c \

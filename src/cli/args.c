@@ -146,32 +146,50 @@ int cli_check_options(
 
 /* --- command names and operands */
 
+static bool args_is_group(const char *word)
+{
+	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));)
+		if (cli_subcommand(cmd, word))
+			return true;
+	return false;
+}
+
+static int args_unknown_command(struct args *a, const char *word)
+{
+	const struct tally_bytes nearest =
+	    cli_nearest_command(a->c->group, word);
+
+	if (!nearest.len)
+		return tally_fail(
+		    a->msg, TALLY_EINVAL, "unknown command '%s'", word);
+	return tally_fail(a->msg, TALLY_EINVAL,
+	    "unknown command '%s'; did you mean '%.*s'?", word,
+	    (int)nearest.len, (const char *)nearest.p);
+}
+
 /* Parse the first or second word of the command name. */
 static int args_command(struct args *a, const char *word)
 {
 	struct cli *c = a->c;
-	bool is_group = false;
 
-	if (!c->group && !c->given[CLI_HELP] && strcmp(word, "help") == 0) {
-		c->given[CLI_HELP] = "";
-		return 0;
-	}
-	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));) {
-		const char *name =
-		    c->group ? cli_subcommand(cmd, c->group) : cmd->name;
-
-		is_group |= !c->group && cli_subcommand(cmd, word);
-		if (!name || strcmp(name, word) != 0)
-			continue;
-		c->cmd = cmd;
-		if (cmd->op)
-			cli_call_init(&c->call, cmd);
-		return 0;
-	}
-	if (!is_group)
+	if (c->lists_all)
 		return tally_fail(
-		    a->msg, TALLY_EINVAL, "unknown command '%s'", word);
-	c->group = word;
+		    a->msg, TALLY_EINVAL, "unexpected operand '%s'", word);
+	c->cmd = cli_find_command(c->group, word);
+	if (c->cmd) {
+		if (c->cmd->op)
+			cli_call_init(&c->call, c->cmd);
+	} else if (c->group) {
+		return args_unknown_command(a, word);
+	} else if (!c->given[CLI_HELP] && strcmp(word, "help") == 0) {
+		c->given[CLI_HELP] = "";
+	} else if (c->given[CLI_HELP] && strcmp(word, "all") == 0) {
+		c->lists_all = true;
+	} else if (args_is_group(word)) {
+		c->group = word;
+	} else {
+		return args_unknown_command(a, word);
+	}
 	return 0;
 }
 

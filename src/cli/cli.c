@@ -100,10 +100,15 @@ int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 	return cli_status(err);
 }
 
+int cli_usage_status(const struct cli *c)
+{
+	return c->given[CLI_NAGIOS] ? (int)NAGIOS_UNKNOWN : (int)CLI_USAGE;
+}
+
 int cli_misuse(const struct cli *c, const char *what, const char *text)
 {
 	(void)cli_fail(c, what, TALLY_EINVAL, text);
-	return CLI_USAGE;
+	return cli_usage_status(c);
 }
 
 /* Read all of standard input into c->input. */

@@ -30,6 +30,10 @@ enum cli_exit {
 	CLI_UNKNOWN = 4,   /* a write may or may not have been applied */
 };
 
+/* Exit statuses of a monitoring plug-in (Monitoring Plugins Development
+ * Guidelines, "Plugin Return Codes"). */
+enum cli_nagios { NAGIOS_OK, NAGIOS_WARNING, NAGIOS_CRITICAL, NAGIOS_UNKNOWN };
+
 /* Options that are not arguments of an operation. Those before CLI_ID are
  * global: they may precede the command name. */
 enum cli_opt_id {
@@ -71,6 +75,7 @@ enum cli_opt_id {
 	CLI_LEASE,
 	CLI_TIME,
 	CLI_REVISION,
+	CLI_NAGIOS, /* spelled --check */
 	CLI_FOLLOW,
 	CLI_AT,
 	CLI_OPTS,
@@ -124,6 +129,7 @@ struct cli {
 	const struct cli_cmd
 	    *cmd;          /* NULL: only help or the version is wanted */
 	const char *group; /* the first word of a two-word command */
+	bool lists_all;    /* the command is "help all" */
 	const char *given[CLI_OPTS]; /* NULL if absent; "" for a flag */
 	uint64_t number[CLI_OPTS];   /* values of numbers and durations */
 	const char *args[CLI_ARGS_MAX];
@@ -159,6 +165,14 @@ const char *cli_subcommand(const struct cli_cmd *cmd, const char *group);
 uint64_t cli_op_options(const struct op *op);
 /* Return the CLI_BITs of all options that apply to cmd. */
 uint64_t cli_options(const struct cli_cmd *cmd);
+
+/* --- names.c; group is the first word of a two-word name, or NULL */
+
+/* Return the command that word or a synonym of it names, or NULL. */
+const struct cli_cmd *cli_find_command(const char *group, const char *word);
+/* Return the command or group that a misspelt word probably means, including
+ * group. The result is static, and empty if nothing is close. */
+struct tally_bytes cli_nearest_command(const char *group, const char *word);
 
 /* --- args.c; these return 0, or TALLY_EINVAL with msg */
 
@@ -204,7 +218,10 @@ int cli_status(int err);
 /* Print "tally: WHAT: TEXT", or its JSON form, on standard error and return the
  * exit status for err. what may be NULL. */
 int cli_fail(const struct cli *c, const char *what, int err, const char *text);
-/* Likewise for an invalid command line. Returns CLI_USAGE. */
+/* Return the exit status for an invalid command line: CLI_USAGE, unless that
+ * would mean CRITICAL to a monitoring system. */
+int cli_usage_status(const struct cli *c);
+/* Like cli_fail, for an invalid command line. Returns cli_usage_status(). */
 int cli_misuse(const struct cli *c, const char *what, const char *text);
 
 /* --- request.c */

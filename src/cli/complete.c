@@ -44,6 +44,8 @@ static void complete_commands(const struct cli *c, const char *partial)
 	}
 	if (!c->group && !c->given[CLI_HELP])
 		complete_choices(partial, "help");
+	else if (!c->group)
+		complete_choices(partial, "all");
 }
 
 static void complete_options(const struct cli *c, const char *partial)

@@ -8,6 +8,33 @@
 
 enum { HELP_COLUMN = 26, HELP_LIST_COLUMN = 31 };
 
+/* The everyday commands, on a screen of 24 lines. */
+static const char help_overview[] =
+    "Usage: tally [-s SOCKET | -u URL] [-t TENANT] [--json] COMMAND ...\n"
+    "\n"
+    "  get KEY, set KEY VALUE      read or store a value\n"
+    "  list [PREFIX], delete KEY   list a directory, or delete a value\n"
+    "  watch [PREFIX]              print changes as they happen\n"
+    "  blob get|put KEY [FILE]     read or store a large file\n"
+    "  lock NAME -- COMMAND        run a command under a cluster-wide lock\n"
+    "\n"
+    "  history [PATH]              show who changed what\n"
+    "  diff POINT [PATH]           compare with the past, such as 1h-ago\n"
+    "  revert [PATH] --since 2h    undo changes\n"
+    "\n"
+    "  apply DIR PREFIX            publish a directory in one revision\n"
+    "  mirror PREFIX DIR           maintain a local copy, and reload a "
+    "service\n"
+    "  rollout PREFIX              show which host runs which version\n"
+    "\n"
+    "  status, doctor              show the cluster's health, or diagnose it\n"
+    "  backup create|list|status   make backups and check them\n"
+    "  restore [POINT] [PATH]      return to a backup or a time\n"
+    "  key, tenant, member ...     manage API keys, tenants and nodes\n"
+    "\n"
+    "'tally help COMMAND' describes a command, and 'tally help all' lists all\n"
+    "commands and options.\n";
+
 /* Pad the line that began at offset start to the given column, and finish it
  * with text. */
 static void help_finish_line(
@@ -56,24 +83,40 @@ static void help_put_synopsis(struct tally_buf *out, const struct cli_cmd *cmd)
 	call_fini(&call);
 }
 
-/* List all commands by section, or only those of one group. */
-static void help_put_commands(struct tally_buf *out, const char *group)
+static bool help_is_listed(
+    const struct cli_cmd *cmd, const char *section, const char *group)
 {
-	const char *section = "";
+	return strcmp(cmd->section, section) == 0 &&
+	       (!group || cli_subcommand(cmd, group));
+}
 
-	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));) {
-		size_t start;
+/* List the section of first, unless an earlier command has done so. */
+static void help_put_section(
+    struct tally_buf *out, const struct cli_cmd *first, const char *group)
+{
+	const struct cli_cmd *cmd = cli_next(NULL);
 
-		if (group && !cli_subcommand(cmd, group))
+	while (cmd && !help_is_listed(cmd, first->section, group))
+		cmd = cli_next(cmd);
+	if (cmd != first)
+		return;
+	tally_buf_printf(out, "\n%s:\n", first->section);
+	for (; cmd; cmd = cli_next(cmd)) {
+		const size_t start = out->len;
+
+		if (!help_is_listed(cmd, first->section, group))
 			continue;
-		if (strcmp(section, cmd->section) != 0)
-			tally_buf_printf(out, "\n%s:\n", cmd->section);
-		section = cmd->section;
-		start = out->len;
 		tally_buf_str(out, "  ");
 		help_put_synopsis(out, cmd);
 		help_finish_line(out, start, HELP_LIST_COLUMN, cmd->help);
 	}
+}
+
+/* List all commands by section, or only those of one group. */
+static void help_put_commands(struct tally_buf *out, const char *group)
+{
+	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));)
+		help_put_section(out, cmd, group);
 }
 
 static void help_put_command(struct tally_buf *out, const struct cli_cmd *cmd)
@@ -102,19 +145,23 @@ void cli_print_help(const struct cli *c)
 	tally_buf_init(&out, SIZE_MAX);
 	if (c->cmd) {
 		help_put_command(&out, c->cmd);
+	} else if (!c->group && !c->lists_all) {
+		tally_buf_str(&out, help_overview);
 	} else {
 		tally_buf_printf(&out,
 		    "Usage: tally [OPTION...] %s%sCOMMAND ...\n",
 		    c->group ? c->group : "", c->group ? " " : "");
 		help_put_commands(&out, c->group);
 	}
-	if (!c->cmd && !c->group) {
+	if (c->lists_all) {
 		tally_buf_str(&out, "\nOptions:\n");
 		help_put_options(&out, CLI_GLOBAL);
 		call_put_paragraph(
 		    "'tally help COMMAND' describes one command. '--' ends the "
 		    "options. A value of '-' is read from standard input. A "
-		    "duration is a number of seconds, or ends in s, m, h or d.",
+		    "duration is a number of seconds, or ends in s, m, h or d. "
+		    "The verbs list and ls, create and new, delete and rm, and "
+		    "set and put are interchangeable.",
 		    &out);
 		call_put_paragraph(
 		    "Exit status: 0 success, 1 refused (not found, comparison "

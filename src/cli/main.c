@@ -11,8 +11,8 @@
 int main(int argc, char **argv)
 {
 	struct tally_errmsg msg;
-	int status = CLI_USAGE;
 	struct cli c;
+	int status;
 
 	if (argc > 1 && strcmp(argv[1], "__complete") == 0)
 		return cli_complete(argc - 1, argv + 1);
@@ -24,6 +24,7 @@ int main(int argc, char **argv)
 
 		(void)fprintf(stderr, "tally: %s\nSee 'tally help%s%s'.\n",
 		    msg.text, topic ? " " : "", topic ? topic : "");
+		status = cli_usage_status(&c);
 	}
 	cli_fini(&c);
 	return status;

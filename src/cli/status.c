@@ -130,10 +130,64 @@ static void print_summary(const cJSON *json)
 	print_reasons(json);
 }
 
+/* Print the first line of a monitoring plug-in, without its end. */
+static int print_check(enum cli_nagios state, const char *text)
+{
+	static const char *const names[] = {
+	    "OK", "WARNING", "CRITICAL", "UNKNOWN"};
+
+	(void)printf("TALLY %s - %s", names[state], text);
+	return (int)state;
+}
+
+static int check_verdict(const cJSON *json)
+{
+	const char *verdict = cli_field(json, "verdict"), *separator = ": ";
+	/* These are in the order of enum cli_nagios. */
+	int state =
+	    op_choice("healthy|degraded|unavailable", tally_bytes_str(verdict));
+	const cJSON *r;
+
+	if (state < 0)
+		return print_check(NAGIOS_UNKNOWN,
+		    "an API key of one tenant or prefix receives no verdict");
+	(void)print_check((enum cli_nagios)state, verdict);
+	cJSON_ArrayForEach(r, cJSON_GetObjectItem(json, "reasons"))
+	{
+		const char *name = cli_field(r, "name");
+
+		(void)printf("%s%s%s%s", separator, cli_field(r, "kind"),
+		    *name ? " on " : "", name);
+		separator = ", ";
+	}
+	return state;
+}
+
+static int check(struct cli *c)
+{
+	int state, err;
+
+	if (c->given[CLI_JSON] || c->given[CLI_LONG])
+		return cli_misuse(
+		    c, "--check", "cannot be combined with --json or --long");
+	err = cli_request(c, NULL);
+	if (!err)
+		state = check_verdict(cli_json(c));
+	else if (cli_status(err) == CLI_REFUSED)
+		state = print_check(NAGIOS_UNKNOWN, c->response.error.text);
+	else
+		state = print_check(NAGIOS_CRITICAL, c->response.error.text);
+	(void)putchar('\n');
+	return state;
+}
+
 int cli_node_status(struct cli *c)
 {
-	int status = cli_send(c, NULL);
+	int status;
 
+	if (c->given[CLI_NAGIOS])
+		return check(c);
+	status = cli_send(c, NULL);
 	if (status)
 		return status;
 	/* A tenant's API key receives only a few fields, and no verdict. */

@@ -49,6 +49,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_LEASE] = {CLI_DURATION, 0, "lease", "DURATION", "how long the lock outlives this host (default 15s)"},
     [CLI_TIME] = {CLI_TEXT, 0, "time", "TIME", "the state at this time"},
     [CLI_AT] = {CLI_TEXT, 0, "at", "POINT", "read a past state: a revision, time, 10m-ago or backup"},
+    [CLI_NAGIOS] = {CLI_FLAG, 0, "check", NULL, "print one line, and exit with a Nagios status"},
     [CLI_FOLLOW] = {CLI_FLAG, 'f', "follow", NULL, "print new lines until interrupted"},
     [CLI_REVISION] = {CLI_NUMBER, 0, "revision", "N", "the state at this revision"},
 };
@@ -319,11 +320,13 @@ static const struct cli_cmd table_overrides[] = {
         .details = "Does not wait. If the node is not ready, prints the reason "
             "and exits with status 3."},
     {.op = "ping", .print = cli_print_node, .run = cli_ping},
-    {.op = "status", .opts = CLI_BIT(CLI_LONG), .print = cli_print_node,
-        .run = cli_node_status,
+    {.op = "status", .opts = CLI_BIT(CLI_LONG) | CLI_BIT(CLI_NAGIOS),
+        .print = cli_print_node, .run = cli_node_status,
         .details = "Prints the verdict (healthy, degraded or unavailable), its "
             "reasons and the next steps. Scripts should use --json, or --long "
-            "for one field per line."},
+            "for one field per line. With --check, the exit status is 0 if "
+            "healthy, 1 if degraded, 2 if unavailable or not responding, and 3 "
+            "if the check itself failed."},
     {.op = "dashboard", .omit = "format|activity|history",
         .run = cli_dashboard},
     {.op = "dashboard", .name = "top", .operands = "[SECONDS]", .max_args = 1,

@@ -280,6 +280,18 @@ test_usage() {
 	expect_status 2 tally -k /no/such get a
 	expect_status 0 tally --version
 	expect_status 0 tally --help
+	[ "$(wc -l <"$work/out")" -lt 24 ] || fail "the help does not fit on a screen"
+	expect_status 0 tally help all
+	[ -z "$(grep ':$' "$work/out" | sort | uniq -d)" ] || fail "a section is listed twice"
+	expect_status 2 tally stauts
+	expect_err "did you mean 'status'"
+	expect_status 2 tally backup verfy
+	expect_err "did you mean 'backup verify'"
+	expect_status 0 tally put synonyms/a 1
+	expect_status 0 tally list synonyms
+	expect_out a
+	expect_status 0 tally rm synonyms/a
+	expect_status 1 tally get synonyms/a
 	expect_status 0 tally help backup
 	expect_status 0 tally cas --help
 	grep -q -- --revision "$work/out" || fail "help of cas lacks --revision"

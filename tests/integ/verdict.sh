@@ -29,8 +29,13 @@ wait_for test -S "$work/notify"
 launch 4 --name n4 --join "$(peer 5)"
 wait_for status_has 4 '.verdict == "unavailable" and .reasons[0].kind == "not_serving"'
 shows 4 '^critical +not_serving on n4: joining'
+expect_status 2 on 4 status --check
+expect_out 'TALLY CRITICAL - unavailable: not_serving on n4'
 on 4 top | grep -q '^UNAVAILABLE  n4, joining' || fail "$(on 4 top)"
 crash 4
+expect_status 2 on 4 --timeout 1 status --check
+grep -q '^TALLY CRITICAL - cannot connect' "$work/out" || fail "$(cat "$work/out")"
+expect_status 3 on 4 status --check --no-such-option
 start_daemon "$work/alone"
 tally dashboard | grep -q 'on a standalone node' || fail "$(tally dashboard)"
 stop_daemon
@@ -76,6 +81,8 @@ id=$(on 2 --json status | jq -r .node_id)
 on 2 drain
 wait_for status_has 1 '.verdict == "degraded" and any(.reasons[]; .kind == "draining" and .name == "n2")'
 shows 1 '^warning +draining on n2: '
+expect_status 1 on 1 status --check
+grep -q '^TALLY WARNING - degraded: .*draining on n2' "$work/out" || fail "$(cat "$work/out")"
 on 1 doctor >"$work/out"
 view /dashboard >>"$work/out"
 view /metrics >>"$work/out"

@@ -12,11 +12,11 @@ options() {
 	grep -oE -e '--[a-z][a-z-]*' | grep -vxF -f "$dir/shared" | sed "s/^/$1: /"
 }
 {
-	tally help | sed -n '/^Options:/,/^$/p' | grep -oE -e '--[a-z]+'
+	tally help all | sed -n '/^Options:/,/^$/p' | grep -oE -e '--[a-z]+'
 	echo --id
 } >"$dir/shared"
 
-tally help | sed -n 's/^  \([a-z][a-z-]*\( [a-z][a-z-]*\)\?\)\( .*\|$\)/\1/p' |
+tally help all | sed -n 's/^  \([a-z][a-z-]*\( [a-z][a-z-]*\)\?\)\( .*\|$\)/\1/p' |
 	while read -r command; do
 		# shellcheck disable=SC2086 # a command may be two words
 		tally help $command | grep -oE '^  (-., )?--[a-z-]+' | options "$command"

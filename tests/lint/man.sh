@@ -26,7 +26,7 @@ done
 # help PROGRAM: print all of its help texts.
 help() {
 	"$1" --help
-	[ "$1" != tally ] || tally help | sed -n 's/^  \([a-z]\+\( [a-z]\+\)\?\) .*/\1/p' |
+	[ "$1" != tally ] || tally help all | sed -n 's/^  \([a-z]\+\( [a-z]\+\)\?\) .*/\1/p' |
 		while read -r command; do
 			# shellcheck disable=SC2086 # a command may be two words
 			tally help $command

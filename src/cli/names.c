@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Finding a command by its name, by a synonym, or despite a typing error. */
+#include <config.h>
+
+#include "cli/cli.h"
+
+#include <string.h>
+#include <sys/param.h>
+
+enum { NAME_LEN = 32, DISTANCE_MAX = 2 };
+
+/* Each of these words stands for the others in its row. */
+static const char *const synonyms[] = {
+    "list|ls", "create|new", "delete|rm", "set|put"};
+
+static bool are_synonyms(const char *a, const char *b)
+{
+	for (size_t i = 0; i < sizeof(synonyms) / sizeof(*synonyms); i++)
+		if (op_choice(synonyms[i], tally_bytes_str(a)) >= 0 &&
+		    op_choice(synonyms[i], tally_bytes_str(b)) >= 0)
+			return true;
+	return false;
+}
+
+static const char *name_in(const struct cli_cmd *cmd, const char *group)
+{
+	return group ? cli_subcommand(cmd, group) : cmd->name;
+}
+
+const struct cli_cmd *cli_find_command(const char *group, const char *word)
+{
+	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));) {
+		const char *name = name_in(cmd, group);
+
+		if (name &&
+		    (strcmp(name, word) == 0 || are_synonyms(name, word)))
+			return cmd;
+	}
+	return NULL;
+}
+
+/* Count the insertions, deletions, substitutions and transpositions that turn a
+ * into b (the optimal string alignment distance; Damerau, CACM 7(3), 1964).
+ * Both are shorter than NAME_LEN. */
+static size_t edit_distance(struct tally_bytes a, struct tally_bytes b)
+{
+	size_t d[NAME_LEN][NAME_LEN];
+
+	for (size_t i = 0; i <= a.len; i++)
+		d[i][0] = i;
+	for (size_t j = 0; j <= b.len; j++)
+		d[0][j] = j;
+	for (size_t i = 1; i <= a.len; i++) {
+		for (size_t j = 1; j <= b.len; j++) {
+			d[i][j] = MIN(MIN(d[i - 1][j], d[i][j - 1]) + 1,
+			    d[i - 1][j - 1] + (a.p[i - 1] != b.p[j - 1]));
+			if (i > 1 && j > 1 && a.p[i - 1] == b.p[j - 2] &&
+			    a.p[i - 2] == b.p[j - 1])
+				d[i][j] = MIN(d[i][j], d[i - 2][j - 2] + 1);
+		}
+	}
+	return d[a.len][b.len];
+}
+
+struct tally_bytes cli_nearest_command(const char *group, const char *word)
+{
+	const struct tally_bytes typed = tally_bytes_str(word);
+	/* A short word is within two edits of too many others. */
+	size_t limit = MIN(DISTANCE_MAX, typed.len / 2);
+	struct tally_bytes nearest = {0};
+
+	for (const struct cli_cmd *cmd = NULL;
+	     limit && typed.len < NAME_LEN && (cmd = cli_next(cmd));) {
+		const char *name = name_in(cmd, group);
+		const size_t len = name ? strcspn(name, " ") : NAME_LEN;
+		size_t distance;
+
+		if (len >= NAME_LEN)
+			continue;
+		distance = edit_distance(typed, tally_bytes(name, len));
+		if (distance && distance <= limit) {
+			nearest = tally_bytes(
+			    cmd->name, (size_t)(name - cmd->name) + len);
+			limit = distance - 1;
+		}
+	}
+	return nearest;
+}
