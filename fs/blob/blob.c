@@ -211,7 +211,10 @@ static struct draft *draft_of_base(struct fs *fs, const struct blob *b)
 static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 {
 	struct blob *b = blob_of(n);
-	bool differs = !is_same_list(b->base, new);
+	const bool differs = !is_same_list(b->base, new);
+	const bool looks_same = b->base &&
+				b->base->attr.size == new->attr.size &&
+				b->base->attr.mtime_ns == new->attr.mtime_ns;
 
 	if (b->is_dirty) {
 		shared_buf_unref(new);
@@ -223,6 +226,9 @@ static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 		pages_shrink(
 		    n, &b->pages, draft_of_base(fs, b), new->attr.size);
 	set_base(n, new, differs);
+	if (differs && looks_same &&
+	    !n->is_superseded) /* as by rsync --inplace */
+		pages_drop(n, &b->pages);
 }
 
 /* Bring a blob without changes up to date. TALLY_ESTALE if it is removed. */

@@ -49,6 +49,16 @@ void pages_shrink(
 		draft_free(old);
 }
 
+void pages_drop(struct inode *n, struct pages *p)
+{
+	inode_lock(n);
+	if (p->were_read && has_reader(n)) {
+		p->ticket = dropper_send(n->id, 0, 0);
+		p->were_read = false;
+	}
+	inode_unlock(n);
+}
+
 void pages_wait(struct inode *n, const struct pages *p)
 {
 	uint64_t ticket;

@@ -47,6 +47,8 @@ void pages_shrink(
 /* Begin to give the kernel the size of the committed version in list. */
 void pages_grow(struct fs *fs, struct caller *c, struct inode *n,
     struct pages *p, const struct blob_list *list);
+/* Begin to drop the pages after a change that the kernel cannot detect. */
+void pages_drop(struct inode *n, struct pages *p);
 /* Record that a write is about to change content of this size. */
 void pages_begin_write(struct inode *n, struct pages *p, uint64_t size);
 

@@ -57,9 +57,14 @@ int ops_refuse(struct ops_call *o)
 static bool is_by_path(
     const struct ops_call *o, const struct inode *n, enum ops_access access)
 {
-	return access == OPS_BY_PATH || !n->opens ||
-	       (access != OPS_BY_HANDLE &&
-		   !caller_has_open(o->c.pid, o->fs->device, inode_st_ino(n)));
+	if (access == OPS_BY_PATH || !n->opens)
+		return true;
+	if (access == OPS_BY_HANDLE)
+		return false;
+	/* Programs compare stat with fstat to notice that a file is gone. */
+	return !caller_has_open(o->c.pid, o->fs->device, inode_st_ino(n)) ||
+	       (access == OPS_STAT && n->kind == TALLY_KIND_FILE &&
+		   caller_is_in_stat(&o->c));
 }
 
 static bool may_be_misnamed(

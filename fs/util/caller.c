@@ -9,8 +9,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
+
+enum { ASLEEP_POLL_US = 100, ASLEEP_POLLS = 100000 };
 
 static dev_t device_at(int dir, const char *path, uint64_t *out_ino)
 {
@@ -30,20 +33,26 @@ dev_t caller_device(const char *path)
 	return device_at(AT_FDCWD, path, &ino);
 }
 
+/* Read the start of a file as a string, which is empty after a failure. */
+static void read_text(int dir, const char *name, char *text, size_t size)
+{
+	int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
+	ssize_t len = fd < 0 ? 0 : read(fd, text, size - 1);
+
+	text[len > 0 ? len : 0] = '\0';
+	if (fd >= 0)
+		(void)close(fd);
+}
+
 /* Return the inode number in a file of /proc/PID/fdinfo, which is there since
  * Linux 5.14; otherwise 0. */
 static uint64_t fdinfo_ino(int dir, const char *name)
 {
-	int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
-	char text[256] = "";
 	const char *line;
-	ssize_t len;
+	char text[256];
 
-	if (fd < 0)
-		return 0;
-	len = read(fd, text, sizeof(text) - 1);
-	(void)close(fd);
-	line = len > 0 ? strstr(text, "\nino:") : NULL;
+	read_text(dir, name, text, sizeof(text));
+	line = strstr(text, "\nino:");
 	return line ? strtoull(line + strlen("\nino:"), NULL, 10) : 0;
 }
 
@@ -73,4 +82,37 @@ bool caller_has_open(int32_t pid, dev_t dev, uint64_t ino)
 	}
 	(void)closedir(dir);
 	return found;
+}
+
+bool caller_is_in_stat(int32_t pid)
+{
+	unsigned long long args[4];
+	char path[32], text[256];
+	long number;
+
+	(void)snprintf(path, sizeof(path), "/proc/%d/syscall", pid);
+	for (int i = 0; i < ASLEEP_POLLS; i++) {
+		read_text(AT_FDCWD, path, text, sizeof(text));
+		if (strcmp(text, "running\n") != 0)
+			break;
+		(void)usleep(ASLEEP_POLL_US);
+	}
+	if (sscanf(text, "%ld %llx %llx %llx %llx", &number, &args[0], &args[1],
+		&args[2], &args[3]) != 5)
+		return false;
+	switch (number) {
+#ifdef SYS_stat
+	case SYS_stat:
+	case SYS_lstat:
+		return true;
+#endif
+#ifdef SYS_newfstatat
+	case SYS_newfstatat:
+		return !(args[3] & AT_EMPTY_PATH);
+#endif
+	case SYS_statx:
+		return !(args[2] & AT_EMPTY_PATH);
+	default:
+		return false;
+	}
 }

@@ -83,6 +83,39 @@ def test_lock_is_a_barrier(lock_space):
         os.close(dirty)
 
 
+# After locking, programs check that the name still leads to the locked file.
+def test_stat_of_an_open_file(space):
+    try:
+        read(f"/proc/{os.getppid()}/syscall")
+    except OSError:  # so the mount cannot inspect this process either
+        return
+    path, far = f"{here}/{space}/pid", f"{there}/{space}/pid"
+    put(path, b"1")
+    with opened(path, os.O_RDONLY) as fd, opened(f"{path}.lock", os.O_CREAT) as other:
+        put(far, b"22")
+        fcntl.flock(other, fcntl.LOCK_EX)
+        equal((os.stat(path).st_size, os.fstat(fd).st_size), (2, 1))
+    put(f"{path}.2", b"")
+    with opened(f"{path}.2", os.O_RDWR) as fd:
+        os.unlink(f"{far}.2")
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        equal((os.path.exists(f"{path}.2"), os.fstat(fd).st_nlink), (False, 0))
+
+
+def test_change_that_keeps_size_and_time(space):
+    path, far = f"{here}/{space}/dated", f"{there}/{space}/dated"
+    put(far, b"old")
+    os.utime(far, (1, 1))
+    os.mkdir(f"{path}.lock1")
+    with opened(path, os.O_RDONLY) as fd:
+        equal(os.pread(fd, 9, 0), b"old")
+        with opened(far, os.O_WRONLY) as writer:
+            os.write(writer, b"new")
+        os.utime(far, (1, 1))
+        os.mkdir(f"{path}.lock2")
+        equal(os.pread(fd, 9, 0), b"new")
+
+
 if role == "relay":
     asyncio.run(relay())
 run_tests(globals(), "keys", "blobs")
