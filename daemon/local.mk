@@ -240,6 +240,8 @@ libdaemon_a_SOURCES = \
 	daemon/recovery/backups.h \
 	daemon/recovery/backups_priv.h \
 	daemon/recovery/location.c \
+	daemon/service/feed.c \
+	daemon/service/feed.h \
 	daemon/service/host.c \
 	daemon/service/host.h \
 	daemon/service/host_node.c \

@@ -119,6 +119,12 @@ static void fs_fini(struct fs *fs)
 
 /* --- checks before mounting */
 
+static bool has_feed(const struct options *opts)
+{
+	return opts->coherent &&
+	       (!opts->subdir_space || opts->subdir_space->kind == TREE_KEYS);
+}
+
 /* Mounting does not need the daemon, but a mistyped source or key deserves a
  * warning. This uses its own connection, because workers must not share one.
  * Returns false, and says why, if the tenant or -o subdir is known to be
@@ -162,6 +168,8 @@ static bool check_daemon(
 			(void)fprintf(stderr,
 			    "tallyfs: %s denies this mount access: %s\n",
 			    opts->source, c.msg.text);
+		else if (!is_missing && has_feed(opts))
+			invalidator_probe(r, root->path);
 	}
 	tally_buf_fini(&body);
 	remote_free(r);
@@ -254,8 +262,7 @@ static int serve(
 		    F_STR("source", opts->source),
 		    F_STR("mountpoint", opts->mountpoint), F_END);
 	}
-	if (fs->cache &&
-	    (!opts->subdir_space || opts->subdir_space->kind == TREE_KEYS)) {
+	if (has_feed(opts)) {
 		invalidator = invalidator_new(fs);
 		invalidator_start(invalidator);
 	}

@@ -55,6 +55,7 @@ dist_check_SCRIPTS += \
 	tests/integ/cors.sh \
 	tests/integ/hardening.sh \
 	tests/integ/events.sh \
+	tests/integ/feeds.sh \
 	tests/integ/examples.sh \
 	tests/integ/elections.sh \
 	tests/integ/failover.sh \
@@ -153,6 +154,7 @@ EXTRA_DIST += \
 	tests/integ/sock.py \
 	tests/integ/stop.py \
 	tests/integ/tenant_client.py \
+	tests/integ/feeds.py \
 	tests/integ/tenant_limits.py \
 	tests/integ/bursts.py \
 	tests/integ/tcp.py \

@@ -24,6 +24,7 @@
 #include "daemon/api/request_trace.h"
 #include "daemon/metrics/usage.h"
 #include "daemon/service/audit_node.h"
+#include "daemon/service/feed.h"
 #include "daemon/status/status.h"
 #include "daemon/util/fd_limit.h"
 #include "daemon/util/tls.h"
@@ -123,7 +124,8 @@ static int join_share(struct request *r)
 	if (c->role != CONF_ROLE_NONE && http_req_identify(r->http, name))
 		return request_fail(r, TALLY_EBUSY,
 		    "too many connections: this tenant has used up its share "
-		    "of max_conns");
+		    "of max_conns; use another node, or raise that setting "
+		    "and the open file limit");
 	r->share = share_ref(http_req_share(r->http));
 	return 0;
 }
@@ -407,6 +409,8 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 		err = host_add(a->host, &read_barrier_service, msg);
 	if (!err)
 		err = host_add(a->host, &propose_service, msg);
+	if (!err)
+		err = host_add(a->host, &feed_service, msg);
 	for (size_t i = 0; !err && features->services[i]; i++)
 		err = host_add(a->host, features->services[i], msg);
 	if (!err)

@@ -13,6 +13,7 @@
 #include "daemon/api/request_trace.h"
 #include "daemon/consensus/budget.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/service/feed.h"
 #include "daemon/util/user_name.h"
 #include "fsm/fsm.h"
 
@@ -325,8 +326,11 @@ static bool must_delay(const struct writes *s, const struct write *w)
 	if (w->summary.space == TALLY_SPACE_AUTH &&
 	    w->summary.type != CMD_SLOTS)
 		return host_revision(h) < result->revision;
-	return h->early_watchers && s->notified < result->revision &&
-	       s->notified >= s->overdue && !apply_stalled(h->parts.apply);
+	if (s->notified >= result->revision)
+		return feed_is_notifying(
+		    h, w->request->client.tenant, result->revision);
+	return feed_has_early(h) && s->notified >= s->overdue &&
+	       !apply_stalled(h->parts.apply);
 }
 
 static void on_poll(uv_timer_t *timer);
@@ -535,7 +539,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 	w = arena_alloc(&r->arena, sizeof(*w));
 	w->proposal.on_done = on_result;
 	w->proposal.grows = adds_data(r, cmd);
-	w->proposal.is_awaited = r->host->early_watchers > 0; /* must_delay */
+	w->proposal.is_awaited = feed_has_early(r->host); /* must_delay */
 	w->request = r;
 	w->changes_api_keys =
 	    cmd->type == CMD_TENANT_CREATE || cmd->type == CMD_TENANT_DELETE ||

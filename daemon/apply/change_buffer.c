@@ -21,6 +21,10 @@ struct change_buffer {
 	struct tally_buf bytes;
 	uint64_t from; /* the buffer covers revisions (from, to] */
 	uint64_t to;
+	/* No change before hint_at is newer than hint_revision. Readers tend to
+	 * start where the previous one did. */
+	size_t hint_at;
+	uint64_t hint_revision;
 };
 
 struct change_buffer *change_buffer_new(void)
@@ -50,6 +54,7 @@ void change_buffer_reset(struct change_buffer *r, uint64_t revision)
 {
 	(void)pthread_mutex_lock(&r->lock);
 	tally_buf_reset(&r->bytes);
+	r->hint_at = 0;
 	r->from = r->to = revision;
 	(void)pthread_mutex_unlock(&r->lock);
 }
@@ -94,6 +99,7 @@ static void buffer_trim(struct change_buffer *r)
 		at = next;
 	}
 	tally_buf_drop(&r->bytes, at);
+	r->hint_at = 0;
 	r->from = last;
 }
 
@@ -110,6 +116,7 @@ bool change_buffer_append(struct change_buffer *r, struct store_txn *t)
 	(void)pthread_mutex_lock(&r->lock);
 	if (query_changes(t, r->to, &oldest, on_change, r)) {
 		tally_buf_reset(&r->bytes);
+		r->hint_at = 0;
 		r->from = revision;
 	}
 	r->to = revision;
@@ -130,10 +137,16 @@ int change_buffer_read(struct change_buffer *r, uint64_t revision,
 	*out_to = r->to;
 	if (revision < r->from)
 		err = TALLY_ERANGE;
-	for (size_t at = 0; !err && at < r->bytes.len;) {
+	if (revision < r->hint_revision)
+		r->hint_at = 0;
+	for (size_t at = r->hint_at; !err && at < r->bytes.len;) {
 		at = buffer_get(r, at, &c);
-		if (c.revision > revision)
+		if (c.revision > revision) {
 			err = fn(&c, arg);
+		} else {
+			r->hint_at = at;
+			r->hint_revision = c.revision;
+		}
 	}
 	(void)pthread_mutex_unlock(&r->lock);
 	return err;

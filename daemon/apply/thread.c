@@ -165,6 +165,7 @@ int apply_run(struct apply *a, struct apply_entry *e)
 	struct list *pos = e->batch ? e->batch->proposals.next : NULL;
 	const int64_t start_ns = e->batch ? tally_clock_mono_ns() : 0;
 	int err;
+	bool has_changes;
 
 	apply_begin(a);
 	a->running_index = e->index;
@@ -186,6 +187,8 @@ int apply_run(struct apply *a, struct apply_entry *e)
 	store_state(a->txn)->applied_term = e->term;
 	hash_history_add(&a->hashes, e->index, &store_state(a->txn)->hash);
 	atomic_store(&a->log_format, fsm_log_format(store_state(a->txn)));
+	/* A reader of executed_revision must find its changes in the buffer. */
+	has_changes = change_buffer_append(a->recent, a->txn);
 	atomic_store(&a->executed_revision, store_state(a->txn)->revision);
 	/* The leader releases reservations by the index, so it comes last. */
 	atomic_store(&a->executed_store_bytes, store_state(a->txn)->bytes);
@@ -194,7 +197,7 @@ int apply_run(struct apply *a, struct apply_entry *e)
 	atomic_store(&a->executed_index, a->last_index);
 	if (atomic_exchange(&a->must_notify, false))
 		apply_notify(a);
-	if (change_buffer_append(a->recent, a->txn))
+	if (has_changes)
 		a->opts.on_visible(a->opts.arg);
 	if (!e->batch)
 		return 0;

@@ -112,8 +112,6 @@ static int ensure_quorum(
 
 static int on_created(struct request *r, const struct cmd_result *result)
 {
-	if (r->headers.accepts_raw && r->headers.if_absent)
-		watch_send_progress(r);
 	if (r->headers.accepts_raw)
 		return reply_result_attr(r, result);
 	reply_header(r, "X-Blob-Already-Exists: %s",

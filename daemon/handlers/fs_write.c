@@ -46,14 +46,6 @@ int handle_fs_setattr(struct request *r, const struct fs_setattr_args *a)
 	return propose(r, &cmd, reply_result_attr);
 }
 
-/* In keys/, the event of the creation is itself followed by progress. */
-static int on_made(struct request *r, const struct cmd_result *result)
-{
-	if (r->space != TALLY_SPACE_KEYS)
-		watch_send_progress(r);
-	return reply_result_attr(r, result);
-}
-
 /* Respond with the attributes that the last step of a transaction left. */
 static int on_last_step(struct request *r, const struct cmd_result *result)
 {
@@ -125,8 +117,7 @@ int handle_fs_write(struct request *r, const struct fs_write_args *a)
 	if (a->has_atime_ns || a->has_mtime_ns)
 		return request_reject(
 		    r, a->has_atime_ns ? "atime_ns" : "mtime_ns", "setattr=1");
-	return propose_on_target(
-	    r, &cmd, a->excl ? on_made : reply_result_attr);
+	return propose_on_target(r, &cmd, reply_result_attr);
 }
 
 int handle_fs_truncate(struct request *r, const struct fs_truncate_args *a)
@@ -162,7 +153,7 @@ int handle_fs_mkdir(struct request *r, const struct fs_mkdir_args *a)
 	struct cmd cmd = {.type = CMD_MKDIR, .mode = DEFAULT_DIR_MODE};
 
 	(void)a;
-	return propose_on_target(r, &cmd, on_made);
+	return propose_on_target(r, &cmd, reply_result_attr);
 }
 
 int handle_fs_mknod(struct request *r, const struct fs_mknod_args *a)
@@ -181,7 +172,7 @@ int handle_fs_mknod(struct request *r, const struct fs_mknod_args *a)
 			     (CMD_CALLER_UNPRIVILEGED | CMD_CALLER_OWNS_STORE))
 		return request_fail(
 		    r, TALLY_EPERM, "only root may create a device node");
-	return propose_on_target(r, &cmd, on_made);
+	return propose_on_target(r, &cmd, reply_result_attr);
 }
 
 int handle_fs_rmdir(struct request *r, const struct fs_rmdir_args *a)
@@ -222,7 +213,7 @@ int handle_fs_link(struct request *r, const struct fs_link_args *a)
 		    "hard links need log format %d; upgrade every node and run "
 		    "`tally upgrade finalize`",
 		    CMD_VERSION_FILES);
-	return propose_on_target(r, &cmd, on_made);
+	return propose_on_target(r, &cmd, reply_result_attr);
 }
 
 int handle_fs_symlink(struct request *r, const struct fs_symlink_args *a)
@@ -233,5 +224,5 @@ int handle_fs_symlink(struct request *r, const struct fs_symlink_args *a)
 		return request_fail(r, TALLY_ENAMETOOLONG,
 		    "\"target\" must have at most %d bytes",
 		    SYMLINK_TARGET_MAX);
-	return propose_on_target(r, &cmd, on_made);
+	return propose_on_target(r, &cmd, reply_result_attr);
 }

@@ -20,10 +20,6 @@
 /* Send all metrics as Prometheus text, without checking the client's role. */
 int reply_metrics(struct request *r);
 
-/* r may have taken a lock for a mount, which then waits for its change feed to
- * reach this revision. Have the feeds of r's tenant report their progress. */
-void watch_send_progress(struct request *r);
-
 extern const struct service backup_data_service;
 extern const struct service control_service;
 extern const struct service download_service;
@@ -35,11 +31,9 @@ extern const struct service maintenance_service;
 extern const struct service metrics_port_service;
 extern const struct service scan_service;
 extern const struct service stream_service;
-extern const struct service subscribe_service;
 extern const struct service tenant_service;
 extern const struct service undo_service;
 extern const struct service upload_service;
-extern const struct service watch_service;
 
 /* Start j in the backup service and take a reference to r, which j->done must
  * drop. API thread. */

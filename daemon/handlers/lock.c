@@ -86,8 +86,6 @@ static int on_locked(struct request *r, const struct cmd_result *result)
 	const uint64_t *wait = r->context;
 	struct json_writer *w = reply_begin(r);
 
-	if (result->succeeded)
-		watch_send_progress(r);
 	json_bool(w, "granted", result->succeeded);
 	json_u64_str(w, "session", session);
 	json_u64_str(w, "ino", ino);
@@ -446,7 +444,6 @@ static int reply_waits(struct request *r, struct store_txn *t, uint64_t id)
 	request_set_revision(r, store_state(t)->revision);
 	if (query_session(t, id, &session))
 		return fail_session(r);
-	watch_send_progress(r);
 	json_u64_str(reply_begin(r), "seen", session.grants);
 	json_array(&r->json, "locks");
 	err = query_session_locks(t, id, on_session_lock, &r->json);
@@ -467,7 +464,7 @@ static void count_waiters(struct host *h, int delta)
 
 	s->count += (unsigned)delta;
 	metrics_set(METRIC_LOCK_POLLS, s->count);
-	host_count_watchers(h, false, delta);
+	host_count_watchers(h, delta);
 }
 
 static void waiter_end(struct lock_waiter *w, int err)

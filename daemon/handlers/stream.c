@@ -4,6 +4,8 @@
 
 #include "daemon/handlers/stream.h"
 
+#include <sys/param.h>
+
 #include "base/log.h"
 #include "daemon/api/auth.h"
 #include "daemon/metrics/metrics.h"
@@ -11,27 +13,47 @@
 enum {
 	QUEUED_MAX = 256 << 10, /* unsent bytes at which a stream pauses */
 	PROGRESS_DEFAULT_MS = 10000,
-	PROGRESS_TICK_MS = 100,
 	KEY_CHECK_MS = 1000,
-	STREAMS_PER_TURN = 32, /* other clients are served in between */
-	/* Early watches and frequent progress lines cost time even if their
-	 * tenant is idle, so there is a smaller pool for them. */
-	EAGER_STREAMS_MAX = 512,
-	EAGER_PROGRESS_MS = 1000,
+	/* Each progress line is a system call. Intervals below the default are
+	 * stretched so that together they cause at most this many. */
+	FREQUENT_PER_MS = 2,
+	/* The timing wheel covers the longest interval. */
+	TICK_MS = 50,
+	TICKS = 256,
+	ID_BUCKETS = 1024,
 };
 
 struct streams {
 	struct list all;
-	struct list ready; /* those that have more to send */
+	struct list by_id[ID_BUCKETS];
 	unsigned count;
-	unsigned with_progress;
-	uv_idle_t idle;  /* runs while some are ready */
-	uv_timer_t tick; /* runs while some ask for progress */
+	unsigned frequent; /* those that ask for less than the default */
+	/* A stream is in the slot of a tick at or before its next progress
+	 * line, so sending need not move it. */
+	struct list wheel[TICKS];
+	tally_msec tick;      /* the last one that was processed */
+	tally_msec next_tick; /* of the timer; 0 = it is stopped */
+	uv_timer_t timer;
 };
 
 static struct streams *streams_of(const struct request *r)
 {
 	return host_state(r->host, &stream_service);
+}
+
+static struct stream *find(struct streams *all, uint64_t id)
+{
+	list_each(i, &all->by_id[id % ID_BUCKETS])
+	{
+		if (list_of(i, struct stream, id_node)->id == id)
+			return list_of(i, struct stream, id_node);
+	}
+	return NULL;
+}
+
+static bool is_frequent(const struct stream *s)
+{
+	return s->progress_ms && s->progress_ms < PROGRESS_DEFAULT_MS;
 }
 
 /* Send request->out, which holds whole lines, and release its memory. */
@@ -55,13 +77,12 @@ static void stream_free(struct stream *s)
 	struct streams *all = streams_of(r);
 
 	list_del(&s->node);
-	list_del(&s->ready_node);
-	list_del(&s->owner_node);
+	list_del(&s->timer_node);
+	list_del(&s->id_node);
+	all->frequent -= is_frequent(s);
+	feed_close(&s->feed);
 	ws_free(s->websocket);
 	metrics_set(METRIC_WATCH_STREAMS, --all->count);
-	host_count_watchers(r->host, s->is_early, -1);
-	if (s->progress_ms && --all->with_progress == 0)
-		(void)uv_timer_stop(&all->tick);
 	http_req_on_gone(r->http, NULL, NULL);
 	http_stream_on_writable(r->http, NULL, NULL);
 	request_unref(r);
@@ -118,15 +139,58 @@ static bool key_is_valid(struct stream *s)
 	return true;
 }
 
-/* --- Sending */
+/* --- The timer for progress lines */
 
-static bool has_news(const struct stream *s)
+static void on_timer(uv_timer_t *timer);
+
+static void wake_at(struct streams *all, tally_msec tick, tally_msec now_ms)
 {
-	struct apply *apply = s->request->host->parts.apply;
-
-	return s->sent < (s->is_early ? apply_executed_revision(apply)
-				      : apply_visible_revision(apply));
+	if (all->next_tick && all->next_tick <= tick)
+		return;
+	all->next_tick = tick;
+	(void)uv_timer_start(&all->timer, on_timer,
+	    (uint64_t)MAX(tick * TICK_MS - now_ms, 0) + 1, 0);
 }
+
+/* Have s examined one interval after since_ms, which is at most now_ms. */
+static void arm(struct stream *s, tally_msec since_ms, tally_msec now_ms)
+{
+	struct streams *all = streams_of(s->request);
+	const tally_msec tick = (since_ms + s->interval_ms) / TICK_MS;
+
+	list_del(&s->timer_node);
+	list_add_tail(&all->wheel[tick % TICKS], &s->timer_node);
+	wake_at(all, tick, now_ms);
+}
+
+static void on_timer(uv_timer_t *timer)
+{
+	const tally_msec now_ms = tally_clock_mono_ms(), now = now_ms / TICK_MS;
+	struct streams *all = timer->data;
+	struct list due, *i;
+
+	list_init(&due);
+	for (tally_msec t = MAX(all->tick, now - TICKS) + 1; t <= now; t++)
+		list_splice_tail(&due, &all->wheel[t % TICKS]);
+	all->tick = now;
+	all->next_tick = 0;
+	while ((i = list_pop(&due))) {
+		struct stream *s = list_of(i, struct stream, timer_node);
+		const bool is_due =
+		    (s->sent_ms + s->interval_ms) / TICK_MS <= now;
+
+		if (is_due && !http_stream_queued(s->request->http)) {
+			s->is_progress_due = true;
+			feed_schedule(&s->feed);
+		}
+		arm(s, is_due ? now_ms : s->sent_ms, now_ms);
+	}
+	for (tally_msec t = now + 1; t < now + TICKS; t++)
+		if (!list_empty(&all->wheel[t % TICKS]))
+			wake_at(all, t, now_ms);
+}
+
+/* --- Sending */
 
 void stream_put_ended(struct stream *s, const char *reason)
 {
@@ -137,98 +201,123 @@ void stream_put_ended(struct stream *s, const char *reason)
 	(void)json_finish_line(w);
 }
 
-void stream_run(struct stream *s)
+uint64_t stream_end_all(struct request *r, const struct stream_ops *ops)
+{
+	uint64_t n = 0;
+
+	list_each_safe(i, next, &streams_of(r)->all)
+	{
+		struct stream *s = list_of(i, struct stream, node);
+
+		if (s->ops == ops &&
+		    tally_bytes_eq(s->feed.tenant, r->client.tenant)) {
+			stream_end(s);
+			n++;
+		}
+	}
+	return n;
+}
+
+/* Append the next changes to request->out. Returns false if s has ended. */
+static bool refill(struct stream *s)
 {
 	struct request *r = s->request;
 	int err;
 
-	if (!has_news(s) || http_stream_queued(r->http) > QUEUED_MAX)
-		return;
 	err = request_open_view(r, apply_visible(r->host->parts.apply));
-	if (err && err != TALLY_ENOTENANT)
-		return;
+	if (err && err != TALLY_ENOTENANT) {
+		feed_wait(&s->feed);
+		return true;
+	}
 	if (err || !key_is_valid(s)) {
 		if (!s->is_raw)
 			stream_put_ended(
 			    s, err ? "the tenant has been deleted"
 				   : "the API key was revoked or has expired");
 		stream_end(s);
-		return;
+		return false;
 	}
+	feed_set_scope(&s->feed, &r->view.scope);
 	err = s->ops->fill(s);
 	if (err && err != TALLY_EINTR) { /* never skip a change silently */
 		tally_log(TALLY_LOG_ERROR, "a watch failed",
 		    F_STR("reason", tally_err_text(err)), F_END);
 		http_stream_abort(r->http);
 		stream_free(s);
-		return;
+		return false;
 	}
 	if (s->is_ending) {
 		stream_end(s);
-		return;
+		return false;
 	}
-	if (r->out.len && s->progress_ms)
-		s->ops->put_progress(s);
-	flush(s);
 	if (err)
-		stream_schedule(s);
+		feed_schedule(&s->feed);
+	else if (feed_skip(&s->feed))
+		feed_wait(&s->feed);
+	return true;
 }
 
-static void on_idle(uv_idle_t *idle)
+static void put_progress(struct stream *s)
 {
-	struct streams *all = idle->data;
+	const unsigned least_ms =
+	    streams_of(s->request)->frequent / FREQUENT_PER_MS;
 
-	for (int i = 0; i < STREAMS_PER_TURN && !list_empty(&all->ready); i++) {
-		struct stream *s =
-		    list_of(all->ready.next, struct stream, ready_node);
-
-		list_del(&s->ready_node);
-		stream_run(s);
-	}
-	if (list_empty(&all->ready))
-		(void)uv_idle_stop(idle);
-}
-
-void stream_schedule(struct stream *s)
-{
-	struct streams *all = streams_of(s->request);
-
-	list_del(&s->ready_node);
-	list_add_tail(&all->ready, &s->ready_node);
-	(void)uv_idle_start(&all->idle, on_idle);
-}
-
-void stream_send_progress(struct stream *s)
-{
+	s->interval_ms = is_frequent(s)
+			     ? MIN(MAX((unsigned)s->progress_ms, least_ms),
+				   (unsigned)PROGRESS_DEFAULT_MS)
+			     : PROGRESS_DEFAULT_MS;
+	s->is_progress_due = false;
 	s->sent_ms = tally_clock_mono_ms();
+	if (s->feed.sent >= s->awaited)
+		s->awaited = 0;
 	if (s->websocket && !s->progress_ms)
 		ws_ping(s->websocket);
 	else
 		s->ops->put_progress(s);
+	arm(s, s->sent_ms, s->sent_ms); /* the interval may have shrunk */
+}
+
+/* Send what is new, and a progress line if one is due. s may be freed. */
+static void run(struct stream *s)
+{
+	struct request *r = s->request;
+
+	if (http_stream_queued(r->http) > QUEUED_MAX ||
+	    (feed_skip(&s->feed) && !refill(s)))
+		return;
+	if (s->is_progress_due || (r->out.len && s->progress_ms) ||
+	    (s->awaited && s->feed.sent >= s->awaited))
+		put_progress(s);
 	flush(s);
 }
 
-static void send_due_progress(struct host *h, void *state)
+static void on_feed(struct feed_reader *reader)
 {
-	const tally_msec now = tally_clock_mono_ms();
-	struct streams *all = state;
-
-	(void)h;
-	list_each(i, &all->all)
-	{
-		struct stream *s = list_of(i, struct stream, node);
-
-		if (now - s->sent_ms >= (s->progress_ms
-						? (tally_msec)s->progress_ms
-						: PROGRESS_DEFAULT_MS) &&
-		    !http_stream_queued(s->request->http))
-			stream_send_progress(s);
-	}
+	run(list_of(reader, struct stream, feed));
 }
 
-static void on_tick(uv_timer_t *timer)
+static bool is_same_client(const struct client *a, const struct client *b)
 {
-	send_due_progress(NULL, timer->data);
+	return tally_bytes_eq(a->tenant, b->tenant) &&
+	       a->has_user == b->has_user && a->user == b->user &&
+	       a->has_key == b->has_key &&
+	       !memcmp(&a->key, &b->key, sizeof(a->key));
+}
+
+int handle_watch_progress(
+    struct request *r, const struct watch_progress_args *a)
+{
+	struct stream *s = find(streams_of(r), a->feed);
+
+	if (!s || !is_same_client(&s->request->client, &r->client))
+		return request_fail(r, TALLY_ENOTFOUND,
+		    "this client has no watch with that feed number on this "
+		    "node; open the watch again");
+	s->awaited = feed_catch_up(&s->feed);
+	s->is_progress_due = !s->awaited;
+	json_u64(reply_begin(r), "revision", s->awaited);
+	run(s);
+	return reply_json(r);
 }
 
 /* --- Life cycle */
@@ -236,7 +325,7 @@ static void on_tick(uv_timer_t *timer)
 static void on_writable(struct http_req *req, void *arg)
 {
 	(void)req;
-	stream_run(arg);
+	run(arg);
 }
 
 static void on_gone(struct http_req *req, void *arg)
@@ -257,26 +346,58 @@ static int check_capacity(struct request *r)
 	/* The users of a mount must not lock out the mount itself. */
 	if (r->client.names_caller)
 		max -= max / 4;
-	if (streams_of(r)->count < max)
-		return request_hold(r, SHARE_STREAMS, 1, max);
-	return request_fail(r, TALLY_EBUSY,
-	    "%u watches and subscriptions are already open "
-	    "(sessions.max_connections)",
-	    streams_of(r)->count);
+	if (streams_of(r)->count >= max)
+		return request_fail(r, TALLY_EBUSY,
+		    "%u watches and subscriptions are already open; use "
+		    "another node, or raise sessions.max_connections",
+		    streams_of(r)->count);
+	if (request_hold(r, SHARE_STREAMS, 1, max))
+		return request_fail(r, TALLY_EBUSY,
+		    "this tenant has used up its share of the node's streams; "
+		    "use another node, or raise sessions.max_connections");
+	return 0;
 }
 
-int stream_begin(struct stream *s, struct request *r, struct list *owner,
-    uint64_t progress_ms)
+static void start(struct stream *s, struct request *r, uint64_t progress_ms)
+{
+	struct streams *all = streams_of(r);
+
+	s->request = request_ref(r);
+	s->progress_ms = progress_ms;
+	s->sent_ms = tally_clock_mono_ms();
+	s->feed.run = on_feed;
+	s->feed.tenant = r->client.tenant;
+	feed_open(r->host, &s->feed, &r->view.scope);
+	list_add_tail(&all->all, &s->node);
+	list_init(&s->id_node);
+	if (s->id)
+		list_add_tail(&all->by_id[s->id % ID_BUCKETS], &s->id_node);
+	all->frequent += is_frequent(s);
+	list_init(&s->timer_node);
+	s->interval_ms = PROGRESS_DEFAULT_MS;
+	arm(s, s->sent_ms, s->sent_ms);
+	metrics_set(METRIC_WATCH_STREAMS, ++all->count);
+	http_req_on_gone(r->http, on_gone, s);
+	http_stream_on_writable(r->http, on_writable, s);
+	if (progress_ms) {
+		put_progress(s);
+		flush(s);
+	}
+	if (s->id && s->feed.sent < s->feed.last)
+		s->awaited = s->feed.last;
+	run(s);
+}
+
+int stream_begin(struct stream *s, struct request *r, uint64_t progress_ms)
 {
 	struct streams *all = streams_of(r);
 	int err = request_check_following(r);
 
 	if (!err)
 		err = check_capacity(r);
-	if (!err &&
-	    (s->is_early || (progress_ms && progress_ms < EAGER_PROGRESS_MS)))
-		err =
-		    request_hold(r, SHARE_EAGER_STREAMS, 1, EAGER_STREAMS_MAX);
+	if (!err && s->id && find(all, s->id))
+		err = request_fail(r, TALLY_EEXIST,
+		    "that feed number is in use; choose a random one");
 	if (!err && r->headers.websocket.is_asked && !request_is_head(r))
 		err =
 		    ws_accept(r->http, &r->headers.websocket, reply_headers(r),
@@ -292,22 +413,7 @@ int stream_begin(struct stream *s, struct request *r, struct list *owner,
 		http_stream_end(r->http);
 		return 0;
 	}
-	s->request = request_ref(r);
-	s->progress_ms = progress_ms;
-	s->sent_ms = tally_clock_mono_ms();
-	list_init(&s->ready_node);
-	list_add_tail(&all->all, &s->node);
-	list_add_tail(owner, &s->owner_node);
-	metrics_set(METRIC_WATCH_STREAMS, ++all->count);
-	host_count_watchers(r->host, s->is_early, 1);
-	http_req_on_gone(r->http, on_gone, s);
-	http_stream_on_writable(r->http, on_writable, s);
-	if (progress_ms && all->with_progress++ == 0)
-		(void)uv_timer_start(
-		    &all->tick, on_tick, PROGRESS_TICK_MS, PROGRESS_TICK_MS);
-	if (progress_ms)
-		stream_send_progress(s);
-	stream_run(s);
+	start(s, r, progress_ms);
 	return 0;
 }
 
@@ -317,10 +423,12 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 
 	(void)msg;
 	list_init(&all->all);
-	list_init(&all->ready);
-	(void)uv_idle_init(h->opts.loop, &all->idle);
-	(void)uv_timer_init(h->opts.loop, &all->tick);
-	all->idle.data = all->tick.data = all;
+	for (unsigned i = 0; i < TICKS; i++)
+		list_init(&all->wheel[i]);
+	for (unsigned i = 0; i < ID_BUCKETS; i++)
+		list_init(&all->by_id[i]);
+	(void)uv_timer_init(h->opts.loop, &all->timer);
+	all->timer.data = all;
 	return 0;
 }
 
@@ -338,6 +446,5 @@ static void on_detached(struct host *h, void *state)
 const struct service stream_service = {
     .size = sizeof(struct streams),
     .open = on_open,
-    .on = {[SERVICE_SECOND] = send_due_progress,
-	[SERVICE_DETACHED] = on_detached},
+    .on = {[SERVICE_DETACHED] = on_detached},
 };

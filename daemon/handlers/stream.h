@@ -10,6 +10,7 @@
 #define TALLY_DAEMON_HANDLERS_STREAM_H
 
 #include "daemon/handlers/handlers.h"
+#include "daemon/service/feed.h"
 
 enum { STREAM_SLICE = 512 }; /* changes or events per call of fill */
 
@@ -17,7 +18,7 @@ struct stream;
 
 struct stream_ops {
 	/* Append the next lines from request->view to request->out and advance
-	 * `sent`. Returns 0, TALLY_EINTR if more is available, or a store
+	 * feed.sent. Returns 0, TALLY_EINTR if more is available, or a store
 	 * error. Sets is_ending if these are the last lines. */
 	int (*fill)(struct stream *s);
 	void (*put_progress)(struct stream *s);
@@ -27,17 +28,21 @@ struct stream_ops {
 struct stream {
 	/* Set by the owner. */
 	const struct stream_ops *ops;
-	uint64_t sent; /* everything up to this revision has been sent */
-	bool is_early; /* follows executed changes rather than visible ones */
-	bool is_raw;   /* binary events instead of lines */
+	struct feed_reader feed; /* except run and tenant */
+	uint64_t id;             /* for watch/progress; 0 = none */
+	bool is_raw;             /* binary events instead of lines */
 	bool is_ending;
 
 	struct request *request;
-	struct list owner_node; /* unlinked when the stream ends */
+	unsigned interval_ms; /* the next progress line is due within this */
 
 	/* Private. */
 	struct list node;
-	struct list ready_node;
+	struct list id_node;
+	struct list timer_node;
+	bool is_progress_due;
+	uint64_t
+	    awaited; /* a progress line is due at this revision; 0 = none */
 	struct ws *websocket;
 	uint64_t progress_ms; /* 0 unless the client asked for progress */
 	tally_msec sent_ms;
@@ -46,17 +51,15 @@ struct stream {
 	tally_msec key_ms;
 };
 
-/* Begin the response and link s into owner. The stream holds a reference to r
- * until it ends, which may be within this call. Fails with TALLY_EBUSY if there
- * are too many streams, or as request_check_following does. */
-int stream_begin(struct stream *s, struct request *r, struct list *owner,
-    uint64_t progress_ms) TALLY_MUST_CHECK;
-/* Send what is new. s may be freed. */
-void stream_run(struct stream *s);
-/* Send a progress line now. s may be freed. */
-void stream_send_progress(struct stream *s);
-/* Call stream_run soon, without delaying other requests. */
-void stream_schedule(struct stream *s);
+/* Begin the response, for the scope of r->view. The stream holds a reference to
+ * r until it ends, which may be within this call. Fails with TALLY_EBUSY if
+ * there are too many streams, with TALLY_EEXIST if the ID is in use, or as
+ * request_check_following does. */
+int stream_begin(
+    struct stream *s, struct request *r, uint64_t progress_ms) TALLY_MUST_CHECK;
+/* End the streams of r's tenant that have these ops, and return their number.
+ */
+uint64_t stream_end_all(struct request *r, const struct stream_ops *ops);
 /* Send request->out and end the response. s may be freed. */
 void stream_end(struct stream *s);
 /* Report whether the API key, if any, is unchanged since its last check. */

@@ -39,8 +39,6 @@ static int (*const handlers[])(struct request *r) = {
 
 static const struct service *const services[] = {
     &stream_service,
-    &watch_service,
-    &subscribe_service,
     &lock_wait_service,
     &upload_service,
     &download_service,

@@ -17,7 +17,6 @@ _Static_assert(TALLY_EVENT_SET == (int)FSM_CHANGE_SET &&
 
 enum {
 	REMOVAL_SCAN_MAX = 4096, /* changes; see was_displaced */
-	BUCKETS = 256,
 };
 
 struct watch {
@@ -196,8 +195,10 @@ static void put_event(struct stream *s, const struct tally_event *e)
 
 static void put_progress(struct stream *s)
 {
-	put_event(s, &(struct tally_event){
-			 .kind = TALLY_EVENT_PROGRESS, .revision = s->sent});
+	put_event(s, &(struct tally_event){.kind = TALLY_EVENT_PROGRESS,
+			 .revision = s->feed.sent,
+			 .version = s->interval_ms,
+			 .ino = s->feed.last});
 }
 
 static bool matches(const struct watch *w, const struct fsm_change *c)
@@ -205,7 +206,8 @@ static bool matches(const struct watch *w, const struct fsm_change *c)
 	const struct view *v = &w->stream.request->view;
 
 	/* Earlier changes are those of another tenant with this ID. */
-	if (!in_scope(v, c) || c->revision <= v->scope.created)
+	if (!in_scope(v, c) || c->revision <= v->scope.created ||
+	    (w->stream.feed.only_departures && !feed_is_departure(c)))
 		return false;
 	if (tally_bytes_starts(c->path, w->prefix) ||
 	    (c->from.len && tally_bytes_starts(c->from, w->prefix)))
@@ -221,6 +223,10 @@ static int on_change(const struct fsm_change *c, void *arg)
 	struct watch *w = arg;
 	bool sees_path, sees_from;
 
+	if (c->revision > w->stream.feed.last) {
+		w->revision = w->stream.feed.last;
+		return TALLY_EINTR;
+	}
 	/* A slice consists of whole revisions. */
 	if (w->count++ >= STREAM_SLICE && c->revision != w->revision)
 		return TALLY_EINTR;
@@ -250,7 +256,7 @@ static int put_executed(struct watch *w, uint64_t *out_newest)
 	struct request *r = s->request;
 	struct apply *apply = r->host->parts.apply;
 	int err = change_buffer_read(
-	    apply_recent(apply), s->sent, out_newest, on_change, w);
+	    apply_recent(apply), s->feed.sent, out_newest, on_change, w);
 
 	/* The snapshot does not yet show a new tenant or a revocation. */
 	if (err != TALLY_ERANGE && r->view.scope.tenant &&
@@ -258,36 +264,9 @@ static int put_executed(struct watch *w, uint64_t *out_newest)
 		return err;
 	tally_buf_reset(&r->out);
 	w->count = 0;
-	w->revision = s->sent;
+	w->revision = s->feed.sent;
 	apply_want(apply, apply_executed(apply));
 	return TALLY_ERANGE;
-}
-
-/* A tenant may have thousands of watches, and the writes of other tenants must
- * not pay for them. So the watches of confined API keys are hashed by tenant,
- * and those of a changed tenant run in later turns of the event loop. */
-struct watches {
-	struct list immediate; /* early watches, and those of the operator */
-	struct list buckets[BUCKETS];
-	bool has_buckets;    /* some may be in use */
-	uint64_t revision;   /* changes up to this one have been dispatched */
-	uint64_t unexamined; /* those up to this one may concern any tenant */
-	uint64_t reported;   /* revision when all buckets were last scheduled */
-	uint64_t changed[BUCKETS]; /* the last revision of each */
-};
-
-/* Skip the dispatched revisions if none of them concerns the tenant. */
-static void skip_other_tenants(struct watch *w, uint64_t newest)
-{
-	struct stream *s = &w->stream;
-	const struct watches *all =
-	    host_state(s->request->host, &watch_service);
-	const uint32_t tenant = s->request->view.scope.tenant;
-
-	if (s->sent >= all->unexamined &&
-	    s->sent >= all->changed[tenant % BUCKETS] &&
-	    s->sent < all->revision && all->revision <= newest)
-		w->revision = s->sent = all->revision;
 }
 
 static int fill(struct stream *s)
@@ -298,148 +277,30 @@ static int fill(struct stream *s)
 	int err;
 
 	w->count = 0;
-	w->revision = s->sent;
-	err = s->is_early ? put_executed(w, &newest) : TALLY_ERANGE;
+	w->revision = s->feed.sent;
+	err = s->feed.is_early ? put_executed(w, &newest) : TALLY_ERANGE;
 	if (err == TALLY_ERANGE) {
 		newest = store_state(t)->revision;
-		skip_other_tenants(w, newest);
-		if (newest <= s->sent)
+		if (newest <= s->feed.sent)
 			return 0;
-		err = query_changes(t, s->sent, &oldest, on_change, w);
+		err = query_changes(t, s->feed.sent, &oldest, on_change, w);
 	}
 	if (err == TALLY_ERANGE) {
 		metrics_add(METRIC_WATCH_LAGGED, 1);
 		put_event(s, &(struct tally_event){.kind = TALLY_EVENT_LOST,
-				 .revision = s->sent,
+				 .revision = s->feed.sent,
 				 .version = oldest});
 		s->is_ending = true;
 		return 0;
 	}
 	if (err == TALLY_EINTR)
-		s->sent = w->revision;
-	else if (newest > s->sent)
-		s->sent = newest;
-	return err;
+		s->feed.sent = w->revision;
+	else if (newest > s->feed.sent)
+		s->feed.sent = newest;
+	return err == TALLY_EINTR && s->feed.sent >= s->feed.last ? 0 : err;
 }
 
-/* --- The service */
-
-static void run_watches(struct list *watches, bool only_early)
-{
-	list_each_safe(i, next, watches)
-	{
-		struct stream *s = list_of(i, struct stream, owner_node);
-
-		if (s->is_early || !only_early)
-			stream_run(s);
-	}
-}
-
-static void schedule_buckets(struct watches *all, bool is_every)
-{
-	all->has_buckets = false;
-	for (unsigned b = 0; b < BUCKETS; b++) {
-		all->has_buckets |= !list_empty(&all->buckets[b]);
-		if (!is_every && all->changed[b] <= all->revision)
-			continue;
-		list_each(i, &all->buckets[b])
-		{
-			stream_schedule(list_of(i, struct stream, owner_node));
-		}
-	}
-}
-
-static int mark_tenant(const struct fsm_change *c, void *arg)
-{
-	struct watches *all = arg;
-
-	/* A watch of a tenant that does not exist yet has the tenant ID 0. */
-	all->changed[0] = all->changed[c->tenant % BUCKETS] = c->revision;
-	return 0;
-}
-
-/* Early watchers are notified before the writers get their responses. */
-static void on_executed(struct host *h, void *state)
-{
-	struct watches *all = state;
-
-	if (h->early_watchers)
-		run_watches(&all->immediate, true);
-}
-
-static void on_visible(struct host *h, void *state)
-{
-	const uint64_t revision = host_revision(h);
-	struct watches *all = state;
-	struct store_txn *t;
-	uint64_t oldest;
-
-	run_watches(&all->immediate, false);
-	if (revision == all->revision)
-		return;
-	if (!all->has_buckets || host_snapshot(h, 0, revision, &t) ||
-	    query_changes(t, all->revision, &oldest, mark_tenant, all))
-		all->unexamined = revision;
-	if (all->has_buckets)
-		schedule_buckets(all, all->unexamined == revision);
-	all->revision = revision;
-}
-
-/* Let idle watches report progress and notice that their API key has ended. */
-static void on_second(struct host *h, void *state)
-{
-	struct watches *all = state;
-
-	(void)h;
-	if (all->has_buckets && all->reported != all->revision)
-		schedule_buckets(all, true);
-	all->reported = all->revision;
-}
-
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
-{
-	struct watches *all = state;
-
-	(void)h;
-	(void)msg;
-	list_init(&all->immediate);
-	for (unsigned b = 0; b < BUCKETS; b++)
-		list_init(&all->buckets[b]);
-	return 0;
-}
-
-const struct service watch_service = {
-    .size = sizeof(struct watches),
-    .open = on_open,
-    .on = {[SERVICE_EXECUTED] = on_executed,
-	[SERVICE_VISIBLE] = on_visible,
-	[SERVICE_SECOND] = on_second},
-};
-
-void watch_send_progress(struct request *r)
-{
-	struct watches *all = host_state(r->host, &watch_service);
-
-	list_each_safe(i, next, &all->immediate)
-	{
-		struct stream *s = list_of(i, struct stream, owner_node);
-
-		if (s->is_raw && s->progress_ms &&
-		    !http_stream_queued(s->request->http) &&
-		    tally_bytes_eq(s->request->client.tenant, r->client.tenant))
-			stream_send_progress(s);
-	}
-}
-
-static struct list *list_for(const struct request *r, const struct stream *s)
-{
-	struct watches *all = host_state(r->host, &watch_service);
-
-	if (s->is_early || !r->client.is_confined)
-		return &all->immediate;
-	all->has_buckets = true;
-	return &all->buckets[r->view.scope.tenant % BUCKETS];
-}
+/* --- The handler */
 
 static int on_first_change(const struct fsm_change *c, void *arg)
 {
@@ -501,11 +362,14 @@ int handle_watch(struct request *r, const struct watch_args *a)
 	w->includes_ancestors = a->prefix.len < caller->prefix.len;
 	w->prefix = w->includes_ancestors ? caller->prefix : a->prefix;
 	w->stream = (struct stream){.ops = &ops,
-	    .sent = from,
+	    .id = a->feed,
+	    .feed.prefix = w->prefix,
+	    .feed.sent = from,
+	    .feed.only_departures = a->departures,
 	    /* Modes can be checked only once a change is visible. */
-	    .is_early = a->early && !(caller->flags & CMD_CALLER_CHECK_MODES),
+	    .feed.is_early =
+		a->early && !(caller->flags & CMD_CALLER_CHECK_MODES),
 	    .is_raw = r->headers.accepts_raw};
 	request_set_revision(r, from);
-	return stream_begin(
-	    &w->stream, r, list_for(r, &w->stream), a->progress);
+	return stream_begin(&w->stream, r, a->progress);
 }

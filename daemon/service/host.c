@@ -11,7 +11,6 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/notify.h"
-#include "daemon/apply/change_buffer.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/service/routing.h"
 #include "daemon/util/disk_watch.h"
@@ -124,15 +123,11 @@ int host_snapshot_latest(struct host *h, struct store_txn **out)
 	return host_snapshot(h, apply_visible(h->parts.apply), 0, out);
 }
 
-void host_count_watchers(struct host *h, bool early, int delta)
+void host_count_watchers(struct host *h, int delta)
 {
-	struct apply *apply = h->parts.apply;
-
-	*(early ? &h->early_watchers : &h->watchers) += (unsigned)delta;
-	if (apply && early)
-		change_buffer_want(apply_recent(apply), h->early_watchers > 0);
-	else if (apply)
-		apply_set_watched(apply, h->watchers > 0);
+	h->watchers += (unsigned)delta;
+	if (h->parts.apply)
+		apply_set_watched(h->parts.apply, h->watchers > 0);
 }
 
 /* --- Proposals and the mailbox */

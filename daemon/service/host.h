@@ -60,10 +60,7 @@ struct host {
 	bool is_stopping;
 	bool has_stuck_jobs; /* see host_drain */
 	int64_t start_ns;    /* monotonic */
-	/* Clients that wait for changes to become visible, and clients that
-	 * are notified as soon as a change has been executed. */
-	unsigned watchers;
-	unsigned early_watchers;
+	unsigned watchers;   /* see host_count_watchers */
 };
 
 enum service_event {
@@ -159,7 +156,7 @@ int host_snapshot_latest(
     struct host *h, struct store_txn **out) TALLY_MUST_CHECK;
 /* Adjust the number of watchers by delta. Commits are prompt while there are
  * any. */
-void host_count_watchers(struct host *h, bool early, int delta);
+void host_count_watchers(struct host *h, int delta);
 
 /* Encode cmd into p->op and submit p, whose other fields the caller has set. On
  * success p->on_done is called once and must call host_proposal_fini. */

@@ -113,7 +113,6 @@ const char *share_pool_name(enum share_pool pool)
 	    [SHARE_REMOVAL_BYTES] = "removal_bytes",
 	    [SHARE_RESULT_BYTES] = "result_bytes",
 	    [SHARE_STREAMS] = "streams",
-	    [SHARE_EAGER_STREAMS] = "eager_streams",
 	    [SHARE_LOCK_WAITS] = "lock_waits",
 	    [SHARE_UPLOADS] = "uploads",
 	    [SHARE_DOWNLOADS] = "downloads",

@@ -25,7 +25,6 @@ enum share_pool {
 	SHARE_REMOVAL_BYTES, /* of small ones that add no data */
 	SHARE_RESULT_BYTES,  /* that pending transactions may read */
 	SHARE_STREAMS,
-	SHARE_EAGER_STREAMS, /* early, or with frequent progress lines */
 	SHARE_LOCK_WAITS,
 	SHARE_UPLOADS,
 	SHARE_DOWNLOADS,

@@ -3,15 +3,15 @@
 
 #include "fs/core/attr_cache.h"
 
+#include <stdatomic.h>
 #include <sys/param.h>
 
 #include "fs/core/content_cache.h"
+#include "fs/core/invalidator.h"
 #include "fs/util/invalidation_map.h"
 
 /* A directory is being filled after this many changes, until such a pause. */
 enum { FILLING_CHANGES = 16, FILLING_PAUSE_MS = 20 };
-enum { CATCH_UP_MS = 1000 }; /* by then the feed counts as disconnected */
-
 static const uint32_t file_types[] = {
     [TALLY_KIND_FILE] = S_IFREG,
     [TALLY_KIND_DIR] = S_IFDIR,
@@ -171,9 +171,13 @@ void attr_cache_reset(struct inode *n)
 	inode_unlock(n);
 }
 
-static bool is_watched(const struct fs *fs, const struct inode *n)
+static bool is_watched(struct fs *fs, const struct inode *n)
 {
-	return n->space == SPACE_KEYS && invalidation_map_is_on(fs->cache);
+	if (n->space != SPACE_KEYS)
+		return false;
+	atomic_store_explicit(
+	    &fs->used_ms, tally_clock_mono_ms(), memory_order_relaxed);
+	return invalidation_map_is_on(fs->cache);
 }
 
 bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out)
@@ -220,7 +224,7 @@ bool attr_cache_catch_up(struct fs *fs, const struct caller *c)
 
 	if (!invalidation_map_is_on(fs->cache))
 		return false;
-	if (invalidation_map_wait(fs->cache, c, seen, CATCH_UP_MS))
+	if (invalidator_wait(fs, c, seen))
 		return true;
 	invalidation_map_raise(fs->cache, seen);
 	return false;

@@ -56,7 +56,9 @@ struct fs {
 	bool maps_shared;        /* MAP_SHARED is allowed on direct_io files */
 	_Atomic uint64_t grants; /* number of barriers (barrier.h) */
 	_Atomic uint64_t granted_revision; /* the newest that one required */
-	_Atomic uint64_t rollbacks;        /* see invalidator_check_history() */
+	_Atomic uint64_t feed_id;   /* the number of the open change feed */
+	_Atomic tally_msec used_ms; /* when the cache was last consulted */
+	_Atomic uint64_t rollbacks; /* see invalidator_check_history() */
 
 	/* Make the kernel drop the cached attributes of a node ID, and with
 	 * "pages" its content. Only the latter blocks (supervisor/dropper.h).

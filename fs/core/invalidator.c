@@ -5,8 +5,10 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
+#include <unistd.h>
 
 #include "base/backoff.h"
 #include "base/clock.h"
@@ -19,8 +21,18 @@
 #include "wire/event.h"
 
 enum {
-	PROGRESS_MS = 100, /* interval of the daemon's progress events */
-	QUIET_MS = 1000,   /* without any, the feed counts as disconnected */
+	/* The interval of progress events. A node with many feeds announces a
+	 * longer one. If one is LATE_MS late, the feed counts as disconnected.
+	 */
+	PROGRESS_MS = 100,
+	PROGRESS_MAX_MS = 10000,
+	LATE_MS = 900,
+	QUIET_MS = PROGRESS_MS + LATE_MS,
+	/* So many changes in a second make a mount dormant, if it has been
+	 * unused for so long that the kernel's names have expired. */
+	BUSY_CHANGES = 100,
+	UNUSED_MS = FS_NAME_MS + 1000,
+	WARN_MS = 600000, /* between warnings that there is no feed */
 	BACKOFF_MIN_MS = 50,
 	BACKOFF_MAX_MS = 2000,
 };
@@ -34,9 +46,16 @@ struct invalidator {
 	bool has_position;
 	uint64_t position;  /* every change up to this revision was applied */
 	uint64_t rollbacks; /* fs->rollbacks when the position was taken */
-	uint64_t reported;  /* last revision on this connection, or 0 */
 	uint64_t revision;  /* argument of the visitors below */
 	struct tally_backoff backoff;
+	tally_msec warned_ms;  /* 0 = not since the last feed */
+	tally_msec dormant_ms; /* since when; 0 = the mount is not dormant */
+	tally_msec second;     /* in which `changes` have arrived */
+	unsigned changes;
+	/* The current connection. */
+	struct remote_feed feed;
+	bool has_begun;
+	uint64_t backlog; /* the revision that caching waits for */
 };
 
 /* The kernel may not have received the reply that introduces n yet. */
@@ -159,8 +178,15 @@ static void apply_change(struct invalidator *f, const struct tally_event *e)
 	}
 }
 
-static void apply_progress(struct invalidator *f)
+static void apply_progress(struct invalidator *f, const struct tally_event *e)
 {
+	if (!f->has_begun)
+		f->backlog = e->ino;
+	f->has_begun = true;
+	f->warned_ms = 0;
+	f->feed.quiet_ms =
+	    LATE_MS + (unsigned)MIN(MAX(e->version, (uint64_t)PROGRESS_MS),
+			  (uint64_t)PROGRESS_MAX_MS);
 	notify_missed(f);
 	if (!f->has_position && f->revision) /* renames may have been missed */
 		inode_each(f->fs->inodes, detach, f);
@@ -171,6 +197,8 @@ static void apply_progress(struct invalidator *f)
 		invalidation_map_reach(f->fs->cache, f->position);
 		return;
 	}
+	if (f->dormant_ms || f->position < f->backlog)
+		return;
 	invalidation_map_begin(f->fs->cache, f->position);
 	tally_log(TALLY_LOG_INFO, "change feed connected; caching enabled",
 	    F_U64("revision", f->position), F_END);
@@ -182,7 +210,7 @@ int invalidator_apply(struct invalidator *f, const struct tally_event *e)
 		return TALLY_ERANGE;
 	f->revision = e->revision;
 	if (e->kind == TALLY_EVENT_PROGRESS)
-		apply_progress(f);
+		apply_progress(f, e);
 	else
 		apply_change(f, e);
 	return 0;
@@ -194,18 +222,51 @@ void invalidator_disconnect(struct invalidator *f, int err)
 		f->has_position = false;
 	if (invalidation_map_is_on(f->fs->cache)) {
 		invalidation_map_end(f->fs->cache);
-		tally_log(TALLY_LOG_WARN, "change feed lost; caching disabled",
-		    F_U64("revision", f->position), F_END);
+		if (f->dormant_ms)
+			tally_log(TALLY_LOG_INFO,
+			    "caching paused until keys/ is used again", F_END);
+		else
+			tally_log(TALLY_LOG_WARN,
+			    "change feed lost; caching disabled",
+			    F_U64("revision", f->position), F_END);
 	}
+	f->has_begun = false;
 	f->revision = UINT64_MAX;
 	inode_each(f->fs->inodes, recall, f);
 	notify_missed(f);
+}
+
+/* Count a change, and return true if the mount should become dormant. */
+static bool is_wasted(struct invalidator *f)
+{
+	const tally_msec now_ms = tally_clock_mono_ms();
+	const tally_msec used_ms = f->fs->used_ms;
+
+	if (f->second != now_ms / 1000)
+		f->changes = 0;
+	f->second = now_ms / 1000;
+	return ++f->changes >= BUSY_CHANGES && !f->dormant_ms &&
+	       (!used_ms || now_ms - used_ms > UNUSED_MS);
+}
+
+static bool is_awakened(const struct invalidator *f)
+{
+	return f->dormant_ms &&
+	       f->fs->used_ms > MAX(f->dormant_ms - UNUSED_MS, 0);
+}
+
+static bool on_is_interrupted(void *arg)
+{
+	struct invalidator *f = arg;
+
+	return is_awakened(f) || remote_is_stopping(f->fs->remote);
 }
 
 static int on_input(struct tally_bytes part, void *arg)
 {
 	struct invalidator *f = arg;
 	size_t used = 0, len;
+	bool is_unused = false;
 	int err;
 
 	tally_buf_put(&f->input, part.p, part.len);
@@ -219,18 +280,27 @@ static int on_input(struct tally_bytes part, void *arg)
 		if (err || !len)
 			break;
 		used += len;
-		f->reported = e.revision;
+		f->feed.reported = e.revision;
+		is_unused |= e.kind != TALLY_EVENT_PROGRESS && is_wasted(f);
 		err = invalidator_apply(f, &e);
 	}
 	tally_buf_drop(&f->input, used);
-	return err;
+	if (!err && is_unused)
+		f->dormant_ms = tally_clock_mono_ms();
+	return !err && (is_unused || is_awakened(f)) ? TALLY_EINTR : err;
 }
 
-static int follow(struct invalidator *f)
+static int follow(struct invalidator *f, struct tally_errmsg *msg)
 {
 	struct tally_buf target;
+	uint64_t id;
 	int err;
 
+	if (getentropy(&id, sizeof(id)))
+		return tally_fail(msg, TALLY_EIO, "cannot get random numbers");
+	f->fs->feed_id = id |= 1;
+	if (is_awakened(f))
+		f->dormant_ms = 0;
 	invalidator_check_history(f->fs);
 	f->has_position &= f->rollbacks == f->fs->rollbacks;
 	f->rollbacks = f->fs->rollbacks;
@@ -239,17 +309,37 @@ static int follow(struct invalidator *f)
 	/* Without a final slash, this includes the root's own attributes. */
 	tally_target_add(
 	    &target, "prefix", tally_bytes_str(inode_root_path(f->fs->inodes)));
-	tally_buf_printf(&target, "&early=1&progress=%d", PROGRESS_MS);
+	if (f->dormant_ms)
+		tally_buf_printf(
+		    &target, "&departures=1&progress=%d", PROGRESS_MAX_MS);
+	else
+		tally_buf_printf(&target, "&early=1&progress=%d&feed=%" PRIu64,
+		    PROGRESS_MS, id);
 	if (f->has_position)
 		tally_buf_printf(&target, "&from=%" PRIu64, f->position);
 	tally_buf_u8(&target, 0);
 	tally_buf_reset(&f->input);
-	f->reported = 0;
+	f->feed = (struct remote_feed){.quiet_ms = QUIET_MS,
+	    .on_part = on_input,
+	    .interrupted = on_is_interrupted,
+	    .arg = f};
 	err = target.err ? target.err
 			 : remote_follow(f->fs->remote, (const char *)target.p,
-			       QUIET_MS, &f->reported, on_input, f);
+			       &f->feed, msg);
 	tally_buf_fini(&target);
 	return err;
+}
+
+static void warn(struct invalidator *f, int err, const char *reason)
+{
+	const tally_msec now_ms = tally_clock_mono_ms();
+
+	if (err == TALLY_ERANGE ||
+	    (f->warned_ms && now_ms - f->warned_ms < WARN_MS))
+		return;
+	f->warned_ms = now_ms;
+	tally_log(TALLY_LOG_WARN, "cannot get a change feed; caching disabled",
+	    F_STR("reason", *reason ? reason : tally_err_text(err)), F_END);
 }
 
 static void *invalidator_main(void *arg)
@@ -258,21 +348,48 @@ static void *invalidator_main(void *arg)
 	struct fs *fs = f->fs;
 
 	for (;;) {
-		int err = follow(f);
+		struct tally_errmsg msg = {0};
+		int err = follow(f, &msg);
 
 		if (remote_is_stopping(fs->remote))
 			return NULL;
+		if (!f->has_begun && err != TALLY_EINTR)
+			warn(f, err, msg.text);
 		invalidator_disconnect(f, err);
-		if (err == TALLY_ENOTSUP) {
-			tally_log(TALLY_LOG_INFO,
-			    "the change feed is restricted for this user; "
-			    "caching disabled",
-			    F_END);
+		if (err == TALLY_ENOTSUP) /* this user may never have a feed */
 			return NULL;
-		}
-		remote_pause(fs->remote,
-		    tally_backoff_next(&f->backoff, tally_clock_mono_ns()));
+		if (err != TALLY_EINTR)
+			remote_pause(fs->remote, tally_backoff_next(&f->backoff,
+						     tally_clock_mono_ns()));
 	}
+}
+
+static int on_probe_input(struct tally_bytes part, void *arg)
+{
+	(void)part;
+	(void)arg;
+	return TALLY_EINTR;
+}
+
+void invalidator_probe(struct remote *r, const char *prefix)
+{
+	const struct remote_feed feed = {
+	    .quiet_ms = QUIET_MS, .on_part = on_probe_input};
+	struct tally_errmsg msg;
+	struct tally_buf target;
+
+	tally_buf_init(&target, SIZE_MAX);
+	tally_buf_printf(
+	    &target, "/db/api/v1/watch?progress=%d", PROGRESS_MAX_MS);
+	tally_target_add(&target, "prefix", tally_bytes_str(prefix));
+	tally_buf_u8(&target, 0);
+	if (!target.err && remote_follow(r, (const char *)target.p, &feed,
+			       &msg) == TALLY_EBUSY)
+		(void)fprintf(stderr,
+		    "tallyfs: cannot get a change feed, so this mount is slow "
+		    "and caches nothing until that succeeds: %s\n",
+		    msg.text);
+	tally_buf_fini(&target);
 }
 
 struct invalidator *invalidator_new(struct fs *fs)
@@ -316,12 +433,22 @@ static void distrust(struct inode *n, void *arg)
 	(void)fs->invalidate(n->id, false);
 }
 
+bool invalidator_wait(struct fs *fs, const struct caller *c, uint64_t revision)
+{
+	if (invalidation_map_wait(fs->cache, c, revision, 0))
+		return true;
+	/* A change that the mount knows of will be followed by progress. */
+	if (fs->feed_id && invalidation_map_latest(fs->cache) < revision)
+		remote_request_progress(fs->remote, fs->feed_id, QUIET_MS);
+	return invalidation_map_wait(fs->cache, c, revision, QUIET_MS);
+}
+
 void invalidator_await(struct fs *fs, uint64_t revision)
 {
 	const struct caller mount = {0};
 
 	if (!invalidation_map_is_on(fs->cache) ||
-	    invalidation_map_wait(fs->cache, &mount, revision, QUIET_MS))
+	    invalidator_wait(fs, &mount, revision))
 		return;
 	invalidation_map_raise(fs->cache, revision);
 	inode_each(fs->inodes, distrust, fs);

@@ -9,6 +9,12 @@
  * Instead a request that may have come through a wrong name fails with ESTALE,
  * and the kernel resolves the path again (util/retry.h). Missing names are
  * never cached. While the feed is disconnected, nothing is.
+ *
+ * A mount that is not in use must not cost the daemon anything per write. If
+ * many changes arrive while nothing consults the cache, the mount becomes
+ * dormant: it stops caching and follows only removals and renames, which keep
+ * the names of its inodes right. The next use reopens the full feed. Caching
+ * begins when a feed has caught up with the node.
  */
 #ifndef TALLY_FS_CORE_INVALIDATOR_H
 #define TALLY_FS_CORE_INVALIDATOR_H
@@ -24,14 +30,21 @@ void invalidator_start(struct invalidator *f);
 /* Call after remote_stop(). Accepts NULL. */
 void invalidator_free(struct invalidator *f);
 
+/* Print a warning if the daemon would refuse a feed. For use before the fork.
+ */
+void invalidator_probe(struct remote *r, const char *prefix);
+
 /* The thread's steps: apply one event, and handle the end of the stream. The
  * error TALLY_ERANGE means that changes were missed. */
 int invalidator_apply(
     struct invalidator *f, const struct tally_event *e) TALLY_MUST_CHECK;
 void invalidator_disconnect(struct invalidator *f, int err);
 
-/* Wait until the feed has been applied up to revision. If it is too slow, drop
- * what the mount and the kernel have cached of keys/ instead. Any thread. */
+/* Wait until the feed has been applied up to revision. Returns false if it is
+ * too slow or disconnects, or if c is interrupted. Any thread. */
+bool invalidator_wait(struct fs *fs, const struct caller *c, uint64_t revision);
+/* The same, but on failure drop what the mount and the kernel have cached of
+ * keys/ instead. */
 void invalidator_await(struct fs *fs, uint64_t revision);
 
 /* If libtally has detected a rollback of the store since the last call, drop

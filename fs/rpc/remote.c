@@ -483,7 +483,7 @@ static int on_stream_part(struct tally_bytes part, void *arg)
 }
 
 static int run_stream(struct stream *s, struct caller *c, const char *target,
-    unsigned quiet_ms, bool raw)
+    const unsigned *quiet_ms, bool raw)
 {
 	char *user = format_caller(c, true);
 	struct tally_request call = {.method = "GET",
@@ -491,7 +491,8 @@ static int run_stream(struct stream *s, struct caller *c, const char *target,
 	    .is_read = true,
 	    .raw = raw,
 	    .caller = user,
-	    .deadline_ms = quiet_ms,
+	    .deadline_ms = *quiet_ms,
+	    .quiet_ms = quiet_ms,
 	    .interrupted = c->interrupted,
 	    .arg = c->arg};
 	int err;
@@ -511,21 +512,43 @@ int remote_stream(struct remote *r, struct caller *c, const char *target,
 {
 	struct stream s = {.r = r, .on_part = on_part, .arg = arg};
 
-	return run_stream(&s, c, target, quiet_ms, false);
+	return run_stream(&s, c, target, &quiet_ms, false);
 }
 
-int remote_follow(struct remote *r, const char *target, unsigned quiet_ms,
-    const uint64_t *reported,
-    int (*on_part)(struct tally_bytes part, void *arg), void *arg)
+int remote_follow(struct remote *r, const char *target,
+    const struct remote_feed *feed, struct tally_errmsg *msg)
 {
 	struct stream s = {.r = r,
-	    .reported = reported,
+	    .reported = &feed->reported,
 	    .rollbacks = remote_rollbacks(r),
-	    .on_part = on_part,
-	    .arg = arg};
-	struct caller mount = {.interrupted = on_is_stopping, .arg = r};
+	    .on_part = feed->on_part,
+	    .arg = feed->arg};
+	struct caller mount = {
+	    .interrupted = feed->interrupted, .arg = feed->arg};
+	int err = run_stream(&s, &mount, target, &feed->quiet_ms, true);
 
-	return run_stream(&s, &mount, target, quiet_ms, true);
+	*msg = mount.msg;
+	return err;
+}
+
+void remote_request_progress(
+    struct remote *r, uint64_t feed, unsigned deadline_ms)
+{
+	char target[64];
+	struct tally_request call = {.method = "POST",
+	    .target = target,
+	    .is_read = true,
+	    .once = true,
+	    .deadline_ms = deadline_ms};
+	struct tally_response a;
+
+	(void)snprintf(target, sizeof(target),
+	    "/db/api/v1/watch/progress?feed=%" PRIu64, feed);
+	remote_answer_init(&a);
+	if (tally_do(r->t, &call, &a))
+		tally_log(TALLY_LOG_DEBUG, "cannot request the feed's progress",
+		    F_STR("reason", a.error.text), F_END);
+	tally_response_fini(&a);
 }
 
 /* --- the monitor thread */

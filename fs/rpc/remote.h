@@ -80,13 +80,24 @@ int remote_send(struct remote *r, struct caller *c,
 int remote_stream(struct remote *r, struct caller *c, const char *target,
     unsigned quiet_ms, int (*on_part)(struct tally_bytes part, void *arg),
     void *arg) TALLY_MUST_CHECK;
-/* The same for the mount itself, in binary form and until remote_stop().
- * on_part stores the last revision that it has received in *reported, so that a
- * rollback to an earlier one is detected. */
-int remote_follow(struct remote *r, const char *target, unsigned quiet_ms,
-    const uint64_t *reported,
-    int (*on_part)(struct tally_bytes part, void *arg),
-    void *arg) TALLY_MUST_CHECK;
+
+/* The mount's change feed. The callbacks may change quiet_ms and reported. */
+struct remote_feed {
+	unsigned quiet_ms;
+	/* The last revision received, so that a rollback is detected. */
+	uint64_t reported;
+	int (*on_part)(struct tally_bytes part, void *arg);
+	bool (*interrupted)(void *arg);
+	void *arg;
+};
+
+/* Like remote_stream(), for the mount itself and in binary form. */
+int remote_follow(struct remote *r, const char *target,
+    const struct remote_feed *feed, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Have the watch with this feed number report its progress now. A failure is
+ * ignored, because it reports periodically too. */
+void remote_request_progress(
+    struct remote *r, uint64_t feed, unsigned deadline_ms);
 
 /* Generate an idempotency key. */
 void remote_new_id(struct remote *r, char out[REMOTE_ID_LEN]);

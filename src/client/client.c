@@ -409,6 +409,7 @@ int tally_stream(struct tally *t, const struct tally_request *call,
     struct tally_response *a)
 {
 	unsigned ms = call->deadline_ms ? call->deadline_ms : t->deadline_ms;
+	const unsigned *quiet_ms = call->quiet_ms ? call->quiet_ms : &ms;
 	unsigned connect_ms =
 	    call->connect_ms ? call->connect_ms : t->connect_ms;
 	tally_nsec now = tally_clock_mono_ns();
@@ -421,7 +422,7 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	    .wait =
 		{
 		    .deadline_ns = now + (tally_nsec)ms * 1000000,
-		    .idle_ns = on_part ? (tally_nsec)ms * 1000000 : 0,
+		    .quiet_ms = on_part ? quiet_ms : NULL,
 		    .interrupted = call->interrupted,
 		    .arg = call->arg,
 		},

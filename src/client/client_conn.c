@@ -243,8 +243,9 @@ int tally_conn_call(struct tally_conn *c, struct tally_bytes head,
 		err = tally_parse_feed(ps, c->buf, n);
 		if (w->probe)
 			tally_probe_reset(w->probe);
-		if (w->idle_ns && ps->delivered)
-			w->deadline_ns = tally_clock_mono_ns() + w->idle_ns;
+		if (w->quiet_ms && ps->delivered)
+			w->deadline_ns = tally_clock_mono_ns() +
+					 (tally_nsec)*w->quiet_ms * NS_PER_MS;
 		spin = n == sizeof(c->buf); /* more data is likely pending */
 	}
 	if (!c->sent)

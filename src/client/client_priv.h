@@ -83,7 +83,7 @@ int tally_parse_code(struct tally_response *a);
 
 struct tally_wait {
 	tally_nsec deadline_ns;
-	tally_nsec idle_ns;        /* if nonzero, idle timeout of a stream */
+	const unsigned *quiet_ms;  /* the idle timeout of a stream, or NULL */
 	struct tally_probe *probe; /* NULL disables health probes */
 	bool (*interrupted)(void *arg);
 	void *arg;
@@ -202,6 +202,7 @@ struct tally_probe {
 	bool is_alive;       /* the node sent data during this request */
 	bool is_dead;        /* a probe failed */
 	tally_nsec alive_ns; /* last data received, or start of the request */
+	tally_nsec data_ns;  /* when the request last received data */
 	tally_nsec due_ns;   /* next probe, or timeout of the pending one */
 	struct tally_backoff backoff;
 	unsigned health_ms; /* probe timeout */

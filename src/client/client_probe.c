@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <poll.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -38,6 +39,7 @@ void tally_probe_begin(
 	*p = (struct tally_probe){.source = s,
 	    .fd = -1,
 	    .alive_ns = now,
+	    .data_ns = now,
 	    .health_ms = health_ms,
 	    .backoff = {.first_ms = CLIENT_PROBE_DELAY_MS,
 		.max_ms = CLIENT_PROBE_MAX_MS},
@@ -60,8 +62,17 @@ static void probe_succeed(struct tally_probe *p, tally_nsec now)
 
 void tally_probe_reset(struct tally_probe *p)
 {
+	const tally_nsec now = tally_clock_mono_ns();
+	const tally_nsec silence_ns =
+	    MIN(now - p->data_ns, probe_ms(CLIENT_PROBE_MAX_MS - 1));
+
+	p->data_ns = now;
 	tally_backoff_reset(&p->backoff);
-	probe_succeed(p, tally_clock_mono_ns());
+	/* Thousands of idle streams must not each start over after every
+	 * progress line, so as long a silence as the last one is normal. */
+	do
+		probe_succeed(p, now);
+	while (p->due_ns - now <= silence_ns);
 }
 
 static int probe_dead(struct tally_probe *p)

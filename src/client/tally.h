@@ -96,6 +96,9 @@ struct tally_request {
 	bool once;            /* return a 503 response instead of retrying */
 	unsigned deadline_ms; /* 0 = use the client's setting */
 	unsigned connect_ms;  /* 0 = use the client's setting */
+	/* Optional, for a stream: replaces deadline_ms as the silence that is
+	 * tolerated. It is read after each call of on_part. */
+	const unsigned *quiet_ms;
 	/* Optional; called about every 50 ms while waiting. Returning true
 	 * aborts the request with TALLY_EINTR, although a write may still be
 	 * applied. */

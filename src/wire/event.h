@@ -34,8 +34,10 @@ enum {
 struct tally_event {
 	enum tally_event_kind kind;
 	uint64_t revision;
-	uint64_t version; /* 1 = created; LOST: oldest retained revision */
-	uint64_t ino;
+	/* 1 = created. LOST: the oldest retained revision. PROGRESS: the
+	 * milliseconds within which the next event is due. */
+	uint64_t version;
+	uint64_t ino; /* PROGRESS: changes up to this revision may be waiting */
 	struct tally_bytes path;
 	struct tally_bytes from; /* RENAME */
 };

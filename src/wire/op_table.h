@@ -195,12 +195,24 @@ OP(watch,
     ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET, "key prefix")
     ARG(from, U64, 0, "start after this revision (default: now)")
     PROGRESS_ARG
-    ARG(early, BOOL, 0, "report changes before they are readable"),
+    ARG(early, BOOL, 0, "report changes before they are readable")
+    ARG(departures, BOOL, 0, "report only removals, expiries and renames")
+    ARG(feed, U64, 0, "a random number that names it for watch/progress",
+        .min = 1),
     .routes = {V1 "watch"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_WATCH, .barrier = OP_BARRIER_ALL,
     .flags = OP_TENANT | OP_ANCESTORS, .cli = "watch",
     .help = "stream changes as they happen",
     .result = "lines of CHANGE or lines of NOTICE")
+
+OP(watch_progress,
+    ARG(feed, U64, ARG_REQUIRED, "the number that the watch was opened with"),
+    .routes = {V1 "watch/progress"}, .methods = OP_POST, .role = OP_READONLY,
+    .flags = OP_TENANT | OP_OWN_BUCKET,
+    .help = "make a watch on this node report its progress now",
+    .details = "The watch sends every change up to revision, and then a "
+        "progress line.",
+    .result = "{revision}")
 
 #undef SECTION
 #define SECTION "Files"

@@ -20,6 +20,7 @@ dist_check_SCRIPTS += \
 	tests/fs/exclusive.sh \
 	tests/fs/exercise.sh \
 	tests/fs/failover.sh \
+	tests/fs/feed.sh \
 	tests/fs/fencing.sh \
 	tests/fs/fsx.sh \
 	tests/fs/hard_links.sh \

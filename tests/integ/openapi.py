@@ -193,6 +193,11 @@ def files():
     call("fs_rmdir", path="d")
     revision = call("set", key="last", value="")["revision"]
     call("watch", lines=15, progress=100, **{"from": 1})
+    watcher = Connection(SOCKET)
+    watcher.request("GET", "/db/api/v1/watch?feed=7")
+    watcher.getresponse()
+    call("watch_progress", feed=7)
+    watcher.close()
     until(lambda: call("archive_status")["archived_revision"] >= revision)
     call("history", key="sample", patch=True)
     call("diff", **{"from": "0"})

@@ -157,7 +157,7 @@ def test_pending_results():
 
 def test_streams():
     exhaust("streams", 450, "GET", "watch")
-    exhaust("eager_streams", 384, "GET", "watch?early=1")
+    exhaust("streams", 450, "GET", "watch?early=1&progress=100")
 
 
 def test_idle_watches_miss_nothing():

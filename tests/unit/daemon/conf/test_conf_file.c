@@ -212,7 +212,7 @@ START_TEST(empty_and_null_values_are_unset)
 				       "node_id: ''\n",
 			     &c, &msg),
 	    CONF_RUN);
-	ck_assert_uint_eq(c.max_conns, 16384);
+	ck_assert_uint_eq(c.max_conns, 32768);
 	ck_assert_int_eq(c.source[CONF_LOG_LEVEL], CONF_FROM_DEFAULT);
 	conf_fini(&c);
 	ck_assert_int_eq(fix_from_text("", &c, &msg), CONF_RUN);

@@ -50,6 +50,7 @@ static const struct row mount_indirect[] = {
         "lock_release|lock_wait", "keys"},
     {"lock_show", "locks.json"},
     {"watch", "watch/*"},
+    {"watch_progress", "keys"},
     {"blob_get|blob_download|blob_set|blob_delete|blob_iterate|blob_chunk_get|"
         "blob_chunk_set|blob_commit", "blobs"},
     {"cache_get|cache_set|cache_delete|cache_iterate", "cache"},
@@ -72,6 +73,7 @@ static const struct row mount_indirect[] = {
 static const struct row cli_exceptions[] = {
     {"fs_lock|fs_unlock|fs_lock_test",
         "byte-range locks belong to an open file; `tally lock` locks it whole"},
+    {"watch_progress", "only a cache needs to know that nothing has changed"},
     {"ui", "these files are for browsers"},
     {0},
 };

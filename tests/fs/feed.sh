@@ -1,0 +1,64 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# A mount reports that it has no change feed, and an unused one stops following
+# writes without missing any.
+set -eu
+. "${top_srcdir:?}/tests/fs/lib.sh"
+
+echo 'sessions: {max_connections: 1}' >"$work/conf"
+start_daemon "$work/node" -c "$work/conf"
+log=$work/mount.fs/log
+
+streams_are() {
+	curl -sf --unix-socket "$TALLY_SOCKET" http://tally/metrics | grep -x "tally_watch_streams $1"
+}
+
+test_a_refused_feed_is_reported_and_retried() {
+	tally watch >/dev/null &
+	local watcher=$!
+	daemon_pids="$daemon_pids $watcher"
+	wait_for streams_are 1
+	start_mount mount
+	wait_for grep -q 'cannot get a change feed; .*sessions.max_connections' "$log"
+	kill "$watcher"
+	wait "$watcher" || :
+	forget "$watcher"
+	wait_for is_caching mount
+}
+
+is_dormant_after_a_burst() {
+	seq 100 | jq -sc '{then: map({op: "set", key: "burst/\(.)", value: "v"})}' |
+		curl -sf --unix-socket "$TALLY_SOCKET" --json @- http://tally/db/api/v1/txn >/dev/null
+	grep 'caching ' "$log" | tail -n 1 | grep -q 'caching paused'
+}
+
+is_caching_after_a_read() {
+	cat "$mnt/keys/file" >/dev/null && grep 'caching ' "$log" | tail -n 1 | grep -q 'caching enabled'
+}
+
+size_is() { [ "$(stat -L -c %s /dev/fd/3)" = "$1" ]; }
+
+test_a_dormant_mount_misses_nothing() {
+	tally set file old
+	tally set before 1
+	[ "$(cat "$mnt/keys/file")" = old ] || fail "wrong value"
+	exec 3<"$mnt/keys/before"
+	size_is 1
+	wait_for is_dormant_after_a_burst
+	tally set file new
+	curl -sf --unix-socket "$TALLY_SOCKET" -X POST \
+		'http://tally/db/api/v1/fs/rename?from=before&to=after' >/dev/null
+	[ "$(cat "$mnt/keys/file")" = new ] || fail "a dormant mount served an old value"
+	wait_for is_caching_after_a_read
+	# The open file is followed under its new name.
+	size_is 1
+	printf 2 | curl -sf --unix-socket "$TALLY_SOCKET" --data-binary @- \
+		-H 'Content-Type: application/octet-stream' \
+		'http://tally/db/api/v1/fs/write?path=after&mode=at&offset=1' >/dev/null
+	wait_for size_is 2
+	exec 3<&-
+}
+
+test_a_refused_feed_is_reported_and_retried
+test_a_dormant_mount_misses_nothing
+stop_mount

@@ -1,0 +1,103 @@
+# SPDX-License-Identifier: Apache-2.0
+# feeds.py SOCKET PORT: see feeds.sh. TEST_CASE selects tests by name.
+import http.client
+import itertools
+import json
+import os
+import random
+import struct
+import sys
+
+from tenant_client import FILES_MAX, Tenant
+
+path, port = sys.argv[1], int(sys.argv[2])
+FLEET = 1000
+DEPARTURES = "delete", "expire", "rmdir", "rename"
+if FILES_MAX < 4 * FLEET:
+    print("the limit on open files is too low")
+    sys.exit(77)
+
+fleet = Tenant(path, port, "fleet")
+other = Tenant(path, port, "other")
+numbers = itertools.count(1)
+
+
+def watch(arguments, **options):
+    r = http.client.HTTPResponse(fleet.begin("GET", "watch?" + arguments, **options))
+    r.begin()
+    assert r.status == 200, r.read()
+    return r
+
+
+def changes_so_far(r, feed):
+    """Return the changes that the watch has to report up to now."""
+    revision = json.loads(fleet.must("POST", f"watch/progress?feed={feed}"))["revision"]
+    changes = []
+    for line in map(json.loads, r):
+        if line["op"] != "progress":
+            changes.append(line)
+        elif line["revision"] >= revision:
+            return changes
+    raise AssertionError("the watch ended")
+
+
+def concerns(change, prefix):
+    names = [change[name] for name in ("key", "from") if name in change]
+    return any(name.startswith(prefix) or
+               (change["op"] == "rename" and prefix.startswith(name + "/")) for name in names)
+
+
+def test_each_prefix_gets_its_part_of_the_whole_feed():
+    names = ["/".join(p) for n in (1, 2, 3) for p in itertools.product(("a", "ab", "b"), repeat=n)]
+    prefixes = ["", "c"] + names[:12] + [name + "/" for name in names[:12]]
+    fleet.must("POST", "set?key=first", b"1")
+    watches = []
+    for prefix, mode in itertools.product(prefixes, ("", "&early=1", "&departures=1")):
+        feed = next(numbers)
+        watches.append((prefix, mode, feed, watch(f"prefix={prefix}{mode}&feed={feed}")))
+    choose = random.Random(1).choice
+    for _ in range(200):  # some fail, for example because the name is a directory
+        choose((fleet, fleet, other)).ask("POST", choose((
+            f"set?key={choose(names[12:])}", f"set?key={choose(names[12:])}",
+            f"delete?key={choose(names[12:])}",
+            f"fs/rename?from={choose(names[:12])}&to={choose(names[:12])}")))
+    # The last change is unrelated, so that nothing is left for the request to find.
+    other.must("POST", "set?key=last", b"1")
+    whole = None
+    for prefix, mode, feed, r in watches:
+        got = changes_so_far(r, feed)
+        whole = got if whole is None else whole
+        assert got == [c for c in whole if concerns(c, prefix) and
+                       ("departures" not in mode or c["op"] in DEPARTURES)], (prefix, mode)
+        r.close()
+    assert {"set", "delete", "rename"} <= {c["op"] for c in whole}
+
+
+def test_only_its_client_can_name_a_watch():
+    feed = next(numbers)
+    with watch(f"feed={feed}"):
+        assert other.ask("POST", f"watch/progress?feed={feed}")[0] == 404
+        assert fleet.ask("GET", f"watch?feed={feed}")[0] == 409
+
+
+def read_event(r):
+    """Return the kind, the version and the path of a binary event."""
+    _, kind, length, _, _, _, version, _ = struct.unpack("<BBHHHQQQ", r.read(32))
+    return kind, version, r.read(length)
+
+
+def test_a_fleet_of_mounts_gets_a_change():
+    watches = [watch("prefix=fleet/&early=1&progress=100",
+                     extra="Accept: application/octet-stream\r\n") for _ in range(FLEET)]
+    assert read_event(watches[-1])[1] >= FLEET // 2, "the interval of progress is stretched"
+    fleet.must("POST", "set?key=fleet/conf", b"1")
+    for r in watches:
+        while read_event(r)[2] != b"fleet/conf":
+            pass
+        r.close()
+
+
+for name, test in list(globals().items()):
+    if name.startswith("test_") and os.environ.get("TEST_CASE", "") in name:
+        test()
+        fleet.release()
