@@ -338,8 +338,6 @@ libdaemon_a_SOURCES = \
 	daemon/util/reserve.h \
 	daemon/util/restart.c \
 	daemon/util/restart.h \
-	daemon/util/text_diff.c \
-	daemon/util/text_diff.h \
 	daemon/util/tls.c \
 	daemon/util/tls.h \
 	daemon/util/user_name.c \

@@ -50,10 +50,14 @@ libbase_a_SOURCES = \
 	src/base/process_group.h \
 	src/base/text.c \
 	src/base/text.h \
+	src/base/text_diff.c \
+	src/base/text_diff.h \
 	src/base/thread.c \
 	src/base/thread.h \
 	src/wire/json.c \
 	src/wire/json.h \
+	src/wire/pair.c \
+	src/wire/pair.h \
 	src/wire/path.c \
 	src/wire/path.h \
 	$(END)

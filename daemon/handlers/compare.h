@@ -12,6 +12,7 @@
 #define TALLY_DAEMON_HANDLERS_COMPARE_H
 
 #include "daemon/api/request.h"
+#include "wire/pair.h"
 
 /* One state. */
 struct side {
@@ -24,15 +25,6 @@ struct comparison {
 	const struct cmd_caller *caller;
 	struct tally_bytes top; /* that the client named */
 	struct side old, new;
-};
-
-/* An entry in both states. The root of a namespace has the empty path. */
-struct pair {
-	enum tally_space space;
-	struct tally_bytes path;
-	bool has_old, has_new;
-	struct entry old, new;
-	bool is_lost; /* the history has omitted the contents of one */
 };
 
 /* Validate the path argument of r and set the caller and top in out, narrowed
@@ -52,12 +44,9 @@ int pair_get(struct comparison *c, enum tally_space space,
     struct tally_bytes path, struct pair *out) TALLY_MUST_CHECK;
 /* Add the contents, which are valid until the next such call. */
 int pair_get_contents(struct comparison *c, struct pair *p) TALLY_MUST_CHECK;
-/* Return true if a pair with contents differs in more than its times, inode
- * number and revisions. */
-bool pair_differs(const struct pair *p);
 /* Append the JSON members "space", "path" and "kind". */
 void pair_put_name(const struct pair *p, struct json_writer *out);
-/* Append the member "patch" for a pair that differs. Blocks; see text_diff. */
+/* Append the member "patch" with the result of pair_patch. */
 void pair_put_patch(const struct pair *p, struct json_writer *out);
 
 /* Append the member "gaps": those of the window that overlap the top, lack

@@ -2,8 +2,8 @@
  *
  * Unified diffs of two texts, by diff(1).
  */
-#ifndef TALLY_DAEMON_UTIL_TEXT_DIFF_H
-#define TALLY_DAEMON_UTIL_TEXT_DIFF_H
+#ifndef TALLY_BASE_TEXT_DIFF_H
+#define TALLY_BASE_TEXT_DIFF_H
 
 #include "base/buf.h"
 

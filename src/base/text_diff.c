@@ -2,7 +2,7 @@
 /* Runs diff(1) on texts in memory, so that no value is written to a disk. */
 #include <config.h>
 
-#include "daemon/util/text_diff.h"
+#include "base/text_diff.h"
 
 #include <errno.h>
 #include <fcntl.h>
