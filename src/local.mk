@@ -107,6 +107,7 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_restore.c \
 	src/fsm/fsm_session.c \
 	src/fsm/fsm_tenant.c \
+	src/fsm/fsm_tree.c \
 	src/fsm/fsm_tenant_delete.c \
 	src/fsm/fsm_txn.c \
 	src/fsm/fsm_undo.c \
@@ -127,6 +128,7 @@ libcore_a_SOURCES = \
 	src/fsm/undo_plan.c \
 	src/fsm/undo_priv.h \
 	src/fsm/undo_select.c \
+	src/fsm/undo_tree.c \
 	src/object/backend.h \
 	src/object/bucket.c \
 	src/object/credential_sources.c \
@@ -285,6 +287,7 @@ libcore_a_SOURCES = \
 	src/wire/op.h \
 	src/wire/op_args.h \
 	src/wire/op_table.h \
+	src/wire/op_table_apply.h \
 	src/wire/op_table_backup.h \
 	src/wire/op_table_control.h \
 	src/wire/op_table_history.h \
@@ -310,6 +313,10 @@ storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(XXHAS
 	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(EXPAT_LIBS) $(SSL_LIBS) -lm
 libcli_a_SOURCES = \
 	src/cli/account.c \
+	src/cli/apply.c \
+	src/cli/apply.h \
+	src/cli/apply_send.c \
+	src/cli/apply_source.c \
 	src/cli/archive.c \
 	src/cli/args.c \
 	src/cli/audit.c \

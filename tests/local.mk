@@ -14,6 +14,7 @@ dist_check_SCRIPTS += \
 	tests/integ/accounts.sh \
 	tests/integ/api.sh \
 	tests/integ/append.sh \
+	tests/integ/apply.sh \
 	tests/integ/archive.sh \
 	tests/integ/archive_cluster.sh \
 	tests/integ/archive_health.sh \

@@ -178,7 +178,8 @@ static void record_change(const struct request *r, const struct cmd *top,
 	struct json_writer *line;
 
 	if (!result->changed ||
-	    !(cmd_has(cmd->type, CMD_T_IN_TXN) || cmd->type == CMD_CLEAR))
+	    !(cmd_has(cmd->type, CMD_T_IN_TXN) || cmd->type == CMD_CLEAR ||
+		cmd->type == CMD_TREE_COMMIT))
 		return;
 	if (cmd->at || cmd->at2) { /* the result has the resolved paths */
 		to = tally_buf_bytes(&result->data);

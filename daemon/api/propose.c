@@ -263,6 +263,8 @@ static void answer(struct write *w, int err)
 		err = refusal;
 	else if (!err && result->err == TALLY_EQUOTA)
 		err = propose_fail_quota(r, result);
+	else if (!err && result->err == TALLY_ECOMPARE && r->on_mismatch)
+		err = r->on_mismatch(r, result);
 	else if (!err && result->err == TALLY_ECOMPARE && result->has_number)
 		err = fail_newline(r, result);
 	else if (err == TALLY_EFULL || err == TALLY_EBUSY)

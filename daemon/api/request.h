@@ -129,6 +129,8 @@ struct request {
 	struct arena arena;
 	void *context;
 	void (*on_free)(struct request *r);
+	/* Fails like a handler for a command refused with TALLY_ECOMPARE. */
+	int (*on_mismatch)(struct request *r, const struct cmd_result *result);
 	struct { /* an OP_STREAMED body */
 		size_t max;
 		void (*on_part)(struct request *r, struct tally_bytes part);

@@ -6,6 +6,7 @@
 
 #include "daemon/metrics/metrics.h"
 #include "fsm/history.h"
+#include "wire/stage.h"
 
 void blob_sort(struct tally_buf *hashes)
 {
@@ -58,6 +59,33 @@ static int list_chunks(struct store_txn *t, enum store_db db,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+/* List the chunks of the blobs that `tally apply` has staged. */
+static int list_parts(struct store_txn *t, struct tally_buf *out)
+{
+	const uint8_t tag = STAGE_TAG_TREE + TALLY_SPACE_BLOBS;
+	struct tally_bytes key, part, path, record;
+	struct store_iter *it;
+	struct entry e;
+	int err = store_iter_open(t, STORE_STAGE, &it);
+
+	if (err)
+		return err;
+	store_iter_limit(it, tally_bytes(&tag, 1));
+	err = store_iter_seek(it, tally_bytes(&tag, 1), &key, &part);
+	while (!err) {
+		struct tally_reader in = tally_reader(part.p, part.len);
+
+		while (!err && in.left &&
+		       stage_item_take(&in, TALLY_SPACE_BLOBS, &path, &record))
+			if (record.len && !(err = entry_decode(record, &e)))
+				err = blob_list_entry(&e, out);
+		if (!err)
+			err = store_iter_next(it, &key, &part);
+	}
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 int blob_list_current(struct store_txn *t, struct tally_buf *out)
 {
 	uint64_t bytes = 0;
@@ -66,7 +94,8 @@ int blob_list_current(struct store_txn *t, struct tally_buf *out)
 	if (err)
 		return err;
 	metrics_set(METRIC_BLOB_TOTAL_BYTES, bytes);
-	return list_chunks(t, STORE_STAGE, out, &bytes);
+	err = list_chunks(t, STORE_STAGE, out, &bytes);
+	return err ? err : list_parts(t, out);
 }
 
 int blob_list_all(

@@ -5,6 +5,7 @@
 
 #include "daemon/handlers/blob.h"
 
+#include <sodium.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
@@ -13,6 +14,7 @@
 #include "daemon/api/point.h"
 #include "daemon/recovery/past.h"
 #include "wire/dump.h"
+#include "wire/stage.h"
 
 enum {
 	DUMPS_MAX = 8,
@@ -38,6 +40,8 @@ struct dump {
 	struct store_txn *txn;
 	struct query_scope scope; /* its space is the one being read */
 	bool includes_blobs;
+	bool is_base; /* of an apply */
+	uint8_t base_digest[STAGE_DIGEST_LEN];
 	struct history_view past; /* if scope.past is set */
 	struct history_iter cursor;
 	uint8_t low[ENTRY_KEY_MAX]; /* its prefix */
@@ -85,7 +89,8 @@ static int top_entry(struct dump *d, struct entry *out)
 	if (d->path.len + 1 != d->prefix.len || tally_path_check(d->path))
 		return TALLY_ENOTFOUND;
 	err = query_entry(d->txn, &d->scope, d->path, out);
-	return err == TALLY_ERANGE || (!err && out->kind != TALLY_KIND_DIR)
+	return err == TALLY_ERANGE ||
+		       (!err && out->kind != TALLY_KIND_DIR && !d->is_base)
 		   ? TALLY_ENOTFOUND
 		   : err;
 }
@@ -139,6 +144,11 @@ static int open_entry(struct dump *d, struct entry *e)
 
 static void end_space(struct dump *d)
 {
+	char digest[2 * STAGE_DIGEST_LEN + 1] = "";
+
+	if (d->is_base)
+		(void)sodium_bin2hex(
+		    digest, sizeof(digest), d->base_digest, STAGE_DIGEST_LEN);
 	history_iter_close(&d->cursor);
 	d->is_in_space = d->has_seen_top = false;
 	d->is_complete =
@@ -146,7 +156,8 @@ static void end_space(struct dump *d)
 	d->scope.space = TALLY_SPACE_BLOBS;
 	if (d->is_complete)
 		dump_encode(&(struct dump_record){.type = DUMP_END,
-				.entries = d->entries},
+				.entries = d->entries,
+				.value = tally_bytes_str(digest)},
 		    &d->transfer.request->out);
 }
 
@@ -154,7 +165,29 @@ static void end_space(struct dump *d)
  * which has an owner to preserve. */
 static bool is_omitted(const struct dump *d, const struct entry *e)
 {
-	return e->is_automatic && (!d->path.len || d->path.len > d->prefix.len);
+	return e->is_automatic && !d->is_base &&
+	       (!d->path.len || d->path.len > d->prefix.len);
+}
+
+/* Send an entry of a base, in which a blob has its chunks instead of data. */
+static int put_base_entry(
+    struct dump *d, const struct entry *e, struct dump_record *record)
+{
+	struct request *r = d->transfer.request;
+	const struct cmd_caller *caller = &r->client.caller;
+	struct blob_list list = {0};
+	const int err = e->is_blob ? blob_list_decode(e->value, &list) : 0;
+
+	record->chunks =
+	    tally_bytes(list.hashes, (size_t)list.n * BLOB_HASH_LEN);
+	if (e->kind == TALLY_KIND_DIR &&
+	    (!tally_bytes_starts(d->path, caller->prefix) ||
+		(request_checks_modes(r) && e->uid != caller->uid)))
+		record->has |= DUMP_IS_FIXED;
+	stage_digest_add(d->base_digest, d->path, e);
+	dump_encode(record, &r->out);
+	d->entries++;
+	return err;
 }
 
 static int put_next_entry(struct dump *d)
@@ -176,6 +209,8 @@ static int put_next_entry(struct dump *d)
 	if (err)
 		return err;
 	dump_describe(d->scope.space, d->path, &e, &record);
+	if (d->is_base)
+		return put_base_entry(d, &e, &record);
 	dump_encode(&record, &r->out);
 	d->entries++;
 	if (!e.is_blob)
@@ -333,6 +368,25 @@ static int open_state(struct dump *d, uint64_t *out_revision)
 				   : err;
 }
 
+static void put_base_header(struct request *r, uint64_t revision)
+{
+	const struct conf *conf = r->host->opts.conf;
+	const struct client *c = &r->client;
+
+	dump_encode(
+	    &(struct dump_record){.type = DUMP_HEADER,
+		.revision = revision,
+		.size = r->space == TALLY_SPACE_BLOBS ? conf->max_blob_size
+						      : conf->max_value_size,
+		.has =
+		    DUMP_HAS_OWNER |
+		    (c->caller.flags & CMD_CALLER_UNPRIVILEGED ? DUMP_IS_FIXED
+							       : 0),
+		.uid = c->uid,
+		.gid = c->gid},
+	    &r->out);
+}
+
 /* Whether the dump fails must not depend on names that the caller cannot list.
  * The directories below this one are checked before their entries. */
 static int check_listable(const struct dump *d)
@@ -357,6 +411,11 @@ int handle_dump(struct request *r, const struct dump_args *a)
 	uint64_t revision = 0;
 	int err;
 
+	if (a->base && (!a->has_only || r->args.common.has_point))
+		return request_fail(r, TALLY_EINVAL,
+		    "argument \"base\" requires \"only\", and conflicts with "
+		    "\"point\"");
+	d->is_base = a->base;
 	if (a->has_only && a->only)
 		r->space = TALLY_SPACE_BLOBS;
 	err = transfer_begin(
@@ -384,9 +443,12 @@ int handle_dump(struct request *r, const struct dump_args *a)
 		http_stream_end(r->http);
 		return transfer_end(t, 0);
 	}
-	dump_encode(
-	    &(struct dump_record){.type = DUMP_HEADER, .revision = revision},
-	    &r->out);
+	if (d->is_base)
+		put_base_header(r, revision);
+	else
+		dump_encode(&(struct dump_record){.type = DUMP_HEADER,
+				.revision = revision},
+		    &r->out);
 	http_stream_on_writable(r->http, on_writable, t);
 	return 0;
 }

@@ -197,6 +197,8 @@ static const char *cause_name(uint8_t command)
 {
 	if (command == CMD_RESTORE_COMMIT || command == CMD_RESTORE)
 		return "restore";
+	if (command == CMD_TREE_COMMIT)
+		return "apply";
 	if (command == CMD_REVERT)
 		return "revert";
 	return command == CMD_CLEAR ? "clear" : NULL;

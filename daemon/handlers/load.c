@@ -1,12 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Stores a batch of dump records as one transaction. */
+/* Stores a batch of dump records: as one transaction for `load`, and as the
+ * items of a tree for `apply` (fsm/fsm_tree.c). */
 #include <config.h>
 
 #include "daemon/handlers/blob.h"
 
 #include <inttypes.h>
+#include <sodium.h>
 #include <sys/stat.h>
 
+#include "daemon/recovery/undo_report.h"
 #include "wire/dump.h"
 
 enum { BLOB_LOADS_MAX = 16 };
@@ -15,7 +18,12 @@ const struct service load_service = {.size = sizeof(unsigned)};
 
 struct load {
 	struct transfer transfer; /* used only if there are blobs */
-	struct tally_buf steps;
+	int (*add)(
+	    struct request *r, struct load *l, struct dump_record *record);
+	int (*propose)(struct request *r);
+	struct tally_buf steps; /* or items */
+	struct cmd tree;        /* the command of an apply */
+	uint8_t digest[STAGE_DIGEST_LEN];
 	unsigned n_steps;
 	unsigned cost; /* sum of dump_load_cost */
 	unsigned entries;
@@ -234,7 +242,8 @@ static int run_ensure_quorum(struct blob *b, struct transfer *t)
 
 static int on_quorum(struct transfer *t)
 {
-	return transfer_end(t, propose_steps(t->request));
+	return transfer_end(
+	    t, list_of(t, struct load, transfer)->propose(t->request));
 }
 
 /* Check that the tenant has the chunks, and put them on a majority. */
@@ -274,10 +283,8 @@ static void on_free(struct request *r)
 	tally_buf_fini(&l->steps);
 }
 
-int handle_load(struct request *r, const struct load_args *a)
+static int submit(struct request *r, struct load *l, struct tally_bytes rest)
 {
-	struct load *l = arena_alloc(&r->arena, sizeof(*l));
-	struct tally_bytes rest = a->records;
 	struct dump_decoder decoder;
 	struct dump_record record;
 	int err = 0;
@@ -289,14 +296,178 @@ int handle_load(struct request *r, const struct load_args *a)
 	while (!err && rest.len) {
 		err = dump_decode(
 		    &decoder, tally_bytes_cut(&rest, '\n'), &record, &r->msg);
-		err = err ? TALLY_EINVAL : add_record(r, l, &record);
+		err = err ? TALLY_EINVAL : l->add(r, l, &record);
 	}
 	dump_decoder_fini(&decoder);
-	if (!err && !l->entries)
-		err = request_fail(r, TALLY_EINVAL, "the body has no records");
 	if (err || !l->n_lists)
-		return err ? err : propose_steps(r);
+		return err ? err : l->propose(r);
 	err = transfer_begin(&l->transfer, r, &load_service, SHARE_LOADS,
 	    BLOB_LOADS_MAX, on_transfer_end);
 	return err ? err : secure_chunks(r, l);
+}
+
+int handle_load(struct request *r, const struct load_args *a)
+{
+	struct load *l = arena_alloc(&r->arena, sizeof(*l));
+
+	l->add = add_record;
+	l->propose = propose_steps;
+	return a->records.len
+		   ? submit(r, l, a->records)
+		   : request_fail(r, TALLY_EINVAL, "the body has no records");
+}
+
+/* --- apply */
+
+static int check_item(
+    struct request *r, const struct load *l, const struct dump_record *record)
+{
+	const unsigned owner = record->has & DUMP_HAS_OWNER;
+
+	if (!tally_path_within(record->key, l->tree.key))
+		return request_fail(r, TALLY_EINVAL,
+		    "every key must be at or below \"prefix\"");
+	if (record->type == DUMP_REMOVAL)
+		return 0;
+	if (record->kind > TALLY_KIND_SYMLINK || record->xattrs.len ||
+	    record->ttl_ms || record->has & (DUMP_HAS_MTIME | DUMP_HAS_ATIME) ||
+	    (owner && owner != DUMP_HAS_OWNER) ||
+	    (record->kind == TALLY_KIND_FILE &&
+		record->mode & (S_ISUID | S_ISGID)))
+		return request_fail(r, TALLY_EINVAL,
+		    "an entry must be a file, directory or symbolic link, with "
+		    "at most a mode, and both uid and gid; a file cannot have "
+		    "set-ID bits");
+	if (owner && r->client.caller.flags & CMD_CALLER_UNPRIVILEGED)
+		return request_fail(
+		    r, TALLY_EPERM, "only administrators may set owners");
+	if (dump_is_blob(record) && l->n_lists == CMD_TXN_MAX)
+		return request_fail(r, TALLY_ETOOBIG,
+		    "a request may have at most %d blobs", CMD_TXN_MAX);
+	return check_record(r, record);
+}
+
+static int add_item(
+    struct request *r, struct load *l, struct dump_record *record)
+{
+	struct entry e = {.kind = record->kind,
+	    .mode = record->kind == TALLY_KIND_DIR ? DEFAULT_DIR_MODE
+						   : DEFAULT_FILE_MODE,
+	    .uid = record->has & DUMP_HAS_UID ? (uint32_t)record->uid
+					      : STAGE_NO_OWNER,
+	    .gid = (uint32_t)record->gid,
+	    .value = record->value,
+	    .is_blob = dump_is_blob(record)};
+	struct tally_buf list, encoded;
+	int err = check_item(r, l, record);
+
+	if (record->has & DUMP_HAS_MODE)
+		e.mode = (uint32_t)record->mode;
+	if (e.kind == TALLY_KIND_SYMLINK)
+		e.mode = ACCESSPERMS;
+	tally_buf_init(&list, CMD_ENTRY_MAX);
+	tally_buf_init(&encoded, CMD_ENTRY_MAX);
+	if (!err && e.is_blob) {
+		err = put_chunk_list(r, l, record, &list);
+		e.value = tally_buf_bytes(&list);
+	}
+	if (record->type == DUMP_ENTRY) {
+		l->tree.flags = 0;
+		entry_encode(&e, &encoded);
+	}
+	stage_item_put(&l->steps, record->key, tally_buf_bytes(&encoded));
+	if (!err)
+		err = encoded.err ? encoded.err : l->steps.err;
+	tally_buf_fini(&encoded);
+	tally_buf_fini(&list);
+	return err;
+}
+
+static int on_applied(struct request *r, const struct cmd_result *result)
+{
+	const struct load *l = r->context;
+	struct json_writer *out = reply_begin(r);
+	struct undo_summary summary;
+
+	if (l->tree.type != CMD_TREE_COMMIT)
+		return reply_json(r);
+	if (undo_summary_decode(tally_buf_bytes(&result->data), &summary))
+		return TALLY_EUNKNOWN;
+	undo_put_result(&l->tree, &summary,
+	    result->changed ? result->revision : 0, NULL, out);
+	return reply_json(r);
+}
+
+static int on_refused(struct request *r, const struct cmd_result *result)
+{
+	struct undo_summary summary;
+
+	return undo_summary_decode(tally_buf_bytes(&result->data), &summary)
+		   ? result->err
+		   : undo_explain_tree(&summary, &r->msg);
+}
+
+static int propose_tree(struct request *r)
+{
+	struct load *l = r->context;
+
+	l->tree.value = tally_buf_bytes(&l->steps);
+	r->on_mismatch = on_refused;
+	return propose(r, &l->tree, on_applied);
+}
+
+/* Derive an ID that no other client can name. */
+static uint64_t tree_id(const struct request *r, const char *name)
+{
+	const struct cmd_caller *caller = &r->client.caller;
+	crypto_generichash_state state;
+	uint8_t bytes[crypto_generichash_BYTES_MIN];
+
+	put_le32(bytes, caller->uid);
+	put_le32(bytes + 4, (uint32_t)caller->key_id.len);
+	(void)crypto_generichash_init(&state, NULL, 0, sizeof(bytes));
+	(void)crypto_generichash_update(&state, bytes, 8);
+	if (caller->key_id.len)
+		(void)crypto_generichash_update(
+		    &state, caller->key_id.p, caller->key_id.len);
+	(void)crypto_generichash_update(
+	    &state, (const uint8_t *)name, strlen(name));
+	(void)crypto_generichash_final(&state, bytes, sizeof(bytes));
+	return get_le64(bytes) | 1;
+}
+
+int handle_apply(struct request *r, const struct apply_args *a)
+{
+	static const enum cmd_type steps[] = {
+	    CMD_TREE_COMMIT, CMD_TREE_STAGE, CMD_TREE_DISCARD};
+	struct load *l = arena_alloc(&r->arena, sizeof(*l));
+	size_t len = 0;
+
+	l->add = add_item;
+	l->propose = propose_tree;
+	l->tree = (struct cmd){.type = steps[a->step],
+	    .flags = CMD_F_REMOVE,
+	    .key = arena_copy(&r->arena, tally_path_trim(a->prefix)),
+	    .uid = r->client.uid,
+	    .gid = r->client.gid,
+	    .session = a->has_stage ? tree_id(r, a->stage) : 0,
+	    .size = a->parts,
+	    .old = tally_bytes(l->digest, sizeof(l->digest))};
+	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
+		return request_fail(
+		    r, TALLY_EINVAL, "only keys and blobs can be applied");
+	if (dump_check_key(l->tree.key, &r->msg))
+		return TALLY_EINVAL;
+	if (l->tree.type != CMD_TREE_COMMIT && !a->has_stage)
+		return request_fail(
+		    r, TALLY_EINVAL, "this step requires \"stage\"");
+	if (l->tree.type == CMD_TREE_COMMIT &&
+	    (!a->has_expect ||
+		sodium_hex2bin(l->digest, sizeof(l->digest), a->expect,
+		    strlen(a->expect), NULL, &len, NULL) ||
+		len != sizeof(l->digest)))
+		return request_fail(r, TALLY_EINVAL,
+		    "argument \"expect\" must be the digest from the end of a "
+		    "base");
+	return submit(r, l, a->records);
 }

@@ -199,10 +199,60 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 		    "meantime; run the command again");
 	case UNDO_OK:
 	case UNDO_INVALID:
+	case UNDO_OUTDATED:
+	case UNDO_UNSTAGED:
+	case UNDO_STAGING_FULL:
 	case UNDO_PROBLEMS:
 		break;
 	}
 	return tally_fail(msg, TALLY_EINVAL, "the selection is invalid");
+}
+
+static int explain_tree_conflict(
+    const struct undo_summary *s, struct tally_errmsg *msg)
+{
+	const uint64_t which = s->n[UNDO_F_CONFLICT];
+	const bool is_denied = which == UNDO_DENIED;
+
+	return tally_fail(msg, is_denied ? TALLY_EACCES : TALLY_ECOMPARE,
+	    "%s/%.*s %s; %s", space_name(s->n[UNDO_F_SPACE]),
+	    s->path_len < SHOWN_PATH_MAX ? s->path_len : SHOWN_PATH_MAX,
+	    (const char *)s->path,
+	    is_denied ? "cannot be changed: permission denied"
+		      : conflicts[which].cause,
+	    conflicts[which].remedy);
+}
+
+int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg)
+{
+	switch (s->n[UNDO_F_PROBLEM]) {
+	case UNDO_OUTDATED:
+		return tally_fail(msg, TALLY_ECOMPARE,
+		    "the prefix has changed since it was compared; review the "
+		    "differences again");
+	case UNDO_UNSTAGED:
+		return tally_fail(msg, TALLY_ECOMPARE,
+		    "the staged records have expired or are incomplete; start "
+		    "again");
+	case UNDO_STAGING_FULL:
+		return tally_fail(msg, TALLY_EQUOTA,
+		    "too many other directories are being applied; try again "
+		    "once they have ended, or expired after 15 minutes");
+	case UNDO_TOO_LARGE:
+		return tally_fail(msg, TALLY_ETOOBIG,
+		    "the directory is too large for one revision (%d entries, "
+		    "1 GiB of keys, or %d MiB of changed ones); apply its "
+		    "subdirectories one by one, or use blobs",
+		    UNDO_CHANGES_MAX, UNDO_TREE_BYTES_MAX >> 20);
+	case UNDO_INVALID:
+		return tally_fail(msg, TALLY_EINVAL,
+		    "the records must be in ascending order of their keys");
+	case UNDO_HAS_CONFLICTS:
+		return explain_tree_conflict(s, msg);
+	default:
+		return undo_explain(
+		    &(struct cmd){.type = CMD_TREE_COMMIT}, s, msg);
+	}
 }
 
 /* --- results */

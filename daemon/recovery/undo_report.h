@@ -28,6 +28,8 @@ void undo_list_put(
 /* Explain the problem in the summary of cmd, and return its error code. */
 int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
     struct tally_errmsg *msg);
+/* Likewise for the commands of an apply. */
+int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg);
 
 /* Append the counts to an object that has begun. Unless revision is 0, add it
  * and the command that undoes it; saved is the backup that cmd names, or NULL.

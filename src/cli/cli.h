@@ -66,6 +66,10 @@ enum cli_opt_id {
 	CLI_FORCE,
 	CLI_REPORT,
 	CLI_YES,
+	CLI_CHECK,
+	CLI_EXPECT,
+	CLI_ALLOW_EMPTY,
+	CLI_NAME_STATUS,
 	CLI_DRY_RUN,
 	CLI_SAVED,
 	CLI_SKIP_CONFLICTS,
@@ -316,6 +320,8 @@ void cli_escape(struct tally_bytes text, struct tally_buf *out);
 void cli_escape_json(cJSON *json);
 /* Print an untrusted name, escaped if standard output is a terminal. */
 void cli_print_name(struct tally_bytes name);
+/* Likewise for a patch, whose newlines and tabs are retained. */
+void cli_print_patch(struct tally_bytes patch);
 /* Print each string in the array object[name] on a line, after prefix. */
 void cli_print_list(const cJSON *object, const char *name, const char *prefix);
 /* Print one "name  value" line per scalar, joining nested names with dots. */
@@ -361,6 +367,7 @@ void cli_print_secret(const cJSON *json);
 void cli_print_verified(const cJSON *json);
 
 int cli_append(struct cli *c);
+int cli_apply(struct cli *c);
 int cli_archive_cat(struct cli *c);
 int cli_archive_list(struct cli *c);
 int cli_archive_status(struct cli *c);

@@ -20,6 +20,9 @@ int dump_sequence_add(struct dump_sequence *s, const struct dump_record *r,
 		return tally_fail(msg, TALLY_EIO,
 		    "the dump is incomplete: %.*s", (int)r->value.len,
 		    (const char *)r->value.p);
+	if (r->type == DUMP_REMOVAL)
+		return tally_fail(
+		    msg, TALLY_EINVAL, "a removal is not valid in a dump");
 	if (r->type == DUMP_DATA) {
 		if (!r->value.len || r->value.len > s->blob_left)
 			return tally_fail(msg, TALLY_EINVAL,
@@ -31,10 +34,11 @@ int dump_sequence_add(struct dump_sequence *s, const struct dump_record *r,
 		return dump_sequence_end(s, msg);
 	if (r->type == DUMP_ENTRY) {
 		s->entries++;
-		s->blob_left = r->size;
-		return r->chunks.p ? tally_fail(msg, TALLY_EINVAL,
-					 "\"chunks\" is not valid in a dump")
-				   : 0;
+		s->blob_left = s->is_base ? 0 : r->size;
+		return r->chunks.p && !s->is_base
+			   ? tally_fail(msg, TALLY_EINVAL,
+				 "\"chunks\" is not valid in a dump")
+			   : 0;
 	}
 	if (r->type == DUMP_END && r->entries != s->entries)
 		return tally_fail(msg, TALLY_EINVAL,

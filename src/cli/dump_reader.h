@@ -15,6 +15,7 @@ struct dump_sequence {
 	uint64_t entries;
 	uint64_t blob_left; /* bytes that data records have yet to supply */
 	bool is_open;       /* after a header and before its end record */
+	bool is_base;       /* blobs have chunks instead of data */
 };
 
 /* Account for the next record. A DUMP_ERROR record gives TALLY_EIO, and one

@@ -84,25 +84,12 @@ static void print_path(FILE *f, const cJSON *item, const char *name)
 /* Print the patch of an item. On a terminal, escape its control characters. */
 static void print_patch(const cJSON *item)
 {
-	const bool is_terminal = isatty(STDOUT_FILENO);
-	struct tally_buf patch, text;
-	size_t start = 0;
+	struct tally_buf patch;
 
 	tally_buf_init(&patch, SIZE_MAX);
-	tally_buf_init(&text, SIZE_MAX);
 	(void)cli_json_member(item, "patch", &patch);
-	for (size_t i = 0; is_terminal && i < patch.len; i++) {
-		if (patch.p[i] != '\n' && patch.p[i] != '\t')
-			continue;
-		cli_escape(tally_bytes(patch.p + start, i - start), &text);
-		tally_buf_u8(&text, patch.p[i]);
-		start = i + 1;
-	}
-	if (patch.len)
-		(void)fwrite(is_terminal ? text.p : patch.p, 1,
-		    is_terminal ? text.len : patch.len, stdout);
+	cli_print_patch(tally_buf_bytes(&patch));
 	tally_buf_fini(&patch);
-	tally_buf_fini(&text);
 }
 
 static void print_gaps(struct cli *c)

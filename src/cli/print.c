@@ -206,6 +206,26 @@ void cli_print_flat(const cJSON *json)
 	(void)print_flat(json, "", width ? width : 1);
 }
 
+void cli_print_patch(struct tally_bytes patch)
+{
+	const bool is_terminal = isatty(STDOUT_FILENO);
+	struct tally_buf text;
+	size_t start = 0;
+
+	tally_buf_init(&text, SIZE_MAX);
+	for (size_t i = 0; is_terminal && i < patch.len; i++) {
+		if (patch.p[i] != '\n' && patch.p[i] != '\t')
+			continue;
+		cli_escape(tally_bytes(patch.p + start, i - start), &text);
+		tally_buf_u8(&text, patch.p[i]);
+		start = i + 1;
+	}
+	if (patch.len)
+		(void)fwrite(is_terminal ? text.p : patch.p, 1,
+		    is_terminal ? text.len : patch.len, stdout);
+	tally_buf_fini(&text);
+}
+
 void cli_print_list(const cJSON *object, const char *name, const char *prefix)
 {
 	const cJSON *item;

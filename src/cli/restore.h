@@ -20,5 +20,8 @@ int cli_restore_upload(struct cli *c, struct cli_repo *repo,
  * describes its source; and report its warning and its lost chunks. */
 void cli_restore_print_source(const cJSON *json);
 int cli_restore_conclude(const struct cli *c, const cJSON *json);
+/* Print the command that undoes a change, with the options without which it
+ * would reach another cluster or tenant. */
+void cli_print_undo(const struct cli *c, const char *command);
 
 #endif

@@ -123,9 +123,7 @@ static void print_connection(const struct cli *c)
 	print_option(c, 'k', CLI_KEY);
 }
 
-/* Add the options without which the command would reach another cluster or
- * tenant, and undo its revision of that number. */
-static void print_undo(const struct cli *c, const char *command)
+void cli_print_undo(const struct cli *c, const char *command)
 {
 	const char *nested_end = strstr(command, ")\"");
 	const int len = nested_end ? (int)(nested_end - command) : 0;
@@ -187,7 +185,7 @@ static void print_result(
 			     "unknown in this cluster\n",
 		    cli_field(json, "api_keys_not_restored"));
 	if (*cli_field(json, "undo"))
-		print_undo(c, cli_field(json, "undo"));
+		cli_print_undo(c, cli_field(json, "undo"));
 }
 
 /* Print the last response. A preview fails if the real command would, or if it

@@ -40,6 +40,10 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_FORCE] = {CLI_FLAG, 0, "force", NULL, "skip the safety checks"},
     [CLI_REPORT] = {CLI_FLAG, 0, "report", NULL, "print a report for use on another node"},
     [CLI_YES] = {CLI_FLAG, 0, "yes", NULL, "confirm the operation"},
+    [CLI_CHECK] = {CLI_TEXT, 0, "check", "COMMAND", "must accept the copy in $TALLY_STAGED"},
+    [CLI_EXPECT] = {CLI_TEXT, 0, "expect", "DIGEST", "refuse unless the prefix is as in that preview"},
+    [CLI_ALLOW_EMPTY] = {CLI_FLAG, 0, "allow-empty", NULL, "accept a directory without files"},
+    [CLI_NAME_STATUS] = {CLI_FLAG, 0, "name-status", NULL, "list only the names that differ"},
     [CLI_DRY_RUN] = {CLI_FLAG, 0, "dry-run", NULL, "only print what would change"},
     [CLI_SAVED] = {CLI_TEXT, 0, "saved", "BACKUP", "a backup of what the history cannot retain"},
     [CLI_SKIP_CONFLICTS] = {CLI_FLAG, 0, "skip-conflicts", NULL, "leave entries that cannot be restored"},
@@ -102,6 +106,19 @@ static int run_clear(struct cli *c)
 		    "is standard input. Symbolic links are never followed.",   \
 		.operands = "DIR|TAR [PREFIX]", .min_args = 1, .max_args = 2,  \
 		.complete = "fk", .run = cli_import                            \
+	}
+#define APPLY(name_, help_, opts_)                                             \
+	{                                                                      \
+		.op = "apply", .name = name_, .help = help_,                   \
+		.details = "Prints the differences, and changes nothing "      \
+			   "without --yes. All of them, including deletions, " \
+			   "become one revision, or none is stored. Entries "  \
+			   "named .git are skipped.",                          \
+		.opts = (opts_) | CLI_BIT(CLI_CHECK) | CLI_BIT(CLI_YES) |      \
+			CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_EXPECT) |           \
+			CLI_BIT(CLI_ALLOW_EMPTY) | CLI_BIT(CLI_NAME_STATUS),   \
+		.omit = "id", .operands = "DIR PREFIX", .min_args = 2,         \
+		.max_args = 2, .complete = "fk", .run = cli_apply              \
 	}
 #define EXPORT(name_, help_)                                                   \
 	{                                                                      \
@@ -216,7 +233,7 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "blob_verify", .print = cli_print_flat, .run = cli_blob_verify},
     {.op = "blob_lost", .print = cli_print_lost_blobs},
 
-    {.op = "dump", .complete = "k", .run = cli_dump},
+    {.op = "dump", .omit = "base", .complete = "k", .run = cli_dump},
     {.op = "load", .operands = "[FILE]", .max_args = 1, .complete = "f",
         .run = cli_load, .help = "store a dump, or the JSON output of etcdctl",
         .details = "Reads FILE or standard input. Existing entries with the "
@@ -225,6 +242,8 @@ static const struct cli_cmd table_overrides[] = {
     EXPORT("export", "copy keys to a directory or a tar archive"),
     IMPORT("blob import", "store a directory or a tar archive as blobs"),
     EXPORT("blob export", "copy blobs to a directory or a tar archive"),
+    APPLY("apply", "make a prefix of keys equal to a directory", CLI_BIT(CLI_SPACE)),
+    APPLY("blob apply", "make a prefix of blobs equal to a directory", 0),
 
     {.op = "backup_new", .omit = "tenant", .opts = CLI_BIT(CLI_TENANT),
         .run = cli_backup_new,
@@ -525,9 +544,11 @@ uint64_t cli_op_options(const struct op *op)
 
 uint64_t cli_options(const struct cli_cmd *cmd)
 {
-	const uint64_t opts =
+	uint64_t opts =
 	    cmd->opts | cli_op_options(cmd->op ? op_find(cmd->op) : NULL);
 
+	if (op_choice(cmd->omit, tally_bytes_str("id")) >= 0)
+		opts &= ~CLI_BIT(CLI_ID);
 	return op_choice(cmd->omit, tally_bytes_str("point")) < 0
 		   ? opts
 		   : opts & ~CLI_BIT(CLI_AT);

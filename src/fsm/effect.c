@@ -103,9 +103,14 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 	case CMD_HISTORY_TRIM:
 	case CMD_HISTORY_GAP:
 	case CMD_RESTORE_DISCARD:
+	case CMD_TREE_DISCARD:
 		return estimate_removals(CMD_ENTRY_OPS_MAX);
 	case CMD_RESTORE_STAGE: /* counts as stored only after the commit */
 		return (struct cmd_effect){.writes = 2 * op->value.len};
+	case CMD_TREE_STAGE:
+	case CMD_TREE_COMMIT: /* deferred if it needs more */
+		return (struct cmd_effect){
+		    .writes = 4 * (op->value.len + EFFECT_PUT_BYTES)};
 	case CMD_CHUNKS:
 		return (struct cmd_effect){
 		    .writes =

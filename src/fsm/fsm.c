@@ -402,6 +402,8 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 	int err = cmd_entry_decode(entry, &e);
 
 	if (!err)
+		err = fsm_tree_expire(t, e.time_ns / NS_PER_MS);
+	if (!err)
 		err = fsm_next_expiry(t, &expiry_ms);
 	if (!err)
 		err = fsm_restore_status(t, &f->restore);

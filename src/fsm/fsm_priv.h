@@ -386,6 +386,9 @@ int fsm_restore_remember(
     struct fsm_ctx *c, struct tally_bytes key, const struct fsm_entry *cur);
 int fsm_restore_preserve(struct fsm_ctx *c, struct tally_bytes key);
 
+/* Delete the parts of one apply, if any has expired. */
+int fsm_tree_expire(struct store_txn *t, int64_t now_ms);
+
 /* Plan and apply a revert or restore (undo.h). The data in r is the summary,
  * also with the refusal TALLY_ECOMPARE. on_accepted, which may be NULL, is
  * called before the first change. */

@@ -34,6 +34,14 @@ static bool covers_tenant(const struct fsm_ctx *c)
 	return !tenant || tenant == c->tenant.id;
 }
 
+/* Move to the first record of a restore; those of trees follow them. */
+static int first_staged(struct store_iter *it, struct tally_bytes *out_key)
+{
+	const int err = store_iter_first(it, out_key, NULL);
+
+	return !err && out_key->p[0] >= STAGE_TAG_TREE ? TALLY_ENOTFOUND : err;
+}
+
 int fsm_restore_status(struct store_txn *t, struct stage_header *out)
 {
 	struct tally_bytes key, value;
@@ -43,8 +51,9 @@ int fsm_restore_status(struct store_txn *t, struct stage_header *out)
 	out->id = 0;
 	if (err)
 		return err;
-	err = store_iter_first(it, &key, &value);
-	if (!err && tally_bytes_eq(key, STAGE_HEADER_KEY))
+	err = first_staged(it, &key);
+	if (!err && tally_bytes_eq(key, STAGE_HEADER_KEY) &&
+	    !(err = store_iter_value(it, &value)))
 		err = stage_header_decode(value, out);
 	store_iter_close(it);
 	return err;
@@ -195,7 +204,7 @@ static int close_restore(struct fsm_ctx *c)
 int fsm_op_restore_discard(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	struct tally_bytes key, value;
+	struct tally_bytes key;
 	struct store_iter *it = NULL;
 	int err = 0;
 
@@ -205,7 +214,7 @@ int fsm_op_restore_discard(
 		err = store_iter_open(c->txn, STORE_STAGE, &it);
 	r->has_number = !err;
 	while (!err && r->number < DISCARD_BATCH &&
-	       !(err = store_iter_first(it, &key, &value))) {
+	       !(err = first_staged(it, &key))) {
 		err = store_iter_del(it);
 		c->fsm->meter.writes += EFFECT_DEL_BYTES;
 		r->number++;

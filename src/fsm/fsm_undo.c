@@ -145,7 +145,7 @@ static int check_stored(struct fsm_ctx *c, struct undo_plan *p)
 {
 	int err = 0;
 
-	if (p->op.type == CMD_RESTORE_COMMIT)
+	if (undo_is_staged(p))
 		return 0;
 	for (struct undo_item *i = p->items; !err && i < p->items + p->count;
 	     i++) {

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The plan of a revert or an online restore: which entries change, and whether
- * they may. The state machine makes the plan and applies it in one command
- * (fsm_undo.c). A preview makes the same plan on a read transaction.
+ * The plan of a revert, an online restore or an apply: which entries change,
+ * and whether they may. The state machine makes the plan and applies it in one
+ * command (fsm_undo.c). A preview makes the same plan on a read transaction.
  *
  * Each item of a plan is a path with a *target*: its state before the first
- * selected change (revert), at one revision (restore), or in the staging area.
+ * selected change (revert), at one revision (restore), or as it was staged.
  * The ancestors of these paths are items too, which change only if they are
  * missing, or are automatic directories that become empty.
  *
@@ -14,7 +14,7 @@
  * 1. Planning only reads, and applying cannot be refused. The result is
  *    therefore all or nothing.
  * 2. Whatever is overwritten fits in the history even after trimming, or is in
- *    a backup that the caller has named.
+ *    a backup that the caller has named. An apply only reports whether it fits.
  * 3. Missing data is never taken for an absent entry.
  * 4. No entry ends up below a file, and none leaves its path while it is
  *    locked.
@@ -37,6 +37,7 @@ enum {
 	UNDO_CHANGES_MAX = 1 << 20,      /* that one command examines */
 	UNDO_ACCESS_STEPS_MAX = 1 << 20, /* see history_view */
 	UNDO_KEY_BYTES_MAX = 128 << 20,
+	UNDO_TREE_BYTES_MAX = 128 << 20, /* that one apply stages */
 	UNDO_RANGE_LEN = 16, /* an item of CMD_REVERT: le64 first and last */
 };
 
@@ -73,6 +74,10 @@ enum undo_problem {
 	UNDO_STORE_FULL, /* only in a preview; the leader decides */
 	UNDO_UNSTORED, /* likewise: a chunk has not been rebuilt from its patch
 			*/
+	UNDO_OUTDATED, /* this and the next two concern an apply; see fsm_tree.c
+			*/
+	UNDO_UNSTAGED,
+	UNDO_STAGING_FULL,
 	UNDO_PROBLEMS
 };
 
@@ -150,10 +155,11 @@ struct undo_plan {
 	struct history_view views[2];
 };
 
-/* Plan op, which is a CMD_REVERT, a CMD_RESTORE, or a CMD_RESTORE_COMMIT whose
- * key is the staged scope. disk_bytes is the history that the disks allow. The
- * plan borrows t and the strings of op. Returns 0, also if the summary has a
- * problem, or a store error. The caller calls undo_plan_fini in any case. */
+/* Plan op, which is a CMD_REVERT, a CMD_RESTORE, a CMD_RESTORE_COMMIT whose
+ * key is the staged scope, or a CMD_TREE_COMMIT with all its items completed.
+ * disk_bytes is the history that the disks allow. The plan borrows t and the
+ * strings of op. Returns 0, also if the summary has a problem, or a store
+ * error. The caller calls undo_plan_fini in any case. */
 int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
     uint64_t disk_bytes, struct undo_plan *out) TALLY_MUST_CHECK;
 void undo_plan_fini(struct undo_plan *p);

@@ -398,12 +398,13 @@ int undo_check_item(struct undo_plan *p, struct undo_item *i)
 		return err;
 	if (!is_allowed)
 		i->conflict = UNDO_DENIED;
-	if (!is_allowed || !cur.exists)
+	/* An excluded entry that an apply adds cannot be reverted either. */
+	if (!is_allowed || (!cur.exists && p->op.type != CMD_TREE_COMMIT))
 		return 0;
 	err = is_unrecorded(p, i, &cur, &is_lost);
 	if (is_lost)
 		i->conflict = UNDO_UNRECORDED;
-	if (err || is_lost || undo_is_in_place(i))
+	if (err || is_lost || !cur.exists || undo_is_in_place(i))
 		return err;
 	err = query_fence(p->txn, cur.e.ino, &fence);
 	if (!err)
@@ -657,7 +658,8 @@ static int check_quota(struct undo_plan *p, const struct totals *t)
 	struct fsm_usage usage;
 	int err;
 
-	if (p->op.type != CMD_REVERT || !p->op.tenant.len)
+	if ((p->op.type != CMD_REVERT && p->op.type != CMD_TREE_COMMIT) ||
+	    !p->op.tenant.len)
 		return 0;
 	err = fsm_usage_get(p->txn, p->scope.tenant, &usage);
 	for (size_t q = 0; !err && q < sizeof(growth) / sizeof(*growth); q++) {

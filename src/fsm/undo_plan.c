@@ -69,7 +69,9 @@ int undo_target(
 	struct tally_bytes raw;
 	int err;
 
-	if (p->op.type != CMD_RESTORE_COMMIT)
+	if (p->op.type == CMD_TREE_COMMIT)
+		err = undo_tree_target(p, i, out);
+	else if (!undo_is_staged(p))
 		err = history_get(p->txn, undo_view(p, 0, i->key, i->target),
 		    i->key, HISTORY_CONTENTS, out);
 	else if (!(err = store_get(p->txn, STORE_STAGE, i->key, &raw)))
@@ -157,8 +159,7 @@ static int compare(struct undo_plan *p, struct undo_item *i)
 	if (err)
 		return err;
 	/* The inode numbers of a backup may be those of another cluster. */
-	return i->kind_wanted && p->op.type != CMD_RESTORE_COMMIT &&
-		       cur.e.ino != wanted.ino
+	return i->kind_wanted && !undo_is_staged(p) && cur.e.ino != wanted.ino
 		   ? link_source(p, i, wanted.ino)
 		   : 0;
 }
@@ -307,8 +308,9 @@ static int was_implicit(struct undo_plan *p, struct undo_item *i, bool *out)
 	int err;
 
 	/* Only skipped entries can remain below one that is not staged. */
-	*out = !p->summary.n[UNDO_F_CONFLICTS] || i->flags & UNDO_FILLED;
-	if (p->op.type == CMD_RESTORE_COMMIT)
+	*out = p->op.type == CMD_RESTORE_COMMIT &&
+	       (!p->summary.n[UNDO_F_CONFLICTS] || i->flags & UNDO_FILLED);
+	if (undo_is_staged(p))
 		return 0;
 	err = history_view_open(p->txn, then.tenant, i->target, &view);
 	if (!err)
@@ -378,7 +380,7 @@ static int prune(struct undo_plan *p, struct undo_item *i)
 	err = undo_current(p, i->key, &cur);
 	if (!err && cur.exists && cur.e.is_automatic)
 		err = has_children(p, i, &is_needed);
-	if (!err && !is_needed && p->op.type != CMD_RESTORE_COMMIT)
+	if (!err && !is_needed && !undo_is_staged(p))
 		err = was_empty(p, i, &is_needed);
 	if (!err && !is_needed) {
 		i->action = UNDO_REMOVE;
@@ -528,7 +530,7 @@ static bool is_valid(const struct cmd *op)
 	return op->number >= UNDO_REFUSE && op->number <= UNDO_SKIP &&
 	       (!op->key.len || !tally_path_check(op->key)) &&
 	       (!op->tenant.len || !tally_path_check_tenant(op->tenant)) &&
-	       (!is_restricted ||
+	       (!is_restricted || op->type == CMD_TREE_COMMIT ||
 		   (op->type == CMD_REVERT && op->tenant.len && !op->version));
 }
 

@@ -39,6 +39,13 @@ static inline bool undo_is_in_place(const struct undo_item *i)
 	return i->kind_now == i->kind_wanted && !(i->flags & UNDO_RELINKED);
 }
 
+/* Return true if the targets do not come from the history. */
+static inline bool undo_is_staged(const struct undo_plan *p)
+{
+	return p->op.type == CMD_RESTORE_COMMIT ||
+	       p->op.type == CMD_TREE_COMMIT;
+}
+
 static inline int undo_refuse(struct undo_plan *p, enum undo_problem problem)
 {
 	p->summary.n[UNDO_F_PROBLEM] = problem;
@@ -100,6 +107,21 @@ uint64_t *undo_link_host(const struct undo_plan *p, const struct undo_item *i);
 typedef int undo_inode_fn(
     struct undo_plan *p, const struct undo_item *i, uint64_t ino, void *arg);
 int undo_link_each(struct undo_plan *p, undo_inode_fn *fn, void *arg);
+
+/* --- undo_tree.c; op is a CMD_TREE_COMMIT */
+
+/* Set *out if the tree does not have the digest that op expects. Refuses with
+ * TALLY_EPERM or TALLY_EACCES if the caller cannot reach it. */
+int undo_tree_check(
+    struct fsm_ctx *c, const struct cmd *op, enum undo_problem *out);
+/* Append valid items to out, with the attributes that the client omits. Refuses
+ * with TALLY_EINVAL or TALLY_EPERM if one is outside the tree or the caller's
+ * prefix, and with TALLY_ETOOBIG if out is full. */
+int undo_tree_complete(struct fsm_ctx *c, const struct cmd *op,
+    struct tally_bytes items, struct tally_buf *out);
+/* Like undo_target. The target of a selected item is its offset in op. */
+int undo_tree_target(
+    struct undo_plan *p, const struct undo_item *i, struct entry *out);
 
 /* --- undo_check.c */
 

@@ -348,7 +348,7 @@ static int select_staged(struct selection *s)
 	if (err)
 		return err;
 	err = store_iter_first(it, &key, NULL);
-	while (!err) {
+	while (!err && key.p[0] < STAGE_TAG_TREE) {
 		if (key.len > ENTRY_KEY_MAX)
 			err = TALLY_ECORRUPT;
 		else if (key.len >= ENTRY_KEY_HEAD_LEN &&
@@ -360,6 +360,29 @@ static int select_staged(struct selection *s)
 	}
 	store_iter_close(it);
 	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* The order of the items ensures that no path has two. */
+static int select_tree(struct selection *s)
+{
+	struct undo_plan *p = s->plan;
+	const enum tally_space space = (enum tally_space)p->op.space;
+	struct tally_reader in = tally_reader(p->op.value.p, p->op.value.len);
+	struct tally_bytes previous = none, path, record;
+	uint8_t buf[ENTRY_KEY_MAX];
+	int err = 0;
+
+	while (!err && in.left && !(err = count_examined(s))) {
+		const size_t offset = p->op.value.len - in.left;
+
+		if (!stage_item_take(&in, space, &path, &record) ||
+		    tally_bytes_cmp(previous, path) >= 0)
+			return undo_refuse(p, UNDO_INVALID);
+		previous = path;
+		err = mark(s, entry_key(buf, space, p->scope.tenant, path),
+		    offset + 1, 0);
+	}
+	return err;
 }
 
 /* --- tenants */
@@ -586,6 +609,7 @@ static int select_items(struct selection *s)
 {
 	struct undo_plan *p = s->plan;
 	int err = p->op.type == CMD_RESTORE_COMMIT ? select_staged(s)
+		  : p->op.type == CMD_TREE_COMMIT  ? select_tree(s)
 		  : p->op.tenant.len ? select_tenant(s, p->scope.tenant)
 				     : select_all_tenants(s);
 

@@ -46,7 +46,7 @@ enum store_db {
 	STORE_LEASE,   /* sessions and their locks; in the state hash */
 	STORE_LOCK,    /* kind, ino -> locks and waits; in the state hash */
 	STORE_INODE,   /* inode number -> entry keys, except for events */
-	STORE_STAGE,   /* entry key -> record that an online restore will set */
+	STORE_STAGE,   /* what a restore or an apply will set; wire/stage.h */
 	STORE_HISTORY, /* tenant, revision -> change; see fsm/history.h */
 	STORE_VERSION, /* entry key, revision -> kind of that change */
 	STORE_DB_COUNT,

@@ -84,7 +84,7 @@ enum cmd_flags {
 	CMD_F_NOREPLACE = 1 << 8,    /* RENAME: the target must not exist */
 	CMD_F_REPLACE_ONLY = 1 << 9, /* SETXATTR: TALLY_ENODATA if missing */
 	/* SETXATTR: remove the attribute. LIMITS: revoke all existing API keys
-	 * and subscriptions. */
+	 * and subscriptions. TREE_STAGE, TREE_COMMIT: the items only remove. */
 	CMD_F_REMOVE = 1 << 10,
 	CMD_F_MISSING = 1 << 11,  /* COMPARE: the entry must not exist */
 	CMD_F_HAS_ELSE = 1 << 12, /* TXN: there is an else branch */

@@ -62,4 +62,7 @@ X(CMD_LINK, 40, "link", link, CMD_T_ENTRY | CMD_T_GROWS | CMD_T_TARGET)
 X(CMD_TENANT_CREATE, 41, "tenant_create", tenant_create,
     CMD_T_NO_TENANT | CMD_T_GROWS)
 X(CMD_TENANT_DELETE, 42, "tenant_delete", tenant_delete, CMD_T_NO_TENANT)
+X(CMD_TREE_STAGE, 44, "apply_stage", tree_stage, CMD_T_BLOBS | CMD_T_GROWS)
+X(CMD_TREE_COMMIT, 45, "apply", tree_commit, CMD_T_BLOBS | CMD_T_GROWS)
+X(CMD_TREE_DISCARD, 46, "apply_discard", tree_discard, CMD_T_BLOBS)
 /* clang-format on */

@@ -16,7 +16,7 @@ enum { LINK_TARGET_MAX = 4095, QUOTED_MAX = 80 };
 
 /* The values of "type": enum tally_kind from 1, then enum dump_type from 1. */
 static const char *const types[] = {"file", "dir", "symlink", "fifo", "socket",
-    "char", "block", "header", "data", "end", "error"};
+    "char", "block", "header", "data", "end", "error", "removal"};
 
 enum member {
 	M_TYPE,
@@ -26,6 +26,7 @@ enum member {
 	M_TARGET,
 	M_CHUNKS,
 	M_SIZE,
+	M_FIXED,
 	M_RDEV,
 	M_MODE,
 	M_UID,
@@ -43,9 +44,9 @@ enum member {
 };
 
 static const char *const members[MEMBERS] = {"type", "space", "key", "value",
-    "target", "chunks", "size", "rdev", "mode", "uid", "gid", "mtime_ns",
-    "atime_ns", "expires_at_ms", "ttl_ms", "xattrs", "revision", "version",
-    "entries", "name"};
+    "target", "chunks", "size", "fixed", "rdev", "mode", "uid", "gid",
+    "mtime_ns", "atime_ns", "expires_at_ms", "ttl_ms", "xattrs", "revision",
+    "version", "entries", "name"};
 
 bool dump_has_xattr(struct tally_bytes name)
 {
@@ -161,6 +162,14 @@ static void put_entry(const struct dump_record *r, struct json_writer *w)
 		json_u64(w, members[M_REVISION], r->revision);
 }
 
+/* Add what the header of a base says about the entries that may be applied. */
+static void put_limits(const struct dump_record *r, struct json_writer *w)
+{
+	json_u64(w, members[M_SIZE], r->size);
+	json_u64(w, members[M_UID], r->uid);
+	json_u64(w, members[M_GID], r->gid);
+}
+
 void dump_encode(const struct dump_record *r, struct tally_buf *out)
 {
 	struct json_writer w;
@@ -173,14 +182,22 @@ void dump_encode(const struct dump_record *r, struct tally_buf *out)
 		put_entry(r, &w);
 	} else if (r->type == DUMP_HEADER) {
 		json_u64(&w, members[M_VERSION], DUMP_VERSION);
+		if (r->has & DUMP_HAS_OWNER)
+			put_limits(r, &w);
 		json_u64(&w, members[M_REVISION], r->revision);
 	} else if (r->type == DUMP_END) {
 		json_u64(&w, members[M_ENTRIES], r->entries);
+		if (r->value.len)
+			json_bytes(&w, members[M_VALUE], r->value);
+	} else if (r->type == DUMP_REMOVAL) {
+		json_bytes(&w, members[M_KEY], r->key);
 	} else if (r->type == DUMP_DATA) {
 		json_base64(&w, "value_base64", r->value);
 	} else {
 		json_bytes(&w, members[M_VALUE], r->value);
 	}
+	if (r->has & DUMP_IS_FIXED)
+		json_bool(&w, members[M_FIXED], true);
 	(void)json_finish_line(&w);
 }
 
@@ -433,6 +450,21 @@ static void take_header(struct object *o, struct dump_record *r)
 		    version);
 }
 
+/* Take the members that only a base has. */
+static void take_base(struct object *o, struct dump_record *r)
+{
+	if (tally_bytes_eq(take(o, M_FIXED), tally_bytes_str("true")))
+		r->has |= DUMP_IS_FIXED;
+	if (r->type == DUMP_END)
+		r->value = take_bytes(o, M_VALUE, &o->decoder->value);
+	if (r->type != DUMP_HEADER)
+		return;
+	(void)take_number(o, M_SIZE, UINT64_MAX, &r->size);
+	if (take_number(o, M_UID, UINT32_MAX, &r->uid) &&
+	    take_number(o, M_GID, UINT32_MAX, &r->gid))
+		r->has |= DUMP_HAS_OWNER;
+}
+
 static void take_type(struct object *o, struct dump_record *r)
 {
 	const struct tally_bytes name =
@@ -460,6 +492,8 @@ int dump_decode(struct dump_decoder *d, struct tally_bytes text,
 		return tally_fail(msg, TALLY_EINVAL, "not JSON text in UTF-8");
 	object_open(&o, text);
 	take_type(&o, out);
+	if (d->is_base)
+		take_base(&o, out);
 	if (out->type == DUMP_ENTRY) {
 		take_entry(&o, out);
 	} else if (out->type == DUMP_HEADER) {
@@ -467,6 +501,11 @@ int dump_decode(struct dump_decoder *d, struct tally_bytes text,
 	} else if (out->type == DUMP_END) {
 		require(&o, M_ENTRIES);
 		(void)take_number(&o, M_ENTRIES, UINT64_MAX, &out->entries);
+	} else if (out->type == DUMP_REMOVAL) {
+		require(&o, M_KEY);
+		out->key = take_bytes(&o, M_KEY, &d->key);
+		if (!o.err)
+			o.err = dump_check_key(out->key, msg);
 	} else {
 		require(&o, M_VALUE);
 		out->value = take_bytes(&o, M_VALUE, &d->value);
@@ -480,6 +519,7 @@ void dump_decoder_init(struct dump_decoder *d)
 	tally_buf_init(&d->value, DUMP_RECORD_MAX);
 	tally_buf_init(&d->xattrs, DUMP_RECORD_MAX);
 	tally_buf_init(&d->chunks, DUMP_RECORD_MAX);
+	d->is_base = false;
 	for (size_t i = 0; i < sizeof(d->scratch) / sizeof(*d->scratch); i++)
 		tally_buf_init(&d->scratch[i], DUMP_RECORD_MAX);
 }

@@ -19,9 +19,10 @@ enum {
 enum dump_type {
 	DUMP_ENTRY,
 	DUMP_HEADER,
-	DUMP_DATA,  /* the next part of the preceding blob */
-	DUMP_END,   /* the dump is complete */
-	DUMP_ERROR, /* the dump failed; value is the reason */
+	DUMP_DATA,    /* the next part of the preceding blob */
+	DUMP_END,     /* the dump is complete */
+	DUMP_ERROR,   /* the dump failed; value is the reason */
+	DUMP_REMOVAL, /* apply requests: key is to be removed */
 };
 
 /* The optional members that are present. */
@@ -32,6 +33,9 @@ enum dump_has {
 	DUMP_HAS_MTIME = 1 << 3,
 	DUMP_HAS_ATIME = 1 << 4,
 	DUMP_HAS_OWNER = DUMP_HAS_UID | DUMP_HAS_GID,
+	/* In a base: the client may not change the attributes of this directory
+	 * or, in the header, choose owners. */
+	DUMP_IS_FIXED = 1 << 5,
 };
 
 struct dump_record {
@@ -57,6 +61,7 @@ struct dump_record {
 
 /* Storage for the strings of a decoded record. */
 struct dump_decoder {
+	bool is_base; /* accept its members; false after dump_decoder_init */
 	struct tally_buf key, value, xattrs, chunks, scratch[3];
 };
 

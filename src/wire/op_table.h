@@ -739,7 +739,8 @@ OP(fs_topic,
 OP(dump,
     ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET, "key prefix",
         .max = TALLY_PATH_MAX)
-    ARG(only, ENUM, 0, "dump only this namespace", .choices = "keys|blobs"),
+    ARG(only, ENUM, 0, "dump only this namespace", .choices = "keys|blobs")
+    ARG(base, BOOL, 0, "describe the directory PREFIX/ for apply"),
     .routes = {V1 "dump"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT | OP_POINT,
     .cli = "dump",
@@ -761,6 +762,7 @@ OP(load,
         "administrators can set owners and the set-ID bits of files.",
     .result = "{revision, entries, ignored_owners}")
 
+#include "wire/op_table_apply.h"
 #include "wire/op_table_history.h"
 #include "wire/op_table_backup.h"
 

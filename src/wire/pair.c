@@ -163,8 +163,7 @@ void pair_patch(const struct pair *p, struct tally_buf *out)
 {
 	put_file_name(out, "diff ", "a/", p, true);
 	put_file_name(out, " ", "b/", p, true);
-	tally_buf_str(
-	    out, p->space == TALLY_SPACE_BLOBS ? " (blob)\n" : "\n");
+	tally_buf_str(out, p->space == TALLY_SPACE_BLOBS ? " (blob)\n" : "\n");
 	if (p->has_old)
 		put_attributes(out, p->has_new ? "old" : "deleted", &p->old,
 		    p->has_new ? &p->new : NULL);

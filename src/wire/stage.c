@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Encoding of the staging area of an online restore. */
+/* Encoding of the staging area of an online restore and of `tally apply`. */
 #include <config.h>
 
 #include "wire/stage.h"
 
+#include <sodium.h>
 #include <string.h>
 
 void stage_header_encode(const struct stage_header *h, struct tally_buf *out)
@@ -60,6 +61,66 @@ bool stage_item_take(struct tally_reader *in, enum tally_space space,
 		return false;
 	return e.is_blob ==
 	       (e.kind == TALLY_KIND_FILE && space == TALLY_SPACE_BLOBS);
+}
+
+void stage_tree_encode(const struct stage_tree *t, struct tally_buf *out)
+{
+	tally_buf_le32(out, STAGE_VERSION);
+	tally_buf_le32(out, t->tenant);
+	tally_buf_le64(out, t->id);
+	tally_buf_le32(out, t->space);
+	tally_buf_le32(out, t->parts);
+	tally_buf_le64(out, t->bytes);
+	tally_buf_le64(out, t->charge);
+	tally_buf_le64(out, (uint64_t)t->expires_at_ms);
+}
+
+int stage_tree_decode(struct tally_bytes in, struct stage_tree *out)
+{
+	struct tally_reader r = tally_reader(in.p, in.len);
+	const uint32_t version = rd_le32(&r);
+
+	if (version > STAGE_VERSION)
+		return TALLY_EVERSION;
+	out->tenant = rd_le32(&r);
+	out->id = rd_le64(&r);
+	out->space = (enum tally_space)rd_le32(&r);
+	out->parts = rd_le32(&r);
+	out->bytes = rd_le64(&r);
+	out->charge = rd_le64(&r);
+	out->expires_at_ms = (int64_t)rd_le64(&r);
+	return r.bad || r.left || !version ? TALLY_ECORRUPT : 0;
+}
+
+struct tally_bytes stage_tree_key(uint8_t buf[STAGE_KEY_MAX], uint64_t id)
+{
+	buf[0] = STAGE_TAG_TREE;
+	put_be64(buf + 1, id);
+	return tally_bytes(buf, 1 + sizeof(id));
+}
+
+struct tally_bytes stage_part_key(
+    uint8_t buf[STAGE_KEY_MAX], const struct stage_tree *t, uint32_t part)
+{
+	put_be32(buf + stage_tree_key(buf, t->id).len, part);
+	buf[0] = (uint8_t)(STAGE_TAG_TREE + t->space);
+	return tally_bytes(buf, STAGE_KEY_MAX);
+}
+
+void stage_digest_add(uint8_t digest[STAGE_DIGEST_LEN], struct tally_bytes path,
+    const struct entry *e)
+{
+	uint8_t buf[STAGE_DIGEST_LEN + 24 + TALLY_PATH_MAX];
+	uint8_t *p = mempcpy(buf, digest, STAGE_DIGEST_LEN);
+
+	put_le64(p, e->ino);
+	put_le64(p + 8, e->revision);
+	/* A restored cluster uses revisions again. */
+	put_le64(p + 16, (uint64_t)e->ctime_ns);
+	p = mempcpy(p + 24, path.p,
+	    path.len < TALLY_PATH_MAX ? path.len : TALLY_PATH_MAX);
+	(void)crypto_generichash(
+	    digest, STAGE_DIGEST_LEN, buf, (size_t)(p - buf), NULL, 0);
 }
 
 bool stage_entry_eq(const struct entry *a, const struct entry *b)

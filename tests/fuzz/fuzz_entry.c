@@ -172,11 +172,16 @@ static void fuzz_stage(struct tally_bytes in)
 	struct tally_bytes path, record;
 	struct undo_summary summary;
 	struct stage_header h;
+	struct stage_tree tree;
 	struct tally_buf b;
 
 	tally_buf_init(&b, FUZZ_MAX);
 	if (stage_header_decode(in, &h) == 0) {
 		stage_header_encode(&h, &b);
+		fuzz_same(&b, in);
+	}
+	if (stage_tree_decode(in, &tree) == 0) {
+		stage_tree_encode(&tree, &b);
 		fuzz_same(&b, in);
 	}
 	if (undo_summary_decode(in, &summary) == 0) {

@@ -342,7 +342,8 @@ test_interrupted_dump_fails() {
 require etcd etcdctl jq script
 head -c 9000000 /dev/urandom >"$work/big"
 start_daemon "$work/node"
-create_tenants golden large large2 expired bad partial tree tree2 links progress etcd slow
+create_tenants golden large large2 expired bad partial tree tree2 links progress etcd slow \
+	top top2 top3 top4 top5
 for test in golden_dump_round_trips large_values_and_expiry dump_is_one_revision \
 	bad_dump_stores_nothing refusal_names_what_was_stored rights_are_enforced \
 	trees_round_trip top_directory_is_preserved \

@@ -81,7 +81,7 @@ def check(path, method, role):
            ask(public, method, path, None, b"x" * 10000000), [401, 413])
     if path.endswith(("blob/set", "blob/chunk")):
         return  # these accept large bodies
-    size = 40 if path.endswith("v1/load") else 10  # a batch may have 16 MiB
+    size = 40 if path.endswith(("v1/load", "v1/apply")) else 10  # a batch may have 16 MiB
     expect(f"{name} with {size} MB",
            ask(private, method, path, key, b"x" * size * 1000000), [413],
            b"TALLY_ETOOBIG")

@@ -228,6 +228,8 @@ def blobs():
     call("blob_delete", key="b")
     call("dump")
     call("load", b'{"key":"loaded","value":"1"}\n')
+    base = call("dump", prefix="tree/", only="keys", base=True)
+    call("apply", b'{"key":"tree/a","value":"1"}\n', prefix="tree/", expect=base[-1]["value"])
 
 
 def events():

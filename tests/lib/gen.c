@@ -189,6 +189,9 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_RESTORE_STAGE:
 	case CMD_RESTORE_COMMIT:
 	case CMD_RESTORE_DISCARD:
+	case CMD_TREE_STAGE: /* covered by test_fsm_tree.c */
+	case CMD_TREE_COMMIT:
+	case CMD_TREE_DISCARD:
 	case CMD_FORMAT:         /* covered by tests/integ/upgrade.sh */
 	case CMD_CHUNKS:         /* covered by test_fsm_blob.c */
 	case CMD_HISTORY_LIMITS: /* covered by test_history_bounds.c */

@@ -106,6 +106,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_restore \
 	tests/unit/src/fsm/test_fsm_undo \
 	tests/unit/src/fsm/test_fsm_tenant \
+	tests/unit/src/fsm/test_fsm_tree \
 	tests/unit/src/fsm/test_fsm_txn \
 	tests/unit/src/fsm/test_fsm_value \
 	tests/unit/src/fsm/test_history \

@@ -1,0 +1,409 @@
+// SPDX-License-Identifier: Apache-2.0
+/* `tally apply`: reads a directory, compares it with one revision of a prefix,
+ * prints the differences, runs the check, and commits them on the condition
+ * that the prefix is unchanged. Nothing is sent before the check has passed. */
+#include <config.h>
+
+#include "cli/apply.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "cli/restore.h"
+#include "wire/pair.h"
+#include "wire/stage.h"
+
+struct run {
+	struct apply apply;
+	size_t local_count; /* the first nodes, which are sorted */
+	uint64_t size_max;  /* of a file */
+	uint64_t counts[UNDO_REMOVE + 1];
+	struct json_writer json; /* with --json */
+};
+
+static const struct entry implicit = {.kind = TALLY_KIND_DIR, .mode = 0755};
+
+/* --- The comparison */
+
+static int on_compare_key(const void *key, const void *node)
+{
+	return tally_bytes_cmp(*(const struct tally_bytes *)key,
+	    tally_bytes_str(((const struct apply_node *)node)->key));
+}
+
+static struct apply_node *find_local(struct run *r, struct tally_bytes key)
+{
+	return bsearch(&key, r->apply.nodes, r->local_count,
+	    sizeof(*r->apply.nodes), on_compare_key);
+}
+
+static bool has_contents(const struct entry *e, const struct dump_record *d)
+{
+	uint8_t hash[BLOB_HASH_LEN];
+
+	if (e->kind != d->kind)
+		return false;
+	if (e->is_blob)
+		return tally_bytes_eq(e->value, d->chunks);
+	if (e->kind != TALLY_KIND_FILE || !d->value.len)
+		return tally_bytes_eq(e->value, d->value);
+	apply_hash(d->value, hash);
+	return tally_bytes_eq(e->value, tally_bytes(hash, sizeof(hash)));
+}
+
+static void add_stored(struct run *r, const struct dump_record *d)
+{
+	const struct tally_bytes value = dump_is_blob(d) ? d->chunks : d->value;
+	struct apply_node *n = find_local(r, d->key), *dir;
+	struct tally_bytes above = d->key;
+
+	if (!n)
+		n = apply_add(&r->apply, tally_memdup(d->key.p, d->key.len));
+	n->is_same = has_contents(&n->local, d);
+	n->is_fixed = d->has & DUMP_IS_FIXED;
+	n->stored = (struct entry){.kind = d->kind,
+	    .mode = (uint32_t)d->mode,
+	    .uid = (uint32_t)d->uid,
+	    .gid = (uint32_t)d->gid,
+	    .expires_at_ms = (int64_t)d->expires_at_ms,
+	    .is_blob = dump_is_blob(d),
+	    .blob_size = d->size};
+	apply_set_value(
+	    n, &n->stored, n->is_same ? tally_bytes(NULL, 0) : value);
+	while ((above.len = tally_path_parent(above)))
+		if ((dir = find_local(r, above)))
+			dir->has_stored_entries = true;
+}
+
+static int on_record(
+    const struct dump_record *d, struct tally_bytes text, void *arg)
+{
+	struct run *r = arg;
+	struct apply *a = &r->apply;
+
+	(void)text;
+	if (d->type == DUMP_HEADER) {
+		/* As in tar(1), only root supplies owners. */
+		a->sets_owners = !geteuid() && !(d->has & DUMP_IS_FIXED);
+		r->size_max = d->size;
+		a->uid = (uint32_t)d->uid;
+		a->gid = (uint32_t)d->gid;
+	} else if (d->type == DUMP_ENTRY) {
+		add_stored(r, d);
+	} else if (d->value.len && d->value.len < sizeof(a->digest)) {
+		memcpy(a->digest, d->value.p, d->value.len);
+	}
+	return CLI_DONE;
+}
+
+/* Decide the attributes of a directory that exists on both sides. */
+static int settle_directory(const struct apply *a, struct apply_node *n)
+{
+	struct entry *e = &n->local;
+
+	if (!n->stored.kind && n->has_stored_entries && n->has_children) {
+		n->stored = implicit;
+		n->is_same = true;
+	}
+	if (!n->is_same)
+		return CLI_DONE;
+	e->mode |= n->stored.mode & S_ISGID; /* as chmod(1) preserves it */
+	if (!n->is_fixed)
+		return CLI_DONE;
+	if (n->stored.mode & ~e->mode & 055)
+		return bulk_fail(a->cli, tally_bytes_str(n->key), TALLY_EPERM,
+		    "you may not change the mode of this directory, and it "
+		    "would expose what the source protects; give either one "
+		    "the read and search permissions of the other");
+	e->mode = n->stored.mode;
+	e->uid = n->stored.uid;
+	e->gid = n->stored.gid;
+	return CLI_DONE;
+}
+
+static int check_size(const struct run *r, const struct apply_node *n)
+{
+	struct tally_errmsg msg;
+
+	if (n->local.blob_size <= r->size_max || !apply_differs(&r->apply, n))
+		return CLI_DONE;
+	(void)tally_fail(&msg, 0,
+	    "the file is too large: it has %" PRIu64
+	    " bytes, and %s is %" PRIu64 "; %s",
+	    n->local.blob_size,
+	    n->local.is_blob ? "max_blob_size" : "max_value_size", r->size_max,
+	    n->local.is_blob ? "raise that limit" : "use `tally blob apply`");
+	return bulk_fail(
+	    r->apply.cli, tally_bytes_str(n->key), TALLY_ETOOBIG, msg.text);
+}
+
+static int compare(struct run *r)
+{
+	struct apply *a = &r->apply;
+	struct cli *c = a->cli;
+	int status;
+
+	r->local_count = a->count;
+	cli_begin(c, "dump");
+	call_put_text(&c->call, "prefix", a->prefix);
+	call_put_text(
+	    &c->call, "only", a->space == TALLY_SPACE_BLOBS ? "blobs" : "keys");
+	call_put_text(&c->call, "base", "true");
+	status = bulk_fetch(c, on_record, r);
+	if (status)
+		return status;
+	apply_sort(a);
+	if (a->nodes->stored.kind && a->nodes->stored.kind != TALLY_KIND_DIR)
+		return cli_fail(c, c->args[1], TALLY_ENOTDIR,
+		    "the prefix is not a directory; remove it, or choose "
+		    "another");
+	if (c->given[CLI_EXPECT] && strcmp(c->given[CLI_EXPECT], a->digest))
+		return cli_fail(c, c->args[1], TALLY_ECOMPARE,
+		    "the prefix has changed since the preview that --expect "
+		    "names; nothing was applied, so review the differences "
+		    "again");
+	for (struct apply_node *n = a->nodes;
+	     !status && n < a->nodes + a->count; n++)
+		status = n->local.kind == TALLY_KIND_DIR
+			     ? settle_directory(a, n)
+			     : check_size(r, n);
+	return status;
+}
+
+/* --- Output */
+
+static int make_patch(
+    struct apply *a, const struct apply_node *n, struct tally_buf *out)
+{
+	struct pair p = {.space = a->space,
+	    .path = tally_bytes_str(n->key),
+	    .has_old = n->stored.kind,
+	    .has_new = n->local.kind,
+	    .old = n->stored,
+	    .new = n->local};
+	struct tally_buf value;
+	int status = CLI_DONE;
+
+	tally_buf_init(&value, TALLY_VALUE_HARD_MAX);
+	if (!n->is_same && !p.new.is_blob)
+		status = apply_load(a, n, &value);
+	if (n->is_same || !p.new.is_blob)
+		p.new.value =
+		    value.len ? tally_buf_bytes(&value) : tally_bytes_str("");
+	if (!a->sets_owners) {
+		p.new.uid = p.has_old ? p.old.uid : a->uid;
+		p.new.gid = p.has_old ? p.old.gid : a->gid;
+	}
+	if (!status)
+		pair_patch(&p, out);
+	tally_buf_fini(&value);
+	return status;
+}
+
+static int show(struct run *r, const struct apply_node *n)
+{
+	static const char *const names[] = {[UNDO_ADD] = "add",
+	    [UNDO_CHANGE] = "change",
+	    [UNDO_REMOVE] = "remove"};
+	const enum undo_action action = !n->stored.kind  ? UNDO_ADD
+					: !n->local.kind ? UNDO_REMOVE
+							 : UNDO_CHANGE;
+	const enum tally_kind kind =
+	    n->local.kind ? n->local.kind : n->stored.kind;
+	const struct cli *c = r->apply.cli;
+	struct tally_buf patch;
+	int status = CLI_DONE;
+
+	r->counts[action]++;
+	tally_buf_init(&patch, SIZE_MAX);
+	if (!c->given[CLI_NAME_STATUS])
+		status = make_patch(&r->apply, n, &patch);
+	if (c->given[CLI_JSON]) {
+		json_object(&r->json, NULL);
+		json_str(&r->json, "op", names[action]);
+		json_str(&r->json, "type", tally_kind_name(kind));
+		json_bytes(&r->json, "key", tally_bytes_str(n->key));
+		if (patch.len)
+			json_bytes(&r->json, "patch", tally_buf_bytes(&patch));
+		json_end(&r->json);
+	} else if (c->given[CLI_NAME_STATUS]) {
+		(void)printf("%c ", " AMD"[action]);
+		cli_print_name(tally_bytes_str(n->key));
+		(void)puts(kind == TALLY_KIND_DIR ? "/" : "");
+	} else {
+		cli_print_patch(tally_buf_bytes(&patch));
+	}
+	tally_buf_fini(&patch);
+	return status;
+}
+
+static uint64_t count_changes(const struct run *r)
+{
+	return r->counts[UNDO_ADD] + r->counts[UNDO_CHANGE] +
+	       r->counts[UNDO_REMOVE];
+}
+
+/* Warn if the history will not retain the change. */
+static void check_history(const struct apply *a)
+{
+	const struct tally_bytes top = tally_bytes_str(a->nodes->key);
+	struct cli *c = a->cli;
+	const cJSON *gap;
+	bool is_lost;
+
+	cli_begin(c, "history_status");
+	if (cli_request(c, NULL))
+		return;
+	is_lost = cJSON_IsFalse(cJSON_GetObjectItem(cli_json(c), "enabled"));
+	cJSON_ArrayForEach(gap, cJSON_GetObjectItem(cli_json(c), "gaps"))
+	{
+		const struct tally_bytes path =
+		    tally_bytes_str(cli_field(gap, "path"));
+
+		is_lost |= cJSON_IsTrue(cJSON_GetObjectItem(gap, "excluded")) &&
+			   (tally_path_within(top, path) ||
+			       tally_path_within(path, top));
+	}
+	if (is_lost)
+		(void)fputs("tally: warning: the history is off or excludes "
+			    "entries of this prefix, so changes to them cannot "
+			    "be reverted\n",
+		    stderr);
+}
+
+/* result is the response to the commit, or NULL after a preview. */
+static void put_result(struct run *r, const cJSON *result)
+{
+	struct json_writer *w = &r->json;
+
+	json_bool(w, "dry_run", !result);
+	json_str(w, "digest", r->apply.digest);
+	json_u64(w, "added", r->counts[UNDO_ADD]);
+	json_u64(w, "changed", r->counts[UNDO_CHANGE]);
+	json_u64(w, "removed", r->counts[UNDO_REMOVE]);
+	if (*cli_field(result, "revision"))
+		json_u64(w, "revision", r->apply.cli->response.revision);
+	if (*cli_field(result, "undo"))
+		json_str(w, "undo", cli_field(result, "undo"));
+}
+
+static void print_result(const struct run *r, const cJSON *result)
+{
+	if (!count_changes(r)) {
+		(void)puts("no changes: the prefix equals the directory");
+		return;
+	}
+	if (result)
+		(void)printf(
+		    "applied as revision %s", cli_field(result, "revision"));
+	else
+		(void)fputs("would apply", stdout);
+	(void)printf(": %" PRIu64 " added, %" PRIu64 " changed, %" PRIu64
+		     " removed\n",
+	    r->counts[UNDO_ADD], r->counts[UNDO_CHANGE],
+	    r->counts[UNDO_REMOVE]);
+	if (!result)
+		(void)printf("to confirm this comparison, add: --expect %s\n",
+		    r->apply.digest);
+	else if (*cli_field(result, "undo"))
+		cli_print_undo(r->apply.cli, cli_field(result, "undo"));
+	else
+		(void)puts("this cannot be undone, because the history has not "
+			   "retained all of it");
+}
+
+/* --- The command */
+
+/* An empty directory may be a volume that is not mounted. */
+static int check_not_empty(const struct apply *a)
+{
+	for (size_t i = 0; i < a->count; i++)
+		if (a->nodes[i].local.kind &&
+		    a->nodes[i].local.kind != TALLY_KIND_DIR)
+			return CLI_DONE;
+	if (a->cli->given[CLI_ALLOW_EMPTY] ||
+	    (!a->nodes->has_stored_entries && a->nodes->has_children))
+		return CLI_DONE;
+	return cli_fail(a->cli, a->cli->args[0], TALLY_EINVAL,
+	    "the directory is empty or has no files, so nothing was applied; "
+	    "add --allow-empty if the prefix is to have none");
+}
+
+static int prepare(struct run *r)
+{
+	struct apply *a = &r->apply;
+	const struct cli *c = a->cli;
+	int status = apply_source_open(a, c->args[0]);
+
+	if (status || (status = compare(r)) || (status = check_not_empty(a)))
+		return status;
+	json_array(&r->json, "changes");
+	for (size_t i = 0; !status && i < a->count; i++)
+		if (apply_differs(a, &a->nodes[i]))
+			status = show(r, &a->nodes[i]);
+	json_end(&r->json);
+	if (status)
+		return status;
+	if (fflush(stdout) != 0 || ferror(stdout))
+		return CLI_REFUSED; /* cli_run reports it */
+	if (count_changes(r))
+		check_history(a);
+	return c->given[CLI_CHECK] ? apply_check(a) : CLI_DONE;
+}
+
+static int perform(struct run *r)
+{
+	struct cli *c = r->apply.cli;
+	const bool commits = c->given[CLI_YES] && !c->given[CLI_DRY_RUN];
+	int status;
+
+	cli_document_begin(&r->json);
+	status = prepare(r);
+	if (!status && commits)
+		status = apply_send(&r->apply);
+	if (!status && c->given[CLI_JSON]) {
+		put_result(r, commits ? cli_json(c) : NULL);
+		status = cli_document_print(c, &r->json);
+	} else {
+		tally_buf_fini(r->json.buf);
+		free(r->json.buf);
+		if (!status)
+			print_result(r, commits ? cli_json(c) : NULL);
+	}
+	if (status || commits || c->given[CLI_DRY_RUN] || !count_changes(r))
+		return status;
+	(void)fflush(stdout);
+	(void)cli_fail(c, c->cmd->name, TALLY_EINVAL,
+	    "this was a preview, and nothing has changed; add --yes to "
+	    "confirm");
+	return CLI_USAGE;
+}
+
+int cli_apply(struct cli *c)
+{
+	struct run r = {.apply = {.cli = c, .space = bulk_space(c)}};
+	const char *space = c->given[CLI_SPACE];
+	struct apply *a = &r.apply;
+	int status;
+
+	if (space && !strcmp(space, "blobs"))
+		a->space = TALLY_SPACE_BLOBS;
+	else if (space && strcmp(space, "keys") != 0)
+		return cli_misuse(c, "--space", "must be keys or blobs");
+	if (!*c->args[1])
+		return cli_misuse(c, c->cmd->name,
+		    "PREFIX is empty; name a directory below the top");
+	if (c->given[CLI_CHECK] && !*c->given[CLI_CHECK])
+		return cli_misuse(c, "--check", "the command is empty");
+	a->prefix = bulk_directory(c);
+	if (!a->prefix)
+		return CLI_USAGE;
+	status = perform(&r);
+	apply_source_close(a);
+	free(a->prefix);
+	return status;
+}

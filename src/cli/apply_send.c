@@ -1,0 +1,178 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Sends the differences of `tally apply`. The last batch is the commit, and any
+ * earlier ones are staged; see fsm/fsm_tree.c. */
+#include <config.h>
+
+#include "cli/apply.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+	BATCH_BYTES = 512 << 10,
+	/* Once staged, chunks no longer depend on their grace period. */
+	BLOB_WAIT_MS = 1000,
+	KEEPALIVE_MS = 60000, /* well before staged records expire */
+	DEADLINE_MS = 120000,
+	DISCARD_DEADLINE_MS = 3000,
+};
+
+struct sender {
+	struct apply *apply;
+	char stage[CLI_ID_LEN];
+	uint64_t parts; /* that are staged */
+	tally_msec sent_ms;
+	struct tally_buf batch;
+	unsigned blobs; /* in the batch */
+	struct cli_upload upload;
+	struct bulk_progress progress;
+};
+
+bool apply_differs(const struct apply *a, const struct apply_node *n)
+{
+	const struct entry *x = &n->local, *y = &n->stored;
+
+	return !n->is_same || x->mode != y->mode || y->expires_at_ms ||
+	       (a->sets_owners && (x->uid != y->uid || x->gid != y->gid));
+}
+
+/* Send the batch. Returns a TALLY_E* code. */
+static int send_step(struct sender *s, const char *step, unsigned deadline_ms)
+{
+	const struct apply *a = s->apply;
+	const char *fence = getenv("TALLY_FENCE");
+	struct cli *c = a->cli;
+
+	cli_begin(c, "apply");
+	cli_put_space(c, a->space);
+	call_put_text(&c->call, "prefix", a->prefix);
+	call_put_text(&c->call, "step", step);
+	call_put_text(&c->call, "stage", s->stage);
+	call_put_number(&c->call, "parts", s->parts);
+	call_put_text(&c->call, "expect", a->digest);
+	cli_wait_begin(c);
+	return cli_request(
+	    c, &(struct tally_request){.body = tally_buf_bytes(&s->batch),
+		   .idempotency = cli_random_id(c),
+		   .fence = fence && *fence ? fence : NULL,
+		   .deadline_ms = c->given[CLI_TIMEOUT] ? 0 : deadline_ms});
+}
+
+static int fail(struct sender *s, int err)
+{
+	const struct cli *c = s->apply->cli;
+	struct tally_errmsg msg = c->response.error;
+
+	bulk_progress_clear(&s->progress);
+	if (err == TALLY_EUNKNOWN)
+		(void)tally_fail(&msg, err,
+		    "no response arrived, and the directory was applied either "
+		    "completely or not at all; run the command again");
+	else
+		tally_fail_prefix(&msg, "nothing was applied");
+	return bulk_fail(c, tally_bytes_str(c->cmd->name), err, msg.text);
+}
+
+static int stage(struct sender *s)
+{
+	const int err = send_step(s, "stage", DEADLINE_MS);
+
+	if (err) /* whatever its outcome, nothing is visible */
+		return fail(s, err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err);
+	s->apply->cli->is_bulk = true;
+	s->parts++;
+	s->blobs = 0;
+	s->sent_ms = tally_clock_mono_ms();
+	tally_buf_reset(&s->batch);
+	return CLI_DONE;
+}
+
+static int on_chunk(struct tally_bytes chunk, void *arg)
+{
+	struct sender *s = arg;
+	const tally_msec age_ms = tally_clock_mono_ms() - s->sent_ms;
+	int status = CLI_DONE;
+
+	if ((s->blobs && age_ms > BLOB_WAIT_MS) ||
+	    (s->parts && age_ms > KEEPALIVE_MS))
+		status = stage(s);
+	s->progress.bytes += chunk.len;
+	bulk_progress_show(s->apply->cli, &s->progress);
+	return status ? status
+		      : cli_upload_chunk(s->apply->cli, &s->upload, chunk);
+}
+
+static int enqueue(struct sender *s, const struct dump_record *r)
+{
+	struct tally_buf line;
+	int status = CLI_DONE;
+
+	tally_buf_init(&line, DUMP_RECORD_MAX);
+	dump_encode(r, &line);
+	if (s->blobs == CMD_TXN_MAX ||
+	    (s->batch.len && s->batch.len + line.len > BATCH_BYTES))
+		status = stage(s);
+	tally_buf_put(&s->batch, line.p, line.len);
+	if (!status && (line.err || s->batch.err))
+		status = bulk_fail(s->apply->cli, r->key, TALLY_ENOMEM,
+		    tally_err_text(TALLY_ENOMEM));
+	s->blobs += dump_is_blob(r);
+	s->progress.entries++;
+	s->progress.bytes += r->value.len;
+	bulk_progress_show(s->apply->cli, &s->progress);
+	tally_buf_fini(&line);
+	return status;
+}
+
+static int send_node(struct sender *s, const struct apply_node *n)
+{
+	const struct entry *e = &n->local;
+	struct dump_record r = {.type = e->kind ? DUMP_ENTRY : DUMP_REMOVAL,
+	    .space = s->apply->space,
+	    .kind = e->kind,
+	    .key = tally_bytes_str(n->key),
+	    .has = DUMP_HAS_MODE | (s->apply->sets_owners ? DUMP_HAS_OWNER : 0),
+	    .mode = e->mode,
+	    .uid = e->uid,
+	    .gid = e->gid};
+	struct tally_buf value;
+	int status;
+
+	tally_buf_init(&value, TALLY_VALUE_HARD_MAX);
+	if (e->is_blob) {
+		cli_upload_init(&s->upload);
+		status = apply_read(s->apply, n, on_chunk, s);
+		tally_buf_fini(&s->upload.hashes);
+		r.size = e->blob_size;
+		r.chunks = e->value;
+	} else {
+		status = apply_load(s->apply, n, &value);
+		r.value = tally_buf_bytes(&value);
+	}
+	if (!status)
+		status = enqueue(s, &r);
+	tally_buf_fini(&value);
+	return status;
+}
+
+int apply_send(struct apply *a)
+{
+	struct sender s = {.apply = a, .sent_ms = tally_clock_mono_ms()};
+	int err, status = CLI_DONE;
+
+	memcpy(s.stage, cli_random_id(a->cli), sizeof(s.stage));
+	tally_buf_init(&s.batch, DUMP_RECORD_MAX);
+	for (size_t i = 0; !status && i < a->count; i++)
+		if (apply_differs(a, &a->nodes[i]))
+			status = send_node(&s, &a->nodes[i]);
+	if (!status && !(status = apply_check_signals(a)) &&
+	    (err = send_step(&s, "commit", DEADLINE_MS)))
+		status = fail(&s, err);
+	bulk_progress_clear(&s.progress);
+	tally_buf_reset(&s.batch);
+	/* If this fails, the records expire. */
+	if (status == CLI_REFUSED && s.parts)
+		(void)send_step(&s, "discard", DISCARD_DEADLINE_MS);
+	tally_buf_fini(&s.batch);
+	return status;
+}

@@ -1,0 +1,205 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The targets of `tally apply`; see fsm_tree.c.
+ *
+ * A client supplies types, modes and contents, and an administrator also
+ * owners. The other attributes come from the current state. They are decided
+ * before planning, so that what is applied is exactly what was checked. */
+#include <config.h>
+
+#include "fsm/undo_priv.h"
+
+#include <sys/stat.h>
+
+#include "base/clock.h"
+
+/* The bytes of records that one command may read to compare the digest. */
+static const uint64_t SCAN_BYTES_MAX = UINT64_C(1) << 30;
+
+/* --- the precondition */
+
+/* Return true if everything below path is within the caller's prefix. */
+static bool covers(const struct cmd_caller *caller, struct tally_bytes path)
+{
+	const struct tally_bytes prefix = caller->prefix;
+
+	return tally_bytes_starts(path, prefix) ||
+	       (prefix.len == path.len + 1 && prefix.p[path.len] == '/' &&
+		   tally_bytes_starts(prefix, path));
+}
+
+static int digest_below(
+    struct fsm_ctx *c, struct tally_bytes dir, uint8_t *digest)
+{
+	uint8_t buf[ENTRY_KEY_MAX + 1];
+	struct tally_bytes low = entry_key(buf, c->space, c->tenant.id, dir);
+	struct tally_bytes key, raw;
+	uint64_t count = 0, bytes = 0;
+	struct store_iter *it;
+	struct entry e;
+	int err = store_iter_open(c->txn, STORE_ENTRY, &it);
+
+	if (err)
+		return err;
+	buf[low.len++] = '/';
+	store_iter_limit(it, low);
+	err = store_iter_seek(it, low, &key, &raw);
+	while (!err && !(err = entry_decode(raw, &e))) {
+		if (!entry_is_expired(&e, c->entry_ns / NS_PER_MS))
+			stage_digest_add(digest, entry_key_path(key), &e);
+		bytes += raw.len;
+		err = ++count > UNDO_CHANGES_MAX || bytes > SCAN_BYTES_MAX
+			  ? TALLY_ETOOBIG
+			  : store_iter_next(it, &key, &raw);
+	}
+	store_iter_close(it);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+int undo_tree_check(
+    struct fsm_ctx *c, const struct cmd *op, enum undo_problem *out)
+{
+	const struct query_scope s = fsm_query_scope(c);
+	uint8_t digest[STAGE_DIGEST_LEN] = {0};
+	struct fsm_entry top;
+	int err = covers(&c->caller, op->key)
+		      ? query_access(c->txn, &s, &c->caller, op->key, 0)
+		      : TALLY_EPERM;
+
+	if ((err && err != TALLY_ENOTFOUND) ||
+	    (err = fsm_load(c, op->key, &top)))
+		return err;
+	if (top.exists && !entry_is_expired(&top.e, c->entry_ns / NS_PER_MS))
+		stage_digest_add(digest, op->key, &top.e);
+	err = digest_below(c, op->key, digest);
+	if (err == TALLY_ETOOBIG)
+		*out = UNDO_TOO_LARGE;
+	else if (!tally_bytes_eq(op->old, tally_bytes(digest, sizeof(digest))))
+		*out = UNDO_OUTDATED;
+	return err == TALLY_ETOOBIG ? 0 : err;
+}
+
+/* --- attributes */
+
+/* Give e the owner of a new entry at path; see inode(7) for the group. */
+static int set_new_owner(struct store_txn *t, const struct query_scope *s,
+    const struct cmd *op, struct tally_bytes path, struct entry *e)
+{
+	struct tally_attr dir;
+	int err;
+
+	e->uid = op->uid;
+	e->gid = op->gid;
+	do {
+		path.len = tally_path_parent(path);
+		err = query_stat(t, s, path, &dir);
+	} while (err == TALLY_ENOTFOUND);
+	if (err || dir.kind != TALLY_KIND_DIR || !(dir.mode & S_ISGID))
+		return err;
+	e->gid = dir.gid;
+	e->mode |= e->kind == TALLY_KIND_DIR ? S_ISGID : 0;
+	return 0;
+}
+
+/* Report whether cur is changed rather than replaced. A user who may not change
+ * a file may still be able to replace it, as an editor would. */
+static bool is_changed_in_place(const struct cmd_caller *caller,
+    const struct entry *cur, const struct entry *wanted)
+{
+	struct tally_attr a;
+
+	if (cur->kind != wanted->kind)
+		return false;
+	if (!(caller->flags & CMD_CALLER_CHECK_MODES) ||
+	    cur->uid == caller->uid || cur->kind == TALLY_KIND_DIR)
+		return true;
+	entry_attr(cur, &a);
+	return cur->kind == TALLY_KIND_FILE && !cur->links &&
+	       cur->mode == wanted->mode &&
+	       !query_check_mode(caller, &a, QUERY_WRITE);
+}
+
+static int complete(struct fsm_ctx *c, const struct cmd *op,
+    struct tally_bytes path, const struct entry *cur, struct entry *e)
+{
+	const struct query_scope s = fsm_query_scope(c);
+	const bool is_in_place = is_changed_in_place(&c->caller, cur, e);
+
+	e->mtime_ns = c->file_time_ns;
+	if (is_in_place)
+		e->xattrs = cur->xattrs;
+	if (e->uid != STAGE_NO_OWNER)
+		return 0;
+	e->uid = cur->uid;
+	e->gid = cur->gid;
+	return is_in_place ? 0 : set_new_owner(c->txn, &s, op, path, e);
+}
+
+/* An API key for "app/" may create the directory "app", but not change it. */
+static int check_scope(const struct cmd *op, struct tally_bytes path,
+    const struct fsm_entry *cur, const struct entry *wanted)
+{
+	if (!tally_path_within(path, op->key))
+		return TALLY_EINVAL;
+	return tally_bytes_starts(path, op->caller.prefix) ||
+		       (!cur->exists && wanted->kind == TALLY_KIND_DIR)
+		   ? 0
+		   : TALLY_EPERM;
+}
+
+int undo_tree_complete(struct fsm_ctx *c, const struct cmd *op,
+    struct tally_bytes items, struct tally_buf *out)
+{
+	struct tally_reader in = tally_reader(items.p, items.len);
+	struct tally_buf *record = &c->fsm->staged;
+	struct tally_bytes path, raw;
+	int err = 0;
+
+	while (!err && in.left && stage_item_take(&in, c->space, &path, &raw)) {
+		struct entry e = {0};
+		struct fsm_entry cur;
+
+		err = raw.len ? entry_decode(raw, &e) : 0;
+		if (err || (err = fsm_load(c, path, &cur)) ||
+		    (err = check_scope(op, path, &cur, &e)))
+			return err;
+		tally_buf_reset(record);
+		if (raw.len && !(err = complete(c, op, path, &cur.e, &e)))
+			entry_encode(&e, record);
+		stage_item_put(out, path, tally_buf_bytes(record));
+		if (!err)
+			err = record->err ? TALLY_ENOMEM : out->err;
+	}
+	return err;
+}
+
+/* --- for the plan */
+
+int undo_tree_target(
+    struct undo_plan *p, const struct undo_item *i, struct entry *out)
+{
+	const struct query_scope s = {
+	    .space = (enum tally_space)p->op.space, .tenant = p->scope.tenant};
+	struct tally_bytes path = entry_key_path(i->key), raw;
+	struct tally_attr a;
+	int err;
+
+	if (i->flags & UNDO_SELECTED) {
+		struct tally_reader in = tally_reader(
+		    p->op.value.p + i->target, p->op.value.len - i->target);
+
+		if (!stage_item_take(&in, s.space, &path, &raw))
+			return TALLY_EINTERNAL;
+		return raw.len ? entry_decode(raw, out) : TALLY_ENOTFOUND;
+	}
+	/* A missing parent, as in fsm_parents.c. */
+	if (!(p->op.caller.flags & CMD_CALLER_OWNS_PARENTS))
+		return TALLY_ENOTFOUND;
+	err = query_stat(p->txn, &s, path, &a);
+	if (err != TALLY_ENOTFOUND)
+		return err ? err : TALLY_ENOTFOUND;
+	*out = (struct entry){.kind = TALLY_KIND_DIR,
+	    .mode = FSM_IMPLICIT_MODE,
+	    .mtime_ns = p->now_ms * NS_PER_MS,
+	    .is_automatic = true};
+	return set_new_owner(p->txn, &s, &p->op, path, out);
+}

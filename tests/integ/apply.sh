@@ -1,0 +1,225 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# tally apply.
+# shellcheck disable=SC2016 # the shell of a check expands $TALLY_STAGED
+set -eu
+# shellcheck source=tests/integ/lib.sh
+. "${top_srcdir:?}/tests/integ/lib.sh"
+
+src=$work/src
+
+revision() {
+	tally --json history status | jq .revision
+}
+
+# Count the revisions of keys and blobs after $before. API keys take others.
+count_revisions() {
+	tally --json history --after "$before" | jq -s '[.[].versions[].revision] | unique | length'
+}
+
+# listing DIR: describe a tree.
+listing() {
+	(cd "$1" && find . -name .git -prune -o -printf '%p %y %m %l\n' \
+		-type f -exec cksum {} + | sort)
+}
+
+# is_stored [blob] PREFIX: require that the prefix equals $src.
+is_stored() {
+	rm -rf "$work/copy"
+	if [ "$1" = blob ]; then
+		tally blob export "$work/copy" "$2"
+	else
+		tally export "$work/copy" "$1"
+	fi
+	[ "$(listing "$work/copy")" = "$(listing "$src")" ] ||
+		fail "the prefix differs: $(diff -r "$src" "$work/copy")"
+	[ -z "$(find "$work/copy" -name .git)" ] || fail ".git was stored"
+}
+
+# applies COMMAND...: require that it takes exactly one revision.
+applies() {
+	before=$(revision)
+	expect_status 0 "$@" --yes
+	[ "$(count_revisions)" -eq 1 ] || fail "$* did not take one revision"
+}
+
+# refuses PATTERN COMMAND...: require that it fails without a change.
+refuses() {
+	pattern=$1
+	shift
+	before=$(revision)
+	expect_status 1 "$@" --yes
+	expect_err "$pattern"
+	[ "$(count_revisions)" -eq 0 ] || fail "$* has changed something"
+}
+
+undo() {
+	sh -c "$(sed -n 's/^to undo this: //p' "$work/out")"
+}
+
+as_user() {
+	setpriv --reuid 4242 --regid 4242 --groups 4343 "$work/tally" "$@"
+}
+
+test_preview_apply_and_undo() {
+	mkdir -p "$src/.git" "$src/conf.d/empty" "$src/was-dir"
+	echo x | tee "$src/.git/HEAD" "$src/conf.d/.git" "$src/was-dir/f" "$src/was-file" >"$src/gone"
+	ln -s main "$src/link"
+	tally set web/nginx2 neighbour
+	expect_status 2 tally apply "$src" web/nginx
+	grep -qx '+++ b/web/nginx/main' "$work/out"
+	expect_status 1 tally stat web/nginx
+	applies tally apply "$src" web/nginx --check 'grep -q one "$TALLY_STAGED/link"'
+	is_stored web/nginx
+	expect_status 0 tally apply "$src" web/nginx/
+	expect_out "no changes: the prefix equals the directory"
+
+	cp -a "$src" "$work/first"
+	rm -r "$src/gone" "$src/was-dir" "$src/was-file"
+	mkdir "$src/was-file"
+	echo two | tee "$src/main" "$src/was-dir" >"$src/was-file/f"
+	chmod 700 "$src/conf.d"
+	tally apply "$src" web/nginx --dry-run --json |
+		jq -e '[.added, .changed, .removed] == [1, 4, 2]'
+	applies tally apply "$src" web/nginx
+	grep -qx -- -one "$work/out"
+	grep -qx 'new mode 0700' "$work/out"
+	is_stored web/nginx
+	undo
+	rm -r "$src"
+	mv "$work/first" "$src"
+	is_stored web/nginx
+	[ "$(tally get web/nginx2)" = neighbour ] || fail "a neighbour has changed"
+}
+
+test_refusals_store_nothing() {
+	refuses 'the check exited with status 3' tally apply "$src" r --check 'exit 3'
+	refuses 'check has changed' tally apply "$src" r --check 'echo >"$TALLY_STAGED/main"'
+	head -c 70000 /dev/zero >"$src/z"
+	refuses 'r/z: .*max_value_size' tally apply "$src" r
+	rm "$src/z"
+	mkfifo "$src/fifo"
+	refuses 'fifo: only files' tally apply "$src" r
+	rm "$src/fifo"
+	tally set file 1
+	refuses 'not a directory' tally apply "$src" file
+	refuses 'in its way' tally apply "$src" file/below
+	expect_status 2 tally apply "$src" '' --yes
+	[ -z "$(ls "$TMPDIR")" ] || fail "a copy remains"
+
+	tally apply "$src" r --yes
+	mkdir -p "$work/empty/sub"
+	refuses 'allow-empty' tally apply "$work/empty" r
+	applies tally apply "$work/empty" r --allow-empty
+}
+
+test_concurrent_changes() {
+	for change in 'set c/new 1' 'rm c/old' 'chmod 600 c/old' 'mv c/old elsewhere'; do
+		tally set c/old 1
+		digest=$(tally apply "$src" c --dry-run --json | jq -r .digest)
+		expect_status 1 tally apply "$src" c --yes --check "tally $change"
+		expect_err 'the prefix has changed'
+		refuses 'has changed since the preview' tally apply "$src" c --expect "$digest"
+		expect_status 1 tally stat c/main
+	done
+	digest=$(tally apply "$src" c --dry-run --json | jq -r .digest)
+	tally apply "$src" c --yes --expect "$digest" \
+		--check "tally set c2 1 && echo edited >'$src/main'"
+	[ "$(tally get c/main)" = one ] || fail "unchecked bytes were stored"
+}
+
+test_links_and_expiry() {
+	echo old >"$src/temporary"
+	tally set outside old
+	tally link outside h/main
+	tally set --ttl 1h h/temporary - <"$src/temporary"
+	applies tally apply "$src" h
+	[ "$(tally get outside)" = old ] || fail "a file outside the prefix has changed"
+	tally dump h/ | jq -es 'all(has("expires_at_ms") | not)'
+}
+
+test_large_trees() {
+	mkdir "$src/many"
+	head -c 1500000 /dev/urandom | split -b 1000 -a 3 - "$src/many/"
+	tally -t small limits bytes=1000000
+	expect_status 1 tally -t small apply "$src" large --yes --name-status
+	expect_err 'quota exceeded'
+	expect_status 1 tally -t small stat large
+	applies tally apply "$src" large --name-status
+	is_stored large
+
+	rm "$src"/many/??[c-z]
+	head -c 5000000 /dev/urandom >"$src/big"
+	: >"$src/empty"
+	applies tally blob apply "$src" large
+	is_stored blob large
+	rm -r "$src/many"
+	echo more >>"$src/big"
+	applies tally apply --space blobs "$src" large
+	is_stored blob large
+	undo
+	[ "$(tally blob get large/big | wc -c)" -eq 5000000 ] || fail "the blob was not reverted"
+}
+
+test_api_keys() {
+	tally key create --prefix own/ own >"$work/own.key"
+	tally key create --role readonly reader >"$work/reader.key"
+	applies tally -k "$work/own.key" apply "$src" own
+	undo
+	applies tally -k "$work/own.key" apply "$src" own
+	expect_status 0 tally -k "$work/own.key" apply "$src" own
+	refuses 'outside this API key' tally -k "$work/own.key" apply "$src" own2
+	chmod 700 "$src"
+	refuses 'would expose' tally -k "$work/own.key" apply "$src" own
+	expect_status 0 tally -k "$work/reader.key" apply "$src" other --dry-run
+	refuses 'role|read' tally -k "$work/reader.key" apply "$src" other
+}
+
+test_ordinary_users() {
+	[ "$(id -u)" -eq 0 ] || return 0
+	cp "$(command -v tally)" "$work/tally"
+	chmod 755 "$work" "$work/node"
+	chmod 666 "$TALLY_SOCKET"
+	applies as_user apply "$src" home/app
+	tally --json stat home | jq -e '.uid == 4242'
+	applies as_user blob apply "$src" home/app
+
+	tally mkdir team
+	tally set team/main root
+	tally set team/gone root
+	refuses 'permission denied' as_user apply "$src" team
+	tally chown 0:4343 team
+	tally chmod 2775 team
+	tally chmod 600 team/gone
+	refuses 'team/gone.*ermission denied' as_user apply "$src" team
+	tally chmod 644 team/gone
+	applies as_user apply "$src" team
+	tally --json stat team/main | jq -e '.uid == 4242 and .gid == 4343'
+	tally --json stat team | jq -e '.uid == 0 and .mode == "2775"'
+	expect_status 0 as_user apply "$src" team
+
+	mkdir -m 700 "$src/private"
+	refuses 'private: Permission denied' as_user apply "$src" team
+}
+
+test_without_history() {
+	tally history exclude secret --yes
+	expect_status 0 tally apply "$src" secret/app --yes
+	expect_err 'cannot be reverted'
+	grep -q 'cannot be undone' "$work/out"
+}
+
+require jq
+umask 022
+export TMPDIR="$work/tmp"
+mkdir "$TMPDIR"
+TALLY_MAX_VALUE_SIZE=65536 start_daemon "$work/node"
+create_tenants small
+for test in preview_apply_and_undo refusals_store_nothing concurrent_changes \
+	links_and_expiry large_trees api_keys ordinary_users without_history; do
+	echo "$test"
+	rm -rf "$src"
+	mkdir "$src"
+	echo one >"$src/main"
+	"test_$test"
+done

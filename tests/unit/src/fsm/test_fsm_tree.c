@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The commands of `tally apply`; see also integ/apply.sh. */
+#include <config.h>
+
+#include "lib/fsm.h"
+#include "lib/run.h"
+
+#include "fsm/undo.h"
+#include "wire/stage.h"
+
+enum { ID = 7, EXPIRY_MS = 15 * 60 * 1000 };
+
+static struct tfsm f;
+static struct tally_buf items;
+static struct cmd_caller caller;
+
+static void on_open(void)
+{
+	tfsm_open(&f);
+	tally_buf_init(&items, CMD_ENTRY_MAX);
+	caller = (struct cmd_caller){0};
+}
+
+static void on_close(void)
+{
+	tfsm_audit(&f);
+	tally_buf_fini(&items);
+	tfsm_close(&f);
+}
+
+static void add_file(const char *path)
+{
+	struct tally_buf record;
+
+	tally_buf_init(&record, CMD_ENTRY_MAX);
+	entry_encode(&(struct entry){.kind = TALLY_KIND_FILE,
+			 .uid = STAGE_NO_OWNER,
+			 .value = tally_bytes_str("new")},
+	    &record);
+	stage_item_put(&items, tally_bytes_str(path), tally_buf_bytes(&record));
+	tally_buf_fini(&record);
+}
+
+/* Send the items for the tree "t", expecting it to be absent. Returns 0, an
+ * error, or the enum undo_problem of a refusal. */
+static int run(enum cmd_type type, uint64_t id, uint64_t parts)
+{
+	static const uint8_t absent[STAGE_DIGEST_LEN];
+	struct cmd op = tfsm_op(type, "t");
+	struct undo_summary s;
+	int err;
+
+	op.caller = caller;
+	op.session = id;
+	op.size = parts;
+	op.old = tally_bytes(absent, sizeof(absent));
+	op.value = tally_buf_bytes(&items);
+	err = tfsm_run(&f, &op);
+	tally_buf_reset(&items);
+	if (err != TALLY_ECOMPARE)
+		return err;
+	ck_assert_int_eq(
+	    undo_summary_decode(tally_buf_bytes(&f.r.data), &s), 0);
+	return (int)s.n[UNDO_F_PROBLEM];
+}
+
+static bool has_staged(void)
+{
+	struct tally_bytes key;
+	struct store_iter *it;
+	struct store_txn *t;
+	int err;
+
+	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
+	ck_assert_int_eq(store_iter_open(t, STORE_STAGE, &it), 0);
+	err = store_iter_first(it, &key, NULL);
+	store_iter_close(it);
+	store_abort(t);
+	return !err;
+}
+
+START_TEST(a_commit_needs_all_its_parts)
+{
+	add_file("t/a");
+	ck_assert_int_eq(run(CMD_TREE_STAGE, ID, 0), 0);
+	ck_assert_int_eq(run(CMD_TREE_STAGE, ID, 2), UNDO_UNSTAGED);
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, ID, 2), UNDO_UNSTAGED);
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, ID + 2, 1), UNDO_UNSTAGED);
+	ck_assert_uint_eq(tfsm_state(&f).revision, 0);
+	tfsm_reopen(&f);
+	add_file("t/b");
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, ID, 1), 0);
+	ck_assert(tfsm_has(&f, "t/a", "new") && tfsm_has(&f, "t/b", "new"));
+	ck_assert_uint_eq(tfsm_state(&f).revision, 1);
+	ck_assert(!has_staged());
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, ID, 0), UNDO_OUTDATED);
+}
+END_TEST
+
+START_TEST(abandoned_parts_expire_and_are_bounded)
+{
+	uint64_t id = ID;
+	int err;
+
+	while (!(err = run(CMD_TREE_STAGE, id, 0)))
+		ck_assert_uint_lt(id++, 100);
+	ck_assert_int_eq(err, UNDO_STAGING_FULL);
+	ck_assert_int_eq(run(CMD_TREE_DISCARD, id - 1, 0), 0);
+	ck_assert_int_eq(run(CMD_TREE_STAGE, id, 0), 0);
+	tfsm_sleep_ms(&f, EXPIRY_MS + 1);
+	ck_assert_int_eq(run(CMD_TREE_STAGE, ID, 1), UNDO_UNSTAGED);
+	while (id--)
+		ck_assert_int_eq(tfsm_set(&f, "other", "1"), 0);
+	ck_assert(!has_staged());
+}
+END_TEST
+
+START_TEST(a_restore_leaves_the_parts_alone)
+{
+	add_file("t/a");
+	ck_assert_int_eq(run(CMD_TREE_STAGE, ID, 0), 0);
+	ck_assert_int_eq(run(CMD_RESTORE_BEGIN, ID, 0), 0);
+	ck_assert_int_eq(run(CMD_RESTORE_COMMIT, ID, 0), 0);
+	ck_assert_int_eq(run(CMD_RESTORE_DISCARD, ID, 0), 0);
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, ID, 1), 0);
+	ck_assert(tfsm_has(&f, "t/a", "new"));
+}
+END_TEST
+
+START_TEST(items_stay_within_the_tree_and_the_prefix)
+{
+	add_file("t2");
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, 0, 0), TALLY_EINVAL);
+	add_file("t/a");
+	add_file("t/a");
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, 0, 0), UNDO_INVALID);
+	add_file("t/a");
+	add_file("t/a/b");
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, 0, 0), UNDO_HAS_CONFLICTS);
+	caller.prefix = tally_bytes_str("t/");
+	add_file("t");
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, 0, 0), TALLY_EPERM);
+	caller.prefix = tally_bytes_str("t/a/");
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, 0, 0), TALLY_EPERM);
+	ck_assert_uint_eq(tfsm_state(&f).revision, 0);
+}
+END_TEST
+
+START_TEST(the_header_has_a_fixed_encoding)
+{
+	static const uint8_t golden[48] = {1, [4] = 2, [8] = 3, [16] = 1,
+	    [20] = 4, [24] = 5, [32] = 6, [40] = 7};
+	const struct tally_bytes bytes = {golden, sizeof(golden)};
+	struct stage_tree t;
+
+	ck_assert_int_eq(stage_tree_decode(bytes, &t), 0);
+	ck_assert(t.tenant == 2 && t.id == 3 && t.space == TALLY_SPACE_KEYS &&
+		  t.parts == 4 && t.bytes == 5 && t.charge == 6 &&
+		  t.expires_at_ms == 7);
+	stage_tree_encode(&t, &items);
+	ck_assert(tally_bytes_eq(tally_buf_bytes(&items), bytes));
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *const tests[] = {a_commit_needs_all_its_parts,
+	    abandoned_parts_expire_and_are_bounded,
+	    a_restore_leaves_the_parts_alone,
+	    items_stay_within_the_tree_and_the_prefix,
+	    the_header_has_a_fixed_encoding};
+
+	return RUN_TESTS_WITHIN("fsm_tree", on_open, on_close, tests);
+}
