@@ -34,6 +34,8 @@ libdaemon_a_SOURCES = \
 	daemon/api/request_log.h \
 	daemon/api/request_trace.c \
 	daemon/api/request_trace.h \
+	daemon/api/revocation.c \
+	daemon/api/revocation.h \
 	daemon/apply/apply.c \
 	daemon/apply/apply.h \
 	daemon/apply/apply_priv.h \

@@ -101,6 +101,7 @@ dist_check_SCRIPTS += \
 	tests/integ/snapshots.sh \
 	tests/integ/restore_online.sh \
 	tests/integ/restore_sources.sh \
+	tests/integ/revocation.sh \
 	tests/integ/revert.sh \
 	tests/integ/root_links.sh \
 	tests/integ/start.sh \
@@ -146,6 +147,7 @@ EXTRA_DIST += \
 	tests/integ/minio_lib.sh \
 	tests/integ/openapi.py \
 	tests/integ/own_writes.py \
+	tests/integ/revocation.py \
 	tests/integ/paths.py \
 	tests/integ/proxy.py \
 	tests/lib/s3_proxy.py \

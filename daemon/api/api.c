@@ -22,6 +22,7 @@
 #include "daemon/api/reply.h"
 #include "daemon/api/request_log.h"
 #include "daemon/api/request_trace.h"
+#include "daemon/api/revocation.h"
 #include "daemon/metrics/usage.h"
 #include "daemon/service/audit_node.h"
 #include "daemon/service/feed.h"
@@ -235,6 +236,8 @@ static int serve(struct request *r, const struct op_capture *capture)
 	if (!is_costly && rate_limit_charge(r, category(r)))
 		return TALLY_ERATE;
 	if (!err)
+		err = revocation_admit(r);
+	if (!err)
 		err = audited(r, auth_arguments(r));
 	if (err)
 		return err;
@@ -322,18 +325,6 @@ static size_t on_head(struct http_req *req, void *arg)
 	return err ? 0 : max;
 }
 
-/* The API key may have been revoked while a streamed body arrived. */
-static void end_body(struct request *r)
-{
-	struct stored_key key;
-	struct store_txn *t;
-	int err = host_snapshot(r->host, 0, 0, &t);
-
-	if (!err)
-		err = audited(r, auth_recheck_key(r, t, &key));
-	r->body.on_end(r, err);
-}
-
 static void on_request(struct http_req *req, void *arg)
 {
 	struct request *r = http_req_taker(req);
@@ -341,7 +332,7 @@ static void on_request(struct http_req *req, void *arg)
 	const struct op *op;
 
 	if (r) {
-		end_body(r);
+		r->body.on_end(r);
 		return;
 	}
 	op = route(req, &capture);
@@ -404,6 +395,9 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 		    tally_err_text(err));
 	err = host_new(opts, http, &a->host, msg);
 	api_load_limits(a);
+	/* This one acts on a revocation before it is acknowledged. */
+	if (!err)
+		err = host_add(a->host, &revocation_service, msg);
 	/* Pending requests end first, while the other services are open. */
 	if (!err)
 		err = host_add(a->host, &read_barrier_service, msg);

@@ -14,7 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "daemon/api/read_barrier.h"
+#include "daemon/api/revocation.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/service/key_use.h"
 
@@ -82,15 +82,6 @@ static int check_key_address(struct request *r, struct tally_bytes allow)
 	    "address %s is not in this API key's \"allow\" list", text);
 }
 
-static int fail_outdated(struct request *r)
-{
-	return request_fail(r,
-	    r->op->kind == OP_WRITE ? TALLY_ENOQUORUM : TALLY_EAGAIN,
-	    "cannot verify the API key: this node has not been in step with a "
-	    "leader for %d s; try again, or use another node",
-	    KEY_LEASE_MS / MS_PER_S);
-}
-
 static int fail_key(struct request *r, int err)
 {
 	if (err == TALLY_EAUTH)
@@ -103,6 +94,26 @@ static int fail_key(struct request *r, int err)
 	    r, TALLY_EAUTH, "the API key is invalid, revoked or expired");
 }
 
+/* Record what is needed to check the key again, after the state at index. */
+static void record_key(
+    struct request *r, const struct stored_key *key, uint64_t index)
+{
+	struct client *c = &r->client;
+
+	c->has_key = true;
+	c->root_key = key->id;
+	c->key_name = arena_copy(&r->arena, key->record.name);
+	c->caller.key_id = tally_bytes(c->root_key.bytes, APIKEY_ID_LEN);
+	if (key->alias_revision)
+		c->caller.alias_id = tally_bytes(c->key.bytes, APIKEY_ID_LEN);
+	c->caller.alias_revision = key->alias_revision;
+	r->access = (struct access){.index = index,
+	    .key = c->key,
+	    .alias_revision = key->alias_revision,
+	    .expires_at_ms = key->entry.expires_at_ms,
+	    .has_key = true};
+}
+
 static int identify_key(struct request *r)
 {
 	static const enum conf_role roles[] = {
@@ -113,12 +124,19 @@ static int identify_key(struct request *r)
 	struct query_scope tenant;
 	struct stored_key key;
 	struct store_txn *t;
+	enum key_trust trust;
 	int err;
 
 	if (!r->host->parts.node)
 		return host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
 	/* In this order, so that the snapshot has what the lease covers. */
-	c->key_may_be_revoked = !read_barrier_is_recent(r->host, KEY_LEASE_MS);
+	trust = revocation_trust(r->host);
+	/* The health checks need no key, and tell a client what is wrong. */
+	if (trust == KEYS_REFUSED)
+		return r->op->role == OP_ANYONE
+			   ? 0
+			   : revocation_fail_unconfirmed(r);
+	c->key_may_be_revoked = trust != KEYS_CONFIRMED;
 	err = host_snapshot_latest(r->host, &t);
 	if (!err)
 		err = key_authenticate(
@@ -126,21 +144,19 @@ static int identify_key(struct request *r)
 	if ((err == TALLY_ENOTFOUND || err == TALLY_EAUTH) &&
 	    c->key_may_be_revoked &&
 	    key_parse_id(r->headers.authorization, &c->key))
-		return fail_outdated(r);
+		return revocation_fail_unconfirmed(r);
 	if (err == TALLY_ENOTFOUND || err == TALLY_EAUTH)
 		metrics_add(METRIC_AUTH_FAILURES, 1);
 	if (!err)
 		err = query_scope(t, r->space, key.record.tenant, &tenant);
 	if (err)
 		return fail_key(r, err);
-	c->has_key = true;
-	c->root_key = key.id;
-	c->key_name = arena_copy(&r->arena, key.record.name);
+	record_key(r, &key, store_state(t)->applied_index);
+	r->access.has_seen_tenant = !tally_tenant_is_default(key.record.tenant);
+	r->access.tenant_created = tenant.created;
 	c->role = roles[key.record.role];
 	c->tenant = arena_copy(&r->arena, key.record.tenant);
 	c->caller.prefix = arena_copy(&r->arena, key.record.prefix);
-	c->caller.key_id = arena_copy(
-	    &r->arena, tally_bytes(key.id.bytes, sizeof(key.id.bytes)));
 	c->key_revision =
 	    tally_tenant_is_default(c->tenant) ? 0 : key.entry.create_revision;
 	c->is_confined =
@@ -156,17 +172,6 @@ static int identify_key(struct request *r)
 	if (!err && !c->key_may_be_revoked)
 		key_use_record(r->host, &key);
 	return err;
-}
-
-int auth_recheck_key(
-    struct request *r, struct store_txn *t, struct stored_key *out)
-{
-	struct key_id id;
-
-	if (!r->client.has_key)
-		return 0;
-	return fail_key(
-	    r, key_authenticate(t, r->headers.authorization, &id, out));
 }
 
 /* --- Users */
@@ -454,23 +459,10 @@ static int check_owner(struct request *r)
 	return 0;
 }
 
-/* A node that may have missed a revocation still serves its own state, which
- * operators need during an outage, and data that is declared to be stale. */
-static bool needs_current_key(const struct request *r)
-{
-	const char *consistency = r->args.common.consistency;
-
-	return r->op->kind == OP_WRITE ||
-	       (r->op->barrier &&
-		   (!consistency || strcmp(consistency, "linearizable") == 0));
-}
-
 int auth_arguments(struct request *r)
 {
 	const struct args *a = &r->args;
-	int err = r->client.key_may_be_revoked && needs_current_key(r)
-		      ? fail_outdated(r)
-		      : check_owner(r);
+	int err = check_owner(r);
 
 	if (request_checks_modes(r) && !a->path.len &&
 	    (a->common.at || a->common.ino) && !r->client.is_trusted)

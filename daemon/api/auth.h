@@ -14,13 +14,8 @@
  * cannot be verified yet. */
 int auth_client(struct request *r) TALLY_MUST_CHECK;
 /* Check the target, mode and owner in r->args against the client's rights, and
- * make that owner the one of new entries. Fails with TALLY_EPERM, or with
- * TALLY_EAGAIN or TALLY_ENOQUORUM if the API key cannot be confirmed. */
+ * make that owner the one of new entries. Fails with TALLY_EPERM. */
 int auth_arguments(struct request *r) TALLY_MUST_CHECK;
-/* Check that the client's API key, if it has one, is still valid in t. Returns
- * 0, TALLY_EAUTH or a store error. *out is its root key. */
-int auth_recheck_key(struct request *r, struct store_txn *t,
-    struct stored_key *out) TALLY_MUST_CHECK;
 
 /* Report whether listen.allow admits the address. */
 bool auth_allows_address(

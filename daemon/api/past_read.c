@@ -20,7 +20,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "daemon/api/auth.h"
 #include "daemon/api/point.h"
 #include "daemon/api/read_barrier.h"
 #include "daemon/api/reply.h"
@@ -214,11 +213,8 @@ static int check_same_tenant(struct request *r, const struct past_point *point)
 
 static int check_source(struct request *r, const struct past_point *point)
 {
-	struct stored_key key;
 	int err = request_open_view(r, 0);
 
-	if (!err)
-		err = auth_recheck_key(r, r->view.txn, &key);
 	if (!err && point->is_foreign)
 		err = point_fail_foreign(&r->msg, point->name);
 	if (!err && point->tenant &&

@@ -14,7 +14,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "daemon/api/auth.h"
 #include "daemon/api/past_read.h"
 #include "daemon/api/reply.h"
 #include "daemon/recovery/past.h"
@@ -141,12 +140,9 @@ static void on_searched(struct job *j)
 	struct search *s = list_of(j, struct search, job);
 	struct request *r = s->request;
 	char *text = arena_alloc(&r->arena, PAST_NAME_MAX);
-	struct stored_key key;
 	int err = request_open_view(r, 0);
 
 	request_release(r, SHARE_PAST_READS);
-	if (!err)
-		err = auth_recheck_key(r, r->view.txn, &key);
 	if (!err && j->err)
 		err = fail_search(s);
 	if (!err && !http_req_is_over(r->http)) {

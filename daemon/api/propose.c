@@ -74,7 +74,7 @@ static const char *refusal_text(const struct request *r, int err)
 			     "API key's prefix"
 			   : NULL;
 	case TALLY_EAUTH:
-		return "the API key has been revoked or disabled";
+		return "the API key was revoked or disabled, or has expired";
 	case TALLY_ECOMPARE:
 		return "compare failed: the value has changed";
 	case TALLY_ENOKEY:
@@ -522,6 +522,8 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 	/* Idempotency records belong to the caller, even in an internal tenant.
 	 */
 	cmd->caller.key_id = r->client.caller.key_id;
+	cmd->caller.alias_id = r->client.caller.alias_id;
+	cmd->caller.alias_revision = r->client.caller.alias_revision;
 	if (r->client.is_confined)
 		cmd->caller.tenant = r->client.tenant;
 	if (!cmd->tenant.len) {
@@ -553,7 +555,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 	err = host_propose(r->host, cmd, &w->proposal);
 	if (err)
 		return propose_fail(r, &w->proposal);
-	(void)request_ref(r);
+	request_ref(r)->has_proposed = true;
 	list_add_tail(&s->unanswered, &w->unanswered);
 	metrics_add(METRIC_TXN_ACTIVE, 1);
 	return 0;

@@ -90,13 +90,10 @@ static bool is_sole_voter(const struct host *h)
 	return v.ready && v.is_voter && v.voters == 1;
 }
 
-bool read_barrier_is_recent(const struct host *h, int64_t age_ms)
+int64_t read_barrier_current_at(const struct host *h)
 {
-	const int64_t since_ms =
-	    h->parts.peer ? peer_fresh_since(h->parts.peer) : 0;
-
-	return (since_ms > 0 && tally_clock_mono_ms() - since_ms < age_ms) ||
-	       is_sole_voter(h);
+	return is_sole_voter(h) ? tally_clock_mono_ms()
+				: peer_fresh_since(h->parts.peer);
 }
 
 static bool is_within_bound(const struct host *h, const struct read *rd)

@@ -17,8 +17,8 @@ int read_barrier_run(
     struct request *r, enum op_barrier barrier) TALLY_MUST_CHECK;
 /* Validate the `consistency` argument of a request that has no barrier. */
 int read_barrier_check(struct request *r) TALLY_MUST_CHECK;
-/* Report whether all writes that were committed more than age_ms ago are known
- * to be visible on this node. Sends no message. */
-bool read_barrier_is_recent(const struct host *h, int64_t age_ms);
+/* Return the latest time, in monotonic milliseconds, such that all writes
+ * committed before it are known to be visible here, or 0. Sends no message. */
+int64_t read_barrier_current_at(const struct host *h);
 
 #endif

@@ -13,6 +13,7 @@
 #include "daemon/api/reply.h"
 #include "daemon/api/request_log.h"
 #include "daemon/api/request_trace.h"
+#include "daemon/api/revocation.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
 #include "daemon/recovery/past.h"
@@ -80,6 +81,7 @@ void request_unref(struct request *r)
 		request_release(r, pool);
 	share_put(r->share);
 	past_put(r->view.point);
+	http_req_set_owner(r->http, NULL, NULL, 0);
 	http_req_unref(r->http);
 	tally_buf_fini(&r->response_headers);
 	tally_buf_fini(&r->out);
@@ -222,25 +224,6 @@ int request_open_view(struct request *r, uint64_t min_index)
 	return err ? err : request_set_view(r, t);
 }
 
-/* A request never passes from a tenant to its successor. */
-static int check_scope(struct request *r)
-{
-	const struct query_scope *s = &r->view.scope;
-
-	if (tally_tenant_is_default(r->client.tenant) || r->op->may_lack_tenant)
-		return 0;
-	if (r->has_seen_tenant &&
-	    (!s->tenant || s->created != r->tenant_created))
-		return request_fail(
-		    r, TALLY_ENOTENANT, "the tenant has been deleted");
-	r->has_seen_tenant = s->tenant;
-	r->tenant_created = s->created;
-	/* The view of a write may be outdated, so the state machine decides. */
-	return s->tenant || r->op->kind == OP_WRITE
-		   ? 0
-		   : request_fail_tenant(r, r->client.tenant);
-}
-
 int request_set_view(struct request *r, struct store_txn *t)
 {
 	const struct http_peer *peer = http_req_peer(r->http);
@@ -257,7 +240,7 @@ int request_set_view(struct request *r, struct store_txn *t)
 		v->scope.dir_uid = peer->uid;
 		v->scope.dir_gid = peer->gid;
 	}
-	return err ? err : check_scope(r);
+	return err ? err : revocation_check(r, t);
 }
 
 int request_access(

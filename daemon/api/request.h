@@ -77,6 +77,25 @@ struct client {
 	uint32_t uid, gid; /* the owner of new entries */
 };
 
+/* What a request's authorization depends on; see revocation.c. It points to
+ * nothing that the request owns. */
+struct access {
+	const struct op *op; /* NULL until the request is admitted */
+	uint64_t index;      /* of the newest state in which it was valid */
+	uint64_t revision;   /* when the request arrived */
+	struct key_id key;   /* the key or alias that was presented */
+	uint64_t alias_revision;
+	int64_t expires_at_ms; /* of the key; 0 = never */
+	/* Identifies the tenant, if has_seen_tenant; see fsm/tenant.h. */
+	uint64_t tenant_created;
+	bool has_seen_tenant;
+	bool has_key;
+	bool is_local_read;
+	bool is_repeatable; /* the method is GET or HEAD */
+	uint8_t tenant_len;
+	uint8_t tenant[TALLY_TENANT_MAX];
+};
+
 /* The state that a read sees. Set by the read barrier before the handler of an
  * operation with a barrier runs, and valid until that handler returns. */
 struct view {
@@ -107,11 +126,10 @@ struct request {
 	char id[REQUEST_ID_MAX + 1]; /* X-Request-Id; may be empty */
 	struct request_headers headers;
 	struct client client;
+	struct access access;
+	bool has_proposed;
 	struct args args;
 	struct tally_bytes named_tenant; /* by the arguments; may be empty */
-	/* Identifies client.tenant once a view has had it; see fsm/tenant.h. */
-	uint64_t tenant_created;
-	bool has_seen_tenant;
 	enum tally_space space;
 	struct view view;
 	struct share *share; /* of the client, once it is admitted */
@@ -131,11 +149,14 @@ struct request {
 	void (*on_free)(struct request *r);
 	/* Fails like a handler for a command refused with TALLY_ECOMPARE. */
 	int (*on_mismatch)(struct request *r, const struct cmd_result *result);
+	/* Optional. Ends a stream whose authorization has ended with a last
+	 * message. Otherwise the connection is reset. */
+	void (*on_revoked)(void *arg, const char *reason);
+	void *revoked_arg;
 	struct { /* an OP_STREAMED body */
 		size_t max;
 		void (*on_part)(struct request *r, struct tally_bytes part);
-		/* err is nonzero if the client has lost its authorization. */
-		void (*on_end)(struct request *r, int err);
+		void (*on_end)(struct request *r);
 	} body;
 
 	/* For the logs; see request_log.h. */
@@ -186,9 +207,8 @@ int request_check_target(
 /* Like host_check_following, but the error is always TALLY_EAGAIN for a
  * client that has other addresses. */
 int request_check_following(struct request *r) TALLY_MUST_CHECK;
-/* Set r->view.txn and r->view.scope from the shared snapshot. Fails with
- * TALLY_ENOTENANT if the tenant is not active, or not the one of an earlier
- * view. */
+/* Set r->view.txn and r->view.scope from the shared snapshot. Fails like
+ * revocation_check if the client's key or tenant is not valid in that state. */
 int request_open_view(struct request *r, uint64_t min_index) TALLY_MUST_CHECK;
 /* Likewise from t, which the caller keeps open while the view is used. */
 int request_set_view(struct request *r, struct store_txn *t) TALLY_MUST_CHECK;

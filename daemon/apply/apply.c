@@ -331,6 +331,11 @@ struct change_buffer *apply_recent(struct apply *a)
 	return a->recent;
 }
 
+uint64_t apply_access_index(struct apply *a)
+{
+	return atomic_load(&a->access_index);
+}
+
 uint64_t apply_touched(struct apply *a, struct tally_bytes key)
 {
 	return modified_index_last(&a->touched, key);

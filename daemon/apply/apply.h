@@ -204,6 +204,9 @@ uint32_t apply_log_format(struct apply *a);
  * or its descendants. A snapshot at or after that index is current for key. Any
  * thread. */
 uint64_t apply_touched(struct apply *a, struct tally_bytes key);
+/* Return the last log index that may have ended the authorization of requests.
+ * It is updated before that entry counts as executed. Any thread. */
+uint64_t apply_access_index(struct apply *a);
 uint64_t apply_visible(struct apply *a);
 uint64_t apply_visible_revision(struct apply *a);
 uint64_t apply_queue_bytes(struct apply *a);

@@ -104,6 +104,7 @@ struct apply {
 
 	_Atomic uint64_t executed_index;
 	_Atomic uint64_t executed_revision;
+	_Atomic uint64_t access_index;
 	_Atomic uint32_t log_format;
 	_Atomic uint64_t visible_index;
 	_Atomic uint64_t visible_revision;

@@ -90,6 +90,13 @@ static void on_touch(struct tally_bytes key, void *arg)
 {
 	struct apply *a = arg;
 
+	if (key.p[0] == FSM_ACCESS_TAG) {
+		a->group_has_auth = true;
+		/* A redo executes older entries again. */
+		if (a->running_index > atomic_load(&a->access_index))
+			atomic_store(&a->access_index, a->running_index);
+		return;
+	}
 	a->group_keys += key.p[0] != FSM_MOVED_TAG;
 	a->group_has_auth |= key.p[0] == TALLY_SPACE_AUTH;
 	modified_index_add(&a->touched, a->running_index, key);
@@ -671,6 +678,7 @@ static int apply_load(struct apply *a)
 	}
 	a->last_index = a->last_entry = store_state(t)->applied_index;
 	modified_index_add_all(&a->touched, a->last_index);
+	atomic_store(&a->access_index, a->last_index);
 	change_buffer_reset(a->recent, store_state(t)->revision);
 	atomic_store(&a->log_format, fsm_log_format(store_state(t)));
 	atomic_store(&a->executed_revision, store_state(t)->revision);

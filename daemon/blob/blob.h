@@ -113,6 +113,9 @@ void blob_prefetch(struct blob *b, const uint8_t hash[BLOB_HASH_LEN]);
  * TALLY_ECORRUPT if no valid replica exists. */
 int blob_get(struct blob *b, const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
     uint32_t *out_len) TALLY_MUST_CHECK;
+/* Like blob_get, but only from the local disk. */
+int blob_get_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
+    uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
 /* Replicate the chunks of l to a majority of the voters where necessary, and
  * restart their grace periods. That includes those that blob_get rebuilds.
  * Fails like blob_put, or with TALLY_ECORRUPT if a chunk exists nowhere. */

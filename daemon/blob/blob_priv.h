@@ -69,9 +69,6 @@ int blob_missing(struct blob *b, const uint8_t *hashes, uint32_t n,
 
 /* --- replication.c */
 
-/* Like blob_get, but only from the local disk. */
-int blob_get_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
-    uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
 /* Like blob_get, but without the use of patches. */
 int blob_get_whole(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
     uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;

@@ -158,8 +158,9 @@ struct conf {
 	} audit;
 	unsigned drain_timeout_s;
 	unsigned max_conns;
-	struct { /* of HTTP connections */
-		unsigned header_s, body_s, idle_s;
+	struct {
+		unsigned header_s, body_s, idle_s; /* of HTTP connections */
+		unsigned key_grace_s;
 	} timeouts;
 	uint64_t max_value_size;
 	uint64_t max_blob_size;

@@ -6,7 +6,9 @@
 
 #include <inttypes.h>
 
+#include "daemon/api/revocation.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/recovery/past.h"
 #include "daemon/util/alarm.h"
 
 static void transfer_free(struct transfer *t)
@@ -90,6 +92,8 @@ static void on_done(struct job *j)
 		    "the disk for blobs is full (min_free_bytes) on this node "
 		    "or on too many voters; free space there, run "
 		    "`tally compact`, or delete blobs and run `tally gc`");
+	else if (err == TALLY_EAGAIN && t->is_local)
+		err = revocation_fail_unconfirmed(t->request);
 	else if (err)
 		(void)request_fail(t->request, err, "%s", failure_text(err));
 	else
@@ -102,10 +106,25 @@ void transfer_submit(struct transfer *t, enum blob_kind kind,
     int (*run)(struct blob *b, struct transfer *t),
     int (*next)(struct transfer *t))
 {
+	const struct request *r = t->request;
+
 	t->is_busy = true;
+	t->is_local = kind == BLOB_READS && r->client.has_key &&
+		      revocation_trust(r->host) != KEYS_CONFIRMED;
 	t->run = run;
 	t->next = next;
 	blob_submit(t->job.arg, kind, &t->job);
+}
+
+int transfer_get_chunk(struct blob *b, const struct transfer *t,
+    const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf, uint32_t *out_len)
+{
+	struct past_point *point = t->request->view.point;
+
+	if (t->is_local)
+		return blob_get_local(b, hash, buf, out_len) ? TALLY_EAGAIN : 0;
+	return point ? past_read_chunk(point, hash, buf, out_len)
+		     : blob_get(b, hash, buf, out_len);
 }
 
 int transfer_fail_missing(struct request *r)

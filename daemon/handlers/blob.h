@@ -22,6 +22,7 @@ struct transfer {
 	bool is_busy;    /* a job or a claim is pending */
 	bool is_over;    /* the request has been answered or abandoned */
 	bool is_sending; /* the response has begun */
+	bool is_local; /* the job may use neither the bucket nor other nodes */
 };
 
 /* Start t, which takes a reference to r. The state of service counts the
@@ -36,6 +37,11 @@ int transfer_begin(struct transfer *t, struct request *r,
 void transfer_submit(struct transfer *t, enum blob_kind kind,
     int (*run)(struct blob *b, struct transfer *t),
     int (*next)(struct transfer *t));
+/* Read a chunk for t into buf (BLOB_CHUNK bytes), from the point that its
+ * request reads if there is one. Runs on a worker, and fails like blob_get. */
+int transfer_get_chunk(struct blob *b, const struct transfer *t,
+    const uint8_t hash[BLOB_HASH_LEN], uint8_t *buf,
+    uint32_t *out_len) TALLY_MUST_CHECK;
 /* Report whether the client may address only the chunks that its tenant has. */
 static inline bool transfer_checks_chunks(const struct request *r)
 {

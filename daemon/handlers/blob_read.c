@@ -10,7 +10,6 @@
 
 #include "base/mem.h"
 #include "daemon/api/read_barrier.h"
-#include "daemon/recovery/past.h"
 
 enum {
 	DOWNLOADS_MAX = 64, /* each holds one chunk */
@@ -71,7 +70,7 @@ static int run_load(struct blob *b, struct transfer *t)
 	struct download *d = download_of(t);
 	const uint64_t i = d->offset / BLOB_CHUNK;
 	const uint8_t *hash = d->list.hashes + i * BLOB_HASH_LEN;
-	struct past_point *point = t->request->view.point;
+	const bool reads_ahead = !t->request->view.point && !t->is_local;
 	int err;
 
 	if (!d->chunk && d->is_past && d->end - d->offset > BLOB_CHUNK)
@@ -79,10 +78,10 @@ static int run_load(struct blob *b, struct transfer *t)
 	if (!d->chunk && !(d->chunk = tally_try_alloc(BLOB_CHUNK)))
 		return TALLY_ENOMEM;
 	for (uint64_t k = i + 1;
-	     !point && k <= i + BLOB_READ_AHEAD && k * BLOB_CHUNK < d->end; k++)
+	     reads_ahead && k <= i + BLOB_READ_AHEAD && k * BLOB_CHUNK < d->end;
+	     k++)
 		blob_prefetch(b, d->list.hashes + k * BLOB_HASH_LEN);
-	err = point ? past_read_chunk(point, hash, d->chunk, &d->chunk_len)
-		    : blob_get(b, hash, d->chunk, &d->chunk_len);
+	err = transfer_get_chunk(b, t, hash, d->chunk, &d->chunk_len);
 	if (!err && d->list.size &&
 	    d->chunk_len != blob_chunk_len(d->list.size, i))
 		err = TALLY_ECORRUPT;

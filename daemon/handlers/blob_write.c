@@ -305,13 +305,12 @@ static int take_form_key(struct request *r, const struct multipart *form)
 	return request_check_prefix(r, r->args.path);
 }
 
-static void on_end(struct request *r, int err)
+static void on_end(struct request *r)
 {
 	struct upload *u = r->context;
+	int err = u->form ? take_form_key(r, u->form) : 0;
 
 	u->is_received = true;
-	if (!err && u->form)
-		err = take_form_key(r, u->form);
 	if (!err)
 		err = advance(u);
 	if (err)

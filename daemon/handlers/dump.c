@@ -230,17 +230,12 @@ static int run_load(struct blob *b, struct transfer *t)
 	struct dump *d = dump_of(t);
 	const uint64_t i = d->offset / BLOB_CHUNK;
 	const uint8_t *hash = d->list.hashes + i * BLOB_HASH_LEN;
-	struct past_point *point = t->request->view.point;
 	uint32_t len = 0;
 
 	if (!d->chunk)
 		d->chunk = tally_try_alloc(BLOB_CHUNK);
-	if (!d->chunk)
-		d->chunk_err = TALLY_ENOMEM;
-	else if (point)
-		d->chunk_err = past_read_chunk(point, hash, d->chunk, &len);
-	else
-		d->chunk_err = blob_get(b, hash, d->chunk, &len);
+	d->chunk_err = d->chunk ? transfer_get_chunk(b, t, hash, d->chunk, &len)
+				: TALLY_ENOMEM;
 	if (!d->chunk_err && len != blob_chunk_len(d->list.size, i))
 		d->chunk_err = TALLY_ECORRUPT;
 	d->chunk_end = d->offset + len;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Flow control, progress lines and key revocation for streams. */
+/* Flow control and progress lines for streams. */
 #include <config.h>
 
 #include "daemon/handlers/stream.h"
@@ -7,13 +7,11 @@
 #include <sys/param.h>
 
 #include "base/log.h"
-#include "daemon/api/auth.h"
 #include "daemon/metrics/metrics.h"
 
 enum {
 	QUEUED_MAX = 256 << 10, /* unsent bytes at which a stream pauses */
 	PROGRESS_DEFAULT_MS = 10000,
-	KEY_CHECK_MS = 1000,
 	/* Each progress line is a system call. Intervals below the default are
 	 * stretched so that together they cause at most this many. */
 	FREQUENT_PER_MS = 2,
@@ -101,44 +99,6 @@ void stream_end(struct stream *s)
 	stream_free(s);
 }
 
-/* --- API keys, which may be revoked or expire while a stream is open */
-
-static bool record_is_current(const struct stream *s, struct key_id id)
-{
-	uint8_t buf[ENTRY_KEY_MAX];
-	struct key_name name;
-
-	return apply_touched(s->request->host->parts.apply,
-		   entry_key(buf, TALLY_SPACE_AUTH, s->key_tenant,
-		       key_name(id, &name))) <= s->key_index;
-}
-
-bool stream_key_is_current(const struct stream *s)
-{
-	const struct client *c = &s->request->client;
-
-	return !c->has_key || (record_is_current(s, c->key) &&
-				  record_is_current(s, c->root_key));
-}
-
-/* There may be thousands of streams, so this rarely reads the store. */
-static bool key_is_valid(struct stream *s)
-{
-	const tally_msec now = tally_clock_mono_ms();
-	struct request *r = s->request;
-	struct stored_key key;
-
-	if (!r->client.has_key ||
-	    (now - s->key_ms < KEY_CHECK_MS && stream_key_is_current(s)))
-		return true;
-	if (auth_recheck_key(r, r->view.txn, &key))
-		return false;
-	s->key_tenant = key.store_tenant;
-	s->key_index = store_state(r->view.txn)->applied_index;
-	s->key_ms = now;
-	return true;
-}
-
 /* --- The timer for progress lines */
 
 static void on_timer(uv_timer_t *timer);
@@ -224,18 +184,10 @@ static bool refill(struct stream *s)
 	struct request *r = s->request;
 	int err;
 
-	err = request_open_view(r, apply_visible(r->host->parts.apply));
-	if (err && err != TALLY_ENOTENANT) {
+	/* If the authorization has ended, on_revoked follows. */
+	if (request_open_view(r, apply_visible(r->host->parts.apply))) {
 		feed_wait(&s->feed);
 		return true;
-	}
-	if (err || !key_is_valid(s)) {
-		if (!s->is_raw)
-			stream_put_ended(
-			    s, err ? "the tenant has been deleted"
-				   : "the API key was revoked or has expired");
-		stream_end(s);
-		return false;
 	}
 	feed_set_scope(&s->feed, &r->view.scope);
 	err = s->ops->fill(s);
@@ -334,6 +286,15 @@ static void on_gone(struct http_req *req, void *arg)
 	stream_free(arg);
 }
 
+static void on_revoked(void *arg, const char *reason)
+{
+	struct stream *s = arg;
+
+	if (!s->is_raw)
+		stream_put_ended(s, reason);
+	stream_end(s);
+}
+
 static void on_websocket_end(void *arg)
 {
 	stream_free(arg);
@@ -377,6 +338,8 @@ static void start(struct stream *s, struct request *r, uint64_t progress_ms)
 	s->interval_ms = PROGRESS_DEFAULT_MS;
 	arm(s, s->sent_ms, s->sent_ms);
 	metrics_set(METRIC_WATCH_STREAMS, ++all->count);
+	r->on_revoked = on_revoked;
+	r->revoked_arg = s;
 	http_req_on_gone(r->http, on_gone, s);
 	http_stream_on_writable(r->http, on_writable, s);
 	if (progress_ms) {

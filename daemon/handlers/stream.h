@@ -46,9 +46,6 @@ struct stream {
 	struct ws *websocket;
 	uint64_t progress_ms; /* 0 unless the client asked for progress */
 	tally_msec sent_ms;
-	uint32_t key_tenant; /* the API key's last check */
-	uint64_t key_index;
-	tally_msec key_ms;
 };
 
 /* Begin the response, for the scope of r->view. The stream holds a reference to
@@ -62,8 +59,6 @@ int stream_begin(
 uint64_t stream_end_all(struct request *r, const struct stream_ops *ops);
 /* Send request->out and end the response. s may be freed. */
 void stream_end(struct stream *s);
-/* Report whether the API key, if any, is unchanged since its last check. */
-bool stream_key_is_current(const struct stream *s);
 /* Append the line that tells the client why a JSON stream ends. */
 void stream_put_ended(struct stream *s, const char *reason);
 

@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 
+#include "daemon/api/revocation.h"
 #include "daemon/apply/change_buffer.h"
 #include "daemon/metrics/metrics.h"
 #include "wire/event.h"
@@ -260,7 +261,7 @@ static int put_executed(struct watch *w, uint64_t *out_newest)
 
 	/* The snapshot does not yet show a new tenant or a revocation. */
 	if (err != TALLY_ERANGE && r->view.scope.tenant &&
-	    stream_key_is_current(s))
+	    !revocation_is_pending(r))
 		return err;
 	tally_buf_reset(&r->out);
 	w->count = 0;

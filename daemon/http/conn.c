@@ -156,7 +156,8 @@ static void conn_report_refusal(
 {
 	const struct http_opts *opts = &c->server->opts;
 
-	if (opts->on_refused && !(c->req && http_req_taker(c->req)))
+	if (opts->on_refused &&
+	    !(c->req && (http_req_taker(c->req) || c->req->owner)))
 		opts->on_refused(&c->peer, req, status, opts->arg);
 }
 

@@ -38,6 +38,7 @@ enum http_method {
 	HTTP_M_OTHER,
 };
 
+struct http_conn;
 struct http_server;
 struct http_req;
 struct share;
@@ -273,6 +274,28 @@ void http_server_each(struct http_server *s, uint64_t after,
 /* Close a connection at once, calling on_gone synchronously. Returns 0 or
  * TALLY_ENOTFOUND. */
 int http_server_disconnect(struct http_server *s, uint64_t id);
+
+/* --- Supervision. Functions on a connection may be called only by a visitor,
+ * and call on_gone synchronously. */
+
+enum { HTTP_CONTEXT_MAX = 128 };
+
+/* Set the object that serves req, or NULL, and copy size bytes of context to
+ * the connection. They remain there until the next call with a nonzero size. */
+void http_req_set_owner(
+    struct http_req *req, void *owner, const void *context, size_t size);
+/* Call fn for each open connection. context is initially zero, and owner is
+ * NULL unless a response is incomplete. */
+void http_server_visit(struct http_server *s,
+    void (*fn)(struct http_conn *c, void *context, void *owner, void *arg),
+    void *arg);
+/* Send what the client accepts now, and report whether output remains, here or
+ * in the kernel's TCP queue. */
+bool http_conn_is_backlogged(struct http_conn *c);
+/* Discard that output and reset the connection. */
+void http_conn_cut(struct http_conn *c);
+/* Respond with an error in place of the owner, and close the connection. */
+void http_conn_refuse(struct http_conn *c, int err, const char *text);
 
 /* --- Stateless parsing helpers */
 

@@ -92,6 +92,7 @@ struct http_req {
 	void (*on_body)(
 	    struct http_req *req, struct tally_bytes part, void *arg);
 	void *body_arg;
+	void *owner; /* see http_req_set_owner */
 
 	const uint8_t *head; /* NULL outside of the handler */
 	size_t head_len;
@@ -122,6 +123,7 @@ struct http_conn {
 	uint64_t id;        /* for the log */
 	uint64_t opened_ms; /* loop time */
 	struct http_label label;
+	uint64_t context[HTTP_CONTEXT_MAX / sizeof(uint64_t)];
 	struct share *share;   /* NULL without has_shares */
 	size_t charged;        /* buffer bytes counted in it */
 	struct list anonymous; /* server->anonymous, or unlinked */

@@ -1,12 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Listing and closing connections on behalf of an operator. */
+/* Listing and closing connections on behalf of an operator or a supervisor. */
 #include <config.h>
 
 #include "daemon/http/http_priv.h"
 
+#include <linux/sockios.h>
 #include <netinet/in.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
+
+#include "base/mem.h"
 
 void http_req_label(
     struct http_req *req, const char *operation, const uint8_t *key_id)
@@ -87,4 +91,54 @@ int http_server_disconnect(struct http_server *s, uint64_t id)
 		}
 	}
 	return TALLY_ENOTFOUND;
+}
+
+void http_req_set_owner(
+    struct http_req *req, void *owner, const void *context, size_t size)
+{
+	tally_assert(size <= HTTP_CONTEXT_MAX);
+	req->owner = owner;
+	if (req->conn && size)
+		memcpy(req->conn->context, context, size);
+}
+
+void http_server_visit(struct http_server *s,
+    void (*fn)(struct http_conn *c, void *context, void *owner, void *arg),
+    void *arg)
+{
+	list_each(i, &s->conns)
+	{
+		struct http_conn *c = list_of(i, struct http_conn, node);
+		const bool is_served =
+		    c->req && c->req->response != HTTP_RESPONSE_DONE;
+
+		if (c->state != HTTP_CONN_CLOSED)
+			fn(c, c->context, is_served ? c->req->owner : NULL,
+			    arg);
+	}
+}
+
+bool http_conn_is_backlogged(struct http_conn *c)
+{
+	int unsent = 0;
+
+	http_out_flush(c);
+	return c->state == HTTP_CONN_CLOSED || http_out_queued(c) ||
+	       (c->is_tcp && ioctl(c->fd, SIOCOUTQNSD, &unsent) == 0 && unsent);
+}
+
+void http_conn_cut(struct http_conn *c)
+{
+	static const struct linger reset = {.l_onoff = 1};
+
+	if (c->is_tcp && c->state != HTTP_CONN_CLOSED)
+		(void)setsockopt(
+		    c->fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
+	http_conn_close(c);
+}
+
+void http_conn_refuse(struct http_conn *c, int err, const char *text)
+{
+	http_conn_fail(c, err, text);
+	http_conn_dirty(c);
 }

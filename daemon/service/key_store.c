@@ -86,7 +86,7 @@ static int key_decode(
 		e->xattrs, tally_bytes_str(KEY_XATTR_USED), &value) &&
 	    value.len == sizeof(key->used_s))
 		key->used_s = (int64_t)get_le64(value.p);
-	key->store_tenant = scope->tenant;
+	key->alias_revision = 0;
 	return apikey_record_decode(key->entry.value, &key->record);
 }
 
@@ -132,10 +132,16 @@ int key_find_revoked(
 
 static int key_follow_alias(struct store_txn *t, struct stored_key *key)
 {
+	const uint64_t revision = key->entry.create_revision;
 	struct key_id root;
+	int err;
 
+	if (!key_is_alias(key))
+		return 0;
 	memcpy(root.bytes, key->record.parent, APIKEY_ID_LEN);
-	return key_is_alias(key) ? key_find(t, root, key) : 0;
+	err = key_find(t, root, key);
+	key->alias_revision = revision;
+	return err;
 }
 
 int key_find_root(struct store_txn *t, struct key_id id, struct stored_key *out)

@@ -40,7 +40,8 @@ struct stored_key {
 	struct key_id id;
 	struct apikey_record record;
 	struct entry entry;
-	uint32_t store_tenant; /* ID of KEY_STORE_TENANT */
+	uint64_t
+	    alias_revision; /* that created the alias it was found by, or 0 */
 	enum key_state state;
 	int64_t used_s;     /* 0 = never */
 	int64_t revoked_ns; /* 0 unless it was revoked by its ID */

@@ -19,6 +19,8 @@ X(REMOVED, "removed", "stop the node; it can join again with a new data director
 X(CLONE, "clone", "stop the copy; a new node needs a new data directory and --join")
 X(OTHER_CLUSTER, "other_cluster", "stop the cluster that is obsolete, or run `tally member remove` there")
 X(OTHER_SECRET, "other_secret", "compare the secret on all members; copy DATA_DIR/secret from the majority to the node that differs, and restart it")
+X(KEYS_REFUSED, "keys_refused", "restore this node's contact with a majority; its other alarms show the cause", .impact = ALARM_HARMLESS)
+X(CERTIFICATE, "certificate", "replace tls.cert and tls.key, then run `tally reload` on this node")
 X(SUPERSEDED, "superseded", "back up what was written to this node, then start it with a new data directory to join the older cluster")
 X(CLOCK_SKEW, "clock_skew", "synchronize the clocks with NTP")
 X(DIVERGED, "diverged", "check the node's log and hardware")

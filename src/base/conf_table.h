@@ -124,6 +124,7 @@ X(SESSIONS_MAX_CONNECTIONS, "sessions.max_connections",
 X(MAX_CONNS, "max_conns", max_conns, U32, "32768", 1, 1000000)
 X(TIMEOUTS_HEADER, "timeouts.header", timeouts.header_s, TIME, "10", 1, 86400)
 X(TIMEOUTS_BODY, "timeouts.body", timeouts.body_s, TIME, "30", 1, 86400)
+X(TIMEOUTS_KEY_GRACE, "timeouts.key_grace", timeouts.key_grace_s, TIME, "60", 3, 604800)
 X(TIMEOUTS_IDLE, "timeouts.idle", timeouts.idle_s, TIME, "3600", 1, 604800)
 X(MAX_VALUE_SIZE, "max_value_size", max_value_size, SIZE, "1M", 1, 1984U << 10)
 X(MAX_BLOB_SIZE, "max_blob_size", max_blob_size, SIZE, "64G", 1,

@@ -347,7 +347,7 @@ static int fsm_run(
 	err = fsm_end_revision(c, op);
 	/* A retry must succeed once the cause has passed. */
 	if (!err && idempotent && r->err != TALLY_EBUSY &&
-	    r->err != TALLY_ECLOCK)
+	    r->err != TALLY_ECLOCK && r->err != TALLY_EAUTH)
 		err = fsm_idem_save(c, op, request, r);
 	return err;
 }

@@ -69,6 +69,9 @@ enum { FSM_MOVED_TAG = 0xff, FSM_MOVED_KEY_LEN = 9 };
 struct tally_bytes fsm_moved_key(uint8_t buf[FSM_MOVED_KEY_LEN], uint64_t ino);
 /* The key that is touched when the deletion of a tenant begins. */
 struct tally_bytes fsm_tenant_key(uint8_t buf[FSM_MOVED_KEY_LEN], uint32_t id);
+/* It receives this single byte from a command that may end the authorization of
+ * running requests, such as the revocation of an API key. */
+enum { FSM_ACCESS_TAG = 0xfe };
 
 /* Called once per command, in order. The callee takes ownership of the result
  * and must call cmd_result_fini. */

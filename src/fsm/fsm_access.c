@@ -13,6 +13,7 @@
 #include "base/clock.h"
 #include "fsm/fsm_priv.h"
 #include "fsm/query.h"
+#include "base/clock.h"
 #include "wire/api_key.h"
 
 int query_check_mode(
@@ -498,26 +499,58 @@ int fsm_check_access(struct fsm_ctx *c, const struct cmd *op)
 						 : err;
 }
 
-int fsm_check_api_key(struct fsm_ctx *c)
+/* Check the record of an API key or, unless revision is 0, of the alias that
+ * was created then. keys is the context of their tenant. */
+static int access_check_key(
+    struct fsm_ctx *keys, struct tally_bytes id, uint64_t revision)
 {
-	const struct tally_bytes id = c->caller.key_id;
 	char name[2 * APIKEY_ID_LEN + 1];
 	struct tally_bytes unused;
 	struct fsm_entry key;
 	int err;
 
-	if (c->space != TALLY_SPACE_AUTH || id.len != APIKEY_ID_LEN ||
-	    !tally_bytes_eq(c->tenant_name, tally_bytes_str(KEY_STORE_TENANT)))
-		return 0;
+	if (id.len != APIKEY_ID_LEN)
+		return TALLY_EAUTH;
 	(void)sodium_bin2hex(name, sizeof(name), id.p, id.len);
-	err = fsm_load(c, tally_bytes_str(name), &key);
+	err = fsm_load(keys, tally_bytes_str(name), &key);
 	if (err)
 		return err;
-	if (!key.exists || key.e.create_revision <= c->tenant.ended ||
+	if (!key.exists || key.e.create_revision <= keys->tenant.ended ||
+	    (revision && key.e.create_revision != revision) ||
+	    entry_is_expired(&key.e, keys->entry_ns / NS_PER_MS) ||
 	    !entry_xattr_get(
 		key.e.xattrs, tally_bytes_str(KEY_XATTR_DISABLED), &unused))
 		return TALLY_EAUTH;
 	return 0;
+}
+
+int fsm_check_api_key(struct fsm_ctx *c)
+{
+	const struct cmd_caller *caller = &c->caller;
+	struct fsm_ctx keys;
+	int err;
+
+	if (!caller->key_id.len)
+		return 0;
+	keys = (struct fsm_ctx){.fsm = c->fsm,
+	    .txn = c->txn,
+	    .entry_ns = c->entry_ns,
+	    .space = TALLY_SPACE_AUTH};
+	err = fsm_tenant_get(&keys, tally_bytes_str(KEY_STORE_TENANT));
+	if (!err)
+		err = access_check_key(&keys, caller->key_id, 0);
+	if (!err && caller->alias_id.len)
+		err = access_check_key(
+		    &keys, caller->alias_id, caller->alias_revision);
+	return err;
+}
+
+void fsm_end_access(struct fsm_ctx *c)
+{
+	static const uint8_t tag = FSM_ACCESS_TAG;
+
+	if (c->fsm->on_touch)
+		c->fsm->on_touch(tally_bytes(&tag, 1), c->fsm->touch_arg);
 }
 
 /* Callers with one of these flags do not have the privileges of root. */

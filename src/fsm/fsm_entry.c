@@ -267,6 +267,10 @@ static void record_touched(struct fsm_ctx *c, struct tally_bytes key)
 {
 	if (c->fsm->on_touch)
 		c->fsm->on_touch(key, c->fsm->touch_arg);
+	/* These create a key, record its use, and count subscribers. */
+	if (key.p[0] == TALLY_SPACE_AUTH && c->command != CMD_SET &&
+	    c->command != CMD_SETXATTR && c->command != CMD_SLOTS)
+		fsm_end_access(c);
 }
 
 struct tally_bytes fsm_moved_key(uint8_t buf[FSM_MOVED_KEY_LEN], uint64_t ino)

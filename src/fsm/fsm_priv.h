@@ -474,10 +474,11 @@ int fsm_event_expire(struct fsm_ctx *c, struct tally_bytes path);
 /* Check the caller's prefix and file modes for a command with resolved paths.
  * Refuses with TALLY_EPERM or TALLY_EACCES. */
 int fsm_check_access(struct fsm_ctx *c, const struct cmd *op);
-/* Return TALLY_EAUTH if the command changes API keys, and the key that sent it
- * has since been revoked or disabled. Otherwise, a request in flight could
- * create a successor that outlives the revocation. */
+/* Return TALLY_EAUTH if the API key or alias that sent the command has since
+ * been revoked or disabled, or has expired. */
 int fsm_check_api_key(struct fsm_ctx *c);
+/* Make every node check its running requests again; see FSM_ACCESS_TAG. */
+void fsm_end_access(struct fsm_ctx *c);
 /* Return TALLY_EPERM if an unprivileged caller would produce e, and e is a
  * device or a set-ID file of another user or group. */
 int fsm_check_privilege(const struct fsm_ctx *c, const struct entry *e);

@@ -251,6 +251,8 @@ int fsm_op_limits(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	t.id = c->tenant.id;
 	if (op->flags & CMD_F_REMOVE)
 		t.ended = c->revision;
+	if (op->flags & CMD_F_REMOVE && c->space == TALLY_SPACE_AUTH)
+		fsm_end_access(c);
 	c->tenant = t;
 	err = fsm_tenant_change(c);
 	return err ? err : fsm_tenant_update(c);

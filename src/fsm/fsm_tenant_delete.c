@@ -127,6 +127,7 @@ int fsm_op_clear(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	if (err < 0 || !c->tenant.id ||
 	    (err = fsm_history_select(c, c->tenant.id)))
 		return err;
+	fsm_end_access(c);
 	a->last_clear = store_state(c->txn)->revision;
 	a->first_clear = a->first_clear ? a->first_clear : a->last_clear;
 	c->fsm->history.is_account_dirty = true;
@@ -341,6 +342,7 @@ static int mark(struct fsm_ctx *c)
 	if (c->fsm->on_touch)
 		c->fsm->on_touch(
 		    fsm_tenant_key(key, c->tenant.id), c->fsm->touch_arg);
+	fsm_end_access(c);
 	c->tenant.is_deleting = true;
 	err = fsm_tenant_change(c);
 	if (!err)

@@ -79,6 +79,8 @@ static const struct field {
     {31, FIELD_U32, offsetof(struct cmd, caller.author_uid)},
     {31, FIELD_BYTES8, offsetof(struct cmd, caller.name)},
     {31, FIELD_BYTES8, offsetof(struct cmd, caller.node)},
+    {32, FIELD_BYTES8, offsetof(struct cmd, caller.alias_id)},
+    {32, FIELD_U64, offsetof(struct cmd, caller.alias_revision)},
 };
 
 enum {
@@ -195,29 +197,29 @@ static void field_decode(
 	}
 }
 
-static uint32_t cmd_present(const struct cmd *c)
+static uint64_t cmd_present(const struct cmd *c)
 {
-	uint32_t present = 0;
+	uint64_t present = 0;
 
 	for (size_t i = 0; i < CMD_FIELDS; i++)
 		if (field_is_set(&cmd_fields[i], c))
-			present |= 1U << cmd_fields[i].bit;
+			present |= UINT64_C(1) << cmd_fields[i].bit;
 	return present;
 }
 
 void cmd_encode(const struct cmd *c, struct tally_buf *out)
 {
-	uint32_t present = cmd_present(c);
+	uint64_t present = cmd_present(c);
 	size_t start = out->len;
 
 	tally_buf_le32(out, 0); /* length, filled in below */
 	tally_buf_u8(out, (uint8_t)c->type);
 	tally_buf_u8(out, c->space);
-	tally_buf_le16(out, 0);
+	tally_buf_le16(out, (uint16_t)(present >> 32));
 	tally_buf_le32(out, c->flags);
-	tally_buf_le32(out, present);
+	tally_buf_le32(out, (uint32_t)present);
 	for (size_t i = 0; i < CMD_FIELDS; i++)
-		if (present & 1U << cmd_fields[i].bit)
+		if (present & UINT64_C(1) << cmd_fields[i].bit)
 			field_encode(&cmd_fields[i], c, out);
 	if (!out->err)
 		put_le32(out->p + start, (uint32_t)(out->len - start));
@@ -227,8 +229,7 @@ int cmd_decode(struct tally_reader *r, struct cmd *out)
 {
 	struct cmd c = {0};
 	struct tally_reader op;
-	uint32_t present;
-	uint16_t zero;
+	uint64_t present;
 	uint32_t len;
 	uint8_t type;
 
@@ -241,16 +242,17 @@ int cmd_decode(struct tally_reader *r, struct cmd *out)
 	op = tally_reader(op.p, len - 4);
 	type = rd_u8(&op);
 	c.space = rd_u8(&op);
-	zero = rd_le16(&op);
+	present = (uint64_t)rd_le16(&op) << 32;
 	c.flags = rd_le32(&op);
-	present = rd_le32(&op);
-	if (type >= CMD_TYPES || zero || c.flags > CMD_F_ALL)
+	present |= rd_le32(&op);
+	if (type >= CMD_TYPES || c.flags > CMD_F_ALL ||
+	    present >> cmd_fields[CMD_FIELDS - 1].bit > 1)
 		return TALLY_EVERSION;
 	if (type < CMD_SET)
 		return TALLY_ECORRUPT;
 	c.type = (enum cmd_type)type;
 	for (size_t i = 0; i < CMD_FIELDS; i++)
-		if (present & 1U << cmd_fields[i].bit)
+		if (present & UINT64_C(1) << cmd_fields[i].bit)
 			field_decode(&cmd_fields[i], &op, &c);
 	if (op.bad || op.left || cmd_present(&c) != present)
 		return TALLY_ECORRUPT; /* zero fields must be omitted */

@@ -144,7 +144,10 @@ struct cmd_caller {
 	uint32_t gid;
 	struct tally_bytes groups; /* supplementary groups, le32 each */
 	struct tally_bytes prefix; /* of the API key; empty = any path */
-	struct tally_bytes key_id; /* of the API key, for the archive */
+	struct tally_bytes key_id; /* of the API key, which must be valid */
+	/* Of the alias that was presented, and the revision that created it. */
+	struct tally_bytes alias_id;
+	uint64_t alias_revision;
 	/* Of the API key, if the command changes an internal tenant for it. */
 	struct tally_bytes tenant;
 	/* The author for the history, if node is set; at most 255 bytes each.

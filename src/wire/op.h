@@ -186,6 +186,14 @@ static inline bool op_is_for_tenants(const struct op *op)
 	       (op->flags & OP_TENANT && op->role != OP_ADMIN);
 }
 
+/* Report whether op streams a body of unlimited size in either direction. */
+static inline bool op_is_transfer(const struct op *op)
+{
+	return op->is_download || op->flags & OP_STREAMED ||
+	       (op->space == TALLY_SPACE_BLOBS && op->kind != OP_LIST &&
+		   op->methods & OP_GET);
+}
+
 /* Report whether op accepts arg, which is a member of op_common(). */
 bool op_accepts(const struct op *op, const struct op_arg *arg);
 

@@ -101,6 +101,8 @@ static void put_op(const struct op *op)
 	json_bool(&w, "for_tenants", op_is_for_tenants(op));
 	json_bool(&w, "raw_body", op->flags & OP_RAW_BODY);
 	json_bool(&w, "streamed", op->flags & OP_STREAMED);
+	json_bool(
+	    &w, "long", op->kind == OP_WATCH || op->slow || op_is_transfer(op));
 	json_bool(&w, "if_match", op->flags & OP_IF_MATCH);
 	json_bool(&w, "if_absent", op->flags & OP_IF_ABSENT);
 	json_bool(&w, "if_changed", op->flags & OP_IF_CHANGED);

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "lib/audit.h"
+#include "wire/api_key.h"
 
 static struct tfsm f;
 
@@ -405,11 +406,22 @@ START_TEST(idempotency_records_expire)
 }
 END_TEST
 
+static void add_api_key(const char *hex_id)
+{
+	struct cmd op = tfsm_op_value(CMD_SET, hex_id, "record");
+
+	op.space = TALLY_SPACE_AUTH;
+	op.tenant = tally_bytes_str(KEY_STORE_TENANT);
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+}
+
 START_TEST(idempotency_records_belong_to_their_caller)
 {
 	struct cmd op = with_idem(tfsm_op(CMD_BUMP, "n"), "id");
 
 	op.number = 1;
+	add_api_key("6f6e65206b657920");
+	add_api_key("616e6f7468657220");
 	for (int round = 0; round < 2; round++) {
 		op.caller = (struct cmd_caller){0};
 		ck_assert_int_eq(tfsm_run(&f, &op), 0);

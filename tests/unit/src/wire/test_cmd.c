@@ -256,6 +256,24 @@ static int decode_with(size_t at, uint8_t byte)
 }
 
 /* Ignoring them would make nodes diverge. */
+START_TEST(an_alias_uses_the_upper_presence_bits)
+{
+	static const char expected[] = "\41\0\0\0\1\0\1\0\0\0\0\0\0\0\0\0"
+				       "\10an alias\7\0\0\0\0\0\0\0";
+	struct cmd c = {.type = CMD_SET,
+	    .caller = {
+		.alias_id = tally_bytes_str("an alias"), .alias_revision = 7}};
+	struct tally_reader in;
+
+	cmd_encode(&c, &b);
+	ck_assert_uint_eq(b.len, sizeof(expected) - 1);
+	ck_assert_mem_eq(b.p, expected, b.len);
+	in = tally_reader(b.p, b.len);
+	ck_assert_int_eq(cmd_decode(&in, &c), 0);
+	ck_assert_uint_eq(c.caller.alias_revision, 7);
+}
+END_TEST
+
 START_TEST(newer_types_flags_and_fields_are_refused)
 {
 	struct cmd c = full();
@@ -263,7 +281,7 @@ START_TEST(newer_types_flags_and_fields_are_refused)
 	cmd_encode(&c, &b);
 	ck_assert_int_eq(decode_with(4, 0), TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(4, 0xff), TALLY_EVERSION);
-	ck_assert_int_eq(decode_with(6, 1), TALLY_EVERSION);
+	ck_assert_int_eq(decode_with(7, 0x80), TALLY_EVERSION);
 	ck_assert_int_eq(decode_with(10, 0x80), TALLY_EVERSION);
 	ck_assert_int_eq(decode_with(11, 0x80), TALLY_EVERSION);
 	/* owner 8 bytes, mode 4, then the mask */
@@ -568,6 +586,7 @@ int main(void)
 	const TTest *tests[] = {an_operation_reads_back,
 	    all_known_flags_are_accepted, a_short_operation_is_corrupt,
 	    a_field_that_is_zero_is_corrupt,
+	    an_alias_uses_the_upper_presence_bits,
 	    newer_types_flags_and_fields_are_refused,
 	    a_log_entry_is_as_documented,
 
