@@ -14,6 +14,9 @@
  *   the size after growth by other means.
  * - Truncation. The kernel may request pages up to the old size until it has
  *   received the new one, so such a READ is completed from the old content.
+ *
+ * A drop cannot reach a page that a read has already taken. If that read is
+ * preempted until the size has grown, it can still copy the padding.
  */
 #ifndef TALLY_FS_BLOB_PAGES_H
 #define TALLY_FS_BLOB_PAGES_H

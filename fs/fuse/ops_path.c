@@ -63,8 +63,7 @@ static bool is_by_path(
 		return false;
 	/* Programs compare stat with fstat to notice that a file is gone. */
 	return !caller_has_open(o->c.pid, o->fs->device, inode_st_ino(n)) ||
-	       (access == OPS_STAT && n->kind == TALLY_KIND_FILE &&
-		   caller_is_in_stat(o->c.pid));
+	       (n->kind == TALLY_KIND_FILE && caller_names_path(o->c.pid));
 }
 
 static bool may_be_misnamed(

@@ -84,9 +84,9 @@ bool caller_has_open(int32_t pid, dev_t dev, uint64_t ino)
 	return found;
 }
 
-bool caller_is_in_stat(int32_t pid)
+bool caller_names_path(int32_t pid)
 {
-	unsigned long long args[4];
+	unsigned long long args[5];
 	char path[32], text[256];
 	long number;
 
@@ -97,19 +97,33 @@ bool caller_is_in_stat(int32_t pid)
 			break;
 		(void)usleep(ASLEEP_POLL_US);
 	}
-	if (sscanf(text, "%ld %llx %llx %llx %llx", &number, &args[0], &args[1],
-		&args[2], &args[3]) != 5)
+	if (sscanf(text, "%ld %llx %llx %llx %llx %llx", &number, &args[0],
+		&args[1], &args[2], &args[3], &args[4]) != 6)
 		return false;
 	switch (number) {
-#ifdef SYS_stat
+#ifdef SYS_stat /* newer architectures have only the calls that end in "at" */
 	case SYS_stat:
 	case SYS_lstat:
-		return true;
+	case SYS_access:
+	case SYS_chmod:
+	case SYS_chown:
+	case SYS_lchown:
 #endif
+	case SYS_faccessat:
+	case SYS_fchmodat:
+	case SYS_getxattr:
+	case SYS_lgetxattr:
+	case SYS_setxattr:
+	case SYS_lsetxattr:
+		return true;
 #ifdef SYS_newfstatat
 	case SYS_newfstatat:
-		return !(args[3] & AT_EMPTY_PATH);
 #endif
+	case SYS_faccessat2:
+	case SYS_utimensat:
+		return args[1] && !(args[3] & AT_EMPTY_PATH);
+	case SYS_fchownat:
+		return !(args[4] & AT_EMPTY_PATH);
 	case SYS_statx:
 		return !(args[2] & AT_EMPTY_PATH);
 	default:

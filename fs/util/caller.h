@@ -80,8 +80,9 @@ dev_t caller_device(const char *path);
  * /proc does not reveal it. */
 bool caller_has_open(int32_t pid, dev_t dev, uint64_t ino);
 
-/* Return true if thread pid, whose request is unanswered, is in stat(2) of a
- * path; false if /proc does not reveal it. Waits until the thread sleeps. */
-bool caller_is_in_stat(int32_t pid);
+/* Return true if thread pid, whose request is unanswered, is in a call such as
+ * stat(2) or chmod(2) that takes a path; false if /proc does not reveal it.
+ * Waits until the thread sleeps. */
+bool caller_names_path(int32_t pid);
 
 #endif

@@ -84,7 +84,7 @@ def test_lock_is_a_barrier(lock_space):
 
 
 # After locking, programs check that the name still leads to the locked file.
-def test_stat_of_an_open_file(space):
+def test_name_of_an_open_file(space):
     try:
         read(f"/proc/{os.getppid()}/syscall")
     except OSError:  # so the mount cannot inspect this process either
@@ -100,6 +100,16 @@ def test_stat_of_an_open_file(space):
         os.unlink(f"{far}.2")
         fcntl.flock(fd, fcntl.LOCK_EX)
         equal((os.path.exists(f"{path}.2"), os.fstat(fd).st_nlink), (False, 0))
+    for n, change in enumerate([lambda p: os.chmod(p, 0o700), lambda p: os.utime(p, (1, 1))]):
+        put(f"{path}.old{n}", b"")
+        put(f"{far}.new", b"")
+        before = os.stat(f"{far}.new")
+        with opened(f"{path}.old{n}", os.O_RDONLY):
+            os.rename(f"{far}.new", f"{far}.old{n}")
+            os.mkdir(f"{path}.lock{n}")
+            change(f"{path}.old{n}")
+        after = os.stat(f"{path}.old{n}")
+        assert (after.st_mode, after.st_mtime) != (before.st_mode, before.st_mtime)
 
 
 def test_change_that_keeps_size_and_time(space):
