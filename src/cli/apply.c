@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /* `tally apply`: reads a directory, compares it with one revision of a prefix,
  * prints the differences, runs the check, and commits them on the condition
- * that the prefix is unchanged. Nothing is sent before the check has passed. */
+ * that the prefix is unchanged. Nothing is sent before the check has passed.
+ *
+ * `tally delete -r` does the same without a directory. */
 #include <config.h>
 
 #include "cli/apply.h"
@@ -19,6 +21,7 @@
 
 struct run {
 	struct apply apply;
+	bool deletes;       /* there is no directory */
 	size_t local_count; /* the first nodes, which are sorted */
 	uint64_t size_max;  /* of a file */
 	uint64_t counts[UNDO_REMOVE + 1];
@@ -159,8 +162,9 @@ static int compare(struct run *r)
 	apply_sort(a);
 	if (a->nodes->stored.kind && a->nodes->stored.kind != TALLY_KIND_DIR)
 		return cli_fail(c, c->args[1], TALLY_ENOTDIR,
-		    "the prefix is not a directory; remove it, or choose "
-		    "another");
+		    r->deletes ? "this is not a directory; omit -r"
+			       : "the prefix is not a directory; remove it, or "
+				 "choose another");
 	if (c->given[CLI_EXPECT] && strcmp(c->given[CLI_EXPECT], a->digest))
 		return cli_fail(c, c->args[1], TALLY_ECOMPARE,
 		    "the prefix has changed since the preview that --expect "
@@ -294,7 +298,9 @@ static void put_result(struct run *r, const cJSON *result)
 static void print_result(const struct run *r, const cJSON *result)
 {
 	if (!count_changes(r)) {
-		(void)puts("no changes: the prefix equals the directory");
+		(void)puts(r->deletes
+			       ? "no changes: the directory does not exist"
+			       : "no changes: the prefix equals the directory");
 		return;
 	}
 	if (result)
@@ -337,9 +343,15 @@ static int prepare(struct run *r)
 {
 	struct apply *a = &r->apply;
 	const struct cli *c = a->cli;
-	int status = apply_source_open(a, c->args[0]);
+	int status = CLI_DONE;
 
-	if (status || (status = compare(r)) || (status = check_not_empty(a)))
+	if (r->deletes)
+		(void)apply_add(
+		    a, tally_memdup(a->prefix, strlen(a->prefix) - 1));
+	else
+		status = apply_source_open(a, c->args[0]);
+	if (status || (status = compare(r)) ||
+	    (!r->deletes && (status = check_not_empty(a))))
 		return status;
 	json_array(&r->json, "changes");
 	for (size_t i = 0; !status && i < a->count; i++)
@@ -383,9 +395,11 @@ static int perform(struct run *r)
 	return CLI_USAGE;
 }
 
-int cli_apply(struct cli *c)
+static int start(struct cli *c, bool deletes)
 {
-	struct run r = {.apply = {.cli = c, .space = bulk_space(c)}};
+	struct run r = {
+	    .apply = {.cli = c, .space = bulk_space(c), .top.fd = -1},
+	    .deletes = deletes};
 	const char *space = c->given[CLI_SPACE];
 	struct apply *a = &r.apply;
 	int status;
@@ -406,4 +420,25 @@ int cli_apply(struct cli *c)
 	apply_source_close(a);
 	free(a->prefix);
 	return status;
+}
+
+int cli_apply(struct cli *c)
+{
+	return start(c, false);
+}
+
+int cli_delete(struct cli *c)
+{
+	if (!c->given[CLI_RECURSIVE])
+		return c->given[CLI_YES] || c->given[CLI_DRY_RUN] ||
+			       c->given[CLI_EXPECT]
+			   ? cli_misuse(c, c->cmd->name,
+				 "--yes, --dry-run and --expect require -r")
+			   : cli_execute(c);
+	if (c->given[CLI_ID])
+		return cli_misuse(c, "--id", "cannot be combined with -r");
+	c->args[1] = c->args[0];
+	c->n_args = 2;
+	c->given[CLI_NAME_STATUS] = "";
+	return start(c, true);
 }

@@ -32,6 +32,8 @@ bool apply_differs(const struct apply *a, const struct apply_node *n)
 {
 	const struct entry *x = &n->local, *y = &n->stored;
 
+	if (!x->kind && !y->kind)
+		return false;
 	return !n->is_same || x->mode != y->mode || y->expires_at_ms ||
 	       (a->sets_owners && (x->uid != y->uid || x->gid != y->gid));
 }

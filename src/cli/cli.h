@@ -391,6 +391,7 @@ int cli_chmod(struct cli *c);
 int cli_chown(struct cli *c);
 int cli_config(struct cli *c);
 int cli_dashboard(struct cli *c);
+int cli_delete(struct cli *c);
 int cli_diff(struct cli *c);
 int cli_doctor(struct cli *c);
 int cli_dump(struct cli *c);

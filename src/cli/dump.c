@@ -166,7 +166,7 @@ int bulk_fetch(struct cli *c, bulk_record_fn on_record, void *arg)
 	f.shows_progress = c->cmd->run != cli_dump || !isatty(STDOUT_FILENO);
 	tally_buf_init(&f.line, DUMP_RECORD_MAX);
 	dump_decoder_init(&f.decoder);
-	f.decoder.is_base = f.sequence.is_base = c->cmd->run == cli_apply;
+	f.decoder.is_base = f.sequence.is_base = call_get(&c->call, "base");
 	if (!err)
 		err = tally_stream(c->t, &request, on_part, &f, &c->response);
 	if (!err && dump_sequence_end(&f.sequence, &f.msg))

@@ -23,7 +23,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_ID] = {CLI_TEXT, 0, "id", "TEXT", "idempotency key (default: a random one)"},
     [CLI_TTL] = {CLI_DURATION, 0, "ttl", "DURATION", "time until the entry expires"},
     [CLI_LONG] = {CLI_FLAG, 'l', "long", NULL, "print all details"},
-    [CLI_RECURSIVE] = {CLI_FLAG, 'r', "recursive", NULL, "list every key that begins with PREFIX"},
+    [CLI_RECURSIVE] = {CLI_FLAG, 'r', "recursive", NULL, "include everything below the path"},
     [CLI_LIMIT] = {CLI_NUMBER, 0, "limit", "N", "stop after N lines"},
     [CLI_FROM] = {CLI_NUMBER, 0, "from", "N", "start after this revision or sequence number"},
     [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "SOURCE", "a backup ID or label, file, directory, s3:// URL, or - for standard input"},
@@ -120,6 +120,15 @@ static int run_clear(struct cli *c)
 		.omit = "id", .operands = "DIR PREFIX", .min_args = 2,         \
 		.max_args = 2, .complete = "fk", .run = cli_apply              \
 	}
+#define DELETE(op_)                                                            \
+	{                                                                      \
+		.op = op_, .run = cli_delete,                                  \
+		.opts = CLI_BIT(CLI_RECURSIVE) | CLI_BIT(CLI_YES) |            \
+			CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_EXPECT),            \
+		.details = "Succeeds even if the entry does not exist. With "  \
+			   "-r, lists a directory and its contents; with "     \
+			   "--yes too, deletes them in one revision."          \
+	}
 #define EXPORT(name_, help_)                                                   \
 	{                                                                      \
 		.op = "dump", .name = name_, .help = help_,                    \
@@ -158,6 +167,8 @@ static const struct cli_cmd table_overrides[] = {
             "ID; end it with a slash to make it a path. The exit status is 0 "
             "if nothing differs, 1 if something does, and greater after an "
             "error."},
+    DELETE("delete"),
+    DELETE("blob_delete"),
     {.op = "cache_get", .run = cli_get},
     {.op = "txn", .run = run_printing_json},
     LS("iterate", "ls", "list a directory, or keys by prefix"),

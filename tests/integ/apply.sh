@@ -202,6 +202,31 @@ test_ordinary_users() {
 	refuses 'private: Permission denied' as_user apply "$src" team
 }
 
+test_recursive_delete() {
+	mkdir -p "$src/sub/empty"
+	echo two >"$src/sub/file"
+	for space in '' blob; do
+		tally $space apply "$src" old/app --yes
+		echo kept | tally $space put old/app2 -
+		before=$(revision)
+		expect_status 2 tally $space delete -r old/app
+		grep -qx 'D old/app/sub/file' "$work/out" || fail "$(cat "$work/out")"
+		expect_status 2 tally $space delete old/app2 --dry-run
+		expect_status 2 tally $space delete -r / --yes
+		[ "$(count_revisions)" -eq 0 ] || fail "a preview has changed something"
+		refuses 'omit -r' tally $space delete -r old/app2
+		applies tally $space rm -r old/app
+		expect_status 0 tally $space list old
+		expect_out app2
+		tally revert $((before + 1))-"$(revision)" --yes
+		is_stored $space old/app
+	done
+	tally set implicit/a/b 1
+	applies tally delete -r implicit
+	expect_status 1 tally stat implicit
+	expect_status 0 tally delete -r implicit --yes
+}
+
 test_without_history() {
 	tally history exclude secret --yes
 	expect_status 0 tally apply "$src" secret/app --yes
@@ -216,7 +241,8 @@ mkdir "$TMPDIR"
 TALLY_MAX_VALUE_SIZE=65536 start_daemon "$work/node"
 create_tenants small
 for test in preview_apply_and_undo refusals_store_nothing concurrent_changes \
-	links_and_expiry large_trees api_keys ordinary_users without_history; do
+	links_and_expiry large_trees api_keys ordinary_users recursive_delete \
+	without_history; do
 	echo "$test"
 	rm -rf "$src"
 	mkdir "$src"
