@@ -68,8 +68,10 @@ def burst(resource, count, *request, then=None):
     """Exhaust a resource with short requests. They arrive while the daemon is
     stopped, so it reads them all before the first can end. The request `then`
     comes last, from the same tenant, and must succeed."""
-    clients = [(t, t.open()) for t in [greedy] * count + [other] + [greedy] * bool(then)]
-    for tenant, s in clients:
+    clients = []
+    for tenant in [greedy] * count + [other] + [greedy] * bool(then):
+        s = tenant.open()  # used at once, because of timeouts.header
+        clients.append((tenant, s))
         s.sendall(tenant.encode("GET", "ping"))
         response_of(s)
     os.kill(pid, signal.SIGSTOP)

@@ -65,12 +65,18 @@ test_a_new_tenant_inherits_nothing() {
 	tally -t shop watch --from $((old - 1)) '' >watched 2>&1 &
 	watcher=$!
 	daemon_pids="$daemon_pids $watcher"
+	tally -t shop subscribe --from 0 topic >received 2>&1 &
+	subscriber=$!
+	daemon_pids="$daemon_pids $subscriber"
 	wait_for grep -q secret watched
+	wait_for grep -q event received
 	id=$(tally --json backup new | jq -r .id)
 	tally backup download "$id" saved.backup
 	tally tenant delete shop --yes
-	! wait "$watcher" || fail "the watch reported success"
-	forget "$watcher"
+	for stream in $watcher $subscriber; do
+		! wait "$stream" || fail "a stream reported success"
+		forget "$stream"
+	done
 	expect_status 0 names
 	expect_out 'default shop2'
 
