@@ -7,6 +7,8 @@ libdaemon_a_SOURCES = \
 	daemon/api/args.h \
 	daemon/api/audit.c \
 	daemon/api/audit.h \
+	daemon/api/audit_args.c \
+	daemon/api/audit_overrun.c \
 	daemon/api/auth.c \
 	daemon/api/auth.h \
 	daemon/api/bad_record.c \

@@ -413,6 +413,8 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 		err = host_add(a->host, &trace_service, msg);
 	if (!err)
 		err = host_add(a->host, &audit_service, msg);
+	if (!err)
+		err = host_add(a->host, &audit_overrun_service, msg);
 	return err ? err : host_add(a->host, &audit_node_service, msg);
 }
 

@@ -7,6 +7,7 @@
 #include <sodium.h>
 #include <sys/param.h>
 
+#include "daemon/api/auth.h"
 #include "daemon/api/reply.h"
 #include "daemon/api/request_log.h"
 #include "daemon/service/audit_node.h"
@@ -14,14 +15,16 @@
 enum {
 	SEEN_MAX = 4096, /* remembered uses of keys, and downloads */
 	DOWNLOAD_S = 60, /* the ranges of one download count once per period */
-	BODY_MAX = 1000,
-	REFUSALS_PER_S = 10, /* further ones are only counted */
+	ROUTE_MAX = 200,
+	/* Further refusals are only counted, except a client's first. */
+	REFUSALS_PER_S = 10,
+	FIRST_REFUSALS_PER_S = 40,
 };
 
 struct auditor {
 	uint64_t seen[SEEN_MAX]; /* hashes; a collision evicts */
 	int64_t second;
-	unsigned refusals;   /* within that second */
+	unsigned refusals;   /* recorded within that second */
 	unsigned suppressed; /* since the last recorded refusal */
 };
 
@@ -42,6 +45,31 @@ static void add_nonempty(
 		json_bytes(line, name, value);
 }
 
+/* A mount names its user. Only root and the daemon's user on the socket are
+ * believed. */
+static void add_users(const struct request *r, struct json_writer *line)
+{
+	const struct client *c = &r->client;
+	const uint32_t peer = http_req_peer(r->http)->uid;
+	struct tally_bytes text =
+	    r->headers.caller.p ? r->headers.caller : r->headers.reader;
+	uint64_t named, user = c->user;
+	const bool is_named =
+	    args_parse_u64(tally_bytes_cut(&text, ':'), 10, &named);
+
+	if (is_named && c->has_user && auth_is_administrator(r, peer))
+		user = named;
+	if (c->has_user) {
+		/* Existing scripts read the field by its original name. */
+		json_u64(line, "uid", user);
+		json_u64(line, "user_id", user);
+	}
+	if (c->has_user && user != peer)
+		json_u64(line, "via_uid", peer);
+	if (is_named && (!c->has_user || named != user))
+		json_u64(line, "claimed_uid", named);
+}
+
 /* Begin a line with the identity of the client. */
 static struct json_writer *begin_line(
     const struct request *r, const char *event)
@@ -53,16 +81,9 @@ static struct json_writer *begin_line(
 
 	if (c->has_key)
 		json_bytes(line, "key", key_name(c->key, &name));
-	if (!c->has_key || (c->is_trusted && r->headers.caller.p)) {
-		const uint32_t uid =
-		    c->is_trusted ? c->caller.uid : http_req_peer(r->http)->uid;
-
-		/* Existing scripts read the field by its original name. */
-		json_u64(line, "uid", uid);
-		json_u64(line, "user_id", uid);
-	}
-	if (c->names_caller && !c->is_trusted)
-		json_u64(line, "claimed_uid", c->caller.uid);
+	if (c->has_key && memcmp(&c->key, &c->root_key, sizeof(c->key)) != 0)
+		json_bytes(line, "alias_of", key_name(c->root_key, &name));
+	add_users(r, line);
 	json_str(line, "role", conf_role_name(c->role));
 	if (!sodium_is_zero(c->address, NET_LEN)) {
 		net_text(c->address, address);
@@ -80,7 +101,22 @@ struct json_writer *audit_event_begin(
 
 void audit_event_end(const struct request *r)
 {
-	audit_end(trail(r));
+	audit_overrun_charge(r, audit_end(trail(r)));
+}
+
+static void add_arguments(const struct request *r, struct json_writer *line)
+{
+	struct tally_buf args;
+
+	tally_buf_init(&args, AUDIT_LINE_MAX);
+	audit_describe_arguments(r, &args);
+	if (!args.err && args.len > strlen("{}")) {
+		json_raw(line, "args", tally_buf_bytes(&args));
+		/* Existing scripts search this field. */
+		if (r->op->role == OP_ADMIN && http_req_body(r->http).len)
+			json_bytes(line, "body", tally_buf_bytes(&args));
+	}
+	tally_buf_fini(&args);
 }
 
 /* Add what a request refers to. at is the inode that path is relative to. */
@@ -91,19 +127,17 @@ static void add_target(const struct request *r, struct json_writer *line,
 	    [TALLY_SPACE_CACHE] = "cache",
 	    [TALLY_SPACE_BLOBS] = "blobs",
 	    [TALLY_SPACE_EVENTS] = "events"};
-	const struct tally_bytes tenant = r->client.tenant;
 
 	json_str(line, "op", r->op->name);
 	if (!(r->op->flags & OP_TENANT))
 		return;
 	if (r->space < sizeof(spaces) / sizeof(*spaces) && spaces[r->space])
 		json_str(line, "space", spaces[r->space]);
-	add_nonempty(line, "tenant_id",
-	    tally_bytes(tenant.p, MIN(tenant.len, BODY_MAX)));
+	add_nonempty(line, "tenant_id", r->client.tenant);
 	if (at)
 		json_u64_str(line, "at", at);
 	add_nonempty(
-	    line, "path", tally_bytes(path.p, MIN(path.len, BODY_MAX)));
+	    line, "path", tally_bytes(path.p, MIN(path.len, TALLY_PATH_MAX)));
 }
 
 /* --- Reads */
@@ -121,7 +155,29 @@ static void record_read(
 	add_target(r, line, at, path);
 	if (r->args.common.ino)
 		json_u64_str(line, "ino", r->args.common.ino);
-	audit_end(trail(r));
+	add_arguments(r, line);
+	audit_event_end(r);
+}
+
+/* Chunks are data too, although they count as system requests. */
+static bool is_read(const struct request *r)
+{
+	return r->op->kind != OP_WRITE && !r->op->is_download &&
+	       (r->op->kind != OP_SYSTEM ||
+		   r->op->space == TALLY_SPACE_BLOBS) &&
+	       audits_reads(r);
+}
+
+/* Report whether only the view of the read can tell its path. */
+static bool awaits_path(const struct request *r)
+{
+	return r->args.common.at && r->op->barrier && !r->args.common.point;
+}
+
+void audit_resolved(const struct request *r)
+{
+	if (awaits_path(r) && is_read(r))
+		record_read(r, r->args.common.at, r->view.path);
 }
 
 /* Record the reads of both branches, before either is taken. */
@@ -179,7 +235,9 @@ static void record_change(const struct request *r, const struct cmd *top,
 
 	if (!result->changed ||
 	    !(cmd_has(cmd->type, CMD_T_IN_TXN) || cmd->type == CMD_CLEAR ||
-		cmd->type == CMD_TREE_COMMIT))
+		cmd->type == CMD_TREE_COMMIT ||
+		cmd->type == CMD_TENANT_CREATE ||
+		cmd->type == CMD_TENANT_DELETE))
 		return;
 	if (cmd->at || cmd->at2) { /* the result has the resolved paths */
 		to = tally_buf_bytes(&result->data);
@@ -197,7 +255,7 @@ static void record_change(const struct request *r, const struct cmd *top,
 	json_u64(line, "to",
 	    cmd->type == CMD_DELETE || cmd->type == CMD_RMDIR ? 0 : revision);
 	json_u64(line, "revision", revision);
-	audit_end(trail(r));
+	audit_event_end(r);
 }
 
 /* Record the steps of the branch that was taken. */
@@ -243,24 +301,9 @@ static struct json_writer *begin_request_line(
 	const struct tally_bytes path = http_req_path(r->http);
 
 	json_str(line, "method", http_method_name(http_req_method(r->http)));
-	json_bytes(line, "route", tally_bytes(path.p, MIN(path.len, BODY_MAX)));
+	json_bytes(
+	    line, "route", tally_bytes(path.p, MIN(path.len, ROUTE_MAX)));
 	return line;
-}
-
-/* Add the query or the body, unless it could contain a secret: an API key, or
- * the value of a secret setting, whose name might be escaped. */
-static void add_arguments(const struct request *r, struct json_writer *line,
-    const char *name, struct tally_bytes text)
-{
-	const struct op_schema *schema = r->op->schema();
-
-	for (size_t i = 0; i < schema->count; i++)
-		if (schema->args[i].flags & ARG_SECRET)
-			return;
-	if (text.len && !memmem(text.p, text.len, "secret", 6) &&
-	    !memchr(text.p, '\\', text.len) && !memchr(text.p, '%', text.len))
-		json_bytes(
-		    line, name, tally_bytes(text.p, MIN(text.len, BODY_MAX)));
 }
 
 /* Return true unless this client has recently caused the same event, which
@@ -275,7 +318,7 @@ static bool is_news(
 
 	memcpy(who, r->client.key.bytes, APIKEY_ID_LEN);
 	memcpy(who + APIKEY_ID_LEN, r->client.address, NET_LEN);
-	put_le32(who + APIKEY_ID_LEN + NET_LEN, r->client.uid);
+	put_le32(who + APIKEY_ID_LEN + NET_LEN, r->client.user);
 	put_le64(key, (uint64_t)period);
 	(void)crypto_shorthash(digest, who,
 	    subject.len ? sizeof(who) : APIKEY_ID_LEN + NET_LEN, key);
@@ -300,8 +343,8 @@ static void record_download(struct request *r)
 		return;
 	line = begin_request_line(r, "download");
 	add_target(r, line, 0, r->args.path);
-	add_arguments(r, line, "query", http_req_query(r->http));
-	audit_end(trail(r));
+	add_arguments(r, line);
+	audit_event_end(r);
 }
 
 static void record_key_use(struct request *r)
@@ -312,32 +355,56 @@ static void record_key_use(struct request *r)
 	    "API key used from a new address");
 	if (trail(r)) {
 		(void)begin_line(r, "new_address");
-		audit_end(trail(r));
+		audit_event_end(r);
 	}
+}
+
+/* For compatibility, join is a GET although it adds a member. */
+static bool is_admin_action(const struct request *r)
+{
+	const enum http_method method = http_req_method(r->http);
+
+	return r->op->role == OP_ADMIN &&
+	       ((method != HTTP_M_GET && method != HTTP_M_HEAD) ||
+		   strcmp(r->op->name, "join") == 0);
 }
 
 void audit_request(struct request *r)
 {
-	const enum http_method method = http_req_method(r->http);
 	struct json_writer *line;
 
 	if (r->client.has_key && !http_req_peer(r->http)->is_unix)
 		record_key_use(r);
-	if (r->op->is_download && method != HTTP_M_HEAD && trail(r))
-		record_download(r);
-	else if (r->op->kind != OP_SYSTEM && r->op->kind != OP_WRITE &&
-		 audits_reads(r))
-		record_read(r, r->args.common.at, r->args.path);
-	if (r->op->role != OP_ADMIN || method == HTTP_M_GET ||
-	    method == HTTP_M_HEAD || !trail(r))
+	if (!trail(r))
 		return;
+	if (r->op->is_download && http_req_method(r->http) != HTTP_M_HEAD)
+		record_download(r);
+	if (is_read(r) && !awaits_path(r))
+		record_read(r, r->args.common.at, r->args.path);
+	if (!is_admin_action(r))
+		return;
+	r->is_admin_action = true;
 	line = begin_request_line(r, "admin_action");
-	add_arguments(r, line, "query", http_req_query(r->http));
-	add_arguments(r, line, "body", http_req_body(r->http));
-	audit_end(trail(r));
+	add_target(r, line, 0, tally_bytes(NULL, 0));
+	add_arguments(r, line);
+	audit_event_end(r);
 }
 
-/* Refusals are rate-limited, so that guessing keys cannot flood the trail. */
+void audit_failure(const struct request *r, int err)
+{
+	struct json_writer *line;
+
+	if (!r->is_admin_action)
+		return;
+	line = begin_line(r, "admin_failure");
+	add_target(r, line, 0, tally_bytes(NULL, 0));
+	add_arguments(r, line);
+	json_str(line, "code", tally_err_name(err));
+	audit_event_end(r);
+}
+
+/* Refusals are rate-limited, so that guessing keys cannot flood the trail. One
+ * client's refusals must not hide those of another. */
 void audit_refusal(struct request *r, int err)
 {
 	const int64_t second = tally_clock_mono_ns() / NS_PER_S;
@@ -347,17 +414,20 @@ void audit_refusal(struct request *r, int err)
 	if (second != a->second)
 		a->refusals = 0;
 	a->second = second;
-	if (a->refusals++ >= REFUSALS_PER_S) {
+	if (a->refusals >= REFUSALS_PER_S &&
+	    (a->refusals >= REFUSALS_PER_S + FIRST_REFUSALS_PER_S ||
+		!is_news(r, tally_bytes_str("refused"), second))) {
 		a->suppressed++;
 		return;
 	}
+	a->refusals++;
 	if (trail(r)) {
 		line = begin_request_line(r, "refused");
 		add_target(r, line, r->args.common.at, r->args.path);
 		json_str(line, "code", tally_err_name(err));
 		if (a->suppressed)
 			json_u64(line, "more", a->suppressed);
-		audit_end(trail(r));
+		audit_event_end(r);
 	}
 	a->suppressed = 0;
 }

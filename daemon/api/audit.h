@@ -10,6 +10,7 @@
 #include "daemon/api/request.h"
 
 extern const struct service audit_service;
+extern const struct service audit_overrun_service;
 
 /* Copy what audit_change needs from cmd into the request's arena. The type and
  * namespace are always copied. */
@@ -19,6 +20,10 @@ void audit_change(struct request *r, const struct cmd *summary,
     const struct cmd_result *result);
 /* Record an authorized request, if it is of interest. */
 void audit_request(struct request *r);
+/* Record a read by inode number, once r->view.path has been resolved. */
+void audit_resolved(const struct request *r);
+/* Record the failure of a request, if it was an administrative action. */
+void audit_failure(const struct request *r, int err);
 /* Begin a line that identifies the client, or return NULL if auditing is
  * disabled. Add members, and then call audit_event_end. */
 struct json_writer *audit_event_begin(
@@ -26,5 +31,13 @@ struct json_writer *audit_event_begin(
 void audit_event_end(const struct request *r);
 /* Record a refusal with TALLY_EAUTH, TALLY_EPERM or TALLY_EACCES. */
 void audit_refusal(struct request *r, int err);
+
+/* --- Private to the audit*.c files */
+
+/* Append the decoded arguments as a JSON object of at most about 5 KiB, without
+ * values or secrets. */
+void audit_describe_arguments(const struct request *r, struct tally_buf *out);
+/* Attribute bytes of the trail to the client of r. */
+void audit_overrun_charge(const struct request *r, size_t bytes);
 
 #endif

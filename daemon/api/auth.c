@@ -252,8 +252,7 @@ static bool may_connect(const struct request *r, const struct cmd_caller *c)
 	       !query_check_mode(c, &socket, QUERY_WRITE);
 }
 
-/* Root and the daemon's own user administer it through the socket. */
-static bool is_administrator(const struct request *r, uint32_t uid)
+bool auth_is_administrator(const struct request *r, uint32_t uid)
 {
 	return uid == 0 ||
 	       (http_req_peer(r->http)->is_unix && uid == geteuid());
@@ -291,14 +290,14 @@ static int identify_caller(struct request *r)
 		return err;
 	if (request_checks_modes(r))
 		return check_own_name(r, named.uid);
-	if (peer->is_unix && is_administrator(r, peer->uid))
+	if (peer->is_unix && auth_is_administrator(r, peer->uid))
 		c->user = named.uid;
 	c->caller.flags = named.flags |= CMD_CALLER_OWNS_PARENTS;
 	if (c->is_trusted) {
 		c->uid = named.uid;
 		c->gid = named.gid;
 	}
-	if (is_administrator(r, named.uid)) {
+	if (auth_is_administrator(r, named.uid)) {
 		if (c->is_trusted)
 			c->caller = named;
 		return 0;
@@ -324,7 +323,8 @@ static int identify(struct request *r)
 {
 	const struct http_peer *peer = http_req_peer(r->http);
 	const struct conf *conf = r->host->opts.conf;
-	const bool is_admin = peer->is_unix && is_administrator(r, peer->uid);
+	const bool is_admin =
+	    peer->is_unix && auth_is_administrator(r, peer->uid);
 	struct client *c = &r->client;
 	int err = peer->is_unix ? 0 : identify_address(r);
 

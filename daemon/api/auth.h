@@ -25,4 +25,7 @@ bool auth_allows_address(
  * client has come through it without an API key. */
 bool auth_describe_socket(const struct request *r, struct tally_attr *out);
 
+/* Report whether uid is root or, on the socket, the daemon's own user. */
+bool auth_is_administrator(const struct request *r, uint32_t uid);
+
 #endif

@@ -10,6 +10,7 @@
 enum header {
 	H_AUTHORIZATION,
 	H_CALLER,
+	H_READER,
 	H_MODES,
 	H_TENANT,
 	H_FENCE,
@@ -35,6 +36,7 @@ static const struct {
 } headers[HEADERS] = {
     [H_AUTHORIZATION] = {"Authorization", 0, NULL},
     [H_CALLER] = {"X-Tally-Caller", 0, NULL},
+    [H_READER] = {"X-Tally-Reader", 0, "a numeric user ID"},
     [H_MODES] = {"X-Tally-Modes", 0, "\"checked\""},
     [H_TENANT] = {"X-Tally-Tenant", OP_TENANT | OP_ANY_TENANT,
 	"a name of letters, digits, '.', '_' and '-'"},
@@ -98,6 +100,9 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 	case H_CALLER:
 		h->caller = arena_copy(&r->arena, v);
 		return true;
+	case H_READER:
+		h->reader = arena_copy(&r->arena, v);
+		return args_parse_u64(v, 10, &(uint64_t){0});
 	case H_MODES:
 		return h->modes_checked = is_named(v, "checked");
 	case H_TENANT:

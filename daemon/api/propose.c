@@ -492,7 +492,7 @@ void propose_set_author(struct request *r, struct cmd_caller *caller)
 	char name[MAX((int)USER_NAME_MAX, (int)NET_TEXT_MAX)];
 
 	caller->key_id = c->caller.key_id;
-	caller->author_uid = c->is_trusted ? c->caller.uid : peer->uid;
+	caller->author_uid = c->has_user ? c->user : peer->uid;
 	caller->node = tally_bytes_str(
 	    node && *node_name(node) ? node_name(node) : "unnamed");
 	caller->name = c->key_name;

@@ -18,6 +18,7 @@
 
 #include <sys/param.h>
 
+#include "daemon/api/audit.h"
 #include "fsm/fsm.h"
 
 enum {
@@ -256,6 +257,8 @@ static int run_on_view(const struct read *rd)
 	request_set_revision(
 	    r, MAX(store_state(r->view.txn)->revision, rd->valid_revision));
 	err = resolve_target(r, path);
+	if (!err)
+		audit_resolved(r);
 	/* Handlers filter the entries under a prefix themselves. */
 	if (!err && target && target->type == ARG_PATH)
 		err = request_access(r, r->view.path,

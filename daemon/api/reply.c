@@ -182,6 +182,7 @@ void reply_error(struct request *r, int err)
 		    r->named_tenant.len ? r->named_tenant : r->client.tenant);
 	if (err == TALLY_EAUTH || err == TALLY_EPERM || err == TALLY_EACCES)
 		audit_refusal(r, err);
+	audit_failure(r, err);
 	request_count(r);
 	usage_count_failure(r->op, err);
 	if (r->usage)

@@ -29,6 +29,7 @@ enum { REQUEST_ID_MAX = 64, REQUEST_URL_PATH_MAX = 128 };
 struct request_headers {
 	struct tally_bytes authorization;
 	struct tally_bytes caller;
+	struct tally_bytes reader; /* a uid, only for the audit trail */
 	struct tally_bytes tenant;
 	struct tally_bytes idempotency_key;
 	struct tally_bytes range;
@@ -161,7 +162,8 @@ struct request {
 
 	/* For the logs; see request_log.h. */
 	struct request_trace trace;
-	bool is_quiet; /* omit it from the access log */
+	bool is_quiet;        /* omit it from the access log */
+	bool is_admin_action; /* the audit trail has recorded it as one */
 	uint8_t url_path_len;
 	uint8_t url_path[REQUEST_URL_PATH_MAX]; /* truncated */
 

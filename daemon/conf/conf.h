@@ -153,6 +153,7 @@ struct conf {
 	} rate_limiters;
 	struct {
 		uint64_t max_bytes; /* 0 = auditing disabled */
+		unsigned min_age_s; /* discarding younger lines is reported */
 		bool changes;       /* also audit values and blobs */
 		bool reads;
 	} audit;
@@ -229,6 +230,8 @@ int conf_backup_key(const struct conf *c, struct crypt_key **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 const char *conf_name(enum conf_id id);
+/* Report whether a field can change while the daemon runs. */
+bool conf_is_reloadable(enum conf_id id);
 /* Append the unquoted value of a field. Secrets are masked. */
 void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out);
 const char *conf_role_name(enum conf_role role);

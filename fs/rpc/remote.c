@@ -303,6 +303,19 @@ static char *format_caller(const struct caller *c, bool is_read)
 	    has_groups ? ":" : "", has_groups ? c->groups : "");
 }
 
+enum { READER_MAX = 32 };
+
+/* Return the header that names the user of a read which is made with the
+ * mount's own rights, or NULL. */
+static const char *format_reader(const struct caller *c, char buf[READER_MAX])
+{
+	if (c->identity != CALLER_CHECKED || c->uid == getuid())
+		return NULL;
+	(void)snprintf(
+	    buf, READER_MAX, "X-Tally-Reader: %" PRIu32 "\r\n", c->uid);
+	return buf;
+}
+
 static void note_outcome(const struct attempt *a, int status, int err)
 {
 	bool is_refused = err == TALLY_ENOQUORUM || err == TALLY_EAGAIN;
@@ -328,7 +341,7 @@ static int run_once(struct remote *r, struct caller *c,
 	    .is_read = call->is_read,
 	    .began_ms = tally_clock_mono_ms()};
 	struct tally_request rq = *call;
-	char fence[48], *user;
+	char fence[48], reader[READER_MAX], *user;
 	int err;
 
 	/* Leave some workers for interrupts and for requests that are local. */
@@ -344,6 +357,8 @@ static int run_once(struct remote *r, struct caller *c,
 	rq.caller = user = format_caller(c, rq.is_read);
 	if (user && c->identity == CALLER_CHECKED)
 		rq.headers = "X-Tally-Modes: checked\r\n";
+	else if (!user)
+		rq.headers = format_reader(c, reader);
 	rq.deadline_ms = limit_deadline(r,
 	    c->only_looks    ? REMOTE_QUICK_MS
 	    : rq.deadline_ms ? rq.deadline_ms
@@ -485,7 +500,7 @@ static int on_stream_part(struct tally_bytes part, void *arg)
 static int run_stream(struct stream *s, struct caller *c, const char *target,
     const unsigned *quiet_ms, bool raw)
 {
-	char *user = format_caller(c, true);
+	char reader[READER_MAX], *user = format_caller(c, true);
 	struct tally_request call = {.method = "GET",
 	    .target = target,
 	    .is_read = true,
@@ -493,6 +508,7 @@ static int run_stream(struct stream *s, struct caller *c, const char *target,
 	    .caller = user,
 	    .deadline_ms = *quiet_ms,
 	    .quiet_ms = quiet_ms,
+	    .headers = format_reader(c, reader),
 	    .interrupted = c->interrupted,
 	    .arg = c->arg};
 	int err;

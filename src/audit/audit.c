@@ -52,6 +52,7 @@ struct audit {
 	struct audit_anchor anchor;  /* what has been synced */
 	bool is_anchored;            /* on_anchor has stored that */
 	tally_nsec synced_ns;
+	_Atomic tally_nsec discarded_ns; /* see audit_discarded_ns */
 
 	pthread_mutex_t lock; /* protects the fields below */
 	pthread_cond_t wake;
@@ -112,6 +113,9 @@ static void audit_trim(struct audit *a, uint64_t max_bytes)
 	}
 	for (size_t i = 0; i < old; i++) {
 		audit_path(a->dir, files[i], path);
+		if (stat(path, &st) == 0)
+			a->discarded_ns =
+			    st.st_mtim.tv_sec * NS_PER_S + st.st_mtim.tv_nsec;
 		(void)unlink(path);
 	}
 	free(files);
@@ -289,8 +293,10 @@ static bool audit_is_full(struct audit *a)
 	return is;
 }
 
-void audit_end(struct audit *a)
+size_t audit_end(struct audit *a)
 {
+	const size_t len = a->line.len + sizeof(AUDIT_CHAIN) + AUDIT_HEX_LEN;
+
 	if (a->line.err) /* should not happen: names are bounded */
 		tally_log(TALLY_LOG_ERROR, "audit record dropped",
 		    F_ERR(a->line.err), F_END);
@@ -298,6 +304,12 @@ void audit_end(struct audit *a)
 		audit_put(a, false);
 	if (audit_is_full(a))
 		audit_head(a, true);
+	return len;
+}
+
+tally_nsec audit_discarded_ns(struct audit *a)
+{
+	return a->discarded_ns;
 }
 
 /* --- Startup and shutdown */

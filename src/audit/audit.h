@@ -65,9 +65,14 @@ void audit_report_crash(struct audit *a);
 void audit_close(struct audit *a); /* flushes; a may be NULL */
 
 /* Start a line. Add members with the returned writer, leave the object open,
- * and call audit_end(). Neither call waits for the disk. */
+ * and call audit_end(). Neither call waits for the disk. The latter returns the
+ * approximate length of the line in bytes. */
 struct json_writer *audit_begin(struct audit *a, const char *event);
-void audit_end(struct audit *a);
+size_t audit_end(struct audit *a);
+/* Return the real time of the newest line that has been deleted since the trail
+ * was opened, or 0. */
+tally_nsec audit_discarded_ns(struct audit *a);
+
 struct audit_report {
 	uint64_t first; /* range of sequence numbers */
 	uint64_t last;
@@ -76,7 +81,9 @@ struct audit_report {
 	char until[32];
 	uint64_t gaps;     /* crashes that may have lost lines */
 	uint64_t last_gap; /* the line that reports the last one */
-	bool is_stopped;   /* the last line is a "stop" event */
+	uint64_t overruns; /* reports that recent lines were discarded */
+	uint64_t last_overrun;
+	bool is_stopped; /* the last line is a "stop" event */
 };
 /* Verify the chain and compare it with the anchor, ignoring defects up to line
  * `from`. Returns TALLY_ECORRUPT, with the file and line in msg, or

@@ -243,6 +243,10 @@ static const char *on_verify_line(struct tally_bytes text, void *arg)
 		report->gaps++;
 		report->last_gap = line.n;
 	}
+	if (line.n > v->from && audit_is_event(&line, "overrun")) {
+		report->overruns++;
+		report->last_overrun = line.n;
+	}
 	return NULL;
 }
 

@@ -116,6 +116,8 @@ X(RATE_LIMITERS_DEFAULT, "rate_limiters.default", rate_limiters.others, RATE,
     "0", 0, 1000000)
 X(AUDIT_MAX_BYTES, "audit.max_bytes", audit.max_bytes, SIZE, "256M", 0,
     UINT64_C(1) << 40)
+X(AUDIT_MIN_AGE, "audit.min_age", audit.min_age_s, TIME, "86400", 0,
+    315360000)
 X(AUDIT_CHANGES, "audit.changes", audit.changes, BOOL, "yes", 0, 0)
 X(AUDIT_READS, "audit.reads", audit.reads, BOOL, "no", 0, 0)
 X(DRAIN_TIMEOUT, "drain_timeout", drain_timeout_s, TIME, "10", 0, 3600)

@@ -36,6 +36,11 @@ static void warn(
 		    "tally: warning: %" PRIu64 " gap(s) where a crash may have "
 		    "lost lines; the last is reported in line %" PRIu64 "\n",
 		    report->gaps, report->last_gap);
+	if (report->overruns)
+		(void)fprintf(stderr,
+		    "tally: warning: lines younger than audit.min_age were "
+		    "rotated out; line %" PRIu64 " names the heaviest client\n",
+		    report->last_overrun);
 	if (!anchor->last)
 		(void)fputs(
 		    "tally: warning: the store has no anchor for this node, "
@@ -68,6 +73,7 @@ int cli_audit_verify(struct cli *c)
 	json_u64(&w, "last", report.last);
 	json_u64(&w, "anchored", anchor.last);
 	json_u64(&w, "gaps", report.gaps);
+	json_u64(&w, "overruns", report.overruns);
 	json_bool(&w, "stopped", report.is_stopped);
 	json_str(&w, "since", report.since);
 	json_str(&w, "until", report.until);

@@ -133,7 +133,16 @@ for space in keys blobs; do
 		setfattr -n user.a -v 1 f && mv f g && ln -s g l && mkdir d && rm -r d g l"
 done
 chown 1234 "$k/public"
+tally config audit.reads yes
+head -c 5000000 /dev/zero | tally blob put to-read
+tally set to-read 1
+for space in keys blobs; do
+	wait_for as 1002 "cat $space/to-read"
+done
 stop_daemon
+readers=$(jq -r 'select(.event == "read" and .path == "to-read" and (.op | test("read|get")))
+	| "\(.space):\(.user_id)"' "$work/node/data/audit/audit.log" | sort -u | xargs)
+[ "$readers" = 'blobs:1002 keys:1002' ] || fail "audited readers: $readers"
 users_of() { # PATH PREFIX
 	jq -r --arg p "$1" 'select(.event == "change" and ((.path // "") | startswith($p))) | .user_id' \
 		"$work/node/data/audit/audit.log" | sort -u | tr '\n' ' '

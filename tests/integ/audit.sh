@@ -49,7 +49,8 @@ expect '.event == "admin_action" and .route == "/db/api/v1/admin/config" and (.b
 if tally config instance_secret hidden >"$work/out" 2>&1; then
 	fail "a secret was changed at run time"
 fi
-expect '.event == "admin_action" and .route == "/db/api/v1/admin/config" and .body == null'
+expect '.event == "admin_action" and .args == {name: "instance_secret", value: "(withheld)"}'
+expect '.event == "admin_failure" and .args.name == "instance_secret" and .code == "TALLY_EINVAL"'
 curl -sS --unix-socket "$TALLY_SOCKET" -o "$work/out" \
 	-d '{"name":"instance_s\u0065cret","value":"hidden"}' "http://tally/db/api/v1/admin/config"
 tally config log.level info
@@ -57,6 +58,29 @@ expect '.event == "admin_action" and (.body // "" | contains("info"))' # implies
 if grep -q hidden "$trail"; then
 	fail "the audit log contains a secret"
 fi
+
+# The encoding of an argument cannot hide it, and a key is recorded as its ID.
+doomed=$(tally key create 'secret 100% "x"' --role readonly)
+expect '.op == "key_create" and .args.key_name == "secret 100% \"x\"" and .args.role == "readonly"'
+doomed_id=$(tally --json key show "$doomed" | jq -r '[.. | .id? // empty][0]')
+tally key revoke "$doomed"
+expect ".op == \"key_revoke\" and .args.key == \"$doomed_id\""
+! grep -qF "$doomed" "$trail" || fail "the audit log contains an API key"
+tally tenant create shop
+tally -t shop limits rate=77
+expect '.op == "limits_set" and .args.tenant == "shop" and (.args.limits | any(. == 77))'
+expect '.event == "change" and .op == "tenant_create" and .tenant_id == "shop"'
+# Nor can its length.
+curl -sS --unix-socket "$TALLY_SOCKET" -o "$work/out" http://tally/db/api/v1/restore \
+	-d "$(jq -nc '("\u0001" * 900) as $x | {from: $x, warning: $x, time: $x, path: $x[:400], saved: $x[:200]}')"
+expect '.event == "admin_action" and .op == "restore" and .args.from_length == 900'
+
+# --- A user that is named over TCP is only a claim, even with an admin key.
+curl -fsS -H "Authorization: Bearer $(tally key create boss --role admin)" -H 'X-Tally-Caller: 0:0' \
+	-d '{"key":"forged","value":"1"}' "$api/set" >"$work/out"
+expect '.event == "change" and .path == "forged" and .claimed_uid == 0 and .user_id == null'
+tally --json history forged | jq -es '[.. | .uid? // empty] | length == 1 and .[0] != 0' >/dev/null ||
+	fail "the history believes the claim"
 
 expect '.event == "setting" and .name == "log.level" and .from == "debug" and .to == "info"'
 expect '.event == "setting" and .name == "data_dir" and .from == null'
@@ -81,6 +105,9 @@ tally get y >"$work/out"
 tally txn '{"then":[{"op":"get","key":"x"}]}' >"$work/out"
 expect '.event == "read" and .op == "txn" and .path == "x"'
 [ "$(jq -r 'select(.event == "read").path' "$trail" | xargs)" = 'y x' ] || fail "wrong reads"
+curl -fsS --unix-socket "$TALLY_SOCKET" -H 'X-Tally-Reader: 1234' -o "$work/out" \
+	"http://tally/db/api/v1/fs/read?at=$(tally --json stat y | jq -r .ino)"
+expect '.event == "read" and .op == "fs_read" and .path == "y" and .user_id == 1234 and .via_uid == 0'
 
 # --- Refusals by the state machine are recorded, too.
 confined=$(tally key create confined --prefix app/)
@@ -159,6 +186,24 @@ start_daemon "$work/a" --listen-peer "$peer" --secret-file "$work/secret"
 expect '.event == "gap" and .reason == "altered"'
 expect_status 1 tally audit verify -D "$work/a/data"
 expect_status 0 tally audit verify -D "$work/a/data" --from "$(jq 'select(.event == "gap").n' "$trail")"
+
+# --- A client that rotates recent lines away is named.
+TALLY_AUDIT_MAX_BYTES=1M TALLY_AUDIT_READS=yes start_daemon "$work/flooded"
+trail=$work/flooded/data/audit/audit.log
+flooder=$(tally key create flooder)
+id=$(tally --json key list | jq -r '.keys[0].id')
+long=$(printf '%0200d/%0200d' 0 0)
+curl -sS --unix-socket "$TALLY_SOCKET" -H "Authorization: $flooder" \
+	"http://tally/db/api/v1/get?key=$long/[1-1500]" >"$work/out"
+has_overrun() {
+	tally get "$long" || : # a rotation needs further lines
+	tally --json status | grep "audit_overrun.*key $id wrote"
+}
+wait_for has_overrun
+stop_daemon
+grep -q "discarded recent lines.*key $id" "$work/flooded/log" || fail "the overrun was not logged"
+expect_status 0 tally audit verify -D "$work/flooded/data"
+expect_err 'were rotated out'
 
 # --- Auditing can be disabled.
 TALLY_AUDIT_MAX_BYTES=0 start_daemon "$work/none"
