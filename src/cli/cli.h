@@ -47,6 +47,7 @@ enum cli_opt_id {
 	CLI_HELP,
 	CLI_VERSION,
 	CLI_ID,
+	CLI_PERM,
 	CLI_TTL,
 	CLI_LONG,
 	CLI_RECURSIVE,

@@ -146,6 +146,8 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	cli_put_point(c);
 	if (tenant && c->tenant)
 		call_put_text(&c->call, tenant->name, c->tenant);
+	if (c->given[CLI_PERM] && opts & CLI_BIT(CLI_PERM))
+		call_put_text(&c->call, "perm", c->given[CLI_PERM]);
 	/* libtally adds this argument to GET requests only. */
 	if (c->given[CLI_LOCAL] && opts & CLI_BIT(CLI_LOCAL) &&
 	    !(op->methods & OP_GET))

@@ -21,6 +21,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_HELP] = {CLI_FLAG, 'h', "help", NULL, "print help"},
     [CLI_VERSION] = {CLI_FLAG, 'V', "version", NULL, "print the version"},
     [CLI_ID] = {CLI_TEXT, 0, "id", "TEXT", "idempotency key (default: a random one)"},
+    [CLI_PERM] = {CLI_TEXT, 0, "perm", "MODE", "the mode of the entry if it is new, in octal"},
     [CLI_TTL] = {CLI_DURATION, 0, "ttl", "DURATION", "time until the entry expires"},
     [CLI_LONG] = {CLI_FLAG, 'l', "long", NULL, "print all details"},
     [CLI_RECURSIVE] = {CLI_FLAG, 'r', "recursive", NULL, "include everything below the path"},
@@ -538,6 +539,8 @@ uint64_t cli_op_options(const struct op *op)
 	if (op_accepts(
 		op, op_arg_find(op_common(), tally_bytes_str("consistency"))))
 		opts |= CLI_BIT(CLI_LOCAL);
+	if (op->flags & OP_PERM && strcmp(op->name, "fs_setattr") != 0)
+		opts |= CLI_BIT(CLI_PERM);
 	if (op->flags & OP_POINT)
 		opts |= CLI_BIT(CLI_AT);
 	for (size_t i = 0; i < schema->count; i++) {
