@@ -424,6 +424,15 @@ int auth_client(struct request *r)
 
 /* --- Arguments */
 
+/* An owner may name the group that a file already has, which a mount's kernel
+ * and the state machine know. */
+static bool is_group_checked_elsewhere(const struct request *r)
+{
+	return request_checks_modes(r)
+		   ? strcmp(r->op->name, "fs_setattr") == 0
+		   : r->client.is_trusted && r->headers.modes_checked;
+}
+
 static int check_owner(struct request *r)
 {
 	const struct common_args *a = &r->args.common;
@@ -447,8 +456,7 @@ static int check_owner(struct request *r)
 		return request_fail(r, TALLY_EPERM,
 		    "only root or an admin API key may set \"uid\" to another "
 		    "user");
-	if (a->has_gid && !is_privileged &&
-	    !(c->is_trusted && r->headers.modes_checked) &&
+	if (a->has_gid && !is_privileged && !is_group_checked_elsewhere(r) &&
 	    !cmd_caller_in_group(&c->caller, (uint32_t)a->gid))
 		return request_fail(r, TALLY_EPERM,
 		    "cannot set \"gid\": user %" PRIu32

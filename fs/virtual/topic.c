@@ -16,6 +16,7 @@
 enum { TOP_ATTR_MS = 1000 };
 
 struct topic_file {
+	uint64_t ino;  /* of the topic that was opened */
 	uint64_t base; /* position of offset 0; protected by inode.lock */
 	pthread_mutex_t lock; /* protects the rest; held while publishing */
 	uint64_t skipped;     /* bytes dropped before this handle read them */
@@ -25,22 +26,33 @@ struct topic_file {
 
 static const struct file_ops topic_file_ops;
 
-/* Topics have modes, which the kernel checks. */
-static struct remote_at address(struct caller *c, const char *name)
+static struct remote_at address(const char *name)
 {
 	struct remote_at at = {.space = REMOTE_EVENTS};
 
-	c->identity = CALLER_CHECKED;
 	(void)snprintf(at.path, sizeof(at.path), "%s", name);
 	return at;
 }
 
-static int fetch(struct fs *fs, struct caller *c, const char *name,
-    struct remote_topic *t, struct tally_buf *out)
+/* A topic is addressed by name, and so may have been replaced since the kernel
+ * checked its mode. The daemon therefore checks it too, except for the user
+ * whom the mount shows as the owner of everything. */
+static void check_modes(const struct fs *fs, struct caller *c)
 {
-	struct remote_at at = address(c, name);
+	const bool owns_all =
+	    c->uid == (fs->show.set_uid ? fs->show.uid : fs->uid);
 
-	return remote_topic(fs->remote, c, &at, t, out);
+	c->identity = owns_all ? CALLER_CHECKED : CALLER_USER;
+}
+
+/* Get the attributes, which the kernel caches for all users. */
+static int look_up(
+    struct fs *fs, struct caller *c, const char *name, struct remote_topic *t)
+{
+	struct remote_at at = address(name);
+
+	c->identity = CALLER_CHECKED;
+	return remote_topic(fs->remote, c, &at, t, NULL);
 }
 
 /* --- the directory */
@@ -51,11 +63,12 @@ static int dir_getattr(
     struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
 	struct caller quick = *c;
-	struct remote_at at = address(&quick, "");
+	struct remote_at at = address("");
 	struct tally_attr attr;
 	int err = virtual_getattr(fs, c, n, out);
 	struct stat st;
 
+	quick.identity = CALLER_CHECKED;
 	quick.only_looks = true;
 	out->attr_ms = 0;
 	if (err || !remote_is_up(fs->remote) ||
@@ -64,6 +77,8 @@ static int dir_getattr(
 	attr_to_stat(fs, &attr, &st);
 	out->st.st_mode = st.st_mode;
 	out->st.st_gid = st.st_gid;
+	if (!(attr.flags & TALLY_ATTR_COMMON))
+		out->st.st_uid = st.st_uid;
 	out->attr_ms = TOP_ATTR_MS;
 	return 0;
 }
@@ -71,7 +86,7 @@ static int dir_getattr(
 static int dir_lookup(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, struct inode **out)
 {
-	int err = fetch(fs, c, name, &(struct remote_topic){0}, NULL);
+	int err = look_up(fs, c, name, &(struct remote_topic){0});
 
 	if (!err)
 		*out = virtual_enter(fs, dir, name);
@@ -81,12 +96,13 @@ static int dir_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 static int dir_list(
     struct fs *fs, struct caller *c, struct inode *dir, struct dir *out)
 {
-	struct remote_at at = address(c, "");
+	struct remote_at at = address("");
 	struct dir_entry e;
 	struct dir stored;
 	int err;
 
 	(void)dir;
+	check_modes(fs, c);
 	dir_init(&stored);
 	err = dir_fetch(fs, c, &at, NULL, &stored);
 	for (uint64_t i = 0; !err && dir_get(&stored, i, &e); i++)
@@ -101,7 +117,7 @@ static int dir_make(struct fs *fs, struct caller *c, struct inode *dir,
 {
 	int err = TALLY_EPERM;
 
-	c->identity = CALLER_CHECKED;
+	check_modes(fs, c);
 	if (m->kind == TALLY_KIND_FILE) /* the kernel checks an existing one */
 		err = remote_publish(fs->remote, c, name, tally_bytes(NULL, 0),
 		    m->perm, c->uid || (flags & O_EXCL));
@@ -113,14 +129,12 @@ static int dir_make(struct fs *fs, struct caller *c, struct inode *dir,
 static int dir_remove(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, bool is_dir)
 {
-	struct remote_at at = address(c, name);
+	struct remote_at at = address(name);
 	struct tally_attr unused;
 	struct inode *n;
 	int err;
 
-	/* Only the daemon knows that users may remove just their own topics. */
-	if (c->uid != (fs->show.set_uid ? fs->show.uid : fs->uid))
-		c->identity = CALLER_USER;
+	check_modes(fs, c);
 	err = is_dir ? TALLY_EPERM
 		     : remote_remove(fs->remote, c, &at, false, &unused);
 	n = err ? NULL : inode_child(fs->inodes, dir, name);
@@ -130,8 +144,22 @@ static int dir_remove(struct fs *fs, struct caller *c, struct inode *dir,
 	return err;
 }
 
+/* Change the attributes of the directory or of a topic. */
+static int topic_setattr(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setattr *s)
+{
+	struct remote_at at = address(n->ops == &topic_ops ? n->name : "");
+	struct tally_attr unused;
+
+	if (s->set & REMOTE_SET_SIZE)
+		return TALLY_EPERM;
+	check_modes(fs, c);
+	return s->set ? remote_setattr(fs->remote, c, &at, s, &unused) : 0;
+}
+
 const struct inode_ops topic_dir_ops = {
     .getattr = dir_getattr,
+    .setattr = topic_setattr,
     .open = dir_open,
     .lookup = dir_lookup,
     .list = dir_list,
@@ -158,7 +186,7 @@ static int topic_getattr(
     struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
 	struct remote_topic t = {0};
-	int err = fetch(fs, c, n->name, &t, NULL);
+	int err = look_up(fs, c, n->name, &t);
 	uint64_t base;
 
 	if (err)
@@ -170,28 +198,18 @@ static int topic_getattr(
 	return 0;
 }
 
-static int topic_setattr(struct fs *fs, struct caller *c, struct inode *n,
-    const struct remote_setattr *s)
-{
-	struct remote_at at = address(c, n->name);
-	struct tally_attr unused;
-
-	if (s->set & REMOTE_SET_SIZE)
-		return TALLY_EPERM;
-	return s->set ? remote_setattr(fs->remote, c, &at, s, &unused) : 0;
-}
-
 /* O_TRUNC is ignored, so "echo x >events/t" publishes too. */
 static int topic_open(struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct remote_topic t = {0};
 	struct topic_file *f;
-	int err = fetch(fs, c, h->inode->name, &t, NULL);
+	int err = look_up(fs, c, h->inode->name, &t);
 
 	if (err)
 		return err;
 	f = h->data = tally_new(struct topic_file);
 	(void)pthread_mutex_init(&f->lock, NULL);
+	f->ino = t.attr.ino;
 	line_init(&f->line, remote_max_value(fs->remote) - 1);
 	h->note->revision = f->base = current_base(h->inode, t.begin);
 	h->ops = &topic_file_ops;
@@ -215,17 +233,36 @@ static int topic_resume(
 	return 0;
 }
 
+/* A descriptor keeps the access with which it was opened, but only to that
+ * topic. Return true if a request that ended with err may be repeated without
+ * the check, which c is then set to skip. */
+static bool retains_access(
+    struct fs *fs, struct caller *c, const struct handle *h, int err)
+{
+	const struct topic_file *f = h->data;
+	struct remote_topic t = {0};
+
+	return err == TALLY_EACCES && !look_up(fs, c, h->inode->name, &t) &&
+	       t.attr.ino == f->ino;
+}
+
 static int topic_read(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
 	struct topic_file *f = h->data;
+	struct remote_at at = address(h->inode->name);
 	struct remote_topic t = {.len = len};
 	int err;
 
 	(void)pthread_mutex_lock(&f->lock);
 	t.from = f->base + f->skipped + offset;
 	(void)pthread_mutex_unlock(&f->lock);
-	err = fetch(fs, c, h->inode->name, &t, &out->buf);
+	check_modes(fs, c);
+	err = remote_topic(fs->remote, c, &at, &t, &out->buf);
+	if (retains_access(fs, c, h, err)) {
+		err = remote_topic(fs->remote, c, &at, &t, &out->buf);
+		err = !err && t.attr.ino != f->ino ? TALLY_EACCES : err;
+	}
 	(void)pthread_mutex_lock(&f->lock);
 	if (!err && t.from - offset > f->base + f->skipped)
 		f->skipped = t.from - offset - f->base;
@@ -237,11 +274,15 @@ static int topic_read(struct fs *fs, struct caller *c, struct handle *h,
 static int publish(struct fs *fs, struct caller *c, const struct handle *h,
     struct tally_buf *lines)
 {
+	const char *name = h->inode->name;
+	const struct tally_bytes data = tally_buf_bytes(lines);
 	int err = lines->err;
 
-	if (!err && lines->len)
-		err = remote_publish(fs->remote, c, h->inode->name,
-		    tally_buf_bytes(lines), 0644, false);
+	check_modes(fs, c);
+	if (!err && data.len)
+		err = remote_publish(fs->remote, c, name, data, 0644, false);
+	if (retains_access(fs, c, h, err))
+		err = remote_publish(fs->remote, c, name, data, 0644, false);
 	tally_buf_reset(lines);
 	return err;
 }
@@ -345,4 +386,5 @@ static const struct file_ops topic_file_ops = {
     .release = topic_release,
     .free = topic_free,
     .resume = topic_resume,
+    .acts_as_opener = true,
 };

@@ -124,7 +124,9 @@ static int fsm_check_key(const struct cmd *op)
 static int fsm_op_event(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	int err = tally_path_check_name(op->key);
+	int err = op->key.len || op->type != CMD_SETATTR
+		      ? tally_path_check_name(op->key)
+		      : 0;
 
 	if (err)
 		return err;

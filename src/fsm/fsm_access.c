@@ -371,6 +371,11 @@ static int access_check_setattr(
 	if ((op->mask & CMD_M_GID) && op->gid != a->gid &&
 	    !cmd_caller_in_group(caller, op->gid))
 		return TALLY_EPERM;
+	/* New entries of a set-group-ID directory would get that group. */
+	if ((op->mask & CMD_M_MODE) && (op->mode & ~a->mode & S_ISGID) &&
+	    !(op->mask & CMD_M_GID && op->gid != a->gid) &&
+	    !cmd_caller_in_group(caller, a->gid))
+		return TALLY_EPERM;
 	if (is_owner && !(op->mask & (CMD_M_SIZE | CMD_M_TTL)))
 		return 0;
 	return query_check_mode(caller, a, QUERY_WRITE);

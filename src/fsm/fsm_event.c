@@ -64,6 +64,8 @@ static int event_put_dir(struct fsm_ctx *c, const struct cmd *op,
 		e = dir->e;
 	else
 		fsm_entry_init(c, op, TALLY_KIND_DIR, &e);
+	if (!dir->exists && !name.len)
+		e.is_automatic = true;
 	if (dir->exists && op->type == CMD_PUBLISH)
 		fsm_drop_setid(c, &e);
 	e.value = value;
@@ -90,9 +92,9 @@ static int event_save_topic(struct fsm_ctx *c, const struct cmd *op,
 
 /* Record the end of a deleted topic if it is ahead of the clock, which takes
  * more than one byte per microsecond. */
-static int event_raise_floor(
-    struct fsm_ctx *c, const struct cmd *op, uint64_t end)
+static int event_raise_floor(struct fsm_ctx *c, uint64_t end)
 {
+	static const struct cmd common = {.mode = FSM_IMPLICIT_MODE};
 	struct fsm_entry root;
 	uint8_t value[8];
 	uint64_t was;
@@ -104,7 +106,7 @@ static int event_raise_floor(
 	if (err || end <= was)
 		return err;
 	put_le64(value, end);
-	return event_put_dir(c, op, tally_bytes(NULL, 0), &root,
+	return event_put_dir(c, &common, tally_bytes(NULL, 0), &root,
 	    tally_bytes(value, sizeof(value)));
 }
 
@@ -292,5 +294,5 @@ int fsm_delete_topic(
 	err = fsm_load(c, op->key, &dir);
 	if (!err)
 		err = fsm_remove(c, op->key, &dir, FSM_CHANGE_RMDIR);
-	return err ? err : event_raise_floor(c, op, t.end);
+	return err ? err : event_raise_floor(c, t.end);
 }

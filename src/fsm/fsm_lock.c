@@ -324,6 +324,8 @@ static int lock_create(struct fsm_ctx *c, const struct cmd *op,
 	set.type = CMD_SET;
 	set.flags = CMD_F_CREATE_ONLY;
 	set.ttl_ms = 0;
+	if (c->caller.node.len) /* op->uid is the owner of the session */
+		set.uid = c->caller.author_uid;
 	set.value = tally_bytes("", 0);
 	err = fsm_op_set(c, &set, r);
 	*out_ino = r->attr.ino;

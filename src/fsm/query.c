@@ -160,12 +160,15 @@ static int query_root(
 
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
-	if (!err && s->space != TALLY_SPACE_EVENTS) {
+	if (!err) {
 		entry_attr(&e, out);
-		out->flags |= e.is_automatic ? TALLY_ATTR_COMMON : 0;
+		if (!e.is_automatic)
+			return 0;
+		out->flags |= TALLY_ATTR_COMMON;
+		out->uid = s->dir_uid;
+		out->gid = s->dir_gid;
 		return 0;
 	}
-	e = (struct entry){0};
 	e.mtime_ns = e.ctime_ns =
 	    s->past ? s->past->time_ns : store_state(t)->clock_ns;
 	query_implicit(s, root, &e, out);

@@ -40,6 +40,7 @@ dist_check_SCRIPTS += \
 	tests/fs/options.sh \
 	tests/fs/pages.sh \
 	tests/fs/parity.sh \
+	tests/fs/permissions.sh \
 	tests/fs/poison.sh \
 	tests/fs/programs.sh \
 	tests/fs/past.sh \
@@ -82,6 +83,8 @@ EXTRA_DIST += \
 	tests/fs/matrix_changes.py \
 	tests/fs/matrix_faults.py \
 	tests/fs/pages.py \
+	tests/fs/permissions.py \
+	tests/fs/permissions_cases.py \
 	tests/fs/reclaim.py \
 	tests/fs/remote_changes.py \
 	tests/fs/replaced.py \

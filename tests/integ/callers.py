@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 # callers.py SOCKET AUDIT_LOG: see callers.sh.
+import base64
 import json
 import os
 import sys
 import time
 
-from sock import V1, Connection
+from sock import RAW, V1, Connection
 
 SOCKET, AUDIT_LOG = sys.argv[1:]
 BACKUP_GROUP = 4000
@@ -209,6 +210,82 @@ def test_a_caller_gains_nothing():
     root.post("admin/config", {"name": "socket_role", "value": "readonly"})
     user.post("fs/write?path=g/late", "x", X_Tally_Modes="checked", fails="EPERM")
     root.post("admin/config", {"name": "socket_role", "value": "readwrite"})
+
+
+def test_inode_numbers_follow_modes():
+    closed = root.post("fs/mkdir?path=n/closed&perm=700")["ino"]
+    hidden, secret = write("n/closed/name", 666)["ino"], write("n/secret", 600)["ino"]
+    other = Client(1001)
+    session = other.post("lock/open", {})["session"]
+    for where in f"at={hidden}", f"at={secret}", f"at={closed}&path=name":
+        for result in (other.get(f"fs/read?{where}", fails="EACCES"),
+                       other.post(f"fs/write?{where}", "x", fails="EACCES")):
+            assert "closed" not in result["error"]
+    other.get(f"fs/stat?at={hidden}", fails="EACCES")
+    other.get(f"fs/list?at={closed}", fails="EACCES")
+    for ino in hidden, secret:
+        other.post(f"fs/lock?ino={ino}&session={session}", fails="EACCES")
+        other.get(f"fs/lock?ino={ino}", fails="EACCES")
+
+
+def test_sessions_and_subscriptions_belong_to_their_user():
+    holder, other = Client(1001), Client(1002)
+    session = holder.post("lock/acquire", {"key": "held", "ttl": 300})["session"]
+    other.post("lock/renew", {"session": session}, fails="EPERM")
+    other.post("lock/release", {"session": session}, fails="EPERM")
+    other.ask("DELETE", f"fs/lock?path=held&session={session}", fails="EPERM")
+    other.post("lock/acquire", {"key": "held", "session": session}, fails="EPERM")
+    other.get(f"lock/wait?session={session}&timeout_ms=1", fails="ESESSION")
+    assert holder.post("lock/renew", {"session": session})["held"] == 1
+    for route in "events/purge", "events/shake":
+        other.post(route, fails="EPERM")
+
+
+def test_a_hash_grants_nothing():
+    other = Client(1001)
+    root.post("blob/set?key=chunked&perm=600", '"secret"')
+    guess = root.post("blob/chunk", '"secret"')["hash"]
+    record = {"space": "blobs", "key": "copy", "size": 8,
+              "chunks_base64": base64.b64encode(bytes.fromhex(guess)).decode()}
+    for digest in guess, "0" * 64:  # a wrong guess gets the same response
+        other.get(f"blob/chunk?hash={digest}", fails="EACCES")
+        other.post("blob/commit?key=copy&size=8", bytes.fromhex(digest), fails="EACCES")
+    other.post("load?space=blobs", record, fails="EACCES")
+    root.post("fs/setattr?space=blobs&path=chunked&perm=644")
+    other.get("fs/read?space=blobs&path=chunked")
+    assert other.get(f"blob/chunk?hash={guess}") == "secret"
+    Client(1002).get(f"blob/chunk?hash={guess}", fails="EACCES")
+
+
+def test_a_top_directory_is_common_until_its_mode_is_set():
+    root.post("admin/tenant/create", {"tenant": "top"})
+    admin, first, second = (Client(uid, X_Tally_Tenant="top") for uid in (0, 1001, 1002))
+    for space, create, delete in (("keys", "set?key=", "delete?key="),
+                                  ("cache", "cache/set?key=", "cache/delete?key="),
+                                  ("blobs", "blob/set?key=", "blob/delete?key="),
+                                  ("events", "events?topic=", "events?topic=")):
+        raw = {"Content_Type": RAW}
+        admin.post(f"fs/setattr?path=&space={space}&mtime_ns=5")
+        first.post(f"fs/setattr?path=&space={space}&perm=777", fails="EPERM")
+        first.post(create + "a", "1\n", **raw)
+        second.ask("DELETE", delete + "a", fails="EPERM")
+        first.ask("DELETE", delete + "a")
+        admin.post(f"fs/setattr?path=&space={space}&perm=755")
+        first.post(create + "a", "1\n", fails="EACCES", **raw)
+
+
+def test_set_id_rules_cover_topics_and_directories():
+    other = Client(1001)
+    key = root.post("admin/api/create", {"key_name": "s", "role": "admin", "prefix": "s"})["key"]
+    keyed = Client(Authorization=key)
+    keyed.post("events?uid=0&perm=4755", {"topic": "s1", "data": 1}, fails="EPERM")
+    keyed.post("events?uid=0&perm=4755&create=1&topic=s1", "", Content_Type=RAW, fails="EPERM")
+    root.post("events?perm=4777", {"topic": "s2", "data": 1})
+    keyed.post("events", {"topic": "s2", "data": 2})
+    assert root.get("fs/stat?space=events&path=s2")["mode"] == "0777"
+    keyed.post("fs/setattr?space=events&path=s2&perm=4755", fails="EPERM")
+    root.post("fs/mkdir?path=s3&uid=1001&gid=0")
+    other.post("fs/setattr?path=s3&perm=2755", fails="EPERM")
 
 
 def test_backup_group():

@@ -91,6 +91,7 @@ static void put_op(const struct op *op)
 	put_string("name", op->name);
 	put_string("section", op->section);
 	put_string("role", roles[op->role]);
+	put_string("ctl", op->ctl);
 	put_string("help", op->help);
 	put_string("details", op->details);
 	put_string("result", op->result);

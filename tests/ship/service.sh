@@ -43,6 +43,8 @@ expect 1 db ./counter visits
 step "fstab and tallyfs@.service mount the store"
 documented db1 mount
 expect hello db cat /srv/tally/keys/greeting
+db runuser -u alice -- sh -c 'echo mine >/srv/tally/keys/alice'
+expect mine db runuser -u alice -- tally get alice
 db mkdir /srv/unit
 db systemctl enable --now tallyfs@srv-unit
 expect hello db cat /srv/unit/keys/greeting

@@ -1,0 +1,63 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# An ordinary user has the same rights through the socket, through mounts and on
+# the local file system of $TMPDIR. TEST_SEED selects other random cases.
+set -eu
+# shellcheck source=tests/guides/newcomer
+. "${top_srcdir:?}/tests/guides/newcomer"
+require_root
+require setpriv setfattr getfattr
+
+umask 022
+TALLY_SOCKET_GROUP=2001 start_daemon "$work/node"
+start_mount shared -o allow_other
+
+user=(setpriv --reuid 65534 --regid 1001 --groups "2001,2002")
+install -d -o 65534 own own.fs
+"${user[@]}" build/tallyfs -f "$TALLY_SOCKET" own >own.fs/log 2>&1 &
+mount_pids="$mount_pids $!"
+mounts="$mounts $work/own"
+wait_for "${user[@]}" test -e own/README
+
+as_member() { PATH=$work/build:$PATH "${user[@]}" sh -e "$@"; }
+
+# --- The first steps of INSTALL.md and of the mount's README
+awk '/^<!-- test: user/ { found = 1; next }
+	found && /^```/ { found = inside = !inside; next }
+	inside' "$top_srcdir/doc/INSTALL.md" | sed "s|/srv/tally|$mnt|" >steps
+as_member steps >out
+[[ $(cat out) == hello*first*secret*world ]] || fail "the first steps printed: $(cat out)"
+[ "$(stat -c %a "$mnt/keys/notes/secret")" = 600 ] || fail "--perm had no effect"
+sed -n '/^Root can/q; s/^  \$ //p' "$mnt/README" >steps
+(cd "$mnt" && as_member "$work/steps") >out
+as_member -c "cd own && sh -e ../steps" >out
+
+# --- With a sticky bit, fs.protected_regular would keep root from users' files.
+[ "$(stat -c %a:%g "$mnt"/{keys,cache,blobs,events} | sort -u)" = 775:2001 ] ||
+	fail "top directories: $(ls -ln "$mnt")"
+
+# --- A descriptor keeps its access to a topic, and gains none to a successor.
+mkfifo -m 666 opened replaced
+as_member -c "exec 3<>$mnt/events/t; chmod 0 $mnt/events/t; echo mine >&3
+	echo >opened; cat replaced; ! cat <&3 && ! echo forged >&3" >out 2>&1 &
+member=$!
+cat opened
+[ "$(tally events t)" = mine ] || fail "an open topic was not writable"
+tally topic delete t
+tally publish --perm 600 t '"a longer secret"'
+echo >replaced
+wait "$member" || fail "a user reached root's topic: $(cat out)"
+grep -q "^cat: .*Permission denied" out || fail "reading it: $(cat out)"
+
+"$top_builddir/tests/lint/op_dump" >table.json
+run_python permissions.py "$work"
+
+# --- Root can close the top directories.
+chmod 755 "$mnt"/{keys,cache,blobs,events}
+for command in 'set late 1' 'cache set late 1' 'blob put late /dev/null' 'publish late 1'; do
+	expect_status 1 as_member -c "tally $command"
+	expect_err 'permission denied'
+done
+for space in keys cache blobs events; do
+	expect_errno EACCES as_member -c "touch $mnt/$space/late"
+done
