@@ -41,6 +41,16 @@ static bool is_above_prefix(const struct undo_plan *p, struct tally_bytes path)
 	       tally_bytes_starts(prefix, path) && prefix.p[path.len] == '/';
 }
 
+/* A key for "app/" may have created or emptied the directory "app", or have
+ * given it a record with an apply. */
+static bool is_open_to_key(
+    const struct cmd_caller *caller, const struct history_change *c)
+{
+	return c->kind == HISTORY_MKDIR || c->before.is_automatic ||
+	       (c->command == CMD_TREE_COMMIT &&
+		   tally_bytes_eq(c->author.key_id, caller->key_id));
+}
+
 /* Check that the caller could read a path at a revision. Its owner can, if need
  * be after a chmod. */
 static int check_read(
@@ -80,11 +90,9 @@ int undo_may_see(
 	    key.p, ENTRY_KEY_HEAD_LEN + tally_path_parent(change->path)};
 	int err;
 
-	/* A key for "app/" may have created or emptied the directory "app". */
-	*out =
-	    tally_bytes_starts(change->path, caller->prefix) ||
-	    (is_above_prefix(p, change->path) &&
-		(change->kind == HISTORY_MKDIR || change->before.is_automatic));
+	*out = tally_bytes_starts(change->path, caller->prefix) ||
+	       (is_above_prefix(p, change->path) &&
+		   is_open_to_key(caller, change));
 	if (revision <= p->hidden_until)
 		*out = false;
 	if (!*out || !(caller->flags & CMD_CALLER_CHECK_MODES))

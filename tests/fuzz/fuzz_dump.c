@@ -9,6 +9,20 @@
 
 #include "base/mem.h"
 
+/* The records of an apply and of its base never pass through dump_read. */
+static void check_base(struct tally_bytes line)
+{
+	struct dump_decoder decoder;
+	struct dump_record r;
+	struct tally_errmsg msg;
+
+	dump_decoder_init(&decoder);
+	decoder.is_base = true;
+	if (!dump_decode(&decoder, line, &r, &msg) && r.type == DUMP_REMOVAL)
+		tally_assert(!tally_path_check(r.key));
+	dump_decoder_fini(&decoder);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static void check_round_trip(const struct dump_record *r)
@@ -62,6 +76,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	if (!size)
 		return 0;
+	check_base(tally_bytes(data, size));
 	copy = tally_memdup(data, size);
 	in = fmemopen(copy, size, "r");
 	tally_assert(in);

@@ -148,7 +148,7 @@ test_large_trees() {
 	applies tally apply "$src" large --name-status
 	is_stored large
 
-	rm "$src"/many/??[c-z]
+	rm "$src"/many/??[d-z] # more blobs remain than fit in one request
 	head -c 5000000 /dev/urandom >"$src/big"
 	: >"$src/empty"
 	applies tally blob apply "$src" large
@@ -166,6 +166,11 @@ test_api_keys() {
 	tally key create --role readonly reader >"$work/reader.key"
 	applies tally -k "$work/own.key" apply "$src" own
 	undo
+	tally set own/main 1
+	chmod 775 "$src"
+	applies tally -k "$work/own.key" apply "$src" own
+	undo
+	[ "$(tally get own/main)" = 1 ] || fail "the apply was not undone"
 	applies tally -k "$work/own.key" apply "$src" own
 	expect_status 0 tally -k "$work/own.key" apply "$src" own
 	refuses 'outside this API key' tally -k "$work/own.key" apply "$src" own2
@@ -234,6 +239,27 @@ test_without_history() {
 	grep -q 'cannot be undone' "$work/out"
 }
 
+post() {
+	curl -sSf --unix-socket "$TALLY_SOCKET" --data-binary "$2" "http://tally/db/api/v1/$1"
+}
+
+is_collected() {
+	tally gc && [ -z "$(find "$work/node/data" -name "*${1#????}")" ]
+}
+
+test_staged_blobs_retain_their_chunks() {
+	hash=$(post blob/chunk staged | jq -r .hash | tr a-f A-F | basenc -d --base16 | base64)
+	loose=$(post blob/chunk loose | jq -r .hash)
+	[ -n "$(find "$work/node/data" -name "*${loose#????}")" ] || fail "the chunk is not found"
+	route='apply?prefix=staged/&space=blobs&stage=name'
+	post "$route&step=stage" '{"space":"blobs","key":"staged/a","size":6,"chunks_base64":"'"$hash"'"}'
+	stop_daemon
+	TALLY_BLOBS_GRACE=1 start_daemon "$work/node"
+	wait_for is_collected "$loose"
+	post "$route&parts=1&expect=$(printf %032d 0)" ''
+	[ "$(tally blob get staged/a)" = staged ] || fail "the blob is lost"
+}
+
 require jq
 umask 022
 export TMPDIR="$work/tmp"
@@ -242,7 +268,7 @@ TALLY_MAX_VALUE_SIZE=65536 start_daemon "$work/node"
 create_tenants small
 for test in preview_apply_and_undo refusals_store_nothing concurrent_changes \
 	links_and_expiry large_trees api_keys ordinary_users recursive_delete \
-	without_history; do
+	without_history staged_blobs_retain_their_chunks; do
 	echo "$test"
 	rm -rf "$src"
 	mkdir "$src"
