@@ -79,6 +79,7 @@ static const struct row cli_exceptions[] = {
 };
 
 static const struct row mount_exceptions[] = {
+    {"apply", "no system call replaces a tree atomically; use `tally apply`"},
     {"alias_create|alias_list|alias_revoke",
         "they act on the mount's own API key, which its users must not control"},
     {"archive_ranges|backup_survey",
