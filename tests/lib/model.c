@@ -236,6 +236,8 @@ static int model_store(struct model *m, struct tally_bytes path,
 		model_touch_parent(m, path);
 	r->has_attr = true;
 	r->attr = cur->a;
+	if (!path.len && !cur->has_owner)
+		r->attr.flags |= TALLY_ATTR_COMMON;
 	return 0;
 }
 
@@ -548,6 +550,8 @@ static int model_setattr(
 		next.a.size = op->size;
 		next.a.mtime_ns = m->file_time_ns;
 	}
+	if (op->mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID))
+		next.has_owner = true;
 	if (op->mask & CMD_M_MODE)
 		next.a.mode = op->mode;
 	if (op->mask & CMD_M_UID)

@@ -29,6 +29,7 @@ struct model_node {
 	uint8_t tenant; /* 0 "default", 1 "other" */
 	char path[TALLY_PATH_MAX + 1];
 	struct tally_attr a;
+	bool has_owner; /* its owner or mode has been set */
 	char value[GEN_VALUE_MAX + 1];
 	struct model_xattr xattr[MODEL_XATTRS];
 };
