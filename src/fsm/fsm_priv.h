@@ -388,6 +388,8 @@ int fsm_restore_preserve(struct fsm_ctx *c, struct tally_bytes key);
 
 /* Delete the parts of one apply, if any has expired. */
 int fsm_tree_expire(struct store_txn *t, int64_t now_ms);
+/* Likewise for one of c->tenant. Returns TALLY_ENOTFOUND if it has none. */
+int fsm_tree_purge(struct fsm_ctx *c);
 
 /* Plan and apply a revert or restore (undo.h). The data in r is the summary,
  * also with the refusal TALLY_ECOMPARE. on_accepted, which may be NULL, is

@@ -210,6 +210,15 @@ static int purge_sessions(struct fsm_ctx *c, int64_t *work)
 	return err ? err : MORE;
 }
 
+/* So does an unfinished apply. */
+static int purge_trees(struct fsm_ctx *c, int64_t *work)
+{
+	const int err = fsm_tree_purge(c);
+
+	(void)work;
+	return err == TALLY_ENOTFOUND ? 0 : err ? err : MORE;
+}
+
 static int purge_roots(struct fsm_ctx *c, int64_t *work)
 {
 	int err = 0;
@@ -318,6 +327,7 @@ static int purge_tenant(struct fsm_ctx *c, int64_t *work)
 static int (*const purge_steps[])(struct fsm_ctx *c, int64_t *work) = {
     purge_history,
     purge_sessions,
+    purge_trees,
     remove_entries,
     purge_roots,
     purge_chunks,

@@ -53,6 +53,7 @@ struct census {
 	uint64_t trees, bytes, charge;
 	uint64_t all_trees, all_bytes;
 	struct stage_tree oldest; /* the next to expire */
+	struct stage_tree own;    /* any of the tenant's */
 };
 
 static void census_add(struct census *n, const struct stage_tree *tree)
@@ -62,6 +63,7 @@ static void census_add(struct census *n, const struct stage_tree *tree)
 	n->all_bytes += tree->bytes;
 	if (tree->tenant != n->tenant)
 		return;
+	n->own = *tree;
 	n->trees++;
 	n->bytes += tree->bytes;
 	n->charge += tree->charge;
@@ -131,6 +133,16 @@ int fsm_tree_expire(struct store_txn *t, int64_t now_ms)
 
 	return err || n.oldest.expires_at_ms > now_ms ? err
 						      : tree_drop(t, &n.oldest);
+}
+
+int fsm_tree_purge(struct fsm_ctx *c)
+{
+	struct census n;
+	const int err = census_take(c->txn, c->tenant.id, &n);
+
+	return err       ? err
+	       : n.trees ? tree_drop(c->txn, &n.own)
+			 : TALLY_ENOTFOUND;
 }
 
 /* --- commands */

@@ -79,11 +79,13 @@ static void fill(const char *tenant)
 	struct cmd ops[] = {op_of(tenant, CMD_TENANT_CREATE, ""),
 	    op_of(tenant, CMD_MKDIR, "d"), op_of(tenant, CMD_SET, "d/k"),
 	    op_of(tenant, CMD_SET, "d/k"), op_of(tenant, CMD_SET, "cached"),
-	    op_of(tenant, CMD_SESSION_OPEN, ""), op_of(tenant, CMD_CHUNKS, "")};
+	    op_of(tenant, CMD_SESSION_OPEN, ""), op_of(tenant, CMD_CHUNKS, ""),
+	    op_of(tenant, CMD_TREE_STAGE, "t")};
 
 	ops[3].idem = tally_bytes_str("once");
 	ops[4].space = TALLY_SPACE_CACHE;
 	ops[4].ttl_ms = ops[5].ttl_ms = ops[6].ttl_ms = 60000;
+	ops[7].session = tfsm_state(&f).revision + 1;
 	ops[6].space = TALLY_SPACE_BLOBS;
 	ops[6].value = tally_bytes(chunk, sizeof(chunk));
 	for (size_t i = 0; i < sizeof(ops) / sizeof(*ops); i++)
@@ -119,7 +121,7 @@ END_TEST
 START_TEST(deletion_is_consistent_at_each_step_and_leaves_nothing)
 {
 	static const enum store_db dbs[] = {
-	    STORE_ENTRY, STORE_TENANT, STORE_LOCK, STORE_IDEM};
+	    STORE_ENTRY, STORE_TENANT, STORE_LOCK, STORE_IDEM, STORE_STAGE};
 	uint64_t before[sizeof(dbs) / sizeof(*dbs)], created;
 	int steps = 0;
 
