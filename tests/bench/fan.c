@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Measure event fan-out to COUNT subscribers of one topic. Each event is
- * published after all subscribers have received the previous one.
+/* Measure fan-out to COUNT connections that subscribe to one topic or watch one
+ * prefix. Each event is published after all have received the previous one.
  *
- * usage: fan ADDRESS tally|redis COUNT EVENTS PID
- * output: median microseconds until the first, half and all of the subscribers
- * have an event, and KiB per subscriber in the server process PID */
+ * usage: fan ADDRESS tally|redis topic COUNT EVENTS PID
+ *        fan ADDRESS tally|etcd watch COUNT EVENTS PID
+ * output: median microseconds until all have an event, p50 and p99 of the
+ * single deliveries, and KiB per connection in the server process PID
+ *
+ * If standard input is a pipe, the connections stay open until it is closed. */
 #include <config.h>
 
 #include "bench/proto.h"
@@ -15,6 +18,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -22,7 +26,8 @@
 
 enum { FAN_EVENTS = 512, FAN_IN = 4096, FAN_WAIT_MS = 30000 };
 
-/* The requests of a protocol, and the markers expected in its responses. */
+/* The requests of a protocol, and the markers expected in its responses.
+ * Watches take their requests from proto.h. */
 struct fan_protocol {
 	const char *subscribe;
 	const char *is_in; /* confirms the subscription */
@@ -39,6 +44,20 @@ static const struct fan_protocol fan_tally = {
     "\"data\":\"!\""};
 static const struct fan_protocol fan_redis = {
     "SUBSCRIBE fan\r\n", "subscribe", "PUBLISH fan !\r\n", "message"};
+static const struct fan_protocol fan_tally_watch = {
+    .is_in = "HTTP/1.1 200", .event = "bench/count"};
+static const struct fan_protocol fan_etcd_watch = {
+    .is_in = "\x18\x01", /* created: true */
+    .event = "bench/count"};
+
+struct fan {
+	const char *address;
+	const struct proto *proto;
+	const struct fan_protocol *w;
+	int epoll;
+	unsigned count;
+	struct proto_conn conn; /* the last one opened, which publishes */
+};
 
 static _Noreturn void fan_die(const char *what)
 {
@@ -63,59 +82,72 @@ static long fan_rss_kib(const char *pid)
 	return kib;
 }
 
-/* Wait until all subscribers have received `want`, and record when the first,
- * half and all of them did. */
-static void fan_wait(
-    int epoll, unsigned count, const char *want, int64_t when_ns[3])
+/* Wait until all connections have received `want`, and record when each did. */
+static void fan_wait(const struct fan *f, const char *want, int64_t *when_ns)
 {
+	bool *has = tally_alloc(f->count * sizeof(*has));
 	struct epoll_event events[FAN_EVENTS];
-	char in[FAN_IN + 1];
+	char in[FAN_IN];
 	unsigned had = 0;
 
-	while (had < count) {
-		int n = epoll_wait(epoll, events, FAN_EVENTS, FAN_WAIT_MS);
+	while (had < f->count) {
+		int n = epoll_wait(f->epoll, events, FAN_EVENTS, FAN_WAIT_MS);
 
 		if (n <= 0)
 			fan_die("timed out waiting for subscribers");
 		for (int i = 0; i < n; i++) {
-			ssize_t len = read(events[i].data.fd, in, FAN_IN);
+			const uint64_t number = events[i].data.u64 >> 32;
+			ssize_t len =
+			    read((int)(uint32_t)events[i].data.u64, in, FAN_IN);
 
 			if (len <= 0)
 				fan_die("connection lost");
-			in[len] = '\0';
-			if (!strstr(in, want))
+			if (has[number] ||
+			    !memmem(in, (size_t)len, want, strlen(want)))
 				continue;
-			had++;
-			if (had == 1)
-				when_ns[0] = tally_clock_mono_ns();
-			if (had == (count + 1) / 2)
-				when_ns[1] = tally_clock_mono_ns();
+			has[number] = true;
+			when_ns[had++] = tally_clock_mono_ns();
 		}
 	}
-	when_ns[2] = tally_clock_mono_ns();
+	free(has);
 }
 
-static void fan_send(int fd, const char *text)
+static void fan_connect(struct fan *f)
 {
-	if (write(fd, text, strlen(text)) != (ssize_t)strlen(text))
+	f->conn.stream = 0;
+	if (!proto_open(&f->conn, f->address) ||
+	    (f->proto->greet && !f->proto->greet(&f->conn)))
+		fan_die(f->address);
+}
+
+/* Send text or, if that is NULL, the operation. */
+static void fan_send(
+    struct fan *f, const char *text, enum proto_op op, uint64_t key)
+{
+	static uint8_t out[PROTO_REQUEST_MAX];
+	uint32_t id;
+
+	if (!(text ? proto_write(&f->conn, text, strlen(text))
+		   : proto_write(&f->conn, out,
+			 f->proto->request(&f->conn, op, key, out, &id))))
 		fan_die("write");
 }
 
-static void fan_open(const char *address, const struct fan_protocol *w,
-    int epoll, unsigned count)
+static void fan_open(struct fan *f)
 {
-	int64_t when_ns[3];
+	int64_t *when_ns = tally_alloc(f->count * sizeof(*when_ns));
 
-	for (unsigned i = 0; i < count; i++) {
+	for (uint64_t i = 0; i < f->count; i++) {
 		struct epoll_event e = {.events = EPOLLIN};
 
-		e.data.fd = proto_connect(address, false);
-		if (e.data.fd < 0)
-			fan_die(address);
-		(void)epoll_ctl(epoll, EPOLL_CTL_ADD, e.data.fd, &e);
-		fan_send(e.data.fd, w->subscribe);
+		fan_connect(f);
+		e.data.u64 = i << 32 | (uint32_t)f->conn.fd;
+		(void)epoll_ctl(f->epoll, EPOLL_CTL_ADD, f->conn.fd, &e);
+		fan_send(f, f->w->subscribe, PROTO_WATCH,
+		    (uint64_t)getpid() << 32 | i);
 	}
-	fan_wait(epoll, count, w->is_in, when_ns);
+	fan_wait(f, f->w->is_in, when_ns);
+	free(when_ns);
 }
 
 static int fan_compare(const void *a, const void *b)
@@ -125,60 +157,97 @@ static int fan_compare(const void *a, const void *b)
 	return (*x > *y) - (*x < *y);
 }
 
-static void fan_run(const char *address, const struct fan_protocol *w,
-    int epoll, unsigned count, unsigned nevents)
+static void fan_print(int64_t *ns, size_t count, unsigned percent)
 {
-	int64_t *took[3];
-	int fd = proto_connect(address, false);
-	char answer[FAN_IN];
+	qsort(ns, count, sizeof(*ns), fan_compare);
+	(void)printf("%lld ", (long long)ns[count * percent / 100] / 1000);
+}
 
-	if (fd < 0)
-		fan_die(address);
-	for (int k = 0; k < 3; k++)
-		took[k] = tally_alloc(nevents * sizeof(**took));
+static void fan_run(struct fan *f, unsigned nevents)
+{
+	const size_t total = (size_t)nevents * f->count;
+	int64_t *each = tally_alloc(total * sizeof(*each));
+	int64_t *all = tally_alloc(nevents * sizeof(*all));
+
+	fan_connect(f);
 	for (unsigned i = 0; i < nevents; i++) {
-		int64_t when_ns[3], begin = tally_clock_mono_ns();
+		int64_t *took = each + (size_t)i * f->count;
+		const int64_t begin = tally_clock_mono_ns();
+		uint32_t id;
+		bool ok = false;
 
-		fan_send(fd, w->publish);
-		fan_wait(epoll, count, w->event, when_ns);
-		if (read(fd, answer, sizeof(answer)) <= 0)
-			fan_die("no response");
-		for (int k = 0; k < 3; k++)
-			took[k][i] = (when_ns[k] - begin) / 1000;
+		fan_send(f, f->w->publish, PROTO_COUNT_SET, i);
+		fan_wait(f, f->w->event, took);
+		while (!f->proto->take(&f->conn, &id, &ok))
+			if (proto_read(&f->conn) <= 0)
+				fan_die("no response");
+		if (!ok)
+			fan_die("the event was refused");
+		for (unsigned k = 0; k < f->count; k++)
+			took[k] -= begin;
+		all[i] = took[f->count - 1];
 	}
-	for (int k = 0; k < 3; k++) {
-		qsort(took[k], nevents, sizeof(**took), fan_compare);
-		(void)printf("%lld ", (long long)took[k][nevents / 2]);
-		free(took[k]);
+	fan_print(all, nevents, 50);
+	fan_print(each, total, 50);
+	fan_print(each, total, 99);
+	free(all);
+	free(each);
+}
+
+/* Discard what arrives until standard input ends. */
+static void fan_hold(const struct fan *f)
+{
+	struct epoll_event events[FAN_EVENTS] = {{.events = EPOLLIN}};
+	char in[FAN_IN];
+	struct stat st;
+
+	if (fstat(0, &st) || !S_ISFIFO(st.st_mode) ||
+	    epoll_ctl(f->epoll, EPOLL_CTL_ADD, 0, events))
+		return;
+	for (;;) {
+		int n = epoll_wait(f->epoll, events, FAN_EVENTS, -1);
+
+		for (int i = 0; i < n; i++) {
+			const int fd = (int)(uint32_t)events[i].data.u64;
+
+			if (!fd)
+				return;
+			if (read(fd, in, FAN_IN) <= 0)
+				fan_die("connection lost");
+		}
 	}
-	(void)close(fd);
 }
 
 int main(int argc, char **argv)
 {
-	const struct fan_protocol *w;
+	static struct fan f;
 	struct rlimit files;
-	unsigned count, nevents;
 	long before, after;
-	int epoll;
+	bool is_tally;
 
-	if (argc != 6) {
-		(void)fprintf(stderr,
-		    "usage: fan ADDRESS tally|redis COUNT EVENTS PID\n");
+	if (argc != 7 || !(f.proto = proto_find(argv[2]))) {
+		(void)fprintf(stderr, "usage: fan ADDRESS PROTOCOL topic|watch "
+				      "COUNT EVENTS PID\n");
 		return 2;
 	}
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
 		files.rlim_cur = files.rlim_max;
 		(void)setrlimit(RLIMIT_NOFILE, &files);
 	}
-	w = strcmp(argv[2], "redis") == 0 ? &fan_redis : &fan_tally;
-	count = (unsigned)strtoul(argv[3], NULL, 10);
-	nevents = (unsigned)strtoul(argv[4], NULL, 10);
-	epoll = epoll_create1(EPOLL_CLOEXEC);
-	before = fan_rss_kib(argv[5]);
-	fan_open(argv[1], w, epoll, count);
-	after = fan_rss_kib(argv[5]);
-	fan_run(argv[1], w, epoll, count, nevents);
-	(void)printf("%.1f\n", (double)(after - before) / count);
+	is_tally = strcmp(argv[2], "tally") == 0;
+	if (strcmp(argv[3], "watch") == 0)
+		f.w = is_tally ? &fan_tally_watch : &fan_etcd_watch;
+	else
+		f.w = is_tally ? &fan_tally : &fan_redis;
+	f.address = argv[1];
+	f.count = (unsigned)strtoul(argv[4], NULL, 10);
+	f.epoll = epoll_create1(EPOLL_CLOEXEC);
+	before = fan_rss_kib(argv[6]);
+	fan_open(&f);
+	after = fan_rss_kib(argv[6]);
+	fan_run(&f, (unsigned)strtoul(argv[5], NULL, 10));
+	(void)printf("%.1f\n", (double)(after - before) / f.count);
+	(void)fflush(stdout);
+	fan_hold(&f);
 	return 0;
 }

@@ -131,6 +131,7 @@ static void etcd_put_headers(
 	    [PROTO_FILL] = "/etcdserverpb.KV/Txn",
 	    [PROTO_SESSION] = "/etcdserverpb.Lease/LeaseGrant",
 	    [PROTO_LOCK] = "/etcdserverpb.KV/Txn",
+	    [PROTO_WATCH] = "/etcdserverpb.Watch/Watch",
 	    [PROTO_UNLOCK] = "/etcdserverpb.KV/DeleteRange"};
 	size_t at = etcd_frame(o, ETCD_HEADERS, ETCD_END_HEADERS, stream);
 
@@ -239,6 +240,19 @@ static void etcd_lock(
 	etcd_message(o, 2, &step);
 }
 
+/* Append a WatchRequest that creates a watch of a range of keys. */
+static void etcd_watch(struct etcd_out *o)
+{
+	uint8_t bytes[64];
+	struct etcd_out create = {.p = bytes};
+
+	etcd_u8(&create, 1 << 3 | 2); /* key */
+	etcd_text(&create, "bench/c");
+	etcd_u8(&create, 2 << 3 | 2); /* range_end */
+	etcd_text(&create, "bench/d");
+	etcd_message(o, 1, &create);
+}
+
 static size_t etcd_request(struct proto_conn *c, enum proto_op op, uint64_t key,
     uint8_t out[PROTO_REQUEST_MAX], uint32_t *out_id)
 {
@@ -248,12 +262,15 @@ static size_t etcd_request(struct proto_conn *c, enum proto_op op, uint64_t key,
 	c->stream = c->stream ? c->stream + 2 : 1;
 	*out_id = c->stream;
 	etcd_put_headers(&o, op, c->stream);
-	at = etcd_frame(&o, ETCD_DATA, ETCD_END_STREAM, c->stream);
+	at = etcd_frame(
+	    &o, ETCD_DATA, op == PROTO_WATCH ? 0 : ETCD_END_STREAM, c->stream);
 	etcd_u8(&o, 0); /* not compressed */
 	message = o.len;
 	etcd_u32(&o, 0);
 	if (op == PROTO_FILL)
 		etcd_fill(&o, key);
+	else if (op == PROTO_WATCH)
+		etcd_watch(&o);
 	else if (op == PROTO_SESSION || op == PROTO_LOCK || op == PROTO_UNLOCK)
 		etcd_lock(&o, c, op, key);
 	else
