@@ -14,7 +14,7 @@ enum {
 	PROGRESS_DEFAULT_MS = 10000,
 	/* Each progress line is a system call. Intervals below the default are
 	 * stretched so that together they cause at most this many. */
-	FREQUENT_PER_MS = 2,
+	FREQUENT_PER_MS = 1,
 	/* The timing wheel covers the longest interval. */
 	TICK_MS = 50,
 	TICKS = 256,

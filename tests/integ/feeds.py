@@ -89,7 +89,7 @@ def read_event(r):
 def test_a_fleet_of_mounts_gets_a_change():
     watches = [watch("prefix=fleet/&early=1&progress=100",
                      extra="Accept: application/octet-stream\r\n") for _ in range(FLEET)]
-    assert read_event(watches[-1])[1] >= FLEET // 2, "the interval of progress is stretched"
+    assert read_event(watches[-1])[1] >= FLEET, "the interval of progress is stretched"
     fleet.must("POST", "set?key=fleet/conf", b"1")
     for r in watches:
         while read_event(r)[2] != b"fleet/conf":
