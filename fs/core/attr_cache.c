@@ -3,7 +3,6 @@
 
 #include "fs/core/attr_cache.h"
 
-#include <stdatomic.h>
 #include <sys/param.h>
 
 #include "fs/core/content_cache.h"
@@ -171,13 +170,9 @@ void attr_cache_reset(struct inode *n)
 	inode_unlock(n);
 }
 
-static bool is_watched(struct fs *fs, const struct inode *n)
+static bool is_watched(const struct fs *fs, const struct inode *n)
 {
-	if (n->space != SPACE_KEYS)
-		return false;
-	atomic_store_explicit(
-	    &fs->used_ms, tally_clock_mono_ms(), memory_order_relaxed);
-	return invalidation_map_is_on(fs->cache);
+	return n->space == SPACE_KEYS && invalidation_map_is_on(fs->cache);
 }
 
 bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out)
@@ -307,6 +302,8 @@ bool attr_cache_lend(
 
 	if (!is_watched(fs, n) || inode_has_stale_name(fs->inodes, n))
 		return false;
+	if (!n->row) /* we do not see its use until the name expires */
+		invalidator_note_use(fs, FS_NAME_MS);
 	inode_lock(n);
 	if (!a->lent_revision)
 		a->lent_revision = a->seen.revision;

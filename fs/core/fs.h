@@ -57,7 +57,8 @@ struct fs {
 	_Atomic uint64_t grants; /* number of barriers (barrier.h) */
 	_Atomic uint64_t granted_revision; /* the newest that one required */
 	_Atomic uint64_t feed_id;   /* the number of the open change feed */
-	_Atomic tally_msec used_ms; /* when the cache was last consulted */
+	_Atomic tally_msec used_ms; /* see invalidator_note_use() */
+	_Atomic bool is_dormant;    /* requests wait for the feed */
 	_Atomic uint64_t rollbacks; /* see invalidator_check_history() */
 
 	/* Make the kernel drop the cached attributes of a node ID, and with

@@ -28,10 +28,9 @@ enum {
 	PROGRESS_MAX_MS = 10000,
 	LATE_MS = 900,
 	QUIET_MS = PROGRESS_MS + LATE_MS,
-	/* So many changes in a second make a mount dormant, if it has been
-	 * unused for so long that the kernel's names have expired. */
+	/* So many changes in a second make an unused mount dormant. */
 	BUSY_CHANGES = 100,
-	UNUSED_MS = FS_NAME_MS + 1000,
+	UNUSED_MS = 1000,
 	WARN_MS = 600000, /* between warnings that there is no feed */
 	BACKOFF_MIN_MS = 50,
 	BACKOFF_MAX_MS = 2000,
@@ -200,6 +199,7 @@ static void apply_progress(struct invalidator *f, const struct tally_event *e)
 	if (f->dormant_ms || f->position < f->backlog)
 		return;
 	invalidation_map_begin(f->fs->cache, f->position);
+	f->fs->is_dormant = false;
 	tally_log(TALLY_LOG_INFO, "change feed connected; caching enabled",
 	    F_U64("revision", f->position), F_END);
 }
@@ -224,7 +224,8 @@ void invalidator_disconnect(struct invalidator *f, int err)
 		invalidation_map_end(f->fs->cache);
 		if (f->dormant_ms)
 			tally_log(TALLY_LOG_INFO,
-			    "caching paused until keys/ is used again", F_END);
+			    "caching paused until the mount is used again",
+			    F_END);
 		else
 			tally_log(TALLY_LOG_WARN,
 			    "change feed lost; caching disabled",
@@ -240,19 +241,17 @@ void invalidator_disconnect(struct invalidator *f, int err)
 static bool is_wasted(struct invalidator *f)
 {
 	const tally_msec now_ms = tally_clock_mono_ms();
-	const tally_msec used_ms = f->fs->used_ms;
 
 	if (f->second != now_ms / 1000)
 		f->changes = 0;
 	f->second = now_ms / 1000;
 	return ++f->changes >= BUSY_CHANGES && !f->dormant_ms &&
-	       (!used_ms || now_ms - used_ms > UNUSED_MS);
+	       now_ms - f->fs->used_ms > UNUSED_MS;
 }
 
 static bool is_awakened(const struct invalidator *f)
 {
-	return f->dormant_ms &&
-	       f->fs->used_ms > MAX(f->dormant_ms - UNUSED_MS, 0);
+	return f->dormant_ms && f->fs->used_ms > f->dormant_ms - UNUSED_MS;
 }
 
 static bool on_is_interrupted(void *arg)
@@ -285,8 +284,10 @@ static int on_input(struct tally_bytes part, void *arg)
 		err = invalidator_apply(f, &e);
 	}
 	tally_buf_drop(&f->input, used);
-	if (!err && is_unused)
+	if (!err && is_unused) {
 		f->dormant_ms = tally_clock_mono_ms();
+		f->fs->is_dormant = true;
+	}
 	return !err && (is_unused || is_awakened(f)) ? TALLY_EINTR : err;
 }
 
@@ -309,12 +310,9 @@ static int follow(struct invalidator *f, struct tally_errmsg *msg)
 	/* Without a final slash, this includes the root's own attributes. */
 	tally_target_add(
 	    &target, "prefix", tally_bytes_str(inode_root_path(f->fs->inodes)));
-	if (f->dormant_ms)
-		tally_buf_printf(
-		    &target, "&departures=1&progress=%d", PROGRESS_MAX_MS);
-	else
-		tally_buf_printf(&target, "&early=1&progress=%d&feed=%" PRIu64,
-		    PROGRESS_MS, id);
+	tally_buf_printf(&target, "&feed=%" PRIu64 "&%s=1&progress=%d", id,
+	    f->dormant_ms ? "departures" : "early",
+	    f->dormant_ms ? PROGRESS_MAX_MS : PROGRESS_MS);
 	if (f->has_position)
 		tally_buf_printf(&target, "&from=%" PRIu64, f->position);
 	tally_buf_u8(&target, 0);
@@ -353,6 +351,10 @@ static void *invalidator_main(void *arg)
 
 		if (remote_is_stopping(fs->remote))
 			return NULL;
+		if (err != TALLY_EINTR) { /* let no request wait for a retry */
+			f->dormant_ms = 0;
+			fs->is_dormant = false;
+		}
 		if (!f->has_begun && err != TALLY_EINTR)
 			warn(f, err, msg.text);
 		invalidator_disconnect(f, err);
@@ -431,6 +433,29 @@ static void distrust(struct inode *n, void *arg)
 	if (!n->row)
 		(void)inode_detach(fs->inodes, n, 0);
 	(void)fs->invalidate(n->id, false);
+}
+
+void invalidator_note_use(struct fs *fs, unsigned ms)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + ms;
+
+	if (fs->used_ms < until_ms)
+		fs->used_ms = until_ms;
+}
+
+void invalidator_wake(struct fs *fs)
+{
+	tally_msec until_ms;
+
+	invalidator_note_use(fs, 0);
+	if (!fs->is_dormant)
+		return;
+	until_ms = tally_clock_mono_ms() + QUIET_MS;
+	/* Any event makes the thread notice the use. */
+	remote_request_progress(fs->remote, fs->feed_id, QUIET_MS);
+	while (fs->is_dormant && tally_clock_mono_ms() < until_ms)
+		remote_pause(fs->remote, 1);
+	fs->is_dormant = false;
 }
 
 bool invalidator_wait(struct fs *fs, const struct caller *c, uint64_t revision)

@@ -11,10 +11,10 @@
  * never cached. While the feed is disconnected, nothing is.
  *
  * A mount that is not in use must not cost the daemon anything per write. If
- * many changes arrive while nothing consults the cache, the mount becomes
- * dormant: it stops caching and follows only removals and renames, which keep
- * the names of its inodes right. The next use reopens the full feed. Caching
- * begins when a feed has caught up with the node.
+ * many changes arrive while it has no requests, it becomes dormant: it stops
+ * caching and follows only removals and renames, which keep the names of its
+ * inodes right. The next request waits until the full feed is open again.
+ * Caching begins when a feed has caught up with the node.
  */
 #ifndef TALLY_FS_CORE_INVALIDATOR_H
 #define TALLY_FS_CORE_INVALIDATOR_H
@@ -39,6 +39,12 @@ void invalidator_probe(struct remote *r, const char *prefix);
 int invalidator_apply(
     struct invalidator *f, const struct tally_event *e) TALLY_MUST_CHECK;
 void invalidator_disconnect(struct invalidator *f, int err);
+
+/* Record that the mount is in use for another ms milliseconds. Any thread. */
+void invalidator_note_use(struct fs *fs, unsigned ms);
+/* Record a request. If the mount is dormant, wait for up to a second until it
+ * caches again. Any thread that holds no lock. */
+void invalidator_wake(struct fs *fs);
 
 /* Wait until the feed has been applied up to revision. Returns false if it is
  * too slow or disconnects, or if c is interrupted. Any thread. */

@@ -95,6 +95,7 @@ void ops_begin(struct ops_call *o, fuse_req_t req)
 		.request = supervisor_request(),
 		.interrupted = on_is_interrupted,
 		.arg = req}};
+	invalidator_wake(o->fs);
 	invalidator_check_history(o->fs);
 }
 

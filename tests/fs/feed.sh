@@ -32,9 +32,7 @@ is_dormant_after_a_burst() {
 	grep 'caching ' "$log" | tail -n 1 | grep -q 'caching paused'
 }
 
-is_caching_after_a_read() {
-	cat "$mnt/keys/file" >/dev/null && grep 'caching ' "$log" | tail -n 1 | grep -q 'caching enabled'
-}
+has_resumed() { grep 'caching ' "$log" | tail -n 1 | grep -q 'caching enabled'; }
 
 size_is() { [ "$(stat -L -c %s /dev/fd/3)" = "$1" ]; }
 
@@ -49,7 +47,7 @@ test_a_dormant_mount_misses_nothing() {
 	curl -sf --unix-socket "$TALLY_SOCKET" -X POST \
 		'http://tally/db/api/v1/fs/rename?from=before&to=after' >/dev/null
 	[ "$(cat "$mnt/keys/file")" = new ] || fail "a dormant mount served an old value"
-	wait_for is_caching_after_a_read
+	wait_for has_resumed
 	# The open file is followed under its new name.
 	size_is 1
 	printf 2 | curl -sf --unix-socket "$TALLY_SOCKET" --data-binary @- \
