@@ -476,8 +476,7 @@ uint64_t feed_catch_up(struct feed_reader *r)
 	const struct feed *f = r->feed;
 	const uint64_t executed = apply_executed_revision(f->host->parts.apply);
 
-	if (executed > f->dispatched)
-		mark_reader(r, f->dispatched + 1, executed);
+	mark_reader(r, f->dispatched + 1, executed);
 	return executed;
 }
 

@@ -159,6 +159,8 @@ def test_pending_results():
 
 def test_streams():
     exhaust("streams", 450, "GET", "watch")
+    other.release()
+    wait_for(lambda: not held("streams", "other"))
     exhaust("streams", 450, "GET", "watch?early=1&progress=100")
 
 
