@@ -47,7 +47,8 @@ struct invalidator {
 	uint64_t rollbacks; /* fs->rollbacks when the position was taken */
 	uint64_t revision;  /* argument of the visitors below */
 	struct tally_backoff backoff;
-	tally_msec warned_ms;  /* 0 = not since the last feed */
+	tally_msec warned_ms; /* 0 = not since the last feed */
+	int warned_err;
 	tally_msec dormant_ms; /* since when; 0 = the mount is not dormant */
 	tally_msec second;     /* in which `changes` have arrived */
 	unsigned changes;
@@ -332,10 +333,11 @@ static void warn(struct invalidator *f, int err, const char *reason)
 {
 	const tally_msec now_ms = tally_clock_mono_ms();
 
-	if (err == TALLY_ERANGE ||
-	    (f->warned_ms && now_ms - f->warned_ms < WARN_MS))
+	if (err == TALLY_ERANGE || (f->warned_ms && err == f->warned_err &&
+				       now_ms - f->warned_ms < WARN_MS))
 		return;
 	f->warned_ms = now_ms;
+	f->warned_err = err;
 	tally_log(TALLY_LOG_WARN, "cannot get a change feed; caching disabled",
 	    F_STR("reason", *reason ? reason : tally_err_text(err)), F_END);
 }

@@ -32,7 +32,9 @@ is_dormant_after_a_burst() {
 	grep 'caching ' "$log" | tail -n 1 | grep -q 'caching paused'
 }
 
-has_resumed() { grep 'caching ' "$log" | tail -n 1 | grep -q 'caching enabled'; }
+has_resumed() {
+	cat "$mnt/keys/file" && grep 'caching ' "$log" | tail -n 1 | grep -q 'caching enabled'
+}
 
 size_is() { [ "$(stat -L -c %s /dev/fd/3)" = "$1" ]; }
 
