@@ -14,10 +14,11 @@ EXTRA_DIST += %D%/container/Containerfile %D%/container/compose.yaml .dockerigno
 EXTRA_DIST += %D%/kubernetes/kustomization.yaml %D%/kubernetes/statefulset.yaml
 EXTRA_DIST += %D%/kubernetes/services.yaml %D%/kubernetes/disruption-budget.yaml
 EXTRA_DIST += %D%/systemd/tallyd.env %D%/systemd/tally-drill.service.in
+EXTRA_DIST += %D%/systemd/tally-mirror@.service.in %D%/kubernetes/mirror-sidecar.yaml
 dist_pkgdata_DATA = %D%/tally.yaml
 if INSTALL_UNITS
 systemdsystemunit_DATA = %D%/systemd/tallyd.service %D%/systemd/tallyd@.service
-systemdsystemunit_DATA += %D%/systemd/tally-drill.service
+systemdsystemunit_DATA += %D%/systemd/tally-drill.service %D%/systemd/tally-mirror@.service
 dist_systemdsystemunit_DATA = %D%/systemd/tally-drill.timer
 if ENABLE_FS
 systemdsystemunit_DATA += %D%/systemd/tallyfs@.service
@@ -30,11 +31,13 @@ dist_tmpfiles_DATA = %D%/tmpfiles.d/tally.conf
 endif
 
 units = %D%/systemd/tallyd.service %D%/systemd/tallyfs@.service %D%/systemd/tally-drill.service
+units += %D%/systemd/tally-mirror@.service
 edit_unit = $(SED) -e 's|@sbindir[@]|$(sbindir)|g' -e 's|@bindir[@]|$(bindir)|g'
 CLEANFILES += $(units) %D%/systemd/tallyd@.service
 %D%/systemd/tallyd.service: %D%/systemd/tallyd.service.in Makefile
 %D%/systemd/tallyfs@.service: %D%/systemd/tallyfs@.service.in Makefile
 %D%/systemd/tally-drill.service: %D%/systemd/tally-drill.service.in Makefile
+%D%/systemd/tally-mirror@.service: %D%/systemd/tally-mirror@.service.in Makefile
 $(units):
 	$(AM_V_GEN)$(MKDIR_P) $(@D) && $(edit_unit) -e 's|@suffix[@]||g' -e 's|@label[@]||' \
 		$(srcdir)/$@.in >$@.tmp && mv $@.tmp $@

@@ -166,6 +166,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/metrics_port.c \
 	daemon/handlers/node.c \
 	daemon/handlers/restore.c \
+	daemon/handlers/rollout.c \
 	daemon/handlers/scan.c \
 	daemon/handlers/scan.h \
 	daemon/handlers/undo.c \

@@ -105,6 +105,7 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_priv.h \
 	src/fsm/fsm_rename.c \
 	src/fsm/fsm_restore.c \
+	src/fsm/fsm_rollout.c \
 	src/fsm/fsm_session.c \
 	src/fsm/fsm_tenant.c \
 	src/fsm/fsm_tree.c \
@@ -292,6 +293,7 @@ libcore_a_SOURCES = \
 	src/wire/op_table_control.h \
 	src/wire/op_table_history.h \
 	src/wire/op_table_logs.h \
+	src/wire/op_table_rollout.h \
 	src/wire/op_table_secret.h \
 	src/wire/op_table_tenant.h \
 	src/wire/op_table_ui.h \
@@ -302,6 +304,8 @@ libcore_a_SOURCES = \
 	src/wire/point.h \
 	src/wire/quota.h \
 	src/wire/resume.h \
+	src/wire/rollout.c \
+	src/wire/rollout.h \
 	src/wire/stage.c \
 	src/wire/stage.h \
 	src/wire/topic.c \
@@ -352,6 +356,7 @@ libcli_a_SOURCES = \
 	src/cli/logs.c \
 	src/cli/member.c \
 	src/cli/metrics.c \
+	src/cli/mirror.c \
 	src/cli/names.c \
 	src/cli/node.c \
 	src/cli/print.c \
@@ -368,6 +373,16 @@ libcli_a_SOURCES = \
 	src/cli/table.c \
 	src/cli/top.c \
 	src/cli/watch.c \
+	src/mirror/fetch.c \
+	src/mirror/fetch.h \
+	src/mirror/layout.c \
+	src/mirror/layout.h \
+	src/mirror/mirror.c \
+	src/mirror/mirror.h \
+	src/mirror/mirror_priv.h \
+	src/mirror/tree.c \
+	src/mirror/tree.h \
+	src/mirror/trial.c \
 	$(END)
 bin_PROGRAMS += tally
 tally_SOURCES = src/cli/main.c

@@ -83,7 +83,10 @@ dist_check_SCRIPTS += \
 	tests/integ/logs.sh \
 	tests/integ/matrix.sh \
 	tests/integ/moved.sh \
+	tests/integ/mirror.sh \
+	tests/integ/mirror_fleet.sh \
 	tests/integ/nginx.sh \
+	tests/integ/rollout.sh \
 	tests/integ/object_store.sh \
 	tests/integ/openapi.sh \
 	tests/integ/own_writes.sh \
@@ -133,6 +136,8 @@ EXTRA_DIST += \
 	tests/integ/archive_model.py \
 	tests/integ/callers.py \
 	tests/integ/hostile.py \
+	tests/integ/mirror_fleet.py \
+	tests/integ/mirror_lib.sh \
 	tests/integ/nginx.py \
 	tests/integ/flip.sh \
 	tests/integ/nodes.sh \

@@ -49,7 +49,7 @@ SHAPES = {
     "NOTICE": "{op: progress|lost|ended, revision?, sequence?, oldest?, error?}",
     "RECORD": """{type: header|file|data|dir|fifo|socket|symlink|char|block|end|error, space?, key?,
         value?, target?, size?, mode?, uid?, gid?, rdev?, mtime_ns?, atime_ns?, expires_at_ms?,
-        xattrs?: [{name: bytes, value}], revision?, version?, entries?, chunks?: bytes, fixed?: boolean}""",
+        xattrs?: [{name: bytes, value}], revision?, version?, entries?, digest?: bytes, origin?: string, chunks?: bytes, fixed?: boolean}""",
     "LOCK": """{kind: flock|posix, type: shared|exclusive, granted, session, owner, pid, wait, fence?,
         start?, end?, holder?: bytes, space?, key?, ino?: string}""",
     "MANIFEST": """{id, label, state: complete|corrupt|unreadable, error?: string, incremental?, parent?, tenant?,

@@ -335,3 +335,20 @@ groups:
           summary: The {{ $labels.service }} circuit breaker of {{ $labels.instance }} is open
           description: The service is unavailable, or an operator has tripped the breaker. Run tally breaker status.
           runbook: doc/OPERATIONS.md#tallybreakeropen
+
+      - alert: TallyMirrorStale
+        expr: max by (job, tenant, space, prefix) (tally_mirrors{state=~"stale|failing"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Mirrors of {{ $labels.prefix }} in tenant {{ $labels.tenant }} are not being updated
+          description: They have stopped reporting, or report an error. Run tally rollout.
+          runbook: doc/OPERATIONS.md#tallymirrorstale
+
+      - alert: TallyRolloutHalted
+        expr: max by (job, tenant, space, prefix) (tally_mirrors{state="halted"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The rollout of {{ $labels.prefix }} in tenant {{ $labels.tenant }} is halted
+          description: A version has failed on a host. Run tally rollout.
+          runbook: doc/OPERATIONS.md#tallyrollouthalted

@@ -433,3 +433,25 @@ tests:
         eval_time: 25m
         exp_samples:
           - {labels: 'ALERTS{alertname="TallyBreakerOpen",alertstate="firing",severity="warning",job="tally",service="s3",instance="a"}', value: 1}
+
+  - name: TallyMirrorStale
+    interval: 1m
+    input_series:
+      - {series: 'tally_mirrors{job="tally",instance="a",tenant="t",space="keys",prefix="web/",state="stale"}', values: 1+0x30}
+      - {series: 'tally_mirrors{job="tally-quiet",instance="a",tenant="t",space="keys",prefix="web/",state="current"}', values: 1+0x30}
+    promql_expr_test:
+      - expr: ALERTS{alertname="TallyMirrorStale",alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="TallyMirrorStale",alertstate="firing",severity="warning",job="tally",tenant="t",space="keys",prefix="web/"}', value: 1}
+
+  - name: TallyRolloutHalted
+    interval: 1m
+    input_series:
+      - {series: 'tally_mirrors{job="tally",instance="a",tenant="t",space="keys",prefix="web/",state="halted"}', values: 1+0x30}
+      - {series: 'tally_mirrors{job="tally-quiet",instance="a",tenant="t",space="keys",prefix="web/",state="current"}', values: 1+0x30}
+    promql_expr_test:
+      - expr: ALERTS{alertname="TallyRolloutHalted",alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="TallyRolloutHalted",alertstate="firing",severity="warning",job="tally",tenant="t",space="keys",prefix="web/"}', value: 1}

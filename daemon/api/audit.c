@@ -359,11 +359,14 @@ static void record_key_use(struct request *r)
 	}
 }
 
-/* For compatibility, join is a GET although it adds a member. */
+/* For compatibility, join is a GET although it adds a member. The control of a
+ * rollout has no revision, and so would otherwise leave no trace. */
 static bool is_admin_action(const struct request *r)
 {
 	const enum http_method method = http_req_method(r->http);
 
+	if (strcmp(r->op->name, "rollout_control") == 0)
+		return true;
 	return r->op->role == OP_ADMIN &&
 	       ((method != HTTP_M_GET && method != HTTP_M_HEAD) ||
 		   strcmp(r->op->name, "join") == 0);

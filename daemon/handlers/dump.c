@@ -6,7 +6,9 @@
 #include "daemon/handlers/blob.h"
 
 #include <sodium.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/param.h>
 
 #include "base/mem.h"
@@ -18,6 +20,7 @@
 
 enum {
 	DUMPS_MAX = 8,
+	ORIGIN_MAX = 192,
 	SLICE_BYTES = 192 << 10, /* of output or blob data per loop turn */
 	SLICE_ENTRIES = 2048,
 	/* An open transaction prevents the reuse of pages, so a client that
@@ -48,6 +51,11 @@ struct dump {
 	bool is_in_space, has_seen_top;
 	uint64_t entries;
 	bool is_complete;
+
+	/* For dump_missing. */
+	struct tally_bytes have; /* sorted digests */
+	bool is_outline;
+	size_t hashed; /* bytes in this slice */
 
 	/* The blob being sent. The list is a copy, since workers read it. */
 	struct tally_buf list_bytes;
@@ -190,10 +198,29 @@ static int put_base_entry(
 	return err;
 }
 
+static int compare_digests(const void *a, const void *b)
+{
+	return memcmp(a, b, BLOB_HASH_LEN);
+}
+
+/* Report whether the contents of e are omitted, and if so get their digest. */
+static bool client_has(
+    struct dump *d, const struct entry *e, uint8_t out[BLOB_HASH_LEN])
+{
+	if (e->kind != TALLY_KIND_FILE || (!d->is_outline && !d->have.len))
+		return false;
+	dump_digest(e, out);
+	d->hashed += e->value.len;
+	return d->is_outline ||
+	       bsearch(out, d->have.p, d->have.len / BLOB_HASH_LEN,
+		   BLOB_HASH_LEN, compare_digests);
+}
+
 static int put_next_entry(struct dump *d)
 {
 	struct request *r = d->transfer.request;
 	struct dump_record record;
+	uint8_t digest[BLOB_HASH_LEN];
 	struct entry e;
 	int err = next_entry(d, &e);
 
@@ -211,9 +238,11 @@ static int put_next_entry(struct dump *d)
 	dump_describe(d->scope.space, d->path, &e, &record);
 	if (d->is_base)
 		return put_base_entry(d, &e, &record);
+	if (client_has(d, &e, digest))
+		record.digest = tally_bytes(digest, sizeof(digest));
 	dump_encode(&record, &r->out);
 	d->entries++;
-	if (!e.is_blob)
+	if (!e.is_blob || record.digest.len)
 		return 0;
 	d->offset = d->chunk_end = 0;
 	tally_buf_reset(&d->list_bytes);
@@ -254,12 +283,14 @@ static int fill(struct dump *d)
 	int err = d->chunk_err;
 
 	d->past.skipped = 0;
+	d->hashed = 0;
 	d->past.is_paused = false;
 	for (size_t n = 0; !err && n + d->past.skipped < SLICE_ENTRIES; n++) {
 		const size_t len =
 		    (size_t)MIN(d->chunk_end - d->offset, SLICE_BYTES);
 
-		if (d->is_complete || needs_chunk(d) || out->len >= SLICE_BYTES)
+		if (d->is_complete || needs_chunk(d) ||
+		    out->len + d->hashed >= SLICE_BYTES)
 			break;
 		if (!len) {
 			err = put_next_entry(d);
@@ -398,7 +429,26 @@ static int check_listable(const struct dump *d)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-int handle_dump(struct request *r, const struct dump_args *a)
+/* Describe the cluster and the tenant, for a client that must never confuse
+ * them with others. */
+static struct tally_bytes origin_of(struct dump *d)
+{
+	struct request *r = d->transfer.request;
+	char cluster[2 * STORE_CLUSTER_ID_LEN + 1];
+	char *text = arena_alloc(&r->arena, ORIGIN_MAX);
+
+	(void)sodium_bin2hex(cluster, sizeof(cluster),
+	    store_cluster_id(r->host->opts.store), STORE_CLUSTER_ID_LEN);
+	(void)snprintf(text, ORIGIN_MAX,
+	    "tenant %.*s (created at revision %" PRIu64 ") of cluster %s",
+	    (int)r->client.tenant.len, (const char *)r->client.tenant.p,
+	    d->scope.created, cluster);
+	return tally_bytes_str(text);
+}
+
+/* missing is NULL for an ordinary dump. */
+static int dump_begin(struct request *r, const struct dump_args *a,
+    const struct dump_missing_args *missing)
 {
 	struct dumps *s = host_state(r->host, &dump_service);
 	struct dump *d = arena_alloc(&r->arena, sizeof(*d));
@@ -422,6 +472,10 @@ int handle_dump(struct request *r, const struct dump_args *a)
 	d->active_ms = tally_clock_mono_ms();
 	d->path = d->prefix = arena_copy(&r->arena, a->prefix);
 	d->includes_blobs = !a->has_only;
+	if (missing) {
+		d->have = arena_copy(&r->arena, missing->have);
+		d->is_outline = missing->outline;
+	}
 	/* Blobs that are deleted meanwhile must keep their chunks. A tenant may
 	 * not suspend garbage collection, and relies on blobs.grace. */
 	if (!r->client.is_confined)
@@ -442,10 +496,29 @@ int handle_dump(struct request *r, const struct dump_args *a)
 		put_base_header(r, revision);
 	else
 		dump_encode(&(struct dump_record){.type = DUMP_HEADER,
-				.revision = revision},
+				.revision = revision,
+				.origin = missing ? origin_of(d)
+						  : tally_bytes(NULL, 0)},
 		    &r->out);
 	http_stream_on_writable(r->http, on_writable, t);
 	return 0;
+}
+
+int handle_dump(struct request *r, const struct dump_args *a)
+{
+	return dump_begin(r, a, NULL);
+}
+
+int handle_dump_missing(struct request *r, const struct dump_missing_args *a)
+{
+	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
+		return request_fail(
+		    r, TALLY_EINVAL, "only keys and blobs can be dumped");
+	if (a->have.len % BLOB_HASH_LEN)
+		return request_fail(
+		    r, TALLY_EINVAL, "have must consist of 32-byte digests");
+	return dump_begin(
+	    r, &(struct dump_args){.prefix = a->prefix, .has_only = true}, a);
 }
 
 static bool is_overdue(const struct dump *d)

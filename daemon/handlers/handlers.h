@@ -20,6 +20,9 @@
 /* Send all metrics as Prometheus text, without checking the client's role. */
 int reply_metrics(struct request *r);
 
+/* Append the metrics of the mirrors of all tenants. */
+void rollout_put_metrics(struct store_txn *t, struct tally_buf *out);
+
 extern const struct service backup_data_service;
 extern const struct service control_service;
 extern const struct service download_service;

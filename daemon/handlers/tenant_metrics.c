@@ -75,4 +75,5 @@ void account_put_metrics(struct request *r)
 	    (struct family){
 		.out = &r->out, .name = "tally_tenant_limit", .is_limit = true},
 	    "The limit on tally_tenant_usage, where there is a fixed one.");
+	rollout_put_metrics(t, &r->out);
 }

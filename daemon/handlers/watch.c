@@ -350,6 +350,9 @@ int handle_watch(struct request *r, const struct watch_args *a)
 	int err = a->prefix.len > TALLY_PATH_MAX ? TALLY_ENAMETOOLONG
 						 : check_start(r, from);
 
+	if (!err && r->space == TALLY_SPACE_EVENTS)
+		err = request_fail(r, TALLY_EINVAL,
+		    "topics are followed with events/subscribe");
 	/* A mount would serve stale data, since it would miss some changes. */
 	if (!err && a->early && r->headers.accepts_raw &&
 	    request_checks_modes(r))

@@ -83,6 +83,13 @@ enum cli_opt_id {
 	CLI_NAGIOS, /* spelled --check */
 	CLI_FOLLOW,
 	CLI_AT,
+	CLI_RELOAD,
+	CLI_HEALTH,
+	CLI_SOAK,
+	CLI_COMMAND_TIMEOUT,
+	CLI_ROLLOUT,
+	CLI_ONCE,
+	CLI_WAIT_FLAG, /* also spelled --wait */
 	CLI_OPTS,
 };
 
@@ -413,10 +420,12 @@ int cli_logs(struct cli *c);
 int cli_ls(struct cli *c);
 int cli_member_change(struct cli *c);
 int cli_metrics(struct cli *c);
+int cli_mirror(struct cli *c);
 int cli_node_status(struct cli *c);
 int cli_ping(struct cli *c);
 int cli_readlink(struct cli *c);
 int cli_recover(struct cli *c);
+int cli_rollout(struct cli *c);
 int cli_rotate_secret(struct cli *c);
 int cli_restore(struct cli *c);
 int cli_revert(struct cli *c);

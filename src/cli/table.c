@@ -57,6 +57,13 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_NAGIOS] = {CLI_FLAG, 0, "check", NULL, "print one line, and exit with a Nagios status"},
     [CLI_FOLLOW] = {CLI_FLAG, 'f', "follow", NULL, "print new lines until interrupted"},
     [CLI_REVISION] = {CLI_NUMBER, 0, "revision", "N", "the state at this revision"},
+    [CLI_RELOAD] = {CLI_TEXT, 0, "reload", "COMMAND", "run after each switch, and retried"},
+    [CLI_HEALTH] = {CLI_TEXT, 0, "health", "COMMAND", "must then succeed, or the previous version returns"},
+    [CLI_SOAK] = {CLI_DURATION, 0, "soak", "DURATION", "how long --health must keep succeeding (default 1s)"},
+    [CLI_COMMAND_TIMEOUT] = {CLI_DURATION, 0, "command-timeout", "DURATION", "time limit of each command (default 30s)"},
+    [CLI_ROLLOUT] = {CLI_NUMBER, 0, "rollout", "N", "at most N hosts try a new version at a time"},
+    [CLI_ONCE] = {CLI_FLAG, 0, "once", NULL, "update once and exit"},
+    [CLI_WAIT_FLAG] = {CLI_FLAG, 0, "wait", NULL, "wait for the outcome, up to --timeout (default 10m)"},
 };
 // clang-format on
 
@@ -139,6 +146,30 @@ static int run_clear(struct cli *c)
 		    "for standard output. DIR must be empty or absent.",       \
 		.operands = "DIR|TAR [PREFIX]", .min_args = 1, .max_args = 2,  \
 		.complete = "fk", .run = cli_export                            \
+	}
+#define MIRROR(name_, help_, opts_)                                            \
+	{                                                                      \
+		.op = "dump_missing", .name = name_, .help = help_,            \
+		.details = "DIR must be absent, empty, or that of an earlier " \
+			   "mirror. "                                          \
+			   "Versions are switched atomically, and no failure " \
+			   "empties it. "                                      \
+			   "--force accepts another cluster, tenant or "       \
+			   "prefix, or an older state.",                       \
+		.opts = (opts_) | CLI_BIT(CLI_CHECK) | CLI_BIT(CLI_RELOAD) |   \
+			CLI_BIT(CLI_HEALTH) | CLI_BIT(CLI_SOAK) |              \
+			CLI_BIT(CLI_COMMAND_TIMEOUT) | CLI_BIT(CLI_ROLLOUT) |  \
+			CLI_BIT(CLI_LEASE) | CLI_BIT(CLI_ONCE) |               \
+			CLI_BIT(CLI_FORCE),                                    \
+		.operands = "PREFIX DIR", .min_args = 2, .max_args = 2,        \
+		.complete = "kf", .run = cli_mirror                            \
+	}
+#define ROLLOUT(verb_, help_)                                                  \
+	{                                                                      \
+		.op = "rollout_control", .name = "rollout " verb_,             \
+		.help = help_, .verb = verb_, .opts = CLI_BIT(CLI_SPACE),      \
+		.operands = "PREFIX", .min_args = 1, .max_args = 1,            \
+		.complete = "k", .run = cli_rollout                            \
 	}
 #define ON_FILE(op_, name_) .op = op_, .name = name_, .opts = CLI_BIT(CLI_SPACE)
 #define CHANGE_FILE(op_, name_)                                                \
@@ -256,6 +287,18 @@ static const struct cli_cmd table_overrides[] = {
     EXPORT("blob export", "copy blobs to a directory or a tar archive"),
     APPLY("apply", "make a prefix of keys equal to a directory", CLI_BIT(CLI_SPACE)),
     APPLY("blob apply", "make a prefix of blobs equal to a directory", 0),
+
+    MIRROR("mirror", "keep a local directory equal to a prefix", CLI_BIT(CLI_SPACE)),
+    MIRROR("blob mirror", "keep a local directory equal to a prefix of blobs", 0),
+    {.op = "rollout", .name = "rollout", .operands = "PREFIX [pause|resume|forget]",
+        .min_args = 1, .max_args = 2, .complete = "k", .run = cli_rollout,
+        .opts = CLI_BIT(CLI_SPACE) | CLI_BIT(CLI_WAIT_FLAG),
+        .details = "Exits with status 1 if the prefix's current version is "
+            "halted. With --wait, succeeds only when every running mirror, "
+            "and at least one, has that version."},
+    ROLLOUT("pause", "let no further mirror install a new version"),
+    ROLLOUT("resume", "end a pause, and let halted versions be tried again"),
+    ROLLOUT("forget", "remove the reports of stale and stopped mirrors"),
 
     {.op = "backup_new", .omit = "tenant", .opts = CLI_BIT(CLI_TENANT),
         .run = cli_backup_new,

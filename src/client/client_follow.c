@@ -143,6 +143,13 @@ static void on_retry(int err, const char *reason, void *arg)
 	w->f->on_outage(reason, w->f->arg);
 }
 
+static bool interrupted(void *arg)
+{
+	const struct follow *w = arg;
+
+	return w->f->interrupted(w->f->arg);
+}
+
 static int follow_once(struct follow *w, struct tally_response *a)
 {
 	struct tally_follow *f = w->f;
@@ -152,6 +159,7 @@ static int follow_once(struct follow *w, struct tally_response *a)
 	    .linearizable = f->topic && f->has_from,
 	    .deadline_ms = FOLLOW_IDLE_MS,
 	    .on_retry = on_retry,
+	    .interrupted = f->interrupted ? interrupted : NULL,
 	    .arg = w};
 	struct tally_buf target;
 	int err;
@@ -163,6 +171,8 @@ static int follow_once(struct follow *w, struct tally_response *a)
 			      : "/db/api/v1/watch?progress=10000");
 	tally_target_add(&target, f->topic ? "topic" : "prefix",
 	    f->topic ? tally_bytes_str(f->topic) : f->prefix);
+	if (f->watches_blobs)
+		tally_buf_str(&target, "&space=blobs");
 	if (f->has_from)
 		tally_buf_printf(&target, "&from=%" PRIu64, f->from);
 	tally_buf_u8(&target, 0);
@@ -204,7 +214,7 @@ int tally_follow(
 			    "the data at %s was rolled back or replaced",
 			    tally_source(t));
 		w.has_begun |= !err || a->status / 100 == 2;
-		if (err && !w.stop)
+		if (err && err != TALLY_EINTR && !w.stop)
 			(void)nanosleep(&pause, NULL);
 	}
 	tally_buf_fini(&w.line);

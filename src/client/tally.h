@@ -190,6 +190,7 @@ struct tally_line {
 struct tally_follow {
 	const char *topic; /* topic to subscribe to; NULL = watch keys */
 	struct tally_bytes prefix; /* key prefix to watch */
+	bool watches_blobs;        /* instead of keys */
 	bool has_from;             /* false = start at the current position */
 	uint64_t from; /* Resume after this sequence number or revision. Updated
 			  for each line, so the caller can persist it. A resumed
@@ -199,6 +200,7 @@ struct tally_follow {
 	/* Optional. Called once when nodes have refused to resume for seconds.
 	 */
 	void (*on_outage)(const char *reason, void *arg);
+	bool (*interrupted)(void *arg); /* as in struct tally_request */
 	void *arg;
 };
 /* Deliver lines to f->on_line, reconnecting and failing over as needed. Return

@@ -115,6 +115,9 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 		return (struct cmd_effect){
 		    .writes =
 			(op->value.len / CMD_CHUNK_LEN + 1) * EFFECT_PUT_BYTES};
+	case CMD_ROLLOUT_REPORT:
+	case CMD_ROLLOUT_CONTROL:
+		return (struct cmd_effect){.writes = 8 * EFFECT_PUT_BYTES};
 	case CMD_HEADS:
 		return (struct cmd_effect){
 		    .writes = EFFECT_PUT_BYTES + HEADS_MAX * HEAD_LEN};

@@ -217,7 +217,10 @@ enum fsm_counter {
 	FSM_COUNT_IDEM = 'i',  /* bytes of idempotency records */
 	FSM_COUNT_LOCKS = 'l', /* grants and waits */
 	FSM_COUNT_SESSIONS = 's',
-	FSM_COUNT_DELETED = 'z', /* see tenant_last_deletion */
+	FSM_COUNT_DELETED = 'z',  /* see tenant_last_deletion */
+	FSM_COUNT_ROLLOUTS = 'm', /* rollouts and their reports */
+	FSM_COUNT_REPORTS = 'o',  /* by rollout_report.owner, not by tenant */
+	FSM_COUNT_TURNS = 't',    /* likewise */
 };
 
 enum { FSM_DELETED_REVISION, FSM_DELETED_TIME }; /* owners of the last */
@@ -230,6 +233,9 @@ int fsm_counter_add(
     struct store_txn *t, enum fsm_counter which, uint64_t owner, int64_t delta);
 int fsm_counter_set(struct store_txn *t, enum fsm_counter which, uint64_t owner,
     uint64_t value);
+
+/* Remove one record of c->tenant's rollouts, or return TALLY_ENOTFOUND. */
+int fsm_rollout_remove_one(struct fsm_ctx *c);
 
 /* Return true for a client of the default tenant without an API key, to which
  * the tenants' shares of sessions and locks do not apply. */

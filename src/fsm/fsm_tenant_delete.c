@@ -219,6 +219,16 @@ static int purge_trees(struct fsm_ctx *c, int64_t *work)
 	return err == TALLY_ENOTFOUND ? 0 : err ? err : MORE;
 }
 
+static int purge_rollouts(struct fsm_ctx *c, int64_t *work)
+{
+	int err;
+
+	while (!(err = check_batch(c, *work)) &&
+	       !(err = fsm_rollout_remove_one(c)))
+		--*work;
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 static int purge_roots(struct fsm_ctx *c, int64_t *work)
 {
 	int err = 0;
@@ -326,6 +336,7 @@ static int purge_tenant(struct fsm_ctx *c, int64_t *work)
 /* State that belongs to a tenant must have a step here. */
 static int (*const purge_steps[])(struct fsm_ctx *c, int64_t *work) = {
     purge_history,
+    purge_rollouts,
     purge_sessions,
     purge_trees,
     remove_entries,

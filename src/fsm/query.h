@@ -18,6 +18,7 @@
 #include "wire/entry.h"
 #include "wire/lock.h"
 #include "wire/quota.h"
+#include "wire/rollout.h"
 
 /* The namespace and tenant of a query. A tenant that is not active has ID 0
  * and is empty. */
@@ -191,6 +192,13 @@ int query_chunk(struct store_txn *t, const struct query_scope *s,
  * are stored. */
 int query_slots(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes tenant, uint64_t *out) TALLY_MUST_CHECK;
+
+/* Visit the rollouts whose keys start with prefix: each once with report NULL,
+ * and then with each of its reports. */
+typedef int (*query_rollout_fn)(const struct rollout *rollout,
+    const struct rollout_report *report, void *arg);
+int query_rollouts(struct store_txn *t, struct tally_bytes prefix,
+    query_rollout_fn on_record, void *arg) TALLY_MUST_CHECK;
 
 /* Get the rows of the table of heads (wire/head.h), which may be empty. */
 int query_heads(struct store_txn *t, struct tally_bytes *out) TALLY_MUST_CHECK;

@@ -65,4 +65,6 @@ X(CMD_TENANT_DELETE, 42, "tenant_delete", tenant_delete, CMD_T_NO_TENANT)
 X(CMD_TREE_STAGE, 44, "apply_stage", tree_stage, CMD_T_BLOBS | CMD_T_GROWS)
 X(CMD_TREE_COMMIT, 45, "apply", tree_commit, CMD_T_BLOBS | CMD_T_GROWS)
 X(CMD_TREE_DISCARD, 46, "apply_discard", tree_discard, CMD_T_BLOBS)
+X(CMD_ROLLOUT_REPORT, 48, "rollout_report", rollout_report, CMD_T_BLOBS)
+X(CMD_ROLLOUT_CONTROL, 49, "rollout_control", rollout_control, CMD_T_BLOBS)
 /* clang-format on */

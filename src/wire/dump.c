@@ -5,6 +5,7 @@
 #include "wire/dump.h"
 
 #include <inttypes.h>
+#include <sodium.h>
 #include <string.h>
 
 #include "base/json_writer.h"
@@ -40,13 +41,15 @@ enum member {
 	M_VERSION,
 	M_ENTRIES,
 	M_NAME,
+	M_DIGEST,
+	M_ORIGIN,
 	MEMBERS,
 };
 
 static const char *const members[MEMBERS] = {"type", "space", "key", "value",
     "target", "chunks", "size", "fixed", "rdev", "mode", "uid", "gid",
     "mtime_ns", "atime_ns", "expires_at_ms", "ttl_ms", "xattrs", "revision",
-    "version", "entries", "name"};
+    "version", "entries", "name", "digest", "origin"};
 
 bool dump_has_xattr(struct tally_bytes name)
 {
@@ -108,6 +111,18 @@ void dump_describe(enum tally_space space, struct tally_bytes path,
 		out->value = e->value;
 }
 
+void dump_digest(const struct entry *e, uint8_t out[BLOB_HASH_LEN])
+{
+	uint8_t chunk[BLOB_HASH_LEN];
+	struct blob_list list = {.n = e->value.len > 0, .hashes = chunk};
+
+	if (!e->is_blob || blob_list_decode(e->value, &list))
+		(void)crypto_generichash(
+		    chunk, sizeof(chunk), e->value.p, e->value.len, NULL, 0);
+	(void)crypto_generichash(out, BLOB_HASH_LEN, list.hashes,
+	    (size_t)list.n * BLOB_HASH_LEN, NULL, 0);
+}
+
 static void put_xattrs(struct json_writer *w, struct tally_bytes block)
 {
 	struct tally_bytes name, value;
@@ -133,7 +148,9 @@ static void put_entry(const struct dump_record *r, struct json_writer *w)
 	json_str(w, members[M_SPACE],
 	    r->space == TALLY_SPACE_BLOBS ? "blobs" : "keys");
 	json_bytes(w, members[M_KEY], r->key);
-	if (dump_is_blob(r))
+	if (r->digest.len)
+		json_bytes(w, members[M_DIGEST], r->digest);
+	else if (dump_is_blob(r))
 		json_u64(w, members[M_SIZE], r->size);
 	else if (r->kind == TALLY_KIND_FILE)
 		json_bytes(w, members[M_VALUE], r->value);
@@ -185,6 +202,8 @@ void dump_encode(const struct dump_record *r, struct tally_buf *out)
 		if (r->has & DUMP_HAS_OWNER)
 			put_limits(r, &w);
 		json_u64(&w, members[M_REVISION], r->revision);
+		if (r->origin.len)
+			json_bytes(&w, members[M_ORIGIN], r->origin);
 	} else if (r->type == DUMP_END) {
 		json_u64(&w, members[M_ENTRIES], r->entries);
 		if (r->value.len)
@@ -385,7 +404,12 @@ static void take_contents(struct object *o, struct dump_record *r)
 {
 	struct dump_decoder *d = o->decoder;
 
-	if (dump_is_blob(r)) {
+	if (r->kind == TALLY_KIND_FILE && d->accepts_digests &&
+	    o->text[M_DIGEST].p) {
+		r->digest = take_bytes(o, M_DIGEST, &d->chunks);
+		if (r->digest.len != BLOB_HASH_LEN)
+			reject(o, M_DIGEST, "has the wrong length");
+	} else if (dump_is_blob(r)) {
 		require(o, M_SIZE);
 		(void)take_number(o, M_SIZE, BLOB_SIZE_MAX, &r->size);
 		r->chunks = take_bytes(o, M_CHUNKS, &d->chunks);
@@ -444,6 +468,8 @@ static void take_header(struct object *o, struct dump_record *r)
 	require(o, M_VERSION);
 	(void)take_number(o, M_VERSION, UINT32_MAX, &version);
 	(void)take_number(o, M_REVISION, UINT64_MAX, &r->revision);
+	if (o->decoder->accepts_digests)
+		r->origin = take_bytes(o, M_ORIGIN, &o->decoder->value);
 	if (!o->err && version != DUMP_VERSION)
 		o->err = tally_fail(o->msg, TALLY_EVERSION,
 		    "dump format %" PRIu64 " is not supported; upgrade tally",
@@ -515,6 +541,7 @@ int dump_decode(struct dump_decoder *d, struct tally_bytes text,
 
 void dump_decoder_init(struct dump_decoder *d)
 {
+	d->accepts_digests = false;
 	tally_buf_init(&d->key, DUMP_RECORD_MAX);
 	tally_buf_init(&d->value, DUMP_RECORD_MAX);
 	tally_buf_init(&d->xattrs, DUMP_RECORD_MAX);

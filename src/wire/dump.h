@@ -57,12 +57,17 @@ struct dump_record {
 
 	uint64_t ttl_ms;           /* instead of expires_at_ms */
 	struct tally_bytes chunks; /* load requests: the hashes of a blob */
+
+	/* Only in the response of dump_missing. */
+	struct tally_bytes digest; /* of a file whose contents are omitted */
+	struct tally_bytes origin; /* DUMP_HEADER: the cluster and the tenant */
 };
 
 /* Storage for the strings of a decoded record. */
 struct dump_decoder {
 	bool is_base; /* accept its members; false after dump_decoder_init */
 	struct tally_buf key, value, xattrs, chunks, scratch[3];
+	bool accepts_digests; /* and origin; false after dump_decoder_init */
 };
 
 void dump_decoder_init(struct dump_decoder *d);
@@ -76,6 +81,9 @@ void dump_encode(const struct dump_record *r, struct tally_buf *out);
 /* Describe a stored entry. The strings in out point into path and e. */
 void dump_describe(enum tally_space space, struct tally_bytes path,
     const struct entry *e, struct dump_record *out);
+/* Compute the digest of a file: the hash of the hashes of its chunks. A value
+ * that is not empty counts as one chunk. */
+void dump_digest(const struct entry *e, uint8_t out[BLOB_HASH_LEN]);
 /* Validate a key as tally_path_check does, and explain a failure in msg. */
 int dump_check_key(
     struct tally_bytes key, struct tally_errmsg *msg) TALLY_MUST_CHECK;

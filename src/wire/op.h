@@ -10,6 +10,7 @@
 
 #include "base/bytes.h"
 #include "wire/entry.h"
+#include "wire/rollout.h"
 
 /* In JSON, a number may also be a string, and BYTES, PATH and VALUE arguments
  * may be sent as "NAME_base64". */

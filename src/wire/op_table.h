@@ -201,7 +201,7 @@ OP(watch,
         .min = 1),
     .routes = {V1 "watch"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_WATCH, .barrier = OP_BARRIER_ALL,
-    .flags = OP_TENANT | OP_ANCESTORS, .cli = "watch",
+    .flags = OP_TENANT | OP_ANCESTORS | OP_SPACE, .cli = "watch",
     .help = "stream changes as they happen",
     .result = "lines of CHANGE or lines of NOTICE")
 
@@ -763,6 +763,7 @@ OP(load,
     .result = "{revision, entries, ignored_owners}")
 
 #include "wire/op_table_apply.h"
+#include "wire/op_table_rollout.h"
 #include "wire/op_table_history.h"
 #include "wire/op_table_backup.h"
 

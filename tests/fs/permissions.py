@@ -219,7 +219,7 @@ def outcome(t, client, revision):
     """Return "denied", the name of another error, or what the user has learnt."""
     if t.interface in ("socket", "named"):
         r = client.call(t.op, t.request(), revision)
-        if t.op["name"] == "dump" and r.status == 200 and r.lines[-1]["type"] == "error":
+        if t.op["name"].startswith("dump") and r.status == 200 and r.lines[-1]["type"] == "error":
             return "denied"
         if r.status >= 300:
             # A revert does not admit that a hidden change exists.

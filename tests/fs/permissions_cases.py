@@ -5,6 +5,7 @@ A case is a function of a Trial. It returns the arguments of the request, and a
 function that does the same below a directory. That function returns what the
 user learns; `shows` extracts the same from the response."""
 import collections
+import errno
 import fcntl
 import os
 import stat
@@ -333,3 +334,33 @@ def dumping(t):
         return set().union(*(run(root, n) if stat.S_ISDIR(os.stat(root + n).st_mode)
                              else read(root + n) and {n} for n in names))
     return {"prefix": t.top + "/", "only": "keys"}, run
+
+
+# --- Mirrors
+
+@case("dump_missing", target="tree", spaces=("keys", "blobs"),
+      shows=lambda r: {e["key"] for e in r.lines if e["type"] == "file"})
+def outlining(t):
+    return {"prefix": t.top + "/", "outline": True}, dumping(t)[1]
+
+
+def requiring(rights, t, **arguments):
+    def run(root):
+        if not os.access(root + t.path, rights | os.X_OK, effective_ids=True):
+            raise PermissionError(errno.EACCES, "access")
+    return {"prefix": t.path, **arguments}, run
+
+
+@case("rollout", target="dir", spaces=("keys", "blobs"))
+def showing_rollout(t):
+    return requiring(os.R_OK, t)
+
+
+@case("rollout_report", target="dir", spaces=("keys", "blobs"))
+def reporting(t):
+    return requiring(os.R_OK, t, host="h", directory="/d")
+
+
+@case("rollout_control", target="dir", spaces=("keys", "blobs"))
+def pausing(t):
+    return requiring(os.W_OK, t, verb="pause")

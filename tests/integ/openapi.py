@@ -227,6 +227,12 @@ def blobs():
     call("blob_iterate", values=True)
     call("blob_delete", key="b")
     call("dump")
+    call("dump_missing", prefix="", outline=True)
+    mirror = {"prefix": "app", "host": "h", "directory": "/d", "candidate": "1" * 16, "limit": 1}
+    call("rollout_report", state="waiting", **mirror)
+    call("rollout_report", state="failed", version="2" * 16, error="failed", **mirror)
+    call("rollout", prefix="app")
+    call("rollout_control", verb="resume", prefix="app")
     call("load", b'{"key":"loaded","value":"1"}\n')
     base = call("dump", prefix="tree/", only="keys", base=True)
     call("apply", b'{"key":"tree/a","value":"1"}\n', prefix="tree/", expect=base[-1]["value"])

@@ -195,6 +195,7 @@ STREAMS = [
     ("subscribe", closes_websocket, "topic=t", {"extra": UPGRADE}),
     ("lock_wait", is_refused, "session={session}&timeout_ms=30000", {}),
     ("dump", is_cut, "", {}),
+    ("dump_missing", is_cut, "space=blobs", {}),
     ("blob_get", is_cut, "key=b", {}),
     ("blob_download", is_cut, "key=b", {}),
     ("blob_chunk_get", is_cut, f"hash={CHUNK}", {}),

@@ -35,6 +35,7 @@ struct audit {
 	/* Counted minus recorded, over all tenants. */
 	uint64_t chunk_refs, loose_bytes, loose_chunks;
 	uint64_t counters[128];   /* sums over all tenants, by their letter */
+	uint64_t rollout_counts;  /* their counters, less their records */
 	struct tally_buf usage;   /* counted: as the records, by tenant */
 	struct lock_counts locks; /* counted */
 	uint64_t held;            /* session totals minus file totals */
@@ -237,12 +238,29 @@ static const char *audit_holding(
 					      : FSM_LOOSE_CHUNK_MIN;
 	} else if (key.p[0] == 'd' && key.len == 13 + BLOB_HASH_LEN) {
 		a->loose_chunks--;
-	} else if (strchr("bgilsz", key.p[0]) && key.len == 9 &&
+	} else if (strchr("bgilmostz", key.p[0]) && key.len == 9 &&
 		   value.len == 8) {
 		a->counters[key.p[0]] += get_le64(value.p);
+		if (strchr("mot", key.p[0]))
+			a->rollout_counts += get_le64(value.p);
 	} else {
 		return "a counter or a record of the chunk index is malformed";
 	}
+	return NULL;
+}
+
+/* Subtract a rollout or a report from the counters. */
+static const char *audit_rollout(
+    struct audit *a, struct tally_bytes key, struct tally_bytes value)
+{
+	static struct rollout rollout;
+	struct rollout_report report;
+	const bool is_report = key.len == ROLLOUT_REPORT_KEY_LEN;
+
+	if (is_report ? rollout_report_decode(value, &report)
+		      : rollout_decode(value, &rollout))
+		return "a record of a rollout is malformed";
+	a->rollout_counts -= is_report ? 2 : 1 + rollout.n_turns;
 	return NULL;
 }
 
@@ -258,6 +276,10 @@ static const char *audit_usage(
 			   value, &(struct lock_entry){0}, 1, &(uint32_t){0})
 			   ? "an expired grant is malformed"
 			   : NULL;
+	if (key.p[0] == 'q') /* where the expiry of reports continues */
+		return NULL;
+	if (key.p[0] == ROLLOUT_TAG)
+		return audit_rollout(a, key, value);
 	if (key.p[0] == 'h')
 		return query_heads(a->txn, &value) ? "the heads are malformed"
 						   : NULL;
@@ -445,6 +467,8 @@ static const char *audit_counters(struct audit *a)
 	if (a->chunk_refs || a->loose_chunks ||
 	    a->loose_bytes != a->counters['b'])
 		return "the chunk index differs from a recount";
+	if (a->rollout_counts)
+		return "the counters of the rollouts are wrong";
 	if (a->counters['i'] != st->idem_bytes ||
 	    a->counters['s'] != a->locks.sessions ||
 	    a->counters['l'] != a->locks.locks + a->locks.waits)

@@ -197,6 +197,8 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_HISTORY_LIMITS: /* covered by test_history_bounds.c */
 	case CMD_HISTORY_TRIM:
 	case CMD_HISTORY_GAP:
+	case CMD_ROLLOUT_REPORT: /* covered by test_fsm_rollout.c */
+	case CMD_ROLLOUT_CONTROL:
 	case CMD_TENANT_DELETE: /* covered by test_fsm_tenant.c */
 	case CMD_HEADS:         /* covered by test_fsm_head.c */
 		break;

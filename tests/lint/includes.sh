@@ -27,7 +27,7 @@ awk '
 			reject("allowed only in " users)
 	}
 	BEGIN {
-		order("src", "base wire store fsm blob object repo audit offline client libtally cli")
+		order("src", "base wire store fsm blob object repo audit offline client libtally mirror cli")
 		order("daemon", "util metrics conf http transport apply consensus " \
 		    "snapshot cluster blob repair service recovery status api ui handlers")
 		order("fs", "util supervisor rpc core kv blob lock virtual fuse")
@@ -46,7 +46,7 @@ awk '
 		restrict("fsm/", "src/(fsm/|(repo/(changes|filter|plan)|offline/salvage)[.]c)|daemon/")
 		restrict("blob/", "src/(blob|repo)/|daemon/")
 		restrict("offline/", "src/(offline|cli)/|daemon/(consensus|repair)/")
-		restrict("client/", "src/(client|libtally|cli)/|fs/")
+		restrict("client/", "src/(client|libtally|mirror|cli)/|fs/")
 		restrict("libtally/", "src/libtally/")
 		restrict("cli/", "src/cli/")
 	}
@@ -58,7 +58,7 @@ awk '
 			reject("directory is not listed in tests/lint/includes.sh")
 		else if (rank[to] > rank[from])
 			reject(from " may not include " to)
-		else if (from ~ /^(fs|src\/(client|libtally))/ && to !~ /^(fs|src\/(base|wire|client|libtally)$)/)
+		else if (from ~ /^(fs|src\/(client|libtally|mirror))/ && to !~ /^(fs|src\/(base|wire|client|libtally|mirror)$)/)
 			reject(from " may use only base, wire and client from src")
 		else if (header ~ /_priv[.]h$/ && from != to)
 			reject("private to " to)

@@ -1,0 +1,288 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The reports of mirrors, and the state, control and metrics of rollouts. The
+ * rules are in fsm/fsm_rollout.c. */
+#include <config.h>
+
+#include "daemon/handlers/handlers.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+enum {
+	LEASE_DEFAULT_S = 15,
+	METRICS_ROLLOUTS_MAX = 1024, /* further ones are omitted */
+};
+
+/* Validate the target, and end it with a slash unless it is the top. */
+static int normalize(struct request *r, struct tally_bytes *prefix)
+{
+	const struct tally_bytes path = tally_path_trim(*prefix);
+	uint8_t *copy = arena_alloc(&r->arena, path.len + 1);
+
+	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
+		return request_fail(
+		    r, TALLY_EINVAL, "only keys and blobs can be mirrored");
+	if (!prefix->len)
+		return 0;
+	if (path.len >= TALLY_PATH_MAX || tally_path_check(path))
+		return request_fail(
+		    r, TALLY_EINVAL, "prefix is not the path of a directory");
+	memcpy(copy, path.p, path.len);
+	copy[path.len] = '/';
+	*prefix = tally_bytes(copy, path.len + 1);
+	return 0;
+}
+
+static void put_choice(
+    struct json_writer *w, const char *key, const char *choices, unsigned n)
+{
+	struct tally_bytes rest = tally_bytes_str(choices), word;
+
+	do
+		word = tally_bytes_cut(&rest, '|');
+	while (n--);
+	json_text(w, key, word);
+}
+
+/* --- Reports and control */
+
+static int parse_version(struct request *r, const char *text, uint64_t *out)
+{
+	if (text &&
+	    (strlen(text) != 16 || strspn(text, "0123456789abcdef") != 16))
+		return request_fail(r, TALLY_EINVAL,
+		    "a version consists of 16 hexadecimal digits");
+	*out = text ? strtoull(text, NULL, 16) : 0;
+	return 0;
+}
+
+/* The reports of different API keys or users never replace each other. */
+static void set_reporter(struct request *r, struct rollout_report *report)
+{
+	struct cmd_caller author = {0};
+
+	propose_set_author(r, &author);
+	report->owner = r->client.has_key ? get_le64(r->client.root_key.bytes) |
+						UINT64_C(1) << 63
+					  : author.author_uid;
+	rollout_copy_text(
+	    report->reporter, sizeof(report->reporter), author.name);
+}
+
+static int on_reported(struct request *r, const struct cmd_result *result)
+{
+	struct tally_reader in = tally_reader(result->data.p, result->data.len);
+	struct json_writer *w = reply_begin(r);
+
+	put_choice(w, "verdict", ROLLOUT_VERDICTS, rd_u8(&in));
+	json_u64(w, "interval_ms", rd_le32(&in));
+	json_u64(w, "resumed", rd_le64(&in));
+	return reply_json(r);
+}
+
+int handle_rollout_report(
+    struct request *r, const struct rollout_report_args *a)
+{
+	struct rollout_report report = {.state = a->state,
+	    .has_stopped = a->stopped,
+	    .limit = (uint32_t)a->limit};
+	struct cmd cmd = {.type = CMD_ROLLOUT_REPORT,
+	    .key = a->prefix,
+	    .ttl_ms = ttl_to_ms(a->lease ? a->lease : LEASE_DEFAULT_S)};
+	struct tally_buf value;
+	int err;
+
+	if ((err = normalize(r, &cmd.key)) ||
+	    (err = parse_version(r, a->version, &report.version)) ||
+	    (err = parse_version(r, a->candidate, &report.candidate)))
+		return err;
+	if (report.state != ROLLOUT_IDLE && !report.candidate)
+		return request_reject(r, "state", "a candidate");
+	rollout_copy_text(
+	    report.host, sizeof(report.host), tally_bytes_str(a->host));
+	rollout_copy_text(
+	    report.directory, sizeof(report.directory), a->directory);
+	rollout_copy_text(report.error, sizeof(report.error), a->error);
+	set_reporter(r, &report);
+	tally_buf_init(&value, CMD_ENTRY_MAX);
+	rollout_report_encode(&report, &value);
+	cmd.value = tally_buf_bytes(&value);
+	/* Reports are idempotent, so their results need not be stored. */
+	r->args.common.has_id = false;
+	r->headers.idempotency_key.len = 0;
+	err = value.err ? value.err : propose(r, &cmd, on_reported);
+	tally_buf_fini(&value);
+	return err;
+}
+
+static int on_controlled(struct request *r, const struct cmd_result *result)
+{
+	json_i64(reply_begin(r), "forgotten", result->number);
+	return reply_json(r);
+}
+
+int handle_rollout_control(
+    struct request *r, const struct rollout_control_args *a)
+{
+	struct cmd cmd = {
+	    .type = CMD_ROLLOUT_CONTROL, .key = a->prefix, .number = a->verb};
+	const int err = normalize(r, &cmd.key);
+
+	return err ? err : propose(r, &cmd, on_controlled);
+}
+
+/* --- The state */
+
+static void put_version(struct json_writer *w, const char *key, uint64_t v)
+{
+	if (v)
+		json_strf(w, key, ROLLOUT_VERSION_FORMAT, v);
+}
+
+/* Write everything that precedes the hosts. rollout may be NULL. */
+static void put_head(struct request *r, const struct rollout *rollout)
+{
+	struct json_writer *w = reply_begin(r);
+
+	json_bool(w, "paused", rollout && rollout->is_paused);
+	json_array(w, "halts");
+	for (uint32_t i = 0; rollout && i < rollout->n_halts; i++) {
+		const struct rollout_halt *h = &rollout->halts[i];
+
+		json_object(w, NULL);
+		put_version(w, "version", h->version);
+		json_time(w, "time", h->time_ms * NS_PER_MS);
+		json_str(w, "host", h->host);
+		json_str(w, "error", h->error);
+		json_end(w);
+	}
+	json_end(w);
+	json_array(w, "hosts");
+}
+
+static int on_listed(const struct rollout *rollout,
+    const struct rollout_report *report, void *arg)
+{
+	struct request *r = arg;
+	const int64_t now_ms = r->view.scope.now_ms;
+	struct json_writer *w = &r->json;
+
+	if (!report)
+		put_head(r, rollout);
+	if (!report || report->seen_ms < now_ms - ROLLOUT_RETAIN_MS)
+		return 0;
+	json_object(w, NULL);
+	json_str(w, "host", report->host);
+	json_str(w, "directory", report->directory);
+	json_str(w, "reporter", report->reporter);
+	put_choice(w, "state", ROLLOUT_STATES,
+	    rollout_state_since(rollout, report->state, report->seen_ms));
+	json_bool(w, "stale", rollout_is_stale(report, now_ms));
+	json_bool(w, "stopped", report->has_stopped);
+	put_version(w, "version", report->version);
+	put_version(w, "candidate", report->candidate);
+	if (*report->error)
+		json_str(w, "error", report->error);
+	json_i64(w, "age_seconds", MAX(now_ms - report->seen_ms, 0) / MS_PER_S);
+	json_i64(w, "version_age_seconds",
+	    MAX(now_ms - report->installed_ms, 0) / MS_PER_S);
+	json_end(w);
+	return r->out.err;
+}
+
+int handle_rollout(struct request *r, const struct rollout_args *a)
+{
+	struct tally_bytes prefix = a->prefix;
+	uint8_t key[ROLLOUT_KEY_LEN];
+	int err = normalize(r, &prefix);
+
+	if (!err)
+		err = request_access(
+		    r, tally_path_trim(prefix), QUERY_READ | QUERY_SEARCH);
+	if (err)
+		return err;
+	rollout_key(key, r->view.scope.tenant, r->space, prefix);
+	err = query_rollouts(
+	    r->view.txn, tally_bytes(key, sizeof(key)), on_listed, r);
+	if (!err && !r->out.len)
+		put_head(r, NULL);
+	return err ? err : reply_json(r);
+}
+
+/* --- Metrics */
+
+enum { CURRENT, UPDATING, HALTED, FAILING, STALE, STOPPED, CONDITIONS };
+
+struct census {
+	struct tally_buf *out;
+	int64_t now_ms;
+	unsigned rollouts;
+	uint32_t seen; /* reports of the present rollout */
+	uint32_t counts[CONDITIONS];
+};
+
+static unsigned condition_of(const struct rollout *rollout,
+    const struct rollout_report *report, int64_t now_ms)
+{
+	if (rollout_is_stale(report, now_ms))
+		return STALE;
+	if (report->has_stopped && report->state != ROLLOUT_FAILED)
+		return STOPPED;
+	if (rollout_find_halt(rollout, report->candidate))
+		return HALTED;
+	if (*report->error)
+		return FAILING;
+	return report->state == ROLLOUT_IDLE ? CURRENT : UPDATING;
+}
+
+/* The prefix has no control characters, so its JSON form is a valid label. */
+static void put_samples(struct census *c, const struct rollout *rollout)
+{
+	static const char *const names[CONDITIONS] = {
+	    "current", "updating", "halted", "failing", "stale", "stopped"};
+	struct json_writer w;
+
+	for (unsigned i = 0; i < CONDITIONS; i++) {
+		if (!c->counts[i])
+			continue;
+		tally_buf_printf(c->out,
+		    "tally_mirrors{tenant=\"%s\",space=\"%s\",prefix=",
+		    rollout->tenant,
+		    rollout->space == TALLY_SPACE_BLOBS ? "blobs" : "keys");
+		json_init(&w, c->out);
+		json_str(&w, NULL, rollout->prefix);
+		tally_buf_printf(c->out, ",state=\"%s\"} %" PRIu32 "\n",
+		    names[i], c->counts[i]);
+	}
+}
+
+static int on_counted(const struct rollout *rollout,
+    const struct rollout_report *report, void *arg)
+{
+	struct census *c = arg;
+
+	if (!report) {
+		c->seen = 0;
+		memset(c->counts, 0, sizeof(c->counts));
+		return c->rollouts++ < METRICS_ROLLOUTS_MAX ? 0 : TALLY_EINTR;
+	}
+	if (report->seen_ms >= c->now_ms - ROLLOUT_RETAIN_MS)
+		c->counts[condition_of(rollout, report, c->now_ms)]++;
+	if (++c->seen == rollout->reports)
+		put_samples(c, rollout);
+	return 0;
+}
+
+void rollout_put_metrics(struct store_txn *t, struct tally_buf *out)
+{
+	static const uint8_t tag = ROLLOUT_TAG;
+	struct census c = {
+	    .out = out, .now_ms = tally_clock_real_ns() / NS_PER_MS};
+
+	tally_buf_str(out,
+	    "# HELP tally_mirrors Mirrors that have reported within a day.\n"
+	    "# TYPE tally_mirrors gauge\n");
+	if (query_rollouts(t, tally_bytes(&tag, 1), on_counted, &c))
+		tally_buf_str(out, "# Further rollouts are omitted.\n");
+}

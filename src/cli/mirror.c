@@ -1,0 +1,387 @@
+// SPDX-License-Identifier: Apache-2.0
+/* `tally mirror` and `tally rollout`. */
+#include <config.h>
+
+#include "cli/bulk.h"
+
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/duration.h"
+#include "base/mem.h"
+#include "mirror/fetch.h"
+#include "mirror/mirror.h"
+
+enum {
+	COMMAND_DEFAULT_S = 30,
+	SOAK_DEFAULT_S = 1,
+	LEASE_DEFAULT_S = 15,
+	LEASE_MAX_S = 300,
+	STEP_MAX_S = 600, /* so that a whole turn fits in ROLLOUT_TURN_MAX_MS */
+	WAIT_DEFAULT_S = 600,
+	FIRST_REPORT_MS = 15000, /* longer than the interval of reports */
+	TABLE_MAX = 64 << 20,
+	POLL_MS = 250,
+	POLL_PER_HOST_MS = 2,
+};
+
+struct target {
+	enum tally_space space;
+	char *prefix; /* the caller frees it */
+};
+
+static int parse_target(const struct cli *c, struct target *out)
+{
+	const struct tally_bytes path =
+	    tally_path_trim(tally_bytes_str(c->args[0]));
+	const char *space = c->given[CLI_SPACE];
+	struct tally_errmsg msg;
+
+	*out = (struct target){.space = bulk_space(c)};
+	if (space && strcmp(space, "blobs") == 0)
+		out->space = TALLY_SPACE_BLOBS;
+	else if (space && strcmp(space, "keys") != 0)
+		return cli_misuse(c, "--space", "expected keys or blobs");
+	if (*c->args[0] && dump_check_key(path, &msg))
+		return cli_misuse(c, c->args[0], msg.text);
+	out->prefix = tally_format(
+	    "%.*s%s", (int)path.len, c->args[0], path.len ? "/" : "");
+	return CLI_DONE;
+}
+
+/* --- mirror */
+
+static void on_event(int err, uint64_t version, const char *text, void *arg)
+{
+	const struct cli *c = arg;
+	struct json_writer w;
+
+	if (err) {
+		(void)bulk_fail(c, tally_bytes_str(c->args[0]), err, text);
+	} else if (c->given[CLI_JSON]) {
+		cli_document_begin(&w);
+		json_str(&w, "event", text);
+		json_strf(&w, "version", ROLLOUT_VERSION_FORMAT, version);
+		(void)cli_document_print(c, &w);
+	} else {
+		(void)printf("%s " ROLLOUT_VERSION_FORMAT "\n", text, version);
+	}
+	(void)fflush(stdout);
+}
+
+static int check_options(const struct cli *c)
+{
+	static const struct {
+		enum cli_opt_id id;
+		uint64_t min, max;
+		const char *problem;
+	} ranges[] = {
+	    {CLI_ROLLOUT, 1, ROLLOUT_TURNS_MAX, "--rollout must be 1 to 256"},
+	    {CLI_LEASE, 1, LEASE_MAX_S, "--lease must be 1s to 5m"},
+	    {CLI_SOAK, 0, STEP_MAX_S, "--soak must be at most 10m"},
+	    {CLI_COMMAND_TIMEOUT, 1, STEP_MAX_S,
+		"--command-timeout must be 1s to 10m"},
+	};
+
+	for (size_t i = 0; i < sizeof(ranges) / sizeof(*ranges); i++) {
+		const uint64_t n = c->number[ranges[i].id];
+
+		if (c->given[ranges[i].id] &&
+		    (n < ranges[i].min || n > ranges[i].max))
+			return cli_misuse(c, NULL, ranges[i].problem);
+	}
+	if (c->given[CLI_SOAK] && !c->given[CLI_HEALTH])
+		return cli_misuse(c, NULL, "--soak requires --health");
+	if (c->given[CLI_LEASE] && !c->given[CLI_ROLLOUT])
+		return cli_misuse(c, NULL, "--lease requires --rollout");
+	if (c->given[CLI_LOCAL])
+		return cli_misuse(
+		    c, NULL, "--local does not apply to this command");
+	return CLI_DONE;
+}
+
+static tally_msec duration_ms(
+    const struct cli *c, enum cli_opt_id id, uint64_t default_s)
+{
+	return (tally_msec)(c->given[id] ? c->number[id] : default_s) *
+	       MS_PER_S;
+}
+
+int cli_mirror(struct cli *c)
+{
+	struct mirror_opts opts = {.client = c->t,
+	    .directory = c->args[1],
+	    .check = c->given[CLI_CHECK],
+	    .reload = c->given[CLI_RELOAD],
+	    .health = c->given[CLI_HEALTH],
+	    .limit = (unsigned)c->number[CLI_ROLLOUT],
+	    .is_once = c->given[CLI_ONCE],
+	    .is_forced = c->given[CLI_FORCE],
+	    .on_event = on_event,
+	    .arg = c};
+	struct tally_errmsg msg;
+	struct target target;
+	int err, status = check_options(c);
+
+	if (status || (status = parse_target(c, &target)))
+		return status;
+	opts.space = target.space;
+	opts.prefix = target.prefix;
+	opts.command_ms =
+	    duration_ms(c, CLI_COMMAND_TIMEOUT, COMMAND_DEFAULT_S);
+	opts.soak_ms = duration_ms(c, CLI_SOAK, SOAK_DEFAULT_S);
+	opts.lease_ms = duration_ms(c, CLI_LEASE, LEASE_DEFAULT_S);
+	err = mirror_run(&opts, &msg);
+	free(target.prefix);
+	return err ? bulk_fail(c, tally_bytes_str(c->args[0]), err, msg.text)
+		   : CLI_DONE;
+}
+
+/* --- rollout */
+
+/* The state of a rollout with respect to the prefix's present version. */
+struct survey {
+	cJSON *json; /* the response, extended by survey_hosts */
+	char version[17];
+	int err; /* why the version is unknown, halted or rejected */
+	struct tally_errmsg msg;
+	unsigned hosts, current, pending, stale;
+};
+
+static const char *text_in(const cJSON *object, const char *name)
+{
+	const char *text =
+	    cJSON_GetStringValue(cJSON_GetObjectItem(object, name));
+
+	return text ? text : "";
+}
+
+static bool is_set(const cJSON *object, const char *name)
+{
+	return cJSON_IsTrue(cJSON_GetObjectItem(object, name));
+}
+
+static bool is_current(const struct survey *s, const cJSON *host)
+{
+	return strcmp(text_in(host, "version"), s->version) == 0 &&
+	       strcmp(text_in(host, "state"), "idle") == 0 &&
+	       !*text_in(host, "error");
+}
+
+static const char *host_status(const struct survey *s, const cJSON *host)
+{
+	const char *state = text_in(host, "state");
+
+	if (is_set(host, "stale"))
+		return "stale";
+	if (is_set(host, "stopped") && strcmp(state, "failed") != 0)
+		return "stopped";
+	if (strcmp(state, "idle") != 0)
+		return state;
+	return is_current(s, host)       ? "current"
+	       : *text_in(host, "error") ? "error"
+					 : "behind";
+}
+
+static void survey_hosts(struct survey *s, bool fails_for_hosts)
+{
+	cJSON *item;
+
+	cJSON_ArrayForEach(item, cJSON_GetObjectItem(s->json, "hosts"))
+	{
+		const bool is_stale = is_set(item, "stale");
+
+		s->hosts++;
+		s->stale += is_stale;
+		s->current += !is_stale && is_current(s, item);
+		s->pending += !is_stale && !is_set(item, "stopped") &&
+			      !is_current(s, item);
+		if (fails_for_hosts && !s->err && !is_stale &&
+		    strcmp(text_in(item, "state"), "failed") == 0 &&
+		    strcmp(text_in(item, "candidate"), s->version) == 0)
+			s->err = tally_fail(&s->msg, TALLY_EPRECOND,
+			    "%s:%s: %s", text_in(item, "host"),
+			    text_in(item, "directory"), text_in(item, "error"));
+		(void)cJSON_AddStringToObject(
+		    item, "status", host_status(s, item));
+	}
+}
+
+static void survey_halts(struct survey *s)
+{
+	bool is_halted = false;
+	const cJSON *item;
+
+	cJSON_ArrayForEach(item, cJSON_GetObjectItem(s->json, "halts"))
+	{
+		if (strcmp(text_in(item, "version"), s->version) != 0)
+			continue;
+		is_halted = true;
+		s->err = tally_fail(&s->msg, TALLY_EPRECOND,
+		    "halted by %s at %s (%s); apply another version, or run "
+		    "`tally rollout resume`",
+		    text_in(item, "host"), text_in(item, "time"),
+		    text_in(item, "error"));
+	}
+	(void)cJSON_AddBoolToObject(s->json, "halted", is_halted);
+	if (*s->version)
+		(void)cJSON_AddStringToObject(s->json, "version", s->version);
+}
+
+static void read_version(
+    struct cli *c, const struct target *t, struct survey *s)
+{
+	struct fetch f = {
+	    .client = c->t, .space = t->space, .prefix = t->prefix};
+
+	s->err = fetch_read(&f, &s->msg);
+	*s->version = '\0';
+	if (!s->err)
+		(void)snprintf(s->version, sizeof(s->version),
+		    ROLLOUT_VERSION_FORMAT, f.version);
+	fetch_fini(&f);
+}
+
+/* Replace *s. The version is read again only if the store has changed. */
+static int survey(struct cli *c, const struct target *t, struct survey *s)
+{
+	const uint64_t revision = c->response.revision;
+	int status;
+
+	cli_begin(c, "rollout");
+	call_put_text(&c->call, "prefix", t->prefix);
+	if (t->space == TALLY_SPACE_BLOBS)
+		cli_put_space(c, t->space);
+	if ((status = cli_send(c, NULL)))
+		return status;
+	if (!s->json || c->response.revision != revision)
+		read_version(c, t, s);
+	cJSON_Delete(s->json);
+	s->json = cJSON_Duplicate(cli_json(c), true);
+	if (!s->json)
+		return cli_fail(c, c->args[0], TALLY_EIO, "invalid response");
+	s->hosts = s->current = s->pending = s->stale = 0;
+	survey_halts(s);
+	survey_hosts(s, c->given[CLI_WAIT_FLAG]);
+	return CLI_DONE;
+}
+
+static void put_age(
+    struct json_writer *w, const char *key, const cJSON *host, const char *name)
+{
+	json_str(w, key,
+	    tally_duration_format(
+		cJSON_GetNumberValue(cJSON_GetObjectItem(host, name)))
+		.text);
+}
+
+static void print_table(const struct survey *s)
+{
+	static const char *const columns[] = {
+	    "host", "directory", "status", "version"};
+	const cJSON *host;
+	struct json_writer w;
+	struct tally_buf text;
+	cJSON *table;
+
+	tally_buf_init(&text, TABLE_MAX);
+	json_begin(&w, &text);
+	json_array(&w, "hosts");
+	cJSON_ArrayForEach(host, cJSON_GetObjectItem(s->json, "hosts"))
+	{
+		json_object(&w, NULL);
+		for (size_t i = 0; i < sizeof(columns) / sizeof(*columns); i++)
+			json_str(&w, columns[i], text_in(host, columns[i]));
+		put_age(&w, "age", host, "version_age_seconds");
+		put_age(&w, "reported", host, "age_seconds");
+		json_str(&w, "error", text_in(host, "error"));
+		json_end(&w);
+	}
+	(void)json_finish(&w);
+	table = cJSON_ParseWithLength((const char *)text.p, text.len);
+	tally_buf_fini(&text);
+	cli_escape_json(table);
+	cli_print_rows(table);
+	cJSON_Delete(table);
+	(void)printf("version %s is on %u of %u mirrors%s%s\n",
+	    *s->version ? s->version : "unknown", s->current, s->hosts,
+	    is_set(s->json, "halted") ? ", halted" : "",
+	    is_set(s->json, "paused") ? ", paused" : "");
+}
+
+static int print_survey(const struct cli *c, const struct survey *s)
+{
+	char *text =
+	    c->given[CLI_JSON] ? cJSON_PrintUnformatted(s->json) : NULL;
+
+	if (text)
+		(void)puts(text);
+	else
+		print_table(s);
+	cJSON_free(text);
+	(void)fflush(stdout);
+	if (s->stale && !c->given[CLI_JSON])
+		(void)fprintf(stderr,
+		    "tally: warning: stale mirrors (%u) may have any version\n",
+		    s->stale);
+	return s->err ? bulk_fail(
+			    c, tally_bytes_str(c->args[0]), s->err, s->msg.text)
+		      : CLI_DONE;
+}
+
+static int show(struct cli *c, const struct target *t)
+{
+	const tally_msec start_ms = tally_clock_mono_ms();
+	struct survey s = {0};
+	int status;
+
+	while (!(status = survey(c, t, &s)) && c->given[CLI_WAIT_FLAG] &&
+	       !s.err && (s.pending || !s.current)) {
+		const tally_msec waited_ms = tally_clock_mono_ms() - start_ms;
+
+		if (waited_ms >= duration_ms(c, CLI_TIMEOUT, WAIT_DEFAULT_S) ||
+		    (!s.hosts && waited_ms >= FIRST_REPORT_MS)) {
+			s.err = tally_fail(&s.msg, TALLY_ETIMEDOUT, "%s",
+			    s.hosts ? "the rollout has not finished in time"
+				    : "no mirror has reported");
+			break;
+		}
+		(void)poll(NULL, 0, POLL_MS + POLL_PER_HOST_MS * (int)s.hosts);
+	}
+	if (!status)
+		status = print_survey(c, &s);
+	cJSON_Delete(s.json);
+	return status;
+}
+
+static int control(struct cli *c, const struct target *t, const char *verb)
+{
+	int status;
+
+	if (c->given[CLI_WAIT_FLAG] || c->given[CLI_LOCAL])
+		return cli_misuse(c, verb, "--wait and --local do not apply");
+	if (op_choice("pause|resume|forget", tally_bytes_str(verb)) < 0)
+		return cli_misuse(c, verb, "expected pause, resume or forget");
+	cli_begin(c, "rollout_control");
+	call_put_text(&c->call, "verb", verb);
+	call_put_text(&c->call, "prefix", t->prefix);
+	if (t->space == TALLY_SPACE_BLOBS)
+		cli_put_space(c, t->space);
+	status = cli_send(c, NULL);
+	return status || (!c->given[CLI_JSON] && strcmp(verb, "forget") != 0)
+		   ? status
+		   : cli_print_response(c);
+}
+
+int cli_rollout(struct cli *c)
+{
+	const char *verb = c->n_args > 1 ? c->args[1] : c->cmd->verb;
+	struct target target;
+	int status = parse_target(c, &target);
+
+	if (!status)
+		status = verb ? control(c, &target, verb) : show(c, &target);
+	free(target.prefix);
+	return status;
+}

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Reads one revision of a prefix, and builds a local copy of it from the
+ * fetched files and those of the current copy. Single-threaded use only.
+ */
+#ifndef TALLY_MIRROR_FETCH_H
+#define TALLY_MIRROR_FETCH_H
+
+#include "client/tally.h"
+#include "mirror/layout.h"
+#include "wire/entry.h"
+
+struct fetch {
+	/* Set by the caller; the rest must be zero. */
+	struct tally *client;
+	enum tally_space space;
+	const char *prefix;    /* empty, or ends with a slash */
+	struct layout *layout; /* NULL: only determine the version */
+	bool accepts_any_origin;
+	bool (*interrupted)(void *arg); /* may be NULL */
+
+	/* Results. The first two are set as soon as the response begins. */
+	uint64_t revision;
+	struct tally_buf origin;
+	uint64_t version;
+	struct tree tree; /* as it is to be installed */
+	size_t skipped;   /* special files */
+};
+
+/* Append the start of every origin of this prefix. */
+void fetch_put_subject(
+    enum tally_space space, const char *prefix, struct tally_buf *out);
+/* Read the prefix, and store the files that the current copy lacks in
+ * LAYOUT_STAGING, which must not exist. Fails with TALLY_ENOTFOUND if the
+ * prefix has no files, and with TALLY_EPRECOND if the current copy has another
+ * origin. Call fetch_fini in any case. */
+int fetch_read(struct fetch *f, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Complete and sync LAYOUT_STAGING, and make it a copy. */
+int fetch_build(struct fetch *f, struct layout_copy *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+void fetch_fini(struct fetch *f);
+
+#endif

@@ -1,0 +1,525 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * The main loop of a mirror. It fetches the prefix, requests a turn, tries the
+ * version, reports, and waits for a change:
+ *
+ *	staged -> turn granted -> checked -> switched -> reloaded -> healthy
+ *	                             |                      |           |
+ *	                          rejected                  +-> rolled back
+ *
+ * 1. ..data only ever selects a complete, synced copy of one revision that has
+ *    passed the check (fetch.c, trial.c).
+ * 2. The good copy remains until another is healthy. A mirror that starts after
+ *    an interrupted trial restores it before using the network (layout.c).
+ * 3. No error removes the current copy. Another cluster, tenant or prefix, an
+ *    older revision and a prefix without files are errors.
+ * 4. The watch is only a hint. Each fetch is linearizable and complete, and one
+ *    is made periodically, which also undoes local changes.
+ */
+#include <config.h>
+
+#include "mirror/mirror_priv.h"
+
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+#include <unistd.h>
+
+#include <cjson/cJSON.h>
+
+#include "base/mem.h"
+#include "base/notify.h"
+#include "client/call.h"
+
+enum {
+	QUIET_MS = 400,      /* a burst of writes has ended */
+	BURST_MAX_MS = 5000, /* fetch even if it has not */
+	RESYNC_MS = 300000,
+	RETRY_FIRST_MS = 250,
+	RETRY_CHEAP_MS = 3000, /* at most, unless a fetch has begun */
+	RETRY_MAX_MS = 30000,
+	REPORT_RETRY_MS = 1000,
+	REPORT_HURRIED_MS = 2000, /* deadline during a turn or a shutdown */
+	ONCE_WAIT_MS = 600000,    /* for a turn */
+	TICK_MS = 50,
+};
+
+static volatile sig_atomic_t is_stopping;
+
+static void on_signal(int sig)
+{
+	(void)sig;
+	is_stopping = 1;
+}
+
+bool mirror_is_stopping(void *arg)
+{
+	(void)arg;
+	return is_stopping;
+}
+
+/* Return the first problem before limit, or NULL. */
+static const struct mirror_problem *first_problem(
+    const struct mirror *m, enum mirror_problem_id limit)
+{
+	for (unsigned i = 0; i < limit; i++)
+		if (m->problems[i].err)
+			return &m->problems[i];
+	return NULL;
+}
+
+static void notify_status(const struct mirror *m)
+{
+	const struct mirror_problem *p = first_problem(m, PROBLEMS);
+	char text[ROLLOUT_TEXT_MAX + 1], *status;
+
+	rollout_copy_text(
+	    text, sizeof(text), tally_bytes_str(p ? p->msg.text : "current"));
+	status = tally_format("STATUS=" ROLLOUT_VERSION_FORMAT ": %s",
+	    layout_version(&m->layout.current), text);
+	(void)notify_send(status);
+	free(status);
+}
+
+void mirror_announce(struct mirror *m, const char *text)
+{
+	m->opts.on_event(
+	    0, layout_version(&m->layout.current), text, m->opts.arg);
+	notify_status(m);
+}
+
+void mirror_note(
+    struct mirror *m, enum mirror_problem_id id, int err, const char *text)
+{
+	struct mirror_problem *p = &m->problems[id];
+
+	if (err == p->err && (!err || strcmp(text, p->msg.text) == 0))
+		return;
+	p->err = tally_fail(&p->msg, err, "%s", err ? text : "");
+	if (id < PROBLEM_WAITING)
+		m->report_ms = 0;
+	/* With --once, the caller reports the problem that remains. */
+	if (err && err != TALLY_EINTR &&
+	    (!m->opts.is_once || err == TALLY_ELOCKED))
+		m->opts.on_event(err, 0, text, m->opts.arg);
+	notify_status(m);
+}
+
+void mirror_retry(struct mirror *m, int err, const char *text)
+{
+	m->sync_backoff.max_ms =
+	    m->fetch.revision ? RETRY_MAX_MS : RETRY_CHEAP_MS;
+	m->sync_ms =
+	    tally_clock_mono_ms() +
+	    tally_backoff_next(&m->sync_backoff, tally_clock_mono_ns());
+	*m->candidate.name = '\0';
+	layout_prune(&m->layout, NULL);
+	mirror_note(m, PROBLEM_SYNC, err, text);
+}
+
+/* --- Reports */
+
+static void put_version(struct call *call, const char *name, uint64_t version)
+{
+	char text[17];
+
+	(void)snprintf(text, sizeof(text), ROLLOUT_VERSION_FORMAT, version);
+	if (version)
+		call_put_text(call, name, text);
+}
+
+/* Append at most the last bytes of a path, or the first of a message. */
+static void put_clipped(
+    struct call *call, const char *name, const char *text, bool is_path)
+{
+	const size_t len = strlen(text), n = MIN(len, ROLLOUT_TEXT_MAX);
+
+	call_put(call, name, tally_bytes(text + (is_path ? len - n : 0), n));
+}
+
+static void describe(const struct mirror *m, bool is_last, struct call *call)
+{
+	const struct mirror_problem *p = first_problem(m, PROBLEM_WAITING);
+	const uint64_t candidate = m->rejected ? m->rejected
+				   : m->trying ? m->trying
+					       : layout_version(&m->candidate);
+	char host[ROLLOUT_NAME_MAX + 1] = {0};
+
+	(void)gethostname(host, sizeof(host) - 1);
+	call_put_text(call, "prefix", m->opts.prefix);
+	if (m->opts.space == TALLY_SPACE_BLOBS)
+		call_put_text(call, "space", "blobs");
+	call_put_text(call, "host", *host ? host : "unnamed");
+	put_clipped(call, "directory", m->layout.dir.path, true);
+	call_put_text(call, "state",
+	    m->rejected ? "failed"
+	    : m->trying ? "trying"
+	    : candidate ? "waiting"
+			: "idle");
+	call_put_text(call, "stopped", is_last ? "true" : "false");
+	put_version(call, "version", layout_version(&m->layout.current));
+	put_version(call, "candidate", candidate);
+	if (p)
+		put_clipped(call, "error", p->msg.text, false);
+	call_put_number(call, "limit", m->opts.limit);
+	call_put_number(call, "lease", (uint64_t)m->opts.lease_ms / MS_PER_S);
+}
+
+/* Resuming the rollout is the operator's request to try again. */
+static void take_resumption(struct mirror *m, uint64_t resumed)
+{
+	struct layout_state *s = &m->layout.state;
+
+	if (resumed <= s->resumed || (m->trying && m->rejected))
+		return;
+	s->resumed = resumed;
+	s->revision = 0;
+	(void)layout_save_state(&m->layout, NULL);
+	if (m->trying || !first_problem(m, PROBLEM_WAITING))
+		return;
+	trial_reject(m, 0, false, NULL);
+	m->sync_ms = m->service_ms = 0;
+}
+
+static uint64_t number_in(const cJSON *json, const char *name)
+{
+	const double n = cJSON_GetNumberValue(cJSON_GetObjectItem(json, name));
+
+	return n >= 0 && n < 1e15 ? (uint64_t)n : 0;
+}
+
+static enum rollout_verdict take_response(
+    struct mirror *m, const struct tally_buf *body)
+{
+	cJSON *json = cJSON_ParseWithLength((const char *)body->p, body->len);
+	const char *word =
+	    cJSON_GetStringValue(cJSON_GetObjectItem(json, "verdict"));
+	const int verdict =
+	    word ? op_choice(ROLLOUT_VERDICTS, tally_bytes_str(word)) : -1;
+	const uint32_t interval_ms =
+	    (uint32_t)MAX(number_in(json, "interval_ms"), TICK_MS);
+
+	m->report_ms =
+	    tally_clock_mono_ms() +
+	    (m->trying || verdict == ROLLOUT_PROCEED
+		    ? MIN(m->opts.lease_ms / 4, 5 * MS_PER_S)
+		    : interval_ms - randombytes_uniform(interval_ms / 4));
+	take_resumption(m, number_in(json, "resumed"));
+	cJSON_Delete(json);
+	return verdict < 0 ? ROLLOUT_NONE : (enum rollout_verdict)verdict;
+}
+
+enum rollout_verdict mirror_report(struct mirror *m, bool is_last)
+{
+	struct tally_request request = {
+	    .interrupted = is_last ? NULL : mirror_is_stopping,
+	    .deadline_ms = m->trying || is_stopping ? REPORT_HURRIED_MS : 0};
+	struct tally_response response = {0};
+	enum rollout_verdict verdict = ROLLOUT_NONE;
+	struct tally_errmsg *msg = &response.error;
+	struct call call;
+	int err;
+
+	call_init(&call, op_find("rollout_report"));
+	describe(m, is_last, &call);
+	err = call_encode(&call, &request, msg);
+	request.idempotency = "report"; /* so that it fails over */
+	if (!err)
+		err = tally_do(m->opts.client, &request, &response);
+	if (err == TALLY_ENOLOCK)
+		(void)tally_fail(msg, err,
+		    "this API key or tenant has too many mirrors; see `tally "
+		    "rollout forget`");
+	if (err)
+		tally_fail_prefix(msg, "cannot report");
+	mirror_note(m, PROBLEM_REPORT, err, msg->text);
+	if (err)
+		m->report_ms = tally_clock_mono_ms() + REPORT_RETRY_MS +
+			       randombytes_uniform(REPORT_RETRY_MS);
+	else
+		verdict = take_response(m, &response.body);
+	/* A mirror that takes no turns does not depend on being listed. */
+	if (!m->opts.limit && (err == TALLY_ENOLOCK || err == TALLY_EFULL))
+		verdict = ROLLOUT_PROCEED;
+	tally_response_fini(&response);
+	call_fini(&call);
+	return verdict;
+}
+
+/* --- Fetching */
+
+/* Decide what to do with the version that has been read. */
+static int take_version(struct mirror *m, struct tally_errmsg *msg)
+{
+	struct layout *l = &m->layout;
+	struct fetch *f = &m->fetch;
+	const bool is_current = f->version == layout_version(&l->current);
+
+	if (!is_current && *l->current.name && !m->opts.is_forced &&
+	    f->revision < l->state.revision)
+		return tally_fail(msg, TALLY_EPRECOND,
+		    "the cluster has gone back from revision %" PRIu64
+		    " to %" PRIu64 "; to accept its files, run `tally rollout "
+		    "resume`",
+		    l->state.revision, f->revision);
+	/* A failed check has disturbed nothing, so it may be repeated. */
+	if (m->rejected && (m->rejected != f->version || !l->state.rejected))
+		trial_reject(m, 0, false, NULL);
+	if (m->rejected)
+		return 0;
+	if (!is_current || tree_difference(&f->tree, &l->tree)) {
+		if (f->skipped)
+			m->opts.on_event(TALLY_ENOTSUP, 0,
+			    "warning: devices, sockets and FIFOs are left out",
+			    m->opts.arg);
+		return fetch_build(f, &m->candidate, msg);
+	}
+	if (m->opts.is_forced) {
+		l->state.revision = f->revision;
+		(void)layout_save_state(l, NULL);
+	}
+	m->opts.is_forced = false;
+	return layout_save_origin(l, tally_buf_bytes(&f->origin), msg);
+}
+
+/* Fetch the prefix. Returns only the errors that end the mirror. */
+static int sync_now(struct mirror *m, struct tally_errmsg *msg)
+{
+	int err = layout_roll_back(&m->layout, msg);
+
+	*m->candidate.name = '\0';
+	fetch_fini(&m->fetch);
+	m->fetch = (struct fetch){.client = m->opts.client,
+	    .space = m->opts.space,
+	    .prefix = m->opts.prefix,
+	    .layout = &m->layout,
+	    .accepts_any_origin = m->opts.is_forced,
+	    .interrupted = mirror_is_stopping};
+	m->changed_ms = 0;
+	m->may_proceed = false;
+	m->rollbacks = tally_rollbacks(m->opts.client);
+	if (!err && (err = layout_inspect(&m->layout, msg)) == TALLY_ESTALE)
+		return err;
+	layout_prune(&m->layout, NULL);
+	if (!err && !(err = fetch_read(&m->fetch, msg)))
+		err = take_version(m, msg);
+	m->follow.from = m->fetch.revision;
+	m->follow.has_from = m->fetch.revision;
+	mirror_note(m, PROBLEM_WAITING, 0, NULL);
+	if (err) {
+		mirror_retry(m, err, msg->text);
+		return 0;
+	}
+	layout_prune(&m->layout, &m->candidate);
+	mirror_note(m, PROBLEM_SYNC, 0, NULL);
+	if (!*m->candidate.name)
+		tally_backoff_reset(&m->sync_backoff);
+	m->sync_ms = tally_clock_mono_ms() + RESYNC_MS -
+		     randombytes_uniform(RESYNC_MS / 4);
+	m->report_ms = 0;
+	return 0;
+}
+
+/* Report if that is due, and learn whether the candidate may be tried. */
+static void report_if_due(struct mirror *m)
+{
+	static const char *const reasons[] = {
+	    [ROLLOUT_WAIT] = "waiting for a turn",
+	    [ROLLOUT_PAUSED] = "the rollout is paused; see `tally rollout`",
+	    [ROLLOUT_HALTED] =
+		"the prefix's version is halted; see `tally rollout`"};
+	const uint64_t candidate = layout_version(&m->candidate);
+	enum rollout_verdict verdict = ROLLOUT_PROCEED;
+
+	if (is_stopping || tally_clock_mono_ms() < m->report_ms)
+		return;
+	/* Readers have had time to leave the previous copy. */
+	if (m->report_ms)
+		layout_prune(&m->layout, &m->candidate);
+	/* Undoing a local change needs no turn. */
+	if (!candidate || candidate != layout_version(&m->layout.current))
+		verdict = mirror_report(m, false);
+	if (!candidate || verdict == ROLLOUT_NONE)
+		return;
+	if (m->rollbacks != tally_rollbacks(m->opts.client)) {
+		m->sync_ms = 0;
+		return;
+	}
+	m->may_proceed = verdict == ROLLOUT_PROCEED;
+	mirror_note(m, PROBLEM_WAITING,
+	    m->may_proceed            ? 0
+	    : verdict == ROLLOUT_WAIT ? TALLY_ELOCKED
+				      : TALLY_EPRECOND,
+	    reasons[verdict]);
+}
+
+/* --- Waiting */
+
+static bool owes_service(const struct mirror *m)
+{
+	return *m->layout.current.name &&
+	       (m->layout.state.owes_reload || m->layout.state.is_unproven);
+}
+
+/* Polled while the mirror waits. It sends the reports itself, so that the watch
+ * remains open. */
+static bool is_due(void *arg)
+{
+	struct mirror *m = arg;
+	const tally_msec now_ms = tally_clock_mono_ms();
+
+	if (is_stopping || m->may_proceed || now_ms >= m->sync_ms ||
+	    (owes_service(m) && now_ms >= m->service_ms))
+		return true;
+	if (m->opts.is_once)
+		return now_ms >= m->report_ms;
+	report_if_due(m);
+	return m->may_proceed;
+}
+
+static int on_line(const struct tally_line *line, void *arg)
+{
+	const tally_msec now_ms = tally_clock_mono_ms();
+	struct mirror *m = arg;
+
+	if (!line->op || strcmp(line->op, "progress") == 0 ||
+	    strcmp(line->op, "ended") == 0)
+		return 0;
+	if (!m->changed_ms)
+		m->changed_ms = now_ms;
+	m->sync_ms = MIN(now_ms + QUIET_MS, m->changed_ms + BURST_MAX_MS);
+	return is_due(m) ? TALLY_EINTR : 0;
+}
+
+static void wait_for_work(struct mirror *m)
+{
+	struct tally_response response = {0};
+
+	if (m->follow.has_from && !is_due(m) &&
+	    tally_follow(m->opts.client, &m->follow, &response) !=
+		TALLY_EINTR) {
+		m->follow.has_from = false;
+		if (!m->problems[PROBLEM_SYNC].err)
+			m->sync_ms = tally_clock_mono_ms() + MS_PER_S +
+				     randombytes_uniform(MS_PER_S);
+	}
+	tally_response_fini(&response);
+	while (!is_due(m))
+		(void)poll(NULL, 0, TICK_MS);
+}
+
+/* With --once, only a turn is waited for. */
+static bool is_finished(const struct mirror *m, tally_msec start_ms)
+{
+	const int waiting = m->problems[PROBLEM_WAITING].err;
+
+	if (is_stopping || !m->opts.is_once)
+		return is_stopping;
+	if (!m->sync_ms)
+		return false;
+	return !*m->candidate.name || waiting == TALLY_EPRECOND ||
+	       m->problems[PROBLEM_REPORT].err ||
+	       tally_clock_mono_ms() - start_ms >= ONCE_WAIT_MS;
+}
+
+static int loop(struct mirror *m, struct tally_errmsg *msg)
+{
+	const tally_msec start_ms = tally_clock_mono_ms();
+	int err = 0;
+
+	while (!err) {
+		if (owes_service(m) && tally_clock_mono_ms() >= m->service_ms)
+			trial_settle(m);
+		if (tally_clock_mono_ms() >= m->sync_ms)
+			err = sync_now(m, msg);
+		if (!err && !m->may_proceed &&
+		    (!m->opts.is_once ||
+			m->problems[PROBLEM_SYNC].err != TALLY_ECONN))
+			report_if_due(m);
+		if (!err && m->may_proceed)
+			trial_run(m);
+		if (err || is_finished(m, start_ms))
+			break;
+		wait_for_work(m);
+	}
+	return err;
+}
+
+/* Check what can be checked without the cluster. */
+static int start(struct mirror *m, struct tally_errmsg *msg)
+{
+	struct layout *l = &m->layout;
+	struct tally_buf subject;
+	int err = layout_open(l, m->opts.directory, msg);
+
+	tally_buf_init(&subject, PATH_MAX);
+	fetch_put_subject(m->opts.space, m->opts.prefix, &subject);
+	if (!err && *l->current.name && l->origin.len && !m->opts.is_forced &&
+	    !tally_bytes_starts(
+		tally_buf_bytes(&l->origin), tally_buf_bytes(&subject)))
+		err = tally_fail(msg, TALLY_EPRECOND,
+		    "%s mirrors %.*s; to replace them, add --force",
+		    l->dir.path, (int)l->origin.len, (const char *)l->origin.p);
+	tally_buf_fini(&subject);
+	if (err)
+		return err;
+	if (m->opts.is_forced || l->state.commands != trial_commands(&m->opts))
+		l->state.rejected = 0;
+	trial_reject(m, l->state.rejected, true,
+	    "it has failed here before; to try it again, run `tally rollout "
+	    "resume`");
+	if (*l->current.name)
+		(void)notify_send("READY=1");
+	return 0;
+}
+
+/* Send the last report, and return the result of --once. */
+static int finish(struct mirror *m, struct tally_errmsg *msg)
+{
+	const struct mirror_problem *p =
+	    first_problem(m, *m->candidate.name ? PROBLEMS : PROBLEM_REPORT);
+	int err = 0;
+
+	if (m->opts.is_once && p)
+		err = tally_fail(msg, p->err, "%s", p->msg.text);
+	else if (m->opts.is_once && (is_stopping || *m->candidate.name))
+		err = tally_fail(msg, TALLY_EINTR, "interrupted");
+	else if (m->opts.is_once)
+		mirror_announce(m, "current");
+	layout_prune(&m->layout, NULL);
+	if (m->problems[PROBLEM_SYNC].err != TALLY_ECONN)
+		(void)mirror_report(m, true);
+	p = &m->problems[PROBLEM_REPORT];
+	if (m->opts.is_once && !err && p->err)
+		m->opts.on_event(p->err, 0, p->msg.text, m->opts.arg);
+	return err;
+}
+
+int mirror_run(const struct mirror_opts *opts, struct tally_errmsg *msg)
+{
+	const struct sigaction stop = {
+	    .sa_handler = on_signal, .sa_flags = SA_RESTART};
+	struct mirror *m = tally_new(struct mirror);
+	int err;
+
+	m->opts = *opts;
+	m->sync_backoff = m->service_backoff = (struct tally_backoff){
+	    .first_ms = RETRY_FIRST_MS, .max_ms = RETRY_MAX_MS / 3};
+	m->follow =
+	    (struct tally_follow){.prefix = tally_bytes_str(opts->prefix),
+		.watches_blobs = opts->space == TALLY_SPACE_BLOBS,
+		.on_line = on_line,
+		.interrupted = is_due,
+		.arg = m};
+	(void)sigaction(SIGTERM, &stop, NULL);
+	(void)sigaction(SIGINT, &stop, NULL);
+	if (!(err = start(m, msg)) && !(err = loop(m, msg)))
+		err = finish(m, msg);
+	fetch_fini(&m->fetch);
+	layout_close(&m->layout);
+	free(m);
+	return err;
+}

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Keeps a local directory equal to one version of a prefix; see doc/FLEET.md.
+ */
+#ifndef TALLY_MIRROR_MIRROR_H
+#define TALLY_MIRROR_MIRROR_H
+
+#include "base/clock.h"
+#include "client/tally.h"
+#include "wire/entry.h"
+
+struct mirror_opts {
+	struct tally *client;
+	enum tally_space space;
+	const char *prefix; /* empty, or ends with a slash */
+	const char *directory;
+	const char *check, *reload, *health; /* shell commands, or NULL */
+	tally_msec command_ms;               /* time limit of each */
+	tally_msec soak_ms;                  /* health must last this long */
+	tally_msec lease_ms;                 /* of a turn; whole seconds */
+	unsigned limit;                      /* concurrent turns; 0 = any */
+	bool is_once;
+	bool is_forced; /* accept another origin or an older revision */
+	/* Receives progress, with err 0, and the errors that are retried. */
+	void (*on_event)(
+	    int err, uint64_t version, const char *text, void *arg);
+	void *arg;
+};
+
+/* Run until SIGTERM or SIGINT, or with is_once until the directory is up to
+ * date. Returns 0, or a TALLY_E* code with msg. Installs signal handlers, and
+ * needs a process with one thread. */
+int mirror_run(
+    const struct mirror_opts *opts, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+#endif

@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The state of a mirror, which mirror.c describes. Times are monotonic.
+ */
+#ifndef TALLY_MIRROR_MIRROR_PRIV_H
+#define TALLY_MIRROR_MIRROR_PRIV_H
+
+#include "base/backoff.h"
+#include "mirror/fetch.h"
+#include "mirror/mirror.h"
+#include "wire/rollout.h"
+
+/* Why a mirror is not up to date, in the order in which they are reported. */
+enum mirror_problem_id {
+	PROBLEM_REJECTED, /* the prefix's version has failed here */
+	PROBLEM_SYNC,     /* it could not be fetched or installed */
+	PROBLEM_SERVICE,  /* the reload or first health check is still owed */
+	PROBLEM_WAITING,  /* it may not be installed yet */
+	PROBLEM_REPORT,
+	PROBLEMS,
+};
+
+struct mirror_problem {
+	int err; /* 0 if it is absent */
+	struct tally_errmsg msg;
+};
+
+struct mirror {
+	struct mirror_opts opts;
+	struct layout layout;
+	struct mirror_problem problems[PROBLEMS];
+	uint64_t rejected; /* the version of PROBLEM_REJECTED */
+
+	struct fetch fetch;           /* the last one */
+	struct layout_copy candidate; /* built from it, and not yet current */
+	uint64_t rollbacks;           /* of the cluster, when it began */
+	bool may_proceed;             /* with the candidate */
+	uint64_t trying;              /* the version whose turn this is, or 0 */
+
+	tally_msec sync_ms, service_ms, report_ms; /* when each is due */
+	tally_msec changed_ms; /* first change since the last fetch, or 0 */
+	struct tally_backoff sync_backoff, service_backoff;
+	struct tally_follow follow;
+};
+
+/* --- mirror.c */
+
+/* Report whether a signal has asked the mirror to stop. arg is unused. */
+bool mirror_is_stopping(void *arg);
+/* Record and announce a problem, or with err 0 its end. text may then be NULL.
+ */
+void mirror_note(
+    struct mirror *m, enum mirror_problem_id id, int err, const char *text);
+void mirror_announce(struct mirror *m, const char *text);
+/* Discard the candidate after a failure that is not the version's fault, and
+ * fetch again later. */
+void mirror_retry(struct mirror *m, int err, const char *text);
+/* Send a report, and schedule the next. Returns ROLLOUT_NONE after an error. */
+enum rollout_verdict mirror_report(struct mirror *m, bool is_last);
+
+/* --- trial.c */
+
+/* Return a hash of the commands that judge an installed version. */
+uint64_t trial_commands(const struct mirror_opts *opts);
+/* Check, install, reload and test the candidate, which may proceed. */
+void trial_run(struct mirror *m);
+/* Run the reload and the health check that the current version is owed. */
+void trial_settle(struct mirror *m);
+/* Set or, with version 0, forget the rejected version. */
+void trial_reject(
+    struct mirror *m, uint64_t version, bool is_durable, const char *why);
+
+#endif

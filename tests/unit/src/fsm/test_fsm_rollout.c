@@ -1,0 +1,236 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Turns, halts and the bounds on reports. */
+#include <config.h>
+
+#include <stdio.h>
+
+#include "lib/fsm.h"
+#include "lib/run.h"
+
+enum { OLD = 1, NEW = 2, REFUSED = -1 };
+
+static struct tfsm f;
+static struct rollout seen; /* by load */
+static struct rollout_report seen_report;
+static struct tally_bytes tenant;
+
+static void on_open(void)
+{
+	tfsm_open(&f);
+	tenant = tally_bytes_str("default");
+}
+
+static void on_close(void)
+{
+	tfsm_audit(&f);
+	tfsm_close(&f);
+}
+
+static struct cmd report_op(
+    struct rollout_report r, unsigned host, struct tally_buf *b)
+{
+	struct cmd op = tfsm_op(CMD_ROLLOUT_REPORT, "app/");
+
+	(void)snprintf(r.host, sizeof(r.host), "h%u", host);
+	tally_buf_init(b, 4096);
+	rollout_report_encode(&r, b);
+	op.tenant = tenant;
+	op.value = tally_buf_bytes(b);
+	op.ttl_ms = 15000;
+	return op;
+}
+
+/* Return the verdict, or REFUSED. */
+static int send_report(struct rollout_report r, unsigned host)
+{
+	struct tally_buf b;
+	const struct cmd op = report_op(r, host, &b);
+	const int err = tfsm_run(&f, &op);
+
+	ck_assert(!cmd_grows(&op)); /* so a full store admits it */
+	tally_buf_fini(&b);
+	return err ? REFUSED : f.r.data.p[0];
+}
+
+static int report(unsigned host, enum rollout_state state, uint32_t limit)
+{
+	return send_report((struct rollout_report){.state = state,
+			       .limit = limit,
+			       .version = state == ROLLOUT_IDLE ? NEW : OLD,
+			       .candidate = state == ROLLOUT_IDLE ? 0 : NEW},
+	    host);
+}
+
+static int on_record(
+    const struct rollout *rollout, const struct rollout_report *r, void *arg)
+{
+	seen = *rollout;
+	if (r)
+		seen_report = *r;
+	++*(unsigned *)arg;
+	return 0;
+}
+
+/* Return the number of records. */
+static unsigned load(void)
+{
+	struct store_txn *t;
+	unsigned n = 0;
+
+	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
+	ck_assert_int_eq(
+	    query_rollouts(t, tally_bytes_str("r"), on_record, &n), 0);
+	store_abort(t);
+	return n;
+}
+
+static void expire_first_turn(void)
+{
+	struct cmd op = tfsm_op(CMD_SESSION_EXPIRE, "");
+
+	(void)load();
+	op.session = seen.turns[0].session;
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+}
+
+static void control(enum rollout_action action)
+{
+	struct cmd op = tfsm_op(CMD_ROLLOUT_CONTROL, "app/");
+
+	op.tenant = tenant;
+	op.number = action;
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+}
+
+START_TEST(the_lowest_limit_applies)
+{
+	ck_assert_int_eq(report(1, ROLLOUT_WAITING, 2), ROLLOUT_PROCEED);
+	ck_assert_int_eq(report(1, ROLLOUT_WAITING, 2), ROLLOUT_PROCEED);
+	ck_assert_int_eq(report(2, ROLLOUT_WAITING, 1), ROLLOUT_WAIT);
+	ck_assert_int_eq(report(3, ROLLOUT_WAITING, 9), ROLLOUT_PROCEED);
+	ck_assert_int_eq(report(4, ROLLOUT_WAITING, 9), ROLLOUT_WAIT);
+	ck_assert_int_eq(report(1, ROLLOUT_IDLE, 2), ROLLOUT_NONE);
+	ck_assert_int_eq(report(4, ROLLOUT_WAITING, 9), ROLLOUT_PROCEED);
+	ck_assert_uint_eq(tfsm_state(&f).revision, 0);
+}
+END_TEST
+
+START_TEST(only_a_turn_can_halt)
+{
+	ck_assert_int_eq(report(1, ROLLOUT_FAILED, 1), ROLLOUT_NONE);
+	ck_assert_int_eq(report(2, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
+	ck_assert_int_eq(report(2, ROLLOUT_FAILED, 1), ROLLOUT_HALTED);
+	ck_assert_int_eq(report(3, ROLLOUT_WAITING, 0), ROLLOUT_HALTED);
+	control(ROLLOUT_RESUME);
+	ck_assert_int_eq(report(2, ROLLOUT_FAILED, 1), ROLLOUT_NONE);
+	ck_assert_int_eq(report(3, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
+}
+END_TEST
+
+START_TEST(a_failure_counts_after_the_lease_has_expired)
+{
+	ck_assert_int_eq(report(1, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
+	expire_first_turn();
+	ck_assert_int_eq(report(1, ROLLOUT_TRYING, 1), ROLLOUT_NONE);
+	ck_assert_int_eq(report(1, ROLLOUT_FAILED, 1), ROLLOUT_HALTED);
+}
+END_TEST
+
+START_TEST(several_lost_turns_halt)
+{
+	for (unsigned host = 1; host <= ROLLOUT_LOSSES_MAX; host++) {
+		ck_assert_int_eq(
+		    report(host, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
+		expire_first_turn();
+	}
+	ck_assert_int_eq(report(0, ROLLOUT_WAITING, 1), ROLLOUT_HALTED);
+}
+END_TEST
+
+START_TEST(a_new_host_cannot_halt_a_proven_version)
+{
+	ck_assert_int_eq(report(1, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
+	ck_assert_int_eq(report(1, ROLLOUT_IDLE, 1), ROLLOUT_NONE);
+	ck_assert_int_eq(report(2, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
+	ck_assert_int_eq(
+	    send_report(
+		(struct rollout_report){
+		    .state = ROLLOUT_FAILED, .version = NEW, .candidate = NEW},
+		2),
+	    ROLLOUT_NONE);
+}
+END_TEST
+
+START_TEST(reports_are_bounded_per_owner_and_expire)
+{
+	enum { BATCH = 256 };
+	static struct tally_buf values[BATCH];
+	static struct cmd ops[BATCH];
+	const struct rollout_report idle = {0};
+
+	for (unsigned n = 0; n < ROLLOUT_OWNER_REPORTS_MAX; n += BATCH) {
+		for (unsigned i = 0; i < BATCH; i++)
+			ops[i] = report_op(idle, n + i, &values[i]);
+		ck_assert_int_eq(
+		    tfsm_apply(&f, tfsm_pack(&f, ops, BATCH), BATCH, NULL), 0);
+		for (unsigned i = 0; i < BATCH; i++)
+			tally_buf_fini(&values[i]);
+	}
+	ck_assert_int_eq(send_report(idle, ROLLOUT_OWNER_REPORTS_MAX), REFUSED);
+	ck_assert_int_eq(send_report(idle, 0), ROLLOUT_NONE);
+	ck_assert_int_eq(
+	    send_report((struct rollout_report){.owner = 1}, 0), ROLLOUT_NONE);
+	tfsm_sleep_ms(&f, ROLLOUT_RETAIN_MS + 1);
+	for (int i = 0; i < 3; i++)
+		(void)send_report(idle, 0);
+	ck_assert_int_eq(
+	    send_report(idle, ROLLOUT_OWNER_REPORTS_MAX), ROLLOUT_NONE);
+}
+END_TEST
+
+START_TEST(a_deleted_tenant_leaves_nothing)
+{
+	struct cmd op = tfsm_op(CMD_TENANT_DELETE, "");
+
+	op.tenant = tenant = tfsm_tenant(&f, "shop");
+	op.revision = tfsm_state(&f).revision;
+	op.number = 100;
+	ck_assert_int_eq(report(1, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
+	control(ROLLOUT_PAUSE);
+	ck_assert_int_eq(report(2, ROLLOUT_WAITING, 1), ROLLOUT_PAUSED);
+	ck_assert_uint_eq(load(), 3);
+	do
+		ck_assert_int_eq(tfsm_run(&f, &op), 0);
+	while (f.r.number);
+	ck_assert_uint_eq(load(), 0);
+}
+END_TEST
+
+START_TEST(the_encodings_are_stable)
+{
+	struct tally_buf b;
+
+	(void)report(1, ROLLOUT_WAITING, 2);
+	(void)report(2, ROLLOUT_WAITING, 2);
+	(void)report(1, ROLLOUT_FAILED, 2);
+	(void)load();
+	tally_buf_init(&b, 4096);
+	rollout_encode(&seen, &b);
+	run_golden("rollout-1.bin", b.p, b.len);
+	tally_buf_reset(&b);
+	rollout_report_encode(&seen_report, &b);
+	run_golden("rollout-report-1.bin", b.p, b.len);
+	tally_buf_fini(&b);
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *const tests[] = {the_lowest_limit_applies,
+	    only_a_turn_can_halt, a_failure_counts_after_the_lease_has_expired,
+	    several_lost_turns_halt, a_new_host_cannot_halt_a_proven_version,
+	    reports_are_bounded_per_owner_and_expire,
+	    a_deleted_tenant_leaves_nothing, the_encodings_are_stable};
+
+	return RUN_TESTS_WITHIN("fsm_rollout", on_open, on_close, tests);
+}
