@@ -15,6 +15,7 @@
 #include "base/buf.h"
 #include "base/duration.h"
 #include "base/mem.h"
+#include "base/redact.h"
 #include "fs/lock/lock.h"
 #include "fs/util/tree.h"
 #include "wire/path.h"
@@ -391,6 +392,15 @@ int options_parse(int argc, char **argv, struct options *out)
 
 	*out = (struct options){
 	    .usage_status = helper ? 1 : 2, .failure_status = helper ? 32 : 1};
+	/* libfuse would quote it, and /proc would show it. */
+	for (int i = 1; i < argc; i++) {
+		if (!tally_has_secret(argv[i]))
+			continue;
+		(void)fprintf(stderr,
+		    "tallyfs: an argument contains an API key or a password; "
+		    "store the key in a file, and use -o keyfile=FILE\n");
+		return TALLY_EINVAL;
+	}
 	(void)fuse_opt_add_arg(&out->fuse, "tallyfs");
 	if (helper)
 		options_from_mount(argc, argv, out);

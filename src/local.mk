@@ -48,6 +48,8 @@ libbase_a_SOURCES = \
 	src/base/notify.h \
 	src/base/process_group.c \
 	src/base/process_group.h \
+	src/base/redact.c \
+	src/base/redact.h \
 	src/base/text.c \
 	src/base/text.h \
 	src/base/text_diff.c \

@@ -17,6 +17,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/redact.h"
 
 enum { SECRET_PATH_MAX = 1024 };
 
@@ -87,7 +88,8 @@ static int secret_read(
 	if (fd < 0 && errno == ENOENT)
 		return TALLY_ENOTFOUND;
 	if (fd < 0)
-		return tally_fail_errno(msg, "open", path);
+		return tally_fail_errno(
+		    msg, "open", tally_redact_file_name(path));
 	err = secret_check_mode(fd, path, msg);
 	while (!err && n > 0 && len < sizeof(text)) {
 		n = read(fd, text + len, sizeof(text) - len);
@@ -143,7 +145,8 @@ static int secret_from_file(const struct secret_opts *opts,
 		return err == TALLY_ENOTFOUND
 			   ? tally_fail(msg, err,
 				 "secret file %s does not exist: %s",
-				 opts->file, secret_hint)
+				 tally_redact_file_name(opts->file),
+				 secret_hint)
 			   : err;
 	}
 	if (snprintf(path, sizeof(path), "%s/secret", opts->data_dir) >=

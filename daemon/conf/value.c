@@ -3,6 +3,7 @@
 #include <config.h>
 
 #include "daemon/conf/conf.h"
+#include "base/redact.h"
 #include "daemon/conf/conf_priv.h"
 
 #include <errno.h>
@@ -252,10 +253,17 @@ static int conf_set_str(
 		return tally_fail(msg, TALLY_EINVAL,
 		    "must have at most %" PRIu64 " bytes, not %zu: '%.*s...'",
 		    f->max, len, CONF_SHOWN, text);
+	/* Credentials are recognized only after a scheme. */
+	if (id == CONF_S3_ENDPOINT && strchr(text, '@') && !strstr(text, "://"))
+		return tally_fail(
+		    msg, TALLY_EINVAL, "must start with https:// or http://");
 	if (conf_check_syntax(f->kind, text, msg))
 		return TALLY_EINVAL;
 	free(*at);
 	*at = tally_strdup(text);
+	/* Requests are signed with the AWS keys, and never use these. */
+	if (id == CONF_S3_ENDPOINT)
+		tally_redact_string(*at);
 	return 0;
 }
 
@@ -410,6 +418,10 @@ int conf_set(struct conf *c, enum conf_id id, const char *text,
 		err = conf_set_number(c, id, text, msg);
 	if (!err)
 		c->source[id] = source;
+	/* A secret that was quoted in part cannot be recognized. */
+	if (err && kind != CONF_KIND_URL && tally_has_secret(text))
+		return tally_fail(msg, err,
+		    "is invalid, and contains an API key or a password");
 	return err;
 }
 
@@ -424,6 +436,19 @@ static bool conf_is_number(enum conf_id id)
 const char *conf_name(enum conf_id id)
 {
 	return conf_fields[id].name;
+}
+
+/* Without peers, nothing checks that instance_secret_file is a file. */
+static void conf_put_string(
+    enum conf_id id, const char *text, struct tally_buf *out)
+{
+	char *shown = tally_strdup(id == CONF_INSTANCE_SECRET_FILE
+				       ? tally_redact_file_name(text)
+				       : text);
+
+	tally_redact_string(shown);
+	tally_buf_str(out, shown);
+	free(shown);
 }
 
 void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out)
@@ -452,7 +477,7 @@ void conf_text(const struct conf *c, enum conf_id id, struct tally_buf *out)
 	case CONF_KIND_NAMES:
 	case CONF_KIND_ORIGINS:
 	case CONF_KIND_NETS:
-		tally_buf_str(out, *(char *const *)at);
+		conf_put_string(id, *(char *const *)at, out);
 		return;
 	case CONF_KIND_SECRET:
 		tally_buf_str(out, **(char *const *)at ? "********" : "");

@@ -16,6 +16,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/redact.h"
 #include "daemon/util/data_dir.h"
 #include "daemon/consensus/node.h"
 #include "daemon/service/preflight.h"
@@ -118,8 +119,8 @@ void startup_wait_for_secret(const char *file)
 	if (access(file, F_OK) == 0 || errno != ENOENT)
 		return;
 	tally_log(TALLY_LOG_INFO, "waiting for the secret file to appear",
-	    F_STR("file", file), F_U64("timeout_ms", STARTUP_SECRET_WAIT_MS),
-	    F_END);
+	    F_STR("file", tally_redact_file_name(file)),
+	    F_U64("timeout_ms", STARTUP_SECRET_WAIT_MS), F_END);
 	while (access(file, F_OK) < 0 && tally_clock_mono_ms() < deadline_ms)
 		(void)poll(NULL, 0, STARTUP_SECRET_POLL_MS);
 }

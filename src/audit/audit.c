@@ -18,6 +18,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/redact.h"
 #include "base/thread.h"
 
 enum {
@@ -247,6 +248,7 @@ static void audit_put(struct audit *a, bool is_first)
 	struct json_writer end = a->json;
 	size_t before;
 
+	a->line.len = tally_redact((char *)a->line.p, a->line.len);
 	audit_chain_hash(a->chain, tally_buf_bytes(&a->line), a->chain);
 	a->n++;
 	a->size += a->line.len + sizeof(AUDIT_CHAIN) + AUDIT_HEX_LEN + 2;

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "base/redact.h"
 
 static const struct err_row {
 	int code;
@@ -119,6 +120,7 @@ int tally_fail(struct tally_errmsg *msg, int err, const char *fmt, ...)
 	va_start(ap, fmt);
 	(void)vsnprintf(msg->text, sizeof(msg->text), fmt, ap);
 	va_end(ap);
+	tally_redact_string(msg->text);
 	return err;
 }
 
@@ -148,6 +150,7 @@ void tally_fail_prefix(struct tally_errmsg *msg, const char *fmt, ...)
 	if (used < sizeof(msg->text))
 		(void)snprintf(msg->text + used, sizeof(msg->text) - used,
 		    ": %.*s", (int)sizeof(old) - 3, old);
+	tally_redact_string(msg->text);
 }
 
 _Noreturn void tally_panic(const char *file, int line, const char *what)

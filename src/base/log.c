@@ -15,6 +15,7 @@
 #include "base/clock.h"
 #include "base/log_output.h"
 #include "base/log_recent.h"
+#include "base/redact.h"
 
 enum {
 	LOG_VALUE_MAX = 1500, /* escaped bytes; the rest becomes "..." */
@@ -411,7 +412,8 @@ static struct tally_bytes format_line(struct line *l, bool is_json,
 	va_end(ap);
 	add_string(l, "event", r->event);
 	l->end = stpcpy(l->end, is_json ? "}\n" : "\n");
-	return tally_bytes(l->text, (size_t)(l->end - l->text));
+	return tally_bytes(
+	    l->text, tally_redact(l->text, (size_t)(l->end - l->text)));
 }
 
 /* The line has all its fields, because it may be the only evidence. */

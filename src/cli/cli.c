@@ -9,6 +9,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/redact.h"
+
 enum {
 	CLI_STDIN_MAX = 64 << 20,
 	CLI_READ_SIZE = 65536,
@@ -95,7 +97,7 @@ int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 			    repeat);
 		tally_buf_u8(&b, '\n');
 	}
-	(void)fwrite(b.p, 1, b.len, stderr);
+	(void)fwrite(b.p, 1, tally_redact((char *)b.p, b.len), stderr);
 	tally_buf_fini(&b);
 	return cli_status(err);
 }

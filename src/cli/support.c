@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/redact.h"
 
 enum { BUNDLE_FILE_MAX = 64 << 20 };
 
@@ -53,28 +54,6 @@ struct bundle {
 	struct tally_buf readme;
 };
 
-/* Append text without the user and password of any URL, which a setting or an
- * error message may include. */
-static void put_redacted(struct tally_buf *out, struct tally_bytes text)
-{
-	const uint8_t *scheme;
-
-	while (text.len && (scheme = memmem(text.p, text.len, "://", 3))) {
-		const size_t start = (size_t)(scheme - text.p) + 3;
-		size_t host = start;
-
-		for (size_t i = start;
-		     i < text.len && !strchr("/\" \n", text.p[i]); i++)
-			if (text.p[i] == '@')
-				host = i;
-		tally_buf_put(out, text.p, start);
-		if (host > start)
-			tally_buf_str(out, "***");
-		text = tally_bytes(text.p + host, text.len - host);
-	}
-	tally_buf_put(out, text.p, text.len);
-}
-
 static int bundle_fail(const struct bundle *b)
 {
 	const int sys = archive_errno(b->archive);
@@ -93,7 +72,8 @@ static int bundle_add(
 
 	tally_assert(e && "out of memory");
 	tally_buf_init(&data, BUNDLE_FILE_MAX);
-	put_redacted(&data, text);
+	tally_buf_put(&data, text.p, text.len);
+	data.len = tally_redact((char *)data.p, data.len);
 	(void)snprintf(path, sizeof(path), "%s/%s", b->name, file);
 	archive_entry_copy_pathname(e, path);
 	archive_entry_set_mode(e, S_IFREG | 0600);

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/redact.h"
 
 static const char source_http[] = "http://";
 static const char source_https[] = "https://";
@@ -122,6 +123,10 @@ int tally_sources_parse(const char *list, struct tally_source **out,
 	unsigned n = 0, max = 1;
 	int err = 0;
 
+	if (tally_has_secret(list))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "an address cannot contain a user, a password or an API "
+		    "key; store the key in a file, and name that file");
 	for (const char *p = list; *p; p++)
 		max += *p == ',';
 	if (max > CLIENT_SOURCES_MAX)

@@ -102,7 +102,8 @@ static int set_endpoint(
 	    strncmp(endpoint, "https://", 8))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "S3 endpoint \"%s\" must start with https:// or http://",
-		    endpoint);
+		    strchr(endpoint, '@') ? strrchr(endpoint, '@') + 1
+					  : endpoint);
 	if (endpoint)
 		c->base_url = tally_format(
 		    "%.*s/%s", trimmed_length(endpoint), endpoint, c->bucket);

@@ -4,6 +4,7 @@
 
 #include "repo/crypt.h"
 
+#include <errno.h>
 #include <pthread.h>
 #include <sodium.h>
 #include <stdlib.h>
@@ -11,6 +12,7 @@
 
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/redact.h"
 
 enum {
 	SECRET_MAX = 1024,
@@ -50,6 +52,9 @@ static int load_secret(const char *path, enum crypt_kdf kdf,
 		    msg, TALLY_EINTERNAL, "cannot initialize libsodium");
 	tally_buf_init(&text, SECRET_MAX + 2);
 	err = tally_file_get(path, &text, msg);
+	if (err && tally_redact_file_name(path) != path)
+		(void)tally_fail(msg, err, "cannot open %s: %s",
+		    tally_redact_file_name(path), strerror(ENOENT));
 	len = text.len;
 	/* A binary key of the minimum length may end with a newline byte. */
 	while (len > (is_key ? min : 0) &&

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "base/redact.h"
 #include "base/text.h"
 #include "repo/legacy.h"
 #include "repo/manifest_priv.h"
@@ -279,10 +280,15 @@ static int put_site(struct description *d, size_t i, struct tally_errmsg *msg)
 static void put_option(
     struct tally_buf *out, const char *prefix, const char *value)
 {
+	char *shown;
+
 	if (!value || !*value)
 		return;
+	shown = tally_strdup(value);
+	tally_redact_string(shown);
 	tally_buf_str(out, prefix);
-	tally_shell_word(out, tally_bytes_str(value));
+	tally_shell_word(out, tally_bytes_str(shown));
+	free(shown);
 }
 
 /* Append the start of the command, after a space. */

@@ -104,11 +104,11 @@ int schedule_parse(
 	if (!parse_interval(text, out) && !parse_crontab(text, out))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "must be an interval such as 6h or a crontab expression "
-		    "such as '0 2 * * *', not '%.80s'",
+		    "such as '0 2 * * *', not '%s'",
 		    text);
 	if (schedule_next(out, 0) == INT64_MAX)
 		return tally_fail(
-		    msg, TALLY_EINVAL, "'%.80s' matches no date", text);
+		    msg, TALLY_EINVAL, "'%s' matches no date", text);
 	return 0;
 }
 
