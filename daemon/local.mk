@@ -13,6 +13,8 @@ libdaemon_a_SOURCES = \
 	daemon/api/auth.h \
 	daemon/api/bad_record.c \
 	daemon/api/bad_record.h \
+	daemon/api/certificate.c \
+	daemon/api/certificate.h \
 	daemon/api/cors.c \
 	daemon/api/cors.h \
 	daemon/api/headers.c \

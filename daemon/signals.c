@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/log_output.h"
 #include "base/notify.h"
+#include "daemon/api/certificate.h"
 #include "daemon/service/audit_node.h"
 #include "daemon/util/restart.h"
 
@@ -42,7 +43,7 @@ int signals_on_reload(
 	api_load_limits(s->api);
 	audit_node_settings(s->host);
 	if (!err) /* the certificate files may have been replaced */
-		err = api_load_tls(s->api, msg);
+		err = certificate_load(s->host, msg);
 	tally_log_setup(s->conf->log.level, s->conf->log.format);
 	tally_buf_u8(out, 0);
 	if (err)

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "daemon/api/audit.h"
 #include "daemon/api/auth.h"
+#include "daemon/api/certificate.h"
 #include "daemon/api/cors.h"
 #include "daemon/api/headers.h"
 #include "daemon/api/past_read.h"
@@ -28,7 +29,6 @@
 #include "daemon/service/feed.h"
 #include "daemon/status/status.h"
 #include "daemon/util/fd_limit.h"
-#include "daemon/util/tls.h"
 
 enum {
 	JSON_OVERHEAD = 64 << 10, /* bytes of a body besides its values */
@@ -410,6 +410,8 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 	if (!err)
 		err = host_add(a->host, &rate_limit_service, msg);
 	if (!err)
+		err = host_add(a->host, &certificate_service, msg);
+	if (!err)
 		err = host_add(a->host, &trace_service, msg);
 	if (!err)
 		err = host_add(a->host, &audit_service, msg);
@@ -440,21 +442,6 @@ void api_load_limits(struct api *a)
 		    a->host->parts.node, c->cache.max_bytes);
 }
 
-int api_load_tls(struct api *a, struct tally_errmsg *msg)
-{
-	const struct conf *c = a->host->opts.conf;
-	struct tls_keys *keys = NULL;
-	int err = *c->tls.cert
-		      ? tls_keys_load(c->tls.cert, c->tls.key, &keys, msg)
-		      : 0;
-
-	if (err)
-		return err;
-	metrics_set(METRIC_TLS_EXPIRY, keys ? tls_keys_expiry_s(keys) : 0);
-	http_server_set_tls(a->host->http, keys);
-	return 0;
-}
-
 int api_listen(struct api *a, struct tally_errmsg *msg)
 {
 	const struct conf *c = a->host->opts.conf;
@@ -463,7 +450,7 @@ int api_listen(struct api *a, struct tally_errmsg *msg)
 	    http, c->socket, c->socket_mode, c->socket_gid, msg);
 
 	if (!err)
-		err = api_load_tls(a, msg);
+		err = certificate_load(a->host, msg);
 	if (!err && *c->listen.public)
 		err =
 		    http_server_listen_tcp(http, c->listen.public, false, msg);

@@ -25,8 +25,6 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 struct host *api_host(struct api *a);
 /* Open the configured listeners. */
 int api_listen(struct api *a, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Load the certificate and key for future connections. */
-int api_load_tls(struct api *a, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Call after the loop and the other threads have stopped. a may be NULL. */
 void api_free(struct api *a);
 /* Apply the current max_conns, timeouts and cache.max_bytes. */

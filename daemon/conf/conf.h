@@ -61,9 +61,9 @@ struct conf {
 		char *proxies; /* trusted for X-Forwarded-For */
 		char *peer;    /* ADDR:PORT; "" = this node has no peers */
 	} listen;
-	struct { /* files; "" = no TLS */
-		char *cert;
-		char *key;
+	struct {
+		char *cert, *key; /* files; "" = no TLS */
+		unsigned expiry_warning_s;
 	} tls;
 	char *advertise;           /* HOST:PORT; "" = from listen.peer */
 	char *join;                /* HOST:PORT,HOST:PORT; "" = no other node */

@@ -8,9 +8,11 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 
 #include "base/mem.h"
+#include "base/redact.h"
 
 struct tls {
 	SSL *ssl; /* owns both BIOs */
@@ -53,7 +55,7 @@ int tls_keys_load(const char *cert, const char *key, struct tls_keys **out,
 		err = tls_fail(msg, cert);
 	else if (SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM) != 1 ||
 		 SSL_CTX_check_private_key(ctx) != 1)
-		err = tls_fail(msg, key);
+		err = tls_fail(msg, tally_redact_file_name(key));
 	if (err)
 		SSL_CTX_free(ctx);
 	else
@@ -71,14 +73,29 @@ void tls_keys_free(struct tls_keys *k)
 	SSL_CTX_free(tls_ctx(k));
 }
 
-uint64_t tls_keys_expiry_s(struct tls_keys *k)
+static int64_t tls_seconds(const ASN1_TIME *time)
 {
-	const X509 *cert = SSL_CTX_get0_certificate(tls_ctx(k));
 	struct tm tm;
 
-	if (!cert || ASN1_TIME_to_tm(X509_get0_notAfter(cert), &tm) != 1)
-		return 0;
-	return timegm(&tm) > 0 ? (uint64_t)timegm(&tm) : 1;
+	return ASN1_TIME_to_tm(time, &tm) == 1 ? MAX(timegm(&tm), 1) : 1;
+}
+
+struct tls_validity tls_keys_validity(struct tls_keys *k)
+{
+	struct tls_validity v = {.end_s = INT64_MAX};
+	STACK_OF(X509) *chain = NULL;
+
+	(void)SSL_CTX_get0_chain_certs(tls_ctx(k), &chain);
+	for (int i = -1; i < MAX(sk_X509_num(chain), 0); i++) {
+		const X509 *cert = i < 0 ? SSL_CTX_get0_certificate(tls_ctx(k))
+					 : sk_X509_value(chain, i);
+		const int64_t start_s = tls_seconds(X509_get0_notBefore(cert));
+		const int64_t end_s = tls_seconds(X509_get0_notAfter(cert));
+
+		v.start_s = MAX(v.start_s, start_s);
+		v.end_s = MIN(v.end_s, end_s);
+	}
+	return v;
 }
 
 struct tls *tls_new(struct tls_keys *k)

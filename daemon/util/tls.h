@@ -21,8 +21,11 @@ int tls_keys_load(const char *cert, const char *key, struct tls_keys **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Release k, which may be NULL. Existing connections are unaffected. */
 void tls_keys_free(struct tls_keys *k);
-/* Return the Unix time in seconds at which the certificate expires. */
-uint64_t tls_keys_expiry_s(struct tls_keys *k);
+/* The Unix times in seconds between which the whole chain is valid. */
+struct tls_validity {
+	int64_t start_s, end_s;
+};
+struct tls_validity tls_keys_validity(struct tls_keys *k);
 
 /* Create a connection; returns NULL if out of memory. */
 struct tls *tls_new(struct tls_keys *k);

@@ -25,6 +25,8 @@ X(LISTEN_PROXIES, "listen.proxies", listen.proxies, NETS, "", 0, 0)
 X(LISTEN_PEER, "listen.peer", listen.peer, ADDR, "", 0, 65535)
 X(TLS_CERT, "tls.cert", tls.cert, STR, "", 0, 800)
 X(TLS_KEY, "tls.key", tls.key, STR, "", 0, 800)
+X(TLS_EXPIRY_WARNING, "tls.expiry_warning", tls.expiry_warning_s, TIME,
+    "1209600", 0, 31536000)
 X(ADVERTISE, "advertise", advertise, ADDR, "", 1, 65535)
 X(JOIN, "join", join, ADDRS, "", 1, 65535)
 X(BOOTSTRAP_EXPECT, "bootstrap_expect", bootstrap_expect, U32, "0", 0, 64)

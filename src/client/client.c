@@ -18,12 +18,14 @@ struct client_run {
 	struct tally_response *a;
 	tally_part_fn on_part;
 	void *arg;
+	const struct tally_key *key; /* may be NULL */
 	struct tally_buf head;
 	struct tally_wait wait;
 	struct tally_source *source; /* used by the last attempt */
 	struct tally_probe probe;    /* active only with several sources */
 	unsigned tried;              /* sources tried since the last backoff */
 	bool has_tried_all;          /* so an unhealthy node is acceptable */
+	unsigned untrusted;          /* bit set of sources that failed in TLS */
 	struct tally_epoch epoch;
 	tally_nsec connect_ns; /* give up after this long without contact */
 	tally_nsec reached_ns; /* last contact, or start of the request */
@@ -132,12 +134,15 @@ static int client_put_head(struct client_run *r)
 	const char *raw = call->raw ? "application/octet-stream" : NULL;
 	const char *type = call->type ? call->type : "application/json";
 	bool has_body = call->body.len > 0;
-	int err = client_put_line(r);
+	int err;
 
+	tally_buf_reset(b);
+	err = client_put_line(r);
 	if (!err && strcmp(r->t->tenant, "default") != 0)
 		err = client_put_header(b, "X-Tally-Tenant", r->t->tenant);
-	if (!err && r->t->key)
-		tally_buf_printf(b, "Authorization: Bearer %s\r\n", r->t->key);
+	if (!err && r->key)
+		tally_buf_printf(
+		    b, "Authorization: Bearer %s\r\n", r->key->text);
 	if (!err)
 		err = client_put_header(b, "Accept", raw);
 	if (!err && (has_body || call->type))
@@ -174,14 +179,41 @@ static int client_put_head(struct client_run *r)
 		      : 0;
 }
 
+/* Switch to a new key in the key file, and report whether there is one. A write
+ * that may have been applied retains its key, because the server recognizes a
+ * repetition only from the same one. */
+static bool client_renew_key(struct client_run *r)
+{
+	const struct tally_key *key = tally_key_reload(r->t);
+
+	if (key == r->key || r->maybe_done)
+		return false;
+	r->key = key;
+	return true;
+}
+
+/* A failure of TLS makes a source unreachable. It is final only if it affects
+ * all of them, since waiting then helps no more than with a wrong API key. */
+static int client_note_tls(struct client_run *r, int err)
+{
+	const unsigned bit = 1U << (r->source - r->t->sources);
+
+	r->untrusted &= ~bit;
+	if (!r->source->is_tls || (err != TALLY_EAUTH && err != TALLY_EINVAL))
+		return err;
+	r->untrusted |= bit;
+	return r->untrusted == (1U << r->t->n_sources) - 1 ? err : TALLY_ECONN;
+}
+
 static int client_connect(struct client_run *r, struct tally_conn **out)
 {
 	struct tally_conn *c = tally_pool_take(r->t, r->source);
-	int err = 0;
+	int err = !c && client_renew_key(r) ? client_put_head(r) : 0;
 
-	if (!c)
-		err = tally_conn_open(
-		    r->source, &r->wait, r->t->n_sources > 1, &c, &r->a->error);
+	if (!err && !c)
+		err = client_note_tls(
+		    r, tally_conn_open(r->source, &r->wait, r->t->n_sources > 1,
+			   &c, &r->a->error));
 	if (err)
 		return err;
 	c->spin_us = r->t->spin_us;
@@ -361,7 +393,6 @@ static int client_prepare(struct client_run *r)
 	int err;
 
 	r->source = tally_source_current(r->t);
-	tally_buf_reset(&r->head);
 	err = client_put_head(r);
 	if (err || r->epoch.rollbacks == tally_rollbacks(r->t))
 		return err;
@@ -383,10 +414,13 @@ static int client_loop(struct client_run *r)
 			r->reached_ns = tally_clock_mono_ns();
 			r->took_ns = r->reached_ns - begin;
 			code = tally_parse_code(r->a);
+			if (code == TALLY_EAUTH && client_renew_key(r))
+				continue;
 			if (!client_is_transient(r, code))
 				return r->maybe_done &&
 					       (code == TALLY_ERATE ||
-						   code == TALLY_ENOMEM)
+						   code == TALLY_ENOMEM ||
+						   code == TALLY_EAUTH)
 					   ? client_unknown(r)
 					   : code;
 			r->maybe_done |= code == TALLY_EUNKNOWN;
@@ -419,6 +453,7 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	    .a = a,
 	    .on_part = on_part,
 	    .arg = arg,
+	    .key = t->key,
 	    .wait =
 		{
 		    .deadline_ns = now + (tally_nsec)ms * 1000000,

@@ -6,13 +6,14 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <openssl/ssl.h>
 #include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/redact.h"
 #include "wire/path.h"
 
 #define SYSTEM_SOCKET "/run/tally/tally.sock"
@@ -62,9 +63,14 @@ static int open_key(const char *file, char **out, struct tally_errmsg *msg)
 	int fd = open(file, O_RDONLY | O_CLOEXEC);
 	int err = 0;
 
+	if (fd < 0 && tally_has_secret(file))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "an API key was given in place of a file name; store the "
+		    "key in a file, and name that file");
 	if (fd < 0)
 		return tally_fail(msg, tally_err_from_errno(errno),
-		    "cannot open key file %s: %s", file, strerror(errno));
+		    "cannot open key file %s: %s", tally_redact_file_name(file),
+		    strerror(errno));
 	while (n > 0 && len < sizeof(text)) {
 		n = read(fd, text + len, sizeof(text) - len);
 		if (n > 0)
@@ -87,6 +93,62 @@ static int open_key(const char *file, char **out, struct tally_errmsg *msg)
 		*out = tally_memdup(text, len);
 	sodium_memzero(text, sizeof(text));
 	return err;
+}
+
+char *tally_absolute_path(const char *path)
+{
+	char *dir = *path == '/' ? NULL : getcwd(NULL, 0);
+	char *all = dir ? tally_format("%s/%s", dir, path) : tally_strdup(path);
+
+	free(dir);
+	return all;
+}
+
+static void open_free_secret(char *text)
+{
+	if (text)
+		sodium_memzero(text, strlen(text));
+	free(text);
+}
+
+/* Make text the newest key, and take ownership of it. */
+static void open_add_key(struct tally *t, char *text)
+{
+	struct tally_key *key = tally_new(struct tally_key);
+
+	*key = (struct tally_key){.older = t->key, .text = text};
+	t->key = key;
+}
+
+static int open_first_key(
+    struct tally *t, const char *file, struct tally_errmsg *msg)
+{
+	char *text = NULL;
+	const int err = open_key(file, &text, msg);
+
+	if (err)
+		return err;
+	open_add_key(t, text);
+	t->key_file = tally_absolute_path(file);
+	return 0;
+}
+
+const struct tally_key *tally_key_reload(struct tally *t)
+{
+	char *text = NULL;
+	struct stat st;
+
+	/* A pipe can be read only once. */
+	if (!t->key_file || stat(t->key_file, &st) < 0 ||
+	    !S_ISREG(st.st_mode) || open_key(t->key_file, &text, NULL))
+		return t->key;
+	(void)pthread_mutex_lock(&t->lock);
+	if (strcmp(text, t->key->text) != 0 && tally_has_secret(text))
+		open_add_key(t, text);
+	else
+		open_free_secret(text);
+	(void)pthread_mutex_unlock(&t->lock);
+	return t->key;
 }
 
 int tally_open(
@@ -112,7 +174,7 @@ int tally_open(
 	t->cache = opts->cache;
 	err = open_sources(t, opts->source, msg);
 	if (!err && opts->key_file)
-		err = open_key(opts->key_file, &t->key, msg);
+		err = open_first_key(t, opts->key_file, msg);
 	if (!err)
 		err = tally_tls_setup(
 		    t, opts->ca_file ? opts->ca_file : getenv("TALLY_CA"), msg);
@@ -130,13 +192,16 @@ void tally_close(struct tally *t)
 		return;
 	tally_pool_flush(t, NULL);
 	(void)pthread_mutex_destroy(&t->lock);
-	if (t->key)
-		sodium_memzero(t->key, strlen(t->key));
-	free(t->key);
+	for (struct tally_key *key = t->key, *older; key; key = older) {
+		older = key->older;
+		open_free_secret(key->text);
+		free(key);
+	}
+	free(t->key_file);
 	free(t->fence);
 	free(t->tenant);
 	tally_sources_free(t->sources, t->n_sources);
-	SSL_CTX_free(t->tls);
+	tally_tls_free(t->tls);
 	free(t);
 }
 

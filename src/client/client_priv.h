@@ -126,6 +126,7 @@ int tally_conn_call(struct tally_conn *c, struct tally_bytes head,
 
 struct addrinfo;
 struct tally_lookup;
+struct tally_tls;
 
 struct tally_source {
 	char *text; /* as given by the caller */
@@ -133,7 +134,7 @@ struct tally_source {
 	char *host;
 	char *port;
 	bool is_tls;
-	SSL_CTX *tls; /* owned by the client; NULL unless is_tls */
+	struct tally_tls *tls; /* owned by the client; NULL unless is_tls */
 	_Atomic tally_nsec dead_ns; /* time of the last failed probe */
 	/* client_cluster.c; protected by tally.lock */
 	char cluster[CLIENT_VALUE_MAX];  /* in the last response */
@@ -223,7 +224,10 @@ int tally_probe_poll(struct tally_probe *p, bool ready) TALLY_MUST_CHECK;
  * for the system trust store. */
 int tally_tls_setup(
     struct tally *t, const char *ca, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Perform the TLS handshake if the connection's source uses https. */
+void tally_tls_free(struct tally_tls *tls);
+/* Perform the TLS handshake if the connection's source uses https, with the CA
+ * certificates that the file has now. Fails with TALLY_EAUTH if the server is
+ * not trusted, TALLY_EINVAL if it does not speak TLS, or like tally_wait_fd. */
 int tally_tls_begin(struct tally_conn *c, const struct tally_wait *w,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void tally_tls_end(struct tally_conn *c);
@@ -235,14 +239,21 @@ bool tally_tls_has_data(struct tally_conn *c);
 
 /* --- client_open.c: options and connection pool */
 
+/* An API key. Requests may still use one that was replaced. */
+struct tally_key {
+	struct tally_key *older;
+	char *text;
+};
+
 struct tally {
 	struct tally_source *sources;
 	unsigned n_sources;
 	_Atomic unsigned current; /* index of the current source */
 	char *tenant;
-	char *key;   /* API key, or NULL */
+	struct tally_key *_Atomic key; /* the newest, or NULL */
+	char *key_file;
 	char *fence; /* tally_opts.fence */
-	SSL_CTX *tls;
+	struct tally_tls *tls;
 	unsigned deadline_ms;
 	unsigned connect_ms;
 	unsigned health_ms; /* CLIENT_HEALTH_MS except in tests */
@@ -258,6 +269,11 @@ struct tally {
 	unsigned idle_count;
 };
 
+/* Return path such that chdir(2) does not affect it. The caller frees it. */
+char *tally_absolute_path(const char *path);
+/* Read the key file again, and return the newest key. The previous one remains
+ * if the file is missing or incomplete. */
+const struct tally_key *tally_key_reload(struct tally *t);
 void tally_raise(_Atomic uint64_t *at, uint64_t revision);
 /* Return the most recently used idle connection to s, or NULL. */
 struct tally_conn *tally_pool_take(

@@ -10,7 +10,11 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <poll.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+
+#include "base/mem.h"
 
 static const char *tls_reason(void)
 {
@@ -78,7 +82,69 @@ static bool tls_attach(struct tally_conn *c)
 	return true;
 }
 
-/* --- sessions */
+/* --- trusted certificates */
+
+struct tally_tls {
+	char *ca;             /* NULL for the system trust store */
+	pthread_mutex_t lock; /* protects the remaining fields */
+	SSL_CTX *context;
+	struct stat loaded; /* the file before context was made from it */
+};
+
+static struct stat tls_stat(const struct tally_tls *tls)
+{
+	const char *file =
+	    tls->ca ? tls->ca : secure_getenv(X509_get_default_cert_file_env());
+	struct stat st;
+
+	if (stat(file ? file : X509_get_default_cert_file(), &st) < 0)
+		return (struct stat){0};
+	return st;
+}
+
+/* Replace the context. The previous one remains after an error. */
+static int tls_load(struct tally_tls *tls, struct tally_errmsg *msg)
+{
+	const struct stat st = tls_stat(tls);
+	SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+
+	if (!context)
+		return tally_fail(msg, TALLY_ENOMEM, "out of memory");
+	(void)SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
+	(void)SSL_CTX_set_mode(
+	    context, SSL_MODE_ENABLE_PARTIAL_WRITE |
+			 SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+	SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
+	if (tls->ca ? SSL_CTX_load_verify_file(context, tls->ca) != 1
+		    : SSL_CTX_set_default_verify_paths(context) != 1) {
+		(void)tally_fail(msg, TALLY_EINVAL,
+		    "cannot load CA certificates from %s: %s",
+		    tls->ca ? tls->ca : "the system trust store", tls_reason());
+		SSL_CTX_free(context);
+		return TALLY_EINVAL;
+	}
+	SSL_CTX_free(tls->context); /* its sessions hold references */
+	tls->context = context;
+	tls->loaded = st;
+	return 0;
+}
+
+/* Loading takes milliseconds, so it is done only if the file has changed. */
+static SSL *tls_new_session(struct tally_tls *tls)
+{
+	const struct stat st = tls_stat(tls), *old = &tls->loaded;
+	SSL *ssl;
+
+	(void)pthread_mutex_lock(&tls->lock);
+	if (S_ISREG(st.st_mode) &&
+	    (st.st_ino != old->st_ino || st.st_size != old->st_size ||
+		st.st_ctim.tv_sec != old->st_ctim.tv_sec ||
+		st.st_ctim.tv_nsec != old->st_ctim.tv_nsec))
+		(void)tls_load(tls, NULL);
+	ssl = SSL_new(tls->context);
+	(void)pthread_mutex_unlock(&tls->lock);
+	return ssl;
+}
 
 int tally_tls_setup(struct tally *t, const char *ca, struct tally_errmsg *msg)
 {
@@ -89,22 +155,27 @@ int tally_tls_setup(struct tally *t, const char *ca, struct tally_errmsg *msg)
 	if (!wanted)
 		return 0;
 	(void)pthread_once(&tls_once, tls_make_method);
-	t->tls = SSL_CTX_new(TLS_client_method());
-	if (!t->tls || !tls_method)
+	if (!tls_method)
 		return tally_fail(msg, TALLY_ENOMEM, "out of memory");
-	(void)SSL_CTX_set_min_proto_version(t->tls, TLS1_2_VERSION);
-	(void)SSL_CTX_set_mode(t->tls, SSL_MODE_ENABLE_PARTIAL_WRITE |
-					   SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
-	SSL_CTX_set_verify(t->tls, SSL_VERIFY_PEER, NULL);
-	if (ca ? SSL_CTX_load_verify_file(t->tls, ca) != 1
-	       : SSL_CTX_set_default_verify_paths(t->tls) != 1)
-		return tally_fail(msg, TALLY_EINVAL,
-		    "cannot load CA certificates from %s: %s",
-		    ca ? ca : "the system trust store", tls_reason());
+	t->tls = tally_new(struct tally_tls);
+	t->tls->ca = ca ? tally_absolute_path(ca) : NULL;
+	(void)pthread_mutex_init(&t->tls->lock, NULL);
 	for (unsigned i = 0; i < t->n_sources; i++)
 		t->sources[i].tls = t->sources[i].is_tls ? t->tls : NULL;
-	return 0;
+	return tls_load(t->tls, msg);
 }
+
+void tally_tls_free(struct tally_tls *tls)
+{
+	if (!tls)
+		return;
+	SSL_CTX_free(tls->context);
+	(void)pthread_mutex_destroy(&tls->lock);
+	free(tls->ca);
+	free(tls);
+}
+
+/* --- sessions */
 
 /* Require a certificate for host. The parameter is not const only because of an
  * OpenSSL macro. */
@@ -120,15 +191,29 @@ static bool tls_expect(SSL *ssl, char *host)
 	       SSL_set_tlsext_host_name(ssl, host) == 1;
 }
 
+static const char *tls_advice(long verified)
+{
+	switch (verified) {
+	case X509_V_ERR_CERT_HAS_EXPIRED:
+	case X509_V_ERR_CERT_NOT_YET_VALID:
+		return "renew the certificate, or correct this host's clock";
+	case X509_V_ERR_HOSTNAME_MISMATCH:
+	case X509_V_ERR_IP_ADDRESS_MISMATCH:
+		return "use a name that the certificate has";
+	default:
+		return "set TALLY_CA to the file containing the CA certificate";
+	}
+}
+
 static int tls_fail(struct tally_conn *c, int why, struct tally_errmsg *msg)
 {
 	long verified = SSL_get_verify_result(c->tls);
 
 	if (verified != X509_V_OK)
 		return tally_fail(msg, TALLY_EAUTH,
-		    "%s: certificate verification failed: %s; set TALLY_CA to "
-		    "the file containing the CA certificate",
-		    c->source->text, X509_verify_cert_error_string(verified));
+		    "%s: certificate verification failed: %s; %s",
+		    c->source->text, X509_verify_cert_error_string(verified),
+		    tls_advice(verified));
 	if (why == SSL_ERROR_SSL)
 		return tally_fail(
 		    msg, TALLY_EINVAL, "%s: %s", c->source->text, tls_reason());
@@ -144,7 +229,7 @@ int tally_tls_begin(
 
 	if (!c->source->tls)
 		return 0;
-	c->tls = SSL_new(c->source->tls);
+	c->tls = tls_new_session(c->source->tls);
 	if (!c->tls || !tls_attach(c) || !tls_expect(c->tls, c->source->host))
 		return tally_fail(msg, TALLY_ENOMEM, "out of memory");
 	while (!err) {

@@ -5,7 +5,7 @@
 set -eu
 # shellcheck source=tests/integ/lib.sh
 . "${top_srcdir:?}/tests/integ/lib.sh"
-require openssl
+require jq openssl
 
 # certificate NAME SERIAL: create a self-signed $work/NAME.pem and .key.
 certificate() {
@@ -119,6 +119,37 @@ expect_err cert.key
 cp "$work/new.key" "$work/cert.key"
 tally reload
 [ "$(serial)" = serial=08 ] || fail "after the new one: $(serial)"
+
+# --- An expiring certificate degrades the verdict
+expect_alarm() { # TEXT
+	tally --json status >"$work/status" || :
+	jq -e --arg text "$1" '.verdict == "degraded" and any(.reasons[]; .message | contains($text))' \
+		"$work/status" || fail "the status is $(cat "$work/status")"
+	tally doctor | grep -q "^WARN .*$1" || fail "doctor does not report it"
+}
+expect_alarm 'certificate expires at'
+tally config tls.expiry_warning 1d
+wait_for sh -c '! tally --json status | grep -q "certificate expires"'
+
+# --- Clients skip a node whose certificate has expired, or that has no TLS
+good=$daemon_pid
+unset TALLY_KEY
+ports=$(free_ports 2)
+openssl req -new -key "$work/old.key" -subj /CN=expired |
+	openssl x509 -req -CA "$work/new.pem" -CAkey "$work/new.key" -days -1 \
+		-extfile <(echo subjectAltName=IP:127.0.0.1) -out "$work/expired.pem"
+TALLY_TLS_CERT=$work/expired.pem TALLY_TLS_KEY=$work/old.key \
+	start_daemon "$work/expired" --listen-public "127.0.0.1:${ports% *}"
+expired=https://127.0.0.1:${ports% *}
+expect_alarm 'it expired at'
+start_daemon "$work/plain" --listen-public "127.0.0.1:${ports#* }"
+plain=https://127.0.0.1:${ports#* }
+export TALLY_KEY=$work/apikey
+expect_status 0 remote -u "$expired,$plain,$public" set a 2
+expect_status 1 remote -u "$plain,$expired" get a
+expect_err 'certificate has expired; renew'
+daemon_pid=$good
+TALLY_SOCKET=$work/node/sock
 
 # --- Address filtering
 configure '192.0.2.0/24, "::1"' ''
