@@ -106,6 +106,7 @@ dist_check_SCRIPTS += \
 	tests/integ/restore_sources.sh \
 	tests/integ/revocation.sh \
 	tests/integ/revert.sh \
+	tests/integ/secrets.sh \
 	tests/integ/root_links.sh \
 	tests/integ/start.sh \
 	tests/integ/stop.sh \

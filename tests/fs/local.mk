@@ -57,6 +57,7 @@ dist_check_SCRIPTS += \
 	tests/fs/rules.sh \
 	tests/fs/service.sh \
 	tests/fs/special_files.sh \
+	tests/fs/credentials.sh \
 	tests/fs/subdir.sh \
 	tests/fs/survive.sh \
 	tests/fs/tools.sh \
