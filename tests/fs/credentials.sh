@@ -27,10 +27,10 @@ port=$(free_ports 1)
 new_certificate
 cp tls.pem ca.pem
 start
-tally key create first >key
+tally key create first >app.key
 tally set k v
 echo v | tally blob put b
-TALLY_SOCKET=https://127.0.0.1:$port start_mount m -o keyfile=key,ca=ca.pem
+TALLY_SOCKET=https://127.0.0.1:$port start_mount m -o keyfile=app.key,ca=ca.pem
 
 # --- Revocation
 wait_for is_caching m
@@ -38,7 +38,7 @@ exec 7<m/keys/k 8<m/blobs/b
 read_open_file 7
 read_open_file 8
 ls m/keys
-tally key revoke "$(cat key)"
+tally key revoke "$(cat app.key)"
 wait_for is_denied cat m/keys/k
 wait_for is_denied cat m/blobs/b
 wait_for is_denied ls m/keys
@@ -47,13 +47,13 @@ wait_for is_denied read_open_file 8
 exec 7<&- 8<&-
 
 # --- A new key
-tally key create second >key
+tally key create second >app.key
 wait_for has_value m/keys/k v
 wait_for is_caching m
 
 # --- A new certificate authority, and a key file that is being replaced
 stop_daemon
-: >key
+: >app.key
 new_certificate
 start
 wait_for is_denied cat m/keys/k

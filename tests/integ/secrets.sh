@@ -32,7 +32,8 @@ for setting in $settings; do
 	check_config "$setting" "$fake_key"
 	check_config "$setting" "https://user:$marker/$marker@host"
 done
-for setting in $(grep -E 'secret|key_file|passphrase' <<<"$settings"); do
+for setting in $settings; do
+	[[ $setting =~ secret|key_file|passphrase ]] || continue
 	check_config "$setting" "$marker"
 	check_config "$setting" "/$marker/x" --listen-peer 127.0.0.1:0
 done

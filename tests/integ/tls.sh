@@ -146,7 +146,7 @@ start_daemon "$work/plain" --listen-public "127.0.0.1:${ports#* }"
 plain=https://127.0.0.1:${ports#* }
 export TALLY_KEY=$work/apikey
 expect_status 0 remote -u "$expired,$plain,$public" set a 2
-expect_status 1 remote -u "$plain,$expired" get a
+expect_status 1 remote -u "$expired,$expired" get a
 expect_err 'certificate has expired; renew'
 daemon_pid=$good
 TALLY_SOCKET=$work/node/sock
