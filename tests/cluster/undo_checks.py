@@ -82,7 +82,8 @@ class Reader:
                               r.get("expires_at_ms", 0))
             if name in state and (written := state[name].written):
                 same(r["mtime_ns"], self.tenant.mtimes.setdefault(written, r["mtime_ns"]), f"time of {name}")
-        same(got, {n: e for n, e in timeless(state).items() if n[1].startswith(prefix)}, "dump")
+        same(got, {n: e for n, e in timeless(state).items()
+                   if n[1].startswith(prefix) or (n[1] + "/" == prefix and type_of(state, n) == "dir")}, "dump")
 
     def entry(self, point, state, name):
         where = {"point": point, "space": name[0], "path": name[1]}
