@@ -71,15 +71,21 @@ static int dir_getattr(
 	quick.identity = CALLER_CHECKED;
 	quick.only_looks = true;
 	out->attr_ms = 0;
-	if (err || !remote_is_up(fs->remote) ||
-	    remote_stat(fs->remote, &quick, &at, &attr))
+	if (!err && remote_is_up(fs->remote) &&
+	    !remote_stat(fs->remote, &quick, &at, &attr)) {
+		inode_lock(n);
+		n->attr.last = attr;
+		inode_unlock(n);
+		out->attr_ms = TOP_ATTR_MS;
+	}
+	attr_cache_last(n, &attr);
+	if (err || !attr.ino) /* never received */
 		return err;
 	attr_to_stat(fs, &attr, &st);
 	out->st.st_mode = st.st_mode;
 	out->st.st_gid = st.st_gid;
 	if (!(attr.flags & TALLY_ATTR_COMMON))
 		out->st.st_uid = st.st_uid;
-	out->attr_ms = TOP_ATTR_MS;
 	return 0;
 }
 

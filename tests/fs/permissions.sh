@@ -21,20 +21,22 @@ wait_for "${user[@]}" test -e own/README
 
 as_member() { PATH=$work/build:$PATH "${user[@]}" sh -e "$@"; }
 
+# has_mode MODE:GID FILE...
+has_mode() { [ "$("${user[@]}" stat -c %a:%g "${@:2}" | sort -u)" = "$1" ]; }
+
+# --- With a sticky bit, fs.protected_regular would keep root from users' files.
+wait_for has_mode 775:2001 {shared,own}/{keys,cache,blobs,events}
+
 # --- The first steps of INSTALL.md and of the mount's README
 awk '/^<!-- test: user/ { found = 1; next }
 	found && /^```/ { found = inside = !inside; next }
 	inside' "$top_srcdir/doc/INSTALL.md" | sed "s|/srv/tally|$mnt|" >steps
 as_member steps >out
 [[ $(cat out) == hello*first*secret*world ]] || fail "the first steps printed: $(cat out)"
-[ "$(stat -c %a "$mnt/keys/notes/secret")" = 600 ] || fail "--perm had no effect"
+tally stat notes/secret | grep -q '^mode *0600' || fail "--perm had no effect"
 sed -n '/^Root can/q; s/^  \$ //p' "$mnt/README" >steps
 (cd "$mnt" && as_member "$work/steps") >out
 as_member -c "cd own && sh -e ../steps" >out
-
-# --- With a sticky bit, fs.protected_regular would keep root from users' files.
-[ "$(stat -c %a:%g "$mnt"/{keys,cache,blobs,events} | sort -u)" = 775:2001 ] ||
-	fail "top directories: $(ls -ln "$mnt")"
 
 # --- A descriptor keeps its access to a topic, and gains none to a successor.
 mkfifo -m 666 opened replaced
@@ -45,6 +47,7 @@ cat opened
 [ "$(tally events t)" = mine ] || fail "an open topic was not writable"
 tally topic delete t
 tally publish --perm 600 t '"a longer secret"'
+wait_for has_mode 600:0 shared/events/t
 echo >replaced
 wait "$member" || fail "a user reached root's topic: $(cat out)"
 grep -q "^cat: .*Permission denied" out || fail "reading it: $(cat out)"
