@@ -226,7 +226,7 @@ int main(int argc, char **argv)
 		    stderr, "usage: fsops DIR OPERATION SECONDS [THREADS]\n");
 		return 2;
 	}
-	if (!f.limit)
+	if (!f.limit && strncmp(f.op, "create", 6) != 0)
 		fsops_prepare(&f);
 	start = tally_clock_mono_ns();
 	for (unsigned i = 0; i < f.threads; i++) {

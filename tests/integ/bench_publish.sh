@@ -4,7 +4,7 @@
 # source tree, with additional parts that take no time.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
-require curl jq python3 gnuplot etcd
+require curl jq python3 gnuplot
 
 tree=$work/tree
 doc=$tree/doc/BENCHMARKS.md
@@ -12,6 +12,13 @@ mkdir -p "$tree/doc" "$tree/tests/bench"
 cp -r "$top_srcdir"/tests/bench/{run,chart.gp,parts} "$tree/tests/bench"
 cp "$top_srcdir"/doc/*.md "$tree/doc"
 chmod -R u+w "$tree"
+
+# No part runs etcd here, and the default setup does not download the peers.
+peer_version() {
+	mkdir -p "$tree/build-peers/usr/bin"
+	printf '#!/bin/sh\necho "etcd Version: %s"\n' "$1" >"$tree/build-peers/usr/bin/etcd"
+	chmod +x "$tree/build-peers/usr/bin/etcd"
+}
 
 bench() { # VARIABLE=VALUE...
 	env -u CI -u BENCH_SMOKE -u BENCH_UPDATE top_srcdir="$tree" BENCH_DIR="$work" BENCH_ROUNDS=3 BENCH_SECONDS=2 \
@@ -46,6 +53,12 @@ for part in failing good skipped; do
 done >>"$doc"
 
 remember
+peer_version 3.4.23
+expect_status 1 bench BENCH_ONLY=test_good RATE=200
+expect_err 'etcd 3.5 or later is needed'
+unchanged 'an old etcd'
+peer_version 3.5.16
+
 for settings in BENCH_UPDATE=0 BENCH_SMOKE=1 'BENCH_SMOKE=1 BENCH_UPDATE=1'; do
 	# shellcheck disable=SC2086 # several settings
 	expect_status 0 bench BENCH_ONLY=test_good RATE=200 $settings
