@@ -36,7 +36,7 @@ ATTACKS = {
     "idempotency_records": lambda t, n: t.ask(
         "POST", "txn", {"id": str(n), "then": [{"op": "get", "key": "v/0"}] * 16}),
 }
-HEAD_START = {"watches": 7500, "early_watches": 400, "connections": 7500}
+HEAD_START = {"watches": 7500, "early_watches": 7500, "connections": 7500}
 
 
 def heap_mib(pid):
