@@ -317,6 +317,10 @@ static int check_start(struct request *r, uint64_t from)
 	uint64_t oldest = 0, deleted;
 	int err;
 
+	/* An early watch may have reported it. */
+	if (from > newest &&
+	    from <= apply_executed_revision(r->host->parts.apply))
+		return 0;
 	if (from > newest)
 		return request_fail(r, TALLY_ERANGE,
 		    "revision %" PRIu64

@@ -80,6 +80,15 @@ def test_only_its_client_can_name_a_watch():
         assert fleet.ask("GET", f"watch?feed={feed}")[0] == 409
 
 
+def test_a_watch_resumes_from_a_revision_that_is_not_readable_yet():
+    with watch("prefix=resume&early=1") as early:
+        for _ in range(3):
+            fleet.must("GET", "limits?consistency=local")  # or the next read forces a commit
+            fleet.must("POST", "set?key=resume", b"1")
+            change = next(c for c in map(json.loads, early) if c["op"] == "set")
+            watch(f"consistency=local&from={change['revision']}").close()
+
+
 def read_event(r):
     """Return the kind, the version and the path of a binary event."""
     _, kind, length, _, _, _, version, _ = struct.unpack("<BBHHHQQQ", r.read(32))

@@ -8,6 +8,7 @@ set -eu
 require python3
 
 port=$(free_ports 1)
-start_daemon "$work/node" --listen-public "127.0.0.1:$port"
+echo 'commit_delay_us: 200000' >"$work/conf"
+start_daemon "$work/node" -c "$work/conf" --listen-public "127.0.0.1:$port"
 python3 -B "$top_srcdir/tests/integ/feeds.py" "$TALLY_SOCKET" "$port"
 stop_daemon
