@@ -26,6 +26,8 @@ ROUNDS = 12 if os.environ.get("TEST_FULL") else 3
 TABLE = {op["name"]: op for op in json.load(open(WORK + "/table.json"))}
 USER, SOCKET_GROUP, USER_GROUPS = 65534, 2001, [1001, 2001, 2002]
 SPACES = "keys", "cache", "blobs", "events"
+PAGED = {"history": ("versions", {"until": "until_revision"}),
+         "diff": ("changes", {"from": "from", "to": "to"})}
 # "named" is root on the socket with X-Tally-Caller. "shared" and "own" are the
 # mounts of root and of the user.
 INTERFACES = "local", "socket", "named", "shared", "own", "ctl"
@@ -73,6 +75,8 @@ class Client:
         """Read a watch up to revision, and none of a subscription."""
         method = op["methods"][0]
         r = self.send(method, op["routes"][0], args, method == "POST" and not op["raw_body"])
+        if r.status == 200 and op["name"] in PAGED:
+            return self.follow_cursor(op, args, json.loads(r.read()), revision)
         if r.status != 200 or op["name"] not in ("watch", "subscribe"):
             return Response(r.status, r.read())
         body = b""
@@ -82,6 +86,14 @@ class Client:
                 break
         self.connection.close()
         return Response(200, body)
+
+    def follow_cursor(self, op, args, page, revision):
+        """Add the remaining pages, since a page also ends after a second."""
+        member, points = PAGED[op["name"]]
+        if page["more"]:
+            more = {"cursor": page["cursor"], **{name: page[field] for name, field in points.items()}}
+            page[member] += self.call(op, {**args, **more}, revision).json()[member]
+        return Response(200, json.dumps(page))
 
 
 def class_shift(uid, gid):

@@ -319,12 +319,12 @@ def files_in(member):
 
 @case("history", target="tree", shows=files_in("versions"))
 def listing_changes(t):
-    return {"key": t.top}, lambda root: find(root, t.top, read)
+    return {"key": t.top, "limit": 1}, lambda root: find(root, t.top, read)
 
 
 @case("diff", target="tree", shows=files_in("changes"))
 def comparing(t):
-    return {"path": t.top, "from": t.start}, lambda root: find(root, t.top, read)
+    return {"path": t.top, "from": t.start, "limit": 1}, lambda root: find(root, t.top, read)
 
 
 @case("dump", target="tree", shows=lambda r: {e["key"] for e in r.lines if e["type"] == "file"})
