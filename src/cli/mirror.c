@@ -21,6 +21,7 @@ enum {
 	STEP_MAX_S = 600, /* so that a whole turn fits in ROLLOUT_TURN_MAX_MS */
 	WAIT_DEFAULT_S = 600,
 	FIRST_REPORT_MS = 15000, /* longer than the interval of reports */
+	BLOB_IDLE_MS = 60000, /* a chunk may have to be fetched from a peer */
 	TABLE_MAX = 64 << 20,
 	POLL_MS = 250,
 	POLL_PER_HOST_MS = 2,
@@ -128,6 +129,8 @@ int cli_mirror(struct cli *c)
 		return status;
 	opts.space = target.space;
 	opts.prefix = target.prefix;
+	if (target.space == TALLY_SPACE_BLOBS && !c->given[CLI_TIMEOUT])
+		opts.idle_ms = BLOB_IDLE_MS;
 	opts.command_ms =
 	    duration_ms(c, CLI_COMMAND_TIMEOUT, COMMAND_DEFAULT_S);
 	opts.soak_ms = duration_ms(c, CLI_SOAK, SOAK_DEFAULT_S);

@@ -17,10 +17,7 @@
 #include "client/call.h"
 #include "wire/dump.h"
 
-enum {
-	IDLE_MS = 30000,  /* a chunk may have to be fetched from a peer */
-	HAVE_MAX = 65536, /* digests; further files are fetched again */
-};
+enum { HAVE_MAX = 65536 }; /* digests; further files are fetched again */
 
 struct reader {
 	struct fetch *f;
@@ -226,7 +223,7 @@ static int receive(struct reader *r)
 {
 	const struct fetch *f = r->f;
 	struct tally_request request = {
-	    .deadline_ms = IDLE_MS, .interrupted = f->interrupted};
+	    .deadline_ms = f->idle_ms, .interrupted = f->interrupted};
 	struct tally_response response = {0};
 	struct call call;
 	int err;
@@ -240,7 +237,8 @@ static int receive(struct reader *r)
 	else
 		call_put_text(&call, "outline", "true");
 	err = call_encode(&call, &request, r->msg);
-	request.is_read = request.linearizable = true;
+	request.is_read = true;
+	request.linearizable = f->layout;
 	*r->msg->text = '\0';
 	if (!err)
 		err = tally_stream(f->client, &request, on_part, r, &response);

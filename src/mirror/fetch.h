@@ -17,6 +17,7 @@ struct fetch {
 	const char *prefix;    /* empty, or ends with a slash */
 	struct layout *layout; /* NULL: only determine the version */
 	bool accepts_any_origin;
+	unsigned idle_ms; /* limit on silence; 0 = the client's deadline */
 	bool (*interrupted)(void *arg); /* may be NULL */
 
 	/* Results. The first two are set as soon as the response begins. */

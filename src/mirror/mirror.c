@@ -296,6 +296,7 @@ static int sync_now(struct mirror *m, struct tally_errmsg *msg)
 	    .space = m->opts.space,
 	    .prefix = m->opts.prefix,
 	    .layout = &m->layout,
+	    .idle_ms = m->opts.idle_ms,
 	    .accepts_any_origin = m->opts.is_forced,
 	    .interrupted = mirror_is_stopping};
 	m->changed_ms = 0;
@@ -411,6 +412,15 @@ static void wait_for_work(struct mirror *m)
 		(void)poll(NULL, 0, TICK_MS);
 }
 
+/* Report whether the last fetch has failed because of an outage. */
+static bool is_cut_off(const struct mirror *m)
+{
+	const int err = m->problems[PROBLEM_SYNC].err;
+
+	return err == TALLY_ECONN || err == TALLY_EAGAIN ||
+	       err == TALLY_ENOQUORUM;
+}
+
 /* With --once, only a turn is waited for. */
 static bool is_finished(const struct mirror *m, tally_msec start_ms)
 {
@@ -436,8 +446,7 @@ static int loop(struct mirror *m, struct tally_errmsg *msg)
 		if (tally_clock_mono_ms() >= m->sync_ms)
 			err = sync_now(m, msg);
 		if (!err && !m->may_proceed &&
-		    (!m->opts.is_once ||
-			m->problems[PROBLEM_SYNC].err != TALLY_ECONN))
+		    !(m->opts.is_once && is_cut_off(m)))
 			report_if_due(m);
 		if (!err && m->may_proceed)
 			trial_run(m);
@@ -490,7 +499,7 @@ static int finish(struct mirror *m, struct tally_errmsg *msg)
 	else if (m->opts.is_once)
 		mirror_announce(m, "current");
 	layout_prune(&m->layout, NULL);
-	if (m->problems[PROBLEM_SYNC].err != TALLY_ECONN)
+	if (!is_cut_off(m))
 		(void)mirror_report(m, true);
 	p = &m->problems[PROBLEM_REPORT];
 	if (m->opts.is_once && !err && p->err)

@@ -18,7 +18,8 @@ struct mirror_opts {
 	tally_msec command_ms;               /* time limit of each */
 	tally_msec soak_ms;                  /* health must last this long */
 	tally_msec lease_ms;                 /* of a turn; whole seconds */
-	unsigned limit;                      /* concurrent turns; 0 = any */
+	unsigned idle_ms; /* of a fetch; 0 = the client's deadline */
+	unsigned limit;   /* concurrent turns; 0 = any */
 	bool is_once;
 	bool is_forced; /* accept another origin or an older revision */
 	/* Receives progress, with err 0, and the errors that are retried. */

@@ -46,6 +46,7 @@ expect_err halted
 rm broken
 tally rollout resume app
 wait_for all_have 3
+tally rollout app --local >/dev/null
 
 echo "a host that dies during its turn does not block the rest"
 tally set slow/v 1
