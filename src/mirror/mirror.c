@@ -448,6 +448,11 @@ static int loop(struct mirror *m, struct tally_errmsg *msg)
 		if (!err && !m->may_proceed &&
 		    !(m->opts.is_once && is_cut_off(m)))
 			report_if_due(m);
+		/* A service that has just started makes its version the good
+		 * one. */
+		if (!err && m->may_proceed && m->layout.state.is_unproven &&
+		    owes_service(m))
+			trial_settle(m);
 		if (!err && m->may_proceed)
 			trial_run(m);
 		if (err || is_finished(m, start_ms))

@@ -38,7 +38,7 @@ static bool tick(void *arg)
 {
 	struct mirror *m = arg;
 
-	if (m->trying && tally_clock_mono_ms() >= m->report_ms)
+	if (m->may_proceed && tally_clock_mono_ms() >= m->report_ms)
 		(void)mirror_report(m, false);
 	return mirror_is_stopping(NULL);
 }

@@ -12,6 +12,13 @@ cd "$work"
 all_have() { has h1/live/v "$1" && has h2/live/v "$1"; }
 metric() { tally metrics | grep -qx "tally_mirrors{tenant=\"default\",space=\"keys\",prefix=\"app/\",state=\"$1\"} $2"; }
 
+# This service starts just as a second version is staged; see the end.
+tally set late/v good
+start_mirror late late --soak 0 --health 'grep -q good live/v' \
+	--reload '[ "$(ls -d live/..*.names | wc -l)" = 2 ]'
+wait_for reports late '.hosts[0].status == "error"'
+tally set late/v bad
+
 echo "a service that has not started yet halts nothing"
 tally set app/v 1
 ! tally rollout app --wait --timeout 1 || fail "succeeded without mirrors"
@@ -57,4 +64,8 @@ tally mirror slow survivor --once --rollout 1 --lease 5m
 wait_for reports slow '[.hosts[].status] | sort == ["stale", "stopped"]'
 tally rollout forget slow
 reports slow '.hosts == []' || fail "not forgotten"
+
+echo "the first version is tested before another replaces it"
+wait_for reports late '.hosts[0].status == "failed"'
+has late/live/v good || fail "the first version did not return"
 stop_daemon
