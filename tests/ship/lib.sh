@@ -145,14 +145,19 @@ power_off() {
 	find "$cgroups-$1" -depth -type d -delete
 }
 
-# documented MACHINE NAME: run the block of doc/INSTALL.md that follows the comment
+# doc_block FILE NAME: print the block of doc/FILE that follows the comment
 # <!-- test: NAME -->.
-documented() {
-	local block
-	block=$(awk -v mark="<!-- test: $2 -->" '
+doc_block() {
+	awk -v mark="<!-- test: $2 -->" '
 		$0 == mark { found = 1; next }
 		found && /^```/ { if (inside) exit; inside = 1; next }
-		inside' "$top_srcdir/doc/INSTALL.md")
+		inside' "$top_srcdir/doc/$1"
+}
+
+# documented MACHINE NAME: run a block of doc/INSTALL.md.
+documented() {
+	local block
+	block=$(doc_block INSTALL.md "$2")
 	[ -n "$block" ] || fail "doc/INSTALL.md has no block named $2"
 	on "$1" sh -ec "$block" || fail "the block $2 of doc/INSTALL.md failed on $1"
 }

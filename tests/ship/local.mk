@@ -2,9 +2,11 @@
 ship_tests = \
 	tests/ship/cluster.sh \
 	tests/ship/compose.sh \
+	tests/ship/dm_crypt.sh \
 	tests/ship/kubernetes.sh \
 	tests/ship/lintian.sh \
 	tests/ship/runbook.sh \
 	tests/ship/service.sh \
 	$(END)
-EXTRA_DIST += $(ship_tests) tests/ship/lib.sh tests/ship/pod.py tests/ship/prepare
+EXTRA_DIST += $(ship_tests) tests/ship/dm_crypt.py tests/ship/lib.sh \
+	tests/ship/pod.py tests/ship/prepare
