@@ -195,10 +195,9 @@ int handle_check_write(struct caller *c, struct handle *h, bool appends)
 bool handle_is_last_close(
     const struct fs *fs, const struct caller *c, const struct handle *h)
 {
-	uint64_t ino = inode_st_ino(h->inode);
-
-	return !caller_has_open(c->pid, fs->device, ino) &&
-	       (c->pid == h->pid || !caller_has_open(h->pid, fs->device, ino));
+	return !inode_is_open_in(h->inode, c->pid, fs->device) &&
+	       (c->pid == h->pid ||
+		   !inode_is_open_in(h->inode, h->pid, fs->device));
 }
 
 void handle_set_snapshot(struct handle *h, struct shared_buf *buf)

@@ -71,13 +71,25 @@ static bool is_implicit(uint64_t ino)
 	return ino >= INODE_IMPLICIT && ino < INODE_PRIVATE;
 }
 
-uint64_t inode_st_ino(const struct inode *n)
+static uint64_t plain_st_ino(const struct inode *n)
 {
 	uint64_t ino = n->ino;
 
-	if (n->st_ino)
-		return n->st_ino;
 	return inode_is_addressable(ino) && !is_implicit(n->id) ? ino : n->id;
+}
+
+uint64_t inode_st_ino(const struct inode *n)
+{
+	return n->st_ino ? n->st_ino : plain_st_ino(n);
+}
+
+/* After inode_separate(), the kernel retains the plain number until its next
+ * GETATTR, which may come at any moment. The order of the checks covers that.
+ */
+bool inode_is_open_in(const struct inode *n, int32_t pid, dev_t device)
+{
+	return caller_has_open(pid, device, plain_st_ino(n)) ||
+	       (n->st_ino && caller_has_open(pid, device, n->st_ino));
 }
 
 const char *inode_space_name(const struct inode *n)

@@ -170,6 +170,8 @@ static inline bool inode_is_stale(const struct inode *n)
 
 /* Return st_ino, which does not change when a directory becomes explicit. */
 uint64_t inode_st_ino(const struct inode *n);
+/* Like caller_has_open(), for any st_ino that the kernel may have for n. */
+bool inode_is_open_in(const struct inode *n, int32_t pid, dev_t device);
 
 /* Return the daemon's name for n's namespace; NULL for keys. */
 const char *inode_space_name(const struct inode *n);

@@ -62,7 +62,7 @@ static bool is_by_path(
 	if (access == OPS_BY_HANDLE)
 		return false;
 	/* Programs compare stat with fstat to notice that a file is gone. */
-	return !caller_has_open(o->c.pid, o->fs->device, inode_st_ino(n)) ||
+	return !inode_is_open_in(n, o->c.pid, o->fs->device) ||
 	       (n->kind == TALLY_KIND_FILE && caller_names_path(o->c.pid));
 }
 

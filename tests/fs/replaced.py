@@ -159,4 +159,18 @@ def test_private_successor_is_not_changed(space):
               refusable(lambda path: os.truncate(path, 0)), os.stat])
 
 
+def test_descriptor_of_a_file_overwritten_during_open(space):
+    def overwrite(_):
+        put(f"{other}/{space}/overwritten", version(1))
+
+    def describe(path):
+        with open(path, "rb", buffering=0) as f:
+            os.fstat(f.fileno())
+
+    path = f"{near}/{space}/overwritten"
+    put(path, version(1))
+    wait(path, lambda: os.path.exists(f"{other}/{space}/overwritten"))
+    join(*[spawn(repeat, call, path) for call in [overwrite] * 3 + [describe] * 5])
+
+
 run_tests(globals(), "keys", "blobs")
