@@ -45,20 +45,32 @@ static void add_nonempty(
 		json_bytes(line, name, value);
 }
 
-/* A mount names its user. Only root and the daemon's user on the socket are
- * believed. */
+static bool get_named_user(const struct request *r, uint64_t *out)
+{
+	struct tally_bytes text =
+	    r->headers.caller.p ? r->headers.caller : r->headers.reader;
+
+	return args_parse_u64(tally_bytes_cut(&text, ':'), 10, out);
+}
+
+uint32_t audit_user(const struct request *r)
+{
+	uint64_t named;
+
+	return r->client.has_user && get_named_user(r, &named) &&
+		       auth_is_administrator(r, http_req_peer(r->http)->uid)
+		   ? (uint32_t)named
+		   : r->client.user;
+}
+
 static void add_users(const struct request *r, struct json_writer *line)
 {
 	const struct client *c = &r->client;
 	const uint32_t peer = http_req_peer(r->http)->uid;
-	struct tally_bytes text =
-	    r->headers.caller.p ? r->headers.caller : r->headers.reader;
-	uint64_t named, user = c->user;
-	const bool is_named =
-	    args_parse_u64(tally_bytes_cut(&text, ':'), 10, &named);
+	const uint32_t user = audit_user(r);
+	uint64_t named;
+	const bool is_named = get_named_user(r, &named);
 
-	if (is_named && c->has_user && auth_is_administrator(r, peer))
-		user = named;
 	if (c->has_user) {
 		/* Existing scripts read the field by its original name. */
 		json_u64(line, "uid", user);
@@ -180,6 +192,15 @@ void audit_resolved(const struct request *r)
 		record_read(r, r->args.common.at, r->view.path);
 }
 
+/* A write that compares or returns a value reveals it, even if it fails. */
+static void record_command_read(const struct request *r, const struct cmd *cmd)
+{
+	if (cmd->type == CMD_GET || cmd->type == CMD_COMPARE ||
+	    cmd->type == CMD_BUMP ||
+	    cmd->flags & (CMD_F_OLD_VALUE | CMD_F_OLD_HASH))
+		record_read(r, cmd->at, cmd->key);
+}
+
 /* Record the reads of both branches, before either is taken. */
 static void record_txn_reads(const struct request *r, const struct cmd *cmd)
 {
@@ -189,8 +210,7 @@ static void record_txn_reads(const struct request *r, const struct cmd *cmd)
 	if (cmd_txn_decode(cmd->value, &txn))
 		return;
 	while (txn.ops.left && !cmd_txn_next(&txn.ops, &step))
-		if (step.type == CMD_GET || step.type == CMD_COMPARE)
-			record_read(r, step.at, step.key);
+		record_command_read(r, &step);
 }
 
 /* --- Changes */
@@ -208,9 +228,12 @@ static bool is_audited(const struct request *r, const struct cmd *cmd)
 void audit_summarize(struct request *r, const struct cmd *cmd, struct cmd *out)
 {
 	*out = (struct cmd){.type = cmd->type, .space = cmd->space};
-	if (cmd->type == CMD_TXN && cmd->space != TALLY_SPACE_AUTH &&
-	    audits_reads(r))
-		record_txn_reads(r, cmd);
+	if (cmd->space != TALLY_SPACE_AUTH && audits_reads(r)) {
+		if (cmd->type == CMD_TXN)
+			record_txn_reads(r, cmd);
+		else if (cmd_has(cmd->type, CMD_T_PATH))
+			record_command_read(r, cmd);
+	}
 	if (!is_audited(r, cmd))
 		return;
 	out->at = cmd->at;
@@ -235,11 +258,12 @@ static void record_change(const struct request *r, const struct cmd *top,
 
 	if (!result->changed ||
 	    !(cmd_has(cmd->type, CMD_T_IN_TXN) || cmd->type == CMD_CLEAR ||
-		cmd->type == CMD_TREE_COMMIT ||
+		cmd->type == CMD_LOCK || cmd->type == CMD_TREE_COMMIT ||
 		cmd->type == CMD_TENANT_CREATE ||
 		cmd->type == CMD_TENANT_DELETE))
 		return;
-	if (cmd->at || cmd->at2) { /* the result has the resolved paths */
+	/* The result has the resolved paths. */
+	if ((cmd->at || cmd->at2) && cmd->type != CMD_LOCK) {
 		to = tally_buf_bytes(&result->data);
 		path = tally_bytes_cut(&to, '\0');
 	}
@@ -298,8 +322,10 @@ static struct json_writer *begin_request_line(
     const struct request *r, const char *event)
 {
 	struct json_writer *line = begin_line(r, event);
-	const struct tally_bytes path = http_req_path(r->http);
+	struct tally_bytes path = http_req_path(r->http);
 
+	if (!path.len) /* it is gone once the handler has returned */
+		path = tally_bytes_str(r->op->routes[0]);
 	json_str(line, "method", http_method_name(http_req_method(r->http)));
 	json_bytes(
 	    line, "route", tally_bytes(path.p, MIN(path.len, ROUTE_MAX)));
@@ -318,7 +344,7 @@ static bool is_news(
 
 	memcpy(who, r->client.key.bytes, APIKEY_ID_LEN);
 	memcpy(who + APIKEY_ID_LEN, r->client.address, NET_LEN);
-	put_le32(who + APIKEY_ID_LEN + NET_LEN, r->client.user);
+	put_le32(who + APIKEY_ID_LEN + NET_LEN, audit_user(r));
 	put_le64(key, (uint64_t)period);
 	(void)crypto_shorthash(digest, who,
 	    subject.len ? sizeof(who) : APIKEY_ID_LEN + NET_LEN, key);

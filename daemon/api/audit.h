@@ -12,6 +12,10 @@
 extern const struct service audit_service;
 extern const struct service audit_overrun_service;
 
+/* Return the local user to whom the trail attributes a request: the one that
+ * root or the daemon's user has named on the socket, or else the client's. */
+uint32_t audit_user(const struct request *r);
+
 /* Copy what audit_change needs from cmd into the request's arena. The type and
  * namespace are always copied. */
 void audit_summarize(struct request *r, const struct cmd *cmd, struct cmd *out);

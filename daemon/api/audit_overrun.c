@@ -32,13 +32,15 @@ struct overrun {
 };
 
 /* The aliases of an API key count as that key. */
-static void identify(const struct client *c, uint8_t id[1 + NET_LEN])
+static void identify(const struct request *r, uint8_t id[1 + NET_LEN])
 {
+	const struct client *c = &r->client;
+
 	*id = c->has_key ? 'k' : c->has_user ? 'u' : 'a';
 	if (c->has_key)
 		memcpy(id + 1, c->root_key.bytes, APIKEY_ID_LEN);
 	else if (c->has_user)
-		put_le32(id + 1, c->user);
+		put_le32(id + 1, audit_user(r));
 	else
 		memcpy(id + 1, c->address, NET_LEN);
 }
@@ -77,7 +79,7 @@ void audit_overrun_charge(const struct request *r, size_t bytes)
 	struct overrun *s = host_state(r->host, &audit_overrun_service);
 	uint8_t id[1 + NET_LEN] = {0};
 
-	identify(&r->client, id);
+	identify(r, id);
 	find(s, id)->bytes += bytes;
 	s->bytes += bytes;
 	if (s->bytes < r->host->opts.conf->audit.max_bytes)

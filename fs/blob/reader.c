@@ -91,17 +91,25 @@ static struct reader_chunk *assign(struct reader *r, const uint8_t *hash)
 	return k;
 }
 
-static void fetch_ahead(
-    struct reader *r, const struct blob_list *list, uint64_t i)
+static void fetch_ahead(struct reader *r, const struct caller *c,
+    const struct blob_list *list, uint64_t i)
 {
 	if (!r->is_stream) {
 		r->is_stream = streams++ < STREAMS_MAX;
 		streams -= !r->is_stream;
 	}
 	for (uint64_t next = i + 1;
-	     r->is_stream && next < list->n && next <= i + CHUNKS_AHEAD; next++)
-		if (!find(r, hash_of(list, next)))
-			transfer_start(&assign(r, hash_of(list, next))->job);
+	     r->is_stream && next < list->n && next <= i + CHUNKS_AHEAD;
+	     next++) {
+		struct transfer *t;
+
+		if (find(r, hash_of(list, next)))
+			continue;
+		t = &assign(r, hash_of(list, next))->job;
+		t->has_reader = c->identity != CALLER_MOUNT;
+		t->reader = c->uid;
+		transfer_start(t);
+	}
 }
 
 /* *out is valid until the next call. */
@@ -124,7 +132,7 @@ static int get_chunk(struct reader *r, struct caller *c,
 		    "a chunk of this blob has the wrong length; run tally blob "
 		    "verify");
 	if (!err && is_sequential)
-		fetch_ahead(r, list, i);
+		fetch_ahead(r, c, list, i);
 	if (!err)
 		*out = k;
 	return err;

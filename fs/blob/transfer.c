@@ -21,12 +21,16 @@ static bool is_cancelled(void *progress)
 
 static int on_run(struct job *j)
 {
-	struct caller c = {.interrupted = is_cancelled,
+	struct transfer *t = list_of(j, struct transfer, job);
+	struct caller c = {
+	    .identity = t->has_reader ? CALLER_CHECKED : CALLER_MOUNT,
+	    .uid = t->reader,
+	    .interrupted = is_cancelled,
 	    .arg = &j->progress,
 	    .at_once = true,
 	    .is_job = true};
 
-	return transfer_run(list_of(j, struct transfer, job), &c);
+	return transfer_run(t, &c);
 }
 
 static void on_done(struct job *j)

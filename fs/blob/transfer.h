@@ -15,6 +15,9 @@ struct transfer {
 	bool is_upload;
 	uint8_t hash[BLOB_HASH_LEN]; /* in for a download, out for an upload */
 	struct tally_buf data;
+	/* The user that a background download names for the audit trail. */
+	bool has_reader;
+	uint32_t reader;
 	/* Private. */
 	struct job job;
 	bool is_running;

@@ -134,7 +134,7 @@ for space in keys blobs; do
 done
 chown 1234 "$k/public"
 tally config audit.reads yes
-head -c 5000000 /dev/zero | tally blob put to-read
+head -c 13000000 /dev/urandom | tally blob put to-read # enough to read ahead
 tally set to-read 1
 for space in keys blobs; do
 	wait_for as 1002 "cat $space/to-read"
@@ -143,6 +143,9 @@ stop_daemon
 readers=$(jq -r 'select(.event == "read" and .path == "to-read" and (.op | test("read|get")))
 	| "\(.space):\(.user_id)"' "$work/node/data/audit/audit.log" | sort -u | xargs)
 [ "$readers" = 'blobs:1002 keys:1002' ] || fail "audited readers: $readers"
+readers=$(jq -r 'select(.event == "read" and .op == "blob_chunk_get").user_id' \
+	"$work/node/data/audit/audit.log" | sort -u | xargs)
+[ "$readers" = 1002 ] || fail "audited readers of chunks: $readers"
 users_of() { # PATH PREFIX
 	jq -r --arg p "$1" 'select(.event == "change" and ((.path // "") | startswith($p))) | .user_id' \
 		"$work/node/data/audit/audit.log" | sort -u | tr '\n' ' '

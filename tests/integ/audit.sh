@@ -108,6 +108,16 @@ expect '.event == "read" and .op == "txn" and .path == "x"'
 curl -fsS --unix-socket "$TALLY_SOCKET" -H 'X-Tally-Reader: 1234' -o "$work/out" \
 	"http://tally/db/api/v1/fs/read?at=$(tally --json stat y | jq -r .ino)"
 expect '.event == "read" and .op == "fs_read" and .path == "y" and .user_id == 1234 and .via_uid == 0'
+expect_status 1 tally cas y guess new
+expect '.event == "read" and .op == "cas" and .path == "y"'
+
+# --- A lock is a change only if it creates its key.
+tally lock made -- true
+tally lock x -- true
+tally set after-locks 1
+expect '.path == "after-locks"'
+[ "$(jq -r 'select(.event == "change" and .op == "lock").path' "$trail" | xargs)" = made ] ||
+	fail "wrong changes by locks"
 
 # --- Refusals by the state machine are recorded, too.
 confined=$(tally key create confined --prefix app/)
@@ -115,7 +125,7 @@ curl -sS -H "Authorization: $confined" -d '{"key":"outside","value":"1"}' "$api/
 expect '.event == "refused" and .code == "TALLY_EPERM" and .path == "outside"'
 curl -sS --unix-socket "$TALLY_SOCKET" -H 'X-Tally-Caller: 1000:1000' -d '{"key":"y","value":"2"}' \
 	http://tally/db/api/v1/set >"$work/out"
-expect '.event == "refused" and .code == "TALLY_EACCES" and .user_id == 1000'
+expect '.event == "refused" and .code == "TALLY_EACCES" and .user_id == 1000 and .route == "/db/api/v1/set"'
 
 # --- Refusals are recorded, at a limited rate.
 curl -sS -H 'Authorization: Bearer none' "$api/ping" >"$work/out"
@@ -197,9 +207,16 @@ curl -sS --unix-socket "$TALLY_SOCKET" -H "Authorization: $flooder" \
 	"http://tally/db/api/v1/get?key=$long/[1-1500]" >"$work/out"
 has_overrun() {
 	tally get "$long" || : # a rotation needs further lines
-	tally --json status | grep "audit_overrun.*key $id wrote"
+	tally --json status | grep "audit_overrun.*$1 wrote"
 }
-wait_for has_overrun
+wait_for has_overrun "key $id"
+# A user of root's mount is not mistaken for root.
+mount_user_is_named() {
+	curl -sS --unix-socket "$TALLY_SOCKET" -H 'X-Tally-Reader: 1234' \
+		"http://tally/db/api/v1/get?key=$long/[1-500]"
+	has_overrun 'user 1234'
+}
+wait_for mount_user_is_named
 stop_daemon
 grep -q "discarded recent lines.*key $id" "$work/flooded/log" || fail "the overrun was not logged"
 expect_status 0 tally audit verify -D "$work/flooded/data"
