@@ -128,8 +128,9 @@ static int check_string(struct decoder *d, struct slot s, struct tally_bytes v)
 		return tally_fail(d->msg, TALLY_ENAMETOOLONG,
 		    "\"%s\" is too long", arg->name);
 	if (arg->type == ARG_TENANT && args_check_tenant(v))
-		return must_be(
-		    d, s, "a tenant name of letters, digits, '.', '_' and '-'");
+		return must_be(d, s,
+		    "a tenant name of up to 64 letters, digits, '.', '_' and "
+		    "'-' that is not reserved and does not begin with '.'");
 	if ((arg->type == ARG_TEXT || arg->type == ARG_STRINGS) &&
 	    !tally_json_can(v))
 		return must_be(d, s, "UTF-8 text");

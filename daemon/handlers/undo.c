@@ -121,7 +121,7 @@ static void on_done(struct job *j)
 	for (size_t i = 0; i < RUNNING_MAX; i++)
 		if (s->running[i] == u)
 			s->running[i] = NULL;
-	if (err)
+	if (err && err != TALLY_ENOTENANT) /* the reply names the tenant */
 		u->request->msg = j->msg;
 	if (!u->is_outside || (err = u->on_outside(u)))
 		undo_finish(u, err);

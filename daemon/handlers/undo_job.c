@@ -138,17 +138,19 @@ static int resolve_bound(struct run *r, const char *text, uint64_t *out)
 static int resolve_revert(struct run *r)
 {
 	const struct undo *u = r->undo;
-	struct query_scope s = {0};
+	struct fsm_tenant tenant = {0};
 	struct history_window w;
-	int err = u->since ? resolve_bound(r, u->since, &r->cmd->start) : 0;
+	int err = r->cmd->tenant.len
+		      ? tenant_get_active(r->txn, r->cmd->tenant, &tenant)
+		      : 0;
 
+	if (!err && u->since)
+		err = resolve_bound(r, u->since, &r->cmd->start);
 	r->cmd->start += u->since != NULL;
 	r->cmd->end = UINT64_MAX;
 	if (!err && u->until)
 		err = resolve_bound(r, u->until, &r->cmd->end);
-	if (!err && r->cmd->tenant.len)
-		err = query_scope(r->txn, TALLY_SPACE_KEYS, r->cmd->tenant, &s);
-	if (!err && !(err = history_window(r->txn, s.tenant, &w)))
+	if (!err && !(err = history_window(r->txn, tenant.id, &w)))
 		r->first = w.first;
 	return err;
 }

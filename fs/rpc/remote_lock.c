@@ -89,6 +89,12 @@ static int lock_run(
 	return err;
 }
 
+/* The sessions of a tenant end with it. */
+static int lock_session_error(int err)
+{
+	return err == TALLY_ENOTENANT ? TALLY_ESESSION : err;
+}
+
 static int lock_post(struct remote *r, struct caller *c, const char *target,
     struct json_writer *body, unsigned deadline_ms, cJSON **out)
 {
@@ -140,7 +146,7 @@ static int lock_session_call(struct remote *r, struct caller *c,
 	err = lock_post(r, c, target, &w, deadline_ms, &json);
 	cJSON_Delete(json);
 	tally_buf_fini(&body);
-	return err;
+	return lock_session_error(err);
 }
 
 int remote_session_renew(struct remote *r, struct caller *c, uint64_t session,
@@ -174,7 +180,7 @@ static int lock_send(struct remote *r, struct caller *c,
 		*out_granted = lock_u64(json, "fence") != 0;
 	cJSON_Delete(json);
 	tally_buf_fini(&t);
-	return err;
+	return lock_session_error(err);
 }
 
 int remote_lock(struct remote *r, struct caller *c, const struct remote_lock *l,
@@ -246,7 +252,7 @@ int remote_lock_poll(struct remote *r, struct caller *c, struct remote_poll *p)
 	call.target = target;
 	err = lock_run(r, c, &call, &json);
 	if (err)
-		return err;
+		return lock_session_error(err);
 	p->seen = lock_u64(json, "seen");
 	cJSON_ArrayForEach(i, cJSON_GetObjectItemCaseSensitive(json, "locks"))
 	{

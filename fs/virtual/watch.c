@@ -267,7 +267,8 @@ static bool is_permanent(int err)
 	return err == TALLY_ERANGE || err == TALLY_EAUTH ||
 	       err == TALLY_EPERM || err == TALLY_EACCES ||
 	       err == TALLY_EINVAL || err == TALLY_ENAMETOOLONG ||
-	       err == TALLY_ESTALE || err == TALLY_EMEMBER;
+	       err == TALLY_ESTALE || err == TALLY_EMEMBER ||
+	       err == TALLY_ENOTENANT;
 }
 
 static void *watch_main(void *arg)

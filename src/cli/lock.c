@@ -171,13 +171,16 @@ static void lock_renew(struct lock_run *r)
 		return;
 	}
 	r->renew = tally_clock_mono_ms() + LOCK_RETRY_MS;
-	if (err == TALLY_ESESSION || tally_clock_mono_ms() >= r->until) {
+	if (err == TALLY_ESESSION || err == TALLY_ENOTENANT ||
+	    tally_clock_mono_ms() >= r->until) {
 		r->lost = true;
 		if (!r->has_started) /* lock_get() requests it again */
 			return;
 		(void)cli_fail(r->c, r->name, TALLY_ESESSION,
 		    err == TALLY_ESESSION
 			? "the lock was lost: its lease expired"
+		    : err == TALLY_ENOTENANT
+			? "the lock was lost: its tenant has been deleted"
 			: "the lock was lost: its lease could not be renewed");
 	}
 }
@@ -190,7 +193,7 @@ static void lock_release(struct lock_run *r)
 		return;
 	lock_signal = 0;
 	err = lock_close(r);
-	if (err && err != TALLY_ESESSION)
+	if (err && err != TALLY_ESESSION && err != TALLY_ENOTENANT)
 		(void)cli_fail(r->c, r->name, err,
 		    "cannot release the lock; it will be freed when its lease "
 		    "expires");

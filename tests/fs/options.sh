@@ -121,3 +121,25 @@ echo 'n 1' >"$mnt/ctl/bump"
 expect_value "$work/mine/keys/k" mine
 [ ! -e "$work/mine/keys/n" ] || fail "a command of another tenant"
 expect_value "$mnt/keys/k" other
+
+# The deletion of a tenant ends its watches and locks at the next request.
+start_mount doomed -o tenant=other,lease=300
+tally -t other lock --lease 15 k -- sh -c ": >'$work/held'; exec sleep 600" 2>"$work/holder" &
+holder=$!
+wait_for test -e "$work/held"
+flock "$mnt/keys/k" true 2>"$work/waiter" &
+waiter=$!
+daemon_pids="$daemon_pids $holder $waiter"
+is_queued() { tally -t other --json locks | grep '"granted":false'; }
+wait_for is_queued
+exec {watch}<"$mnt/watch/k"
+tally tenant delete other --yes
+expect_status 0 timeout 100 cat <&"$watch"
+exec {watch}<&-
+grep -q '"op":"lost".*tenant' "$work/out" || fail "the watch ended with: $(cat "$work/out")"
+wait_for grep 'No locks available\|No such device' "$work/waiter"
+wait_for grep 'the lock was lost: its tenant' "$work/holder"
+for pid in $holder $waiter; do
+	! wait "$pid" || fail "a lock of a deleted tenant reported success"
+	forget "$pid"
+done

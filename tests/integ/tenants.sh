@@ -28,6 +28,8 @@ test_unknown_tenants_are_refused() {
 		limits
 		limits bytes=1
 		history k
+		revert k
+		revert 1 --yes
 		locks
 		key create k
 		blob put b photo
@@ -41,6 +43,8 @@ test_unknown_tenants_are_refused() {
 		expect_status 1 tally $command shpo --yes
 		expect_err 'there is no tenant "shpo"'
 	done
+	expect_status 1 tally tenant create _keys
+	expect_err 'not reserved'
 	expect_status 0 names
 	expect_out 'default shop shop2'
 }
