@@ -177,6 +177,12 @@ void reply_error(struct request *r, int err)
 		    " by the mode of the entry or of a directory above it; see "
 		    "`tally ls -l`",
 		    r->client.caller.uid);
+	if (err == TALLY_EPERM && !*r->msg.text && request_checks_modes(r))
+		(void)request_fail(r, err,
+		    "permission denied to user %" PRIu32
+		    ": this needs root or the entry's owner, as does a removal "
+		    "from a top or sticky directory; see `tally ls -l`",
+		    r->client.caller.uid);
 	if (err == TALLY_ENOTENANT && !*r->msg.text)
 		(void)request_fail_tenant(r,
 		    r->named_tenant.len ? r->named_tenant : r->client.tenant);

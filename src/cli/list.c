@@ -67,6 +67,10 @@ static void list_print_long(const struct tally_attr *a)
 	for (unsigned i = 0; i < 9; i++)
 		if (!(a->mode >> (8 - i) & 1))
 			mode[i + 1] = '-';
+	for (unsigned i = 0; i < 3; i++) /* set-ID and sticky bits */
+		if (a->mode >> (11 - i) & 1)
+			mode[3 * i + 3] =
+			    (mode[3 * i + 3] == 'x' ? "sst" : "SST")[i];
 	if (localtime_r(&sec, &tm))
 		(void)strftime(when, sizeof(when), "%Y-%m-%d %H:%M:%S", &tm);
 	(void)printf("%s %5" PRIu32 " %5" PRIu32 " %10" PRIu64 " %10" PRIu64

@@ -44,6 +44,8 @@ is d/moved tally readlink link
 expect_status 1 tally readlink other
 tally mknod pipe fifo
 [ -p "$k/pipe" ] || fail "mknod"
+tally chmod 5650 other
+[[ $(tally ls -l | grep other) == -rwSr-x--T* ]] || fail "special bits: $(tally ls -l)"
 tally chmod 640 other
 tally chown "$(id -u):$(id -g)" other
 is "640 $(id -u)" stat -c '%a %u' "$k/other"

@@ -55,6 +55,10 @@ grep -q "^cat: .*Permission denied" out || fail "reading it: $(cat out)"
 "$top_builddir/tests/lint/op_dump" >table.json
 run_python permissions.py "$work"
 
+tally set roots 1
+expect_status 1 as_member -c 'tally delete roots'
+expect_err "root or the entry's owner"
+
 # --- Root can close the top directories.
 chmod 755 "$mnt"/{keys,cache,blobs,events}
 for command in 'set late 1' 'cache set late 1' 'blob put late /dev/null' 'publish late 1'; do
