@@ -30,17 +30,34 @@ refused() {
 start_cluster
 start_mount mnt # at node 3
 
-# Local reads at a follower see what was written through that follower.
+# Local reads at a follower see what was written through that follower, while a
+# mount of it is in use.
 wait_for is_caching mnt
-python3 - "$TALLY_SOCKET" <<'END' || fail "own writes"
+python3 - "$TALLY_SOCKET" "$mnt" <<'END' || fail "own writes"
+import os
 import sys
 from sock import RAW, Connection
 a, b = Connection(sys.argv[1]), Connection(sys.argv[1])
 for i in range(300):
+    assert not os.path.exists(sys.argv[2] + "/keys/none")
     a.ask("POST", "set?key=own", str(i).encode(), Content_Type=RAW)
     got = b.ask("GET", "get?key=own&consistency=local", Accept=RAW)[1]
     if got != str(i).encode():
         sys.exit(f"{got}, not {i}")
+END
+
+# So does the first read of a mount that has not been in use.
+python3 - "$TALLY_SOCKET" "$mnt" <<'END' || fail "own writes after a pause"
+import json
+import pathlib
+import sys
+from sock import RAW, Connection
+a, mount = Connection(sys.argv[1]), sys.argv[2]
+burst = json.dumps({"then": [{"op": "set", "key": f"burst/{i}", "value": "v"} for i in range(100)]})
+while "caching paused" not in pathlib.Path(mount + ".fs/log").read_text():
+    a.ask("POST", "txn", burst.encode())
+a.ask("POST", "set?key=own", b"last", Content_Type=RAW)
+assert pathlib.Path(mount, "keys/own").read_text() == "last"
 END
 
 # --- status files
