@@ -118,8 +118,7 @@ X(RATE_LIMITERS_DEFAULT, "rate_limiters.default", rate_limiters.others, RATE,
     "0", 0, 1000000)
 X(AUDIT_MAX_BYTES, "audit.max_bytes", audit.max_bytes, SIZE, "256M", 0,
     UINT64_C(1) << 40)
-X(AUDIT_MIN_AGE, "audit.min_age", audit.min_age_s, TIME, "86400", 0,
-    315360000)
+X(AUDIT_MIN_AGE, "audit.min_age", audit.min_age_s, TIME, "86400", 0, 315360000)
 X(AUDIT_CHANGES, "audit.changes", audit.changes, BOOL, "yes", 0, 0)
 X(AUDIT_READS, "audit.reads", audit.reads, BOOL, "no", 0, 0)
 X(DRAIN_TIMEOUT, "drain_timeout", drain_timeout_s, TIME, "10", 0, 3600)
@@ -128,7 +127,8 @@ X(SESSIONS_MAX_CONNECTIONS, "sessions.max_connections",
 X(MAX_CONNS, "max_conns", max_conns, U32, "32768", 1, 1000000)
 X(TIMEOUTS_HEADER, "timeouts.header", timeouts.header_s, TIME, "10", 1, 86400)
 X(TIMEOUTS_BODY, "timeouts.body", timeouts.body_s, TIME, "30", 1, 86400)
-X(TIMEOUTS_KEY_GRACE, "timeouts.key_grace", timeouts.key_grace_s, TIME, "60", 3, 604800)
+X(TIMEOUTS_KEY_GRACE, "timeouts.key_grace", timeouts.key_grace_s, TIME, "60", 3,
+    604800)
 X(TIMEOUTS_IDLE, "timeouts.idle", timeouts.idle_s, TIME, "3600", 1, 604800)
 X(MAX_VALUE_SIZE, "max_value_size", max_value_size, SIZE, "1M", 1, 1984U << 10)
 X(MAX_BLOB_SIZE, "max_blob_size", max_blob_size, SIZE, "64G", 1,

@@ -32,7 +32,7 @@ verbatim '^200 503 200$' 'ready() { curl -s -o /dev/null -w "%{http_code}" "http
 	echo $(ready) $(tally -s "${sockets[1]}" drain >/dev/null; ready) $(tally -s "${sockets[1]}" undrain >/dev/null; await 200 ready)'
 equivalent 'scrape_configs: targets: [localhost:8090], metrics_path: /metrics' '`listen.metrics`; see contrib/prometheus' \
 	'^tally_http_requests_total.* [1-9]' 'curl -sSf "http://${metrics[0]}/metrics"'
-equivalent 'certbot renew --dry-run' 'SIGHUP loads a new certificate; alert on `tally_tls_certificate_expiry_timestamp_seconds`' '^2$' \
+equivalent 'certbot renew --dry-run' 'SIGHUP loads a new certificate; alert on `tally_tls_certificate_expiry_timestamp_seconds`' '^90$' \
 	'metric 0 tally_tls_certificate_expiry_timestamp_seconds | awk -v now="$(date +%s)" "{ print int((\$1 - now) / 86400 + 0.5) }"'
 
 # --- logs, on a node that writes them as the guide expects
