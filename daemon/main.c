@@ -834,6 +834,7 @@ int main(int argc, char **argv)
 	bool check_only = false;
 	struct tally_errmsg msg = {""};
 
+	tally_env_reserve_streams();
 	switch (conf_from_args(argc, argv, &d->conf, &msg)) {
 	case CONF_RUN:
 		break;

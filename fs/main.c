@@ -399,8 +399,10 @@ int main(int argc, char **argv)
 	struct tally_errmsg msg = {""};
 	struct options opts;
 	struct fs fs;
-	int status = options_parse(argc, argv, &opts) ? opts.usage_status : 0;
+	int status;
 
+	tally_env_reserve_streams();
+	status = options_parse(argc, argv, &opts) ? opts.usage_status : 0;
 	tally_env_warn_unknown("tallyfs");
 	if (!status && !opts.done) {
 		int inherited_fd = inherit_mount(opts.mountpoint);

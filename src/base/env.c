@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The list of TALLY_* environment variables. */
+/* The standard streams, and the list of TALLY_* environment variables. */
 #include <config.h>
 
 #include "base/env.h"
 
+#include <fcntl.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
@@ -53,4 +54,12 @@ void tally_env_warn_unknown(const char *program)
 			tally_log(
 			    TALLY_LOG_WARN, text, F_STR("name", name), F_END);
 	}
+}
+
+void tally_env_reserve_streams(void)
+{
+	/* open returns the lowest free number. */
+	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++)
+		if (fcntl(fd, F_GETFD) < 0 && open("/", O_PATH | O_CLOEXEC) < 0)
+			return;
 }

@@ -14,6 +14,7 @@ int main(int argc, char **argv)
 	struct cli c;
 	int status;
 
+	tally_env_reserve_streams();
 	if (argc > 1 && strcmp(argv[1], "__complete") == 0)
 		return cli_complete(argc - 1, argv + 1);
 	tally_env_warn_unknown("tally");

@@ -253,6 +253,16 @@ test_node() {
 	done
 }
 
+# The connection must not take the place of a closed stream.
+test_closed_streams() {
+	tally set request "$(printf 'POST /db/api/v1/set?key=injected&value=1 HTTP/1.1\r\nHost: x\r\n\r\n.')"
+	expect_status 1 sh -c 'tally get request >&-'
+	expect_err 'standard output'
+	expect_status 1 tally get injected
+	expect_status 1 sh -c 'tally set injected - <&-'
+	tally delete request >&-
+}
+
 test_usage() {
 	expect_status 2 tally
 	expect_status 2 tally nothing
@@ -415,6 +425,7 @@ test_watch "$work/a"
 test_backup "$work/a"
 test_node
 test_fence
+test_closed_streams
 test_usage
 test_unreachable
 test_completion
