@@ -211,10 +211,10 @@ struct rereading {
 	void *arg;
 };
 
-static int fail_changed(const struct rereading *r)
+static int fail_changed(const struct apply *a, const struct apply_node *n)
 {
-	return refuse(r->apply, r->node->key, TALLY_ECOMPARE,
-	    r->apply->scratch
+	return refuse(a, n->key, TALLY_ECOMPARE,
+	    a->scratch
 		? "the check has changed its copy of this file, which it must "
 		  "only read; nothing was applied"
 		: "the file has changed since it was compared; nothing was "
@@ -228,7 +228,7 @@ static int on_reread(struct tally_bytes chunk, void *arg)
 
 	apply_hash(chunk, hash);
 	if (!tally_bytes_starts(r->hashes, tally_bytes(hash, sizeof(hash))))
-		return fail_changed(r);
+		return fail_changed(r->apply, r->node);
 	r->hashes.p += sizeof(hash);
 	r->hashes.len -= sizeof(hash);
 	return r->on_chunk ? r->on_chunk(chunk, r->arg) : CLI_DONE;
@@ -240,7 +240,7 @@ int apply_read(struct apply *a, const struct apply_node *n,
 	struct rereading r = {a, n, n->local.value, on_chunk, arg};
 	const int status = read_chunks(a, n, on_reread, &r);
 
-	return !status && r.hashes.len ? fail_changed(&r) : status;
+	return !status && r.hashes.len ? fail_changed(a, n) : status;
 }
 
 static int on_loaded(struct tally_bytes chunk, void *out)
@@ -416,6 +416,27 @@ void apply_source_close(struct apply *a)
 	free(a->chunk);
 }
 
+/* Fail unless the copy of a local entry has its type and contents. */
+static int verify_copy(struct apply *a, const struct apply_node *n)
+{
+	const struct entry *e = &n->local;
+	const char *name = name_of(a, n->key);
+	struct apply_node now = {.key = n->key};
+	struct stat unused;
+	int status = CLI_DONE;
+
+	if (fstatat(a->top.fd, name, &unused, AT_SYMLINK_NOFOLLOW) == 0)
+		status = describe(a, &now, a->top.fd, name);
+	if (!status && (now.local.kind != e->kind ||
+			   (e->kind == TALLY_KIND_SYMLINK &&
+			       !tally_bytes_eq(now.local.value, e->value))))
+		status = fail_changed(a, n);
+	free(now.values[0]);
+	return status || e->kind != TALLY_KIND_FILE
+		   ? status
+		   : apply_read(a, n, NULL, NULL);
+}
+
 int apply_check(struct apply *a)
 {
 	const int saved = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 3);
@@ -437,7 +458,7 @@ int apply_check(struct apply *a)
 		return fail_file(a, err, &msg);
 	}
 	for (size_t i = 0; !status && i < a->count; i++)
-		if (a->nodes[i].local.kind == TALLY_KIND_FILE)
-			status = apply_read(a, &a->nodes[i], NULL, NULL);
+		if (a->nodes[i].local.kind)
+			status = verify_copy(a, &a->nodes[i]);
 	return status;
 }

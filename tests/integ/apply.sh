@@ -95,6 +95,9 @@ test_preview_apply_and_undo() {
 test_refusals_store_nothing() {
 	refuses 'the check exited with status 3' tally apply "$src" r --check 'exit 3'
 	refuses 'check has changed' tally apply "$src" r --check 'echo >"$TALLY_STAGED/main"'
+	ln -s missing "$src/link"
+	refuses 'link: the check has changed' tally apply "$src" r --check 'ln -sf main "$TALLY_STAGED/link"'
+	refuses 'link: the check has changed' tally apply "$src" r --check 'rm "$TALLY_STAGED/link"'
 	head -c 70000 /dev/zero >"$src/z"
 	refuses 'r/z: .*max_value_size' tally apply "$src" r
 	rm "$src/z"
