@@ -99,8 +99,11 @@ struct conf_input {
 static int conf_usage_fail(
     struct tally_errmsg *msg, const char *what, const char *arg)
 {
-	return tally_fail(
-	    msg, TALLY_EINVAL, "%s '%.64s', see tallyd --help", what, arg);
+	/* The value of an unknown option may be a secret. */
+	const size_t len = strcspn(arg, *arg == '-' ? "=" : "");
+
+	return tally_fail(msg, TALLY_EINVAL, "%s '%.*s', see tallyd --help",
+	    what, len < 64 ? (int)len : 64, arg);
 }
 
 static const char *conf_option_name(int opt)

@@ -104,6 +104,17 @@ bool tally_has_secret(const char *text)
 	return false;
 }
 
+static bool has_file_suffix(const char *path)
+{
+	static const char *const suffixes[] = {".key", ".pem", ".txt"};
+	const char *dot = strrchr(path, '.');
+
+	for (size_t i = 0; dot && i < sizeof(suffixes) / sizeof(*suffixes); i++)
+		if (strcmp(dot, suffixes[i]) == 0)
+			return true;
+	return false;
+}
+
 static bool is_file_name(const char *path)
 {
 	const size_t lead = strspn(path, "/");
@@ -112,7 +123,7 @@ static bool is_file_name(const char *path)
 	char *top;
 
 	/* Base64 may begin with a slash, but it also has capitals. */
-	if (strlen(path) < PASSPHRASE_MIN ||
+	if (strlen(path) < PASSPHRASE_MIN || has_file_suffix(path) ||
 	    (lead && !strpbrk(path, "ABCDEFGHIJKLMNOPQRSTUVWXYZ")))
 		return true;
 	top = tally_memdup(path, lead + strcspn(path + lead, "/"));

@@ -273,6 +273,16 @@ int cli_scan(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 	return err;
 }
 
+static bool args_has_secret(const struct op *op)
+{
+	const struct op_schema *schema = op->schema();
+
+	for (size_t i = 0; i < schema->count; i++)
+		if (schema->args[i].flags & ARG_SECRET)
+			return true;
+	return false;
+}
+
 /* Store the operands in the operation's arguments. */
 static int args_bind(struct cli *c, struct tally_errmsg *msg)
 {
@@ -288,6 +298,9 @@ static int args_bind(struct cli *c, struct tally_errmsg *msg)
 			   : tally_fail(msg, TALLY_EINVAL,
 				 "unexpected operand '%s'", c->args[1]);
 	}
+	if (!first && c->n_args && args_has_secret(c->call.op))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "unexpected operand (withheld, as it may be a secret)");
 	if (first && first->flags & ARG_SECRET)
 		c->subject = NULL;
 	for (unsigned i = 0; i < c->n_args; i++)

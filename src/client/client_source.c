@@ -101,13 +101,28 @@ static int source_parse_host(
 	return 0;
 }
 
+/* Refuse an address without showing it. */
+static int source_fail_secret(struct tally_errmsg *msg)
+{
+	return tally_fail(msg, TALLY_EINVAL,
+	    "an address cannot contain a user, a password, a query or an API "
+	    "key; store the key in a file, and name that file");
+}
+
 /* Parse one list entry. A bare HOST:PORT inherits the scheme of the preceding
  * TCP entry, before. */
 static int source_parse(struct tally_source *s, const char *p, size_t len,
     const struct tally_source *before, struct tally_errmsg *msg)
 {
+	const bool is_bare =
+	    before && before->host && len && !memchr(p, '/', len);
+
 	s->text = tally_memdup(p, len);
-	if (before && before->host && len && !memchr(p, '/', len)) {
+	/* Unlike the path of a socket, a URL has a colon before any slash. */
+	if (strpbrk(s->text, "@?") &&
+	    (is_bare || s->text[strcspn(s->text, ":/")] == ':'))
+		return source_fail_secret(msg);
+	if (is_bare) {
 		s->is_tls = before->is_tls;
 		return source_parse_host(s, p, len, msg);
 	}
@@ -124,9 +139,7 @@ int tally_sources_parse(const char *list, struct tally_source **out,
 	int err = 0;
 
 	if (tally_has_secret(list))
-		return tally_fail(msg, TALLY_EINVAL,
-		    "an address cannot contain a user, a password or an API "
-		    "key; store the key in a file, and name that file");
+		return source_fail_secret(msg);
 	for (const char *p = list; *p; p++)
 		max += *p == ',';
 	if (max > CLIENT_SOURCES_MAX)

@@ -53,6 +53,7 @@ for text in "instance_secret $marker" "instance_secret: [$marker" "instance_secr
 done
 try tallyd "--$fake_key"
 try tallyd "$fake_key"
+try tallyd "--instance-secret=$marker"
 expect_no_marker seen
 
 # --- A node that has every secret, and whose bucket is unreachable
@@ -80,6 +81,13 @@ expect_err 'in place of a file name'
 cat err >>seen
 try env TALLY_KEY="$key" tally --json ping
 try tally -k "$marker" ping
+expect_status 2 tally -k keys/missing.key ping
+expect_err keys/missing.key
+for address in "http://user:a $marker@host" "http://user:a\"$marker@host" "http:/user:$marker@host" \
+	"http://host/?password=$marker" "user:$marker@host:1"; do
+	try tally -s "$address" ping
+done
+try tally rotate-secret "$marker"
 for command in "$key" "--$key" "-s $key ping" "-t $key ls" "get $key" "key show $key" "key disable $fake_key" \
 	"-u https://user:$marker@127.0.0.1:1 ping" "-u https://user:$marker,x@127.0.0.1:1 ping" \
 	"-u ftp://user:$marker@host ping" "config log.level $key" \
