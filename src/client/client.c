@@ -26,6 +26,7 @@ struct client_run {
 	unsigned tried;              /* sources tried since the last backoff */
 	bool has_tried_all;          /* so an unhealthy node is acceptable */
 	unsigned untrusted;          /* bit set of sources that failed in TLS */
+	struct tally_errmsg tls_error; /* the last of those failures */
 	struct tally_epoch epoch;
 	tally_nsec connect_ns; /* give up after this long without contact */
 	tally_nsec reached_ns; /* last contact, or start of the request */
@@ -199,8 +200,11 @@ static int client_note_tls(struct client_run *r, int err)
 	const unsigned bit = 1U << (r->source - r->t->sources);
 
 	r->untrusted &= ~bit;
+	if (err == TALLY_ECONN && r->untrusted) /* that is the one to repair */
+		r->a->error = r->tls_error;
 	if (!r->source->is_tls || (err != TALLY_EAUTH && err != TALLY_EINVAL))
 		return err;
+	r->tls_error = r->a->error;
 	r->untrusted |= bit;
 	return r->untrusted == (1U << r->t->n_sources) - 1 ? err : TALLY_ECONN;
 }

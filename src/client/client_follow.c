@@ -213,6 +213,12 @@ int tally_follow(
 			err = tally_fail(&a->error, TALLY_ERANGE,
 			    "the data at %s was rolled back or replaced",
 			    tally_source(t));
+		/* A refused certificate is an outage, since either side's file
+		 * may be replaced soon. A refused API key has a status. */
+		if (w.has_begun && err == TALLY_EAUTH && !a->status) {
+			on_retry(err, a->error.text, &w);
+			err = TALLY_ECONN;
+		}
 		w.has_begun |= !err || a->status / 100 == 2;
 		if (err && err != TALLY_EINTR && !w.stop)
 			(void)nanosleep(&pause, NULL);

@@ -19,6 +19,9 @@ start() {
 is_denied() {
 	"$@" 2>&1 | grep -q 'Permission denied'
 }
+is_watched() { # KEY
+	tally set "$1" v && grep "$1" watch.out
+}
 read_open_file() { # DESCRIPTOR
 	python3 -c 'import os, sys; os.pread(int(sys.argv[1]), 1, 0)' "$1"
 }
@@ -52,13 +55,20 @@ wait_for has_value m/keys/k v
 wait_for is_caching m
 
 # --- A new certificate authority, and a key file that is being replaced
+TALLY_CA=ca.pem tally -u "https://127.0.0.1:$port" -k app.key watch w >watch.out 2>&1 &
+watcher=$!
+daemon_pids="$daemon_pids $watcher"
+wait_for is_watched w1
 stop_daemon
 : >app.key
 new_certificate
 start
 wait_for is_denied cat m/keys/k
+wait_for grep reconnecting watch.out
 cp tls.pem ca.pem
 wait_for has_value m/keys/k v
+wait_for is_watched w2
+kill "$watcher"
 stop_mount
 
 # --- A key in place of its file is not printed.

@@ -148,6 +148,10 @@ export TALLY_KEY=$work/apikey
 expect_status 0 remote -u "$expired,$plain,$public" set a 2
 expect_status 1 remote -u "$expired,$expired" get a
 expect_err 'certificate has expired; renew'
+blames_certificate() { # although another node is down
+	remote -u "$expired,https://127.0.0.1:1" get a 2>&1 | grep 'certificate has expired'
+}
+wait_for blames_certificate
 daemon_pid=$good
 TALLY_SOCKET=$work/node/sock
 
