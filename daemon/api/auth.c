@@ -11,6 +11,7 @@
 #include "daemon/api/auth.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -114,6 +115,29 @@ static void record_key(
 	    .has_key = true};
 }
 
+/* Check the key's tenant against the client's expectations, and name it. */
+static int check_key_tenant(struct request *r)
+{
+	const struct tally_bytes tenant = r->client.tenant;
+	const struct tally_bytes before =
+	    http_req_header(r->http, "x-tally-key-tenant");
+	char line[TALLY_TENANT_MAX + 32];
+
+	if (r->headers.tenant.p && !tally_bytes_eq(r->headers.tenant, tenant))
+		return request_fail(r, TALLY_EPERM,
+		    "this API key belongs to another tenant; omit "
+		    "X-Tally-Tenant");
+	if (before.p && !tally_bytes_eq(before, tenant))
+		return request_fail(r, TALLY_EAUTH,
+		    "the new API key belongs to another tenant than the one "
+		    "that it replaces; use a key of the same tenant, or "
+		    "restart the client");
+	(void)snprintf(line, sizeof(line), "X-Tally-Key-Tenant: %.*s\r\n",
+	    (int)tenant.len, (const char *)tenant.p);
+	http_req_note(r->http, line);
+	return 0;
+}
+
 static int identify_key(struct request *r)
 {
 	static const enum conf_role roles[] = {
@@ -163,12 +187,9 @@ static int identify_key(struct request *r)
 	    key.record.prefix.len || !tally_tenant_is_default(c->tenant);
 	c->data_rate = tenant.max[QUOTA_RATE];
 	c->event_rate = tenant.max[QUOTA_EVENT_RATE];
-	if (r->headers.tenant.p &&
-	    !tally_bytes_eq(r->headers.tenant, c->tenant))
-		return request_fail(r, TALLY_EPERM,
-		    "this API key belongs to another tenant; omit "
-		    "X-Tally-Tenant");
-	err = check_key_address(r, key.record.allow);
+	err = check_key_tenant(r);
+	if (!err)
+		err = check_key_address(r, key.record.allow);
 	if (!err && !c->key_may_be_revoked)
 		key_use_record(r->host, &key);
 	return err;

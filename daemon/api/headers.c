@@ -13,6 +13,7 @@ enum header {
 	H_READER,
 	H_MODES,
 	H_TENANT,
+	H_KEY_TENANT, /* read by auth.c */
 	H_FENCE,
 	H_IDEMPOTENCY_KEY,
 	H_IF_MATCH,
@@ -40,6 +41,7 @@ static const struct {
     [H_MODES] = {"X-Tally-Modes", 0, "\"checked\""},
     [H_TENANT] = {"X-Tally-Tenant", OP_TENANT | OP_ANY_TENANT,
 	"a name of letters, digits, '.', '_' and '-'"},
+    [H_KEY_TENANT] = {"X-Tally-Key-Tenant", 0, NULL},
     [H_FENCE] = {"X-Tally-Fence", 0, "SESSION[:INO[:NUMBER]]"},
     [H_IDEMPOTENCY_KEY] = {"Idempotency-Key", 0, "1 to 128 bytes long"},
     [H_IF_MATCH] = {"If-Match", OP_IF_MATCH, "one revision"},
@@ -130,6 +132,7 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 		h->if_range = arena_copy(&r->arena, v);
 		return true;
 	case H_IF_UNMODIFIED_SINCE:
+	case H_KEY_TENANT:
 	case H_CLUSTER:
 	case H_FAILOVER:
 	case H_SEEN:

@@ -7,6 +7,9 @@
  * every request, so nodes of other clusters refuse the request. It moves to
  * another cluster only when a majority of its sources belong to it, as they do
  * after a restore or `tally recover`. That counts as a rollback.
+ *
+ * It also pins the tenant of its first API key, so that a wrong key in the key
+ * file cannot move it to the data of another tenant.
  */
 #include <config.h>
 
@@ -52,6 +55,9 @@ void tally_cluster_put_headers(struct tally *t, const struct tally_source *s,
 	epoch->changes = s->changes;
 	if (*t->cluster)
 		tally_buf_printf(head, "X-Tally-Cluster: %s\r\n", t->cluster);
+	if (*t->key_tenant && t->key && t->key->older)
+		tally_buf_printf(
+		    head, "X-Tally-Key-Tenant: %s\r\n", t->key_tenant);
 	if (*s->instance)
 		tally_buf_printf(head, "X-Tally-Seen: %s %" PRIu64 "\r\n",
 		    s->instance, source_revision(t, s));
@@ -128,6 +134,8 @@ void tally_cluster_note(struct tally *t, struct tally_source *s,
     const struct tally_parse *ps, bool is_read, const struct tally_epoch *epoch)
 {
 	(void)pthread_mutex_lock(&t->lock);
+	if (!*t->key_tenant)
+		memcpy(t->key_tenant, ps->key_tenant, sizeof(t->key_tenant));
 	if (epoch->rollbacks == tally_rollbacks(t))
 		cluster_note(t, s, ps, is_read, epoch);
 	(void)pthread_mutex_unlock(&t->lock);

@@ -88,6 +88,8 @@ static int on_header_value_complete(llhttp_t *http)
 		parse_copy(ps->cluster, sizeof(ps->cluster), ps);
 	else if (ours && strcasecmp(ps->name, "x-tally-instance") == 0)
 		parse_copy(ps->instance, sizeof(ps->instance), ps);
+	else if (ours && strcasecmp(ps->name, "x-tally-key-tenant") == 0)
+		parse_copy(ps->key_tenant, sizeof(ps->key_tenant), ps);
 	else if (ours && strcasecmp(ps->name, "x-tally-rollback") == 0)
 		ps->is_rollback = true;
 	ps->name_len = ps->value_len = 0;

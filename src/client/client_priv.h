@@ -16,6 +16,7 @@
 #include "base/backoff.h"
 #include "base/clock.h"
 #include "client/tally.h"
+#include "wire/path.h"
 
 enum {
 	CLIENT_DEADLINE_MS = 10000,
@@ -54,9 +55,10 @@ struct tally_parse {
 	char value[sizeof(((struct tally_response *)0)->gaps)];
 	size_t value_len;
 	size_t head_len; /* bytes fed before the headers were complete */
-	char cluster[CLIENT_VALUE_MAX];  /* X-Tally-Cluster, or "" */
-	char instance[CLIENT_VALUE_MAX]; /* X-Tally-Instance, or "" */
-	bool is_rollback;                /* X-Tally-Rollback */
+	char cluster[CLIENT_VALUE_MAX];        /* X-Tally-Cluster, or "" */
+	char instance[CLIENT_VALUE_MAX];       /* X-Tally-Instance, or "" */
+	char key_tenant[TALLY_TENANT_MAX + 1]; /* X-Tally-Key-Tenant, or "" */
+	bool is_rollback;                      /* X-Tally-Rollback */
 	/* Optional; called with head_arg once the headers are complete. */
 	void (*on_head)(const struct tally_parse *ps, void *arg);
 	void *head_arg;
@@ -265,6 +267,7 @@ struct tally {
 	_Atomic uint64_t rollbacks;
 	pthread_mutex_t lock;           /* protects the remaining fields */
 	char cluster[CLIENT_VALUE_MAX]; /* the pinned cluster id, or "" */
+	char key_tenant[TALLY_TENANT_MAX + 1]; /* of the first key, or "" */
 	struct tally_conn *idle;
 	unsigned idle_count;
 };

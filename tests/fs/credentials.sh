@@ -49,7 +49,11 @@ wait_for is_denied read_open_file 7
 wait_for is_denied read_open_file 8
 exec 7<&- 8<&-
 
-# --- A new key
+# --- A new key, which must be of the same tenant
+create_tenants other
+tally -t other set k foreign
+tally -t other key create foreign >app.key
+wait_for is_denied cat m/keys/k
 tally key create second >app.key
 wait_for has_value m/keys/k v
 wait_for is_caching m
