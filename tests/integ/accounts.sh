@@ -93,9 +93,9 @@ root limits/set '{"tenant":"shop","limits":{"bytes":1}}' | grep -q 'unknown argu
 
 # --- The request rate limit is shared by all API keys of a tenant.
 limit '{"rate_per_second_data_limit":2}'
-is_slow() {
-	[ "$(curl -sS -o "$work/body" -w '%{http_code}' -H "Authorization: Bearer $key" \
-		"$api1/get?key=a")" = 429 ]
+is_slow() { # one process, since a busy machine may start fewer than two a second
+	curl -sS -o "$work/body" -w '%{http_code}\n' -H "Authorization: Bearer $key" \
+		"$api1/get?key=a[1-20]" | grep -x 429
 }
 wait_for is_slow
 limit '{"rate_per_second_data_limit":0}'
