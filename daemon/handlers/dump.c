@@ -26,6 +26,9 @@ enum {
 	/* An open transaction prevents the reuse of pages, so a client that
 	 * stops reading is disconnected. */
 	STALL_MS = 300000,
+	/* A mirror repeats its fetch, so it yields much sooner to other dumps.
+	 */
+	FETCH_STALL_MS = 5000,
 	/* Nor may a tenant prevent it indefinitely by reading slowly. */
 	CONFINED_MAX_MS = 900000,
 };
@@ -39,6 +42,7 @@ struct dump {
 	struct transfer transfer;
 	struct list node;
 	tally_msec active_ms;
+	size_t queued; /* bytes, when last examined */
 	struct tally_bytes prefix;
 	struct store_txn *txn;
 	struct query_scope scope; /* its space is the one being read */
@@ -53,6 +57,7 @@ struct dump {
 	bool is_complete;
 
 	/* For dump_missing. */
+	bool is_fetch;
 	struct tally_bytes have; /* sorted digests */
 	bool is_outline;
 	size_t hashed; /* bytes in this slice */
@@ -446,6 +451,21 @@ static struct tally_bytes origin_of(struct dump *d)
 	return tally_bytes_str(text);
 }
 
+/* Free the slots of mirrors that have stopped reading, which would otherwise
+ * keep the rest of the fleet, and the apply of a correction, waiting. */
+static void end_stalled_fetches(struct dumps *s)
+{
+	list_each_safe(i, next, &s->all)
+	{
+		struct dump *d = list_of(i, struct dump, node);
+
+		if (d->is_fetch && !d->transfer.is_over &&
+		    !d->transfer.is_busy &&
+		    tally_clock_mono_ms() - d->active_ms > FETCH_STALL_MS)
+			(void)transfer_end(&d->transfer, TALLY_ETIMEDOUT);
+	}
+}
+
 /* missing is NULL for an ordinary dump. */
 static int dump_begin(struct request *r, const struct dump_args *a,
     const struct dump_missing_args *missing)
@@ -465,6 +485,8 @@ static int dump_begin(struct request *r, const struct dump_args *a,
 		r->space = TALLY_SPACE_BLOBS;
 	err = transfer_begin(
 	    t, r, &dump_service, SHARE_DUMPS, DUMPS_MAX, dump_fini);
+	if (err == TALLY_EBUSY)
+		end_stalled_fetches(s);
 	if (err)
 		return err;
 	list_add_tail(&s->all, &d->node);
@@ -473,6 +495,7 @@ static int dump_begin(struct request *r, const struct dump_args *a,
 	d->path = d->prefix = arena_copy(&r->arena, a->prefix);
 	d->includes_blobs = !a->has_only;
 	if (missing) {
+		d->is_fetch = true;
 		d->have = arena_copy(&r->arena, missing->have);
 		d->is_outline = missing->outline;
 	}
@@ -539,8 +562,15 @@ static void on_second(struct host *h, void *state)
 	list_each_safe(i, next, &s->all)
 	{
 		struct dump *d = list_of(i, struct dump, node);
+		size_t queued;
 
-		if (!d->transfer.is_over && is_overdue(d))
+		if (d->transfer.is_over)
+			continue;
+		queued = http_stream_queued(d->transfer.request->http);
+		if (queued != d->queued)
+			d->active_ms = tally_clock_mono_ms();
+		d->queued = queued;
+		if (is_overdue(d))
 			(void)transfer_end(&d->transfer, TALLY_ETIMEDOUT);
 	}
 }
