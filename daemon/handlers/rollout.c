@@ -89,6 +89,7 @@ int handle_rollout_report(
 	    .limit = (uint32_t)a->limit};
 	struct cmd cmd = {.type = CMD_ROLLOUT_REPORT,
 	    .key = a->prefix,
+	    .number = (int64_t)a->instance,
 	    .ttl_ms = ttl_to_ms(a->lease ? a->lease : LEASE_DEFAULT_S)};
 	struct tally_buf value;
 	int err;
@@ -227,7 +228,8 @@ static unsigned condition_of(const struct rollout *rollout,
 {
 	if (rollout_is_stale(report, now_ms))
 		return STALE;
-	if (report->has_stopped && report->state != ROLLOUT_FAILED)
+	if (report->has_stopped && report->state != ROLLOUT_FAILED &&
+	    !*report->error)
 		return STOPPED;
 	if (rollout_find_halt(rollout, report->candidate))
 		return HALTED;

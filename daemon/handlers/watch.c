@@ -367,8 +367,9 @@ int handle_watch(struct request *r, const struct watch_args *a)
 		err = request_access_prefix(r, a->prefix);
 	if (err)
 		return err;
-	w->includes_ancestors = a->prefix.len < caller->prefix.len;
-	w->prefix = w->includes_ancestors ? caller->prefix : a->prefix;
+	w->prefix =
+	    a->prefix.len < caller->prefix.len ? caller->prefix : a->prefix;
+	w->includes_ancestors = a->ancestors || w->prefix.len > a->prefix.len;
 	w->stream = (struct stream){.ops = &ops,
 	    .id = a->feed,
 	    .feed.prefix = w->prefix,

@@ -176,7 +176,8 @@ bool process_group_poll(struct process_group *g)
 
 /* Wait until the shell has exited or must end, and then end its group. */
 static int supervise(struct process_group *g, const sigset_t *child,
-    tally_msec limit_ms, bool (*interrupted)(void *arg), void *arg)
+    tally_msec limit_ms, bool may_start_daemon, bool (*interrupted)(void *arg),
+    void *arg)
 {
 	const struct timespec pause = {.tv_nsec = GUARD_POLL_MS * NS_PER_MS};
 	const tally_msec start_ms = tally_clock_mono_ms();
@@ -191,6 +192,9 @@ static int supervise(struct process_group *g, const sigset_t *child,
 			err = TALLY_ETIMEDOUT;
 		} else if (is_running && interrupted && interrupted(arg)) {
 			err = TALLY_EINTR;
+		} else if (!err && !g->status && may_start_daemon) {
+			release(g);
+			break;
 		} else if (!is_running && !killed_ms) {
 			process_group_signal(g, SIGKILL);
 			killed_ms = now_ms;
@@ -205,10 +209,12 @@ static int supervise(struct process_group *g, const sigset_t *child,
 }
 
 int process_group_run(const char *command, tally_msec limit_ms,
-    bool (*interrupted)(void *arg), void *arg, struct tally_errmsg *msg)
+    bool may_start_daemon, bool (*interrupted)(void *arg), void *arg,
+    struct tally_errmsg *msg)
 {
 	char shell[] = "/bin/sh", option[] = "-c";
-	char *argv[] = {shell, option, tally_strdup(command), NULL};
+	char *argv[] = {
+	    shell, option, tally_format("exec >&2; %s", command), NULL};
 	struct process_group g = {0};
 	sigset_t child, old;
 	int err = 0, sys;
@@ -220,7 +226,8 @@ int process_group_run(const char *command, tally_msec limit_ms,
 	(void)sigprocmask(SIG_BLOCK, &child, &old);
 	sys = process_group_start(&g, argv, &child, RUN_KILL_MS);
 	if (!sys)
-		err = supervise(&g, &child, limit_ms, interrupted, arg);
+		err = supervise(
+		    &g, &child, limit_ms, may_start_daemon, interrupted, arg);
 	(void)sigprocmask(SIG_SETMASK, &old, NULL);
 	free(argv[2]);
 	if (sys)

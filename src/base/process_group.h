@@ -35,15 +35,17 @@ void process_group_suspend(struct process_group *g);
  * this after SIGCHLD, and now and then, until it returns false. */
 bool process_group_poll(struct process_group *g);
 
-/* Run a command line with sh(1), and kill what remains of its group when the
- * shell exits. interrupted may be NULL, and is called about every 50 ms.
+/* Run a command line with sh(1), with its output on standard error. What
+ * remains of its group is killed when the shell exits, unless it has succeeded
+ * and may_start_daemon is set. interrupted may be NULL, and is called about
+ * every 50 ms.
  *
  * Returns 0 for exit status 0. Otherwise fails with TALLY_ETIMEDOUT after
  * limit_ms (0 = no limit), with TALLY_EINTR if interrupted returns true, or
  * with TALLY_EPRECOND. msg is then a predicate such as "exited with status 1".
  */
 int process_group_run(const char *command, tally_msec limit_ms,
-    bool (*interrupted)(void *arg), void *arg,
+    bool may_start_daemon, bool (*interrupted)(void *arg), void *arg,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

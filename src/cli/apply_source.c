@@ -439,19 +439,13 @@ static int verify_copy(struct apply *a, const struct apply_node *n)
 
 int apply_check(struct apply *a)
 {
-	const int saved = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 3);
 	struct tally_errmsg why, msg;
 	int err, status = CLI_DONE;
 
-	/* Its output must not become part of the diff or of the JSON. */
-	(void)fflush(stdout);
-	(void)dup2(STDERR_FILENO, STDOUT_FILENO);
 	err = setenv("TALLY_STAGED", a->top.path, 1)
 		  ? tally_fail(&why, TALLY_ENOMEM, "could not be run")
-		  : process_group_run(
-			a->cli->given[CLI_CHECK], 0, on_poll, NULL, &why);
-	(void)dup2(saved, STDOUT_FILENO);
-	(void)close(saved);
+		  : process_group_run(a->cli->given[CLI_CHECK], 0, false,
+			on_poll, NULL, &why);
 	if (err) {
 		(void)tally_fail(
 		    &msg, err, "the check %s; nothing was applied", why.text);

@@ -179,7 +179,7 @@ static const char *host_status(const struct survey *s, const cJSON *host)
 	if (is_set(host, "stale"))
 		return "stale";
 	if (is_set(host, "stopped") && strcmp(state, "failed") != 0)
-		return "stopped";
+		return *text_in(host, "error") ? "error" : "stopped";
 	if (strcmp(state, "idle") != 0)
 		return state;
 	return is_current(s, host)       ? "current"
@@ -246,19 +246,24 @@ static void read_version(
 	fetch_fini(&f);
 }
 
-/* Replace *s. The version is read again only if the store has changed. */
-static int survey(struct cli *c, const struct target *t, struct survey *s)
+static int request_state(struct cli *c, const struct target *t)
 {
-	const uint64_t revision = c->response.revision;
-	int status;
-
 	cli_begin(c, "rollout");
 	call_put_text(&c->call, "prefix", t->prefix);
 	if (t->space == TALLY_SPACE_BLOBS)
 		cli_put_space(c, t->space);
-	if ((status = cli_send(c, NULL)))
+	return cli_send(c, NULL);
+}
+
+/* Replace *s. The version is read again only if the store has changed. */
+static int survey(struct cli *c, const struct target *t, struct survey *s)
+{
+	const uint64_t revision = c->response.revision;
+	const int status = request_state(c, t);
+
+	if (status)
 		return status;
-	if (!s->json || c->response.revision != revision)
+	if (!s->json || s->err || c->response.revision != revision)
 		read_version(c, t, s);
 	cJSON_Delete(s->json);
 	s->json = cJSON_Duplicate(cli_json(c), true);
@@ -340,7 +345,7 @@ static int show(struct cli *c, const struct target *t)
 	int status;
 
 	while (!(status = survey(c, t, &s)) && c->given[CLI_WAIT_FLAG] &&
-	       !s.err && (s.pending || !s.current)) {
+	       (s.err ? s.err == TALLY_EBUSY : s.pending || !s.current)) {
 		const tally_msec waited_ms = tally_clock_mono_ms() - start_ms;
 
 		if (waited_ms >= duration_ms(c, CLI_TIMEOUT, WAIT_DEFAULT_S) ||
@@ -358,6 +363,15 @@ static int show(struct cli *c, const struct target *t)
 	return status;
 }
 
+/* A misspelt prefix, or its parent, is accepted but controls nothing. */
+static void warn_if_unused(struct cli *c, const struct target *t)
+{
+	if (!request_state(c, t) &&
+	    !cJSON_GetArraySize(cJSON_GetObjectItem(cli_json(c), "hosts")))
+		(void)fprintf(stderr, "tally: warning: no mirror of exactly "
+				      "this prefix has reported\n");
+}
+
 static int control(struct cli *c, const struct target *t, const char *verb)
 {
 	int status;
@@ -371,10 +385,12 @@ static int control(struct cli *c, const struct target *t, const char *verb)
 	call_put_text(&c->call, "prefix", t->prefix);
 	if (t->space == TALLY_SPACE_BLOBS)
 		cli_put_space(c, t->space);
-	status = cli_send(c, NULL);
-	return status || (!c->given[CLI_JSON] && strcmp(verb, "forget") != 0)
-		   ? status
-		   : cli_print_response(c);
+	if ((status = cli_send(c, NULL)))
+		return status;
+	if (c->given[CLI_JSON] || strcmp(verb, "forget") == 0)
+		return cli_print_response(c);
+	warn_if_unused(c, t);
+	return CLI_DONE;
 }
 
 int cli_rollout(struct cli *c)

@@ -173,6 +173,8 @@ static int follow_once(struct follow *w, struct tally_response *a)
 	    f->topic ? tally_bytes_str(f->topic) : f->prefix);
 	if (f->watches_blobs)
 		tally_buf_str(&target, "&space=blobs");
+	if (f->watches_ancestors)
+		tally_buf_str(&target, "&ancestors=true");
 	if (f->has_from)
 		tally_buf_printf(&target, "&from=%" PRIu64, f->from);
 	tally_buf_u8(&target, 0);

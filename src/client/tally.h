@@ -191,6 +191,7 @@ struct tally_follow {
 	const char *topic; /* topic to subscribe to; NULL = watch keys */
 	struct tally_bytes prefix; /* key prefix to watch */
 	bool watches_blobs;        /* instead of keys */
+	bool watches_ancestors;    /* the directories above the prefix too */
 	bool has_from;             /* false = start at the current position */
 	uint64_t from; /* Resume after this sequence number or revision. Updated
 			  for each line, so the caller can persist it. A resumed

@@ -15,7 +15,8 @@
  *    mirror starts in between. Only a mirror that had a turn can halt.
  * 3. One lost turn blocks nothing. ROLLOUT_LOSSES_MAX in a row halt the
  *    version, since it may be what stops the hosts.
- * 4. Nothing here has a revision or needs free space in the store. Instead, the
+ * 4. Hosts with the same name and directory share a report, but not a turn.
+ * 5. Nothing here has a revision or needs free space in the store. Instead, the
  *    records are limited per owner and per tenant, and expire.
  */
 #include <config.h>
@@ -140,6 +141,14 @@ static struct rollout_turn *turn_find(struct work *w)
 	return NULL;
 }
 
+/* Report whether another instance of the selected mirror has its turn. */
+static bool turn_is_taken(struct work *w, const struct cmd *op)
+{
+	const struct rollout_turn *t = turn_find(w);
+
+	return t && t->instance != (uint32_t)op->number;
+}
+
 /* Renew or close a turn's session, which may belong to another tenant. */
 static int turn_session(
     struct work *w, const struct rollout_turn *t, enum cmd_type type)
@@ -191,7 +200,8 @@ static int turn_begin(
 		.owner = report->owner,
 		.version = report->candidate,
 		.since_ms = w->now_ms,
-		.limit = report->limit};
+		.limit = report->limit,
+		.instance = (uint32_t)op->number};
 	memcpy(r->turns[r->n_turns++].mirror, w->key + ROLLOUT_KEY_LEN,
 	    ROLLOUT_ID_LEN);
 	report->granted = report->candidate;
@@ -255,13 +265,14 @@ static void take_outcome(struct work *w, struct rollout_report *report)
 	struct rollout *r = &w->rollout;
 	const uint64_t version = report->granted;
 	const bool is_installed = report->version == version;
+	const bool is_new = is_installed || !report->version;
 
 	if (!version)
 		return;
 	if (report->state == ROLLOUT_FAILED && report->candidate == version) {
-		/* A new host retains its first version despite a failure. If
-		 * that version works elsewhere, the host is at fault. */
-		if (!is_installed || r->proven != version)
+		/* A new host has no files, or retains its first version despite
+		 * a failure. If that works elsewhere, the host is at fault. */
+		if (!is_new || r->proven != version)
 			halt(w, version, report->host, report->error);
 		report->granted = 0;
 	} else if (report->state == ROLLOUT_IDLE && is_installed &&
@@ -282,7 +293,8 @@ static int decide(struct work *w, const struct cmd *op,
 			       !w->rollout.is_paused;
 	const bool wants_turn = !report->has_stopped &&
 				(may_start || report->state == ROLLOUT_TRYING);
-	struct rollout_turn *t = turn_find(w);
+	const bool is_taken = turn_is_taken(w, op);
+	struct rollout_turn *t = is_taken ? NULL : turn_find(w);
 	int err = 0;
 
 	if (t && wants_turn && t->version == report->candidate)
@@ -293,7 +305,7 @@ static int decide(struct work *w, const struct cmd *op,
 		err = turn_begin(w, op, report);
 	if (is_halted)
 		*out = ROLLOUT_HALTED;
-	else if (wants_turn && (turn_find(w) || !report->limit))
+	else if (wants_turn && ((turn_find(w) && !is_taken) || !report->limit))
 		*out = ROLLOUT_PROCEED;
 	else if (report->state == ROLLOUT_WAITING)
 		*out = may_start ? ROLLOUT_WAIT : ROLLOUT_PAUSED;
@@ -524,7 +536,8 @@ int fsm_op_rollout_report(
 	if (!err)
 		err = report_admit(w, &report, &previous_ms);
 	if (!err) {
-		take_outcome(w, &report);
+		if (!turn_is_taken(w, op))
+			take_outcome(w, &report);
 		err = decide(w, op, &report, &verdict);
 		if (verdict == ROLLOUT_PROCEED)
 			report.state = ROLLOUT_TRYING;

@@ -17,7 +17,11 @@
 #include "client/call.h"
 #include "wire/dump.h"
 
-enum { HAVE_MAX = 65536 }; /* digests; further files are fetched again */
+enum {
+	HAVE_MAX = 65536, /* digests; further files are fetched again */
+	/* With more entries, it is faster to sync the whole file system. */
+	SYNC_EACH_MAX = 256,
+};
 
 struct reader {
 	struct fetch *f;
@@ -26,6 +30,7 @@ struct reader {
 	struct dump_decoder decoder;
 	uint64_t entries;
 	bool is_complete;
+	bool was_busy; /* the node, when it last responded */
 	struct tally_dir staging;
 	/* The file being received, which is the last entry of the tree. */
 	int fd;
@@ -53,6 +58,12 @@ static int open_staging(
 		return tally_fail(msg, TALLY_EPERM,
 		    "%s is not private to this user", out->path);
 	return err;
+}
+
+static void note_progress(const struct fetch *f)
+{
+	if (f->on_progress)
+		f->on_progress(f->arg);
 }
 
 /* --- Receiving */
@@ -195,6 +206,7 @@ static int on_part(struct tally_bytes part, void *arg)
 	struct reader *r = arg;
 	int err = 0;
 
+	note_progress(r->f);
 	while (!err && part.len && tally_buf_line(&r->line, &part))
 		err = r->line.err ? malformed(r) : take_line(r);
 	return err;
@@ -219,11 +231,26 @@ static void put_have(struct call *call, const struct tree *local)
 	free(have);
 }
 
+static bool is_interrupted(void *arg)
+{
+	const struct fetch *f = ((struct reader *)arg)->f;
+
+	return f->interrupted && f->interrupted(f->arg);
+}
+
+static void on_retry(int code, const char *text, void *arg)
+{
+	(void)text;
+	((struct reader *)arg)->was_busy = code == TALLY_EBUSY;
+}
+
 static int receive(struct reader *r)
 {
 	const struct fetch *f = r->f;
-	struct tally_request request = {
-	    .deadline_ms = f->idle_ms, .interrupted = f->interrupted};
+	struct tally_request request = {.deadline_ms = f->idle_ms,
+	    .interrupted = is_interrupted,
+	    .on_retry = on_retry,
+	    .arg = r};
 	struct tally_response response = {0};
 	struct call call;
 	int err;
@@ -242,6 +269,9 @@ static int receive(struct reader *r)
 	*r->msg->text = '\0';
 	if (!err)
 		err = tally_stream(f->client, &request, on_part, r, &response);
+	/* The deadline has cut the last attempt short. */
+	if (err == TALLY_ECONN && r->was_busy && !f->origin.len)
+		err = TALLY_EBUSY;
 	if (err && !*r->msg->text)
 		(void)tally_fail(r->msg, err, "%s",
 		    *response.error.text ? response.error.text
@@ -297,6 +327,7 @@ void fetch_fini(struct fetch *f)
 struct builder {
 	const struct tree *local;
 	struct tally_dir current, staging;
+	bool syncs_each;
 	struct tally_errmsg *msg;
 };
 
@@ -377,7 +408,7 @@ static int finish(struct builder *b, const struct tree_entry *e)
 	    fchmod(fd, e->mode))
 		err = tally_fail_errno(b->msg, "set the owner and mode of",
 		    *e->path ? e->path : b->staging.path);
-	if (!err)
+	if (!err && b->syncs_each)
 		err = tally_file_sync(fd, e->path, b->msg);
 	(void)close(fd);
 	return err;
@@ -387,8 +418,11 @@ int fetch_build(
     struct fetch *f, struct layout_copy *out, struct tally_errmsg *msg)
 {
 	struct layout *l = f->layout;
-	struct builder b = {
-	    .local = &l->tree, .current.fd = -1, .staging.fd = -1, .msg = msg};
+	struct builder b = {.local = &l->tree,
+	    .current.fd = -1,
+	    .staging.fd = -1,
+	    .syncs_each = f->tree.n <= SYNC_EACH_MAX,
+	    .msg = msg};
 	int err = open_staging(l, &b.staging, msg);
 
 	if (!err && *l->current.name)
@@ -400,11 +434,14 @@ int fetch_build(
 			err = tally_dir_make(&b.staging, e->path, 0700, msg);
 		else if (e->is_omitted)
 			err = copy_file(&b, e);
+		note_progress(f);
 	}
 	if (err == TALLY_ECORRUPT) /* so that all files are read again */
 		tree_fini(&l->tree);
 	for (size_t i = f->tree.n; !err && i--;)
 		err = finish(&b, &f->tree.v[i]);
+	if (!err && !b.syncs_each && syncfs(b.staging.fd))
+		err = tally_fail_errno(msg, "sync", b.staging.path);
 	tally_dir_close(&b.current);
 	tally_dir_close(&b.staging);
 	return err ? err : layout_seal(l, &f->tree, f->version, out, msg);

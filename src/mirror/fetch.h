@@ -18,7 +18,10 @@ struct fetch {
 	struct layout *layout; /* NULL: only determine the version */
 	bool accepts_any_origin;
 	unsigned idle_ms; /* limit on silence; 0 = the client's deadline */
-	bool (*interrupted)(void *arg); /* may be NULL */
+	/* Both may be NULL. The second may send requests. */
+	bool (*interrupted)(void *arg);
+	void (*on_progress)(void *arg);
+	void *arg;
 
 	/* Results. The first two are set as soon as the response begins. */
 	uint64_t revision;

@@ -16,6 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/hash.h"
 #include "base/mem.h"
 #include "wire/rollout.h"
 
@@ -273,6 +274,29 @@ static int lock(struct layout *l, struct tally_errmsg *msg)
 	return 0;
 }
 
+/* Root would leave copies that the directory's own mirror cannot replace. The
+ * instance remains the same if only the mirror is restarted. */
+static int identify(struct layout *l, struct tally_errmsg *msg)
+{
+	struct tally_buf id;
+	struct stat st;
+
+	if (fstat(l->state_fd, &st))
+		return tally_fail_errno(msg, "examine", l->dir.path);
+	if (st.st_uid != geteuid())
+		return tally_fail(msg, TALLY_EPERM,
+		    "%s is a mirror of user %u; run the command as that user",
+		    l->dir.path, (unsigned)st.st_uid);
+	tally_buf_init(&id, PATH_MAX);
+	if (tally_file_load(NULL, "/proc/sys/kernel/random/boot_id", &id, NULL))
+		tally_buf_reset(&id);
+	tally_buf_le64(&id, st.st_dev);
+	tally_buf_le64(&id, st.st_ino);
+	l->instance = (uint32_t)tally_hash(tally_buf_bytes(&id));
+	tally_buf_fini(&id);
+	return 0;
+}
+
 static int open_directory(
     struct layout *l, const char *path, struct tally_errmsg *msg)
 {
@@ -301,8 +325,8 @@ int layout_open(struct layout *l, const char *path, struct tally_errmsg *msg)
 		(err = each_name(l, ".", check_name, NULL, msg))) ||
 	    (err = tally_file_open(
 		 &l->dir, STATE, O_RDWR | O_CREAT, &l->state_fd, msg)) ||
-	    (err = lock(l, msg)) || (err = load_state(l, msg)) ||
-	    (err = sync_directory(l, msg)))
+	    (err = identify(l, msg)) || (err = lock(l, msg)) ||
+	    (err = load_state(l, msg)) || (err = sync_directory(l, msg)))
 		return err;
 	return layout_roll_back(l, msg);
 }

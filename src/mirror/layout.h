@@ -39,15 +39,17 @@ struct layout_state {
 struct layout {
 	struct tally_dir dir;
 	int state_fd;
+	uint32_t instance; /* differs among hosts, even among clones */
 	struct layout_state state;
 	struct layout_copy current;
 	struct tally_buf origin; /* of the current version; empty if unknown */
 	struct tree tree;        /* of it, as of layout_inspect */
 };
 
-/* Create or open the directory and lock it. Fails with TALLY_ELOCKED, or with
- * TALLY_ENOTEMPTY if it has other files. An interrupted trial is rolled back.
- * Call layout_close even after a failure. */
+/* Create or open the directory and lock it. Fails with TALLY_ELOCKED, with
+ * TALLY_EPERM if it is another user's mirror, or with TALLY_ENOTEMPTY if it has
+ * other files. An interrupted trial is rolled back. Call layout_close even
+ * after a failure. */
 int layout_open(struct layout *l, const char *path,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void layout_close(struct layout *l);

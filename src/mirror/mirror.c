@@ -26,6 +26,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cjson/cJSON.h>
@@ -38,12 +39,13 @@ enum {
 	QUIET_MS = 400,      /* a burst of writes has ended */
 	BURST_MAX_MS = 5000, /* fetch even if it has not */
 	RESYNC_MS = 300000,
+	LONG_FETCH_MS = 2000, /* reports continue after this */
 	RETRY_FIRST_MS = 250,
 	RETRY_CHEAP_MS = 3000, /* at most, unless a fetch has begun */
 	RETRY_MAX_MS = 30000,
 	REPORT_RETRY_MS = 1000,
-	REPORT_HURRIED_MS = 2000, /* deadline during a turn or a shutdown */
-	ONCE_WAIT_MS = 600000,    /* for a turn */
+	REPORT_HURRIED_MS = 2000, /* deadline, also during a shutdown */
+	ONCE_WAIT_MS = 600000,    /* for a turn, or for a busy node */
 	TICK_MS = 50,
 };
 
@@ -165,6 +167,7 @@ static void describe(const struct mirror *m, bool is_last, struct call *call)
 	if (p)
 		put_clipped(call, "error", p->msg.text, false);
 	call_put_number(call, "limit", m->opts.limit);
+	call_put_number(call, "instance", m->layout.instance);
 	call_put_number(call, "lease", (uint64_t)m->opts.lease_ms / MS_PER_S);
 }
 
@@ -212,11 +215,14 @@ static enum rollout_verdict take_response(
 	return verdict < 0 ? ROLLOUT_NONE : (enum rollout_verdict)verdict;
 }
 
-enum rollout_verdict mirror_report(struct mirror *m, bool is_last)
+enum rollout_verdict mirror_report(
+    struct mirror *m, enum mirror_report_kind kind)
 {
+	const bool is_last = kind == REPORT_LAST;
 	struct tally_request request = {
 	    .interrupted = is_last ? NULL : mirror_is_stopping,
-	    .deadline_ms = m->trying || is_stopping ? REPORT_HURRIED_MS : 0};
+	    .deadline_ms =
+		kind == REPORT_HURRIED || is_stopping ? REPORT_HURRIED_MS : 0};
 	struct tally_response response = {0};
 	enum rollout_verdict verdict = ROLLOUT_NONE;
 	struct tally_errmsg *msg = &response.error;
@@ -285,6 +291,16 @@ static int take_version(struct mirror *m, struct tally_errmsg *msg)
 	return layout_save_origin(l, tally_buf_bytes(&f->origin), msg);
 }
 
+/* A mirror that became stale while it fetched would not be waited for. */
+static void on_progress(void *arg)
+{
+	struct mirror *m = arg;
+
+	if (tally_clock_mono_ms() >=
+	    MAX(m->report_ms, m->fetch_ms + LONG_FETCH_MS))
+		(void)mirror_report(m, REPORT_HURRIED);
+}
+
 /* Fetch the prefix. Returns only the errors that end the mirror. */
 static int sync_now(struct mirror *m, struct tally_errmsg *msg)
 {
@@ -298,7 +314,10 @@ static int sync_now(struct mirror *m, struct tally_errmsg *msg)
 	    .layout = &m->layout,
 	    .idle_ms = m->opts.idle_ms,
 	    .accepts_any_origin = m->opts.is_forced,
-	    .interrupted = mirror_is_stopping};
+	    .interrupted = mirror_is_stopping,
+	    .on_progress = on_progress,
+	    .arg = m};
+	m->fetch_ms = tally_clock_mono_ms();
 	m->changed_ms = 0;
 	m->may_proceed = false;
 	m->rollbacks = tally_rollbacks(m->opts.client);
@@ -310,10 +329,10 @@ static int sync_now(struct mirror *m, struct tally_errmsg *msg)
 	m->follow.from = m->fetch.revision;
 	m->follow.has_from = m->fetch.revision;
 	mirror_note(m, PROBLEM_WAITING, 0, NULL);
-	if (err) {
+	if (err && !is_stopping)
 		mirror_retry(m, err, msg->text);
+	if (err)
 		return 0;
-	}
 	layout_prune(&m->layout, &m->candidate);
 	mirror_note(m, PROBLEM_SYNC, 0, NULL);
 	if (!*m->candidate.name)
@@ -342,7 +361,7 @@ static void report_if_due(struct mirror *m)
 		layout_prune(&m->layout, &m->candidate);
 	/* Undoing a local change needs no turn. */
 	if (!candidate || candidate != layout_version(&m->layout.current))
-		verdict = mirror_report(m, false);
+		verdict = mirror_report(m, REPORT_NORMAL);
 	if (!candidate || verdict == ROLLOUT_NONE)
 		return;
 	if (m->rollbacks != tally_rollbacks(m->opts.client)) {
@@ -372,6 +391,8 @@ static bool is_due(void *arg)
 	struct mirror *m = arg;
 	const tally_msec now_ms = tally_clock_mono_ms();
 
+	/* Collect the daemons that a command has started, once they exit. */
+	(void)waitid(P_ALL, 0, &(siginfo_t){0}, WEXITED | WNOHANG);
 	if (is_stopping || m->may_proceed || now_ms >= m->sync_ms ||
 	    (owes_service(m) && now_ms >= m->service_ms))
 		return true;
@@ -421,7 +442,7 @@ static bool is_cut_off(const struct mirror *m)
 	       err == TALLY_ENOQUORUM;
 }
 
-/* With --once, only a turn is waited for. */
+/* With --once, only a turn and the other mirrors' fetches are waited for. */
 static bool is_finished(const struct mirror *m, tally_msec start_ms)
 {
 	const int waiting = m->problems[PROBLEM_WAITING].err;
@@ -430,9 +451,11 @@ static bool is_finished(const struct mirror *m, tally_msec start_ms)
 		return is_stopping;
 	if (!m->sync_ms)
 		return false;
-	return !*m->candidate.name || waiting == TALLY_EPRECOND ||
-	       m->problems[PROBLEM_REPORT].err ||
-	       tally_clock_mono_ms() - start_ms >= ONCE_WAIT_MS;
+	if (tally_clock_mono_ms() - start_ms >= ONCE_WAIT_MS)
+		return true;
+	return m->problems[PROBLEM_SYNC].err != TALLY_EBUSY &&
+	       (!*m->candidate.name || waiting == TALLY_EPRECOND ||
+		   m->problems[PROBLEM_REPORT].err);
 }
 
 static int loop(struct mirror *m, struct tally_errmsg *msg)
@@ -457,6 +480,9 @@ static int loop(struct mirror *m, struct tally_errmsg *msg)
 			trial_run(m);
 		if (err || is_finished(m, start_ms))
 			break;
+		/* The next fetch may forget the outcome of the trial. */
+		if (m->rejected)
+			report_if_due(m);
 		wait_for_work(m);
 	}
 	return err;
@@ -505,7 +531,7 @@ static int finish(struct mirror *m, struct tally_errmsg *msg)
 		mirror_announce(m, "current");
 	layout_prune(&m->layout, NULL);
 	if (!is_cut_off(m))
-		(void)mirror_report(m, true);
+		(void)mirror_report(m, REPORT_LAST);
 	p = &m->problems[PROBLEM_REPORT];
 	if (m->opts.is_once && !err && p->err)
 		m->opts.on_event(p->err, 0, p->msg.text, m->opts.arg);
@@ -525,6 +551,7 @@ int mirror_run(const struct mirror_opts *opts, struct tally_errmsg *msg)
 	m->follow =
 	    (struct tally_follow){.prefix = tally_bytes_str(opts->prefix),
 		.watches_blobs = opts->space == TALLY_SPACE_BLOBS,
+		.watches_ancestors = true,
 		.on_line = on_line,
 		.interrupted = is_due,
 		.arg = m};

@@ -20,6 +20,12 @@ enum mirror_problem_id {
 	PROBLEMS,
 };
 
+enum mirror_report_kind {
+	REPORT_NORMAL,
+	REPORT_HURRIED, /* a command or a fetch is waiting for attention */
+	REPORT_LAST,
+};
+
 struct mirror_problem {
 	int err; /* 0 if it is absent */
 	struct tally_errmsg msg;
@@ -38,6 +44,7 @@ struct mirror {
 	uint64_t trying;              /* the version whose turn this is, or 0 */
 
 	tally_msec sync_ms, service_ms, report_ms; /* when each is due */
+	tally_msec fetch_ms;   /* when the last fetch began */
 	tally_msec changed_ms; /* first change since the last fetch, or 0 */
 	struct tally_backoff sync_backoff, service_backoff;
 	struct tally_follow follow;
@@ -56,7 +63,8 @@ void mirror_announce(struct mirror *m, const char *text);
  * fetch again later. */
 void mirror_retry(struct mirror *m, int err, const char *text);
 /* Send a report, and schedule the next. Returns ROLLOUT_NONE after an error. */
-enum rollout_verdict mirror_report(struct mirror *m, bool is_last);
+enum rollout_verdict mirror_report(
+    struct mirror *m, enum mirror_report_kind kind);
 
 /* --- trial.c */
 

@@ -39,7 +39,7 @@ static bool tick(void *arg)
 	struct mirror *m = arg;
 
 	if (m->may_proceed && tally_clock_mono_ms() >= m->report_ms)
-		(void)mirror_report(m, false);
+		(void)mirror_report(m, REPORT_HURRIED);
 	return mirror_is_stopping(NULL);
 }
 
@@ -62,6 +62,7 @@ static int run(struct mirror *m, const char *option, const char *command,
 {
 	struct tally_errmsg outcome;
 	int err = command ? process_group_run(command, m->opts.command_ms,
+				strcmp(option, "--reload") == 0,
 				is_final ? NULL : tick, m, &outcome)
 			  : 0;
 
@@ -279,7 +280,8 @@ static void try_candidate(struct mirror *m)
 	}
 	/* The turn may have been lost, or the version halted, meanwhile. */
 	if (mirror_is_stopping(NULL) ||
-	    (!err && has_turn && mirror_report(m, false) != ROLLOUT_PROCEED))
+	    (!err && has_turn &&
+		mirror_report(m, REPORT_NORMAL) != ROLLOUT_PROCEED))
 		return;
 	if (err || (err = install(m, is_trial, &msg))) {
 		mirror_retry(m, err, msg.text);

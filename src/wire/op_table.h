@@ -197,6 +197,7 @@ OP(watch,
     PROGRESS_ARG
     ARG(early, BOOL, 0, "report changes before they are readable")
     ARG(departures, BOOL, 0, "report only removals, expiries and renames")
+    ARG(ancestors, BOOL, 0, "also report the directories that lead to the prefix")
     ARG(feed, U64, 0, "a random number that names it for watch/progress",
         .min = 1),
     .routes = {V1 "watch"}, .methods = OP_GET, .role = OP_READONLY,

@@ -51,6 +51,8 @@ OP(rollout_report,
         .max = ROLLOUT_TEXT_MAX)
     ARG(limit, U64, 0, "concurrent turns; without it, no turn is taken",
         .max = ROLLOUT_TURNS_MAX)
+    ARG(instance, U64, 0, "distinguishes hosts that have the same name",
+        .max = UINT32_MAX)
     ARG(lease, U64, ARG_SECONDS, "of the turn, in seconds (default 15)",
         .min = 1, .max = 300),
     .routes = {V1 "rollout/report"}, .methods = OP_POST, .role = OP_READONLY,

@@ -137,6 +137,7 @@ void rollout_encode(const struct rollout *r, struct tally_buf *out)
 		tally_buf_le64(out, t->version);
 		tally_buf_le64(out, (uint64_t)t->since_ms);
 		tally_buf_le32(out, t->limit);
+		tally_buf_le32(out, t->instance);
 	}
 }
 
@@ -151,6 +152,7 @@ static void take_turn(struct tally_reader *in, struct rollout_turn *out)
 	out->version = rd_le64(in);
 	out->since_ms = (int64_t)rd_le64(in);
 	out->limit = take_bounded(in, ROLLOUT_TURNS_MAX);
+	out->instance = rd_le32(in);
 }
 
 int rollout_decode(struct tally_bytes bytes, struct rollout *out)

@@ -80,6 +80,7 @@ struct rollout_turn {
 	uint64_t session, owner, version;
 	int64_t since_ms;
 	uint32_t limit;
+	uint32_t instance; /* of the mirrors that share this identity */
 };
 
 struct rollout_halt {

@@ -72,6 +72,21 @@ has once/a 2 || fail "the reload was not retried"
 [ ! -e once/litter ] || fail "the check's file was installed"
 [ "$(find once -name b | wc -l)" = 1 ] || fail "old copies remain"
 
+echo "only a reload can start a daemon, and no command writes into the JSON"
+tally set jobs/a 1
+tally --json mirror jobs jobs --once --check 'echo noise; sleep 600 & echo $! >checker' \
+	--reload 'echo noise; sleep 600 & echo $! >service' >events
+daemon_pids="$daemon_pids $(cat service)"
+[ "$(jq -r .event events | xargs)" = "installed current" ] || fail "$(cat events)"
+kill "$(cat service)" || fail "the service was killed"
+forget "$(cat service)"
+wait_for test ! -e "/proc/$(cat checker)/cwd"
+
+echo "many files"
+seq 300 | sed 's|.*|{"type":"file","key":"many/&","value":"&"}|' | tally load
+tally mirror many many --once
+has many/300 300 || fail "contents"
+
 echo "files that it did not create are refused"
 mkdir used
 touch used/mine
@@ -86,6 +101,16 @@ for name in mine sub/mine; do
 done
 expect_status 1 tally mirror app2 once --once
 expect_err force
+if chown 12 jobs/..state 2>/dev/null; then
+	expect_status 1 tally mirror jobs jobs --once
+	expect_err 'mirror of user 12'
+fi
+
+echo "an error of a mirror that has exited is not hidden"
+tally set cron/..a 1
+expect_status 1 tally mirror cron cron --once
+reports cron '.hosts[0].status == "error"' || fail "status"
+tally metrics | grep -q 'prefix="cron/",state="failing"' || fail "metrics"
 
 echo "blobs"
 head -c 4300000 /dev/urandom >big
@@ -104,6 +129,8 @@ jq -r .key key.json >key
 start_mirror remote app -u "http://127.0.0.1:$port" -k "$work/key" --rollout 1 --lease 5m
 wait_for has remote/live/a 3
 wait_for reports app '[.hosts[] | select(.reporter == "reader") | .status] == ["current"]'
+tally chmod 751 app
+wait_for sh -c '[ "$(stat -L -c %a remote/live/..data)" = 751 ]'
 expect_status 1 tally -u "http://127.0.0.1:$port" -k key rollout pause app
 expect_status 1 tally -u "http://127.0.0.1:$port" -k key rollout app2
 tally key revoke "$(jq -r .id key.json)"

@@ -5,10 +5,46 @@
 # shellcheck disable=SC2016 # the mirror's shell expands its commands
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
-require jq
+require jq python3
 . "$top_srcdir/tests/integ/mirror_lib.sh"
-start_daemon "$work/a"
 cd "$work"
+
+# Eight fetches stall on one node, and another has a slow link; see the end.
+start_daemon "$work/stalled"
+stalled_pid=$daemon_pid
+mkdir big
+for i in 1 2 3 4; do head -c 900000 /dev/urandom >big/$i; done
+tally apply big big --yes --name-status
+python3 -c 'import signal, socket
+fetches = [socket.socket(socket.AF_UNIX) for _ in range(8)]
+for s in fetches:
+    s.connect("stalled/sock")
+    s.sendall(b"POST /db/api/v1/dump/missing?prefix=big/ HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n")
+    assert s.recv(12) == b"HTTP/1.1 200"
+open("stalling", "w")
+signal.pause()' &
+staller_pid=$!
+daemon_pids="$daemon_pids $staller_pid"
+start_daemon "$work/a"
+tally apply big big --yes --name-status
+python3 -c 'import socket, threading, time
+def copy(source, sink, pause):
+    while data := source.recv(2048):
+        sink.sendall(data)
+        time.sleep(pause)
+listener = socket.socket(socket.AF_UNIX)
+listener.bind("slow-link")
+listener.listen()
+while True:
+    client, node = listener.accept()[0], socket.socket(socket.AF_UNIX)
+    node.connect("a/sock")
+    for args in (client, node, 0), (node, client, 0.1):
+        threading.Thread(target=copy, args=args).start()' 2>/dev/null &
+link_pid=$!
+daemon_pids="$daemon_pids $link_pid"
+wait_for test -S slow-link
+start_mirror distant big -s "$work/slow-link"
+
 all_have() { has h1/live/v "$1" && has h2/live/v "$1"; }
 metric() { tally metrics | grep -qx "tally_mirrors{tenant=\"default\",space=\"keys\",prefix=\"app/\",state=\"$1\"} $2"; }
 
@@ -32,6 +68,8 @@ tally rollout app --wait
 metric current 2 || fail "metrics"
 
 echo "pause and resume"
+expect_status 0 tally rollout pause ap
+expect_err 'no mirror'
 tally rollout pause app
 tally set app/v 2
 wait_for reports app '.paused and [.hosts[].status] == ["waiting", "waiting"]'
@@ -68,4 +106,16 @@ reports slow '.hosts == []' || fail "not forgotten"
 echo "the first version is tested before another replaces it"
 wait_for reports late '.hosts[0].status == "failed"'
 has late/live/v good || fail "the first version did not return"
+
+echo "a mirror reports during a long fetch"
+wait_for reports big '.hosts | length == 1 and .[0].version == null'
+end_mirror KILL $link_pid
+stop_daemon
+
+echo "stalled fetches make way for other hosts"
+wait_for test -e stalling
+tally -s stalled/sock mirror big latecomer --once
+cmp big/4 latecomer/4
+end_mirror KILL $staller_pid
+daemon_pid=$stalled_pid
 stop_daemon

@@ -13,11 +13,13 @@ static struct tfsm f;
 static struct rollout seen; /* by load */
 static struct rollout_report seen_report;
 static struct tally_bytes tenant;
+static uint32_t instance;
 
 static void on_open(void)
 {
 	tfsm_open(&f);
 	tenant = tally_bytes_str("default");
+	instance = 0;
 }
 
 static void on_close(void)
@@ -37,6 +39,7 @@ static struct cmd report_op(
 	op.tenant = tenant;
 	op.value = tally_buf_bytes(b);
 	op.ttl_ms = 15000;
+	op.number = instance;
 	return op;
 }
 
@@ -158,6 +161,25 @@ START_TEST(a_new_host_cannot_halt_a_proven_version)
 		    .state = ROLLOUT_FAILED, .version = NEW, .candidate = NEW},
 		2),
 	    ROLLOUT_NONE);
+	/* After a failed check, it has no version at all. */
+	ck_assert_int_eq(report(3, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
+	ck_assert_int_eq(
+	    send_report((struct rollout_report){.state = ROLLOUT_FAILED,
+			    .candidate = NEW},
+		3),
+	    ROLLOUT_NONE);
+}
+END_TEST
+
+START_TEST(hosts_with_one_name_do_not_share_a_turn)
+{
+	ck_assert_int_eq(report(1, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
+	instance = 1;
+	ck_assert_int_eq(report(1, ROLLOUT_IDLE, 1), ROLLOUT_NONE);
+	ck_assert_int_eq(report(1, ROLLOUT_WAITING, 1), ROLLOUT_WAIT);
+	instance = 0;
+	ck_assert_int_eq(report(1, ROLLOUT_TRYING, 1), ROLLOUT_PROCEED);
+	ck_assert_int_eq(report(1, ROLLOUT_FAILED, 1), ROLLOUT_HALTED);
 }
 END_TEST
 
@@ -229,6 +251,7 @@ int main(void)
 	const TTest *const tests[] = {the_lowest_limit_applies,
 	    only_a_turn_can_halt, a_failure_counts_after_the_lease_has_expired,
 	    several_lost_turns_halt, a_new_host_cannot_halt_a_proven_version,
+	    hosts_with_one_name_do_not_share_a_turn,
 	    reports_are_bounded_per_owner_and_expire,
 	    a_deleted_tenant_leaves_nothing, the_encodings_are_stable};
 
