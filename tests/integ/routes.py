@@ -254,9 +254,10 @@ class RawWatch(Watch):
 def raw_watches(c):
     start = c.revision()
     w = RawWatch(c.path, "prefix=raw/&progress=100")
-    # Progress is reported immediately, and repeatedly while idle.
+    # Progress is reported immediately, and repeatedly while idle, with its
+    # interval and the node's revision.
     for _ in range(3):
-        c.same(w.line(), (0, [start, 0, 0], b"", b""))
+        c.same(w.line(), (0, [start, 100, start], b"", b""))
     r = c.expect(200, "POST", "set", {"key": "raw/1", "value": "1"})["revision"]
     c.expect(200, "POST", "fs/rename?from=raw/1&to=raw/2%FF")
     lines = []
@@ -264,7 +265,7 @@ def raw_watches(c):
         line = w.line()
         if line[0]:
             lines.append(line)
-    c.same(w.line(), (0, [r + 1, 0, 0], b"", b""))  # also after a batch
+    c.same(w.line(), (0, [r + 1, 100, r + 1], b"", b""))  # also after a batch
     ino = lines[0][1][2]
     c.same(lines, [(1, [r, 1, ino], b"raw/1", b""),
                    (6, [r + 1, 2, ino], b"raw/2\xff", b"raw/1")])

@@ -8,6 +8,7 @@
 
 #include "repo/segment_priv.h"
 #include "repo/sorter.h"
+#include "wire/api_key.h"
 
 enum { POINTS = 60 };
 
@@ -433,11 +434,15 @@ END_TEST
 START_TEST(the_journal_matches_its_golden_file)
 {
 	struct cmd op = tfsm_op(CMD_APPEND, "a");
+	struct cmd key = tfsm_op_value(CMD_SET, "0000000000000000", "record");
 	static const uint8_t zeros[200];
 	struct tally_buf data;
 	struct store_txn *t;
 
 	fix_base(one);
+	key.space = TALLY_SPACE_AUTH;
+	key.tenant = tally_bytes_str(KEY_STORE_TENANT);
+	OK(tfsm_run(&one->f, &key));
 	op.value = tally_bytes(zeros, sizeof(zeros));
 	op.caller = (struct cmd_caller){.uid = 7, .key_id = {zeros, 8}};
 	OK(tfsm_run(&one->f, &op));
