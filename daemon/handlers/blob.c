@@ -225,8 +225,8 @@ int transfer_begin(struct transfer *t, struct request *r,
 		max -= max / 4;
 	if (*count >= max)
 		return request_fail(r, TALLY_EBUSY,
-		    "%u blob transfers are already in progress; try again",
-		    *count);
+		    "%u %s are already in progress; try again", *count,
+		    share_pool_name(pool));
 	err = request_hold(r, pool, 1, max);
 	if (err)
 		return err;
