@@ -164,10 +164,10 @@ forget $listener
 unset NOTIFY_SOCKET
 has trial/live/a 4 || fail "ready with the unproven version"
 wait_for has trial/reloads 454
-end_mirror TERM $mirror_pid
 
 echo "an older state, another cluster and a vanished prefix change nothing"
 start_daemon "$work/older"
+end_mirror TERM $mirror_pid
 expect_status 1 once
 expect_err 'gone back'
 has once/a 5 || fail "an older state was installed"

@@ -118,4 +118,25 @@ tally -s stalled/sock mirror big latecomer --once
 cmp big/4 latecomer/4
 end_mirror KILL $staller_pid
 daemon_pid=$stalled_pid
+
+if [ -n "${TEST_FULL-}" ]; then
+	export TALLY_SOCKET="$work/stalled/sock"
+	echo "--once and --wait outlast a busy node"
+	for i in 1 2 3 4 5 6 7 8; do
+		tally dump big/ | { head -c 1 >"dumping$i" && sleep 15; } &
+		wait_for test -s "dumping$i"
+	done
+	tally rollout big --wait &
+	waiter=$!
+	tally mirror big patient --once
+	wait $waiter
+
+	echo "--once outlasts a pause of the node during its turn"
+	tally mirror big paused --once --rollout 1 --check "kill -STOP $daemon_pid; touch stopped" &
+	waiter=$!
+	wait_for test -e stopped
+	sleep 3
+	kill -CONT $daemon_pid
+	wait $waiter
+fi
 stop_daemon
