@@ -123,10 +123,6 @@ static int check_key_tenant(struct request *r)
 	    http_req_header(r->http, "x-tally-key-tenant");
 	char line[TALLY_TENANT_MAX + 32];
 
-	if (r->headers.tenant.p && !tally_bytes_eq(r->headers.tenant, tenant))
-		return request_fail(r, TALLY_EPERM,
-		    "this API key belongs to another tenant; omit "
-		    "X-Tally-Tenant");
 	if (before.p && !tally_bytes_eq(before, tenant))
 		return request_fail(r, TALLY_EAUTH,
 		    "the new API key belongs to another tenant than the one "
@@ -135,6 +131,30 @@ static int check_key_tenant(struct request *r)
 	(void)snprintf(line, sizeof(line), "X-Tally-Key-Tenant: %.*s\r\n",
 	    (int)tenant.len, (const char *)tenant.p);
 	http_req_note(r->http, line);
+	return 0;
+}
+
+/* Apply X-Tally-Tenant to a client with an API key. The cluster's administrator
+ * may name any tenant on the listeners where it could create a key for it. Like
+ * root on the socket, it is then not subject to that tenant's rates. */
+static int select_tenant(struct request *r)
+{
+	const struct http_peer *peer = http_req_peer(r->http);
+	struct client *c = &r->client;
+
+	if (!r->headers.tenant.p ||
+	    tally_bytes_eq(r->headers.tenant, c->tenant))
+		return 0;
+	if (!request_is_cluster_admin(r))
+		return request_fail(r, TALLY_EPERM,
+		    "this API key belongs to another tenant; omit "
+		    "X-Tally-Tenant");
+	if (!peer->is_unix && !peer->is_private)
+		return request_fail(r, TALLY_EPERM,
+		    "an administrator can select another tenant only on the "
+		    "socket and on the private listener (listen.private)");
+	c->tenant = arena_copy(&r->arena, r->headers.tenant);
+	c->data_rate = c->event_rate = 0;
 	return 0;
 }
 
@@ -188,6 +208,8 @@ static int identify_key(struct request *r)
 	c->data_rate = tenant.max[QUOTA_RATE];
 	c->event_rate = tenant.max[QUOTA_EVENT_RATE];
 	err = check_key_tenant(r);
+	if (!err)
+		err = select_tenant(r);
 	if (!err)
 		err = check_key_address(r, key.record.allow);
 	if (!err && !c->key_may_be_revoked)

@@ -110,7 +110,12 @@ void request_count(struct request *r)
 	r->is_counted = true;
 	usage_count_request(r->op);
 	http_req_label(r->http, r->op->name, key_id);
-	r->usage = key_id ? usage_key_get(key_id, c->tenant) : NULL;
+	/* An administrator's key may have selected a tenant that is not its
+	 * own. */
+	r->usage = key_id ? usage_key_get(key_id,
+				c->is_confined ? c->tenant
+					       : tally_bytes_str("default"))
+			  : NULL;
 	if (!r->usage)
 		return;
 	r->usage->requests++;
