@@ -10,9 +10,11 @@
 
 # TCP is disabled by default. Clients need a key from `tally key create`.
 listen:
-  # The API for applications, and the web interface at /ui/.
+  # The API for applications.
   #public: 0.0.0.0:8080
-  # The same, with administrative routes.
+  # The same, with administration. For the web interface, enable this, restart
+  # tallyd, open http://127.0.0.1:8081/ and sign in with the key that
+  # `sudo tally key create browser --role admin` prints.
   #private: 127.0.0.1:8081
   # Health checks and Prometheus metrics, without a key.
   #metrics: 0.0.0.0:9464

@@ -297,6 +297,8 @@ libdaemon_a_SOURCES = \
 	daemon/status/gather.c \
 	daemon/status/json.c \
 	daemon/status/prometheus.c \
+	daemon/status/relay.c \
+	daemon/status/relay.h \
 	daemon/status/status.c \
 	daemon/status/status.h \
 	daemon/status/trend_file.c \
@@ -353,16 +355,23 @@ libdaemon_a_SOURCES = \
 
 # The web interface is embedded, together with the system's Chart.js.
 ui_assets = \
+	$(srcdir)/daemon/ui/assets/access.js \
 	$(srcdir)/daemon/ui/assets/api.js \
 	$(srcdir)/daemon/ui/assets/app.js \
 	$(srcdir)/daemon/ui/assets/backups.js \
+	$(srcdir)/daemon/ui/assets/changes.js \
+	$(srcdir)/daemon/ui/assets/charts.js \
+	$(srcdir)/daemon/ui/assets/dialog.js \
 	$(srcdir)/daemon/ui/assets/dom.js \
+	$(srcdir)/daemon/ui/assets/edit.js \
 	$(srcdir)/daemon/ui/assets/icon.svg \
 	$(srcdir)/daemon/ui/assets/index.html \
 	$(srcdir)/daemon/ui/assets/keys.js \
 	$(srcdir)/daemon/ui/assets/locks.js \
 	$(srcdir)/daemon/ui/assets/logs.js \
 	$(srcdir)/daemon/ui/assets/overview.js \
+	$(srcdir)/daemon/ui/assets/rollouts.js \
+	$(srcdir)/daemon/ui/assets/undo.js \
 	$(srcdir)/daemon/ui/assets/style.css \
 	$(END)
 nodist_libdaemon_a_SOURCES = ui-assets.c

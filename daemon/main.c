@@ -37,6 +37,7 @@
 #include "daemon/service/preflight.h"
 #include "daemon/service/startup.h"
 #include "daemon/signals.h"
+#include "daemon/status/relay.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
 #include "daemon/util/data_dir.h"
@@ -276,6 +277,8 @@ static void on_peer_request(struct transport_req *r, void *arg)
 		rotation_on_request(rotation, r);
 	else if (r->type == MSG_BACKUP && peer)
 		backups_on_request(d->host, r);
+	else if ((r->type == MSG_DASHBOARD || r->type == MSG_TREND) && peer)
+		relay_on_request(d->host, r);
 	else if (peer)
 		peer_on_request(r, peer);
 	else if (d->discovery)

@@ -169,6 +169,7 @@ EXTRA_DIST += \
 	tests/integ/tcp.py \
 	tests/integ/tls.py \
 	tests/integ/ui.py \
+	tests/integ/ui_support.py \
 	tests/integ/ws.py \
 	$(END)
 EXTRA_DIST += tests/data tests/run

@@ -12,7 +12,6 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
 #include "daemon/status/status.h"
-#include "daemon/status/trend_file.h"
 
 /* --- Health */
 
@@ -234,18 +233,7 @@ int handle_metrics_admin(struct request *r)
 	return reply_json(r);
 }
 
-/* The choices of both operations are in the order of their enums. */
-
-int handle_metrics_history(
-    struct request *r, const struct metrics_history_args *a)
-{
-	if (a->window > METRICS_1H)
-		trend_file_render(r->host, &r->out);
-	else
-		metrics_render_history(&r->out, (enum metrics_window)a->window);
-	return reply_send(r, 200, "text/csv");
-}
-
+/* The choices are in the order of their enum. */
 int handle_metrics_ops(struct request *r, const struct metrics_ops_args *a)
 {
 	metrics_render_ops(&r->out, (enum metrics_category)a->category);

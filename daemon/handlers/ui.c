@@ -1,14 +1,80 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The dashboard and the files of the web interface. */
+/* The dashboard, the history of rates, and the files of the web interface. */
 #include <config.h>
 
 #include "daemon/handlers/handlers.h"
 
-#include "daemon/status/status.h"
+#include "daemon/metrics/metrics.h"
+#include "daemon/status/relay.h"
+#include "daemon/status/trend_file.h"
 #include "daemon/ui/asset.h"
 #include "daemon/ui/screen.h"
 
 enum { FORMAT_TEXT, FORMAT_ASCII, FORMAT_JSON };
+
+/* Set *out to the ID of the named member, or to 0 if that is this node. */
+static int find_other(struct request *r, const char *name, uint64_t *out)
+{
+	struct peer_info members[MSG_MEMBERS_MAX];
+	const size_t n = host_members(r->host, members);
+	const int err = host_find_member(r->host, name, out, &r->msg);
+
+	if (err || *out == r->host->opts.node_id) {
+		*out = 0;
+		return err;
+	}
+	for (size_t i = 0; i < n && r->host->parts.transport; i++)
+		if (members[i].id == *out)
+			return 0;
+	return request_fail(r, TALLY_ENOTFOUND,
+	    "node %s is not a member; see `tally member list`", name);
+}
+
+static void finish_relayed(
+    struct request *r, int err, struct tally_bytes text, const char *type)
+{
+	if (err) {
+		err = request_fail(r, TALLY_EAGAIN,
+		    "that member has not responded: %.*s", (int)text.len,
+		    text.len ? (const char *)text.p : "");
+	} else {
+		tally_buf_put(&r->out, text.p, text.len);
+		err = reply_send(r, 200, type);
+	}
+	request_finish(r, err);
+}
+
+static void on_dashboard(int err, struct tally_bytes text, void *request)
+{
+	finish_relayed(request, err, text, REPLY_JSON);
+}
+
+static void on_trend(int err, struct tally_bytes text, void *request)
+{
+	finish_relayed(request, err, text, "text/csv");
+}
+
+/* The choices of window are in the order of enum metrics_window. */
+int handle_metrics_history(
+    struct request *r, const struct metrics_history_args *a)
+{
+	uint64_t other = 0;
+	int err;
+
+	if (a->has_node && a->window <= METRICS_1H)
+		return request_reject(r, "node", "window=30d");
+	if (a->has_node && (err = find_other(r, a->node, &other)))
+		return err;
+	if (other) {
+		relay_fetch(r->host, other, NULL, on_trend, request_ref(r));
+		return 0;
+	}
+	if (a->window > METRICS_1H)
+		trend_file_render(r->host, &r->out);
+	else
+		metrics_render_history(&r->out, (enum metrics_window)a->window);
+	return reply_send(r, 200, "text/csv");
+}
 
 int handle_dashboard(struct request *r, const struct dashboard_args *a)
 {
@@ -17,10 +83,20 @@ int handle_dashboard(struct request *r, const struct dashboard_args *a)
 	    .history_s = a->history};
 	struct store_txn *t = NULL;
 	const struct status *s;
+	uint64_t other = 0;
 	int err;
 
 	if (a->has_history && a->format != FORMAT_JSON)
 		return request_reject(r, "history", "format=json");
+	if (a->has_node && a->format != FORMAT_JSON)
+		return request_reject(r, "node", "format=json");
+	if (a->has_node && (err = find_other(r, a->node, &other)))
+		return err;
+	if (other) {
+		relay_fetch(
+		    r->host, other, &extras, on_dashboard, request_ref(r));
+		return 0;
+	}
 	err = r->host->parts.node ? host_snapshot(r->host, 0, 0, &t) : 0;
 	if (err)
 		return err;
@@ -48,6 +124,12 @@ int handle_ui(struct request *r, const struct ui_args *a)
 {
 	const char *name = a->has_file ? a->file : "index.html";
 
+	/* The location is relative, so that it holds below a proxy's prefix. */
+	if (tally_bytes_eq(http_req_path(r->http), tally_bytes_str("/"))) {
+		reply_header(r, "Location: ui/");
+		tally_buf_str(&r->out, "The web interface is at /ui/.\n");
+		return reply_send(r, 303, "text/plain");
+	}
 	for (const struct asset *f = asset_table; f->name; f++) {
 		if (strcmp(f->name, name) != 0)
 			continue;

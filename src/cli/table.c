@@ -401,7 +401,7 @@ static const struct cli_cmd table_overrides[] = {
             "for one field per line. With --check, the exit status is 0 if "
             "healthy, 1 if degraded, 2 if unavailable or not responding, and 3 "
             "if the check itself failed."},
-    {.op = "dashboard", .omit = "format|activity|history",
+    {.op = "dashboard", .omit = "format|activity|history|node",
         .run = cli_dashboard},
     {.op = "dashboard", .name = "top", .operands = "[SECONDS]", .max_args = 1,
         .run = cli_top,

@@ -40,6 +40,8 @@ enum msg_type {
 	MSG_DISCOVER = 32,  /* nothing -> msg_discover */
 	MSG_INVITE = 33,    /* msg_joined -> nothing */
 	MSG_LINEAGE = 34,   /* msg_lineage -> msg_lineage */
+	MSG_DASHBOARD = 35, /* see daemon/status/relay.h */
+	MSG_TREND = 36,     /* likewise */
 };
 
 enum {

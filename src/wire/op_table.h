@@ -1142,7 +1142,8 @@ OP_NO_ARGS(metrics_rates,
 
 OP(metrics_history,
     ARG(window, ENUM, ARG_POSITIONAL, "the period (default 1m)",
-        .choices = "1m|5m|1h|30d"),
+        .choices = "1m|5m|1h|30d")
+    ARG(node, TEXT, 0, "with window 30d: the name or ID of the member to show"),
     .routes = {V1 "metrics/history"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT,
     .help = "show operation rates over time",

@@ -9,7 +9,8 @@ OP(dashboard,
         .choices = "text|ascii|json")
     ARG(activity, BOOL, 0, "add rates, latency and the busiest tenants")
     ARG(history, U64, 0, "with format json: seconds of samples to add",
-        .max = 300),
+        .max = 300)
+    ARG(node, TEXT, 0, "with format json: the name or ID of the member to show"),
     .routes = {"/dashboard"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT, .cli = "dashboard",
     .help = "show the verdict and the main figures on one screen",
@@ -18,9 +19,9 @@ OP(dashboard,
 
 OP(ui,
     ARG(file, TEXT, 0, "the file (default index.html)"),
-    .routes = {"/ui/", "/ui", "/ui/{file}"}, .methods = OP_GET,
+    .routes = {"/ui/", "/ui", "/ui/{file}", "/"}, .methods = OP_GET,
     .role = OP_ANYONE, .flags = OP_ANY_TENANT,
     .help = "serve the web interface",
     .details = "The files are static. The page reads all data through this "
-        "API, with the user's API key.",
+        "API, with the user's API key. The route / redirects to it.",
     .result = "text/html or text/css or text/javascript or image/svg+xml")

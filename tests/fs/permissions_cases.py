@@ -19,6 +19,7 @@ VALUES = "keys", "cache"
 WITHOUT_FILES = set("""
     lock_open lock_renew lock_release lock_wait fs_unlock blob_chunk_get blob_chunk_set
     disconnect_local disconnect_all alias_create alias_revoke backup_list ui watch_progress
+    dashboard metrics_history
     """.split())
 
 

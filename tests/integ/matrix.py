@@ -55,7 +55,7 @@ def expect(what, got, want, has=b""):
 def check(path, method, role):
     name = f"{method} {path}"
     if role == "none":
-        expect(name, ask(public, method, path), [200, 503])
+        expect(name, ask(public, method, path), [303] if path == "/" else [200, 503])
         return
     expect(name + " without a key", ask(public, method, path), [401],
            b"TALLY_EAUTH")

@@ -1,7 +1,8 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 # The web interface in headless Chromium, against three nodes. With
-# TEST_SCREENSHOTS=DIR, a picture of each state is saved there.
+# TEST_SCREENSHOTS=DIR, a picture of each state is saved there. TEST_FULL=1
+# adds the less common actions and the layout for phones.
 set -eu
 . "${top_srcdir:?}/tests/integ/lib.sh"
 require chromium chromedriver python3

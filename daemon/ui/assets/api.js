@@ -1,9 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // Requests to the node that served the page; see doc/API.md.
 
-import {visible} from './dom.js';
+import {h, sentence, visible} from './dom.js';
 
 export const V1 = 'db/api/v1/';
+
+const RETRY_MS = 500;
+const RETRY_FOR_MS = 20000;
+const TRANSIENT = ['TALLY_ENOQUORUM', 'TALLY_EAGAIN', 'TALLY_EUNKNOWN'];
 
 // The key is sent as a header and never as a cookie, so other sites cannot use it.
 export const credentials = {
@@ -14,21 +18,25 @@ export const credentials = {
   },
 };
 
-// Resolve to the response's text. The error of a failure has the HTTP status,
-// which is 0 without a response, and the TALLY_E* code.
-export async function text(route, {body, timeoutMs = 15000} = {}) {
+// For requests that read backups or the history, or transfer whole files.
+export const SLOW = {timeoutMs: 86400000};
+
+async function send(route, {body, method, headers, tenant, as = 'text', timeoutMs = 30000}) {
+  const isRaw = body instanceof Blob;
   let response, content;
   try {
     response = await fetch('../' + route, {
-      method: body ? 'POST' : 'GET',
-      body: body && JSON.stringify(body),
-      headers: credentials.key ? {Authorization: 'Bearer ' + credentials.key} : {},
+      method,
+      body: isRaw ? body : body && JSON.stringify(body),
+      headers: {...headers, ...credentials.key && {Authorization: 'Bearer ' + credentials.key},
+        ...tenant && {'X-Tally-Tenant': tenant}, ...isRaw && {'Content-Type': 'application/octet-stream'}},
       cache: 'no-store',
       signal: AbortSignal.timeout(timeoutMs),
     });
-    content = await response.text();
+    content = await response[response.ok ? as : 'text']();
   } catch {
-    throw Object.assign(new Error('The node is not responding.'), {status: 0});
+    throw Object.assign(new Error('The node is not responding.' +
+      (method === 'GET' ? '' : ' It may have carried out the request.')), {status: 0});
   }
   if (response.ok) return content;
   let error = {};
@@ -37,12 +45,44 @@ export async function text(route, {body, timeoutMs = 15000} = {}) {
   } catch {
     // A proxy has sent its own page.
   }
-  const message = error.error ?? `the request failed with status ${response.status}`;
-  throw Object.assign(new Error(message[0].toUpperCase() + message.slice(1) + '.'),
+  throw Object.assign(new Error(sentence(error.error ?? `the request failed with status ${response.status}`)),
     {status: response.status, code: error.code});
 }
 
-export const json = async (route, options) => JSON.parse(await text(route, options));
+// Resolve to the response's body, as text or in the form options.as ("blob"). A body
+// makes the request a POST; it is sent as JSON unless it is a Blob. The error of a
+// failure has the HTTP status, which is 0 without a response, and the TALLY_E* code.
+//
+// Unless it is polled anyway, the request is repeated during an election. Its
+// idempotency key makes that safe.
+export async function request(route, {isPolled, ...options} = {}) {
+  const method = options.method ?? (options.body ? 'POST' : 'GET'), deadline = Date.now() + RETRY_FOR_MS;
+  const headers = {...options.headers, ...method !== 'GET' && {'Idempotency-Key': crypto.getRandomValues(new Uint32Array(4)).join('-')}};
+  for (;;) {
+    try {
+      return await send(route, {...options, method, headers});
+    } catch (error) {
+      if (isPolled || !TRANSIENT.includes(error.code) || Date.now() > deadline) throw error;
+    }
+    await new Promise(resolve => setTimeout(resolve, RETRY_MS));
+  }
+}
+
+export const json = async (route, options) => JSON.parse(await request(route, options));
+
+// For catch: turn an error with this code into undefined.
+export const ignoring = code => error => error.code === code ? undefined : Promise.reject(error);
+
+// Build a query from values that are already percent-encoded, omitting empty ones.
+export const query = values => Object.entries(values).filter(([, value]) => value || value === 0)
+  .map(([name, value]) => `${name}=${value}`).join('&');
+
+// Offer a Blob as a file. A plain link to the API would lack the API key.
+export function save(name, blob) {
+  const href = URL.createObjectURL(blob.slice(0, blob.size, 'application/octet-stream'));
+  h('a', {href, download: name}).click();
+  setTimeout(URL.revokeObjectURL, 60000, href);
+}
 
 // Return the bytes of a member that the daemon sends as NAME or NAME_base64.
 export function member(object, name) {
@@ -54,6 +94,21 @@ export function member(object, name) {
 // Paths are arbitrary bytes, so the page holds them percent-encoded.
 export const encodePath = bytes => Array.from(bytes, b => /[\w.~/-]/.test(String.fromCharCode(b))
   ? String.fromCharCode(b) : '%' + b.toString(16).padStart(2, '0')).join('');
+
+export const encodeText = text => encodePath(new TextEncoder().encode(text));
+
+export const pathOf = (object, name) => encodePath(member(object, name));
+
+export const trimPath = path => path.replace(/^\/+|\/+$/g, '');
+
+export const joinPath = (dir, name) => dir ? `${dir}/${name}` : name;
+
+export const parentOf = path => path.replace(/\/?[^/]*$/, '');
+
+export const keyLink = (space, dir, key) => '#/keys?' + query({space, dir, key});
+
+// Undo encodeText, for the value of an input.
+export const decodeText = (text = '') => new URLSearchParams('v=' + text).get('v');
 
 export function showPath(path) {
   try {

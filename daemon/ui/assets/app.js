@@ -1,41 +1,74 @@
 // SPDX-License-Identifier: Apache-2.0
 // The frame of the page: sign-in, theme, navigation and polling.
 //
-// A view is {title, needs, open}. open(root, context) draws it, and may return
-// hooks: onStatus(dashboard) after each poll, onRoute(params) for a change of
-// its own URL, onTheme() and onClose().
+// A view is {title, needs, open}; one with a parent has no link in the navigation.
+// open(root, context) draws it, and may return hooks: onStatus(dashboard) after
+// each poll, onRoute(params) for a change of its own URL, onTheme() and onClose().
+// The context's tenant never changes: selecting another one opens the view anew.
 
-import {V1, credentials, encodePath, json, member, showPath} from './api.js';
-import {badge, code, empty, fill, h, time, update} from './dom.js';
+import {V1, credentials, json, pathOf, showPath} from './api.js';
+import {closeDialogs, notify} from './dialog.js';
+import {badge, code, empty, fill, h, oneAtATime, time, update} from './dom.js';
+import access from './access.js';
 import backups from './backups.js';
+import changes from './changes.js';
 import keys from './keys.js';
 import locks from './locks.js';
 import logs from './logs.js';
-import overview, {VERDICTS} from './overview.js';
+import overview, {VERDICTS, member} from './overview.js';
+import rollouts from './rollouts.js';
 
 const POLL_MS = 2000;
 const POLL_TIMEOUT_MS = 5000;
-const HISTORY_S = 300;
-const views = {overview, keys, backups, locks, logs};
+const views = {overview, member, keys, changes, rollouts, backups, access, locks, logs};
 const $ = id => document.getElementById(id);
 
-let session = null; // {client, dashboard, history, seenAt, timer}
+let session = null; // {client, tenant, dashboard, seenAt, timer, listing}
 let current = null; // {name, hooks}
 
-// Return why the client cannot use a view, or null. The daemon enforces this.
-function refusal({needs}, client) {
-  if (needs && client.confined)
-    return empty('Not available to this API key', 'It is limited to one tenant or prefix, and this section concerns the whole cluster.');
-  if (needs === 'admin' && client.entity !== 'admin')
+// Return why the client cannot use a view, or null. needs lists "cluster" and
+// "admin". The daemon enforces this.
+function refusal({needs = []}, client) {
+  if (needs.includes('cluster') ? client.confined : needs.includes('admin') && pathOf(client, 'prefix'))
+    return empty('Not available to this API key', 'It is limited to one tenant or prefix, and this section concerns more than that.');
+  if (needs.includes('admin') && client.entity !== 'admin')
     return empty('For administrators only', 'Sign in with an API key that has the role ', code('admin'), '.');
-  if (needs === 'admin' && !client.private)
+  if (needs.includes('admin') && !client.private)
     return empty('Not available on this address', 'Administration needs the private listener, ', code('listen.private'), '.');
   return null;
 }
 
+const isOperator = client => !refusal({needs: ['cluster', 'admin']}, client);
+
+const contextOf = ({client, tenant}) => ({tenant, prefix: pathOf(client, 'prefix'), canWrite: client.entity !== 'readonly',
+  isOperator: isOperator(client), listTenants, selectTenant});
+
+function selectTenant(name) {
+  sessionStorage.setItem('tally.tenant', $('tenant').value = session.tenant = name);
+  closeView();
+  history.replaceState(null, '', location.hash.split('?')[0] || '#/');
+  route();
+}
+
+// Fetch the tenants, and offer them in the selector.
+async function listTenants() {
+  const s = session, token = s.listing = {}, {tenants} = await json(V1 + 'admin/tenant/list');
+  const names = new Set(['default', ...tenants.filter(t => t.state === 'active').map(t => t.name)]);
+  if (s !== session || token !== s.listing) return tenants;
+  update($('tenant'), [...names].map(name => h('option', {value: name}, name)));
+  $('tenant').hidden = false;
+  $('tenant').value = s.tenant;
+  if (!names.has(s.tenant)) selectTenant('default');
+  return tenants;
+}
+
+// The poll reports failures.
+const refreshTenants = oneAtATime(() => listTenants().catch(() => {}));
+
 function closeView() {
   current?.hooks.onClose?.();
   current = null;
+  notify();
   fill($('view'));
 }
 
@@ -44,28 +77,23 @@ function route() {
   const [path, query = ''] = location.hash.slice(2).split('?');
   const name = Object.hasOwn(views, path) ? path : session.client.confined ? 'keys' : 'overview';
   const params = Object.fromEntries(query.split('&').map(pair => pair.split('=')));
+  closeDialogs();
   if (current?.name !== name) {
     const root = h('div.stack', {}, h('h1.unseen', {}, views[name].title));
     const refused = refusal(views[name], session.client);
     closeView();
     fill($('view'), root);
     if (refused) root.append(h('section.card', {}, refused));
-    current = {name, hooks: refused ? {} : views[name].open(root, session)};
-    if (session.dashboard) current.hooks.onStatus?.(session.dashboard);
-    for (const link of $('nav').children) link.setAttribute('aria-current', link.hash === '#/' + name ? 'page' : 'false');
+    current = {name, hooks: refused ? {} : views[name].open(root, contextOf(session))};
+    for (const link of $('nav').children)
+      link.setAttribute('aria-current', link.hash === '#/' + (views[name].parent ?? name) ? 'page' : 'false');
   }
   current.hooks.onRoute?.(params);
+  if (session.dashboard) current.hooks.onStatus?.(session.dashboard);
 }
 
-// Fetch the dashboard, and only those samples that the page lacks.
-async function fetchStatus(s) {
-  if (s.client.confined) return json(V1 + 'ping', {timeoutMs: POLL_TIMEOUT_MS});
-  const seconds = s.dashboard ? Math.min(HISTORY_S, Math.ceil(Math.abs(Date.now() - s.seenAt) / 1000) + 2) : HISTORY_S;
-  const dashboard = await json(`dashboard?format=json&activity=true&history=${seconds}`, {timeoutMs: POLL_TIMEOUT_MS});
-  const first = dashboard.history[0]?.time_ms ?? Infinity;
-  s.history = [...s.history.filter(p => p.time_ms < first), ...dashboard.history].slice(-HISTORY_S);
-  return dashboard;
-}
+const fetchStatus = s => json(s.client.confined ? V1 + 'ping' : 'dashboard?format=json&activity=true',
+  {timeoutMs: POLL_TIMEOUT_MS, isPolled: true});
 
 function showConnection(error) {
   const node = session?.dashboard?.node;
@@ -87,22 +115,27 @@ async function poll(s) {
     if (!error) Object.assign(s, {dashboard, seenAt: Date.now()});
     showConnection(error);
     if (!error) current.hooks.onStatus?.(dashboard);
+    if (!error && $('tenant').hidden && isOperator(s.client)) refreshTenants();
   }
   s.timer = setTimeout(poll, POLL_MS, s);
 }
 
 function showSession(client) {
-  const prefix = client && showPath(encodePath(member(client, 'prefix')));
+  const prefix = client && showPath(pathOf(client, 'prefix'));
   $('sign-in').hidden = !!client;
   $('sign-out').hidden = !client;
+  $('tenant').hidden = true;
   fill($('identity'), client && [client.entity, client.confined && client.tenant, prefix].filter(Boolean).join(' · '));
-  fill($('nav'), client && Object.entries(views).map(([name, view]) => h('a', {href: '#/' + name}, view.title)));
+  fill($('nav'), client && Object.entries(views).filter(([, view]) => !view.parent)
+    .map(([name, view]) => h('a', {href: '#/' + name}, view.title)));
 }
 
 function signOut(reason = '') {
   clearTimeout(session?.timer);
   session = null;
   credentials.key = null;
+  sessionStorage.removeItem('tally.tenant');
+  closeDialogs();
   closeView();
   showSession(null);
   showConnection(null);
@@ -116,7 +149,7 @@ async function signIn(key) {
   const [client, error] = await json(V1 + 'ping').then(c => [c], e => [null, e]);
   if (session) return; // the form was submitted twice
   if (error) return signOut(error.message);
-  session = {client, history: [], seenAt: Date.now()};
+  session = {client, tenant: sessionStorage.getItem('tally.tenant') ?? client.tenant, seenAt: Date.now()};
   $('api-key').value = '';
   showSession(client);
   route();
@@ -128,7 +161,7 @@ const prefersDark = matchMedia('(prefers-color-scheme: dark)');
 function applyTheme() {
   const theme = localStorage.getItem('tally.theme') ?? (prefersDark.matches ? 'dark' : 'light');
   document.documentElement.dataset.theme = theme;
-  fill($('theme'), theme === 'dark' ? 'Light theme' : 'Dark theme');
+  fill($('theme'), theme === 'dark' ? 'Light' : 'Dark', h('span', {}, ' theme'));
   current?.hooks.onTheme?.();
 }
 
@@ -136,6 +169,8 @@ $('theme').addEventListener('click', () => {
   localStorage.setItem('tally.theme', document.documentElement.dataset.theme === 'dark' ? 'light' : 'dark');
   applyTheme();
 });
+$('tenant').addEventListener('change', () => selectTenant($('tenant').value));
+$('tenant').addEventListener('focus', refreshTenants);
 $('sign-out').addEventListener('click', () => signOut());
 $('sign-in').addEventListener('submit', event => {
   event.preventDefault();

@@ -27,6 +27,26 @@ export function update(parent, ...children) {
   if (!next.isEqualNode(parent)) parent.replaceChildren(...next.childNodes);
 }
 
+export const loading = () => h('p.quiet', {}, 'Loading…');
+
+// Show the result of load() in target, unless a later call has superseded it.
+export async function present(target, load) {
+  const token = target.token = {};
+  fill(target, loading());
+  const content = await load().catch(failure);
+  if (target.token === token) fill(target, content);
+}
+
+// Wrap an asynchronous function so that calls are dropped while one is running.
+export function oneAtATime(run) {
+  let isBusy = false;
+  return async (...args) => {
+    if (isBusy) return;
+    isBusy = true;
+    await run(...args).finally(() => { isBusy = false; });
+  };
+}
+
 export const card = (title, actions, ...body) =>
   h('section.card', {}, h('div.card-head', {}, h('h2', {}, title), actions), body);
 
@@ -39,12 +59,27 @@ export const failure = error => h('p.error', {role: 'alert'}, error.message);
 
 export const code = text => h('code', {}, text);
 
+// style is a list of classes, such as ".small.danger".
+export const button = (text, onclick, style = '') => h('button' + style, {type: 'button', onclick}, text);
+
+export const toolbar = (...controls) => h('div.toolbar', {}, controls);
+
+export const field = (label, control, hint) => h('label.field', {}, h('span', {}, label), control, hint && h('small.muted', {}, hint));
+
+export const input = (name, attributes) => h('input', {name, spellcheck: 'false', autocapitalize: 'none', autocomplete: 'off', ...attributes});
+
+export const form = (selector, submit, ...children) => h('form' + selector, {onsubmit(event) {
+  event.preventDefault();
+  submit();
+}}, children);
+
 // A heading that starts with ">" marks a right-aligned column.
 export function table(headings, rows) {
   const align = i => headings[i].startsWith('>') ? '.right' : '';
   return h('div.scroll', {}, h('table', {},
     h('thead', {}, h('tr', {}, headings.map((t, i) => h('th' + align(i), {scope: 'col'}, t.replace('>', ''))))),
-    h('tbody', {}, rows.map(row => h('tr', {}, row.map((cell, i) => h('td' + align(i), {}, cell)))))));
+    h('tbody', {}, rows.map(row => h('tr', {}, row.map((cell, i) =>
+      h('td' + align(i), {'data-label': headings[i].replace('>', '')}, cell)))))));
 }
 
 export const facts = pairs =>
@@ -60,9 +95,12 @@ export function select(label, options, onchange) {
 export const visible = text => text.replace(/[\p{Cc}\u061c\u200b\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]/gu,
   c => `\\u{${c.codePointAt(0).toString(16)}}`);
 
+// Turn one of the daemon's messages into a sentence.
+export const sentence = text => text[0].toUpperCase() + text.slice(1).replace(/\.?$/, '.');
+
 export const count = n => n.toLocaleString('en-US', {maximumFractionDigits: n < 10 ? 1 : 0});
 
-export const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? '' : 's'}`;
+export const plural = (n, noun, nouns = noun + 's') => `${count(n)} ${n === 1 ? noun : nouns}`;
 
 export function bytes(n) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The end of this node's logs.
 
-import {text} from './api.js';
+import {request} from './api.js';
 import {badge, card, empty, failure, h, select, update, visible} from './dom.js';
 
 const LINES = 300;
@@ -41,7 +41,7 @@ function open(root) {
 
   async function load() {
     const name = chooser.value;
-    const [content, error] = await text(`v1/logs/${name}?lines=${LINES}`).then(t => [t], e => [null, e]);
+    const [content, error] = await request(`v1/logs/${name}?lines=${LINES}`).then(t => [t], e => [null, e]);
     if (name !== chooser.value) return;
     if (error) return update(list, failure(error));
     lines = content.split('\n').filter(Boolean);
@@ -52,4 +52,4 @@ function open(root) {
   return {onStatus: () => follow.checked && load()};
 }
 
-export default {title: 'Logs', needs: 'admin', open};
+export default {title: 'Logs', needs: ['cluster', 'admin'], open};

@@ -1,80 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-// The verdict, alarms, live charts and members.
+// The verdict, alarms and members, for the cluster and for one member.
 
-import {badge, bytes, card, clock, code, count, duration, empty, facts, h, milliseconds, plural, table, update} from './dom.js';
+import {json} from './api.js';
+import {charts, perSecond} from './charts.js';
+import {badge, bytes, card, code, count, duration, empty, facts, failure, fill, h, loading, milliseconds, oneAtATime, plural, sentence, table,
+  update} from './dom.js';
 
 export const VERDICTS = {healthy: ['good', 'Healthy'], degraded: ['warn', 'Degraded'], unavailable: ['bad', 'Unavailable']};
 const SEVERITIES = {notice: 'info', warning: 'warn', critical: 'bad'};
 const LAG = {excellent: 'good', good: 'good', acceptable: 'warn', high: 'bad'};
 
-const perSecond = n => `${count(n)}/s`;
+const nameOf = m => m.name || m.id;
 
-// Each series is [field of a sample, label, color variable].
-const CHARTS = [
-  {title: 'Request rate', format: perSecond, min: 5, now: a => perSecond(a.reads_per_s + a.writes_per_s),
-    series: [['reads', 'Reads', '--blue'], ['writes', 'Writes', '--teal']]},
-  {title: 'Latency', format: milliseconds, min: 1, now: a => a.p99_ms === undefined ? 'idle' : `p99 ${milliseconds(a.p99_ms)}`,
-    series: [['p50_ms', 'Median', '--blue'], ['p99_ms', '99th percentile', '--violet']]},
-  {title: 'Errors', format: perSecond, min: 4, now: a => perSecond(a.client_errors_per_s + a.server_errors_per_s),
-    series: [['server_errors', 'Server (5xx)', '--bad'], ['client_errors', 'Client (4xx)', '--warn']]},
-  {title: 'Size on disk', format: bytes, min: 1024, isBinary: true, now: (a, last) => last ? bytes(last.bytes) : '',
-    series: [['bytes', 'Store and blobs', '--teal']]},
-];
-
-const color = name => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
-
-function useRoundTimes(axis) {
-  const span = axis.max - axis.min, step = span > 150000 ? 60000 : span > 60000 ? 30000 : 10000;
-  axis.ticks = [];
-  for (let value = Math.ceil(axis.min / step) * step; value <= axis.max; value += step) axis.ticks.push({value});
-}
-
-function newChart(canvas, {format, min, series}) {
-  Chart.defaults.color = color('--muted');
-  Chart.defaults.font.family = getComputedStyle(document.body).fontFamily;
-  Chart.defaults.font.size = 11;
-  return new Chart(canvas, {
-    type: 'line',
-    data: {datasets: series.map(([, label, name]) => ({
-      label, data: [], borderColor: color(name), backgroundColor: color(name) + '1a', fill: true, borderWidth: 1.5,
-      // A sample between two gaps has no line to show it.
-      pointRadius: ({dataset: {data}, dataIndex: i}) => (data[i - 1]?.y ?? data[i + 1]?.y ?? null) === null ? 1.5 : 0,
-    }))},
-    options: {
-      animation: false, maintainAspectRatio: false, spanGaps: false,
-      interaction: {mode: 'index', intersect: false},
-      scales: {
-        x: {type: 'linear', grid: {display: false, drawBorder: false},
-          ticks: {maxRotation: 0, callback: clock}, afterBuildTicks: useRoundTimes},
-        y: {beginAtZero: true, suggestedMax: min, grid: {color: color('--line'), drawBorder: false, drawTicks: false},
-          ticks: {maxTicksLimit: 5, padding: 8, callback: format}},
-      },
-      plugins: {
-        legend: {display: false},
-        tooltip: {callbacks: {
-          title: items => clock(items[0].parsed.x) + ' UTC',
-          label: item => `${item.dataset.label}: ${item.raw.y === null ? 'none' : format(item.raw.y)}`,
-        }},
-      },
-    },
-  });
-}
-
-function drawChart(chart, {series, isBinary}, history) {
-  const end = history.at(-1)?.time_ms ?? Date.now();
-  const span = Math.min(300000, Math.max(30000, end - (history[0]?.time_ms ?? end)));
-  const {x, y} = chart.options.scales;
-  series.forEach(([field], i) => {
-    // Interrupt the line where the node took no samples.
-    chart.data.datasets[i].data = history.flatMap((p, k) => [
-      ...k && p.time_ms - history[k - 1].time_ms > 5000 ? [{x: p.time_ms - 1, y: null}] : [],
-      {x: p.time_ms, y: p[field]}]);
-  });
-  x.min = end - span;
-  x.max = end;
-  if (isBinary) y.ticks.stepSize = 2 ** Math.ceil(Math.log2(Math.max(1024, ...history.map(p => p.bytes)) / 4));
-  chart.update();
-}
+const sorted = cluster => [...cluster?.members ?? []].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
 
 function summary(node) {
   if (!node.store) return 'This node has not joined a cluster yet.';
@@ -104,28 +42,32 @@ function hero({node, connections}) {
   ];
 }
 
-const sentence = text => (text[0].toUpperCase() + text.slice(1) + '.').split('`').map((part, i) => i % 2 ? code(part) : part);
+const withCode = text => sentence(text).split('`').map((part, i) => i % 2 ? code(part) : part);
 
 function alarms({reasons}) {
   if (!reasons.length) return h('p.quiet', {}, 'No alarms, and no threshold is exceeded.');
   return h('ul.reasons', {}, reasons.map(r => h('li', {}, badge(SEVERITIES[r.severity], r.severity),
-    h('div', {}, h('strong', {}, r.name && `${r.name}: `, r.name ? r.message + '.' : sentence(r.message)), ' ', h('code.muted', {}, r.kind),
-      h('p.muted', {}, 'Next step: ', sentence(r.action))))));
+    h('div', {}, h('strong', {}, r.name && `${r.name}: `, r.name ? r.message + '.' : withCode(r.message)), ' ', h('code.muted', {}, r.kind),
+      h('p.muted', {}, 'Next step: ', withCode(r.action))))));
 }
+
+const roleOf = m => m.state === 'leader' ? badge('info', 'leader') : m.role;
+
+const statusOf = m => badge(m.status === 'alive' ? 'good' : ['lagging', 'copying', 'starting'].includes(m.status) ? 'warn' : 'bad',
+  m.status.replace('_', ' ') + (m.status === 'copying' ? ` ${m.copy_percent}%` : ''));
+
+const lagOf = m => LAG[m.lag_verdict] ? h('span', {}, milliseconds(m.lag_ms), ' ', h(`span.${LAG[m.lag_verdict]}.tinted`, {}, m.lag_verdict)) : '–';
 
 function members(cluster) {
   if (!cluster?.members.length) return empty('No members yet', 'The node is starting or joining a cluster.');
-  const name = m => m.name || m.id;
-  return table(['Member', 'Role', 'Status', 'Lag', '>Entries behind', 'Address', 'Version'],
-    [...cluster.members].sort((a, b) => name(a).localeCompare(name(b))).map(m => [
-      [h('strong', {}, name(m)), m.id === cluster.self && h('span.muted', {}, ' (this node)')],
-      m.state === 'leader' ? badge('info', 'leader') : m.role,
-      badge(m.status === 'alive' ? 'good' : ['lagging', 'copying', 'starting'].includes(m.status) ? 'warn' : 'bad',
-        m.status.replace('_', ' ') + (m.status === 'copying' ? ` ${m.copy_percent}%` : '')),
-      LAG[m.lag_verdict] ? [milliseconds(m.lag_ms), ' ', h(`span.${LAG[m.lag_verdict]}.tinted`, {}, m.lag_verdict)] : '–',
-      LAG[m.lag_verdict] ? count(m.lag_entries) : '–',
-      code(m.address), m.version || '–']));
+  return table(['Member', 'Role', 'Status', 'Lag', '>Entries behind', 'Address', 'Version'], sorted(cluster).map(m => [
+    h('span', {}, h('a', {href: `#/member?id=${m.id}`}, h('strong', {}, nameOf(m))), m.id === cluster.self && h('span.muted', {}, ' (this node)')),
+    roleOf(m), statusOf(m), lagOf(m), LAG[m.lag_verdict] ? count(m.lag_entries) : '–', code(m.address), m.version || '–']));
 }
+
+const memberCard = m => card(nameOf(m), h('a', {href: '#/overview'}, 'All members'), h('div.inline', {}, facts([
+  ['Role', roleOf(m)], ['Status', statusOf(m)], ['Lag', lagOf(m)], m.rtt_us > 0 && ['Round trip', milliseconds(m.rtt_us / 1000)],
+  m.clock_ms !== null && ['Clock offset', `${count(m.clock_ms)} ms`], ['Address', code(m.address)], ['ID', code(m.id)], ['Version', m.version || '–']])));
 
 function details({activity, authentication: a, transactions: t}) {
   return a && [
@@ -140,31 +82,56 @@ function details({activity, authentication: a, transactions: t}) {
   ];
 }
 
-function open(root, session) {
-  const top = h('section.card.hero', {}, h('p.quiet', {}, 'Loading…'));
-  const [alarmList, memberList, rest] = [h('div', {id: 'alarms'}), h('div', {id: 'members'}), h('div.thirds')];
-  const panels = CHARTS.map(spec => ({spec, now: h('strong'), canvas: h('canvas', {role: 'img', 'aria-label': `${spec.title} in the last five minutes`})}));
-  const onClose = () => panels.forEach(p => p.chart?.destroy());
-  const onTheme = () => {
-    onClose();
-    for (const p of panels) drawChart(p.chart = newChart(p.canvas, p.spec), p.spec, session.history);
-  };
-  root.append(top, card('Alarms', null, alarmList), card('Members', null, memberList),
-    h('div.halves', {}, panels.map(({spec, now, canvas}) => card(spec.title,
-      [h('span.legend', {}, spec.series.map(([, label, name]) => h('span.series' + name, {}, label))), now],
-      h('div.chart', {}, canvas)))),
-    rest);
-  onTheme();
-  return {onClose, onTheme, onStatus(dashboard) {
+// The parts that show one node's dashboard.
+function panels() {
+  const [top, alarmList, rest] = [h('section.card.hero', {}, loading()), h('div', {id: 'alarms'}), h('div.thirds')];
+  return {above: h('div.stack', {}, top, card('Alarms', null, alarmList)), below: rest, show(dashboard) {
     update(top, hero(dashboard));
     update(alarmList, alarms(dashboard.node));
-    update(memberList, members(dashboard.cluster));
     update(rest, details(dashboard));
-    for (const {spec, now, chart} of panels) {
-      update(now, spec.now(dashboard.activity, session.history.at(-1)));
-      drawChart(chart, spec, session.history);
-    }
   }};
 }
 
-export default {title: 'Overview', needs: 'cluster', open};
+function openCluster(root) {
+  const {above, below, show} = panels(), memberList = h('div', {id: 'members'}), graphs = charts({byMember: true});
+  root.append(above, card('Members', null, memberList), graphs.element, below);
+  return {onClose: graphs.close, onTheme: graphs.reset, onStatus(dashboard) {
+    show(dashboard);
+    update(memberList, members(dashboard.cluster));
+    graphs.poll(sorted(dashboard.cluster));
+  }};
+}
+
+function openMember(root) {
+  const head = h('div.stack', {id: 'member'}), problem = h('div'), body = h('div.stack');
+  let shown = null; // {id, graphs, load}
+
+  function onRoute({id}) {
+    const {above, below, show} = panels(), graphs = charts({byMember: false});
+    const load = oneAtATime(async m => {
+      const error = await (m.status === 'unreachable' ? Promise.reject(new Error('This member is unreachable.'))
+        : json(`dashboard?format=json&activity=true&node=${id}`, {isPolled: true})).then(show, e => e);
+      if (shown.id !== id) return;
+      above.hidden = below.hidden = !!error;
+      update(problem, error && h('section.card', {}, failure(error)));
+    });
+    shown?.graphs.close();
+    shown = {id, graphs, load};
+    fill(problem);
+    fill(body, above, graphs.element, below);
+  }
+
+  root.append(head, problem, body);
+  return {onRoute, onClose: () => shown.graphs.close(), onTheme: () => shown.graphs.reset(), onStatus({cluster}) {
+    const m = cluster?.members.find(({id}) => id === shown.id);
+    update(head, m ? memberCard(m) : h('section.card', {}, empty('No such member', 'It may have been removed from the cluster.')));
+    body.hidden = !m;
+    if (!m) return;
+    shown.load(m);
+    shown.graphs.poll([m]);
+  }};
+}
+
+export const member = {title: 'Member', parent: 'overview', needs: ['cluster'], open: openMember};
+
+export default {title: 'Overview', needs: ['cluster'], open: openCluster};
