@@ -160,7 +160,7 @@ wait_for shows w '"granted":true' 1
 kill_mount "${mount_of[1]}"
 fusermount3 -uzq "$work/m1"
 flock -w 60 "$m2/w" true || fail "the locks of a dead mount stay"
-grep -q 'session.*/m1' "$work"/n?/log || fail "the expiry was not logged"
+wait_for grep -q 'session.*/m1' "$work"/n?/log # the expiry is logged
 kill -KILL $pid
 wait $pid 2>/dev/null || :
 forget "$pid"

@@ -13,8 +13,7 @@ waits_for() {
 
 start_daemon "$work/a"
 python3 -B "$top_srcdir/tests/integ/locks.py" "$TALLY_SOCKET"
-grep -q 'not renewed in time.* holder=short' "$work/a/log" ||
-	fail "the lease expiry was not logged"
+wait_for grep -q 'not renewed in time.* holder=short' "$work/a/log"
 stop_daemon
 # Repeat with writes that become visible late.
 printf 'commit_delay_us: 200000\n' >"$work/conf"
