@@ -24,7 +24,7 @@ expect '' db journalctl -q -p warning -u tallyd
 expect 600 db stat -c %a /etc/tally/tallyd.env
 [ "$(db systemctl show --value -p MemoryMax tallyd)" != infinity ] || fail "no memory limit"
 expect_status 0 db systemd-analyze verify --man=no tallyd.service tallyd@a.service \
-	tallyfs@mnt.service tally-drill.timer
+	tallyfs@mnt.service tally-mirror@a.service tally-drill.timer
 [ ! -s "$work/err" ] || fail "$(cat "$work/err")"
 
 step "only members of the group can use the socket"
@@ -48,6 +48,27 @@ expect mine db runuser -u alice -- tally get alice
 db mkdir /srv/unit
 db systemctl enable --now tallyfs@srv-unit
 expect hello db cat /srv/unit/keys/greeting
+
+step "tally-mirror@.service follows a prefix, and starts without the daemon"
+mkdir -p "$root/etc/tally/mirror"
+cat >"$root/etc/tally/mirror/site.conf" <<'END'
+PREFIX=web/site
+DIRECTORY=/srv/site
+OPTIONS="--reload 'cp /srv/site/conf /run/loaded' --health 'test -s /run/loaded' --rollout 1"
+END
+db tally set web/site/conf one
+db systemctl start tally-mirror@site
+expect one db cat /srv/site/conf
+eventually db grep one /run/loaded
+db tally set web/site/conf two
+db tally rollout web/site --wait
+expect two db cat /run/loaded
+db systemctl stop tallyd
+db systemctl restart tally-mirror@site
+expect two db cat /srv/site/conf
+db systemctl start tallyd
+db systemctl stop tally-mirror@site
+db rm -r /etc/tally/mirror
 
 step "the drill is scheduled, and restores the archive and a backup"
 expect active db systemctl is-active tally-drill.timer
