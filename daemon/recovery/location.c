@@ -224,7 +224,8 @@ static int open_sites(struct host *h, bool with_archive, bool is_patient,
 		if (!path || (i != LOCATION_BACKUPS && path == paths[0]) ||
 		    (i == SLOT_DIRECTORY && path == archive))
 			continue;
-		if (i == SLOT_DIRECTORY || !upkeep_check_volume(h, i, &absent))
+		if (i == SLOT_DIRECTORY ||
+		    !upkeep_check_volume(h, (enum location_kind)i, &absent))
 			err = repo_open(path, &opts, &r, msg);
 		if (err)
 			return err;
