@@ -129,7 +129,7 @@ def methods(c):
         c.expect(405, wrong, target, has="TALLY_EMETHOD")
         c.same(c.headers["Allow"], allow)
     c.expect(404, "GET", "no/such", has="TALLY_ENOTFOUND")
-    c.expect(404, "GET", "/", has="TALLY_ENOTFOUND")
+    c.expect(303, "GET", "/", has="/ui/")
 
 
 def compares(c):
