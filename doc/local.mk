@@ -1,9 +1,9 @@
 dist_man_MANS = %D%/man/tallyd.8 %D%/man/tally.yaml.5
-EXTRA_DIST += %D%/ARCHITECTURE.md %D%/SEMANTICS.md %D%/TESTING.md
-EXTRA_DIST += %D%/API.md %D%/openapi.json %D%/BENCHMARKS.md %D%/CONTRIBUTING.md
+EXTRA_DIST += %D%/ARCHITECTURE.md %D%/dev/ARCHITECTURE.md %D%/SEMANTICS.md %D%/dev/TESTING.md
+EXTRA_DIST += %D%/API.md %D%/openapi.json %D%/BENCHMARKS.md %D%/dev/CONTRIBUTING.md
 dist_man_MANS += %D%/man/tally.1 %D%/man/libtally.3
 EXTRA_DIST += %D%/examples
-EXTRA_DIST += %D%/FORMAT.md %D%/HISTORY.md %D%/RECOVERY.md
+EXTRA_DIST += %D%/dev/FORMAT.md %D%/HISTORY.md %D%/RECOVERY.md
 EXTRA_DIST += %D%/LOGGING.md
 EXTRA_DIST += %D%/FLEET.md
 EXTRA_DIST += %D%/MONITORING.md %D%/OPERATIONS.md %D%/ui.png

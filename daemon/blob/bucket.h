@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * A cluster's chunks in an S3 bucket. See "Blobs on object storage" in
- * doc/ARCHITECTURE.md for the protocol and doc/FORMAT.md for the objects.
+ * doc/dev/ARCHITECTURE.md for the protocol and doc/dev/FORMAT.md for the
+ * objects.
  *
  * Each upload of a chunk creates a *copy*, whose name is never used again. A
  * copy is *live* until a collector *condemns* it, which is irrevocable and

@@ -5,7 +5,7 @@
  * The configured secret may be read-only, so a rotation is recorded in
  * DATA_DIR/keyring. That file overrides the configured secret if the secret is
  * one that it has replaced. It is never part of the store, and so never reaches
- * the Raft log, a backup or the archive. See doc/FORMAT.md.
+ * the Raft log, a backup or the archive. See doc/dev/FORMAT.md.
  */
 #ifndef TALLY_DAEMON_CONF_KEYRING_H
 #define TALLY_DAEMON_CONF_KEYRING_H

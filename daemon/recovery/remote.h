@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Encoding of MSG_BACKUP, a request about another member's backup directory.
- * See BACKUP in doc/FORMAT.md.
+ * See BACKUP in doc/dev/FORMAT.md.
  */
 #ifndef TALLY_DAEMON_RECOVERY_REMOTE_H
 #define TALLY_DAEMON_RECOVERY_REMOTE_H

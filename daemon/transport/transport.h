@@ -2,7 +2,7 @@
  *
  * TLS connections between nodes, on one TCP port per node. They carry
  * libraft's streams, and requests on persistent control and bulk connections.
- * Each node dials for its own requests. See doc/FORMAT.md.
+ * Each node dials for its own requests. See doc/dev/FORMAT.md.
  *
  * transport_start creates the peer thread. Callbacks run there, must not block
  * and never run from within the call that registered them. The functions below

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Encodes the anchor of an audit trail; see doc/FORMAT.md. */
+/* Encodes the anchor of an audit trail; see doc/dev/FORMAT.md. */
 #include <config.h>
 
 #include "audit/anchor.h"

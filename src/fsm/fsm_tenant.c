@@ -8,7 +8,7 @@
 #include "wire/api_key.h"
 #include "wire/path.h"
 
-/* Tenant records (see doc/FORMAT.md), their creation and their limits. */
+/* Tenant records (see doc/dev/FORMAT.md), their creation and their limits. */
 enum {
 	TENANT_VERSION = 3,
 	TENANT_1_LEN = 24,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The local directory of a mirror. Its layout is that of a Kubernetes ConfigMap
- * volume; see "Mirror directories" in doc/FORMAT.md.
+ * volume; see "Mirror directories" in doc/dev/FORMAT.md.
  *
  *	..VERSION.N/        a complete copy of one version
  *	..VERSION.N.names   the paths that were created in it

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The names and encoding of a cluster's blob chunks in a bucket (blobs.s3), for
- * the daemon and for an offline restore. See doc/FORMAT.md. A cluster is given
- * as its ID in hexadecimal. key is NULL without encryption. Calls that take a
- * store block.
+ * the daemon and for an offline restore. See doc/dev/FORMAT.md. A cluster is
+ * given as its ID in hexadecimal. key is NULL without encryption. Calls that
+ * take a store block.
  */
 #ifndef TALLY_REPO_BLOB_BUCKET_H
 #define TALLY_REPO_BLOB_BUCKET_H

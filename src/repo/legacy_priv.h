@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * One untrusted backup file of format 1 or 2; see "Backups of formats 1 and 2"
- * in doc/FORMAT.md. Messages of errors name the file and the part.
+ * in doc/dev/FORMAT.md. Messages of errors name the file and the part.
  */
 #ifndef TALLY_REPO_LEGACY_PRIV_H
 #define TALLY_REPO_LEGACY_PRIV_H

@@ -91,7 +91,7 @@ bool manifest_is_of(const struct manifest *m, const uint8_t *cluster);
 /* Fail with the reason unless m is trusted. */
 int manifest_check_trusted(
     const struct manifest *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Add the members that doc/FORMAT.md describes to the open JSON object. */
+/* Add the members that doc/dev/FORMAT.md describes to the open JSON object. */
 void manifest_put_json(const struct manifest *m, struct json_writer *w);
 
 /* Zeroed before its first use. */

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * A handle to a backup repository, and the objects in it. See "The backup
- * repository" in doc/ARCHITECTURE.md for the invariants, and "Repository" in
- * doc/FORMAT.md for the names and encodings.
+ * repository" in doc/dev/ARCHITECTURE.md for the invariants, and "Repository"
+ * in doc/dev/FORMAT.md for the names and encodings.
  *
  * Throughout src/repo, calls block, and a handle is used by one thread at a
  * time. Besides those of object_store.h, the errors are TALLY_ECORRUPT for an

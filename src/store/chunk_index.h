@@ -2,8 +2,8 @@
  *
  * The index of the blob chunks that each tenant has: those that its blobs
  * reference, and those that it has recently uploaded or released. The records
- * are in STORE_USAGE; see doc/FORMAT.md. The functions run on the thread that
- * owns the transaction, and return 0 or a store error.
+ * are in STORE_USAGE; see doc/dev/FORMAT.md. The functions run on the thread
+ * that owns the transaction, and return 0 or a store error.
  */
 #ifndef TALLY_STORE_CHUNK_INDEX_H
 #define TALLY_STORE_CHUNK_INDEX_H

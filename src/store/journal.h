@@ -2,7 +2,7 @@
  *
  * The journal of effects: for each revision, the entries and tenants that it
  * wrote or deleted. Cache entries, sessions and locks are omitted. See
- * "Journal" in doc/FORMAT.md.
+ * "Journal" in doc/dev/FORMAT.md.
  *
  * A store opened with journal_bytes commits the journal in the same transaction
  * as the records, and snapshots include it. It is therefore complete after a

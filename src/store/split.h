@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Split records. Internal to the store; see "Split records" in doc/FORMAT.md.
+ * Split records. Internal to the store; see "Split records" in
+ * doc/dev/FORMAT.md.
  *
  * LMDB rewrites a record as a whole. A large entry that is being appended to is
  * therefore stored as a small stub in STORE_ENTRY and page-sized pieces in

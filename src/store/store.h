@@ -70,7 +70,7 @@ struct store_state {
 	struct state_hash hash;
 };
 
-enum { STORE_STATE_LEN = 128 }; /* encoded, see doc/FORMAT.md */
+enum { STORE_STATE_LEN = 128 }; /* encoded, see doc/dev/FORMAT.md */
 void store_state_encode(
     const struct store_state *s, uint8_t out[STORE_STATE_LEN]);
 int store_state_decode(struct tally_bytes in, struct store_state *out);

@@ -304,7 +304,7 @@ void store_load_set_ancestry(
 }
 
 /* In an old backup, a tenant that has API keys but was never written to lacks a
- * record. Store one of version 1; see doc/FORMAT.md. */
+ * record. Store one of version 1; see doc/dev/FORMAT.md. */
 static int load_key_tenant(struct store_load *l, struct tally_bytes value)
 {
 	struct store_state *st = store_state(l->txn);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Encoding of API keys and their records; see doc/FORMAT.md. A key is "tally_"
- * followed by an ID and a secret in base64. The record holds the key's rights
- * and only a hash of the secret.
+ * Encoding of API keys and their records; see doc/dev/FORMAT.md. A key is
+ * "tally_" followed by an ID and a secret in base64. The record holds the key's
+ * rights and only a hash of the secret.
  */
 #ifndef TALLY_WIRE_API_KEY_H
 #define TALLY_WIRE_API_KEY_H

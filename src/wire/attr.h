@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The attributes of an entry as sent to clients, either as a binary block (see
- * doc/FORMAT.md) or as a JSON object.
+ * doc/dev/FORMAT.md) or as a JSON object.
  */
 #ifndef TALLY_WIRE_ATTR_H
 #define TALLY_WIRE_ATTR_H

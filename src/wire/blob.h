@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Encoding of a blob's chunk list, which is stored in place of a value; see
- * doc/FORMAT.md. The chunks themselves are files (blob/chunk.h).
+ * doc/dev/FORMAT.md. The chunks themselves are files (blob/chunk.h).
  */
 #ifndef TALLY_WIRE_BLOB_H
 #define TALLY_WIRE_BLOB_H

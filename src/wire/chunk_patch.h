@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A patch turns one blob chunk, its base, into another; see doc/FORMAT.md. It
- * is a sequence of extents, each a le32 offset, a le32 length and the bytes to
- * write there. Bytes never move, so the patch for undoing an append is empty.
+ * A patch turns one blob chunk, its base, into another; see doc/dev/FORMAT.md.
+ * It is a sequence of extents, each a le32 offset, a le32 length and the bytes
+ * to write there. Bytes never move, so the patch for undoing an append is
+ * empty.
  *
  * The functions are pure. Encoders record failures in out->err.
  */

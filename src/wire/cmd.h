@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Encoding of replicated commands and their results; see doc/FORMAT.md.
+ * Encoding of replicated commands and their results; see doc/dev/FORMAT.md.
  *
  * A log entry holds a batch of commands, which the state machine executes in
  * order. It also carries everything else that they depend on: the time, the
@@ -272,7 +272,7 @@ struct cmd_entry {
 };
 
 /* Return the newest log format that this release supports. A cluster uses it
- * only after CMD_FORMAT; see "Upgrades" in doc/ARCHITECTURE.md. */
+ * only after CMD_FORMAT; see "Upgrades" in doc/dev/ARCHITECTURE.md. */
 uint32_t cmd_version_max(void);
 
 /* Build a log entry in an empty buffer: call cmd_entry_begin, append encoded

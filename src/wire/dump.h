@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The records of a dump, each of which is one JSON object; see "Dump" in
- * doc/FORMAT.md. The body of a load request uses the same records.
+ * doc/dev/FORMAT.md. The body of a load request uses the same records.
  */
 #ifndef TALLY_WIRE_DUMP_H
 #define TALLY_WIRE_DUMP_H

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Encoding of entries, the records stored under a namespace, tenant and path;
- * see doc/FORMAT.md.
+ * see doc/dev/FORMAT.md.
  */
 #ifndef TALLY_WIRE_ENTRY_H
 #define TALLY_WIRE_ENTRY_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The binary form of a watch stream; see doc/FORMAT.md.
+ * The binary form of a watch stream; see doc/dev/FORMAT.md.
  */
 #ifndef TALLY_WIRE_EVENT_H
 #define TALLY_WIRE_EVENT_H

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Heads: what the locations of backups and the archive are known to have held.
- * One record of the store holds all of them; see "Heads" in doc/FORMAT.md.
+ * One record of the store holds all of them; see "Heads" in doc/dev/FORMAT.md.
  */
 #ifndef TALLY_WIRE_HEAD_H
 #define TALLY_WIRE_HEAD_H

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Encoding of the history; see fsm/history.h and doc/FORMAT.md. Decoders return
- * 0, TALLY_EVERSION or TALLY_ECORRUPT, and their results point into the input.
- * Encoders append to out, and record failures in out->err.
+ * Encoding of the history; see fsm/history.h and doc/dev/FORMAT.md. Decoders
+ * return 0, TALLY_EVERSION or TALLY_ECORRUPT, and their results point into the
+ * input. Encoders append to out, and record failures in out->err.
  */
 #ifndef TALLY_WIRE_HISTORY_H
 #define TALLY_WIRE_HISTORY_H

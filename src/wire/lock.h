@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Encoding of session and lock records; see doc/FORMAT.md.
+ * Encoding of session and lock records; see doc/dev/FORMAT.md.
  *
  * A session owns the locks of one client and lasts as long as its lease is
  * renewed. A grant is a held lock and has a fencing number. A wait is a queued

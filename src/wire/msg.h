@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Encoding of peer requests and responses other than Raft's (doc/FORMAT.md).
+ * Encoding of peer requests and responses other than Raft's
+ * (doc/dev/FORMAT.md).
  *
  * Fields are little-endian and each body starts with a version. Decoders ignore
  * trailing bytes in status and join messages, which newer versions may extend,

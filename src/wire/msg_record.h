@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Encoding of MSG_RECORD, with which a node requests a record that is corrupt
- * in its own store (doc/FORMAT.md).
+ * in its own store (doc/dev/FORMAT.md).
  */
 #ifndef TALLY_WIRE_MSG_RECORD_H
 #define TALLY_WIRE_MSG_RECORD_H

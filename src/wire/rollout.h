@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The records of a rollout and of its mirrors' reports; see "Rollouts" in
- * doc/FORMAT.md, and fsm/fsm_rollout.c for the rules. A version is the start of
- * a hash of a directory's contents, and 0 means none. Times are milliseconds
- * since 1970. All functions are pure.
+ * doc/dev/FORMAT.md, and fsm/fsm_rollout.c for the rules. A version is the
+ * start of a hash of a directory's contents, and 0 means none. Times are
+ * milliseconds since 1970. All functions are pure.
  */
 #ifndef TALLY_WIRE_ROLLOUT_H
 #define TALLY_WIRE_ROLLOUT_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Encoding of event topics; see doc/FORMAT.md.
+ * Encoding of event topics; see doc/dev/FORMAT.md.
  *
  * A topic is a log with one event per line. It is stored as a directory whose
  * value is a struct topic. A position is a byte offset in the log; positions

@@ -50,7 +50,7 @@ have_secret_of() {
 has_alarm() {
 	at 0 --json status | grep -q secret_rotation
 }
-# accepts N FILE: try a TLS handshake with the keys that doc/FORMAT.md derives.
+# accepts N FILE: try a TLS handshake with the keys that doc/dev/FORMAT.md derives.
 accepts() {
 	local psk identity
 	read -r psk identity < <(python3 -c '

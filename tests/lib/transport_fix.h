@@ -102,7 +102,7 @@ int fix_connect(const struct fix_end *e);
 void fix_connect_with(int fd, const struct fix_end *e);
 /* Create a listener that never accepts, and report its address. */
 int fix_listen(char *address, size_t size);
-/* A connection that the test drives by hand, following doc/FORMAT.md. */
+/* A connection that the test drives by hand, following doc/dev/FORMAT.md. */
 struct fix_node {
 	int fd;
 	SSL *ssl;

@@ -1,6 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Enforce the include rules in the "Source layout" of doc/ARCHITECTURE.md.
+# Enforce the include rules in the "Source layout" of doc/dev/ARCHITECTURE.md.
 set -eu
 cd "${top_srcdir:?}"
 
