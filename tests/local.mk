@@ -138,26 +138,17 @@ EXTRA_DIST += \
 	tests/integ/callers.py \
 	tests/integ/hostile.py \
 	tests/integ/mirror_fleet.py \
-	tests/integ/mirror_lib.sh \
 	tests/integ/nginx.py \
-	tests/integ/flip.sh \
-	tests/integ/nodes.sh \
-	tests/integ/lib.sh \
 	tests/integ/libtally_api.c \
-	tests/integ/libtally_lib.sh \
 	tests/integ/locks.py \
 	tests/integ/matrix.py \
 	tests/integ/otlp_collector.py \
-	tests/integ/backup_lib.sh \
-	tests/integ/blobs_s3_lib.sh \
-	tests/integ/minio_lib.sh \
 	tests/integ/openapi.py \
 	tests/integ/own_writes.py \
 	tests/integ/revocation.py \
 	tests/integ/paths.py \
 	tests/integ/proxy.py \
 	tests/lib/s3_proxy.py \
-	tests/integ/rolling_lib.sh \
 	tests/integ/routes.py \
 	tests/integ/salvage.py \
 	tests/integ/sock.py \
@@ -172,7 +163,7 @@ EXTRA_DIST += \
 	tests/integ/ui_support.py \
 	tests/integ/ws.py \
 	$(END)
-EXTRA_DIST += tests/data tests/run
+EXTRA_DIST += tests/data tests/lib/sh tests/run
 check_tools += %D%/lint/op_dump
 tests_lint_op_dump_SOURCES = %D%/lint/op_dump.c
 tests_lint_op_dump_LDADD = $(storage_ldadd)

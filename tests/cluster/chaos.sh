@@ -18,8 +18,8 @@
 set -eu
 rounds=${1:-${TEST_ROUNDS:-20}}
 seed=${2:-${TEST_SEED:-$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}}
-# shellcheck source=tests/cluster/lib.sh
-. "${top_srcdir:?}/tests/cluster/lib.sh"
+# shellcheck source=tests/lib/sh/netns.sh
+. "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 echo "seed $seed, $rounds rounds"
 

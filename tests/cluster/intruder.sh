@@ -4,8 +4,8 @@
 # messages to the peer ports. It must learn nothing and cause no election,
 # client failure or linearizability violation.
 set -eu
-# shellcheck source=tests/cluster/lib.sh
-. "${top_srcdir:?}/tests/cluster/lib.sh"
+# shellcheck source=tests/lib/sh/netns.sh
+. "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 
 # Avoid elections caused by machine load.

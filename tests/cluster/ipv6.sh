@@ -10,8 +10,8 @@ if [ -z "${in_namespace-}" ]; then
 	}
 	in_namespace=1 exec unshare -n "$0"
 fi
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require ip jq
 ip link set lo up
 [ -n "$(ip -6 address show lo)" ] || {

@@ -12,8 +12,8 @@ if [ "${enable_fs:-yes}" = no ] || [ ! -c /dev/fuse ]; then
 	echo "FUSE is not available"
 	exit 77
 fi
-# shellcheck source=tests/cluster/lib.sh
-. "${top_srcdir:?}/tests/cluster/lib.sh"
+# shellcheck source=tests/lib/sh/netns.sh
+. "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 
 # Run by the holder between its read and its write. If $stall exists, it reports

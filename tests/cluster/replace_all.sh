@@ -3,8 +3,8 @@
 # All three machines are replaced in turn as doc/OPERATIONS.md describes, while a
 # throttled link delays their blobs. No node votes or counts before it has them.
 set -eu
-# shellcheck source=tests/cluster/lib.sh
-. "${top_srcdir:?}/tests/cluster/lib.sh"
+# shellcheck source=tests/lib/sh/netns.sh
+. "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 require tc
 

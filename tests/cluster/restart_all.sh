@@ -3,8 +3,8 @@
 # Kill all nodes before they record that they have joined. After a restart they
 # must recover from their logs, without a new admission or any data loss.
 set -eu
-# shellcheck source=tests/cluster/lib.sh
-. "${top_srcdir:?}/tests/cluster/lib.sh"
+# shellcheck source=tests/lib/sh/netns.sh
+. "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 on_timeout=30
 

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # A node on a slow network becomes a voter under continuous client load.
 set -eu
-# shellcheck source=tests/cluster/lib.sh
-. "${top_srcdir:?}/tests/cluster/lib.sh"
+# shellcheck source=tests/lib/sh/netns.sh
+. "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 
 cluster_begin 2

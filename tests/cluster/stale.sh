@@ -4,8 +4,8 @@
 # non-linearizable while meeting their own guarantees. The same run with
 # linearizable reads must pass.
 set -eu
-# shellcheck source=tests/cluster/lib.sh
-. "${top_srcdir:?}/tests/cluster/lib.sh"
+# shellcheck source=tests/lib/sh/netns.sh
+. "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 
 # is_stale N: succeed if N lags well behind the leader.

@@ -4,8 +4,8 @@
 # model on every node, while leaders fail and nodes are replaced. undo.py runs
 # the test, and prints the names of the functions below to have them called.
 set -eu
-# shellcheck source=tests/cluster/lib.sh
-. "${top_srcdir:?}/tests/cluster/lib.sh"
+# shellcheck source=tests/lib/sh/netns.sh
+. "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 require python3
 

@@ -3,8 +3,8 @@
 # An archive on the data disk leaves the last free space to the store, and
 # continues without a gap once there is space again.
 set -eu
-# shellcheck source=tests/fault/lib.sh
-. "${top_srcdir:?}/tests/fault/lib.sh"
+# shellcheck source=tests/lib/sh/disk.sh
+. "${top_srcdir:?}/tests/lib/sh/disk.sh"
 require jq
 
 status_is() {

@@ -4,8 +4,8 @@
 # restart, until the operator accepts that. A frozen one shows as lag, and does
 # not hold up a shutdown.
 set -eu
-# shellcheck source=tests/fault/lib.sh
-. "${top_srcdir:?}/tests/fault/lib.sh"
+# shellcheck source=tests/lib/sh/disk.sh
+. "${top_srcdir:?}/tests/lib/sh/disk.sh"
 require jq
 
 status_is() {

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Compaction on a full disk, where only the store itself has free space.
 set -eu
-# shellcheck source=tests/fault/lib.sh
-. "${top_srcdir:?}/tests/fault/lib.sh"
+# shellcheck source=tests/lib/sh/disk.sh
+. "${top_srcdir:?}/tests/lib/sh/disk.sh"
 
 free_kib() {
 	df -k --output=avail "$disk" | tail -n 1

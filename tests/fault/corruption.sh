@@ -3,8 +3,8 @@
 # The corruption campaign; see corruption.py. TEST_ROUNDS sets the number of
 # rounds, and TEST_SEED repeats their choices.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3
 
 rounds=6 workers=3

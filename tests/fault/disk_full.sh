@@ -4,8 +4,8 @@
 # continue. No acknowledged write is lost, even after a kill, and the node
 # recovers when space is freed.
 set -eu
-# shellcheck source=tests/fault/lib.sh
-. "${top_srcdir:?}/tests/fault/lib.sh"
+# shellcheck source=tests/lib/sh/disk.sh
+. "${top_srcdir:?}/tests/lib/sh/disk.sh"
 
 begin_disk() {
 	make_disk 200M

@@ -3,8 +3,8 @@
 # On a frozen file system, writes time out with an unknown outcome and reads
 # still succeed. Pending writes complete after the thaw.
 set -eu
-# shellcheck source=tests/fault/lib.sh
-. "${top_srcdir:?}/tests/fault/lib.sh"
+# shellcheck source=tests/lib/sh/disk.sh
+. "${top_srcdir:?}/tests/lib/sh/disk.sh"
 
 make_disk 400M
 start_daemon "$work/a"

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # On a small disk the history yields to writes, fairly and no more than needed.
 set -eu
-# shellcheck source=tests/fault/lib.sh
-. "${top_srcdir:?}/tests/fault/lib.sh"
+# shellcheck source=tests/lib/sh/disk.sh
+. "${top_srcdir:?}/tests/lib/sh/disk.sh"
 require jq
 export TALLY_MIN_FREE_BYTES=16M TALLY_RAFT_SNAPSHOT_LOG_BYTES=8M
 # Longer than the interval of the census, which must not restart it.

@@ -4,8 +4,8 @@
 # a message naming the file, and no acknowledged write is lost (writers.c). A
 # full disk is not fatal, and requests time out on a hung disk.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 # Use a separate log per case.
 spawn_daemon() {

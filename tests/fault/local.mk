@@ -3,7 +3,7 @@ check_tools += %D%/writers
 tests_fault_writers_LDADD = $(LIBTALLY)
 # This library is loaded with LD_PRELOAD, so it is built without sanitizers.
 check_DATA += %D%/inject.so
-EXTRA_DIST += %D%/corruption.py %D%/lib.sh %D%/inject.c
+EXTRA_DIST += %D%/corruption.py %D%/inject.c
 CLEANFILES += %D%/inject.so
 %D%/inject.so: %D%/inject.c
 	$(AM_V_CC)$(MKDIR_P) $(@D) && $(CC) -Wall -Wextra -O1 -D_GNU_SOURCE -fPIC -shared -o $@ \

@@ -11,12 +11,12 @@ set -eu
 if [ -z "${in_namespace:-}" ] && unshare -m true 2>/dev/null; then
 	in_namespace=yes exec unshare -m sh "$0"
 fi
-# shellcheck source=tests/fault/lib.sh
-. "${top_srcdir:?}/tests/fault/lib.sh"
+# shellcheck source=tests/lib/sh/disk.sh
+. "${top_srcdir:?}/tests/lib/sh/disk.sh"
 [ -z "${in_namespace:-}" ] || detach_inherited_mounts
 require python3 jq curl
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 
 rounds=3
 [ "${TEST_FULL-}" != 1 ] || rounds=25

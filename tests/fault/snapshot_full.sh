@@ -4,8 +4,8 @@
 # the error, discards the partial file, retries, and becomes a voter once there
 # is space.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 port=$(python3 -c '

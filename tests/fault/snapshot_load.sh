@@ -3,8 +3,8 @@
 # A leader that cannot read its Raft snapshot for a new node keeps serving, and
 # the node joins once the snapshot is readable.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq
 
 has_failed_or_exited() {

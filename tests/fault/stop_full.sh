@@ -3,8 +3,8 @@
 # Shutdown does not wait for a full disk. Entries that were committed but did
 # not fit into the store are replayed at the next start.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 is_stalled() {
 	grep -q 'committed writes wait for space' "$work/a/log"

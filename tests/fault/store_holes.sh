@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # A store that is too large to be copied returns the history's pages to the disk.
 set -eu
-# shellcheck source=tests/fault/lib.sh
-. "${top_srcdir:?}/tests/fault/lib.sh"
+# shellcheck source=tests/lib/sh/disk.sh
+. "${top_srcdir:?}/tests/lib/sh/disk.sh"
 require jq
 export TALLY_MIN_FREE_BYTES=16M TALLY_RAFT_SNAPSHOT_LOG_BYTES=8M
 

@@ -4,8 +4,8 @@
 # overwriting or deleting it cures it.
 # shellcheck disable=SC2016 # sh -c has its own $1
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
-. "$top_srcdir/tests/integ/flip.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
+. "$top_srcdir/tests/lib/sh/flip.sh"
 require python3 jq
 export TALLY_STORE_SCRUB=0
 store=$work/node/data/state/data.mdb

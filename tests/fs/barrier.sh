@@ -3,7 +3,7 @@
 # After taking a lock in any way, a process sees all earlier changes, even if its
 # mount's change feed is late.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount there

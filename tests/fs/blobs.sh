@@ -3,8 +3,8 @@
 # Large files in blobs/ work with ordinary tools, can be modified anywhere, and
 # survive crashes and full disks. See writes.sh for when writes are committed.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 test_tools() {
 	cp "$work/file" "$mnt/blobs/file"

@@ -3,10 +3,10 @@
 # blobs.backend s3 under a mount: past states, online restore, and a bucket that
 # refuses connections or, with TEST_FULL=1, hangs.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
-# shellcheck source=tests/integ/minio_lib.sh
-. "$top_srcdir/tests/integ/minio_lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
+# shellcheck source=tests/lib/sh/minio.sh
+. "$top_srcdir/tests/lib/sh/minio.sh"
 require jq dash
 
 start_minio

@@ -4,7 +4,7 @@
 # user who made it, and the audit log names that user.
 # shellcheck disable=SC2016 # the inner shells expand their own arguments
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require_root
 require setpriv jq
 

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Inspect and operate a cluster through cluster/, ctl/member and ctl/leader.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # no elections on a busy machine
 
 id() {

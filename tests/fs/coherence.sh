@@ -4,7 +4,7 @@
 # whose node dies or hangs must not serve stale data. TEST_SECONDS lengthens the
 # concurrent part.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 declare -A mnt_of
 check() {

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # The controls of a node and its debug files, through a mount.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require jq
 
 start_daemon "$work/node"

@@ -3,7 +3,7 @@
 # Archiving tools are safe on a mount: virtual files have true modification
 # times, and copying saved control files back runs no command.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 mtime() { date -u -r "$1" +%FT%T.%3NZ; }
 state() { tally backup list && tally config && tally get n; }

@@ -3,8 +3,8 @@
 # A mount serves nothing once its API key has ended, and picks up a new key and
 # a new CA without being mounted again.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require openssl
 
 cd "$work"

@@ -3,7 +3,7 @@
 # The dashboard in the mount and the CLI, and `tally top` in a terminal.
 # shellcheck disable=SC2016 # the commands in tmux have their own variables
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require tmux jq
 export LC_ALL=C.UTF-8
 

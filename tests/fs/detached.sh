@@ -3,7 +3,7 @@
 # A node that no longer follows the cluster ends its streams. Its mounts stop
 # serving cached data, and clients with other addresses resume there.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_cluster
 on() { tally -s "$work/n$1/sock" "${@:2}"; }

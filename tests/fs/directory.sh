@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Directory listings and offsets, and a directory of 100,000 entries.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount mnt -o consistency=linearizable

@@ -4,7 +4,7 @@
 # and tail -f follows new ones.
 # shellcheck disable=SC2012 # ls is tested
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 TALLY_EVENTS_MAX_COUNT=100
 export TALLY_EVENTS_MAX_COUNT

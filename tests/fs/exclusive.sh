@@ -5,7 +5,7 @@
 # clients see them even if the file stays open.
 # shellcheck disable=SC2016 # the inner shell expands $0
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount other

@@ -3,7 +3,7 @@
 # Run third-party file system exercisers, and backup programs with the mount as
 # their source and as their repository.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount mnt -o shared_mmap

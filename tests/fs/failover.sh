@@ -4,7 +4,7 @@
 # node is killed or stopped, it loses no acknowledged write and still reads its
 # own.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 put() { echo "$2" >"$mnt/keys/$1"; }
 

@@ -3,7 +3,7 @@
 # A mount reports that it has no change feed, and an unused one stops following
 # writes without missing any.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 echo 'sessions: {max_connections: 1}' >"$work/conf"
 start_daemon "$work/node" -c "$work/conf"

@@ -4,7 +4,7 @@
 # session is ended behind the mount's back, so only the state machine can know.
 # shellcheck disable=SC2016 # the inner shells expand their own arguments
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 chmod 711 "$work"

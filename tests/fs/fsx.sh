@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Random operations on the content of one file, and memory mappings.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount mnt -o shared_mmap

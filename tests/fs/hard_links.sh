@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Hard links and fallocate(2) across two mounts, and links in backups.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require fallocate flock jq
 
 start_daemon "$work/node"

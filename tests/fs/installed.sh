@@ -3,7 +3,7 @@
 # After "make install", mount(8) can mount the type tallyfs from an fstab. The
 # installed files are bound into place in a private mount namespace.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 root=$work/root
 ${MAKE:-make} -C "${top_builddir:?}" DESTDIR="$root" install-binPROGRAMS \

@@ -3,8 +3,8 @@
 # Commands, documents and errors are the same through a mount and through the
 # socket.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node" --listen-peer 127.0.0.1:0
 start_mount mnt

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # A mount with an API key is limited by the key's role, tenant and prefix.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require jq
 
 start_daemon "$work/node" --listen-public 127.0.0.1:0

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Programs that depend on hard links, on two mounts.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 PATH=$PATH:/usr/sbin:/sbin
 require ssh-keygen useradd dotlockfile lockfile lockfile-create rsnapshot rsync dpkg
 require_root

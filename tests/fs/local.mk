@@ -79,7 +79,6 @@ EXTRA_DIST += \
 	tests/fs/fsx.py \
 	tests/fs/helpers.py \
 	tests/fs/interfaces.py \
-	tests/fs/lib.sh \
 	tests/fs/locks.py \
 	tests/fs/matrix_changes.py \
 	tests/fs/matrix_faults.py \

@@ -3,8 +3,8 @@
 # flock(1), fcntl(2) and "tally lock" through mounts on three nodes: waiting,
 # interrupts, and the death of holders. See fencing.sh for lost locks.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 locks_py=$top_srcdir/tests/fs/locks.py
 

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The files in logs/ can be read and followed with ordinary tools.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require busybox curl jq
 
 export TALLY_LOG_ACCESS=yes

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Writable shared mappings are refused unless the mount has -o shared_mmap.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 # map FILE ACCESS: print the start of a mapping, after changing it if possible.
 map() {

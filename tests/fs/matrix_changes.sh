@@ -3,8 +3,8 @@
 # Every reader gets stored content while another host replaces a file or changes
 # it in place, also through a mount whose change feed is late.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_cluster
 start_mount near

@@ -3,7 +3,7 @@
 # No acknowledged byte is lost, for every combination of interpreter, way of
 # writing, namespace and fault. See matrix_faults.py.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require strace dash busybox perl jq
 if ! strace -o /dev/null true; then
 	echo "strace cannot trace processes here"

@@ -3,7 +3,7 @@
 # Random operations must give the same results and the same tree on the mount as
 # in a local directory. TEST_SEED repeats a run, and TEST_STEPS lengthens it.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount mnt

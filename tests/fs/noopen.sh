@@ -4,8 +4,8 @@
 # feed still invalidates them.
 # shellcheck disable=SC2012 # ls is tested
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/d"
 start_mount first

@@ -3,7 +3,7 @@
 # The command line, invocation through mount(8), and the effect of each option.
 # shellcheck disable=SC2012,SC2016 # ls is tested; sh -c has its own $1
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 

@@ -3,8 +3,8 @@
 # Readers of a blob do not see the padding of the kernel's pages, and the mount
 # can crash or exit while dropping those pages waits for a read.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount other

@@ -3,8 +3,8 @@
 # What one interface changes, the others show: the file commands of tally, and
 # API keys, limits, settings and locks in the mount.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require jq flock getfattr setfattr
 
 start_daemon "$work/node"

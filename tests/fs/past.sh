@@ -3,7 +3,7 @@
 # Past states: history/ and backups/ID/tree in the mount, and the commands
 # get --revision, history and backup diff.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require jq curl getfattr setfattr
 
 revision() {

@@ -3,7 +3,7 @@
 # Reading points in the history of a cluster that has no archive: the syntax of
 # points, --at, the links in history/, permissions, gaps and long listings.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require jq curl
 
 revision() { tally --json history status | jq .revision; }

@@ -4,7 +4,7 @@
 # failed before the supervisor gives up, and other callers continue. Before
 # Linux 6.9, it fails at the first crash.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount mnt

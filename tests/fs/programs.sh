@@ -3,7 +3,7 @@
 # Programs that depend on locks, mappings and renames, and many processes
 # working in one tree. tools.sh covers the everyday tools.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require git rsync
 
 start_daemon "$work/node"

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The examples in the mount's README work when pasted into a shell.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount mnt

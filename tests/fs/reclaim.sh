@@ -3,7 +3,7 @@
 # A mount whose lease has expired gets back the locks that were not granted to
 # another client meanwhile, and only those.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount there

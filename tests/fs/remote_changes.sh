@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Changes made through another mount to files that are open in this one.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/d"
 chmod 711 "$work" # some tests switch to another user

@@ -3,8 +3,8 @@
 # A file that is constantly replaced by rename can always be read, even through
 # a connection that is slower than the replacements.
 set -eu
-# shellcheck source=tests/fs/lib.sh
-. "${top_srcdir:?}/tests/fs/lib.sh"
+# shellcheck source=tests/lib/sh/mount.sh
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/d"
 chmod 711 "$work" # some readers switch to another user

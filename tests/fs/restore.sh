@@ -3,7 +3,7 @@
 # An online restore through a follower's ctl/restore: mounts follow, and the loss
 # of the leader does not prevent it.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 require jq curl python3
 
 export TALLY_ARCHIVE_DIR=$work/archive

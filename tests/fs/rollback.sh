@@ -4,7 +4,7 @@
 # a new cluster. It serves nothing of the lost history, and a descriptor from
 # that history never reaches another file.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount mnt

@@ -3,8 +3,8 @@
 # A rollback of the store ends lock sessions: locks that it brings back are
 # released, and holders of locks that it erases are fenced.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
-. "$top_srcdir/tests/integ/libtally_lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
+. "$top_srcdir/tests/lib/sh/libtally.sh"
 
 start_daemon "$work/node"
 has_exited() { ! kill -0 "$1"; }

@@ -3,7 +3,7 @@
 # Check the rules of rules.txt on a mount. With TEST_NATIVE=DIR, check them on
 # the local file system of DIR instead.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 check_rules() {
 	python3 "$top_srcdir/tests/fs/rules.py" "$@" "$top_srcdir/tests/fs/rules.txt"

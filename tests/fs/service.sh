@@ -3,7 +3,7 @@
 # Under a service manager, the mount and its open files survive the death or
 # replacement of all tallyfs processes.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 mnt=$work/mnt

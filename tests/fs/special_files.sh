@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # FIFOs, sockets and device nodes are stored as metadata and work on each host.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 describe() { (cd "$1" && stat -c '%n %F %a %t:%T' -- *); }
 same_as_source() { [ "$(describe "$1")" = "$(describe "$work/source")" ]; }

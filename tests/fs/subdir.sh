@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # -o subdir mounts whichever directory has a path.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 exchange() {
 	python3 -c 'import ctypes, sys

@@ -3,7 +3,7 @@
 # The mount survives a crash of its worker: open files and waiting callers
 # continue, each write is applied once, and losses are reported.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount mnt

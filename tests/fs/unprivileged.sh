@@ -6,7 +6,7 @@ set -eu
 if [ "$(id -u)" -eq 0 ] && [ -z "${in_namespace:-}" ] && unshare -m true; then
 	in_namespace=yes exec unshare -m bash "$0"
 fi
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 [ -z "${in_namespace:-}" ] || detach_inherited_mounts
 
 user=()

@@ -4,7 +4,7 @@
 # Waiting readers block nothing and can be killed.
 # shellcheck disable=SC2012 # ls is tested
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount mnt

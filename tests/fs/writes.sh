@@ -3,7 +3,7 @@
 # The write contract of doc/SEMANTICS.md: keys/ and cache/ are write-through, and
 # blobs/ has close-to-open consistency.
 set -eu
-. "${top_srcdir:?}/tests/fs/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 start_daemon "$work/node"
 start_mount there

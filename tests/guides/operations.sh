@@ -3,7 +3,7 @@
 # Run the blocks of doc/OPERATIONS.md that need neither systemd nor the packages
 # against three nodes. tests/ship/runbook.sh runs all of them.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/guides/runbook"
 require jq etcd etcdctl
 

@@ -4,7 +4,7 @@
 # a new cluster and another one to a running cluster. The old and the running
 # cluster have two nodes each, and the blocks run on the node that joined.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/guides/runbook"
 require jq
 runbook_document=doc/SCALING.md

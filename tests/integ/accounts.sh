@@ -3,8 +3,8 @@
 # Tenant quotas and usage reports, API key aliases and address restrictions, and
 # the cluster-wide subscriber limit.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 # --- Start two nodes.

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Every alert in contrib/prometheus has a unit test, and promtool passes them.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require promtool
 
 cd "$top_srcdir/contrib/prometheus"

@@ -3,9 +3,9 @@
 # Values and blobs that appends have split survive crashes, snapshot transfer,
 # maintenance, restores and recovery. Nothing is split in the previous format.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq python3
-. "$top_srcdir/tests/integ/nodes.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 cd "$work"
 
 export TALLY_RAFT_SNAPSHOT_ENTRIES=16

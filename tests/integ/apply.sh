@@ -3,8 +3,8 @@
 # tally apply.
 # shellcheck disable=SC2016 # the shell of a check expands $TALLY_STAGED
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 src=$work/src
 

@@ -3,8 +3,8 @@
 # The continuous archive of a single node: restores by time and revision,
 # refusals, outages, timelines, retention and encryption.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq script
 cd "$work"
 
@@ -196,8 +196,8 @@ refused 'outside the archive' --from small --key-file right --revision 0
 restored_has secret plaintext-value --from small --key-file right
 
 echo "the own archive of a joining node starts with its first snapshot"
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 launch 1
 wait_for on 1 set a 1
 on 1 set b 2

@@ -3,10 +3,10 @@
 # Three nodes archive to MinIO while leaders and MinIO are killed. Afterwards
 # they are destroyed, and the bucket alone must reproduce the workload's model.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/minio_lib.sh
-. "$top_srcdir/tests/integ/minio_lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/minio.sh
+. "$top_srcdir/tests/lib/sh/minio.sh"
 require python3 jq
 cd "$work"
 if [ "${TEST_FULL:-}" = 1 ]; then

@@ -3,8 +3,8 @@
 # Locations that lose objects or are rolled back raise alarms, and what
 # the status then calls archived can be restored.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq python3
 cd "$work"
 
@@ -123,8 +123,8 @@ restores_the_present small/archive
 stop_daemon
 
 echo "a member that has missed a rotation"
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 (umask 077 && head -c 32 /dev/urandom | base64 >key)
 wrapper="env TALLY_BACKUP_KEY_FILE=$work/key"
 launch 1

@@ -3,8 +3,8 @@
 # The audit log records changes with their actor and revisions, administrative
 # requests, refusals and new client addresses. Tampering is detected.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq
 
 # An empty audit log, left by a refused start, is valid.

@@ -3,8 +3,8 @@
 # Online backups: concurrent writes, verification, corruption, restore,
 # retention, and crashes during a backup.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 # field NAME FILE: print a member of a JSON document.
 field() {

@@ -3,10 +3,10 @@
 # Incremental, tenant and encrypted backups on one node; the sources and filters
 # of an offline restore; marks, drills, metrics and retention.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/backup_lib.sh
-. "$top_srcdir/tests/integ/backup_lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/backup.sh
+. "$top_srcdir/tests/lib/sh/backup.sh"
 
 dir=$work/a/data/backups
 

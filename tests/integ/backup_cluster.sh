@@ -3,10 +3,10 @@
 # Three nodes present one catalog of backups, and the schedule serves each
 # location once, whether they share it or not.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/backup_lib.sh
-. "$top_srcdir/tests/integ/backup_lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/backup.sh
+. "$top_srcdir/tests/lib/sh/backup.sh"
 
 ports=$(free_ports 3)
 interval=2

@@ -3,10 +3,10 @@
 # A backup written by commit 6de81c2 restores with all of its contents.
 # Never regenerate tests/data/backup-0.1.0.data.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/backup_lib.sh
-. "$top_srcdir/tests/integ/backup_lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/backup.sh
+. "$top_srcdir/tests/lib/sh/backup.sh"
 
 # Stored in the backup: tenant shop, role readonly, prefix cart/.
 echo tally_7hrt4WpAGZDGevAfliDtPlMqR3gqdM_XdFZgAhl8tJQ >"$work/key"
@@ -181,8 +181,8 @@ chmod -R u+w "$work/orphan"
 expect_status 1 tally backup status --from "$work/orphan"
 grep "corrupt backup ${old}3: .*parent" "$work/out"
 
-# shellcheck source=tests/integ/minio_lib.sh
-. "$top_srcdir/tests/integ/minio_lib.sh"
+# shellcheck source=tests/lib/sh/minio.sh
+. "$top_srcdir/tests/lib/sh/minio.sh"
 start_minio
 for file in "$golden"/*/data "$golden"/*/manifest.json; do
 	s3_curl "tally/mixed${file#"$golden"}" -T "$file" \

@@ -3,12 +3,12 @@
 # Backups in a real MinIO: chains, a server that is killed during an upload, and
 # a rebuild from the bucket alone.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/backup_lib.sh
-. "$top_srcdir/tests/integ/backup_lib.sh"
-# shellcheck source=tests/integ/minio_lib.sh
-. "$top_srcdir/tests/integ/minio_lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/backup.sh
+. "$top_srcdir/tests/lib/sh/backup.sh"
+# shellcheck source=tests/lib/sh/minio.sh
+. "$top_srcdir/tests/lib/sh/minio.sh"
 
 url=s3://tally/site/one
 

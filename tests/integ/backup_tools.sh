@@ -3,10 +3,10 @@
 # `tally backup status` and `prune`, and the commands that read a location
 # without a daemon.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/backup_lib.sh
-. "$top_srcdir/tests/integ/backup_lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/backup.sh
+. "$top_srcdir/tests/lib/sh/backup.sh"
 cd "$work"
 (umask 077 && head -c 32 /dev/urandom | base64 >key)
 repo="$work/it's here"

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # tally bench counts the requests that the daemon executed, and cleans up.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 cd "$work"
 start_daemon "$work/node"

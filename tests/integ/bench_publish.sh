@@ -3,7 +3,7 @@
 # Test how `make bench` updates the documents. The driver runs in a copy of the
 # source tree, with additional parts that take no time.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq python3 gnuplot
 
 tree=$work/tree

@@ -3,8 +3,8 @@
 # Blobs on one node: HTTP and CLI access, backup and restore, interrupted
 # uploads, and corrupt chunks.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 api() {
 	curl -sS --unix-socket "$TALLY_SOCKET" "$@"

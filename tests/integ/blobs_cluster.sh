@@ -3,8 +3,8 @@
 # Blob replication on three nodes: access through any node, catching up, loss of
 # the quorum, repair of corrupt chunks, and a fourth node joining.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 make_secret

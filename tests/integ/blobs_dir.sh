@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # blobs.dir moves the chunks out of the data directory, and has one owner.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 head -c 100000 /dev/urandom >"$work/blob"
 start_daemon "$work/a"

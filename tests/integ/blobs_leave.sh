@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # A member cannot leave until a majority of the others has all chunks.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 TALLY_RAFT_ELECTION_TIMEOUT_MS=500
 TALLY_RAFT_HEARTBEAT_MS=50

@@ -3,10 +3,10 @@
 # blobs.backend s3 on three nodes: migration, encryption, repair, an outage of
 # the bucket, garbage collection, and recovery under a new cluster id.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/blobs_s3_lib.sh
-. "$top_srcdir/tests/integ/blobs_s3_lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/blobs_s3.sh
+. "$top_srcdir/tests/lib/sh/blobs_s3.sh"
 
 export TALLY_BLOBS_GRACE=2 TALLY_BLOBS_SCRUB=0
 

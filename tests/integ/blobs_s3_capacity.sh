@@ -7,10 +7,10 @@ if [ "${TEST_FULL:-}" = 1 ] && [ -z "${in_namespace:-}" ] &&
 	unshare -m true 2>/dev/null; then
 	in_namespace=yes exec unshare -m sh "$0"
 fi
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/blobs_s3_lib.sh
-. "$top_srcdir/tests/integ/blobs_s3_lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/blobs_s3.sh
+. "$top_srcdir/tests/lib/sh/blobs_s3.sh"
 
 unmount_disks() {
 	umount --lazy "$work"/n?/data || :

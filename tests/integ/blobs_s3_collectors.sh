@@ -3,10 +3,10 @@
 # A leader is paused while it deletes garbage from the bucket, and resumes after
 # it has been deposed and the same chunks have been stored again.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/blobs_s3_lib.sh
-. "$top_srcdir/tests/integ/blobs_s3_lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/blobs_s3.sh
+. "$top_srcdir/tests/lib/sh/blobs_s3.sh"
 
 blobs=$(seq 16)
 

@@ -3,10 +3,10 @@
 # The circuit breaker of S3, with a real MinIO: an operator trips it, and
 # failures open it.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/minio_lib.sh
-. "$top_srcdir/tests/integ/minio_lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/minio.sh
+. "$top_srcdir/tests/lib/sh/minio.sh"
 require jq
 
 breaker() {

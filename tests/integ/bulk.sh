@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # tally dump, load, import and export.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 golden=$(realpath "$top_srcdir/tests/data/dump-1.jsonl")
 api=http://tally/db/api/v1

@@ -3,8 +3,8 @@
 # The cache namespace supports the operations of keys. Its entries expire, are
 # evicted at the size limit, and are excluded from backups.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 TALLY_CACHE_MAX_BYTES=1M

@@ -3,7 +3,7 @@
 # Callers, file modes, inode addressing and fences ("Identity and permissions" in
 # doc/API.md).
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 [ "$(id -u)" -eq 0 ] || {
 	echo "acting as other users needs root"
 	exit 77

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # --check-config rejects what a start rejects, and no setting is silently ignored.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 data=$work/node/data
 peer='listen: {peer: "127.0.0.1:0"}'

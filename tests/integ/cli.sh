@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Test the output and exit statuses of tally(1) against a real daemon.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 test_values() {
 	expect_status 0 tally set a/b hello

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # /cluster reports a member's clock offset, and doctor warns about it.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 [ "${enable_sanitizers:?}" = no ] || {
 	echo "the preloaded clock library conflicts with sanitizers"
 	exit 77

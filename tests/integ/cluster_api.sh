@@ -3,8 +3,8 @@
 # A three-node cluster through the CLI and HTTP: joining, reads and writes on
 # any node, membership, leadership, and stopped, wiped or removed nodes.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 # --- nodes: data in $work/nN/data, messages in $work/nN/log, socket $work/nN/sock
 

@@ -3,7 +3,7 @@
 # configure and contrib/setup reject libraft versions that are known to be
 # unsafe or have not been reviewed, and name the version to install.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 cd "$work"
 export PKG_CONFIG_PATH="$work${PKG_CONFIG_PATH:+:$PKG_CONFIG_PATH}"
 for version in 0.15.0 0.21.9 0.22.2 1.0.0; do

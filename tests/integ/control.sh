@@ -3,8 +3,8 @@
 # The controls and debug routes of a single node, its HTTP timeouts, and the
 # limits that a reload changes.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq python3
 
 # shellcheck disable=SC2046 # two ports

@@ -3,10 +3,10 @@
 # A drained member gives up leadership, and log truncation spares the entries
 # that another member needs.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 require curl jq
 
 start() {

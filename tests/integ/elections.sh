@@ -3,11 +3,11 @@
 # The end of the leader's process starts an election at once, and a flapping
 # link starts none. The election timeout is too long to play any part.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl python3
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=60000
 
 # Nodes 1 and 3 are reached through the addresses 4 and 5.

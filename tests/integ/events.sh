@@ -3,8 +3,8 @@
 # Events on one node: publishing and reading, subscriptions across a restart,
 # retention limits, and backups.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 api=http://tally/db/api/v1

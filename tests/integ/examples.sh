@@ -3,9 +3,9 @@
 # Run the recipes of doc/examples. The four languages take the same arguments,
 # so they share their tests, and contend with each other where that matters.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq node python3 setsid
-. "$top_srcdir/tests/integ/libtally_lib.sh"
+. "$top_srcdir/tests/lib/sh/libtally.sh"
 export PYTHONDONTWRITEBYTECODE=1
 
 languages='shell c python javascript'

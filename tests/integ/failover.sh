@@ -3,7 +3,7 @@
 # CLI failover when a node dies or hangs: writes apply exactly once, with or
 # without --id; reads see them on the next node; watches resume without gaps.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 # shellcheck disable=SC2046 # numbers

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Idle connections cannot take the descriptors that the log needs.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require prlimit python3
 
 port=$(free_ports 1)

@@ -3,8 +3,8 @@
 # The index of watches selects every watch that a change concerns, and one tenant
 # can have many with the default settings.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3
 
 port=$(free_ports 1)

@@ -3,7 +3,7 @@
 # A full store refuses only what adds data, and a retry is recognized after the
 # configuration has changed.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 bump() {
 	curl -sS --unix-socket "$TALLY_SOCKET" -d '{"key":"n","value":1,"id":"once"}' \

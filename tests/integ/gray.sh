@@ -2,11 +2,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # Gray failures: a hanging disk, a wrong clock, and expiry without a leader.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 [ "${enable_sanitizers:?}" = no ] || {
 	echo "the preloaded fault library conflicts with sanitizers"
 	exit 77

@@ -3,8 +3,8 @@
 # The programs are built with exploit mitigations, and the mount's unit has no
 # restriction that would hide the mount.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require readelf
 
 for program in "${top_builddir:?}"/tally{,d,fs}; do

@@ -3,13 +3,13 @@
 # The limits, exclusions and purging of the history, through every member of a
 # cluster; and its corrupt records.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 jq curl
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
-# shellcheck source=tests/integ/flip.sh
-. "$top_srcdir/tests/integ/flip.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
+# shellcheck source=tests/lib/sh/flip.sh
+. "$top_srcdir/tests/lib/sh/flip.sh"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=1000 TALLY_RAFT_HEARTBEAT_MS=50
 export TALLY_STORE_SCRUB=0
 

@@ -3,8 +3,8 @@
 # An attack on the leader's public listener neither causes an election nor
 # interrupts service to other clients.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 make_secret

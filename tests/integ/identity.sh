@@ -2,11 +2,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # Cluster formation, names, wiped nodes, clones and standbys.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 
 # Node 1 has the lowest address, so it is the one that may bootstrap.
 ports=$(echo "$ports" | tr ' ' '\n' | sort | xargs)

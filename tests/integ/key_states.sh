@@ -3,8 +3,8 @@
 # Changes to API keys are in effect on every node when they are acknowledged.
 # Keys can be disabled and filtered, and show their last use and revocation.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 declare -a pid

@@ -3,8 +3,8 @@
 # TCP clients need an API key, which limits them to its role, tenant and prefix.
 # Revoked and expired API keys are refused.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 start_daemon "$work/node" --listen-public 127.0.0.1:0

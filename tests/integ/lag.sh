@@ -2,11 +2,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # A follower behind a slow link exceeds max_lag_ms, and clients leave it.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 jq curl
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 
 # Forward the port of node 4 to node 3. While the file "slow" exists, each
 # connection carries at most 10 kB per second.

@@ -3,8 +3,8 @@
 # The installed libtally: its files, soname and symbols, and each function of its
 # header against a real daemon.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
-. "$top_srcdir/tests/integ/libtally_lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+. "$top_srcdir/tests/lib/sh/libtally.sh"
 
 for flag in $flags; do
 	case $flag in

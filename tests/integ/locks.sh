@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Locks through HTTP and tally lock, on one node.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 # waits_for NAME: succeed if this lock has a waiter.
 waits_for() {

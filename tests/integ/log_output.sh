@@ -4,8 +4,8 @@
 # rotates, a pipe that is not read, and a full disk.
 set -eu
 PATH=$PATH:/usr/sbin
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq logrotate
 
 admin() { curl -sf --unix-socket "$TALLY_SOCKET" "http://tally$1"; }

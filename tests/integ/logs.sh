@@ -3,8 +3,8 @@
 # The content of the logs, the queries that operations guides run on them, and
 # reading them with HTTP and `tally logs`.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq
 
 log=$work/tallyd.log

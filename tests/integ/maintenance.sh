@@ -2,11 +2,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # `tally compact` and `tally scrub` in a cluster, and the background scrub.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 jq curl
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_MIN_FREE_BYTES=0 TALLY_BLOBS_SCRUB=0
 
 # admin N METHOD PATH: print the response.

@@ -3,8 +3,8 @@
 # Request every route without an API key, with an invalid one, with too small a
 # role, for another tenant, and with invalid arguments, bodies and methods.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 start_daemon "$work/node" --listen-public 127.0.0.1:0 --listen-private 127.0.0.1:0 \
 	--listen-peer 127.0.0.1:0

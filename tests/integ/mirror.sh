@@ -3,9 +3,9 @@
 # `tally mirror` on one host: what it installs, and what it refuses.
 # shellcheck disable=SC2016 # the mirror's shell expands its commands
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq python3
-. "$top_srcdir/tests/integ/mirror_lib.sh"
+. "$top_srcdir/tests/lib/sh/mirror.sh"
 port=$(free_ports 1)
 start_daemon "$work/a" --listen-public "127.0.0.1:$port"
 cd "$work"

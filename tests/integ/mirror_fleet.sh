@@ -7,7 +7,7 @@ set -eu
 if [ -z "${FLEET_MOUNTS-}" ] && unshare -m true 2>/dev/null; then
 	FLEET_MOUNTS=1 exec unshare -m bash "$0"
 fi
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 PATH=$PATH:/usr/sbin
 require curl nginx python3 strace
 [ -z "${FLEET_MOUNTS-}" ] || detach_inherited_mounts

@@ -3,7 +3,7 @@
 # Two of three nodes restart on new ports at once and rediscover each other
 # through the third.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 make_secret

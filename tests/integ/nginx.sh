@@ -3,11 +3,11 @@
 # contrib/nginx/tally.conf under the real nginx, in front of three nodes, and
 # contrib/rolling-restart over TCP.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 PATH=$PATH:/usr/sbin
 require curl jq nginx openssl python3
-. "$top_srcdir/tests/integ/nodes.sh"
-. "$top_srcdir/tests/integ/rolling_lib.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
+. "$top_srcdir/tests/lib/sh/rolling.sh"
 
 # shellcheck disable=SC2046 # a list of ports
 set -- $(free_ports 7)

@@ -3,10 +3,10 @@
 # Run the object store's unit tests against a real S3 server, and through a proxy
 # that adds the faults of other servers.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/minio_lib.sh
-. "$top_srcdir/tests/integ/minio_lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/minio.sh
+. "$top_srcdir/tests/lib/sh/minio.sh"
 
 start_minio
 TEST_BUCKET=s3://tally "${top_builddir:?}/tests/unit/src/object/test_object_store"

@@ -3,14 +3,14 @@
 # doc/openapi.json is valid OpenAPI, and describes the real responses of every
 # operation. See openapi.py.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq
 schema=/usr/share/openapi-specification/schemas/v3.0/schema.json
 if [ ! -r $schema ] || ! /usr/bin/python3 -c 'import jsonschema'; then
 	echo "openapi-specification or python3-jsonschema is not installed"
 	exit 77
 fi
-. "$top_srcdir/tests/integ/nodes.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 
 cat >"$work/tally.yaml" <<END
 archive: {dir: $work/archive}

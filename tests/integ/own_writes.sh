@@ -4,7 +4,7 @@
 # an older snapshot. A read also sees acknowledged writes to its path before
 # they are committed to LMDB.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 start_daemon "$work/a"
 python3 -B "$top_srcdir/tests/integ/own_writes.py" "$TALLY_SOCKET" 16 150
 stop_daemon

@@ -3,8 +3,8 @@
 # Points that are older than the history are rebuilt only for administrators, and
 # only from this cluster or its ancestors, although others share the locations.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 cd "$work"
 umask 077

@@ -2,11 +2,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # Clients never mix clusters, and they detect a rollback of a node's data.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 
 # start N [OPTION...]
 start() {

@@ -3,10 +3,10 @@
 # A real Prometheus scrapes three nodes with the configuration in contrib/. Every
 # query of the Grafana dashboard returns data, and a killed node raises alerts.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 require curl jq openssl prometheus promtool python3
 
 contrib=$top_srcdir/contrib

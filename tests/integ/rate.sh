@@ -3,8 +3,8 @@
 # Rate limits apply per TCP client and category, are reported in each response,
 # and can be changed at run time. The socket is exempt.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 limits() {
 	printf 'public_role: readwrite\nrate_limiters:\n' >"$work/tally.yaml"

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # tally log-info, recover and doctor on one node. See also recover_cluster.sh.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 dir=$work/a/data
 

@@ -4,8 +4,8 @@
 # and retains all acknowledged writes on a current one. Former members are
 # locked out, and new nodes can join.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 # shellcheck disable=SC2046 # numbers

@@ -3,8 +3,8 @@
 # Reload applies reloadable fields, lists those that need a restart, and changes
 # nothing if the file is invalid.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 yaml=$work/tally.yaml
 printf '%s\n' 'log:' '  level: info' 'max_value_size: 10' >"$yaml"

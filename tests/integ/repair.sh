@@ -3,13 +3,13 @@
 # Repair scenarios that involve several nodes or files. Faults in a single file
 # are covered by tests/fault/corruption.sh.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 jq curl
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
-# shellcheck source=tests/integ/flip.sh
-. "$top_srcdir/tests/integ/flip.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
+# shellcheck source=tests/lib/sh/flip.sh
+. "$top_srcdir/tests/lib/sh/flip.sh"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=500 TALLY_RAFT_HEARTBEAT_MS=50
 export TALLY_MIN_FREE_BYTES=0 TALLY_STORE_SCRUB=0
 

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Online restore on a single node: sources, scopes, refusals, undo and crashes.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl script python3
 cd "$work"
 mkdir tmp

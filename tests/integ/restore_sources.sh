@@ -3,8 +3,8 @@
 # What a restore chooses and reports: labels, scopes, clusters, keys, lost
 # chunks, and the history that a restored cluster inherits.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl
 cd "$work"
 umask 077

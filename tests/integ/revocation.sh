@@ -3,11 +3,11 @@
 # Whatever ends an API key ends its running requests on every node, and a node
 # that cannot confirm its keys serves less and less. See revocation.py.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 curl jq
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 
 cat >"$work/conf" <<END
 archive: {dir: $work/archive}

@@ -4,9 +4,9 @@
 # detail, and mirror_fleet.sh the failures of a real service.
 # shellcheck disable=SC2016 # the mirror's shell expands its commands
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq python3
-. "$top_srcdir/tests/integ/mirror_lib.sh"
+. "$top_srcdir/tests/lib/sh/mirror.sh"
 cd "$work"
 
 # Eight fetches stall on one node, and another has a slow link; see the end.

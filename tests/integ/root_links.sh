@@ -3,8 +3,8 @@
 # Root follows no symbolic links in the directories of another user. See also
 # recover.sh.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 if [ "$(id -u)" -ne 0 ]; then
 	echo "requires root"

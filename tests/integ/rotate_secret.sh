@@ -3,8 +3,8 @@
 # `tally rotate-secret` while the cluster serves, with a member down, across
 # crashes, with read-only secrets, and in an emergency.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq openssl
 
 # Node 0 has a writable file, nodes 1 and 3 a read-only one, and node 2 has the

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Test every route, malformed clients, and the rights of users other than root.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 # as_nobody STATUS CODE CURL-ARGUMENT...: a CODE of - means no error.
 as_nobody() {

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # tests/run reports failures, skips, timeouts and sanitizer findings.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 run=$top_srcdir/tests/run
 unset CI TEST_LOGS TEST_WRAPPER
 cd "$work"

@@ -3,8 +3,8 @@
 # Rotate the cluster secret node by node while serving. Afterwards the old
 # secret is rejected.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 printf 'raft: {election_timeout_ms: 500, heartbeat_ms: 50}\n' >"$work/tally.yaml"

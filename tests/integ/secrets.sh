@@ -3,8 +3,8 @@
 # Plant a marker in every secret setting, and wherever a secret may be given by
 # mistake. Then search all outputs, logs and bundles for it.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq openssl tar
 
 cd "$work"

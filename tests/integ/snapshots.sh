@@ -3,8 +3,8 @@
 # New and lagging nodes catch up by snapshot, even if they or the leader crash
 # during the transfer, and under sustained writes.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
 # shellcheck disable=SC2046 # numbers

@@ -3,8 +3,8 @@
 # Startup: error messages and exit codes as in tallyd(8), and the creation of
 # missing directories with the right modes.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 # refused STATUS PATTERN OPTION...: tallyd must fail to start.
 refused() {

@@ -3,7 +3,7 @@
 # On SIGTERM with requests in progress, the daemon exits cleanly and in time. An
 # interrupted backup is not listed.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 echo 'drain_timeout: 1' >"$work/yaml"
 

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # A support bundle describes the node, and contains no value and no secret.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq tar
 
 cd "$work"

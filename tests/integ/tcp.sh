@@ -3,7 +3,7 @@
 # HTTP over TCP is off by default. Anonymous clients have the role public_role
 # and the user nobody, and share the connection limit with the socket.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 # Print the address that the last daemon bound for port 0.
 bound() {

@@ -2,8 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # One tenant exhausts its share of each resource, and another is still served.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3
 
 # shellcheck disable=SC2046 # two numbers

@@ -3,8 +3,8 @@
 # The API keys of a tenant reach neither other tenants nor the cluster, and
 # cannot produce privileged files.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq b2sum script
 
 port=$(free_ports 1)

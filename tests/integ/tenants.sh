@@ -3,8 +3,8 @@
 # Tenants are created and deleted explicitly, and a new one inherits nothing
 # from a deleted one of its name.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl
 cd "$work"
 umask 077

@@ -3,8 +3,8 @@
 # HTTPS with curl, tally and a mount: certificate renewal, address filtering and
 # the private listener.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq openssl
 
 # certificate NAME SERIAL: create a self-signed $work/NAME.pem and .key.

@@ -2,10 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 # Spans of a three-node cluster, decoded with the official OTLP schema.
 set -eu
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
-# shellcheck source=tests/integ/nodes.sh
-. "$top_srcdir/tests/integ/nodes.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+# shellcheck source=tests/lib/sh/cluster.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 require curl jq
 /usr/bin/python3 -c 'import opentelemetry.proto' 2>/dev/null || {
 	echo "python3-opentelemetry-proto is not installed"

@@ -4,7 +4,7 @@
 # TEST_SCREENSHOTS=DIR, a picture of each state is saved there. TEST_FULL=1
 # adds the less common actions and the layout for phones.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require chromium chromedriver python3
 
 # Debian's modules belong to its own interpreter.

@@ -3,10 +3,10 @@
 # Rolling upgrade, rollback and finalization under load. The "next" release is
 # tallyd linked with next_format.c, and supports one more log format.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq
-. "$top_srcdir/tests/integ/nodes.sh"
-. "$top_srcdir/tests/integ/rolling_lib.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
+. "$top_srcdir/tests/lib/sh/rolling.sh"
 
 next="env PATH=${top_builddir:?}/tests/integ/next:$PATH"
 wrapper=

@@ -3,8 +3,8 @@
 # The verdict follows thresholds, a lost member and a lost quorum, and reaches
 # `tally status`, the log and the service manager.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
-. "$top_srcdir/tests/integ/nodes.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 require curl jq python3
 
 status_has() { # N FILTER

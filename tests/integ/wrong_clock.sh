@@ -3,7 +3,7 @@
 # Two of three nodes return from a power failure, one of them with a wrong
 # clock. Nothing expires early, before or after the third node returns.
 set -eu
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 [ "${enable_sanitizers:?}" = no ] || {
 	echo "the preloaded clock library conflicts with sanitizers"
 	exit 77

@@ -12,7 +12,7 @@ fi
 if [ $$ -ne 1 ]; then
 	exec unshare --mount --net --pid --fork --kill-child --mount-proc bash "$0"
 fi
-. "${top_srcdir:?}/tests/integ/lib.sh"
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 detach_inherited_mounts
 mount -n -t tmpfs -o mode=755 run /run
 ip link set lo up

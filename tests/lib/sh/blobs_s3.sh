@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
-# A cluster whose blobs are in MinIO. Source this file after lib.sh.
-# shellcheck source=tests/integ/minio_lib.sh
-. "${top_srcdir:?}/tests/integ/minio_lib.sh"
+# A cluster whose blobs are in MinIO. Source this file after common.sh.
+# shellcheck source=tests/lib/sh/minio.sh
+. "${top_srcdir:?}/tests/lib/sh/minio.sh"
 require jq
 
 make_secret

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Helpers for tests that use a mount. Source this first:
-#	. "${top_srcdir:?}/tests/fs/lib.sh"
+#	. "${top_srcdir:?}/tests/lib/sh/mount.sh"
 # The test is skipped if FUSE is unavailable. On exit, the mounts made by
 # start_mount are removed before the daemons are killed.
 
@@ -10,8 +10,8 @@ if [ "${enable_fs:-yes}" = no ] || [ ! -c /dev/fuse ] ||
 	echo "FUSE is not available"
 	exit 77
 fi
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 mounts=
 mount_pids=

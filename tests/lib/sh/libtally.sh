@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
 # Install libtally under $work/root, and build programs against it with only the
-# flags from pkg-config. Source after lib.sh. Sets $libdir and $flags.
+# flags from pkg-config. Source after common.sh. Sets $libdir and $flags.
 
 root=${work:?}/root
 ${MAKE:-make} -C "${top_builddir:?}" DESTDIR="$root" install-execlibPROGRAMS \

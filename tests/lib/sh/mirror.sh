@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
-# Helpers for tests of `tally mirror`. Source after lib.sh.
+# Helpers for tests of `tally mirror`. Source after common.sh.
 
 # start_mirror NAME PREFIX [OPTION...]: mirror to $work/NAME/live, with commands
 # that run in $work/NAME. Sets $mirror_pid.

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
-# Helpers for clusters with fixed peer ports. Source after lib.sh. Node N (1-5)
+# Helpers for clusters with fixed peer ports. Source after common.sh. Node N (1-5)
 # has its data, socket, log and pid in $work/nN.
 
 make_secret

@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
 # Helpers for tests with a cluster of real nodes. Source this first:
-#	. "${top_srcdir:?}/tests/cluster/lib.sh"
+#	. "${top_srcdir:?}/tests/lib/sh/netns.sh"
 # Node N has the network namespace $net-N, the address 10.77.0.N and the
 # directory $work/nN (data/, sock, log, pid). wire.c forwards the packets.
 # Everything is removed on exit, and the host's network is untouched. The test
 # is skipped if namespaces cannot be created.
 
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 tools=${top_builddir:?}/tests/cluster
 net=tally$$
 mounts=

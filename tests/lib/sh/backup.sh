@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
-# Helpers for the backup tests. Source this file after lib.sh.
+# Helpers for the backup tests. Source this file after common.sh.
 require jq curl
 
 # manifest ID FILTER

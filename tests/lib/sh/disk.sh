@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
 # Helpers for tests that need their own small file system. Source this first:
-#	. "${top_srcdir:?}/tests/fault/lib.sh"
+#	. "${top_srcdir:?}/tests/lib/sh/disk.sh"
 # The test is skipped (status 77) if it may not mount. $disk is unmounted on
 # exit.
 
@@ -9,8 +9,8 @@ if [ "$(id -u)" -ne 0 ] || [ ! -e /dev/loop-control ]; then
 	echo "only root can mount a small file system"
 	exit 77
 fi
-# shellcheck source=tests/integ/lib.sh
-. "${top_srcdir:?}/tests/integ/lib.sh"
+# shellcheck source=tests/lib/sh/common.sh
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 disk=$work/disk
 end_disk() {

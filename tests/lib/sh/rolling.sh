@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
-# Run contrib/rolling-restart on the cluster of nodes.sh. The test defines
+# Run contrib/rolling-restart on the cluster of cluster.sh. The test defines
 # start_node N, which launches a node.
 
 # roll ARGUMENT...: restart nodes with the script, whose output goes to

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
-# A MinIO server for S3 tests. Source this file after lib.sh.
+# A MinIO server for S3 tests. Source this file after common.sh.
 require minio curl
 
 # s3_curl PATH [OPTION...]: send a signed request without a body.

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=sh
 # Helpers for tests that run a real daemon. Source this first:
-#	. "${top_srcdir:?}/tests/integ/lib.sh"
+#	. "${top_srcdir:?}/tests/lib/sh/common.sh"
 # On exit, the temporary directory $work is removed and every process in
 # $daemon_pids is killed.
 
