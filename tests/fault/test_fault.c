@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/mem.h"
 #include "lib/audit.h"
+#include "lib/fail.h"
 
 /* Running out of memory or space is a local failure, never an operation's
  * result. The store retains its state and the entry can be executed again. */
@@ -135,9 +135,9 @@ START_TEST(each_allocation_may_fail)
 	execute_clean(want);
 	while (err) {
 		ck_assert_uint_lt(++nth, 1000);
-		(void)tally_mem_fail_nth(nth);
+		(void)fail_nth(FAIL_ALLOC, nth, 0);
 		err = execute(&t);
-		(void)tally_mem_fail_nth(0);
+		(void)fail_nth(0, 0, 0);
 		store_abort(t);
 		ck_assert(err == 0 || err == TALLY_ENOMEM);
 		tfsm_reopen(&f);

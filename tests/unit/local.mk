@@ -10,6 +10,8 @@ libtest_a_SOURCES = \
 	tests/lib/audit_history.c \
 	tests/lib/client_fix.h \
 	tests/lib/conf_fix.h \
+	tests/lib/fail.c \
+	tests/lib/fail.h \
 	tests/lib/fake.c \
 	tests/lib/fake.h \
 	tests/lib/fake_transport.h \
@@ -142,6 +144,19 @@ check_PROGRAMS += \
 	tests/unit/src/wire/test_msg \
 	tests/unit/src/wire/test_path \
 	$(END)
+
+# Programs that inject failures with tests/lib/fail.h.
+fail_ldflags = $(AM_LDFLAGS) \
+	-Wl,--wrap=tally_try_alloc,--wrap=tally_try_realloc,--wrap=mdb_env_create \
+	-Wl,--wrap=mdb_env_open,--wrap=mdb_env_set_mapsize,--wrap=mdb_dbi_open,--wrap=mdb_txn_begin \
+	-Wl,--wrap=mdb_txn_renew,--wrap=mdb_get,--wrap=mdb_cursor_open,--wrap=mdb_cursor_get \
+	-Wl,--wrap=mdb_put,--wrap=mdb_del,--wrap=mdb_cursor_del,--wrap=mdb_env_sync \
+	-Wl,--wrap=mdb_txn_commit,--wrap=stat,--wrap=lstat,--wrap=fstat,--wrap=fstatat \
+	-Wl,--wrap=statvfs,--wrap=flock,--wrap=opendir,--wrap=fdopendir,--wrap=readdir,--wrap=read \
+	-Wl,--wrap=pread,--wrap=mmap,--wrap=fsync,--wrap=fallocate,--wrap=mkdir,--wrap=mkdirat \
+	-Wl,--wrap=rename,--wrap=renameat,--wrap=renameat2,--wrap=link,--wrap=linkat,--wrap=unlink \
+	-Wl,--wrap=unlinkat,--wrap=pwrite,--wrap=write,--wrap=open,--wrap=openat
+tests_fault_test_fault_LDFLAGS = $(fail_ldflags)
 
 # Programs with a fixture of their own.
 tests_unit_src_client_test_client_SOURCES = tests/unit/src/client/test_client.c \
