@@ -283,7 +283,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Cluster {{ $labels.job }} has no backup from the last 25 hours
-          description: Run tally backup new, and check backup.schedule.
+          description: Run tally backup create, and check backup.schedule.
           runbook: doc/OPERATIONS.md#tallybackuptooold
 
       - alert: TallyBackupFailed

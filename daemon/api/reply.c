@@ -175,13 +175,13 @@ void reply_error(struct request *r, int err)
 		(void)request_fail(r, err,
 		    "permission denied to user %" PRIu32
 		    " by the mode of the entry or of a directory above it; see "
-		    "`tally ls -l`",
+		    "`tally list -l`",
 		    r->client.caller.uid);
 	if (err == TALLY_EPERM && !*r->msg.text && request_checks_modes(r))
 		(void)request_fail(r, err,
 		    "permission denied to user %" PRIu32
 		    ": this needs root or the entry's owner, as does a removal "
-		    "from a top or sticky directory; see `tally ls -l`",
+		    "from a top or sticky directory; see `tally list -l`",
 		    r->client.caller.uid);
 	if (err == TALLY_ENOTENANT && !*r->msg.text)
 		(void)request_fail_tenant(r,

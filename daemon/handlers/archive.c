@@ -29,7 +29,8 @@ int handle_backup_accept(struct request *r)
 	json_str(reply_begin(r), "status", "ok");
 	json_str(&r->json, "message",
 	    upkeep_accept(r->host)
-		? "accepted the loss; now take a backup with `tally backup new`"
+		? "accepted the loss; now take a backup with `tally backup "
+		  "create`"
 		: "this node misses neither a volume nor a backup");
 	return reply_json_line(r);
 }

@@ -83,7 +83,7 @@ static int open_point(struct job *j, const struct restore_order *o,
 		    "this cluster has a backup key, which does not "
 		    "authenticate "
 		    "the uploaded backup; give `tally restore` that backup's "
-		    "--key-file, or --allow-plaintext");
+		    "--encryption-key-file, or --allow-plaintext");
 	if (err)
 		tally_fail_prefix(&j->msg, "the uploaded file");
 	return err;

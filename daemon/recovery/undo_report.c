@@ -20,7 +20,7 @@ static const struct {
     [UNDO_BLOCKED] = {"blocked", "has a file or a directory in its way",
 	"remove that first"},
     [UNDO_LOCKED] = {"locked", "is locked, and would leave its path",
-	"wait for the holder (`tally locks`)"},
+	"wait for the holder (`tally lock list`)"},
     [UNDO_DENIED] = {"denied", "cannot be changed back: permission denied",
 	"get write access to it and its directory, or run this as root"},
     [UNDO_UNRETAINED] = {"not_retained",
@@ -28,7 +28,8 @@ static const struct {
 	"restore it from a backup"},
     [UNDO_UNRECORDED] = {"excluded",
 	"is excluded from the history, and would be lost",
-	"stop its writers, run `tally backup new` and restore with --saved ID"},
+	"stop its writers, run `tally backup create` and restore with --saved "
+	"ID"},
     [UNDO_DEPENDENT] = {"dependent", "depends on an entry that is skipped",
 	"resolve that conflict"},
 };
@@ -111,7 +112,7 @@ static int explain_unrecoverable(const struct cmd *cmd,
 	const char *const or_save =
 	    cmd->type == CMD_REVERT
 		? ""
-		: ", or run `tally backup new` and repeat with --saved ID";
+		: ", or run `tally backup create` and repeat with --saved ID";
 
 	if (s->n[UNDO_F_BY_DISK])
 		return tally_fail(msg, TALLY_EFULL,
@@ -270,7 +271,8 @@ static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
 			: "");
 	else if (saved)
 		tally_buf_printf(&text,
-		    "tally restore --from %s --saved \"$(tally backup new)\"",
+		    "tally restore --from %s --saved \"$(tally backup "
+		    "create)\"",
 		    saved);
 	if (text.len && cmd->tenant.len &&
 	    !(s->n[UNDO_F_IS_RECORDED] && tally_tenant_is_default(cmd->tenant)))

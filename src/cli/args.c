@@ -34,10 +34,16 @@ void cli_call_init(struct call *call, const struct cli_cmd *cmd)
 
 /* --- options */
 
+/* Return true if word is "--NAME" or "--NAME=VALUE". name may be NULL. */
+static bool args_names_option(const char *word, const char *name)
+{
+	return name && tally_bytes_eq(tally_bytes_str(name),
+			   tally_bytes(word + 2, strcspn(word + 2, "=")));
+}
+
 enum cli_opt_id cli_find_option(const struct cli *c, const char *word)
 {
 	uint64_t known = CLI_GLOBAL | (c->cmd ? cli_options(c->cmd) : 0);
-	size_t len = strcspn(word, "=");
 	enum cli_opt_id id = 0;
 
 	for (; id < CLI_OPTS; id++) {
@@ -45,10 +51,9 @@ enum cli_opt_id cli_find_option(const struct cli *c, const char *word)
 
 		if (!(known & CLI_BIT(id)) || word[0] != '-' || !word[1])
 			continue;
-		if (word[1] == '-'
-			? strlen(opt->name) + 2 == len &&
-			      strncmp(opt->name, word + 2, len - 2) == 0
-			: word[1] == opt->letter && !word[2])
+		if (word[1] == '-' ? args_names_option(word, opt->name) ||
+					 args_names_option(word, opt->old_name)
+				   : word[1] == opt->letter && !word[2])
 			break;
 	}
 	return id;
@@ -95,6 +100,12 @@ static int args_long_option(struct args *a, const char *word)
 
 	if (id < CLI_OPTS)
 		return args_store(a, id, equals ? equals + 1 : NULL);
+	if (args_names_option(word, cli_opts[CLI_KEY_FILE].name) ||
+	    args_names_option(word, cli_opts[CLI_KEY_FILE].old_name))
+		return tally_fail(a->msg, TALLY_EINVAL,
+		    "%.*s is for an encryption key, and must follow a command "
+		    "that reads backups; for an API key, use --api-key-file",
+		    (int)strcspn(word, "="), word);
 	if (!a->c->cmd || a->c->cmd->operands)
 		return tally_fail(a->msg, TALLY_EINVAL, "unknown option %.*s",
 		    (int)strcspn(word, "="), word);
@@ -177,6 +188,7 @@ static int args_command(struct args *a, const char *word)
 		    a->msg, TALLY_EINVAL, "unexpected operand '%s'", word);
 	c->cmd = cli_find_command(c->group, word);
 	if (c->cmd) {
+		c->verb = word;
 		if (c->cmd->op)
 			cli_call_init(&c->call, c->cmd);
 	} else if (c->group) {
@@ -193,24 +205,28 @@ static int args_command(struct args *a, const char *word)
 	return 0;
 }
 
-/* Switch to a subcommand of a command that also has operands of its own. */
+static bool args_has_tail(const struct args *a)
+{
+	for (char **word = a->next; word < a->end; word++)
+		if (strcmp(*word, "--") == 0)
+			return a->c->cmd->has_tail;
+	return false;
+}
+
+/* Switch to a subcommand of a command that also has operands of its own. In
+ * "lock list -- COMMAND", list is the name of a lock. */
 static bool args_subcommand(struct args *a, const char *word)
 {
 	struct cli *c = a->c;
+	const struct cli_cmd *cmd = cli_find_command(c->cmd->name, word);
 
-	if (c->n_args || a->has_argument)
+	if (!cmd || c->n_args || a->has_argument || args_has_tail(a))
 		return false;
-	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));) {
-		const char *name = cli_subcommand(cmd, c->cmd->name);
-
-		if (!name || strcmp(name, word) != 0)
-			continue;
-		call_fini(&c->call);
-		c->cmd = cmd;
-		cli_call_init(&c->call, cmd);
-		return true;
-	}
-	return false;
+	call_fini(&c->call);
+	c->cmd = cmd;
+	c->verb = word;
+	cli_call_init(&c->call, cmd);
+	return true;
 }
 
 /* Return true if the next operand is data, and may therefore look like a short

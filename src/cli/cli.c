@@ -198,11 +198,13 @@ int cli_open(struct cli *c)
 	struct tally_opts opts = {
 	    .key_file =
 		c->given[CLI_KEY] ? c->given[CLI_KEY] : getenv("TALLY_KEY"),
+	    .checks_key = true,
 	    .linearizable = !c->given[CLI_LOCAL],
 	    .connect_ms = CLI_CONNECT_MS,
 	    .deadline_ms = (unsigned)timeout_s * MS_PER_S,
 	};
 	struct tally_errmsg msg;
+	int err;
 
 	if (socket && url)
 		return cli_misuse(c, "-u", "give either -s or -u, not both");
@@ -220,8 +222,15 @@ int cli_open(struct cli *c)
 	opts.tenant = c->tenant = cli_tenant(c);
 	tally_close(c->t);
 	c->t = NULL;
-	return tally_open(&opts, &c->t, &msg) ? cli_misuse(c, NULL, msg.text)
-					      : CLI_DONE;
+	err = tally_open(&opts, &c->t, &msg);
+	if (err == TALLY_EAUTH) {
+		const int status = cli_fail(c,
+		    c->given[CLI_KEY] ? "--api-key-file" : "TALLY_KEY", err,
+		    msg.text);
+
+		return c->given[CLI_NAGIOS] ? (int)NAGIOS_UNKNOWN : status;
+	}
+	return err ? cli_misuse(c, NULL, msg.text) : CLI_DONE;
 }
 
 int cli_reopen(struct cli *c, const char *op_name)

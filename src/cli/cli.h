@@ -108,6 +108,7 @@ struct cli_opt {
 	const char *name;
 	const char *placeholder; /* for its value; NULL for a flag */
 	const char *help;
+	const char *old_name; /* accepted, but not advertised; may be NULL */
 };
 
 struct cli;
@@ -141,6 +142,7 @@ struct cli {
 	const struct cli_cmd
 	    *cmd;          /* NULL: only help or the version is wanted */
 	const char *group; /* the first word of a two-word command */
+	const char *verb;  /* the last word of the command, as it was typed */
 	bool lists_all;    /* the command is "help all" */
 	const char *given[CLI_OPTS]; /* NULL if absent; "" for a flag */
 	uint64_t number[CLI_OPTS];   /* values of numbers and durations */
@@ -180,7 +182,7 @@ uint64_t cli_options(const struct cli_cmd *cmd);
 
 /* --- names.c; group is the first word of a two-word name, or NULL */
 
-/* Return the command that word or a synonym of it names, or NULL. */
+/* Return the command that word, a synonym or an alias names, or NULL. */
 const struct cli_cmd *cli_find_command(const char *group, const char *word);
 /* Return the command or group that a misspelt word probably means, including
  * group. The result is static, and empty if nothing is close. */

@@ -160,8 +160,8 @@ void cli_print_help(const struct cli *c)
 		    "'tally help COMMAND' describes one command. '--' ends the "
 		    "options. A value of '-' is read from standard input. A "
 		    "duration is a number of seconds, or ends in s, m, h or d. "
-		    "The verbs list and ls, create and new, delete and rm, and "
-		    "set and put are interchangeable.",
+		    "In every command, ls stands for list and rm for delete, "
+		    "and put and set are interchangeable.",
 		    &out);
 		call_put_paragraph(
 		    "Exit status: 0 success, 1 refused (not found, comparison "

@@ -178,7 +178,8 @@ int cli_ls(struct cli *c)
 	};
 
 	if (all && c->given[CLI_LONG])
-		return cli_misuse(c, "ls", "-l and -r are mutually exclusive");
+		return cli_misuse(
+		    c, c->cmd->name, "-l and -r are mutually exclusive");
 	c->subject = c->n_args ? c->args[0] : "/";
 	if (!all) {
 		cli_begin(c, "fs_list");

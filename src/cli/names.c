@@ -13,13 +13,31 @@ enum { NAME_LEN = 32, DISTANCE_MAX = 2 };
 static const char *const synonyms[] = {
     "list|ls", "create|new", "delete|rm", "set|put"};
 
+/* Former names of commands, and names that a user would guess. */
+static const struct {
+	const char *group, *word, *command;
+} aliases[] = {
+    {NULL, "locks", "lock list"},
+    {NULL, "topics", "topic list"},
+    {"alias", "delete", "alias revoke"},
+    {"backup", "restore", "restore"},
+    {"breaker", "list", "breaker status"},
+    {"cluster", "status", "cluster"},
+    {"config", "list", "config"},
+    {"config", "set", "config"},
+    {"key", "delete", "key revoke"},
+    {"member", "create", "member add"},
+    {"member", "delete", "member remove"},
+    {"tenant", "clear", "clear"},
+};
+
 static bool are_synonyms(const char *a, const char *b)
 {
 	for (size_t i = 0; i < sizeof(synonyms) / sizeof(*synonyms); i++)
 		if (op_choice(synonyms[i], tally_bytes_str(a)) >= 0 &&
 		    op_choice(synonyms[i], tally_bytes_str(b)) >= 0)
 			return true;
-	return false;
+	return strcmp(a, b) == 0;
 }
 
 static const char *name_in(const struct cli_cmd *cmd, const char *group)
@@ -27,16 +45,28 @@ static const char *name_in(const struct cli_cmd *cmd, const char *group)
 	return group ? cli_subcommand(cmd, group) : cmd->name;
 }
 
-const struct cli_cmd *cli_find_command(const char *group, const char *word)
+static const struct cli_cmd *find_command(const char *group, const char *word)
 {
 	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));) {
 		const char *name = name_in(cmd, group);
 
-		if (name &&
-		    (strcmp(name, word) == 0 || are_synonyms(name, word)))
+		if (name && are_synonyms(name, word))
 			return cmd;
 	}
 	return NULL;
+}
+
+const struct cli_cmd *cli_find_command(const char *group, const char *word)
+{
+	for (size_t i = 0; i < sizeof(aliases) / sizeof(*aliases); i++) {
+		const char *other = aliases[i].group;
+
+		if ((group && other ? strcmp(group, other) == 0
+				    : group == other) &&
+		    are_synonyms(aliases[i].word, word))
+			return find_command(NULL, aliases[i].command);
+	}
+	return find_command(group, word);
 }
 
 /* Count the insertions, deletions, substitutions and transpositions that turn a

@@ -36,7 +36,8 @@ int cli_repo_init(
 		return err;
 	if (!r->opts.key)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "--old-key-files requires --key-file or --passphrase-file");
+		    "--old-encryption-key-files requires --encryption-key-file "
+		    "or --passphrase-file");
 	return crypt_key_add_old(r->opts.key, old, msg);
 }
 
@@ -182,8 +183,10 @@ void cli_repo_hide_progress(struct cli_repo *r)
 int cli_repo_fail(const struct cli *c, int err, struct tally_errmsg *msg)
 {
 	if (err == TALLY_EAUTH && !c->given[CLI_KEY_FILE] &&
-	    !c->given[CLI_PASSPHRASE_FILE] && !strstr(msg->text, "--key-file"))
-		tally_fail_prefix(msg, "use --key-file or --passphrase-file");
+	    !c->given[CLI_PASSPHRASE_FILE] &&
+	    !strstr(msg->text, "--encryption-key-file"))
+		tally_fail_prefix(
+		    msg, "use --encryption-key-file or --passphrase-file");
 	return cli_fail(c, NULL, err == TALLY_ECONN ? TALLY_EIO : err,
 	    *msg->text ? msg->text : tally_err_text(err));
 }

@@ -476,7 +476,8 @@ static int check_usage(
 	if (!is_offline &&
 	    (c->given[CLI_BLOBS_S3] || c->given[CLI_BLOBS_KEY_FILE]))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "--blobs-s3 and --blobs-key-file require --data-dir");
+		    "--blobs-s3 and --blobs-encryption-key-file require "
+		    "--data-dir");
 	if (is_offline)
 		return cli_check_options(c,
 		    cli_options(c->cmd) & ~online_only &

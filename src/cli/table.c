@@ -13,7 +13,7 @@
 const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_SOCKET] = {CLI_FILE, 's', "socket", "PATH[,...]", "the daemon's socket (TALLY_SOCKET)"},
     [CLI_URL] = {CLI_TEXT, 'u', "url", "URL[,...]", "or its http(s)://HOST:PORT (TALLY_URL)"},
-    [CLI_KEY] = {CLI_FILE, 'k', "key", "FILE", "read the API key from FILE (TALLY_KEY)"},
+    [CLI_KEY] = {CLI_FILE, 'k', "api-key-file", "FILE", "read the API key from FILE (TALLY_KEY)", "key"},
     [CLI_TENANT] = {CLI_TEXT, 't', "tenant", "NAME", "the tenant to act on (TALLY_TENANT)"},
     [CLI_JSON] = {CLI_FLAG, 0, "json", NULL, "print responses and errors as JSON"},
     [CLI_LOCAL] = {CLI_FLAG, 0, "local", NULL, "read this node's data, even without a quorum"},
@@ -30,13 +30,13 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "SOURCE", "a backup ID or label, file, directory, s3:// URL, or - for standard input"},
     [CLI_PREFIX] = {CLI_TEXT, 0, "prefix", "PREFIX", "only this path and what is below it"},
     [CLI_SPACE] = {CLI_TEXT, 0, "space", "NAME", "the namespace: keys (default), cache or blobs"},
-    [CLI_KEY_FILE] = {CLI_FILE, 0, "key-file", "FILE", "the encryption key"},
+    [CLI_KEY_FILE] = {CLI_FILE, 0, "encryption-key-file", "FILE", "the key that encrypts backups and the archive", "key-file"},
     [CLI_PASSPHRASE_FILE] = {CLI_FILE, 0, "passphrase-file", "FILE", "the encryption passphrase"},
-    [CLI_OLD_KEY_FILES] = {CLI_FILE, 0, "old-key-files", "FILE[:...]", "earlier keys or passphrases"},
+    [CLI_OLD_KEY_FILES] = {CLI_FILE, 0, "old-encryption-key-files", "FILE[:...]", "earlier keys or passphrases", "old-key-files"},
     [CLI_ALLOW_PLAINTEXT] = {CLI_FLAG, 0, "allow-plaintext", NULL, "accept unencrypted backups despite a key"},
     [CLI_CLUSTER] = {CLI_TEXT, 0, "cluster", "ID", "the cluster, if the location holds several"},
     [CLI_BLOBS_S3] = {CLI_TEXT, 0, "blobs-s3", "URL", "with --data-dir, store the blobs here (TALLY_BLOBS_S3)"},
-    [CLI_BLOBS_KEY_FILE] = {CLI_FILE, 0, "blobs-key-file", "FILE", "and encrypt them (TALLY_BLOBS_KEY_FILE)"},
+    [CLI_BLOBS_KEY_FILE] = {CLI_FILE, 0, "blobs-encryption-key-file", "FILE", "and encrypt them (TALLY_BLOBS_KEY_FILE)", "blobs-key-file"},
     [CLI_DATA_DIR] = {CLI_FILE, 'D', "data-dir", "DIR", "the data directory"},
     [CLI_FORCE] = {CLI_FLAG, 0, "force", NULL, "skip the safety checks"},
     [CLI_REPORT] = {CLI_FLAG, 0, "report", NULL, "print a report for use on another node"},
@@ -87,6 +87,25 @@ static int run_clear(struct cli *c)
 		    "this deletes all of the tenant's data; add --yes to "
 		    "confirm");
 	return run_printing_json(c);
+}
+
+static int run_topic_create(struct cli *c)
+{
+	call_put_text(&c->call, "data", "");
+	call_put_text(&c->call, "create", "true");
+	call_put_text(&c->call, "excl", "true");
+	return cli_execute(c);
+}
+
+/* "key delete all" could be meant for the stored keys. */
+static int run_key_revoke(struct cli *c)
+{
+	if (strcmp(c->verb, "revoke") != 0 &&
+	    strcmp(call_get(&c->call, "key"), "all") == 0)
+		return cli_misuse(c, NULL,
+		    "to revoke every API key, use `tally key revoke all`; to "
+		    "delete stored keys, use `tally delete -r`");
+	return cli_execute(c);
 }
 
 #define LS(op_, name_, help_)                                                  \
@@ -203,9 +222,9 @@ static const struct cli_cmd table_overrides[] = {
     DELETE("blob_delete"),
     {.op = "cache_get", .run = cli_get},
     {.op = "txn", .run = run_printing_json},
-    LS("iterate", "ls", "list a directory, or keys by prefix"),
-    LS("cache_iterate", "cache ls", "list cached keys"),
-    LS("blob_iterate", "blob ls", "list blobs"),
+    LS("iterate", "list", "list a directory, or keys by prefix"),
+    LS("cache_iterate", "cache list", "list cached keys"),
+    LS("blob_iterate", "blob list", "list blobs"),
     {.op = "watch", .operands = "[PREFIX]", .max_args = 1, .opts = FOLLOW,
         .complete = "k", .run = cli_watch,
         .details = "Prints the revision, operation and key of each change "
@@ -238,11 +257,17 @@ static const struct cli_cmd table_overrides[] = {
         .help = "set the owner or group of an entry, by number"},
     {ON_FILE("fs_xattr_get", "xattr get"), .require = "path",
         .run = cli_xattr_get},
+    {ON_FILE("fs_xattr_get", "xattr list"), .require = "path", .omit = "name",
+        .run = cli_xattr_get, .help = "list the names of extended attributes"},
     {CHANGE_FILE("fs_xattr_set", "xattr set"), .require = "value"},
     {CHANGE_FILE("fs_xattr_delete", "xattr delete")},
 
     {.op = "publish", .print = print_nothing},
-    {.op = "events", .name = "topics", .operands = "", .run = cli_topics,
+    {.op = "publish", .name = "topic create", .omit = "data|create|excl",
+        .print = print_nothing, .run = run_topic_create,
+        .help = "create an empty topic",
+        .details = "Fails if it exists. Publishing also creates a topic."},
+    {.op = "events", .name = "topic list", .operands = "", .run = cli_topics,
         .help = "list the topics"},
     {.op = "events", .name = "events", .operands = "TOPIC", .min_args = 1,
         .max_args = 1, .opts = FOLLOW, .run = cli_events,
@@ -361,6 +386,7 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "revert", .complete = "kk", .run = cli_revert},
 
     {.op = "key_create", .omit = "tenant", .print = cli_print_secret},
+    {.op = "key_revoke", .run = run_key_revoke},
     {.op = "key_list", .print = cli_print_keys},
     {.op = "key_show", .print = cli_print_key},
     {.op = "alias_create", .print = cli_print_secret},
@@ -437,7 +463,7 @@ static const struct cli_cmd table_overrides[] = {
         .help = "collect this node's state and logs for a bug report",
         .details = "Writes a .tar.gz without values or secrets, and prints its "
             "name. FILE must not exist; \"-\" is standard output."},
-    {.op = "get", .name = "bench", .section = MAINTENANCE,
+    {.op = "get", .name = "bench", .section = "Node",
         .operands = "[CLIENTS [SECONDS]]", .max_args = 2, .complete = "",
         .opts = CLI_BIT(CLI_PREFIX), .omit = "point", .run = cli_bench,
         .help = "measure the rate and latency of writes and reads",
@@ -505,7 +531,7 @@ static void table_add(struct cli_cmd cmd, const struct op *op)
 {
 	if (op) {
 		cmd.op = op->name;
-		cmd.section = op->section;
+		cmd.section = cmd.section ? cmd.section : op->section;
 		cmd.name = cmd.name ? cmd.name : op->cli;
 		cmd.help = cmd.help ? cmd.help : op->help;
 		cmd.details = cmd.details ? cmd.details : op->details;

@@ -86,9 +86,6 @@ static int open_key(const char *file, char **out, struct tally_errmsg *msg)
 	for (size_t i = 0; i < len; i++)
 		if (text[i] <= ' ' || text[i] > '~')
 			len = i;
-	if (!err && len == 0)
-		err = tally_fail(msg, TALLY_EINVAL,
-		    "key file %s does not start with an API key", file);
 	if (!err)
 		*out = tally_memdup(text, len);
 	sodium_memzero(text, sizeof(text));
@@ -121,15 +118,24 @@ static void open_add_key(struct tally *t, char *text)
 }
 
 static int open_first_key(
-    struct tally *t, const char *file, struct tally_errmsg *msg)
+    struct tally *t, const struct tally_opts *opts, struct tally_errmsg *msg)
 {
 	char *text = NULL;
-	const int err = open_key(file, &text, msg);
+	const int err = open_key(opts->key_file, &text, msg);
 
 	if (err)
 		return err;
 	open_add_key(t, text);
-	t->key_file = tally_absolute_path(file);
+	t->key_file = tally_absolute_path(opts->key_file);
+	if (opts->checks_key && !tally_has_secret(text))
+		return tally_fail(msg, TALLY_EAUTH,
+		    "%s does not contain an API key, which begins with tally_; "
+		    "for an encryption key, use --encryption-key-file",
+		    opts->key_file);
+	if (!*text)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "key file %s does not start with an API key",
+		    opts->key_file);
 	return 0;
 }
 
@@ -174,7 +180,7 @@ int tally_open(
 	t->cache = opts->cache;
 	err = open_sources(t, opts->source, msg);
 	if (!err && opts->key_file)
-		err = open_first_key(t, opts->key_file, msg);
+		err = open_first_key(t, opts, msg);
 	if (!err)
 		err = tally_tls_setup(
 		    t, opts->ca_file ? opts->ca_file : getenv("TALLY_CA"), msg);

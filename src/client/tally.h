@@ -35,6 +35,7 @@ struct tally_opts {
 				 TALLY_SOCKET, else the user's default socket. */
 	const char *tenant;   /* NULL = default */
 	const char *key_file; /* file containing an API key; NULL = none */
+	bool checks_key; /* fail with TALLY_EAUTH if it contains another key */
 	const char *ca_file;  /* PEM CA certificates; NULL = TALLY_CA, else the
 				 system trust store */
 	const char *fence;    /* tally_request.fence for the value functions and

@@ -94,7 +94,7 @@ static int on_descriptor(const char *name, uint64_t size, void *arg)
 		return 0;
 	return tally_fail(arg, TALLY_EINVAL,
 	    "the blobs of cluster %s in this bucket are encrypted; give "
-	    "--blobs-key-file, or use another prefix",
+	    "--blobs-encryption-key-file, or use another prefix",
 	    name + strlen(DESCRIPTORS));
 }
 

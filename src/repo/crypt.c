@@ -13,6 +13,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "base/redact.h"
+#include "wire/api_key.h"
 
 enum {
 	SECRET_MAX = 1024,
@@ -84,16 +85,29 @@ int crypt_key_load(const char *key_file, const char *passphrase_file,
 {
 	const bool has_key = key_file && *key_file;
 	const bool has_passphrase = passphrase_file && *passphrase_file;
+	const char *path = has_key ? key_file : passphrase_file;
+	uint8_t raw[APIKEY_RAW_LEN];
+	int err;
 
 	*out = NULL;
 	if (has_key && has_passphrase)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "give either a key file or a passphrase file, not both");
-	if (has_key)
-		return load_secret(key_file, CRYPT_BLAKE2B, out, msg);
-	return has_passphrase
-		   ? load_secret(passphrase_file, CRYPT_ARGON2ID, out, msg)
-		   : 0;
+	if (!has_key && !has_passphrase)
+		return 0;
+	err = load_secret(
+	    path, has_key ? CRYPT_BLAKE2B : CRYPT_ARGON2ID, out, msg);
+	if (err ||
+	    !apikey_parse(tally_bytes((*out)->secret, (*out)->secret_len), raw))
+		return err;
+	sodium_memzero(raw, sizeof(raw));
+	crypt_key_free(*out);
+	*out = NULL;
+	return tally_fail(msg, TALLY_EINVAL,
+	    "%s contains an API key, not an encryption key; clients give an "
+	    "API "
+	    "key with --api-key-file",
+	    path);
 }
 
 /* The file does not say which kind of secret it is, so add it as both. */

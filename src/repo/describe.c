@@ -328,10 +328,11 @@ static void put_command(
 	tally_buf_init(&text, SIZE_MAX);
 	put_source(d, d->sites[choice->site].repo, m, &text);
 	if (timeline_is_sealed(&m->timeline)) {
-		put_option(&text, " --key-file ", d->opts->key_file);
+		put_option(&text, " --encryption-key-file ", d->opts->key_file);
 		put_option(
 		    &text, " --passphrase-file ", d->opts->passphrase_file);
-		put_option(&text, " --old-key-files ", d->opts->old_key_files);
+		put_option(&text, " --old-encryption-key-files ",
+		    d->opts->old_key_files);
 	}
 	tally_buf_str(&text, " --data-dir DIR");
 	tally_buf_drop(&text, text.len > 0);

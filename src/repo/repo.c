@@ -230,7 +230,8 @@ int repo_select_keys(
 		   ? tally_fail(msg, TALLY_EAUTH,
 			 "wrong key or passphrase: it was encrypted with "
 			 "another "
-			 "one; see --old-key-files and backup.old_key_files")
+			 "one; see --old-encryption-key-files and "
+			 "backup.old_key_files")
 		   : err;
 }
 

@@ -502,7 +502,7 @@ OP(lock_list,
     ARG(limit, U64, 0, "page size (default 1000, capped at 10000)"),
     .routes = {"/v1/locks", V1 "locks"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
-    .flags = OP_TENANT | OP_ANCESTORS, .cli = "locks",
+    .flags = OP_TENANT | OP_ANCESTORS, .cli = "lock list",
     .help = "list the tenant's lock holders and waiters",
     .details = "Each lock also has the members ino, holder, space and key. "
         "The last two are absent if the file has been deleted.",
@@ -545,7 +545,7 @@ OP(blob_delete,
     KEY_ARG,
     .routes = {V1 "blob/delete"}, .methods = OP_POST | OP_DELETE,
     .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
-    .flags = OP_TENANT | OP_IF_MATCH | OP_ACCEPTED, .cli = "blob rm",
+    .flags = OP_TENANT | OP_IF_MATCH | OP_ACCEPTED, .cli = "blob delete",
     .help = "delete a blob",
     .result = "{revision, version}; the status is 202")
 

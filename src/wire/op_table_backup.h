@@ -17,7 +17,7 @@ OP(backup_new,
     ARG(async, BOOL, 0, "return the ID without waiting for completion"),
     .routes = {V1 "backups", "/admin/snapshot"}, .methods = OP_POST,
     .role = OP_ADMIN, .barrier = OP_BARRIER_ALL, .flags = OP_BACKUP_GROUP,
-    .cli = "backup new", .ctl = "backups/new",
+    .cli = "backup create", .ctl = "backups/new",
     .help = "create and verify a backup",
     .details = "The backup includes every acknowledged write, unless "
         "consistency is local. A node runs one requested backup at a "

@@ -268,7 +268,7 @@ test_restore_into_the_bucket() {
 	rm -r "$work/n4/data"
 	expect_status 1 env -u TALLY_BLOBS_BACKEND -u TALLY_BLOBS_KEY_FILE tally restore \
 		--from "$work/n1/data" --blobs-s3 s3://tally/blobs -D "$work/n4/data"
-	expect_err 'encrypted; give --blobs-key-file'
+	expect_err 'encrypted; give --blobs-encryption-key-file'
 	tally restore --from "$work/n1/data" -D "$work/n4/data" >"$work/out"
 	[ ! -e "$work/n4/data/blobs" ] || fail "chunks were stored locally"
 	start_daemon "$work/n4"

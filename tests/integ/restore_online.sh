@@ -214,7 +214,7 @@ tally set app/a changed
 saved=$(tally backup new)
 expect_status 0 tally -s "$TALLY_SOCKET" restore --from "$full" --saved "$saved" --yes
 expect_state old
-grep -q "^to undo this: tally restore --from $saved.*backup new -s " out || fail "$(cat out)"
+grep -q "^to undo this: tally restore --from $saved.*backup create -s " out || fail "$(cat out)"
 undo
 
 echo "a slow restore shows progress on a terminal, and excludes another"

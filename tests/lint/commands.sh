@@ -12,7 +12,7 @@ options() {
 	grep -oE -e '--[a-z][a-z-]*' | grep -vxF -f "$dir/shared" | sed "s/^/$1: /"
 }
 {
-	tally help all | sed -n '/^Options:/,/^$/p' | grep -oE -e '--[a-z]+'
+	tally help all | sed -n '/^Options:/,/^$/p' | grep -oE -e '--[a-z-]+'
 	echo --id
 } >"$dir/shared"
 

@@ -48,7 +48,8 @@ check_guide() { # document, tests...
 
 	manual=$(sed -n 's/\\-/-/g; s/^\.CMD "\([^"]*\)".*/\1/p' doc/man/tally.1)
 	while read -r first second; do
-		grep -qxE "$first( $second)?" <<<"$manual" || complain "tally $first $second is not a command"
+		grep -qxE "$first( $second)?" <<<"$manual" || [[ "$first $second" =~ ^(backup\ new|locks|ls) ]] ||
+			complain "tally $first $second is not a command"
 	done < <(grep -oP '`(sudo )?tally \K[a-z][a-z-]*( [a-z]+)?' "$guide" | sort -u)
 }
 

@@ -15,7 +15,7 @@ function showLocks({locks, more}) {
       h('strong.name', {}, l.name), l.granted ? badge('good', 'held') : badge('warn', 'waiting'),
       l.type + (l.kind === 'posix' ? `, bytes ${l.start} to ${l.end.length > 18 ? 'end' : l.end}` : ''),
       h('span.name', {}, showPath(pathOf(l, 'holder'))), l.pid || '–', code(l.session), l.fence ? code(l.fence) : '–'])),
-    more && h('p.quiet', {}, `Only the first ${count(LIMIT)} are shown; `, code('tally locks'), ' lists more.')];
+    more && h('p.quiet', {}, `Only the first ${count(LIMIT)} are shown; `, code('tally lock list'), ' lists more.')];
 }
 
 function open(root, {tenant}) {

@@ -21,14 +21,14 @@ struct row {
 // clang-format off
 /* Operations that a command sends, or whose result it provides. */
 static const struct row cli_indirect[] = {
-    {"fs_list", "ls"},
+    {"fs_list", "list"},
     {"fs_unlink", "delete"},
     {"lock_acquire|lock_renew|lock_release|lock_wait", "lock"},
-    {"lock_show", "locks"},
+    {"lock_show", "lock list"},
     {"blob_chunk_set|blob_commit", "blob put"},
     {"blob_chunk_get|blob_download", "blob get"},
     {"fs_topic", "events"},
-    {"backup_status", "backup new"},
+    {"backup_status", "backup create"},
     {"restore|restore_upload", "restore"},
     {"archive_ranges", "archive list"},
     {"rollout_report", "mirror"},

@@ -82,13 +82,41 @@ END_TEST
 START_TEST(commands_of_two_words)
 {
 	ck_assert_int_eq(parse("backup new nightly"), 0);
-	ck_assert_str_eq(c.cmd->name, "backup new");
+	ck_assert_str_eq(c.cmd->name, "backup create");
 	ck_assert_str_eq(c.args[0], "nightly");
 	ck_assert_int_eq(parse("backup list"), 0);
 	ck_assert_int_eq(parse("backup"), TALLY_EINVAL);
 	ck_assert_int_eq(parse("backup burn"), TALLY_EINVAL);
 	ck_assert_ptr_nonnull(strstr(msg.text, "'burn'"));
 	ck_assert_str_eq(c.group, "backup");
+}
+END_TEST
+
+START_TEST(other_spellings_name_the_same_command)
+{
+	static const char *const rows[][2] = {{"ls", "list"},
+	    {"blob rm k", "blob delete"}, {"cache put k v", "cache set"},
+	    {"topics", "topic list"}, {"locks", "lock list"},
+	    {"lock ls app/", "lock list"}, {"lock list -- true", "lock"},
+	    {"member rm n1", "member remove"}, {"key delete ci", "key revoke"},
+	    {"cluster status", "cluster"}, {"config set a b", "config"}};
+
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+		ck_assert_msg(parse(rows[i][0]) == 0, "%s", msg.text);
+		ck_assert_str_eq(c.cmd->name, rows[i][1]);
+	}
+}
+END_TEST
+
+START_TEST(former_names_of_options_are_accepted)
+{
+	ck_assert_int_eq(parse("--key a restore --key-file b --old-key-files=c "
+			       "--blobs-key-file d"),
+	    0);
+	ck_assert_str_eq(c.given[CLI_KEY], "a");
+	ck_assert_str_eq(c.given[CLI_KEY_FILE], "b");
+	ck_assert_str_eq(c.given[CLI_OLD_KEY_FILES], "c");
+	ck_assert_str_eq(c.given[CLI_BLOBS_KEY_FILE], "d");
 }
 END_TEST
 
@@ -169,6 +197,7 @@ START_TEST(inapplicable_options_are_named)
 	    {"-t a get k -t b", "--tenant is given more than once"},
 	    {"get k --tenant=", "--tenant requires a value"},
 	    {"member promote 1 host:1", "unexpected operand 'host:1'"},
+	    {"get k --key-file f", "for an API key, use --api-key-file"},
 	    {"watch --early", "unknown option --early"},
 	};
 
@@ -299,11 +328,12 @@ int main(void)
 {
 	const TTest *tests[] = {options_may_precede_or_follow_operands,
 	    short_options_cluster, values_may_look_like_options,
-	    commands_of_two_words, help_of_everything, wrong_lines_are_refused,
-	    numbers_are_exact, error_codes_map_to_exit_statuses,
-	    table_is_consistent, inapplicable_options_are_named,
-	    json_bytes_in_every_form, scalars_are_formatted,
-	    an_empty_member_list_is_explained};
+	    commands_of_two_words, other_spellings_name_the_same_command,
+	    former_names_of_options_are_accepted, help_of_everything,
+	    wrong_lines_are_refused, numbers_are_exact,
+	    error_codes_map_to_exit_statuses, table_is_consistent,
+	    inapplicable_options_are_named, json_bytes_in_every_form,
+	    scalars_are_formatted, an_empty_member_list_is_explained};
 
 	return RUN_TESTS("cli", tests);
 }
