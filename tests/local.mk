@@ -1,5 +1,6 @@
-TEST_EXTENSIONS = .sh
+TEST_EXTENSIONS = .sh .py
 SH_LOG_COMPILER = $(SHELL)
+PY_LOG_COMPILER = $(srcdir)/tests/lib/pytest
 AM_TESTS_ENVIRONMENT = . ./tests/integ/env.sh;
 dist_check_SCRIPTS += \
 	tests/guides/aegiskv.sh \
@@ -12,7 +13,7 @@ dist_check_SCRIPTS += \
 	tests/guides/readme.sh \
 	tests/guides/scaling.sh \
 	tests/integ/accounts.sh \
-	tests/integ/api.sh \
+	tests/integ/test_api.py \
 	tests/integ/append.sh \
 	tests/integ/apply.sh \
 	tests/integ/archive.sh \
@@ -133,7 +134,6 @@ EXTRA_DIST += \
 	tests/guides/begin \
 	tests/guides/newcomer \
 	tests/guides/runbook \
-	tests/integ/api.py \
 	tests/integ/archive_model.py \
 	tests/integ/callers.py \
 	tests/integ/hostile.py \
@@ -162,6 +162,16 @@ EXTRA_DIST += \
 	tests/integ/ui.py \
 	tests/integ/ui_support.py \
 	tests/integ/ws.py \
+	$(END)
+EXTRA_DIST += \
+	tests/conftest.py \
+	tests/pytest.ini \
+	tests/lib/pytest \
+	tests/lib/tallytest/__init__.py \
+	tests/lib/tallytest/client.py \
+	tests/lib/tallytest/node.py \
+	tests/lib/tallytest/process.py \
+	tests/lib/tallytest/wait.py \
 	$(END)
 EXTRA_DIST += tests/data tests/lib/sh tests/run
 check_tools += %D%/lint/op_dump

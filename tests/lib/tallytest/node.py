@@ -1,0 +1,212 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Daemons and clusters."""
+import contextlib
+import http.client
+import json
+import os
+import re
+import shutil
+import signal
+
+from .client import Client
+from .process import Sandbox, tail, tally
+from .wait import DEADLINE_S, wait_for
+
+
+class Node:
+    """A tallyd with its data, socket and log in the directory `name` of a sandbox.
+
+    options are command-line arguments, config is the configuration file as text or a
+    dict, env changes the environment, and wrapper is a command prefix. They apply to
+    every start. `api` is a Client on the socket. A node that still runs at the end of
+    its sandbox is stopped, and must exit with status 0."""
+
+    def __init__(self, sandbox, name="node", *options, config=None, env=None, wrapper=()):
+        self.sandbox, self.name = sandbox, name
+        self.options, self.env, self.wrapper = list(options), dict(env or {}), list(wrapper)
+        self.dir = sandbox.dir / name
+        self.dir.mkdir(exist_ok=True)
+        self.data, self.socket = self.dir / "data", self.dir / "sock"
+        self.process = None
+        self.stops_gracefully = True
+        self.api = self.client()
+        if config is not None:
+            self.options += ["-c", self.configure(config)]
+
+    def __repr__(self):
+        return f"<node {self.name}>"
+
+    def configure(self, config):
+        """Replace the configuration file, and return its path."""
+        text = config if isinstance(config, str) else json.dumps(config, default=str)
+        return self.sandbox.write(f"{self.name}/tally.yaml", text)
+
+    def launch(self, *options, env=None):
+        """Start the process without waiting. The arguments apply to this start only."""
+        assert not self.process, f"{self} is running"
+        self.process = self.sandbox.spawn(
+            *self.wrapper, "tallyd", "-D", self.data, "-s", self.socket, *self.options, *options,
+            log=self.name, env={**self.env, **(env or {})})
+        self.sandbox.callback(self._finish, self.process)
+        return self
+
+    def _finish(self, process):
+        if self.process is process and self.stops_gracefully and not Sandbox.is_interrupted:
+            self.stop()
+        self.api.close()
+
+    def start(self, *options, env=None):
+        """Launch the node and wait until it is ready."""
+        return self.launch(*options, env=env).wait_until_ready()
+
+    def is_ready(self):
+        assert self.process.poll() is None, f"{self} exited with status {self.process.returncode}"
+        with contextlib.suppress(OSError, http.client.HTTPException), self.client() as client:
+            return client.request("GET", "/readyz").status == 200
+        return False
+
+    def wait_until_ready(self):
+        wait_for(self.is_ready, f"{self} to be ready")
+        return self
+
+    @property
+    def pid(self):
+        return self.process.pid
+
+    def wait(self):
+        """Wait for the process to exit, and return its status."""
+        status = self.process.wait(DEADLINE_S)
+        self.process = None
+        return status
+
+    def stop(self):
+        """Stop the node gracefully. It must exit with status 0."""
+        self.process.terminate()
+        self.resume()
+        status = self.wait()
+        assert status == 0, f"{self} exited with status {status}:\n{tail(self.dir / 'log')}"
+
+    def kill(self):
+        """Crash the node."""
+        self.process.kill()
+        self.wait()
+
+    def wipe(self):
+        """Delete the data of a node that is not running."""
+        shutil.rmtree(self.data)
+
+    def pause(self):
+        """Send SIGSTOP, and wait until it has taken effect."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+    def resume(self):
+        self.process.send_signal(signal.SIGCONT)
+
+    @contextlib.contextmanager
+    def paused(self):
+        self.pause()
+        try:
+            yield
+        finally:
+            self.resume()
+
+    def admit_all_users(self):
+        """Let other users reach the socket."""
+        for path, mode in (self.sandbox.dir, 0o711), (self.dir, 0o711), (self.socket, 0o666):
+            path.chmod(mode)
+        return self
+
+    def log(self):
+        """Return what all starts have logged."""
+        return (self.dir / "log").read_text(errors="replace")
+
+    def wait_for_log(self, pattern):
+        """Wait for a match of the regular expression, and return it."""
+        return wait_for(lambda: re.search(pattern, self.log()), f"{self} to log {pattern}")
+
+    def url(self, listener="public"):
+        """Return the URL of a TCP listener, which may have been configured with port 0."""
+        address, rest = re.findall(rf"listening for HTTP.* {listener}=(\S+)(.*)", self.log())[-1]
+        return f"{'https' if 'tls=yes' in rest else 'http'}://{address}"
+
+    def client(self, **options):
+        """Return a new Client on the socket."""
+        return Client(self.socket, **options)
+
+    def tally(self, *arguments, env=None, **options):
+        """Run the client against this node, with the options of run()."""
+        return tally(*arguments, env={"TALLY_SOCKET": self.socket, **(env or {})}, **options)
+
+    def metric(self, name):
+        """Return a Prometheus sample. The name includes any labels."""
+        text = self.api.expect(200, "GET", "/metrics").text
+        return float(re.search(rf"^{re.escape(name)} (\S+)", text, re.M)[1])
+
+
+class Cluster:
+    """Nodes n1, n2... on loopback ports. cluster[1] is n1, which the others join.
+
+    The other arguments are those of each Node. `peer` is a node's peer address. At the
+    end the nodes are killed, which is faster than handing over the leadership."""
+
+    def __init__(self, sandbox, size=3, *options, **settings):
+        self.sandbox, self.options, self.settings = sandbox, options, settings
+        self.secret = sandbox.write("secret", os.urandom(32).hex())
+        self.nodes = []
+        for _ in range(size):
+            self.add()
+
+    def __getitem__(self, number):
+        assert number >= 1, "nodes are numbered from 1"
+        return self.nodes[number - 1]
+
+    def __iter__(self):
+        return iter(self.nodes)
+
+    def add(self):
+        """Return another node, which joins when it is started."""
+        peer = f"127.0.0.1:{self.sandbox.free_port()}"
+        join = ["--join", self[1].peer] if self.nodes else []
+        node = Node(self.sandbox, f"n{len(self.nodes) + 1}", "--listen-peer", peer,
+                    "--secret-file", self.secret, *join, *self.options, **self.settings)
+        node.peer, node.stops_gracefully = peer, False
+        self.nodes.append(node)
+        return node
+
+    def start(self):
+        """Start the nodes that are not running, and wait until all are voters."""
+        if not self[1].data.exists():
+            self[1].start()
+        for node in self:
+            if not node.process:
+                node.launch()
+        return self.wait_for_voters()
+
+    def wait_for_voters(self):
+        """Wait until each node is ready, and sees all as live voters."""
+        def sees_all(node):
+            members = node.api.request("GET", "/cluster").json.get("members", [])
+            return [(m["role"], m["status"]) for m in members] == [("voter", "alive")] * len(self.nodes)
+
+        for node in self:
+            node.wait_until_ready()
+            wait_for(lambda: sees_all(node), f"{node} to see all voters")
+        return self
+
+    def leader(self):
+        """Wait until a running node is the leader, and return it. None may be paused."""
+        def find():
+            return next((node for node in self if node.process and node.is_ready()
+                         and node.api.get("/status")["role"] == "leader"), None)
+
+        return wait_for(find, "a leader")
+
+    def followers(self):
+        leader = self.leader()
+        return [node for node in self if node is not leader]
+
+    @property
+    def sockets(self):
+        """All sockets, as a list for `tally -s` and tallyfs."""
+        return ",".join(str(node.socket) for node in self)
