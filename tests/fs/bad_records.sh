@@ -5,7 +5,6 @@
 # shellcheck disable=SC2016 # sh -c has its own $1
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
-. "$top_srcdir/tests/lib/sh/flip.sh"
 require python3 jq
 export TALLY_STORE_SCRUB=0
 store=$work/node/data/state/data.mdb

@@ -43,8 +43,7 @@ splits_chunks() {
 }
 
 start_node() {
-	wrapper="env TALLY_ARCHIVE_DIR=$work/archive"
-	launch "$1" --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
+	TALLY_ARCHIVE_DIR=$work/archive launch "$1" --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
 }
 
 is_archived() {
@@ -69,7 +68,7 @@ crash 1 2 3
 for n in 1 2 3; do start_node $n; done
 wait_for_three_voters
 grow 20
-launch 4 --join "$(peer 1)" --role standby
+TALLY_ARCHIVE_DIR=$work/archive launch 4 --join "$(peer 1)" --role standby
 wait_for readyz_is 4 200
 logged 4 'snapshot installed'
 grow 3

@@ -8,8 +8,6 @@ set -eu
 require python3 jq curl
 # shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
-# shellcheck source=tests/lib/sh/flip.sh
-. "$top_srcdir/tests/lib/sh/flip.sh"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=1000 TALLY_RAFT_HEARTBEAT_MS=50
 export TALLY_STORE_SCRUB=0
 

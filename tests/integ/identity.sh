@@ -9,7 +9,7 @@ require jq curl
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 
 # Node 1 has the lowest address, so it is the one that may bootstrap.
-ports=$(echo "$ports" | tr ' ' '\n' | sort | xargs)
+peers=$(echo "$peers" | xargs -n 1 | sort | xargs)
 list=$(peer 2),$(peer 1),$(peer 3)
 
 launch_listed() {

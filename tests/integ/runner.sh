@@ -1,35 +1,103 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# tests/run reports failures, skips, timeouts and sanitizer findings.
+# tests/run reports failures, skips, timeouts and sanitizer findings, and the
+# named tests of a script (tests/lib/sh/named.sh) are independent.
+# shellcheck disable=SC2016 # the generated scripts expand their variables
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 run=$top_srcdir/tests/run
-unset CI TEST_LOGS TEST_WRAPPER
-cd "$work"
-mkdir -p tests/integ
-echo "top_srcdir=$work" >tests/integ/env.sh
 
-expect_line() {
-	grep -q "$1" out || fail "no line matches $1: $(cat out)"
+# Make $work a build directory and a source tree.
+setup() {
+	unset CI TEST_FULL TEST_LOGS TEST_WRAPPER
+	mkdir -p tests/integ tests/lib
+	ln -s "$top_srcdir/tests/lib/sh" tests/lib/sh
+	echo "export top_srcdir=$work" >tests/integ/env.sh
 }
 
-echo 'exit 0' >pass.sh
-echo 'exit 255' >fail.sh
-echo 'echo needs a tape drive; exit 77' >skip.sh
-echo 'sleep 600' >hang.sh
-expect_status 0 "$run" pass.sh skip.sh
-expect_line '^SKIP: skip.sh .*needs a tape drive'
-expect_status 1 env CI=true "$run" skip.sh
-expect_line '^FAIL: skip.sh .*needs a tape drive'
-expect_status 1 env TEST_JOBS=1 "$run" fail.sh pass.sh
-expect_line '^FAIL: fail.sh .*status 255'
-expect_line '^PASS: pass.sh ([0-9]* s)$'
-expect_status 1 env TEST_TIMEOUT=1 "$run" hang.sh
-expect_line '^FAIL: hang.sh .*time limit'
+# named_script LINE...: write named.sh, whose tests find this directory in $OUTER.
+named_script() {
+	export OUTER="$work"
+	printf '%s\n' '. "$top_srcdir/tests/lib/sh/common.sh"' "$@" 'run_tests "$@"' >named.sh
+}
+
+test_a_skip_fails_only_in_ci() {
+	echo 'exit 0' >pass.sh
+	echo 'echo needs a tape drive; exit 77' >skip.sh
+	expect_status 0 "$run" pass.sh skip.sh
+	expect_match '^SKIP: skip.sh .*needs a tape drive'
+	expect_status 1 env CI=true "$run" skip.sh
+	expect_match '^FAIL: skip.sh .*needs a tape drive'
+}
+
+test_a_failure_does_not_stop_the_run() {
+	echo 'exit 0' >pass.sh
+	echo 'exit 255' >fail.sh
+	expect_status 1 env TEST_JOBS=1 "$run" fail.sh pass.sh
+	expect_match '^FAIL: fail.sh .*status 255'
+	expect_match '^PASS: pass.sh \([0-9]* s\)$'
+}
+
+test_a_test_that_hangs_is_ended() {
+	echo 'sleep 600' >hang.sh
+	expect_status 1 env TEST_TIMEOUT=1 "$run" hang.sh
+	expect_match '^FAIL: hang.sh .*time limit'
+}
 
 # A finding counts even if the test ignores the process's output and status.
-echo 'int main(int n, char **v) { return n + 2147483647; }' >overflow.c
-gcc -fsanitize=undefined -o overflow overflow.c
-echo './overflow 2>/dev/null & wait' >hidden.sh
-expect_status 1 "$run" hidden.sh
-expect_line '^FAIL: hidden.sh .*signed integer overflow'
+test_a_sanitizer_finding_fails_the_test() {
+	echo 'int main(int n, char **v) { return n + 2147483647; }' >overflow.c
+	gcc -fsanitize=undefined -o overflow overflow.c
+	echo './overflow 2>/dev/null & wait' >hidden.sh
+	expect_status 1 "$run" hidden.sh
+	expect_match '^FAIL: hidden.sh .*signed integer overflow'
+}
+
+test_a_named_test_ends_at_a_failed_command_and_the_next_one_runs() {
+	named_script 'helper() { false; touch "$OUTER/continued"; }' \
+		'test_a() { helper; }' 'test_b() { true; }' 'test_c() { fail wrong; }'
+	for shell in sh bash; do
+		expect_status 1 $shell named.sh
+		expect_equal "$(grep -oE '^(PASS|FAIL): test_.' out | xargs)" \
+			'FAIL: test_a PASS: test_b FAIL: test_c'
+		[ ! -e continued ] || fail "set -e is not in effect in $shell"
+	done
+	expect_status 1 "$run" named.sh
+	expect_match '^FAIL: named.sh .*failed: test_a test_c; .*test_a: named.sh:2: false$'
+}
+
+test_named_tests_share_nothing() {
+	named_script 'setup() { echo prepared >>file; }' \
+		'test_a() { export left=1; sleep 600 & track $!; echo "$! $work" >"$OUTER/first"; }' \
+		'test_b() { expect_equal "${left-}$(cat "$work/file")" prepared; }'
+	for shell in sh bash; do
+		expect_status 0 $shell named.sh
+		read -r pid directory <first
+		wait_for has_exited "$pid"
+		[ ! -e "$directory" ] || fail "$directory remains"
+	done
+}
+
+test_a_named_test_runs_alone() {
+	named_script 'test_a() { fail wrong; }' 'test_b() { touch "$OUTER/ran"; }'
+	expect_status 0 "$run" named.sh::test_b
+	expect_match '^PASS: named.sh::test_b '
+	[ -e ran ] || fail "the test did not run"
+	expect_status 1 "$run" named.sh::test_typo
+	expect_match "no test 'test_typo'; choose one of: test_a test_b"
+	echo 'exit 0' >plain.sh
+	expect_status 1 "$run" plain.sh::test_a
+	expect_match 'no named tests'
+}
+
+test_a_skipped_named_test_is_reported_but_a_long_one_is_not() {
+	named_script 'test_a() { require tape-drive; }' 'test_b() { touch "$OUTER/ran"; }'
+	expect_status 0 "$run" named.sh
+	expect_match '^SKIP: named.sh .*test_a: tape-drive is not installed'
+	[ -e ran ] || fail "the skip has ended the script"
+	named_script 'test_long() { require_full; false; }'
+	expect_status 0 env CI=true "$run" named.sh
+	expect_status 1 env TEST_FULL=1 "$run" named.sh
+}
+
+run_tests "$@"

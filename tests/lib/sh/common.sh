@@ -1,128 +1,152 @@
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck shell=sh
-# Helpers for tests that run a real daemon. Source this first:
+# shellcheck shell=dash
+# The fixtures that every shell test uses; see doc/dev/TESTING.md. Source this first:
 #	. "${top_srcdir:?}/tests/lib/sh/common.sh"
-# On exit, the temporary directory $work is removed and every process in
-# $daemon_pids is killed.
+# It creates the temporary directory $work. On exit, that is removed, and every
+# process that was given to `track` is killed.
+
+. "${top_srcdir:?}/tests/lib/sh/named.sh"
+. "$top_srcdir/tests/lib/sh/expect.sh"
+. "$top_srcdir/tests/lib/sh/daemon.sh"
+. "$top_srcdir/tests/lib/sh/http.sh"
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/tally-integ-XXXXXX")
 daemon_pids=
 unset TALLY_SOCKET TALLY_URL TALLY_KEY TALLY_TENANT
 
-# cleanup [STATUS]: the exit trap.
+# cleanup [STATUS]: the exit trap. After a failure, it prints the daemons' logs.
 cleanup() {
-	status=${1:-$?}
+	local status="${1:-$?}" pid log
 	trap - EXIT
 	for pid in $daemon_pids; do
 		kill -KILL "$pid" 2>/dev/null || :
 	done
 	if [ "$status" -ne 0 ] && [ "$status" -ne 77 ]; then
+		[ -z "${failed_at-}" ] || echo "FAIL: ${test_name:+$test_name: }$failed_at" >&2
 		for log in "$work"/*/log; do
 			[ ! -s "$log" ] || sed "s|^|$log: |" "$log" >&2
 		done
 	fi
-	rm -rf "$work"
+	# A process that has just been killed may still create a file.
+	rm -rf "$work" 2>/dev/null || { sleep 1 && rm -rf "$work"; }
 	exit "$status"
 }
 trap cleanup EXIT
 trap 'exit 129' HUP
 trap 'exit 130' INT
 trap 'exit 143' TERM
+# Bash can tell which command has ended the test through `set -e`.
+# shellcheck disable=SC3028,SC3041,SC3047
+if [ -n "${BASH-}" ]; then
+	set -E
+	trap 'failed_at="${BASH_SOURCE##*/}:$LINENO: $BASH_COMMAND"' ERR
+fi
 
+# --- Failing and skipping
+
+# fail MESSAGE
 fail() {
-	echo "FAIL: $*" >&2
+	failed_at=
+	echo "FAIL: ${test_name:+$test_name: }$*" >&2
 	exit 1
+}
+
+# skip REASON
+skip() {
+	echo "$*"
+	[ -z "${skip_file-}" ] || echo "$*" >"$skip_file"
+	exit 77
 }
 
 # require PROGRAM...: skip the test unless all of them are installed.
 require() {
-	for required; do
-		command -v "$required" >/dev/null && continue
-		echo "$required is not installed"
-		exit 77
+	local program
+	for program; do
+		command -v "$program" >/dev/null || skip "$program is not installed"
 	done
 }
 
-# A new mount namespace inherits the mounts of concurrent tests, and would keep
-# their file systems in use after they unmount. Call this on entering one.
-detach_inherited_mounts() {
-	awk '$2 ~ /\/tally-integ-/ { print $2 }' /proc/self/mounts |
-		xargs -r umount --lazy --no-canonicalize || :
+require_root() {
+	[ "$(id -u)" -eq 0 ] || skip "needs root"
 }
 
-# wait_for COMMAND...: retry until it succeeds, for up to two minutes.
+# --- Waiting
+
+# wait_for COMMAND...: repeat it until it succeeds, and fail after two minutes.
+# The pauses grow, so that a long wait leaves the processors to the daemons.
 wait_for() {
-	deadline=$(($(date +%s) + 120))
+	poll '0.01 0.02 0.03 0.05 0.05 0.1 0.1 0.1 0.15 0.15 0.2 0.2 0.3' "$@"
+}
+
+# wait_closely COMMAND...: likewise with short pauses, for a state that passes
+# quickly or a command that does some of the work itself.
+wait_closely() {
+	poll 0.02 "$@"
+}
+
+# poll PAUSES COMMAND...: the last of the pauses is repeated.
+poll() {
+	local poll_pauses="$1" poll_start poll_now
+	shift
+	read -r poll_start _ </proc/uptime
 	until "$@" >/dev/null 2>&1; do
-		[ "$(date +%s)" -lt "$deadline" ] || fail "timed out waiting for: $*"
-		sleep 0.02
+		read -r poll_now _ </proc/uptime
+		if [ $((${poll_now%.*} - ${poll_start%.*})) -ge 120 ]; then
+			"$@" >&2 || fail "timed out waiting for: $*" # show why
+			return 0
+		fi
+		sleep "${poll_pauses%% *}"
+		poll_pauses=${poll_pauses#* }
 	done
 }
 
-daemon_is_ready() {
-	kill -0 "$daemon_pid" && tally --timeout 1 health
+# not COMMAND...: succeed if it fails. Unlike `!`, this can be an argument, and
+# `set -e` applies to it.
+not() {
+	! "$@"
 }
 
-# start_daemon DIR [OPTION...]: start tallyd with DIR/data, DIR/log and
-# DIR/sock, and wait until it is ready. Sets TALLY_SOCKET and $daemon_pid.
-start_daemon() {
-	daemon_dir=$1
-	shift
-	mkdir -p "$daemon_dir"
-	TALLY_SOCKET=$daemon_dir/sock
-	export TALLY_SOCKET
-	tallyd -D "$daemon_dir/data" -s "$daemon_dir/sock" "$@" \
-		>>"$daemon_dir/log" 2>&1 &
-	daemon_pid=$!
-	daemon_pids="$daemon_pids $daemon_pid"
-	wait_for daemon_is_ready
+# --- Background processes
+
+# track PID: kill that process when the test ends.
+track() {
+	daemon_pids="$daemon_pids $1"
 }
 
 # forget PID: stop tracking an exited process, whose pid may be reused.
 forget() {
-	daemon_pids=$(echo " $daemon_pids " | sed "s/ $1 / /")
-}
-
-# Stop $daemon_pid gracefully; it must exit with status 0.
-stop_daemon() {
-	kill -TERM "$daemon_pid"
-	daemon_status=0
-	wait "$daemon_pid" || daemon_status=$?
-	forget "$daemon_pid"
-	[ "$daemon_status" -eq 0 ] ||
-		fail "tallyd exited with status $daemon_status"
-}
-
-# create_tenants NAME...: create them through $TALLY_SOCKET.
-create_tenants() {
-	for new_tenant; do
-		tally tenant create "$new_tenant" >/dev/null
+	local pid others=''
+	for pid in $daemon_pids; do
+		[ "$pid" = "$1" ] || others="$others $pid"
 	done
+	daemon_pids=$others
 }
 
-# start_writers SEED THREADS: start self-verifying clients
-# (tests/fault/writers.c) on $TALLY_SOCKET. Sets $writers_pid.
-start_writers() {
-	"${top_builddir:?}/tests/fault/writers" "$TALLY_SOCKET" "$1" "$2" \
-		>"$work/writers" 2>&1 &
-	writers_pid=$!
-	daemon_pids="$daemon_pids $writers_pid"
+# reap PID: wait for a tracked process, and return its exit status.
+reap() {
+	local status=0
+	wait "$1" || status=$?
+	forget "$1"
+	return "$status"
 }
 
-# Stop the writers, which verify all their data before exiting.
-stop_writers() {
-	kill -TERM "$writers_pid" 2>/dev/null || :
-	writers_status=0
-	wait "$writers_pid" || writers_status=$?
-	forget "$writers_pid"
-	cat "$work/writers"
-	[ "$writers_status" -eq 0 ] || fail "the writers found corrupt data"
+# end_process SIGNAL PID: send the signal and wait, whatever the exit status.
+end_process() {
+	kill -"$1" "$2" 2>/dev/null || :
+	reap "$2" 2>/dev/null || :
 }
+
+# has_exited PID: it may remain a zombie.
+has_exited() {
+	! grep -qs '^State:.[^Z]' "/proc/$1/status"
+}
+
+# --- Ports and files
 
 # free_ports N: print N free loopback ports below the ephemeral range. A file in
 # $work reserves each against concurrent tests, since it may be bound much later.
 free_ports() {
-	python3 -c '
+	python3 -ISc '
 import glob, os, random, socket, sys
 work, ports = sys.argv[2], []
 while len(ports) < int(sys.argv[1]):
@@ -142,39 +166,41 @@ while len(ports) < int(sys.argv[1]):
 print(*ports)' "$1" "$work"
 }
 
-# Generate a cluster secret in $work/secret.
+# make_secret [FILE]: write a cluster secret or an encryption key, by default to
+# $work/secret.
 make_secret() {
-	(umask 077 && head -c 32 /dev/urandom | od -An -tx1 | tr -d ' \n' \
-		>"$work/secret")
+	(umask 077 && od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >"${1:-$work/secret}")
 }
 
-# Crash $daemon_pid with SIGKILL.
-kill_daemon() {
-	kill -KILL "$daemon_pid"
-	wait "$daemon_pid" 2>/dev/null || :
-	forget "$daemon_pid"
+# has_content FILE TEXT: compare them, ignoring trailing newlines.
+has_content() {
+	[ "$(cat "$1")" = "$2" ]
 }
 
-# expect_status N COMMAND...: require exit status N. The output is saved in
-# $work/out and $work/err.
-expect_status() {
-	expected=$1
-	shift
-	status=0
-	"$@" >"$work/out" 2>"$work/err" || status=$?
-	[ "$status" -eq "$expected" ] ||
-		fail "$* exited with $status, not $expected: $(cat "$work/err")"
+# has_lines FILE COUNT: it has at least that many.
+has_lines() {
+	[ "$(wc -l <"$1")" -ge "$2" ]
 }
 
-# expect_out TEXT: check the output of the last expect_status.
-expect_out() {
-	[ "$(cat "$work/out")" = "$1" ] ||
-		fail "printed '$(cat "$work/out")', not '$1'"
+# flip TEXT FILE...: change one bit after every occurrence of TEXT.
+flip() {
+	python3 - "$@" <<'EOF'
+import os, re, sys
+count = 0
+for path in sys.argv[2:]:
+    with open(path, "r+b") as f:
+        data = f.read()
+        for m in re.finditer(sys.argv[1].encode(), data):
+            count += os.pwrite(f.fileno(), bytes([data[m.end()] ^ 8]), m.end())
+sys.exit(not count)
+EOF
 }
 
-# expect_err PATTERN: match its standard error with grep -E.
-expect_err() {
-	grep -qE -- "$1" "$work/err" || fail "stderr was '$(cat "$work/err")', not $1"
+# flip_at OFFSET FILE: invert one bit. A second call restores it.
+flip_at() {
+	python3 -ISc 'import os, sys
+fd, offset = os.open(sys.argv[2], os.O_RDWR), int(sys.argv[1])
+os.pwrite(fd, bytes([os.pread(fd, 1, offset)[0] ^ 0x40]), offset)' "$1" "$2"
 }
 
 # block_opens FILE...: make every open of the files wait until $work/blocked is
@@ -188,4 +214,11 @@ block_opens() {
 		while os.path.exists(sys.argv[1]): time.sleep(0.05)
 	EOF
 	wait_for test -e "$work/blocked"
+}
+
+# A new mount namespace inherits the mounts of concurrent tests, and would keep
+# their file systems in use after they unmount. Call this on entering one.
+detach_inherited_mounts() {
+	awk '$2 ~ /\/tally-integ-/ { print $2 }' /proc/self/mounts |
+		xargs -r umount --lazy --no-canonicalize || :
 }
