@@ -246,7 +246,8 @@ static const char *conf_lookup(
 		return in->file.value[id];
 	case CONF_FROM_ENV:
 		/* Clients use TALLY_SOCKET too, possibly for another node. */
-		if (id == CONF_SOCKET && in->file.value[id])
+		if (id == CONF_SOCKET &&
+		    (in->file.value[id] || in->flags.value[id]))
 			return NULL;
 		env = getenv(conf_fields[id].env);
 		return env && *env ? env : NULL;

@@ -53,6 +53,24 @@ START_TEST(defaults_are_the_documented_ones)
 }
 END_TEST
 
+START_TEST(socket_option_hides_the_variable_of_clients)
+{
+	char list[200] = "";
+	struct tally_errmsg msg;
+	struct conf c;
+
+	while (strlen(list) < 150)
+		strcat(list, "/of/a/client,");
+	(void)setenv("TALLY_SOCKET", list, 1);
+	fix_write("node_id: 1\n");
+	ck_assert_int_eq(
+	    fix_from(ARGS("--config", fix_file, "--socket", "/1"), &c, &msg),
+	    CONF_RUN);
+	ck_assert_str_eq(c.socket, "/1");
+	conf_fini(&c);
+}
+END_TEST
+
 START_TEST(sources_follow_precedence)
 {
 	struct tally_errmsg msg;
@@ -430,6 +448,7 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {defaults_are_the_documented_ones,
+	    socket_option_hides_the_variable_of_clients,
 	    sources_follow_precedence, bad_environment_and_flags_are_named,
 	    usage_errors_name_the_argument, explicit_file_must_exist,
 	    service_directories_are_used, default_paths_depend_on_user,
