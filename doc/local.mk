@@ -1,16 +1,32 @@
-dist_man_MANS = %D%/man/tallyd.8 %D%/man/tally.yaml.5
-EXTRA_DIST += %D%/ARCHITECTURE.md %D%/dev/ARCHITECTURE.md %D%/SEMANTICS.md %D%/dev/TESTING.md
-EXTRA_DIST += %D%/API.md %D%/openapi.json %D%/BENCHMARKS.md %D%/dev/CONTRIBUTING.md
-dist_man_MANS += %D%/man/tally.1 %D%/man/libtally.3
-EXTRA_DIST += %D%/examples
-EXTRA_DIST += %D%/dev/FORMAT.md %D%/HISTORY.md %D%/RECOVERY.md
-EXTRA_DIST += %D%/LOGGING.md
-EXTRA_DIST += %D%/FLEET.md
-EXTRA_DIST += %D%/MONITORING.md %D%/OPERATIONS.md %D%/ui.png
-EXTRA_DIST += %D%/SECURITY.md
-dist_man_MANS += %D%/man/tallyfs.8 %D%/man/tallyd-setup.8
-EXTRA_DIST += %D%/INSTALL.md
-EXTRA_DIST += %D%/SCALING.md %D%/bench-cluster.png
+dist_man_MANS = %D%/man/libtally.3 %D%/man/tally.1 %D%/man/tally.yaml.5
+dist_man_MANS += %D%/man/tallyd.8 %D%/man/tallyd-setup.8 %D%/man/tallyfs.8
+
+EXTRA_DIST += \
+	%D%/API.md \
+	%D%/APPENDIX.md \
+	%D%/ARCHITECTURE.md \
+	%D%/BENCHMARKS.md \
+	%D%/CONCEPTS.md \
+	%D%/FLEET.md \
+	%D%/HISTORY.md \
+	%D%/INSTALL.md \
+	%D%/LIMITS.md \
+	%D%/LOGGING.md \
+	%D%/MIGRATION.md \
+	%D%/MONITORING.md \
+	%D%/OPERATIONS.md \
+	%D%/README.md \
+	%D%/RECOVERY.md \
+	%D%/S3.md \
+	%D%/SCALING.md \
+	%D%/SECURITY.md \
+	%D%/SEMANTICS.md \
+	%D%/TUTORIAL.md \
+	%D%/bench-cluster.png \
+	%D%/dev \
+	%D%/examples \
+	%D%/openapi.json \
+	%D%/ui.png
 
 # Regenerate openapi.json and the reference in API.md from the operation table.
 api-docs: tests/lint/op_dump

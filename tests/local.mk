@@ -12,6 +12,7 @@ dist_check_SCRIPTS += \
 	tests/guides/quickstart.sh \
 	tests/guides/readme.sh \
 	tests/guides/scaling.sh \
+	tests/guides/tutorial.sh \
 	tests/integ/accounts.sh \
 	tests/integ/test_api.py \
 	tests/integ/append.sh \
@@ -120,12 +121,12 @@ dist_check_SCRIPTS += \
 	tests/integ/verdict.sh \
 	tests/lint/commands.sh \
 	tests/lint/conf.sh \
+	tests/lint/docs.sh \
 	tests/lint/errors.sh \
 	tests/lint/format.sh \
 	tests/lint/includes.sh \
 	tests/lint/man.sh \
 	tests/lint/routes.sh \
-	tests/lint/runbook.sh \
 	tests/lint/shell.sh \
 	tests/lint/source.sh \
 	tests/lint/words.sh \
@@ -134,6 +135,7 @@ EXTRA_DIST += \
 	tests/guides/begin \
 	tests/guides/newcomer \
 	tests/guides/runbook \
+	tests/guides/transcript.py \
 	tests/integ/archive_model.py \
 	tests/integ/callers.py \
 	tests/integ/hostile.py \

@@ -55,7 +55,7 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
             - {name: TALLY_LOG_FORMAT, value: json}
-            # The log is held in memory; see "Memory for writes" in OPERATIONS.md.
+            # The log is held in memory; see "Memory for writes" in LIMITS.md.
             - {name: TALLY_RAFT_PINNED_LOG_BYTES, value: 128M}
           ports:
             - {name: http, containerPort: 8080}

@@ -31,7 +31,7 @@ struct object_store_opts {
 
 	/* For S3. NULL or "" selects the environment variable shown, and then
 	 * the other sources in "S3 servers and credentials" in
-	 * doc/OPERATIONS.md. */
+	 * doc/S3.md. */
 	const char *endpoint;   /* AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL */
 	const char *region;     /* AWS_REGION, AWS_DEFAULT_REGION */
 	const char *access_key; /* AWS_ACCESS_KEY_ID */

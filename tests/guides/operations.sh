@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Run the blocks of doc/OPERATIONS.md that need neither systemd nor the packages
-# against three nodes. tests/ship/runbook.sh runs all of them.
+# Run the blocks of the how-to guides that need neither systemd nor the packages
+# against three nodes. tests/ship/runbook.sh runs the others too.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/guides/runbook"

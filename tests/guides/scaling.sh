@@ -7,7 +7,6 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/guides/runbook"
 require jq
-runbook_document=doc/SCALING.md
 
 # The test's user owns the daemons, so it is their administrator without sudo.
 mkdir "$work/bin"

@@ -80,9 +80,11 @@ expect_err 'failed parts: test_failing$'
 diff "$work/before/BENCHMARKS.md" "$doc" | grep '^[<>]' >"$work/changes" || :
 cat "$work/changes"
 [ "$(grep '^<' "$work/changes")" = '< old good' ] || fail "other text was removed"
-[ "$(grep -c '^> .' "$work/changes")" -eq 4 ] || fail "other text was added"
+[ "$(grep -c '^> |' "$work/changes")" -eq 3 ] || fail "other rows were added"
 grep -xF '> | a \n & b | 200/s | peer: 100/s | 2.00 |' "$work/changes"
-grep -E '^> [0-9-]{10}; TallyFS [0-9.]+, etcd [0-9][^;]*; [0-9]+ processors .*; median of 3 rounds of 2 s\.$' "$work/changes"
+# The caption is wrapped, and is the only other text.
+sed -n 's/^> \([^|]\)/\1/p' "$work/changes" | paste -sd ' ' |
+	grep -E '^[0-9-]{10}; TallyFS [0-9.]+, etcd [0-9][^;]*; [0-9]+ processors .*; median of 3 rounds of 2 s\.$'
 head -c 4 "$tree/doc/bench-test_good.png" | grep -a PNG
 [ ! -e "$tree/doc/bench-test_failing.png" ] || fail "the chart of a failed part was stored"
 

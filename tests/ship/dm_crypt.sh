@@ -16,8 +16,7 @@ on db1 apt-get install cryptsetup e2fsprogs fdisk linux-image-cloud-amd64
 on db1 apt-get clean
 power_off db1 RTMIN+4
 
-doc_block SECURITY.md dm-crypt >"$root/root/procedure"
-[ -s "$root/root/procedure" ] || fail "doc/SECURITY.md has no block named dm-crypt"
+doc_block dm-crypt >"$root/root/procedure"
 echo '/dev/vda / ext4 defaults 0 0' >"$root/etc/fstab"
 mkdir "$root/etc/systemd/system/serial-getty@.service.d"
 printf '%s\n' '[Service]' ExecStart= 'ExecStart=/sbin/agetty --autologin root %I dumb' \

@@ -145,21 +145,11 @@ power_off() {
 	find "$cgroups-$1" -depth -type d -delete
 }
 
-# doc_block FILE NAME: print the block of doc/FILE that follows the comment
-# <!-- test: NAME -->.
-doc_block() {
-	awk -v mark="<!-- test: $2 -->" '
-		$0 == mark { found = 1; next }
-		found && /^```/ { if (inside) exit; inside = 1; next }
-		inside' "$top_srcdir/doc/$1"
-}
-
-# documented MACHINE NAME: run a block of doc/INSTALL.md.
+# documented MACHINE NAME: run a block of the guides.
 documented() {
 	local block
-	block=$(doc_block INSTALL.md "$2")
-	[ -n "$block" ] || fail "doc/INSTALL.md has no block named $2"
-	on "$1" sh -ec "$block" || fail "the block $2 of doc/INSTALL.md failed on $1"
+	block=$(doc_block "$2")
+	on "$1" sh -ec "$block" || fail "the block $2 failed on $1"
 }
 
 # The machines have only the required packages in apt's cache, and no terminal on

@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Run every command block of doc/OPERATIONS.md on machines that have only the
+# Run the command blocks of the how-to guides on machines that have only the
 # packages: from nothing to a monitored cluster, and through each kind of loss.
 set -eu
 . "${top_srcdir:?}/tests/ship/lib.sh"
@@ -11,6 +11,7 @@ new_machine() {
 	create_machine "$1"
 	configure_apt "db$1"
 	runbook "db$1" install
+	runbook "db$1" metrics
 	eventually reports "db$1" '.ready and .store.entries == 0' status
 }
 
@@ -49,13 +50,10 @@ version_on() {
 	on "$1" dpkg-query -W -f "\${Version}" tallyd
 }
 
-step "the first hour"
+step "a monitored cluster loses a machine"
 for n in 1 2 3; do new_machine $n; done
 runbook db1 init
-for node in db2 db3; do
-	copy db1 secret $node
-	runbook $node join
-done
+join_to db1 join db2 db3
 first_data
 runbook db3 prometheus
 eventually series 3 'up{job="tally"} == 1'

@@ -222,3 +222,13 @@ detach_inherited_mounts() {
 	awk '$2 ~ /\/tally-integ-/ { print $2 }' /proc/self/mounts |
 		xargs -r umount --lazy --no-canonicalize || :
 }
+
+# doc_block NAME: print the command block of doc/*.md that follows the comment
+# <!-- test: NAME -->.
+doc_block() {
+	awk -v mark="<!-- test: $1 -->" '
+		$0 == mark { found = 1; next }
+		found && /^```/ { if (inside) exit; inside = 1; next }
+		inside
+		END { exit !inside }' "${top_srcdir:?}"/doc/*.md || fail "no guide has a block named $1"
+}

@@ -1,0 +1,91 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# Check the documents: their width, their links, the commands that they name, and
+# that a test runs their command blocks.
+set -euo pipefail
+cd "${top_srcdir:?}"
+export LC_ALL=C.UTF-8
+status=0
+
+documents=(doc/*.md doc/dev/*.md doc/examples/README.md)
+how_to=(doc/{INSTALL,HISTORY,FLEET,RECOVERY,MONITORING,OPERATIONS,SECURITY,SCALING,S3,MIGRATION}.md)
+
+complain() {
+	echo "FAIL: $*"
+	status=1
+}
+
+anchors() {
+	sed -n 's/^##* //p' "$1" | tr 'A-Z ' 'a-z-' | tr -cd 'a-z0-9_\n-'
+}
+
+# Markdown cannot wrap a heading or the row of a table.
+check_width() {
+	! grep -nE '^[^|#].{100}' "${documents[@]}" || complain "wrap these lines at 100 columns"
+	[ "$(wc -l <README)" -le 40 ] || complain "the README exceeds one screen"
+}
+
+check_links() {
+	local document file anchor
+	for document in "${documents[@]}"; do
+		[ ! -L "$document" ] || continue
+		while IFS='#' read -r file anchor; do
+			file=${document%/*}/${file:-${document##*/}}
+			if [ ! -e "$file" ]; then
+				complain "$document: $file does not exist"
+			elif [ -n "$anchor" ] && ! anchors "$file" | grep -x -- "$anchor" >/dev/null; then
+				complain "$document: $file has no section $anchor"
+			fi
+		done < <(grep -oP '\]\(\K(?!https?:)[^)]+' "$document" | sort -u)
+		[[ $document == */README.md ]] || grep -qF "(${document#doc/})" doc/README.md ||
+			complain "$document is not in the index"
+	done
+}
+
+check_alerts() {
+	local rules=contrib/prometheus/alerts.yml guide=doc/OPERATIONS.md alerts
+	alerts=$(sed -n 's/^ *- alert: //p' $rules)
+	[ -n "$alerts" ]
+	diff <(sort <<<"$alerts") <(sed -n '/^## Alerts/,/^## /s/^### //p' $guide | sort) ||
+		complain "$guide: the entries (>) differ from the alerts (<)"
+	diff <(echo "${alerts,,}") <(sed -n "s|^ *runbook: $guide#||p" $rules) ||
+		complain "$rules: the links of the rules (>) differ from their names (<)"
+}
+
+# In the how-to guides, a block with a language other than "text" is preceded by
+# <!-- test: NAME -->, or by <!-- not tested: REASON -->.
+check_blocks() {
+	awk '/^```./ && !/^```text/ && previous !~ /^<!-- (test|not tested): .+ -->$/ {
+			print FILENAME ":" FNR; bad = 1
+		}
+		{ previous = $0 }
+		END { exit bad }' "${how_to[@]}" || complain "these blocks have no test comment"
+	# The blocks named user* are run by the permission tests of the mount.
+	diff <(sed -n 's/^<!-- test: \(.*\) -->$/\1/p' "${how_to[@]}" | grep -v ^user | sort) \
+		<(sed -nE 's/^\s*(\w+=\S+ )?((runbook|join_to|documented) \S+|doc_block) ([a-z-]+).*/\4/p' \
+			tests/guides/{runbook,scaling.sh} tests/ship/*.sh | sort -u) ||
+		complain "the blocks (<) differ from those that the tests run (>)"
+}
+
+# Every command and option, in the text and in the blocks, is in tally(1).
+check_commands() {
+	local guides=(README doc/{TUTORIAL,CONCEPTS}.md "${how_to[@]}") manual first second option
+	manual=$(sed -n 's/\\-/-/g; s/^\.CMD "\([^"]*\)".*/\1/p' doc/man/tally.1)
+	while read -r first second; do
+		grep -qxE "$first( $second)?" <<<"$manual" ||
+			complain "tally $first $second is not a command"
+	done < <(grep -ohP '(`|^ *|\$ |sudo )tally \K(?!tally)[a-z][a-z-]*( [a-z]+)?' "${guides[@]}" |
+		sort -u)
+	manual=$(sed 's/\\-/-/g' doc/man/tally.1)
+	while read -r option; do
+		grep -qE -- "$option([^a-z-]|\$)" <<<"$manual" || complain "tally has no option $option"
+	done < <(grep -ohP "(^|\`| (?<!-u ))tally [^\`|;'\"]*" "${guides[@]}" | grep -oP ' \K--[a-z-]+' |
+		sort -u)
+}
+
+check_width
+check_links
+check_alerts
+check_blocks
+check_commands
+exit $status
