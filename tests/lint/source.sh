@@ -12,15 +12,22 @@ code=$(find src daemon fs tests doc -name '*.[ch]')
 others=$(find contrib doc src daemon fs tests -type f ! -name '*~' \
 	! -path 'tests/data/*' ! -name '*.[ch]' ! -name '*.md' ! -name '*.mk' \
 	! -path 'contrib/s*.d/*' ! -path 'contrib/tmpfiles.d/*')
-for f in $code $others; do
-	case $f in *.[ch] | *.sh | *.py | */man/* | */completion/*) ;;
-	*) sed -n '1{/^#!/q0};1q1' "$f" || continue ;;
-	esac
-	head -n 3 "$f" | grep -q 'SPDX-License-Identifier: Apache-2.0$' || {
-		echo "$f has no SPDX line in its first three lines"
-		rc=1
+# shellcheck disable=SC2086 # file names contain no spaces
+awk '
+	function end_of_file() {
+		if (needed && !found) {
+			print "FAIL: " file " has no SPDX line in its first three lines"
+			bad = 1
+		}
 	}
-done
+	FNR == 1 {
+		end_of_file()
+		file = FILENAME
+		found = 0
+		needed = /^#!/ || file ~ /\.(c|h|sh|py)$|\/(man|completion)\//
+	}
+	FNR <= 3 && /SPDX-License-Identifier: Apache-2\.0$/ { found = 1 }
+	END { end_of_file(); exit bad }' $code $others || rc=1
 
 # shellcheck disable=SC2086 # file names contain no spaces
 awk '
