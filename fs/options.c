@@ -106,6 +106,22 @@ static const char options_help[] =
     "or `fusermount3 -u MOUNTPOINT` if you are not root.\n";
 
 /* Handle the operands, and pass unknown options on to libfuse. */
+/* libfuse would quote such an option, since it does not know it. */
+static bool options_names_secret(const char *option)
+{
+	static const char *const words[] = {
+	    "pass", "pw", "secret", "token", "key", "cred", "auth"};
+	const char *equals = strchr(option, '=');
+
+	for (size_t i = 0; equals && i < sizeof(words) / sizeof(*words); i++) {
+		const char *found = strcasestr(option, words[i]);
+
+		if (found && found < equals)
+			return true;
+	}
+	return false;
+}
+
 static int options_other(
     void *data, const char *arg, int key, struct fuse_args *out)
 {
@@ -130,10 +146,16 @@ static int options_other(
 			o->mountpoint = tally_strdup(arg);
 		return 0;
 	default:
-		return strncmp(arg, "x-", 2) == 0 ||
-			       strncmp(arg, "comment=", 8) == 0
-			   ? 0
-			   : 1;
+		if (strncmp(arg, "x-", 2) == 0 ||
+		    strncmp(arg, "comment=", 8) == 0)
+			return 0;
+		if (!options_names_secret(arg))
+			return 1;
+		(void)fprintf(stderr,
+		    "tallyfs: unknown option %.*s; store an API key in a file, "
+		    "and use -o keyfile=FILE\n",
+		    (int)strcspn(arg, "="), arg);
+		return -1;
 	}
 }
 

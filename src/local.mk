@@ -333,8 +333,9 @@ libcli_a_SOURCES = \
 	src/cli/bulk.h \
 	src/cli/cli.c \
 	src/cli/cli.h \
+	src/cli/columns.c \
+	src/cli/columns.h \
 	src/cli/complete.c \
-	src/cli/debug.c \
 	src/cli/dir.c \
 	src/cli/dir.h \
 	src/cli/dir_root.c \

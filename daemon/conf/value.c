@@ -297,6 +297,9 @@ static int conf_set_address(
 	const struct conf_field *f = &conf_fields[id];
 	char **at = conf_at(c, id);
 
+	if (strchr(text, '@'))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "must be HOST:PORT, without a user name or a password");
 	for (const char *p = text; *p;) {
 		size_t len =
 		    f->kind == CONF_KIND_ADDRS ? strcspn(p, ",") : strlen(p);

@@ -345,6 +345,36 @@ static int delete_attempt(
 	return 0;
 }
 
+/* A label stands for its newest backup, except when that would be deleted. */
+static int check_unambiguous(const struct backup_request *r,
+    const struct view *v, const struct manifest *chosen)
+{
+	struct tally_buf others;
+	int err = 0;
+
+	if (r->query.kind != REPO_NAME || !strcmp(r->query.name, chosen->id))
+		return 0;
+	tally_buf_init(&others, SIZE_MAX);
+	for (size_t i = 0; i < v->sites.count; i++) {
+		const struct catalog *c = &v->sites.items[i].catalog;
+
+		for (size_t k = c->count; k--;) {
+			const struct manifest *m = &c->items[k];
+
+			if (!m->is_base && strcmp(m->id, chosen->id) != 0 &&
+			    strcmp(m->label, chosen->label) == 0)
+				tally_buf_printf(&others, ", %s", m->id);
+		}
+	}
+	if (others.len)
+		err = tally_fail(r->msg, TALLY_EINVAL,
+		    "several backups have this label; use the ID instead: "
+		    "%s%.*s",
+		    chosen->id, (int)others.len, (const char *)others.p);
+	tally_buf_fini(&others);
+	return err;
+}
+
 int backups_delete(const struct backup_request *r, struct json_writer *w)
 {
 	const struct backup_attempt *a;
@@ -356,7 +386,7 @@ int backups_delete(const struct backup_request *r, struct json_writer *w)
 	if (a) {
 		err = delete_attempt(r, a);
 		json_str(w, "id", a->id);
-	} else if (!err) {
+	} else if (!err && !(err = check_unambiguous(r, &v, &c.manifest))) {
 		const struct repo_site *s = &v.sites.items[c.site];
 
 		err = backup_delete(s->repo, &s->catalog, &c.manifest, r->msg);

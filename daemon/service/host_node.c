@@ -5,6 +5,7 @@
 #include "daemon/service/host.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -125,6 +126,26 @@ size_t host_members(struct host *h, struct peer_info out[MSG_MEMBERS_MAX])
 	return 1;
 }
 
+static int refuse_ambiguous_name(const struct peer_info *members, size_t n,
+    const char *name, struct tally_errmsg *msg)
+{
+	const char *separator = ": ";
+
+	(void)tally_fail(msg, 0,
+	    "several members are named \"%s\"; use the id instead", name);
+	for (size_t i = 0; msg && i < n; i++) {
+		const size_t len = strlen(msg->text);
+
+		if (strcmp(members[i].name, name) != 0)
+			continue;
+		(void)snprintf(msg->text + len, sizeof(msg->text) - len,
+		    "%s%" PRIu64 " at %s", separator, members[i].id,
+		    members[i].address);
+		separator = ", ";
+	}
+	return TALLY_EINVAL;
+}
+
 int host_find_member(struct host *h, const char *name, uint64_t *out_id,
     struct tally_errmsg *msg)
 {
@@ -146,8 +167,7 @@ int host_find_member(struct host *h, const char *name, uint64_t *out_id,
 		matches++;
 	}
 	if (matches > 1)
-		return tally_fail(msg, TALLY_EINVAL,
-		    "%zu members are named \"%s\"; use the id", matches, name);
+		return refuse_ambiguous_name(members, n, name, msg);
 	return matches ? 0
 		       : tally_fail(msg, TALLY_ENOTFOUND,
 			     "there is no member named \"%s\"; see `tally "

@@ -260,8 +260,13 @@ static void check_history(const struct apply *a)
 	bool is_lost;
 
 	cli_begin(c, "history_status");
-	if (cli_request(c, NULL))
+	if (cli_request(c, NULL)) {
+		(void)fprintf(stderr,
+		    "tally: warning: cannot check whether these changes can be "
+		    "reverted: %s\n",
+		    c->response.error.text);
 		return;
+	}
 	is_lost = cJSON_IsFalse(cJSON_GetObjectItem(cli_json(c), "enabled"));
 	cJSON_ArrayForEach(gap, cJSON_GetObjectItem(cli_json(c), "gaps"))
 	{
@@ -400,7 +405,8 @@ static int start(struct cli *c, bool deletes)
 	struct run r = {
 	    .apply = {.cli = c, .space = bulk_space(c), .top.fd = -1},
 	    .deletes = deletes};
-	const char *space = c->given[CLI_SPACE];
+	const char *space = c->given[CLI_TREE_SPACE];
+	const char *digest = c->given[CLI_EXPECT];
 	struct apply *a = &r.apply;
 	int status;
 
@@ -413,6 +419,10 @@ static int start(struct cli *c, bool deletes)
 		    "PREFIX is empty; name a directory below the top");
 	if (c->given[CLI_CHECK] && !*c->given[CLI_CHECK])
 		return cli_misuse(c, "--check", "the command is empty");
+	if (digest && (strlen(digest) != sizeof(a->digest) - 1 ||
+			  digest[strspn(digest, "0123456789abcdef")]))
+		return cli_misuse(c, "--expect",
+		    "expected the 64 hexadecimal digits that a preview prints");
 	a->prefix = bulk_directory(c);
 	if (!a->prefix)
 		return CLI_USAGE;

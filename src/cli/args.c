@@ -324,10 +324,27 @@ static int args_bind(struct cli *c, struct tally_errmsg *msg)
 	return call_parse_operands(&c->call, words, c->n_args, msg);
 }
 
+/* After an error, the word that makes it a plug-in may not have been parsed. */
+static bool args_is_plugin(const struct cli *c, int argc, char **argv)
+{
+	bool has_doctor = false, has_status = false, has_check = false;
+
+	for (int i = 1; i < argc; i++) {
+		has_doctor |= strcmp(argv[i], "doctor") == 0;
+		has_status |= strcmp(argv[i], "status") == 0;
+		has_check |= strcmp(argv[i], "--check") == 0;
+	}
+	if (!c->cmd)
+		return !c->group && (has_doctor || (has_status && has_check));
+	return c->cmd->run == cli_doctor ||
+	       (c->cmd->opts & CLI_BIT(CLI_NAGIOS) && has_check);
+}
+
 int cli_parse(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 {
 	int err = cli_scan(c, argc, argv, msg);
 
+	c->is_plugin = args_is_plugin(c, argc, argv);
 	if (err || c->given[CLI_HELP] || c->given[CLI_VERSION])
 		return err;
 	if (!c->cmd)

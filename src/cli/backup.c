@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "cli/columns.h"
 #include "cli/location.h"
 #include "repo/snapshot.h"
 
@@ -17,7 +18,7 @@ static void print_warning(const cJSON *json, const char *member)
 		    stderr, "tally: warning: %s\n", cli_field(json, member));
 }
 
-/* --- new and drill */
+/* --- create and drill */
 
 /* Start a request about one backup. */
 static void backup_begin(struct cli *c, const char *op_name, const char *id)
@@ -98,28 +99,26 @@ int cli_backup_drill(struct cli *c)
 
 /* --- list */
 
-#define BACKUP_ROW                                                             \
-	"%-24s %-10s %-24s %10s %13s %13s %-11s %-12s %-8.8s %-20s %-16.16s "
-
-static void print_row(const cJSON *b, const char *own_cluster)
+static void add_row(struct columns *t, const cJSON *b, const char *own_cluster)
 {
 	const char *type = *cli_field(b, "parent") ? "incremental" : "full";
 	const char *tenant = cli_field(b, "tenant");
 	const char *cluster = cli_field(b, "cluster_id");
 	const bool is_known = cJSON_HasObjectItem(b, "size");
 
-	(void)printf(BACKUP_ROW, cli_field(b, "id"), cli_field(b, "state"),
-	    cli_field(b, "created"), cli_field(b, "entries"),
-	    cli_field(b, "size"), cli_field(b, "added_bytes"),
-	    is_known ? type : "", *tenant || !is_known ? tenant : "(all)",
-	    *cluster && strcmp(cluster, own_cluster) == 0 ? "(this)" : cluster,
-	    cli_field(b, "location"), cli_field(b, "data_hash"));
-	cli_print_name(tally_bytes_str(cli_field(b, "label")));
-	(void)putchar('\n');
+	columns_add_members(t, b, "id|state|created|entries|size|added_bytes");
+	columns_addf(t, "%s", is_known ? type : "");
+	columns_addf(t, "%s", *tenant || !is_known ? tenant : "(all)");
+	columns_addf(t, "%.8s",
+	    *cluster && strcmp(cluster, own_cluster) == 0 ? "(this)" : cluster);
+	columns_add_members(t, b, "location");
+	columns_addf(t, "%.16s", cli_field(b, "data_hash"));
+	columns_add_members(t, b, "label");
 }
 
 void cli_print_backups(const cJSON *json)
 {
+	struct columns t;
 	const cJSON *b;
 
 	cJSON_ArrayForEach(b, cJSON_GetObjectItem(json, "unreachable"))
@@ -131,13 +130,13 @@ void cli_print_backups(const cJSON *json)
 	}
 	print_warning(json, "latest_error");
 	print_warning(json, "warning");
-	(void)printf(BACKUP_ROW "label\n", "id", "state", "created", "entries",
-	    "bytes", "added", "type", "tenant", "cluster", "location",
-	    "checksum");
+	columns_begin(&t, "id|state|created|>entries|>bytes|>added|type|tenant|"
+			  "cluster|location|checksum|label");
 	cJSON_ArrayForEach(b, cJSON_GetObjectItem(json, "backups"))
 	{
-		print_row(b, cli_field(json, "cluster_id"));
+		add_row(&t, b, cli_field(json, "cluster_id"));
 	}
+	columns_end(&t);
 }
 
 static int list_offline(struct cli_location *l)

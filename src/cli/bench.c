@@ -3,7 +3,7 @@
  * client is a thread with one request in flight. */
 #include <config.h>
 
-#include "cli/cli.h"
+#include "cli/columns.h"
 
 #include <inttypes.h>
 #include <sodium.h>
@@ -159,11 +159,12 @@ static int run_phase(struct bench *b, enum phase phase, struct result *out)
 	return b->err;
 }
 
-static void print_row(const char *name, const struct result *r)
+static void add_row(struct columns *t, const char *name, const struct result *r)
 {
-	(void)printf("%-20s %12s %10s %10s\n", name,
-	    units_count(r->per_second).text, units_ms(r->p50_ms).text,
-	    units_ms(r->p99_ms).text);
+	columns_addf(t, "%s", name);
+	columns_addf(t, "%s", units_count(r->per_second).text);
+	columns_addf(t, "%s", units_ms(r->p50_ms).text);
+	columns_addf(t, "%s", units_ms(r->p99_ms).text);
 }
 
 static void put_result(
@@ -180,6 +181,8 @@ static void put_result(
 static void print_results(const struct bench *b, const struct result *writes,
     const struct result *reads)
 {
+	struct columns t;
+
 	if (b->cli->given[CLI_JSON]) {
 		struct json_writer w;
 
@@ -193,11 +196,12 @@ static void print_results(const struct bench *b, const struct result *writes,
 	}
 	(void)printf("clients: %" PRIu64 "; %d keys of %d bytes\n", b->clients,
 	    BENCH_KEYS, BENCH_VALUE_BYTES);
-	(void)printf("%-20s %12s %10s %10s\n", "", "requests/s", "p50", "p99");
-	print_row("durable writes", writes);
-	print_row(
+	columns_begin(&t, "operation|>requests/s|>p50|>p99");
+	add_row(&t, "durable writes", writes);
+	add_row(&t,
 	    b->cli->given[CLI_LOCAL] ? "local reads" : "linearizable reads",
 	    reads);
+	columns_end(&t);
 }
 
 static bool parse_operand(

@@ -3,7 +3,7 @@
  * them, so a failover repeats at most one chunk. */
 #include <config.h>
 
-#include "cli/cli.h"
+#include "cli/columns.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -311,20 +311,14 @@ int cli_blob_verify(struct cli *c)
 
 void cli_print_lost_blobs(const cJSON *json)
 {
-	const cJSON *blob, *blobs = cJSON_GetObjectItem(json, "blobs");
+	const cJSON *blobs = cJSON_GetObjectItem(json, "blobs");
 	const double more =
 	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "total")) -
 	    cJSON_GetArraySize(blobs);
 	const double past =
 	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "history_chunks"));
 
-	cJSON_ArrayForEach(blob, blobs)
-	{
-		(void)printf("%s\t%s\n", cli_field(blob, "tenant"),
-		    cli_field(blob, cJSON_HasObjectItem(blob, "key")
-					? "key"
-					: "key_base64"));
-	}
+	columns_print(blobs, "tenant|key", "tenant|key");
 	if (more > 0)
 		(void)fprintf(stderr, "and %.0f more\n", more);
 	if (past > 0)

@@ -35,11 +35,23 @@ int cli_status(int err)
 	}
 }
 
+static bool is_socket_forbidden(int err, const char *text)
+{
+	return err == TALLY_ECONN && strstr(text, "cannot connect to /") &&
+	       strstr(text, strerror(EACCES));
+}
+
+enum cli_nagios cli_nagios_status(int err, const char *text)
+{
+	return cli_status(err) == CLI_REFUSED || is_socket_forbidden(err, text)
+		   ? NAGIOS_UNKNOWN
+		   : NAGIOS_CRITICAL;
+}
+
 /* Return advice that the daemon's message cannot contain. */
 static const char *cli_hint(const struct cli *c, int err, const char *text)
 {
-	if (err == TALLY_ECONN && strstr(text, "cannot connect to /") &&
-	    strstr(text, strerror(EACCES)))
+	if (is_socket_forbidden(err, text))
 		return "; use sudo, or join the group that owns the socket";
 	if (err == TALLY_ECONN && !c->given[CLI_SOCKET] && !c->given[CLI_URL] &&
 	    strncmp(text, "cannot connect", strlen("cannot connect")) == 0)
@@ -99,12 +111,12 @@ int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 	}
 	(void)fwrite(b.p, 1, tally_redact((char *)b.p, b.len), stderr);
 	tally_buf_fini(&b);
-	return cli_status(err);
+	return c->is_plugin ? (int)NAGIOS_UNKNOWN : cli_status(err);
 }
 
 int cli_usage_status(const struct cli *c)
 {
-	return c->given[CLI_NAGIOS] ? (int)NAGIOS_UNKNOWN : (int)CLI_USAGE;
+	return c->is_plugin ? (int)NAGIOS_UNKNOWN : (int)CLI_USAGE;
 }
 
 int cli_misuse(const struct cli *c, const char *what, const char *text)
@@ -223,13 +235,10 @@ int cli_open(struct cli *c)
 	tally_close(c->t);
 	c->t = NULL;
 	err = tally_open(&opts, &c->t, &msg);
-	if (err == TALLY_EAUTH) {
-		const int status = cli_fail(c,
+	if (err == TALLY_EAUTH)
+		return cli_fail(c,
 		    c->given[CLI_KEY] ? "--api-key-file" : "TALLY_KEY", err,
 		    msg.text);
-
-		return c->given[CLI_NAGIOS] ? (int)NAGIOS_UNKNOWN : status;
-	}
 	return err ? cli_misuse(c, NULL, msg.text) : CLI_DONE;
 }
 
@@ -266,7 +275,7 @@ int cli_run(struct cli *c)
 	if (c->given[CLI_VERSION])
 		(void)puts("tally " PACKAGE_VERSION);
 	else if (c->given[CLI_HELP])
-		cli_print_help(c);
+		cli_print_help(c, stdout);
 	else
 		status = cli_run_command(c);
 	if (fflush(stdout) != 0 || ferror(stdout))

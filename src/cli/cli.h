@@ -56,6 +56,7 @@ enum cli_opt_id {
 	CLI_FROM_FILE, /* also spelled --from */
 	CLI_PREFIX,
 	CLI_SPACE,
+	CLI_TREE_SPACE, /* also spelled --space; not the cache */
 	CLI_KEY_FILE,
 	CLI_PASSPHRASE_FILE,
 	CLI_OLD_KEY_FILES,
@@ -128,7 +129,7 @@ struct cli_cmd {
 	unsigned min_args, max_args;
 	bool has_tail; /* the words after "--" are a program to run */
 	/* How to complete each operand: k = key, f = file, b = backup ID,
-	 * m = member. */
+	 * m = member, a = API key. */
 	const char *complete;
 	/* Print a successful response. Not called with --json. */
 	void (*print)(const cJSON *json);
@@ -143,6 +144,7 @@ struct cli {
 	    *cmd;          /* NULL: only help or the version is wanted */
 	const char *group; /* the first word of a two-word command */
 	const char *verb;  /* the last word of the command, as it was typed */
+	bool is_plugin;    /* it exits with an enum cli_nagios */
 	bool lists_all;    /* the command is "help all" */
 	const char *given[CLI_OPTS]; /* NULL if absent; "" for a flag */
 	uint64_t number[CLI_OPTS];   /* values of numbers and durations */
@@ -211,7 +213,7 @@ bool cli_to_number(const char *text, uint64_t *out);
 /* --- help.c, complete.c */
 
 /* Print the help for c->cmd, else for c->group, else for the program. */
-void cli_print_help(const struct cli *c);
+void cli_print_help(const struct cli *c, FILE *f);
 /* Print the completions of the last word of a command line. */
 int cli_complete(int argc, char **argv);
 
@@ -229,8 +231,10 @@ int cli_reopen(struct cli *c, const char *op_name);
 int cli_switch(struct cli *c, const char *op_name);
 /* Map a TALLY_E* code to an exit status. */
 int cli_status(int err);
+/* Return what a failed request means to a monitoring system. */
+enum cli_nagios cli_nagios_status(int err, const char *text);
 /* Print "tally: WHAT: TEXT", or its JSON form, on standard error and return the
- * exit status for err. what may be NULL. */
+ * exit status for err, or NAGIOS_UNKNOWN for a plug-in. what may be NULL. */
 int cli_fail(const struct cli *c, const char *what, int err, const char *text);
 /* Return the exit status for an invalid command line: CLI_USAGE, unless that
  * would mean CRITICAL to a monitoring system. */
@@ -306,6 +310,9 @@ int cli_send_with_progress(struct cli *c);
 /* --- print.c */
 
 enum { CLI_FIELD_MAX = 32 };
+/* Parse JSON so that cli_scalar prints large integers exactly. Return NULL if
+ * it is invalid. The caller deletes the result. */
+cJSON *cli_parse_json(struct tally_bytes text);
 /* Return a scalar as text, using buf if necessary; anything else gives "". */
 const char *cli_scalar(const cJSON *item, char *buf, size_t size);
 /* Return a scalar member of object as text that lives until the end of the
@@ -334,6 +341,8 @@ void cli_print_name(struct tally_bytes name);
 void cli_print_patch(struct tally_bytes patch);
 /* Print each string in the array object[name] on a line, after prefix. */
 void cli_print_list(const cJSON *object, const char *name, const char *prefix);
+/* Print a scalar, or an array of scalars, as one line. */
+void cli_print_value(const cJSON *item);
 /* Print one "name  value" line per scalar, joining nested names with dots. */
 void cli_print_flat(const cJSON *json);
 /* Print the "data" or "message" member if there is one, and otherwise all
@@ -413,6 +422,7 @@ int cli_health(struct cli *c);
 int cli_history(struct cli *c);
 int cli_history_bound(struct cli *c);
 int cli_import(struct cli *c);
+int cli_key_command(struct cli *c);
 int cli_limits(struct cli *c);
 int cli_load(struct cli *c);
 int cli_lock(struct cli *c);

@@ -15,6 +15,9 @@
 
 enum { COMPLETE_KEYS_MAX = 4096 };
 
+#define PLAIN_CHARACTERS                                                       \
+	"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+
 /* Print the first len bytes of word if they begin with partial. */
 static void complete_offer(const char *partial, const char *word, size_t len)
 {
@@ -74,8 +77,9 @@ static const cJSON *complete_fetch(struct cli *c, const char *list)
 	return cJSON_GetObjectItem(cli_json(c), list);
 }
 
-static void complete_ids(
-    struct cli *c, const char *partial, const char *op_name, const char *list)
+/* Offer the ID of each item in a list, and its member that holds a name. */
+static void complete_names(struct cli *c, const char *partial,
+    const char *op_name, const char *list, const char *member)
 {
 	const cJSON *item, *items;
 
@@ -83,7 +87,12 @@ static void complete_ids(
 	items = complete_fetch(c, list);
 	cJSON_ArrayForEach(item, items)
 	{
+		const char *name = cli_field(item, member);
+
 		complete_choices(partial, cli_field(item, "id"));
+		/* The shell does not quote these, and clients choose them. */
+		if (*name && !name[strspn(name, PLAIN_CHARACTERS)])
+			complete_choices(partial, name);
 	}
 }
 
@@ -130,10 +139,12 @@ static void complete_operand(struct cli *c, const char *partial)
 	if (kind == 'k') {
 		complete_keys(c, partial);
 	} else if (kind == 'm') {
-		complete_ids(c, partial, "cluster", "members");
+		complete_names(c, partial, "cluster", "members", "name");
+	} else if (kind == 'a') {
+		complete_names(c, partial, "key_list", "keys", "key_name");
 	} else if (kind == 'b') {
 		complete_choices(partial, "latest");
-		complete_ids(c, partial, "backup_list", "backups");
+		complete_names(c, partial, "backup_list", "backups", "label");
 	} else if (arg) {
 		complete_choices(partial, arg->choices);
 	}

@@ -28,12 +28,13 @@ enum {
 	DOCTOR_BLOBS_MAX = 20,
 };
 
-enum doctor_level { DOCTOR_OK, DOCTOR_WARN, DOCTOR_FAIL };
+/* In increasing severity. DOCTOR_UNKNOWN is a check that was refused. */
+enum doctor_level { DOCTOR_OK, DOCTOR_WARN, DOCTOR_UNKNOWN, DOCTOR_FAIL };
 
 struct doctor {
 	struct cli *c;
 	struct cli_dir d;
-	bool is_failed;
+	enum doctor_level worst;
 	struct tally_buf text; /* the checks, for --json */
 	struct json_writer checks;
 };
@@ -44,14 +45,15 @@ static void doctor_report(struct doctor *x, enum doctor_level level,
 static void doctor_report(
     struct doctor *x, enum doctor_level level, const char *fmt, ...)
 {
-	static const char *const levels[] = {"OK", "WARN", "FAIL"};
+	static const char *const levels[] = {"OK", "WARN", "WARN", "FAIL"};
 	char text[DOCTOR_TEXT_MAX];
 	va_list ap;
 
 	va_start(ap, fmt);
 	(void)vsnprintf(text, sizeof(text), fmt, ap);
 	va_end(ap);
-	x->is_failed |= level == DOCTOR_FAIL;
+	if (level > x->worst)
+		x->worst = level;
 	if (!x->c->given[CLI_JSON]) {
 		(void)printf("%-4s %s\n", levels[level], text);
 		return;
@@ -275,7 +277,16 @@ static int doctor_get(struct doctor *x, const char *target)
 	    &x->c->response);
 }
 
-/* Fetch a JSON document, which the caller frees, or warn and return NULL. */
+/* Return the level of the last request, which failed with err. */
+static enum doctor_level doctor_level_of(const struct doctor *x, int err)
+{
+	return cli_nagios_status(err, x->c->response.error.text) ==
+		       NAGIOS_UNKNOWN
+		   ? DOCTOR_UNKNOWN
+		   : DOCTOR_FAIL;
+}
+
+/* Fetch a JSON document, which the caller frees, or report and return NULL. */
 static cJSON *doctor_fetch(struct doctor *x, const char *target)
 {
 	const struct tally_response *a = &x->c->response;
@@ -285,7 +296,8 @@ static cJSON *doctor_fetch(struct doctor *x, const char *target)
 		: cJSON_ParseWithLength((const char *)a->body.p, a->body.len);
 
 	if (!json)
-		doctor_report(x, DOCTOR_WARN, "cannot read %s: %s", target,
+		doctor_report(x, err ? doctor_level_of(x, err) : DOCTOR_UNKNOWN,
+		    "cannot read %s: %s", target,
 		    err ? a->error.text : "invalid JSON");
 	return json;
 }
@@ -386,7 +398,9 @@ static void doctor_verdict(struct doctor *x, const cJSON *status)
 
 	if (*verdict) /* a tenant's API key receives none */
 		doctor_report(x,
-		    strcmp(verdict, "healthy") ? DOCTOR_WARN : DOCTOR_OK,
+		    !strcmp(verdict, "healthy")       ? DOCTOR_OK
+		    : !strcmp(verdict, "unavailable") ? DOCTOR_FAIL
+						      : DOCTOR_WARN,
 		    "the status is %s", verdict);
 	cJSON_ArrayForEach(r, cJSON_GetObjectItem(status, "reasons"))
 	{
@@ -465,8 +479,8 @@ static void doctor_daemon(struct doctor *x)
 	int err = doctor_get(x, "/readyz");
 
 	if (err && x->c->response.status < 500) {
-		doctor_report(x, DOCTOR_FAIL, "no daemon can be reached: %s",
-		    x->c->response.error.text);
+		doctor_report(x, doctor_level_of(x, err),
+		    "no daemon can be reached: %s", x->c->response.error.text);
 		return;
 	}
 	if (err)
@@ -493,9 +507,13 @@ static void doctor_limits(struct doctor *x)
 
 int cli_doctor(struct cli *c)
 {
+	static const enum cli_nagios statuses[] = {[DOCTOR_OK] = NAGIOS_OK,
+	    [DOCTOR_WARN] = NAGIOS_WARNING,
+	    [DOCTOR_UNKNOWN] = NAGIOS_UNKNOWN,
+	    [DOCTOR_FAIL] = NAGIOS_CRITICAL};
 	struct doctor *x = tally_new(struct doctor);
 	const char *dir = c->given[CLI_DATA_DIR];
-	bool is_failed;
+	enum cli_nagios status;
 
 	x->c = c;
 	tally_buf_init(&x->text, SIZE_MAX);
@@ -508,11 +526,12 @@ int cli_doctor(struct cli *c)
 	if (!dir || c->given[CLI_SOCKET] || c->given[CLI_URL])
 		doctor_daemon(x);
 	doctor_limits(x);
-	is_failed = json_finish_line(&x->checks) || x->is_failed;
+	status =
+	    json_finish_line(&x->checks) ? NAGIOS_UNKNOWN : statuses[x->worst];
 	if (c->given[CLI_JSON] && !x->text.err)
 		(void)fwrite(x->text.p, 1, x->text.len, stdout);
 	tally_buf_fini(&x->text);
 	dir_close(&x->d);
 	free(x);
-	return is_failed ? CLI_REFUSED : CLI_DONE;
+	return (int)status;
 }

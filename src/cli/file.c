@@ -4,8 +4,13 @@
 
 #include "cli/cli.h"
 
+#include <grp.h>
+#include <pwd.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "base/mem.h"
 
 /* Send c->call in the namespace of --space. */
 static int file_send(struct cli *c, bool is_raw)
@@ -109,23 +114,43 @@ int cli_chmod(struct cli *c)
 	return cli_file(c);
 }
 
+/* Set the argument "uid" or "gid" from a number, or a name on this host. */
+static int put_owner(struct cli *c, const char *name, bool is_group)
+{
+	const struct passwd *user;
+	const struct group *group;
+	uint64_t id;
+
+	if (!cli_to_number(name, &id)) {
+		user = is_group ? NULL : getpwnam(name);
+		group = is_group ? getgrnam(name) : NULL;
+		if (!user && !group)
+			return cli_misuse(c, name,
+			    is_group ? "there is no such group on this host"
+				     : "there is no such user on this host");
+		id = user ? user->pw_uid : group->gr_gid;
+	}
+	call_put_number(&c->call, is_group ? "gid" : "uid", id);
+	return CLI_DONE;
+}
+
 int cli_chown(struct cli *c)
 {
-	const char *owner = c->args[0];
-	const size_t len = strspn(owner, "0123456789");
-	const char *group = owner[len] == ':' ? owner + len + 1 : NULL;
-	uint64_t gid;
+	const char *owner = c->args[0], *colon = strchrnul(owner, ':');
+	char *user;
+	int status;
 
-	if (group ? !cli_to_number(group, &gid) : !len || owner[len])
+	if (*colon ? !colon[1] : !*owner)
 		return cli_misuse(
-		    c, owner, "expected UID, UID:GID or :GID, as numbers");
+		    c, owner, "expected USER, USER:GROUP or :GROUP");
+	user = tally_memdup(owner, (size_t)(colon - owner));
+	status = *user ? put_owner(c, user, false) : CLI_DONE;
+	free(user);
+	if (!status && *colon)
+		status = put_owner(c, colon + 1, true);
 	c->subject = c->args[1];
 	call_put_text(&c->call, "path", c->args[1]);
-	if (len)
-		call_put(&c->call, "uid", tally_bytes(owner, len));
-	if (group)
-		call_put_number(&c->call, "gid", gid);
-	return cli_file(c);
+	return status ? status : cli_file(c);
 }
 
 int cli_xattr_get(struct cli *c)

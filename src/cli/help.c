@@ -138,7 +138,7 @@ static void help_put_command(struct tally_buf *out, const struct cli_cmd *cmd)
 	    out, cli_options(cmd) & CLI_GLOBAL & ~CLI_BIT(CLI_VERSION));
 }
 
-void cli_print_help(const struct cli *c)
+void cli_print_help(const struct cli *c, FILE *f)
 {
 	struct tally_buf out;
 
@@ -169,6 +169,6 @@ void cli_print_help(const struct cli *c)
 		    "outcome of a write unknown.",
 		    &out);
 	}
-	(void)fwrite(out.p, 1, out.len, stdout);
+	(void)fwrite(out.p, 1, out.len, f);
 	tally_buf_fini(&out);
 }

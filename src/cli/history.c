@@ -3,7 +3,7 @@
  * pages. Notices go to standard error, so that scripts can read the rest. */
 #include <config.h>
 
-#include "cli/cli.h"
+#include "cli/columns.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -18,13 +18,21 @@ enum { DIFF_DIFFERENT = 1, DIFF_TROUBLE = 2 };
 struct pager {
 	const char *list; /* the member that holds the items */
 	void (*print_notices)(struct cli *c); /* of the first page; optional */
-	void (*print_item)(struct cli *c, const cJSON *item);
+	void (*print_item)(const struct pager *p, const cJSON *item);
 	void (*advance)(struct cli *c); /* make c->call get the next page */
+	struct columns *table;          /* that print_item fills; optional */
 };
 
 static const cJSON *member(struct cli *c, const char *name)
 {
 	return cJSON_GetObjectItem(cli_json(c), name);
+}
+
+static bool is_set(const struct cli *c, const char *flag)
+{
+	const char *value = call_get(&c->call, flag);
+
+	return value && strcmp(value, "true") == 0;
 }
 
 /* Set an argument of the next request from a member of the last response. */
@@ -48,9 +56,11 @@ static int print_pages(struct cli *c, const struct pager *p)
 			    "the response is not valid JSON");
 		if (is_text)
 			cJSON_ArrayForEach(item, member(c, p->list))
-			    p->print_item(c, item);
+			    p->print_item(p, item);
 		else
 			status = cli_print_response(c);
+		if (p->table)
+			columns_flush(p->table);
 		if (status || !cJSON_IsTrue(member(c, "more")))
 			break;
 		p->advance(c);
@@ -64,20 +74,27 @@ static bool field_is(const cJSON *object, const char *name, const char *text)
 	return strcmp(cli_field(object, name), text) == 0;
 }
 
-/* Print a path, escaped so that it stays on its line. */
-static void print_path(FILE *f, const cJSON *item, const char *name)
+/* Append a path, escaped so that it stays on its line. */
+static void put_path(const cJSON *item, const char *name, struct tally_buf *out)
 {
-	struct tally_buf path, text;
+	struct tally_buf path;
 
 	tally_buf_init(&path, TALLY_PATH_MAX);
-	tally_buf_init(&text, SIZE_MAX);
 	(void)cli_json_member(item, name, &path);
-	cli_escape(tally_buf_bytes(&path), &text);
+	cli_escape(tally_buf_bytes(&path), out);
 	if (!path.len ||
 	    field_is(item, "kind", tally_kind_name(TALLY_KIND_DIR)))
-		tally_buf_str(&text, "/");
-	(void)fwrite(text.p, 1, text.len, f);
+		tally_buf_str(out, "/");
 	tally_buf_fini(&path);
+}
+
+static void print_path(FILE *f, const cJSON *item, const char *name)
+{
+	struct tally_buf text;
+
+	tally_buf_init(&text, SIZE_MAX);
+	put_path(item, name, &text);
+	(void)fwrite(text.p, 1, text.len, f);
 	tally_buf_fini(&text);
 }
 
@@ -141,26 +158,39 @@ static void print_beginning(struct cli *c)
 	print_gaps(c);
 }
 
-static void print_change(struct cli *c, const cJSON *item)
+static void put_subject(const cJSON *item, struct tally_buf *out)
 {
-	(void)c;
-	(void)printf("%s %s %s %s ", cli_field(item, "revision"),
-	    cli_field(item, "time"), cli_field(item, "op"),
-	    cli_field(item, "author"));
 	if (field_is(item, "op", "rename")) {
-		print_path(stdout, item, "from");
-		(void)fputs(" -> ", stdout);
+		put_path(item, "from", out);
+		tally_buf_str(out, " -> ");
 	}
-	print_path(stdout, item, "path");
+	put_path(item, "path", out);
 	if (field_is(item, "space", "blobs"))
-		(void)fputs(" (blob)", stdout);
+		tally_buf_str(out, " (blob)");
 	if (!field_is(item, "entries", ""))
-		(void)printf(" (%s %s)", cli_field(item, "entries"),
+		tally_buf_printf(out, " (%s %s)", cli_field(item, "entries"),
 		    field_is(item, "entries", "1") ? "entry" : "entries");
 	if (!field_is(item, "cause", ""))
-		(void)printf(" (%s)", cli_field(item, "cause"));
-	(void)putchar('\n');
-	print_patch(item);
+		tally_buf_printf(out, " (%s)", cli_field(item, "cause"));
+}
+
+static void print_change(const struct pager *p, const cJSON *item)
+{
+	struct tally_buf subject;
+
+	tally_buf_init(&subject, SIZE_MAX);
+	put_subject(item, &subject);
+	if (p->table) {
+		columns_add_members(p->table, item, "revision|time|op|author");
+		columns_add(p->table, tally_buf_bytes(&subject));
+	} else {
+		(void)printf("%s %s %s %s %.*s\n", cli_field(item, "revision"),
+		    cli_field(item, "time"), cli_field(item, "op"),
+		    cli_field(item, "author"), (int)subject.len,
+		    (const char *)subject.p);
+		print_patch(item);
+	}
+	tally_buf_fini(&subject);
 }
 
 static void advance_history(struct cli *c)
@@ -169,13 +199,23 @@ static void advance_history(struct cli *c)
 	copy_member(c, "until", "until_revision");
 }
 
+/* In a pipe the history is a log, with exactly one line per change. */
 int cli_history(struct cli *c)
 {
-	static const struct pager pager = {
-	    "versions", print_beginning, print_change, advance_history};
-	const int status = cli_send(c, NULL);
+	struct pager pager = {.list = "versions",
+	    .print_notices = print_beginning,
+	    .print_item = print_change,
+	    .advance = advance_history};
+	struct columns table;
+	int status = cli_send(c, NULL);
 
-	return status ? status : print_pages(c, &pager);
+	columns_begin(&table, "revision|time|operation|author|path");
+	if (isatty(STDOUT_FILENO) && !c->given[CLI_JSON] && !is_set(c, "patch"))
+		pager.table = &table;
+	if (!status)
+		status = print_pages(c, &pager);
+	columns_fini(&table);
+	return status;
 }
 
 /* --- diff */
@@ -192,14 +232,15 @@ static void print_diff_notices(struct cli *c)
 	print_gaps(c);
 }
 
-static void print_difference(struct cli *c, const cJSON *item)
+static void print_difference(const struct pager *p, const cJSON *item)
 {
-	const char *is_brief = call_get(&c->call, "name_status");
+	(void)p;
+	print_patch(item);
+}
 
-	if (!is_brief || strcmp(is_brief, "true") != 0) {
-		print_patch(item);
-		return;
-	}
+static void print_name_status(const struct pager *p, const cJSON *item)
+{
+	(void)p;
 	(void)printf("%c ", toupper(*cli_field(item, "change")));
 	print_path(stdout, item, "path");
 	(void)puts(field_is(item, "space", "blobs") ? " (blob)" : "");
@@ -232,8 +273,11 @@ static int try_label(struct cli *c)
 
 int cli_diff(struct cli *c)
 {
-	static const struct pager pager = {
-	    "changes", print_diff_notices, print_difference, advance_diff};
+	const struct pager pager = {.list = "changes",
+	    .print_notices = print_diff_notices,
+	    .print_item =
+		is_set(c, "name_status") ? print_name_status : print_difference,
+	    .advance = advance_diff};
 	bool differs;
 	int status;
 
@@ -253,9 +297,9 @@ int cli_diff(struct cli *c)
 
 /* --- backup diff */
 
-static void print_backup_difference(struct cli *c, const cJSON *item)
+static void print_backup_difference(const struct pager *p, const cJSON *item)
 {
-	(void)c;
+	(void)p;
 	(void)printf("%c %s/", toupper(*cli_field(item, "change")),
 	    cli_field(item, "space"));
 	print_path(stdout, item, "path");
@@ -285,8 +329,9 @@ static void advance_backups(struct cli *c)
 
 int cli_backup_diff(struct cli *c)
 {
-	static const struct pager pager = {
-	    "changes", NULL, print_backup_difference, advance_backups};
+	static const struct pager pager = {.list = "changes",
+	    .print_item = print_backup_difference,
+	    .advance = advance_backups};
 	int status = cli_send(c, NULL);
 
 	if (status || (status = print_pages(c, &pager)))

@@ -2,7 +2,7 @@
 /* The commands that list keys, topics and locks, a page at a time. */
 #include <config.h>
 
-#include "cli/cli.h"
+#include "cli/columns.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -18,6 +18,8 @@ struct list_state {
 	struct tally_buf after; /* last name of the previous page */
 	uint64_t left;
 	bool raw;
+	const char *headings; /* NULL unless the output is a table */
+	struct columns table;
 	/* Print a page and update after and left. Return an exit status. */
 	int (*on_page)(struct list_state *l, bool *out_more);
 };
@@ -37,12 +39,20 @@ static int list_page(struct list_state *l, bool *out_more)
 
 static int list_run(struct list_state *l)
 {
+	const bool is_table = l->headings && !l->c->given[CLI_JSON];
 	bool more = l->left > 0;
 	int status = CLI_DONE;
 
 	tally_buf_init(&l->after, TALLY_PATH_MAX);
-	while (status == CLI_DONE && more)
+	if (is_table)
+		columns_begin(&l->table, l->headings);
+	while (status == CLI_DONE && more) {
 		status = list_page(l, &more);
+		if (is_table && !status)
+			columns_flush(&l->table);
+	}
+	if (is_table)
+		columns_fini(&l->table);
 	tally_buf_fini(&l->after);
 	return status;
 }
@@ -55,7 +65,7 @@ static int list_invalid(struct list_state *l)
 
 /* --- one level */
 
-static void list_print_long(const struct tally_attr *a)
+static void list_add_attributes(struct columns *t, const struct tally_attr *a)
 {
 	char mode[] = "?rwxrwxrwx", when[32] = "";
 	time_t sec = (time_t)(a->mtime_ns / 1000000000);
@@ -73,9 +83,30 @@ static void list_print_long(const struct tally_attr *a)
 			    (mode[3 * i + 3] == 'x' ? "sst" : "SST")[i];
 	if (localtime_r(&sec, &tm))
 		(void)strftime(when, sizeof(when), "%Y-%m-%d %H:%M:%S", &tm);
-	(void)printf("%s %5" PRIu32 " %5" PRIu32 " %10" PRIu64 " %10" PRIu64
-		     " %s ",
-	    mode, a->uid, a->gid, a->size, a->revision, when);
+	columns_addf(t, "%s", mode);
+	columns_addf(t, "%" PRIu32, a->uid);
+	columns_addf(t, "%" PRIu32, a->gid);
+	columns_addf(t, "%" PRIu64, a->size);
+	columns_addf(t, "%" PRIu64, a->revision);
+	columns_addf(t, "%s", when);
+}
+
+static void list_print_entry(
+    struct list_state *l, const struct tally_attr *a, struct tally_bytes name)
+{
+	struct tally_buf text;
+
+	tally_buf_init(&text, SIZE_MAX);
+	tally_buf_put(&text, name.p, name.len);
+	tally_buf_str(&text, a->kind == TALLY_KIND_DIR ? "/" : "");
+	if (l->headings) {
+		list_add_attributes(&l->table, a);
+		columns_add(&l->table, tally_buf_bytes(&text));
+	} else {
+		cli_print_name(tally_buf_bytes(&text));
+		(void)putchar('\n');
+	}
+	tally_buf_fini(&text);
 }
 
 static int on_level_page(struct list_state *l, bool *out_more)
@@ -90,10 +121,7 @@ static int on_level_page(struct list_state *l, bool *out_more)
 
 		if (r.bad || err)
 			return list_invalid(l);
-		if (l->c->given[CLI_LONG])
-			list_print_long(&a);
-		cli_print_name(name);
-		(void)puts(a.kind == TALLY_KIND_DIR ? "/" : "");
+		list_print_entry(l, &a, name);
 		tally_buf_reset(&l->after);
 		tally_buf_put(&l->after, name.p, name.len);
 		if (a.flags & TALLY_ATTR_IMPLICIT)
@@ -172,6 +200,9 @@ int cli_ls(struct cli *c)
 	    .c = c,
 	    .left = c->given[CLI_LIMIT] ? c->number[CLI_LIMIT] : UINT64_MAX,
 	    .raw = !all && !json,
+	    .headings = c->given[CLI_LONG]
+			    ? "mode|>uid|>gid|>size|>revision|modified|name"
+			    : NULL,
 	    .on_page = json  ? on_json_page
 		       : all ? on_keys_page
 			     : on_level_page,
@@ -214,27 +245,12 @@ static int print_page(struct list_state *l, const char *array,
 	return l->c->given[CLI_JSON] ? cli_print_response(l->c) : CLI_DONE;
 }
 
-/* Print the untrusted member of this name, or "-". */
-static void print_member(const cJSON *item, const char *name)
-{
-	struct tally_buf text;
-
-	tally_buf_init(&text, SIZE_MAX);
-	if (!cli_json_member(item, name, &text) || !text.len)
-		tally_buf_u8(&text, '-');
-	cli_print_name(tally_buf_bytes(&text));
-	tally_buf_fini(&text);
-}
-
 static void print_topic(struct list_state *l, const cJSON *topic)
 {
 	(void)cli_json_member(topic, "topic", &l->after);
-	if (l->c->given[CLI_JSON])
-		return;
-	(void)printf("%8s %10s  %s  ", cli_field(topic, "events"),
-	    cli_field(topic, "bytes"), cli_field(topic, "emitted_at"));
-	print_member(topic, "topic");
-	(void)putchar('\n');
+	if (!l->c->given[CLI_JSON])
+		columns_add_members(
+		    &l->table, topic, "events|bytes|emitted_at|topic");
 }
 
 static int on_topics_page(struct list_state *l, bool *out_more)
@@ -244,32 +260,35 @@ static int on_topics_page(struct list_state *l, bool *out_more)
 
 int cli_topics(struct cli *c)
 {
-	return list_run(&(struct list_state){
-	    .c = c, .left = UINT64_MAX, .on_page = on_topics_page});
+	return list_run(&(struct list_state){.c = c,
+	    .left = UINT64_MAX,
+	    .headings = ">events|>bytes|last_event|topic",
+	    .on_page = on_topics_page});
 }
 
 static void print_lock(struct list_state *l, const cJSON *lock)
 {
+	struct columns *t = &l->table;
+	struct tally_buf path;
+
 	if (l->c->given[CLI_JSON])
 		return;
-	(void)printf("%-7s  %-9s  ",
-	    cJSON_IsTrue(cJSON_GetObjectItem(lock, "granted")) ? "held"
-							       : "waiting",
-	    cli_field(lock, "type"));
+	columns_addf(t, cJSON_IsTrue(cJSON_GetObjectItem(lock, "granted"))
+			    ? "held"
+			    : "waiting");
+	columns_add_members(t, lock, "type");
 	if (cJSON_HasObjectItem(lock, "start"))
-		(void)printf("%s-%s  ", cli_field(lock, "start"),
+		columns_addf(t, "%s-%s", cli_field(lock, "start"),
 		    cli_field(lock, "end"));
 	else
-		(void)printf("all  ");
-	print_member(lock, "holder");
-	(void)printf("  %s  ", cli_field(lock, "pid"));
-	if (cJSON_HasObjectItem(lock, "space")) {
-		(void)printf("%s/", cli_field(lock, "space"));
-		print_member(lock, "key");
-	} else {
-		(void)printf("(deleted)");
-	}
-	(void)putchar('\n');
+		columns_addf(t, "all");
+	columns_add_members(t, lock, "holder|pid");
+	tally_buf_init(&path, SIZE_MAX);
+	tally_buf_printf(&path, "%s/", cli_field(lock, "space"));
+	columns_add(t, cli_json_member(lock, "key", &path)
+			   ? tally_buf_bytes(&path)
+			   : tally_bytes_str("(deleted)"));
+	tally_buf_fini(&path);
 }
 
 static int on_locks_page(struct list_state *l, bool *out_more)
@@ -282,6 +301,8 @@ static int on_locks_page(struct list_state *l, bool *out_more)
 
 int cli_locks(struct cli *c)
 {
-	return list_run(&(struct list_state){
-	    .c = c, .left = UINT64_MAX, .on_page = on_locks_page});
+	return list_run(&(struct list_state){.c = c,
+	    .left = UINT64_MAX,
+	    .headings = "state|type|range|holder|>pid|path",
+	    .on_page = on_locks_page});
 }

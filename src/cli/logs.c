@@ -13,6 +13,75 @@
 
 enum { POLL_MS = 250 };
 
+/* Append a value, in quotes unless it is a single word. */
+static void put_value(const char *text, struct tally_buf *out)
+{
+	const bool is_quoted = !*text || strpbrk(text, " \"=");
+
+	tally_buf_str(out, is_quoted ? "\"" : "");
+	for (; *text; text++) {
+		if (is_quoted && (*text == '"' || *text == '\\'))
+			tally_buf_u8(out, '\\');
+		tally_buf_u8(out, (uint8_t)*text);
+	}
+	tally_buf_str(out, is_quoted ? "\"" : "");
+}
+
+/* Append " NAME=VALUE" for each scalar, joining nested names with dots. */
+static void put_fields(
+    const cJSON *item, const char *outer, struct tally_buf *out)
+{
+	char *name =
+	    tally_format("%s%s%s", outer, *outer && item->string ? "." : "",
+		item->string ? item->string : "");
+	char buf[CLI_FIELD_MAX];
+	const cJSON *inner;
+
+	cJSON_ArrayForEach(inner, item) put_fields(inner, name, out);
+	if (!cJSON_IsObject(item) && !cJSON_IsArray(item)) {
+		tally_buf_printf(out, " %s=", name);
+		put_value(cli_scalar(item, buf, sizeof(buf)), out);
+	}
+	free(name);
+}
+
+/* Append a record in the manner of the daemon's text format. Those of the audit
+ * trail have an event in place of a level and a message. */
+static void put_record(cJSON *record, struct tally_buf *out)
+{
+	const bool is_audit = cJSON_HasObjectItem(record, "chain");
+	const char *const *name =
+	    is_audit
+		? (const char *const[]){"timestamp", "event", NULL}
+		: (const char *const[]){"timestamp", "level", "message", NULL};
+
+	for (; *name; name++) {
+		tally_buf_printf(
+		    out, "%s%s", out->len ? " " : "", cli_field(record, *name));
+		cJSON_DeleteItemFromObject(record, *name);
+	}
+	cJSON_DeleteItemFromObject(record, is_audit ? "chain" : "target");
+	put_fields(record, "", out);
+}
+
+/* Control characters are escaped, so that a client cannot forge a line. */
+static void print_line(struct tally_bytes line)
+{
+	cJSON *record = cli_parse_json(line);
+	struct tally_buf text, escaped;
+
+	tally_buf_init(&text, SIZE_MAX);
+	tally_buf_init(&escaped, SIZE_MAX);
+	if (cJSON_IsObject(record))
+		put_record(record, &text);
+	cli_escape(text.len ? tally_buf_bytes(&text) : line, &escaped);
+	tally_buf_u8(&escaped, '\n');
+	(void)fwrite(escaped.p, 1, escaped.len, stdout);
+	tally_buf_fini(&escaped);
+	tally_buf_fini(&text);
+	cJSON_Delete(record);
+}
+
 /* Print the lines in the last response, and store their positions. */
 static int print_page(struct cli *c, struct log_page *page)
 {
@@ -21,7 +90,11 @@ static int print_page(struct cli *c, struct log_page *page)
 	if (!log_page_take(&text, page))
 		return cli_fail(
 		    c, NULL, TALLY_EIO, "the response is malformed");
-	if (fwrite(text.p, 1, text.len, stdout) != text.len || fflush(stdout))
+	while (text.len && !c->given[CLI_JSON])
+		print_line(tally_bytes_cut(&text, '\n'));
+	if (text.len)
+		(void)fwrite(text.p, 1, text.len, stdout);
+	if (fflush(stdout) != 0 || ferror(stdout))
 		return cli_fail(
 		    c, NULL, TALLY_EIO, "cannot write to standard output");
 	return CLI_DONE;

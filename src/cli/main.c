@@ -23,8 +23,12 @@ int main(int argc, char **argv)
 	} else {
 		const char *topic = c.cmd ? c.cmd->name : c.group;
 
-		(void)fprintf(stderr, "tally: %s\nSee 'tally help%s%s'.\n",
-		    msg.text, topic ? " " : "", topic ? topic : "");
+		(void)fprintf(stderr, "tally: %s\n", msg.text);
+		if (!c.cmd && argc == 1 + !!c.group)
+			cli_print_help(&c, stderr);
+		else
+			(void)fprintf(stderr, "See 'tally help%s%s'.\n",
+			    topic ? " " : "", topic ? topic : "");
 		status = cli_usage_status(&c);
 	}
 	cli_fini(&c);

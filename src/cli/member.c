@@ -2,7 +2,7 @@
 /* The cluster, member, leader and rotate-secret commands. */
 #include <config.h>
 
-#include "cli/cli.h"
+#include "cli/columns.h"
 
 #include <string.h>
 
@@ -13,9 +13,6 @@ enum {
 	MEMBER_BUSY_MS = 30000,
 	MEMBER_LEADER_MS = 10000,
 };
-
-#define MEMBER_ROW "%c %-20s %-8s %-9s %-12s %11s %8s %-8s %-12s %s\n"
-#define UPGRADE_ROW "%-20s %-12s %-8s %-10s %s\n"
 
 const char *cli_leader(const cJSON *json)
 {
@@ -28,21 +25,21 @@ const char *cli_leader(const cJSON *json)
 void cli_print_members(const cJSON *json)
 {
 	const cJSON *m, *members = cJSON_GetObjectItem(json, "members");
+	struct columns t;
 
-	(void)printf(MEMBER_ROW, ' ', "id", "role", "state", "status",
-	    "lag_entries", "lag_ms", "version", "name", "address");
+	columns_begin(&t,
+	    "  id|role|state|status|>lag_entries|>lag_ms|version|name|address");
 	cJSON_ArrayForEach(m, members)
 	{
-		const char *id = cli_field(m, "id"),
-			   *name = cli_field(m, "name");
+		const char *id = cli_field(m, "id");
 
-		(void)printf(MEMBER_ROW,
-		    strcmp(id, cli_field(json, "self")) == 0 ? '*' : ' ', id,
-		    cli_field(m, "role"), cli_field(m, "state"),
-		    cli_field(m, "status"), cli_field(m, "lag_entries"),
-		    cli_field(m, "lag_ms"), cli_field(m, "version"),
-		    *name ? name : "-", cli_field(m, "address"));
+		columns_addf(&t, "%c %s",
+		    strcmp(id, cli_field(json, "self")) == 0 ? '*' : ' ', id);
+		columns_add_members(&t, m,
+		    "role|state|status|lag_entries|lag_ms|version|name|"
+		    "address");
 	}
+	columns_end(&t);
 	if (cJSON_GetArraySize(members) == 0)
 		(void)puts("  no members known yet: the node is starting or "
 			   "joining; see `tally health`");
@@ -78,16 +75,9 @@ void cli_print_cluster(const cJSON *json)
 
 void cli_print_upgrade(const cJSON *json)
 {
-	const cJSON *m;
+	static const char names[] = "id|status|version|format_max|name";
 
-	(void)printf(
-	    UPGRADE_ROW, "id", "status", "version", "format_max", "name");
-	cJSON_ArrayForEach(m, cJSON_GetObjectItem(json, "members"))
-	{
-		(void)printf(UPGRADE_ROW, cli_field(m, "id"),
-		    cli_field(m, "status"), cli_field(m, "version"),
-		    cli_field(m, "format_max"), cli_field(m, "name"));
-	}
+	columns_print(cJSON_GetObjectItem(json, "members"), names, names);
 	(void)printf("\nformat %s: %s\n", cli_field(json, "format"),
 	    cli_field(json, "message"));
 }

@@ -2,6 +2,7 @@
 /* `tally mirror` and `tally rollout`. */
 #include <config.h>
 
+#include "cli/columns.h"
 #include "cli/bulk.h"
 
 #include <poll.h>
@@ -22,7 +23,6 @@ enum {
 	WAIT_DEFAULT_S = 600,
 	FIRST_REPORT_MS = 15000, /* longer than the interval of reports */
 	BLOB_IDLE_MS = 60000, /* a chunk may have to be fetched from a peer */
-	TABLE_MAX = 64 << 20,
 	POLL_MS = 250,
 	POLL_PER_HOST_MS = 2,
 };
@@ -36,7 +36,7 @@ static int parse_target(const struct cli *c, struct target *out)
 {
 	const struct tally_bytes path =
 	    tally_path_trim(tally_bytes_str(c->args[0]));
-	const char *space = c->given[CLI_SPACE];
+	const char *space = c->given[CLI_TREE_SPACE];
 	struct tally_errmsg msg;
 
 	*out = (struct target){.space = bulk_space(c)};
@@ -275,10 +275,9 @@ static int survey(struct cli *c, const struct target *t, struct survey *s)
 	return CLI_DONE;
 }
 
-static void put_age(
-    struct json_writer *w, const char *key, const cJSON *host, const char *name)
+static void add_age(struct columns *t, const cJSON *host, const char *name)
 {
-	json_str(w, key,
+	columns_addf(t, "%s",
 	    tally_duration_format(
 		cJSON_GetNumberValue(cJSON_GetObjectItem(host, name)))
 		.text);
@@ -286,32 +285,18 @@ static void put_age(
 
 static void print_table(const struct survey *s)
 {
-	static const char *const columns[] = {
-	    "host", "directory", "status", "version"};
 	const cJSON *host;
-	struct json_writer w;
-	struct tally_buf text;
-	cJSON *table;
+	struct columns t;
 
-	tally_buf_init(&text, TABLE_MAX);
-	json_begin(&w, &text);
-	json_array(&w, "hosts");
+	columns_begin(&t, "host|directory|status|version|age|reported|error");
 	cJSON_ArrayForEach(host, cJSON_GetObjectItem(s->json, "hosts"))
 	{
-		json_object(&w, NULL);
-		for (size_t i = 0; i < sizeof(columns) / sizeof(*columns); i++)
-			json_str(&w, columns[i], text_in(host, columns[i]));
-		put_age(&w, "age", host, "version_age_seconds");
-		put_age(&w, "reported", host, "age_seconds");
-		json_str(&w, "error", text_in(host, "error"));
-		json_end(&w);
+		columns_add_members(&t, host, "host|directory|status|version");
+		add_age(&t, host, "version_age_seconds");
+		add_age(&t, host, "age_seconds");
+		columns_add_members(&t, host, "error");
 	}
-	(void)json_finish(&w);
-	table = cJSON_ParseWithLength((const char *)text.p, text.len);
-	tally_buf_fini(&text);
-	cli_escape_json(table);
-	cli_print_rows(table);
-	cJSON_Delete(table);
+	columns_end(&t);
 	(void)printf("version %s is on %u of %u mirrors%s%s\n",
 	    *s->version ? s->version : "unknown", s->current, s->hosts,
 	    is_set(s->json, "halted") ? ", halted" : "",

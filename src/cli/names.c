@@ -23,6 +23,7 @@ static const struct {
     {"backup", "restore", "restore"},
     {"breaker", "list", "breaker status"},
     {"cluster", "status", "cluster"},
+    {"config", "get", "config"},
     {"config", "list", "config"},
     {"config", "set", "config"},
     {"key", "delete", "key revoke"},

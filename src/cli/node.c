@@ -76,14 +76,42 @@ void cli_print_config(const cJSON *json)
 	cJSON_Delete(copy);
 }
 
+static int config_show(struct cli *c)
+{
+	const int status = cli_send(c, NULL);
+	const cJSON *setting;
+	char *text;
+
+	if (status)
+		return status;
+	setting = cJSON_GetObjectItemCaseSensitive(cli_json(c), c->args[0]);
+	if (!setting)
+		return cli_fail(c, c->args[0], TALLY_ENOTFOUND,
+		    "no such setting; `tally config` lists them");
+	if (!c->given[CLI_JSON]) {
+		cli_print_value(cJSON_GetObjectItem(setting, "value"));
+		return CLI_DONE;
+	}
+	text = cJSON_PrintUnformatted(setting);
+	if (!text)
+		return cli_fail(
+		    c, NULL, TALLY_ENOMEM, tally_err_text(TALLY_ENOMEM));
+	(void)puts(text);
+	cJSON_free(text);
+	return CLI_DONE;
+}
+
 int cli_config(struct cli *c)
 {
+	const struct tally_bytes verb = tally_bytes_str(c->verb);
 	int status;
 
-	if (!c->n_args)
-		return cli_execute(c);
-	if (c->n_args != 2)
-		return cli_misuse(c, c->args[0], "VALUE is missing");
+	if (c->n_args < 2 && op_choice("set|put", verb) >= 0)
+		return cli_misuse(c, c->args[0], "expected SETTING and VALUE");
+	if (c->n_args < 2)
+		return c->n_args ? config_show(c) : cli_execute(c);
+	if (op_choice("config|set|put", verb) < 0)
+		return cli_misuse(c, c->args[1], "unexpected operand");
 	status = cli_switch(c, "config_set");
 	if (status)
 		return status;

@@ -4,6 +4,7 @@
 
 #include "cli/cli.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -104,8 +105,7 @@ int cli_document_print(const struct cli *c, struct json_writer *w)
 	if (!err && (c->given[CLI_JSON] || c->given[CLI_REPORT])) {
 		(void)fwrite(text->p, 1, text->len, stdout);
 	} else if (!err) {
-		cJSON *json =
-		    cJSON_ParseWithLength((const char *)text->p, text->len);
+		cJSON *json = cli_parse_json(tally_buf_bytes(text));
 
 		cli_print_flat(json);
 		cJSON_Delete(json);
@@ -115,15 +115,54 @@ int cli_document_print(const struct cli *c, struct json_writer *w)
 	return err ? cli_fail(c, NULL, err, tally_err_text(err)) : CLI_DONE;
 }
 
+/* Take the next number from valid JSON text. */
+static struct tally_bytes take_number(struct tally_bytes *text)
+{
+	const uint8_t *p = text->p, *const end = p + text->len, *start;
+	bool is_quoted = false;
+
+	for (; p < end && (is_quoted || (*p != '-' && !isdigit(*p))); p++) {
+		if (*p == '"')
+			is_quoted = !is_quoted;
+		else if (*p == '\\' && p + 1 < end)
+			p++;
+	}
+	for (start = p; p < end && *p && strchr("0123456789+-.eE", *p);)
+		p++;
+	*text = tally_bytes(p, (size_t)(end - p));
+	return tally_bytes(start, (size_t)(p - start));
+}
+
+/* Give each number that a double may have rounded its text, in valuestring. */
+static void restore_numbers(cJSON *json, struct tally_bytes *text)
+{
+	struct tally_bytes number;
+	cJSON *item;
+
+	cJSON_ArrayForEach(item, json) restore_numbers(item, text);
+	if (!cJSON_IsNumber(json))
+		return;
+	number = take_number(text);
+	if (json->valuedouble >= 0x1p53 || json->valuedouble <= -0x1p53)
+		json->valuestring = tally_memdup(number.p, number.len);
+}
+
+cJSON *cli_parse_json(struct tally_bytes text)
+{
+	cJSON *json = cJSON_ParseWithLength((const char *)text.p, text.len);
+
+	restore_numbers(json, &text);
+	return json;
+}
+
 const char *cli_scalar(const cJSON *item, char *buf, size_t size)
 {
-	if (cJSON_IsString(item))
+	if (item && item->valuestring)
 		return item->valuestring;
 	if (cJSON_IsBool(item))
 		return cJSON_IsTrue(item) ? "true" : "false";
 	if (!cJSON_IsNumber(item))
 		return "";
-	/* Integers above 2^53 are approximate. */
 	if (item->valuedouble >= -9e18 && item->valuedouble <= 9e18 &&
 	    (double)(int64_t)item->valuedouble == item->valuedouble)
 		(void)snprintf(
@@ -153,21 +192,18 @@ static bool print_is_row(const cJSON *array)
 	return true;
 }
 
-static void print_row(const cJSON *item)
+void cli_print_value(const cJSON *item)
 {
 	const cJSON *part;
-	char buf[32];
+	char buf[CLI_FIELD_MAX];
 
-	if (print_is_scalar(item)) {
-		(void)fputs(cli_scalar(item, buf, sizeof(buf)), stdout);
-		return;
-	}
+	(void)fputs(cli_scalar(item, buf, sizeof(buf)), stdout);
 	cJSON_ArrayForEach(part, item)
 	{
-		(void)printf("%s%s",
-		    part->prev && part != item->child ? ", " : "",
+		(void)printf("%s%s", part != item->child ? ", " : "",
 		    cli_scalar(part, buf, sizeof(buf)));
 	}
+	(void)putchar('\n');
 }
 
 /* Print json, or only measure it if width is 0. Return the length of the
@@ -180,8 +216,7 @@ static int print_flat(const cJSON *json, const char *name, int width)
 	if (print_is_scalar(json) || print_is_row(json)) {
 		if (width) {
 			(void)printf("%-*s  ", width, name);
-			print_row(json);
-			(void)putchar('\n');
+			cli_print_value(json);
 		}
 		return (int)strlen(name);
 	}

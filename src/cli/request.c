@@ -234,8 +234,7 @@ int cli_send(struct cli *c, const struct tally_request *settings)
 const cJSON *cli_json(struct cli *c)
 {
 	if (!c->json)
-		c->json = cJSON_ParseWithLength(
-		    (const char *)c->response.body.p, c->response.body.len);
+		c->json = cli_parse_json(tally_buf_bytes(&c->response.body));
 	return c->json;
 }
 

@@ -173,10 +173,10 @@ static int check(struct cli *c)
 	err = cli_request(c, NULL);
 	if (!err)
 		state = check_verdict(cli_json(c));
-	else if (cli_status(err) == CLI_REFUSED)
-		state = print_check(NAGIOS_UNKNOWN, c->response.error.text);
 	else
-		state = print_check(NAGIOS_CRITICAL, c->response.error.text);
+		state =
+		    print_check(cli_nagios_status(err, c->response.error.text),
+			c->response.error.text);
 	(void)putchar('\n');
 	return state;
 }

@@ -30,6 +30,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "SOURCE", "a backup ID or label, file, directory, s3:// URL, or - for standard input"},
     [CLI_PREFIX] = {CLI_TEXT, 0, "prefix", "PREFIX", "only this path and what is below it"},
     [CLI_SPACE] = {CLI_TEXT, 0, "space", "NAME", "the namespace: keys (default), cache or blobs"},
+    [CLI_TREE_SPACE] = {CLI_TEXT, 0, "space", "NAME", "the namespace: keys (default) or blobs"},
     [CLI_KEY_FILE] = {CLI_FILE, 0, "encryption-key-file", "FILE", "the key that encrypts backups and the archive", "key-file"},
     [CLI_PASSPHRASE_FILE] = {CLI_FILE, 0, "passphrase-file", "FILE", "the encryption passphrase"},
     [CLI_OLD_KEY_FILES] = {CLI_FILE, 0, "old-encryption-key-files", "FILE[:...]", "earlier keys or passphrases", "old-key-files"},
@@ -91,20 +92,10 @@ static int run_clear(struct cli *c)
 
 static int run_topic_create(struct cli *c)
 {
+	call_put_text(&c->call, "topic", c->args[0]);
 	call_put_text(&c->call, "data", "");
 	call_put_text(&c->call, "create", "true");
 	call_put_text(&c->call, "excl", "true");
-	return cli_execute(c);
-}
-
-/* "key delete all" could be meant for the stored keys. */
-static int run_key_revoke(struct cli *c)
-{
-	if (strcmp(c->verb, "revoke") != 0 &&
-	    strcmp(call_get(&c->call, "key"), "all") == 0)
-		return cli_misuse(c, NULL,
-		    "to revoke every API key, use `tally key revoke all`; to "
-		    "delete stored keys, use `tally delete -r`");
 	return cli_execute(c);
 }
 
@@ -186,13 +177,17 @@ static int run_key_revoke(struct cli *c)
 #define ROLLOUT(verb_, help_)                                                  \
 	{                                                                      \
 		.op = "rollout_control", .name = "rollout " verb_,             \
-		.help = help_, .verb = verb_, .opts = CLI_BIT(CLI_SPACE),      \
+		.help = help_, .verb = verb_, .opts = CLI_BIT(CLI_TREE_SPACE), \
 		.operands = "PREFIX", .min_args = 1, .max_args = 1,            \
 		.complete = "k", .run = cli_rollout                            \
 	}
 #define ON_FILE(op_, name_) .op = op_, .name = name_, .opts = CLI_BIT(CLI_SPACE)
 #define CHANGE_FILE(op_, name_)                                                \
 	ON_FILE(op_, name_), .print = print_nothing, .run = cli_file
+#define ON_API_KEY(op_)                                                        \
+	.op = op_, .complete = "a", .run = cli_key_command,                    \
+	.details = "The operand may also be the name of the API key, unless "  \
+		   "several have that name."
 #define FOLLOW (CLI_BIT(CLI_FROM) | CLI_BIT(CLI_LIMIT))
 #define DATA_DIR CLI_BIT(CLI_DATA_DIR)
 #define LOCATION (CLI_BIT(CLI_FROM_FILE) | CLI_REPO_OPTS)
@@ -252,9 +247,10 @@ static const struct cli_cmd table_overrides[] = {
     {ON_FILE("fs_setattr", "chmod"), .operands = "MODE PATH", .min_args = 2,
         .max_args = 2, .print = print_nothing, .run = cli_chmod,
         .help = "set the permission bits of an entry, in octal"},
-    {ON_FILE("fs_setattr", "chown"), .operands = "[UID][:GID] PATH",
+    {ON_FILE("fs_setattr", "chown"), .operands = "[USER][:GROUP] PATH",
         .min_args = 2, .max_args = 2, .print = print_nothing, .run = cli_chown,
-        .help = "set the owner or group of an entry, by number"},
+        .help = "set the owner or group of an entry",
+        .details = "Each is a number, or a name that this host knows."},
     {ON_FILE("fs_xattr_get", "xattr get"), .require = "path",
         .run = cli_xattr_get},
     {ON_FILE("fs_xattr_get", "xattr list"), .require = "path", .omit = "name",
@@ -263,7 +259,8 @@ static const struct cli_cmd table_overrides[] = {
     {CHANGE_FILE("fs_xattr_delete", "xattr delete")},
 
     {.op = "publish", .print = print_nothing},
-    {.op = "publish", .name = "topic create", .omit = "data|create|excl",
+    {.op = "publish", .name = "topic create", .operands = "TOPIC",
+        .min_args = 1, .max_args = 1,
         .print = print_nothing, .run = run_topic_create,
         .help = "create an empty topic",
         .details = "Fails if it exists. Publishing also creates a topic."},
@@ -274,8 +271,8 @@ static const struct cli_cmd table_overrides[] = {
         .help = "print the retained events of a topic"},
     {.op = "lock_list", .omit = "offset|limit", .complete = "k",
         .run = cli_locks,
-        .details = "Prints the state, type, byte range, holder, process ID "
-            "and path of each."},
+        .details = "A lock that is named list can be taken as usual, since "
+            "'--' then follows."},
     {.op = "subscribe", .operands = "TOPIC", .min_args = 1, .max_args = 1,
         .opts = FOLLOW, .run = cli_watch,
         .details = "Prints one event per line until interrupted. --from 0 "
@@ -310,14 +307,14 @@ static const struct cli_cmd table_overrides[] = {
     EXPORT("export", "copy keys to a directory or a tar archive"),
     IMPORT("blob import", "store a directory or a tar archive as blobs"),
     EXPORT("blob export", "copy blobs to a directory or a tar archive"),
-    APPLY("apply", "make a prefix of keys equal to a directory", CLI_BIT(CLI_SPACE)),
+    APPLY("apply", "make a prefix of keys equal to a directory", CLI_BIT(CLI_TREE_SPACE)),
     APPLY("blob apply", "make a prefix of blobs equal to a directory", 0),
 
-    MIRROR("mirror", "keep a local directory equal to a prefix", CLI_BIT(CLI_SPACE)),
+    MIRROR("mirror", "keep a local directory equal to a prefix", CLI_BIT(CLI_TREE_SPACE)),
     MIRROR("blob mirror", "keep a local directory equal to a prefix of blobs", 0),
     {.op = "rollout", .name = "rollout", .operands = "PREFIX [pause|resume|forget]",
         .min_args = 1, .max_args = 2, .complete = "k", .run = cli_rollout,
-        .opts = CLI_BIT(CLI_SPACE) | CLI_BIT(CLI_WAIT_FLAG),
+        .opts = CLI_BIT(CLI_TREE_SPACE) | CLI_BIT(CLI_WAIT_FLAG),
         .details = "Exits with status 1 if the prefix's current version is "
             "halted. With --wait, succeeds only when every running mirror, "
             "and at least one, has that version."},
@@ -386,9 +383,13 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "revert", .complete = "kk", .run = cli_revert},
 
     {.op = "key_create", .omit = "tenant", .print = cli_print_secret},
-    {.op = "key_revoke", .run = run_key_revoke},
+    {.op = "key_revoke", .complete = "a", .run = cli_key_command,
+        .details = "The operand may also be the name of the API key, unless "
+            "several have that name. Revocation is permanent."},
+    {ON_API_KEY("key_disable")},
+    {ON_API_KEY("key_enable")},
     {.op = "key_list", .print = cli_print_keys},
-    {.op = "key_show", .print = cli_print_key},
+    {ON_API_KEY("key_show"), .print = cli_print_key},
     {.op = "alias_create", .print = cli_print_secret},
     {.op = "alias_list", .print = cli_print_aliases},
     {.op = "limits", .operands = "[NAME=NUMBER...]", .max_args = CLI_ARGS_MAX,
@@ -434,7 +435,7 @@ static const struct cli_cmd table_overrides[] = {
         .help = "show the dashboard live, with rates and the busiest tenants",
         .details = "Refreshes every second, or every SECONDS, until q is "
             "pressed. Without a terminal, prints one screen."},
-    {.op = "config", .operands = "[SETTING VALUE]", .max_args = 2,
+    {.op = "config", .operands = "[SETTING [VALUE]]", .max_args = 2,
         .print = cli_print_config, .run = cli_config,
         .help = "show the configuration, or change a setting",
         .details = "Secrets are masked. A change applies to this node until "
@@ -447,8 +448,8 @@ static const struct cli_cmd table_overrides[] = {
             "of Prometheus."},
     {.op = "logs", .omit = "from|size", .opts = CLI_BIT(CLI_FOLLOW),
         .run = cli_logs,
-        .details = "Prints the most recent lines as JSON. The access log is "
-            "empty unless log.access is set."},
+        .details = "Prints the most recent lines, with --json as JSON lines. "
+            "The access log is empty unless log.access is set."},
     {.op = "reload", .print = cli_print_reload},
     {.op = "scrub", .run = cli_job},
     {.op = "compact", .run = cli_job},
@@ -478,7 +479,9 @@ static const struct cli_cmd table_overrides[] = {
         .help = "diagnose a daemon or a data directory",
         .details = "Checks the daemon, or the directory given with -D, or both "
             "if -s or -u is also given. Prints OK, WARN or FAIL for each "
-            "check, and exits with status 1 if any failed."},
+            "check. The exit status is 0 if all are OK, 1 after a warning, 2 "
+            "after a failure or if no daemon responds, and 3 if the command "
+            "line is wrong or the checks were refused."},
     {.name = "restore", .section = MAINTENANCE, .operands = "[POINT] [PATH]",
         .max_args = 2, .complete = "bk",
         .opts = DATA_DIR | CLI_ONLINE | CLI_BIT(CLI_FROM_FILE) |
@@ -548,7 +551,7 @@ static void table_add_op(const struct op *op)
 	for (size_t i = 0; i < TABLE_OVERRIDES; i++) {
 		const struct cli_cmd *cmd = &table_overrides[i];
 
-		if (!cmd->op || strcmp(cmd->op, op->name) != 0)
+		if (cmd->section || strcmp(cmd->op, op->name) != 0)
 			continue;
 		table_add(*cmd, op);
 		is_overridden = true;
@@ -565,8 +568,8 @@ static void table_build(void)
 		const struct cli_cmd *cmd = &table_overrides[i];
 
 		tally_assert(!cmd->op || op_find(cmd->op));
-		if (!cmd->op)
-			table_add(*cmd, NULL);
+		if (cmd->section)
+			table_add(*cmd, cmd->op ? op_find(cmd->op) : NULL);
 	}
 }
 

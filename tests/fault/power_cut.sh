@@ -87,7 +87,7 @@ run() {
 	# shellcheck disable=SC2086 # a list of numbers
 	crash $nodes
 	for n in $nodes; do
-		tally doctor -D "$work/n$n/data" >"$work/out" ||
+		doctor_passes -D "$work/n$n/data" >"$work/out" ||
 			fail "$(cat "$work/out")"
 	done
 	echo "$size nodes: $rounds power cuts"

@@ -27,9 +27,9 @@ mark() {
 get() { curl -s --unix-socket "$TALLY_SOCKET" "http://tally/db/api/v1/get?key=$1" >/dev/null; }
 
 [ "$(cd "$logs" && echo *)" = 'access audit security server slow' ] || fail "the listing"
-tally logs --lines 10000 | cmp - "$logs/server"
-[ "$(stat -c %s "$logs/server")" = "$(tally logs --lines 10000 | wc -c)" ] || fail "the size"
-[ "$(tail -n 2 "$logs/server")" = "$(tally logs --lines 2)" ] || fail "tail"
+tally --json logs --lines 10000 | cmp - "$logs/server"
+[ "$(stat -c %s "$logs/server")" = "$(tally --json logs --lines 10000 | wc -c)" ] || fail "the size"
+[ "$(tail -n 2 "$logs/server")" = "$(tally --json logs --lines 2)" ] || fail "tail"
 expect_errno EPERM dd of="$logs/server" status=none <<<forged
 
 follow gnu tail -s 0.1 -f "$logs/server"

@@ -50,7 +50,7 @@ tally chmod 640 other
 tally chown "$(id -u):$(id -g)" other
 is "640 $(id -u)" stat -c '%a %u' "$k/other"
 expect_status 2 tally chmod u+x other
-expect_status 2 tally chown root other
+expect_status 2 tally chown no-such-user other
 tally stat other | grep -Eq '^size +3$' || fail "stat: $(tally stat other)"
 tally xattr set other user.a b
 is b getfattr --only-values -n user.a "$k/other"
@@ -122,7 +122,7 @@ is "$(seq 2500)" tally events many
 is "$(seq 1200)" tally events --limit 1200 many
 is '{"n":12345678901234567890}' tally events events
 is 2 tally events many --limit 1 --from "$(tally --json events --limit 1 many | jq .sequence)"
-is $'1 events\n2500 many' eval "tally topics | awk '{print \$1, \$4}'"
+is $'1 events\n2500 many' eval "tally topics | awk 'NR > 1 {print \$1, \$4}'"
 tally topic delete many
 is events ls "$mnt/events"
 
@@ -136,7 +136,7 @@ tally lock job -- true 8<&- 9<&- &
 waiter=$!
 wait_for eval 'tally locks | grep ^waiting'
 is $'held exclusive keys/job\nheld shared blobs/job\nwaiting exclusive keys/job' \
-	eval "tally locks | awk '{print \$1, \$2, \$NF}' | sort"
+	eval "tally locks | awk 'NR > 1 {print \$1, \$2, \$NF}' | sort"
 wait_for jq -e '.locks | length == 3' "$mnt/locks.json"
 is '' tally locks other
 create_tenants shop

@@ -53,7 +53,7 @@ equivalent 'restore from-snapshot --tenant-id shop --output-dir DIR' '`tally res
 equivalent 'stop the applier, restore one tenant, restart the applier' '`tally restore -t shop --yes`, without stopping' \
 	'^shop new$' 'tally -t shop set a changed && tally set b new && tally restore --from latest -t shop --yes >/dev/null &&
 		echo $(tally -t shop get a) $(tally get b)'
-equivalent 'restore verify --data-dir DIR' '`tally doctor -D DIR`' '^OK ' 'tally doctor -D "$work"/restored.*/data'
+equivalent 'restore verify --data-dir DIR' '`tally doctor -D DIR`' '^OK ' 'doctor_passes -D "$work"/restored.*/data'
 equivalent 'WAL archiving' '`archive.dir` or `archive.s3`; `tally archive cat` prints JSON lines' '"value":"1"' \
 	'wait_for is_archived; tally archive cat'
 equivalent 'restore --target-time TIME --output-dir DIR' '`tally restore --from ARCHIVE --time TIME --data-dir DIR`' '^1$' \

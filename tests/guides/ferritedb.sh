@@ -97,7 +97,7 @@ equivalent 'sed -i "s/jwt_secret = .*/.../"; systemctl restart ferritedb' '`tall
 	'secret.rotated' 'tally rotate-secret >/dev/null && tally set rotated 1 && guide_expect rotated 1 &&
 		await "secret.rotated" tally logs security'
 equivalent 'ferritedb admin list --role admin' '`tally key list --role admin`' '^root$' \
-	'tally key list --role admin | awk "{ print \$NF }" | paste -s'
+	'tally key list --role admin | awk "NR > 1 { print \$NF }" | paste -s'
 equivalent 'ferritedb admin disable --email inactive@example.com' '`tally key disable`' '^200 401 200 $' \
 	'status_with "$API_KEY" 1 && tally key disable "$API_KEY" && status_with "$API_KEY" 1 &&
 		tally key enable "$API_KEY" && status_with "$API_KEY" 1'

@@ -107,7 +107,7 @@ crash 1 2 3 4
 echo "a restore from the archive, and recovery"
 mkdir replayed restored
 expect_status 0 tally restore --from archive -D replayed/data
-expect_status 0 tally doctor -D n1/data
+doctor_passes -D n1/data
 expect_status 0 tally recover -D n1/data --yes
 for name in replayed n1; do
 	start_daemon "$work/$name"

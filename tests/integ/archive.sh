@@ -36,7 +36,7 @@ restored_has() {
 	rm -rf copy
 	mkdir copy
 	expect_status 0 tally restore --data-dir copy/data "$@"
-	expect_status 0 tally doctor -D copy/data
+	doctor_passes -D copy/data
 	start copy ''
 	expect_status 0 tally get "$key"
 	expect_out "$value"

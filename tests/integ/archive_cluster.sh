@@ -151,4 +151,4 @@ restore_and_compare
 [ "$(jq .revision out)" -ge "$last" ] || fail "restored $(cat out), before $last"
 tally blob get big | cmp - big
 stop_daemon
-tally doctor -D copy/data
+doctor_passes -D copy/data

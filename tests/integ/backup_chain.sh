@@ -75,7 +75,7 @@ test_sources() {
 		expect_status 0 tally --json restore --from "$source" -D "$work/volume"
 		expect_same "$(jq -r .state_hash "$work/out")" "$(manifest "$last" .state_hash)"
 	done
-	expect_status 0 tally doctor -D "$work/volume"
+	doctor_passes -D "$work/volume"
 	refuses_restore 'standard input' --from - </dev/null
 	mkdir "$work/empty"
 	refuses_restore 'holds no backups' --from "$work/empty"

@@ -101,10 +101,10 @@ test_lost_blobs_are_named_to_administrators() {
 	! on 1 blob get corrupt >"$work/out" || fail "a corrupt blob was read"
 	wait_for eval 'on 1 --json blob lost | jq -e ".total == 2"'
 	expect_status 0 on 1 blob lost
-	expect_out "$(printf 'default\tcorrupt\nshop\tdeleted')"
+	expect_out "$(printf 'tenant   key\ndefault  corrupt\nshop     deleted')"
 	wait_for shows 1 "$(alarm chunk_lost 1) and .verdict == \"degraded\" and
 		.failures_tolerated == 0"
-	expect_status 1 on 1 doctor
+	expect_status 2 on 1 doctor
 	grep '^FAIL blob deleted of tenant shop' "$work/out"
 	on 1 metrics | grep '^tally_alarm{kind="chunk_lost"'
 	! on 1 --json status | grep -e deleted -e shop || fail "the status names a blob"

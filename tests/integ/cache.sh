@@ -77,4 +77,4 @@ start_daemon "$work/again"
 [ "$(tally get k)" = key ] || fail "keys were not restored"
 tally cache set k 1
 stop_daemon
-tally doctor -D "$work/again/data" || fail "doctor reports a problem"
+doctor_passes -D "$work/again/data" || fail "doctor reports a problem"

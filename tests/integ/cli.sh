@@ -149,7 +149,7 @@ test_ls() {
 	expect_status 0 tally ls a
 	expect_out b
 	expect_status 0 tally ls a/ -l
-	grep -qE '^-rw-r--r-- +[0-9]+ +[0-9]+ +5 +[0-9]+ [-0-9]+ [:0-9]+ b$' \
+	grep -qE '^-rw-r--r-- +[0-9]+ +[0-9]+ +5 +[0-9]+ +[-0-9]+ [:0-9]+ +b$' \
 		"$work/out" || fail "ls -l printed '$(cat "$work/out")'"
 	tally ls | grep -qx a/ || fail "ls does not mark directories"
 	expect_status 1 tally ls a/b

@@ -139,7 +139,7 @@ echo "$rw" >"$work/key"
 
 # --- Listings omit secrets. Revoked and expired API keys are refused.
 tally key list >"$work/list"
-[ "$(wc -l <"$work/list")" -eq 4 ] || fail "list: $(cat "$work/list")"
+[ "$(wc -l <"$work/list")" -eq 5 ] || fail "list: $(cat "$work/list")"
 if grep -qF "$(echo "$rw" | cut -c 30-)" "$work/list" "$work/node/log"; then
 	fail "a secret is shown"
 fi
@@ -174,4 +174,4 @@ expect 200 "$app" "$api/get?key=app/k"
 [ "$(curl -s --unix-socket "$TALLY_SOCKET" http://tally/metrics |
 	sed -n 's/^tally_auth_failures_total //p')" = 0 ] || fail "wrong count of authentication failures"
 stop_daemon
-tally doctor -D "$work/node/data" || fail "doctor reports a problem"
+doctor_passes -D "$work/node/data" || fail "doctor reports a problem"

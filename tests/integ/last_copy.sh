@@ -90,11 +90,11 @@ roll_back_majority() {
 expect_held() {
 	logged 1 'alarm=lost_writes'
 	wait_for readyz_is 1 503
-	expect_status 1 on 1 doctor
+	expect_status 2 on 1 doctor
 	grep -q 'tally recover' "$work/out" || fail "doctor: $(cat "$work/out")"
 	on 1 status | grep -q 'Next step: put back' || fail "$(on 1 status)"
 	wait_for holds 2 'any(.alarms[]; startswith("lost_writes"))'
-	expect_status 1 on 2 doctor
+	expect_status 2 on 2 doctor
 	wait_for on 2 set later 1
 	[ ! -e "$work/n1/data/corrupt" ] || fail "the files were moved"
 	[ "$(id_of 1)" = "$(jq -r .node_id "$work/new-1/node.json")" ]

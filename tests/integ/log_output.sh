@@ -10,7 +10,7 @@ require curl jq logrotate
 
 admin() { curl -sf --unix-socket "$TALLY_SOCKET" "http://tally$1"; }
 dropped() { admin /metrics | sed -n 's/^tally_log_dropped_lines_total //p'; }
-has_event() { tally logs --lines 10000 | jq -es "any(.event == \"$1\")"; }
+has_event() { tally --json logs --lines 10000 | jq -es "any(.event == \"$1\")"; }
 
 # --- invalid settings
 for setting in LOG_LEVEL=loud LOG_LEVEL=nothing=info 'LOG_LEVEL=info,' LOG_OUTPUT=relative 'LOG_FIELDS=level,'; do
@@ -98,7 +98,7 @@ ln -s /dev/full "$work/link.log"
 TALLY_LOG_OUTPUT=$work/link.log start_daemon "$work/node"
 expect_status 0 tally set written 1
 wait_for has_event log_output_failed
-tally logs --level error | grep -q 'No space left'
+tally --json logs --level error | grep -q 'No space left'
 [ "$(dropped)" -gt 0 ]
 rm "$work/link.log"
 kill -HUP "$daemon_pid"

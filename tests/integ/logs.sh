@@ -18,7 +18,7 @@ key=$(tally -t acme key create app)
 
 client() { curl -s -o /dev/null -H "Authorization: Bearer $key" "$@"; }
 admin() { curl -s --unix-socket "$TALLY_SOCKET" "http://tally$1" "${@:2}"; }
-has() { tally logs "$1" --lines 10000 | jq -es "any($2)"; }
+has() { tally --json logs "$1" --lines 10000 | jq -es "any($2)"; }
 expect_record() { has "$@" >/dev/null || fail "the $1 log lacks $2"; }
 header() { tr -d '\r' <"$work/head" | sed -n "s/^X-Tally-Log-$1: //p"; }
 
@@ -34,13 +34,13 @@ expect_record access ".actor == \"uid:$(id -u)\" and .status == 404 and .key == 
 client "$api/no/such/route"
 expect_record access '.path == "/db/api/v1/no/such/route" and .status == 404'
 client -H 'X-Request-Id: large' -d "{\"key\":\"k\",\"value\":\"$(printf %020000d 0)\"}" "$api/set"
-[ "$(tally logs access | grep -c '"request_id":"large"')" = 1 ] ||
+[ "$(tally --json logs access | grep -c '"request_id":"large"')" = 1 ] ||
 	fail "a large request was not logged once"
 # Each request that is refused before it reaches a handler has one record.
 refused() { # CONDITION CURL_ARGUMENT...
 	client "${@:2}" || true
 	wait_for has access "$1"
-	[ "$(tally logs access --lines 10000 | jq -s "map(select($1)) | length")" = 1 ] ||
+	[ "$(tally --json logs access --lines 10000 | jq -s "map(select($1)) | length")" = 1 ] ||
 		fail "several records match $1"
 }
 refused '.status == 400 and .ip_address == "127.0.0.1" and .path == null' -H 'Bad(: x' "$api/ping"
@@ -95,14 +95,14 @@ wait_for grep -q '"request_id":"last"' "$log"
 ! LC_ALL=C grep -n '[^ -~]' "$log" || fail "unprintable bytes in the log"
 [ "$(jq -c . "$log" | wc -l)" = "$(wc -l <"$log")" ] || fail "a line is not one JSON object"
 for name in server access slow security audit; do
-	tally logs "$name" --lines 10000
+	tally --json logs "$name" --lines 10000
 done | cat - "$log" >"$work/all"
 ! grep -F -e TOP-SECRET -e "${key: -20:16}" "$work/all" || fail "a value or an API key was logged"
 
 # --- the guides' queries, unchanged except for the file
 [ "$(grep "authentication_failed" "$log" | jq -r '.ip_address' | sort | uniq -c | sort -nr | xargs)" = \
 	'3 127.0.0.1' ] || fail "failed attempts by address"
-[ "$(tally logs security | grep -cE "(sql_injection|xss_attempt|path_traversal)")" = 2 ] ||
+[ "$(tally --json logs security | grep -cE "(sql_injection|xss_attempt|path_traversal)")" = 2 ] ||
 	fail "path traversal"
 grep -q "slow_query" "$log"
 jq 'select(.duration_ms > 1000)' "$log" | grep -q '"operation": "get"'
@@ -123,7 +123,7 @@ wait_for grep -q 'ERROR reload failed' "$log"
 admin /metrics | grep -qx 'tally_log_messages_total{level="error"} 1' || fail "errors are not counted"
 
 # --- selecting lines
-[ "$(tally logs --level ERROR | jq -r .message)" = 'reload failed; keeping the previous configuration' ]
+[ "$(tally --json logs --level ERROR | jq -r .message)" = 'reload failed; keeping the previous configuration' ]
 [ "$(admin '/v1/logs/server?lines=2' | jq -s length)" = 2 ]
 [ -z "$(admin '/v1/logs/server?lines=0' -D "$work/head")" ]
 from=$(header End)
@@ -136,7 +136,7 @@ for query in 'nothing' 'server?level=loud' 'audit?level=error' 'server?size=1' '
 done
 
 # --- following misses no line while the audit trail rotates and the node restarts
-tally logs audit -f --lines 1 >"$work/followed" 2>"$work/follow.err" &
+tally --json logs audit -f --lines 1 >"$work/followed" 2>"$work/follow.err" &
 daemon_pids="$daemon_pids $!"
 wait_for test -s "$work/followed"
 for round in 1 2 3 4 5 6; do
@@ -145,7 +145,7 @@ for round in 1 2 3 4 5 6; do
 done
 jq -es 'map(.n) | . == [range(.[0]; .[-1] + 1)]' "$work/followed" >/dev/null ||
 	fail "lines of the audit trail are missing or repeated"
-[ "$(tally logs audit --lines 10000 | jq -s '.[0].n')" -gt 1 ] || fail "no file was deleted"
+[ "$(tally --json logs audit --lines 10000 | jq -s '.[0].n')" -gt 1 ] || fail "no file was deleted"
 stop_daemon
 start_daemon "$work/node"
 tally set restarted 1

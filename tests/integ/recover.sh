@@ -33,7 +33,7 @@ for cmd in log-info "recover --yes"; do
 	[ "$status" -eq 1 ] || fail "$cmd in the daemon's directory: $status"
 	has 'in use by tallyd' "$work/err"
 done
-tally doctor -D "$dir" -s "$TALLY_SOCKET" >"$work/out" ||
+doctor_passes -D "$dir" -s "$TALLY_SOCKET" >"$work/out" ||
 	fail "doctor: $(cat "$work/out")"
 has '^OK   the daemon is ready' "$work/out"
 has '^OK   tallyd is using' "$work/out"
@@ -77,7 +77,7 @@ has '"log":"\(sound\|torn\)"' "$work/info"
 has '"members":\[{"id":"[0-9]*","role":"voter"' "$work/info"
 tally log-info -D "$dir" | grep -Eq '^cluster_id +[0-9a-f]{32}$' ||
 	fail "log-info as text"
-tally doctor -D "$dir" >"$work/out" || fail "doctor: $(cat "$work/out")"
+doctor_passes -D "$dir" >"$work/out" || fail "doctor: $(cat "$work/out")"
 has '^OK   the store is intact: 5' "$work/out"
 has '^OK   the log ' "$work/out"
 
@@ -93,7 +93,7 @@ if timeout 60 tallyd -D "$dir" -s "$work/a/sock" >"$work/out" 2>&1; then
 	fail "tallyd started in the middle of a recover"
 fi
 has 'tally recover' "$work/out"
-if tally doctor -D "$dir" >"$work/out"; then
+if doctor_passes -D "$dir" >"$work/out"; then
 	fail "doctor saw no recover that was cut off"
 fi
 has '^FAIL a recover did not finish' "$work/out"
@@ -170,7 +170,7 @@ if tally log-info -D "$dir" >"$work/out"; then
 	fail "log-info saw no damage"
 fi
 has '^log_file  *'"$(basename "$segment")" "$work/out"
-if tally doctor -D "$dir" >"$work/out"; then
+if doctor_passes -D "$dir" >"$work/out"; then
 	fail "doctor saw no damage"
 fi
 has '^FAIL the log is corrupt' "$work/out"

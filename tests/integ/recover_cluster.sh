@@ -93,7 +93,7 @@ grep -q 'other members:' "$work/out" || fail "$(cat "$work/out")"
 tally recover -D "$work/n$keep/data" --yes "$work/r$lost" "$work/r3" \
 	>"$work/out" || fail "$(cat "$work/out")"
 grep -q 'is the only member of the new cluster' "$work/out" || fail "$(cat "$work/out")"
-tally doctor -D "$work/n$keep/data" >"$work/out" || fail "$(cat "$work/out")"
+doctor_passes -D "$work/n$keep/data" >"$work/out" || fail "$(cat "$work/out")"
 if [ "$keep" = 1 ]; then port=$1; else port=$2; fi
 start "$keep" "$port"
 i=0

@@ -235,5 +235,5 @@ wait_for grep -q 'backup verify: waiting for the node' verifying
 kill -CONT "$daemon_pid"
 wait $client || fail "$(cat verifying)"
 stop_daemon
-tally doctor -D node/data
+doctor_passes -D node/data
 [ -z "$(ls -A tmp)$(find node/data -name 'restore.tmp*')" ] || fail "temporary files remain"

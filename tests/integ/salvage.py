@@ -35,9 +35,10 @@ def api(method, route, body=None):
 
 
 def tally(*args, status=0):
+    """Require this exit status, or one of a tuple."""
     result = subprocess.run(["tally", *args], capture_output=True, text=True,
                             env=dict(os.environ, TALLY_SOCKET=SOCKET))
-    assert result.returncode in ((0, 1) if status is None else (status,)), (args, result)
+    assert result.returncode in (status if isinstance(status, tuple) else (status,)), (args, result)
     return result.stdout + result.stderr
 
 
@@ -109,7 +110,7 @@ def corrupt_text(path, text):
 
 def recover(base, *options):
     """Recover, compare the keys, and return the report."""
-    advice = tally("doctor", "-D", DIR, status=1)
+    advice = tally("doctor", "-D", DIR, status=2)
     assert "tally recover" in advice and "remove" not in advice, advice
     tally("recover", "-D", DIR, "--yes", *options)
     with open(glob.glob(DIR + "/salvage-*/report")[0]) as f:
@@ -129,7 +130,7 @@ def recover(base, *options):
         tally("set", "after", "1")
         tally("publish", "topic", "second")
         tally("backup", "new", "test")
-    assert "the store is intact" in tally("doctor", "-D", DIR)
+    assert "the store is intact" in tally("doctor", "-D", DIR, status=(0, 1))
     return report, found
 
 
@@ -191,7 +192,7 @@ def test_interrupted_exchange_resumes():
     os.rename(DIR + "/state", work + "/new")
     for name in ("RECOVERING", "raft"):
         os.rename(f"{work}/{name}", f"{DIR}/{name}")
-    assert "did not finish" in tally("doctor", "-D", DIR, status=1)
+    assert "did not finish" in tally("doctor", "-D", DIR, status=2)
     tally("recover", "-D", DIR, "--yes")
     with node():
         assert tally("get", "count").strip() == "3"
@@ -203,8 +204,9 @@ def test_address_limit_is_not_corruption():
     copy(FRESH)
     archive = os.path.dirname(glob.glob(DIR + "/backups/*/manifest")[0])
     for args in (["doctor", "-D", DIR], ["restore", "--from", archive, "-D", WORK + "/small"]):
-        subprocess.run(["prlimit", "--as=2000000000", "tally", *args],
-                       check=True, stdout=subprocess.DEVNULL)
+        result = subprocess.run(["prlimit", "--as=2000000000", "tally", *args],
+                                stdout=subprocess.DEVNULL)
+        assert result.returncode in ((0, 1) if args[0] == "doctor" else (0,)), args
 
 
 def test_random_fault(rng):
@@ -221,9 +223,9 @@ def test_random_fault(rng):
         overwrite(path, offset // PAGE * PAGE, bytes(PAGE))
     else:
         os.truncate(path, offset)
-    if "needs repair" not in tally("doctor", "-D", DIR, status=None):
+    if "needs repair" not in tally("doctor", "-D", DIR, status=(0, 1, 2)):
         return  # the fault hit unused space
-    if "no readable record" not in tally("recover", "-D", DIR, status=None):
+    if "no readable record" not in tally("recover", "-D", DIR, status=(0, 1)):
         recover(base, "--force")
 
 

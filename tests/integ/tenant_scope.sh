@@ -167,7 +167,7 @@ for command in 'key list' '-t shop locks' '-t shop topics' '-t shop xattr get a'
 	fi
 done
 # JSON has no raw control characters either, not even those of the C1 set.
-audit_has_name() { tally logs audit | grep -F 'a\u001b[2J\u009b'; }
+audit_has_name() { tally --json logs audit | grep -F 'a\u001b[2J\u009b'; }
 wait_for audit_has_name
 for command in 'logs audit' '-t shop dump' '-t shop --json ls' '--json key list'; do
 	# shellcheck disable=SC2086

@@ -54,7 +54,7 @@ wait_for_three_voters
 
 # --- tracing is off by default, but the logs still show the trace ID
 request 3 "00-$(id 1)-$parent-01" ping
-on 3 logs access | jq -es "any(.trace_id == \"$(id 1)\")" >/dev/null
+on 3 --json logs access | jq -es "any(.trace_id == \"$(id 1)\")" >/dev/null
 
 # --- requests that are not sampled, and invalid headers
 for header in "00-$(id 2)-$parent-00" "00-$(id 2)-$parent-01-more" "ff-$(id 2)-$parent-01" \

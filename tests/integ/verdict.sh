@@ -83,7 +83,7 @@ wait_for status_has 1 '.verdict == "degraded" and any(.reasons[]; .kind == "drai
 shows 1 '^warning +draining on n2: '
 expect_status 1 on 1 status --check
 grep -q '^TALLY WARNING - degraded: .*draining on n2' "$work/out" || fail "$(cat "$work/out")"
-on 1 doctor >"$work/out"
+expect_status 1 on 1 doctor
 view /dashboard >>"$work/out"
 view /metrics >>"$work/out"
 for line in '^WARN the status is degraded$' '^WARN alarm draining on n2 ' \

@@ -59,3 +59,9 @@ expect_json() {
 satisfies() {
 	[ -n "$2" ] && printf '%s\n' "$2" | jq -e "$1" >/dev/null
 }
+
+# doctor_passes OPTION...: succeed unless a check fails. Warnings are accepted,
+# since they depend on the host's free space and limits.
+doctor_passes() {
+	tally doctor "$@" || [ $? -eq 1 ]
+}

@@ -289,6 +289,18 @@ START_TEST(scalars_are_formatted)
 }
 END_TEST
 
+START_TEST(large_integers_are_exact)
+{
+	cJSON *json = cli_parse_json(tally_bytes_str(
+	    "{\"1\\\"2\":\"-3\",\"a\":[1.5e3,true,{}],"
+	    "\"b\":18446744073709551615,\"c\":-9007199254740993}"));
+
+	ck_assert_str_eq(cli_field(json, "b"), "18446744073709551615");
+	ck_assert_str_eq(cli_field(json, "c"), "-9007199254740993");
+	cJSON_Delete(json);
+}
+END_TEST
+
 /* Capture the table of members for a /cluster response. */
 static void print_members(const char *text, char *out, size_t size)
 {
@@ -333,7 +345,8 @@ int main(void)
 	    wrong_lines_are_refused, numbers_are_exact,
 	    error_codes_map_to_exit_statuses, table_is_consistent,
 	    inapplicable_options_are_named, json_bytes_in_every_form,
-	    scalars_are_formatted, an_empty_member_list_is_explained};
+	    scalars_are_formatted, large_integers_are_exact,
+	    an_empty_member_list_is_explained};
 
 	return RUN_TESTS("cli", tests);
 }
