@@ -354,10 +354,9 @@ int past_read_run(struct request *r)
 		return err;
 	if (!a->point)
 		return request_reject(r, "rebuild", "a backup as the point");
-	if (a->at || a->parent || a->has_since)
+	if (a->at || a->parent)
 		return request_fail(r, TALLY_EINVAL,
-		    "\"point\" cannot be combined with \"at\", \"parent\" or "
-		    "\"from\"");
+		    "\"point\" cannot be combined with \"at\" or \"parent\"");
 	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
 		return request_reject(r, "point", "keys and blobs");
 	*rd = (struct past_read){

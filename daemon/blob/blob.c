@@ -88,25 +88,17 @@ int blob_check_directory(struct blob *b)
 	return TALLY_EAGAIN;
 }
 
-static int put_chunk(
-    struct blob *b, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
-{
-	return apply_log_format(b->opts.apply) >= CMD_VERSION_APPEND
-		   ? chunk_put_shared(b->chunks, hash, data)
-		   : chunk_put(b->chunks, hash, data);
-}
-
 int blob_put_local(
     struct blob *b, const uint8_t hash[BLOB_HASH_LEN], struct tally_bytes data)
 {
-	int err = put_chunk(b, hash, data);
+	int err = chunk_put_shared(b->chunks, hash, data);
 
 	/* Other workers may take the space first. */
 	for (unsigned i = 0;
 	     err == TALLY_EFULL && i < 2 * BLOB_WORKERS &&
 	     blob_make_space(b, b->opts.min_free_bytes + data.len);
 	     i++)
-		err = put_chunk(b, hash, data);
+		err = chunk_put_shared(b->chunks, hash, data);
 	if (!err)
 		census_note(b->census, hash, CENSUS_STORED);
 	return err;

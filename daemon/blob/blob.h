@@ -25,8 +25,6 @@
 #include "store/store.h"
 
 enum {
-	BLOB_FORMAT = 3,          /* first log format with blobs */
-	BLOB_LINK_FORMAT = 4,     /* first log format with links among blobs */
 	BLOB_WORKERS = 3,         /* per kind; a peer queue holds 3 chunks */
 	BLOB_READ_AHEAD = 4,      /* chunks */
 	BLOB_TRANSFER_MS = 30000, /* timeout for transferring a chunk */

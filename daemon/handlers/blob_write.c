@@ -435,8 +435,7 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 		u->cmd.flags |= CMD_F_KEEP_TTL;
 	if (a->has_revision)
 		err = propose_expect_revision(r, &u->cmd, a->revision);
-	if (a->in_place &&
-	    apply_log_format(r->host->parts.apply) >= CMD_VERSION_FILES)
+	if (a->in_place)
 		u->cmd.flags |= CMD_F_IN_PLACE;
 	set_target(u, a->has_revision || r->headers.has_if_match);
 	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);

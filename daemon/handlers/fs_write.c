@@ -208,11 +208,6 @@ int handle_fs_link(struct request *r, const struct fs_link_args *a)
 	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
 		return request_fail(r, TALLY_ENOTSUP,
 		    "only keys and blobs can have hard links");
-	if (apply_log_format(r->host->parts.apply) < CMD_VERSION_FILES)
-		return request_fail(r, TALLY_ENOTSUP,
-		    "hard links need log format %d; upgrade every node and run "
-		    "`tally upgrade finalize`",
-		    CMD_VERSION_FILES);
 	return propose_on_target(r, &cmd, reply_result_attr);
 }
 

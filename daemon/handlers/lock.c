@@ -192,11 +192,6 @@ static int lock_range(struct request *r, const struct fs_lock_args *a)
 		err = need_session(r, a);
 	if (!err)
 		err = check_addressing(r);
-	if (!err && a->reclaim &&
-	    apply_log_format(r->host->parts.apply) < CMD_VERSION_FILES)
-		err = request_fail(r, TALLY_ENOTSUP,
-		    "locks can be reclaimed once the cluster's upgrade is "
-		    "complete");
 	cmd.flags |= CMD_F_MUST_EXIST;
 	return err ? err : propose_lock(r, &cmd, a->shared);
 }

@@ -40,8 +40,7 @@ bool chunk_has_space(const struct chunks *c, size_t len);
 int chunk_put(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data) TALLY_MUST_CHECK;
 /* Like chunk_put, but store a split chunk if data extends a chunk that was
- * recently passed to this function, and that saves writes. Releases before
- * CMD_VERSION_APPEND cannot read the result. */
+ * recently passed to this function, and that saves writes. */
 int chunk_put_shared(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_bytes data) TALLY_MUST_CHECK;
 /* Like chunk_put, but a power failure may lose or corrupt the file. */

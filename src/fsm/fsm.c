@@ -235,7 +235,7 @@ int fsm_op_format(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 
 uint32_t fsm_log_format(const struct store_state *st)
 {
-	return st->log_format ? st->log_format : CMD_VERSION;
+	return st->log_format > CMD_VERSION ? st->log_format : CMD_VERSION;
 }
 
 /* Finish the current revision, if any. The next change starts a new one. */

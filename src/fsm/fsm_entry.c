@@ -585,10 +585,9 @@ void fsm_entry_init(struct fsm_ctx *c, const struct cmd *op,
 	};
 }
 
-void fsm_mark_replaced(struct fsm_ctx *c, struct entry *e)
+void fsm_mark_replaced(struct entry *e)
 {
-	if (fsm_log_format(store_state(c->txn)) >= CMD_VERSION_FILES)
-		e->generation = (e->generation + 1) % TALLY_GENERATIONS;
+	e->generation = (e->generation + 1) % TALLY_GENERATIONS;
 }
 
 void fsm_result_entry(struct cmd_result *r, const struct entry *e)

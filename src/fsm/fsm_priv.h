@@ -458,7 +458,7 @@ int64_t fsm_expires(const struct fsm_ctx *c, const struct cmd *op);
 /* Return the time from which the age of a new record counts. */
 int64_t fsm_age_start_ns(const struct fsm_ctx *c);
 /* Record in e that its whole value is replaced; see tally_attr.generation. */
-void fsm_mark_replaced(struct fsm_ctx *c, struct entry *e);
+void fsm_mark_replaced(struct entry *e);
 void fsm_result_entry(struct cmd_result *r, const struct entry *e);
 /* Return the inode number of a directory without a record. */
 uint64_t fsm_implicit_ino(

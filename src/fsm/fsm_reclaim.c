@@ -90,8 +90,6 @@ int fsm_reclaim_trim(struct fsm_ctx *c, uint32_t *out_left)
 	int err;
 
 	*out_left = 0;
-	if (fsm_log_format(store_state(c->txn)) < CMD_VERSION_FILES)
-		return 0;
 	err = expired_each(c, tally_bytes(&tag, 1), is_too_old, &s);
 	if (s.count < EXPIRED_MAX)
 		*out_left = EXPIRED_MAX - s.count;

@@ -159,15 +159,6 @@ static bool may_stage(
 				       e.kind == TALLY_KIND_DIR)));
 }
 
-/* A member of an earlier release would refuse a record that has links. */
-static bool is_supported(struct fsm_ctx *c, struct tally_bytes record)
-{
-	struct entry e;
-
-	return fsm_log_format(store_state(c->txn)) >= CMD_VERSION_FILES ||
-	       entry_decode(record, &e) || !e.links;
-}
-
 int fsm_op_restore_stage(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
@@ -183,8 +174,7 @@ int fsm_op_restore_stage(
 		return TALLY_EINVAL;
 	for (struct tally_reader all = in; all.left;)
 		if (!stage_item_take(&all, c->space, &path, &record) ||
-		    !may_stage(c->fsm, path, record) ||
-		    !is_supported(c, record))
+		    !may_stage(c->fsm, path, record))
 			return TALLY_EINVAL;
 	c->fsm->meter.writes += op->value.len;
 	err = fsm_tenant_create(c);

@@ -89,7 +89,7 @@ static int store_wanted(
 	wanted.create_revision = cur.e.create_revision;
 	wanted.generation = cur.e.generation;
 	if (cur.exists && !tally_bytes_eq(wanted.value, cur.e.value))
-		fsm_mark_replaced(c, &wanted);
+		fsm_mark_replaced(&wanted);
 	err = fsm_store(c, path, &cur, &wanted, kind, &unused);
 	if (host)
 		*host = wanted.ino;

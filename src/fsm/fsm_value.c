@@ -119,7 +119,7 @@ static int value_store(struct fsm_ctx *c, const struct cmd *op,
 		e.mtime_ns = c->file_time_ns;
 		fsm_drop_setid(c, &e);
 		if (value_is_replacement(op))
-			fsm_mark_replaced(c, &e);
+			fsm_mark_replaced(&e);
 		if (!keep_ttl)
 			e.expires_at_ms = fsm_expires(c, op);
 	} else {

@@ -9,7 +9,6 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "wire/cmd.h"
 
 enum {
 	STUB_VERSION = 1,
@@ -312,9 +311,7 @@ int split_put(struct store_txn *t, struct tally_bytes key,
 	err = stub_get(t, key, &s);
 	if (!err && !fits)
 		return slot_free(t, s.slot, old);
-	if (err == TALLY_ENOTFOUND && fits &&
-	    t->state.log_format >= CMD_VERSION_APPEND &&
-	    is_append(old, value)) {
+	if (err == TALLY_ENOTFOUND && fits && is_append(old, value)) {
 		old = none;
 		err = slot_find(t, &s.slot);
 		if (!err)

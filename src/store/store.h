@@ -26,7 +26,7 @@
 #include "wire/lineage.h"
 
 enum {
-	STORE_FORMAT = 7,
+	STORE_FORMAT = 8,
 	STORE_CHECKSUM_LEN = 8, /* precedes every value */
 	STORE_CLUSTER_ID_LEN = 16,
 	STORE_KEY_MAX = 511, /* LMDB's limit */
@@ -66,7 +66,7 @@ struct store_state {
 	uint64_t idem_count;
 	uint64_t idem_bytes;
 	uint32_t next_tenant;
-	uint32_t log_format; /* set by CMD_FORMAT; 0 = CMD_VERSION */
+	uint32_t log_format; /* set by CMD_FORMAT; see fsm_log_format */
 	struct state_hash hash;
 };
 

@@ -51,11 +51,9 @@ static void on_catalog(const struct page_record *record, void *arg)
 }
 
 /* The number is followed by its complement, so that a bit error is not taken
- * for another format. Format 1 had no complement. Returns 0 if invalid. */
+ * for another format. Returns 0 if invalid. */
 static uint32_t decode_format(struct tally_bytes raw)
 {
-	if (raw.len == 4 && get_le32(raw.p) == 1)
-		return 1;
 	return raw.len == 8 && get_le32(raw.p) == ~get_le32(raw.p + 4)
 		   ? get_le32(raw.p)
 		   : 0;

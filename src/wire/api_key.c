@@ -61,17 +61,12 @@ static void key_put(struct tally_bytes v, struct tally_buf *out)
 
 void apikey_record_encode(const struct apikey_record *k, struct tally_buf *out)
 {
-	bool is_first =
-	    !k->allow.len && sodium_is_zero(k->parent, sizeof(k->parent));
-
-	tally_buf_u8(out, is_first ? 1 : APIKEY_VERSION);
+	tally_buf_u8(out, APIKEY_VERSION);
 	tally_buf_u8(out, (uint8_t)k->role);
 	tally_buf_put(out, k->hash, sizeof(k->hash));
 	key_put(k->tenant, out);
 	key_put(k->prefix, out);
 	key_put(k->name, out);
-	if (is_first)
-		return;
 	tally_buf_put(out, k->parent, sizeof(k->parent));
 	key_put(k->allow, out);
 }
@@ -89,7 +84,7 @@ int apikey_record_decode(struct tally_bytes in, struct apikey_record *out)
 	out->tenant = rd_bytes(&r, rd_le16(&r));
 	out->prefix = rd_bytes(&r, rd_le16(&r));
 	out->name = rd_bytes(&r, rd_le16(&r));
-	if (version == APIKEY_VERSION) {
+	if (version == APIKEY_VERSION) { /* old backups have version 1 */
 		parent = rd_bytes(&r, APIKEY_ID_LEN);
 		out->allow = rd_bytes(&r, rd_le16(&r));
 	}

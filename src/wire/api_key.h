@@ -43,7 +43,6 @@ struct apikey_record {
 	struct tally_bytes tenant;
 	struct tally_bytes prefix; /* paths must start with this */
 	struct tally_bytes name;   /* a label for display */
-	/* Version 2: */
 	uint8_t
 	    parent[APIKEY_ID_LEN]; /* key that this is an alias of, or zeros */
 	struct tally_bytes allow;  /* client addresses (net.h); empty = any */

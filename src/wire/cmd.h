@@ -14,12 +14,9 @@
 #include "wire/quota.h"
 
 enum {
-	/* The oldest supported log format, in which every log begins. Formats 1
-	 * to 6 were never released. See also cmd_version_max. */
-	CMD_VERSION = 7,
-	/* The same commands, but nodes may store split records and chunks. */
-	CMD_VERSION_APPEND = 8,
-	CMD_VERSION_FILES = 9, /* entries have a generation and links */
+	/* The oldest supported log format, in which every log begins. See also
+	 * cmd_version_max. */
+	CMD_VERSION = 10,
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
 	CMD_ENTRY_HEAD_LEN = 40,

@@ -7,5 +7,5 @@
 
 uint32_t cmd_version_max(void)
 {
-	return CMD_VERSION_FILES;
+	return CMD_VERSION;
 }

@@ -115,15 +115,14 @@ enum op_flags {
 	OP_PARENT = 1 << 14,
 	OP_OWNER = 1 << 15,
 	OP_PERM = 1 << 16,
-	OP_SINCE = 1 << 17,
-	OP_READ_OPTIONS = 1 << 18, /* implied by GET or a barrier */
-	OP_IDEMPOTENCY = 1 << 19,  /* implied by kind OP_WRITE */
+	OP_READ_OPTIONS = 1 << 17, /* implied by GET or a barrier */
+	OP_IDEMPOTENCY = 1 << 18,  /* implied by kind OP_WRITE */
 
-	OP_METADATA = 1 << 20,     /* needs no read permission on its target */
-	OP_BACKUP_GROUP = 1 << 21, /* open to members of backup.group */
-	OP_ACCEPTED = 1 << 22,     /* success has status 202 */
-	OP_POINT = 1 << 23,        /* can read a past state */
-	OP_SHOWS_LOST = 1 << 24,   /* sees substitutes for lost entries */
+	OP_METADATA = 1 << 19,     /* needs no read permission on its target */
+	OP_BACKUP_GROUP = 1 << 20, /* open to members of backup.group */
+	OP_ACCEPTED = 1 << 21,     /* success has status 202 */
+	OP_POINT = 1 << 22,        /* can read a past state */
+	OP_SHOWS_LOST = 1 << 23,   /* sees substitutes for lost entries */
 };
 
 /* Reserved: earlier versions gave it to a backup before each online restore. */

@@ -57,10 +57,7 @@ SCHEMA(common,
     ARG(uid, U64, 0, "owner", .max = UINT32_MAX - 1, .needs = OP_OWNER)
     ARG(gid, U64, 0, "group", .max = UINT32_MAX - 1, .needs = OP_OWNER)
     ARG(id, BYTES, 0, "idempotency key", .max = CMD_IDEM_MAX,
-        .needs = OP_IDEMPOTENCY)
-    ARG_AS(since, "from", U64, 0,
-        "accepted from mounts of version 0.9.0; the attributes are always sent",
-        .needs = OP_SINCE))
+        .needs = OP_IDEMPOTENCY))
 
 #undef SECTION
 #define SECTION "Values"
@@ -234,7 +231,7 @@ OP(fs_stat,
     PATH_OR_ROOT_ARG,
     .routes = {V1 "fs/stat"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_PATH,
-    .flags = ON_FILE | OP_ANCESTORS | OP_SINCE | OP_METADATA | OP_POINT |
+    .flags = ON_FILE | OP_ANCESTORS | OP_METADATA | OP_POINT |
 	OP_SHOWS_LOST,
     .help = "read the attributes of an entry",
     .result = "ATTRIBUTES")

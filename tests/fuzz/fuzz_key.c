@@ -25,7 +25,6 @@ static void fuzz_text(struct tally_bytes in)
 
 static void fuzz_record(struct tally_bytes in)
 {
-	static const uint8_t none[APIKEY_ID_LEN];
 	struct apikey_record k;
 	struct tally_buf b;
 
@@ -33,10 +32,9 @@ static void fuzz_record(struct tally_bytes in)
 		return;
 	tally_buf_init(&b, FUZZ_MAX);
 	apikey_record_encode(&k, &b);
-	/* A version 2 record may be re-encoded as version 1. */
+	/* A record from an old backup is re-encoded in the current version. */
 	tally_assert(tally_bytes_eq(tally_buf_bytes(&b), in) ||
-		     (in.p[0] == APIKEY_VERSION && !k.allow.len &&
-			 memcmp(k.parent, none, sizeof(none)) == 0));
+		     in.p[0] < APIKEY_VERSION);
 	tally_buf_fini(&b);
 }
 

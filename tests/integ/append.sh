@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 # Values and blobs that appends have split survive crashes, snapshot transfer,
-# maintenance, restores and recovery. Nothing is split in the previous format.
+# maintenance, restores and recovery.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq python3
@@ -125,17 +125,12 @@ for name in restored replayed; do
 	stop_daemon
 done
 
-echo "a cluster of the previous format splits nothing until it is finalized"
+echo "a cluster that was restored from an old backup needs no upgrade"
 rm -r restored/data
 expect_status 0 tally restore --from "$top_srcdir/tests/data/backup-0.1.0.data" -D restored/data
 start_daemon "$work/restored"
 cp saved expected
 tally set log - <expected
-grow 3
-verify
-! has_split_value restored || fail "a value was split"
-! has_split_chunk restored || fail "a chunk was split"
-expect_status 0 tally upgrade finalize
 grow 3
 verify
 has_split_value restored || fail "the value was not split"

@@ -28,11 +28,11 @@ from sock import Connection
 c = Connection(sys.argv[1])
 for i in range(300):
     assert c.ask("GET", f"fs/stat?path=d/{i}&consistency=local")[0] == 404
-    since = c.ask("POST", f"fs/write?path=d/{i}", b"x")[2]["X-Tally-Revision"]
-    assert c.ask("GET", f"fs/stat?path=d/{i}&from={since}")[0] == 200
+    assert c.ask("POST", f"fs/write?path=d/{i}", b"x")[0] == 200
+    assert c.ask("GET", f"fs/stat?path=d/{i}")[0] == 200
     assert c.ask("GET", f"get?key=d/{i}")[1].startswith(b'{"data":"x"')
 c.ask("POST", "fs/rename?from=d&to=e")
-assert c.ask("GET", f"fs/stat?path=d/{i}&from={since}")[0] == 404
+assert c.ask("GET", f"fs/stat?path=d/{i}")[0] == 404
 END
 commits=$(metric tally_fsm_commit_ops_count)
 # The daemon commits for a read that has waited for 20 ms (BORROW_MS).

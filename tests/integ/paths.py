@@ -104,8 +104,8 @@ def verify_old_name(c):
     """A mount checks a cached name with the newest attributes that it has."""
     ino = json.loads(c.ask("POST", "fs/write?path=temporary", b"x")[1])["ino"]
     c.ask("GET", "iterate/prefix?limit=1")
-    revision = c.ask("POST", "fs/rename?from=temporary&to=final")[2]["X-Tally-Revision"]
-    status, got, _ = c.ask("GET", f"fs/stat?path=temporary&ino={ino}&from={revision}")
+    c.ask("POST", "fs/rename?from=temporary&to=final")
+    status, got, _ = c.ask("GET", f"fs/stat?path=temporary&ino={ino}")
     if status != 404:
         sys.exit(f"the old name of a file: {status} {got}")
 

@@ -25,7 +25,7 @@ state_is() {
 	[ "$(on "$1" --json upgrade status | jq -r '"\(.state) \(.format)"')" = "$2 $3" ]
 }
 
-# Print the formats of the entries in the Raft logs. Every log begins in 7.
+# Print the formats of the entries in the Raft logs.
 logged_formats() {
 	python3 -c '
 import glob, re, sys
@@ -72,7 +72,7 @@ wait_for state_is 1 ready "$old"
 wrapper=
 roll_all
 for n in 1 2 3; do wait_for state_is $n finalized "$old"; done
-[ "$(logged_formats)" = "7 $old" ] || fail "the logs have formats $(logged_formats)"
+[ "$(logged_formats)" = "$old" ] || fail "the logs have formats $(logged_formats)"
 
 echo "finalizing needs every member"
 wrapper=$next
@@ -87,7 +87,7 @@ on 1 upgrade status | grep -q "^format $old: .*tally upgrade finalize" || fail "
 expect_status 0 on 1 upgrade finalize
 for n in 1 2 3; do wait_for state_is $n finalized "$new"; done
 on 2 set after finalization
-[ "$(logged_formats)" = "7 $old $new" ] || fail "the logs have formats $(logged_formats)"
+[ "$(logged_formats)" = "$old $new" ] || fail "the logs have formats $(logged_formats)"
 
 echo "the old release now refuses the data, leaves it intact, and cannot join"
 wait_for_three_voters

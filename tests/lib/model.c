@@ -349,6 +349,9 @@ static int model_put_value(struct model *m, const struct cmd *op,
 		next.a.expires_at_ms = model_expires(m, op);
 	if (len)
 		memcpy(next.value, value, len);
+	if (n && (op->type == CMD_BUMP ||
+		     (op->type == CMD_SET && !(op->flags & CMD_F_IN_PLACE))))
+		next.a.generation++;
 	next.a.size = len;
 	return model_store(m, op->key, n, &next, FSM_CHANGE_SET, r);
 }

@@ -492,21 +492,10 @@ static uint64_t held_until(enum cmd_type type, uint64_t first, uint64_t last)
 	return s;
 }
 
-static void allow_reclaims(void)
-{
-	struct cmd op = tfsm_op(CMD_FORMAT, "");
-
-	op.version = CMD_VERSION_FILES;
-	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-}
-
 START_TEST(only_an_expired_grant_can_be_reclaimed)
 {
-	uint64_t s = session(), old = held_until(CMD_SESSION_EXPIRE, 1, 9);
+	uint64_t s = session(), old = held_until(CMD_SESSION_CLOSE, 1, 9);
 
-	ck_assert_int_eq(reclaim(s, old, 1, 9), TALLY_ELOCKED); /* old format */
-	allow_reclaims();
-	old = held_until(CMD_SESSION_CLOSE, 1, 9);
 	ck_assert_int_eq(reclaim(s, old, 1, 9), TALLY_ELOCKED);
 	old = held_until(CMD_SESSION_EXPIRE, 1, 9);
 	ck_assert_int_eq(reclaim(s, old, 1, 10), TALLY_ELOCKED);
@@ -520,7 +509,6 @@ START_TEST(a_grant_to_a_waiter_prevents_the_reclaim)
 	uint64_t old = session(), waiter = session();
 	struct cmd wait = range(CMD_LOCK, waiter, CMD_F_WAIT, 5, 5);
 
-	allow_reclaims();
 	wait.wait = 1;
 	ck_assert_int_eq(do_range(old, 0, 1, 9), 0);
 	ck_assert_int_eq(do_range(old, 0, 21, 29), 0);

@@ -57,14 +57,12 @@ static void put_blob(const char *key, uint8_t own)
 static void on_open(void)
 {
 	static char big[BIG + 1];
-	struct cmd op = tfsm_op(CMD_FORMAT, "");
+	struct cmd op;
 
 	store_on_corruption(on_fault);
 	tfsm_open(&f);
 	tfsm_open(&twin);
 	(void)snprintf(path, sizeof(path), "%s/data.mdb", f.dir);
-	op.version = CMD_VERSION_APPEND;
-	both(op);
 	both(tfsm_op(CMD_MKDIR, "dir"));
 	both(tfsm_op(CMD_MKDIR, "empty"));
 	both(tfsm_op_value(CMD_SET, "dir/file", "12345"));

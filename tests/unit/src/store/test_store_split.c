@@ -78,7 +78,6 @@ static void on_open(void)
 	memset(model, 0, sizeof(model));
 	store_on_corruption(on_fault);
 	reopen();
-	store_state(t)->log_format = CMD_VERSION_APPEND;
 }
 
 static void on_close(void)
@@ -284,7 +283,7 @@ START_TEST(append_writes_only_the_end)
 }
 END_TEST
 
-START_TEST(only_appends_in_the_new_format_split_a_record)
+START_TEST(only_large_appends_split_a_record)
 {
 	resize(0, LARGE);
 	resize(0, LARGE);
@@ -292,8 +291,6 @@ START_TEST(only_appends_in_the_new_format_split_a_record)
 	resize(0, LARGE + LINE); /* other content */
 	resize(1, SPLIT_MIN / 2);
 	append(1);
-	store_state(t)->log_format = 0;
-	append(0);
 	ck_assert_uint_eq(store_record_count(t), 2);
 }
 END_TEST
@@ -487,8 +484,7 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {stub_matches_its_golden_file,
-	    append_writes_only_the_end,
-	    only_appends_in_the_new_format_split_a_record,
+	    append_writes_only_the_end, only_large_appends_split_a_record,
 	    only_an_idle_record_loses_its_slot,
 	    reader_sees_its_snapshot_until_renewed,
 	    random_changes_match_the_model, corrupt_piece_loses_only_its_record,

@@ -315,7 +315,7 @@ START_TEST(a_log_entry_is_as_documented)
 
 	encode_samples(&n);
 	ck_assert_uint_eq(b.len % 8, 0);
-	run_golden("log-7.bin", b.p, b.len);
+	run_golden("log-10.bin", b.p, b.len);
 	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
 	ck_assert_uint_eq(e.origin, 0x0102030405060708);
 	ck_assert_uint_eq(e.seq, 0x1112131415161718);

@@ -474,7 +474,7 @@ START_TEST(a_corrupt_event_is_refused)
 }
 END_TEST
 
-START_TEST(a_key_is_as_documented)
+START_TEST(a_key_from_an_old_backup_is_readable)
 {
 	struct apikey_record k = {.role = APIKEY_READWRITE,
 	    .tenant = tally_bytes_str("default"),
@@ -485,6 +485,8 @@ START_TEST(a_key_is_as_documented)
 	memset(k.hash, 7, sizeof(k.hash));
 	tally_buf_reset(&b);
 	apikey_record_encode(&k, &b);
+	b.p[0] = 1; /* without a parent and addresses */
+	b.len -= APIKEY_ID_LEN + 2;
 	run_golden("key-1.bin", b.p, b.len);
 	ck_assert_int_eq(apikey_record_decode(tally_buf_bytes(&b), &d), 0);
 	ck_assert(d.role == k.role && tally_bytes_eq(d.tenant, k.tenant) &&
@@ -552,7 +554,7 @@ int main(void)
 	    xattrs_are_removed, xattrs_are_appended,
 	    xattrs_can_reach_their_limit, an_event_is_as_documented,
 	    partial_event_is_not_consumed, a_corrupt_event_is_refused,
-	    a_key_is_as_documented, an_alias_is_as_documented,
+	    a_key_from_an_old_backup_is_readable, an_alias_is_as_documented,
 	    the_text_of_a_key_reads_back};
 
 	return RUN_TESTS_WITHIN("entry", on_open, on_close, tests);
