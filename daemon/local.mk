@@ -81,6 +81,9 @@ libdaemon_a_SOURCES = \
 	daemon/cluster/clock.c \
 	daemon/cluster/clock_vote.c \
 	daemon/cluster/clock_vote.h \
+	daemon/cluster/cluster.c \
+	daemon/cluster/cluster.h \
+	daemon/cluster/cluster_priv.h \
 	daemon/cluster/contact.c \
 	daemon/cluster/coverage.c \
 	daemon/cluster/coverage.h \
@@ -95,11 +98,8 @@ libdaemon_a_SOURCES = \
 	daemon/cluster/info.c \
 	daemon/cluster/join.c \
 	daemon/cluster/member.c \
-	daemon/cluster/peer.c \
-	daemon/cluster/peer.h \
 	daemon/cluster/peer_file.c \
 	daemon/cluster/peer_file.h \
-	daemon/cluster/peer_priv.h \
 	daemon/cluster/read_index.c \
 	daemon/cluster/rotation.c \
 	daemon/cluster/rotation.h \

@@ -78,7 +78,7 @@ struct daemon {
 	struct host *host;
 	struct scrub *scrub;
 	_Atomic(struct node *) node; /* the peer thread reads these five */
-	_Atomic(struct peer *) peer;
+	_Atomic(struct cluster *) cluster;
 	_Atomic(struct snapshot *) snapshot;
 	_Atomic(struct blob *) blob;
 	_Atomic(struct compact *) compact;
@@ -187,10 +187,10 @@ static void on_need_snapshot(uint64_t leader_id, uint64_t index, void *arg)
 static void on_forward(uint64_t leader_id, struct list *proposals, void *arg)
 {
 	struct daemon *d = arg;
-	struct peer *peer = atomic_load(&d->peer);
+	struct cluster *cluster = atomic_load(&d->cluster);
 
-	if (peer) {
-		peer_forward(peer, leader_id, proposals);
+	if (cluster) {
+		cluster_forward(cluster, leader_id, proposals);
 		return;
 	}
 	for (struct list *i = list_pop(proposals); i; i = list_pop(proposals)) {
@@ -255,7 +255,7 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 static void on_peer_request(struct transport_req *r, void *arg)
 {
 	struct daemon *d = arg;
-	struct peer *peer = atomic_load(&d->peer);
+	struct cluster *cluster = atomic_load(&d->cluster);
 	struct snapshot *snapshot = atomic_load(&d->snapshot);
 	struct blob *blob = atomic_load(&d->blob);
 	struct compact *compact = atomic_load(&d->compact);
@@ -266,8 +266,8 @@ static void on_peer_request(struct transport_req *r, void *arg)
 		r->type == MSG_BLOB_IDLE) &&
 	    blob)
 		blob_on_request(blob, r);
-	else if (r->type >= MSG_COPY_OPEN && r->type <= MSG_COPY_CLOSE &&
-		 snapshot)
+	else if (r->type >= MSG_SNAPSHOT_OPEN &&
+		 r->type <= MSG_SNAPSHOT_CLOSE && snapshot)
 		snapshot_on_request(snapshot, r);
 	else if (r->type == MSG_COMPACT && compact)
 		compact_on_request(compact, r);
@@ -275,12 +275,12 @@ static void on_peer_request(struct transport_req *r, void *arg)
 		record_repair_on_request(records, r);
 	else if (r->type == MSG_SECRET && rotation)
 		rotation_on_request(rotation, r);
-	else if (r->type == MSG_BACKUP && peer)
+	else if (r->type == MSG_BACKUP && cluster)
 		backups_on_request(d->host, r);
-	else if ((r->type == MSG_DASHBOARD || r->type == MSG_TREND) && peer)
+	else if ((r->type == MSG_DASHBOARD || r->type == MSG_TREND) && cluster)
 		relay_on_request(d->host, r);
-	else if (peer)
-		peer_on_request(r, peer);
+	else if (cluster)
+		cluster_on_request(r, cluster);
 	else if (d->discovery)
 		discovery_on_request(d->discovery, r);
 	else if (r->type == MSG_STATUS && alarm_get(ALARM_LOST_WRITES, NULL))
@@ -313,12 +313,12 @@ static void on_peer_gone(uint64_t peer_id, void *arg)
 static void on_member_seen(const char *from, bool has_secret, void *arg)
 {
 	struct daemon *d = arg;
-	struct peer *peer = atomic_load(&d->peer);
+	struct cluster *cluster = atomic_load(&d->cluster);
 	struct discovery *discovery = atomic_load(&d->discovery);
 
-	if (peer && !has_secret)
-		peer_on_foreign_member(peer, from);
-	else if (!peer && discovery)
+	if (cluster && !has_secret)
+		cluster_on_foreign_member(cluster, from);
+	else if (!cluster && discovery)
 		discovery_on_member_seen(discovery, from, has_secret);
 }
 
@@ -370,7 +370,7 @@ static void on_snapshot_full(const void *data_dir)
 	quarantine_shrink(data_dir);
 }
 
-static bool on_survey(struct peer_survey *s)
+static bool on_survey(struct cluster_survey *s)
 {
 	struct blob *blob = atomic_load(&tallyd.blob);
 
@@ -387,7 +387,7 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .min_free_bytes = d->conf.min_free_bytes,
 	    .on_full = on_snapshot_full,
 	    .arg = d->conf.data_dir};
-	struct peer_opts po = {.transport = d->transport,
+	struct cluster_opts po = {.transport = d->transport,
 	    .node = d->node,
 	    .apply = d->apply,
 	    .id = d->node_id,
@@ -413,18 +413,18 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .proposal_arg = d->host};
 	struct snapshot *snapshot = NULL;
 	struct rotation *rotation = NULL;
-	struct peer *peer = NULL;
+	struct cluster *cluster = NULL;
 	int err = snapshot_start(&co, &snapshot, msg);
 
 	if (err)
 		return err;
 	atomic_store(&d->snapshot, snapshot);
 	po.snapshot = snapshot;
-	err = peer_start(&po, &peer, msg);
+	err = cluster_start(&po, &cluster, msg);
 	if (err)
 		return err;
-	atomic_store(&d->peer, peer);
-	err = rotation_start(d->keyring, d->transport, peer, &rotation);
+	atomic_store(&d->cluster, cluster);
+	err = rotation_start(d->keyring, d->transport, cluster, &rotation);
 	atomic_store(&d->rotation, rotation);
 	return err ? tally_fail(msg, err, "cannot start a thread") : 0;
 }
@@ -453,7 +453,7 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	    .apply = d->apply,
 	    .node = d->node,
 	    .transport = d->transport,
-	    .peer = d->peer,
+	    .cluster = d->cluster,
 	    .id = d->node_id,
 	    .directory = main_blob_directory(d),
 	    .bucket = {.location = d->conf.blobs.s3,
@@ -485,7 +485,7 @@ static void main_records(struct daemon *d)
 	    .apply = d->apply,
 	    .node = d->node,
 	    .transport = d->transport,
-	    .peer = d->peer,
+	    .cluster = d->cluster,
 	    .snapshot = d->snapshot,
 	    .data_dir = d->conf.data_dir,
 	    .has_bad_records = d->inspection.verdict == INSPECT_BAD_VALUES});
@@ -521,13 +521,13 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	    .reserve = d->reserve,
 	    .records = d->records,
 	    .transport = d->transport,
-	    .peer = d->peer,
+	    .cluster = d->cluster,
 	    .name = d->name,
 	    .data_dir = d->conf.data_dir});
 	parts = (struct host_parts){
 	    .apply = d->apply,
 	    .node = d->node,
-	    .peer = d->peer,
+	    .cluster = d->cluster,
 	    .snapshot = d->snapshot,
 	    .transport = d->transport,
 	    .blob = d->blob,
@@ -802,12 +802,12 @@ static void main_stop(struct daemon *d)
 	scrub_stop(d->scrub);
 	blob_stop(d->blob);
 	rotation_stop(d->rotation);
-	peer_stop(d->peer);
+	cluster_stop(d->cluster);
 	if (d->transport)
 		transport_stop(d->transport); /* later calls fail harmlessly */
 	blob_free(d->blob);
 	node_stop(d->node);
-	peer_free(d->peer);
+	cluster_free(d->cluster);
 	snapshot_free(d->snapshot);
 	apply_stop(d->apply);
 	transport_free(d->transport); /* the apply thread could still reply */

@@ -107,7 +107,7 @@ static void begin_stop(struct signals *s)
 	(void)notify_send("STOPPING=1");
 	host_stopping(s->host);
 	if (s->host->parts
-		.peer) /* transfer leadership while still serving requests */
+		.cluster) /* transfer leadership while still serving requests */
 		node_leave(s->host->parts.node, on_leave, s);
 	else
 		host_drain(s->host, on_drained, s);

@@ -3,14 +3,14 @@ noinst_LIBRARIES += libfs.a
 libfs_a_SOURCES = \
 	fs/blob/blob.c \
 	fs/blob/blob.h \
-	fs/blob/draft.c \
-	fs/blob/draft.h \
 	fs/blob/edits.c \
 	fs/blob/edits.h \
 	fs/blob/incomplete.c \
 	fs/blob/incomplete.h \
 	fs/blob/pages.c \
 	fs/blob/pages.h \
+	fs/blob/pending.c \
+	fs/blob/pending.h \
 	fs/blob/reader.c \
 	fs/blob/reader.h \
 	fs/blob/transfer.c \

@@ -97,7 +97,7 @@ static void assign_id(struct request *r)
 		(void)snprintf(r->id, sizeof(r->id), "%016" PRIx64,
 		    http_req_number(r->http));
 	(void)snprintf(line, sizeof(line), "X-Request-Id: %s\r\n", r->id);
-	http_req_note(r->http, line);
+	http_req_add_headers(r->http, line);
 }
 
 static int audited(struct request *r, int err)

@@ -130,7 +130,7 @@ static int check_key_tenant(struct request *r)
 		    "restart the client");
 	(void)snprintf(line, sizeof(line), "X-Tally-Key-Tenant: %.*s\r\n",
 	    (int)tenant.len, (const char *)tenant.p);
-	http_req_note(r->http, line);
+	http_req_add_headers(r->http, line);
 	return 0;
 }
 

@@ -107,7 +107,7 @@ bool cors_on_head(const struct conf *conf, struct http_req *req)
 		    "Access-Control-Allow-Origin: %.*s\r\n"
 		    "Access-Control-Expose-Headers: *\r\nVary: Origin\r\n",
 		    (int)origin.len, (const char *)origin.p);
-		http_req_note(req, text);
+		http_req_add_headers(req, text);
 		if (is_preflight)
 			reply_preflight(req);
 	} else if (is_preflight) {

@@ -21,7 +21,7 @@ enum {
 	RESULT_WAIT_MS = 10000, /* then the client gets TALLY_EUNKNOWN */
 	NOTIFY_WAIT_MS = 1000,  /* for early watchers to be notified */
 	MEMBERS_POLL_MS = 20,   /* while a change to API keys spreads */
-	/* Leaves room in a log entry for the command's other fields. */
+	/* Leaves space in a log entry for the command's other fields. */
 	COMMAND_VALUE_MAX = CMD_ENTRY_MAX - (32 << 10),
 	/* The capacities that tenants share. The leader's queue also takes the
 	 * writes of the other nodes. */
@@ -298,13 +298,13 @@ static void complete(struct write *w)
  * before w. A spare has no data and serves no client. */
 static bool others_are_behind(const struct write *w)
 {
-	struct peer *peer = w->request->host->parts.peer;
+	struct cluster *cluster = w->request->host->parts.cluster;
 	struct peer_info members[MSG_MEMBERS_MAX];
 	size_t count;
 
-	if (!peer || tally_clock_mono_ms() - w->committed_ms > KEY_LEASE_MS)
+	if (!cluster || tally_clock_mono_ms() - w->committed_ms > KEY_LEASE_MS)
 		return false;
-	count = peer_members(peer, members, MSG_MEMBERS_MAX);
+	count = cluster_members(cluster, members, MSG_MEMBERS_MAX);
 	for (size_t i = 0; i < count; i++)
 		if (!members[i].is_self && members[i].role != MSG_ROLE_SPARE &&
 		    members[i].revision < w->proposal.result.revision)
@@ -486,19 +486,19 @@ int propose_expect_revision(
 
 void propose_set_author(struct request *r, struct cmd_caller *caller)
 {
-	const struct http_peer *peer = http_req_peer(r->http);
+	const struct http_peer *cluster = http_req_peer(r->http);
 	const struct client *c = &r->client;
 	const struct node *node = r->host->parts.node;
 	char name[MAX((int)USER_NAME_MAX, (int)NET_TEXT_MAX)];
 
 	caller->key_id = c->caller.key_id;
-	caller->author_uid = c->has_user ? c->user : peer->uid;
+	caller->author_uid = c->has_user ? c->user : cluster->uid;
 	caller->node = tally_bytes_str(
 	    node && *node_name(node) ? node_name(node) : "unnamed");
 	caller->name = c->key_name;
 	if (c->has_key)
 		return;
-	if (peer->is_unix)
+	if (cluster->is_unix)
 		user_name(caller->author_uid, name);
 	else
 		net_text(c->address, name);

@@ -113,7 +113,7 @@ int rate_limit_charge(struct request *r, enum metrics_category category)
 {
 	struct rate_answer tightest = {.left = UINT_MAX}, answer;
 	const struct rate_limit *limit;
-	char lines[HTTP_NOTE_MAX + 1];
+	char lines[HTTP_EXTRA_HEADERS_MAX + 1];
 	struct bucket buckets[2];
 	struct limiter *l;
 	bool is_allowed = true;
@@ -145,7 +145,7 @@ int rate_limit_charge(struct request *r, enum metrics_category category)
 	    "X-RateLimit-Remaining: %u\r\n",
 	    limit->limit, limit->burst ? limit->burst : limit->limit,
 	    tightest.left);
-	http_req_note(r->http, lines);
+	http_req_add_headers(r->http, lines);
 	return is_allowed ? 0 : refuse(l, r, category, tightest.wait_s);
 }
 

@@ -85,7 +85,7 @@ static bool is_sole_voter(const struct host *h)
 {
 	struct node_view v;
 
-	if (!h->parts.peer)
+	if (!h->parts.cluster)
 		return true;
 	node_view(h->parts.node, &v);
 	return v.ready && v.is_voter && v.voters == 1;
@@ -94,16 +94,16 @@ static bool is_sole_voter(const struct host *h)
 int64_t read_barrier_current_at(const struct host *h)
 {
 	return is_sole_voter(h) ? tally_clock_mono_ms()
-				: peer_fresh_since(h->parts.peer);
+				: cluster_fresh_since(h->parts.cluster);
 }
 
 static bool is_within_bound(const struct host *h, const struct read *rd)
 {
 	int64_t since_ms;
 
-	if (!h->parts.peer)
+	if (!h->parts.cluster)
 		return node_ready(h->parts.node);
-	since_ms = peer_fresh_since(h->parts.peer);
+	since_ms = cluster_fresh_since(h->parts.cluster);
 	return since_ms > 0 && (uint64_t)(rd->request->start_ns / NS_PER_MS -
 					  since_ms) <= rd->bound_ms;
 }
@@ -410,7 +410,7 @@ static void begin_round(struct host *h, void *state)
 	b->round_wanted = false;
 	b->round_running = true;
 	b->round++;
-	peer_read_index_direct(h->parts.peer, end_round, b);
+	cluster_read_index_direct(h->parts.cluster, end_round, b);
 }
 
 static void on_rounds_stopped(void *host)
@@ -421,10 +421,10 @@ static void on_rounds_stopped(void *host)
 static void stop_rounds(struct host *h, void *state)
 {
 	(void)state;
-	if (!h->parts.peer)
+	if (!h->parts.cluster)
 		return;
 	host_job_begin(h);
-	peer_stop_direct(h->parts.peer, on_rounds_stopped, h);
+	cluster_stop_direct(h->parts.cluster, on_rounds_stopped, h);
 }
 
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)

@@ -55,7 +55,7 @@ enum key_trust revocation_trust(struct host *h)
 	struct supervisor *s;
 	tally_msec mono_ms, now_ms;
 
-	if (!h->parts.peer)
+	if (!h->parts.cluster)
 		return KEYS_CONFIRMED;
 	s = supervisor_of(h);
 	mono_ms = read_barrier_current_at(h);

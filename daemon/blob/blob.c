@@ -100,7 +100,7 @@ int blob_put_local(
 	     i++)
 		err = chunk_put_shared(b->chunks, hash, data);
 	if (!err)
-		census_note(b->census, hash, CENSUS_STORED);
+		census_mark(b->census, hash, CENSUS_STORED);
 	return err;
 }
 
@@ -153,7 +153,7 @@ static int serve_put(struct blob *b, const struct msg_chunks *m)
 static int serve_get(
     struct blob *b, const struct msg_chunks *m, struct tally_buf *out)
 {
-	uint8_t *p = tally_buf_room(out, BLOB_CHUNK);
+	uint8_t *p = tally_buf_reserve(out, BLOB_CHUNK);
 	uint32_t len = 0;
 	int err;
 
@@ -164,7 +164,7 @@ static int serve_get(
 	/* Only this tells the other members that the bucket has lost it. */
 	if (err == TALLY_ECORRUPT || err == TALLY_EIO ||
 	    (err == TALLY_ENOTFOUND && b->offload))
-		census_note_bad(b->census, m->hashes);
+		census_mark_bad(b->census, m->hashes);
 	out->len = len;
 	return err;
 }
@@ -228,7 +228,7 @@ void blob_on_request(struct blob *b, struct transport_req *r)
 
 struct survey_job {
 	struct job job;
-	struct peer_survey *survey;
+	struct cluster_survey *survey;
 };
 
 /* Drop the chunks that no member has reported and that only the history
@@ -245,7 +245,7 @@ static size_t survey_filter(coverage_set *holders, const struct tally_buf *used,
 	return left;
 }
 
-static void survey_chunks(struct blob *b, struct peer_survey *s,
+static void survey_chunks(struct blob *b, struct cluster_survey *s,
     const struct tally_buf *used, const struct tally_buf *current)
 {
 	const tally_msec until_ms = tally_clock_mono_ms() + s->retry_ms;
@@ -264,7 +264,7 @@ static void survey_chunks(struct blob *b, struct peer_survey *s,
 			   .holders = p.holders});
 		free(p.holders);
 	} while (!is_accepted && tally_clock_mono_ms() < until_ms &&
-		 blob_sleep(b, PEER_STATUS_MS));
+		 blob_sleep(b, CLUSTER_STATUS_MS));
 }
 
 static int run_survey(struct job *j)
@@ -292,7 +292,7 @@ static void on_survey_done(struct job *j)
 	free(a);
 }
 
-bool blob_start_survey(struct blob *b, struct peer_survey *s)
+bool blob_start_survey(struct blob *b, struct cluster_survey *s)
 {
 	struct survey_job *a = tally_new(struct survey_job);
 

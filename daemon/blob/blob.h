@@ -21,7 +21,7 @@
 #include "daemon/blob/directory.h"
 #include "daemon/transport/transport.h"
 #include "daemon/consensus/node.h"
-#include "daemon/cluster/peer.h"
+#include "daemon/cluster/cluster.h"
 #include "store/store.h"
 
 enum {
@@ -48,7 +48,7 @@ struct blob_opts {
 	struct apply *apply;
 	struct node *node;
 	struct transport *transport; /* NULL on a standalone node */
-	struct peer *peer;           /* likewise */
+	struct cluster *cluster;     /* likewise */
 	uint64_t id;
 	struct blob_directory directory; /* after blob_directory_open */
 	struct bucket_opts
@@ -67,15 +67,15 @@ struct blob_opts {
 
 int blob_start(const struct blob_opts *opts, struct blob **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Finish the queued jobs and join the threads. Call before peer_stop, and not
- * on the peer thread. Later peer requests are refused. */
+/* Finish the queued jobs and join the threads. Call before cluster_stop, and
+ * not on the peer thread. Later peer requests are refused. */
 void blob_stop(struct blob *b);
 void blob_free(struct blob *b); /* after transport_stop */
 /* Handle a MSG_BLOB_* request. Peer thread only. */
 void blob_on_request(struct blob *b, struct transport_req *r);
 /* Take a survey on a worker. Any thread. Returns false, without calling back,
  * if the service is stopping or busy. */
-bool blob_start_survey(struct blob *b, struct peer_survey *s);
+bool blob_start_survey(struct blob *b, struct cluster_survey *s);
 /* Add members to the open object: "blobs", the first 1,000 of the "total" that
  * have a chunk that no reachable member has, and "history_chunks", the number
  * of such chunks that only the history retains. Fails with TALLY_EAGAIN instead

@@ -181,7 +181,7 @@ bool census_take(struct census *c, struct tally_buf *out)
 	return is_all && !out->err;
 }
 
-void census_note(struct census *c, const uint8_t hash[BLOB_HASH_LEN],
+void census_mark(struct census *c, const uint8_t hash[BLOB_HASH_LEN],
     enum census_state state)
 {
 	struct wanted *w;
@@ -200,7 +200,7 @@ void census_note(struct census *c, const uint8_t hash[BLOB_HASH_LEN],
 	pthread_mutex_unlock(&c->lock);
 }
 
-void census_note_bad(struct census *c, const uint8_t hash[BLOB_HASH_LEN])
+void census_mark_bad(struct census *c, const uint8_t hash[BLOB_HASH_LEN])
 {
 	pthread_mutex_lock(&c->lock);
 	wanted_add(c, hash, 1,
@@ -435,7 +435,7 @@ static void look_up(
 	tally_buf_init(&absent, SIZE_MAX);
 	for (const uint8_t *h = hashes; n--; h += BLOB_HASH_LEN) {
 		if (is_local && is_stored(c, h))
-			census_note(c, h, CENSUS_STORED);
+			census_mark(c, h, CENSUS_STORED);
 		else
 			tally_buf_put(&absent, h, BLOB_HASH_LEN);
 	}
@@ -466,7 +466,7 @@ static void look_up_in_transit(struct census *c, tally_msec now_ms)
 	pthread_mutex_unlock(&c->lock);
 	for (size_t at = 0; at < hashes.len; at += BLOB_HASH_LEN)
 		if (is_stored(c, hashes.p + at))
-			census_note(c, hashes.p + at, CENSUS_STORED);
+			census_mark(c, hashes.p + at, CENSUS_STORED);
 	tally_buf_fini(&hashes);
 }
 
@@ -690,7 +690,7 @@ static void set_alarms(const struct census *c, const struct coverage_report *r)
 		    c->lost_blobs == 1 ? "" : "s");
 }
 
-/* fresh_ms is as for peer_fresh_since, for the state that was scanned. */
+/* fresh_ms is as for cluster_fresh_since, for the state that was scanned. */
 static void report(struct census *c, tally_msec fresh_ms, bool has_listed)
 {
 	struct blob *b = c->blob;
@@ -713,8 +713,8 @@ static void report(struct census *c, tally_msec fresh_ms, bool has_listed)
 	pthread_mutex_unlock(&c->lock);
 	set_alarms(c, &r);
 	metrics_set(METRIC_BLOB_LOST, c->lost_blobs);
-	if (b->opts.peer)
-		peer_set_chunks(b->opts.peer, &r, until_ms);
+	if (b->opts.cluster)
+		cluster_set_chunks(b->opts.cluster, &r, until_ms);
 	/* An empty mount point also has every chunk if there are none. */
 	if (c->directory == BLOB_DIRECTORY_DETACHED &&
 	    coverage_is_complete(&r) && !metrics_get(METRIC_BLOB_MISSING) &&
@@ -726,8 +726,8 @@ static void report(struct census *c, tally_msec fresh_ms, bool has_listed)
 
 static tally_msec fresh_since(const struct blob *b)
 {
-	if (b->opts.peer)
-		return peer_fresh_since(b->opts.peer);
+	if (b->opts.cluster)
+		return cluster_fresh_since(b->opts.cluster);
 	return node_ready(b->opts.node) ? tally_clock_mono_ms() : 0;
 }
 

@@ -62,11 +62,11 @@ void *census_main(void *census);
  * other chunk needs work. */
 bool census_take(struct census *c, struct tally_buf *out);
 /* Record the state of a chunk. Ignored unless the chunk needs work. */
-void census_note(struct census *c, const uint8_t hash[BLOB_HASH_LEN],
+void census_mark(struct census *c, const uint8_t hash[BLOB_HASH_LEN],
     enum census_state state);
 /* Record that a chunk is unreadable. It is missing until it is noted as stored,
  * even if a file or object of its name exists. */
-void census_note_bad(struct census *c, const uint8_t hash[BLOB_HASH_LEN]);
+void census_mark_bad(struct census *c, const uint8_t hash[BLOB_HASH_LEN]);
 bool census_is_bad(struct census *c, const uint8_t hash[BLOB_HASH_LEN]);
 /* Return whether the chunk is on the local disk and not known to be bad, and
  * restart its grace period. Blocks. */

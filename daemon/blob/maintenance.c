@@ -48,11 +48,11 @@ static size_t find_lost(struct blob *b, uint8_t *hashes, size_t n)
 		const uint8_t *hash = hashes + i * BLOB_HASH_LEN;
 
 		if (p.holders[i]) {
-			census_note(b->census, hash, CENSUS_MISSING);
+			census_mark(b->census, hash, CENSUS_MISSING);
 			memmove(hashes + left++ * BLOB_HASH_LEN, hash,
 			    BLOB_HASH_LEN);
 		} else if (is_conclusive) {
-			census_note(b->census, hash, CENSUS_LOST);
+			census_mark(b->census, hash, CENSUS_LOST);
 		}
 	}
 	free(p.holders);
@@ -72,7 +72,7 @@ static void fetch_missing(struct maintenance *k, uint8_t *hashes, size_t n)
 
 		if (census_is_bad(b->census, hash) &&
 		    chunk_get(b->chunks, hash, k->buf, &len) == 0)
-			census_note(b->census, hash, CENSUS_STORED);
+			census_mark(b->census, hash, CENSUS_STORED);
 	}
 	n = find_lost(b, hashes, n);
 	/* On a full disk, the others would fail too. */
@@ -82,7 +82,7 @@ static void fetch_missing(struct maintenance *k, uint8_t *hashes, size_t n)
 
 		err = 0;
 		if (census_has(b->census, hash))
-			census_note(b->census, hash, CENSUS_STORED);
+			census_mark(b->census, hash, CENSUS_STORED);
 		else if (!chunk_has_space(b->chunks, 1) && /* it may be short */
 			 !blob_make_space(b, b->opts.min_free_bytes + 1))
 			err = TALLY_EFULL;
@@ -192,8 +192,9 @@ int blob_collect(struct blob *b, struct chunk_stats *out)
 static bool has_unheard_voter(struct blob *b)
 {
 	struct peer_info *m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
-	size_t n =
-	    b->opts.peer ? peer_members(b->opts.peer, m, MSG_MEMBERS_MAX) : 0;
+	size_t n = b->opts.cluster
+		       ? cluster_members(b->opts.cluster, m, MSG_MEMBERS_MAX)
+		       : 0;
 	bool has = false;
 
 	for (size_t i = 0; i < n; i++)

@@ -291,9 +291,9 @@ static int migrate_chunk(struct offload *o, const uint8_t *hash, uint8_t *buf)
 	    blob_check_directory(o->blob) == 0)
 		chunk_remove(o->blob->chunks, hash);
 	if (!err)
-		census_note(o->blob->census, hash, CENSUS_STORED);
+		census_mark(o->blob->census, hash, CENSUS_STORED);
 	else if (err == TALLY_ECORRUPT && census_is_current(o->blob->census))
-		census_note(o->blob->census, hash, CENSUS_LOST);
+		census_mark(o->blob->census, hash, CENSUS_LOST);
 	return err;
 }
 
@@ -320,13 +320,13 @@ int offload_migrate(
 
 		if (chunk_touch(o->blob->chunks, hash)) {
 			states[i] = BUCKET_ABSENT;
-			census_note(census, hash, CENSUS_UNMIGRATED);
+			census_mark(census, hash, CENSUS_UNMIGRATED);
 		} else if (states[i] == BUCKET_ABSENT ||
 			   census_is_bad(census, hash)) {
 			states[i] = BUCKET_ABSENT;
-			census_note(census, hash, CENSUS_MISSING);
+			census_mark(census, hash, CENSUS_MISSING);
 		} else {
-			census_note(census, hash, CENSUS_STORED);
+			census_mark(census, hash, CENSUS_STORED);
 		}
 		left += states[i] == BUCKET_ABSENT;
 	}

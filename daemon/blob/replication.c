@@ -192,7 +192,7 @@ static void peer_encode(struct tally_buf *out, const uint8_t *hashes,
 static void send_to_candidates(struct blob_group *g, struct tally_bytes body)
 {
 	struct peer_info *m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
-	size_t n = peer_members(g->blob->opts.peer, m, MSG_MEMBERS_MAX);
+	size_t n = cluster_members(g->blob->opts.cluster, m, MSG_MEMBERS_MAX);
 
 	for (size_t i = 0; i < n; i++)
 		if (m[i].is_candidate && m[i].role == MSG_ROLE_STANDBY)
@@ -216,7 +216,7 @@ static int replicate(
 	g = group_new(b);
 	candidates = group_new(b);
 	peer_voters(b, &v);
-	if (b->opts.peer && (v.n || v.has_standby)) {
+	if (b->opts.cluster && (v.n || v.has_standby)) {
 		peer_encode(&body, hash, 1, data);
 		for (unsigned i = 0; !body.err && i < v.n; i++)
 			group_call(g, v.ids[i], MSG_BLOB_PUT,
@@ -305,10 +305,10 @@ static int fetch_any(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 	size_t n, first = 0;
 
 	*out_lost = true;
-	if (!b->opts.peer)
+	if (!b->opts.cluster)
 		return err;
 	m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
-	n = peer_members(b->opts.peer, m, MSG_MEMBERS_MAX);
+	n = cluster_members(b->opts.cluster, m, MSG_MEMBERS_MAX);
 	for (size_t i = 0; i < n; i++)
 		if (m[i].id == b->fetched_from)
 			first = i;
@@ -354,7 +354,7 @@ static int fetch_chunk(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 		  ? chunk_get(b->chunks, hash, buf, out_len)
 		  : TALLY_ENOTFOUND;
 	if (!err && !b->offload)
-		census_note(b->census, hash, CENSUS_STORED);
+		census_mark(b->census, hash, CENSUS_STORED);
 	if (err) {
 		tally_buf_init(&got, TRANSPORT_MESSAGE_MAX);
 		err = fetch_any(b, hash, &got, &is_lost);
@@ -418,7 +418,7 @@ int blob_get_whole(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 	if (!err || err == TALLY_EAGAIN)
 		return err;
 	if (was_corrupt || b->offload)
-		census_note_bad(b->census, hash);
+		census_mark_bad(b->census, hash);
 	/* The read succeeds even if the chunk cannot be stored. */
 	err = fetch_chunk(b, hash, buf, out_len, &put);
 	if (was_corrupt)
@@ -551,8 +551,9 @@ static coverage_set locate_reachable(
     struct blob *b, const uint64_t *ids, size_t nids)
 {
 	struct peer_info *m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
-	size_t n =
-	    b->opts.peer ? peer_members(b->opts.peer, m, MSG_MEMBERS_MAX) : 0;
+	size_t n = b->opts.cluster
+		       ? cluster_members(b->opts.cluster, m, MSG_MEMBERS_MAX)
+		       : 0;
 	coverage_set set = 0;
 
 	for (size_t i = 0; i < nids; i++) {
@@ -651,10 +652,10 @@ bool blob_owns_bucket(struct blob *b)
 	bool is_leader = false;
 	size_t n;
 
-	if (!b->offload || !b->opts.peer)
+	if (!b->offload || !b->opts.cluster)
 		return b->offload != NULL;
 	m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
-	n = peer_members(b->opts.peer, m, MSG_MEMBERS_MAX);
+	n = cluster_members(b->opts.cluster, m, MSG_MEMBERS_MAX);
 	for (size_t i = 0; i < n; i++)
 		is_leader |= m[i].is_self && m[i].is_leader;
 	free(m);
@@ -697,7 +698,7 @@ bool blob_members_are_idle(struct blob *b)
 	store_abort(t);
 	while ((busy = find_busy_member(b, revision)) &&
 	       tally_clock_mono_ms() < until_ms && !blob_is_stopping(b))
-		(void)poll(NULL, 0, PEER_STATUS_MS);
+		(void)poll(NULL, 0, CLUSTER_STATUS_MS);
 	if (busy)
 		tally_log(TALLY_LOG_INFO,
 		    "deletion from the bucket postponed: a member is "
@@ -728,7 +729,7 @@ static int catch_up_index(struct blob *b, uint64_t *out)
 	g->refs++;
 	g->pending = 1;
 	g->calls[0].group = g;
-	peer_read_index(b->opts.peer, on_index, &g->calls[0]);
+	cluster_read_index(b->opts.cluster, on_index, &g->calls[0]);
 	if (!group_wait(g, 1, PEER_WAIT_MS))
 		err = TALLY_EAGAIN;
 	*out = g->index;
@@ -757,7 +758,7 @@ int blob_catch_up(struct blob *b)
 	uint64_t index = apply_executed(b->opts.apply);
 	int err = 0;
 
-	if (b->opts.peer)
+	if (b->opts.cluster)
 		err = catch_up_index(b, &index);
 	else if (!node_ready(b->opts.node))
 		err = TALLY_EAGAIN;

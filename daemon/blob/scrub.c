@@ -205,7 +205,7 @@ void blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf)
 		}
 		/* The census knows whether its blob still exists. */
 		if (err == TALLY_ENOTFOUND && b->offload)
-			census_note_bad(b->census, hash);
+			census_mark_bad(b->census, hash);
 		metrics_add(METRIC_BLOB_SCRUBBED, check.chunks);
 		cursor_save(b, hash);
 	}

@@ -13,32 +13,33 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/cluster/admission_policy.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 
 struct admission {
-	struct peer *peer;
+	struct cluster *cluster;
 	struct transport_req *req;
 	struct msg_join join;
 	uint64_t predecessor; /* 0 = none */
 };
 
-void peer_describe(struct peer *p, struct msg_joined *j)
+void peer_describe(struct cluster *cl, struct msg_joined *j)
 {
 	struct node_view v;
 	struct node_member members[MSG_MEMBERS_MAX];
-	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
+	size_t n = node_members(cl->opts.node, members, MSG_MEMBERS_MAX);
 
-	memcpy(j->cluster, p->cluster, sizeof(j->cluster));
-	node_view(p->opts.node, &v);
+	memcpy(j->cluster, cl->cluster_id, sizeof(j->cluster));
+	node_view(cl->opts.node, &v);
 	j->leader_id = v.leader_id;
 	j->index = v.commit_index;
 	for (size_t i = 0; i < n; i++) {
-		const struct peer_entry *e = peer_find(p, members[i].id);
+		const struct peer_entry *e =
+		    cluster_find_peer(cl, members[i].id);
 		struct msg_peer *out = &j->peers[j->npeers++];
 		const char *address = e ? e->address : "";
 
-		if (members[i].id == p->opts.id)
-			address = p->advertise;
+		if (members[i].id == cl->opts.id)
+			address = cl->advertise;
 		if (!*address)
 			address = members[i].address;
 		out->id = members[i].id;
@@ -54,17 +55,17 @@ static void admission_end(int err, const char *text, void *arg)
 	struct msg_joined *j = tally_new(struct msg_joined);
 	struct tally_buf body;
 
-	if (err || a->peer->is_stopped) {
-		peer_reply_text(a->req, err ? err : TALLY_EAGAIN, text);
+	if (err || a->cluster->is_stopped) {
+		cluster_reply_text(a->req, err ? err : TALLY_EAGAIN, text);
 	} else {
 		tally_log_event(TALLY_LOG_INFO, "member_added",
 		    "admitted a new node", F_U64("node_id", a->join.id),
 		    F_STR("name", a->join.name),
 		    F_STR("address", a->join.address), F_END);
-		peer_describe(a->peer, j);
+		peer_describe(a->cluster, j);
 		tally_buf_init(&body, MSG_STATUS_MAX);
 		msg_joined_encode(j, &body);
-		peer_reply(a->req, &body);
+		cluster_reply(a->req, &body);
 	}
 	free(j);
 	free(a);
@@ -83,10 +84,10 @@ static void on_added(int err, const char *text, void *arg)
 	    .id = a->predecessor,
 	    .has_heir = a->join.was_member};
 
-	if (err || !a->predecessor || a->peer->is_stopped)
+	if (err || !a->predecessor || a->cluster->is_stopped)
 		admission_end(err, text, a);
 	else
-		peer_member(a->peer, &old, on_removed, a);
+		cluster_change_member(a->cluster, &old, on_removed, a);
 }
 
 static void admission_add(struct admission *a)
@@ -104,15 +105,15 @@ static void admission_add(struct admission *a)
 		    F_END);
 	memcpy(m.address, a->join.address, sizeof(m.address));
 	memcpy(m.name, a->join.name, sizeof(m.name));
-	peer_member(a->peer, &m, on_added, a);
+	cluster_change_member(a->cluster, &m, on_added, a);
 }
 
 static enum admission_liveness admission_liveness(
-    struct peer *p, uint64_t id, uint64_t uptime_ms)
+    struct cluster *cl, uint64_t id, uint64_t uptime_ms)
 {
-	const struct peer_entry *e = peer_get(p, id);
+	const struct peer_entry *e = cluster_get_peer(cl, id);
 
-	if (!e || peer_is_concurrent(e, uptime_ms))
+	if (!e || cluster_is_concurrent(e, uptime_ms))
 		return ADMISSION_RUNNING;
 	if (e->is_disconnected &&
 	    tally_clock_mono_ms() - (e->seen_ms ? e->seen_ms : e->since_ms) >=
@@ -169,26 +170,26 @@ static int admission_check(
 	struct admission_member members[MSG_MEMBERS_MAX];
 	struct peer_info infos[MSG_MEMBERS_MAX];
 	const struct msg_join *j = &a->join;
-	struct peer *p = a->peer;
+	struct cluster *cl = a->cluster;
 	const struct admission_facts f = {.join = j,
-	    .relation = apply_relate(p->opts.apply, j->committed),
+	    .relation = apply_relate(cl->opts.apply, j->committed),
 	    .members = members,
-	    .nmembers = peer_members(p, infos, MSG_MEMBERS_MAX)};
+	    .nmembers = cluster_members(cl, infos, MSG_MEMBERS_MAX)};
 	struct admission_decision d;
 
-	if (j->format_max < p->format)
+	if (j->format_max < cl->format)
 		return tally_fail(msg, TALLY_EVERSION,
 		    "tallyd %s reads formats up to %" PRIu32
 		    ", but this cluster writes format %" PRIu32
 		    "; install a newer version",
-		    j->version, j->format_max, p->format);
+		    j->version, j->format_max, cl->format);
 	for (size_t i = 0; i < f.nmembers; i++) {
 		const struct peer_info *m = &infos[i];
 
 		members[i] = (struct admission_member){.id = m->id,
 		    .replaces = m->replaces,
 		    .role = m->role,
-		    .liveness = admission_liveness(p, m->id, j->uptime_ms),
+		    .liveness = admission_liveness(cl, m->id, j->uptime_ms),
 		    .has_same_name = *j->name && strcmp(m->name, j->name) == 0,
 		    .has_same_address = strcmp(m->address, j->address) == 0};
 	}
@@ -200,14 +201,14 @@ static int admission_check(
 }
 
 static void admission_begin(
-    struct peer *p, struct transport_req *r, const struct msg_join *j)
+    struct cluster *cl, struct transport_req *r, const struct msg_join *j)
 {
 	struct admission *a = tally_new(struct admission);
 	struct tally_errmsg msg = {""};
 	bool must_add = false;
 	int err;
 
-	*a = (struct admission){.peer = p, .req = r, .join = *j};
+	*a = (struct admission){.cluster = cl, .req = r, .join = *j};
 	err = admission_check(a, &must_add, &msg);
 	if (err && err != TALLY_EBUSY && err != TALLY_EEXIST)
 		tally_log(TALLY_LOG_WARN, "refused a join request",
@@ -221,34 +222,34 @@ static void admission_begin(
 
 static void on_cancelled(int err, const char *text, void *arg)
 {
-	struct peer *p = arg;
+	struct cluster *cl = arg;
 
 	(void)err, (void)text; /* a later tick tries again */
-	p->is_cancelling = false;
+	cl->is_cancelling = false;
 }
 
 /* Otherwise the node could use that spare to return after its removal. */
-void peer_admission_tick(struct peer *p)
+void cluster_admission_tick(struct cluster *cl)
 {
 	struct node_member members[MSG_MEMBERS_MAX];
-	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
+	size_t n = node_members(cl->opts.node, members, MSG_MEMBERS_MAX);
 	uint64_t term;
 
-	if (!node_leads(p->opts.node, &term))
+	if (!node_leads(cl->opts.node, &term))
 		return;
-	for (size_t i = 0; i < n && !p->is_cancelling; i++) {
+	for (size_t i = 0; i < n && !cl->is_cancelling; i++) {
 		const struct peer_entry *old =
-		    peer_find(p, members[i].replaces);
+		    cluster_find_peer(cl, members[i].replaces);
 		const struct msg_member m = {
 		    .verb = MSG_REMOVE, .id = members[i].id};
 
-		p->is_cancelling =
+		cl->is_cancelling =
 		    members[i].role == MSG_ROLE_SPARE &&
-		    (members[i].replaces == p->opts.id ||
+		    (members[i].replaces == cl->opts.id ||
 			(old && old->is_member && !old->is_disconnected &&
-			    peer_is_concurrent(old, PEER_LOST_MS)));
-		if (p->is_cancelling)
-			peer_member(p, &m, on_cancelled, p);
+			    cluster_is_concurrent(old, PEER_LOST_MS)));
+		if (cl->is_cancelling)
+			cluster_change_member(cl, &m, on_cancelled, cl);
 	}
 }
 
@@ -258,29 +259,29 @@ static void on_relayed(int err, struct tally_bytes body, void *arg)
 }
 
 static void admission_relay(
-    struct peer *p, struct transport_req *r, const struct msg_join *j)
+    struct cluster *cl, struct transport_req *r, const struct msg_join *j)
 {
-	struct peer_request request = {.id = peer_leader(p),
+	struct cluster_request request = {.id = cluster_leader(cl),
 	    .type = MSG_JOIN,
-	    .timeout_ms = PEER_JOIN_CALL_MS,
+	    .timeout_ms = CLUSTER_JOIN_CALL_MS,
 	    .cb = on_relayed,
 	    .arg = r};
 	struct tally_buf body;
 
 	/* Relay only once: two nodes may each consider the other the leader. */
-	if (request.id == 0 || request.id == p->opts.id ||
+	if (request.id == 0 || request.id == cl->opts.id ||
 	    (!r->is_guest && r->peer_id != j->id)) {
-		peer_reply_text(r, TALLY_ENOQUORUM,
+		cluster_reply_text(r, TALLY_ENOQUORUM,
 		    "the cluster has no leader at the moment; if a majority is "
 		    "permanently lost, see `tally recover`");
 		return;
 	}
 	tally_buf_init(&body, MSG_STATUS_MAX);
 	msg_join_encode(j, &body);
-	peer_call(p, &request, &body);
+	cluster_call(cl, &request, &body);
 }
 
-void peer_on_join(struct peer *p, struct transport_req *r)
+void cluster_on_join(struct cluster *cl, struct transport_req *r)
 {
 	char address[MSG_ADDRESS_MAX + 1];
 	struct node_view v;
@@ -288,25 +289,26 @@ void peer_on_join(struct peer *p, struct transport_req *r)
 	int err = msg_join_decode(r->body, &j);
 
 	if (err) {
-		peer_reply_text(r, err, "malformed join request");
+		cluster_reply_text(r, err, "malformed join request");
 		return;
 	}
 	peer_full_address(r->from, j.address, address);
 	memcpy(j.address, address, sizeof(j.address));
-	node_view(p->opts.node, &v);
-	if (p->is_superseded)
-		peer_reply_text(r, TALLY_EAGAIN, "the node is out of service");
+	node_view(cl->opts.node, &v);
+	if (cl->is_superseded)
+		cluster_reply_text(
+		    r, TALLY_EAGAIN, "the node is out of service");
 	else if (!sodium_is_zero(j.cluster, MSG_CLUSTER_LEN) &&
-		 memcmp(j.cluster, p->cluster, MSG_CLUSTER_LEN) != 0)
-		peer_reply_text(r, TALLY_EBUSY,
+		 memcmp(j.cluster, cl->cluster_id, MSG_CLUSTER_LEN) != 0)
+		cluster_reply_text(r, TALLY_EBUSY,
 		    "this is another cluster; joining it requires a new data "
 		    "directory");
-	else if (v.is_leader && (!v.ready || node_leaving(p->opts.node)))
-		peer_reply_text(r, TALLY_EBUSY,
+	else if (v.is_leader && (!v.ready || node_leaving(cl->opts.node)))
+		cluster_reply_text(r, TALLY_EBUSY,
 		    "the leader is waiting for a majority to confirm the "
 		    "membership");
 	else if (v.is_leader)
-		admission_begin(p, r, &j);
+		admission_begin(cl, r, &j);
 	else
-		admission_relay(p, r, &j);
+		admission_relay(cl, r, &j);
 }

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 #include "daemon/util/alarm.h"
 
 enum {
@@ -22,7 +22,8 @@ static int64_t clock_own_offset_ms(void)
 	return tally_clock_real_ns() / NS_PER_MS - tally_clock_mono_ms();
 }
 
-void peer_clock_sample(struct peer *p, struct peer_entry *e, int64_t rtt_us)
+void cluster_sample_clock(
+    struct cluster *cl, struct peer_entry *e, int64_t rtt_us)
 {
 	int64_t error_ms = rtt_us / 2 / US_PER_MS;
 	int64_t now_ms = tally_clock_mono_ms();
@@ -34,39 +35,40 @@ void peer_clock_sample(struct peer *p, struct peer_entry *e, int64_t rtt_us)
 	if (rtt_us > CLOCK_RTT_US &&
 	    llabs(offset_ms - prior_ms) <= error_ms + CLOCK_RTT_US / US_PER_MS)
 		offset_ms = prior_ms;
-	pthread_mutex_lock(&p->lock);
+	pthread_mutex_lock(&cl->lock);
 	e->rtt_us = rtt_us;
 	e->clock_ms = offset_ms - own_ms;
 	e->has_clock = true;
-	pthread_mutex_unlock(&p->lock);
+	pthread_mutex_unlock(&cl->lock);
 	e->clock_read_ms = now_ms;
 	e->clock = (struct clock_reading){.is_known = true,
 	    .has_agreed = e->status.cluster_clock_ms != 0,
 	    .system_ms = offset_ms,
 	    .agreed_ms =
 		offset_ms + e->status.cluster_clock_ms - e->status.clock_ms};
-	peer_clock_update(p);
+	cluster_update_clock(cl);
 }
 
 /* Store one reading for each voter, and return their number. */
-static size_t clock_collect(
-    struct peer *p, int64_t own_ms, struct clock_reading out[MSG_MEMBERS_MAX])
+static size_t clock_collect(struct cluster *cl, int64_t own_ms,
+    struct clock_reading out[MSG_MEMBERS_MAX])
 {
 	struct node_member members[MSG_MEMBERS_MAX];
-	size_t count = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
+	size_t count = node_members(cl->opts.node, members, MSG_MEMBERS_MAX);
 	size_t n = 0;
 
 	for (size_t i = 0; i < count; i++) {
-		const struct peer_entry *e = peer_find(p, members[i].id);
+		const struct peer_entry *e =
+		    cluster_find_peer(cl, members[i].id);
 		struct clock_reading r = {0};
 
 		if (members[i].role != MSG_ROLE_VOTER)
 			continue;
-		if (members[i].id == p->opts.id) {
+		if (members[i].id == cl->opts.id) {
 			r = (struct clock_reading){.is_known = true,
-			    .has_agreed = p->clock.is_agreed,
+			    .has_agreed = cl->clock.is_agreed,
 			    .system_ms = own_ms,
-			    .agreed_ms = p->clock.earliest_ms};
+			    .agreed_ms = cl->clock.earliest_ms};
 		} else if (e) {
 			r = e->clock;
 			r.age_ms = tally_clock_mono_ms() - e->clock_read_ms;
@@ -94,15 +96,15 @@ static void clock_check_skew(const struct clock_decision *d, int64_t own_ms)
 		alarm_clear(ALARM_CLOCK_SKEW);
 }
 
-void peer_clock_update(struct peer *p)
+void cluster_update_clock(struct cluster *cl)
 {
 	const int64_t own_ms = clock_own_offset_ms();
 	struct clock_reading voters[MSG_MEMBERS_MAX];
-	const size_t n = clock_collect(p, own_ms, voters);
+	const size_t n = clock_collect(cl, own_ms, voters);
 
-	p->clock = clock_vote(&p->clock, voters, n);
-	if (!p->clock.is_known)
+	cl->clock = clock_vote(&cl->clock, voters, n);
+	if (!cl->clock.is_known)
 		return;
-	cluster_clock_set(p->clock.earliest_ms, p->clock.latest_ms);
-	clock_check_skew(&p->clock, own_ms);
+	cluster_clock_set(cl->clock.earliest_ms, cl->clock.latest_ms);
+	clock_check_skew(&cl->clock, own_ms);
 }

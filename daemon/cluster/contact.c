@@ -14,7 +14,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 
 static bool contact_is_lost(const struct peer_entry *e, int64_t now_ms)
 {
@@ -35,10 +35,10 @@ static bool contact_is_local(const char *address)
 	return false;
 }
 
-void peer_contact_report(
-    struct peer *p, const struct peer_entry *to, struct msg_status *m)
+void cluster_contact_report(
+    struct cluster *cl, const struct peer_entry *to, struct msg_status *m)
 {
-	list_each(i, &p->entries)
+	list_each(i, &cl->entries)
 	{
 		const struct peer_entry *e =
 		    list_of(i, struct peer_entry, node);
@@ -57,18 +57,18 @@ void peer_contact_report(
 	}
 }
 
-void peer_contact_receive(
-    struct peer *p, const struct msg_status *m, int64_t now_ms)
+void cluster_contact_receive(
+    struct cluster *cl, const struct msg_status *m, int64_t now_ms)
 {
 	for (uint32_t i = 0; i < m->nplaces; i++) {
 		const struct msg_place *at = &m->places[i];
-		struct peer_entry *e = peer_find(p, at->id);
+		struct peer_entry *e = cluster_find_peer(cl, at->id);
 		bool is_new;
 
 		if (!e || at->stamp <= e->stamp || !contact_is_lost(e, now_ms))
 			continue;
 		is_new = strcmp(e->address, at->address) != 0;
-		peer_set_address(p, e, at->address, at->stamp);
+		peer_set_address(cl, e, at->address, at->stamp);
 		if (is_new && e->stamp == at->stamp)
 			tally_log(TALLY_LOG_INFO,
 			    "learned a member's new address",
@@ -80,12 +80,13 @@ void peer_contact_receive(
 
 /* --- polling the join addresses */
 
-static bool contact_is_needed(struct peer *p, int64_t now_ms)
+static bool contact_is_needed(struct cluster *cl, int64_t now_ms)
 {
 	/* A spare has no configuration. */
-	if (p->join != PEER_JOIN_OFF && now_ms - p->leader_ms >= PEER_LOST_MS)
+	if (cl->join != CLUSTER_JOIN_OFF &&
+	    now_ms - cl->leader_ms >= PEER_LOST_MS)
 		return true;
-	list_each(i, &p->entries)
+	list_each(i, &cl->entries)
 	{
 		const struct peer_entry *e =
 		    list_of(i, struct peer_entry, node);
@@ -98,45 +99,45 @@ static bool contact_is_needed(struct peer *p, int64_t now_ms)
 
 static void on_contact(int err, struct tally_bytes body, void *arg)
 {
-	struct peer *p = arg;
+	struct cluster *cl = arg;
 	struct msg_status *m = tally_new(struct msg_status);
 	struct peer_entry *e = NULL;
 
-	if (!err && !p->is_stopped && !msg_status_decode(body, m))
-		e = peer_find(p, m->id);
+	if (!err && !cl->is_stopped && !msg_status_decode(body, m))
+		e = cluster_find_peer(cl, m->id);
 	if (e && (e->is_disconnected || !e->seen_ms)) {
-		peer_set_address(p, e, m->address, m->stamp);
-		peer_status_receive(p, m->id, m, -1);
+		peer_set_address(cl, e, m->address, m->stamp);
+		cluster_status_receive(cl, m->id, m, -1);
 	}
 	free(m);
 }
 
-void peer_contact_tick(struct peer *p, int64_t now_ms)
+void cluster_contact_tick(struct cluster *cl, int64_t now_ms)
 {
-	const char *const *contacts = p->opts.contacts;
+	const char *const *contacts = cl->opts.contacts;
 	struct tally_buf body;
 	struct node_view v;
 
-	if (!contacts || now_ms - p->contact_ms < PEER_CONTACT_MS ||
-	    !contact_is_needed(p, now_ms))
+	if (!contacts || now_ms - cl->contact_ms < PEER_CONTACT_MS ||
+	    !contact_is_needed(cl, now_ms))
 		return;
 	/* A leader's status without has_you would be read as a removal. The
 	 * members poll their leader anyway. */
-	node_view(p->opts.node, &v);
-	if (v.is_leader || v.leader_id == p->opts.id)
+	node_view(cl->opts.node, &v);
+	if (v.is_leader || v.leader_id == cl->opts.id)
 		return;
-	p->contact_ms = now_ms;
-	peer_status_encode(p, 0, &body);
+	cl->contact_ms = now_ms;
+	cluster_status_encode(cl, 0, &body);
 	for (; *contacts && !body.err; contacts++) {
 		const struct transport_call c = {.address = *contacts,
 		    .type = MSG_STATUS,
 		    .body = tally_buf_bytes(&body),
 		    .timeout_ms = PEER_CALL_MS,
 		    .cb = on_contact,
-		    .arg = p};
+		    .arg = cl};
 
-		if (strcmp(*contacts, p->advertise) != 0)
-			transport_call(p->opts.transport, &c);
+		if (strcmp(*contacts, cl->advertise) != 0)
+			transport_call(cl->opts.transport, &c);
 	}
 	tally_buf_fini(&body);
 }

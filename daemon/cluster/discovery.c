@@ -14,7 +14,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 #include "base/hash.h"
 #include "daemon/cluster/bootstrap_policy.h"
 #include "daemon/cluster/discovery.h"
@@ -121,7 +121,7 @@ void discovery_on_request(struct discovery *d, struct transport_req *r)
 
 	pthread_mutex_lock(&d->lock);
 	if (r->type == MSG_INVITE && discovery_takes_invitation(d) &&
-	    !peer_invite_decode(r, &cluster)) {
+	    !cluster_invite_decode(r, &cluster)) {
 		tally_log(TALLY_LOG_INFO,
 		    "an existing cluster lists this node's address; joining it",
 		    F_STR("from", r->from), F_END);
@@ -129,18 +129,19 @@ void discovery_on_request(struct discovery *d, struct transport_req *r)
 		d->facts.has_sign = true;
 	}
 	if (r->type == MSG_JOIN && d->opts.corrupt_member) {
-		peer_reply_text(r, TALLY_ECORRUPT, "the node's log is corrupt");
+		cluster_reply_text(
+		    r, TALLY_ECORRUPT, "the node's log is corrupt");
 	} else if (r->type != MSG_DISCOVER) {
-		peer_reply_text(
+		cluster_reply_text(
 		    r, TALLY_EAGAIN, "the node has not joined a cluster yet");
 	} else if (d->is_over || !bootstrap_is_willing(&d->facts)) {
-		peer_reply_text(r, TALLY_EBUSY,
+		cluster_reply_text(r, TALLY_EBUSY,
 		    "the node is waiting for an existing cluster, or lacks "
 		    "--bootstrap-expect");
 	} else {
 		tally_buf_init(&body, MSG_STATUS_MAX);
 		msg_discover_encode(&d->self, &body);
-		peer_reply(r, &body);
+		cluster_reply(r, &body);
 	}
 	pthread_mutex_unlock(&d->lock);
 }
@@ -153,7 +154,7 @@ static int discovery_call(struct discovery *d, const char *address,
 	    .is_anonymous = true,
 	    .type = type,
 	    .body = body,
-	    .timeout_ms = PEER_JOIN_CALL_MS};
+	    .timeout_ms = CLUSTER_JOIN_CALL_MS};
 
 	d->err = transport_call_wait(d->opts.transport, &call, &d->response);
 	pthread_mutex_lock(&d->lock);
@@ -233,7 +234,7 @@ static bool discovery_should_bootstrap(struct discovery *d)
 }
 
 /* Make a sign outlast this process, and explain why the node still waits. */
-static void discovery_note_sign(struct discovery *d)
+static void discovery_record_sign(struct discovery *d)
 {
 	const struct peer_saved saved = {.has_sign = true};
 	struct tally_errmsg why;
@@ -380,13 +381,13 @@ static void discovery_wait(struct discovery *d)
 {
 	int64_t now_ms = tally_clock_mono_ms();
 
-	discovery_note_sign(d);
+	discovery_record_sign(d);
 	if (*d->reason.text && now_ms - d->log_ms >= DISCOVERY_LOG_MS) {
 		d->log_ms = now_ms;
 		tally_log(TALLY_LOG_INFO, "waiting to join a cluster",
 		    F_STR("reason", d->reason.text), F_END);
 	}
-	if (now_ms - d->start_ms >= PEER_JOIN_STUCK_MS)
+	if (now_ms - d->start_ms >= CLUSTER_JOIN_STUCK_MS)
 		alarm_raise(ALARM_JOIN_STUCK, "not admitted to a cluster: %s",
 		    d->reason.text);
 	uv_sleep(DISCOVERY_RETRY_MS);

@@ -38,7 +38,7 @@ struct discovery_result {
 struct discovery *discovery_new(const struct discovery_opts *opts);
 void discovery_free(struct discovery *d);
 
-/* Handle a peer request that arrives before peer_start. Peer thread. */
+/* Handle a peer request that arrives before cluster_start. Peer thread. */
 void discovery_on_request(struct discovery *d, struct transport_req *r);
 
 /* Record a sign of a cluster; see transport_opts.on_member_seen. Peer thread.

@@ -27,17 +27,18 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-enum peer_hash { PEER_HASH_UNKNOWN, PEER_HASH_AGREES, PEER_HASH_DIFFERS };
+enum cluster_hash { PEER_HASH_UNKNOWN, PEER_HASH_AGREES, PEER_HASH_DIFFERS };
 
 /* Another voter or standby. */
 struct divergence_member {
 	bool is_voter;
 	bool is_leader; /* this node follows it */
 	bool is_ready;
-	bool has_conflict;   /* it has committed other entries than this node */
-	enum peer_hash hash; /* compared with this node's, at the same index */
-	bool is_rehashed;    /* has verified its store since a mismatch */
-	bool is_diverged;    /* has taken itself out of service */
+	bool has_conflict; /* it has committed other entries than this node */
+	enum cluster_hash
+	    hash;         /* compared with this node's, at the same index */
+	bool is_rehashed; /* has verified its store since a mismatch */
+	bool is_diverged; /* has taken itself out of service */
 };
 
 struct divergence_facts {

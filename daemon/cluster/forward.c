@@ -11,7 +11,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 
 enum {
 	FORWARD_BODY_MAX = MSG_BODY_MAX - TRANSPORT_SMALL_MAX,
@@ -22,15 +22,15 @@ enum {
 };
 
 /* Proposals passed from the Raft thread to the peer thread. */
-struct peer_handed {
-	struct peer *peer;
+struct cluster_handed {
+	struct cluster *cluster;
 	uint64_t leader_id;
 	struct list proposals;
 };
 
-struct peer_message {
+struct cluster_message {
 	struct list node; /* peer->messages */
-	struct peer *peer;
+	struct cluster *cluster;
 	struct list proposals;
 	uint32_t count;
 	uint64_t leader_id;
@@ -40,7 +40,7 @@ struct peer_message {
 };
 
 /* The leader's proposals for one received message. */
-struct peer_received {
+struct cluster_received {
 	struct transport_req *req;
 	_Atomic uint32_t left;
 	uint32_t count;
@@ -54,29 +54,29 @@ static struct proposal *forward_proposal(struct list *n)
 
 /* --- completion */
 
-static void forward_fail(struct peer *p, struct proposal *pr, int err)
+static void forward_fail(struct cluster *cl, struct proposal *pr, int err)
 {
 	pr->err = err;
-	p->opts.on_failed(pr, p->opts.proposal_arg);
+	cl->opts.on_failed(pr, cl->opts.proposal_arg);
 }
 
 /* Queue an unexecuted proposal for a retry, unless its deadline has passed. */
-static void forward_hold(struct peer *p, struct proposal *pr)
+static void forward_hold(struct cluster *cl, struct proposal *pr)
 {
 	pr->err = 0;
-	if (p->is_stopped ||
+	if (cl->is_stopped ||
 	    tally_clock_mono_ms() - pr->since_ms >= NODE_WAIT_MS)
-		forward_fail(p, pr, TALLY_ENOQUORUM);
+		forward_fail(cl, pr, TALLY_ENOQUORUM);
 	else
-		list_add_tail(&p->held, &pr->node);
+		list_add_tail(&cl->held, &pr->node);
 }
 
 /* Complete or retry each proposal according to its err. */
-static void forward_end(struct peer_message *m)
+static void forward_end(struct cluster_message *m)
 {
 	struct proposal_batch *b = tally_new(struct proposal_batch);
 	const int64_t now_ns = tally_clock_mono_ns();
-	struct peer *p = m->peer;
+	struct cluster *cl = m->cluster;
 
 	list_init(&b->proposals);
 	list_init(&b->node);
@@ -92,21 +92,21 @@ static void forward_end(struct peer_message *m)
 		} else if (pr->err == TALLY_ENOQUORUM ||
 			   pr->err == TALLY_EAGAIN) {
 			metrics_add(METRIC_FORWARD_AGAIN, 1);
-			forward_hold(p, pr);
+			forward_hold(cl, pr);
 		} else {
 			if (pr->err == TALLY_EUNKNOWN)
 				metrics_add(METRIC_FORWARD_UNKNOWN, 1);
-			forward_fail(p, pr, pr->err);
+			forward_fail(cl, pr, pr->err);
 		}
 	}
 	metrics_add(METRIC_FORWARD_DONE, b->count);
 	if (b->count)
-		p->opts.on_results(b, p->opts.proposal_arg);
+		cl->opts.on_results(b, cl->opts.proposal_arg);
 	else
 		free(b);
 }
 
-static void forward_set_all(struct peer_message *m, int err)
+static void forward_set_all(struct cluster_message *m, int err)
 {
 	list_each(i, &m->proposals) forward_proposal(i)->err = err;
 }
@@ -126,7 +126,7 @@ static void forward_place_stages(
 }
 
 /* Decode the results. Outcomes after a decoding error are unknown. */
-static void forward_read(struct peer_message *m, struct tally_bytes body)
+static void forward_read(struct cluster_message *m, struct tally_bytes body)
 {
 	const int64_t now_ns = tally_clock_mono_ns();
 	struct msg_stages stages;
@@ -171,33 +171,33 @@ static void forward_read(struct peer_message *m, struct tally_bytes body)
 
 /* Return held proposals to the Raft thread, which knows the current leader.
  * Unless refused_by is 0, do so only if that node has been replaced. */
-static void forward_release(struct peer *p, uint64_t refused_by)
+static void forward_release(struct cluster *cl, uint64_t refused_by)
 {
 	struct node_view v;
 	struct list held;
 
-	if (p->is_stopped || list_empty(&p->held))
+	if (cl->is_stopped || list_empty(&cl->held))
 		return;
-	node_view(p->opts.node, &v);
+	node_view(cl->opts.node, &v);
 	if (refused_by && refused_by == v.leader_id)
 		return;
 	list_init(&held);
-	list_splice_tail(&held, &p->held);
+	list_splice_tail(&held, &cl->held);
 	for (struct list *i = list_pop(&held); i; i = list_pop(&held)) {
 		struct proposal *pr = forward_proposal(i);
-		int err = node_propose(p->opts.node, pr);
+		int err = node_propose(cl->opts.node, pr);
 
 		if (err)
-			forward_fail(p, pr, err);
+			forward_fail(cl, pr, err);
 	}
-	node_retry_now(p->opts.node);
+	node_retry_now(cl->opts.node);
 }
 
-static void forward_resume(struct peer *p);
+static void forward_resume(struct cluster *cl);
 
 static void on_message(int err, struct tally_bytes body, void *arg)
 {
-	struct peer_message *m = arg;
+	struct cluster_message *m = arg;
 
 	if (!m->is_over) {
 		list_del(&m->node);
@@ -206,36 +206,37 @@ static void on_message(int err, struct tally_bytes body, void *arg)
 		else
 			forward_read(m, body);
 		forward_end(m);
-		forward_release(m->peer, m->leader_id);
+		forward_release(m->cluster, m->leader_id);
 	}
 	if (m->is_txn) {
-		m->peer->txns--;
-		forward_resume(m->peer);
+		m->cluster->txns--;
+		forward_resume(m->cluster);
 	}
 	free(m);
 }
 
 /* A deposed leader may be partitioned and never respond. Fail its messages
  * early so that clients can retry at the new leader. */
-static void forward_give_up(struct peer *p, int64_t now_ms)
+static void forward_give_up(struct cluster *cl, int64_t now_ms)
 {
 	struct node_view v;
 
-	if (list_empty(&p->messages))
+	if (list_empty(&cl->messages))
 		return;
-	node_view(p->opts.node, &v);
-	list_each_safe(i, tmp, &p->messages)
+	node_view(cl->opts.node, &v);
+	list_each_safe(i, tmp, &cl->messages)
 	{
-		struct peer_message *m = list_of(i, struct peer_message, node);
+		struct cluster_message *m =
+		    list_of(i, struct cluster_message, node);
 
 		if (!v.leader_id || v.leader_id == m->leader_id)
 			continue;
 		if (!m->old_ms)
 			m->old_ms = now_ms;
-		if (now_ms - m->old_ms < PEER_OLD_LEADER_MS)
+		if (now_ms - m->old_ms < CLUSTER_OLD_LEADER_MS)
 			continue;
 		list_del(i);
-		p->txns -= m->is_txn;
+		cl->txns -= m->is_txn;
 		m->is_txn = false;
 		m->is_over = true; /* freed by on_message */
 		forward_set_all(m, TALLY_EUNKNOWN);
@@ -252,7 +253,7 @@ static bool forward_is_txn(const struct proposal *pr)
 	       pr->op.p[FORWARD_OP_TYPE] == CMD_TXN;
 }
 
-static bool forward_fits(const struct peer_message *m,
+static bool forward_fits(const struct cluster_message *m,
     const struct tally_buf *body, const struct proposal *pr)
 {
 	if (m->count == 0)
@@ -263,19 +264,20 @@ static bool forward_fits(const struct peer_message *m,
 }
 
 /* Send one message with proposals from the front of list. */
-static void forward_send(struct peer *p, uint64_t leader_id, struct list *list)
+static void forward_send(
+    struct cluster *cl, uint64_t leader_id, struct list *list)
 {
-	struct peer_message *m = tally_new(struct peer_message);
-	struct peer_request request = {.id = leader_id,
+	struct cluster_message *m = tally_new(struct cluster_message);
+	struct cluster_request request = {.id = leader_id,
 	    .type = MSG_FORWARD,
-	    .timeout_ms = PEER_FORWARD_MS,
+	    .timeout_ms = CLUSTER_FORWARD_MS,
 	    .cb = on_message,
 	    .arg = m};
 	const struct proposal_times times = {
 	    .leader_id = leader_id, .forward_ns = tally_clock_mono_ns()};
 	struct tally_buf body;
 
-	m->peer = p;
+	m->cluster = cl;
 	m->leader_id = leader_id;
 	list_init(&m->proposals);
 	tally_buf_init(&body, FORWARD_BODY_MAX);
@@ -302,28 +304,28 @@ static void forward_send(struct peer *p, uint64_t leader_id, struct list *list)
 		free(m);
 		return;
 	}
-	list_add_tail(&p->messages, &m->node);
+	list_add_tail(&cl->messages, &m->node);
 	/* Large replies must not delay status and ReadIndex traffic. */
 	m->is_txn = forward_is_txn(forward_proposal(m->proposals.next));
 	request.is_bulk = m->is_txn;
-	p->txns += m->is_txn;
-	peer_call(p, &request, &body);
+	cl->txns += m->is_txn;
+	cluster_call(cl, &request, &body);
 }
 
 /* Send queued transactions while the window allows. Those that cannot be sent
  * go to the retry list, which fails them as not executed when they expire. */
-static void forward_resume(struct peer *p)
+static void forward_resume(struct cluster *cl)
 {
-	while (!list_empty(&p->queued_txns)) {
-		struct proposal *pr = forward_proposal(p->queued_txns.next);
-		uint64_t leader_id = p->is_stopped ? 0 : p->txn_leader_id;
+	while (!list_empty(&cl->queued_txns)) {
+		struct proposal *pr = forward_proposal(cl->queued_txns.next);
+		uint64_t leader_id = cl->is_stopped ? 0 : cl->txn_leader_id;
 
 		if (!leader_id ||
 		    tally_clock_mono_ms() - pr->since_ms >= NODE_WAIT_MS) {
 			list_del(&pr->node);
-			forward_hold(p, pr);
-		} else if (p->txns < FORWARD_TXNS_MAX) {
-			forward_send(p, leader_id, &p->queued_txns);
+			forward_hold(cl, pr);
+		} else if (cl->txns < FORWARD_TXNS_MAX) {
+			forward_send(cl, leader_id, &cl->queued_txns);
 		} else {
 			return;
 		}
@@ -332,56 +334,58 @@ static void forward_resume(struct peer *p)
 
 static void on_handed(void *arg)
 {
-	struct peer_handed *h = arg;
-	struct peer *p = h->peer;
+	struct cluster_handed *h = arg;
+	struct cluster *cl = h->cluster;
 
-	while (!p->is_stopped && !list_empty(&h->proposals)) {
+	while (!cl->is_stopped && !list_empty(&h->proposals)) {
 		if (forward_is_txn(forward_proposal(h->proposals.next)))
-			list_add_tail(&p->queued_txns, list_pop(&h->proposals));
+			list_add_tail(
+			    &cl->queued_txns, list_pop(&h->proposals));
 		else
-			forward_send(p, h->leader_id, &h->proposals);
+			forward_send(cl, h->leader_id, &h->proposals);
 	}
-	p->txn_leader_id = h->leader_id;
-	forward_resume(p);
+	cl->txn_leader_id = h->leader_id;
+	forward_resume(cl);
 	for (struct list *i = list_pop(&h->proposals); i;
 	     i = list_pop(&h->proposals))
-		forward_hold(p, forward_proposal(i));
+		forward_hold(cl, forward_proposal(i));
 	free(h);
 }
 
-/* Fail proposals that arrive after peer_stop. */
-static void forward_refuse(struct peer_handed *h)
+/* Fail proposals that arrive after cluster_stop. */
+static void forward_refuse(struct cluster_handed *h)
 {
 	for (struct list *i = list_pop(&h->proposals); i;
 	     i = list_pop(&h->proposals))
-		forward_fail(h->peer, forward_proposal(i), TALLY_ENOQUORUM);
+		forward_fail(h->cluster, forward_proposal(i), TALLY_ENOQUORUM);
 	free(h);
 }
 
-void peer_forward(struct peer *p, uint64_t leader_id, struct list *proposals)
+void cluster_forward(
+    struct cluster *cl, uint64_t leader_id, struct list *proposals)
 {
-	struct peer_handed *h = tally_new(struct peer_handed);
+	struct cluster_handed *h = tally_new(struct cluster_handed);
 
-	h->peer = p;
+	h->cluster = cl;
 	h->leader_id = leader_id;
 	list_init(&h->proposals);
 	list_splice_tail(&h->proposals, proposals);
-	if (!peer_post(p, on_handed, h))
+	if (!cluster_post(cl, on_handed, h))
 		forward_refuse(h);
 }
 
-void peer_forward_tick(struct peer *p, int64_t now_ms)
+void cluster_forward_tick(struct cluster *cl, int64_t now_ms)
 {
-	forward_give_up(p, now_ms);
-	forward_resume(p);
-	forward_release(p, 0);
+	forward_give_up(cl, now_ms);
+	forward_resume(cl);
+	forward_release(cl, 0);
 }
 
-void peer_forward_stop(struct peer *p)
+void cluster_forward_stop(struct cluster *cl)
 {
-	forward_resume(p);
-	for (struct list *i = list_pop(&p->held); i; i = list_pop(&p->held))
-		forward_fail(p, forward_proposal(i), TALLY_ENOQUORUM);
+	forward_resume(cl);
+	for (struct list *i = list_pop(&cl->held); i; i = list_pop(&cl->held))
+		forward_fail(cl, forward_proposal(i), TALLY_ENOQUORUM);
 }
 
 /* --- at the leader */
@@ -391,7 +395,7 @@ static uint32_t elapsed_us(int64_t start_ns, int64_t end_ns)
 	return end_ns ? (uint32_t)((end_ns - start_ns) / NS_PER_US) : 0;
 }
 
-static void received_reply(struct peer_received *t)
+static void received_reply(struct cluster_received *t)
 {
 	struct tally_buf body;
 
@@ -432,14 +436,14 @@ static void received_reply(struct peer_received *t)
 	}
 	msg_list_end(&body, 0, t->count);
 	if (body.err)
-		peer_reply_text(t->req, TALLY_EUNKNOWN, "out of memory");
+		cluster_reply_text(t->req, TALLY_EUNKNOWN, "out of memory");
 	else
 		transport_reply(t->req, 0, tally_buf_bytes(&body));
 	tally_buf_fini(&body);
 	free(t);
 }
 
-static void received_end(struct peer_received *t)
+static void received_end(struct cluster_received *t)
 {
 	if (atomic_fetch_sub(&t->left, 1) == 1)
 		received_reply(t);
@@ -452,9 +456,9 @@ static void on_received(struct proposal *pr)
 }
 
 /* Validate every operation before proposing any. */
-static int received_read(struct transport_req *r, struct peer_received **out)
+static int received_read(struct transport_req *r, struct cluster_received **out)
 {
-	struct peer_received *t;
+	struct cluster_received *t;
 	struct tally_reader in;
 	struct msg_op op;
 	uint32_t count;
@@ -497,27 +501,27 @@ static int received_read(struct transport_req *r, struct peer_received **out)
 	return err;
 }
 
-void peer_on_forward(struct peer *p, struct transport_req *r)
+void cluster_on_forward(struct cluster *cl, struct transport_req *r)
 {
-	struct peer_received *t;
+	struct cluster_received *t;
 	struct node_view v;
 	int err = TALLY_ENOQUORUM;
 
 	/* Followers forward as soon as they know a new leader. Until its
 	 * barrier is visible, their operations wait in its queue like its own.
 	 */
-	node_view(p->opts.node, &v);
-	if (v.is_leader && !p->is_diverged && !p->is_forming &&
-	    !p->is_superseded)
+	node_view(cl->opts.node, &v);
+	if (v.is_leader && !cl->is_diverged && !cl->is_forming &&
+	    !cl->is_superseded)
 		err = received_read(r, &t);
 	if (err) {
-		peer_reply_text(r, err, "");
+		cluster_reply_text(r, err, "");
 		return;
 	}
 	metrics_add(METRIC_FORWARD_TAKEN, t->count);
 	for (uint32_t i = 0; i < t->count; i++) {
 		struct proposal *pr = &t->proposals[i];
-		int refused = node_propose(p->opts.node, pr);
+		int refused = node_propose(cl->opts.node, pr);
 
 		if (!refused)
 			continue; /* pr may already have completed */

@@ -6,71 +6,72 @@
 
 #include <inttypes.h>
 
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 #include "daemon/util/alarm.h"
 
 enum {
 	/* Staleness of a healthy node, which measures it only periodically. */
-	HEALTH_SLACK_MS = 2 * PEER_STATUS_MS,
+	HEALTH_SLACK_MS = 2 * CLUSTER_STATUS_MS,
 	HEALTH_CUT_OFF_MS = 3000,
 };
 
 /* Lag counts only while a serving leader is in contact, so that an election
  * raises no alarm. A node without such contact becomes stale a little later. */
-static void health_check_lag(struct peer *p, int64_t now_ms)
+static void health_check_lag(struct cluster *cl, int64_t now_ms)
 {
-	int64_t fresh_ms = peer_fresh_since(p);
-	int64_t limit_ms = p->opts.max_lag_ms;
+	int64_t fresh_ms = cluster_fresh_since(cl);
+	int64_t limit_ms = cl->opts.max_lag_ms;
 	int64_t lag_ms =
-	    p->leader_ms -
-	    (fresh_ms > p->leader_since_ms ? fresh_ms : p->leader_since_ms);
+	    cl->leader_ms -
+	    (fresh_ms > cl->leader_since_ms ? fresh_ms : cl->leader_since_ms);
 	bool is_lagging, is_stale;
 
-	if (p->join != PEER_JOIN_OFF)
+	if (cl->join != CLUSTER_JOIN_OFF)
 		return;
-	is_lagging = p->leader.id && p->leader.is_ready && p->leader.has_you &&
-		     p->leader.your_role != MSG_ROLE_SPARE &&
+	is_lagging = cl->leader.id && cl->leader.is_ready &&
+		     cl->leader.has_you &&
+		     cl->leader.your_role != MSG_ROLE_SPARE &&
 		     lag_ms > limit_ms + HEALTH_SLACK_MS;
-	is_stale = is_lagging || now_ms - (fresh_ms ? fresh_ms : p->start_ms) >
+	is_stale = is_lagging || now_ms - (fresh_ms ? fresh_ms : cl->start_ms) >
 				     limit_ms + PEER_LOST_MS;
 	if (is_lagging)
 		alarm_raise(ALARM_LAGGING,
 		    "the node lags the leader by %" PRId64
 		    " ms (max_lag_ms is %u)",
-		    lag_ms, p->opts.max_lag_ms);
+		    lag_ms, cl->opts.max_lag_ms);
 	else
 		alarm_clear(ALARM_LAGGING);
-	if (is_stale == p->is_stale)
+	if (is_stale == cl->is_stale)
 		return;
-	pthread_mutex_lock(&p->lock);
-	p->is_stale = is_stale;
-	pthread_mutex_unlock(&p->lock);
-	peer_on_state(p);
+	pthread_mutex_lock(&cl->lock);
+	cl->is_stale = is_stale;
+	pthread_mutex_unlock(&cl->lock);
+	cluster_on_state(cl);
 }
 
 /* Return true if e reaches this node, or the leader reaches e. */
 static bool health_is_alive(
-    const struct peer *p, const struct peer_entry *e, int64_t now_ms)
+    const struct cluster *cl, const struct peer_entry *e, int64_t now_ms)
 {
 	if (e->seen_ms && now_ms - e->seen_ms < PEER_LOST_MS)
 		return true;
-	for (uint32_t i = 0; i < p->leader.nlags; i++)
-		if (p->leader.lags[i].id == e->id)
-			return p->leader.lags[i].is_reachable &&
-			       now_ms - p->leader_ms < PEER_LOST_MS;
+	for (uint32_t i = 0; i < cl->leader.nlags; i++)
+		if (cl->leader.lags[i].id == e->id)
+			return cl->leader.lags[i].is_reachable &&
+			       now_ms - cl->leader_ms < PEER_LOST_MS;
 	return false;
 }
 
-static void health_check_peers(struct peer *p, int64_t now_ms)
+static void health_check_peers(struct cluster *cl, int64_t now_ms)
 {
 	const struct peer_entry *cut_off = NULL;
 
-	list_each(i, &p->entries)
+	list_each(i, &cl->entries)
 	{
 		struct peer_entry *e = list_of(i, struct peer_entry, node);
 
-		if (!e->is_member || peer_is_concurrent(e, PEER_LOST_MS) ||
-		    !health_is_alive(p, e, now_ms))
+		if (!e->is_member || cluster_is_concurrent(e, PEER_LOST_MS) ||
+		    !health_is_alive(cl, e, now_ms))
 			e->cut_off_ms = 0;
 		else if (!e->cut_off_ms)
 			e->cut_off_ms = now_ms;
@@ -86,8 +87,8 @@ static void health_check_peers(struct peer *p, int64_t now_ms)
 		alarm_clear(ALARM_PEER_UNREACHABLE);
 }
 
-void peer_health_tick(struct peer *p, int64_t now_ms)
+void cluster_health_tick(struct cluster *cl, int64_t now_ms)
 {
-	health_check_lag(p, now_ms);
-	health_check_peers(p, now_ms);
+	health_check_lag(cl, now_ms);
+	health_check_peers(cl, now_ms);
 }

@@ -23,7 +23,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 #include "daemon/cluster/peer_file.h"
 #include "daemon/util/alarm.h"
 
@@ -36,28 +36,28 @@ enum {
 
 /* --- clones */
 
-bool peer_is_concurrent(const struct peer_entry *e, uint64_t uptime_ms)
+bool cluster_is_concurrent(const struct peer_entry *e, uint64_t uptime_ms)
 {
 	return e->confirmed_ms &&
 	       (uint64_t)(tally_clock_mono_ms() - e->confirmed_ms) < uptime_ms;
 }
 
-bool peer_identity_check(struct peer *p, struct transport_req *r,
+bool cluster_identity_check(struct cluster *cl, struct transport_req *r,
     const struct msg_status *m, const char *address)
 {
-	const struct peer_entry *e = peer_find(p, r->peer_id);
+	const struct peer_entry *e = cluster_find_peer(cl, r->peer_id);
 	struct tally_errmsg msg;
 
 	if (!e || !*e->address || e->is_disconnected || e->stamp == m->stamp ||
 	    (!e->confirmed_ms && strcmp(e->address, address) == 0))
 		return true;
-	if (!peer_is_concurrent(e, m->uptime_ms)) {
+	if (!cluster_is_concurrent(e, m->uptime_ms)) {
 		/* The next poll shows whether it has restarted. */
-		peer_reply_text(
+		cluster_reply_text(
 		    r, TALLY_EBUSY, "verifying the node's identity");
 		return false;
 	}
-	p->clone_ms = tally_clock_mono_ms();
+	cl->clone_ms = tally_clock_mono_ms();
 	alarm_raise(ALARM_CLONE,
 	    "refused a clone at %s of node %" PRIu64 ", which is running at %s",
 	    address, e->id, e->address);
@@ -65,7 +65,7 @@ bool peer_identity_check(struct peer *p, struct transport_req *r,
 	    "node %" PRIu64 " is already running at %s, so this is a clone; to "
 	    "add a node, use a new data directory and --join",
 	    e->id, e->address);
-	peer_reply_text(r, TALLY_EMEMBER, msg.text);
+	cluster_reply_text(r, TALLY_EMEMBER, msg.text);
 	return false;
 }
 
@@ -80,7 +80,7 @@ static void on_invited(int err, struct tally_bytes body, void *arg)
 	(void)arg;
 }
 
-void peer_invite(struct peer *p, const struct peer_entry *e)
+void cluster_invite(struct cluster *cl, const struct peer_entry *e)
 {
 	struct transport_call call = {.address = e->address,
 	    .is_anonymous = true,
@@ -92,19 +92,19 @@ void peer_invite(struct peer *p, const struct peer_entry *e)
 
 	/* A spare's address may be an operator's typing error. */
 	if (!e->is_member || e->role == MSG_ROLE_SPARE || !*e->address ||
-	    p->is_removed)
+	    cl->is_removed)
 		return;
 	cluster = tally_new(struct msg_joined);
-	peer_describe(p, cluster);
+	peer_describe(cl, cluster);
 	tally_buf_init(&body, MSG_STATUS_MAX);
 	msg_joined_encode(cluster, &body);
 	call.body = tally_buf_bytes(&body);
-	transport_call(p->opts.transport, &call);
+	transport_call(cl->opts.transport, &call);
 	tally_buf_fini(&body);
 	free(cluster);
 }
 
-int peer_invite_decode(const struct transport_req *r, struct msg_joined *out)
+int cluster_invite_decode(const struct transport_req *r, struct msg_joined *out)
 {
 	int err = msg_joined_decode(r->body, out);
 
@@ -116,79 +116,83 @@ int peer_invite_decode(const struct transport_req *r, struct msg_joined *out)
 	return err;
 }
 
-static void identity_supersede(struct peer *p, const struct msg_joined *older)
+static void identity_supersede(
+    struct cluster *cl, const struct msg_joined *older)
 {
 	struct peer_saved saved = {.is_superseded = true};
 
-	peer_saved_init(&saved, p->opts.id, older);
-	peer_file_post(p->file, &saved);
-	pthread_mutex_lock(&p->lock);
-	p->is_superseded = true;
-	pthread_mutex_unlock(&p->lock);
-	p->invited_ms = tally_clock_mono_ms();
-	peer_on_state(p);
+	peer_saved_init(&saved, cl->opts.id, older);
+	peer_file_post(cl->file, &saved);
+	pthread_mutex_lock(&cl->lock);
+	cl->is_superseded = true;
+	pthread_mutex_unlock(&cl->lock);
+	cl->invited_ms = tally_clock_mono_ms();
+	cluster_on_state(cl);
 }
 
 /* Return true if a newer configuration of this cluster has another member at
  * this node's address. */
-static bool identity_is_replaced(struct peer *p, const struct msg_joined *newer)
+static bool identity_is_replaced(
+    struct cluster *cl, const struct msg_joined *newer)
 {
 	struct node_view v;
 
-	node_view(p->opts.node, &v);
-	if (p->join != PEER_JOIN_OFF || !newer->leader_id ||
+	node_view(cl->opts.node, &v);
+	if (cl->join != CLUSTER_JOIN_OFF || !newer->leader_id ||
 	    newer->index <= v.last_index ||
-	    memcmp(newer->cluster, p->cluster, MSG_CLUSTER_LEN) != 0)
+	    memcmp(newer->cluster, cl->cluster_id, MSG_CLUSTER_LEN) != 0)
 		return false;
 	for (uint32_t i = 0; i < newer->npeers; i++)
-		if (newer->peers[i].id == p->opts.id)
+		if (newer->peers[i].id == cl->opts.id)
 			return false;
 	return true;
 }
 
-void peer_on_invite(struct peer *p, struct transport_req *r)
+void cluster_on_invite(struct cluster *cl, struct transport_req *r)
 {
 	struct msg_joined *other = tally_new(struct msg_joined);
-	int err = peer_invite_decode(r, other);
-	bool is_news = !err && !p->is_superseded &&
-		       memcmp(other->cluster, p->cluster, MSG_CLUSTER_LEN) != 0;
+	int err = cluster_invite_decode(r, other);
+	bool is_news =
+	    !err && !cl->is_superseded &&
+	    memcmp(other->cluster, cl->cluster_id, MSG_CLUSTER_LEN) != 0;
 
-	if (is_news && p->is_founding) {
-		identity_supersede(p, other);
+	if (is_news && cl->is_founding) {
+		identity_supersede(cl, other);
 	} else if (is_news && other->leader_id) {
 		/* This cluster was restored, recovered or has grown, so only an
 		 * operator can choose between the two. */
-		p->invited_ms = tally_clock_mono_ms();
+		cl->invited_ms = tally_clock_mono_ms();
 		alarm_raise(ALARM_OTHER_CLUSTER,
 		    "another running cluster, with a node at %s, lists this "
 		    "node's address as a member",
 		    r->from);
-	} else if (!err && p->opts.restart && identity_is_replaced(p, other)) {
-		p->opts.restart(RESTART_OUTDATED,
+	} else if (!err && cl->opts.restart &&
+		   identity_is_replaced(cl, other)) {
+		cl->opts.restart(RESTART_OUTDATED,
 		    "the data directory is an outdated copy: this "
 		    "node has had another id since");
 	}
-	peer_reply_text(r, err, "");
+	cluster_reply_text(r, err, "");
 	free(other);
 }
 
 /* Only a new cluster can have been bootstrapped by mistake. For any other node,
  * the secret matters only as a possible reason why it has no leader. */
-void peer_on_foreign_member(struct peer *p, const char *from)
+void cluster_on_foreign_member(struct cluster *cl, const char *from)
 {
-	if (p->is_stopped || p->is_superseded)
+	if (cl->is_stopped || cl->is_superseded)
 		return;
-	if (!p->is_founding) {
-		p->stranger_ms = tally_clock_mono_ms();
-		if (!peer_leader(p) &&
-		    p->stranger_ms - p->start_ms >= PEER_LOST_MS)
+	if (!cl->is_founding) {
+		cl->stranger_ms = tally_clock_mono_ms();
+		if (!cluster_leader(cl) &&
+		    cl->stranger_ms - cl->start_ms >= PEER_LOST_MS)
 			alarm_raise(ALARM_OTHER_SECRET,
 			    "a node at %s, which claims to be a member, has "
 			    "another secret",
 			    from);
 		return;
 	}
-	p->invited_ms = tally_clock_mono_ms();
+	cl->invited_ms = tally_clock_mono_ms();
 	alarm_raise(ALARM_OTHER_CLUSTER,
 	    "a node at %s, which has another secret, claims that this node's "
 	    "address belongs to a member of its cluster",
@@ -196,7 +200,7 @@ void peer_on_foreign_member(struct peer *p, const char *from)
 }
 
 static void identity_superseded_tick(
-    struct peer *p, const struct node_view *v, int64_t now_ms)
+    struct cluster *cl, const struct node_view *v, int64_t now_ms)
 {
 	static const char reason[] =
 	    "this node bootstrapped a new cluster at the address of a member "
@@ -204,35 +208,35 @@ static void identity_superseded_tick(
 	struct peer_saved saved;
 
 	alarm_raise(ALARM_SUPERSEDED, "%s", reason);
-	if (!p->opts.restart || !v->ready ||
-	    now_ms - p->invited_ms < IDENTITY_SETTLE_MS ||
-	    apply_visible(p->opts.apply) < v->last_index ||
-	    apply_visible_revision(p->opts.apply))
+	if (!cl->opts.restart || !v->ready ||
+	    now_ms - cl->invited_ms < IDENTITY_SETTLE_MS ||
+	    apply_visible(cl->opts.apply) < v->last_index ||
+	    apply_visible_revision(cl->opts.apply))
 		return;
 	/* The next start depends on the file. */
-	peer_file_read(p->opts.data_dir, &saved);
+	peer_file_read(cl->opts.data_dir, &saved);
 	if (saved.is_superseded)
-		p->opts.restart(RESTART_OUTDATED, reason);
+		cl->opts.restart(RESTART_OUTDATED, reason);
 }
 
-void peer_identity_tick(struct peer *p, int64_t now_ms)
+void cluster_identity_tick(struct cluster *cl, int64_t now_ms)
 {
 	struct node_view v;
 
-	node_view(p->opts.node, &v);
-	if (p->is_superseded)
-		identity_superseded_tick(p, &v, now_ms);
-	if (now_ms - p->clone_ms >= IDENTITY_ALARM_MS)
+	node_view(cl->opts.node, &v);
+	if (cl->is_superseded)
+		identity_superseded_tick(cl, &v, now_ms);
+	if (now_ms - cl->clone_ms >= IDENTITY_ALARM_MS)
 		alarm_clear(ALARM_CLONE);
-	if (now_ms - p->invited_ms >= IDENTITY_ALARM_MS)
+	if (now_ms - cl->invited_ms >= IDENTITY_ALARM_MS)
 		alarm_clear(ALARM_OTHER_CLUSTER);
-	if (peer_leader(p) || now_ms - p->stranger_ms >= IDENTITY_ALARM_MS)
+	if (cluster_leader(cl) || now_ms - cl->stranger_ms >= IDENTITY_ALARM_MS)
 		alarm_clear(ALARM_OTHER_SECRET);
-	if (p->is_founding && v.voters > 1 &&
-	    2 * v.voters > p->opts.bootstrap_expect) {
-		pthread_mutex_lock(&p->lock);
-		p->is_founding = p->is_forming = false;
-		pthread_mutex_unlock(&p->lock);
-		peer_on_state(p);
+	if (cl->is_founding && v.voters > 1 &&
+	    2 * v.voters > cl->opts.bootstrap_expect) {
+		pthread_mutex_lock(&cl->lock);
+		cl->is_founding = cl->is_forming = false;
+		pthread_mutex_unlock(&cl->lock);
+		cluster_on_state(cl);
 	}
 }

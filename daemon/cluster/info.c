@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 #include "daemon/util/alarm.h"
 
 /* The current leader and its commit index. */
@@ -21,7 +21,7 @@ const char *peer_state_name(enum peer_state s)
 	static const char *const names[] = {
 	    [PEER_HEALTHY] = "alive",
 	    [PEER_LAGGING] = "lagging",
-	    [PEER_COPYING] = "copying",
+	    [PEER_FETCHING] = "copying",
 	    [PEER_UNREACHABLE] = "unreachable",
 	    [PEER_TOO_OLD] = "too_old",
 	    [PEER_DIVERGED] = "diverged",
@@ -31,62 +31,62 @@ const char *peer_state_name(enum peer_state s)
 	return names[s];
 }
 
-void peer_self(struct peer *p, struct peer_self *out)
+void cluster_self(struct cluster *cl, struct cluster_self *out)
 {
-	int64_t fresh = peer_fresh_since(p);
+	int64_t fresh = cluster_fresh_since(cl);
 	uint64_t term;
-	bool is_leader = node_leads(p->opts.node, &term), has_leader;
+	bool is_leader = node_leads(cl->opts.node, &term), has_leader;
 
-	pthread_mutex_lock(&p->lock);
-	has_leader = p->leader.id && p->leader.is_ready &&
-		     tally_clock_mono_ms() - p->leader_ms < PEER_LOST_MS;
-	*out = (struct peer_self){
-	    .is_joining = p->join != PEER_JOIN_OFF,
-	    .is_forming = p->is_forming,
-	    .is_superseded = p->is_superseded,
-	    .is_stale = p->is_stale,
-	    .is_cut_off = p->is_stale && !is_leader && !has_leader,
-	    .is_spare = p->leader.id && p->leader.has_you &&
-			p->leader.your_role == MSG_ROLE_SPARE,
-	    .is_removed = p->is_removed,
-	    .is_diverged = p->is_diverged,
-	    .hash_mismatch = p->hash_mismatch,
+	pthread_mutex_lock(&cl->lock);
+	has_leader = cl->leader.id && cl->leader.is_ready &&
+		     tally_clock_mono_ms() - cl->leader_ms < PEER_LOST_MS;
+	*out = (struct cluster_self){
+	    .is_joining = cl->join != CLUSTER_JOIN_OFF,
+	    .is_forming = cl->is_forming,
+	    .is_superseded = cl->is_superseded,
+	    .is_stale = cl->is_stale,
+	    .is_cut_off = cl->is_stale && !is_leader && !has_leader,
+	    .is_spare = cl->leader.id && cl->leader.has_you &&
+			cl->leader.your_role == MSG_ROLE_SPARE,
+	    .is_removed = cl->is_removed,
+	    .is_diverged = cl->is_diverged,
+	    .hash_mismatch = cl->hash_mismatch,
 	    .staleness_ms = fresh ? tally_clock_mono_ms() - fresh : -1,
-	    .format = p->format,
+	    .format = cl->format,
 	};
-	pthread_mutex_unlock(&p->lock);
+	pthread_mutex_unlock(&cl->lock);
 }
 
-void peer_set_chunks(
-    struct peer *p, const struct coverage_report *r, int64_t until_ms)
+void cluster_set_chunks(
+    struct cluster *cl, const struct coverage_report *r, int64_t until_ms)
 {
-	pthread_mutex_lock(&p->lock);
-	p->chunks = *r;
-	p->chunks_until_ms = until_ms;
-	pthread_mutex_unlock(&p->lock);
+	pthread_mutex_lock(&cl->lock);
+	cl->chunks = *r;
+	cl->chunks_until_ms = until_ms;
+	pthread_mutex_unlock(&cl->lock);
 }
 
-struct coverage_report peer_own_chunks(const struct peer *p)
+struct coverage_report cluster_own_chunks(const struct cluster *cl)
 {
-	struct coverage_report r = p->chunks;
+	struct coverage_report r = cl->chunks;
 
 	r.is_current =
-	    r.is_current && tally_clock_mono_ms() < p->chunks_until_ms;
+	    r.is_current && tally_clock_mono_ms() < cl->chunks_until_ms;
 	return r;
 }
 
 /* --- members */
 
-static void info_progress(const struct peer *p, const struct info_leader *l,
+static void info_progress(const struct cluster *cl, const struct info_leader *l,
     const struct node_member *m, struct peer_info *out)
 {
 	out->match_index = m->match_index;
 	out->lag_ms = m->lag_ms;
-	for (uint32_t i = 0; !l->view.is_leader && i < p->leader.nlags; i++) {
-		if (p->leader.lags[i].id != m->id)
+	for (uint32_t i = 0; !l->view.is_leader && i < cl->leader.nlags; i++) {
+		if (cl->leader.lags[i].id != m->id)
 			continue;
-		out->match_index = p->leader.lags[i].match_index;
-		out->lag_ms = p->leader.lags[i].lag_ms;
+		out->match_index = cl->leader.lags[i].match_index;
+		out->lag_ms = cl->leader.lags[i].lag_ms;
 	}
 	if (out->lag_ms < 0)
 		out->lag_ms = 0;
@@ -94,21 +94,21 @@ static void info_progress(const struct peer *p, const struct info_leader *l,
 	    l->commit > out->match_index ? l->commit - out->match_index : 0;
 }
 
-static void info_self(struct peer *p, struct peer_info *out)
+static void info_self(struct cluster *cl, struct peer_info *out)
 {
-	memcpy(out->address, p->advertise, sizeof(out->address));
+	memcpy(out->address, cl->advertise, sizeof(out->address));
 	(void)snprintf(
 	    out->version, sizeof(out->version), "%s", PACKAGE_VERSION);
-	(void)snprintf(out->name, sizeof(out->name), "%s", p->opts.name);
+	(void)snprintf(out->name, sizeof(out->name), "%s", cl->opts.name);
 	out->format_max = cmd_version_max();
 	out->is_self = true;
 	out->rtt_us = 0;
 	out->has_clock = true;
 	out->last_contact_ms = 0;
-	out->chunks = peer_own_chunks(p);
-	if (p->is_diverged)
+	out->chunks = cluster_own_chunks(cl);
+	if (cl->is_diverged)
 		out->state = PEER_DIVERGED;
-	else if (p->format > cmd_version_max())
+	else if (cl->format > cmd_version_max())
 		out->state = PEER_TOO_OLD;
 	else if (alarm_get(ALARM_DISK_STALLED, NULL))
 		out->state = PEER_STALLED;
@@ -123,7 +123,7 @@ bool peer_has_alarm(const struct peer_entry *e, enum alarm_kind kind)
 }
 
 static void info_other(
-    struct peer *p, const struct peer_entry *e, struct peer_info *out)
+    struct cluster *cl, const struct peer_entry *e, struct peer_info *out)
 {
 	out->state = PEER_UNREACHABLE;
 	if (!e)
@@ -153,21 +153,21 @@ static void info_other(
 	}
 	if (e->status.is_diverged)
 		out->state = PEER_DIVERGED;
-	else if (e->status.format_max < p->format)
+	else if (e->status.format_max < cl->format)
 		out->state = PEER_TOO_OLD;
 	else if (out->last_contact_ms >= PEER_LOST_MS)
 		return;
 	else if (peer_has_alarm(e, ALARM_DISK_STALLED))
 		out->state = PEER_STALLED;
 	else if (e->status.is_copying)
-		out->state = PEER_COPYING;
+		out->state = PEER_FETCHING;
 	else if (peer_has_alarm(e, ALARM_LAGGING))
 		out->state = PEER_LAGGING;
 	else
 		out->state = PEER_HEALTHY;
 }
 
-static void info_member(struct peer *p, const struct info_leader *l,
+static void info_member(struct cluster *cl, const struct info_leader *l,
     const struct node_member *m, struct peer_info *out)
 {
 	*out = (struct peer_info){
@@ -180,54 +180,54 @@ static void info_member(struct peer *p, const struct info_leader *l,
 	};
 	memcpy(out->address, m->address, sizeof(out->address));
 	memcpy(out->name, m->name, sizeof(out->name));
-	info_progress(p, l, m, out);
-	if (m->id == p->opts.id)
-		info_self(p, out);
+	info_progress(cl, l, m, out);
+	if (m->id == cl->opts.id)
+		info_self(cl, out);
 	else
-		info_other(p, peer_find(p, m->id), out);
+		info_other(cl, cluster_find_peer(cl, m->id), out);
 	if (out->is_leader) { /* lag is relative to the leader */
 		out->lag_entries = 0;
 		out->lag_ms = 0;
 	}
 	if (out->state == PEER_HEALTHY && m->role != MSG_ROLE_SPARE &&
-	    out->lag_ms > p->opts.max_lag_ms)
+	    out->lag_ms > cl->opts.max_lag_ms)
 		out->state = PEER_LAGGING;
 }
 
-size_t peer_members(struct peer *p, struct peer_info *out, size_t max)
+size_t cluster_members(struct cluster *cl, struct peer_info *out, size_t max)
 {
 	struct node_member members[MSG_MEMBERS_MAX];
-	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
+	size_t n = node_members(cl->opts.node, members, MSG_MEMBERS_MAX);
 	struct info_leader l;
 
-	node_view(p->opts.node, &l.view);
+	node_view(cl->opts.node, &l.view);
 	n = n < max ? n : max;
-	pthread_mutex_lock(&p->lock);
+	pthread_mutex_lock(&cl->lock);
 	l.id = l.view.leader_id;
-	if (!l.id && tally_clock_mono_ms() - p->leader_ms < PEER_LOST_MS)
-		l.id = p->leader.id;
+	if (!l.id && tally_clock_mono_ms() - cl->leader_ms < PEER_LOST_MS)
+		l.id = cl->leader.id;
 	l.commit =
-	    l.view.commit_index > p->leader.commit_index || l.view.is_leader
+	    l.view.commit_index > cl->leader.commit_index || l.view.is_leader
 		? l.view.commit_index
-		: p->leader.commit_index;
+		: cl->leader.commit_index;
 	for (size_t i = 0; i < n; i++)
-		info_member(p, &l, &members[i], &out[i]);
-	pthread_mutex_unlock(&p->lock);
+		info_member(cl, &l, &members[i], &out[i]);
+	pthread_mutex_unlock(&cl->lock);
 	return n;
 }
 
-size_t peer_alarms(
-    struct peer *p, uint64_t id, struct msg_alarm out[MSG_ALARMS_MAX])
+size_t cluster_alarms(
+    struct cluster *cl, uint64_t id, struct msg_alarm out[MSG_ALARMS_MAX])
 {
 	const struct peer_entry *e;
 	size_t n = 0;
 
-	pthread_mutex_lock(&p->lock);
-	e = peer_find(p, id);
+	pthread_mutex_lock(&cl->lock);
+	e = cluster_find_peer(cl, id);
 	if (e && tally_clock_mono_ms() - e->seen_ms < PEER_LOST_MS) {
 		n = e->status.nalarms;
 		memcpy(out, e->status.alarms, n * sizeof(*out));
 	}
-	pthread_mutex_unlock(&p->lock);
+	pthread_mutex_unlock(&cl->lock);
 	return n;
 }

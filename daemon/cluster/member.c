@@ -11,7 +11,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 
 enum {
 	MEMBER_BODY_MAX = 512,
@@ -22,31 +22,31 @@ enum {
 };
 
 /* A change requested locally (cb) or by a peer (req). */
-struct peer_change {
-	struct peer *peer;
+struct cluster_change {
+	struct cluster *cluster;
 	struct msg_member m;
 	void (*cb)(int err, const char *text, void *arg);
 	void *arg;
 	struct transport_req *req;
 	int err;
 	char text[MSG_TEXT_MAX + 1];
-	struct peer_survey survey;
+	struct cluster_survey survey;
 	unsigned position; /* of m.id in the survey */
 	struct coverage_decision decision;
 };
 
-static void change_set(struct peer_change *c, int err, const char *text)
+static void change_set(struct cluster_change *c, int err, const char *text)
 {
 	c->err = err;
 	(void)snprintf(c->text, sizeof(c->text), "%s", text ? text : "");
 }
 
-static void change_end(struct peer_change *c)
+static void change_end(struct cluster_change *c)
 {
 	if (!c->req)
 		c->cb(c->err, c->text, c->arg);
 	else
-		peer_reply_text(c->req, c->err, c->text);
+		cluster_reply_text(c->req, c->err, c->text);
 	free(c);
 }
 
@@ -58,29 +58,29 @@ static void on_change_end(void *arg)
 /* Runs on the Raft thread. */
 static void on_change(int err, const char *text, void *arg)
 {
-	struct peer_change *c = arg;
+	struct cluster_change *c = arg;
 
 	change_set(c, err, text);
-	if (peer_post(c->peer, on_change_end, c))
+	if (cluster_post(c->cluster, on_change_end, c))
 		return;
 	change_end(c);
 }
 
-static void change_submit(struct peer_change *c)
+static void change_submit(struct cluster_change *c)
 {
 	const struct node_change n = {c->m, on_change, c};
 
-	node_change(c->peer->opts.node, &n);
+	node_change(c->cluster->opts.node, &n);
 }
 
 /* --- the chunk check */
 
-static bool change_is_promotion(const struct peer_change *c)
+static bool change_is_promotion(const struct cluster_change *c)
 {
 	return c->m.verb == MSG_ASSIGN && c->m.role == MSG_ROLE_VOTER;
 }
 
-static void change_refuse(struct peer_change *c)
+static void change_refuse(struct cluster_change *c)
 {
 	const uint64_t id = c->m.id, n = c->decision.chunks;
 
@@ -113,11 +113,11 @@ static void change_refuse(struct peer_change *c)
 	change_end(c);
 }
 
-static void survey_set_members(struct peer *p, struct peer_survey *s)
+static void survey_set_members(struct cluster *cl, struct cluster_survey *s)
 {
 	struct node_member m[MSG_MEMBERS_MAX];
 
-	s->n = node_members(p->opts.node, m, MSG_MEMBERS_MAX);
+	s->n = node_members(cl->opts.node, m, MSG_MEMBERS_MAX);
 	for (size_t i = 0; i < s->n; i++) {
 		s->ids[i] = m[i].id;
 		s->voters |= (coverage_set)(m[i].role == MSG_ROLE_VOTER) << i;
@@ -125,11 +125,11 @@ static void survey_set_members(struct peer *p, struct peer_survey *s)
 }
 
 /* A departure relies on the other members, so they must not have changed. */
-static bool survey_is_obsolete(const struct peer_change *c)
+static bool survey_is_obsolete(const struct cluster_change *c)
 {
-	struct peer_survey now = {0};
+	struct cluster_survey now = {0};
 
-	survey_set_members(c->peer, &now);
+	survey_set_members(c->cluster, &now);
 	return !change_is_promotion(c) &&
 	       (now.voters != c->survey.voters ||
 		   memcmp(now.ids, c->survey.ids, sizeof(now.ids)) != 0);
@@ -137,9 +137,9 @@ static bool survey_is_obsolete(const struct peer_change *c)
 
 static void on_surveyed(void *arg)
 {
-	struct peer_change *c = arg;
+	struct cluster_change *c = arg;
 
-	if (c->peer->is_stopped || c->err == TALLY_EAGAIN) {
+	if (c->cluster->is_stopped || c->err == TALLY_EAGAIN) {
 		change_set(c, TALLY_ENOQUORUM,
 		    "no majority has confirmed the leader, nothing was done: "
 		    "try again");
@@ -163,9 +163,9 @@ static void on_surveyed(void *arg)
 
 /* These two run on a blob worker. */
 static bool on_survey_result(
-    struct peer_survey *s, const struct coverage_survey *result)
+    struct cluster_survey *s, const struct coverage_survey *result)
 {
-	struct peer_change *c = list_of(s, struct peer_change, survey);
+	struct cluster_change *c = list_of(s, struct cluster_change, survey);
 
 	c->decision =
 	    change_is_promotion(c)
@@ -174,27 +174,27 @@ static bool on_survey_result(
 	return c->decision.result != COVERAGE_MISSING;
 }
 
-static void on_survey_done(struct peer_survey *s, int err)
+static void on_survey_done(struct cluster_survey *s, int err)
 {
-	struct peer_change *c = list_of(s, struct peer_change, survey);
+	struct cluster_change *c = list_of(s, struct cluster_change, survey);
 
 	c->err = err;
-	if (peer_post(c->peer, on_surveyed, c))
+	if (cluster_post(c->cluster, on_surveyed, c))
 		return;
 	change_set(c, TALLY_ENOQUORUM, "the node is stopping");
 	change_end(c);
 }
 
 /* node_change rejects the changes of a stranger or of the last voter. */
-static bool change_needs_survey(struct peer_change *c)
+static bool change_needs_survey(struct cluster_change *c)
 {
-	struct peer_survey *s = &c->survey;
+	struct cluster_survey *s = &c->survey;
 	coverage_set member;
 
-	if (c->m.force || !c->peer->opts.survey ||
+	if (c->m.force || !c->cluster->opts.survey ||
 	    (c->m.verb != MSG_ASSIGN && c->m.verb != MSG_REMOVE))
 		return false;
-	survey_set_members(c->peer, s);
+	survey_set_members(c->cluster, s);
 	while (c->position < s->n && s->ids[c->position] != c->m.id)
 		c->position++;
 	if (c->position == s->n)
@@ -207,9 +207,9 @@ static bool change_needs_survey(struct peer_change *c)
 
 /* Return the number of chunks that the member says it is still fetching. A
  * candidate asks twice per second, which must not cause a survey each time. */
-static uint64_t change_backlog(const struct peer_change *c)
+static uint64_t change_backlog(const struct cluster_change *c)
 {
-	const struct peer_entry *e = peer_find(c->peer, c->m.id);
+	const struct peer_entry *e = cluster_find_peer(c->cluster, c->m.id);
 
 	return e && e->status.has_chunk_counts &&
 		       e->status.chunks_missing > e->status.chunks_lost
@@ -217,7 +217,7 @@ static uint64_t change_backlog(const struct peer_change *c)
 		   : 0;
 }
 
-static void change_at_leader(struct peer_change *c)
+static void change_at_leader(struct cluster_change *c)
 {
 	if (!change_needs_survey(c)) {
 		change_submit(c);
@@ -233,7 +233,7 @@ static void change_at_leader(struct peer_change *c)
 	    change_is_promotion(c) ? MEMBER_VOTE_WAIT_MS : MEMBER_LEAVE_WAIT_MS;
 	c->survey.on_result = on_survey_result;
 	c->survey.on_done = on_survey_done;
-	if (c->peer->opts.survey(&c->survey))
+	if (c->cluster->opts.survey(&c->survey))
 		return;
 	change_set(
 	    c, TALLY_EBUSY, "the leader is starting or stopping; try again");
@@ -245,7 +245,7 @@ static void change_at_leader(struct peer_change *c)
 static void on_member_response(int err, struct tally_bytes body, void *arg)
 {
 	char text[MSG_TEXT_MAX + 1];
-	struct peer_change *c = arg;
+	struct cluster_change *c = arg;
 
 	msg_text(body, text); /* from the leader or the transport */
 	change_set(c, err, text);
@@ -263,15 +263,15 @@ static void on_member_response(int err, struct tally_bytes body, void *arg)
 
 static void on_member(void *arg)
 {
-	struct peer_change *c = arg;
-	struct peer *p = c->peer;
-	struct peer_request request = {.type = MSG_MEMBER,
-	    .timeout_ms = PEER_MEMBER_MS,
+	struct cluster_change *c = arg;
+	struct cluster *cl = c->cluster;
+	struct cluster_request request = {.type = MSG_MEMBER,
+	    .timeout_ms = CLUSTER_MEMBER_MS,
 	    .cb = on_member_response,
 	    .arg = c};
 	struct tally_buf body;
 
-	request.id = p->is_stopped ? 0 : peer_leader(p);
+	request.id = cl->is_stopped ? 0 : cluster_leader(cl);
 	if (request.id == 0) {
 		change_set(c, TALLY_ENOQUORUM,
 		    "no leader is known, nothing was done: try again when "
@@ -279,54 +279,54 @@ static void on_member(void *arg)
 		change_end(c);
 		return;
 	}
-	if (request.id == p->opts.id) {
+	if (request.id == cl->opts.id) {
 		change_at_leader(c);
 		return;
 	}
 	tally_buf_init(&body, MEMBER_BODY_MAX);
 	msg_member_encode(&c->m, &body);
-	peer_call(p, &request, &body);
+	cluster_call(cl, &request, &body);
 }
 
-void peer_member(struct peer *p, const struct msg_member *m,
+void cluster_change_member(struct cluster *cl, const struct msg_member *m,
     void (*cb)(int err, const char *text, void *arg), void *arg)
 {
-	struct peer_change *c = tally_new(struct peer_change);
+	struct cluster_change *c = tally_new(struct cluster_change);
 
-	c->peer = p;
+	c->cluster = cl;
 	c->m = *m;
 	c->cb = cb;
 	c->arg = arg;
-	transport_post(p->opts.transport, on_member, c);
+	transport_post(cl->opts.transport, on_member, c);
 }
 
 /* --- peer requests */
 
-static bool member_is_leader(struct peer *p)
+static bool member_is_leader(struct cluster *cl)
 {
 	struct node_view v;
 
-	node_view(p->opts.node, &v);
+	node_view(cl->opts.node, &v);
 	return v.is_leader;
 }
 
-void peer_on_member(struct peer *p, struct transport_req *r)
+void cluster_on_member(struct cluster *cl, struct transport_req *r)
 {
-	struct peer_change *c;
+	struct cluster_change *c;
 	struct msg_member m;
 	int err = msg_member_decode(r->body, &m);
 
 	if (err) {
-		peer_reply_text(r, err, "malformed membership request");
+		cluster_reply_text(r, err, "malformed membership request");
 		return;
 	}
-	if (!member_is_leader(p)) {
-		peer_reply_text(r, TALLY_ENOQUORUM,
+	if (!member_is_leader(cl)) {
+		cluster_reply_text(r, TALLY_ENOQUORUM,
 		    "the leader has changed, nothing was done: try again");
 		return;
 	}
-	c = tally_new(struct peer_change);
-	c->peer = p;
+	c = tally_new(struct cluster_change);
+	c->cluster = cl;
 	c->req = r;
 	c->m = m;
 	change_at_leader(c);

@@ -21,7 +21,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "daemon/cluster/peer_file.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 #include "base/hash.h"
 
 /* The first field, which covers the rest of the file. It is optional, so that
@@ -205,16 +205,16 @@ static void file_end(struct json_writer *w)
 }
 
 static void file_begin_current(
-    const struct peer *p, struct json_writer *w, struct tally_buf *out)
+    const struct cluster *cl, struct json_writer *w, struct tally_buf *out)
 {
-	struct peer_saved s = {.self = p->opts.id,
-	    .join_index = p->has_joined ? 0 : p->join_index,
-	    .is_founding = p->is_founding,
-	    .is_removed = p->is_removed,
-	    .has_joined = p->has_joined,
-	    .format = p->format};
+	struct peer_saved s = {.self = cl->opts.id,
+	    .join_index = cl->has_joined ? 0 : cl->join_index,
+	    .is_founding = cl->is_founding,
+	    .is_removed = cl->is_removed,
+	    .has_joined = cl->has_joined,
+	    .format = cl->format};
 
-	memcpy(s.cluster, p->cluster, MSG_CLUSTER_LEN);
+	memcpy(s.cluster, cl->cluster_id, MSG_CLUSTER_LEN);
 	json_init(w, out);
 	file_begin(&s, w);
 }
@@ -270,9 +270,9 @@ void peer_file_post(struct peer_file *f, const struct peer_saved *saved)
 }
 
 /* A spare has no configuration, so it saves every node that it knows. */
-static bool file_has_members(const struct peer *p)
+static bool file_has_members(const struct cluster *cl)
 {
-	list_each(i, &p->entries)
+	list_each(i, &cl->entries)
 	{
 		if (list_of(i, struct peer_entry, node)->is_member)
 			return true;
@@ -297,16 +297,16 @@ static void file_put_entry(
 }
 
 /* Return true if the contents changed enough to justify a write. */
-static bool file_is_due(struct peer *p, int64_t now_ms)
+static bool file_is_due(struct cluster *cl, int64_t now_ms)
 {
-	bool has_members = file_has_members(p);
+	bool has_members = file_has_members(cl);
 	uint64_t hash, indexes;
 	struct json_writer w;
 	struct tally_buf b;
 
 	tally_buf_init(&b, FILE_MAX);
-	file_begin_current(p, &w, &b);
-	list_each(i, &p->entries)
+	file_begin_current(cl, &w, &b);
+	list_each(i, &cl->entries)
 	{
 		const struct peer_entry *e =
 		    list_of(i, struct peer_entry, node);
@@ -316,7 +316,7 @@ static bool file_is_due(struct peer *p, int64_t now_ms)
 			    e->address, (int)e->role);
 	}
 	hash = tally_hash(tally_buf_bytes(&b));
-	list_each(i, &p->entries)
+	list_each(i, &cl->entries)
 	{
 		const struct peer_entry *e =
 		    list_of(i, struct peer_entry, node);
@@ -326,22 +326,23 @@ static bool file_is_due(struct peer *p, int64_t now_ms)
 	}
 	indexes = tally_hash(tally_buf_bytes(&b));
 	tally_buf_fini(&b);
-	if (hash == p->file_hash &&
-	    (indexes == p->file_indexes ||
-		now_ms - p->file_ms < PEER_FILE_INDEX_MS))
+	if (hash == cl->file_hash &&
+	    (indexes == cl->file_indexes ||
+		now_ms - cl->file_ms < PEER_FILE_INDEX_MS))
 		return false;
-	p->file_hash = hash;
-	p->file_indexes = indexes;
+	cl->file_hash = hash;
+	cl->file_indexes = indexes;
 	return true;
 }
 
-static void file_render(struct peer *p, int64_t now_ms, struct tally_buf *out)
+static void file_render(
+    struct cluster *cl, int64_t now_ms, struct tally_buf *out)
 {
-	const bool has_members = file_has_members(p);
+	const bool has_members = file_has_members(cl);
 	struct json_writer w;
 
-	file_begin_current(p, &w, out);
-	list_each(i, &p->entries)
+	file_begin_current(cl, &w, out);
+	list_each(i, &cl->entries)
 	{
 		const struct peer_entry *e =
 		    list_of(i, struct peer_entry, node);
@@ -352,16 +353,16 @@ static void file_render(struct peer *p, int64_t now_ms, struct tally_buf *out)
 	file_end(&w);
 }
 
-void peer_file_tick(struct peer *p, int64_t now_ms)
+void peer_file_tick(struct cluster *cl, int64_t now_ms)
 {
-	struct peer_file *f = p->file;
+	struct peer_file *f = cl->file;
 
-	if (p->is_superseded || !file_is_due(p, now_ms))
+	if (cl->is_superseded || !file_is_due(cl, now_ms))
 		return;
-	p->file_ms = now_ms;
+	cl->file_ms = now_ms;
 	pthread_mutex_lock(&f->lock);
 	tally_buf_reset(&f->text);
-	file_render(p, now_ms, &f->text);
+	file_render(cl, now_ms, &f->text);
 	(void)pthread_cond_signal(&f->cond);
 	pthread_mutex_unlock(&f->lock);
 }

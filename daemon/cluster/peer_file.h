@@ -12,7 +12,7 @@
 
 enum { PEER_FILE_FORMAT = 1 };
 
-struct peer;
+struct cluster;
 struct peer_file;
 
 struct peer_saved {
@@ -47,6 +47,6 @@ struct peer_file *peer_file_start(const char *data_dir);
 void peer_file_stop(struct peer_file *f);
 /* Like peer_file_save, but on the writer thread. */
 void peer_file_post(struct peer_file *f, const struct peer_saved *saved);
-void peer_file_tick(struct peer *p, int64_t now_ms);
+void peer_file_tick(struct cluster *cl, int64_t now_ms);
 
 #endif

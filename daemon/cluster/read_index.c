@@ -30,52 +30,52 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 #include "daemon/util/cluster_clock.h"
 
 enum { READ_BODY_MAX = 64, READ_VOTERS_FEW = 3 };
 
 /* An outstanding MSG_TERM request. */
-struct peer_term {
-	struct list node; /* peer_rounds.terms */
-	struct peer_round *round;
+struct cluster_term {
+	struct list node; /* cluster_rounds.terms */
+	struct cluster_round *round;
 	uint64_t id;
 };
 
 /* --- staleness */
 
-static void read_fresh(struct peer *p, uint64_t index, int64_t since_ms)
+static void read_fresh(struct cluster *cl, uint64_t index, int64_t since_ms)
 {
 	unsigned at;
 
-	pthread_mutex_lock(&p->lock);
-	at = p->nfresh < PEER_FRESH ? p->nfresh++ : PEER_FRESH - 1;
-	p->fresh[at] = (struct peer_fresh){index, since_ms};
-	pthread_mutex_unlock(&p->lock);
+	pthread_mutex_lock(&cl->lock);
+	at = cl->nfresh < PEER_FRESH ? cl->nfresh++ : PEER_FRESH - 1;
+	cl->fresh[at] = (struct cluster_fresh){index, since_ms};
+	pthread_mutex_unlock(&cl->lock);
 }
 
-int64_t peer_fresh_since(struct peer *p)
+int64_t cluster_fresh_since(struct cluster *cl)
 {
-	uint64_t visible = apply_visible(p->opts.apply);
+	uint64_t visible = apply_visible(cl->opts.apply);
 	unsigned left = 0;
 	int64_t ms;
 
-	pthread_mutex_lock(&p->lock);
-	for (unsigned i = 0; i < p->nfresh; i++)
-		if (p->fresh[i].index > visible)
-			p->fresh[left++] = p->fresh[i];
-		else if (p->fresh[i].since_ms > p->fresh_ms)
-			p->fresh_ms = p->fresh[i].since_ms;
-	p->nfresh = left;
-	ms = p->fresh_ms;
-	pthread_mutex_unlock(&p->lock);
+	pthread_mutex_lock(&cl->lock);
+	for (unsigned i = 0; i < cl->nfresh; i++)
+		if (cl->fresh[i].index > visible)
+			cl->fresh[left++] = cl->fresh[i];
+		else if (cl->fresh[i].since_ms > cl->fresh_ms)
+			cl->fresh_ms = cl->fresh[i].since_ms;
+	cl->nfresh = left;
+	ms = cl->fresh_ms;
+	pthread_mutex_unlock(&cl->lock);
 	return ms;
 }
 
 /* --- rounds */
 
 static void read_complete(
-    struct peer_reader *r, const struct peer_round *round, int err)
+    struct cluster_reader *r, const struct cluster_round *round, int err)
 {
 	struct tally_buf body;
 
@@ -84,29 +84,30 @@ static void read_complete(
 	if (!r->req) {
 		r->cb(err, err ? 0 : round->index, r->arg);
 	} else if (err) {
-		peer_reply_text(r->req, err, "");
+		cluster_reply_text(r->req, err, "");
 	} else {
 		struct msg_read m = {round->term, round->index};
 
 		if (round->index > r->visible)
-			node_announce_now(r->rounds->peer->opts.node,
+			node_announce_now(r->rounds->cluster->opts.node,
 			    r->req->peer_id, round->index);
 		tally_buf_init(&body, READ_BODY_MAX);
 		msg_read_encode(&m, &body);
-		peer_reply(r->req, &body);
+		cluster_reply(r->req, &body);
 	}
 	free(r);
 }
 
 static void read_complete_all(
-    struct list *readers, const struct peer_round *round, int err)
+    struct list *readers, const struct cluster_round *round, int err)
 {
 	for (struct list *i = list_pop(readers); i; i = list_pop(readers))
-		read_complete(list_of(i, struct peer_reader, node), round, err);
+		read_complete(
+		    list_of(i, struct cluster_reader, node), round, err);
 }
 
-static void read_call(
-    struct peer_round *r, struct transport_call *call, struct tally_buf *body)
+static void read_call(struct cluster_round *r, struct transport_call *call,
+    struct tally_buf *body)
 {
 	call->body = tally_buf_bytes(body);
 	call->timeout_ms = PEER_CALL_MS;
@@ -115,17 +116,17 @@ static void read_call(
 	tally_buf_fini(body);
 }
 
-static void read_start(struct peer_rounds *s);
+static void read_start(struct cluster_rounds *s);
 
 /* Notify all readers. r is freed when its last call completes. */
-static void read_end(struct peer_round *r, int err)
+static void read_end(struct cluster_round *r, int err)
 {
-	struct peer_rounds *s = r->rounds;
+	struct cluster_rounds *s = r->rounds;
 
 	r->is_over = true;
 	s->round = NULL;
 	if (!err)
-		read_fresh(s->peer, r->index, r->since_ms);
+		read_fresh(s->cluster, r->index, r->since_ms);
 	read_complete_all(&r->readers, r, err);
 	if (r->calls == 0)
 		free(r);
@@ -135,9 +136,9 @@ static void read_end(struct peer_round *r, int err)
 
 /* Leader only: end the round once a majority has confirmed or no calls
  * remain. */
-static void read_count(struct peer_round *r)
+static void read_count(struct cluster_round *r)
 {
-	struct node *node = r->rounds->peer->opts.node;
+	struct node *node = r->rounds->cluster->opts.node;
 	uint64_t term;
 
 	if (2 * r->yes > r->voters)
@@ -150,8 +151,8 @@ static void read_count(struct peer_round *r)
 
 static void on_term(int err, struct tally_bytes body, void *arg)
 {
-	struct peer_term *t = arg;
-	struct peer_round *r = t->round;
+	struct cluster_term *t = arg;
+	struct cluster_round *r = t->round;
 	uint64_t term;
 
 	list_del(&t->node);
@@ -168,55 +169,55 @@ static void on_term(int err, struct tally_bytes body, void *arg)
 }
 
 /* Count the MSG_TERM requests to which id has not responded. */
-static unsigned read_outstanding(struct peer_rounds *s, uint64_t id)
+static unsigned read_outstanding(struct cluster_rounds *s, uint64_t id)
 {
 	unsigned count = 0;
 
 	list_each(i, &s->terms)
 	{
-		count += list_of(i, struct peer_term, node)->id == id;
+		count += list_of(i, struct cluster_term, node)->id == id;
 	}
 	return count;
 }
 
-static void read_request_term(struct peer_round *r, uint64_t id)
+static void read_request_term(struct cluster_round *r, uint64_t id)
 {
-	struct peer_term *t = tally_new(struct peer_term);
+	struct cluster_term *t = tally_new(struct cluster_term);
 	struct transport_call call = {
 	    .id = id, .type = MSG_TERM, .cb = on_term, .arg = t};
 	struct tally_buf body;
 
-	*t = (struct peer_term){.round = r, .id = id};
+	*t = (struct cluster_term){.round = r, .id = id};
 	list_add_tail(&r->rounds->terms, &t->node);
 	tally_buf_init(&body, READ_BODY_MAX);
 	msg_term_encode(r->term, &body);
 	read_call(r, &call, &body);
 }
 
-static uint64_t read_committed(struct peer *p)
+static uint64_t read_committed(struct cluster *cl)
 {
-	uint64_t executed = apply_executed(p->opts.apply);
+	uint64_t executed = apply_executed(cl->opts.apply);
 	struct node_view v;
 
-	node_view(p->opts.node, &v);
+	node_view(cl->opts.node, &v);
 	return v.commit_index > executed ? v.commit_index : executed;
 }
 
-static void read_lead(struct peer_round *r)
+static void read_lead(struct cluster_round *r)
 {
 	struct node_member members[MSG_MEMBERS_MAX];
-	struct peer *p = r->rounds->peer;
-	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
+	struct cluster *cl = r->rounds->cluster;
+	size_t n = node_members(cl->opts.node, members, MSG_MEMBERS_MAX);
 
-	r->index = read_committed(p);
+	r->index = read_committed(cl);
 	for (size_t i = 0; i < n; i++) {
 		if (members[i].role != MSG_ROLE_VOTER)
 			continue;
 		r->voters++;
-		if (members[i].id == p->opts.id)
+		if (members[i].id == cl->opts.id)
 			r->yes++;
 		else if (read_outstanding(r->rounds, members[i].id) <
-			 PEER_TERMS_MAX)
+			 CLUSTER_TERMS_MAX)
 			read_request_term(r, members[i].id);
 	}
 	read_count(r);
@@ -224,7 +225,7 @@ static void read_lead(struct peer_round *r)
 
 static void on_read_index(int err, struct tally_bytes body, void *arg)
 {
-	struct peer_round *r = arg;
+	struct cluster_round *r = arg;
 	struct msg_read m = {0};
 
 	r->calls--;
@@ -239,17 +240,17 @@ static void on_read_index(int err, struct tally_bytes body, void *arg)
 	read_end(r, err ? TALLY_EAGAIN : 0);
 }
 
-static void read_follow(struct peer_round *r)
+static void read_follow(struct cluster_round *r)
 {
-	struct peer *p = r->rounds->peer;
-	struct msg_read m = {r->term, apply_visible(p->opts.apply)};
+	struct cluster *cl = r->rounds->cluster;
+	struct msg_read m = {r->term, apply_visible(cl->opts.apply)};
 	struct transport_call call = {
 	    .type = MSG_READ_INDEX, .cb = on_read_index, .arg = r};
 	struct node_view v;
 	struct tally_buf body;
 
-	node_view(p->opts.node, &v);
-	if (!v.leader_id || v.leader_id == p->opts.id) {
+	node_view(cl->opts.node, &v);
+	if (!v.leader_id || v.leader_id == cl->opts.id) {
 		read_end(r, TALLY_EAGAIN);
 		return;
 	}
@@ -260,10 +261,10 @@ static void read_follow(struct peer_round *r)
 }
 
 /* Start a round for all waiting readers. */
-static void read_start(struct peer_rounds *s)
+static void read_start(struct cluster_rounds *s)
 {
-	struct peer_round *r = tally_new(struct peer_round);
-	struct peer *p = s->peer;
+	struct cluster_round *r = tally_new(struct cluster_round);
+	struct cluster *cl = s->cluster;
 
 	r->rounds = s;
 	r->since_ms = tally_clock_mono_ms();
@@ -272,11 +273,11 @@ static void read_start(struct peer_rounds *s)
 	s->round = r;
 	s->round_ms = r->since_ms;
 	metrics_add(METRIC_READ_INDEX_ROUNDS, 1);
-	if (node_leads(p->opts.node, &r->term)) {
+	if (node_leads(cl->opts.node, &r->term)) {
 		read_lead(r);
 		return;
 	}
-	r->term = node_term(p->opts.node);
+	r->term = node_term(cl->opts.node);
 	read_follow(r);
 }
 
@@ -284,8 +285,8 @@ static void read_start(struct peer_rounds *s)
 
 static void read_add(void *reader)
 {
-	struct peer_reader *r = reader;
-	struct peer_rounds *s = r->rounds;
+	struct cluster_reader *r = reader;
+	struct cluster_rounds *s = r->rounds;
 
 	/* A wrong clock would hide keys that have not expired. */
 	if (s->is_stopped || !cluster_clock_is_confirmed()) {
@@ -298,29 +299,31 @@ static void read_add(void *reader)
 		read_start(s);
 }
 
-void peer_read_index(
-    struct peer *p, void (*cb)(int err, uint64_t index, void *arg), void *arg)
+void cluster_read_index(struct cluster *cl,
+    void (*cb)(int err, uint64_t index, void *arg), void *arg)
 {
-	struct peer_reader *r = tally_new(struct peer_reader);
+	struct cluster_reader *r = tally_new(struct cluster_reader);
 
-	*r = (struct peer_reader){.cb = cb, .arg = arg, .rounds = &p->rounds};
-	transport_post(p->opts.transport, read_add, r);
+	*r = (struct cluster_reader){
+	    .cb = cb, .arg = arg, .rounds = &cl->rounds};
+	transport_post(cl->opts.transport, read_add, r);
 }
 
-void peer_read_index_direct(
-    struct peer *p, void (*cb)(int err, uint64_t index, void *arg), void *arg)
+void cluster_read_index_direct(struct cluster *cl,
+    void (*cb)(int err, uint64_t index, void *arg), void *arg)
 {
-	struct peer_reader *r = tally_new(struct peer_reader);
+	struct cluster_reader *r = tally_new(struct cluster_reader);
 
-	*r = (struct peer_reader){.cb = cb, .arg = arg, .rounds = &p->direct};
-	transport_branch_run(p->direct.transport, read_add, r);
+	*r = (struct cluster_reader){
+	    .cb = cb, .arg = arg, .rounds = &cl->direct};
+	transport_branch_run(cl->direct.transport, read_add, r);
 }
 
 /* Return true if the requester and this node form a majority. */
-static bool read_is_enough(struct peer *p, uint64_t requester)
+static bool read_is_enough(struct cluster *cl, uint64_t requester)
 {
 	struct node_member members[MSG_MEMBERS_MAX];
-	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
+	size_t n = node_members(cl->opts.node, members, MSG_MEMBERS_MAX);
 	unsigned voters = 0, yes = 0;
 
 	for (size_t i = 0; i < n; i++) {
@@ -328,58 +331,59 @@ static bool read_is_enough(struct peer *p, uint64_t requester)
 			continue;
 		voters++;
 		yes +=
-		    members[i].id == requester || members[i].id == p->opts.id;
+		    members[i].id == requester || members[i].id == cl->opts.id;
 	}
 	return voters <= READ_VOTERS_FEW && 2 * yes > voters;
 }
 
-void peer_on_read_index(struct peer *p, struct transport_req *req)
+void cluster_on_read_index(struct cluster *cl, struct transport_req *req)
 {
-	struct peer_round now = {0};
-	struct peer_reader *r;
+	struct cluster_round now = {0};
+	struct cluster_reader *r;
 	uint64_t term;
 	struct msg_read m;
 	int err = msg_read_decode(req->body, &m);
 
-	if (!err && !node_leads(p->opts.node, &now.term))
+	if (!err && !node_leads(cl->opts.node, &now.term))
 		err = TALLY_EAGAIN;
 	if (err) {
-		peer_reply_text(req, err, "");
+		cluster_reply_text(req, err, "");
 		return;
 	}
-	r = tally_new(struct peer_reader);
-	*r = (struct peer_reader){
-	    .rounds = &p->rounds, .req = req, .visible = m.index};
-	now.index = read_committed(p);
-	if (m.term == now.term && read_is_enough(p, req->peer_id) &&
-	    node_leads(p->opts.node, &term) && term == now.term)
+	r = tally_new(struct cluster_reader);
+	*r = (struct cluster_reader){
+	    .rounds = &cl->rounds, .req = req, .visible = m.index};
+	now.index = read_committed(cl);
+	if (m.term == now.term && read_is_enough(cl, req->peer_id) &&
+	    node_leads(cl->opts.node, &term) && term == now.term)
 		read_complete(r, &now, 0);
 	else
 		read_add(r);
 }
 
-void peer_on_term(struct peer *p, struct transport_req *r)
+void cluster_on_term(struct cluster *cl, struct transport_req *r)
 {
 	struct tally_buf body;
 	uint64_t term;
 	int err = msg_term_decode(r->body, &term);
 
 	if (err) {
-		peer_reply_text(r, err, "");
+		cluster_reply_text(r, err, "");
 		return;
 	}
 	tally_buf_init(&body, READ_BODY_MAX);
-	msg_term_encode(node_term(p->opts.node), &body);
-	peer_reply(r, &body);
+	msg_term_encode(node_term(cl->opts.node), &body);
+	cluster_reply(r, &body);
 }
 
 /* --- timeouts and lifecycle */
 
-static void read_time_out(struct peer_rounds *s, int64_t now_ms)
+static void read_time_out(struct cluster_rounds *s, int64_t now_ms)
 {
 	list_each_safe(i, tmp, &s->readers)
 	{
-		struct peer_reader *r = list_of(i, struct peer_reader, node);
+		struct cluster_reader *r =
+		    list_of(i, struct cluster_reader, node);
 
 		if (now_ms - r->since_ms < PEER_CALL_MS)
 			break;
@@ -392,36 +396,36 @@ static void read_time_out(struct peer_rounds *s, int64_t now_ms)
  * and to have the connections ready. */
 static void on_tick(void *rounds)
 {
-	struct peer_rounds *s = rounds;
+	struct cluster_rounds *s = rounds;
 	const int64_t now_ms = tally_clock_mono_ms();
 
 	if (s->is_stopped)
 		return;
-	if (s->round && node_term(s->peer->opts.node) != s->round->term)
+	if (s->round && node_term(s->cluster->opts.node) != s->round->term)
 		read_end(s->round, TALLY_EAGAIN);
 	read_time_out(s, now_ms);
-	if (!s->round && now_ms - s->round_ms >= PEER_STATUS_MS)
+	if (!s->round && now_ms - s->round_ms >= CLUSTER_STATUS_MS)
 		read_start(s);
 }
 
 static void read_open(
-    struct peer_rounds *s, struct peer *p, struct transport *transport)
+    struct cluster_rounds *s, struct cluster *cl, struct transport *transport)
 {
-	s->peer = p;
+	s->cluster = cl;
 	s->transport = transport;
 	list_init(&s->readers);
 	list_init(&s->terms);
 	if (transport)
-		transport_every(transport, PEER_TICK_MS, on_tick, s);
+		transport_every(transport, CLUSTER_TICK_MS, on_tick, s);
 }
 
-void peer_read_start(struct peer *p)
+void cluster_read_start(struct cluster *cl)
 {
-	read_open(&p->rounds, p, p->opts.transport);
-	read_open(&p->direct, p, transport_branch(p->opts.transport));
+	read_open(&cl->rounds, cl, cl->opts.transport);
+	read_open(&cl->direct, cl, transport_branch(cl->opts.transport));
 }
 
-static void read_stop(struct peer_rounds *s)
+static void read_stop(struct cluster_rounds *s)
 {
 	s->is_stopped = true;
 	if (s->round)
@@ -429,13 +433,13 @@ static void read_stop(struct peer_rounds *s)
 	read_complete_all(&s->readers, NULL, TALLY_EAGAIN);
 }
 
-void peer_read_stop(struct peer *p)
+void cluster_read_stop(struct cluster *cl)
 {
-	read_stop(&p->rounds);
+	read_stop(&cl->rounds);
 }
 
-void peer_stop_direct(struct peer *p, void (*cb)(void *arg), void *arg)
+void cluster_stop_direct(struct cluster *cl, void (*cb)(void *arg), void *arg)
 {
-	read_stop(&p->direct);
-	transport_branch_stop(p->direct.transport, cb, arg);
+	read_stop(&cl->direct);
+	transport_branch_stop(cl->direct.transport, cb, arg);
 }

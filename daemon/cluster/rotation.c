@@ -36,7 +36,7 @@ struct member {
 struct rotation {
 	struct keyring *keyring;
 	struct transport *transport;
-	struct peer *peer;
+	struct cluster *cluster;
 	pthread_t thread;
 
 	pthread_mutex_t lock; /* released only to wait and to write files */
@@ -54,7 +54,7 @@ struct rotation {
 	tally_msec job_due_ms; /* 0 = it has not started */
 };
 
-struct call {
+struct rotation_call {
 	struct rotation *rotation;
 	uint64_t id;
 	struct keyring_stamp sent;
@@ -245,7 +245,7 @@ static void update_alarm(const struct rotation *r)
 
 static void on_response(int err, struct tally_bytes body, void *arg)
 {
-	struct call *call = arg;
+	struct rotation_call *call = arg;
 	struct rotation *r = call->rotation;
 	struct keyring_stamp stamp = {0};
 	struct member *m;
@@ -268,10 +268,10 @@ static void on_response(int err, struct tally_bytes body, void *arg)
 
 static void send_state(struct rotation *r, struct member *m)
 {
-	struct call *call = tally_new(struct call);
+	struct rotation_call *call = tally_new(struct rotation_call);
 	struct tally_buf body;
 
-	*call = (struct call){r, m->info.id, r->stamp};
+	*call = (struct rotation_call){r, m->info.id, r->stamp};
 	m->is_calling = true;
 	tally_buf_init(&body, KEYRING_BYTES_MAX);
 	keyring_state_encode(&r->keyring->state, &body);
@@ -370,7 +370,7 @@ static void run_pass(struct rotation *r)
 	int err;
 
 	(void)pthread_mutex_unlock(&r->lock);
-	n = peer_members(r->peer, infos, MSG_MEMBERS_MAX);
+	n = cluster_members(r->cluster, infos, MSG_MEMBERS_MAX);
 	(void)pthread_mutex_lock(&r->lock);
 	refresh_members(r, infos, n);
 	while (r->noffers)
@@ -439,14 +439,14 @@ bool rotation_submit(struct rotation *r, struct rotation_job *job)
 }
 
 int rotation_start(struct keyring *keyring, struct transport *transport,
-    struct peer *peer, struct rotation **out)
+    struct cluster *cluster, struct rotation **out)
 {
 	struct rotation *r = tally_new(struct rotation);
 	int err;
 
 	r->keyring = keyring;
 	r->transport = transport;
-	r->peer = peer;
+	r->cluster = cluster;
 	r->stamp = keyring_stamp(&keyring->state);
 	r->since_ms = tally_clock_mono_ms();
 	(void)pthread_mutex_init(&r->lock, NULL);

@@ -16,7 +16,7 @@
 #ifndef TALLY_DAEMON_CLUSTER_ROTATION_H
 #define TALLY_DAEMON_CLUSTER_ROTATION_H
 
-#include "daemon/cluster/peer.h"
+#include "daemon/cluster/cluster.h"
 #include "daemon/conf/keyring.h"
 
 enum {
@@ -45,8 +45,8 @@ struct transport_secrets rotation_secrets(const struct keyring *keyring);
 
 /* Start the thread, which has exclusive use of keyring until rotation_stop. */
 int rotation_start(struct keyring *keyring, struct transport *transport,
-    struct peer *peer, struct rotation **out) TALLY_MUST_CHECK;
-/* Join the thread; call before peer_stop, without a job. r may be NULL. */
+    struct cluster *cluster, struct rotation **out) TALLY_MUST_CHECK;
+/* Join the thread; call before cluster_stop, without a job. r may be NULL. */
 void rotation_stop(struct rotation *r);
 void rotation_free(struct rotation *r); /* after transport_stop */
 

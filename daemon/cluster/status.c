@@ -11,24 +11,24 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/snapshot/snapshot.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
 
 /* An outstanding MSG_STATUS request. */
-struct peer_status_call {
-	struct peer *peer;
+struct cluster_status_call {
+	struct cluster *cluster;
 	uint64_t id;
 	tally_nsec sent_ns;
 };
 
 /* --- sending */
 
-static bool status_is_ready(struct peer *p, const struct node_view *v)
+static bool status_is_ready(struct cluster *cl, const struct node_view *v)
 {
-	int64_t fresh = peer_fresh_since(p);
+	int64_t fresh = cluster_fresh_since(cl);
 
-	if (p->is_diverged || p->is_removed || p->is_stale ||
+	if (cl->is_diverged || cl->is_removed || cl->is_stale ||
 	    alarm_get(ALARM_DISK_STALLED, NULL))
 		return false;
 	if (v->is_leader)
@@ -37,13 +37,14 @@ static bool status_is_ready(struct peer *p, const struct node_view *v)
 }
 
 static void status_members(
-    struct peer *p, uint64_t to, bool is_leader, struct msg_status *m)
+    struct cluster *cl, uint64_t to, bool is_leader, struct msg_status *m)
 {
 	struct node_member members[MSG_MEMBERS_MAX];
-	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
+	size_t n = node_members(cl->opts.node, members, MSG_MEMBERS_MAX);
 
 	for (size_t i = 0; i < n; i++) {
-		const struct peer_entry *e = peer_find(p, members[i].id);
+		const struct peer_entry *e =
+		    cluster_find_peer(cl, members[i].id);
 		int64_t lag = members[i].lag_ms;
 
 		if (members[i].id == to) {
@@ -55,10 +56,10 @@ static void status_members(
 		lag = lag < 0 ? 0 : lag > UINT32_MAX ? UINT32_MAX : lag;
 		m->lags[m->nlags++] = (struct msg_lag){members[i].id,
 		    members[i].match_index, (uint32_t)lag,
-		    e && peer_is_concurrent(e, PEER_LOST_MS)};
+		    e && cluster_is_concurrent(e, PEER_LOST_MS)};
 	}
 	/* Report a removal only once it is committed. */
-	m->has_you = m->has_you || node_leaving(p->opts.node) == to;
+	m->has_you = m->has_you || node_leaving(cl->opts.node) == to;
 }
 
 static void status_alarms(struct msg_status *m)
@@ -78,73 +79,75 @@ static void status_alarms(struct msg_status *m)
 	}
 }
 
-static void status_chunks(struct peer *p, struct msg_status *m)
+static void status_chunks(struct cluster *cl, struct msg_status *m)
 {
 	struct coverage_report r;
 
-	pthread_mutex_lock(&p->lock);
-	r = peer_own_chunks(p);
-	pthread_mutex_unlock(&p->lock);
-	m->is_candidate = p->join == PEER_JOIN_STANDBY && !p->opts.is_standby;
+	pthread_mutex_lock(&cl->lock);
+	r = cluster_own_chunks(cl);
+	pthread_mutex_unlock(&cl->lock);
+	m->is_candidate =
+	    cl->join == CLUSTER_JOIN_STANDBY && !cl->opts.is_standby;
 	m->has_chunk_counts = r.is_current;
 	m->chunks_missing = r.missing;
 	m->chunks_lost = r.lost;
 }
 
-static void status_fill(struct peer *p, uint64_t to, struct msg_status *m)
+static void status_fill(struct cluster *cl, uint64_t to, struct msg_status *m)
 {
-	const struct peer_entry *e = peer_find(p, to);
+	const struct peer_entry *e = cluster_find_peer(cl, to);
 	unsigned percent = 0;
 	struct node_view v;
 
-	node_view(p->opts.node, &v);
+	node_view(cl->opts.node, &v);
 	*m = (struct msg_status){
-	    .id = p->opts.id,
-	    .committed = p->unconfirmed,
+	    .id = cl->opts.id,
+	    .committed = cl->unconfirmed,
 	    .term = v.term,
 	    .leader_id = v.leader_id,
 	    .commit_index = v.commit_index,
 	    .last_index = v.last_index,
-	    .executed_index = apply_executed(p->opts.apply),
-	    .visible_index = apply_visible(p->opts.apply),
-	    .revision = apply_visible_revision(p->opts.apply),
+	    .executed_index = apply_executed(cl->opts.apply),
+	    .visible_index = apply_visible(cl->opts.apply),
+	    .revision = apply_visible_revision(cl->opts.apply),
 	    .format_min = CMD_VERSION,
 	    .format_max = cmd_version_max(),
-	    .format = p->format,
-	    .is_ready = status_is_ready(p, &v),
-	    .is_diverged = p->is_diverged,
+	    .format = cl->format,
+	    .is_ready = status_is_ready(cl, &v),
+	    .is_diverged = cl->is_diverged,
 	    .is_full = v.disk_full,
 	    .disk_allowance = v.disk.allowance,
 	    .disk_index = v.disk.index,
 	    .backup_ns = metrics_get(METRIC_BACKUP_LAST_SUCCESS),
 	    .backup_bytes = metrics_get(METRIC_BACKUP_LAST_SIZE),
 	};
-	m->is_copying = p->opts.snapshot &&
-			snapshot_is_fetching(p->opts.snapshot, &percent);
+	m->is_copying = cl->opts.snapshot &&
+			snapshot_is_fetching(cl->opts.snapshot, &percent);
 	m->copy_percent = (uint8_t)(percent > 100 ? 100 : percent);
-	memcpy(m->address, p->advertise, sizeof(m->address));
+	memcpy(m->address, cl->advertise, sizeof(m->address));
 	(void)snprintf(m->version, sizeof(m->version), "%s", PACKAGE_VERSION);
-	m->stamp = p->stamp;
+	m->stamp = cl->stamp;
 	m->clock_ms = tally_clock_real_ns() / NS_PER_MS;
-	if (p->clock.is_agreed)
+	if (cl->clock.is_agreed)
 		m->cluster_clock_ms =
-		    tally_clock_mono_ms() + p->clock.earliest_ms;
-	m->uptime_ms = (uint64_t)(tally_clock_mono_ms() - p->start_ms);
-	(void)snprintf(m->name, sizeof(m->name), "%s", p->opts.name);
+		    tally_clock_mono_ms() + cl->clock.earliest_ms;
+	m->uptime_ms = (uint64_t)(tally_clock_mono_ms() - cl->start_ms);
+	(void)snprintf(m->name, sizeof(m->name), "%s", cl->opts.name);
 	status_alarms(m);
-	status_chunks(p, m);
-	status_members(p, to, v.is_leader, m);
-	peer_hash_report(p, m);
-	peer_contact_report(p, e, m);
-	m->relation = e ? apply_relate(p->opts.apply, e->status.committed)
+	status_chunks(cl, m);
+	status_members(cl, to, v.is_leader, m);
+	cluster_hash_report(cl, m);
+	cluster_contact_report(cl, e, m);
+	m->relation = e ? apply_relate(cl->opts.apply, e->status.committed)
 			: LINEAGE_BEHIND;
 }
 
-void peer_status_encode(struct peer *p, uint64_t to, struct tally_buf *out)
+void cluster_status_encode(
+    struct cluster *cl, uint64_t to, struct tally_buf *out)
 {
 	struct msg_status *m = tally_new(struct msg_status);
 
-	status_fill(p, to, m);
+	status_fill(cl, to, m);
 	tally_buf_init(out, MSG_STATUS_MAX);
 	msg_status_encode(m, out);
 	free(m);
@@ -156,68 +159,69 @@ void peer_status_encode(struct peer *p, uint64_t to, struct tally_buf *out)
  * the leader, unless the data directory was replaced by an older copy. m must
  * be a response, which shows that the sender has no conflict with this node: a
  * rolled-back majority may have used the sender's term again. */
-static void status_check_rollback(struct peer *p, const struct msg_status *m)
+static void status_check_rollback(
+    struct cluster *cl, const struct msg_status *m)
 {
 	struct node_view v;
 
-	node_view(p->opts.node, &v);
+	node_view(cl->opts.node, &v);
 	/* Read the term last: a later leader may have truncated the log. */
-	if (!p->opts.restart || !m->is_ready ||
+	if (!cl->opts.restart || !m->is_ready ||
 	    (v.leader_id && v.leader_id != m->id) ||
-	    node_term(p->opts.node) > m->term)
+	    node_term(cl->opts.node) > m->term)
 		return;
 	for (uint32_t i = 0; i < m->nlags; i++)
-		if (m->lags[i].id == p->opts.id &&
+		if (m->lags[i].id == cl->opts.id &&
 		    m->lags[i].match_index > v.last_index)
-			p->opts.restart(RESTART_OUTDATED,
+			cl->opts.restart(RESTART_OUTDATED,
 			    "the log lacks entries that this node has "
 			    "acknowledged; the data directory was rolled back");
 }
 
-static void status_from_leader(struct peer *p, const struct msg_status *m,
+static void status_from_leader(struct cluster *cl, const struct msg_status *m,
     bool is_response, int64_t now_ms)
 {
-	bool was_removed = p->is_removed;
+	bool was_removed = cl->is_removed;
 
-	if (m->leader_id != m->id || m->term < p->leader.term ||
-	    m->term < node_term(p->opts.node))
+	if (m->leader_id != m->id || m->term < cl->leader.term ||
+	    m->term < node_term(cl->opts.node))
 		return;
 	if (is_response)
-		status_check_rollback(p, m);
-	pthread_mutex_lock(&p->lock);
-	if (p->leader.id != m->id || p->leader.term != m->term)
-		p->leader_since_ms = now_ms;
-	p->leader = *m;
-	p->leader_ms = now_ms;
-	p->is_removed = !m->has_you;
-	pthread_mutex_unlock(&p->lock);
-	if (p->is_removed && p->opts.is_replacing && p->opts.restart)
-		p->opts.restart(RESTART_OUTDATED,
+		status_check_rollback(cl, m);
+	pthread_mutex_lock(&cl->lock);
+	if (cl->leader.id != m->id || cl->leader.term != m->term)
+		cl->leader_since_ms = now_ms;
+	cl->leader = *m;
+	cl->leader_ms = now_ms;
+	cl->is_removed = !m->has_you;
+	pthread_mutex_unlock(&cl->lock);
+	if (cl->is_removed && cl->opts.is_replacing && cl->opts.restart)
+		cl->opts.restart(RESTART_OUTDATED,
 		    "the files returned after the cluster had begun "
 		    "to replace this node");
-	if (p->is_removed == was_removed)
+	if (cl->is_removed == was_removed)
 		return;
-	tally_log(p->is_removed ? TALLY_LOG_WARN : TALLY_LOG_INFO,
-	    p->is_removed ? "this node was removed from the cluster and has "
-			    "stopped serving; to rejoin, start it with an "
-			    "empty data directory and --join"
-			  : "this node is a member of the cluster",
+	tally_log(cl->is_removed ? TALLY_LOG_WARN : TALLY_LOG_INFO,
+	    cl->is_removed ? "this node was removed from the cluster and has "
+			     "stopped serving; to rejoin, start it with an "
+			     "empty data directory and --join"
+			   : "this node is a member of the cluster",
 	    F_U64("leader_id", m->id), F_END);
-	peer_on_state(p);
+	cluster_on_state(cl);
 }
 
 /* Note a finalized log format, and report it if this build cannot read it. */
-static void status_set_format(struct peer *p, uint32_t format)
+static void status_set_format(struct cluster *cl, uint32_t format)
 {
-	if (format <= p->format)
+	if (format <= cl->format)
 		return;
-	pthread_mutex_lock(&p->lock);
-	p->format = format;
-	pthread_mutex_unlock(&p->lock);
+	pthread_mutex_lock(&cl->lock);
+	cl->format = format;
+	pthread_mutex_unlock(&cl->lock);
 	tally_log(TALLY_LOG_INFO, "the cluster writes a newer format",
 	    F_U64("format", format), F_END);
-	if (format > cmd_version_max() && !p->has_logged_version) {
-		p->has_logged_version = true;
+	if (format > cmd_version_max() && !cl->has_logged_version) {
+		cl->has_logged_version = true;
 		tally_log(TALLY_LOG_ERROR,
 		    "this tallyd is too old for the cluster's log format; "
 		    "install a newer version",
@@ -226,32 +230,32 @@ static void status_set_format(struct peer *p, uint32_t format)
 	}
 }
 
-void peer_status_receive(
-    struct peer *p, uint64_t id, const struct msg_status *m, int64_t rtt_us)
+void cluster_status_receive(
+    struct cluster *cl, uint64_t id, const struct msg_status *m, int64_t rtt_us)
 {
-	struct peer_entry *e = m->id == id ? peer_get(p, id) : NULL;
+	struct peer_entry *e = m->id == id ? cluster_get_peer(cl, id) : NULL;
 	int64_t now = tally_clock_mono_ms();
 
 	if (!e)
 		return;
-	pthread_mutex_lock(&p->lock);
+	pthread_mutex_lock(&cl->lock);
 	e->status = *m;
 	e->has_status = true;
 	e->seen_ms = now;
-	pthread_mutex_unlock(&p->lock);
+	pthread_mutex_unlock(&cl->lock);
 	e->is_disconnected = false;
 	if (rtt_us >= 0)
-		peer_clock_sample(p, e, rtt_us);
+		cluster_sample_clock(cl, e, rtt_us);
 	if (rtt_us >= 0) /* only a response refers to our current position */
-		peer_lineage_receive(p, e);
-	if (!peer_has_conflict(p, e))
-		status_from_leader(p, m, rtt_us >= 0, now);
-	status_set_format(p, m->format);
-	peer_hash_compare(p, e);
-	peer_contact_receive(p, m, now);
+		cluster_lineage_receive(cl, e);
+	if (!cluster_has_conflict(cl, e))
+		status_from_leader(cl, m, rtt_us >= 0, now);
+	status_set_format(cl, m->format);
+	cluster_hash_compare(cl, e);
+	cluster_contact_receive(cl, m, now);
 }
 
-void peer_on_status(struct peer *p, struct transport_req *r)
+void cluster_on_status(struct cluster *cl, struct transport_req *r)
 {
 	struct msg_status *m = tally_new(struct msg_status);
 	char address[MSG_ADDRESS_MAX + 1];
@@ -260,59 +264,59 @@ void peer_on_status(struct peer *p, struct transport_req *r)
 	int err = msg_status_decode(r->body, m);
 
 	if (err) {
-		peer_reply_text(r, err, "malformed status message");
+		cluster_reply_text(r, err, "malformed status message");
 		free(m);
 		return;
 	}
 	peer_full_address(r->from, m->address, address);
-	if (!peer_identity_check(p, r, m, address)) {
+	if (!cluster_identity_check(cl, r, m, address)) {
 		free(m);
 		return;
 	}
-	e = peer_get(p, r->peer_id);
+	e = cluster_get_peer(cl, r->peer_id);
 	/* Never give up an address that works. */
 	if (e && m->id == e->id && (e->is_disconnected || !e->confirmed_ms))
-		peer_set_address(p, e, address, m->stamp);
-	peer_status_receive(p, r->peer_id, m, -1);
+		peer_set_address(cl, e, address, m->stamp);
+	cluster_status_receive(cl, r->peer_id, m, -1);
 	free(m);
-	peer_status_encode(p, r->peer_id, &body);
-	peer_reply(r, &body);
+	cluster_status_encode(cl, r->peer_id, &body);
+	cluster_reply(r, &body);
 }
 
 static void status_failed(
-    struct peer *p, struct peer_entry *e, int err, struct tally_bytes body)
+    struct cluster *cl, struct peer_entry *e, int err, struct tally_bytes body)
 {
 	char text[MSG_TEXT_MAX + 1];
 
 	e->errors++;
 	e->is_disconnected = err == TALLY_EAGAIN;
 	if (e->is_disconnected)
-		peer_invite(p, e);
+		cluster_invite(cl, e);
 	if (err == TALLY_EPRECOND)
-		peer_on_held(p, e);
-	if (err == TALLY_EMEMBER && p->opts.on_clone) {
+		cluster_on_held(cl, e);
+	if (err == TALLY_EMEMBER && cl->opts.on_clone) {
 		msg_text(body, text);
-		p->opts.on_clone(text);
+		cl->opts.on_clone(text);
 	}
 }
 
 static void on_status(int err, struct tally_bytes body, void *arg)
 {
-	struct peer_status_call *c = arg;
-	struct peer *p = c->peer;
-	struct peer_entry *e = peer_find(p, c->id);
+	struct cluster_status_call *c = arg;
+	struct cluster *cl = c->cluster;
+	struct peer_entry *e = cluster_find_peer(cl, c->id);
 	struct msg_status *m = tally_new(struct msg_status);
 	int64_t rtt = (tally_clock_mono_ns() - c->sent_ns) / NS_PER_US;
 
 	if (e)
 		e->is_polling = false;
-	if (e && !p->is_stopped && err)
-		status_failed(p, e, err, body);
-	if (e && !p->is_stopped && !err && !msg_status_decode(body, m)) {
-		peer_status_receive(p, c->id, m, rtt);
+	if (e && !cl->is_stopped && err)
+		status_failed(cl, e, err, body);
+	if (e && !cl->is_stopped && !err && !msg_status_decode(body, m)) {
+		cluster_status_receive(cl, c->id, m, rtt);
 		if (m->id == c->id) {
 			e->confirmed_ms = c->sent_ns / NS_PER_MS;
-			peer_set_address(p, e, m->address, m->stamp);
+			peer_set_address(cl, e, m->address, m->stamp);
 			e->stamp = m->stamp; /* the dialed address works */
 		}
 	}
@@ -320,30 +324,30 @@ static void on_status(int err, struct tally_bytes body, void *arg)
 	free(c);
 }
 
-static void status_poll(struct peer *p, struct peer_entry *e)
+static void status_poll(struct cluster *cl, struct peer_entry *e)
 {
-	struct peer_status_call *c = tally_new(struct peer_status_call);
-	struct peer_request request = {.id = e->id,
+	struct cluster_status_call *c = tally_new(struct cluster_status_call);
+	struct cluster_request request = {.id = e->id,
 	    .type = MSG_STATUS,
 	    .timeout_ms = PEER_CALL_MS,
 	    .cb = on_status,
 	    .arg = c};
 	struct tally_buf body;
 
-	*c = (struct peer_status_call){p, e->id, tally_clock_mono_ns()};
+	*c = (struct cluster_status_call){cl, e->id, tally_clock_mono_ns()};
 	e->is_polling = true;
-	peer_status_encode(p, e->id, &body);
-	peer_call(p, &request, &body);
+	cluster_status_encode(cl, e->id, &body);
+	cluster_call(cl, &request, &body);
 }
 
 /* --- the peer table */
 
-static void status_configured(struct peer *p)
+static void status_configured(struct cluster *cl)
 {
 	struct node_member members[MSG_MEMBERS_MAX];
-	size_t n = node_members(p->opts.node, members, MSG_MEMBERS_MAX);
+	size_t n = node_members(cl->opts.node, members, MSG_MEMBERS_MAX);
 
-	list_each(i, &p->entries)
+	list_each(i, &cl->entries)
 	{
 		struct peer_entry *e = list_of(i, struct peer_entry, node);
 		bool is_member = false;
@@ -353,14 +357,14 @@ static void status_configured(struct peer *p)
 		e->is_member = is_member;
 	}
 	for (size_t k = 0; k < n; k++) {
-		struct peer_entry *e = peer_get(p, members[k].id);
+		struct peer_entry *e = cluster_get_peer(cl, members[k].id);
 
 		if (!e)
 			continue;
 		e->is_member = true;
 		e->role = members[k].role;
 		if (!*e->address)
-			peer_set_address(p, e, members[k].address, 0);
+			peer_set_address(cl, e, members[k].address, 0);
 	}
 }
 
@@ -374,46 +378,46 @@ static bool status_is_forgotten(const struct peer_entry *e, int64_t now_ms)
 	       now_ms - last >= PEER_FORGET_MS;
 }
 
-static void status_forget(struct peer *p, struct peer_entry *e)
+static void status_forget(struct cluster *cl, struct peer_entry *e)
 {
-	pthread_mutex_lock(&p->lock);
+	pthread_mutex_lock(&cl->lock);
 	list_del(&e->node);
-	p->nentries--;
-	pthread_mutex_unlock(&p->lock);
-	transport_set_address(p->opts.transport, e->id, NULL);
+	cl->nentries--;
+	pthread_mutex_unlock(&cl->lock);
+	transport_set_address(cl->opts.transport, e->id, NULL);
 	free(e);
 }
 
 /* Forget the previous leader's status. */
-static void status_lead(struct peer *p)
+static void status_lead(struct cluster *cl)
 {
-	pthread_mutex_lock(&p->lock);
-	p->leader.id = 0;
-	p->is_removed = false;
-	pthread_mutex_unlock(&p->lock);
+	pthread_mutex_lock(&cl->lock);
+	cl->leader.id = 0;
+	cl->is_removed = false;
+	pthread_mutex_unlock(&cl->lock);
 }
 
-void peer_status_tick(struct peer *p, int64_t now_ms)
+void cluster_status_tick(struct cluster *cl, int64_t now_ms)
 {
 	struct node_view v;
 	bool is_ready;
 
-	status_configured(p);
-	list_each_safe(i, tmp, &p->entries)
+	status_configured(cl);
+	list_each_safe(i, tmp, &cl->entries)
 	{
 		struct peer_entry *e = list_of(i, struct peer_entry, node);
 
 		if (status_is_forgotten(e, now_ms))
-			status_forget(p, e);
+			status_forget(cl, e);
 		else if (!e->is_polling && (*e->address || e->seen_ms))
-			status_poll(p, e);
+			status_poll(cl, e);
 	}
-	node_view(p->opts.node, &v);
+	node_view(cl->opts.node, &v);
 	if (v.is_leader)
-		status_lead(p);
-	status_set_format(p, apply_log_format(p->opts.apply));
-	is_ready = status_is_ready(p, &v);
-	if (is_ready != p->was_ready)
-		peer_on_state(p);
-	p->was_ready = is_ready;
+		status_lead(cl);
+	status_set_format(cl, apply_log_format(cl->opts.apply));
+	is_ready = status_is_ready(cl, &v);
+	if (is_ready != cl->was_ready)
+		cluster_on_state(cl);
+	cl->was_ready = is_ready;
 }

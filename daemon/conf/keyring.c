@@ -64,7 +64,7 @@ bool keyring_is_newer(
 void keyring_state_encode(const struct keyring_state *s, struct tally_buf *out)
 {
 	/* Growing the buffer later would leave copies of the secrets. */
-	(void)tally_buf_room(out, KEYRING_BYTES_MAX - out->len);
+	(void)tally_buf_reserve(out, KEYRING_BYTES_MAX - out->len);
 	tally_buf_u8(out, KEYRING_VERSION);
 	tally_buf_le64(out, s->generation);
 	tally_buf_u8(out, s->is_emergency);
@@ -201,18 +201,18 @@ static void remember(struct keyring *k, const uint8_t *key)
  * nodes may share it. */
 static bool replace_file(const char *path, struct tally_bytes data)
 {
-	struct tally_draft d;
+	struct tally_new_file d;
 	struct stat st;
 	bool ok;
 
 	if (lstat(path, &st) < 0 || !S_ISREG(st.st_mode) ||
 	    !(st.st_mode & S_IWUSR) || st.st_uid != geteuid() ||
-	    tally_draft_open(NULL, path, 0, &d, NULL))
+	    tally_new_file_open(NULL, path, 0, &d, NULL))
 		return false;
 	ok = fchown(d.fd, (uid_t)-1, st.st_gid) == 0 &&
 	     fchmod(d.fd, st.st_mode & 0777) == 0 &&
-	     !tally_file_write(d.fd, data) && !tally_draft_commit(&d, NULL);
-	tally_draft_discard(&d);
+	     !tally_file_write(d.fd, data) && !tally_new_file_commit(&d, NULL);
+	tally_new_file_discard(&d);
 	return ok;
 }
 

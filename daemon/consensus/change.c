@@ -130,7 +130,7 @@ static void node_op_begun(struct node_op *op, int rc)
 /* --- leadership */
 
 /* Return the reachable voter with the longest log, or 0. */
-static uint64_t node_best_successor(struct node *n)
+static uint64_t node_best_follower(struct node *n)
 {
 	const struct raft_configuration *c = &n->raft.configuration;
 	uint64_t best = 0, best_match = 0;
@@ -205,7 +205,7 @@ static int node_hand_over(struct node *n, uint64_t id)
 
 static void node_transfer(struct node *n, struct node_op *op)
 {
-	uint64_t id = op->c.m.id ? op->c.m.id : node_best_successor(n);
+	uint64_t id = op->c.m.id ? op->c.m.id : node_best_follower(n);
 	int role = node_role_of(n, id);
 
 	if (id == n->opts.id)
@@ -375,18 +375,18 @@ static void node_add(struct node *n, struct node_op *op)
  * client retries. Returns true if op was ended or deferred. */
 static bool node_is_leaving(struct node *n, struct node_op *op)
 {
-	uint64_t successor = node_best_successor(n);
+	uint64_t next_leader = node_best_follower(n);
 
 	if (op->c.m.id != n->opts.id)
 		return false;
 	if (!node_keeps_quorum(
 		n, op, false)) /* the next leader would refuse too */
 		return true;
-	if (successor && node_hand_over(n, successor) == 0)
+	if (next_leader && node_hand_over(n, next_leader) == 0)
 		node_op_endf(op, TALLY_EBUSY,
 		    "node %" PRIu64 " is the leader and is transferring "
 		    "leadership to node %" PRIu64 "; try again",
-		    op->c.m.id, successor);
+		    op->c.m.id, next_leader);
 	else
 		node_op_endf(op, TALLY_EMEMBER,
 		    "node %" PRIu64 " is the leader, and no other voter can be "
@@ -621,13 +621,14 @@ static void node_run_leave(struct node *n, struct node_task *t)
 	struct node_leave_task *l =
 	    list_of(&t->node, struct node_leave_task, task.node);
 	bool is_leader = raft_state(&n->raft) == RAFT_LEADER;
-	uint64_t successor = is_leader ? node_best_successor(n) : 0;
+	uint64_t next_leader = is_leader ? node_best_follower(n) : 0;
 
 	node_leave_end(n); /* complete any earlier request */
 	n->on_left = l->cb;
 	n->left_arg = l->arg;
 	free(l);
-	if (!successor || (!n->transfer_busy && node_hand_over(n, successor))) {
+	if (!next_leader ||
+	    (!n->transfer_busy && node_hand_over(n, next_leader))) {
 		node_leave_end(n);
 		return;
 	}

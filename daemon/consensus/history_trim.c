@@ -35,7 +35,7 @@ uint64_t node_history_space(const struct node *n)
 
 	space = MIN(space, n->history.peer_allowance);
 	space = MAX(space - MIN(space, for_blobs), space / SPACE_DIVISOR);
-	return MAX(MIN(space, n->history.map_room), 1);
+	return MAX(MIN(space, n->history.map_free), 1);
 }
 
 static void on_trimmed(struct proposal *p)

@@ -222,7 +222,7 @@ static void node_check_space(struct node *n)
 	now.live = v.live_bytes;
 	now.reusable = v.reusable_bytes;
 	now.history = MIN(history.bytes - history.chunk_bytes, now.live);
-	n->history.map_room =
+	n->history.map_free =
 	    n->opts.map_bytes ? n->opts.map_bytes - MIN(n->opts.map_bytes,
 							now.live - now.history)
 			      : UINT64_MAX;

@@ -130,7 +130,7 @@ struct failover {
 struct node_history {
 	int64_t now_ns;          /* from which ages are measured; 0 = unknown */
 	int64_t mono_ns;         /* when that was advanced */
-	uint64_t map_room;       /* bytes of the map that other data leaves */
+	uint64_t map_free;       /* bytes of the map that other data leaves */
 	uint64_t peer_allowance; /* of the smallest disk that is not full */
 	_Atomic bool is_busy;    /* a trim has been proposed */
 };

@@ -23,9 +23,9 @@
 #include "daemon/util/cluster_clock.h"
 
 enum {
-	NODE_EXPIRE_MAX = 1000, /* entries in one expire operation */
-	NODE_NO_ROOM_MS = 2000, /* then the disk counts as full */
-	NODE_FULL_DIVISOR = 8,  /* see node_note_store_full */
+	NODE_EXPIRE_MAX = 1000,  /* entries in one expire operation */
+	NODE_NO_SPACE_MS = 2000, /* then the disk counts as full */
+	NODE_FULL_DIVISOR = 8,   /* see node_record_store_full */
 };
 
 static struct proposal *node_proposal(struct list *i)
@@ -87,7 +87,7 @@ void node_check_store(struct node *n, uint64_t bytes)
 
 /* Writes are refused before the store reaches its limit exactly. If one is
  * refused close to it, the store counts as full until it shrinks. */
-static void node_note_store_full(struct node *n, uint64_t bytes)
+static void node_record_store_full(struct node *n, uint64_t bytes)
 {
 	const uint64_t max = n->opts.max_store_bytes;
 
@@ -210,7 +210,7 @@ static struct node_reservation node_admit(struct node *n, struct list *admitted)
 
 		if (verdict == BUDGET_REFUSE) {
 			if (limit == WRITE_LIMIT_STORE)
-				node_note_store_full(n, b.store_bytes);
+				node_record_store_full(n, b.store_bytes);
 			node_refuse(n, p, TALLY_EFULL, limit);
 			continue;
 		}
@@ -414,7 +414,7 @@ bool node_log_is_full(struct node *n)
 	if (list_empty(&n->waiting))
 		n->no_space_ms = 0;
 	return n->no_space_ms &&
-	       tally_clock_mono_ms() - n->no_space_ms >= NODE_NO_ROOM_MS;
+	       tally_clock_mono_ms() - n->no_space_ms >= NODE_NO_SPACE_MS;
 }
 
 /* --- dispatch */

@@ -71,7 +71,7 @@ static int create(struct request *r, struct apikey_record *record,
 	cmd.key = key_name(id, &name);
 	r->on_free = erase_response;
 	/* Growing the buffer later would leave a copy of the secret behind. */
-	(void)tally_buf_room(&r->out, 2 * sizeof(text) + 64);
+	(void)tally_buf_reserve(&r->out, 2 * sizeof(text) + 64);
 	json_str(reply_begin(r), alias_id ? "alias" : "key", text);
 	json_str(&r->json, "id", name.text);
 	sodium_memzero(raw, sizeof(raw));

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Cluster membership and leadership. peer_member forwards changes to the
- * leader. */
+/* Cluster membership and leadership. cluster_change_member forwards changes to
+ * the leader. */
 #include <config.h>
 
 #include "daemon/handlers/handlers.h"
@@ -98,8 +98,8 @@ static void on_peer_result(int err, const char *text, void *arg)
 static int change_submit(struct change *c)
 {
 	c->done.run = on_changed;
-	peer_member(request_ref(c->request)->host->parts.peer, &c->member,
-	    on_peer_result, c);
+	cluster_change_member(request_ref(c->request)->host->parts.cluster,
+	    &c->member, on_peer_result, c);
 	return 0;
 }
 
@@ -107,7 +107,7 @@ static int change_new(struct request *r, struct change **out)
 {
 	int err = check_started(r);
 
-	if (!err && !r->host->parts.peer)
+	if (!err && !r->host->parts.cluster)
 		err = request_fail(r, TALLY_EMEMBER,
 		    "this node has no peers; start it with --listen-peer");
 	*out = arena_alloc(&r->arena, sizeof(**out));
@@ -128,7 +128,7 @@ static int promote(
     struct request *r, const struct peer_info *info, struct msg_member *m)
 {
 	const bool has_caught_up =
-	    info->lag_entries <= PEER_JOIN_NEAR &&
+	    info->lag_entries <= CLUSTER_JOIN_NEAR &&
 	    (info->state == PEER_HEALTHY || info->state == PEER_LAGGING);
 
 	if (info->role == MSG_ROLE_VOTER)

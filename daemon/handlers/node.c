@@ -23,8 +23,8 @@ static const struct status *readiness(struct request *r)
 /* A diverged node stays alive, so that it can be inspected. */
 static int reply_health(struct request *r, const struct status *s)
 {
-	json_str(
-	    reply_begin(r), "status", s->peer.is_diverged ? "diverged" : "ok");
+	json_str(reply_begin(r), "status",
+	    s->cluster.is_diverged ? "diverged" : "ok");
 	return reply_json_line(r);
 }
 

@@ -126,8 +126,8 @@ void http_server_set_tls(struct http_server *s, struct tls_keys *keys);
  * or responds and returns false. */
 void http_server_set_filter(struct http_server *s,
     bool (*filter)(struct http_req *req, void *arg), void *arg);
-/* Add up to HTTP_NOTE_MAX bytes of CRLF-terminated header lines to every
- * response, replacing those of an earlier call. */
+/* Add up to HTTP_EXTRA_HEADERS_MAX bytes of CRLF-terminated header lines to
+ * every response, replacing those of an earlier call. */
 void http_server_set_headers(struct http_server *s, const char *lines);
 /* Close the connections of evictable requests that await their response or
  * receive a chunked stream. Unlike the other functions, this one calls on_gone
@@ -209,9 +209,9 @@ void http_req_on_gone(struct http_req *req,
     void (*on_gone)(struct http_req *req, void *arg), void *arg);
 
 /* Add CRLF-terminated header lines to the eventual response. Lines beyond
- * HTTP_NOTE_MAX bytes in total are dropped. */
-enum { HTTP_NOTE_MAX = 767 };
-void http_req_note(struct http_req *req, const char *lines);
+ * HTTP_EXTRA_HEADERS_MAX bytes in total are dropped. */
+enum { HTTP_EXTRA_HEADERS_MAX = 767 };
+void http_req_add_headers(struct http_req *req, const char *lines);
 /* Send a complete response, copying the arguments. extra holds CRLF-terminated
  * header lines, or is NULL. */
 void http_reply(struct http_req *req, int status, const char *type,

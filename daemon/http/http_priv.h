@@ -84,7 +84,7 @@ struct http_req {
 	bool wants_writable;   /* something was queued since on_writable */
 	int64_t response_left; /* remaining Content-Length */
 	struct http_peer peer; /* survives the connection */
-	char headers[HTTP_NOTE_MAX + 1]; /* extra response headers */
+	char headers[HTTP_EXTRA_HEADERS_MAX + 1]; /* extra response headers */
 	void (*on_gone)(struct http_req *req, void *arg);
 	void *gone_arg;
 	void (*on_writable)(struct http_req *req, void *arg);
@@ -189,7 +189,7 @@ struct http_server {
 	struct tls_keys *tls; /* NULL: none */
 	bool (*filter)(struct http_req *req, void *arg); /* may be NULL */
 	void *filter_arg;
-	char headers[HTTP_NOTE_MAX + 1]; /* for every response */
+	char headers[HTTP_EXTRA_HEADERS_MAX + 1]; /* for every response */
 	uint64_t last_id;
 	uint64_t last_number; /* last request id */
 

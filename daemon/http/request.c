@@ -59,7 +59,7 @@ void http_req_reset(struct http_req *req)
 	req->headers[0] = '\0';
 }
 
-void http_req_note(struct http_req *req, const char *lines)
+void http_req_add_headers(struct http_req *req, const char *lines)
 {
 	size_t has = strlen(req->headers);
 

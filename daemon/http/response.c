@@ -90,7 +90,7 @@ static void out_head(struct http_conn *c, int status, const char *type,
 	size_t n_extra = extra ? strlen(extra) : 0;
 	size_t n_headers = c->req ? strlen(c->req->headers) : 0;
 	size_t n_common = strlen(c->server->headers);
-	uint8_t *q = tally_buf_room(
+	uint8_t *q = tally_buf_reserve(
 	    &c->out, limit + n_type + n_extra + n_headers + n_common);
 
 	if (length < 0 && c->is_http10)

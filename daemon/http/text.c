@@ -48,7 +48,7 @@ int http_unescape(
 {
 	size_t len = 0, need = 0;
 	int err = text_plain_len(in, &need);
-	uint8_t *q = err ? NULL : tally_buf_room(out, need);
+	uint8_t *q = err ? NULL : tally_buf_reserve(out, need);
 
 	if (!q)
 		return err ? err : out->err;

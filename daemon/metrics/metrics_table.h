@@ -240,10 +240,10 @@ X(COPIES_FETCHED, COUNTER, "tally_copies_fetched_total", NULL, NULL,
     "Snapshots received and installed.")
 X(COPIES_FAILED, COUNTER, "tally_copies_failed_total", NULL, NULL,
     "Failed snapshot transfers.")
-X(COPY_SENT_BYTES, COUNTER, "tally_copy_sent_bytes_total", NULL, NULL,
+X(SNAPSHOT_SENT_BYTES, COUNTER, "tally_copy_sent_bytes_total", NULL, NULL,
     "Snapshot bytes sent.")
-X(COPY_RECEIVED_BYTES, COUNTER, "tally_copy_received_bytes_total", NULL, NULL,
-    "Snapshot bytes received.")
+X(SNAPSHOT_RECEIVED_BYTES, COUNTER, "tally_copy_received_bytes_total", NULL,
+    NULL, "Snapshot bytes received.")
 
 X(BLOB_CHUNKS, GAUGE, "tally_blob_chunks", NULL, NULL,
     "Blob chunks stored on this node.")

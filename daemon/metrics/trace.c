@@ -126,7 +126,7 @@ static void end_field(struct tally_buf *out, size_t begin)
 	uint8_t prefix[VARINT_MAX];
 	const size_t prefix_len = encode_varint(len, prefix);
 
-	if (!tally_buf_room(out, prefix_len))
+	if (!tally_buf_reserve(out, prefix_len))
 		return;
 	memmove(out->p + begin + prefix_len, out->p + begin, len);
 	memcpy(out->p + begin, prefix, prefix_len);

@@ -80,9 +80,9 @@ static int view_open(const struct backup_request *r, struct view *v)
 	struct host *h = r->backups->host;
 	struct peer_info *members =
 	    tally_alloc(MSG_MEMBERS_MAX * sizeof(*members));
-	size_t n = h->parts.peer
-		       ? peer_members(h->parts.peer, members, MSG_MEMBERS_MAX)
-		       : 0;
+	size_t n = h->parts.cluster ? cluster_members(h->parts.cluster, members,
+					  MSG_MEMBERS_MAX)
+				    : 0;
 
 	*v = (struct view){.count = 0};
 	add_attempts(v, r->backups, h->opts.node_id, node_name(h->parts.node));

@@ -150,8 +150,8 @@ static bool is_current(struct host *h, const struct node_view *view)
 		return false;
 	if (view->is_leader)
 		return view->ready;
-	return h->parts.peer &&
-	       tally_clock_mono_ms() - peer_fresh_since(h->parts.peer) <
+	return h->parts.cluster &&
+	       tally_clock_mono_ms() - cluster_fresh_since(h->parts.cluster) <
 		   LAG_MAX_MS;
 }
 

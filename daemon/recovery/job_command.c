@@ -14,13 +14,13 @@
 enum { PAUSE_MS = 20, STOP_POLL_MS = 1000 };
 
 /* Shared with the API thread, because a job that is cancelled stops waiting. */
-struct call {
+struct command_call {
 	struct proposal proposal;
 	struct completion done;
 	atomic_uint refs;
 };
 
-static void call_unref(struct call *c)
+static void call_unref(struct command_call *c)
 {
 	if (atomic_fetch_sub(&c->refs, 1) > 1)
 		return;
@@ -30,7 +30,7 @@ static void call_unref(struct call *c)
 
 static void on_result(struct proposal *p)
 {
-	struct call *c = list_of(p, struct call, proposal);
+	struct command_call *c = list_of(p, struct command_call, proposal);
 
 	completion_signal(&c->done);
 	call_unref(c);
@@ -41,7 +41,7 @@ static void on_result(struct proposal *p)
 static int propose_once(struct job *j, const struct cmd *cmd, bool needs_space,
     struct cmd_result *out, struct tally_errmsg *msg)
 {
-	struct call *c = tally_new(struct call);
+	struct command_call *c = tally_new(struct command_call);
 	bool is_done = false;
 	int err;
 

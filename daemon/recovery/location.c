@@ -59,7 +59,7 @@ struct repo_opts location_opts(struct host *h, struct job_progress *progress)
 	return (struct repo_opts){.store = conf_s3_opts(conf),
 	    .key = locations_of(h)->key,
 	    .allows_plaintext = conf->backup.allow_plaintext,
-	    .may_record_damage = true,
+	    .may_record_corruption = true,
 	    .level = (int)conf->backup.compression,
 	    .rate_limit = conf->backup.rate_limit,
 	    .node_id = h->opts.node_id,
@@ -185,9 +185,9 @@ static void add_members(
 {
 	struct peer_info *members =
 	    tally_alloc(MSG_MEMBERS_MAX * sizeof(*members));
-	size_t count = h->parts.peer ? peer_members(h->parts.peer, members,
-					   MSG_MEMBERS_MAX)
-				     : 0;
+	size_t count = h->parts.cluster ? cluster_members(h->parts.cluster,
+					      members, MSG_MEMBERS_MAX)
+					: 0;
 
 	for (size_t i = 0; i < count; i++) {
 		const struct peer_info *m = &members[i];

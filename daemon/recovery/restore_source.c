@@ -69,7 +69,8 @@ static int open_point(struct job *j, const struct restore_order *o,
 	int err;
 
 	opts.allows_plaintext |= o->allows_plaintext;
-	opts.may_record_damage = false; /* in the location of another cluster */
+	opts.may_record_corruption =
+	    false; /* in the location of another cluster */
 	if (o->location)
 		return repo_source_point(o->location, &opts, &o->query,
 		    &scratch, &s->point, &j->msg);

@@ -122,7 +122,7 @@ static int explain_unrecoverable(const struct cmd *cmd,
 		    "entries that --dry-run lists, or free other disk "
 		    "space%s%s",
 		    s->n[UNDO_F_NEEDED], or_save,
-		    *or_save ? " if backup.dir has room" : "");
+		    *or_save ? " if backup.dir has space" : "");
 	if (!s->n[UNDO_F_LIMIT])
 		return tally_fail(msg, TALLY_ETOOBIG,
 		    "the history is turned off, so what is overwritten would "

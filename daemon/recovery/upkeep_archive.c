@@ -95,10 +95,10 @@ bool archiver_is_flushed(
 
 static bool follows_leader(const struct upkeep *u)
 {
-	struct peer_self self = {0};
+	struct cluster_self self = {0};
 
-	if (u->host->parts.peer)
-		peer_self(u->host->parts.peer, &self);
+	if (u->host->parts.cluster)
+		cluster_self(u->host->parts.cluster, &self);
 	return u->node.is_leader ? u->node.ready
 				 : u->node.leader_id && !self.is_stale;
 }

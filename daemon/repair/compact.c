@@ -25,7 +25,7 @@
 
 enum {
 	COMPACT_CALL_MS = 3600000,
-	COMPACT_ANNOUNCE_MS = 2 * PEER_STATUS_MS + PEER_TICK_MS,
+	COMPACT_ANNOUNCE_MS = 2 * CLUSTER_STATUS_MS + CLUSTER_TICK_MS,
 	COMPACT_ANNOUNCE_ROUNDS = 8, /* for another node's alarm to clear */
 	COMPACT_CATCH_UP_MS = 60000,
 	/* A leader with less live data pauses for a fraction of a second. */
@@ -103,7 +103,7 @@ static bool compact_is_elsewhere(struct compact *c)
 
 	for (size_t i = 0; i < n; i++)
 		for (size_t k =
-			 peer_alarms(c->opts.peer, members[i].id, alarms);
+			 cluster_alarms(c->opts.cluster, members[i].id, alarms);
 		     k-- > 0;)
 			if (strcmp(alarms[k].kind,
 				alarm_name(ALARM_COMPACTING)) == 0)
@@ -135,7 +135,8 @@ static int compact_prepare(struct compact *c)
 	node_view(c->opts.node, &v);
 	apply_view(c->opts.apply, &store);
 	if (v.is_leader && store.live_bytes > COMPACT_LEADER_BYTES) {
-		peer_member(c->opts.peer, &transfer, on_transferred, c);
+		cluster_change_member(
+		    c->opts.cluster, &transfer, on_transferred, c);
 		(void)compact_await_reply(c); /* a failure only delays writes */
 	}
 	return 0;
@@ -146,9 +147,9 @@ static void compact_catch_up(struct compact *c)
 {
 	int64_t since_ms = tally_clock_mono_ms();
 
-	while (peer_fresh_since(c->opts.peer) < since_ms &&
+	while (cluster_fresh_since(c->opts.cluster) < since_ms &&
 	       tally_clock_mono_ms() - since_ms < COMPACT_CATCH_UP_MS &&
-	       compact_sleep(c, PEER_TICK_MS))
+	       compact_sleep(c, CLUSTER_TICK_MS))
 		;
 }
 
@@ -203,7 +204,7 @@ static void compact_mark_log(struct compact *c)
 	cmd_encode(&op, &p->op);
 	if (node_propose(c->opts.node, p))
 		on_marked(p);
-	if (compact_await_reply(c).err == 0 && c->opts.peer &&
+	if (compact_await_reply(c).err == 0 && c->opts.cluster &&
 	    node_has_other_voters(c->opts.node))
 		compact_catch_up(c);
 }
@@ -250,7 +251,8 @@ static struct compact_member compact_self(struct compact *c)
 {
 	struct compact_member m = {.bytes_before = compact_file_bytes(c),
 	    .log_bytes_before = compact_log_bytes(c)};
-	bool is_clustered = node_has_other_voters(c->opts.node) && c->opts.peer;
+	bool is_clustered =
+	    node_has_other_voters(c->opts.node) && c->opts.cluster;
 
 	if (is_clustered) {
 		alarm_raise(
@@ -299,7 +301,7 @@ static struct compact_member compact_other(struct compact *c, uint64_t id)
 	    .cb = on_reply,
 	    .arg = c};
 	struct peer_info members[MSG_MEMBERS_MAX];
-	size_t n = peer_members(c->opts.peer, members, MSG_MEMBERS_MAX);
+	size_t n = cluster_members(c->opts.cluster, members, MSG_MEMBERS_MAX);
 
 	for (size_t i = 0; i < n; i++)
 		if (members[i].id == id &&
@@ -375,9 +377,9 @@ static void compact_add(struct compact_status *s, uint64_t id, const char *name)
 int compact_request(struct compact *c)
 {
 	struct peer_info members[MSG_MEMBERS_MAX];
-	size_t n = c->opts.peer
-		       ? peer_members(c->opts.peer, members, MSG_MEMBERS_MAX)
-		       : 0;
+	size_t n = c->opts.cluster ? cluster_members(c->opts.cluster, members,
+					 MSG_MEMBERS_MAX)
+				   : 0;
 	struct node_view v;
 	bool is_busy;
 

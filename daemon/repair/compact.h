@@ -10,7 +10,7 @@
 #define TALLY_DAEMON_REPAIR_COMPACT_H
 
 #include "daemon/apply/apply.h"
-#include "daemon/cluster/peer.h"
+#include "daemon/cluster/cluster.h"
 
 struct compact;
 
@@ -20,7 +20,7 @@ struct compact_opts {
 	struct reserve *reserve;
 	struct record_repair *records;
 	struct transport *transport; /* NULL on a node without peers */
-	struct peer *peer;           /* likewise */
+	struct cluster *cluster;     /* likewise */
 	const char *name;            /* of this node */
 	const char *data_dir;
 };
@@ -41,8 +41,8 @@ struct compact_status {
 };
 
 struct compact *compact_start(const struct compact_opts *opts);
-/* Join the thread, waiting for a local copy in progress. Call before peer_stop
- * and apply_stop, and compact_free after transport_stop. */
+/* Join the thread, waiting for a local copy in progress. Call before
+ * cluster_stop and apply_stop, and compact_free after transport_stop. */
 void compact_stop(struct compact *c);
 void compact_free(struct compact *c);
 

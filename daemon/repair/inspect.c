@@ -213,7 +213,7 @@ static void inspect_gather(struct findings *f, const struct conf *conf,
 	facts->has_log_files = f->has_log_files;
 	facts->had_log = f->mark.last_index > 0;
 	facts->is_log_corrupt =
-	    log->state == RAFTDIR_DAMAGED ||
+	    log->state == RAFTDIR_CORRUPT ||
 	    (log->snapshot.index &&
 		!raftdir_snapshot_matches(&log->snapshot, cluster));
 	facts->is_log_complete = f->is_log_complete;
@@ -255,7 +255,7 @@ static void inspect_explain(const struct findings *f,
 	enum inspect_defect defect = out->defect;
 
 	/* A log whose first file is unreadable also has no entries. */
-	if (defect == DEFECT_LOG_MISSING && log->state == RAFTDIR_DAMAGED &&
+	if (defect == DEFECT_LOG_MISSING && log->state == RAFTDIR_CORRUPT &&
 	    strcmp(log->file, RAFTDIR_MARK_FILE) != 0)
 		defect = DEFECT_LOG;
 	switch (defect) {
@@ -280,7 +280,7 @@ static void inspect_explain(const struct findings *f,
 		    f->raft_dir);
 		break;
 	case DEFECT_LOG:
-		if (log->state == RAFTDIR_DAMAGED)
+		if (log->state == RAFTDIR_CORRUPT)
 			(void)tally_fail(why, 0, "raft log %s: %s: %s",
 			    f->raft_dir, log->file, log->why);
 		else

@@ -39,13 +39,13 @@ enum {
 	RECORD_SURVEY_MS = 3600 * 1000,
 	RECORD_STEP_DOWN_MS = 1000, /* of a leader that waits for a snapshot */
 	RECORD_REQUESTS_MAX = 2 * MSG_MEMBERS_MAX,
-	/* Bytes of a record's description. An alarm has room for fewer. */
+	/* Bytes of a record's description. An alarm has space for fewer. */
 	RECORD_NAME_MAX = STORE_KEY_MAX + TALLY_TENANT_MAX + 32,
 	RECORD_ALARM_NAME_MAX = 100,
 };
 
 /* A request to another member. */
-struct call {
+struct record_call {
 	struct record_repair *owner;
 	int err;
 	struct tally_buf body;
@@ -57,7 +57,7 @@ struct record_repair {
 
 	/* The thread's own, except that a pending call is its callback's. */
 	struct record_peer peers[MSG_MEMBERS_MAX];
-	struct call calls[MSG_MEMBERS_MAX];
+	struct record_call calls[MSG_MEMBERS_MAX];
 	size_t npeers;
 	uint64_t surveyed_additions; /* of the list, after the last survey */
 	int64_t survey_ms;           /* monotonic time of its end, or 0 */
@@ -96,7 +96,7 @@ static int record_describe(struct record_repair *r,
 	const struct apply_blocked blocked = apply_blocked(r->opts.apply);
 	struct store_bad_summary bad;
 	struct store_blockage blockage;
-	struct peer_self self = {0};
+	struct cluster_self self = {0};
 	struct store_txn *t;
 	unsigned percent;
 	int err = store_begin_read(r->opts.store, &t);
@@ -124,8 +124,8 @@ static int record_describe(struct record_repair *r,
 	store_bad_summarize(r->opts.store, &bad);
 	out->bad_count = (uint32_t)bad.count;
 	out->bad_digest = bad.digest;
-	if (r->opts.peer)
-		peer_self(r->opts.peer, &self);
+	if (r->opts.cluster)
+		cluster_self(r->opts.cluster, &self);
 	/* A record that may yet be corrected is not part of any agreement. */
 	if (record_is_surveyed(r, &bad) && !bad.unexamined)
 		out->flags |= MSG_RECORD_SURVEYED;
@@ -181,7 +181,7 @@ static void record_serve(struct record_repair *r)
 
 static void on_response(int err, struct tally_bytes body, void *arg)
 {
-	struct call *c = arg;
+	struct record_call *c = arg;
 	struct record_repair *r = c->owner;
 
 	tally_buf_put(&c->body, body.p, body.len);
@@ -471,7 +471,7 @@ static void record_fetch_snapshot(struct record_repair *r, uint64_t source)
 	if (!v.is_leader || now_ms < r->step_down_ms)
 		return;
 	r->step_down_ms = now_ms + RECORD_STEP_DOWN_MS;
-	peer_member(r->opts.peer,
+	cluster_change_member(r->opts.cluster,
 	    &(struct msg_member){.verb = MSG_TRANSFER, .id = source},
 	    on_stepped_down, NULL);
 }

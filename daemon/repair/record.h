@@ -24,7 +24,7 @@
 #ifndef TALLY_DAEMON_REPAIR_RECORD_H
 #define TALLY_DAEMON_REPAIR_RECORD_H
 
-#include "daemon/cluster/peer.h"
+#include "daemon/cluster/cluster.h"
 
 struct record_repair;
 
@@ -33,7 +33,7 @@ struct record_repair_opts {
 	struct apply *apply;
 	struct node *node;
 	struct transport *transport; /* NULL on a standalone node */
-	struct peer *peer;           /* likewise */
+	struct cluster *cluster;     /* likewise */
 	struct snapshot *snapshot;   /* likewise */
 	const char *data_dir;
 	/* The inspection has found bad records, and raised ALARM_CORRUPT. */
@@ -43,7 +43,7 @@ struct record_repair_opts {
 /* Start the thread. opts is copied. */
 struct record_repair *record_repair_start(
     const struct record_repair_opts *opts);
-/* Join the thread. Call before peer_stop and apply_stop. */
+/* Join the thread. Call before cluster_stop and apply_stop. */
 void record_repair_stop(struct record_repair *r);
 /* Free after transport_stop and apply_stop. */
 void record_repair_free(struct record_repair *r);

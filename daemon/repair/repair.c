@@ -15,7 +15,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "daemon/apply/apply.h"
-#include "daemon/cluster/peer.h"
+#include "daemon/cluster/cluster.h"
 #include "daemon/repair/quarantine.h"
 #include "daemon/snapshot/snapshot.h"
 #include "daemon/util/alarm.h"

@@ -110,7 +110,7 @@ static bool scrub_scan_log(struct scrub *s, struct tally_errmsg *out)
 	node_view(s->opts.node, &v);
 	if (!err)
 		(void)raftdir_check_mark(s->opts.data_dir, v.id, cluster, log);
-	if (!err && log->state == RAFTDIR_DAMAGED)
+	if (!err && log->state == RAFTDIR_CORRUPT)
 		err = tally_fail(out, TALLY_ECORRUPT,
 		    "raft log %s: %s, byte %" PRIu64 ": %s", dir, log->file,
 		    log->offset, log->why);

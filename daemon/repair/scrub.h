@@ -43,7 +43,7 @@ void scrub_free(struct scrub *s);
 /* Scrub everything at full speed, unless that is already in progress. */
 void scrub_request(struct scrub *s);
 void scrub_status(struct scrub *s, struct scrub_status *out);
-/* The rehash callback of peer_opts; scrub is a struct scrub. */
+/* The rehash callback of cluster_opts; scrub is a struct scrub. */
 bool scrub_rehash(bool is_wanted, void *scrub);
 
 #endif

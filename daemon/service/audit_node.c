@@ -172,7 +172,7 @@ static void on_second(struct host *h, void *state)
 		a->node_id = v.id;
 		set_writer(a, h->parts.apply, NULL);
 	}
-	if (a->trail && h->parts.peer)
+	if (a->trail && h->parts.cluster)
 		record_members(h, a);
 	a->is_connected = true;
 }

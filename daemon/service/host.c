@@ -305,7 +305,7 @@ void host_connect(struct host *h, const struct host_parts *parts)
 
 	h->parts = *parts;
 	m->routing = routing_new(h->http, parts->node, parts->apply,
-	    parts->peer, store_cluster_id(h->opts.store));
+	    parts->cluster, store_cluster_id(h->opts.store));
 	(void)uv_timer_start(&m->tick, on_tick, 0, HOST_TICK_MS);
 	host_on_progress(h); /* results may already be waiting */
 }

@@ -12,7 +12,7 @@
 
 #include "base/job.h"
 #include "daemon/blob/blob.h"
-#include "daemon/cluster/peer.h"
+#include "daemon/cluster/cluster.h"
 #include "daemon/conf/conf.h"
 #include "daemon/http/http.h"
 #include "daemon/snapshot/snapshot.h"
@@ -42,7 +42,7 @@ struct host_opts {
 struct host_parts {
 	struct apply *apply;
 	struct node *node;
-	struct peer *peer;           /* NULL on a standalone node */
+	struct cluster *cluster;     /* NULL on a standalone node */
 	struct snapshot *snapshot;   /* likewise */
 	struct transport *transport; /* likewise */
 	struct rotation *rotation;   /* likewise */
@@ -173,7 +173,7 @@ struct task {
 /* The following may be called on any thread. */
 
 void host_post(struct host *h, struct task *t);
-/* Callbacks for apply_opts, node_opts, peer_opts and blob_opts; arg is the
+/* Callbacks for apply_opts, node_opts, cluster_opts and blob_opts; arg is the
  * host. */
 void host_on_results(struct proposal_batch *b, void *arg);
 void host_on_failed(struct proposal *p, void *arg);

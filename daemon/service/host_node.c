@@ -20,7 +20,7 @@ const char host_spare[] = "this node is a spare and has no copy of the data";
 
 const char *host_refusal(struct host *h)
 {
-	struct peer_self self;
+	struct cluster_self self;
 
 	if (!h->parts.node && alarm_get(ALARM_LOST_WRITES, NULL))
 		return "this node has acknowledged writes that its cluster has "
@@ -32,9 +32,9 @@ const char *host_refusal(struct host *h)
 		return *h->opts.conf->join ? "joining: the cluster has not "
 					     "admitted this node yet"
 					   : "the node is starting";
-	if (!h->parts.peer)
+	if (!h->parts.cluster)
 		return NULL;
-	peer_self(h->parts.peer, &self);
+	cluster_self(h->parts.cluster, &self);
 	if (self.is_diverged)
 		return "this node's state differs from that of the other "
 		       "members, so it has stopped serving; see `tally doctor`";
@@ -48,12 +48,12 @@ const char *host_refusal(struct host *h)
 	return self.is_removed ? host_removed : NULL;
 }
 
-static struct peer_self self_of(struct host *h)
+static struct cluster_self self_of(struct host *h)
 {
-	struct peer_self self = {0};
+	struct cluster_self self = {0};
 
-	if (h->parts.peer)
-		peer_self(h->parts.peer, &self);
+	if (h->parts.cluster)
+		cluster_self(h->parts.cluster, &self);
 	return self;
 }
 
@@ -68,7 +68,7 @@ int host_check_readable(struct host *h, struct tally_errmsg *msg)
 
 int host_check_following(struct host *h, struct tally_errmsg *msg)
 {
-	const struct peer_self self = self_of(h);
+	const struct cluster_self self = self_of(h);
 	const int err = host_check_readable(h, msg);
 
 	if (err)
@@ -120,8 +120,8 @@ size_t host_members(struct host *h, struct peer_info out[MSG_MEMBERS_MAX])
 {
 	if (!h->parts.node)
 		return 0;
-	if (h->parts.peer)
-		return peer_members(h->parts.peer, out, MSG_MEMBERS_MAX);
+	if (h->parts.cluster)
+		return cluster_members(h->parts.cluster, out, MSG_MEMBERS_MAX);
 	describe_single(h, out);
 	return 1;
 }

@@ -31,8 +31,8 @@ struct routing {
 	struct http_server *http;
 	struct node *node;
 	struct apply *apply;
-	struct peer *peer;
-	char cluster[2 * MSG_CLUSTER_LEN + 1];
+	struct cluster *cluster;
+	char cluster_id[2 * MSG_CLUSTER_LEN + 1];
 	uint64_t node_id;
 	uint32_t process; /* random; distinguishes the starts of this node */
 	bool has_caught_up;
@@ -43,9 +43,9 @@ struct routing {
 
 static void routing_set_headers(struct routing *r)
 {
-	char lines[HTTP_NOTE_MAX + 1];
+	char lines[HTTP_EXTRA_HEADERS_MAX + 1];
 	int n = snprintf(
-	    lines, sizeof(lines), "X-Tally-Cluster: %s\r\n", r->cluster);
+	    lines, sizeof(lines), "X-Tally-Cluster: %s\r\n", r->cluster_id);
 
 	if (r->has_caught_up)
 		(void)snprintf(lines + n, sizeof(lines) - (size_t)n,
@@ -57,7 +57,8 @@ static void routing_set_headers(struct routing *r)
 static void routing_check_caught_up(struct routing *r)
 {
 	if (r->has_caught_up ||
-	    !(node_ready(r->node) || (r->peer && peer_fresh_since(r->peer))))
+	    !(node_ready(r->node) ||
+		(r->cluster && cluster_fresh_since(r->cluster))))
 		return;
 	r->has_caught_up = true;
 	r->start_revision = apply_executed_revision(r->apply);
@@ -89,7 +90,7 @@ static bool routing_is_isolated(const struct routing *r)
 	struct node_view v;
 
 	node_view(r->node, &v);
-	return r->peer && v.members == 1;
+	return r->cluster && v.members == 1;
 }
 
 static bool routing_refuse(
@@ -153,7 +154,8 @@ static bool on_filter(struct http_req *req, void *arg)
 	bool may_refuse = tally_bytes_eq(failover, tally_bytes_str("refuse"));
 
 	routing_check_caught_up(r);
-	if (cluster.p && !tally_bytes_eq(cluster, tally_bytes_str(r->cluster)))
+	if (cluster.p &&
+	    !tally_bytes_eq(cluster, tally_bytes_str(r->cluster_id)))
 		return routing_refuse(
 		    req, "this node belongs to a different cluster", NULL);
 	if (may_refuse && r->unhealthy)
@@ -168,13 +170,13 @@ static bool on_filter(struct http_req *req, void *arg)
 
 static const char *routing_unhealthy(const struct routing *r)
 {
-	struct peer_self self;
+	struct cluster_self self;
 
-	if (!r->peer) /* every address of the client leads to this node */
+	if (!r->cluster) /* every address of the client leads to this node */
 		return NULL;
 	if (alarm_get(ALARM_DISK_STALLED, NULL))
 		return "this node's disk is not responding";
-	peer_self(r->peer, &self);
+	cluster_self(r->cluster, &self);
 	if (self.is_superseded || self.is_removed || self.is_diverged)
 		return "this node is out of service";
 	return self.is_stale ? "this node lags the leader or has lost contact "
@@ -197,7 +199,7 @@ void routing_tick(struct routing *r)
 }
 
 struct routing *routing_new(struct http_server *http, struct node *node,
-    struct apply *apply, struct peer *peer, const uint8_t *cluster_id)
+    struct apply *apply, struct cluster *cluster, const uint8_t *cluster_id)
 {
 	struct routing *r = tally_new(struct routing);
 	struct node_view v;
@@ -206,11 +208,11 @@ struct routing *routing_new(struct http_server *http, struct node *node,
 	*r = (struct routing){.http = http,
 	    .node = node,
 	    .apply = apply,
-	    .peer = peer,
+	    .cluster = cluster,
 	    .node_id = v.id,
 	    .process = randombytes_random()};
 	(void)sodium_bin2hex(
-	    r->cluster, sizeof(r->cluster), cluster_id, MSG_CLUSTER_LEN);
+	    r->cluster_id, sizeof(r->cluster_id), cluster_id, MSG_CLUSTER_LEN);
 	routing_set_headers(r);
 	http_server_set_filter(http, on_filter, r);
 	return r;

@@ -111,14 +111,14 @@ static void client_call(struct snapshot *c, uint16_t type, unsigned slot,
     const struct tally_buf *body, transport_reply_fn cb)
 {
 	struct client_call *call = tally_new(struct client_call);
-	const bool is_range = type == MSG_COPY_READ;
+	const bool is_range = type == MSG_SNAPSHOT_READ;
 	struct transport_call lc = {
 	    .id = c->client.source,
 	    .is_bulk = is_range,
 	    .type = type,
 	    .body = tally_buf_bytes(body),
-	    .timeout_ms =
-		type == MSG_COPY_OPEN ? SNAPSHOT_OPEN_MS : SNAPSHOT_RANGE_MS,
+	    .timeout_ms = type == MSG_SNAPSHOT_OPEN ? SNAPSHOT_OPEN_MS
+						    : SNAPSHOT_RANGE_MS,
 	    .cb = cb,
 	    .arg = call,
 	};
@@ -194,8 +194,8 @@ static void on_written(struct job *j)
 	cl->written += len;
 	cl->progress_ms = tally_clock_mono_ms();
 	atomic_store(&c->percent,
-	    (unsigned)(cl->written * CLIENT_PERCENT / cl->copy.size));
-	if (cl->written == cl->copy.size)
+	    (unsigned)(cl->written * CLIENT_PERCENT / cl->offer.size));
+	if (cl->written == cl->offer.size)
 		client_check(c);
 	else
 		client_pump(c);
@@ -252,7 +252,7 @@ static void on_range(int err, struct tally_bytes body, void *arg)
 		s->bytes = tally_alloc(body.len);
 		memcpy(s->bytes, body.p, body.len);
 		s->state = SLOT_RECEIVED;
-		metrics_add(METRIC_COPY_RECEIVED_BYTES, body.len);
+		metrics_add(METRIC_SNAPSHOT_RECEIVED_BYTES, body.len);
 		client_write_ready(c);
 		client_pump(c);
 		break;
@@ -270,13 +270,13 @@ static void client_request(struct snapshot *c, unsigned slot)
 {
 	struct snapshot_slot *s = &c->client.slots[slot];
 	struct msg_range m = {
-	    .copy = c->client.copy.copy, .offset = s->offset, .len = s->len};
+	    .id = c->client.offer.id, .offset = s->offset, .len = s->len};
 	struct tally_buf body;
 
 	s->state = SLOT_REQUESTED;
 	tally_buf_init(&body, PART_ID_MAX);
 	msg_range_encode(&m, &body);
-	client_call(c, MSG_COPY_READ, slot, &body, on_range);
+	client_call(c, MSG_SNAPSHOT_READ, slot, &body, on_range);
 	tally_buf_fini(&body);
 }
 
@@ -287,7 +287,7 @@ static void client_pump(struct snapshot *c)
 	for (unsigned i = 0; i < SNAPSHOT_READS && cl->nwrites < SNAPSHOT_READS;
 	     i++) {
 		struct snapshot_slot *s = &cl->slots[i];
-		uint64_t left = cl->copy.size - cl->requested;
+		uint64_t left = cl->offer.size - cl->requested;
 
 		if (s->state != SLOT_FREE || left == 0)
 			continue;
@@ -310,9 +310,9 @@ static void on_closed(int err, struct tally_bytes body, void *arg)
 
 static void client_release(struct snapshot *c)
 {
-	struct msg_range m = {.copy = c->client.copy.copy};
+	struct msg_range m = {.id = c->client.offer.id};
 	struct transport_call lc = {.id = c->client.source,
-	    .type = MSG_COPY_CLOSE,
+	    .type = MSG_SNAPSHOT_CLOSE,
 	    .timeout_ms = SNAPSHOT_RANGE_MS,
 	    .cb = on_closed};
 	struct tally_buf body;
@@ -344,7 +344,7 @@ static void on_swapped(void *arg)
 	} else {
 		tally_log(TALLY_LOG_INFO, "snapshot installed",
 		    F_U64("from", cl->source), F_U64("index", s->index),
-		    F_U64("bytes", cl->copy.size),
+		    F_U64("bytes", cl->offer.size),
 		    F_I64("duration_ms", tally_clock_mono_ms() - cl->since_ms),
 		    F_END);
 		metrics_add(METRIC_COPIES_FETCHED, 1);
@@ -376,7 +376,7 @@ static void on_swap(int err, uint64_t index, void *arg)
 struct client_check {
 	struct job job;
 	struct snapshot_part *part;
-	struct msg_copy copy;
+	struct msg_snapshot offer;
 };
 
 static int check_publish(struct snapshot *c, int fd)
@@ -407,11 +407,11 @@ static int on_check(struct job *j)
 
 	if (job_is_cancelled(&j->progress))
 		return TALLY_EINTR;
-	if (p->hashed == k->copy.size)
+	if (p->hashed == k->offer.size)
 		(void)crypto_generichash_final(&p->hash, hash, sizeof(hash));
 	else
-		err = snapshot_hash_file(j->arg, p->fd, k->copy.size, hash);
-	if (!err && memcmp(hash, k->copy.hash, sizeof(hash)) != 0)
+		err = snapshot_hash_file(j->arg, p->fd, k->offer.size, hash);
+	if (!err && memcmp(hash, k->offer.hash, sizeof(hash)) != 0)
 		err = TALLY_ECORRUPT;
 	if (!err)
 		err = check_publish(j->arg, p->fd);
@@ -454,7 +454,7 @@ static void client_check(struct snapshot *c)
 	k->job.done = on_checked;
 	k->part = c->client.part;
 	k->part->refs++;
-	k->copy = c->client.copy;
+	k->offer = c->client.offer;
 	snapshot_submit(c, SNAPSHOT_LONG, &k->job);
 }
 
@@ -465,21 +465,21 @@ struct client_prepare {
 	struct snapshot_part *part;
 	uint64_t epoch;
 	uint64_t source;
-	struct msg_copy copy;
+	struct msg_snapshot offer;
 	uint64_t have;
 };
 
-/* part.id holds the le64 source id and its reply to MSG_COPY_OPEN. */
+/* part.id holds the le64 source id and its reply to MSG_SNAPSHOT_OPEN. */
 static void part_id_encode(
-    uint64_t source, const struct msg_copy *m, struct tally_buf *out)
+    uint64_t source, const struct msg_snapshot *m, struct tally_buf *out)
 {
 	tally_buf_init(out, PART_ID_MAX);
 	tally_buf_le64(out, source);
-	msg_copy_encode(m, out);
+	msg_snapshot_encode(m, out);
 }
 
 static bool part_id_read(
-    struct snapshot *c, uint64_t *out_source, struct msg_copy *out)
+    struct snapshot *c, uint64_t *out_source, struct msg_snapshot *out)
 {
 	char *path = data_dir_path(c->new_dir, "part.id");
 	int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -492,30 +492,31 @@ static bool part_id_read(
 	if (n < 8)
 		return false;
 	*out_source = get_le64(raw);
-	return msg_copy_decode(tally_bytes(raw + 8, (size_t)n - 8), out) == 0;
+	return msg_snapshot_decode(tally_bytes(raw + 8, (size_t)n - 8), out) ==
+	       0;
 }
 
 /* Find the resume offset. A partial file of another snapshot is truncated. */
 static int prepare_have(struct client_prepare *p)
 {
 	struct snapshot *c = p->job.arg;
-	struct msg_copy old;
+	struct msg_snapshot old;
 	uint64_t source;
 	struct tally_buf id;
 	struct stat st;
 	int err = 0;
 
 	if (part_id_read(c, &source, &old) && source == p->source &&
-	    old.copy == p->copy.copy && old.size == p->copy.size &&
-	    memcmp(old.hash, p->copy.hash, sizeof(old.hash)) == 0 &&
+	    old.id == p->offer.id && old.size == p->offer.size &&
+	    memcmp(old.hash, p->offer.hash, sizeof(old.hash)) == 0 &&
 	    fstat(p->part->fd, &st) == 0 &&
-	    (uint64_t)st.st_size <= p->copy.size) {
+	    (uint64_t)st.st_size <= p->offer.size) {
 		p->have = (uint64_t)st.st_size;
 		return 0;
 	}
 	if (ftruncate(p->part->fd, 0) < 0)
 		return tally_err_from_errno(errno);
-	part_id_encode(p->source, &p->copy, &id);
+	part_id_encode(p->source, &p->offer, &id);
 	err = tally_file_put(c->new_dir, "part.id", tally_buf_bytes(&id));
 	tally_buf_fini(&id);
 	return err;
@@ -539,12 +540,12 @@ static int on_prepare(struct job *j)
 	}
 	free(path);
 	if (!err)
-		err =
-		    snapshot_check_space(c, c->new_dir, p->copy.size - p->have);
+		err = snapshot_check_space(
+		    c, c->new_dir, p->offer.size - p->have);
 	if (err == TALLY_EFULL && c->opts.on_full) {
 		c->opts.on_full(c->opts.arg);
-		err =
-		    snapshot_check_space(c, c->new_dir, p->copy.size - p->have);
+		err = snapshot_check_space(
+		    c, c->new_dir, p->offer.size - p->have);
 	}
 	if (err == TALLY_EFULL)
 		part_discard(c);
@@ -571,10 +572,10 @@ static void on_prepared(struct job *j)
 	}
 	cl->requested = cl->received = cl->written = have;
 	tally_log(TALLY_LOG_INFO, "fetching a snapshot",
-	    F_U64("from", cl->source), F_U64("index", cl->copy.index),
-	    F_U64("bytes", cl->copy.size), F_U64("have", have), F_END);
+	    F_U64("from", cl->source), F_U64("index", cl->offer.index),
+	    F_U64("bytes", cl->offer.size), F_U64("have", have), F_END);
 	client_move(c, SNAPSHOT_READING);
-	if (have == cl->copy.size)
+	if (have == cl->offer.size)
 		client_check(c);
 	else
 		client_pump(c);
@@ -596,7 +597,7 @@ static void client_prepare(struct snapshot *c)
 	p->part = cl->part;
 	p->epoch = cl->epoch;
 	p->source = cl->source;
-	p->copy = cl->copy;
+	p->offer = cl->offer;
 	snapshot_submit(c, SNAPSHOT_SHORT, &p->job);
 }
 
@@ -609,7 +610,7 @@ static void on_opened(int err, struct tally_bytes body, void *arg)
 	struct snapshot_client *cl = &c->client;
 	const bool is_current = call->epoch == cl->epoch;
 	char text[MSG_TEXT_MAX + 1];
-	struct msg_copy m;
+	struct msg_snapshot m;
 
 	free(call);
 	if (!is_current)
@@ -619,7 +620,7 @@ static void on_opened(int err, struct tally_bytes body, void *arg)
 		client_fail(c, err, *text ? text : tally_err_text(err));
 		return;
 	}
-	err = msg_copy_decode(body, &m);
+	err = msg_snapshot_decode(body, &m);
 	if (!err && (m.size == 0 || m.size > store_map_bytes(c->opts.store) ||
 			m.index < cl->want))
 		err = TALLY_ECORRUPT;
@@ -627,18 +628,18 @@ static void on_opened(int err, struct tally_bytes body, void *arg)
 		client_fail(c, err, "the source offered an unusable snapshot");
 		return;
 	}
-	cl->copy = m;
+	cl->offer = m;
 	client_prepare(c);
 }
 
 static void client_begin(struct snapshot *c, uint64_t leader_id, uint64_t index)
 {
 	struct snapshot_client *cl = &c->client;
-	struct msg_copy want = {.index = index};
+	struct msg_snapshot want = {.index = index};
 	struct tally_buf body;
 
 	if (leader_id == cl->source)
-		want.copy = cl->copy.copy;
+		want.id = cl->offer.id;
 	cl->epoch++;
 	cl->source = leader_id;
 	cl->want = index;
@@ -646,8 +647,8 @@ static void client_begin(struct snapshot *c, uint64_t leader_id, uint64_t index)
 	cl->written = 0;
 	client_move(c, SNAPSHOT_OPENING);
 	tally_buf_init(&body, PART_ID_MAX);
-	msg_copy_encode(&want, &body);
-	client_call(c, MSG_COPY_OPEN, 0, &body, on_opened);
+	msg_snapshot_encode(&want, &body);
+	client_call(c, MSG_SNAPSHOT_OPEN, 0, &body, on_opened);
 	tally_buf_fini(&body);
 }
 
@@ -723,7 +724,7 @@ void snapshot_client_open(struct snapshot *c)
 	cl->state = SNAPSHOT_IDLE;
 	cl->has_part = true;
 	cl->progress_ms = tally_clock_mono_ms();
-	if (!part_id_read(c, &cl->source, &cl->copy))
+	if (!part_id_read(c, &cl->source, &cl->offer))
 		cl->source = 0;
 }
 

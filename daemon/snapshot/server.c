@@ -27,7 +27,7 @@ enum { SPACE_CHECK_BYTES = 16 << 20, OPEN_REPLY_MAX = 256 };
 struct snapshot_wait {
 	struct list node;
 	struct transport_req *req;
-	struct msg_copy want;
+	struct msg_snapshot want;
 };
 
 static void server_refuse(struct transport_req *r, int err)
@@ -61,8 +61,8 @@ static int server_use(
 static void server_reply_open(
     struct snapshot *c, struct snapshot_file *f, struct transport_req *r)
 {
-	struct msg_copy m = {
-	    .index = f->index, .copy = f->number, .size = f->size};
+	struct msg_snapshot m = {
+	    .index = f->index, .id = f->number, .size = f->size};
 	struct tally_buf body;
 
 	if (server_use(c, f, r->peer_id)) {
@@ -71,7 +71,7 @@ static void server_reply_open(
 	}
 	memcpy(m.hash, f->hash, sizeof(m.hash));
 	tally_buf_init(&body, OPEN_REPLY_MAX);
-	msg_copy_encode(&m, &body);
+	msg_snapshot_encode(&m, &body);
 	f->used_ms = tally_clock_mono_ms();
 	transport_reply(r, 0, tally_buf_bytes(&body));
 	tally_buf_fini(&body);
@@ -275,9 +275,9 @@ static struct snapshot_file *server_find(struct snapshot *c, uint64_t number)
 /* Return the requested snapshot, else the newest that is recent enough or still
  * being created, else NULL. */
 static struct snapshot_file *server_pick(
-    struct snapshot *c, const struct msg_copy *want)
+    struct snapshot *c, const struct msg_snapshot *want)
 {
-	struct snapshot_file *best = server_find(c, want->copy);
+	struct snapshot_file *best = server_find(c, want->id);
 
 	if (best && best->index >= want->index)
 		return best;
@@ -293,8 +293,8 @@ static struct snapshot_file *server_pick(
 	return best;
 }
 
-static void server_get(
-    struct snapshot *c, struct transport_req *r, const struct msg_copy *want)
+static void server_get(struct snapshot *c, struct transport_req *r,
+    const struct msg_snapshot *want)
 {
 	struct snapshot_file *f = server_pick(c, want);
 	struct snapshot_wait *w;
@@ -337,7 +337,7 @@ static int on_read(struct job *j)
 
 	rd->req = NULL;
 	if (n == (ssize_t)rd->len) {
-		metrics_add(METRIC_COPY_SENT_BYTES, rd->len);
+		metrics_add(METRIC_SNAPSHOT_SENT_BYTES, rd->len);
 		transport_reply(req, 0, tally_bytes(buf, rd->len));
 	} else {
 		server_refuse(req, TALLY_EIO);
@@ -367,7 +367,7 @@ static void server_read(struct snapshot *c, struct transport_req *r)
 
 	if (!err && (m.len == 0 || m.len > SNAPSHOT_READ_MAX))
 		err = TALLY_EINVAL;
-	f = err ? NULL : server_find(c, m.copy);
+	f = err ? NULL : server_find(c, m.id);
 	if (!err && !f)
 		err = TALLY_ENOTFOUND;
 	if (!err && (m.offset > f->size || m.len > f->size - m.offset))
@@ -393,8 +393,8 @@ static void server_read(struct snapshot *c, struct transport_req *r)
 
 static void server_open(struct snapshot *c, struct transport_req *r)
 {
-	struct msg_copy want;
-	int err = msg_copy_decode(r->body, &want);
+	struct msg_snapshot want;
+	int err = msg_snapshot_decode(r->body, &want);
 
 	if (err) {
 		server_refuse(r, err);
@@ -410,7 +410,7 @@ static void server_end(struct snapshot *c, struct transport_req *r)
 	struct msg_range m;
 	int err = msg_range_decode(r->body, &m);
 
-	f = err ? NULL : server_find(c, m.copy);
+	f = err ? NULL : server_find(c, m.id);
 	if (f)
 		server_leave(f, r->peer_id);
 	transport_reply(r, err, tally_bytes(NULL, 0));
@@ -420,13 +420,13 @@ void snapshot_on_request(struct snapshot *c, struct transport_req *r)
 {
 	if (r->is_guest)
 		server_refuse(r, TALLY_EAUTH);
-	else if (atomic_load(&c->is_diverged) && r->type != MSG_COPY_CLOSE)
+	else if (atomic_load(&c->is_diverged) && r->type != MSG_SNAPSHOT_CLOSE)
 		server_refuse(r, TALLY_EMEMBER);
-	else if (r->type == MSG_COPY_OPEN)
+	else if (r->type == MSG_SNAPSHOT_OPEN)
 		server_open(c, r);
-	else if (r->type == MSG_COPY_READ)
+	else if (r->type == MSG_SNAPSHOT_READ)
 		server_read(c, r);
-	else if (r->type == MSG_COPY_CLOSE)
+	else if (r->type == MSG_SNAPSHOT_CLOSE)
 		server_end(c, r);
 	else
 		server_refuse(r, TALLY_ENOTSUP);

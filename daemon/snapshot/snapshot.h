@@ -6,9 +6,9 @@
  * copy of the leader's store and installs it. Until then its readers and its
  * Raft instance continue with the old state.
  *
- * MSG_COPY_OPEN creates DIR/copies/<n>.mdb and pins the log (node_pin).
- * MSG_COPY_READ reads a range, so interrupted transfers can resume. A snapshot
- * is removed when its last user closes it or opens another, or after
+ * MSG_SNAPSHOT_OPEN creates DIR/copies/<n>.mdb and pins the log (node_pin).
+ * MSG_SNAPSHOT_READ reads a range, so interrupted transfers can resume. A
+ * snapshot is removed when its last user closes it or opens another, or after
  * SNAPSHOT_KEEP_MS without a read.
  *
  * The peer thread owns all state. Two workers do the file I/O, one for short
@@ -60,7 +60,7 @@ struct snapshot_opts {
 int snapshot_start(const struct snapshot_opts *opts, struct snapshot **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void snapshot_free(struct snapshot *c); /* after transport_stop */
-/* Handle a MSG_COPY_* request. Peer thread only. */
+/* Handle a MSG_SNAPSHOT_* request. Peer thread only. */
 void snapshot_on_request(struct snapshot *c, struct transport_req *r);
 /* Refuse to serve snapshots while this node is diverged. Any thread. */
 void snapshot_refuse(struct snapshot *c, bool is_diverged);

@@ -76,7 +76,7 @@ struct snapshot_client {
 	uint64_t epoch; /* replies from earlier epochs are ignored */
 	uint64_t source;
 	uint64_t want;
-	struct msg_copy copy; /* current or last interrupted transfer */
+	struct msg_snapshot offer; /* current or last interrupted transfer */
 	struct snapshot_part *part;
 	uint64_t requested; /* offset requested so far */
 	uint64_t received;  /* offset queued for writing so far */

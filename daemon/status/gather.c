@@ -126,13 +126,13 @@ static const char *follower_unready(
 			   : host_removed;
 	else if (me->role == MSG_ROLE_SPARE)
 		return host_spare;
-	else if (me->state != PEER_HEALTHY || s->peer.is_stale)
+	else if (me->state != PEER_HEALTHY || s->cluster.is_stale)
 		(void)snprintf(reason, REASON_MAX,
 		    "this node is %s, %" PRIu64 " entries behind",
 		    peer_state_name(
 			me->state == PEER_HEALTHY ? PEER_LAGGING : me->state),
 		    me->lag_entries);
-	else if (s->peer.staleness_ms < 0) /* it would refuse API keys */
+	else if (s->cluster.staleness_ms < 0) /* it would refuse API keys */
 		return "this node has not caught up with the leader since it "
 		       "started";
 	else
@@ -184,12 +184,13 @@ static void gather_readiness(
 	s->uptime_s = (tally_clock_mono_ns() - h->start_ns) / NS_PER_S;
 	s->node.id = h->opts.node_id;
 	s->is_started = p->node != NULL;
-	s->is_standalone = !p->peer;
+	s->is_standalone = !p->cluster;
 	if (p->node)
 		node_view(p->node, &s->node);
-	if (p->peer)
-		peer_self(p->peer, &s->peer);
-	s->is_joining = p->node ? s->peer.is_joining : *s->conf->join != '\0';
+	if (p->cluster)
+		cluster_self(p->cluster, &s->cluster);
+	s->is_joining =
+	    p->node ? s->cluster.is_joining : *s->conf->join != '\0';
 	s->has_leader =
 	    s->node.is_leader ? s->node.ready : s->node.leader_id != 0;
 	s->is_copying =
@@ -226,7 +227,7 @@ static void add_state_alarm(
 {
 	static const char *const messages[] = {
 	    [PEER_LAGGING] = "the node lags the leader by more than max_lag_ms",
-	    [PEER_COPYING] = "the node is fetching a snapshot",
+	    [PEER_FETCHING] = "the node is fetching a snapshot",
 	    [PEER_UNREACHABLE] = "the node is not responding",
 	    [PEER_TOO_OLD] = "the node cannot read the cluster's log format",
 	    [PEER_DIVERGED] = "the node's state differs from the majority's",
@@ -252,14 +253,14 @@ static void gather_own_alarms(struct status *s)
 	if (s->node.disk_full || s->apply.stalled)
 		add_alarm(s, s->self, alarm_name(ALARM_DISK_FULL),
 		    "the disk is full");
-	if (s->peer.hash_mismatch)
+	if (s->cluster.hash_mismatch)
 		add_alarm(s, s->self, alarm_name(ALARM_HASH_MISMATCH),
 		    "another member has a different state hash");
-	if (s->peer.is_removed)
+	if (s->cluster.is_removed)
 		add_alarm(s, s->self, alarm_name(ALARM_REMOVED),
 		    "the node is no longer a member");
 	if (s->is_copying)
-		add_state_alarm(s, s->self, PEER_COPYING);
+		add_state_alarm(s, s->self, PEER_FETCHING);
 	add_state_alarm(s, s->self, s->self->info.state);
 }
 
@@ -277,7 +278,7 @@ static void gather_alarms(struct host *h, struct status *s, struct arena *arena)
 
 		if (m == s->self)
 			continue;
-		n = peer_alarms(h->parts.peer, m->info.id, reported);
+		n = cluster_alarms(h->parts.cluster, m->info.id, reported);
 		for (size_t k = 0; k < n; k++)
 			add_alarm(s, m, reported[k].kind, reported[k].message);
 		add_state_alarm(s, m, m->info.state);
@@ -349,11 +350,11 @@ static const char *limiting_factor(const struct status *s)
 		return "disk full, growing writes are refused";
 	if (s->node.store_full)
 		return "store full, growing writes are refused";
-	if (s->peer.is_diverged)
+	if (s->cluster.is_diverged)
 		return "diverged, nothing is served";
-	if (s->peer.is_superseded)
+	if (s->cluster.is_superseded)
 		return "superseded, nothing is served";
-	if (s->peer.is_removed)
+	if (s->cluster.is_removed)
 		return "removed, nothing is served";
 	if (alarm_get(ALARM_DISK_STALLED, NULL))
 		return "the disk is not responding";

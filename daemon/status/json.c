@@ -75,7 +75,7 @@ static void put_progress(struct json_writer *w, const struct status *s)
 	json_u64(w, "commit_index", s->node.commit_index);
 	json_u64(w, "last_index", s->node.last_index);
 	json_str(w, "state_hash", hash);
-	json_i64(w, "staleness_ms", s->peer.staleness_ms);
+	json_i64(w, "staleness_ms", s->cluster.staleness_ms);
 	json_bool(w, "copying", s->is_copying);
 	json_u64(w, "copy_percent", s->copy_percent);
 }

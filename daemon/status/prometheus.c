@@ -69,7 +69,7 @@ static void put_members(const struct status *s, struct tally_buf *out)
 	put_family(out, "tally_staleness_seconds", "gauge",
 	    "Upper bound on the age of the local state; -1 if unknown.");
 	tally_buf_printf(out, "tally_staleness_seconds %.15g\n",
-	    seconds(s->peer.staleness_ms, MS_PER_S));
+	    seconds(s->cluster.staleness_ms, MS_PER_S));
 }
 
 void status_put_metrics(const struct status *s, struct tally_buf *out)

@@ -41,7 +41,7 @@ struct status {
 	int64_t uptime_s;
 	unsigned copy_percent;
 	struct node_view node;
-	struct peer_self peer;
+	struct cluster_self cluster;
 	struct status_member *members;
 	size_t n_members;
 	/* Never NULL. A node that is not a member is described as a spare. */

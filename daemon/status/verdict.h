@@ -6,7 +6,7 @@
 #ifndef TALLY_DAEMON_STATUS_VERDICT_H
 #define TALLY_DAEMON_STATUS_VERDICT_H
 
-#include "daemon/cluster/peer.h"
+#include "daemon/cluster/cluster.h"
 #include "daemon/status/activity.h"
 
 struct status;

@@ -158,10 +158,11 @@ static void put_next_step(const struct screen *s, const char *action)
 {
 	static const char label[] = "  Next step: ",
 			  rest[] = " (see `tally status`)";
-	const size_t room = WIDTH - strlen(label);
-	const char *end = strlen(action) > room
-			      ? memrchr(action, ';', room - strlen(rest) + 1)
-			      : NULL;
+	const size_t available = WIDTH - strlen(label);
+	const char *end =
+	    strlen(action) > available
+		? memrchr(action, ';', available - strlen(rest) + 1)
+		: NULL;
 
 	if (end)
 		put_line(

@@ -167,7 +167,7 @@ int tls_open(struct tls *t, uint8_t *buf, size_t size, size_t *out_len)
 static int tls_take(struct tls *t, struct tally_buf *wire)
 {
 	size_t wait = BIO_ctrl_pending(t->out), n;
-	uint8_t *p = wait ? tally_buf_room(wire, wait) : NULL;
+	uint8_t *p = wait ? tally_buf_reserve(wire, wait) : NULL;
 
 	if (!wait)
 		return 0;

@@ -31,7 +31,7 @@ struct blob {
 	/* Changed with both the I/O lock and inode.lock held. */
 	struct shared_buf *base; /* the chunk list that reads and edits use */
 	bool is_dirty;
-	uint64_t size; /* of the draft, if is_dirty */
+	uint64_t size; /* of the pending upload, if is_dirty */
 	int64_t mtime_ns;
 	uint64_t generation;      /* incremented when the content changes */
 	uint64_t locked_revision; /* of the last lock on this file */
@@ -42,7 +42,7 @@ struct blob {
 	_Atomic bool must_load;            /* a lock was taken on this file */
 
 	/* Protected by the I/O lock. */
-	struct draft *draft; /* equals base unless is_dirty; may be NULL */
+	struct pending *pending; /* equals base unless is_dirty; may be NULL */
 	struct edits edits;
 	bool is_checked;     /* a quorum was seen since the last commit ... */
 	uint64_t size_max;   /* ... and the quota allowed this size */
@@ -82,8 +82,8 @@ static void blob_free(struct inode *n)
 	if (!b)
 		return;
 	shared_buf_unref(b->base);
-	draft_free(b->draft);
-	draft_free(b->pages.previous);
+	pending_free(b->pending);
+	pending_free(b->pages.previous);
 	edits_reset(&b->edits);
 	free(b);
 }
@@ -170,7 +170,7 @@ static void set_base(
 		if (is_replaced && (!h->is_outdated || follows_lock))
 			h->snapshot = shared_buf_ref(old);
 		else
-			h->note->revision = new->attr.revision;
+			h->record->revision = new->attr.revision;
 		h->is_outdated = false;
 	}
 	inode_unlock(n);
@@ -193,17 +193,17 @@ static int set_base_to_list(struct inode *n, const struct blob_list *list,
 	return 0;
 }
 
-static void drop_draft(struct blob *b)
+static void drop_pending(struct blob *b)
 {
-	draft_free(b->draft);
-	b->draft = NULL;
+	pending_free(b->pending);
+	b->pending = NULL;
 }
 
-static struct draft *draft_of_base(struct fs *fs, const struct blob *b)
+static struct pending *pending_of_base(struct fs *fs, const struct blob *b)
 {
 	struct blob_list list = list_of_buf(b->base);
 
-	return draft_new(fs->remote, &list);
+	return pending_new(fs->remote, &list);
 }
 
 /* Make new, whose reference is taken over, the base of a blob without changes.
@@ -221,10 +221,10 @@ static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 		return;
 	}
 	if (differs)
-		drop_draft(b);
+		drop_pending(b);
 	if (b->base && new->attr.size < b->base->attr.size && !n->is_superseded)
 		pages_shrink(
-		    n, &b->pages, draft_of_base(fs, b), new->attr.size);
+		    n, &b->pages, pending_of_base(fs, b), new->attr.size);
 	set_base(n, new, differs);
 	if (differs && looks_same &&
 	    !n->is_superseded) /* as by rsync --inplace */
@@ -258,7 +258,7 @@ static void set_dirty(struct inode *n, bool is_dirty)
 	inode_lock(n);
 	b->is_dirty = is_dirty;
 	if (is_dirty) {
-		b->size = draft_size(b->draft);
+		b->size = pending_size(b->pending);
 		/* A new mtime makes the kernel drop its pages. */
 		b->mtime_ns = MAX(tally_clock_real_ns(), b->mtime_ns + 1);
 		b->generation++;
@@ -290,7 +290,7 @@ static void drop_changes(struct fs *fs, struct inode *n)
 	if (b->is_dirty)
 		set_dirty(n, true); /* for the page cache */
 	end_edits(n);
-	drop_draft(b);
+	drop_pending(b);
 	entry_discard_batch(fs, n);
 }
 
@@ -314,16 +314,16 @@ static int rebase(struct fs *fs, struct caller *c, struct inode *n)
 		return err;
 	if (!is_same_list(b->base, new)) {
 		struct blob_list list = list_of_buf(new);
-		struct draft *d = draft_new(fs->remote, &list);
+		struct pending *d = pending_new(fs->remote, &list);
 
-		err = edits_rebase(&b->edits, c, b->draft, d);
+		err = edits_rebase(&b->edits, c, b->pending, d);
 		if (err) {
-			draft_free(d);
+			pending_free(d);
 			shared_buf_unref(new);
 			return err;
 		}
-		draft_free(b->draft);
-		b->draft = d;
+		pending_free(b->pending);
+		b->pending = d;
 		set_dirty(n, true);
 	}
 	set_base(n, new, false);
@@ -337,7 +337,7 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 	struct blob_list list;
 	struct tally_attr attr;
 	struct remote_at at = {0};
-	int err = draft_upload(b->draft, c, &list);
+	int err = pending_upload(b->pending, c, &list);
 
 	if (!err)
 		err = entry_address(fs, n, NULL, &at);
@@ -366,7 +366,7 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 	return entry_check(fs, c, n, &at, err);
 }
 
-static int commit_draft(struct fs *fs, struct caller *c, struct inode *n)
+static int commit_pending(struct fs *fs, struct caller *c, struct inode *n)
 {
 	tally_msec until = tally_clock_mono_ms() + CONFLICTS_MS;
 	int err = try_commit(fs, c, n);
@@ -389,11 +389,12 @@ static int commit_draft(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
-/* A removed blob lives on in its draft, whose chunks must not be collected. */
+/* A removed blob lives on in its pending upload, whose chunks must not be
+ * collected. */
 static void retain_chunks(struct fs *fs, struct caller *c, struct blob *b)
 {
 	struct blob_list list;
-	int err = draft_upload(b->draft, c, &list);
+	int err = pending_upload(b->pending, c, &list);
 
 	if (!err && list.n)
 		err = remote_chunks_retain(fs->remote, c, &list);
@@ -432,7 +433,7 @@ static void blob_retain(struct fs *fs, struct caller *c, struct inode *n)
 static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
-	int err = b->is_dirty && !n->is_removed ? commit_draft(fs, c, n) : 0;
+	int err = b->is_dirty && !n->is_removed ? commit_pending(fs, c, n) : 0;
 
 	if (b->is_dirty && n->is_removed && !n->is_obsolete && n->opens) {
 		if (b->is_owed)
@@ -525,8 +526,8 @@ static int begin_change(struct fs *fs, struct caller *c, struct inode *n)
 		err = entry_drop_setid(fs, c, n);
 	if (!err)
 		err = writeback_add(fs, c, n);
-	if (!err && !b->draft)
-		b->draft = draft_of_base(fs, b);
+	if (!err && !b->pending)
+		b->pending = pending_of_base(fs, b);
 	return err;
 }
 
@@ -536,11 +537,11 @@ static bool has_only_truncation(const struct blob *b)
 	       !b->edits.appends && !b->edits.min_size;
 }
 
-static int write_draft(
+static int write_pending(
     struct fs *fs, struct caller *c, struct inode *n, struct file_write *w)
 {
 	struct blob *b = blob_of(n);
-	uint64_t old_size = draft_size(b->draft);
+	uint64_t old_size = pending_size(b->pending);
 	uint64_t offset = w->appends ? old_size : w->offset,
 		 end = offset + w->bytes.len;
 	int err = 0;
@@ -551,7 +552,7 @@ static int write_draft(
 		    "a blob is limited to %" PRIu64 " bytes (max_blob_size)",
 		    remote_max_blob(fs->remote));
 	if (end > old_size && end > b->size_max && b->is_dirty)
-		err = check_store(fs, c, n); /* there may be room by now */
+		err = check_store(fs, c, n); /* there may be space by now */
 	if (!err && b->is_unavailable)
 		err = tally_fail(&c->msg, TALLY_ENOQUORUM,
 		    "the object storage for blobs (blobs.s3) is unavailable; "
@@ -562,13 +563,13 @@ static int write_draft(
 		    " bytes; see limits.json",
 		    b->size_max);
 	if (!err)
-		err = draft_write(b->draft, c, offset, w->bytes, &w->done);
+		err = pending_write(b->pending, c, offset, w->bytes, &w->done);
 	if (err) /* the next write checks again */
 		b->is_checked = false;
 	if (w->done || (!err && end > old_size))
 		edits_write(&b->edits, offset, w->done, w->appends);
 	b->is_owed |= w->done && !n->is_removed;
-	if (w->done || draft_size(b->draft) != old_size)
+	if (w->done || pending_size(b->pending) != old_size)
 		set_dirty(n, true);
 	return w->done && !w->is_mapping ? 0 : err;
 }
@@ -587,10 +588,10 @@ static int blob_write(
 	err = begin_change(fs, c, n);
 	may_grow = !err && !w->is_mapping; /* the kernel serializes these */
 	if (may_grow)
-		pages_begin_write(n, &b->pages, draft_size(b->draft));
+		pages_begin_write(n, &b->pages, pending_size(b->pending));
 	if (!err)
-		err = write_draft(fs, c, n, w);
-	size = may_grow ? draft_size(b->draft) : 0;
+		err = write_pending(fs, c, n, w);
+	size = may_grow ? pending_size(b->pending) : 0;
 	if (!err)
 		incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_REFUSED);
 	else if (err != TALLY_EINTR)
@@ -607,7 +608,7 @@ static int blob_write(
 	return err;
 }
 
-/* Replace the draft, including any changes, by an empty one. */
+/* Replace the pending upload, including any changes, by an empty one. */
 static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
@@ -618,8 +619,8 @@ static int begin_replacement(struct fs *fs, struct caller *c, struct inode *n)
 	if (err)
 		return err;
 	pages_shrink(
-	    n, &b->pages, b->draft ? b->draft : draft_of_base(fs, b), 0);
-	b->draft = draft_new(fs->remote, &(struct blob_list){0});
+	    n, &b->pages, b->pending ? b->pending : pending_of_base(fs, b), 0);
+	b->pending = pending_new(fs->remote, &(struct blob_list){0});
 	b->has_failed = b->is_owed = b->is_in_doubt = false;
 	b->commit_id[0] = '\0';
 	incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_DISCARDED);
@@ -644,10 +645,10 @@ static int blob_truncate(
 	err = begin_change(fs, c, n);
 	if (!err && n->is_removed && !was_removed)
 		err = TALLY_ESTALE; /* the caller may have meant the name */
-	if (!err && size < draft_size(b->draft))
-		pages_shrink(n, &b->pages, draft_of_base(fs, b), size);
+	if (!err && size < pending_size(b->pending))
+		pages_shrink(n, &b->pages, pending_of_base(fs, b), size);
 	if (!err)
-		err = draft_resize(b->draft, c, size);
+		err = pending_resize(b->pending, c, size);
 	if (!err) {
 		edits_truncate(&b->edits, size);
 		set_dirty(n, true);
@@ -668,7 +669,7 @@ static int blob_truncate(
 
 /* Apply the edits to the newest version, unless that may contain them already.
  */
-static int update_draft(struct fs *fs, struct caller *c, struct inode *n)
+static int update_pending(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	const uint64_t grants = fs->grants;
@@ -704,7 +705,7 @@ static int update(
 	if (atomic_exchange(&b->must_load, false))
 		err = writeback_commit(fs, c, n);
 	if (!err && b->is_dirty && is_locked)
-		err = update_draft(fs, c, n);
+		err = update_pending(fs, c, n);
 	else if (!err)
 		err = load(fs, c, n, false);
 	if (err && was_locked)
@@ -816,21 +817,22 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 {
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
-	bool uses_draft;
+	bool uses_pending;
 	int err = update(fs, c, n, false);
 
 	if (h->uses_pages)
 		pages_begin_read(n, &b->pages);
 	inode_lock(n);
-	uses_draft = (b->is_dirty && !h->snapshot) || handle_is_writable(h);
+	uses_pending = (b->is_dirty && !h->snapshot) || handle_is_writable(h);
 	inode_unlock(n);
-	if (!err && uses_draft && !(err = inode_begin_io(c, n))) {
-		uses_draft = b->draft != NULL;
-		if (uses_draft)
-			err = draft_read(b->draft, c, offset, len, &out->buf);
+	if (!err && uses_pending && !(err = inode_begin_io(c, n))) {
+		uses_pending = b->pending != NULL;
+		if (uses_pending)
+			err =
+			    pending_read(b->pending, c, offset, len, &out->buf);
 		inode_end_io(n);
 	}
-	if (!err && !uses_draft)
+	if (!err && !uses_pending)
 		err = read_base(c, h, offset, len, out);
 	if (!err && h->uses_pages)
 		pages_end_read(c, n, &b->pages, offset, len, out);
@@ -996,11 +998,11 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		inode_unlock(n);
 		h->keeps_pages =
 		    b->paged_generation == b->generation && !h->snapshot;
-		h->note->revision =
+		h->record->revision =
 		    handle_is_writable(h)
 			? 0
 			: (h->snapshot ? h->snapshot : b->base)->attr.revision;
-		h->note->unstored = b->is_dirty && handle_is_writable(h);
+		h->record->unstored = b->is_dirty && handle_is_writable(h);
 		handle_attach(h);
 	}
 	inode_end_io(n);

@@ -2,12 +2,13 @@
  *
  * Regular files in blobs/, which have close-to-open consistency.
  *
- * All handles of an inode share one committed version and one draft, so writes
- * are visible at once on this mount. The draft is committed on every close of a
- * writable descriptor, on fsync, on unlock and by the writeback timer. A commit
- * is a compare-and-swap on the blob's revision; after a conflict the changes
- * are applied to the newer version. After a failed commit, the draft is
- * retained, and writes fail until a commit succeeds.
+ * All handles of an inode share one committed version and one pending upload,
+ * so writes are visible at once on this mount. The pending upload is committed
+ * on every close of a writable descriptor, on fsync, on unlock and by the
+ * writeback timer. A commit is a compare-and-swap on the blob's revision; after
+ * a conflict the changes are applied to the newer version. After a failed
+ * commit, the pending upload is retained, and writes fail until a commit
+ * succeeds.
  *
  * Read-only handles use the kernel's page cache, which it drops when the size
  * or mtime changes. They share the committed version too, until another client

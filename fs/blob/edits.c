@@ -63,8 +63,8 @@ void edits_write(struct edits *e, uint64_t offset, size_t len, bool is_append)
 		e->min_size = MAX(e->min_size, end);
 }
 
-static int copy_range(struct caller *c, struct draft *from, struct edit_range r,
-    struct draft *to, uint64_t offset)
+static int copy_range(struct caller *c, struct pending *from,
+    struct edit_range r, struct pending *to, uint64_t offset)
 {
 	struct tally_buf part;
 	size_t done = 0;
@@ -73,11 +73,11 @@ static int copy_range(struct caller *c, struct draft *from, struct edit_range r,
 	tally_buf_init(&part, BLOB_CHUNK);
 	for (; !err && r.start < r.end; r.start += done, offset += done) {
 		tally_buf_reset(&part);
-		err = draft_read(from, c, r.start,
+		err = pending_read(from, c, r.start,
 		    MIN(r.end - r.start, (uint64_t)BLOB_CHUNK), &part);
 		tally_assert(err || part.len);
 		if (!err)
-			err = draft_write(
+			err = pending_write(
 			    to, c, offset, tally_buf_bytes(&part), &done);
 	}
 	tally_buf_fini(&part);
@@ -85,20 +85,20 @@ static int copy_range(struct caller *c, struct draft *from, struct edit_range r,
 }
 
 int edits_rebase(
-    struct edits *e, struct caller *c, struct draft *from, struct draft *to)
+    struct edits *e, struct caller *c, struct pending *from, struct pending *to)
 {
-	int err = e->truncates ? draft_resize(to, c, e->truncated_size) : 0;
+	int err = e->truncates ? pending_resize(to, c, e->truncated_size) : 0;
 	uint64_t end;
 
 	for (size_t i = 0; !err && i < e->count; i++)
 		err = copy_range(c, from, e->ranges[i], to, e->ranges[i].start);
-	if (!err && draft_size(to) < e->min_size)
-		err = draft_resize(to, c, e->min_size);
-	end = draft_size(to);
+	if (!err && pending_size(to) < e->min_size)
+		err = pending_resize(to, c, e->min_size);
+	end = pending_size(to);
 	if (!err && e->appends)
 		err = copy_range(c, from,
-		    (struct edit_range){e->append_offset, draft_size(from)}, to,
-		    end);
+		    (struct edit_range){e->append_offset, pending_size(from)},
+		    to, end);
 	if (!err)
 		e->append_offset = end;
 	return err;

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The record of what was changed in a draft, so that the changes can be applied
- * again to a version that another client has committed meanwhile: first a
- * truncation, then writes at fixed offsets, then appended bytes.
+ * The record of what was changed in a pending upload, so that the changes can
+ * be applied again to a version that another client has committed meanwhile:
+ * first a truncation, then writes at fixed offsets, then appended bytes.
  */
 #ifndef TALLY_FS_BLOB_EDITS_H
 #define TALLY_FS_BLOB_EDITS_H
 
-#include "fs/blob/draft.h"
+#include "fs/blob/pending.h"
 
 struct edit_range {
 	uint64_t start;
@@ -32,7 +32,7 @@ void edits_truncate(struct edits *e, uint64_t size);
 void edits_write(struct edits *e, uint64_t offset, size_t len, bool is_append);
 
 /* Apply the changes made in "from" to "to". On success e describes "to". */
-int edits_rebase(struct edits *e, struct caller *c, struct draft *from,
-    struct draft *to) TALLY_MUST_CHECK;
+int edits_rebase(struct edits *e, struct caller *c, struct pending *from,
+    struct pending *to) TALLY_MUST_CHECK;
 
 #endif

@@ -33,9 +33,9 @@ bool pages_admit(struct inode *n, struct pages *p, uint64_t size)
 }
 
 void pages_shrink(
-    struct inode *n, struct pages *p, struct draft *old, uint64_t size)
+    struct inode *n, struct pages *p, struct pending *old, uint64_t size)
 {
-	struct draft *unused = p->previous;
+	struct pending *unused = p->previous;
 	bool is_needed;
 
 	inode_lock(n);
@@ -44,9 +44,9 @@ void pages_shrink(
 	p->previous = is_needed ? old : NULL;
 	p->previous_ms = is_needed ? tally_clock_mono_ms() + PREVIOUS_MS : 0;
 	inode_unlock(n);
-	draft_free(unused);
+	pending_free(unused);
 	if (!is_needed)
-		draft_free(old);
+		pending_free(old);
 }
 
 void pages_drop(struct inode *n, struct pages *p)
@@ -142,7 +142,7 @@ void pages_end_read(struct caller *c, struct inode *n, struct pages *p,
 		return;
 	tally_buf_init(&old, len);
 	/* Unless the content was only cut off, the two must not be joined. */
-	if (p->previous && !draft_read(p->previous, c, offset, len, &old) &&
+	if (p->previous && !pending_read(p->previous, c, offset, len, &old) &&
 	    old.len > now.len &&
 	    tally_bytes_eq(now, tally_bytes(old.p, now.len))) {
 		shared_buf_unref(data->shared);

@@ -21,7 +21,7 @@
 #ifndef TALLY_FS_BLOB_PAGES_H
 #define TALLY_FS_BLOB_PAGES_H
 
-#include "fs/blob/draft.h"
+#include "fs/blob/pending.h"
 #include "fs/core/inode.h"
 
 /* Initially zero. Protected by inode.lock. */
@@ -32,7 +32,7 @@ struct pages {
 	uint64_t safe_size;  /* no page is padded before this offset */
 	uint64_t ticket;     /* of the last drop */
 	_Atomic tally_msec previous_ms; /* when previous expires; 0 = none */
-	struct draft *previous;         /* protected by the I/O lock */
+	struct pending *previous;       /* protected by the I/O lock */
 };
 
 /* --- with inode.lock held */
@@ -46,7 +46,7 @@ bool pages_admit(struct inode *n, struct pages *p, uint64_t size);
 
 /* Record that the content shrinks to size; take over its old state, or NULL. */
 void pages_shrink(
-    struct inode *n, struct pages *p, struct draft *old, uint64_t size);
+    struct inode *n, struct pages *p, struct pending *old, uint64_t size);
 /* Begin to give the kernel the size of the committed version in list. */
 void pages_grow(struct fs *fs, struct caller *c, struct inode *n,
     struct pages *p, const struct blob_list *list);

@@ -112,7 +112,7 @@ void attr_cache_set(struct fs *fs, struct inode *n,
 	}
 	inode_unlock(n);
 	if (has_moved_on)
-		inode_note_generation(fs->inodes, n, attr->revision);
+		inode_record_generation(fs->inodes, n, attr->revision);
 	if (has_moved_on && n->is_superseded) {
 		is_outdated = true;
 		if (!n->rebinds) /* see entry_rebind() */
@@ -225,8 +225,8 @@ bool attr_cache_catch_up(struct fs *fs, const struct caller *c)
 	return false;
 }
 
-void attr_cache_note(struct fs *fs, const struct caller *c, struct inode *n,
-    const char *name, bool is_name)
+void attr_cache_record_change(struct fs *fs, const struct caller *c,
+    struct inode *n, const char *name, bool is_name)
 {
 	struct remote_at at;
 
@@ -235,7 +235,7 @@ void attr_cache_note(struct fs *fs, const struct caller *c, struct inode *n,
 	if (inode_address(fs->inodes, n, name, INODE_BY_PATH, &at))
 		(void)attr_cache_catch_up(fs, c); /* the feed knows the path */
 	else
-		invalidation_map_note(fs->cache, c->seen.revision,
+		invalidation_map_add(fs->cache, c->seen.revision,
 		    tally_bytes_str(at.path), is_name);
 }
 
@@ -303,7 +303,7 @@ bool attr_cache_lend(
 	if (!is_watched(fs, n) || inode_has_stale_name(fs->inodes, n))
 		return false;
 	if (!n->row) /* we do not see its use until the name expires */
-		invalidator_note_use(fs, FS_NAME_MS);
+		invalidator_record_use(fs, FS_NAME_MS);
 	inode_lock(n);
 	if (!a->lent_revision)
 		a->lent_revision = a->seen.revision;

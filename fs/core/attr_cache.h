@@ -35,8 +35,8 @@ void attr_cache_reset(struct inode *n);
 
 /* Record that n or, unless name is NULL, an entry in it had changed by
  * c->seen. is_name means that the name was added or removed. */
-void attr_cache_note(struct fs *fs, const struct caller *c, struct inode *n,
-    const char *name, bool is_name);
+void attr_cache_record_change(struct fs *fs, const struct caller *c,
+    struct inode *n, const char *name, bool is_name);
 /* Record the new mtime of a directory in which this mount changed a name. */
 void attr_cache_touch_dir(struct inode *dir, uint64_t revision, int64_t ns);
 /* Record that this mount has created dir, with the response "seen". */

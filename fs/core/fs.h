@@ -57,7 +57,7 @@ struct fs {
 	_Atomic uint64_t grants; /* number of barriers (barrier.h) */
 	_Atomic uint64_t granted_revision; /* the newest that one required */
 	_Atomic uint64_t feed_id;   /* the number of the open change feed */
-	_Atomic tally_msec used_ms; /* see invalidator_note_use() */
+	_Atomic tally_msec used_ms; /* see invalidator_record_use() */
 	_Atomic bool is_dormant;    /* requests wait for the feed */
 	_Atomic uint64_t rollbacks; /* see invalidator_check_history() */
 
@@ -66,7 +66,7 @@ struct fs {
 	 * Returns 0 or -errno. */
 	int (*invalidate)(uint64_t id, bool pages);
 	/* Record a failure in the caller's ctl/last_error. name may be NULL. */
-	void (*note_error)(struct fs *fs, const struct caller *c,
+	void (*record_error)(struct fs *fs, const struct caller *c,
 	    const char *what, const char *name, int err);
 };
 

@@ -13,16 +13,16 @@
 enum { JUST_OPENED_MS = 500 };
 
 static struct handle *handle_new(
-    struct fs *fs, struct inode *n, struct supervisor_handle *note)
+    struct fs *fs, struct inode *n, struct supervisor_handle *record)
 {
 	struct handle *h = tally_new(struct handle);
 
 	h->inode = inode_ref(fs->inodes, n);
-	h->note = note;
-	h->flags = note->flags;
-	h->pid = note->pid;
-	h->uid = note->uid;
-	h->gid = note->gid;
+	h->record = record;
+	h->flags = record->flags;
+	h->pid = record->pid;
+	h->uid = record->uid;
+	h->gid = record->gid;
 	h->opened_ms = tally_clock_mono_ms();
 	list_init(&h->link);
 	list_init(&h->barrier_link);
@@ -40,25 +40,25 @@ void handle_attach(struct handle *h)
 }
 
 /* Beyond the supervisor's limit, a handle does not survive a crash. */
-static void free_note(struct supervisor_handle *note, bool is_private)
+static void free_record(struct supervisor_handle *record, bool is_private)
 {
 	if (is_private)
-		free(note);
+		free(record);
 	else
-		supervisor_handle_free(note);
+		supervisor_handle_free(record);
 }
 
 int handle_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
-    struct supervisor_handle *note, struct handle **out)
+    struct supervisor_handle *record, struct handle **out)
 {
-	struct supervisor_handle *r = note ? note : supervisor_handle_new();
+	struct supervisor_handle *r = record ? record : supervisor_handle_new();
 	bool is_private = !r;
 	struct handle *h;
 	int err;
 
 	if (is_private)
 		r = tally_new(struct supervisor_handle);
-	if (!note)
+	if (!record)
 		*r = (struct supervisor_handle){.inode = n->id,
 		    .flags = flags,
 		    .pid = c->pid,
@@ -67,18 +67,18 @@ int handle_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
 	h = handle_new(fs, n, r);
 	h->flags = flags;
 	h->session = flags & O_TRUNC ? c->fence.session : 0;
-	h->has_private_note = is_private;
+	h->has_private_record = is_private;
 	err = n->ops->open ? n->ops->open(fs, c, h) : TALLY_EPERM;
 	if (err) {
 		handle_free(fs, h);
-		if (!note)
-			free_note(r, is_private);
+		if (!record)
+			free_record(r, is_private);
 		return err;
 	}
 	if (h->ops->acts_as_opener && c->groups)
 		h->groups = tally_strdup(c->groups);
 	atomic_thread_fence(memory_order_release);
-	if (!note)
+	if (!record)
 		r->fh = supervisor_number(h);
 	handle_attach(h);
 	barrier_add(fs->barrier, h);
@@ -119,16 +119,16 @@ static int lost_flush(
 }
 
 struct handle *handle_open_lost(
-    struct fs *fs, struct inode *n, struct supervisor_handle *note)
+    struct fs *fs, struct inode *n, struct supervisor_handle *record)
 {
 	static const struct file_ops lost_ops = {.read = lost_read,
 	    .write = lost_write,
 	    .flush = lost_flush,
 	    .fsync = lost_fsync};
-	struct handle *h = handle_new(fs, n, note);
+	struct handle *h = handle_new(fs, n, record);
 
 	h->ops = &lost_ops;
-	note->unstored = true;
+	record->unstored = true;
 	handle_attach(h);
 	return h;
 }
@@ -152,14 +152,14 @@ void handle_free(struct fs *fs, struct handle *h)
 
 void handle_release(struct fs *fs, struct caller *c, struct handle *h)
 {
-	struct supervisor_handle *note = h->note;
-	bool is_private = h->has_private_note;
+	struct supervisor_handle *record = h->record;
+	bool is_private = h->has_private_record;
 	int err = h->ops->release ? h->ops->release(fs, c, h) : 0;
 
 	if (err)
 		writeback_report(fs, c, h->inode, err);
 	handle_free(fs, h);
-	free_note(note, is_private);
+	free_record(record, is_private);
 }
 
 int handle_check(struct caller *c, struct handle *h, bool clear)
@@ -206,9 +206,9 @@ void handle_set_snapshot(struct handle *h, struct shared_buf *buf)
 
 	h->at_end = h->at_end && old == buf;
 	h->snapshot = shared_buf_ref(buf);
-	h->note->revision = buf && !h->at_end && !handle_is_writable(h)
-				? buf->attr.revision
-				: 0;
+	h->record->revision = buf && !h->at_end && !handle_is_writable(h)
+				  ? buf->attr.revision
+				  : 0;
 	shared_buf_unref(old);
 }
 

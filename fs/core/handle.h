@@ -32,10 +32,10 @@ struct handle {
 	bool uses_pages;  /* the kernel reads through its page cache */
 	bool keeps_pages; /* and the pages that it has are valid */
 	bool is_stream;   /* not seekable */
-	struct supervisor_handle *note; /* recovery record; never NULL */
-	bool has_private_note;          /* the supervisor had no room for it */
-	struct list barrier_link;       /* owned by barrier.c */
-	void *data;                     /* private to ops */
+	struct supervisor_handle *record; /* recovery record; never NULL */
+	bool has_private_record;  /* the supervisor had no space for it */
+	struct list barrier_link; /* owned by barrier.c */
+	void *data;               /* private to ops */
 
 	/* Set before the kernel learns the handle, and read by each request for
 	 * it, which orders the members above for the other threads. */
@@ -68,16 +68,16 @@ static inline bool handle_is_writable(const struct handle *h)
 	return (h->flags & O_ACCMODE) != O_RDONLY;
 }
 
-/* Open n. flags include O_CREAT only if n was created for this open. note is
+/* Open n. flags include O_CREAT only if n was created for this open. record is
  * the recovery record to continue, or NULL. */
 int handle_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
-    struct supervisor_handle *note, struct handle **out) TALLY_MUST_CHECK;
+    struct supervisor_handle *record, struct handle **out) TALLY_MUST_CHECK;
 /* Add h to its inode's handles. An open operation that cannot fail any more may
  * do this early, while it holds the I/O lock. */
 void handle_attach(struct handle *h);
 /* Return a handle that fails with EIO, for one that a crash has destroyed. */
 struct handle *handle_open_lost(
-    struct fs *fs, struct inode *n, struct supervisor_handle *note);
+    struct fs *fs, struct inode *n, struct supervisor_handle *record);
 /* Store what h still buffers, logging a failure, and free h. */
 void handle_release(struct fs *fs, struct caller *c, struct handle *h);
 /* Free h but not its recovery record. */

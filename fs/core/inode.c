@@ -230,7 +230,7 @@ static void collect(struct inode_table *t, struct inode *n)
 		for (enum inode_index by = 0; by < INODE_INDEXES; by++)
 			index_remove(t, n, by);
 		list_del(&n->pending);
-		supervisor_inode_free(n->note);
+		supervisor_inode_free(n->record);
 		t->count--;
 		n->parent->refs--;
 		n->next[INODE_BY_ID] = t->dead;
@@ -241,10 +241,10 @@ static void collect(struct inode_table *t, struct inode *n)
 /* Update n's recovery record. A partly written record has no ID. */
 static void record(struct inode *n)
 {
-	struct supervisor_inode *r = n->note;
+	struct supervisor_inode *r = n->record;
 
 	if (!r)
-		r = n->note = supervisor_inode_new();
+		r = n->record = supervisor_inode_new();
 	if (!r)
 		return;
 	r->id = 0;
@@ -455,8 +455,8 @@ void inode_looked_up(struct inode_table *t, struct inode *n)
 {
 	table_lock(t);
 	n->lookups++;
-	if (n->note)
-		n->note->lookups = n->lookups;
+	if (n->record)
+		n->record->lookups = n->lookups;
 	table_unlock(t);
 }
 
@@ -468,8 +468,8 @@ void inode_forget(struct inode_table *t, uint64_t id, uint64_t count)
 	n = find(t, INODE_BY_ID, id);
 	if (n) {
 		n->lookups = count < n->lookups ? n->lookups - count : 0;
-		if (n->note)
-			n->note->lookups = n->lookups;
+		if (n->record)
+			n->record->lookups = n->lookups;
 		collect(t, n);
 	}
 	table_unlock(t);
@@ -484,8 +484,8 @@ static void detach(struct inode_table *t, struct inode *n)
 	n->name_cached_ms = 0;
 	if (n->name_stale_ms > t->name_stale_ms)
 		t->name_stale_ms = n->name_stale_ms;
-	if (n->note)
-		n->note->is_detached = true;
+	if (n->record)
+		n->record->is_detached = true;
 }
 
 static void displace(struct inode_table *t, struct inode *n)
@@ -562,8 +562,8 @@ static void renumber(struct inode_table *t, struct inode *n, uint64_t ino)
 		index_add(t, n, INODE_BY_INO);
 	else if (inode_is_addressable(ino))
 		detach(t, n);
-	if (n->note)
-		n->note->ino = ino;
+	if (n->record)
+		n->record->ino = ino;
 }
 
 static uint64_t choose_id(struct inode_table *t, uint64_t wanted)
@@ -749,7 +749,7 @@ void inode_retire(struct inode_table *t, struct inode *n)
 	table_unlock(t);
 }
 
-void inode_note_generation(
+void inode_record_generation(
     struct inode_table *t, struct inode *n, uint64_t revision)
 {
 	table_lock(t);
@@ -758,8 +758,8 @@ void inode_note_generation(
 		renumber(t, n, n->ino);
 		n->name_revision = MAX(revision, n->name_revision);
 	}
-	if (n->note)
-		n->note->generation = n->generation;
+	if (n->record)
+		n->record->generation = n->generation;
 	table_unlock(t);
 }
 
@@ -886,7 +886,7 @@ void inode_table_restore(struct inode_table *t)
 		struct inode *n = inode_new(t, r->id, tree_numbered(r->row),
 		    (enum inode_space)r->space, (enum tally_kind)r->kind);
 
-		n->note = r;
+		n->record = r;
 		n->lookups = r->lookups;
 		n->generation = r->generation;
 		n->st_ino = r->st_ino;

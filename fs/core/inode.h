@@ -128,7 +128,7 @@ struct inode {
 	tally_msec name_stale_ms;  /* the same for a name that is wrong */
 	unsigned refs;             /* other than lookups; includes children */
 	struct list pending;
-	struct supervisor_inode *note; /* recovery record */
+	struct supervisor_inode *record; /* recovery record */
 
 	pthread_mutex_t lock; /* never held during a request to the daemon */
 	pthread_cond_t io_done;
@@ -260,7 +260,7 @@ void inode_drop_name(
 /* Detach n and let a later lookup of the same entry create another inode. */
 void inode_retire(struct inode_table *t, struct inode *n);
 /* Record a change of n->generation or n->is_superseded, seen at revision. */
-void inode_note_generation(
+void inode_record_generation(
     struct inode_table *t, struct inode *n, uint64_t revision);
 /* Give a superseded inode that has just been opened an st_ino of its own. */
 void inode_separate(struct inode_table *t, struct inode *n);

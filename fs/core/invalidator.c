@@ -108,7 +108,7 @@ static void apply_path(
 	struct inode *n;
 	bool exact;
 
-	invalidation_map_note(f->fs->cache, f->revision, path, is_name);
+	invalidation_map_add(f->fs->cache, f->revision, path, is_name);
 	n = inode_nearest(t, path, &exact);
 	while (n && (exact || is_name)) {
 		struct inode *parent = NULL;
@@ -132,7 +132,7 @@ static bool apply_move(struct invalidator *f, const struct tally_event *e,
 	bool exact = true, is_dir = false;
 	struct inode *n;
 
-	invalidation_map_note_move(f->fs->cache, e->revision, e->ino);
+	invalidation_map_add_move(f->fs->cache, e->revision, e->ino);
 	n = inode_by_ino(t, e->ino);
 	if (!n)
 		n = inode_nearest(t, old_path, &exact);
@@ -456,7 +456,7 @@ static void distrust(struct inode *n, void *arg)
 	(void)fs->invalidate(n->id, false);
 }
 
-void invalidator_note_use(struct fs *fs, unsigned ms)
+void invalidator_record_use(struct fs *fs, unsigned ms)
 {
 	const tally_msec until_ms = tally_clock_mono_ms() + ms;
 
@@ -468,7 +468,7 @@ void invalidator_wake(struct fs *fs)
 {
 	tally_msec until_ms;
 
-	invalidator_note_use(fs, 0);
+	invalidator_record_use(fs, 0);
 	if (!fs->is_dormant)
 		return;
 	until_ms = tally_clock_mono_ms() + QUIET_MS;

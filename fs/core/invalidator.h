@@ -41,7 +41,7 @@ int invalidator_apply(
 void invalidator_disconnect(struct invalidator *f, int err);
 
 /* Record that the mount is in use for another ms milliseconds. Any thread. */
-void invalidator_note_use(struct fs *fs, unsigned ms);
+void invalidator_record_use(struct fs *fs, unsigned ms);
 /* Record a request. If the mount is dormant, wait for up to a second until it
  * caches again. Any thread that holds no lock. */
 void invalidator_wake(struct fs *fs);

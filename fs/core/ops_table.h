@@ -129,7 +129,7 @@ struct file_ops {
 	int (*release)(struct fs *fs, struct caller *c, struct handle *h);
 	void (*free)(struct handle *h); /* release h->data */
 	/* After a crash: continue where the previous worker stopped. By default
-	 * that requires h->note->revision to be unchanged. */
+	 * that requires h->record->revision to be unchanged. */
 	int (*resume)(struct fs *fs, struct caller *c, struct handle *h,
 	    uint64_t revision);
 

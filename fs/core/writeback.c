@@ -51,7 +51,7 @@ void writeback_report(
 	    F_U64("ino", inode_st_ino(n)), F_ERR(err),
 	    F_STR("text", c->msg.text),
 	    F_U64("failures", ++fs->writeback->failures), F_END);
-	fs->note_error(fs, c, "deferred write", NULL, err);
+	fs->record_error(fs, c, "deferred write", NULL, err);
 }
 
 /* Uncommitted chunks are collected after the daemon's grace period, so commit
@@ -71,8 +71,8 @@ static void mark_handles(struct inode *n, bool has_changes)
 	handle_each(h, n)
 	{
 		if (handle_is_writable(h))
-			h->note->unstored = has_changes || h->error ||
-					    h->truncation == TRUNC_PENDING;
+			h->record->unstored = has_changes || h->error ||
+					      h->truncation == TRUNC_PENDING;
 	}
 	inode_unlock(n);
 }

@@ -241,9 +241,9 @@ void ops_done(struct ops_call *o, const char *what, const char *name, int err)
 			err == TALLY_ENODATA || err == TALLY_ENOTSUP ||
 			err == TALLY_EINTR;
 
-	locks_note_failure(o->fs->locks, &o->c, err);
+	locks_record_failure(o->fs->locks, &o->c, err);
 	if (err && !o->is_reported && (what || !is_usual))
-		o->fs->note_error(
+		o->fs->record_error(
 		    o->fs, &o->c, what ? what : "read", name, err);
 	/* The kernel resends the request to the service's next process. */
 	if (err == TALLY_EINTR && is_exiting() && supervisor_is_kept())

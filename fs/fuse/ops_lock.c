@@ -33,7 +33,7 @@ static int ops_lock_describe(struct ops_call *o, struct handle *h,
 	if (!h->inode->ops->refresh)
 		return TALLY_ENOTSUP;
 	*out = (struct lock_request){.file = h,
-	    .record = h->note,
+	    .record = h->record,
 	    .space = inode_space_name(h->inode),
 	    .ino = h->inode->ino,
 	    .kind = kind,
@@ -99,7 +99,7 @@ static int ops_lock_errno(int err)
 static void ops_lock_reply(struct ops_call *o, int err)
 {
 	if (err && err != TALLY_ELOCKED && err != TALLY_EINTR)
-		o->fs->note_error(o->fs, &o->c, "lock", NULL, err);
+		o->fs->record_error(o->fs, &o->c, "lock", NULL, err);
 	(void)fuse_reply_err(o->req, ops_lock_errno(err));
 }
 
@@ -280,7 +280,7 @@ void ops_lock_release(struct ops_call *o, struct handle *h)
 		return;
 	err = ops_lock_commit(o, h);
 	if (err)
-		o->fs->note_error(o->fs, &o->c, "close", NULL, err);
+		o->fs->record_error(o->fs, &o->c, "close", NULL, err);
 	locks_release(o->fs->locks, h);
 }
 

@@ -363,7 +363,7 @@ static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
 	err = remote_make(fs->remote, c, &at, m, &attr);
 	if (err)
 		return check_change(fs, c, dir, err);
-	attr_cache_note(fs, c, dir, name, true);
+	attr_cache_record_change(fs, c, dir, name, true);
 	attr_cache_touch_dir(dir, attr.revision, attr.ctime_ns);
 	*out = entry_enter(fs, &where, &attr, &c->seen);
 	if (*out && m->kind == TALLY_KIND_DIR)
@@ -374,7 +374,7 @@ static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
 
 /* n was replaced after the lookup of the kernel's last attempt. Link what has
  * its name now; the kernel has not checked the caller's rights to that. */
-static int link_successor(struct fs *fs, struct caller *c, struct inode *n,
+static int link_replacement(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_at *to, struct tally_attr *out)
 {
 	struct remote_at from;
@@ -401,7 +401,7 @@ static int link_stored(struct fs *fs, struct caller *c, struct inode *n,
 	if (!err)
 		err = remote_link(fs->remote, c, &from, to, out);
 	if (err == TALLY_ESTALE && c->found && c->found->attr.nlink == 1)
-		return link_successor(fs, c, n, to, out);
+		return link_replacement(fs, c, n, to, out);
 	if (err)
 		return err;
 	entry_changed(fs, c, n, out);
@@ -424,7 +424,7 @@ static int directory_link(struct fs *fs, struct caller *c, struct inode *dir,
 		err = link_stored(fs, c, n, &to, &attr);
 	if (err)
 		return check_change(fs, c, dir, err);
-	attr_cache_note(fs, c, dir, name, true);
+	attr_cache_record_change(fs, c, dir, name, true);
 	attr_cache_touch_dir(dir, attr.revision, attr.ctime_ns);
 	*out = entry_enter(fs, &where, &attr, &c->seen);
 	c->has_attr = true;
@@ -480,7 +480,7 @@ static void unlink_end(struct fs *fs, const struct caller *c, struct named f,
 	if (is_unlinked && (n->is_pending || n->ino == removed_ino))
 		n->is_removed = true;
 	if (is_unlinked && f.is_extra) { /* its link count has changed */
-		attr_cache_note(fs, c, n, NULL, false);
+		attr_cache_record_change(fs, c, n, NULL, false);
 	} else if (is_unlinked) {
 		(void)inode_detach(
 		    fs->inodes, n, n->is_pending ? 0 : c->seen.revision);
@@ -509,7 +509,7 @@ static int remove_stored(struct fs *fs, struct caller *c, struct inode *dir,
 		err = remote_remove(fs->remote, c, &at, is_dir, out);
 	if (err)
 		return check_change(fs, c, dir, err);
-	attr_cache_note(fs, c, dir, name, true);
+	attr_cache_record_change(fs, c, dir, name, true);
 	if (out->ino && out->nlink == 0)
 		attr_cache_touch_dir(dir, c->seen.revision, out->ctime_ns);
 	return 0;
@@ -546,8 +546,8 @@ static int rename_stored(struct fs *fs, struct caller *c,
 		err = remote_rename(fs->remote, c, &from, &to, r->flags, out);
 	if (err)
 		return check_change(fs, c, r->from_dir, err);
-	attr_cache_note(fs, c, r->from_dir, r->from, true);
-	attr_cache_note(fs, c, r->to_dir, r->to, true);
+	attr_cache_record_change(fs, c, r->from_dir, r->from, true);
+	attr_cache_record_change(fs, c, r->to_dir, r->to, true);
 	if (fs->cache && r->to_dir->space == SPACE_KEYS &&
 	    (!out->ino || out->kind == TALLY_KIND_DIR ||
 		(r->flags & RENAME_EXCHANGE)))
@@ -567,7 +567,7 @@ static void rename_inode(struct fs *fs, const struct caller *c, struct named f,
 	struct inode *n = f.n;
 
 	if (f.is_extra)
-		attr_cache_note(fs, c, n, NULL, false);
+		attr_cache_record_change(fs, c, n, NULL, false);
 	if (!n || f.is_extra)
 		return;
 	inode_move(fs->inodes, n, dir, name, c->seen.revision);

@@ -96,7 +96,7 @@ struct inode *entry_enter(struct fs *fs, struct inode_where *where,
 void entry_changed(struct fs *fs, const struct caller *c, struct inode *n,
     const struct tally_attr *attr)
 {
-	attr_cache_note(fs, c, n, NULL, attr->version == 1);
+	attr_cache_record_change(fs, c, n, NULL, attr->version == 1);
 	entry_update(fs, c, n, attr, true);
 }
 
@@ -611,7 +611,7 @@ int entry_finish_open(struct fs *fs, const struct caller *c, struct handle *h)
 	handle_attach(h);
 	if (!may_open(c, h))
 		return TALLY_ESTALE;
-	/* Its successor may exist already, with the same st_ino. */
+	/* Its replacement may exist already, with the same st_ino. */
 	if (n->is_superseded && n->opens == 1 && !handle_is_writable(h) &&
 	    c->found)
 		inode_separate(fs->inodes, n);
@@ -619,7 +619,7 @@ int entry_finish_open(struct fs *fs, const struct caller *c, struct handle *h)
 }
 
 /* Read the present generation of n or, if it is removed, what has its name. */
-static int fetch_successor(
+static int fetch_replacement(
     struct fs *fs, struct caller *c, struct inode *n, struct shared_buf **out)
 {
 	struct remote_at at;
@@ -650,7 +650,7 @@ int entry_rebind(struct fs *fs, struct caller *c, struct inode *n)
 	if (err)
 		return err;
 	if (inode_is_stale(n) && !n->opens)
-		err = fetch_successor(fs, c, n, &next);
+		err = fetch_replacement(fs, c, n, &next);
 	if (err)
 		content_cache_drop(fs->content, n);
 	if (!err && next) {
@@ -659,7 +659,7 @@ int entry_rebind(struct fs *fs, struct caller *c, struct inode *n)
 		n->rebinds++;
 		if (!n->opens) {
 			/* Changes of a removed file must not reach its
-			 * successor. */
+			 * replacement. */
 			if (n->ops->discard)
 				n->ops->discard(fs, n);
 			writeback_remove(fs, n);
@@ -722,7 +722,8 @@ int entry_setxattr(struct fs *fs, struct caller *c, struct inode *n,
 	if (!err)
 		err = remote_setxattr(fs->remote, c, &at, x);
 	if (!err)
-		attr_cache_note(fs, c, n, NULL, n->kind == TALLY_KIND_DIR);
+		attr_cache_record_change(
+		    fs, c, n, NULL, n->kind == TALLY_KIND_DIR);
 	if (err == TALLY_ETOOBIG) /* setxattr(2) specifies ENOSPC */
 		return tally_fail(&c->msg, TALLY_EFULL,
 		    "the extended attributes of an entry are limited to %d "

@@ -227,7 +227,7 @@ static struct shared_buf *patch(const struct shared_buf *old,
 	uint8_t *p;
 
 	tally_buf_init(&b, SIZE_MAX);
-	p = size ? tally_buf_room(&b, size) : NULL;
+	p = size ? tally_buf_reserve(&b, size) : NULL;
 	if (p) {
 		if (kept)
 			memcpy(p, old->p, kept);
@@ -453,7 +453,7 @@ static void settle_truncations(struct fs *fs, struct inode *n,
 					    : TRUNC_NONE;
 		else
 			continue;
-		h->note->unstored = h->truncation == TRUNC_REFUSED;
+		h->record->unstored = h->truncation == TRUNC_REFUSED;
 	}
 	is_abandoned = n->is_pending && !has_truncation(n, 0);
 	inode_unlock(n);
@@ -641,7 +641,7 @@ static int get_first(
 	if (err == TALLY_ESTALE && (was_removed || (c->is_retry && n->opens)) &&
 	    !n->is_obsolete)
 		err = get_open(fs, c, n, out);
-	/* Its content is gone, but the name may have a successor. */
+	/* Its content is gone, but the name may have a replacement. */
 	return err && n->is_removed ? TALLY_ESTALE : err;
 }
 
@@ -676,7 +676,7 @@ static int value_open(struct fs *fs, struct caller *c, struct handle *h)
 	if (!err && truncates) {
 		inode_lock(n);
 		h->truncation = TRUNC_PENDING;
-		h->note->unstored = true;
+		h->record->unstored = true;
 		inode_unlock(n);
 	}
 	return err;

@@ -136,7 +136,7 @@ void locks_fence_earlier(struct locks *l, struct caller *c, uint64_t session)
 	(void)pthread_mutex_unlock(&l->mutex);
 }
 
-void locks_note_failure(struct locks *l, const struct caller *c, int err)
+void locks_record_failure(struct locks *l, const struct caller *c, int err)
 {
 	if (!err || !c->fence.session)
 		return;

@@ -86,7 +86,7 @@ int locks_check(
 /* Whether c is fenced by a session that has ended or whose lease has lapsed. */
 bool locks_fence_in_doubt(struct locks *l, const struct caller *c);
 /* Report the result of a request. Does nothing unless it was fenced. */
-void locks_note_failure(struct locks *l, const struct caller *c, int err);
+void locks_record_failure(struct locks *l, const struct caller *c, int err);
 
 /* --- locking */
 

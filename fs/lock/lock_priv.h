@@ -122,6 +122,6 @@ void reclaim_settle(struct locks *l, const struct caller *c);
 /* Mark h as lost for good, and log the reason. */
 void reclaim_give_up(struct locks *l, struct held *h, const char *reason);
 /* For remote_on_fence_refused(). Unlike the others, it takes the mutex. */
-uint64_t locks_successor(void *locks, const struct caller *c);
+uint64_t locks_next_session(void *locks, const struct caller *c);
 
 #endif

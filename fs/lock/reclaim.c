@@ -106,11 +106,11 @@ void reclaim_settle(struct locks *l, const struct caller *c)
 			err = session_ensure(l, &mount);
 }
 
-uint64_t locks_successor(void *locks, const struct caller *c)
+uint64_t locks_next_session(void *locks, const struct caller *c)
 {
 	const uint64_t refused = c->fence.session;
 	struct locks *l = locks;
-	uint64_t successor = 0;
+	uint64_t next = 0;
 
 	(void)pthread_mutex_lock(&l->mutex);
 	if (refused == l->session) /* have it renewed now */
@@ -118,7 +118,7 @@ uint64_t locks_successor(void *locks, const struct caller *c)
 	reclaim_settle(l, c);
 	if (l->intact_since && refused >= l->intact_since &&
 	    refused < l->session && !reclaim_is_due(l))
-		successor = l->session;
+		next = l->session;
 	(void)pthread_mutex_unlock(&l->mutex);
-	return successor;
+	return next;
 }

@@ -620,7 +620,7 @@ struct locks *locks_new(struct remote *r, unsigned lease_s, const char *name)
 	struct locks *l = tally_new(struct locks);
 
 	l->remote = r;
-	remote_on_fence_refused(r, locks_successor, l);
+	remote_on_fence_refused(r, locks_next_session, l);
 	l->lease_s = lease_s;
 	l->name = tally_strdup(name);
 	(void)pthread_mutex_init(&l->mutex, NULL);

@@ -51,8 +51,8 @@ struct remote {
 	unsigned slow_max;
 	bool has_key;
 	bool is_root;
-	uint64_t (*find_successor)(void *arg, const struct caller *c);
-	void *successor_arg;
+	uint64_t (*find_next_session)(void *arg, const struct caller *c);
+	void *next_session_arg;
 	_Atomic(const char *) node; /* the source that was used last */
 	_Atomic uint64_t sequence;
 	_Atomic uint64_t epoch;
@@ -316,7 +316,7 @@ static const char *format_reader(const struct caller *c, char buf[READER_MAX])
 	return buf;
 }
 
-static void note_outcome(const struct attempt *a, int status, int err)
+static void record_outcome(const struct attempt *a, int status, int err)
 {
 	bool is_refused = err == TALLY_ENOQUORUM || err == TALLY_EAGAIN;
 
@@ -374,7 +374,7 @@ static int run_once(struct remote *r, struct caller *c,
 		remote_changed(r);
 	if (err == TALLY_EINTR && attempt.gave_up)
 		err = TALLY_ECONN;
-	note_outcome(&attempt, a->status, err);
+	record_outcome(&attempt, a->status, err);
 	c->seen = (struct caller_seen){a->revision, attempt.began_ms};
 	if (err)
 		c->msg = a->error;
@@ -384,8 +384,8 @@ static int run_once(struct remote *r, struct caller *c,
 void remote_on_fence_refused(struct remote *r,
     uint64_t (*fn)(void *arg, const struct caller *c), void *arg)
 {
-	r->find_successor = fn;
-	r->successor_arg = arg;
+	r->find_next_session = fn;
+	r->next_session_arg = arg;
 }
 
 /* The refusal is saved under the idempotency key, which proves that no attempt
@@ -404,11 +404,11 @@ int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
 	}
 	err = run_once(r, c, &rq, a);
 	if (err != TALLY_ESESSION || rq.is_read || !c->fence.session ||
-	    !r->find_successor)
+	    !r->find_next_session)
 		return err;
 	again = *c;
 	again.msg.text[0] = '\0';
-	again.fence.session = r->find_successor(r->successor_arg, c);
+	again.fence.session = r->find_next_session(r->next_session_arg, c);
 	if (!again.fence.session)
 		return err;
 	(void)snprintf(next_id, sizeof(next_id), "%s-again", rq.idempotency);
@@ -492,7 +492,7 @@ static int on_stream_part(struct tally_bytes part, void *arg)
 		      : TALLY_ECONN;
 
 	if (!err && s->reported)
-		tally_note_reported(
+		tally_observe_reported(
 		    s->r->t, &s->response, s->rollbacks, *s->reported);
 	return err;
 }

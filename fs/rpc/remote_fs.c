@@ -17,7 +17,7 @@ enum {
 };
 
 /* A request under construction, and its response. */
-struct call {
+struct remote_call {
 	struct remote_past *past;
 	struct tally_request request;
 	struct tally_response response;
@@ -25,51 +25,52 @@ struct call {
 	enum remote_consistency consistency;
 };
 
-static void call_text(struct call *k, const char *name, const char *value)
+static void call_text(
+    struct remote_call *k, const char *name, const char *value)
 {
 	tally_target_add(&k->target, name, tally_bytes_str(value));
 }
 
-static void call_u64(struct call *k, const char *name, uint64_t value)
+static void call_u64(struct remote_call *k, const char *name, uint64_t value)
 {
 	call_text(k, name, "");
 	tally_buf_printf(&k->target, "%" PRIu64, value);
 }
 
 /* Add an argument unless it is 0. */
-static void call_option(struct call *k, const char *name, uint64_t value)
+static void call_option(struct remote_call *k, const char *name, uint64_t value)
 {
 	if (value)
 		call_u64(k, name, value);
 }
 
-static void call_time(struct call *k, const char *name, int64_t ns)
+static void call_time(struct remote_call *k, const char *name, int64_t ns)
 {
 	call_text(k, name, "");
 	tally_buf_printf(&k->target, "%" PRId64, ns);
 }
 
-static void call_perm(struct call *k, uint32_t perm)
+static void call_perm(struct remote_call *k, uint32_t perm)
 {
 	call_text(k, "perm", "");
 	tally_buf_printf(&k->target, "%04" PRIo32, perm & 07777);
 }
 
-static void call_body(struct call *k, struct tally_bytes body)
+static void call_body(struct remote_call *k, struct tally_bytes body)
 {
 	k->request.body = body;
 	k->request.type = "application/octet-stream";
 }
 
 /* at may be NULL. */
-static void call_init(struct call *k, const char *method, const char *route,
-    const struct remote_at *at)
+static void call_init(struct remote_call *k, const char *method,
+    const char *route, const struct remote_at *at)
 {
 	bool is_fs = strncmp(route, "fs/", 3) == 0;
 
-	*k = (struct call){.request = {.method = method,
-			       .raw = true,
-			       .is_read = strcmp(method, "GET") == 0}};
+	*k = (struct remote_call){.request = {.method = method,
+				      .raw = true,
+				      .is_read = strcmp(method, "GET") == 0}};
 	remote_answer_init(&k->response);
 	tally_buf_init(&k->target, TARGET_MAX);
 	tally_buf_printf(&k->target, "/db/api/v1/%s", route);
@@ -94,7 +95,7 @@ static void call_init(struct call *k, const char *method, const char *route,
 }
 
 /* Begin a request that gives the entry "from" the name "to". */
-static void call_init_pair(struct call *k, const char *route,
+static void call_init_pair(struct remote_call *k, const char *route,
     const struct remote_at *from, const struct remote_at *to)
 {
 	call_init(k, "POST", route, NULL);
@@ -109,7 +110,7 @@ static void call_init_pair(struct call *k, const char *route,
 	call_option(k, "parent", to->parent);
 }
 
-static int call_run(struct remote *r, struct caller *c, struct call *k)
+static int call_run(struct remote *r, struct caller *c, struct remote_call *k)
 {
 	int err;
 
@@ -125,7 +126,7 @@ static int call_run(struct remote *r, struct caller *c, struct call *k)
 							      : err;
 }
 
-static int call_fini(struct call *k, int err)
+static int call_fini(struct remote_call *k, int err)
 {
 	if (k->past) {
 		memcpy(
@@ -146,7 +147,7 @@ static int fail_malformed(struct caller *c)
 
 /* Remove the attributes from the start of the response. */
 static int call_take_attr(
-    struct caller *c, struct call *k, struct tally_attr *out)
+    struct caller *c, struct remote_call *k, struct tally_attr *out)
 {
 	struct tally_buf *body = &k->response.body;
 	struct tally_reader in = tally_reader(body->p, body->len);
@@ -158,8 +159,8 @@ static int call_take_attr(
 }
 
 /* Run and finalize a call that returns attributes. */
-static int call_for_attr(
-    struct remote *r, struct caller *c, struct call *k, struct tally_attr *out)
+static int call_for_attr(struct remote *r, struct caller *c,
+    struct remote_call *k, struct tally_attr *out)
 {
 	int err = call_run(r, c, k);
 
@@ -169,8 +170,8 @@ static int call_for_attr(
 }
 
 /* The same if the response may be empty. */
-static int call_for_any_attr(
-    struct remote *r, struct caller *c, struct call *k, struct tally_attr *out)
+static int call_for_any_attr(struct remote *r, struct caller *c,
+    struct remote_call *k, struct tally_attr *out)
 {
 	int err = call_run(r, c, k);
 
@@ -181,8 +182,8 @@ static int call_for_any_attr(
 }
 
 /* Run and finalize a call, appending the response to out. */
-static int call_for_bytes(
-    struct remote *r, struct caller *c, struct call *k, struct tally_buf *out)
+static int call_for_bytes(struct remote *r, struct caller *c,
+    struct remote_call *k, struct tally_buf *out)
 {
 	int err = call_run(r, c, k);
 
@@ -193,7 +194,7 @@ static int call_for_bytes(
 
 /* Run and finalize a call that returns JSON. The caller deletes *out. */
 static int call_for_json(
-    struct remote *r, struct caller *c, struct call *k, cJSON **out)
+    struct remote *r, struct caller *c, struct remote_call *k, cJSON **out)
 {
 	const struct tally_buf *body = &k->response.body;
 	int err;
@@ -208,7 +209,7 @@ static int call_for_json(
 int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
     struct tally_attr *out)
 {
-	struct call k;
+	struct remote_call k;
 
 	call_init(&k, "GET", "fs/stat", at);
 	return call_for_attr(r, c, &k, out);
@@ -217,7 +218,7 @@ int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
 int remote_read(struct remote *r, struct caller *c, const struct remote_at *at,
     uint64_t have, struct tally_attr *out_attr, struct tally_buf *out)
 {
-	struct call k;
+	struct remote_call k;
 	char etag[24];
 	int err;
 
@@ -237,7 +238,7 @@ int remote_blob_range(struct remote *r, struct caller *c,
     const struct remote_at *at, uint64_t offset, size_t len,
     struct tally_buf *out)
 {
-	struct call k;
+	struct remote_call k;
 	char range[64];
 
 	(void)snprintf(range, sizeof(range), "bytes=%" PRIu64 "-%" PRIu64,
@@ -250,7 +251,7 @@ int remote_blob_range(struct remote *r, struct caller *c,
 int remote_list(struct remote *r, struct caller *c, const struct remote_at *at,
     struct remote_page *page, struct tally_buf *out)
 {
-	struct call k;
+	struct remote_call k;
 	int err;
 
 	call_init(&k, "GET", "fs/list", at);
@@ -269,7 +270,7 @@ int remote_setattr(struct remote *r, struct caller *c,
     const struct remote_at *at, const struct remote_setattr *s,
     struct tally_attr *out)
 {
-	struct call k;
+	struct remote_call k;
 
 	call_init(&k, "POST", "fs/setattr", at);
 	if (s->set & REMOTE_SET_PERM)
@@ -291,7 +292,7 @@ int remote_write(struct remote *r, struct caller *c, const struct remote_at *at,
     const struct remote_write *w, struct tally_attr *out)
 {
 	static const char *const modes[] = {"replace", "append", "at"};
-	struct call k;
+	struct remote_call k;
 
 	call_init(&k, "POST", "fs/write", at);
 	call_body(&k, w->body);
@@ -309,7 +310,7 @@ int remote_write(struct remote *r, struct caller *c, const struct remote_at *at,
 int remote_make(struct remote *r, struct caller *c, const struct remote_at *at,
     const struct remote_make *m, struct tally_attr *out)
 {
-	struct call k;
+	struct remote_call k;
 
 	if (m->kind == TALLY_KIND_DIR) {
 		call_init(&k, "POST", "fs/mkdir", at);
@@ -337,7 +338,7 @@ int remote_make(struct remote *r, struct caller *c, const struct remote_at *at,
 int remote_remove(struct remote *r, struct caller *c,
     const struct remote_at *at, bool is_dir, struct tally_attr *out)
 {
-	struct call k;
+	struct remote_call k;
 
 	call_init(&k, "POST", is_dir ? "fs/rmdir" : "fs/unlink", at);
 	return call_for_any_attr(r, c, &k, out);
@@ -347,7 +348,7 @@ int remote_link(struct remote *r, struct caller *c,
     const struct remote_at *from, const struct remote_at *to,
     struct tally_attr *out)
 {
-	struct call k;
+	struct remote_call k;
 
 	call_init_pair(&k, "fs/link", from, to);
 	return call_for_attr(r, c, &k, out);
@@ -357,7 +358,7 @@ int remote_rename(struct remote *r, struct caller *c,
     const struct remote_at *from, const struct remote_at *to, unsigned flags,
     struct tally_attr *out)
 {
-	struct call k;
+	struct remote_call k;
 
 	call_init_pair(&k, "fs/rename", from, to);
 	call_option(&k, "from_parent", from->parent);
@@ -369,7 +370,7 @@ int remote_rename(struct remote *r, struct caller *c,
 int remote_getxattr(struct remote *r, struct caller *c,
     const struct remote_at *at, const char *name, struct tally_buf *out)
 {
-	struct call k;
+	struct remote_call k;
 
 	call_init(&k, "GET", "fs/xattr", at);
 	if (name)
@@ -380,7 +381,7 @@ int remote_getxattr(struct remote *r, struct caller *c,
 int remote_setxattr(struct remote *r, struct caller *c,
     const struct remote_at *at, const struct remote_setxattr *x)
 {
-	struct call k;
+	struct remote_call k;
 
 	call_init(&k, x->removes ? "DELETE" : "POST", "fs/xattr", at);
 	call_text(&k, "name", x->name);
@@ -395,7 +396,7 @@ int remote_topic(struct remote *r, struct caller *c, const struct remote_at *at,
     struct remote_topic *t, struct tally_buf *out)
 {
 	struct tally_reader in;
-	struct call k;
+	struct remote_call k;
 	int err;
 
 	call_init(&k, "GET", "fs/topic", NULL);
@@ -423,7 +424,7 @@ int remote_topic(struct remote *r, struct caller *c, const struct remote_at *at,
 int remote_publish(struct remote *r, struct caller *c, const char *topic,
     struct tally_bytes lines, uint32_t perm, bool excl)
 {
-	struct call k;
+	struct remote_call k;
 
 	call_init(&k, "POST", "events", NULL);
 	call_body(&k, lines);
@@ -438,7 +439,7 @@ int remote_chunk_put(struct remote *r, struct caller *c,
     struct tally_bytes data, uint8_t out_hash[BLOB_HASH_LEN])
 {
 	const char *hex;
-	struct call k;
+	struct remote_call k;
 	cJSON *json;
 	int err;
 
@@ -457,7 +458,7 @@ int remote_chunk_get(struct remote *r, struct caller *c,
     const uint8_t hash[BLOB_HASH_LEN], struct tally_buf *out)
 {
 	char hex[BLOB_HEX_LEN + 1];
-	struct call k;
+	struct remote_call k;
 	int err;
 
 	blob_hex(hash, hex);
@@ -474,8 +475,8 @@ int remote_chunk_get(struct remote *r, struct caller *c,
 	return call_fini(&k, err);
 }
 
-static void call_init_commit(
-    struct call *k, const struct remote_at *at, const struct blob_list *list)
+static void call_init_commit(struct remote_call *k, const struct remote_at *at,
+    const struct blob_list *list)
 {
 	call_init(k, "POST", "blob/commit", at);
 	call_u64(k, "size", list->size);
@@ -487,7 +488,7 @@ static void call_init_commit(
 int remote_chunks_retain(
     struct remote *r, struct caller *c, const struct blob_list *list)
 {
-	struct call k;
+	struct remote_call k;
 
 	call_init_commit(&k, NULL, list);
 	return call_fini(&k, call_run(r, c, &k));
@@ -497,7 +498,7 @@ int remote_commit(struct remote *r, struct caller *c,
     const struct remote_at *at, const struct blob_list *list, uint64_t revision,
     bool in_place, const char *id, struct tally_attr *out)
 {
-	struct call k;
+	struct remote_call k;
 	char etag[24];
 
 	call_init_commit(&k, at, list);
@@ -520,7 +521,7 @@ int remote_blob_space(
     struct remote *r, struct caller *c, struct remote_blob_space *out)
 {
 	uint64_t used, max;
-	struct call k;
+	struct remote_call k;
 	cJSON *json;
 	int err;
 
@@ -538,7 +539,7 @@ int remote_check_writer(struct remote *r, struct caller *c)
 {
 	struct caller user = *c;
 	const char *role;
-	struct call k;
+	struct remote_call k;
 	cJSON *json;
 	int err;
 

@@ -10,7 +10,7 @@
 #ifndef TALLY_FS_RPC_REMOTE_FS_H
 #define TALLY_FS_RPC_REMOTE_FS_H
 
-#include "client/tally.h"
+#include "client/client.h"
 #include "fs/rpc/remote.h"
 #include "wire/attr.h"
 #include "wire/blob.h"

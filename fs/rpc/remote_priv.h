@@ -5,7 +5,7 @@
 #ifndef TALLY_FS_RPC_REMOTE_PRIV_H
 #define TALLY_FS_RPC_REMOTE_PRIV_H
 
-#include "client/tally.h"
+#include "client/client.h"
 #include "fs/rpc/remote.h"
 
 void remote_answer_init(struct tally_response *a);

@@ -30,7 +30,7 @@ enum {
 	WAIT_MS = 10000,
 	WAITERS_MAX = 32,
 	EXIT_POLL_NS = 50000000,
-	SUCCESSOR_MS = 1000, /* for the service's next process to take over */
+	TAKEOVER_MS = 1000,  /* for the service's next process to take over */
 	REQUEST_PAGES = 258, /* libfuse's largest request */
 };
 
@@ -94,7 +94,7 @@ static void *dropper_rescue(void *arg)
 
 	while (poll(&(struct pollfd){.fd = state.socket}, 1, -1) < 1)
 		;
-	(void)poll(NULL, 0, SUCCESSOR_MS);
+	(void)poll(NULL, 0, TAKEOVER_MS);
 	rq = tally_alloc(size);
 	dropper_write(0, SUPERVISOR_NOTIFY_RESEND, NULL, 0);
 	while (read(fuse_session_fd(state.se), rq, size) > 0)

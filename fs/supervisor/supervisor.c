@@ -75,7 +75,7 @@ static struct {
 } state = {.clone = -1, .lock = PTHREAD_MUTEX_INITIALIZER};
 
 static const char supervisor_fuse_name[] = "tallyfs-fuse";
-static const char supervisor_records_name[] = "tallyfs-notes";
+static const char supervisor_records_name[] = "tallyfs-records";
 
 static _Thread_local uint64_t supervisor_unique;
 

@@ -105,7 +105,7 @@ bool invalidation_map_is_on(struct invalidation_map *m)
 	return m && m->since_ms;
 }
 
-void invalidation_map_note(struct invalidation_map *m, uint64_t revision,
+void invalidation_map_add(struct invalidation_map *m, uint64_t revision,
     struct tally_bytes path, bool is_name)
 {
 	advance(&m->latest, revision);
@@ -125,7 +125,7 @@ void invalidation_map_raise(struct invalidation_map *m, uint64_t revision)
 	advance(&m->floor, revision);
 }
 
-void invalidation_map_note_move(
+void invalidation_map_add_move(
     struct invalidation_map *m, uint64_t revision, uint64_t ino)
 {
 	advance(&m->moved[ino % INVALIDATION_MAP_SLOTS], revision);

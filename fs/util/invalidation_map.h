@@ -37,12 +37,12 @@ bool invalidation_map_is_on(struct invalidation_map *m);
 
 /* Record a change of path. If the name was added or removed (is_name), the
  * directories above it have changed too. */
-void invalidation_map_note(struct invalidation_map *m, uint64_t revision,
+void invalidation_map_add(struct invalidation_map *m, uint64_t revision,
     struct tally_bytes path, bool is_name);
 /* Record that every path may have changed. */
 void invalidation_map_raise(struct invalidation_map *m, uint64_t revision);
 /* Record that inode ino was renamed or removed; return when it last was. */
-void invalidation_map_note_move(
+void invalidation_map_add_move(
     struct invalidation_map *m, uint64_t revision, uint64_t ino);
 uint64_t invalidation_map_last_move(struct invalidation_map *m, uint64_t ino);
 

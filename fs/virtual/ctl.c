@@ -101,7 +101,7 @@ static struct ctl_user *ctl_user(struct ctl *ctl, uint32_t uid, bool add)
 	return oldest;
 }
 
-void ctl_note(struct fs *fs, const struct caller *c, const char *what,
+void ctl_record_error(struct fs *fs, const struct caller *c, const char *what,
     const char *name, int err)
 {
 	const char *text = c->msg.text[0] ? c->msg.text : tally_err_text(err);
@@ -310,7 +310,7 @@ static int ctl_run(struct fs *fs, struct caller *c, struct ctl_session *s,
 	if (err || !s->op->returns_secret)
 		ctl_record(fs, c->uid, s->op, &response);
 	if (err)
-		ctl_note(fs, c, s->op->ctl, NULL, err);
+		ctl_record_error(fs, c, s->op->ctl, NULL, err);
 	tally_buf_fini(&response);
 	return err;
 }
@@ -328,7 +328,7 @@ static int ctl_refuse(
 	tally_buf_init(&response, CTL_HISTORY_MAX);
 	ctl_put_error(c, err, &response);
 	ctl_queue_response(s, &response);
-	ctl_note(fs, c, s->op->ctl, NULL, err);
+	ctl_record_error(fs, c, s->op->ctl, NULL, err);
 	tally_buf_fini(&response);
 	return err;
 }

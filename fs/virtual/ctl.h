@@ -54,7 +54,7 @@ void ctl_last_error(struct fs *fs, uint32_t uid, struct tally_buf *out);
 /* Return when a control file or ctl/last_error last changed for uid. */
 tally_nsec ctl_mtime(struct fs *fs, const struct tree_row *row, uint32_t uid);
 /* Record the caller's error for ctl/last_error. name may be NULL. */
-void ctl_note(struct fs *fs, const struct caller *c, const char *what,
+void ctl_record_error(struct fs *fs, const struct caller *c, const char *what,
     const char *name, int err);
 
 #endif

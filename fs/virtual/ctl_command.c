@@ -64,7 +64,7 @@ static int ctl_split(struct tally_bytes line, struct tally_buf *text,
     struct tally_errmsg *msg)
 {
 	/* Unquoting never adds bytes, so the words will not move. */
-	const uint8_t *base = tally_buf_room(text, line.len + 1);
+	const uint8_t *base = tally_buf_reserve(text, line.len + 1);
 
 	for (*out_count = 0; base; (*out_count)++) {
 		size_t start = text->len;

@@ -29,12 +29,12 @@ static int file_read(struct fs *fs, struct caller *c, struct handle *h,
 }
 
 /* Record whether an unterminated line is buffered, and under which lock. */
-static void note_line(const struct caller *c, struct handle *h)
+static void record_line(const struct caller *c, struct handle *h)
 {
 	const struct ctl_file *f = h->data;
 	const bool began = ctl_began(f->session);
 
-	h->note->unstored = began;
+	h->record->unstored = began;
 	h->line_session = began ? c->fence.session : 0;
 }
 
@@ -45,7 +45,7 @@ static int file_write(
 	int err = ctl_write(fs, c, f->session, w->bytes, &w->done);
 
 	f->writer = w->owner;
-	note_line(c, h);
+	record_line(c, h);
 	return err;
 }
 
@@ -54,7 +54,7 @@ static int file_release(struct fs *fs, struct caller *c, struct handle *h)
 	const struct ctl_file *f = h->data;
 	int err = ctl_flush(fs, c, f->session);
 
-	note_line(c, h);
+	record_line(c, h);
 	return err;
 }
 

@@ -10,7 +10,7 @@
 #include <sys/param.h>
 
 #include "base/mem.h"
-#include "client/tally.h"
+#include "client/client.h"
 #include "fs/core/handle.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
@@ -161,7 +161,7 @@ static int log_read(struct fs *fs, struct caller *c, struct handle *h,
 		v->size = page.newest - v->base;
 	}
 	v->stable_until_ms = v->at_end ? 0 : tally_clock_mono_ms() + STABLE_MS;
-	h->note->revision = v->base;
+	h->record->revision = v->base;
 	unlock_view(v);
 	return err;
 }
@@ -174,7 +174,7 @@ static int log_resume(
 	(void)fs;
 	(void)c;
 	v->size += v->base - base;
-	h->note->revision = v->base = base;
+	h->record->revision = v->base = base;
 	unlock_view(v);
 	return 0;
 }
@@ -200,7 +200,7 @@ static int log_open(struct fs *fs, struct caller *c, struct handle *h)
 	if (!err) {
 		v->handles++;
 		v->at_end = false;
-		h->note->revision = v->base;
+		h->record->revision = v->base;
 		h->ops = &ops;
 	}
 	unlock_view(v);

@@ -33,10 +33,11 @@ static void address_set_point(
 
 static int address_append(struct address *a, const char *name)
 {
-	size_t len = strlen(a->at.path), room = sizeof(a->at.path) - len;
-	int n = snprintf(a->at.path + len, room, "%s%s", len ? "/" : "", name);
+	size_t len = strlen(a->at.path), available = sizeof(a->at.path) - len;
+	int n =
+	    snprintf(a->at.path + len, available, "%s%s", len ? "/" : "", name);
 
-	return (size_t)n < room ? 0 : TALLY_ENAMETOOLONG;
+	return (size_t)n < available ? 0 : TALLY_ENAMETOOLONG;
 }
 
 static int address_init(
@@ -82,7 +83,7 @@ int past_check(struct fs *fs, struct caller *c, const struct inode *dir,
 	err = remote_stat(fs->remote, c, &a.at, &attr);
 	if (err != TALLY_ERANGE && err != TALLY_ENOTSUP && err != TALLY_EINVAL)
 		return err;
-	fs->note_error(fs, c, "lookup", name, err);
+	fs->record_error(fs, c, "lookup", name, err);
 	return TALLY_ENOTFOUND;
 }
 
@@ -213,7 +214,7 @@ static int past_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 	if (!err)
 		*out = enter(fs, dir, name, &attr);
 	if (err == TALLY_ERANGE)
-		fs->note_error(fs, c, "lookup", name, err);
+		fs->record_error(fs, c, "lookup", name, err);
 	/* Names outside the prefix of an API key are not visible. */
 	return err == TALLY_EPERM ? TALLY_ENOTFOUND : translate(err);
 }
@@ -234,7 +235,7 @@ static int past_list(
 		err = dir_fetch(fs, c, &a.at, NULL, &fetched);
 	}
 	if (!err && *past.gaps)
-		fs->note_error(fs, c, "list", dir->name,
+		fs->record_error(fs, c, "list", dir->name,
 		    tally_fail(&c->msg, TALLY_ERANGE,
 			"these paths were purged or excluded from the history, "
 			"and are left out: %s",

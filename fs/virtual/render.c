@@ -13,7 +13,7 @@
 
 #include "base/mem.h"
 #include "client/call.h"
-#include "client/tally.h"
+#include "client/client.h"
 #include "fs/core/content_cache.h"
 #include "fs/virtual/ctl.h"
 #include "fs/rpc/remote.h"

@@ -217,7 +217,7 @@ static int topic_open(struct fs *fs, struct caller *c, struct handle *h)
 	(void)pthread_mutex_init(&f->lock, NULL);
 	f->ino = t.attr.ino;
 	line_init(&f->line, remote_max_value(fs->remote) - 1);
-	h->note->revision = f->base = current_base(h->inode, t.begin);
+	h->record->revision = f->base = current_base(h->inode, t.begin);
 	h->ops = &topic_file_ops;
 	return 0;
 }
@@ -235,7 +235,7 @@ static int topic_resume(
 
 	(void)fs;
 	(void)c;
-	h->note->revision = f->base = base;
+	h->record->revision = f->base = base;
 	return 0;
 }
 
@@ -340,8 +340,8 @@ static int topic_write(
 		    part, before.p, err == TALLY_ETOOBIG ? 0 : before.len);
 	}
 	f->writer = w->owner;
-	h->note->unstored = line_began(&f->line);
-	h->line_session = h->note->unstored ? c->fence.session : 0;
+	h->record->unstored = line_began(&f->line);
+	h->line_session = h->record->unstored ? c->fence.session : 0;
 	(void)pthread_mutex_unlock(&f->lock);
 	tally_buf_fini(&before);
 	return err;
@@ -358,7 +358,7 @@ static int end_line(
 	(void)pthread_mutex_lock(&f->lock);
 	if (line_began(&f->line) && (!owner || *owner == f->writer)) {
 		err = publish_lines(fs, c, h, tally_bytes_str("\n"));
-		h->note->unstored = false;
+		h->record->unstored = false;
 		h->line_session = 0;
 	}
 	(void)pthread_mutex_unlock(&f->lock);

@@ -10,7 +10,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
-#include "client/tally.h"
+#include "client/client.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/dir.h"
 #include "fs/util/tree.h"

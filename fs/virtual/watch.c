@@ -12,7 +12,7 @@
 #include "base/json_writer.h"
 #include "base/mem.h"
 #include "base/thread.h"
-#include "client/tally.h"
+#include "client/client.h"
 #include "fs/core/handle.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/virtual/virtual.h"
@@ -338,11 +338,11 @@ static int watch_start(
 	*w = (struct watch){.ws = ws,
 	    .revision = from,
 	    .queued = from,
-	    .consumed = &h->note->revision,
+	    .consumed = &h->record->revision,
 	    .uid = h->uid,
 	    .gid = h->gid,
 	    .groups = c->groups ? tally_strdup(c->groups) : NULL};
-	h->note->revision = from;
+	h->record->revision = from;
 	list_init(&w->readers);
 	tally_buf_init(&w->unread, SIZE_MAX);
 	tally_buf_init(&w->line, EVENT_MAX);

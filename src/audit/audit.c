@@ -322,7 +322,7 @@ static bool audit_last(int fd, uint64_t size, struct audit_line *out,
     uint64_t *out_end, struct tally_buf *scratch)
 {
 	size_t len = size < 2 * AUDIT_LINE_MAX ? size : 2 * AUDIT_LINE_MAX;
-	uint8_t *p = tally_buf_room(scratch, len), *end, *begin;
+	uint8_t *p = tally_buf_reserve(scratch, len), *end, *begin;
 
 	if (!p || pread(fd, p, len, (off_t)(size - len)) != (ssize_t)len)
 		return false;
@@ -343,7 +343,7 @@ static uint64_t audit_first(int fd, struct tally_buf *scratch)
 	ssize_t len;
 
 	tally_buf_reset(scratch);
-	p = tally_buf_room(scratch, AUDIT_LINE_MAX);
+	p = tally_buf_reserve(scratch, AUDIT_LINE_MAX);
 	len = p ? pread(fd, p, AUDIT_LINE_MAX, 0) : 0;
 	end = len > 0 ? memchr(p, '\n', (size_t)len) : NULL;
 	return end && audit_parse(tally_bytes(p, (size_t)(end - p)), &first)

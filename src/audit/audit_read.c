@@ -151,7 +151,7 @@ static int trail_read(const struct trail *t, uint64_t offset, size_t max,
 	     max && f < t->files + t->count; f++) {
 		const uint64_t skipped = MIN(offset, f->size);
 		const size_t len = (size_t)MIN(max, f->size - skipped);
-		uint8_t *p = len ? tally_buf_room(out, len) : NULL;
+		uint8_t *p = len ? tally_buf_reserve(out, len) : NULL;
 
 		if (len && (!p || pread(f->fd, p, len, (off_t)skipped) !=
 				      (ssize_t)len))

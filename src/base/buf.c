@@ -37,7 +37,7 @@ uint8_t *tally_buf_take(struct tally_buf *b, size_t *out_len)
 	return p;
 }
 
-uint8_t *tally_buf_room(struct tally_buf *b, size_t len)
+uint8_t *tally_buf_reserve(struct tally_buf *b, size_t len)
 {
 	size_t cap = b->cap ? b->cap : 128;
 	uint8_t *p;
@@ -64,7 +64,7 @@ uint8_t *tally_buf_room(struct tally_buf *b, size_t len)
 
 void tally_buf_put(struct tally_buf *b, const void *p, size_t len)
 {
-	uint8_t *q = tally_buf_room(b, len);
+	uint8_t *q = tally_buf_reserve(b, len);
 
 	if (!q || len == 0)
 		return;
@@ -92,7 +92,7 @@ void tally_buf_printf(struct tally_buf *b, const char *fmt, ...)
 		tally_buf_put(b, small, (size_t)n);
 		return;
 	}
-	q = tally_buf_room(b, (size_t)n + 1);
+	q = tally_buf_reserve(b, (size_t)n + 1);
 	if (!q)
 		return;
 	va_start(ap, fmt);

@@ -32,7 +32,7 @@ uint8_t *tally_buf_take(struct tally_buf *b, size_t *out_len);
 
 /* Reserve len bytes at the end and return their address, or NULL with b->err
  * set. The caller advances b->len after filling them. */
-uint8_t *tally_buf_room(struct tally_buf *b, size_t len);
+uint8_t *tally_buf_reserve(struct tally_buf *b, size_t len);
 void tally_buf_put(struct tally_buf *b, const void *p, size_t len);
 void tally_buf_str(struct tally_buf *b, const char *s);
 void tally_buf_printf(struct tally_buf *b, const char *fmt, ...)

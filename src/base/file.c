@@ -542,14 +542,15 @@ int tally_file_scratch(const struct tally_dir *dir, const char *name,
 	return err;
 }
 
-int tally_draft_open(const struct tally_dir *dir, const char *name,
-    unsigned flags, struct tally_draft *out, struct tally_errmsg *msg)
+int tally_new_file_open(const struct tally_dir *dir, const char *name,
+    unsigned flags, struct tally_new_file *out, struct tally_errmsg *msg)
 {
 	const bool is_sole = flags & TALLY_FILE_SOLE_WRITER;
 	struct place p;
 	int err = place_open(dir, name, 0, &p, msg);
 
-	*out = (struct tally_draft){.fd = -1, .parent_fd = -1, .flags = flags};
+	*out =
+	    (struct tally_new_file){.fd = -1, .parent_fd = -1, .flags = flags};
 	if (err)
 		return err;
 	if (snprintf(out->name, sizeof(out->name), "%s", p.leaf) > NAME_MAX ||
@@ -570,8 +571,9 @@ int tally_draft_open(const struct tally_dir *dir, const char *name,
 	return 0;
 }
 
-/* Give the draft its name, and clear d->temp if that name no longer exists. */
-static int draft_publish(struct tally_draft *d)
+/* Give the new file its name, and clear d->temp if that name no longer exists.
+ */
+static int new_file_publish(struct tally_new_file *d)
 {
 	const int at = d->parent_fd;
 	int rc;
@@ -588,7 +590,7 @@ static int draft_publish(struct tally_draft *d)
 	return rc;
 }
 
-int tally_draft_commit(struct tally_draft *d, struct tally_errmsg *msg)
+int tally_new_file_commit(struct tally_new_file *d, struct tally_errmsg *msg)
 {
 	const bool is_durable = !(d->flags & TALLY_FILE_NO_SYNC);
 	int err = is_durable ? tally_file_sync(d->fd, d->path.s, msg) : 0;
@@ -596,15 +598,15 @@ int tally_draft_commit(struct tally_draft *d, struct tally_errmsg *msg)
 	if (close(d->fd) < 0 && !err)
 		err = tally_fail_errno(msg, "write", d->path.s);
 	d->fd = -1;
-	if (!err && (must_fail() || draft_publish(d) < 0))
+	if (!err && (must_fail() || new_file_publish(d) < 0))
 		err = tally_fail_errno(msg, "create", d->path.s);
 	if (!err && is_durable)
 		err = sync_dir_at(d->parent_fd, d->path.s, msg);
-	tally_draft_discard(d);
+	tally_new_file_discard(d);
 	return err;
 }
 
-void tally_draft_discard(struct tally_draft *d)
+void tally_new_file_discard(struct tally_new_file *d)
 {
 	if (d->fd >= 0)
 		(void)close(d->fd);
@@ -619,14 +621,14 @@ void tally_draft_discard(struct tally_draft *d)
 int tally_file_store(const struct tally_dir *dir, const char *name,
     struct tally_bytes data, unsigned flags, struct tally_errmsg *msg)
 {
-	struct tally_draft d;
-	int err = tally_draft_open(dir, name, flags, &d, msg);
+	struct tally_new_file d;
+	int err = tally_new_file_open(dir, name, flags, &d, msg);
 
 	if (!err)
 		err = tally_file_write_all(d.fd, data, d.path.s, msg);
 	if (!err)
-		err = tally_draft_commit(&d, msg);
-	tally_draft_discard(&d);
+		err = tally_new_file_commit(&d, msg);
+	tally_new_file_discard(&d);
 	return err;
 }
 

@@ -120,7 +120,7 @@ enum {
 #define TALLY_FILE_TEMP_PREFIX ".tmp-"
 
 /* A file that appears under its name complete or not at all. */
-struct tally_draft {
+struct tally_new_file {
 	int fd; /* to write to; mode 0600 */
 	/* Private. */
 	int parent_fd;
@@ -130,19 +130,19 @@ struct tally_draft {
 };
 
 /* Create the temporary file beside name. flags are TALLY_FILE_*. On success,
- * the caller must either commit or discard the draft. */
-int tally_draft_open(const struct tally_dir *dir, const char *name,
-    unsigned flags, struct tally_draft *out,
+ * the caller must either commit or discard the new file. */
+int tally_new_file_open(const struct tally_dir *dir, const char *name,
+    unsigned flags, struct tally_new_file *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Sync the file, give it its name and sync the directory. Releases d in any
  * case. On error the old contents remain, unless only the last step failed. */
-int tally_draft_commit(
-    struct tally_draft *d, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+int tally_new_file_commit(
+    struct tally_new_file *d, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Remove the temporary file. Does nothing if d is released or failed to open.
  */
-void tally_draft_discard(struct tally_draft *d);
+void tally_new_file_discard(struct tally_new_file *d);
 
-/* Write data to a draft and commit it. */
+/* Write data to a new file and commit it. */
 int tally_file_store(const struct tally_dir *dir, const char *name,
     struct tally_bytes data, unsigned flags,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

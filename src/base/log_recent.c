@@ -92,7 +92,7 @@ struct log_range log_recent_read(enum tally_log_name log, uint64_t *position,
 		*position = 0;
 		return range;
 	}
-	(void)tally_buf_room(out, MIN(max, r->size)); /* before locking */
+	(void)tally_buf_reserve(out, MIN(max, r->size)); /* before locking */
 	(void)pthread_mutex_lock(&r->lock);
 	range = (struct log_range){oldest_line(r), r->end};
 	*position = log_range_clamp(range, *position, max);

@@ -58,7 +58,7 @@ void tally_base64_encode(struct tally_bytes in, struct tally_buf *out)
 {
 	size_t capacity =
 	    sodium_base64_encoded_len(in.len, sodium_base64_VARIANT_ORIGINAL);
-	uint8_t *p = tally_buf_room(out, capacity);
+	uint8_t *p = tally_buf_reserve(out, capacity);
 
 	if (!p)
 		return;
@@ -77,7 +77,7 @@ int tally_base64_decode(struct tally_bytes in, struct tally_buf *out)
 		return TALLY_EINVAL;
 	for (size_t i = 1; i <= 2 && i < in.len; i++)
 		capacity -= in.p[in.len - i] == '=';
-	p = tally_buf_room(out, capacity);
+	p = tally_buf_reserve(out, capacity);
 	if (!p)
 		return out->err;
 	if (sodium_base642bin(p, capacity, (const char *)in.p, in.len, NULL,

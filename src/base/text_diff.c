@@ -66,10 +66,10 @@ static bool diff_collect(pid_t pid, int fd, struct tally_buf *out)
 
 	while (n > 0) {
 		const tally_msec left_ms = end_ms - tally_clock_mono_ms();
-		uint8_t *room = tally_buf_room(out, READ_SIZE);
+		uint8_t *end = tally_buf_reserve(out, READ_SIZE);
 
-		n = room && left_ms > 0 && poll(&p, 1, (int)left_ms) > 0
-			? read(fd, room, READ_SIZE)
+		n = end && left_ms > 0 && poll(&p, 1, (int)left_ms) > 0
+			? read(fd, end, READ_SIZE)
 			: -1;
 		out->len += n > 0 ? (size_t)n : 0;
 	}

@@ -108,9 +108,9 @@ static int run_list(struct cli_location *l)
 		const struct survey *s = &l->surveys.items[i];
 
 		describe_ranges(s, &w);
-		if (s->damaged)
+		if (s->corrupt)
 			(void)fprintf(
-			    stderr, "tally: warning: %s\n", s->damage.text);
+			    stderr, "tally: warning: %s\n", s->corruption.text);
 	}
 	return cli_location_finish(l, 0, &w);
 }
@@ -155,7 +155,7 @@ static int run_verify(struct cli_location *l)
 		struct survey *s = &l->surveys.items[i];
 
 		/* A timeline may have only backups. */
-		if (s->range_count || s->damaged || s->timeline.count)
+		if (s->range_count || s->corrupt || s->timeline.count)
 			err = survey_verify_archive(
 			    site->repo, &site->catalog, s, &t, &l->msg);
 	}

@@ -132,8 +132,8 @@ int cli_blob_put(struct cli *c)
 struct blob_out {
 	const char *path; /* NULL: standard output */
 	int fd;           /* -1 until the first write */
-	bool is_draft;    /* fd belongs to draft */
-	struct tally_draft draft;
+	bool is_new_file; /* fd belongs to file */
+	struct tally_new_file file;
 	uint64_t done;
 	int err; /* of the output, described by msg */
 	struct tally_errmsg msg;
@@ -185,13 +185,13 @@ static int out_open(struct blob_out *o)
 	if (exists && !S_ISREG(st.st_mode))
 		return tally_file_open(
 		    NULL, o->path, O_WRONLY, &o->fd, &o->msg);
-	err = tally_draft_open(
-	    NULL, target ? target : o->path, 0, &o->draft, &o->msg);
+	err = tally_new_file_open(
+	    NULL, target ? target : o->path, 0, &o->file, &o->msg);
 	free(target);
 	if (err)
 		return err;
-	o->fd = o->draft.fd;
-	o->is_draft = true;
+	o->fd = o->file.fd;
+	o->is_new_file = true;
 	if (exists) /* only root can preserve the owner */
 		(void)!fchown(o->fd, st.st_uid, st.st_gid);
 	return fchmod(o->fd, exists ? st.st_mode & 0777 : out_new_mode())
@@ -216,10 +216,10 @@ static void out_close(struct blob_out *o, bool is_complete)
 {
 	if (is_complete) /* an empty blob has not opened the file yet */
 		o->err = out_open(o);
-	if (o->is_draft && is_complete && !o->err)
-		o->err = tally_draft_commit(&o->draft, &o->msg);
-	else if (o->is_draft)
-		tally_draft_discard(&o->draft);
+	if (o->is_new_file && is_complete && !o->err)
+		o->err = tally_new_file_commit(&o->file, &o->msg);
+	else if (o->is_new_file)
+		tally_new_file_discard(&o->file);
 	else if (o->path && o->fd >= 0)
 		(void)close(o->fd);
 }

@@ -133,7 +133,7 @@ static int cli_read_input(struct cli *c)
 	uint8_t *p;
 
 	tally_buf_init(in, CLI_STDIN_MAX);
-	while (n > 0 && (p = tally_buf_room(in, CLI_READ_SIZE))) {
+	while (n > 0 && (p = tally_buf_reserve(in, CLI_READ_SIZE))) {
 		n = read(STDIN_FILENO, p, CLI_READ_SIZE);
 		in->len += n > 0 ? (size_t)n : 0;
 	}

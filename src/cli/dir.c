@@ -132,7 +132,7 @@ static void dir_read_log(struct cli_dir *d)
 	if (d->node_id)
 		(void)raftdir_check_mark(
 		    d->path, d->node_id, mark.cluster_id, log);
-	if (log->state == RAFTDIR_DAMAGED)
+	if (log->state == RAFTDIR_CORRUPT)
 		check->err = tally_fail(&check->msg, TALLY_ECORRUPT,
 		    "the log is corrupt: %s, byte %" PRIu64 ": %s", log->file,
 		    log->offset, log->why);

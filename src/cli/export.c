@@ -22,7 +22,7 @@ struct export_job {
 	struct cli *cli;
 	const char *path;
 	char *prefix;
-	struct tally_draft file; /* the archive file, if file.fd is not -1 */
+	struct tally_new_file file; /* the archive file, if file.fd is not -1 */
 	bool is_directory;
 	struct stat top; /* what the directory becomes at the end */
 	bool has_top;    /* the prefix has a record, which top describes */
@@ -246,8 +246,8 @@ static int open_output(struct export_job *x)
 	if (is_stdout && isatty(STDOUT_FILENO))
 		return cli_misuse(
 		    x->cli, "-", "refusing to write an archive to a terminal");
-	err =
-	    is_stdout ? 0 : tally_draft_open(NULL, x->path, 0, &x->file, &msg);
+	err = is_stdout ? 0
+			: tally_new_file_open(NULL, x->path, 0, &x->file, &msg);
 	if (err)
 		return cli_fail(x->cli, NULL, err, msg.text);
 	/* The names in a pax header are UTF-8. */
@@ -285,9 +285,9 @@ static int close_output(struct export_job *x, int status)
 		status = CLI_REFUSED;
 	if (x->file.fd < 0)
 		return status;
-	if (!status && (err = tally_draft_commit(&x->file, &msg)))
+	if (!status && (err = tally_new_file_commit(&x->file, &msg)))
 		status = cli_fail(x->cli, NULL, err, msg.text);
-	tally_draft_discard(&x->file);
+	tally_new_file_discard(&x->file);
 	return status;
 }
 

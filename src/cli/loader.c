@@ -192,8 +192,8 @@ static int add_data(struct loader *l, struct tally_bytes data)
 	int status = CLI_DONE;
 
 	while (!status && data.len) {
-		const size_t room = BLOB_CHUNK - l->chunk.len;
-		const size_t n = data.len < room ? data.len : room;
+		const size_t available = BLOB_CHUNK - l->chunk.len;
+		const size_t n = data.len < available ? data.len : available;
 
 		tally_buf_put(&l->chunk, data.p, n);
 		if (l->chunk.err)
@@ -201,7 +201,8 @@ static int add_data(struct loader *l, struct tally_bytes data)
 			    tally_err_text(l->chunk.err));
 		data = tally_bytes(data.p + n, data.len - n);
 		l->progress.bytes += n;
-		if (n < room && l->upload.size + l->chunk.len < l->blob.size)
+		if (n < available &&
+		    l->upload.size + l->chunk.len < l->blob.size)
 			break;
 		status = cli_upload_chunk(
 		    l->cli, &l->upload, tally_buf_bytes(&l->chunk));

@@ -14,7 +14,7 @@
 #ifndef TALLY_CLIENT_CALL_H
 #define TALLY_CLIENT_CALL_H
 
-#include "client/tally.h"
+#include "client/client.h"
 #include "wire/op.h"
 
 struct call_value;

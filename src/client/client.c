@@ -195,7 +195,7 @@ static bool client_renew_key(struct client_run *r)
 
 /* A failure of TLS makes a source unreachable. It is final only if it affects
  * all of them, since waiting then helps no more than with a wrong API key. */
-static int client_note_tls(struct client_run *r, int err)
+static int client_record_tls(struct client_run *r, int err)
 {
 	const unsigned bit = 1U << (r->source - r->t->sources);
 
@@ -215,7 +215,7 @@ static int client_connect(struct client_run *r, struct tally_conn **out)
 	int err = !c && client_renew_key(r) ? client_put_head(r) : 0;
 
 	if (!err && !c)
-		err = client_note_tls(
+		err = client_record_tls(
 		    r, tally_conn_open(r->source, &r->wait, r->t->n_sources > 1,
 			   &c, &r->a->error));
 	if (err)
@@ -229,7 +229,7 @@ static void on_head(const struct tally_parse *ps, void *arg)
 {
 	struct client_run *r = arg;
 
-	tally_cluster_note(r->t, r->source, ps, r->call->is_read, &r->epoch);
+	tally_cluster_observe(r->t, r->source, ps, r->call->is_read, &r->epoch);
 }
 
 /* Send the request once on one connection and store the response in r->a. */

@@ -34,7 +34,7 @@ static uint64_t source_revision(
 		   : s->revision;
 }
 
-void tally_note_reported(struct tally *t, const struct tally_response *a,
+void tally_observe_reported(struct tally *t, const struct tally_response *a,
     uint64_t rollbacks, uint64_t revision)
 {
 	(void)pthread_mutex_lock(&t->lock);
@@ -66,7 +66,7 @@ void tally_cluster_put_headers(struct tally *t, const struct tally_source *s,
 
 /* A node names no instance until it has caught up after a restart. Until then,
  * its revisions must not be attributed to the previous process. */
-static void source_note(
+static void source_observe(
     struct tally *t, struct tally_source *s, const struct tally_parse *ps)
 {
 	bool is_restarting = !*ps->instance;
@@ -105,7 +105,7 @@ static void cluster_roll_back(struct tally *t, const char *cluster)
 	atomic_fetch_add(&t->rollbacks, 1);
 }
 
-static void cluster_note(struct tally *t, struct tally_source *s,
+static void cluster_observe(struct tally *t, struct tally_source *s,
     const struct tally_parse *ps, bool is_read, const struct tally_epoch *epoch)
 {
 	bool is_foreign =
@@ -124,19 +124,19 @@ static void cluster_note(struct tally *t, struct tally_source *s,
 	if (*ps->cluster)
 		memcpy(t->cluster, ps->cluster, sizeof(t->cluster));
 	if (epoch->changes == s->changes) /* otherwise it may be outdated */
-		source_note(t, s, ps);
+		source_observe(t, s, ps);
 	tally_raise(&t->seen, revision);
 	if (is_read)
 		tally_raise(&t->read, revision);
 }
 
-void tally_cluster_note(struct tally *t, struct tally_source *s,
+void tally_cluster_observe(struct tally *t, struct tally_source *s,
     const struct tally_parse *ps, bool is_read, const struct tally_epoch *epoch)
 {
 	(void)pthread_mutex_lock(&t->lock);
 	if (!*t->key_tenant)
 		memcpy(t->key_tenant, ps->key_tenant, sizeof(t->key_tenant));
 	if (epoch->rollbacks == tally_rollbacks(t))
-		cluster_note(t, s, ps, is_read, epoch);
+		cluster_observe(t, s, ps, is_read, epoch);
 	(void)pthread_mutex_unlock(&t->lock);
 }

@@ -93,7 +93,7 @@ static int follow_line(struct follow *w)
 	if (!has_ended && !follow_number(line, at, &n))
 		err = TALLY_EIO;
 	if (!err && !f->topic) /* keep reads monotonic after failover */
-		tally_note_revision(w->t, n);
+		tally_observe_revision(w->t, n);
 	if (!err)
 		f->from = n;
 	if (!err && !f->topic && !is_lost && !is_progress && !has_ended) {

@@ -225,7 +225,7 @@ void tally_raise(_Atomic uint64_t *at, uint64_t revision)
 		;
 }
 
-void tally_note_revision(struct tally *t, uint64_t revision)
+void tally_observe_revision(struct tally *t, uint64_t revision)
 {
 	tally_raise(&t->seen, revision);
 }

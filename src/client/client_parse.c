@@ -114,7 +114,7 @@ static int on_headers_complete(llhttp_t *http)
 		ps->on_head(ps, ps->head_arg);
 	/* Preallocate the body; on_body reports an allocation failure. */
 	if (!ps->on_part && http->content_length <= ps->a->body.limit)
-		(void)tally_buf_room(
+		(void)tally_buf_reserve(
 		    &ps->a->body, (size_t)http->content_length);
 	return 0;
 }

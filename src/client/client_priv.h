@@ -15,7 +15,7 @@
 
 #include "base/backoff.h"
 #include "base/clock.h"
-#include "client/tally.h"
+#include "client/client.h"
 #include "wire/path.h"
 
 enum {
@@ -179,7 +179,7 @@ void tally_cluster_put_headers(struct tally *t, const struct tally_source *s,
     struct tally_buf *head, struct tally_epoch *epoch);
 /* Record the identity and revision in a response from s, unless a rollback has
  * been detected since the request began. */
-void tally_cluster_note(struct tally *t, struct tally_source *s,
+void tally_cluster_observe(struct tally *t, struct tally_source *s,
     const struct tally_parse *ps, bool is_read,
     const struct tally_epoch *epoch);
 

@@ -392,7 +392,7 @@ static int fsm_end_entry(struct fsm *f, struct store_txn *t)
 
 	if (err == TALLY_ECORRUPT && f->has_lost)
 		(void)fsm_lost_plan_salvage(f, t);
-	fsm_history_note_space(f);
+	fsm_history_record_space(f);
 	return err ? err : fsm_history_flush(&c);
 }
 

@@ -172,7 +172,7 @@ static int dir_resize(struct fsm_ctx *c, const struct cmd *op, struct entry *e)
 	if (keep > op->size)
 		keep = (size_t)op->size;
 	tally_buf_reset(v);
-	p = tally_buf_room(v, (size_t)op->size);
+	p = tally_buf_reserve(v, (size_t)op->size);
 	if (!p)
 		return TALLY_ENOMEM;
 	if (keep)

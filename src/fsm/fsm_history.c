@@ -203,7 +203,7 @@ static int image_make(struct history_change *change, const struct entry *was,
 	chunks_len = copy->len;
 	tally_buf_put(copy, e->xattrs.p, e->xattrs.len);
 	tally_buf_put(copy, e->value.p, e->value.len);
-	if (err || !tally_buf_room(copy, 1))
+	if (err || !tally_buf_reserve(copy, 1))
 		return err ? err : TALLY_ENOMEM;
 	change->chunks = tally_bytes(copy->p, chunks_len);
 	e->xattrs.p = copy->p + chunks_len;

@@ -327,7 +327,7 @@ static int gaps_edit(
 	if (op->number == HISTORY_INCLUDE)
 		return was_covered ? 0 : TALLY_ENOTFOUND;
 	history_gap_put(&new, out);
-	/* Exclusions leave room for purges, and a purge of all always fits. */
+	/* Exclusions leave space for purges, and a purge of all always fits. */
 	return count < (is_purge ? HISTORY_GAPS_MAX : HISTORY_GAPS_MAX / 2)
 		   ? 0
 		   : TALLY_ETOOBIG;

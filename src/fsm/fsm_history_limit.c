@@ -75,7 +75,7 @@ uint64_t fsm_history_entry_max(const struct fsm *f)
 	    MAX(space_share(f, ENTRY_SHARES), ENTRY_BYTES_MIN));
 }
 
-void fsm_history_note_space(struct fsm *f)
+void fsm_history_record_space(struct fsm *f)
 {
 	struct history_state *s = &f->history.state;
 	const uint64_t share = space_share(f, SPACE_SHARES);

@@ -313,7 +313,7 @@ uint64_t fsm_history_disk_share(const struct fsm *f);
 /* Return the bytes of history after which a log entry defers its commands. */
 uint64_t fsm_history_entry_max(const struct fsm *f);
 /* Record the disks' limit in the state, if that is to be written anyway. */
-void fsm_history_note_space(struct fsm *f);
+void fsm_history_record_space(struct fsm *f);
 /* Discard the contents that a change of the selected tenant retains. */
 int fsm_history_omit(struct fsm_ctx *c, const struct history_change *change);
 /* Remove changes that gaps cover, and prune the gaps. Subtracts its cost from

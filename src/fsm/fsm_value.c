@@ -238,7 +238,7 @@ static int value_edit(const struct cmd *op, struct tally_bytes old,
 	uint8_t *p;
 
 	tally_buf_reset(out);
-	p = tally_buf_room(out, (size_t)size);
+	p = tally_buf_reserve(out, (size_t)size);
 	if (!p)
 		return out->err == TALLY_ENOMEM ? TALLY_ENOMEM : TALLY_ETOOBIG;
 	out->len = (size_t)size;

@@ -98,7 +98,8 @@ static struct tally_bytes batch_start(
 
 /* Given a key whose path only begins like the top, as "app-old" does with
  * "app", replace it by the first one below the top. prefix is the key of the
- * top, with room for another byte. Returns TALLY_ENOTFOUND if those precede. */
+ * top, with space for another byte. Returns TALLY_ENOTFOUND if those precede.
+ */
 static int skip_sibling(uint8_t *prefix, size_t len, struct tally_bytes *key)
 {
 	if (key->p[len] > '/')

@@ -116,7 +116,7 @@ static int delta_apply(const struct history_change *c, struct tally_buf *value)
 	if (c->image != HISTORY_DELTA ||
 	    (size_t)c->prefix + c->suffix > value->len)
 		return TALLY_ECORRUPT;
-	if (!tally_buf_room(value, len > value->len ? len - value->len : 0))
+	if (!tally_buf_reserve(value, len > value->len ? len - value->len : 0))
 		return TALLY_ENOMEM;
 	if (len != value->len)
 		memmove(value->p + len - c->suffix,
@@ -459,7 +459,7 @@ static int iter_pause(struct history_iter *it, struct tally_bytes first)
 	struct iter_void *found = void_find(v, first);
 
 	if (!found) {
-		found = (void *)tally_buf_room(&v->voids, sizeof(*found));
+		found = (void *)tally_buf_reserve(&v->voids, sizeof(*found));
 		if (!found)
 			return TALLY_ENOMEM;
 		v->voids.len += sizeof(*found);

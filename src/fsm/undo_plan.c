@@ -422,7 +422,7 @@ static void begin_round(struct undo_plan *p)
 }
 
 /* An ancestor that is not restored itself takes its children's first target. */
-static void note_removal(struct undo_item *dir, const struct undo_item *child)
+static void record_removal(struct undo_item *dir, const struct undo_item *child)
 {
 	if (!(dir->flags & UNDO_SELECTED) && !dir->action &&
 	    (!(dir->flags & UNDO_EMPTIED) || child->target < dir->target))
@@ -444,7 +444,7 @@ static int run_round(struct undo_plan *p)
 		err = vacate(p, i);
 		if (parent_of(p, i) && !final_kind(p, i) &&
 		    (i->kind_now || i->flags & UNDO_EMPTIED))
-			note_removal(parent_of(p, i), i);
+			record_removal(parent_of(p, i), i);
 	}
 	if (!err)
 		err = undo_link_plan(p);
@@ -455,7 +455,7 @@ static int run_round(struct undo_plan *p)
 }
 
 /* Return true if the last round has found a new conflict. */
-static bool note_conflicts(struct undo_plan *p)
+static bool record_conflicts(struct undo_plan *p)
 {
 	bool has_new = false;
 
@@ -478,7 +478,7 @@ static int settle(struct undo_plan *p)
 		if (skips)
 			skip_whole_renames(p);
 		err = run_round(p);
-		if (err || !skips || !note_conflicts(p))
+		if (err || !skips || !record_conflicts(p))
 			return err;
 	}
 	return undo_refuse(p, UNDO_HAS_CONFLICTS);

@@ -92,7 +92,7 @@ static int each_change(struct selection *s,
 }
 
 /* Note the gaps that hide changes from the revision "first" on. */
-static void note_gaps(struct selection *s, uint64_t first)
+static void record_gaps(struct selection *s, uint64_t first)
 {
 	struct undo_plan *p = s->plan;
 	struct tally_reader in =
@@ -227,7 +227,7 @@ static int revert_tenant(struct selection *s)
 		    revert_range(s, MAX(first, op->start), MIN(last, op->end));
 	}
 	lowest = MAX(lowest, s->window.first + 1);
-	note_gaps(s, lowest);
+	record_gaps(s, lowest);
 	/* The first change that is listed would not be the first one. */
 	if (!err && (op->start || !s->marks.len) &&
 	    history_gaps_until(s->window.gaps, op->key) >= lowest &&
@@ -313,7 +313,7 @@ static int restore_tenant(struct selection *s)
 		return 0;
 	if (history_gaps_until(s->window.gaps, p->op.key) > revision)
 		return undo_refuse(p, UNDO_IN_GAP);
-	note_gaps(s, revision + 1);
+	record_gaps(s, revision + 1);
 	err = history_find(p->txn, &search, &s->ids);
 	if (err || s->ids.len < RESTORE_FIND_MAX * sizeof(struct history_id))
 		return err ? err : each_change(s, on_restore_change);

@@ -6,7 +6,7 @@
 #ifndef TALLY_LIBTALLY_PRIV_H
 #define TALLY_LIBTALLY_PRIV_H
 
-#include "client/tally.h"
+#include "client/client.h"
 
 /* This must come last: its macros shadow the enumerators of base/err.h. */
 #include "libtally/tally.h"

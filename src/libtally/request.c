@@ -37,7 +37,7 @@ static bool is_token(const char *text)
 /* Put a NUL after the contents without counting it. */
 static const char *terminate(struct tally_buf *b)
 {
-	uint8_t *end = tally_buf_room(b, 1);
+	uint8_t *end = tally_buf_reserve(b, 1);
 
 	if (!end)
 		return NULL;

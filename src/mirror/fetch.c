@@ -60,7 +60,7 @@ static int open_staging(
 	return err;
 }
 
-static void note_progress(const struct fetch *f)
+static void record_progress(const struct fetch *f)
 {
 	if (f->on_progress)
 		f->on_progress(f->arg);
@@ -206,7 +206,7 @@ static int on_part(struct tally_bytes part, void *arg)
 	struct reader *r = arg;
 	int err = 0;
 
-	note_progress(r->f);
+	record_progress(r->f);
 	while (!err && part.len && tally_buf_line(&r->line, &part))
 		err = r->line.err ? malformed(r) : take_line(r);
 	return err;
@@ -434,7 +434,7 @@ int fetch_build(
 			err = tally_dir_make(&b.staging, e->path, 0700, msg);
 		else if (e->is_omitted)
 			err = copy_file(&b, e);
-		note_progress(f);
+		record_progress(f);
 	}
 	if (err == TALLY_ECORRUPT) /* so that all files are read again */
 		tree_fini(&l->tree);

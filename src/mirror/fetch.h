@@ -6,7 +6,7 @@
 #ifndef TALLY_MIRROR_FETCH_H
 #define TALLY_MIRROR_FETCH_H
 
-#include "client/tally.h"
+#include "client/client.h"
 #include "mirror/layout.h"
 #include "wire/entry.h"
 

@@ -93,7 +93,7 @@ void mirror_announce(struct mirror *m, const char *text)
 	notify_status(m);
 }
 
-void mirror_note(
+void mirror_set_problem(
     struct mirror *m, enum mirror_problem_id id, int err, const char *text)
 {
 	struct mirror_problem *p = &m->problems[id];
@@ -119,7 +119,7 @@ void mirror_retry(struct mirror *m, int err, const char *text)
 	    tally_backoff_next(&m->sync_backoff, tally_clock_mono_ns());
 	*m->candidate.name = '\0';
 	layout_prune(&m->layout, NULL);
-	mirror_note(m, PROBLEM_SYNC, err, text);
+	mirror_set_problem(m, PROBLEM_SYNC, err, text);
 }
 
 /* --- Reports */
@@ -241,7 +241,7 @@ enum rollout_verdict mirror_report(
 		    "rollout forget`");
 	if (err)
 		tally_fail_prefix(msg, "cannot report");
-	mirror_note(m, PROBLEM_REPORT, err, msg->text);
+	mirror_set_problem(m, PROBLEM_REPORT, err, msg->text);
 	if (err)
 		m->report_ms = tally_clock_mono_ms() + REPORT_RETRY_MS +
 			       randombytes_uniform(REPORT_RETRY_MS);
@@ -328,13 +328,13 @@ static int sync_now(struct mirror *m, struct tally_errmsg *msg)
 		err = take_version(m, msg);
 	m->follow.from = m->fetch.revision;
 	m->follow.has_from = m->fetch.revision;
-	mirror_note(m, PROBLEM_WAITING, 0, NULL);
+	mirror_set_problem(m, PROBLEM_WAITING, 0, NULL);
 	if (err && !is_stopping)
 		mirror_retry(m, err, msg->text);
 	if (err)
 		return 0;
 	layout_prune(&m->layout, &m->candidate);
-	mirror_note(m, PROBLEM_SYNC, 0, NULL);
+	mirror_set_problem(m, PROBLEM_SYNC, 0, NULL);
 	if (!*m->candidate.name)
 		tally_backoff_reset(&m->sync_backoff);
 	m->sync_ms = tally_clock_mono_ms() + RESYNC_MS -
@@ -369,7 +369,7 @@ static void report_if_due(struct mirror *m)
 		return;
 	}
 	m->may_proceed = verdict == ROLLOUT_PROCEED;
-	mirror_note(m, PROBLEM_WAITING,
+	mirror_set_problem(m, PROBLEM_WAITING,
 	    m->may_proceed            ? 0
 	    : verdict == ROLLOUT_WAIT ? TALLY_ELOCKED
 				      : TALLY_EPRECOND,

@@ -6,7 +6,7 @@
 #define TALLY_MIRROR_MIRROR_H
 
 #include "base/clock.h"
-#include "client/tally.h"
+#include "client/client.h"
 #include "wire/entry.h"
 
 struct mirror_opts {

@@ -56,7 +56,7 @@ struct mirror {
 bool mirror_is_stopping(void *arg);
 /* Record and announce a problem, or with err 0 its end. text may then be NULL.
  */
-void mirror_note(
+void mirror_set_problem(
     struct mirror *m, enum mirror_problem_id id, int err, const char *text);
 void mirror_announce(struct mirror *m, const char *text);
 /* Discard the candidate after a failure that is not the version's fault, and

@@ -163,7 +163,8 @@ void trial_reject(
 		(void)layout_save_state(&m->layout, NULL);
 	}
 	m->rejected = version;
-	mirror_note(m, PROBLEM_REJECTED, version ? TALLY_EPRECOND : 0, text);
+	mirror_set_problem(
+	    m, PROBLEM_REJECTED, version ? TALLY_EPRECOND : 0, text);
 	free(text);
 }
 
@@ -195,7 +196,7 @@ void trial_settle(struct mirror *m)
 			trial_reject(m, version, true, msg.text);
 	}
 	(void)layout_save_state(&m->layout, NULL);
-	mirror_note(m, PROBLEM_SERVICE, err,
+	mirror_set_problem(m, PROBLEM_SERVICE, err,
 	    err == TALLY_EINTR ? "the mirror was stopped" : msg.text);
 	if (!err)
 		tally_backoff_reset(&m->service_backoff);
@@ -259,7 +260,7 @@ static void judge(struct mirror *m)
 	}
 	m->layout.state.owes_reload = false;
 	(void)layout_save_state(&m->layout, NULL);
-	mirror_note(m, PROBLEM_SERVICE, 0, NULL);
+	mirror_set_problem(m, PROBLEM_SERVICE, 0, NULL);
 }
 
 static void try_candidate(struct mirror *m)

@@ -206,7 +206,7 @@ int s3_from_process(const char *where, const struct object_store_opts *opts,
 
 /* --- HTTP */
 
-struct call {
+struct credential_call {
 	const struct object_store_opts *opts;
 	const char *method; /* NULL for GET, or for POST with a form */
 	const char *header; /* or NULL */
@@ -216,9 +216,10 @@ struct call {
 	struct tally_buf response;
 };
 
-static struct call call_new(const struct object_store_opts *opts)
+static struct credential_call call_new(const struct object_store_opts *opts)
 {
-	struct call c = {.opts = opts, .timeout_ms = REQUEST_TIMEOUT_MS};
+	struct credential_call c = {
+	    .opts = opts, .timeout_ms = REQUEST_TIMEOUT_MS};
 
 	tally_buf_init(&c.response, TEXT_MAX);
 	return c;
@@ -226,7 +227,7 @@ static struct call call_new(const struct object_store_opts *opts)
 
 static size_t on_body(char *p, size_t size, size_t n, void *arg)
 {
-	struct call *c = arg;
+	struct credential_call *c = arg;
 
 	tally_buf_put(&c->response, p, size * n);
 	return c->response.err ? 0 : n;
@@ -236,10 +237,10 @@ static int on_progress(void *arg, curl_off_t to_receive, curl_off_t received,
     curl_off_t to_send, curl_off_t sent)
 {
 	(void)to_receive, (void)received, (void)to_send, (void)sent;
-	return is_cancelled(((struct call *)arg)->opts);
+	return is_cancelled(((struct credential_call *)arg)->opts);
 }
 
-static CURLcode perform(struct call *c, CURL *h, const char *url)
+static CURLcode perform(struct credential_call *c, CURL *h, const char *url)
 {
 	const char *bundle = s3_setting(NULL, "AWS_CA_BUNDLE", NULL);
 	struct curl_slist *headers =
@@ -271,8 +272,8 @@ static CURLcode perform(struct call *c, CURL *h, const char *url)
 }
 
 /* Request base followed by path, and replace c->response. */
-static int call_send(struct call *c, const char *base, const char *path,
-    struct tally_errmsg *msg)
+static int call_send(struct credential_call *c, const char *base,
+    const char *path, struct tally_errmsg *msg)
 {
 	const size_t len = strlen(base);
 	char *url = tally_format(
@@ -333,7 +334,7 @@ int s3_from_web_identity(const char *where,
 	    tally_format("https://sts.%s.amazonaws.com", opts->region);
 	const char *url = s3_setting(NULL, "AWS_ENDPOINT_URL_STS",
 	    s3_setting(NULL, "AWS_ENDPOINT_URL", amazon));
-	struct call c = call_new(opts);
+	struct credential_call c = call_new(opts);
 	struct tally_buf form;
 	char *token;
 	int err = read_token(where, &token, msg);
@@ -370,7 +371,7 @@ int s3_from_container(const char *where, const struct object_store_opts *opts,
 {
 	const char *file =
 	    s3_setting(NULL, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", NULL);
-	struct call c = call_new(opts);
+	struct credential_call c = call_new(opts);
 	char *token = NULL, *header;
 	int err = file ? read_token(file, &token, msg) : 0;
 
@@ -391,7 +392,7 @@ int s3_from_container(const char *where, const struct object_store_opts *opts,
 }
 
 /* Fetch the credentials of the instance's role. c holds the session token. */
-static int fetch_role(struct call *c, const char *base,
+static int fetch_role(struct credential_call *c, const char *base,
     struct s3_credentials *out, struct tally_errmsg *msg)
 {
 	const char *roles = "/latest/meta-data/iam/security-credentials/";
@@ -421,7 +422,7 @@ static int fetch_role(struct call *c, const char *base,
 int s3_from_instance(const char *where, const struct object_store_opts *opts,
     struct s3_credentials *out, struct tally_errmsg *msg)
 {
-	struct call c = call_new(opts);
+	struct credential_call c = call_new(opts);
 	int err;
 
 	c.method = "PUT";

@@ -106,7 +106,7 @@ static int absorb_io_error(struct raftdir *d, const char *name, int err)
 {
 	if (err != TALLY_EIO)
 		return err;
-	raftdir_defect(d, RAFTDIR_DAMAGED, name, 0, "input/output error");
+	raftdir_defect(d, RAFTDIR_CORRUPT, name, 0, "input/output error");
 	return 0;
 }
 
@@ -133,7 +133,7 @@ static int metadata_read(
 		return err;
 	if (f.len > sizeof(raw) || get_le64(raw) != RAFTDIR_FORMAT ||
 	    get_le64(raw + 8) == 0) {
-		raftdir_defect(d, RAFTDIR_DAMAGED, name, 0,
+		raftdir_defect(d, RAFTDIR_CORRUPT, name, 0,
 		    "invalid term and vote record");
 		return 0;
 	}
@@ -263,7 +263,7 @@ static int snapshot_read(int dirfd, const char *name, struct raftdir *d,
 	}
 	if (err == TALLY_ECORRUPT || err == TALLY_ENOTFOUND ||
 	    err == TALLY_EIO) {
-		raftdir_defect(d, RAFTDIR_DAMAGED, name, 0, "invalid snapshot");
+		raftdir_defect(d, RAFTDIR_CORRUPT, name, 0, "invalid snapshot");
 		return TALLY_ECORRUPT;
 	}
 	return err;
@@ -358,7 +358,7 @@ static int scan_segment(
 		 * obsolete segments before it, which libraft skips. */
 		if (n->first < c->next ||
 		    (n->first > c->next && n->first > d->snapshot.index + 1))
-			raftdir_defect(d, RAFTDIR_DAMAGED, n->name, 0,
+			raftdir_defect(d, RAFTDIR_CORRUPT, n->name, 0,
 			    "preceding entries are missing");
 		if (n->first != c->next)
 			c->term = 0;
@@ -369,7 +369,7 @@ static int scan_segment(
 	err = raftdir_open(fd, n->name, &f);
 	if (err == TALLY_ECORRUPT) {
 		raftdir_defect(
-		    d, RAFTDIR_DAMAGED, n->name, 0, "not a regular file");
+		    d, RAFTDIR_CORRUPT, n->name, 0, "not a regular file");
 		return 0;
 	}
 	if (err)
@@ -383,7 +383,7 @@ static int scan_segment(
 		err = raftdir_segment(c, &f, n->name, 0);
 		if (c->next != next) {
 			d->state = RAFTDIR_SOUND;
-			raftdir_defect(d, RAFTDIR_DAMAGED, n->name, 0,
+			raftdir_defect(d, RAFTDIR_CORRUPT, n->name, 0,
 			    "entries follow a truncated segment");
 			d->last_index = last;
 		} else {

@@ -59,7 +59,7 @@ struct raftdir_snapshot {
 enum raftdir_state {
 	RAFTDIR_SOUND,
 	RAFTDIR_TORN,    /* incomplete last write, as after a crash */
-	RAFTDIR_DAMAGED, /* data that was durable is lost */
+	RAFTDIR_CORRUPT, /* data that was durable is lost */
 };
 
 struct raftdir {
@@ -151,7 +151,7 @@ void raftdir_mark_encode(
     const struct raftdir_mark *m, uint8_t out[RAFTDIR_MARK_LEN]);
 /* Read the mark of data_dir. Returns false if it is missing or invalid. */
 bool raftdir_mark_read(const char *data_dir, struct raftdir_mark *out);
-/* Set log->state to RAFTDIR_DAMAGED if the scanned log has lost entries, its
+/* Set log->state to RAFTDIR_CORRUPT if the scanned log has lost entries, its
  * term or its vote, or is not that of node_id. A mark of another cluster is
  * ignored. Returns true if a mark confirms that the log is complete. */
 bool raftdir_check_mark(const char *data_dir, uint64_t node_id,

@@ -68,7 +68,7 @@ bool raftdir_check_mark(const char *data_dir, uint64_t node_id,
 
 	/* A term is stored before any entry of that term. */
 	if (log->term < log->last_term)
-		raftdir_defect(log, RAFTDIR_DAMAGED, "metadata1", 0,
+		raftdir_defect(log, RAFTDIR_CORRUPT, "metadata1", 0,
 		    "the stored term is older than the last entry");
 	if (!raftdir_mark_read(data_dir, &m) ||
 	    memcmp(m.cluster_id, cluster_id, RAFTDIR_CLUSTER_LEN) != 0 ||
@@ -92,7 +92,7 @@ bool raftdir_check_mark(const char *data_dir, uint64_t node_id,
 		/* What looked like an interrupted write is the culprit. */
 		if (log->state == RAFTDIR_TORN)
 			memcpy(file, log->file, sizeof(file));
-		raftdir_defect(log, RAFTDIR_DAMAGED, file, log->offset, why);
+		raftdir_defect(log, RAFTDIR_CORRUPT, file, log->offset, why);
 	}
-	return log->state != RAFTDIR_DAMAGED;
+	return log->state != RAFTDIR_CORRUPT;
 }

@@ -234,7 +234,7 @@ static void segment_check_order(
 	}
 	c->is_misplaced = c->is_misplaced || is_stale;
 	if (is_stale)
-		raftdir_defect(c->out, RAFTDIR_DAMAGED, s->name, s->at,
+		raftdir_defect(c->out, RAFTDIR_CORRUPT, s->name, s->at,
 		    "files from different points in time are mixed");
 }
 
@@ -315,12 +315,12 @@ int raftdir_segment(struct raftdir_ctx *c, const struct raftdir_file *f,
 	c->out->n_open += !last && c->next > before;
 	if (err == TALLY_ECORRUPT) {
 		c->is_misplaced = c->is_misplaced || !last;
-		raftdir_defect(c->out, last ? RAFTDIR_DAMAGED : RAFTDIR_TORN,
+		raftdir_defect(c->out, last ? RAFTDIR_CORRUPT : RAFTDIR_TORN,
 		    name, s.at, s.why ? s.why : "unreadable");
 		return 0;
 	}
 	if (!err && last && (c->next != last + 1 || s.at != f->len))
-		raftdir_defect(c->out, RAFTDIR_DAMAGED, name, s.at,
+		raftdir_defect(c->out, RAFTDIR_CORRUPT, name, s.at,
 		    "entry count does not match the file name");
 	return err;
 }
@@ -335,6 +335,6 @@ void raftdir_scan_segment(
 	tally_buf_init(&c.fingerprints, SIZE_MAX);
 	if (raftdir_segment(&c, &f, "segment", 0))
 		raftdir_defect(
-		    out, RAFTDIR_DAMAGED, "segment", 0, "out of memory");
+		    out, RAFTDIR_CORRUPT, "segment", 0, "out of memory");
 	tally_buf_fini(&c.fingerprints);
 }

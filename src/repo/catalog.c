@@ -144,7 +144,7 @@ static int on_object(const char *name, uint64_t size, void *arg)
 	}
 	cached = find(l->cache, &m);
 	if (!cached || !cached->is_trusted || cached->stored_size != size ||
-	    repo_is_damaged(l->repo, name))
+	    repo_is_corrupt(l->repo, name))
 		return request(l->repo, &l->found, name, l->msg);
 	m = *cached;
 	m.status = BACKUP_COMPLETE;
@@ -195,7 +195,7 @@ static int check_legacy(struct loading *l, struct manifest *m)
 int catalog_load(struct repo *r, struct catalog *c, struct tally_errmsg *msg)
 {
 	struct loading l = {.repo = r, .cache = c, .msg = msg};
-	int err = repo_load_damage(r, msg);
+	int err = repo_load_corruption(r, msg);
 
 	tally_buf_init(&l.verdicts, SIZE_MAX);
 	if (!err)

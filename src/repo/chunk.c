@@ -101,7 +101,7 @@ static int get(struct repo *r, const struct timeline_id *t,
 		err = tally_fail(msg, TALLY_ECORRUPT, "%s is corrupt", name.s);
 	if (!err && is_blob)
 		err = check_hash(r, t, ref, tally_buf_bytes(raw), msg);
-	repo_record_damage(r, t, name.s, err);
+	repo_record_corruption(r, t, name.s, err);
 	return err;
 }
 
@@ -245,10 +245,10 @@ int chunk_ref_check(struct repo *r, const struct timeline_id *t,
 	uint64_t size;
 	int err;
 
-	if (found && found->size == ref->size && !r->damaged.len)
+	if (found && found->size == ref->size && !r->corrupt.len)
 		return 0;
 	name = chunk_ref_name(t, ref);
-	if (repo_is_damaged(r, name.s))
+	if (repo_is_corrupt(r, name.s))
 		return tally_fail(msg, TALLY_ECORRUPT, "%s is corrupt", name.s);
 	if (found && found->size == ref->size)
 		return 0;

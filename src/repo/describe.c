@@ -82,7 +82,7 @@ struct description {
 	struct survey_list *surveys; /* of each site */
 	size_t site_count;
 	struct tally_buf clusters; /* their IDs, in the order of the document */
-	bool is_damaged, is_restorable;
+	bool is_corrupt, is_restorable;
 };
 
 /* Return the only cluster to describe, or NULL. */
@@ -179,7 +179,7 @@ static void begin_problem(struct description *d, const char *kind,
 	const bool has_owner = t && !is_cluster(t, unknown);
 
 	if (strcmp(kind, "corrupt") == 0 || strcmp(kind, "lost") == 0)
-		d->is_damaged |= !has_owner || is_cluster(t, d->opts->cluster);
+		d->is_corrupt |= !has_owner || is_cluster(t, d->opts->cluster);
 	json_object(d->w, NULL);
 	json_str(d->w, "kind", kind);
 	if (has_owner)
@@ -194,7 +194,7 @@ static void put_problem(struct description *d, const char *kind,
 	json_end(d->w);
 }
 
-static void put_damage(struct description *d, size_t i)
+static void put_corruption(struct description *d, size_t i)
 {
 	const struct catalog *c = &d->sites[i].catalog;
 	const struct survey_list *l = &d->surveys[i];
@@ -213,9 +213,9 @@ static void put_damage(struct description *d, size_t i)
 		json_end(d->w);
 	}
 	for (size_t k = 0; k < l->count; k++)
-		if (l->items[k].damaged)
+		if (l->items[k].corrupt)
 			put_problem(d, "corrupt", &l->items[k].timeline.id,
-			    l->items[k].damage.text);
+			    l->items[k].corruption.text);
 }
 
 /* Survey site i, and add its problems to the open array. */
@@ -235,7 +235,7 @@ static int check_site(struct description *d, size_t i, struct tally_errmsg *msg)
 	err = survey_list_run(site, only(d), &d->surveys[i], msg);
 	if (err)
 		return err;
-	put_damage(d, i);
+	put_corruption(d, i);
 	err = legacy_check_archive(site->repo, msg);
 	if (err == TALLY_EVERSION)
 		put_problem(d, "unreadable", NULL, msg->text);
@@ -410,7 +410,7 @@ int describe_sites(struct repo_site *sites, size_t count,
 		err = put_newest(&d, d.clusters.p + at, msg);
 	json_end(w);
 	json_bool(w, "restorable", d.is_restorable);
-	json_bool(w, "damaged", d.is_damaged);
+	json_bool(w, "damaged", d.is_corrupt);
 	for (size_t i = 0; i < count; i++)
 		survey_list_fini(&d.surveys[i]);
 	free(d.surveys);

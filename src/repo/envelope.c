@@ -53,7 +53,7 @@ int crypt_seal(struct crypt_key *key, const char *context,
 	const uint8_t *in = plain.len ? plain.p : (const uint8_t *)"";
 	size_t n, left = plain.len;
 	struct crypt_derived d;
-	uint8_t *p = tally_buf_room(out, crypt_sealed_size(plain.len));
+	uint8_t *p = tally_buf_reserve(out, crypt_sealed_size(plain.len));
 	int rc = out->err;
 
 	if (p) {
@@ -157,7 +157,7 @@ int crypt_open(struct crypt_key *key, const char *context,
 	if (!key)
 		return tally_fail(msg, TALLY_EAUTH,
 		    "the data is encrypted; its %s is required", kdf_noun(kdf));
-	p = len ? tally_buf_room(out, len) : &empty;
+	p = len ? tally_buf_reserve(out, len) : &empty;
 	if (!p)
 		return tally_fail(msg, out->err, "cannot decrypt %s: %s",
 		    context, tally_err_text(out->err));

@@ -40,7 +40,7 @@ struct keeper {
 	struct survey *surveys;
 	size_t count;
 	struct keeper_report report;
-	size_t damaged; /* in the previous survey */
+	size_t corrupt; /* in the previous survey */
 
 	/* The first base should precede the first write, so its state is taken
 	 * before the location has responded. */
@@ -216,9 +216,9 @@ static void report_archive(struct keeper *k, const struct keeper_facts *f,
 		r->sound_from = s->ranges[i].first;
 	r->generation = f->writer.generation;
 	r->is_sound = base && r->range.last >= MAX(end, f->writer.archived);
-	if (s->damaged > k->damaged) {
+	if (s->corrupt > k->corrupt) {
 		r->holes++;
-		r->hole = s->damage;
+		r->hole = s->corruption;
 	} else if (r->is_valid) {
 		r->holes += find_loss(s, old, old_count, &r->hole);
 	} else if (base && r->range.last < end) {
@@ -226,7 +226,7 @@ static void report_archive(struct keeper *k, const struct keeper_facts *f,
 		(void)tally_fail(&r->hole, 0, "revision %" PRIu64 " is missing",
 		    r->range.last + 1);
 	}
-	k->damaged = s->damaged;
+	k->corrupt = s->corrupt;
 	report_window(k, f);
 }
 

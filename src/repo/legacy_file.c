@@ -61,7 +61,7 @@ static int read_at(const struct legacy_file *f, uint64_t offset, size_t len,
 	int err;
 
 	tally_buf_reset(out);
-	if (!tally_buf_room(out, len))
+	if (!tally_buf_reserve(out, len))
 		return no_memory(msg);
 	if (!f->store) {
 		out->len = len;
@@ -150,7 +150,7 @@ static int unseal(const struct legacy_file *f, size_t i, struct tally_buf *data,
 	    version != 1)
 		return legacy_corrupt(f, i, "invalid encryption header", msg);
 	tally_buf_init(&plain, PART_STORED_MAX);
-	err = tally_buf_room(&plain, data->len)
+	err = tally_buf_reserve(&plain, data->len)
 		  ? find_key(f, kdf, salt.p, check.p, &derived, msg)
 		  : no_memory(msg);
 	if (!err && !decrypt(derived.key, f->parts[i].name, in, &plain))
@@ -195,7 +195,7 @@ static int decompress(const struct legacy_file *f, size_t i,
 
 	tally_buf_reset(raw);
 	raw->limit = PART_RAW_MAX;
-	if (!tally_buf_room(raw, len))
+	if (!tally_buf_reserve(raw, len))
 		return no_memory(msg);
 	n = ZSTD_decompress(raw->p, len, frame.p, frame.len);
 	if (ZSTD_isError(n))

@@ -12,7 +12,7 @@
 #include <stdio.h>
 #include <xxhash.h>
 
-#define DAMAGE_PREFIX "damaged/"
+#define CORRUPT_PREFIX "damaged/"
 
 int repo_put(struct repo *r, const struct timeline_id *t, const char *name,
     struct tally_bytes raw, bool is_exclusive, struct tally_errmsg *msg)
@@ -61,16 +61,16 @@ static struct repo_name record_name(const char *name)
 {
 	struct repo_name out;
 
-	(void)snprintf(out.s, sizeof(out.s), DAMAGE_PREFIX "%016" PRIx64,
+	(void)snprintf(out.s, sizeof(out.s), CORRUPT_PREFIX "%016" PRIx64,
 	    (uint64_t)XXH3_64bits(name, strlen(name)));
 	return out;
 }
 
 static struct repo_name *find_record(const struct repo *r, const char *name)
 {
-	struct repo_name *names = (void *)r->damaged.p;
+	struct repo_name *names = (void *)r->corrupt.p;
 
-	for (size_t i = 0; i < r->damaged.len / sizeof(*names); i++)
+	for (size_t i = 0; i < r->corrupt.len / sizeof(*names); i++)
 		if (strcmp(names[i].s, name) == 0)
 			return &names[i];
 	return NULL;
@@ -81,7 +81,7 @@ static void add_record(struct repo *r, struct tally_bytes name)
 	struct repo_name copy = {""};
 
 	memcpy(copy.s, name.p, name.len);
-	tally_buf_put(&r->damaged, &copy, sizeof(copy));
+	tally_buf_put(&r->corrupt, &copy, sizeof(copy));
 }
 
 struct loading {
@@ -102,25 +102,25 @@ static int on_record(const char *name, uint64_t size, void *arg)
 	return repo_is_untrusted(err) || err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-int repo_load_damage(struct repo *r, struct tally_errmsg *msg)
+int repo_load_corruption(struct repo *r, struct tally_errmsg *msg)
 {
 	struct loading l = {.repo = r, .msg = msg};
 	int err;
 
-	tally_buf_reset(&r->damaged);
+	tally_buf_reset(&r->corrupt);
 	tally_buf_init(&l.raw, REPO_NAME_SIZE - 1);
-	err = object_list(r->objects, DAMAGE_PREFIX, NULL, on_record, &l, msg);
+	err = object_list(r->objects, CORRUPT_PREFIX, NULL, on_record, &l, msg);
 	tally_buf_fini(&l.raw);
 	return err;
 }
 
-bool repo_is_damaged(const struct repo *r, const char *name)
+bool repo_is_corrupt(const struct repo *r, const char *name)
 {
 	return find_record(r, name) != NULL;
 }
 
 /* The read that found the fault reports it, even if this cannot be stored. */
-void repo_record_damage(
+void repo_record_corruption(
     struct repo *r, const struct timeline_id *t, const char *name, int err)
 {
 	struct repo_name *found = find_record(r, name);
@@ -131,14 +131,14 @@ void repo_record_damage(
 		if (found)
 			return;
 		add_record(r, tally_bytes_str(name));
-		if (r->opts.may_record_damage &&
+		if (r->opts.may_record_corruption &&
 		    !repo_own_timeline(r, t->cluster, &own, NULL))
 			(void)!repo_put(r, &own, record_name(name).s,
 			    tally_bytes_str(name), false, NULL);
 	} else if (!err && found) {
-		r->damaged.len -= sizeof(*found);
-		memmove(found, r->damaged.p + r->damaged.len, sizeof(*found));
-		if (r->opts.may_record_damage)
+		r->corrupt.len -= sizeof(*found);
+		memmove(found, r->corrupt.p + r->corrupt.len, sizeof(*found));
+		if (r->opts.may_record_corruption)
 			(void)!object_delete(
 			    r->objects, record_name(name).s, NULL);
 	}
@@ -152,6 +152,6 @@ int repo_delete(struct repo *r, const struct timeline_id *t, const char *name,
 	if (!err)
 		err = object_delete(r->objects, name, msg);
 	if (!err)
-		repo_record_damage(r, t, name, 0);
+		repo_record_corruption(r, t, name, 0);
 	return err;
 }

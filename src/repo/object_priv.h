@@ -100,12 +100,13 @@ int repo_fetch(struct repo *r, const char *name, struct tally_buf *out,
 int repo_get(struct repo *r, const struct timeline_id *t, const char *name,
     struct tally_buf *raw, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* --- records of damage. A recorded object counts as missing. */
+/* --- records of corruption. A recorded object counts as missing. */
 
-int repo_load_damage(struct repo *r, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-bool repo_is_damaged(const struct repo *r, const char *name);
+int repo_load_corruption(
+    struct repo *r, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+bool repo_is_corrupt(const struct repo *r, const char *name);
 /* Update the record after a read or deletion whose result is err. */
-void repo_record_damage(
+void repo_record_corruption(
     struct repo *r, const struct timeline_id *t, const char *name, int err);
 /* Delete an object with its record. */
 int repo_delete(struct repo *r, const struct timeline_id *t, const char *name,
@@ -167,8 +168,9 @@ struct chunk_ref *chunk_refs_find(
 /* Initialize out with the set of all chunks in a timeline. */
 int chunk_refs_list(struct repo *r, const struct timeline_id *t,
     struct tally_buf *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Check that a chunk exists with its size and has no record of damage. listed
- * is a result of chunk_refs_list; it spares a request if it has the chunk. */
+/* Check that a chunk exists with its size and has no record of corruption.
+ * listed is a result of chunk_refs_list; it spares a request if it has the
+ * chunk. */
 int chunk_ref_check(struct repo *r, const struct timeline_id *t,
     const struct tally_buf *listed, const struct chunk_ref *ref,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

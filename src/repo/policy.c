@@ -151,7 +151,7 @@ bool policy_find_merge(const struct catalog *c, const struct timeline *t,
 			    s->previous_clock_ns != out[n - 1]->clock_ns) ||
 			has_base_between(c, t, out[0]->first - 1, s->last)))
 			n = 0;
-		if (s->is_damaged || s->frames != 1 ||
+		if (s->is_corrupt || s->frames != 1 ||
 		    s->raw_bytes > MERGE_RAW_MAX ||
 		    s->level + 1 == SEGMENT_LEVELS)
 			n = 0;

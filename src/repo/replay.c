@@ -391,7 +391,7 @@ static int replay(struct repo *r, const struct repo_choice *choice,
 		tally_buf_fini(&p->records[i]);
 	if (err == TALLY_EFULL)
 		tally_fail(msg, err,
-		    "%s has no room for the temporary files of the replay; "
+		    "%s has no space for the temporary files of the replay; "
 		    "free some space there",
 		    scratch->dir);
 	if (err) {

@@ -54,7 +54,7 @@ struct repo *repo_adopt(struct object_store *objects, const char *location,
 	r->location = tally_strdup(location);
 	tally_buf_init(&r->stored, FRAME_RAW_MAX);
 	tally_buf_init(&r->packed, FRAME_RAW_MAX);
-	tally_buf_init(&r->damaged, SIZE_MAX);
+	tally_buf_init(&r->corrupt, SIZE_MAX);
 	return r;
 }
 
@@ -82,7 +82,7 @@ void repo_close(struct repo *r)
 	ZSTD_freeDCtx(r->decompressor);
 	tally_buf_fini(&r->stored);
 	tally_buf_fini(&r->packed);
-	tally_buf_fini(&r->damaged);
+	tally_buf_fini(&r->corrupt);
 	sodium_memzero(&r->keys, sizeof(r->keys));
 	free(r->location);
 	free(r);
@@ -284,7 +284,7 @@ int frame_compress(struct repo *r, struct tally_bytes raw,
 	if (!r->compressor)
 		r->compressor = ZSTD_createCCtx();
 	tally_buf_reset(&r->packed);
-	p = tally_buf_room(&r->packed, bound);
+	p = tally_buf_reserve(&r->packed, bound);
 	if (!p || !r->compressor)
 		return no_memory(msg);
 	len = ZSTD_compressCCtx(
@@ -360,7 +360,7 @@ int frame_wrap(struct repo *r, const struct timeline_id *t, const char *context,
 	if (raw_len > FRAME_RAW_MAX)
 		return tally_fail(
 		    msg, TALLY_ETOOBIG, "%s is too large", context);
-	if (!(p = tally_buf_room(out, len)))
+	if (!(p = tally_buf_reserve(out, len)))
 		return no_memory(msg);
 	if (!payload.len)
 		payload.p = p;
@@ -409,7 +409,7 @@ static int unwrap(struct repo *r, const struct frame_head *head,
 			   : 0;
 	}
 	tally_buf_reset(&r->packed);
-	if (!(p = tally_buf_room(&r->packed, out->len + 1)))
+	if (!(p = tally_buf_reserve(&r->packed, out->len + 1)))
 		return TALLY_ENOMEM;
 	if (crypto_aead_xchacha20poly1305_ietf_decrypt(p, NULL, NULL, out->p,
 		out->len + TAG_LEN, ad.p, ad.len, frame.p + AT_NONCE,
@@ -433,7 +433,7 @@ static int decompress(struct repo *r, struct tally_bytes payload,
 		return TALLY_ECORRUPT;
 	if (!r->decompressor && !(r->decompressor = ZSTD_createDCtx()))
 		return TALLY_ENOMEM;
-	if (!(p = tally_buf_room(raw, raw_len)))
+	if (!(p = tally_buf_reserve(raw, raw_len)))
 		return raw->err;
 	if (ZSTD_decompressDCtx(
 		r->decompressor, p, raw_len, payload.p, payload.len) != raw_len)

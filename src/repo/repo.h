@@ -39,7 +39,7 @@ struct repo_opts {
 	bool allows_plaintext; /* for reading, although there is a key */
 	/* Record corrupt objects in the repository, and withdraw that record
 	 * when they are read successfully. */
-	bool may_record_damage;
+	bool may_record_corruption;
 	int level;           /* of zstd; 0 for no compression */
 	uint64_t rate_limit; /* bytes per second written by snapshot_take */
 	/* Identify a writer. run_id differs for each start of the process. */
@@ -66,7 +66,7 @@ struct repo {
 	struct tally_buf stored, packed; /* the last object, and a payload */
 	struct timeline_id keys_of;
 	struct crypt_subkeys keys;
-	struct tally_buf damaged; /* struct repo_name of corrupt objects */
+	struct tally_buf corrupt; /* struct repo_name of corrupt objects */
 	struct repo_lock *lock;   /* renewed by reads and writes of chunks */
 	uint64_t faults;          /* corrupt or missing objects seen */
 	bool is_writing;          /* reads do not count as progress */

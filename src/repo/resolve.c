@@ -31,7 +31,8 @@ struct search {
 	uint64_t end;
 	struct timeline_range shown[SHOWN_MAX]; /* a ring */
 	size_t range_count;
-	struct tally_errmsg damage; /* one reason for missing ranges, or "" */
+	struct tally_errmsg
+	    corruption; /* one reason for missing ranges, or "" */
 	struct tally_errmsg *msg;
 };
 
@@ -321,7 +322,7 @@ static int compare_with_archive(
 	    m->id, m->state.revision, s->newest.last);
 }
 
-static void note_older_label(struct search *s, const char *tenant)
+static void record_older_label(struct search *s, const char *tenant)
 {
 	struct position at = {0, 0};
 	const struct manifest *m;
@@ -353,7 +354,7 @@ static int search_backups(struct search *s)
 	if (best && is_newer)
 		choose(s, site, best);
 	if (best && s->query->kind == REPO_NAME)
-		note_older_label(s, tenant);
+		record_older_label(s, tenant);
 	if (!corrupt)
 		return 0;
 	if (!s->is_found && s->query->kind == REPO_NAME)
@@ -426,8 +427,8 @@ static int search_timeline(
 		  ? survey_run(at->repo, &at->catalog, &survey, s->msg)
 		  : timeline_load(at->repo, NULL, &survey.timeline, s->msg);
 	s->end = MAX(s->end, timeline_end(&survey.timeline, &at->catalog));
-	if (survey.damaged)
-		s->damage = survey.damage;
+	if (survey.corrupt)
+		s->corruption = survey.corruption;
 	for (size_t i = 0; !err && i < survey.range_count; i++) {
 		s->shown[s->range_count++ % SHOWN_MAX] = survey.ranges[i];
 		if (range_serves(s, &survey.ranges[i]))
@@ -482,7 +483,7 @@ static int refuse_range(const struct search *s, const char *problem)
 		tally_buf_str(
 		    &text, "only backups, if any (see `tally backup list`)");
 	(void)tally_fail(s->msg, 0, "%s%s%s; available: %.*s%s", problem,
-	    *s->damage.text ? "; " : "", s->damage.text, (int)text.len,
+	    *s->corruption.text ? "; " : "", s->corruption.text, (int)text.len,
 	    (const char *)text.p,
 	    first ? ", and older ranges (see `tally archive list`)" : "");
 	tally_buf_fini(&text);
@@ -497,9 +498,9 @@ static int refuse_point(struct search *s)
 
 	if (!s->range_count)
 		return not_found(s);
-	if (m && !*s->damage.text)
-		(void)tally_fail(
-		    &s->damage, 0, "a part cannot be read: %s", m->error.text);
+	if (m && !*s->corruption.text)
+		(void)tally_fail(&s->corruption, 0, "a part cannot be read: %s",
+		    m->error.text);
 	tally_clock_rfc3339(q->time_ns, time);
 	if (q->kind == REPO_REVISION)
 		(void)snprintf(problem, sizeof(problem),

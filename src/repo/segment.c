@@ -110,7 +110,8 @@ int segment_load(struct repo *r, const struct timeline_id *t, struct segment *s,
 	return err ? err : take_header(r, t, &in, s, msg);
 }
 
-/* Decode an object without recording damage. Sets *out_stop to fn's result. */
+/* Decode an object without recording corruption. Sets *out_stop to fn's result.
+ */
 static int read_frames(struct repo *r, const struct timeline_id *t,
     const struct segment *known, struct tally_bytes object, segment_frame_fn fn,
     void *arg, int *out_stop, struct tally_errmsg *msg)
@@ -152,7 +153,7 @@ int segment_read(struct repo *r, const struct timeline_id *t,
 		    r, t, s, tally_buf_bytes(&object), fn, arg, &stop, msg);
 	tally_buf_fini(&object);
 	if (!stop)
-		repo_record_damage(r, t, name.s, err);
+		repo_record_corruption(r, t, name.s, err);
 	return err ? err : stop;
 }
 
@@ -197,7 +198,7 @@ int segment_create(struct repo *r, const struct timeline_id *t,
 		    r->objects, name.s, tally_buf_bytes(&object), msg);
 	if (!err) {
 		job_progress_add(r->opts.progress, 0, object.len);
-		repo_record_damage(r, t, name.s, 0);
+		repo_record_corruption(r, t, name.s, 0);
 	}
 	tally_buf_fini(&raw);
 	tally_buf_fini(&object);

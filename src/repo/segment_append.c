@@ -302,7 +302,7 @@ static int put_chunk(
 	int err = chunk_ref_init(r, b->id, hash, &ref, b->msg);
 
 	name = chunk_ref_name(b->id, &ref);
-	if (!err && repo_is_damaged(r, name.s))
+	if (!err && repo_is_corrupt(r, name.s))
 		tally_buf_put(repaired, &ref, sizeof(ref));
 	else if (!err)
 		err = object_stat(r->objects, name.s, &size, b->msg);
@@ -329,7 +329,7 @@ static int put_chunks(struct building *b)
 	else
 		err = object_sync(b->repo->objects, b->msg);
 	for (size_t i = 0; !err && i < chunk_refs_count(&repaired); i++)
-		repo_record_damage(b->repo, b->id,
+		repo_record_corruption(b->repo, b->id,
 		    chunk_ref_name(b->id, chunk_refs_at(&repaired, i)).s, 0);
 	tally_buf_fini(&repaired);
 	chunk_refs_sort(&b->segment->chunks);
@@ -344,7 +344,7 @@ static int store_with_chunks(struct building *b)
 	b->hashes.len = BLOB_HASH_LEN *
 			chunk_sort(b->hashes.p, b->hashes.len / BLOB_HASH_LEN);
 	if (!err)
-		err = repo_load_damage(b->repo, b->msg);
+		err = repo_load_corruption(b->repo, b->msg);
 	if (!err)
 		err = put_chunks(b);
 	if (!err)

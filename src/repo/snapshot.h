@@ -45,7 +45,7 @@ int snapshot_take(struct repo *r, struct catalog *catalog,
 
 /* Read every byte of a backup or base, also a legacy one, and check its state
  * hash. This updates m's status and digest, and stores them if the handle may
- * record damage. A wrong key is not corruption. */
+ * record corruption. A wrong key is not corruption. */
 int snapshot_verify(struct repo *r, struct manifest *m,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

@@ -205,7 +205,7 @@ static int verify_objects(
 	    m->is_legacy ? 0 : repo_get(r, &m->timeline, name.s, NULL, msg);
 
 	if (!m->is_legacy)
-		repo_record_damage(r, &m->timeline, name.s, err);
+		repo_record_corruption(r, &m->timeline, name.s, err);
 	if (err)
 		return err;
 	tally_buf_init(&object, SIZE_MAX);
@@ -243,7 +243,7 @@ int snapshot_verify(
 	m->error = err ? why : (struct tally_errmsg){""};
 	m->is_error_of_object = r->faults != faults;
 	/* The result stands even if the location cannot take it. */
-	if (r->opts.may_record_damage && !m->is_base) {
+	if (r->opts.may_record_corruption && !m->is_base) {
 		if (err || m->is_error_stored)
 			(void)!manifest_put_error(r, m, NULL);
 		if (!err)

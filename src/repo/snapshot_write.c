@@ -94,8 +94,8 @@ static bool exists(const struct writing *w, struct chunk_ref *ref)
 	const struct chunk_ref *found = chunk_refs_find(&w->listed, ref);
 
 	if (!found || found->size <= FRAME_HEAD_LEN ||
-	    (w->repo->damaged.len &&
-		repo_is_damaged(
+	    (w->repo->corrupt.len &&
+		repo_is_corrupt(
 		    w->repo, chunk_ref_name(&w->m.timeline, ref).s)))
 		return false;
 	ref->size = found->size;

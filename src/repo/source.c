@@ -33,7 +33,7 @@ static int open_tar(struct object_store *store, const char *name,
 	if (err)
 		return err;
 	*out_repo = repo_adopt(objects, name, opts);
-	(*out_repo)->opts.may_record_damage = false;
+	(*out_repo)->opts.may_record_corruption = false;
 	err = catalog_load(*out_repo, &c, msg);
 	if (!err && (c.count != 1 || c.items->is_base || c.items->is_legacy))
 		err = tally_fail(msg, TALLY_ECORRUPT,

@@ -53,7 +53,7 @@ static int pin(
 }
 
 /* A pin is corrupt only if it still exists. Returns TALLY_ENOTFOUND if not. */
-static int confirm_damage(struct marking *k, const char *name, int err,
+static int confirm_corruption(struct marking *k, const char *name, int err,
     const struct tally_errmsg *why)
 {
 	uint64_t size;
@@ -64,10 +64,10 @@ static int confirm_damage(struct marking *k, const char *name, int err,
 	return err ? err : TALLY_ECORRUPT;
 }
 
-static void count_damage(struct survey *s, const struct tally_errmsg *why)
+static void count_corruption(struct survey *s, const struct tally_errmsg *why)
 {
-	s->damaged++;
-	s->damage = *why;
+	s->corrupt++;
+	s->corruption = *why;
 }
 
 static int survey_segment(struct marking *k, struct segment *s)
@@ -78,12 +78,12 @@ static int survey_segment(struct marking *k, struct segment *s)
 
 	k->bytes += s->size;
 	k->survey->bytes += s->size;
-	if (!err && s->is_damaged)
+	if (!err && s->is_corrupt)
 		err = tally_fail(&why, TALLY_ECORRUPT, "%s is corrupt", name.s);
-	err = confirm_damage(k, name.s, err, &why);
-	s->is_damaged = err != 0;
+	err = confirm_corruption(k, name.s, err, &why);
+	s->is_corrupt = err != 0;
 	if (err == TALLY_ECORRUPT)
-		count_damage(k->survey, &why);
+		count_corruption(k->survey, &why);
 	return err == TALLY_ECORRUPT || err == TALLY_ENOTFOUND ? 0 : err;
 }
 
@@ -101,12 +101,12 @@ static int survey_manifest(struct marking *k, struct manifest *m)
 	is_opaque |= err != 0;
 	if (!err)
 		err = pin(k, &k->refs, &why);
-	err = confirm_damage(k, manifest_name(m).s, err, &why);
+	err = confirm_corruption(k, manifest_name(m).s, err, &why);
 	if (err && err != TALLY_ECORRUPT)
 		return err;
 	k->survey->has_opaque_pin |= is_opaque;
 	if (err && m->is_base)
-		count_damage(k->survey, &why);
+		count_corruption(k->survey, &why);
 	if (m->is_trusted &&
 	    (m->status == BACKUP_COMPLETE || m->is_error_of_object)) {
 		m->status = err ? BACKUP_CORRUPT : BACKUP_COMPLETE;
@@ -263,8 +263,9 @@ int survey_verify_archive(struct repo *r, struct catalog *c, struct survey *s,
 	struct tally_buf blobs, raw;
 	int err;
 
-	if (s->damaged)
-		return tally_fail(msg, TALLY_ECORRUPT, "%s", s->damage.text);
+	if (s->corrupt)
+		return tally_fail(
+		    msg, TALLY_ECORRUPT, "%s", s->corruption.text);
 	if (!s->range_count)
 		return tally_fail(msg, TALLY_ECORRUPT,
 		    "the archive has no base snapshot, so nothing can be "

@@ -16,8 +16,8 @@ struct survey {
 	size_t range_count;
 	uint64_t bytes; /* of all its chunks and segments */
 	/* Bases and segments that cannot be restored, and one reason. */
-	size_t damaged;
-	struct tally_errmsg damage;
+	size_t corrupt;
+	struct tally_errmsg corruption;
 	/* Some pin cannot be read, so unpinned chunks are unknown. */
 	bool has_opaque_pin;
 	struct tally_buf unpinned; /* a set of struct chunk_ref */
@@ -40,7 +40,7 @@ struct archive_totals {
 };
 
 /* Read every byte of the surveyed bases, segments and their chunks, and add to
- * *totals. Fails also if the survey found damage, or if the newest revision
+ * *totals. Fails also if the survey found corruption, or if the newest revision
  * cannot be restored. */
 int survey_verify_archive(struct repo *r, struct catalog *c, struct survey *s,
     struct archive_totals *totals, struct tally_errmsg *msg) TALLY_MUST_CHECK;

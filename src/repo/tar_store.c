@@ -36,7 +36,7 @@ static int read_exactly(struct tar_store *s, uint64_t offset, size_t len,
     struct tally_buf *out, struct tally_errmsg *msg)
 {
 	const size_t before = out->len;
-	uint8_t *p = tally_buf_room(out, len);
+	uint8_t *p = tally_buf_reserve(out, len);
 	int err = 0;
 
 	if (!p)

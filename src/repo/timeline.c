@@ -85,7 +85,7 @@ const struct segment *timeline_find(
 	     i-- > 0 && t->segments[i].reach >= revision;) {
 		const struct segment *s = &t->segments[i];
 
-		if (s->is_damaged || s->last < revision ||
+		if (s->is_corrupt || s->last < revision ||
 		    (s->first == revision && clock_ns && s->previous_clock_ns &&
 			s->previous_clock_ns != clock_ns))
 			continue;
@@ -120,9 +120,9 @@ static int request(
 	}
 	if (err && err != TALLY_ECORRUPT)
 		return err == TALLY_ENOTFOUND ? 0 : err;
-	s.is_damaged = err || (size && size != s.size) ||
-		       (l->repo->damaged.len &&
-			   repo_is_damaged(l->repo,
+	s.is_corrupt = err || (size && size != s.size) ||
+		       (l->repo->corrupt.len &&
+			   repo_is_corrupt(l->repo,
 			       segment_name(&l->found.id, level, first).s));
 	append(&l->found, &s);
 	return 0;

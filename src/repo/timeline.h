@@ -28,7 +28,7 @@ struct segment {
 	/* Not stored. */
 	uint64_t size;
 	uint64_t reach;  /* the highest last revision up to this segment */
-	bool is_damaged; /* or lacks a chunk */
+	bool is_corrupt; /* or lacks a chunk */
 };
 
 /* The revision was still current at the time. Zero if there is none. */

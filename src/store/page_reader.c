@@ -135,7 +135,7 @@ static bool read_overflow(
 	for (size_t i = 1; i < head.span; i++)
 		if (!page_claim(r, number + i, PAGE_LIVE))
 			return false;
-	value = tally_buf_room(&r->overflow, len + 1);
+	value = tally_buf_reserve(&r->overflow, len + 1);
 	if (!value) {
 		r->err = TALLY_ENOMEM;
 		return false;

@@ -163,7 +163,7 @@ static int jump_feed(struct store_txn *t)
 }
 
 /* Mark the skipped revisions, whose states the history does not have. It has
- * room for one such range, so it begins anew after an earlier one. */
+ * space for one such range, so it begins anew after an earlier one. */
 static int jump_history(struct store_txn *t, uint64_t from)
 {
 	struct history_state h =

@@ -99,7 +99,7 @@ int tally_attr_decode(struct tally_bytes in, struct tally_attr *out)
 
 void tally_attr_put(const struct tally_attr *a, struct tally_buf *out)
 {
-	uint8_t *p = tally_buf_room(out, TALLY_ATTR_LEN);
+	uint8_t *p = tally_buf_reserve(out, TALLY_ATTR_LEN);
 
 	if (!p)
 		return;

@@ -89,7 +89,7 @@ int entry_decode(struct tally_bytes in, struct entry *out)
 
 void entry_encode(const struct entry *e, struct tally_buf *out)
 {
-	uint8_t *p = tally_buf_room(out, ENTRY_HEAD_LEN);
+	uint8_t *p = tally_buf_reserve(out, ENTRY_HEAD_LEN);
 
 	if (!p)
 		return;

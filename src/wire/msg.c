@@ -534,27 +534,27 @@ int msg_discover_decode(struct tally_bytes in, struct msg_discover *out)
 	return err;
 }
 
-/* --- MSG_COPY_* */
+/* --- MSG_SNAPSHOT_* */
 
-void msg_copy_encode(const struct msg_copy *m, struct tally_buf *out)
+void msg_snapshot_encode(const struct msg_snapshot *m, struct tally_buf *out)
 {
 	tally_buf_u8(out, MSG_VERSION);
 	tally_buf_le64(out, m->index);
-	tally_buf_le64(out, m->copy);
+	tally_buf_le64(out, m->id);
 	tally_buf_le64(out, m->size);
 	tally_buf_put(out, m->hash, MSG_HASH_LEN);
 }
 
-int msg_copy_decode(struct tally_bytes in, struct msg_copy *out)
+int msg_snapshot_decode(struct tally_bytes in, struct msg_snapshot *out)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
-	struct msg_copy m = {0};
+	struct msg_snapshot m = {0};
 	int err = msg_head(&r);
 
 	if (err)
 		return err;
 	m.index = rd_le64(&r);
-	m.copy = rd_le64(&r);
+	m.id = rd_le64(&r);
 	m.size = rd_le64(&r);
 	msg_get_raw(&r, m.hash, MSG_HASH_LEN);
 	err = msg_tail(&r);
@@ -566,7 +566,7 @@ int msg_copy_decode(struct tally_bytes in, struct msg_copy *out)
 void msg_range_encode(const struct msg_range *m, struct tally_buf *out)
 {
 	tally_buf_u8(out, MSG_VERSION);
-	tally_buf_le64(out, m->copy);
+	tally_buf_le64(out, m->id);
 	tally_buf_le64(out, m->offset);
 	tally_buf_le32(out, m->len);
 }
@@ -579,7 +579,7 @@ int msg_range_decode(struct tally_bytes in, struct msg_range *out)
 
 	if (err)
 		return err;
-	m.copy = rd_le64(&r);
+	m.id = rd_le64(&r);
 	m.offset = rd_le64(&r);
 	m.len = rd_le32(&r);
 	err = msg_tail(&r);

@@ -21,17 +21,17 @@
 
 /* Request types, annotated "request -> response". Never renumber. */
 enum msg_type {
-	MSG_STATUS = 1,     /* msg_status -> msg_status */
-	MSG_READ_INDEX = 2, /* msg_read -> msg_read */
-	MSG_TERM = 3,       /* leader's term -> receiver's term */
-	MSG_FORWARD = 4,    /* operations -> results */
-	MSG_MEMBER = 5,     /* msg_member -> text */
-	MSG_JOIN = 6,       /* msg_join -> msg_joined */
-	MSG_COPY_OPEN = 7,  /* msg_copy -> msg_copy */
-	MSG_COPY_READ = 8,  /* msg_range -> bytes */
-	MSG_COPY_CLOSE = 9, /* msg_range (handle only) -> nothing */
-	MSG_BLOB_PUT = 10,  /* msg_chunks (one, with data) -> nothing */
-	MSG_BLOB_GET = 11,  /* msg_chunks (one) -> its data */
+	MSG_STATUS = 1,         /* msg_status -> msg_status */
+	MSG_READ_INDEX = 2,     /* msg_read -> msg_read */
+	MSG_TERM = 3,           /* leader's term -> receiver's term */
+	MSG_FORWARD = 4,        /* operations -> results */
+	MSG_MEMBER = 5,         /* msg_member -> text */
+	MSG_JOIN = 6,           /* msg_join -> msg_joined */
+	MSG_SNAPSHOT_OPEN = 7,  /* msg_snapshot -> msg_snapshot */
+	MSG_SNAPSHOT_READ = 8,  /* msg_range -> bytes */
+	MSG_SNAPSHOT_CLOSE = 9, /* msg_range (handle only) -> nothing */
+	MSG_BLOB_PUT = 10,      /* msg_chunks (one, with data) -> nothing */
+	MSG_BLOB_GET = 11,      /* msg_chunks (one) -> its data */
 	MSG_BLOB_HAVE = 12, /* msg_chunks -> u32 index of each missing one */
 	MSG_COMPACT = 13,   /* nothing -> u64 bytes before, u64 bytes after */
 	MSG_BACKUP = 14,    /* see backup/remote.h */
@@ -216,15 +216,15 @@ struct msg_joined {
 	uint64_t index; /* the sender's commit index */
 };
 
-struct msg_copy {
+struct msg_snapshot {
 	uint64_t index; /* request: minimum; response: actual */
-	uint64_t copy;  /* snapshot handle; in a request, the one to resume */
+	uint64_t id;    /* snapshot handle; in a request, the one to resume */
 	uint64_t size;
 	uint8_t hash[MSG_HASH_LEN]; /* BLAKE2b-256 of the whole snapshot */
 };
 
 struct msg_range {
-	uint64_t copy;
+	uint64_t id;
 	uint64_t offset;
 	uint32_t len;
 };
@@ -255,8 +255,8 @@ void msg_discover_encode(const struct msg_discover *m, struct tally_buf *out);
 int msg_discover_decode(struct tally_bytes in, struct msg_discover *out);
 void msg_lineage_encode(const struct msg_lineage *m, struct tally_buf *out);
 int msg_lineage_decode(struct tally_bytes in, struct msg_lineage *out);
-void msg_copy_encode(const struct msg_copy *m, struct tally_buf *out);
-int msg_copy_decode(struct tally_bytes in, struct msg_copy *out);
+void msg_snapshot_encode(const struct msg_snapshot *m, struct tally_buf *out);
+int msg_snapshot_decode(struct tally_bytes in, struct msg_snapshot *out);
 void msg_range_encode(const struct msg_range *m, struct tally_buf *out);
 int msg_range_decode(struct tally_bytes in, struct msg_range *out);
 void msg_chunks_encode(const struct msg_chunks *m, struct tally_buf *out);

@@ -83,7 +83,7 @@ static int talk_send(struct talk *t, struct tally_bytes b, tally_msec deadline)
 static bool talk_receive(
     struct talk *t, struct tally_buf *buf, tally_msec deadline)
 {
-	uint8_t *room = tally_buf_room(buf, 4096);
+	uint8_t *room = tally_buf_reserve(buf, 4096);
 	ssize_t n;
 
 	if (!room)

@@ -27,7 +27,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "client/tally.h"
+#include "client/client.h"
 
 enum {
 	WRITERS_MAX = 64,

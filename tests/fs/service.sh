@@ -18,7 +18,7 @@ mounts="$mounts $mnt"
 reported() { # LINE_COUNT LAST_LINE
 	[ "$(wc -l <"$work/report")" -eq "$1" ] && [ "$(tail -n 1 "$work/report")" = "$2" ]
 }
-wait_for reported 1 'ready tallyfs-fuse tallyfs-notes'
+wait_for reported 1 'ready tallyfs-fuse tallyfs-records'
 
 head -c 900000 /dev/urandom >"$work/big"
 cp "$work/big" "$k/big"
@@ -30,9 +30,9 @@ exec 6>>"$k/log"
 echo 1 >&6
 echo restart >"$work/control"
 # Before Linux 6.9, a request that is pending during the restart would fail.
-can_resend || wait_for reported 2 'ready tallyfs-fuse tallyfs-notes'
+can_resend || wait_for reported 2 'ready tallyfs-fuse tallyfs-records'
 echo 2 >&6
-wait_for reported 2 'ready tallyfs-fuse tallyfs-notes'
+wait_for reported 2 'ready tallyfs-fuse tallyfs-records'
 cat <&5 >>"$work/part"
 expect_same "$work/big" "$work/part"
 echo 3 >file
@@ -41,7 +41,7 @@ expect_value "$k/log" '1
 2'
 # --- only the supervisor is killed
 echo crash >"$work/control"
-wait_for reported 3 'ready tallyfs-fuse tallyfs-notes'
+wait_for reported 3 'ready tallyfs-fuse tallyfs-records'
 mountpoint -q "$mnt" || fail "the service runs without a mount"
 echo 4 >&6
 expect_value "$k/log" '1

@@ -69,7 +69,7 @@ static void fuzz_fixed(struct tally_bytes in)
 	struct msg_member member;
 	struct msg_range range;
 	struct msg_read read;
-	struct msg_copy copy;
+	struct msg_snapshot copy;
 	struct tally_buf b;
 	uint64_t term;
 
@@ -89,8 +89,8 @@ static void fuzz_fixed(struct tally_bytes in)
 		msg_lineage_encode(&lineage, fuzz_buf(&b));
 		fuzz_same(&b, in);
 	}
-	if (msg_copy_decode(in, &copy) == 0) {
-		msg_copy_encode(&copy, fuzz_buf(&b));
+	if (msg_snapshot_decode(in, &copy) == 0) {
+		msg_snapshot_encode(&copy, fuzz_buf(&b));
 		fuzz_same(&b, in);
 	}
 	if (msg_range_decode(in, &range) == 0) {

@@ -113,7 +113,7 @@ static void fuzz_read(void)
 	ssize_t n = 1;
 
 	while (n > 0) {
-		uint8_t *p = tally_buf_room(&fuzz.out, 4096);
+		uint8_t *p = tally_buf_reserve(&fuzz.out, 4096);
 
 		tally_assert(p);
 		n = recv(fuzz.fd, p, 4096, MSG_DONTWAIT);

@@ -33,7 +33,7 @@ static void replay_load(const char *path)
 	n_replay_files++;
 	tally_buf_init(b, REPLAY_SIZE_MAX);
 	while (n) {
-		uint8_t *q = tally_buf_room(b, 4096);
+		uint8_t *q = tally_buf_reserve(b, 4096);
 
 		n = q ? fread(q, 1, 4096, f) : 0;
 		b->len += n;
@@ -101,7 +101,7 @@ static void replay_mutate(struct tally_buf *b, uint64_t *seed)
 	case 3: /* insert */
 		bit = bits[replay_below(seed, sizeof(bits) / sizeof(bits[0]))];
 		len = *bit ? strlen(bit) : 1;
-		if (!tally_buf_room(b, len))
+		if (!tally_buf_reserve(b, len))
 			return;
 		memmove(b->p + at + len, b->p + at, left);
 		memcpy(b->p + at, bit, len);
@@ -129,7 +129,7 @@ static void replay_mutations(size_t runs)
 		uint8_t *exact;
 
 		tally_buf_reset(&b);
-		(void)tally_buf_room(&b, from->len + 1);
+		(void)tally_buf_reserve(&b, from->len + 1);
 		tally_buf_put(&b, from->p, from->len);
 		while (changes--)
 			replay_mutate(&b, &seed);

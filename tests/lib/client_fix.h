@@ -6,7 +6,7 @@
 #ifndef TALLY_TESTS_CLIENT_FIX_H
 #define TALLY_TESTS_CLIENT_FIX_H
 
-#include "client/tally.h"
+#include "client/client.h"
 #include "lib/fake.h"
 
 #define OK_EMPTY "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"

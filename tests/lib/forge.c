@@ -59,7 +59,7 @@ static void put_frame(const char *name, struct tally_bytes raw,
     struct tally_buf *file, struct tally_buf *index, uint8_t *out_hash)
 {
 	const size_t bound = ZSTD_compressBound(raw.len);
-	uint8_t *frame = tally_buf_room(file, bound);
+	uint8_t *frame = tally_buf_reserve(file, bound);
 	const size_t len = ZSTD_compress(frame, bound, raw.p, raw.len, 1);
 
 	(void)crypto_generichash(

@@ -340,7 +340,7 @@ void peer_read(struct peer *p)
 	ssize_t n = 1;
 
 	while (n > 0) {
-		uint8_t *q = tally_buf_room(&p->in, 65536);
+		uint8_t *q = tally_buf_reserve(&p->in, 65536);
 
 		ck_assert_ptr_nonnull(q);
 		n = recv(p->fd, q, 65536, 0);
@@ -484,7 +484,7 @@ static bool response_parse(struct response *a, struct peer *p, bool no_body)
 	return true;
 }
 
-bool peer_reply(struct peer *p, bool of_head_request, struct response *out)
+bool cluster_reply(struct peer *p, bool of_head_request, struct response *out)
 {
 	tally_msec end = tally_clock_mono_ms() + FIX_DEADLINE_MS;
 
@@ -512,7 +512,7 @@ void peer_expect(struct peer *p, int status, const char *body)
 {
 	struct response a;
 
-	ck_assert_msg(peer_reply(p, false, &a), "closed without an answer");
+	ck_assert_msg(cluster_reply(p, false, &a), "closed without an answer");
 	ck_assert_int_eq(a.status, status);
 	tally_buf_u8(&a.body, 0);
 	if (body)

@@ -94,7 +94,7 @@ struct response {
 };
 
 /* Wait for the next response; returns false if the server closes first. */
-bool peer_reply(struct peer *p, bool of_head_request, struct response *out);
+bool cluster_reply(struct peer *p, bool of_head_request, struct response *out);
 void response_fini(struct response *a);
 /* Expect this status, and this body unless NULL. */
 void peer_expect(struct peer *p, int status, const char *body);

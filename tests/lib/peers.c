@@ -120,7 +120,7 @@ static void node_end_proposal(struct node *n, struct proposal *p, int err)
 
 		cmd_result_init(&p->result);
 		p->result.revision = p->op.len;
-		data = tally_buf_room(&p->result.data, n->data_len);
+		data = tally_buf_reserve(&p->result.data, n->data_len);
 		memset(data, 'd', n->data_len);
 		p->result.data.len = n->data_len;
 		tally_buf_fini(&p->op);
@@ -312,10 +312,10 @@ void peers_at_gate(int i, unsigned n)
 static void on_request(struct transport_req *r, void *arg)
 {
 	struct side *s = arg;
-	struct peer *p = atomic_load(&s->peer);
+	struct cluster *cl = atomic_load(&s->cluster);
 
-	if (p)
-		peer_on_request(r, p);
+	if (cl)
+		cluster_on_request(r, cl);
 	else
 		transport_reply(r, TALLY_EAGAIN, tally_bytes(NULL, 0));
 }
@@ -394,7 +394,7 @@ static void peers_start(int i, bool is_joining, const char *const *contacts)
 {
 	struct side *s = &peers[i];
 	char advertise[32];
-	const struct peer_opts po = {.transport = s->link,
+	const struct cluster_opts po = {.transport = s->link,
 	    .node = &s->node,
 	    .apply = &s->apply,
 	    .snapshot = &s->copy,
@@ -410,12 +410,12 @@ static void peers_start(int i, bool is_joining, const char *const *contacts)
 	    .on_results = on_results,
 	    .proposal_arg = s};
 	struct tally_errmsg msg = {""};
-	struct peer *p;
+	struct cluster *cl;
 
 	(void)snprintf(
 	    advertise, sizeof(advertise), ":%u", transport_port(s->link));
-	ck_assert_int_eq(peer_start(&po, &p, &msg), 0);
-	atomic_store(&s->peer, p);
+	ck_assert_int_eq(cluster_start(&po, &cl, &msg), 0);
+	atomic_store(&s->cluster, cl);
 }
 
 /* Return true if side i has the correct address of side k. */
@@ -511,7 +511,7 @@ void peers_open_chain(int n)
 static bool peers_hears_all(int i, size_t n)
 {
 	struct peer_info info[MSG_MEMBERS_MAX];
-	size_t count = peer_members(peers[i].peer, info, MSG_MEMBERS_MAX);
+	size_t count = cluster_members(peers[i].cluster, info, MSG_MEMBERS_MAX);
 	size_t heard = 0;
 
 	for (size_t k = 0; k < count; k++)
@@ -534,13 +534,13 @@ static void peers_drop(struct list *proposals)
 void peers_cut(int i)
 {
 	struct side *s = &peers[i];
-	struct peer *p = atomic_exchange(&s->peer, NULL);
+	struct cluster *cl = atomic_exchange(&s->cluster, NULL);
 
 	peers_gate(i, false);
-	peer_stop(p);
+	cluster_stop(cl);
 	transport_stop(s->link);
 	peers_end_kept(i, TALLY_EUNKNOWN);
-	peer_free(p);
+	cluster_free(cl);
 	transport_free(s->link);
 	s->link = NULL;
 }
@@ -588,7 +588,7 @@ int peers_read(int i, uint64_t *out_index)
 {
 	struct peers_index a = {.is_done = false};
 
-	peer_read_index(peers[i].peer, on_index, &a);
+	cluster_read_index(peers[i].cluster, on_index, &a);
 	PEERS_UNTIL(atomic_load(&a.is_done));
 	*out_index = a.index;
 	return a.err;
@@ -650,7 +650,7 @@ void peers_send(int i, int to, unsigned n, enum cmd_type type)
 		p->is_awaited = true;
 		list_add_tail(&list, &p->node);
 	}
-	peer_forward(peers[i].peer, (uint64_t)to + 1, &list);
+	cluster_forward(peers[i].cluster, (uint64_t)to + 1, &list);
 	ck_assert(list_empty(&list));
 }
 

@@ -11,7 +11,7 @@
 #include <stdbool.h>
 
 #include "base/list.h"
-#include "daemon/cluster/peer.h"
+#include "daemon/cluster/cluster.h"
 
 enum { PEERS_MAX = 4, PEERS_WAIT_MS = 10000 };
 
@@ -67,7 +67,7 @@ struct side {
 	struct node node;
 	struct apply apply;
 	struct snapshot copy;
-	struct peer *_Atomic peer;
+	struct cluster *_Atomic cluster;
 	_Atomic unsigned states;  /* calls of on_state */
 	_Atomic unsigned failed;  /* failed proposals */
 	_Atomic int failed_err;   /* of the last one */

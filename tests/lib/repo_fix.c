@@ -83,7 +83,7 @@ void fix_restart(struct replica *r)
 
 	opts.node_id = r == one ? 1 : 2;
 	opts.run_id = r->repo ? r->repo->opts.run_id + 1 : 1;
-	opts.may_record_damage = true;
+	opts.may_record_corruption = true;
 	stop(r);
 	tfsm_reopen(&r->f);
 	OK(repo_open(fix.location, &opts, &r->repo, &fix.msg));

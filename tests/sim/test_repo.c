@@ -95,7 +95,7 @@ static int get_chunk(
 static struct repo *open_repo(struct task *t, const struct node *n)
 {
 	return bucket_open(t, (struct repo_opts){.key = sim.key,
-				  .may_record_damage = n != NULL,
+				  .may_record_corruption = n != NULL,
 				  .node_id = n ? n->id : 0,
 				  .run_id = n ? n->run_id : 0});
 }
@@ -322,10 +322,10 @@ static size_t check(void)
 	    !repo_own_timeline(site.repo, cluster(), &s.timeline.id, &msg));
 	RUN_MUST(!catalog_load(site.repo, &site.catalog, &msg) &&
 		 !survey_run(site.repo, &site.catalog, &s, &msg));
-	if (!bucket_loss_ms && s.damaged && !bucket_faults.stall)
+	if (!bucket_loss_ms && s.corrupt && !bucket_faults.stall)
 		tally_fail(&sim.violation, 0,
 		    "at %" PRId64 " ms, the collector has caused damage: %s",
-		    bucket_now_ms, s.damage.text);
+		    bucket_now_ms, s.corruption.text);
 	for (size_t i = 0; i < NODES; i++)
 		check_node(&site, &s, &sim.nodes[i]);
 	if (s.range_count) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
-#include "daemon/cluster/peer.h"
+#include "daemon/cluster/cluster.h"
 
 #include "base/clock.h"
 #include "lib/peers.h"
@@ -198,7 +198,7 @@ START_TEST(round_serves_earlier_requests)
 	peers_commit(0, 20);
 	atomic_store(&many_least, 20);
 	for (int i = 0; i < MANY; i++)
-		peer_read_index(peers[0].peer, on_one_of_many, NULL);
+		cluster_read_index(peers[0].cluster, on_one_of_many, NULL);
 	peers_gate(1, false);
 	peers_gate(2, false);
 	PEERS_UNTIL(atomic_load(&many_done) == MANY);
@@ -210,22 +210,22 @@ END_TEST
 
 START_TEST(freshness_counts_from_request)
 {
-	struct peer_self self;
+	struct cluster_self self;
 	int64_t start = tally_clock_mono_ms(), was;
 
 	peers_open(3, -1);
 	for (int i = 0; i < 3; i++)
-		PEERS_UNTIL(peer_fresh_since(peers[i].peer) >= start);
-	peer_self(peers[1].peer, &self);
+		PEERS_UNTIL(cluster_fresh_since(peers[i].cluster) >= start);
+	cluster_self(peers[1].cluster, &self);
 	ck_assert_int_ge(self.staleness_ms, 0);
 	/* Freshness advances only when the committed index is visible. */
 	peers_commit(0, 30);
 	PEERS_UNTIL(peers[0].node.hurried > 1);
-	was = peer_fresh_since(peers[1].peer);
-	PEERS_UNTIL(tally_clock_mono_ms() - was > 3 * PEER_STATUS_MS);
-	ck_assert_int_eq(peer_fresh_since(peers[1].peer), was);
+	was = cluster_fresh_since(peers[1].cluster);
+	PEERS_UNTIL(tally_clock_mono_ms() - was > 3 * CLUSTER_STATUS_MS);
+	ck_assert_int_eq(cluster_fresh_since(peers[1].cluster), was);
 	peers_apply(1, 30);
-	ck_assert_int_gt(peer_fresh_since(peers[1].peer), was);
+	ck_assert_int_gt(cluster_fresh_since(peers[1].cluster), was);
 }
 END_TEST
 
@@ -405,7 +405,7 @@ START_TEST(nothing_is_lost_at_a_stop)
 	peers_send(1, 0, 10, CMD_SET);
 	PEERS_UNTIL(peers[0].node.nkept == 10);
 	peers_send(1, 2, 10, CMD_SET); /* no listener */
-	peer_stop(peers[1].peer);
+	cluster_stop(peers[1].cluster);
 	ck_assert_uint_eq(
 	    atomic_load(&peers[1].failed) + peers[1].node.nagain, 10);
 	peers_send(1, 0, 10, CMD_SET);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
-#include "daemon/cluster/peer.h"
+#include "daemon/cluster/cluster.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,7 +12,7 @@
 #include "lib/peers.h"
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 #include "daemon/cluster/discovery.h"
 #include "daemon/cluster/peer_file.h"
 
@@ -44,7 +44,7 @@ static struct outcome change(int i, const struct msg_member *m)
 {
 	struct outcome t = {.is_done = false};
 
-	peer_member(peers[i].peer, m, on_told, &t);
+	cluster_change_member(peers[i].cluster, m, on_told, &t);
 	PEERS_UNTIL(atomic_load(&t.is_done));
 	return t;
 }
@@ -242,9 +242,9 @@ END_TEST
 
 static bool is_joining(int i)
 {
-	struct peer_self self;
+	struct cluster_self self;
 
-	peer_self(peers[i].peer, &self);
+	cluster_self(peers[i].cluster, &self);
 	return self.is_joining;
 }
 
@@ -279,7 +279,7 @@ START_TEST(caught_up_spare_is_promoted)
 	for (unsigned i = 0; i < 4; i++) {
 		int64_t start = tally_clock_mono_ms();
 
-		PEERS_UNTIL(tally_clock_mono_ms() - start > PEER_STATUS_MS);
+		PEERS_UNTIL(tally_clock_mono_ms() - start > CLUSTER_STATUS_MS);
 		ck_assert(!has_asked(MSG_ROLE_VOTER));
 	}
 	peers_apply(2, 4990);
@@ -326,7 +326,7 @@ END_TEST
 static struct peer_info info_of(int of, int at)
 {
 	static struct peer_info all[MSG_MEMBERS_MAX];
-	size_t n = peer_members(peers[at].peer, all, MSG_MEMBERS_MAX);
+	size_t n = cluster_members(peers[at].cluster, all, MSG_MEMBERS_MAX);
 
 	RUN_MUST((size_t)of < n);
 	return all[of];
@@ -426,7 +426,7 @@ static struct msg_status gossip_address(
 	struct peers_answer a;
 
 	m = (struct msg_status){
-	    .id = id, .stamp = peers[id - 1].peer->stamp, .nplaces = 1};
+	    .id = id, .stamp = peers[id - 1].cluster->stamp, .nplaces = 1};
 	m.places[0] = (struct msg_place){.id = 3, .stamp = stamp};
 	(void)snprintf(m.address, sizeof(m.address), "%s", own);
 	(void)snprintf(m.places[0].address, MSG_ADDRESS_MAX, "%s", address);
@@ -462,7 +462,7 @@ END_TEST
 
 static void on_disconnect(void *arg)
 {
-	struct peer_entry *e = peer_find(arg, 2);
+	struct peer_entry *e = cluster_find_peer(arg, 2);
 
 	if (e)
 		e->is_disconnected = true;
@@ -471,7 +471,7 @@ static void on_disconnect(void *arg)
 /* A new address is accepted only when the old one has failed. */
 static uint32_t places_after_move(const char *address)
 {
-	transport_post(peers[0].link, on_disconnect, peers[0].peer);
+	transport_post(peers[0].link, on_disconnect, peers[0].cluster);
 	return gossip_address(2, address, 0, "").nplaces;
 }
 
@@ -490,11 +490,11 @@ START_TEST(loopback_is_not_gossiped)
 }
 END_TEST
 
-static struct peer_self self_of(int i)
+static struct cluster_self self_of(int i)
 {
-	struct peer_self self;
+	struct cluster_self self;
 
-	peer_self(peers[i].peer, &self);
+	cluster_self(peers[i].cluster, &self);
 	return self;
 }
 
@@ -553,7 +553,7 @@ START_TEST(leader_breaks_divergence_tie)
 	peers_lead(2, 2, 4);
 	start = tally_clock_mono_ms();
 	PEERS_UNTIL(peers_change(2).verb == MSG_TRANSFER);
-	PEERS_UNTIL(tally_clock_mono_ms() - start > 4 * PEER_STATUS_MS);
+	PEERS_UNTIL(tally_clock_mono_ms() - start > 4 * CLUSTER_STATUS_MS);
 	for (int i = 0; i < 4; i++)
 		PEERS_UNTIL(self_of(i).is_diverged == (i >= 2));
 }
@@ -584,8 +584,8 @@ static _Atomic int said; /* 0: not yet, 1: known, 2: not known */
 /* Simulate a long silence, on the peer thread. */
 static void on_age(void *arg)
 {
-	struct peer *p = arg;
-	struct peer_entry *e = peer_find(p, 3);
+	struct cluster *cl = arg;
+	struct peer_entry *e = cluster_find_peer(cl, 3);
 
 	if (e)
 		e->seen_ms = e->since_ms -= PEER_FORGET_MS;
@@ -595,7 +595,7 @@ static void on_age(void *arg)
 static bool is_known(int at)
 {
 	atomic_store(&said, 0);
-	RUN_MUST(peer_post(peers[at].peer, on_age, peers[at].peer));
+	RUN_MUST(cluster_post(peers[at].cluster, on_age, peers[at].cluster));
 	PEERS_UNTIL(atomic_load(&said));
 	return atomic_load(&said) == 1;
 }
@@ -672,7 +672,7 @@ START_TEST(a_newer_format_is_noticed)
 	peers_meet(2);
 	ck_assert_uint_le(self_of(0).format, CMD_VERSION);
 	tally_buf_init(&b, 4096);
-	m.stamp = peers[1].peer->stamp;
+	m.stamp = peers[1].cluster->stamp;
 	msg_status_encode(&m, &b);
 	ck_assert_int_eq(peers_ask(peers[1].link, 1, MSG_STATUS, &b).err, 0);
 	ck_assert_uint_eq(self_of(0).format, cmd_version_max() + 1);

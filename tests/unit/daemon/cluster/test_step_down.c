@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
-#include "daemon/cluster/peer.h"
+#include "daemon/cluster/cluster.h"
 
 #include "base/clock.h"
 #include "lib/peers.h"
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
-#include "daemon/cluster/peer_priv.h"
+#include "daemon/cluster/cluster_priv.h"
 
 /* A leader with a full disk transfers leadership to a voter with free space. */
 
@@ -23,7 +23,7 @@ static void on_open(void)
 /* A side's state, sampled on its peer thread. */
 struct look {
 	_Atomic bool is_done;
-	struct peer *peer;
+	struct cluster *cluster;
 	uint64_t of;
 	struct msg_status status;
 	int64_t full_ms;
@@ -32,11 +32,11 @@ struct look {
 static void on_look(void *arg)
 {
 	struct look *l = arg;
-	const struct peer_entry *e = peer_find(l->peer, l->of);
+	const struct peer_entry *e = cluster_find_peer(l->cluster, l->of);
 
 	if (e)
 		l->status = e->status;
-	l->full_ms = l->peer->full_ms;
+	l->full_ms = l->cluster->full_ms;
 	atomic_store(&l->is_done, true);
 }
 
@@ -44,8 +44,8 @@ static const struct look *look(int at, int of)
 {
 	static struct look l;
 
-	l = (struct look){.peer = peers[at].peer, .of = (uint64_t)of + 1};
-	RUN_MUST(peer_post(l.peer, on_look, &l));
+	l = (struct look){.cluster = peers[at].cluster, .of = (uint64_t)of + 1};
+	RUN_MUST(cluster_post(l.cluster, on_look, &l));
 	PEERS_UNTIL(atomic_load(&l.is_done));
 	return &l;
 }

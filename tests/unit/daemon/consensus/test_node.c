@@ -708,7 +708,7 @@ START_TEST(persistent_nospace_means_full_disk)
 	ck_assert_int_eq(node_propose(nodes.n[0].node, &more), TALLY_EFULL);
 	want_room(0, NULL);
 	ck_assert_int_eq(nodes_finish(s), 0);
-	nodes_wait(is_not_full, nodes.n[0].node, "disk with room");
+	nodes_wait(is_not_full, nodes.n[0].node, "disk with space");
 	ck_assert_int_eq(nodes_set(0, "c", "1"), 0);
 }
 END_TEST

@@ -11,7 +11,7 @@
 
 enum { COUNT = 3, NEVER_MS = 3600 * 1000 };
 
-struct call {
+struct quiet_call {
 	struct node_task task;
 	void (*fn)(struct node *n);
 	_Atomic bool is_done;
@@ -22,7 +22,7 @@ static unsigned leader, follower, other;
 
 static void run_call(struct node *n, struct node_task *t)
 {
-	struct call *c = list_of(t, struct call, task);
+	struct quiet_call *c = list_of(t, struct quiet_call, task);
 
 	c->fn(n);
 	c->is_done = true;
@@ -30,13 +30,13 @@ static void run_call(struct node *n, struct node_task *t)
 
 static bool call_is_done(void *arg)
 {
-	return ((struct call *)arg)->is_done;
+	return ((struct quiet_call *)arg)->is_done;
 }
 
 /* Run fn on the Raft thread of node i, and wait for it. */
 static void call(unsigned i, void (*fn)(struct node *n))
 {
-	struct call c = {.task.run = run_call, .fn = fn};
+	struct quiet_call c = {.task.run = run_call, .fn = fn};
 
 	node_post(nodes.n[i].node, &c.task);
 	nodes_wait(call_is_done, &c, "a task of the Raft thread");

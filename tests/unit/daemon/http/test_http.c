@@ -183,7 +183,7 @@ static void row_run(struct fix *f, const struct row *r, size_t piece)
 	for (int i = 0; i < 3 && r->statuses[i]; i++) {
 		struct response a;
 
-		ck_assert_msg(peer_reply(&p, false, &a),
+		ck_assert_msg(cluster_reply(&p, false, &a),
 		    "%s: answer %d is missing", r->name, i);
 		ck_assert_msg(a.status == r->statuses[i],
 		    "%s in pieces of %zu: answer %d is %d", r->name, piece, i,
@@ -275,13 +275,13 @@ START_TEST(errors_are_json)
 	peer_expect(
 	    &p, 405, "{\"error\":\"???\\\"\",\"code\":\"TALLY_EMETHOD\"}\n");
 	peer_send_str(&p, "GET /nope HTTP/1.1\r\nHost: x\r\n\r\nGET\r\n\r\n");
-	ck_assert(peer_reply(&p, false, &a));
+	ck_assert(cluster_reply(&p, false, &a));
 	ck_assert_str_eq(
 	    response_header(&a, "Content-Type"), "application/json");
 	ck_assert_ptr_nonnull(response_header(&a, "Date"));
 	ck_assert_ptr_null(response_header(&a, "Connection"));
 	response_fini(&a);
-	ck_assert(peer_reply(&p, false, &a));
+	ck_assert(cluster_reply(&p, false, &a));
 	ck_assert_int_eq(a.status, 400);
 	ck_assert_str_eq(response_header(&a, "Connection"), "close");
 	tally_buf_u8(&a.body, 0);
@@ -307,21 +307,21 @@ START_TEST(head_has_no_body)
 	    "HEAD /key HTTP/1.1\r\nHost: x\r\n\r\n" GET "\r\n"
 	    "HEAD /stream?n=3 HTTP/1.1\r\nHost: x\r\n\r\n"
 	    "HEAD /length?n=3 HTTP/1.1\r\nHost: x\r\n\r\n" GET "\r\n");
-	ck_assert(peer_reply(&p, true, &a));
+	ck_assert(cluster_reply(&p, true, &a));
 	ck_assert_int_eq(a.status, 200);
 	ck_assert_str_eq(response_header(&a, "Content-Length"), "5");
 	response_fini(&a);
 	peer_expect(&p, 200, "value");
 	for (int i = 0; i < 2; i++) {
-		ck_assert(peer_reply(&p, true, &a));
+		ck_assert(cluster_reply(&p, true, &a));
 		response_fini(&a);
 	}
 	peer_expect(&p, 200, "value");
 	/* An error response that follows a HEAD request has a body. */
 	peer_send_str(&p, "HEAD /key HTTP/1.1\r\nHost: x\r\n\r\nX\r\n\r\n");
-	ck_assert(peer_reply(&p, true, &a));
+	ck_assert(cluster_reply(&p, true, &a));
 	response_fini(&a);
-	ck_assert(peer_reply(&p, false, &a));
+	ck_assert(cluster_reply(&p, false, &a));
 	ck_assert_uint_gt(a.body.len, 0);
 	response_fini(&a);
 	peer_close(&p);
@@ -613,7 +613,7 @@ START_TEST(memory_may_run_out)
 
 		peer_open(&p, &f);
 		peer_open(&other, &f);
-		(void)tally_buf_room(
+		(void)tally_buf_reserve(
 		    &p.in, 1 << 20); /* the test's own buffer */
 		(void)tally_mem_fail_nth(nth);
 		peer_send_slowly(&p, PUT, strlen(PUT), 10);
@@ -622,7 +622,7 @@ START_TEST(memory_may_run_out)
 		for (int i = 0; i < 20; i++)
 			fix_turn(&f);
 		failed = tally_mem_fail_nth(0) >= nth;
-		answered = peer_reply(&p, false, &a);
+		answered = cluster_reply(&p, false, &a);
 		if (answered)
 			ck_assert(a.status == 200 || a.status == 503);
 		response_fini(&a);

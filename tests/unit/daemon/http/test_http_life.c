@@ -50,7 +50,7 @@ static void expect_stream(
 	const char *v;
 	size_t other = 0;
 
-	ck_assert(peer_reply(p, false, &a));
+	ck_assert(cluster_reply(p, false, &a));
 	ck_assert_int_eq(a.status, 200);
 	v = response_header(&a, "Transfer-Encoding");
 	ck_assert_str_eq(v ? v : "", coding);
@@ -128,7 +128,8 @@ START_TEST(broken_stream_is_seen_as_broken)
 	http_stream_end(f.held[0]);
 	peer_expect_eof(&p);
 	ck_assert_ptr_nonnull(memmem(p.in.p, p.in.len, "4\r\npart\r\n", 9));
-	ck_assert(!peer_reply(&p, false, &a)); /* the last chunk is missing */
+	ck_assert(
+	    !cluster_reply(&p, false, &a)); /* the last chunk is missing */
 	response_fini(&a);
 	peer_close(&p);
 	ck_assert_uint_eq(f.n_gone, 0);
@@ -154,7 +155,7 @@ START_TEST(wrong_length_breaks_the_connection)
 		if (i)
 			http_stream_send(f.held[0], tally_bytes_str("67"));
 		http_stream_end(f.held[0]);
-		ck_assert(!peer_reply(&p, false, &a));
+		ck_assert(!cluster_reply(&p, false, &a));
 		response_fini(&a);
 		peer_close(&p);
 		http_req_unref(f.held[--f.n_held]);
@@ -241,7 +242,7 @@ static void expect_end(struct fix *f, const char *bytes, int status)
 
 	peer_open(&p, f);
 	peer_send_str(&p, bytes);
-	ck_assert_int_eq(peer_reply(&p, false, &a), status != 0);
+	ck_assert_int_eq(cluster_reply(&p, false, &a), status != 0);
 	if (status)
 		ck_assert_int_eq(a.status, status);
 	response_fini(&a);
@@ -453,7 +454,7 @@ START_TEST(peer_that_reads_slowly_gets_everything)
 	peer_open(&p, &f);
 	ck_assert_int_gt(send(p.fd, BIG, strlen(BIG), MSG_NOSIGNAL), 0);
 	while (p.in.len < 3000000) {
-		uint8_t *q = tally_buf_room(&p.in, 4000);
+		uint8_t *q = tally_buf_reserve(&p.in, 4000);
 		ssize_t n = recv(p.fd, q, 4000, 0);
 
 		ck_assert_int_ne(n, 0);
@@ -616,7 +617,7 @@ START_TEST(drain_handles_each_state)
 	peer_expect(&due, 200, "0 0");
 	peer_expect_eof(&due);
 	peer_send_str(&half, "def");
-	ck_assert(peer_reply(&half, false, &a));
+	ck_assert(cluster_reply(&half, false, &a));
 	ck_assert_str_eq(response_header(&a, "Connection"), "close");
 	response_fini(&a);
 	peer_expect_eof(&half);

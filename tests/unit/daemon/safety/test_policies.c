@@ -202,7 +202,7 @@ static void check_divergence(void)
 		m[i].is_leader = i == leader;
 		m[i].is_ready = pick(2);
 		m[i].has_conflict = pick(2);
-		m[i].hash = (enum peer_hash)pick(PEER_HASH_DIFFERS + 1);
+		m[i].hash = (enum cluster_hash)pick(PEER_HASH_DIFFERS + 1);
 		m[i].is_rehashed = pick(2);
 		m[i].is_diverged = pick(2);
 		conflicts += m[i].has_conflict && m[i].is_voter;

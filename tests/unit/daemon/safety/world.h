@@ -72,7 +72,7 @@ struct node {
 	const struct node *leader; /* itself, if it leads */
 	uint64_t seq;
 	struct log_position tail;     /* see struct log_mark */
-	struct log_position reported; /* see peer_lineage_receive */
+	struct log_position reported; /* see cluster_lineage_receive */
 	unsigned heard; /* machines that responded since the start */
 	bool is_removed, is_diverged, has_sign;
 	/* Until Raft starts. */

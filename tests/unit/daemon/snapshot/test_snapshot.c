@@ -78,9 +78,9 @@ START_TEST(fetch_brings_the_state)
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 1);
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FETCHED), 1);
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FAILED), 0);
-	ck_assert_uint_gt(metrics_get(METRIC_COPY_SENT_BYTES), 300 * 20000);
-	ck_assert_uint_eq(metrics_get(METRIC_COPY_SENT_BYTES),
-	    metrics_get(METRIC_COPY_RECEIVED_BYTES));
+	ck_assert_uint_gt(metrics_get(METRIC_SNAPSHOT_SENT_BYTES), 300 * 20000);
+	ck_assert_uint_eq(metrics_get(METRIC_SNAPSHOT_SENT_BYTES),
+	    metrics_get(METRIC_SNAPSHOT_RECEIVED_BYTES));
 	ck_assert_uint_gt(atomic_load(&copies_leader->node.pins), 0);
 	/* The follower has closed the snapshot. */
 	COPIES_UNTIL(copies_files(copies_leader, "copies") == 0);
@@ -109,7 +109,7 @@ static void on_answer(uint16_t type, int *err, struct tally_buf *body)
 {
 	unsigned n = atomic_load(&ranges) + 1;
 
-	if (type != MSG_COPY_READ || *err)
+	if (type != MSG_SNAPSHOT_READ || *err)
 		return;
 	if (atomic_load(&lose_each) && n % atomic_load(&lose_each) == 0)
 		*err = TALLY_EUNKNOWN;
@@ -155,8 +155,8 @@ START_TEST(lost_replies_are_retried)
 	expect_equal(copies_leader);
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FAILED), 0);
 	/* Each range is received once despite the losses. */
-	ck_assert_uint_ge(metrics_get(METRIC_COPY_SENT_BYTES),
-	    metrics_get(METRIC_COPY_RECEIVED_BYTES) + (2 << 20));
+	ck_assert_uint_ge(metrics_get(METRIC_SNAPSHOT_SENT_BYTES),
+	    metrics_get(METRIC_SNAPSHOT_RECEIVED_BYTES) + (2 << 20));
 }
 END_TEST
 
@@ -174,7 +174,8 @@ START_TEST(transfer_resumes_after_disconnect)
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 1);
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_FAILED), 0);
 	/* 20 MB and a few pages: nothing was received twice */
-	ck_assert_uint_lt(metrics_get(METRIC_COPY_RECEIVED_BYTES), 25 << 20);
+	ck_assert_uint_lt(
+	    metrics_get(METRIC_SNAPSHOT_RECEIVED_BYTES), 25 << 20);
 }
 END_TEST
 
@@ -196,7 +197,7 @@ START_TEST(transfer_resumes_after_restart)
 	expect_equal(copies_leader);
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 0);
 	ck_assert_uint_lt(
-	    metrics_get(METRIC_COPY_RECEIVED_BYTES) + part, 25 << 20);
+	    metrics_get(METRIC_SNAPSHOT_RECEIVED_BYTES) + part, 25 << 20);
 }
 END_TEST
 
@@ -305,7 +306,7 @@ START_TEST(no_space_at_the_client)
 	COPIES_UNTIL(metrics_get(METRIC_COPIES_FAILED) == 1);
 	COPIES_UNTIL(copies_is_idle());
 	ck_assert_uint_eq(part_size(), 0);
-	ck_assert_uint_eq(metrics_get(METRIC_COPY_RECEIVED_BYTES), 0);
+	ck_assert_uint_eq(metrics_get(METRIC_SNAPSHOT_RECEIVED_BYTES), 0);
 	/* Retries are delayed. */
 	for (int i = 0; i < 100; i++) {
 		snapshot_fetch(copies_follower->copy, COPIES_LEADER, 300);

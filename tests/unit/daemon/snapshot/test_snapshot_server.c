@@ -47,7 +47,7 @@ static bool is_removed(void)
 }
 
 static unsigned opened;
-static struct msg_copy last_open;
+static struct msg_snapshot last_open;
 static int last_err;
 static size_t last_len;
 static pthread_mutex_t result_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -59,7 +59,7 @@ static void on_told(int err, struct tally_bytes body, void *arg)
 	last_err = err;
 	last_len = body.len;
 	if (!err)
-		(void)msg_copy_decode(body, &last_open);
+		(void)msg_snapshot_decode(body, &last_open);
 	opened++;
 	pthread_mutex_unlock(&result_lock);
 }
@@ -99,18 +99,18 @@ static int send_request(uint16_t type, struct tally_buf *body)
 
 static int ask_open(uint64_t index)
 {
-	struct msg_copy m = {.index = index};
+	struct msg_snapshot m = {.index = index};
 	struct tally_buf body;
 
 	tally_buf_init(&body, 256);
-	msg_copy_encode(&m, &body);
-	return send_request(MSG_COPY_OPEN, &body);
+	msg_snapshot_encode(&m, &body);
+	return send_request(MSG_SNAPSHOT_OPEN, &body);
 }
 
 static int ask_range(
     uint16_t type, uint64_t copy, uint64_t offset, uint32_t len)
 {
-	struct msg_range m = {.copy = copy, .offset = offset, .len = len};
+	struct msg_range m = {.id = copy, .offset = offset, .len = len};
 	struct tally_buf body;
 
 	tally_buf_init(&body, 256);
@@ -120,12 +120,12 @@ static int ask_range(
 
 static void expect_range(uint64_t copy, uint64_t offset, uint32_t len, int err)
 {
-	ck_assert_int_eq(ask_range(MSG_COPY_READ, copy, offset, len), err);
+	ck_assert_int_eq(ask_range(MSG_SNAPSHOT_READ, copy, offset, len), err);
 }
 
 START_TEST(concurrent_requests_share_a_snapshot)
 {
-	struct msg_copy first;
+	struct msg_snapshot first;
 
 	copies_fill(copies_leader, 1, 100);
 	ck_assert_int_eq(ask_open(100), 0);
@@ -134,31 +134,31 @@ START_TEST(concurrent_requests_share_a_snapshot)
 	copies_fill(copies_leader, 101, 110);
 	ask_as(4);
 	ck_assert_int_eq(ask_open(90), 0);
-	ck_assert_uint_eq(last_open.copy, first.copy);
+	ck_assert_uint_eq(last_open.id, first.id);
 	ask_as(5);
 	ck_assert_int_eq(ask_open(101), 0);
-	ck_assert_uint_ne(last_open.copy, first.copy);
+	ck_assert_uint_ne(last_open.id, first.id);
 	ck_assert_uint_eq(last_open.index, 110);
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 2);
-	ck_assert_int_eq(ask_range(MSG_COPY_CLOSE, last_open.copy, 0, 0), 0);
+	ck_assert_int_eq(ask_range(MSG_SNAPSHOT_CLOSE, last_open.id, 0, 0), 0);
 	/* Two peers use the first snapshot. */
 	ask_as(COPIES_FOLLOWER);
-	ck_assert_int_eq(ask_range(MSG_COPY_CLOSE, first.copy, 0, 0), 0);
+	ck_assert_int_eq(ask_range(MSG_SNAPSHOT_CLOSE, first.id, 0, 0), 0);
 	COPIES_UNTIL(copies_files(copies_leader, "copies") == 1);
-	expect_range(first.copy, 0, 1, 0);
+	expect_range(first.id, 0, 1, 0);
 	/* Opening a snapshot releases the previous one. */
 	ask_as(4);
 	copies_fill(copies_leader, 111, 111);
 	ck_assert_int_eq(ask_open(111), 0);
 	COPIES_UNTIL(copies_files(copies_leader, "copies") == 1);
-	expect_range(first.copy, 0, 1, TALLY_ENOTFOUND);
-	expect_range(last_open.copy, 0, 1, 0);
+	expect_range(first.id, 0, 1, TALLY_ENOTFOUND);
+	expect_range(last_open.id, 0, 1, 0);
 }
 END_TEST
 
 START_TEST(bad_requests_are_refused)
 {
-	struct msg_copy m;
+	struct msg_snapshot m;
 	struct tally_buf junk;
 
 	tally_buf_init(&junk, 64);
@@ -167,22 +167,25 @@ START_TEST(bad_requests_are_refused)
 	ck_assert_uint_eq(metrics_get(METRIC_COPIES_MADE), 0);
 	ck_assert_int_eq(ask_open(50), 0);
 	m = last_open;
-	expect_range(m.copy + 1, 0, 1, TALLY_ENOTFOUND);
-	expect_range(m.copy, 0, 0, TALLY_EINVAL);
-	expect_range(m.copy, 0, SNAPSHOT_READ_MAX + 1, TALLY_EINVAL);
-	expect_range(m.copy, m.size, 1, TALLY_ERANGE);
-	expect_range(m.copy, UINT64_MAX, 1, TALLY_ERANGE);
-	expect_range(m.copy, m.size - 4, 5, TALLY_ERANGE);
-	expect_range(m.copy, m.size - 5, 5, 0);
+	expect_range(m.id + 1, 0, 1, TALLY_ENOTFOUND);
+	expect_range(m.id, 0, 0, TALLY_EINVAL);
+	expect_range(m.id, 0, SNAPSHOT_READ_MAX + 1, TALLY_EINVAL);
+	expect_range(m.id, m.size, 1, TALLY_ERANGE);
+	expect_range(m.id, UINT64_MAX, 1, TALLY_ERANGE);
+	expect_range(m.id, m.size - 4, 5, TALLY_ERANGE);
+	expect_range(m.id, m.size - 5, 5, 0);
 	ck_assert_uint_eq(last_len, 5);
 	tally_buf_u8(&junk, 1);
-	ck_assert_int_eq(send_request(MSG_COPY_OPEN, &junk), TALLY_ECORRUPT);
-	ck_assert_int_eq(send_request(MSG_COPY_READ, &junk), TALLY_ECORRUPT);
-	ck_assert_int_eq(send_request(MSG_COPY_CLOSE, &junk), TALLY_ECORRUPT);
+	ck_assert_int_eq(
+	    send_request(MSG_SNAPSHOT_OPEN, &junk), TALLY_ECORRUPT);
+	ck_assert_int_eq(
+	    send_request(MSG_SNAPSHOT_READ, &junk), TALLY_ECORRUPT);
+	ck_assert_int_eq(
+	    send_request(MSG_SNAPSHOT_CLOSE, &junk), TALLY_ECORRUPT);
 	ck_assert_int_eq(send_request(MSG_STATUS, &junk), TALLY_ENOTSUP);
 	snapshot_refuse(copies_leader->copy, true);
 	ck_assert_int_eq(ask_open(50), TALLY_EMEMBER);
-	expect_range(m.copy, 0, 1, TALLY_EMEMBER);
+	expect_range(m.id, 0, 1, TALLY_EMEMBER);
 	snapshot_refuse(copies_leader->copy, false);
 #ifndef SNAPSHOT_TCP
 	fake_transport_set_guest(copies_follower->link);
@@ -206,7 +209,7 @@ START_TEST(snapshot_count_is_limited)
 	ck_assert_uint_eq(
 	    copies_files(copies_leader, "copies"), SNAPSHOT_SERVED_MAX);
 	ask_as(first + SNAPSHOT_SERVED_MAX - 1);
-	ck_assert_int_eq(ask_range(MSG_COPY_CLOSE, last_open.copy, 0, 0), 0);
+	ck_assert_int_eq(ask_range(MSG_SNAPSHOT_CLOSE, last_open.id, 0, 0), 0);
 	COPIES_UNTIL(
 	    copies_files(copies_leader, "copies") < SNAPSHOT_SERVED_MAX);
 	ask_as(first + SNAPSHOT_SERVED_MAX);
@@ -220,7 +223,7 @@ START_TEST(peer_thread_does_not_unlink)
 	copies_fill(copies_leader, 1, 10);
 	ask_as(4);
 	ck_assert_int_eq(ask_open(10), 0);
-	ck_assert_int_eq(ask_range(MSG_COPY_CLOSE, last_open.copy, 0, 0), 0);
+	ck_assert_int_eq(ask_range(MSG_SNAPSHOT_CLOSE, last_open.id, 0, 0), 0);
 	COPIES_UNTIL(is_removed());
 	ck_assert(!pthread_equal(removed_by, copies_served_by()));
 	COPIES_UNTIL(copies_files(copies_leader, "copies") == 0);
@@ -242,7 +245,7 @@ START_TEST(too_many_ranges_are_refused)
 {
 	struct msg_range m = {.len = SNAPSHOT_READ_MAX};
 	struct transport_call lc = {.id = COPIES_LEADER,
-	    .type = MSG_COPY_READ,
+	    .type = MSG_SNAPSHOT_READ,
 	    .timeout_ms = COPIES_WAIT_MS,
 	    .cb = on_told};
 	struct tally_buf body;
@@ -250,7 +253,7 @@ START_TEST(too_many_ranges_are_refused)
 
 	copies_fill(copies_leader, 1, 300);
 	ck_assert_int_eq(ask_open(300), 0);
-	m.copy = last_open.copy;
+	m.id = last_open.id;
 	tally_buf_init(&body, 256);
 	msg_range_encode(&m, &body);
 	lc.body = tally_buf_bytes(&body);
@@ -258,9 +261,9 @@ START_TEST(too_many_ranges_are_refused)
 	for (unsigned i = 0; i < requested; i++)
 		transport_call(copies_follower->link, &lc);
 	COPIES_UNTIL(count_told() == before + requested);
-	ck_assert_uint_lt(metrics_get(METRIC_COPY_SENT_BYTES),
+	ck_assert_uint_lt(metrics_get(METRIC_SNAPSHOT_SENT_BYTES),
 	    (uint64_t)requested * SNAPSHOT_READ_MAX);
-	expect_range(m.copy, 0, 1, 0);
+	expect_range(m.id, 0, 1, 0);
 	tally_buf_fini(&body);
 }
 END_TEST

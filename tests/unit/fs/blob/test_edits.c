@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Drafts that fit into their buffers need no daemon. */
+/* Pending uploads that fit into their buffers need no daemon. */
 #include <config.h>
 
 #include "lib/run.h"
@@ -11,37 +11,38 @@
 static struct caller caller;
 
 /* e may be NULL. An offset of -1 appends. */
-static void put(struct draft *d, struct edits *e, int offset, const char *text)
+static void put(
+    struct pending *d, struct edits *e, int offset, const char *text)
 {
-	uint64_t at = offset < 0 ? draft_size(d) : (uint64_t)offset;
+	uint64_t at = offset < 0 ? pending_size(d) : (uint64_t)offset;
 	size_t done;
 
 	ck_assert_int_eq(
-	    draft_write(d, &caller, at, tally_bytes_str(text), &done), 0);
+	    pending_write(d, &caller, at, tally_bytes_str(text), &done), 0);
 	if (e)
 		edits_write(e, at, done, offset < 0);
 }
 
-static struct draft *draft_of(const char *text)
+static struct pending *pending_of(const char *text)
 {
-	struct draft *d = draft_new(NULL, &(struct blob_list){0});
+	struct pending *d = pending_new(NULL, &(struct blob_list){0});
 
 	put(d, NULL, 0, text);
 	return d;
 }
 
 /* Replace *d by its changes applied to "theirs", and check the result. */
-static void rebase(
-    struct draft **d, struct edits *e, const char *theirs, const char *expected)
+static void rebase(struct pending **d, struct edits *e, const char *theirs,
+    const char *expected)
 {
-	struct draft *to = draft_of(theirs);
+	struct pending *to = pending_of(theirs);
 	struct tally_buf text;
 
 	ck_assert_int_eq(edits_rebase(e, &caller, *d, to), 0);
-	draft_free(*d);
+	pending_free(*d);
 	*d = to;
 	tally_buf_init(&text, 100);
-	ck_assert_int_eq(draft_read(to, &caller, 0, 99, &text), 0);
+	ck_assert_int_eq(pending_read(to, &caller, 0, 99, &text), 0);
 	tally_buf_u8(&text, 0);
 	ck_assert_str_eq((const char *)text.p, expected);
 	tally_buf_fini(&text);
@@ -49,7 +50,7 @@ static void rebase(
 
 START_TEST(writes_keep_their_offsets_and_appends_move)
 {
-	struct draft *d = draft_of("......");
+	struct pending *d = pending_of("......");
 	struct edits e = {0};
 
 	put(d, &e, 1, "a");
@@ -59,21 +60,21 @@ START_TEST(writes_keep_their_offsets_and_appends_move)
 	put(d, &e, -1, "!");
 	rebase(&d, &e, "0123456789", "0a234b6789Xyz!");
 	edits_reset(&e);
-	draft_free(d);
+	pending_free(d);
 }
 END_TEST
 
 START_TEST(a_truncation_precedes_the_writes)
 {
-	struct draft *d = draft_of("......");
+	struct pending *d = pending_of("......");
 	struct edits e = {0};
 
-	ck_assert_int_eq(draft_resize(d, &caller, 2), 0);
+	ck_assert_int_eq(pending_resize(d, &caller, 2), 0);
 	edits_truncate(&e, 2);
 	put(d, &e, -1, "x");
 	rebase(&d, &e, "01234567", "01x");
 	edits_reset(&e);
-	draft_free(d);
+	pending_free(d);
 }
 END_TEST
 

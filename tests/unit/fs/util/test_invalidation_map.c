@@ -46,7 +46,7 @@ START_TEST(a_response_is_valid_until_its_path_changes)
 
 	invalidation_map_begin(m, 10);
 	seen = seen_at(10);
-	invalidation_map_note(m, 11, tally_bytes_str("d/e/f"), false);
+	invalidation_map_add(m, 11, tally_bytes_str("d/e/f"), false);
 	ck_assert(!is_valid(m, "d/e/f", 10));
 	ck_assert(is_valid(m, "d/e/f", 11));
 	ck_assert(is_valid(m, "d/e", 10));
@@ -54,7 +54,7 @@ START_TEST(a_response_is_valid_until_its_path_changes)
 	    !invalidation_map_is_valid_list(m, tally_bytes_str("d/e"), &seen));
 	ck_assert(
 	    invalidation_map_is_valid_list(m, tally_bytes_str("d"), &seen));
-	invalidation_map_note(m, 12, tally_bytes_str("d/e/g"), true);
+	invalidation_map_add(m, 12, tally_bytes_str("d/e/g"), true);
 	ck_assert(!is_valid(m, "d", 11));
 	ck_assert(!is_valid(m, "", 11));
 	ck_assert(
@@ -72,8 +72,8 @@ START_TEST(a_reset_allows_lower_revisions)
 	struct invalidation_map *m = invalidation_map_new();
 
 	invalidation_map_begin(m, 10);
-	invalidation_map_note(m, 11, tally_bytes_str("a"), true);
-	invalidation_map_note_move(m, 11, 5);
+	invalidation_map_add(m, 11, tally_bytes_str("a"), true);
+	invalidation_map_add_move(m, 11, 5);
 	invalidation_map_reset(m);
 	ck_assert(!invalidation_map_is_on(m));
 	invalidation_map_begin(m, 3);

@@ -114,8 +114,8 @@ START_TEST(request_has_the_given_headers)
 	    "Authorization: Bearer tally_abc\r\n"
 	    "Accept: application/octet-stream\r\nIf-None-Match: \"5\"\r\n"
 	    "Range: bytes=0-1\r\n\r\n");
-	tally_note_revision(client, 40);
-	tally_note_revision(client, 50);
+	tally_observe_revision(client, 40);
+	tally_observe_revision(client, 50);
 	ck_assert_int_eq(fix_read(0), 0);
 	ck_assert_ptr_nonnull(strstr(fake_request(f, 2),
 	    "GET /x?consistency=local&min_revision=50 HTTP"));
@@ -148,7 +148,7 @@ START_TEST(a_read_need_not_wait_for_all_that_was_written)
 	struct fake *f;
 
 	fix_open((struct tally_opts){0});
-	tally_note_revision(client, 50); /* as if from a write */
+	tally_observe_revision(client, 50); /* as if from a write */
 	f = fake_start(fix_path, steps);
 	ck_assert_str_eq(read_from(f, 0, 7),
 	    "&min_revision=7 HTTP/1.1\r\nHost: tally\r\n\r\n");
@@ -168,7 +168,7 @@ START_TEST(linearizable_reads_name_no_revision)
 	struct fake *f;
 
 	fix_open((struct tally_opts){.linearizable = true, .spin_us = 50});
-	tally_note_revision(client, 9);
+	tally_observe_revision(client, 9);
 	f = fake_start(fix_path, steps);
 	ck_assert_int_eq(fix_read(0), 0);
 	ck_assert_str_eq(

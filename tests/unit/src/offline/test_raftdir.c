@@ -385,7 +385,7 @@ START_TEST(every_flipped_byte_of_a_closed_segment_is_damage)
 		flip(path, at);
 		d = scan();
 		ck_assert_msg(
-		    d.state == RAFTDIR_DAMAGED, "byte %jd", (intmax_t)at);
+		    d.state == RAFTDIR_CORRUPT, "byte %jd", (intmax_t)at);
 		ck_assert_ptr_nonnull(strstr(path, d.file));
 		ck_assert_uint_le(d.offset, (uint64_t)at);
 		flip(path, at);
@@ -403,7 +403,7 @@ START_TEST(a_missing_segment_is_damage)
 	make_log(6, 1000, true);
 	ck_assert_int_eq(unlink(find("0000000000000002-", true)), 0);
 	d = scan();
-	ck_assert_int_eq(d.state, RAFTDIR_DAMAGED);
+	ck_assert_int_eq(d.state, RAFTDIR_CORRUPT);
 	ck_assert_ptr_nonnull(strstr(d.why, "missing"));
 }
 END_TEST
@@ -415,7 +415,7 @@ START_TEST(corrupt_metadata_is_reported)
 	make_log(2, 1000, true);
 	flip(find("metadata1", false), 0);
 	d = scan();
-	ck_assert_int_eq(d.state, RAFTDIR_DAMAGED);
+	ck_assert_int_eq(d.state, RAFTDIR_CORRUPT);
 	ck_assert_str_eq(d.file, "metadata1");
 }
 END_TEST
@@ -434,7 +434,7 @@ START_TEST(corrupt_snapshot_is_reported)
 		flip(path, at);
 		d = scan();
 		ck_assert_msg(
-		    d.state == RAFTDIR_DAMAGED, "byte %jd", (intmax_t)at);
+		    d.state == RAFTDIR_CORRUPT, "byte %jd", (intmax_t)at);
 		flip(path, at);
 	}
 	ck_assert_int_eq(scan().state, RAFTDIR_SOUND);
@@ -541,7 +541,7 @@ START_TEST(mark_may_lag_but_not_lead)
 
 	for (size_t i = 0; i < 4; i++) {
 		ck_assert_int_eq(state_with_mark(fine[i]), RAFTDIR_SOUND);
-		ck_assert_int_eq(state_with_mark(lost[i]), RAFTDIR_DAMAGED);
+		ck_assert_int_eq(state_with_mark(lost[i]), RAFTDIR_CORRUPT);
 	}
 }
 END_TEST
@@ -576,7 +576,7 @@ START_TEST(reappearing_open_segment_is_damage)
 	ck_assert_int_eq(scan().state, RAFTDIR_SOUND);
 	ck_assert_int_eq(
 	    tally_file_put(dir, "open-1", tally_buf_bytes(&old)), 0);
-	ck_assert_int_eq(scan().state, RAFTDIR_DAMAGED);
+	ck_assert_int_eq(scan().state, RAFTDIR_CORRUPT);
 	tally_buf_fini(&old);
 }
 END_TEST

@@ -363,7 +363,7 @@ START_TEST(xattrs_are_appended)
 	uint8_t *p;
 
 	tally_buf_init(&out, 1 << 20);
-	p = tally_buf_room(&out, TALLY_XATTRS_MAX);
+	p = tally_buf_reserve(&out, TALLY_XATTRS_MAX);
 	ck_assert_ptr_nonnull(p);
 	memset(p, 'p', TALLY_XATTRS_MAX);
 	out.len = TALLY_XATTRS_MAX;

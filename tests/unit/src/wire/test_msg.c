@@ -154,7 +154,7 @@ static void put_all(void)
 	struct msg_member member = a_member();
 	struct msg_join join = a_join();
 	struct msg_joined joined = a_joined();
-	struct msg_copy copy = {.index = 0x91, .copy = 0x92, .size = 0x93};
+	struct msg_snapshot copy = {.index = 0x91, .id = 0x92, .size = 0x93};
 	struct msg_range range = {0x94, 0x95, 0x96};
 	size_t begin;
 
@@ -168,7 +168,7 @@ static void put_all(void)
 	msg_discover_encode(&(struct msg_discover){0x65, 0x66}, &b);
 	msg_lineage_encode(
 	    &(struct msg_lineage){{0x67, 0x68}, LINEAGE_CONFLICTS}, &b);
-	msg_copy_encode(&copy, &b);
+	msg_snapshot_encode(&copy, &b);
 	msg_range_encode(&range, &b);
 	begin = b.len;
 	msg_list_begin(&b);
@@ -259,9 +259,9 @@ static int joined_decode(struct tally_bytes in)
 
 static int copy_decode(struct tally_bytes in)
 {
-	struct msg_copy m;
+	struct msg_snapshot m;
 
-	return msg_copy_decode(in, &m);
+	return msg_snapshot_decode(in, &m);
 }
 
 static int range_decode(struct tally_bytes in)
@@ -274,7 +274,7 @@ static int range_decode(struct tally_bytes in)
 /* more: the expected result for bytes after the last field. */
 static void check_edges(int (*decode)(struct tally_bytes in), int more)
 {
-	uint8_t *p = tally_buf_room(&b, 1);
+	uint8_t *p = tally_buf_reserve(&b, 1);
 
 	ck_assert_ptr_nonnull(p);
 	ck_assert_int_eq(decode(bytes()), 0);
@@ -296,7 +296,7 @@ START_TEST(bodies_are_checked)
 	struct msg_member member = a_member();
 	struct msg_join join = a_join();
 	struct msg_joined joined = a_joined();
-	struct msg_copy copy = {.index = 1};
+	struct msg_snapshot copy = {.index = 1};
 	struct msg_range range = {1, 2, 3};
 
 	msg_status_encode(&status, &b);
@@ -311,7 +311,7 @@ START_TEST(bodies_are_checked)
 	check_edges(join_decode, 0);
 	msg_joined_encode(&joined, &b);
 	check_edges(joined_decode, 0);
-	msg_copy_encode(&copy, &b);
+	msg_snapshot_encode(&copy, &b);
 	check_edges(copy_decode, TALLY_ECORRUPT);
 	msg_range_encode(&range, &b);
 	check_edges(range_decode, TALLY_ECORRUPT);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * libtally, the C client library of TallyFS. See libtally(3).
+ * The client that tally, tallyfs and libtally share; it is not installed.
  * All functions block. Threads may share a struct tally: each request uses its
  * own pooled connection. Functions return 0 or a negative TALLY_E* code; the
  * server's message is stored in msg or in the response.
@@ -14,8 +14,8 @@
  * different clusters. Reads remain monotonic and see the client's own writes
  * across failover.
  */
-#ifndef TALLY_H
-#define TALLY_H
+#ifndef TALLY_CLIENT_CLIENT_H
+#define TALLY_CLIENT_CLIENT_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -62,7 +62,7 @@ uint64_t tally_seen_revision(const struct tally *t);
 const char *tally_source(const struct tally *t);
 /* Make later reads reflect a revision that the caller learned elsewhere, for
  * example from a watch. */
-void tally_note_revision(struct tally *t, uint64_t revision);
+void tally_observe_revision(struct tally *t, uint64_t revision);
 /* Return the number of rollbacks detected so far. A rollback is the replacement
  * of the server's data by an older copy or by another cluster. It invalidates
  * all revisions, inode numbers and data that the caller has cached. Requests
@@ -179,7 +179,7 @@ int tally_publish(struct tally *t, const char *topic, struct tally_bytes lines,
 /* Record that the stream a has reported revision, so that its loss counts as a
  * rollback. Reads do not wait for it. rollbacks is tally_rollbacks() from
  * before the stream began. */
-void tally_note_reported(struct tally *t, const struct tally_response *a,
+void tally_observe_reported(struct tally *t, const struct tally_response *a,
     uint64_t rollbacks, uint64_t revision);
 
 struct tally_line {

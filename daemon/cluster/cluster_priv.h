@@ -6,8 +6,8 @@
  * An entry is another known node, not necessarily a member. A round is one
  * leadership confirmation, shared by all readers that arrived before it.
  */
-#ifndef TALLY_DAEMON_CLUSTER_PEER_PRIV_H
-#define TALLY_DAEMON_CLUSTER_PEER_PRIV_H
+#ifndef TALLY_DAEMON_CLUSTER_CLUSTER_PRIV_H
+#define TALLY_DAEMON_CLUSTER_CLUSTER_PRIV_H
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -16,12 +16,12 @@
 #include "daemon/cluster/clock_vote.h"
 #include "daemon/cluster/divergence_policy.h"
 #include "base/completion.h"
-#include "daemon/cluster/peer.h"
+#include "daemon/cluster/cluster.h"
 #include "daemon/util/alarm.h"
 
 enum {
-	PEER_HASHES = 64, /* local state hashes retained for comparison */
-	PEER_FRESH = 16,  /* confirmed read indexes not yet visible here */
+	CLUSTER_HASHES = 64, /* local state hashes retained for comparison */
+	PEER_FRESH = 16,     /* confirmed read indexes not yet visible here */
 };
 
 struct peer_entry {
@@ -46,34 +46,34 @@ struct peer_entry {
 	    cut_off_ms; /* since when it is alive but not reachable from here */
 	_Atomic uint64_t errors; /* failed polls */
 	bool is_ours_refuted;    /* its last response reported a conflict */
-	enum peer_hash hash;
+	enum cluster_hash hash;
 	uint64_t hash_index; /* newest that was compared */
 	struct msg_status status;
 };
 
 /* The rounds of one thread, which runs one at a time. */
-struct peer_rounds {
-	struct peer *peer;
+struct cluster_rounds {
+	struct cluster *cluster;
 	struct transport *transport; /* that thread's */
 	struct list readers;         /* for the next round */
 	struct list terms;           /* outstanding MSG_TERM requests */
-	struct peer_round *round;
+	struct cluster_round *round;
 	int64_t round_ms; /* when the last round began */
 	bool is_stopped;
 };
 
-struct peer_reader {
+struct cluster_reader {
 	struct list node;
 	void (*cb)(int err, uint64_t index, void *arg);
 	void *arg;
-	struct peer_rounds *rounds;
+	struct cluster_rounds *rounds;
 	struct transport_req *req; /* set instead of cb for a remote reader */
 	uint64_t visible;          /* the remote reader's visible index */
 	int64_t since_ms;
 };
 
-struct peer_round {
-	struct peer_rounds *rounds;
+struct cluster_round {
+	struct cluster_rounds *rounds;
 	struct list readers;
 	uint64_t term;
 	uint64_t index;
@@ -85,23 +85,23 @@ struct peer_round {
 };
 
 /* The state is as new as since_ms once index is visible. */
-struct peer_fresh {
+struct cluster_fresh {
 	uint64_t index;
 	int64_t since_ms;
 };
 
-enum peer_join {           /* see join.c */
-	PEER_JOIN_OFF,     /* not joining */
-	PEER_JOIN_SPARE,   /* spare, or role unknown */
-	PEER_JOIN_STANDBY, /* catching up */
-	PEER_JOIN_STATES
+enum cluster_join {           /* see join.c */
+	CLUSTER_JOIN_OFF,     /* not joining */
+	CLUSTER_JOIN_SPARE,   /* spare, or role unknown */
+	CLUSTER_JOIN_STANDBY, /* catching up */
+	CLUSTER_JOIN_STATES
 };
 
 struct peer_file;
 
-struct peer {
-	struct peer_opts opts;
-	uint8_t cluster[MSG_CLUSTER_LEN];
+struct cluster {
+	struct cluster_opts opts;
+	uint8_t cluster_id[MSG_CLUSTER_LEN];
 	char advertise[MSG_ADDRESS_MAX + 1];
 	uint64_t stamp;     /* process start, in ms since the epoch */
 	bool is_stopped;    /* node, apply and snapshot must not be used */
@@ -118,32 +118,32 @@ struct peer {
 	bool is_removed;
 	bool is_diverged;
 	bool hash_mismatch;
-	enum peer_join join;
+	enum cluster_join join;
 	bool has_joined;
 	bool is_founding; /* see peer_saved */
 	bool is_forming;
 	bool is_superseded;
 	bool is_stale;
 	int64_t fresh_ms;
-	struct peer_fresh fresh[PEER_FRESH];
+	struct cluster_fresh fresh[PEER_FRESH];
 	unsigned nfresh;
-	struct coverage_report chunks; /* see peer_set_chunks */
+	struct coverage_report chunks; /* see cluster_set_chunks */
 	int64_t chunks_until_ms;
 
-	struct peer_rounds direct; /* only the thread of the branch */
+	struct cluster_rounds direct; /* only the thread of the branch */
 
 	/* Peer thread only. */
-	struct peer_rounds rounds;
+	struct cluster_rounds rounds;
 	struct list messages; /* forwarded batches in flight */
 	struct list held;     /* proposals awaiting a retry */
-	struct msg_hash hashes[PEER_HASHES];
+	struct msg_hash hashes[CLUSTER_HASHES];
 	unsigned nhashes;
 	bool is_rehashed;    /* see msg_status */
 	int64_t outvoted_ms; /* since when a majority contradicts this node */
 	uint64_t doubted_index; /* being compared with a read index; 0 = none */
 	bool is_ahead_of_majority;
-	struct log_position unconfirmed; /* see peer_lineage_receive */
-	bool is_cancelling; /* a replacement; see peer_admission_tick */
+	struct log_position unconfirmed; /* see cluster_lineage_receive */
+	bool is_cancelling; /* a replacement; see cluster_admission_tick */
 	int64_t held_ms;    /* last response from a held member; 0 = none */
 	bool was_ready;
 	bool has_logged_role;
@@ -175,20 +175,20 @@ struct peer {
 	uint64_t file_indexes; /* the same, including log positions */
 };
 
-/* --- peer.c */
+/* --- cluster.c */
 
-void peer_on_state(struct peer *p);
-struct peer_entry *peer_find(struct peer *p, uint64_t id);
+void cluster_on_state(struct cluster *cl);
+struct peer_entry *cluster_find_peer(struct cluster *cl, uint64_t id);
 /* Find or add an entry. Returns NULL for this node or if the table is full. */
-struct peer_entry *peer_get(struct peer *p, uint64_t id);
-void peer_set_address(
-    struct peer *p, struct peer_entry *e, const char *address, uint64_t stamp);
+struct peer_entry *cluster_get_peer(struct cluster *cl, uint64_t id);
+void peer_set_address(struct cluster *cl, struct peer_entry *e,
+    const char *address, uint64_t stamp);
 /* Return the leader according to Raft or the status exchange, or 0. */
-uint64_t peer_leader(struct peer *p);
-/* Run fn on the peer thread. Any thread. Returns false after peer_stop. */
-bool peer_post(struct peer *p, void (*fn)(void *arg), void *arg);
-/* A request for peer_call, which frees the body. */
-struct peer_request {
+uint64_t cluster_leader(struct cluster *cl);
+/* Run fn on the peer thread. Any thread. Returns false after cluster_stop. */
+bool cluster_post(struct cluster *cl, void (*fn)(void *arg), void *arg);
+/* A request for cluster_call, which frees the body. */
+struct cluster_request {
 	uint64_t id;
 	uint16_t type;
 	bool is_bulk; /* the response may be large */
@@ -196,111 +196,114 @@ struct peer_request {
 	transport_reply_fn cb;
 	void *arg;
 };
-void peer_call(
-    struct peer *p, const struct peer_request *request, struct tally_buf *body);
+void cluster_call(struct cluster *cl, const struct cluster_request *request,
+    struct tally_buf *body);
 /* Reply with body, or with TALLY_ENOMEM if encoding failed. Frees body. */
-void peer_reply(struct transport_req *r, struct tally_buf *body);
-void peer_reply_text(struct transport_req *r, int err, const char *text);
+void cluster_reply(struct transport_req *r, struct tally_buf *body);
+void cluster_reply_text(struct transport_req *r, int err, const char *text);
 /* Copy address to out, completing ":PORT" with the numeric host from. */
 void peer_full_address(
     const char *from, const char *address, char out[MSG_ADDRESS_MAX + 1]);
 
 /* --- read_index.c */
 
-void peer_on_read_index(struct peer *p, struct transport_req *r);
-void peer_on_term(struct peer *p, struct transport_req *r);
-void peer_read_start(struct peer *p);
-void peer_read_stop(struct peer *p);
+void cluster_on_read_index(struct cluster *cl, struct transport_req *r);
+void cluster_on_term(struct cluster *cl, struct transport_req *r);
+void cluster_read_start(struct cluster *cl);
+void cluster_read_stop(struct cluster *cl);
 
 /* --- forward.c */
 
-void peer_on_forward(struct peer *p, struct transport_req *r);
-void peer_forward_tick(struct peer *p, int64_t now_ms);
-void peer_forward_stop(struct peer *p);
+void cluster_on_forward(struct cluster *cl, struct transport_req *r);
+void cluster_forward_tick(struct cluster *cl, int64_t now_ms);
+void cluster_forward_stop(struct cluster *cl);
 
 /* --- member.c */
 
-void peer_on_member(struct peer *p, struct transport_req *r);
+void cluster_on_member(struct cluster *cl, struct transport_req *r);
 
 /* --- admission.c */
-void peer_on_join(struct peer *p, struct transport_req *r);
+void cluster_on_join(struct cluster *cl, struct transport_req *r);
 /* Remove a spare whose predecessor has returned with its files. */
-void peer_admission_tick(struct peer *p);
+void cluster_admission_tick(struct cluster *cl);
 /* Describe this cluster and its members in the zeroed *j. */
-void peer_describe(struct peer *p, struct msg_joined *j);
+void peer_describe(struct cluster *cl, struct msg_joined *j);
 
 /* --- identity.c */
 /* Return true if e has responded to a poll sent within the last uptime_ms, and
  * so is running alongside a process of that age. */
-bool peer_is_concurrent(const struct peer_entry *e, uint64_t uptime_ms);
+bool cluster_is_concurrent(const struct peer_entry *e, uint64_t uptime_ms);
 /* Check that status request r comes from the known process with its id. If not,
  * reply to r and return false. */
-bool peer_identity_check(struct peer *p, struct transport_req *r,
+bool cluster_identity_check(struct cluster *cl, struct transport_req *r,
     const struct msg_status *m, const char *address);
 /* Announce this cluster to any node at the address of unreachable member e. */
-void peer_invite(struct peer *p, const struct peer_entry *e);
+void cluster_invite(struct cluster *cl, const struct peer_entry *e);
 /* Decode an invitation, completing the sender's address. */
-int peer_invite_decode(const struct transport_req *r, struct msg_joined *out);
-void peer_on_invite(struct peer *p, struct transport_req *r);
-void peer_identity_tick(struct peer *p, int64_t now_ms);
+int cluster_invite_decode(
+    const struct transport_req *r, struct msg_joined *out);
+void cluster_on_invite(struct cluster *cl, struct transport_req *r);
+void cluster_identity_tick(struct cluster *cl, int64_t now_ms);
 
 /* --- clock.c */
 /* Record the clocks in the response that has just become e->status. */
-void peer_clock_sample(struct peer *p, struct peer_entry *e, int64_t rtt_us);
+void cluster_sample_clock(
+    struct cluster *cl, struct peer_entry *e, int64_t rtt_us);
 /* Recompute the cluster's time and the skew alarm. */
-void peer_clock_update(struct peer *p);
+void cluster_update_clock(struct cluster *cl);
 
 /* --- health.c */
-void peer_health_tick(struct peer *p, int64_t now_ms);
+void cluster_health_tick(struct cluster *cl, int64_t now_ms);
 
 /* --- join.c */
 
-void peer_join_tick(struct peer *p, int64_t now_ms);
+void cluster_join_tick(struct cluster *cl, int64_t now_ms);
 
 /* --- status.c */
 
-void peer_on_status(struct peer *p, struct transport_req *r);
-void peer_status_tick(struct peer *p, int64_t now_ms);
+void cluster_on_status(struct cluster *cl, struct transport_req *r);
+void cluster_status_tick(struct cluster *cl, int64_t now_ms);
 /* Initialize out with this node's status for node to (0 = unknown). */
-void peer_status_encode(struct peer *p, uint64_t to, struct tally_buf *out);
+void cluster_status_encode(
+    struct cluster *cl, uint64_t to, struct tally_buf *out);
 /* Record a status from id. rtt_us is negative if it was not measured. */
-void peer_status_receive(
-    struct peer *p, uint64_t id, const struct msg_status *m, int64_t rtt_us);
+void cluster_status_receive(struct cluster *cl, uint64_t id,
+    const struct msg_status *m, int64_t rtt_us);
 
 /* --- contact.c */
 
-void peer_contact_tick(struct peer *p, int64_t now_ms);
+void cluster_contact_tick(struct cluster *cl, int64_t now_ms);
 /* Add the other members' addresses to a status. */
-void peer_contact_report(
-    struct peer *p, const struct peer_entry *to, struct msg_status *m);
+void cluster_contact_report(
+    struct cluster *cl, const struct peer_entry *to, struct msg_status *m);
 /* Learn addresses of unreachable members from a received status. */
-void peer_contact_receive(
-    struct peer *p, const struct msg_status *m, int64_t now_ms);
+void cluster_contact_receive(
+    struct cluster *cl, const struct msg_status *m, int64_t now_ms);
 
 /* --- divergence.c */
 
 /* Compare e's state hashes with the local ones at the same indexes. */
-void peer_hash_compare(struct peer *p, struct peer_entry *e);
+void cluster_hash_compare(struct cluster *cl, struct peer_entry *e);
 /* Return true if e and this node have committed different entries. */
-bool peer_has_conflict(struct peer *p, const struct peer_entry *e);
+bool cluster_has_conflict(struct cluster *cl, const struct peer_entry *e);
 /* Process the comparison in the response that has just become e->status. */
-void peer_lineage_receive(struct peer *p, struct peer_entry *e);
-void peer_on_lineage(struct peer *p, struct transport_req *r);
+void cluster_lineage_receive(struct cluster *cl, struct peer_entry *e);
+void cluster_on_lineage(struct cluster *cl, struct transport_req *r);
 /* Report that member e is held. */
-void peer_on_held(struct peer *p, struct peer_entry *e);
+void cluster_on_held(struct cluster *cl, struct peer_entry *e);
 /* Refresh the local hashes and decide whether this node has diverged. */
-void peer_hash_tick(struct peer *p);
+void cluster_hash_tick(struct cluster *cl);
 /* Add the latest local hashes to a status. */
-void peer_hash_report(struct peer *p, struct msg_status *m);
+void cluster_hash_report(struct cluster *cl, struct msg_status *m);
 
 /* --- step_down.c */
 
-void peer_step_down_tick(struct peer *p, int64_t now_ms);
+void cluster_step_down_tick(struct cluster *cl, int64_t now_ms);
 
 /* --- info.c */
 
-/* Return this node's report of its chunks. The caller holds p->lock. */
-struct coverage_report peer_own_chunks(const struct peer *p);
+/* Return this node's report of its chunks. The caller holds cl->lock. */
+struct coverage_report cluster_own_chunks(const struct cluster *cl);
 /* Return true if the last status of e reported this alarm. */
 bool peer_has_alarm(const struct peer_entry *e, enum alarm_kind kind);
 

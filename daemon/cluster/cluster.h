@@ -5,8 +5,8 @@
  * thread (transport.h) owns the state; functions that other threads may call
  * say so.
  */
-#ifndef TALLY_DAEMON_CLUSTER_PEER_H
-#define TALLY_DAEMON_CLUSTER_PEER_H
+#ifndef TALLY_DAEMON_CLUSTER_CLUSTER_H
+#define TALLY_DAEMON_CLUSTER_CLUSTER_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -21,31 +21,31 @@
 #include "wire/msg.h"
 
 enum {
-	PEER_TICK_MS = 50,
-	PEER_STATUS_MS = 250,     /* between exchanges */
-	PEER_LOST_MS = 2000,      /* silence that marks a peer unreachable */
-	PEER_CALL_MS = 1000,      /* timeout of small requests */
-	PEER_FORWARD_MS = 10000,  /* timeout of forwarded operations */
-	PEER_OLD_LEADER_MS = 200, /* extra wait for a deposed leader */
-	PEER_MEMBER_MS = 60000,   /* timeout of a membership change */
-	PEER_CONTACT_MS = 2000,   /* between polls of the join addresses */
-	PEER_JOIN_MS = 500,       /* between join attempts */
-	PEER_JOIN_CALL_MS = 5000,
-	PEER_JOIN_STUCK_MS = 30000, /* without progress, before the alarm */
-	PEER_JOIN_NEAR = 1000,      /* largest lag in entries for promotion */
-	PEER_LAG_MS = 1000,         /* lag that marks a member as lagging */
+	CLUSTER_TICK_MS = 50,
+	CLUSTER_STATUS_MS = 250,     /* between exchanges */
+	PEER_LOST_MS = 2000,         /* silence that marks a peer unreachable */
+	PEER_CALL_MS = 1000,         /* timeout of small requests */
+	CLUSTER_FORWARD_MS = 10000,  /* timeout of forwarded operations */
+	CLUSTER_OLD_LEADER_MS = 200, /* extra wait for a deposed leader */
+	CLUSTER_MEMBER_MS = 60000,   /* timeout of a membership change */
+	PEER_CONTACT_MS = 2000,      /* between polls of the join addresses */
+	CLUSTER_JOIN_MS = 500,       /* between join attempts */
+	CLUSTER_JOIN_CALL_MS = 5000,
+	CLUSTER_JOIN_STUCK_MS = 30000, /* without progress, before the alarm */
+	CLUSTER_JOIN_NEAR = 1000, /* largest lag in entries for promotion */
+	PEER_LAG_MS = 1000,       /* lag that marks a member as lagging */
 	PEER_TABLE_MAX = 2 * MSG_MEMBERS_MAX,
 	PEER_FORGET_MS = 60000,    /* silence before a non-member is dropped */
-	PEER_TERMS_MAX = 16,       /* outstanding MSG_TERM per peer */
+	CLUSTER_TERMS_MAX = 16,    /* outstanding MSG_TERM per peer */
 	PEER_FILE_INDEX_MS = 5000, /* between index updates in DIR/peers */
 };
 
 struct snapshot;
-struct peer;
+struct cluster;
 
 /* A request to find out which members have which of the referenced chunks. The
  * callbacks run on any thread. */
-struct peer_survey {
+struct cluster_survey {
 	uint64_t ids[MSG_MEMBERS_MAX]; /* in the order of a coverage_set */
 	size_t n;
 	coverage_set voters;
@@ -53,12 +53,12 @@ struct peer_survey {
 	 * this long. */
 	unsigned retry_ms;
 	bool (*on_result)(
-	    struct peer_survey *s, const struct coverage_survey *result);
+	    struct cluster_survey *s, const struct coverage_survey *result);
 	/* Called last. err is nonzero if the chunks could not be listed. */
-	void (*on_done)(struct peer_survey *s, int err);
+	void (*on_done)(struct cluster_survey *s, int err);
 };
 
-struct peer_opts {
+struct cluster_opts {
 	struct transport *transport;
 	struct node *node;
 	struct apply *apply;
@@ -92,7 +92,7 @@ struct peer_opts {
 	void *rehash_arg;
 	/* Peer thread: start a survey, or return false if that is not possible
 	 * now. NULL if there are no blobs. */
-	bool (*survey)(struct peer_survey *s);
+	bool (*survey)(struct cluster_survey *s);
 	/* Peer thread: state that affects readiness or reads has changed. */
 	void (*on_state)(void *arg);
 	void *arg;
@@ -107,51 +107,52 @@ struct peer_opts {
 
 /* Start the services. Call after node_start; until then, reply to peer requests
  * with TALLY_EAGAIN. */
-int peer_start(const struct peer_opts *opts, struct peer **out,
+int cluster_start(const struct cluster_opts *opts, struct cluster **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Fail pending work and refuse further requests. Blocks; call before
- * transport_stop and node_stop, not on the peer thread. Only peer_forward and
- * peer_free may be called afterwards. */
-void peer_stop(struct peer *p);
-void peer_free(struct peer *p); /* after transport_stop and node_stop */
+ * transport_stop and node_stop, not on the peer thread. Only cluster_forward
+ * and cluster_free may be called afterwards. */
+void cluster_stop(struct cluster *cl);
+void cluster_free(struct cluster *cl); /* after transport_stop and node_stop */
 /* Handle a request other than a snapshot or blob transfer. Peer thread. */
-void peer_on_request(struct transport_req *r, void *peer);
+void cluster_on_request(struct transport_req *r, void *peer);
 /* Note an unauthenticated connection from a member of a cluster with another
  * secret. This never affects service. Peer thread. */
-void peer_on_foreign_member(struct peer *p, const char *from);
+void cluster_on_foreign_member(struct cluster *cl, const char *from);
 
 /* Send proposals to the leader, emptying the list. Raft thread. Each one ends
  * in opts.on_results or opts.on_failed, or returns to node_propose if the
  * leader did not execute it. */
-void peer_forward(struct peer *p, uint64_t leader_id, struct list *proposals);
+void cluster_forward(
+    struct cluster *cl, uint64_t leader_id, struct list *proposals);
 
 /* Obtain a read index (Ongaro 2014, section 6.4). Any thread; cb runs once on
  * the peer thread. A read that arrived before this call is linearizable once
  * index is visible locally. Fails with TALLY_EAGAIN within 2 * PEER_CALL_MS if
  * no majority confirms a leader. */
-void peer_read_index(
-    struct peer *p, void (*cb)(int err, uint64_t index, void *arg), void *arg);
+void cluster_read_index(struct cluster *cl,
+    void (*cb)(int err, uint64_t index, void *arg), void *arg);
 /* The same without the peer thread. Only on the thread of the transport's
  * branch, where cb runs, possibly within this call. */
-void peer_read_index_direct(
-    struct peer *p, void (*cb)(int err, uint64_t index, void *arg), void *arg);
+void cluster_read_index_direct(struct cluster *cl,
+    void (*cb)(int err, uint64_t index, void *arg), void *arg);
 /* Fail present and future direct reads, and call transport_branch_stop. */
-void peer_stop_direct(struct peer *p, void (*cb)(void *arg), void *arg);
+void cluster_stop_direct(struct cluster *cl, void (*cb)(void *arg), void *arg);
 
 /* Request a membership or leadership change from the leader. Any thread; cb
  * runs once on the peer thread, with the results listed at node_change. Unless
  * m->force is set, a change that coverage.h forbids fails with TALLY_EMEMBER.
  */
-void peer_member(struct peer *p, const struct msg_member *m,
+void cluster_change_member(struct cluster *cl, const struct msg_member *m,
     void (*cb)(int err, const char *text, void *arg), void *arg);
 
 /* Set the report that this node sends with its status. It is current until the
  * monotonic time until_ms. Any thread. */
-void peer_set_chunks(
-    struct peer *p, const struct coverage_report *r, int64_t until_ms);
+void cluster_set_chunks(
+    struct cluster *cl, const struct coverage_report *r, int64_t until_ms);
 
-/* This node's own state. peer_self may be called on any thread. */
-struct peer_self {
+/* This node's own state. cluster_self may be called on any thread. */
+struct cluster_self {
 	bool is_joining;    /* has not reached its final role */
 	bool is_forming;    /* waiting for a majority of bootstrap_expect */
 	bool is_superseded; /* bootstrapped in place of an older cluster's
@@ -166,12 +167,12 @@ struct peer_self {
 	int64_t staleness_ms; /* upper bound on the state's age; -1 = unknown */
 	uint32_t format;      /* log format in use; never decreases */
 };
-void peer_self(struct peer *p, struct peer_self *out);
+void cluster_self(struct cluster *cl, struct cluster_self *out);
 
 enum peer_state {
 	PEER_HEALTHY,
-	PEER_LAGGING, /* reachable, but not caught up */
-	PEER_COPYING, /* fetching a snapshot */
+	PEER_LAGGING,  /* reachable, but not caught up */
+	PEER_FETCHING, /* fetching a snapshot */
 	PEER_UNREACHABLE,
 	PEER_TOO_OLD, /* cannot read the cluster's log format */
 	PEER_DIVERGED,
@@ -205,14 +206,14 @@ struct peer_info {
 	bool is_candidate; /* another node that is waiting to become a voter */
 };
 /* Copy up to max configured members to out and return the count. Any thread. */
-size_t peer_members(struct peer *p, struct peer_info *out, size_t max);
+size_t cluster_members(struct cluster *cl, struct peer_info *out, size_t max);
 /* Return a monotonic time in ms such that all writes acknowledged before it are
  * visible locally, or 0 if unknown. A read index refreshes it every
- * PEER_STATUS_MS. Any thread. */
-int64_t peer_fresh_since(struct peer *p);
+ * CLUSTER_STATUS_MS. Any thread. */
+int64_t cluster_fresh_since(struct cluster *cl);
 /* Copy the alarms that another member last reported to out, and return their
  * number, which is 0 if it is unreachable. Any thread. */
-size_t peer_alarms(
-    struct peer *p, uint64_t id, struct msg_alarm out[MSG_ALARMS_MAX]);
+size_t cluster_alarms(
+    struct cluster *cl, uint64_t id, struct msg_alarm out[MSG_ALARMS_MAX]);
 
 #endif

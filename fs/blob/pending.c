@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
-#include "fs/blob/draft.h"
+#include "fs/blob/pending.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -29,7 +29,7 @@ struct upload {
 	struct transfer job; /* idle if it has no data */
 };
 
-struct draft {
+struct pending {
 	struct remote *remote;
 	uint64_t size;
 	struct tally_buf hashes; /* not valid for dirty or uploading chunks */
@@ -41,9 +41,9 @@ struct draft {
 	bool has_long_tail; /* the last chunk may be stored with extra zeros */
 };
 
-struct draft *draft_new(struct remote *remote, const struct blob_list *list)
+struct pending *pending_new(struct remote *remote, const struct blob_list *list)
 {
-	struct draft *d = tally_new(struct draft);
+	struct pending *d = tally_new(struct pending);
 
 	d->remote = remote;
 	d->size = list->size;
@@ -55,7 +55,7 @@ struct draft *draft_new(struct remote *remote, const struct blob_list *list)
 	return d;
 }
 
-void draft_free(struct draft *d)
+void pending_free(struct pending *d)
 {
 	if (!d)
 		return;
@@ -69,22 +69,22 @@ void draft_free(struct draft *d)
 	free(d);
 }
 
-uint64_t draft_size(const struct draft *d)
+uint64_t pending_size(const struct pending *d)
 {
 	return d->size;
 }
 
-static uint8_t *hash_of(const struct draft *d, uint64_t index)
+static uint8_t *hash_of(const struct pending *d, uint64_t index)
 {
 	return d->hashes.p + index * BLOB_HASH_LEN;
 }
 
-static int set_size(struct draft *d, uint64_t size)
+static int set_size(struct pending *d, uint64_t size)
 {
 	size_t len = (size_t)blob_chunks(size) * BLOB_HASH_LEN;
 
 	if (len > d->hashes.len &&
-	    !tally_buf_room(&d->hashes, len - d->hashes.len)) {
+	    !tally_buf_reserve(&d->hashes, len - d->hashes.len)) {
 		d->hashes.err = 0;
 		return TALLY_ENOMEM;
 	}
@@ -101,7 +101,7 @@ static void fill(struct buffer *b, size_t len)
 	}
 }
 
-static struct tally_bytes chunk_of(const struct draft *d, struct buffer *b)
+static struct tally_bytes chunk_of(const struct pending *d, struct buffer *b)
 {
 	size_t len = blob_chunk_len(d->size, b->index);
 
@@ -112,7 +112,7 @@ static struct tally_bytes chunk_of(const struct draft *d, struct buffer *b)
 /* --- uploads */
 
 /* A failed upload retains its data, and is repeated by the next call. */
-static int finish_upload(struct draft *d, struct caller *c, struct upload *u)
+static int finish_upload(struct pending *d, struct caller *c, struct upload *u)
 {
 	int err = u->job.data.p ? transfer_wait(&u->job, c) : 0;
 
@@ -123,7 +123,7 @@ static int finish_upload(struct draft *d, struct caller *c, struct upload *u)
 	return err;
 }
 
-static int finish_uploads(struct draft *d, struct caller *c)
+static int finish_uploads(struct pending *d, struct caller *c)
 {
 	int err = 0;
 
@@ -133,7 +133,7 @@ static int finish_uploads(struct draft *d, struct caller *c)
 	return err;
 }
 
-static bool is_uploading(const struct draft *d, uint64_t index)
+static bool is_uploading(const struct pending *d, uint64_t index)
 {
 	for (int i = 0; i < UPLOADS; i++)
 		if (d->uploads[i].job.data.p && d->uploads[i].index == index)
@@ -142,7 +142,7 @@ static bool is_uploading(const struct draft *d, uint64_t index)
 }
 
 /* If b is dirty, hand its memory to an upload. */
-static int start_upload(struct draft *d, struct caller *c, struct buffer *b)
+static int start_upload(struct pending *d, struct caller *c, struct buffer *b)
 {
 	struct upload *u = &d->uploads[d->oldest_upload];
 	int err = b->is_dirty ? finish_upload(d, c, u) : 0;
@@ -163,7 +163,7 @@ static int start_upload(struct draft *d, struct caller *c, struct buffer *b)
 /* --- buffers */
 
 /* Load a chunk into b. With is_new, its present content is not needed. */
-static int fetch(struct draft *d, struct caller *c, struct buffer *b,
+static int fetch(struct pending *d, struct caller *c, struct buffer *b,
     uint64_t index, bool is_new)
 {
 	struct tally_buf old = {0};
@@ -188,7 +188,8 @@ static int fetch(struct draft *d, struct caller *c, struct buffer *b,
 }
 
 /* Make a chunk d->current. */
-static int load(struct draft *d, struct caller *c, uint64_t index, bool is_new)
+static int load(
+    struct pending *d, struct caller *c, uint64_t index, bool is_new)
 {
 	struct buffer *b = d->buffers;
 	int err = 0;
@@ -215,7 +216,7 @@ static int load(struct draft *d, struct caller *c, uint64_t index, bool is_new)
 
 /* --- changes */
 
-static int shrink(struct draft *d, struct caller *c, uint64_t size)
+static int shrink(struct pending *d, struct caller *c, uint64_t size)
 {
 	size_t rest = size % BLOB_CHUNK;
 	int err = rest ? load(d, c, size / BLOB_CHUNK, false) : 0;
@@ -235,7 +236,7 @@ static int shrink(struct draft *d, struct caller *c, uint64_t size)
 	return set_size(d, size);
 }
 
-static int grow(struct draft *d, struct caller *c, uint64_t size)
+static int grow(struct pending *d, struct caller *c, uint64_t size)
 {
 	static const uint8_t zeros[BLOB_CHUNK];
 	const uint64_t old_size = d->size, last = size / BLOB_CHUNK;
@@ -276,7 +277,7 @@ static int check_size(struct caller *c, uint64_t offset, uint64_t len)
 	    (unsigned long long)BLOB_SIZE_MAX);
 }
 
-int draft_resize(struct draft *d, struct caller *c, uint64_t size)
+int pending_resize(struct pending *d, struct caller *c, uint64_t size)
 {
 	int err = check_size(c, size, 0);
 
@@ -286,8 +287,8 @@ int draft_resize(struct draft *d, struct caller *c, uint64_t size)
 }
 
 /* Write within one chunk. */
-static int put(
-    struct draft *d, struct caller *c, uint64_t offset, struct tally_bytes part)
+static int put(struct pending *d, struct caller *c, uint64_t offset,
+    struct tally_bytes part)
 {
 	size_t start = offset % BLOB_CHUNK, end = start + part.len;
 	int err = load(d, c, offset / BLOB_CHUNK,
@@ -306,7 +307,7 @@ static int put(
 	return 0;
 }
 
-int draft_write(struct draft *d, struct caller *c, uint64_t offset,
+int pending_write(struct pending *d, struct caller *c, uint64_t offset,
     struct tally_bytes body, size_t *out_done)
 {
 	int err = check_size(c, offset, body.len);
@@ -325,8 +326,8 @@ int draft_write(struct draft *d, struct caller *c, uint64_t offset,
 	return err;
 }
 
-int draft_read(struct draft *d, struct caller *c, uint64_t offset, size_t len,
-    struct tally_buf *out)
+int pending_read(struct pending *d, struct caller *c, uint64_t offset,
+    size_t len, struct tally_buf *out)
 {
 	uint64_t end = MIN(offset + len, d->size);
 
@@ -344,7 +345,7 @@ int draft_read(struct draft *d, struct caller *c, uint64_t offset, size_t len,
 	return out->err;
 }
 
-int draft_upload(struct draft *d, struct caller *c, struct blob_list *out)
+int pending_upload(struct pending *d, struct caller *c, struct blob_list *out)
 {
 	int err = d->has_long_tail ? shrink(d, c, d->size) : 0;
 	struct buffer *last = d->current;
