@@ -19,6 +19,8 @@
 #include "wire/pair.h"
 #include "wire/stage.h"
 
+enum { DIGEST_DIGITS = 32 };
+
 struct run {
 	struct apply apply;
 	bool deletes;       /* there is no directory */
@@ -419,10 +421,10 @@ static int start(struct cli *c, bool deletes)
 		    "PREFIX is empty; name a directory below the top");
 	if (c->given[CLI_CHECK] && !*c->given[CLI_CHECK])
 		return cli_misuse(c, "--check", "the command is empty");
-	if (digest && (strlen(digest) != sizeof(a->digest) - 1 ||
+	if (digest && (strlen(digest) != DIGEST_DIGITS ||
 			  digest[strspn(digest, "0123456789abcdef")]))
 		return cli_misuse(c, "--expect",
-		    "expected the 64 hexadecimal digits that a preview prints");
+		    "expected the 32 hexadecimal digits that a preview prints");
 	a->prefix = bulk_directory(c);
 	if (!a->prefix)
 		return CLI_USAGE;

@@ -168,7 +168,7 @@ test_doctor_exits_like_a_nagios_plugin() {
 }
 
 test_a_malformed_digest_is_a_usage_error() {
-	refused 2 '64 hexadecimal digits' tally delete -r --yes --expect 12 dir
+	refused 2 '32 hexadecimal digits' tally delete -r --yes --expect 12 dir
 }
 
 test_misplaced_passwords_are_not_echoed() {
