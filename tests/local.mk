@@ -41,7 +41,7 @@ dist_check_SCRIPTS += \
 	tests/integ/blobs_s3_capacity.sh \
 	tests/integ/blobs_s3_collectors.sh \
 	tests/integ/cache.sh \
-	tests/integ/callers.sh \
+	tests/integ/test_callers.py \
 	tests/integ/check_config.sh \
 	tests/integ/cli.sh \
 	tests/integ/cli_conventions.sh \
@@ -80,7 +80,8 @@ dist_check_SCRIPTS += \
 	tests/integ/tenants.sh \
 	tests/integ/lag.sh \
 	tests/integ/libtally_install.sh \
-	tests/integ/locks.sh \
+	tests/integ/test_locks.py \
+	tests/integ/test_lock_command.py \
 	tests/integ/log_output.sh \
 	tests/integ/log_quiet.sh \
 	tests/integ/logs.sh \
@@ -99,7 +100,9 @@ dist_check_SCRIPTS += \
 	tests/integ/reload.sh \
 	tests/integ/last_copy.sh \
 	tests/integ/repair.sh \
-	tests/integ/routes.sh \
+	tests/integ/test_routes.py \
+	tests/integ/test_socket.py \
+	tests/integ/test_watch.py \
 	tests/integ/runner.sh \
 	tests/integ/salvage.sh \
 	tests/integ/rotate_secret.sh \
@@ -138,12 +141,10 @@ EXTRA_DIST += \
 	tests/guides/runbook \
 	tests/guides/transcript.py \
 	tests/integ/archive_model.py \
-	tests/integ/callers.py \
 	tests/integ/hostile.py \
 	tests/integ/mirror_fleet.py \
 	tests/integ/nginx.py \
 	tests/integ/libtally_api.c \
-	tests/integ/locks.py \
 	tests/integ/matrix.py \
 	tests/integ/otlp_collector.py \
 	tests/integ/openapi.py \
@@ -152,7 +153,6 @@ EXTRA_DIST += \
 	tests/integ/paths.py \
 	tests/integ/proxy.py \
 	tests/lib/s3_proxy.py \
-	tests/integ/routes.py \
 	tests/integ/salvage.py \
 	tests/integ/sock.py \
 	tests/integ/stop.py \

@@ -170,13 +170,17 @@ class Client:
         assert response.status == status and has in response.text, response
         return response
 
-    def get(self, target, **headers):
-        """Return the JSON of a response with status 200."""
-        return self.expect(200, "GET", target, **headers).json
+    def call(self, method, target, body=None, fails=None, **headers):
+        """Return the JSON of a response with status 200, or of the error `fails` (see refused)."""
+        if fails:
+            return refused(self.request(method, target, body, **headers), fails).json
+        return self.expect(200, method, target, body, **headers).json
 
-    def post(self, target, body=None, **headers):
-        """Return the JSON of a response with status 200."""
-        return self.expect(200, "POST", target, body, **headers).json
+    def get(self, target, **options):
+        return self.call("GET", target, **options)
+
+    def post(self, target, body=None, **options):
+        return self.call("POST", target, body, **options)
 
     def stream(self, target, **headers):
         """Start a streamed response on a new connection. Return it as a file."""

@@ -1,90 +1,55 @@
 # SPDX-License-Identifier: Apache-2.0
-# callers.py SOCKET AUDIT_LOG: see callers.sh.
+"""Callers, file modes, inode addressing and fences ("Identity and permissions" in doc/API.md)."""
 import base64
 import json
-import os
-import sys
-import time
+import shutil
 
-from sock import RAW, V1, Connection
+import pytest
+from tallytest import RAW, V1, Node, run, wait_for
 
-SOCKET, AUDIT_LOG = sys.argv[1:]
+pytestmark = pytest.mark.root
 BACKUP_GROUP = 4000
 
 
-class Client:
-    """A connection by some user, with headers for all its requests."""
-
-    def __init__(self, uid=0, groups=(), **headers):
-        self.uid, self.groups = uid, groups
-        self.headers = {k.replace("_", "-"): v for k, v in headers.items()}
-        self.connection = self.connect()
-
-    def connect(self):
-        c = Connection(SOCKET, timeout=60)
-        os.setgroups(self.groups)
-        os.setegid(self.uid)
-        os.seteuid(self.uid)
-        c.connect()
-        os.seteuid(0)
-        os.setegid(0)
-        return c
-
-    def ask(self, method, target, body=None, fails=None, **headers):
-        """Return the JSON response. `fails` is the expected error code."""
-        self.connection.request(
-            method, V1 + target, json.dumps(body) if isinstance(body, dict) else body,
-            {**self.headers, **{k.replace("_", "-"): v for k, v in headers.items()}})
-        response = self.connection.getresponse()
-        result = json.loads(response.read())
-        code = result["code"] if response.status >= 400 else None
-        assert code == (fails and "TALLY_" + fails), (method, target, body, result)
-        return result
-
-    def get(self, target, **options):
-        return self.ask("GET", target, **options)
-
-    def post(self, target, body=None, **options):
-        return self.ask("POST", target, body, **options)
-
-    def stream(self, target):
-        c = self.connect()
-        c.request("GET", V1 + target, None, self.headers)
-        response = c.getresponse()
-        assert response.status == 200, response.read()
-        return (json.loads(line) for line in response)
+@pytest.fixture(scope="module")
+def node(module_sandbox):
+    return Node(module_sandbox, env={"TALLY_BACKUP_GROUP": BACKUP_GROUP}).start().admit_all_users()
 
 
-root = Client()
-user = Client(X_Tally_Caller="1000:1000:2000")
+@pytest.fixture
+def root(node):
+    return node.api
 
 
-def write(path, perm, data="1", owner=""):
+@pytest.fixture
+def user(node):
+    """Root, acting for a user as a mount does."""
+    return node.client(X_Tally_Caller="1000:1000:2000")
+
+
+def write(root, path, perm, data="1", owner=""):
     return root.post(f"fs/write?path={path}&perm={perm}{owner}", data)
 
 
-def owner(path):
+def owner(root, path):
     attr = root.get(f"fs/stat?path={path}")
     return attr["uid"], attr["gid"]
 
 
-def audit_line(**fields):
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        with open(AUDIT_LOG) as log:
-            for line in log:
-                if line.endswith("\n") and fields.items() <= json.loads(line).items():
-                    return json.loads(line)
-        time.sleep(0.02)
-    sys.exit(f"the audit log has no line with {fields}")
+def audit_line(node, **fields):
+    def find():
+        lines = (node.data / "audit/audit.log").read_text().split("\n")[:-1]
+        return next((x for x in map(json.loads, lines) if fields.items() <= x.items()), None)
+
+    return wait_for(find, f"an audit record with {fields}")
 
 
-def test_writes_follow_modes():
+def test_writes_follow_modes(root, user):
     root.post("fs/mkdir?path=w")
-    write("w/own", 600, owner="&uid=1000")
-    write("w/group", 660, owner="&gid=2000")
-    write("w/public", 644)
-    write("w/secret", 600)
+    write(root, "w/own", 600, owner="&uid=1000")
+    write(root, "w/group", 660, owner="&gid=2000")
+    write(root, "w/public", 644)
+    write(root, "w/secret", 600)
     for key in "w/own", "w/group":
         user.post("cas", {"key": key, "old_value": "1", "new_value": "2"})
         assert user.post("bump", {"key": key, "value": 1})["data"] == "3"
@@ -108,11 +73,11 @@ def test_writes_follow_modes():
     user.post("fs/setattr?path=w/public&uid=0", X_Tally_Modes="checked", fails="EPERM")
 
 
-def test_reads_follow_modes():
+def test_reads_follow_modes(root, user):
     root.post("fs/mkdir?path=r/closed&perm=700")
-    write("r/closed/x", 644)
-    write("r/public", 644)
-    write("r/secret", 600)
+    write(root, "r/closed/x", 644)
+    write(root, "r/public", 644)
+    write(root, "r/secret", 600)
     for key in "r/public", "r/closed/x":
         root.post("lock/acquire", {"key": key, "ttl": 300})
     assert [lock["key"] for lock in user.get("locks?prefix=r/")["locks"]] == ["r/public"]
@@ -129,21 +94,21 @@ def test_reads_follow_modes():
     assert [e["name"] for e in entries if "data" in e] == ["public"]
 
 
-def test_watches_follow_modes():
+def test_watches_follow_modes(root, user):
     start = root.post("fs/mkdir?path=v")["revision"]
     for name, perm in ("closed", 700), ("unlisted", 711), ("removed", 700):
         root.post(f"fs/mkdir?path=v/{name}&perm={perm}")
-        write(f"v/{name}/x", 644)
-    write("v/secret", 600)
+        write(root, f"v/{name}/x", 644)
+    write(root, "v/secret", 600)
     root.post("fs/unlink?path=v/removed/x")
     root.post("fs/rmdir?path=v/removed")
-    write("v/implicit/x", 644)
+    write(root, "v/implicit/x", 644)
     root.post("fs/unlink?path=v/implicit/x")
-    write("v/closed/y", 644)
+    write(root, "v/closed/y", 644)
     root.post("fs/rename?from=v/closed/y&to=v/moved")
-    write("v/end", 644)
+    write(root, "v/end", 644)
     seen = []
-    for line in user.stream(f"watch?prefix=v/&from={start}"):
+    for line in map(json.loads, user.stream(f"watch?prefix=v/&from={start}")):
         seen.append((line["op"], line["key"], line.get("from")))
         if line["key"] == "v/end":
             break
@@ -153,14 +118,14 @@ def test_watches_follow_modes():
         ("set", "v/implicit/x", None), ("delete", "v/implicit/x", None),
         ("rename", "v/moved", "v/moved"), ("set", "v/end", None)], seen
     # A name that the user already knows needs no permission to list.
-    line = next(user.stream(f"watch?prefix=v/unlisted/x&from={start}"))
+    line = json.loads(user.stream(f"watch?prefix=v/unlisted/x&from={start}").readline())
     assert line["key"] == "v/unlisted/x"
 
 
-def test_events_follow_modes():
+def test_events_follow_modes(root, user):
     root.post("events?perm=644", {"topic": "news", "data": 1})
     user.post("events", {"topic": "news", "data": 2}, fails="EACCES")
-    subscription = user.stream("events/subscribe?topic=news&from=0")
+    subscription = map(json.loads, user.stream("events/subscribe?topic=news&from=0"))
     assert next(subscription)["data"] == 1
     root.post("fs/setattr?space=events&path=news&perm=600")
     root.post("events", {"topic": "news", "data": "secret"})
@@ -168,54 +133,56 @@ def test_events_follow_modes():
     user.get("events?topic=news", fails="EACCES")
 
 
-def test_new_entries_belong_to_the_caller():
+def test_new_entries_belong_to_the_caller(node, root, user):
     root.post("fs/mkdir?path=o&perm=777")
     user.post("setnx", {"key": "o/a/b/key", "value": "1"})
-    Client(1001).post("set", {"key": "o/c/key", "value": "1"})
-    assert owner("o/a") == owner("o/a/b") == owner("o/a/b/key") == (1000, 1000)
-    assert owner("o/c") == (1001, 1001)
+    node.client(uid=1001).post("set", {"key": "o/c/key", "value": "1"})
+    assert owner(root, "o/a") == owner(root, "o/a/b") == owner(root, "o/a/b/key") == (1000, 1000)
+    assert owner(root, "o/c") == (1001, 1001)
     ino = root.get("fs/stat?path=o/a/b")["ino"]
     user.post(f"fs/rename?at={ino}&from=key&to_at={ino}&to=renamed")
-    line = audit_line(op="rename", path="o/a/b/key", to_path="o/a/b/renamed")
+    line = audit_line(node, op="rename", path="o/a/b/key", to_path="o/a/b/renamed")
     assert line["user_id"] == 1000
     root.post("fs/setattr?path=o/c/key&uid=7")
-    assert audit_line(op="setattr", path="o/c/key")["user_id"] == 0
+    assert audit_line(node, op="setattr", path="o/c/key")["user_id"] == 0
 
 
-def test_a_caller_gains_nothing():
+def test_a_caller_gains_nothing(node, root, user):
     root.post("fs/mkdir?path=g&perm=777")
-    write("g/secret", 640, owner="&gid=2000")
-    write("g/program", 755)
-    impostor = Client(1001, X_Tally_Caller="1000:1000")
+    write(root, "g/secret", 640, owner="&gid=2000")
+    write(root, "g/program", 755)
+    impostor = node.client(uid=1001, X_Tally_Caller="1000:1000")
     assert "may not act for" in impostor.get("get?key=g/program", fails="EPERM")["error"]
     impostor.post("fs/write?path=g/forged", "x", fails="EPERM")
     for claim in "0:0", f"1001:0:2000,{BACKUP_GROUP}":
-        impostor = Client(1001, X_Tally_Caller=claim, X_Tally_Modes="checked")
+        impostor = node.client(uid=1001, X_Tally_Caller=claim, X_Tally_Modes="checked")
         impostor.get("get?key=g/secret", fails="EACCES")
         impostor.post("fs/write?path=g/secret", "x", fails="EACCES")
         impostor.post("backups", fails="EPERM")
         path = "g/" + claim.split(":")[0]
         impostor.post(f"fs/write?path={path}", "x")
-        assert owner(path) == (1001, 1001)
-        assert audit_line(path=path)["user_id"] == 1001
+        assert owner(root, path) == (1001, 1001)
+        assert audit_line(node, path=path)["user_id"] == 1001
         impostor.post(f"fs/mknod?path={path}.dev&type=char&rdev=259", fails="EPERM")
         impostor.post(f"fs/setattr?path={path}&gid=0", fails="EPERM")
         impostor.post("fs/setattr?path=g/program&perm=4755", fails="EPERM")
     # A group can also take rights away, so none of them may be ignored.
-    Client(1001, range(5000, 5300)).get("get?key=g/program", fails="EPERM")
+    node.client(uid=1001, groups=range(5000, 5300)).get("get?key=g/program", fails="EPERM")
     user.post("admin/reload", X_Tally_Modes="checked", fails="EPERM")
     user.post("fs/mknod?path=g/null&type=char&rdev=259", fails="EPERM")
     assert user.post("fs/mknod?path=g/fifo&type=fifo")["type"] == "fifo"
     assert root.post("fs/mknod?path=g/null&type=char&rdev=259")["rdev"] == 259
     root.post("admin/config", {"name": "socket_role", "value": "readonly"})
-    user.post("fs/write?path=g/late", "x", X_Tally_Modes="checked", fails="EPERM")
-    root.post("admin/config", {"name": "socket_role", "value": "readwrite"})
+    try:
+        user.post("fs/write?path=g/late", "x", X_Tally_Modes="checked", fails="EPERM")
+    finally:
+        root.post("admin/config", {"name": "socket_role", "value": "readwrite"})
 
 
-def test_inode_numbers_follow_modes():
+def test_inode_numbers_follow_modes(node, root):
     closed = root.post("fs/mkdir?path=n/closed&perm=700")["ino"]
-    hidden, secret = write("n/closed/name", 666)["ino"], write("n/secret", 600)["ino"]
-    other = Client(1001)
+    hidden, secret = write(root, "n/closed/name", 666)["ino"], write(root, "n/secret", 600)["ino"]
+    other = node.client(uid=1001)
     session = other.post("lock/open", {})["session"]
     for where in f"at={hidden}", f"at={secret}", f"at={closed}&path=name":
         for result in (other.get(f"fs/read?{where}", fails="EACCES"),
@@ -228,12 +195,12 @@ def test_inode_numbers_follow_modes():
         other.get(f"fs/lock?ino={ino}", fails="EACCES")
 
 
-def test_sessions_and_subscriptions_belong_to_their_user():
-    holder, other = Client(1001), Client(1002)
+def test_sessions_and_subscriptions_belong_to_their_user(node):
+    holder, other = node.client(uid=1001), node.client(uid=1002)
     session = holder.post("lock/acquire", {"key": "held", "ttl": 300})["session"]
     other.post("lock/renew", {"session": session}, fails="EPERM")
     other.post("lock/release", {"session": session}, fails="EPERM")
-    other.ask("DELETE", f"fs/lock?path=held&session={session}", fails="EPERM")
+    other.call("DELETE", f"fs/lock?path=held&session={session}", fails="EPERM")
     other.post("lock/acquire", {"key": "held", "session": session}, fails="EPERM")
     other.get(f"lock/wait?session={session}&timeout_ms=1", fails="ESESSION")
     assert holder.post("lock/renew", {"session": session})["held"] == 1
@@ -241,8 +208,8 @@ def test_sessions_and_subscriptions_belong_to_their_user():
         other.post(route, fails="EPERM")
 
 
-def test_a_hash_grants_nothing():
-    other = Client(1001)
+def test_a_hash_grants_nothing(node, root):
+    other = node.client(uid=1001)
     root.post("blob/set?key=chunked&perm=600", '"secret"')
     guess = root.post("blob/chunk", '"secret"')["hash"]
     record = {"space": "blobs", "key": "copy", "size": 8,
@@ -254,12 +221,12 @@ def test_a_hash_grants_nothing():
     root.post("fs/setattr?space=blobs&path=chunked&perm=644")
     other.get("fs/read?space=blobs&path=chunked")
     assert other.get(f"blob/chunk?hash={guess}") == "secret"
-    Client(1002).get(f"blob/chunk?hash={guess}", fails="EACCES")
+    node.client(uid=1002).get(f"blob/chunk?hash={guess}", fails="EACCES")
 
 
-def test_a_top_directory_is_common_until_its_mode_is_set():
+def test_a_top_directory_is_common_until_its_mode_is_set(node, root):
     root.post("admin/tenant/create", {"tenant": "top"})
-    admin, first, second = (Client(uid, X_Tally_Tenant="top") for uid in (0, 1001, 1002))
+    admin, first, second = (node.client(uid=uid, X_Tally_Tenant="top") for uid in (0, 1001, 1002))
     for space, create, delete in (("keys", "set?key=", "delete?key="),
                                   ("cache", "cache/set?key=", "cache/delete?key="),
                                   ("blobs", "blob/set?key=", "blob/delete?key="),
@@ -268,16 +235,16 @@ def test_a_top_directory_is_common_until_its_mode_is_set():
         admin.post(f"fs/setattr?path=&space={space}&mtime_ns=5")
         first.post(f"fs/setattr?path=&space={space}&perm=777", fails="EPERM")
         first.post(create + "a", "1\n", **raw)
-        second.ask("DELETE", delete + "a", fails="EPERM")
-        first.ask("DELETE", delete + "a")
+        second.call("DELETE", delete + "a", fails="EPERM")
+        assert first.request("DELETE", delete + "a").status in (200, 202)
         admin.post(f"fs/setattr?path=&space={space}&perm=755")
         first.post(create + "a", "1\n", fails="EACCES", **raw)
 
 
-def test_set_id_rules_cover_topics_and_directories():
-    other = Client(1001)
+def test_set_id_rules_cover_topics_and_directories(node, root):
+    other = node.client(uid=1001)
     key = root.post("admin/api/create", {"key_name": "s", "role": "admin", "prefix": "s"})["key"]
-    keyed = Client(Authorization=key)
+    keyed = node.client(Authorization=key)
     keyed.post("events?uid=0&perm=4755", {"topic": "s1", "data": 1}, fails="EPERM")
     keyed.post("events?uid=0&perm=4755&create=1&topic=s1", "", Content_Type=RAW, fails="EPERM")
     root.post("events?perm=4777", {"topic": "s2", "data": 1})
@@ -288,26 +255,26 @@ def test_set_id_rules_cover_topics_and_directories():
     other.post("fs/setattr?path=s3&perm=2755", fails="EPERM")
 
 
-def test_backup_group():
+def test_backup_group(node, user):
     user.post("backups", fails="EPERM")
-    for member in (Client(1002, [BACKUP_GROUP]),
-                   Client(X_Tally_Caller=f"1002:1002:{BACKUP_GROUP}")):
+    for member in (node.client(uid=1002, groups=[BACKUP_GROUP]),
+                   node.client(X_Tally_Caller=f"1002:1002:{BACKUP_GROUP}")):
         backup = "backups/" + member.post("backups")["id"]
         assert member.get(backup + "/verify")["ok"]
         member.get(backup + "/data", fails="EPERM")
-        member.ask("DELETE", backup, fails="EPERM")
+        member.call("DELETE", backup, fails="EPERM")
         member.get("admin/api/list", fails="EPERM")
-    assert audit_line(event="admin_action", route=V1 + "backups")["user_id"] == 1002
+    assert audit_line(node, event="admin_action", route=V1 + "backups")["user_id"] == 1002
 
 
-def test_inodes_respect_prefix_and_tenant():
+def test_inodes_respect_prefix_and_tenant(node, root):
     key = root.post("admin/api/create", {"key_name": "k", "prefix": "i/app/"})["key"]
-    keyed = Client(Authorization=key)
+    keyed = node.client(Authorization=key)
     root.post("admin/tenant/create", {"tenant": "other"})
-    stranger = Client(X_Tally_Tenant="other")
+    stranger = node.client(X_Tally_Tenant="other")
     stranger.post("set", {"key": "x", "value": "1"})
     parent = root.post("fs/mkdir?path=i")["ino"]
-    inside, outside = write("i/app/a", 644)["ino"], write("i/private", 644)["ino"]
+    inside, outside = write(root, "i/app/a", 644)["ino"], write(root, "i/private", 644)["ino"]
     root.post("fs/rename?from=i/app/a&to=i/app/b")
     keyed.post(f"fs/write?at={inside}&mode=append", "2")
     assert keyed.get(f"fs/read?at={parent}&path=app/b")["data"] == "12"
@@ -325,7 +292,7 @@ def test_inodes_respect_prefix_and_tenant():
     keyed.post(f"fs/write?at={inside}", "x", fails="ESTALE")
 
 
-def test_inode_numbers_are_unique():
+def test_inode_numbers_are_unique(root):
     ino = root.post("fs/write?path=u/a&ino_seed=7", "1")["ino"]
     root.post("fs/write?path=u/b&ino_seed=7", "1", fails="EEXIST")
     root.post(f"fs/unlink?at={ino}")
@@ -333,7 +300,7 @@ def test_inode_numbers_are_unique():
     assert root.post(f"fs/write?path=u/b&ino_seed={ino}", "1")["ino"] != ino
 
 
-def test_fences():
+def test_fences(root):
     grant = root.post("lock/acquire", {"key": "f/lock", "ttl": 300})
     session = grant["session"]
     fence = f"{session}:{grant['ino']}:{grant['fence']}"
@@ -354,6 +321,20 @@ def test_fences():
         root.post(*writes[0], X_Tally_Fence=malformed, fails="EINVAL")
 
 
-for name, test in list(globals().items()):
-    if name.startswith("test_"):
-        test()
+def test_a_user_without_a_daemon_finds_the_socket_of_the_system(sandbox, node):
+    def get(status):
+        script = """mount -t tmpfs none /run && mkdir -m 755 /run/tally &&
+            ln -s "$1" /run/tally/tally.sock &&
+            exec setpriv --reuid 65534 --regid 65534 --clear-groups "$2" get found"""
+        return run("unshare", "-m", "sh", "-c", script, "sh", node.socket, program,
+                   env={"XDG_RUNTIME_DIR": sandbox.dir}, status=status)
+
+    node.tally("set", "found", "system")
+    program = shutil.copy(shutil.which("tally"), sandbox.dir / "client")
+    (sandbox.dir / "tally").mkdir()
+    for path in sandbox.dir, sandbox.dir / "tally":
+        path.chmod(0o755)
+    assert get(0).out == "system"
+    own = sandbox.write("tally/tally.sock", "", 0o644)
+    result = get(None)
+    assert result.status != 0 and str(own) in result.err, "the user's own socket was passed over"

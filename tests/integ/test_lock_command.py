@@ -1,0 +1,157 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`tally lock` holds a lock for as long as its command runs."""
+import os
+import pty
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+from tallytest import DEADLINE_S, run, wait_for
+
+# The arguments; the exit status and a part of the error message.
+CASES = {
+    "success": (["x", "--", "true"], 0, ""),
+    "failure": (["x", "--", "sh", "-c", "exit 7"], 7, ""),
+    "killed": (["x", "--", "sh", "-c", "kill -KILL $$"], 137, ""),
+    "no_such_command": (["x", "--", "/nonexistent/none"], 127, "none: No such file"),
+    "no_command": (["x"], 2, "expected NAME -- COMMAND"),
+    "conflicting_options": ("-n --wait 1 x -- true".split(), 2, ""),
+    "short_lease": ("--lease 1 x -- true".split(), 2, ""),
+    "held": ("x -- tally lock -n x -- true".split(), 1, "x: the lock is held by another client"),
+    "held_in_json": ("--json x -- tally --json lock --wait 0 x -- true".split(), 1,
+                     '"code":"TALLY_ELOCKED"'),
+    "shared_twice": ("--shared x -- tally lock -n --shared x -- true".split(), 0, ""),
+    "shared_and_exclusive": ("--shared x -- tally lock -n x -- true".split(), 1, ""),
+    "no_daemon": ("-s /nonexistent/sock --timeout 1 x -- true".split(), 3, ""),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_exit_status(shared_node, case):
+    arguments, status, text = CASES[case]
+    assert text in shared_node.tally("lock", *arguments, status=status).err
+
+
+def test_an_ignored_sighup_stays_ignored(shared_node):
+    run("sh", "-c", "trap '' HUP; tally lock nohup -- sh -c 'kill -HUP $$'",
+        env={"TALLY_SOCKET": shared_node.socket})
+
+
+def test_the_command_gets_its_options_and_the_name(shared_node):
+    result = shared_node.tally("lock", "x", "--", "sh", "-c", "echo $TALLY_LOCK --n $#",
+                               "--", "-n", "--json")
+    assert result.out == "x --n 2\n"
+
+
+def start(sandbox, node, *arguments):
+    return sandbox.spawn("tally", "-s", node.socket, "lock", *arguments, stdin=subprocess.PIPE,
+                         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+
+def hold(sandbox, node, *arguments):
+    """Return a process that holds the lock until finish()."""
+    holder = start(sandbox, node, *arguments, "--", "sh", "-c", "echo started; exec cat")
+    assert holder.stdout.readline() == "started\n"
+    return holder
+
+
+def finish(process):
+    """Return the exit status and the remaining output."""
+    output, _ = process.communicate(timeout=DEADLINE_S)
+    return process.returncode, output
+
+
+def has_waiter(node, name):
+    return '"granted":false' in node.api.request("GET", f"lock?key={name}").text
+
+
+def enqueue(sandbox, node, name, *options):
+    waiter = start(sandbox, node, *options, name, "--", "echo", "ran")
+    wait_for(lambda: has_waiter(node, name), "a waiter")
+    return waiter
+
+
+def test_a_waiter_runs_after_the_holder(sandbox, shared_node):
+    holder = hold(sandbox, shared_node, "turn")
+    waiter = enqueue(sandbox, shared_node, "turn")
+    assert finish(holder) == (0, "")
+    assert finish(waiter) == (0, "ran\n")
+
+
+def test_an_interrupted_waiter_runs_nothing(sandbox, shared_node):
+    holder = hold(sandbox, shared_node, "interrupted")
+    waiter = enqueue(sandbox, shared_node, "interrupted")
+    waiter.terminate()
+    assert finish(waiter) in ((143, ""), (-signal.SIGTERM, ""))
+    assert finish(holder) == (0, "")
+
+
+def test_the_session_survives_a_crash_of_the_daemon(sandbox, node):
+    holder = hold(sandbox, node, "y")
+    node.kill()
+    node.start()
+    node.tally("lock", "-n", "y", "--", "true", status=1)
+    assert finish(holder) == (0, "")
+    node.tally("lock", "-n", "y", "--", "true")
+
+
+def test_a_holder_that_is_stopped_beyond_its_lease_loses_the_lock(sandbox, shared_node):
+    holder = hold(sandbox, shared_node, "--lease", "2", "z")
+    holder.send_signal(signal.SIGSTOP)
+    shared_node.tally("lock", "z", "--", "true")
+    holder.send_signal(signal.SIGCONT)
+    assert holder.wait(DEADLINE_S) == 4
+    errors = holder.stderr.read()
+    assert "z: the lock was lost" in errors or "z: the lock is lost" in errors
+
+
+def test_a_waiter_that_is_stopped_beyond_its_lease_continues_to_wait(sandbox, shared_node):
+    holder = hold(sandbox, shared_node, "w")
+    waiter = enqueue(sandbox, shared_node, "w", "--lease", "2")
+    waiter.send_signal(signal.SIGSTOP)
+    wait_for(lambda: not has_waiter(shared_node, "w"), "the lease to end")
+    waiter.send_signal(signal.SIGCONT)
+    wait_for(lambda: has_waiter(shared_node, "w"), "the waiter to return")
+
+    # This time, its grant expires before it can start the command.
+    waiter.send_signal(signal.SIGSTOP)
+    assert finish(holder) == (0, "")
+    shared_node.tally("lock", "w", "--", "true")
+    waiter.send_signal(signal.SIGCONT)
+    assert finish(waiter) == (0, "ran\n")
+
+
+def test_the_lock_covers_background_processes(shared_node):
+    script = "(sleep 0.2; tally lock -n group -- true || echo held) &"
+    assert shared_node.tally("lock", "group", "--", "sh", "-c", script).out == "held\n"
+
+
+def has_ended(pid):
+    try:
+        return "State:\tZ" in Path(f"/proc/{pid}/status").read_text()
+    except OSError:
+        return True
+
+
+@pytest.mark.parametrize("name", ["SIGTERM", "SIGHUP", "SIGKILL"])
+def test_a_signal_ends_the_whole_process_group(sandbox, shared_node, name):
+    holder = start(sandbox, shared_node, name, "--", "sh", "-c",
+                   "sh -c 'echo $$; exec sleep 600'; :")
+    pid = int(holder.stdout.readline())
+    holder.send_signal(signal.Signals[name])
+    holder.wait(DEADLINE_S)
+    if name == "SIGKILL":
+        wait_for(lambda: has_ended(pid), "the command to end")
+    assert has_ended(pid)
+
+
+def test_the_command_and_then_its_caller_can_use_the_terminal(sandbox, shared_node):
+    master, terminal = pty.openpty()
+    for fd in master, terminal:
+        sandbox.callback(os.close, fd)
+    script = "tally lock tty -- sh -c 'read a && exit $a'; a=$?; read b; exit $((a + b))"
+    shell = sandbox.spawn("setsid", "--ctty", "sh", "-c", script, stdin=terminal, stdout=terminal,
+                          stderr=terminal, env={"TALLY_SOCKET": shared_node.socket})
+    os.write(master, b"3\n4\n")
+    assert shell.wait(DEADLINE_S) == 7

@@ -1,0 +1,129 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The lock routes respond as doc/API.md specifies."""
+import pytest
+from tallytest import Node, wait_for
+
+
+@pytest.fixture(scope="module", params=[0, 200000], ids=["prompt", "delayed"])
+def shared_node(request, module_sandbox):
+    """Each test is repeated with writes that become visible late."""
+    config = {"commit_delay_us": request.param} if request.param else None
+    return Node(module_sandbox, f"node{request.param}", config=config).start()
+
+
+def acquire(api, status, key, **more):
+    return api.expect(status, "POST", "lock/acquire", {"key": key, **more}).json
+
+
+def test_a_lock_has_one_holder(api):
+    a = acquire(api, 200, "l/a", name="first", ttl=60)
+    assert a["granted"] is True
+    api.expect(200, "GET", "get?key=l/a", has='"data":""')
+    acquire(api, 409, "l/a")
+    api.expect(409, "POST", "lock/acquire", {"key": "l/a", "shared": True}, has="TALLY_ELOCKED")
+    # A repeated request yields the same lock; another owner is another holder.
+    again = acquire(api, 200, "l/a", session=a["session"])
+    assert again["fence"] == a["fence"]
+    acquire(api, 409, "l/a", session=a["session"], owner=1)
+    shown = api.get("lock?key=l/a")
+    assert shown["ino"] == a["ino"]
+    assert [(x["holder"], x["type"], x["granted"]) for x in shown["locks"]] == [("first",
+                                                                                 "exclusive", True)]
+    assert api.get("fs/xattr?path=l/a&name=user.tally.fence") == int(a["fence"])
+    assert api.post("lock/renew", {"session": a["session"]}) == {"held": 1}
+    api.post("lock/release", {"session": a["session"], "key": "l/a"})
+    api.expect(404, "GET", "fs/xattr?path=l/a&name=user.tally.fence", has="TALLY_ENODATA")
+    b = acquire(api, 200, "l/a")
+    assert int(b["fence"]) > int(a["fence"])
+    for s in (a, b):
+        api.post("lock/release", {"session": s["session"]})
+        api.expect(410, "POST", "lock/renew", {"session": s["session"]}, has="TALLY_ESESSION")
+
+
+def test_a_waiter_is_granted_the_lock(shared_node, api):
+    a = acquire(api, 200, "l/w", ttl=60)
+    s = api.post("lock/open", {"ttl": 60, "name": "second"})
+    w = acquire(api, 202, "l/w", session=s["session"], wait=True)
+    assert (w["granted"], w["wait"]) == (False, "1")
+    acquire(api, 202, "l/w", session=s["session"], wait=True)
+    got = api.get(f"lock/wait?session={s['session']}&timeout_ms=0")
+    assert [x["granted"] for x in got["locks"]] == [False]
+    waiter = shared_node.client(**api.headers)
+    waiter.send("GET", f"lock/wait?session={s['session']}&timeout_ms=30000")
+    wait_for(lambda: shared_node.metric("tally_lock_polls") == 1, "a waiter to be counted")
+    api.post("lock/release", {"session": a["session"]})
+    got = waiter.receive().json
+    assert [x["granted"] for x in got["locks"]] == [True]
+    assert got["seen"] == "1"
+    # Without a change, the request waits; it ends when the session does.
+    api.get(f"lock/wait?session={s['session']}&seen=1&timeout_ms=1")
+    api.post("lock/release", {"session": s["session"]})
+    api.expect(410, "GET", f"lock/wait?session={s['session']}&seen=1", has="TALLY_ESESSION")
+    assert shared_node.metric("tally_lock_polls") == 0
+
+
+def test_a_lease_that_is_not_renewed_ends(shared_node, api):
+    before = shared_node.metric("tally_leases_expired_total")
+    long = api.post("lock/open", {"ttl": 300})
+    for attempts in range(1, 6):  # until the second request arrives within the lease
+        key = f"l/{attempts}"
+        short = acquire(api, 200, key, ttl=3, name="short")
+        w = api.request("POST", "lock/acquire",
+                        {"key": key, "session": long["session"], "wait": True})
+        if w.status != 200:
+            break
+    assert w.status == 202, w
+    got = api.get(f"lock/wait?session={w.json['session']}&timeout_ms=30000")
+    assert [x["granted"] for x in got["locks"]] == [True]
+    api.expect(410, "POST", "lock/renew", {"session": short["session"]})
+    api.post("lock/release", {"session": long["session"]})
+    assert shared_node.metric("tally_leases_expired_total") == before + attempts
+    shared_node.wait_for_log("not renewed in time.* holder=short")
+
+
+def test_invalid_requests_are_refused(shared_node, api):
+    for body in ({}, {"key": ""}, {"key": "a//b"}, {"key": "x", "ttl": 1000},
+                 {"key": "x", "ttl": "y"}, {"key": "x", "session": "-1"},
+                 {"key": "x", "name": "n" * 65}):
+        assert "code" in api.expect(400, "POST", "lock/acquire", body).json
+    api.expect(404, "GET", "get?key=x")
+    api.expect(400, "POST", "lock/renew", {})
+    api.expect(400, "POST", "lock/release", {"key": "x"})
+    api.expect(410, "POST", "lock/renew", {"session": "12345"})
+    api.expect(404, "GET", "lock?key=x")
+    api.post("fs/mkdir?path=l/dir")
+    api.expect(409, "POST", "lock/acquire", {"key": "l/dir"}, has="TALLY_EISDIR")
+    s = api.post("lock/open", {})["session"]
+    shared_node.api.post("admin/tenant/create", {"tenant": "other"})
+    api.expect(410, "POST", "lock/renew", {"session": s}, X_Tally_Tenant="other")
+    api.expect(400, "POST", f"fs/lock?session={s}")
+    api.expect(404, "POST", f"fs/lock?session={s}&ino=4000000")
+    api.expect(405, "PUT", "lock/renew")
+    api.post("lock/release", {"session": s})
+
+
+def test_byte_ranges(api):
+    ino = api.post("fs/write?path=l/r&excl=1")["ino"]
+    a = api.post("lock/open", {})["session"]
+    b = api.post("lock/open", {})["session"]
+    lock = f"fs/lock?ino={ino}&posix=1&session="
+    api.post(f"{lock}{a}&owner=7&start=0&end=99&pid=42")
+    api.expect(409, "POST", f"{lock}{b}&start=99&end=99&shared=1", has="TALLY_ELOCKED")
+    got = api.get(f"{lock}{b}&start=50&end=150")["locks"]
+    assert [(x["start"], x["end"], x["pid"], x["owner"]) for x in got] == [("0", "99", 42, "7")]
+    assert api.get(f"{lock}{b}&start=100&end=150") == {"locks": []}
+    api.expect(200, "DELETE", f"{lock}{a}&owner=7&start=10&end=19")
+    api.post(f"{lock}{b}&start=10&end=19")
+    api.expect(202, "POST", f"{lock}{b}&start=0&end=19&wait=5")
+    # A request can be cancelled before or after it arrives.
+    api.expect(200, "DELETE", f"{lock}{b}&wait=6", Idempotency_Key="late")
+    api.expect(400, "POST", f"{lock}{b}&start=30&end=39&wait=6", Idempotency_Key="late")
+    api.expect(202, "POST", f"{lock}{b}&start=30&end=39&wait=7", Idempotency_Key="early")
+    api.expect(400, "DELETE", f"{lock}{b}&wait=7", Idempotency_Key="early")
+    api.expect(200, "DELETE", f"{lock}{b}&wait=7")
+    got = api.get("lock?key=l/r")["locks"]
+    assert [(x["start"], x["granted"]) for x in got if x["session"] == b] == [("10", True),
+                                                                              ("0", False)]
+    for s in (a, b):
+        api.post("lock/release", {"session": s})
+    assert api.get("lock?key=l/r")["locks"] == []
