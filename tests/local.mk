@@ -140,18 +140,18 @@ EXTRA_DIST += \
 	tests/guides/newcomer \
 	tests/guides/runbook \
 	tests/guides/transcript.py \
-	tests/integ/archive_model.py \
+	tests/lib/archive_model.py \
 	tests/integ/hostile.py \
 	tests/integ/mirror_fleet.py \
 	tests/integ/nginx.py \
 	tests/integ/libtally_api.c \
 	tests/integ/matrix.py \
-	tests/integ/otlp_collector.py \
+	tests/lib/otlp_collector.py \
 	tests/integ/openapi.py \
 	tests/integ/own_writes.py \
 	tests/integ/revocation.py \
 	tests/integ/paths.py \
-	tests/integ/proxy.py \
+	tests/lib/proxy.py \
 	tests/lib/s3_proxy.py \
 	tests/integ/salvage.py \
 	tests/integ/sock.py \
@@ -159,16 +159,17 @@ EXTRA_DIST += \
 	tests/integ/tenant_client.py \
 	tests/integ/feeds.py \
 	tests/integ/tenant_limits.py \
-	tests/integ/bursts.py \
+	tests/lib/bursts.py \
 	tests/integ/tcp.py \
 	tests/integ/tls.py \
 	tests/integ/ui.py \
 	tests/integ/ui_support.py \
-	tests/integ/ws.py \
+	tests/lib/ws.py \
 	$(END)
 EXTRA_DIST += \
 	tests/conftest.py \
 	tests/pytest.ini \
+	tests/lib/intruder.py \
 	tests/lib/pytest \
 	tests/lib/tallytest/__init__.py \
 	tests/lib/tallytest/client.py \

@@ -21,7 +21,7 @@ term=$(of "$leader" .term)
 clients_begin a -c 6 -u 2000 -- 1 2 3
 for n in 1 2 3; do
 	nsenter --net="/run/netns/$net-4" python3 \
-		"${top_srcdir:?}/tests/cluster/intruder.py" "10.77.0.$n" 8082 \
+		"${top_srcdir:?}/tests/lib/intruder.py" "10.77.0.$n" 8082 \
 		"$work/record" 5 >"$work/intruder-$n" 2>&1 7>&- &
 	daemon_pids="$daemon_pids $!"
 	eval "intruder_$n=$!"

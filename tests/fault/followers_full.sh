@@ -11,7 +11,7 @@ require python3 jq curl
 export TALLY_STORE_SCRUB=0 TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 TALLY_MIN_FREE_BYTES=0
 
 burst() {
-	python3 -B "$top_srcdir/tests/integ/bursts.py" "$work/n1/sock" \
+	python3 -B "$top_srcdir/tests/lib/bursts.py" "$work/n1/sock" \
 		"$(cat "$work/n1/pid")" "$@" >"$work/out"
 }
 

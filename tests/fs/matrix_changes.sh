@@ -8,7 +8,7 @@ set -eu
 
 start_cluster
 start_mount near
-PROXY_FEED_DELAY_MS=200 python3 "$top_srcdir/tests/integ/proxy.py" "$work/slow" "$TALLY_SOCKET" &
+PROXY_FEED_DELAY_MS=200 python3 "$top_srcdir/tests/lib/proxy.py" "$work/slow" "$TALLY_SOCKET" &
 daemon_pids="$daemon_pids $!"
 wait_for test -S "$work/slow"
 TALLY_SOCKET=$work/slow start_mount late

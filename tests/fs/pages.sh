@@ -9,7 +9,7 @@ set -eu
 start_daemon "$work/node"
 start_mount other
 other=$mnt
-PROXY_HOLD_CHUNKS=$work/hold python3 "$top_srcdir/tests/integ/proxy.py" "$work/proxy" "$TALLY_SOCKET" &
+PROXY_HOLD_CHUNKS=$work/hold python3 "$top_srcdir/tests/lib/proxy.py" "$work/proxy" "$TALLY_SOCKET" &
 daemon_pids="$daemon_pids $!"
 wait_for test -S "$work/proxy"
 

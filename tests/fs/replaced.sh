@@ -10,7 +10,7 @@ start_daemon "$work/d"
 chmod 711 "$work" # some readers switch to another user
 start_mount near -o allow_other
 start_mount other
-PROXY_DELAY_MS=20 python3 "$top_srcdir/tests/integ/proxy.py" "$work/slow" "$TALLY_SOCKET" &
+PROXY_DELAY_MS=20 python3 "$top_srcdir/tests/lib/proxy.py" "$work/slow" "$TALLY_SOCKET" &
 daemon_pids="$daemon_pids $!"
 wait_for test -S "$work/slow"
 TALLY_SOCKET=$work/slow start_mount far -o allow_other

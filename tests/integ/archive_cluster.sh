@@ -59,7 +59,7 @@ find_leader() {
 }
 
 workload() {
-	python3 "$top_srcdir/tests/integ/archive_model.py" "$work" "$seed" "$@"
+	python3 -B "$top_srcdir/tests/lib/archive_model.py" "$work" "$seed" "$@"
 }
 
 has_grown() {

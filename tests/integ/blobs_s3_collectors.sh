@@ -12,7 +12,7 @@ blobs=$(seq 16)
 
 # The delay makes a round of deletions long enough to interrupt.
 proxy=127.0.0.1:$(free_ports 1)
-PROXY_DELAY_MS=20 python3 "$top_srcdir/tests/integ/proxy.py" "$proxy" "127.0.0.1:$minio_port" &
+PROXY_DELAY_MS=20 python3 "$top_srcdir/tests/lib/proxy.py" "$proxy" "127.0.0.1:$minio_port" &
 daemon_pids="$daemon_pids $!"
 wait_for curl -s "http://$proxy/"
 export AWS_ENDPOINT_URL_S3="http://$proxy" TALLY_BLOBS_GRACE=2 TALLY_BLOBS_SCRUB=0

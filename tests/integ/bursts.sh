@@ -14,7 +14,7 @@ export TALLY_STORE_SCRUB=0 TALLY_RAFT_ELECTION_TIMEOUT_MS=3000
 burst() {
 	node=$work/n$1
 	shift
-	python3 -B "$top_srcdir/tests/integ/bursts.py" "$node/sock" \
+	python3 -B "$top_srcdir/tests/lib/bursts.py" "$node/sock" \
 		"$(cat "$node/pid")" "$@" >"$work/out"
 }
 

@@ -498,7 +498,7 @@ test_streams() {
 	wait_for one_leads 1 2 3
 	l=$(leader 1 2 3)
 	f=$((l % 3 + 1))
-	python3 "${top_srcdir:?}/tests/integ/ws.py" "$work/n$f/sock" \
+	python3 "${top_srcdir:?}/tests/lib/ws.py" "$work/n$f/sock" \
 		'/db/api/v1/events/subscribe?topic=t' 1 \
 		>"$work/ws" 2>"$work/ws.err" &
 	ws=$!

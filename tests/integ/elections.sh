@@ -12,7 +12,7 @@ export TALLY_RAFT_ELECTION_TIMEOUT_MS=60000
 
 # Nodes 1 and 3 are reached through the addresses 4 and 5.
 link_up() {
-	python3 "$top_srcdir/tests/integ/proxy.py" "$(peer 4)" "$(peer 1)" "$(peer 5)" "$(peer 3)" &
+	python3 "$top_srcdir/tests/lib/proxy.py" "$(peer 4)" "$(peer 1)" "$(peer 5)" "$(peer 3)" &
 	proxy=$!
 	daemon_pids="$daemon_pids $proxy"
 }

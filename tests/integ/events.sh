@@ -83,7 +83,7 @@ events follow | head -n 4 | cmp - "$work/follow" || fail "events were missed"
 
 # --- Subscriptions and watches work over WebSocket.
 ws() {
-	python3 "${top_srcdir:?}/tests/integ/ws.py" "$TALLY_SOCKET" \
+	python3 "${top_srcdir:?}/tests/lib/ws.py" "$TALLY_SOCKET" \
 		"/db/api/v1/$1" "$2"
 }
 is_ready() {

@@ -16,7 +16,7 @@ spans=$work/spans
 parent=00f067aa0ba902b7
 port=$(free_ports 1)
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 no_proxy=127.0.0.1 TALLY_LOG_ACCESS=yes TALLY_TRACING_SAMPLE_PERCENT=0
-/usr/bin/python3 "$top_srcdir/tests/integ/otlp_collector.py" "$port" >"$spans" 2>"$work/invalid" &
+/usr/bin/python3 "$top_srcdir/tests/lib/otlp_collector.py" "$port" >"$spans" 2>"$work/invalid" &
 collector=$!
 daemon_pids="$daemon_pids $collector"
 wait_for curl -s "http://127.0.0.1:$port/"
@@ -118,7 +118,7 @@ expect_status 0 on 1 set down 1
 
 # --- failures open the breaker, and it closes once the collector is back
 wait_for breaker 1 '.state == "open" and .refusals > 0'
-/usr/bin/python3 "$top_srcdir/tests/integ/otlp_collector.py" "$port" >"$spans" &
+/usr/bin/python3 "$top_srcdir/tests/lib/otlp_collector.py" "$port" >"$spans" &
 daemon_pids="$daemon_pids $!"
 wait_for breaker 1 '.state == "closed"'
 wait_for test -s "$spans"

@@ -7,20 +7,19 @@ import os
 import signal
 import sys
 
-from sock import V1, Connection
+from tallytest import Client
 
 path, pid, count = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
-requests = [(route.replace("@", str(i)), body.replace("@", str(i)), Connection(path))
+requests = [(route.replace("@", str(i)), body.replace("@", str(i)), Client(path))
             for route, body in zip(sys.argv[4::2], sys.argv[5::2]) for i in range(count)]
 for _, _, c in requests:
-    assert c.ask("GET", "ping")[0] == 200
+    c.get("ping")
 os.kill(pid, signal.SIGSTOP)
 try:
     for route, body, c in requests:
-        c.request("POST", V1 + route, body)
+        c.send("POST", route, body)
 finally:
     os.kill(pid, signal.SIGCONT)
 for route, _, c in requests:
-    response = c.getresponse()
-    body = response.read()
-    print(route, response.status, "" if response.status == 200 else body.decode().strip())
+    response = c.receive()
+    print(route, response.status, "" if response.status == 200 else response.text.strip())

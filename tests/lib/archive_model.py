@@ -6,6 +6,7 @@ usage: archive_model.py WORK SEED {write | choose COUNT | compare REVISION}
 `write` records the revision and the expected state after each operation in
 WORK/history. The model uses only the requests, never the daemon's data.
 """
+import contextlib
 import hashlib
 import http.client
 import json
@@ -14,7 +15,7 @@ import random
 import sys
 import time
 
-from sock import RAW, Connection
+from tallytest import RAW, Client, wait_for
 
 work, seed, mode = sys.argv[1:4]
 rng = random.Random(seed)
@@ -27,22 +28,14 @@ def digest(data):
 
 def send(target, body, request_id):
     """Retry on random nodes until the outcome is known; return the revision."""
-    deadline = time.monotonic() + 120
-    while time.monotonic() < deadline:
-        c = Connection(f"{work}/n{rng.randint(1, 3)}/sock")
-        try:
-            status, reply, _ = c.ask("POST", target, body, Content_Type=RAW,
-                                     Idempotency_Key=request_id)
-            if status < 300:
-                reply = json.loads(reply)
-                return reply["revision"]
-            assert status >= 500, (target, status, reply)
-        except (OSError, http.client.HTTPException):
-            pass
-        finally:
-            c.close()
-        time.sleep(0.02)
-    sys.exit(f"no node accepted {target}")
+    def attempt():
+        with contextlib.suppress(OSError, http.client.HTTPException), \
+                Client(f"{work}/n{rng.randint(1, 3)}/sock") as c:
+            reply = c.request("POST", target, body, Content_Type=RAW, Idempotency_Key=request_id)
+            assert reply.status < 300 or reply.status >= 500, reply
+            return reply.status < 300 and reply
+
+    return wait_for(attempt, f"a node to accept {target}").json["revision"]
 
 
 def operation(keys, blobs, ttls):
@@ -114,13 +107,11 @@ def read_history():
 
 
 def compare(revision):
-    c = Connection(os.environ["TALLY_SOCKET"])
+    c = Client(os.environ["TALLY_SOCKET"])
     want = [s for s in read_history() if s["revision"] <= revision][-1]
 
     def get(target, **headers):
-        status, body, _ = c.ask("GET", target, **headers)
-        assert status == 200, (target, status, body)
-        return body
+        return c.expect(200, "GET", target, **headers).body
 
     def contents(listing, read):
         names = json.loads(get(listing + "?limit=10000"))["data"]
