@@ -59,7 +59,7 @@ dist_check_SCRIPTS += \
 	tests/integ/cors.sh \
 	tests/integ/hardening.sh \
 	tests/integ/events.sh \
-	tests/integ/feeds.sh \
+	tests/integ/test_feeds.py \
 	tests/integ/examples.sh \
 	tests/integ/elections.sh \
 	tests/integ/failover.sh \
@@ -68,14 +68,14 @@ dist_check_SCRIPTS += \
 	tests/integ/history_blobs.sh \
 	tests/integ/history_limits.sh \
 	tests/integ/history_log.sh \
-	tests/integ/hostile.sh \
+	tests/integ/test_hostile.py \
 	tests/integ/fd_limit.sh \
 	tests/integ/gray.sh \
 	tests/integ/identity.sh \
 	tests/integ/pinning.sh \
 	tests/integ/key_states.sh \
 	tests/integ/keys.sh \
-	tests/integ/tenant_limits.sh \
+	tests/integ/test_tenant_limits.py \
 	tests/integ/tenant_scope.sh \
 	tests/integ/tenants.sh \
 	tests/integ/lag.sh \
@@ -85,15 +85,15 @@ dist_check_SCRIPTS += \
 	tests/integ/log_output.sh \
 	tests/integ/log_quiet.sh \
 	tests/integ/logs.sh \
-	tests/integ/matrix.sh \
+	tests/integ/test_matrix.py \
 	tests/integ/moved.sh \
 	tests/integ/mirror.sh \
 	tests/integ/mirror_fleet.sh \
-	tests/integ/nginx.sh \
+	tests/integ/test_nginx.py \
 	tests/integ/rollout.sh \
 	tests/integ/object_store.sh \
-	tests/integ/openapi.sh \
-	tests/integ/own_writes.sh \
+	tests/integ/test_openapi.py \
+	tests/integ/test_own_writes.py \
 	tests/integ/rate.sh \
 	tests/integ/recover.sh \
 	tests/integ/recover_cluster.sh \
@@ -104,20 +104,20 @@ dist_check_SCRIPTS += \
 	tests/integ/test_socket.py \
 	tests/integ/test_watch.py \
 	tests/integ/runner.sh \
-	tests/integ/salvage.sh \
+	tests/integ/test_salvage.py \
 	tests/integ/rotate_secret.sh \
 	tests/integ/secret.sh \
 	tests/integ/snapshots.sh \
 	tests/integ/restore_online.sh \
 	tests/integ/restore_sources.sh \
-	tests/integ/revocation.sh \
+	tests/integ/test_revocation.py \
 	tests/integ/revert.sh \
 	tests/integ/secrets.sh \
 	tests/integ/root_links.sh \
 	tests/integ/start.sh \
-	tests/integ/stop.sh \
-	tests/integ/tcp.sh \
-	tests/integ/tls.sh \
+	tests/integ/test_stop.py \
+	tests/integ/test_tcp.py \
+	tests/integ/test_tls.py \
 	tests/integ/tracing.sh \
 	tests/integ/upgrade.sh \
 	tests/integ/ui.sh \
@@ -140,41 +140,28 @@ EXTRA_DIST += \
 	tests/guides/newcomer \
 	tests/guides/runbook \
 	tests/guides/transcript.py \
-	tests/lib/archive_model.py \
-	tests/integ/hostile.py \
 	tests/integ/mirror_fleet.py \
-	tests/integ/nginx.py \
 	tests/integ/libtally_api.c \
-	tests/integ/matrix.py \
-	tests/lib/otlp_collector.py \
-	tests/integ/openapi.py \
-	tests/integ/own_writes.py \
-	tests/integ/revocation.py \
-	tests/integ/paths.py \
-	tests/lib/proxy.py \
-	tests/lib/s3_proxy.py \
-	tests/integ/salvage.py \
 	tests/integ/sock.py \
-	tests/integ/stop.py \
-	tests/integ/tenant_client.py \
-	tests/integ/feeds.py \
-	tests/integ/tenant_limits.py \
-	tests/lib/bursts.py \
-	tests/integ/tcp.py \
-	tests/integ/tls.py \
 	tests/integ/ui.py \
 	tests/integ/ui_support.py \
-	tests/lib/ws.py \
 	$(END)
 EXTRA_DIST += \
 	tests/conftest.py \
 	tests/pytest.ini \
+	tests/lib/archive_model.py \
+	tests/lib/bursts.py \
 	tests/lib/intruder.py \
+	tests/lib/otlp_collector.py \
+	tests/lib/proxy.py \
+	tests/lib/s3_proxy.py \
+	tests/lib/ws.py \
 	tests/lib/pytest \
 	tests/lib/tallytest/__init__.py \
 	tests/lib/tallytest/client.py \
 	tests/lib/tallytest/node.py \
 	tests/lib/tallytest/process.py \
+	tests/lib/tallytest/slow.py \
 	tests/lib/tallytest/wait.py \
 	$(END)
 EXTRA_DIST += tests/data tests/lib/sh tests/run

@@ -138,24 +138,45 @@ class Node:
         """Run the client against this node, with the options of run()."""
         return tally(*arguments, env={"TALLY_SOCKET": self.socket, **(env or {})}, **options)
 
-    def metric(self, name):
+    def wait_for_tally(self, *arguments, **options):
+        """Repeat a command until it succeeds, and return its Result."""
+        def attempt():
+            result = self.tally(*arguments, status=None, **options)
+            print(result.err, end="")
+            return result.status == 0 and result
+
+        return wait_for(attempt, f"tally {arguments} to succeed on {self}")
+
+    def create_key(self, *options):
+        """Return a new API key with the name "test"."""
+        return self.tally("--json", "key", "create", "test", *options).json["key"]
+
+    def metric(self, name, default=None):
         """Return a Prometheus sample. The name includes any labels."""
         text = self.api.expect(200, "GET", "/metrics").text
-        return float(re.search(rf"^{re.escape(name)} (\S+)", text, re.M)[1])
+        match = re.search(rf"^{re.escape(name)} (\S+)", text, re.M)
+        assert match or default is not None, f"{self} has no metric {name}"
+        return float(match[1]) if match else default
 
 
 class Cluster:
     """Nodes n1, n2... on loopback ports. cluster[1] is n1, which the others join.
+    If `symmetric`, all have the same options instead, with --bootstrap-expect.
 
     The other arguments are those of each Node. `peer` is a node's peer address. At the
     end the nodes are killed, which is faster than handing over the leadership."""
 
-    def __init__(self, sandbox, size=3, *options, **settings):
+    def __init__(self, sandbox, size=3, *options, symmetric=False, prefix="n", **settings):
         self.sandbox, self.options, self.settings = sandbox, options, settings
-        self.secret = sandbox.write("secret", os.urandom(32).hex())
+        self.symmetric, self.prefix = symmetric, prefix
+        self.secret = sandbox.write(f"secret-{prefix}", os.urandom(32).hex())
         self.nodes = []
-        for _ in range(size):
-            self.add()
+        peers = [f"127.0.0.1:{sandbox.free_port()}" for _ in range(size)]
+        self.join = ["--join", ",".join(peers if symmetric else peers[:1])]
+        if symmetric:
+            self.join += ["--bootstrap-expect", size]
+        for peer in peers:
+            self.add(peer)
 
     def __getitem__(self, number):
         assert number >= 1, "nodes are numbered from 1"
@@ -164,11 +185,11 @@ class Cluster:
     def __iter__(self):
         return iter(self.nodes)
 
-    def add(self):
+    def add(self, peer=None):
         """Return another node, which joins when it is started."""
-        peer = f"127.0.0.1:{self.sandbox.free_port()}"
-        join = ["--join", self[1].peer] if self.nodes else []
-        node = Node(self.sandbox, f"n{len(self.nodes) + 1}", "--listen-peer", peer,
+        peer = peer or f"127.0.0.1:{self.sandbox.free_port()}"
+        join = self.join if self.nodes or self.symmetric else []
+        node = Node(self.sandbox, f"{self.prefix}{len(self.nodes) + 1}", "--listen-peer", peer,
                     "--secret-file", self.secret, *join, *self.options, **self.settings)
         node.peer, node.stops_gracefully = peer, False
         self.nodes.append(node)
@@ -176,7 +197,7 @@ class Cluster:
 
     def start(self):
         """Start the nodes that are not running, and wait until all are voters."""
-        if not self[1].data.exists():
+        if not self.symmetric and not self[1].data.exists():
             self[1].start()
         for node in self:
             if not node.process:
@@ -187,7 +208,8 @@ class Cluster:
         """Wait until each node is ready, and sees all as live voters."""
         def sees_all(node):
             members = node.api.request("GET", "/cluster").json.get("members", [])
-            return [(m["role"], m["status"]) for m in members] == [("voter", "alive")] * len(self.nodes)
+            states = [(m["role"], m["status"]) for m in members]
+            return states == [("voter", "alive")] * len(self.nodes)
 
         for node in self:
             node.wait_until_ready()

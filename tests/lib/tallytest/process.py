@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import random
+import resource
 import shutil
 import socket
 import subprocess
@@ -16,12 +17,21 @@ FULL = os.environ.get("TEST_FULL") == "1"
 LOG_LINES = 200
 
 
+def skip(reason):
+    import pytest  # the tools in tests/lib use this package without it
+    pytest.skip(reason)
+
+
 def require(*programs):
     """Skip the test unless all the programs are installed."""
-    import pytest  # benchmarks use this package without it
     for program in programs:
         if not shutil.which(program):
-            pytest.skip(f"{program} is not installed")
+            skip(f"{program} is not installed")
+
+
+def require_open_files(count):
+    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < count:
+        skip("the limit on open files is too low")
 
 
 def seed():
@@ -57,12 +67,13 @@ class Result:
 
 
 def run(*command, status=0, input=b"", env=None, **options):
-    """Run a program and return its Result. It must exit with `status`, unless that is None."""
+    """Run a program and return its Result. It must exit with `status`, which may be a
+    tuple of alternatives, or None for any."""
     command = [word if isinstance(word, bytes) else str(word) for word in command]
     result = Result(subprocess.run(
         command, input=input.encode() if isinstance(input, str) else input,
         env=environment(env), capture_output=True, check=False, **options))
-    if status not in (None, result.status):
+    if status is not None and result.status not in (status if type(status) is tuple else [status]):
         raise AssertionError(f"{command}: expected status {status}, got {result}")
     return result
 
@@ -70,6 +81,11 @@ def run(*command, status=0, input=b"", env=None, **options):
 def tally(*arguments, **options):
     """Run the client, with the options of run()."""
     return run("tally", *arguments, **options)
+
+
+def operations():
+    """Return the rows of the operation table by name."""
+    return {op["name"]: op for op in run(BUILD / "tests/lint/op_dump").json}
 
 
 class Sandbox(contextlib.ExitStack):
@@ -95,6 +111,16 @@ class Sandbox(contextlib.ExitStack):
         path.write_bytes(content.encode() if isinstance(content, str) else content)
         path.chmod(mode)
         return path
+
+    def certificate(self, name, serial=1):
+        """Create a self-signed certificate for this host that is valid for two days.
+        Return the paths of NAME.pem and NAME.key."""
+        require("openssl")
+        pem, key = self.dir / f"{name}.pem", self.dir / f"{name}.key"
+        run(*"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2".split(),
+            "-subj", "/CN=tally", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1",
+            "-set_serial", serial, "-keyout", key, "-out", pem)
+        return pem, key
 
     def spawn(self, *command, log=None, env=None, **options):
         """Start a program that is killed at the end, and return its Popen. With `log`,

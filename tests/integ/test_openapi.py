@@ -1,30 +1,22 @@
 # SPDX-License-Identifier: Apache-2.0
-"""usage: openapi.py DOCUMENT SCHEMA SOCKET
+"""doc/openapi.json is valid OpenAPI, and describes the real requests and responses of every
+operation. A response may not have members that the document omits.
 
-Validate an OpenAPI document against the official SCHEMA. Then call each of its
-operations, and validate the requests and responses against the document. A
-response may not have members that the document omits.
-
-An operation is called with the SAMPLES of its required arguments. If it needs
-other arguments, or a particular state, call it from one of the scenarios.
-TEST_VERBOSE=1 prints the responses.
-"""
+An operation is called with the SAMPLES of its required arguments. If it needs other
+arguments, or a particular state, call it from one of the scenarios."""
 import json
-import os
-import sys
-import time
 import urllib.parse
+from pathlib import Path
 
-import jsonschema
+import pytest
+from tallytest import RAW, SOURCE, Cluster, wait_for
 
-from sock import RAW, Connection
-
-document, official = (json.load(open(name)) for name in sys.argv[1:3])
-SOCKET = sys.argv[3]
+jsonschema = pytest.importorskip("jsonschema")
+document = json.loads((SOURCE / "doc/openapi.json").read_text())
+OFFICIAL = Path("/usr/share/openapi-specification/schemas/v3.0/schema.json")
 NDJSON = "application/x-ndjson"
 SAMPLES = {"key": "sample", "path": "sample", "value": "1", "service": "s3",
            "ops_per_sec": 100000, "level": "info"}
-failures, attempted = [], set()
 operations = {op["operationId"]: (route, method, op)
               for route, methods in document["paths"].items()
               for method, op in methods.items()}
@@ -64,14 +56,15 @@ def problems(instance, schema):
                    for e in leaves(jsonschema.Draft4Validator(schema).iter_errors(instance))})
 
 
-def validate(what, instance, schema):
-    failures.extend(f"{what}: {text}" for text in problems(instance, strict(schema)))
-
-
-def check_document():
-    failures.extend("openapi.json: " + text for text in problems(document, official))
+def test_the_document_follows_the_official_schema():
+    if not OFFICIAL.exists():
+        pytest.skip("openapi-specification is not installed")
+    official = json.loads(OFFICIAL.read_text())
+    assert problems(document, official) == []
     assert problems({**document, "paths": {"/": {"get": {}}}}, official)
-    # The official schema cannot express these rules of the specification.
+
+
+def test_the_document_follows_rules_that_the_schema_cannot_express():
     assert len(operations) == sum(map(len, document["paths"].values())), "duplicate operationId"
     for name, (route, _, op) in operations.items():
         parameters = [(p["in"], p["name"]) for p in map(resolve, op["parameters"])]
@@ -83,78 +76,86 @@ def check_document():
                 strict(content["schema"])  # resolves all references
 
 
-def encode(operation, body, args):
-    """Put each argument where the document says. Return the target and body."""
-    route, _, op = operations[operation]
-    args, query = dict(args), {}
-    for parameter in map(resolve, op["parameters"]):
-        name = parameter["name"]
-        if name not in args:
-            continue
-        value = args.pop(name)
-        validate(f"{operation}, argument {name}", value, parameter["schema"])
-        text = json.dumps(value) if isinstance(value, bool) else value
-        if parameter["in"] == "path":
-            route = route.replace("{%s}" % name, text)
+def test_wrong_responses_would_be_detected():
+    schema = strict(operations["set"][2]["responses"]["2XX"]["content"]["application/json"]["schema"])
+    assert not problems({"revision": 1, "version": 1}, schema)
+    for wrong in {"revision": "1", "version": 1}, {"revision": 1}, {"revision": 1, "version": 1,
+                                                                    "x": 1}:
+        assert problems(wrong, schema)
+
+
+class Caller:
+    """Calls the operations of a node, and collects the differences from the document."""
+
+    def __init__(self, node):
+        self.node, self.failures, self.attempted = node, [], set()
+
+    def validate(self, what, instance, schema):
+        self.failures += (f"{what}: {text}" for text in problems(instance, strict(schema)))
+
+    def encode(self, operation, body, args):
+        """Put each argument where the document says. Return the target and body."""
+        route, _, op = operations[operation]
+        args, query = dict(args), {}
+        for parameter in map(resolve, op["parameters"]):
+            name = parameter["name"]
+            if name not in args:
+                continue
+            value = args.pop(name)
+            self.validate(f"{operation}, argument {name}", value, parameter["schema"])
+            text = json.dumps(value) if isinstance(value, bool) else value
+            if parameter["in"] == "path":
+                route = route.replace("{%s}" % name, text)
+            else:
+                query[name] = text
+        content = op.get("requestBody", {}).get("content", {})
+        if "application/json" in content:
+            self.validate(f"{operation}, request", args, content["application/json"]["schema"])
+            body = json.dumps(args)
         else:
-            query[name] = text
-    content = op.get("requestBody", {}).get("content", {})
-    if "application/json" in content:
-        validate(f"{operation}, request", args, content["application/json"]["schema"])
-        body = json.dumps(args)
-    else:
-        assert not args, f"{operation} has no arguments {list(args)}"
-    query = urllib.parse.urlencode(query, quote_via=urllib.parse.quote)
-    return route + "?" * bool(query) + query, body
+            assert not args, f"{operation} has no arguments {list(args)}"
+        query = urllib.parse.urlencode(query, quote_via=urllib.parse.quote)
+        return route + "?" * bool(query) + query, body
 
+    def exchange(self, method, target, data, headers, lines):
+        """Return the status, type and body, or None if the request was not applied."""
+        with self.node.client() as client:
+            client.send(method.upper(), target, data, **headers)
+            with client.connection.getresponse() as r:
+                if r.status == 503:
+                    return None
+                data = b"".join(r.readline() for _ in range(lines)) if lines else r.read()
+                return r.status, r.headers.get("Content-Type", "").split(";")[0], data
 
-def call(operation, /, body=None, *, fails=False, lines=None, headers={}, **args):
-    """Call an operation, validate its response, and return that. Of an endless
-    stream, read only some lines."""
-    _, method, op = operations[operation]
-    if not fails:
-        attempted.add(operation)
-    target, data = encode(operation, body, args)
-    deadline = time.time() + 60
-    while True:
-        connection = Connection(SOCKET)
-        connection.request(method.upper(), target, data,
-                           {"Content-Type": RAW, **headers} if body is not None else headers)
-        response = connection.getresponse()
-        if response.status != 503 or time.time() > deadline:  # 503: not applied
-            break
-        time.sleep(0.1)
-    data = b"".join(response.readline() for _ in range(lines)) if lines else response.read()
-    connection.close()
-    if os.environ.get("TEST_VERBOSE"):
-        print(operation, response.status, response.headers["Content-Type"], repr(data[:3000])[2:-1])
-    if (response.status >= 300) != fails:
-        failures.append(f"{operation}: status {response.status}: {data[:300]}")
-    described = resolve(op["responses"]["2XX" if response.status < 300 else "default"])
-    kind = response.headers.get("Content-Type", "").split(";")[0]
-    if not data and "content" not in described:
-        return None
-    if kind not in described.get("content", {}):
-        failures.append(f"{operation}: the content type {kind} is not documented")
-    schema = described.get("content", {}).get(kind, {"schema": {}})["schema"]
-    if kind not in ("application/json", NDJSON):
-        return data
-    values = [json.loads(text) for text in (data.splitlines() if kind == NDJSON else [data])]
-    for value in values:
-        validate(operation, value, schema)
-    return values if kind == NDJSON else values[0]
-
-
-def until(condition):
-    deadline = time.time() + 120
-    while not condition():
-        assert time.time() < deadline, "timed out"
-        time.sleep(0.1)
+    def __call__(self, operation, /, body=None, *, fails=False, lines=None, headers={}, **args):
+        """Call an operation, validate its response, and return that. Of an endless
+        stream, read only some lines."""
+        _, method, op = operations[operation]
+        if not fails:
+            self.attempted.add(operation)
+        request = self.encode(operation, body, args)
+        headers = {"Content-Type": RAW, **headers} if body is not None else headers
+        status, kind, data = wait_for(lambda: self.exchange(method, *request, headers, lines),
+                                      operation)
+        if (status >= 300) != fails:
+            self.failures.append(f"{operation}: status {status}: {data[:300]}")
+        described = resolve(op["responses"]["2XX" if status < 300 else "default"])
+        if not data and "content" not in described:
+            return None
+        if kind not in described.get("content", {}):
+            self.failures.append(f"{operation}: the content type {kind} is not documented")
+        schema = described.get("content", {}).get(kind, {"schema": {}})["schema"]
+        if kind not in ("application/json", NDJSON):
+            return data
+        values = [json.loads(text) for text in (data.splitlines() if kind == NDJSON else [data])]
+        for value in values:
+            self.validate(operation, value, schema)
+        return values if kind == NDJSON else values[0]
 
 
 # --- scenarios
 
-def values():
+def values(call):
     for space in "", "cache_":
         call(space + "set", key="sample", value="1")
         call(space + "set", key_base64="/w==", value_base64="/w==", ttl=600)
@@ -173,7 +174,7 @@ def values():
         {"op": "get", "key": "none"}, {"op": "delete", "key": "t"}])
 
 
-def files():
+def files(call):
     call("fs_mkdir", path="d")
     call("fs_write", b"text", path="d/f")
     call("fs_truncate", path="d/f", size=2)
@@ -193,17 +194,14 @@ def files():
     call("fs_rmdir", path="d")
     revision = call("set", key="last", value="")["revision"]
     call("watch", lines=15, progress=100, **{"from": 1})
-    watcher = Connection(SOCKET)
-    watcher.request("GET", "/db/api/v1/watch?feed=7")
-    watcher.getresponse()
-    call("watch_progress", feed=7)
-    watcher.close()
-    until(lambda: call("archive_status")["archived_revision"] >= revision)
+    with call.node.api.stream("watch?feed=7"):
+        call("watch_progress", feed=7)
+    wait_for(lambda: call("archive_status")["archived_revision"] >= revision)
     call("history", key="sample", patch=True)
     call("diff", **{"from": "0"})
 
 
-def locks():
+def locks(call):
     session = call("lock_open", name="holder", ttl=300)["session"]
     call("lock_acquire", key="lock", session=session)
     waiter = call("lock_acquire", key="lock", wait=True, ttl=300)["session"]
@@ -218,7 +216,7 @@ def locks():
     call("lock_release", session=session)
 
 
-def blobs():
+def blobs(call):
     call("blob_set", b"contents", key="sample")
     digest = call("blob_chunk_set", b"chunk")["hash"]
     call("blob_chunk_get", hash=digest)
@@ -238,7 +236,7 @@ def blobs():
     call("apply", b'{"key":"tree/a","value":"1"}\n', prefix="tree/", expect=base[-1]["value"])
 
 
-def events():
+def events(call):
     call("publish", topic="topic", data={"a": [1]})
     call("publish", topic="topic", data="text")
     call("events")
@@ -248,7 +246,7 @@ def events():
     call("topic_delete", topic="topic")
 
 
-def backups():
+def backups(call):
     first = call("backup_new", label="first")["id"]
     call("set", key="changed", value="1")
     second = call("backup_new", incremental=True)["id"]
@@ -265,13 +263,14 @@ def backups():
     call("restore", yes=True, prefix="changed", **{"from": first})
     call("backup_delete", id=second)
     third = call("backup_new", **{"async": True})["id"]
-    until(lambda: call("backup_status", id=third)["state"] != "running")
+    wait_for(lambda: call("backup_status", id=third)["state"] != "running")
 
 
-def accounts():
+def accounts(call):
     call("tenant_create", tenant="acme")
     call("tenant_list")
-    key = call("key_create", key_name="k", tenant="acme", allow=["10.0.0.0/8", "127.0.0.1"], ttl=600)
+    key = call("key_create", key_name="k", tenant="acme", allow=["10.0.0.0/8", "127.0.0.1"],
+               ttl=600)
     plain = call("key_create", key_name="plain", tenant="acme")
     as_key = {"Authorization": "Bearer " + plain["key"]}
     alias = call("alias_create", headers=as_key)["alias"]
@@ -290,7 +289,7 @@ def accounts():
     call("tenant_delete", tenant="acme", yes=True)
 
 
-def node():
+def maintenance(call):
     call("log_truncate", force=True)
     call("config_set", name="log.level", value="info")
     call("status")
@@ -304,24 +303,24 @@ def node():
     call("blob_lost")
     for name in "scrub", "compact":
         call(name, wait=True)
-    idle = Connection(SOCKET)
-    idle.ask("GET", "ping")
+    idle = call.node.client()
+    idle.get("ping")
     known = call("debug_connections")["connections"]
     call("disconnect", connection=[c["id"] for c in known if c["state"] == "idle"][-1])
 
 
-def cluster():
+def membership(call):
     members = call("cluster")["members"]
-    other = [m for m in members if m["name"] != "db1" and m["state"] != "leader"][0]
+    other = [m for m in members if m["name"] != call.node.name and m["state"] != "leader"][0]
     call("upgrade_finalize")
     call("member", verb="demote", id=other["id"])
     call("join", followerId="7", followerAddr="127.0.0.1:1")
     call("leader_transfer", transfer="0")
 
 
-def last():
+def last(call):
     for name in LAST:
-        call_with_samples(name)
+        call_with_samples(call, name)
 
 
 LAST = ["drain", "undrain", "shutdown"]
@@ -330,14 +329,16 @@ LAST = ["drain", "undrain", "shutdown"]
 # --- operations without a scenario
 
 def required_arguments(op):
-    yield from ((p["name"], p["schema"]) for p in map(resolve, op["parameters"]) if p.get("required"))
-    schema = op.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
+    yield from ((p["name"], p["schema"]) for p in map(resolve,
+                                                      op["parameters"]) if p.get("required"))
+    schema = op.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema",
+                                                                                          {})
     for name in schema.get("required", []) + [
             choice["oneOf"][0]["required"][0] for choice in schema.get("allOf", [])]:
         yield name, schema["properties"][name]
 
 
-def call_with_samples(operation):
+def call_with_samples(call, operation):
     op = operations[operation][2]
     args = {name: schema["enum"][0] if "enum" in schema else SAMPLES.get(name, "sample")
             for name, schema in required_arguments(op)}
@@ -345,21 +346,24 @@ def call_with_samples(operation):
     call(operation, **args)
 
 
-def remaining():
+def remaining(call):
     """Other routes and methods of an operation have a number in their ID."""
     for name in operations:
-        if name not in attempted and name not in LAST and not name.rpartition("_")[2].isdigit():
-            call_with_samples(name)
+        if name not in call.attempted and name not in LAST and not name.rpartition("_")[2].isdigit():
+            call_with_samples(call, name)
 
 
-check_document()
-for wrong in {"revision": "1", "version": 1}, {"revision": 1}, {"revision": 1, "version": 1, "x": 1}:
-    assert problems(wrong, strict(
-        operations["set"][2]["responses"]["2XX"]["content"]["application/json"]["schema"]))
-try:
-    for scenario in values, files, locks, blobs, events, backups, accounts, node, cluster, remaining, last:
-        scenario()
-finally:
-    print(*dict.fromkeys(failures), sep="\n", file=sys.stderr)
-print(len(attempted), "operations called")
-sys.exit(bool(failures) and "correct the operation's .result (see contrib/dev/api_results.py), or this test")
+def test_every_operation_behaves_as_described(sandbox):
+    """After a failure, correct the operation's .result (see contrib/dev/api_results.py)."""
+    nodes = Cluster(sandbox, 3, "--listen-private", "127.0.0.1:0", symmetric=True,
+                    config={"archive": {"dir": sandbox.dir / "archive"}})
+    for node in nodes:
+        node.options += ["--name", node.name]
+    call = Caller(nodes.start()[1])
+    try:
+        for scenario in (values, files, locks, blobs, events, backups, accounts, maintenance,
+                         membership, remaining, last):
+            scenario(call)
+    finally:
+        print(*dict.fromkeys(call.failures), sep="\n")
+    assert not call.failures

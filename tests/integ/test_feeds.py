@@ -1,37 +1,48 @@
 # SPDX-License-Identifier: Apache-2.0
-# feeds.py SOCKET PORT: see feeds.sh. TEST_CASE selects tests by name.
+"""The index of watches selects every watch that a change concerns, and one tenant can
+have many with the default settings."""
 import http.client
 import itertools
 import json
-import os
 import random
 import struct
-import sys
 
-from tenant_client import FILES_MAX, Tenant
+import pytest
+from tallytest import RAW, Node, SlowClient, require_open_files
 
-path, port = sys.argv[1], int(sys.argv[2])
 FLEET = 1000
 DEPARTURES = "delete", "expire", "rmdir", "rename"
-if FILES_MAX < 4 * FLEET:
-    print("the limit on open files is too low")
-    sys.exit(77)
-
-fleet = Tenant(path, port, "fleet")
-other = Tenant(path, port, "other")
 numbers = itertools.count(1)
 
 
-def watch(arguments, **options):
-    r = http.client.HTTPResponse(fleet.begin("GET", "watch?" + arguments, **options))
+@pytest.fixture(scope="module")
+def node(module_sandbox):
+    return Node(module_sandbox, config={"commit_delay_us": 200000}).start(
+        "--listen-public", "127.0.0.1:0")
+
+
+@pytest.fixture
+def fleet(node):
+    client = SlowClient.for_tenant(node.api, node.url(), "fleet")
+    yield client
+    client.release()
+
+
+@pytest.fixture
+def other(node):
+    return SlowClient.for_tenant(node.api, node.url(), "other")
+
+
+def watch(fleet, arguments, **headers):
+    r = http.client.HTTPResponse(fleet.begin("GET", "watch?" + arguments, **headers))
     r.begin()
     assert r.status == 200, r.read()
     return r
 
 
-def changes_so_far(r, feed):
+def changes_so_far(fleet, r, feed):
     """Return the changes that the watch has to report up to now."""
-    revision = json.loads(fleet.must("POST", f"watch/progress?feed={feed}"))["revision"]
+    revision = fleet.post(f"watch/progress?feed={feed}")["revision"]
     changes = []
     for line in map(json.loads, r):
         if line["op"] != "progress":
@@ -47,17 +58,17 @@ def concerns(change, prefix):
                (change["op"] == "rename" and prefix.startswith(name + "/")) for name in names)
 
 
-def test_each_prefix_gets_its_part_of_the_whole_feed():
+def test_each_prefix_gets_its_part_of_the_whole_feed(fleet, other):
     names = ["/".join(p) for n in (1, 2, 3) for p in itertools.product(("a", "ab", "b"), repeat=n)]
     prefixes = ["", "c"] + names[:12] + [name + "/" for name in names[:12]]
     fleet.must("POST", "set?key=first", b"1")
     watches = []
     for prefix, mode in itertools.product(prefixes, ("", "&early=1", "&departures=1")):
         feed = next(numbers)
-        watches.append((prefix, mode, feed, watch(f"prefix={prefix}{mode}&feed={feed}")))
+        watches.append((prefix, mode, feed, watch(fleet, f"prefix={prefix}{mode}&feed={feed}")))
     choose = random.Random(1).choice
     for _ in range(200):  # some fail, for example because the name is a directory
-        choose((fleet, fleet, other)).ask("POST", choose((
+        choose((fleet, fleet, other)).request("POST", choose((
             f"set?key={choose(names[12:])}", f"set?key={choose(names[12:])}",
             f"delete?key={choose(names[12:])}",
             f"fs/rename?from={choose(names[:12])}&to={choose(names[:12])}")))
@@ -65,7 +76,7 @@ def test_each_prefix_gets_its_part_of_the_whole_feed():
     other.must("POST", "set?key=last", b"1")
     whole = None
     for prefix, mode, feed, r in watches:
-        got = changes_so_far(r, feed)
+        got = changes_so_far(fleet, r, feed)
         whole = got if whole is None else whole
         assert got == [c for c in whole if concerns(c, prefix) and
                        ("departures" not in mode or c["op"] in DEPARTURES)], (prefix, mode)
@@ -73,20 +84,20 @@ def test_each_prefix_gets_its_part_of_the_whole_feed():
     assert {"set", "delete", "rename"} <= {c["op"] for c in whole}
 
 
-def test_only_its_client_can_name_a_watch():
+def test_only_its_client_can_name_a_watch(fleet, other):
     feed = next(numbers)
-    with watch(f"feed={feed}"):
-        assert other.ask("POST", f"watch/progress?feed={feed}")[0] == 404
-        assert fleet.ask("GET", f"watch?feed={feed}")[0] == 409
+    with watch(fleet, f"feed={feed}"):
+        assert other.request("POST", f"watch/progress?feed={feed}").status == 404
+        assert fleet.request("GET", f"watch?feed={feed}").status == 409
 
 
-def test_a_watch_resumes_from_a_revision_that_is_not_readable_yet():
-    with watch("prefix=resume&early=1") as early:
+def test_a_watch_resumes_from_a_revision_that_is_not_readable_yet(fleet):
+    with watch(fleet, "prefix=resume&early=1") as early:
         for _ in range(3):
             fleet.must("GET", "limits?consistency=local")  # or the next read forces a commit
             fleet.must("POST", "set?key=resume", b"1")
             change = next(c for c in map(json.loads, early) if c["op"] == "set")
-            watch(f"consistency=local&from={change['revision']}").close()
+            watch(fleet, f"consistency=local&from={change['revision']}").close()
 
 
 def read_event(r):
@@ -95,18 +106,12 @@ def read_event(r):
     return kind, version, r.read(length)
 
 
-def test_a_fleet_of_mounts_gets_a_change():
-    watches = [watch("prefix=fleet/&early=1&progress=100",
-                     extra="Accept: application/octet-stream\r\n") for _ in range(FLEET)]
+def test_a_fleet_of_mounts_gets_a_change(fleet):
+    require_open_files(4 * FLEET)
+    watches = [watch(fleet, "prefix=fleet/&early=1&progress=100", Accept=RAW) for _ in range(FLEET)]
     assert read_event(watches[-1])[1] >= FLEET, "the interval of progress is stretched"
     fleet.must("POST", "set?key=fleet/conf", b"1")
     for r in watches:
         while read_event(r)[2] != b"fleet/conf":
             pass
         r.close()
-
-
-for name, test in list(globals().items()):
-    if name.startswith("test_") and os.environ.get("TEST_CASE", "") in name:
-        test()
-        fleet.release()
