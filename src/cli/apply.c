@@ -19,7 +19,7 @@
 #include "wire/pair.h"
 #include "wire/stage.h"
 
-enum { DIGEST_DIGITS = 32 };
+enum { DIGEST_DIGITS = 2 * STAGE_DIGEST_LEN };
 
 struct run {
 	struct apply apply;
@@ -424,7 +424,7 @@ static int start(struct cli *c, bool deletes)
 	if (digest && (strlen(digest) != DIGEST_DIGITS ||
 			  digest[strspn(digest, "0123456789abcdef")]))
 		return cli_misuse(c, "--expect",
-		    "expected the 32 hexadecimal digits that a preview prints");
+		    "expected the hexadecimal digest that a preview prints");
 	a->prefix = bulk_directory(c);
 	if (!a->prefix)
 		return CLI_USAGE;

@@ -95,6 +95,8 @@ static int args_long_option(struct args *a, const char *word)
 	enum cli_opt_id id = cli_find_option(a->c, word);
 	const char *equals = strchr(word, '=');
 	struct tally_bytes words[2] = {tally_bytes_str(word)};
+	const bool has_call = a->c->cmd && !a->c->cmd->operands;
+	char nearest[CALL_NAME_MAX];
 	size_t count = 1, used = 0;
 	int err;
 
@@ -106,7 +108,12 @@ static int args_long_option(struct args *a, const char *word)
 		    "%.*s is for an encryption key, and must follow a command "
 		    "that reads backups; for an API key, use --api-key-file",
 		    (int)strcspn(word, "="), word);
-	if (!a->c->cmd || a->c->cmd->operands)
+	if (!(has_call && call_find_option(&a->c->call, words[0])) &&
+	    cli_nearest_option(a->c, word, nearest))
+		return tally_fail(a->msg, TALLY_EINVAL,
+		    "unknown option %.*s; did you mean %s?",
+		    (int)strcspn(word, "="), word, nearest);
+	if (!has_call)
 		return tally_fail(a->msg, TALLY_EINVAL, "unknown option %.*s",
 		    (int)strcspn(word, "="), word);
 	if (a->next < a->end)

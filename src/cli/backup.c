@@ -182,7 +182,8 @@ static int run_on_backup(struct cli *c, cli_location_fn fn)
 	if (status || is_offline)
 		return status ? status : cli_location_run(c, fn);
 	if (!c->n_args)
-		return cli_misuse(c, c->cmd->name, "ID is missing");
+		return cli_misuse(c, c->cmd->name,
+		    "ID is missing; give an ID, a label or latest");
 	call_put_text(&c->call, "id", c->args[0]);
 	status =
 	    c->call.op->slow ? cli_send_with_progress(c) : cli_send(c, NULL);

@@ -56,6 +56,10 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 	if (err == TALLY_ECONN && !c->given[CLI_SOCKET] && !c->given[CLI_URL] &&
 	    strncmp(text, "cannot connect", strlen("cannot connect")) == 0)
 		return "; is tallyd running? Use -s to specify its socket";
+	if (err == TALLY_EISDIR && c->cmd->run == cli_delete)
+		return "; add -r to delete its contents";
+	if (err == TALLY_EISDIR && c->cmd->run == cli_get)
+		return "; use list to see its entries";
 	if (strstr(text, "consistency=local"))
 		return " (--local)";
 	if (err == TALLY_ESESSION && c->id && getenv("TALLY_FENCE"))

@@ -189,6 +189,9 @@ const struct cli_cmd *cli_find_command(const char *group, const char *word);
 /* Return the command or group that a misspelt word probably means, including
  * group. The result is static, and empty if nothing is close. */
 struct tally_bytes cli_nearest_command(const char *group, const char *word);
+/* Store the option that a misspelt "--NAME" probably means, if there is one. */
+bool cli_nearest_option(
+    const struct cli *c, const char *word, char out[CALL_NAME_MAX]);
 
 /* --- args.c; these return 0, or TALLY_EINVAL with msg */
 

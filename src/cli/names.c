@@ -32,6 +32,12 @@ static const struct {
     {"tenant", "clear", "clear"},
 };
 
+/* What other programs call a command. These are only suggested. */
+static const char *const foreign[][2] = {{"cat|read", "get"},
+    {"create|new|add|write", "set"}, {"del|remove|unlink", "delete"},
+    {"undo|rollback", "revert"}, {"nodes", "member list"},
+    {"version", "--version"}};
+
 static bool are_synonyms(const char *a, const char *b)
 {
 	for (size_t i = 0; i < sizeof(synonyms) / sizeof(*synonyms); i++)
@@ -100,6 +106,9 @@ struct tally_bytes cli_nearest_command(const char *group, const char *word)
 	size_t limit = MIN(DISTANCE_MAX, typed.len / 2);
 	struct tally_bytes nearest = {0};
 
+	for (size_t i = 0; i < sizeof(foreign) / sizeof(*foreign); i++)
+		if (!group && op_choice(foreign[i][0], typed) >= 0)
+			return tally_bytes_str(foreign[i][1]);
 	for (const struct cli_cmd *cmd = NULL;
 	     limit && typed.len < NAME_LEN && (cmd = cli_next(cmd));) {
 		const char *name = name_in(cmd, group);
@@ -116,4 +125,42 @@ struct tally_bytes cli_nearest_command(const char *group, const char *word)
 		}
 	}
 	return nearest;
+}
+
+/* Copy name to out, and lower *limit, if typed is within that distance. */
+static void consider_option(struct tally_bytes typed, const char *name,
+    size_t *limit, char out[CALL_NAME_MAX])
+{
+	const size_t distance =
+	    strlen(name) < NAME_LEN
+		? edit_distance(typed, tally_bytes_str(name))
+		: SIZE_MAX;
+
+	if (!distance || distance > *limit)
+		return;
+	(void)snprintf(out, CALL_NAME_MAX, "%s", name);
+	*limit = distance - 1;
+}
+
+bool cli_nearest_option(
+    const struct cli *c, const char *word, char out[CALL_NAME_MAX])
+{
+	const struct tally_bytes typed = tally_bytes(word, strcspn(word, "="));
+	const uint64_t opts = c->cmd ? cli_options(c->cmd) : CLI_GLOBAL;
+	size_t limit = MIN(DISTANCE_MAX, (typed.len - strlen("--")) / 3);
+	const struct op_arg *arg = NULL;
+	char name[CALL_NAME_MAX];
+
+	*out = '\0';
+	if (typed.len >= NAME_LEN)
+		return false;
+	for (unsigned id = 0; id < CLI_OPTS; id++) {
+		(void)snprintf(name, sizeof(name), "--%s", cli_opts[id].name);
+		if (opts & CLI_BIT(id))
+			consider_option(typed, name, &limit, out);
+	}
+	while (c->cmd && !c->cmd->operands &&
+	       (arg = call_next_option(&c->call, arg)))
+		consider_option(typed, call_arg_name(arg, name), &limit, out);
+	return *out;
 }

@@ -4,6 +4,7 @@
 # IDs, kinds of key, tables, and the exit statuses for monitoring.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 
 setup() {
 	start_daemon "$work/node"
@@ -89,6 +90,18 @@ test_an_ambiguous_label_deletes_no_backup() {
 	prints '' tally backup list
 }
 
+# Without --name, both nodes are named after this host and their port.
+test_an_ambiguous_member_name_is_refused() {
+	start_node 1
+	twin=127.0.0.2:$(peer 1 | cut -d : -f 2)
+	start_daemon "$work/n2" --listen-peer "$twin" --secret-file secret --join "$(peer 1)"
+	name=$(on 1 --json cluster | jq -r '.members[0].name')
+	wait_for holds 1 "[.members[].name] == [\"$name\", \"$name\"]"
+	refused 1 "$(node_id 1) at $(peer 1)" on 1 member rm "$name"
+	expect_err "$(node_id 2) at $twin"
+	holds 1 '.members | length == 2'
+}
+
 test_chown_accepts_names() {
 	tally set k v
 	tally chown nobody:"$(id -gn nobody)" k
@@ -168,7 +181,7 @@ test_doctor_exits_like_a_nagios_plugin() {
 }
 
 test_a_malformed_digest_is_a_usage_error() {
-	refused 2 '32 hexadecimal digits' tally delete -r --yes --expect 12 dir
+	refused 2 'hexadecimal digest' tally delete -r --yes --expect 12 dir
 }
 
 test_misplaced_passwords_are_not_echoed() {
@@ -176,6 +189,12 @@ test_misplaced_passwords_are_not_echoed() {
 	! grep hunter2 err || fail "tallyd echoed the password"
 	refused 2 'keyfile=FILE' tallyfs -o ro,password=hunter2 "$TALLY_SOCKET" .
 	! grep hunter2 err || fail "tallyfs echoed the password"
+}
+
+test_a_directory_in_place_of_a_key_names_the_next_step() {
+	tally set dir/k v
+	refused 1 'is a directory; add -r' tally delete dir
+	refused 1 'is a directory; use list' tally get dir
 }
 
 run_tests "$@"

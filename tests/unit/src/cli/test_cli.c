@@ -120,6 +120,20 @@ START_TEST(former_names_of_options_are_accepted)
 }
 END_TEST
 
+START_TEST(mistakes_get_a_suggestion)
+{
+	static const char *const rows[][2] = {{"stauts", "'status'?"},
+	    {"cat k", "'get'?"}, {"remove k", "'delete'?"},
+	    {"get k --jsno", "--json?"}, {"set k v --tll=5", "--ttl?"},
+	    {"list --recursiv", "--recursive?"}};
+
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+		ck_assert_int_eq(parse(rows[i][0]), TALLY_EINVAL);
+		ck_assert_msg(strstr(msg.text, rows[i][1]), "%s", msg.text);
+	}
+}
+END_TEST
+
 START_TEST(help_of_everything)
 {
 	ck_assert_int_eq(parse("--help"), 0);
@@ -341,8 +355,8 @@ int main(void)
 	const TTest *tests[] = {options_may_precede_or_follow_operands,
 	    short_options_cluster, values_may_look_like_options,
 	    commands_of_two_words, other_spellings_name_the_same_command,
-	    former_names_of_options_are_accepted, help_of_everything,
-	    wrong_lines_are_refused, numbers_are_exact,
+	    former_names_of_options_are_accepted, mistakes_get_a_suggestion,
+	    help_of_everything, wrong_lines_are_refused, numbers_are_exact,
 	    error_codes_map_to_exit_statuses, table_is_consistent,
 	    inapplicable_options_are_named, json_bytes_in_every_form,
 	    scalars_are_formatted, large_integers_are_exact,
