@@ -362,6 +362,7 @@ libcli_a_SOURCES = \
 	src/cli/mirror.c \
 	src/cli/names.c \
 	src/cli/node.c \
+	src/cli/options.c \
 	src/cli/print.c \
 	src/cli/recover.c \
 	src/cli/repo.c \

@@ -169,7 +169,7 @@ struct cli {
 	struct tally_errmsg wait_for, wait_reported;
 };
 
-/* --- table.c */
+/* --- options.c, table.c */
 
 extern const struct cli_opt cli_opts[CLI_OPTS];
 /* Iterate over all commands in the order of the help text. Start with NULL;
