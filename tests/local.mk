@@ -88,7 +88,7 @@ dist_check_SCRIPTS += \
 	tests/integ/test_matrix.py \
 	tests/integ/moved.sh \
 	tests/integ/mirror.sh \
-	tests/integ/mirror_fleet.sh \
+	tests/integ/test_mirror_fleet.py \
 	tests/integ/test_nginx.py \
 	tests/integ/rollout.sh \
 	tests/integ/object_store.sh \
@@ -104,6 +104,7 @@ dist_check_SCRIPTS += \
 	tests/integ/test_socket.py \
 	tests/integ/test_watch.py \
 	tests/integ/runner.sh \
+	tests/integ/test_fixtures.py \
 	tests/integ/test_salvage.py \
 	tests/integ/rotate_secret.sh \
 	tests/integ/secret.sh \
@@ -120,7 +121,8 @@ dist_check_SCRIPTS += \
 	tests/integ/test_tls.py \
 	tests/integ/tracing.sh \
 	tests/integ/upgrade.sh \
-	tests/integ/ui.sh \
+	tests/integ/test_ui_cluster.py \
+	tests/integ/test_ui_data.py \
 	tests/integ/scratch_cluster.sh \
 	tests/integ/verdict.sh \
 	tests/lint/commands.sh \
@@ -140,10 +142,8 @@ EXTRA_DIST += \
 	tests/guides/newcomer \
 	tests/guides/runbook \
 	tests/guides/transcript.py \
-	tests/integ/mirror_fleet.py \
 	tests/integ/libtally_api.c \
 	tests/integ/sock.py \
-	tests/integ/ui.py \
 	tests/integ/ui_support.py \
 	$(END)
 EXTRA_DIST += \
@@ -159,6 +159,7 @@ EXTRA_DIST += \
 	tests/lib/pytest \
 	tests/lib/tallytest/__init__.py \
 	tests/lib/tallytest/client.py \
+	tests/lib/tallytest/namespace.py \
 	tests/lib/tallytest/node.py \
 	tests/lib/tallytest/process.py \
 	tests/lib/tallytest/slow.py \

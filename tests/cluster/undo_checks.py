@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Comparisons of one node's responses with the model, for undo.py."""
+"""Comparisons of one node's responses with the model, for test_undo.py."""
 import json
 import re
 

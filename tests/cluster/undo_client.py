@@ -1,20 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The connection of undo.py to the cluster: requests, retries and faults."""
+"""The connection of test_undo.py to the cluster: requests, retries and faults."""
 import base64
 import http.client
 import json
-import os
-import signal
-import sys
-import time
 from collections import namedtuple
 from urllib.parse import quote, urlencode
 
-sys.path.insert(0, os.path.join(os.path.dirname(__file__), "..", "integ"))
-from sock import RAW, V1, Connection  # noqa: E402
+from tallytest import RAW, wait_for
 
 NODES = (1, 2, 3)
-DEADLINE_S = 120
 
 
 class Reply(namedtuple("Reply", "status body revision nodes is_repeated")):
@@ -31,51 +25,33 @@ def member(record, name):
     return record.get(name, "").encode()
 
 
-def shell(*words):
-    """Call a function of undo.sh."""
-    print(*words, flush=True)
-    if not sys.stdin.readline():
-        sys.exit(1)
-
-
-def wait_for(condition, what):
-    deadline = time.monotonic() + DEADLINE_S
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.02)
-    return result
-
-
-class Cluster:
-    def __init__(self, work):
-        self.work = work
+class Driver:
+    def __init__(self, nodes):
+        self.nodes = nodes
         self.requests = 0
         self.last = None
         self.fault = None  # called once, when the next write has been sent
         self.retried = 0
 
-    def connect(self, node):
-        return Connection(f"{self.work}/n{node}/sock")
-
     def attempt(self, node, method, target, body, headers):
-        conn = self.connect(node)
+        client = self.nodes[node].client()
         try:
-            conn.request(method, target, body, headers)
+            client.send(method, target, body, **headers)
             if self.fault and method != "GET" and "dry_run" not in target:
                 fault, self.fault = self.fault, None
                 fault()
-            response = conn.getresponse()
-            return response.status, response.read(), int(response.headers.get("X-Tally-Revision", 0))
+            response = client.receive()
+            return response.status, response.body, int(response.headers.get("X-Tally-Revision", 0))
         except (OSError, http.client.HTTPException):
             return 504, b"", 0
         finally:
-            conn.close()
+            client.close()
 
     def call(self, node, method, route, args, body=None, headers=None):
         """Repeat a request until its outcome is known. A read stays on its node."""
         query = urlencode({k: str(v).lower() if isinstance(v, bool) else v
                            for k, v in args.items() if v is not None}, quote_via=quote)
-        target = (route if route[0] == "/" else V1 + route) + "?" + query
+        target = f"{route}?{query}"
         headers = dict(headers or {})
         if isinstance(body, dict):
             body = json.dumps(body)
@@ -105,8 +81,3 @@ class Cluster:
     def leader(self):
         return wait_for(lambda: next((n for n in NODES if self.call(
             n, "GET", "/status", {}).json()["role"] == "leader"), None), "a leader")
-
-    def kill(self, node):
-        with open(f"{self.work}/n{node}/pid") as f:
-            os.kill(int(f.read()), signal.SIGKILL)
-        shell("restart", node)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Random writes for undo.py. Each generator returns a request with the effect that the model
+"""Random writes for test_undo.py. Each generator returns a request with the effect that the model
 predicts, or None if the state does not allow it."""
 from collections import namedtuple
 

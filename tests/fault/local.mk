@@ -3,11 +3,11 @@ check_tools += %D%/writers
 tests_fault_writers_LDADD = $(LIBTALLY)
 # This library is loaded with LD_PRELOAD, so it is built without sanitizers.
 check_DATA += %D%/inject.so
-EXTRA_DIST += %D%/corruption.py %D%/inject.c
+EXTRA_DIST += %D%/inject.c
 CLEANFILES += %D%/inject.so
 %D%/inject.so: %D%/inject.c
 	$(AM_V_CC)$(MKDIR_P) $(@D) && $(CC) -Wall -Wextra -O1 -D_GNU_SOURCE -fPIC -shared -o $@ \
 		$(srcdir)/%D%/inject.c -ldl
 dist_check_SCRIPTS += %D%/archive_full.sh %D%/backup_volume.sh %D%/followers_full.sh %D%/snapshot_load.sh
-dist_check_SCRIPTS += %D%/snapshot_full.sh %D%/compact_full.sh %D%/corruption.sh %D%/crash.sh %D%/disk_full.sh %D%/hang.sh %D%/io_error.sh %D%/power_cut.sh %D%/stop_full.sh
+dist_check_SCRIPTS += %D%/snapshot_full.sh %D%/compact_full.sh %D%/test_corruption.py %D%/crash.sh %D%/disk_full.sh %D%/hang.sh %D%/io_error.sh %D%/power_cut.sh %D%/stop_full.sh
 dist_check_SCRIPTS += %D%/history_disk.sh %D%/store_holes.sh

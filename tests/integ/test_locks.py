@@ -27,8 +27,8 @@ def test_a_lock_has_one_holder(api):
     acquire(api, 409, "l/a", session=a["session"], owner=1)
     shown = api.get("lock?key=l/a")
     assert shown["ino"] == a["ino"]
-    assert [(x["holder"], x["type"], x["granted"]) for x in shown["locks"]] == [("first",
-                                                                                 "exclusive", True)]
+    assert [(x["holder"], x["type"], x["granted"]) for x in shown["locks"]] == [
+        ("first", "exclusive", True)]
     assert api.get("fs/xattr?path=l/a&name=user.tally.fence") == int(a["fence"])
     assert api.post("lock/renew", {"session": a["session"]}) == {"held": 1}
     api.post("lock/release", {"session": a["session"], "key": "l/a"})
@@ -122,8 +122,8 @@ def test_byte_ranges(api):
     api.expect(400, "DELETE", f"{lock}{b}&wait=7", Idempotency_Key="early")
     api.expect(200, "DELETE", f"{lock}{b}&wait=7")
     got = api.get("lock?key=l/r")["locks"]
-    assert [(x["start"], x["granted"]) for x in got if x["session"] == b] == [("10", True),
-                                                                              ("0", False)]
+    assert [(x["start"], x["granted"]) for x in got if x["session"] == b] == [
+        ("10", True), ("0", False)]
     for s in (a, b):
         api.post("lock/release", {"session": s})
     assert api.get("lock?key=l/r")["locks"] == []

@@ -22,8 +22,8 @@ def node(module_sandbox):
     node.public, node.private = node.url("public"), node.url("private")
     node.tally("tenant", "create", "other")
     node.tally("set", "a", "1")
-    node.keys = {role: node.create_key("--role", role) for role in ("readonly", "readwrite",
-                                                                    "admin")}
+    node.keys = {role: node.create_key("--role", role)
+                 for role in ("readonly", "readwrite", "admin")}
     node.keys["other"] = node.create_key("--role", "admin", "-t", "other")
     yield node
     assert node.tally("get", "a").out == "1"
@@ -144,7 +144,7 @@ def test_access_is_checked(node, op):
                    ask(node.private, method, path, node.keys["other"]), [403], b"TALLY_EPERM")
         # A restore creates its tenant, and an empty commit does nothing.
         if (op["tenant"] and op["role"] != "none"
-                and not op["name"].startswith(("restore", "blob_commit"))):
+            and not op["name"].startswith(("restore", "blob_commit"))):
             expect(f"{method} {path} for an unknown tenant",
                    ask(node.socket, method, path, X_Tally_Tenant="misspelt"), [400])
 

@@ -43,16 +43,15 @@ class Site:
         text = (SOURCE / "contrib/nginx/tally.conf").read_text()
         for pattern, value in (("listen 443", f"listen {address}"),
                                ("/etc/ssl/certs/[^;]*", self.ca), ("/etc/ssl/private/[^;]*", key),
-                               *((f"db{n}.example.com:8080", self.cluster[n].public) for n in (1, 2,
-                                                                                               3))):
+                               *((f"db{n}.example.com:8080", node.public)
+                                 for n, node in enumerate(self.cluster, 1))):
             text = re.sub(pattern, str(value), text)
-        home = sandbox.dir / "nginx"
+        home, included = sandbox.dir / "nginx", sandbox.write("nginx/tally.conf", text)
         temporary = " ".join(f"{kind}_temp_path {home}/{kind};"
                              for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
         config = sandbox.write("nginx/nginx.conf", f"""
             daemon off; master_process off; pid {home}/pid; events {{}}
-            http {{ access_log off; {temporary} include {sandbox.write("nginx/tally.conf",
-                                                                       text)}; }}""")
+            http {{ access_log off; {temporary} include {included}; }}""")
         sandbox.spawn("nginx", "-e", home / "log", "-c", config, log="nginx")
 
     def client(self):
@@ -227,8 +226,8 @@ def test_the_script_reports_why_it_is_refused_and_restarts_nothing(sandbox, site
         return run(ROLLING_RESTART, "-c", "touch ran", *urls, env={"TALLY_KEY": key},
                    cwd=sandbox.dir, status=1).err
 
-    assert "authentication failed on http" in error(sandbox.write("k",
-                                                                  site.admin_key[:-4] + "AAAA"))
+    wrong_key = site.admin_key[:-4] + "AAAA"
+    assert "authentication failed on http" in error(sandbox.write("k", wrong_key))
     assert "permission denied on http" in error(sandbox.write("k", site.key))
     public = [f"http://{site.cluster[1].public}"]
     assert "permission denied on http" in error(sandbox.write("k", site.admin_key), public)

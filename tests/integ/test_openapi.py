@@ -79,8 +79,8 @@ def test_the_document_follows_rules_that_the_schema_cannot_express():
 def test_wrong_responses_would_be_detected():
     schema = strict(operations["set"][2]["responses"]["2XX"]["content"]["application/json"]["schema"])
     assert not problems({"revision": 1, "version": 1}, schema)
-    for wrong in {"revision": "1", "version": 1}, {"revision": 1}, {"revision": 1, "version": 1,
-                                                                    "x": 1}:
+    for wrong in ({"revision": "1", "version": 1}, {"revision": 1},
+                  {"revision": 1, "version": 1, "x": 1}):
         assert problems(wrong, schema)
 
 
@@ -329,10 +329,10 @@ LAST = ["drain", "undrain", "shutdown"]
 # --- operations without a scenario
 
 def required_arguments(op):
-    yield from ((p["name"], p["schema"]) for p in map(resolve,
-                                                      op["parameters"]) if p.get("required"))
-    schema = op.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema",
-                                                                                          {})
+    yield from ((p["name"], p["schema"])
+                for p in map(resolve, op["parameters"]) if p.get("required"))
+    content = op.get("requestBody", {}).get("content", {})
+    schema = content.get("application/json", {}).get("schema", {})
     for name in schema.get("required", []) + [
             choice["oneOf"][0]["required"][0] for choice in schema.get("allOf", [])]:
         yield name, schema["properties"][name]
@@ -357,9 +357,7 @@ def test_every_operation_behaves_as_described(sandbox):
     """After a failure, correct the operation's .result (see contrib/dev/api_results.py)."""
     nodes = Cluster(sandbox, 3, "--listen-private", "127.0.0.1:0", symmetric=True,
                     config={"archive": {"dir": sandbox.dir / "archive"}})
-    for node in nodes:
-        node.options += ["--name", node.name]
-    call = Caller(nodes.start()[1])
+    call = Caller(nodes.name_members().start()[1])
     try:
         for scenario in (values, files, locks, blobs, events, backups, accounts, maintenance,
                          membership, remaining, last):

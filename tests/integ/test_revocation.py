@@ -375,8 +375,8 @@ def test_revoking_an_alias_whose_id_is_reused(trio):
 @pytest.mark.parametrize("kind", ["key", "alias"])
 def test_requests_that_a_lagging_node_admits(trio, kind):
     other, node, _ = trio
-    wait_for(lambda: call(node, "POST", "admin/tenant/create", {"tenant": "spare"}).status in (200,
-                                                                                               409))
+    create = "POST", "admin/tenant/create", {"tenant": "spare"}
+    wait_for(lambda: call(node, *create).status in (200, 409))
     root = new_key(node)
     key = alias_of(node, root) if kind == "alias" else root
     with node.paused():

@@ -116,8 +116,7 @@ def recover(node, base, *options):
                 continue
             # Only an explicit warning excuses a difference that is not named.
             assert "may be missing" in report or "any writes" in report, (key, report)
-            assert key not in found or key in ("count", "k0003") or "any writes" in report, (key,
-                                                                                             report)
+            assert key not in found or key in ("count", "k0003") or "any writes" in report, key
         assert found or tenant or "counters are lost" in report, report
         tally(node, "set", "after", "1")
         tally(node, "publish", "topic", "second")

@@ -1,259 +1,256 @@
 # SPDX-License-Identifier: Apache-2.0
-# The cluster and the browser of ui.py. Views are redrawn at any time, so every
-# helper looks its elements up again until its condition holds.
-import json
+"""The cluster and the browser for the tests of the web interface. With TEST_SCREENSHOTS=DIR,
+a picture of each state is saved there."""
+import contextlib
+import http.client
 import os
 import random
 import shutil
-import subprocess
-import sys
 import time
-import urllib.error
-import urllib.request
 
-from selenium import webdriver
-from selenium.common.exceptions import WebDriverException
-from selenium.webdriver.chrome.service import Service
-from selenium.webdriver.common.by import By
-from selenium.webdriver.common.keys import Keys
-from selenium.webdriver.support.select import Select
+import pytest
+from tallytest import Client, Cluster, require, wait_for
 
-work, *ports = sys.argv[1:]
-NODES = ["db1", "db2", "db3"]
-peer = {n: f"127.0.0.1:{p}" for n, p in zip(NODES, ports[0:3])}
-private = {n: f"127.0.0.1:{p}" for n, p in zip(NODES, ports[3:6])}
-public = f"127.0.0.1:{ports[6]}"
-pictures = os.environ.get("TEST_SCREENSHOTS")
-direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-browser = None
-processes = {}
+pytest.importorskip("selenium")
+from selenium import webdriver  # noqa: E402
+from selenium.common.exceptions import WebDriverException  # noqa: E402
+from selenium.webdriver.chrome.service import Service  # noqa: E402
+from selenium.webdriver.common.by import By  # noqa: E402
+from selenium.webdriver.common.keys import Keys  # noqa: E402
+from selenium.webdriver.support.select import Select  # noqa: E402
+
+HOSTILE = "<img src=x onerror=\"document.title='owned'\">&amp;#?%+'"
+PICTURES = os.environ.get("TEST_SCREENSHOTS")
 
 
-def wait(what, condition):
-    deadline, error = time.monotonic() + 120, None
-    while time.monotonic() < deadline:
-        try:
-            if result := condition():
-                return result
-        except (WebDriverException, subprocess.CalledProcessError) as e:
-            error = e
-        time.sleep(0.05)
-    raise AssertionError(f"timed out waiting for {what}; last error: {error}")
+class Site:
+    """Nodes db1, db2... with an archive. `private` and `public` are the URLs of db1,
+    and `admin` is an administrator's API key."""
+
+    def __init__(self, sandbox, size):
+        self.cluster = Cluster(sandbox, size, prefix="db",
+                               env={"TALLY_ARCHIVE_DIR": sandbox.dir / "archive"}).name_members()
+        for node in self.cluster:
+            node.options += ["--listen-private", f"127.0.0.1:{sandbox.free_port()}"]
+        first = self.cluster[1]
+        first.options += ["--listen-public", f"127.0.0.1:{sandbox.free_port()}"]
+        self.cluster.start()
+        self.private, self.public = first.url("private"), first.url("public")
+        self.admin = self.new_key("--role", "admin")
+
+    def tally(self, *arguments):
+        return self.cluster[1].tally(*arguments).out.strip()
+
+    def new_key(self, *options):
+        return self.cluster[1].create_key(*options)
+
+    def request(self, route, key=None, body=None, tenant=None, url=None):
+        """Make a request as doc/API.md prescribes: repeat it during an election."""
+        with Client(url or self.private, key=key or self.admin, tenant=tenant,
+                    Idempotency_Key=os.urandom(16).hex()) as client:
+            request = "POST" if body else "GET", route, body
+            return wait_for(lambda: (r := client.request(*request)).status not in (503, 504) and r,
+                            route)
+
+    def api(self, *request, **options):
+        response = self.request(*request, **options)
+        assert response.status == 200, response
+        return response.json
+
+    def put(self, key, value, tenant="default"):
+        return self.api("set", body={"key": key, "value": value}, tenant=tenant)["revision"]
+
+    def get(self, key, tenant="default"):
+        response = self.request(f"get?key={key}", tenant=tenant)
+        return None if response.status == 404 else response.json["data"]
+
+    def generate_load(self, node, stop):
+        """Read and write at a varying rate, with an occasional missing key."""
+        client = Client(node.url("private"), key=self.admin)
+        while not stop.wait(random.uniform(0, 0.02)):
+            name = f"sessions/{random.randrange(40)}"
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                if random.random() < 0.3:
+                    client.request("POST", "set",
+                                   {"key": name, "value": "x" * random.randrange(9000)})
+                else:
+                    client.request("GET", f"get?key={name}")
 
 
-# --- The cluster
-
-def start(name):
-    os.makedirs(f"{work}/{name}", exist_ok=True)
-    options = ["--listen-public", public] if name == "db1" else ["--join", peer["db1"]]
-    with open(f"{work}/{name}/log", "a") as log:
-        processes[name] = subprocess.Popen(
-            ["tallyd", "-D", f"{work}/{name}/data", "-s", f"{work}/{name}/sock",
-             "--name", name, "--secret-file", f"{work}/secret", "--listen-peer",
-             peer[name], "--listen-private", private[name], *options],
-            stderr=log, env=dict(os.environ, TALLY_ARCHIVE_DIR=f"{work}/archive"))
-
-
-def kill(name):
-    processes[name].kill()
-    processes.pop(name).wait()
-
-
-def tally(*words, node="db1"):
-    return subprocess.check_output(["tally", "-s", f"{work}/{node}/sock", *words],
-                                   stderr=subprocess.DEVNULL, text=True).strip()
-
-
-def status(node="db1"):
-    return json.loads(tally("--json", "status", node=node))
-
-
-def api(route, key, body=None, tenant=None, address=private["db1"]):
-    """Make a request as doc/API.md prescribes: repeat it during an election."""
-    headers = {"Authorization": "Bearer " + key, "Idempotency-Key": os.urandom(16).hex(),
-               **({"X-Tally-Tenant": tenant} if tenant else {})}
-    url = f"http://{address}" + (route if route[0] == "/" else "/db/api/v1/" + route)
-
-    def attempt():
-        try:
-            with direct.open(urllib.request.Request(url, body and json.dumps(body).encode(), headers)) as r:
-                return json.load(r)
-        except urllib.error.HTTPError as e:
-            if e.code not in (503, 504):
-                raise
-    return wait(route, attempt)
-
-
-def refusal(*args, **kwargs):
-    """Return the status of a request that must fail."""
-    try:
-        api(*args, **kwargs)
-    except urllib.error.HTTPError as e:
-        return e.code
-    raise AssertionError(f"{args[0]} was served")
-
-
-def new_key(*options):
-    return json.loads(tally("--json", "key", "create", "test", *options))["key"]
-
-
-def generate_load(key, node, stop):
-    """Read and write at a varying rate, with an occasional missing key."""
-    while not stop.wait(random.uniform(0, 0.02)):
-        name = f"sessions/{random.randrange(40)}"
-        body = json.dumps({"key": name, "value": "x" * random.randrange(9000)}).encode()
-        is_write = random.random() < 0.3
-        request = urllib.request.Request(
-            f"http://{private[node]}/db/api/v1/" + ("set" if is_write else f"get?key={name}"),
-            body if is_write else None, {"Authorization": "Bearer " + key})
-        try:
-            direct.open(request, timeout=10).close()
-        except OSError:
-            pass
-
-
-# --- The browser
-
-def open_browser():
-    global browser
+@pytest.fixture(scope="module")
+def chromium(module_sandbox):
+    require("chromium", "chromedriver")
+    directory = module_sandbox.dir
     options = webdriver.ChromeOptions()
     options.binary_location = shutil.which("chromium")
     for flag in ["headless=new", "disable-gpu", "disable-dev-shm-usage", "window-size=1280,900",
                  "disable-background-networking", "disable-component-update", "disable-sync",
-                 "no-first-run", "no-proxy-server", f"user-data-dir={work}/profile",
+                 "no-first-run", "no-proxy-server", f"user-data-dir={directory}/profile",
                  "host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
                  *(["no-sandbox"] if os.geteuid() == 0 else [])]:
         options.add_argument("--" + flag)
     options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
     options.ignore_local_proxy_environment_variables()
     options.add_experimental_option("prefs", {
-        "download.default_directory": f"{work}/downloads",
+        "download.default_directory": f"{directory}/downloads",
         "profile.default_content_setting_values.automatic_downloads": 1})
-    browser = webdriver.Chrome(service=Service(shutil.which("chromedriver")), options=options)
-    return browser
+    service = Service(shutil.which("chromedriver"),
+                      env={**os.environ, "HOME": str(directory), "TMPDIR": str(directory)})
+    with webdriver.Chrome(service=service, options=options) as browser:
+        yield Page(browser, directory / "downloads")
 
 
-def find(selector):
-    return browser.find_element(By.CSS_SELECTOR, selector)
+@pytest.fixture
+def page(site, chromium):
+    """The browser, signed in to db1 as the administrator."""
+    if chromium.session != (site.private, site.admin) or chromium.find_all("dialog"):
+        chromium.sign_in(site.private, site.admin)
+    yield chromium
+    chromium.check_console()
 
 
-def find_all(selector):
-    return browser.find_elements(By.CSS_SELECTOR, selector)
+class Page:
+    """Views are redrawn at any time, so every method looks its elements up again until
+    its condition holds."""
 
+    def __init__(self, browser, downloads):
+        self.browser, self.downloads, self.session = browser, downloads, None
+        self.script = browser.execute_script
 
-def see(selector, *texts):
-    wait(f"{texts} in {selector}", lambda: all(t in find(selector).text for t in texts))
+    def wait(self, what, condition):
+        errors = []
 
+        def attempt():
+            try:
+                if result := condition():
+                    return result
+            except WebDriverException as e:
+                errors.append(e)
+            return time.sleep(0.03)  # commands are expensive for the browser
 
-def press(*keys):
-    browser.switch_to.active_element.send_keys(*keys)
+        try:
+            return wait_for(attempt, what)
+        except AssertionError:
+            print(*errors[-1:], self.find("body").text, self.browser.get_log("browser"), sep="\n")
+            raise
 
+    def find(self, selector):
+        return self.browser.find_element(By.CSS_SELECTOR, selector)
 
-def activate(text):
-    """Reach a link or button with the Tab key alone, and press Enter."""
-    see("body", text)
-    for _ in range(60):
-        if browser.execute_script(
-                "const e = document.activeElement;"
-                "return e.matches('a, button') && e.textContent.startsWith(arguments[0])", text):
-            return webdriver.ActionChains(browser).send_keys(Keys.ENTER).perform()
-        webdriver.ActionChains(browser).send_keys(Keys.TAB).perform()
-    raise AssertionError(f"the keyboard does not reach {text}")
+    def find_all(self, selector):
+        return self.browser.find_elements(By.CSS_SELECTOR, selector)
 
+    def see(self, selector, *texts):
+        self.wait(f"{texts} in {selector}",
+                  lambda: all(t in self.find(selector).text for t in texts))
 
-def click(text, within="#view", row=""):
-    """Click the enabled button or link with this text, in the row that has that text."""
-    # One script, because the layout may shift between two commands.
-    wait(f"{text} in {within}", lambda: browser.execute_script("""
-        const [text, within, row] = arguments;
-        const element = [...document.querySelectorAll(`${within} :is(a, button):not(:disabled)`)]
-            .find(e => e.textContent === text && (!row || e.closest('tr')?.textContent.includes(row)));
-        element?.scrollIntoView({block: 'center'});
-        const box = element?.getClientRects()[0];
-        if (!box || !element.contains(document.elementFromPoint(box.x + box.width / 2, box.y + box.height / 2)))
-            return false;
-        element.focus();
-        element.click();
-        return true""", text, within, row))
+    def press(self, *keys):
+        self.browser.switch_to.active_element.send_keys(*keys)
 
+    def activate(self, text):
+        """Reach a link or button with the Tab key alone, and press Enter."""
+        self.see("body", text)
+        for _ in range(60):
+            if self.script(
+                    "const e = document.activeElement;"
+                    "return e.matches('a, button') && e.textContent.startsWith(arguments[0])", text):
+                return webdriver.ActionChains(self.browser).send_keys(Keys.ENTER).perform()
+            webdriver.ActionChains(self.browser).send_keys(Keys.TAB).perform()
+        raise AssertionError(f"the keyboard does not reach {text}")
 
-def enter(selector, text):
-    def attempt():
-        element = find(selector)
-        return not element.send_keys(Keys.CONTROL, "a", Keys.NULL, Keys.BACKSPACE, text)
-    wait(selector, attempt)
+    def click(self, text, within="#view", row=""):
+        """Click the enabled button or link with this text, in the row that has that text."""
+        # One script, because the layout may shift between two commands.
+        self.wait(f"{text} in {within}", lambda: self.script("""
+            const [text, within, row] = arguments;
+            const element = [...document.querySelectorAll(`${within} :is(a, button):not(:disabled)`)]
+                .find(e => e.textContent === text && (!row || e.closest('tr')?.textContent.includes(row)));
+            element?.scrollIntoView({block: 'center'});
+            const box = element?.getClientRects()[0];
+            if (!box || !element.contains(document.elementFromPoint(box.x + box.width / 2,
+                                                                    box.y + box.height / 2)))
+                return false;
+            element.focus();
+            element.click();
+            return true""", text, within, row))
 
+    def enter(self, selector, text):
+        def attempt():
+            element = self.find(selector)
+            return not element.send_keys(Keys.CONTROL, "a", Keys.NULL, Keys.BACKSPACE, text)
+        self.wait(selector, attempt)
 
-def choose(selector, text):
-    wait(f"{text} in {selector}", lambda: not Select(find(selector)).select_by_visible_text(text))
+    def choose(self, selector, text):
+        self.wait(f"{text} in {selector}",
+                  lambda: not Select(self.find(selector)).select_by_visible_text(text))
 
+    def confirm(self, action, *effect):
+        """Check what the dialog announces, and wait until its action has succeeded."""
+        self.see("dialog", *effect)
+        element = self.find("dialog")
+        self.click(action, "dialog")
+        self.wait("the dialog to close", lambda: element not in self.find_all("dialog"))
 
-def confirm(action, *effect):
-    """Check what the dialog announces, and wait until its action has succeeded."""
-    see("dialog", *effect)
-    element = find("dialog")
-    click(action, "dialog")
-    wait("the dialog to close", lambda: element not in find_all("dialog"))
+    def download(self, name):
+        path = self.downloads / name
+        self.wait(name, lambda: path.exists() and path.stat().st_size)
+        return path.read_bytes()
 
+    def visit(self, address):
+        """Open a view anew. The event has been handled when this returns."""
+        self.browser.execute_async_script("""
+            const [address, done] = arguments;
+            const go = hash => new Promise(resolve => {
+                if (location.hash === hash) return resolve();
+                addEventListener('hashchange', resolve, {once: true});
+                location.hash = hash;
+            });
+            go('#/member').then(() => go('#/' + address)).then(() => done())""", address)
 
-def download(name):
-    path = f"{work}/downloads/{name}"
-    wait(name, lambda: os.path.exists(path) and os.path.getsize(path))
-    with open(path, "rb") as file:
-        return file.read()
+    def go(self, section):
+        self.click(section, "#nav")
+        self.see("[aria-current=page]", section)
 
+    def sign_out(self, url):
+        self.session = None
+        self.browser.get(url)
+        self.wait("the page",
+                  lambda: any(e.is_displayed() for e in self.find_all("#sign-in, #sign-out")))
+        if self.find("#sign-out").is_displayed():
+            self.find("#sign-out").click()
 
-def visit(address):
-    """Open a view anew. The event has been handled when this returns."""
-    browser.execute_async_script("""
-        const [address, done] = arguments;
-        const go = hash => new Promise(resolve => {
-            if (location.hash === hash) return resolve();
-            addEventListener('hashchange', resolve, {once: true});
-            location.hash = hash;
-        });
-        go('#/member').then(() => go('#/' + address)).then(() => done())""", address)
+    def sign_in(self, url, key):
+        self.sign_out(url + "/ui/")
+        self.press(key, Keys.ENTER)
+        self.see("#nav", "Overview")
+        self.session = url, key
 
+    def resize(self, width, height):
+        self.browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", {
+            "width": width, "height": height, "deviceScaleFactor": 1, "mobile": False})
 
-def go(section):
-    click(section, "#nav")
-    see("[aria-current=page]", section)
+    def picture(self, name, width=1280):
+        if not PICTURES:
+            return
+        self.resize(width, 760)
+        self.browser.execute_async_script("setTimeout(arguments[0], 300)")
+        self.resize(width, min(1800, self.script("return document.documentElement.scrollHeight")))
+        self.browser.execute_async_script("setTimeout(arguments[0], 300)")  # the charts resize
+        self.browser.save_screenshot(f"{PICTURES}/{name}.png")
+        self.resize(1280, 760)
 
+    def chart_peak(self, index, label):
+        return self.script(
+            "const chart = Chart.getChart(document.querySelectorAll('canvas')[arguments[0]]);"
+            "const line = chart?.data.datasets.find(d => d.label === arguments[1]);"
+            "return Math.max(0, ...line?.data.map(p => p.y) ?? [])", index, label)
 
-def sign_in(address, key):
-    browser.get(f"http://{address}/ui/")
-    wait("the page", lambda: find("#sign-out").is_displayed() or find("#sign-in").is_displayed())
-    if find("#sign-out").is_displayed():
-        find("#sign-out").click()
-    press(key, Keys.ENTER)
-    see("#nav", "Overview")
+    def check_console(self):
+        """Only failed requests are expected, not exceptions or violations of the CSP."""
+        problems = [e for e in self.browser.get_log("browser")
+                    if e["source"] != "network" and e["level"] == "SEVERE"]
+        assert not problems, problems
 
-
-def resize(width, height):
-    browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", {
-        "width": width, "height": height, "deviceScaleFactor": 1, "mobile": False})
-
-
-def picture(name, width=1280):
-    if not pictures:
-        return
-    resize(width, 760)
-    browser.execute_async_script("setTimeout(arguments[0], 300)")
-    resize(width, min(1800, browser.execute_script("return document.documentElement.scrollHeight")))
-    browser.execute_async_script("setTimeout(arguments[0], 300)")  # the charts resize
-    browser.save_screenshot(f"{pictures}/{name}.png")
-    resize(1280, 760)
-
-
-def chart_peak(index, label):
-    return browser.execute_script(
-        "const chart = Chart.getChart(document.querySelectorAll('canvas')[arguments[0]]);"
-        "const line = chart?.data.datasets.find(d => d.label === arguments[1]);"
-        "return Math.max(0, ...line?.data.map(p => p.y) ?? [])", index, label)
-
-
-def check_console():
-    """Only failed requests are expected, not exceptions or violations of the CSP."""
-    problems = [e for e in browser.get_log("browser")
-                if e["source"] != "network" and e["level"] == "SEVERE"]
-    assert not problems, problems
+    def revisions_shown(self):
+        return self.script(
+            "return [...document.querySelectorAll('.timeline > li')].map(e => +e.dataset.revision)")

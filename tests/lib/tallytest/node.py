@@ -162,21 +162,26 @@ class Node:
 class Cluster:
     """Nodes n1, n2... on loopback ports. cluster[1] is n1, which the others join.
     If `symmetric`, all have the same options instead, with --bootstrap-expect.
+    With a Network, each node runs on its own host.
 
     The other arguments are those of each Node. `peer` is a node's peer address. At the
     end the nodes are killed, which is faster than handing over the leadership."""
 
-    def __init__(self, sandbox, size=3, *options, symmetric=False, prefix="n", **settings):
+    def __init__(self, sandbox, size=3, *options, symmetric=False, network=None, prefix="n",
+                 **settings):
         self.sandbox, self.options, self.settings = sandbox, options, settings
         self.symmetric, self.prefix = symmetric, prefix
         self.secret = sandbox.write(f"secret-{prefix}", os.urandom(32).hex())
         self.nodes = []
-        peers = [f"127.0.0.1:{sandbox.free_port()}" for _ in range(size)]
+        peers = [f"{network.address(n)}:8082" if network else f"127.0.0.1:{sandbox.free_port()}"
+                 for n in range(1, size + 1)]
         self.join = ["--join", ",".join(peers if symmetric else peers[:1])]
         if symmetric:
             self.join += ["--bootstrap-expect", size]
-        for peer in peers:
-            self.add(peer)
+        for n, peer in enumerate(peers, 1):
+            node = self.add(peer)
+            if network:
+                node.wrapper += network.wrapper(n)
 
     def __getitem__(self, number):
         assert number >= 1, "nodes are numbered from 1"
@@ -194,6 +199,12 @@ class Cluster:
         node.peer, node.stops_gracefully = peer, False
         self.nodes.append(node)
         return node
+
+    def name_members(self):
+        """Make each node use its name in the cluster too, instead of the host name."""
+        for node in self:
+            node.options += ["--name", node.name]
+        return self
 
     def start(self):
         """Start the nodes that are not running, and wait until all are voters."""
@@ -215,6 +226,15 @@ class Cluster:
             node.wait_until_ready()
             wait_for(lambda: sees_all(node), f"{node} to see all voters")
         return self
+
+    def converge(self):
+        """Wait until all nodes are live voters with the same state."""
+        def state(node):
+            status = node.api.get("/status")
+            return status["visible_index"], status["revision"], status["state_hash"]
+
+        self.wait_for_voters()
+        wait_for(lambda: len(set(map(state, self))) == 1, "the same state on all nodes")
 
     def leader(self):
         """Wait until a running node is the leader, and return it. None may be paused."""

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""usage: undo.py WORK SEED ROUNDS
+"""Past reads, listings, diffs, reverts and restores agree with an independent model on every
+node, while leaders fail and nodes are replaced.
 
-Applies random writes, reverts and restores to the cluster of undo.sh and to a model, and
+Applies random writes, reverts and restores to the cluster and to the model, and
 compares what every node reports about the past. There is one request at a time, and one
 whose outcome is unknown is repeated with its idempotency key. The model therefore takes only
 revision numbers and times from the cluster."""
 import collections
-import glob
 import json
 import os
 import random
@@ -14,8 +14,11 @@ import re
 import sys
 import time
 
+import pytest
+from tallytest import FULL, Cluster, seed, wait_for
+from tallytest.namespace import Network
 from undo_checks import Reader, Refused, same
-from undo_client import NODES, V1, Cluster, shell, wait_for
+from undo_client import NODES, Driver
 from undo_model import SPACES, Change, Tenant, ancestors, plan_restore, plan_revert, updated
 from undo_writes import CHUNK, Generator
 
@@ -32,9 +35,9 @@ def now_ms():
     return time.time_ns() // 10**6
 
 
-class Test:
-    def __init__(self, work, seed):
-        self.cluster = Cluster(work)
+class Campaign:
+    def __init__(self, nodes, network, seed):
+        self.nodes, self.network, self.cluster = nodes, network, Driver(nodes)
         self.rng = random.Random(seed)
         self.gen = Generator(self.rng)
         # Checks have their own generator, so that timing does not change the writes.
@@ -123,10 +126,10 @@ class Test:
         self.moments[-1] = (tenant.revisions[-1], None)
 
         def watch():
-            conn = self.cluster.connect(self.dice.choice(NODES))
-            conn.request("GET", f"{V1}watch?from={tenant.revisions[-1]}", None, {"X-Tally-Tenant": tenant.name})
-            events = (json.loads(line) for line in conn.getresponse())
-            return next((e for e in events if e.get("op") == "expire"), None)
+            with self.nodes[self.dice.choice(NODES)].client(tenant=tenant.name) as client:
+                client.send("GET", f"watch?from={tenant.revisions[-1]}")
+                events = map(json.loads, client.connection.getresponse())
+                return next((e for e in events if e.get("op") == "expire"), None)
         event = wait_for(watch, "an expiry")
         same(event["key"], name[1], "expired key")
         self.commit(tenant, Change(event["revision"], "expiry", {""}, ["expire"], None, {name: None}, ()))
@@ -297,15 +300,16 @@ class Test:
 
         def kill():
             time.sleep(delay_s)
-            self.cluster.kill(leader)
+            self.nodes[leader].kill()
+            self.nodes[leader].launch()
         is_killed, step = self.rng.random() < 0.8, self.rng.choice((self.write, self.revert, self.restore))
         if is_killed:
             self.cluster.fault = kill
             step()
         else:
             # Its followers accept the entry, but it does not learn that.
-            shell("net_deafen", leader)
-            self.cluster.fault = lambda: (time.sleep(0.8), shell("net_heal"))
+            self.network.deafen(leader)
+            self.cluster.fault = lambda: (time.sleep(0.8), self.network.heal())
             self.write()
         self.counts["leader failures"] += 1
 
@@ -317,12 +321,17 @@ class Test:
             self.check(self.dice.choice(NODES))
             for node in NODES:
                 self.cluster.call(node, "POST", "/admin/gc", {}).json()
-            return not glob.glob(f"{self.cluster.work}/n?/data/blobs/*/*{chunk[4:]}")
+            return not any(any(node.data.glob(f"blobs/*/*{chunk[4:]}")) for node in self.nodes)
         wait_for(is_collected, "the collection of chunks")
 
     def replace(self, node):
-        shell("converge", *NODES)
-        shell("replace", node)
+        self.nodes.converge()
+        victim = self.nodes[node]
+        victim.kill()
+        victim.wipe()
+        logged = len(victim.log())
+        self.nodes.start()
+        assert "snapshot installed" in victim.log()[logged:]
         self.check_all([node], 40)
         if not self.is_trimmed:
             self.check_states([node], self.moments[-200:][0][0])
@@ -366,15 +375,20 @@ class Test:
             assert any(w["limited_by"] == "bytes" for w in windows), f"nothing was trimmed: {windows}"
 
 
-def main():
-    test = Test(sys.argv[1], int(sys.argv[2]))
+@pytest.mark.root
+def test_the_past_agrees_with_the_model(sandbox, capsys):
+    number = seed()
+    network = Network(sandbox, len(NODES), number)
+    nodes = Cluster(sandbox, symmetric=True, network=network, config={
+        "raft": {"election_timeout_ms": 300, "heartbeat_ms": 30, "snapshot_entries": 32,
+                 "snapshot_log_bytes": "64K"},
+        "blobs": {"grace": 2}}).name_members().start()
+    campaign = Campaign(nodes, network, number)
     try:
-        test.run(int(sys.argv[3]))
-    except (AssertionError, Refused):
-        print(*test.log, f"last request: {test.cluster.last}", sep="\n", file=sys.stderr)
-        raise
-    test.counts["unknown outcomes"] = test.cluster.retried
-    print(", ".join(f"{n} {what}" for what, n in sorted(test.counts.items())), file=sys.stderr)
-
-
-main()
+        campaign.run(int(os.environ.get("UNDO_ROUNDS", 24 if FULL else 3)))
+    finally:
+        print(*campaign.log, f"last request: {campaign.cluster.last}", sep="\n")
+    nodes.converge()
+    campaign.counts["unknown outcomes"] = campaign.cluster.retried
+    with capsys.disabled():
+        print("", *(f"{n} {what}" for what, n in sorted(campaign.counts.items())), sep="\n")

@@ -1,0 +1,323 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The web interface in headless Chromium: access, rollouts, and the state of three nodes."""
+import os
+import subprocess
+import threading
+
+import pytest
+from tallytest import Client
+from ui_support import HOSTILE, PICTURES, Keys, Site, chromium, page  # noqa: F401 (fixtures)
+
+NODES = ["db1", "db2", "db3"]
+
+
+@pytest.fixture(scope="module")
+def site(module_sandbox):
+    return Site(module_sandbox, len(NODES))
+
+
+def test_the_files_are_public_and_have_a_strict_policy(site):
+    anonymous = Client(site.public)
+    assert anonymous.request("GET", "/").headers["Location"] == "ui/"
+    policy = anonymous.expect(200, "GET", "/ui/").headers["Content-Security-Policy"]
+    assert "default-src 'none'" in policy and "unsafe" not in policy
+    anonymous.expect(404, "GET", "/ui/..%2fsecret")
+    anonymous.expect(401, "GET", "/dashboard")
+
+
+def test_a_node_relays_the_dashboard_of_another(site):
+    for name in NODES:
+        dashboard = site.api(f"/dashboard?format=json&activity=true&history=1&node={name}")
+        assert dashboard["node"]["name"] == name and "tenants" in dashboard["activity"]
+        assert len(dashboard["history"]) <= 1
+    reader = site.new_key("--role", "readonly")
+    assert "tenants" not in site.api("/dashboard?format=json&activity=true&node=db2",
+                                     reader)["activity"]
+    for route, expected in (("/dashboard?node=db2", 400), ("metrics/history?node=db2", 400),
+                            ("/dashboard?format=json&node=db9", 404),
+                            ("metrics/history?window=30d&node=7", 404)):
+        assert site.request(route).status == expected, route
+
+
+def test_only_the_administrator_selects_a_tenant(site):
+    site.tally("tenant", "create", "guest")
+    site.put("k", "theirs", "guest")
+    assert site.tally("-t", "guest", "get", "k") == "theirs" and site.get("k") is None
+    assert site.request("get?key=k", tenant="guest", url=site.public).status == 403
+    assert site.request("set", body={"key": "k", "value": ""}, tenant="misspelt").status == 400
+    for options in [], ["--role", "admin", "--prefix", "k"]:
+        assert site.request("get?key=k", site.new_key(*options), tenant="guest").status == 403
+    assert site.request("get?key=k", site.new_key("-t", "guest", "--role", "admin"),
+                        tenant="default").status == 403
+
+
+def test_sign_in(site, page):
+    page.sign_out(site.private + "/ui")
+    page.see("#sign-in", "API key")
+    page.picture("sign-in")
+    page.press("tally_" + "A" * 43, Keys.ENTER)
+    page.see("#sign-in-error", "invalid")
+    assert not page.find("#view").text
+    page.find("#api-key").clear()
+    page.find("#api-key").send_keys(site.admin, Keys.ENTER)
+    page.see("#members", *NODES, "leader", "excellent")
+    page.browser.refresh()
+    page.see(".hero", "3 of 3 voters are healthy")
+    assert site.admin not in page.browser.current_url and not page.browser.get_cookies()
+
+
+def test_tenants_and_api_keys(site, page):
+    page.go("Access")
+    page.click("New tenant")
+    page.enter("dialog input", "acme")
+    page.confirm("Create tenant")
+    page.choose("#tenant", "acme")
+    page.see("#view", "API keys of acme")
+    page.click("New API key")
+    page.enter("dialog [name=key_name]", "deploy")
+    page.enter("dialog [name=prefix]", "app/")
+    page.confirm("Create key")
+    key = page.wait("the secret", lambda: page.find("#secret").text)
+    page.click("Close", "dialog")
+    client = site.api("ping", key)
+    assert (client["tenant"], client["entity"], client["prefix"]) == ("acme", "readonly", "app/")
+    page.click("Revoke", row="deploy")
+    page.confirm("Revoke", "loses access at once")
+    page.see("#api-keys", "no API keys")
+    site.put("only-in-acme", "x", "acme")
+    page.go("Keys")
+    page.see("#entries", "only-in-acme")
+    page.go("Access")
+    page.click("Delete", row="acme")
+    page.enter("dialog input", "acme")
+    page.confirm("Delete tenant", "1 entry")
+    page.see("#view", "API keys of default")
+    assert "acme" not in site.tally("tenant", "list")
+
+
+@pytest.mark.full
+def test_limits_and_disabling(site, page):
+    site.tally("tenant", "create", "lab")
+    key = site.new_key("-t", "lab")
+    site.put("a", "1", "lab")
+    page.visit("access")
+    page.click("Select", row="lab")
+    page.see("#view", "API keys of lab")
+    page.click("Change limits")
+    page.enter("dialog [name=bytes_on_disk]", "many")
+    page.see("dialog", "not a valid limit")
+    page.enter("dialog [name=bytes_on_disk]", "1.5G")
+    page.enter("dialog [name=entries]", "1")
+    page.see("dialog", "can add no more")
+    page.picture("limits")
+    page.confirm("Set limits", "unlimited → 1.5 GiB")
+    limits = site.api("limits", key)["max_limits"]
+    assert (limits["bytes_on_disk"], limits["entries"]) == (3 << 29, 1), limits
+    assert not site.api("limits")["max_limits"]["entries"]
+    page.click("Disable")
+    page.confirm("Disable", "enable it again")
+    page.see("#api-keys", "disabled")
+    page.picture("access")
+    page.click("Enable")
+    page.see("#api-keys", "active")
+    assert site.api("ping", key)["tenant"] == "lab"
+
+    page.browser.refresh()
+    page.go("Keys")
+    page.click("a1 B")
+    page.click("Edit")
+    page.enter("dialog textarea", "2")
+    page.confirm("Save")
+    assert (site.get("a", "lab"), site.get("a")) == ("2", None)
+    page.choose("#tenant", "default")
+
+
+@pytest.mark.full
+def test_a_rollout_is_resumed_and_paused(sandbox, site, page):
+    site.put("fleet/site.conf", "1")
+    site.tally("mirror", "fleet", sandbox.dir / "live", "--once")
+    for report in {"state": "waiting"}, {"state": "failed", "error": HOSTILE}:
+        site.api("rollout/report",
+                 body={"prefix": "fleet", "host": "web1", "directory": "/etc/site",
+                                         "candidate": "1" * 16, "limit": 1, "lease": 300, **report})
+    page.visit("rollouts")
+    page.click("fleet/")
+    page.see("#rollout", "halted", "web1", HOSTILE, "stopped")
+    page.picture("rollouts")
+    page.click("Resume")
+    page.confirm("Resume", "has failed on web1")
+    assert not site.api("rollout?prefix=fleet")["halts"]
+    page.click("Pause")
+    page.confirm("Pause", "2 mirrors")
+    page.see("#rollout", "paused")
+    page.click("Forget absent mirrors")
+    page.confirm("Forget absent mirrors", "stale or stopped")
+    assert not any(host["stopped"] for host in site.api("rollout?prefix=fleet")["hosts"])
+
+
+def test_locks_appear_and_disappear(sandbox, site, page):
+    page.go("Locks")
+    holder = sandbox.spawn("tally", "-s", site.cluster[2].socket, "lock", "jobs/nightly", "--",
+                           "cat",
+                           stdin=subprocess.PIPE)
+    page.see("#locks", "keys/jobs/nightly", "held", "exclusive")
+    page.picture("locks")
+    holder.communicate()
+    page.see("#locks", "No locks are held")
+
+
+def test_logs_are_followed_and_filtered(site, page):
+    site.put("logged", "x")
+    site.tally("backup", "create")
+    page.go("Logs")
+    page.see("#log", "listening for HTTP")
+    site.tally("reload")
+    page.see("#log", "configuration reloaded")
+    page.picture("logs")
+    page.find("input[type=search]").send_keys("reloaded")
+    page.wait("the filter", lambda: "listening" not in page.find("#log").text)
+    page.find("input[type=search]").send_keys(Keys.ESCAPE)
+    page.choose("#view select", "Audit trail")
+    page.see("#log", "event=change", "backups")
+
+
+def test_charts_and_themes(sandbox, site, page):
+    page.go("Overview")
+    stop = threading.Event()
+    sandbox.callback(stop.set)
+    for node in site.cluster if PICTURES else [site.cluster[2]]:
+        threading.Thread(target=site.generate_load, args=(node, stop), daemon=True).start()
+    page.wait("the charts", lambda: all(page.chart_peak(i, "db2") > 0 for i in range(4)) and
+              all(page.chart_peak(3, name) > 0 for name in NODES))
+    page.click("db2")
+    page.see(".hero", "Seen from db2")
+    page.wait("the member's charts",
+              lambda: page.chart_peak(0, "Writes") > 0 and page.chart_peak(0, "Reads") > 0)
+    page.see(".thirds", "default")
+    if PICTURES:
+        stop.wait(int(os.environ.get("TEST_SCREENSHOT_LOAD_S", 0)))
+    page.picture("member")
+    page.go("Overview")
+    if PICTURES:
+        page.wait("the charts", lambda: page.chart_peak(0, "db3") > 0)
+        page.script("document.activeElement.blur()")
+    page.picture("overview")
+    page.choose("[aria-label=Period]", "Last 30 days")
+    page.wait("hourly samples", lambda: page.chart_peak(0, "db2") > 0 and page.script(
+        "return Chart.getChart(document.querySelector('canvas')).data.datasets"
+        ".every(line => line.data.length && line.data.every(p => p.x % 3600000 === 0))"))
+    page.picture("month")
+    light = page.find("body").value_of_css_property("background-color")
+    page.activate("Dark theme")
+    page.browser.refresh()
+    page.see("#members", "db1")
+    assert page.find("body").value_of_css_property("background-color") != light
+    page.picture("dark")
+    page.activate("Light theme")
+
+
+@pytest.mark.full
+def test_phone_width(sandbox, site, page):
+    site.put("phone/a-rather-long-name-" + "x" * 60, "y" * 200)
+    site.tally("mirror", "phone", sandbox.dir / "live", "--once")
+    for address, text in (("overview", "db3"), ("keys?dir=phone", "a-rather"),
+                          ("changes", "a-rather"),
+                          ("rollouts?prefix=phone", "Pause"), ("backups", "restorable"),
+                          ("access", "Revoke"), ("logs", "INFO")):
+        page.resize(360, 740)
+        page.visit(address)
+        page.see("#view", text)
+        page.wait(f"{address} to fit", lambda: page.script(
+            "return [document.documentElement, ...document.querySelectorAll('.scroll')]"
+            ".every(e => e.scrollWidth <= e.clientWidth)"))
+        page.picture("phone-" + address.split("?")[0], 360)
+    page.resize(1280, 760)
+
+
+def test_each_role_sees_only_what_it_may(site, page):
+    reader = site.new_key("--role", "readonly")
+    site.put("public", "x")
+    page.sign_in(site.private, reader)
+    page.see(".thirds", "Shown only to administrators")
+    for section in "Backups", "Access", "Logs":
+        page.go(section)
+        page.see("#view", "For administrators only")
+    page.visit("keys?key=public")
+    page.see("#entry", "Download", "Diff")
+    buttons = page.find_all("#view button:not([hidden])")
+    assert [b.text for b in buttons] == ["Download", "Diff", "Compare with now"]
+    assert not page.find("#tenant").is_displayed()
+    site.tally("key", "revoke", reader)
+    page.see("#sign-in-error", "revoked")
+    assert not page.find("#view").text
+
+    site.tally("tenant", "create", "shop")
+    site.tally("-t", "shop", "set", "cart/1", "socks")
+    site.tally("-t", "shop", "set", "hidden", "secret")
+    page.sign_in(site.public, site.new_key("-t", "shop", "--prefix", "cart/"))
+    page.see("#entries", "cart/")
+    assert page.find("#entries").text == "cart/"
+    page.go("Changes")
+    page.see("#changes", "cart/1")
+    assert "hidden" not in page.find("#changes").text
+    page.go("Overview")
+    page.see("#view", "Not available to this API key")
+    page.picture("tenant")
+
+    page.sign_in(site.public, site.admin)
+    page.go("Backups")
+    page.see("#view", "listen.private")
+
+
+@pytest.mark.full
+def test_tenant_administrator(site, page):
+    site.tally("tenant", "create", "firm")
+    site.put("own/a", "1", "firm")
+    site.put("foreign/a", "1", "firm")
+    page.sign_in(site.private, site.new_key("-t", "firm", "--role", "admin"))
+    page.go("Access")
+    page.see("#view", "API keys of firm", "Revoke", "Storage")
+    assert not page.find_all("#tenants") and not page.find("#tenant").is_displayed()
+    page.click("New API key")
+    page.enter("dialog [name=key_name]", "limited")
+    page.choose("dialog select", "readwrite")
+    page.enter("dialog [name=prefix]", "own/")
+    page.enter("dialog [name=days]", "2")
+    page.enter("dialog [name=allow]", "127.0.0.0/8, 192.0.2.7")
+    page.confirm("Create key")
+    key = page.wait("the secret", lambda: page.find("#secret").text)
+    page.click("Close", "dialog")
+    page.see("#api-keys", "limited", "192.0.2.7")
+
+    page.sign_in(site.public, key)
+    page.go("Keys")
+    page.enter("[name=q]", "/a" + Keys.ENTER)
+    page.click("own/a")
+    assert page.find("#entries").text == "own/a"
+    page.click("Delete")
+    page.confirm("Delete", "firm")
+    assert site.get("own/a", "firm") is None
+
+
+def test_failures_of_nodes_are_shown(site, page):
+    leader, (observer, third) = site.cluster.leader(), site.cluster.followers()
+    page.sign_in(observer.url("private"), site.admin)
+    page.see(".hero", "3 of 3 voters")
+    leader.kill()
+    page.see("#verdict", "Degraded")
+    page.see("#alarms", f"{leader.name}: the node is not responding", "Next step")
+    page.see(".hero", "2 of 3 voters", "no further failure")
+    assert f"leader is {leader.name}" not in page.find(".hero").text
+    page.see("#members", "unreachable")
+    page.see("#missing", leader.name)
+    page.picture("degraded")
+    third.kill()
+    page.see("#verdict", "Unavailable")
+    page.picture("unavailable")
+    observer.kill()
+    page.see("#disconnected", "not responding")
+    page.see("#verdict", "Disconnected")
+    page.picture("disconnected")
+    site.cluster.start()
+    page.see(".hero", "3 of 3 voters")
+    assert not page.find("#disconnected").is_displayed()

@@ -1,0 +1,297 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The web interface in headless Chromium: keys, changes, backups and restores."""
+import os
+import tarfile
+
+import pytest
+from ui_support import HOSTILE, Keys, Site, chromium, page  # noqa: F401 (fixtures)
+
+
+@pytest.fixture(scope="module")
+def site(module_sandbox):
+    return Site(module_sandbox, 1)
+
+
+def test_empty_states(sandbox, chromium):
+    page, empty = chromium, Site(sandbox, 1)
+    page.sign_in(empty.private, empty.admin)
+    for section, text in (("Keys", "Nothing is stored here yet"), ("Locks", "No locks are held"),
+                          ("Backups", "No backups yet")):
+        page.activate(section)
+        page.see("#view", text)
+        page.picture("empty-" + section.lower())
+    page.check_console()
+
+
+def test_history_and_diff(site, page):
+    before = "host = db1.example.org\nport = 5432\npool = 10\ntimeout = 30s\n"
+    site.tally("set", "app/database.conf", before)
+    site.tally("set", "app/database.conf", before.replace("pool = 10", "pool = 40\nssl = on"))
+    site.tally("set", "app/release", "2.14.1")
+    page.activate("Keys")
+    page.activate("app/")
+    page.activate("database.conf")
+    page.see("pre.value", "pool = 40")
+    page.see("#history", "Diff")
+    page.activate("Diff")
+    page.see("#history .diff", "port = 5432")
+    changed = [e.text for e in page.find_all(".diff del, .diff ins")]
+    assert changed == ["-pool = 10", "+pool = 40", "+ssl = on"], changed
+    assert len(page.revisions_shown()) == 2
+    page.picture("keys")
+    page.click("Compare with now")
+    page.see("#history", "no differences")
+    site.tally("delete", "app/release")
+    page.enter("[name=q]", "app/release" + Keys.ENTER)
+    page.click("History of app/release")
+    page.see("#entry", "No such entry")
+    page.click("Diff")
+    page.see(".diff del", "2.14.1")
+
+
+def test_create_edit_delete(site, page):
+    page.visit("keys?dir=site")
+    page.click("New key")
+    page.enter("dialog [name=path]", "site/motd")
+    page.enter("dialog [name=ttl]", "9000")
+    page.enter("dialog textarea", "hello")
+    page.confirm("Create")
+    page.see("pre.value", "hello")
+    expiry = site.api("fs/stat?path=site/motd")["expires_at_ms"]
+    page.click("Edit")
+    page.enter("dialog textarea", "mine")
+    page.picture("edit")
+    page.confirm("Save")
+    page.see("pre.value", "mine")
+    assert site.get("site/motd") == "mine" and site.api("fs/stat?path=site/motd")["expires_at_ms"] == expiry > 0
+
+    page.click("Edit")
+    page.enter("dialog textarea", "second")
+    site.put("site/motd", "theirs")
+    page.click("Save", "dialog")
+    page.see("dialog + dialog", "has changed since", "+theirs")
+    assert site.get("site/motd") == "theirs"
+    page.picture("conflict")
+    page.click("Overwrite", "dialog + dialog")
+    page.see("pre.value", "second")
+
+    page.click("Delete")
+    page.see("dialog", "keys/site/motd", "6 B")
+    site.put("site/motd", "newer than the preview")
+    page.click("Delete", "dialog")
+    page.see("dialog .error", "since the preview")
+    assert site.get("site/motd")
+    page.confirm("Delete", "22 B")
+    page.see("#entry", "No such entry")
+    assert site.get("site/motd") is None
+    page.click("Undo", "#notice")
+    page.confirm("Revert", "1 added", "keys/site/motd")
+    page.see("pre.value", "newer than the preview")
+
+
+@pytest.mark.full
+def test_cancel_and_refusals(site, page):
+    site.put("safe/dos", "a\r\nb\r\n")
+    page.visit("keys?key=safe/dos")
+    page.click("Delete")
+    page.see("dialog", "6 B")
+    page.click("Cancel", "dialog")
+    page.click("New key")
+    page.enter("dialog [name=path]", "safe/dos")
+    page.click("Create", "dialog")
+    page.see("dialog .error", "exists")
+    page.click("Cancel", "dialog")
+    assert site.get("safe/dos") == "a\r\nb\r\n"
+    page.click("Edit")
+    page.enter("dialog textarea", "c\nd\n")
+    page.confirm("Save")
+    assert site.get("safe/dos") == "c\r\nd\r\n"
+
+    page.visit("keys?space=cache")
+    page.click("New key")
+    page.enter("dialog [name=path]", "token")
+    page.confirm("Create")
+    page.click("Edit")
+    page.enter("dialog textarea", "cached")
+    page.confirm("Save")
+    assert site.tally("cache", "get", "token") == "cached"
+    page.see("pre.value", "cached")
+    page.click("Delete")
+    page.confirm("Delete", "cannot be undone")
+    page.see("#entry", "No such entry")
+
+
+@pytest.mark.full
+def test_upload_and_download(sandbox, page):
+    for space, size in ("keys", 1000), ("blobs", 5 << 20):
+        name = space + ".bin"
+        page.visit(f"keys?space={space}&dir=files")
+        for effect in "creates a new entry", "replaces an existing entry":
+            data = os.urandom(size)
+            path = sandbox.write(name, data)
+            page.click("Upload")
+            page.wait("the dialog", lambda: page.find("dialog [type=file]")).send_keys(str(path))
+            page.confirm("Upload", effect)
+            page.see("#entry", f"files/{name}", "Download")
+        page.wait("two versions", lambda: len(page.revisions_shown()) == 2)
+        page.click("Download")
+        assert page.download(name) == data
+    page.click("Delete")
+    page.confirm("Delete", "blobs/files/blobs.bin", "5.0 MiB")
+    page.see("#entry", "No such entry")
+
+
+@pytest.mark.full
+def test_delete_directory(site, page):
+    for key in "old/a", "old/b/c", "old/b.d", "older":
+        site.put(key, "x")
+    page.visit("keys?dir=old")
+    page.click("Delete directory")
+    page.see("dialog", "old/b/c")
+    page.picture("delete-directory")
+    site.put("old/late", "x")
+    page.click("Delete directory", "dialog")
+    page.see("dialog .error", "since the preview")
+    assert site.get("old/a")
+    page.confirm("Delete directory", "old/late")
+    assert site.api("iterate/prefix?prefix=old")["data"] == ["older"]
+
+
+def test_timeline_and_revert(site, page):
+    first = site.put("web/port", "80\n")
+    site.put("other", "x")
+    second = site.put("web/port", "8080\n")
+    third = site.put("web/host", "a\n")
+    page.visit("changes")
+    page.enter("[name=path]", "web/" + Keys.ENTER)
+    page.wait("the filter", lambda: page.revisions_shown() == [third, second, first])
+    page.click("Diff", f'[data-revision="{second}"]')
+    page.see(".diff", "-80", "+8080")
+    page.picture("changes")
+    page.click("Revert", f'[data-revision="{second}"]')
+    page.confirm("Revert", "1 changed", "keys/web/port")
+    assert (site.get("web/port"), site.get("web/host")) == ("80\n", "a\n")
+    page.wait("the revert", lambda: len(page.revisions_shown()) == 4)
+
+
+@pytest.mark.full
+def test_timeline_filters_and_conflicts(site, page):
+    numbers = [site.put("count/n", str(i)) for i in range(70)]
+    page.visit("changes?path=count")
+    for shown in 25, 50:
+        page.wait("a page", lambda: page.revisions_shown() == numbers[::-1][:shown])
+        page.click("Show older")
+    page.wait("the last page", lambda: page.revisions_shown() == numbers[::-1])
+    page.click("Revert", f'[data-revision="{numbers[-2]}"]')
+    page.see("dialog", "was changed again later", "Conflicts prevent")
+    assert not page.find("dialog .primary").is_enabled()
+    page.picture("revert")
+    page.choose("dialog select", "Overwrite later changes")
+    page.confirm("Revert", "1 changed")
+    assert site.get("count/n") == "67"
+
+    since = site.put("count/a", "1")
+    site.tally("set", "count/by-root", "1")
+    wanted = [site.put("count/b", "1"), site.put("count/a", "2")]
+    page.enter("[name=author]", "key:test")
+    page.enter("[name=since]", str(since) + Keys.ENTER)
+    page.wait("the filters", lambda: page.revisions_shown() == wanted[::-1])
+    site.put("count/unlisted", "1")
+    page.click("Revert all that match")
+    page.confirm("Revert", "1 changed, 1 removed")
+    values = [site.get("count/" + k) for k in ("a", "b", "by-root", "unlisted")]
+    assert values == ["1", None, "1", "1"]
+
+
+def test_hostile_names(site, page):
+    site.tally("set", f"odd/{HOSTILE}", "<script>document.title='owned'</script>")
+    site.tally("set", b"odd/\xff", b"\xfe\x01")
+    site.tally("set", "odd/a\u202eb\nc", "reversed")
+    page.visit("keys?space=keys&dir=odd")
+    for name, value in ((HOSTILE, "<script>"), ("%ff", "fe 01"),
+                        ("a\\u{202e}b\\u{a}c", "reversed")):
+        page.activate(name)
+        page.see("#entry", name, value)
+        assert not page.find_all("#view img, #view script")
+    assert "owned" not in page.browser.title
+    page.check_console()
+    assert page.script(
+        "try { document.body.innerHTML = '<b>' } catch (e) { return e.name }") == "TypeError"
+    page.browser.get_log("browser")
+
+
+def test_paging_and_search(sandbox, site, page):
+    for i in range(205):
+        sandbox.write(f"many/{i:03}", "")
+    site.tally("import", sandbox.dir / "many", "many")
+    page.visit("keys?space=keys&dir=many")
+    page.click("Show more")
+    page.wait("all entries", lambda: len(page.find_all("#entries a")) == 205)
+    page.enter("[name=q]", "ANY/" + Keys.ENTER)
+    page.click("Search further")
+    page.see("#entries", "many/000", "many/204")
+    assert len(page.find_all("#entries a")) == 205
+
+
+def test_a_backup_is_created_verified_and_restored(site, page):
+    page.go("Backups")
+    page.see("#ranges", "UTC", "tally restore --time")
+    page.find("form.toolbar input").send_keys("before <b>upgrade</b>")
+    page.activate("Back up now")
+    page.see("#progress", "complete")
+    backup, = (b for b in site.api("backups")["backups"] if b["label"] == "before <b>upgrade</b>")
+    assert backup["state"] == "complete"
+    page.see("#backups", backup["id"], "before <b>upgrade</b>")
+    page.picture("backups")
+    site.tally(*page.wait("the command", lambda: page.find("#ranges code").text).split()[1:])
+    page.click("Verify", row=backup["id"])
+    page.see("#notice", backup["id"], "is intact")
+    site.put("after-backup", "x")
+    page.click("Restore", row=backup["id"])
+    page.see("dialog", "1 removed")
+    assert site.get("after-backup")
+    page.picture("restore")
+    page.confirm("Restore", backup["id"], "keys/after-backup")
+    assert site.get("after-backup") is None
+
+
+@pytest.mark.full
+def test_backup_download_and_delete(site, page):
+    backup = site.tally("backup", "create")
+    page.visit("backups")
+    page.see("#restorable", "The newest restorable state", "intact")
+    page.click("Download", row=backup)
+    page.download(backup + ".tar")
+    assert tarfile.is_tarfile(page.downloads / f"{backup}.tar")
+    site.tally("restore", "--from", page.downloads / f"{backup}.tar", "--dry-run")
+    page.click("Delete", row=backup)
+    page.confirm("Delete backup", backup, "cannot be undone")
+    assert backup not in site.tally("backup", "list")
+
+
+@pytest.mark.full
+def test_restore_to_a_point(site, page):
+    site.tally("tenant", "create", "bystander")
+    site.put("conf/a", "good")
+    point = site.put("outside", "old")
+    site.put("conf/a", "bad")
+    site.put("outside", "new")
+    page.visit("changes?path=conf")
+    page.click("Restore to a point")
+    page.enter("dialog [name=from]", "no-such-point")
+    page.see("dialog .error", "no-such-point")
+    assert not page.find("dialog .primary").is_enabled()
+    page.enter("dialog [name=from]", str(point))
+    page.see("dialog", "1 changed")
+    page.press(Keys.ENTER)
+    assert page.find("dialog .primary").is_enabled() and site.get("conf/a") == "bad"
+    page.confirm("Restore", "keys/conf/a")
+    assert (site.get("conf/a"), site.get("outside")) == ("good", "new")
+    page.click("Restore to a point")
+    page.enter("dialog [name=from]", str(point))
+    page.choose("dialog select", "All tenants")
+    page.confirm("Restore", "in all tenants", "default: keys/outside")
+    assert site.get("outside") == "old"
+    page.click("Undo", "#notice")
+    page.confirm("Revert", "default: keys/outside")
+    assert site.get("outside") == "new"
