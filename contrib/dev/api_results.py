@@ -13,7 +13,7 @@ A result lists bodies separated by "or", and may end with "; " and a note:
     scalar  = string | integer | number | boolean | any | bytes, and "?" if it may be null
 
 A member of type bytes is a string, or else NAME_base64 takes its place.
-tests/integ/openapi.sh compares the results with real responses.
+tests/integ/test_openapi.py compares the results with real responses.
 """
 import re
 

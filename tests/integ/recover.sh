@@ -175,7 +175,7 @@ if doctor_passes -D "$dir" >"$work/out"; then
 fi
 has '^FAIL the log is corrupt' "$work/out"
 has "tally recover -D $dir" "$work/out"
-# The store is intact, so nothing is lost. See also salvage.sh.
+# The store is intact, so nothing is lost. See also test_salvage.py.
 tally recover -D "$dir" --yes >"$work/out"
 start_daemon "$work/a"
 [ "$(tally get after)" = recover ] || fail "the salvaged store lacks a key"

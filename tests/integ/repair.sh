@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 # Repair scenarios that involve several nodes or files. Faults in a single file
-# are covered by tests/fault/corruption.sh.
+# are covered by tests/fault/test_corruption.py.
 set -eu
 # shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 # Staged rollouts among several mirrors. test_fsm_rollout.c has the rules in
-# detail, and mirror_fleet.sh the failures of a real service.
+# detail, and test_mirror_fleet.py the failures of a real service.
 # shellcheck disable=SC2016 # the mirror's shell expands its commands
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
