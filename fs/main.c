@@ -75,6 +75,7 @@ static int fs_init(
 	    .maps_shared = opts->shared_mmap || opts->read_only,
 	    .has_tenant = opts->tenant && strcmp(opts->tenant, "default") != 0,
 	    .invalidate = ops_invalidate,
+	    .prune = ops_prune,
 	    .record_error = ctl_record_error};
 	err = connect_remote(opts, &fs->remote, msg);
 	if (err)

@@ -65,6 +65,9 @@ struct fs {
 	 * "pages" its content. Only the latter blocks (supervisor/dropper.h).
 	 * Returns 0 or -errno. */
 	int (*invalidate)(uint64_t id, bool pages);
+	/* Make the kernel forget a node ID unless it is in use. Does not block,
+	 * and has no effect before Linux 6.18. */
+	void (*prune)(uint64_t id);
 	/* Record a failure in the caller's ctl/last_error. name may be NULL. */
 	void (*record_error)(struct fs *fs, const struct caller *c,
 	    const char *what, const char *name, int err);

@@ -139,6 +139,10 @@ static bool apply_move(struct invalidator *f, const struct tally_event *e,
 	if (n && exact) {
 		is_dir = n->kind == TALLY_KIND_DIR;
 		detach(n, f);
+		/* Without handles, forgetting it could wait for a READ. */
+		if (e->kind != TALLY_EVENT_RENAME && n->lookups &&
+		    !f->fs->no_open)
+			f->fs->prune(n->id);
 	}
 	inode_put(t, n);
 	return is_dir;

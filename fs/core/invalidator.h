@@ -10,6 +10,9 @@
  * and the kernel resolves the path again (util/retry.h). Missing names are
  * never cached. While the feed is disconnected, nothing is.
  *
+ * The kernel would retain a removed name that is never looked up again, and so
+ * its inode here, until memory is short. Removed inodes are therefore pruned.
+ *
  * A mount that is not in use must not cost the daemon anything per write. If
  * many changes arrive while it has no requests, it becomes dormant: it stops
  * caching and follows only removals and renames, which keep the names of its

@@ -5,7 +5,9 @@
 #include "fs/fuse/ops_priv.h"
 
 #include <errno.h>
+#include <linux/fuse.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "base/log.h"
 #include "fs/blob/blob.h"
@@ -26,6 +28,15 @@
 #include "fs/virtual/virtual.h"
 #include "fs/virtual/watch.h"
 #include "wire/cmd.h"
+
+/* From FUSE 7.45, which is newer than some installed linux/fuse.h. */
+enum { NOTIFY_PRUNE = 9 };
+struct notify_prune {
+	struct fuse_out_header head;
+	uint32_t count;
+	uint32_t reserved[3];
+	uint64_t id;
+};
 
 static struct fuse_session *_Atomic session;
 
@@ -68,6 +79,19 @@ int ops_invalidate(uint64_t id, bool pages)
 	if (se && !rc && pages)
 		dropper_wait(dropper_send(id, 0, 0));
 	return rc;
+}
+
+void ops_prune(uint64_t id)
+{
+	const struct notify_prune prune = {
+	    .head = {.len = sizeof(prune), .error = NOTIFY_PRUNE},
+	    .count = 1,
+	    .id = id};
+	struct fuse_session *se = session;
+	ssize_t written =
+	    se ? write(fuse_session_fd(se), &prune, sizeof(prune)) : 0;
+
+	(void)written;
 }
 
 static bool is_exiting(void)

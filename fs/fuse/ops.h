@@ -17,6 +17,8 @@ void ops_get_table(bool no_open, struct fuse_lowlevel_ops *out);
 void ops_set_session(struct fuse_session *se);
 /* Implements fs.invalidate. */
 int ops_invalidate(uint64_t id, bool pages);
+/* Implements fs.prune. */
+void ops_prune(uint64_t id);
 /* Maps each inode to its file type. */
 inode_select_fn ops_select;
 

@@ -17,6 +17,7 @@ static struct invalidator *feed;
 static struct inode *dir, *file, *other; /* d, d/f and o */
 static int recalls[INOS];
 static int recall_result;
+static uint64_t pruned;
 
 static int on_invalidate(uint64_t id, bool pages)
 {
@@ -24,6 +25,11 @@ static int on_invalidate(uint64_t id, bool pages)
 	if (id < INOS)
 		recalls[id]++;
 	return recall_result;
+}
+
+static void on_prune(uint64_t id)
+{
+	pruned = id;
 }
 
 static void report(enum tally_event_kind kind, uint64_t revision, uint64_t ino,
@@ -61,7 +67,8 @@ static void begin(void)
 	table_begin();
 	fs = (struct fs){.inodes = table,
 	    .cache = invalidation_map_new(),
-	    .invalidate = on_invalidate};
+	    .invalidate = on_invalidate,
+	    .prune = on_prune};
 	feed = invalidator_new(&fs);
 	report(TALLY_EVENT_PROGRESS, 10, 0, "", "");
 	dir = lend(keys, "d", TALLY_KIND_DIR, DIR_INO);
@@ -69,6 +76,7 @@ static void begin(void)
 	other = lend(keys, "o", TALLY_KIND_FILE, OTHER_INO);
 	memset(recalls, 0, sizeof(recalls));
 	recall_result = 0;
+	pruned = 0;
 }
 
 static void end(void)
@@ -96,6 +104,17 @@ START_TEST(a_removal_detaches_the_entry_and_changes_its_directory)
 	report(TALLY_EVENT_DELETE, 11, FILE_INO, "d/f", "");
 	ck_assert(recalls[FILE_INO] && recalls[DIR_INO] && !recalls[OTHER_INO]);
 	ck_assert(inode_has_stale_name(table, file) && !is_valid(dir));
+	end();
+}
+END_TEST
+
+START_TEST(the_kernel_forgets_a_removed_entry_but_not_a_renamed_one)
+{
+	begin();
+	report(TALLY_EVENT_RENAME, 11, OTHER_INO, "p", "o");
+	ck_assert_uint_eq(pruned, 0);
+	report(TALLY_EVENT_EXPIRE, 12, FILE_INO, "d/f", "");
+	ck_assert_uint_eq(pruned, FILE_INO);
 	end();
 }
 END_TEST
@@ -168,6 +187,7 @@ int main(void)
 {
 	const TTest *tests[] = {a_change_is_recalled_once,
 	    a_removal_detaches_the_entry_and_changes_its_directory,
+	    the_kernel_forgets_a_removed_entry_but_not_a_renamed_one,
 	    an_own_change_of_a_name_keeps_the_directory_valid,
 	    a_renamed_directory_invalidates_what_is_below_it,
 	    an_own_rename_is_not_undone_by_its_event,
