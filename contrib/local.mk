@@ -5,6 +5,7 @@ dist_zshcompletion_DATA = %D%/completion/_tally
 EXTRA_DIST += %D%/setup %D%/systemd/tallyd.service.in %D%/systemd/tallyfs@.service.in
 EXTRA_DIST += %D%/check %D%/quickstart %D%/rolling-restart %D%/dev/node %D%/dev/load-keys %D%/dev/cluster %D%/dev/cppcheck.cfg %D%/dev/cppcheck.suppress %D%/dev/valgrind.supp
 EXTRA_DIST += %D%/dev/api-docs %D%/dev/api_results.py %D%/dev/bare-root %D%/dev/tsan.supp %D%/dev/tsan_close.c
+EXTRA_DIST += %D%/dev/coverage %D%/dev/coverage.ld %D%/dev/coverage_counters.c
 EXTRA_DIST += %D%/daily-check %D%/grafana/tallyfs.json
 EXTRA_DIST += %D%/prometheus/prometheus.yml %D%/prometheus/alerts.yml %D%/prometheus/alerts_test.yml
 EXTRA_DIST += %D%/nginx/tally.conf

@@ -184,6 +184,7 @@ include %D%/bench/local.mk
 include %D%/fault/local.mk
 include %D%/cluster/local.mk
 include %D%/ship/local.mk
+include %D%/soak/local.mk
 EXTRA_PROGRAMS += $(check_tools)
 check_DATA += $(check_tools)
 CLEANFILES += $(check_tools)
