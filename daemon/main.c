@@ -857,8 +857,7 @@ int main(int argc, char **argv)
 	tally_mem_keep();
 	if (fd_limit_raise(&msg) || preflight_guard(&d->conf, &msg))
 		main_fail(&msg);
-	/* Raft's writes share libuv's pool with backups and file reads. */
-	(void)setenv("UV_THREADPOOL_SIZE", "8", 0);
+	startup_size_thread_pool(d->conf.io_threads);
 	tally_log_setup(d->conf.log.level, d->conf.log.format);
 	tally_log_select_fields(d->conf.log.fields);
 	log_recent_init();

@@ -169,6 +169,7 @@ struct conf {
 	unsigned store_scrub_s; /* scrub period; 0 = disabled */
 	uint64_t min_free_bytes;
 	unsigned commit_delay_us;
+	unsigned io_threads;
 	unsigned spin_us;
 
 	char *file; /* the file that was read, or NULL */

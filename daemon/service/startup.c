@@ -185,6 +185,14 @@ static void run_nothing(uv_work_t *work)
 	(void)work;
 }
 
+void startup_size_thread_pool(unsigned threads)
+{
+	char text[16];
+
+	(void)snprintf(text, sizeof(text), "%u", threads);
+	(void)setenv("UV_THREADPOOL_SIZE", text, 1);
+}
+
 /* The first job creates the threads, which inherit the name of its caller. */
 void startup_thread_pool(uv_loop_t *loop)
 {

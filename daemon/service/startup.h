@@ -41,6 +41,9 @@ int startup_load_secrets(struct conf *c, const struct peer_saved *member,
  * effective configuration. */
 int startup_check(struct conf *c, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
+/* Set the size of libuv's pool. This changes the environment, so call it before
+ * any thread is created. */
+void startup_size_thread_pool(unsigned threads);
 /* Start libuv's thread pool with threads named "libuv-worker". Call on the main
  * thread, before anything else uses the pool. */
 void startup_thread_pool(uv_loop_t *loop);

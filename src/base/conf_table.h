@@ -139,4 +139,5 @@ X(MIN_FREE_BYTES, "min_free_bytes", min_free_bytes, SIZE, "64M", 0,
     UINT64_C(1) << 46)
 X(STORE_SCRUB, "store_scrub", store_scrub_s, TIME, "86400", 0, 31536000)
 X(COMMIT_DELAY_US, "commit_delay_us", commit_delay_us, U32, "2000", 0, 1000000)
+X(IO_THREADS, "io_threads", io_threads, U32, "8", 4, 1024)
 X(SPIN_US, "spin_us", spin_us, U32, NULL, 0, 1000)
