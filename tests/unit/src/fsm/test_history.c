@@ -370,6 +370,24 @@ START_TEST(a_busy_tenant_does_not_push_out_a_smaller_history)
 }
 END_TEST
 
+START_TEST(an_entry_that_ends_with_a_rollback_is_trimmed)
+{
+	enum { BUDGET = 16 << 10 };
+	const struct cmd bump = tfsm_op(CMD_BUMP, "k"); /* not a number */
+	const struct tfsm_branch none = {0}, fails = {&bump, 1};
+	struct cmd ops[2] = {tfsm_op(CMD_SET, "k")};
+
+	set_budget(BUDGET);
+	for (int i = 0; i < 20; i++) {
+		ops[0].value = tally_bytes(noise + i, 2000);
+		ops[1] = tfsm_op_txn(&f, none, fails, none);
+		ck_assert_int_eq(
+		    tfsm_apply(&f, tfsm_pack(&f, ops, 2), 2, NULL), 0);
+		ck_assert_uint_le(window_of("default").state.bytes, BUDGET);
+	}
+}
+END_TEST
+
 START_TEST(only_chunks_that_no_blob_has_are_charged)
 {
 	struct cmd op = tfsm_op(CMD_DELETE, "x");
@@ -536,6 +554,7 @@ int main(void)
 	const TTest *tests[] = {every_revision_and_time_reads_as_it_did_then,
 	    small_edits_of_a_large_value_retain_little,
 	    a_busy_tenant_does_not_push_out_a_smaller_history,
+	    an_entry_that_ends_with_a_rollback_is_trimmed,
 	    only_chunks_that_no_blob_has_are_charged,
 	    a_version_beyond_the_budget_does_not_displace_the_others,
 	    a_listing_may_continue_after_the_longest_name,
