@@ -285,7 +285,7 @@ static int list_changes(struct listing *l)
 		count = found.len / sizeof(*ids);
 		for (size_t i = 0; !err && !l->scan.has_more && i < count;
 		     i++) {
-			err = list_change(l, ids[i], !done++);
+			err = list_change(l, ids[i], !done++ && !l->inherited);
 			s->from = ids[i];
 			s->from.number += !l->scan.has_more;
 		}
