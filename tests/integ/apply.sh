@@ -3,13 +3,17 @@
 # tally apply.
 # shellcheck disable=SC2016 # the shell of a check expands $TALLY_STAGED
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
+require jq
 src=$work/src
 
-revision() {
-	tally --json history status | jq .revision
+setup() {
+	umask 022
+	export TMPDIR="$work/tmp"
+	mkdir "$TMPDIR" "$src"
+	echo one >"$src/main"
+	TALLY_MAX_VALUE_SIZE=65536 start_daemon "$work/node"
 }
 
 # Count the revisions of keys and blobs after $before. API keys take others.
@@ -48,13 +52,8 @@ refuses() {
 	pattern=$1
 	shift
 	before=$(revision)
-	expect_status 1 "$@" --yes
-	expect_err "$pattern"
+	refused 1 "$pattern" "$@" --yes
 	[ "$(count_revisions)" -eq 0 ] || fail "$* has changed something"
-}
-
-undo() {
-	sh -c "$(sed -n 's/^to undo this: //p' "$work/out")"
 }
 
 as_user() {
@@ -71,8 +70,7 @@ test_preview_apply_and_undo() {
 	expect_status 1 tally stat web/nginx
 	applies tally apply "$src" web/nginx --check 'grep -q one "$TALLY_STAGED/link"'
 	is_stored web/nginx
-	expect_status 0 tally apply "$src" web/nginx/
-	expect_out "no changes: the prefix equals the directory"
+	prints "no changes: the prefix equals the directory" tally apply "$src" web/nginx/
 
 	cp -a "$src" "$work/first"
 	rm -r "$src/gone" "$src/was-dir" "$src/was-file"
@@ -120,8 +118,7 @@ test_concurrent_changes() {
 	for change in 'set c/new 1' 'rm c/old' 'chmod 600 c/old' 'mv c/old elsewhere'; do
 		tally set c/old 1
 		digest=$(tally apply "$src" c --dry-run --json | jq -r .digest)
-		expect_status 1 tally apply "$src" c --yes --check "tally $change"
-		expect_err 'the prefix has changed'
+		refused 1 'the prefix has changed' tally apply "$src" c --yes --check "tally $change"
 		refuses 'has changed since the preview' tally apply "$src" c --expect "$digest"
 		expect_status 1 tally stat c/main
 	done
@@ -142,11 +139,11 @@ test_links_and_expiry() {
 }
 
 test_large_trees() {
+	create_tenants small
 	mkdir "$src/many"
 	head -c 1500000 /dev/urandom | split -b 1000 -a 3 - "$src/many/"
 	tally -t small limits bytes=1000000
-	expect_status 1 tally -t small apply "$src" large --yes --name-status
-	expect_err 'quota exceeded'
+	refused 1 'quota exceeded' tally -t small apply "$src" large --yes --name-status
 	expect_status 1 tally -t small stat large
 	applies tally apply "$src" large --name-status
 	is_stored large
@@ -184,7 +181,7 @@ test_api_keys() {
 }
 
 test_ordinary_users() {
-	[ "$(id -u)" -eq 0 ] || return 0
+	require_root
 	cp "$(command -v tally)" "$work/tally"
 	chmod 755 "$work" "$work/node"
 	chmod 666 "$TALLY_SOCKET"
@@ -224,8 +221,7 @@ test_recursive_delete() {
 		[ "$(count_revisions)" -eq 0 ] || fail "a preview has changed something"
 		refuses 'omit -r' tally $space delete -r old/app2
 		applies tally $space rm -r old/app
-		expect_status 0 tally $space list old
-		expect_out app2
+		prints app2 tally $space list old
 		tally revert $((before + 1))-"$(revision)" --yes
 		is_stored $space old/app
 	done
@@ -237,13 +233,8 @@ test_recursive_delete() {
 
 test_without_history() {
 	tally history exclude secret --yes
-	expect_status 0 tally apply "$src" secret/app --yes
-	expect_err 'cannot be reverted'
+	refused 0 'cannot be reverted' tally apply "$src" secret/app --yes
 	grep -q 'cannot be undone' "$work/out"
-}
-
-post() {
-	curl -sSf --unix-socket "$TALLY_SOCKET" --data-binary "$2" "http://tally/db/api/v1/$1"
 }
 
 is_collected() {
@@ -251,30 +242,17 @@ is_collected() {
 }
 
 test_staged_blobs_retain_their_chunks() {
-	hash=$(post blob/chunk staged | jq -r .hash | tr a-f A-F | basenc -d --base16 | base64)
-	loose=$(post blob/chunk loose | jq -r .hash)
+	hash=$(http blob/chunk -d staged | jq -r .hash | tr a-f A-F | basenc -d --base16 | base64)
+	loose=$(http blob/chunk -d loose | jq -r .hash)
 	[ -n "$(find "$work/node/data" -name "*${loose#????}")" ] || fail "the chunk is not found"
 	route='apply?prefix=staged/&space=blobs&stage=name'
-	post "$route&step=stage" '{"space":"blobs","key":"staged/a","size":6,"chunks_base64":"'"$hash"'"}'
+	http "$route&step=stage" --data-binary \
+		'{"space":"blobs","key":"staged/a","size":6,"chunks_base64":"'"$hash"'"}'
 	stop_daemon
 	TALLY_BLOBS_GRACE=1 start_daemon "$work/node"
 	wait_for is_collected "$loose"
-	post "$route&parts=1&expect=$(printf %032d 0)" ''
+	http "$route&parts=1&expect=$(printf %032d 0)" -d ''
 	[ "$(tally blob get staged/a)" = staged ] || fail "the blob is lost"
 }
 
-require jq
-umask 022
-export TMPDIR="$work/tmp"
-mkdir "$TMPDIR"
-TALLY_MAX_VALUE_SIZE=65536 start_daemon "$work/node"
-create_tenants small
-for test in preview_apply_and_undo refusals_store_nothing concurrent_changes \
-	links_and_expiry large_trees api_keys ordinary_users recursive_delete \
-	without_history staged_blobs_retain_their_chunks; do
-	echo "$test"
-	rm -rf "$src"
-	mkdir "$src"
-	echo one >"$src/main"
-	"test_$test"
-done
+run_tests "$@"

@@ -3,27 +3,11 @@
 # The continuous archive of a single node: restores by time and revision,
 # refusals, outages, timelines, retention and encryption.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+. "$top_srcdir/tests/lib/sh/backup.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 require jq script
-cd "$work"
-
-start() {
-	printf 'min_free_bytes: 1M\n%s\n' "$2" >"$1.yaml"
-	start_daemon "$work/$1" -c "$1.yaml"
-}
-
-status_is() {
-	tally --json archive status | jq -es "length == 1 and (.[0] | $1)"
-}
-
-caught_up() {
-	wait_for status_is '.state == "ok" and .archived_revision == .revision'
-}
-
-revision() {
-	tally --json archive status | jq .revision
-}
+export TALLY_MIN_FREE_BYTES=1M
 
 now() {
 	date -u +%Y-%m-%dT%H:%M:%S.%NZ
@@ -31,66 +15,68 @@ now() {
 
 # restored_has KEY VALUE OPTION...: restore, and read KEY from the result.
 restored_has() {
-	saved_pid=$daemon_pid saved_socket=$TALLY_SOCKET key=$1 value=$2
+	key=$1 value=$2 original_daemon=$daemon_dir
 	shift 2
 	rm -rf copy
 	mkdir copy
 	expect_status 0 tally restore --data-dir copy/data "$@"
 	doctor_passes -D copy/data
-	start copy ''
-	expect_status 0 tally get "$key"
-	expect_out "$value"
+	start_daemon "$work/copy"
+	prints "$value" tally get "$key"
 	kill_daemon
-	daemon_pid=$saved_pid TALLY_SOCKET=$saved_socket
+	use_daemon "$original_daemon"
 }
 
-# refused PATTERN OPTION...: the restore fails and leaves nothing behind.
-refused() {
-	pattern=$1
-	shift
-	expect_status 1 tally restore --data-dir refused "$@"
-	expect_err "$pattern"
-	[ ! -e refused ] || fail "a refused restore left its directory behind"
+# Archive two values of app/host. Sets $first, $between and $original.
+archive_two_values() {
+	start_configured node 'archive: {dir: dest/archive, spool_bytes: 64K}'
+	wait_for is_archived
+	tally set app/host first
+	first=$(revision)
+	original=$(tally --json archive status | jq -r .timeline)
+	between=$(now)
+	tally set app/host second
+	wait_for is_archived
 }
 
-echo "restore by time, by revision and to the end"
-start node 'archive: {dir: dest/archive, spool_bytes: 64K}'
-caught_up
-tally set app/host first
-first=$(revision)
-original=$(tally --json archive status | jq -r .timeline)
-between=$(now)
-tally set app/host second
-caught_up
-restored_has app/host first --from dest/archive --time "$between"
-restored_has app/host first --from dest/archive --revision "$first"
-restored_has app/host second --from dest/archive
-idle=$(now)
-wait_for tally restore --from dest/archive --time "$idle" --data-dir idle
+test_restore_by_time_by_revision_and_to_the_end() {
+	archive_two_values
+	restored_has app/host first --from dest/archive --time "$between"
+	restored_has app/host first --from dest/archive --revision "$first"
+	restored_has app/host second --from dest/archive
+	idle=$(now)
+	wait_for tally restore --from dest/archive --time "$idle" --data-dir idle
+}
 
-echo "points outside the archive"
-refused "outside the archive; available: 2.*\(revisions 0 to $(revision)\)" \
-	--from dest/archive --time 2001-01-01T00:00:00Z
-refused 'outside the archive' --from dest/archive --time 2200-01-01T00:00:00+01:00
-refused 'outside the archive' --from dest/archive --revision 1000
-refused 'no archive' --from node --revision 1
-expect_status 2 tally restore --from dest/archive --time yesterday -D refused
-expect_status 2 tally restore --from dest/archive --time "$idle" --revision 1 -D refused
+test_points_outside_the_archive_are_refused() {
+	archive_two_values
+	refuses_restore "outside the archive; available: 2.*\(revisions 0 to $(revision)\)" \
+		--from dest/archive --time 2001-01-01T00:00:00Z
+	refuses_restore 'outside the archive' --from dest/archive --time 2200-01-01T00:00:00+01:00
+	refuses_restore 'outside the archive' --from dest/archive --revision 1000
+	refuses_restore 'no archive' --from node --revision 1
+	expect_status 2 tally restore --from dest/archive --time yesterday -D refused
+	expect_status 2 tally restore --from dest/archive --time "$between" --revision 1 -D refused
+}
 
-echo "cat names the author"
-(umask 077 && tally key create app >app.key)
-tally -k app.key set app/host third
-caught_up
-tally archive cat "$first" |
-	jq -r 'select(.key == "app/host") | "\(.value) \(.uid // (.api_key | length))"' >lines
-printf 'first %s\nsecond %s\nthird 16\n' "$(id -u)" "$(id -u)" | diff - lines
+test_cat_names_the_author() {
+	archive_two_values
+	(umask 077 && tally key create app >app.key)
+	tally -k app.key set app/host third
+	wait_for is_archived
+	tally archive cat "$first" |
+		jq -r 'select(.key == "app/host") | "\(.value) \(.uid // (.api_key | length))"' >lines
+	printf 'first %s\nsecond %s\nthird 16\n' "$(id -u)" "$(id -u)" | diff - lines
+}
 
-echo "verify and cat show progress on a terminal, and only there"
-script -qefc 'tally archive verify && tally archive cat >lines' terminal </dev/null >/dev/null
-grep 'archive verify: [0-9]* revisions, [0-9.]* MiB' terminal
-grep 'archive cat: [0-9]* changes, [0-9.]* MiB' terminal
-expect_status 0 tally archive verify
-[ ! -s err ] || fail "progress without a terminal: $(cat err)"
+test_progress_is_shown_only_on_a_terminal() {
+	archive_two_values
+	script -qefc 'tally archive verify && tally archive cat >lines' terminal </dev/null >/dev/null
+	grep 'archive verify: [0-9]* revisions, [0-9.]* MiB' terminal
+	grep 'archive cat: [0-9]* changes, [0-9.]* MiB' terminal
+	expect_status 0 tally archive verify
+	[ ! -s err ] || fail "progress without a terminal: $(cat err)"
+}
 
 # The daemon is paused meanwhile, because it recreates a missing destination.
 begin_outage() {
@@ -107,106 +93,119 @@ end_outage() {
 	kill -CONT "$daemon_pid"
 }
 
-echo "an outage and a crash leave no gap"
-begin_outage
-tally set app/host spooled
-wait_for status_is '.state == "failing"'
-expect_status 1 tally archive status
-tally --json status | jq -e '.alarms | index("archive")'
-kill_daemon
-start node 'archive: {dir: dest/archive, spool_bytes: 64K}'
-spooled=$(revision)
-end_outage
-caught_up
-tally --json status | jq -e '.alarms | index("archive") | not'
-tally --json archive list | jq -e '.ranges | length == 1'
-
-echo "a longer outage is recorded as a gap"
-begin_outage
-for i in 1 2 3 4; do
-	head -c 40000 /dev/urandom | tally set "big$i" -
-	tally limits >/dev/null # commits the store, which trims the journal
-done
-end_outage
-wait_for status_is ".base_revision == $(revision)"
-tally set app/host after
-stop_daemon # archives the last write
-tally --json archive list --from dest/archive |
-	jq -e "[.ranges[].after_gap] == [false, true] and .ranges[0].last_revision == $spooled"
-tally --json archive verify --from dest/archive | jq -e '.gaps == 1'
-tally archive cat --from dest/archive | grep "\"gap_first\":$((spooled + 1))"
-refused 'outside the archive' --from dest/archive --revision $((spooled + 1))
-restored_has app/host spooled --from dest/archive --revision "$spooled"
-restored_has app/host after --from dest/archive
-
-echo "a restored cluster continues in a new timeline"
-mkdir next
-tally restore --from dest/archive --revision "$first" --data-dir next/data
-start next 'archive: {dir: dest/archive}'
-caught_up
-tally set app/host next
-next=$(tally --json archive status | jq -r .timeline)
-stop_daemon
-refused '2 clusters' --from dest/archive
-restored_has app/host next --from dest/archive --cluster "$next"
-restored_has app/host first --from dest/archive --cluster "$original" --time "$between"
-
-echo "a corrupt segment is refused"
-segment=$(find "dest/archive/cluster-$original/journal" -type f | sort | head -n 1)
-printf corrupt | dd of="$segment" bs=1 seek=90 conv=notrunc 2>/dev/null
-refused "${segment#dest/archive/}" --from dest/archive --cluster "$original" --revision "$first"
-expect_status 1 tally archive verify --from dest/archive
-
-echo "crashes under load leave no gap"
-start busy 'archive: {dir: busy/archive}'
-caught_up
-start_writers 1 4
-for _ in 1 2 3; do
-	wait_for status_is ".revision > $(($(revision) + 300))"
+test_an_outage_and_a_crash_leave_no_gap() {
+	archive_two_values
+	begin_outage
+	tally set app/host spooled
+	wait_for archive_is '.state == "failing"'
+	expect_status 1 tally archive status
+	tally --json status | jq -e '.alarms | index("archive")'
 	kill_daemon
-	start busy 'archive: {dir: busy/archive}'
-done
-stop_writers
-tally --json status >live
-stop_daemon
-tally --json archive verify --from busy/archive | jq -e '.gaps == 0'
-tally --json restore --from busy/archive --revision "$(jq .revision live)" -D replayed >result
-[ "$(jq .state_hash result)" = "$(jq .state_hash live)" ] || fail "the replayed state differs"
+	start_configured node 'archive: {dir: dest/archive, spool_bytes: 64K}'
+	end_outage
+	wait_for is_archived
+	tally --json status | jq -e '.alarms | index("archive") | not'
+	tally --json archive list | jq -e '.ranges | length == 1'
+	restored_has app/host spooled --from dest/archive
+}
 
-echo "encryption, and retention by size"
-head -c 32 /dev/urandom | base64 >right
-head -c 32 /dev/urandom | base64 >wrong
-chmod 600 right wrong
-start sealed 'archive: {dir: small, max_bytes: 200K}
-backup: {key_file: right}'
-caught_up
+test_a_longer_outage_is_recorded_as_a_gap() {
+	archive_two_values
+	last=$(revision)
+	begin_outage
+	for i in 1 2 3 4; do
+		head -c 40000 /dev/urandom | tally set "big$i" -
+		tally limits >/dev/null # commits the store, which trims the journal
+	done
+	end_outage
+	wait_for archive_is ".base_revision == $(revision)"
+	tally set app/host after
+	stop_daemon # archives the last write
+	tally --json archive list --from dest/archive |
+		jq -e "[.ranges[].after_gap] == [false, true] and .ranges[0].last_revision == $last"
+	tally --json archive verify --from dest/archive | jq -e '.gaps == 1'
+	tally archive cat --from dest/archive | grep "\"gap_first\":$((last + 1))"
+	refuses_restore 'outside the archive' --from dest/archive --revision $((last + 1))
+	restored_has app/host second --from dest/archive --revision "$last"
+	restored_has app/host after --from dest/archive
+}
+
+test_a_restored_cluster_continues_in_a_new_timeline() {
+	archive_two_values
+	stop_daemon
+	mkdir next
+	tally restore --from dest/archive --revision "$first" --data-dir next/data
+	start_configured next 'archive: {dir: dest/archive}'
+	wait_for is_archived
+	tally set app/host next
+	next=$(tally --json archive status | jq -r .timeline)
+	stop_daemon
+	refuses_restore '2 clusters' --from dest/archive
+	restored_has app/host next --from dest/archive --cluster "$next"
+	restored_has app/host first --from dest/archive --cluster "$original" --time "$between"
+}
+
+test_a_corrupt_segment_is_refused() {
+	archive_two_values
+	stop_daemon
+	segment=$(find "dest/archive/cluster-$original/journal" -type f | sort | head -n 1)
+	printf corrupt | dd of="$segment" bs=1 seek=90 conv=notrunc 2>/dev/null
+	refuses_restore "${segment#dest/archive/}" --from dest/archive --cluster "$original" --revision "$first"
+	expect_status 1 tally archive verify --from dest/archive
+}
+
+test_crashes_under_load_leave_no_gap() {
+	start_configured busy 'archive: {dir: busy/archive}'
+	wait_for is_archived
+	start_writers 1 4
+	for _ in 1 2 3; do
+		wait_for archive_is ".revision > $(($(revision) + 300))"
+		kill_daemon
+		start_configured busy 'archive: {dir: busy/archive}'
+	done
+	stop_writers
+	tally --json status >live
+	stop_daemon
+	tally --json archive verify --from busy/archive | jq -e '.gaps == 0'
+	tally --json restore --from busy/archive --revision "$(jq .revision live)" -D replayed >result
+	[ "$(jq .state_hash result)" = "$(jq .state_hash live)" ] || fail "the replayed state differs"
+}
+
 starts_later() {
 	head -c 60000 /dev/urandom | tally set churn -
-	caught_up
+	wait_closely is_archived
 	tally --json archive list --key-file right | jq -es '.[0].ranges[0].first_revision > 0'
 }
-wait_for starts_later
-tally set secret plaintext-value
-stop_daemon
-! grep -r plaintext-value small || fail "the archive is not encrypted"
-tally archive verify --from small --key-file right
-refused 'encrypted' --from small
-refused 'key' --from small --key-file wrong
-refused 'outside the archive' --from small --key-file right --revision 0
-restored_has secret plaintext-value --from small --key-file right
 
-echo "the own archive of a joining node starts with its first snapshot"
-# shellcheck source=tests/lib/sh/cluster.sh
-. "$top_srcdir/tests/lib/sh/cluster.sh"
-launch 1
-wait_for on 1 set a 1
-on 1 set b 2
-wrapper="env TALLY_ARCHIVE_DIR=$work/joined"
-launch 2 --join "$(peer 1)"
-TALLY_SOCKET=$work/n2/sock
-wait_for readyz_is 2 200
-caught_up
-tally --json archive list | jq -e '[.ranges[].first_revision >= 2] == [true]'
+test_encryption_and_retention_by_size() {
+	make_secret right
+	make_secret wrong
+	start_configured sealed 'archive: {dir: small, max_bytes: 200K}' 'backup: {key_file: right}'
+	wait_for is_archived
+	wait_closely starts_later
+	tally set secret plaintext-value
+	stop_daemon
+	! grep -r plaintext-value small || fail "the archive is not encrypted"
+	tally archive verify --from small --key-file right
+	refuses_restore 'encrypted' --from small
+	refuses_restore 'key' --from small --key-file wrong
+	refuses_restore 'outside the archive' --from small --key-file right --revision 0
+	restored_has secret plaintext-value --from small --key-file right
+}
 
-expect_status 2 env TALLY_ARCHIVE_DIR=a TALLY_ARCHIVE_S3=s3://b tallyd -D unused -s unused.sock
-expect_err 'conflicts with archive.dir'
+test_the_archive_of_a_joining_node_starts_with_its_snapshot() {
+	launch 1
+	wait_for on 1 set a 1
+	on 1 set b 2
+	TALLY_ARCHIVE_DIR=$work/joined start_node 2 --join "$(peer 1)"
+	use 2
+	wait_for is_archived
+	tally --json archive list | jq -e '[.ranges[].first_revision >= 2] == [true]'
+}
+
+test_only_one_location_can_be_configured() {
+	expect_status 2 env TALLY_ARCHIVE_DIR=a TALLY_ARCHIVE_S3=s3://b tallyd -D unused -s unused.sock
+	expect_err 'conflicts with archive.dir'
+}
+
+run_tests "$@"

@@ -3,13 +3,12 @@
 # Online backups: concurrent writes, verification, corruption, restore,
 # retention, and crashes during a backup.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
-# field NAME FILE: print a member of a JSON document.
-field() {
-	python3 -c 'import json, sys
-print(json.load(open(sys.argv[2]))[sys.argv[1]])' "$1" "$2"
+require jq
+
+setup() {
+	start_daemon "$work/a"
 }
 
 has_many() {
@@ -26,15 +25,6 @@ take() {
 	tally --json backup show "$id" >"$work/manifest"
 }
 
-state_hash() {
-	tally --json status |
-		sed 's/.*"state_hash":"\([0-9a-f]*\)".*/\1/'
-}
-
-revision() {
-	tally --json status | sed 's/.*"revision":\([0-9]*\),.*/\1/'
-}
-
 second_is_refused() {
 	curl -sS --unix-socket "$TALLY_SOCKET" -w '%{http_code} ' \
 		-o "$work/first" -d '{"async":true}' \
@@ -45,7 +35,7 @@ second_is_refused() {
 	[ "$(cat "$work/codes")" = '202 503' ]
 }
 
-test_while_writing() {
+back_up_while_writing() {
 	start_writers 1 3
 	wait_for has_many
 	take busy
@@ -62,7 +52,7 @@ nothing_expires() {
 		tally --json limits | grep -q "\"entries\":$(tally ls -r | wc -l),"
 }
 
-test_archive() {
+check_tar_file() {
 	wait_for nothing_expires
 	take quiet
 	expect_status 0 tar tf "$data"
@@ -72,19 +62,16 @@ test_archive() {
 	while read -r f; do
 		[ -e "$work/x/$f" ] || fail "tar did not extract $f"
 	done <"$work/out"
-	curl -sSf --unix-socket "$TALLY_SOCKET" -o "$work/copy" \
-		"http://tally/db/api/v1/backups/$id/data"
+	http "backups/$id/data" -o "$work/copy"
 	cmp "$work/copy" "$data" || fail "data over HTTP differs"
-	curl -sSf --unix-socket "$TALLY_SOCKET" -o "$work/piece" \
-		-H 'Range: bytes=100-199' \
-		"http://tally/db/api/v1/backups/latest/data"
+	http backups/latest/data -o "$work/piece" -H 'Range: bytes=100-199'
 	tail -c +101 "$data" | head -c 100 | cmp - "$work/piece" ||
 		fail "a range of data differs"
-	[ "$(field sha256 "$work/manifest")  -" = "$(sha256sum <"$data")" ] ||
+	[ "$(jq -r .sha256 "$work/manifest")  -" = "$(sha256sum <"$data")" ] ||
 		fail "the checksum differs from the manifest"
-	[ "$(field size "$work/manifest")" -eq "$(stat -c %s "$data")" ] ||
+	[ "$(jq -r .size "$work/manifest")" -eq "$(stat -c %s "$data")" ] ||
 		fail "size differs from the manifest"
-	[ "$(field state_hash "$work/manifest")" = "$(state_hash)" ] ||
+	[ "$(jq -r .state_hash "$work/manifest")" = "$(status_of .state_hash)" ] ||
 		fail "the backup has another state hash"
 }
 
@@ -94,9 +81,9 @@ restore_to() {
 	expect_status 0 tally restore --from "$2" --data-dir "$work/$1/data"
 }
 
-test_restore() {
-	old_revision=$(revision)
-	old_hash=$(state_hash)
+check_restore() {
+	old_revision=$(status_of .revision)
+	old_hash=$(status_of .state_hash)
 	tally ls -r '' --limit 100000 >"$work/old"
 	tally get slot/0/1 >"$work/old-value" || :
 	stop_daemon
@@ -109,23 +96,28 @@ test_restore() {
 	fi
 	restore_to r "$work/copy"
 	start_daemon "$work/r"
-	[ "$(state_hash)" = "$old_hash" ] || fail "restored state hash differs"
+	[ "$(status_of .state_hash)" = "$old_hash" ] || fail "restored state hash differs"
 	tally ls -r '' --limit 100000 | cmp - "$work/old" ||
 		fail "restored keys differ"
 	tally get slot/0/1 >"$work/new-value" || :
 	cmp "$work/new-value" "$work/old-value" || fail "restored value differs"
-	[ "$(revision)" -gt "$old_revision" ] ||
-		fail "the revision went from $old_revision to $(revision)"
+	[ "$(status_of .revision)" -gt "$old_revision" ] ||
+		fail "the revision went from $old_revision to $(status_of .revision)"
 	# The restored node accepts writes and survives a crash.
 	tally set after restore
 	tally limits >/dev/null # commits the store
-	take_hash=$(state_hash)
+	take_hash=$(status_of .state_hash)
 	kill_daemon
 	start_daemon "$work/r"
-	[ "$(state_hash)" = "$take_hash" ] || fail "a restart changed the state"
+	[ "$(status_of .state_hash)" = "$take_hash" ] || fail "a restart changed the state"
 	expect_status 0 tally get after
 	stop_daemon
-	start_daemon "$work/a"
+}
+
+test_a_backup_of_a_busy_store_restores() {
+	back_up_while_writing
+	check_tar_file
+	check_restore
 }
 
 # expect_corrupt PART COMMAND...: after COMMAND modifies a copy, a restore must
@@ -141,22 +133,11 @@ expect_corrupt() {
 	[ ! -e "$work/never/state" ] || fail "a corrupt backup was restored"
 }
 
-# flip OFFSET FILE: invert one bit.
-flip() {
-	python3 -c 'import sys
-f = open(sys.argv[2], "r+b")
-at = int(sys.argv[1])
-f.seek(at)
-b = f.read(1)[0]
-f.seek(at)
-f.write(bytes([b ^ 0x40]))' "$1" "$2"
-}
-
-cut() {
-	truncate -s "$1" "$2"
-}
-
-test_corruption() {
+test_corruption_of_any_part_is_detected() {
+	seq 300 | sed 's/.*/{"key":"k&","value":"&"}/' | tally load
+	seq 1000 | tally blob put blob
+	take intact
+	cp "$data" "$work/copy"
 	size=$(stat -c %s "$work/copy")
 	python3 -c 'import sys, tarfile
 for m in tarfile.open(sys.argv[1]):
@@ -164,42 +145,39 @@ for m in tarfile.open(sys.argv[1]):
         print(m.name, m.offset_data, m.size // 2)' "$work/copy" >"$work/parts"
 	[ "$(wc -l <"$work/parts")" -ge 3 ] || fail "too few members: $(cat "$work/parts")"
 	while read -r name start middle; do
-		expect_corrupt "$name" flip $((start + middle))
-		flip "$middle" "$work/a/data/backups/$name"
-		expect_status 1 tally backup verify "$id"
-		expect_err "$name"
-		flip "$middle" "$work/a/data/backups/$name"
+		expect_corrupt "$name" flip_at $((start + middle))
+		flip_at "$middle" "$work/a/data/backups/$name"
+		refused 1 "$name" tally backup verify "$id"
+		flip_at "$middle" "$work/a/data/backups/$name"
 		expect_status 0 tally backup verify "$id"
 	done <"$work/parts"
-	expect_corrupt . cut $((size / 2))
-	expect_corrupt . cut $((size - 1))
-	expect_corrupt . cut 0
+	expect_corrupt . truncate -s $((size / 2))
+	expect_corrupt . truncate -s $((size - 1))
+	expect_corrupt . truncate -s 0
 }
 
 is_held() {
 	! tally lock held -n -- true
 }
 
-# Locks are not included in backups.
-test_with_a_lock() {
+test_locks_are_left_out() {
 	tally lock held -- sleep 1000 &
 	holder=$!
-	daemon_pids="$daemon_pids $holder"
+	track "$holder"
 	wait_for is_held
 	take locked
-	kill "$holder"
-	wait "$holder" || :
-	forget "$holder"
+	end_process TERM "$holder"
 	expect_status 0 tally restore --from "$data" --data-dir "$work/locked"
 }
 
 test_delete_and_retention() {
+	tally set k v
+	take unwanted
 	expect_status 0 tally backup delete "$id"
 	[ ! -e "$work/a/data/backups/$id" ] || fail "the deleted backup still exists"
 	expect_status 1 tally backup verify "$id"
 	stop_daemon
-	printf 'backup:\n  keep: 2\n' >"$work/keep.yaml"
-	start_daemon "$work/a" -c "$work/keep.yaml"
+	start_configured a 'backup: {keep: 2}'
 	take k1
 	take k2
 	take k3
@@ -213,8 +191,7 @@ test_delete_and_retention() {
 }
 
 # Without readers, store commits are delayed; backups must still be current.
-test_has_the_latest() {
-	start_daemon "$work/a"
+test_a_backup_has_the_latest_write() {
 	for i in 1 2 3; do
 		tally set "latest/$i" "$i"
 		take latest
@@ -224,8 +201,7 @@ test_has_the_latest() {
 	for i in 1 2 3; do
 		restore_to "l$i" "$work/latest$i"
 		start_daemon "$work/l$i"
-		expect_status 0 tally get "latest/$i"
-		expect_out "$i"
+		prints "$i" tally get "latest/$i"
 		stop_daemon
 	done
 }
@@ -234,20 +210,19 @@ backup_began() {
 	tally --json backup list | grep -q '"state":"running","label":"","entries_done":[1-9]'
 }
 
-# An interrupted backup is never listed as complete.
-test_kill() {
+test_an_interrupted_backup_is_not_complete() {
+	tally set k v
+	take complete
+	stop_daemon
 	export TALLY_BACKUP_RATE_LIMIT=1M # no backup can finish before the kill
 	start_daemon "$work/a"
 	before=$(tally backup list | grep -c ' complete ')
-	fill_n=0
-	while [ "$fill_n" -lt 40 ]; do
-		head -c 700000 /dev/urandom | tally set "big/$fill_n" -
-		fill_n=$((fill_n + 1))
+	for i in $(seq 40); do
+		head -c 700000 /dev/urandom | tally set "big/$i" -
 	done
 	kills=0
 	while [ "$kills" -lt 4 ]; do
-		curl -sS --unix-socket "$TALLY_SOCKET" -o /dev/null \
-			-d '{"async":true}' http://tally/db/api/v1/backups
+		http backups -d '{"async":true}'
 		wait_for backup_began
 		kill_daemon
 		kills=$((kills + 1))
@@ -263,12 +238,4 @@ test_kill() {
 	stop_daemon
 }
 
-start_daemon "$work/a"
-test_while_writing
-test_archive
-test_restore
-test_corruption
-test_with_a_lock
-test_delete_and_retention
-test_has_the_latest
-test_kill
+run_tests "$@"

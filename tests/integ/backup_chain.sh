@@ -3,9 +3,7 @@
 # Incremental, tenant and encrypted backups on one node; the sources and filters
 # of an offline restore; marks, drills, metrics and retention.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/backup.sh
 . "$top_srcdir/tests/lib/sh/backup.sh"
 
 dir=$work/a/data/backups
@@ -13,15 +11,12 @@ dir=$work/a/data/backups
 # restart SETTINGS: the contents of the backup section.
 restart() {
 	stop_daemon
-	echo "backup: {$1}" >"$work/conf.yaml"
-	start_daemon "$work/a" -c "$work/conf.yaml"
+	start_configured a "backup: {$1}"
 }
 
-post() {
-	curl -sSf --unix-socket "$TALLY_SOCKET" -o /dev/null -X POST "http://tally/db/api/v1/$1"
-}
-
+# Start a node, and take the backups $full, $middle and $last.
 make_chain() {
+	start_daemon "$work/a"
 	for key in app/a app/b apple old/x old/y deleted; do
 		tally set "$key" "$key"
 	done
@@ -32,25 +27,25 @@ make_chain() {
 	head -c 5000000 /dev/urandom >"$work/large"
 	tally blob put app/large "$work/large"
 	full=$(tally backup new --incremental first)
-	expect_same "$(manifest "$full" .parent)" null
+	expect_equal "$(manifest "$full" .parent)" null
 	contents >"$work/at-full"
 
 	tally delete deleted
 	tally set app/a changed
-	post 'fs/rename?from=old&to=new'
+	http 'fs/rename?from=old&to=new' -X POST
 	tally blob put copy "$work/large"
 	middle=$(tally backup new --incremental second)
 	contents >"$work/at-middle"
-	expect_same "$(manifest "$middle" '[.parent, .added_bytes < 10000, .size > 5000000] | join(" ")')" \
+	expect_equal "$(manifest "$middle" '[.parent, .added_bytes < 10000, .size > 5000000] | join(" ")')" \
 		"$full true true"
-	expect_same "$(data_of "$middle" | wc -c)" "$(manifest "$middle" .size)"
+	expect_equal "$(data_of "$middle" | wc -c)" "$(manifest "$middle" .size)"
 
 	tally set deleted again
 	echo small | tally blob put small -
 	last=$(tally backup new --incremental third)
 	contents >"$work/at-last"
-	expect_same "$(manifest "$last" .parent)" "$middle"
-	expect_same "$(manifest "$last" .state_hash)" "$(tally --json status | jq -r .state_hash)"
+	expect_equal "$(manifest "$last" .parent)" "$middle"
+	expect_equal "$(manifest "$last" .state_hash)" "$(tally --json status | jq -r .state_hash)"
 }
 
 # restores_to STATE OPTION...
@@ -60,11 +55,12 @@ restores_to() {
 	start_restored "$@"
 	contents | cmp - "$work/at-$state"
 	tally blob get app/large | cmp - "$work/large"
-	[ "$state" != last ] || expect_same "$(tally blob get small)" small
+	[ "$state" != last ] || expect_equal "$(tally blob get small)" small
 	stop_restored
 }
 
 test_sources() {
+	make_chain
 	restores_to middle --from "$dir/$middle/data"
 	restores_to last --from latest
 	data_of second >"$work/copy"
@@ -73,7 +69,7 @@ test_sources() {
 		rm -rf "$work/volume"
 		mkdir -p "$work/volume/lost+found"
 		expect_status 0 tally --json restore --from "$source" -D "$work/volume"
-		expect_same "$(jq -r .state_hash "$work/out")" "$(manifest "$last" .state_hash)"
+		expect_equal "$(jq -r .state_hash "$work/out")" "$(manifest "$last" .state_hash)"
 	done
 	doctor_passes -D "$work/volume"
 	refuses_restore 'standard input' --from - </dev/null
@@ -83,20 +79,22 @@ test_sources() {
 
 # A client that resumes a download must not get a part of another backup.
 test_if_range() {
+	make_chain
 	data_of latest -r 0-9 -D "$work/headers" -o /dev/null
 	grep -qi "^etag: \"$last\"" "$work/headers"
 	grep -qi '^content-type: application/x-tar' "$work/headers"
-	expect_same "$(data_of latest -r 10-19 -H "If-Range: \"$last\"" | wc -c)" 10
-	expect_same "$(data_of latest -r 10-19 -H "If-Range: \"$middle\"" | wc -c)" "$(manifest "$last" .size)"
+	expect_equal "$(data_of latest -r 10-19 -H "If-Range: \"$last\"" | wc -c)" 10
+	expect_equal "$(data_of latest -r 10-19 -H "If-Range: \"$middle\"" | wc -c)" "$(manifest "$last" .size)"
 }
 
 test_filters() {
+	make_chain
 	start_restored --from "$dir" -t shop
-	expect_same "$(contents -t shop)$(contents)" cart=apples
-	expect_same "$(tally key list | grep -c 'till\|other')" 1
+	expect_equal "$(contents -t shop)$(contents)" cart=apples
+	expect_equal "$(tally key list | grep -c 'till\|other')" 1
 	stop_restored
 	start_restored --from "$last" --prefix app/
-	expect_same "$(tally ls -r '' | xargs)" 'app/a app/b'
+	expect_equal "$(tally ls -r '' | xargs)" 'app/a app/b'
 	tally blob get app/large | cmp - "$work/large"
 	expect_status 1 tally blob get small
 	stop_restored
@@ -105,19 +103,19 @@ test_filters() {
 }
 
 test_tenant_backups() {
+	make_chain
 	expect_status 1 tally backup new -t nobody
 	before=$(metric tally_backup_last_success_timestamp_seconds)
 	base=$(tally backup new -t shop --incremental)
 	tally -t shop set cart pears
 	next=$(tally backup new -t shop --incremental)
-	expect_same "$(manifest "$next" '[.tenant, .parent] | join(" ")')" "shop $base"
-	expect_same "$(metric tally_backup_last_success_timestamp_seconds)" "$before"
-	expect_same "$(manifest latest .id)" "$last"
-	expect_same "$(curl -sSf --unix-socket "$TALLY_SOCKET" -H 'X-Tally-Tenant: shop' \
-		http://tally/db/api/v1/backups/latest | jq -r .id)" "$next"
+	expect_equal "$(manifest "$next" '[.tenant, .parent] | join(" ")')" "shop $base"
+	expect_equal "$(metric tally_backup_last_success_timestamp_seconds)" "$before"
+	expect_equal "$(manifest latest .id)" "$last"
+	expect_equal "$(http backups/latest -H 'X-Tally-Tenant: shop' | jq -r .id)" "$next"
 	tally backup delete "$base"
 	start_restored --from "$next"
-	expect_same "$(contents -t shop)$(contents)" cart=pears
+	expect_equal "$(contents -t shop)$(contents)" cart=pears
 	stop_restored
 	# Without -t, a directory stands for its newest backup of all tenants.
 	restores_to last --from "$dir"
@@ -125,20 +123,19 @@ test_tenant_backups() {
 }
 
 test_drill_and_marks() {
+	make_chain
 	expect_status 0 tally backup drill
 	grep -q "$last" "$work/out"
 	[ ! -e "$work/a/data/drill.tmp" ] || fail "the drill left files"
 	expect_status 1 tally backup drill mistyped
 	lacks_alarm drill_failed
 	chunk=$(added_chunk "$middle" "$full")
-	flip "$dir/$chunk"
-	expect_status 1 tally backup drill
-	expect_err "$chunk.*corrupt"
+	flip_at 20 "$dir/$chunk"
+	refused 1 "$chunk.*corrupt" tally backup drill
 	wait_for is_listed .state complete,corrupt,corrupt
 	wait_for has_alarm backup_corrupt
 	has_alarm drill_failed
-	expect_status 0 tally backup show latest
-	expect_err "warning: .*$last"
+	refused 0 "warning: .*$last" tally backup show latest
 	refuses_restore corrupt --from "$dir/$last"
 	restores_to full --from "$dir"
 
@@ -148,12 +145,12 @@ test_drill_and_marks() {
 	start_daemon "$work/a"
 	has_alarm drill_failed
 	wait_for has_alarm backup_corrupt
-	expect_same "$(metric tally_backup_last_success_timestamp_seconds)" "$before"
-	expect_same "$(metric 'tally_backup_total{result="ok"}')" 5
-	expect_same "$(metric 'tally_backup_drills_total{result="ok"}')" 1
-	expect_same "$(metric 'tally_backup_drills_total{result="failed"}')" 2
+	expect_equal "$(metric tally_backup_last_success_timestamp_seconds)" "$before"
+	expect_equal "$(metric 'tally_backup_total{result="ok"}')" 3
+	expect_equal "$(metric 'tally_backup_drills_total{result="ok"}')" 1
+	expect_equal "$(metric 'tally_backup_drills_total{result="failed"}')" 2
 
-	flip "$dir/$chunk"
+	flip_at 20 "$dir/$chunk"
 	expect_status 0 tally backup verify "$last"
 	wait_for is_listed .state complete,complete,complete
 	wait_for lacks_alarm backup_corrupt
@@ -161,37 +158,37 @@ test_drill_and_marks() {
 	lacks_alarm drill_failed
 }
 
-test_corrupt_parent() {
-	rm "$dir/$chunk"
+test_a_corrupt_backup_is_no_parent_and_expires() {
+	make_chain
+	rm "$dir/$(added_chunk "$middle" "$full")"
 	expect_status 1 tally backup verify "$last"
 	fresh=$(tally backup new --incremental fresh)
-	expect_same "$(manifest "$fresh" .parent)" "$full"
-	expect_same "$(listed .state)" complete,corrupt,corrupt,complete
-}
+	expect_equal "$(manifest "$fresh" .parent)" "$full"
+	expect_equal "$(listed .state)" complete,corrupt,corrupt,complete
 
-test_retention() {
 	restart 'keep: 1'
 	tally backup new --incremental child
-	expect_same "$(listed .label)" child
+	expect_equal "$(listed .label)" child
 	wait_for lacks_alarm backup_corrupt
 	restores_to last --from child
 	tally backup new -t shop tenant
 	tally backup new whole
-	expect_same "$(listed .label)" tenant,whole
+	expect_equal "$(listed .label)" tenant,whole
 }
 
-# test_encryption SETTING OPTION
-test_encryption() {
+# check_encryption SETTING OPTION
+check_encryption() {
+	make_chain
 	rm -r "$dir"
 	tally backup accept
 	head -c 32 /dev/urandom | base64 >"$work/right"
 	head -c 32 /dev/urandom | base64 >"$work/wrong"
 	restart "$1: $work/right, compression: 0"
 	id=$(tally backup new --incremental)
-	expect_same "$(manifest "$id" '[.encrypted, .parent] | tostring')" '[true,null]'
+	expect_equal "$(manifest "$id" '[.encrypted, .parent] | tostring')" '[true,null]'
 	tally set app/secret "confidential $1"
 	id=$(tally backup new --incremental)
-	expect_same "$(manifest "$id" .incremental)" true
+	expect_equal "$(manifest "$id" .incremental)" true
 	expect_status 0 tally backup drill
 	if grep -raq 'confidential\|app/secret' "$dir"; then
 		fail "an encrypted backup contains plaintext"
@@ -204,32 +201,43 @@ test_encryption() {
 	# A wrong key is not corruption.
 	restart "$1: $work/wrong"
 	expect_status 1 tally backup verify "$id"
-	expect_same "$(manifest "$id" .state)" unreadable
+	expect_equal "$(manifest "$id" .state)" unreadable
 	has_alarm verify_failed
 	restart "$1: $work/wrong, old_key_files: $work/right"
 	expect_status 0 tally backup verify "$id"
-	expect_same "$(manifest "$(tally backup new --incremental)" .parent)" null
+	expect_equal "$(manifest "$(tally backup new --incremental)" .parent)" null
+}
+
+test_encryption_with_a_key() {
+	check_encryption key_file --key-file
+}
+
+test_encryption_with_a_passphrase() {
+	check_encryption passphrase_file --passphrase-file
 }
 
 test_compression_and_rate_limit() {
+	make_secret key
+	start_configured a "backup: {key_file: $work/key}"
+	tally set app/secret confidential
+	tally backup new
 	create_tenants text
 	yes compressible | head -c 500000 | tally -t text set k -
 	# Encryption does not end by accident.
 	restart ''
-	expect_status 1 tally backup new
-	expect_err 'this node has no key'
+	refused 1 'this node has no key' tally backup new
 	restart 'compression: 19, allow_plaintext: yes'
-	expect_same "$(manifest "$(tally backup new -t text)" '.size < 10000')" true
+	expect_equal "$(manifest "$(tally backup new -t text)" '.size < 10000')" true
 	restart 'compression: 0, rate_limit: 500K'
 	yes compressible | head -c 500001 | tally -t text set k -
 	start=$(date +%s%N)
 	id=$(tally backup new -t text)
 	[ $(($(date +%s%N) - start)) -ge 900000000 ] || fail "the rate limit was ignored"
-	expect_same "$(manifest "$id" '.size > 500000')" true
+	expect_equal "$(manifest "$id" '.size > 500000')" true
 	if data_of "$id" | grep -aq 'app/secret'; then
 		fail "the backup of one tenant contains another"
 	fi
-	expect_same "$(data_of "$id" | grep -ac '^compressible$' | jq '. > 0')" true
+	expect_equal "$(data_of "$id" | grep -ac '^compressible$' | jq '. > 0')" true
 	# Shutdown does not wait for a slow backup.
 	restart 'rate_limit: 1'
 	tally backup new --async
@@ -243,7 +251,7 @@ test_drill_restores_the_archive() {
 	tally backup new
 	tally set k two
 	expect_status 0 tally --json backup drill
-	expect_same "$(jq .archive_revision "$work/out")" $((revision + 1))
+	expect_equal "$(jq .archive_revision "$work/out")" $((revision + 1))
 	grep -q 'verified backup .*verified the archive' "$work/out"
 	stop_daemon
 }
@@ -252,22 +260,21 @@ test_drill_restores_the_archive() {
 test_two_clusters_in_one_location() {
 	TALLY_BACKUP_DIR=$work/both start_daemon "$work/x"
 	tally set k x
-	other_pid=$daemon_pid
 	TALLY_BACKUP_DIR=$work/both start_daemon "$work/y"
 	tally set k y
 	tally -s "$work/x/sock" backup new x >"$work/x/id" &
 	own=$(tally backup new y)
 	wait $!
 	other=$(cat "$work/x/id")
-	expect_same "$(manifest "$own" .label),$(manifest "$other" .label)" y,x
-	expect_same "$(manifest latest .id)" "$own"
-	flip "$work/both/$(added_chunk "$other")"
+	expect_equal "$(manifest "$own" .label),$(manifest "$other" .label)" y,x
+	expect_equal "$(manifest latest .id)" "$own"
+	flip_at 20 "$work/both/$(added_chunk "$other")"
 	expect_status 1 tally backup verify "$other"
 	has_alarm verify_failed
 	tally backup delete "$other"
 	lacks_alarm verify_failed
 	stop_daemon
-	daemon_pid=$other_pid
+	use_daemon "$work/x"
 	stop_daemon
 }
 
@@ -275,8 +282,7 @@ test_unusable_location() {
 	: >"$work/file"
 	TALLY_BACKUP_DIR=$work/file/backups start_daemon "$work/c"
 	tally set k v
-	expect_status 1 tally backup new
-	expect_err 'Not a directory'
+	refused 1 'Not a directory' tally backup new
 	rm "$work/file"
 	expect_status 0 tally backup new
 	stop_daemon
@@ -291,19 +297,4 @@ test_settings_are_checked() {
 	done
 }
 
-start_daemon "$work/a"
-make_chain
-test_sources
-test_if_range
-test_filters
-test_tenant_backups
-test_drill_and_marks
-test_corrupt_parent
-test_retention
-test_encryption key_file --key-file
-test_encryption passphrase_file --passphrase-file
-test_compression_and_rate_limit
-test_drill_restores_the_archive
-test_two_clusters_in_one_location
-test_unusable_location
-test_settings_are_checked
+run_tests "$@"

@@ -3,17 +3,14 @@
 # Backups in a real MinIO: chains, a server that is killed during an upload, and
 # a rebuild from the bucket alone.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/backup.sh
 . "$top_srcdir/tests/lib/sh/backup.sh"
-# shellcheck source=tests/lib/sh/minio.sh
 . "$top_srcdir/tests/lib/sh/minio.sh"
 
 url=s3://tally/site/one
 
-# start ATTEMPTS SETTINGS
-start() {
+# start_with_bucket ATTEMPTS SETTINGS
+start_with_bucket() {
 	cat >"$work/conf.yaml" <<-END
 		backup: {s3: "$url", key_file: $work/key, keep: 2, $2}
 		s3: {endpoint: "$AWS_ENDPOINT_URL"}
@@ -22,7 +19,7 @@ start() {
 }
 
 state_of() {
-	curl -sSf --unix-socket "$TALLY_SOCKET" "http://tally/db/api/v1/backups/$1/status" | jq -r .state
+	http "backups/$1/status" | jq -r .state
 }
 
 has_finished() {
@@ -44,66 +41,65 @@ interrupt_upload() {
 	tally blob put large "$work/large"
 	chunks=$(count_chunks)
 	id=$(tally backup new --async "$1")
-	wait_for is_uploading
+	wait_closely is_uploading
 	kill -STOP "$daemon_pid"
 	kill_minio
 	kill -CONT "$daemon_pid"
 }
 
-test_chain() {
+take_a_chain() {
 	tally set k one
 	full=$(tally backup new full)
 	tally set k two
 	child=$(tally backup new --incremental child)
-	expect_same "$(listed .location)" "$url,$url"
-	expect_same "$(manifest "$child" .parent)" "$full"
-	expect_same "$(ls "$work/a/data/backups")" ''
+	expect_equal "$(listed .location)" "$url,$url"
+	expect_equal "$(manifest "$child" .parent)" "$full"
+	expect_equal "$(ls "$work/a/data/backups")" ''
 	expect_status 0 tally backup verify "$child"
 	expect_status 0 tally backup drill
 	data_of "$full" | tar xO "$full/manifest" >"$work/copy"
 	s3_curl "tally/site/one/$full/manifest" | cmp - "$work/copy"
 	start_restored --from "$url/$full" --key-file "$work/key"
-	expect_same "$(tally get k)" one
+	expect_equal "$(tally get k)" one
 	stop_restored
 }
 
-test_outage() {
+survive_an_outage() {
 	interrupt_upload lost
 	wait_for has_finished "$id"
-	expect_same "$(state_of "$id")" failed
+	expect_equal "$(state_of "$id")" failed
 	tally set k three
-	expect_status 0 tally backup list
-	expect_err "$url.*unreachable"
+	refused 0 "$url.*unreachable" tally backup list
 	start_minio
-	expect_same "$(listed .state)" complete,complete,failed
+	expect_equal "$(listed .state)" complete,complete,failed
 	tally backup delete "$id"
 }
 
-test_brief_outage() {
+resume_after_a_brief_outage() {
 	interrupt_upload resumed
 	start_minio
 	wait_for has_finished "$id"
-	expect_same "$(state_of "$id")" complete
-	expect_same "$(listed .label)" child,resumed
+	expect_equal "$(state_of "$id")" complete
+	expect_equal "$(listed .label)" child,resumed
 	tally set k four
 	tally backup new --incremental last
-	expect_same "$(listed .label)" resumed,last
+	expect_equal "$(listed .label)" resumed,last
 	if s3_curl "tally/site/one/$full/manifest" -I >/dev/null 2>&1; then
 		fail "an expired backup is still in the bucket"
 	fi
 }
 
-test_rebuild() {
+rebuild() {
 	rm -rf "$work/a"
 	refuses_restore encrypted --from "$url"
 	refuses_restore 'no backups' --from s3://tally/other
 	start_restored --from "$url" --key-file "$work/key"
-	expect_same "$(tally get k)" four
+	expect_equal "$(tally get k)" four
 	tally blob get large | cmp - "$work/large"
 	stop_restored
 }
 
-test_backups_from_before_s3() {
+backups_from_before_s3() {
 	start_daemon "$work/b"
 	tally set k local
 	tally backup new local
@@ -111,15 +107,15 @@ test_backups_from_before_s3() {
 	TALLY_BACKUP_S3=s3://tally/moved start_daemon "$work/b"
 	tally set k remote
 	tally backup new remote
-	expect_same "$(listed .label)" local,remote
+	expect_equal "$(listed .label)" local,remote
 	tally restore --from local --yes
-	expect_same "$(tally get k)" local
+	expect_equal "$(tally get k)" local
 	stop_daemon
 }
 
-test_failed_schedule() {
+failed_schedule() {
 	url=s3://late
-	start 1 'schedule: 1s'
+	start_with_bucket 1 'schedule: 1s'
 	wait_for has_alarm backup_failed
 	s3_curl late -X PUT
 	wait_for lacks_alarm backup_failed
@@ -128,14 +124,14 @@ test_failed_schedule() {
 
 head -c 32 /dev/urandom >"$work/key"
 start_minio
-start 2 'rate_limit: 4M'
-test_chain
-test_outage
+start_with_bucket 2 'rate_limit: 4M'
+take_a_chain
+survive_an_outage
 stop_daemon
-start 100 'rate_limit: 4M'
-test_brief_outage
+start_with_bucket 100 'rate_limit: 4M'
+resume_after_a_brief_outage
 stop_daemon
-test_rebuild
-test_backups_from_before_s3
-test_failed_schedule
+rebuild
+backups_from_before_s3
+failed_schedule
 stop_daemon

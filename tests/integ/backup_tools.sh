@@ -3,16 +3,14 @@
 # `tally backup status` and `prune`, and the commands that read a location
 # without a daemon.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/backup.sh
 . "$top_srcdir/tests/lib/sh/backup.sh"
 cd "$work"
-(umask 077 && head -c 32 /dev/urandom | base64 >key)
+make_secret key
 repo="$work/it's here"
 
-# start NAME
-start() {
+# start_in_location NAME
+start_in_location() {
 	TALLY_BACKUP_DIR=$repo TALLY_BACKUP_KEY_FILE=$work/key TALLY_ARCHIVE_ENABLED=yes \
 		start_daemon "$work/$1"
 }
@@ -26,11 +24,7 @@ status_has() {
 	code=$1 filter=$2
 	shift 2
 	expect_status "$code" tally --json backup status "$@"
-	jq -e "$filter" out >/dev/null || fail "$filter is false for $(cat out)"
-}
-
-is_archived() {
-	tally --json archive status | jq -e '.state == "ok" and .archived_revision == .revision'
+	expect_json "$filter"
 }
 
 echo "a tenant's backup does not make the cluster restorable"
@@ -45,11 +39,10 @@ status_has 0 ".newest[0].source == \"$id\""
 expect_status 2 tally backup list --key-file key
 expect_status 2 tally backup verify
 stop_daemon
-expect_status 3 tally backup status
-expect_err 'use --from'
+refused 3 'use --from' tally backup status
 
 echo "the printed command restores the state that the status names"
-start first
+start_in_location first
 first=$(tally --json status | jq -r .cluster_id)
 echo blob | tally blob put file
 tally set k backed-up
@@ -61,8 +54,7 @@ revision=$(tally --json status | jq .revision)
 status_has 0 ".newest[0] | .source == \"archive\" and .revision == $revision"
 expect_status 0 tally backup status
 grep "newest backup of all tenants: $id \"nightly\"" out
-expect_status 1 offline backup prune --cluster "$first" --yes
-expect_err 'is running'
+refused 1 'is running' offline backup prune --cluster "$first" --yes
 stop_daemon
 mkdir second
 offline backup status >report
@@ -72,10 +64,9 @@ echo "without a daemon"
 TALLY_BACKUP_DIR=$repo TALLY_BACKUP_KEY_FILE=key tally --json backup status | jq -e .restorable
 offline backup list | grep "^$id  *complete .* nightly$"
 offline --json backup show nightly | jq -e ".id == \"$id\""
-expect_same "$(offline backup verify)" ok
-expect_same "$(tally backup verify --from copy.tar --key-file key)" ok
-expect_status 1 tally backup verify --from copy.tar
-expect_err 'key'
+expect_equal "$(offline backup verify)" ok
+expect_equal "$(tally backup verify --from copy.tar --key-file key)" ok
+refused 1 'key' tally backup verify --from copy.tar
 head -c 3000 copy.tar >short.tar
 expect_status 1 tally backup verify --from short.tar --key-file key
 tally backup list --from "$repo" | grep "^$id  *unreadable"
@@ -95,9 +86,9 @@ status_has 0 '.locations[0].problems == []' --from "$repo" --key-file key
 find "$repo" -type f \( -name 22 -o -name notes -o -name '*.txt' \) -delete
 
 echo "two clusters"
-start second
+start_in_location second
 second=$(tally --json status | jq -r .cluster_id)
-expect_same "$(tally get k)" archived
+expect_equal "$(tally get k)" archived
 tally set k second
 mine=$(tally backup new)
 wait_for is_archived
@@ -107,11 +98,9 @@ tally backup list >rows
 grep "^$id .* $(echo "$first" | cut -c 1-8) " rows
 grep "^$mine .* (this) " rows
 offline --json archive list | jq -e '.ranges | length == 2'
-expect_status 1 offline archive cat
-expect_err 'several clusters'
+refused 1 'several clusters' offline archive cat
 offline archive cat --cluster "$first" | grep '"value":"archived"'
-expect_status 1 offline backup verify
-expect_err "$first"
+refused 1 "$first" offline backup verify
 
 echo "a missing object is reported, and counts only for its cluster"
 rm "$repo/$(tar tf copy.tar | grep /chunks/ | tail -n 1)"
@@ -123,10 +112,10 @@ expect_status 1 offline backup verify "$id"
 echo "prune"
 expect_status 2 offline backup prune --yes
 preview=$(offline --json backup prune --cluster "$first" | jq -e 'select(.deleted | not) | .bytes')
-expect_same "$(listed .id)" "$id,$mine"
-expect_same "$(offline --json backup prune --cluster "$first" --yes | jq .bytes)" "$preview"
-expect_same "$(listed .id)" "$mine"
-expect_same "$(find "$repo" -type f -path "*$first*")" ''
+expect_equal "$(listed .id)" "$id,$mine"
+expect_equal "$(offline --json backup prune --cluster "$first" --yes | jq .bytes)" "$preview"
+expect_equal "$(listed .id)" "$mine"
+expect_equal "$(find "$repo" -type f -path "*$first*")" ''
 expect_status 1 offline backup prune --cluster "$first" --yes
 offline archive verify
 tally backup verify latest

@@ -3,15 +3,13 @@
 # Blobs on one node: HTTP and CLI access, backup and restore, interrupted
 # uploads, and corrupt chunks.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
-api() {
-	curl -sS --unix-socket "$TALLY_SOCKET" "$@"
+setup() {
+	head -c 4300001 /dev/urandom >"$work/file"
+	start_configured a 'blobs: {grace: 4}'
+	tally history limits --bytes off --yes >/dev/null
 }
-
-route=http://tally/db/api/v1/blob
-fs=http://tally/db/api/v1/fs
 
 # chunks DIR: list the node's chunk files.
 chunks() {
@@ -23,48 +21,33 @@ has_chunks() {
 }
 
 test_http() {
-	# The blob has a middle chunk and a partial last chunk.
-	api -i -T "$work/file" "$route/set?key=a/file" >"$work/out"
-	grep -q '^HTTP/1.1 200' "$work/out" || fail "set: $(cat "$work/out")"
-	grep -qi '^x-blob-already-exists: false' "$work/out" ||
-		fail "no X-Blob-Already-Exists"
-	api "$route/get?key=a/file" | cmp - "$work/file"
-	api -r 4194300-4194309 "$route/get?key=a/file" >"$work/range"
-	tail -c +4194301 "$work/file" | head -c 10 | cmp - "$work/range"
-	api -I "$route/get?key=a/file" >"$work/out"
-	grep -qi "^content-length: $(wc -c <"$work/file")" "$work/out" ||
-		fail "HEAD: $(cat "$work/out")"
-	etag=$(sed -n 's/^[Ee][Tt]ag: *\([^[:cntrl:]]*\).*/\1/p' "$work/out")
-	[ "$(api -o /dev/null -w '%{http_code}' -H "If-None-Match: $etag" \
-		"$route/get?key=a/file")" = 304 ] || fail "no 304 for $etag"
+	expect_http 200 'blob/set?key=a/file' -T file
+	expect_equal "$(header X-Blob-Already-Exists)" false
+	http 'blob/get?key=a/file' | cmp - file
+	# This range spans two chunks.
+	http 'blob/get?key=a/file' -r 4194300-4194309 >range
+	tail -c +4194301 file | head -c 10 | cmp - range
+	expect_http 200 'blob/get?key=a/file' -I
+	expect_equal "$(header Content-Length)" "$(wc -c <file)"
+	expect_http 304 'blob/get?key=a/file' -H "If-None-Match: $(header ETag)"
 	# Chunked encoding, without Content-Length.
-	api -H 'Transfer-Encoding: chunked' -T - "$route/set?key=b" \
-		<"$work/file" >"$work/out"
-	api "$route/get?key=b" | cmp - "$work/file"
+	http 'blob/set?key=b' -H 'Transfer-Encoding: chunked' -T - <file
+	http 'blob/get?key=b' | cmp - file
 	# A multipart form whose file resembles the boundary.
-	printf 'x\r\n--\r\n\r\n--------' >"$work/odd"
-	cat "$work/file" >>"$work/odd"
-	printf '\r\n-' >>"$work/odd"
-	api -F key=form/odd -F "blob=@$work/odd" "$route/set" \
-		>"$work/out"
-	grep -q revision "$work/out" || fail "form: $(cat "$work/out")"
-	api "$route/get?key=form/odd" | cmp - "$work/odd"
-	[ "$(api -o /dev/null -w '%{http_code}' -F "blob=@$work/odd" \
-		"$route/set")" = 400 ] || fail "a form without a key was accepted"
-	tally blob rm form/odd
+	{ printf 'x\r\n--\r\n\r\n--------' && cat file && printf '\r\n-'; } >odd
+	expect_http 200 blob/set -F key=form/odd -F blob=@odd
+	expect_match revision
+	http 'blob/get?key=form/odd' | cmp - odd
+	expect_http 400 blob/set -F blob=@odd
 	# Preconditions are enforced.
-	[ "$(api -o /dev/null -w '%{http_code}' -H 'If-None-Match: *' \
-		-T "$work/file" "$route/set?key=b")" = 409 ] || fail "no 409"
+	expect_http 409 'blob/set?key=b' -H 'If-None-Match: *' -T file
 	# A blob cannot refer to missing chunks or be written as a value.
-	[ "$(head -c 32 /dev/zero | api -o /dev/null -w '%{http_code}' \
-		--data-binary @- "$route/commit?key=c&size=5")" = 500 ] ||
-		fail "a blob with missing chunks was created"
-	[ "$(api -o /dev/null -w '%{http_code}' -d x \
-		"$fs/write?path=c&space=blobs")" = 400 ] ||
-		fail "a blob was written as a value"
+	head -c 32 /dev/zero >digest
+	expect_http 500 'blob/commit?key=c&size=5' --data-binary @digest
+	expect_http 400 'fs/write?path=c&space=blobs' -d x
 }
 
-test_tally() {
+test_cli() {
 	tally blob put x/empty /dev/null
 	tally blob put x/file "$work/file"
 	tally blob get x/file "$work/copy"
@@ -101,41 +84,39 @@ file"
 	[ -z "$(tally ls)" ] || fail "blobs are listed as keys"
 }
 
-test_backup() {
-	api -X POST "$fs/symlink?space=blobs&path=x/link&target=file" >/dev/null
+test_backup_and_corrupt_chunks() {
+	tally blob put x/file file
+	http 'fs/symlink?space=blobs&path=x/link&target=file' -X POST
 	id=$(tally backup new blobs)
 	tally backup verify "$id" >/dev/null
 	tally backup download "$id" "$work/backup"
 	mkdir "$work/b"
 	tally restore --from "$work/backup" --data-dir "$work/b/data" >/dev/null
-	first=$daemon_pid
 	start_daemon "$work/b"
-	api "$route/get?key=a/file" | cmp - "$work/file"
+	http 'blob/get?key=x/file' | cmp - "$work/file"
 	tally blob verify x/file >"$work/out"
-	grep -q '^damaged  *0' "$work/out" || fail "$(cat "$work/out")"
-	api "$fs/read?space=blobs&path=x/link" | grep -q '"data":"file"'
+	expect_match '^damaged  *0'
+	http 'fs/read?space=blobs&path=x/link' | grep -q '"data":"file"'
 	# A corrupt chunk is never served.
 	chunk=$(chunks "$work/b" | head -n 1)
 	printf X | dd of="$chunk" conv=notrunc bs=1 seek=100 2>/dev/null
-	expect_status 1 tally blob verify x/file
-	expect_err 'corrupt'
+	refused 1 'corrupt' tally blob verify x/file
 	expect_status 1 tally blob get x/file "$work/bad"
 	[ ! -e "$work/bad" ] || fail "a corrupt blob created a file"
 	# Uploading the file again repairs it.
 	tally blob put x/again "$work/file"
 	tally blob get x/file | cmp - "$work/file"
 	stop_daemon
-	daemon_pid=$first
-	TALLY_SOCKET=$work/a/sock
 }
 
 # Chunks of an interrupted upload are invisible and last for the grace period.
-test_cut_off() {
+test_unused_chunks_are_collected() {
+	for key in a/file b x/file; do tally blob put $key file; done
 	n=2 # all blobs share the same two chunks
 	wait_for has_chunks "$work/a" "$n"
 	head -c 4400000 /dev/urandom >"$work/other"
 	mkfifo "$work/pipe"
-	api -T - "$route/set?key=cut" <"$work/pipe" >/dev/null 2>&1 &
+	http 'blob/set?key=cut' -T - <"$work/pipe" >/dev/null 2>&1 &
 	sender=$!
 	exec 9>"$work/pipe"
 	cat "$work/other" >&9
@@ -143,7 +124,7 @@ test_cut_off() {
 	kill_daemon
 	exec 9>&-
 	wait "$sender" || :
-	start_daemon "$work/a" -c "$work/conf"
+	start_configured a 'blobs: {grace: 4}'
 	expect_status 1 tally blob get cut
 	wait_for has_chunks "$work/a" "$n"
 	tally blob get a/file | cmp - "$work/file"
@@ -156,18 +137,15 @@ test_cut_off() {
 }
 
 # Interrupt more uploads than there are slots; no slot may leak.
-test_too_large() {
+test_too_large_uploads_leak_no_slot() {
 	stop_daemon
-	printf 'max_blob_size: 1M\nblobs:\n  grace: 1\n' >"$work/conf"
-	start_daemon "$work/a" -c "$work/conf"
+	start_configured a 'max_blob_size: 1M' 'blobs: {grace: 1}'
 	for n in 1 2 3 4 5 6 7 8 9; do
 		for header in Expect: 'Transfer-Encoding: chunked'; do
-			[ "$(api -o /dev/null -w '%{http_code}' -H "$header" \
-				-T "$work/file" "$route/set?key=large$n")" = \
-				413 ] || fail "$header: no 413"
+			expect_http 413 "blob/set?key=large$n" -H "$header" -T file
 		done
 	done
-	tally blob put small "$work/conf"
+	tally blob put small a.yaml
 	tally blob rm small
 	wait_for has_chunks "$work/a" 0
 }
@@ -183,7 +161,6 @@ path, key, other_key, address = sys.argv[1:]
 host, port = address.rsplit(":", 1)
 held = []
 
-
 def begin(client, header):
     held.append(client)
     client.settimeout(20)
@@ -193,17 +170,14 @@ def begin(client, header):
     )
     return int(client.recv(4096).split()[1])
 
-
 def far(key):
     return begin(socket.create_connection((host, int(port))),
                  b"Authorization: Bearer " + key.encode() + b"\r\n")
-
 
 def near():
     client = socket.socket(socket.AF_UNIX)
     client.connect(path)
     return begin(client, b"")
-
 
 got = [[far(k) for _ in range(n)] for k, n in ((key, 10), (other_key, 3))]
 got.append([near() for _ in range(6)])
@@ -211,47 +185,30 @@ assert got == [[100] * 9 + [503], [100] * 2 + [503], [100] * 5 + [503]], got
 END
 }
 
-test_places() {
+test_upload_slots_are_shared() {
 	stop_daemon
-	start_daemon "$work/a" -c "$work/conf" --listen-public 127.0.0.1:0
+	start_configured a 'blobs: {grace: 1}' 'listen: {public: "127.0.0.1:0"}'
 	create_tenants other
-	places "$(tally key create slow)" "$(tally -t other key create slow)" \
-		"$(sed -n 's/.*listening for HTTP public=\([^ ]*\).*/\1/p' "$work/a/log" | tail -n 1)"
-	wait_for tally blob put small "$work/conf" # the clients have disconnected
+	places "$(tally key create slow)" "$(tally -t other key create slow)" "$(listener public)"
+	wait_for tally blob put small a.yaml # the clients have disconnected
 	tally blob rm small
 	wait_for has_chunks "$work/a" 0
 }
 
-test_full() {
+test_full_disk() {
 	stop_daemon
-	printf 'min_free_bytes: 60T\n' >"$work/conf"
-	start_daemon "$work/a" -c "$work/conf"
-	[ "$(api -o "$work/out" -w '%{http_code}' -T "$work/file" \
-		"$route/set?key=full")" = 507 ] || fail "$(cat "$work/out")"
+	start_configured a 'min_free_bytes: 60T'
+	expect_http 507 'blob/set?key=full' -T file
 	has_chunks "$work/a" 0 || fail "a chunk was stored on a full disk"
 	if tally backup new full >"$work/out" 2>&1; then
 		fail "a backup succeeded on a full disk"
 	fi
-	grep -q min_free_bytes "$work/out" || fail "$(cat "$work/out")"
+	expect_match min_free_bytes
 	# Blobs leave free space for values.
 	stop_daemon
-	printf 'min_free_bytes: %s\n' \
-		"$(($(df --output=avail -B 1 "$work" | tail -n 1) / 2))" >"$work/conf"
-	start_daemon "$work/a" -c "$work/conf"
-	[ "$(api -o "$work/out" -w '%{http_code}' -T "$work/file" \
-		"$route/set?key=full")" = 507 ] || fail "$(cat "$work/out")"
+	start_configured a "min_free_bytes: $(($(df --output=avail -B 1 . | tail -n 1) / 2))"
+	expect_http 507 'blob/set?key=full' -T file
 	tally set value stored
 }
 
-head -c 4300001 /dev/urandom >"$work/file"
-printf 'blobs:\n  grace: 4\n' >"$work/conf"
-start_daemon "$work/a" -c "$work/conf"
-tally history limits --bytes off --yes >/dev/null
-test_http
-test_tally
-test_backup
-test_cut_off
-test_too_large
-test_places
-test_full
-stop_daemon
+run_tests "$@"

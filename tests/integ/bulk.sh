@@ -2,11 +2,17 @@
 # SPDX-License-Identifier: Apache-2.0
 # tally dump, load, import and export.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
+require jq script
+
 golden=$(realpath "$top_srcdir/tests/data/dump-1.jsonl")
-api=http://tally/db/api/v1
+
+setup() {
+	head -c 9000000 /dev/urandom >"$work/big"
+	start_daemon "$work/node"
+	create_tenants bad # nothing may be stored there
+}
 
 # dump_of TENANT: print its dump without revisions.
 dump_of() {
@@ -15,10 +21,7 @@ dump_of() {
 
 # as_user ROUTE [CURL OPTION...]: act as an ordinary user in the tenant golden.
 as_user() {
-	route=$1
-	shift
-	curl -sS --unix-socket "$TALLY_SOCKET" -H 'X-Tally-Tenant: golden' \
-		-H 'X-Tally-Caller: 4242:4242' "$api/$route" "$@"
+	http_as 4242 "$@" -H 'X-Tally-Tenant: golden'
 }
 
 expect_empty() {
@@ -58,9 +61,9 @@ END
 }
 
 test_golden_dump_round_trips() {
+	create_tenants golden
 	for _ in 1 2; do # the second time, every entry exists
-		expect_status 0 tally -t golden load "$golden"
-		expect_out "stored 9 entries"
+		prints "stored 9 entries" tally -t golden load "$golden"
 		dump_of golden >"$work/again"
 		sed 's/,"revision":[0-9]*}$/}/' "$golden" | diff - "$work/again"
 	done
@@ -69,9 +72,15 @@ test_golden_dump_round_trips() {
 		fail "the prefix was ignored"
 }
 
-test_large_values_and_expiry() {
+store_large_values() {
+	create_tenants large
 	head -c 1048576 /dev/zero | tr '\0' '\1' | tally -t large set escaped -
 	tally -t large blob put big "$work/big"
+}
+
+test_large_values_and_expiry() {
+	store_large_values
+	create_tenants large2 expired
 	tally -t large set --ttl 1h brief x
 	tally -t large dump | tally -t large2 load
 	tally -t large2 blob get big | cmp - "$work/big"
@@ -79,13 +88,13 @@ test_large_values_and_expiry() {
 		fail "the value differs"
 	tally -t large2 dump brief | jq -es '.[1].expires_at_ms / 1000 - now | . > 3000 and . < 3700'
 	echo '{"key":"old","value":"","expires_at_ms":1}' >"$work/in"
-	expect_status 0 tally -t expired load "$work/in"
-	expect_out "stored 0 entries, skipped 1 that had expired"
+	prints "stored 0 entries, skipped 1 that had expired" tally -t expired load "$work/in"
 	expect_empty expired
 }
 
 # The dump is much larger than the buffers, so it stalls while data changes.
 test_dump_is_one_revision() {
+	store_large_values
 	tally -t large blob put z "$work/big"
 	tally -t large dump >"$work/before"
 	tally -t large dump | {
@@ -101,8 +110,7 @@ test_dump_is_one_revision() {
 test_bad_dump_stores_nothing() {
 	while IFS='|' read -r line message; do
 		printf '{"key":"good","value":"1"}\n%s\n' "$line" >"$work/in"
-		expect_status 1 tally -t bad load "$work/in"
-		expect_err "$message"
+		refused 1 "$message" tally -t bad load "$work/in"
 		expect_err 'nothing was stored'
 	done <<'END'
 {"key":"../x","value":""}|line 2: a key must be a relative path
@@ -120,20 +128,18 @@ test_bad_dump_stores_nothing() {
 {"key":"x","value":|truncated
 END
 	sed '$d' "$golden" >"$work/in"
-	expect_status 1 tally -t bad load "$work/in"
-	expect_err 'no end record'
+	refused 1 'no end record' tally -t bad load "$work/in"
 	sed 3d "$golden" >"$work/in"
-	expect_status 1 tally -t bad load "$work/in"
-	expect_err 'should have 9 entries but has 8'
+	refused 1 'should have 9 entries but has 8' tally -t bad load "$work/in"
 	expect_status 1 tally -t bad load /dev/null
 	expect_empty bad
 }
 
 test_refusal_names_what_was_stored() {
+	create_tenants partial
 	seq -f '{"key":"k%03g","value":"v"}' 200 >"$work/in"
 	tally -t partial set k100/child x
-	expect_status 1 piped "$work/in" tally -t partial load
-	expect_err 'k100: a directory of that name exists'
+	refused 1 'k100: a directory of that name exists' piped "$work/in" tally -t partial load
 	expect_err 'stored the first 99 entries, up to "k099"; the rest were not'
 	[ "$(tally -t partial ls -r | wc -l)" -eq 100 ] || fail "the report is wrong"
 	expect_status 1 tally --json -t partial load "$work/in"
@@ -141,13 +147,14 @@ test_refusal_names_what_was_stored() {
 }
 
 test_rights_are_enforced() {
+	create_tenants golden
+	tally -t golden load "$golden"
 	tally -t golden --json key create --prefix app/ --role readwrite scoped |
 		jq -er '.key // .secret' >"$work/key"
 	expect_status 1 tally -k "$work/key" dump
 	expect_status 0 tally -k "$work/key" dump app/
 	echo '{"key":"other","value":""}' >"$work/in"
-	expect_status 1 tally -k "$work/key" load "$work/in"
-	expect_err 'outside this API key'
+	refused 1 'outside this API key' tally -k "$work/key" load "$work/in"
 	as_user load --data-binary '{"key":"empty/su","value":"","mode":"4755","uid":0}' |
 		jq -e .ignored_owners
 	tally -t golden dump empty/su | jq -es '.[1] | .mode == "0755" and .uid == 4242'
@@ -159,12 +166,12 @@ test_rights_are_enforced() {
 	jq -es 'last.type == "error" and all(.key != "app/binary")' "$work/out"
 	# A blob cannot refer to chunks that were never uploaded.
 	printf '{"space":"blobs","key":"x","size":1,"chunks":"%032d"}' 0 |
-		curl -sS --unix-socket "$TALLY_SOCKET" -H 'X-Tally-Tenant: bad' \
-			--data-binary @- "$api/load?space=blobs" | jq -e .error
+		http 'load?space=blobs' -H 'X-Tally-Tenant: bad' --data-binary @- | jq -e .error
 	expect_empty bad
 }
 
 test_trees_round_trip() {
+	create_tenants tree tree2
 	tree=$work/tree
 	mkdir -p "$tree/d/empty" "$tree/many"
 	for i in $(seq 150); do echo "$i" >"$tree/many/$i"; done
@@ -173,18 +180,15 @@ test_trees_round_trip() {
 	ln -s /etc "$tree/link"
 	chmod 0700 "$tree/d"
 	touch -d '2001-02-03 04:05:06.789' "$tree/d" "$tree/many/1"
-	expect_status 0 tally -t tree import "$tree" a/b
-	expect_out "stored 157 entries"
+	prints "stored 157 entries" tally -t tree import "$tree" a/b
 	tally -t tree export "$work/copy" a/b/
 	same_tree "$tree" "$work/copy"
-	expect_status 1 tally -t tree export "$work/copy" a/b
-	expect_err 'not empty'
+	refused 1 'not empty' tally -t tree export "$work/copy" a/b
 	expect_status 1 tally -t tree export "$work/none.tar" missing
 	[ -z "$(find "$work" -name 'none.tar*')" ] || fail "a failed export left a file"
 
 	cp "$work/big" "$tree/big"
-	expect_status 1 tally -t bad import "$tree"
-	expect_err 'tally blob import'
+	refused 1 'tally blob import' tally -t bad import "$tree"
 	expect_empty bad
 	tar -C "$tree" --format=posix -cz . | tally -t tree blob import -
 	tally -t tree blob export "$work/tree.tar.gz"
@@ -202,6 +206,7 @@ top_of() {
 }
 
 test_top_directory_is_preserved() {
+	create_tenants top top2 top3 top4 top5
 	private=$work/private
 	mkdir -m 750 "$private" "$work/existing"
 	chmod 777 "$work/existing"
@@ -220,8 +225,7 @@ test_top_directory_is_preserved() {
 	done
 
 	# The top of a namespace is not closed to the users of other entries.
-	expect_status 1 tally -t top import "$private"
-	expect_err 'has other entries, and would expose'
+	refused 1 'has other entries, and would expose' tally -t top import "$private"
 	tally -t top4 import "$private"
 	tally -t top4 dump | tally -t top5 load
 	[ "$(top_of top5 '')" = "0750 $owner" ] || fail "the namespace is exposed"
@@ -238,10 +242,10 @@ test_top_directory_is_preserved() {
 }
 
 test_hostile_archives() {
+	create_tenants links
 	while IFS='|' read -r member message; do
 		make_tar "$work/evil.tar" 0:good "$member"
-		expect_status 1 tally -t bad import "$work/evil.tar" jail
-		expect_err "$message"
+		refused 1 "$message" tally -t bad import "$work/evil.tar" jail
 		expect_err 'nothing was stored'
 	done <<'END'
 0:../escape|relative path
@@ -270,8 +274,11 @@ END
 }
 
 test_progress_on_a_terminal() {
-	script -qec "tally -t progress import '$work/copy'" /dev/null </dev/null >"$work/out"
-	grep -q 'import: [0-9]* entries' "$work/out" || fail "no progress: $(cat "$work/out")"
+	create_tenants progress
+	mkdir tree
+	seq 150 | split -l 1 - tree/
+	script -qec "tally -t progress import tree" /dev/null </dev/null >"$work/out"
+	expect_match 'import: [0-9]* entries'
 }
 
 etcd_get() {
@@ -279,21 +286,22 @@ etcd_get() {
 }
 
 test_etcd_output() {
+	require etcd etcdctl
+	create_tenants etcd
 	# shellcheck disable=SC2046 # two ports
 	set -- $(free_ports 2)
 	export ETCDCTL_API=3 ETCDCTL_ENDPOINTS="http://127.0.0.1:$1"
 	etcd --data-dir "$work/etcd" --listen-peer-urls "http://127.0.0.1:$2" \
 		--listen-client-urls "$ETCDCTL_ENDPOINTS" \
 		--advertise-client-urls "$ETCDCTL_ENDPOINTS" >"$work/etcd.log" 2>&1 &
-	daemon_pids="$daemon_pids $!"
+	track $!
 	wait_for etcdctl put /registry/a 'one "two"'
 	head -c 5000 "$work/big" >"$work/binary"
 	etcdctl put plain <"$work/binary"
 	etcdctl put /empty ''
 	etcdctl put --lease "$(etcdctl lease grant 600 | cut -d ' ' -f 2)" leased x
 	etcd_get ''
-	expect_status 0 piped "$work/etcd.json" tally -t etcd load
-	expect_out "stored 4 entries"
+	prints "stored 4 entries" piped "$work/etcd.json" tally -t etcd load
 	expect_err 'with a lease \(1\)'
 	[ "$(tally -t etcd get registry/a)" = 'one "two"' ] || fail "the value differs"
 	tally -t etcd get plain | cmp - "$work/binary"
@@ -302,21 +310,19 @@ test_etcd_output() {
 	etcd_get nothing
 	expect_status 0 tally -t bad load "$work/etcd.json"
 	etcd_get '' --limit 1
-	expect_status 1 tally -t bad load "$work/etcd.json"
-	expect_err 'without --limit'
+	refused 1 'without --limit' tally -t bad load "$work/etcd.json"
 	etcdctl put /plain other
 	etcd_get ''
-	expect_status 1 tally -t bad load "$work/etcd.json"
-	expect_err '"/plain" and "plain" map to the same key'
+	refused 1 '"/plain" and "plain" map to the same key' tally -t bad load "$work/etcd.json"
 	expect_empty bad
 }
 
 test_rate_limits_are_waited_for() {
+	create_tenants slow
 	(umask 077 && tally -t slow key create importer >"$work/slow.key")
 	tally -t slow limits rate=2
 	seq 500 | sed 's/.*/{"key":"k&","value":"v"}/' >"$work/slow.jsonl"
-	expect_status 0 tally -k "$work/slow.key" load "$work/slow.jsonl"
-	expect_out 'stored 500 entries'
+	prints 'stored 500 entries' tally -k "$work/slow.key" load "$work/slow.jsonl"
 	mkdir "$work/slow"
 	cp "$work/big" "$work/slow/big"
 	expect_status 0 tally -k "$work/slow.key" blob import "$work/slow"
@@ -328,6 +334,7 @@ test_rate_limits_are_waited_for() {
 }
 
 test_interrupted_dump_fails() {
+	store_large_values
 	{
 		tally -t large dump 2>"$work/err" || echo "$?" >"$work/status"
 	} | {
@@ -339,16 +346,4 @@ test_interrupted_dump_fails() {
 	expect_err 'output is incomplete'
 }
 
-require etcd etcdctl jq script
-head -c 9000000 /dev/urandom >"$work/big"
-start_daemon "$work/node"
-create_tenants golden large large2 expired bad partial tree tree2 links progress etcd slow \
-	top top2 top3 top4 top5
-for test in golden_dump_round_trips large_values_and_expiry dump_is_one_revision \
-	bad_dump_stores_nothing refusal_names_what_was_stored rights_are_enforced \
-	trees_round_trip top_directory_is_preserved \
-	hostile_archives progress_on_a_terminal etcd_output \
-	rate_limits_are_waited_for interrupted_dump_fails; do
-	echo "$test"
-	"test_$test"
-done
+run_tests "$@"

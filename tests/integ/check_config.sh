@@ -2,14 +2,13 @@
 # SPDX-License-Identifier: Apache-2.0
 # --check-config rejects what a start rejects, and no setting is silently ignored.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 data=$work/node/data
 peer='listen: {peer: "127.0.0.1:0"}'
 port=$(free_ports 1)
 as_user=
-cp "$(command -v tallyd)" "$work/tallyd" # reachable for another user
+tallyd=tallyd
 
 # configure YAML_LINE...
 configure() {
@@ -24,7 +23,7 @@ run() {
 	shift
 	# shellcheck disable=SC2086 # a command prefix
 	expect_status "$wanted" env -u TALLY_SOCKET timeout 60 $as_user \
-		"$work/tallyd" -c "$work/c.yaml" "$@"
+		"$tallyd" -c "$work/c.yaml" "$@"
 }
 
 accepts() {
@@ -88,11 +87,14 @@ test_running_daemon() {
 	data=$work/other/data
 	rejects 'already in use' "listen: {public: '127.0.0.1:$port'}"
 	rejects 'another process' "socket: $TALLY_SOCKET"
-	data=$work/node/data
 	stop_daemon
 }
 
 test_data_directory() {
+	make_secret
+	start_daemon "$work/node"
+	tally set k v
+	stop_daemon
 	accepts
 	rejects 'node_id is 7' 'node_id: 7'
 	rejects 'data of its own' "$peer" "join: ['127.0.0.1:$port']" \
@@ -108,6 +110,8 @@ test_data_directory() {
 test_permissions() {
 	[ "$(id -u)" -ne 0 ] ||
 		as_user='setpriv --reuid 65534 --regid 65534 --clear-groups'
+	tallyd=$work/tallyd # reachable for another user
+	cp "$(command -v tallyd)" "$tallyd"
 	chmod 755 "$work"
 	mkdir -m 555 "$work/user"
 	data=$work/user/data
@@ -121,7 +125,6 @@ test_permissions() {
 		expect_err "$setting.dir .*Permission denied"
 	done
 	rejects 'not a member' 'socket_group: 54321'
-	as_user=
 }
 
 test_warnings_and_conflicts() {
@@ -136,15 +139,8 @@ test_warnings_and_conflicts() {
 	export TALLY_MAX_CONN=hidden TALLY_MAX_CONNS=9 TALLY_TENANT=t
 	accepts
 	expect_err 'unknown environment variable.*TALLY_MAX_CONN$'
-	expect_status 0 tally --version
-	expect_err 'unknown environment variable TALLY_MAX_CONN$'
+	refused 0 'unknown environment variable TALLY_MAX_CONN$' tally --version
 	[ "$(wc -l <"$work/err")" -eq 1 ] || fail "warned about a valid variable"
 }
 
-test_creates_nothing
-test_secret
-test_paths_and_addresses
-test_running_daemon
-test_data_directory
-test_permissions
-test_warnings_and_conflicts
+run_tests "$@"

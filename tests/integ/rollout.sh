@@ -24,7 +24,7 @@ for s in fetches:
 open("stalling", "w")
 signal.pause()' &
 staller_pid=$!
-daemon_pids="$daemon_pids $staller_pid"
+track "$staller_pid"
 start_daemon "$work/a"
 tally apply big big --yes --name-status
 python3 -c 'import socket, threading, time
@@ -41,18 +41,18 @@ while True:
     for args in (client, node, 0), (node, client, 0.1):
         threading.Thread(target=copy, args=args).start()' 2>/dev/null &
 link_pid=$!
-daemon_pids="$daemon_pids $link_pid"
+track "$link_pid"
 wait_for test -S slow-link
 start_mirror distant big -s "$work/slow-link"
 
-all_have() { has h1/live/v "$1" && has h2/live/v "$1"; }
-metric() { tally metrics | grep -qx "tally_mirrors{tenant=\"default\",space=\"keys\",prefix=\"app/\",state=\"$1\"} $2"; }
+all_have() { has_content h1/live/v "$1" && has_content h2/live/v "$1"; }
+counts_mirrors() { tally metrics | grep -qx "tally_mirrors{tenant=\"default\",space=\"keys\",prefix=\"app/\",state=\"$1\"} $2"; }
 
 # This service starts just as a second version is staged; see the end.
 tally set late/v good
 start_mirror late late --soak 0 --health 'grep -q good live/v' \
 	--reload '[ "$(ls -d live/..*.names | wc -l)" = 2 ]'
-wait_for reports late '.hosts[0].status == "error"'
+wait_for rollout_is late '.hosts[0].status == "error"'
 tally set late/v bad
 
 echo "a service that has not started yet halts nothing"
@@ -65,14 +65,13 @@ done
 wait_for all_have 1
 touch started
 tally rollout app --wait
-metric current 2 || fail "metrics"
+counts_mirrors current 2 || fail "metrics"
 
 echo "pause and resume"
-expect_status 0 tally rollout pause ap
-expect_err 'no mirror'
+refused 0 'no mirror' tally rollout pause ap
 tally rollout pause app
 tally set app/v 2
-wait_for reports app '.paused and [.hosts[].status] == ["waiting", "waiting"]'
+wait_for rollout_is app '.paused and [.hosts[].status] == ["waiting", "waiting"]'
 all_have 1 || fail "installed during the pause"
 tally rollout app resume
 tally rollout app --wait
@@ -82,11 +81,9 @@ echo "the first failure halts the version, until the rollout is resumed"
 rm checks
 touch broken
 tally set app/v 3
-expect_status 1 tally rollout app --wait
-expect_err 'halted by .*check exited'
-wait_for metric halted 2
-expect_status 1 tally mirror app h3 --once
-expect_err halted
+refused 1 'halted by .*check exited' tally rollout app --wait
+wait_for counts_mirrors halted 2
+refused 1 halted tally mirror app h3 --once
 [ "$(wc -l <checks)" = 1 ] || fail "several hosts tried it"
 rm broken
 tally rollout resume app
@@ -97,18 +94,18 @@ echo "a host that dies during its turn does not block the rest"
 tally set slow/v 1
 start_mirror victim slow --rollout 1 --lease 1 --check 'touch checking; sleep 600'
 wait_for test -e victim/checking
-end_mirror KILL $mirror_pid
+end_mirror KILL "$mirror_pid"
 tally mirror slow survivor --once --rollout 1 --lease 5m
-wait_for reports slow '[.hosts[].status] | sort == ["stale", "stopped"]'
+wait_for rollout_is slow '[.hosts[].status] | sort == ["stale", "stopped"]'
 tally rollout forget slow
-reports slow '.hosts == []' || fail "not forgotten"
+rollout_is slow '.hosts == []' || fail "not forgotten"
 
 echo "the first version is tested before another replaces it"
-wait_for reports late '.hosts[0].status == "failed"'
-has late/live/v good || fail "the first version did not return"
+wait_for rollout_is late '.hosts[0].status == "failed"'
+has_content late/live/v good || fail "the first version did not return"
 
 echo "a mirror reports during a long fetch"
-wait_for reports big '.hosts | length == 1 and .[0].version == null'
+wait_for rollout_is big '.hosts | length == 1 and .[0].version == null'
 end_mirror KILL $link_pid
 stop_daemon
 

@@ -3,16 +3,13 @@
 # Startup: error messages and exit codes as in tallyd(8), and the creation of
 # missing directories with the right modes.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
-# refused STATUS PATTERN OPTION...: tallyd must fail to start.
-refused() {
-	refused_status=$1
-	refused_why=$2
+# refuses_to_start STATUS PATTERN OPTION...
+refuses_to_start() {
+	wanted=$1 why=$2
 	shift 2
-	expect_status "$refused_status" timeout 60 tallyd "$@"
-	expect_err "$refused_why"
+	refused "$wanted" "$why" timeout 60 tallyd "$@"
 }
 
 mode_of() {
@@ -28,13 +25,13 @@ test_creates_directories() {
 	mkdir "$work/new"
 	TALLY_SOCKET=$work/new/run/tally/sock
 	export TALLY_SOCKET
-	refused 1 "/run/tally for the socket: No such file.*only the last" \
+	refuses_to_start 1 "/run/tally for the socket: No such file.*only the last" \
 		-D "$work/new/var/lib/tally" -s "$TALLY_SOCKET"
 	mkdir "$work/new/run"
 	tallyd -D "$work/new/var/lib/tally" -s "$TALLY_SOCKET" \
 		>"$work/new/log" 2>&1 &
 	daemon_pid=$!
-	daemon_pids="$daemon_pids $daemon_pid"
+	track "$daemon_pid"
 	wait_for daemon_is_ready
 	data=$work/new/var/lib/tally
 	expect_mode 700 "$data"
@@ -54,30 +51,27 @@ test_creates_directories() {
 
 test_exclusive_use() {
 	start_daemon "$work/one"
-	refused 1 "LOCK: another tallyd uses this data directory" \
+	refuses_to_start 1 "LOCK: another tallyd uses this data directory" \
 		-D "$work/one/data" -s "$work/one/other"
-	refused 1 "$work/one/sock: another process is listening there" \
+	refuses_to_start 1 "$work/one/sock: another process is listening there" \
 		-D "$work/one/other-data" -s "$work/one/sock"
 	expect_status 0 tally set still here
 	id=$(tally --json ping | sed 's/.*"node-badge-id":"\([0-9]*\)".*/\1/')
 	kill_daemon
 	[ -S "$work/one/sock" ] || fail "no stale socket to be replaced"
 	start_daemon "$work/one"
-	expect_status 0 tally get still
-	expect_out here
+	prints here tally get still
 	stop_daemon
-	refused 1 "node_id is 7, but .*node.json contains $id" \
+	refuses_to_start 1 "node_id is 7, but .*node.json contains $id" \
 		-D "$work/one/data" -s "$work/one/sock" --node-id 7
 	: >"$work/one/file"
-	refused 1 "$work/one/file is not a socket" \
+	refuses_to_start 1 "$work/one/file is not a socket" \
 		-D "$work/one/data" -s "$work/one/file"
 	# This fails after all threads have started; repeat it to expose races.
 	start_daemon "$work/two"
-	tries=0
-	while [ "$tries" -lt 20 ]; do
-		refused 1 "another process is listening" \
+	for _ in $(seq 20); do
+		refuses_to_start 1 "another process is listening" \
 			-D "$work/one/data" -s "$work/two/sock"
-		tries=$((tries + 1))
 	done
 	stop_daemon
 	[ -f "$work/one/file" ] || fail "an unrelated file was removed"
@@ -89,11 +83,10 @@ test_waits_for_lock() {
 	sh -c 'flock 9 && : >"$1" && exec sleep 1' sh "$work/locked/has" \
 		9>"$work/locked/data/LOCK" &
 	holder=$!
-	daemon_pids="$daemon_pids $holder"
+	track "$holder"
 	wait_for test -e "$work/locked/has"
 	start_daemon "$work/locked"
-	wait "$holder"
-	forget "$holder"
+	reap "$holder"
 	stop_daemon
 }
 
@@ -106,9 +99,9 @@ with_corrupt() {
 	rm -rf "$work/damaged"
 	cp -r "$work/one" "$work/damaged"
 	"$@" "$work/damaged/data/$damage_file"
-	refused 1 "$damage_why" --check-config \
+	refuses_to_start 1 "$damage_why" --check-config \
 		-D "$work/damaged/data" -s "$work/damaged/sock"
-	refused 1 "$damage_why" \
+	refuses_to_start 1 "$damage_why" \
 		-D "$work/damaged/data" -s "$work/damaged/sock"
 }
 
@@ -135,6 +128,12 @@ EOF
 }
 
 test_corruption() {
+	start_daemon "$work/one"
+	tally set still here
+	id=$(status_of .node_id)
+	kill_daemon
+	start_daemon "$work/one" # closes a segment of the log
+	stop_daemon
 	with_corrupt node.json 'node.json has no valid node_id' write_json '{}'
 	with_corrupt node.json 'node.json has no valid node_id' write_json 'x{'
 	with_corrupt node.json 'node.json is missing, but .*/raft holds a log' rm
@@ -142,8 +141,7 @@ test_corruption() {
 	write_json "{\"format\":1,\"node_id\":\"$id\"}" \
 		"$work/damaged/data/node.json"
 	start_daemon "$work/damaged"
-	expect_status 0 tally get still
-	expect_out here
+	prints here tally get still
 	stop_daemon
 	with_corrupt node.json 'node.json was written by a newer tallyd' \
 		write_json '{"format":2,"node_id":"1"}'
@@ -159,19 +157,15 @@ test_corruption() {
 }
 
 test_usage() {
-	refused 2 'no/such' -c "$work/no/such"
+	refuses_to_start 2 'no/such' -c "$work/no/such"
 	echo 'min_free_bytes: x' >"$work/bad.yaml"
-	refused 2 'bad.yaml' -c "$work/bad.yaml"
-	refused 2 'frobnicate' --frobnicate
+	refuses_to_start 2 'bad.yaml' -c "$work/bad.yaml"
+	refuses_to_start 2 'frobnicate' --frobnicate
 	expect_status 0 tallyd --version
 	expect_status 0 tallyd --help
 	: >"$work/plain"
-	refused 1 "cannot create $work/plain/data: Not a directory" \
+	refuses_to_start 1 "cannot create $work/plain/data: Not a directory" \
 		-D "$work/plain/data" -s "$work/sock"
 }
 
-test_creates_directories
-test_exclusive_use
-test_waits_for_lock
-test_corruption
-test_usage
+run_tests "$@"

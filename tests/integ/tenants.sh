@@ -3,11 +3,23 @@
 # Tenants are created and deleted explicitly, and a new one inherits nothing
 # from a deleted one of its name.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl
-cd "$work"
-umask 077
+
+setup() {
+	umask 077
+	export TALLY_BACKUP_DIR="$work/backups"
+	start_daemon "$work/node"
+	head -c 100000 /dev/urandom >photo
+	for tenant in shop shop2; do
+		tally tenant create $tenant
+		tally -t $tenant key create --role admin boss >$tenant.key
+	done
+	tally -t shop set secret older
+	tally -t shop blob put photo photo
+	tally -t shop publish topic event
+	tally -t shop2 set k v
+}
 
 names() {
 	tally --json tenant list | jq -r '[.tenants[].name] | join(" ")'
@@ -16,8 +28,7 @@ names() {
 test_unknown_tenants_are_refused() {
 	while read -r command; do
 		# shellcheck disable=SC2086 # the words of the command
-		expect_status 1 tally -t shpo $command </dev/null
-		expect_err 'there is no tenant "shpo"'
+		refused 1 'there is no tenant "shpo"' tally -t shpo $command </dev/null
 	done <<-'EOF'
 		get k
 		set k v
@@ -40,13 +51,10 @@ test_unknown_tenants_are_refused() {
 	EOF
 	for command in clear 'tenant delete'; do
 		# shellcheck disable=SC2086 # likewise
-		expect_status 1 tally $command shpo --yes
-		expect_err 'there is no tenant "shpo"'
+		refused 1 'there is no tenant "shpo"' tally $command shpo --yes
 	done
-	expect_status 1 tally tenant create _keys
-	expect_err 'not reserved'
-	expect_status 0 names
-	expect_out 'default shop shop2'
+	refused 1 'not reserved' tally tenant create _keys
+	prints 'default shop shop2' names
 }
 
 test_only_cluster_administrators_manage_tenants() {
@@ -56,8 +64,7 @@ test_only_cluster_administrators_manage_tenants() {
 		expect_status 1 tally -k $key tenant list
 		expect_status 1 tally -k $key tenant delete shop --yes
 	done
-	expect_status 1 tally tenant create shop
-	expect_err 'exists already'
+	refused 1 'exists already' tally tenant create shop
 	expect_status 1 tally tenant delete default --yes
 	expect_status 2 tally tenant delete shop
 	expect_status 0 tally -k shop.key get secret
@@ -68,28 +75,22 @@ test_a_new_tenant_inherits_nothing() {
 	tally -t shop limits rate=12345
 	tally -t shop watch --from $((old - 1)) '' >watched 2>&1 &
 	watcher=$!
-	daemon_pids="$daemon_pids $watcher"
+	track "$watcher"
 	tally -t shop subscribe --from 0 topic >received 2>&1 &
 	subscriber=$!
-	daemon_pids="$daemon_pids $subscriber"
+	track "$subscriber"
 	wait_for grep -q secret watched
 	wait_for grep -q event received
-	id=$(tally --json backup new | jq -r .id)
-	tally backup download "$id" saved.backup
 	tally tenant delete shop --yes
 	for stream in $watcher $subscriber; do
-		! wait "$stream" || fail "a stream reported success"
-		forget "$stream"
+		! reap "$stream" || fail "a stream reported success"
 	done
-	expect_status 0 names
-	expect_out 'default shop2'
+	prints 'default shop2' names
 
 	tally tenant create shop
 	expect_status 1 tally -k shop.key ls
-	expect_status 0 tally -t shop ls -r
-	expect_out ''
-	expect_status 0 tally -t shop blob ls
-	expect_out ''
+	prints '' tally -t shop ls -r
+	prints '' tally -t shop blob ls
 	! tally --json key list --state all | grep '"shop"' || fail "a key remains"
 	! tally -t shop limits | grep 12345 || fail "a limit was inherited"
 	! tally -t shop history | grep secret || fail "the history was inherited"
@@ -100,30 +101,19 @@ test_a_new_tenant_inherits_nothing() {
 }
 
 test_a_restore_creates_a_missing_tenant() {
+	tally backup download "$(tally --json backup new | jq -r .id)" saved.backup
+	tally tenant delete shop --yes
+	tally tenant create shop # a later owner of the name
 	tally tenant delete shop --yes
 	expect_status 0 tally -t shop restore --from ./saved.backup --dry-run
-	expect_status 0 names
-	expect_out 'default shop2'
+	prints 'default shop2' names
 	tally -t shop restore --from ./saved.backup --yes
-	expect_status 0 tally -t shop get secret
-	expect_out old
+	prints older tally -t shop get secret
 	tally -t shop blob get photo | cmp - photo
 	expect_status 1 tally -k shop.key ls
 }
 
-test_a_deletion_survives_a_crash() {
-	seq 9000 | sed 's|.*|{"key":"many/&","value":"&"}|' | tally -t shop load
-	tally --timeout 1 tenant delete shop --yes &
-	client=$!
-	wait_for is_refused
-	kill_daemon
-	kill "$client" || :
-	wait "$client" || :
-	start_daemon "$work/node"
-	wait_for is_gone
-}
-
-is_refused() {
+is_being_deleted() {
 	tally -t shop get secret 2>&1 | grep 'tenant'
 }
 
@@ -131,21 +121,16 @@ is_gone() {
 	[ "$(names)" = 'default shop2' ]
 }
 
-export TALLY_BACKUP_DIR="$work/backups"
-start_daemon "$work/node"
-head -c 100000 /dev/urandom >photo
-for tenant in shop shop2; do
-	tally tenant create $tenant
-	tally -t $tenant key create --role admin boss >$tenant.key
-done
-tally -t shop set secret older
-tally -t shop blob put photo photo
-tally -t shop publish topic event
-tally -t shop2 set k v
-for test in unknown_tenants_are_refused only_cluster_administrators_manage_tenants \
-	a_new_tenant_inherits_nothing a_restore_creates_a_missing_tenant \
-	a_deletion_survives_a_crash; do
-	echo "$test"
-	"test_$test"
-done
-stop_daemon
+test_a_deletion_survives_a_crash() {
+	seq 9000 | sed 's|.*|{"key":"many/&","value":"&"}|' | tally -t shop load
+	tally --timeout 1 tenant delete shop --yes &
+	client=$!
+	wait_closely is_being_deleted
+	kill_daemon
+	kill "$client" || :
+	wait "$client" || :
+	start_daemon "$work/node"
+	wait_for is_gone
+}
+
+run_tests "$@"

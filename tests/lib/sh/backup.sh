@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck shell=sh
+# shellcheck shell=dash
 # Helpers for the backup tests. Source this file after common.sh.
 require jq curl
 
@@ -18,39 +18,11 @@ is_listed() {
 	[ "$(listed "$1")" = "$2" ]
 }
 
-# expect_same ACTUAL EXPECTED
-expect_same() {
-	[ "$1" = "$2" ] || fail "got '$1', expected '$2'"
-}
-
-metric() {
-	curl -sSf --unix-socket "$TALLY_SOCKET" http://tally/metrics |
-		awk -v name="$1" '$1 == name { print $2 }'
-}
-
-has_alarm() {
-	tally --json status | jq -e --arg kind "$1" '.alarm_details | any(.kind == $kind)'
-}
-
-lacks_alarm() {
-	tally --json status | jq -e --arg kind "$1" '.alarm_details | all(.kind != $kind)'
-}
-
-# flip FILE: invert a bit near the start of a file.
-flip() {
-	python3 -c 'import sys
-f = open(sys.argv[1], "r+b")
-f.seek(20)
-b = f.read(1)[0]
-f.seek(20)
-f.write(bytes([b ^ 0x40]))' "$1"
-}
-
 # data_of NAME [OPTION...]: print the data file of a backup.
 data_of() {
-	data_name=$1
+	local name="$1"
 	shift
-	curl -sSf --unix-socket "$TALLY_SOCKET" "$@" "http://tally/db/api/v1/backups/$data_name/data"
+	http "backups/$name/data" "$@"
 }
 
 # added_chunk ID [PARENT]: name a chunk that a backup needs and its parent lacks.
@@ -66,25 +38,25 @@ contents() {
 	done
 }
 
-# start_restored OPTION...: restore a new node and point TALLY_SOCKET at it.
+# start_restored OPTION...: restore a new node and make it the current daemon
+# until stop_restored.
 start_restored() {
 	rm -rf "${work:?}/restored"
 	mkdir "$work/restored"
 	expect_status 0 tally restore --data-dir "$work/restored/data" "$@"
-	original_pid=${daemon_pid:-} original_socket=$TALLY_SOCKET
+	original_dir=${daemon_dir-}
 	start_daemon "$work/restored"
 }
 
 stop_restored() {
 	stop_daemon
-	daemon_pid=$original_pid TALLY_SOCKET=$original_socket
+	[ ! -d "$original_dir" ] || use_daemon "$original_dir"
 }
 
-# refuses_restore PATTERN OPTION...
+# refuses_restore PATTERN OPTION...: an offline restore fails and leaves nothing.
 refuses_restore() {
-	pattern=$1
+	local pattern="$1"
 	shift
-	expect_status 1 tally restore --data-dir "$work/never" "$@"
-	expect_err "$pattern"
+	refused 1 "$pattern" tally restore --data-dir "$work/never" "$@"
 	[ ! -e "$work/never" ] || fail "a refused restore left files behind"
 }

@@ -69,7 +69,7 @@ start_cluster() {
 	start_node 1 "$@"
 	launch 2 --join "$(peer 1)" "$@"
 	launch 3 --join "$(peer 1)" "$@"
-	wait_for_three_voters
+	wait_until_formed
 }
 
 # launch_member N [OPTION...]: launch the node named nN, of three that are
@@ -83,7 +83,16 @@ start_members() {
 	launch_member 1 "$@"
 	launch_member 2 "$@"
 	launch_member 3 "$@"
+	wait_until_formed
+}
+
+# Afterwards, the nodes can be restarted without --join.
+wait_until_formed() {
+	local n
 	wait_for_three_voters
+	for n in 1 2 3; do
+		wait_for grep -q '"joined":true' "$work/n$n/data/peers"
+	done
 }
 
 # stop_node N...: stop nodes gracefully; they must exit with status 0.

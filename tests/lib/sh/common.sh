@@ -18,6 +18,8 @@ unset TALLY_SOCKET TALLY_URL TALLY_KEY TALLY_TENANT
 cleanup() {
 	local status="${1:-$?}" pid log
 	trap - EXIT
+	# shellcheck disable=SC3044 # Bash would report each killed process
+	[ -z "${BASH-}" ] || disown -a
 	for pid in $daemon_pids; do
 		kill -KILL "$pid" 2>/dev/null || :
 	done

@@ -5,12 +5,9 @@
 # The test is skipped (status 77) if it may not mount. $disk is unmounted on
 # exit.
 
-if [ "$(id -u)" -ne 0 ] || [ ! -e /dev/loop-control ]; then
-	echo "only root can mount a small file system"
-	exit 77
-fi
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
+require_root
+[ -e /dev/loop-control ] || skip "needs loop devices"
 
 disk=$work/disk
 end_disk() {
@@ -34,9 +31,16 @@ make_disk() {
 	mkdir "$disk" "$work/a"
 	if ! mount -o loop "$work/image" "$disk" 2>"$work/mount"; then
 		cat "$work/mount"
-		echo "cannot mount a loop device"
-		exit 77
+		skip "cannot mount a loop device"
 	fi
 	mkdir "$disk/data"
 	ln -s "$disk/data" "$work/a/data"
+}
+
+free_bytes() {
+	df --output=avail -B1 "$disk" | tail -n 1
+}
+
+free_mib() {
+	df --output=avail -m "$disk" | tail -n 1
 }

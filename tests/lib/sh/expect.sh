@@ -40,6 +40,12 @@ refused() {
 	expect_err "$expected_error"
 }
 
+# Run the command that the last expect_status printed to undo its change.
+undo() {
+	expect_match '^to undo this: '
+	expect_status 0 sh -c "$(sed -n 's/^to undo this: //p' "$work/out")"
+}
+
 # expect_equal ACTUAL EXPECTED
 expect_equal() {
 	[ "$1" = "$2" ] || fail "got '$1', expected '$2'"

@@ -25,6 +25,13 @@ with_key() {
 	"$@"
 }
 
+# http_as UID TARGET [CURL_OPTION...]: act for that user, as root's mount does.
+http_as() {
+	local uid="$1"
+	shift
+	http "$@" -H "X-Tally-Caller: $uid:$uid"
+}
+
 # request TARGET [CURL_OPTION...]: save the body in $work/out, the headers in
 # $work/headers, and the status in $http_status, which is 000 without a response.
 request() {
@@ -50,9 +57,10 @@ header() {
 	tr -d '\r' <"$work/headers" | sed -n "s/^$1: //Ip"
 }
 
-# metric SERIES: print its value. SERIES includes the labels, if it has any.
+# metric SERIES: print its value. SERIES includes the labels, if it has any. It is
+# read from $metrics_url if that is set.
 metric() {
-	http /metrics | awk -v series="$1" '$1 == series { print $2 }'
+	http "${metrics_url:-/metrics}" | awk -v series="$1" '$1 == series { print $2 }'
 }
 
 # metric_is SERIES VALUE

@@ -30,14 +30,17 @@ start_minio() {
 		minio server --address "127.0.0.1:$minio_port" "$work/minio/data" \
 		>>"$work/minio/log" 2>&1 &
 	minio_pid=$!
-	daemon_pids="$daemon_pids $minio_pid"
+	track "$minio_pid"
 	wait_for minio_has_bucket
 }
 
 kill_minio() {
-	kill -KILL "$minio_pid"
-	wait "$minio_pid" 2>/dev/null || :
-	forget "$minio_pid"
+	end_process KILL "$minio_pid"
+}
+
+# The daemons that start from now on store their blobs in the bucket.
+use_s3_for_blobs() {
+	export TALLY_BLOBS_BACKEND=s3 TALLY_BLOBS_S3=s3://tally/blobs
 }
 
 # Put tests/lib/s3_proxy.py in front of the server, and select it instead.
@@ -47,7 +50,7 @@ start_s3_proxy() {
 	mkdir -p "$work/proxy"
 	python3 "${top_srcdir:?}/tests/lib/s3_proxy.py" "$proxy_port" "$minio_port" "$work/proxy" \
 		>>"$work/proxy/log" 2>&1 &
-	daemon_pids="$daemon_pids $!"
+	track $!
 	export AWS_ENDPOINT_URL="http://127.0.0.1:$proxy_port"
 	wait_for s3_curl tally -I
 }

@@ -46,6 +46,7 @@ run_each_test() {
 		# shellcheck disable=SC3028 # the same kind of shell as this one
 		skip_file=$work/skipped "${BASH:-sh}" "$test_script" "$name" || status=$?
 		read -r ended _ </proc/uptime
+		echo # the output may lack a final newline
 		case $status:$(cat "$work/skipped") in
 		0:*) echo "PASS: $name ($((${ended%.*} - ${began%.*})) s)" ;;
 		'77:needs TEST_FULL=1') echo "OMITTED: $name" ;;
