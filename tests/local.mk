@@ -159,6 +159,8 @@ EXTRA_DIST += \
 	tests/lib/pytest \
 	tests/lib/tallytest/__init__.py \
 	tests/lib/tallytest/client.py \
+	tests/lib/tallytest/files.py \
+	tests/lib/tallytest/mount.py \
 	tests/lib/tallytest/namespace.py \
 	tests/lib/tallytest/node.py \
 	tests/lib/tallytest/process.py \

@@ -73,6 +73,7 @@ EXTRA_DIST += \
 	tests/fs/busy.py \
 	tests/fs/close_to_open.py \
 	tests/fs/coherence.py \
+	tests/fs/conftest.py \
 	tests/fs/directory.py \
 	tests/fs/failover.py \
 	tests/fs/fencing.py \

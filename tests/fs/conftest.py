@@ -1,0 +1,49 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Fixtures for tests of the mount. A module that needs other options overrides them."""
+import os
+
+import pytest
+
+from tallytest import files
+from tallytest.mount import HAS_FUSE, Mount
+
+
+def pytest_runtest_setup():
+    if not HAS_FUSE:
+        pytest.skip("FUSE is not available")
+
+
+@pytest.fixture(scope="module")
+def here(module_sandbox, shared_node):
+    """A mount for a whole module, in which each test uses its own names."""
+    return Mount(module_sandbox, shared_node, "here").start()
+
+
+@pytest.fixture(scope="module")
+def there(module_sandbox, shared_node):
+    """Another mount of the same daemon, which stands for another host."""
+    return Mount(module_sandbox, shared_node, "there").start()
+
+
+@pytest.fixture
+def mount(sandbox, node):
+    """A new mount of a new daemon, for a test that stops or reconfigures either."""
+    return Mount(sandbox, node, "mount").start()
+
+
+@pytest.fixture(params=["keys", "blobs"])
+def space(request):
+    """Run the test once in each of these directories of the mount."""
+    return request.param
+
+
+@pytest.fixture(autouse=True)
+def clean_process():
+    """Undo what a test did to this process: children, open files, directory and umask."""
+    directory, umask = os.getcwd(), os.umask(0o022)
+    yield
+    files.kill(*files.children)
+    for active in Mount.active:
+        active.release()
+    os.chdir(directory)
+    os.umask(umask)

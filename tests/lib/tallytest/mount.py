@@ -1,0 +1,256 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Mounts. tests/fs/conftest.py has the fixtures that use them."""
+import contextlib
+import fcntl
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+from urllib.parse import quote
+
+from . import files
+from .client import RAW
+from .namespace import CLONE_NEWNS, unshare_mounts
+from .process import SOURCE, Sandbox, run, skip, tail
+from .wait import DEADLINE_S, wait_for
+
+HAS_FUSE = bool(os.environ.get("enable_fs") != "no" and os.path.exists("/dev/fuse")
+                and shutil.which("fusermount3"))
+LINUX = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
+CAN_MAP = LINUX >= (6, 6)  # with MAP_SHARED; see doc/SEMANTICS.md
+CAN_RESEND = LINUX >= (6, 9)  # the requests that a crashed worker did not answer
+CHUNK = 4 << 20
+VALUE_MAX = 1 << 20
+
+# A test that waits for a hung mount cannot handle signals. This script then gets
+# the signal for the process group, or the end of its input if pytest is killed.
+GUARD = """
+trap : HUP INT TERM
+read -r _
+kill -STOP "$0"
+kill -KILL $(cat /proc/"$0"/task/*/children) "$0"
+fusermount3 -uzq "$1"
+"""
+
+
+class Mount:
+    """A tallyfs on the directory `name` of a sandbox. It can be used as that path.
+
+    node is the daemon, options are those of -o, source replaces the node's socket, and
+    wrapper is a command prefix. allow_other is omitted unless the user is root. A mount
+    that still runs at the end of its sandbox is unmounted, and must exit with status 0."""
+
+    active = []
+
+    def __init__(self, sandbox, node, name, *options, source=None, wrapper=()):
+        self.sandbox, self.node, self.name, self.wrapper = sandbox, node, name, wrapper
+        self.source = source or node.socket
+        self.options = [o for o in options if o != "allow_other" or os.geteuid() == 0]
+        self.path = sandbox.dir / name
+        self.path.mkdir(exist_ok=True)
+        if "allow_other" in self.options:
+            sandbox.dir.chmod(0o711)
+        self.process = self.guard = None
+        self.active.append(self)
+        sandbox.callback(self._finish)
+
+    def __str__(self):
+        return str(self.path)
+
+    __fspath__ = __str__
+
+    def __repr__(self):
+        return f"<mount {self.name}>"
+
+    # --- Starting and stopping
+
+    def launch(self, **options):
+        """Start tallyfs without waiting, with the options of Popen."""
+        log = self.sandbox.dir / f"{self.name}.fs" / "log"
+        log.parent.mkdir(exist_ok=True)
+        arguments = [word for option in self.options for word in ("-o", option)]
+        with open(log, "ab") as file:
+            self.process = subprocess.Popen(
+                [*self.wrapper, "tallyfs", "-f", *arguments, self.source, self.path], cwd="/",
+                stdin=subprocess.DEVNULL, stdout=file, stderr=file, **options)
+        self.guard = subprocess.Popen(["sh", "-c", GUARD, str(self.process.pid), self.path],
+                                      cwd="/", stdin=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        return self
+
+    def start(self):
+        self.launch()
+        wait_for(lambda: self.is_mounted() or self.process.poll() is not None, f"{self!r}")
+        assert self.process.poll() is None, self.log()
+        return self
+
+    def is_mounted(self):
+        return f" {self} " in Path("/proc/self/mounts").read_text(errors="replace")
+
+    def wait(self):
+        """Wait for tallyfs to exit, and return its status."""
+        status = self.process.wait(DEADLINE_S)
+        with self.guard:
+            self.guard.kill()
+        self.process = self.guard = None
+        return status
+
+    def stop(self):
+        """Unmount. tallyfs must exit with status 0."""
+        self.release()
+        wait_for(lambda: not run("fusermount3", "-u", self, status=None).status, "the unmount")
+        status = self.wait()
+        assert status == 0, tail(self.sandbox.dir / f"{self.name}.fs" / "log")
+
+    def kill(self):
+        """Kill all processes, as a crash of the host does. The mount point stays."""
+        self.process.send_signal(signal.SIGSTOP)
+        for pid in self.workers():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        self.process.kill()
+        self.wait()
+
+    def release(self):
+        """Leave the mount, and close the descriptors that a test has left open in it."""
+        def is_inside(link):
+            with contextlib.suppress(FileNotFoundError):
+                return f"{os.readlink(f'/proc/self/{link}')}/".startswith(f"{self}/")
+            return False
+
+        if is_inside("cwd"):
+            os.chdir("/")
+        # Keep the numbers in use, since a file object may close its own later.
+        with files.opened(os.devnull, os.O_RDONLY) as null:
+            for fd in os.listdir("/proc/self/fd"):
+                if is_inside(f"fd/{fd}"):
+                    os.dup2(null, int(fd), inheritable=False)
+
+    def _finish(self):
+        self.active.remove(self)
+        try:
+            if self.process and not Sandbox.is_interrupted:
+                files.kill(*files.children)
+                self.stop()
+        finally:
+            if self.process:
+                self.kill()
+            if self.is_mounted():
+                run("fusermount3", "-uzq", self, status=None)
+
+    # --- The worker, which the supervisor restarts
+
+    def workers(self):
+        pid = self.process.pid
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            return [int(p) for p in files.get(f"/proc/{pid}/task/{pid}/children").split()]
+        return []
+
+    @property
+    def worker(self):
+        return wait_for(self.workers, f"a worker of {self!r}")[0]
+
+    def crash_worker(self):
+        """Kill the worker, and wait for its replacement."""
+        old = self.worker
+        os.kill(old, signal.SIGKILL)
+        wait_for(lambda: set(self.workers()) - {old}, "a new worker")
+
+    @contextlib.contextmanager
+    def paused(self):
+        """Start no process meanwhile: it would wait for the mount to close descriptors."""
+        worker = self.worker
+        os.kill(worker, signal.SIGSTOP)
+        try:
+            wait_for(lambda: files.thread_states(worker) == {"T"}, "the worker to stop")
+            yield
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(worker, signal.SIGCONT)
+
+    # --- State
+
+    def log(self):
+        return (self.sandbox.dir / f"{self.name}.fs" / "log").read_text(errors="replace")
+
+    def wait_for_log(self, pattern):
+        return wait_for(lambda: re.search(pattern, self.log()), f"{self!r} to log {pattern}")
+
+    def is_caching(self):
+        return re.findall(r"; caching (\w+)", self.log())[-1:] == ["enabled"]
+
+    def wait_until_caching(self):
+        wait_for(self.is_caching, f"{self!r} to cache")
+        return self
+
+    def node_in_use(self, cluster):
+        """Return the node that the mount last failed over to, or its own."""
+        numbers = re.findall(r"switched to another node source=\S*/n(\d)/sock", self.log())
+        return cluster[int(numbers[-1])] if numbers else self.node
+
+    def catch_up(self):
+        """Take a lock, after which the mount shows all earlier changes."""
+        with files.opened(f"{self}/keys/catch_up", files.APPEND) as fd:
+            fcntl.flock(fd, fcntl.LOCK_EX)
+
+    # --- The daemon's side. These start no process, and so commit nothing.
+
+    def stored(self, space, name):
+        """Return what the daemon has in keys, cache or blobs, or None."""
+        route = {"keys": "get", "cache": "cache/get", "blobs": "blob/get"}[space]
+        with self.node.client() as client:
+            response = client.request("GET", f"{route}?key={quote(name)}", Accept=RAW)
+        assert response.status in (200, 404), response
+        return response.body if response.status == 200 else None
+
+    def locks(self, name, granted):
+        """Return the locks on a key that are granted, or else those that wait."""
+        locks = self.node.api.get(f"lock?key={name}")["locks"]
+        return [lock for lock in locks if lock["granted"] == granted]
+
+    @contextlib.contextmanager
+    def quota_reached(self, limit="bytes_on_disk"):
+        """Limit the tenant to the bytes, or the entries, that it has now."""
+        def set_limit(value):
+            self.node.api.post("admin/limits/set", {"tenant": "default", "limits": {limit: value}})
+
+        set_limit(max(self.node.api.get("limits")["usage"][limit], 1))
+        try:
+            yield
+        finally:
+            set_limit(0)
+
+
+def start_proxy(sandbox, node, **settings):
+    """Return the socket of a proxy to the node. The settings are described in proxy.py."""
+    path = sandbox.dir / "proxy.sock"
+    sandbox.spawn(sys.executable, SOURCE / "tests/lib/proxy.py", path, node.socket,
+                  log="proxy", env=settings)
+    wait_for(path.exists, "the proxy")
+    return path
+
+
+def allow_mounts_by_users(sandbox):
+    """Until the sandbox ends, use a mount namespace whose /dev/fuse has the usual mode."""
+    namespace = sandbox.enter_context(files.opened("/proc/self/ns/mnt", os.O_RDONLY))
+    if not unshare_mounts():
+        skip("cannot create a mount namespace")
+    sandbox.callback(os.chdir, os.getcwd())
+    sandbox.callback(files.libc_call, "setns", namespace, CLONE_NEWNS)
+    run("sh", "-ec", """
+        mkdir dev
+        mount -t tmpfs none dev
+        mknod -m 666 dev/fuse c 10 229
+        mount --bind dev/fuse /dev/fuse
+        umount dev""", cwd=sandbox.dir)
+
+
+@contextlib.contextmanager
+def without_waiting():
+    """The calls in this block must not wait out the 10 s deadline for an unreachable daemon."""
+    began = time.monotonic()
+    yield
+    assert time.monotonic() - began <= 8
