@@ -143,7 +143,6 @@ EXTRA_DIST += \
 	tests/guides/runbook \
 	tests/guides/transcript.py \
 	tests/integ/libtally_api.c \
-	tests/integ/sock.py \
 	tests/integ/ui_support.py \
 	$(END)
 EXTRA_DIST += \

@@ -42,11 +42,11 @@ m=$b/$id/manifest.json
 cp "$b/$id/data" "$work/data"
 (cd "$work" && sha256sum --strict -c "$b/$id/sha256sum") || fail "sha256sum"
 curl -s --unix-socket "$TALLY_SOCKET" "http://tally/db/api/v1/backups/$id/data" >"$work/data2"
-expect_same "$work/data" "$work/data2"
+cmp "$work/data" "$work/data2"
 tar tf "$b/latest/data" >"$work/list"
 grep -q manifest.json "$work/list" || fail "tar t: $(cat "$work/list")"
 dd if="$b/$id/data" of="$work/part" bs=1000 skip=7 count=3 status=none
-expect_same "$work/part" <(dd if="$work/data" bs=1000 skip=7 count=3 status=none)
+cmp "$work/part" <(dd if="$work/data" bs=1000 skip=7 count=3 status=none)
 tail -c 100 "$b/$id/data" | cmp - <(tail -c 100 "$work/data") || fail "tail of data"
 
 # --- a JSON request, with the response read from the descriptor

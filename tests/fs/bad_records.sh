@@ -25,13 +25,12 @@ expect_intact() {
 	wait_for sh -c '! tally status | grep -q corrupt'
 }
 
-expect_get() {
-	expect_status 0 tally get "$1"
-	expect_out "$2"
-}
-
 restart_daemon() {
 	kill_daemon
+	start_daemon "$work/node"
+}
+
+setup() {
 	start_daemon "$work/node"
 }
 
@@ -54,7 +53,7 @@ test_commands_that_need_the_value_fail() {
 	expect_status 0 tally stat dir
 	tally set dir/a cured
 	tally append dir/a +
-	expect_get dir/a cured+
+	prints cured+ tally get dir/a
 	wait_for grep -q "mode, owner.*lost.*dir/a" "$work/node/log"
 	expect_intact
 }
@@ -92,7 +91,7 @@ test_crash_preserves_the_results() {
 	tally set replaced cured
 	tally append replaced +
 	restart_daemon
-	expect_get replaced cured+
+	prints cured+ tally get replaced
 	expect_status 1 tally get refused
 	tally delete refused
 	restart_daemon
@@ -118,9 +117,4 @@ test_acknowledged_write_is_not_refused_at_replay() {
 	expect_err 'may have been acknowledged.*tally recover'
 }
 
-start_daemon "$work/node"
-test_commands_that_need_the_value_fail
-test_mount_overwrites_and_removes
-test_bad_record_expires
-test_crash_preserves_the_results
-test_acknowledged_write_is_not_refused_at_replay
+run_tests "$@"

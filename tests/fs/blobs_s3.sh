@@ -19,9 +19,6 @@ start_mount mnt
 b=$mnt/blobs
 
 drop_cache() { rm -rf "$work"/d/data/blobs/cache/??; }
-has_alarm() { tally --json status | jq -e '.alarms | index("bucket")'; }
-has_no_alarm() { tally --json status | jq -e '.alarms | index("bucket") | not'; }
-is_archived() { tally --json archive status | jq -e '.archived_revision == .revision'; }
 shows_size() { tally status | grep "^blobs  *$1 in S3, .* on this node"; }
 
 has_objects() { # COUNT
@@ -32,7 +29,7 @@ has_objects() { # COUNT
 is_stored() { # NAME FILE
 	drop_cache
 	tally blob get "$1" "$work/copy"
-	expect_same "$2" "$work/copy"
+	cmp "$2" "$work/copy"
 }
 
 echo "past states do not depend on the bucket's objects"
@@ -48,7 +45,7 @@ wait_for is_archived
 wait_for has_objects 0
 drop_cache
 for past in "history/$revision" "backups/$backup/tree"; do
-	expect_same "$work/big" "$mnt/$past/blobs/big"
+	cmp "$work/big" "$mnt/$past/blobs/big"
 	expect_value "$mnt/$past/blobs/old" old
 done
 
@@ -63,7 +60,7 @@ wait_for is_archived
 
 # No request has failed, so the node must detect the outage by itself.
 check_outage() {
-	wait_for has_alarm
+	wait_for has_alarm bucket
 	for redirection in '>new' '>old' '>>old'; do
 		! env -C "$b" dash -c "echo x $redirection" 2>"$work/err" ||
 			fail "echo x $redirection succeeded"
@@ -84,7 +81,7 @@ check_outage() {
 }
 
 check_recovery() {
-	wait_for has_no_alarm
+	wait_for lacks_alarm bucket
 	is_stored old "$work/old"
 	dash -c "echo old >$b/new"
 	is_stored new "$work/old"
@@ -102,7 +99,7 @@ echo "a bucket that hangs"
 kill -STOP "$minio_pid"
 tally --timeout 100 blob put late "$work/big" &
 upload_pid=$!
-daemon_pids="$daemon_pids $upload_pid"
+track "$upload_pid"
 check_outage
 kill -CONT "$minio_pid"
 check_recovery

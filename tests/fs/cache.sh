@@ -25,7 +25,7 @@ if (set -C && echo x >"$c/a/x") 2>/dev/null; then
 fi
 # Changes by other clients become visible.
 tally cache set a/x other
-wait_for has_value "$c/a/x" other
+wait_for has_content "$c/a/x" other
 tally cache delete a/x
 is_deleted() {
 	! cat "$c/a/x"

@@ -38,6 +38,6 @@ cp -r "$work/saved/." "$mnt" 2>/dev/null || :
 tar -C "$work/saved" -c . | tar -C "$mnt" --overwrite -x 2>/dev/null || :
 rsync -rI --inplace "$work/saved/" "$mnt" 2>/dev/null || :
 state >"$work/after"
-expect_same "$work/before" "$work/after"
+cmp "$work/before" "$work/after"
 diff -r -x last_error "$work/saved/ctl" "$mnt/ctl" || fail "a command ran"
 stop_mount

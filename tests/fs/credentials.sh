@@ -55,13 +55,13 @@ tally -t other set k foreign
 tally -t other key create foreign >app.key
 wait_for is_denied cat m/keys/k
 tally key create second >app.key
-wait_for has_value m/keys/k v
+wait_for has_content m/keys/k v
 wait_for is_caching m
 
 # --- A new certificate authority, and a key file that is being replaced
 TALLY_CA=ca.pem tally -u "https://127.0.0.1:$port" -k app.key watch w >watch.out 2>&1 &
 watcher=$!
-daemon_pids="$daemon_pids $watcher"
+track "$watcher"
 wait_for is_watched w1
 stop_daemon
 : >app.key
@@ -70,7 +70,7 @@ start
 wait_for is_denied cat m/keys/k
 wait_for grep reconnecting watch.out
 cp tls.pem ca.pem
-wait_for has_value m/keys/k v
+wait_for has_content m/keys/k v
 wait_for is_watched w2
 kill "$watcher"
 stop_mount

@@ -4,16 +4,16 @@
 # shellcheck disable=SC2016 # the commands in tmux have their own variables
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 require tmux jq
 export LC_ALL=C.UTF-8
 
 term() { tmux -u -f /dev/null -S "$work/tmux" "$@"; }
 on_screen() { term capture-pane -p | tee "$work/screen" | grep -qE -- "$1"; }
-has() { grep -qE -- "$1" "$work/out" || fail "no $1 in: $(cat "$work/out")"; }
 shows() { grep -qE -- "$1" "$mnt/dashboard"; }
 
 start_cluster
-export TALLY_SOCKET=$work/n1/sock
+use 1
 start_mount mnt
 
 # --- one screen, with the figures of known operations
@@ -30,14 +30,14 @@ wait_for shows 'Aborted +1 '
 cp "$mnt/dashboard" "$work/out"
 cat "$work/out"
 for section in STORE CONNECTIONS REPLICATION AUTHENTICATION TRANSACTIONS BACKUPS; do
-	has "─ $section ─"
+	expect_match "─ $section ─"
 done
-has 'Uptime: [0-9ms ]+ \([0-9-]{10} [0-9:]{8} UTC\)$'
-has 'Entries +1,2[0-9][0-9] '
-has 'Admin keys +1 '
-has 'Read-only +2 '
-has ' leader +alive +lag 0 ms \(excellent\)'
-has 'Last +none known'
+expect_match 'Uptime: [0-9ms ]+ \([0-9-]{10} [0-9:]{8} UTC\)$'
+expect_match 'Entries +1,2[0-9][0-9] '
+expect_match 'Admin keys +1 '
+expect_match 'Read-only +2 '
+expect_match ' leader +alive +lag 0 ms \(excellent\)'
+expect_match 'Last +none known'
 [ "$(wc -l <"$work/out")" -le 24 ] || fail "it has too many lines"
 [ "$(wc -L <"$work/out")" -le 79 ] || fail "it is too wide"
 ! grep '^[│┌├└]' "$work/out" | grep -vE '^.{79}$' || fail "the frame is ragged"
@@ -49,14 +49,14 @@ done
 
 # --- the other forms
 LC_ALL=C expect_status 0 tally dashboard
-has '^\+- STORE -+\+- CONNECTIONS -+\+$'
+expect_match '^\+- STORE -+\+- CONNECTIONS -+\+$'
 ! LC_ALL=C grep -h '[^ -~]' "$work/out" "$mnt/cluster/dashboard.ascii" || fail "not ASCII"
 jq -e '.authentication.readonly == 2 and (.cluster.members | length) == 3' "$mnt/cluster/dashboard.json"
 grep -qxE 'healthy|degraded' "$mnt/cluster/verdict"
 grep -qxE '[0-9]+' "$mnt/cluster/max_lag_ms"
 grep -qx excellent "$mnt/cluster/leader/lag_verdict"
 expect_status 0 tally -k "$work/reader" top
-has 'Shown only to administrators'
+expect_match 'Shown only to administrators'
 expect_status 1 tally -k "$work/shop" dashboard
 expect_status 2 tally top 0
 expect_status 3 tally -s "$work/none" --timeout 1 top
@@ -68,7 +68,7 @@ daemon_pids="$daemon_pids $(term display-message -p '#{pid}')"
 wait_for on_screen 'BUSIEST TENANTS'
 (while tally -t shop set k v; do :; done) >/dev/null 2>&1 &
 writer=$!
-daemon_pids="$daemon_pids $writer"
+track "$writer"
 wait_for on_screen '│ shop +[1-9][0-9,]*/s │'
 wait_for on_screen ' [1-9][0-9,]* writes/s'
 wait_for on_screen 'Latency +p50 [0-9.]+ m?s, p99'
@@ -80,10 +80,10 @@ wait_for on_screen '^TallyFS'
 term resize-window -x 80 -y 30
 wait_for on_screen '^Press q to quit'
 
-daemon_pid=${node_pid[3]} kill_daemon
+crash 3
 wait_for on_screen '^DEGRADED'
 wait_for on_screen 'Next step: start the node or fix the network \(see .tally status.\)$'
-daemon_pid=${node_pid[1]} kill_daemon
+crash 1
 wait_for on_screen '^DISCONNECTED'
 start_node 1
 has_reconnected() {

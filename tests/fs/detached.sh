@@ -4,16 +4,9 @@
 # serving cached data, and clients with other addresses resume there.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 
-start_cluster
-on() { tally -s "$work/n$1/sock" "${@:2}"; }
-id_of() { on "$1" --json status | jq -r .node_id; }
-has_exited() { ! kill -0 "$1"; }
-
-streams() {
-	curl -sf --unix-socket "$work/n3/sock" http://tally/metrics |
-		sed -n 's/^tally_watch_streams //p'
-}
+streams() { metric tally_watch_streams; }
 has_streams() { [ "$(streams)" -ge "$1" ]; }
 
 # spawn NAME COMMAND...: run it with its output in $work/NAME.out.
@@ -21,22 +14,27 @@ declare -A spawned
 spawn() {
 	"${@:2}" >"$work/$1.out" 2>&1 &
 	spawned[$1]=$!
-	daemon_pids="$daemon_pids $!"
+	track $!
 }
 
 raw_watch() {
 	exec curl -sN --unix-socket "$work/n$1/sock" http://tally/db/api/v1/watch
 }
 
-on 1 set k old
-start_mount alone
-start_mount noopen -o noopen
-TALLY_SOCKET=$work/n3/sock,$work/n1/sock start_mount several
+setup() {
+	start_cluster
+	use 3
+	on 1 set k old
+	start_mount alone
+	start_mount noopen -o noopen
+	TALLY_SOCKET=$work/n3/sock,$work/n1/sock start_mount several
+	expect_cached old
+}
 
 expect_cached() {
 	for m in alone noopen several; do
 		wait_for is_caching "$m"
-		wait_for has_value "$work/$m/keys/k" "$1"
+		wait_for has_content "$work/$m/keys/k" "$1"
 	done
 }
 
@@ -57,39 +55,34 @@ expect_nothing_cached() {
 	done
 }
 
-test_cut_off() {
-	expect_cached old
+test_node_that_is_cut_off() {
 	local before
 	before=$(streams)
 	spawn raw raw_watch 3
 	spawn resumed tally -s "$work/n3/sock" watch --limit 1 k
 	wait_for has_streams $((before + 2))
-	kill -STOP "${node_pid[1]}" "${node_pid[2]}"
+	kill -STOP "$(pid_of 1)" "$(pid_of 2)"
 	wait_for has_exited "${spawned[raw]}"
 	wait_for is_not_caching alone
 	wait_for grep -q 'lost contact' "$work/resumed.out"
-	kill -CONT "${node_pid[1]}" "${node_pid[2]}"
+	kill -CONT "$(pid_of 1)" "$(pid_of 2)"
 	wait_for on 1 set k healed
 	wait_for grep -q 'set k' "$work/resumed.out"
+	expect_cached healed
 }
 
-test_spare() {
-	expect_cached healed
+test_node_that_becomes_a_spare() {
 	spawn raw raw_watch 3
-	wait_for on 1 member demote "$(id_of 3)"
-	wait_for on 1 member demote "$(id_of 3)"
+	wait_for on 1 member demote "$(node_id 3)"
+	wait_for on 1 member demote "$(node_id 3)"
 	wait_for has_exited "${spawned[raw]}"
 	on 1 set k spare
 	expect_nothing_cached
-	wait_for on 1 member promote "$(id_of 3)"
+	wait_for on 1 member promote "$(node_id 3)"
+	expect_cached spare
 }
 
-test_removed() {
-	wait_for on 3 get k
-	wait_for on 3 health
-	stop_mount # it has moved to node 1
-	TALLY_SOCKET=$work/n3/sock,$work/n1/sock start_mount several
-	expect_cached spare
+test_node_that_is_removed() {
 	local before
 	before=$(streams)
 	spawn watch tally -s "$work/n3/sock" watch k
@@ -98,18 +91,16 @@ test_removed() {
 	wait_for has_streams $((before + 3))
 	spawn moved tally -s "$work/n3/sock,$work/n1/sock" watch --limit 1 \
 		--from "$(on 1 --json stat k | jq .revision)" k
-	wait_for on 1 member remove "$(id_of 3)"
+	wait_for on 1 member remove "$(node_id 3)"
 	for name in watch subscribe file; do
 		wait_for grep -q 'no longer a member' "$work/$name.out"
 	done
 	wait_for has_exited "${spawned[watch]}"
 	on 1 set k new
 	wait_for grep -q 'set k' "$work/moved.out"
-	wait_for has_value "$work/several/keys/k" new
+	wait_for has_content "$work/several/keys/k" new
 	wait_for is_caching several
 	expect_nothing_cached
 }
 
-test_cut_off
-test_spare
-test_removed
+run_tests "$@"

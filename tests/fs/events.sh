@@ -36,7 +36,7 @@ wait_for has_last "$e/jobs" '{"n":5}'
 # --- the lines of one write are published together
 seq 1 50 >"$work/lines"
 cat "$work/lines" >"$e/lines"
-expect_same "$work/lines" "$e/lines"
+cmp "$work/lines" "$e/lines"
 tar -C "$e" -cf "$work/tar" .
 tar -C "$e" -df "$work/tar" || fail "tar sees a difference"
 
@@ -64,7 +64,7 @@ expect_errno EPERM mv "$e/jobs" "$e/other"
 # --- tail -f sees each event once while old events are dropped
 tail -n +1 -f "$e/jobs" >"$work/tail" &
 tail=$!
-daemon_pids="$daemon_pids $tail"
+track "$tail"
 wait_for has_last "$work/tail" '{"n":5}'
 cp "$e/jobs" "$work/all"
 for i in $(seq 1 150); do
@@ -72,7 +72,7 @@ for i in $(seq 1 150); do
 	# tail polls once a second, and only 100 events are retained.
 	[ $((i % 50)) -ne 0 ] || wait_for has_last "$work/tail" "event $i"
 done
-expect_same "$work/all" "$work/tail"
+cmp "$work/all" "$work/tail"
 kill "$tail"
 wait "$tail" || :
 forget "$tail"

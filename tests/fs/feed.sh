@@ -5,24 +5,17 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
-echo 'sessions: {max_connections: 1}' >"$work/conf"
-start_daemon "$work/node" -c "$work/conf"
 log=$work/mount.fs/log
 
-streams_are() {
-	curl -sf --unix-socket "$TALLY_SOCKET" http://tally/metrics | grep -x "tally_watch_streams $1"
-}
-
 test_a_refused_feed_is_reported_and_retried() {
+	start_configured node 'sessions: {max_connections: 1}'
 	tally watch >/dev/null &
 	local watcher=$!
-	daemon_pids="$daemon_pids $watcher"
-	wait_for streams_are 1
+	track "$watcher"
+	wait_for metric_is tally_watch_streams 1
 	start_mount mount
 	wait_for grep -q 'cannot get a change feed; .*sessions.max_connections' "$log"
-	kill "$watcher"
-	wait "$watcher" || :
-	forget "$watcher"
+	end_process TERM "$watcher"
 	wait_for is_caching mount
 }
 
@@ -39,6 +32,9 @@ has_resumed() {
 size_is() { [ "$(stat -L -c %s /dev/fd/3)" = "$1" ]; }
 
 test_a_dormant_mount_misses_nothing() {
+	start_daemon "$work/node"
+	start_mount mount
+	wait_for is_caching mount
 	tally set file old
 	tally set before 1
 	[ "$(cat "$mnt/keys/file")" = old ] || fail "wrong value"
@@ -57,8 +53,7 @@ test_a_dormant_mount_misses_nothing() {
 		'http://tally/db/api/v1/fs/write?path=after&mode=at&offset=1' >/dev/null
 	wait_for size_is 2
 	exec 3<&-
+	stop_mount
 }
 
-test_a_refused_feed_is_reported_and_retried
-test_a_dormant_mount_misses_nothing
-stop_mount
+run_tests "$@"

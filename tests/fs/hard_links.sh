@@ -24,10 +24,10 @@ for space in keys blobs; do
 	wait_for is_one_file "$b/f" "$b/d/g"
 	echo 2 >>"$b/d/g"
 	expect_value "$b/f" $'1\n2'
-	wait_for has_value "$a/f" $'1\n2'
+	wait_for has_content "$a/f" $'1\n2'
 	echo 3 >"$a/d/g"
 	expect_value "$a/f" 3
-	wait_for has_value "$b/f" 3
+	wait_for has_content "$b/f" 3
 	expect_value "$b/d/g" 3
 	flock "$a/f" flock -n "$b/d/g" true && fail "the names have separate locks"
 
@@ -111,7 +111,7 @@ wait_for is_one_file "$a/f" "$a/d/g"
 wait_for is_one_file "$one/blobs/f" "$one/blobs/d/g"
 tally set f new
 tally restore --yes --prefix d "$id" >/dev/null
-wait_for has_value "$a/d/g" old
+wait_for has_content "$a/d/g" old
 expect_value "$a/f" new
 has_links "$a/f" 1 || fail "the names were not separated"
 

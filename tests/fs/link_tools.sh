@@ -81,7 +81,7 @@ for space in keys blobs; do
 	mkdir -p "$a/root/var/lib/dpkg/"{updates,info}
 	dpkg --root="$a/root" --log=/dev/null -i "$work/1.deb"
 	dpkg --root="$b/root" --log=/dev/null -i "$work/2.deb"
-	wait_for has_value "$a/root/opt/twin" 2
+	wait_for has_content "$a/root/opt/twin" 2
 	expect_linked "$b/root/opt/file" "$b/root/opt/twin"
 done
 stop_mount

@@ -1,97 +1,77 @@
 # Tests that use a mount. They are skipped (status 77) without FUSE.
 dist_check_SCRIPTS += \
-	tests/fs/append.sh \
 	tests/fs/backups.sh \
 	tests/fs/bad_records.sh \
-	tests/fs/barrier.sh \
-	tests/fs/blob_errors.sh \
-	tests/fs/blobs.sh \
 	tests/fs/blobs_s3.sh \
 	tests/fs/cache.sh \
 	tests/fs/callers.sh \
 	tests/fs/cluster.sh \
-	tests/fs/coherence.sh \
 	tests/fs/control.sh \
 	tests/fs/copy_back.sh \
+	tests/fs/credentials.sh \
 	tests/fs/ctl.sh \
 	tests/fs/dashboard.sh \
-	tests/fs/directory.sh \
+	tests/fs/detached.sh \
 	tests/fs/events.sh \
-	tests/fs/exclusive.sh \
 	tests/fs/exercise.sh \
-	tests/fs/failover.sh \
 	tests/fs/feed.sh \
-	tests/fs/fencing.sh \
-	tests/fs/fsx.sh \
 	tests/fs/hard_links.sh \
 	tests/fs/installed.sh \
-	tests/fs/interfaces.sh \
-	tests/fs/link_tools.sh \
 	tests/fs/keyfile.sh \
-	tests/fs/locks.sh \
+	tests/fs/link_tools.sh \
 	tests/fs/logs.sh \
-	tests/fs/mappings.sh \
-	tests/fs/matrix_changes.sh \
-	tests/fs/matrix_faults.sh \
-	tests/fs/matrix_readers.sh \
-	tests/fs/matrix_writers.sh \
-	tests/fs/model.sh \
 	tests/fs/noopen.sh \
 	tests/fs/options.sh \
-	tests/fs/pages.sh \
 	tests/fs/parity.sh \
-	tests/fs/permissions.sh \
-	tests/fs/poison.sh \
-	tests/fs/programs.sh \
 	tests/fs/past.sh \
 	tests/fs/past_history.sh \
+	tests/fs/permissions.sh \
+	tests/fs/poison.sh \
 	tests/fs/readme.sh \
-	tests/fs/reclaim.sh \
-	tests/fs/remote_changes.sh \
-	tests/fs/replaced.sh \
-	tests/fs/restart.sh \
 	tests/fs/restore.sh \
 	tests/fs/rollback.sh \
 	tests/fs/rollback_locks.sh \
-	tests/fs/detached.sh \
-	tests/fs/rules.sh \
-	tests/fs/service.sh \
 	tests/fs/special_files.sh \
-	tests/fs/credentials.sh \
 	tests/fs/subdir.sh \
-	tests/fs/survive.sh \
 	tests/fs/tools.sh \
-	tests/fs/unlink_open.sh \
 	tests/fs/unprivileged.sh \
 	tests/fs/watch.sh \
-	tests/fs/writes.sh \
+	tests/fs/test_append.py \
+	tests/fs/test_barrier.py \
+	tests/fs/test_blob_errors.py \
+	tests/fs/test_blobs.py \
+	tests/fs/test_close_to_open.py \
+	tests/fs/test_coherence.py \
+	tests/fs/test_ctl_framing.py \
+	tests/fs/test_directory.py \
+	tests/fs/test_exclusive.py \
+	tests/fs/test_failover.py \
+	tests/fs/test_fencing.py \
+	tests/fs/test_file_locks.py \
+	tests/fs/test_fsx.py \
+	tests/fs/test_interfaces.py \
+	tests/fs/test_mappings.py \
+	tests/fs/test_matrix_changes.py \
+	tests/fs/test_matrix_faults.py \
+	tests/fs/test_matrix_readers.py \
+	tests/fs/test_matrix_writers.py \
+	tests/fs/test_model.py \
+	tests/fs/test_pages.py \
+	tests/fs/test_permissions.py \
+	tests/fs/test_programs.py \
+	tests/fs/test_reclaim.py \
+	tests/fs/test_remote_changes.py \
+	tests/fs/test_replaced.py \
+	tests/fs/test_restart.py \
+	tests/fs/test_rules.py \
+	tests/fs/test_service.py \
+	tests/fs/test_survive.py \
+	tests/fs/test_unlink_open.py \
+	tests/fs/test_values.py \
+	tests/fs/test_write_through.py \
 	$(END)
 EXTRA_DIST += \
-	tests/fs/barrier.py \
-	tests/fs/blob_errors.py \
-	tests/fs/blobs.py \
-	tests/fs/busy.py \
-	tests/fs/close_to_open.py \
-	tests/fs/coherence.py \
 	tests/fs/conftest.py \
-	tests/fs/directory.py \
-	tests/fs/failover.py \
-	tests/fs/fencing.py \
-	tests/fs/fsx.py \
-	tests/fs/helpers.py \
-	tests/fs/interfaces.py \
-	tests/fs/locks.py \
-	tests/fs/matrix_changes.py \
-	tests/fs/matrix_faults.py \
-	tests/fs/pages.py \
-	tests/fs/permissions.py \
 	tests/fs/permissions_cases.py \
-	tests/fs/reclaim.py \
-	tests/fs/remote_changes.py \
-	tests/fs/replaced.py \
-	tests/fs/rules.py \
 	tests/fs/rules.txt \
-	tests/fs/service.py \
-	tests/fs/unlink_open.py \
-	tests/fs/write_through.py \
 	$(END)

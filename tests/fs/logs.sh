@@ -12,7 +12,7 @@ logs=$mnt/logs
 
 follow() { # OUTPUT, COMMAND...
 	"${@:2}" >"$work/$1" 2>"$work/$1.err" &
-	daemon_pids="$daemon_pids $!"
+	track $!
 }
 # Log a line with a number in it, and wait until every follower has it once.
 mark() {

@@ -16,7 +16,7 @@ wait_for is_caching fast
 [ "$(ls "$mnt")" = keys ] || fail "the root has more than keys/"
 [ ! -e "$mnt/ctl" ] || fail "ctl/ exists"
 echo one >"$first/keys/k"
-wait_for has_value "$mnt/keys/k" one
+wait_for has_content "$mnt/keys/k" one
 expect_errno EROFS touch "$mnt/keys/k"
 expect_errno ENOLCK python3 -c 'import fcntl, sys
 fcntl.flock(open(sys.argv[1]), fcntl.LOCK_SH)' "$mnt/keys/k"
@@ -38,12 +38,12 @@ touch -d 2001-02-03 "$first/keys/k"
 for i in 1 2 3 4 5; do
 	echo "$i..." >"$first/keys/k"
 	touch -d 2001-02-03 "$first/keys/k"
-	wait_for has_value "$mnt/keys/k" "$i..."
+	wait_for has_content "$mnt/keys/k" "$i..."
 done
 printf %s "a longer text" | tally set k -
-wait_for has_value "$mnt/keys/k" "a longer text"
+wait_for has_content "$mnt/keys/k" "a longer text"
 : >"$first/keys/k"
-wait_for has_value "$mnt/keys/k" ""
+wait_for has_content "$mnt/keys/k" ""
 mkdir "$first/keys/d"
 mv "$first/keys/k" "$first/keys/d/k"
 wait_for test -e "$mnt/keys/d/k"
@@ -57,13 +57,13 @@ exec 5<"$mnt/keys/large"
 head -c 10 <&5 >/dev/null
 echo new >"$first/keys/new"
 mv "$first/keys/new" "$first/keys/large"
-wait_for has_value "$mnt/keys/large" new
+wait_for has_content "$mnt/keys/large" new
 exec 5<&-
 
 # The mount survives a crash of the worker.
 worker=$(pgrep -P "$mount_pid")
 kill -KILL "$worker"
-wait_for has_value "$mnt/keys/large" new
+wait_for has_content "$mnt/keys/large" new
 echo newer >"$first/keys/large"
-wait_for has_value "$mnt/keys/large" newer
+wait_for has_content "$mnt/keys/large" newer
 stop_mount

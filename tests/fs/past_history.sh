@@ -4,13 +4,9 @@
 # points, --at, the links in history/, permissions, gaps and long listings.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 require jq curl
 
-revision() { tally --json history status | jq .revision; }
-# api ROUTE [CURL-OPTION...]: the response's head is saved in $work/head.
-api() {
-	curl -sS -D "$work/head" --unix-socket "$TALLY_SOCKET" "${@:2}" "http://localhost/db/api/v1/$1"
-}
 reads() { # POINT KEY VALUE
 	[ "$(tally get --at "$1" "$2")" = "$3" ]
 }
@@ -19,172 +15,209 @@ load() { # PREFIX COUNT
 	seq -f "{\"key\":\"$1%05g\",\"value\":\"v\"}" "$2" | tally load >/dev/null
 }
 
-umask 022
-chmod 755 "$work"
-start_cluster
-if [ "$(id -u)" -eq 0 ]; then start_mount mnt -o allow_other; else start_mount mnt; fi
-k=$mnt/keys h=$mnt/history
 
-mkdir "$k/app" "$k/many"
-echo one >"$k/app/host"
-ln -s host "$k/app/link"
-tally xattr set app/host user.note first
-tally set --ttl 1h app/lease held
-tally set many/00000 v
-tally set many/z v
-head -c 5M /dev/urandom >"$work/big"
-tally blob put big "$work/big" >/dev/null
-tally dump | tail -n +2 >"$work/dump"
-tally ls -l app >"$work/ls"
-tally stat app/host >"$work/stat"
-old=$(revision)
-time=$(date +%Y-%m-%dT%H:%M:%S.%N%:z)
-id=$(tally backup new release)
+at_old() { tally "$@" --at "$old"; }
 
-echo two >"$k/app/host"
-rm "$k/app/link" "$k/app/lease"
-tally xattr delete app/host user.note
-echo more >>"$mnt/blobs/big"
-tally blob rm big
-load many/ 13000
+# Create the state that the tests look back to, and then change it. That state is
+# revision $old, time $time and the backup $id, which is named "release".
+make_history() {
+	umask 022
+	start_shared_mount mnt
+	k=$mnt/keys h=$mnt/history
+	mkdir "$k/app" "$k/many"
+	echo one >"$k/app/host"
+	ln -s host "$k/app/link"
+	tally xattr set app/host user.note first
+	tally set --ttl 1h app/lease held
+	tally set many/00000 v
+	tally set many/z v
+	head -c 4100K /dev/urandom >"$work/big"
+	tally blob put big "$work/big" >/dev/null
+	tally dump | tail -n +2 >"$work/dump"
+	tally ls -l app >"$work/ls"
+	tally stat app/host >"$work/stat"
+	old=$(revision)
+	time=$(date +%Y-%m-%dT%H:%M:%S.%N%:z)
+	id=$(tally backup create release)
 
-echo "every reading command takes every kind of point, on every node"
-for point in "$old" "$time" "$id" release backup:release latest; do
-	expect_read "$point" app/host one
-	api "get?key=app/host&point=${point//+/%2B}" >/dev/null
-	grep -qi "^X-Tally-Point: $old\b" "$work/head" || fail "$point: $(cat "$work/head")"
-done
-for node in 1 2 3; do
-	at() { tally -s "$work/n$node/sock" "$@" --at "$old"; }
-	at ls -l app | diff "$work/ls" - || fail ls
-	at stat app/host | diff "$work/stat" - || fail stat
-	at dump | tail -n +2 | cmp "$work/dump" - || fail dump
-	at blob get big | cmp "$work/big" - || fail "blob get"
-done
-[ "$(at readlink app/link) $(at xattr get app/host user.note)" = "host first" ] || fail attributes
-[ "$(at blob ls) $(at blob ls -r)" = "big big" ] || fail "blob ls"
-(($(at ttl app/lease) > 3000)) || fail ttl
-at export "$work/export" app
-[ "$(cat "$work/export/link")" = one ] || fail export
-api "blob/get?key=big&point=$old" -r 4194300-4194309 |
-	cmp - <(tail -c +4194301 "$work/big" | head -c 10) || fail "a range"
-api "iterate/prefix?prefix=app/h&values=true&point=$old" | jq -e '.data[0].value == "one\n"'
-expect_read now app/host two
-wait_for reads 1s-ago app/host two
+	echo two >"$k/app/host"
+	rm "$k/app/link" "$k/app/lease"
+	tally xattr delete app/host user.note
+	echo more >>"$mnt/blobs/big"
+	tally blob delete big
+}
 
-echo "listings pass over many later entries"
-[ "$(at ls many | xargs)" = "00000 z" ] || fail "ls: $(at ls many)"
-[ "$(at ls -r many/ | xargs)" = "many/00000 many/z" ] || fail "ls -r"
-[ "$(find "$h/$old/keys/many" -type f | wc -l)" -eq 2 ] || fail "the mount's listing"
-load new/ 9000
-expect_status 1 at stat new
-[ "$(tally ls --at now many | wc -l)" -eq 13002 ] || fail "a page is missing"
+test_every_reading_command_takes_every_kind_of_point_on_every_node() {
+	start_cluster
+	use 3
+	make_history
+	for point in "$old" "$time" "$id" release backup:release latest; do
+		expect_read "$point" app/host one
+		expect_http 200 "get?key=app/host&point=${point//+/%2B}"
+		expect_match "^X-Tally-Point: $old\b" "$work/headers"
+	done
+	for node in 1 2 3; do
+		use $node
+		at_old ls -l app | diff "$work/ls" - || fail ls
+		at_old stat app/host | diff "$work/stat" - || fail stat
+		at_old dump | tail -n +2 | cmp "$work/dump" - || fail dump
+		at_old blob get big | cmp "$work/big" - || fail "blob get"
+	done
+	[ "$(at_old readlink app/link) $(at_old xattr get app/host user.note)" = "host first" ] || fail attributes
+	[ "$(at_old blob ls) $(at_old blob ls -r)" = "big big" ] || fail "blob ls"
+	(($(at_old ttl app/lease) > 3000)) || fail ttl
+	at_old export "$work/export" app
+	[ "$(cat "$work/export/link")" = one ] || fail export
+	http "blob/get?key=big&point=$old" -r 4194300-4194309 |
+		cmp - <(tail -c +4194301 "$work/big" | head -c 10) || fail "a range"
+	http "iterate/prefix?prefix=app/h&values=true&point=$old" | jq -e '.data[0].value == "one\n"'
+	expect_read now app/host two
+	wait_for reads 1s-ago app/host two
+}
 
-echo "other points are refused with the range"
-for point in 99999999 7d-ago 2001-01-01T00:00:00Z 2200-01-01T00:00:00Z backup:nonesuch; do
-	expect_status 1 tally get --at "$point" app/host
-	expect_err 'covers revisions [0-9]+ to [0-9]+, from 2'
-	expect_errno ENOENT ls "$h/$point/"
-done
-expect_status 1 tally get --at yesterday app/host
-expect_err 'is not a revision'
-expect_status 2 tally cache ls --at now
-expect_status 1 tally stat --space cache --at now app
+test_listings_pass_over_many_later_entries() {
+	start_daemon "$work/node"
+	make_history
+	load many/ 13000
+	[ "$(at_old ls many | xargs)" = "00000 z" ] || fail "ls: $(at_old ls many)"
+	[ "$(at_old ls -r many/ | xargs)" = "many/00000 many/z" ] || fail "ls -r"
+	[ "$(find "$h/$old/keys/many" -type f | wc -l)" -eq 2 ] || fail "the mount's listing"
+	load new/ 9000
+	expect_status 1 at_old stat new
+	[ "$(tally ls --at now many | wc -l)" -eq 13002 ] || fail "a page is missing"
+}
 
-echo "a backup's name selects one backup of the tenant"
-create_tenants other
-tally -t other set theirs 1
-theirs=$(tally -t other backup new private)
-(umask 077 && tally key create --prefix app/ --role readonly reader >"$work/key")
-expect_read latest app/host one
-expect_status 1 tally get --at "$theirs" app/host
-expect_err 'only the tenant "other"'
-expect_status 1 tally -k "$work/key" get --at "$theirs" app/host
-expect_err 'was not found'
-expect_status 0 tally -k "$work/key" get --at release app/host
-expect_status 1 tally -k "$work/key" get --at release many/z
-second=$(tally backup new release)
-expect_status 0 tally get --at release app/host
-expect_err "warning: several backups .* $second is the newest"
+test_other_points_are_refused_with_the_range() {
+	start_daemon "$work/node"
+	make_history
+	for point in 99999999 7d-ago 2001-01-01T00:00:00Z 2200-01-01T00:00:00Z backup:nonesuch; do
+		expect_status 1 tally get --at "$point" app/host
+		expect_err 'covers revisions [0-9]+ to [0-9]+, from 2'
+		expect_errno ENOENT ls "$h/$point/"
+	done
+	expect_status 1 tally get --at yesterday app/host
+	expect_err 'is not a revision'
+	expect_status 2 tally cache ls --at now
+	expect_status 1 tally stat --space cache --at now app
+}
 
-echo "moving points are links"
-[ "$(readlink "$h/$id")" = "$old" ] || fail "$(ls -l "$h/$id")"
-expect_value "$h/latest/keys/app/host" two
-for value in three four; do
-	echo $value >"$k/app/host"
-	[ "$(cat "$h/now/keys/app/host")" = $value ] || fail "now is cached"
-done
-# This shell now walks the tree, so its state stays the same.
-(
-	: "$h"/now/keys/app/*
-	echo five >"$k/app/host"
-	read -r value <"$h/now/keys/app/host"
-	[ "$value" = four ] || fail "the state changed during a walk"
-	[ "$(cat "$h/now/keys/app/host")" = five ] || fail "another process is affected"
-)
+test_name_of_a_backup_selects_one_backup_of_the_tenant() {
+	start_daemon "$work/node"
+	make_history
+	create_tenants other
+	tally -t other set theirs 1
+	theirs=$(tally -t other backup create private)
+	(umask 077 && tally key create --prefix app/ --role readonly reader >"$work/key")
+	expect_read latest app/host one
+	expect_status 1 tally get --at "$theirs" app/host
+	expect_err 'only the tenant "other"'
+	expect_status 1 tally -k "$work/key" get --at "$theirs" app/host
+	expect_err 'was not found'
+	expect_status 0 tally -k "$work/key" get --at release app/host
+	expect_status 1 tally -k "$work/key" get --at release many/z
+	second=$(tally backup create release)
+	expect_status 0 tally get --at release app/host
+	expect_err "warning: several backups .* $second is the newest"
+}
 
-echo "the latest modes protect earlier versions"
-mkdir -m 777 "$k/pub"
-mkdir "$k/pub/dir"
-for name in open closed reused edited.tmp moved dir/name; do echo secret >"$k/pub/$name"; done
-shared=$(revision)
-p=$h/$shared/keys/pub
-as=(setpriv --reuid 1001 --regid 1001 --clear-groups)
-user() { api "$1&point=$shared" -H 'X-Tally-Caller: 1001:1001'; }
-[ "$(id -u)" -ne 0 ] || expect_status 0 "${as[@]}" cat "$p/closed" "$p/dir/name"
-chmod 600 "$k/pub/closed" "$k/pub/reused"
-rm "$k/pub/reused"
-echo public >"$k/pub/reused"
-for i in 1 2 3 4 5; do echo "$i" >>"$k/pub/edited.tmp"; done
-mv "$k/pub/edited.tmp" "$k/pub/edited"
-install -m 600 /dev/null "$k/pub/edited.new"
-mv "$k/pub/edited.new" "$k/pub/edited"
-chmod 700 "$k/pub/dir"
-mv "$k/pub/moved" "$k/pub/dir/"
-mv "$k/pub/open" "$k/pub/renamed"
-user "get?key=pub/open" | jq -e '.data == "secret\n"'
-for name in closed reused edited.tmp moved dir/name; do
-	user "get?key=pub/$name" | grep -q EACCES || fail "$name is readable"
-	[ "$(id -u)" -ne 0 ] || expect_errno EACCES "${as[@]}" cat "$p/$name"
-	expect_value "$p/$name" secret
-done
-chmod 711 "$k/pub/dir"
-for route in 'fs/list?path=pub/dir' 'iterate/prefix?prefix=pub/' 'dump?prefix=pub/dir/'; do
-	! user "$route" | grep 'dir/name\|"name":"name"' || fail "$route reveals a name"
-done
-if [ "$(id -u)" -eq 0 ]; then
-	expect_errno EACCES "${as[@]}" ls "$p/dir"
-	expect_status 0 "${as[@]}" cat "$p/dir/name" "$h/$id/keys/app/host"
-	expect_status 1 "${as[@]}" cat "$mnt/backups/$id/tree/keys/app/host"
-fi
+test_moving_points_are_links() {
+	start_daemon "$work/node"
+	make_history
+	tally backup create >/dev/null
+	[ "$(readlink "$h/$id")" = "$old" ] || fail "$(ls -l "$h/$id")"
+	expect_value "$h/latest/keys/app/host" two
+	for value in three four; do
+		echo $value >"$k/app/host"
+		[ "$(cat "$h/now/keys/app/host")" = $value ] || fail "now is cached"
+	done
+	# This shell now walks the tree, so its state stays the same.
+	(
+		: "$h"/now/keys/app/*
+		echo five >"$k/app/host"
+		read -r value <"$h/now/keys/app/host"
+		[ "$value" = four ] || fail "the state changed during a walk"
+		[ "$(cat "$h/now/keys/app/host")" = five ] || fail "another process is affected"
+	)
+}
 
-echo "a purged path is refused, and wider reads say so"
-expect_value "$h/$old/keys/app/host" one
-tally history purge --yes app/host >/dev/null
-tally set later 1
-expect_errno ENOENT cat "$h/$old/keys/app/host"
-for point in "$old" "$id"; do
-	expect_status 1 tally get --at "$point" app/host
-	expect_err 'history of "app/host" begins at revision .* purged'
-done
-for command in ls 'ls -r' dump; do
-	# shellcheck disable=SC2086
-	expect_status 0 tally $command --at "$old" app/
-	expect_err 'left out: app/host$'
-	! grep -q 'host$\|app/host' "$work/out" || fail "$command shows a purged path"
-done
-tally history exclude --yes many >/dev/null
-tally set later 2
-expect_status 1 tally ls -r --at "$old" many/
-expect_err '"many" is excluded'
-expect_status 0 tally -k "$work/key" ls --at "$old"
-[ ! -s "$work/err" ] || fail "a gap outside the prefix is named"
+# user ROUTE: print the response to another user's request at the point $shared.
+user() { http "$1&point=$shared" -H 'X-Tally-Caller: 1001:1001'; }
 
-echo "the next owner of a tenant's name does not inherit its past"
-before=$(revision)
-tally clear --yes other >/dev/null
-tally -t other history purge --yes / >/dev/null
-tally -t other key create heir >"$work/key"
-expect_status 1 tally -k "$work/key" get --at "$before" theirs
-expect_status 1 tally -k "$work/key" get --at "$theirs" theirs
-stop_mount
+test_latest_modes_protect_earlier_versions() {
+	start_daemon "$work/node"
+	make_history
+	mkdir -m 777 "$k/pub"
+	mkdir "$k/pub/dir"
+	for name in open closed reused edited.tmp moved dir/name; do echo secret >"$k/pub/$name"; done
+	shared=$(revision)
+	p=$h/$shared/keys/pub
+	as=(setpriv --reuid 1001 --regid 1001 --clear-groups)
+	[ "$(id -u)" -ne 0 ] || expect_status 0 "${as[@]}" cat "$p/closed" "$p/dir/name"
+	chmod 600 "$k/pub/closed" "$k/pub/reused"
+	rm "$k/pub/reused"
+	echo public >"$k/pub/reused"
+	for i in 1 2 3 4 5; do echo "$i" >>"$k/pub/edited.tmp"; done
+	mv "$k/pub/edited.tmp" "$k/pub/edited"
+	install -m 600 /dev/null "$k/pub/edited.new"
+	mv "$k/pub/edited.new" "$k/pub/edited"
+	chmod 700 "$k/pub/dir"
+	mv "$k/pub/moved" "$k/pub/dir/"
+	mv "$k/pub/open" "$k/pub/renamed"
+	user "get?key=pub/open" | jq -e '.data == "secret\n"'
+	for name in closed reused edited.tmp moved dir/name; do
+		user "get?key=pub/$name" | grep -q EACCES || fail "$name is readable"
+		[ "$(id -u)" -ne 0 ] || expect_errno EACCES "${as[@]}" cat "$p/$name"
+		expect_value "$p/$name" secret
+	done
+	chmod 711 "$k/pub/dir"
+	for route in 'fs/list?path=pub/dir' 'iterate/prefix?prefix=pub/' 'dump?prefix=pub/dir/'; do
+		! user "$route" | grep 'dir/name\|"name":"name"' || fail "$route reveals a name"
+	done
+	if [ "$(id -u)" -eq 0 ]; then
+		expect_errno EACCES "${as[@]}" ls "$p/dir"
+		expect_status 0 "${as[@]}" cat "$p/dir/name" "$h/$id/keys/app/host"
+		expect_status 1 "${as[@]}" cat "$mnt/backups/$id/tree/keys/app/host"
+	fi
+}
+
+test_purged_path_is_refused_and_wider_reads_say_so() {
+	start_daemon "$work/node"
+	make_history
+	(umask 077 && tally key create --prefix app/ --role readonly reader >"$work/key")
+	expect_value "$h/$old/keys/app/host" one
+	tally history purge --yes app/host >/dev/null
+	tally set later 1
+	expect_errno ENOENT cat "$h/$old/keys/app/host"
+	for point in "$old" "$id"; do
+		expect_status 1 tally get --at "$point" app/host
+		expect_err 'history of "app/host" begins at revision .* purged'
+	done
+	for command in ls 'ls -r' dump; do
+		# shellcheck disable=SC2086
+		expect_status 0 tally $command --at "$old" app/
+		expect_err 'left out: app/host$'
+		! grep -q 'host$\|app/host' "$work/out" || fail "$command shows a purged path"
+	done
+	tally history exclude --yes many >/dev/null
+	tally set later 2
+	expect_status 1 tally ls -r --at "$old" many/
+	expect_err '"many" is excluded'
+	expect_status 0 tally -k "$work/key" ls --at "$old"
+	[ ! -s "$work/err" ] || fail "a gap outside the prefix is named"
+}
+
+test_next_owner_of_a_tenants_name_does_not_inherit_its_past() {
+	start_daemon "$work/node"
+	umask 077
+	create_tenants other
+	tally -t other set theirs 1
+	theirs=$(tally -t other backup create private)
+	before=$(revision)
+	tally clear --yes other >/dev/null
+	tally -t other history purge --yes / >/dev/null
+	tally -t other key create heir >"$work/key"
+	expect_status 1 tally -k "$work/key" get --at "$before" theirs
+	expect_status 1 tally -k "$work/key" get --at "$theirs" theirs
+}
+
+run_tests "$@"

@@ -7,6 +7,7 @@ user learns; `shows` extracts the same from the response."""
 import collections
 import errno
 import fcntl
+import json
 import os
 import stat
 
@@ -15,7 +16,7 @@ CASES = {}
 FILES = "keys", "cache", "blobs"
 VALUES = "keys", "cache"
 
-# Operations that name no file, or whose rules tests/integ/callers.py checks.
+# Operations that name no file, or whose rules tests/integ/test_callers.py checks.
 WITHOUT_FILES = set("""
     lock_open lock_renew lock_release lock_wait fs_unlock blob_chunk_get blob_chunk_set
     disconnect_local disconnect_all alias_create alias_revoke backup_list ui watch_progress
@@ -32,6 +33,10 @@ def case(*names, target="file", spaces=None, shows=None, before=None):
             CASES.setdefault(name, []).append(Case(make, target, spaces, shows, before))
         return make
     return register
+
+
+def lines(response):
+    return [json.loads(line) for line in response.body.splitlines()]
 
 
 def read(path):
@@ -72,10 +77,10 @@ def omitting(root, top, accept):
 
 # --- Contents
 
-@case("get", "cache_get", shows=lambda r: r.json()["data"])
+@case("get", "cache_get", shows=lambda r: r.json["data"])
 @case("blob_get", shows=lambda r: r.body.decode())
-@case("fs_read", spaces=VALUES, shows=lambda r: r.json()["data"])
-@case("events", shows=lambda r: "%d\n" % r.json()["events"][0]["data"])
+@case("fs_read", spaces=VALUES, shows=lambda r: r.json["data"])
+@case("events", shows=lambda r: "%d\n" % r.json["events"][0]["data"])
 def reading(t):
     return {}, lambda root: read(root + t.path)
 
@@ -211,7 +216,7 @@ def linking(t):
 
 # --- Attributes
 
-@case("fs_stat", spaces=FILES, shows=lambda r: r.json()["uid"])
+@case("fs_stat", spaces=FILES, shows=lambda r: r.json["uid"])
 def examining(t):
     return {}, lambda root: os.stat(root + t.path).st_uid
 
@@ -287,35 +292,35 @@ def locking_range(t):
 # --- Many paths
 
 @case("fs_list", target="tree", spaces=FILES,
-      shows=lambda r: {e["name"] for e in r.json()["entries"]})
+      shows=lambda r: {e["name"] for e in r.json["entries"]})
 def listing(t):
     return {"path": t.top + "/d"}, lambda root: set(os.listdir(root + t.top + "/d"))
 
 
-@case("iterate", "cache_iterate", "blob_iterate", target="tree", shows=lambda r: set(r.json()["data"]))
+@case("iterate", "cache_iterate", "blob_iterate", target="tree", shows=lambda r: set(r.json["data"]))
 def finding(t):
     return {"prefix": t.top + "/"}, lambda root: find(root, t.top, bool)
 
 
-@case("iterate", "cache_iterate", target="tree", shows=lambda r: {e["key"] for e in r.json()["data"]})
+@case("iterate", "cache_iterate", target="tree", shows=lambda r: {e["key"] for e in r.json["data"]})
 def finding_values(t):
     return {"prefix": t.top + "/", "values": True}, lambda root: find(root, t.top, read)
 
 
-@case("watch", target="tree", shows=lambda r: {c["key"] for c in r.lines if c["op"] == "set"})
+@case("watch", target="tree", shows=lambda r: {c["key"] for c in lines(r) if c["op"] == "set"})
 def watching(t):
     return ({"prefix": t.top + "/", "from": 0, "progress": 100},
             lambda root: find(root, t.top, read))
 
 
-@case("lock_list", target="tree", shows=lambda r: {x["key"] for x in r.json()["locks"]},
+@case("lock_list", target="tree", shows=lambda r: {x["key"] for x in r.json["locks"]},
       before=lambda t: ("lock/acquire", {"key": t.path, "session": t.root_session}))
 def listing_locks(t):
     return {"prefix": t.top + "/"}, lambda root: omitting(root, t.top, bool) & {t.path}
 
 
 def files_in(member):
-    return lambda r: {c["path"] for c in r.json()[member] if c["kind"] == "file"}
+    return lambda r: {c["path"] for c in r.json[member] if c["kind"] == "file"}
 
 
 @case("history", target="tree", shows=files_in("versions"))
@@ -328,7 +333,7 @@ def comparing(t):
     return {"path": t.top, "from": t.start, "limit": 1}, lambda root: find(root, t.top, read)
 
 
-@case("dump", target="tree", shows=lambda r: {e["key"] for e in r.lines if e["type"] == "file"})
+@case("dump", target="tree", shows=lambda r: {e["key"] for e in lines(r) if e["type"] == "file"})
 def dumping(t):
     def run(root, top=t.top):
         names = [f"{top}/{name}" for name in os.listdir(root + top)]
@@ -340,7 +345,7 @@ def dumping(t):
 # --- Mirrors
 
 @case("dump_missing", target="tree", spaces=("keys", "blobs"),
-      shows=lambda r: {e["key"] for e in r.lines if e["type"] == "file"})
+      shows=lambda r: {e["key"] for e in lines(r) if e["type"] == "file"})
 def outlining(t):
     return {"prefix": t.top + "/", "outline": True}, dumping(t)[1]
 

@@ -14,7 +14,7 @@ echo 1 >&5
 
 LC_ALL=C cat "$mnt/watch/nothing" 2>"$work/err" 3>&- 5>&- &
 reader=$!
-daemon_pids="$daemon_pids $reader"
+track "$reader"
 has_failed() { grep -q 'connection abort' "$work/err"; }
 waits() {
 	[ "$(readlink "/proc/$reader/fd/3")" = "$mnt/watch/nothing" ] &&

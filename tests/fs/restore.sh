@@ -4,19 +4,18 @@
 # of the leader does not prevent it.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 require jq curl python3
 
 export TALLY_ARCHIVE_DIR=$work/archive
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # machine load must not change the leader
 start_cluster
-leader=$(for n in 1 2 3; do
-	tally -s "$work/n$n/sock" --json status | jq -e '.role != "leader"' >/dev/null || echo $n
-done)
+wait_for find_leader 1 2 3
 first=$((leader % 3 + 1)) second=$(((leader + 1) % 3 + 1))
-export TALLY_SOCKET=$work/n$second/sock
+use $second
 start_mount other
 other=$mnt
-export TALLY_SOCKET=$work/n$first/sock
+use $first
 start_mount mnt
 
 describe() (
@@ -52,8 +51,8 @@ exec 3>>keys/counter
 cd "$work"
 
 expect_errno EINVAL bash -c "echo $id >'$mnt/ctl/restore'"
-tally -s "$work/n$second/sock" set counter 99
-tally -s "$work/n$second/sock" set late 1
+on $second set counter 99
+on $second set late 1
 is_at_step() {
 	curl -s --unix-socket "$TALLY_SOCKET" http://tally/db/api/v1/restore | grep "$1"
 }
@@ -62,12 +61,11 @@ echo "$work/n$first/data/backups/$id --yes" >"$mnt/ctl/restore" &
 restorer=$!
 wait_for is_at_step 'reading the source'
 # The leader fails while the restore waits for a command.
-kill -STOP "${node_pid[second]}" "${node_pid[leader]}"
+kill -STOP "$(pid_of $second)" "$(pid_of "$leader")"
 rm "$work/blocked"
 wait_for is_at_step comparing
-daemon_pid=${node_pid[leader]}
-kill_daemon
-kill -CONT "${node_pid[second]}"
+crash "$leader"
+kill -CONT "$(pid_of $second)"
 wait $restorer || fail "the restore failed"
 
 is_restored "$mnt" || fail "the restoring mount is stale"

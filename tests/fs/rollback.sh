@@ -6,58 +6,54 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
-start_daemon "$work/node"
-start_mount mnt
-keys=$mnt/keys
-
-has_value() {
-	[ "$(cat "$keys/$1")" = "$2" ]
-}
-
-is_absent() {
-	[ ! -e "$keys/$1" ]
+setup() {
+	start_daemon "$work/node"
+	start_mount mnt
+	k=$mnt/keys
 }
 
 # Writes succeed, and other clients' changes invalidate the cache.
 expect_working_mount() {
-	echo "$1" >"$keys/probe"
+	echo "$1" >"$k/probe"
 	[ "$(tally get probe)" = "$1" ] || fail "a write was not stored"
-	has_value probe "$1" || fail "a write is not visible"
+	has_content "$k/probe" "$1" || fail "a write is not visible"
 	tally set probe changed
-	wait_for has_value probe changed
+	wait_for has_content "$k/probe" changed
 }
 
-test_older_copy() {
+test_data_is_replaced_by_an_older_copy() {
 	tally set k old
 	stop_daemon
 	cp -a "$work/node/data" "$work/older"
 	start_daemon "$work/node"
 	tally set lost 1
-	for i in $(seq 20); do echo "new$i" >"$keys/k"; done
-	has_value k new20 || fail "a write is not visible"
-	exec 5>>"$keys/lost"
+	for i in $(seq 20); do echo "new$i" >"$k/k"; done
+	has_content "$k/k" new20 || fail "a write is not visible"
+	exec 5>>"$k/lost"
 
 	stop_daemon
 	rm -r "$work/node/data"
 	mv "$work/older" "$work/node/data"
-	start_daemon "$work/node"
+	start_daemon "$work/node" 5>&-
 	tally set other intact # takes the inode number of the lost key
-	wait_for has_value k old
-	wait_for is_absent lost
+	wait_for has_content "$k/k" old
+	wait_for test ! -e "$k/lost"
 	! echo stray >&5 || fail "a write to a lost file succeeded"
 	exec 5>&-
-	has_value other intact || fail "a stale descriptor changed another file"
+	has_content "$k/other" intact || fail "a stale descriptor changed another file"
 	expect_working_mount first
+	stop_mount
 }
 
-test_new_cluster() {
+test_data_is_replaced_by_a_new_cluster() {
+	echo old >"$k/k"
+	expect_value "$k/k" old
 	stop_daemon
 	rm -r "$work/node/data"
 	start_daemon "$work/node"
-	wait_for is_absent k
+	wait_for test ! -e "$k/k"
 	expect_working_mount second
+	stop_mount
 }
 
-test_older_copy
-test_new_cluster
-stop_mount
+run_tests "$@"

@@ -6,8 +6,12 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 . "$top_srcdir/tests/lib/sh/libtally.sh"
 
-start_daemon "$work/node"
-has_exited() { ! kill -0 "$1"; }
+setup() {
+	start_daemon "$work/node"
+	tally set a ''
+	tally set b ''
+}
+
 has_locks() { [ "$(tally --json locks | jq '.locks | length')" -eq "$1" ]; }
 
 take_copy() {
@@ -26,7 +30,6 @@ roll_back() {
 # No renewal is due during this test.
 test_mount_releases_what_returns() {
 	start_mount slow -o lease=300
-	touch "$mnt/keys/a" "$mnt/keys/b"
 	exec 9<"$mnt/keys/b"
 	flock 9
 	exec 8<"$mnt/keys/a"
@@ -59,15 +62,15 @@ test_mount_notices_an_erased_lock() {
 }
 
 # The copy has the holder's session, but only as a waiter.
-# test_holder_notices_an_erased_grant COMMAND...: it prints "locked" once it has
+# holder_notices_an_erased_grant COMMAND...: it prints "locked" once it has
 # the lock on "a", and fails when it loses it.
-test_holder_notices_an_erased_grant() {
+holder_notices_an_erased_grant() {
 	local api=(curl -sf --unix-socket "$TALLY_SOCKET") first holder
 	first=$("${api[@]}" -d '{"key":"a","ttl":300}' \
 		http://tally/db/api/v1/lock/acquire | jq '{session}')
 	"$@" >"$work/holder" 2>&1 &
 	holder=$!
-	daemon_pids="$daemon_pids $holder"
+	track "$holder"
 	wait_for has_locks 2
 	take_copy
 	"${api[@]}" -d "$first" http://tally/db/api/v1/lock/release
@@ -81,10 +84,10 @@ test_holder_notices_an_erased_grant() {
 }
 
 # The copy has the lock, but not what was written under it.
-test_holder_notices_lost_writes() {
+holder_notices_lost_writes() {
 	"$@" >"$work/holder" 2>&1 &
 	local holder=$!
-	daemon_pids="$daemon_pids $holder"
+	track "$holder"
 	wait_for grep -q locked "$work/holder"
 	kill -STOP "$holder"
 	stop_daemon
@@ -105,7 +108,9 @@ test_holder_notices_lost_writes() {
 renewals() { tally --json status | jq .applied_index; }
 has_renewed() { [ "$(renewals)" -gt "$1" ]; }
 
-cat >"$work/lease.c" <<'EOF'
+# Build a holder that uses libtally.
+build_holder() {
+	cat >"$work/lease.c" <<'EOF'
 #include <poll.h>
 #include <stdio.h>
 #include <tally.h>
@@ -127,12 +132,27 @@ int main(void)
 	return 1;
 }
 EOF
-build_with_libtally "$work/lease.c" "$work/lease"
+	build_with_libtally "$work/lease.c" "$work/lease"
+}
+
 command=(tally lock --lease 6 a -- sh -c 'echo locked; exec sleep 1000')
 
-test_mount_releases_what_returns
-test_mount_notices_an_erased_lock
-test_holder_notices_an_erased_grant "${command[@]}"
-test_holder_notices_an_erased_grant "$work/lease"
-test_holder_notices_lost_writes "${command[@]}"
-test_holder_notices_lost_writes "$work/lease"
+test_tally_lock_notices_an_erased_grant() {
+	holder_notices_an_erased_grant "${command[@]}"
+}
+
+test_libtally_notices_an_erased_grant() {
+	build_holder
+	holder_notices_an_erased_grant "$work/lease"
+}
+
+test_tally_lock_notices_lost_writes() {
+	holder_notices_lost_writes "${command[@]}"
+}
+
+test_libtally_notices_lost_writes() {
+	build_holder
+	holder_notices_lost_writes "$work/lease"
+}
+
+run_tests "$@"

@@ -18,11 +18,11 @@ make_release() {
 }
 
 shows() {
-	wait_for has_value "$mnt/file" "$1"
-	wait_for has_value "$mnt/sub/file" "$1"
+	wait_for has_content "$mnt/file" "$1"
+	wait_for has_content "$mnt/sub/file" "$1"
 }
 
-test_space() {
+check_space() {
 	local top=$whole/$1 revision
 
 	make_release "$top/site/app" one
@@ -34,7 +34,7 @@ test_space() {
 	shows one
 	echo written >"$mnt/new"
 	flock "$mnt/new" mv "$mnt/new" "$mnt/sub/moved"
-	wait_for has_value "$top/site/app/sub/moved" written
+	wait_for has_content "$top/site/app/sub/moved" written
 	chmod 750 "$top/site/app"
 	wait_for has_mode "$mnt" 750
 	make_release "$top/site/app" changed
@@ -55,35 +55,52 @@ test_space() {
 	tally restore "$revision" site/ --yes
 	shows three
 	echo again >"$mnt/sub/file"
-	wait_for has_value "$top/site/app/sub/file" again
+	wait_for has_content "$top/site/app/sub/file" again
 	stop_mount
 }
 
-start_daemon "$work/node"
-start_mount whole
-whole=$mnt
-test_space keys
-test_space blobs
+setup() {
+	start_daemon "$work/node"
+	start_mount whole
+	whole=$mnt
+}
 
-# Only the prefix is watched, and an implicit directory outlives its last key.
-tally set implied/key 1
-python3 "$top_srcdir/tests/fs/barrier.py" relay "$work/relay" "$TALLY_SOCKET" >"$work/feeds" &
-daemon_pids="$daemon_pids $!"
-wait_for test -S "$work/relay"
-TALLY_SOCKET=$work/relay start_mount implied -o subdir=keys/implied
-wait_for grep -q 'prefix=implied&' "$work/feeds"
-tally delete implied/key
-wait_for is_missing "$mnt/key"
-ls "$mnt"
-echo 2 >"$mnt/other"
-expect_status 0 tally get implied/other
-stop_mount
+test_directory_of_keys_is_followed_by_name() {
+	check_space keys
+}
 
-for bad in keys/missing keys/mark; do
-	expect_status 1 tallyfs -f -o "subdir=$bad" "$TALLY_SOCKET" "$mnt"
-	expect_err 'is not a directory'
-done
-for bad in ctl app keys/a/../b ''; do
-	expect_status 2 tallyfs -f -o "subdir=$bad" "$TALLY_SOCKET" "$mnt"
-	expect_err subdir
-done
+test_directory_of_blobs_is_followed_by_name() {
+	check_space blobs
+}
+
+test_only_the_prefix_is_watched_and_an_implicit_root_outlives_its_last_key() {
+	tally set implied/key 1
+	PROXY_FEED_DELAY_MS=100 python3 "$top_srcdir/tests/lib/proxy.py" "$work/relay" \
+		"$TALLY_SOCKET" >"$work/feeds" &
+	track $!
+	wait_for test -S "$work/relay"
+	TALLY_SOCKET=$work/relay start_mount implied -o subdir=keys/implied
+	wait_for grep -q 'prefix=implied&' "$work/feeds"
+	tally delete implied/key
+	wait_for is_missing "$mnt/key"
+	ls "$mnt"
+	echo 2 >"$mnt/other"
+	expect_status 0 tally get implied/other
+	stop_mount
+}
+
+test_root_must_be_a_directory_of_files() {
+	tally set mark 1
+	mnt=$work/refused
+	mkdir "$mnt"
+	for bad in keys/missing keys/mark; do
+		expect_status 1 tallyfs -f -o "subdir=$bad" "$TALLY_SOCKET" "$mnt"
+		expect_err 'is not a directory'
+	done
+	for bad in ctl app keys/a/../b ''; do
+		expect_status 2 tallyfs -f -o "subdir=$bad" "$TALLY_SOCKET" "$mnt"
+		expect_err subdir
+	done
+}
+
+run_tests "$@"

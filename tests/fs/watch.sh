@@ -18,15 +18,12 @@ watch() {
 	shift 2
 	"${@:-cat}" <"$file" >"$out" &
 	reader=$!
-	daemon_pids="$daemon_pids $reader"
+	track "$reader"
 	wait_for reads_watch
 }
 # A reader sees only the changes after its open.
 reads_watch() {
 	[ "$(readlink "/proc/$reader/fd/0")" = "$file" ]
-}
-has_lines() {
-	[ "$(wc -l <"$1")" -ge "$2" ]
 }
 
 # --- exactly the changes under the prefix, in order
@@ -89,7 +86,7 @@ for i in $(seq 64); do
 	cat "$w/none" >/dev/null 2>"$work/err.$i" &
 	readers="$readers $!"
 done
-daemon_pids="$daemon_pids $readers"
+track "$readers"
 is_gone() {
 	! kill -0 "$1"
 }

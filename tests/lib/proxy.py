@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A proxy. usage: proxy.py LISTEN TARGET [LISTEN TARGET]..., as HOST:PORT or as
 the absolute path of a Unix socket. PROXY_DELAY_MS delays data to the target, and
-PROXY_FEED_DELAY_MS the responses on connections that begin with a watch. Requests
+PROXY_FEED_DELAY_MS the responses to watches, whose URLs are printed. Requests
 for chunks wait while the file PROXY_HOLD_CHUNKS exists, and write to it."""
 import asyncio
 import contextlib
@@ -44,6 +44,8 @@ async def relay(target, reader, writer):
         return
     first = await reader.read(1 << 16) if FEED_DELAY_S else b""
     far_writer.write(first)
+    if b"/watch?" in first:
+        print(first.split()[1].decode(), flush=True)
     await asyncio.gather(copy(reader, far_writer, DELAY_S),
                          copy(far_reader, writer, FEED_DELAY_S if b"/watch?" in first else 0))
 

@@ -65,6 +65,7 @@ start_node() {
 }
 
 # start_cluster [OPTION...]: node 1 bootstraps and leads, and 2 and 3 join it.
+# shellcheck disable=SC2120 # most tests give no options
 start_cluster() {
 	start_node 1 "$@"
 	launch 2 --join "$(peer 1)" "$@"

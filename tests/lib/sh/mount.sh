@@ -15,7 +15,6 @@ fi
 
 mounts=
 mount_pids=
-export PYTHONPATH=$top_srcdir/tests/fs:$top_srcdir/tests/integ PYTHONDONTWRITEBYTECODE=1
 
 # kill_mount PID: kill the supervisor and its worker, as a host crash does.
 # Do not start a process after the first kill: it would close the descriptors
@@ -55,6 +54,13 @@ start_mount() {
 	wait_for mountpoint -q "$mnt"
 }
 
+# start_shared_mount NAME [-o OPTIONS]: likewise with allow_other, if we are root.
+start_shared_mount() {
+	chmod 755 "$work"
+	[ "$(id -u)" -ne 0 ] || set -- "$@" -o allow_other
+	start_mount "$@"
+}
+
 # Unmount $mnt; tallyfs must exit with status 0.
 stop_mount() {
 	wait_for fusermount3 -u "$mnt"
@@ -64,50 +70,9 @@ stop_mount() {
 		fail "tallyfs exited with status $mount_status"
 }
 
-has_voters() {
-	[ "$(curl -sf --unix-socket "$work/n1/sock" http://tally/cluster |
-		jq '[.members[] | select(.role == "voter")] | length')" = "$1" ]
-}
-
-# start_node N: start or restart node N of the cluster in $work/nN.
-declare -a node_pid peer_port
-# shellcheck disable=SC2034 # the tests use node_pid
-start_node() {
-	local join=()
-	[ "$1" -eq 1 ] || join=(--join "127.0.0.1:${peer_port[1]}")
-	start_daemon "$work/n$1" --listen-peer "127.0.0.1:${peer_port[$1]}" \
-		--secret-file "$work/secret" "${join[@]}"
-	node_pid[$1]=$daemon_pid
-}
-
-# Start three voters, and leave TALLY_SOCKET naming node 3.
-start_cluster() {
-	local n
-	read -ra peer_port <<<"0 $(free_ports 3)"
-	make_secret
-	for n in 1 2 3; do
-		start_node "$n"
-		wait_for has_voters "$n"
-	done
-}
-
-# node_in_use NAME FIRST: the node that the mount last failed over to, or FIRST.
-node_in_use() {
-	local n
-	n=$(sed -n 's|.*switched to another node source=[^ ]*/n\([0-9]\)/sock.*|\1|p' \
-		"$work/$1.fs/log" | tail -n 1)
-	echo "${n:-$2}"
-}
-
-# run_python FILE ARGUMENT...: run a test program from this directory.
-run_python() {
-	python3 "$top_srcdir/tests/fs/$1" "${@:2}" || fail "$1 ${2-} failed"
-}
-
-require_root() {
-	[ "$(id -u)" -ne 0 ] || return 0
-	echo "needs root to act as other users"
-	exit 77
+# ctl NAME LINE: write a command to ctl/NAME of $mnt, and print its response.
+ctl() {
+	{ echo "$2" >&3 && cat <&3; } 3<>"$mnt/ctl/$1"
 }
 
 # is_caching NAME, is_not_caching NAME: the state that the mount logged last.
@@ -121,9 +86,6 @@ linux_is_at_least() { # VERSION
 }
 # Whether the kernel resends the requests that a crashed worker did not answer.
 can_resend() { linux_is_at_least 6.9; }
-# Empty if the kernel refuses MAP_SHARED (doc/SEMANTICS.md).
-export CAN_MAP=
-! linux_is_at_least 6.6 || CAN_MAP=yes
 
 # soon COMMAND...: succeed without waiting out the mount's 10 s deadline for an
 # unreachable daemon.
@@ -138,24 +100,14 @@ soon() {
 		fail "$* took $(($(now_ms) - soon_began)) ms"
 }
 
-# expect_same FILE FILE
-expect_same() {
-	cmp "$1" "$2" || fail "$1 and $2 differ"
-}
-
-# has_value FILE TEXT: compare the content, ignoring trailing newlines.
-has_value() {
-	[ "$(cat "$1")" = "$2" ]
-}
-
-# expect_value FILE TEXT: fail unless has_value.
+# expect_value FILE TEXT: fail unless it has that content, ignoring trailing newlines.
 expect_value() {
-	has_value "$1" "$2" || fail "$1 holds '$(head -c 200 "$1")', not '$2'"
+	has_content "$1" "$2" || fail "$1 holds '$(head -c 200 "$1")', not '$2'"
 }
 
 # expect_errno NAME COMMAND...: the command must fail and print strerror(NAME).
 expect_errno() {
-	errno_text=$(python3 -c '
+	errno_text=$(python3 -ISc '
 import errno, os, sys
 print(os.strerror(getattr(errno, sys.argv[1])))' "$1")
 	shift

@@ -1,0 +1,143 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A failure to store a blob is reported, is final, and destroys nothing else."""
+import contextlib
+import errno
+import glob
+import os
+
+import pytest
+
+from tallytest.files import (APPEND, CREATE, cat, exchange, fails, fork, is_running, join, opened,
+                             put)
+
+
+@pytest.fixture(autouse=True)
+def in_blobs(here):
+    os.chdir(f"{here}/blobs")
+
+
+def fail_to_store(here, name):
+    fd = os.open(name, CREATE)
+    os.write(fd, b"a new report")
+    with here.quota_reached():
+        fails(errno.EDQUOT, os.close, fd)
+
+
+def test_failed_blob_cannot_replace_a_file(here):
+    put("report", b"old")
+    fail_to_store(here, "tmp")
+    fails(errno.EIO, os.rename, "tmp", "report")
+    fails(errno.EIO, exchange, b"report", b"tmp")
+    os.rename("tmp", "aside")
+    os.utime("aside")
+    with open("aside", "ab") as f:
+        f.write(b"the end")
+    fails(errno.EIO, os.rename, "aside", "report")
+    assert here.stored("blobs", "report") == b"old"
+
+
+def test_blob_with_a_refused_write_cannot_replace_a_file(here):
+    put("report", b"old")
+    with opened("refused", CREATE) as fd:
+        os.write(fd, b"the first half")
+        os.fsync(fd)
+        with here.quota_reached():
+            fails(errno.EDQUOT, os.write, fd, b"the second half")
+    fails(errno.EIO, os.rename, "refused", "report")
+    assert here.stored("blobs", "report") == b"old"
+
+
+def test_failed_blob_can_be_written_again(here, there):
+    for mount in here, there:
+        put("report", b"old")
+        fail_to_store(here, "again")
+        put(f"{mount}/blobs/again", b"new")
+        os.rename("again", "report")
+        assert here.stored("blobs", "report") == b"new"
+
+
+def test_data_reported_as_failed_is_never_stored(here):
+    for report in os.fsync, lambda fd: os.close(os.dup(fd)):
+        put("final", b"old")
+        fd = os.open("final", os.O_WRONLY)
+        os.write(fd, b"longer than before")
+        with here.quota_reached():
+            fails(errno.EDQUOT, report, fd)
+        fails(errno.EDQUOT, os.write, fd, b"after a hole")
+        fails(errno.EDQUOT, os.close, fd)
+        assert cat("final") == b"old"
+        assert here.stored("blobs", "final") == b"old"
+
+
+def test_log_continues_after_a_failure(here):
+    fd = os.open("continued", APPEND)
+    os.write(fd, b"lost\n")
+    with here.quota_reached():
+        fails(errno.EDQUOT, os.fsync, fd)
+    fails(errno.EDQUOT, os.write, fd, b"refused\n")
+    os.write(fd, b"stored\n")
+    fails(errno.EDQUOT, os.close, fd)
+    assert here.stored("blobs", "continued") == b"stored\n"
+
+
+def test_removal_of_buffered_data_is_reported(here, there):
+    def replace(path):
+        put(f"{path}.new", b"new")
+        os.rename(f"{path}.new", path)
+
+    for remove in os.unlink, replace:
+        for notices_first in False, True:
+            fd = os.open("removed", APPEND)
+            os.write(fd, b"line\n")
+            remove(f"{there}/blobs/removed")
+            if notices_first:
+                os.fstat(fd)
+            fails(errno.EIO, os.fsync, fd)
+            fails(errno.EIO, os.close, fd)
+        fd = os.open("removed", APPEND)
+        os.write(fd, b"line\n")
+        remove(f"{here}/blobs/removed")  # as on a disk
+        os.fsync(fd)
+        os.close(fd)
+
+
+def test_append_keeps_the_ttl_and_attributes(here, there, space):
+    def attributes():
+        st = os.stat(f"{there}/{space}/kept")
+        return st.st_mode, st.st_uid, st.st_gid, os.getxattr(path, "user.note")
+
+    path = f"{here}/{space}/kept"
+    put(path, b"1")
+    os.setxattr(path, "user.note", b"x")
+    os.setxattr(path, "user.tally.ttl", b"3600")
+    os.chmod(path, 0o640)
+    before = attributes(), os.getxattr(path, "user.tally.expires_at")
+    with open(path, "ab") as f:
+        f.write(b"2")
+    assert here.stored(space, "kept") == b"12"
+    assert (attributes(), os.getxattr(path, "user.tally.expires_at")) == before
+
+
+def test_append_never_fails_during_rotation(here, there, space):
+    def rotate(removes):
+        log = f"{there}/{space}/log{removes}"
+        for n in range(30):
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(log) if removes else os.rename(log, f"{log}.{n}")
+            with contextlib.suppress(FileExistsError):
+                os.close(os.open(log, os.O_WRONLY | os.O_CREAT | os.O_EXCL))
+
+    for removes in False, True:
+        log, lines = f"{here}/{space}/log{removes}", 0
+        pid = fork(rotate, removes)
+        while is_running(pid):
+            fd = os.open(log, APPEND)
+            lines += os.write(fd, b"\n")
+            try:
+                os.close(fd)
+            except OSError as e:
+                assert removes and e.errno == errno.EIO, e
+        join(pid)
+        if not removes:
+            names = map(os.path.basename, glob.glob(f"{log}*"))
+            assert sum(len(here.stored(space, name)) for name in names) == lines

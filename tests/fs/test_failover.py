@@ -1,0 +1,151 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A mount with several sources skips nodes that are absent or hang. When its node is killed
+or stopped, it loses no acknowledged write and still reads its own."""
+import os
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tallytest import Cluster, Node, wait_for
+from tallytest.files import APPEND, fork, get, join, outcome, put
+from tallytest.mount import Mount, without_waiting
+
+
+@pytest.fixture
+def fast_cluster(sandbox):
+    timing = {"TALLY_RAFT_ELECTION_TIMEOUT_MS": 300, "TALLY_RAFT_HEARTBEAT_MS": 50}
+    return Cluster(sandbox, env=timing).start()
+
+
+def test_absent_source_is_skipped_and_not_used_when_it_appears(sandbox, node):
+    other = Node(sandbox, "other")
+    mount = Mount(sandbox, node, "mount", source=f"{other.socket},{node.socket}").start()
+    with without_waiting():
+        put(f"{mount}/keys/a", b"1")
+    assert get(f"{mount}/keys/a") == mount.stored("keys", "a") == b"1"
+    other.start()
+    put(f"{mount}/keys/a", b"2")
+    assert get(f"{mount}/keys/a") == b"2"
+    other.tally("get", "a", status=1)
+    assert "switched to another node" in mount.log()
+
+
+def test_hung_source_is_skipped_and_not_used_when_it_resumes(sandbox, node):
+    other = Node(sandbox, "other").start()
+    with other.paused():
+        mount = Mount(sandbox, node, "mount", source=f"{other.socket},{node.socket}").start()
+        with without_waiting():
+            put(f"{mount}/keys/b", b"1")
+        with without_waiting():
+            assert get(f"{mount}/keys/b") == b"1"
+        assert mount.stored("keys", "b") == b"1"
+    put(f"{mount}/keys/b", b"2")
+    assert mount.stored("keys", "b") == b"2"
+    other.tally("get", "b", status=1)
+
+
+def test_tcp_source_without_a_key_allows_no_write(sandbox):
+    node = Node(sandbox, "node", "--listen-public", "127.0.0.1:0").start()
+    mount = Mount(sandbox, node, "mount", source=node.url()).start()
+    with pytest.raises(OSError):
+        put(f"{mount}/keys/c", b"x")
+    assert mount.stored("keys", "c") is None
+
+
+class User:
+    """Calls a step repeatedly in a thread, and records when its attempts succeed."""
+
+    def __init__(self, sandbox, step):
+        self.successes, self.rounds, self.is_stopping = [time.monotonic()], 0, False
+        self.future = sandbox.enter_context(ThreadPoolExecutor()).submit(self.repeat, step)
+        sandbox.callback(setattr, self, "is_stopping", True)
+
+    def repeat(self, step):
+        while not self.is_stopping:
+            self.rounds += 1
+            step(self)
+
+    def attempt(self, call, *arguments):
+        """Return whether the call succeeded. Only the errors of an outage may occur."""
+        error = outcome(call, *arguments)
+        assert error in (None, "EROFS", "ETIMEDOUT", "EAGAIN")
+        if not error:
+            self.successes.append(time.monotonic())
+        return not error
+
+    def wait_for_progress(self):
+        goal = self.rounds + 30
+        wait_for(lambda: self.future.done() or self.rounds > goal, "progress")
+        assert not self.future.done(), self.future.result()
+
+    def stop(self):
+        self.is_stopping = True
+        self.future.result()
+
+    def pauses(self, faults):
+        """Return the longest time without a success after each fault, in descending order."""
+        gaps = list(zip(self.successes, self.successes[1:]))
+        return sorted((max((b - a for a, b in gaps if start <= b < end), default=0)
+                       for start, end in zip(faults, faults[1:] + [time.monotonic()])),
+                      reverse=True)
+
+
+def test_no_acknowledged_write_is_lost_when_the_node_dies_or_hangs(sandbox, fast_cluster):
+    def read_back(line):
+        assert get(f"{mount}/keys/now") == line
+
+    def write(user):
+        line = b"%d\n" % user.rounds
+        if user.attempt(put, f"{mount}/keys/journal", line, APPEND):
+            acknowledged.add(user.rounds)
+        if user.attempt(put, f"{mount}/keys/now", line):
+            user.attempt(read_back, line)
+        assert os.pread(held, 9, 0) == b"held"
+
+    def follow():
+        seen.append(int(get(f"{mount}/keys/now")))
+        assert seen[-1] >= seen[-2]
+
+    cluster, acknowledged, seen, faults = fast_cluster, set(), [0], []
+    mount = Mount(sandbox, cluster[1], "mount", source=cluster.sockets).start()
+    put(f"{mount}/keys/held", b"held")
+    put(f"{mount}/keys/now", b"0\n")
+    held = os.open(f"{mount}/keys/held", os.O_RDONLY)
+    writer, reader = User(sandbox, write), User(sandbox, lambda user: user.attempt(follow))
+    writer.wait_for_progress()
+    for fault, cure in [(Node.kill, Node.start), (Node.pause, Node.resume)] * 2:
+        node = mount.node_in_use(cluster)
+        faults.append(time.monotonic())
+        fault(node)
+        writer.wait_for_progress()
+        cure(node)
+        assert mount.node_in_use(cluster) is not node
+        node.wait_until_ready()
+        writer.wait_for_progress()
+    for user in writer, reader:
+        user.stop()
+        assert len(user.successes) > 100
+        assert user.pauses(faults)[1] <= 8  # a slow disk may delay one of the failovers
+    for node in cluster:
+        journal = [int(line) for line in node.tally("get", "journal").out.split()]
+        assert journal == sorted(set(journal)) and acknowledged <= set(journal)
+
+
+def test_writes_get_their_full_deadline_again_after_a_loss_of_quorum(sandbox, fast_cluster):
+    first, *others = fast_cluster
+    mount = Mount(sandbox, first, "mount").start()
+    fd = os.open(f"{mount}/keys/outage", APPEND)
+    with others[0].paused(), others[1].paused():
+        wait_for(lambda: first.tally("--timeout", 1, "set", "probe", "x", status=None).status,
+                 "the loss of quorum")
+        wait_for(lambda: outcome(os.write, fd, b"refused") == "EROFS", "a refusal")
+        before = mount.log().count("available again")
+    wait_for(lambda: mount.log().count("available again") > before, "the recovery")
+    with first.paused():
+        writer = fork(os.write, fd, b"slow")
+        time.sleep(1)  # the duration of the fault
+    join(writer)
+    mount.stop()
+    for node in *reversed(others), first:
+        node.stop()

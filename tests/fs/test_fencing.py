@@ -1,0 +1,208 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A holder that has lost its lock cannot change anything, and is told so. The session is
+ended behind the mount's back, so only the state machine can know."""
+import contextlib
+import errno
+import fcntl
+import os
+import subprocess
+
+import pytest
+
+from tallytest import wait_for
+from tallytest.files import APPEND, cat, fails, fork, join, opened, outcome, put
+from tallytest.mount import Mount
+
+
+@pytest.fixture(scope="module")
+def here(module_sandbox, shared_node):
+    return Mount(module_sandbox, shared_node, "here", "lease=300", "allow_other").start()
+
+
+def end_session(here):
+    """End the session that holds keys/lock, as the expiry of its lease does."""
+    session = here.locks("lock", granted=True)[0]["session"]
+    here.node.api.post("lock/release", {"session": session})
+
+
+@contextlib.contextmanager
+def holding_lock(here):
+    with opened(f"{here}/keys/lock", os.O_RDWR | os.O_CREAT, 0o666) as fd:
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        try:
+            yield fd
+        finally:
+            fcntl.flock(fd, fcntl.LOCK_UN)
+
+
+def test_locked_descriptor_cannot_write_or_read(here, space):
+    for lock in fcntl.flock, fcntl.lockf:
+        put(f"{here}/{space}/own", b"old")
+        fd = os.open(f"{here}/{space}/own", os.O_RDWR)
+        lock(fd, fcntl.LOCK_EX)
+        with holding_lock(here):
+            end_session(here)
+        fails(errno.ENOLCK, lambda: (os.pwrite(fd, b"new", 0), os.fsync(fd)))
+        fails(errno.ENOLCK, os.pread, fd, 3, 0)
+        with contextlib.suppress(OSError):
+            lock(fd, fcntl.LOCK_UN)
+        assert here.stored(space, "own") == b"old"
+        lock(fd, fcntl.LOCK_EX)
+        os.pwrite(fd, b"new", 0)
+        os.close(fd)
+        assert here.stored(space, "own") == b"new"
+    assert "lock lost" in here.log()
+
+
+def test_command_under_the_lock_changes_nothing(here, space):
+    top = f"{here}/{space}/guarded"
+    os.mkdir(top)
+    for name in "counter", "other":
+        put(f"{top}/{name}", name.encode())
+    for command in ("/bin/echo 1 >counter", "/bin/echo 1 >>counter", "cp /dev/null counter",
+                    "truncate -s 1 counter", "mv other counter", "rm counter",
+                    "chmod 600 counter", "mkdir new", "touch new", "ln -s counter new",
+                    "setfattr -n user.a -v 1 counter",
+                    f"echo 'guarded/n 1' >{here}/ctl/bump",
+                    f"echo event >>{here}/events/guarded"):
+        with holding_lock(here):
+            end_session(here)
+            for attempt in "unaware", "aware":
+                r = subprocess.run(["sh", "-c", command], cwd=top, stderr=subprocess.PIPE)
+                assert r.returncode, f"{command} succeeded ({attempt})"
+        assert here.stored(space, "guarded/counter") == b"counter"
+        assert here.stored(space, "guarded/other") == b"other"
+        assert sorted(os.listdir(top)) == ["counter", "other"]
+        assert os.listxattr(f"{top}/counter") == []
+        assert os.stat(f"{top}/counter").st_mode & 0o777 != 0o600
+    assert here.stored("keys", "guarded/n") is None
+    put(f"{top}/counter", b"released")
+    assert here.stored(space, "guarded/counter") == b"released"
+
+
+def test_buffered_write_is_not_committed_after_the_loss(here):
+    put(f"{here}/blobs/buffered", b"old")
+    with contextlib.suppress(OSError), holding_lock(here):
+        fd = os.open(f"{here}/blobs/buffered", os.O_WRONLY)
+        os.write(fd, b"new")
+        end_session(here)
+    fails(errno.ENOLCK, os.close, fd)
+    assert here.stored("blobs", "buffered") == b"old"
+    assert cat(f"{here}/blobs/buffered") == b"old"
+
+
+def test_pending_truncation_is_not_stored_after_the_loss(here, space):
+    put(f"{here}/{space}/pending", b"old")
+    with holding_lock(here):
+        fd = os.open(f"{here}/{space}/pending", os.O_WRONLY | os.O_TRUNC)
+        end_session(here)
+        fails(errno.ENOLCK, os.close, fd)
+    assert cat(f"{here}/{space}/pending") == b"old"
+    assert here.stored(space, "pending") == b"old"
+
+
+def test_pending_truncation_does_not_outlive_the_lost_lock(here, space):
+    put(f"{here}/{space}/late", b"old")
+    with contextlib.suppress(OSError), holding_lock(here):
+        fd = os.open(f"{here}/{space}/late", os.O_WRONLY | os.O_TRUNC)
+        end_session(here)
+    fails(errno.ENOLCK, os.close, fd)
+    assert here.stored(space, "late") == b"old"
+    with holding_lock(here):
+        fd = os.open(f"{here}/{space}/late", os.O_WRONLY | os.O_TRUNC)
+    os.close(fd)
+    assert here.stored(space, "late") == b""
+
+
+def test_unterminated_line_does_not_outlive_the_lost_lock(here):
+    here.node.tally("publish", "--create", "half", "")
+    for path, line in ("ctl/bump", b"half 1"), ("events/half", b"event"):
+        for ends_line in False, True:
+            with contextlib.suppress(OSError), holding_lock(here):
+                fd = os.open(f"{here}/{path}", os.O_WRONLY)
+                os.write(fd, line)
+                end_session(here)
+            if ends_line:
+                fails(errno.ENOLCK, os.write, fd, b"\n")
+                with contextlib.suppress(OSError):
+                    os.close(fd)
+            else:
+                fails(errno.ENOLCK, os.close, fd)
+    assert here.stored("keys", "half") is None
+    assert cat(f"{here}/events/half") == b""
+    with holding_lock(here):
+        fd = os.open(f"{here}/ctl/bump", os.O_WRONLY)
+        os.write(fd, b"half 1")
+    os.close(fd)
+    assert here.stored("keys", "half") == b"1"
+
+
+def test_fcntl_owner_must_release_all_lost_ranges(here):
+    with opened(f"{here}/keys/ranges", os.O_RDWR | os.O_CREAT) as fd:
+        for start in 0, 20:
+            fcntl.lockf(fd, fcntl.LOCK_EX, 10, start)
+        with holding_lock(here):
+            end_session(here)
+        for start in 0, 20:
+            fails(errno.ENOLCK, fcntl.lockf, fd, fcntl.LOCK_EX, 1, 50)
+            fcntl.lockf(fd, fcntl.LOCK_UN, 10, start)
+        fcntl.lockf(fd, fcntl.LOCK_EX, 1, 50)
+        os.write(fd, b"x")
+
+
+@pytest.mark.root
+def test_lost_lock_of_a_user_does_not_affect_other_users(here):
+    os.close(os.open(f"{here}/keys/lock", os.O_CREAT))
+    os.chmod(f"{here}/keys/lock", 0o666)
+    put(f"{here}/keys/users", b"old")
+    os.chmod(f"{here}/keys/users", 0o666)
+
+    def write_as(uid):
+        os.seteuid(uid)
+        try:
+            put(f"{here}/keys/users", b"%d" % uid)
+        finally:
+            os.seteuid(0)
+
+    os.seteuid(1001)
+    with holding_lock(here):
+        os.seteuid(0)
+        end_session(here)
+        fails(errno.ENOLCK, write_as, 1001)
+        write_as(1002)
+        write_as(0)
+    with holding_lock(here):  # root's command may change to any user
+        end_session(here)
+        fails(errno.ENOLCK, write_as, 1002)
+    assert here.stored("keys", "users") == b"0"
+
+
+def test_waiter_fails_when_the_session_ends(here):
+    def waiter():
+        with opened(f"{here}/keys/lock", os.O_RDWR) as fd:
+            fails(errno.ENOLCK, fcntl.flock, fd, fcntl.LOCK_EX)
+
+    with holding_lock(here):
+        pid = fork(waiter)
+        wait_for(lambda: here.locks("lock", granted=False), "the waiter")
+        end_session(here)
+        join(pid)
+    here.node.tally("lock", "-n", "lock", "--", "true")
+
+
+def test_outage_longer_than_the_lease_loses_no_lock(sandbox, node):
+    mount = Mount(sandbox, node, "short", "lease=2").start()
+    fd = os.open(f"{mount}/keys/outage", APPEND)
+    fcntl.flock(fd, fcntl.LOCK_EX)
+    node.kill()
+    mount.wait_for_log("cannot renew the lock lease")
+    fails(errno.ENOLCK, os.write, fd, b"during")
+    node.start()  # a new leader restarts the lease
+    mount.wait_for_log("no lock was lost|lock lost")
+    # On an overloaded machine, the new lease can expire before it is renewed.
+    if "no lock was lost" in mount.log():
+        wait_for(lambda: outcome(os.write, fd, b"after") == 5, "a write")
+        node.tally("lock", "-n", "outage", "--", "true", status=1)
+        assert cat(f"{mount}/keys/outage") == b"after"
+    else:
+        fails(errno.ENOLCK, os.write, fd, b"after")

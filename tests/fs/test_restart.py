@@ -1,0 +1,157 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The daemon is restarted under open files and running operations. While it is down, every
+call has a deadline, fails with the right errno, and can be killed."""
+import errno
+import json
+import multiprocessing
+import os
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tallytest import run, wait_for
+from tallytest.files import (APPEND, CREATE, assert_same, cat, fails, fork, get, is_running, join,
+                             kill, outcome, put, thread_states, wait_for_content)
+from tallytest.mount import without_waiting
+
+
+def restart(node):
+    node.kill()
+    node.start()
+
+
+def bump(fd):
+    os.write(fd, b"n 1\n")
+    return json.loads(os.read(fd, 4096))["data"]
+
+
+def test_open_files_survive_a_restart(mount):
+    content = os.urandom(200000)
+    put(f"{mount}/keys/r", b"before")
+    reader, writer = os.open(f"{mount}/keys/r", os.O_RDONLY), os.open(f"{mount}/keys/w", CREATE)
+    command = os.open(f"{mount}/ctl/bump", os.O_RDWR)
+    os.write(writer, content)
+    restart(mount.node)
+    assert os.read(reader, 99) == b"before"
+    os.write(writer, b"end")
+    os.close(writer)
+    assert_same(cat(f"{mount}/keys/w"), content + b"end")
+    assert bump(command) == "1"
+    restart(mount.node)
+    assert bump(command) == "2"
+
+
+def test_restarts_under_load_fail_nothing_and_repeat_nothing(mount):
+    def work(me):
+        done = 0
+        while not stop.is_set():
+            put(f"{mount}/ctl/bump", f"count-{me} 1\n".encode(), os.O_WRONLY)
+            done += 1
+            put(f"{mount}/keys/own-{me}", b"%d" % done)
+            assert int(get(f"{mount}/keys/own-{me}")) == done
+            put(f"{mount}/keys/log-{me}", b"%d\n" % done, APPEND)
+        assert int(get(f"{mount}/keys/count-{me}")) == done
+        assert list(map(int, get(f"{mount}/keys/log-{me}").split())) == list(range(1, done + 1))
+
+    def count():
+        return int(mount.stored("keys", "count-a") or 0)
+
+    stop = multiprocessing.Event()
+    for me in "abcd":
+        put(f"{mount}/keys/count-{me}", b"0")
+        put(f"{mount}/keys/log-{me}", b"")
+    workers = [fork(work, me) for me in "abcd"]
+    for _ in range(10):
+        last = count()
+        wait_for(lambda: count() > last or not is_running(workers[0]), "progress")
+        restart(mount.node)
+    stop.set()
+    join(*workers)
+
+
+# --- A long outage
+
+def begin_outage(mount):
+    put(f"{mount}/keys/value", b"old")
+    os.mkdir(f"{mount}/keys/dir")
+    get(f"{mount}/status.json")
+    fd = os.open(f"{mount}/keys/value", os.O_RDONLY)
+    mount.wait_until_caching().node.kill()
+    wait_for(lambda: not mount.is_caching(), "the loss of the feed")
+    return fd
+
+
+def test_calls_that_need_no_daemon_do_not_wait(mount):
+    fd = begin_outage(mount)
+    os.chdir(mount)
+    for _ in range(4):
+        fork(outcome, get, "keys/value")  # these wait meanwhile
+    for command in ["stat . keys README ctl", "df .", "mountpoint -q .", "cat README",
+                    "cat ctl/cas", "ls -l", "ls . cluster metrics ctl"]:
+        with without_waiting():
+            run(*command.split())
+    with without_waiting():
+        assert b"unreachable" in cat("cluster/health")
+    assert os.read(fd, 99) == b"old"
+
+
+def test_waiting_callers_can_be_killed(mount):
+    put(f"{mount}/keys/log", b"old")
+    fd = os.open(f"{mount}/keys/log", APPEND)
+    begin_outage(mount)
+    for call in (get, f"{mount}/keys/value"), (os.write, fd, b"late"):
+        pid = fork(*call)
+        # On a slow machine, it may have failed already.
+        wait_for(lambda: thread_states(pid) & {"S", "D", "Z"}, "the call")
+        with without_waiting():
+            kill(pid)
+    mount.node.start()
+    wait_for_content(f"{mount}/keys/log", b"old")
+
+
+def test_calls_fail_at_their_deadline_and_then_at_once_until_the_daemon_returns(mount):
+    begin_outage(mount)
+    os.chdir(mount)
+    began = time.monotonic()
+    join(fork(fails, errno.EAGAIN, os.stat, "keys/value"),
+         fork(pytest.raises, OSError, put, "keys/new", b"v"),
+         fork(fails, errno.EROFS, put, "ctl/bump", b"n 1\n"))
+    assert time.monotonic() - began < 60
+    for code, *call in [(errno.EAGAIN, get, "keys/value"), (errno.EAGAIN, os.listdir, "keys"),
+                        (errno.EROFS, put, "ctl/bump", b"n 1\n")]:
+        with without_waiting():
+            fails(code, *call)
+    assert b"TALLY_" in get("ctl/last_error")
+    with ThreadPoolExecutor(100) as pool:
+        for _ in range(100):
+            pool.submit(get, "keys/value")
+        for command in ["ls", "-l"], ["df", "."], ["stat", "."]:
+            with without_waiting():
+                run(*command)
+    mount.node.start()
+    wait_for_content("keys/value", b"old")
+    assert not os.path.exists("keys/new")
+    put("keys/value", b"again")
+    assert cat("keys/value") == b"again" and cat("cluster/health") == b"ok\n"
+
+
+# --- The end of tallyfs
+
+def test_sigterm_keeps_the_data_of_open_files_and_unmounts(mount):
+    content = os.urandom(200000)
+    fd = os.open(f"{mount}/keys/last", CREATE)
+    os.write(fd, content)
+    os.write(fd, content)
+    mount.process.terminate()
+    assert mount.wait() == 0 and not mount.is_mounted()
+    outcome(os.close, fd)
+    wait_for_content(f"{mount.start()}/keys/last", content * 2)
+
+
+def test_mounting_over_a_dead_mount_explains_how_to_clean_up(mount):
+    put(f"{mount}/keys/value", b"kept")
+    mount.kill()
+    assert "fusermount3 -uz" in run("tallyfs", "-f", mount.source, mount, status=1).err
+    run("fusermount3", "-uz", mount)
+    wait_for_content(f"{mount.start()}/keys/value", b"kept")

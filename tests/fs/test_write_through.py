@@ -1,0 +1,138 @@
+# SPDX-License-Identifier: Apache-2.0
+"""In keys/ and cache/, each write(2) is stored when it returns, and returns its own error."""
+import errno
+import os
+import subprocess
+import tempfile
+
+import pytest
+
+from tallytest import run
+from tallytest.files import (CREATE, assert_same, cat, fails, fork, join, opened, put,
+                             wait_for_content)
+from tallytest.mount import VALUE_MAX
+
+
+@pytest.fixture(params=["keys", "cache"])
+def space(request):
+    return request.param
+
+
+def version(path):
+    return int(os.getxattr(path, "user.tally.version"))
+
+
+def test_every_write_is_stored_when_it_returns(here, space):
+    for n, flags in enumerate((os.O_TRUNC, os.O_EXCL, os.O_APPEND, 0)):
+        name, data = f"each{n}", b""
+        with opened(f"{here}/{space}/{name}", os.O_WRONLY | os.O_CREAT | flags) as fd:
+            for i, size in enumerate((4096, 1, 512, 65536, 7, 131072)):
+                part = bytes([65 + i]) * size
+                assert os.write(fd, part) == size
+                data += part
+                assert_same(here.stored(space, name), data)
+
+
+def test_write_by_a_child_is_stored(here, space):
+    with opened(f"{here}/{space}/child", CREATE) as fd:
+        def child():
+            os.write(fd, b"c" * 8192)
+            assert here.stored(space, "child") == b"c" * 8192
+
+        join(fork(child))
+
+
+def test_each_write_is_one_operation(here, space):
+    path = f"{here}/{space}/counted"
+    put(path, b"old")
+    before = version(path)
+    with opened(path, CREATE) as fd:
+        for size in 3, 4096, 300000:
+            os.write(fd, b"x" * size)
+    assert version(path) == before + 3
+
+
+def test_tools_write_the_largest_value_in_one_call(here):
+    path = f"{here}/keys/largest"
+    with tempfile.NamedTemporaryFile() as source:
+        source.write(os.urandom(VALUE_MAX))
+        source.flush()
+        put(path, b"old")
+        for command in ('cp "$0" "$1"', 'cat "$0" >"$1"'):
+            before = version(path)
+            subprocess.run(["sh", "-c", command, source.name, path], check=True)
+            assert version(path) == before + 1
+            assert_same(here.stored("keys", "largest"), cat(source.name))
+    before = version(path)
+    with open(path, "w") as f:
+        for i in range(20000):
+            print(i, file=f)
+    assert version(path) == before + 1
+
+
+def test_truncation_is_merged_with_the_first_write(here, space):
+    path = f"{here}/{space}/merged"
+    put(path, b"old value")
+    with opened(path, CREATE) as fd:
+        run("true")  # a close by another process
+        assert here.stored(space, "merged") == b"old value"
+        os.write(fd, b"new")
+        assert here.stored(space, "merged") == b"new"
+
+
+def test_truncation_without_a_write_is_stored_by_fsync_and_close(here, space):
+    path = f"{here}/{space}/emptied"
+    put(path, b"old")
+    with opened(path, CREATE) as fd:
+        os.fsync(fd)
+        assert here.stored(space, "emptied") == b""
+    put(path, b"old")
+    os.close(os.open(path, CREATE))
+    assert here.stored(space, "emptied") == b""
+
+
+def test_refused_first_write_keeps_the_old_value(here):
+    path = f"{here}/keys/kept"
+    put(path, b"old")
+    with here.quota_reached():
+        for size in 100, 4096, 65536, 200000:
+            fd = os.open(path, CREATE)
+            fails(errno.EDQUOT, os.write, fd, b"x" * size)
+            subprocess.run(["true"], stdout=fd)  # a close by another process
+            try:
+                os.close(fd)
+            except OSError:
+                pass
+            assert cat(path) == b"old"
+            assert here.stored("keys", "kept") == b"old"
+
+
+def test_refused_write_keeps_earlier_and_later_writes(here):
+    with opened(f"{here}/keys/partial", CREATE) as fd:
+        os.write(fd, b"a" * 4096)
+        with here.quota_reached():
+            fails(errno.EDQUOT, os.write, fd, b"b" * 4096)
+        os.write(fd, b"c" * 4096)
+    assert here.stored("keys", "partial") == b"a" * 4096 + b"c" * 4096
+
+
+def test_size_limit_points_to_blobs(here):
+    with opened(f"{here}/keys/large", CREATE) as fd:
+        os.write(fd, b"x" * 1000)
+        fails(errno.EFBIG, os.pwrite, fd, b"y", VALUE_MAX)
+    assert here.stored("keys", "large") == b"x" * 1000
+    assert b"blobs/" in cat(f"{here}/ctl/last_error")
+
+
+def test_write_changes_only_its_own_bytes(here, there, space):
+    put(f"{here}/{space}/shared", b"." * 20000)
+    wait_for_content(f"{there}/{space}/shared", b"." * 20000)
+    fds = [os.open(f"{m}/{space}/shared", os.O_RDWR) for m in (here, there)]
+    for fd in fds:
+        os.read(fd, 20000)
+    for i in range(4):
+        os.pwrite(fds[i % 2], b"%d" % i * 4096, i * 4096)
+    for fd in fds:
+        os.close(fd)
+    assert_same(here.stored(space, "shared"),
+                b"".join(b"%d" % i * 4096 for i in range(4)).ljust(20000, b"."))
