@@ -177,12 +177,13 @@ static int admission_check(
 	    .nmembers = cluster_members(cl, infos, MSG_MEMBERS_MAX)};
 	struct admission_decision d;
 
-	if (j->format_max < cl->format)
+	if (cl->format < j->format_min || cl->format > j->format_max)
 		return tally_fail(msg, TALLY_EVERSION,
-		    "tallyd %s reads formats up to %" PRIu32
-		    ", but this cluster writes format %" PRIu32
-		    "; install a newer version",
-		    j->version, j->format_max, cl->format);
+		    "tallyd %s reads formats %" PRIu32 " to %" PRIu32
+		    ", but this cluster writes format %" PRIu32 "; %s",
+		    j->version, j->format_min, j->format_max, cl->format,
+		    cl->format > j->format_max ? "install a newer version"
+					       : "upgrade the cluster first");
 	for (size_t i = 0; i < f.nmembers; i++) {
 		const struct peer_info *m = &infos[i];
 

@@ -206,9 +206,12 @@ START_TEST(rejected_join_is_reported)
 }
 END_TEST
 
-START_TEST(old_version_is_rejected)
+static void expect_version_refused(uint32_t format, const char *advice)
 {
-	struct msg_join m = {.id = 9, .format_max = 0, .version = "0.0.1"};
+	struct msg_join m = {.id = 9,
+	    .format_min = format,
+	    .format_max = format,
+	    .version = "0.0.1"};
 	struct transport *l;
 	struct peers_answer a;
 	struct tally_buf b;
@@ -219,9 +222,20 @@ START_TEST(old_version_is_rejected)
 	msg_join_encode(&m, &b);
 	a = peers_ask(l, 0, MSG_JOIN, &b);
 	ck_assert_int_eq(a.err, TALLY_EVERSION);
-	ck_assert_ptr_nonnull(strstr(a.text, "install a newer version"));
+	ck_assert_ptr_nonnull(strstr(a.text, advice));
 	transport_stop(l);
 	transport_free(l);
+}
+
+START_TEST(old_version_is_rejected)
+{
+	expect_version_refused(CMD_VERSION - 1, "install a newer version");
+}
+END_TEST
+
+START_TEST(a_version_that_has_dropped_the_format_is_rejected)
+{
+	expect_version_refused(CMD_VERSION + 1, "upgrade the cluster first");
 }
 END_TEST
 
@@ -712,6 +726,7 @@ int main(void)
 	    a_wiped_member_never_keeps_its_id,
 	    rejected_join_is_reported,
 	    old_version_is_rejected,
+	    a_version_that_has_dropped_the_format_is_rejected,
 	    a_guest_may_only_join,
 	    caught_up_spare_is_promoted,
 	    removed_spare_stays_out,
