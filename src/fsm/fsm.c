@@ -341,6 +341,8 @@ static int fsm_run(
 		err = fsm_expire_first(c, op);
 	if (!err)
 		err = fsm_op(c, op, r);
+	if (r->data.err == TALLY_ENOMEM)
+		err = TALLY_ENOMEM;
 	if (fsm_is_local(err))
 		return err;
 	r->err = err;

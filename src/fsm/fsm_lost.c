@@ -17,6 +17,13 @@
  */
 enum { LOST_FILE_MODE = 0600, LOST_DIR_MODE = 0700 };
 
+/* Return true for a failure that the other members do not share, and on which
+ * the plan therefore must not depend. */
+static bool is_own_failure(int err)
+{
+	return fsm_is_local(err) && err != TALLY_ECORRUPT;
+}
+
 /* --- what the rest of the store knows about a lost entry */
 
 /* Find an entry's inode number or expiry time; *out is 0 if it has none. The
@@ -180,6 +187,16 @@ static struct fsm_ctx context_of(
 	    .tenant.id = get_be32(key.p + 1)};
 }
 
+static int copy_if_intact(struct store_iter *it, struct tally_buf *out)
+{
+	struct tally_bytes raw;
+	const int err = store_iter_value(it, &raw);
+
+	if (!err)
+		tally_buf_put(out, raw.p, raw.len);
+	return err == TALLY_ECORRUPT ? 0 : err;
+}
+
 /* Copy the record of an intact name of a lost entry's file to fsm->record,
  * which otherwise becomes empty. *out_links is the number of other names. */
 static int lost_find_link(
@@ -201,8 +218,8 @@ static int lost_find_link(
 	while (!err && !c->fsm->record.len && entry_names_take(&names, &other))
 		if (!tally_bytes_eq(other, key) &&
 		    !(err = store_iter_seek(it, other, &raw, NULL)) &&
-		    tally_bytes_eq(raw, other) && !store_iter_value(it, &raw))
-			tally_buf_put(&c->fsm->record, raw.p, raw.len);
+		    tally_bytes_eq(raw, other))
+			err = copy_if_intact(it, &c->fsm->record);
 	store_iter_close(it);
 	return err ? err : c->fsm->record.err;
 }
@@ -313,46 +330,58 @@ bool fsm_lost_may_replace(const struct cmd *op)
 	       op->type == CMD_SLOTS;
 }
 
-/* Return whether op may run on a substitute for the entry key. c->txn is as it
- * was before op. */
-static bool lost_is_target(
-    const struct fsm_ctx *outer, const struct cmd *op, struct tally_bytes key)
+/* Check that the lost entry at path is the one that op replaces. */
+static int lost_check_target(
+    struct fsm_ctx *c, const struct cmd *op, struct tally_bytes path)
 {
-	struct fsm_ctx c = context_of(outer, key);
-	const struct tally_bytes path = entry_key_path(key);
 	const bool is_rename = op->type == CMD_RENAME;
 	struct tally_bytes target = is_rename ? op->key2 : op->key;
 	uint8_t buf[TALLY_PATH_MAX];
 	struct query_scope s;
 	bool is_dir = false;
-	uint16_t links;
+	int err =
+	    query_scope(c->txn, (enum tally_space)op->space, op->tenant, &s);
 
-	if (!lost_find_link(&c, key, &links) && c.fsm->record.len)
-		return true;
+	if (err || s.space != c->space || s.tenant != c->tenant.id)
+		return err ? err : TALLY_ECORRUPT;
+	s.shows_lost = true;
+	err = query_resolve(
+	    c->txn, &s, is_rename ? op->at2 : op->at, buf, &target);
+	if (err)
+		return err;
+	/* Blocks are dropped by the commands for their topic. */
+	if (c->space == TALLY_SPACE_EVENTS && tally_path_parent(path)) {
+		path.len = tally_path_parent(path);
+		return tally_bytes_eq(target, path) ? 0 : TALLY_ECORRUPT;
+	}
+	if (op->type == CMD_PUBLISH || !tally_bytes_eq(target, path))
+		return TALLY_ECORRUPT;
+	if (op->type != CMD_SETATTR || op->mask & CMD_M_SIZE)
+		return 0;
+	/* Only a directory consists of nothing but attributes. */
+	if (c->space != TALLY_SPACE_EVENTS)
+		err = lost_is_dir(c->txn, &s, path, &is_dir);
+	return err || is_dir ? err : TALLY_ECORRUPT;
+}
+
+/* Check that op may run on a substitute for the entry key. c->txn is as it was
+ * before op. */
+static int lost_check_command(
+    const struct fsm_ctx *outer, const struct cmd *op, struct tally_bytes key)
+{
+	struct fsm_ctx c = context_of(outer, key);
+	uint16_t links;
+	const int err = lost_find_link(&c, key, &links);
+
+	if (err ? is_own_failure(err) : c.fsm->record.len > 0)
+		return err;
 	/* An open restore would stage the substitute as the previous record. */
 	if (!fsm_lost_may_replace(op) || c.fsm->restore.id)
-		return false;
+		return TALLY_ECORRUPT;
 	if (op->type == CMD_EXPIRE || op->type == CMD_CLEAR ||
 	    op->type == CMD_TENANT_DELETE)
-		return true;
-	if (query_scope(c.txn, (enum tally_space)op->space, op->tenant, &s) ||
-	    s.space != c.space || s.tenant != c.tenant.id)
-		return false;
-	s.shows_lost = true;
-	if (query_resolve(
-		c.txn, &s, is_rename ? op->at2 : op->at, buf, &target))
-		return false;
-	/* Blocks are dropped by the commands for their topic. */
-	if (c.space == TALLY_SPACE_EVENTS && tally_path_parent(path))
-		return tally_bytes_eq(
-		    target, tally_bytes(path.p, tally_path_parent(path)));
-	if (op->type == CMD_PUBLISH || !tally_bytes_eq(target, path))
-		return false;
-	/* Only a directory consists of nothing but attributes. */
-	if (op->type == CMD_SETATTR && !(op->mask & CMD_M_SIZE))
-		return c.space != TALLY_SPACE_EVENTS &&
-		       !lost_is_dir(c.txn, &s, path, &is_dir) && is_dir;
-	return true;
+		return 0;
+	return lost_check_target(&c, op, entry_key_path(key));
 }
 
 /* --- the plan */
@@ -416,6 +445,7 @@ static int plan_extend(struct fsm_ctx *c, uint32_t position)
 int fsm_lost_run(struct fsm_ctx *c, uint32_t position, const struct cmd *op,
     struct cmd_result *r, fsm_op_fn *run)
 {
+	const struct step refusal = {.op = position, .refusal = TALLY_ECORRUPT};
 	struct fsm *f = c->fsm;
 	const struct step *s = NULL;
 	int err = 0;
@@ -425,9 +455,8 @@ int fsm_lost_run(struct fsm_ctx *c, uint32_t position, const struct cmd *op,
 		r->need = s->need;
 	}
 	while (!r->err && (s = plan_next(f, position, s)))
-		if (!lost_is_target(c, op, store_bad_key(&s->entry)))
-			return plan_add(f, &(struct step){.op = position,
-					       .refusal = TALLY_ECORRUPT});
+		if ((err = lost_check_command(c, op, store_bad_key(&s->entry))))
+			return is_own_failure(err) ? err : plan_add(f, &refusal);
 	r->revision = store_state(c->txn)->revision;
 	if (r->err)
 		return 0;

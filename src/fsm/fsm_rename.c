@@ -280,8 +280,10 @@ static int rename_temp_name(
 		tally_buf_reset(out);
 		tally_buf_put(out, path.p, dir);
 		tally_buf_printf(out, "%s.%u", dir ? "/" : "", i);
-		err = out->err ? TALLY_ENAMETOOLONG
-			       : fsm_load(c, tally_buf_bytes(out), &n);
+		if (out->err)
+			return out->err == TALLY_ETOOBIG ? TALLY_ENAMETOOLONG
+							 : out->err;
+		err = fsm_load(c, tally_buf_bytes(out), &n);
 		if (!err && !n.exists)
 			err = fsm_has_children(
 			    c, tally_buf_bytes(out), &children);

@@ -106,25 +106,24 @@ int undo_may_see(
 	return granted(err, out);
 }
 
-bool undo_may_see_gap(struct undo_plan *p, struct tally_bytes path)
+int undo_may_see_gap(struct undo_plan *p, struct tally_bytes path, bool *out)
 {
 	const struct cmd_caller *caller = &p->op.caller;
 	const struct tally_bytes dir = {path.p, tally_path_parent(path)};
 	struct query_scope s = p->scope;
-	int err;
+	int keys, blobs;
 
-	if (tally_path_within(p->op.key, path))
-		return true;
-	if (!tally_bytes_starts(path, caller->prefix) &&
-	    !is_above_prefix(p, path))
-		return false;
+	*out = tally_path_within(p->op.key, path);
+	if (*out || (!tally_bytes_starts(path, caller->prefix) &&
+			!is_above_prefix(p, path)))
+		return 0;
 	s.space = TALLY_SPACE_KEYS;
-	err = query_access(p->txn, &s, caller, dir, QUERY_READ);
+	keys = query_access(p->txn, &s, caller, dir, QUERY_READ);
+	if (keys && keys != TALLY_ENOTFOUND)
+		return granted(keys, out);
 	s.space = TALLY_SPACE_BLOBS;
-	if (err == TALLY_ENOTFOUND)
-		return !query_access(p->txn, &s, caller, dir, QUERY_READ);
-	return !err && query_access(p->txn, &s, caller, dir, QUERY_READ) !=
-			   TALLY_EACCES;
+	blobs = query_access(p->txn, &s, caller, dir, QUERY_READ);
+	return granted(blobs == TALLY_ENOTFOUND ? keys : blobs, out);
 }
 
 /* --- temporary files */

@@ -129,7 +129,7 @@ int undo_tree_target(
 int undo_may_see(
     struct undo_plan *p, const struct history_change *change, bool *out);
 /* Likewise for the path of a gap. */
-bool undo_may_see_gap(struct undo_plan *p, struct tally_bytes path);
+int undo_may_see_gap(struct undo_plan *p, struct tally_bytes path, bool *out);
 /* Check whether a change is the half of a rename that concerns the temporary
  * file of an editor, which saved the file that a revert names. */
 int undo_is_temporary(struct undo_plan *p, uint32_t tenant,

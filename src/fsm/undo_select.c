@@ -92,24 +92,29 @@ static int each_change(struct selection *s,
 }
 
 /* Note the gaps that hide changes from the revision "first" on. */
-static void record_gaps(struct selection *s, uint64_t first)
+static int record_gaps(struct selection *s, uint64_t first)
 {
 	struct undo_plan *p = s->plan;
 	struct tally_reader in =
 	    tally_reader(s->window.gaps.p, s->window.gaps.len);
 	struct history_gap gap;
 	uint8_t tenant[4];
+	int err = 0;
 
 	put_be32(tenant, s->tenant);
-	while (history_gap_take(&in, &gap)) {
-		if (gap.until < first ||
-		    !(tally_path_within(gap.path, p->op.key) ||
-			tally_path_within(p->op.key, gap.path)) ||
-		    !undo_may_see_gap(p, gap.path))
+	while (!err && history_gap_take(&in, &gap)) {
+		bool is_visible = false;
+
+		if (gap.until >= first &&
+		    (tally_path_within(gap.path, p->op.key) ||
+			tally_path_within(p->op.key, gap.path)))
+			err = undo_may_see_gap(p, gap.path, &is_visible);
+		if (!is_visible)
 			continue;
 		tally_buf_put(&p->gaps, tenant, sizeof(tenant));
 		history_gap_put(&gap, &p->gaps);
 	}
+	return err ? err : p->gaps.err;
 }
 
 /* --- reverts */
@@ -227,7 +232,8 @@ static int revert_tenant(struct selection *s)
 		    revert_range(s, MAX(first, op->start), MIN(last, op->end));
 	}
 	lowest = MAX(lowest, s->window.first + 1);
-	record_gaps(s, lowest);
+	if (!err)
+		err = record_gaps(s, lowest);
 	/* The first change that is listed would not be the first one. */
 	if (!err && (op->start || !s->marks.len) &&
 	    history_gaps_until(s->window.gaps, op->key) >= lowest &&
@@ -313,8 +319,9 @@ static int restore_tenant(struct selection *s)
 		return 0;
 	if (history_gaps_until(s->window.gaps, p->op.key) > revision)
 		return undo_refuse(p, UNDO_IN_GAP);
-	record_gaps(s, revision + 1);
-	err = history_find(p->txn, &search, &s->ids);
+	err = record_gaps(s, revision + 1);
+	if (!err)
+		err = history_find(p->txn, &search, &s->ids);
 	if (err || s->ids.len < RESTORE_FIND_MAX * sizeof(struct history_id))
 		return err ? err : each_change(s, on_restore_change);
 	err = restore_from_index(s, TALLY_SPACE_KEYS);
@@ -637,7 +644,5 @@ int undo_select(struct undo_plan *p)
 	err = select_items(&s);
 	tally_buf_fini(&s.marks);
 	tally_buf_fini(&s.ids);
-	if (err == TALLY_ETOOBIG)
-		return undo_refuse(p, UNDO_TOO_LARGE);
-	return err ? err : p->gaps.err;
+	return err == TALLY_ETOOBIG ? undo_refuse(p, UNDO_TOO_LARGE) : err;
 }

@@ -154,10 +154,13 @@ int undo_tree_complete(struct fsm_ctx *c, const struct cmd *op,
 	struct tally_bytes path, raw;
 	int err = 0;
 
-	while (!err && in.left && stage_item_take(&in, c->space, &path, &raw)) {
+	while (!err && in.left) {
 		struct entry e = {0};
 		struct fsm_entry cur;
 
+		/* The items were valid when they were staged. */
+		if (!stage_item_take(&in, c->space, &path, &raw))
+			return TALLY_ECORRUPT;
 		err = raw.len ? entry_decode(raw, &e) : 0;
 		if (err || (err = fsm_load(c, path, &cur)) ||
 		    (err = check_scope(op, path, &cur, &e)))
