@@ -198,37 +198,75 @@ int fsm_idem_find(struct fsm_ctx *c, const struct cmd *op,
 	return cmd_result_decode(&in, r);
 }
 
-/* Remove the oldest record of the first queue whose owner is not below from, if
- * it is aged or is_forced is set. Otherwise return TALLY_ENOTFOUND. */
-static int queue_pop(
-    struct fsm_ctx *c, struct store_iter *it, uint64_t from, bool is_forced)
+/* Get the oldest record of the first queue whose owner is not below from. */
+static int queue_first(
+    struct fsm_ctx *c, uint64_t from, uint8_t out[QUEUE_KEY_LEN])
 {
-	uint8_t head[QUEUE_HEAD_LEN] = {'t'}, k[KEY_LEN] = {'k'};
+	uint8_t head[QUEUE_HEAD_LEN] = {'t'};
 	struct tally_bytes key, value;
-	uint64_t time_ns;
-	int err;
+	struct store_iter *it;
+	int err = store_iter_open(c->txn, STORE_IDEM, &it);
 
+	if (err)
+		return err;
 	put_be64(head + 1, from);
 	err =
 	    store_iter_seek(it, tally_bytes(head, sizeof(head)), &key, &value);
 	if (err == TALLY_ENOTFOUND) /* wrap around */
 		err = store_iter_seek(it, tally_bytes(head, 1), &key, &value);
-	if (err || key.len != QUEUE_KEY_LEN)
-		return err ? err : TALLY_ENOTFOUND;
-	time_ns = get_be64(key.p + QUEUE_HEAD_LEN);
-	if (!is_forced && !is_aged(c, time_ns))
-		return TALLY_ENOTFOUND;
-	memcpy(k + 1, key.p + QUEUE_HEAD_LEN + 8, FSM_IDEM_HASH_LEN);
-	return record_drop(c, get_be64(key.p + 1), k, time_ns);
+	if (!err && key.len != QUEUE_KEY_LEN)
+		err = TALLY_ENOTFOUND;
+	if (!err)
+		memcpy(out, key.p, key.len);
+	store_iter_close(it);
+	return err;
 }
 
-static int queue_age(struct fsm_ctx *c, struct store_iter *it, uint64_t from)
+/* Remove that record if it is aged or is_forced is set. Otherwise return
+ * TALLY_ENOTFOUND. */
+static int queue_pop(struct fsm_ctx *c, uint64_t from, bool is_forced)
+{
+	uint8_t first[QUEUE_KEY_LEN], key[KEY_LEN] = {'k'};
+	uint64_t time_ns;
+	const int err = queue_first(c, from, first);
+
+	if (err)
+		return err;
+	time_ns = get_be64(first + QUEUE_HEAD_LEN);
+	if (!is_forced && !is_aged(c, time_ns))
+		return TALLY_ENOTFOUND;
+	memcpy(key + 1, first + QUEUE_HEAD_LEN + 8, FSM_IDEM_HASH_LEN);
+	return record_drop(c, get_be64(first + 1), key, time_ns);
+}
+
+static int queue_age(struct fsm_ctx *c, uint64_t from)
 {
 	int err = 0;
 
 	for (int i = 0; !err && i < TRIM_STEP; i++)
-		err = queue_pop(c, it, from, false);
+		err = queue_pop(c, from, false);
 	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* Remove the owner's oldest records until it has at most limit bytes, or until
+ * *work records or max_bytes have been removed. */
+static int queue_evict(struct fsm_ctx *c, uint64_t owner, uint64_t limit,
+    uint64_t max_bytes, int64_t *work)
+{
+	const struct store_state *st = store_state(c->txn);
+	const uint64_t before = st->idem_bytes;
+	int err = 0;
+
+	for (; !err && *work > 0 && before - st->idem_bytes < max_bytes;
+	     --*work) {
+		uint64_t bytes;
+
+		err = fsm_counter_get(c->txn, FSM_COUNT_IDEM, owner, &bytes);
+		if (err || bytes <= limit)
+			break;
+		err = queue_pop(c, owner, true);
+	}
+	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 }
 
 /* Enforce the owner's size limit, and the age limit a few records at a
@@ -236,44 +274,17 @@ static int queue_age(struct fsm_ctx *c, struct store_iter *it, uint64_t from)
 static int trim(
     struct fsm_ctx *c, uint64_t owner, uint64_t limit, uint64_t other)
 {
-	const struct store_state *st = store_state(c->txn);
-	const uint64_t before = st->idem_bytes;
-	struct store_iter *it;
-	uint64_t bytes;
-	int err = store_iter_open(c->txn, STORE_IDEM, &it);
+	int64_t work = INT64_MAX;
+	int err = queue_evict(c, owner, limit, EVICT_BYTES, &work);
 
-	if (err)
-		return err;
-	while (
-	    !err &&
-	    !(err = fsm_counter_get(c->txn, FSM_COUNT_IDEM, owner, &bytes)) &&
-	    bytes > limit && before - st->idem_bytes < EVICT_BYTES)
-		err = queue_pop(c, it, owner, true);
 	if (!err)
-		err = queue_age(c, it, owner);
-	if (!err)
-		err = queue_age(c, it, other);
-	store_iter_close(it);
-	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+		err = queue_age(c, owner);
+	return err ? err : queue_age(c, other);
 }
 
 int fsm_idem_purge(struct fsm_ctx *c, uint64_t owner, int64_t *work)
 {
-	struct store_iter *it;
-	uint64_t bytes;
-	int err = store_iter_open(c->txn, STORE_IDEM, &it);
-
-	if (err)
-		return err;
-	while (
-	    !err && *work > 0 &&
-	    !(err = fsm_counter_get(c->txn, FSM_COUNT_IDEM, owner, &bytes)) &&
-	    bytes) {
-		err = queue_pop(c, it, owner, true);
-		--*work;
-	}
-	store_iter_close(it);
-	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+	return queue_evict(c, owner, 0, UINT64_MAX, work);
 }
 
 int fsm_idem_save(struct fsm_ctx *c, const struct cmd *op,

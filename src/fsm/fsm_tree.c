@@ -105,13 +105,6 @@ static int tree_get(
 	return stage_tree_decode(raw, out);
 }
 
-static bool continues(
-    const struct fsm_ctx *c, const struct cmd *op, const struct stage_tree *t)
-{
-	return t->parts == op->size && t->tenant == c->tenant.id &&
-	       t->space == c->space;
-}
-
 static int tree_drop(struct store_txn *t, const struct stage_tree *tree)
 {
 	uint8_t key[STAGE_KEY_MAX];
@@ -168,6 +161,20 @@ static int check_command(
 	return fsm_tenant_create(c);
 }
 
+/* Validate op, and get the upload that it continues. */
+static int tree_continue(struct fsm_ctx *c, const struct cmd *op,
+    struct stage_tree *out, uint64_t *out_charge, struct cmd_result *r)
+{
+	int err = check_command(c, op, out_charge);
+
+	if (err || (err = tree_get(c, op, out)))
+		return err;
+	if (out->parts != op->size || out->tenant != c->tenant.id ||
+	    out->space != c->space)
+		return refuse_for(r, UNDO_UNSTAGED);
+	return 0;
+}
+
 /* Check that a tree may gain a part of op's size and with this charge. */
 static int check_limits(struct fsm_ctx *c, const struct cmd *op,
     const struct stage_tree *tree, uint64_t charge, struct cmd_result *r)
@@ -202,13 +209,10 @@ int fsm_op_tree_stage(
 	uint8_t key[STAGE_KEY_MAX];
 	struct stage_tree tree;
 	uint64_t charge;
-	int err = check_command(c, op, &charge);
+	int err = tree_continue(c, op, &tree, &charge, r);
 
-	if (err || (err = tree_get(c, op, &tree)))
-		return err;
-	if (!continues(c, op, &tree))
-		return refuse_for(r, UNDO_UNSTAGED);
-	err = check_limits(c, op, &tree, charge, r);
+	if (!err)
+		err = check_limits(c, op, &tree, charge, r);
 	if (err)
 		return err;
 	c->fsm->meter.writes += op->value.len + 2 * EFFECT_PUT_BYTES;
@@ -261,13 +265,10 @@ int fsm_op_tree_commit(
 	struct stage_tree tree;
 	struct tally_buf items;
 	uint64_t charge;
-	int err = check_command(c, op, &charge);
+	int err = tree_continue(c, op, &tree, &charge, r);
 
-	if (err || (err = tree_get(c, op, &tree)))
-		return err;
-	if (!continues(c, op, &tree))
-		return refuse_for(r, UNDO_UNSTAGED);
-	err = undo_tree_check(c, op, &problem);
+	if (!err)
+		err = undo_tree_check(c, op, &problem);
 	if (err || problem)
 		return err ? err : refuse_for(r, problem);
 	tally_buf_init(&items, EFFECT_COMMAND_MAX);
