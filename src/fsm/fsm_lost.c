@@ -456,7 +456,8 @@ int fsm_lost_run(struct fsm_ctx *c, uint32_t position, const struct cmd *op,
 	}
 	while (!r->err && (s = plan_next(f, position, s)))
 		if ((err = lost_check_command(c, op, store_bad_key(&s->entry))))
-			return is_own_failure(err) ? err : plan_add(f, &refusal);
+			return is_own_failure(err) ? err
+						   : plan_add(f, &refusal);
 	r->revision = store_state(c->txn)->revision;
 	if (r->err)
 		return 0;

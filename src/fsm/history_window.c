@@ -45,7 +45,17 @@ int history_account_get(
 int history_gaps_get(
     struct store_txn *t, uint32_t tenant, struct tally_bytes *out)
 {
-	return tenant_record(t, HISTORY_TAG_GAPS, tenant, out);
+	const int err = tenant_record(t, HISTORY_TAG_GAPS, tenant, out);
+	struct history_gap gap;
+	struct tally_reader in;
+
+	if (err)
+		return err;
+	/* A gap that is passed over would expose what was purged. */
+	in = tally_reader(out->p, out->len);
+	while (history_gap_take(&in, &gap))
+		continue;
+	return in.bad ? TALLY_ECORRUPT : 0;
 }
 
 int history_window(
