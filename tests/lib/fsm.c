@@ -119,6 +119,8 @@ int tfsm_apply(struct tfsm *f, struct tally_bytes entry, uint32_t n,
 	struct store_txn *t;
 	int err;
 
+	if (f->on_entry)
+		f->on_entry(f, entry);
 	RUN_MUST(store_begin_write(f->store, &t) == 0);
 	err = fsm_apply(f->fsm, t, entry, tfsm_on_result, &rs);
 	if (err) {

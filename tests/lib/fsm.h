@@ -24,6 +24,8 @@ struct tfsm {
 	struct cmd_result r;    /* of the last operation */
 	struct tally_buf buf;   /* the last entry */
 	struct tally_buf txn;   /* the transaction being built */
+	/* Called before an entry is applied; see trial.h. May be NULL. */
+	void (*on_entry)(struct tfsm *f, struct tally_bytes entry);
 };
 
 enum { TFSM_START_NS = 1000000000, TFSM_TICK_NS = 1000000 };

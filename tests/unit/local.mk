@@ -33,6 +33,8 @@ libtest_a_SOURCES = \
 	tests/lib/run.h \
 	tests/lib/snapshots.h \
 	tests/lib/transport_fix.h \
+	tests/lib/trial.c \
+	tests/lib/trial.h \
 	$(END)
 check_PROGRAMS += \
 	tests/fault/test_fault \
@@ -104,10 +106,12 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_link \
 	tests/unit/src/fsm/test_fsm_lock \
 	tests/unit/src/fsm/test_fsm_lost \
+	tests/unit/src/fsm/test_fsm_modes \
 	tests/unit/src/fsm/test_fsm_random \
 	tests/unit/src/fsm/test_fsm_rename \
 	tests/unit/src/fsm/test_fsm_restore \
 	tests/unit/src/fsm/test_fsm_undo \
+	tests/unit/src/fsm/test_fsm_undo_scope \
 	tests/unit/src/fsm/test_fsm_tenant \
 	tests/unit/src/fsm/test_fsm_tree \
 	tests/unit/src/fsm/test_fsm_txn \
@@ -116,6 +120,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_history_bounds \
 	tests/unit/src/fsm/test_history_chunk \
 	tests/unit/src/fsm/test_query \
+	tests/unit/src/fsm/test_query_faults \
 	tests/unit/src/offline/test_raftdir \
 	tests/unit/src/object/test_object_store \
 	tests/unit/src/repo/test_crypt \
@@ -157,6 +162,33 @@ fail_ldflags = $(AM_LDFLAGS) \
 	-Wl,--wrap=rename,--wrap=renameat,--wrap=renameat2,--wrap=link,--wrap=linkat,--wrap=unlink \
 	-Wl,--wrap=unlinkat,--wrap=pwrite,--wrap=write,--wrap=open,--wrap=openat
 tests_fault_test_fault_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_access_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_blob_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_cache_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_clock_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_dir_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_effect_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_event_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_head_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_limits_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_link_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_lock_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_lost_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_modes_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_rename_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_restore_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_rollout_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_tenant_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_tree_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_txn_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_undo_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_undo_scope_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_fsm_value_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_history_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_history_bounds_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_history_chunk_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_query_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_query_faults_LDFLAGS = $(fail_ldflags)
 
 # Programs with a fixture of their own.
 tests_unit_src_client_test_client_SOURCES = tests/unit/src/client/test_client.c \

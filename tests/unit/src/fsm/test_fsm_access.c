@@ -4,6 +4,7 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 #include "wire/lock.h"
 
 static struct tfsm f;
@@ -20,7 +21,7 @@ static const struct cmd_caller api_key = {.flags = CMD_CALLER_UNPRIVILEGED,
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 }
 
 static void on_close(void)

@@ -4,6 +4,7 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 #include <string.h>
 
@@ -15,7 +16,7 @@ static uint8_t hashes[CHUNKS * BLOB_HASH_LEN];
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 	tally_buf_init(&list, 1 << 20);
 	memset(hashes, 7, sizeof(hashes));
 }

@@ -4,6 +4,7 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 #include <string.h>
 
@@ -11,7 +12,7 @@ static struct tfsm f;
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 }
 
 static void on_close(void)

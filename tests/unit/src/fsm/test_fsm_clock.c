@@ -4,6 +4,7 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 enum { MINUTE_MS = 60000, HOUR_MS = 60 * MINUTE_MS, MARGIN_MS = 48 * HOUR_MS };
 
@@ -11,7 +12,7 @@ static struct tfsm f;
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 	f.margin_ms = MARGIN_MS;
 }
 

@@ -4,6 +4,7 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -18,7 +19,7 @@ static struct tfsm f;
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 }
 
 static void on_close(void)
@@ -259,6 +260,42 @@ START_TEST(the_budget_has_a_fixed_encoding)
 }
 END_TEST
 
+START_TEST(every_command_that_writes_reserves_something)
+{
+	static const enum cmd_type types[] = {
+#define X(type, number, name, function, traits) type,
+#include "wire/cmd_table.h"
+#undef X
+	};
+
+	for (size_t i = 0; i < sizeof(types) / sizeof(*types); i++) {
+		struct cmd op = tfsm_op_value(types[i], "k", "v");
+		const bool only_reads = op.type == CMD_GET ||
+					op.type == CMD_COMPARE ||
+					op.type == CMD_TXN; /* an empty one */
+		const uint64_t writes = effect_estimate(&op).writes;
+
+		ck_assert_msg(!writes == only_reads, "%s", cmd_name(op.type));
+		op.idem = tally_bytes_str("saved");
+		ck_assert_uint_gt(effect_estimate(&op).writes, writes);
+	}
+}
+END_TEST
+
+START_TEST(a_transaction_reserves_its_larger_branch)
+{
+	const struct cmd ops[] = {
+	    tfsm_op_value(CMD_SET, "a", "1"), tfsm_op_value(CMD_SET, "b", "2")};
+	const struct tfsm_branch none = {0}, one = {ops, 1}, two = {ops, 2};
+	const uint64_t both = 2 * effect_estimate(ops).grows;
+	struct cmd txn = tfsm_op_txn(&f, none, one, two);
+
+	ck_assert_uint_eq(effect_estimate(&txn).grows, both);
+	txn = tfsm_op_txn(&f, none, two, one);
+	ck_assert_uint_eq(effect_estimate(&txn).grows, both);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {the_estimate_covers_a_new_value,
@@ -267,7 +304,9 @@ int main(void)
 	    no_command_exceeds_max_store_bytes, results_use_the_budget,
 	    batches_of_removals_end_with_the_budget,
 	    the_commit_of_a_restore_is_measured,
-	    the_budget_has_a_fixed_encoding};
+	    the_budget_has_a_fixed_encoding,
+	    every_command_that_writes_reserves_something,
+	    a_transaction_reserves_its_larger_branch};
 
 	return RUN_TESTS_WITHIN("fsm_effect", on_open, on_close, tests);
 }

@@ -4,13 +4,14 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 #include "wire/head.h"
 
 static struct tfsm f;
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 }
 
 static void on_close(void)

@@ -5,6 +5,7 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 #include <stdio.h>
 
@@ -15,7 +16,7 @@ static struct cmd_caller caller;
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 	caller = (struct cmd_caller){0};
 }
 

@@ -4,6 +4,7 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,7 +17,7 @@ static uint64_t ino; /* of the file "f" */
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 	ck_assert_int_eq(tfsm_set(&f, "f", "v"), 0);
 	ino = f.r.attr.ino;
 }

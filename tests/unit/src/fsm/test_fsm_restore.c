@@ -4,6 +4,7 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -19,7 +20,7 @@ static bool has_writer; /* random writes accompany every step */
 
 static void on_open(void)
 {
-	tfsm_open(&live);
+	trial_open(&live);
 	tfsm_open(&point);
 	tally_buf_init(&items, CMD_ENTRY_MAX);
 	has_writer = false;

@@ -6,6 +6,7 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 enum { OLD = 1, NEW = 2, REFUSED = -1 };
 
@@ -17,7 +18,7 @@ static uint32_t instance;
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 	tenant = tally_bytes_str("default");
 	instance = 0;
 }
@@ -246,6 +247,71 @@ START_TEST(the_encodings_are_stable)
 }
 END_TEST
 
+START_TEST(forgetting_removes_only_stopped_and_stale_mirrors)
+{
+	const struct rollout_report stopped = {.has_stopped = true};
+
+	ck_assert_int_eq(report(1, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
+	tfsm_sleep_ms(&f, ROLLOUT_TURN_MAX_MS - 1000);
+	ck_assert_int_eq(send_report(stopped, 2), ROLLOUT_NONE);
+	ck_assert_int_eq(report(3, ROLLOUT_IDLE, 1), ROLLOUT_NONE);
+	control(ROLLOUT_FORGET);
+	ck_assert_int_eq(f.r.number, 2);
+	ck_assert_uint_eq(load(), 2);
+	ck_assert_str_eq(seen_report.host, "h3");
+	ck_assert_uint_eq(seen.n_turns, 0);
+}
+END_TEST
+
+START_TEST(a_turn_ends_at_its_time_limit_despite_renewals)
+{
+	ck_assert_int_eq(report(1, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
+	ck_assert_int_eq(report(1, ROLLOUT_TRYING, 1), ROLLOUT_PROCEED);
+	tfsm_sleep_ms(&f, ROLLOUT_TURN_MAX_MS + 1);
+	ck_assert_int_eq(report(2, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
+	ck_assert_int_eq(report(1, ROLLOUT_TRYING, 1), ROLLOUT_NONE);
+}
+END_TEST
+
+START_TEST(a_pause_precedes_the_first_report)
+{
+	control(ROLLOUT_RESUME);
+	ck_assert_uint_eq(load(), 0);
+	control(ROLLOUT_PAUSE);
+	ck_assert_int_eq(report(1, ROLLOUT_WAITING, 0), ROLLOUT_PAUSED);
+	control(ROLLOUT_RESUME);
+	ck_assert_int_eq(report(1, ROLLOUT_WAITING, 0), ROLLOUT_PROCEED);
+}
+END_TEST
+
+static int control_as(
+    struct cmd_caller caller, const char *prefix, int64_t action)
+{
+	struct cmd op = tfsm_op(CMD_ROLLOUT_CONTROL, prefix);
+
+	op.caller = caller;
+	op.number = action;
+	return tfsm_run(&f, &op);
+}
+
+START_TEST(control_needs_a_valid_prefix_and_the_right_to_write)
+{
+	const struct cmd_caller root = {0};
+	const struct cmd_caller key = {.prefix = tally_bytes_str("web/")};
+	const struct cmd_caller user = {
+	    .flags = CMD_CALLER_CHECK_MODES, .uid = 1000};
+
+	ck_assert_int_eq(tfsm_set(&f, "app/f", "1"), 0);
+	ck_assert_int_eq(control_as(root, "app", ROLLOUT_PAUSE), TALLY_EINVAL);
+	ck_assert_int_eq(control_as(root, "../", ROLLOUT_PAUSE), TALLY_EINVAL);
+	ck_assert_int_eq(control_as(root, "app/", 99), TALLY_EINVAL);
+	ck_assert_int_eq(control_as(key, "app/", ROLLOUT_PAUSE), TALLY_EPERM);
+	ck_assert_int_eq(control_as(user, "app/", ROLLOUT_PAUSE), TALLY_EACCES);
+	ck_assert_int_eq(control_as(user, "new/", ROLLOUT_PAUSE), TALLY_EACCES);
+	ck_assert_uint_eq(load(), 0);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {the_lowest_limit_applies,
@@ -253,7 +319,11 @@ int main(void)
 	    several_lost_turns_halt, a_new_host_cannot_halt_a_proven_version,
 	    hosts_with_one_name_do_not_share_a_turn,
 	    reports_are_bounded_per_owner_and_expire,
-	    a_deleted_tenant_leaves_nothing, the_encodings_are_stable};
+	    a_deleted_tenant_leaves_nothing, the_encodings_are_stable,
+	    forgetting_removes_only_stopped_and_stale_mirrors,
+	    a_turn_ends_at_its_time_limit_despite_renewals,
+	    a_pause_precedes_the_first_report,
+	    control_needs_a_valid_prefix_and_the_right_to_write};
 
 	return RUN_TESTS_WITHIN("fsm_rollout", on_open, on_close, tests);
 }

@@ -4,14 +4,17 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 #include <stdio.h>
+
+#include "wire/api_key.h"
 
 static struct tfsm f;
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 }
 
 static void on_close(void)
@@ -205,6 +208,77 @@ START_TEST(clearing_removes_a_directory_after_its_contents)
 }
 END_TEST
 
+/* Store an API key of a tenant, or an alias of the key with this ID. */
+static int put_key(const char *name, const char *tenant, uint8_t parent)
+{
+	struct cmd op = op_of(KEY_STORE_TENANT, CMD_SET, name);
+	struct tally_buf record;
+	int err;
+
+	tally_buf_init(&record, 4096);
+	apikey_record_encode(&(struct apikey_record){.role = APIKEY_READONLY,
+				 .tenant = tally_bytes_str(tenant),
+				 .parent = {parent}},
+	    &record);
+	op.space = TALLY_SPACE_AUTH;
+	op.value = tally_buf_bytes(&record);
+	err = tfsm_run(&f, &op);
+	tally_buf_fini(&record);
+	return err;
+}
+
+START_TEST(a_deletion_removes_only_the_tenants_keys_and_their_aliases)
+{
+	ck_assert_int_eq(run("shop", CMD_TENANT_CREATE, ""), 0);
+	ck_assert_int_eq(put_key("0100000000000000", "shop", 0), 0);
+	ck_assert_int_eq(put_key("0200000000000000", "default", 0), 0);
+	ck_assert_int_eq(put_key("0000000000000001", "shop", 1), 0);
+	ck_assert_int_eq(put_key("0300000000000000", "shop", 1), 0);
+	ck_assert_int_eq(put_key("0400000000000000", "default", 2), 0);
+	while (delete_one("shop", 1))
+		ck_assert_int_eq(put_key("05", "shop", 0), TALLY_ENOTENANT);
+	ck_assert_uint_eq(tfsm_state(&f).entries, 2);
+}
+END_TEST
+
+START_TEST(a_restore_and_a_deletion_exclude_each_other)
+{
+	struct cmd begin = op_of("", CMD_RESTORE_BEGIN, "");
+	struct cmd discard = op_of("", CMD_RESTORE_DISCARD, "");
+	struct cmd delete = op_of("shop", CMD_TENANT_DELETE, "");
+
+	fill("shop");
+	begin.session = discard.session = 7;
+	delete.revision = 1;
+	delete.number = 1;
+	ck_assert_int_eq(tfsm_run(&f, &begin), 0);
+	ck_assert_int_eq(tfsm_run(&f, &delete), TALLY_EEXIST);
+	ck_assert_int_eq(tfsm_run(&f, &discard), 0);
+	begin.tenant = delete.tenant;
+	ck_assert_int_eq(tfsm_run(&f, &begin), 0);
+	ck_assert_int_eq(tfsm_run(&f, &delete), TALLY_EEXIST);
+	ck_assert_int_eq(tfsm_run(&f, &discard), 0);
+	ck_assert(delete_one("shop", 1));
+	begin.tenant.len = 0;
+	ck_assert_int_eq(tfsm_run(&f, &begin), TALLY_ENOTENANT);
+}
+END_TEST
+
+START_TEST(a_deletion_removes_loose_chunks_and_saved_results)
+{
+	struct cmd delete = op_of("shop", CMD_TENANT_DELETE, "");
+
+	fill("shop");
+	delete.revision = 1;
+	delete.number = 1000;
+	do
+		ck_assert_int_eq(tfsm_run(&f, &delete), 0);
+	while (f.r.number);
+	ck_assert_uint_eq(count_records(STORE_IDEM), 0);
+	ck_assert_uint_eq(record_of("shop").id, 0);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {only_created_tenants_can_be_written,
@@ -212,7 +286,10 @@ int main(void)
 	    deletion_is_consistent_at_each_step_and_leaves_nothing,
 	    a_late_command_spares_a_new_tenant_of_the_name,
 	    ids_are_limited_and_reused,
-	    clearing_removes_a_directory_after_its_contents};
+	    clearing_removes_a_directory_after_its_contents,
+	    a_deletion_removes_only_the_tenants_keys_and_their_aliases,
+	    a_restore_and_a_deletion_exclude_each_other,
+	    a_deletion_removes_loose_chunks_and_saved_results};
 
 	return RUN_TESTS_WITHIN("fsm_tenant", on_open, on_close, tests);
 }

@@ -4,21 +4,24 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 #include "fsm/undo.h"
 #include "wire/stage.h"
 
-enum { ID = 7, EXPIRY_MS = 15 * 60 * 1000 };
+enum { ID = 7, USER = 1000, GROUP = 100, EXPIRY_MS = 15 * 60 * 1000 };
 
 static struct tfsm f;
 static struct tally_buf items;
 static struct cmd_caller caller;
+static uint8_t digest[STAGE_DIGEST_LEN]; /* zeros: the tree is absent */
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 	tally_buf_init(&items, CMD_ENTRY_MAX);
 	caller = (struct cmd_caller){0};
+	memset(digest, 0, sizeof(digest));
 }
 
 static void on_close(void)
@@ -34,6 +37,7 @@ static void add_file(const char *path)
 
 	tally_buf_init(&record, CMD_ENTRY_MAX);
 	entry_encode(&(struct entry){.kind = TALLY_KIND_FILE,
+			 .mode = 0666,
 			 .uid = STAGE_NO_OWNER,
 			 .value = tally_bytes_str("new")},
 	    &record);
@@ -41,19 +45,19 @@ static void add_file(const char *path)
 	tally_buf_fini(&record);
 }
 
-/* Send the items for the tree "t", expecting it to be absent. Returns 0, an
- * error, or the enum undo_problem of a refusal. */
+/* Send the items for the tree "t". Returns 0, an error, or the enum
+ * undo_problem of a refusal. */
 static int run(enum cmd_type type, uint64_t id, uint64_t parts)
 {
-	static const uint8_t absent[STAGE_DIGEST_LEN];
 	struct cmd op = tfsm_op(type, "t");
 	struct undo_summary s;
 	int err;
 
 	op.caller = caller;
+	op.uid = caller.uid;
 	op.session = id;
 	op.size = parts;
-	op.old = tally_bytes(absent, sizeof(absent));
+	op.old = tally_bytes(digest, sizeof(digest));
 	op.value = tally_buf_bytes(&items);
 	err = tfsm_run(&f, &op);
 	tally_buf_reset(&items);
@@ -162,13 +166,111 @@ START_TEST(the_header_has_a_fixed_encoding)
 }
 END_TEST
 
+static void make(enum cmd_type type, const char *path, uint32_t mode)
+{
+	struct cmd op = tfsm_op_value(type, path, "old");
+
+	op.mode = mode;
+	op.gid = GROUP;
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+}
+
+static int on_entry(struct tally_bytes path, const struct entry *e, void *arg)
+{
+	(void)arg;
+	stage_digest_add(digest, path, e);
+	return 0;
+}
+
+/* Compute the digest of "t", which must have a record, and of its files. */
+static void read_tree(void)
+{
+	const struct query_scope s = {.space = TALLY_SPACE_KEYS, .tenant = 1};
+	const struct tally_bytes top = tally_bytes_str("t");
+	struct store_txn *t;
+	struct entry e;
+
+	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
+	ck_assert_int_eq(query_entry(t, &s, top, &e), 0);
+	stage_digest_add(digest, top, &e);
+	ck_assert_int_eq(query_prefix(t, &s, tally_bytes_str("t/"),
+			     tally_bytes_str(""), on_entry, NULL),
+	    0);
+	store_abort(t);
+}
+
+static struct tally_attr attr_of(const char *path)
+{
+	struct tally_attr a;
+
+	ck_assert_int_eq(tfsm_stat(&f, path, &a), 0);
+	return a;
+}
+
+START_TEST(a_file_that_a_user_cannot_change_is_replaced)
+{
+	make(CMD_MKDIR, "t", 02777);
+	make(CMD_SET, "t/closed", 0644);
+	make(CMD_SET, "t/obsolete", 0644);
+	make(CMD_SET, "t/writable", 0666);
+	read_tree();
+	caller = (struct cmd_caller){
+	    .flags = CMD_CALLER_CHECK_MODES | CMD_CALLER_OWNS_PARENTS,
+	    .uid = USER};
+	add_file("t/closed");
+	add_file("t/new/f");
+	stage_item_put(
+	    &items, tally_bytes_str("t/obsolete"), tally_bytes_str(""));
+	add_file("t/writable");
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, 0, 0), 0);
+	ck_assert_uint_eq(attr_of("t/closed").uid, USER);
+	ck_assert_uint_eq(attr_of("t/writable").uid, 0);
+	ck_assert_uint_eq(attr_of("t/new").mode, 02755);
+	ck_assert_uint_eq(attr_of("t/new/f").gid, GROUP);
+	ck_assert(!tfsm_has(&f, "t/obsolete", "old"));
+}
+END_TEST
+
+START_TEST(an_excluded_path_is_applied_but_not_recorded)
+{
+	struct cmd exclude = tfsm_op(CMD_HISTORY_GAP, "t/tmp");
+
+	exclude.number = HISTORY_EXCLUDE;
+	ck_assert_int_eq(tfsm_run(&f, &exclude), 0);
+	add_file("t/tmp/a");
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, 0, 0), 0);
+	ck_assert(tfsm_has(&f, "t/tmp/a", "new"));
+	ck_assert_uint_eq(get_le64(f.r.data.p + 1 + 8 * UNDO_F_IS_RECORDED), 0);
+}
+END_TEST
+
+START_TEST(staged_parts_count_against_the_quota)
+{
+	struct cmd limits = tfsm_op(CMD_LIMITS, "");
+
+	limits.limit_bytes = 10;
+	ck_assert_int_eq(tfsm_run(&f, &limits), 0);
+	add_file("t/a");
+	ck_assert_int_eq(run(CMD_TREE_STAGE, ID, 0), 0);
+	add_file("t/b");
+	ck_assert_int_eq(run(CMD_TREE_STAGE, ID, 1), UNDO_OVER_QUOTA);
+	tally_buf_str(&items, "no item");
+	ck_assert_int_eq(run(CMD_TREE_STAGE, ID, 1), TALLY_EINVAL);
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, ID, 1), 0);
+	ck_assert_uint_eq(tfsm_state(&f).entries, 1);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {a_commit_needs_all_its_parts,
 	    abandoned_parts_expire_and_are_bounded,
 	    a_restore_leaves_the_parts_alone,
 	    items_stay_within_the_tree_and_the_prefix,
-	    the_header_has_a_fixed_encoding};
+	    the_header_has_a_fixed_encoding,
+	    a_file_that_a_user_cannot_change_is_replaced,
+	    an_excluded_path_is_applied_but_not_recorded,
+	    staged_parts_count_against_the_quota};
 
 	return RUN_TESTS_WITHIN("fsm_tree", on_open, on_close, tests);
 }

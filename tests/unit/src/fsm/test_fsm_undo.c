@@ -4,6 +4,7 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -23,7 +24,7 @@ static unsigned seed;
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 	caller = (struct cmd_caller){0};
 }
 

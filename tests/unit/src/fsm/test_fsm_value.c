@@ -3,6 +3,7 @@
 
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 #include <sodium.h>
 #include <stdlib.h>
@@ -14,7 +15,7 @@ static struct tfsm f;
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 }
 
 static void on_close(void)

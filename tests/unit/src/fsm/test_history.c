@@ -14,6 +14,7 @@
 #include "lib/fsm.h"
 #include "lib/gen.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 enum { SEQUENCES = 24, LENGTH = 250, POOL = 8, BIG = 900 << 10 };
 
@@ -26,7 +27,7 @@ static void on_open(void)
 {
 	uint64_t seed = 1;
 
-	tfsm_open(&f);
+	trial_open(&f);
 	tally_buf_init(&value, 2 << 20);
 	for (size_t i = 0; i < sizeof(noise); i++)
 		noise[i] = (uint8_t)(run_rand(&seed) >> 32);

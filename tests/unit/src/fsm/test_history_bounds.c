@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 enum { VALUE_LEN = 10000, DAY_MS = 24 * 3600 * MS_PER_S, MANY = 6000 };
 
@@ -19,7 +20,7 @@ static uint64_t space;      /* cmd_budget.history_space of the next entries */
 
 static void on_open(void)
 {
-	tfsm_open(&f);
+	trial_open(&f);
 	space = 0;
 }
 
@@ -269,6 +270,128 @@ START_TEST(gaps_are_bounded_and_pruned)
 }
 END_TEST
 
+/* --- the budget and the release of space */
+
+static struct history_state history_now(void)
+{
+	return window_of("default").state;
+}
+
+static void set_max_bytes(uint64_t bytes)
+{
+	struct cmd op = tfsm_op(CMD_HISTORY_LIMITS, "");
+
+	op.mask = HISTORY_SET_BYTES;
+	op.limit_bytes = bytes;
+	(void)run(op);
+}
+
+START_TEST(an_entry_that_ends_with_a_rollback_is_trimmed_too)
+{
+	struct cmd ops[] = {
+	    tfsm_op(CMD_DELETE, "k"), tfsm_op_rename("missing", "x")};
+
+	set_max_bytes(VALUE_LEN + VALUE_LEN / 2);
+	churn("default", 2);
+	ops[1].flags = CMD_F_EXCHANGE;
+	ck_assert_int_eq(tfsm_apply(&f, tfsm_pack(&f, ops, 2), 2, NULL), 0);
+	ck_assert_uint_le(history_now().bytes, history_now().max_bytes);
+}
+END_TEST
+
+START_TEST(the_window_begins_anew_when_the_history_is_enabled)
+{
+	churn("default", 3);
+	set_max_bytes(0);
+	ck_assert_uint_eq(history_now().bytes, 0);
+	churn("default", 2);
+	set_max_bytes(1 << 20);
+	churn("default", 2);
+	ck_assert_uint_eq(window_of("default").first, 5);
+}
+END_TEST
+
+START_TEST(releasing_space_trims_the_largest_history_first)
+{
+	struct cmd release = tfsm_op(CMD_HISTORY_TRIM, "");
+
+	churn("default", 3);
+	churn("large", 7);
+	churn("small", 2);
+	release.space = TALLY_SPACE_BLOBS;
+	release.number = 1; /* records rather than chunks */
+	release.size = 7 * VALUE_LEN;
+	(void)run(release);
+	ck_assert_uint_le(history_now().bytes, release.size);
+	ck_assert_uint_eq(window_of("default").account.changes, 3);
+	ck_assert_uint_eq(window_of("large").account.cause, HISTORY_BY_DISK);
+	release.number = 0;
+	release.size = 0;
+	(void)run(release); /* there are no chunks to release */
+	ck_assert_uint_gt(history_now().bytes, 0);
+	release.number = 1;
+	(void)run(release);
+	ck_assert_uint_eq(history_now().bytes, 0);
+	ck_assert_int_eq(f.r.number, 0);
+}
+END_TEST
+
+/* --- exclusions */
+
+static int edit_gap(int64_t action, const char *path)
+{
+	struct cmd op = tfsm_op(CMD_HISTORY_GAP, path);
+
+	op.number = action;
+	return tfsm_run(&f, &op);
+}
+
+START_TEST(an_excluded_path_is_recorded_again_after_its_inclusion)
+{
+	ck_assert_int_eq(edit_gap(HISTORY_EXCLUDE, "tmp"), 0);
+	ck_assert_int_eq(edit_gap(HISTORY_EXCLUDE, "tmp"), 0);
+	(void)set("tmp/a", "1");
+	ck_assert_uint_eq(history_now().changes, 0);
+	ck_assert_int_eq(edit_gap(HISTORY_INCLUDE, "tmp/a"), TALLY_ENOTFOUND);
+	ck_assert_int_eq(edit_gap(HISTORY_INCLUDE, "tmp"), 0);
+	(void)set("tmp/a", "2");
+	ck_assert_uint_eq(history_now().changes, 1);
+	ck_assert_int_eq(edit_gap(HISTORY_INCLUDE, "tmp"), TALLY_ENOTFOUND);
+}
+END_TEST
+
+START_TEST(a_purge_of_everything_replaces_other_purges_but_no_exclusion)
+{
+	struct history_window w;
+
+	(void)set("a", "1");
+	ck_assert_int_eq(edit_gap(HISTORY_EXCLUDE, "tmp"), 0);
+	ck_assert_int_eq(edit_gap(HISTORY_PURGE, "a"), 0);
+	(void)set("b", "1");
+	ck_assert_int_eq(edit_gap(HISTORY_PURGE, ""), 0);
+	w = window_of("default");
+	ck_assert_uint_eq(w.state.changes, 0);
+	ck_assert_uint_eq(history_gaps_until(w.gaps, tally_bytes_str("a")), 2);
+	ck_assert_uint_eq(history_gaps_until(w.gaps, tally_bytes_str("tmp/x")),
+	    HISTORY_EXCLUDED);
+}
+END_TEST
+
+START_TEST(an_invalid_gap_or_age_is_refused)
+{
+	struct cmd age = tfsm_op(CMD_HISTORY_LIMITS, "");
+
+	ck_assert_int_eq(edit_gap(HISTORY_PURGE, "a/.."), TALLY_EINVAL);
+	ck_assert_int_eq(edit_gap(HISTORY_INCLUDE + 1, "a"), TALLY_EINVAL);
+	ck_assert_int_eq(edit_gap(-1, "a"), TALLY_EINVAL);
+	ck_assert_int_eq(edit_gap(HISTORY_INCLUDE, "a"), TALLY_ENOTFOUND);
+	ck_assert_int_eq(edit_gap(HISTORY_PURGE, "a"), 0);
+	age.limit_entries = (uint64_t)HISTORY_AGE_MAX_S + 1;
+	ck_assert_int_eq(tfsm_run(&f, &age), TALLY_EINVAL);
+	ck_assert_uint_eq(tfsm_state(&f).revision, 0);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {the_whole_age_remains_readable,
@@ -277,7 +400,13 @@ int main(void)
 	    a_removal_frees_a_full_disk,
 	    a_purge_follows_only_that_file_through_renames,
 	    the_leader_finishes_a_purge_and_spares_later_changes,
-	    gaps_are_bounded_and_pruned};
+	    gaps_are_bounded_and_pruned,
+	    an_entry_that_ends_with_a_rollback_is_trimmed_too,
+	    the_window_begins_anew_when_the_history_is_enabled,
+	    releasing_space_trims_the_largest_history_first,
+	    an_excluded_path_is_recorded_again_after_its_inclusion,
+	    a_purge_of_everything_replaces_other_purges_but_no_exclusion,
+	    an_invalid_gap_or_age_is_refused};
 
 	return RUN_TESTS_WITHIN("history_bounds", on_open, on_close, tests);
 }

@@ -11,6 +11,7 @@
 #include "fsm/history.h"
 #include "lib/fsm.h"
 #include "lib/run.h"
+#include "lib/trial.h"
 
 enum { LEN = 20000, VERSIONS = 400 };
 
@@ -29,7 +30,7 @@ static struct version {
 static void on_open(void)
 {
 	seed = 1;
-	tfsm_open(&f);
+	trial_open(&f);
 	tally_buf_init(&list, CMD_ENTRY_MAX);
 	tally_buf_init(&patches, CMD_ENTRY_MAX);
 }
