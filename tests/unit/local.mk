@@ -31,6 +31,8 @@ libtest_a_SOURCES = \
 	tests/lib/repo_fix.h \
 	tests/lib/run.c \
 	tests/lib/run.h \
+	tests/lib/sample.c \
+	tests/lib/sample.h \
 	tests/lib/snapshots.h \
 	tests/lib/transport_fix.h \
 	tests/lib/trial.c \
@@ -133,9 +135,12 @@ check_PROGRAMS += \
 	tests/unit/src/repo/test_restore \
 	tests/unit/src/repo/test_snapshot \
 	tests/unit/src/store/test_store \
+	tests/unit/src/store/test_store_faults \
 	tests/unit/src/store/test_store_integrity \
 	tests/unit/src/store/test_store_lineage \
 	tests/unit/src/store/test_store_load \
+	tests/unit/src/store/test_store_records \
+	tests/unit/src/store/test_store_salvage \
 	tests/unit/src/store/test_store_split \
 	tests/unit/src/store/test_store_swap \
 	tests/unit/src/wire/test_cmd \
@@ -189,6 +194,9 @@ tests_unit_src_fsm_test_history_bounds_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_history_chunk_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_query_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_query_faults_LDFLAGS = $(fail_ldflags)
+tests_unit_src_store_test_store_faults_LDFLAGS = $(fail_ldflags)
+tests_unit_src_store_test_store_records_LDFLAGS = $(fail_ldflags)
+tests_unit_src_store_test_store_salvage_LDFLAGS = $(fail_ldflags)
 
 # Programs with a fixture of their own.
 tests_unit_src_client_test_client_SOURCES = tests/unit/src/client/test_client.c \
