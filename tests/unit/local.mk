@@ -167,6 +167,12 @@ fail_ldflags = $(AM_LDFLAGS) \
 	-Wl,--wrap=rename,--wrap=renameat,--wrap=renameat2,--wrap=link,--wrap=linkat,--wrap=unlink \
 	-Wl,--wrap=unlinkat,--wrap=pwrite,--wrap=write,--wrap=open,--wrap=openat
 tests_fault_test_fault_LDFLAGS = $(fail_ldflags)
+tests_unit_daemon_conf_test_conf_file_LDFLAGS = $(fail_ldflags)
+tests_unit_daemon_http_test_http_LDFLAGS = $(fail_ldflags)
+tests_unit_daemon_transport_test_transport_LDFLAGS = $(fail_ldflags)
+tests_unit_src_base_test_base_LDFLAGS = $(fail_ldflags)
+tests_unit_src_base_test_file_LDFLAGS = $(fail_ldflags)
+tests_unit_src_client_test_client_calls_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_fsm_access_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_fsm_blob_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_fsm_cache_LDFLAGS = $(fail_ldflags)
@@ -270,7 +276,8 @@ tests_unit_fs_util_test_caller_LDADD = $(fs_test_ldadd)
 check_PROGRAMS += tests/unit/fs/util/test_invalidation_map
 tests_unit_fs_util_test_invalidation_map_LDADD = $(fs_test_ldadd)
 check_PROGRAMS += tests/unit/fs/util/test_line
-tests_unit_fs_util_test_line_LDADD = $(fs_test_ldadd)
+tests_unit_fs_util_test_line_LDADD = $(fs_test_ldadd) $(LMDB_LIBS)
+tests_unit_fs_util_test_line_LDFLAGS = $(fail_ldflags)
 check_PROGRAMS += tests/unit/fs/util/test_parity
 tests_unit_fs_util_test_parity_LDADD = libtest.a libcli.a $(tallyfs_LDADD) $(LDADD)
 check_PROGRAMS += tests/unit/fs/util/test_retry

@@ -3,13 +3,12 @@
 
 #include "daemon/conf/conf_priv.h"
 #include "lib/conf_fix.h"
+#include "lib/fail.h"
 #include "lib/run.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include "base/mem.h"
 
 /* Tests of configuration file parsing and its error messages. */
 
@@ -441,9 +440,9 @@ START_TEST(no_memory_is_an_error)
 
 	(void)setenv("HOME", "/x", 1);
 	for (n = 1; n < 1000 && err; n++) {
-		(void)tally_mem_fail_nth(n);
+		(void)fail_nth(FAIL_ALLOC, n, 0);
 		err = conf_file_parse(tally_bytes_str(text), "f", &f, &msg);
-		(void)tally_mem_fail_nth(0);
+		(void)fail_nth(0, 0, 0);
 		if (err)
 			ck_assert_int_eq(err, TALLY_ENOMEM);
 		else

@@ -4,6 +4,7 @@
 #include <config.h>
 
 #include "lib/http_fix.h"
+#include "lib/fail.h"
 #include "lib/run.h"
 
 #include <stdio.h>
@@ -11,8 +12,6 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
-
-#include "base/mem.h"
 
 #define GET "GET /key HTTP/1.1\r\nHost: x\r\n"
 #define PUT "PUT /put HTTP/1.1\r\nHost: x\r\n"
@@ -615,13 +614,13 @@ START_TEST(memory_may_run_out)
 		peer_open(&other, &f);
 		(void)tally_buf_reserve(
 		    &p.in, 1 << 20); /* the test's own buffer */
-		(void)tally_mem_fail_nth(nth);
+		(void)fail_nth(FAIL_ALLOC, nth, 0);
 		peer_send_slowly(&p, PUT, strlen(PUT), 10);
 		peer_send_str(&p, "Content-Length: 30000\r\n\r\n");
 		peer_send_slowly(&p, body, sizeof(body), 10000);
 		for (int i = 0; i < 20; i++)
 			fix_turn(&f);
-		failed = tally_mem_fail_nth(0) >= nth;
+		failed = fail_nth(0, 0, 0) >= nth;
 		answered = cluster_reply(&p, false, &a);
 		if (answered)
 			ck_assert(a.status == 200 || a.status == 503);

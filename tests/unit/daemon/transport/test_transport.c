@@ -14,7 +14,7 @@
 #include <uv.h>
 
 #include "base/clock.h"
-#include "base/mem.h"
+#include "lib/fail.h"
 #include "lib/transport_fix.h"
 
 static struct fix_end a, b, c;
@@ -377,7 +377,7 @@ static void on_fault(void *arg)
 {
 	struct fault *f = arg;
 
-	f->calls = tally_mem_fail_nth(f->nth);
+	f->calls = fail_nth(FAIL_ALLOC, f->nth, 0);
 }
 
 static unsigned long set_fault(struct fix_end *e, unsigned long nth)

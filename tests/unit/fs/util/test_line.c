@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
+#include "lib/fail.h"
 #include "lib/run.h"
-#include "base/mem.h"
 #include "fs/util/line.h"
 
 #include <string.h>
@@ -129,9 +129,9 @@ START_TEST(allocation_failure_is_reported)
 	char out[32];
 
 	line_open(100);
-	(void)tally_mem_fail_nth(1);
+	(void)fail_nth(FAIL_ALLOC, 1, 0);
 	ck_assert_int_eq(feed(&rest, out), LINE_NOMEM);
-	(void)tally_mem_fail_nth(0);
+	(void)fail_nth(0, 0, 0);
 	rest = tally_bytes_str("x\n");
 	ck_assert_int_eq(feed(&rest, out), LINE_READY);
 	ck_assert_str_eq(out, "x");

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
+#include "lib/fail.h"
 #include "lib/run.h"
 
 #include <errno.h>
@@ -76,10 +77,10 @@ START_TEST(buf_survives_a_failed_allocation)
 	struct tally_buf b;
 
 	tally_buf_init(&b, 1 << 20);
-	(void)tally_mem_fail_nth(1);
+	(void)fail_nth(FAIL_ALLOC, 1, 0);
 	tally_buf_str(&b, "x");
 	ck_assert_int_eq(b.err, TALLY_ENOMEM);
-	(void)tally_mem_fail_nth(0);
+	(void)fail_nth(0, 0, 0);
 	tally_buf_reset(&b);
 	tally_buf_printf(&b, "%0300d", 7);
 	ck_assert_int_eq(b.err, 0);

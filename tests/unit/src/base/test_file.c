@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/fail.h"
 #include "lib/run.h"
 
 #define OK(call) ck_assert_int_eq(call, 0)
@@ -137,9 +138,9 @@ START_TEST(failed_store_leaves_a_whole_file_and_no_other)
 	OK(tally_dir_create(&in, "s", NULL));
 	OK(store("s/x", "old", 0));
 	for (unsigned long nth = 1; nth <= 5; nth++) {
-		(void)tally_file_fail_nth(nth, ENOSPC);
+		(void)fail_nth(FAIL_FILE_WRITE, nth, ENOSPC);
 		ck_assert_int_eq(store("s/x", "new", 0), TALLY_EFULL);
-		ck_assert_uint_eq(tally_file_fail_nth(0, 0), nth);
+		(void)fail_nth(0, 0, 0);
 		ck_assert(holds("in/s/x", nth < 5 ? "old" : "new"));
 	}
 	OK(tally_file_unlink(&in, "s/x", NULL));

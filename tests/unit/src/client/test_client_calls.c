@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "lib/fail.h"
 #include "lib/client_fix.h"
 
 /* --- requests */
@@ -402,9 +403,9 @@ START_TEST(allocation_failure_is_reported)
 
 	fix_open((struct tally_opts){0});
 	f = fake_start(fix_path, steps);
-	(void)tally_mem_fail_nth(1);
+	(void)fail_nth(FAIL_ALLOC, 1, 0);
 	ck_assert_int_ne(fix_write(1000, NULL), 0);
-	(void)tally_mem_fail_nth(0);
+	(void)fail_nth(0, 0, 0);
 	fake_finish(f);
 	fix_close();
 }
