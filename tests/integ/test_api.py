@@ -132,7 +132,8 @@ def test_a_read_that_waits_for_a_write_retains_its_arguments(shared_node):
         for tenant in "one", "other":
             limits = {"bytes_on_disk": 0, "entries": ord(tenant[1]) + i}
             api.post("admin/limits/set", {"tenant": tenant, "limits": limits})
-            assert limits.items() <= api.post("admin/limits/get", {"tenant": tenant})["max_limits"].items()
+            stored = api.post("admin/limits/get", {"tenant": tenant})["max_limits"]
+            assert limits.items() <= stored.items()
 
 
 def test_binary_attributes_have_a_binary_type(api):

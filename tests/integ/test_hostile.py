@@ -99,7 +99,8 @@ def bad_keys(client):
 
 def test_concurrent_attacks_disturb_no_one(sandbox):
     cluster = Cluster(sandbox, 3, "--listen-public", "127.0.0.1:0").start()
-    leader, (_, follower) = cluster.leader(), cluster.followers()
+    leader = cluster.leader()
+    follower = cluster.others(leader)[-1]
     key, before = leader.create_key(), leader.api.get("/cluster")
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         attacks = [pool.submit(attack, Client(leader.url(), key=key))

@@ -59,7 +59,7 @@ def test_a_waiter_is_granted_the_lock(shared_node, api):
     api.get(f"lock/wait?session={s['session']}&seen=1&timeout_ms=1")
     api.post("lock/release", {"session": s["session"]})
     api.expect(410, "GET", f"lock/wait?session={s['session']}&seen=1", has="TALLY_ESESSION")
-    assert shared_node.metric("tally_lock_polls") == 0
+    wait_for(lambda: shared_node.metric("tally_lock_polls") == 0)
 
 
 def test_a_lease_that_is_not_renewed_ends(shared_node, api):
@@ -77,7 +77,7 @@ def test_a_lease_that_is_not_renewed_ends(shared_node, api):
     assert [x["granted"] for x in got["locks"]] == [True]
     api.expect(410, "POST", "lock/renew", {"session": short["session"]})
     api.post("lock/release", {"session": long["session"]})
-    assert shared_node.metric("tally_leases_expired_total") == before + attempts
+    wait_for(lambda: shared_node.metric("tally_leases_expired_total") == before + attempts)
     shared_node.wait_for_log("not renewed in time.* holder=short")
 
 

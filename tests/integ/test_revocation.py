@@ -23,14 +23,18 @@ table = operations()
 
 
 def start_cluster(sandbox, size):
-    return Cluster(sandbox, size, "--listen-private", "127.0.0.1:0", symmetric=size > 1, config={
+    cluster = Cluster(sandbox, size, symmetric=size > 1, config={
         "archive": {"dir": sandbox.dir / "archive"}, "backup": {"dir": sandbox.dir / "backups"},
-        "timeouts": {"key_grace": "1h", "body": "10m"}}).start()
+        "timeouts": {"key_grace": "1h", "body": "10m"}})
+    for node in cluster:
+        address = f"127.0.0.1:{sandbox.free_port()}"
+        node.address = f"http://{address}"
+        node.options += ["--listen-private", address]
+    return cluster.start()
 
 
 def prepare(node):
-    """Store what the requests need, and set the node's address, chunk and backup."""
-    node.address = node.url("private")
+    """Store what the requests need, and set the node's chunk and backup."""
     must(node, "POST", "set", {"key": "k", "value": "v"})
     must(node, "POST", "blob/set?key=b", BLOB, Content_Type=RAW)
     node.chunk = must(node, "PUT", "blob/chunk", BLOB[:4 * MIB], Content_Type=RAW)["hash"]
@@ -441,12 +445,13 @@ def test_a_node_that_missed_an_emergency_rotation_accepts_no_key(sandbox):
         "--timeout", "60", "--json", "rotate-secret", "--emergency", status=None).out)
     cluster.secret.write_text(old_secret)
     node.launch()
-    wait_for(lambda: node.log().count("listening for HTTP") == 2, "the listener")
-    client, reason = Client(node.url("private"), key=key), "with a majority since it started"
+    client, reason = Client(node.address, key=key), "with a majority since it started"
 
     def is_unconfirmed():
-        response = client.request("GET", "/status")
-        return response.status == 503 and reason in response.text
+        with contextlib.suppress(ConnectionError):
+            response = client.request("GET", "/status")
+            return response.status == 503 and reason in response.text
+        return False
 
     wait_for(is_unconfirmed)
     for target in "get?key=k&consistency=local", "backups/latest/data", "backups":

@@ -45,6 +45,7 @@ def release_connections(node, greedy, other):
 
 
 def metric(node, name, **labels):
+    node.api.close()  # an idle connection might give way to the flood
     pairs = ",".join(f'{k}="{v}"' for k, v in labels.items())
     return node.metric(f"tally_tenant_{name}{{{pairs}}}", default=0)
 

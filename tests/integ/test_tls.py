@@ -175,7 +175,8 @@ def test_unusable_files_are_reported(sandbox, files, error):
     sandbox.certificate("cert")
     sandbox.write("garbage", os.urandom(9000))
     config = "tls: {%s}" % ", ".join(f"{k}: {sandbox.dir / v}" for k, v in files.items())
-    result = run("tallyd", "-c", sandbox.write("bad.yaml", config), "--check-config", status=2)
+    result = run("tallyd", "-c", sandbox.write("bad.yaml", config), "-D", sandbox.dir / "data",
+                 "-s", sandbox.dir / "sock", "--check-config", status=2)
     assert re.search(error, result.err)
 
 

@@ -300,7 +300,8 @@ def test_tenant_administrator(site, page):
 
 
 def test_failures_of_nodes_are_shown(site, page):
-    leader, (observer, third) = site.cluster.leader(), site.cluster.followers()
+    leader = site.cluster.leader()
+    observer, third = site.cluster.others(leader)
     page.sign_in(observer.url("private"), site.admin)
     page.see(".hero", "3 of 3 voters")
     leader.kill()

@@ -244,9 +244,11 @@ class Cluster:
 
         return wait_for(find, "a leader")
 
+    def others(self, node):
+        return [other for other in self if other is not node]
+
     def followers(self):
-        leader = self.leader()
-        return [node for node in self if node is not leader]
+        return self.others(self.leader())
 
     @property
     def sockets(self):
