@@ -59,17 +59,6 @@ static int missing(struct repo *r, const char *name, struct tally_errmsg *msg)
 	return tally_fail(msg, TALLY_ECORRUPT, "%s is missing", name);
 }
 
-static int check_size(const char *name, uint64_t size,
-    const struct chunk_ref *ref, struct tally_errmsg *msg)
-{
-	return size == ref->size || !ref->size
-		   ? 0
-		   : tally_fail(msg, TALLY_ECORRUPT,
-			 "%s is corrupt: it has %" PRIu64
-			 " bytes instead of %" PRIu32,
-			 name, size, ref->size);
-}
-
 static int check_hash(struct repo *r, const struct timeline_id *t,
     const struct chunk_ref *ref, struct tally_bytes data,
     struct tally_errmsg *msg)
@@ -236,6 +225,20 @@ int chunk_refs_list(struct repo *r, const struct timeline_id *t,
 	return err ? err : repo_buf_error(out, msg);
 }
 
+/* The chunk may have been stored again at another level of compression. If it
+ * is corrupt instead, reading it records that, so that no writer reuses it. */
+static int wrong_size(struct repo *r, const struct timeline_id *t,
+    const struct chunk_ref *ref, uint64_t size, struct tally_errmsg *msg)
+{
+	const int err = chunk_ref_get(r, t, ref, NULL, msg);
+
+	if (err && err != TALLY_ECORRUPT)
+		return err;
+	return tally_fail(msg, TALLY_ECORRUPT,
+	    "%s is corrupt: it has %" PRIu64 " bytes instead of %" PRIu32,
+	    chunk_ref_name(t, ref).s, size, ref->size);
+}
+
 int chunk_ref_check(struct repo *r, const struct timeline_id *t,
     const struct tally_buf *listed, const struct chunk_ref *ref,
     struct tally_errmsg *msg)
@@ -255,5 +258,6 @@ int chunk_ref_check(struct repo *r, const struct timeline_id *t,
 	err = object_stat(r->objects, name.s, &size, msg);
 	if (err == TALLY_ENOTFOUND)
 		return missing(r, name.s, msg);
-	return err ? err : check_size(name.s, size, ref, msg);
+	return err || size == ref->size ? err
+					: wrong_size(r, t, ref, size, msg);
 }

@@ -40,14 +40,18 @@ static int pin(
 		bool *flag =
 		    found ? &k->is_pinned[found - chunk_refs_at(&k->listed, 0)]
 			  : NULL;
+		int rc = 0;
 
 		if (flag && !*flag) {
 			*flag = true;
 			k->bytes += found->size;
 		}
-		if (!err)
-			err = chunk_ref_check(
+		/* Each truncated chunk needs a record of its damage. */
+		if (!err || (err == TALLY_ECORRUPT && found &&
+				found->size != ref->size))
+			rc = chunk_ref_check(
 			    k->repo, k->id, &k->listed, ref, why);
+		err = rc ? rc : err;
 	}
 	return err;
 }
