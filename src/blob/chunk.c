@@ -45,8 +45,8 @@ static int chunks_mkdir(const char *path, struct tally_errmsg *msg)
 {
 	if (mkdir(path, 0700) == 0 || errno == EEXIST)
 		return 0;
-	return tally_fail(
-	    msg, TALLY_EIO, "cannot create %s: %s", path, strerror(errno));
+	return tally_fail(msg, errno == ENOSPC ? TALLY_EFULL : TALLY_EIO,
+	    "cannot create %s: %s", path, strerror(errno));
 }
 
 /* Remove a file, or a split chunk, that is not under a chunk's name. */

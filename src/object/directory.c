@@ -423,6 +423,9 @@ static int directory_read(struct object_store *s, const char *name,
 		len -= (size_t)n;
 	}
 	close(fd);
+	if (out->err == TALLY_ENOMEM)
+		return tally_fail(msg, out->err,
+		    "out of memory while reading %s/%s", d->root, name);
 	if (out->err)
 		return tally_fail(
 		    msg, out->err, "%s/%s is too large", d->root, name);

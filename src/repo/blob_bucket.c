@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "store/store.h"
+#include "repo/object_priv.h"
 
 #define DESCRIPTOR "tallyfs chunks 1\n"
 #define DESCRIPTORS "clusters/"
@@ -48,7 +48,7 @@ static int seal(struct crypt_key *key, const char *context,
 	if (key)
 		return crypt_seal(key, context, plain, out, msg);
 	tally_buf_put(out, plain.p, plain.len);
-	return out->err;
+	return repo_buf_error(out, msg);
 }
 
 int bucket_attach(struct object_store *s, const char *cluster,
@@ -75,10 +75,12 @@ int bucket_attach(struct object_store *s, const char *cluster,
 			err = object_get(s, name, &stored, msg);
 		}
 	}
-	if (!err &&
-	    ((key && crypt_open(
-			 key, name, tally_buf_bytes(&stored), &plain, msg)) ||
-		!tally_bytes_eq(tally_buf_bytes(key ? &plain : &stored), want)))
+	if (!err && key)
+		err = crypt_open(
+		    key, name, tally_buf_bytes(&stored), &plain, msg);
+	if (err ? repo_is_untrusted(err)
+		: !tally_bytes_eq(
+		      tally_buf_bytes(key ? &plain : &stored), want))
 		err = tally_fail(msg, TALLY_EAUTH,
 		    "blobs.key_file differs from the setting with which %s was "
 		    "created",

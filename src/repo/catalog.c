@@ -257,9 +257,11 @@ int catalog_announce(
 	while (names.len > RECENT_BYTES)
 		tally_buf_drop(&names, strlen((char *)names.p) + 1);
 	if (!err)
+		err = repo_buf_error(&names, msg);
+	if (!err)
 		err = repo_put(r, &m->timeline,
 		    recent_name(m->timeline.cluster).s, tally_buf_bytes(&names),
-		    false, msg);
+		    msg);
 	tally_buf_fini(&names);
 	return err;
 }
@@ -430,7 +432,7 @@ static int put_deletion(struct repo *r, const struct catalog *c,
 		err = repo_own_timeline(r, cluster, &t, msg);
 	return err ? err
 		   : repo_put(r, &t, deletion_name(cluster).s,
-			 tally_bytes(&d, sizeof(d)), false, msg);
+			 tally_bytes(&d, sizeof(d)), msg);
 }
 
 int backup_delete(struct repo *r, const struct catalog *c,

@@ -114,10 +114,15 @@ int crypt_key_load(const char *key_file, const char *passphrase_file,
 static int add_secret(
     struct crypt_key *key, const char *path, struct tally_errmsg *msg)
 {
+	int err;
+
 	while (key->older)
 		key = key->older;
-	if (!load_secret(path, CRYPT_BLAKE2B, &key->older, NULL))
+	err = load_secret(path, CRYPT_BLAKE2B, &key->older, msg);
+	if (!err)
 		key = key->older;
+	else if (err != TALLY_EINVAL) /* other than too short for a key file */
+		return err;
 	return load_secret(path, CRYPT_ARGON2ID, &key->older, msg);
 }
 

@@ -337,6 +337,8 @@ static void put_command(
 	tally_buf_str(&text, " --data-dir DIR");
 	tally_buf_drop(&text, text.len > 0);
 	json_text(d->w, "command", tally_buf_bytes(&text));
+	if (text.err)
+		d->w->buf->err = text.err;
 	tally_buf_fini(&text);
 }
 
@@ -403,6 +405,8 @@ int describe_sites(struct repo_site *sites, size_t count,
 		err = put_site(&d, i, msg);
 	json_end(w);
 	json_array(w, "newest");
+	if (!err)
+		err = repo_buf_error(&d.clusters, msg);
 	if (!err && !d.clusters.len)
 		err = put_newest(&d, NULL, msg);
 	for (size_t at = 0; !err && at < d.clusters.len;

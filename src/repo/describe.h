@@ -35,8 +35,8 @@ struct describe_opts {
 };
 
 /* Survey the sites, and add the document's members to the open object. A site
- * that fails is reported there, so the only error is TALLY_EINTR. This clears
- * the heads of the sites. */
+ * that fails is reported there, so the only errors are TALLY_EINTR and
+ * TALLY_ENOMEM. This clears the heads of the sites. */
 int describe_sites(struct repo_site *sites, size_t count,
     const struct describe_opts *opts, struct json_writer *w,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -311,7 +311,9 @@ static int open_path(struct legacy_file *f, struct tally_errmsg *msg)
 
 	if (err)
 		return err;
-	if (fstat(f->fd, &st) != 0 || !S_ISREG(st.st_mode))
+	if (fstat(f->fd, &st))
+		return tally_fail_errno(msg, "open", f->name);
+	if (!S_ISREG(st.st_mode))
 		return tally_fail(
 		    msg, TALLY_EINVAL, "%s is not a regular file", f->name);
 	f->manifest.size = (uint64_t)st.st_size;

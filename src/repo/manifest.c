@@ -327,8 +327,7 @@ static int put_verdict(struct repo *r, const struct manifest *m,
 	int err = repo_own_timeline(r, m->timeline.cluster, &t, msg);
 
 	return err ? err
-		   : repo_put(r, &t, backup_file_name(m->id, file).s, raw,
-			 false, msg);
+		   : repo_put(r, &t, backup_file_name(m->id, file).s, raw, msg);
 }
 
 /* raw is empty if there is no verdict that can be trusted. */

@@ -15,7 +15,7 @@
 #define CORRUPT_PREFIX "damaged/"
 
 int repo_put(struct repo *r, const struct timeline_id *t, const char *name,
-    struct tally_bytes raw, bool is_exclusive, struct tally_errmsg *msg)
+    struct tally_bytes raw, struct tally_errmsg *msg)
 {
 	int err;
 
@@ -23,8 +23,7 @@ int repo_put(struct repo *r, const struct timeline_id *t, const char *name,
 	err = frame_encode(r, t, name, raw, &r->stored, msg);
 	if (err)
 		return err;
-	return (is_exclusive ? object_create : object_put)(
-	    r->objects, name, tally_buf_bytes(&r->stored), msg);
+	return object_put(r->objects, name, tally_buf_bytes(&r->stored), msg);
 }
 
 int repo_fetch(struct repo *r, const char *name, struct tally_buf *out,
@@ -111,7 +110,7 @@ int repo_load_corruption(struct repo *r, struct tally_errmsg *msg)
 	tally_buf_init(&l.raw, REPO_NAME_SIZE - 1);
 	err = object_list(r->objects, CORRUPT_PREFIX, NULL, on_record, &l, msg);
 	tally_buf_fini(&l.raw);
-	return err;
+	return err ? err : repo_buf_error(&r->corrupt, msg);
 }
 
 bool repo_is_corrupt(const struct repo *r, const char *name)
@@ -134,7 +133,7 @@ void repo_record_corruption(
 		if (r->opts.may_record_corruption &&
 		    !repo_own_timeline(r, t->cluster, &own, NULL))
 			(void)!repo_put(r, &own, record_name(name).s,
-			    tally_bytes_str(name), false, NULL);
+			    tally_bytes_str(name), NULL);
 	} else if (!err && found) {
 		r->corrupt.len -= sizeof(*found);
 		memmove(found, r->corrupt.p + r->corrupt.len, sizeof(*found));

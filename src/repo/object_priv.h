@@ -88,10 +88,9 @@ int frame_decode(struct repo *r, const struct timeline_id *t,
 
 /* --- objects of one frame */
 
-/* Store raw. If is_exclusive, fail with TALLY_EEXIST rather than replace. */
+/* Store raw, replacing any object of that name. */
 int repo_put(struct repo *r, const struct timeline_id *t, const char *name,
-    struct tally_bytes raw, bool is_exclusive,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+    struct tally_bytes raw, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Replace the contents of out with an object as it is stored. */
 int repo_fetch(struct repo *r, const char *name, struct tally_buf *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -102,9 +102,14 @@ static int compare(struct walk *w, struct tally_bytes path, bool is_forced)
 		action = live.record.len ? UNDO_REMOVE : UNDO_ADD;
 	else if (live.record.len && !stage_entry_eq(&live.e, &wanted.e))
 		action = UNDO_CHANGE;
-	if (action == UNDO_REMOVE && is_dir(&live) &&
-	    !query_stat(w->point.txn, &w->point.scope, path, &implicit))
-		action = UNDO_CHANGE; /* it only loses its record */
+	if (action == UNDO_REMOVE && is_dir(&live)) {
+		err =
+		    query_stat(w->point.txn, &w->point.scope, path, &implicit);
+		if (!err)
+			action = UNDO_CHANGE; /* it only loses its record */
+		else if (err != TALLY_ENOTFOUND)
+			return err;
+	}
 	/* The commit can keep or separate only the links that are staged. */
 	if (action != UNDO_KEEP ||
 	    (live.record.len && (live.e.links || wanted.e.links)))

@@ -279,6 +279,6 @@ int mark_put(struct repo *r, const struct timeline_id *t,
 
 	put_le64(raw, mark->revision);
 	put_le64(raw + 8, (uint64_t)mark->time_ns);
-	return repo_put(r, t, repo_name(t, "mark").s,
-	    tally_bytes(raw, sizeof(raw)), false, msg);
+	return repo_put(
+	    r, t, repo_name(t, "mark").s, tally_bytes(raw, sizeof(raw)), msg);
 }

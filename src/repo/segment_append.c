@@ -140,10 +140,12 @@ int segment_check_history(struct store *store, uint64_t revision,
 
 	if (!err && store_state(w.txn)->revision < revision)
 		has_diverged = store_state(w.txn)->clock_ns > clock_ns;
-	else if (!err && revision && !window_seek(&w, revision, &h) &&
+	else if (!err && revision && !(err = window_seek(&w, revision, &h)) &&
 		 h.r.revision == revision)
 		has_diverged = is_exact ? h.r.clock_ns != clock_ns
 					: h.r.clock_ns > clock_ns;
+	if (err == TALLY_ENODATA) /* a corrupt journal proves nothing */
+		err = 0;
 	window_close(&w);
 	return has_diverged ? tally_fail(msg, TALLY_ESTALE,
 				  "its revision %" PRIu64

@@ -41,38 +41,41 @@ int snapshot_scan(struct repo *r, const struct manifest *m,
 	return err;
 }
 
-/* Report whether a base lacks this chunk because the cluster did. */
-static bool was_lost(
-    struct repo *r, const struct manifest *m, const uint8_t *hash)
+/* Fail with TALLY_ENODATA if a base lacks this chunk because the cluster did.
+ */
+static int check_lost(struct repo *r, const struct manifest *m,
+    const uint8_t *hash, struct tally_errmsg *msg)
 {
-	struct layer_index x = {.pages = NULL};
+	struct layer_index x;
 	struct chunk_ref ref;
 	uint64_t size;
-	bool is_lost =
-	    m->lost_chunks &&
-	    !chunk_ref_init(r, &m->timeline, hash, &ref, NULL) &&
-	    object_stat(r->objects, chunk_ref_name(&m->timeline, &ref).s, &size,
-		NULL) == TALLY_ENOTFOUND &&
-	    !layer_index_load(r, &m->timeline, &m->layers[0], &x, NULL);
+	int err = chunk_ref_init(r, &m->timeline, hash, &ref, msg);
 
-	if (is_lost) {
-		chunk_refs_sort(&x.blobs);
-		is_lost = !chunk_refs_find(&x.blobs, &ref);
-	}
+	if (!err)
+		err = object_stat(r->objects,
+		    chunk_ref_name(&m->timeline, &ref).s, &size, msg);
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	err = layer_index_load(r, &m->timeline, &m->layers[0], &x, msg);
+	chunk_refs_sort(&x.blobs);
+	if (!err && !chunk_refs_find(&x.blobs, &ref))
+		err = tally_fail(msg, TALLY_ENODATA,
+		    "the cluster had already lost a chunk of this blob");
 	layer_index_fini(&x);
-	return is_lost;
+	return err;
 }
 
 int snapshot_get_chunk(struct repo *r, const struct manifest *m,
     const uint8_t *hash, uint8_t *buf, uint32_t *out_len,
     struct tally_errmsg *msg)
 {
+	struct tally_errmsg why;
 	int err = repo_get_blob_chunk(r, &m->timeline, hash, buf, out_len, msg);
 
-	return err == TALLY_ECORRUPT && was_lost(r, m, hash)
-		   ? tally_fail(msg, TALLY_ENODATA,
-			 "the cluster had already lost a chunk of this blob")
-		   : err;
+	if (err != TALLY_ECORRUPT || !m->lost_chunks)
+		return err;
+	err = check_lost(r, m, hash, &why);
+	return err ? tally_fail(msg, err, "%s", why.text) : TALLY_ECORRUPT;
 }
 
 /* --- the recovery point */
@@ -200,19 +203,13 @@ static int verify_objects(
     struct repo *r, struct manifest *m, struct tally_errmsg *msg)
 {
 	const struct repo_name name = manifest_name(m);
-	struct tally_buf object;
-	int err =
-	    m->is_legacy ? 0 : repo_get(r, &m->timeline, name.s, NULL, msg);
+	int err;
 
-	if (!m->is_legacy)
-		repo_record_corruption(r, &m->timeline, name.s, err);
-	if (err)
-		return err;
-	tally_buf_init(&object, SIZE_MAX);
-	tally_buf_put(&object, r->stored.p, m->is_legacy ? 0 : r->stored.len);
-	err = tar_verify(r, m, tally_buf_bytes(&object), msg);
-	tally_buf_fini(&object);
-	return err;
+	if (m->is_legacy)
+		return tar_verify(r, m, tally_bytes(NULL, 0), msg);
+	err = repo_get(r, &m->timeline, name.s, NULL, msg);
+	repo_record_corruption(r, &m->timeline, name.s, err);
+	return err ? err : tar_verify(r, m, tally_buf_bytes(&r->stored), msg);
 }
 
 int snapshot_verify(

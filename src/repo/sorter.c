@@ -69,8 +69,6 @@ static void free_buffers(struct sorter *s)
 
 void sorter_free(struct sorter *s)
 {
-	if (!s)
-		return;
 	if (s->map)
 		(void)munmap(s->map, s->file_bytes);
 	if (s->fd >= 0)

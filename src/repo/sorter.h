@@ -18,7 +18,6 @@ struct sorter;
  * min_free_bytes free. */
 struct sorter *sorter_new(
     const char *dir, size_t run_bytes, uint64_t min_free_bytes);
-/* s may be NULL. */
 void sorter_free(struct sorter *s);
 
 /* Copy a put, patch or delete. encoded is the input from which e was decoded.

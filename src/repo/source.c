@@ -232,13 +232,16 @@ static int resolve(struct repo_site *site, const struct repo_query *q,
     struct repo_choice *out, struct tally_errmsg *msg)
 {
 	const int err = repo_resolve(site, 1, q, out, msg);
-	struct tally_errmsg old;
+	struct tally_errmsg why;
+	int old;
 
 	if (q->kind == REPO_NAME ||
-	    (err ? err != TALLY_ENOTFOUND : !out->manifest.is_legacy) ||
-	    legacy_check_archive(site->repo, &old) != TALLY_EVERSION)
+	    (err ? err != TALLY_ENOTFOUND : !out->manifest.is_legacy))
 		return err;
-	return tally_fail(err ? msg : &out->warning, err, "%s", old.text);
+	old = legacy_check_archive(site->repo, &why);
+	if (old != TALLY_EVERSION)
+		return old ? tally_fail(msg, old, "%s", why.text) : err;
+	return tally_fail(err ? msg : &out->warning, err, "%s", why.text);
 }
 
 static int open_location(const char *from, const struct repo_opts *opts,

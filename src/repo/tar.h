@@ -29,7 +29,7 @@ void tar_export_close(struct tar_export *e);
 
 /* Read all objects of m, verify the hashes of its blob chunks, and set its
  * digest. This continues after a corrupt object, so that all are recorded.
- * manifest is the manifest's object. */
+ * manifest is the manifest's object, and is copied before r is used. */
 int tar_verify(struct repo *r, struct manifest *m, struct tally_bytes manifest,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

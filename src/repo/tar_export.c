@@ -29,7 +29,7 @@ enum {
 struct tar_export {
 	struct repo *repo;
 	struct manifest m;
-	struct tally_buf summary, manifest;
+	struct tally_buf manifest;
 	struct tally_buf records, blobs; /* sets of struct chunk_ref */
 	size_t count;                    /* of members, with the end */
 	uint64_t *offsets;               /* count + 1 */
@@ -37,14 +37,17 @@ struct tar_export {
 	struct tally_buf bytes;
 };
 
-/* For people who list or extract the file. Nothing reads it. */
-static void put_summary(const struct manifest *m, struct tally_buf *out)
+/* For people who list or extract the file. Nothing reads it. It affects the
+ * size of the file, so it must not depend on an allocation. */
+static struct tally_bytes summarize(
+    const struct manifest *m, uint8_t buf[SUMMARY_MAX])
 {
+	struct tally_buf out = {
+	    .p = buf, .cap = SUMMARY_MAX, .limit = SUMMARY_MAX};
 	char hash[STATE_HASH_HEX_LEN];
 	struct json_writer w;
 
-	tally_buf_init(out, SUMMARY_MAX);
-	json_begin(&w, out);
+	json_begin(&w, &out);
 	json_str(&w, "id", m->id);
 	json_str(&w, "cluster_id", repo_cluster_hex(m->timeline.cluster).s);
 	json_bool(&w, "encrypted", timeline_is_sealed(&m->timeline));
@@ -58,6 +61,7 @@ static void put_summary(const struct manifest *m, struct tally_buf *out)
 		json_str(&w, "state_hash", hash);
 	}
 	(void)json_finish_line(&w);
+	return tally_buf_bytes(&out);
 }
 
 uint64_t tar_member_bytes(uint64_t size)
@@ -65,17 +69,17 @@ uint64_t tar_member_bytes(uint64_t size)
 	return USTAR_BLOCK + roundup(size, (uint64_t)USTAR_BLOCK);
 }
 
+static uint64_t summary_member_bytes(const struct manifest *m)
+{
+	uint8_t buf[SUMMARY_MAX];
+
+	return tar_member_bytes(summarize(m, buf).len);
+}
+
 uint64_t tar_file_bytes(const struct manifest *m)
 {
-	struct tally_buf summary;
-	uint64_t bytes;
-
-	put_summary(m, &summary);
-	bytes = tar_member_bytes(summary.len) +
-		tar_member_bytes(m->stored_size) + m->member_bytes +
-		2 * USTAR_BLOCK;
-	tally_buf_fini(&summary);
-	return bytes;
+	return summary_member_bytes(m) + tar_member_bytes(m->stored_size) +
+	       m->member_bytes + 2 * USTAR_BLOCK;
 }
 
 static const struct chunk_ref *member_ref(
@@ -93,7 +97,7 @@ static int lay_out(struct tar_export *e, struct tally_errmsg *msg)
 {
 	const struct manifest *m = &e->m;
 	bool is_blob;
-	int err = 0;
+	int err = repo_buf_error(&e->manifest, msg);
 
 	for (size_t i = 0; !err && i < m->layer_count; i++)
 		err = layer_list_chunks(e->repo, &m->timeline, &m->layers[i],
@@ -105,7 +109,7 @@ static int lay_out(struct tar_export *e, struct tally_errmsg *msg)
 	e->loaded = e->count = MEMBER_CHUNKS + chunk_refs_count(&e->records) +
 			       chunk_refs_count(&e->blobs) + 1;
 	e->offsets = tally_alloc((e->count + 1) * sizeof(*e->offsets));
-	e->offsets[MEMBER_MANIFEST] = tar_member_bytes(e->summary.len);
+	e->offsets[MEMBER_MANIFEST] = summary_member_bytes(m);
 	e->offsets[MEMBER_CHUNKS] =
 	    e->offsets[MEMBER_MANIFEST] + tar_member_bytes(e->manifest.len);
 	for (size_t i = MEMBER_CHUNKS; i < e->count; i++)
@@ -127,7 +131,6 @@ static struct tar_export *export_new(
 
 	e->repo = r;
 	e->m = *m;
-	put_summary(m, &e->summary);
 	tally_buf_init(&e->manifest, SIZE_MAX);
 	tally_buf_init(&e->records, SIZE_MAX);
 	tally_buf_init(&e->blobs, SIZE_MAX);
@@ -159,7 +162,6 @@ void tar_export_close(struct tar_export *e)
 {
 	if (!e)
 		return;
-	tally_buf_fini(&e->summary);
 	tally_buf_fini(&e->manifest);
 	tally_buf_fini(&e->records);
 	tally_buf_fini(&e->blobs);
@@ -169,16 +171,16 @@ void tar_export_close(struct tar_export *e)
 }
 
 static void put_member(
-    struct tar_export *e, const char *name, const struct tally_buf *data)
+    struct tar_export *e, const char *name, struct tally_bytes data)
 {
 	static const uint8_t zeros[USTAR_BLOCK];
 	struct ustar_header h;
 
-	ustar_encode(name, data->len, (uint64_t)e->m.created_ns / NS_PER_S, &h);
+	ustar_encode(name, data.len, (uint64_t)e->m.created_ns / NS_PER_S, &h);
 	tally_buf_put(&e->bytes, &h, sizeof(h));
-	tally_buf_put(&e->bytes, data->p, data->len);
+	tally_buf_put(&e->bytes, data.p, data.len);
 	tally_buf_put(&e->bytes, zeros,
-	    roundup(data->len, (uint64_t)USTAR_BLOCK) - data->len);
+	    roundup(data.len, (uint64_t)USTAR_BLOCK) - data.len);
 }
 
 /* With a buffer for its data, the hash of a blob chunk is verified too. */
@@ -199,7 +201,7 @@ static int load_chunk(struct tar_export *e, size_t i, struct tally_buf *raw,
 		    "%s was stored again with another size", name.s);
 	}
 	if (!err)
-		put_member(e, name.s, &r->stored);
+		put_member(e, name.s, tally_buf_bytes(&r->stored));
 	return err;
 }
 
@@ -207,13 +209,15 @@ static int load_member(struct tar_export *e, size_t i, struct tally_buf *raw,
     struct tally_errmsg *msg)
 {
 	static const uint8_t end[2 * USTAR_BLOCK];
+	uint8_t summary[SUMMARY_MAX];
 	int err = 0;
 
 	tally_buf_reset(&e->bytes);
 	if (i == MEMBER_SUMMARY)
-		put_member(e, "manifest.json", &e->summary);
+		put_member(e, "manifest.json", summarize(&e->m, summary));
 	else if (i == MEMBER_MANIFEST)
-		put_member(e, manifest_name(&e->m).s, &e->manifest);
+		put_member(
+		    e, manifest_name(&e->m).s, tally_buf_bytes(&e->manifest));
 	else if (i + 1 < e->count)
 		err = load_chunk(e, i, raw, msg);
 	else

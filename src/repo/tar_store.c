@@ -42,10 +42,10 @@ static int read_exactly(struct tar_store *s, uint64_t offset, size_t len,
 	if (!p)
 		return tally_fail(msg, out->err, "cannot read %s: %s", s->name,
 		    tally_err_text(out->err));
-	if (len && s->outer)
+	if (s->outer)
 		err = object_read(s->outer, s->name, offset, len, out, msg);
-	else if (len && !(err = tally_file_read_at(
-			      s->fd, offset, p, len, s->name, msg)))
+	else if (!(err = tally_file_read_at(
+		       s->fd, offset, p, len, s->name, msg)))
 		out->len += len;
 	if (!err && out->len - before != len)
 		err = tally_fail(msg, TALLY_ECORRUPT,
@@ -64,9 +64,8 @@ static int find(struct tar_store *s, const char *name,
 {
 	struct member key = {.name = tally_strdup(name)};
 
-	*out = s->count ? bsearch(&key, s->members, s->count, sizeof(key),
-			      compare_members)
-			: NULL;
+	*out =
+	    bsearch(&key, s->members, s->count, sizeof(key), compare_members);
 	free(key.name);
 	return *out ? 0
 		    : tally_fail(msg, TALLY_ENOTFOUND, "%s has no member %s",

@@ -167,8 +167,7 @@ static void decode_heads(struct tally_bytes in)
 static void put_chunk(
     struct repo *r, const struct chunk_ref *ref, struct tally_bytes raw)
 {
-	if (repo_put(r, &timeline, chunk_ref_name(&timeline, ref).s, raw, false,
-		NULL))
+	if (repo_put(r, &timeline, chunk_ref_name(&timeline, ref).s, raw, NULL))
 		abort();
 }
 

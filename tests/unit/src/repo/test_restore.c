@@ -119,7 +119,7 @@ START_TEST(a_failed_restore_leaves_nothing)
 	tally_buf_init(&raw, SIZE_MAX);
 	manifest_encode(&m, tally_bytes("", 0), &raw);
 	OK(repo_put(one->repo, &m.timeline, manifest_name(&m).s,
-	    tally_buf_bytes(&raw), false, &fix.msg));
+	    tally_buf_bytes(&raw), &fix.msg));
 	tally_buf_fini(&raw);
 	FAILS(restore(NULL), TALLY_ECORRUPT);
 	SAYS("restored state has the hash");
