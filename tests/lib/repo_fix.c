@@ -74,18 +74,20 @@ static void stop(struct replica *r)
 	keeper_free(r->keeper);
 	journal_writer_free(r->writer);
 	repo_close(r->repo);
+	r->keeper = NULL;
+	r->writer = NULL;
+	r->repo = NULL;
 }
 
-void fix_restart(struct replica *r)
+void fix_reconnect(struct replica *r)
 {
 	static struct object_backend observed;
 	struct repo_opts opts = fix.opts;
 
 	opts.node_id = r == one ? 1 : 2;
-	opts.run_id = r->repo ? r->repo->opts.run_id + 1 : 1;
+	opts.run_id = ++r->runs;
 	opts.may_record_corruption = true;
 	stop(r);
-	tfsm_reopen(&r->f);
 	OK(repo_open(fix.location, &opts, &r->repo, &fix.msg));
 	directory = r->repo->objects->backend;
 	observed = *directory;
@@ -95,6 +97,13 @@ void fix_restart(struct replica *r)
 	r->origin = (struct repo_origin){r->f.store, get_chunk, NULL};
 	r->writer = journal_writer_new(r->repo, &r->origin);
 	r->keeper = keeper_new(r->repo, &r->origin);
+}
+
+void fix_restart(struct replica *r)
+{
+	stop(r);
+	tfsm_reopen(&r->f);
+	fix_reconnect(r);
 }
 
 void fix_open(void)
@@ -320,11 +329,12 @@ void fix_flush(struct replica *r)
 	OK(fix_try_flush(r));
 }
 
-const struct keeper_report *fix_keep(struct replica *r)
+int fix_try_keep(struct replica *r)
 {
 	tally_msec wait_ms = 0;
+	int err = 0;
 
-	for (int passes = 0; !wait_ms; passes++) {
+	for (int passes = 0; !err && !wait_ms; passes++) {
 		const struct writer_view *view = journal_writer_view(r->writer);
 		const struct keeper_facts facts = {.now_ms = fix.now_ms,
 		    .time = {r->f.now_ns, true},
@@ -334,9 +344,16 @@ const struct keeper_report *fix_keep(struct replica *r)
 		    .writer = *view};
 
 		RUN_MUST(passes < 10);
-		OK(keeper_check(r->keeper, &facts, &fix.msg));
-		OK(keeper_act(r->keeper, &facts, &wait_ms, &fix.msg));
+		err = keeper_check(r->keeper, &facts, &fix.msg);
+		if (!err)
+			err = keeper_act(r->keeper, &facts, &wait_ms, &fix.msg);
 	}
+	return err;
+}
+
+const struct keeper_report *fix_keep(struct replica *r)
+{
+	OK(fix_try_keep(r));
 	return keeper_report(r->keeper);
 }
 

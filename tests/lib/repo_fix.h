@@ -48,6 +48,7 @@ struct replica {
 	struct repo_origin origin;
 	struct journal_writer *writer;
 	struct keeper *keeper;
+	uint64_t runs;
 };
 
 extern struct repo_fix {
@@ -78,6 +79,8 @@ void fix_close(void);
 
 /* Reopen the store and the handle, as a new process would. */
 void fix_restart(struct replica *r);
+/* Reopen only the handle, with its writer and keeper. */
+void fix_reconnect(struct replica *r);
 /* Restart both replicas with this key file and an old one. Each may be NULL. */
 void fix_use_key(const char *secret, const char *old_secret);
 /* Return the path of an object, which is valid until the next call. */
@@ -109,6 +112,7 @@ struct manifest fix_base(struct replica *r);
 int fix_try_flush(struct replica *r);
 void fix_flush(struct replica *r);
 /* Run the keeper until it changes nothing more. */
+int fix_try_keep(struct replica *r);
 const struct keeper_report *fix_keep(struct replica *r);
 
 /* --- reading, each time with a new handle */

@@ -12,10 +12,11 @@
 #include <sys/param.h>
 
 #include "base/mem.h"
+#include "lib/object_table.h"
 #include "lib/run.h"
 #include "object/backend.h"
 
-enum { TASKS_MAX = 16, OBJECTS_MAX = 8192, LATENCY_MS = 4, STALL_MS = 45000 };
+enum { TASKS_MAX = 16, LATENCY_MS = 4, STALL_MS = 45000 };
 
 struct task {
 	pthread_t thread;
@@ -42,12 +43,7 @@ static struct task tasks[TASKS_MAX];
 static size_t task_count;
 static sem_t scheduler;
 static tally_msec run_until_ms;
-/* Oldest first. */
-static struct object {
-	char *name, *data;
-	size_t len;
-} objects[OBJECTS_MAX];
-static size_t object_count;
+static struct object_table objects;
 
 unsigned bucket_rand(unsigned n)
 {
@@ -140,23 +136,6 @@ bool tasks_run(tally_msec ms)
 
 /* --- objects */
 
-static struct object *find(const char *name)
-{
-	for (size_t i = object_count; i-- > 0;)
-		if (strcmp(objects[i].name, name) == 0)
-			return &objects[i];
-	return NULL;
-}
-
-static void drop(struct object *o)
-{
-	if (!o)
-		return;
-	free(o->name);
-	free(o->data);
-	memmove(o, o + 1, (size_t)(objects + --object_count - o) * sizeof(*o));
-}
-
 static int fault(struct handle *h, struct tally_errmsg *msg)
 {
 	return h->task && (*h->task->is_dead || chance(bucket_faults.error / 2))
@@ -184,11 +163,6 @@ static int arrive(struct handle *h, struct tally_errmsg *msg)
 	return fault(h, msg);
 }
 
-static int missing(const char *name, struct tally_errmsg *msg)
-{
-	return tally_fail(msg, TALLY_ENOTFOUND, "%s does not exist", name);
-}
-
 static int on_put(struct object_store *s, const char *name,
     struct tally_bytes data, bool exclusive, struct tally_errmsg *msg)
 {
@@ -197,15 +171,12 @@ static int on_put(struct object_store *s, const char *name,
 
 	if (err)
 		return err;
-	if (exclusive && find(name))
+	if (exclusive && table_find(&objects, name))
 		return tally_fail(msg, TALLY_EEXIST, "%s exists", name);
 	if (bucket_faults.is_full)
 		return tally_fail(msg, TALLY_EFULL, "the bucket is full");
 	trace(h, "put", name);
-	drop(find(name));
-	RUN_MUST(object_count < OBJECTS_MAX);
-	objects[object_count++] = (struct object){
-	    tally_strdup(name), tally_memdup(data.p, data.len), data.len};
+	table_put(&objects, name, data);
 	return fault(h, msg);
 }
 
@@ -213,23 +184,17 @@ static int on_stat(struct object_store *s, const char *name, uint64_t *out_size,
     struct tally_errmsg *msg)
 {
 	int err = arrive((struct handle *)s, msg);
-	const struct object *o = find(name);
 
-	*out_size = o ? o->len : 0;
-	return err || o ? err : missing(name, msg);
+	*out_size = 0;
+	return err ? err : table_stat(&objects, name, out_size, msg);
 }
 
 static int on_read(struct object_store *s, const char *name, uint64_t offset,
     size_t len, struct tally_buf *out, struct tally_errmsg *msg)
 {
 	int err = arrive((struct handle *)s, msg);
-	const struct object *o = find(name);
 
-	if (err || !o)
-		return err ? err : missing(name, msg);
-	if (offset < o->len)
-		tally_buf_put(out, o->data + offset, MIN(len, o->len - offset));
-	return out->err;
+	return err ? err : table_read(&objects, name, offset, len, out, msg);
 }
 
 static int on_remove(
@@ -243,7 +208,7 @@ static int on_remove(
 	if (h->has_stalled && strstr(name, "/chunks/"))
 		bucket_loss_ms = bucket_now_ms;
 	trace(h, "delete", name);
-	drop(find(name));
+	table_drop(&objects, table_find(&objects, name));
 	return fault(h, msg);
 }
 
@@ -253,8 +218,9 @@ static int on_list(
 	struct handle *h = (struct handle *)s;
 	int err = arrive(h, msg);
 
-	for (const struct object *o = objects;
-	     !err && o < objects + object_count; o++) {
+	for (size_t i = 0; !err && i < objects.count; i++) {
+		const struct object *o = &objects.items[i];
+
 		if (strncmp(o->name, l->prefix, strlen(l->prefix)) != 0 ||
 		    (h->task && (strstr(o->name, "/lock-")
 					? bucket_faults.hides_locks
@@ -288,29 +254,25 @@ struct repo *bucket_open(struct task *t, struct repo_opts opts)
 static void lose(struct object *o)
 {
 	if (!strstr(o->name, "/lock-"))
-		drop(o);
+		table_drop(&objects, o);
 	bucket_loss_ms = bucket_now_ms;
 }
 
 void bucket_lose_any(void)
 {
-	if (object_count)
-		lose(&objects[bucket_rand((unsigned)object_count)]);
+	if (objects.count)
+		lose(&objects.items[bucket_rand((unsigned)objects.count)]);
 }
 
 void bucket_lose_newest(size_t n)
 {
-	for (size_t i = object_count; i > 0 && n > 0; n--)
-		lose(&objects[--i]);
+	for (size_t i = objects.count; i > 0 && n > 0; n--)
+		lose(&objects.items[--i]);
 }
 
 size_t bucket_count(const char *text)
 {
-	size_t n = 0;
-
-	for (size_t i = 0; i < object_count; i++)
-		n += strstr(objects[i].name, text) != NULL;
-	return n;
+	return table_count(&objects, text);
 }
 
 void bucket_init(uint64_t seed)
@@ -328,7 +290,6 @@ void bucket_fini(void)
 		RUN_MUST(!pthread_join(tasks[--task_count].thread, NULL));
 		sem_destroy(&tasks[task_count].turn);
 	}
-	while (object_count)
-		drop(&objects[object_count - 1]);
+	table_clear(&objects);
 	sem_destroy(&scheduler);
 }

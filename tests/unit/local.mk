@@ -26,9 +26,15 @@ libtest_a_SOURCES = \
 	tests/lib/model.h \
 	tests/lib/nodes.c \
 	tests/lib/nodes.h \
+	tests/lib/object_table.c \
+	tests/lib/object_table.h \
 	tests/lib/peers.h \
 	tests/lib/repo_fix.c \
 	tests/lib/repo_fix.h \
+	tests/lib/repo_history.c \
+	tests/lib/repo_history.h \
+	tests/lib/repo_memory.c \
+	tests/lib/repo_memory.h \
 	tests/lib/run.c \
 	tests/lib/run.h \
 	tests/lib/sample.c \
@@ -125,15 +131,21 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_query_faults \
 	tests/unit/src/offline/test_raftdir \
 	tests/unit/src/object/test_object_store \
+	tests/unit/src/repo/test_catalog \
 	tests/unit/src/repo/test_crypt \
+	tests/unit/src/repo/test_damage \
+	tests/unit/src/repo/test_faults \
 	tests/unit/src/repo/test_integrity \
 	tests/unit/src/repo/test_journal \
 	tests/unit/src/repo/test_keeper \
 	tests/unit/src/repo/test_legacy \
+	tests/unit/src/repo/test_plan \
 	tests/unit/src/repo/test_policy \
 	tests/unit/src/repo/test_resolve \
 	tests/unit/src/repo/test_restore \
 	tests/unit/src/repo/test_snapshot \
+	tests/unit/src/repo/test_source \
+	tests/unit/src/repo/test_writer \
 	tests/unit/src/store/test_store \
 	tests/unit/src/store/test_store_faults \
 	tests/unit/src/store/test_store_integrity \
@@ -203,6 +215,17 @@ tests_unit_src_fsm_test_query_faults_LDFLAGS = $(fail_ldflags)
 tests_unit_src_store_test_store_faults_LDFLAGS = $(fail_ldflags)
 tests_unit_src_store_test_store_records_LDFLAGS = $(fail_ldflags)
 tests_unit_src_store_test_store_salvage_LDFLAGS = $(fail_ldflags)
+
+# Programs that use tests/lib/repo_memory.h or fail.h on a repository.
+repo_memory_ldflags = -Wl,--wrap=object_directory_open
+tests_unit_src_repo_test_catalog_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
+tests_unit_src_repo_test_crypt_LDFLAGS = $(fail_ldflags)
+tests_unit_src_repo_test_damage_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
+tests_unit_src_repo_test_faults_LDFLAGS = $(fail_ldflags) $(repo_memory_ldflags)
+tests_unit_src_repo_test_legacy_LDFLAGS = $(fail_ldflags)
+tests_unit_src_repo_test_plan_LDFLAGS = $(fail_ldflags)
+tests_unit_src_repo_test_restore_LDFLAGS = $(fail_ldflags)
+tests_unit_src_repo_test_writer_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
 
 # Programs with a fixture of their own.
 tests_unit_src_client_test_client_SOURCES = tests/unit/src/client/test_client.c \

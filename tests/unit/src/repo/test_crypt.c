@@ -2,6 +2,7 @@
 /* Tests of keys and sealed messages. */
 #include <config.h>
 
+#include "lib/fail.h"
 #include "lib/run.h"
 
 #include <stdlib.h>
@@ -144,11 +145,79 @@ START_TEST(short_secrets_are_refused)
 }
 END_TEST
 
+START_TEST(only_trailing_newlines_of_a_key_file_are_ignored)
+{
+	struct crypt_key *key = load(SECRET, false),
+			 *same = load(SECRET "\r\n", false),
+			 *other = load(SECRET " \n", false);
+	struct tally_buf sealed;
+
+	seal(key, 10, &sealed);
+	ck_assert_int_eq(unseal(same, "name", sealed.p, sealed.len), 10);
+	ck_assert_int_eq(
+	    unseal(other, "name", sealed.p, sealed.len), TALLY_EAUTH);
+	tally_buf_fini(&sealed);
+	crypt_key_free(key);
+	crypt_key_free(same);
+	crypt_key_free(other);
+}
+END_TEST
+
+START_TEST(invalid_combinations_of_key_files_are_refused)
+{
+	struct crypt_key *key;
+
+	ck_assert_int_eq(crypt_key_load("a", "b", &key, NULL), TALLY_EINVAL);
+	ck_assert_int_eq(
+	    crypt_key_load("/dev/null/a", "", &key, NULL), TALLY_ENOTDIR);
+	ck_assert_int_eq(crypt_key_load("", "", &key, NULL), 0);
+	ck_assert_ptr_null(key);
+	ck_assert_int_eq(crypt_key_add_old(NULL, NULL, NULL), 0);
+	ck_assert_int_eq(crypt_key_add_old(NULL, "", NULL), 0);
+	ck_assert_int_eq(crypt_key_add_old(NULL, "a", NULL), TALLY_EINVAL);
+}
+END_TEST
+
+START_TEST(an_old_key_is_either_added_or_its_failure_is_reported)
+{
+	char *dir = run_tmpdir(), *files = tally_format("%s/a:%s/b", dir, dir);
+	struct fail_loop loop = {.kinds = FAIL_ALLOC};
+	struct crypt_key *old = load(SECRET "a", false);
+	struct tally_buf sealed;
+
+	seal(old, 10, &sealed);
+	ck_assert_int_eq(
+	    tally_file_put(dir, "a", tally_bytes_str(SECRET "a")), 0);
+	ck_assert_int_eq(
+	    tally_file_put(dir, "b", tally_bytes_str("passphrase")), 0);
+	while (fail_next(&loop)) {
+		struct crypt_key *key = load(SECRET, false);
+		int err;
+
+		fail_begin(&loop);
+		err = crypt_key_add_old(key, files, NULL);
+		(void)fail_end(&loop);
+		ck_assert_int_eq(err, loop.call ? TALLY_ENOMEM : 0);
+		ck_assert(
+		    err || unseal(key, "name", sealed.p, sealed.len) == 10);
+		crypt_key_free(key);
+	}
+	tally_buf_fini(&sealed);
+	crypt_key_free(old);
+	run_rmtree(dir);
+	free(files);
+	free(dir);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {messages_of_any_length_round_trip,
 	    modified_messages_are_refused, a_wrong_key_differs_from_corruption,
-	    short_secrets_are_refused};
+	    short_secrets_are_refused,
+	    only_trailing_newlines_of_a_key_file_are_ignored,
+	    invalid_combinations_of_key_files_are_refused,
+	    an_old_key_is_either_added_or_its_failure_is_reported};
 
 	return RUN_TESTS("crypt", tests);
 }

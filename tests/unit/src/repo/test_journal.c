@@ -233,6 +233,24 @@ START_TEST(a_replay_leaves_the_reserved_space)
 }
 END_TEST
 
+START_TEST(a_replay_of_many_records_takes_several_transactions)
+{
+	static struct cmd ops[12500];
+	static char keys[12500][8];
+
+	fix_base(one);
+	for (size_t i = 0; i < 12500; i++) {
+		(void)snprintf(keys[i], sizeof(keys[i]), "%zu", i);
+		ops[i] = tfsm_op_value(CMD_SET, keys[i], "1");
+	}
+	for (size_t i = 0; i < 12500; i += 250)
+		OK(tfsm_apply(
+		    &one->f, tfsm_pack(&one->f, ops + i, 250), 250, NULL));
+	fix_flush(one);
+	assert_newest(one);
+}
+END_TEST
+
 START_TEST(a_tenant_created_without_a_revision_is_restored)
 {
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
@@ -466,6 +484,7 @@ int main(void)
 	    a_blob_append_is_archived_as_the_appended_bytes,
 	    the_sorter_merges_runs_in_the_order_of_arrival,
 	    a_replay_leaves_the_reserved_space,
+	    a_replay_of_many_records_takes_several_transactions,
 	    a_tenant_created_without_a_revision_is_restored,
 	    a_time_selects_the_last_revision_before_it,
 	    an_idle_hour_takes_at_most_twelve_uploads,

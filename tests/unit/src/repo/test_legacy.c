@@ -3,9 +3,11 @@
  * crafted ones. Never regenerate the former. */
 #include <config.h>
 
+#include "lib/fail.h"
 #include "lib/forge.h"
 #include "lib/run.h"
 
+#include <sodium.h>
 #include <stdlib.h>
 
 #include "base/file.h"
@@ -251,7 +253,10 @@ START_TEST(an_invalid_manifest_is_refused)
 	    {"state_hash", "other"}, {"node", "nodf"}, {":2,", ":-1,"},
 	    {":2,", ":1e300,"}, {":2,", ":\"2\","},
 	    {"\"HASH", "\"" SECRET SECRET "\",\"x\":\""}, {"[{", "[7,{"},
-	    {"\"parts\"", "\"other\""}};
+	    {"\"parts\"", "\"other\""}, {"\"label\":\"x\"", "\"parent\":7"},
+	    {"\"label\":\"x\"", "\"tenant\":7"},
+	    {"\"created\":", "\"created\":7,\"x\":"},
+	    {"\"ancestry\":", "\"ancestry\":7,\"x\":"}, {"\"node\"", "7"}};
 	char *padding = tally_alloc(17000);
 
 	for (size_t i = 0; i < sizeof(edits) / sizeof(*edits); i++)
@@ -279,17 +284,72 @@ START_TEST(an_invalid_index_is_refused)
 }
 END_TEST
 
+/* Return the hash of the last part, which is the manifest, and its offset. */
+static uint8_t *find_manifest(size_t *out_offset, size_t *out_len)
+{
+	uint8_t *hash = file.p + file.len - 44 - strlen("manifest.json") - 1 -
+			BACKUP_HASH_LEN;
+
+	*out_offset = (size_t)get_le64(hash - 20);
+	*out_len = (size_t)get_le64(hash - 12);
+	return hash;
+}
+
+START_TEST(an_encrypted_part_with_a_recomputed_hash_is_refused)
+{
+	struct crypt_key *key = key_of(SECRET);
+	size_t offset, len;
+	uint8_t *hash;
+
+	expect(tally_file_get(TEST_DATA "/backup-key-file.data", &file, &msg),
+	    0, "");
+	hash = find_manifest(&offset, &len);
+	for (size_t i = 0; i < 100; i++) {
+		/* The salt and its check value select the key. */
+		const bool is_key = i >= 10 && i < 42;
+
+		if (i == 9) /* the kind of key, which only messages use */
+			continue;
+		file.p[offset + i] ^= 1;
+		(void)crypto_generichash(
+		    hash, BACKUP_HASH_LEN, file.p + offset, len, NULL, 0);
+		forge_sign(&file);
+		expect(
+		    read_file(key), is_key ? TALLY_EAUTH : TALLY_ECORRUPT, "");
+		file.p[offset + i] ^= 1;
+	}
+	crypt_key_free(key);
+}
+END_TEST
+
+START_TEST(a_backup_that_is_its_own_parent_is_refused)
+{
+	struct recovery_point *p;
+	struct tally_path path;
+
+	(void)read_forged(
+	    "\"label\":\"x\"", "\"parent\":\"20261121T113200Z-000001\"");
+	expect(tally_file_join(dir, "20261121T113200Z-000001", &path, &msg), 0,
+	    "");
+	expect(tally_dir_create(NULL, path.s, &msg), 0, "");
+	path = put("20261121T113200Z-000001/data", tally_buf_bytes(&file));
+	expect(legacy_point_open(
+		   NULL, path.s, &(struct repo_opts){.key = NULL}, &p, &msg),
+	    TALLY_ECORRUPT, "the chain has more than 32 backups");
+}
+END_TEST
+
 START_TEST(a_failed_allocation_is_reported)
 {
-	int err;
+	struct fail_loop loop = {.kinds = FAIL_ALLOC};
 
 	expect(read_forged("", ""), 0, "");
-	for (unsigned long nth = 1;; nth++) {
-		(void)tally_mem_fail_nth(nth);
+	while (fail_next(&loop)) {
+		int err;
+
+		fail_begin(&loop);
 		err = read_file(NULL);
-		if (tally_mem_fail_nth(0) < nth)
-			break;
-		expect(err, TALLY_ENOMEM, "");
+		expect(err, fail_end(&loop) ? TALLY_ENOMEM : 0, "");
 	}
 }
 END_TEST
@@ -327,6 +387,8 @@ int main(void)
 	    a_key_does_not_accept_plaintext, invalid_records_are_refused,
 	    a_chunk_must_match_its_hash, a_wrong_tar_header_is_refused,
 	    an_invalid_manifest_is_refused, an_invalid_index_is_refused,
+	    an_encrypted_part_with_a_recomputed_hash_is_refused,
+	    a_backup_that_is_its_own_parent_is_refused,
 	    a_failed_allocation_is_reported, the_ancestry_is_stable};
 
 	return RUN_TESTS_WITHIN("legacy", set_up, tear_down, tests);

@@ -8,6 +8,7 @@
 
 #include "repo/manifest_priv.h"
 #include "repo/segment_priv.h"
+#include "wire/op.h"
 
 static const uint8_t other_cluster[STORE_CLUSTER_ID_LEN] = {0xcd};
 
@@ -119,6 +120,10 @@ static const struct row {
 	{NONE, {.kind = REPO_NAME, .name = "part", .tenant = "shop"},
 	    TALLY_ENOTFOUND, "not found"},
 	{NONE, {.kind = REPO_NAME, .name = ""}, TALLY_ENOTFOUND, "not found"},
+	{NONE, {.kind = REPO_NEWEST, .cluster = other_cluster}, TALLY_ENOTFOUND,
+	    "no backups of cluster cd"},
+	{NONE, {.kind = REPO_NEWEST_BACKUP, .cluster = other_cluster,
+	    .tenant = "shop"}, TALLY_ENOTFOUND, "with tenant \"shop\""},
 	{NONE, {.kind = REPO_REVISION, .revision = 6}, TALLY_ERANGE,
 	    "revisions 0 to 5"},
 	{NONE, {.kind = REPO_TIME, .time_ns = 1}, TALLY_ERANGE, "outside"},
@@ -142,6 +147,7 @@ static const struct row {
 	{BAD_BACKUP, {.kind = REPO_NEWEST_BACKUP}, 2, "passed over"},
 	{BAD_BACKUP, {.kind = REPO_NAME, .name = "daily"}, 1, "passed over"},
 	{BAD_BACKUP, {.kind = REPO_NEWEST}, 5, NULL},
+	{BAD_BACKUP, {.kind = REPO_NAME, .name = backups[3].id}, 3, NULL},
 	{SECOND_CLUSTER, {.kind = REPO_NEWEST}, TALLY_EINVAL, "--cluster"},
 	{SECOND_CLUSTER, {.kind = REPO_REVISION, .revision = 2}, TALLY_EINVAL,
 	    "--cluster"},
@@ -154,6 +160,10 @@ static const struct row {
 	    NULL},
 	{DOWN, {.kind = REPO_NEWEST_BACKUP}, TALLY_EAGAIN, "unreachable"},
 	{DOWN, {.kind = REPO_NAME, .name = backups[1].id}, 1, NULL},
+	{DOWN, {.kind = REPO_NEWEST}, TALLY_EAGAIN, "unreachable"},
+	{DOWN, {.kind = REPO_NEWEST_ARCHIVED}, 5, NULL},
+	{DOWN, {.kind = REPO_NAME, .name = "typo"}, TALLY_ENOTFOUND,
+	    "a location is unreachable: second"},
 	{DOWN_WITH_OLDER, {.kind = REPO_NEWEST_BACKUP}, 3, NULL},
 	{DOWN_WITH_OLDER, {.kind = REPO_NEWEST_BACKUP, .tenant = "default"}, 4,
 	    NULL},
@@ -248,12 +258,135 @@ START_TEST(a_path_can_select_a_backup)
 }
 END_TEST
 
+/* Store a backup of a cluster that was restored from this one's revision 2. */
+static void add_descendant(void)
+{
+	struct manifest m =
+	    fix_take(one, (struct snapshot_order){.cluster = other_cluster});
+	struct tally_buf raw;
+
+	store_ancestry_add(&m.ancestry, backups->timeline.cluster, 2);
+	tally_buf_init(&raw, SIZE_MAX);
+	manifest_encode(&m, tally_bytes("", 0), &raw);
+	OK(repo_put(one->repo, &m.timeline, manifest_name(&m).s,
+	    tally_buf_bytes(&raw), &fix.msg));
+	tally_buf_fini(&raw);
+}
+
+START_TEST(related_clusters_are_unambiguous_only_before_their_fork)
+{
+	populate();
+	add_descendant();
+	FAILS(fix_resolve(AT_REVISION(2)), 2);
+	FAILS(fix_resolve(AT_TIME(backups[2].created_ns)), 2);
+	FAILS(fix_resolve(AT_REVISION(3)), TALLY_EINVAL);
+	SAYS("restored from ab000000");
+	FAILS(fix_resolve(NEWEST), TALLY_EINVAL);
+	FAILS(fix_resolve(AT_TIME(fix_base(one).created_ns)), TALLY_ERANGE);
+	SAYS("beyond revision 2");
+}
+END_TEST
+
+START_TEST(a_refusal_lists_only_a_few_clusters)
+{
+	for (uint8_t i = 1; i <= 4; i++)
+		fix_take(
+		    one, (struct snapshot_order){
+			     .cluster = (uint8_t[STORE_CLUSTER_ID_LEN]){i}});
+	FAILS(fix_resolve(NEWEST), TALLY_EINVAL);
+	SAYS("4 clusters");
+	SAYS("), ...");
+}
+END_TEST
+
+START_TEST(a_label_of_several_tenants_needs_the_tenant)
+{
+	struct snapshot_order order = {.label = "part", .tenant = "default"};
+	struct repo_query query = NAMED("part");
+
+	fix_set(one, "a", "1");
+	fix_take(one, order);
+	fix_take(one, order);
+	FAILS(fix_resolve(query), 1);
+	tfsm_tenant(&one->f, order.tenant = "shop");
+	fix_take(one, order);
+	FAILS(fix_resolve(query), TALLY_EINVAL);
+	SAYS("name the tenant or an ID");
+	query.tenant = "default";
+	FAILS(fix_resolve(query), 1);
+}
+END_TEST
+
+START_TEST(the_safety_backup_of_an_old_restore_is_chosen_only_by_name)
+{
+	fix_backup(one);
+	fix_set(one, "a", "1");
+	fix_take(one, (struct snapshot_order){.label = OP_SAFETY_LABEL});
+	FAILS(fix_resolve(NEWEST), 0);
+	FAILS(fix_resolve(NAMED(OP_SAFETY_LABEL)), 1);
+}
+END_TEST
+
+START_TEST(a_later_backup_of_an_earlier_revision_is_ambiguous)
+{
+	populate();
+	two->f.now_ns = one->f.now_ns;
+	fix_set(two, "a", "after a rollback");
+	fix_backup(two);
+	FAILS(fix_resolve(NEWEST), TALLY_EINVAL);
+	SAYS("the cluster was rolled back");
+}
+END_TEST
+
+START_TEST(of_two_copies_of_a_backup_the_intact_one_is_chosen)
+{
+	const struct manifest m =
+	    fix_take(one, (struct snapshot_order){.label = "label"});
+	struct manifest copies[2] = {m, m};
+	struct repo_site sites[2] = {
+	    {.repo = one->repo, .catalog = {&copies[0], 1}},
+	    {.repo = two->repo, .catalog = {&copies[1], 1}}};
+	const struct repo_query queries[] = {
+	    NAMED(m.id), NAMED("label"), NEWEST};
+	struct repo_choice choice;
+
+	for (size_t corrupt = 0; corrupt < 2; corrupt++) {
+		copies[corrupt].status = BACKUP_CORRUPT;
+		copies[!corrupt].status = BACKUP_COMPLETE;
+		for (size_t i = 0; i < 3; i++) {
+			OK(repo_resolve(
+			    sites, 2, &queries[i], &choice, &fix.msg));
+			ck_assert_uint_eq(choice.site, !corrupt);
+		}
+	}
+}
+END_TEST
+
+START_TEST(a_point_under_an_earlier_key_is_refused_with_that_reason)
+{
+	fix_use_key(FIX_OTHER_SECRET, NULL);
+	fix_base(one);
+	fix_use_key(FIX_SECRET, NULL);
+	fix_set(one, "a", "1");
+	fix_base(one);
+	FAILS(fix_resolve(AT_REVISION(0)), TALLY_ERANGE);
+	SAYS("a part cannot be read: wrong key");
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {each_request_gets_its_answer_or_refusal,
 	    an_ancestor_is_searched_up_to_the_fork,
 	    a_later_base_does_not_hide_the_journal_of_another_key,
-	    a_path_can_select_a_backup};
+	    a_path_can_select_a_backup,
+	    related_clusters_are_unambiguous_only_before_their_fork,
+	    a_refusal_lists_only_a_few_clusters,
+	    a_label_of_several_tenants_needs_the_tenant,
+	    the_safety_backup_of_an_old_restore_is_chosen_only_by_name,
+	    a_later_backup_of_an_earlier_revision_is_ambiguous,
+	    of_two_copies_of_a_backup_the_intact_one_is_chosen,
+	    a_point_under_an_earlier_key_is_refused_with_that_reason};
 
 	return RUN_TESTS_WITHIN("repo_resolve", fix_open, fix_close, tests);
 }

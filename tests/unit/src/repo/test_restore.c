@@ -9,8 +9,11 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "lib/fail.h"
+#include "repo/blob_bucket.h"
 #include "repo/manifest_priv.h"
 #include "repo/restore.h"
+#include "wire/api_key.h"
 
 enum { ROUNDS_MAX = 1000 };
 
@@ -23,6 +26,8 @@ static const char *target(const char *name)
 	return path;
 }
 
+static struct restore_bucket bucket;
+
 static int restore(struct job_progress *progress)
 {
 	struct recovery_result result;
@@ -32,7 +37,7 @@ static int restore(struct job_progress *progress)
 	if (err)
 		return err;
 	err = restore_point(p, target(""),
-	    &(struct recovery_opts){.progress = progress}, NULL, &result,
+	    &(struct recovery_opts){.progress = progress}, &bucket, &result,
 	    &fix.msg);
 	recovery_close(p);
 	return err;
@@ -127,6 +132,203 @@ START_TEST(a_failed_restore_leaves_nothing)
 }
 END_TEST
 
+START_TEST(the_root_of_an_empty_volume_is_accepted)
+{
+	fix_backup(one);
+	OK(tally_dir_make(NULL, target("/lost+found"), 0700, &fix.msg));
+	OK(restore(NULL));
+	FAILS(restore_check_target(target("/absent"), &fix.msg), 0);
+	FAILS(restore_check_target("/dev/null", &fix.msg), TALLY_ENOTDIR);
+}
+END_TEST
+
+/* --- scopes */
+
+static void add_api_key(const char *id, const char *tenant)
+{
+	const struct apikey_record k = {
+	    .role = APIKEY_ADMIN, .tenant = tally_bytes_str(tenant)};
+	struct cmd op = tfsm_op(CMD_SET, id);
+	struct tally_buf record;
+
+	tally_buf_init(&record, SIZE_MAX);
+	apikey_record_encode(&k, &record);
+	op.space = TALLY_SPACE_AUTH;
+	op.tenant = tally_bytes_str(KEY_STORE_TENANT);
+	op.value = tally_buf_bytes(&record);
+	OK(tfsm_run(&one->f, &op));
+	tally_buf_fini(&record);
+}
+
+static uint64_t entries_in(const char *tenant, const char *prefix)
+{
+	struct recovery_result result;
+
+	OK(fix_restore(NEWEST,
+	    (struct recovery_opts){
+		.tenant = tenant, .prefix = prefix, .may_be_empty = true},
+	    &result));
+	return result.entries;
+}
+
+START_TEST(a_tenant_is_restored_with_its_own_api_keys)
+{
+	tfsm_tenant(&one->f, "shop");
+	fix_set(one, "a", "1");
+	add_api_key("0000000000000001", "shop");
+	add_api_key("0000000000000002", "shop");
+	add_api_key("0000000000000003", "default");
+	fix_backup(one);
+	ck_assert_uint_eq(entries_in("shop", NULL), 2);
+	ck_assert_uint_eq(entries_in("default", NULL), 2);
+	ck_assert_uint_eq(entries_in("default", "a"), 1);
+	ck_assert_uint_eq(entries_in("absent", NULL), 0);
+}
+END_TEST
+
+START_TEST(a_prefix_is_restored_with_the_directories_above_it)
+{
+	struct cmd event = tfsm_op_value(CMD_PUBLISH, "a", "event\n");
+
+	event.space = TALLY_SPACE_EVENTS;
+	OK(tfsm_run(&one->f, &event));
+	add_api_key("0000000000000001", "default");
+	OK(tfsm_do(&one->f, CMD_MKDIR, "a"));
+	fix_set(one, "a/b", "1");
+	fix_set(one, "a/b2", "1");
+	fix_backup(one);
+	ck_assert_uint_eq(entries_in("default", "a/b"), 2);
+	ck_assert_uint_eq(entries_in(NULL, "a/b"), 2);
+	ck_assert_uint_eq(entries_in(NULL, "a/b/c"), 1);
+}
+END_TEST
+
+START_TEST(the_backup_of_a_tenant_serves_no_other)
+{
+	struct recovery_point p = {.name = "backup"};
+	const char *tenant = NULL;
+
+	OK(recovery_check_tenant(&p, &tenant, &fix.msg));
+	ck_assert_ptr_null(tenant);
+	p.tenant = "shop";
+	OK(recovery_check_tenant(&p, &tenant, &fix.msg));
+	ck_assert_str_eq(tenant, "shop");
+	OK(recovery_check_tenant(&p, &tenant, &fix.msg));
+	tenant = "default";
+	FAILS(recovery_check_tenant(&p, &tenant, &fix.msg), TALLY_ENOTFOUND);
+}
+END_TEST
+
+static void assert_reported(const struct restore_facts *f, const char *tenant,
+    const char *path, const char *part)
+{
+	struct json_writer w;
+	struct tally_buf json;
+
+	tally_buf_init(&json, SIZE_MAX);
+	json_begin(&w, &json);
+	restore_facts_put_json(
+	    f, tally_bytes_str(tenant), tally_bytes_str(path), 0, &w);
+	ck_assert_msg(memmem(json.p, json.len, part, strlen(part)), "%.*s",
+	    (int)json.len, json.p);
+	tally_buf_fini(&json);
+}
+
+START_TEST(a_restore_reports_its_scope_and_each_warning_once)
+{
+	const struct recovery_point p = {.warning = {"first"}};
+	struct restore_facts f = {.entries = 0};
+
+	assert_reported(&f, "", "", "\"all tenants\"");
+	assert_reported(&f, "shop", "", "\"tenant shop\"");
+	assert_reported(&f, "shop", "a", "\"tenant shop, path a\"");
+	restore_facts_set(&f, &p);
+	restore_facts_warn(&f, "second");
+	restore_facts_set(&f, &p);
+	assert_reported(&f, "", "", "\"warning\":\"first; second\"");
+}
+END_TEST
+
+/* --- blobs in a bucket; here, its objects count as those of the location */
+
+static void use_bucket(bool is_sealed)
+{
+	fix_use_key(is_sealed ? FIX_SECRET : NULL, NULL);
+	populate();
+	fix_set_blob("c", tally_bytes_str("another blob"));
+	fix_backup(one);
+	bucket.key = fix.opts.key;
+	OK(object_store_open(
+	    fix_path("bucket"), NULL, &bucket.objects, &fix.msg));
+}
+
+static void tear_down(void)
+{
+	object_store_close(bucket.objects);
+	bucket = (struct restore_bucket){NULL, NULL};
+	fix_close();
+}
+
+START_TEST(chunks_are_restored_into_a_bucket_under_the_new_cluster)
+{
+	struct repo_cluster_hex cluster;
+	struct store *s;
+	char prefix[BUCKET_NAME_LEN];
+
+	use_bucket(false);
+	OK(restore(NULL));
+	OK(store_open(
+	    target("/" RESTORE_STATE), &(struct store_opts){0}, &s, &fix.msg));
+	cluster = repo_cluster_hex(store_cluster_id(s));
+	store_close(s);
+	for (size_t i = 0; i < 2; i++) {
+		bucket_copy_prefix(
+		    cluster.s, fix.chunks[i].hash, BLOB_HEX_LEN, prefix);
+		ck_assert_uint_eq(fix_count(prefix, NULL), 1);
+	}
+	ck_assert_int_ne(access(target("/" RECOVERY_BLOBS), F_OK), 0);
+}
+END_TEST
+
+START_TEST(a_failed_restore_leaves_no_chunks_in_the_bucket)
+{
+	static const char *const blobs[] = {"a blob", "another blob"};
+
+	use_bucket(true);
+	for (size_t i = 0; i < 2; i++) {
+		fix_flip(fix_chunk_name(blobs[i]).s);
+		FAILS(restore(NULL), TALLY_ECORRUPT);
+		fix_flip(fix_chunk_name(blobs[i]).s);
+		ck_assert_uint_eq(fix_count("bucket/", NULL),
+		    fix_count("bucket/probe", NULL));
+	}
+}
+END_TEST
+
+START_TEST(an_encrypted_bucket_is_not_used_without_its_key)
+{
+	struct fail_loop loop = {.kinds = FAIL_ALLOC};
+
+	use_bucket(true);
+	OK(bucket_attach(bucket.objects, "plain", NULL, &fix.msg));
+	FAILS(bucket_attach(bucket.objects, "plain", bucket.key, &fix.msg),
+	    TALLY_EAUTH);
+	while (fail_next(&loop)) {
+		int err;
+
+		fail_begin(&loop);
+		err = bucket_attach(bucket.objects, "id", bucket.key, &fix.msg);
+		(void)fail_end(&loop);
+		FAILS(err, loop.call ? TALLY_ENOMEM : 0);
+	}
+	FAILS(bucket_attach(bucket.objects, "id", NULL, &fix.msg), TALLY_EAUTH);
+	bucket.key = NULL;
+	FAILS(restore(NULL), TALLY_EINVAL);
+	SAYS("are encrypted");
+	assert_target_is_empty();
+}
+END_TEST
+
 /* --- faults */
 
 enum fault { NO_SPACE, IO_ERROR, NO_MEMORY, FAULTS };
@@ -134,11 +336,10 @@ enum fault { NO_SPACE, IO_ERROR, NO_MEMORY, FAULTS };
 static const int errors[FAULTS] = {TALLY_EFULL, TALLY_EIO, TALLY_ENOMEM};
 
 /* Returns the number of calls that could have failed since the last time. */
-static unsigned long fail_nth(enum fault fault, unsigned long n)
+static unsigned long inject(enum fault fault, unsigned long n)
 {
-	return fault == NO_MEMORY
-		   ? tally_mem_fail_nth(n)
-		   : tally_file_fail_nth(n, fault == NO_SPACE ? ENOSPC : EIO);
+	return fail_nth(fault == NO_MEMORY ? FAIL_ALLOC : FAIL_FILE_WRITE, n,
+	    fault == NO_SPACE ? ENOSPC : EIO);
 }
 
 /* Run attempt with each call failing in turn, and then check its result. Some
@@ -155,9 +356,9 @@ static void with_each_fault(int (*attempt)(void), void (*check)(int err))
 
 			RUN_MUST(++n < ROUNDS_MAX);
 			*fix.msg.text = '\0';
-			(void)fail_nth(fault, n);
+			(void)inject(fault, n);
 			err = attempt();
-			calls = fail_nth(fault, 0);
+			calls = inject(fault, 0);
 			RUN_MUST_MSG(
 			    !err || (err == errors[fault] && *fix.msg.text),
 			    "fault %d in call %lu gives %d: %s", (int)fault, n,
@@ -284,9 +485,17 @@ int main(void)
 	const TTest *tests[] = {
 	    a_restored_store_is_a_new_cluster_with_the_same_records,
 	    a_directory_in_use_is_refused_by_name,
-	    a_failed_restore_leaves_nothing, a_backup_survives_each_fault,
-	    the_journal_survives_each_fault, a_restore_survives_each_fault,
-	    a_partial_write_leaves_nothing};
+	    a_failed_restore_leaves_nothing,
+	    the_root_of_an_empty_volume_is_accepted,
+	    a_tenant_is_restored_with_its_own_api_keys,
+	    a_prefix_is_restored_with_the_directories_above_it,
+	    the_backup_of_a_tenant_serves_no_other,
+	    a_restore_reports_its_scope_and_each_warning_once,
+	    chunks_are_restored_into_a_bucket_under_the_new_cluster,
+	    a_failed_restore_leaves_no_chunks_in_the_bucket,
+	    an_encrypted_bucket_is_not_used_without_its_key,
+	    a_backup_survives_each_fault, the_journal_survives_each_fault,
+	    a_restore_survives_each_fault, a_partial_write_leaves_nothing};
 
-	return RUN_TESTS_WITHIN("repo_restore", fix_open, fix_close, tests);
+	return RUN_TESTS_WITHIN("repo_restore", fix_open, tear_down, tests);
 }
