@@ -35,6 +35,8 @@ PKG_CHECK_MODULES([CURL], [libcurl >= 7.88])
 PKG_CHECK_MODULES([EXPAT], [expat])
 AC_SEARCH_LIBS([dlopen], [dl])
 PKG_CHECK_MODULES([FUSE], [fuse3 >= 3.14], [have_fuse=yes], [have_fuse=no])
+dnl The headers of libfuse 3.17 cause warnings with -Wpedantic.
+FUSE_CFLAGS=`echo " $FUSE_CFLAGS" | sed "s/ -I/ -isystem /g"`
 PKG_CHECK_MODULES([CHECK], [check >= 0.15], [have_check=yes], [have_check=no])
 TALLY_LLHTTP
 AC_ARG_VAR([CHARTJS], [the file chart.min.js of Chart.js 3, which tallyd embeds])

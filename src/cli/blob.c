@@ -248,6 +248,7 @@ static int blob_stream(
 		request->if_match = etag;
 		request->range = range;
 	} while (err == TALLY_ECONN && o->done > was);
+	request->if_match = request->range = NULL;
 	return err;
 }
 
