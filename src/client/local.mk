@@ -3,6 +3,7 @@ noinst_LIBRARIES += libclient.a
 libclient_a_CFLAGS = $(AM_CFLAGS) $(PIC_FLAGS)
 libclient_a_SOURCES = \
 	%D%/client.c \
+	%D%/client.h \
 	%D%/client_cluster.c \
 	%D%/client_conn.c \
 	%D%/client_follow.c \
@@ -14,7 +15,6 @@ libclient_a_SOURCES = \
 	%D%/client_tls.c \
 	%D%/client_priv.h \
 	%D%/client_values.c \
-	%D%/tally.h \
 	$(END)
 # The request builder is internal to tally and tallyfs.
 noinst_LIBRARIES += libcall.a
