@@ -28,7 +28,6 @@ check_width() {
 check_links() {
 	local document file anchor
 	for document in "${documents[@]}"; do
-		[ ! -L "$document" ] || continue
 		while IFS='#' read -r file anchor; do
 			file=${document%/*}/${file:-${document##*/}}
 			if [ ! -e "$file" ]; then
@@ -37,7 +36,8 @@ check_links() {
 				complain "$document: $file has no section $anchor"
 			fi
 		done < <(grep -oP '\]\(\K(?!https?:)[^)]+' "$document" | sort -u)
-		[[ $document == */README.md ]] || grep -qF "(${document#doc/})" doc/README.md ||
+		[[ $document == */README.md || -e doc/dev/${document#doc/} ]] ||
+			grep -qF "(${document#doc/})" doc/README.md ||
 			complain "$document is not in the index"
 	done
 }
