@@ -11,7 +11,13 @@ from pathlib import Path
 from statistics import median_low
 
 PERIODS = 5
-TOLERANCES = {"memory_kib": 256, "descriptors": 1, "threads": 1, "disk_kib": 1024}
+TOLERANCES = {
+    "memory_kib": 256,
+    "resident_kib": 8192,  # of a daemon, whose allocator retains freed buffers of 4 MiB
+    "descriptors": 0,
+    "threads": 1,  # pools start them on demand
+    "disk_kib": 1024,
+}
 
 
 def periods(samples, duration):
@@ -30,23 +36,10 @@ def keeps_growing(values, resource):
         after - before > TOLERANCES[resource] for before, after in zip(medians, medians[1:]))
 
 
-def read_status(pid):
-    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-    return dict(line.split(":", 1) for line in lines)
-
-
-def children(parent):
-    found = []
-    for pid in filter(str.isdigit, os.listdir("/proc")):
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            if int(read_status(pid)["PPid"]) == parent:
-                found.append(int(pid))
-    return found
-
-
 def process_usage(pid, descriptors=None):
     """Memory is anonymous memory, because the store's pages are the kernel's to cache."""
-    status = read_status(pid)
+    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    status = dict(line.split(":", 1) for line in lines)
     return {"memory_kib": sum(int(status[name].split()[0]) for name in ("RssAnon", "VmSwap")),
             "descriptors": descriptors or len(os.listdir(f"/proc/{pid}/fd")),
             "threads": int(status["Threads"])}

@@ -10,6 +10,7 @@ import os
 import signal
 import time
 from collections import Counter, defaultdict
+from pathlib import Path
 from statistics import median_low
 
 import growth
@@ -58,7 +59,11 @@ class System:
                                         self.mount, log="mount")
         sandbox.callback(run, "fusermount3", "-uz", self.mount, status=None)
         wait_for((self.mount / "keys").exists, "the mount")
-        self.mount_workers = growth.children(self.supervisor.pid)
+        self.mount_pids = {
+            "supervisor": self.supervisor.pid,
+            "mount": int(run("pgrep", "-P", self.supervisor.pid).out),
+            "dropper": next(pid for pid in run("pgrep", "-f", self.mount).out.split()
+                            if Path(f"/proc/{pid}/comm").read_text() == "page-dropper\n")}
         self.key = self.cluster[1].tally("key", "create", "--role", "readwrite", "soak").out.strip()
         self.saturate(self.cluster[1])
         self.revision = self.cluster[1].api.get("/status")["revision"]  # before the load
@@ -145,14 +150,15 @@ class System:
             descriptors = int(node.metric("process_open_fds"))
             usage[node.name] = {**growth.process_usage(node.pid, descriptors),
                                 **growth.disk_usage(node.data)}
+            usage[node.name]["resident_kib"] = usage[node.name].pop("memory_kib")
         # The allocator and the store retain free space, in which a leak could hide for long.
         heap = self.cluster[1].api.get("/debug/memory")["heap_used_bytes"]
         store = self.cluster[1].api.get("/status")["store"]
         usage["n1-heap"] = {"memory_kib": heap // 1024}
         usage["n1-store"] = {"disk_kib": (store["file_bytes"] - store["reusable_bytes"]) // 1024}
-        usage["supervisor"] = growth.process_usage(self.supervisor.pid)
-        assert growth.children(self.supervisor.pid) == self.mount_workers, "the mount restarted"
-        usage["mount"] = growth.process_usage(self.mount_workers[0])
+        for name, pid in self.mount_pids.items():
+            assert os.path.exists(f"/proc/{pid}"), f"the {name} process exited"
+            usage[name] = growth.process_usage(pid)
         for directory, process in self.mirrors.items():
             assert process.poll() is None, f"the mirror of {directory} exited"
             usage[directory.parent.name] = {**growth.process_usage(process.pid),

@@ -22,8 +22,8 @@ def test_a_leak_under_a_sawtooth_grows():
     assert grows(lambda t: t % 120 * 100 + 4 * t, "disk_kib")
 
 
-def test_a_descriptor_lost_every_five_minutes_grows():
-    assert grows(lambda t: 40 + t // 300, "descriptors")
+def test_a_descriptor_lost_every_ten_minutes_grows():
+    assert grows(lambda t: 40 + t // 600, "descriptors")
 
 
 def test_a_sawtooth_does_not_grow():
