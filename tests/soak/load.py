@@ -7,18 +7,18 @@ import http.client
 import json
 import os
 import random
-import re
 import threading
 import time
 import uuid
 
 from tallytest import RAW, Client, tally, wait_for
+from tallytest.mount import LINUX
 
 CONNECTION_ERRORS = OSError, http.client.HTTPException
 RETRY_S = 0.2
 VALUE_BYTES = 4000
 # Older kernels make a mount retain the names that other clients remove until memory is short.
-KERNEL_PRUNES_NAMES = [int(n) for n in re.findall(r"\d+", os.uname().release)] >= [6, 18]
+KERNEL_PRUNES_NAMES = LINUX >= (6, 18)
 
 
 class Worker(threading.Thread):
@@ -214,7 +214,7 @@ class Files(Worker):
 
     def __init__(self, system):
         super().__init__(system)
-        self.root, self.files = system.mount, {}
+        self.root, self.files = system.mount.path, {}
         for space in "keys", "blobs":
             (self.root / space / "files").mkdir()
 

@@ -15,7 +15,8 @@ from statistics import median_low
 
 import growth
 from load import VALUE_BYTES, WORKERS, Watcher
-from tallytest import Cluster, Node, require, run, seed, tally, wait_for
+from tallytest import Cluster, Node, run, seed, tally, wait_for
+from tallytest.mount import HAS_FUSE, Mount
 
 SECONDS = int(os.environ.get("SOAK_SECONDS", 3600))
 STEP_S = 10  # one fault and one sample
@@ -53,20 +54,16 @@ class System:
                             "listen": {"public": address}})
             self.urls.append(f"http://{address}")
         self.cluster.start()
-        self.mount = sandbox.dir / "mnt"
-        self.mount.mkdir()
-        self.supervisor = sandbox.spawn("tallyfs", "-f", "-o", "lease=120", self.cluster.sockets,
-                                        self.mount, log="mount")
-        sandbox.callback(run, "fusermount3", "-uz", self.mount, status=None)
-        wait_for((self.mount / "keys").exists, "the mount")
-        self.mount_pids = {
-            "supervisor": self.supervisor.pid,
-            "mount": int(run("pgrep", "-P", self.supervisor.pid).out),
-            "dropper": next(pid for pid in run("pgrep", "-f", self.mount).out.split()
-                            if Path(f"/proc/{pid}/comm").read_text() == "page-dropper\n")}
+        self.mount = Mount(sandbox, self.cluster[1], "mnt", "lease=120",
+                           source=self.cluster.sockets).start()
         self.key = self.cluster[1].tally("key", "create", "--role", "readwrite", "soak").out.strip()
         self.saturate(self.cluster[1])
         self.revision = self.cluster[1].api.get("/status")["revision"]  # before the load
+        self.mount_pids = {
+            "mount": self.mount.worker,
+            "supervisor": self.mount.process.pid,
+            "dropper": next(pid for pid in run("pgrep", "-f", self.mount).out.split()
+                            if Path(f"/proc/{pid}/comm").read_text() == "page-dropper\n")}
         self.mirrors = {sandbox.dir / name / "live": None for name in ("mirror1", "mirror2")}
         for directory in self.mirrors:
             self.start_mirror(directory)
@@ -81,7 +78,7 @@ class System:
         node.tally("history", "limits", "--age", "off", "--yes")
         for batch in range(50):  # the mount's table of changed names
             fill(batch, ttl=1)
-            os.listdir(self.mount / "keys")
+            os.listdir(self.mount.path / "keys")
         while node.api.get("/status")["store"]["changes_kept"] < CHANGES_RETAINED:
             for _ in range(50):
                 fill("changes")
@@ -264,7 +261,7 @@ def growing_series(series):
 
 
 def test_nothing_keeps_growing(sandbox):
-    require("tallyfs", "fusermount3")
+    assert HAS_FUSE, "the soak test needs tallyfs, /dev/fuse and fusermount3"
     assert SECONDS >= 300, "SOAK_SECONDS must be at least 300"
     system = System(sandbox)
     workers = [kind(system) for kind in WORKERS]
@@ -274,6 +271,7 @@ def test_nothing_keeps_growing(sandbox):
     series, faults = run_faults(system, workers)
     growing = growing_series(series)
     stop_load(system, workers)
+    system.mount.stop()
     check_activity(system, workers, faults)
     check_data(system, workers)
     assert not growing, f"these keep growing: {', '.join(growing)}"
