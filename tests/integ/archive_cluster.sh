@@ -3,9 +3,8 @@
 # Three nodes archive to MinIO while leaders and MinIO are killed. Afterwards
 # they are destroyed, and the bucket alone must reproduce the workload's model.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/minio.sh
+. "$top_srcdir/tests/lib/sh/cluster.sh"
 . "$top_srcdir/tests/lib/sh/minio.sh"
 require python3 jq
 cd "$work"
@@ -18,100 +17,74 @@ seed=${TEST_SEED:-$$}
 echo "TEST_SEED=$seed"
 
 start_minio
-make_secret
-(umask 077 && head -c 32 /dev/urandom | base64 >key)
+make_secret key
 cat >yaml <<END
 min_free_bytes: 1M
 raft: {election_timeout_ms: 500, heartbeat_ms: 50, snapshot_entries: 50}
 backup: {key_file: $work/key}
 archive: {s3: "s3://tally/prod", base_every: 3}
 END
-ports=$(free_ports 3)
-join=$(for port in $ports; do echo "127.0.0.1:$port"; done | paste -sd ,)
-
-launch() {
-	mkdir -p "n$1"
-	tallyd -c yaml -D "n$1/data" -s "$work/n$1/sock" --secret-file secret \
-		--listen-peer "$(echo "$join" | cut -d , -f "$1")" --join "$join" \
-		--bootstrap-expect 3 >>"n$1/log" 2>&1 &
-	echo $! >"n$1/pid"
-	daemon_pids="$daemon_pids $!"
-}
-
-crash() {
-	daemon_pid=$(cat "n$1/pid")
-	kill_daemon
-}
 
 # check N FILTER COMMAND...: test the JSON output of a command on node N.
 check() {
-	node=$1 filter=$2
-	shift 2
-	tally -s "$work/n$node/sock" --timeout 2 --json "$@" |
-		jq -es "length == 1 and (.[0] | $filter)"
+	node=$1
+	shift
+	at "$node" reports "$@"
 }
 
-find_leader() {
-	for leader in 1 2 3; do
-		! check $leader '.role == "leader" and .healthy_voters == 3' status || return 0
-	done
-	return 1
+has_healthy_leader() {
+	find_leader 1 2 3 && at "$leader" status_is '.healthy_voters == 3'
 }
 
 workload() {
 	python3 -B "$top_srcdir/tests/lib/archive_model.py" "$work" "$seed" "$@"
 }
 
-has_grown() {
-	[ "$(wc -l <history)" -ge "$1" ]
-}
-
 let_it_write() {
-	wait_for has_grown $(($(wc -l <history) + 40))
+	wait_for has_lines history $(($(wc -l <history) + 40))
 }
 
-for n in 1 2 3; do launch $n; done
-wait_for find_leader
+start_members -c yaml
+wait_for has_healthy_leader
 wait_for check "$leader" '.state == "ok"' archive status
 : >history
 workload write &
 writer=$!
-daemon_pids="$daemon_pids $writer"
+track "$writer"
 
 for _ in $(seq $kills); do
 	let_it_write
-	wait_for find_leader
+	wait_for has_healthy_leader
 	crash "$leader"
 	let_it_write
-	launch "$leader"
+	launch_member "$leader" -c yaml
 done
 
 echo "kill MinIO during the upload of a blob"
-wait_for find_leader
+wait_for has_healthy_leader
 head -c 30000000 /dev/urandom >big
 # MinIO stores only large objects in part files.
 is_uploading() {
 	find minio/data -name 'part.1' | grep .
 }
-tally -s "$work/n$leader/sock" --timeout 60 blob put big big
-wait_for is_uploading
+on "$leader" --timeout 60 blob put big big
+wait_closely is_uploading
 kill_minio
 wait_for check "$leader" '.state == "failing"' archive status
 let_it_write
 start_minio
 
 : >stop
-wait "$writer" || fail "the workload failed"
-forget "$writer"
+reap "$writer" || fail "the workload failed"
 last=$(tail -n 1 history | jq .revision)
 wait_for check "$leader" ".archived_revision >= $last and .state == \"ok\"" archive status
 
 echo "history and an online restore read the encrypted bucket, through a follower"
-wait_for find_leader
+wait_for has_healthy_leader
 on_follower() {
-	tally -s "$work/n$((leader % 3 + 1))/sock" -t online "$@"
+	on $((leader % 3 + 1)) -t online "$@"
 }
-tally -s "$work/n$leader/sock" tenant create online
+on "$leader" tenant create online
 on_follower set k old
 on_follower blob put b secret
 before=$(on_follower --json set marker '' | jq .revision)

@@ -3,10 +3,10 @@
 # blobs.backend s3 on three nodes: migration, encryption, repair, an outage of
 # the bucket, garbage collection, and recovery under a new cluster id.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/blobs_s3.sh
-. "$top_srcdir/tests/lib/sh/blobs_s3.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
+. "$top_srcdir/tests/lib/sh/minio.sh"
+require jq
 
 export TALLY_BLOBS_GRACE=2 TALLY_BLOBS_SCRUB=0
 
@@ -83,26 +83,26 @@ names_as_lost() {
 }
 
 test_settings() {
-	expect_status 2 env TALLY_BLOBS_BACKEND=s3 tallyd -D "$work/none"
-	expect_err 'requires blobs.s3'
-	expect_status 2 env TALLY_BLOBS_S3=s3://tally tallyd -D "$work/none"
-	expect_err 'requires blobs.backend'
+	refused 2 'requires blobs.s3' env TALLY_BLOBS_BACKEND=s3 tallyd -D "$work/none"
+	refused 2 'requires blobs.backend' env TALLY_BLOBS_S3=s3://tally tallyd -D "$work/none"
 }
 
 # Blobs remain readable and writable everywhere while the backends differ.
 test_migration() {
 	make_blob old && make_blob from_s3 && make_blob from_local
+	start_minio
 	start_cluster
-	cluster=$(get 1 status | jq -r .cluster_id)
+	cluster=$(at 1 status_of .cluster_id)
 	put 1 old
 	for n in 1 2 3; do wait_for replicas "$n" 1; done
-	use_s3
-	head -c 32 /dev/urandom | od -An -tx1 | tr -d ' \n' >"$work/key"
+	use_s3_for_blobs
+	make_secret "$work/key"
 	export TALLY_BLOBS_KEY_FILE="$work/key"
 
 	# Without the bucket, migration removes nothing, and resumes later.
 	kill_minio
-	crash 3 && start 3
+	crash 3
+	start_node 3
 	wait_for grep -q 's3://tally/blobs is unavailable' "$work/n3/log"
 	replicas 3 1 || fail "a replica was removed before its upload"
 	reads 3 old
@@ -113,8 +113,9 @@ test_migration() {
 	wait_for reads 1 from_s3
 	crash 2
 	put 1 from_local # the majority includes node 3
-	start 2
-	crash 1 && start 1
+	start_node 2
+	crash 1
+	start_node 1
 	for n in 1 2 3; do wait_for replicas "$n" 0; done
 	drop_caches
 	for name in old from_s3 from_local; do
@@ -125,18 +126,31 @@ test_migration() {
 	! grep -q 'plain text' "$work/object" || fail "a chunk is not encrypted"
 }
 
-test_repair() {
+# Start a cluster with three encrypted blobs in the bucket.
+start_with_blobs() {
+	start_minio
+	use_s3_for_blobs
+	make_secret "$work/key"
+	export TALLY_BLOBS_KEY_FILE="$work/key"
+	start_cluster
+	cluster=$(at 1 status_of .cluster_id)
+	for name in old second third; do
+		make_blob $name
+		put 1 $name
+	done
+}
+
+a_corrupt_object_is_repaired() {
 	wait_for reads 2 old
 	s3_curl "tally/$(copies old)" -X PUT -d garbage \
 		-H 'x-amz-content-sha256: UNSIGNED-PAYLOAD'
 	on 2 --json blob verify old >"$work/out" || :
-	jq -e '.damaged == 1 and .repaired == 1' "$work/out" ||
-		fail "verify: $(cat "$work/out")"
+	expect_json '.damaged == 1 and .repaired == 1'
 	drop_caches
 	reads 3 old
 }
 
-test_every_member_names_a_lost_blob() {
+every_member_names_a_lost_blob() {
 	make_blob lost
 	put 1 lost
 	for object in $(copies lost); do s3_curl "tally/$object" -X DELETE; done
@@ -146,36 +160,35 @@ test_every_member_names_a_lost_blob() {
 	on 1 blob rm lost
 }
 
-test_outage() {
+an_outage_refuses_only_blobs() {
 	make_blob refused
 	drop_caches
 	reads 1 old
 	kill_minio
-	expect_status 3 on 1 --timeout 3 blob put refused "$work/refused"
-	expect_err 'object storage .* is unavailable'
-	expect_status 3 on 1 --timeout 3 blob get from_s3 "$work/copy"
-	expect_err 'object storage .* is unavailable'
+	refused 3 'object storage .* is unavailable' on 1 --timeout 3 blob put refused "$work/refused"
+	refused 3 'object storage .* is unavailable' on 1 --timeout 3 blob get second "$work/copy"
 	reads 1 old
 	on 1 set key value
-	get 1 status | grep -q 'blobs is unavailable: [^/"]*"' ||
+	at 1 http /status | grep -q 'blobs is unavailable: [^/"]*"' ||
 		fail "no alarm names the cause"
 	start_minio
-	wait_for reads 1 from_s3
+	wait_for reads 1 second
 	expect_status 1 on 1 blob get refused "$work/copy"
 }
 
-test_wrong_key() {
+a_wrong_key_is_refused() {
 	crash 3
 	TALLY_BLOBS_KEY_FILE=$work/secret
-	start 3
+	start_node 3
 	wait_for grep -q 'blobs.key_file differs' "$work/n3/log"
 	expect_status 3 on 3 --timeout 1 blob put refused "$work/refused"
 	TALLY_BLOBS_KEY_FILE=$work/key
-	crash 3 && start 3
+	crash 3
+	start_node 3
 }
 
 # The bucket retains a deleted blob, but not the chunk that an append replaced.
-test_history() {
+the_history_retains_chunks() {
 	make_blob short && make_blob deleted
 	put 1 deleted
 	put 1 short
@@ -193,7 +206,7 @@ test_history() {
 }
 
 # Nothing is deleted while a member, which might be taking a backup, is down.
-test_collection() {
+a_member_that_is_down_postpones_deletion() {
 	make_blob garbage && make_blob revived
 	wait_for has_no_garbage
 	crash 3
@@ -218,20 +231,20 @@ sys.stdout.buffer.write(bytes.fromhex(input()))' >"$work/hashes"
 	drop_caches
 	wait_for reads 2 revived
 
-	start 3
+	start_node 3
 	wait_for has_copies garbage 0
 	drop_caches
-	for name in old from_s3 from_local revived; do
+	for name in old second third revived; do
 		wait_for reads 3 "$name"
 	done
 }
 
 # A stalled dump on a follower suspends deletion, as a backup does.
-test_hold() {
+a_dump_postpones_deletion() {
 	head -c 9M /dev/urandom >"$work/held"
 	put 1 held
 	follower=$(for n in 1 2 3; do
-		[ "$(metric "$n" tally_raft_is_leader)" = 1 ] || echo "$n"
+		[ "$(at "$n" metric tally_raft_is_leader)" = 1 ] || echo "$n"
 	done | head -n 1)
 	wait_for reads "$follower" held
 	mkfifo "$work/pipe"
@@ -248,23 +261,19 @@ test_hold() {
 }
 
 # A backup is restored without the bucket.
-test_backup() {
+a_backup_restores_without_the_bucket() {
 	on 1 backup new s3 >"$work/out"
 	mkdir "$work/n4"
 	TALLY_BLOBS_BACKEND=local tally restore --from "$work/n1/data/backups/s3" \
 		--data-dir "$work/n4/data" >"$work/out"
-	(
-		unset TALLY_BLOBS_BACKEND TALLY_BLOBS_S3 TALLY_BLOBS_KEY_FILE
-		exec tallyd -D "$work/n4/data" -s "$work/n4/sock" 2>"$work/n4/log"
-	) &
-	daemon_pid=$!
-	daemon_pids="$daemon_pids $daemon_pid"
-	wait_for reads 4 from_s3
+	wrapper='env -u TALLY_BLOBS_BACKEND -u TALLY_BLOBS_S3 -u TALLY_BLOBS_KEY_FILE' \
+		start_daemon "$work/n4"
+	wait_for reads 4 second
 	stop_daemon
 }
 
 # A rehearsal stores its chunks beside the original's, and deletes only its own.
-test_restore_into_the_bucket() {
+a_backup_restores_into_the_bucket() {
 	rm -r "$work/n4/data"
 	expect_status 1 env -u TALLY_BLOBS_BACKEND -u TALLY_BLOBS_KEY_FILE tally restore \
 		--from "$work/n1/data" --blobs-s3 s3://tally/blobs -D "$work/n4/data"
@@ -273,9 +282,9 @@ test_restore_into_the_bucket() {
 	[ ! -e "$work/n4/data/blobs" ] || fail "chunks were stored locally"
 	start_daemon "$work/n4"
 	original=$cluster
-	cluster=$(get 4 status | jq -r .cluster_id)
+	cluster=$(at 4 status_of .cluster_id)
 	has_copies old 1 || fail "the chunk is not under the new cluster's ID"
-	reads 4 from_s3
+	reads 4 second
 	on 4 history limits --bytes off --yes >"$work/out"
 	on 4 blob rm old
 	wait_for has_copies old 0
@@ -286,30 +295,31 @@ test_restore_into_the_bucket() {
 	reads 1 old
 }
 
-test_member_removal() {
-	wait_for on 1 member remove "$(jq -r .node_id "$work/n3/data/node.json")"
+a_member_is_removed() {
+	wait_for on 1 member remove "$(node_id 3)"
 	drop_caches
-	wait_for reads 2 from_s3
+	wait_for reads 2 second
 }
 
 # The recovered cluster copies its chunks, and leaves the old cluster's alone.
-test_recovery() {
-	crash 1 && crash 2
+a_recovery_copies_the_chunks() {
+	crash 1
+	crash 2
 	drop_caches
 	: >"$work/n1/log"
 	tally recover -D "$work/n1/data" --yes >"$work/out"
-	start 1
-	wait_for reads 1 revived
+	start_node 1
+	wait_for reads 1 old
 	[ -n "$(copies old)" ] || fail "the old cluster has lost a chunk"
 	old_objects=$(objects chunks/)
 	wait_for grep -q 'all blob chunks are in the bucket' "$work/n1/log"
 	for object in $old_objects; do s3_curl "tally/$object" -X DELETE; done
 	drop_caches
-	for name in old from_s3 from_local revived; do reads 1 "$name"; done
+	for name in old second third; do reads 1 "$name"; done
 }
 
-test_lost_object() {
-	cluster=$(get 1 status | jq -r .cluster_id)
+a_lost_blob_is_uploaded_again() {
+	cluster=$(at 1 status_of .cluster_id)
 	s3_curl "tally/$(copies old)" -X DELETE
 	drop_caches
 	! reads 1 old || fail "a deleted object was read"
@@ -322,16 +332,16 @@ test_lost_object() {
 }
 
 # A copy of the data directory lacks the reference to a later blob.
-test_copy_deletes_nothing() {
+a_copy_deletes_nothing() {
 	make_blob later
 	crash 1
 	cp -a "$work/n1/data" "$work/clone"
-	start 1
+	start_node 1
 	put 1 later
-	stop_daemon
+	stop_node 1
 	rm -r "$work/n1/data"
 	mv "$work/clone" "$work/n1/data"
-	start 1
+	start_node 1
 	wait_for eval 'on 1 status | grep bucket_shared'
 	on 1 gc >"$work/out"
 	! is_condemned later || fail "the copy collects the original's chunk"
@@ -339,9 +349,31 @@ test_copy_deletes_nothing() {
 	wait_for is_condemned later
 }
 
-for t in settings migration repair every_member_names_a_lost_blob outage \
-	wrong_key history collection hold backup restore_into_the_bucket \
-	member_removal recovery lost_object copy_deletes_nothing; do
-	echo "$t"
-	"test_$t"
-done
+# MinIO and a cluster are expensive to start, so each test has several steps.
+
+test_faults_of_the_bucket() {
+	start_with_blobs
+	a_corrupt_object_is_repaired
+	every_member_names_a_lost_blob
+	an_outage_refuses_only_blobs
+	a_wrong_key_is_refused
+}
+
+test_garbage_collection() {
+	start_with_blobs
+	the_history_retains_chunks
+	a_member_that_is_down_postpones_deletion
+	a_dump_postpones_deletion
+}
+
+test_backup_and_recovery() {
+	start_with_blobs
+	a_backup_restores_without_the_bucket
+	a_backup_restores_into_the_bucket
+	a_member_is_removed
+	a_recovery_copies_the_chunks
+	a_lost_blob_is_uploaded_again
+	a_copy_deletes_nothing
+}
+
+run_tests "$@"

@@ -7,10 +7,10 @@ if [ "${TEST_FULL:-}" = 1 ] && [ -z "${in_namespace:-}" ] &&
 	unshare -m true 2>/dev/null; then
 	in_namespace=yes exec unshare -m sh "$0"
 fi
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/blobs_s3.sh
-. "$top_srcdir/tests/lib/sh/blobs_s3.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
+. "$top_srcdir/tests/lib/sh/minio.sh"
+require jq
 
 unmount_disks() {
 	umount --lazy "$work"/n?/data || :
@@ -30,7 +30,8 @@ if [ -n "${in_namespace:-}" ]; then
 		mount -t tmpfs -o size=512m,mode=700 tally "$work/n$n/data"
 	done
 fi
-use_s3
+start_minio
+use_s3_for_blobs
 export TALLY_BLOBS_CACHE_BYTES="${cache_mb}M" TALLY_BLOBS_GRACE=20
 start_cluster
 head -c "${blob_mb}M" /dev/urandom >"$work/random"
@@ -49,7 +50,7 @@ check() {
 }
 
 has_transfer() {
-	[ "$(metric "$1" tally_blob_transfers)" -gt 0 ] || ! kill -0 "$client"
+	[ "$(at "$1" metric tally_blob_transfers)" -gt 0 ] || ! kill -0 "$client"
 }
 
 # disturbed COMMAND I N: run it, and kill MinIO or node N in the middle. Only
@@ -57,9 +58,9 @@ has_transfer() {
 disturbed() {
 	"$@" &
 	client=$!
-	wait_for has_transfer "$3"
+	wait_closely has_transfer "$3"
 	case $(($2 % 4)) in
-	1) crash "$3" && start "$3" ;;
+	1) crash "$3" && start_node "$3" ;;
 	2) kill_minio && start_minio ;;
 	esac
 	wait "$client" || wait_for "$@"

@@ -3,20 +3,21 @@
 # A leader is paused while it deletes garbage from the bucket, and resumes after
 # it has been deposed and the same chunks have been stored again.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/blobs_s3.sh
-. "$top_srcdir/tests/lib/sh/blobs_s3.sh"
+. "$top_srcdir/tests/lib/sh/cluster.sh"
+. "$top_srcdir/tests/lib/sh/minio.sh"
+require jq
 
 blobs=$(seq 16)
+start_minio
 
 # The delay makes a round of deletions long enough to interrupt.
 proxy=127.0.0.1:$(free_ports 1)
 PROXY_DELAY_MS=20 python3 "$top_srcdir/tests/lib/proxy.py" "$proxy" "127.0.0.1:$minio_port" &
-daemon_pids="$daemon_pids $!"
+track $!
 wait_for curl -s "http://$proxy/"
 export AWS_ENDPOINT_URL_S3="http://$proxy" TALLY_BLOBS_GRACE=2 TALLY_BLOBS_SCRUB=0
-use_s3
+use_s3_for_blobs
 start_cluster
 wait_for on 1 history limits --bytes off --yes
 
@@ -32,18 +33,6 @@ remaining() {
 
 has_one_copy_each() {
 	list_copies && [ "$(wc -l <"$work/copies")" -eq 16 ]
-}
-
-find_leader() {
-	for leader in 1 2 3; do
-		[ "$(metric "$leader" tally_raft_is_leader)" != 1 ] || return 0
-	done
-	return 1
-}
-
-has_successor() {
-	[ "$(metric "$other" tally_raft_is_leader)" = 1 ] ||
-		[ "$(metric $((other % 3 + 1)) tally_raft_is_leader)" = 1 ]
 }
 
 store_all() {
@@ -72,14 +61,14 @@ pause_collector() {
 	wait_for has_one_copy_each
 	cp "$work/copies" "$work/garbage"
 	for i in $blobs; do wait_for is_removed "$i"; done
-	wait_for find_leader
+	wait_for find_leader 1 2 3
 	other=$((leader % 3 + 1))
-	eval "paused=\$pid$leader"
-	wait_for remaining -lt 16
-	kill -STOP "${paused:?}"
+	paused=$(pid_of "$leader") deposed=$leader
+	wait_closely remaining -lt 16
+	kill -STOP "$paused"
 	list_copies
 	echo "paused node $leader; $(wc -l <"$work/copies") of 16 copies remain"
-	wait_for has_successor
+	wait_for find_leader "$other" $((other % 3 + 1))
 	store_all "$other"
 }
 
@@ -96,7 +85,7 @@ done
 
 # After the paused member's removal, both collect at the same time.
 pause_collector
-wait_for on "$other" member remove "$(jq -r .node_id "$work/n$leader/data/node.json")"
+wait_for on "$other" member remove "$(node_id "$deposed")"
 kill -CONT "$paused"
 wait_for remaining -eq 0
 wait_for has_one_copy_each

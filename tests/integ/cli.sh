@@ -4,33 +4,31 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
+require bash zsh
+
+setup() {
+	start_daemon "$work/a"
+	tally set a/b hello
+}
+
 test_values() {
-	expect_status 0 tally set a/b hello
-	expect_out ''
-	expect_status 0 tally get a/b
-	expect_out hello
-	expect_status 0 tally --json get a/b
-	expect_out '{"data":"hello"}'
-	expect_status 1 tally get nope
-	expect_err '^tally: nope: no such entry$'
+	prints '' tally set a/b hello
+	prints hello tally get a/b
+	prints '{"data":"hello"}' tally --json get a/b
+	refused 1 '^tally: nope: no such entry$' tally get nope
 	create_tenants other
-	expect_status 1 tally get a/b --json --tenant=other
-	expect_err '"code":"TALLY_ENOTFOUND"'
-	expect_status 1 tally set a/b/c x
-	expect_err 'not a directory'
+	refused 1 '"code":"TALLY_ENOTFOUND"' tally get a/b --json --tenant=other
+	refused 1 'not a directory' tally set a/b/c x
 	expect_status 1 tally set a x
 	expect_status 1 tally get a//b
 	expect_status 0 tally set minus -5
-	expect_status 0 tally get minus
-	expect_out -5
+	prints -5 tally get minus
 	expect_status 0 tally delete minus
 	expect_status 0 tally delete minus
 	expect_status 1 tally delete a
 	expect_status 0 tally setnx once first
-	expect_status 1 tally setnx once second
-	expect_err '^tally: once: '
-	expect_status 0 tally get once
-	expect_out first
+	refused 1 '^tally: once: ' tally setnx once second
+	prints first tally get once
 }
 
 test_any_bytes() {
@@ -46,17 +44,14 @@ test_any_bytes() {
 	expect_status 2 tally cas odd - - <"$work/odd"
 	key=$(printf 'k\377')
 	expect_status 0 tally set "$key" v
-	expect_status 0 tally ls -r k
-	expect_out "$key"
-	expect_status 0 tally --json ls -r k
-	expect_out '{"data":[{"base64":"a/8="}]}'
+	prints "$key" tally ls -r k
+	prints '{"data":[{"base64":"a/8="}]}' tally --json ls -r k
 	expect_status 0 tally cad "$key" v
 }
 
 test_compare() {
 	expect_status 0 tally set c 1
-	expect_status 1 tally cas c 2 3
-	expect_err 'compare failed'
+	refused 1 'compare failed' tally cas c 2 3
 	expect_status 0 tally cas c 1 2
 	expect_status 1 tally cas missing 1 2
 	revision=$(tally --json set c 5 |
@@ -70,18 +65,12 @@ test_compare() {
 }
 
 test_numbers() {
-	expect_status 0 tally bump n
-	expect_out 1
-	expect_status 0 tally bump n +41
-	expect_out 42
-	expect_status 0 tally bump n -100
-	expect_out 0
-	expect_status 0 tally bump --id once n 7
-	expect_out 7
-	expect_status 0 tally bump --id once n 7
-	expect_out 7
-	expect_status 0 tally get n
-	expect_out 7
+	prints 1 tally bump n
+	prints 42 tally bump n +41
+	prints 0 tally bump n -100
+	prints 7 tally bump --id once n 7
+	prints 7 tally bump --id once n 7
+	prints 7 tally get n
 	expect_status 1 tally bump a/b
 	expect_status 2 tally bump n x
 }
@@ -94,14 +83,10 @@ test_txn() {
 	expect_status 1 tally txn '{bad'
 }
 
-is_absent() {
-	! tally get "$1"
-}
-
 test_ttl() {
 	expect_status 0 tally set --ttl 1h long v
 	expect_status 0 tally set --ttl 1s short v
-	wait_for is_absent short
+	wait_for not tally get short
 	expect_status 0 tally get long
 	expect_status 0 tally delete long
 }
@@ -146,8 +131,7 @@ test_ls() {
 	expect_status 0 tally ls dirs
 	[ "$(sort -u "$work/out" | wc -l)/$(wc -l <"$work/out")" = 1100/1100 ] ||
 		fail "ls: $(wc -l <"$work/out") directories"
-	expect_status 0 tally ls a
-	expect_out b
+	prints b tally ls a
 	expect_status 0 tally ls a/ -l
 	grep -qE '^-rw-r--r-- +[0-9]+ +[0-9]+ +5 +[0-9]+ +[-0-9]+ [:0-9]+ +b$' \
 		"$work/out" || fail "ls -l printed '$(cat "$work/out")'"
@@ -161,7 +145,7 @@ test_ls() {
 test_watch() {
 	tally watch w/ >"$work/watch" 2>&1 &
 	watch_pid=$!
-	daemon_pids="$daemon_pids $watch_pid"
+	track "$watch_pid"
 	wait_for watch_is_on
 	tally set w/1 x
 	wait_for grep -q ' set w/1$' "$work/watch"
@@ -169,13 +153,11 @@ test_watch() {
 	# Stay down for longer than the connect timeout.
 	expect_status 3 tally get w/1
 	expect_status 3 tally get w/1
-	start_daemon "$1"
+	start_daemon "$work/a"
 	tally set w/2 x
 	tally delete w/2
 	wait_for grep -q ' delete w/2$' "$work/watch"
-	kill "$watch_pid"
-	wait "$watch_pid" 2>/dev/null || :
-	forget "$watch_pid"
+	end_process TERM "$watch_pid"
 	grep -v 'w/on$' "$work/watch" | cut -d ' ' -f 2- >"$work/seen"
 	printf 'set w/1\nset w/2\ndelete w/2\n' | cmp - "$work/seen" ||
 		fail "watch printed '$(cat "$work/watch")'"
@@ -191,6 +173,8 @@ watch_is_on() {
 }
 
 test_backup() {
+	many_keys
+	tally blob put blob "$work/a/log"
 	expect_status 0 tally backup new 'nightly "one"'
 	id=$(cat "$work/out")
 	expect_status 0 tally backup list
@@ -198,43 +182,37 @@ test_backup() {
 		fail "backup list printed '$(cat "$work/out")'"
 	expect_status 0 tally backup show "$id"
 	grep -qE '^entries +[0-9]+$' "$work/out" || fail "no entries shown"
-	expect_status 0 tally backup verify latest
-	expect_out ok
+	prints ok tally backup verify latest
 	mkdir "$work/b" "$work/c"
 	hash=$(tally status -l | sed -n 's/^state_hash *//p')
-	expect_status 0 tally restore --from "$1/data/backups/$id/data" \
+	expect_status 0 tally restore --from "$work/a/data/backups/$id/data" \
 		--data-dir "$work/b/data"
 	grep -qx "state_hash $hash" "$work/out" || fail "the state hash is not $hash"
-	expect_status 1 tally restore --from "$1/data/backups/$id/data" \
+	expect_status 1 tally restore --from "$work/a/data/backups/$id/data" \
 		--data-dir "$work/b/data"
 	chunk=$(tally backup download "$id" | tar t | grep /chunks/ | tail -n 1)
-	printf corrupt | dd of="$1/data/backups/$chunk" bs=1 seek=70 conv=notrunc \
+	printf corrupt | dd of="$work/a/data/backups/$chunk" bs=1 seek=70 conv=notrunc \
 		2>/dev/null
 	expect_status 1 tally backup verify "$id"
-	expect_status 1 tally restore --from "$1/data/backups/$id/data" \
+	expect_status 1 tally restore --from "$work/a/data/backups/$id/data" \
 		--data-dir "$work/c/data"
 	[ ! -e "$work/c/data/state" ] || fail "a corrupt backup was restored"
 	expect_status 0 tally backup delete "$id"
 	expect_status 1 tally backup show "$id"
-	expect_status 1 tally backup show ../x
-	expect_err 'backup "../x" not found'
-	expect_status 1 tally restore --from ./x
-	expect_err "x does not exist"
-}
+	refused 1 'backup "../x" not found' tally backup show ../x
+	refused 1 "x does not exist" tally restore --from ./x
+	stop_daemon
 
-# The restored node has the data of the original.
-test_restored() {
+	# The restored node has the data of the original.
 	start_daemon "$work/b"
-	expect_status 0 tally get a/b
-	expect_out hello
+	prints hello tally get a/b
 	expect_status 0 tally ls many
 	[ "$(wc -l <"$work/out")" -eq 1120 ] || fail "the restored node lost keys"
 	stop_daemon
 }
 
 test_node() {
-	expect_status 0 tally health
-	expect_out ready
+	prints ready tally health
 	expect_status 0 tally ping
 	grep -qE '^leader +[0-9]+$' "$work/out" || fail "ping names no leader"
 	expect_status 0 tally status --long
@@ -256,8 +234,7 @@ test_node() {
 # The connection must not take the place of a closed stream.
 test_closed_streams() {
 	tally set request "$(printf 'POST /db/api/v1/set?key=injected&value=1 HTTP/1.1\r\nHost: x\r\n\r\n.')"
-	expect_status 1 sh -c 'tally get request >&-'
-	expect_err 'standard output'
+	refused 1 'standard output' sh -c 'tally get request >&-'
 	expect_status 1 tally get injected
 	expect_status 1 sh -c 'tally set injected - <&-'
 	tally delete request >&-
@@ -267,16 +244,12 @@ test_usage() {
 	expect_status 2 tally
 	expect_status 2 tally nothing
 	expect_status 2 tally get
-	expect_status 2 tally -u 127.0.0.1:8080 get a
-	expect_err 'expected http://HOST:PORT'
-	expect_status 2 tally -s x -u http://127.0.0.1:8080 get a
-	expect_err 'either -s or -u'
-	expect_status 2 env TALLY_URL=h:1 tally get a
-	expect_err 'TALLY_URL'
+	refused 2 'expected http://HOST:PORT' tally -u 127.0.0.1:8080 get a
+	refused 2 'either -s or -u' tally -s x -u http://127.0.0.1:8080 get a
+	refused 2 'TALLY_URL' env TALLY_URL=h:1 tally get a
 	expect_status 2 env TALLY_CA=/dev/null tally -s https://h get a
 	expect_status 2 tally -t a/b get a
-	expect_status 2 tally -t acme backup delete x
-	expect_err '^tally: --tenant .* does not apply'
+	refused 2 '^tally: --tenant .* does not apply' tally -t acme backup delete x
 	expect_status 2 tally -t acme backup list
 	expect_status 2 tally -t acme config log.level debug
 	expect_status 2 tally --local limits entries=5
@@ -285,21 +258,17 @@ test_usage() {
 	expect_status 2 tally member add 5
 	expect_status 0 env TALLY_TENANT=acme tally key list
 	expect_err "warning: TALLY_TENANT does not apply to 'key list'"
-	expect_status 0 env TALLY_TENNANT=acme tally ping
-	expect_err 'warning: .*TALLY_TENNANT'
+	refused 0 'warning: .*TALLY_TENNANT' env TALLY_TENNANT=acme tally ping
 	expect_status 2 tally -k /no/such get a
 	expect_status 0 tally --version
 	expect_status 0 tally --help
 	[ "$(wc -l <"$work/out")" -lt 24 ] || fail "the help does not fit on a screen"
 	expect_status 0 tally help all
 	[ -z "$(grep ':$' "$work/out" | sort | uniq -d)" ] || fail "a section is listed twice"
-	expect_status 2 tally stauts
-	expect_err "did you mean 'status'"
-	expect_status 2 tally backup verfy
-	expect_err "did you mean 'backup verify'"
+	refused 2 "did you mean 'status'" tally stauts
+	refused 2 "did you mean 'backup verify'" tally backup verfy
 	expect_status 0 tally put synonyms/a 1
-	expect_status 0 tally list synonyms
-	expect_out a
+	prints a tally list synonyms
 	expect_status 0 tally rm synonyms/a
 	expect_status 1 tally get synonyms/a
 	expect_status 0 tally help backup
@@ -314,11 +283,9 @@ test_usage() {
 
 # The daemon is absent, and then unresponsive.
 test_unreachable() {
-	expect_status 3 tally -s "$work/none" --timeout 1 set a b
-	expect_err 'cannot connect to .*/none: No such file'
+	refused 3 'cannot connect to .*/none: No such file' tally -s "$work/none" --timeout 1 set a b
 	expect_status 3 tally -s "$work/none" --timeout 1 health
-	expect_status 3 env TALLY_SOCKET="$work/none" tally get a
-	expect_err 'is tallyd running'
+	refused 3 'is tallyd running' env TALLY_SOCKET="$work/none" tally get a
 	# Root is refused only without its capabilities.
 	mkdir -m 0 "$work/closed"
 	set -- tally -s "$work/closed/sock" --timeout 1 get a
@@ -329,22 +296,19 @@ test_unreachable() {
 	kill -STOP "$daemon_pid"
 	tally --timeout 4 get a >"$work/waited" 2>&1 &
 	waiter=$!
-	daemon_pids="$daemon_pids $waiter"
+	track "$waiter"
 	expect_status 4 tally --timeout 1 bump stopped
 	expect_err 'may have been applied: .*repeat it with --id [0-9a-f]{32}: '
 	id=$(sed -n 's/.* --id \([0-9a-f]*\):.*/\1/p' "$work/err")
-	expect_status 4 tally --timeout 1 --json set --id mine other x
-	expect_err ',"id":"mine"}$'
+	refused 4 ',"id":"mine"}$' tally --timeout 1 --json set --id mine other x
 	expect_status 3 tally --timeout 1 get stopped
 	! grep -q waiting "$work/err" || fail "a short wait was reported"
-	expect_status 3 wait "$waiter"
-	forget "$waiter"
+	expect_status 3 reap "$waiter"
 	grep -qx "tally: still waiting (no response from $TALLY_SOCKET yet)" \
 		"$work/waited" || fail "a wait showed '$(cat "$work/waited")'"
 	kill -CONT "$daemon_pid"
 	wait_for tally get stopped
-	expect_status 0 tally bump --id "$id" stopped
-	expect_out 1
+	prints 1 tally bump --id "$id" stopped
 }
 
 # A command that outlives its lock can no longer write.
@@ -357,14 +321,11 @@ test_fence() {
 	for write in 'set fenced 9' 'delete fenced' 'bump fenced' 'cache set fenced 9' \
 		'publish fenced 9' 'blob rm fenced' 'blob put fenced /dev/null'; do
 		# shellcheck disable=SC2086 # several words
-		expect_status 1 env TALLY_FENCE="$fence" tally $write
-		expect_err 'fenced by TALLY_FENCE'
+		refused 1 'fenced by TALLY_FENCE' env TALLY_FENCE="$fence" tally $write
 	done
 	expect_status 1 env TALLY_FENCE="$fence" tally txn '{"then":[{"op":"delete","key":"fenced"}]}'
-	expect_status 0 env TALLY_FENCE="$fence" tally get fenced
-	expect_out 2
-	expect_status 0 tally blob get fenced
-	expect_out 1
+	prints 2 env TALLY_FENCE="$fence" tally get fenced
+	prints 1 tally blob get fenced
 }
 
 complete_line() {
@@ -383,6 +344,8 @@ completes() {
 }
 
 test_completion() {
+	tally set once first
+	echo 1 | tally blob put fenced
 	tally set user:1:name x
 	completes 'tally se' setnx
 	completes 'tally --json b' bump
@@ -412,23 +375,4 @@ test_zsh_completion() {
 	expect_out verify
 }
 
-require bash zsh
-start_daemon "$work/a"
-test_values
-test_any_bytes
-test_compare
-test_numbers
-test_txn
-test_ttl
-test_ls
-test_watch "$work/a"
-test_backup "$work/a"
-test_node
-test_fence
-test_closed_streams
-test_usage
-test_unreachable
-test_completion
-test_zsh_completion
-stop_daemon
-test_restored
+run_tests "$@"

@@ -3,48 +3,29 @@
 # The limits, exclusions and purging of the history, through every member of a
 # cluster; and its corrupt records.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 jq curl
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=1000 TALLY_RAFT_HEARTBEAT_MS=50
 export TALLY_STORE_SCRUB=0
 
-# history_is N FILTER
-history_is() {
-	[ "$(on "$1" history status --json | jq "$2")" = true ]
+setup() {
+	start_cluster
+}
+
+history_is() { # N FILTER
+	at "$1" reports "$2" history status
 }
 
 expect_history() {
 	history_is "$@" || fail "not $2: $(on "$1" history status)"
 }
 
-metric() {
-	on "$1" metrics | awk -v name="$2" '$1 == name { print $2 }'
-}
-
-metric_is() {
-	[ "$(metric "$1" "$2")" = "$3" ]
-}
-
-expect_printed() {
-	grep -qE -- "$1" "$work/out" || fail "no $1 in: $(cat "$work/out")"
-}
-
-revision() {
-	on "$1" history status --json | jq .revision
-}
-
-store() {
-	echo "$work/n$1/data/state/data.mdb"
-}
-
 test_lowering_a_limit_needs_confirmation() {
 	on 1 set k 1
 	on 1 set k 2
 	expect_status 2 on 2 history limits --bytes 100
-	expect_printed 'would permanently remove the oldest .* add --yes'
+	expect_match 'would permanently remove the oldest .* add --yes'
 	expect_status 1 on 2 history limits --age 1fortnight
 	expect_status 0 on 2 history limits --bytes 10M --age 8d
 	expect_history 3 '.changes == 2 and .max_bytes == 10485760'
@@ -69,11 +50,11 @@ test_switching_off_and_on_moves_the_beginning() {
 test_a_quiet_cluster_trims_by_age() {
 	on 1 history limits --age 1s --yes
 	on 1 set k 4
-	before=$(revision 1)
+	before=$(at 1 revision)
 	wait_for history_is 2 '.changes == 0 and .limited_by == "age"'
 	expect_history 3 ".revision == $before and .first_revision == $before"
 	on 1 history limits --age 7d
-	wait_for metric_is 3 tally_history_changes 0
+	wait_for at 3 metric_is tally_history_changes 0
 }
 
 test_an_excluded_path_is_not_retained() {
@@ -99,12 +80,11 @@ test_a_purged_secret_leaves_the_disks() {
 	on 1 mv conf conf~
 	on 1 set conf clean
 	expect_status 2 on 2 history purge conf
-	expect_printed '"conf~" still exists'
+	expect_match '"conf~" still exists'
 	on 1 delete conf~
 	expect_status 0 on 2 history purge conf --yes
-	expect_printed 'backups and the archive still hold'
-	expect_status 0 on 3 get conf
-	expect_out clean
+	expect_match 'backups and the archive still hold'
+	prints clean on 3 get conf
 	has_no_secret 1 || fail "found in $(grep -rl hunter2 "$work"/n?/data)"
 }
 
@@ -112,7 +92,7 @@ test_a_new_owner_does_not_see_a_cleared_tenant() {
 	on 1 tenant create shop
 	on 1 key create old -t shop --role admin >"$work/old.key"
 	on 1 -t shop set card 1234
-	before=$(revision 1)
+	before=$(at 1 revision)
 	on 1 clear shop --yes
 	on 1 key create new -t shop --role admin >"$work/new.key"
 	on 2 -k "$work/new.key" set mine 1
@@ -121,7 +101,7 @@ test_a_new_owner_does_not_see_a_cleared_tenant() {
 		expect_status 1 on 2 -k "$work/new.key" get card --at "$before"
 		expect_status 2 on 2 -k "$work/new.key" diff "$before"
 		expect_status 0 on 2 -k "$work/new.key" history --patch
-		expect_printed mine
+		expect_match mine
 		! grep -e card -e 1234 "$work/out" || fail "the old data is listed"
 		on 2 -k "$work/new.key" clear shop --yes
 	done
@@ -141,14 +121,14 @@ flip_change() {
 		on "$n" scrub >/dev/null # an open transaction would undo a flip
 	done
 	for n; do
-		flip "$text=" "$(store "$n")"
+		flip "$text=" "$(store_file "$n")"
 	done
 }
 
 test_a_corrupt_change_is_repaired_from_a_peer() {
 	flip_change one 2
 	expect_status 0 on 2 scrub
-	wait_for metric_is 2 tally_store_repaired_records_total 1
+	wait_for at 2 metric_is tally_store_repaired_records_total 1
 	expect_history 2 '[.gaps[].path] | index("one") == null'
 }
 
@@ -158,21 +138,9 @@ test_a_lost_change_becomes_a_gap() {
 	wait_for history_is 3 '[.gaps[].path] | index("all") != null'
 	wait_for on 1 set all newer
 	for n in 1 2 3; do
-		wait_for metric_is $n tally_store_corrupt_records 0
+		wait_for at $n metric_is tally_store_corrupt_records 0
 		expect_status 0 on $n scrub
 	done
 }
 
-launch 1
-wait_for readyz_is 1 200
-launch 2 --join "$(peer 1)"
-launch 3 --join "$(peer 1)"
-wait_for_three_voters
-test_lowering_a_limit_needs_confirmation
-test_switching_off_and_on_moves_the_beginning
-test_a_quiet_cluster_trims_by_age
-test_an_excluded_path_is_not_retained
-test_a_purged_secret_leaves_the_disks
-test_a_new_owner_does_not_see_a_cleared_tenant
-test_a_corrupt_change_is_repaired_from_a_peer
-test_a_lost_change_becomes_a_gap
+run_tests "$@"

@@ -4,31 +4,11 @@
 # of a write. tests/unit/daemon/safety enumerates the decisions; these scenarios
 # check that the daemon gathers the facts for them and acts on them.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl strace
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=500 TALLY_RAFT_HEARTBEAT_MS=50
 export TALLY_MIN_FREE_BYTES=0 TALLY_STORE_SCRUB=0
-
-id_of() {
-	jq -r .node_id "$work/n$1/data/node.json"
-}
-
-expect_value() {
-	wait_for on "$1" get "$2"
-	expect_status 0 on "$1" get "$2"
-	expect_out "$3"
-}
-
-# expect_exit N PATTERN: the node exits with status 1 and this message.
-expect_exit() {
-	logged "$1" "^tallyd: .*$2"
-	exit_pid=$(cat "$work/n$1/pid")
-	expect_status 1 wait "$exit_pid"
-	forget "$exit_pid"
-}
 
 # save NAME N...: copy the data directories of stopped nodes.
 save() {
@@ -55,28 +35,47 @@ launch_all() {
 	done
 }
 
-# The copies `old` lack the key `precious`, and the copies `new` have it.
+# Store the key `precious` on the disks of all nodes.
+write_precious() {
+	wait_for on 1 set precious marker=1
+	for n in 1 2 3; do
+		serves $n precious marker=1
+		wait_for grep -qa marker=1 "$(store_file $n)"
+	done
+}
+
+# Leave a stopped cluster with that key, and its copies `new`.
+make_new_copies() {
+	start_cluster
+	write_precious
+	crash 1 2 3
+	save new 1 2 3
+}
+
+# Likewise, with the copies `old`, which lack the key.
 make_copies() {
-	launch 1
-	wait_for readyz_is 1 200
-	launch 2 --join "$(peer 1)"
-	launch 3 --join "$(peer 1)"
-	wait_for_three_voters
+	start_cluster
 	wait_for on 1 set first 1
 	for n in 1 2 3; do
-		expect_value $n first 1
-		wait_for grep -q '"joined":true' "$work/n$n/data/peers"
+		serves $n first 1
 	done
 	crash 1 2 3
 	save old 1 2 3
 	launch_all 1 2 3
-	wait_for on 1 set precious marker=1
-	for n in 1 2 3; do
-		expect_value $n precious marker=1
-		wait_for grep -qa marker=1 "$work/n$n/data/state/data.mdb"
-	done
+	write_precious
 	crash 1 2 3
 	save new 1 2 3
+}
+
+# Leave a running cluster whose secret is no longer the configured one.
+start_rotated_cluster() {
+	start_cluster
+	write_precious
+	chmod 400 "$work/secret"
+	wait_for on 1 rotate-secret
+	for n in 2 3; do
+		wait_for cmp "$work/n1/data/secret" "$work/n$n/data/secret"
+	done
 }
 
 # Nodes 2 and 3 return from older disks, and continue without node 1.
@@ -91,13 +90,13 @@ expect_held() {
 	logged 1 'alarm=lost_writes'
 	wait_for readyz_is 1 503
 	expect_status 2 on 1 doctor
-	grep -q 'tally recover' "$work/out" || fail "doctor: $(cat "$work/out")"
+	expect_match 'tally recover'
 	on 1 status | grep -q 'Next step: put back' || fail "$(on 1 status)"
 	wait_for holds 2 'any(.alarms[]; startswith("lost_writes"))'
 	expect_status 2 on 2 doctor
 	wait_for on 2 set later 1
 	[ ! -e "$work/n1/data/corrupt" ] || fail "the files were moved"
-	[ "$(id_of 1)" = "$(jq -r .node_id "$work/new-1/node.json")" ]
+	[ "$(node_id 1)" = "$(jq -r .node_id "$work/new-1/node.json")" ]
 }
 
 # Recovery on the held node returns the write.
@@ -105,12 +104,13 @@ expect_recoverable() {
 	crash 1 2 3
 	tally recover -D "$work/n1/data" --yes --force >"$work/out"
 	launch 1
-	expect_value 1 precious marker=1
+	serves 1 precious marker=1
 	expect_status 1 on 1 get later
 	crash 1
 }
 
 test_node_is_held_by_a_majority_without_new_writes() {
+	make_copies
 	roll_back_majority
 	launch 1
 	expect_held
@@ -118,12 +118,12 @@ test_node_is_held_by_a_majority_without_new_writes() {
 	put_back new 2 3 # the verdict ends with its cause
 	launch_all 1 2 3
 	wait_for_three_voters
-	expect_value 1 precious marker=1
-	crash 1 2 3
+	serves 1 precious marker=1
 }
 
 # The leader has no log left that node 1 could compare with its own.
 test_node_is_held_instead_of_taking_a_snapshot() {
+	make_copies
 	export TALLY_RAFT_SNAPSHOT_ENTRIES=64
 	roll_back_majority
 	for i in $(seq 200); do
@@ -137,6 +137,7 @@ test_node_is_held_instead_of_taking_a_snapshot() {
 
 # Node 1's own snapshot covers the entries that the leader contradicts.
 test_node_with_a_snapshot_is_held() {
+	make_copies
 	put_back new 1 2
 	export TALLY_RAFT_SNAPSHOT_ENTRIES=64
 	launch_all 1 2
@@ -157,6 +158,7 @@ test_node_with_a_snapshot_is_held() {
 }
 
 test_node_without_log_is_held_instead_of_rejoining() {
+	make_copies
 	roll_back_majority
 	for i in $(seq 10); do
 		wait_for on 2 set "new/$i" x
@@ -165,20 +167,20 @@ test_node_without_log_is_held_instead_of_rejoining() {
 	launch 1
 	expect_held
 	grep -qa marker=1 "$work/n1/data/state/data.mdb"
-	crash 1 2 3
 }
 
 # The others use the term of node 1 again, while it believes that it leads.
 test_paused_leader_is_held() {
+	make_new_copies
 	put_back new 1 2 3
 	launch_all 1 2 3
-	wait_for on 1 leader transfer "$(id_of 1)"
+	wait_for on 1 leader transfer "$(node_id 1)"
 	for i in $(seq 20); do
 		wait_for on 1 set paused "$i"
 	done
 	wait_for holds 1 'all(.members[]; .lag_entries == 0)'
 	term=$(on 1 --json cluster | jq .term)
-	kill -STOP "$(cat "$work/n1/pid")"
+	kill -STOP "$(pid_of 1)"
 	crash 2 3
 	put_back new 2 3
 	launch_all 2 3
@@ -186,10 +188,9 @@ test_paused_leader_is_held() {
 	until holds 2 ".term >= $term"; do
 		on 2 leader transfer || :
 	done
-	expect_value 3 reused term
-	kill -CONT "$(cat "$work/n1/pid")"
+	serves 3 reused term
+	kill -CONT "$(pid_of 1)"
 	expect_held
-	crash 1 2 3
 }
 
 # hide N DIRECTORY...: leave only the mount points.
@@ -213,6 +214,7 @@ reveal() {
 
 # Node 1 is down, so no majority can admit the others under new ids.
 test_volumes_return_to_running_nodes() {
+	make_new_copies
 	put_back new 1 2 3
 	hide 2 raft
 	hide 3 raft state
@@ -223,21 +225,18 @@ test_volumes_return_to_running_nodes() {
 	crash 3
 	reveal 3 raft state
 	launch 3
-	expect_value 2 precious marker=1
+	serves 2 precious marker=1
 	launch 1
 	wait_for_three_voters
 	for n in 2 3; do
-		[ "$(id_of $n)" = "$(jq -r .node_id "$work/new-$n/node.json")" ] ||
+		[ "$(node_id $n)" = "$(jq -r .node_id "$work/new-$n/node.json")" ] ||
 			fail "node $n changed its id"
 	done
 }
 
 test_small_files_are_rebuilt() {
-	old=$(id_of 3)
-	chmod 400 "$work/secret"
-	cp -p "$work/secret" "$work/configured"
-	wait_for on 1 rotate-secret
-	wait_for cmp "$work/n1/data/secret" "$work/n3/data/secret"
+	start_rotated_cluster
+	old=$(node_id 3)
 	crash 3
 	for file in node.json peers keyring; do
 		echo garbage >"$work/n3/data/$file"
@@ -250,11 +249,11 @@ test_small_files_are_rebuilt() {
 	sed -i "s/$old/$((old ^ 1))/" "$work/n3/data/node.json"
 	launch 3
 	wait_for on 3 set rebuilt 1
-	[ "$(id_of 3)" = "$old" ] || fail "the node changed its id"
+	[ "$(node_id 3)" = "$old" ] || fail "the node changed its id"
 }
 
-# The configured secret is the one from before the rotation.
 test_sign_with_another_secret_prevents_a_bootstrap() {
+	start_rotated_cluster
 	wipe 1
 	launch 1
 	logged 1 'a member at .* has another secret'
@@ -267,11 +266,11 @@ test_sign_with_another_secret_prevents_a_bootstrap() {
 	install -m 400 "$work/n2/data/secret" "$work/secret"
 	launch_all 1 2 3
 	wait_for_three_voters
-	expect_value 1 precious marker=1
-	install -m 400 "$work/configured" "$work/secret"
+	serves 1 precious marker=1
 }
 
 test_sign_does_not_stop_a_running_node() {
+	start_rotated_cluster
 	crash 1 2 3
 	rm -r "$work/n1/data"
 	launch 1
@@ -279,10 +278,10 @@ test_sign_does_not_stop_a_running_node() {
 	launch 2
 	logged 1 alarm=other_cluster
 	on 1 set still serving
-	crash 1 2
 }
 
 test_member_without_log_supersedes_a_wiped_founder() {
+	make_new_copies
 	rm -r "$work/n1/data" "$work/n1/log"
 	launch 1
 	wait_for readyz_is 1 200
@@ -290,10 +289,11 @@ test_member_without_log_supersedes_a_wiped_founder() {
 	rm "$work"/n2/data/raft/*
 	launch 2
 	logged 1 alarm=superseded
-	crash 1 2
 }
 
 test_flipped_bits_in_small_files() {
+	make_new_copies
+	cp -p "$work/secret" "$work/configured"
 	put_back new 1 2 3
 	sed -i 's/"log_format":/&1/' "$work/n2/data/peers"
 	launch_all 1 2
@@ -307,21 +307,24 @@ test_flipped_bits_in_small_files() {
 	launch 3
 	wait_for_three_voters
 	! grep 'too old' "$work"/n[12]/log || fail "the format was believed"
-	head -c 100000 /dev/urandom >"$work/blob"
-	wait_for on 1 blob put only "$work/blob"
-	wait_for on 3 blob get only
-	crash 1 2 3
 }
 
 test_node_with_the_last_chunk_is_repaired() {
+	start_cluster
+	head -c 100000 /dev/urandom >"$work/blob"
+	wait_for on 1 blob put only "$work/blob"
+	for n in 1 2 3; do
+		wait_for test -e "$(chunk_file $n "$work/blob")"
+	done
+	crash 1 2 3
 	rm -f "$work"/n[12]/data/blobs/??/* "$work"/n3/data/raft/*
 	launch_all 1 2 3
 	wait_for on 1 blob get only
-	crash 1 2 3
 }
 
 # Without a log mark, nothing shows which writes the files may hold.
 test_only_confirmed_quarantines_expire() {
+	make_new_copies
 	put_back new 1 2 3
 	rm "$work/n3/data/log-mark" "$work"/n3/data/raft/*
 	launch_all 1 2 3
@@ -343,13 +346,14 @@ test_only_confirmed_quarantines_expire() {
 
 # Another machine has taken over the name and address, and is down meanwhile.
 test_removed_member_stays_out() {
+	start_cluster
 	crash 3
 	save removed 3
-	wait_for on 1 member remove "$(id_of 3)"
+	wait_for on 1 member remove "$(node_id 3)"
 	rm -r "$work/n3/data"
 	launch 3 --join "$(peer 1)"
 	wait_for_three_voters
-	new=$(id_of 3)
+	new=$(node_id 3)
 	crash 3
 	for lost in raft 'raft state'; do
 		put_back removed 3
@@ -361,13 +365,13 @@ test_removed_member_stays_out() {
 	done
 	holds 1 "(.members | length) == 3 and any(.members[]; .id == \"$new\")" ||
 		fail "$(on 1 member list)"
-	crash 1 2
 }
 
 test_volumes_of_another_cluster_are_refused() {
+	make_new_copies
 	launch 4
 	wait_for on 4 set other cluster
-	expect_value 4 other cluster
+	serves 4 other cluster
 	crash 4
 	for dir in raft state; do
 		put_back new 1
@@ -379,19 +383,4 @@ test_volumes_of_another_cluster_are_refused() {
 	done
 }
 
-make_copies
-test_node_is_held_by_a_majority_without_new_writes
-test_node_is_held_instead_of_taking_a_snapshot
-test_node_with_a_snapshot_is_held
-test_node_without_log_is_held_instead_of_rejoining
-test_paused_leader_is_held
-test_volumes_return_to_running_nodes
-test_small_files_are_rebuilt
-test_sign_with_another_secret_prevents_a_bootstrap
-test_sign_does_not_stop_a_running_node
-test_member_without_log_supersedes_a_wiped_founder
-test_flipped_bits_in_small_files
-test_node_with_the_last_chunk_is_repaired
-test_only_confirmed_quarantines_expire
-test_removed_member_stays_out
-test_volumes_of_another_cluster_are_refused
+run_tests "$@"

@@ -3,40 +3,25 @@
 # Repair scenarios that involve several nodes or files. Faults in a single file
 # are covered by tests/fault/test_corruption.py.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 jq curl
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=500 TALLY_RAFT_HEARTBEAT_MS=50
 export TALLY_MIN_FREE_BYTES=0 TALLY_STORE_SCRUB=0
 
-id_of() {
-	jq -r .node_id "$work/n$1/data/node.json"
-}
-
-expect_value() {
-	wait_for on "$1" get "$2"
-	expect_status 0 on "$1" get "$2"
-	expect_out "$3"
-}
-
-# expect_refusal N PATTERN [REMEDY]: the node exits with status 1 and names the
-# remedy.
+# expect_refusal N PATTERN [REMEDY]: the node exits, and names the remedy.
 expect_refusal() {
-	logged "$1" "^tallyd: .*$2.*${3-tally recover}"
-	refusal_pid=$(cat "$work/n$1/pid")
-	expect_status 1 wait "$refusal_pid"
-	forget "$refusal_pid"
+	expect_exit "$1" "$2.*${3-tally recover}"
 }
 
 # No majority is needed, and nothing is moved while no snapshot is available.
 test_stores_are_replaced_by_the_only_good_one() {
-	old=$(id_of 1)
+	start_cluster
+	old=$(node_id 1)
 	wait_for on 1 set account balance=1000
 	for n in 1 2 3; do
 		wait_for grep -qa balance=1000 "$work/n$n/data/state/data.mdb"
-		expect_value $n account balance=1000
+		serves $n account balance=1000
 	done
 	crash 1 2 3
 	flip balance= "$work/n1/data/state/data.mdb"
@@ -50,9 +35,9 @@ test_stores_are_replaced_by_the_only_good_one() {
 		fail "the store was moved before it could be replaced"
 	launch 3
 	wait_for_three_voters
-	expect_value 1 account balance=1000
-	expect_value 2 account balance=1000
-	[ "$(id_of 1)" = "$old" ] || fail "an intact log was discarded"
+	serves 1 account balance=1000
+	serves 2 account balance=1000
+	[ "$(node_id 1)" = "$old" ] || fail "an intact log was discarded"
 	grep -qa balance=9000 "$work/n1/data/corrupt/state/data.mdb"
 	wait_for holds 3 "any(.alarms[]; . == \"repaired:$old\")"
 	rm -r "$work/n1/data/corrupt"
@@ -61,7 +46,8 @@ test_stores_are_replaced_by_the_only_good_one() {
 
 # The flipped entry is the last one, which looks like an interrupted write.
 test_lost_entry_does_not_vote() {
-	old=$(id_of 2)
+	start_cluster
+	old=$(node_id 2)
 	crash 3
 	wait_for on 1 set last marker=1
 	crash 2 1
@@ -74,53 +60,56 @@ test_lost_entry_does_not_vote() {
 	launch 2
 	launch 1
 	wait_for_three_voters
-	expect_value 2 last marker=1
-	expect_value 3 last marker=1
-	[ "$(id_of 2)" != "$old" ] || fail "the node kept its id"
+	serves 2 last marker=1
+	serves 3 last marker=1
+	[ "$(node_id 2)" != "$old" ] || fail "the node kept its id"
 }
 
 # Succeed if node 3 was rolled back without a change of leader and was repaired.
 roll_back_follower() {
-	on 1 leader transfer "$(id_of 1)" || :
-	holds 1 ".leader == \"$(id_of 1)\"" || return 1
-	old=$(id_of 3)
+	on 1 leader transfer "$(node_id 1)" || :
+	holds 1 ".leader == \"$(node_id 1)\"" || return 1
+	old=$(node_id 3)
 	crash 3
 	rm -rf "$work/older"
 	cp -a "$work/n3/data" "$work/older"
 	launch 3
 	wait_for on 3 set rolled back
-	expect_value 3 rolled back
+	serves 3 rolled back
 	wait_for holds 1 'all(.members[]; .lag_entries == 0)'
 	crash 3
 	rm -r "$work/n3/data"
 	mv "$work/older" "$work/n3/data"
 	launch 3
 	wait_for_three_voters
-	expect_value 3 rolled back
-	[ "$(id_of 3)" != "$old" ]
+	serves 3 rolled back
+	[ "$(node_id 3)" != "$old" ]
 }
 
 test_rolled_back_follower_rejoins() {
+	start_cluster
 	wait_for roll_back_follower
 	logged 3 'alarm=repaired.*rolled back'
 }
 
 test_scrub_finds_unread_corruption() {
+	start_cluster
+	wait_for on 1 set account balance=1000
+	serves 2 account balance=1000
+	wait_for grep -qa balance=1000 "$(store_file 2)"
 	crash 2
-	export TALLY_STORE_SCRUB=1
-	launch 2
-	TALLY_STORE_SCRUB=0
+	TALLY_STORE_SCRUB=1 launch 2
 	wait_for_three_voters
-	rm -r "$work/n2/data/corrupt"
 	flip balance= "$work/n2/data/state/data.mdb"
 	logged 2 "repaired a corrupt record.*key 'account'"
-	expect_value 2 account balance=1000
+	serves 2 account balance=1000
 }
 
 test_mixed_majority_refuses_to_start() {
+	start_cluster
 	wait_for on 1 bump count 1
 	for n in 1 2 3; do
-		expect_value $n count 1
+		serves $n count 1
 	done
 	crash 1 2 3
 	tar -C "$work" -Scf "$work/all.tar" n1/data n2/data n3/data
@@ -139,9 +128,7 @@ test_mixed_majority_refuses_to_start() {
 
 # The segment has no command, and no later term follows that would expose it.
 test_reappearing_barrier_is_detected() {
-	rm -r "$work/n5"
-	launch 5
-	wait_for readyz_is 5 200
+	start_node 5
 	crash 5
 	cp "$work/n5/data/raft/open-1" "$work/n5/data/raft/open-9"
 	launch 5
@@ -153,50 +140,49 @@ test_single_node_serves_intact_values() {
 	launch 4
 	wait_for on 4 set good value
 	on 4 set account balance=1000
-	expect_value 4 account balance=1000
+	serves 4 account balance=1000
 	rm "$store"
 	logged 4 'wrote it again'
 	flip balance= "$store"
 	for _ in running restarted; do
-		expect_value 4 good value
-		expect_status 1 on 4 get account
-		expect_err 'tally recover'
+		serves 4 good value
+		refused 1 'tally recover' on 4 get account
 		# A read directly after a write uses the open transaction.
 		api=http://tally/db/api/v1
 		expect_status 22 curl -sf --unix-socket "$work/n4/sock" \
 			-d value "$api/fs/write?path=good" --next \
 			-sf --unix-socket "$work/n4/sock" "$api/fs/list"
 		expect_status 1 on 4 dump # commits it
-		expect_status 1 on 4 scrub
-		expect_err 'tally recover'
-		expect_status 1 on 4 compact
-		expect_err 'store is corrupt'
+		refused 1 'tally recover' on 4 scrub
+		refused 1 'store is corrupt' on 4 compact
 		holds 4 'any(.alarm_details[]; .action | test("tally recover"))'
 		crash 4
 		launch 4
 	done
-	expect_value 4 good value
+	serves 4 good value
 	truncate -s 8192 "$store" # the next access raises SIGBUS
 	expect_refusal 4 'data.mdb is corrupt'
 }
 
 test_deleted_store_outlives_a_failed_rewrite() {
-	rm -r "$work/n4"
 	launch 4
 	wait_for on 4 set only copy
-	expect_value 4 only copy
+	serves 4 only copy
 	touch "$work/n4/data/state/compact" # blocks the rewrite
 	rm "$work/n4/data/state/data.mdb"
 	logged 4 alarm=store_deleted
-	expect_value 4 only copy
+	serves 4 only copy
 	rm "$work/n4/data/state/compact"
 	logged 4 'cleared alarm=store_deleted'
 	crash 4
 	launch 4
-	expect_value 4 only copy
+	serves 4 only copy
 }
 
 test_single_node_does_not_restart_empty() {
+	start_node 4
+	on 4 set only copy
+	wait_for grep -qa copy "$(store_file 4)"
 	crash 4
 	rm -r "$work/n4/data/state" "$work/n4/data/raft"
 	launch 4
@@ -205,11 +191,10 @@ test_single_node_does_not_restart_empty() {
 
 # Following the advice for a single node would create a second cluster.
 test_member_is_not_told_to_recover() {
-	wait_for_three_voters
+	start_cluster
 	crash 3
 	rm -r "$work/n3/data/raft"
-	expect_status 1 tallyd -D "$work/n3/data" -s "$work/n3/sock"
-	expect_err 'start this node with --listen-peer'
+	refused 1 'start this node with --listen-peer' tallyd -D "$work/n3/data" -s "$work/n3/sock"
 	mv "$work/n3/data/peers" "$work/peers"
 	launch 3
 	expect_refusal 3 'still running, rejoin it'
@@ -220,45 +205,31 @@ test_member_is_not_told_to_recover() {
 
 # Node 3 gets a store with valid checksums, but from another history.
 test_diverged_node_is_repaired() {
-	launch 1
-	wait_for readyz_is 1 200
+	start_node 1
 	crash 1
 	mkdir "$work/n5"
 	cp -a "$work/n1/data" "$work/n5/data"
 	for n in 1 5; do
-		launch $n
-		wait_for readyz_is $n 200
+		start_node $n
 		on $n set history "of $n"
 	done
-	expect_value 5 history 'of 5'
+	serves 5 history 'of 5'
 	wait_for grep -qa 'of 5' "$work/n5/data/state/data.mdb"
-	daemon_pid=$(cat "$work/n5/pid")
-	stop_daemon
+	stop_node 5
 	launch 2 --join "$(peer 1)"
 	launch 3 --join "$(peer 1)"
 	wait_for_three_voters
 	on 1 set after join
-	expect_value 3 after join
+	serves 3 after join
 	crash 3
 	cp "$work/n5/data/state/data.mdb" "$work/n3/data/state/data.mdb"
 	launch 3
 	logged 3 'alarm=repaired.*differs from that of the majority'
 	wait_for_three_voters
-	expect_value 3 history 'of 1'
+	serves 3 history 'of 1'
 	# Every node recomputed its hash before the verdict.
-	curl -s --unix-socket "$work/n2/sock" http://tally/metrics |
-		grep -q '^tally_store_scrubs_total [1-9]' || fail "no rehash"
+	at 2 metric_exceeds tally_store_scrubs_total 0 || fail "no rehash"
 	! grep restarted "$work"/n[12]/log || fail "a healthy node restarted"
 }
 
-test_single_node_serves_intact_values
-test_deleted_store_outlives_a_failed_rewrite
-test_single_node_does_not_restart_empty
-test_diverged_node_is_repaired
-test_reappearing_barrier_is_detected
-test_stores_are_replaced_by_the_only_good_one
-test_lost_entry_does_not_vote
-test_rolled_back_follower_rejoins
-test_scrub_finds_unread_corruption
-test_member_is_not_told_to_recover
-test_mixed_majority_refuses_to_start
+run_tests "$@"

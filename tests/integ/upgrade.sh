@@ -11,11 +11,6 @@ require curl jq
 next="env PATH=${top_builddir:?}/tests/integ/next:$PATH"
 wrapper=
 
-start_node() {
-	launch "$1" --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
-	echo "$work/n$1/sock" >"$work/n$1/address"
-}
-
 roll_all() {
 	roll -d 0 "$work/n1/sock" "$work/n2/sock" "$work/n3/sock"
 }
@@ -44,12 +39,10 @@ write_on() {
 	echo $count >"$work/count$1"
 }
 
-for n in 1 2 3; do start_node $n; done
-wait_for_three_voters
+start_cluster
 old=$(on 1 --json upgrade status | jq .format)
 new=$((old + 1))
-expect_status 0 on 1 upgrade finalize
-expect_out "the cluster already writes format $old"
+prints "the cluster already writes format $old" on 1 upgrade finalize
 writers=
 for w in a b; do
 	write_on $w &
@@ -62,8 +55,7 @@ wrapper=$next
 restart_node 3
 for n in 1 3; do
 	wait_for state_is $n incomplete "$old"
-	expect_status 1 on $n upgrade finalize
-	expect_err "does not support format $new"
+	refused 1 "does not support format $new" on $n upgrade finalize
 done
 
 echo "a complete upgrade does not raise the format, and can be rolled back"
@@ -79,8 +71,7 @@ wrapper=$next
 roll_all
 stop_node 2
 wait_for state_is 1 incomplete "$old"
-expect_status 1 on 1 upgrade finalize
-expect_err 'is unreachable'
+refused 1 'is unreachable' on 1 upgrade finalize
 start_node 2
 wait_for state_is 1 ready "$old"
 on 1 upgrade status | grep -q "^format $old: .*tally upgrade finalize" || fail "no next step"
@@ -120,6 +111,5 @@ start_daemon "$work/single"
 expect_status 0 tally upgrade finalize
 kill_daemon
 start_daemon "$work/single"
-expect_status 0 tally upgrade finalize
-expect_out "the cluster already writes format $new"
+prints "the cluster already writes format $new" tally upgrade finalize
 expect_status 0 tally get key
