@@ -12,7 +12,7 @@ new_certificate() {
 	openssl req -x509 -newkey ed25519 -nodes -days 90 -subj /CN=tally \
 		-addext subjectAltName=IP:127.0.0.1 -keyout tls.key -out tls.pem 2>/dev/null
 }
-start() {
+start_with_tls() {
 	TALLY_TLS_CERT=$work/tls.pem TALLY_TLS_KEY=$work/tls.key \
 		start_daemon "$work/node" --listen-public "127.0.0.1:$port"
 }
@@ -29,7 +29,7 @@ read_open_file() { # DESCRIPTOR
 port=$(free_ports 1)
 new_certificate
 cp tls.pem ca.pem
-start
+start_with_tls
 tally key create first >app.key
 tally set k v
 echo v | tally blob put b
@@ -66,7 +66,7 @@ wait_for is_watched w1
 stop_daemon
 : >app.key
 new_certificate
-start
+start_with_tls
 wait_for is_denied cat m/keys/k
 wait_for grep reconnecting watch.out
 cp tls.pem ca.pem

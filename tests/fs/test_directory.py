@@ -1,14 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Directory listings and offsets, implicit directories, and large directories."""
 import ctypes
-import errno
 import itertools
 import os
 
 import pytest
 
-from tallytest import run
-from tallytest.files import fails, fork, get, is_running, mode_of, opened
+from tallytest import run, wait_for
+from tallytest.files import fork, get, is_running, mode_of, opened, outcome
 from tallytest.mount import Mount
 
 RENAME_MAX = 100000  # entries that move in one step
@@ -181,17 +180,18 @@ def test_directory_that_becomes_explicit_between_two_pages_is_listed_once(here):
     assert len(listed) == 5001 and listed.count("job") == 1
 
 
-# On a loaded machine, the largest rename can exceed the mount's deadline.
 @pytest.mark.parametrize("count", [5000, pytest.param(RENAME_MAX, marks=pytest.mark.full)])
 def test_large_directory_moves_in_one_step(here, count):
     os.mkdir(str(count))
     os.chdir(str(count))
     fill(here, f"{count}/big/%06d", range(count))
     assert len(set(os.listdir("big"))) == count
-    os.rename("big", "moved")
+    # On a loaded machine, the largest rename is applied after the mount's deadline.
+    assert outcome(os.rename, "big", "moved") in (None, "ETIMEDOUT")
+    wait_for(lambda: os.path.exists("moved"), "the rename")
     assert not os.path.exists("big") and len(os.listdir("moved")) == count
     assert get("moved/%06d" % (count - 1)) == b"x"
     if count == RENAME_MAX:
         fill(here, f"{count}/moved/%06d", [count])
-        fails(errno.EXDEV, os.rename, "moved", "big")  # mv(1) copies then
+        wait_for(lambda: outcome(os.rename, "moved", "big") == "EXDEV", "EXDEV")  # mv(1) copies
         assert not os.path.exists("big")

@@ -4,6 +4,7 @@ through; attribute changes may be batched until the close, but other clients see
 the file stays open."""
 import errno
 import os
+import stat
 
 import pytest
 
@@ -31,7 +32,9 @@ def wait_for_mode(path, mode):
 
 
 def test_tar_needs_one_operation_for_the_data_and_one_for_all_attributes(sandbox, mount):
-    files = {"a": (b"content", 0o640), "empty": (b"", 0o644), "big": (os.urandom(100000), 0o4750)}
+    setuid = stat.S_ISUID if os.geteuid() == 0 else 0  # for other users, it costs an operation
+    files = {"a": (b"content", 0o640), "empty": (b"", 0o644),
+             "big": (os.urandom(100000), setuid | 0o750)}
     for name, (content, mode) in files.items():
         os.utime(sandbox.write(f"from/{name}", content, mode), (1580608922.123456789,) * 2)
     run("tar", "-C", sandbox.dir, "-cf", sandbox.dir / "tar", "from")
