@@ -70,23 +70,15 @@ bool fsm_is_spent(const struct fsm *f)
 
 int fsm_savepoint(struct fsm_ctx *c)
 {
-	struct fsm_history *h = &c->fsm->history;
 	int err = fsm_history_flush(c);
 
-	h->saved_state = h->state;
-	h->has_saved_state = h->has_state;
 	return err ? err : store_savepoint(c->txn);
 }
 
 void fsm_rollback(struct fsm_ctx *c, const struct fsm_ctx *before)
 {
-	struct fsm_history *h = &c->fsm->history;
-
 	store_rollback(c->txn);
 	fsm_history_forget(c->fsm);
-	/* The entry trims the history only if the state is loaded. */
-	h->state = h->saved_state;
-	h->has_state = h->has_saved_state;
 	*c = *before;
 }
 

@@ -54,8 +54,6 @@ struct fsm_history {
 	struct history_state state;
 	bool has_state;
 	bool is_state_dirty;
-	struct history_state saved_state; /* these two at the savepoint */
-	bool has_saved_state;
 	uint32_t tenant; /* the selected one; 0 = none */
 	struct history_account account;
 	bool is_account_dirty;

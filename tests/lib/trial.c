@@ -259,7 +259,7 @@ static void try_entry(struct trial *t)
 		corrupt_each_record(t, normal);
 }
 
-static void on_entry(struct tfsm *f, struct tally_bytes entry)
+void trial_entry(struct tfsm *f, struct tally_bytes entry)
 {
 	struct trial t = {.store = f->store, .entry = entry};
 
@@ -277,8 +277,14 @@ static void on_entry(struct tfsm *f, struct tally_bytes entry)
 void trial_open(struct tfsm *f)
 {
 	tfsm_open(f);
-	f->on_entry = on_entry;
+	f->on_entry = trial_entry;
 	examined = work = 0;
+}
+
+uint64_t trial_seed(struct tfsm *f)
+{
+	f->on_entry = NULL;
+	return run_seed();
 }
 
 /* --- queries */

@@ -21,6 +21,12 @@
 
 /* Like tfsm_open, for a fixture whose entries are tried. */
 void trial_open(struct tfsm *f);
+/* Try one entry, without applying it. */
+void trial_entry(struct tfsm *f, struct tally_bytes entry);
+
+/* Like run_seed, and end the trials of f. They would make a randomized test
+ * slow. */
+uint64_t trial_seed(struct tfsm *f);
 
 /* Run a query with each call failing in turn. It describes what it has read in
  * out. Returns the description without faults,

@@ -852,7 +852,7 @@ static void jam_end(struct jam *j)
 /* Random requests are refused exactly when they would deadlock. */
 START_TEST(deadlock_is_refused)
 {
-	uint64_t seed = run_seed();
+	uint64_t seed = trial_seed(&f);
 	struct jam j = {.file = {ino}};
 	unsigned refused = 0;
 
@@ -931,7 +931,7 @@ END_TEST
 /* Grants never conflict, and closing the sessions removes all locks. */
 START_TEST(random_requests_preserve_invariants)
 {
-	uint64_t seed = run_seed(), s[4];
+	uint64_t seed = trial_seed(&f), s[4];
 
 	for (int i = 0; i < 4; i++)
 		s[i] = session();

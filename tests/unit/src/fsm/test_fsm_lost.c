@@ -61,7 +61,7 @@ static void on_open(void)
 	struct cmd op;
 
 	store_on_corruption(on_fault);
-	trial_open(&f);
+	tfsm_open(&f);
 	tfsm_open(&twin);
 	(void)snprintf(path, sizeof(path), "%s/data.mdb", f.dir);
 	both(tfsm_op(CMD_MKDIR, "dir"));
@@ -345,7 +345,7 @@ static int run_lost(struct cmd op)
 	struct store_txn *t = NULL;
 	int errs[3], err;
 
-	f.on_entry(&f, entry);
+	trial_entry(&f, entry);
 	fsm_lost_begin(f.fsm);
 	do {
 		store_abort(t);

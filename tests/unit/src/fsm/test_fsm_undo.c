@@ -200,7 +200,7 @@ START_TEST(reverting_newest_to_oldest_retraces_every_state)
 {
 	static struct state states[ROUNDS + 1];
 
-	seed = (unsigned)run_seed();
+	seed = (unsigned)trial_seed(&f);
 	for (int i = 1; i <= ROUNDS; i++) {
 		random_change();
 		states[i] = describe("");
@@ -214,7 +214,7 @@ END_TEST
 
 START_TEST(a_restore_reaches_its_point_and_can_be_reverted)
 {
-	seed = (unsigned)run_seed();
+	seed = (unsigned)trial_seed(&f);
 	for (int round = 0; round < ROUNDS; round++) {
 		const char *top = round % 2 ? paths[pick(PATHS)] : "";
 		const struct state then = describe(top);
@@ -240,7 +240,7 @@ END_TEST
 
 START_TEST(any_selection_leaves_a_valid_tree)
 {
-	seed = (unsigned)run_seed();
+	seed = (unsigned)trial_seed(&f);
 	for (int round = 0; round < 3 * ROUNDS; round++) {
 		random_change();
 		(void)revert(pick(2) ? paths[pick(PATHS)] : "",

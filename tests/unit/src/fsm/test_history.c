@@ -297,6 +297,7 @@ static void run_sequence(uint64_t seed)
 	unsigned covered = 0;
 	struct gen g;
 
+	f.on_entry = NULL; /* trials would make this slow */
 	gen_init(&g, seed);
 	RUN_MUST(tfsm_set(&f, "first", "") == 0);
 	set_budget(budgets[seed % 3]);

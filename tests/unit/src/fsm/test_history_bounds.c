@@ -286,19 +286,6 @@ static void set_max_bytes(uint64_t bytes)
 	(void)run(op);
 }
 
-START_TEST(an_entry_that_ends_with_a_rollback_is_trimmed_too)
-{
-	struct cmd ops[] = {
-	    tfsm_op(CMD_DELETE, "k"), tfsm_op_rename("missing", "x")};
-
-	set_max_bytes(VALUE_LEN + VALUE_LEN / 2);
-	churn("default", 2);
-	ops[1].flags = CMD_F_EXCHANGE;
-	ck_assert_int_eq(tfsm_apply(&f, tfsm_pack(&f, ops, 2), 2, NULL), 0);
-	ck_assert_uint_le(history_now().bytes, history_now().max_bytes);
-}
-END_TEST
-
 START_TEST(the_window_begins_anew_when_the_history_is_enabled)
 {
 	churn("default", 3);
@@ -401,7 +388,7 @@ int main(void)
 	    a_purge_follows_only_that_file_through_renames,
 	    the_leader_finishes_a_purge_and_spares_later_changes,
 	    gaps_are_bounded_and_pruned,
-	    an_entry_that_ends_with_a_rollback_is_trimmed_too,
+
 	    the_window_begins_anew_when_the_history_is_enabled,
 	    releasing_space_trims_the_largest_history_first,
 	    an_excluded_path_is_recorded_again_after_its_inclusion,

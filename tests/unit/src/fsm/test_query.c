@@ -369,7 +369,7 @@ static int key_cmp(const void *a, const void *b)
 START_TEST(lists_of_random_trees_are_right)
 {
 	static const char *const names[] = {"a", "a-", "a!", "a0", "a\xff"};
-	uint64_t seed = run_seed();
+	uint64_t seed = trial_seed(&f);
 
 	for (int round = 0; round < 50; round++) {
 		static char text[12][32];

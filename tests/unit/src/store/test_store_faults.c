@@ -116,9 +116,10 @@ static void fail_each(struct operation op, unsigned kinds, int code, int want)
 static void try_operation(
     void (*prepare)(void), int (*run)(void), bool (*is_done)(void))
 {
+	const struct operation op = {prepare, run, is_done};
+
 	sample_save(&f, &original);
-	fail_each((struct operation){prepare, run, is_done}, FAIL_ANY, ENOMEM,
-	    TALLY_ENOMEM);
+	fail_each(op, FAIL_ANY, ENOMEM, TALLY_ENOMEM);
 	tally_buf_fini(&original);
 }
 
@@ -405,16 +406,22 @@ END_TEST
 
 static int compact(void)
 {
-	const int err = store_compact(f.store);
-
-	/* Free space that cannot be measured counts as none. */
-	return err == TALLY_EFULL ? TALLY_EAGAIN : err;
+	return store_compact(f.store);
 }
 
 static bool is_compacted(void)
 {
 	return store_used_bytes(f.store) < original.len;
 }
+
+/* After TALLY_EIO the daemon exits, which a failed copy does not justify. */
+START_TEST(an_io_error_in_the_compacted_copy_is_not_fatal)
+{
+	(void)fail_nth(FAIL_FILE_WRITE, 2, EIO); /* mkdir, then open */
+	ck_assert_int_eq(store_compact(f.store), TALLY_EAGAIN);
+	expect_intact();
+}
+END_TEST
 
 START_TEST(compacting)
 {
@@ -498,14 +505,83 @@ START_TEST(loading)
 }
 END_TEST
 
+/* --- particular failures */
+
+START_TEST(a_commit_reports_an_io_error_and_changes_nothing)
+{
+	const uint64_t revision = tfsm_state(&f).revision;
+	struct store_txn *t;
+
+	ck_assert_int_eq(store_begin_write(f.store, &t), 0);
+	store_state(t)->revision++;
+	(void)fail_nth(
+	    FAIL_LMDB_WRITE, 2, EIO); /* the state, then the commit */
+	ck_assert_int_eq(store_commit(t), TALLY_EIO);
+	ck_assert_uint_eq(tfsm_state(&f).revision, revision);
+}
+END_TEST
+
+START_TEST(a_full_disk_does_not_prevent_punching)
+{
+	(void)fail_nth(FAIL_LMDB_WRITE, 2, ENOSPC);
+	ck_assert_int_eq(store_punch_begin(f.store), 0);
+	ck_assert_uint_eq(fail_nth(0, 0, 0), 2);
+}
+END_TEST
+
+START_TEST(a_reader_recovers_from_a_failed_renewal)
+{
+	struct fail_loop loop = {.kinds = FAIL_LMDB, .code = ENOMEM};
+	struct store_txn *t;
+
+	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
+	while (fail_next(&loop)) {
+		int err;
+
+		store_reset(t);
+		RUN_MUST(tfsm_set(&f, "newer", "value") == 0);
+		fail_begin(&loop);
+		err = store_renew(t);
+		RUN_MUST(err == (fail_end(&loop) ? TALLY_ENOMEM : 0));
+		RUN_MUST(!err || store_renew(t) == 0);
+		RUN_MUST(store_state(t)->revision == tfsm_state(&f).revision);
+	}
+	store_abort(t);
+}
+END_TEST
+
+START_TEST(a_second_recovery_ends_the_history_before_the_first)
+{
+	const uint8_t third_id[STORE_CLUSTER_ID_LEN] = {9};
+	struct history_window w;
+	struct store_txn *t;
+	uint64_t between;
+
+	ck_assert_int_eq(recover(), 0);
+	ck_assert_int_eq(tfsm_set(&f, "between", "value"), 0);
+	between = f.r.revision;
+	ck_assert_int_eq(store_replace_cluster_id(f.store, third_id, 9), 0);
+	ck_assert_int_eq(store_revision_jump_now(f.store), 0);
+	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
+	ck_assert_int_eq(history_window(t, 1, &w), 0);
+	ck_assert_uint_eq(w.first, between);
+	store_abort(t);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {creating, opening_never_replaces_a_store,
 	    committing_with_a_journal, writing_the_anchor_and_the_blockage,
 	    reading_the_anchor_and_the_blockage,
 	    a_failed_call_is_not_taken_for_corruption,
-	    changing_the_cluster_and_jumping, installing_a_snapshot, compacting,
-	    punching_free_pages, loading};
+	    changing_the_cluster_and_jumping, installing_a_snapshot,
+	    an_io_error_in_the_compacted_copy_is_not_fatal, compacting,
+	    punching_free_pages, loading,
+	    a_commit_reports_an_io_error_and_changes_nothing,
+	    a_full_disk_does_not_prevent_punching,
+	    a_reader_recovers_from_a_failed_renewal,
+	    a_second_recovery_ends_the_history_before_the_first};
 
 	/* Thousands of files are synced. */
 	if (!access("/dev/shm", W_OK))

@@ -365,6 +365,13 @@ START_TEST(malformed_records_are_refused)
 	    store_load_put(load, STORE_ENTRY, tally_bytes(key, sizeof(key)),
 		tally_buf_bytes(&record)),
 	    TALLY_ECORRUPT);
+	for (key[0] = 0; key[0] <= TALLY_SPACE_AUTH + 1; key[0]++)
+		if (key[0] == TALLY_SPACE_BLOBS || !key[0] ||
+		    key[0] > TALLY_SPACE_AUTH)
+			ck_assert_int_eq(store_load_put(load, STORE_ENTRY,
+					     tally_bytes(key, sizeof(key)),
+					     tally_buf_bytes(&record)),
+			    TALLY_ECORRUPT);
 	key[0] = TALLY_SPACE_KEYS;
 	ck_assert_int_eq(store_load_put(load, STORE_ENTRY, tally_bytes(key, 4),
 			     tally_buf_bytes(&record)),

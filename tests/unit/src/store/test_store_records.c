@@ -14,6 +14,9 @@
 #include "lib/sample.h"
 #include "store/journal.h"
 
+static const struct tally_bytes first_piece = {
+    (const uint8_t *)"p\0\0\1", SPLIT_KEY_LEN}; /* of "split" */
+
 static struct tfsm f;
 static struct store_txn *t; /* a write transaction that is never committed */
 static int last_fault;
@@ -108,13 +111,12 @@ static bool is_intact(void)
 
 START_TEST(the_summary_counts_states_and_ignores_pieces_in_its_digest)
 {
-	const struct tally_bytes piece = tally_bytes("p\0\0\1", SPLIT_KEY_LEN);
 	struct store_bad_summary s;
 	struct store_bad brief, split;
 	uint64_t digest;
 
 	corrupt(STORE_ENTRY, key_of("brief"), 20, 1);
-	corrupt(STORE_USAGE, piece, 20, 1);
+	corrupt(STORE_USAGE, first_piece, 20, 1);
 	brief = meet("brief");
 	split = meet("split");
 	store_bad_set_state(f.store, &brief, STORE_BAD_LOST);
@@ -263,9 +265,8 @@ START_TEST(a_bad_stub_is_replaced_together_with_its_pieces)
 	tally_buf_init(&original, SIZE_MAX);
 	tally_buf_put(&original, value.p, value.len);
 	try_repair(spoil_stub, restore);
-	ck_assert_int_eq(store_get(t, STORE_USAGE,
-			     tally_bytes("p\0\0\1", SPLIT_KEY_LEN), &value),
-	    TALLY_ENOTFOUND);
+	ck_assert_int_eq(
+	    store_get(t, STORE_USAGE, first_piece, &value), TALLY_ENOTFOUND);
 	tally_buf_fini(&original);
 }
 END_TEST
@@ -339,6 +340,8 @@ static int decode_effect(uint8_t kind, uint8_t db, uint16_t key_len)
 START_TEST(an_effect_that_no_store_produces_is_refused)
 {
 	ck_assert(!decode_effect(JOURNAL_PUT, STORE_TENANT, 1));
+	ck_assert(!decode_effect(JOURNAL_CHUNK, STORE_ENTRY, BLOB_HASH_LEN));
+	ck_assert(!decode_effect(JOURNAL_EXTEND, STORE_ENTRY, BLOB_HASH_LEN));
 	ck_assert(decode_effect(JOURNAL_PUT, STORE_TENANT, 0));
 	ck_assert(decode_effect(JOURNAL_PATCH, STORE_TENANT, 1));
 	ck_assert(decode_effect(JOURNAL_PUT, STORE_ENTRY, 1));
@@ -400,6 +403,134 @@ START_TEST(a_replaced_file_is_noticed)
 }
 END_TEST
 
+/* --- split records */
+
+START_TEST(a_piece_of_the_wrong_length_makes_its_entry_bad)
+{
+	const struct tally_bytes wrong = tally_bytes_str("short");
+
+	ck_assert_int_eq(
+	    store_put(t, STORE_USAGE, first_piece, wrong, wrong), 0);
+	ck_assert_int_eq(meet("split").db, STORE_ENTRY);
+}
+END_TEST
+
+START_TEST(a_slot_with_an_unknown_owner_is_reported_and_passed_over)
+{
+	static uint8_t value[2 * SPLIT_MIN];
+	const struct tally_bytes slot = tally_bytes("p\1\0\0", SPLIT_KEY_LEN);
+	const struct tally_bytes owners[] = {
+	    tally_bytes_str(""), tally_bytes_str("no such entry")};
+	const struct tally_bytes none = {NULL, 0}, old = {value, SPLIT_MIN};
+	struct tally_bytes got;
+
+	for (size_t i = 0; i < sizeof(owners) / sizeof(*owners); i++) {
+		begin();
+		RUN_MUST(!store_put(t, STORE_USAGE, slot, owners[i], none));
+		RUN_MUST(!store_put(t, STORE_ENTRY, key_of("log"), old, none));
+		ck_assert_int_eq(store_put(t, STORE_ENTRY, key_of("log"),
+				     tally_bytes(value, sizeof(value)), old),
+		    0);
+		ck_assert_int_eq(last_fault, STORE_FAULT_FILE);
+		ck_assert_int_eq(
+		    store_get(t, STORE_ENTRY, key_of("log"), &got), 0);
+		ck_assert_uint_eq(got.len, sizeof(value));
+	}
+}
+END_TEST
+
+/* --- the journal */
+
+/* Commit a revision that stores len bytes, and return its number. */
+static uint64_t commit_revision(size_t len, bool is_restore)
+{
+	static uint8_t value[8 << 20];
+	const uint64_t revision = ++store_state(t)->revision;
+
+	RUN_MUST(!store_put(t, STORE_TENANT,
+	    tally_bytes(&revision, sizeof(revision)), tally_bytes(value, len),
+	    tally_bytes(NULL, 0)));
+	RUN_MUST(!store_journal_end(
+	    t, &(struct journal_revision){.is_restore = is_restore}));
+	RUN_MUST(!store_commit(t));
+	t = NULL;
+	begin();
+	return revision;
+}
+
+static int journal_first(uint64_t *out)
+{
+	struct journal_position start = {0};
+	struct tally_buf raw;
+	int err;
+
+	tally_buf_init(&raw, SIZE_MAX);
+	err = store_journal_read(t, &start, 1, &raw);
+	*out = start.revision;
+	tally_buf_fini(&raw);
+	return err;
+}
+
+static uint64_t oldest_revision(void)
+{
+	uint64_t revision;
+
+	ck_assert_int_eq(journal_first(&revision), 0);
+	return revision;
+}
+
+START_TEST(the_journal_drops_what_is_released_or_exceeds_its_limit)
+{
+	uint64_t last;
+
+	store_journal_release(f.store, 3);
+	(void)commit_revision(600 << 10, false);
+	ck_assert_uint_eq(oldest_revision(), 3);
+	last = commit_revision(600 << 10, false);
+	ck_assert_uint_eq(oldest_revision(), last);
+}
+END_TEST
+
+START_TEST(a_large_restore_does_not_displace_the_revisions_before_it)
+{
+	const uint64_t restore = commit_revision(5 << 20, true);
+
+	ck_assert_uint_eq(oldest_revision(), 1);
+	store_journal_release(f.store, restore + 1);
+	(void)commit_revision(1, false);
+	ck_assert_uint_eq(oldest_revision(), restore + 1);
+}
+END_TEST
+
+/* Invert a byte in the first piece of the journal. */
+static void corrupt_journal(size_t at)
+{
+	uint8_t key[STORE_KEY_MAX], value[4096];
+	MDB_cursor *cursor;
+	MDB_val k, v;
+
+	RUN_MUST(!mdb_cursor_open(t->txn, t->env->meta, &cursor));
+	RUN_MUST(!mdb_cursor_get(cursor, &k, &v, MDB_FIRST));
+	mdb_cursor_close(cursor);
+	k.mv_data = memcpy(key, k.mv_data, k.mv_size);
+	v.mv_data = memcpy(value, v.mv_data, v.mv_size);
+	value[at] ^= 0xff;
+	RUN_MUST(!mdb_put(t->txn, t->env->meta, &k, &v, 0));
+}
+
+START_TEST(more_than_one_wrong_bit_of_the_journal_is_corruption)
+{
+	uint64_t revision;
+
+	corrupt_journal(0); /* the checksum of the key */
+	ck_assert_int_eq(journal_first(&revision), TALLY_ECORRUPT);
+	begin();
+	corrupt_journal(STORE_CHECKSUM_LEN);
+	ck_assert_int_eq(journal_first(&revision), TALLY_ECORRUPT);
+	ck_assert_int_eq(last_fault, STORE_FAULT_FILE);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {
@@ -413,7 +544,12 @@ int main(void)
 	    a_revision_that_is_cut_or_has_a_negative_time_is_refused,
 	    an_effect_that_no_store_produces_is_refused,
 	    a_patch_applies_only_to_its_own_record, readers_are_counted,
-	    a_replaced_file_is_noticed};
+	    a_replaced_file_is_noticed,
+	    a_piece_of_the_wrong_length_makes_its_entry_bad,
+	    a_slot_with_an_unknown_owner_is_reported_and_passed_over,
+	    the_journal_drops_what_is_released_or_exceeds_its_limit,
+	    a_large_restore_does_not_displace_the_revisions_before_it,
+	    more_than_one_wrong_bit_of_the_journal_is_corruption};
 
 	return RUN_TESTS_WITHIN("store_records", on_open, on_close, tests);
 }
