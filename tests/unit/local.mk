@@ -130,6 +130,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_query \
 	tests/unit/src/fsm/test_query_faults \
 	tests/unit/src/offline/test_raftdir \
+	tests/unit/src/object/test_credentials \
 	tests/unit/src/object/test_object_store \
 	tests/unit/src/repo/test_catalog \
 	tests/unit/src/repo/test_crypt \
@@ -218,6 +219,7 @@ tests_unit_src_store_test_store_salvage_LDFLAGS = $(fail_ldflags)
 
 # Programs that use tests/lib/repo_memory.h or fail.h on a repository.
 repo_memory_ldflags = -Wl,--wrap=object_directory_open
+tests_unit_src_object_test_object_store_LDFLAGS = $(fail_ldflags)
 tests_unit_src_repo_test_catalog_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
 tests_unit_src_repo_test_crypt_LDFLAGS = $(fail_ldflags)
 tests_unit_src_repo_test_damage_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)

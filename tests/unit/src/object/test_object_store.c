@@ -6,6 +6,7 @@
 #include <config.h>
 
 #include <dirent.h>
+#include <errno.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,6 +17,7 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "lib/fail.h"
 #include "lib/run.h"
 #include "object/object_store.h"
 
@@ -320,6 +322,58 @@ START_TEST(reserve_stops_writes_but_not_deletions)
 }
 END_TEST
 
+static bool has(const char *name, const char *text)
+{
+	tally_buf_reset(&buf);
+	return !object_get(store, name, &buf, &msg) &&
+	       tally_bytes_eq(tally_buf_bytes(&buf), tally_bytes_str(text));
+}
+
+START_TEST(a_failed_call_leaves_the_old_or_the_new_object)
+{
+	struct fail_loop loop = {.kinds = FAIL_FILE, .code = EIO};
+
+	while (fail_next(&loop)) {
+		int err;
+
+		if (!has("a/b", "old"))
+			put("a/b", "old");
+		fail_begin(&loop);
+		err = object_put(store, "a/b", tally_bytes_str("new"), &msg);
+		(void)fail_end(&loop);
+		RUN_MUST(has("a/b", "new") || (err && has("a/b", "old")));
+		tally_buf_reset(&buf);
+		expect_list("", NULL, "a/b=3 ");
+		ck_assert_int_eq(count_entries(), 1);
+	}
+}
+END_TEST
+
+START_TEST(a_failed_read_is_not_an_absent_object)
+{
+	struct fail_loop loop = {.kinds = FAIL_FILE | FAIL_ALLOC, .code = EIO};
+
+	put("a/b", "1");
+	while (fail_next(&loop)) {
+		uint64_t size = 0;
+		int err;
+
+		tally_buf_fini(&buf);
+		fail_begin(&loop);
+		if (!(err = object_stat(store, "a/b", &size, &msg)) &&
+		    !(err = object_get(store, "a/b", &buf, &msg)))
+			err = object_list(store, "", NULL, collect, &buf, &msg);
+		(void)fail_end(&loop);
+		RUN_MUST_MSG(
+		    !err || err == TALLY_EIO ||
+			(err == TALLY_ENOMEM && strstr(msg.text, "memory")),
+		    "after %s: %s", loop.call, msg.text);
+		if (!err)
+			expect_buffer("1a/b=1 ");
+	}
+}
+END_TEST
+
 /* --- through tests/lib/s3_proxy.py */
 
 static void write_file(
@@ -585,7 +639,9 @@ int main(void)
 	const TTest *directory[] = {missing_volume_is_an_error,
 	    links_are_not_followed, crash_leaves_nothing,
 	    deletion_does_not_disturb_a_writer,
-	    reserve_stops_writes_but_not_deletions};
+	    reserve_stops_writes_but_not_deletions,
+	    a_failed_call_leaves_the_old_or_the_new_object,
+	    a_failed_read_is_not_an_absent_object};
 	const TTest *proxy[] = {probe_is_repeatable, large_objects_round_trip,
 	    probe_finds_faulty_conditions, listings_are_distrusted,
 	    transient_errors_are_retried, throttling_is_outlasted,
