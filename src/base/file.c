@@ -32,29 +32,6 @@ struct place {
 	struct tally_path path;
 };
 
-static _Thread_local struct {
-	unsigned long calls, nth;
-	int sys;
-} fault;
-
-unsigned long tally_file_fail_nth(unsigned long nth, int sys)
-{
-	const unsigned long calls = fault.calls;
-
-	fault.calls = 0;
-	fault.nth = nth;
-	fault.sys = sys;
-	return calls;
-}
-
-static bool must_fail(void)
-{
-	if (++fault.calls != fault.nth || !fault.nth)
-		return false;
-	errno = fault.sys;
-	return true;
-}
-
 int tally_file_join(const char *dir, const char *name, struct tally_path *out,
     struct tally_errmsg *msg)
 {
@@ -97,8 +74,7 @@ static int sync_dir_at(int at_fd, const char *path, struct tally_errmsg *msg)
 
 	/* A drop box cannot be opened, and some file systems cannot sync a
 	 * directory. PostgreSQL's fsync_fname() tolerates the same errors. */
-	if (fd < 0 ? errno != EACCES
-		   : must_fail() || (fsync(fd) < 0 && errno != EINVAL))
+	if (fd < 0 ? errno != EACCES : fsync(fd) < 0 && errno != EINVAL)
 		err = tally_fail_errno(msg, "fsync the directory of", path);
 	if (fd >= 0)
 		(void)close(fd);
@@ -111,8 +87,7 @@ static int place_make(
 {
 	if (faccessat(p->parent_fd, p->leaf, F_OK, 0) == 0)
 		return 0;
-	if (must_fail() ||
-	    (mkdirat(p->parent_fd, p->leaf, mode) < 0 && errno != EEXIST))
+	if (mkdirat(p->parent_fd, p->leaf, mode) < 0 && errno != EEXIST)
 		return tally_fail_errno(msg, "create", p->path.s);
 	return sync_dir_at(p->parent_fd, p->path.s, msg);
 }
@@ -255,8 +230,6 @@ int tally_file_open(const struct tally_dir *dir, const char *name, int flags,
 	const char *verb = flags & O_CREAT ? "create" : "open";
 
 	*out_fd = -1;
-	if (flags & O_CREAT && must_fail())
-		return tally_fail_errno(msg, verb, name);
 	if (dir)
 		return open_below(dir, name, flags, out_fd, msg);
 	if (geteuid() == 0)
@@ -308,7 +281,7 @@ int tally_dir_create(
 
 	if (err)
 		return err;
-	if (must_fail() || mkdirat(p.parent_fd, p.leaf, 0700) < 0)
+	if (mkdirat(p.parent_fd, p.leaf, 0700) < 0)
 		err = tally_fail_errno(msg, "create", p.path.s);
 	(void)close(p.parent_fd);
 	return err;
@@ -341,8 +314,7 @@ int tally_file_rename(const struct tally_dir *dir, const char *from,
 		return err;
 	err = place_open(dir, to, 0, &b, msg);
 	if (!err) {
-		if (must_fail() ||
-		    renameat(a.parent_fd, a.leaf, b.parent_fd, b.leaf) < 0)
+		if (renameat(a.parent_fd, a.leaf, b.parent_fd, b.leaf) < 0)
 			err = tally_fail_errno(msg, "rename", a.path.s);
 		(void)close(b.parent_fd);
 	}
@@ -437,9 +409,8 @@ static int write_loop(int fd, off_t offset, struct tally_bytes data,
 		const uint8_t *p = data.p + done;
 		const size_t len = data.len - done;
 		const ssize_t n =
-		    must_fail()  ? -1
-		    : offset < 0 ? write(fd, p, len)
-				 : pwrite(fd, p, len, offset + (off_t)done);
+		    offset < 0 ? write(fd, p, len)
+			       : pwrite(fd, p, len, offset + (off_t)done);
 
 		if (n >= 0)
 			done += (size_t)n;
@@ -469,9 +440,7 @@ int tally_file_write(int fd, struct tally_bytes data)
 
 int tally_file_sync(int fd, const char *path, struct tally_errmsg *msg)
 {
-	return must_fail() || fsync(fd) < 0
-		   ? tally_fail_errno(msg, "fsync", path)
-		   : 0;
+	return fsync(fd) < 0 ? tally_fail_errno(msg, "fsync", path) : 0;
 }
 
 /* --- Whole files */
@@ -517,9 +486,8 @@ static int create_temp(int parent_fd, char name[NAME_MAX + 1])
 		    TALLY_FILE_TEMP_PREFIX "%" PRIx64 "-%x-%x",
 		    (uint64_t)tally_clock_real_ns(), (unsigned)getpid(),
 		    atomic_fetch_add(&counter, 1));
-	return must_fail() ? -1
-			   : openat(parent_fd, name,
-				 O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	return openat(
+	    parent_fd, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 }
 
 int tally_file_scratch(const struct tally_dir *dir, const char *name,
@@ -598,7 +566,7 @@ int tally_new_file_commit(struct tally_new_file *d, struct tally_errmsg *msg)
 	if (close(d->fd) < 0 && !err)
 		err = tally_fail_errno(msg, "write", d->path.s);
 	d->fd = -1;
-	if (!err && (must_fail() || new_file_publish(d) < 0))
+	if (!err && new_file_publish(d) < 0)
 		err = tally_fail_errno(msg, "create", d->path.s);
 	if (!err && is_durable)
 		err = sync_dir_at(d->parent_fd, d->path.s, msg);

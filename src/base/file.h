@@ -169,11 +169,4 @@ int tally_file_space(
 /* Return the free_bytes of tally_file_space. */
 uint64_t tally_file_free_bytes(const char *path);
 
-/* --- Fault injection */
-
-/* Fail this thread's nth next creation, write, sync or rename with the errno
- * sys (0 disables). Returns the number of such calls since the last invocation.
- */
-unsigned long tally_file_fail_nth(unsigned long nth, int sys);
-
 #endif

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Allocation wrappers with fault injection. */
+/* Allocation wrappers. */
 #include <config.h>
 
 #include "base/mem.h"
 
 #include <malloc.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,9 +15,6 @@ enum {
 	MEM_MAP = 32 << 20, /* larger blocks use mmap(2) */
 	MEM_TRIM = 64 << 20
 };
-
-static _Thread_local unsigned long mem_fail_at;
-static _Thread_local unsigned long mem_calls;
 
 void *tally_alloc(size_t size)
 {
@@ -70,20 +66,14 @@ char *tally_strdup(const char *s)
 	return tally_memdup(s, strlen(s));
 }
 
-static bool mem_must_fail(void)
-{
-	mem_calls++;
-	return mem_fail_at && mem_calls == mem_fail_at;
-}
-
 void *tally_try_alloc(size_t size)
 {
-	return mem_must_fail() ? NULL : malloc(size ? size : 1);
+	return malloc(size ? size : 1);
 }
 
 void *tally_try_realloc(void *p, size_t size)
 {
-	return mem_must_fail() ? NULL : realloc(p, size ? size : 1);
+	return realloc(p, size ? size : 1);
 }
 
 void tally_mem_keep(void)
@@ -94,13 +84,4 @@ void tally_mem_keep(void)
 	/* The threshold is per arena, and the default is eight per CPU. */
 	(void)mallopt(M_ARENA_MAX, get_nprocs());
 #endif
-}
-
-unsigned long tally_mem_fail_nth(unsigned long nth)
-{
-	unsigned long calls = mem_calls;
-
-	mem_fail_at = nth;
-	mem_calls = 0;
-	return calls;
 }

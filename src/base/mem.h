@@ -37,8 +37,4 @@ void *tally_try_realloc(void *p, size_t size) TALLY_MUST_CHECK;
  * costs more than filling them. Call once at startup. */
 void tally_mem_keep(void);
 
-/* Fault injection: fail this thread's nth next tally_try_* call (0 disables).
- * Returns the number of such calls since the previous tally_mem_fail_nth(). */
-unsigned long tally_mem_fail_nth(unsigned long nth);
-
 #endif
