@@ -10,7 +10,6 @@ if [ -z "${in_namespace-}" ]; then
 	}
 	in_namespace=1 exec unshare -n "$0"
 fi
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require ip jq
 ip link set lo up

@@ -4,59 +4,44 @@
 # restart, until the operator accepts that. A frozen one shows as lag, and does
 # not hold up a shutdown.
 set -eu
-# shellcheck source=tests/lib/sh/disk.sh
 . "${top_srcdir:?}/tests/lib/sh/disk.sh"
 require jq
 
-status_is() {
-	tally --json archive status | jq -es "length == 1 and (.[0] | $1)"
-}
-
-caught_up() {
-	wait_for status_is '.state == "ok" and .archived_revision == .revision'
-}
-
-start() {
-	start_daemon "$work/node" -c "$work/yaml"
-}
-
 make_disk 16M
 printf '%s\n' 'min_free_bytes: 1M' "backup: {dir: $disk/repo}" 'archive: {enabled: true}' >"$work/yaml"
-start
+start_daemon "$work/node" -c "$work/yaml"
 tally set k 1
 tally backup new
 stop_daemon
 
 umount "$disk"
-start
+start_daemon "$work/node" -c "$work/yaml"
 tally set k 2
-wait_for status_is '.state == "failing" and (.error | test("not mounted.*tally backup accept"))'
-expect_status 1 tally backup new
-expect_err 'not mounted'
+wait_for archive_is '.state == "failing" and (.error | test("not mounted.*tally backup accept"))'
+refused 1 'not mounted' tally backup new
 [ -z "$(ls "$disk")" ] || fail "wrote below the mount point: $(ls "$disk")"
 mount -o loop "$work/image" "$disk"
-caught_up
+wait_for is_archived
 tally --json archive verify | jq -e '.gaps == 0'
 tally scrub
 
 fsfreeze -f "$disk"
 tally set k frozen
-wait_for status_is '.lag_ms >= 1000'
-[ "${TEST_FULL:-}" != 1 ] || wait_for status_is '.state == "failing"'
+wait_for archive_is '.lag_ms >= 1000'
+[ "${TEST_FULL:-}" != 1 ] || wait_for archive_is '.state == "failing"'
 kill -TERM "$daemon_pid"
 wait_for grep 'abandoning jobs' "$work/node/log"
 fsfreeze -u "$disk" # until then, the kernel retains the blocked thread
-wait "$daemon_pid"
-forget "$daemon_pid"
-start
-caught_up
+reap "$daemon_pid"
+start_daemon "$work/node" -c "$work/yaml"
+wait_for is_archived
 tally archive cat | grep frozen
 
 umount --lazy "$disk"
-wait_for status_is '.state == "failing"'
+wait_for archive_is '.state == "failing"'
 tally backup accept
 tally set k 3
-caught_up
+wait_for is_archived
 tally backup new
 tally restore --from "$disk/repo" -D "$work/copy"
 stop_daemon

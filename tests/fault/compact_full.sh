@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Compaction on a full disk, where only the store itself has free space.
 set -eu
-# shellcheck source=tests/lib/sh/disk.sh
 . "${top_srcdir:?}/tests/lib/sh/disk.sh"
 
 free_kib() {

@@ -4,7 +4,6 @@
 # continue. No acknowledged write is lost, even after a kill, and the node
 # recovers when space is freed.
 set -eu
-# shellcheck source=tests/lib/sh/disk.sh
 . "${top_srcdir:?}/tests/lib/sh/disk.sh"
 
 begin_disk() {
@@ -13,10 +12,6 @@ begin_disk() {
 	printf '%s\n' 'min_free_bytes: 32M' 'raft:' '  election_timeout_ms: 100' \
 		'  heartbeat_ms: 20' '  snapshot_log_bytes: 8M' >"$work/yaml"
 	head -c 1000000 /dev/urandom >"$work/value"
-}
-
-free_bytes() {
-	df --output=avail -B1 "$disk" | tail -n 1
 }
 
 # Write until every write is refused, even after another log truncation.
@@ -37,37 +32,27 @@ fill() {
 	done
 }
 
-has_value() {
+is_intact() {
 	tally get "$1" | cmp -s - "$work/value"
 }
 
 verify_keys() {
 	while read -r key; do
-		has_value "$key" || fail "$key was acknowledged, but is missing"
+		is_intact "$key" || fail "$key was acknowledged, but is missing"
 	done <"$work/keys"
-}
-
-# http ROUTE [CURL-OPTION...]: status in $http_status, body in $work/out.
-http() {
-	route=$1
-	shift
-	http_status=$(curl -sS --max-time 20 --unix-socket "$TALLY_SOCKET" \
-		-o "$work/out" -w '%{http_code}' "$@" "http://tally$route")
 }
 
 # Check the behaviour on a full disk.
 serves_while_full() {
-	expect_status 1 tally set one-more - <"$work/value"
-	expect_err 'full: delete entries, or free disk space'
-	http '/db/api/v1/set?key=one-more' --data-binary @"$work/value" \
+	refused 1 'full: delete entries, or free disk space' tally set one-more - <"$work/value"
+	request '/db/api/v1/set?key=one-more' --data-binary @"$work/value" \
 		-H 'Content-Type: application/octet-stream'
 	[ "$http_status" = 507 ] || fail "status $http_status, not 507"
-	grep -q '"code":"TALLY_EFULL"' "$work/out" ||
-		fail "unexpected response: $(cat "$work/out")"
-	http /status
+	expect_match '"code":"TALLY_EFULL"'
+	request /status
 	grep -q '"alarms":\["disk_full"\]' "$work/out" ||
 		fail "no alarm: $(cat "$work/out")"
-	http /readyz
+	request /readyz
 	[ "$http_status" = 200 ] || fail "not ready while full"
 	verify_keys
 }
@@ -110,7 +95,7 @@ is_exhausted() {
 	[ "$(free_bytes)" -eq 0 ]
 }
 
-test_fills_up() {
+fills_up() {
 	start_daemon "$work/a" -c "$work/yaml"
 	has_reserve || fail "there is no reserve"
 	start_writers 1 2
@@ -118,21 +103,21 @@ test_fills_up() {
 	serves_while_full
 }
 
-test_deletes_free_space() {
+deletes_free_space() {
 	drop 20
 	wait_for can_write
 	fill
 	serves_while_full
 }
 
-test_restart_while_full() {
+restart_while_full() {
 	kill_daemon
 	start_daemon "$work/a" -c "$work/yaml"
 	serves_while_full
 	drop 2
 }
 
-test_other_programs_fill_the_disk() {
+other_programs_fill_the_disk() {
 	exhaust_space
 	serves_while_full
 	drop 5
@@ -155,15 +140,15 @@ can_write_with_little_space() {
 
 # The reserve has been released and cannot be recreated yet, but there is some
 # free space on the disk and more within the store.
-test_deletes_free_space_without_reserve() {
+deletes_free_space_without_reserve() {
 	drop 20
-	wait_for can_write_with_little_space
+	wait_closely can_write_with_little_space
 	if has_reserve; then
 		fail "the reserve was recreated without enough space"
 	fi
 }
 
-test_space_returns() {
+space_returns() {
 	rm "$disk/filler"
 	wait_for can_write
 	wait_for has_reserve
@@ -172,14 +157,15 @@ test_space_returns() {
 	serves_while_full
 }
 
+# The steps depend on each other.
 fill_n=0
 begin_disk
-test_fills_up
-test_deletes_free_space
-test_restart_while_full
-test_other_programs_fill_the_disk
-test_deletes_free_space_without_reserve
-test_space_returns
+fills_up
+deletes_free_space
+restart_while_full
+other_programs_fill_the_disk
+deletes_free_space_without_reserve
+space_returns
 drop 10
 wait_for can_write
 stop_writers

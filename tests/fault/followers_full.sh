@@ -3,16 +3,14 @@
 # Followers with smaller disks than the leader's are not overfilled, and their
 # logs keep room for deletes even without min_free_bytes.
 set -eu
-# shellcheck source=tests/lib/sh/disk.sh
 . "${top_srcdir:?}/tests/lib/sh/disk.sh"
 require python3 jq curl
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_STORE_SCRUB=0 TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 TALLY_MIN_FREE_BYTES=0
 
 burst() {
 	python3 -B "$top_srcdir/tests/lib/bursts.py" "$work/n1/sock" \
-		"$(cat "$work/n1/pid")" "$@" >"$work/out"
+		"$(pid_of 1)" "$@" >"$work/out"
 }
 
 deletes_work() {
@@ -33,7 +31,7 @@ is_refused() {
 }
 
 # Fewer entries than the log normally retains fill the disk.
-test_large_entries() {
+take_large_entries() {
 	head -c 1000000 /dev/urandom >"$work/value"
 	count=0
 	until is_refused; do :; done
@@ -42,11 +40,11 @@ test_large_entries() {
 	wait_for log_is_small
 }
 
-test_burst() {
+take_a_burst() {
 	wait_for on 1 set small 1
 	burst 120 set '{"key":"d/@","value":""}'
 	burst 120 fs/truncate '{"path":"d/@","size":1000000}'
-	grep -q ' 200 ' "$work/out" || fail "nothing was admitted: $(cat "$work/out")"
+	expect_match ' 200 '
 	! grep -vE ' 200 | 507 .*min_free_bytes| 503 .*write budget' "$work/out" ||
 		fail "unexpected responses"
 	deletes_work
@@ -55,11 +53,7 @@ test_burst() {
 make_disk 88M
 mkdir "$work/n2"
 ln -s "$disk/data" "$work/n2/data"
-launch 1
-wait_for readyz_is 1 200
-launch 2 --join "$(peer 1)"
-launch 3 --join "$(peer 1)"
-wait_for_three_voters
+start_cluster
 crash 3 # every majority now includes the small disk
-test_large_entries
-test_burst
+take_large_entries
+take_a_burst

@@ -3,7 +3,6 @@
 # On a frozen file system, writes time out with an unknown outcome and reads
 # still succeed. Pending writes complete after the thaw.
 set -eu
-# shellcheck source=tests/lib/sh/disk.sh
 . "${top_srcdir:?}/tests/lib/sh/disk.sh"
 
 make_disk 400M

@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # On a small disk the history yields to writes, fairly and no more than needed.
 set -eu
-# shellcheck source=tests/lib/sh/disk.sh
 . "${top_srcdir:?}/tests/lib/sh/disk.sh"
 require jq
 export TALLY_MIN_FREE_BYTES=16M TALLY_RAFT_SNAPSHOT_LOG_BYTES=8M
@@ -10,15 +9,11 @@ export TALLY_MIN_FREE_BYTES=16M TALLY_RAFT_SNAPSHOT_LOG_BYTES=8M
 export TALLY_BLOBS_GRACE=7
 
 history_is() {
-	[ "$(tally history status --json | jq "$1")" = true ]
+	reports "$1" history status
 }
 
 expect_history() {
 	history_is "$1" || fail "not $1: $(tally history status)"
-}
-
-free_mib() {
-	df --output=avail -m "$disk" | tail -n 1
 }
 
 # overwrite COUNT COMMAND...: with alternating values
@@ -35,13 +30,13 @@ is_tight() {
 	tally set more 1 && history_is '.disk_limit_bytes < 6000000'
 }
 
-test_a_key_can_be_overwritten_forever() {
+a_key_can_be_overwritten_forever() {
 	overwrite 300 set k
 	expect_history '.limited_by == "disk" and .changes > 5'
 	tally status | grep -q '^history .*disk space' || fail "$(tally status)"
 }
 
-test_a_disk_that_others_fill_takes_writes_and_retains_history() {
+a_disk_that_others_fill_takes_writes_and_retains_history() {
 	changes=$(tally history status --json | jq .changes)
 	fallocate -l "$(($(free_mib) - 12))M" "$disk/filler"
 	wait_for is_tight
@@ -49,7 +44,7 @@ test_a_disk_that_others_fill_takes_writes_and_retains_history() {
 	expect_history ".changes >= $changes - 2"
 }
 
-test_retained_chunks_give_way_to_a_blob() {
+retained_chunks_give_way_to_a_blob() {
 	head -c 12000000 /dev/urandom >"$work/blob"
 	tally blob put b "$work/blob"
 	tally blob rm b
@@ -62,7 +57,7 @@ test_retained_chunks_give_way_to_a_blob() {
 	rm "$disk/filler"
 }
 
-test_earlier_values_give_way_to_a_blob() {
+earlier_values_give_way_to_a_blob() {
 	overwrite 25 set k
 	expect_history '.bytes >= 15000000'
 	tally compact >/dev/null # so that neither the log nor free pages can help
@@ -73,7 +68,7 @@ test_earlier_values_give_way_to_a_blob() {
 	rm "$disk/filler"
 }
 
-test_the_quiet_tenant_has_its_history() {
+the_quiet_tenant_has_its_history() {
 	[ "$(tally -t quiet history status --json | jq .changes)" = 2 ] ||
 		fail "$(tally -t quiet history status)"
 }
@@ -85,9 +80,9 @@ start_daemon "$work/a"
 create_tenants quiet
 tally -t quiet set k old
 tally -t quiet set k new
-test_retained_chunks_give_way_to_a_blob # while the Raft log's size is steady
-test_a_key_can_be_overwritten_forever
-test_a_disk_that_others_fill_takes_writes_and_retains_history
-test_earlier_values_give_way_to_a_blob
-test_the_quiet_tenant_has_its_history
+retained_chunks_give_way_to_a_blob # while the Raft log's size is steady
+a_key_can_be_overwritten_forever
+a_disk_that_others_fill_takes_writes_and_retains_history
+earlier_values_give_way_to_a_blob
+the_quiet_tenant_has_its_history
 stop_daemon

@@ -11,11 +11,9 @@ set -eu
 if [ -z "${in_namespace:-}" ] && unshare -m true 2>/dev/null; then
 	in_namespace=yes exec unshare -m sh "$0"
 fi
-# shellcheck source=tests/lib/sh/disk.sh
 . "${top_srcdir:?}/tests/lib/sh/disk.sh"
 [ -z "${in_namespace:-}" ] || detach_inherited_mounts
 require python3 jq curl
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 
 rounds=3
@@ -36,12 +34,8 @@ fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack("I", 2))
 ' "$disk" "$seed.$1"
 }
 
-revision() {
-	on 1 --json status | jq .revision
-}
-
 has_passed() {
-	[ "$(revision)" -gt "$1" ] || ! kill -0 "$writers_pid"
+	[ "$(at 1 status_of .revision)" -gt "$1" ] || ! kill -0 "$writers_pid"
 }
 
 power_on() {
@@ -62,18 +56,16 @@ run() {
 		list=${list:+$list,}$(peer "$n")
 		TALLY_SOCKET=${TALLY_SOCKET:+$TALLY_SOCKET,}$work/n$n/sock
 	done
+	export TALLY_SOCKET
 	sync -f "$disk"
 	power_on
 	start_writers "$seed" 4
 	for round in $(seq "$rounds"); do
-		wait_for has_passed $(($(revision) + 20))
+		wait_for has_passed $(($(at 1 status_of .revision) + 20))
 		kill -0 "$writers_pid" || fail "$(cat "$work/writers")"
 		cut_power "$round"
 		for n in $nodes; do # it may already have exited on an I/O error
-			pid=$(cat "$work/n$n/pid")
-			kill -KILL "$pid" 2>/dev/null || :
-			wait "$pid" 2>/dev/null || :
-			forget "$pid"
+			end_process KILL "$(pid_of "$n")"
 		done
 		wait_for umount "$disk"
 		mount -o loop "$work/image" "$disk"

@@ -2,14 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 # A store that is too large to be copied returns the history's pages to the disk.
 set -eu
-# shellcheck source=tests/lib/sh/disk.sh
 . "${top_srcdir:?}/tests/lib/sh/disk.sh"
 require jq
 export TALLY_MIN_FREE_BYTES=16M TALLY_RAFT_SNAPSHOT_LOG_BYTES=8M
-
-free_mib() {
-	df --output=avail -m "$disk" | tail -n 1
-}
 
 history_mb() {
 	tally history status --json | jq '.bytes / 1000000 | floor'
@@ -27,7 +22,7 @@ overwrite() {
 	done
 }
 
-test_the_history_gives_way_to_a_blob() {
+the_history_gives_way_to_a_blob() {
 	before=$(history_mb)
 	leave 65 # blobs need four times min_free_bytes
 	expect_status 0 tally blob put b "$work/blob"
@@ -45,7 +40,7 @@ fill_until_trimmed() {
 	return 1
 }
 
-test_the_history_gives_way_to_the_log() {
+the_history_gives_way_to_the_log() {
 	before=$(history_mb)
 	wait_for fill_until_trimmed
 	wait_for tally set small 1
@@ -53,12 +48,12 @@ test_the_history_gives_way_to_the_log() {
 }
 
 # The holes exceed the free space, and each write fills some of them.
-test_a_key_can_be_overwritten_forever() {
+a_key_can_be_overwritten_forever() {
 	leave 48 # min_free_bytes, and what the log is charged
 	overwrite 60
 }
 
-test_the_store_survives_a_crash() {
+the_store_survives_a_crash() {
 	kill_daemon
 	start_daemon "$work/a"
 	tally blob get b | cmp - "$work/blob"
@@ -73,8 +68,8 @@ head -c 12000000 /dev/urandom >"$work/blob"
 start_daemon "$work/a"
 tally set live - <"$work/value1"
 overwrite 120
-test_the_history_gives_way_to_a_blob
-test_the_history_gives_way_to_the_log
-test_a_key_can_be_overwritten_forever
-test_the_store_survives_a_crash
+the_history_gives_way_to_a_blob
+the_history_gives_way_to_the_log
+a_key_can_be_overwritten_forever
+the_store_survives_a_crash
 stop_daemon

@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Every alert in contrib/prometheus has a unit test, and promtool passes them.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require promtool
 

@@ -42,17 +42,8 @@ splits_chunks() {
 	has_split_chunk "$1" || { grow 1 && false; }
 }
 
-start_node() {
-	TALLY_ARCHIVE_DIR=$work/archive launch "$1" --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
-}
-
-is_archived() {
-	tally --json archive status | jq -e '.state == "ok" and .archived_revision == .revision'
-}
-
 echo "a new cluster splits values and chunks"
-for n in 1 2 3; do start_node $n; done
-wait_for_three_voters
+TALLY_ARCHIVE_DIR=$work/archive start_members
 export TALLY_SOCKET="$all_sockets"
 tally set log - <expected
 grow 5
@@ -65,8 +56,7 @@ done
 echo "a crash of all nodes, and a new node that needs a snapshot"
 grow 20
 crash 1 2 3
-for n in 1 2 3; do start_node $n; done
-wait_for_three_voters
+TALLY_ARCHIVE_DIR=$work/archive start_members
 grow 20
 TALLY_ARCHIVE_DIR=$work/archive launch 4 --join "$(peer 1)" --role standby
 wait_for readyz_is 4 200

@@ -2,29 +2,27 @@
 # SPDX-License-Identifier: Apache-2.0
 # tally bench counts the requests that the daemon executed, and cleans up.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 cd "$work"
 start_daemon "$work/node"
 tally set kept 1
 
-revision() {
+next_revision() {
 	tally --json set kept 1 | jq .revision
 }
 
-before=$(revision)
+before=$(next_revision)
 expect_status 0 tally --json bench 8 1
 jq -e 'all(.writes, .reads; .requests > 0 and .p50_ms > 0 and .p50_ms <= .p99_ms)' out
 # Creating and deleting the keys takes 2000 more writes.
-[ "$(revision)" -eq $((before + $(jq .writes.requests out) + 2001)) ] ||
+[ "$(next_revision)" -eq $((before + $(jq .writes.requests out) + 2001)) ] ||
 	fail "the daemon executed another number of writes than $(cat out)"
 [ "$(tally ls)" = kept ] || fail "left behind: $(tally ls)"
 
 echo "a key with a prefix"
 (umask 077 && tally key create app --prefix app/ >app.key)
-expect_status 1 tally -k app.key bench 8 1
-expect_err 'prefix'
+refused 1 'prefix' tally -k app.key bench 8 1
 expect_status 0 tally -k app.key --local bench --prefix app/ 8 1
 grep '^local reads  *[1-9][0-9,]* ' out
 

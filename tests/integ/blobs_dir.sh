@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # blobs.dir moves the chunks out of the data directory, and has one owner.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 head -c 100000 /dev/urandom >"$work/blob"
@@ -11,8 +10,7 @@ tally blob put b "$work/blob"
 stop_daemon
 
 export TALLY_BLOBS_DIR="$work/chunks"
-expect_status 1 timeout 60 tallyd -D "$work/a/data" -s "$work/sock"
-expect_err 'contains chunks, but blobs.dir is'
+refused 1 'contains chunks, but blobs.dir is' timeout 60 tallyd -D "$work/a/data" -s "$work/sock"
 mv "$work/a/data/blobs"/* "$work/chunks"
 start_daemon "$work/a"
 tally blob get b "$work/copy"
@@ -20,19 +18,13 @@ cmp "$work/blob" "$work/copy"
 echo more | tally blob put c -
 [ "$(find "$work/chunks"/?? -type f | wc -l)" -eq 2 ] || fail "blobs.dir is unused"
 
-expect_status 1 timeout 60 tallyd -D "$work/other" -s "$work/sock"
-expect_err 'blobs.dir belongs to the node in'
+refused 1 'blobs.dir belongs to the node in' timeout 60 tallyd -D "$work/other" -s "$work/sock"
 TALLY_BLOBS_DIR=$work/a/data/blobs
-expect_status 1 timeout 60 tallyd -D "$work/other" -s "$work/sock"
-expect_err "in another node's data directory"
+refused 1 "in another node's data directory" timeout 60 tallyd -D "$work/other" -s "$work/sock"
 TALLY_BLOBS_DIR=$work/chunks
 
-has_alarm() {
+status_mentions() {
 	tally --json status | grep "$1"
-}
-
-is_healthy() {
-	tally status | grep '^status  *healthy'
 }
 
 has_blobs() {
@@ -44,7 +36,7 @@ has_blobs() {
 stop_daemon
 mv "$work/chunks" "$work/volume"
 start_daemon "$work/a"
-wait_for has_alarm blob_dir
+wait_for status_mentions blob_dir
 ! tally --timeout 1 blob put d "$work/blob" 2>"$work/err" ||
 	fail "a blob was stored in the mount point"
 expect_err 'volume for blobs is missing'
@@ -56,7 +48,7 @@ has_blobs
 # Another cluster's volume is neither written nor collected.
 record=$(echo "$work/chunks"/.cluster-*)
 mv "$record" "$work/chunks/.cluster-0123456789abcdef0123456789abcdef"
-wait_for has_alarm 'belongs to cluster 0123'
+wait_for status_mentions 'belongs to cluster 0123'
 ! tally --timeout 1 gc || fail "another cluster's chunks were collected"
 mv "$work/chunks"/.cluster-* "$record"
 wait_for is_healthy
@@ -76,8 +68,7 @@ done
 rm -r "$work/a/data"
 tally restore --from "$work/backup" --data-dir "$work/a/data"
 mv "$work/a/data/blobs" "$work/restored"
-expect_status 1 timeout 60 tallyd -D "$work/a/data" -s "$work/sock"
-expect_err 'belongs to cluster'
+refused 1 'belongs to cluster' timeout 60 tallyd -D "$work/a/data" -s "$work/sock"
 TALLY_BLOBS_DIR=$work/restored
 start_daemon "$work/a"
 has_blobs

@@ -3,9 +3,7 @@
 # The circuit breaker of S3, with a real MinIO: an operator trips it, and
 # failures open it.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/minio.sh
 . "$top_srcdir/tests/lib/sh/minio.sh"
 require jq
 
@@ -13,10 +11,9 @@ breaker() {
 	tally --json breaker status s3 | jq -r ".breakers[0].$1"
 }
 
-test_tripped_breaker_sends_nothing() {
+tripped_breaker_sends_nothing() {
 	expect_status 0 tally backup new before
-	curl -sSf -X POST --unix-socket "$TALLY_SOCKET" \
-		'http://tally/admin/circuit-breaker/trip?service=s3' | grep -q '"tripped"'
+	http '/admin/circuit-breaker/trip?service=s3' -X POST | grep -q '"tripped"'
 	objects=$(s3_curl 'tally?list-type=2')
 	tally --timeout 2 backup new refused 2>"$work/err" && fail "a backup passed the breaker"
 	expect_err 'tally breaker reset s3'
@@ -32,11 +29,10 @@ refuses() {
 	[ "$(breaker state)" = open ]
 }
 
-test_failures_open_it_until_the_server_returns() {
+failures_open_it_until_the_server_returns() {
 	kill_minio
 	wait_for refuses
-	curl -sSf --unix-socket "$TALLY_SOCKET" http://tally/metrics |
-		grep -qx 'tally_breaker_open{service="s3"} 1' || fail "the metric is not set"
+	metric_is 'tally_breaker_open{service="s3"}' 1 || fail "the metric is not set"
 	start_minio
 	wait_for tally backup new recovered
 	[ "$(breaker state)" = closed ] || fail "the breaker is $(breaker state)"
@@ -45,6 +41,6 @@ test_failures_open_it_until_the_server_returns() {
 start_minio
 TALLY_BACKUP_S3=s3://tally/backups AWS_MAX_ATTEMPTS=1 start_daemon "$work/node"
 tally set k v
-test_tripped_breaker_sends_nothing
-test_failures_open_it_until_the_server_returns
+tripped_breaker_sends_nothing
+failures_open_it_until_the_server_returns
 stop_daemon

@@ -3,10 +3,8 @@
 # Bursts of small requests with large effects stay within the limits of the
 # store, the disk and the memory, and `tally compact` shrinks the log.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 jq curl prlimit
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_STORE_SCRUB=0 TALLY_RAFT_ELECTION_TIMEOUT_MS=3000
 
@@ -23,20 +21,23 @@ only() {
 	! grep -vE -- "$1" "$work/out" || fail "responses other than $1"
 }
 
-store_bytes() {
-	curl -sf --unix-socket "$work/n$1/sock" http://tally/status | jq .store.bytes
-}
-
 log_bytes() {
 	find "$work/n$1/data/raft" -name '0*-*' -printf '%s\n' |
 		awk '{ n += $1 } END { print n + 0 }'
 }
 
+# Only the leader's limit counts.
+start_limited_cluster() {
+	TALLY_MAX_STORE_BYTES=8M start_node 1
+	launch 2 --join "$(peer 1)"
+	launch 3 --join "$(peer 1)"
+	wait_until_formed
+}
+
 test_memory_is_bounded() {
-	launch 4
-	wait_for readyz_is 4 200
+	start_node 4
 	burst 4 300 set '{"key":"k@","value":""}'
-	pid=$(cat "$work/n4/pid")
+	pid=$(pid_of 4)
 	# Sanitizers reserve terabytes.
 	data_kib=$(awk '$1 == "VmData:" { print $2 }' "/proc/$pid/status")
 	[ "$data_kib" -gt 1000000 ] ||
@@ -46,21 +47,19 @@ test_memory_is_bounded() {
 	burst 4 300 'fs/write?path=k@&mode=append' x
 	only ' 200 | 503 .*write budget| 504 '
 	wait_for on 4 set after 1
-	crash 4
-	rm -r "$work/n4"
 }
 
 test_a_burst_does_not_overshoot_the_store() {
+	start_limited_cluster
 	burst 2 40 set '{"key":"d/@","value":""}'
 	burst 2 40 fs/truncate '{"path":"d/@","size":500000}'
 	only ' 200 | 507 .*max_store_bytes \(8388608\)'
 	[ "$(grep -c ' 200 ' "$work/out")" -eq 16 ] || fail "$(cat "$work/out")"
 	on 1 dump >/dev/null # commits the store
-	[ "$(store_bytes 1)" -le 8388608 ] || fail "the store has $(store_bytes 1) bytes"
+	[ "$(at 1 status_of .store.bytes)" -le 8388608 ] || fail "the store has $(at 1 status_of .store.bytes) bytes"
 	logged 1 alarm=store_full
-}
 
-test_deletes_pass_a_burst() {
+	# Deletes pass a burst.
 	burst 2 20 fs/truncate '{"path":"d/2@","size":900000}' delete '{"key":"d/@"}'
 	grep -c '^delete 200 ' "$work/out" | grep -qx 20 || fail "$(cat "$work/out")"
 	on 2 clear default --yes
@@ -68,6 +67,7 @@ test_deletes_pass_a_burst() {
 
 # Their estimates are too low, so the state machine defers most of them.
 test_deferred_writes_are_applied_once() {
+	start_limited_cluster
 	head -c 900000 /dev/zero | on 1 set log -
 	burst 2 40 'fs/write?path=log&mode=append' x
 	only ' 200 '
@@ -77,6 +77,7 @@ test_deferred_writes_are_applied_once() {
 }
 
 test_compact_shrinks_the_log() {
+	start_limited_cluster
 	head -c 1000000 /dev/urandom >"$work/value"
 	for _ in $(seq 25); do
 		on 1 set big - <"$work/value"
@@ -98,38 +99,25 @@ test_compact_shrinks_the_log() {
 }
 
 test_a_full_disk_is_named() {
-	TALLY_MIN_FREE_BYTES=60T launch 4
-	wait_for readyz_is 4 200
-	expect_status 1 on 4 set k 1
-	expect_err min_free_bytes
+	TALLY_MIN_FREE_BYTES=60T start_node 4
+	refused 1 min_free_bytes on 4 set k 1
 	expect_status 0 on 4 delete k
 }
 
+is_refused() { on "$1" set spacious 2 2>&1 | grep -q min_free_bytes; }
+
 # The leader has space, but no commit is possible without a full disk.
 test_full_followers_refuse_growth() {
+	start_limited_cluster
 	for n in 3 2; do
 		wait_for on 1 set spacious 1
 		crash $n
-		TALLY_MIN_FREE_BYTES=60T launch $n
-		wait_for readyz_is $n 200
+		TALLY_MIN_FREE_BYTES=60T start_node $n
 		wait_for on $n get spacious
 	done
-	is_refused() { on "$1" set spacious 2 2>&1 | grep -q min_free_bytes; }
 	wait_for is_refused 1
 	wait_for is_refused 2
 	on 2 delete spacious
 }
 
-test_memory_is_bounded
-# Only the leader's limit counts.
-TALLY_MAX_STORE_BYTES=8M launch 1
-wait_for readyz_is 1 200
-launch 2 --join "$(peer 1)"
-launch 3 --join "$(peer 1)"
-wait_for_three_voters
-test_a_burst_does_not_overshoot_the_store
-test_deletes_pass_a_burst
-test_deferred_writes_are_applied_once
-test_compact_shrinks_the_log
-test_full_followers_refuse_growth
-test_a_full_disk_is_named
+run_tests "$@"

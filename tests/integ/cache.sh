@@ -3,7 +3,6 @@
 # The cache namespace supports the operations of keys. Its entries expire, are
 # evicted at the size limit, and are excluded from backups.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq
 
@@ -12,16 +11,8 @@ TALLY_CACHE_DEFAULT_TTL=1000
 export TALLY_CACHE_MAX_BYTES TALLY_CACHE_DEFAULT_TTL
 start_daemon "$work/node"
 
-http() {
-	curl -sS --max-time 10 --unix-socket "$TALLY_SOCKET" "$@"
-}
-
-metric() {
-	http http://tally/metrics | sed -n "s/^tally_cache_$1 //p"
-}
-
 is_below() {
-	[ "$(metric bytes)" -le "$1" ]
+	[ "$(metric tally_cache_bytes)" -le "$1" ]
 }
 
 # --- The same operations act on a separate namespace.
@@ -33,22 +24,19 @@ expect_status 1 tally cache cas k other x
 tally cache cas k cached swapped
 [ "$(tally cache bump n +5)" = 5 ] || fail "bump"
 [ "$(tally cache ls | tr '\n' ' ')" = 'k n ' ] || fail "ls: $(tally cache ls)"
-[ "$(http 'http://tally/db/api/v1/cache/iterate/prefix?prefix=k' |
+[ "$(http 'cache/iterate/prefix?prefix=k' |
 	jq -c .data)" = '["k"]' ] || fail "iterate"
 tally cache delete k
 expect_status 1 tally cache get k
 [ "$(tally get k)" = key ] || fail "a key was deleted with the cached value"
-[ "$(metric hits_total) $(metric misses_total)" = '1 1' ] || fail "wrong hit or miss count"
+[ "$(metric tally_cache_hits_total) $(metric tally_cache_misses_total)" = '1 1' ] || fail "wrong hit or miss count"
 
 # --- Every cached value has a TTL.
-http 'http://tally/db/api/v1/fs/stat?path=n&space=cache' >"$work/n"
+http 'fs/stat?path=n&space=cache' >"$work/n"
 [ "$(jq '.expires_at_ms / 1000 - now | . > 900 and . <= 1000' "$work/n")" = \
 	true ] || fail "ttl: $(cat "$work/n")"
 tally cache set --ttl 1 brief 1
-is_gone() {
-	! tally cache get brief
-}
-wait_for is_gone
+wait_for not tally cache get brief
 
 # --- Eviction removes the cached values that expire first, and no keys.
 head -c 50000 /dev/zero | tr '\0' x >"$work/value"
@@ -58,7 +46,7 @@ for i in $(seq 1 30); do
 	tally cache set "c$i" - <"$work/value"
 done
 has_evicted() {
-	[ "$(metric evictions_total)" -gt 5 ]
+	[ "$(metric tally_cache_evictions_total)" -gt 5 ]
 }
 wait_for has_evicted
 wait_for is_below 1048576
@@ -68,7 +56,7 @@ tally cache get c30 | cmp - "$work/value" || fail "the newest value was evicted"
 
 # --- Backups exclude the cache.
 tally backup new b >/dev/null
-http http://tally/db/api/v1/backups/latest/data >"$work/backup.tar"
+http backups/latest/data >"$work/backup.tar"
 stop_daemon
 mkdir "$work/again"
 tally restore --from "$work/backup.tar" --data-dir "$work/again/data"

@@ -3,7 +3,6 @@
 # Web pages of other sites cannot use the API unless cors_origins lists them,
 # and a listener that exposes API keys is reported.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl
 

@@ -3,10 +3,8 @@
 # The end of the leader's process starts an election at once, and a flapping
 # link starts none. The election timeout is too long to play any part.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl python3
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=60000
 

@@ -35,17 +35,12 @@ spawn() {
 finish() {
 	wait "$(cat "$1.pid")"
 }
-api() {
-	route=$1
-	shift
-	curl -sSf --unix-socket "$TALLY_SOCKET" "http://tally/db/api/v1/$route" "$@"
-}
 has_waiter() {
-	api "lock?key=$1" | jq -e '.locks | length == 2'
+	http "lock?key=$1" | jq -e '.locks | length == 2'
 }
 # End the session of a lock's holder, as its expiry would.
 revoke() {
-	api lock/release -d "$(api "lock?key=$1" | jq -c '.locks[0] | {session}')" >/dev/null
+	http lock/release -d "$(http "lock?key=$1" | jq -c '.locks[0] | {session}')" >/dev/null
 }
 value_is() {
 	[ "$(tally get "$1")" = "$2" ]

@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Idle connections cannot take the descriptors that the log needs.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require prlimit python3
 

@@ -2,30 +2,21 @@
 # SPDX-License-Identifier: Apache-2.0
 # Gray failures: a hanging disk, a wrong clock, and expiry without a leader.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
-[ "${enable_sanitizers:?}" = no ] || {
-	echo "the preloaded fault library conflicts with sanitizers"
-	exit 77
+require_no_sanitizers
+
+setup() {
+	with_faults launch_member 1
+	launch_member 2
+	launch_member 3
+	wait_until_formed
 }
 
-# inject RULE: apply a rule of tests/fault/inject.c to node 1.
-inject() {
-	echo "$1" >"$work/rule.new"
-	mv "$work/rule.new" "$work/rule"
-}
-
-# has_alarm N KIND NAME: node N reports this alarm for the named member.
-has_alarm() {
+# sees_alarm N KIND NAME: node N reports this alarm for the named member.
+sees_alarm() {
 	holds "$1" "any(.alarm_details[]; .kind == \"$2\" and .name == \"$3\")"
-}
-
-has_watcher() {
-	curl -sf --unix-socket "$work/n$1/sock" http://tally/metrics |
-		grep -q '^tally_watch_streams 1$'
 }
 
 make_leader() {
@@ -41,43 +32,41 @@ test_clients_leave_a_hanging_disk() {
 	wait_for readyz_is 1 200
 	tally -s "$all_sockets" watch k >"$work/watched" &
 	watcher=$!
-	daemon_pids="$daemon_pids $watcher"
-	wait_for has_watcher 1
+	track "$watcher"
+	wait_for at 1 metric_is tally_watch_streams 1
 
 	inject 'write /raft/ hang 0'
 	on 2 set k new
 	# This write starts before the node has noticed the stall.
-	expect_status 0 tally -s "$all_sockets" --timeout 60 bump count
-	expect_out 1
+	prints 1 tally -s "$all_sockets" --timeout 60 bump count
 	wait_for grep -q k "$work/watched"
-	wait_for has_alarm 3 disk_stalled n1
+	wait_for sees_alarm 3 disk_stalled n1
 	readyz_is 1 503 || fail "ready although its disk hangs"
 	grep -q 'disk is not responding' "$work/readyz" || fail "$(cat "$work/readyz")"
-	expect_status 0 tally -s "$all_sockets" get --local k
-	expect_out new
+	prints new tally -s "$all_sockets" get --local k
 	# A client without alternatives is still served.
 	expect_status 0 on 1 get --local k
-	curl -sf --unix-socket "$work/n3/sock" http://tally/metrics |
+	at 3 http /metrics |
 		grep -q '^tally_alarm{kind="disk_stalled",.*name="n1"} 1$' ||
 		fail "the alarm is not in the metrics"
 	on 3 doctor | grep -q '^\(WARN\|FAIL\) .*disk_stalled.* n1' ||
 		fail "doctor does not report the alarm: $(on 3 doctor)"
 
-	rm "$work/rule"
+	end_injection
 	wait_for_three_voters
 	wait_for holds 3 '.alarms == []'
 	kill "$watcher"
 }
 
 test_fast_clock_does_not_expire_keys() {
+	make_leader n2
 	on 2 setnx --ttl 3600 lock first
 	inject 'clock 7200'
-	wait_for has_alarm 2 clock_skew n1
+	wait_for sees_alarm 2 clock_skew n1
 	make_leader n1
 	expect_status 1 on 1 setnx --ttl 3600 lock second
-	expect_status 0 on 1 get lock
-	expect_out first
-	rm "$work/rule"
+	prints first on 1 get lock
+	end_injection
 }
 
 is_expired() {
@@ -92,13 +81,4 @@ test_expired_key_is_not_served() {
 	wait_for readyz_is 3 503
 }
 
-list=$(peer 1),$(peer 2),$(peer 3)
-wrapper="env INJECT_FILE=$work/rule LD_PRELOAD=${top_builddir:?}/tests/fault/inject.so"
-for n in 1 2 3; do
-	launch $n --name n$n --bootstrap-expect 3 --join "$list"
-	wrapper=
-done
-wait_for_three_voters
-test_clients_leave_a_hanging_disk
-test_fast_clock_does_not_expire_keys
-test_expired_key_is_not_served
+run_tests "$@"

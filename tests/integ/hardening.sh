@@ -3,7 +3,6 @@
 # The programs are built with exploit mitigations, and the mount's unit has no
 # restriction that would hide the mount.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require readelf
 

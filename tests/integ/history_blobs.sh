@@ -3,29 +3,18 @@
 # The chunks that the history retains, whole or as patches, on three nodes:
 # collection, replacement of a node, their loss, and trimming.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 require jq curl b2sum
 cd "$work"
 
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=500 TALLY_RAFT_HEARTBEAT_MS=50 TALLY_BLOBS_GRACE=2
 
-start() {
-	launch "$1" --name "n$1" --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
-}
-
-# chunk N FILE: the path of the chunk with this content.
-chunk() {
-	echo "n$1/data/blobs/$(b2sum -l 256 "$2" | sed -E 's|(..)([^ ]*).*|\1/\2|')"
-}
-
 # everywhere OPERATOR FILE: wait for a test of the chunk on each node.
 everywhere() {
 	for n in 1 2 3; do
 		# shellcheck disable=SC2086 # may be two words
-		wait_for test $1 "$(chunk $n "$2")"
+		wait_for test $1 "$(chunk_file $n "$2")"
 	done
 }
 
@@ -40,18 +29,7 @@ reads() {
 	on "$1" blob get --at "$(cat "$3.revision")" "$2" | cmp - "$3"
 }
 
-# answers N FILTER COMMAND...
-answers() {
-	answers_node=$1 filter=$2
-	shift 2
-	on "$answers_node" --json "$@" | jq -e "$filter" >/dev/null
-}
-
-is_healthy() {
-	answers "$1" '.verdict == "healthy" and .failures_tolerated == 1' status
-}
-
-test_replaced_chunks_outlive_collection() {
+replaced_chunks_outlive_collection() {
 	head -c 50000 /dev/urandom >deleted
 	put 1 deleted deleted
 	on 1 blob rm deleted
@@ -64,7 +42,7 @@ test_replaced_chunks_outlive_collection() {
 		everywhere -e "v$((i - 1))"
 		put $((i % 3 + 1)) log "v$i"
 	done
-	answers 1 '.chunk_bytes == 50000 and .bytes < 60000' history status ||
+	at 1 reports '.chunk_bytes == 50000 and .bytes < 60000' history status ||
 		fail "$(on 1 history status)"
 	everywhere '! -e' v5
 	everywhere -e deleted
@@ -75,26 +53,26 @@ test_replaced_chunks_outlive_collection() {
 }
 
 # No listing of the blobs shows this node the chunk.
-test_a_node_fetches_a_version_that_it_missed() {
+a_node_fetches_a_version_that_it_missed() {
 	head -c 1000 /dev/urandom >brief
-	rmdir n3/data/blobs/tmp && : >n3/data/blobs/tmp
+	block_chunks 3
 	put 1 brief brief
 	on 1 blob rm brief
-	wait_for answers 3 '.alarms | index("chunk_missing")' status
-	rm n3/data/blobs/tmp
+	wait_for at 3 reports '.alarms | index("chunk_missing")' status
+	unblock_chunks 3
 	everywhere -e brief
 }
 
-test_a_replaced_node_has_the_past() {
+a_replaced_node_has_the_past() {
 	wipe 3
-	start 3
+	launch_member 3
 	wait_for_three_voters
-	cmp "$(chunk 3 deleted)" deleted
+	cmp "$(chunk_file 3 deleted)" deleted
 	reads 3 deleted deleted
 	reads 3 log v2
 }
 
-test_a_revert_stores_a_patched_chunk_again() {
+a_revert_stores_a_patched_chunk_again() {
 	on 3 restore --revision "$(cat v2.revision)" --prefix log --yes >/dev/null
 	everywhere -e v2
 	on 1 blob get log | cmp - v2
@@ -102,22 +80,21 @@ test_a_revert_stores_a_patched_chunk_again() {
 	reads 2 log v5
 }
 
-test_a_lost_version_is_reported_and_blocks_nothing() {
+a_lost_version_is_reported_and_blocks_nothing() {
 	crash 3
-	rm "$(chunk 1 deleted)" "$(chunk 2 deleted)"
+	rm "$(chunk_file 1 deleted)" "$(chunk_file 2 deleted)"
 	expect_status 0 on 1 scrub
-	grep -q 'only the history retains are lost' out || fail "$(cat out)"
+	expect_match 'only the history retains are lost'
 	rm -r n3/data
-	start 3
+	launch_member 3
 	wait_for_three_voters
-	wait_for answers 1 '.total == 0 and .history_chunks == 1' blob lost
-	wait_for is_healthy 1
-	expect_status 1 on 1 blob get --at "$(cat deleted.revision)" deleted
-	expect_err 'no node has a valid copy'
+	wait_for at 1 reports '.total == 0 and .history_chunks == 1' blob lost
+	wait_for at 1 status_is '.verdict == "healthy" and .failures_tolerated == 1'
+	refused 1 'no node has a valid copy' on 1 blob get --at "$(cat deleted.revision)" deleted
 	on 2 backup new lost >/dev/null
 }
 
-test_a_blob_beyond_the_budget_displaces_nothing() {
+a_blob_beyond_the_budget_displaces_nothing() {
 	on 1 history limits --bytes 2M --yes >/dev/null
 	head -c 3M /dev/urandom >big
 	put 2 big big
@@ -126,24 +103,22 @@ test_a_blob_beyond_the_budget_displaces_nothing() {
 	reads 2 brief brief
 }
 
-test_trimming_releases_the_chunks() {
+trimming_releases_the_chunks() {
 	on 1 history limits --bytes off --yes >/dev/null
 	for file in big brief v6; do
 		everywhere '! -e' $file
 	done
-	wait_for answers 1 '.history_chunks == 0' blob lost
-	wait_for is_healthy 1
+	wait_for at 1 reports '.history_chunks == 0' blob lost
+	wait_for at 1 status_is '.verdict == "healthy" and .failures_tolerated == 1'
 	on 3 blob get log | cmp - v2
 }
 
-for n in 1 2 3; do
-	start $n
-done
-wait_for_three_voters
-test_replaced_chunks_outlive_collection
-test_a_node_fetches_a_version_that_it_missed
-test_a_replaced_node_has_the_past
-test_a_revert_stores_a_patched_chunk_again
-test_a_lost_version_is_reported_and_blocks_nothing
-test_a_blob_beyond_the_budget_displaces_nothing
-test_trimming_releases_the_chunks
+# The steps depend on each other.
+start_members
+replaced_chunks_outlive_collection
+a_node_fetches_a_version_that_it_missed
+a_replaced_node_has_the_past
+a_revert_stores_a_patched_chunk_again
+a_lost_version_is_reported_and_blocks_nothing
+a_blob_beyond_the_budget_displaces_nothing
+trimming_releases_the_chunks

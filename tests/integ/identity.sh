@@ -2,10 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Cluster formation, names, wiped nodes, clones and standbys.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 
 # Node 1 has the lowest address, so it is the one that may bootstrap.
@@ -16,30 +14,34 @@ launch_listed() {
 	launch "$1" --name "n$1" --bootstrap-expect 3 --join "$list"
 }
 
-expect_data() {
-	expect_status 0 on "$1" get owner
-	expect_out first
+form_cluster() {
+	for n in 1 2 3; do launch_listed $n; done
+	wait_until_formed
+	on 3 set owner first
 }
 
-# refused STATUS PATTERN OPTION...: node 5 exits with this message.
-refused() {
+expect_data() {
+	prints first on "$1" get owner
+}
+
+# refuses_to_start STATUS PATTERN OPTION...: node 5 exits with this message.
+refuses_to_start() {
 	code=$1 pattern=$2
 	shift 2
-	expect_status "$code" timeout 60 tallyd -D "$work/x" -s "$work/x.sock" \
+	refused "$code" "$pattern" timeout 60 tallyd -D "$work/x" -s "$work/x.sock" \
 		--listen-peer "$(peer 5)" --secret-file "$work/secret" "$@"
-	expect_err "$pattern"
 	rm -rf "$work/x"
 }
 
 test_bad_options() {
-	refused 2 'exactly that many' --bootstrap-expect 2 --join "$list"
-	refused 2 'distinct' --bootstrap-expect 2 --join a:1,a:1
-	refused 2 'must not be a number' --name 12
-	refused 2 'voter or standby' --role leader
-	refused 2 'requires join' --role standby
+	refuses_to_start 2 'exactly that many' --bootstrap-expect 2 --join "$list"
+	refuses_to_start 2 'distinct' --bootstrap-expect 2 --join a:1,a:1
+	refuses_to_start 2 'must not be a number' --name 12
+	refuses_to_start 2 'voter or standby' --role leader
+	refuses_to_start 2 'requires join' --role standby
 }
 
-test_one_cluster_forms() {
+test_one_cluster_forms_and_its_names_are_unique() {
 	launch_listed 3
 	launch_listed 1
 	logged 1 'waiting to join'
@@ -51,24 +53,22 @@ test_one_cluster_forms() {
 	# An overloaded machine can cause these two alarms.
 	! grep -E ' (WARNING|ERROR|CRITICAL) ' "$work"/n?/log | grep -vE 'lagging|disk_stalled|slow_query' ||
 		fail "a healthy start logged a warning"
-	on 3 set owner first
-}
-
-test_names_are_unique() {
-	refused 1 'is running and has the same name' --name n2 --join "$list"
+	refuses_to_start 1 'is running and has the same name' --name n2 --join "$list"
 }
 
 test_clone_is_refused() {
+	form_cluster
 	crash 3
 	cp -a "$work/n3/data" "$work/x"
 	launch_listed 3
 	wait_for_three_voters
-	refused 1 'this is a clone'
+	refuses_to_start 1 'this is a clone'
 	on 1 set after clone
 	expect_status 0 on 3 get after
 }
 
 test_wiped_first_node_does_not_bootstrap() {
+	form_cluster
 	crash 2 3
 	wipe 1
 	launch_listed 1
@@ -81,6 +81,8 @@ test_wiped_first_node_does_not_bootstrap() {
 }
 
 test_lost_log_changes_the_id() {
+	require_full
+	form_cluster
 	old=$(jq .node_id "$work/n2/data/node.json")
 	crash 2
 	rm -r "$work/n2/data/raft" "$work/n2/data/state"
@@ -91,6 +93,7 @@ test_lost_log_changes_the_id() {
 }
 
 test_standby_stays_standby() {
+	form_cluster
 	launch 4 --name replica --role standby --join "$list"
 	logged 4 'joined the cluster'
 	crash 4
@@ -99,7 +102,7 @@ test_standby_stays_standby() {
 	expect_data 4
 	holds 4 '.members[3].role == "standby"' || fail "$(on 4 member list)"
 	crash 4
-	on 1 member remove "$(jq -r .node_id "$work/n4/data/node.json")"
+	on 1 member remove "$(node_id 4)"
 }
 
 # Node 1 bootstraps by mistake, because the others cannot contact it.
@@ -111,6 +114,7 @@ bootstrap_by_mistake() {
 }
 
 test_superseded_node_stops_serving() {
+	form_cluster
 	bootstrap_by_mistake
 	on 1 set owner second
 	launch_listed 2
@@ -123,6 +127,8 @@ test_superseded_node_stops_serving() {
 }
 
 test_wiped_majority_does_not_bootstrap() {
+	require_full
+	form_cluster
 	wipe 1
 	wipe 2
 	launch_listed 1
@@ -131,14 +137,4 @@ test_wiped_majority_does_not_bootstrap() {
 	! grep bootstrapped "$work"/n[12]/log || fail "a second cluster"
 }
 
-test_bad_options
-test_one_cluster_forms
-test_names_are_unique
-test_clone_is_refused
-test_wiped_first_node_does_not_bootstrap
-test_standby_stays_standby
-test_superseded_node_stops_serving
-if [ "${TEST_FULL-}" = 1 ]; then
-	test_lost_log_changes_the_id
-	test_wiped_majority_does_not_bootstrap
-fi
+run_tests "$@"

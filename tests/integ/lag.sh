@@ -2,10 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # A follower behind a slow link exceeds max_lag_ms, and clients leave it.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 jq curl
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 
 # Forward the port of node 4 to node 3. While the file "slow" exists, each
@@ -36,7 +34,7 @@ async def main():
 
 asyncio.run(main())
 EOF
-daemon_pids="$daemon_pids $!"
+track $!
 
 # The lag outlasts the election timeout, so node 3 has no leader in Raft's view.
 blames_the_lag() {

@@ -4,12 +4,9 @@
 # rotates, a pipe that is not read, and a full disk.
 set -eu
 PATH=$PATH:/usr/sbin
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq logrotate
 
-admin() { curl -sf --unix-socket "$TALLY_SOCKET" "http://tally$1"; }
-dropped() { admin /metrics | sed -n 's/^tally_log_dropped_lines_total //p'; }
 has_event() { tally --json logs --lines 10000 | jq -es "any(.event == \"$1\")"; }
 
 # --- invalid settings
@@ -35,7 +32,7 @@ grep -qxF '<6>{"level":"INFO","target":"raft","message":"node ready"}' "$work/jo
 grep -q '^<7>{"level":"DEBUG","target":"http"' "$work/journal/log"
 ! grep '"INFO","target":"server"' "$work/journal/log" || fail "a module's level applies to others"
 JOURNAL_STREAM=1:1 TALLY_LOG_OUTPUT=stdout tallyd -D /dev/null/data -s "$work/sock" >"$work/out" 2>/dev/null || :
-grep -q '^20.* CRITICAL cannot start' "$work/out" || fail "standard output has: $(cat "$work/out")"
+expect_match '^20.* CRITICAL cannot start'
 
 # --- logrotate
 log=$work/tallyd.log
@@ -50,7 +47,7 @@ expect_status 1 env "TALLY_PID_FILE=$work/pid" tallyd -D "$work/node/data" -s "$
 		endscript
 	}
 END
-admin '/db/api/v1/ping?min_revision=[1-1000]' >/dev/null &
+http '/db/api/v1/ping?min_revision=[1-1000]' >/dev/null &
 for _ in 1 2 3; do
 	logrotate --force --state "$work/logrotate.state" "$work/logrotate.conf"
 	wait_for grep -qi reload "$log"
@@ -70,20 +67,20 @@ yes "" | dd of="$work/fifo" bs=4096 iflag=fullblock oflag=nonblock 2>/dev/null |
 TALLY_SOCKET=$work/pipe/sock
 TALLY_LOG_ACCESS=yes tallyd -D "$work/pipe/data" -s "$TALLY_SOCKET" 2>"$work/fifo" 3<&- &
 daemon_pid=$!
-daemon_pids="$daemon_pids $daemon_pid"
+track "$daemon_pid"
 wait_for daemon_is_ready
 long=$(printf '%%01%.0s' $(seq 240)) # each takes six bytes in the log
 flood() { curl -s --unix-socket "$TALLY_SOCKET" "http://tally/db/api/v1/get?key=${long}[1-$1]" >/dev/null; }
 flood 4000
-lost=$(dropped)
+lost=$(metric tally_log_dropped_lines_total)
 [ "$lost" -gt 0 ] || fail "the pipe did not fill"
 expect_status 0 tally set written 1
 expect_status 0 tally config log.access no
 has_event log_output_failed >/dev/null || fail "the loss is not in the server log"
-lost=$(dropped)
+lost=$(metric tally_log_dropped_lines_total)
 cat <&3 >"$work/drained" &
 reader=$!
-daemon_pids="$daemon_pids $reader"
+track "$reader"
 wait_for grep -q " lines=$lost event=log_lines_dropped" "$work/drained"
 grep -q 'field=log.access' "$work/drained" || fail "requests displaced a server message"
 [ $(($(grep -c 'operation=get' "$work/drained") + lost)) -ge 4000 ] || fail "uncounted losses"
@@ -99,25 +96,24 @@ TALLY_LOG_OUTPUT=$work/link.log start_daemon "$work/node"
 expect_status 0 tally set written 1
 wait_for has_event log_output_failed
 tally --json logs --level error | grep -q 'No space left'
-[ "$(dropped)" -gt 0 ]
+[ "$(metric tally_log_dropped_lines_total)" -gt 0 ]
 rm "$work/link.log"
 kill -HUP "$daemon_pid"
 wait_for grep -q 'event=log_lines_dropped' "$work/link.log"
 stop_daemon
 
 # --- fatal messages reach both outputs, even if the file's disk is full
-# crash SIGNAL: the daemon must report the signal in $log and on standard error.
-crash() {
+# expect_crash_report SIGNAL: the daemon must report the signal in $log and on standard error.
+expect_crash_report() {
 	kill "-$1" "$daemon_pid"
-	wait "$daemon_pid" || :
-	forget "$daemon_pid"
+	reap "$daemon_pid" || :
 	for file in "$log" "$work/node/log"; do
 		grep -q " CRITICAL crashed with signal signal=$1" "$file" || fail "$file lacks SIG$1"
 	done
 }
 ulimit -c 0
 TALLY_LOG_OUTPUT=$log start_daemon "$work/node"
-crash ABRT
+expect_crash_report ABRT
 TALLY_LOG_OUTPUT=$log start_daemon "$work/node"
 kill -BUS "$daemon_pid" # as if a page of the store were unreadable
 wait_for grep -q 'WARNING restarted' "$log"
@@ -129,9 +125,9 @@ if mount -t tmpfs -o size=64k tally "$work/small" 2>/dev/null; then
 	trap 'status=$?; umount --lazy "$work/small"; cleanup "$status"' EXIT
 	log=$work/small/log
 	TALLY_LOG_OUTPUT=$log TALLY_LOG_ACCESS=yes start_daemon "$work/node"
-	has_dropped() { flood 1 && [ "$(dropped)" -gt 0 ]; }
+	has_dropped() { flood 1 && [ "$(metric tally_log_dropped_lines_total)" -gt 0 ]; }
 	flood 40
 	cat /dev/zero >"$work/small/filler" 2>/dev/null || :
-	wait_for has_dropped
-	crash ABRT
+	wait_closely has_dropped
+	expect_crash_report ABRT
 fi

@@ -2,9 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # A healthy start, restart or join logs no warning.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 require curl jq
 

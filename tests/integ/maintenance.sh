@@ -2,17 +2,14 @@
 # SPDX-License-Identifier: Apache-2.0
 # `tally compact` and `tally scrub` in a cluster, and the background scrub.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 jq curl
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 export TALLY_MIN_FREE_BYTES=0 TALLY_BLOBS_SCRUB=0
 
 # admin N METHOD PATH: print the response.
 admin() {
-	curl -s --unix-socket "$work/n$1/sock" -X "$2" \
-		"http://tally/db/api/v1/admin/$3"
+	at "$1" http "admin/$3" -X "$2"
 }
 
 store_bytes() {
@@ -20,6 +17,7 @@ store_bytes() {
 }
 
 test_members_are_compacted_in_turn() {
+	start_members
 	head -c 1000000 /dev/urandom >"$work/value"
 	for i in $(seq 10); do
 		on 1 set "big/$i" - <"$work/value"
@@ -30,7 +28,7 @@ test_members_are_compacted_in_turn() {
 	done
 	on 1 history purge big --yes >/dev/null
 	[ "$(store_bytes 2)" -gt 9000000 ] || fail "the store did not grow"
-	TALLY_SOCKET=$work/n1/sock start_writers 1 2
+	at 1 start_writers 1 2
 	expect_status 0 on 2 compact
 	stop_writers
 	admin 2 GET compact | jq -e '.state == "done" and .total == 3 and
@@ -46,6 +44,8 @@ test_members_are_compacted_in_turn() {
 }
 
 test_scrub_repairs_chunks() {
+	start_members
+	head -c 1000000 /dev/urandom >"$work/value"
 	on 1 blob put file "$work/value"
 	on 3 blob get file | cmp - "$work/value"
 	chunk=$(find "$work/n3/data/blobs" -type f -path '*/blobs/??/*')
@@ -59,6 +59,8 @@ test_scrub_repairs_chunks() {
 }
 
 test_unreachable_member_is_reported() {
+	start_members
+	wait_for on 1 leader transfer n1
 	crash 3
 	wait_for holds 1 'any(.members[]; .status != "alive")'
 	! on 1 compact 2>"$work/err" || fail "a member was skipped silently"
@@ -83,18 +85,10 @@ test_chunk_scrub_resumes_after_restart() {
 	done
 	TALLY_BLOBS_SCRUB=31536000
 	for hash in $(cd "$work/n4/data/blobs" && printf '%s\n' ??/* | tr -d /); do
-		daemon_pid=$(cat "$work/n4/pid")
-		stop_daemon
+		stop_node 4
 		launch 4
 		wait_for cursor_is "$hash"
 	done
 }
 
-for n in 1 2 3; do
-	launch $n --bootstrap-expect 3 --join "$(peer 1),$(peer 2),$(peer 3)"
-done
-wait_for_three_voters
-test_members_are_compacted_in_turn
-test_scrub_repairs_chunks
-test_unreachable_member_is_reported
-test_chunk_scrub_resumes_after_restart
+run_tests "$@"

@@ -3,9 +3,7 @@
 # Run the object store's unit tests against a real S3 server, and through a proxy
 # that adds the faults of other servers.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/minio.sh
 . "$top_srcdir/tests/lib/sh/minio.sh"
 
 start_minio

@@ -2,23 +2,15 @@
 # SPDX-License-Identifier: Apache-2.0
 # Clients never mix clusters, and they detect a rollback of a node's data.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
-
-# start N [OPTION...]
-start() {
-	launch "$@"
-	wait_for readyz_is "$1" 200
-}
 
 # watch SOURCES: follow all keys in the background, as one long-lived client.
 watch() {
 	tally -s "$1" watch >"$work/watched" 2>"$work/watch.err" &
 	watcher=$!
-	daemon_pids="$daemon_pids $watcher"
+	track "$watcher"
 }
 
 # Write key $2 on node $1 and check whether the watcher has reported it.
@@ -28,56 +20,61 @@ is_watched() {
 
 expect_rollback() {
 	wait_for grep -q 'rolled back or replaced' "$work/watch.err"
-	! wait "$watcher" || fail "the watch succeeded after a rollback"
-	forget "$watcher"
+	! reap "$watcher" || fail "the watch succeeded after a rollback"
 }
 
-test_restart_is_not_a_rollback() {
-	start 1
+test_an_older_copy_is_a_rollback_but_a_restart_is_not() {
+	start_node 1
 	watch "$work/n1/sock"
 	wait_for is_watched 1 before
 	crash 1
 	cp -a "$work/n1/data" "$work/older"
-	start 1
+	start_node 1
 	wait_for is_watched 1 after
-}
 
-test_older_copy_is_a_rollback() {
 	crash 1
 	rm -r "$work/n1/data"
 	mv "$work/older" "$work/n1/data"
-	start 1
+	start_node 1
 	expect_rollback
 }
 
 test_new_cluster_is_a_rollback() {
+	start_node 1
 	watch "$work/n1/sock"
 	wait_for is_watched 1 again
 	wipe 1
-	start 1
+	start_node 1
 	expect_rollback
 }
 
 test_other_cluster_refuses_the_request() {
-	start 2
+	start_node 1
+	start_node 2
 	cluster=$(on 2 --json status | jq -r .cluster_id)
-	curl -s --unix-socket "$work/n1/sock" -H "X-Tally-Cluster: $cluster" \
-		-d '{"key":"mixed","value":"1"}' http://tally/db/api/v1/set >"$work/out"
-	grep -q 'different cluster' "$work/out" || fail "$(cat "$work/out")"
+	at 1 request set -H "X-Tally-Cluster: $cluster" -d '{"key":"mixed","value":"1"}'
+	expect_match 'different cluster'
 	expect_status 1 on 1 get mixed
 }
 
 # Node 1 is alone, like a first node that has lost its data and its secret.
-test_new_client_prefers_the_larger_cluster() {
-	start 3 --join "$(peer 2)"
+start_two_clusters() {
+	start_node 1
+	start_node 2
+	start_node 3 --join "$(peer 2)"
+	wait_for has_voters 2 2
+	wait_for grep -q '"joined":true' "$work/n3/data/peers"
 	on 2 set owner first
+}
+
+test_new_client_prefers_the_larger_cluster() {
+	start_two_clusters
 	expect_status 1 tally -s "$all_sockets" setnx owner second
 	expect_status 1 on 1 get owner
 }
 
 refusals() {
-	curl -sf --unix-socket "$work/n1/sock" http://tally/metrics |
-		awk '/^tally_http.*5xx/ { print $2 }'
+	at 1 http /metrics | awk '/^tally_http.*5xx/ { print $2 }'
 }
 
 has_refused_more_than() {
@@ -85,6 +82,7 @@ has_refused_more_than() {
 }
 
 test_failover_stays_in_the_cluster() {
+	start_two_clusters
 	watch "$work/n2/sock,$work/n1/sock,$work/n3/sock"
 	wait_for is_watched 2 pinned
 	before=$(refusals)
@@ -99,21 +97,14 @@ test_failover_stays_in_the_cluster() {
 
 # Such a stream would not identify the process, and would hide a later rollback.
 test_stream_waits_until_the_node_has_caught_up() {
-	wait_for holds 2 '[.members[] | .role == "voter"] == [true, true]'
+	start_two_clusters
+	wait_for grep -qa first "$(store_file 2)"
 	id=$(on 2 --json status | jq -r .node_id)
 	crash 2 3
 	launch 2
 	wait_for on 2 --timeout 1 --local get owner
-	code=$(curl -s -m 20 -o "$work/out" -w '%{http_code}' --unix-socket "$work/n2/sock" \
-		-H "X-Tally-Seen: $id.0 1" 'http://tally/db/api/v1/watch?consistency=local') || :
-	[ "$code" = 503 ] || fail "the watch got status $code"
-	grep -q 'not caught up' "$work/out" || fail "$(cat "$work/out")"
+	at 2 expect_http 503 'watch?consistency=local' -H "X-Tally-Seen: $id.0 1" -m 20
+	expect_match 'not caught up'
 }
 
-test_restart_is_not_a_rollback
-test_older_copy_is_a_rollback
-test_new_cluster_is_a_rollback
-test_other_cluster_refuses_the_request
-test_new_client_prefers_the_larger_cluster
-test_failover_stays_in_the_cluster
-test_stream_waits_until_the_node_has_caught_up
+run_tests "$@"

@@ -3,9 +3,7 @@
 # A real Prometheus scrapes three nodes with the configuration in contrib/. Every
 # query of the Grafana dashboard returns data, and a killed node raises alerts.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 require curl jq openssl prometheus promtool python3
 
@@ -16,13 +14,6 @@ server=127.0.0.1:$1
 m1=127.0.0.1:$2 m2=127.0.0.1:$3 m3=127.0.0.1:$4
 export no_proxy=127.0.0.1
 
-start() { # N METRICS-ADDRESS [OPTION...]
-	n=$1 address=$2
-	shift 2
-	launch "$n" --name "n$n" --join "$(peer 1),$(peer 2),$(peer 3)" \
-		--bootstrap-expect 3 --listen-metrics "$address" "$@"
-}
-
 # Only the targets and the periods differ from the files that users get.
 start_prometheus() {
 	mkdir "$work/prometheus"
@@ -31,7 +22,7 @@ start_prometheus() {
 	sed 's/^\( *for:\) [12]m$/\1 2s/' "$contrib/prometheus/alerts.yml" >"$work/prometheus/alerts.yml"
 	prometheus --config.file "$work/prometheus/prometheus.yml" --web.listen-address "$server" \
 		--storage.tsdb.path "$work/prometheus/data" >"$work/prometheus/log" 2>&1 &
-	daemon_pids="$daemon_pids $!"
+	track $!
 }
 
 # returns QUERY: succeed if the result has a sample that is a number.
@@ -44,13 +35,13 @@ make_traffic() {
 	on 1 set k v && on 2 get k && ! on 3 get absent
 }
 
-test_exposition_passes_promtool() {
+exposition_passes_promtool() {
 	curl -sSf "http://$m1/metrics" >"$work/metrics"
 	promtool check metrics <"$work/metrics"
 	[ "$(grep -vc '^#' "$work/metrics")" -lt 1000 ] || fail "too many series"
 }
 
-test_rules_and_documents_name_real_metrics() {
+rules_and_documents_name_real_metrics() {
 	sed -n 's/^# TYPE \([a-z_]*\) .*/\1/p' "$work/metrics" >"$work/families"
 	grep -ohE '\b(tally|process)_[a-z_]*[a-z]\b' "$contrib/prometheus/alerts.yml" \
 		"$contrib/grafana/tallyfs.json" "$contrib/daily-check" "$top_srcdir/doc/MONITORING.md" \
@@ -64,7 +55,7 @@ has_data() {
 	make_traffic && returns "$1"
 }
 
-test_every_dashboard_query_returns_data() {
+every_dashboard_query_returns_data() {
 	# shellcheck disable=SC2016 # Grafana's variables
 	jq -r '.panels[].targets[]?.expr' "$contrib/grafana/tallyfs.json" |
 		sed 's/$job/tally/g; s/$instance/.*/g; s/$__rate_interval/1m/g' >"$work/queries"
@@ -74,7 +65,7 @@ test_every_dashboard_query_returns_data() {
 	done <"$work/queries"
 }
 
-test_certificate_expiry_is_reported() {
+certificate_expiry_is_reported() {
 	wait_for returns "ALERTS{alertname=\"TallyCertificateExpiring\",instance=\"$m1\"}"
 	openssl req -x509 -newkey ed25519 -nodes -days 90 -subj /CN=localhost \
 		-keyout "$work/key.pem" -out "$work/cert.pem" 2>/dev/null
@@ -84,7 +75,7 @@ test_certificate_expiry_is_reported() {
 	wait_for returns 'absent(ALERTS{alertname="TallyCertificateExpiring"})'
 }
 
-test_a_killed_node_raises_alerts() {
+a_killed_node_raises_alerts() {
 	wait_for returns 'absent(ALERTS{alertname=~"TallyNodeDown|TallyMemberUnreachable"})'
 	wait_for "$contrib/daily-check" "$m1" "$m2" "$m3"
 	crash 3
@@ -101,15 +92,15 @@ openssl req -x509 -newkey ed25519 -nodes -days 3 -subj /CN=localhost \
 	-keyout "$work/key.pem" -out "$work/cert.pem" 2>/dev/null
 echo "tls: {cert: $work/cert.pem, key: $work/key.pem}" >"$work/tls.yaml"
 start_prometheus
-start 1 "$m1" -c "$work/tls.yaml" --listen-private 127.0.0.1:0
-start 2 "$m2"
-start 3 "$m3"
+launch_member 1 --listen-metrics "$m1" -c "$work/tls.yaml" --listen-private 127.0.0.1:0
+launch_member 2 --listen-metrics "$m2"
+launch_member 3 --listen-metrics "$m3"
 wait_for_three_voters
 wait_for make_traffic
 on 1 backup new >/dev/null
 wait_for returns 'sum(up) == 3'
-test_exposition_passes_promtool
-test_rules_and_documents_name_real_metrics
-test_every_dashboard_query_returns_data
-test_certificate_expiry_is_reported
-test_a_killed_node_raises_alerts
+exposition_passes_promtool
+rules_and_documents_name_real_metrics
+every_dashboard_query_returns_data
+certificate_expiry_is_reported
+a_killed_node_raises_alerts

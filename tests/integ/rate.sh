@@ -3,7 +3,6 @@
 # Rate limits apply per TCP client and category, are reported in each response,
 # and can be changed at run time. The socket is exempt.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 limits() {

@@ -3,7 +3,6 @@
 # Reload applies reloadable fields, lists those that need a restart, and changes
 # nothing if the file is invalid.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 yaml=$work/tally.yaml

@@ -3,7 +3,6 @@
 # Root follows no symbolic links in the directories of another user. See also
 # recover.sh.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
 if [ "$(id -u)" -ne 0 ]; then

@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # contrib/dev/cluster starts, finds and stops a node for an ordinary user.
 set -eu
-# shellcheck source=tests/guides/newcomer
 . "${top_srcdir:?}/tests/guides/newcomer"
 
 install -m 755 "$top_srcdir/contrib/dev/cluster" contrib/dev

@@ -3,7 +3,6 @@
 # Plant a marker in every secret setting, and wherever a secret may be given by
 # mistake. Then search all outputs, logs and bundles for it.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require curl jq openssl tar
 

@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # A support bundle describes the node, and contains no value and no secret.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq tar
 

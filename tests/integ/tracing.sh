@@ -2,9 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Spans of a three-node cluster, decoded with the official OTLP schema.
 set -eu
-# shellcheck source=tests/lib/sh/common.sh
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-# shellcheck source=tests/lib/sh/cluster.sh
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 require curl jq
 /usr/bin/python3 -c 'import opentelemetry.proto' 2>/dev/null || {
@@ -18,13 +16,13 @@ port=$(free_ports 1)
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 no_proxy=127.0.0.1 TALLY_LOG_ACCESS=yes TALLY_TRACING_SAMPLE_PERCENT=0
 /usr/bin/python3 "$top_srcdir/tests/lib/otlp_collector.py" "$port" >"$spans" 2>"$work/invalid" &
 collector=$!
-daemon_pids="$daemon_pids $collector"
+track "$collector"
 wait_for curl -s "http://127.0.0.1:$port/"
 
 id() { printf %032x "$1"; }
-# request NODE TRACEPARENT TARGET [OPTION...]
-request() {
-	curl -sf --unix-socket "$work/n$1/sock" -H "traceparent: $2" "http://tally/db/api/v1/$3" "${@:4}" >/dev/null
+# send_traced NODE TRACEPARENT TARGET [OPTION...]
+send_traced() {
+	at "$1" http "$3" -H "traceparent: $2" "${@:4}" >/dev/null
 }
 # trace NUMBER CONDITION: evaluate it on the trace's spans, which are indexed by name.
 trace() {
@@ -36,8 +34,7 @@ expect_trace() {
 	trace "$@" >/dev/null || fail "trace $1: $(grep "$(id "$1")" "$spans")"
 }
 counted() { # NODE RESULT
-	curl -s --unix-socket "$work/n$1/sock" http://tally/metrics |
-		grep "^tally_trace_spans_total{result=\"$2\"} [1-9]"
+	at "$1" metric_exceeds "tally_trace_spans_total{result=\"$2\"}" 0
 }
 
 for url in collector:4318 ftp://collector http://user:PASSWORD@collector http://; do
@@ -53,20 +50,20 @@ launch 3 --join "$(peer 1)"
 wait_for_three_voters
 
 # --- tracing is off by default, but the logs still show the trace ID
-request 3 "00-$(id 1)-$parent-01" ping
+send_traced 3 "00-$(id 1)-$parent-01" ping
 on 3 --json logs access | jq -es "any(.trace_id == \"$(id 1)\")" >/dev/null
 
 # --- requests that are not sampled, and invalid headers
 for header in "00-$(id 2)-$parent-00" "00-$(id 2)-$parent-01-more" "ff-$(id 2)-$parent-01" \
 	"00-$(id 2)-0000000000000000-01" "00-$(id 0)-$parent-01" "00-$(id 2)-${parent^^}-01" 00 ---; do
-	request 1 "$header" ping
+	send_traced 1 "$header" ping
 done
 
 # --- a write at the leader, a forwarded write, and a read
 holds 1 ".leader == .self" || fail "node 1 lost the leadership"
-request 1 "00-$(id 3)-$parent-01" set -d '{"key":"SECRET","value":"SECRET"}' -H 'tracestate: vendor=x'
-request 2 "00-$(id 4)-$parent-01" set -d '{"key":"SECRET","value":"SECRET"}'
-request 2 "01-$(id 5)-$parent-09-future" 'get?key=SECRET' -H $'tracestate: \xff'
+send_traced 1 "00-$(id 3)-$parent-01" set -d '{"key":"SECRET","value":"SECRET"}' -H 'tracestate: vendor=x'
+send_traced 2 "00-$(id 4)-$parent-01" set -d '{"key":"SECRET","value":"SECRET"}'
+send_traced 2 "01-$(id 5)-$parent-09-future" 'get?key=SECRET' -H $'tracestate: \xff'
 # shellcheck disable=SC2016 # jq's variables
 {
 	expect_trace 3 '.request as $r | keys == ["apply", "replicate", "request"] and
@@ -91,18 +88,17 @@ wait_for jq -es 'any(.parent == "" and .["db.operation.name"] == "ping")' "$span
 # --- a tripped breaker drops spans, and a reset resumes the export
 breaker() { on "$1" --json breaker status tracing | jq -e ".breakers[0] | $2"; }
 on 2 breaker trip tracing >/dev/null
-request 2 "00-$(id 7)-$parent-01" ping
+send_traced 2 "00-$(id 7)-$parent-01" ping
 wait_for breaker 2 '.state == "tripped" and .refusals > 0 and .failures == 0'
 wait_for counted 2 dropped
 on 2 breaker reset tracing >/dev/null
-request 2 "00-$(id 8)-$parent-01" ping
+send_traced 2 "00-$(id 8)-$parent-01" ping
 expect_trace 8 .request
 trace 7 'length == 0' >/dev/null || fail "a span passed the tripped breaker"
 
 # --- the remaining spans are sent at shutdown
-request 2 "00-$(id 6)-$parent-01" ping
-daemon_pid=$(cat "$work/n2/pid")
-stop_daemon
+send_traced 2 "00-$(id 6)-$parent-01" ping
+stop_node 2
 trace 6 .request >/dev/null || fail "the last span was lost"
 [ ! -s "$work/invalid" ] || fail "$(cat "$work/invalid")"
 
@@ -119,7 +115,7 @@ expect_status 0 on 1 set down 1
 # --- failures open the breaker, and it closes once the collector is back
 wait_for breaker 1 '.state == "open" and .refusals > 0'
 /usr/bin/python3 "$top_srcdir/tests/lib/otlp_collector.py" "$port" >"$spans" &
-daemon_pids="$daemon_pids $!"
+track $!
 wait_for breaker 1 '.state == "closed"'
 wait_for test -s "$spans"
 wait_for logged 1 'exporting spans again'

@@ -22,7 +22,7 @@ s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 s.bind(sys.argv[1])
 while True:
     print(s.recv(4096).decode())' "$work/notify" >"$work/notified" &
-daemon_pids="$daemon_pids $!"
+track $!
 wait_for test -S "$work/notify"
 
 # --- a node that cannot join, and one without peers
