@@ -129,6 +129,7 @@ dist_check_SCRIPTS += \
 	tests/lint/conf.sh \
 	tests/lint/docs.sh \
 	tests/lint/errors.sh \
+	tests/lint/fixtures.sh \
 	tests/lint/format.sh \
 	tests/lint/includes.sh \
 	tests/lint/man.sh \

@@ -1,37 +1,54 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 # Run shellcheck on every shell script.
+#
+# It would analyse a library again for each script that sources it. It therefore
+# runs in a directory where each library is replaced by a summary.
 set -eu
-cd "${top_srcdir:?}"
-command -v shellcheck >/dev/null || {
-	echo "shellcheck is not installed"
-	exit 77
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+require shellcheck
+
+# summarize FILE: print a script that sources the same files, defines the same
+# functions, and assigns and reads the same variables.
+summarize() {
+	grep -v '^[[:space:]]*#' "$1" >"$work/code"
+	grep '^\. ' "$work/code" || :
+	sed -n 's/^\([a-z_0-9]*\)().*/\1() { :; }/p' "$work/code"
+	{
+		grep -oE '(^|[[:space:]])[A-Za-z_][A-Za-z_0-9]*=' "$work/code"
+		grep -oE '\{[a-z_]+:=' "$work/code"
+	} | tr -d '{: \t' | sort -u | xargs echo export
+	sed -n 's/^[[:space:]]*declare -g\{0,1\}[aA] /declare -a /p' "$work/code"
+	grep -oE '\$\{?[A-Za-z_][A-Za-z_0-9]*' "$work/code" | tr -d '{' | sort -u | xargs echo :
 }
-list=$(mktemp)
-trap 'rm -f "$list" "$list.todo"' EXIT
-ci=$([ ! -d .ci ] || echo .ci)
-# shellcheck disable=SC2086 # absent from the tarball
-find $ci contrib doc src daemon fs tests -type f ! -name '*~' \
-	! -path 'tests/data/*' | sort >"$list"
-n=0
-rc=0
-while read -r f; do
-	case $f in
-	*/completion/_*) continue ;; # zsh, which shellcheck cannot parse
-	*/completion/*) shell=bash ;;
-	*)
-		shell=$(sed -n '1s/^#!.*[/ ]\(ba\)\{0,1\}sh\( .*\)\{0,1\}$/\1sh/p' "$f")
-		case $f in *.sh | *.sh.in)
-			: "${shell:=$(sed -n '2s/^# shellcheck shell=\(bash\)$/\1/p' "$f")}" "${shell:=sh}"
-			;;
-		esac
-		[ -n "$shell" ] || continue
-		;;
-	esac
-	n=$((n + 1))
-	echo "$shell $f"
-done <"$list" >"$list.todo"
-xargs -r -L 1 -P "$(nproc)" shellcheck -x -s <"$list.todo" || rc=1
-echo "$n scripts read"
-[ "$n" -gt 0 ] || exit 1
-exit $rc
+
+# Print the dialect and the path of each script.
+list_scripts() {
+	# shellcheck disable=SC2046 # .ci is absent from the tarball
+	find $([ ! -d .ci ] || echo .ci) contrib doc src daemon fs tests -type f ! -name '*~' \
+		! -name '*.[ch]' ! -path 'tests/data/*' ! -path '*/completion/_*' -exec awk '
+		FNR == 1 { shell = FILENAME ~ /completion/ ? "bash" : FILENAME ~ /\.sh(\.in)?$/ ? "sh" : "" }
+		FNR == 1 && /^#!.*[\/ ](ba)?sh( |$)/ { shell = /bash/ ? "bash" : "sh" }
+		FNR == 2 && shell && /^# shellcheck shell=/ { shell = substr($3, 7) }
+		FNR == 2 { if (shell) print shell, FILENAME; nextfile }' {} +
+}
+
+cd "$top_srcdir"
+list_scripts >"$work/scripts"
+has_lines "$work/scripts" 100 || fail "found too few scripts"
+cut -d ' ' -f 2 "$work/scripts" | xargs grep -ho '^\. "$[^/]*/tests/[^"]*' | sed 's|^[^/]*/||' |
+	sort -u >"$work/libraries"
+while read -r library; do
+	mkdir -p "$work/summaries/${library%/*}"
+	summarize "$library" >"$work/summaries/$library"
+done <"$work/libraries"
+
+cd "$work/summaries"
+status=0
+for shell in sh dash bash; do
+	sed -n "s/^$shell //p" "$work/scripts" |
+		while read -r script; do printf '%s\0' "$top_srcdir/$script"; done |
+		xargs -0 -r -n 10 -P "$(nproc)" shellcheck -x -s $shell || status=1
+done
+[ $status -eq 0 ] || fail "shellcheck has findings"
+echo "$(wc -l <"$work/scripts") scripts read"
