@@ -18,7 +18,6 @@
 set -eu
 rounds=${1:-${TEST_ROUNDS:-20}}
 seed=${2:-${TEST_SEED:-$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}}
-# shellcheck source=tests/lib/sh/netns.sh
 . "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 echo "seed $seed, $rounds rounds"
@@ -28,6 +27,8 @@ stop_follower isolate_leader isolate_follower mute_leader deafen_leader \
 one_way_follower cut_pair bad_network clock_jump full_disk full_disk_leader \
 transfer join_remove damage restart_leader}
 rounds_of_lap=5
+pause_us=6000 # between the operations of a client
+[ "${TEST_FULL-}" != 1 ] || pause_us=1500
 
 # Print one line per round: a fault and three random numbers below 1000.
 schedule() {
@@ -49,7 +50,7 @@ schedule() {
 }
 
 # Give node 3 a small file system, if possible.
-make_disk() {
+mount_small_disk() {
 	truncate -s 256M "$work/image"
 	mkfs.ext4 -q -m 0 "$work/image"
 	mkdir "$work/disk"
@@ -61,8 +62,8 @@ make_disk() {
 	ln -s "$work/disk/data" "$work/n3/data"
 }
 
-# wipe N: delete the node's data.
-wipe() {
+# erase N: delete the node's data.
+erase() {
 	find "$work/n$1/data/" -mindepth 1 -delete
 }
 
@@ -100,7 +101,7 @@ choose() {
 
 kill_these() {
 	for n in "$@"; do
-		end "$n" KILL
+		crash "$n"
 	done
 	dwell
 	for n in "$@"; do
@@ -109,7 +110,7 @@ kill_these() {
 }
 
 kill_one() {
-	end "$1" KILL
+	crash "$1"
 	dwell
 	others_serve "$1"
 	launch_joining "$1"
@@ -132,7 +133,7 @@ fault_kill_all() {
 }
 
 fault_restart_leader() {
-	stop_cleanly "$leader"
+	stop_node "$leader"
 	launch_joining "$leader"
 }
 
@@ -249,8 +250,7 @@ is_voter() {
 remove() {
 	wait_leader
 	on_timeout=10 on "$leader" member remove "$(cat "$work/n$1/id")" || :
-	! curl -s --max-time 2 --unix-socket "$(sock "$leader")" \
-		http://tally/cluster | grep -q "\"$(cat "$work/n$1/id")\""
+	holds "$leader" "all(.members[]; .id != \"$(cat "$work/n$1/id")\")"
 }
 
 fault_join_remove() {
@@ -260,8 +260,8 @@ fault_join_remove() {
 	node_id 4 >"$work/n4/id"
 	dwell
 	wait_for remove 4
-	end 4 TERM
-	wipe 4
+	end_process TERM "$(pid_of 4)"
+	erase 4
 }
 
 # Corrupt the log at a position that cannot be a torn write.
@@ -269,17 +269,17 @@ fault_damage() {
 	wait_for are_healthy 1 2 3
 	choose
 	# A restart closes the open segments.
-	stop_cleanly "$a"
-	launch "$a"
+	stop_node "$a"
+	net_launch "$a"
 	wait_for is_ready "$a"
-	stop_cleanly "$a"
+	stop_node "$a"
 	node_id "$a" >"$work/n$a/id"
 	segment=$(find "$work/n$a/data/raft/" -name '0*-0*' | sort | head -n 1)
 	[ -n "$segment" ] || fail "node $a has no closed segment"
 	size=$(stat -c %s "$segment")
 	printf 'damage' | dd of="$segment" bs=1 seek=$((size / 2)) conv=notrunc \
 		status=none
-	launch "$a"
+	net_launch "$a"
 	wait_for grep -q "alarm=repaired.*${segment##*/}" "$work/n$a/log"
 	# Until it is a voter again, no other node may fail.
 	wait_for are_healthy 1 2 3
@@ -289,13 +289,13 @@ fault_damage() {
 
 all_alive() {
 	for n in 1 2 3; do
-		is_alive "$n" || fail "node $n exited unexpectedly:
+		kill -0 "$(pid_of "$n")" || fail "node $n exited unexpectedly:
 $(tail -n 5 "$work/n$n/log")"
 	done
 }
 
 lap_begin() {
-	clients_begin "$lap" -c 8 -u 1500 -b 500 -s "$seed" -- 1 2 3 4
+	clients_begin "$lap" -c 8 -u "$pause_us" -b 500 -s "$seed" -- 1 2 3 4
 }
 
 lap_end() {
@@ -303,7 +303,6 @@ lap_end() {
 	wait_for are_healthy 1 2 3
 	clients_end
 	converge 1 2 3
-	echo "one state, index and revision: $same"
 	is_linearizable "$lap" || fail "lap $lap: not linearizable"
 	verify_acknowledged 1 2 3
 	rm "$work/history-$lap"
@@ -315,7 +314,7 @@ lap=1
 cluster_preload=$([ "${enable_sanitizers:?}" != no ] || echo "$top_builddir/tests/fault/inject.so")
 cluster_begin 4 '  snapshot_entries: 1000' '  snapshot_log_bytes: 1M' \
 	'min_free_bytes: 8M'
-make_disk
+mount_small_disk
 cluster_start 1 2 3
 schedule >"$work/schedule"
 while read -r fault r1 r2 r3; do

@@ -4,7 +4,6 @@
 # messages to the peer ports. It must learn nothing and cause no election,
 # client failure or linearizability violation.
 set -eu
-# shellcheck source=tests/lib/sh/netns.sh
 . "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 
@@ -17,20 +16,19 @@ cluster_start 1 2 3
 # All pairwise connections have been recorded.
 echo "record /dev/null" >&7
 wait_leader
-term=$(of "$leader" .term)
+term=$(at "$leader" status_of .term)
 clients_begin a -c 6 -u 2000 -- 1 2 3
 for n in 1 2 3; do
 	nsenter --net="/run/netns/$net-4" python3 \
 		"${top_srcdir:?}/tests/lib/intruder.py" "10.77.0.$n" 8082 \
 		"$work/record" 5 >"$work/intruder-$n" 2>&1 7>&- &
-	daemon_pids="$daemon_pids $!"
+	track $!
 	eval "intruder_$n=$!"
 done
 # shellcheck disable=SC2154 # set by eval
 for pid in $intruder_1 $intruder_2 $intruder_3; do
 	status=0
-	wait "$pid" || status=$?
-	forget "$pid"
+	reap "$pid" || status=$?
 	[ "$status" -eq 0 ] || fail "the intruder: $(cat "$work"/intruder-?)"
 done
 cat "$work"/intruder-?
@@ -38,5 +36,5 @@ clients_end
 grep -q ' 0 with an unknown outcome, 0 not done' "$work/clients-a" ||
 	fail "client requests failed"
 converge 1 2 3
-[ "$(of "$leader" .term)" -eq "$term" ] || fail "there was an election"
+[ "$(at "$leader" status_of .term)" -eq "$term" ] || fail "there was an election"
 is_linearizable a || fail "not linearizable"

@@ -12,7 +12,6 @@ if [ "${enable_fs:-yes}" = no ] || [ ! -c /dev/fuse ]; then
 	echo "FUSE is not available"
 	exit 77
 fi
-# shellcheck source=tests/lib/sh/netns.sh
 . "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 
@@ -72,7 +71,7 @@ round() { # STYLE NAMESPACE FAULT
 		: >"$dir/acked$n"
 		count "$n" 7>&- &
 		counters+=($!)
-		daemon_pids="$daemon_pids $!"
+		track $!
 	done
 	counts_on 2
 	: >"$dir/stall2"

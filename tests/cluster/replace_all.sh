@@ -3,7 +3,6 @@
 # All three machines are replaced in turn as doc/OPERATIONS.md describes, while a
 # throttled link delays their blobs. No node votes or counts before it has them.
 set -eu
-# shellcheck source=tests/lib/sh/netns.sh
 . "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 require tc
@@ -26,33 +25,33 @@ has_all_chunks() {
 }
 
 is_voter() {
-	of "$1" '.role == "follower" or .role == "leader"'
+	at "$1" status_is '.members > 0 and (.role == "follower" or .role == "leader") and
+		.joining == false'
 }
 
 replace() {
-	end "$1" KILL
+	crash "$1"
 	rm -r "$work/n$1/data"
-	launch "$1" --name "db$1" --join "$(others "$1")"
+	net_launch "$1" --name "db$1" --join "$(others "$1")"
 	TALLY_SOCKET=$(sock "$1") timeout 240 sh -c \
 		"${procedure//sudo /} && ls $work/n$1/data/blobs/??/*" \
 		>"$work/waited" 2>&1 &
 	waiter=$!
-	daemon_pids="$daemon_pids $waiter"
-	wait_for eval "of $1 '.members > 0' && is_voter $1 && of $1 '.joining == false'"
+	track "$waiter"
+	wait_closely is_voter "$1"
 	has_all_chunks "$1" || fail "node $1 became a voter without its chunks"
-	wait $waiter || fail "the wait for node $1 failed: $(tail -n 3 "$work/waited")"
-	forget $waiter
+	reap $waiter || fail "the wait for node $1 failed: $(tail -n 3 "$work/waited")"
 	[ "$(grep -c /blobs/ "$work/waited")" -eq "$(wc -l <"$work/chunks")" ] ||
 		fail "the wait ended before node $1 had its chunks"
 }
 
 cluster_begin 3
-launch 1 --name db1
+net_launch 1 --name db1
 wait_for is_ready 1
 for n in 2 3; do
-	launch $n --name "db$n" --join 10.77.0.1:8082
+	net_launch $n --name "db$n" --join 10.77.0.1:8082
 done
-wait_for of 1 '.voters == 3 and .failures_tolerated == 1'
+wait_for at 1 status_is '.voters == 3 and .failures_tolerated == 1'
 on_timeout=120
 for name in first second; do
 	head -c $blob_bytes /dev/urandom >"$work/$name"
@@ -77,4 +76,4 @@ for n in 1 2 3; do
 		on $n blob get $name | cmp - "$work/$name"
 	done
 done
-wait_for of 1 '.members == 3 and .failures_tolerated == 1'
+wait_for at 1 status_is '.members == 3 and .failures_tolerated == 1'

@@ -3,7 +3,6 @@
 # Kill all nodes before they record that they have joined. After a restart they
 # must recover from their logs, without a new admission or any data loss.
 set -eu
-# shellcheck source=tests/lib/sh/netns.sh
 . "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 on_timeout=30
@@ -18,7 +17,7 @@ cluster_begin 3
 cluster_start 1 2 3
 expect_status 0 on 2 set kept yes
 for n in 1 2 3; do
-	end "$n" KILL
+	crash "$n"
 done
 for n in 1 2 3; do
 	forget_join "$n"

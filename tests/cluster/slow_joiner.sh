@@ -2,12 +2,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # A node on a slow network becomes a voter under continuous client load.
 set -eu
-# shellcheck source=tests/lib/sh/netns.sh
 . "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 
 cluster_begin 2
-launch 1
+net_launch 1
 wait_for is_ready 1
 net 1 2 20 0 3 0
 TALLY_SOCKET=$(sock 1)

@@ -4,13 +4,12 @@
 # non-linearizable while meeting their own guarantees. The same run with
 # linearizable reads must pass.
 set -eu
-# shellcheck source=tests/lib/sh/netns.sh
 . "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 
 # is_stale N: succeed if N lags well behind the leader.
 is_stale() {
-	there=$(of "$leader" .revision) && here=$(of "$1" .revision) &&
+	there=$(at "$leader" status_of .revision) && here=$(at "$1" status_of .revision) &&
 		[ "$there" -gt $((here + 100)) ]
 }
 
