@@ -133,7 +133,7 @@ if [ -n "${TEST_FULL-}" ]; then
 	waiter=$!
 	wait_for test -e stopped
 	sleep 3
-	kill -CONT $daemon_pid
+	kill -CONT "$daemon_pid"
 	wait $waiter
 fi
 stop_daemon
