@@ -85,6 +85,8 @@ class Mount:
         self.launch()
         wait_for(lambda: self.is_mounted() or self.process.poll() is not None, f"{self!r}")
         assert self.process.poll() is None, self.log()
+        # Until a request is served, the supervisor may have another child than its worker.
+        files.outcome(os.stat, self)
         return self
 
     def is_mounted(self):
