@@ -27,13 +27,16 @@ schedule() {
 	}'
 }
 
-crash_repeatedly() { # KILLS
+# crash_repeatedly KILLS CONDITION...: the first kill waits for the condition.
+crash_repeatedly() {
 	echo "TEST_SEED=$seed"
 	start_daemon "$work/node"
 	start_writers "$seed" 6
-	wait_for status_is '.applied_index > 200'
+	wanted=$1
+	shift
+	wait_for "$@"
 	kills=0
-	schedule "$1" >"$work/schedule"
+	schedule "$wanted" >"$work/schedule"
 	while read -r seconds from; do
 		[ "$from" = start ] || wait_closely daemon_is_ready
 		# This sleep times the fault; it does not wait for a condition.
@@ -46,7 +49,7 @@ crash_repeatedly() { # KILLS
 	done <"$work/schedule"
 	wait_for daemon_is_ready
 	stop_writers
-	[ "$kills" -eq "$1" ] || fail "the writers exited too early"
+	[ "$kills" -eq "$wanted" ] || fail "the writers exited too early"
 }
 
 all_have_expired() {
@@ -78,17 +81,18 @@ test_crashes_lose_nothing_and_the_log_replays() {
 	start_daemon "$work/node"
 	stop_daemon
 	cp "$work/node/data/state/data.mdb" "$work/initial.mdb"
-	crash_repeatedly $((2 * rounds))
+	crash_repeatedly $((2 * rounds)) status_is '.revision > 0'
 	replay
+}
+
+log_is_truncated() {
+	ls "$work"/node/data/raft/snapshot-*.meta && ! ls "$work"/node/data/raft/0000000000000001-*
 }
 
 test_crashes_lose_nothing_while_the_log_is_truncated() {
 	export TALLY_RAFT_SNAPSHOT_ENTRIES=50 TALLY_RAFT_SNAPSHOT_LOG_BYTES=64K
-	crash_repeatedly "$rounds"
-	set -- "$work"/node/data/raft/snapshot-*.meta
-	[ -e "$1" ] || fail "there was no snapshot"
-	set -- "$work"/node/data/raft/0000000000000001-*
-	[ ! -e "$1" ] || fail "the log was not truncated: $*"
+	crash_repeatedly "$rounds" log_is_truncated
+	log_is_truncated || fail "the log was not truncated"
 	stop_daemon
 }
 

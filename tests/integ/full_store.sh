@@ -26,7 +26,7 @@ tally key create leaked >"$work/key"
 chmod 600 "$work/key"
 head -c 500000 /dev/zero >"$work/value"
 count=0
-wait_for is_full
+wait_closely is_full
 expect_status 1 tally txn '{"then":[{"op":"delete","key":"n"},{"op":"set","key":"x","value":"1"}]}'
 expect_err 'full'
 

@@ -27,7 +27,7 @@ grep -q '^X-RateLimit-Burst: 3' "$work/head" || fail "$(cat "$work/head")"
 is_refused() {
 	[ "$(get)" = 429 ]
 }
-wait_for is_refused
+wait_closely is_refused
 grep -q '^Retry-After: 1' "$work/head" || fail "$(cat "$work/head")"
 grep -q '^X-RateLimit-Remaining: 0' "$work/head" || fail "$(cat "$work/head")"
 grep -q TALLY_ERATE "$work/body" || fail "$(cat "$work/body")"
@@ -49,7 +49,7 @@ has_used_up() {
 # token may arrive in between, so try as often as a separate limit would allow.
 is_limited() {
 	for _ in 1 2 3; do
-		wait_for has_used_up
+		wait_closely has_used_up
 		[ "$("$@")" != 429 ] || return 0
 	done
 	return 1
