@@ -265,8 +265,16 @@ static int conf_apply(struct conf *c, const struct conf_input *in,
 	for (int i = 0; i < CONF_FIELDS; i++) {
 		enum conf_id id = (enum conf_id)i;
 		const char *value = conf_lookup(in, id, source);
-		int err = value ? conf_set(c, id, value, source, msg) : 0;
+		int err = 0;
 
+		if (value && id == CONF_SOCKET && source == CONF_FROM_ENV &&
+		    strchr(value, ','))
+			err = tally_fail(msg, TALLY_EINVAL,
+			    "is a client's list of sockets, but the daemon "
+			    "listens on one; select it with -s, or unset the "
+			    "variable");
+		else if (value)
+			err = conf_set(c, id, value, source, msg);
 		if (err) {
 			conf_prefix_origin(in, id, source, msg);
 			return err;

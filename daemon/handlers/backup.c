@@ -258,10 +258,11 @@ int handle_backup_new(struct request *r, const struct backup_new_args *a)
 	    .on_started = a->async ? on_started : NULL,
 	    .on_done = on_created};
 	err = backup_label_check(c->order.label, &r->msg);
-	if (!err && strcmp(c->order.label, OP_SAFETY_LABEL) == 0)
+	if (!err && (strcmp(c->order.label, OP_SAFETY_LABEL) == 0 ||
+			strcmp(c->order.label, "latest") == 0))
 		err = request_fail(r, TALLY_EINVAL,
-		    "the label \"" OP_SAFETY_LABEL
-		    "\" is reserved; choose another");
+		    "the label \"%s\" is reserved; choose another",
+		    c->order.label);
 	if (!err && a->has_tenant)
 		err = set_tenant(c, a->tenant);
 	if (!err)

@@ -235,6 +235,7 @@ struct gap_request {
 	size_t changes; /* that it covers; at most PREVIEW_CHANGES_MAX */
 	struct tally_bytes current[PREVIEW_CURRENT_MAX];
 	size_t ncurrent;
+	bool is_known; /* the path exists, or is already within a gap */
 };
 
 static void add_current(
@@ -293,8 +294,10 @@ static int survey(struct request *r, struct gap_request *g)
 	for (int i = 0; !err && g->action == HISTORY_PURGE && i < 2; i++) {
 		scope.space = i ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
 		if (g->path.len &&
-		    !query_stat(r->view.txn, &scope, g->path, &attr))
+		    !query_stat(r->view.txn, &scope, g->path, &attr)) {
+			g->is_known = true;
 			add_current(r, g, g->path);
+		}
 	}
 	for (size_t i = 0; !err && g->action == HISTORY_PURGE && i < g->changes;
 	     i++)
@@ -384,7 +387,7 @@ static int on_swept(struct request *r, const struct cmd_result *result)
 }
 
 /* Explain in advance why the state machine would refuse the gap. */
-static int check_gap(struct request *r, const struct gap_request *g)
+static int check_gap(struct request *r, struct gap_request *g)
 {
 	struct tally_reader in;
 	struct history_window w;
@@ -404,6 +407,7 @@ static int check_gap(struct request *r, const struct gap_request *g)
 			return request_fail(r, TALLY_EINVAL,
 			    "a directory above this path is excluded; include "
 			    "that first (see `tally history status`)");
+		g->is_known |= tally_path_within(g->path, old.path);
 		is_excluded |= excludes && tally_bytes_eq(old.path, g->path);
 		count += old.until > w.first &&
 			 (excludes || g->action != HISTORY_PURGE ||
@@ -446,6 +450,10 @@ static int handle_gap(struct request *r, enum history_action action,
 		return err;
 	if (action != HISTORY_INCLUDE && (err = survey(r, g)))
 		return err;
+	if (action == HISTORY_PURGE && path.len && !g->changes && !g->is_known)
+		return request_fail(r, TALLY_ENOTFOUND,
+		    "this path does not exist and has no retained history, so "
+		    "nothing was purged; check its spelling and the tenant");
 	if (!is_confirmed && (g->changes || action == HISTORY_PURGE))
 		return reply_gap(r, true, store_state(r->view.txn)->revision);
 	return propose(r, &cmd, on_swept);

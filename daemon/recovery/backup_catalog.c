@@ -345,14 +345,20 @@ static int delete_attempt(
 	return 0;
 }
 
-/* A label stands for its newest backup, except when that would be deleted. */
+/* A label or "latest" stands for the newest backup, except when that would be
+ * deleted: a repeated request would then delete another. */
 static int check_unambiguous(const struct backup_request *r,
     const struct view *v, const struct manifest *chosen)
 {
 	struct tally_buf others;
 	int err = 0;
 
-	if (r->query.kind != REPO_NAME || !strcmp(r->query.name, chosen->id))
+	if (r->query.kind != REPO_NAME)
+		return tally_fail(r->msg, TALLY_EINVAL,
+		    "\"latest\" cannot be deleted by that name; use its ID "
+		    "instead: %s",
+		    chosen->id);
+	if (!strcmp(r->query.name, chosen->id))
 		return 0;
 	tally_buf_init(&others, SIZE_MAX);
 	for (size_t i = 0; i < v->sites.count; i++) {

@@ -76,7 +76,12 @@ static int check_file(
     const char *action, const char *file, struct tally_errmsg *msg)
 {
 	char path[PATH_MAX];
+	struct stat st;
 
+	if (stat(file, &st) == 0 && S_ISDIR(st.st_mode)) {
+		errno = EISDIR;
+		return tally_fail_errno(msg, action, file);
+	}
 	(void)snprintf(path, sizeof(path), "%s", file);
 	if (!*file || faccessat(AT_FDCWD, file, W_OK, AT_EACCESS) == 0 ||
 	    (errno == ENOENT && faccessat(AT_FDCWD, dirname(path), W_OK | X_OK,

@@ -1,15 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The commands for API keys and tenant limits. */
+/* The commands for API keys and tenants. */
 #include <config.h>
 
 #include "cli/columns.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "base/redact.h"
+#include "cli/restore.h"
 #include "wire/api_key.h"
+#include "wire/units.h"
 
 enum { KEY_ID_DIGITS = 2 * APIKEY_ID_LEN, KEYS_PAGE = 10000 };
 
@@ -19,14 +22,15 @@ enum { KEY_ID_DIGITS = 2 * APIKEY_ID_LEN, KEYS_PAGE = 10000 };
 
 static const struct {
 	const char *api, *name;
+	bool (*parse)(const char *text, uint64_t *out);
 } limits[] = {
-    {"bytes_on_disk", "bytes"},
-    {"entries", "entries"},
-    {"bytes_in_memory", "cache"},
-    {"events_emitted", "events"},
-    {"subscribers", "subscribers"},
-    {"rate_per_second_data_limit", "rate"},
-    {"rate_per_second_event_limit", "event-rate"},
+    {"bytes_on_disk", "bytes", units_parse_bytes},
+    {"entries", "entries", cli_to_number},
+    {"bytes_in_memory", "cache", units_parse_bytes},
+    {"events_emitted", "events", cli_to_number},
+    {"subscribers", "subscribers", cli_to_number},
+    {"rate_per_second_data_limit", "rate", cli_to_number},
+    {"rate_per_second_event_limit", "event-rate", cli_to_number},
 };
 
 void cli_print_limits(const cJSON *json)
@@ -65,7 +69,7 @@ static int limits_parse(const struct cli *c, struct tally_buf *out)
 		       !tally_bytes_eq(name, tally_bytes_str(limits[k].name)))
 			k++;
 		if (k == COUNT(limits) || !*equals ||
-		    !cli_to_number(equals + 1, &n))
+		    !limits[k].parse(equals + 1, &n))
 			return cli_misuse(c, word,
 			    "expected NAME=NUMBER, with a name that 'tally "
 			    "limits' lists");
@@ -100,7 +104,109 @@ int cli_limits(struct cli *c)
 	return status || !c->given[CLI_JSON] ? status : cli_print_response(c);
 }
 
+/* --- clear */
+
+/* since is the revision before, or empty if there is no history. */
+static void print_cleared(struct cli *c, const char *tenant, const char *since)
+{
+	const cJSON *json = cli_json(c);
+	char *undo;
+
+	(void)printf("deleted %s entries\n", cli_field(json, "deleted"));
+	if (!*since || strcmp(cli_field(json, "deleted"), "0") == 0)
+		return;
+	(void)puts(
+	    "keys and blobs can be reverted while the history retains them");
+	undo = tally_format("tally revert --since %s --until %s -t %s --yes",
+	    since, cli_field(json, "revision"), tenant);
+	cli_print_undo(c, undo);
+	free(undo);
+}
+
+int cli_clear(struct cli *c)
+{
+	char *tenant, since[CLI_FIELD_MAX] = "";
+	int status;
+
+	if (!c->given[CLI_YES])
+		return cli_misuse(c, c->subject,
+		    "this deletes all of the tenant's data; add --yes to "
+		    "confirm");
+	if (c->given[CLI_JSON])
+		return cli_execute(c);
+	c->subject = tenant = tally_strdup(call_get(&c->call, "tenant"));
+	/* The deletion takes several revisions, and reports only the last. An
+	 * unreadable history must not prevent it. */
+	cli_begin(c, "history_status");
+	if (!cli_request(c, NULL) &&
+	    cJSON_IsTrue(cJSON_GetObjectItem(cli_json(c), "enabled")))
+		(void)snprintf(since, sizeof(since), "%s",
+		    cli_field(cli_json(c), "revision"));
+	cli_begin(c, "tenant_clear");
+	call_put_text(&c->call, "tenant", tenant);
+	status = cli_send(c, NULL);
+	if (!status)
+		print_cleared(c, tenant, since);
+	c->subject = NULL;
+	free(tenant);
+	return status;
+}
+
 /* --- API keys */
+
+int cli_key_create(struct cli *c)
+{
+	const char *prefix = call_get(&c->call, "prefix");
+	const int status = cli_execute(c);
+
+	if (!status && prefix && *prefix && prefix[strlen(prefix) - 1] != '/')
+		(void)fprintf(stderr,
+		    "tally: warning: the prefix does not end in a slash, so "
+		    "the "
+		    "API key also reaches names such as \"%s2\"\n",
+		    prefix);
+	return status;
+}
+
+static bool is_of_given_tenant(const struct cli *c, const cJSON *key)
+{
+	return !c->given[CLI_TENANT] ||
+	       strcmp(cli_field(key, "tenant"), c->given[CLI_TENANT]) == 0;
+}
+
+int cli_key_list(struct cli *c)
+{
+	cJSON *json, *keys;
+	char *text;
+	int status;
+
+	if (!c->given[CLI_TENANT])
+		return cli_execute(c);
+	if (call_get(&c->call, "offset") || call_get(&c->call, "limit"))
+		return cli_misuse(
+		    c, NULL, "--tenant conflicts with --offset and --limit");
+	if ((status = cli_send(c, NULL)))
+		return status;
+	json = cJSON_Duplicate(cli_json(c), true);
+	keys = cJSON_GetObjectItem(json, "keys");
+	for (cJSON *key = keys ? keys->child : NULL, *next; key; key = next) {
+		next = key->next;
+		if (!is_of_given_tenant(c, key))
+			cJSON_Delete(cJSON_DetachItemViaPointer(keys, key));
+	}
+	if (!c->given[CLI_JSON] && isatty(STDOUT_FILENO))
+		cli_escape_json(json);
+	text = cJSON_PrintUnformatted(json);
+	if (!text)
+		status = cli_fail(c, NULL, TALLY_EIO, "invalid response");
+	else if (c->given[CLI_JSON])
+		(void)puts(text);
+	else
+		cli_print_keys(json);
+	cJSON_free(text);
+	cJSON_Delete(json);
+	return status;
+}
 
 /* Print only the secret, so that `tally key create ci >FILE` works with -k. */
 void cli_print_secret(const cJSON *json)
@@ -189,7 +295,8 @@ static int match_keys(
 		keys = status ? NULL : cJSON_GetObjectItem(cli_json(c), "keys");
 		cJSON_ArrayForEach(key, keys)
 		{
-			if (strcmp(cli_field(key, "key_name"), name) == 0)
+			if (strcmp(cli_field(key, "key_name"), name) == 0 &&
+			    is_of_given_tenant(c, key))
 				add_match(m, key);
 		}
 		offset += KEYS_PAGE;
@@ -221,6 +328,10 @@ static int run_by_name(struct cli *c, const struct op *op, const char *name)
 		return cli_misuse(c, NULL,
 		    "to revoke every API key, use `tally key revoke all`; to "
 		    "delete stored keys, use `tally delete -r`");
+	if (is_all && c->given[CLI_TENANT])
+		return cli_misuse(c, NULL,
+		    "--tenant applies only to the name of an API key, not to "
+		    "all");
 	tally_buf_init(&m.list, SIZE_MAX);
 	status = match_keys(c, name, NULL, &m);
 	if (!status && !m.count && !strcmp(op->name, "key_show"))
@@ -254,7 +365,10 @@ int cli_key_command(struct cli *c)
 	if (tally_has_secret(operand) ||
 	    (strlen(operand) == KEY_ID_DIGITS &&
 		strspn(operand, "0123456789abcdefABCDEF") == KEY_ID_DIGITS))
-		return cli_execute(c);
+		return c->given[CLI_TENANT] ? cli_misuse(c, NULL,
+						  "--tenant applies only to "
+						  "the name of an API key")
+					    : cli_execute(c);
 	name = tally_strdup(operand);
 	status = run_by_name(c, op, name);
 	free(name);

@@ -10,12 +10,34 @@
 #include "cli/columns.h"
 #include "cli/location.h"
 #include "repo/snapshot.h"
+#include "wire/point.h"
 
 static void print_warning(const cJSON *json, const char *member)
 {
 	if (*cli_field(json, member))
 		(void)fprintf(
 		    stderr, "tally: warning: %s\n", cli_field(json, member));
+}
+
+const char *cli_backup_name(const char *word)
+{
+	const size_t len = strlen(POINT_BACKUP_PREFIX);
+
+	return strncmp(word, POINT_BACKUP_PREFIX, len) == 0 && word[len]
+		   ? word + len
+		   : word;
+}
+
+void cli_put_backup_name(struct cli *c, const char *arg)
+{
+	const char *word = call_get(&c->call, arg);
+	char *name;
+
+	if (!word)
+		return;
+	name = tally_strdup(cli_backup_name(word));
+	call_put_text(&c->call, arg, name);
+	free(name);
 }
 
 /* --- create and drill */
@@ -82,6 +104,7 @@ int cli_backup_drill(struct cli *c)
 {
 	int status;
 
+	cli_put_backup_name(c, "id");
 	call_put_text(&c->call, "wait", "false");
 	status = cli_send(c, NULL);
 	if (status)
@@ -179,6 +202,8 @@ static int run_on_backup(struct cli *c, cli_location_fn fn)
 	const bool is_offline = c->given[CLI_FROM_FILE];
 	int status = cli_location_check_options(c, is_offline);
 
+	if (c->n_args)
+		c->args[0] = cli_backup_name(c->args[0]);
 	if (status || is_offline)
 		return status ? status : cli_location_run(c, fn);
 	if (!c->n_args)
@@ -318,7 +343,16 @@ int cli_backup_verify(struct cli *c)
 	return run_on_backup(c, verify_offline);
 }
 
+/* --- delete */
+
 void cli_print_deleted(const cJSON *json)
 {
 	print_warning(json, "warning");
+	(void)puts(cli_field(json, "id"));
+}
+
+int cli_backup_delete(struct cli *c)
+{
+	cli_put_backup_name(c, "id");
+	return cli_execute(c);
 }

@@ -238,6 +238,17 @@ int cli_backup_status(struct cli *c)
 
 /* --- prune */
 
+/* More than twice the interval at which an idle archive writes. */
+enum { OBSOLETE_AFTER_S = 15 * 60 };
+
+/* What a cluster has in a location, except for its size. */
+struct holdings {
+	uint64_t backups, bases;
+	tally_nsec newest_ns; /* 0 if unknown */
+	int64_t age_s;
+	bool lacks_key; /* of its archive, which may therefore be newer */
+};
+
 /* Refuse the cluster of the daemon, if there is one. */
 static int check_obsolete(struct cli_location *l, const char *cluster)
 {
@@ -279,37 +290,65 @@ void cli_print_pruned(const cJSON *json)
 		   "add --yes to delete them");
 }
 
-/* Add what the cluster has in the location, except for its size. */
-static void put_holdings(const struct cli_location *l, struct json_writer *w)
+static struct holdings count_holdings(const struct cli_location *l)
 {
 	const struct catalog *c = &l->source.site.catalog;
-	uint64_t counts[2] = {0, 0};
-	tally_nsec newest_ns = 0;
+	struct holdings h = {0};
 
 	for (const struct manifest *m = c->items; m < c->items + c->count;
 	     m++) {
 		if (memcmp(
 			m->timeline.cluster, l->cluster, STORE_CLUSTER_ID_LEN))
 			continue;
-		counts[m->is_base]++;
-		newest_ns = MAX(newest_ns, m->created_ns);
+		h.backups += !m->is_base;
+		h.bases += m->is_base;
+		h.lacks_key |=
+		    m->is_base && !m->is_trusted && m->status != BACKUP_CORRUPT;
+		h.newest_ns = MAX(h.newest_ns, m->created_ns);
 	}
 	for (size_t i = 0; i < l->surveys.count; i++)
 		for (size_t k = 0; k < l->surveys.items[i].range_count; k++)
-			newest_ns = MAX(
-			    newest_ns, l->surveys.items[i].ranges[k].last_ns);
-	json_u64(w, "backups", counts[false]);
-	json_u64(w, "bases", counts[true]);
-	if (!newest_ns)
+			h.newest_ns = MAX(
+			    h.newest_ns, l->surveys.items[i].ranges[k].last_ns);
+	h.age_s = (tally_clock_real_ns() - h.newest_ns) / NS_PER_S;
+	return h;
+}
+
+static void put_holdings(const struct holdings *h, struct json_writer *w)
+{
+	json_u64(w, "backups", h->backups);
+	json_u64(w, "bases", h->bases);
+	if (!h->newest_ns)
 		return;
-	json_time(w, "time", newest_ns);
-	json_i64(w, "age_s", (tally_clock_real_ns() - newest_ns) / NS_PER_S);
+	json_time(w, "time", h->newest_ns);
+	json_i64(w, "age_s", h->age_s);
+}
+
+/* A cluster that no reachable daemon belongs to may still run elsewhere. */
+static int check_inactive(struct cli_location *l, const struct holdings *h)
+{
+	if (h->age_s < OBSOLETE_AFTER_S)
+		return tally_fail(&l->msg, TALLY_EPRECOND,
+		    "cluster %s wrote here %s ago, so it may still be running; "
+		    "stop it and wait %d minutes, or add --force if it has "
+		    "stopped permanently",
+		    repo_cluster_hex(l->cluster).s,
+		    tally_duration_format((double)MAX(h->age_s, 0)).text,
+		    OBSOLETE_AFTER_S / 60);
+	if (h->lacks_key)
+		return tally_fail(&l->msg, TALLY_EPRECOND,
+		    "the archive of cluster %s cannot be read, so it may still "
+		    "be in use; give its encryption key, or add --force if the "
+		    "cluster has stopped permanently",
+		    repo_cluster_hex(l->cluster).s);
+	return 0;
 }
 
 static int prune(struct cli_location *l)
 {
 	const bool deletes = l->cli->given[CLI_YES];
 	struct json_writer w;
+	struct holdings h;
 	uint64_t bytes = 0;
 	int status, err = cli_location_survey(l, l->cli->given[CLI_FROM_FILE]);
 
@@ -322,10 +361,14 @@ static int prune(struct cli_location *l)
 	status = check_obsolete(l, repo_cluster_hex(l->cluster).s);
 	if (status)
 		return status;
+	h = count_holdings(l);
+	if (deletes && !l->cli->given[CLI_FORCE] &&
+	    (err = check_inactive(l, &h)))
+		return cli_location_status(l, err);
 	cli_document_begin(&w);
 	json_bool(&w, "deleted", deletes);
 	json_str(&w, "cluster_id", repo_cluster_hex(l->cluster).s);
-	put_holdings(l, &w);
+	put_holdings(&h, &w);
 	l->options.unit = "objects";
 	cli_repo_show_progress(&l->options, l->cli->cmd->name);
 	err = repo_purge_cluster(

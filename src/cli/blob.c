@@ -288,7 +288,7 @@ int cli_backup_download(struct cli *c)
 		return cli_misuse(c, c->args[0],
 		    "a backup is binary; give a FILE or redirect the output");
 	(void)umask(077); /* a backup has the data of every user */
-	call_put_text(&c->call, "id", c->args[0]);
+	call_put_text(&c->call, "id", cli_backup_name(c->args[0]));
 	err = call_encode(&c->call, &request, &c->response.error);
 	if (!err)
 		err = tally_stream(c->t, &request, on_part, &o, &c->response);

@@ -282,6 +282,13 @@ void cli_wait_begin(struct cli *c);
  * the wait has lasted limit_ms. */
 bool cli_wait_again(struct cli *c, int err, tally_msec limit_ms);
 
+/* --- backup.c */
+
+/* Return the ID or label in word, which may be written as a point is. */
+const char *cli_backup_name(const char *word);
+/* Apply cli_backup_name to an argument of c->call, if it is set. */
+void cli_put_backup_name(struct cli *c, const char *arg);
+
 /* --- blob.c */
 
 /* The chunks of a blob that have been uploaded so far. */
@@ -395,6 +402,7 @@ int cli_archive_list(struct cli *c);
 int cli_archive_status(struct cli *c);
 int cli_archive_verify(struct cli *c);
 int cli_audit_verify(struct cli *c);
+int cli_backup_delete(struct cli *c);
 int cli_backup_download(struct cli *c);
 int cli_backup_drill(struct cli *c);
 int cli_backup_verify(struct cli *c);
@@ -411,6 +419,7 @@ int cli_blob_verify(struct cli *c);
 void cli_print_lost_blobs(const cJSON *json);
 int cli_chmod(struct cli *c);
 int cli_chown(struct cli *c);
+int cli_clear(struct cli *c);
 int cli_config(struct cli *c);
 int cli_dashboard(struct cli *c);
 int cli_delete(struct cli *c);
@@ -426,6 +435,8 @@ int cli_history(struct cli *c);
 int cli_history_bound(struct cli *c);
 int cli_import(struct cli *c);
 int cli_key_command(struct cli *c);
+int cli_key_create(struct cli *c);
+int cli_key_list(struct cli *c);
 int cli_limits(struct cli *c);
 int cli_load(struct cli *c);
 int cli_lock(struct cli *c);

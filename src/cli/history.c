@@ -222,9 +222,6 @@ int cli_history(struct cli *c)
 
 static void print_diff_notices(struct cli *c)
 {
-	if (cJSON_IsFalse(member(c, "exists")))
-		(void)fputs(
-		    "tally: the path does not exist at either point\n", stderr);
 	if (field_is(cli_json(c), "from", "0"))
 		(void)fputs("tally: the comparison begins at the creation of "
 			    "the cluster (revision 0), when it was empty\n",
@@ -285,6 +282,13 @@ int cli_diff(struct cli *c)
 	status = cli_send(c, NULL);
 	if (!status)
 		status = try_label(c);
+	if (!status && cJSON_IsFalse(member(c, "exists")) &&
+	    !cJSON_GetArraySize(member(c, "changes"))) {
+		if (!c->given[CLI_JSON])
+			print_gaps(c);
+		status = cli_fail(c, call_get(&c->call, "path"),
+		    TALLY_ENOTFOUND, "the path does not exist at either point");
+	}
 	differs = !status && cJSON_GetArraySize(member(c, "changes"));
 	if (!status)
 		status = print_pages(c, &pager);
@@ -332,8 +336,11 @@ int cli_backup_diff(struct cli *c)
 	static const struct pager pager = {.list = "changes",
 	    .print_item = print_backup_difference,
 	    .advance = advance_backups};
-	int status = cli_send(c, NULL);
+	int status;
 
+	cli_put_backup_name(c, "old");
+	cli_put_backup_name(c, "new");
+	status = cli_send(c, NULL);
 	if (status || (status = print_pages(c, &pager)))
 		return status;
 	pin_backups(c);

@@ -211,7 +211,7 @@ static void survey_hosts(struct survey *s, bool fails_for_hosts)
 	}
 }
 
-static void survey_halts(struct survey *s)
+static void survey_halts(struct survey *s, const struct target *t)
 {
 	bool is_halted = false;
 	const cJSON *item;
@@ -223,9 +223,11 @@ static void survey_halts(struct survey *s)
 		is_halted = true;
 		s->err = tally_fail(&s->msg, TALLY_EPRECOND,
 		    "halted by %s at %s (%s); apply another version, or run "
-		    "`tally rollout resume`",
+		    "`tally rollout resume %s%s`",
 		    text_in(item, "host"), text_in(item, "time"),
-		    text_in(item, "error"));
+		    text_in(item, "error"),
+		    t->space == TALLY_SPACE_BLOBS ? "--space blobs " : "",
+		    *t->prefix ? t->prefix : "''");
 	}
 	(void)cJSON_AddBoolToObject(s->json, "halted", is_halted);
 	if (*s->version)
@@ -270,7 +272,7 @@ static int survey(struct cli *c, const struct target *t, struct survey *s)
 	if (!s->json)
 		return cli_fail(c, c->args[0], TALLY_EIO, "invalid response");
 	s->hosts = s->current = s->pending = s->stale = 0;
-	survey_halts(s);
+	survey_halts(s, t);
 	survey_hosts(s, c->given[CLI_WAIT_FLAG]);
 	return CLI_DONE;
 }
@@ -348,7 +350,24 @@ static int show(struct cli *c, const struct target *t)
 	return status;
 }
 
-/* A misspelt prefix, or its parent, is accepted but controls nothing. */
+/* A pause of a misspelt prefix would leave the real rollout running. */
+static int check_known(struct cli *c, const struct target *t)
+{
+	struct survey s = {0};
+	const int status = request_state(c, t);
+
+	if (status ||
+	    cJSON_GetArraySize(cJSON_GetObjectItem(cli_json(c), "hosts")))
+		return status;
+	read_version(c, t, &s);
+	if (s.err != TALLY_ENOTFOUND)
+		return CLI_DONE;
+	return cli_fail(c, c->args[0], s.err,
+	    "this prefix has no files and no mirrors, so nothing was paused; "
+	    "check its spelling");
+}
+
+/* A prefix that no mirror uses, such as its parent, controls nothing. */
 static void warn_if_unused(struct cli *c, const struct target *t)
 {
 	if (!request_state(c, t) &&
@@ -365,6 +384,8 @@ static int control(struct cli *c, const struct target *t, const char *verb)
 		return cli_misuse(c, verb, "--wait and --local do not apply");
 	if (op_choice("pause|resume|forget", tally_bytes_str(verb)) < 0)
 		return cli_misuse(c, verb, "expected pause, resume or forget");
+	if (strcmp(verb, "pause") == 0 && (status = check_known(c, t)))
+		return status;
 	cli_begin(c, "rollout_control");
 	call_put_text(&c->call, "verb", verb);
 	call_put_text(&c->call, "prefix", t->prefix);

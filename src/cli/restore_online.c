@@ -254,12 +254,28 @@ int cli_revert(struct cli *c)
 {
 	static const char *const filters[] = {
 	    "revisions", "path", "since", "until", "author"};
+	unsigned count = 0;
 
-	for (size_t i = 0; i < sizeof(filters) / sizeof(*filters); i++)
-		if (call_get(&c->call, filters[i]))
-			return send_undo(c, NULL);
-	return cli_misuse(c, "revert",
-	    "select changes by revision, path, --since, --until or --author");
+	for (size_t i = 0; i < sizeof(filters) / sizeof(*filters); i++) {
+		const char *value = call_get(&c->call, filters[i]);
+
+		/* An unset shell variable must not widen the selection. */
+		if (value && !*value)
+			return cli_misuse(c, filters[i],
+			    "must not be empty; omit it to select all");
+		count += value != NULL;
+	}
+	if (!count)
+		return cli_misuse(c, "revert",
+		    "select changes by revision, path, --since, --until or "
+		    "--author");
+	if (count == 1 && call_get(&c->call, "path") && !c->given[CLI_JSON])
+		(void)fputs(
+		    "tally: warning: a path alone selects all of its retained "
+		    "changes, including the creation of entries; narrow the "
+		    "selection with a revision or --since\n",
+		    stderr);
+	return send_undo(c, NULL);
 }
 
 static void put_given(struct cli *c, const char *name, enum cli_opt_id id)

@@ -22,15 +22,6 @@ static int run_printing_json(struct cli *c)
 	return status ? status : cli_print_response(c);
 }
 
-static int run_clear(struct cli *c)
-{
-	if (!c->given[CLI_YES])
-		return cli_misuse(c, c->subject,
-		    "this deletes all of the tenant's data; add --yes to "
-		    "confirm");
-	return run_printing_json(c);
-}
-
 static int run_topic_create(struct cli *c)
 {
 	call_put_text(&c->call, "topic", c->args[0]);
@@ -127,6 +118,7 @@ static int run_topic_create(struct cli *c)
 	ON_FILE(op_, name_), .print = print_nothing, .run = cli_file
 #define ON_API_KEY(op_)                                                        \
 	.op = op_, .complete = "a", .run = cli_key_command,                    \
+	.opts = CLI_BIT(CLI_TENANT),                                           \
 	.details = "The operand may also be the name of the API key, unless "  \
 		   "several have that name."
 #define FOLLOW (CLI_BIT(CLI_FROM) | CLI_BIT(CLI_LIMIT))
@@ -151,9 +143,9 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "diff", .omit = "cursor|limit", .complete = "bkk", .run = cli_diff,
         .details = "Prints a unified diff. The second of two operands is the "
             "path, unless it has the form of a revision, a time or a backup's "
-            "ID; end it with a slash to make it a path. The exit status is 0 "
-            "if nothing differs, 1 if something does, and greater after an "
-            "error."},
+            "ID, or is a backup's label that no entry has as its name; end it "
+            "with a slash to make it a path. The exit status is 0 if nothing "
+            "differs, 1 if something does, and greater after an error."},
     DELETE("delete"),
     DELETE("blob_delete"),
     {.op = "cache_get", .run = cli_get},
@@ -296,13 +288,17 @@ static const struct cli_cmd table_overrides[] = {
         .run = cli_backup_diff,
         .details = "Prints A (added), D (deleted) or M (modified) and the path "
             "of each such key and blob. Times are not compared."},
-    {.op = "backup_delete", .complete = "b", .print = cli_print_deleted},
+    {.op = "backup_delete", .complete = "b", .print = cli_print_deleted,
+        .run = cli_backup_delete,
+        .details = "ID may be the label of a single backup, but not latest. "
+            "Prints the ID. Other backups remain complete."},
     {.name = "backup prune", .section = "Backups", .operands = "",
-        .opts = CLI_ONLINE | LOCATION | CLI_BIT(CLI_YES),
+        .opts = CLI_ONLINE | LOCATION | CLI_BIT(CLI_YES) | CLI_BIT(CLI_FORCE),
         .print = cli_print_pruned, .run = cli_backup_prune,
         .help = "delete the backups and archive of an obsolete cluster",
         .details = "Requires --from and --cluster. Without --yes, only shows "
-            "what it would delete. Refuses the cluster of the daemon."},
+            "what it would delete. Refuses the cluster of the daemon and, "
+            "without --force, one that has written there within 15 minutes."},
 
     {.op = "archive_status", .run = cli_archive_status},
     {ARCHIVE("list", cli_archive_list), .operands = "",
@@ -323,23 +319,27 @@ static const struct cli_cmd table_overrides[] = {
 
     {.op = "revert", .complete = "kk", .run = cli_revert},
 
-    {.op = "key_create", .omit = "tenant", .print = cli_print_secret},
+    {.op = "key_create", .omit = "tenant", .print = cli_print_secret,
+        .run = cli_key_create},
     {.op = "key_revoke", .complete = "a", .run = cli_key_command,
+        .opts = CLI_BIT(CLI_TENANT),
         .details = "The operand may also be the name of the API key, unless "
             "several have that name. Revocation is permanent."},
     {ON_API_KEY("key_disable")},
     {ON_API_KEY("key_enable")},
-    {.op = "key_list", .print = cli_print_keys},
+    {.op = "key_list", .opts = CLI_BIT(CLI_TENANT), .print = cli_print_keys,
+        .run = cli_key_list},
     {ON_API_KEY("key_show"), .print = cli_print_key},
     {.op = "alias_create", .print = cli_print_secret},
     {.op = "alias_list", .print = cli_print_aliases},
     {.op = "limits", .operands = "[NAME=NUMBER...]", .max_args = CLI_ARGS_MAX,
         .print = cli_print_limits, .run = cli_limits,
         .help = "show the tenant's usage, or change its limits",
-        .details = "Only administrators can change limits. 0 means unlimited."},
+        .details = "Only administrators can change limits. 0 means unlimited. "
+            "A number of bytes may end in K, M, G or T."},
     {.op = "tenant_list", .print = cli_print_tenants},
     {.op = "tenant_delete", .run = cli_history_bound},
-    {.op = "tenant_clear", .opts = CLI_BIT(CLI_YES), .run = run_clear},
+    {.op = "tenant_clear", .opts = CLI_BIT(CLI_YES), .run = cli_clear},
 
     {.op = "cluster", .print = cli_print_cluster},
     {.op = "cluster", .name = "member list", .print = cli_print_members,

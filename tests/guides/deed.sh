@@ -92,7 +92,7 @@ expect_status 0 tally backup create third
 prints second,third backup_labels
 
 equivalent 'backup_mgr.delete_backup(&backup_id)' '`tally backup delete`'
-expect_status 0 tally backup delete latest
+expect_status 0 tally backup delete third
 prints second backup_labels
 
 equivalent 'backup_mgr.verify_backup(backup_id)' '`tally backup verify`'

@@ -232,7 +232,7 @@ test_clearing_a_tenant_deletes_only_its_data() {
 	echo blob | tally -t gone blob put b
 	expect_status 2 tally clear gone
 	expect_status 0 tally clear gone --yes
-	expect_match '"deleted":33'
+	expect_match '^deleted 33 entries$'
 	expect_status 0 tally -t gone limits
 	expect_match '^entries +0 '
 	wait_for grep -q '"op":"clear","space":"auth","tenant_id":"gone"' n1/data/audit/audit.log

@@ -113,10 +113,10 @@ echo "prune"
 expect_status 2 offline backup prune --yes
 preview=$(offline --json backup prune --cluster "$first" | jq -e 'select(.deleted | not) | .bytes')
 expect_equal "$(listed .id)" "$id,$mine"
-expect_equal "$(offline --json backup prune --cluster "$first" --yes | jq .bytes)" "$preview"
+expect_equal "$(offline --json backup prune --cluster "$first" --yes --force | jq .bytes)" "$preview"
 expect_equal "$(listed .id)" "$mine"
 expect_equal "$(find "$repo" -type f -path "*$first*")" ''
-expect_status 1 offline backup prune --cluster "$first" --yes
+expect_status 1 offline backup prune --cluster "$first" --yes --force
 offline archive verify
 tally backup verify latest
 stop_daemon

@@ -197,4 +197,119 @@ test_a_directory_in_place_of_a_key_names_the_next_step() {
 	refused 1 'is a directory; use list' tally get dir
 }
 
+test_a_cluster_that_wrote_recently_is_pruned_only_by_force() {
+	id=$(tally backup create)
+	cluster=$(tally --json status | jq -r .cluster_id)
+	set -- -s missing backup prune --from node/data/backups --cluster "$cluster"
+	refused 1 'may still be running.*--force' tally "$@" --yes
+	tally "$@" | grep '^would delete 1 backups'
+	tally backup verify "$id"
+	stop_daemon
+	tally "$@" --yes --force | grep '^deleted 1 backups'
+}
+
+test_latest_is_neither_a_label_nor_deleted() {
+	refused 1 'reserved' tally backup create latest
+	id=$(tally backup create nightly)
+	refused 1 "use its ID instead: $id" tally backup delete latest
+	refused 1 "use its ID instead: $id" tally backup delete backup:latest
+	prints "$id" tally backup delete nightly
+}
+
+test_backups_can_be_named_as_points() {
+	id=$(tally backup create nightly)
+	tally backup show backup:nightly | grep "$id"
+	tally backup show --from node/data/backups backup:nightly | grep "$id"
+	prints ok tally backup verify backup:nightly
+	tally backup download backup:nightly copy.tar
+	prints ok tally backup verify --from copy.tar "backup:$id"
+	tally backup drill backup:nightly
+	prints '' tally backup diff backup:nightly backup:latest
+	prints "$id" tally backup delete backup:nightly
+}
+
+test_an_empty_filter_reverts_nothing() {
+	tally set web/k v
+	refused 2 'path.*empty' tally revert '' --since 1h --yes
+	refused 2 'author.*empty' tally revert web --author '' --yes
+	prints v tally get web/k
+}
+
+test_a_revert_by_path_alone_says_what_it_selects() {
+	tally set web/k v
+	refused 0 'selects all of its retained changes' tally revert web --yes
+	expect_match '^reverted: 0 added, 0 changed'
+}
+
+test_a_mistyped_path_is_not_purged() {
+	tally set secret v
+	tally delete secret
+	refused 1 'no retained history' tally history purge secert --yes
+	tally --json history status | jq -e '.gaps == []'
+	tally history purge secret --yes | grep '^removed 2 changes'
+	tally history purge secret --yes | grep '^removed 0 changes'
+}
+
+test_a_mistyped_prefix_is_not_paused() {
+	tally set web/k v
+	refused 1 'no files and no mirrors' tally rollout pause wbe
+	tally set wbe/k v
+	tally --json rollout wbe | jq -e '.paused | not'
+	refused 0 'no mirror of exactly' tally rollout pause web
+	tally --json rollout web | jq -e .paused
+}
+
+test_a_mistyped_path_is_not_identical() {
+	tally set web/k v
+	refused 2 'wbe: .*does not exist at either point' tally diff 1h-ago wbe
+	refused 2 'does not exist' tally --json diff 1h-ago wbe/
+}
+
+test_the_daemon_refuses_a_list_of_sockets() {
+	refused 2 "client's list.* -s" env TALLY_SOCKET=a,b tallyd -c /dev/null -D other --check-config
+	env TALLY_SOCKET=a,b tallyd -c /dev/null -D other -s sock --check-config
+}
+
+test_a_directory_is_not_a_log_file() {
+	! TALLY_LOG_OUTPUT=$work tallyd -c /dev/null -D other -s sock --check-config 2>err ||
+		fail "a directory was accepted"
+	expect_err 'log.output.*directory'
+}
+
+test_a_key_prefix_without_a_slash_gives_a_warning() {
+	refused 0 'also reaches .*"app2"' tally key create --prefix app wide
+	expect_status 0 tally key create --prefix app/ narrow
+	[ ! -s err ] || fail "a warning: $(cat err)"
+}
+
+test_a_tenant_narrows_api_keys() {
+	create_tenants shop
+	first=$(tally --json key create ci | jq -r .id)
+	second=$(tally --json -t shop key create ci | jq -r .id)
+	expect_equal "$(tally -t shop key list | awk 'NR > 1 { print $1 }')" "$second"
+	expect_equal "$(tally --json -t shop key list | jq -r '.keys[].id')" "$second"
+	refused 2 'only to the name' tally -t shop key revoke all
+	refused 2 'only to the name' tally -t shop key revoke "$first"
+	tally -t shop key revoke ci
+	prints active key_state "$first"
+	prints revoked key_state "$second"
+}
+
+test_clear_prints_the_command_that_undoes_it() {
+	create_tenants shop
+	tally -t shop set k v
+	tally set other 1
+	expect_status 0 tally clear shop --yes
+	expect_match '^deleted 1 entries$'
+	eval "$(sed -n 's/^to undo this: //p' out)"
+	prints v tally -t shop get k
+	tally --json clear shop --yes | jq -e '.deleted == 1'
+}
+
+test_limits_in_bytes_accept_suffixes() {
+	tally limits bytes=1G cache=2M
+	tally limits | grep '^bytes .* 1073741824$'
+	refused 2 'NAME=NUMBER' tally limits entries=1K
+}
+
 run_tests "$@"

@@ -123,7 +123,7 @@ test_diffs() {
 	is "$(tally diff "$start" d/binary | tail -n 1)" 'Binary files /dev/null and b/d/binary differ (0 and 3 bytes)'
 	expect_status 0 tally diff "$start" d/same
 	expect_status 0 tally diff "$start" "$start"
-	refused 0 'does not exist' tally diff "$start" nonesuch
+	refused 2 'does not exist' tally diff "$start" nonesuch
 	expect_status 2 tally diff 99999999
 	expect_status 1 tally diff --name-status 1h-ago d/same
 	expect_out "A d/same"

@@ -68,7 +68,7 @@ tally rollout app --wait
 counts_mirrors current 2 || fail "metrics"
 
 echo "pause and resume"
-refused 0 'no mirror' tally rollout pause ap
+refused 1 'no files and no mirrors' tally rollout pause ap
 tally rollout pause app
 tally set app/v 2
 wait_for rollout_is app '.paused and [.hosts[].status] == ["waiting", "waiting"]'
@@ -82,6 +82,7 @@ rm checks
 touch broken
 tally set app/v 3
 refused 1 'halted by .*check exited' tally rollout app --wait
+expect_err 'tally rollout resume app/'
 wait_for counts_mirrors halted 2
 refused 1 halted tally mirror app h3 --once
 [ "$(wc -l <checks)" = 1 ] || fail "several hosts tried it"
