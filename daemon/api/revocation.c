@@ -303,7 +303,7 @@ static void on_connection(
 	struct tally_errmsg msg;
 	int err;
 
-	*msg.text = '\0';
+	msg.text[0] = '\0';
 	if (!a->op || (r && r->has_proposed && !http_req_status(r->http)))
 		return;
 	err = judge(arg, a, &msg);

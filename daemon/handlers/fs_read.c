@@ -29,7 +29,7 @@ int handle_fs_stat(struct request *r, const struct fs_stat_args *a)
 int handle_fs_read(struct request *r, const struct fs_read_args *a)
 {
 	struct tally_attr attr;
-	struct entry e;
+	struct entry e = {0};
 	int err = request_stat(r, &attr);
 
 	(void)a;

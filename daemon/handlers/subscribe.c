@@ -45,7 +45,7 @@ static int fill(struct stream *s)
 {
 	struct subscription *sub = subscription_of(s);
 	struct request *r = s->request;
-	struct query_topic topic;
+	struct query_topic topic = {0};
 	int err = request_access(r, r->args.path, QUERY_READ);
 
 	if (err == TALLY_EACCES)

@@ -35,7 +35,6 @@ struct place {
 int tally_file_join(const char *dir, const char *name, struct tally_path *out,
     struct tally_errmsg *msg)
 {
-	/* cppcheck-suppress ctuuninitvar ; it is only written to */
 	const int n = snprintf(
 	    out->s, sizeof(out->s), "%s%s%s", dir, *dir ? "/" : "", name);
 

@@ -107,7 +107,7 @@ static int can_host(struct undo_plan *p, struct family f,
 	ptrdiff_t total = f.end - f.first;
 	bool must_be_equal = false;
 	struct fsm_entry cur;
-	struct entry wanted;
+	struct entry wanted = {0};
 	int err;
 
 	*out = false;

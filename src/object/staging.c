@@ -80,6 +80,7 @@ void staging_close(struct staging *s)
 static void remove_if_stale(const struct tally_dir *root, const char *name)
 {
 	char own[64];
+	const size_t own_len = host_prefix(own, sizeof(own));
 	struct stat st;
 	bool is_stale;
 	int fd = -1;
@@ -88,7 +89,7 @@ static void remove_if_stale(const struct tally_dir *root, const char *name)
 	    fstatat(root->fd, name, &st, AT_SYMLINK_NOFOLLOW))
 		return;
 	is_stale = st.st_mtime < time(NULL) - EXPIRY_S;
-	if (!strncmp(name, own, host_prefix(own, sizeof(own))) &&
+	if (!strncmp(name, own, own_len) &&
 	    !tally_file_open(root, name, O_RDONLY | O_DIRECTORY, &fd, NULL))
 		is_stale = !flock(fd, LOCK_EX | LOCK_NB) ||
 			   (is_stale && errno != EWOULDBLOCK);

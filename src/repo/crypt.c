@@ -211,7 +211,7 @@ int crypt_subkeys(struct crypt_key *key, size_t i,
     const uint8_t salt[CRYPT_SALT_LEN], struct crypt_subkeys *out)
 {
 	static const char context[crypto_kdf_CONTEXTBYTES + 1] = "tallyrep";
-	uint8_t id[CRYPT_KEY_LEN];
+	uint8_t id[CRYPT_KEY_LEN] = {0};
 	uint8_t *const keys[] = {id, out->seal, out->nonce, out->name};
 	struct crypt_derived d;
 	int err = crypt_derive(key, i, salt, &d);

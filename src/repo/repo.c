@@ -446,7 +446,7 @@ int frame_decode(struct repo *r, const struct timeline_id *t,
     const char *context, struct tally_reader *in, struct tally_buf *raw,
     struct tally_errmsg *msg)
 {
-	struct tally_bytes payload;
+	struct tally_bytes payload = {NULL, 0};
 	struct frame_head head;
 	int err = frame_peek(tally_bytes(in->p, in->left), &head);
 

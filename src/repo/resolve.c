@@ -70,9 +70,10 @@ static bool is_label(const struct search *s, const struct manifest *m)
 static void choose(struct search *s, size_t site, const struct manifest *m)
 {
 	s->choice->site = site;
+	/* cppcheck-suppress nullPointer ; it misses a caller's assertion */
 	s->choice->manifest = *m;
-	s->choice->revision = m->state.revision;
-	s->choice->time_ns = m->created_ns;
+	s->choice->revision = s->choice->manifest.state.revision;
+	s->choice->time_ns = s->choice->manifest.created_ns;
 	s->is_found = true;
 }
 

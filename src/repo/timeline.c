@@ -287,6 +287,17 @@ static void extend(const struct timeline *t, struct timeline_range *range)
 		range->last_ns = MAX(range->last_ns, t->mark.time_ns);
 }
 
+static struct timeline_range range_of_base(const struct manifest *m)
+{
+	return (struct timeline_range){.first = m->state.revision,
+	    .last = m->state.revision,
+	    .first_ns = m->created_ns,
+	    .last_ns = m->created_ns,
+	    .clock_ns = m->state.clock_ns,
+	    .bases = 1,
+	    .bytes = m->page_bytes};
+}
+
 size_t timeline_ranges(const struct timeline *t, const struct catalog *c,
     struct timeline_range **out)
 {
@@ -296,14 +307,7 @@ size_t timeline_ranges(const struct timeline *t, const struct catalog *c,
 
 	for (const struct manifest *m = c->items; m != c->items + c->count; m++)
 		if (timeline_has_base(t, m))
-			r[bases++] =
-			    (struct timeline_range){.first = m->state.revision,
-				.last = m->state.revision,
-				.first_ns = m->created_ns,
-				.last_ns = m->created_ns,
-				.clock_ns = m->state.clock_ns,
-				.bases = 1,
-				.bytes = m->page_bytes};
+			r[bases++] = range_of_base(m);
 	qsort(r, bases, sizeof(*r), compare_ranges);
 	for (size_t i = 0; i < bases; i++) {
 		if (n && r[i].first <= r[n - 1].last) {

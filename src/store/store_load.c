@@ -162,7 +162,7 @@ static int load_correct(
 {
 	struct tally_buf record;
 	struct tally_bytes old;
-	struct entry e;
+	struct entry e = {0};
 	int err = store_get(l->txn, STORE_ENTRY, key, &old);
 
 	if (!err)

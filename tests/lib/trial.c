@@ -102,7 +102,9 @@ static struct outcome run_once(const struct trial *t)
 	/* This sum covers the records of all databases. */
 	o.state = mix(txn->integrity.sum, state, sizeof(state));
 	store_abort(txn);
-	return o.err ? (struct outcome){.err = o.err} : o;
+	if (o.err)
+		return (struct outcome){.err = o.err};
+	return o;
 }
 
 static struct outcome run(const struct trial *t)

@@ -60,7 +60,7 @@ static int on_entry(struct tally_bytes key, const struct entry *e, void *out)
 static int list(struct store_txn *t, struct tally_buf *out)
 {
 	const struct tally_bytes none = tally_bytes_str("");
-	struct history_view view;
+	struct history_view view = {0};
 	const struct query_scope s = {.space = TALLY_SPACE_KEYS,
 	    .tenant = TENANT,
 	    .past = revision ? &view : NULL};

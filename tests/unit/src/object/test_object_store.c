@@ -283,9 +283,12 @@ START_TEST(crash_leaves_nothing)
 	pid_t pid = fork();
 	int status;
 
-	if (pid == 0)
-		_exit(!!object_put_deferred(
-		    store, "x", tally_bytes_str("1"), &msg));
+	if (pid == 0) {
+		const int err =
+		    object_put_deferred(store, "x", tally_bytes_str("1"), &msg);
+
+		_exit(err ? EXIT_FAILURE : EXIT_SUCCESS);
+	}
 	ck_assert(waitpid(pid, &status, 0) == pid && status == 0);
 	ck_assert_int_eq(count_entries(), 1);
 	expect_list("", NULL, "");

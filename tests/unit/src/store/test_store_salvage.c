@@ -234,13 +234,11 @@ static void flip_each(size_t start, size_t len)
 	RUN_MUST(out);
 	for (size_t at = start; at < start + len; at++)
 		for (int bit = 0; bit < 8; bit += 7) {
+			const uint8_t byte = (uint8_t)(file.p[at] ^ 1 << bit);
 			struct store_info info;
 			int err;
 
-			RUN_MUST(
-			    pwrite(fileno(out),
-				&(uint8_t){(uint8_t)(file.p[at] ^ 1 << bit)}, 1,
-				(off_t)at) == 1);
+			RUN_MUST(pwrite(fileno(out), &byte, 1, (off_t)at) == 1);
 			err = store_verify(from_file, true, &info, NULL);
 			RUN_MUST_MSG(
 			    err ? err == TALLY_ECORRUPT
