@@ -478,14 +478,28 @@ static int select_largest(struct fsm_ctx *c, uint64_t *out_second)
 						: err;
 }
 
+/* A rollback empties the cache, but earlier commands of the log entry may have
+ * added to the history. */
+static int reload_state(struct fsm_ctx *c)
+{
+	struct fsm_history *h = &c->fsm->history;
+	int err;
+
+	if (h->has_state || !c->fsm->meter.history_before)
+		return 0;
+	err = history_state_get(c->txn, &h->state);
+	h->has_state = !err;
+	return err;
+}
+
 int fsm_history_trim(struct fsm_ctx *c)
 {
 	struct fsm_history *h = &c->fsm->history;
+	int err = reload_state(c); /* before the limit, which depends on it */
 	const uint64_t limit = fsm_history_limit(c->fsm);
 	const uint64_t slack = MIN(limit / 64, TRIM_SLACK_MAX);
 	int64_t work = TRIM_STEP + 2 * (int64_t)c->fsm->meter.history_changes;
 	uint64_t second;
-	int err = 0;
 
 	while (!err && h->has_state && h->state.bytes > limit && work-- > 0 &&
 	       !(err = select_largest(c, &second))) {
