@@ -3,7 +3,8 @@
  *
  * A survey sees only names and sizes. The record lets it report every state
  * that shares a corrupt object, and makes the next writer store that object
- * again. */
+ * again. The fault may have been in the response, so each survey reads the
+ * recorded objects again, and a successful read withdraws the record. */
 #include <config.h>
 
 #include "repo/lock.h"

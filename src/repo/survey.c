@@ -23,13 +23,35 @@ struct marking {
 	struct tally_buf listed;
 	bool *is_pinned; /* per listed chunk */
 	uint64_t bytes;  /* of those, and of the segments so far */
-	struct tally_buf refs;
+	struct tally_buf refs, blobs;
 	struct tally_errmsg *msg;
 };
 
-/* Pin a list of chunks. Fails with TALLY_ECORRUPT only after pinning all. */
-static int pin(
-    struct marking *k, const struct tally_buf *refs, struct tally_errmsg *why)
+/* Read a chunk again if it is recorded as corrupt. If it is intact, the read
+ * withdraws the record. Corruption is not an error here. */
+static int reread(struct marking *k, const struct chunk_ref *ref, bool is_blob,
+    struct tally_errmsg *why)
+{
+	struct tally_errmsg msg = {""};
+	struct tally_buf raw;
+	int err;
+
+	if (!k->repo->corrupt.len ||
+	    !repo_is_corrupt(k->repo, chunk_ref_name(k->id, ref).s))
+		return 0;
+	tally_buf_init(&raw, FRAME_RAW_MAX);
+	err = is_blob ? chunk_ref_get_blob(k->repo, k->id, ref, &raw, &msg)
+		      : chunk_ref_get(k->repo, k->id, ref, &raw, &msg);
+	tally_buf_fini(&raw);
+	return err && err != TALLY_ECORRUPT
+		   ? tally_fail(why, err, "%s", msg.text)
+		   : 0;
+}
+
+/* Pin a list of chunks, which are those of blobs from index first_blob on.
+ * Fails with TALLY_ECORRUPT only after pinning all. */
+static int pin(struct marking *k, const struct tally_buf *refs,
+    size_t first_blob, struct tally_errmsg *why)
 {
 	int err = 0;
 
@@ -45,6 +67,8 @@ static int pin(
 		if (flag && !*flag) {
 			*flag = true;
 			k->bytes += found->size;
+			if ((rc = reread(k, ref, i >= first_blob, why)))
+				return rc;
 		}
 		/* Each truncated chunk needs a record of its damage. */
 		if (!err || (err == TALLY_ECORRUPT && found &&
@@ -78,7 +102,7 @@ static int survey_segment(struct marking *k, struct segment *s)
 {
 	const struct repo_name name = segment_name(k->id, s->level, s->first);
 	struct tally_errmsg why = {""};
-	int err = pin(k, &s->chunks, &why);
+	int err = pin(k, &s->chunks, 0, &why);
 
 	k->bytes += s->size;
 	k->survey->bytes += s->size;
@@ -97,14 +121,20 @@ static int survey_manifest(struct marking *k, struct manifest *m)
 	struct tally_errmsg why = m->error;
 	bool is_opaque = !m->is_trusted;
 	int err = is_opaque ? TALLY_ECORRUPT : 0;
+	size_t first_blob;
 
 	tally_buf_reset(&k->refs);
+	tally_buf_reset(&k->blobs);
 	for (size_t i = 0; !err && i < m->layer_count; i++)
 		err = layer_list_chunks(
-		    k->repo, k->id, &m->layers[i], &k->refs, &k->refs, &why);
+		    k->repo, k->id, &m->layers[i], &k->refs, &k->blobs, &why);
+	first_blob = chunk_refs_count(&k->refs);
+	tally_buf_put(&k->refs, k->blobs.p, k->blobs.len);
+	if (!err)
+		err = repo_buf_error(&k->refs, &why);
 	is_opaque |= err != 0;
 	if (!err)
-		err = pin(k, &k->refs, &why);
+		err = pin(k, &k->refs, first_blob, &why);
 	err = confirm_corruption(k, manifest_name(m).s, err, &why);
 	if (err && err != TALLY_ECORRUPT)
 		return err;
@@ -172,6 +202,7 @@ int survey_run(struct repo *r, struct catalog *c, struct survey *s,
 	*s = (struct survey){.timeline = s->timeline};
 	tally_buf_init(&s->unpinned, SIZE_MAX);
 	tally_buf_init(&k.refs, SIZE_MAX);
+	tally_buf_init(&k.blobs, SIZE_MAX);
 	err = timeline_load(r, c, &s->timeline, msg);
 	if (!err)
 		err = chunk_refs_list(r, k.id, &k.listed, msg);
@@ -192,6 +223,7 @@ int survey_run(struct repo *r, struct catalog *c, struct survey *s,
 	free(k.is_pinned);
 	tally_buf_fini(&k.listed);
 	tally_buf_fini(&k.refs);
+	tally_buf_fini(&k.blobs);
 	return err;
 }
 

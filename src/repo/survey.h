@@ -2,7 +2,7 @@
  *
  * The survey of a timeline: which objects its pins need, and whether they
  * exist. It reads manifests, indexes and the headers of segments, but no pages
- * or blobs unless they have the wrong size.
+ * or blobs unless they have the wrong size or are recorded as corrupt.
  */
 #ifndef TALLY_REPO_SURVEY_H
 #define TALLY_REPO_SURVEY_H

@@ -104,6 +104,29 @@ struct loading {
 	struct tally_errmsg *msg;
 };
 
+static int skip_frame(struct tally_bytes raw, bool is_last, void *arg)
+{
+	(void)raw;
+	(void)is_last;
+	(void)arg;
+	return 0;
+}
+
+/* Read a segment again if it is recorded as corrupt, and set s->is_corrupt if
+ * it still is. Otherwise the read withdraws the record. */
+static int reread(struct loading *l, struct segment *s)
+{
+	int err;
+
+	if (!l->repo->corrupt.len ||
+	    !repo_is_corrupt(
+		l->repo, segment_name(&l->found.id, s->level, s->first).s))
+		return 0;
+	err = segment_read(l->repo, &l->found.id, s, skip_frame, NULL, l->msg);
+	s->is_corrupt = err != 0;
+	return err == TALLY_ECORRUPT || err == TALLY_ENOTFOUND ? 0 : err;
+}
+
 /* Add a segment if it exists. size is that of the listing, or 0. */
 static int request(
     struct loading *l, unsigned level, uint64_t first, uint64_t size)
@@ -120,12 +143,10 @@ static int request(
 	}
 	if (err && err != TALLY_ECORRUPT)
 		return err == TALLY_ENOTFOUND ? 0 : err;
-	s.is_corrupt = err || (size && size != s.size) ||
-		       (l->repo->corrupt.len &&
-			   repo_is_corrupt(l->repo,
-			       segment_name(&l->found.id, level, first).s));
+	s.is_corrupt = err || (size && size != s.size);
+	err = s.is_corrupt ? 0 : reread(l, &s);
 	append(&l->found, &s);
-	return 0;
+	return err;
 }
 
 static bool parse_name(

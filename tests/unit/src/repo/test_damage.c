@@ -465,6 +465,92 @@ START_TEST(an_archive_that_cannot_reach_its_end_fails_verification)
 }
 END_TEST
 
+/* --- records of corruption */
+
+static size_t records(void)
+{
+	return table_count(&memory.objects, "damaged/");
+}
+
+/* Flip the last bit of an object, which a survey does not notice. */
+static void flip(struct repo_name name)
+{
+	struct object *o = object(name);
+
+	o->data[o->len - 1] ^= 1;
+}
+
+/* Archive a base with a blob, and a segment. Returns the base. */
+static struct manifest archive_a_blob(void)
+{
+	struct manifest base;
+
+	fix_set_blob("b", tally_bytes_str("a blob"));
+	base = fix_base(one);
+	fix_flush(one);
+	fix_set(one, "a", "1");
+	fix_flush(one);
+	return base;
+}
+
+/* Let one restore receive a garbled copy of an object that is intact. */
+static void assert_recovers_from_garbled_read(struct repo_name name)
+{
+	const struct store_state state = tfsm_state(&one->f);
+
+	fix.opts.may_record_corruption = true;
+	flip(name);
+	FAILS(history_read(NEWEST, &state), TALLY_ECORRUPT);
+	flip(name);
+	ck_assert_uint_eq(records(), 1);
+
+	fix.opts.may_record_corruption = false; /* as in an offline restore */
+	OK(history_read(NEWEST, &state));
+	OK(fix_verify());
+	ck_assert_uint_eq(records(), 1);
+
+	ck_assert_uint_eq(fix_keep(one)->holes, 0);
+	ck_assert_uint_eq(records(), 0);
+}
+
+START_TEST(an_intact_segment_is_usable_after_a_garbled_read)
+{
+	const struct manifest base = archive_a_blob();
+
+	assert_recovers_from_garbled_read(
+	    segment_name(&base.timeline, 0, base.state.revision + 1));
+}
+END_TEST
+
+START_TEST(an_intact_chunk_of_a_base_is_usable_after_a_garbled_read)
+{
+	archive_a_blob();
+	assert_recovers_from_garbled_read(fix_chunk_name("a blob"));
+}
+END_TEST
+
+START_TEST(the_record_of_a_corrupt_segment_remains)
+{
+	const struct manifest base = archive_a_blob();
+
+	flip(segment_name(&base.timeline, 0, base.state.revision + 1));
+	FAILS(history_verify(), TALLY_ECORRUPT);
+	ck_assert_uint_eq(fix_keep(one)->holes, 1);
+	ck_assert_uint_eq(records(), 1);
+}
+END_TEST
+
+START_TEST(the_record_of_a_blob_chunk_with_other_contents_remains)
+{
+	const struct manifest m = back_up_a_blob();
+
+	tally_buf_str(&raw, "a blub");
+	forge(&m.timeline, fix_chunk_name("a blob"));
+	FAILS(history_verify(), TALLY_ECORRUPT);
+	ck_assert(!fix_keep(one)->has_backup);
+}
+END_TEST
+
 /* --- other objects */
 
 START_TEST(objects_of_other_programs_are_ignored_and_retained)
@@ -524,6 +610,10 @@ int main(void)
 	    forged_appends_to_a_blob_are_refused,
 	    a_segment_that_disappears_during_a_walk_is_reported,
 	    an_archive_that_cannot_reach_its_end_fails_verification,
+	    an_intact_segment_is_usable_after_a_garbled_read,
+	    an_intact_chunk_of_a_base_is_usable_after_a_garbled_read,
+	    the_record_of_a_corrupt_segment_remains,
+	    the_record_of_a_blob_chunk_with_other_contents_remains,
 	    objects_of_other_programs_are_ignored_and_retained};
 
 	return RUN_TESTS_WITHIN("repo_damage", set_up, tear_down, tests);

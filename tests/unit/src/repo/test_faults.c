@@ -76,12 +76,12 @@ static void check_promises(void)
 
 static void check_location(const struct operation *op, bool is_done)
 {
-	/* Only wrong responses may cause reports of damage. */
-	if (fault->error == ANY_ERROR) {
-		memory_remove("damaged/");
+	/* Only wrong responses may cause reports of damage. The records of
+	 * objects remain here, since they must not prevent a restore. */
+	if (fault->error == ANY_ERROR)
 		memory_remove("/corrupt");
-	}
-	EXPECT(!table_count(&memory.objects, "damaged/"));
+	else
+		EXPECT(!table_count(&memory.objects, "damaged/"));
 	EXPECT(!table_count(&memory.objects, "/corrupt"));
 	if (!is_new_state(is_done))
 		return;
