@@ -139,9 +139,10 @@ def is_refused(_node, s):
 
 
 def stops_waiting(_node, s):
-    """It may have needed no storage, and so have finished first."""
+    """It may have needed no storage, and so have finished first. If gc gets a worker before
+    the blob jobs do, it finishes by yielding to the readers of chunks."""
     response = response_of(s)
-    if response.status != 200:
+    if response.status != 200 and "chunks are not collected while a backup" not in response.text:
         refused(response, 401, "revoked")
 
 
