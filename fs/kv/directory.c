@@ -49,6 +49,23 @@ static int directory_getattr(
 	return 0;
 }
 
+/* Neither does listing its attributes, as "ls -l" does, if it had none. */
+static int directory_getxattr(struct fs *fs, struct caller *c, struct inode *n,
+    const char *name, struct tally_buf *out)
+{
+	struct caller quick = *c;
+	struct tally_attr last;
+
+	attr_cache_last(n, &last);
+	if (!n->row || name || last.xattr_bytes)
+		return entry_getxattr(fs, c, n, name, out);
+	quick.only_looks = true;
+	if (remote_is_up(fs->remote) &&
+	    entry_getxattr(fs, &quick, n, NULL, out))
+		tally_buf_reset(out);
+	return 0;
+}
+
 static bool is_subdir(const struct fs *fs, const struct inode *dir)
 {
 	return dir->row && *inode_root_path(fs->inodes);
@@ -656,7 +673,7 @@ static void directory_free(struct inode *n)
 const struct inode_ops directory_ops = {
     .getattr = directory_getattr,
     .setattr = entry_setattr,
-    .getxattr = entry_getxattr,
+    .getxattr = directory_getxattr,
     .setxattr = entry_setxattr,
     .open = directory_open,
     .free = directory_free,

@@ -92,6 +92,8 @@ def test_calls_that_need_no_daemon_do_not_wait(mount):
         with without_waiting():
             run(*command.split())
     with without_waiting():
+        for name in os.listdir():
+            assert os.listxattr(name, follow_symlinks=False) == []  # as a newer ls -l does
         assert b"unreachable" in cat("cluster/health")
     assert os.read(fd, 99) == b"old"
 
