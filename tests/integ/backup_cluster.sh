@@ -56,6 +56,7 @@ test_latest_is_not_guessed() {
 	use 2
 	stop_daemon
 	use 3
+	wait_for reports '.latest_error != null' backup list # once it has applied the head
 	refused 1 n2 tally backup show latest
 	tally --json backup list | jq -e '.latest == null and .latest_error != null'
 	expect_status 0 tally backup show "$child"
