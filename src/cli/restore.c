@@ -78,7 +78,8 @@ static int daemon_read(struct object_store *s, const char *name,
 	char *range = tally_format("Range: bytes=%" PRIu64 "-%" PRIu64 "\r\n",
 	    offset, offset + len - 1);
 	int err = daemon_request(c, "backup_data", name,
-	    &(struct tally_request){.headers = range}, msg);
+	    &(struct tally_request){.headers = range, .all_tenants = true},
+	    msg);
 
 	free(range);
 	if (err)

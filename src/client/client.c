@@ -139,7 +139,7 @@ static int client_put_head(struct client_run *r)
 
 	tally_buf_reset(b);
 	err = client_put_line(r);
-	if (!err && strcmp(r->t->tenant, "default") != 0)
+	if (!err && !call->all_tenants && strcmp(r->t->tenant, "default") != 0)
 		err = client_put_header(b, "X-Tally-Tenant", r->t->tenant);
 	if (!err && r->key)
 		tally_buf_printf(

@@ -94,6 +94,7 @@ struct tally_request {
 	 * of this local user. */
 	const char *caller;
 	const char *headers;  /* further lines, each ending in CRLF; or NULL */
+	bool all_tenants;     /* omit the client's tenant */
 	bool once;            /* return a 503 response instead of retrying */
 	unsigned deadline_ms; /* 0 = use the client's setting */
 	unsigned connect_ms;  /* 0 = use the client's setting */
