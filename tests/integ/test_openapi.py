@@ -13,7 +13,7 @@ from tallytest import RAW, SOURCE, Cluster, wait_for
 
 jsonschema = pytest.importorskip("jsonschema")
 document = json.loads((SOURCE / "doc/openapi.json").read_text())
-OFFICIAL = Path("/usr/share/openapi-specification/schemas/v3.0/schema.json")
+OFFICIAL = Path("/usr/share/openapi-specification/schemas/v3.0/schema.yaml")
 NDJSON = "application/x-ndjson"
 SAMPLES = {"key": "sample", "path": "sample", "value": "1", "service": "s3",
            "ops_per_sec": 100000, "level": "info"}
@@ -59,7 +59,7 @@ def problems(instance, schema):
 def test_the_document_follows_the_official_schema():
     if not OFFICIAL.exists():
         pytest.skip("openapi-specification is not installed")
-    official = json.loads(OFFICIAL.read_text())
+    official = pytest.importorskip("yaml").safe_load(OFFICIAL.read_text())
     assert problems(document, official) == []
     assert problems({**document, "paths": {"/": {"get": {}}}}, official)
 

@@ -123,7 +123,9 @@ def test_an_expiring_certificate_degrades_the_verdict(node):
 def test_clients_skip_a_node_with_an_expired_certificate_or_without_tls(sandbox, node):
     pem, key = sandbox.dir / "cert.pem", sandbox.dir / "cert.key"
     request = run("openssl", "req", "-new", "-key", key, "-subj", "/CN=expired").stdout
-    expired = run("openssl", "x509", "-req", "-CA", pem, "-CAkey", key, "-days", "-1", "-extfile",
+    require("faketime")
+    expired = run("faketime", "3 days ago",
+                  "openssl", "x509", "-req", "-CA", pem, "-CAkey", key, "-days", "1", "-extfile",
                   sandbox.write("extensions", "subjectAltName=IP:127.0.0.1"), input=request).stdout
     env = {"TALLY_TLS_CERT": sandbox.write("expired.pem", expired), "TALLY_TLS_KEY": key}
     old = Node(sandbox, "expired", "--listen-public", "127.0.0.1:0", env=env).start()

@@ -234,3 +234,16 @@ doc_block() {
 		inside
 		END { exit !inside }' "${top_srcdir:?}"/doc/*.md || fail "no guide has a block named $1"
 }
+
+# With empty input, as after a command that has failed, "jq -e" succeeds in version
+# 1.6. This makes it fail, as later versions do.
+if command -v jq >/dev/null; then
+	jq() (
+		case ${1:-} in -e*) ;; *) exec jq "$@" ;; esac
+		status=0
+		output=$(command jq "$@" && echo .) || status=$?
+		[ "$output" != . ] || status=4
+		printf '%s' "${output%.}"
+		exit "$status"
+	)
+fi
