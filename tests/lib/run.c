@@ -108,3 +108,10 @@ uint64_t run_seed(void)
 	(void)printf("TEST_SEED=%" PRIu64 "\n", seed);
 	return seed;
 }
+
+bool run_is_full(void)
+{
+	const char *full = getenv("TEST_FULL");
+
+	return full && *full;
+}

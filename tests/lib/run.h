@@ -7,6 +7,7 @@
 #define TALLY_TESTS_RUN_H
 
 #include <check.h>
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -44,5 +45,8 @@ void run_golden(const char *name, const void *p, size_t len);
 uint64_t run_rand(uint64_t *state);
 /* $TEST_SEED or the clock; prints it, so that a failure can be replayed. */
 uint64_t run_seed(void);
+
+/* Return true if the long variants of tests are wanted (TEST_FULL=1). */
+bool run_is_full(void);
 
 #endif

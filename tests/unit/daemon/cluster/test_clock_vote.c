@@ -173,7 +173,7 @@ static void explore_all(size_t n, unsigned depth)
 		for (size_t e = 0; e < ERRORS; e++) {
 			const struct world w = settled(n, up, errors_ms[e]);
 
-			explore(&w, depth + (getenv("TEST_FULL") ? 1 : 0));
+			explore(&w, depth + (run_is_full() ? 1 : 0));
 		}
 	}
 }

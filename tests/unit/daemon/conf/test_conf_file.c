@@ -188,6 +188,7 @@ START_TEST(a_file_sets_every_field)
 		  "min_free_bytes: 100k\n"
 		  "store_scrub: 2h\n"
 		  "commit_delay_us: 5\n"
+		  "io_threads: 5\n"
 		  "spin_us: 6\n");
 	ck_assert_msg(fix_from(ARGS("-c", fix_file), &c, &msg) == CONF_RUN,
 	    "%s", msg.text);

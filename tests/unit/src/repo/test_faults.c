@@ -136,7 +136,7 @@ static void with_each_fault(struct operation op)
 	for (size_t i = 0; i < sizeof(faults) / sizeof(*faults); i++) {
 		fault = &faults[i];
 		if (op.is_long && fault->mishap != MISHAP_UNANSWERED &&
-		    !getenv("TEST_FULL"))
+		    !run_is_full())
 			continue;
 		for (nth = 1; run_round(&op); nth++)
 			rounds++;
@@ -255,7 +255,9 @@ END_TEST
 
 static void check_merged(void)
 {
-	EXPECT(table_count(&memory.objects, "journal/1/") > 0);
+	/* A full location postpones the merge without an error. */
+	EXPECT(table_count(&memory.objects, "journal/1/") > 0 ||
+	       fault->mishap == MISHAP_FULL);
 	check_newest();
 }
 

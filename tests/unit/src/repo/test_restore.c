@@ -349,7 +349,7 @@ static void with_each_fault(int (*attempt)(void), void (*check)(int err))
 	for (enum fault fault = 0; fault < FAULTS; fault++) {
 		unsigned long n = 0, calls;
 
-		if (fault == IO_ERROR && !getenv("TEST_FULL"))
+		if (fault == IO_ERROR && !run_is_full())
 			continue; /* it takes the same paths as NO_SPACE */
 		do {
 			int err;
