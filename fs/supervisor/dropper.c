@@ -115,7 +115,8 @@ static _Noreturn void dropper_main(int socket)
 	(void)setsid();
 	(void)prctl(PR_SET_NAME, "page-dropper");
 	state.socket = socket;
-	if (pthread_create(&rescuer, NULL, dropper_rescue, NULL))
+	if (pthread_create(&rescuer, NULL, dropper_rescue, NULL) ||
+	    pthread_detach(rescuer))
 		_exit(1);
 	while (recv(socket, &d, sizeof(d), 0) == sizeof(d)) {
 		dropper_drop(&d);
