@@ -194,7 +194,7 @@ test_delete_and_retention() {
 test_a_backup_has_the_latest_write() {
 	for i in 1 2 3; do
 		tally set "latest/$i" "$i"
-		take latest
+		take newest
 		cp "$data" "$work/latest$i"
 	done
 	stop_daemon
