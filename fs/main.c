@@ -23,6 +23,7 @@
 #include "base/mem.h"
 #include "base/notify.h"
 #include "fs/blob/incomplete.h"
+#include "fs/core/attr_cache.h"
 #include "fs/core/barrier.h"
 #include "fs/core/content_cache.h"
 #include "fs/core/invalidator.h"
@@ -129,9 +130,10 @@ static bool has_feed(const struct options *opts)
 /* Mounting does not need the daemon, but a mistyped source or key deserves a
  * warning. This uses its own connection, because workers must not share one.
  * Returns false, and says why, if the tenant or -o subdir is known to be
- * missing. */
+ * missing. The root inode n retains the attributes found for -o subdir, since an
+ * implicit directory may lose its last entry before the first request. */
 static bool check_daemon(
-    const struct options *opts, const struct remote_at *root)
+    const struct options *opts, struct inode *n, const struct remote_at *root)
 {
 	struct remote_ask ask = {.target = "/healthz",
 	    .deadline_ms = REMOTE_QUICK_MS / 2,
@@ -162,6 +164,8 @@ static bool check_daemon(
 			    "tallyfs: subdir %s/%s is not a directory; create "
 			    "it first\n",
 			    tree_name(opts->subdir_space), root->path);
+		else if (!err && *root->path)
+			attr_cache_set_local(n, &attr);
 		if (err == TALLY_ENOTENANT)
 			(void)fprintf(stderr, "tallyfs: %s\n", c.msg.text);
 		is_missing |= err == TALLY_ENOTENANT;
@@ -184,9 +188,10 @@ static bool check_source(
 	struct inode *n = inode_get(fs->inodes, INODE_ROOT);
 	struct remote_at root;
 	int err = inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &root);
+	bool is_usable = err || check_daemon(opts, n, &root) || is_inherited;
 
 	inode_put(fs->inodes, n);
-	return err || check_daemon(opts, &root) || is_inherited;
+	return is_usable;
 }
 
 /* If a tallyfs is mounted on path, return its source in buf; otherwise NULL. */

@@ -26,7 +26,7 @@ bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out);
  * at revision. The feed need not be connected any longer. */
 bool attr_cache_was_current(struct fs *fs, struct inode *n,
     const struct tally_attr *attr, uint64_t revision);
-/* Replace the attributes of a file that is not in the store. */
+/* Replace the last attributes, without making them valid for attr_cache_get. */
 void attr_cache_set_local(struct inode *n, const struct tally_attr *attr);
 /* Return true, once, if n was changed other than through this inode. */
 bool attr_cache_take_foreign(struct inode *n);

@@ -89,6 +89,17 @@ test_only_the_prefix_is_watched_and_an_implicit_root_outlives_its_last_key() {
 	stop_mount
 }
 
+test_an_implicit_root_may_lose_its_last_key_before_the_first_request() {
+	tally set implied/key 1
+	# Unlike start_mount, this does not look at the root.
+	mnt=$work/implied
+	mkdir "$mnt"
+	tallyfs -o subdir=keys/implied,cache=none "$TALLY_SOCKET" "$mnt"
+	mounts="$mounts $mnt"
+	tally delete implied/key
+	ls "$mnt"
+}
+
 test_root_must_be_a_directory_of_files() {
 	tally set mark 1
 	mnt=$work/refused

@@ -21,13 +21,10 @@ async def hold():
         await asyncio.sleep(0.01)
 
 
-async def copy(reader, writer, delay_s=0):
+async def copy(reader, writer, before_forwarding):
     try:
         while data := await reader.read(1 << 16):
-            if delay_s:
-                await asyncio.sleep(delay_s)
-            if HOLD and data.startswith(b"GET /db/api/v1/blob/chunk?"):
-                await hold()
+            await before_forwarding(data)
             writer.write(data)
             await writer.drain()
     except OSError:
@@ -42,12 +39,25 @@ async def relay(target, reader, writer):
     except OSError:
         writer.close()
         return
-    first = await reader.read(1 << 16) if FEED_DELAY_S else b""
-    far_writer.write(first)
-    if b"/watch?" in first:
-        print(first.split()[1].decode(), flush=True)
-    await asyncio.gather(copy(reader, far_writer, DELAY_S),
-                         copy(far_reader, writer, FEED_DELAY_S if b"/watch?" in first else 0))
+    is_feed = False
+
+    async def on_request(data):
+        nonlocal is_feed
+        if DELAY_S:
+            await asyncio.sleep(DELAY_S)
+        if HOLD and data.startswith(b"GET /db/api/v1/blob/chunk?"):
+            await hold()
+        # A watch may use a connection that has served other requests.
+        if FEED_DELAY_S and data.startswith(b"GET /db/api/v1/watch?"):
+            is_feed = True
+            print(data.split()[1].decode(), flush=True)
+
+    async def on_response(_data):
+        if is_feed:
+            await asyncio.sleep(FEED_DELAY_S)
+
+    await asyncio.gather(copy(reader, far_writer, on_request),
+                         copy(far_reader, writer, on_response))
 
 
 def serve(listen, handler):
