@@ -4,7 +4,9 @@
  * every voter checks whether its own has a backup for the current period. The
  * leader takes a missing one at once. The others wait a moment, check again and
  * yield to any writer. A shared location therefore gets one backup per period,
- * and local directories get one each.
+ * and local directories get one each. The leader yields to nobody, because the
+ * lock of a dead writer must not delay a backup. If the leader is so late that
+ * another node has begun, the period gets a second backup.
  */
 #include <config.h>
 

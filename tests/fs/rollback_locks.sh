@@ -68,6 +68,7 @@ holder_notices_an_erased_grant() {
 	local api=(curl -sf --unix-socket "$TALLY_SOCKET") first holder
 	first=$("${api[@]}" -d '{"key":"a","ttl":300}' \
 		http://tally/db/api/v1/lock/acquire | jq '{session}')
+	: >"$work/holder"
 	"$@" >"$work/holder" 2>&1 &
 	holder=$!
 	track "$holder"
@@ -85,6 +86,7 @@ holder_notices_an_erased_grant() {
 
 # The copy has the lock, but not what was written under it.
 holder_notices_lost_writes() {
+	: >"$work/holder"
 	"$@" >"$work/holder" 2>&1 &
 	local holder=$!
 	track "$holder"

@@ -107,18 +107,25 @@ test_schedule_with_local_directories() {
 		fail "full_every was not applied: $(tally backup list)"
 }
 
+# was_served_once_since TIME: two consecutive periods that began after TIME and
+# are over have one backup each. A period in which the leader is late may have two.
+was_served_once_since() {
+	periods . | sort -n | uniq -c | sed '$d' | awk -v first=$(($1 / interval + 1)) '
+		$1 == 1 && $2 >= first { found += $2 == single + 1; single = $2 }
+		END { exit !found }'
+}
+
 test_schedule_with_a_shared_directory() {
 	start_all "schedule: ${interval}s, dir: $work/shared"
-	wait_for has_runs . 2
+	wait_for was_served_once_since 0
 	old=$(tally --json status | jq -r '.leader_name | ltrimstr("n")')
 	use "$old"
 	kill_daemon
 	use $((old % 3 + 1))
-	wait_for has_runs . $(($(periods . | wc -l) + 2))
+	wait_for was_served_once_since "$(date +%s)"
 	expect_equal "$(tally --json backup list | jq -r '.unreachable[]')" "n$old"
 	launch_member "$old" -c conf.yaml
 	wait_for sees_everything
-	expect_equal "$(periods . | sort | uniq -d)" ''
 }
 
 # Each voter gets a first backup without waiting for the schedule.

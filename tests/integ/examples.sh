@@ -28,6 +28,7 @@ start_daemon "$work/a" --listen-public "127.0.0.1:$port"
 spawn() {
 	name=$1 input=$2
 	shift 2
+	: >"$name.out" # or the caller might read the output of an earlier command
 	setsid "$@" <>"$input" >"$name.out" 2>"$name.err" &
 	echo $! >"$name.pid"
 	daemon_pids="$daemon_pids -$!"

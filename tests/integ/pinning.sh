@@ -8,6 +8,7 @@ require jq curl
 
 # watch SOURCES: follow all keys in the background, as one long-lived client.
 watch() {
+	: >"$work/watched"
 	tally -s "$1" watch >"$work/watched" 2>"$work/watch.err" &
 	watcher=$!
 	track "$watcher"

@@ -114,6 +114,7 @@ expect_status 0 on 1 set down 1
 
 # --- failures open the breaker, and it closes once the collector is back
 wait_for breaker 1 '.state == "open" and .refusals > 0'
+: >"$spans"
 /usr/bin/python3 "$top_srcdir/tests/lib/otlp_collector.py" "$port" >"$spans" &
 track $!
 wait_for breaker 1 '.state == "closed"'
