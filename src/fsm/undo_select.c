@@ -174,13 +174,37 @@ static int mark_renames(struct selection *s, uint64_t revision)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+/* Check whether a transaction both created and removed the path of c. That is
+ * no change, and the history does not list it. */
+static int check_transient(
+    struct selection *s, const struct history_change *c, bool *out)
+{
+	uint8_t buf[ENTRY_KEY_MAX];
+	const struct tally_bytes key =
+	    entry_key(buf, c->space, s->tenant, c->path);
+	int err = c->command == CMD_TXN ? TALLY_ENOTFOUND : 0;
+
+	for (uint64_t at = c->id.revision - 1;
+	     err == TALLY_ENOTFOUND && at <= c->id.revision; at++) {
+		struct entry unused;
+
+		err = history_get(s->plan->txn, undo_view(s->plan, 0, key, at),
+		    key, HISTORY_ATTRIBUTES, &unused);
+	}
+	*out = err == TALLY_ENOTFOUND;
+	return *out || err == TALLY_ERANGE ? 0 : err;
+}
+
 static int on_revert_change(struct selection *s, const struct history_change *c)
 {
 	const struct cmd *op = &s->plan->op;
-	bool is_visible;
+	bool is_transient, is_visible;
 	int err = count_examined(s);
 
 	if (err || (op->key2.len && !history_author_matches(c, op->key2)))
+		return err;
+	err = check_transient(s, c, &is_transient);
+	if (err || is_transient)
 		return err;
 	err = undo_may_see(s->plan, c, &is_visible);
 	if (err)

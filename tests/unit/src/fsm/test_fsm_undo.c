@@ -335,6 +335,25 @@ START_TEST(a_write_between_selected_changes_is_a_conflict)
 }
 END_TEST
 
+START_TEST(a_key_that_existed_only_within_a_transaction_is_not_selected)
+{
+	const struct cmd steps[] = {tfsm_op_value(CMD_SET, "k", "bad"),
+	    tfsm_op_value(CMD_SET, "d/scratch", "temporary"),
+	    tfsm_op(CMD_DELETE, "d/scratch"), tfsm_op(CMD_DELETE, "old")};
+	const struct tfsm_branch none = {NULL, 0}, then = {steps, 4};
+	uint64_t txn;
+
+	set("old", "original");
+	txn = run(tfsm_op_txn(&f, none, then, none));
+	set("d/scratch", "unrelated");
+	ck_assert_uint_eq(revert("d", txn, 0, UNDO_FORCE), UNDO_NO_MATCH);
+	ck_assert(!revert("", txn, 0, UNDO_REFUSE));
+	ck_assert_uint_eq(undo_changes(&summary), 2);
+	ck_assert(tfsm_has(&f, "d/scratch", "unrelated"));
+	ck_assert(tfsm_has(&f, "old", "original"));
+}
+END_TEST
+
 START_TEST(a_rename_is_undone_whole_or_not_at_all)
 {
 	uint64_t moved, later;
@@ -553,6 +572,7 @@ int main(void)
 	    undoing_a_removal_or_rename_retains_the_link,
 	    a_locked_name_is_not_separated,
 	    a_write_between_selected_changes_is_a_conflict,
+	    a_key_that_existed_only_within_a_transaction_is_not_selected,
 	    a_rename_is_undone_whole_or_not_at_all,
 	    an_editors_temporary_file_does_not_return,
 	    missing_parents_return_with_their_modes,
