@@ -130,6 +130,11 @@ def mapped_start(path):
         return m[:len(ECHO)]
 
 
+def spliced_start(path):
+    """sendfile(2) lends pages to the pipe, where a truncation zeroes them on any file system."""
+    return busybox_cat(path).partition(b"\0")[0]
+
+
 def execute(path):
     assert output(path, "-c", "echo ok") in (b"ok\n", b"-c echo ok\n")
 
@@ -190,7 +195,7 @@ def test_readers_get_a_prefix_during_truncations(writer, space):
     race(writer, name,
          lambda i: os.truncate(f"{writer.mount}/{name}", len(ECHO + LINE * max(lines - i, 0))),
          (ECHO + LINE * lines).startswith,
-         [mapped_start if r is mapping else r for r in READERS])
+         [{mapping: mapped_start, busybox_cat: spliced_start}.get(r, r) for r in READERS])
 
 
 # --- files that stay open
