@@ -130,8 +130,8 @@ static bool has_feed(const struct options *opts)
 /* Mounting does not need the daemon, but a mistyped source or key deserves a
  * warning. This uses its own connection, because workers must not share one.
  * Returns false, and says why, if the tenant or -o subdir is known to be
- * missing. The root inode n retains the attributes found for -o subdir, since an
- * implicit directory may lose its last entry before the first request. */
+ * missing. The root inode n retains the attributes found for -o subdir, since
+ * an implicit directory may lose its last entry before the first request. */
 static bool check_daemon(
     const struct options *opts, struct inode *n, const struct remote_at *root)
 {
