@@ -46,6 +46,9 @@ enum {
 	CHANNEL_SPIN_EVERY = 32,
 };
 
+/* In bytes: the smallest page, and enough for any request but a large write. */
+enum { CHANNEL_PAGE = 4096, CHANNEL_RESIDENT = 2 * CHANNEL_PAGE };
+
 /* The unanswered INIT, if the kernel offers CHANNEL_MMAP; otherwise 0. */
 static _Atomic uint64_t channel_init;
 static uint32_t channel_flags2; /* to add to that reply */
@@ -85,12 +88,24 @@ static void channel_unlock(void *turn)
 	(void)pthread_mutex_unlock(turn);
 }
 
+/* A process that is being killed cannot fault in pages, and a request that the
+ * kernel cannot copy fails with EIO instead of being resent. Only the start of
+ * the buffer is made resident, because all of it would cost 1 MiB per thread.
+ */
+static void channel_touch(volatile uint8_t *buf, size_t len)
+{
+	for (size_t at = 0; at < len && at <= CHANNEL_RESIDENT;
+	     at += CHANNEL_PAGE)
+		buf[at] = 0;
+}
+
 /* libfuse cancels its threads while they wait here. */
 static ssize_t channel_take(int fd, void *buf, size_t len)
 {
 	ssize_t n;
 	int cancel;
 
+	channel_touch(buf, len);
 	(void)pthread_mutex_lock(&channel_turn);
 	/* ThreadSanitizer loses track of a thread cancelled in poll(). */
 	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel);
