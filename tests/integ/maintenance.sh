@@ -19,15 +19,16 @@ store_bytes() {
 test_members_are_compacted_in_turn() {
 	start_members
 	head -c 1000000 /dev/urandom >"$work/value"
-	for i in $(seq 10); do
+	# This must far exceed what the writers add meanwhile, about 6 MB.
+	for i in $(seq 30); do
 		on 1 set "big/$i" - <"$work/value"
 	done
 	on 2 dump >/dev/null # commits the store
-	for i in $(seq 2 10); do
+	for i in $(seq 2 30); do
 		on 1 delete "big/$i"
 	done
 	on 1 history purge big --yes >/dev/null
-	[ "$(store_bytes 2)" -gt 9000000 ] || fail "the store did not grow"
+	[ "$(store_bytes 2)" -gt 29000000 ] || fail "the store did not grow"
 	at 1 start_writers 1 2
 	expect_status 0 on 2 compact
 	stop_writers
