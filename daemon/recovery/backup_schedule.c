@@ -4,9 +4,9 @@
  * every voter checks whether its own has a backup for the current period. The
  * leader takes a missing one at once. The others wait a moment, check again and
  * yield to any writer. A shared location therefore gets one backup per period,
- * and local directories get one each. The leader yields to nobody, because the
- * lock of a dead writer must not delay a backup. If the leader is so late that
- * another node has begun, the period gets a second backup.
+ * and local directories get one each. The leader does not defer to another
+ * writer, because that writer may have crashed and left its lock behind. If the
+ * leader is so late that another node has begun, the period gets two backups.
  */
 #include <config.h>
 
