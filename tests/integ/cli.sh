@@ -143,7 +143,8 @@ test_ls() {
 
 # A watch reports each change once across a restart of the daemon.
 test_watch() {
-	tally watch w/ >"$work/watch" 2>&1 &
+	# Standard error has a notice if it reconnects before the node is ready.
+	tally watch w/ >"$work/watch" &
 	watch_pid=$!
 	track "$watch_pid"
 	wait_for watch_is_on
