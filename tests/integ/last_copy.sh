@@ -7,7 +7,8 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require jq curl strace
 . "$top_srcdir/tests/lib/sh/cluster.sh"
-export TALLY_RAFT_ELECTION_TIMEOUT_MS=500 TALLY_RAFT_HEARTBEAT_MS=50
+election_timeout_ms=500
+export TALLY_RAFT_ELECTION_TIMEOUT_MS=$election_timeout_ms TALLY_RAFT_HEARTBEAT_MS=50
 export TALLY_MIN_FREE_BYTES=0 TALLY_STORE_SCRUB=0
 
 # save NAME N...: copy the data directories of stopped nodes.
@@ -86,6 +87,13 @@ roll_back_majority() {
 	wait_for readyz_is 2 200
 }
 
+# If the intact node won an election, the others would be held in its place.
+launch_as_follower() {
+	TALLY_RAFT_ELECTION_TIMEOUT_MS=60000
+	launch "$1"
+	TALLY_RAFT_ELECTION_TIMEOUT_MS=$election_timeout_ms
+}
+
 expect_held() {
 	logged 1 'alarm=lost_writes'
 	wait_for readyz_is 1 503
@@ -112,7 +120,7 @@ expect_recoverable() {
 test_node_is_held_by_a_majority_without_new_writes() {
 	make_copies
 	roll_back_majority
-	launch 1
+	launch_as_follower 1
 	expect_held
 	crash 1 2 3
 	put_back new 2 3 # the verdict ends with its cause
@@ -129,7 +137,7 @@ test_node_is_held_instead_of_taking_a_snapshot() {
 	for i in $(seq 200); do
 		wait_for on 2 set "new/$i" x
 	done
-	launch 1
+	launch_as_follower 1
 	expect_held
 	unset TALLY_RAFT_SNAPSHOT_ENTRIES
 	expect_recoverable
@@ -152,7 +160,7 @@ test_node_with_a_snapshot_is_held() {
 		launch_all 2 3
 		wait_for on 2 set "new/$i" x
 	done
-	launch 1
+	launch_as_follower 1
 	expect_held
 	expect_recoverable
 }
@@ -164,7 +172,7 @@ test_node_without_log_is_held_instead_of_rejoining() {
 		wait_for on 2 set "new/$i" x
 	done
 	rm "$work"/n1/data/raft/*
-	launch 1
+	launch_as_follower 1
 	expect_held
 	grep -qa marker=1 "$work/n1/data/state/data.mdb"
 }
