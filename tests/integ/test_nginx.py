@@ -52,7 +52,8 @@ class Site:
         config = sandbox.write("nginx/nginx.conf", f"""
             daemon off; master_process off; pid {home}/pid; events {{}}
             http {{ access_log off; {temporary} include {included}; }}""")
-        sandbox.spawn("nginx", "-e", home / "log", "-c", config, log="nginx")
+        self.error_log = home / "log"
+        sandbox.spawn("nginx", "-e", self.error_log, "-c", config, log="nginx")
 
     def client(self):
         return Client(self.url, key=self.key, ca=self.ca)
@@ -280,6 +281,16 @@ def test_a_crash_of_each_node_fails_no_request(site):
             # A node that reports readiness must serve the very next request.
             assert direct.get("get?key=through")["data"] == "nginx"
             site.cluster.wait_for_voters()
+
+
+def test_nodes_that_failed_recently_are_still_tried_twice(site):
+    for node in site.cluster:
+        node.kill()
+    for key in "marks-all-as-failed", "counted":
+        site.client().expect(502, "GET", "get?key=" + key)
+    attempts = [line for line in site.error_log.read_text().splitlines() if "key=counted" in line]
+    for node in site.cluster:
+        assert sum(f"//{node.public}/" in line for line in attempts) >= 2, attempts
 
 
 def test_without_nodes_a_blob_gets_an_error_in_the_format_of_the_api(site):
