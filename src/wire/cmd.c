@@ -250,6 +250,8 @@ int cmd_decode(struct tally_reader *r, struct cmd *out)
 		return TALLY_EVERSION;
 	if (type < CMD_SET)
 		return TALLY_ECORRUPT;
+	if (!cmd_types[type].name) /* not every number is assigned */
+		return TALLY_EVERSION;
 	c.type = (enum cmd_type)type;
 	for (size_t i = 0; i < CMD_FIELDS; i++)
 		if (present & UINT64_C(1) << cmd_fields[i].bit)

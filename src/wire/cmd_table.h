@@ -4,10 +4,10 @@
  *
  *     X(type, number, name, function, traits)
  *
- * Numbers are stored in the log and must never change. The state machine
- * executes a command by calling fsm_op_<function>. See enum cmd_trait for the
- * traits. To add a command, add a row, write the function and describe it in
- * doc/dev/FORMAT.md. */
+ * Numbers are stored in the log and must never change; some are unassigned. The
+ * state machine executes a command by calling fsm_op_<function>. See enum
+ * cmd_trait for the traits. To add a command, add a row, write the function and
+ * describe it in doc/dev/FORMAT.md. */
 /* clang-format off */
 X(CMD_SET, 1, "set", set, CMD_T_VALUE | CMD_T_IF_NONE_MATCH | CMD_T_BLOBS)
 X(CMD_DELETE, 2, "delete", delete, CMD_T_ENTRY | CMD_T_REMOVES)

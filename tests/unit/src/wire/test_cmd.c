@@ -274,6 +274,22 @@ START_TEST(an_alias_uses_the_upper_presence_bits)
 }
 END_TEST
 
+START_TEST(only_the_types_of_the_table_are_decoded)
+{
+	static const bool is_assigned[UINT8_MAX + 1] = {
+#define X(type, number, name, function, traits) [type] = true,
+#include "wire/cmd_table.h"
+#undef X
+	};
+	struct cmd c = full();
+
+	cmd_encode(&c, &b);
+	for (int type = 1; type <= UINT8_MAX; type++)
+		ck_assert_int_eq(decode_with(4, (uint8_t)type),
+		    is_assigned[type] ? 0 : TALLY_EVERSION);
+}
+END_TEST
+
 START_TEST(newer_types_flags_and_fields_are_refused)
 {
 	struct cmd c = full();
@@ -587,6 +603,7 @@ int main(void)
 	    all_known_flags_are_accepted, a_short_operation_is_corrupt,
 	    a_field_that_is_zero_is_corrupt,
 	    an_alias_uses_the_upper_presence_bits,
+	    only_the_types_of_the_table_are_decoded,
 	    newer_types_flags_and_fields_are_refused,
 	    a_log_entry_is_as_documented,
 
