@@ -1137,10 +1137,10 @@ void model_run(struct model *m, const struct cmd *op, int64_t entry_ns,
 			    .err = TALLY_EINVAL, .revision = m->s.revision};
 		return;
 	}
+	m->caller = op->caller;
 	model_expire_targets(m, *op);
 	m->op_revision = 0;
 	m->changes_start = m->changes.len;
-	m->caller = op->caller;
 	r->err = model_op(m, op, r);
 	r->changed = m->op_revision != 0;
 	r->revision = m->s.revision;
