@@ -130,7 +130,7 @@ static int access_follow(struct store_txn *t, const struct query_scope *s,
 		if (err || !history_has_moved(&c))
 			return err;
 		path = c.other;
-		from = c.id;
+		from = history_after_rename(&c);
 		for (size_t len = 1; !err && len <= path.len; len++)
 			if (len == path.len || path.p[len] == '/')
 				err = access_check_latest(t, s, caller,

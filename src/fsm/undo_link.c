@@ -14,6 +14,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { RENAMES_MAX = 16 }; /* followed for one name; see offer_renamed */
+
 struct family {
 	struct undo_link *first, *end;
 };
@@ -155,24 +157,68 @@ static int try_host(struct undo_plan *p, struct family f,
 	return 0;
 }
 
-/* Offer each family the inodes that its members have now, or bring back from
- * another path. With only_own, offer only the one that it had. */
-static int find_hosts(struct undo_plan *p, bool only_own)
+/* These offer an inode to the family of the member l. */
+typedef int offer_fn(
+    struct undo_plan *p, struct family f, const struct undo_link *l);
+
+/* The one that it had, if it still has it or brings it back from a path. */
+static int offer_own(
+    struct undo_plan *p, struct family f, const struct undo_link *l)
+{
+	const bool has_it =
+	    l->item->from != UNDO_NO_ITEM || l->ino_now == l->ino_wanted;
+
+	return has_it && l->ino_wanted ? try_host(p, f, l, l->ino_wanted) : 0;
+}
+
+/* Those at the paths that the selected renames took it to. The file has another
+ * number there if it was removed and brought back in the meantime. */
+static int offer_renamed(
+    struct undo_plan *p, struct family f, const struct undo_link *l)
+{
+	struct history_id from = {l->item->target + 1, 0};
+	const struct undo_item *i = l->item;
+	int err = 0;
+
+	if (!(i->flags & UNDO_MOVED))
+		return 0;
+	for (int n = 0; !err && !f.first->host && n < RENAMES_MAX; n++) {
+		uint8_t buf[ENTRY_KEY_MAX];
+		struct history_change c;
+		struct fsm_entry cur;
+
+		err =
+		    history_departure(p->txn, i->key, l->ino_wanted, from, &c);
+		if (err || c.kind != HISTORY_MOVE_OUT)
+			break;
+		from = history_after_rename(&c);
+		i = undo_find(
+		    p, entry_key(buf, c.space, undo_tenant(i), c.other));
+		if (!i || !(i->flags & UNDO_MOVED))
+			break;
+		err = undo_current(p, i->key, &cur);
+		if (!err && cur.e.links)
+			err = try_host(p, f, l, cur.e.ino);
+	}
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* The one that it has now. */
+static int offer_current(
+    struct undo_plan *p, struct family f, const struct undo_link *l)
+{
+	return l->ino_now ? try_host(p, f, l, l->ino_now) : 0;
+}
+
+static int find_hosts(struct undo_plan *p, offer_fn *offer)
 {
 	int err = 0;
 
 	for (struct family f = {0}; !err && family_next(p, &f);)
 		for (const struct undo_link *l = f.first;
-		     !err && !f.first->host && l < f.end; l++) {
-			const uint64_t ino =
-			    only_own && l->item->from != UNDO_NO_ITEM
-				? l->ino_wanted
-				: l->ino_now;
-
-			if (is_member(l) && ino &&
-			    (!only_own || ino == l->ino_wanted))
-				err = try_host(p, f, l, ino);
-		}
+		     !err && !f.first->host && l < f.end; l++)
+			if (is_member(l))
+				err = offer(p, f, l);
 	return err;
 }
 
@@ -198,9 +244,11 @@ int undo_link_plan(struct undo_plan *p)
 		if (!l->item->conflict && l->ino_now)
 			l->item->action = l->action;
 	}
-	err = find_hosts(p, true);
+	err = find_hosts(p, offer_own);
 	if (!err)
-		err = find_hosts(p, false);
+		err = find_hosts(p, offer_renamed);
+	if (!err)
+		err = find_hosts(p, offer_current);
 	for (struct family f = {0}; !err && family_next(p, &f);)
 		for (struct undo_link *l = f.first; l < f.end; l++) {
 			l->item->family = (uint32_t)(f.first - all);

@@ -123,6 +123,14 @@ static inline bool history_has_moved(const struct history_change *c)
 	return c->other.len && c->kind != HISTORY_MOVE_IN;
 }
 
+/* Return where the changes of c->other resume after a HISTORY_MOVE_OUT, which
+ * is directly followed by its HISTORY_MOVE_IN. */
+static inline struct history_id history_after_rename(
+    const struct history_change *c)
+{
+	return (struct history_id){c->id.revision, c->id.number + 2};
+}
+
 void history_change_encode(
     const struct history_change *c, struct tally_buf *out);
 int history_change_decode(struct tally_bytes key, struct tally_bytes value,

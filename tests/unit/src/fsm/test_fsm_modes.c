@@ -413,6 +413,25 @@ START_TEST(the_mode_of_a_topic_protects_its_events)
 }
 END_TEST
 
+START_TEST(a_chmod_after_several_renames_protects_the_past)
+{
+	uint64_t point;
+
+	make(CMD_SET, "a", OTHER, 0644);
+	make(CMD_SET, "x", OTHER, 0644);
+	make(CMD_SET, "y", OTHER, 0644);
+	point = tfsm_state(&f).revision;
+	as_root(tfsm_op_rename("a", "b"));
+	as_root(tfsm_op_rename("b", "c"));
+	as_root(with_flags(CMD_F_EXCHANGE, tfsm_op_rename("x", "y")));
+	ck_assert(may_read_at("a", point) && may_read_at("x", point));
+	as_root(attr_op("c", CMD_M_MODE, 0600));
+	ck_assert(!may_read_at("a", point));
+	as_root(attr_op("y", CMD_M_MODE, 0600));
+	ck_assert(!may_read_at("x", point));
+}
+END_TEST
+
 START_TEST(the_past_of_a_file_follows_it_through_renames)
 {
 	make(CMD_SET, "d/f", OTHER, 0644);
@@ -476,6 +495,7 @@ int main(void)
 	    an_alias_does_not_outlive_its_record_or_its_key,
 	    a_name_that_was_not_supplied_needs_a_listing,
 	    the_mode_of_a_topic_protects_its_events,
+	    a_chmod_after_several_renames_protects_the_past,
 	    the_past_of_a_file_follows_it_through_renames,
 	    the_past_of_a_file_follows_it_through_a_revert,
 	    a_replacement_does_not_expose_the_file_that_it_replaced};

@@ -301,6 +301,23 @@ START_TEST(undoing_a_removal_or_rename_retains_the_link)
 }
 END_TEST
 
+START_TEST(undoing_renames_retains_a_link_that_was_brought_back)
+{
+	uint64_t first, second, removed;
+
+	set("a", "value");
+	link_to("a", "d/b");
+	first = run(tfsm_op_rename("d", "e"));
+	second = run(tfsm_op_rename("e", "f"));
+	removed = run(tfsm_op(CMD_DELETE, "a"));
+	run(tfsm_op(CMD_DELETE, "f/b"));
+	ck_assert(!revert("", removed, removed + 1, UNDO_REFUSE));
+	ck_assert(!revert("", first, second, UNDO_REFUSE));
+	ck_assert_uint_eq(attr_of("d/b").ino, attr_of("a").ino);
+	ck_assert_uint_eq(attr_of("a").nlink, 2);
+}
+END_TEST
+
 START_TEST(a_locked_name_is_not_separated)
 {
 	struct cmd lock = tfsm_op(CMD_LOCK, "a");
@@ -570,6 +587,7 @@ int main(void)
 	    any_selection_leaves_a_valid_tree,
 	    restoring_some_names_separates_them,
 	    undoing_a_removal_or_rename_retains_the_link,
+	    undoing_renames_retains_a_link_that_was_brought_back,
 	    a_locked_name_is_not_separated,
 	    a_write_between_selected_changes_is_a_conflict,
 	    a_key_that_existed_only_within_a_transaction_is_not_selected,
