@@ -35,7 +35,11 @@ static void fuzz_record(struct tally_bytes in)
 	tally_assert(!b.err && tally_bytes_eq(tally_buf_bytes(&b), in));
 	tally_buf_fini(&b);
 	entry_attr(&e, &attr);
-	tally_assert(attr.size == e.value.len);
+	if (tally_kind_is_device(e.kind))
+		tally_assert(!attr.size && attr.rdev == get_le64(e.value.p));
+	else
+		tally_assert(
+		    attr.size == (e.is_blob ? e.blob_size : e.value.len));
 }
 
 static void fuzz_attr(struct tally_bytes in)
