@@ -546,6 +546,7 @@ void node_stop(struct node *n)
 	atomic_store(&n->stop, true);
 	(void)uv_async_send(&n->wake);
 	(void)pthread_join(n->thread, NULL);
+	node_queue_stop(n);
 }
 
 void node_set_max_cache_bytes(struct node *n, uint64_t bytes)

@@ -89,7 +89,8 @@ int node_start(
 /* Return TALLY_EMEMBER if data_dir belongs to a node whose join is unfinished.
  */
 int node_check_not_joining(const char *data_dir, struct tally_errmsg *msg);
-/* Stop and join the thread. The log is durable and needs no shutdown. */
+/* Stop and join the thread, and fail the proposals that are not committed. The
+ * log is durable and needs no shutdown. */
 void node_stop(struct node *n);
 
 /* Queue an operation and take ownership of p. Any thread. Fails with

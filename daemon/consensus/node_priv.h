@@ -255,6 +255,8 @@ void node_failover_check(struct node *n);
 /* --- queue.c */
 
 void node_queue_init(struct node *n);
+/* Fail every queued or submitted proposal, once the thread has ended. */
+void node_queue_stop(struct node *n);
 /* Return true if the log has refused entries for longer than segment allocation
  * can explain. */
 bool node_log_is_full(struct node *n);

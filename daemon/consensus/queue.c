@@ -532,6 +532,26 @@ void node_time_out(struct node *n)
 	}
 }
 
+void node_queue_stop(struct node *n)
+{
+	struct list *i;
+
+	pthread_mutex_lock(&n->lock);
+	list_splice_tail(&n->waiting, &n->again);
+	list_splice_tail(&n->waiting, &n->inbox);
+	pthread_mutex_unlock(&n->lock);
+	while (!list_empty(&n->waiting))
+		node_refuse(n, node_proposal(n->waiting.next), TALLY_ENOQUORUM,
+		    WRITE_LIMIT_NONE);
+	while ((i = list_pop(&n->inflight))) { /* they may still be committed */
+		struct proposal_batch *b =
+		    list_of(i, struct proposal_batch, node);
+
+		node_fail_list(n, &b->proposals, TALLY_EUNKNOWN);
+		free(b);
+	}
+}
+
 /* Return the limit that currently refuses every write that adds data. */
 static enum write_limit node_full_limit(struct node *n)
 {

@@ -4,7 +4,7 @@ import contextlib
 import os
 
 import pytest
-from tallytest import RAW, Node
+from tallytest import RAW, Cluster, Node
 
 
 @pytest.fixture
@@ -51,3 +51,17 @@ def test_every_kind_of_request_ends(node):
         ("PUT", "set?key=a", {"key": "a", "value": "1"}))
     expect_intact(node, backups)
     assert node.tally("--json", "backup", "show", "latest").json["state"] == "complete"
+
+
+def test_a_leader_without_quorum_gives_up_its_writes(sandbox):
+    """Some of them are in the log, and the others still wait for the pipeline."""
+    cluster = Cluster(sandbox, config={"drain_timeout": 1}).start()
+    leader = cluster.leader()
+    with contextlib.ExitStack() as stack:
+        for follower in cluster.others(leader):
+            stack.enter_context(follower.paused())
+        for i in range(40):
+            stack.enter_context(leader.api.connect()).sendall(
+                leader.api.encode("PUT", "set", {"key": f"k{i}", "value": "x" * 100000}))
+        leader.process.terminate()
+        assert leader.wait() == 0
