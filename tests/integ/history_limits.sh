@@ -116,9 +116,11 @@ flip_change() {
 	shift
 	on 1 set "$text" "$text=$(seq 1000)"
 	on 1 set "$text" new
-	for n; do
+	# The scrub commits the open transaction, which would undo a flip, and
+	# from which a peer does not supply records.
+	for n in 1 2 3; do
 		on "$n" get "$text" >/dev/null
-		on "$n" scrub >/dev/null # an open transaction would undo a flip
+		on "$n" scrub >/dev/null
 	done
 	for n; do
 		flip "$text=" "$(store_file "$n")"
