@@ -258,6 +258,10 @@ static void on_backup(struct past_waiter *w, struct past_point *point, int err,
 
 	if (err)
 		r->msg = *msg;
+	else if (point->tenant &&
+		 !tally_bytes_eq(
+		     tally_bytes_str(point->tenant), r->client.tenant))
+		err = point_fail_tenant(&r->msg, point->name, point->tenant);
 	else if (msg)
 		point_warn(r, msg);
 	on_rebuilt(r, point, err);

@@ -138,6 +138,13 @@ static int explain_unrecoverable(const struct cmd *cmd,
 
 static int explain_no_match(const struct cmd *cmd, struct tally_errmsg *msg)
 {
+	if (cmd->type == CMD_REVERT && cmd->tenant.len &&
+	    cmd->value.len > UNDO_RANGE_LEN)
+		return tally_fail(msg, TALLY_ENOTFOUND,
+		    "in one of the listed revisions, no change of tenant "
+		    "\"%.*s\" that you may see matches the selection; `tally "
+		    "history` lists the changes",
+		    (int)cmd->tenant.len, (const char *)cmd->tenant.p);
 	if (cmd->type == CMD_REVERT)
 		return tally_fail(msg, TALLY_ENOTFOUND,
 		    "no change that you may see matches the selection; `tally "

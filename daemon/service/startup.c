@@ -177,6 +177,9 @@ int startup_check(struct conf *c, struct tally_errmsg *msg)
 	if (is_running)
 		(void)puts("# not checked while tallyd is running: store, Raft "
 			   "log, addresses in use");
+	if (fflush(stdout) != 0 || ferror(stdout))
+		return tally_fail(
+		    msg, TALLY_EIO, "cannot write to standard output");
 	return 0;
 }
 

@@ -396,7 +396,12 @@ static void doctor_verdict(struct doctor *x, const cJSON *status)
 	const char *verdict = text_of(status, "verdict");
 	const cJSON *r;
 
-	if (*verdict) /* a tenant's API key receives none */
+	if (!*verdict)
+		doctor_report(x, DOCTOR_UNKNOWN,
+		    "the cluster was not checked: an API key of one tenant or "
+		    "prefix receives no verdict; use the socket or another "
+		    "key");
+	else
 		doctor_report(x,
 		    !strcmp(verdict, "healthy")       ? DOCTOR_OK
 		    : !strcmp(verdict, "unavailable") ? DOCTOR_FAIL

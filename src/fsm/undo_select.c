@@ -242,10 +242,12 @@ static int revert_tenant(struct selection *s)
 	const struct cmd *op = &s->plan->op;
 	struct tally_reader in = tally_reader(op->value.p, op->value.len);
 	uint64_t lowest = op->value.len ? UINT64_MAX : op->start;
+	bool has_empty_range = false;
 	int err = op->value.len ? 0 : revert_range(s, op->start, op->end);
 
 	while (!err && !undo_is_refused(s->plan) && in.left) {
 		const uint64_t first = rd_le64(&in), last = rd_le64(&in);
+		const size_t marked = s->marks.len;
 
 		if (in.bad || !first || first > last)
 			return undo_refuse(s->plan, UNDO_INVALID);
@@ -254,6 +256,7 @@ static int revert_tenant(struct selection *s)
 		lowest = MIN(lowest, MAX(first, op->start));
 		err =
 		    revert_range(s, MAX(first, op->start), MIN(last, op->end));
+		has_empty_range |= s->marks.len == marked;
 	}
 	lowest = MAX(lowest, s->window.first + 1);
 	if (!err)
@@ -263,6 +266,11 @@ static int revert_tenant(struct selection *s)
 	    history_gaps_until(s->window.gaps, op->key) >= lowest &&
 	    s->plan->gaps.len)
 		return undo_refuse(s->plan, UNDO_IN_GAP);
+	/* Such a revision may be another tenant's, and would remain in effect.
+	 */
+	if (!err && has_empty_range && op->tenant.len &&
+	    !undo_is_refused(s->plan))
+		return undo_refuse(s->plan, UNDO_NO_MATCH);
 	return err;
 }
 

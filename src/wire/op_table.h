@@ -1019,6 +1019,7 @@ OP_NO_ARGS(config,
     .routes = {V1 "config"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT, .cli = "config",
     .help = "show the effective configuration, with secrets masked",
+    .details = "An API key needs the role admin.",
     .result = "{SETTING: {value: any, source}}")
 
 OP(config_set,

@@ -109,7 +109,7 @@ OP(backup_diff,
         "added|deleted|modified, kind}], more}")
 
 OP(backup_delete,
-    BACKUP_ARG,
+    ARG(id, TEXT, ARG_OPERAND, "a backup ID or a label"),
     .routes = {V1 "backups/{id}"}, .methods = OP_DELETE, .role = OP_ADMIN,
     .cli = "backup delete",
     .help = "delete a backup",

@@ -169,6 +169,9 @@ test_doctor_exits_like_a_nagios_plugin() {
 	expect_status 0 tally doctor
 	echo tally_7hrt4WpAGZDGevAfliDtPlMqR3gqdM_XdFZgAhl8tJQ >unknown.key
 	expect_status 3 tally -k unknown.key doctor
+	tally key create confined --role admin --prefix app/ >confined.key
+	expect_status 3 tally -k confined.key doctor
+	expect_match '^WARN .*the cluster was not checked'
 	chmod 755 node/data
 	expect_status 1 tally doctor -D node/data
 	expect_match '^WARN .*accessible to other users'
@@ -268,6 +271,10 @@ test_a_mistyped_path_is_not_identical() {
 test_the_daemon_refuses_a_list_of_sockets() {
 	refused 2 "client's list.* -s" env TALLY_SOCKET=a,b tallyd -c /dev/null -D other --check-config
 	env TALLY_SOCKET=a,b tallyd -c /dev/null -D other -s sock --check-config
+}
+
+test_check_config_fails_if_its_output_is_lost() {
+	refused 1 'cannot write' sh -c 'tallyd -c /dev/null -D other -s sock --check-config >/dev/full'
 }
 
 test_a_directory_is_not_a_log_file() {

@@ -58,6 +58,9 @@ test_every_kind_of_restore_names_its_source() {
 	expect_status 0 tally restore --from pipe --key-file key -D piped
 	expect_source 'all tenants' 3
 	expect_status 0 tally backup diff nightly "$all"
+	refused 1 'tenant.*shop' tally backup diff nightly handover
+	refused 1 'tenant.*shop' tally backup diff handover nightly
+	expect_status 0 tally -t shop backup diff nightly handover
 }
 
 test_a_cluster_with_a_key_refuses_plaintext() {

@@ -72,6 +72,17 @@ would revert: 1 added, 1 changed, 1 removed"
 	has app/host=bad app/port=- app/junk=bad
 }
 
+test_no_listed_revision_is_ignored() {
+	tally -t shop set price 1
+	foreign=$(last_change)
+	deploy_bad_values
+	refuses 1 'one of the listed.*"default"' revert "$foreign" "$first" --yes
+	refuses 1 'one of the listed' revert "$first" "$second" app/host --yes
+	expect_status 0 tally revert "$foreign" "$first" --all-tenants --yes
+	has app/host=good app/port=-
+	expect_status 1 tally -t shop get price
+}
+
 test_conflicts() {
 	deploy_bad_values
 	tally set app/host later
