@@ -138,13 +138,6 @@ static int explain_unrecoverable(const struct cmd *cmd,
 
 static int explain_no_match(const struct cmd *cmd, struct tally_errmsg *msg)
 {
-	if (cmd->type == CMD_REVERT && cmd->tenant.len &&
-	    cmd->value.len > UNDO_RANGE_LEN)
-		return tally_fail(msg, TALLY_ENOTFOUND,
-		    "in one of the listed revisions, no change of tenant "
-		    "\"%.*s\" that you may see matches the selection; `tally "
-		    "history` lists the changes",
-		    (int)cmd->tenant.len, (const char *)cmd->tenant.p);
 	if (cmd->type == CMD_REVERT)
 		return tally_fail(msg, TALLY_ENOTFOUND,
 		    "no change that you may see matches the selection; `tally "
@@ -170,6 +163,12 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 		    "a later point, or restore it from a backup");
 	case UNDO_NO_MATCH:
 		return explain_no_match(cmd, msg);
+	case UNDO_FOREIGN:
+		return tally_fail(msg, TALLY_ENOTFOUND,
+		    "one of the listed revisions has no recorded change of "
+		    "tenant \"%.*s\"; leave it out, or use --all-tenants if it "
+		    "is another tenant's",
+		    (int)cmd->tenant.len, (const char *)cmd->tenant.p);
 	case UNDO_HIDDEN:
 		return tally_fail(msg, TALLY_EACCES,
 		    "permission denied: a selected revision or rename has also "

@@ -78,6 +78,7 @@ enum undo_problem {
 			*/
 	UNDO_UNSTAGED,
 	UNDO_STAGING_FULL,
+	UNDO_FOREIGN, /* a listed revision has no change of the tenant */
 	UNDO_PROBLEMS
 };
 

@@ -237,17 +237,32 @@ static int revert_range(struct selection *s, uint64_t first, uint64_t last)
 	return err ? err : each_change(s, on_revert_change);
 }
 
+/* Set *is_foreign if the tenant has no change in a range, whatever the filters.
+ */
+static int check_foreign(
+    struct selection *s, uint64_t first, uint64_t last, bool *is_foreign)
+{
+	const struct history_id id = {first, 0};
+	struct history_change c;
+	const int err = history_change_seek(s->plan->txn, s->tenant, id, &c);
+
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	if (err || c.id.revision > last)
+		*is_foreign = true;
+	return 0;
+}
+
 static int revert_tenant(struct selection *s)
 {
 	const struct cmd *op = &s->plan->op;
 	struct tally_reader in = tally_reader(op->value.p, op->value.len);
 	uint64_t lowest = op->value.len ? UINT64_MAX : op->start;
-	bool has_empty_range = false;
+	bool has_foreign = false;
 	int err = op->value.len ? 0 : revert_range(s, op->start, op->end);
 
 	while (!err && !undo_is_refused(s->plan) && in.left) {
 		const uint64_t first = rd_le64(&in), last = rd_le64(&in);
-		const size_t marked = s->marks.len;
 
 		if (in.bad || !first || first > last)
 			return undo_refuse(s->plan, UNDO_INVALID);
@@ -256,7 +271,8 @@ static int revert_tenant(struct selection *s)
 		lowest = MIN(lowest, MAX(first, op->start));
 		err =
 		    revert_range(s, MAX(first, op->start), MIN(last, op->end));
-		has_empty_range |= s->marks.len == marked;
+		if (!err && op->tenant.len)
+			err = check_foreign(s, first, last, &has_foreign);
 	}
 	lowest = MAX(lowest, s->window.first + 1);
 	if (!err)
@@ -266,11 +282,9 @@ static int revert_tenant(struct selection *s)
 	    history_gaps_until(s->window.gaps, op->key) >= lowest &&
 	    s->plan->gaps.len)
 		return undo_refuse(s->plan, UNDO_IN_GAP);
-	/* Such a revision may be another tenant's, and would remain in effect.
-	 */
-	if (!err && has_empty_range && op->tenant.len &&
-	    !undo_is_refused(s->plan))
-		return undo_refuse(s->plan, UNDO_NO_MATCH);
+	/* The others would be undone, and this one would remain in effect. */
+	if (!err && has_foreign && s->marks.len && !undo_is_refused(s->plan))
+		return undo_refuse(s->plan, UNDO_FOREIGN);
 	return err;
 }
 

@@ -149,6 +149,7 @@ class Campaign:
             changes = [c for c in tenant.changes[-span:] if rng.random() < 2 / span] or tenant.changes[-1:]
             args["revisions"] = ",".join(str(c.revision) for c in changes)
             since = changes[0].revision - 1
+            self.check_foreign_revision(tenant, args)
         else:
             (since, args["since"]), (until, args["until"]) = sorted(self.moment(rng, span) for _ in "ab")
             if rng.random() < 0.6 or since == until:
@@ -161,6 +162,15 @@ class Campaign:
                 args["path"] = None
         plan = plan_revert(tenant, changes, args["path"] or "", now_ms(), "revisions" in args)
         self.undo(tenant, "revert", args, plan, rng.choice((None, "force", "skip_conflicts")), since)
+
+    def check_foreign_revision(self, tenant, args):
+        """A revert is refused if it also lists another tenant's revision, whatever its path."""
+        for change in next(t for t in self.tenants if t is not tenant).changes[-1:]:
+            args = {**args, "revisions": f"{args['revisions']},{change.revision}", "force": True, "yes": True}
+            reply = self.cluster.call(self.dice.choice(NODES), "POST", "revert", args, None,
+                                      self.authors[tenant.name][0].headers)
+            assert reply.status == 404 or self.is_trimmed and reply.status == 416, reply
+            self.counts["foreign revisions refused"] += 1
 
     def restore(self):
         rng, tenant = self.rng, self.rng.choice(self.tenants)

@@ -77,10 +77,23 @@ test_no_listed_revision_is_ignored() {
 	foreign=$(last_change)
 	deploy_bad_values
 	refuses 1 'one of the listed.*"default"' revert "$foreign" "$first" --yes
-	refuses 1 'one of the listed' revert "$first" "$second" app/host --yes
+	refuses 1 'one of the listed' revert "$foreign" "$first" app/host --yes
 	expect_status 0 tally revert "$foreign" "$first" --all-tenants --yes
 	has app/host=good app/port=-
 	expect_status 1 tally -t shop get price
+}
+
+test_a_path_selects_among_the_listed_revisions() {
+	deploy_bad_values
+	expect_status 0 tally revert "$first" "$second" app/host --yes
+	has app/host=good app/port=- app/junk=bad
+}
+
+test_a_revision_may_be_listed_twice() {
+	tally set twice/old value
+	tally mv twice/old twice/new
+	expect_status 0 tally revert "$(last_change)" "$(last_change)" --yes
+	has twice/old=value twice/new=-
 }
 
 test_conflicts() {
