@@ -97,6 +97,46 @@ static bool is_only_ancestor(const struct undo_item *i,
 	       (!wanted || wanted->is_automatic);
 }
 
+/* Check whether a directory existed without entries at i->target. */
+static int was_empty(struct undo_plan *p, const struct undo_item *i, bool *out)
+{
+	struct history_view *view = undo_view(p, 0, i->key, i->target);
+	uint8_t buf[ENTRY_KEY_MAX + 1];
+	const struct tally_bytes low = {buf, i->key.len + 1};
+	struct history_iter it;
+	struct tally_bytes key;
+	struct entry e;
+	int err = history_get(p->txn, view, i->key, HISTORY_ATTRIBUTES, &e);
+
+	*out = false;
+	if (err || e.kind != TALLY_KIND_DIR)
+		return fsm_is_local(err) ? err : 0;
+	memcpy(buf, i->key.p, i->key.len);
+	buf[i->key.len] = '/';
+	err = history_iter_open(p->txn, view, low, &it);
+	if (!err)
+		err = history_iter_seek(&it, low, &key);
+	history_iter_close(&it);
+	*out = err == TALLY_ENOTFOUND;
+	return fsm_is_local(err) ? err : 0;
+}
+
+/* If a revert skips all entries of a deleted automatic directory, the directory
+ * must not return either. So it, too, is only an ancestor, unless it was empty.
+ */
+static int check_follows_entries(
+    struct undo_plan *p, const struct undo_item *i, bool *out)
+{
+	bool is_empty = true;
+	int err = 0;
+
+	if (p->op.type == CMD_REVERT && p->op.number == UNDO_SKIP &&
+	    !i->kind_now && !(i->flags & UNDO_MOVED))
+		err = was_empty(p, i, &is_empty);
+	*out = !is_empty;
+	return err;
+}
+
 /* Link i to the item from which it takes the entry with this inode, if any. */
 static int link_source(struct undo_plan *p, struct undo_item *i, uint64_t ino)
 {
@@ -129,6 +169,7 @@ static int compare(struct undo_plan *p, struct undo_item *i)
 {
 	struct fsm_entry cur;
 	struct entry wanted;
+	bool follows = false;
 	int err = undo_current(p, i->key, &cur);
 
 	i->kind_wanted = i->kind_now = cur.exists ? (uint8_t)cur.e.kind : 0;
@@ -144,9 +185,11 @@ static int compare(struct undo_plan *p, struct undo_item *i)
 		i->conflict = UNDO_UNRETAINED;
 		return 0;
 	}
+	if (!err && wanted.is_automatic)
+		err = check_follows_entries(p, i, &follows);
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
-	if (is_only_ancestor(i, &cur, err ? NULL : &wanted)) {
+	if (follows || is_only_ancestor(i, &cur, err ? NULL : &wanted)) {
 		i->flags &= (uint16_t) ~(UNDO_SELECTED | UNDO_OVERTAKEN);
 		return 0;
 	}
@@ -339,30 +382,6 @@ static int keep_directory(struct undo_plan *p, struct undo_item *i)
 	else if (!i->conflict)
 		i->conflict = UNDO_NOT_EMPTY;
 	return 0;
-}
-
-/* Check whether a directory existed without entries at i->target. */
-static int was_empty(struct undo_plan *p, const struct undo_item *i, bool *out)
-{
-	struct history_view *view = undo_view(p, 0, i->key, i->target);
-	uint8_t buf[ENTRY_KEY_MAX + 1];
-	const struct tally_bytes low = {buf, i->key.len + 1};
-	struct history_iter it;
-	struct tally_bytes key;
-	struct entry e;
-	int err = history_get(p->txn, view, i->key, HISTORY_ATTRIBUTES, &e);
-
-	*out = false;
-	if (err || e.kind != TALLY_KIND_DIR)
-		return fsm_is_local(err) ? err : 0;
-	memcpy(buf, i->key.p, i->key.len);
-	buf[i->key.len] = '/';
-	err = history_iter_open(p->txn, view, low, &it);
-	if (!err)
-		err = history_iter_seek(&it, low, &key);
-	history_iter_close(&it);
-	*out = err == TALLY_ENOTFOUND;
-	return fsm_is_local(err) ? err : 0;
 }
 
 /* Plan to remove an automatic directory that loses its last entry, as a delete

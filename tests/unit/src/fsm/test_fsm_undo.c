@@ -465,6 +465,22 @@ START_TEST(an_automatic_directory_is_no_conflict)
 }
 END_TEST
 
+START_TEST(an_automatic_directory_is_skipped_with_its_entry)
+{
+	uint64_t written, deleted;
+
+	caller.flags = CMD_CALLER_OWNS_PARENTS;
+	set("a/b/c", "1");
+	written = set("a/b/c", "2");
+	set("a/b/c", "3");
+	deleted = run(tfsm_op(CMD_DELETE, "a/b/c"));
+	ck_assert_uint_eq(revert("", written, deleted, UNDO_SKIP), UNDO_OK);
+	ck_assert(!undo_changes(&summary) && !mode_of("a"));
+	ck_assert_uint_eq(revert("", deleted, 0, UNDO_SKIP), UNDO_OK);
+	ck_assert(undo_changes(&summary) == 3 && tfsm_has(&f, "a/b/c", "3"));
+}
+END_TEST
+
 START_TEST(only_a_named_expiry_is_undone)
 {
 	struct cmd op = tfsm_op_value(CMD_SET, "k", "v");
@@ -595,6 +611,7 @@ int main(void)
 	    an_editors_temporary_file_does_not_return,
 	    missing_parents_return_with_their_modes,
 	    an_automatic_directory_is_no_conflict,
+	    an_automatic_directory_is_skipped_with_its_entry,
 	    only_a_named_expiry_is_undone,
 	    a_user_reverts_only_what_the_modes_allow,
 	    a_revert_observes_the_quota,
