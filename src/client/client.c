@@ -420,6 +420,11 @@ static int client_loop(struct client_run *r)
 			code = tally_parse_code(r->a);
 			if (code == TALLY_EAUTH && client_renew_key(r))
 				continue;
+			/* A removed node refuses streams; another may not. */
+			if (code == TALLY_EMEMBER && r->on_part &&
+			    r->call->is_read && !r->call->once &&
+			    client_fail_over(r))
+				continue;
 			if (!client_is_transient(r, code))
 				return r->maybe_done &&
 					       (code == TALLY_ERATE ||

@@ -83,21 +83,24 @@ test_node_that_becomes_a_spare() {
 }
 
 test_node_that_is_removed() {
-	local before
+	local before from
 	before=$(streams)
 	spawn watch tally -s "$work/n3/sock" watch k
 	spawn subscribe tally -s "$work/n3/sock" subscribe topic
 	spawn file cat "$work/alone/watch/k"
 	wait_for has_streams $((before + 3))
-	spawn moved tally -s "$work/n3/sock,$work/n1/sock" watch --limit 1 \
-		--from "$(on 1 --json stat k | jq .revision)" k
+	from=$(on 1 --json stat k | jq .revision)
+	spawn moved tally -s "$work/n3/sock,$work/n1/sock" watch --limit 1 --from "$from" k
 	wait_for on 1 member remove "$(node_id 3)"
+	# This one usually arrives before the node has learned of its removal.
+	spawn late tally -s "$work/n3/sock,$work/n1/sock" watch --limit 1 --from "$from" k
 	for name in watch subscribe file; do
 		wait_for grep -q 'no longer a member' "$work/$name.out"
 	done
 	wait_for has_exited "${spawned[watch]}"
 	on 1 set k new
 	wait_for grep -q 'set k' "$work/moved.out"
+	wait_for grep -q 'set k' "$work/late.out"
 	wait_for has_content "$work/several/keys/k" new
 	wait_for is_caching several
 	expect_nothing_cached
