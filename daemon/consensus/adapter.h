@@ -37,8 +37,10 @@ struct adapter_peer {
 	uint64_t sent_commit; /* highest commit index sent */
 	uint64_t awaited;     /* a client of that node waits for this index */
 	uint64_t queued_bytes;
-	uint64_t stream; /* sequence number of its newest inbound stream */
-	bool try_hint;   /* dial the address in the Raft configuration next */
+	uint64_t sent_index; /* last entry sent; 0 after a possible loss */
+	uint64_t sent_term;  /* in which this node sent it */
+	uint64_t stream;     /* sequence number of its newest inbound stream */
+	bool try_hint; /* dial the address in the Raft configuration next */
 };
 
 struct adapter {
@@ -93,6 +95,7 @@ struct adapter {
 	raft_io_recv_cb recv;
 	raft_term led_term; /* the newest term with a known leader */
 	raft_id led_by;
+	bool drops_entries; /* can_accept refused the last ones */
 
 	/* workarounds.c */
 	raft_term disk_term;

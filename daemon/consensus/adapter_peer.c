@@ -5,7 +5,14 @@
  * its message (replication.c:861) and then never sees it committed. The next
  * snapshot holds the previous configuration, so a restarted node counts the
  * wrong voters. Messages are therefore split so that each configuration comes
- * first in its piece. */
+ * first in its piece.
+ *
+ * If a follower is silent for one tick, libraft repeats all unacknowledged
+ * entries with every heartbeat. On a reliable stream the copies only delay the
+ * response and cause more copies, until the follower makes no progress at all.
+ * Entries that were already sent are therefore omitted. What remains is still a
+ * valid AppendEntries, so a follower that lacks them rejects it. Only such a
+ * rejection, a failed send or a new term makes the leader send them again. */
 #include <config.h>
 
 #include "daemon/consensus/adapter.h"
@@ -90,6 +97,8 @@ static void on_sent(struct raft_io_send *req, int status)
 
 	if (p)
 		p->queued_bytes -= x->bytes;
+	if (p && status)
+		p->sent_index = 0;
 	if (x->orig)
 		x->cb(x->orig, status);
 	free(x);
@@ -106,7 +115,21 @@ static void adapter_record_commit(
 		p->sent_commit = last;
 }
 
-/* libraft queues retransmissions without limit for a peer that does not read.
+/* Remove the entries from a that were already sent to p, which may be NULL. */
+static void adapter_omit_sent(
+    const struct adapter_peer *p, struct raft_append_entries *a)
+{
+	if (!p || p->sent_term != a->term)
+		return;
+	while (a->n_entries && a->prev_log_index < p->sent_index) {
+		a->prev_log_index++;
+		a->prev_log_term = a->entries->term;
+		a->entries++;
+		a->n_entries--;
+	}
+}
+
+/* libraft limits the number of entries queued for a peer, but not their size.
  * Drop messages beyond ADAPTER_QUEUE_MAX. */
 static int adapter_send_entries(struct adapter *s, struct raft_io_send *req,
     const struct raft_message *m, raft_io_send_cb cb)
@@ -139,6 +162,9 @@ static int adapter_send_entries(struct adapter *s, struct raft_io_send *req,
 	p->queued_bytes += bytes;
 	rc = s->send(&s->io, &x->req, m, on_sent);
 	if (rc == 0) {
+		p->sent_term = m->append_entries.term;
+		p->sent_index = m->append_entries.prev_log_index +
+				m->append_entries.n_entries;
 		adapter_record_commit(p, &m->append_entries);
 		return 0;
 	}
@@ -196,18 +222,19 @@ static int adapter_send(struct raft_io *io, struct raft_io_send *req,
     const struct raft_message *m, raft_io_send_cb cb)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
+	struct adapter_peer *p = adapter_find(s, m->server_id);
 	struct raft_message to = *m;
 
 	to.server_address = adapter_address;
 	if (m->type == RAFT_REQUEST_VOTE || m->type == RAFT_REQUEST_VOTE_RESULT)
 		return adapter_send_vote(s, req, &to, cb);
-	if (m->type == RAFT_APPEND_ENTRIES)
-		s->on_announce(m->append_entries.leader_commit, s->arg);
-	if (m->type == RAFT_APPEND_ENTRIES && m->append_entries.n_entries)
+	if (m->type != RAFT_APPEND_ENTRIES)
+		return s->send(io, req, &to, cb);
+	s->on_announce(to.append_entries.leader_commit, s->arg);
+	adapter_omit_sent(p, &to.append_entries);
+	if (to.append_entries.n_entries)
 		return adapter_send_entries(s, req, &to, cb);
-	if (m->type == RAFT_APPEND_ENTRIES)
-		adapter_record_commit(
-		    adapter_find(s, m->server_id), &m->append_entries);
+	adapter_record_commit(p, &to.append_entries);
 	return s->send(io, req, &to, cb);
 }
 
@@ -315,13 +342,22 @@ static bool adapter_may_elect(struct adapter *s, const struct raft_message *m)
 	       (!s->applied || own >= *s->applied || candidate >= *s->applied);
 }
 
+/* After dropping entries, ignore heartbeats too until entries are acceptable
+ * again. A response would make the leader repeat them in vain, and count this
+ * node as reachable although it makes no progress. */
+static bool adapter_may_append(struct adapter *s, const struct raft_message *m)
+{
+	if (m->append_entries.n_entries || s->drops_entries)
+		s->drops_entries = !s->can_accept(m->server_id, 1, s->arg);
+	return !s->drops_entries;
+}
+
 static bool adapter_wants(struct adapter *s, const struct raft_message *m)
 {
 	if (m->type == RAFT_REQUEST_VOTE || m->type == RAFT_REQUEST_VOTE_RESULT)
 		return adapter_may_elect(s, m);
 	if (m->type == RAFT_APPEND_ENTRIES)
-		return !m->append_entries.n_entries ||
-		       s->can_accept(m->server_id, 1, s->arg);
+		return adapter_may_append(s, m);
 	if (m->type != RAFT_INSTALL_SNAPSHOT)
 		return true;
 	/* libraft 0.22.1 dereferences NULL if a snapshot arrives while it is
@@ -375,6 +411,9 @@ void adapter_recv(struct raft_io *io, struct raft_message *m)
 	}
 	if (p)
 		p->last_recv_ms = tally_clock_mono_ms();
+	if (p && m->type == RAFT_APPEND_ENTRIES_RESULT &&
+	    m->append_entries_result.rejected)
+		p->sent_index = 0;
 	if (m->type == RAFT_APPEND_ENTRIES || m->type == RAFT_INSTALL_SNAPSHOT)
 		s->leader_seen = io->time(io);
 	if (m->type == RAFT_APPEND_ENTRIES &&

@@ -221,6 +221,23 @@ START_TEST(entries_wait_for_store)
 }
 END_TEST
 
+START_TEST(heartbeats_are_ignored_while_entries_are_dropped)
+{
+	struct raft_message heartbeat = {
+	    .type = RAFT_APPEND_ENTRIES, .server_id = PEER};
+
+	may = false;
+	adapter_recv(&adapter.io, &heartbeat);
+	ck_assert_uint_eq(ngot, 1);
+	recv_types("o");
+	adapter_recv(&adapter.io, &heartbeat);
+	ck_assert_uint_eq(ngot, 1);
+	may = true;
+	adapter_recv(&adapter.io, &heartbeat);
+	ck_assert_uint_eq(ngot, 2);
+}
+END_TEST
+
 static struct raft_message snapshot(uint64_t index)
 {
 	struct raft_message m = {.type = RAFT_INSTALL_SNAPSHOT,
@@ -281,9 +298,11 @@ START_TEST(send_queue_is_bounded)
 	struct raft_message m = message("o");
 
 	m.append_entries.entries[0].buf.len = sizeof(large);
-	for (unsigned i = 0; i < 4; i++)
+	for (unsigned i = 0; i < 4; i++) {
+		m.append_entries.prev_log_index++;
 		ck_assert_int_eq(
 		    adapter.io.send(&adapter.io, &reqs[i], &m, on_lost), 0);
+	}
 	ck_assert_uint_eq(nsent, 2);
 	ck_assert_uint_eq(nlost, 2);
 	/* The limit is per peer. */
@@ -304,6 +323,75 @@ START_TEST(send_queue_is_bounded)
 }
 END_TEST
 
+/* Send entries as the leader of term, and complete the write with status. */
+static void send_types(const char *types, raft_term term, int status)
+{
+	struct raft_message m = message(types);
+	struct raft_io_send req;
+
+	m.append_entries.term = term;
+	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
+	sent_cb(sent[--nsent], status);
+	raft_free(m.append_entries.entries[0].batch);
+	raft_free(m.append_entries.entries);
+}
+
+static void on_recv_result(struct raft_io *io, struct raft_message *m)
+{
+	(void)io;
+	(void)m;
+}
+
+static void recv_result(raft_index rejected)
+{
+	struct raft_message m = {
+	    .type = RAFT_APPEND_ENTRIES_RESULT, .server_id = PEER};
+
+	m.append_entries_result = (struct raft_append_entries_result){
+	    .term = TERM, .rejected = rejected, .last_log_index = PREV};
+	adapter.recv = on_recv_result;
+	adapter_recv(&adapter.io, &m);
+}
+
+START_TEST(an_entry_is_sent_once)
+{
+	send_types("oo", TERM, 0);
+	send_types("oo", TERM, 0);
+	recv_result(0);
+	send_types("ooo", TERM, 0);
+	send_types("o", TERM, 0);
+	piece_is(0, PREV, "ab");
+	piece_is(1, PREV + 2, "");
+	piece_is(2, PREV + 2, "c");
+	piece_is(3, PREV + 1, "");
+}
+END_TEST
+
+START_TEST(entries_are_repeated_after_a_rejection)
+{
+	send_types("oo", TERM, 0);
+	recv_result(PREV + 2);
+	send_types("oo", TERM, 0);
+	piece_is(1, PREV, "ab");
+}
+END_TEST
+
+START_TEST(entries_are_repeated_after_a_failed_send)
+{
+	send_types("oo", TERM, RAFT_IOERR);
+	send_types("oo", TERM, 0);
+	piece_is(1, PREV, "ab");
+}
+END_TEST
+
+START_TEST(entries_are_repeated_in_a_new_term)
+{
+	send_types("oo", TERM, 0);
+	send_types("oo", TERM + 1, 0);
+	piece_is(1, PREV, "ab");
+}
+END_TEST
+
 START_TEST(nonvoter_gets_only_committed_changes)
 {
 	struct raft_server server = {.id = PEER, .role = RAFT_STANDBY};
@@ -320,9 +408,11 @@ START_TEST(nonvoter_gets_only_committed_changes)
 	/* A voter receives all entries. */
 	raft.configuration_uncommitted_index = PREV + 2;
 	server.role = RAFT_VOTER;
+	m.append_entries.term++; /* so that they count as not yet sent */
 	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
 	server.role = RAFT_STANDBY;
 	raft.configuration_uncommitted_index = 0;
+	m.append_entries.term++;
 	ck_assert_int_eq(adapter.io.send(&adapter.io, &req, &m, on_lost), 0);
 	ck_assert_uint_eq(nsent, 3);
 	ck_assert_uint_eq(nlost, 1);
@@ -521,9 +611,14 @@ int main(void)
 	    configuration_starts_a_message,
 	    commit_index_precedes_configuration,
 	    entries_wait_for_store,
+	    heartbeats_are_ignored_while_entries_are_dropped,
 	    snapshot_waits_for_store,
 	    second_leader_of_a_term_is_ignored,
 	    send_queue_is_bounded,
+	    an_entry_is_sent_once,
+	    entries_are_repeated_after_a_rejection,
+	    entries_are_repeated_after_a_failed_send,
+	    entries_are_repeated_in_a_new_term,
 	    nonvoter_gets_only_committed_changes,
 	    sent_state_is_tracked_per_peer,
 	    peer_table_retains_recent_peers,
