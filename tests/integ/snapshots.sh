@@ -50,8 +50,17 @@ begin_transfer() {
 	wait_closely has_begun 3 $((begun + 1))
 }
 
+votes_or_has_copies() { # N COUNT
+	has_voters 1 "$1" || has_copies "$1" "$2"
+}
+
+# Each transfer has its own deadline. One that arrives too late has doubled the
+# log limit, which reaches 1G after twelve times.
 join() {
 	launch "$1" --join "$(peer 1)"
+	for transfers in $(seq 13); do
+		wait_for votes_or_has_copies "$1" "$transfers"
+	done
 	wait_for has_voters 1 "$1"
 }
 

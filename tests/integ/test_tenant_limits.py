@@ -19,7 +19,9 @@ def node(module_sandbox):
     return Node(module_sandbox, config={
         "listen": {"public": "127.0.0.1:0", "private": "127.0.0.1:0"},
         "max_conns": MAX_CONNS, "sessions": {"max_connections": 600}, "cache": {"max_bytes": "1M"},
-        "archive": {"dir": module_sandbox.dir / "archive"}, "timeouts": {"header": 5}}).start()
+        "archive": {"dir": module_sandbox.dir / "archive"},
+        # A stalled connection must hold its resources until the test releases it.
+        "timeouts": {"header": 5, "body": 3600}}).start()
 
 
 def new_client(node, tenant, listener="public", **options):
