@@ -272,8 +272,10 @@ static void doctor_dir(struct doctor *x)
 static int doctor_get(struct doctor *x, const char *target)
 {
 	return tally_do(x->c->t,
-	    &(struct tally_request){
-		.method = "GET", .target = target, .once = true},
+	    &(struct tally_request){.method = "GET",
+		.target = target,
+		.is_read = true,
+		.once = true},
 	    &x->c->response);
 }
 

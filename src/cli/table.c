@@ -549,7 +549,8 @@ uint64_t cli_op_options(const struct op *op)
 	if (op->flags & OP_TENANT ||
 	    (op->flags & OP_ANY_TENANT && !(op->flags & OP_BACKUP_GROUP)))
 		opts |= CLI_BIT(CLI_TENANT);
-	if (op_accepts(
+	if (op->barrier != OP_BARRIER_LOCKS &&
+	    op_accepts(
 		op, op_arg_find(op_common(), tally_bytes_str("consistency"))))
 		opts |= CLI_BIT(CLI_LOCAL);
 	if (op->flags & OP_PERM && strcmp(op->name, "fs_setattr") != 0)

@@ -165,6 +165,21 @@ test_stat_prints_large_numbers_exactly() {
 	expect_match "^ino +$exact\$"
 }
 
+test_local_is_refused_where_a_quorum_is_needed() {
+	tally set colour red
+	refused 2 'local' tally revert colour --since 1h --local --yes
+	prints red tally get colour
+	refused 2 'local' tally rotate-secret --local
+}
+
+test_doctor_mentions_no_write_if_the_daemon_hangs() {
+	kill -STOP "$daemon_pid"
+	expect_status 2 tally --timeout 1 doctor
+	kill -CONT "$daemon_pid"
+	expect_match '^FAIL .*timed out'
+	not grep write "$work/out"
+}
+
 test_doctor_exits_like_a_nagios_plugin() {
 	expect_status 0 tally doctor
 	echo tally_7hrt4WpAGZDGevAfliDtPlMqR3gqdM_XdFZgAhl8tJQ >unknown.key
