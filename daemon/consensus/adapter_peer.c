@@ -343,8 +343,8 @@ static bool adapter_may_elect(struct adapter *s, const struct raft_message *m)
 }
 
 /* After dropping entries, ignore heartbeats too until entries are acceptable
- * again. A response would make the leader repeat them in vain, and count this
- * node as reachable although it makes no progress. */
+ * again. A response would make the leader repeat them, and count this node as
+ * reachable although it makes no progress. */
 static bool adapter_may_append(struct adapter *s, const struct raft_message *m)
 {
 	if (m->append_entries.n_entries || s->drops_entries)
