@@ -184,7 +184,8 @@ static void doctor_data(struct doctor *x)
 	if (doctor_passed(x, &d->store_check))
 		doctor_report(x, DOCTOR_OK,
 		    "the store is intact: %" PRIu64 " entries, revision "
-		    "%" PRIu64 ", state hash %s",
+		    "%" PRIu64 ", state hash %s; blob chunks were not read "
+		    "(see `tally scrub`)",
 		    d->store.state.entries, d->store.state.revision,
 		    d->store.state_hash);
 	(void)doctor_passed(x, &d->match_check);

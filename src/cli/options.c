@@ -43,7 +43,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_NAME_STATUS] = {CLI_FLAG, 0, "name-status", NULL, .help = "list only the names that differ"},
     [CLI_DRY_RUN] = {CLI_FLAG, 0, "dry-run", NULL, .help = "only print what would change"},
     [CLI_SAVED] = {CLI_TEXT, 0, "saved", "BACKUP", .help = "a backup of what the history cannot retain"},
-    [CLI_SKIP_CONFLICTS] = {CLI_FLAG, 0, "skip-conflicts", NULL, .help = "leave entries that cannot be restored"},
+    [CLI_SKIP_CONFLICTS] = {CLI_FLAG, 0, "skip-conflicts", NULL, .help = "leave entries that have a conflict"},
     [CLI_SHARED] = {CLI_FLAG, 0, "shared", NULL, .help = "take a shared lock instead of an exclusive one"},
     [CLI_NO_WAIT] = {CLI_FLAG, 'n', "no-wait", NULL, .help = "exit with status 1 if the lock is held"},
     [CLI_WAIT] = {CLI_DURATION, 0, "wait", "DURATION", .help = "wait at most this long for the lock"},

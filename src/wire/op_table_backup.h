@@ -135,7 +135,7 @@ OP(restore,
         "cannot retain what is overwritten", .max = 256)
     ARG(allow_plaintext, BOOL, 0, "accept an unencrypted path, URL or upload "
         "although the cluster has a backup key")
-    ARG(skip_conflicts, BOOL, 0, "leave entries that cannot be restored, "
+    ARG(skip_conflicts, BOOL, 0, "leave entries that have a conflict, "
         "such as locked ones")
     ARG(dry_run, BOOL, 0, "only list what would change")
     ARG(yes, BOOL, 0, "confirm that current data is to be replaced"),
