@@ -349,6 +349,9 @@ static int preview(struct run *r)
 			err = list_item(r, &p, &p.items[i]);
 	if (!err)
 		err = list_gaps(r, &p);
+	/* A backup also has the paths that were purged or are excluded. */
+	if (!err && p.gaps.len && *r->undo->backup.manifest.id)
+		r->undo->is_outside = true;
 	undo_plan_fini(&p);
 	return err;
 }

@@ -238,6 +238,23 @@ test_without_history_only_saved_values_are_overwritten() {
 	expect_no_leftovers
 }
 
+test_a_backup_restores_what_the_history_has_purged() {
+	tally history purge app/a --yes
+	expect_status 0 tally restore "$full" --yes
+	expect_state old
+	undo_to_new
+}
+
+test_a_backup_restores_what_the_history_excludes() {
+	tally history exclude app/a --yes
+	refuses 1 'app/a is excluded.*--saved' "$full" --yes
+	tally restore "$full" --skip-conflicts --yes
+	prints changed tally get app/a
+	prints old tally get other
+	tally restore "$full" --saved "$(tally backup new)" --yes
+	expect_state old
+}
+
 test_a_slow_restore_shows_progress_and_excludes_another() {
 	tally history limits --age off --yes # so that it must read the backup
 	# shellcheck disable=SC2046 # several files
