@@ -183,12 +183,11 @@ test_gaps_are_reported() {
 	! grep -q p/open err || fail "a gap outside the prefix is named"
 }
 
-is_trimmed() { http 'history?limit=1' | jq -e .truncated; }
-
 test_trimming_is_reported() {
 	load_keys tree 3000 v
 	tally history limits --bytes 64K --yes
-	wait_for is_trimmed
+	# Trimming takes several steps, and a listing that it overtakes fails.
+	wait_for reports '.total.bytes <= 65536' history status
 	refused 0 'begins after revision [0-9]+ .*not retained' tally history --since 1
 	refused 2 'history covers' tally diff 1
 }
