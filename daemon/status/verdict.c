@@ -165,6 +165,16 @@ static void check_alarm(
 	    "%s", message);
 }
 
+/* Whether a voter is unhealthy, or a joining node has yet to become one. */
+static bool lacks_voter(const struct status *s)
+{
+	for (size_t i = 0; i < s->n_members; i++)
+		if (s->members[i].info.is_candidate &&
+		    s->members[i].info.role != MSG_ROLE_VOTER)
+			return true;
+	return s->healthy_voters < s->voters;
+}
+
 static void check_redundancy(struct verdict *v, const struct status *s)
 {
 	if (s->awaits_chunks)
@@ -175,8 +185,7 @@ static void check_redundancy(struct verdict *v, const struct status *s)
 		    s->complete_voters, s->voters);
 	else if (!s->failures_tolerated)
 		verdict_add(v,
-		    s->healthy_voters < s->voters ? VERDICT_WARNING
-						  : VERDICT_NOTICE,
+		    lacks_voter(s) ? VERDICT_WARNING : VERDICT_NOTICE,
 		    "no_redundancy", "",
 		    "bring the cluster to three or more healthy voters",
 		    "%u of %u voters are healthy; one more failure stops "

@@ -92,6 +92,25 @@ START_TEST(backlog_names_the_slow_member)
 }
 END_TEST
 
+START_TEST(two_voters_are_degraded_while_a_third_is_joining)
+{
+	struct status_member m[3] = {
+	    [2].info = {.id = 3, .role = MSG_ROLE_STANDBY}};
+	struct status s = cluster(m);
+	struct verdict with_standby = {.n = 0}, with_candidate = {.n = 0};
+
+	s.n_members = 3;
+	s.has_leader = true;
+	s.voters = s.healthy_voters = 2;
+	verdict_judge(&with_standby, &s);
+	ck_assert_str_eq(verdict_name(&with_standby), "healthy");
+	m[2].info.is_candidate = true;
+	verdict_judge(&with_candidate, &s);
+	ck_assert_str_eq(verdict_name(&with_candidate), "degraded");
+	ck_assert_str_eq(with_candidate.reasons[0].kind, "no_redundancy");
+}
+END_TEST
+
 static void expect_alarm(
     const char *kind, int member, enum msg_role role, const char *name)
 {
@@ -181,6 +200,7 @@ int main(void)
 {
 	const TTest *tests[] = {each_threshold_has_its_reason,
 	    backlog_names_the_slow_member,
+	    two_voters_are_degraded_while_a_third_is_joining,
 	    alarms_of_any_member_reach_the_verdict,
 	    a_full_list_retains_the_most_severe, ratings_change_at_their_bounds,
 	    figures_have_units};
