@@ -302,12 +302,21 @@ static void put_result(struct run *r, const cJSON *result)
 		json_str(w, "undo", cli_field(result, "undo"));
 }
 
+static const char *describe_no_changes(const struct run *r)
+{
+	if (!r->deletes)
+		return "no changes: the prefix equals the directory";
+	if (r->apply.space == TALLY_SPACE_BLOBS)
+		return "no changes: no such directory of blobs; for keys, use "
+		       "`tally delete`";
+	return "no changes: no such directory of keys; for blobs, use `tally "
+	       "blob delete`";
+}
+
 static void print_result(const struct run *r, const cJSON *result)
 {
 	if (!count_changes(r)) {
-		(void)puts(r->deletes
-			       ? "no changes: the directory does not exist"
-			       : "no changes: the prefix equals the directory");
+		(void)puts(describe_no_changes(r));
 		return;
 	}
 	if (result)

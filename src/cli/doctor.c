@@ -427,7 +427,11 @@ static void doctor_voters(struct doctor *x, const cJSON *status)
 	double voters = number_of(status, "voters");
 	double healthy = number_of(status, "healthy_voters");
 
-	if (voters > 1)
+	if (voters > 1 && 2 * healthy <= voters)
+		doctor_report(x, DOCTOR_WARN,
+		    "%.0f of %.0f voters are healthy, which is not a majority",
+		    healthy, voters);
+	else if (voters > 1)
 		doctor_report(x, healthy < voters ? DOCTOR_WARN : DOCTOR_OK,
 		    "%.0f of %.0f voters are healthy; the cluster tolerates "
 		    "the failure of %.0f more",

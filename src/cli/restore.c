@@ -448,8 +448,6 @@ static int take_operands(
 static int check_usage(
     const struct cli *c, struct repo_query *query, struct tally_errmsg *msg)
 {
-	const uint64_t online_only = CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_SAVED) |
-				     CLI_BIT(CLI_SKIP_CONFLICTS);
 	const char *from = c->given[CLI_FROM_FILE], *time = c->given[CLI_TIME];
 	const bool is_offline = c->given[CLI_DATA_DIR];
 	struct point_spec spec;
@@ -479,10 +477,14 @@ static int check_usage(
 		return tally_fail(msg, TALLY_EINVAL,
 		    "--blobs-s3 and --blobs-encryption-key-file require "
 		    "--data-dir");
+	if (is_offline && (c->given[CLI_DRY_RUN] || c->given[CLI_SAVED] ||
+			      c->given[CLI_SKIP_CONFLICTS]))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--dry-run, --saved and --skip-conflicts cannot be "
+		    "combined with --data-dir");
 	if (is_offline)
 		return cli_check_options(c,
-		    cli_options(c->cmd) & ~online_only &
-			~(backup_name(from) ? 0 : CLI_ONLINE),
+		    cli_options(c->cmd) & ~(backup_name(from) ? 0 : CLI_ONLINE),
 		    msg);
 	return 0;
 }

@@ -231,6 +231,13 @@ test_recursive_delete() {
 	expect_status 0 tally delete -r implicit --yes
 }
 
+test_recursive_delete_points_to_the_other_namespace() {
+	echo kept | tally blob put photos/a -
+	expect_status 0 tally delete -r photos --yes
+	expect_match 'no such directory of keys.*tally blob delete'
+	prints kept tally blob get photos/a
+}
+
 test_without_history() {
 	tally history exclude secret --yes
 	refused 0 'cannot be reverted' tally apply "$src" secret/app --yes

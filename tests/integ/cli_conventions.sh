@@ -202,6 +202,14 @@ test_a_malformed_digest_is_a_usage_error() {
 	refused 2 'hexadecimal digest' tally delete -r --yes --expect 12 dir
 }
 
+test_an_offline_restore_refuses_the_options_of_an_online_one() {
+	tally backup create
+	for option in --dry-run --saved=latest --skip-conflicts; do
+		refused 2 'combined with --data-dir' tally restore --from latest -D copy $option
+	done
+	not test -e copy
+}
+
 test_misplaced_passwords_are_not_echoed() {
 	refused 2 'without a user name' tallyd --join user:hunter2@host:7000
 	! grep hunter2 err || fail "tallyd echoed the password"

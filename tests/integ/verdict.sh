@@ -109,3 +109,6 @@ shows 1 '^status +unavailable$'
 shows 1 'Next step: start or reconnect a majority'
 ! grep -E '.{80}' "$work/out" || fail "a line is too wide"
 wait_for grep -q '^STATUS=unavailable, ' "$work/notified"
+wait_for status_has 1 '.healthy_voters < 2'
+expect_status 2 on 1 doctor
+expect_match 'of 3 voters are healthy, which is not a majority'
