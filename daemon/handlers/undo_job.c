@@ -280,9 +280,6 @@ static int list_item(
 	if (i->conflict || r->undo->is_dry_run)
 		undo_list_add(
 		    i->conflict ? &r->conflicts : &r->changes, r->name, i);
-	/* A backup has the versions that the history lacks. */
-	if (i->conflict == UNDO_UNRETAINED && *r->undo->backup.manifest.id)
-		r->undo->is_outside = true;
 	/* A conflict may have ended by the time of the command. */
 	if (!i->action || r->undo->is_dry_run ||
 	    i->key.p[0] != TALLY_SPACE_BLOBS ||
@@ -327,6 +324,20 @@ static void check_space(struct run *r, const struct undo_plan *p)
 	}
 }
 
+/* Whether the history has every version that the plan needs. */
+static bool is_covered_by_history(const struct undo_plan *p)
+{
+	const uint64_t problem = p->summary.n[UNDO_F_PROBLEM];
+
+	if (problem == UNDO_OUT_OF_RANGE || problem == UNDO_IN_GAP ||
+	    p->gaps.len)
+		return false;
+	for (size_t i = 0; i < p->count; i++)
+		if (p->items[i].conflict == UNDO_UNRETAINED)
+			return false;
+	return true;
+}
+
 static int preview(struct run *r)
 {
 	struct history_window w;
@@ -349,8 +360,8 @@ static int preview(struct run *r)
 			err = list_item(r, &p, &p.items[i]);
 	if (!err)
 		err = list_gaps(r, &p);
-	/* A backup also has the paths that were purged or are excluded. */
-	if (!err && p.gaps.len && *r->undo->backup.manifest.id)
+	/* A backup has what the history lacks. */
+	if (!err && *r->undo->backup.manifest.id && !is_covered_by_history(&p))
 		r->undo->is_outside = true;
 	undo_plan_fini(&p);
 	return err;
@@ -482,9 +493,6 @@ static int prepare(struct run *r)
 		err = r->has_items ? 0 : refusal;
 		r->refusal = refusal;
 	}
-	if (*r->undo->backup.manifest.id &&
-	    (*problem == UNDO_OUT_OF_RANGE || *problem == UNDO_IN_GAP))
-		r->undo->is_outside = true;
 	store_abort(r->txn);
 	return err;
 }
