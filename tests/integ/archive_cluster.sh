@@ -97,12 +97,17 @@ on_follower restore --revision "$before" --yes
 on_follower blob get b | cmp - secret
 
 echo "destroy the cluster"
+last=$(on_follower --json set marker end | jq .revision)
+wait_for check "$leader" ".archived_revision >= $last" archive status
 for n in 1 2 3; do
 	crash $n
 	rm -r "n$n/data"
 done
 tally --json archive verify --from s3://tally/prod --key-file key | tee verify.json
-jq -e '.gaps == 0 and .chunks > 8' verify.json
+jq -e '.chunks > 8' verify.json
+# Keys may have expired since $last, and a base can be ahead of the journal.
+tally --json archive list --from s3://tally/prod --key-file key | tee list.json
+jq -e ".ranges[0].last_revision >= $last" list.json
 tally archive cat --from s3://tally/prod --key-file key >changes
 grep -q '"command":"expire"' changes || fail "no key expired"
 
