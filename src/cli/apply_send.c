@@ -56,6 +56,7 @@ static int send_step(struct sender *s, const char *step, unsigned deadline_ms)
 	return cli_request(
 	    c, &(struct tally_request){.body = tally_buf_bytes(&s->batch),
 		   .idempotency = cli_random_id(c),
+		   .is_preparatory = strcmp(step, "stage") == 0,
 		   .fence = fence && *fence ? fence : NULL,
 		   .deadline_ms = c->given[CLI_TIMEOUT] ? 0 : deadline_ms});
 }
@@ -79,8 +80,8 @@ static int stage(struct sender *s)
 {
 	const int err = send_step(s, "stage", DEADLINE_MS);
 
-	if (err) /* whatever its outcome, nothing is visible */
-		return fail(s, err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err);
+	if (err)
+		return fail(s, err);
 	s->apply->cli->is_bulk = true;
 	s->parts++;
 	s->blobs = 0;

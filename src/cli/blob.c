@@ -40,6 +40,7 @@ static int blob_send(
 	cli_begin(c, "blob_chunk_set");
 	status = cli_send(c, &(struct tally_request){.body = chunk,
 				 .idempotency = cli_random_id(c),
+				 .is_preparatory = true,
 				 .deadline_ms = blob_deadline_ms(c)});
 	if (status)
 		return status;
@@ -64,7 +65,8 @@ static int blob_read(struct cli *c, FILE *in, uint8_t *buf, size_t *out_len)
 static int blob_commit(struct cli *c, const char *key, uint64_t size,
     const struct tally_buf *hashes)
 {
-	struct tally_request settings = {.deadline_ms = blob_deadline_ms(c)};
+	struct tally_request settings = {
+	    .is_preparatory = !key, .deadline_ms = blob_deadline_ms(c)};
 
 	cli_begin(c, "blob_commit");
 	call_put_number(&c->call, "size", size);

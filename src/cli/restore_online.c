@@ -385,7 +385,8 @@ static int pack_upload(struct cli *c, struct pack *k, const char *name)
 		call_put_number(&c->call, "offset", at);
 		status = cli_send(
 		    c, &(struct tally_request){.body = {piece.p, piece.len},
-			   .type = "application/octet-stream"});
+			   .type = "application/octet-stream",
+			   .is_preparatory = true});
 		if (shows && !status)
 			(void)fprintf(stderr,
 			    "restore: %" PRIu64 " of %" PRIu64

@@ -11,6 +11,10 @@
 
 #include "base/backoff.h"
 
+/* The least time that is left for the response to a repeated write, unless that
+ * is more than half of the request's timeout. */
+enum { CLIENT_RESERVE_MS = 1000 };
+
 /* State of one request across all of its attempts. */
 struct client_run {
 	struct tally *t;
@@ -31,11 +35,12 @@ struct client_run {
 	tally_nsec connect_ns; /* give up after this long without contact */
 	tally_nsec reached_ns; /* last contact, or start of the request */
 	struct tally_backoff backoff;
-	tally_nsec took_ns; /* duration of the last attempt */
-	bool maybe_done;    /* an earlier attempt may have committed */
-	bool reused;        /* the last attempt used a pooled connection */
-	bool sent;          /* the last attempt may have reached the server */
-	bool delivered;     /* part of the body was passed to on_part */
+	struct tally_errmsg refusal; /* of the last transient failure, or "" */
+	tally_nsec reserve_ns;       /* time that another attempt may need */
+	bool maybe_done;             /* an earlier attempt may have committed */
+	bool reused;    /* the last attempt used a pooled connection */
+	bool sent;      /* the last attempt may have reached the server */
+	bool delivered; /* part of the body was passed to on_part */
 };
 
 void tally_response_fini(struct tally_response *a)
@@ -284,10 +289,13 @@ static bool client_is_transient(const struct client_run *r, int code)
 		   code == TALLY_EBUSY);
 }
 
+/* Return the error for a write that may have been applied. */
 static int client_unknown(struct client_run *r)
 {
 	char why[sizeof(r->a->error.text)];
 
+	if (r->call->is_preparatory)
+		return TALLY_ECONN;
 	memcpy(why, r->a->error.text, sizeof(why));
 	return tally_fail(&r->a->error, TALLY_EUNKNOWN,
 	    "the write may have been applied: %s", why);
@@ -299,7 +307,9 @@ static void client_explain(struct client_run *r, int err)
 	if (r->a->error.text[0])
 		return;
 	if (err == TALLY_ETIMEDOUT)
-		(void)tally_fail(&r->a->error, err, "request timed out");
+		(void)tally_fail(&r->a->error, err, "request timed out%s%s",
+		    r->refusal.text[0] ? " after this response: " : "",
+		    r->refusal.text);
 	else if (err == TALLY_ECONN)
 		(void)tally_fail(&r->a->error, err,
 		    r->probe.is_dead ? "%s is not responding"
@@ -357,12 +367,12 @@ static int client_failed(struct client_run *r, int err)
 	return late ? TALLY_ECONN : err;
 }
 
-/* Return true if another attempt as slow as the last would exceed the deadline.
- * That would turn a definite failure into an unknown outcome. */
+/* Return true if the deadline might cut off another attempt. That would turn a
+ * definite failure into an unknown outcome. */
 static bool client_is_too_late(const struct client_run *r, int code)
 {
 	return code != TALLY_ECONN && !r->maybe_done &&
-	       r->wait.deadline_ns - tally_clock_mono_ns() < r->took_ns;
+	       r->wait.deadline_ns - tally_clock_mono_ns() < r->reserve_ns;
 }
 
 /* Back off exponentially before the next attempt; return code if no time is
@@ -416,7 +426,8 @@ static int client_loop(struct client_run *r)
 		err = client_attempt(r);
 		if (!err) {
 			r->reached_ns = tally_clock_mono_ns();
-			r->took_ns = r->reached_ns - begin;
+			if (r->reserve_ns < r->reached_ns - begin)
+				r->reserve_ns = r->reached_ns - begin;
 			code = tally_parse_code(r->a);
 			if (code == TALLY_EAUTH && client_renew_key(r))
 				continue;
@@ -433,6 +444,7 @@ static int client_loop(struct client_run *r)
 					   ? client_unknown(r)
 					   : code;
 			r->maybe_done |= code == TALLY_EUNKNOWN;
+			r->refusal = r->a->error;
 		} else {
 			code = TALLY_ECONN;
 			err = client_failed(r, err);
@@ -455,6 +467,8 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	const unsigned *quiet_ms = call->quiet_ms ? call->quiet_ms : &ms;
 	unsigned connect_ms =
 	    call->connect_ms ? call->connect_ms : t->connect_ms;
+	unsigned reserve_ms =
+	    ms / 2 < CLIENT_RESERVE_MS ? ms / 2 : CLIENT_RESERVE_MS;
 	tally_nsec now = tally_clock_mono_ns();
 	struct client_run r = {
 	    .t = t,
@@ -474,6 +488,8 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 		connect_ms ? (tally_nsec)connect_ms * 1000000 : INT64_MAX,
 	    .epoch.rollbacks = tally_rollbacks(t),
 	    .reached_ns = now,
+	    .reserve_ns =
+		call->is_read ? 0 : (tally_nsec)reserve_ms * NS_PER_MS,
 	    .backoff = {.first_ms = 2, .max_ms = 128},
 	};
 	int err;

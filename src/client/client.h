@@ -93,9 +93,13 @@ struct tally_request {
 	/* "UID:GID[:GROUP,...]", or NULL. The request is limited to the rights
 	 * of this local user. */
 	const char *caller;
-	const char *headers;  /* further lines, each ending in CRLF; or NULL */
-	bool all_tenants;     /* omit the client's tenant */
-	bool once;            /* return a 503 response instead of retrying */
+	const char *headers; /* further lines, each ending in CRLF; or NULL */
+	bool all_tenants;    /* omit the client's tenant */
+	bool once;           /* return a 503 response instead of retrying */
+	/* The write has no visible effect until a later request commits it, as
+	 * with a chunk of a blob. A lost response is then TALLY_ECONN, not
+	 * TALLY_EUNKNOWN. */
+	bool is_preparatory;
 	unsigned deadline_ms; /* 0 = use the client's setting */
 	unsigned connect_ms;  /* 0 = use the client's setting */
 	/* Optional, for a stream: replaces deadline_ms as the silence that is

@@ -232,6 +232,7 @@ tests_unit_src_repo_test_writer_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
 # Programs with a fixture of their own.
 tests_unit_src_client_test_client_SOURCES = tests/unit/src/client/test_client.c \
 	tests/lib/client_fix.c
+tests_unit_src_client_test_client_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=tally_clock_mono_ns
 tests_unit_src_client_test_client_calls_SOURCES = tests/unit/src/client/test_client_calls.c \
 	tests/lib/client_fix.c
 tests_unit_src_client_test_client_sources_SOURCES = tests/unit/src/client/test_client_sources.c \

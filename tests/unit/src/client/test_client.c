@@ -3,8 +3,6 @@
 
 #include "lib/run.h"
 
-#include <poll.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -411,6 +409,13 @@ END_TEST
 
 /* --- deadlines */
 
+/* A deadline beyond the test's own time limit. */
+enum { NEVER_MS = 3600 * 1000 };
+
+#define NO_QUORUM                                                              \
+	"503 {\"error\":\"one of three is there\","                            \
+	"\"code\":\"TALLY_ENOQUORUM\"}"
+
 START_TEST(unreachable_server_is_a_definite_failure)
 {
 	fix_open((struct tally_opts){.deadline_ms = 60});
@@ -424,11 +429,8 @@ END_TEST
 
 START_TEST(connect_ms_ends_a_call_early)
 {
-	tally_msec begin = tally_clock_mono_ms();
-
 	fix_open((struct tally_opts){.connect_ms = 30});
-	ck_assert_int_eq(fix_write(0, NULL), TALLY_ECONN);
-	ck_assert_int_lt(tally_clock_mono_ms() - begin, 5000);
+	ck_assert_int_eq(fix_write(NEVER_MS, NULL), TALLY_ECONN);
 	fix_close();
 }
 END_TEST
@@ -471,69 +473,143 @@ START_TEST(lost_write_stays_unknown)
 }
 END_TEST
 
-static void on_no_quorum(struct fake *f)
-{
-	int err = fix_write(500, NULL);
+/* The following tests have a distant deadline, and approach it by advancing the
+ * client's clock from the callbacks of the request. */
+static _Thread_local tally_msec skipped_ms;
+static unsigned refusals;
 
-	/* The deadline may also expire while a request is in flight. */
-	if (err == TALLY_EUNKNOWN)
-		ck_assert_ptr_nonnull(
-		    strstr(ans.error.text, "request timed out"));
-	else
-		ck_assert_str_eq(ans.error.text, "one of three is there");
-	ck_assert(err == TALLY_EUNKNOWN || err == TALLY_ENOQUORUM);
+tally_nsec __real_tally_clock_mono_ns(void);
+tally_nsec __wrap_tally_clock_mono_ns(void);
+
+tally_nsec __wrap_tally_clock_mono_ns(void)
+{
+	return __real_tally_clock_mono_ns() + skipped_ms * NS_PER_MS;
+}
+
+/* Send a write with the given callbacks, and close the client. */
+static int write_and_close(struct fake *f, struct tally_request call)
+{
+	int err;
+
+	call.method = "POST";
+	call.target = "/w";
+	call.deadline_ms = NEVER_MS;
+	call.arg = f;
+	skipped_ms = refusals = 0;
+	err = tally_do(client, &call, &ans);
 	tally_close(client);
 	client = NULL;
-	(void)f;
+	return err;
+}
+
+static void expect_no_quorum(struct fake *f, struct tally_request call)
+{
+	ck_assert_int_eq(write_and_close(f, call), TALLY_ENOQUORUM);
+	ck_assert_str_eq(ans.error.text, "one of three is there");
+}
+
+static void expire_at_third_refusal(int err, const char *why, void *arg)
+{
+	(void)err;
+	(void)why;
+	(void)arg;
+	if (++refusals == 3)
+		skipped_ms = NEVER_MS;
+}
+
+static void on_no_quorum(struct fake *f)
+{
+	expect_no_quorum(
+	    f, (struct tally_request){.on_retry = expire_at_third_refusal});
+	ck_assert_uint_eq(refusals, 3);
 }
 
 START_TEST(no_quorum_is_reported_at_the_deadline)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_SERVE, "503 {\"error\":\"one of three is there\","
-			     "\"code\":\"TALLY_ENOQUORUM\"}"},
-		{FAKE_END, NULL}},
+		{FAKE_SERVE, NO_QUORUM}, {FAKE_END, NULL}},
 	    on_no_quorum);
 }
 END_TEST
 
-/* A server that takes more than half of the deadline to refuse. */
-static void *slow_refusal_opener(void *arg)
+/* The server takes more than half of the time to refuse. */
+static bool delay_the_refusal(void *fake)
 {
-	tally_msec begin = tally_clock_mono_ms();
-
-	fake_wait(arg, 3);
-	while (tally_clock_mono_ms() - begin < 2700)
-		(void)poll(NULL, 0, 10);
-	fake_open_gate(arg);
-	return NULL;
+	if (!skipped_ms) {
+		skipped_ms = NEVER_MS / 2 + 1;
+		fake_open_gate(fake);
+	}
+	return false;
 }
 
 static void on_slow_refusal(struct fake *f)
 {
-	pthread_t opener;
-	int err;
-
-	ck_assert_int_eq(
-	    pthread_create(&opener, NULL, slow_refusal_opener, f), 0);
-	err = fix_write(5000, "k");
-	ck_assert_int_eq(pthread_join(opener, NULL), 0);
-	ck_assert_int_eq(err, TALLY_ENOQUORUM);
-	ck_assert_str_eq(ans.error.text, "one of three is there");
-	tally_close(client);
-	client = NULL;
+	expect_no_quorum(f, (struct tally_request){.idempotency = "k",
+				.interrupted = delay_the_refusal});
 }
 
 START_TEST(no_attempt_that_would_be_cut_off)
 {
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-		{FAKE_READ, NULL}, {FAKE_GATE, NULL},
-		{FAKE_RESPOND, "503 {\"error\":\"one of three is there\","
-			       "\"code\":\"TALLY_ENOQUORUM\"}"},
+		{FAKE_READ, NULL}, {FAKE_GATE, NULL}, {FAKE_RESPOND, NO_QUORUM},
 		{FAKE_WAIT_CLOSE, NULL}, {FAKE_END, NULL}},
 	    on_slow_refusal);
+}
+END_TEST
+
+static void leave_half_a_second(int err, const char *why, void *arg)
+{
+	(void)err;
+	(void)why;
+	(void)arg;
+	skipped_ms = NEVER_MS - 500;
+}
+
+static void on_late_refusal(struct fake *f)
+{
+	expect_no_quorum(
+	    f, (struct tally_request){.on_retry = leave_half_a_second});
+}
+
+/* A quick refusal is no evidence that the next response will be as quick. */
+START_TEST(no_write_is_repeated_just_before_the_deadline)
+{
+	fix_script(
+	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
+		{FAKE_READ, NULL}, {FAKE_RESPOND, NO_QUORUM},
+		{FAKE_WAIT_CLOSE, NULL}, {FAKE_END, NULL}},
+	    on_late_refusal);
+}
+END_TEST
+
+static bool expire_during_the_retry(void *arg)
+{
+	(void)arg;
+	if (refusals && !ans.status)
+		skipped_ms = NEVER_MS;
+	return false;
+}
+
+static void on_unanswered_retry(struct fake *f)
+{
+	const struct tally_request call = {.is_preparatory = true,
+	    .on_retry = expire_at_third_refusal,
+	    .interrupted = expire_during_the_retry};
+
+	ck_assert_int_eq(write_and_close(f, call), TALLY_ECONN);
+	ck_assert_str_eq(ans.error.text,
+	    "request timed out after this response: one of three is there");
+}
+
+START_TEST(a_preparatory_write_fails_definitely_and_names_the_cause)
+{
+	fix_script(
+	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
+		{FAKE_READ, NULL}, {FAKE_RESPOND, NO_QUORUM}, {FAKE_READ, NULL},
+		{FAKE_WAIT_CLOSE, NULL}, {FAKE_END, NULL}},
+	    on_unanswered_retry);
 }
 END_TEST
 
@@ -544,18 +620,17 @@ static bool on_poll_stop(void *arg)
 
 static void on_interrupt(struct fake *f)
 {
-	tally_msec begin = tally_clock_mono_ms();
 	int requested = 0;
 
 	ck_assert_int_eq(tally_do(client,
 			     &(struct tally_request){.method = "POST",
 				 .target = "/w",
+				 .deadline_ms = NEVER_MS,
 				 .interrupted = on_poll_stop,
 				 .arg = &requested},
 			     &ans),
 	    TALLY_EINTR);
 	ck_assert_int_eq(requested, 2);
-	ck_assert_int_lt(tally_clock_mono_ms() - begin, 5000);
 	(void)f;
 }
 
@@ -593,8 +668,10 @@ int main(void)
 	    unreachable_server_is_a_definite_failure,
 	    connect_ms_ends_a_call_early, silence_ends_at_the_deadline,
 	    lost_write_stays_unknown, no_quorum_is_reported_at_the_deadline,
-	    no_attempt_that_would_be_cut_off, interruption_ends_a_wait,
-	    interruption_ends_a_wait_for_the_daemon};
+	    no_attempt_that_would_be_cut_off,
+	    no_write_is_repeated_just_before_the_deadline,
+	    a_preparatory_write_fails_definitely_and_names_the_cause,
+	    interruption_ends_a_wait, interruption_ends_a_wait_for_the_daemon};
 
 	return RUN_TESTS("client", tests);
 }
