@@ -6,7 +6,7 @@ AM_CPPFLAGS = -I$(top_srcdir) -I$(top_srcdir)/src -I$(top_srcdir)/tests \
 	-DSYSCONFDIR='"$(sysconfdir)"' -DLOCALSTATEDIR='"$(localstatedir)"' -DRUNSTATEDIR='"$(runstatedir)"'
 # For code that is linked into the shared library as well as the programs.
 PIC_FLAGS = -fPIC -fno-semantic-interposition
-AM_CFLAGS = $(WARN_CFLAGS) $(HARDEN_CFLAGS) $(SAN_FLAGS) -pthread
+AM_CFLAGS = $(WARN_CFLAGS) $(WERROR) $(HARDEN_CFLAGS) $(SAN_FLAGS) -pthread
 AM_LDFLAGS = $(HARDEN_LDFLAGS) $(SAN_FLAGS) -pthread
 ARFLAGS = cr
 AM_DISTCHECK_CONFIGURE_FLAGS = --enable-werror --with-systemdsystemunitdir=yes

@@ -190,3 +190,7 @@ include %D%/soak/local.mk
 EXTRA_PROGRAMS += $(check_tools)
 check_DATA += $(check_tools)
 CLEANFILES += $(check_tools)
+EXTRA_DIST += tests/tiers
+# Automake generates these only for "all" and "check", not for a single test.
+.PHONY: built-sources
+built-sources: config.h tests/integ/env.sh

@@ -12,7 +12,8 @@ AC_DEFUN([TALLY_WARNINGS], [
     -Wstrict-prototypes -Wmissing-prototypes -Wold-style-definition -Wwrite-strings -Wcast-qual -Wcast-align
     -Wswitch-enum -Wimplicit-fallthrough -Wnull-dereference -Wlogical-op -Wduplicated-cond -Wdate-time
     -fno-common -fstack-protector-strong], [TALLY_FLAG([WARN_CFLAGS], F)])
-  AS_VAR_IF([enable_werror], [yes], [AS_VAR_APPEND([WARN_CFLAGS], [" -Werror"])])
+  AS_VAR_IF([enable_werror], [yes], [WERROR=-Werror])
+  AC_SUBST([WERROR])
   AC_SUBST([WARN_CFLAGS])])
 # Exploit mitigations, after the OpenSSF compiler hardening guide. _FORTIFY_SOURCE needs optimization and
 # hides errors from the sanitizers; a level that the compiler or the user has chosen is preserved.

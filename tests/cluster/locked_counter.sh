@@ -8,8 +8,8 @@
 # By default each way of locking meets one fault; TEST_FULL=1 runs every pair.
 # shellcheck disable=SC2016 # the inner shell expands its own variables
 set -eu
-if [ "${enable_fs:-yes}" = no ] || [ ! -c /dev/fuse ]; then
-	echo "FUSE is not available"
+if [ -n "${no_fuse-}" ]; then
+	echo "$no_fuse"
 	exit 77
 fi
 . "${top_srcdir:?}/tests/lib/sh/netns.sh"

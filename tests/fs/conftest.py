@@ -5,12 +5,12 @@ import os
 import pytest
 
 from tallytest import files
-from tallytest.mount import HAS_FUSE, Mount
+from tallytest.mount import NO_FUSE, Mount
 
 
 def pytest_runtest_setup():
-    if not HAS_FUSE:
-        pytest.skip("FUSE is not available")
+    if NO_FUSE:
+        pytest.skip(NO_FUSE)
 
 
 @pytest.fixture(scope="module")

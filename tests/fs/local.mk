@@ -75,3 +75,5 @@ EXTRA_DIST += \
 	tests/fs/permissions_cases.py \
 	tests/fs/rules.txt \
 	$(END)
+check_tools += %D%/probe
+tests_fs_probe_LDADD = $(FUSE_LIBS)

@@ -42,6 +42,16 @@ write_until_stopped() {
 expect_status 0 contrib/quickstart --no-build --once
 [ -z "$(ls -A tmp)" ] || fail "--once left $(ls -A tmp)"
 
+# Without FUSE, the demonstration uses the CLI.
+if [ "$EUID" -eq 0 ]; then
+	chmod 600 /dev/fuse # in this test's own namespace
+	expect_status 0 as_user contrib/quickstart --no-build --once
+	chmod 666 /dev/fuse
+	expect_match '^Skipping the mount'
+	expect_match '^200$'
+	expect_equal "$(grep -cx db1.example.org out)" 3
+fi
+
 expect_status 0 as_user contrib/quickstart --no-build
 demo=$(echo "$work"/tmp/*)
 daemon_pids=$(cat "$demo/pid")

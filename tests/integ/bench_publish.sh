@@ -21,7 +21,7 @@ peer_version() {
 }
 
 bench() { # VARIABLE=VALUE...
-	env -u CI -u BENCH_SMOKE -u BENCH_UPDATE top_srcdir="$tree" BENCH_DIR="$work" BENCH_ROUNDS=3 BENCH_SECONDS=2 \
+	env -u TEST_STRICT -u BENCH_SMOKE -u BENCH_UPDATE top_srcdir="$tree" BENCH_DIR="$work" BENCH_ROUNDS=3 BENCH_SECONDS=2 \
 		"$@" bash "$tree/tests/bench/run"
 }
 remember() { rm -rf "$work/before" && cp -r "$tree/doc" "$work/before"; }

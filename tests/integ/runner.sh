@@ -9,7 +9,7 @@ run=$top_srcdir/tests/run
 
 # Make $work a build directory and a source tree.
 setup() {
-	unset CI TEST_FULL TEST_LOGS TEST_WRAPPER
+	unset TEST_STRICT TEST_FULL TEST_LOGS TEST_WRAPPER
 	mkdir -p tests/integ tests/lib
 	ln -s "$top_srcdir/tests/lib/sh" tests/lib/sh
 	echo "export top_srcdir=$work" >tests/integ/env.sh
@@ -21,27 +21,32 @@ named_script() {
 	printf '%s\n' '. "$top_srcdir/tests/lib/sh/common.sh"' "$@" 'run_tests "$@"' >named.sh
 }
 
-test_a_skip_fails_only_in_ci() {
+test_a_skip_fails_only_a_strict_run() {
 	echo 'exit 0' >pass.sh
 	echo 'echo needs a tape drive; exit 77' >skip.sh
 	expect_status 0 "$run" pass.sh skip.sh
-	expect_match '^SKIP: skip.sh .*needs a tape drive'
-	expect_status 1 env CI=true "$run" skip.sh
-	expect_match '^FAIL: skip.sh .*needs a tape drive'
+	expect_match '] SKIP: skip.sh .*needs a tape drive'
+	expect_status 1 env TEST_STRICT=1 "$run" skip.sh
+	expect_match '] FAIL: skip.sh .*needs a tape drive'
 }
 
 test_a_failure_does_not_stop_the_run() {
 	echo 'exit 0' >pass.sh
 	echo 'exit 255' >fail.sh
 	expect_status 1 env TEST_JOBS=1 "$run" fail.sh pass.sh
-	expect_match '^FAIL: fail.sh .*status 255'
-	expect_match '^PASS: pass.sh \([0-9]* s\)$'
+	expect_match '^\[1/2] FAIL: fail.sh .*status 255'
+	expect_match '^\[2/2] PASS: pass.sh \([0-9]* s\)$'
+}
+
+test_a_missing_result_fails_the_run() {
+	echo 'kill -KILL $(ps -o ppid= $PPID)' >lost.sh # the parent of timeout(1)
+	expect_status 1 env TMPDIR="$work" "$run" lost.sh
 }
 
 test_a_test_that_hangs_is_ended() {
 	echo 'sleep 600' >hang.sh
 	expect_status 1 env TEST_TIMEOUT=1 "$run" hang.sh
-	expect_match '^FAIL: hang.sh .*time limit'
+	expect_match '] FAIL: hang.sh .*time limit'
 }
 
 # A finding counts even if the test ignores the process's output and status.
@@ -50,7 +55,7 @@ test_a_sanitizer_finding_fails_the_test() {
 	gcc -fsanitize=undefined -o overflow overflow.c
 	echo './overflow 2>/dev/null & wait' >hidden.sh
 	expect_status 1 "$run" hidden.sh
-	expect_match '^FAIL: hidden.sh .*signed integer overflow'
+	expect_match '] FAIL: hidden.sh .*signed integer overflow'
 }
 
 test_a_named_test_ends_at_a_failed_command_and_the_next_one_runs() {
@@ -63,7 +68,7 @@ test_a_named_test_ends_at_a_failed_command_and_the_next_one_runs() {
 		[ ! -e continued ] || fail "set -e is not in effect in $shell"
 	done
 	expect_status 1 "$run" named.sh
-	expect_match '^FAIL: named.sh .*failed: test_a test_c; .*test_a: named.sh:2: false$'
+	expect_match '] FAIL: named.sh .*failed: test_a test_c; .*test_a: named.sh:2: false$'
 }
 
 test_named_tests_share_nothing() {
@@ -81,7 +86,7 @@ test_named_tests_share_nothing() {
 test_a_named_test_runs_alone() {
 	named_script 'test_a() { fail wrong; }' 'test_b() { touch "$OUTER/ran"; }'
 	expect_status 0 "$run" named.sh::test_b
-	expect_match '^PASS: named.sh::test_b '
+	expect_match '] PASS: named.sh::test_b '
 	[ -e ran ] || fail "the test did not run"
 	expect_status 1 "$run" named.sh::test_typo
 	expect_match "no test 'test_typo'; choose one of: test_a test_b"
@@ -93,10 +98,10 @@ test_a_named_test_runs_alone() {
 test_a_skipped_named_test_is_reported_but_a_long_one_is_not() {
 	named_script 'test_a() { require tape-drive; }' 'test_b() { touch "$OUTER/ran"; }'
 	expect_status 0 "$run" named.sh
-	expect_match '^SKIP: named.sh .*test_a: tape-drive is not installed'
+	expect_match '] SKIP: named.sh .*test_a: tape-drive is not installed'
 	[ -e ran ] || fail "the skip has ended the script"
 	named_script 'test_long() { require_full; false; }'
-	expect_status 0 env CI=true "$run" named.sh
+	expect_status 0 env TEST_STRICT=1 "$run" named.sh
 	expect_status 1 env TEST_FULL=1 "$run" named.sh
 }
 

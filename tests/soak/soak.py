@@ -16,7 +16,7 @@ from statistics import median_low
 import growth
 from load import VALUE_BYTES, WORKERS, Watcher
 from tallytest import Cluster, Node, run, seed, tally, wait_for
-from tallytest.mount import HAS_FUSE, Mount
+from tallytest.mount import NO_FUSE, Mount
 
 SECONDS = int(os.environ.get("SOAK_SECONDS", 3600))
 STEP_S = 10  # one fault and one sample
@@ -261,7 +261,7 @@ def growing_series(series):
 
 
 def test_nothing_keeps_growing(sandbox):
-    assert HAS_FUSE, "the soak test needs tallyfs, /dev/fuse and fusermount3"
+    assert not NO_FUSE, NO_FUSE
     assert SECONDS >= 300, "SOAK_SECONDS must be at least 300"
     system = System(sandbox)
     workers = [kind(system) for kind in WORKERS]

@@ -5,9 +5,8 @@
 # The test is skipped if FUSE is unavailable. On exit, the mounts made by
 # start_mount are removed before the daemons are killed.
 
-if [ "${enable_fs:-yes}" = no ] || [ ! -c /dev/fuse ] ||
-	! command -v fusermount3 >/dev/null; then
-	echo "FUSE is not available"
+if [ -n "${no_fuse-}" ]; then
+	echo "$no_fuse"
 	exit 77
 fi
 # shellcheck source=tests/lib/sh/common.sh

@@ -4,7 +4,6 @@ import contextlib
 import fcntl
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -18,8 +17,7 @@ from .namespace import CLONE_NEWNS, unshare_mounts
 from .process import SOURCE, Sandbox, run, skip, tail
 from .wait import DEADLINE_S, wait_for
 
-HAS_FUSE = bool(os.environ.get("enable_fs") != "no" and os.path.exists("/dev/fuse")
-                and shutil.which("fusermount3"))
+NO_FUSE = os.environ.get("no_fuse")  # the reason; see tests/integ/env.sh.in
 LINUX = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 CAN_MAP = LINUX >= (6, 6)  # with MAP_SHARED; see doc/SEMANTICS.md
 CAN_RESEND = LINUX >= (6, 9)  # the requests that a crashed worker did not answer
