@@ -47,6 +47,8 @@ libdaemon_a_SOURCES = \
 	daemon/apply/blocked.h \
 	daemon/apply/change_buffer.c \
 	daemon/apply/change_buffer.h \
+	daemon/apply/failure.c \
+	daemon/apply/failure.h \
 	daemon/apply/hash_history.c \
 	daemon/apply/hash_history.h \
 	daemon/apply/modified_index.c \

@@ -25,6 +25,7 @@
 #include "base/thread.h"
 #include "base/notify.h"
 #include "daemon/handlers/handlers.h"
+#include "daemon/apply/failure.h"
 #include "daemon/blob/directory.h"
 #include "daemon/cluster/rotation.h"
 #include "daemon/metrics/metrics.h"
@@ -499,6 +500,7 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	struct host_parts parts;
 	int err = main_claim_blobs(d, msg);
 
+	failure_init(d->conf.data_dir, d->inspection.facts.last_index > 0);
 	if (!err)
 		err = main_apply(d, msg);
 	if (!err)

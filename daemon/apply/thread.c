@@ -14,6 +14,7 @@
 #include "base/log_output.h"
 #include "base/thread.h"
 #include "daemon/apply/change_buffer.h"
+#include "daemon/apply/failure.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/disk_watch.h"
 #include "daemon/util/reserve.h"
@@ -176,8 +177,11 @@ int apply_run(struct apply *a, struct apply_entry *e)
 
 	apply_begin(a);
 	a->running_index = e->index;
+	if (e->index > a->last_index) /* otherwise it has been acknowledged */
+		failure_begin(e->index, tally_bytes(e->data, e->len));
 	err = fsm_apply(
 	    a->fsm, a->txn, tally_bytes(e->data, e->len), on_result, &pos);
+	failure_end(a->txn, err);
 	if (!err)
 		err = apply_extend_lineage(a, e);
 	if (err == TALLY_EFULL ||
@@ -186,6 +190,7 @@ int apply_run(struct apply *a, struct apply_entry *e)
 		return err;
 	if (err)
 		apply_die(a, err);
+	failure_clear(e->index);
 	if (e->index > a->last_index)
 		a->last_index = e->index;
 	if (e->index > a->last_entry)
@@ -677,6 +682,7 @@ static int apply_load(struct apply *a)
 		return err;
 	}
 	a->last_index = a->last_entry = store_state(t)->applied_index;
+	failure_clear(a->last_index);
 	modified_index_add_all(&a->touched, a->last_index);
 	atomic_store(&a->access_index, a->last_index);
 	change_buffer_reset(a->recent, store_state(t)->revision);

@@ -33,11 +33,14 @@ static struct {
 	char **envp; /* the first element is variable */
 	char variable[sizeof(RESTART_VARIABLE "=00") + RESTART_REASON_MAX];
 	int suspicions;
+	struct restart origin; /* of this process */
 	int64_t start_ms;
 	atomic_bool has_begun;
 	atomic_bool is_stopping;
 	struct sigaction previous[NSIG];
 } restart;
+
+_Thread_local void (*volatile restart_on_crash)(int signum);
 
 _Noreturn static void restart_abort(const char *reason)
 {
@@ -60,7 +63,7 @@ void restart_now(enum restart_cause cause, const char *reason)
 		(void)pause(); /* another thread is restarting */
 	if (is_fault)
 		tally_log(TALLY_LOG_CRITICAL,
-		    "stopping because the data files may be unusable",
+		    "stopping to inspect the data files",
 		    F_STR("reason", reason), F_END);
 	else
 		(void)log_output_flush();
@@ -83,6 +86,12 @@ void restart_now(enum restart_cause cause, const char *reason)
 	restart_abort(reason);
 }
 
+void restart_verify(const char *reason)
+{
+	if (strcmp(restart.origin.reason, reason) != 0)
+		restart_now(RESTART_SUSPECT, reason);
+}
+
 void restart_disable(void)
 {
 	atomic_store(&restart.is_stopping, true);
@@ -95,7 +104,9 @@ static void on_crash(int signum)
 	if (signum == SIGBUS)
 		restart_now(
 		    RESTART_SUSPECT, "a page of the store is unreadable");
-	if (store_is_in_lmdb)
+	if (restart_on_crash)
+		restart_on_crash(signum);
+	else if (store_is_in_lmdb)
 		restart_now(
 		    RESTART_SUSPECT, "LMDB failed on a page of the store");
 	/* SIGABRT too, because libraries call abort() without a message. */
@@ -129,6 +140,7 @@ void restart_init(char **argv, struct restart *out)
 		(void)sigprocmask(SIG_SETMASK, &none, NULL);
 	}
 	restart_parse(inherited, out);
+	restart.origin = *out;
 	(void)unsetenv(RESTART_VARIABLE);
 	while (environ[n])
 		n++;

@@ -34,6 +34,12 @@ void restart_init(char **argv, struct restart *out);
  * restart_init was not called, or if suspicions keep recurring within a minute
  * although the files are intact, which indicates a bug. */
 _Noreturn void restart_now(enum restart_cause cause, const char *reason);
+/* Like restart_now with RESTART_SUSPECT, but return if this process has
+ * already verified the files for the same reason. */
+void restart_verify(const char *reason);
+/* If set, called in the signal handler when this thread crashes, unless an
+ * unreadable page is the cause. It must act on store_is_in_lmdb. */
+extern _Thread_local void (*volatile restart_on_crash)(int signum);
 /* Make restart_now exit instead, because a shutdown was requested. */
 void restart_disable(void);
 

@@ -155,7 +155,10 @@ void tally_fail_prefix(struct tally_errmsg *msg, const char *fmt, ...)
 
 _Noreturn void tally_panic(const char *file, int line, const char *what)
 {
+	const int sys = errno;
+
 	tally_log(TALLY_LOG_CRITICAL, "assertion failed", F_STR("what", what),
 	    F_STR("file", file), F_I64("line", line), F_END);
+	errno = sys; /* a handler of SIGABRT can recognize ENOMEM */
 	abort();
 }

@@ -16,6 +16,8 @@ enum {
 	FSM_RECORD_MAX = CMD_RESULT_DATA_MAX + 4096,
 };
 
+_Thread_local volatile uint32_t fsm_position;
+
 struct fsm *fsm_new(void)
 {
 	struct fsm *f = tally_new(struct fsm);
@@ -262,6 +264,7 @@ static int fsm_end_revision(struct fsm_ctx *c, const struct cmd *op)
 
 static int fsm_scope(struct fsm_ctx *c, const struct cmd *op)
 {
+	/* raftdir_refuse relies on this being the first check. */
 	if (op->space < TALLY_SPACE_KEYS || op->space > TALLY_SPACE_AUTH)
 		return TALLY_EINVAL;
 	if (op->space == TALLY_SPACE_BLOBS && !fsm_blob_supports(op))
@@ -405,6 +408,7 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 	struct cmd_entry e;
 	int err = cmd_entry_decode(entry, &e);
 
+	fsm_position = 0;
 	if (!err)
 		err = fsm_tree_expire(t, e.time_ns / NS_PER_MS);
 	if (!err)
@@ -430,6 +434,7 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 		struct cmd_result r;
 		struct cmd op;
 
+		fsm_position = i + 1;
 		c.now_ns =
 		    e.time_ns > st->clock_ns ? e.time_ns : st->clock_ns + 1;
 		err = cmd_decode(&e.ops, &op);
@@ -446,6 +451,8 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 		else
 			on_result(i, &r, arg);
 	}
+	if (!err && e.nops > 1) /* any of them may have caused what follows */
+		fsm_position = 0;
 	if (!err && f->has_lost)
 		err = fsm_lost_finish(f, t);
 	if (!err)

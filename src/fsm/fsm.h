@@ -82,6 +82,9 @@ typedef void (*fsm_result_fn)(uint32_t op, struct cmd_result *r, void *arg);
  * be applied again with the same results. */
 int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
     fsm_result_fn on_result, void *arg) TALLY_MUST_CHECK;
+/* The position, from 1, of the command that this thread's fsm_apply is
+ * executing or has failed on; 0 during the work for the whole entry. */
+extern _Thread_local volatile uint32_t fsm_position;
 
 /* Return the log format that the cluster writes in this state. */
 uint32_t fsm_log_format(const struct store_state *st);
