@@ -67,6 +67,7 @@ enum cli_opt_id {
 	CLI_DATA_DIR,
 	CLI_FORCE,
 	CLI_REPORT,
+	CLI_REFUSE,
 	CLI_YES,
 	CLI_CHECK,
 	CLI_EXPECT,

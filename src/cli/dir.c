@@ -251,6 +251,16 @@ bool dir_has_peers(const struct cli_dir *d)
 	return has_peers;
 }
 
+void dir_parse_failed(const char *text, struct failed_command *out)
+{
+	if (!text ||
+	    sscanf(text, "%31[0-9.] %16" SCNx64 " %1799[ -~]", out->name,
+		&out->seq, out->what) != 3 ||
+	    sscanf(out->name, "%19" SCNu64 ".%4" SCNu32, &out->index,
+		&out->position) != 2)
+		*out = (struct failed_command){0};
+}
+
 void dir_print_next_steps(void)
 {
 	(void)printf(

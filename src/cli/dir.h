@@ -16,6 +16,7 @@ enum { CLI_DIR_HEX_LEN = 2 * STORE_CLUSTER_ID_LEN + 1 };
 #define DIR_STORE_FILE "state/data.mdb"
 #define DIR_NEXT_ID "next-node.json" /* see daemon/util/node_id.h */
 #define DIR_INVALID "INVALID"        /* see daemon/repair/inspect.h */
+#define DIR_FAILED "FAILED_COMMAND"  /* see daemon/apply/failure.h */
 #define DIR_RECOVERING "RECOVERING"  /* marks an unfinished `tally recover` */
 
 /* The result of checking one part of the directory. err is TALLY_ECORRUPT only
@@ -65,6 +66,8 @@ void dir_describe(const struct cli_dir *d, struct json_writer *w);
 const struct raftdir_member *dir_self(const struct cli_dir *d);
 /* Return true if the log or DIR/peers names another member. */
 bool dir_has_peers(const struct cli_dir *d);
+/* Parse the contents of DIR_FAILED. Zeroes *out if text is NULL or invalid. */
+void dir_parse_failed(const char *text, struct failed_command *out);
 /* Print what the operator must do after a recovery. */
 void dir_print_next_steps(void);
 

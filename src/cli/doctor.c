@@ -200,6 +200,26 @@ static void doctor_data(struct doctor *x)
 		    d->path);
 }
 
+static void doctor_command(struct doctor *x)
+{
+	char *text = dir_read_file(&x->d, DIR_FAILED), *refuse;
+	struct failed_command f;
+
+	dir_parse_failed(text, &f);
+	refuse = tally_format(
+	    "stop all nodes and run `tally recover -D %s --refuse %s`",
+	    x->d.path, f.name);
+	if (f.index && !*x->d.defect.text)
+		doctor_report(x, DOCTOR_FAIL,
+		    "committed command %s failed (%s); start tallyd again. If "
+		    "only this node fails while others accept writes, give it "
+		    "a new data directory and --join. If every node fails, "
+		    "this is a bug: install a release that fixes it, or %s",
+		    f.name, f.what, f.position ? refuse : "restore a backup");
+	free(refuse);
+	free(text);
+}
+
 /* A restore leaves only the store and the chunks; tallyd adds the rest. */
 static bool doctor_is_restored(const struct cli_dir *d)
 {
@@ -265,6 +285,7 @@ static void doctor_dir(struct doctor *x)
 		    "and store");
 	else
 		doctor_data(x);
+	doctor_command(x);
 	dir_close(&x->d);
 }
 

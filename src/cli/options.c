@@ -36,6 +36,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_DATA_DIR] = {CLI_FILE, 'D', "data-dir", "DIR", .help = "the data directory"},
     [CLI_FORCE] = {CLI_FLAG, 0, "force", NULL, .help = "skip the safety checks"},
     [CLI_REPORT] = {CLI_FLAG, 0, "report", NULL, .help = "print a report for use on another node"},
+    [CLI_REFUSE] = {CLI_TEXT, 0, "refuse", "INDEX.N", .help = "refuse the command that stops every node"},
     [CLI_YES] = {CLI_FLAG, 0, "yes", NULL, .help = "confirm the operation"},
     [CLI_CHECK] = {CLI_TEXT, 0, "check", "COMMAND", .help = "must accept the copy in $TALLY_STAGED"},
     [CLI_EXPECT] = {CLI_TEXT, 0, "expect", "DIGEST", .help = "refuse unless the prefix is as in that preview"},

@@ -39,6 +39,7 @@ struct recover_other {
 	bool is_seen;    /* taken from DIR/peers */
 	uint64_t last_term;
 	uint64_t last_index;
+	uint64_t applied_index; /* 0 without a report */
 	char seen[40];
 };
 
@@ -47,7 +48,8 @@ struct recover {
 	struct cli_dir d;
 	struct recover_other others[RECOVER_MEMBERS_MAX];
 	unsigned n;
-	bool is_resumed; /* resuming an interrupted recovery */
+	struct failed_command failed; /* here, or else in a report */
+	bool is_resumed;              /* resuming an interrupted recovery */
 	uint8_t old_id[STORE_CLUSTER_ID_LEN];
 	uint8_t new_id[STORE_CLUSTER_ID_LEN];
 };
@@ -133,6 +135,12 @@ static int recover_read_report(
 		o->has_report = true;
 		o->last_term = recover_u64(json, "last_term");
 		o->last_index = recover_u64(json, "last_index");
+		o->applied_index = recover_u64(json, "applied_index");
+		if (!r->failed.index && r->c->given[CLI_REFUSE])
+			dir_parse_failed(
+			    cJSON_GetStringValue(
+				cJSON_GetObjectItem(json, "failed_command")),
+			    &r->failed);
 	}
 	cJSON_Delete(json);
 	tally_buf_fini(&text);
@@ -195,6 +203,42 @@ static int recover_check_others(struct recover *r, struct tally_errmsg *msg)
 	return 0;
 }
 
+/* A command that any node has executed may have been acknowledged. */
+static int recover_check_refusal(struct recover *r, struct tally_errmsg *msg)
+{
+	const char *name = r->c->given[CLI_REFUSE];
+	const struct failed_command *f = &r->failed;
+
+	if (f->index <= r->d.store.state.applied_index)
+		return tally_fail(msg, TALLY_EPERM,
+		    "no command has failed here, or it is already refused");
+	if (!f->position)
+		return tally_fail(msg, TALLY_EPERM,
+		    "no single command has failed: see `tally doctor -D %s`",
+		    r->d.path);
+	if (!name || strcmp(name, f->name) != 0)
+		return tally_fail(msg, TALLY_EPERM,
+		    "command %s failed: run `tally recover -D %s --refuse %s`",
+		    f->name, r->d.path, f->name);
+	for (struct recover_other *o = r->others; o < r->others + r->n; o++) {
+		if (o->applied_index >= f->index)
+			return tally_fail(msg, TALLY_EMEMBER,
+			    "node %" PRIu64
+			    " has executed that command: start it, and give "
+			    "this node a new data directory and --join",
+			    o->m->id);
+		if (!o->has_report && o->m->role == RAFTDIR_VOTER &&
+		    !r->c->given[CLI_FORCE])
+			return tally_fail(msg, TALLY_EMEMBER,
+			    "node %" PRIu64
+			    " may have executed that command: pass the output "
+			    "of `tally recover -D DIR --report` there, or "
+			    "--force if it is permanently lost",
+			    o->m->id);
+	}
+	return 0;
+}
+
 /* --- output */
 
 static void recover_print_other(
@@ -236,9 +280,13 @@ static void recover_print_plan(const struct recover *r)
 
 static int recover_report(struct recover *r)
 {
+	char *failed = dir_read_file(&r->d, DIR_FAILED);
 	struct json_writer w;
 
 	dir_describe(&r->d, &w);
+	if (failed)
+		json_str(&w, "failed_command", failed);
+	free(failed);
 	json_u64(&w, "tally_report", 1);
 	return cli_document_print(r->c, &w);
 }
@@ -388,10 +436,43 @@ static void recover_print_done(const struct recover *r)
 	dir_print_next_steps();
 }
 
+/* Other members have the original entry, so the modified one must be confined
+ * to a new cluster. The only member can retain its cluster id. */
+static int recover_refuse(struct recover *r, struct tally_errmsg *msg)
+{
+	bool is_new = !recover_is_alone(r) || dir_has(&r->d, DIR_RECOVERING);
+	char raft[PATH_MAX];
+	int err = recover_check_refusal(r, msg);
+
+	dir_path(&r->d, "raft", raft);
+	if (err || (err = recover_check_others(r, msg)) ||
+	    (err = raftdir_refuse(raft, &r->failed, true, msg)))
+		return err;
+	(void)printf("will be refused: command %s (%s)\nwill be applied: all "
+		     "other writes in this log\n",
+	    r->failed.name, r->failed.what);
+	if (!r->c->given[CLI_YES])
+		return 0;
+	err = is_new ? recover_choose_id(r, msg) : 0;
+	err = err ? err : raftdir_refuse(raft, &r->failed, false, msg);
+	if (!err && is_new)
+		err = recover_do(r, msg);
+	dir_give_to_owner(r->d.path);
+	err = err ? err : recover_remove(r, DIR_FAILED, msg);
+	if (!err && is_new)
+		recover_print_done(r);
+	else if (!err)
+		(void)printf("recovered: start tallyd here\n");
+	return err;
+}
+
 static int recover_run(struct recover *r, struct tally_errmsg *msg)
 {
+	char *failed = dir_read_file(&r->d, DIR_FAILED);
 	int err = 0;
 
+	dir_parse_failed(failed, &r->failed);
+	free(failed);
 	memcpy(r->old_id, r->d.store.cluster_id, sizeof(r->old_id));
 	for (unsigned i = 0; i < r->d.raft.conf.n; i++)
 		if (r->d.raft.conf.members[i].id != r->d.node_id)
@@ -400,16 +481,19 @@ static int recover_run(struct recover *r, struct tally_errmsg *msg)
 		err = recover_read_report(r, r->c->args[i], msg);
 	if (err)
 		return err;
-	if (salvage_is_interrupted(&r->d))
-		return salvage_run(r->c, &r->d, msg);
 	if (r->d.match_check.err)
 		r->d.defect = r->d.match_check.msg;
-	if (*r->d.defect.text)
-		return salvage_run(r->c, &r->d, msg);
+	if (salvage_is_interrupted(&r->d) || *r->d.defect.text)
+		return r->c->given[CLI_REFUSE]
+			   ? tally_fail(msg, TALLY_ECORRUPT,
+				 "--refuse needs an intact directory")
+			   : salvage_run(r->c, &r->d, msg);
 	recover_read_peers(r);
+	err = recover_check_self(r, msg);
+	if (!err && (r->failed.index || r->c->given[CLI_REFUSE]))
+		return recover_refuse(r, msg);
 	if (!r->c->given[CLI_JSON])
 		recover_print_plan(r);
-	err = recover_check_self(r, msg);
 	if (!err)
 		err = recover_check_others(r, msg);
 	if (!err && recover_is_alone(r) && !dir_has(&r->d, DIR_RECOVERING))

@@ -442,13 +442,15 @@ static const struct cli_cmd table_overrides[] = {
     {.name = "recover", .section = MAINTENANCE, .operands = "[REPORT...]",
         .max_args = CLI_ARGS_MAX, .complete = "ffffffff", .run = cli_recover,
         .opts = DATA_DIR | CLI_BIT(CLI_REPORT) | CLI_BIT(CLI_YES) |
-            CLI_BIT(CLI_FORCE),
-        .help = "recover from a lost quorum or a corrupt directory",
+            CLI_BIT(CLI_FORCE) | CLI_BIT(CLI_REFUSE),
+        .help = "recover from a lost quorum, corruption or a bug",
         .details = "Changes nothing unless --yes is given. Each REPORT is the "
             "output of --report on another surviving node; recover the node "
             "with the longest log. Use --force if a node with a longer log is "
             "permanently lost. From a corrupt directory, salvages all readable "
-            "data and names the lost keys; --force accepts their loss."},
+            "data and names the lost keys; --force accepts their loss. If a "
+            "command stops every node, pass its name from `tally doctor -D`: "
+            "tally recover -D /var/lib/tally --refuse 4711.1 --yes"},
     {.name = "log-info", .section = MAINTENANCE, .operands = "",
         .opts = DATA_DIR, .run = cli_loginfo,
         .help = "describe the log and store of a stopped node",

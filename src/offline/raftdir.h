@@ -92,6 +92,8 @@ struct raftdir_entry {
 	bool is_misplaced; /* it follows a defect that makes index unreliable */
 	const struct raftdir_file *file; /* for raftdir_entry_read */
 	uint64_t offset;
+	const char *segment;                /* the name of file */
+	uint64_t crc_at, data_at, data_len; /* of its batch, in bytes */
 };
 typedef bool (*raftdir_entry_fn)(const struct raftdir_entry *e, void *arg);
 /* Copy the e->len bytes of an entry to out. Valid only during the callback. */
@@ -162,6 +164,19 @@ bool raftdir_check_mark(const char *data_dir, uint64_t node_id,
 /* Append a configuration whose only member is the voter id. Fails if libraft
  * cannot load the log. */
 int raftdir_recover(const char *dir, uint64_t id, const char *address,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* A committed command that has stopped tallyd. */
+struct failed_command {
+	uint64_t index, seq; /* of its log entry; 0 if nothing has failed */
+	uint32_t position;   /* in the entry, from 1; 0 = the whole entry */
+	char name[32];       /* INDEX.POSITION */
+	char what[1800];     /* operation, author and cause */
+};
+
+/* Atomically and durably make the command f one that the state machine refuses,
+ * or only find it if is_dry. Can be repeated. Any thread. Fails with
+ * TALLY_ENOTFOUND if the log lacks it, or with a system error. */
+int raftdir_refuse(const char *dir, const struct failed_command *f, bool is_dry,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* In every snapshot descriptor, replace the len bytes at offset at with to if
  * they equal from. */

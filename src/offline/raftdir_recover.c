@@ -15,6 +15,7 @@
 
 #include "base/file.h"
 #include "base/mem.h"
+#include "wire/cmd.h"
 
 /* --- callbacks that libraft requires but recovery does not use */
 
@@ -163,4 +164,59 @@ int raftdir_patch_snapshots(const char *dir, size_t at, const uint8_t *from,
 	return err ? tally_fail(msg, err, "snapshots in %s: %s", dir,
 			 tally_err_text(err))
 		   : 0;
+}
+
+/* --- refusing a command */
+
+enum { REFUSAL_SPACE_AT = 5 }; /* the namespace in an encoded command */
+
+struct refusal {
+	const struct failed_command *command;
+	struct tally_buf segment; /* modified; empty if not found */
+	char name[RAFTDIR_NAME_MAX];
+};
+
+static bool on_entry(const struct raftdir_entry *e, void *arg)
+{
+	struct refusal *r = arg;
+	struct cmd_entry head;
+	struct cmd op;
+	uint8_t *p;
+
+	if (e->index != r->command->index)
+		return true;
+	p = tally_buf_reserve(&r->segment, e->file->len);
+	if (!p ||
+	    (r->segment.err = raftdir_read(e->file, 0, p, e->file->len)) ||
+	    cmd_entry_decode(tally_bytes(p + e->offset, e->len), &head) ||
+	    head.seq != r->command->seq)
+		return false;
+	for (uint32_t i = 1; i < r->command->position; i++)
+		if (cmd_decode(&head.ops, &op))
+			return false;
+	if (head.ops.left < CMD_OP_HEAD_LEN)
+		return false;
+	p[head.ops.p - p + REFUSAL_SPACE_AT] = 0;
+	put_le32(p + e->crc_at, raftdir_crc(p + e->data_at, e->data_len, 0));
+	r->segment.len = e->file->len;
+	(void)snprintf(r->name, sizeof(r->name), "%s", e->segment);
+	return false;
+}
+
+int raftdir_refuse(const char *dir, const struct failed_command *f, bool is_dry,
+    struct tally_errmsg *msg)
+{
+	struct refusal r = {.command = f};
+	struct raftdir log;
+	int err;
+
+	tally_buf_init(&r.segment, SIZE_MAX);
+	err = raftdir_scan(dir, on_entry, &r, &log, msg);
+	if (!err && !(err = r.segment.err) && !r.segment.len)
+		err = tally_fail(msg, TALLY_ENOTFOUND,
+		    "this log lacks %s: recover on another node", f->name);
+	if (!err && !is_dry)
+		err = tally_file_put(dir, r.name, tally_buf_bytes(&r.segment));
+	tally_buf_fini(&r.segment);
+	return err;
 }

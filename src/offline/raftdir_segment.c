@@ -253,7 +253,11 @@ static int segment_entries(struct segment *s)
 		    .len = get_le32(h + 12),
 		    .is_open = s->is_open,
 		    .file = s->f,
-		    .offset = at};
+		    .offset = at,
+		    .segment = s->name,
+		    .crc_at = s->at + 4,
+		    .data_at = s->data,
+		    .data_len = s->len};
 
 		/* The snapshot's configuration supersedes older ones. */
 		if (e.type == RAFTDIR_CHANGE && e.index > c->out->conf.index)
