@@ -546,6 +546,7 @@ _Noreturn static void main_fail(const struct tally_errmsg *msg)
 {
 	char line[sizeof("tallyd: \n") + sizeof(msg->text)];
 
+	restart_wait();
 	tally_log(TALLY_LOG_CRITICAL, "cannot start",
 	    F_STR("reason", msg->text), F_END);
 	(void)snprintf(line, sizeof(line), "tallyd: %s\n", msg->text);

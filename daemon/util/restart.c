@@ -92,6 +92,12 @@ void restart_verify(const char *reason)
 		restart_now(RESTART_SUSPECT, reason);
 }
 
+void restart_wait(void)
+{
+	while (atomic_load(&restart.has_begun))
+		(void)pause();
+}
+
 void restart_disable(void)
 {
 	atomic_store(&restart.is_stopping, true);
@@ -101,6 +107,8 @@ void restart_disable(void)
  * mapped value is used, and a corrupt page makes LMDB itself crash. */
 static void on_crash(int signum)
 {
+	if (signum == SIGABRT)
+		restart_wait();
 	if (signum == SIGBUS)
 		restart_now(
 		    RESTART_SUSPECT, "a page of the store is unreadable");

@@ -40,6 +40,9 @@ void restart_verify(const char *reason);
 /* If set, called in the signal handler when this thread crashes, unless an
  * unreadable page is the cause. It must act on store_is_in_lmdb. */
 extern _Thread_local void (*volatile restart_on_crash)(int signum);
+/* Never return if another thread is restarting the process. Call this before a
+ * fatal exit, because no thread can be created during execve(2). */
+void restart_wait(void);
 /* Make restart_now exit instead, because a shutdown was requested. */
 void restart_disable(void);
 
