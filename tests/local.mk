@@ -62,6 +62,7 @@ dist_check_SCRIPTS += \
 	tests/integ/test_feeds.py \
 	tests/integ/examples.sh \
 	tests/integ/elections.sh \
+	tests/integ/failed_command.sh \
 	tests/integ/failover.sh \
 	tests/integ/full_store.sh \
 	tests/integ/bursts.sh \
@@ -174,6 +175,11 @@ tests_lint_op_dump_LDADD = $(storage_ldadd)
 check_tools += %D%/integ/next/tallyd
 tests_integ_next_tallyd_SOURCES = $(tallyd_SOURCES) %D%/integ/next_format.c
 tests_integ_next_tallyd_LDADD = $(tallyd_LDADD)
+check_tools += %D%/integ/faulty/tallyd
+tests_integ_faulty_tallyd_SOURCES = $(tallyd_SOURCES) %D%/integ/faulty_set.c
+tests_integ_faulty_tallyd_LDADD = $(tallyd_LDADD)
+tests_integ_faulty_tallyd_LDFLAGS = $(AM_LDFLAGS) \
+	-Wl,--wrap=fsm_op_set,--wrap=fsm_history_trim,--wrap=cmd_entry_end
 if HAVE_CHECK
 include %D%/unit/local.mk
 include %D%/fuzz/local.mk
