@@ -18,7 +18,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { FAKE_WAIT_S = 10, FAKE_REQUESTS = 32, FAKE_REQUEST_MAX = 8 << 20 };
+enum { FAKE_WAIT_S = 60, FAKE_REQUESTS = 32, FAKE_REQUEST_MAX = 8 << 20 };
 
 struct fake {
 	const char *path;

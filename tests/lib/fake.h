@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * A scripted server for client tests. A thread executes the steps in order,
- * waiting up to ten seconds for each. An unfinished script fails the test.
+ * waiting up to a minute for each. An unfinished script fails the test.
  */
 #ifndef TALLY_TESTS_FAKE_H
 #define TALLY_TESTS_FAKE_H

@@ -6,7 +6,6 @@
 #include <check.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,6 +16,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "lib/run.h"
+#include "lib/test_clock.h"
 
 static const char text_type[] = "text/plain";
 
@@ -245,6 +245,7 @@ void fix_open(struct fix *f, const struct http_opts *limits)
 	struct http_opts opts = {0};
 	struct tally_errmsg msg;
 
+	test_clock_freeze();
 	memset(f, 0, sizeof(*f));
 	if (limits)
 		opts = *limits;
@@ -285,7 +286,7 @@ void fix_close(struct fix *f)
 	uv_close((uv_handle_t *)&f->later, NULL);
 	uv_close((uv_handle_t *)&f->resume, NULL);
 	while (uv_run(&f->loop, UV_RUN_NOWAIT))
-		;
+		test_clock_advance(1);
 	ck_assert_uint_eq(f->n_drained, 1);
 	ck_assert_uint_eq(f->n_due, 0);
 	ck_assert_uint_eq(f->n_held, 0);
@@ -296,10 +297,7 @@ void fix_close(struct fix *f)
 
 void fix_turn(struct fix *f)
 {
-	struct pollfd p = {.fd = uv_backend_fd(&f->loop), .events = POLLIN};
-
-	if (uv_backend_timeout(&f->loop) != 0)
-		(void)poll(&p, 1, 1);
+	test_clock_advance(1);
 	(void)uv_run(&f->loop, UV_RUN_NOWAIT);
 }
 
@@ -342,7 +340,7 @@ void peer_read(struct peer *p)
 	while (n > 0) {
 		uint8_t *q = tally_buf_reserve(&p->in, 65536);
 
-		ck_assert_ptr_nonnull(q);
+		RUN_MUST(q != NULL);
 		n = recv(p->fd, q, 65536, 0);
 		if (n > 0)
 			p->in.len += (size_t)n;
@@ -365,11 +363,13 @@ void peer_send(struct peer *p, const void *data, size_t len)
 			at += n;
 			len -= (size_t)n;
 		}
-		fix_turn(p->f);
+		/* Time passes only while the sender is blocked. */
+		test_clock_advance(n > 0 ? 0 : 1);
+		(void)uv_run(&p->f->loop, UV_RUN_NOWAIT);
 		peer_read(p);
 		if (p->is_eof)
 			return;
-		ck_assert_msg(
+		RUN_MUST_MSG(
 		    tally_clock_mono_ms() < end, "cannot send: %s", p->what);
 	}
 }
@@ -396,7 +396,7 @@ void peer_expect_eof(struct peer *p)
 
 	for (peer_read(p); !p->is_eof; peer_read(p)) {
 		fix_turn(p->f);
-		ck_assert_msg(
+		RUN_MUST_MSG(
 		    tally_clock_mono_ms() < end, "still open: %s", p->what);
 	}
 }
@@ -496,7 +496,7 @@ bool cluster_reply(struct peer *p, bool of_head_request, struct response *out)
 			return true;
 		if (p->is_eof)
 			return false;
-		ck_assert_msg(
+		RUN_MUST_MSG(
 		    tally_clock_mono_ms() < end, "no answer: %s", p->what);
 		fix_turn(p->f);
 	}

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * An HTTP server on a Unix socket and raw clients, in a single thread. Waiting
- * runs the event loop, so tests do not depend on timing. Routes:
+ * runs the event loop and moves the clock, which is otherwise frozen, so tests
+ * do not depend on timing. Routes:
  *
  *     /key         immediate response
  *     /put         "LENGTH SUM" of the body, one loop iteration later
@@ -60,7 +61,7 @@ struct fix {
 void fix_open(struct fix *f, const struct http_opts *limits);
 /* Drains, and fails the test if anything is left over. */
 void fix_close(struct fix *f);
-/* Run one loop iteration, waiting briefly if idle. */
+/* Advance the clock by a millisecond, and run one loop iteration. */
 void fix_turn(struct fix *f);
 /* Complete the held requests with 200 "held". */
 void fix_release(struct fix *f);

@@ -20,6 +20,7 @@
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/reserve.h"
+#include "lib/test_clock.h"
 #include "wire/entry.h"
 
 enum { NODES_MIB = 1 << 20, NODES_PIN_MS = 500, NODES_POOL = 4 };
@@ -373,6 +374,7 @@ void nodes_stop(unsigned i)
 
 void nodes_open(void)
 {
+	test_clock_start();
 	(void)signal(SIGPIPE, SIG_IGN);
 	(void)setenv("UV_THREADPOOL_SIZE", "4", 1);
 	metrics_init(tally_clock_real_ns());

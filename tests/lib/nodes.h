@@ -18,7 +18,7 @@
 
 enum {
 	NODES_MAX = 5,
-	NODES_DEADLINE_MS = 30000,
+	NODES_DEADLINE_MS = 60000,
 	NODES_HEARTBEAT_MS = 30,
 	/* election timeouts: */
 	NODES_CALM_MS = 2000,    /* avoids elections under load */

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "daemon/snapshot/snapshot.h"
 #include "lib/run.h"
+#include "lib/test_clock.h"
 
 enum { PEERS_INDEX = 10 };
 
@@ -442,6 +443,7 @@ static bool peers_knows_last(int i, int k)
 
 static void peers_configure(int n, int joining, peers_knows_fn knows)
 {
+	test_clock_start();
 	peers_since_ms = 0;
 	for (int i = 0; i < n; i++)
 		peers_init_side(i);

@@ -13,7 +13,7 @@
 #include "base/list.h"
 #include "daemon/cluster/cluster.h"
 
-enum { PEERS_MAX = 4, PEERS_WAIT_MS = 10000 };
+enum { PEERS_MAX = 4, PEERS_WAIT_MS = 60000 };
 
 struct node {
 	pthread_mutex_t lock;

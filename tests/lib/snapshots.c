@@ -13,6 +13,7 @@
 #endif
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
+#include "lib/test_clock.h"
 
 struct member copies_members[COPIES_NODES];
 struct member *const copies_leader = &copies_members[COPIES_LEADER];
@@ -130,6 +131,7 @@ void copies_stop(unsigned id)
 
 void copies_open(void)
 {
+	test_clock_start();
 	metrics_init(0);
 	memset(copies_members, 0, sizeof(copies_members));
 	applier_open(&copies_leader->f, NULL);

@@ -40,6 +40,8 @@ libtest_a_SOURCES = \
 	tests/lib/sample.c \
 	tests/lib/sample.h \
 	tests/lib/snapshots.h \
+	tests/lib/test_clock.c \
+	tests/lib/test_clock.h \
 	tests/lib/transport_fix.h \
 	tests/lib/trial.c \
 	tests/lib/trial.h \

@@ -7,7 +7,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,6 +17,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "lib/test_clock.h"
 
 #define GET "GET /key HTTP/1.1\r\nHost: x\r\n"
 #define PUT "PUT /put HTTP/1.1\r\nHost: x\r\n"
@@ -323,7 +323,7 @@ START_TEST(pending_input_defers_idle_timeout)
 	fix_open(&f, &opts);
 	peer_open(&p, &f);
 	peer_send_str(&p, GET "\r\n"); /* accept the connection */
-	(void)poll(NULL, 0, 200);      /* stall the server */
+	test_clock_advance(200);       /* stall the server */
 	peer_expect(&p, 200, "value");
 	peer_close(&p);
 	fix_close(&f);

@@ -15,6 +15,7 @@
 
 #include "base/clock.h"
 #include "lib/fail.h"
+#include "lib/test_clock.h"
 #include "lib/transport_fix.h"
 
 static struct fix_end a, b, c;
@@ -801,5 +802,5 @@ int main(void)
 	    listen_failure_is_reported,
 	};
 
-	return RUN_TESTS("link", tests);
+	return RUN_TESTS_WITHIN("link", test_clock_start, NULL, tests);
 }

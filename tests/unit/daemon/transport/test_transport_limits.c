@@ -18,6 +18,7 @@
 #include "lib/transport_fix.h"
 #include "daemon/transport/transport_priv.h"
 #include "daemon/metrics/metrics.h"
+#include "lib/test_clock.h"
 
 static struct fix_end a, b;
 
@@ -744,5 +745,5 @@ int main(void)
 	    repeated_log_lines_back_off,
 	};
 
-	return RUN_TESTS("link_limits", tests);
+	return RUN_TESTS_WITHIN("link_limits", test_clock_start, NULL, tests);
 }

@@ -14,6 +14,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "lib/test_clock.h"
 #include "lib/transport_fix.h"
 
 static struct fix_end a, b;
@@ -301,5 +302,5 @@ int main(void)
 	    a_peer_is_gone_only_if_none_of_its_addresses_listens,
 	};
 
-	return RUN_TESTS("link_stream", tests);
+	return RUN_TESTS_WITHIN("link_stream", test_clock_start, NULL, tests);
 }

@@ -4,6 +4,7 @@
 #include "lib/run.h"
 
 #include "fs/util/retry.h"
+#include "lib/test_clock.h"
 
 static bool is_trusted(struct retry_table *t, int32_t pid, uint64_t id)
 {
@@ -53,5 +54,5 @@ int main(void)
 	    inodes_are_trusted_only_during_a_retry_of_that_thread,
 	    the_newest_threads_and_inodes_are_retained};
 
-	return RUN_TESTS("fs_retry", tests);
+	return RUN_TESTS_WITHIN("fs_retry", test_clock_freeze, NULL, tests);
 }

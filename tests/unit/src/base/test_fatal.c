@@ -23,6 +23,7 @@
 #include "base/log_output.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "lib/test_clock.h"
 
 enum { FLOOD_LINES = 20000, DEADLINE_S = 60 };
 
@@ -63,6 +64,7 @@ static int run_child(const char *output, void (*fn)(void))
 	if (pid == 0) {
 		struct tally_errmsg msg;
 
+		test_clock_start();
 		(void)prctl(PR_SET_DUMPABLE, 0);
 		(void)signal(SIGALRM, SIG_DFL);
 		(void)alarm(DEADLINE_S);

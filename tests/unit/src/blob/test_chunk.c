@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "lib/run.h"
+#include "lib/test_clock.h"
 
 /* Tests of writing, verifying and collecting chunk files. */
 
@@ -206,6 +207,7 @@ START_TEST(unused_chunk_is_collected_after_grace)
 	struct chunk_stats s;
 	tally_msec began;
 
+	test_clock_freeze();
 	ck_assert_int_eq(put(one, "one"), 0);
 	ck_assert_int_eq(put(two, "two"), 0);
 	began = tally_clock_mono_ms();
@@ -214,9 +216,8 @@ START_TEST(unused_chunk_is_collected_after_grace)
 	ck_assert_uint_eq(s.bytes, 6);
 	ck_assert_uint_eq(s.unused, 1);
 	ck_assert_uint_eq(s.removed, 0); /* the grace period has just started */
-	do
-		s = collect(two, 1, 50);
-	while (s.removed == 0);
+	while (collect(two, 1, 50).removed == 0)
+		test_clock_advance(1);
 	ck_assert_int_ge(tally_clock_mono_ms() - began, 49);
 	ck_assert_int_eq(get(one, "one"), TALLY_ENOTFOUND);
 	ck_assert_int_eq(get(two, "two"), 0);
@@ -227,18 +228,17 @@ START_TEST(touch_restarts_grace)
 {
 	tally_msec touched = 0;
 
+	test_clock_freeze();
 	ck_assert_int_eq(put(one, "one"), 0);
 	(void)collect(NULL, 0, 100);
 	for (int i = 0; i < 3; i++) {
-		tally_msec began = tally_clock_mono_ms();
-
-		while (tally_clock_mono_ms() - began < 20)
-			(void)collect(NULL, 0, 1000000);
+		test_clock_advance(20);
+		(void)collect(NULL, 0, 1000000);
 		touched = tally_clock_mono_ms();
 		ck_assert(chunk_touch(c, one));
 	}
 	while (collect(NULL, 0, 100).removed == 0)
-		;
+		test_clock_advance(1);
 	ck_assert_int_ge(tally_clock_mono_ms() - touched, 99);
 }
 END_TEST

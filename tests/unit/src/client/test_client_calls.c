@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "lib/fail.h"
 #include "lib/client_fix.h"
+#include "lib/test_clock.h"
 
 /* --- requests */
 
@@ -475,5 +476,5 @@ int main(void)
 	    open_finds_the_socket_of_the_environment,
 	    allocation_failure_is_reported, threads_share_one_client};
 
-	return RUN_TESTS("client calls", tests);
+	return RUN_TESTS_WITHIN("client calls", test_clock_start, NULL, tests);
 }

@@ -18,6 +18,7 @@
 #include "base/clock.h"
 #include "client/client_priv.h"
 #include "lib/client_fix.h"
+#include "lib/test_clock.h"
 
 enum { SOON_MS = 4000, HUNG_MS = 600, HUNG_MAX_MS = 8000 };
 
@@ -540,5 +541,6 @@ int main(void)
 	    revisions_belong_to_the_process_that_reported_them,
 	    lists_are_read_as_they_are_documented, invalid_lists_are_refused};
 
-	return RUN_TESTS("client sources", tests);
+	return RUN_TESTS_WITHIN(
+	    "client sources", test_clock_start, NULL, tests);
 }
