@@ -18,6 +18,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "lib/run.h"
+#include "daemon/consensus/node_priv.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/reserve.h"
 #include "lib/test_clock.h"
@@ -525,6 +526,20 @@ enum msg_role nodes_role(unsigned at, uint64_t id)
 	return MSG_ROLE_SPARE;
 }
 
+static bool voters_are_known(void *arg)
+{
+	const unsigned *count = arg;
+
+	for (unsigned i = 0; i < *count; i++) {
+		struct node_view v;
+
+		node_view(nodes.n[i].node, &v);
+		if (v.voters != *count)
+			return false;
+	}
+	return true;
+}
+
 void nodes_start_all(unsigned count)
 {
 	nodes_start(0, false);
@@ -545,6 +560,64 @@ void nodes_start_all(unsigned count)
 			 strstr(change.text, "cannot be reached"));
 		ck_assert_msg(change.err == 0, "%s", nodes_text());
 	}
+	/* The last change needed only a majority. */
+	nodes_wait(voters_are_known, &count, "configuration on every node");
+}
+
+/* --- the Raft thread */
+
+struct tcall {
+	struct node_task task;
+	void (*fn)(struct node *n);
+	_Atomic bool is_done;
+};
+
+static raft_io_tick_cb tick;
+
+static void run_call(struct node *n, struct node_task *t)
+{
+	struct tcall *c = list_of(t, struct tcall, task);
+
+	c->fn(n);
+	c->is_done = true;
+}
+
+static bool call_is_done(void *arg)
+{
+	return ((struct tcall *)arg)->is_done;
+}
+
+void nodes_call(unsigned i, void (*fn)(struct node *n))
+{
+	struct tcall c = {.task.run = run_call, .fn = fn};
+
+	node_post(nodes.n[i].node, &c.task);
+	nodes_wait(call_is_done, &c, "a task of the Raft thread");
+}
+
+static void skip_tick(struct raft_io *io)
+{
+	(void)io;
+}
+
+static void stop_ticks(struct node *n)
+{
+	tick = n->adapter.tick;
+	n->adapter.tick = skip_tick;
+	raft_set_heartbeat_timeout(&n->raft, NODES_NEVER_MS);
+	n->opts.election_timeout_ms = NODES_NEVER_MS; /* node_is_reachable */
+}
+
+void nodes_stop_ticks(void)
+{
+	for (unsigned i = 0; i < NODES_MAX; i++)
+		if (nodes.n[i].is_up)
+			nodes_call(i, stop_ticks);
+}
+
+void nodes_tick(struct node *n)
+{
+	tick(&n->adapter.io);
 }
 
 /* --- the state */

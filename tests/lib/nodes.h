@@ -19,6 +19,7 @@
 enum {
 	NODES_MAX = 5,
 	NODES_DEADLINE_MS = 60000,
+	NODES_NEVER_MS = 3600 * 1000,
 	NODES_HEARTBEAT_MS = 30,
 	/* election timeouts: */
 	NODES_CALM_MS = 2000,    /* avoids elections under load */
@@ -105,6 +106,13 @@ enum msg_role nodes_role(unsigned at, uint64_t id);
 void nodes_wait(bool (*cond)(void *arg), void *arg, const char *what);
 /* Return true if the two nodes are connected. */
 bool nodes_is_open(uint64_t a, uint64_t b);
+
+/* Run fn on the Raft thread of node i, and wait for it. */
+void nodes_call(unsigned i, void (*fn)(struct node *n));
+/* Stop the heartbeats and election timeouts of all running nodes. */
+void nodes_stop_ticks(void);
+/* Tick once after that. Raft thread only. */
+void nodes_tick(struct node *n);
 
 /* --- nodes_tcp.c or nodes_pipe.c */
 

@@ -16,6 +16,7 @@
 #include "base/clock.h"
 #include "daemon/snapshot/snapshot.h"
 #include "lib/applier.h"
+#include "lib/run.h"
 
 /* Member ids. Higher ids only send requests. */
 enum {
@@ -70,9 +71,11 @@ pthread_t copies_served_by(void);
 #define COPIES_UNTIL(cond)                                                     \
 	do {                                                                   \
 		int64_t copies_end_ = tally_clock_mono_ms() + COPIES_WAIT_MS;  \
-		while (!(cond) && tally_clock_mono_ms() < copies_end_)         \
+		while (!(cond)) {                                              \
+			RUN_MUST_MSG(                                          \
+			    tally_clock_mono_ms() < copies_end_, "%s", #cond); \
 			copies_nap();                                          \
-		ck_assert_msg((cond), "%s", #cond);                            \
+		}                                                              \
 	} while (0)
 void copies_nap(void);
 

@@ -315,7 +315,7 @@ START_TEST(changes_are_buffered_before_commit)
 	change_buffer_want(apply_recent(a.apply), true);
 	applier_push(&a, 1, 3, true);
 	applier_wait(&a, &a.answered, 3);
-	ck_assert_uint_ge(a.visible, 1); /* subscribers are notified */
+	applier_wait(&a, &a.visible, 1); /* subscribers are notified */
 	ck_assert_uint_eq(apply_visible(a.apply), 0);
 	ck_assert_int_eq(read_changes(0, 3), 0);
 	ck_assert_int_eq(read_changes(2, 3), 0);

@@ -281,6 +281,15 @@ static bool has_asked(enum msg_role role)
 	return has;
 }
 
+static struct peer_info info_of(int of, int at)
+{
+	static struct peer_info all[MSG_MEMBERS_MAX];
+	size_t n = cluster_members(peers[at].cluster, all, MSG_MEMBERS_MAX);
+
+	RUN_MUST((size_t)of < n);
+	return all[of];
+}
+
 START_TEST(caught_up_spare_is_promoted)
 {
 	peers_open(3, 2);
@@ -289,6 +298,7 @@ START_TEST(caught_up_spare_is_promoted)
 	ck_assert(is_joining(2));
 	peers_commit(0, 5000);
 	set_role(2, MSG_ROLE_STANDBY);
+	PEERS_UNTIL(info_of(2, 2).lag_entries >= 5000 - 10);
 	peers_apply(2, 100); /* far behind */
 	for (unsigned i = 0; i < 4; i++) {
 		int64_t start = tally_clock_mono_ms();
@@ -336,15 +346,6 @@ START_TEST(bootstrap_node_records_membership)
 END_TEST
 
 /* --- member status */
-
-static struct peer_info info_of(int of, int at)
-{
-	static struct peer_info all[MSG_MEMBERS_MAX];
-	size_t n = cluster_members(peers[at].cluster, all, MSG_MEMBERS_MAX);
-
-	RUN_MUST((size_t)of < n);
-	return all[of];
-}
 
 START_TEST(members_are_described)
 {

@@ -311,6 +311,23 @@ END_TEST
 
 /* --- catching up */
 
+static _Atomic uint64_t compacted_index;
+
+static void read_compacted(struct node *n)
+{
+	compacted_index = n->raft.trail.offset;
+}
+
+/* Return true if the leader no longer has the entries that this node needs. */
+static bool needs_snapshot(void *node)
+{
+	struct node_view v;
+
+	node_view(node, &v);
+	nodes_call(nodes_leader(NODES_MAX), read_compacted);
+	return compacted_index > v.last_index + 1;
+}
+
 START_TEST(lagging_node_gets_snapshot)
 {
 	unsigned leader, away, copies;
@@ -325,6 +342,7 @@ START_TEST(lagging_node_gets_snapshot)
 	copies = atomic_load(&nodes.n[away].copies);
 	nodes_cut(away, true);
 	nodes_must_set_many(nodes_leader(away), 300);
+	nodes_wait(needs_snapshot, nodes.n[away].node, "compacted log");
 	nodes_cut(away, false);
 	nodes_same(300);
 	ck_assert_uint_gt(atomic_load(&nodes.n[away].copies), copies);
@@ -376,6 +394,12 @@ START_TEST(a_restart_keeps_the_configuration)
 }
 END_TEST
 
+static bool has_snapshot(void *arg)
+{
+	(void)arg;
+	return metrics_get(METRIC_RAFT_SNAPSHOTS) > 0;
+}
+
 /* A node serving a snapshot retains the log after it. */
 START_TEST(pinned_log_is_not_compacted)
 {
@@ -387,15 +411,9 @@ START_TEST(pinned_log_is_not_compacted)
 	ck_assert_uint_eq(metrics_get(METRIC_RAFT_SNAPSHOTS), 0);
 	nodes_start(1, false); /* a cluster of its own */
 	nodes_must_set_many(1, 200);
-	ck_assert_uint_gt(metrics_get(METRIC_RAFT_SNAPSHOTS), 0);
+	nodes_wait(has_snapshot, NULL, "snapshot");
 }
 END_TEST
-
-static bool has_snapshot(void *arg)
-{
-	(void)arg;
-	return metrics_get(METRIC_RAFT_SNAPSHOTS) > 0;
-}
 
 /* Write until the log is compacted, with commits delayed by commit_ms. */
 static void write_slowly(unsigned commit_ms)
@@ -748,27 +766,21 @@ static bool knows_commit(void *arg)
 /* Followers must not have to wait for the next heartbeat. */
 START_TEST(commit_index_is_announced)
 {
-	enum { ROUNDS = 20, HEARTBEAT_MS = 500 };
-	int64_t sum_us = 0;
+	enum { ROUNDS = 20 };
 	unsigned leader;
 
-	nodes.election_ms = 10 * HEARTBEAT_MS;
-	nodes.heartbeat_ms = HEARTBEAT_MS;
 	nodes_start_all(3);
 	leader = nodes_leader(NODES_MAX);
+	nodes_must_set(leader, "key", "first");
+	nodes_same(1);
+	nodes_stop_ticks();
 	for (unsigned k = 0; k < ROUNDS; k++) {
 		uint64_t index;
-		int64_t begin;
 
 		nodes_must_set(leader, "key", "value");
-		begin = tally_clock_mono_ns();
 		index = apply_executed(nodes.n[leader].apply);
 		nodes_wait(knows_commit, &index, "commit index");
-		sum_us += (tally_clock_mono_ns() - begin) / 1000;
 	}
-	(void)printf("followers learn of a commit after %d us\n",
-	    (int)(sum_us / ROUNDS));
-	ck_assert_int_lt(sum_us / ROUNDS, HEARTBEAT_MS * 1000 / 4);
 }
 END_TEST
 

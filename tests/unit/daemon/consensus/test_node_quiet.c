@@ -9,56 +9,9 @@
 #include "daemon/consensus/node_priv.h"
 #include "lib/run.h"
 
-enum { COUNT = 3, NEVER_MS = 3600 * 1000 };
+enum { COUNT = 3 };
 
-struct quiet_call {
-	struct node_task task;
-	void (*fn)(struct node *n);
-	_Atomic bool is_done;
-};
-
-static raft_io_tick_cb tick;
 static unsigned leader, follower, other;
-
-static void run_call(struct node *n, struct node_task *t)
-{
-	struct quiet_call *c = list_of(t, struct quiet_call, task);
-
-	c->fn(n);
-	c->is_done = true;
-}
-
-static bool call_is_done(void *arg)
-{
-	return ((struct quiet_call *)arg)->is_done;
-}
-
-/* Run fn on the Raft thread of node i, and wait for it. */
-static void call(unsigned i, void (*fn)(struct node *n))
-{
-	struct quiet_call c = {.task.run = run_call, .fn = fn};
-
-	node_post(nodes.n[i].node, &c.task);
-	nodes_wait(call_is_done, &c, "a task of the Raft thread");
-}
-
-static void skip_tick(struct raft_io *io)
-{
-	(void)io;
-}
-
-static void stop_ticks(struct node *n)
-{
-	tick = n->adapter.tick;
-	n->adapter.tick = skip_tick;
-	raft_set_heartbeat_timeout(&n->raft, NEVER_MS);
-	n->opts.election_timeout_ms = NEVER_MS; /* node_is_reachable */
-}
-
-static void tick_once(struct node *n)
-{
-	tick(&n->adapter.io);
-}
 
 /* Tick twice without reading the network, as if all followers were late. */
 static void miss_responses(struct node *n)
@@ -67,8 +20,8 @@ static void miss_responses(struct node *n)
 
 	while (uv_now(&n->loop) == start_ms)
 		uv_update_time(&n->loop);
-	tick_once(n);
-	tick_once(n);
+	nodes_tick(n);
+	nodes_tick(n);
 }
 
 static void on_never(uv_timer_t *h)
@@ -78,7 +31,7 @@ static void on_never(uv_timer_t *h)
 
 static void stop_announcements(struct node *n)
 {
-	(void)uv_timer_start(&n->announce_timer, on_never, NEVER_MS, 0);
+	(void)uv_timer_start(&n->announce_timer, on_never, NODES_NEVER_MS, 0);
 }
 
 static void open_quiet(void)
@@ -91,8 +44,7 @@ static void open_quiet(void)
 	other = (leader + 2) % COUNT;
 	nodes_must_set(leader, "key", "first");
 	nodes_same(1);
-	for (unsigned i = 0; i < COUNT; i++)
-		call(i, stop_ticks);
+	nodes_stop_ticks();
 }
 
 static bool has_caught_up(void *arg)
@@ -111,7 +63,7 @@ static void wait_for_execution(unsigned i)
 START_TEST(write_after_silence_needs_no_heartbeat)
 {
 	for (unsigned i = 0; i < COUNT; i++) {
-		call(leader, miss_responses);
+		nodes_call(leader, miss_responses);
 		ck_assert_int_eq(nodes_set(i, "key", "value"), 0);
 		wait_for_execution(follower);
 		wait_for_execution(other);
@@ -122,9 +74,9 @@ END_TEST
 START_TEST(write_with_a_follower_down_needs_no_heartbeat)
 {
 	nodes_stop(other);
-	call(leader, miss_responses);
+	nodes_call(leader, miss_responses);
 	ck_assert_int_eq(nodes_set(leader, "key", "value"), 0);
-	call(leader, miss_responses);
+	nodes_call(leader, miss_responses);
 	ck_assert_int_eq(nodes_set(follower, "key", "value"), 0);
 }
 END_TEST
@@ -144,15 +96,15 @@ static void check_contact(struct node *n)
 static bool follower_has_contact(void *arg)
 {
 	(void)arg;
-	call(follower, check_contact);
+	nodes_call(follower, check_contact);
 	return has_contact;
 }
 
 START_TEST(every_tick_sends_a_heartbeat)
 {
 	for (unsigned k = 0; k < 3; k++) {
-		call(follower, forget_contact);
-		call(leader, tick_once);
+		nodes_call(follower, forget_contact);
+		nodes_call(leader, nodes_tick);
 		nodes_wait(follower_has_contact, NULL, "a heartbeat");
 	}
 }
@@ -175,7 +127,7 @@ END_TEST
 
 START_TEST(awaited_write_is_announced_without_delay)
 {
-	call(leader, stop_announcements);
+	nodes_call(leader, stop_announcements);
 	nodes.is_awaited = true;
 	ck_assert_int_eq(nodes_set(follower, "key", "value"), 0);
 	wait_for_execution(follower);
@@ -187,7 +139,7 @@ START_TEST(read_index_is_announced_without_delay)
 {
 	struct node_view v;
 
-	call(leader, stop_announcements);
+	nodes_call(leader, stop_announcements);
 	node_view(nodes.n[leader].node, &v);
 	node_announce_now(nodes.n[leader].node, follower + 1, v.last_index + 1);
 	ck_assert_int_eq(nodes_set(leader, "key", "value"), 0);

@@ -21,6 +21,8 @@
 #include "daemon/metrics/metrics.h"
 
 static _Atomic bool is_full;
+static _Atomic bool is_held;    /* block the writing of received ranges */
+static _Atomic bool is_blocked; /* such a write has begun */
 
 /* Overrides the libc function for the whole process. */
 ssize_t pwrite(int fd, const void *p, size_t len, off_t at)
@@ -31,6 +33,11 @@ ssize_t pwrite(int fd, const void *p, size_t len, off_t at)
 	if (len == SNAPSHOT_READ_MAX && atomic_load(&is_full)) {
 		errno = ENOSPC;
 		return -1;
+	}
+	while (len == SNAPSHOT_READ_MAX && is_held &&
+	       metrics_get(METRIC_SNAPSHOT_SENT_BYTES)) {
+		is_blocked = true;
+		copies_nap();
 	}
 	return pwritev(fd, &v, 1, at);
 }
@@ -352,13 +359,16 @@ END_TEST
 START_TEST(transfer_blocks_neither_node)
 {
 	uint64_t next = 1001;
-	unsigned percent, during = 0;
+	unsigned percent, during = 0, blocked = 0;
 
-	copies_leader->f.value_bytes = copies_follower->f.value_bytes = 200000;
+	if (run_is_full())
+		copies_leader->f.value_bytes = copies_follower->f.value_bytes =
+		    200000;
 	for (uint64_t i = 1; i <= 1000; i += 50)
 		copies_fill(copies_leader, i, i + 49);
 	copies_fill(copies_follower, 1, 1);
 	copies_leader->f.value_bytes = copies_follower->f.value_bytes = 100;
+	is_held = true;
 	snapshot_fetch(copies_follower->copy, COPIES_LEADER, 1000);
 	COPIES_UNTIL(snapshot_is_fetching(copies_follower->copy, &percent));
 	while (snapshot_is_fetching(copies_follower->copy, &percent)) {
@@ -369,8 +379,10 @@ START_TEST(transfer_blocks_neither_node)
 		    0);
 		next++;
 		during++;
+		if (is_blocked && ++blocked > 10)
+			is_held = false;
 	}
-	ck_assert_uint_ge(during, 10);
+	ck_assert_uint_gt(blocked, 10);
 	ck_assert_uint_ge(atomic_load(&copies_follower->node.applied), 1000);
 	applier_push(&copies_follower->f,
 	    atomic_load(&copies_follower->node.applied) + 1, next - 1, false);

@@ -15,6 +15,7 @@
 #ifndef SNAPSHOT_TCP
 #include "lib/fake_transport.h"
 #endif
+#include "base/job.h"
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
 
@@ -241,8 +242,19 @@ START_TEST(peer_holds_one_snapshot)
 }
 END_TEST
 
+static void on_wait(void *completion)
+{
+	completion_wait(completion);
+}
+
+static void on_signal(void *completion)
+{
+	completion_signal(completion);
+}
+
 START_TEST(too_many_ranges_are_refused)
 {
+	static struct completion queued, sent;
 	struct msg_range m = {.len = SNAPSHOT_READ_MAX};
 	struct transport_call lc = {.id = COPIES_LEADER,
 	    .type = MSG_SNAPSHOT_READ,
@@ -258,8 +270,13 @@ START_TEST(too_many_ranges_are_refused)
 	msg_range_encode(&m, &body);
 	lc.body = tally_buf_bytes(&body);
 	before = count_told();
+	/* The leader finds all requests at once, and so cannot keep up. */
+	transport_post(copies_leader->link, on_wait, &sent);
 	for (unsigned i = 0; i < requested; i++)
 		transport_call(copies_follower->link, &lc);
+	transport_post(copies_follower->link, on_signal, &queued);
+	completion_wait(&queued);
+	transport_post(copies_follower->link, on_signal, &sent);
 	COPIES_UNTIL(count_told() == before + requested);
 	ck_assert_uint_lt(metrics_get(METRIC_SNAPSHOT_SENT_BYTES),
 	    (uint64_t)requested * SNAPSHOT_READ_MAX);

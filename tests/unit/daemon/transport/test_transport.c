@@ -219,10 +219,12 @@ START_TEST(late_response_is_unknown)
 	struct fix_wait w;
 
 	two_connected();
-	fix_begin(&a, 2, FIX_HOLD, "late", 4, 100, &w);
-	fix_await(&w);
-	ck_assert_int_eq(w.err, TALLY_EUNKNOWN);
+	fix_begin(&a, 2, FIX_HOLD, "late", 4, 1000, &w);
 	fix_await_held(&b, 1);
+	test_clock_hurry(true);
+	fix_await(&w);
+	test_clock_hurry(false);
+	ck_assert_int_eq(w.err, TALLY_EUNKNOWN);
 	fix_answer_held(&b);
 	fix_wait_fini(&w);
 	/* The connection remains usable. */
@@ -242,11 +244,13 @@ START_TEST(late_large_response_is_skipped)
 
 	ck_assert_ptr_nonnull(body);
 	two_connected();
-	fix_begin(&a, 2, FIX_HOLD, "late", 4, 50, &w);
+	fix_begin(&a, 2, FIX_HOLD, "late", 4, 1000, &w);
+	fix_await_held(&b, 1);
+	test_clock_hurry(true);
 	fix_await(&w);
+	test_clock_hurry(false);
 	ck_assert_int_eq(w.err, TALLY_EUNKNOWN);
 	fix_wait_fini(&w);
-	fix_await_held(&b, 1);
 	transport_reply(
 	    b.held[--b.nheld], 0, tally_bytes(body, TRANSPORT_MESSAGE_MAX));
 	ck_assert_int_eq(fix_call(&a, 2, FIX_ECHO, "next", 4, &w), 0);

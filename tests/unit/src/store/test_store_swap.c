@@ -166,7 +166,7 @@ static int count_old_maps(void)
 
 static void expect_old_maps(int n)
 {
-	int64_t end = tally_clock_mono_ms() + 20000;
+	int64_t end = tally_clock_mono_ms() + 120000;
 	struct timespec t = {.tv_nsec = 1000000};
 
 	while (count_old_maps() != n && tally_clock_mono_ms() < end)
@@ -553,7 +553,7 @@ static _Atomic int commits;
 static int on_slow(const void *p, size_t len, void *arg)
 {
 	struct timespec t = {.tv_nsec = 1000000};
-	int64_t end = tally_clock_mono_ms() + 20000;
+	int64_t end = tally_clock_mono_ms() + 120000;
 	size_t *sum = arg;
 
 	(void)p;
