@@ -15,6 +15,7 @@
 #include "daemon/cluster/cluster_priv.h"
 #include "daemon/cluster/discovery.h"
 #include "daemon/cluster/peer_file.h"
+#include "lib/test_clock.h"
 
 /* Membership changes, joining and member status. */
 
@@ -85,6 +86,7 @@ START_TEST(without_a_leader_nothing_is_changed)
 	t = change(1, &m);
 	ck_assert_int_eq(t.err, TALLY_ENOQUORUM);
 	PEERS_SET(1, view.leader_id, 0);
+	test_clock_hurry(true);
 	PEERS_UNTIL(strncmp(change(1, &m).text, "no leader", 9) == 0);
 }
 END_TEST
@@ -371,6 +373,7 @@ START_TEST(members_are_described)
 		PEERS_UNTIL(info_of(2, at).lag_entries == 20000 - 10);
 	}
 	peers_cut(2);
+	test_clock_hurry(true);
 	for (int at = 0; at < 2; at++)
 		PEERS_UNTIL(info_of(2, at).state == PEER_UNREACHABLE);
 }
@@ -384,6 +387,7 @@ START_TEST(silent_node_is_not_shown_as_leader)
 	PEERS_SET(1, view.leader_id, 0); /* a spare gets no Raft traffic */
 	PEERS_UNTIL(info_of(0, 1).is_leader);
 	peers_cut(0);
+	test_clock_hurry(true);
 	PEERS_UNTIL(!info_of(0, 1).is_leader);
 }
 END_TEST
@@ -418,6 +422,7 @@ END_TEST
 START_TEST(moved_node_is_found_by_contacts)
 {
 	peers_open_lost(3);
+	test_clock_hurry(true);
 	peers_meet(3);
 	for (int i = 0; i < 3; i++)
 		for (int k = 0; k < 3; k++)
@@ -428,6 +433,7 @@ END_TEST
 START_TEST(moved_node_is_found_by_gossip)
 {
 	peers_open_chain(4);
+	test_clock_hurry(true);
 	peers_meet(4);
 }
 END_TEST
@@ -465,9 +471,11 @@ START_TEST(gossip_applies_if_newer_and_needed)
 	(void)gossip_address(2, ":1", UINT64_MAX - 1, "127.0.0.1:2");
 	ck_assert_str_eq(info_of(2, 0).address, was); /* in direct contact */
 	peers_cut(2);
+	test_clock_hurry(true);
 	now = tally_clock_mono_ms();
 	PEERS_UNTIL(info_of(2, 0).state == PEER_UNREACHABLE &&
 		    tally_clock_mono_ms() - now > PEER_LOST_MS);
+	test_clock_hurry(false);
 	(void)gossip_address(2, ":1", 1, "127.0.0.1:2");
 	ck_assert_str_eq(info_of(2, 0).address, was); /* older */
 	(void)gossip_address(2, ":1", UINT64_MAX - 1, "127.0.0.1:2");
@@ -666,7 +674,9 @@ END_TEST
 START_TEST(members_report_their_formats)
 {
 	peers_open_lost(2);
+	test_clock_hurry(true);
 	peers_meet(2);
+	test_clock_hurry(false);
 	peers_lead(0, 2, 2);
 	PEERS_UNTIL(info_of(0, 1).format_max == cmd_version_max());
 	ck_assert_uint_eq(info_of(0, 0).format_max, cmd_version_max());

@@ -15,6 +15,7 @@
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/consensus/node_priv.h"
+#include "lib/test_clock.h"
 
 #ifdef NODES_TCP
 #define NODES_NAME "node_tcp"
@@ -210,8 +211,10 @@ START_TEST(partitioned_leader_steps_down)
 	nodes_must_set(leader, "a", "1");
 	nodes_cut(leader, true);
 	lost = nodes_begin(leader, "lost", "1");
+	test_clock_hurry(true);
 	other = nodes_leader(leader);
 	nodes_wait(nodes_is_follower, &nodes.n[leader], "follower");
+	test_clock_hurry(false);
 	ck_assert(!node_leads(nodes.n[leader].node, &term));
 	nodes_must_set(other, "b", "1");
 	err = nodes_finish(lost);
@@ -257,6 +260,7 @@ START_TEST(without_a_quorum_writes_end_in_time)
 	fill->run = on_fill;
 	node_post(nodes.n[leader].node, fill);
 	nodes_wait(is_disk_full, nodes.n[leader].node, "full disk");
+	test_clock_hurry(true);
 	ck_assert_int_eq(nodes_set(leader, "b", "1"), TALLY_ENOQUORUM);
 	ck_assert_int_eq(nodes_finish(s), TALLY_ENOQUORUM);
 	ck_assert_int_ge(tally_clock_mono_ms() - begin, NODE_WAIT_MS - 100);
@@ -315,7 +319,7 @@ static _Atomic uint64_t compacted_index;
 
 static void read_compacted(struct node *n)
 {
-	compacted_index = n->raft.trail.offset;
+	compacted_index = node_first_index(n) - 1;
 }
 
 /* Return true if the leader no longer has the entries that this node needs. */
@@ -638,7 +642,9 @@ START_TEST(a_lost_leader_lags_only_since_it_was_lost)
 	nodes_must_set_many(where[1], 2 * NODE_TRAILING_MIN);
 	cut_ms = tally_clock_mono_ms();
 	nodes_cut(where[1], true);
+	test_clock_hurry(true);
 	where[0] = nodes_leader(where[1]);
+	test_clock_hurry(false);
 	nodes_wait(has_lag, where, "the lag of the old leader");
 	lag_ms = lag_of(where);
 	ck_assert_int_le(lag_ms, tally_clock_mono_ms() - cut_ms);

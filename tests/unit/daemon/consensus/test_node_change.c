@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "lib/run.h"
+#include "lib/test_clock.h"
 
 #ifdef NODES_TCP
 #define NODES_NAME "node_change_tcp"
@@ -70,6 +71,7 @@ START_TEST(a_lost_quorum_is_refused)
 	other = 3 - leader - dead;
 	/* Two remaining voters, one of them dead, would have no quorum. */
 	nodes_stop(dead);
+	test_clock_hurry(true);
 	do {
 		(void)nodes_must_change(nodes_verb(MSG_TRANSFER, dead + 1));
 	} while (!strstr(nodes_text(), "cannot be reached"));
@@ -85,6 +87,7 @@ START_TEST(a_lost_quorum_is_refused)
 	nodes_refused(nodes_assign(leader + 1, MSG_ROLE_STANDBY), TALLY_EMEMBER,
 	    "quorum");
 	ck_assert_uint_eq(nodes_leader(NODES_MAX), leader);
+	test_clock_hurry(false);
 	/* The dead voter can be removed. */
 	nodes_refused(nodes_verb(MSG_REMOVE, dead + 1), 0, "removed");
 	nodes_must_set(leader, "a", "1");
@@ -120,7 +123,9 @@ START_TEST(a_voter_that_died_just_now_does_not_count)
 		      : nodes_verb(MSG_REMOVE, other + 1);
 
 		nodes_cut(dead, true);
+		test_clock_hurry(true);
 		err = nodes_change(leader, m);
+		test_clock_hurry(false);
 		ck_assert_msg(
 		    err == TALLY_EMEMBER && strstr(nodes_text(), "quorum"),
 		    "%d: %s", err, nodes_text());
@@ -144,7 +149,9 @@ START_TEST(removal_waits_for_commit)
 	nodes_cut(second, true);
 	m = nodes_verb(MSG_REMOVE, first + 1);
 	m.force = true;
+	test_clock_hurry(true);
 	ck_assert_int_eq(nodes_change(leader, m), TALLY_EUNKNOWN);
+	test_clock_hurry(false);
 	ck_assert_uint_eq(node_leaving(nodes.n[leader].node), first + 1);
 	ck_assert_uint_eq(node_leaving(nodes.n[first].node), 0);
 	nodes_cut(second, false);
@@ -162,8 +169,10 @@ START_TEST(failed_transfer_times_out)
 	for (unsigned i = 0; i < 3; i++)
 		if (i != leader)
 			nodes_cut(i, true);
+	test_clock_hurry(true);
 	ck_assert_int_eq(
 	    nodes_change(leader, nodes_verb(MSG_TRANSFER, 0)), TALLY_EAGAIN);
+	test_clock_hurry(false);
 	for (unsigned i = 0; i < 3; i++)
 		nodes_cut(i, false);
 	nodes_must_set(leader, "a", "1");

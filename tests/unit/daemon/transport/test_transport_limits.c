@@ -124,8 +124,10 @@ START_TEST(half_a_handshake_has_a_deadline)
 		fds[i] = fix_connect(&b);
 	fix_write(fds[1], out, len - 1);
 	fix_write(fds[2], out, len);
+	test_clock_hurry(true);
 	for (int i = 0; i < 3; i++)
 		ck_assert((fix_read_to_end(fds[i]) == 0) == (i < 2));
+	test_clock_hurry(false);
 	ck_assert_int_ge(tally_clock_mono_ms() - begin, TRANSPORT_HANDSHAKE_MS);
 	ck_assert_uint_eq(metrics_get(METRIC_LINK_SHAKES_TIMEOUT), 3);
 	for (int i = 0; i < 3; i++)
@@ -145,7 +147,9 @@ START_TEST(silent_listener_times_out)
 	two();
 	fd = fix_listen(address, sizeof(address));
 	transport_set_address(a.l, 9, address);
+	test_clock_hurry(true);
 	ck_assert_int_eq(fix_call(&a, 9, FIX_ECHO, "x", 1, &w), TALLY_EAGAIN);
+	test_clock_hurry(false);
 	ck_assert(fix_says(&w, "the handshake timed out"));
 	fix_wait_fini(&w);
 	/* a deadline of its own */
@@ -344,6 +348,7 @@ START_TEST(descriptors_run_out)
 	/* It is accepted until its deadline (earlier under valgrind), as are
 	 * later ones. */
 	fix_node_open(&node, &b, 7, CHANNEL_CONTROL);
+	test_clock_hurry(true);
 	ck_assert_uint_eq(fix_read_to_end(fd), 0);
 	fix_node_close(&node);
 	(void)close(fd);
