@@ -361,9 +361,7 @@ START_TEST(transfer_blocks_neither_node)
 	uint64_t next = 1001;
 	unsigned percent, during = 0, blocked = 0;
 
-	if (run_is_full())
-		copies_leader->f.value_bytes = copies_follower->f.value_bytes =
-		    200000;
+	copies_leader->f.value_bytes = copies_follower->f.value_bytes = 200000;
 	for (uint64_t i = 1; i <= 1000; i += 50)
 		copies_fill(copies_leader, i, i + 49);
 	copies_fill(copies_follower, 1, 1);
