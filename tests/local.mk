@@ -168,7 +168,7 @@ EXTRA_DIST += \
 	tests/lib/tallytest/slow.py \
 	tests/lib/tallytest/wait.py \
 	$(END)
-EXTRA_DIST += tests/data tests/lib/sh tests/run
+EXTRA_DIST += tests/data tests/lib/sh tests/run tests/seeds
 check_tools += %D%/lint/op_dump
 tests_lint_op_dump_SOURCES = %D%/lint/op_dump.c
 tests_lint_op_dump_LDADD = $(storage_ldadd)

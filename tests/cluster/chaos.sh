@@ -17,10 +17,10 @@
 # CHAOS_FAULTS="kill_all ..." restricts the kinds.
 set -eu
 rounds=${1:-${TEST_ROUNDS:-20}}
-seed=${2:-${TEST_SEED:-$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}}
+seed=${2:-${TEST_SEED:-4711}} # this seed has failed before
 . "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
-echo "seed $seed, $rounds rounds"
+echo "TEST_SEED=$seed, $rounds rounds"
 
 faults=${CHAOS_FAULTS:-kill_leader kill_follower kill_two kill_all stop_leader \
 stop_follower isolate_leader isolate_follower mute_leader deafen_leader \

@@ -221,7 +221,7 @@ static size_t long_history(char *out, size_t cap, unsigned nops)
 	return len;
 }
 
-START_TEST(long_history_is_tractable)
+START_RANDOM_TEST(long_history_is_tractable, 1)
 {
 	enum { CAP = 1 << 20 };
 	char *text = tally_alloc(CAP);
@@ -266,7 +266,7 @@ START_TEST(the_smallest_part_is_shown)
 END_TEST
 
 /* Restricting the window never makes a valid history fail. */
-START_TEST(windows_of_valid_history_pass)
+START_RANDOM_TEST(windows_of_valid_history_pass, 1)
 {
 	enum { CAP = 1 << 16 };
 	char *text = tally_alloc(CAP);
@@ -432,7 +432,7 @@ static void small_history(uint64_t *random, char *out, size_t cap)
 	RUN_MUST(len < cap);
 }
 
-START_TEST(matches_brute_force)
+START_RANDOM_TEST(matches_brute_force, 1)
 {
 	static const int64_t none[SMALL_KEYS] = {LIN_MISSING, LIN_MISSING};
 	uint64_t random = run_seed();

@@ -387,7 +387,7 @@ class Campaign:
 
 @pytest.mark.root
 def test_the_past_agrees_with_the_model(sandbox, capsys):
-    number = seed()
+    number = seed(1759831890)  # this seed has failed before
     network = Network(sandbox, len(NODES), number)
     nodes = Cluster(sandbox, symmetric=True, network=network, config={
         "raft": {"election_timeout_ms": 300, "heartbeat_ms": 30, "snapshot_entries": 32,

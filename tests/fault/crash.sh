@@ -5,11 +5,11 @@
 # whole log into an empty store and compare the state hash. Repeat with frequent
 # snapshots and log truncation.
 #
-# TEST_SEED=N repeats a run's schedule.
+# TEST_SEED=N selects another schedule.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
-seed=${TEST_SEED:-$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}
+seed=${TEST_SEED:-1}
 rounds=10
 [ "${TEST_FULL-}" != 1 ] || rounds=25
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=50 TALLY_RAFT_HEARTBEAT_MS=10

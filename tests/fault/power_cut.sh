@@ -4,7 +4,7 @@
 # everything not yet synced is lost. writers.c checks that every acknowledged
 # write survives exactly once. All nodes share the disk and fail together.
 #
-# TEST_ROUNDS=N sets the number of cuts, and TEST_SEED=N repeats a schedule.
+# TEST_ROUNDS=N sets the number of cuts, and TEST_SEED=N their schedule.
 set -eu
 # Each round needs a real unmount. In a namespace of its own, no other namespace
 # can inherit the file system and keep it in its shut-down state.
@@ -19,8 +19,8 @@ require python3 jq curl
 rounds=3
 [ "${TEST_FULL-}" != 1 ] || rounds=25
 rounds=${TEST_ROUNDS:-$rounds}
-seed=${TEST_SEED:-$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}
-echo "seed $seed"
+seed=${TEST_SEED:-1}
+echo "TEST_SEED=$seed"
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=300 TALLY_RAFT_HEARTBEAT_MS=30
 export TALLY_RAFT_SNAPSHOT_ENTRIES=200 TALLY_MIN_FREE_BYTES=16M
 

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Random operations give the same results and the same tree on the mount as in a local
-directory. TEST_SEED repeats a run, and TEST_STEPS lengthens it."""
+directory. TEST_SEED selects another run, and TEST_STEPS lengthens it."""
 import collections
 import errno
 import hashlib

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Runs fuzz_NAME without libFuzzer: each file in tests/data/fuzz/NAME, then
  * $TEST_FUZZ_RUNS (default 2000) mutations. With arguments, runs only those
- * files. Set TEST_SEED to the printed seed to reproduce a failure. */
+ * files. TEST_SEED selects other mutations. */
 #include <config.h>
 
 #include "lib/run.h"
@@ -118,7 +118,7 @@ static void replay_mutate(struct tally_buf *b, uint64_t *seed)
 
 static void replay_mutations(size_t runs)
 {
-	uint64_t seed = run_seed();
+	uint64_t seed = run_choose_seed(1);
 	struct tally_buf b;
 
 	tally_buf_init(&b, REPLAY_SIZE_MAX);

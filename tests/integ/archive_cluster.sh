@@ -13,7 +13,7 @@ if [ "${TEST_FULL:-}" = 1 ]; then
 else
 	kills=2 points=5
 fi
-seed=${TEST_SEED:-$$}
+seed=${TEST_SEED:-1}
 echo "TEST_SEED=$seed"
 
 start_minio

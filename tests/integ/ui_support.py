@@ -9,7 +9,7 @@ import shutil
 import time
 
 import pytest
-from tallytest import Client, Cluster, require, wait_for
+from tallytest import Client, Cluster, require, seed, wait_for
 
 pytest.importorskip("selenium")
 from selenium import webdriver  # noqa: E402
@@ -67,12 +67,13 @@ class Site:
     def generate_load(self, node, stop):
         """Read and write at a varying rate, with an occasional missing key."""
         client = Client(node.url("private"), key=self.admin)
-        while not stop.wait(random.uniform(0, 0.02)):
-            name = f"sessions/{random.randrange(40)}"
+        rng = random.Random(seed())
+        while not stop.wait(rng.uniform(0, 0.02)):
+            name = f"sessions/{rng.randrange(40)}"
             with contextlib.suppress(OSError, http.client.HTTPException):
-                if random.random() < 0.3:
+                if rng.random() < 0.3:
                     client.request("POST", "set",
-                                   {"key": name, "value": "x" * random.randrange(9000)})
+                                   {"key": name, "value": "x" * rng.randrange(9000)})
                 else:
                     client.request("GET", f"get?key={name}")
 

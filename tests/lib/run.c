@@ -8,8 +8,87 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
+
+enum { RANDOM_TESTS_MAX = 32 };
+
+static struct random_test {
+	const char *name;
+	const uint64_t *seeds; /* ends with 0 */
+} random_tests[RANDOM_TESTS_MAX];
+static size_t random_count;
+static uint64_t current_seed; /* 0 outside a randomized test */
+
+static bool is_set(const char *variable)
+{
+	const char *value = getenv(variable);
+
+	return value && *value;
+}
+
+void run_declare_random(const char *test, const uint64_t *seeds)
+{
+	if (random_count == RANDOM_TESTS_MAX || !*seeds)
+		abort();
+	random_tests[random_count++] = (struct random_test){test, seeds};
+}
+
+/* Return NULL if the test is not randomized. */
+static const uint64_t *seeds_of(const TTest *test)
+{
+	for (size_t i = 0; i < random_count; i++)
+		if (!strcmp(random_tests[i].name, test->name))
+			return random_tests[i].seeds;
+	return NULL;
+}
+
+static TCase *case_new(
+    const char *name, void (*open)(void), void (*close)(void))
+{
+	TCase *tcase = tcase_create(name);
+
+	tcase_set_timeout(tcase, 300);
+	tcase_add_checked_fixture(tcase, open, close);
+	return tcase;
+}
+
+/* Run and free a case, and return the number of its failed tests. */
+static int case_run(const char *suite_name, TCase *tcase)
+{
+	Suite *suite = suite_create(suite_name);
+	SRunner *runner = srunner_create(suite);
+	int failed;
+
+	suite_add_tcase(suite, tcase);
+	srunner_run_all(runner, CK_ENV);
+	failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed;
+}
+
+/* The seed is the name of the case, so that Check includes it in the line that
+ * reports a failure, a crash or a timeout. */
+static int run_with_seeds(
+    const TTest *test, void (*open)(void), void (*close)(void))
+{
+	int failed = 0;
+
+	for (const uint64_t *seed = seeds_of(test); seed && *seed; seed++) {
+		char name[32];
+		TCase *tcase;
+
+		current_seed = run_choose_seed(*seed);
+		(void)snprintf(
+		    name, sizeof(name), "TEST_SEED=%" PRIu64, current_seed);
+		tcase = case_new(name, open, close);
+		tcase_add_test(tcase, test);
+		failed += case_run(test->name, tcase);
+		if (is_set("TEST_SEED"))
+			break;
+	}
+	current_seed = 0;
+	return failed;
+}
 
 int run_tests(const char *name, const TTest *const *tests, size_t n)
 {
@@ -19,19 +98,19 @@ int run_tests(const char *name, const TTest *const *tests, size_t n)
 int run_tests_within(const char *name, void (*open)(void), void (*close)(void),
     const TTest *const *tests, size_t n)
 {
-	Suite *suite = suite_create(name);
-	TCase *tcase = tcase_create(name);
-	SRunner *runner = srunner_create(suite);
+	TCase *tcase = NULL;
 	int failed;
 
-	tcase_set_timeout(tcase, 300);
-	tcase_add_checked_fixture(tcase, open, close);
-	suite_add_tcase(suite, tcase);
-	for (size_t i = 0; i < n; i++)
+	for (size_t i = 0; i < n; i++) {
+		if (seeds_of(tests[i]) || is_set("TEST_RANDOM_ONLY"))
+			continue;
+		if (!tcase)
+			tcase = case_new(name, open, close);
 		tcase_add_test(tcase, tests[i]);
-	srunner_run_all(runner, CK_ENV);
-	failed = srunner_ntests_failed(runner);
-	srunner_free(runner);
+	}
+	failed = tcase ? case_run(name, tcase) : 0;
+	for (size_t i = 0; i < n; i++)
+		failed += run_with_seeds(tests[i], open, close);
 	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
 }
 
@@ -100,18 +179,23 @@ uint64_t run_rand(uint64_t *state)
 
 uint64_t run_seed(void)
 {
+	RUN_MUST_MSG(current_seed, "declare this test with START_RANDOM_TEST");
+	return current_seed;
+}
+
+uint64_t run_choose_seed(uint64_t fixed)
+{
 	const char *s = getenv("TEST_SEED");
-	uint64_t seed = s ? strtoull(s, NULL, 0) : (uint64_t)time(NULL);
+	uint64_t seed = s && *s ? strtoull(s, NULL, 0) : fixed;
 
 	if (seed == 0)
 		seed = 1;
 	(void)printf("TEST_SEED=%" PRIu64 "\n", seed);
+	(void)fflush(stdout); /* a crash would discard the buffer */
 	return seed;
 }
 
 bool run_is_full(void)
 {
-	const char *full = getenv("TEST_FULL");
-
-	return full && *full;
+	return is_set("TEST_FULL");
 }

@@ -43,8 +43,24 @@ void run_golden(const char *name, const void *p, size_t len);
 
 /* xorshift64*; the same seed gives the same numbers. */
 uint64_t run_rand(uint64_t *state);
-/* $TEST_SEED or the clock; prints it, so that a failure can be replayed. */
+
+/* Like START_TEST, for a test that calls run_seed. It runs once with each of
+ * the listed seeds, or only with $TEST_SEED. List every seed that has ever
+ * failed, or else 1. With TEST_RANDOM_ONLY=1, no other tests run; see
+ * tests/seeds. */
+#define START_RANDOM_TEST(name, ...)                                           \
+	__attribute__((constructor)) static void name##_declare(void)          \
+	{                                                                      \
+		static const uint64_t seeds[] = {__VA_ARGS__, 0};              \
+		run_declare_random(#name, seeds);                              \
+	}                                                                      \
+	START_TEST(name)
+void run_declare_random(const char *test, const uint64_t *seeds);
+
+/* Return the seed of the running START_RANDOM_TEST, which is never 0. */
 uint64_t run_seed(void);
+/* Print and return $TEST_SEED or else fixed, in a program without a suite. */
+uint64_t run_choose_seed(uint64_t fixed);
 
 /* Return true if the long variants of tests are wanted (TEST_FULL=1). */
 bool run_is_full(void);

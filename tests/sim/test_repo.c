@@ -530,7 +530,7 @@ static bool simulate(uint64_t seed, bool hides_locks)
 	return !*sim.violation.text;
 }
 
-START_TEST(what_is_called_restorable_restores)
+START_RANDOM_TEST(what_is_called_restorable_restores, 1)
 {
 	const char *count = getenv("TEST_SIM_SEEDS"),
 		   *one = getenv("TEST_SIM_SEED");

@@ -92,7 +92,7 @@ static uint64_t run_seeds(uint64_t first, uint64_t n, enum sim_flaw flaw)
 	return failed;
 }
 
-START_TEST(invariants_hold)
+START_RANDOM_TEST(invariants_hold, 1798296485)
 {
 	const char *count = getenv("TEST_SIM_SEEDS");
 	const char *one = getenv("TEST_SIM_SEED");

@@ -34,10 +34,10 @@ def require_open_files(count):
         skip("the limit on open files is too low")
 
 
-def seed():
-    """Return TEST_SEED or a new seed, and print it for the report of a failure."""
-    value = int(os.environ.get("TEST_SEED") or random.SystemRandom().randrange(1 << 31))
-    print(f"TEST_SEED={value}")
+def seed(fixed=1):
+    """Return TEST_SEED or else the fixed seed, and print it for the report of a failure."""
+    value = int(os.environ.get("TEST_SEED") or fixed)
+    print(f"TEST_SEED={value}", flush=True)
     return value
 
 

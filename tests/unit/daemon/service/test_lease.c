@@ -282,7 +282,7 @@ static void sim_holder(struct sim *s, struct holder *h)
 	}
 }
 
-START_TEST(no_two_believe_to_hold_one_lock)
+START_RANDOM_TEST(no_two_believe_to_hold_one_lock, 1)
 {
 	struct sim s = {.seed = run_seed(), .term = 1};
 

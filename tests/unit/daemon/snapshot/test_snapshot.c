@@ -389,7 +389,7 @@ START_TEST(transfer_blocks_neither_node)
 }
 END_TEST
 
-START_TEST(either_may_stop_at_any_time)
+START_RANDOM_TEST(either_may_stop_at_any_time, 1)
 {
 	uint64_t seed = run_seed();
 

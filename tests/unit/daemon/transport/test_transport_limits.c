@@ -46,7 +46,7 @@ static void must_work(void)
 
 /* --- unauthenticated connections */
 
-START_TEST(garbage_gets_no_byte)
+START_RANDOM_TEST(garbage_gets_no_byte, 1)
 {
 	enum { LEN = 104 };
 	/* The header of a TLS record that holds a whole ClientHello. */

@@ -115,7 +115,7 @@ START_TEST(bytes_lose_nothing)
 }
 END_TEST
 
-START_TEST(any_bytes_give_valid_json)
+START_RANDOM_TEST(any_bytes_give_valid_json, 1)
 {
 	uint64_t seed = run_seed();
 

@@ -850,7 +850,7 @@ static void jam_end(struct jam *j)
 }
 
 /* Random requests are refused exactly when they would deadlock. */
-START_TEST(deadlock_is_refused)
+START_RANDOM_TEST(deadlock_is_refused, 1)
 {
 	uint64_t seed = trial_seed(&f);
 	struct jam j = {.file = {ino}};
@@ -929,7 +929,7 @@ START_TEST(deadlock_search_is_bounded)
 END_TEST
 
 /* Grants never conflict, and closing the sessions removes all locks. */
-START_TEST(random_requests_preserve_invariants)
+START_RANDOM_TEST(random_requests_preserve_invariants, 1)
 {
 	uint64_t seed = trial_seed(&f), s[4];
 

@@ -191,7 +191,7 @@ static void run_sequence(uint64_t seed)
 }
 
 /* $TEST_SEED runs that one sequence first. */
-START_TEST(random_sequences_do_what_the_model_does)
+START_RANDOM_TEST(random_sequences_do_what_the_model_does, 1798169753)
 {
 	uint64_t seed = run_seed();
 

@@ -149,12 +149,12 @@ static struct listing list(struct tfsm *f, const char *prefix, bool is_inside)
 	return l;
 }
 
-START_TEST(concurrent_writes_do_not_survive_the_commit)
+START_RANDOM_TEST(concurrent_writes_do_not_survive_the_commit, 1)
 {
 	static const char *const prefixes[] = {"", "a", "f", "a/b", "f/g"};
 	unsigned commits = 0;
 
-	seed = 1;
+	seed = (unsigned)run_seed();
 	for (int round = 0; round < ROUNDS; round++) {
 		const char *prefix = prefixes[round % 5];
 		struct listing outside, got, want;

@@ -196,7 +196,7 @@ static void random_change(void)
 	}
 }
 
-START_TEST(reverting_newest_to_oldest_retraces_every_state)
+START_RANDOM_TEST(reverting_newest_to_oldest_retraces_every_state, 1)
 {
 	static struct state states[ROUNDS + 1];
 
@@ -212,7 +212,7 @@ START_TEST(reverting_newest_to_oldest_retraces_every_state)
 }
 END_TEST
 
-START_TEST(a_restore_reaches_its_point_and_can_be_reverted)
+START_RANDOM_TEST(a_restore_reaches_its_point_and_can_be_reverted, 1)
 {
 	seed = (unsigned)trial_seed(&f);
 	for (int round = 0; round < ROUNDS; round++) {
@@ -238,7 +238,7 @@ START_TEST(a_restore_reaches_its_point_and_can_be_reverted)
 }
 END_TEST
 
-START_TEST(any_selection_leaves_a_valid_tree)
+START_RANDOM_TEST(any_selection_leaves_a_valid_tree, 1)
 {
 	seed = (unsigned)trial_seed(&f);
 	for (int round = 0; round < 3 * ROUNDS; round++) {

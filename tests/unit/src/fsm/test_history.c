@@ -319,7 +319,7 @@ static void run_sequence(uint64_t seed)
 	gen_fini(&g);
 }
 
-START_TEST(every_revision_and_time_reads_as_it_did_then)
+START_RANDOM_TEST(every_revision_and_time_reads_as_it_did_then, 1)
 {
 	const uint64_t seed = run_seed();
 

@@ -181,12 +181,13 @@ END_TEST
 
 /* Three blobs share contents, return to earlier ones and are trimmed, and some
  * patches come from stale states. */
-START_TEST(every_version_in_the_window_can_be_rebuilt)
+START_RANDOM_TEST(every_version_in_the_window_can_be_rebuilt, 1)
 {
 	static const char *const paths[] = {"a", "b", "c"};
 	const struct version *now[3], *replaced[VERSIONS] = {0};
 	uint64_t revisions[VERSIONS] = {0};
 
+	seed = run_seed();
 	edit(versions, NULL, 0, LEN / 2);
 	for (int i = 0; i < 3; i++)
 		(void)run(set_op(paths[i], now[i] = versions, NULL));

@@ -366,7 +366,7 @@ static int key_cmp(const void *a, const void *b)
 	    tally_bytes(x, strcspn(x, "/")), tally_bytes(y, strcspn(y, "/")));
 }
 
-START_TEST(lists_of_random_trees_are_right)
+START_RANDOM_TEST(lists_of_random_trees_are_right, 1)
 {
 	static const char *const names[] = {"a", "a-", "a!", "a0", "a\xff"};
 	uint64_t seed = trial_seed(&f);

@@ -43,7 +43,7 @@ static void apply_with_faults(
 		fix_flush(r);
 }
 
-START_TEST(random_revisions_match_the_model)
+START_RANDOM_TEST(random_revisions_match_the_model, 1)
 {
 	struct model_state *points = tally_alloc(POINTS * sizeof(*points));
 	struct model *m = model_new();
@@ -173,7 +173,7 @@ START_TEST(a_blob_append_is_archived_as_the_appended_bytes)
 END_TEST
 
 /* Sort random effects in many runs. Each value holds its sequence number. */
-START_TEST(the_sorter_merges_runs_in_the_order_of_arrival)
+START_RANDOM_TEST(the_sorter_merges_runs_in_the_order_of_arrival, 1)
 {
 	enum { KEYS = 50, EFFECTS = 5000 };
 	struct sorter *s = sorter_new(fix.dir, 1000, 0);

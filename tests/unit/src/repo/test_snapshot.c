@@ -16,7 +16,7 @@ static void add_files(const char *value)
 	}
 }
 
-START_TEST(every_backup_of_a_chain_matches_the_model)
+START_RANDOM_TEST(every_backup_of_a_chain_matches_the_model, 1)
 {
 	enum { BACKUPS = MANIFEST_LAYERS_MAX + 4 };
 	struct model_state *states = tally_alloc(BACKUPS * sizeof(*states));

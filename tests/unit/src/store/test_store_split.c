@@ -365,7 +365,7 @@ static void random_savepoint(unsigned i)
 	(void)get(t, i);
 }
 
-START_TEST(random_changes_match_the_model)
+START_RANDOM_TEST(random_changes_match_the_model, 1)
 {
 	struct store_scrub_result scrub;
 	struct store_info info;
