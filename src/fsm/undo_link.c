@@ -5,7 +5,11 @@
  * up as the names of one inode. That is an existing inode, the *host*, if this
  * changes the content of no name outside the plan; otherwise it is a new one.
  * An inode hosts at most one family. A member that has another inode now is
- * flagged UNDO_RELINKED, which means that it is removed and added again. */
+ * flagged UNDO_RELINKED, which means that it is removed and added again.
+ *
+ * Equal entries need not be the same file. A family therefore joins an inode
+ * that none of its members has only if its target had several names, which
+ * excludes directories, and if no other item needs that inode for itself. */
 #include <config.h>
 
 #include "fsm/undo_priv.h"
@@ -88,6 +92,15 @@ static bool has_member(struct family f, const struct undo_item *i)
 	return false;
 }
 
+/* Return true if the inode of i, which may be NULL, is not available as a host.
+ * A selected path without links has no family, and retains or frees its own. */
+static bool is_taken(const struct undo_item *i)
+{
+	return i && (i->flags & UNDO_HOSTS ||
+			(i->flags & UNDO_SELECTED &&
+			    !(i->flags & UNDO_LINKED) && !is_left_alone(i)));
+}
+
 /* Advance f, which is initially zero. Returns false at the end. */
 static bool family_next(const struct undo_plan *p, struct family *f)
 {
@@ -116,7 +129,7 @@ static int can_host(struct undo_plan *p, struct family f,
 	while (entry_names_take(&names, &key)) {
 		const struct undo_item *i = undo_find(p, key);
 
-		if (i && i->flags & UNDO_HOSTS)
+		if (is_taken(i))
 			return 0;
 		any = key;
 		if (!has_member(f, i) && (is_left_alone(i) || !i->action)) {
@@ -129,11 +142,12 @@ static int can_host(struct undo_plan *p, struct family f,
 	err = undo_current(p, any, &cur);
 	if (!err)
 		err = undo_target(p, l->item, &wanted);
+	if (err || cur.e.kind != wanted.kind ||
+	    (must_be_equal && !stage_entry_eq(&cur.e, &wanted)))
+		return err;
 	/* An inode that no member has now is worth joining only if it stays. */
-	*out = !err && cur.e.kind == wanted.kind &&
-	       (must_be_equal ? stage_entry_eq(&cur.e, &wanted)
-			      : cur.e.ino == l->ino_now);
-	return err;
+	*out = cur.e.ino == l->ino_now || (must_be_equal && wanted.links);
+	return 0;
 }
 
 static int try_host(struct undo_plan *p, struct family f,

@@ -149,6 +149,10 @@ static int link_source(struct undo_plan *p, struct undo_item *i, uint64_t ino)
 
 		if (!from || from == i || from->to != UNDO_NO_ITEM)
 			continue;
+		/* A client can choose the same number again in another
+		 * namespace or tenant. */
+		if (memcmp(key.p, i->key.p, ENTRY_KEY_HEAD_LEN) != 0)
+			continue;
 		/* Another name of the file may stay where it is. */
 		if (i->flags & UNDO_LINKED) {
 			if (!(from->flags & UNDO_SELECTED))
