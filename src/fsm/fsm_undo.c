@@ -8,6 +8,56 @@
 
 #include "base/clock.h"
 
+/* --- targets
+ *
+ * The history derives a target from the current state: a delta needs the
+ * current value, and a renamed blob needs the chunks at its new path. Applying
+ * removes these, and does not always retain them. All such targets are
+ * therefore copied before the first write. The plan's effect bounds their size.
+ * Staged targets are complete, and need no copy. */
+
+static bool is_stored(const struct undo_item *i)
+{
+	return undo_applies(i) && i->kind_wanted;
+}
+
+/* Append the targets to out, each as le32 length and record. The proposer has
+ * stored the chunks of its preview, which may be outdated, so check them too.
+ */
+static int targets_copy(
+    struct fsm_ctx *c, struct undo_plan *p, struct tally_buf *out)
+{
+	int err = 0;
+
+	if (undo_is_staged(p))
+		return 0;
+	for (struct undo_item *i = p->items; !err && i < p->items + p->count;
+	     i++) {
+		struct entry wanted;
+
+		if (!is_stored(i) || (err = undo_target(p, i, &wanted)))
+			continue;
+		tally_buf_le32(out, (uint32_t)entry_len(&wanted));
+		entry_encode(&wanted, out);
+		err = out->err;
+		if (!err && wanted.is_blob)
+			err =
+			    fsm_chunks_check_stored(c, undo_tenant(i), &wanted);
+	}
+	return err == TALLY_ENOTFOUND ? undo_refuse(p, UNDO_UNSTORED) : err;
+}
+
+/* Get the target of i, which is the next item to be stored. */
+static int targets_take(struct undo_plan *p, const struct undo_item *i,
+    struct tally_reader *copies, struct entry *out)
+{
+	return undo_is_staged(p)
+		   ? undo_target(p, i, out)
+		   : entry_decode(rd_bytes(copies, rd_le32(copies)), out);
+}
+
+/* --- applying */
+
 /* Switch c to an item. The plan has checked the quota as a whole, so the tenant
  * gets none. */
 static int enter(
@@ -60,8 +110,8 @@ static int name_tenant(struct fsm_ctx *c, uint8_t buf[TALLY_TENANT_MAX])
 /* An entry that exists retains its inode number, and so its locks and open
  * descriptors. Any other gets a new number, since its old one may be in use,
  * unless it is to be another name of a file. */
-static int store_wanted(
-    struct fsm_ctx *c, struct undo_plan *p, const struct undo_item *i)
+static int store_wanted(struct fsm_ctx *c, struct undo_plan *p,
+    const struct undo_item *i, struct tally_reader *targets)
 {
 	const struct tally_bytes path = entry_key_path(i->key);
 	enum fsm_change_kind kind = FSM_CHANGE_SET;
@@ -70,7 +120,7 @@ static int store_wanted(
 	struct cmd_result unused;
 	struct fsm_entry cur;
 	struct entry wanted;
-	int err = undo_target(p, i, &wanted);
+	int err = targets_take(p, i, targets, &wanted);
 
 	if (!err)
 		err = fsm_load(c, path, &cur);
@@ -106,7 +156,8 @@ static int on_recount(
 	return err ? err : fsm_links_recount(c, ino);
 }
 
-static int apply(struct fsm_ctx *c, struct undo_plan *p)
+static int apply(
+    struct fsm_ctx *c, struct undo_plan *p, struct tally_reader targets)
 {
 	const struct undo_item *const end = p->items + p->count;
 	uint8_t name[TALLY_TENANT_MAX];
@@ -118,14 +169,14 @@ static int apply(struct fsm_ctx *c, struct undo_plan *p)
 	for (const struct undo_item *i = end; !err && i-- > p->items;)
 		err = remove_unwanted(c, p, i);
 	for (const struct undo_item *i = p->items; !err && i < end; i++) {
-		if (!undo_applies(i) || !i->kind_wanted)
+		if (!is_stored(i))
 			continue;
 		err = enter(c, p, i);
 		if (!err && named != c->tenant.id)
 			err = name_tenant(c, name);
 		named = c->tenant.id;
 		if (!err)
-			err = store_wanted(c, p, i);
+			err = store_wanted(c, p, i, &targets);
 	}
 	c->defers_links = false;
 	if (!err)
@@ -139,43 +190,22 @@ static int apply(struct fsm_ctx *c, struct undo_plan *p)
 	return err && !fsm_is_local(err) ? TALLY_EINTERNAL : err;
 }
 
-/* The proposer has stored the chunks of its preview, which may be outdated. A
- * staged blob brings its own. */
-static int check_stored(struct fsm_ctx *c, struct undo_plan *p)
-{
-	int err = 0;
-
-	if (undo_is_staged(p))
-		return 0;
-	for (struct undo_item *i = p->items; !err && i < p->items + p->count;
-	     i++) {
-		struct entry wanted;
-
-		if (!undo_applies(i) || i->key.p[0] != TALLY_SPACE_BLOBS ||
-		    i->kind_wanted != TALLY_KIND_FILE)
-			continue;
-		err = undo_target(p, i, &wanted);
-		if (!err)
-			err =
-			    fsm_chunks_check_stored(c, undo_tenant(i), &wanted);
-	}
-	return err == TALLY_ENOTFOUND ? undo_refuse(p, UNDO_UNSTORED) : err;
-}
-
 int fsm_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r,
     int (*on_accepted)(struct fsm_ctx *c))
 {
 	const struct fsm_tenant tenant = c->tenant;
 	struct undo_plan p = {0};
+	struct tally_buf targets;
 	int err = fsm_history_flush(c);
 
+	tally_buf_init(&targets, SIZE_MAX);
 	if (!err)
 		err = undo_plan_make(c->txn, op, c->entry_ns / NS_PER_MS,
 		    fsm_history_disk_share(c->fsm), &p);
 	if (!err && !undo_is_refused(&p))
 		err = fsm_afford(c, p.effect);
 	if (!err && !undo_is_refused(&p))
-		err = check_stored(c, &p);
+		err = targets_copy(c, &p, &targets);
 	if (!err)
 		undo_summary_encode(&p.summary, &r->data);
 	if (!err && r->data.err)
@@ -186,8 +216,9 @@ int fsm_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r,
 		err = on_accepted(c);
 	c->retained.is_planned = p.summary.n[UNDO_F_IS_RECORDED];
 	if (!err && undo_changes(&p.summary))
-		err = apply(c, &p);
+		err = apply(c, &p, tally_reader(targets.p, targets.len));
 	c->tenant = tenant;
+	tally_buf_fini(&targets);
 	undo_plan_fini(&p);
 	return err;
 }
