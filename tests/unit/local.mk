@@ -122,6 +122,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_restore \
 	tests/unit/src/fsm/test_fsm_undo \
 	tests/unit/src/fsm/test_fsm_undo_scope \
+	tests/unit/src/fsm/test_fsm_undo_search \
 	tests/unit/src/fsm/test_fsm_tenant \
 	tests/unit/src/fsm/test_fsm_tree \
 	tests/unit/src/fsm/test_fsm_txn \

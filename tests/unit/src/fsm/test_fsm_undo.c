@@ -212,7 +212,7 @@ START_RANDOM_TEST(reverting_newest_to_oldest_retraces_every_state, 1)
 }
 END_TEST
 
-START_RANDOM_TEST(a_restore_reaches_its_point_and_can_be_reverted, 1)
+START_RANDOM_TEST(a_restore_reaches_its_point_and_can_be_reverted, 1798508795)
 {
 	seed = (unsigned)trial_seed(&f);
 	for (int round = 0; round < ROUNDS; round++) {
@@ -238,7 +238,7 @@ START_RANDOM_TEST(a_restore_reaches_its_point_and_can_be_reverted, 1)
 }
 END_TEST
 
-START_RANDOM_TEST(any_selection_leaves_a_valid_tree, 1)
+START_RANDOM_TEST(any_selection_leaves_a_valid_tree, 1798508579)
 {
 	seed = (unsigned)trial_seed(&f);
 	for (int round = 0; round < 3 * ROUNDS; round++) {
@@ -330,6 +330,137 @@ START_TEST(a_locked_name_is_not_separated)
 	run(lock);
 	must_conflict(restore("b", point), UNDO_LOCKED);
 	ck_assert(!restore("", point));
+}
+END_TEST
+
+START_TEST(a_directory_that_replaces_a_link_gets_its_own_inode)
+{
+	uint64_t moved;
+
+	with_mode(CMD_MKDIR, "a", 0755);
+	with_mode(CMD_MKDIR, "b", 0755);
+	set("f", "value");
+	moved = run(tfsm_op_rename("a", "b"));
+	ck_assert(!revert("", moved, link_to("f", "a"), UNDO_REFUSE));
+	ck_assert_int_eq(attr_of("a").kind, TALLY_KIND_DIR);
+	ck_assert_uint_ne(attr_of("a").ino, attr_of("b").ino);
+	ck_assert_uint_eq(attr_of("f").nlink, 1);
+}
+END_TEST
+
+/* Create a file with a fixed content and time, as "cp -p" would. */
+static uint64_t copy_to(const char *path)
+{
+	struct cmd touch = tfsm_op(CMD_SETATTR, path);
+
+	set(path, "value");
+	touch.mask = CMD_M_MTIME;
+	return run(touch);
+}
+
+START_TEST(a_file_is_not_linked_to_a_copy_that_it_replaced)
+{
+	uint64_t point;
+
+	copy_to("a");
+	link_to("a", "link");
+	point = copy_to("copy");
+	run(tfsm_op_rename("a", "copy"));
+	run(tfsm_op(CMD_DELETE, "link"));
+	ck_assert(!restore("", point));
+	ck_assert_uint_eq(attr_of("copy").nlink, 1);
+	ck_assert_uint_eq(attr_of("a").ino, attr_of("link").ino);
+}
+END_TEST
+
+/* --- targets that depend on what the plan overwrites */
+
+enum { SMALL_HISTORY = 20000 };
+
+static void shrink_history(void)
+{
+	struct cmd op = tfsm_op(CMD_HISTORY_LIMITS, "");
+
+	op.mask = HISTORY_SET_BYTES;
+	op.limit_bytes = SMALL_HISTORY;
+	run(op);
+}
+
+static void restore_after_backup(const char *path, uint64_t to)
+{
+	struct cmd op = tfsm_op(CMD_RESTORE, path);
+
+	op.revision = to;
+	op.version = revision();
+	ck_assert_uint_eq(undo(op), UNDO_OK);
+}
+
+START_TEST(a_delta_is_restored_although_its_base_is_not_retained)
+{
+	static char large[2 * SMALL_HISTORY];
+	uint64_t point;
+
+	shrink_history();
+	set("a", memset(large, 'x', sizeof(large) - 1));
+	point = link_to("a", "b");
+	run(tfsm_op_value(CMD_APPEND, "a", "more"));
+	restore_after_backup("a", point);
+	ck_assert(tfsm_has(&f, "a", large) && !tfsm_has(&f, "b", large));
+}
+END_TEST
+
+/* Make a command for the blobs. A CMD_SET gets one whole chunk. */
+static struct cmd on_blob(struct cmd op)
+{
+	static const uint8_t hash[BLOB_HASH_LEN] = {1};
+
+	tally_buf_reset(&f.txn);
+	if (op.type == CMD_SET)
+		blob_list_encode(
+		    &(struct blob_list){BLOB_CHUNK, 1, hash}, &f.txn);
+	op.value = tally_buf_bytes(&f.txn);
+	op.space = TALLY_SPACE_BLOBS;
+	return op;
+}
+
+START_TEST(a_blob_is_moved_back_although_its_chunks_are_not_retained)
+{
+	static char large[2 * SMALL_HISTORY];
+	struct cmd exclude = tfsm_op(CMD_HISTORY_GAP, "unrelated");
+	uint64_t point, moved;
+
+	shrink_history();
+	point = run(on_blob(tfsm_op(CMD_SET, "a")));
+	exclude.number = HISTORY_EXCLUDE;
+	run(exclude);
+	set("large", memset(large, 'x', sizeof(large) - 1));
+	moved = run(on_blob(tfsm_op_rename("a", "b")));
+	restore_after_backup("", point);
+	ck_assert_str_eq(
+	    tfsm_changes(&f, moved), "delete b;delete large;set a;");
+}
+END_TEST
+
+/* A client chooses the inode number of a file, and can use it again. */
+START_TEST(a_key_is_not_linked_to_a_blob_with_its_old_number)
+{
+	struct cmd blob = on_blob(tfsm_op(CMD_SET, "a")), key;
+	struct cmd touch = tfsm_op(CMD_SETATTR, "a");
+	uint64_t removed, created;
+
+	blob.new_ino = tally_ino_from_seed(1);
+	touch.mask = CMD_M_MTIME;
+	key = blob;
+	key.space = TALLY_SPACE_KEYS;
+	run(key);
+	run(touch);
+	link_to("a", "b");
+	removed = run(tfsm_op(CMD_DELETE, "a"));
+	run(tfsm_op(CMD_DELETE, "b"));
+	created = run(blob);
+	run(on_blob(touch));
+	ck_assert(!revert("", removed, created, UNDO_SKIP));
+	ck_assert_uint_ne(attr_of("a").ino, blob.new_ino);
 }
 END_TEST
 
@@ -605,6 +736,11 @@ int main(void)
 	    undoing_a_removal_or_rename_retains_the_link,
 	    undoing_renames_retains_a_link_that_was_brought_back,
 	    a_locked_name_is_not_separated,
+	    a_directory_that_replaces_a_link_gets_its_own_inode,
+	    a_file_is_not_linked_to_a_copy_that_it_replaced,
+	    a_delta_is_restored_although_its_base_is_not_retained,
+	    a_blob_is_moved_back_although_its_chunks_are_not_retained,
+	    a_key_is_not_linked_to_a_blob_with_its_old_number,
 	    a_write_between_selected_changes_is_a_conflict,
 	    a_key_that_existed_only_within_a_transaction_is_not_selected,
 	    a_rename_is_undone_whole_or_not_at_all,

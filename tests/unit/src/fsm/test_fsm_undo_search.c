@@ -1,0 +1,717 @@
+// SPDX-License-Identifier: Apache-2.0
+/* A search for reverts, restores and applies that pass their checks, and then
+ * fail or leave a wrong state. It enumerates short histories, and draws longer
+ * ones. Both have few names and contents, so that different entries are often
+ * equal. A history is one transaction, which is aborted at its end. */
+#include <config.h>
+
+#include "lib/fsm.h"
+#include "lib/run.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "fsm/undo.h"
+#include "lib/audit.h"
+#include "wire/stage.h"
+
+enum {
+	HISTORIES = 60,
+	STEPS = 120,
+	REVISIONS_MAX = 3 * STEPS,
+	RECORDS_MAX = 64,
+	LONG_LEN = 6000, /* of a value whose changes are retained as deltas */
+	TTL_MS = 3600 * 1000,
+	USER = 1000,
+};
+
+/* A copy of all entries. */
+struct state {
+	bool is_known;
+	size_t count;
+	struct record {
+		struct tally_bytes key, raw;
+		struct entry e;
+	} records[RECORDS_MAX];
+	struct tally_buf bytes;
+};
+
+static struct tfsm f;
+static struct store_txn *t;
+static struct state states[REVISIONS_MAX], planned;
+static struct tally_buf trace, items;
+static struct undo_summary summary;
+
+/* Like RUN_MUST_MSG, and print the commands that led to the failure. */
+#define MUST(cond, ...) RUN_MUST_MSG((cond) || print_trace(), __VA_ARGS__)
+#define TEXT(bytes) (int)(bytes).len, (bytes).len ? (const char *)(bytes).p : ""
+
+static bool print_trace(void)
+{
+	(void)fwrite(trace.p, 1, trace.len, stderr);
+	return false;
+}
+
+static void on_open(void)
+{
+	tfsm_open(&f);
+	tally_buf_init(&trace, SIZE_MAX);
+	tally_buf_init(&items, SIZE_MAX);
+	tally_buf_init(&planned.bytes, SIZE_MAX);
+	for (size_t i = 0; i < REVISIONS_MAX; i++)
+		tally_buf_init(&states[i].bytes, SIZE_MAX);
+}
+
+static void on_close(void)
+{
+	store_abort(t);
+	t = NULL;
+	for (size_t i = 0; i < REVISIONS_MAX; i++)
+		tally_buf_fini(&states[i].bytes);
+	tally_buf_fini(&planned.bytes);
+	tally_buf_fini(&items);
+	tally_buf_fini(&trace);
+	tfsm_close(&f);
+}
+
+/* --- states */
+
+static uint64_t revision(void)
+{
+	return store_state(t)->revision;
+}
+
+static struct state *now(void)
+{
+	RUN_MUST(revision() < REVISIONS_MAX);
+	return &states[revision()];
+}
+
+/* Fill in the records from the items in s->bytes. */
+static void state_index(struct state *s)
+{
+	struct tally_reader in = tally_reader(s->bytes.p, s->bytes.len);
+
+	for (s->count = 0; in.left; s->count++) {
+		struct record *r = &s->records[s->count];
+
+		RUN_MUST(s->count < RECORDS_MAX);
+		r->key = rd_bytes(&in, rd_le16(&in));
+		r->raw = rd_bytes(&in, rd_le32(&in));
+		MUST(!entry_decode(r->raw, &r->e), "a record is malformed");
+	}
+	s->is_known = true;
+}
+
+static void state_copy(struct state *s)
+{
+	struct tally_bytes key, raw;
+	struct store_iter *it;
+
+	tally_buf_reset(&s->bytes);
+	RUN_MUST(!store_iter_open(t, STORE_ENTRY, &it));
+	for (int err = store_iter_first(it, &key, &raw); !err;
+	     err = store_iter_next(it, &key, &raw))
+		stage_item_put(&s->bytes, key, raw);
+	store_iter_close(it);
+	state_index(s);
+}
+
+static const struct entry *find(const struct state *s, struct tally_bytes key)
+{
+	for (size_t i = 0; i < s->count; i++)
+		if (tally_bytes_eq(s->records[i].key, key))
+			return &s->records[i].e;
+	return NULL;
+}
+
+static uint64_t ino_of(const struct state *s, struct tally_bytes key)
+{
+	const struct entry *e = find(s, key);
+
+	return e ? e->ino : 0;
+}
+
+static bool is_within(const struct record *r, struct tally_bytes top)
+{
+	return tally_path_within(entry_key_path(r->key), top);
+}
+
+/* Check that b has the entries of a within top, and optionally their links. */
+static void must_include(const struct state *a, const struct state *b,
+    struct tally_bytes top, bool with_links)
+{
+	for (const struct record *r = a->records; r < a->records + a->count;
+	     r++) {
+		const struct tally_bytes path = entry_key_path(r->key);
+		const struct entry *e = find(b, r->key);
+
+		if (!is_within(r, top))
+			continue;
+		MUST(e && stage_entry_eq(e, &r->e), "\"%.*s\" differs from %s",
+		    TEXT(path), with_links ? "the past" : "the plan");
+		for (const struct record *o = a->records; with_links && o < r;
+		     o++)
+			MUST(!is_within(o, top) || o->e.ino != r->e.ino ||
+				 ino_of(b, o->key) == e->ino,
+			    "\"%.*s\" has the wrong links", TEXT(path));
+	}
+}
+
+static void must_be(
+    const struct state *s, struct tally_bytes top, bool with_links)
+{
+	must_include(s, now(), top, with_links);
+	must_include(now(), s, top, with_links);
+}
+
+/* --- commands */
+
+static void begin_history(void)
+{
+	store_abort(t);
+	RUN_MUST(!store_begin_write(f.store, &t));
+	tally_buf_reset(&trace);
+	f.now_ns = TFSM_START_NS;
+	for (size_t i = 0; i < REVISIONS_MAX; i++)
+		states[i].is_known = false;
+	state_copy(now());
+}
+
+static void on_result(uint32_t op, struct cmd_result *r, void *arg)
+{
+	(void)op;
+	(void)arg;
+	cmd_result_fini(&f.r);
+	f.r = *r;
+}
+
+static int run(struct cmd op)
+{
+	const uint64_t before = revision();
+	const size_t trace_len = trace.len;
+	int err;
+
+	tally_buf_printf(&trace,
+	    "%" PRIu64
+	    ": %s %d:%.*s %.*s flags=%#x mask=%#x caller=%#x number=%" PRId64
+	    " revision=%" PRIu64,
+	    before + 1, cmd_name(op.type), op.space, TEXT(op.key),
+	    TEXT(op.key2), op.flags, op.mask, op.caller.flags, op.number,
+	    op.revision);
+	for (size_t at = 0; op.type == CMD_REVERT && at < op.value.len;
+	     at += UNDO_RANGE_LEN)
+		tally_buf_printf(&trace, " %" PRIu64 "-%" PRIu64,
+		    get_le64(op.value.p + at), get_le64(op.value.p + at + 8));
+	tally_buf_str(&trace, "\n");
+	err = fsm_apply(f.fsm, t, tfsm_pack(&f, &op, 1), on_result, NULL);
+	MUST(
+	    !err, "the command would stop every node: %s", tally_err_name(err));
+	if (revision() > before + 1) /* an expiry came first */
+		now()[-1].is_known = false;
+	if (revision() != before)
+		state_copy(now());
+	else if (f.r.err)
+		trace.len = trace_len;
+	return f.r.err;
+}
+
+/* Run a command that has a plan. Returns true if that was accepted. */
+static bool commit(struct cmd op)
+{
+	const char *wrong;
+
+	if (run(op))
+		return false;
+	RUN_MUST(!undo_summary_decode(tally_buf_bytes(&f.r.data), &summary));
+	wrong = undo_changes(&summary) ? audit_txn(t) : NULL;
+	MUST(!wrong, "%s", wrong);
+	return true;
+}
+
+/* Compute the state that a plan promises. */
+static void predict(struct undo_plan *p)
+{
+	const struct undo_item *const end = p->items + p->count;
+
+	tally_buf_reset(&planned.bytes);
+	for (size_t n = 0; n < now()->count; n++) {
+		const struct record *r = &now()->records[n];
+		bool stays = true;
+
+		for (const struct undo_item *i = p->items; i < end; i++)
+			if (undo_applies(i) && tally_bytes_eq(i->key, r->key))
+				stays = false;
+		if (stays)
+			stage_item_put(&planned.bytes, r->key, r->raw);
+	}
+	for (const struct undo_item *i = p->items; i < end; i++) {
+		struct entry e;
+
+		if (!undo_applies(i) || !i->kind_wanted)
+			continue;
+		MUST(!undo_target(p, i, &e), "a target cannot be read");
+		tally_buf_reset(&items);
+		entry_encode(&e, &items);
+		stage_item_put(&planned.bytes, i->key, tally_buf_bytes(&items));
+	}
+	state_index(&planned);
+}
+
+static bool is_complete(void)
+{
+	return !summary.n[UNDO_F_CONFLICTS] && !summary.n[UNDO_F_EXPIRED];
+}
+
+/* Run a revert or restore, which must do what its preview says. Unless it omits
+ * something, its scope must then equal goal, which may be NULL. */
+static void undo(struct cmd op, const struct state *goal)
+{
+	const uint64_t before = revision();
+	struct undo_plan p;
+	const int err =
+	    undo_plan_make(t, &op, f.now_ns / NS_PER_MS, UINT64_MAX, &p);
+	const bool has_gaps = p.gaps.len, has_items = p.count;
+
+	MUST(!err, "planning fails: %s", tally_err_name(err));
+	if (has_items && !p.summary.n[UNDO_F_PROBLEM])
+		predict(&p);
+	undo_plan_fini(&p);
+	/* An expiry may precede the command and outdate the preview. */
+	if (!commit(op) || revision() != before + f.r.changed)
+		return;
+	MUST(!p.summary.n[UNDO_F_PROBLEM], "only the preview is refused");
+	if (has_items)
+		must_be(&planned, tally_bytes_str(""), false);
+	if (goal && goal->is_known && !has_gaps && is_complete())
+		must_be(goal, op.key, true);
+}
+
+/* Select the revisions from first on that have a bit in the set. The command is
+ * valid until the next call. */
+static struct cmd revert_op(const char *top, uint64_t first, uint8_t set)
+{
+	static uint8_t ranges[8 * UNDO_RANGE_LEN];
+	struct cmd op = tfsm_op(CMD_REVERT, top);
+	size_t len = 0;
+
+	for (; set && first <= revision(); set >>= 1, first++) {
+		if (!(set & 1))
+			continue;
+		put_le64(ranges + len, first);
+		put_le64(ranges + len + 8, first);
+		len += UNDO_RANGE_LEN;
+	}
+	op.value = tally_bytes(ranges, len);
+	op.end = UINT64_MAX;
+	return op;
+}
+
+static struct cmd restore_op(const char *top, uint64_t point)
+{
+	struct cmd op = tfsm_op(CMD_RESTORE, top);
+
+	op.revision = point;
+	return op;
+}
+
+/* Give an entry a fixed modification time, as "cp -p" or tar would. */
+static struct cmd touch_op(const char *path)
+{
+	struct cmd op = tfsm_op(CMD_SETATTR, path);
+
+	op.mask = CMD_M_MTIME;
+	op.mtime_ns = 1;
+	return op;
+}
+
+/* --- changes */
+
+static const char *const names[] = {
+    "a", "b", "f", "g", "a/a", "b/a", "a/b", "a/a/a"};
+
+static const struct verb {
+	enum cmd_type type;
+	uint32_t flags;
+} verbs[] = {{CMD_SET, 0}, {CMD_MKDIR, 0}, {CMD_SYMLINK, 0}, {CMD_DELETE, 0},
+    {CMD_RMDIR, 0}, {CMD_LINK, 0}, {CMD_RENAME, 0},
+    {CMD_RENAME, CMD_F_EXCHANGE}};
+
+enum {
+	NAMES = sizeof(names) / sizeof(*names),
+	VERBS = sizeof(verbs) / sizeof(*verbs)
+};
+
+static struct cmd change_op(struct verb verb, const char *path, const char *to)
+{
+	struct cmd op = tfsm_op(verb.type, path);
+
+	op.flags = verb.flags;
+	op.mode = 0777;
+	if (op.type == CMD_SET || op.type == CMD_SYMLINK)
+		op.value = tally_bytes_str("x");
+	if (cmd_has(op.type, CMD_T_TARGET))
+		op.key2 = tally_bytes_str(to);
+	return op;
+}
+
+/* --- all short histories */
+
+enum { SHORT_NAMES = 5, SHORT_MAX = 3 };
+
+/* Begin a history with these commands. Returns true if each makes a change. */
+static bool replay(const struct cmd *ops, unsigned count)
+{
+	begin_history();
+	for (unsigned i = 0; i < count; i++)
+		if (run(ops[i]) || !f.r.changed)
+			return false;
+	return true;
+}
+
+/* Like undo, and discard the changes. */
+static void try_undo(struct cmd op, const struct state *goal)
+{
+	const size_t trace_len = trace.len;
+
+	RUN_MUST(!store_savepoint(t));
+	undo(op, goal);
+	store_rollback(t);
+	trace.len = trace_len;
+}
+
+static void try_every_undo(unsigned count)
+{
+	const uint64_t point = revision() - count;
+	const unsigned all = (1U << count) - 1;
+	/* Scopes would make the longest histories take minutes. */
+	const unsigned scopes = count < SHORT_MAX ? SHORT_NAMES : 0;
+
+	for (unsigned top = 0; top <= scopes; top++) {
+		const char *path = top ? names[top - 1] : "";
+
+		try_undo(restore_op(path, point), &states[point]);
+		for (unsigned set = 1; set <= all; set++) {
+			struct cmd op =
+			    revert_op(path, point + 1, (uint8_t)set);
+
+			/* The policies differ only if there is a conflict. */
+			try_undo(
+			    op, set == all && !top ? &states[point] : NULL);
+			RUN_MUST(!undo_summary_decode(
+			    tally_buf_bytes(&f.r.data), &summary));
+			if (!summary.n[UNDO_F_CONFLICTS])
+				continue;
+			for (op.number = UNDO_FORCE; op.number <= UNDO_SKIP;
+			     op.number++)
+				try_undo(op, NULL);
+		}
+	}
+}
+
+static void extend(struct cmd *ops, unsigned count, unsigned max)
+{
+	for (unsigned n = 0; n < VERBS * SHORT_NAMES * SHORT_NAMES; n++) {
+		const struct verb verb = verbs[n % VERBS];
+		const unsigned from = n / VERBS % SHORT_NAMES,
+			       to = n / VERBS / SHORT_NAMES;
+
+		if ((to && !cmd_has(verb.type, CMD_T_TARGET)) ||
+		    (verb.flags & CMD_F_EXCHANGE && to < from))
+			continue;
+		ops[count] = change_op(verb, names[from], names[to]);
+		ops[count].caller.flags = CMD_CALLER_OWNS_PARENTS;
+		if (!replay(ops, count + 1))
+			continue;
+		try_every_undo(count + 1);
+		if (count + 1 < max)
+			extend(ops, count + 1, max);
+	}
+}
+
+/* They all start with two equal directories and two equal files. */
+START_TEST(every_undo_of_every_short_history_is_right)
+{
+	const struct cmd start[] = {tfsm_op(CMD_MKDIR, "a"),
+	    tfsm_op(CMD_MKDIR, "b"), tfsm_op(CMD_SET, "f"),
+	    tfsm_op(CMD_SET, "g"), touch_op("f"), touch_op("g")};
+	struct cmd ops[SHORT_MAX];
+
+	for (size_t i = 0; i < sizeof(start) / sizeof(*start); i++)
+		ck_assert_int_eq(tfsm_run(&f, &start[i]), 0);
+	extend(ops, 0, run_is_full() ? SHORT_MAX : SHORT_MAX - 1);
+}
+END_TEST
+
+/* --- random histories */
+
+/* Each history uses only some features, since they obstruct each other. */
+enum feature {
+	BLOBS,
+	BOTH_SPACES,
+	LONG_VALUES,
+	CHOSEN_INODES,
+	EXPIRY,
+	LOCKS,
+	USERS,
+	LIMITS,
+	GAPS,
+	SMALL_HISTORY,
+	FEATURES
+};
+
+static uint64_t seed;
+static bool uses[FEATURES];
+static unsigned first_name, name_count;
+
+static unsigned pick(uint64_t n)
+{
+	return (unsigned)((run_rand(&seed) >> 32) % n);
+}
+
+static bool sometimes(enum feature feature, unsigned one_in)
+{
+	return uses[feature] && !pick(one_in);
+}
+
+static const char *random_name(void)
+{
+	return names[(first_name + pick(name_count)) % NAMES];
+}
+
+static uint8_t random_space(void)
+{
+	return uses[BLOBS] != sometimes(BOTH_SPACES, 2) ? TALLY_SPACE_BLOBS
+							: TALLY_SPACE_KEYS;
+}
+
+static void random_caller(struct cmd *op)
+{
+	op->caller.flags = pick(2) ? CMD_CALLER_OWNS_PARENTS : 0;
+	if (!sometimes(USERS, 2))
+		return;
+	op->uid = op->gid = op->caller.uid = op->caller.gid = USER;
+	op->caller.flags |= CMD_CALLER_UNPRIVILEGED | CMD_CALLER_CHECK_MODES |
+			    CMD_CALLER_OWNS_STORE;
+}
+
+/* A key may hold a list of chunks too, and then looks equal to a blob. */
+static struct tally_bytes random_value(uint8_t space)
+{
+	uint8_t bytes[LONG_LEN] = {0};
+	const uint32_t chunks = uses[LONG_VALUES] ? 4 : 1;
+
+	bytes[0] = !pick(3);
+	tally_buf_reset(&items);
+	if (space == TALLY_SPACE_KEYS && uses[LONG_VALUES])
+		tally_buf_put(&items, bytes, sizeof(bytes));
+	else
+		blob_list_encode(
+		    &(struct blob_list){
+			chunks > 1 ? (uint64_t)chunks * BLOB_CHUNK : 10, chunks,
+			bytes},
+		    &items);
+	return tally_buf_bytes(&items);
+}
+
+/* Returns false if the change is refused. */
+static bool try_change(struct verb verb)
+{
+	const char *path = random_name(), *to = random_name();
+	struct cmd op = change_op(verb, path, to), touch = touch_op(path);
+
+	if (verb.type == CMD_SETATTR) {
+		op = tfsm_op(CMD_SETATTR, pick(8) ? path : "");
+		op.mask = sometimes(EXPIRY, 2) ? CMD_M_TTL : CMD_M_MODE;
+		op.mode = pick(2) ? 0777 : 02755;
+	}
+	touch.space = op.space = random_space();
+	random_caller(&op);
+	op.ttl_ms = sometimes(EXPIRY, 3) ? TTL_MS : 0;
+	if (op.type == CMD_SET) {
+		op.value = random_value(op.space);
+		op.new_ino =
+		    uses[CHOSEN_INODES] ? tally_ino_from_seed(pick(3)) : 0;
+	}
+	if (run(op) || !f.r.changed)
+		return false;
+	if (op.value.len && pick(8))
+		(void)run(touch);
+	return true;
+}
+
+/* Most names do not suit a verb, so insist on it. Otherwise links and renames
+ * would be rare. */
+static void random_change(void)
+{
+	static const struct verb more[] = {{CMD_SETATTR, 0}, {CMD_SET, 0},
+	    {CMD_MKDIR, 0}, {CMD_LINK, 0}, {CMD_RENAME, 0}, {CMD_RENAME, 0}};
+	const unsigned n = pick(VERBS + sizeof(more) / sizeof(*more));
+
+	for (int i = 0; i < 8; i++)
+		if (try_change(n < VERBS ? verbs[n] : more[n - VERBS]))
+			return;
+}
+
+/* Change the conditions under which a plan is made. */
+static void random_condition(void)
+{
+	const uint8_t quota[9] = {QUOTA_ENTRIES, (uint8_t)pick(6)};
+	struct cmd op = tfsm_op(CMD_EXPIRE, "");
+
+	if (sometimes(EXPIRY, 3)) {
+		tfsm_sleep_ms(&f, TTL_MS);
+		op.number = 1;
+	} else if (sometimes(LOCKS, 3)) {
+		op = tfsm_op(CMD_LOCK, random_name());
+		op.space = random_space();
+		op.ttl_ms = TTL_MS;
+	} else if (sometimes(LIMITS, 3)) {
+		op.type = CMD_LIMITS;
+		op.value = tally_bytes(quota, sizeof(quota));
+	} else if (sometimes(GAPS, 3)) {
+		op = tfsm_op(CMD_HISTORY_GAP, random_name());
+		op.number = pick(HISTORY_INCLUDE + 1);
+	} else if (uses[SMALL_HISTORY]) {
+		op.type = CMD_HISTORY_LIMITS;
+		op.mask = HISTORY_SET_BYTES;
+		op.limit_bytes = pick(4) ? 1000 * pick(10) : 1 << 30;
+	} else {
+		return;
+	}
+	(void)run(op);
+}
+
+static int on_compare_records(const void *a, const void *b)
+{
+	return tally_bytes_cmp(
+	    ((const struct record *)a)->key, ((const struct record *)b)->key);
+}
+
+/* Make the items that turn the scope of op into goal. */
+static struct tally_bytes items_for(
+    const struct cmd *op, const struct state *goal)
+{
+	struct record all[2 * RECORDS_MAX];
+	size_t count = goal->count;
+
+	memcpy(all, goal->records, count * sizeof(*all));
+	for (size_t i = 0; i < now()->count; i++)
+		if (!find(goal, now()->records[i].key))
+			all[count++] =
+			    (struct record){.key = now()->records[i].key};
+	qsort(all, count, sizeof(*all), on_compare_records);
+	tally_buf_reset(&items);
+	for (const struct record *r = all; r < all + count; r++)
+		/* The client of an apply can omit any item. */
+		if (r->key.p[0] == op->space && is_within(r, op->key) &&
+		    (op->type != CMD_TREE_COMMIT || pick(5)))
+			stage_item_put(&items, entry_key_path(r->key), r->raw);
+	return tally_buf_bytes(&items);
+}
+
+static void restore_from_backup(struct cmd op, const struct state *goal)
+{
+	op.session = 1;
+	op.type = CMD_RESTORE_BEGIN;
+	RUN_MUST(!run(op));
+	for (int i = 0; i < 2; i++) {
+		struct cmd stage = op;
+
+		stage.type = CMD_RESTORE_STAGE;
+		stage.space = i ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
+		stage.value = items_for(&stage, goal);
+		RUN_MUST(!run(stage));
+	}
+	random_change();
+	op.type = CMD_RESTORE_COMMIT;
+	if (commit(op) && is_complete())
+		must_be(goal, op.key, true);
+	op.type = CMD_RESTORE_DISCARD;
+	RUN_MUST(!run(op));
+}
+
+static void random_apply(const struct state *goal)
+{
+	struct cmd op = tfsm_op(CMD_TREE_COMMIT, random_name());
+	uint8_t digest[STAGE_DIGEST_LEN] = {0};
+
+	op.space = random_space();
+	random_caller(&op);
+	for (size_t i = 0; i < now()->count; i++) {
+		const struct record *r = &now()->records[i];
+
+		if (r->key.p[0] == op.space && is_within(r, op.key) &&
+		    !entry_is_expired(&r->e, f.now_ns / NS_PER_MS))
+			stage_digest_add(digest, entry_key_path(r->key), &r->e);
+	}
+	op.old = tally_bytes(digest, sizeof(digest));
+	op.value = items_for(&op, goal);
+	(void)commit(op);
+}
+
+static void random_undo(void)
+{
+	const unsigned back =
+	    1 + pick(revision() > 8 && pick(4) ? 8 : revision());
+	const uint64_t point = revision() - back;
+	const struct state *goal = &states[point];
+	const char *top = pick(3) ? "" : random_name();
+	const unsigned kind = pick(goal->is_known && pick(2) ? 8 : 6);
+	struct cmd op = restore_op(top, point);
+
+	if (kind < 4) {
+		op = revert_op(top, point + 1, (uint8_t)(pick(256) | 1));
+		random_caller(&op);
+		goal = NULL;
+	}
+	if (!kind) { /* everything since the point */
+		op.start = point + 1;
+		op.value.len = 0;
+	}
+	op.number = pick(UNDO_SKIP + 1);
+	/* With a backup, the history need not retain what is overwritten. */
+	op.version = !op.caller.uid && pick(2) ? revision() : 0;
+	if (kind < 6 && pick(4))
+		try_undo(op, goal);
+	else if (kind < 6)
+		undo(op, goal);
+	else if (kind == 6)
+		restore_from_backup(op, goal);
+	else
+		random_apply(goal);
+}
+
+START_RANDOM_TEST(every_undo_of_a_random_history_is_right, 2, 4, 16)
+{
+	seed = run_seed();
+	for (int i = 0; i < HISTORIES; i++) {
+		for (size_t k = 0; k < FEATURES; k++)
+			uses[k] = !pick(3);
+		first_name = 4 * pick(2);
+		name_count = first_name ? 5 + pick(4) : 3 + pick(3);
+		begin_history();
+		for (int step = 0;
+		     step < STEPS && now()->count < RECORDS_MAX / 3; step++) {
+			if (!pick(12))
+				random_condition();
+			else if (!revision() || pick(2))
+				random_change();
+			else
+				random_undo();
+		}
+	}
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *const tests[] = {
+	    every_undo_of_every_short_history_is_right,
+	    every_undo_of_a_random_history_is_right};
+
+	return RUN_TESTS_WITHIN("fsm_undo_search", on_open, on_close, tests);
+}
