@@ -19,6 +19,7 @@ struct walk {
 	struct tally_bytes prefix;
 	struct side live, point;
 	uint64_t point_entries; /* under the prefix */
+	bool has_additions;
 };
 
 struct found {
@@ -110,6 +111,7 @@ static int compare(struct walk *w, struct tally_bytes path, bool is_forced)
 		else if (err != TALLY_ENOTFOUND)
 			return err;
 	}
+	w->has_additions |= action == UNDO_ADD;
 	/* The commit can keep or separate only the links that are staged. */
 	if (action != UNDO_KEEP ||
 	    (live.record.len && (live.e.links || wanted.e.links)))
@@ -165,7 +167,9 @@ static int each(struct walk *w, const struct side *s, enum store_db db,
 	return stop || err == TALLY_ENOTFOUND ? stop : err;
 }
 
-/* The directories above the prefix are created if they are missing. */
+/* The commit creates the missing directories above the prefix only if it adds
+ * an entry below them. They are staged in any case, since a concurrent write
+ * can make that necessary. */
 static int compare_above(struct walk *w, struct tally_bytes path)
 {
 	struct found live, wanted;
@@ -175,8 +179,9 @@ static int compare_above(struct walk *w, struct tally_bytes path)
 		err = find(&w->point, path, &wanted);
 	if (err || !w->point_entries || !is_dir(&wanted))
 		return err;
-	return emit(
-	    w, is_dir(&live) ? UNDO_KEEP : UNDO_ADD, path, &wanted, &live);
+	return emit(w,
+	    is_dir(&live) || !w->has_additions ? UNDO_KEEP : UNDO_ADD, path,
+	    &wanted, &live);
 }
 
 static int walk_space(

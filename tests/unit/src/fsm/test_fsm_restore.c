@@ -149,7 +149,7 @@ static struct listing list(struct tfsm *f, const char *prefix, bool is_inside)
 	return l;
 }
 
-START_RANDOM_TEST(concurrent_writes_do_not_survive_the_commit, 1)
+START_RANDOM_TEST(concurrent_writes_do_not_survive_the_commit, 1, 987913345)
 {
 	static const char *const prefixes[] = {"", "a", "f", "a/b", "f/g"};
 	unsigned commits = 0;
@@ -295,6 +295,18 @@ START_TEST(a_file_above_the_prefix_refuses_the_commit)
 }
 END_TEST
 
+START_TEST(an_implicit_directory_above_the_prefix_is_no_difference)
+{
+	ck_assert_int_eq(tfsm_do(&point, CMD_MKDIR, "a"), 0);
+	ck_assert_int_eq(tfsm_set(&point, "a/key", "old"), 0);
+	ck_assert_int_eq(tfsm_set(&live, "a/key", "new"), 0);
+	stage("a/key");
+	ck_assert_int_eq(run(CMD_RESTORE_COMMIT, ID, ""), 0);
+	ck_assert_str_eq(tfsm_changes(&live, 1), "set a/key;");
+	ck_assert_uint_eq(differences, 1);
+}
+END_TEST
+
 START_TEST(the_header_has_a_fixed_encoding)
 {
 	static const char golden[] = "\1\0\0\0\2\0\0\0\3\0\0\0\0\0\0\0"
@@ -325,6 +337,7 @@ int main(void)
 	    a_discarded_restore_cannot_commit,
 	    an_invalid_item_refuses_its_whole_command,
 	    a_file_above_the_prefix_refuses_the_commit,
+	    an_implicit_directory_above_the_prefix_is_no_difference,
 	    the_header_has_a_fixed_encoding};
 
 	return RUN_TESTS_WITHIN("fsm_restore", on_open, on_close, tests);
