@@ -138,7 +138,7 @@ fault_restart_leader() {
 }
 
 freeze() {
-	kill -STOP "$(pid_of "$1")"
+	pause_process "$(pid_of "$1")"
 	dwell
 	others_serve "$1"
 	kill -CONT "$(pid_of "$1")"

@@ -57,9 +57,9 @@ counts_on() { wait_for has_acked "$1" $(($(acked "$1") + 3)); }
 # Each fault affects mount 2, which uses node 2.
 begin_partition() { net_isolate 2; }
 end_partition() { net_heal; }
-begin_node_pause() { kill -STOP "$(pid_of 2)"; }
+begin_node_pause() { pause_process "$(pid_of 2)"; }
 end_node_pause() { kill -CONT "$(pid_of 2)"; }
-begin_mount_pause() { kill -STOP "$worker"; }
+begin_mount_pause() { pause_process "$worker"; }
 end_mount_pause() { kill -CONT "$worker"; }
 
 round() { # STYLE NAMESPACE FAULT

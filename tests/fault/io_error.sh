@@ -241,7 +241,7 @@ test_a_write_to_a_hung_disk_times_out() {
 	wait_for status_is '.revision > 100'
 	# The writers must not occupy the in-flight slots, or this write would
 	# be refused instead.
-	kill -STOP "$writers_pid"
+	pause_process "$writers_pid"
 	tally set early 1 # their pending writes have completed now
 	inject write raft/open- hang
 	request set -d '{"key":"late","value":"1"}'

@@ -96,7 +96,7 @@ check_recovery
 
 [ "${TEST_FULL:-}" = 1 ] || exit 0
 echo "a bucket that hangs"
-kill -STOP "$minio_pid"
+pause_process "$minio_pid"
 tally --timeout 100 blob put late "$work/big" &
 upload_pid=$!
 track "$upload_pid"
@@ -112,6 +112,6 @@ fi
 echo "the daemon stops while its requests hang"
 stop_mount
 drop_cache
-kill -STOP "$minio_pid"
+pause_process "$minio_pid"
 ! tally --timeout 1 blob get old "$work/copy" || fail "an uncached blob was read"
 stop_daemon

@@ -61,7 +61,7 @@ test_node_that_is_cut_off() {
 	spawn raw raw_watch 3
 	spawn resumed tally -s "$work/n3/sock" watch --limit 1 k
 	wait_for has_streams $((before + 2))
-	kill -STOP "$(pid_of 1)" "$(pid_of 2)"
+	pause_process "$(pid_of 1)" "$(pid_of 2)"
 	wait_for has_exited "${spawned[raw]}"
 	wait_for is_not_caching alone
 	wait_for grep -q 'lost contact' "$work/resumed.out"

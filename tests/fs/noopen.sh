@@ -25,7 +25,7 @@ fcntl.flock(open(sys.argv[1]), fcntl.LOCK_SH)' "$mnt/keys/k"
 reads_alone() {
 	worker=$(pgrep -P "$mount_pid")
 	cat "$mnt/keys/k" >/dev/null
-	kill -STOP "$worker"
+	pause_process "$worker"
 	alone=0
 	timeout -s KILL 1 cat "$mnt/keys/k" >"$work/alone" || alone=$?
 	kill -CONT "$worker"

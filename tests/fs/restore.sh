@@ -61,7 +61,7 @@ echo "$work/n$first/data/backups/$id --yes" >"$mnt/ctl/restore" &
 restorer=$!
 wait_for is_at_step 'reading the source'
 # The leader fails while the restore waits for a command.
-kill -STOP "$(pid_of $second)" "$(pid_of "$leader")"
+pause_process "$(pid_of $second)" "$(pid_of "$leader")"
 rm "$work/blocked"
 wait_for is_at_step comparing
 crash "$leader"

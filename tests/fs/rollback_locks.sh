@@ -91,7 +91,7 @@ holder_notices_lost_writes() {
 	local holder=$!
 	track "$holder"
 	wait_for grep -q locked "$work/holder"
-	kill -STOP "$holder"
+	pause_process "$holder"
 	stop_daemon
 	cp -a "$work/node/data" "$work/older"
 	start_daemon "$work/node"

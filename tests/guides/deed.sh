@@ -55,7 +55,7 @@ equivalent 'slave.get_replication_lag(); get_slave_states()' '`tally member list
 await . leader_number
 leader=$(cat "$work/awaited")
 follower=$(((leader + 1) % 3))
-kill -STOP "${pid_of[follower]}"
+pause_process "${pid_of[follower]}"
 expect_status 0 at "$leader" tally --timeout 60 bump missed
 wait_for at "$leader" cluster_is '[.members[].lag_ms] | max > 1000'
 

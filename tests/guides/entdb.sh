@@ -137,7 +137,7 @@ staleness_is() { # CONDITION
 }
 
 equivalent 'curl http://localhost:9090/metrics | grep applier_lag' '`tally_staleness_seconds`'
-kill -STOP "${pid_of[1]}" "${pid_of[2]}"
+pause_process "${pid_of[1]}" "${pid_of[2]}"
 wait_for staleness_is '. > 1'
 kill -CONT "${pid_of[1]}" "${pid_of[2]}"
 wait_for staleness_is '0 <= . and . < 1'

@@ -80,14 +80,14 @@ test_progress_is_shown_only_on_a_terminal() {
 
 # The daemon is paused meanwhile, because it recreates a missing destination.
 begin_outage() {
-	kill -STOP "$daemon_pid"
+	pause_process "$daemon_pid"
 	mv dest away
 	: >dest
 	kill -CONT "$daemon_pid"
 }
 
 end_outage() {
-	kill -STOP "$daemon_pid"
+	pause_process "$daemon_pid"
 	rm dest
 	mv away dest
 	kill -CONT "$daemon_pid"

@@ -42,7 +42,7 @@ interrupt_upload() {
 	chunks=$(count_chunks)
 	id=$(tally backup new --async "$1")
 	wait_closely is_uploading
-	kill -STOP "$daemon_pid"
+	pause_process "$daemon_pid"
 	kill_minio
 	kill -CONT "$daemon_pid"
 }

@@ -90,7 +90,7 @@ done
 
 # A blob renamed before the next scan is still found to be missing.
 block_chunks 4
-kill -STOP "$(pid_of 4)"
+pause_process "$(pid_of 4)"
 wait_for on 1 blob put new "$work/a"
 wait_for at 1 http 'fs/rename?space=blobs&from=new&to=a' -X POST
 kill -CONT "$(pid_of 4)"

@@ -65,7 +65,7 @@ pause_collector() {
 	other=$((leader % 3 + 1))
 	paused=$(pid_of "$leader") deposed=$leader
 	wait_closely remaining -lt 16
-	kill -STOP "$paused"
+	pause_process "$paused"
 	list_copies
 	echo "paused node $leader; $(wc -l <"$work/copies") of 16 copies remain"
 	wait_for find_leader "$other" $((other % 3 + 1))

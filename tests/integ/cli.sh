@@ -294,7 +294,7 @@ test_unreachable() {
 	expect_status 3 "$@"
 	rmdir "$work/closed"
 	expect_err 'Permission denied; use sudo'
-	kill -STOP "$daemon_pid"
+	pause_process "$daemon_pid"
 	tally --timeout 4 get a >"$work/waited" 2>&1 &
 	waiter=$!
 	track "$waiter"

@@ -173,7 +173,7 @@ test_local_is_refused_where_a_quorum_is_needed() {
 }
 
 test_doctor_mentions_no_write_if_the_daemon_hangs() {
-	kill -STOP "$daemon_pid"
+	pause_process "$daemon_pid"
 	expect_status 2 tally --timeout 1 doctor
 	kill -CONT "$daemon_pid"
 	expect_match '^FAIL .*timed out'

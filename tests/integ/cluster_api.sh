@@ -283,7 +283,7 @@ test_quorum_is_kept() {
 # A node reports that it has lost the quorum.
 test_alone() {
 	form
-	kill -STOP "$(pid_of $f)" "$(pid_of $g)"
+	pause_process "$(pid_of $f)" "$(pid_of $g)"
 	wait_for has_no_leader "$l"
 	on "$l" member list | grep -qE "^[*] $(node_id "$l") +voter +follower +no_leader " ||
 		fail "without a quorum: $(on "$l" member list)"

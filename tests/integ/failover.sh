@@ -25,7 +25,7 @@ for i in $(seq 60); do
 	57)
 		start_node 1
 		TALLY_SOCKET=$work/n2/sock,$work/n1/sock,$work/n3/sock
-		kill -STOP "$(pid_of 2)"
+		pause_process "$(pid_of 2)"
 		;;
 	esac
 done

@@ -91,10 +91,10 @@ expect_equal "$(field 1 "$app" 'created + .entity.expires')" "$times"
 
 # --- A node that missed changes neither refuses a new key nor accepts a write
 # with a revoked one.
-kill -STOP "$(pid_of 3)"
+pause_process "$(pid_of 3)"
 new=$(on 1 --timeout 60 key create new)
 on 1 --timeout 60 key revoke "$app"
-kill -STOP "$(pid_of 1)" "$(pid_of 2)"
+pause_process "$(pid_of 1)" "$(pid_of 2)"
 kill -CONT "$(pid_of 3)"
 [[ $(ask 3 "$new" "$read") = 503 ]] || fail "a new key: $(cat "$work/out")"
 [[ $(ask 3 "$app" "${write[@]}") = @(401|503) ]] || fail "a revoked key: $(cat "$work/out")"

@@ -188,7 +188,7 @@ test_paused_leader_is_held() {
 	done
 	wait_for holds 1 'all(.members[]; .lag_entries == 0)'
 	term=$(on 1 --json cluster | jq .term)
-	kill -STOP "$(pid_of 1)"
+	pause_process "$(pid_of 1)"
 	crash 2 3
 	put_back new 2 3
 	launch_all 2 3

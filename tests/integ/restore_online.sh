@@ -269,7 +269,7 @@ test_a_slow_restore_shows_progress_and_excludes_another() {
 }
 
 test_a_slow_verification_shows_progress() {
-	kill -STOP "$daemon_pid"
+	pause_process "$daemon_pid"
 	script -qefc "tally backup verify $full" verifying </dev/null >/dev/null &
 	client=$!
 	wait_for grep -q 'backup verify: waiting for the node' verifying

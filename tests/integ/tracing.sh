@@ -103,7 +103,7 @@ trace 6 .request >/dev/null || fail "the last span was lost"
 [ ! -s "$work/invalid" ] || fail "$(cat "$work/invalid")"
 
 # --- a collector that hangs or is down does not affect requests
-kill -STOP "$collector"
+pause_process "$collector"
 for n in 1 2 3; do
 	wait_for on 1 set hanging "$n"
 done

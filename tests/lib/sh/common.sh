@@ -138,6 +138,16 @@ end_process() {
 	reap "$2" 2>/dev/null || :
 }
 
+# pause_process PID...: stop them until SIGCONT. The signal alone is not enough:
+# the other threads run on until the one that receives it is scheduled.
+pause_process() {
+	local pid
+	kill -STOP "$@"
+	for pid; do
+		wait_for grep -qs '^State:.[Tt]' "/proc/$pid/task"/*/status
+	done
+}
+
 # has_exited PID: it may remain a zombie.
 has_exited() {
 	! grep -qs '^State:.[^Z]' "/proc/$1/status"
