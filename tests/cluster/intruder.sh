@@ -7,9 +7,9 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/netns.sh"
 cluster_require
 
-# Avoid elections caused by machine load.
+# Longer than a stall of a busy machine, but shorter than the attack.
 # shellcheck disable=SC2034 # read by cluster_begin
-election_ms=2000
+election_ms=4000
 cluster_begin 4
 echo "record $work/record" >&7
 cluster_start 1 2 3

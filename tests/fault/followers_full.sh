@@ -6,7 +6,8 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/disk.sh"
 require python3 jq curl
 . "$top_srcdir/tests/lib/sh/cluster.sh"
-export TALLY_STORE_SCRUB=0 TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 TALLY_MIN_FREE_BYTES=0
+export TALLY_STORE_SCRUB=0 TALLY_MIN_FREE_BYTES=0
+keep_leader
 
 burst() {
 	python3 -B "$top_srcdir/tests/lib/bursts.py" "$work/n1/sock" \

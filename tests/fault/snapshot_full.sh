@@ -8,7 +8,8 @@ set -eu
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 require jq
 
-export TALLY_RAFT_ELECTION_TIMEOUT_MS=300 TALLY_RAFT_HEARTBEAT_MS=50
+export TALLY_RAFT_HEARTBEAT_MS=50
+keep_leader
 
 has_failed() { # times
 	[ "$(grep -c 'snapshot transfer failed .*reason="not enough disk space" error=TALLY_EFULL' \

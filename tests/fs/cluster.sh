@@ -5,7 +5,7 @@ set -eu
 # shellcheck source=tests/lib/sh/mount.sh
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
-export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # no elections on a busy machine
+keep_leader
 
 # is FILE TEXT: the file has this content.
 is() {

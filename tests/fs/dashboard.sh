@@ -12,6 +12,7 @@ term() { tmux -u -f /dev/null -S "$work/tmux" "$@"; }
 on_screen() { term capture-pane -p | tee "$work/screen" | grep -qE -- "$1"; }
 shows() { grep -qE -- "$1" "$mnt/dashboard"; }
 
+keep_leader
 start_cluster
 use 1
 start_mount mnt
@@ -85,7 +86,7 @@ wait_for on_screen '^DEGRADED'
 wait_for on_screen 'Next step: start the node or fix the network \(see .tally status.\)$'
 crash 1
 wait_for on_screen '^DISCONNECTED'
-start_node 1
+TALLY_RAFT_ELECTION_TIMEOUT_MS=1000 start_node 1
 has_reconnected() {
 	on_screen '^TallyFS.*Uptime: ' && ! grep -q DISCONNECTED "$work/screen"
 }

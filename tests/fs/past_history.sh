@@ -48,6 +48,7 @@ make_history() {
 }
 
 test_every_reading_command_takes_every_kind_of_point_on_every_node() {
+	keep_leader
 	start_cluster
 	use 3
 	make_history

@@ -22,7 +22,7 @@ STALE_S = 20
 
 @pytest.fixture(scope="module")
 def nodes(module_sandbox):
-    return Cluster(module_sandbox).start()
+    return Cluster(module_sandbox).keep_leader().start()
 
 
 @pytest.fixture(scope="module")

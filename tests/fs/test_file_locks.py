@@ -25,7 +25,7 @@ FLOCK = "hhqqi4x"  # struct flock
 def mounts(module_sandbox):
     """A mount on each of three nodes."""
     return [Mount(module_sandbox, node, f"m{n}", "lease=300").start()
-            for n, node in enumerate(Cluster(module_sandbox).start(), 1)]
+            for n, node in enumerate(Cluster(module_sandbox).keep_leader().start(), 1)]
 
 
 def create(mounts, name, data=b""):

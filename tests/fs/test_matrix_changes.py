@@ -61,7 +61,7 @@ class Writer:
 
 @pytest.fixture(scope="module")
 def nodes(module_sandbox):
-    return Cluster(module_sandbox).start()
+    return Cluster(module_sandbox).keep_leader().start()
 
 
 @pytest.fixture(scope="module")

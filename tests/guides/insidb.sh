@@ -180,6 +180,7 @@ unpack() {
 
 launch_all() {
 	local n
+	unset TALLY_RAFT_ELECTION_TIMEOUT_MS # they have no leader to keep
 	for n in 0 1 2; do guide_launch "$n"; done
 	guide_wait_for_cluster
 }

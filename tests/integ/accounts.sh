@@ -7,7 +7,8 @@ set -eu
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 require jq
 
-export TALLY_RAFT_ELECTION_TIMEOUT_MS=2000 TALLY_RAFT_HEARTBEAT_MS=50
+export TALLY_RAFT_HEARTBEAT_MS=50
+keep_leader
 
 # root ROUTE BODY: print the response to an administrative request on the socket.
 root() {

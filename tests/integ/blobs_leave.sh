@@ -5,7 +5,8 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 
-export TALLY_RAFT_ELECTION_TIMEOUT_MS=500 TALLY_RAFT_HEARTBEAT_MS=50
+export TALLY_RAFT_HEARTBEAT_MS=50
+keep_leader
 
 has_chunk() {
 	[ -n "$(find "$work/n2/data/blobs"/?? -type f)" ]

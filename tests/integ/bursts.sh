@@ -6,7 +6,8 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 jq curl prlimit
 . "$top_srcdir/tests/lib/sh/cluster.sh"
-export TALLY_STORE_SCRUB=0 TALLY_RAFT_ELECTION_TIMEOUT_MS=3000
+export TALLY_STORE_SCRUB=0
+keep_leader
 
 # burst N COUNT ROUTE BODY...: the responses are in $work/out.
 burst() {

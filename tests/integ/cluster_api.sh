@@ -9,7 +9,7 @@ set -eu
 
 require curl jq python3
 
-export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # machine load must not cause an election
+keep_leader
 
 # get N ROUTE [CURL_OPTION...]: send a request to the node, and save the response.
 get() {
@@ -261,6 +261,7 @@ unreachable() { # N ID
 
 # With one of three voters down, no other voter may be removed.
 test_quorum_is_kept() {
+	export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 # each refusal takes twice as long
 	form
 	crash $g
 	refused 1 'cluster secret is missing' \
@@ -282,6 +283,7 @@ test_quorum_is_kept() {
 
 # A node reports that it has lost the quorum.
 test_alone() {
+	export TALLY_RAFT_ELECTION_TIMEOUT_MS=1000
 	form
 	pause_process "$(pid_of $f)" "$(pid_of $g)"
 	wait_for has_no_leader "$l"

@@ -8,6 +8,7 @@ set -eu
 require curl jq
 
 setup() {
+	keep_leader
 	start_members
 }
 

@@ -7,7 +7,7 @@ require jq curl
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 require_no_sanitizers
 
-setup() {
+form_cluster() {
 	with_faults launch_member 1
 	launch_member 2
 	launch_member 3
@@ -27,6 +27,8 @@ make_leader() {
 }
 
 test_clients_leave_a_hanging_disk() {
+	keep_leader
+	form_cluster
 	make_leader n2
 	on 2 set k old
 	wait_for readyz_is 1 200
@@ -59,6 +61,8 @@ test_clients_leave_a_hanging_disk() {
 }
 
 test_fast_clock_does_not_expire_keys() {
+	keep_leader
+	form_cluster
 	make_leader n2
 	on 2 setnx --ttl 3600 lock first
 	inject 'clock 7200'
@@ -75,6 +79,7 @@ is_expired() {
 
 # Without a quorum, nothing can delete the key.
 test_expired_key_is_not_served() {
+	form_cluster
 	on 3 set --ttl 2 token secret
 	crash 1 2
 	wait_for is_expired

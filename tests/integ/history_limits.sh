@@ -6,7 +6,8 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 jq curl
 . "$top_srcdir/tests/lib/sh/cluster.sh"
-export TALLY_RAFT_ELECTION_TIMEOUT_MS=1000 TALLY_RAFT_HEARTBEAT_MS=50
+export TALLY_RAFT_HEARTBEAT_MS=50
+keep_leader
 export TALLY_STORE_SCRUB=0
 
 setup() {

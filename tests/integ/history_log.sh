@@ -24,6 +24,7 @@ rename() { http fs/rename -d "{\"from\":\"$1\",\"to\":\"$2\"${3:-}}" >/dev/null;
 load_keys() { seq "$2" | sed "s|.*|{\"key\":\"$1/&\",\"value\":\"$3\"}|" | tally load - >/dev/null; }
 
 setup() {
+	keep_leader
 	start_node 1 --name one
 	on 1 set app/host old
 	start_node 2 --name two --join "$(peer 1)"

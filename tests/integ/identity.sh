@@ -42,6 +42,7 @@ test_bad_options() {
 }
 
 test_one_cluster_forms_and_its_names_are_unique() {
+	keep_leader
 	launch_listed 3
 	launch_listed 1
 	logged 1 'waiting to join'

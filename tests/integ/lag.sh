@@ -43,9 +43,10 @@ blames_the_lag() {
 }
 
 export TALLY_MAX_LAG_MS=1500
+keep_leader
 launch 1 --name n1
 launch 2 --name n2 --join "$(peer 1)"
-launch 3 --name n3 --join "$(peer 1)" --advertise "$(peer 4)"
+TALLY_RAFT_ELECTION_TIMEOUT_MS=1000 launch 3 --name n3 --join "$(peer 1)" --advertise "$(peer 4)"
 wait_for_three_voters
 wait_for on 1 leader transfer n1
 on 1 set k old

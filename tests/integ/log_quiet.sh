@@ -7,7 +7,8 @@ set -eu
 require curl jq
 
 # A loaded test machine is not a healthy one.
-export TALLY_MAX_LAG_MS=60000 TALLY_LOG_SLOW_MS=0 TALLY_RAFT_ELECTION_TIMEOUT_MS=3000
+export TALLY_MAX_LAG_MS=60000 TALLY_LOG_SLOW_MS=0
+keep_leader
 
 expect_quiet() { # SITUATION, LOG...
 	situation=$1

@@ -31,6 +31,7 @@ refuses() {
 }
 
 setup() {
+	keep_leader
 	start_node 1 --name one
 	start_node 2 --name two --join "$(peer 1)"
 	use 2

@@ -70,6 +70,7 @@ expect_no_leak() {
 }
 
 test_clients_see_no_error_and_keys_stay_valid() {
+	keep_leader
 	form_cluster
 	(until [ -e "$work/stop" ]; do
 		at 2 http set -d '{"key":"k","value":"1"}' || exit

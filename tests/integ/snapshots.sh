@@ -7,7 +7,8 @@ set -eu
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 require jq
 
-export TALLY_RAFT_ELECTION_TIMEOUT_MS=300 TALLY_RAFT_HEARTBEAT_MS=50
+# An election would fail the writes, but the restart of both voters needs one.
+export TALLY_RAFT_ELECTION_TIMEOUT_MS=4000 TALLY_RAFT_HEARTBEAT_MS=50
 # A transfer pins the log, but this load exceeds the initial limit.
 export TALLY_RAFT_SNAPSHOT_ENTRIES=64 TALLY_RAFT_SNAPSHOT_LOG_BYTES=64K
 export TALLY_RAFT_PINNED_LOG_BYTES=1G

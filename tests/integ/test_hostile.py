@@ -98,7 +98,9 @@ def bad_keys(client):
 
 
 def test_concurrent_attacks_disturb_no_one(sandbox):
-    cluster = Cluster(sandbox, 3, "--listen-public", "127.0.0.1:0").start()
+    # Longer than a stall of a busy machine, but shorter than the attacks.
+    cluster = Cluster(sandbox, 3, "--listen-public", "127.0.0.1:0",
+                      config={"raft": {"election_timeout_ms": 5000}}).start()
     leader = cluster.leader()
     follower = cluster.others(leader)[-1]
     key, before = leader.create_key(), leader.api.get("/cluster")

@@ -357,7 +357,7 @@ def test_every_operation_behaves_as_described(sandbox):
     """After a failure, correct the operation's .result (see contrib/dev/api_results.py)."""
     nodes = Cluster(sandbox, 3, "--listen-private", "127.0.0.1:0", symmetric=True,
                     config={"archive": {"dir": sandbox.dir / "archive"}})
-    call = Caller(nodes.name_members().start()[1])
+    call = Caller(nodes.name_members().keep_leader().start()[1])
     try:
         for scenario in (values, files, locks, blobs, events, backups, accounts, maintenance,
                          membership, remaining, last):

@@ -13,7 +13,8 @@ require curl jq
 spans=$work/spans
 parent=00f067aa0ba902b7
 port=$(free_ports 1)
-export TALLY_RAFT_ELECTION_TIMEOUT_MS=3000 no_proxy=127.0.0.1 TALLY_LOG_ACCESS=yes TALLY_TRACING_SAMPLE_PERCENT=0
+export no_proxy=127.0.0.1 TALLY_LOG_ACCESS=yes TALLY_TRACING_SAMPLE_PERCENT=0
+keep_leader
 /usr/bin/python3 "$top_srcdir/tests/lib/otlp_collector.py" "$port" >"$spans" 2>"$work/invalid" &
 collector=$!
 track "$collector"

@@ -32,6 +32,13 @@ start_configured() {
 	start_daemon "$dir" -c "$dir.yaml"
 }
 
+# The daemons that start from now on do not take a stall of the machine for the
+# loss of their leader. Use this unless the test waits for an election timeout,
+# which a leader's exit or a transfer does not involve.
+keep_leader() {
+	export TALLY_RAFT_ELECTION_TIMEOUT_MS=10000
+}
+
 # use_daemon DIR: make a daemon that was started earlier the current one.
 use_daemon() {
 	daemon_dir=$1

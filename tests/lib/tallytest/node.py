@@ -200,6 +200,13 @@ class Cluster:
         self.nodes.append(node)
         return node
 
+    def keep_leader(self):
+        """Do not take a stall of the machine for the loss of the leader. Use this unless the
+        test waits for an election timeout."""
+        for node in self:
+            node.env["TALLY_RAFT_ELECTION_TIMEOUT_MS"] = 10000
+        return self
+
     def name_members(self):
         """Make each node use its name in the cluster too, instead of the host name."""
         for node in self:
