@@ -80,7 +80,7 @@ dwell() {
 # serve N...: one of these nodes accepts a write.
 serve() {
 	for n in "$@"; do
-		on "$n" set "chaos/$round" alive && return
+		on "$n" --timeout 2 set "chaos/$round" alive && return
 	done
 	return 1
 }
@@ -212,7 +212,7 @@ fault_clock_jump() {
 node_leads() {
 	wait_leader
 	[ "$leader" -eq "$1" ] ||
-		on_timeout=10 on "$leader" leader transfer "$(node_id "$1")"
+		on "$leader" --timeout 10 leader transfer "$(node_id "$1")"
 }
 
 # Fill the leader's disk, which all writes pass through.
@@ -234,7 +234,7 @@ fault_full_disk() {
 fault_transfer() {
 	wait_for are_healthy 1 2 3
 	wait_leader
-	on_timeout=10 on "$leader" leader transfer "$(node_id "$a")" ||
+	on "$leader" --timeout 10 leader transfer "$(node_id "$a")" ||
 		echo "(no transfer to node $a)"
 	dwell
 }
@@ -249,7 +249,7 @@ is_voter() {
 # remove N: succeed once N is no longer a member.
 remove() {
 	wait_leader
-	on_timeout=10 on "$leader" member remove "$(cat "$work/n$1/id")" || :
+	on "$leader" --timeout 10 member remove "$(cat "$work/n$1/id")" || :
 	holds "$leader" "all(.members[]; .id != \"$(cat "$work/n$1/id")\")"
 }
 

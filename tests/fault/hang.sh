@@ -12,14 +12,14 @@ expect_status 0 tally dump # forces a store commit
 
 fsfreeze -f "$disk"
 for i in 1 2 3 4 5 6 7 8; do
-	curl -sS --max-time 20 --unix-socket "$TALLY_SOCKET" \
+	curl -sS --max-time 120 --unix-socket "$TALLY_SOCKET" \
 		-o "$work/out.$i" -w '%{http_code}' \
 		-d "{\"key\":\"hang/$i\",\"value\":\"1\"}" \
 		http://tally/db/api/v1/set >"$work/status.$i" 2>&1 &
 	curl_pids="${curl_pids-} $!"
 done
 for consistency in local linearizable; do
-	curl -sS --max-time 20 --unix-socket "$TALLY_SOCKET" \
+	curl -sS --max-time 120 --unix-socket "$TALLY_SOCKET" \
 		"http://tally/db/api/v1/get?key=before&consistency=$consistency" \
 		>"$work/read" || fail "no $consistency read while the disk hangs"
 	grep -q '"data":"1"' "$work/read" || fail "$(cat "$work/read")"

@@ -13,7 +13,7 @@ import pytest
 from tallytest import run, wait_for
 from tallytest.files import (APPEND, CREATE, assert_same, fails, fork, get, is_running, join,
                              outcome, put)
-from tallytest.mount import CAN_RESEND, without_waiting
+from tallytest.mount import CAN_RESEND, Mount
 
 
 def test_changes_during_the_crash_are_visible_and_the_name_never_disappears(mount):
@@ -76,7 +76,8 @@ def test_concurrent_appends_are_applied_exactly_once(mount):
     join(*writers)
 
 
-def test_locks_and_buffered_writes_are_reported_lost_but_values_lose_nothing(mount):
+def test_locks_and_buffered_writes_are_reported_lost_but_values_lose_nothing(sandbox, node):
+    mount = Mount(sandbox, node, "mount", "lease=300").start()  # outlasts the wait below
     value = os.open(f"{mount}/keys/value", CREATE)
     for _ in range(3):
         os.write(value, bytes(131072))
@@ -86,8 +87,7 @@ def test_locks_and_buffered_writes_are_reported_lost_but_values_lose_nothing(mou
     fcntl.flock(locked, fcntl.LOCK_EX)
     os.write(blob, b"buffered")
     mount.crash_worker()
-    with without_waiting():  # for the lease
-        wait_for(lambda: not mount.locks("locked", granted=True), "the release")
+    wait_for(lambda: not mount.locks("locked", granted=True), "the release")
     fails(errno.ENOLCK, os.pread, locked, 1, 0)
     fails(errno.ENOLCK, os.write, value, b"covered by the lost lock")
     fcntl.flock(locked, fcntl.LOCK_UN)

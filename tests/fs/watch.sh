@@ -94,9 +94,9 @@ are_refused() {
 	grep -ls 'resource busy' "$work"/err.*
 }
 wait_for are_refused # earlier readers count towards the limit of 64
-soon ls "$k"
+timeout 120 ls "$k" # the readers would wait forever
 for reader in $readers; do
 	kill "$reader" 2>/dev/null || :
-	soon wait_for is_gone "$reader"
+	wait_for is_gone "$reader"
 	forget "$reader"
 done

@@ -123,6 +123,6 @@ cp saved expected
 tally set log - <expected
 grow 3
 verify
-has_split_value restored || fail "the value was not split"
+wait_for has_split_value restored
 has_split_chunk restored || fail "no chunk was split"
 stop_daemon

@@ -37,7 +37,7 @@ stop_daemon
 mv "$work/chunks" "$work/volume"
 start_daemon "$work/a"
 wait_for status_mentions blob_dir
-! tally --timeout 1 blob put d "$work/blob" 2>"$work/err" ||
+! tally --timeout "$refusal_timeout" blob put d "$work/blob" 2>"$work/err" ||
 	fail "a blob was stored in the mount point"
 expect_err 'volume for blobs is missing'
 mv "$work/chunks" "$work/mount-point"

@@ -165,10 +165,18 @@ an_outage_refuses_only_blobs() {
 	drop_caches
 	reads 1 old
 	kill_minio
-	refused 3 'object storage .* is unavailable' on 1 --timeout 3 blob put refused "$work/refused"
-	refused 3 'object storage .* is unavailable' on 1 --timeout 3 blob get second "$work/copy"
+	# The node tries the bucket several times before its first response. Both
+	# clients persist until their timeout, so they run at the same time.
+	on 1 --timeout 15 blob get second "$work/copy" 2>"$work/get.err" &
+	reader=$!
+	track "$reader"
+	refused 3 'object storage .* is unavailable' \
+		on 1 --timeout 15 blob put refused "$work/refused"
+	expect_status 3 reap "$reader"
+	expect_match 'object storage .* is unavailable' "$work/get.err"
 	reads 1 old
 	on 1 set key value
+	wait_for at 1 has_alarm bucket
 	at 1 http /status | grep -q 'blobs is unavailable: [^/"]*"' ||
 		fail "no alarm names the cause"
 	start_minio
@@ -181,7 +189,7 @@ a_wrong_key_is_refused() {
 	TALLY_BLOBS_KEY_FILE=$work/secret
 	start_node 3
 	wait_for grep -q 'blobs.key_file differs' "$work/n3/log"
-	expect_status 3 on 3 --timeout 1 blob put refused "$work/refused"
+	expect_status 3 on 3 --timeout "$refusal_timeout" blob put refused "$work/refused"
 	TALLY_BLOBS_KEY_FILE=$work/key
 	crash 3
 	start_node 3

@@ -15,7 +15,8 @@ tripped_breaker_sends_nothing() {
 	expect_status 0 tally backup new before
 	http '/admin/circuit-breaker/trip?service=s3' -X POST | grep -q '"tripped"'
 	objects=$(s3_curl 'tally?list-type=2')
-	tally --timeout 2 backup new refused 2>"$work/err" && fail "a backup passed the breaker"
+	tally --timeout "$refusal_timeout" backup new refused 2>"$work/err" &&
+		fail "a backup passed the breaker"
 	expect_err 'tally breaker reset s3'
 	[ "$(s3_curl 'tally?list-type=2')" = "$objects" ] || fail "the bucket changed"
 	[ "$(breaker refusals)" -gt 0 ] || fail "no refusal was counted"

@@ -45,7 +45,7 @@ start_founder() {
 }
 
 field() { # N NAME: of its status document
-	on "$1" --timeout 2 status -l | sed -n "s/^$2  *//p" | head -n 1
+	on "$1" status -l | sed -n "s/^$2  *//p" | head -n 1
 }
 
 field_is() {
@@ -108,7 +108,7 @@ test_who_may_join() {
 	expect 200 '"role":"joining"'
 	get 4 '/db/api/v1/get?key=first&consistency=local'
 	expect 503 joining
-	expect_status 3 on 4 --timeout 1 set a b
+	expect_status 3 on 4 --timeout "$refusal_timeout" set a b
 	expect_status 0 on 4 status
 	stop_node 4
 	[ ! -e "$work/n4/sock" ] || fail "the socket is still there"
@@ -300,8 +300,10 @@ has_no_leader() { # N
 	on "$1" cluster | grep -qE '^leader +none$'
 }
 
-# Stopping the leader fails no writes on the other nodes.
+# Stopping the leader fails no writes on the other nodes. The timeouts are so long
+# that a stop which waited for one would fail the test.
 test_stop_of_the_leader() {
+	export TALLY_RAFT_ELECTION_TIMEOUT_MS=60000 TALLY_DRAIN_TIMEOUT=3600
 	form
 	writers=
 	for n in $f $g; do
@@ -311,16 +313,16 @@ test_stop_of_the_leader() {
 	done
 	wait_for test -s "$work/acked$f"
 	wait_for test -s "$work/acked$g"
-	began=$(date +%s%N)
-	stop_node "$l"
-	took=$((($(date +%s%N) - began) / 1000000))
+	kill -TERM "$(pid_of "$l")"
+	wait_for has_exited "$(pid_of "$l")"
+	expect_status 0 reap "$(pid_of "$l")"
 	seen=$(wc -l <"$work/acked$f")
 	wait_for has_lines "$work/acked$f" $((seen + 20))
 	: >"$work/stop"
 	for w in $writers; do
 		reap "$w" || fail "a write failed: $(cat "$work"/write-err*)"
 	done
-	[ $took -lt 5000 ] || fail "the stop took $took ms"
+	not grep 'abandoning jobs' "$work/n$l/log"
 	start_node "$l"
 	[ "$(cat "$work"/n?/log | grep -c 'bootstrapped a new cluster')" -eq 1 ] ||
 		fail "a node bootstrapped a new cluster"
@@ -393,7 +395,7 @@ test_removed_node() {
 	expect 200 '"status"'
 	get $f '/db/api/v1/get?key=first&consistency=local'
 	expect 503 'no longer a member'
-	expect_status 3 on $f --timeout 1 set a b
+	expect_status 3 on $f --timeout "$refusal_timeout" set a b
 	stop_node $f
 	expect_status 0 on "$l" set two left
 }

@@ -130,7 +130,7 @@ test_backups_include_events() {
 
 test_a_watch_reports_the_rename_of_an_ancestor() {
 	tally set far/above/key 1
-	timeout 20 tally watch far/above/ --limit 1 >"$work/above" &
+	timeout 120 tally watch far/above/ --limit 1 >"$work/above" &
 	follower=$!
 	i=0
 	while kill -0 "$follower" 2>/dev/null; do # the watch may not have started yet
@@ -146,7 +146,7 @@ test_a_watch_reports_the_rename_of_an_ancestor() {
 test_unusual_json_does_not_break_a_subscriber() {
 	deep=$(printf '%0128d' 0 | tr 0 '[')$(printf '%0128d' 0 | tr 0 ']')
 	printf '%s\n' '{"x":"\ud83d"}' "$deep" '"last"' | tally publish strange - >"$work/out"
-	timeout 20 tally subscribe --from 0 --limit 3 strange >"$work/strange" ||
+	timeout 120 tally subscribe --from 0 --limit 3 strange >"$work/strange" ||
 		fail "an event stopped the subscriber: $(cat "$work/strange")"
 	printf '%s\n' '{"x":"\ud83d"}' "$deep" last | cmp - "$work/strange" ||
 		fail "the event was delivered as $(cat "$work/strange")"

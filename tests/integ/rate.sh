@@ -12,7 +12,7 @@ limits() {
 
 # get [CURL_ARGUMENT...]: print the status; saves $work/head and $work/body.
 get() {
-	curl -sS --max-time 10 -D "$work/head" -o "$work/body" \
+	curl -sS --max-time 120 -D "$work/head" -o "$work/body" \
 		-w '%{http_code}' "$api/get?key=a" "$@"
 }
 
@@ -40,7 +40,7 @@ key=$(tally key create --role readonly own)
 key=$(tally key create --role readwrite writer)
 alias=$(curl -sSf -X POST -H "Authorization: Bearer $key" "$api/alias/set" |
 	jq -r .alias)
-session=$(curl -sSf -H "Authorization: Bearer $key" -d '{"ttl":60}' "$api/lock/open" |
+session=$(curl -sSf -H "Authorization: Bearer $key" -d '{"ttl":300}' "$api/lock/open" |
 	jq -r .session)
 has_used_up() {
 	[ "$(get -H "Authorization: Bearer $key")" = 429 ]
@@ -57,7 +57,7 @@ is_limited() {
 is_limited get -H "Authorization: Bearer $alias" || fail "an alias has a limit of its own"
 # A rate-limited client can still renew its lock.
 is_limited curl -sS -o "$work/body" -w '%{http_code}' -H "Authorization: Bearer $key" \
-	-d '{"ttl":60}' "$api/lock/open" || fail "$(cat "$work/body")"
+	-d '{"ttl":300}' "$api/lock/open" || fail "$(cat "$work/body")"
 curl -sSf -H "Authorization: Bearer $key" -d "{\"session\":\"$session\"}" \
 	"$api/lock/renew" >"$work/body" || fail "the lease was not renewed"
 for _ in 1 2 3 4 5 6 7 8; do

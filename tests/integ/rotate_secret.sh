@@ -22,7 +22,7 @@ launch_with_own_secret() {
 }
 
 serve() {
-	for n; do wait_for on "$n" --timeout 2 set "via$n" 1; done
+	for n; do wait_for on "$n" set "via$n" 1; done
 }
 
 have_secret_of() {

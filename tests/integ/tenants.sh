@@ -123,7 +123,7 @@ is_gone() {
 
 test_a_deletion_survives_a_crash() {
 	seq 9000 | sed 's|.*|{"key":"many/&","value":"&"}|' | tally -t shop load
-	tally --timeout 1 tenant delete shop --yes &
+	tally tenant delete shop --yes &
 	client=$!
 	wait_closely is_being_deleted
 	kill_daemon

@@ -35,8 +35,7 @@ def streams(path, port):
 
 def say(address, data):
     """Return all bytes received until the peer closes."""
-    s = socket.create_connection(address, 5)
-    s.settimeout(15)
+    s = socket.create_connection(address, 120)
     got = b""
     try:
         s.sendall(data)

@@ -32,6 +32,11 @@ prints() {
 	expect_out "$expected_text"
 }
 
+# The --timeout for a command that the daemon refuses until the client gives up.
+# The test waits that long, but the first refusal must arrive within it.
+# shellcheck disable=SC2034 # read by the tests
+refusal_timeout=6
+
 # refused N PATTERN COMMAND...: the command exits with status N and this error.
 refused() {
 	local expected_status="$1" expected_error="$2"

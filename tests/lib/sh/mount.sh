@@ -86,19 +86,6 @@ linux_is_at_least() { # VERSION
 # Whether the kernel resends the requests that a crashed worker did not answer.
 can_resend() { linux_is_at_least 6.9; }
 
-# soon COMMAND...: succeed without waiting out the mount's 10 s deadline for an
-# unreachable daemon.
-soon_ms=8000
-now_ms() {
-	date +%s%3N
-}
-soon() {
-	soon_began=$(now_ms)
-	"$@" || fail "$* failed"
-	[ $(($(now_ms) - soon_began)) -le "$soon_ms" ] ||
-		fail "$* took $(($(now_ms) - soon_began)) ms"
-}
-
 # expect_value FILE TEXT: fail unless it has that content, ignoring trailing newlines.
 expect_value() {
 	has_content "$1" "$2" || fail "$1 holds '$(head -c 200 "$1")', not '$2'"

@@ -13,7 +13,7 @@ tools=${top_builddir:?}/tests/cluster
 net=tally$$
 mounts=
 # shellcheck disable=SC2034 # read by cluster.sh
-peers=$(seq -f '10.77.0.%g:8082' 5) on_timeout=2
+peers=$(seq -f '10.77.0.%g:8082' 5)
 
 cluster_end() {
 	cluster_status=$?
