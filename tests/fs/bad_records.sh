@@ -78,9 +78,11 @@ test_mount_overwrites_and_removes() {
 }
 
 test_bad_record_expires() {
-	tally set brief brief=1 --ttl 2s
+	with_faults restart_daemon
+	tally set brief brief=1 --ttl 1h
 	tally scrub >/dev/null
 	flip brief= "$store"
+	inject clock 7200
 	wait_for grep -q "replaced a corrupt record.*key 'brief'" "$work/node/log"
 	expect_intact
 }

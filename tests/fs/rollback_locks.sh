@@ -49,7 +49,7 @@ test_mount_releases_what_returns() {
 
 # Locks have no revision, so this rollback loses none.
 test_mount_notices_an_erased_lock() {
-	start_mount fast -o lease=6
+	start_mount fast -o lease=15
 	exec 8<"$mnt/keys/a" 9<"$mnt/keys/b"
 	flock 8
 	take_copy
@@ -96,19 +96,14 @@ holder_notices_lost_writes() {
 	cp -a "$work/node/data" "$work/older"
 	start_daemon "$work/node"
 	tally set c lost
-	local before
-	before=$(renewals)
 	kill -CONT "$holder"
-	wait_for has_renewed "$before"
+	wait_for metric_exceeds 'tally_endpoint_requests_total{endpoint="lock_renew"}' 0
 	roll_back
 	wait_for has_exited "$holder"
 	forget "$holder"
 	grep -q 'rolled back' "$work/holder" || fail "$(cat "$work/holder")"
 	has_locks 0 || fail "$1 left its lock behind"
 }
-
-renewals() { tally --json status | jq .applied_index; }
-has_renewed() { [ "$(renewals)" -gt "$1" ]; }
 
 # Build a holder that uses libtally.
 build_holder() {
@@ -123,7 +118,7 @@ int main(void)
 	struct tally_lease *lease;
 
 	if (tally_client_open(NULL, NULL, &client) ||
-	    tally_lease_acquire(client, "a", 6, TALLY_LEASE_WAIT, &lease))
+	    tally_lease_acquire(client, "a", 15, TALLY_LEASE_WAIT, &lease))
 		return 1;
 	fputs("locked\n", stderr);
 	while (tally_lease_renew(lease) != TALLY_ESESSION)
@@ -137,7 +132,7 @@ EOF
 	build_with_libtally "$work/lease.c" "$work/lease"
 }
 
-command=(tally lock --lease 6 a -- sh -c 'echo locked; exec sleep 1000')
+command=(tally lock --lease 15 a -- sh -c 'echo locked; exec sleep 1000')
 
 test_tally_lock_notices_an_erased_grant() {
 	holder_notices_an_erased_grant "${command[@]}"

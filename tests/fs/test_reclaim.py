@@ -17,7 +17,8 @@ EX, SH, NB = fcntl.LOCK_EX, fcntl.LOCK_SH, fcntl.LOCK_NB
 
 @pytest.fixture
 def here(sandbox, shared_node):
-    return Mount(sandbox, shared_node, "here", "lease=2").start()
+    """Its lease must not expire a second time if the machine stalls."""
+    return Mount(sandbox, shared_node, "here", "lease=6").start()
 
 
 @contextlib.contextmanager

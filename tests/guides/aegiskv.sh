@@ -197,8 +197,10 @@ collects_a_chunk() {
 }
 
 equivalent 'curl -X POST localhost:7702/admin/gc' 'removes unused chunks, and returns free memory'
-begin_separate 'blobs: {grace: 1}'
+begin_separate
 echo unused | tally blob put b
+stop_daemon # the upload must not race with the grace period
+TALLY_BLOBS_GRACE=1 start_daemon "$daemon_dir"
 tally blob delete b
 expect_status 0 tally history purge b --yes
 wait_for collects_a_chunk

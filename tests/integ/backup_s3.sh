@@ -8,6 +8,7 @@ set -eu
 . "$top_srcdir/tests/lib/sh/minio.sh"
 
 url=s3://tally/site/one
+export TALLY_BLOBS_SCRUB=0 # block_opens needs files that are not open
 
 # start_with_bucket ATTEMPTS SETTINGS
 start_with_bucket() {
@@ -35,16 +36,19 @@ is_uploading() {
 }
 
 # Start a backup, and kill the server once it has stored a new chunk. The
-# daemon is paused meanwhile, so that the upload cannot finish.
+# daemon cannot read the last chunk until then, so the upload cannot finish.
 interrupt_upload() {
-	head -c 8000000 /dev/urandom >"$work/large"
+	for part in 1 2; do head -c 4M /dev/urandom >"$work/part$part"; done
+	# shellcheck disable=SC2046 # hashes and files; the last is last in either order
+	set -- "$1" $(cd "$work" && b2sum -l 256 part? | sort)
+	cat "$work/$3" "$work/$5" >"$work/large"
 	tally blob put large "$work/large"
+	block_opens "$work/a/data/blobs/$(echo "$4" | sed 's|..|&/|')"
 	chunks=$(count_chunks)
 	id=$(tally backup new --async "$1")
-	wait_closely is_uploading
-	pause_process "$daemon_pid"
+	wait_for is_uploading
 	kill_minio
-	kill -CONT "$daemon_pid"
+	rm "$work/blocked"
 }
 
 take_a_chain() {
@@ -124,11 +128,11 @@ failed_schedule() {
 
 head -c 32 /dev/urandom >"$work/key"
 start_minio
-start_with_bucket 2 'rate_limit: 4M'
+start_with_bucket 2 ''
 take_a_chain
 survive_an_outage
 stop_daemon
-start_with_bucket 100 'rate_limit: 4M'
+start_with_bucket 100 ''
 resume_after_a_brief_outage
 stop_daemon
 rebuild

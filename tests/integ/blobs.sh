@@ -7,7 +7,7 @@ set -eu
 
 setup() {
 	head -c 4300001 /dev/urandom >"$work/file"
-	start_configured a 'blobs: {grace: 4}'
+	start_daemon "$work/a"
 	tally history limits --bytes off --yes >/dev/null
 }
 
@@ -18,6 +18,13 @@ chunks() {
 
 has_chunks() {
 	[ "$(chunks "$1" | wc -l)" -eq "$2" ]
+}
+
+# Uploads must not race with a short grace period, so it starts only now.
+expect_all_collected() {
+	stop_daemon
+	start_configured a 'blobs: {grace: 1}'
+	wait_for has_chunks "$work/a" 0
 }
 
 test_http() {
@@ -124,7 +131,7 @@ test_unused_chunks_are_collected() {
 	kill_daemon
 	exec 9>&-
 	wait "$sender" || :
-	start_configured a 'blobs: {grace: 4}'
+	start_configured a 'blobs: {grace: 1}'
 	expect_status 1 tally blob get cut
 	wait_for has_chunks "$work/a" "$n"
 	tally blob get a/file | cmp - "$work/file"
@@ -139,7 +146,7 @@ test_unused_chunks_are_collected() {
 # Interrupt more uploads than there are slots; no slot may leak.
 test_too_large_uploads_leak_no_slot() {
 	stop_daemon
-	start_configured a 'max_blob_size: 1M' 'blobs: {grace: 1}'
+	start_configured a 'max_blob_size: 1M'
 	for n in 1 2 3 4 5 6 7 8 9; do
 		for header in Expect: 'Transfer-Encoding: chunked'; do
 			expect_http 413 "blob/set?key=large$n" -H "$header" -T file
@@ -147,7 +154,7 @@ test_too_large_uploads_leak_no_slot() {
 	done
 	tally blob put small a.yaml
 	tally blob rm small
-	wait_for has_chunks "$work/a" 0
+	expect_all_collected
 }
 
 # places KEY OTHER_KEY ADDRESS: remote clients that never send their declared
@@ -163,7 +170,7 @@ held = []
 
 def begin(client, header):
     held.append(client)
-    client.settimeout(20)
+    client.settimeout(120)
     client.sendall(
         b"PUT /db/api/v1/blob/set?key=slow HTTP/1.1\r\nHost: x\r\n" + header +
         b"Content-Length: 9\r\nExpect: 100-continue\r\n\r\n"
@@ -187,12 +194,12 @@ END
 
 test_upload_slots_are_shared() {
 	stop_daemon
-	start_configured a 'blobs: {grace: 1}' 'listen: {public: "127.0.0.1:0"}'
+	start_configured a 'listen: {public: "127.0.0.1:0"}'
 	create_tenants other
 	places "$(tally key create slow)" "$(tally -t other key create slow)" "$(listener public)"
 	wait_for tally blob put small a.yaml # the clients have disconnected
 	tally blob rm small
-	wait_for has_chunks "$work/a" 0
+	expect_all_collected
 }
 
 test_full_disk() {

@@ -8,7 +8,7 @@ set -eu
 require jq
 
 export TALLY_RAFT_ELECTION_TIMEOUT_MS=500 TALLY_RAFT_HEARTBEAT_MS=50
-export TALLY_BLOBS_GRACE=2 TALLY_BLOBS_SCRUB=0
+export TALLY_BLOBS_SCRUB=0
 
 chunks() {
 	(cd "$work/n$1/data/blobs" && find ./?? -type f 2>/dev/null | sort)
@@ -65,6 +65,10 @@ status=0
 on 1 --timeout 4 blob put c "$work/b" 2>"$work/err" ||
 	status=$?
 [ "$status" -ge 3 ] || fail "stored on one of three: $status"
+# The uploads so far must not race with the grace period.
+export TALLY_BLOBS_GRACE=2
+crash 1
+launch 1
 start_node 2
 # A chunk that could not be stored is fetched again.
 block_chunks 3

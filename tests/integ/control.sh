@@ -10,8 +10,7 @@ api=127.0.0.1:$(free_ports 1)
 port=127.0.0.1:$(free_ports 1)
 yaml=$work/tally.yaml
 base="listen: {private: '$api', metrics: '$port'}
-name: solo
-blobs: {grace: 1}"
+name: solo"
 metrics_url=http://$port/metrics
 
 setup() {
@@ -80,6 +79,8 @@ has_no_chunks() {
 test_gc_removes_only_unused_chunks() {
 	echo retained | tally blob put retained
 	echo deleted | tally blob put deleted
+	stop_daemon # the uploads must not race with the grace period
+	TALLY_BLOBS_GRACE=1 start_daemon "$work/node" -c "$yaml"
 	tally blob rm deleted
 	tally gc
 	[ "$(tally blob get retained)" = retained ] || fail "gc removed a used chunk"

@@ -57,8 +57,7 @@ votes_or_has_copies() { # N COUNT
 
 # Each transfer has its own deadline. One that arrives too late has doubled the
 # log limit, which reaches 1G after twelve times.
-join() {
-	launch "$1" --join "$(peer 1)"
+wait_until_joined() {
 	for transfers in $(seq 13); do
 		wait_for votes_or_has_copies "$1" "$transfers"
 	done
@@ -73,11 +72,14 @@ write_values 300000 'big/[1-100]' # so that transfers take time
 write_on &
 writer=$!
 track "$writer"
-join 2
+inject sync state/new/part hang
+with_faults launch 2 --join "$(peer 1)"
+wait_for at 1 metric_exceeds tally_raft_pins_broken_total 0
+end_injection
+wait_until_joined 2
 touch "$work/enough"
 reap "$writer" || fail "a write failed"
 wait_for are_identical 1 2
-at 1 metric_exceeds tally_raft_pins_broken_total 0 || fail "too little was written"
 
 # From here on the limit does not grow.
 TALLY_RAFT_PINNED_LOG_BYTES=64K
@@ -87,7 +89,8 @@ for n in 1 2; do
 done
 wait_for has_voters 1 2
 wait_for are_identical 1 2
-join 3
+launch 3 --join "$(peer 1)"
+wait_until_joined 3
 wait_for are_identical 1 3
 wait_for has_copies 3 1
 
