@@ -134,8 +134,8 @@ test_node_is_held_instead_of_taking_a_snapshot() {
 	make_copies
 	export TALLY_RAFT_SNAPSHOT_ENTRIES=64
 	roll_back_majority
-	for i in $(seq 200); do
-		wait_for on 2 set "new/$i" x
+	for i in $(seq 10); do
+		wait_for at 2 http "set?key=new/$i/[1-20]" -d '{"value":"x"}' --fail-early
 	done
 	launch_as_follower 1
 	expect_held
