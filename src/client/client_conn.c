@@ -43,8 +43,10 @@ int tally_wait_fd(
 			.events = w->probe ? w->probe->events : 0}};
 		int ms = conn_sleep_ms(w, end), n;
 
+		/* If it is this process that was slow, the response may have
+		 * arrived meanwhile, and the outcome is known. */
 		if (ms < 0)
-			return TALLY_ETIMEDOUT;
+			return poll(pfd, 1, 0) > 0 ? 0 : TALLY_ETIMEDOUT;
 		if (end && tally_clock_mono_ns() >= end)
 			return 0;
 		n = poll(pfd, 2, ms);

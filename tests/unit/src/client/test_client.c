@@ -613,6 +613,32 @@ START_TEST(a_preparatory_write_fails_definitely_and_names_the_cause)
 }
 END_TEST
 
+static bool stall_until_after_the_response(void *fake)
+{
+	fake_open_gate(fake);
+	fake_wait(fake, 5);
+	skipped_ms = NEVER_MS;
+	return false;
+}
+
+static void on_stalled_client(struct fake *f)
+{
+	const struct tally_request call = {
+	    .interrupted = stall_until_after_the_response};
+
+	ck_assert_int_eq(write_and_close(f, call), 0);
+}
+
+START_TEST(a_response_that_has_arrived_counts_after_the_deadline)
+{
+	fix_script(
+	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
+		{FAKE_READ, NULL}, {FAKE_GATE, NULL}, {FAKE_SEND, OK_EMPTY},
+		{FAKE_WAIT_CLOSE, NULL}, {FAKE_END, NULL}},
+	    on_stalled_client);
+}
+END_TEST
+
 static bool on_poll_stop(void *arg)
 {
 	return ++*(int *)arg == 2;
@@ -671,6 +697,7 @@ int main(void)
 	    no_attempt_that_would_be_cut_off,
 	    no_write_is_repeated_just_before_the_deadline,
 	    a_preparatory_write_fails_definitely_and_names_the_cause,
+	    a_response_that_has_arrived_counts_after_the_deadline,
 	    interruption_ends_a_wait, interruption_ends_a_wait_for_the_daemon};
 
 	return RUN_TESTS("client", tests);
