@@ -185,6 +185,27 @@ static int offer_own(
 	return has_it && l->ino_wanted ? try_host(p, f, l, l->ino_wanted) : 0;
 }
 
+/* The one that it had, if a name in the scope of a restore has had it all
+ * along. Moving a directory does not change the other names of its files, so
+ * they are not selected. A restore has one point in time, and therefore no
+ * other family wants this inode. */
+static int offer_unchanged(
+    struct undo_plan *p, struct family f, const struct undo_link *l)
+{
+	struct tally_bytes names, key;
+	int err;
+
+	if (p->op.type != CMD_RESTORE)
+		return 0;
+	err = query_names(p->txn, l->ino_wanted, &names);
+	while (!err && entry_names_take(&names, &key))
+		if (!undo_find(p, key) &&
+		    !memcmp(key.p, l->item->key.p, ENTRY_KEY_HEAD_LEN) &&
+		    tally_path_within(entry_key_path(key), p->op.key))
+			return try_host(p, f, l, l->ino_wanted);
+	return err;
+}
+
 /* Those at the paths that the selected renames took it to. The file has another
  * number there if it was removed and brought back in the meantime. */
 static int offer_renamed(
@@ -259,6 +280,8 @@ int undo_link_plan(struct undo_plan *p)
 			l->item->action = l->action;
 	}
 	err = find_hosts(p, offer_own);
+	if (!err)
+		err = find_hosts(p, offer_unchanged);
 	if (!err)
 		err = find_hosts(p, offer_renamed);
 	if (!err)

@@ -373,6 +373,18 @@ START_TEST(a_file_is_not_linked_to_a_copy_that_it_replaced)
 }
 END_TEST
 
+START_TEST(a_restore_rejoins_an_unchanged_name_in_its_scope)
+{
+	uint64_t point;
+
+	set("in/a", "value");
+	point = link_to("in/a", "in/d/b");
+	run(tfsm_op_rename("in/d", "out"));
+	ck_assert(!restore("in", point));
+	ck_assert_uint_eq(attr_of("in/d/b").ino, attr_of("in/a").ino);
+}
+END_TEST
+
 /* --- targets that depend on what the plan overwrites */
 
 enum { SMALL_HISTORY = 20000 };
@@ -738,6 +750,7 @@ int main(void)
 	    a_locked_name_is_not_separated,
 	    a_directory_that_replaces_a_link_gets_its_own_inode,
 	    a_file_is_not_linked_to_a_copy_that_it_replaced,
+	    a_restore_rejoins_an_unchanged_name_in_its_scope,
 	    a_delta_is_restored_although_its_base_is_not_retained,
 	    a_blob_is_moved_back_although_its_chunks_are_not_retained,
 	    a_key_is_not_linked_to_a_blob_with_its_old_number,

@@ -214,7 +214,7 @@ static int run(struct cmd op)
 		now()[-1].is_known = false;
 	if (revision() != before)
 		state_copy(now());
-	else if (f.r.err)
+	else if (f.r.err || cmd_has(op.type, CMD_T_REMOVES))
 		trace.len = trace_len;
 	return f.r.err;
 }
@@ -685,7 +685,7 @@ static void random_undo(void)
 		random_apply(goal);
 }
 
-START_RANDOM_TEST(every_undo_of_a_random_history_is_right, 2, 4, 16)
+START_RANDOM_TEST(every_undo_of_a_random_history_is_right, 2, 4, 16, 1794962043)
 {
 	seed = run_seed();
 	for (int i = 0; i < HISTORIES; i++) {
