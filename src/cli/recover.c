@@ -172,6 +172,13 @@ static bool recover_is_ahead(
 
 	if (!o->has_report)
 		return o->is_seen && o->last_index > log->last_index;
+	/* After a failed command, every node survives and gives the same
+	 * advice. Following it on each must not create several clusters. */
+	if (r->failed.index && o->last_term == log->last_term &&
+	    o->last_index == log->last_index)
+		return o->m->role == RAFTDIR_VOTER &&
+		       (o->m->id < r->d.node_id ||
+			   dir_self(&r->d)->role != RAFTDIR_VOTER);
 	return o->last_term > log->last_term ||
 	       (o->last_term == log->last_term &&
 		   o->last_index > log->last_index);
@@ -187,11 +194,12 @@ static int recover_check_others(struct recover *r, struct tally_errmsg *msg)
 		if (o->has_report)
 			return tally_fail(msg, TALLY_EMEMBER,
 			    "recover on node %" PRIu64
-			    " instead: its log reaches %" PRIu64
+			    " at %s instead: its log reaches %" PRIu64
 			    " of term %" PRIu64 ", this one %" PRIu64
 			    " of term %" PRIu64,
-			    o->m->id, o->last_index, o->last_term,
-			    r->d.raft.last_index, r->d.raft.last_term);
+			    o->m->id, o->m->address, o->last_index,
+			    o->last_term, r->d.raft.last_index,
+			    r->d.raft.last_term);
 		return tally_fail(msg, TALLY_EMEMBER,
 		    "node %" PRIu64 " was seen with a log up to %" PRIu64
 		    ", this one ends at %" PRIu64
@@ -211,14 +219,16 @@ static int recover_check_refusal(struct recover *r, struct tally_errmsg *msg)
 
 	if (f->index <= r->d.store.state.applied_index)
 		return tally_fail(msg, TALLY_EPERM,
-		    "no command has failed here, or it is already refused");
+		    "no command has failed here, or it is already refused; "
+		    "start tallyd, and see whether its log names one");
 	if (!f->position)
 		return tally_fail(msg, TALLY_EPERM,
 		    "no single command has failed: see `tally doctor -D %s`",
 		    r->d.path);
 	if (!name || strcmp(name, f->name) != 0)
 		return tally_fail(msg, TALLY_EPERM,
-		    "command %s failed: run `tally recover -D %s --refuse %s`",
+		    "the command to refuse is %s: run `tally recover -D %s "
+		    "--refuse %s`",
 		    f->name, r->d.path, f->name);
 	for (struct recover_other *o = r->others; o < r->others + r->n; o++) {
 		if (o->applied_index >= f->index)
@@ -230,11 +240,11 @@ static int recover_check_refusal(struct recover *r, struct tally_errmsg *msg)
 		if (!o->has_report && o->m->role == RAFTDIR_VOTER &&
 		    !r->c->given[CLI_FORCE])
 			return tally_fail(msg, TALLY_EMEMBER,
-			    "node %" PRIu64
-			    " may have executed that command: pass the output "
+			    "node %" PRIu64 " at %s may have executed that "
+					    "command: pass the output "
 			    "of `tally recover -D DIR --report` there, or "
 			    "--force if it is permanently lost",
-			    o->m->id);
+			    o->m->id, o->m->address);
 	}
 	return 0;
 }
