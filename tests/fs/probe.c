@@ -3,7 +3,7 @@
  * empty one. Containers often have /dev/fuse but forbid mount(2). This program
  * shares no code with tallyfs, whose defects must not make its tests skip.
  *
- * Exits with status 0, or with 1 after printing the reason. */
+ * Exits with status 0, or with 77 after printing why mounting is impossible. */
 #include <config.h>
 
 #define FUSE_USE_VERSION 312
@@ -28,12 +28,12 @@ int main(int argc, char **argv)
 		return EXIT_FAILURE;
 	}
 	session = fuse_session_new(&args, &ops, sizeof(ops), NULL);
-	if (session && fuse_session_mount(session, dir) == 0) {
-		fuse_session_unmount(session);
-		status = EXIT_SUCCESS;
-	}
-	if (session)
+	if (session) {
+		status = fuse_session_mount(session, dir) ? 77 : EXIT_SUCCESS;
+		if (status == EXIT_SUCCESS)
+			fuse_session_unmount(session);
 		fuse_session_destroy(session);
+	}
 	fuse_opt_free_args(&args);
 	(void)rmdir(dir);
 	return status;
