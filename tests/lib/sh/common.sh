@@ -245,9 +245,12 @@ doc_block() {
 		END { exit !inside }' "${top_srcdir:?}"/doc/*.md || fail "no guide has a block named $1"
 }
 
-# With empty input, as after a command that has failed, "jq -e" succeeds in version
-# 1.6. This makes it fail, as later versions do.
-if command -v jq >/dev/null; then
+# Version 1.6 of jq takes 50 ms to start, so use a later one if contrib/setup has
+# installed it. The scripts under test still get the system's. In 1.6, "jq -e" also
+# succeeds with empty input, as after a command that has failed; make it fail.
+if [ -x "$top_srcdir/build-tools/bin/jq" ]; then
+	jq() { "$top_srcdir/build-tools/bin/jq" "$@"; }
+elif command -v jq >/dev/null; then
 	jq() (
 		case ${1:-} in -e*) ;; *) exec jq "$@" ;; esac
 		status=0
