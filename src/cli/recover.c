@@ -193,13 +193,11 @@ static int recover_check_others(struct recover *r, struct tally_errmsg *msg)
 			continue;
 		if (o->has_report)
 			return tally_fail(msg, TALLY_EMEMBER,
-			    "recover on node %" PRIu64
-			    " at %s instead: its log reaches %" PRIu64
-			    " of term %" PRIu64 ", this one %" PRIu64
+			    "recover on node %s instead: its log reaches "
+			    "%" PRIu64 " of term %" PRIu64 ", this one %" PRIu64
 			    " of term %" PRIu64,
-			    o->m->id, o->m->address, o->last_index,
-			    o->last_term, r->d.raft.last_index,
-			    r->d.raft.last_term);
+			    o->m->address, o->last_index, o->last_term,
+			    r->d.raft.last_index, r->d.raft.last_term);
 		return tally_fail(msg, TALLY_EMEMBER,
 		    "node %" PRIu64 " was seen with a log up to %" PRIu64
 		    ", this one ends at %" PRIu64
@@ -240,11 +238,11 @@ static int recover_check_refusal(struct recover *r, struct tally_errmsg *msg)
 		if (!o->has_report && o->m->role == RAFTDIR_VOTER &&
 		    !r->c->given[CLI_FORCE])
 			return tally_fail(msg, TALLY_EMEMBER,
-			    "node %" PRIu64 " at %s may have executed that "
-					    "command: pass the output "
+			    "node %s may have executed that "
+			    "command: pass the output "
 			    "of `tally recover -D DIR --report` there, or "
 			    "--force if it is permanently lost",
-			    o->m->id, o->m->address);
+			    o->m->address);
 	}
 	return 0;
 }

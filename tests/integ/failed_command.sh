@@ -187,7 +187,7 @@ cluster_recovers_from() {
 		[.last_term, .last_index, -(.node_id | tonumber)]).key + 1' r1 r2)
 	# Only one node accepts, even if the logs are equal.
 	dir=$work/n$((3 - best))/data
-	refused 1 "recover on node .* at $(peer "$best") instead" refuse r1 r2 r3
+	refused 1 "recover on node .*@$(peer "$best") instead" refuse r1 r2 r3
 	dir=$work/n3/data
 	refused 1 'recover on node' refuse r1 r2
 	refused 1 'this log lacks' refuse r1 r2 --force
