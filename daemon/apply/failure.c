@@ -94,10 +94,12 @@ static void on_crash(int signum)
 
 void failure_begin(uint64_t index, struct tally_bytes entry)
 {
+	if (!failure.dir)
+		return;
 	failure.index = index;
 	failure.entry = entry;
 	errno = 0;
-	restart_on_crash = failure.dir ? on_crash : NULL;
+	restart_on_crash = on_crash;
 }
 
 void failure_end(const struct store_txn *t, int err)
