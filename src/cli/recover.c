@@ -136,12 +136,10 @@ static int recover_read_report(
 		o->last_term = recover_u64(json, "last_term");
 		o->last_index = recover_u64(json, "last_index");
 		o->applied_index = recover_u64(json, "applied_index");
-		if (!r->failed.index && r->c->given[CLI_REFUSE])
-			dir_parse_failed(
-			    cJSON_GetStringValue(
-				cJSON_GetObjectItem(json, "failed_command")),
-			    &r->failed);
 	}
+	/* An interrupted recovery may have removed that member already. */
+	if (!err && !r->failed.index && r->c->given[CLI_REFUSE])
+		dir_parse_failed(cli_field(json, "failed_command"), &r->failed);
 	cJSON_Delete(json);
 	tally_buf_fini(&text);
 	return err;

@@ -79,6 +79,8 @@ test_each_kind_of_failure_is_named_and_refused() {
 
 test_other_failures_are_not_attributed_to_the_command() {
 	for kind in eio enomem alloc thread; do
+		# ThreadSanitizer overwrites errno before it calls a signal handler.
+		[ "$kind:${enable_sanitizers:?}" != alloc:thread ] || continue
 		stopped_by $kind
 		not grep 'command failed' n1/log
 		doctor_passes -D "$dir"
@@ -194,7 +196,9 @@ cluster_recovers_from() {
 	dir=$work/n$best/data
 	refused 1 'may have executed' refuse r1 r2
 
-	# Interrupt the recovery after it has modified the log.
+	# Interrupt the recovery after it has modified the log. It must also resume on a
+	# node that knows of the failure only from a report.
+	[ "$1" != assert ] || rm -f "$dir/FAILED_COMMAND"
 	rm "$dir/log-mark"
 	mkdir "$dir/log-mark"
 	refused 1 log-mark refuse r1 r2 r3
