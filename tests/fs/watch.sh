@@ -55,8 +55,10 @@ wait_for has_lines "$work/y" 2
 
 # --- watches are not listed, so tree walks do not block on them
 [ -z "$(ls -A "$w")" ] || fail "watch/ lists $(ls -A "$w")"
-expect_errno EPERM touch "$w/x"
-expect_errno EPERM rm "$w/x"
+refusal=EPERM
+[ "$(id -u)" -eq 0 ] || refusal=EACCES # the kernel checks the directory's mode first
+expect_errno $refusal touch "$w/x"
+expect_errno $refusal rm "$w/x"
 
 # --- a watch continues after a restart of the daemon
 watch after "$work/after"

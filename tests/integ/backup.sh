@@ -87,7 +87,8 @@ check_restore() {
 	tally ls -r '' --limit 100000 >"$work/old"
 	tally get slot/0/1 >"$work/old-value" || :
 	stop_daemon
-	if [ "$(id -u)" -eq 0 ]; then # for a service that is not root
+	# For a service that is not root. root_links.sh covers a root that may not mount.
+	if [ "$(id -u)" -eq 0 ] && unshare --mount true; then
 		mkdir -p "$work/service/data"
 		chown nobody "$work/service/data"
 		restore_to service "$work/copy"
