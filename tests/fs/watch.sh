@@ -56,9 +56,9 @@ wait_for has_lines "$work/y" 2
 # --- watches are not listed, so tree walks do not block on them
 [ -z "$(ls -A "$w")" ] || fail "watch/ lists $(ls -A "$w")"
 refusal=EPERM
-[ "$(id -u)" -eq 0 ] || refusal=EACCES # the kernel checks the directory's mode first
+[ "$(id -u)" -eq 0 ] || refusal=EACCES # the mode forbids writing
 expect_errno $refusal touch "$w/x"
-expect_errno $refusal rm "$w/x"
+expect_errno EPERM rm "$w/x"
 
 # --- a watch continues after a restart of the daemon
 watch after "$work/after"
