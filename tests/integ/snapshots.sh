@@ -42,10 +42,24 @@ write_on() {
 	done
 }
 
+# write_makes_snapshot N COUNT: after another write, node N has taken more than COUNT.
+write_makes_snapshot() {
+	write_values 100000 medium/1 && at "$1" metric_exceeds tally_raft_snapshots_total "$2"
+}
+
+# leave_behind WRITES: crash node 3, and wait until no other log has its next entry.
+# A node postpones the compaction of its log while its disk is slow.
+leave_behind() {
+	crash 3
+	write_values 10000 "small/[1-$1]"
+	for voter in 1 2; do
+		wait_for write_makes_snapshot $voter "$(at $voter metric tally_raft_snapshots_total)"
+	done
+}
+
 # Return while node 3 fetches a snapshot.
 begin_transfer() {
-	crash 3
-	write_values 10000 'small/[1-200]'
+	leave_behind 200
 	begun=$(count 3 'fetching a snapshot from=')
 	launch 3
 	wait_closely has_begun 3 $((begun + 1))
@@ -96,8 +110,7 @@ wait_for has_copies 3 1
 
 # The node is down until the log has been truncated.
 before=$(copies 3)
-crash 3
-write_values 10000 'small/[1-300]'
+leave_behind 300
 launch 3
 wait_for has_copies 3 $((before + 1))
 wait_for are_identical 1 3
