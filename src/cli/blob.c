@@ -150,7 +150,7 @@ static mode_t out_new_mode(void)
 }
 
 /* Examine an existing output, and resolve its links into *out_path, which the
- * caller frees. */
+ * caller frees. It is NULL unless this is a regular file with a name. */
 static int out_examine(struct blob_out *o, struct stat *out, char **out_path)
 {
 	int fd, err = tally_file_open(NULL, o->path, O_PATH, &fd, &o->msg);
@@ -168,7 +168,7 @@ static int out_examine(struct blob_out *o, struct stat *out, char **out_path)
 }
 
 /* Open the output. A regular file is replaced atomically, preserving its owner
- * and mode; a device or pipe is written directly. */
+ * and mode; a device, pipe or unlinked file is written directly. */
 static int out_open(struct blob_out *o)
 {
 	struct stat st = {0};
@@ -180,13 +180,19 @@ static int out_open(struct blob_out *o)
 		o->fd = STDOUT_FILENO;
 	if (o->fd >= 0)
 		return 0;
-	err = out_examine(o, &st, &target);
+	/* Another download may replace the file while it is examined. Only a
+	 * file named through /dev/fd is unlinked every time. */
+	for (int attempt = 0; attempt < 100; attempt++) {
+		err = out_examine(o, &st, &target);
+		if (err || target || !S_ISREG(st.st_mode))
+			break;
+	}
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
 	exists = !err;
-	if (exists && !S_ISREG(st.st_mode))
+	if (exists && !target)
 		return tally_file_open(
-		    NULL, o->path, O_WRONLY, &o->fd, &o->msg);
+		    NULL, o->path, O_WRONLY | O_TRUNC, &o->fd, &o->msg);
 	err = tally_new_file_open(
 	    NULL, target ? target : o->path, 0, &o->file, &o->msg);
 	free(target);

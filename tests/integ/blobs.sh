@@ -78,6 +78,14 @@ test_cli() {
 	cmp "$work/got/old" "$work/file"
 	[ -L "$work/got/link" ] || fail "a link was replaced"
 	[ "$(stat -c %a "$work/got/old")" = 640 ] || fail "$(stat "$work/got/old")"
+	# The link also remains if its target has lost its name, as in that race.
+	exec 7<"$work/got/old"
+	rm "$work/got/old"
+	ln -sf /dev/fd/7 "$work/got/link"
+	tally blob get x/empty "$work/got/link"
+	[ -L "$work/got/link" ] || fail "the link to an unlinked file was replaced"
+	cmp /dev/fd/7 /dev/null
+	exec 7<&-
 	rm -r "$work/got"
 	[ -z "$(tally blob get x/empty)" ] || fail "the empty blob has content"
 	expect_status 0 tally blob ls x
