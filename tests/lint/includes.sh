@@ -14,9 +14,9 @@ awk '
 			rank[tree "/" list[i]] = ++ranks
 		rank[tree] = ++ranks
 	}
-	function directory(path) {
-		sub("/[^/]*$", "", path)
-		return path
+	# Subdirectories belong to the subsystem that contains them.
+	function directory(path,    list) {
+		return split(path, list, "/") > 2 ? list[1] "/" list[2] : list[1]
 	}
 	function reject(reason) {
 		print "FAIL: " FILENAME ":" FNR ": " header ": " reason
@@ -43,7 +43,7 @@ awk '
 		restrict("fuse|fs/", "fs/")
 		restrict("daemon/", "daemon/")
 		restrict("store/", "src/(store|fsm|repo|audit)/|src/offline/(peek[.][ch]|salvage[.]c)|daemon/")
-		restrict("fsm/", "src/(fsm/|(repo/(changes|filter|plan)|offline/salvage)[.]c)|daemon/")
+		restrict("fsm/", "src/(fsm/|(repo/([a-z]*/)?(changes|filter|plan)|offline/salvage)[.]c)|daemon/")
 		restrict("blob/", "src/(blob|repo)/|daemon/")
 		restrict("offline/", "src/(offline|cli)/|daemon/(consensus|repair)/")
 		restrict("client/", "src/(client|libtally|mirror|cli)/|fs/")
