@@ -80,58 +80,58 @@ libcore_a_SOURCES = \
 	src/blob/chunk_priv.h \
 	src/fsm/effect.c \
 	src/fsm/effect.h \
+	src/fsm/entry/fsm_access.c \
+	src/fsm/entry/fsm_chunk.c \
+	src/fsm/entry/fsm_dir.c \
+	src/fsm/entry/fsm_entry.c \
+	src/fsm/entry/fsm_expire.c \
+	src/fsm/entry/fsm_link.c \
+	src/fsm/entry/fsm_parents.c \
+	src/fsm/entry/fsm_rename.c \
+	src/fsm/entry/fsm_txn.c \
+	src/fsm/entry/fsm_value.c \
 	src/fsm/fsm.c \
 	src/fsm/fsm.h \
-	src/fsm/fsm_access.c \
-	src/fsm/fsm_chunk.c \
-	src/fsm/fsm_counter.c \
-	src/fsm/fsm_deadlock.c \
-	src/fsm/fsm_dir.c \
-	src/fsm/fsm_entry.c \
 	src/fsm/fsm_event.c \
-	src/fsm/fsm_expire.c \
 	src/fsm/fsm_feed.c \
 	src/fsm/fsm_head.c \
-	src/fsm/fsm_history.c \
-	src/fsm/fsm_history_chunk.c \
-	src/fsm/fsm_history_gap.c \
-	src/fsm/fsm_history_limit.c \
-	src/fsm/fsm_history_lost.c \
 	src/fsm/fsm_idem.c \
-	src/fsm/fsm_link.c \
-	src/fsm/fsm_lock.c \
-	src/fsm/fsm_reclaim.c \
 	src/fsm/fsm_lost.c \
 	src/fsm/fsm_lost.h \
-	src/fsm/fsm_parents.c \
 	src/fsm/fsm_priv.h \
-	src/fsm/fsm_rename.c \
-	src/fsm/fsm_restore.c \
 	src/fsm/fsm_rollout.c \
-	src/fsm/fsm_session.c \
-	src/fsm/fsm_tenant.c \
-	src/fsm/fsm_tree.c \
-	src/fsm/fsm_tenant_delete.c \
-	src/fsm/fsm_txn.c \
-	src/fsm/fsm_undo.c \
-	src/fsm/fsm_value.c \
-	src/fsm/history.h \
-	src/fsm/history_paths.c \
-	src/fsm/history_paths.h \
-	src/fsm/history_read.c \
-	src/fsm/history_window.c \
+	src/fsm/history/fsm_history.c \
+	src/fsm/history/fsm_history_chunk.c \
+	src/fsm/history/fsm_history_gap.c \
+	src/fsm/history/fsm_history_limit.c \
+	src/fsm/history/fsm_history_lost.c \
+	src/fsm/history/history.h \
+	src/fsm/history/history_paths.c \
+	src/fsm/history/history_paths.h \
+	src/fsm/history/history_read.c \
+	src/fsm/history/history_window.c \
+	src/fsm/lock/fsm_deadlock.c \
+	src/fsm/lock/fsm_lock.c \
+	src/fsm/lock/fsm_reclaim.c \
+	src/fsm/lock/fsm_session.c \
+	src/fsm/lock/query_lock.c \
 	src/fsm/query.c \
 	src/fsm/query.h \
 	src/fsm/query_event.c \
-	src/fsm/query_lock.c \
-	src/fsm/tenant.h \
-	src/fsm/undo.h \
-	src/fsm/undo_check.c \
-	src/fsm/undo_link.c \
-	src/fsm/undo_plan.c \
-	src/fsm/undo_priv.h \
-	src/fsm/undo_select.c \
-	src/fsm/undo_tree.c \
+	src/fsm/tenant/fsm_counter.c \
+	src/fsm/tenant/fsm_tenant.c \
+	src/fsm/tenant/fsm_tenant_delete.c \
+	src/fsm/tenant/tenant.h \
+	src/fsm/undo/fsm_restore.c \
+	src/fsm/undo/fsm_tree.c \
+	src/fsm/undo/fsm_undo.c \
+	src/fsm/undo/undo.h \
+	src/fsm/undo/undo_check.c \
+	src/fsm/undo/undo_link.c \
+	src/fsm/undo/undo_plan.c \
+	src/fsm/undo/undo_priv.h \
+	src/fsm/undo/undo_select.c \
+	src/fsm/undo/undo_tree.c \
 	src/object/backend.h \
 	src/object/bucket.c \
 	src/object/credential_sources.c \

@@ -12,7 +12,7 @@
 #include "base/text.h"
 #include "daemon/http/http.h"
 #include "daemon/service/key_store.h"
-#include "fsm/tenant.h"
+#include "fsm/tenant/tenant.h"
 #include "wire/json.h"
 
 enum {

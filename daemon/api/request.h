@@ -87,7 +87,8 @@ struct access {
 	struct key_id key;   /* the key or alias that was presented */
 	uint64_t alias_revision;
 	int64_t expires_at_ms; /* of the key; 0 = never */
-	/* Identifies the tenant, if has_seen_tenant; see fsm/tenant.h. */
+	/* Identifies the tenant, if has_seen_tenant; see fsm/tenant/tenant.h.
+	 */
 	uint64_t tenant_created;
 	bool has_seen_tenant;
 	bool has_key;

@@ -29,7 +29,7 @@
 #include "daemon/api/read_barrier.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 
 _Static_assert(
     sizeof(struct access) <= HTTP_CONTEXT_MAX, "each connection holds a copy");

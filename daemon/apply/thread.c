@@ -21,7 +21,7 @@
 #include "daemon/util/restart.h"
 #include "fsm/fsm.h"
 #include "fsm/query.h"
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 #include "store/bad_record.h"
 
 enum {

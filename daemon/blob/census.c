@@ -18,7 +18,7 @@
 #include "daemon/blob/blob_priv.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 #include "fsm/query.h"
 
 enum {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Patches between chunks, which the history retains in place of the chunks that
- * appends and small writes replace; see fsm/fsm_history_chunk.c. */
+ * appends and small writes replace; see fsm/history/fsm_history_chunk.c. */
 #include <config.h>
 
 #include "daemon/blob/blob_priv.h"
@@ -10,7 +10,7 @@
 #include <sys/param.h>
 
 #include "base/mem.h"
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 #include "fsm/query.h"
 #include "wire/chunk_patch.h"
 

@@ -5,7 +5,7 @@
 #include "daemon/blob/blob_priv.h"
 
 #include "daemon/metrics/metrics.h"
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 #include "wire/stage.h"
 
 void blob_sort(struct tally_buf *hashes)

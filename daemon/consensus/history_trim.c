@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The leader's part in bounding the history (fsm/fsm_history_limit.c): the disk
- * space that it reports in each log entry, and the trimming that it proposes.
+/* The leader's part in bounding the history (fsm/history/fsm_history_limit.c):
+ * the disk space that it reports in each log entry, and the trimming that it
+ * proposes.
  *
  * Ages are measured with a clock that follows the cluster's, but advances at
  * most CATCH_UP_FACTOR times as fast as the monotonic one. It starts from the
@@ -16,7 +17,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "daemon/util/cluster_clock.h"
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 
 enum {
 	CATCH_UP_FACTOR = 10,

@@ -17,7 +17,7 @@
 #include "daemon/handlers/compare.h"
 #include "daemon/handlers/scan.h"
 #include "daemon/recovery/past.h"
-#include "fsm/history_paths.h"
+#include "fsm/history/history_paths.h"
 
 /* One of the two states: a rebuilt one, or else a revision in the history. */
 struct source {

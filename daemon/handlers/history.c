@@ -21,7 +21,7 @@
 #include "daemon/handlers/compare.h"
 #include "daemon/handlers/scan.h"
 #include "daemon/recovery/past.h"
-#include "fsm/history_paths.h"
+#include "fsm/history/history_paths.h"
 #include "wire/history_author.h"
 
 enum { FIND_BATCH = 2048, AUTHOR_TEXT_MAX = 2048 };

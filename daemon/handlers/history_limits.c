@@ -10,7 +10,7 @@
 #include "base/text.h"
 #include "daemon/api/point.h"
 #include "daemon/util/cluster_clock.h"
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 #include "wire/units.h"
 
 enum {

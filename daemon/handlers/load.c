@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Stores a batch of dump records: as one transaction for `load`, and as the
- * items of a tree for `apply` (fsm/fsm_tree.c). */
+ * items of a tree for `apply` (fsm/undo/fsm_tree.c). */
 #include <config.h>
 
 #include "daemon/handlers/blob.h"

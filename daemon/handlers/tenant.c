@@ -2,9 +2,9 @@
 /* Creating, listing and deleting tenants.
  *
  * A deletion is one command that is repeated until nothing is left
- * (fsm/tenant.h). The node that received the request repeats it while the
- * client waits. The leader also searches for unfinished deletions, so that one
- * survives its client, its node, and a restore from a backup that was taken
+ * (fsm/tenant/tenant.h). The node that received the request repeats it while
+ * the client waits. The leader also searches for unfinished deletions, so that
+ * one survives its client, its node, and a restore from a backup that was taken
  * meanwhile. */
 #include <config.h>
 

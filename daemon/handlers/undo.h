@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * A request to revert or restore. It waits for one of a few job threads, which
- * resolves its points, previews its plan (fsm/undo.h), makes sure that the
+ * resolves its points, previews its plan (fsm/undo/undo.h), makes sure that the
  * chunks of its blobs are stored, and proposes one command. The state machine
  * then plans again, so nothing depends on the preview being current.
  *
@@ -12,7 +12,7 @@
 
 #include "daemon/api/request.h"
 #include "daemon/recovery/past.h"
-#include "fsm/undo.h"
+#include "fsm/undo/undo.h"
 
 /* Allocated in the arena of its request. The job owns it while it runs. */
 struct undo {

@@ -8,7 +8,7 @@
 
 #include "base/job.h"
 #include "daemon/service/host.h"
-#include "fsm/undo.h"
+#include "fsm/undo/undo.h"
 
 enum { JOB_PATIENCE_MS = 60000 }; /* for a quorum, or for this node's store */
 
@@ -28,7 +28,7 @@ bool job_pause(struct job *j, tally_msec deadline_ms);
 int job_execute(struct job *j, const struct cmd *cmd, bool needs_space,
     struct cmd_result *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Execute a command that applies a plan (fsm/undo.h), under a random
+/* Execute a command that applies a plan (fsm/undo/undo.h), under a random
  * idempotency key unless it has one. *out_revision is 0 if nothing has changed.
  * A refused plan is explained in msg. */
 int job_undo(struct job *j, const struct cmd *cmd, bool needs_space,

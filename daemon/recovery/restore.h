@@ -2,15 +2,15 @@
  *
  * The online restore from a source outside the history. It copies the selected
  * records of a recovery point to a scratch directory, stages the differences
- * through the log, and commits; see fsm/fsm_restore.c. Chunks are fetched one
- * at a time, if the cluster lacks them. API thread only, unless noted.
+ * through the log, and commits; see fsm/undo/fsm_restore.c. Chunks are fetched
+ * one at a time, if the cluster lacks them. API thread only, unless noted.
  */
 #ifndef TALLY_DAEMON_RECOVERY_RESTORE_H
 #define TALLY_DAEMON_RECOVERY_RESTORE_H
 
 #include "base/job.h"
 #include "daemon/service/host.h"
-#include "fsm/undo.h"
+#include "fsm/undo/undo.h"
 #include "repo/resolve.h"
 #include "repo/restore.h"
 

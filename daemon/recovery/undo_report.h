@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Describes the plan or the result of a revert or restore (fsm/undo.h) to the
- * client. Any thread.
+ * Describes the plan or the result of a revert or restore (fsm/undo/undo.h) to
+ * the client. Any thread.
  */
 #ifndef TALLY_DAEMON_RECOVERY_UNDO_REPORT_H
 #define TALLY_DAEMON_RECOVERY_UNDO_REPORT_H
 
 #include "base/json_writer.h"
-#include "fsm/undo.h"
+#include "fsm/undo/undo.h"
 
 /* One array in a response, which is cut at 16 MiB. It must not be moved. */
 struct undo_list {

@@ -12,7 +12,7 @@
  * each further substantial drop.
  *
  * The history's records count as available too, since every write trims more
- * than it adds while space is short (fsm/fsm_history_limit.c).
+ * than it adds while space is short (fsm/history/fsm_history_limit.c).
  */
 #ifndef TALLY_DAEMON_UTIL_DISK_SPACE_H
 #define TALLY_DAEMON_UTIL_DISK_SPACE_H

@@ -3,8 +3,8 @@
  *
  * Such a lock is marked as lost, and remembers its session in held.expired.
  * It is then requested in a new session, and the daemon grants it only if no
- * conflicting lock was granted in between (src/fsm/fsm_reclaim.c). A refusal
- * makes the loss final.
+ * conflicting lock was granted in between (src/fsm/lock/fsm_reclaim.c). A
+ * refusal makes the loss final.
  *
  * A change may be buffered or in flight under the old session. It is sent again
  * under the new one only if no lock at all has been lost since, because the

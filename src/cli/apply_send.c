@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Sends the differences of `tally apply`. The last batch is the commit, and any
- * earlier ones are staged; see fsm/fsm_tree.c. */
+ * earlier ones are staged; see fsm/undo/fsm_tree.c. */
 #include <config.h>
 
 #include "cli/apply.h"

@@ -9,7 +9,7 @@
 
 #include "fsm/effect.h"
 #include "fsm/fsm.h"
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 #include "fsm/query.h"
 #include "wire/entry.h"
 #include "wire/lock.h"

@@ -11,8 +11,8 @@
 #include <stdbool.h>
 
 #include "fsm/fsm.h"
-#include "fsm/history.h"
-#include "fsm/tenant.h"
+#include "fsm/history/history.h"
+#include "fsm/tenant/tenant.h"
 #include "store/store.h"
 #include "wire/attr.h"
 #include "wire/entry.h"

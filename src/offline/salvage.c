@@ -12,7 +12,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "fsm/fsm.h"
-#include "fsm/tenant.h"
+#include "fsm/tenant/tenant.h"
 #include "store/salvage.h"
 #include "wire/entry.h"
 #include "wire/topic.h"

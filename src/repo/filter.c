@@ -6,7 +6,7 @@
 
 #include <string.h>
 
-#include "fsm/tenant.h"
+#include "fsm/tenant/tenant.h"
 #include "wire/api_key.h"
 #include "wire/entry.h"
 

@@ -47,7 +47,8 @@ enum store_db {
 	STORE_LOCK,    /* kind, ino -> locks and waits; in the state hash */
 	STORE_INODE,   /* inode number -> entry keys, except for events */
 	STORE_STAGE,   /* what a restore or an apply will set; wire/stage.h */
-	STORE_HISTORY, /* tenant, revision -> change; see fsm/history.h */
+	STORE_HISTORY, /* tenant, revision -> change; see fsm/history/history.h
+			*/
 	STORE_VERSION, /* entry key, revision -> kind of that change */
 	STORE_DB_COUNT,
 };

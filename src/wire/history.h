@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Encoding of the history; see fsm/history.h and doc/dev/FORMAT.md. Decoders
- * return 0, TALLY_EVERSION or TALLY_ECORRUPT, and their results point into the
- * input. Encoders append to out, and record failures in out->err.
+ * Encoding of the history; see fsm/history/history.h and doc/dev/FORMAT.md.
+ * Decoders return 0, TALLY_EVERSION or TALLY_ECORRUPT, and their results point
+ * into the input. Encoders append to out, and record failures in out->err.
  */
 #ifndef TALLY_WIRE_HISTORY_H
 #define TALLY_WIRE_HISTORY_H
@@ -136,7 +136,7 @@ void history_change_encode(
 int history_change_decode(struct tally_bytes key, struct tally_bytes value,
     struct history_change *out) TALLY_MUST_CHECK;
 
-/* --- retained chunks; see fsm/fsm_history_chunk.c */
+/* --- retained chunks; see fsm/history/fsm_history_chunk.c */
 
 struct history_chunk {
 	uint32_t count; /* of references; 0 if not retained */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Encoding of the staging area of an online restore and of `tally apply`; see
- * doc/dev/FORMAT.md, fsm/fsm_restore.c and fsm/fsm_tree.c.
+ * doc/dev/FORMAT.md, fsm/undo/fsm_restore.c and fsm/undo/fsm_tree.c.
  */
 #ifndef TALLY_WIRE_STAGE_H
 #define TALLY_WIRE_STAGE_H

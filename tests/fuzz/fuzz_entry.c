@@ -10,8 +10,8 @@
 #include <string.h>
 
 #include "fsm/fsm.h"
-#include "fsm/tenant.h"
-#include "fsm/undo.h"
+#include "fsm/tenant/tenant.h"
+#include "fsm/undo/undo.h"
 #include "store/split.h"
 #include "wire/chunk_patch.h"
 #include "wire/event.h"

@@ -7,7 +7,7 @@
 #include <sys/param.h>
 
 #include "fsm/fsm.h"
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 #include "store/chunk_index.h"
 
 /* Each figure is what was counted minus what is recorded, over all tenants. */

@@ -10,7 +10,7 @@
 #include <stdbool.h>
 
 #include "fsm/fsm.h"
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 #include "lib/audit.h"
 #include "lib/gen.h"
 #include "sim/sim.h"

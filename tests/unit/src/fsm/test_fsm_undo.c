@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "fsm/undo.h"
+#include "fsm/undo/undo.h"
 
 enum { USER = 1000, ROUNDS = 60 };
 

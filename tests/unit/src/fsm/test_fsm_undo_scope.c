@@ -7,7 +7,7 @@
 #include "lib/trial.h"
 
 #include "base/clock.h"
-#include "fsm/undo.h"
+#include "fsm/undo/undo.h"
 
 enum { USER = 1000, OTHER = 1001, GROUP = 100, FOREIGN_GROUP = 7 };
 

@@ -14,7 +14,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "fsm/undo.h"
+#include "fsm/undo/undo.h"
 #include "lib/audit.h"
 #include "wire/stage.h"
 

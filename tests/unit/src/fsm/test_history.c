@@ -2,7 +2,7 @@
 /* The history must reproduce what the queries returned at each revision. */
 #include <config.h>
 
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -2,7 +2,7 @@
 /* Tests of the history's limits and gaps. */
 #include <config.h>
 
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "blob/chunk.h"
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 #include "lib/fsm.h"
 #include "lib/run.h"
 #include "lib/trial.h"

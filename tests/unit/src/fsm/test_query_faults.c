@@ -9,7 +9,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "fsm/history_paths.h"
+#include "fsm/history/history_paths.h"
 
 enum { TENANT = 1 /* the ID of "default" */ };
 

@@ -2,7 +2,7 @@
 /* Decides what becomes of each selected path; see undo.h. */
 #include <config.h>
 
-#include "fsm/undo_priv.h"
+#include "fsm/undo/undo_priv.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -6,7 +6,7 @@
  * before planning, so that what is applied is exactly what was checked. */
 #include <config.h>
 
-#include "fsm/undo_priv.h"
+#include "fsm/undo/undo_priv.h"
 
 #include <sys/stat.h>
 

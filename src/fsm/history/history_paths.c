@@ -3,7 +3,7 @@
  */
 #include <config.h>
 
-#include "fsm/history_paths.h"
+#include "fsm/history/history_paths.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -3,7 +3,7 @@
  * see undo.h. */
 #include <config.h>
 
-#include "fsm/undo_priv.h"
+#include "fsm/undo/undo_priv.h"
 
 #include <stdlib.h>
 #include <string.h>

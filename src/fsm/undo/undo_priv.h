@@ -7,7 +7,7 @@
 #define TALLY_FSM_UNDO_PRIV_H
 
 #include "fsm/fsm_priv.h"
-#include "fsm/undo.h"
+#include "fsm/undo/undo.h"
 
 static const uint32_t UNDO_NO_ITEM = UINT32_MAX;
 

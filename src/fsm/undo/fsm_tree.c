@@ -18,7 +18,7 @@
  *    max_store_bytes, and they retain their chunks. */
 #include <config.h>
 
-#include "fsm/undo_priv.h"
+#include "fsm/undo/undo_priv.h"
 
 #include "base/clock.h"
 

@@ -2,7 +2,7 @@
 /* Applies the plan of a revert or restore under one revision; see undo.h. */
 #include <config.h>
 
-#include "fsm/undo_priv.h"
+#include "fsm/undo/undo_priv.h"
 
 #include <string.h>
 

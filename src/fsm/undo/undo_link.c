@@ -12,7 +12,7 @@
  * excludes directories, and if no other item needs that inode for itself. */
 #include <config.h>
 
-#include "fsm/undo_priv.h"
+#include "fsm/undo/undo_priv.h"
 
 #include <sodium.h>
 #include <stdlib.h>

@@ -6,7 +6,7 @@
 #ifndef TALLY_FSM_HISTORY_PATHS_H
 #define TALLY_FSM_HISTORY_PATHS_H
 
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 
 /* The changes of one path in one revision, other than HISTORY_TOUCH. */
 struct history_summary {

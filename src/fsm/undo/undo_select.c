@@ -2,7 +2,7 @@
 /* Selection of the paths that a revert or restore concerns; see undo.h. */
 #include <config.h>
 
-#include "fsm/undo_priv.h"
+#include "fsm/undo/undo_priv.h"
 
 #include <stdlib.h>
 #include <string.h>

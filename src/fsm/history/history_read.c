@@ -2,7 +2,7 @@
 /* Lookups and cursors in a past state, and the search for changes by path. */
 #include <config.h>
 
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -2,7 +2,7 @@
 /* What the history covers, its changes in order of time, and its chunks. */
 #include <config.h>
 
-#include "fsm/history.h"
+#include "fsm/history/history.h"
 
 #include <string.h>
 #include <sys/param.h>
