@@ -158,24 +158,28 @@ libcore_a_SOURCES = \
 	src/offline/salvage.h \
 	src/repo/blob_bucket.c \
 	src/repo/blob_bucket.h \
-	src/repo/catalog.c \
-	src/repo/changes.c \
-	src/repo/changes.h \
 	src/repo/chunk.c \
 	src/repo/crypt.c \
 	src/repo/crypt.h \
-	src/repo/describe.c \
-	src/repo/describe.h \
 	src/repo/envelope.c \
 	src/repo/envelope.h \
-	src/repo/filter.c \
-	src/repo/filter.h \
-	src/repo/journal_writer.c \
-	src/repo/journal_writer.h \
-	src/repo/keeper.c \
-	src/repo/keeper.h \
-	src/repo/layer.c \
-	src/repo/layer.h \
+	src/repo/journal/journal_writer.c \
+	src/repo/journal/journal_writer.h \
+	src/repo/journal/segment.c \
+	src/repo/journal/segment_append.c \
+	src/repo/journal/segment_priv.h \
+	src/repo/journal/timeline.c \
+	src/repo/journal/timeline.h \
+	src/repo/keeper/describe.c \
+	src/repo/keeper/describe.h \
+	src/repo/keeper/keeper.c \
+	src/repo/keeper/keeper.h \
+	src/repo/keeper/policy.c \
+	src/repo/keeper/policy.h \
+	src/repo/keeper/schedule.c \
+	src/repo/keeper/schedule.h \
+	src/repo/keeper/survey.c \
+	src/repo/keeper/survey.h \
 	src/repo/legacy.c \
 	src/repo/legacy.h \
 	src/repo/legacy_file.c \
@@ -183,45 +187,41 @@ libcore_a_SOURCES = \
 	src/repo/legacy_priv.h \
 	src/repo/lock.c \
 	src/repo/lock.h \
-	src/repo/manifest.c \
-	src/repo/manifest.h \
-	src/repo/manifest_priv.h \
 	src/repo/object.c \
 	src/repo/object_priv.h \
-	src/repo/plan.c \
-	src/repo/plan.h \
-	src/repo/point.c \
-	src/repo/point.h \
-	src/repo/policy.c \
-	src/repo/policy.h \
-	src/repo/replay.c \
 	src/repo/repo.c \
 	src/repo/repo.h \
-	src/repo/resolve.c \
-	src/repo/resolve.h \
-	src/repo/restore.c \
-	src/repo/restore.h \
-	src/repo/schedule.c \
-	src/repo/schedule.h \
-	src/repo/segment.c \
-	src/repo/segment_append.c \
-	src/repo/segment_priv.h \
-	src/repo/snapshot.h \
-	src/repo/snapshot_read.c \
-	src/repo/snapshot_write.c \
-	src/repo/sorter.c \
-	src/repo/sorter.h \
-	src/repo/source.c \
-	src/repo/source.h \
-	src/repo/survey.c \
-	src/repo/survey.h \
-	src/repo/tar.h \
-	src/repo/tar_export.c \
-	src/repo/tar_store.c \
-	src/repo/timeline.c \
-	src/repo/timeline.h \
-	src/repo/ustar.c \
-	src/repo/ustar.h \
+	src/repo/restore/plan.c \
+	src/repo/restore/plan.h \
+	src/repo/restore/point.c \
+	src/repo/restore/point.h \
+	src/repo/restore/replay.c \
+	src/repo/restore/resolve.c \
+	src/repo/restore/resolve.h \
+	src/repo/restore/restore.c \
+	src/repo/restore/restore.h \
+	src/repo/restore/sorter.c \
+	src/repo/restore/sorter.h \
+	src/repo/restore/source.c \
+	src/repo/restore/source.h \
+	src/repo/snapshot/catalog.c \
+	src/repo/snapshot/changes.c \
+	src/repo/snapshot/changes.h \
+	src/repo/snapshot/filter.c \
+	src/repo/snapshot/filter.h \
+	src/repo/snapshot/layer.c \
+	src/repo/snapshot/layer.h \
+	src/repo/snapshot/manifest.c \
+	src/repo/snapshot/manifest.h \
+	src/repo/snapshot/manifest_priv.h \
+	src/repo/snapshot/snapshot.h \
+	src/repo/snapshot/snapshot_read.c \
+	src/repo/snapshot/snapshot_write.c \
+	src/repo/tar/tar.h \
+	src/repo/tar/tar_export.c \
+	src/repo/tar/tar_store.c \
+	src/repo/tar/ustar.c \
+	src/repo/tar/ustar.h \
 	src/store/bad_list.c \
 	src/store/bad_record.c \
 	src/store/bad_record.h \

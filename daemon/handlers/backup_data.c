@@ -13,7 +13,7 @@
 #include "base/mem.h"
 #include "daemon/recovery/backups.h"
 #include "daemon/recovery/upkeep.h"
-#include "repo/tar.h"
+#include "repo/tar/tar.h"
 
 enum {
 	READ_SIZE = 1 << 20,

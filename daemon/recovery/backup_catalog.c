@@ -14,9 +14,9 @@
 #include "daemon/recovery/backup_peer.h"
 #include "daemon/recovery/upkeep.h"
 #include "daemon/util/cluster_clock.h"
-#include "repo/describe.h"
+#include "repo/keeper/describe.h"
 #include "daemon/util/alarm.h"
-#include "repo/snapshot.h"
+#include "repo/snapshot/snapshot.h"
 
 enum { SURVEY_FLUSH_MS = 2000 };
 

@@ -14,7 +14,7 @@
 #include "daemon/recovery/upkeep.h"
 #include "daemon/repair/record.h"
 #include "daemon/util/cluster_clock.h"
-#include "repo/snapshot.h"
+#include "repo/snapshot/snapshot.h"
 #include "store/bad_record.h"
 
 enum { REMEMBERED_MAX = 8, ID_ATTEMPTS = 8 };

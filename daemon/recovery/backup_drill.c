@@ -16,7 +16,7 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/recovery/upkeep.h"
 #include "daemon/util/alarm.h"
-#include "repo/snapshot.h"
+#include "repo/snapshot/snapshot.h"
 
 /* Disk space per byte of records, allowing for partly filled pages. */
 enum { DRILL_SPACE_FACTOR = 2 };

@@ -18,7 +18,7 @@
 #include "daemon/recovery/upkeep.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
-#include "repo/schedule.h"
+#include "repo/keeper/schedule.h"
 
 #define SCHEDULE_LABEL "scheduled"
 

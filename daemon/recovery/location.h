@@ -10,7 +10,7 @@
 #define TALLY_DAEMON_RECOVERY_LOCATION_H
 
 #include "daemon/service/host.h"
-#include "repo/resolve.h"
+#include "repo/restore/resolve.h"
 
 /* Holds the key. Must be added before the other recovery services. */
 extern const struct service location_service;

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#include "repo/survey.h"
+#include "repo/keeper/survey.h"
 
 struct walk {
 	struct past_journal *order;

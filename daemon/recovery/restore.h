@@ -11,8 +11,8 @@
 #include "base/job.h"
 #include "daemon/service/host.h"
 #include "fsm/undo/undo.h"
-#include "repo/resolve.h"
-#include "repo/restore.h"
+#include "repo/restore/resolve.h"
+#include "repo/restore/restore.h"
 
 /* Must be added after location_service. */
 extern const struct service restore_service;

@@ -16,7 +16,7 @@
 #include "daemon/recovery/undo_report.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
-#include "repo/plan.h"
+#include "repo/restore/plan.h"
 
 enum {
 	BATCH_BYTES = 128 << 10, /* of the items in one command */

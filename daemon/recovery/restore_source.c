@@ -12,8 +12,8 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "daemon/recovery/job_command.h"
-#include "repo/filter.h"
-#include "repo/source.h"
+#include "repo/snapshot/filter.h"
+#include "repo/restore/source.h"
 
 #define SCRATCH_PREFIX "restore.tmp-"
 

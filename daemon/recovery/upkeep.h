@@ -14,7 +14,7 @@
 #define TALLY_DAEMON_RECOVERY_UPKEEP_H
 
 #include "daemon/recovery/location.h"
-#include "repo/keeper.h"
+#include "repo/keeper/keeper.h"
 
 /* Must be added after location_service. */
 extern const struct service upkeep_service;

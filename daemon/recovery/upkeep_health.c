@@ -16,7 +16,7 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
-#include "repo/schedule.h"
+#include "repo/keeper/schedule.h"
 #include "store/journal.h"
 
 enum {

@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "repo/restore.h"
+#include "repo/restore/restore.h"
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/mem.h"

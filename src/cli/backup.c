@@ -9,7 +9,7 @@
 #include "base/mem.h"
 #include "cli/columns.h"
 #include "cli/location.h"
-#include "repo/snapshot.h"
+#include "repo/snapshot/snapshot.h"
 #include "wire/point.h"
 
 static void print_warning(const cJSON *json, const char *member)

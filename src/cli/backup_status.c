@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* `tally backup status`, which prints the document of repo/describe.h, and
- * `tally backup prune`. */
+/* `tally backup status`, which prints the document of repo/keeper/describe.h,
+ * and `tally backup prune`. */
 #include <config.h>
 
 #include <stdlib.h>

@@ -6,7 +6,7 @@
 #define TALLY_CLI_LOCATION_H
 
 #include "cli/repo.h"
-#include "repo/describe.h"
+#include "repo/keeper/describe.h"
 
 struct cli_location {
 	struct cli *cli;

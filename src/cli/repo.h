@@ -9,7 +9,7 @@
 #include <pthread.h>
 
 #include "cli/cli.h"
-#include "repo/source.h"
+#include "repo/restore/source.h"
 
 /* The options that cli_repo_init reads. */
 #define CLI_REPO_KEYS                                                          \

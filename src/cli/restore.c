@@ -19,7 +19,7 @@
 #include "cli/dir.h"
 #include "cli/restore.h"
 #include "object/backend.h"
-#include "repo/restore.h"
+#include "repo/restore/restore.h"
 #include "wire/point.h"
 
 enum { COPY_BYTES = 64 << 10 };

@@ -13,8 +13,8 @@
 #include "base/duration.h"
 #include "base/file.h"
 #include "base/mem.h"
-#include "repo/snapshot.h"
-#include "repo/tar.h"
+#include "repo/snapshot/snapshot.h"
+#include "repo/tar/tar.h"
 
 enum { PIECE_BYTES = 1 << 20 };
 

@@ -5,8 +5,8 @@
 #ifndef TALLY_REPO_LEGACY_H
 #define TALLY_REPO_LEGACY_H
 
-#include "repo/manifest.h"
-#include "repo/point.h"
+#include "repo/snapshot/manifest.h"
+#include "repo/restore/point.h"
 
 /* In the following, name is an object of store, or the path of a file if store
  * is NULL. The ancestors of an incremental backup are ../ID/data, relative to

@@ -7,7 +7,7 @@
 #ifndef TALLY_REPO_OBJECT_PRIV_H
 #define TALLY_REPO_OBJECT_PRIV_H
 
-#include "repo/manifest.h"
+#include "repo/snapshot/manifest.h"
 #include "store/journal.h"
 
 enum {

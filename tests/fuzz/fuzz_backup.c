@@ -10,7 +10,7 @@
 #include "base/mem.h"
 #include "daemon/recovery/remote.h"
 #include "lib/forge.h"
-#include "repo/schedule.h"
+#include "repo/keeper/schedule.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

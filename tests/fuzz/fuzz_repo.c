@@ -8,10 +8,10 @@
 
 #include "base/mem.h"
 #include "object/backend.h"
-#include "repo/layer.h"
-#include "repo/manifest_priv.h"
-#include "repo/segment_priv.h"
-#include "repo/tar.h"
+#include "repo/snapshot/layer.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/journal/segment_priv.h"
+#include "repo/tar/tar.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -17,10 +17,10 @@
 #include "lib/fsm.h"
 #include "lib/model.h"
 #include "lib/run.h"
-#include "repo/keeper.h"
+#include "repo/keeper/keeper.h"
 #include "repo/object_priv.h"
-#include "repo/snapshot.h"
-#include "repo/source.h"
+#include "repo/snapshot/snapshot.h"
+#include "repo/restore/source.h"
 
 #define OK(call) RUN_MUST_MSG((call) == 0, "%s: %s", #call, fix.msg.text)
 #define SAYS(part) RUN_MUST_MSG(strstr(fix.msg.text, part), "%s", fix.msg.text)

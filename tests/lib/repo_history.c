@@ -3,7 +3,7 @@
 
 #include "lib/repo_history.h"
 
-#include "repo/describe.h"
+#include "repo/keeper/describe.h"
 
 struct history history;
 

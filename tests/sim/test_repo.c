@@ -20,9 +20,9 @@
 #include "blob/chunk.h"
 #include "lib/fsm.h"
 #include "lib/run.h"
-#include "repo/keeper.h"
-#include "repo/resolve.h"
-#include "repo/snapshot.h"
+#include "repo/keeper/keeper.h"
+#include "repo/restore/resolve.h"
+#include "repo/snapshot/snapshot.h"
 #include "sim/bucket.h"
 
 enum {

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "repo/plan.h"
+#include "repo/restore/plan.h"
 
 enum { ID = 7, ROUNDS = 40 };
 

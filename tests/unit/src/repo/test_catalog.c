@@ -4,10 +4,10 @@
 
 #include "lib/repo_history.h"
 
-#include "repo/describe.h"
-#include "repo/manifest_priv.h"
-#include "repo/segment_priv.h"
-#include "repo/tar.h"
+#include "repo/keeper/describe.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/journal/segment_priv.h"
+#include "repo/tar/tar.h"
 
 #define HAS(part) RUN_MUST_MSG(strstr((char *)json.p, part), "%s", json.p)
 #define LACKS(part) RUN_MUST_MSG(!strstr((char *)json.p, part), "%s", json.p)

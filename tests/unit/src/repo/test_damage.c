@@ -5,10 +5,10 @@
 
 #include "lib/repo_history.h"
 
-#include "repo/layer.h"
-#include "repo/manifest_priv.h"
-#include "repo/segment_priv.h"
-#include "repo/tar.h"
+#include "repo/snapshot/layer.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/journal/segment_priv.h"
+#include "repo/tar/tar.h"
 
 static struct tally_buf raw;
 

@@ -12,10 +12,10 @@
 #include <errno.h>
 
 #include "lib/fail.h"
-#include "repo/describe.h"
+#include "repo/keeper/describe.h"
 #include "repo/lock.h"
-#include "repo/manifest_priv.h"
-#include "repo/tar.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/tar/tar.h"
 
 enum { STATES_MAX = 4096, ANY_ERROR = 1 };
 

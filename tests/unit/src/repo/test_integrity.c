@@ -7,8 +7,8 @@
 #include <sodium.h>
 #include <unistd.h>
 
-#include "repo/manifest_priv.h"
-#include "repo/tar.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/tar/tar.h"
 
 enum { OBJECTS_MAX = 32 };
 

@@ -6,8 +6,8 @@
 
 #include <sodium.h>
 
-#include "repo/segment_priv.h"
-#include "repo/sorter.h"
+#include "repo/journal/segment_priv.h"
+#include "repo/restore/sorter.h"
 #include "wire/api_key.h"
 
 enum { POINTS = 60 };

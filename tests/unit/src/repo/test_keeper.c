@@ -7,8 +7,8 @@
 #include <unistd.h>
 
 #include "repo/lock.h"
-#include "repo/manifest_priv.h"
-#include "repo/segment_priv.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/journal/segment_priv.h"
 
 static void set_blob(const char *key, const char *text)
 {

@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "lib/fail.h"
 #include "lib/run.h"
-#include "repo/plan.h"
+#include "repo/restore/plan.h"
 
 static struct tfsm live, point;
 static struct plan plan;

@@ -9,8 +9,8 @@
 #include <string.h>
 #include <time.h>
 
-#include "repo/policy.h"
-#include "repo/schedule.h"
+#include "repo/keeper/policy.h"
+#include "repo/keeper/schedule.h"
 
 static int64_t parse_time(const char *text)
 {

@@ -6,8 +6,8 @@
 
 #include <unistd.h>
 
-#include "repo/manifest_priv.h"
-#include "repo/segment_priv.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/journal/segment_priv.h"
 #include "wire/op.h"
 
 static const uint8_t other_cluster[STORE_CLUSTER_ID_LEN] = {0xcd};

@@ -11,8 +11,8 @@
 
 #include "lib/fail.h"
 #include "repo/blob_bucket.h"
-#include "repo/manifest_priv.h"
-#include "repo/restore.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/restore/restore.h"
 #include "wire/api_key.h"
 
 enum { ROUNDS_MAX = 1000 };

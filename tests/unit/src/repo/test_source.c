@@ -6,8 +6,8 @@
 
 #include <unistd.h>
 
-#include "repo/manifest_priv.h"
-#include "repo/tar.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/tar/tar.h"
 
 #define OWN_HEX "ab000000000000000000000000000000"
 #define OTHER_HEX "cd000000000000000000000000000000"

@@ -6,8 +6,8 @@
 #include "lib/repo_memory.h"
 
 #include "repo/lock.h"
-#include "repo/manifest_priv.h"
-#include "repo/segment_priv.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/journal/segment_priv.h"
 
 static void set_on_both(const char *value)
 {

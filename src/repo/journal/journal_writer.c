@@ -1,0 +1,409 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Follows the end of a timeline, and extends it when this node's turn has come.
+ */
+#include <config.h>
+
+#include "repo/journal/journal_writer.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "base/mem.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/keeper/policy.h"
+#include "repo/journal/segment_priv.h"
+
+enum {
+	SEGMENT_MS = 400,  /* between the segments of the writer */
+	TAKEOVER_MS = 600, /* for which another node waits for the writer */
+	SKIP_MS = 5000,    /* for another node to supply a missing revision */
+};
+
+/* The object that the next segment continues. */
+struct end {
+	struct repo_name
+	    name; /* "" after a skip, or if the timeline is empty */
+	uint64_t revision;
+	tally_nsec time_ns, clock_ns;
+	bool is_base;
+};
+
+struct journal_writer {
+	struct repo *repo;
+	struct repo_origin origin;
+	struct timeline_id id;
+	struct writer_view view;
+	bool is_probed;
+
+	struct end end;
+	struct end base;    /* the newest, when the writer was opened */
+	bool is_confirmed;  /* the store has the same revision as the end */
+	uint64_t checked;   /* the store's revision when that was examined */
+	uint64_t stored;    /* the highest revision seen in the location */
+	uint64_t lost_head; /* whose loss has been reported */
+	uint64_t skipped;   /* the last revision that was given up */
+	uint64_t pending;   /* a revision that has waited since pending_ms */
+	uint64_t stuck;     /* cannot be supplied, since stuck_ms */
+	tally_msec pending_ms, stuck_ms, written_ms;
+};
+
+struct journal_writer *journal_writer_new(
+    struct repo *r, const struct repo_origin *origin)
+{
+	struct journal_writer *w = tally_new(struct journal_writer);
+
+	w->repo = r;
+	w->origin = *origin;
+	return w;
+}
+
+void journal_writer_free(struct journal_writer *w)
+{
+	free(w);
+}
+
+void journal_writer_close(struct journal_writer *w)
+{
+	w->view.is_open = w->view.is_writer = false;
+}
+
+const struct writer_view *journal_writer_view(const struct journal_writer *w)
+{
+	return &w->view;
+}
+
+/* --- the end */
+
+static struct end end_of_segment(
+    const struct timeline_id *t, const struct segment *s)
+{
+	return (struct end){segment_name(t, s->level, s->first), s->last,
+	    s->time_ns, s->clock_ns, false};
+}
+
+static struct end end_of_base(const struct manifest *m)
+{
+	return (struct end){manifest_name(m), m->state.revision, m->created_ns,
+	    m->state.clock_ns, true};
+}
+
+static void set_end(struct journal_writer *w, struct end end)
+{
+	w->end = end;
+	w->is_confirmed = !*end.name.s;
+	w->checked = UINT64_MAX;
+	w->view.archived = end.revision;
+	w->view.covered_ns = *end.name.s ? end.time_ns : 0;
+	if (*end.name.s)
+		w->stored = MAX(w->stored, end.revision);
+}
+
+static void take_mark(
+    struct journal_writer *w, const struct timeline_mark *mark)
+{
+	if (mark->revision == w->end.revision)
+		w->view.covered_ns = MAX(w->view.covered_ns, mark->time_ns);
+}
+
+/* Give up the revisions up to last, for the reason in why. */
+static void skip(struct journal_writer *w, const struct writer_facts *f,
+    uint64_t last, const char *why)
+{
+	const uint64_t first = w->end.revision + 1;
+	const bool has_base = *w->base.name.s && w->base.revision >= first;
+
+	if (has_base)
+		last = w->base.revision;
+	if (*w->end.name.s) {
+		w->view.holes++;
+		(void)tally_fail(&w->view.hole, 0,
+		    "revisions %" PRIu64 " to %" PRIu64
+		    " cannot be archived: %s",
+		    first, last, why);
+	}
+	w->view.generation++;
+	w->skipped = last;
+	set_end(w, has_base
+		       ? w->base
+		       : (struct end){.revision = last, .time_ns = f->time_ns});
+}
+
+/* Continue after the last segment, even if a base is ahead of it, so that the
+ * revisions in between are archived too. */
+static struct end find_end(struct journal_writer *w,
+    const struct writer_facts *f, const struct catalog *c,
+    const struct timeline *t)
+{
+	const struct manifest *newest = policy_newest_base(c, t),
+			      *oldest = newest;
+	struct end end = {.time_ns = f->time_ns};
+
+	for (size_t i = 0; newest && i < c->count; i++)
+		if (timeline_has_base(t, &c->items[i]) &&
+		    c->items[i].state.revision < oldest->state.revision)
+			oldest = &c->items[i];
+	w->base = newest ? end_of_base(newest) : end;
+	if (oldest)
+		end = end_of_base(oldest);
+	for (size_t i = 0; i < t->count; i++)
+		if (t->segments[i].last && t->segments[i].last >= end.revision)
+			end = end_of_segment(&t->id, &t->segments[i]);
+	if (end.revision >= w->skipped)
+		return end;
+	return w->base.revision >= w->skipped
+		   ? w->base
+		   : (struct end){
+			 .revision = w->skipped, .time_ns = f->time_ns};
+}
+
+/* After a change of the key, the head is that of the previous timeline. */
+static bool has_other_timeline(
+    const struct catalog *c, const struct timeline_id *id)
+{
+	for (size_t i = 0; i < c->count; i++)
+		if (c->items[i].is_base &&
+		    !timeline_id_eq(&c->items[i].timeline, id) &&
+		    memcmp(c->items[i].timeline.cluster, id->cluster,
+			sizeof(id->cluster)) == 0)
+			return true;
+	return false;
+}
+
+static void adopt(struct journal_writer *w, const struct writer_facts *f,
+    const struct catalog *c, const struct timeline *t)
+{
+	const uint64_t head = f->head == w->lost_head ? 0 : f->head;
+	const struct end end = find_end(w, f, c, t);
+	const uint64_t reach = MAX(
+	    w->base.revision, t->count ? t->segments[t->count - 1].reach : 0);
+	const uint64_t held =
+	    MAX(w->stored, has_other_timeline(c, &w->id) ? 0 : head);
+	struct timeline_range *ranges;
+	const size_t n = timeline_ranges(t, c, &ranges);
+
+	if (reach < held) {
+		w->view.holes++;
+		w->lost_head = f->head;
+		(void)tally_fail(&w->view.hole, 0,
+		    "%s held revision %" PRIu64 ", but now ends at %" PRIu64
+		    ", so it was rolled back or has lost objects",
+		    w->repo->location, held, reach);
+	}
+	if (reach < held || !w->view.generation || !n ||
+	    ranges[n - 1].last < end.revision)
+		w->view.generation++;
+	free(ranges);
+	w->stored = reach;
+	set_end(w, end);
+	take_mark(w, &t->mark);
+	w->view.is_open = true;
+}
+
+static int open_timeline(struct journal_writer *w, const struct writer_facts *f,
+    struct tally_errmsg *msg)
+{
+	struct repo *r = w->repo;
+	struct catalog c = {NULL, 0};
+	struct timeline t = {.count = 0};
+	int err = repo_own_timeline(
+	    r, store_cluster_id(w->origin.store), &w->id, msg);
+
+	t.id = w->id;
+	if (!err && !w->is_probed)
+		err =
+		    object_probe(r->objects, repo_name(&w->id, "probe").s, msg);
+	w->is_probed |= !err;
+	if (!err)
+		err = catalog_load(r, &c, msg);
+	if (!err)
+		err = catalog_complete(r, &c, w->id.cluster, msg);
+	if (!err)
+		err = catalog_check_downgrade(r, &c, w->id.cluster, msg);
+	if (!err)
+		err = timeline_load(r, &c, &t, msg);
+	if (!err)
+		adopt(w, f, &c, &t);
+	timeline_fini(&t);
+	catalog_fini(&c);
+	return err;
+}
+
+/* Advance over the segments of other nodes. */
+static int follow(struct journal_writer *w, const struct writer_facts *f,
+    struct tally_errmsg *msg)
+{
+	for (;;) {
+		struct segment s = {.first = w->end.revision + 1};
+		struct tally_errmsg why = {""};
+		int err = segment_load(w->repo, &w->id, &s, &why);
+
+		if (err == TALLY_ECORRUPT && s.first <= f->revision)
+			skip(w, f, s.first, why.text);
+		else if (err == TALLY_ECORRUPT || err == TALLY_ENOTFOUND)
+			return 0;
+		else if (err)
+			return tally_fail(msg, err, "%s", why.text);
+		else
+			set_end(w, end_of_segment(&w->id, &s));
+		w->view.is_writer = false;
+		segment_fini(&s);
+	}
+}
+
+/* Compare the end with the store, once that has reached it. */
+static int confirm(struct journal_writer *w, const struct writer_facts *f,
+    struct tally_errmsg *msg)
+{
+	int err;
+
+	if (w->is_confirmed || w->checked == f->revision)
+		return 0;
+	w->checked = f->revision;
+	err = segment_check_history(w->origin.store, w->end.revision,
+	    w->end.clock_ns, !w->end.is_base, msg);
+	w->is_confirmed = !err && f->revision >= w->end.revision;
+	return err;
+}
+
+/* Bring the end up to date before a write. */
+static int refresh(struct journal_writer *w, const struct writer_facts *f,
+    bool follows, struct tally_errmsg *msg)
+{
+	uint64_t size;
+	int err = follows ? follow(w, f, msg) : 0;
+
+	if (!err && *w->end.name.s)
+		err = object_stat(w->repo->objects, w->end.name.s, &size, msg);
+	else if (!err && !w->view.is_writer)
+		err = TALLY_ENOTFOUND;
+	if (err == TALLY_ENOTFOUND)
+		err = open_timeline(w, f, msg);
+	return err ? err : confirm(w, f, msg);
+}
+
+/* --- writing */
+
+/* Another node may have the revision, so look again before giving it up. */
+static int on_missing(struct journal_writer *w, const struct writer_facts *f,
+    uint64_t next, const struct tally_errmsg *why, struct tally_errmsg *msg)
+{
+	const uint64_t first = w->end.revision + 1;
+	int err;
+
+	w->view.is_writer = false;
+	w->pending_ms = f->now_ms;
+	if (w->stuck != first) {
+		w->stuck = first;
+		w->stuck_ms = f->now_ms;
+	}
+	err = open_timeline(w, f, msg);
+	if (!err && w->end.revision + 1 == first &&
+	    (f->is_alone || !*w->end.name.s ||
+		f->now_ms - w->stuck_ms >= SKIP_MS))
+		skip(w, f, next - 1, why->text);
+	return err;
+}
+
+static int write_segment(struct journal_writer *w, const struct writer_facts *f,
+    bool *out_has_more, struct tally_errmsg *msg)
+{
+	struct segment s = {.first = w->end.revision + 1,
+	    .previous_clock_ns = w->end.is_base ? 0 : w->end.clock_ns};
+	struct tally_errmsg why = {""};
+	uint64_t next = 0;
+	int err = segment_append(w->repo, &w->id, &w->origin, &s, &next, &why);
+
+	segment_fini(&s);
+	if (err == TALLY_ENODATA)
+		return on_missing(w, f, next, &why, msg);
+	w->view.is_writer = !err;
+	if (err)
+		return err == TALLY_EEXIST
+			   ? follow(w, f, msg)
+			   : tally_fail(msg, err, "%s", why.text);
+	set_end(w, end_of_segment(&w->id, &s));
+	w->is_confirmed = true;
+	*out_has_more = s.last < f->revision;
+	if (!*out_has_more)
+		w->written_ms = f->now_ms;
+	return 0;
+}
+
+static int advance(struct journal_writer *w, const struct writer_facts *f,
+    bool *out_has_more, struct tally_errmsg *msg)
+{
+	int err;
+
+	if (w->pending <= w->end.revision) {
+		w->pending = f->revision;
+		w->pending_ms = f->now_ms;
+	}
+	if (!f->is_urgent &&
+	    (w->view.is_writer
+		    ? f->now_ms - w->written_ms < SEGMENT_MS
+		    : !f->is_alone && f->now_ms - w->pending_ms < TAKEOVER_MS))
+		return 0;
+	err = refresh(w, f, !w->view.is_writer, msg);
+	if (err || w->end.revision >= (f->is_urgent ? f->revision : w->pending))
+		return err;
+	return write_segment(w, f, out_has_more, msg);
+}
+
+static bool mark_is_due(
+    const struct journal_writer *w, const struct writer_facts *f)
+{
+	const tally_nsec slack_ns =
+	    w->view.is_writer || f->is_alone
+		? 0
+		: (tally_nsec)TAKEOVER_MS * NS_PER_MS * (f->is_leader ? 1 : 2);
+
+	if (!f->is_current || f->revision != w->end.revision)
+		return false;
+	return f->is_urgent ? f->time_ns > w->view.covered_ns
+			    : f->time_ns >= policy_mark_due_ns(w->end.time_ns,
+						w->view.covered_ns) +
+						slack_ns;
+}
+
+/* While nothing changes, extend the time that the archive is known to cover. */
+static int write_mark(struct journal_writer *w, const struct writer_facts *f,
+    struct tally_errmsg *msg)
+{
+	struct timeline_mark mark;
+	int err = refresh(w, f, true, msg);
+
+	if (!err)
+		err = mark_get(w->repo, &w->id, &mark, msg);
+	if (err)
+		return err;
+	take_mark(w, &mark);
+	if (!mark_is_due(w, f))
+		return 0;
+	mark = (struct timeline_mark){f->revision, f->time_ns};
+	err = mark_put(w->repo, &w->id, &mark, msg);
+	if (!err)
+		take_mark(w, &mark);
+	return err;
+}
+
+int journal_writer_step(struct journal_writer *w, const struct writer_facts *f,
+    bool *out_has_more, struct tally_errmsg *msg)
+{
+	int err = w->view.is_open ? 0 : open_timeline(w, f, msg);
+
+	*out_has_more = false;
+	if (!err)
+		err = confirm(w, f, msg);
+	if (!err && f->revision > w->end.revision)
+		err = advance(w, f, out_has_more, msg);
+	if (!err && mark_is_due(w, f))
+		err = write_mark(w, f, msg);
+	/* The end is another history's, so none of this one is archived there.
+	 */
+	if (err == TALLY_ESTALE)
+		w->view.archived = 0;
+	if (err)
+		journal_writer_close(w);
+	return err;
+}

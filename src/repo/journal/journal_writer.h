@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Copies a node's journal to a repository, one step at a time.
+ *
+ * Any number of nodes may write the same timeline. The node that wrote the last
+ * segment is the *writer* and continues promptly. The others wait a little
+ * longer and then look, so they write only if it fails or if their location is
+ * their own. A segment is named after its first revision and is created only if
+ * that name is free, so the journal cannot fork.
+ *
+ * The writer is *closed* at first and after every failure. Opening it finds the
+ * end of the timeline. Before each write, it confirms that this end still
+ * exists. If no node supplies the next revision, it skips ahead. Whenever the
+ * end may not be restorable, `generation` increases, and the keeper then has to
+ * vouch for it.
+ */
+#ifndef TALLY_REPO_JOURNAL_WRITER_H
+#define TALLY_REPO_JOURNAL_WRITER_H
+
+#include "repo/journal/timeline.h"
+
+/* What the node knows at the start of a step. */
+struct writer_facts {
+	tally_msec now_ms;  /* monotonic */
+	tally_nsec time_ns; /* the cluster's */
+	uint64_t revision;  /* visible in the store */
+	/* No later revision existed at time_ns, as far as a node in contact
+	 * with a leader can tell. */
+	bool is_current;
+	bool is_leader;
+	bool is_alone;  /* the only member */
+	bool is_urgent; /* archive everything up to time_ns without delay */
+	uint64_t head;  /* a revision that this location once held, or 0 */
+};
+
+/* The writer's state, for the keeper and for status. A plain value. */
+struct writer_view {
+	bool is_open;
+	bool is_writer;
+	uint64_t archived; /* the last revision that needs no further write */
+	tally_nsec covered_ns; /* every change up to this time is archived */
+	uint64_t generation;
+	/* Counts skips and lost ends, and describes the last one. */
+	uint64_t holes;
+	struct tally_errmsg hole;
+};
+
+struct journal_writer;
+
+/* r and the pointers in origin must outlive the writer. */
+struct journal_writer *journal_writer_new(
+    struct repo *r, const struct repo_origin *origin);
+/* w may be NULL. */
+void journal_writer_free(struct journal_writer *w);
+
+/* Do what is due: at most one segment, or a mark. Call this every 100 ms or so,
+ * and at once if *out_has_more. It performs no I/O while nothing is due. Fails
+ * with TALLY_ENOTSUP if the server ignores conditions, and with TALLY_ESTALE if
+ * the store was rolled back. */
+int journal_writer_step(struct journal_writer *w,
+    const struct writer_facts *facts, bool *out_has_more,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Make the next step find the end of the timeline again. */
+void journal_writer_close(struct journal_writer *w);
+const struct writer_view *journal_writer_view(const struct journal_writer *w);
+
+#endif

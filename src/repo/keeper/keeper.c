@@ -1,0 +1,645 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Surveys a location, and acts on what the policy derives from that.
+ *
+ * Chunks are deleted only if two surveys, the second under the exclusive lock,
+ * have found them unpinned. One survey could have read the manifests while the
+ * volume was absent, and the chunks after it returned. */
+#include <config.h>
+
+#include "repo/keeper/keeper.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <sys/param.h>
+#include <xxhash.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "repo/lock.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/journal/segment_priv.h"
+#include "repo/snapshot/snapshot.h"
+
+enum {
+	PASS_MS = 60000, /* between passes, unless the limits are tighter */
+	PASS_MIN_MS = 1000,
+	PASS_MAX_MS = 3600000,
+	PASS_COST_FACTOR = 20, /* times the duration of a survey */
+	RETRY_MS = 5000,
+	PATIENCE_MS = 3000, /* of a node that is neither leader nor writer */
+	WAITING_MS = 250,
+	SWEEP_MS = 5000,     /* for which writers may have to wait */
+	BYTES_PER_MS = 1024, /* at which a size limit is assumed to fill */
+};
+
+struct keeper {
+	struct repo *repo;
+	struct repo_origin origin;
+	struct catalog catalog;
+	/* The current timeline, and then those of the other known keys. */
+	struct survey *surveys;
+	size_t count;
+	struct keeper_report report;
+	size_t corrupt; /* in the previous survey */
+
+	/* The first base should precede the first write, so its state is taken
+	 * before the location has responded. */
+	bool has_begun;
+	struct store_txn *cut;
+	tally_nsec cut_ns;
+
+	tally_msec checked_ms, survey_ms; /* on the handle's clock */
+	bool is_waiting;
+	tally_msec waiting_ms; /* since when a base has been needed */
+	bool is_cut;           /* a size limit has shortened the window */
+	bool has_changed;
+};
+
+struct keeper *keeper_new(struct repo *r, const struct repo_origin *origin)
+{
+	struct keeper *k = tally_new(struct keeper);
+
+	k->repo = r;
+	k->origin = *origin;
+	return k;
+}
+
+static void end_cut(struct keeper *k)
+{
+	store_abort(k->cut);
+	k->cut = NULL;
+}
+
+void keeper_free(struct keeper *k)
+{
+	if (!k)
+		return;
+	end_cut(k);
+	for (size_t i = 0; i < k->count; i++)
+		survey_fini(&k->surveys[i]);
+	free(k->surveys);
+	catalog_fini(&k->catalog);
+	free(k);
+}
+
+const struct keeper_report *keeper_report(const struct keeper *k)
+{
+	return &k->report;
+}
+
+static const uint8_t *cluster(const struct keeper *k)
+{
+	return store_cluster_id(k->origin.store);
+}
+
+static void add_timeline(struct keeper *k, const struct timeline_id *id)
+{
+	for (size_t i = 0; i < k->count; i++)
+		if (timeline_id_eq(&k->surveys[i].timeline.id, id))
+			return;
+	k->surveys =
+	    tally_realloc(k->surveys, (k->count + 1) * sizeof(*k->surveys));
+	k->surveys[k->count++] = (struct survey){.timeline.id = *id};
+}
+
+static int find_timelines(struct keeper *k, struct tally_errmsg *msg)
+{
+	const struct repo_opts *opts = &k->repo->opts;
+	struct timeline_id id;
+	int err = 0;
+
+	for (size_t i = 0; !err; i++)
+		if (!(err = repo_nth_timeline(
+			  k->repo, i, cluster(k), &id, msg)))
+			add_timeline(k, &id);
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	id = (struct timeline_id){{0}, {0}};
+	memcpy(id.cluster, cluster(k), sizeof(id.cluster));
+	if (!opts->key || opts->allows_plaintext)
+		add_timeline(k, &id);
+	return 0;
+}
+
+/* --- the report */
+
+static uint64_t limits_id(const struct repo_limits *limits)
+{
+	const uint64_t values[] = {
+	    (uint64_t)limits->archive_max_age_ns, limits->archive_max_bytes};
+
+	return XXH3_64bits(values, sizeof(values)) | 1;
+}
+
+/* Retention deletes a base only once its successor precedes the window. If the
+ * oldest one had a predecessor under these limits, but is too recent, then the
+ * size limit or something else has deleted that. */
+static void report_window(struct keeper *k, const struct keeper_facts *f)
+{
+	const struct repo_limits *limits = &f->limits;
+	const struct survey *s = k->surveys;
+	const struct manifest *oldest = NULL;
+	char since[32];
+	bool is_cut;
+
+	for (size_t i = k->catalog.count; i-- > 0;)
+		if (timeline_has_base(&s->timeline, &k->catalog.items[i]))
+			oldest = &k->catalog.items[i];
+	if (!oldest || !f->time.is_confirmed ||
+	    oldest->created_ns <= f->time.ns - limits->archive_max_age_ns)
+		k->is_cut = false;
+	(void)policy_oldest_base(&k->catalog, s, limits, f->time, &is_cut);
+	if (!oldest)
+		return;
+	tally_clock_rfc3339(oldest->created_ns, since);
+	if (is_cut &&
+	    (limits->archive_max_age_ns ||
+		oldest == policy_newest_base(&k->catalog, &s->timeline)))
+		(void)tally_fail(&k->report.short_window, 0,
+		    "the archive needs %" PRIu64
+		    " bytes to reach back to %s, but archive.max_bytes is "
+		    "%" PRIu64,
+		    oldest->archive_bytes, since, limits->archive_max_bytes);
+	else if (k->is_cut ||
+		 (oldest->limits == limits_id(limits) && f->time.is_confirmed &&
+		     oldest->created_ns >
+			 f->time.ns - limits->archive_max_age_ns &&
+		     limits->archive_max_age_ns))
+		(void)tally_fail(&k->report.short_window, 0,
+		    "the archive reaches back only to %s, which is less than "
+		    "archive.max_age, because %s",
+		    since,
+		    limits->archive_max_bytes
+			? "of archive.max_bytes"
+			: "older objects have disappeared");
+}
+
+/* Report whether a revision of the old ranges is no longer restorable, although
+ * it has not expired. */
+static bool find_loss(const struct survey *s, const struct timeline_range *old,
+    size_t count, struct tally_errmsg *out)
+{
+	for (size_t i = 0; i < count; i++) {
+		const uint64_t first =
+		    MAX(old[i].first, s->range_count ? s->ranges[0].first : 0);
+		bool is_kept = first > old[i].last;
+
+		for (size_t j = 0; j < s->range_count; j++)
+			is_kept |= s->ranges[j].first <= first &&
+				   old[i].last <= s->ranges[j].last;
+		if (!is_kept)
+			return tally_fail(out, 1,
+			    "objects have disappeared, so some revisions from "
+			    "%" PRIu64 " to %" PRIu64
+			    " can no longer be restored",
+			    first, old[i].last);
+	}
+	return false;
+}
+
+static void report_archive(struct keeper *k, const struct keeper_facts *f,
+    const struct timeline_range *old, size_t old_count)
+{
+	struct keeper_report *r = &k->report;
+	const struct survey *s = k->surveys;
+	const struct manifest *base =
+	    policy_newest_base(&k->catalog, &s->timeline);
+	const uint64_t end = timeline_end(&s->timeline, &k->catalog);
+
+	if (base) {
+		r->range = s->ranges[s->range_count - 1];
+		r->base_revision = base->state.revision;
+		r->base_ns = base->created_ns;
+	}
+	for (size_t i = s->range_count;
+	     i-- > 0 && s->ranges[i].last >= f->writer.archived;)
+		r->sound_from = s->ranges[i].first;
+	r->generation = f->writer.generation;
+	r->is_sound = base && r->range.last >= MAX(end, f->writer.archived);
+	if (s->corrupt > k->corrupt) {
+		r->holes++;
+		r->hole = s->corruption;
+	} else if (r->is_valid) {
+		r->holes += find_loss(s, old, old_count, &r->hole);
+	} else if (base && r->range.last < end) {
+		r->holes++;
+		(void)tally_fail(&r->hole, 0, "revision %" PRIu64 " is missing",
+		    r->range.last + 1);
+	}
+	k->corrupt = s->corrupt;
+	report_window(k, f);
+}
+
+/* Also store the verdicts, so that every listing shows them. */
+static void report_backups(struct keeper *k)
+{
+	const struct timeline_id unknown = {{0}, {0}};
+	const struct manifest *newest =
+	    catalog_newest(&k->catalog, cluster(k), "");
+	struct keeper_report *r = &k->report;
+	bool is_blocked = false;
+
+	if ((r->has_backup = newest != NULL))
+		r->backup = *newest;
+	for (size_t i = 0; i < k->count; i++) {
+		r->bytes += k->surveys[i].bytes;
+		is_blocked |=
+		    k->surveys[i].has_opaque_pin && k->surveys[i].unpinned.len;
+	}
+	for (size_t i = 0; i < k->catalog.count; i++) {
+		struct manifest *m = &k->catalog.items[i];
+		const bool is_unknown =
+		    !m->is_trusted && timeline_id_eq(&m->timeline, &unknown);
+
+		if (m->is_base ||
+		    (!is_unknown && !manifest_is_of(m, cluster(k))))
+			continue;
+		if (m->status == BACKUP_CORRUPT)
+			(void)tally_fail(&r->corrupt, 0,
+			    "backup %s is corrupt: %s", m->id, m->error.text);
+		if (is_blocked && is_unknown && !m->is_legacy)
+			(void)tally_fail(&r->blocked, 0,
+			    "unused chunks are retained until backup %s is "
+			    "deleted, because it cannot be read",
+			    m->id);
+		if (m->is_trusted &&
+		    (m->status == BACKUP_CORRUPT) != m->is_error_stored)
+			(void)!manifest_put_error(k->repo, m, NULL);
+	}
+}
+
+/* Survey all timelines and renew the report. */
+static int observe(
+    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+{
+	struct keeper_report *r = &k->report;
+	struct survey *own = k->surveys;
+	struct timeline_range *old = own->ranges;
+	const size_t old_count = own->range_count;
+	struct tally_errmsg lost = {""};
+	int err = catalog_load(k->repo, &k->catalog, msg);
+
+	own->ranges = NULL;
+	own->range_count = 0;
+	if (!err && (err = catalog_check_head(k->repo, &k->catalog, cluster(k),
+			 f->head, &lost)) != TALLY_ESTALE) {
+		if (err)
+			(void)tally_fail(msg, err, "%s", lost.text);
+		*lost.text = '\0';
+	}
+	if (!err || err == TALLY_ESTALE)
+		err = catalog_complete(k->repo, &k->catalog, cluster(k), msg);
+	for (size_t i = 0; !err && i < k->count; i++)
+		err = survey_run(k->repo, &k->catalog, &k->surveys[i], msg);
+	if (err) { /* the next survey is compared with the last good one */
+		free(own->ranges);
+		own->ranges = old;
+		own->range_count = old_count;
+		return err;
+	}
+	*r = (struct keeper_report){.is_valid = r->is_valid,
+	    .holes = r->holes,
+	    .hole = r->hole,
+	    .lost = lost};
+	report_backups(k);
+	if (f->has_archive)
+		report_archive(k, f, old, old_count);
+	r->is_valid = true;
+	free(old);
+	return 0;
+}
+
+int keeper_check(
+    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+{
+	int err;
+
+	k->checked_ms = repo_now_ms(k->repo);
+	if (!k->has_begun && f->has_archive &&
+	    !store_begin_read(k->origin.store, &k->cut))
+		k->cut_ns = f->time.ns;
+	k->has_begun = true;
+	/* Read the manifests again, instead of relying on their cached copies.
+	 */
+	for (size_t i = 0; i < k->catalog.count; i++)
+		if (!k->catalog.items[i].is_legacy)
+			k->catalog.items[i].stored_size = UINT64_MAX;
+	err = find_timelines(k, msg);
+	if (!err)
+		err = observe(k, f, msg);
+	k->survey_ms = repo_now_ms(k->repo) - k->checked_ms;
+	if (err)
+		end_cut(k);
+	return err;
+}
+
+/* --- bases */
+
+static void next_base_id(
+    const struct keeper *k, tally_nsec now_ns, char out[BACKUP_ID_LEN + 1])
+{
+	char after[BACKUP_ID_LEN + 1] = "", limit[BACKUP_ID_LEN + 1];
+
+	backup_id_next("", now_ns + NS_PER_S, 0, 0, limit);
+	for (const struct manifest *m = k->catalog.items;
+	     m != k->catalog.items + k->catalog.count; m++)
+		if (manifest_is_of(m, cluster(k)) || strcmp(m->id, limit) < 0)
+			memcpy(after, m->id, sizeof(after));
+	backup_id_next(after, now_ns, 0, 0, out);
+}
+
+static bool needs_base(struct keeper *k, const struct keeper_facts *f,
+    const struct store_state *st)
+{
+	const struct survey *s = k->surveys;
+	const struct manifest *base =
+	    policy_newest_base(&k->catalog, &s->timeline);
+
+	/* The store lags behind the archive, or was rolled back. */
+	if (st->revision <
+	    MAX(f->writer.archived, timeline_end(&s->timeline, &k->catalog)))
+		return false;
+	/* The journal does not record a change of the log format. */
+	return !k->report.is_sound ||
+	       (f->writer.is_open &&
+		   (base->state.log_format < st->log_format ||
+		       policy_base_is_due(&k->catalog, s, &f->limits,
+			   st->revision, f->time.ns)));
+}
+
+/* Report whether the state from the start can still begin the timeline. */
+static bool cut_is_usable(struct keeper *k)
+{
+	const struct timeline *t = &k->surveys->timeline;
+	const uint64_t revision = k->cut ? store_state(k->cut)->revision : 0;
+
+	return k->cut && !k->surveys->range_count &&
+	       (timeline_find(t, revision + 1, 0) ||
+		   revision >= timeline_end(t, &k->catalog));
+}
+
+static int renew_cut(
+    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+{
+	int err;
+
+	end_cut(k);
+	k->cut_ns =
+	    f->time.ns + (repo_now_ms(k->repo) - k->checked_ms) * NS_PER_MS;
+	err = store_begin_read(k->origin.store, &k->cut);
+	return err ? tally_fail(msg, err, "cannot read the store: %s",
+			 tally_err_text(err))
+		   : 0;
+}
+
+static int write_base(
+    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+{
+	struct snapshot_order order = {.origin = k->origin,
+	    .yields = !f->is_leader && !f->writer.is_writer,
+	    .is_base = true,
+	    .limits = k->surveys->range_count ? limits_id(&f->limits) : 0};
+	const bool is_first = cut_is_usable(k);
+	struct manifest m;
+	int err = is_first ? 0 : renew_cut(k, f, msg);
+
+	if (err || f->is_diverged ||
+	    (!is_first && !needs_base(k, f, store_state(k->cut)))) {
+		k->is_waiting = false;
+		end_cut(k);
+		return err;
+	}
+	if (!k->is_waiting)
+		k->waiting_ms = f->now_ms;
+	k->is_waiting = true;
+	if (order.yields && f->now_ms - k->waiting_ms < PATIENCE_MS)
+		return 0;
+	order.txn = k->cut;
+	order.time_ns = k->cut_ns;
+	k->cut = NULL;
+	k->is_waiting = false;
+	next_base_id(k, order.time_ns, order.id);
+	err = snapshot_take(k->repo, &k->catalog, &order, &m, msg);
+	k->has_changed |= !err || err == TALLY_EEXIST;
+	return err == TALLY_EBUSY || err == TALLY_EEXIST ? 0 : err;
+}
+
+/* --- retention */
+
+/* Delete the bases and segments that precede oldest, or all if it is NULL. */
+static int expire_archive(struct keeper *k, const struct timeline *t,
+    const struct manifest *oldest, struct tally_errmsg *msg)
+{
+	const uint64_t revision = oldest ? oldest->state.revision : UINT64_MAX;
+	int err = 0;
+
+	for (const struct manifest *m = k->catalog.items;
+	     !err && m != oldest && m != k->catalog.items + k->catalog.count;
+	     m++) {
+		if (!m->is_base || !timeline_id_eq(&m->timeline, &t->id) ||
+		    m->state.revision > revision)
+			continue;
+		err = manifest_delete(k->repo, m, msg);
+		k->has_changed |= !err;
+	}
+	for (size_t i = 0; !err && i < t->count; i++) {
+		const struct segment *s = &t->segments[i];
+
+		if (MAX(s->first, s->last) > revision)
+			continue;
+		err = repo_delete(k->repo, &t->id,
+		    segment_name(&t->id, s->level, s->first).s, msg);
+		k->has_changed |= !err;
+	}
+	return err;
+}
+
+/* The archive under an earlier key ends, and expires as a whole. */
+static bool has_expired(const struct keeper *k, const struct keeper_facts *f,
+    const struct survey *s)
+{
+	return k->report.is_sound && f->limits.archive_max_age_ns &&
+	       f->time.is_confirmed &&
+	       (!s->range_count ||
+		   s->ranges[s->range_count - 1].last_ns <=
+		       f->time.ns - f->limits.archive_max_age_ns);
+}
+
+static int expire(
+    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+{
+	const struct manifest *oldest;
+	bool is_cut;
+	int err = 0;
+
+	for (size_t i = 0; !err && i < k->catalog.count; i++) {
+		if (!policy_backup_is_expired(
+			&k->catalog, i, cluster(k), &f->limits, f->time))
+			continue;
+		err = manifest_delete(k->repo, &k->catalog.items[i], msg);
+		k->has_changed |= !err;
+		if (!err)
+			tally_log(TALLY_LOG_INFO, "deleted an expired backup",
+			    F_STR("id", k->catalog.items[i].id), F_END);
+	}
+	if (err || !f->has_archive || f->is_diverged)
+		return err;
+	oldest = policy_oldest_base(
+	    &k->catalog, k->surveys, &f->limits, f->time, &is_cut);
+	k->is_cut |= is_cut;
+	if (oldest)
+		err = expire_archive(k, &k->surveys->timeline, oldest, msg);
+	for (size_t i = 1; !err && i < k->count; i++)
+		if (has_expired(k, f, &k->surveys[i]))
+			err = expire_archive(
+			    k, &k->surveys[i].timeline, NULL, msg);
+	return err;
+}
+
+static int merge(
+    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+{
+	const struct timeline *t = &k->surveys->timeline;
+	const struct segment *parts[MERGE_SEGMENTS];
+	struct repo_lock lock = {.repo = NULL};
+	size_t from = 0;
+	int err = 0;
+
+	while (!err && f->has_archive && f->writer.is_writer &&
+	       policy_find_merge(&k->catalog, t, &from, parts)) {
+		if (!lock.repo)
+			err = repo_lock(k->repo, &t->id, false, &lock, msg);
+		if (!err)
+			err = segment_merge(
+			    k->repo, &t->id, parts, MERGE_SEGMENTS, msg);
+		k->has_changed |= !err;
+		/* Another node was first, or the next survey reports the part.
+		 */
+		if (err == TALLY_EEXIST || err == TALLY_ENOTFOUND ||
+		    err == TALLY_ECORRUPT)
+			err = 0;
+	}
+	repo_unlock(&lock);
+	return err == TALLY_EFULL ? 0 : err;
+}
+
+/* --- collection */
+
+static bool may_sweep(const struct keeper *k, const struct survey *s)
+{
+	return s->unpinned.len && !s->has_opaque_pin && !*k->report.lost.text;
+}
+
+static int sweep(struct keeper *k, const struct keeper_facts *f,
+    struct survey *s, struct tally_errmsg *msg)
+{
+	const struct timeline_id *t = &s->timeline.id;
+	struct tally_buf before = s->unpinned;
+	struct repo_lock lock;
+	tally_msec until_ms;
+	int err = repo_lock(k->repo, t, true, &lock, msg);
+
+	tally_buf_init(&s->unpinned, SIZE_MAX);
+	if (!err)
+		err = observe(k, f, msg);
+	until_ms = repo_now_ms(k->repo) + MAX(SWEEP_MS, k->survey_ms);
+	for (size_t i = 0;
+	     !err && may_sweep(k, s) && i < chunk_refs_count(&before) &&
+	     repo_now_ms(k->repo) < until_ms;
+	     i++) {
+		const struct chunk_ref *ref = chunk_refs_at(&before, i);
+
+		if (!chunk_refs_find(&s->unpinned, ref))
+			continue;
+		err = repo_lock_confirm(&lock, msg);
+		if (!err)
+			err = repo_delete(
+			    k->repo, t, chunk_ref_name(t, ref).s, msg);
+		k->has_changed |= !err;
+	}
+	repo_unlock(&lock);
+	tally_buf_fini(&before);
+	return err;
+}
+
+/* --- a pass */
+
+static tally_msec period_ms(
+    const struct keeper *k, const struct keeper_facts *f)
+{
+	const struct repo_limits *l = &f->limits;
+	const tally_msec bounds[] = {l->backup_max_age_ns / NS_PER_MS / 4,
+	    f->has_archive ? l->archive_max_age_ns / NS_PER_MS / 4 : 0,
+	    f->has_archive ? l->base_every_ns / NS_PER_MS : 0,
+	    f->has_archive ? (tally_msec)(l->archive_max_bytes / BYTES_PER_MS)
+			   : 0};
+	tally_msec ms =
+	    f->has_archive && !k->report.is_sound ? PASS_MIN_MS : PASS_MS;
+
+	for (size_t i = 0; i < sizeof(bounds) / sizeof(*bounds); i++)
+		if (bounds[i])
+			ms = MIN(ms, bounds[i]);
+	return MAX(MAX(ms, PASS_MIN_MS),
+	    MIN(PASS_COST_FACTOR * k->survey_ms, PASS_MAX_MS));
+}
+
+/* Survey again if the last step has changed something. */
+static int settle(struct keeper *k, const struct keeper_facts *f,
+    bool *has_changed, struct tally_errmsg *msg)
+{
+	const bool is_outdated = k->has_changed;
+
+	*has_changed |= is_outdated;
+	k->has_changed = false;
+	return is_outdated ? observe(k, f, msg) : 0;
+}
+
+static int tidy(struct keeper *k, const struct keeper_facts *f,
+    bool *has_changed, struct tally_errmsg *msg)
+{
+	int err = expire(k, f, msg);
+
+	if (!err)
+		err = settle(k, f, has_changed, msg);
+	if (!err)
+		err = merge(k, f, msg);
+	/* Only a lasting handle can see a lock become stale, and remove it. */
+	if (!err)
+		(void)!repo_check_idle(k->repo, &k->surveys->timeline.id, NULL);
+	for (size_t i = 0; !err && i < k->count; i++)
+		if (may_sweep(k, &k->surveys[i]))
+			err = sweep(k, f, &k->surveys[i], msg);
+	*has_changed |= k->has_changed;
+	k->has_changed = false;
+	return err;
+}
+
+int keeper_act(struct keeper *k, const struct keeper_facts *f,
+    tally_msec *out_wait_ms, struct tally_errmsg *msg)
+{
+	struct tally_errmsg why = {""};
+	const int base_err = f->has_archive ? write_base(k, f, &why) : 0;
+	bool has_changed = false;
+	int err;
+
+	if (k->surveys->range_count)
+		end_cut(k);
+	k->has_changed |= base_err != 0; /* it has reloaded the catalog */
+	err = settle(k, f, &has_changed, msg);
+	if (!err)
+		err = tidy(k, f, &has_changed, msg);
+	if (base_err)
+		err = tally_fail(msg, base_err,
+		    "cannot write a base snapshot: %s", why.text);
+	*out_wait_ms = period_ms(k, f);
+	if (k->is_waiting)
+		*out_wait_ms = MIN(*out_wait_ms, WAITING_MS);
+	if (err == TALLY_EBUSY) /* another writer holds a lock */
+		err = 0;
+	if (err)
+		*out_wait_ms = MIN(*out_wait_ms,
+		    MAX(RETRY_MS, PASS_COST_FACTOR * k->survey_ms));
+	if (has_changed && !err)
+		*out_wait_ms = 0;
+	return err;
+}

@@ -1,0 +1,84 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Looks after this cluster's objects in one location: it surveys them, writes
+ * the archive's bases, applies retention, merges segments and collects chunks.
+ *
+ * A pass is keeper_check, which only reads and records verdicts, followed by
+ * keeper_act. Any number of nodes may run keepers for the same location.
+ */
+#ifndef TALLY_REPO_KEEPER_H
+#define TALLY_REPO_KEEPER_H
+
+#include "repo/journal/journal_writer.h"
+#include "repo/keeper/policy.h"
+
+/* What the node knows at the start of a pass. */
+struct keeper_facts {
+	tally_msec now_ms; /* monotonic */
+	struct repo_time time;
+	struct repo_limits limits;
+	/* The leader and the journal's writer act at once. Another node waits
+	 * a moment, and yields to any node that is writing. */
+	bool is_leader;
+	char head[BACKUP_ID_LEN + 1]; /* see catalog_check_head */
+	/* The location holds this node's journal, whose writer was in this
+	 * state before the pass began. */
+	bool has_archive;
+	struct writer_view writer;
+	bool is_diverged; /* its last step failed with TALLY_ESTALE */
+};
+
+/* The evidence of the last successful check. A plain value. Texts are "" if
+ * there is nothing to report. */
+struct keeper_report {
+	bool is_valid;
+	uint64_t bytes; /* of this cluster's chunks and segments */
+
+	/* The newest complete backup of all tenants, if has_backup. */
+	bool has_backup;
+	struct manifest backup;
+	struct tally_errmsg corrupt; /* a backup that cannot be restored */
+	struct tally_errmsg lost;    /* the location is behind its head */
+	struct tally_errmsg blocked; /* why chunks cannot be collected */
+
+	/* Whatever the writer of this generation archives can be restored, from
+	 * the revision sound_from on. */
+	bool is_sound;
+	uint64_t generation, sound_from;
+	struct timeline_range range; /* the newest; zero if there is none */
+	uint64_t base_revision;      /* of the newest intact base */
+	tally_nsec base_ns;
+	/* Counts discoveries of lost objects, and describes the last one. */
+	uint64_t holes;
+	struct tally_errmsg hole;
+	struct tally_errmsg short_window; /* than archive_max_age_ns */
+};
+
+struct keeper;
+
+/* r and the pointers in origin must outlive the keeper. */
+struct keeper *keeper_new(struct repo *r, const struct repo_origin *origin);
+/* k may be NULL. */
+void keeper_free(struct keeper *k);
+
+/* Survey the location and update the report. After a success, call keeper_act
+ * without delay, because the first check holds a snapshot of the store. */
+int keeper_check(struct keeper *k, const struct keeper_facts *facts,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Act on that check. Retention runs even if a base cannot be written. The
+ * origin must not collect chunks meanwhile. *out_wait_ms is the time until the
+ * next pass is due, also after an error; it is 0 if something has changed. */
+int keeper_act(struct keeper *k, const struct keeper_facts *facts,
+    tally_msec *out_wait_ms, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+const struct keeper_report *keeper_report(const struct keeper *k);
+
+/* Report whether the writer's last revision is known to be restorable. */
+static inline bool keeper_vouches_for(
+    const struct keeper_report *report, const struct writer_view *writer)
+{
+	return writer->is_open && report->is_sound &&
+	       report->generation == writer->generation &&
+	       writer->archived >= report->sound_from;
+}
+
+#endif

@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+/* When bases and marks are due, what has expired, and which segments to merge.
+ */
+#include <config.h>
+
+#include "repo/keeper/policy.h"
+
+#include <inttypes.h>
+#include <sys/param.h>
+
+#include "repo/object_priv.h"
+
+enum {
+	BASE_JOURNAL_BYTES = 64 << 20, /* justify a new base */
+	/* Reading an object costs about as much as replaying this many bytes.
+	 */
+	SEGMENT_COST_MIN = 16 << 10,
+	INCOMPLETE_BASE_S = 3600,
+	MERGE_RAW_MAX = 256 << 10, /* of each part */
+	/* Marks follow a change closely for this long, and are then rare enough
+	 * for ten uploads an hour. */
+	MARK_RECENT_S = 45,
+	MARK_IDLE_S = 360,
+};
+
+static bool is_older(
+    tally_nsec created_ns, tally_nsec max_age_ns, struct repo_time now)
+{
+	return max_age_ns && now.is_confirmed &&
+	       created_ns <= now.ns - max_age_ns;
+}
+
+static bool is_own_backup(const struct manifest *m, const uint8_t *cluster)
+{
+	return !m->is_base && !m->is_legacy && manifest_is_of(m, cluster);
+}
+
+bool policy_backup_is_expired(const struct catalog *c, size_t i,
+    const uint8_t *cluster, const struct repo_limits *limits,
+    struct repo_time now)
+{
+	const struct manifest *m = &c->items[i];
+	size_t newer = 0;
+
+	if (!is_own_backup(m, cluster))
+		return false;
+	while (++i < c->count)
+		newer += is_own_backup(&c->items[i], cluster) &&
+			 c->items[i].status == BACKUP_COMPLETE &&
+			 strcmp(c->items[i].tenant, m->tenant) == 0;
+	return newer &&
+	       ((limits->keep && newer >= limits->keep) ||
+		   is_older(m->created_ns, limits->backup_max_age_ns, now));
+}
+
+const struct manifest *policy_oldest_base(const struct catalog *c,
+    const struct survey *s, const struct repo_limits *limits,
+    struct repo_time now, bool *out_is_cut)
+{
+	const uint64_t max_bytes = limits->archive_max_bytes;
+	const struct manifest *later = NULL;
+
+	*out_is_cut = false;
+	for (size_t i = c->count; i-- > 0;) {
+		const struct manifest *m = &c->items[i];
+		const bool is_intact = timeline_has_base(&s->timeline, m);
+
+		if (!m->is_base ||
+		    !timeline_id_eq(&m->timeline, &s->timeline.id))
+			continue;
+		if (max_bytes && m->archive_bytes > max_bytes &&
+		    (later || is_intact)) {
+			*out_is_cut = true;
+			return later ? later : m;
+		}
+		if (is_intact &&
+		    is_older(m->created_ns, limits->archive_max_age_ns, now))
+			return m;
+		if (is_intact)
+			later = m;
+	}
+	return NULL;
+}
+
+const struct manifest *policy_newest_base(
+    const struct catalog *c, const struct timeline *t)
+{
+	const struct manifest *newest = NULL;
+
+	for (size_t i = 0; i < c->count; i++)
+		if (timeline_has_base(t, &c->items[i]) &&
+		    (!newest ||
+			c->items[i].state.revision >= newest->state.revision))
+			newest = &c->items[i];
+	return newest;
+}
+
+bool policy_base_is_due(const struct catalog *c, const struct survey *s,
+    const struct repo_limits *limits, uint64_t revision, tally_nsec now_ns)
+{
+	const struct timeline *t = &s->timeline;
+	const struct manifest *base = policy_newest_base(c, t);
+	/* Retention deletes whole bases, so a size limit needs several. */
+	const uint64_t quarter = limits->archive_max_bytes / 4;
+	uint64_t cost = 0, bytes = 0;
+
+	/* The cluster may have got its chunks back, which takes no revision. */
+	if (base && base->lost_chunks &&
+	    (now_ns - base->created_ns) / NS_PER_S >= INCOMPLETE_BASE_S)
+		return true;
+	if (!base || revision <= base->state.revision)
+		return !base;
+	for (const struct segment *g = t->segments; g != t->segments + t->count;
+	     g++) {
+		if (g->last <= base->state.revision)
+			continue;
+		cost += MAX(g->size, SEGMENT_COST_MIN);
+		bytes += g->size;
+		for (size_t i = 0; i < chunk_refs_count(&g->chunks); i++)
+			bytes += chunk_refs_at(&g->chunks, i)->size;
+	}
+	return cost >= MAX(BASE_JOURNAL_BYTES, base->page_bytes) ||
+	       (quarter && bytes >= MAX(quarter, base->page_bytes)) ||
+	       imaxabs(now_ns - base->created_ns) >= limits->base_every_ns;
+}
+
+/* Report whether a base lies after revision low and before high. */
+static bool has_base_between(const struct catalog *c, const struct timeline *t,
+    uint64_t low, uint64_t high)
+{
+	for (size_t i = 0; i < c->count; i++)
+		if (timeline_has_base(t, &c->items[i]) &&
+		    c->items[i].state.revision > low &&
+		    c->items[i].state.revision < high)
+			return true;
+	return false;
+}
+
+bool policy_find_merge(const struct catalog *c, const struct timeline *t,
+    size_t *from, const struct segment *out[MERGE_SEGMENTS])
+{
+	size_t n = 0;
+
+	while (*from + 1 < t->count) {
+		const struct segment *s = &t->segments[(*from)++];
+
+		if (n &&
+		    (s->level != out[0]->level ||
+			s->first != out[n - 1]->last + 1 ||
+			(s->previous_clock_ns &&
+			    s->previous_clock_ns != out[n - 1]->clock_ns) ||
+			has_base_between(c, t, out[0]->first - 1, s->last)))
+			n = 0;
+		if (s->is_corrupt || s->frames != 1 ||
+		    s->raw_bytes > MERGE_RAW_MAX ||
+		    s->level + 1 == SEGMENT_LEVELS)
+			n = 0;
+		else
+			out[n++] = s;
+		if (n == MERGE_SEGMENTS)
+			return true;
+	}
+	return false;
+}
+
+tally_nsec policy_mark_due_ns(tally_nsec changed_ns, tally_nsec marked_ns)
+{
+	const tally_nsec idle_ns = MAX(marked_ns - changed_ns, 0);
+
+	return changed_ns + idle_ns +
+	       (idle_ns / NS_PER_S < MARK_RECENT_S
+		       ? MAX(idle_ns / 4, NS_PER_S)
+		       : (tally_nsec)MARK_IDLE_S * NS_PER_S);
+}

@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The decisions of the journal writer and the keeper. These functions perform
+ * no I/O and read no clock.
+ */
+#ifndef TALLY_REPO_POLICY_H
+#define TALLY_REPO_POLICY_H
+
+#include "repo/keeper/survey.h"
+
+/* A limit of 0 is no limit. */
+struct repo_limits {
+	size_t keep; /* backups of each scope */
+	tally_nsec backup_max_age_ns;
+	tally_nsec archive_max_age_ns;
+	uint64_t archive_max_bytes;
+	tally_nsec base_every_ns;
+};
+
+/* The cluster's time. Nothing expires by age unless it is confirmed. */
+struct repo_time {
+	tally_nsec ns;
+	bool is_confirmed;
+};
+
+/* Report whether item i of a surveyed catalog is a backup of cluster that has
+ * expired. Each scope counts separately, and only complete backups count. The
+ * newest complete one never expires, nor does a legacy backup. */
+bool policy_backup_is_expired(const struct catalog *c, size_t i,
+    const uint8_t *cluster, const struct repo_limits *limits,
+    struct repo_time now);
+
+/* Return the base before which everything has expired, or NULL: the newest
+ * intact one that precedes the window, or a later one that satisfies the size
+ * limit. *out_is_cut reports that this limit shortens the window. */
+const struct manifest *policy_oldest_base(const struct catalog *c,
+    const struct survey *s, const struct repo_limits *limits,
+    struct repo_time now, bool *out_is_cut);
+
+/* Return the intact base with the highest revision, or NULL. */
+const struct manifest *policy_newest_base(
+    const struct catalog *c, const struct timeline *t);
+/* Report whether the age of the newest base, or the amount of journal after it,
+ * calls for a new one. revision is the store's. */
+bool policy_base_is_due(const struct catalog *c, const struct survey *s,
+    const struct repo_limits *limits, uint64_t revision, tally_nsec now_ns);
+
+enum { MERGE_SEGMENTS = 32 };
+
+/* Find adjacent small segments of one level, beginning the search at index
+ * *from and advancing it. They include neither the newest segment nor the
+ * revision of a base. */
+bool policy_find_merge(const struct catalog *c, const struct timeline *t,
+    size_t *from, const struct segment *out[MERGE_SEGMENTS]);
+
+/* Return when the next mark is due, if the last change was at changed_ns and
+ * the time up to marked_ns is covered. */
+tally_nsec policy_mark_due_ns(tally_nsec changed_ns, tally_nsec marked_ns);
+
+#endif

@@ -1,0 +1,336 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Finds what the pins of a timeline need, and what of it is missing.
+ *
+ * Pins are read before the chunks are listed. A writer stores them in the
+ * opposite order, so the chunks of every known pin must be there. */
+#include <config.h>
+
+#include "repo/keeper/survey.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "repo/snapshot/layer.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/journal/segment_priv.h"
+#include "repo/snapshot/snapshot.h"
+
+struct marking {
+	struct repo *repo;
+	struct survey *survey;
+	const struct timeline_id *id;
+	struct tally_buf listed;
+	bool *is_pinned; /* per listed chunk */
+	uint64_t bytes;  /* of those, and of the segments so far */
+	struct tally_buf refs, blobs;
+	struct tally_errmsg *msg;
+};
+
+/* Read a chunk again if it is recorded as corrupt. If it is intact, the read
+ * withdraws the record. Corruption is not an error here. */
+static int reread(struct marking *k, const struct chunk_ref *ref, bool is_blob,
+    struct tally_errmsg *why)
+{
+	struct tally_errmsg msg = {""};
+	struct tally_buf raw;
+	int err;
+
+	if (!k->repo->corrupt.len ||
+	    !repo_is_corrupt(k->repo, chunk_ref_name(k->id, ref).s))
+		return 0;
+	tally_buf_init(&raw, FRAME_RAW_MAX);
+	err = is_blob ? chunk_ref_get_blob(k->repo, k->id, ref, &raw, &msg)
+		      : chunk_ref_get(k->repo, k->id, ref, &raw, &msg);
+	tally_buf_fini(&raw);
+	return err && err != TALLY_ECORRUPT
+		   ? tally_fail(why, err, "%s", msg.text)
+		   : 0;
+}
+
+/* Pin a list of chunks, which are those of blobs from index first_blob on.
+ * Fails with TALLY_ECORRUPT only after pinning all. */
+static int pin(struct marking *k, const struct tally_buf *refs,
+    size_t first_blob, struct tally_errmsg *why)
+{
+	int err = 0;
+
+	for (size_t i = 0; i < chunk_refs_count(refs); i++) {
+		const struct chunk_ref *ref = chunk_refs_at(refs, i);
+		const struct chunk_ref *found =
+		    chunk_refs_find(&k->listed, ref);
+		bool *flag =
+		    found ? &k->is_pinned[found - chunk_refs_at(&k->listed, 0)]
+			  : NULL;
+		int rc = 0;
+
+		if (flag && !*flag) {
+			*flag = true;
+			k->bytes += found->size;
+			if ((rc = reread(k, ref, i >= first_blob, why)))
+				return rc;
+		}
+		/* Each truncated chunk needs a record of its damage. */
+		if (!err || (err == TALLY_ECORRUPT && found &&
+				found->size != ref->size))
+			rc = chunk_ref_check(
+			    k->repo, k->id, &k->listed, ref, why);
+		err = rc ? rc : err;
+	}
+	return err;
+}
+
+/* A pin is corrupt only if it still exists. Returns TALLY_ENOTFOUND if not. */
+static int confirm_corruption(struct marking *k, const char *name, int err,
+    const struct tally_errmsg *why)
+{
+	uint64_t size;
+
+	if (err != TALLY_ECORRUPT)
+		return err ? tally_fail(k->msg, err, "%s", why->text) : 0;
+	err = object_stat(k->repo->objects, name, &size, k->msg);
+	return err ? err : TALLY_ECORRUPT;
+}
+
+static void count_corruption(struct survey *s, const struct tally_errmsg *why)
+{
+	s->corrupt++;
+	s->corruption = *why;
+}
+
+static int survey_segment(struct marking *k, struct segment *s)
+{
+	const struct repo_name name = segment_name(k->id, s->level, s->first);
+	struct tally_errmsg why = {""};
+	int err = pin(k, &s->chunks, 0, &why);
+
+	k->bytes += s->size;
+	k->survey->bytes += s->size;
+	if (!err && s->is_corrupt)
+		err = tally_fail(&why, TALLY_ECORRUPT, "%s is corrupt", name.s);
+	err = confirm_corruption(k, name.s, err, &why);
+	s->is_corrupt = err != 0;
+	if (err == TALLY_ECORRUPT)
+		count_corruption(k->survey, &why);
+	return err == TALLY_ECORRUPT || err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* Returns TALLY_ENOTFOUND if the manifest has been deleted. */
+static int survey_manifest(struct marking *k, struct manifest *m)
+{
+	struct tally_errmsg why = m->error;
+	bool is_opaque = !m->is_trusted;
+	int err = is_opaque ? TALLY_ECORRUPT : 0;
+	size_t first_blob;
+
+	tally_buf_reset(&k->refs);
+	tally_buf_reset(&k->blobs);
+	for (size_t i = 0; !err && i < m->layer_count; i++)
+		err = layer_list_chunks(
+		    k->repo, k->id, &m->layers[i], &k->refs, &k->blobs, &why);
+	first_blob = chunk_refs_count(&k->refs);
+	tally_buf_put(&k->refs, k->blobs.p, k->blobs.len);
+	if (!err)
+		err = repo_buf_error(&k->refs, &why);
+	is_opaque |= err != 0;
+	if (!err)
+		err = pin(k, &k->refs, first_blob, &why);
+	err = confirm_corruption(k, manifest_name(m).s, err, &why);
+	if (err && err != TALLY_ECORRUPT)
+		return err;
+	k->survey->has_opaque_pin |= is_opaque;
+	if (err && m->is_base)
+		count_corruption(k->survey, &why);
+	if (m->is_trusted &&
+	    (m->status == BACKUP_COMPLETE || m->is_error_of_object)) {
+		m->status = err ? BACKUP_CORRUPT : BACKUP_COMPLETE;
+		m->error = err ? why : (struct tally_errmsg){""};
+		m->is_error_of_object = true;
+	}
+	return 0;
+}
+
+/* Report whether m may pin chunks of the timeline. */
+static bool may_pin(const struct manifest *m, const struct timeline_id *id)
+{
+	return !m->is_legacy &&
+	       (timeline_id_eq(&m->timeline, id) ||
+		   (!m->is_trusted && timeline_id_eq(&m->timeline,
+					  &(struct timeline_id){{0}, {0}})));
+}
+
+/* Survey the bases or the backups, from the newest to the oldest. Each base
+ * comes after the segments that follow it. */
+static int survey_pins(struct marking *k, struct catalog *c, bool is_base)
+{
+	struct survey *s = k->survey;
+	size_t segments = is_base ? s->timeline.count : 0;
+	int err = 0;
+
+	for (size_t i = c->count; !err && i-- > 0;) {
+		struct manifest *m = &c->items[i];
+
+		if (m->is_base != is_base || !may_pin(m, k->id))
+			continue;
+		while (!err && segments && m->is_trusted &&
+		       s->timeline.segments[segments - 1].reach >
+			   m->state.revision)
+			err = survey_segment(
+			    k, &s->timeline.segments[--segments]);
+		if (!err)
+			err = survey_manifest(k, m);
+		m->archive_bytes = k->bytes;
+		if (err == TALLY_ENOTFOUND) {
+			catalog_drop(c, i);
+			err = 0;
+		}
+	}
+	while (!err && segments)
+		err = survey_segment(k, &s->timeline.segments[--segments]);
+	return err;
+}
+
+int survey_run(struct repo *r, struct catalog *c, struct survey *s,
+    struct tally_errmsg *msg)
+{
+	struct marking k = {
+	    .repo = r, .survey = s, .id = &s->timeline.id, .msg = msg};
+	int err;
+
+	free(s->ranges);
+	tally_buf_fini(&s->unpinned);
+	*s = (struct survey){.timeline = s->timeline};
+	tally_buf_init(&s->unpinned, SIZE_MAX);
+	tally_buf_init(&k.refs, SIZE_MAX);
+	tally_buf_init(&k.blobs, SIZE_MAX);
+	err = timeline_load(r, c, &s->timeline, msg);
+	if (!err)
+		err = chunk_refs_list(r, k.id, &k.listed, msg);
+	k.is_pinned = tally_alloc(chunk_refs_count(&k.listed) + 1);
+	if (!err)
+		err = survey_pins(&k, c, true);
+	if (!err)
+		err = survey_pins(&k, c, false);
+	for (size_t i = 0; !err && i < chunk_refs_count(&k.listed); i++) {
+		const struct chunk_ref *ref = chunk_refs_at(&k.listed, i);
+
+		s->bytes += ref->size;
+		if (!k.is_pinned[i])
+			tally_buf_put(&s->unpinned, ref, sizeof(*ref));
+	}
+	if (!err)
+		s->range_count = timeline_ranges(&s->timeline, c, &s->ranges);
+	free(k.is_pinned);
+	tally_buf_fini(&k.listed);
+	tally_buf_fini(&k.refs);
+	tally_buf_fini(&k.blobs);
+	return err;
+}
+
+void survey_fini(struct survey *s)
+{
+	timeline_fini(&s->timeline);
+	free(s->ranges);
+	tally_buf_fini(&s->unpinned);
+	*s = (struct survey){.timeline = s->timeline};
+}
+
+size_t survey_timelines(const struct catalog *c, struct timeline_id **out)
+{
+	size_t n = 0;
+
+	*out = tally_alloc((c->count + 1) * sizeof(**out));
+	for (size_t i = 0; i < c->count; i++) {
+		const struct manifest *m = &c->items[i];
+		size_t j = 0;
+
+		while (j < n && !timeline_id_eq(&(*out)[j], &m->timeline))
+			j++;
+		if (j == n && m->is_trusted && !m->is_legacy)
+			(*out)[n++] = m->timeline;
+	}
+	return n;
+}
+
+/* --- verifying the archive */
+
+struct counters {
+	struct archive_totals *totals;
+	struct job_progress *progress;
+};
+
+static int on_revision(const struct journal_revision *r, void *arg)
+{
+	const struct counters *t = arg;
+
+	t->totals->revisions += !r->is_partial;
+	job_progress_add(t->progress, !r->is_partial, 0);
+	return 0;
+}
+
+/* Verify the records of the bases, and list their blob chunks. */
+static int verify_bases(struct repo *r, const struct catalog *c,
+    const struct timeline *t, struct tally_buf *blobs, struct tally_errmsg *msg)
+{
+	struct tally_buf records;
+	int err = 0;
+
+	tally_buf_init(&records, SIZE_MAX);
+	for (size_t i = 0; !err && i < c->count; i++) {
+		const struct manifest *m = &c->items[i];
+
+		if (!timeline_has_base(t, m))
+			continue;
+		err = snapshot_check_state(r, m, msg);
+		if (!err)
+			err = layer_list_chunks(
+			    r, &t->id, &m->layers[0], &records, blobs, msg);
+		chunk_refs_sort(blobs);
+	}
+	tally_buf_fini(&records);
+	return err;
+}
+
+int survey_verify_archive(struct repo *r, struct catalog *c, struct survey *s,
+    struct archive_totals *totals, struct tally_errmsg *msg)
+{
+	struct timeline *t = &s->timeline;
+	const uint64_t end = timeline_end(t, c);
+	struct tally_buf blobs, raw;
+	int err;
+
+	if (s->corrupt)
+		return tally_fail(
+		    msg, TALLY_ECORRUPT, "%s", s->corruption.text);
+	if (!s->range_count)
+		return tally_fail(msg, TALLY_ECORRUPT,
+		    "the archive has no base snapshot, so nothing can be "
+		    "restored");
+	if (s->ranges[s->range_count - 1].last < end)
+		return tally_fail(msg, TALLY_ECORRUPT,
+		    "the archive reaches revision %" PRIu64
+		    ", but revision %" PRIu64 " is missing",
+		    end, s->ranges[s->range_count - 1].last + 1);
+	tally_buf_init(&blobs, SIZE_MAX);
+	tally_buf_init(&raw, FRAME_RAW_MAX);
+	for (size_t i = 0; i < t->count; i++)
+		tally_buf_put(
+		    &blobs, t->segments[i].chunks.p, t->segments[i].chunks.len);
+	err = verify_bases(r, c, t, &blobs, msg);
+	for (const struct timeline_range *range = s->ranges;
+	     !err && range < s->ranges + s->range_count; range++) {
+		totals->bases += range->bases;
+		totals->segments += range->segments;
+		totals->gaps += range != s->ranges;
+		err = timeline_walk(r, t, range->first + 1, range->last,
+		    on_revision, &(struct counters){totals, r->opts.progress},
+		    msg);
+	}
+	for (size_t i = 0; !err && i < chunk_refs_count(&blobs);
+	     i++, totals->chunks++)
+		err = chunk_ref_get_blob(
+		    r, &t->id, chunk_refs_at(&blobs, i), &raw, msg);
+	tally_buf_fini(&blobs);
+	tally_buf_fini(&raw);
+	return err;
+}

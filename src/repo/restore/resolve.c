@@ -1,0 +1,777 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Chooses a cluster, and then a backup or a point in its archive. */
+#include <config.h>
+
+#include "repo/restore/resolve.h"
+
+#include <inttypes.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "base/mem.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/keeper/survey.h"
+#include "wire/op.h"
+
+enum { SHOWN_MAX = 3 }; /* ranges or clusters in a message */
+
+struct search {
+	struct repo_site *sites;
+	size_t count;
+	const struct repo_query *query;
+	uint8_t cluster[STORE_CLUSTER_ID_LEN];
+	struct repo_choice *choice;
+	bool is_found;
+
+	/* Of the archive: its newest range, and the last revision with a trace.
+	 */
+	struct timeline_range newest;
+	uint64_t end;
+	struct timeline_range shown[SHOWN_MAX]; /* a ring */
+	size_t range_count;
+	struct tally_errmsg
+	    corruption; /* one reason for missing ranges, or "" */
+	struct tally_errmsg *msg;
+};
+
+/* Iterates over the manifests of all reachable sites. Initially zero. */
+struct position {
+	size_t site, next;
+};
+
+static struct manifest *next_manifest(
+    const struct search *s, struct position *at)
+{
+	for (; at->site < s->count; at->site++, at->next = 0)
+		if (s->sites[at->site].repo &&
+		    at->next < s->sites[at->site].catalog.count)
+			return &s->sites[at->site].catalog.items[at->next++];
+	return NULL;
+}
+
+static bool is_cluster(const struct manifest *m, const uint8_t *cluster)
+{
+	return memcmp(m->timeline.cluster, cluster, STORE_CLUSTER_ID_LEN) == 0;
+}
+
+static bool has_no_cluster(const struct manifest *m)
+{
+	return sodium_is_zero(m->timeline.cluster, STORE_CLUSTER_ID_LEN);
+}
+
+static bool is_label(const struct search *s, const struct manifest *m)
+{
+	return m->is_trusted && !m->is_base &&
+	       strcmp(m->label, s->query->name) == 0;
+}
+
+static void choose(struct search *s, size_t site, const struct manifest *m)
+{
+	s->choice->site = site;
+	/* cppcheck-suppress nullPointer ; it misses a caller's assertion */
+	s->choice->manifest = *m;
+	s->choice->revision = s->choice->manifest.state.revision;
+	s->choice->time_ns = s->choice->manifest.created_ns;
+	s->is_found = true;
+}
+
+static const char *first_unreachable(const struct search *s)
+{
+	for (size_t i = 0; i < s->count; i++)
+		if (!s->sites[i].repo)
+			return s->sites[i].name;
+	return NULL;
+}
+
+/* Return a backup or a base that cannot be read, or NULL. */
+static const struct manifest *any_unreadable(
+    const struct search *s, bool is_base)
+{
+	struct position at = {0, 0};
+	const struct manifest *m;
+
+	while ((m = next_manifest(s, &at)))
+		if (m->status == BACKUP_UNREADABLE && m->is_base == is_base)
+			break;
+	return m;
+}
+
+static int name_not_found(const struct search *s)
+{
+	const struct repo_query *q = s->query;
+	const bool is_id = backup_id_valid(q->name);
+	const struct manifest *m = is_id ? NULL : any_unreadable(s, false);
+	const char *down = first_unreachable(s);
+	const char *tenant = is_id ? NULL : q->tenant;
+
+	if (m)
+		return tally_fail(s->msg, TALLY_ENOTFOUND,
+		    "backup \"%.64s\" not found, unless it is one that cannot "
+		    "be read, such as %s: %s",
+		    q->name, m->id, m->error.text);
+	return tally_fail(s->msg, TALLY_ENOTFOUND,
+	    "backup \"%.64s\" not found%s%s%s%s; see `tally backup list`",
+	    q->name, tenant ? " for tenant " : "", tenant ? tenant : "",
+	    down ? ", and a location is unreachable: " : "", down ? down : "");
+}
+
+static int not_found(const struct search *s)
+{
+	const struct repo_query *q = s->query;
+	const char *where = s->count == 1 ? s->sites->name : "the location";
+	char cluster[64] = "";
+
+	if (q->cluster)
+		(void)snprintf(cluster, sizeof(cluster), " of cluster %s",
+		    repo_cluster_hex(q->cluster).s);
+	if (q->kind == REPO_NAME)
+		return name_not_found(s);
+	if (q->kind != REPO_NEWEST && q->kind != REPO_NEWEST_BACKUP)
+		return tally_fail(s->msg, TALLY_ENOTFOUND,
+		    "%s holds no archive%s", where, cluster);
+	if (q->tenant)
+		return tally_fail(s->msg, TALLY_ENOTFOUND,
+		    "%s holds no backups%s with tenant \"%s\"; see `tally "
+		    "backup list`",
+		    where, cluster, q->tenant);
+	return tally_fail(s->msg, TALLY_ENOTFOUND,
+	    "%s holds no backups%s with all tenants; see `tally backup list`",
+	    where, cluster);
+}
+
+/* --- the cluster */
+
+/* One that cannot be read is a candidate too, except that plaintext means
+ * nothing to the holder of a key. */
+static bool is_candidate(const struct search *s, const struct manifest *m)
+{
+	if (s->query->kind == REPO_NAME)
+		return is_label(s, m);
+	return m->is_trusted || timeline_is_sealed(&m->timeline);
+}
+
+/* Collect the newest manifest of each cluster, a trusted one if possible. The
+ * caller frees *out. */
+static size_t list_clusters(
+    const struct search *s, const struct manifest ***out)
+{
+	struct position at = {0, 0};
+	const struct manifest *m, **list = NULL;
+	size_t n = 0;
+
+	while ((m = next_manifest(s, &at))) {
+		size_t i = 0;
+
+		if (!is_candidate(s, m))
+			continue;
+		while (i < n && !is_cluster(list[i], m->timeline.cluster))
+			i++;
+		if (i == n)
+			list = tally_realloc(
+			    list, ++n * sizeof(struct manifest *)),
+			list[i] = m;
+		else if (m->is_trusted > list[i]->is_trusted ||
+			 (m->is_trusted == list[i]->is_trusted &&
+			     strcmp(m->id, list[i]->id) > 0))
+			list[i] = m;
+	}
+	*out = list;
+	return n;
+}
+
+static int refuse_clusters(
+    const struct search *s, const struct manifest *const *list, size_t n)
+{
+	struct tally_buf text;
+
+	tally_buf_init(&text, sizeof(s->msg->text));
+	for (size_t i = 0; i < MIN(n, SHOWN_MAX); i++) {
+		const struct manifest *m = list[i];
+		char time[32];
+
+		tally_clock_rfc3339(m->created_ns, time);
+		tally_buf_printf(&text, "%s%s (", i ? ", " : "",
+		    repo_cluster_hex(m->timeline.cluster).s);
+		if (m->is_trusted)
+			tally_buf_printf(&text, "%" PRIu64 " entries at %s",
+			    m->state.entries, time);
+		else
+			tally_buf_str(
+			    &text, "encrypted with a key that was not given");
+		if (m->ancestry.count)
+			tally_buf_printf(&text, ", restored from %.8s",
+			    repo_cluster_hex(m->ancestry.items[0]).s);
+		tally_buf_u8(&text, ')');
+	}
+	(void)tally_fail(s->msg, 0,
+	    "%zu clusters have used this location; see `tally backup status`, "
+	    "and choose one with %s--cluster: %.*s%s",
+	    n, s->query->ancestry ? "--from LOCATION and " : "", (int)text.len,
+	    (const char *)text.p, n > SHOWN_MAX ? ", ..." : "");
+	tally_buf_fini(&text);
+	return TALLY_EINVAL;
+}
+
+/* Get the last revision that a cluster shares with all others, if they descend
+ * from it. */
+static bool find_shared(
+    const struct manifest *const *list, size_t n, size_t root, uint64_t *out)
+{
+	*out = UINT64_MAX;
+	for (size_t i = 0; i < n; i++) {
+		const struct store_ancestry *a = &list[i]->ancestry;
+		size_t j = 0;
+
+		while (j < a->count && !is_cluster(list[root], a->items[j]))
+			j++;
+		if (j < a->count)
+			*out = MIN(*out, store_ancestor_last(a, j));
+		else if (i != root)
+			return false;
+	}
+	return true;
+}
+
+/* --- backups */
+
+static int find_id(struct search *s)
+{
+	struct position at = {0, 0};
+	const struct manifest *m;
+
+	while ((m = next_manifest(s, &at)))
+		if (!m->is_base && strcmp(m->id, s->query->name) == 0 &&
+		    (!s->is_found || m->status < s->choice->manifest.status))
+			choose(s, at.site, m);
+	return s->is_found ? 0 : not_found(s);
+}
+
+/* Report whether a backup could serve the query. */
+static bool is_eligible(
+    const struct search *s, const struct manifest *m, const char *tenant)
+{
+	const struct repo_query *q = s->query;
+
+	if (m->is_base || !manifest_is_of(m, s->cluster) ||
+	    (*m->tenant && (!tenant || strcmp(m->tenant, tenant) != 0)))
+		return false;
+	/* Earlier versions saved what a restore overwrote under this label. */
+	if (q->kind != REPO_NAME && strcmp(m->label, OP_SAFETY_LABEL) == 0)
+		return false;
+	return q->kind == REPO_NAME ? is_label(s, m)
+				    : q->kind != REPO_REVISION ||
+					  m->state.revision == q->revision;
+}
+
+/* Return the newest backup that is complete, or that is not. */
+static const struct manifest *find_backup(const struct search *s,
+    const char *tenant, bool is_complete, size_t *out_site)
+{
+	struct position at = {0, 0};
+	const struct manifest *m, *best = NULL;
+
+	while ((m = next_manifest(s, &at))) {
+		if (!is_eligible(s, m, tenant) ||
+		    (m->status == BACKUP_COMPLETE) != is_complete ||
+		    (best && strcmp(m->id, best->id) <= 0))
+			continue;
+		best = m;
+		*out_site = at.site;
+	}
+	return best;
+}
+
+/* A label may stand for the backups of one tenant without naming it. */
+static int find_label_scope(const struct search *s, const char **out)
+{
+	struct position at = {0, 0};
+	const struct manifest *m;
+	const char *other = NULL;
+
+	*out = NULL;
+	while ((m = next_manifest(s, &at))) {
+		if (!is_label(s, m) || !is_cluster(m, s->cluster))
+			continue;
+		if (!*m->tenant)
+			return *out = NULL, 0;
+		if (*out && strcmp(*out, m->tenant) != 0)
+			other = *out;
+		*out = m->tenant;
+	}
+	return other ? tally_fail(s->msg, TALLY_EINVAL,
+			   "backups of the tenants \"%s\" and \"%s\" have this "
+			   "label; name the tenant or an ID",
+			   other, *out)
+		     : 0;
+}
+
+/* The newer state has the higher revision and the later clock, unless the data
+ * directory was rolled back between the two. */
+static int compare_with_archive(
+    struct search *s, const struct manifest *m, bool *out_is_newer)
+{
+	*out_is_newer = m->state.revision > s->newest.last;
+	if (m->state.revision == s->newest.last ||
+	    *out_is_newer == (m->state.clock_ns > s->newest.clock_ns))
+		return 0;
+	return tally_fail(s->msg, TALLY_EINVAL,
+	    "the cluster was rolled back, so either backup %s (revision "
+	    "%" PRIu64 ") or the archive (revision %" PRIu64
+	    ") may be meant; name the ID or use --revision",
+	    m->id, m->state.revision, s->newest.last);
+}
+
+static void record_older_label(struct search *s, const char *tenant)
+{
+	struct position at = {0, 0};
+	const struct manifest *m;
+
+	while ((m = next_manifest(s, &at)))
+		if (is_eligible(s, m, tenant) &&
+		    strcmp(m->id, s->choice->manifest.id) < 0)
+			(void)tally_fail(&s->choice->warning, 0,
+			    "several backups have this label; %s is the newest",
+			    s->choice->manifest.id);
+}
+
+static int search_backups(struct search *s)
+{
+	const char *tenant = s->query->tenant;
+	const struct manifest *best, *corrupt;
+	size_t site = 0, corrupt_site = 0;
+	bool is_newer = true;
+	int err = s->query->kind == REPO_NAME && !tenant
+		      ? find_label_scope(s, &tenant)
+		      : 0;
+
+	best = find_backup(s, tenant, true, &site);
+	corrupt = find_backup(s, tenant, false, &corrupt_site);
+	if (!err && best && s->is_found)
+		err = compare_with_archive(s, best, &is_newer);
+	if (err)
+		return err;
+	if (best && is_newer)
+		choose(s, site, best);
+	if (best && s->query->kind == REPO_NAME)
+		record_older_label(s, tenant);
+	if (!corrupt)
+		return 0;
+	if (!s->is_found && s->query->kind == REPO_NAME)
+		choose(s, corrupt_site, corrupt);
+	else if (!s->is_found)
+		return tally_fail(s->msg, TALLY_ECORRUPT,
+		    "backup %s is corrupt, and no other is usable: %s",
+		    corrupt->id, corrupt->error.text);
+	else if (s->choice->manifest.is_base
+		     ? corrupt->state.revision > s->choice->revision
+		     : strcmp(corrupt->id, s->choice->manifest.id) > 0)
+		(void)tally_fail(&s->choice->warning, 0,
+		    "the newer backup %s is corrupt, and was passed over",
+		    corrupt->id);
+	return 0;
+}
+
+/* --- the archive */
+
+static bool range_serves(const struct search *s, const struct timeline_range *r)
+{
+	const struct repo_query *q = s->query;
+
+	if (q->kind == REPO_TIME)
+		return r->first_ns <= q->time_ns && q->time_ns <= r->last_ns &&
+		       r->first <= s->choice->revision_max;
+	if (q->kind == REPO_REVISION)
+		return r->first <= q->revision &&
+		       q->revision <= MIN(r->last, s->choice->revision_max);
+	return !s->is_found || r->last > s->newest.last ||
+	       (r->last == s->newest.last && r->last_ns > s->newest.last_ns);
+}
+
+static void choose_base(struct search *s, size_t site, const struct timeline *t,
+    const struct timeline_range *r)
+{
+	const struct repo_query *q = s->query;
+	const struct catalog *c = &s->sites[site].catalog;
+	const uint64_t last = q->kind == REPO_REVISION ? q->revision : r->last;
+	const struct manifest *best = NULL;
+
+	for (const struct manifest *m = c->items; m != c->items + c->count; m++)
+		if (timeline_has_base(t, m) && m->state.revision >= r->first &&
+		    m->state.revision <= last &&
+		    (q->kind != REPO_TIME || m->created_ns <= q->time_ns) &&
+		    (!best || m->state.revision >= best->state.revision))
+			best = m;
+	tally_assert(best);
+	choose(s, site, best);
+	s->newest = *r;
+	s->choice->revision = last;
+	s->choice->stops_at_time = q->kind == REPO_TIME;
+	s->choice->time_ns = q->kind == REPO_TIME       ? q->time_ns
+			     : q->kind == REPO_REVISION ? 0
+							: r->last_ns;
+}
+
+static int search_timeline(
+    struct search *s, size_t site, const struct timeline_id *id)
+{
+	struct repo_site *at = &s->sites[site];
+	struct survey survey = {.timeline.id = *id};
+	bool has_base = false;
+	int err;
+
+	for (size_t i = 0; i < at->catalog.count; i++)
+		has_base |= at->catalog.items[i].is_base &&
+			    timeline_id_eq(&at->catalog.items[i].timeline, id);
+	err = has_base
+		  ? survey_run(at->repo, &at->catalog, &survey, s->msg)
+		  : timeline_load(at->repo, NULL, &survey.timeline, s->msg);
+	s->end = MAX(s->end, timeline_end(&survey.timeline, &at->catalog));
+	if (survey.corrupt)
+		s->corruption = survey.corruption;
+	for (size_t i = 0; !err && i < survey.range_count; i++) {
+		s->shown[s->range_count++ % SHOWN_MAX] = survey.ranges[i];
+		if (range_serves(s, &survey.ranges[i]))
+			choose_base(
+			    s, site, &survey.timeline, &survey.ranges[i]);
+	}
+	survey_fini(&survey);
+	return err;
+}
+
+static int search_archive(struct search *s)
+{
+	int err = 0;
+
+	for (size_t site = 0; !err && site < s->count; site++) {
+		struct repo_site *at = &s->sites[site];
+		struct timeline_id *ids = NULL;
+		size_t n = 0;
+
+		if (at->repo && !(err = catalog_complete(at->repo, &at->catalog,
+				      s->cluster, s->msg)))
+			n = survey_timelines(&at->catalog, &ids);
+		for (size_t i = 0; !err && i < n; i++)
+			if (memcmp(ids[i].cluster, s->cluster,
+				sizeof(s->cluster)) == 0)
+				err = search_timeline(s, site, &ids[i]);
+		free(ids);
+	}
+	return err;
+}
+
+/* Fail with TALLY_ERANGE, and list the newest ranges after the problem. */
+static int refuse_range(const struct search *s, const char *problem)
+{
+	const size_t first =
+	    s->range_count > SHOWN_MAX ? s->range_count - SHOWN_MAX : 0;
+	struct tally_buf text;
+
+	tally_buf_init(&text, sizeof(s->msg->text));
+	for (size_t i = first; i < s->range_count; i++) {
+		const struct timeline_range *r = &s->shown[i % SHOWN_MAX];
+		char from[32], to[32];
+
+		/* Round inwards, so that the printed times are accepted. */
+		tally_clock_rfc3339(r->first_ns + NS_PER_MS - 1, from);
+		tally_clock_rfc3339(r->last_ns, to);
+		tally_buf_printf(&text,
+		    "%s%s to %s (revisions %" PRIu64 " to %" PRIu64 ")",
+		    i > first ? ", " : "", from, to, r->first, r->last);
+	}
+	if (!s->range_count)
+		tally_buf_str(
+		    &text, "only backups, if any (see `tally backup list`)");
+	(void)tally_fail(s->msg, 0, "%s%s%s; available: %.*s%s", problem,
+	    *s->corruption.text ? "; " : "", s->corruption.text, (int)text.len,
+	    (const char *)text.p,
+	    first ? ", and older ranges (see `tally archive list`)" : "");
+	tally_buf_fini(&text);
+	return TALLY_ERANGE;
+}
+
+static int refuse_point(struct search *s)
+{
+	const struct repo_query *q = s->query;
+	const struct manifest *m = any_unreadable(s, true);
+	char problem[160], time[32];
+
+	if (!s->range_count)
+		return not_found(s);
+	if (m && !*s->corruption.text)
+		(void)tally_fail(&s->corruption, 0, "a part cannot be read: %s",
+		    m->error.text);
+	tally_clock_rfc3339(q->time_ns, time);
+	if (q->kind == REPO_REVISION)
+		(void)snprintf(problem, sizeof(problem),
+		    "revision %" PRIu64 " is outside the archive", q->revision);
+	else if (q->time_ns >
+		 s->shown[(s->range_count - 1) % SHOWN_MAX].last_ns)
+		(void)snprintf(problem, sizeof(problem),
+		    "for the newest state, omit the time: %s is outside the "
+		    "archive",
+		    time);
+	else
+		(void)snprintf(problem, sizeof(problem),
+		    "%s is outside the archive", time);
+	return refuse_range(s, problem);
+}
+
+/* --- what may be newer than the choice */
+
+/* IDs are unique, so a site that lists a member's head shares its directory. */
+static bool is_shared(const struct search *s, const struct repo_site *down)
+{
+	for (size_t i = 0; i < s->count; i++)
+		if (s->sites[i].repo &&
+		    catalog_find(&s->sites[i].catalog, down->head))
+			return true;
+	return false;
+}
+
+static int check_sites(const struct search *s)
+{
+	const struct manifest *m = &s->choice->manifest;
+	const bool is_backup = s->is_found && !m->is_base;
+
+	for (size_t i = 0; i < s->count; i++) {
+		struct repo_site *at = &s->sites[i];
+		const bool is_ahead =
+		    at->has_head && strcmp(at->head, m->id) > 0;
+		struct tally_errmsg lost;
+		int err;
+
+		if (at->is_retired || (!at->repo && is_shared(s, at)))
+			continue;
+		if (is_backup && at->has_head && !s->query->tenant &&
+		    !*m->tenant && !is_ahead)
+			continue;
+		if (!at->repo)
+			return tally_fail(s->msg, TALLY_EAGAIN,
+			    "%s is unreachable, and may hold a newer "
+			    "backup%s%s; bring it back, or name an ID%s%s%s",
+			    at->name, is_ahead ? ", such as " : "",
+			    is_ahead ? at->head : "",
+			    is_backup ? " (the newest reachable one is " : "",
+			    is_backup ? m->id : "", is_backup ? ")" : "");
+		if (!is_ahead || m->is_base ||
+		    !(err = catalog_check_head(
+			  at->repo, &at->catalog, s->cluster, at->head, &lost)))
+			continue;
+		if (s->query->kind != REPO_NAME)
+			return tally_fail(s->msg, err, "%s", lost.text);
+		(void)tally_fail(&s->choice->warning, 0,
+		    "a newer backup may have had this label: %s", lost.text);
+	}
+	return 0;
+}
+
+/* The journal of another key goes on after its bases. The names of its segments
+ * tell how far. */
+static int check_other_journals(const struct search *s)
+{
+	struct timeline_id checked = {{0}, {0}};
+	struct position at = {0, 0};
+	const struct manifest *m;
+	uint64_t first = 0;
+	int err = 0;
+
+	while (!err && (m = next_manifest(s, &at))) {
+		if (!m->is_base || m->status != BACKUP_UNREADABLE ||
+		    !is_cluster(m, s->cluster) ||
+		    timeline_id_eq(&m->timeline, &checked))
+			continue;
+		checked = m->timeline;
+		err = timeline_peek_end(
+		    s->sites[at.site].repo, &checked, &first, s->msg);
+		if (!err && first > s->choice->revision)
+			err = tally_fail(s->msg, TALLY_EAUTH,
+			    "revision %" PRIu64
+			    " may be the newest state, but cannot be read: %s",
+			    first, m->error.text);
+	}
+	return err;
+}
+
+/* IDs increase, so the name of an unreadable manifest tells its age. The chosen
+ * archive includes the backups from before its end. The journal of another key
+ * goes on for an unknown time, so only a later base supersedes its base. */
+static int check_unreadable(const struct search *s)
+{
+	const bool has_archive =
+	    s->query->kind != REPO_NEWEST_BACKUP && s->query->kind != REPO_NAME;
+	const char *chosen = s->choice->manifest.id, *newest = chosen;
+	char end[BACKUP_ID_LEN + 1];
+	struct position at = {0, 0};
+	const struct manifest *m;
+
+	backup_id_next("", s->choice->time_ns - NS_PER_S, 0, 1, end);
+	if (s->choice->manifest.is_base && strcmp(end, newest) > 0)
+		newest = end;
+	while (has_archive && s->choice->manifest.is_base &&
+	       (m = next_manifest(s, &at)))
+		if (manifest_is_of(m, s->cluster) &&
+		    m->state.revision <= s->choice->revision &&
+		    strcmp(m->id, newest) > 0)
+			newest = m->id;
+	at = (struct position){0, 0};
+	while ((m = next_manifest(s, &at))) {
+		if (m->is_trusted ||
+		    strcmp(m->id, m->is_base ? chosen : newest) <= 0 ||
+		    (m->is_base &&
+			(!has_archive || m->status == BACKUP_CORRUPT)))
+			continue;
+		if (!is_cluster(m, s->cluster) && !has_no_cluster(m))
+			continue;
+		(void)tally_fail(s->msg, 0,
+		    "%s %s may be the newest state, but cannot be read: %s%s%s",
+		    m->is_base ? "the base" : "backup", m->id, m->error.text,
+		    s->is_found && !s->choice->manifest.is_base
+			? "; the newest readable backup is "
+			: "",
+		    s->is_found && !s->choice->manifest.is_base
+			? s->choice->manifest.id
+			: "");
+		return m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT
+						   : TALLY_EAUTH;
+	}
+	return 0;
+}
+
+/* A replacement machine that has started once is a new, empty cluster. */
+static int check_not_replacement(const struct search *s)
+{
+	const struct manifest **list;
+	const size_t n = s->query->ancestry && !s->choice->revision
+			     ? list_clusters(s, &list)
+			     : 0;
+	const int err = n > 1 ? refuse_clusters(s, list, n) : 0;
+
+	if (n)
+		free(list);
+	return err;
+}
+
+static int search_newest(struct search *s)
+{
+	const enum repo_target_kind kind = s->query->kind;
+	char problem[160];
+	int err = kind == REPO_NEWEST_BACKUP ? 0 : search_archive(s);
+
+	if (!err && kind != REPO_NEWEST_ARCHIVED)
+		err = search_backups(s);
+	if (!err)
+		err = check_unreadable(s);
+	if (!err && kind != REPO_NEWEST_BACKUP)
+		err = check_other_journals(s);
+	if (!err && kind != REPO_NEWEST_ARCHIVED)
+		err = check_sites(s);
+	if (err)
+		return err;
+	if (s->end > s->choice->revision) {
+		(void)snprintf(problem, sizeof(problem),
+		    "the archive reached revision %" PRIu64
+		    ", but objects are missing or corrupt; name a revision or "
+		    "a backup",
+		    s->end);
+		return refuse_range(s, problem);
+	}
+	return s->is_found ? check_not_replacement(s) : not_found(s);
+}
+
+/* --- a label, a time or a revision */
+
+static int search_one(struct search *s)
+{
+	const struct repo_query *q = s->query;
+	int err = q->kind == REPO_NAME ? 0 : search_archive(s);
+
+	if (!err && !s->is_found && q->kind != REPO_TIME &&
+	    (q->kind == REPO_NAME || q->revision <= s->choice->revision_max))
+		err = search_backups(s);
+	return err;
+}
+
+static int search_lineage(struct search *s)
+{
+	const struct store_ancestry *a = s->query->ancestry;
+	int err = search_one(s);
+
+	for (size_t i = 0; !err && !s->is_found && a && i < a->count; i++) {
+		struct search older =
+		    *s; /* so that a refusal shows our own ranges */
+
+		memcpy(older.cluster, a->items[i], sizeof(older.cluster));
+		s->choice->revision_max = store_ancestor_last(a, i);
+		err = search_one(&older);
+		s->is_found = older.is_found;
+	}
+	if (!err && s->is_found && s->query->kind == REPO_NAME)
+		err = check_unreadable(s);
+	if (err || s->query->kind == REPO_NAME)
+		return err ? err : s->is_found ? check_sites(s) : not_found(s);
+	if (!s->is_found && !s->range_count)
+		err = check_unreadable(s);
+	return err || s->is_found ? err : refuse_point(s);
+}
+
+static int search_cluster(struct search *s, const uint8_t *cluster)
+{
+	const enum repo_target_kind kind = s->query->kind;
+
+	memcpy(s->cluster, cluster, sizeof(s->cluster));
+	return kind == REPO_NAME || kind == REPO_TIME || kind == REPO_REVISION
+		   ? search_lineage(s)
+		   : search_newest(s);
+}
+
+/* Of several clusters, only a point that all of them share is unambiguous. */
+static int search_any_cluster(struct search *s)
+{
+	const enum repo_target_kind kind = s->query->kind;
+	const struct manifest **list, *m;
+	const size_t n = list_clusters(s, &list);
+	struct position at = {0, 0};
+	struct tally_errmsg refusal = {""};
+	struct tally_errmsg *msg = s->msg;
+	size_t root = 0;
+	int err = TALLY_ERANGE;
+
+	if (!n) {
+		m = kind == REPO_NAME ? NULL : next_manifest(s, &at);
+		return m ? manifest_check_trusted(m, msg) : not_found(s);
+	}
+	s->msg = &refusal; /* before a survey changes the catalogs */
+	(void)refuse_clusters(s, list, n);
+	s->msg = msg;
+	while (
+	    root < n && !find_shared(list, n, root, &s->choice->revision_max))
+		root++;
+	if (n == 1 ||
+	    (root < n && (kind == REPO_TIME || kind == REPO_REVISION)))
+		err = search_cluster(s, list[root]->timeline.cluster);
+	free(list);
+	return n > 1 && (err == TALLY_ERANGE || err == TALLY_ENOTFOUND)
+		   ? tally_fail(msg, TALLY_EINVAL, "%s", refusal.text)
+		   : err;
+}
+
+int repo_resolve(struct repo_site *sites, size_t count,
+    const struct repo_query *query, struct repo_choice *out,
+    struct tally_errmsg *msg)
+{
+	struct search s = {.sites = sites,
+	    .count = count,
+	    .query = query,
+	    .choice = out,
+	    .msg = msg};
+
+	*out = (struct repo_choice){.revision_max = UINT64_MAX};
+	if (query->kind == REPO_NAME && !*query->name)
+		return not_found(&s);
+	if (query->kind == REPO_NAME && backup_id_valid(query->name))
+		return find_id(&s);
+	return query->cluster ? search_cluster(&s, query->cluster)
+			      : search_any_cluster(&s);
+}

@@ -1,0 +1,250 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Reads and verifies the state that a manifest pins. */
+#include <config.h>
+
+#include "repo/snapshot/snapshot.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "blob/chunk.h"
+#include "repo/snapshot/layer.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/restore/source.h"
+#include "repo/tar/tar.h"
+
+struct snapshot_point {
+	struct recovery_point point;
+	struct repo *repo;
+	struct manifest m;
+};
+
+int snapshot_scan(struct repo *r, const struct manifest *m,
+    recovery_record_fn fn, void *arg, struct tally_errmsg *msg)
+{
+	struct layer_cursor *c;
+	struct layer_record record;
+	int err = layer_cursor_open(r, m, &c, msg);
+
+	if (!err)
+		err = layer_cursor_seek(c, tally_bytes("", 1), &record, msg);
+	while (!err && record.key.len) {
+		struct tally_bytes key;
+		const enum store_db db = layer_key_split(record.key, &key);
+
+		err = fn(db, key, record.value, arg);
+		if (!err)
+			err = layer_cursor_next(c, &record, msg);
+	}
+	layer_cursor_close(c);
+	return err;
+}
+
+/* Fail with TALLY_ENODATA if a base lacks this chunk because the cluster did.
+ */
+static int check_lost(struct repo *r, const struct manifest *m,
+    const uint8_t *hash, struct tally_errmsg *msg)
+{
+	struct layer_index x;
+	struct chunk_ref ref;
+	uint64_t size;
+	int err = chunk_ref_init(r, &m->timeline, hash, &ref, msg);
+
+	if (!err)
+		err = object_stat(r->objects,
+		    chunk_ref_name(&m->timeline, &ref).s, &size, msg);
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	err = layer_index_load(r, &m->timeline, &m->layers[0], &x, msg);
+	chunk_refs_sort(&x.blobs);
+	if (!err && !chunk_refs_find(&x.blobs, &ref))
+		err = tally_fail(msg, TALLY_ENODATA,
+		    "the cluster had already lost a chunk of this blob");
+	layer_index_fini(&x);
+	return err;
+}
+
+int snapshot_get_chunk(struct repo *r, const struct manifest *m,
+    const uint8_t *hash, uint8_t *buf, uint32_t *out_len,
+    struct tally_errmsg *msg)
+{
+	struct tally_errmsg why;
+	int err = repo_get_blob_chunk(r, &m->timeline, hash, buf, out_len, msg);
+
+	if (err != TALLY_ECORRUPT || !m->lost_chunks)
+		return err;
+	err = check_lost(r, m, hash, &why);
+	return err ? tally_fail(msg, err, "%s", why.text) : TALLY_ECORRUPT;
+}
+
+/* --- the recovery point */
+
+static int point_scan(struct recovery_point *point, recovery_record_fn fn,
+    void *arg, struct tally_errmsg *msg)
+{
+	struct snapshot_point *p = (struct snapshot_point *)point;
+
+	return snapshot_scan(p->repo, &p->m, fn, arg, msg);
+}
+
+static int point_get_chunk(struct recovery_point *point, const uint8_t *hash,
+    uint8_t *buf, uint32_t *out_len, struct tally_errmsg *msg)
+{
+	struct snapshot_point *p = (struct snapshot_point *)point;
+
+	return snapshot_get_chunk(p->repo, &p->m, hash, buf, out_len, msg);
+}
+
+static void point_close(struct recovery_point *point)
+{
+	free(point);
+}
+
+int manifest_check_trusted(const struct manifest *m, struct tally_errmsg *msg)
+{
+	return m->is_trusted ? 0
+			     : tally_fail(msg,
+				   m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT
+							       : TALLY_EAUTH,
+				   "cannot read %s %s: %s",
+				   m->is_base ? "the base" : "backup", m->id,
+				   m->error.text);
+}
+
+int snapshot_point_open(struct repo *r, const struct manifest *m,
+    struct recovery_point **out, struct tally_errmsg *msg)
+{
+	struct snapshot_point *p;
+	int err = manifest_check_trusted(m, msg);
+
+	if (err || m->is_legacy)
+		return err ? err
+			   : repo_file_point(r->objects,
+				 backup_file_name(m->id, "data").s, &r->opts,
+				 out, msg);
+	p = tally_new(struct snapshot_point);
+	p->repo = r;
+	p->m = *m;
+	p->point =
+	    (struct recovery_point){.tenant = *m->tenant ? p->m.tenant : NULL,
+		.time_ns = m->created_ns,
+		.state = m->state,
+		.ancestry = m->ancestry,
+		.scan = point_scan,
+		.get_chunk = point_get_chunk,
+		.close = point_close};
+	(void)snprintf(p->point.name, sizeof(p->point.name), "%s", m->id);
+	store_ancestry_add(
+	    &p->point.ancestry, m->timeline.cluster, m->state.revision);
+	*out = &p->point;
+	return 0;
+}
+
+/* --- verification */
+
+struct check {
+	struct state_hash hash;
+	struct tally_buf hashes; /* of the blob chunks */
+};
+
+static int on_record(enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
+{
+	struct check *c = arg;
+
+	state_hash_add(&c->hash, db, key, value);
+	recovery_record_chunks(db, key, value, &c->hashes);
+	return 0;
+}
+
+static int ignore_chunk(const uint8_t *hash, struct tally_bytes data, void *arg)
+{
+	(void)hash;
+	(void)data;
+	(void)arg;
+	return 0;
+}
+
+int snapshot_check_point(
+    struct recovery_point *p, bool with_chunks, struct tally_errmsg *msg)
+{
+	struct recovery_result result = {.chunks = 0};
+	struct check c = {.hash = {{0}}};
+	int err;
+
+	tally_buf_init(&c.hashes, with_chunks ? SIZE_MAX : 0);
+	err = p->scan(p, on_record, &c, msg);
+	if (!err && !state_hash_eq(&c.hash, &p->state.hash))
+		err = tally_fail(msg, TALLY_ECORRUPT,
+		    "%s is corrupt: its records do not match its state hash",
+		    p->name);
+	if (!err && with_chunks)
+		err = recovery_each_chunk(
+		    p, &c.hashes, ignore_chunk, NULL, &result, msg);
+	tally_buf_fini(&c.hashes);
+	return err;
+}
+
+/* The chunks of a layer are read by tar_verify, and those of a file here. */
+int snapshot_check_state(
+    struct repo *r, const struct manifest *m, struct tally_errmsg *msg)
+{
+	struct recovery_point *p = NULL;
+	int err = snapshot_point_open(r, m, &p, msg);
+
+	if (!err)
+		err = snapshot_check_point(p, m->is_legacy, msg);
+	recovery_close(p);
+	return err;
+}
+
+static int verify_objects(
+    struct repo *r, struct manifest *m, struct tally_errmsg *msg)
+{
+	const struct repo_name name = manifest_name(m);
+	int err;
+
+	if (m->is_legacy)
+		return tar_verify(r, m, tally_bytes(NULL, 0), msg);
+	err = repo_get(r, &m->timeline, name.s, NULL, msg);
+	repo_record_corruption(r, &m->timeline, name.s, err);
+	return err ? err : tar_verify(r, m, tally_buf_bytes(&r->stored), msg);
+}
+
+int snapshot_verify(
+    struct repo *r, struct manifest *m, struct tally_errmsg *msg)
+{
+	const uint64_t faults = r->faults;
+	struct tally_errmsg why = {""};
+	uint64_t size;
+	int err = manifest_check_trusted(m, msg);
+
+	if (err)
+		return err;
+	if (r->opts.progress)
+		r->opts.progress->bytes_total +=
+		    m->size + (m->is_legacy ? m->size : m->page_bytes);
+	err = verify_objects(r, m, &why);
+	if (!err)
+		err = snapshot_check_state(r, m, &why);
+	if (err == TALLY_ENOTFOUND || err == TALLY_ECORRUPT)
+		err = object_stat(r->objects, manifest_name(m).s, &size,
+			  NULL) == TALLY_ENOTFOUND
+			  ? tally_fail(&why, TALLY_ENOTFOUND,
+				"%s has been deleted", m->id)
+			  : TALLY_ECORRUPT;
+	if (err && err != TALLY_ECORRUPT)
+		return tally_fail(msg, err, "%s", why.text);
+	m->status = err ? BACKUP_CORRUPT : BACKUP_COMPLETE;
+	m->error = err ? why : (struct tally_errmsg){""};
+	m->is_error_of_object = r->faults != faults;
+	/* The result stands even if the location cannot take it. */
+	if (r->opts.may_record_corruption && !m->is_base) {
+		if (err || m->is_error_stored)
+			(void)!manifest_put_error(r, m, NULL);
+		if (!err)
+			(void)!manifest_put_digest(r, m, NULL);
+	}
+	return err ? tally_fail(msg, err, "%s", why.text) : 0;
+}
