@@ -318,65 +318,65 @@ libcore_a_SOURCES = \
 storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(XXHASH_LIBS) $(ARCHIVE_LIBS) \
 	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(EXPAT_LIBS) $(SSL_LIBS) -lm
 libcli_a_SOURCES = \
-	src/cli/account.c \
-	src/cli/apply.c \
-	src/cli/apply.h \
-	src/cli/apply_send.c \
-	src/cli/apply_source.c \
-	src/cli/archive.c \
+	src/cli/admin/account.c \
+	src/cli/admin/bench.c \
+	src/cli/admin/logs.c \
+	src/cli/admin/member.c \
+	src/cli/admin/metrics.c \
+	src/cli/admin/node.c \
+	src/cli/admin/status.c \
+	src/cli/admin/support.c \
+	src/cli/admin/top.c \
 	src/cli/args.c \
-	src/cli/audit.c \
-	src/cli/backup.c \
-	src/cli/backup_status.c \
-	src/cli/bench.c \
-	src/cli/blob.c \
-	src/cli/bulk.h \
+	src/cli/backup/archive.c \
+	src/cli/backup/backup.c \
+	src/cli/backup/backup_status.c \
+	src/cli/backup/location.c \
+	src/cli/backup/location.h \
+	src/cli/backup/repo.c \
+	src/cli/backup/repo.h \
+	src/cli/backup/restore.c \
+	src/cli/backup/restore.h \
+	src/cli/backup/restore_online.c \
 	src/cli/cli.c \
 	src/cli/cli.h \
 	src/cli/columns.c \
 	src/cli/columns.h \
 	src/cli/complete.c \
-	src/cli/dir.c \
-	src/cli/dir.h \
-	src/cli/dir_root.c \
-	src/cli/doctor.c \
-	src/cli/dump.c \
-	src/cli/dump_reader.c \
-	src/cli/dump_reader.h \
-	src/cli/export.c \
-	src/cli/file.c \
+	src/cli/entry/blob.c \
+	src/cli/entry/file.c \
+	src/cli/entry/history.c \
+	src/cli/entry/history_limits.c \
+	src/cli/entry/list.c \
+	src/cli/entry/lock.c \
+	src/cli/entry/watch.c \
 	src/cli/help.c \
-	src/cli/history.c \
-	src/cli/history_limits.c \
-	src/cli/import.c \
 	src/cli/job.c \
-	src/cli/list.c \
-	src/cli/loader.c \
-	src/cli/location.c \
-	src/cli/location.h \
-	src/cli/lock.c \
-	src/cli/loginfo.c \
-	src/cli/logs.c \
-	src/cli/member.c \
-	src/cli/metrics.c \
-	src/cli/mirror.c \
 	src/cli/names.c \
-	src/cli/node.c \
+	src/cli/offline/audit.c \
+	src/cli/offline/dir.c \
+	src/cli/offline/dir.h \
+	src/cli/offline/dir_root.c \
+	src/cli/offline/doctor.c \
+	src/cli/offline/loginfo.c \
+	src/cli/offline/recover.c \
+	src/cli/offline/salvage.c \
 	src/cli/options.c \
 	src/cli/print.c \
-	src/cli/recover.c \
-	src/cli/repo.c \
-	src/cli/repo.h \
 	src/cli/request.c \
-	src/cli/restore.c \
-	src/cli/restore.h \
-	src/cli/restore_online.c \
-	src/cli/salvage.c \
-	src/cli/status.c \
-	src/cli/support.c \
 	src/cli/table.c \
-	src/cli/top.c \
-	src/cli/watch.c \
+	src/cli/tree/apply.c \
+	src/cli/tree/apply.h \
+	src/cli/tree/apply_send.c \
+	src/cli/tree/apply_source.c \
+	src/cli/tree/bulk.h \
+	src/cli/tree/dump.c \
+	src/cli/tree/dump_reader.c \
+	src/cli/tree/dump_reader.h \
+	src/cli/tree/export.c \
+	src/cli/tree/import.c \
+	src/cli/tree/loader.c \
+	src/cli/tree/mirror.c \
 	src/mirror/fetch.c \
 	src/mirror/fetch.h \
 	src/mirror/layout.c \

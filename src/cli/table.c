@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#include "cli/repo.h"
+#include "cli/backup/repo.h"
 
 static void print_nothing(const cJSON *json)
 {

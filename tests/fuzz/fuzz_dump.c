@@ -3,7 +3,7 @@
  * complete blobs, and must encode to a record that decodes to the same. */
 #include <config.h>
 
-#include "cli/dump_reader.h"
+#include "cli/tree/dump_reader.h"
 
 #include <stdlib.h>
 

@@ -6,7 +6,7 @@
  * `tally delete -r` does the same without a directory. */
 #include <config.h>
 
-#include "cli/apply.h"
+#include "cli/tree/apply.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -15,7 +15,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "cli/restore.h"
+#include "cli/backup/restore.h"
 #include "wire/pair.h"
 #include "wire/stage.h"
 

@@ -4,7 +4,7 @@
  */
 #include <config.h>
 
-#include "cli/dir.h"
+#include "cli/offline/dir.h"
 
 #include <dirent.h>
 #include <inttypes.h>

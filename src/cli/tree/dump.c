@@ -2,7 +2,7 @@
 /* `tally dump` and `tally load`, and helpers for all bulk transfers. */
 #include <config.h>
 
-#include "cli/bulk.h"
+#include "cli/tree/bulk.h"
 
 #include <errno.h>
 #include <fcntl.h>

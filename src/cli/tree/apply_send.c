@@ -3,7 +3,7 @@
  * earlier ones are staged; see fsm/undo/fsm_tree.c. */
 #include <config.h>
 
-#include "cli/apply.h"
+#include "cli/tree/apply.h"
 
 #include <stdlib.h>
 #include <string.h>

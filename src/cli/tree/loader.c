@@ -4,7 +4,7 @@
  * entries are exactly the first ones of the input. */
 #include <config.h>
 
-#include "cli/bulk.h"
+#include "cli/tree/bulk.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -3,7 +3,7 @@
  * one object, so that object is taken apart as it is read. */
 #include <config.h>
 
-#include "cli/dump_reader.h"
+#include "cli/tree/dump_reader.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -7,7 +7,7 @@
 #define TALLY_CLI_APPLY_H
 
 #include "base/file.h"
-#include "cli/bulk.h"
+#include "cli/tree/bulk.h"
 
 /* A path in the directory, in the prefix, or in both. */
 struct apply_node {

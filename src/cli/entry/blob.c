@@ -15,7 +15,7 @@
 
 #include "base/file.h"
 #include "base/mem.h"
-#include "cli/bulk.h"
+#include "cli/tree/bulk.h"
 #include "wire/blob.h"
 
 enum {

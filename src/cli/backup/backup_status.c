@@ -8,7 +8,7 @@
 
 #include "base/duration.h"
 #include "base/mem.h"
-#include "cli/location.h"
+#include "cli/backup/location.h"
 
 /* --- printing */
 

@@ -2,7 +2,7 @@
 /* `tally export`: converts a dump into a tar archive or a directory tree. */
 #include <config.h>
 
-#include "cli/bulk.h"
+#include "cli/tree/bulk.h"
 
 #include <archive.h>
 #include <archive_entry.h>

@@ -6,7 +6,7 @@
  * written through one. */
 #include <config.h>
 
-#include "cli/bulk.h"
+#include "cli/tree/bulk.h"
 
 #include <archive.h>
 #include <archive_entry.h>

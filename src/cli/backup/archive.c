@@ -6,8 +6,8 @@
 #include <inttypes.h>
 #include <unistd.h>
 
-#include "cli/bulk.h"
-#include "cli/location.h"
+#include "cli/tree/bulk.h"
+#include "cli/backup/location.h"
 #include "repo/legacy.h"
 #include "wire/api_key.h"
 #include "wire/cmd.h"

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
-#include "cli/location.h"
+#include "cli/backup/location.h"
 
 #include <stdlib.h>
 #include <sys/stat.h>

@@ -5,7 +5,7 @@
 #ifndef TALLY_CLI_LOCATION_H
 #define TALLY_CLI_LOCATION_H
 
-#include "cli/repo.h"
+#include "cli/backup/repo.h"
 #include "repo/keeper/describe.h"
 
 struct cli_location {

@@ -2,7 +2,7 @@
 /* Locking, reading and describing an offline data directory. */
 #include <config.h>
 
-#include "cli/dir.h"
+#include "cli/offline/dir.h"
 
 #include <errno.h>
 #include <fcntl.h>

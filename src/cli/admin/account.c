@@ -10,7 +10,7 @@
 
 #include "base/mem.h"
 #include "base/redact.h"
-#include "cli/restore.h"
+#include "cli/backup/restore.h"
 #include "wire/api_key.h"
 #include "wire/units.h"
 

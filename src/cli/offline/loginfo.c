@@ -2,7 +2,7 @@
 /* `tally log-info`: describe the log and store of a stopped node. */
 #include <config.h>
 
-#include "cli/dir.h"
+#include "cli/offline/dir.h"
 
 int cli_loginfo(struct cli *c)
 {

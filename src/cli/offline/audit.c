@@ -2,7 +2,7 @@
 /* The `tally audit verify` command. */
 #include <config.h>
 
-#include "cli/dir.h"
+#include "cli/offline/dir.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -3,7 +3,7 @@
 #include <config.h>
 
 #include "cli/columns.h"
-#include "cli/bulk.h"
+#include "cli/tree/bulk.h"
 
 #include <poll.h>
 #include <stdlib.h>

@@ -6,7 +6,7 @@
  * that are compared, checked and stored are therefore the same. */
 #include <config.h>
 
-#include "cli/apply.h"
+#include "cli/tree/apply.h"
 
 #include <dirent.h>
 #include <errno.h>

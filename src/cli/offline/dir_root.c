@@ -8,7 +8,7 @@
  */
 #include <config.h>
 
-#include "cli/dir.h"
+#include "cli/offline/dir.h"
 
 #include <dirent.h>
 #include <errno.h>

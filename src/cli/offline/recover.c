@@ -14,7 +14,7 @@
  */
 #include <config.h>
 
-#include "cli/dir.h"
+#include "cli/offline/dir.h"
 
 #include <inttypes.h>
 #include <sodium.h>

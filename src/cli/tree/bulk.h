@@ -7,7 +7,7 @@
 #define TALLY_CLI_BULK_H
 
 #include "cli/cli.h"
-#include "cli/dump_reader.h"
+#include "cli/tree/dump_reader.h"
 
 /* --- dump.c */
 

@@ -8,7 +8,7 @@
 
 #include "base/mem.h"
 #include "cli/columns.h"
-#include "cli/location.h"
+#include "cli/backup/location.h"
 #include "repo/snapshot/snapshot.h"
 #include "wire/point.h"
 

@@ -6,7 +6,7 @@
 #ifndef TALLY_CLI_RESTORE_H
 #define TALLY_CLI_RESTORE_H
 
-#include "cli/repo.h"
+#include "cli/backup/repo.h"
 
 /* Restore a point that the daemon resolves. It is NULL with --time or
  * --revision. */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
-#include "cli/repo.h"
+#include "cli/backup/repo.h"
 
 #include <inttypes.h>
 #include <sodium.h>

@@ -2,7 +2,7 @@
 /* `tally revert`, and `tally restore` without --data-dir. */
 #include <config.h>
 
-#include "cli/restore.h"
+#include "cli/backup/restore.h"
 
 #include <ctype.h>
 #include <inttypes.h>

@@ -9,7 +9,7 @@
  */
 #include <config.h>
 
-#include "cli/dir.h"
+#include "cli/offline/dir.h"
 
 #include <errno.h>
 #include <inttypes.h>
