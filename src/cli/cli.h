@@ -120,6 +120,9 @@ struct cli_cmd {
 	const char *op;   /* name of the operation; NULL: there is none */
 	const char *name; /* one or two words */
 	const char *section, *help, *details;
+	/* Shell command lines for the help, such as "tally get app/color",
+	 * separated by newlines. */
+	const char *example;
 	uint64_t opts;    /* CLI_BITs beyond those that the operation implies */
 	const char *omit; /* arguments of the operation to leave out: "a|b" */
 	const char *require; /* optional arguments that it requires, likewise */

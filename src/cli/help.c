@@ -119,6 +119,17 @@ static void help_put_commands(struct tally_buf *out, const char *group)
 		help_put_section(out, cmd, group);
 }
 
+static void help_put_examples(struct tally_buf *out, const char *lines)
+{
+	tally_buf_printf(out, "\nExample%s:\n", strchr(lines, '\n') ? "s" : "");
+	while (*lines) {
+		const size_t len = strcspn(lines, "\n");
+
+		tally_buf_printf(out, "  %.*s\n", (int)len, lines);
+		lines += len + (lines[len] == '\n');
+	}
+}
+
 static void help_put_command(struct tally_buf *out, const struct cli_cmd *cmd)
 {
 	tally_buf_str(out, "Usage: tally ");
@@ -136,6 +147,8 @@ static void help_put_command(struct tally_buf *out, const struct cli_cmd *cmd)
 	help_put_options(out, cli_options(cmd) & ~CLI_GLOBAL);
 	help_put_options(
 	    out, cli_options(cmd) & CLI_GLOBAL & ~CLI_BIT(CLI_VERSION));
+	if (cmd->example)
+		help_put_examples(out, cmd->example);
 }
 
 void cli_print_help(const struct cli *c, FILE *f)
