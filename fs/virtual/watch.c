@@ -14,6 +14,7 @@
 #include "base/thread.h"
 #include "client/client.h"
 #include "fs/core/handle.h"
+#include "fs/core/invalidator.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/virtual/virtual.h"
 #include "wire/resume.h"
@@ -192,6 +193,10 @@ static int process_line(struct watch *w)
 		/* More changes of the same revision may follow a change. */
 		w->revision =
 		    is_progress || w->is_lost ? revision : revision - 1;
+		/* The reader will examine the key next, and the caches follow
+		 * another stream, which may be later than this one. */
+		if (!is_progress && !w->is_lost)
+			invalidator_await(w->ws->fs, revision);
 		if (is_progress)
 			enqueue(w, NULL);
 		else if (w->is_lost || !tally_resume_had(&w->resume, revision))
@@ -463,6 +468,7 @@ static int watch_open(struct fs *fs, struct caller *c, struct handle *h)
 	    .wait = watch_wait,
 	    .poll = watch_poll};
 	struct tally_buf body;
+	uint64_t revision;
 	int err;
 
 	if (handle_is_writable(h))
@@ -473,8 +479,12 @@ static int watch_open(struct fs *fs, struct caller *c, struct handle *h)
 	    &(struct remote_ask){.target = "/db/api/v1/ping"}, &body);
 	tally_buf_fini(&body);
 	h->ops = &ops;
-	return err ? err
-		   : watch_start(fs, c, h, remote_seen_revision(fs->remote));
+	if (err)
+		return err;
+	/* A change that the watch will not report must be visible already. */
+	revision = remote_seen_revision(fs->remote);
+	invalidator_await(fs, revision);
+	return watch_start(fs, c, h, revision);
 }
 
 const struct inode_ops watch_ops = {

@@ -55,6 +55,21 @@ def test_lock_is_a_barrier(here, there, lock_space):
         os.close(dirty)
 
 
+# Otherwise a script that waits for a value would read the old one, and then wait for ever.
+@pytest.mark.parametrize("moment", ["before the open", "after the open"])
+def test_watch_is_a_barrier(here, there, moment):
+    put(f"{here}/keys/state", b"starting")
+    here.catch_up()
+    assert get(f"{here}/keys/state") == b"starting"
+    if moment == "before the open":
+        put(f"{there}/keys/state", b"ready")
+    with opened(f"{here}/watch/state", os.O_RDONLY) as watch:
+        if moment == "after the open":
+            put(f"{there}/keys/state", b"ready")
+            assert b'"state"' in os.read(watch, 4096)
+        assert get(f"{here}/keys/state") == b"ready"
+
+
 # After locking, programs check that the name still leads to the locked file.
 def test_name_of_an_open_file_is_current_after_a_lock(here, there, space):
     try:

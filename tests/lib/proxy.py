@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A proxy. usage: proxy.py LISTEN TARGET [LISTEN TARGET]..., as HOST:PORT or as
 the absolute path of a Unix socket. PROXY_DELAY_MS delays data to the target, and
-PROXY_FEED_DELAY_MS the responses to watches, whose URLs are printed. Requests
+PROXY_FEED_DELAY_MS the change feeds of mounts, whose URLs are printed. Requests
 for chunks wait while the file PROXY_HOLD_CHUNKS exists, and write to it."""
 import asyncio
 import contextlib
@@ -48,7 +48,7 @@ async def relay(target, reader, writer):
         if HOLD and data.startswith(b"GET /db/api/v1/blob/chunk?"):
             await hold()
         # A watch may use a connection that has served other requests.
-        if FEED_DELAY_S and data.startswith(b"GET /db/api/v1/watch?"):
+        if FEED_DELAY_S and data.startswith(b"GET /db/api/v1/watch?") and b"&feed=" in data:
             is_feed = True
             print(data.split()[1].decode(), flush=True)
 
