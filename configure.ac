@@ -20,6 +20,16 @@ PKG_CHECK_MODULES([RAFT], [raft = 0.22.1], [],
   [AC_MSG_ERROR([libraft 0.22.1 is required.
 Earlier series can lose committed entries, and TallyFS depends on internals that
 other versions may change. On Debian, run contrib/setup to install it.])])
+dnl Link libraft statically, so that an upgrade of the shared library cannot
+dnl replace that version. Its pkg-config file omits the archive's need for LZ4.
+PKG_CHECK_MODULES([LZ4], [liblz4])
+RAFT_LIBS="`echo "$RAFT_LIBS " | sed 's/-lraft /-l:libraft.a /'` $LZ4_LIBS"
+tally_save_LIBS=$LIBS
+LIBS="$RAFT_LIBS $UV_LIBS $LIBS"
+AC_CHECK_FUNC([raft_uv_init], [],
+  [AC_MSG_ERROR([cannot link the static library libraft.a; see config.log.
+On Debian, run contrib/setup. Elsewhere, build libraft with --enable-static.])])
+LIBS=$tally_save_LIBS
 PKG_CHECK_MODULES([LMDB], [lmdb >= 0.9.24])
 PKG_CHECK_MODULES([XXHASH], [libxxhash >= 0.8])
 PKG_CHECK_MODULES([CJSON], [libcjson >= 1.7])

@@ -12,6 +12,9 @@
 /* Workarounds for defects in libraft 0.22.1, most of them found by tests/sim.
  * See also adapter_peer.c. */
 
+/* configure checks this too, but does not run again after an upgrade. */
+_Static_assert(RAFT_VERSION_NUMBER == 2201, "libraft 0.22.1 is required");
+
 static bool workaround_votes_alone(
     const struct raft_configuration *c, raft_id id)
 {

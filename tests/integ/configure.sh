@@ -1,10 +1,16 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 # configure and contrib/setup reject libraft versions that are known to be
-# unsafe or have not been reviewed, and name the version to install.
+# unsafe or have not been reviewed, and name the version to install. Nor can
+# another version be loaded at run time.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 cd "$work"
+for program in tallyd tally; do
+	ldd "${top_builddir:?}/$program" >libraries
+	grep -q libuv libraries || fail "ldd does not list the libraries of $program"
+	! grep libraft libraries || fail "$program loads libraft at run time"
+done
 export PKG_CONFIG_PATH="$work${PKG_CONFIG_PATH:+:$PKG_CONFIG_PATH}"
 for version in 0.15.0 0.21.9 0.22.2 1.0.0; do
 	cat >raft.pc <<-EOF
