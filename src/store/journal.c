@@ -30,8 +30,8 @@ static struct blob_list chunk_list(struct tally_bytes record)
 	struct blob_list l;
 	struct entry e;
 
-	if (!record.len || record.p[0] != ENTRY_VERSION_BLOB ||
-	    entry_decode(record, &e) || blob_list_decode(e.value, &l))
+	if (entry_decode(record, &e) || !e.is_blob ||
+	    blob_list_decode(e.value, &l))
 		return (struct blob_list){0};
 	return l;
 }

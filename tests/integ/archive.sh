@@ -59,6 +59,18 @@ test_points_outside_the_archive_are_refused() {
 	expect_status 2 tally restore --from dest/archive --time "$between" --revision 1 -D refused
 }
 
+test_a_blob_with_two_names_is_archived() {
+	archive_two_values
+	echo one | tally blob put a
+	expect_http 200 'fs/link?space=blobs&from=a&to=b' -X POST
+	wait_for is_archived
+	echo two | tally blob put a
+	wait_for is_archived
+	start_restored --from dest/archive
+	prints two tally blob get a
+	prints two tally blob get b
+}
+
 test_cat_names_the_author() {
 	archive_two_values
 	(umask 077 && tally key create app >app.key)
