@@ -180,11 +180,6 @@ libcore_a_SOURCES = \
 	src/repo/keeper/schedule.h \
 	src/repo/keeper/survey.c \
 	src/repo/keeper/survey.h \
-	src/repo/legacy.c \
-	src/repo/legacy.h \
-	src/repo/legacy_file.c \
-	src/repo/legacy_manifest.c \
-	src/repo/legacy_priv.h \
 	src/repo/lock.c \
 	src/repo/lock.h \
 	src/repo/object.c \

@@ -258,8 +258,7 @@ int handle_backup_new(struct request *r, const struct backup_new_args *a)
 	    .on_started = a->async ? on_started : NULL,
 	    .on_done = on_created};
 	err = backup_label_check(c->order.label, &r->msg);
-	if (!err && (strcmp(c->order.label, OP_SAFETY_LABEL) == 0 ||
-			strcmp(c->order.label, "latest") == 0))
+	if (!err && strcmp(c->order.label, "latest") == 0)
 		err = request_fail(r, TALLY_EINVAL,
 		    "the label \"%s\" is reserved; choose another",
 		    c->order.label);

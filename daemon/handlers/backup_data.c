@@ -216,9 +216,7 @@ static void on_read(struct job *j)
 	}
 	if (!d->has_begun) {
 		d->has_begun = true;
-		http_stream_begin(r->http, d->range.status,
-		    d->export->choice.manifest.is_legacy ? REPLY_RAW
-							 : "application/x-tar",
+		http_stream_begin(r->http, d->range.status, "application/x-tar",
 		    reply_headers(r), (int64_t)d->range.count);
 		http_req_on_gone(r->http, send_more, d);
 		http_stream_on_writable(r->http, send_more, d);

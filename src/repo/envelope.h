@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Encrypted messages that carry their own salt: the blob chunks in a bucket,
- * and the parts of legacy backups. See doc/dev/FORMAT.md. Thread-safe.
+ * Encrypted messages that carry their own salt: the blob chunks in a bucket.
+ * See doc/dev/FORMAT.md. Thread-safe.
  */
 #ifndef TALLY_REPO_ENVELOPE_H
 #define TALLY_REPO_ENVELOPE_H

@@ -9,7 +9,6 @@
 
 #include "base/mem.h"
 #include "store/chunk_index.h"
-#include "wire/api_key.h"
 #include "wire/entry.h"
 #include "wire/path.h"
 
@@ -303,46 +302,6 @@ void store_load_set_ancestry(
 	l->ancestry = *a;
 }
 
-/* In an old backup, a tenant that has API keys but was never written to lacks a
- * record. Store one of version 1; see doc/dev/FORMAT.md. */
-static int load_key_tenant(struct store_load *l, struct tally_bytes value)
-{
-	struct store_state *st = store_state(l->txn);
-	uint8_t record[24] = {1}, buf[TALLY_TENANT_MAX];
-	struct apikey_record key;
-	struct entry e;
-	int err;
-
-	if (entry_decode(value, &e) || apikey_record_decode(e.value, &key) ||
-	    tally_path_check_tenant(key.tenant) ||
-	    tally_tenant_is_default(key.tenant) ||
-	    st->next_tenant > STORE_TENANTS_MAX)
-		return 0;
-	key.tenant.p = memcpy(buf, key.tenant.p, key.tenant.len);
-	err = store_get(l->txn, STORE_TENANT, key.tenant, &value);
-	if (err != TALLY_ENOTFOUND)
-		return err;
-	put_le32(record + 4, st->next_tenant++);
-	return store_put(l->txn, STORE_TENANT, key.tenant,
-	    tally_bytes(record, sizeof(record)), tally_bytes(NULL, 0));
-}
-
-static int load_key_tenants(struct store_load *l)
-{
-	const uint8_t space = TALLY_SPACE_AUTH;
-	struct tally_bytes key = {&space, 1}, value;
-	struct store_iter *it;
-	int err = store_iter_open(l->txn, STORE_ENTRY, &it);
-
-	if (err)
-		return err;
-	err = store_iter_seek(it, key, &key, &value);
-	while (!err && !(err = load_key_tenant(l, value)))
-		err = store_iter_next(it, &key, &value);
-	store_iter_close(it);
-	return err == TALLY_ENOTFOUND ? 0 : err;
-}
-
 int store_load_finish(struct store_load *l, const struct store_state *saved,
     struct state_hash *out_hash)
 {
@@ -362,8 +321,6 @@ int store_load_finish(struct store_load *l, const struct store_state *saved,
 		err = load_recount(l, get_le64(l->linked.p + at));
 	while (!err && dups.left)
 		err = load_renumber(l, rd_bytes(&dups, rd_le16(&dups)));
-	if (!err && !l->keeps_revision)
-		err = load_key_tenants(l);
 	if (!err)
 		err = store_put_ancestry(l->txn, &l->ancestry);
 	if (!err && !l->keeps_revision)

@@ -125,9 +125,6 @@ enum op_flags {
 	OP_SHOWS_LOST = 1 << 23,   /* sees substitutes for lost entries */
 };
 
-/* Reserved: earlier versions gave it to a backup before each online restore. */
-#define OP_SAFETY_LABEL "before restore"
-
 enum { OP_ROUTES_MAX = 4 };
 
 struct op {

@@ -1,15 +1,12 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# A backup written by commit 6de81c2 restores with all of its contents.
-# Never regenerate tests/data/backup-0.1.0.data.
+# Full backups that 0.10.0 wrote restore with all of their contents, and older
+# ones are refused. Never regenerate the samples.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-. "$top_srcdir/tests/lib/sh/minio.sh"
 . "$top_srcdir/tests/lib/sh/backup.sh"
 
-# A plain chain with blobs. Never regenerate it either.
-chain=$top_srcdir/tests/data/backup-plain-chain
-old=20261226T160235Z-00000
+samples=$top_srcdir/tests/data
 
 # query JQ_FILTER COMMAND...
 query() {
@@ -59,25 +56,28 @@ check_events_and_blobs() {
 	prints "$(printf '%s\n' one two three)" \
 		timeout 60 tally subscribe --from 0 --limit 3 news
 	prints "$(seq 100)" tally blob get files/small
+	prints "$(seq 20000 && seq 3)" tally -t blog get appended
 	tally blob get files/large >"$work/large"
 	yes tally | head -c 9000000 | cmp - "$work/large"
 }
 
-# restore_and_check FILE DIR
+# restore_and_check FILE DIR [OPTION...]
 restore_and_check() {
-	mkdir "$2"
-	expect_status 0 tally restore --from "$1" --data-dir "$2/data"
-	expect_status 0 tallyd -D "$2/data" -s "$2/sock" --check-config
+	file=$1 dir=$2
+	shift 2
+	mkdir "$dir"
+	expect_status 0 tally restore --from "$file" --data-dir "$dir/data" "$@"
+	expect_status 0 tallyd -D "$dir/data" -s "$dir/sock" --check-config
 	port=$(free_ports 1)
-	start_daemon "$2" --listen-public "127.0.0.1:$port"
+	start_daemon "$dir" --listen-public "127.0.0.1:$port"
 	check_values
 	check_metadata
 	check_tenants
 	check_events_and_blobs
 }
 
-test_the_first_format_restores() {
-	restore_and_check "$top_srcdir/tests/data/backup-0.1.0.data" "$work/old"
+test_a_plain_backup_restores() {
+	restore_and_check "$samples/backup-0.10.0-plain.tar" "$work/old"
 
 	# The restored store can be backed up in the current format and modified.
 	id=$(tally backup new again)
@@ -90,17 +90,11 @@ test_the_first_format_restores() {
 	stop_daemon
 }
 
-# An encrypted chain of one tenant, in format 2. Never regenerate it either.
-test_an_encrypted_chain_restores() {
-	golden=$top_srcdir/tests/data/backup-format-2
-	mkdir "$work/chain"
-	expect_status 0 tally restore --from "$golden" -t shop \
-		--passphrase-file "$golden/passphrase" --data-dir "$work/chain/data"
-	start_daemon "$work/chain"
-	prints "$(printf '%s\n' changed same)" tally -t shop ls -r ''
-	prints new tally -t shop get changed
-	prints one tally -t shop blob get first
-	prints two tally -t shop blob get second
+test_an_encrypted_backup_restores() {
+	(umask 077 && echo 'correct horse battery' >"$work/passphrase")
+	refuses_restore 'encrypted' --from "$samples/backup-0.10.0-encrypted.tar"
+	restore_and_check "$samples/backup-0.10.0-encrypted.tar" "$work/sealed" \
+		--passphrase-file "$work/passphrase"
 	stop_daemon
 }
 
@@ -114,71 +108,29 @@ test_an_archive_in_the_old_layout_is_named_as_such() {
 	done
 }
 
-check_third() {
-	prints "$(printf '%s\n' again=2 changed=new same=1)" contents
-	prints apples tally -t shop get cart
-	prints "$(printf '%s\n' first large second)" tally blob ls
-	prints one tally blob get first
-	tally blob get large | cmp - "$work/large"
-}
-
-# check_location LOCATION: it has the chain, and is the daemon's.
-check_location() {
-	yes tally-legacy | head -c 20000000 >"$work/large"
-	tally set changed mine
-	tally backup new mine
-	expect_equal "$(listed .label)" old-full,old-second,old-third,mine
-	expect_equal "$(listed .state)" complete,complete,complete,complete
-	expect_equal "$(manifest latest .label)" mine
-	expect_equal "$(manifest "${old}3" .parent)" "${old}2"
-	prints ok tally backup verify "${old}3"
-	prints ok tally backup verify --from "$1" "${old}3"
-	tally --json backup status | jq -e '.newest[1].source == "'"${old}3"'"'
-	tally backup download "${old}1" "$work/download"
-	cmp "$work/download" "$chain/${old}1/data"
-	prints ok tally backup verify --from "$work/download"
-
-	refuses_restore 9d95a0f3778e9731c1f7e0d57f435043 --from "$1"
-	start_restored --from "$1" --cluster 9d95a0f3
-	check_third
-	stop_restored
-	tally restore --from "${old}3" --yes
-	check_third
-	tally restore --from "$work/download" --yes
-	prints old tally get changed
-
-	refused 1 'depends on' tally backup delete "${old}2"
-	tally backup delete "${old}3"
-	expect_equal "$(listed .label)" old-full,old-second,mine
-	tally backup prune --from "$1" --cluster 9d95a0f3 --yes
-	expect_equal "$(listed .label)" mine
-	stop_daemon
-}
-
-test_old_backups_beside_new_ones_in_a_directory() {
-	cp -R "$chain" "$work/mixed"
-	chmod -R u+w "$work/mixed"
-	TALLY_BACKUP_DIR=$work/mixed start_daemon "$work/local"
-	check_location "$work/mixed"
-	[ ! -e "$work/mixed/${old}1/data" ] || fail "a deleted backup remains"
-}
-
-test_an_incremental_backup_needs_its_parent() {
-	mkdir "$work/orphan"
-	cp -R "$chain/${old}1" "$chain/${old}3" "$work/orphan"
-	chmod -R u+w "$work/orphan"
-	expect_status 1 tally backup status --from "$work/orphan"
-	grep "corrupt backup ${old}3: .*parent" "$work/out"
-}
-
-test_old_backups_beside_new_ones_in_a_bucket() {
-	start_minio
-	for file in "$chain"/*/data "$chain"/*/manifest.json; do
-		s3_curl "tally/mixed${file#"$chain"}" -T "$file" \
-			-H 'x-amz-content-sha256: UNSIGNED-PAYLOAD'
+test_an_older_backup_is_refused_with_the_way_to_convert_it() {
+	advice='from before TallyFS 0.10.0; to convert it, .*tally backup create'
+	id=20261226T160235Z-000001
+	mkdir -p "$work/mixed/$id"
+	cp "$samples/backup-0.9.0.data" "$work/mixed/$id/data"
+	echo '{}' >"$work/mixed/$id/manifest.json"
+	for from in "$samples/backup-0.9.0.data" "$work/mixed/$id" "$work/mixed"; do
+		refuses_restore "$advice" --from "$from"
+		refused 1 "$advice" tally backup verify --from "$from"
 	done
-	TALLY_BACKUP_S3=s3://tally/mixed start_daemon "$work/bucket"
-	check_location s3://tally/mixed
+
+	# It is neither in the way of new backups, nor deleted by their retention.
+	TALLY_BACKUP_KEEP=1 TALLY_BACKUP_DIR=$work/mixed start_daemon "$work/local"
+	tally set a 1
+	tally backup new first
+	tally backup new second
+	wait_for is_listed .label ,second
+	expect_equal "$(listed .state)" unreadable,complete
+	refused 1 "$advice" tally restore --from "$id" --yes
+	refused 1 "$advice" tally restore --from "$samples/backup-0.9.0.data" --yes
+	tally backup delete "$id"
+	[ ! -e "$work/mixed/$id/data" ] || fail "a deleted backup remains"
+	stop_daemon
 }
 
 run_tests "$@"

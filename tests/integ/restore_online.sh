@@ -157,7 +157,6 @@ test_scopes() {
 
 test_repeating_a_restore_changes_nothing() {
 	refuses 2 'add --yes' --from latest
-	refused 1 'reserved' tally backup new 'before restore'
 	latest=$(tally backup new)
 	for source in latest node/data/backups; do
 		tally set other mistake

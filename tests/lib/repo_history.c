@@ -3,7 +3,9 @@
 
 #include "lib/repo_history.h"
 
+#include "base/file.h"
 #include "repo/keeper/describe.h"
+#include "repo/snapshot/manifest_priv.h"
 
 struct history history;
 
@@ -90,25 +92,19 @@ void history_write(void)
 	memory_save();
 }
 
-static int copy_object(const char *name, uint64_t size, void *arg)
+void history_add_file(const char *id, const char *sample)
 {
+	char *path = tally_format(TEST_DATA "/%s", sample);
 	struct tally_buf data;
 
-	tally_buf_init(&data, (size_t)size);
-	OK(object_get(arg, name, &data, &fix.msg));
-	table_put(&memory.objects, name, tally_buf_bytes(&data));
+	tally_buf_init(&data, SIZE_MAX);
+	OK(tally_file_get(path, &data, &fix.msg));
+	table_put(&memory.objects, backup_file_name(id, "data").s,
+	    tally_buf_bytes(&data));
+	table_put(&memory.objects, backup_file_name(id, "manifest.json").s,
+	    tally_bytes_str("{}"));
 	tally_buf_fini(&data);
-	return 0;
-}
-
-void history_add_legacy(void)
-{
-	struct object_store *s;
-
-	OK(object_store_open(
-	    TEST_DATA "/backup-plain-chain", NULL, &s, &fix.msg));
-	OK(object_list(s, "", NULL, copy_object, s, &fix.msg));
-	object_store_close(s);
+	free(path);
 	memory_save();
 }
 

@@ -29,9 +29,11 @@ extern struct history {
 
 /* Fill the location and save it (memory_save). */
 void history_write(void);
-/* Add the chain of legacy backups from tests/data, and save the location. */
-void history_add_legacy(void);
-#define LEGACY_ID(n) "20261226T160235Z-00000" #n
+/* Add a file of tests/data as the copied data file of backup id, and save the
+ * location. */
+void history_add_file(const char *id, const char *sample);
+#define SAMPLE_FILE "backup-0.10.0-plain.tar"
+#define SAMPLE_ID "20261229T142814Z-000001"
 
 /* The following fail the test only for a wrong result. They return all errors,
  * with fix.msg set. Unless they take a query, they use the first replica. */

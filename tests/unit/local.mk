@@ -15,8 +15,6 @@ libtest_a_SOURCES = \
 	tests/lib/fake.c \
 	tests/lib/fake.h \
 	tests/lib/fake_transport.h \
-	tests/lib/forge.c \
-	tests/lib/forge.h \
 	tests/lib/fsm.c \
 	tests/lib/fsm.h \
 	tests/lib/gen.c \
@@ -142,7 +140,6 @@ check_PROGRAMS += \
 	tests/unit/src/repo/test_integrity \
 	tests/unit/src/repo/test_journal \
 	tests/unit/src/repo/test_keeper \
-	tests/unit/src/repo/test_legacy \
 	tests/unit/src/repo/test_plan \
 	tests/unit/src/repo/test_policy \
 	tests/unit/src/repo/test_resolve \
@@ -227,7 +224,6 @@ tests_unit_src_repo_test_catalog_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
 tests_unit_src_repo_test_crypt_LDFLAGS = $(fail_ldflags)
 tests_unit_src_repo_test_damage_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
 tests_unit_src_repo_test_faults_LDFLAGS = $(fail_ldflags) $(repo_memory_ldflags)
-tests_unit_src_repo_test_legacy_LDFLAGS = $(fail_ldflags)
 tests_unit_src_repo_test_plan_LDFLAGS = $(fail_ldflags)
 tests_unit_src_repo_test_restore_LDFLAGS = $(fail_ldflags)
 tests_unit_src_repo_test_writer_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)

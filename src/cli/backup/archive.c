@@ -8,7 +8,6 @@
 
 #include "cli/tree/bulk.h"
 #include "cli/backup/location.h"
-#include "repo/legacy.h"
 #include "wire/api_key.h"
 #include "wire/cmd.h"
 #include "wire/entry.h"
@@ -33,7 +32,6 @@ static int check_bases(struct cli_location *l, bool is_strict)
 	const struct repo_site *site = &l->source.site;
 	const struct manifest *unread = NULL;
 	bool has_base = false;
-	int err;
 
 	for (size_t i = 0; i < site->catalog.count; i++) {
 		const struct manifest *m = &site->catalog.items[i];
@@ -55,10 +53,8 @@ static int check_bases(struct cli_location *l, bool is_strict)
 		    stderr, "tally: warning: %s\n", unread->error.text);
 	if (has_base)
 		return 0;
-	err = legacy_check_archive(site->repo, &l->msg);
-	return err ? err
-		   : tally_fail(&l->msg, TALLY_ENOTFOUND,
-			 "there is no archive in %s", site->name);
+	return tally_fail(
+	    &l->msg, TALLY_ENOTFOUND, "there is no archive in %s", site->name);
 }
 
 /* Survey the archive given with --from, or else the daemon's. Returns an exit

@@ -10,7 +10,6 @@
 #include "base/mem.h"
 #include "base/redact.h"
 #include "base/text.h"
-#include "repo/legacy.h"
 #include "repo/snapshot/manifest_priv.h"
 
 static bool is_cluster(const struct timeline_id *t, const uint8_t *cluster)
@@ -146,7 +145,7 @@ static void put_cluster(
 			continue;
 		newest = &c->items[k];
 		bytes += newest->stored_size;
-		bytes += newest->is_legacy ? newest->size : 0;
+		bytes += newest->is_file ? newest->size : 0;
 	}
 	if (!newest)
 		return;
@@ -236,10 +235,7 @@ static int check_site(struct description *d, size_t i, struct tally_errmsg *msg)
 	if (err)
 		return err;
 	put_corruption(d, i);
-	err = legacy_check_archive(site->repo, msg);
-	if (err == TALLY_EVERSION)
-		put_problem(d, "unreadable", NULL, msg->text);
-	return err == TALLY_EVERSION ? 0 : err;
+	return 0;
 }
 
 static int put_site(struct description *d, size_t i, struct tally_errmsg *msg)

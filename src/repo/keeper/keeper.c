@@ -257,7 +257,7 @@ static void report_backups(struct keeper *k)
 		if (m->status == BACKUP_CORRUPT)
 			(void)tally_fail(&r->corrupt, 0,
 			    "backup %s is corrupt: %s", m->id, m->error.text);
-		if (is_blocked && is_unknown && !m->is_legacy)
+		if (is_blocked && is_unknown && !m->is_file)
 			(void)tally_fail(&r->blocked, 0,
 			    "unused chunks are retained until backup %s is "
 			    "deleted, because it cannot be read",
@@ -322,7 +322,7 @@ int keeper_check(
 	/* Read the manifests again, instead of relying on their cached copies.
 	 */
 	for (size_t i = 0; i < k->catalog.count; i++)
-		if (!k->catalog.items[i].is_legacy)
+		if (!k->catalog.items[i].is_file)
 			k->catalog.items[i].stored_size = UINT64_MAX;
 	err = find_timelines(k, msg);
 	if (!err)

@@ -32,7 +32,7 @@ static bool is_older(
 
 static bool is_own_backup(const struct manifest *m, const uint8_t *cluster)
 {
-	return !m->is_base && !m->is_legacy && manifest_is_of(m, cluster);
+	return !m->is_base && !m->is_file && manifest_is_of(m, cluster);
 }
 
 bool policy_backup_is_expired(const struct catalog *c, size_t i,

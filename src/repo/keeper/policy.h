@@ -25,7 +25,7 @@ struct repo_time {
 
 /* Report whether item i of a surveyed catalog is a backup of cluster that has
  * expired. Each scope counts separately, and only complete backups count. The
- * newest complete one never expires, nor does a legacy backup. */
+ * newest complete one never expires, nor does a copied data file. */
 bool policy_backup_is_expired(const struct catalog *c, size_t i,
     const uint8_t *cluster, const struct repo_limits *limits,
     struct repo_time now);

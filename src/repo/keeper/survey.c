@@ -153,7 +153,7 @@ static int survey_manifest(struct marking *k, struct manifest *m)
 /* Report whether m may pin chunks of the timeline. */
 static bool may_pin(const struct manifest *m, const struct timeline_id *id)
 {
-	return !m->is_legacy &&
+	return !m->is_file &&
 	       (timeline_id_eq(&m->timeline, id) ||
 		   (!m->is_trusted && timeline_id_eq(&m->timeline,
 					  &(struct timeline_id){{0}, {0}})));
@@ -246,7 +246,7 @@ size_t survey_timelines(const struct catalog *c, struct timeline_id **out)
 
 		while (j < n && !timeline_id_eq(&(*out)[j], &m->timeline))
 			j++;
-		if (j == n && m->is_trusted && !m->is_legacy)
+		if (j == n && m->is_trusted && !m->is_file)
 			(*out)[n++] = m->timeline;
 	}
 	return n;

@@ -115,81 +115,37 @@ void recovery_record_chunks(enum store_db db, struct tally_bytes key,
 		tally_buf_put(hashes, l.hashes, (size_t)l.n * BLOB_HASH_LEN);
 }
 
-struct delivery {
-	const uint8_t *hashes; /* sorted */
-	size_t count, delivered;
-	bool *is_delivered;
-	recovery_chunk_fn fn;
-	void *arg;
-	struct recovery_result *result;
-};
-
-static int compare_hashes(const void *a, const void *b)
-{
-	return memcmp(a, b, BLOB_HASH_LEN);
-}
-
-static int deliver(const uint8_t *hash, struct tally_bytes data, void *arg)
-{
-	struct delivery *d = arg;
-	const uint8_t *found =
-	    bsearch(hash, d->hashes, d->count, BLOB_HASH_LEN, compare_hashes);
-	bool *is_delivered =
-	    found ? &d->is_delivered[(found - d->hashes) / BLOB_HASH_LEN]
-		  : NULL;
-
-	if (!is_delivered || *is_delivered)
-		return 0;
-	*is_delivered = true;
-	d->delivered++;
-	d->result->chunks++;
-	d->result->bytes += BLOB_HASH_LEN + data.len;
-	return d->fn(hash, data, d->arg);
-}
-
-static int get_each_chunk(
-    struct recovery_point *p, struct delivery *d, struct tally_errmsg *msg)
-{
-	uint8_t *buf = tally_try_alloc(BLOB_CHUNK);
-	int rc = buf ? 0 : tally_fail(msg, TALLY_ENOMEM, "out of memory");
-
-	for (size_t i = 0; rc == 0 && i < d->count; i++) {
-		const uint8_t *hash = d->hashes + i * BLOB_HASH_LEN;
-		uint32_t len;
-
-		rc = p->get_chunk(p, hash, buf, &len, msg);
-		if (rc == 0) {
-			rc = deliver(hash, tally_bytes(buf, len), d);
-		} else if (rc == TALLY_ENODATA) {
-			d->result->lost_chunks++;
-			d->delivered++;
-			rc = 0;
-		}
-	}
-	free(buf);
-	return rc;
-}
-
 int recovery_each_chunk(struct recovery_point *p, struct tally_buf *hashes,
     recovery_chunk_fn fn, void *arg, struct recovery_result *result,
     struct tally_errmsg *msg)
 {
-	struct delivery d = {
-	    .hashes = hashes->p, .fn = fn, .arg = arg, .result = result};
-	int rc;
+	uint8_t *buf;
+	size_t count;
+	int rc = 0;
 
 	if (hashes->err)
 		return tally_fail(msg, hashes->err, "out of memory");
 	if (!hashes->len)
 		return 0;
-	d.count = chunk_sort(hashes->p, hashes->len / BLOB_HASH_LEN);
-	d.is_delivered = tally_alloc(d.count);
-	rc = p->scan_chunks ? p->scan_chunks(p, deliver, &d, msg)
-			    : get_each_chunk(p, &d, msg);
-	if (rc == 0 && d.delivered != d.count)
-		rc = tally_fail(msg, TALLY_ECORRUPT,
-		    "%s: blob chunks are missing", p->name);
-	free(d.is_delivered);
+	buf = tally_try_alloc(BLOB_CHUNK);
+	if (!buf)
+		return tally_fail(msg, TALLY_ENOMEM, "out of memory");
+	count = chunk_sort(hashes->p, hashes->len / BLOB_HASH_LEN);
+	for (size_t i = 0; rc == 0 && i < count; i++) {
+		const uint8_t *hash = hashes->p + i * BLOB_HASH_LEN;
+		uint32_t len;
+
+		rc = p->get_chunk(p, hash, buf, &len, msg);
+		if (rc == 0) {
+			result->chunks++;
+			result->bytes += BLOB_HASH_LEN + len;
+			rc = fn(hash, tally_bytes(buf, len), arg);
+		} else if (rc == TALLY_ENODATA) {
+			result->lost_chunks++;
+			rc = 0;
+		}
+	}
+	free(buf);
 	return rc;
 }
 

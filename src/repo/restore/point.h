@@ -45,10 +45,6 @@ struct recovery_point {
 	 * TALLY_ENODATA if the cluster had already lost it. */
 	int (*get_chunk)(struct recovery_point *p, const uint8_t *hash,
 	    uint8_t *buf, uint32_t *out_len, struct tally_errmsg *msg);
-	/* Optional bulk form of get_chunk: deliver at least the referenced
-	 * chunks, verified, in any order. */
-	int (*scan_chunks)(struct recovery_point *p, recovery_chunk_fn fn,
-	    void *arg, struct tally_errmsg *msg);
 	void (*close)(struct recovery_point *p);
 };
 

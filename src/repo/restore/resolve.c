@@ -257,9 +257,6 @@ static bool is_eligible(
 	if (m->is_base || !manifest_is_of(m, s->cluster) ||
 	    (*m->tenant && (!tenant || strcmp(m->tenant, tenant) != 0)))
 		return false;
-	/* Earlier versions saved what a restore overwrote under this label. */
-	if (q->kind != REPO_NAME && strcmp(m->label, OP_SAFETY_LABEL) == 0)
-		return false;
 	return q->kind == REPO_NAME ? is_label(s, m)
 				    : q->kind != REPO_REVISION ||
 					  m->state.revision == q->revision;

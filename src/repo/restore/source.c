@@ -10,7 +10,6 @@
 #include <sys/stat.h>
 
 #include "base/mem.h"
-#include "repo/legacy.h"
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/snapshot/snapshot.h"
 #include "repo/tar/tar.h"
@@ -19,8 +18,8 @@ enum { SUFFIXES_MAX = 3 }; /* /CLUSTER/ID/data */
 
 /* --- data files */
 
-/* Open the repository in a tar file, and get its only backup. Fails with
- * TALLY_ENOTSUP for any other file. The caller closes *out_repo. */
+/* Open the repository in a tar file, and get its only backup. The caller closes
+ * *out_repo. */
 static int open_tar(struct object_store *store, const char *name,
     const struct repo_opts *opts, struct repo **out_repo, struct manifest *out,
     struct tally_errmsg *msg)
@@ -30,12 +29,15 @@ static int open_tar(struct object_store *store, const char *name,
 	int err = tar_store_open(store, name, &objects, msg);
 
 	*out_repo = NULL;
+	if (err == TALLY_ENOTSUP)
+		return tally_fail(msg, TALLY_ECORRUPT,
+		    "%s is not a backup, or its beginning is corrupt", name);
 	if (err)
 		return err;
 	*out_repo = repo_adopt(objects, name, opts);
 	(*out_repo)->opts.may_record_corruption = false;
 	err = catalog_load(*out_repo, &c, msg);
-	if (!err && (c.count != 1 || c.items->is_base || c.items->is_legacy))
+	if (!err && (c.count != 1 || c.items->is_base || c.items->is_file))
 		err = tally_fail(msg, TALLY_ECORRUPT,
 		    "%s is not a backup; if it holds a directory of backups, "
 		    "extract it first",
@@ -55,10 +57,8 @@ int repo_file_describe(struct object_store *store, const char *name,
 
 	repo_close(r);
 	if (err)
-		return err == TALLY_ENOTSUP
-			   ? legacy_describe(store, name, opts, out, msg)
-			   : err;
-	out->is_legacy = true;
+		return err;
+	out->is_file = true;
 	*out->parent = '\0';
 	return 0;
 }
@@ -77,9 +77,7 @@ int repo_file_point(struct object_store *store, const char *name,
 		repo_close(r);
 	else
 		(*out)->repo = r;
-	return err == TALLY_ENOTSUP
-		   ? legacy_point_open(store, name, opts, out, msg)
-		   : err;
+	return err;
 }
 
 /* --- locations */
@@ -168,6 +166,28 @@ static int search_parents(char *path, const struct repo_opts *opts,
 	return TALLY_ENOTFOUND;
 }
 
+static int on_old_timeline(const char *name, uint64_t size, void *arg)
+{
+	(void)name;
+	(void)size;
+	(void)arg;
+	return TALLY_EVERSION;
+}
+
+/* An archive from before 0.10.0 must not look like an empty location. */
+static int refuse_old_archive(struct repo *r, struct tally_errmsg *msg)
+{
+	int err = object_list(
+	    r->objects, "clusters/", NULL, on_old_timeline, NULL, msg);
+
+	if (err != TALLY_EVERSION)
+		return err;
+	return tally_fail(msg, err,
+	    "%s holds an archive that was written by an earlier version; only "
+	    "the tally command of that version can restore it",
+	    r->location);
+}
+
 int repo_source_open(const char *from, const struct repo_opts *opts,
     struct repo_source *out, struct tally_errmsg *msg)
 {
@@ -182,7 +202,7 @@ int repo_source_open(const char *from, const struct repo_opts *opts,
 	if (!err && !out->site.catalog.count && is_data_dir)
 		err = open_site(path, opts, &out->site, msg);
 	if (!err && !out->site.catalog.count)
-		err = legacy_check_archive(out->site.repo, msg);
+		err = refuse_old_archive(out->site.repo, msg);
 	if (!err && !out->site.catalog.count && !is_data_dir &&
 	    (err = search_parents(path, opts, out, msg)) == TALLY_ENOTFOUND) {
 		*out->name = '\0';
@@ -227,23 +247,6 @@ static int needs_archive(struct tally_errmsg *msg)
 	    "--time and --revision require an archive, not a backup");
 }
 
-/* An archive of an earlier version may hold what is missing, or newer. */
-static int resolve(struct repo_site *site, const struct repo_query *q,
-    struct repo_choice *out, struct tally_errmsg *msg)
-{
-	const int err = repo_resolve(site, 1, q, out, msg);
-	struct tally_errmsg why;
-	int old;
-
-	if (q->kind == REPO_NAME ||
-	    (err ? err != TALLY_ENOTFOUND : !out->manifest.is_legacy))
-		return err;
-	old = legacy_check_archive(site->repo, &why);
-	if (old != TALLY_EVERSION)
-		return old ? tally_fail(msg, old, "%s", why.text) : err;
-	return tally_fail(err ? msg : &out->warning, err, "%s", why.text);
-}
-
 static int open_location(const char *from, const struct repo_opts *opts,
     struct repo_query q, const struct repo_scratch *scratch,
     struct recovery_point **out, struct tally_errmsg *msg)
@@ -261,7 +264,7 @@ static int open_location(const char *from, const struct repo_opts *opts,
 	if (s.has_cluster)
 		q.cluster = s.cluster;
 	if (!err)
-		err = resolve(&s.site, &q, &choice, msg);
+		err = repo_resolve(&s.site, 1, &q, &choice, msg);
 	if (!err)
 		err = repo_point_open(s.site.repo, &choice, scratch, out, msg);
 	if (!err) {

@@ -28,12 +28,12 @@ void repo_source_fini(struct repo_source *s);
 int repo_source_point(const char *from, const struct repo_opts *opts,
     const struct repo_query *query, const struct repo_scratch *scratch,
     struct recovery_point **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Open a data file of any format: the object `name` of store, which must
+/* Open a backup's data file: the object `name` of store, which must
  * outlive the point, or the file `name` if store is NULL. */
 int repo_file_point(struct object_store *store, const char *name,
     const struct repo_opts *opts, struct recovery_point **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Describe such a file as a legacy backup. */
+/* Get the manifest of such a file, with is_file set. */
 int repo_file_describe(struct object_store *store, const char *name,
     const struct repo_opts *opts, struct manifest *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -82,7 +82,7 @@ struct manifest *catalog_newest(
 
 /* --- loading */
 
-static int load_legacy(
+static int load_file(
     struct repo *r, struct manifest *m, struct tally_errmsg *msg)
 {
 	struct tally_errmsg why = {""};
@@ -117,8 +117,8 @@ static int request(struct repo *r, struct catalog *c, const char *name,
 
 	if (!manifest_parse_name(name, &m) || find(c, &m))
 		return 0;
-	err = m.is_legacy ? load_legacy(r, &m, msg)
-			  : manifest_load(r, &m, NULL, msg);
+	err =
+	    m.is_file ? load_file(r, &m, msg) : manifest_load(r, &m, NULL, msg);
 	if (!err)
 		insert(c, &m);
 	return err == TALLY_ENOTFOUND ? 0 : err;
@@ -170,24 +170,19 @@ static int load_verdict(struct loading *l, const char *name)
 	return 0;
 }
 
-/* No survey covers a legacy backup, which needs its file and its parent. */
-static int check_legacy(struct loading *l, struct manifest *m)
+/* No survey covers a copied data file, so check that it is still there. */
+static int check_file(struct loading *l, struct manifest *m)
 {
-	const struct manifest *parent = catalog_find(&l->found, m->parent);
 	uint64_t size = 0;
 	int err = object_stat(
 	    l->repo->objects, backup_file_name(m->id, "data").s, &size, l->msg);
 
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
-	if (size != m->size)
-		(void)tally_fail(
-		    &m->error, 0, "%s/data is missing or has changed", m->id);
-	else if (*m->parent && (!parent || parent->status != BACKUP_COMPLETE))
-		(void)tally_fail(&m->error, 0, "its parent %s is %s", m->parent,
-		    parent ? backup_state_name(parent->status) : "missing");
-	else
+	if (size == m->size)
 		return 0;
+	(void)tally_fail(
+	    &m->error, 0, "%s/data is missing or has changed", m->id);
 	m->status = BACKUP_CORRUPT;
 	return 0;
 }
@@ -211,9 +206,9 @@ int catalog_load(struct repo *r, struct catalog *c, struct tally_errmsg *msg)
 	     at += strlen((char *)l.verdicts.p + at) + 1)
 		err = load_verdict(&l, (char *)l.verdicts.p + at);
 	for (size_t i = 0; !err && i < l.found.count; i++)
-		if (l.found.items[i].is_legacy &&
+		if (l.found.items[i].is_file &&
 		    l.found.items[i].status == BACKUP_COMPLETE)
-			err = check_legacy(&l, &l.found.items[i]);
+			err = check_file(&l, &l.found.items[i]);
 	tally_buf_fini(&l.verdicts);
 	catalog_fini(err ? &l.found : c);
 	if (!err)
@@ -293,7 +288,7 @@ int catalog_complete(struct repo *r, struct catalog *c, const uint8_t *cluster,
 	for (size_t i = c->count; !err && i-- > 0;) {
 		struct manifest m = c->items[i];
 
-		if (!manifest_is_of(&m, cluster) || m.is_legacy ||
+		if (!manifest_is_of(&m, cluster) || m.is_file ||
 		    has_read[m.is_base])
 			continue;
 		err = manifest_load(r, &m, &known, msg);
@@ -438,18 +433,9 @@ static int put_deletion(struct repo *r, const struct catalog *c,
 int backup_delete(struct repo *r, const struct catalog *c,
     const struct manifest *m, struct tally_errmsg *msg)
 {
-	bool is_full;
-	int err;
+	int err = m->is_trusted ? put_deletion(r, c, m, msg) : 0;
+	const bool is_full = err == TALLY_EFULL;
 
-	for (size_t i = 0; m->is_legacy && i < c->count; i++)
-		if (c->items[i].is_legacy &&
-		    strcmp(c->items[i].parent, m->id) == 0)
-			return tally_fail(msg, TALLY_ENOTEMPTY,
-			    "the incremental backup %s depends on backup %s; "
-			    "delete it first",
-			    c->items[i].id, m->id);
-	err = m->is_trusted ? put_deletion(r, c, m, msg) : 0;
-	is_full = err == TALLY_EFULL;
 	if (!err || is_full)
 		err = manifest_delete(r, m, msg);
 	if (!err && is_full)
@@ -486,13 +472,12 @@ int repo_purge_cluster(struct repo *r, const uint8_t *cluster, bool is_dry_run,
 	int err = catalog_load(r, &c, msg);
 
 	*out_bytes = 0;
-	/* A legacy backup must go before its parent. */
 	for (size_t i = c.count; !err && i-- > 0;) {
 		const struct manifest *m = &c.items[i];
 
 		if (memcmp(m->timeline.cluster, cluster, STORE_CLUSTER_ID_LEN))
 			continue;
-		*out_bytes += m->stored_size + (m->is_legacy ? m->size : 0);
+		*out_bytes += m->stored_size + (m->is_file ? m->size : 0);
 		err = is_dry_run ? 0 : manifest_delete(r, m, msg);
 	}
 	catalog_fini(&c);

@@ -130,8 +130,7 @@ void manifest_put_json(const struct manifest *m, struct json_writer *w)
 		json_u64(
 		    w, "fork_revision", store_ancestor_last(&m->ancestry, 0));
 	}
-	json_u64(
-	    w, "format", m->layer_count ? BACKUP_FORMAT : BACKUP_FORMAT - 1);
+	json_u64(w, "format", BACKUP_FORMAT);
 	json_str(w, "compression", "zstd");
 }
 
@@ -152,7 +151,7 @@ struct repo_name manifest_name(const struct manifest *m)
 
 	if (!m->is_base)
 		return backup_file_name(
-		    m->id, m->is_legacy ? "manifest.json" : MANIFEST_FILE);
+		    m->id, m->is_file ? "manifest.json" : MANIFEST_FILE);
 	(void)snprintf(name.s, sizeof(name.s), MANIFEST_BASES "%.100s",
 	    repo_name(&m->timeline, "%s", m->id).s);
 	return name;
@@ -170,7 +169,7 @@ bool manifest_parse_name(const char *name, struct manifest *out)
 	if (!id || strlen(id) < BACKUP_ID_LEN)
 		return false;
 	memcpy(out->id, id, BACKUP_ID_LEN);
-	out->is_legacy =
+	out->is_file =
 	    !out->is_base && strcmp(id + BACKUP_ID_LEN, "/manifest.json") == 0;
 	return backup_id_valid(out->id) &&
 	       strcmp(manifest_name(out).s, name) == 0;
@@ -262,7 +261,7 @@ void manifest_distrust(
     struct manifest *m, int err, const struct tally_errmsg *why)
 {
 	struct manifest out = {.is_base = m->is_base,
-	    .is_legacy = m->is_legacy,
+	    .is_file = m->is_file,
 	    .timeline = m->timeline,
 	    .stored_size = m->stored_size,
 	    .status =
@@ -309,7 +308,7 @@ int manifest_delete(
 {
 	static const char *const files[] = {
 	    DIGEST_FILE, ERROR_FILE, "data", "status"};
-	const size_t count = m->is_base ? 0 : m->is_legacy ? 4 : 2;
+	const size_t count = m->is_base ? 0 : m->is_file ? 4 : 2;
 	int err = repo_delete(r, &m->timeline, manifest_name(m).s, msg);
 
 	for (size_t i = 0; !err && i < count; i++)

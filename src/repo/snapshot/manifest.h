@@ -64,7 +64,9 @@ struct manifest {
 	/* Otherwise the manifest could not be read, and only id and is_base
 	 * are set, and an unauthenticated timeline, which may be zero. */
 	bool is_trusted;
-	bool is_legacy; /* one file: of legacy.h, or a copy of tar.h's */
+	/* Not objects, but ID/data (tar.h) beside ID/manifest.json, as left by
+	 * copying a backup's directory out of a mount. */
+	bool is_file;
 	enum backup_state status;
 	struct tally_errmsg error; /* unless it is complete */
 	/* The repository has a record of that error, and whether a survey could
@@ -130,8 +132,7 @@ int catalog_deleted_id(struct repo *r, const uint8_t *cluster,
     char out[BACKUP_ID_LEN + 1], struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Delete a backup of c on request. Its chunks remain until a keeper of its
- * cluster runs. Fails with TALLY_ENOTEMPTY only for a legacy backup on which
- * another depends. */
+ * cluster runs. */
 int backup_delete(struct repo *r, const struct catalog *c,
     const struct manifest *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

@@ -43,14 +43,14 @@ int snapshot_take(struct repo *r, struct catalog *catalog,
     const struct snapshot_order *order, struct manifest *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Read every byte of a backup or base, also a legacy one, and check its state
+/* Read every byte of a backup or base and check its state
  * hash. This updates m's status and digest, and stores them if the handle may
  * record corruption. A wrong key is not corruption. */
 int snapshot_verify(struct repo *r, struct manifest *m,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Check only that the records match the state hash, and that the file of a
- * legacy backup has their blob chunks. */
+/* Check only that the records match the state hash, and that a copied data
+ * file has their blob chunks. */
 int snapshot_check_state(struct repo *r, const struct manifest *m,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Likewise for any point. */
@@ -65,7 +65,7 @@ int snapshot_scan(struct repo *r, const struct manifest *m,
 int snapshot_get_chunk(struct repo *r, const struct manifest *m,
     const uint8_t *hash, uint8_t *buf, uint32_t *out_len,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Open the state of m, also a legacy one. r must outlive the point. */
+/* Open the state of m. r must outlive the point. */
 int snapshot_point_open(struct repo *r, const struct manifest *m,
     struct recovery_point **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

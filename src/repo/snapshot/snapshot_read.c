@@ -118,7 +118,7 @@ int snapshot_point_open(struct repo *r, const struct manifest *m,
 	struct snapshot_point *p;
 	int err = manifest_check_trusted(m, msg);
 
-	if (err || m->is_legacy)
+	if (err || m->is_file)
 		return err ? err
 			   : repo_file_point(r->objects,
 				 backup_file_name(m->id, "data").s, &r->opts,
@@ -194,7 +194,7 @@ int snapshot_check_state(
 	int err = snapshot_point_open(r, m, &p, msg);
 
 	if (!err)
-		err = snapshot_check_point(p, m->is_legacy, msg);
+		err = snapshot_check_point(p, m->is_file, msg);
 	recovery_close(p);
 	return err;
 }
@@ -205,7 +205,7 @@ static int verify_objects(
 	const struct repo_name name = manifest_name(m);
 	int err;
 
-	if (m->is_legacy)
+	if (m->is_file)
 		return tar_verify(r, m, tally_bytes(NULL, 0), msg);
 	err = repo_get(r, &m->timeline, name.s, NULL, msg);
 	repo_record_corruption(r, &m->timeline, name.s, err);
@@ -224,7 +224,7 @@ int snapshot_verify(
 		return err;
 	if (r->opts.progress)
 		r->opts.progress->bytes_total +=
-		    m->size + (m->is_legacy ? m->size : m->page_bytes);
+		    m->size + (m->is_file ? m->size : m->page_bytes);
 	err = verify_objects(r, m, &why);
 	if (!err)
 		err = snapshot_check_state(r, m, &why);

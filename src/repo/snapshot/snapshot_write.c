@@ -437,7 +437,7 @@ static int write_pages(struct writing *w, const struct catalog *catalog)
 	int err;
 
 	w->m.layer_count = 1;
-	if (!parent || parent->is_legacy ||
+	if (!parent || parent->is_file ||
 	    !timeline_id_eq(&parent->timeline, &w->m.timeline) ||
 	    parent->layer_count >= w->order->layers_max ||
 	    parent->layer_count == MANIFEST_LAYERS_MAX)

@@ -16,8 +16,8 @@ uint64_t tar_member_bytes(uint64_t size);
 /* Return the size of the file of m, whose stored_size is set. */
 uint64_t tar_file_bytes(const struct manifest *m);
 
-/* Open the file of a trusted backup, which has m->size bytes. For a legacy
- * backup, this is its stored file. r must outlive the export. */
+/* Open the file of a trusted backup, which has m->size bytes. With
+ * m->is_file, this is its stored file. r must outlive the export. */
 int tar_export_open(struct repo *r, const struct manifest *m,
     struct tar_export **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Append len bytes from offset to out, or fewer at the end. Each object is
@@ -36,7 +36,8 @@ int tar_verify(struct repo *r, struct manifest *m, struct tally_bytes manifest,
 /* Open the object `name` of outer as a read-only object store, reading only the
  * headers of its members. If outer is NULL, name is the path of a file. outer
  * must outlive the result. Fails with TALLY_ENOTSUP if it is not a tar file,
- * and with TALLY_ECORRUPT if it is truncated. */
+ * with TALLY_EVERSION if it is a backup from before 0.10.0, and with
+ * TALLY_ECORRUPT if it is truncated. */
 int tar_store_open(struct object_store *outer, const char *name,
     struct object_store **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

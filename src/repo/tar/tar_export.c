@@ -145,13 +145,13 @@ int tar_export_open(struct repo *r, const struct manifest *m,
 	int err = manifest_check_trusted(m, msg);
 
 	*out = NULL;
-	if (!err && !m->is_legacy)
+	if (!err && !m->is_file)
 		err = repo_get(r, &m->timeline, manifest_name(m).s, NULL, msg);
 	if (err)
 		return err;
 	*out = export_new(r, m,
-	    m->is_legacy ? tally_bytes(NULL, 0) : tally_buf_bytes(&r->stored));
-	if (!m->is_legacy && (err = lay_out(*out, msg))) {
+	    m->is_file ? tally_bytes(NULL, 0) : tally_buf_bytes(&r->stored));
+	if (!m->is_file && (err = lay_out(*out, msg))) {
 		tar_export_close(*out);
 		*out = NULL;
 	}
@@ -243,7 +243,7 @@ static size_t find_member(const struct tar_export *e, uint64_t offset)
 int tar_export_read(struct tar_export *e, uint64_t offset, size_t len,
     struct tally_buf *out, struct tally_errmsg *msg)
 {
-	if (e->m.is_legacy)
+	if (e->m.is_file)
 		return object_read(e->repo->objects,
 		    backup_file_name(e->m.id, "data").s, offset, len, out, msg);
 	while (len && offset < e->m.size) {
@@ -326,7 +326,7 @@ int tar_verify(struct repo *r, struct manifest *m, struct tally_bytes manifest,
 	d.has_failed =
 	    !d.sha256 || !EVP_DigestInit_ex(d.sha256, EVP_sha256(), NULL);
 	(void)crypto_generichash_init(&d.blake2b, NULL, 0, BACKUP_HASH_LEN);
-	err = (m->is_legacy ? digest_file : digest_members)(e, &d, msg);
+	err = (m->is_file ? digest_file : digest_members)(e, &d, msg);
 	if (!err &&
 	    (d.has_failed || !EVP_DigestFinal_ex(d.sha256, m->sha256, NULL)))
 		err =

@@ -154,75 +154,48 @@ START_TEST(a_dry_run_of_a_purge_predicts_its_size)
 }
 END_TEST
 
-/* --- legacy backups */
+/* --- copied data files */
 
-START_TEST(a_legacy_backup_is_deleted_only_after_its_children)
-{
-	history_add_legacy();
-	fix_backup(one);
-	FAILS(delete_backup(LEGACY_ID(2)), TALLY_ENOTEMPTY);
-	SAYS(LEGACY_ID(3));
-	OK(delete_backup(LEGACY_ID(3)));
-	OK(delete_backup(LEGACY_ID(2)));
-	ck_assert_uint_eq(table_count(&memory.objects, LEGACY_ID(2)), 0);
-	OK(snapshot_verify(one->repo, find(LEGACY_ID(1)), &fix.msg));
-}
-END_TEST
-
-START_TEST(a_purge_includes_legacy_backups)
+START_TEST(a_purge_includes_copied_files)
 {
 	uint64_t bytes, data_bytes;
 
-	history_add_legacy();
+	history_add_file(SAMPLE_ID, SAMPLE_FILE);
 	fix_count("/data", &data_bytes);
-	OK(repo_purge_cluster(one->repo, find(LEGACY_ID(1))->timeline.cluster,
+	OK(repo_purge_cluster(one->repo, find(SAMPLE_ID)->timeline.cluster,
 	    false, &bytes, &fix.msg));
 	ck_assert_uint_gt(bytes, data_bytes);
 	ck_assert_uint_eq(memory.objects.count, 0);
 }
 END_TEST
 
-START_TEST(a_legacy_backup_is_corrupt_without_its_file_or_its_parent)
+START_TEST(a_copied_file_is_corrupt_once_it_is_missing)
 {
-	history_add_legacy();
-	show(LEGACY_ID(3));
+	history_add_file(SAMPLE_ID, SAMPLE_FILE);
+	show(SAMPLE_ID);
 	HAS("\"state\":\"complete\"");
-	HAS("\"format\":2");
-	memory_remove(LEGACY_ID(2) "/data");
-	show(LEGACY_ID(2));
+	memory_remove(SAMPLE_ID "/data");
+	show(SAMPLE_ID);
 	HAS("data is missing or has changed");
-	show(LEGACY_ID(3));
-	HAS("its parent " LEGACY_ID(2) " is corrupt");
-	memory_remove(LEGACY_ID(2));
-	show(LEGACY_ID(3));
-	HAS("its parent " LEGACY_ID(2) " is missing");
 }
 END_TEST
 
-START_TEST(a_legacy_file_under_another_id_is_corrupt)
+START_TEST(a_copied_file_under_another_id_is_corrupt)
 {
-	const struct object *first;
-	struct recovery_point *p;
-
-	history_add_legacy();
-	first = table_find(&memory.objects, LEGACY_ID(1) "/data");
-	table_put(&memory.objects, LEGACY_ID(2) "/data",
-	    tally_bytes(first->data, first->len));
-	show(LEGACY_ID(2));
-	HAS("holds backup " LEGACY_ID(1));
-	FAILS(fix_point(NAMED(LEGACY_ID(3)), &p), TALLY_ECORRUPT);
-	SAYS("is not the parent");
+	history_add_file("20200101T000000Z-000001", SAMPLE_FILE);
+	show("20200101T000000Z-000001");
+	HAS("holds backup " SAMPLE_ID);
 }
 END_TEST
 
-START_TEST(a_legacy_backup_is_exported_as_it_is_stored)
+START_TEST(a_copied_file_is_exported_as_it_is_stored)
 {
 	const struct object *o;
 	struct tar_export *e;
 
-	history_add_legacy();
-	o = table_find(&memory.objects, LEGACY_ID(1) "/data");
-	OK(tar_export_open(one->repo, find(LEGACY_ID(1)), &e, &fix.msg));
+	history_add_file(SAMPLE_ID, SAMPLE_FILE);
+	o = table_find(&memory.objects, SAMPLE_ID "/data");
+	OK(tar_export_open(one->repo, find(SAMPLE_ID), &e, &fix.msg));
 	OK(tar_export_read(e, 0, o->len + 1, &json, &fix.msg));
 	ck_assert(tally_bytes_eq(
 	    tally_buf_bytes(&json), tally_bytes(o->data, o->len)));
@@ -230,33 +203,18 @@ START_TEST(a_legacy_backup_is_exported_as_it_is_stored)
 }
 END_TEST
 
-START_TEST(a_legacy_backup_is_neither_a_parent_nor_expired)
+START_TEST(a_copied_file_is_neither_a_parent_nor_expired)
 {
 	struct manifest m;
 
-	history_add_legacy();
-	m = *find(LEGACY_ID(3));
+	history_add_file(SAMPLE_ID, SAMPLE_FILE);
+	m = *find(SAMPLE_ID);
 	OK(store_set_cluster_id(one->f.store, m.timeline.cluster));
 	memcpy(fix.last_id, m.id, sizeof(m.id));
 	ck_assert_uint_eq(fix_delta(one).layer_count, 1);
 	fix.limits.keep = 1;
 	fix_keep(one);
-	ck_assert_uint_eq(table_count(&memory.objects, "/data"), 3);
-}
-END_TEST
-
-START_TEST(an_archive_of_an_earlier_version_is_pointed_out)
-{
-	struct recovery_point *p;
-
-	table_put(&memory.objects, "clusters/" OWN_HEX, tally_bytes_str("x"));
-	FAILS(fix_resolve(NEWEST), TALLY_EVERSION);
-	history_add_legacy();
-	FAILS(fix_resolve(AT_TIME(1)), TALLY_ENOTFOUND);
-	SAYS("written by an earlier version");
-	OK(fix_point(NEWEST, &p));
-	ck_assert_ptr_nonnull(strstr(p->warning.text, "an earlier version"));
-	recovery_close(p);
+	ck_assert_uint_eq(table_count(&memory.objects, "/data"), 1);
 }
 END_TEST
 
@@ -384,9 +342,8 @@ START_TEST(each_kind_of_problem_is_described)
 	find("");
 	memory_remove(
 	    chunk_ref_name(&delta->timeline, catalog.items->layers).s);
-	table_put(&memory.objects, "clusters/" OWN_HEX, tally_bytes_str("x"));
 	describe(as_daemon);
-	HAS("is missing\"},{\"kind\":\"unreadable\"");
+	HAS("is missing\"}");
 	HAS("\"restorable\":true,\"damaged\":true");
 }
 END_TEST
@@ -405,11 +362,15 @@ END_TEST
 
 START_TEST(a_description_warns_of_a_backup_that_it_passes_over)
 {
-	history_add_legacy();
-	memory_remove(LEGACY_ID(2));
+	const struct manifest older = fix_backup(one);
+	struct manifest newer;
+
+	fix_set(one, "a", "1");
+	newer = fix_backup(one);
+	truncate_object(chunk_ref_name(&newer.timeline, newer.layers));
 	describe(any_cluster);
-	HAS("\"source\":\"" LEGACY_ID(1));
-	HAS("\"warning\":\"the newer backup " LEGACY_ID(3));
+	HAS("\"warning\":\"the newer backup ");
+	HAS(older.id);
 }
 END_TEST
 
@@ -432,13 +393,11 @@ int main(void)
 	    the_list_of_recent_names_is_bounded,
 	    a_node_without_the_key_writes_no_plaintext,
 	    a_dry_run_of_a_purge_predicts_its_size,
-	    a_legacy_backup_is_deleted_only_after_its_children,
-	    a_purge_includes_legacy_backups,
-	    a_legacy_backup_is_corrupt_without_its_file_or_its_parent,
-	    a_legacy_file_under_another_id_is_corrupt,
-	    a_legacy_backup_is_exported_as_it_is_stored,
-	    a_legacy_backup_is_neither_a_parent_nor_expired,
-	    an_archive_of_an_earlier_version_is_pointed_out,
+	    a_purge_includes_copied_files,
+	    a_copied_file_is_corrupt_once_it_is_missing,
+	    a_copied_file_under_another_id_is_corrupt,
+	    a_copied_file_is_exported_as_it_is_stored,
+	    a_copied_file_is_neither_a_parent_nor_expired,
 	    an_empty_location_is_not_restorable,
 	    a_description_has_the_newest_backup_of_each_scope_and_the_ranges,
 	    the_command_suits_the_location_and_the_key,

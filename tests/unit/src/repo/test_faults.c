@@ -446,14 +446,6 @@ START_TEST(reading_a_data_file_survives_each_fault)
 }
 END_TEST
 
-START_TEST(reading_an_encrypted_legacy_file_survives_each_fault)
-{
-	path = tally_strdup(TEST_DATA "/backup-key-file.data");
-	with_each_fault((struct operation){.run = read_file});
-	free(path);
-}
-END_TEST
-
 static void check_delta(void)
 {
 	EXPECT(read_delta() == 0);
@@ -475,23 +467,23 @@ START_TEST(reading_a_copied_data_file_survives_each_fault)
 }
 END_TEST
 
-/* --- legacy backups, which here belong to another cluster */
+/* --- a copied data file, which here belongs to another cluster */
 
-static struct manifest legacy;
+static struct manifest sample;
 
-static void add_legacy(void)
+static void add_sample(void)
 {
 	fix.opts.allows_plaintext = true;
-	history_add_legacy();
-	OK(repo_file_describe(one->repo->objects, LEGACY_ID(1) "/data",
-	    &fix.opts, &legacy, &fix.msg));
+	history_add_file(SAMPLE_ID, SAMPLE_FILE);
+	OK(repo_file_describe(one->repo->objects, SAMPLE_ID "/data", &fix.opts,
+	    &sample, &fix.msg));
 }
 
-/* The chunks of the chain take too long to read in every round. */
-static int read_legacy(void)
+/* The chunks take too long to read in every round. */
+static int read_sample(void)
 {
 	struct recovery_point *p;
-	int err = fix_point(NAMED(LEGACY_ID(3)), &p);
+	int err = fix_point(NAMED(SAMPLE_ID), &p);
 
 	if (err)
 		return err;
@@ -500,33 +492,24 @@ static int read_legacy(void)
 	return err;
 }
 
-static void check_legacy(void)
+static void check_sample(void)
 {
-	EXPECT(read_legacy() == 0);
+	EXPECT(read_sample() == 0);
 }
 
-START_TEST(reading_a_legacy_chain_survives_each_fault)
+static int verify_sample(void)
 {
-	table_clear(&memory.objects);
-	add_legacy();
-	with_each_fault(
-	    (struct operation){read_legacy, .invariant = check_legacy});
-}
-END_TEST
-
-static int verify_legacy(void)
-{
-	struct manifest m = legacy;
+	struct manifest m = sample;
 
 	return snapshot_verify(one->repo, &m, &fix.msg);
 }
 
-START_TEST(verifying_a_legacy_backup_survives_each_fault)
+START_TEST(verifying_a_copied_file_survives_each_fault)
 {
 	table_clear(&memory.objects);
-	add_legacy();
+	add_sample();
 	with_each_fault(
-	    (struct operation){verify_legacy, .invariant = check_legacy});
+	    (struct operation){verify_sample, .invariant = check_sample});
 }
 END_TEST
 
@@ -546,9 +529,9 @@ static void check_purged(void)
 
 START_TEST(a_purge_spares_other_clusters_at_each_fault)
 {
-	add_legacy();
+	add_sample();
 	with_each_fault((struct operation){
-	    purge, .check = check_purged, .invariant = check_legacy});
+	    purge, .check = check_purged, .invariant = check_sample});
 }
 END_TEST
 
@@ -570,10 +553,8 @@ int main(void)
 	    verification_survives_each_fault, an_export_survives_each_fault,
 	    a_description_survives_each_fault,
 	    reading_a_data_file_survives_each_fault,
-	    reading_an_encrypted_legacy_file_survives_each_fault,
 	    reading_a_copied_data_file_survives_each_fault,
-	    reading_a_legacy_chain_survives_each_fault,
-	    verifying_a_legacy_backup_survives_each_fault,
+	    verifying_a_copied_file_survives_each_fault,
 	    a_purge_spares_other_clusters_at_each_fault};
 
 	return RUN_TESTS_WITHIN("repo_faults", set_up, tear_down, tests);

@@ -105,7 +105,7 @@ static struct catalog catalog_of(const char *letters)
 		const int kind = tolower(letters[i]);
 
 		items[i] = (struct manifest){.is_base = kind == 'b',
-		    .is_legacy = kind == 'l',
+		    .is_file = kind == 'l',
 		    .is_trusted = kind != 'u',
 		    .timeline.cluster = {kind == 'o'},
 		    .tenant = {kind == 't' ? 't' : '\0'},

@@ -317,16 +317,6 @@ START_TEST(a_label_of_several_tenants_needs_the_tenant)
 }
 END_TEST
 
-START_TEST(the_safety_backup_of_an_old_restore_is_chosen_only_by_name)
-{
-	fix_backup(one);
-	fix_set(one, "a", "1");
-	fix_take(one, (struct snapshot_order){.label = OP_SAFETY_LABEL});
-	FAILS(fix_resolve(NEWEST), 0);
-	FAILS(fix_resolve(NAMED(OP_SAFETY_LABEL)), 1);
-}
-END_TEST
-
 START_TEST(a_later_backup_of_an_earlier_revision_is_ambiguous)
 {
 	populate();
@@ -383,7 +373,6 @@ int main(void)
 	    related_clusters_are_unambiguous_only_before_their_fork,
 	    a_refusal_lists_only_a_few_clusters,
 	    a_label_of_several_tenants_needs_the_tenant,
-	    the_safety_backup_of_an_old_restore_is_chosen_only_by_name,
 	    a_later_backup_of_an_earlier_revision_is_ambiguous,
 	    of_two_copies_of_a_backup_the_intact_one_is_chosen,
 	    a_point_under_an_earlier_key_is_refused_with_that_reason};
