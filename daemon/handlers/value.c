@@ -181,6 +181,8 @@ int handle_cas(struct request *r, const struct cas_args *a)
 {
 	struct cmd cmd = set_command(a->new_value, a->ttl, CMD_F_MUST_EXIST);
 
+	if (a->has_old_value && a->ignore_newline)
+		cmd.flags |= CMD_F_IGNORE_NEWLINE;
 	if (a->has_old_value)
 		expect_value(r, &cmd, a->old_value);
 	else if (propose_expect_revision(r, &cmd, a->revision))
@@ -190,7 +192,8 @@ int handle_cas(struct request *r, const struct cas_args *a)
 
 int handle_cad(struct request *r, const struct cad_args *a)
 {
-	struct cmd cmd = {.type = CMD_DELETE};
+	struct cmd cmd = {.type = CMD_DELETE,
+	    .flags = a->ignore_newline ? CMD_F_IGNORE_NEWLINE : 0};
 
 	if (a->has_old_value)
 		expect_value(r, &cmd, a->old_value);

@@ -98,7 +98,10 @@ enum cmd_flags {
 	 * them, so no limit applies. */
 	CMD_F_PATCHES = 1 << 18,
 	CMD_F_IN_PLACE = 1 << 19, /* SET: keep the generation */
-	CMD_F_ALL = (1 << 20) - 1,
+	/* SET, DELETE: old may lack the final newline of the stored value, and
+	 * the new value then keeps it. */
+	CMD_F_IGNORE_NEWLINE = 1 << 20,
+	CMD_F_ALL = (1 << 21) - 1,
 };
 
 /* The attributes that SETATTR changes. */

@@ -100,7 +100,10 @@ OP(delete,
 
 #define EXPECTED_ARGS \
     ARG(old_value, VALUE, ARG_OPERAND, "the expected value", .group = 1) \
-    ARG(revision, U64, ARG_REQUIRED, "the expected revision", .group = 1)
+    ARG(revision, U64, ARG_REQUIRED, "the expected revision", .group = 1) \
+    ARG(ignore_newline, BOOL, 0, \
+        "let the expected value lack the stored one's final newline", \
+        .preset = "true")
 
 OP(cas,
     KEY_ARG
@@ -112,7 +115,8 @@ OP(cas,
     .ctl = "ctl/cas",
     .help = "compare and swap",
     .details = "Fails with TALLY_ECOMPARE if the entry differs, and with "
-        "TALLY_ENOKEY if it does not exist.",
+        "TALLY_ENOKEY if it does not exist. The new value keeps a newline that "
+        "the comparison ignored. JSON is compared exactly by default.",
     .result = REVISION_RESULT)
 
 OP(cad,

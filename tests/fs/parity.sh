@@ -98,23 +98,35 @@ test_bump_changes_the_expiry_time_exactly_if_it_has_a_ttl() {
 	ttl_is_near 7200 t
 }
 
-test_comparison_that_fails_by_a_trailing_newline_says_so() {
+test_words_ignore_a_final_newline_and_json_does_not() {
 	long=$(printf '%05000d' 0)
 	for value in short "$long"; do
-		echo "$value" >"$k/line"
-		expect_status 1 tally cas line "$value" new
-		expect_err 'trailing newline, which the stored value has'
+		echo old >"$k/line"
+		tally cas line old "$value"
+		echo "$value" | cmp - "$k/line"
+		echo "line $value new" >"$mnt/ctl/cas"
+		echo new | cmp - "$k/line"
+		echo 'line new' >"$mnt/ctl/cad"
+		[ ! -e "$k/line" ] || fail "ctl/cad left the key"
+		printf '%s\n\n' "$value" >"$k/line"
 		expect_status 1 tally cad line "$value"
-		expect_err 'trailing newline'
+		echo "$value" >"$k/line"
+		tally cad line "$value"
+		echo "$value" >"$k/line"
+		expect_status 1 tally cas --ignore-newline=false line "$value" new
+		expect_err 'trailing newline, which the stored value has'
 		expect_status 1 tally txn "{\"compare\":[{\"key\":\"line\",\"value\":\"$value\"}]}"
 		expect_err 'trailing newline'
-		! echo "line $value new" >"$mnt/ctl/cas" 2>/dev/null || fail "ctl/cas succeeded"
+		! echo "{\"key\":\"line\",\"old_value\":\"$value\"}" >"$mnt/ctl/cad" 2>/dev/null ||
+			fail "JSON was not compared exactly"
 		grep -q 'trailing newline' "$mnt/ctl/last_error" || fail "$(cat "$mnt/ctl/last_error")"
 		expect_status 1 tally cas line "${value}x" new
 		expect_err 'has changed'
 		tally set line "$value"
 		expect_status 1 tally cas line "$value"$'\n' new
 		expect_err 'which the expected value has'
+		tally cas line "$value" new
+		printf new | cmp - "$k/line"
 	done
 }
 

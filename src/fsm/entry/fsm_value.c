@@ -65,19 +65,31 @@ static bool value_is_expected(
 	return tally_bytes_eq(op->old, tally_bytes(hash, sizeof(hash)));
 }
 
-/* Like fsm_check_old, but report in r, which may be NULL, if the value differs
- * only by the final newline that echo(1) writes and $(...) removes. */
+static bool value_has_newline(struct tally_bytes value)
+{
+	return value.len && value.p[value.len - 1] == '\n';
+}
+
+/* Like fsm_check_old, but accept a value that differs only by the final newline
+ * that echo(1) writes and $(...) removes, or report it in r, which may be NULL.
+ */
 static int value_check_old(
     const struct cmd *op, const struct fsm_entry *cur, struct cmd_result *r)
 {
 	int err = fsm_check_old(op, cur);
 	struct tally_bytes v;
+	bool lacks_newline;
 
-	if (err != TALLY_ECOMPARE || !r)
+	if (err != TALLY_ECOMPARE)
 		return err;
 	v = cur->e.value;
-	if (v.len && v.p[v.len - 1] == '\n' &&
-	    value_is_expected(op, tally_bytes(v.p, v.len - 1), ""))
+	lacks_newline = value_has_newline(v) &&
+			value_is_expected(op, tally_bytes(v.p, v.len - 1), "");
+	if (lacks_newline && op->flags & CMD_F_IGNORE_NEWLINE)
+		return 0;
+	if (!r)
+		return err;
+	if (lacks_newline)
 		r->number = CMD_NEWLINE_STORED;
 	else if (value_is_expected(op, v, "\n"))
 		r->number = CMD_NEWLINE_EXPECTED;
@@ -143,17 +155,36 @@ static int value_store(struct fsm_ctx *c, const struct cmd *op,
 	return err ? err : fsm_create(c, op, &e, FSM_CHANGE_SET, r);
 }
 
+/* Give *value the newline that the comparison with old has ignored, unless it
+ * has its own. */
+static int value_keep_newline(struct fsm_ctx *c, const struct cmd *op,
+    struct tally_bytes old, struct tally_bytes *value)
+{
+	struct tally_buf *b = &c->fsm->value;
+
+	if (!value_has_newline(old) || value_has_newline(*value) ||
+	    value_is_expected(op, old, ""))
+		return 0;
+	tally_buf_reset(b);
+	tally_buf_put(b, value->p, value->len);
+	tally_buf_u8(b, '\n');
+	*value = tally_buf_bytes(b);
+	return b->err;
+}
+
 int fsm_op_set(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
+	struct tally_bytes value = op->value;
 	struct fsm_entry cur;
 	int err = value_load(c, op, &cur, r);
 
+	if (!err && cur.exists && op->flags & CMD_F_IGNORE_NEWLINE)
+		err = value_keep_newline(c, op, cur.e.value, &value);
 	if (err)
 		return err;
 	if (op->flags & CMD_F_PATCHES && c->space == TALLY_SPACE_BLOBS)
 		c->patches = op->old;
-	err =
-	    value_store(c, op, &cur, op->value, op->flags & CMD_F_KEEP_TTL, r);
+	err = value_store(c, op, &cur, value, op->flags & CMD_F_KEEP_TTL, r);
 	if (!err)
 		err = fsm_history_patch(c);
 	c->patches.len = 0;
@@ -194,7 +225,7 @@ static int value_parse(struct tally_bytes v, int64_t *out)
 {
 	char text[24];
 
-	if (v.len && v.p[v.len - 1] == '\n')
+	if (value_has_newline(v))
 		v.len--;
 	if (v.len == 0 || v.len >= sizeof(text))
 		return TALLY_ENOTINT;

@@ -222,6 +222,29 @@ START_TEST(cas_compares_a_hash_of_a_long_value)
 }
 END_TEST
 
+START_TEST(cas_can_ignore_a_final_newline_and_keep_it)
+{
+	static const struct {
+		const char *stored, *old, *new, *result;
+	} cases[] = {{"a\n", "a", "b", "b\n"}, {"a\n", "a", "b\n", "b\n"},
+	    {"a", "a", "b", "b"}, {"a\n", "a\n", "b", "b"},
+	    {"\n", "", "", "\n"}, {"a\n\n", "a", "b", NULL},
+	    {"a", "a\n", "b", NULL}};
+
+	for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+		struct cmd op = tfsm_op_value(CMD_SET, "k", cases[i].new);
+		const char *result = cases[i].result;
+
+		op.flags = CMD_F_OLD_VALUE | CMD_F_IGNORE_NEWLINE;
+		op.old = tally_bytes_str(cases[i].old);
+		ck_assert_int_eq(tfsm_set(&f, "k", cases[i].stored), 0);
+		ck_assert_int_eq(
+		    tfsm_run(&f, &op), result ? 0 : TALLY_ECOMPARE);
+		ck_assert(tfsm_has(&f, "k", result ? result : cases[i].stored));
+	}
+}
+END_TEST
+
 START_TEST(cas_compares_revision_and_version)
 {
 	struct cmd op = tfsm_op_value(CMD_SET, "k", "v");
@@ -600,6 +623,7 @@ int main(void)
 	    set_accepts_arbitrary_bytes, set_refuses_malformed_paths,
 	    set_refuses_bad_tenant_or_namespace, setnx_refuses_what_exists,
 	    set_can_require_existence, cas_compares_the_value,
+	    cas_can_ignore_a_final_newline_and_keep_it,
 	    cas_compares_a_hash_of_a_long_value,
 	    cas_compares_revision_and_version, if_match_has_an_error_of_its_own,
 	    inode_precondition_is_checked, delete_returns_old_attributes,
