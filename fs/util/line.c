@@ -79,18 +79,33 @@ enum line_what line_next(
 	return LINE_READY;
 }
 
-bool line_last(struct line *l, struct tally_bytes *out)
-{
-	*out = tally_buf_bytes(&l->part);
-	if (out->len && out->p[out->len - 1] == '\n')
-		out->len = 0;
-	l->part.len = 0;
-	return out->len > 0;
-}
-
 static bool line_blank(uint8_t c)
 {
 	return c == ' ' || c == '\t' || c == '\r' || c == '\n';
+}
+
+size_t line_command_len(struct tally_bytes text)
+{
+	const struct tally_bytes trimmed = line_trim(text);
+	bool is_json = false, in_string = false;
+	size_t depth = 0;
+
+	for (size_t i = 0; i < text.len; i++) {
+		const uint8_t c = text.p[i];
+
+		if (c == '\n' && !depth)
+			return i + 1;
+		is_json |= c == '{' && text.p + i == trimmed.p;
+		if (in_string && c == '\\')
+			i++;
+		else if (depth && c == '"')
+			in_string = !in_string;
+		else if (is_json && !in_string && c == '{')
+			depth++;
+		else if (depth && !in_string && c == '}')
+			depth--;
+	}
+	return is_json && !depth ? text.len : 0;
 }
 
 /* Parse a quoted string; *rest starts after the opening quote. */

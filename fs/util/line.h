@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Line framing and word splitting for control files. Shells may split a command
- * across writes or combine several in one, so only a newline ends a command.
+ * Line framing for topics, and command framing and word splitting for control
+ * files.
  */
 #ifndef TALLY_FS_UTIL_LINE_H
 #define TALLY_FS_UTIL_LINE_H
@@ -35,9 +35,11 @@ enum line_what {
  * until the next call on l. */
 enum line_what line_next(
     struct line *l, struct tally_bytes *rest, struct tally_bytes *out);
-/* Take the buffered incomplete line, returning false if there is none. *out is
- * valid until the next call on l. */
-bool line_last(struct line *l, struct tally_bytes *out);
+
+/* Return the length of the first command in text, or 0 if its end is not there.
+ * A command ends with a newline. A JSON object may contain newlines, and at the
+ * end of text needs none after it. */
+size_t line_command_len(struct tally_bytes text);
 
 /* Consume one word, with sh(1) quoting but no expansion, and append it to out.
  * Return 0, TALLY_ENOTFOUND at the end of the line, TALLY_EINVAL for an

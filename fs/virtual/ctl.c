@@ -1,11 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Control file sessions, and the per-user response history. */
+/* Control file sessions, and the per-user response history.
+ *
+ * A write must carry the result of its commands, because shells ignore
+ * close(2), but it may end in the middle of one. What follows its last complete
+ * command is therefore one of three things:
+ *
+ *   - A whole command, as in sysfs, if the write is short and has no newline.
+ *   - A fragment, if the write has the size of a full buffer. It is held for
+ *     the next write, and never runs by itself.
+ *   - Otherwise it could be either, and the write fails before anything runs.
+ *
+ * Writers carry on after an error: stdio with its next buffer, bash with its
+ * next line, Python with the same bytes again. Unless the write that failed
+ * ended with its only command, all later writes to the descriptor fail too. */
 #include <config.h>
 
 #include "fs/virtual/ctl.h"
 #include "fs/virtual/ctl_command.h"
 
 #include <cjson/cJSON.h>
+#include <ctype.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +31,14 @@
 #include "fs/core/attr_cache.h"
 #include "fs/util/line.h"
 #include "fs/rpc/remote.h"
+
+enum {
+	BLOCK_BYTES = 512,      /* dd; busybox tee writes two */
+	PAGE_BYTES = 4096,      /* stdio, pipes and sendfile write multiples */
+	PAGE_SLACK_BYTES = 128, /* Python ends a buffer between two strings */
+	/* The kernel and Python cut this much or more at any byte. */
+	SPLIT_BYTES = FS_IO_BLOCK - 4 * PAGE_BYTES,
+};
 
 struct ctl_user {
 	uint32_t uid;
@@ -40,10 +62,10 @@ struct ctl_session {
 	const struct op *op;
 	bool readable;
 	pthread_mutex_t run; /* serializes commands; protects the next three */
-	struct line line;
-	struct tally_buf refused; /* a line that failed in a longer write */
-	int refused_err;
-	pthread_mutex_t lock; /* protects responses */
+	struct tally_buf held; /* the start of a command */
+	bool lacks_newline;    /* the last command ran without one */
+	int error;             /* of every further write */
+	pthread_mutex_t lock;  /* protects responses */
 	struct tally_buf responses;
 };
 
@@ -206,8 +228,7 @@ static void ctl_record(struct fs *fs, uint32_t uid, const struct op *op,
 	(void)pthread_mutex_unlock(&ctl->lock);
 }
 
-struct ctl_session *ctl_session_new(
-    struct fs *fs, const struct tree_row *row, bool readable)
+struct ctl_session *ctl_session_new(const struct tree_row *row, bool readable)
 {
 	struct ctl_session *s = tally_alloc(sizeof(*s));
 
@@ -215,8 +236,7 @@ struct ctl_session *ctl_session_new(
 	s->readable = readable;
 	(void)pthread_mutex_init(&s->run, NULL);
 	(void)pthread_mutex_init(&s->lock, NULL);
-	line_init(&s->line, remote_max_value(fs->remote) + CTL_LINE_EXTRA);
-	tally_buf_init(&s->refused, SIZE_MAX);
+	tally_buf_init(&s->held, SIZE_MAX);
 	tally_buf_init(&s->responses, CTL_UNREAD_MAX);
 	return s;
 }
@@ -225,8 +245,7 @@ void ctl_session_free(struct ctl_session *s)
 {
 	if (!s)
 		return;
-	line_fini(&s->line);
-	tally_buf_fini(&s->refused);
+	tally_buf_fini(&s->held);
 	tally_buf_fini(&s->responses);
 	(void)pthread_mutex_destroy(&s->run);
 	(void)pthread_mutex_destroy(&s->lock);
@@ -315,16 +334,12 @@ static int ctl_run(struct fs *fs, struct caller *c, struct ctl_session *s,
 	return err;
 }
 
-/* Report a line that could not be buffered. */
+/* Report input that is not run, for the reason in c->msg. Returns err. */
 static int ctl_refuse(
-    struct fs *fs, struct caller *c, struct ctl_session *s, enum line_what what)
+    struct fs *fs, struct caller *c, struct ctl_session *s, int err)
 {
-	int err = what == LINE_NOMEM ? TALLY_ENOMEM : TALLY_EMSGSIZE;
 	struct tally_buf response;
 
-	if (err == TALLY_EMSGSIZE)
-		(void)tally_fail(&c->msg, err,
-		    "command is longer than %zu bytes", s->line.max);
 	tally_buf_init(&response, CTL_HISTORY_MAX);
 	ctl_put_error(c, err, &response);
 	ctl_queue_response(s, &response);
@@ -333,75 +348,93 @@ static int ctl_refuse(
 	return err;
 }
 
-/* A failure after the start of a write(2) is reported as a short count, so the
- * caller writes the failed line again. Detect that retry and return the same
- * error without running the command twice. */
-static bool ctl_was_refused(
-    struct ctl_session *s, struct tally_bytes bytes, int *out_err)
+static bool ctl_is_json(struct tally_bytes command)
 {
-	bool same = s->refused_err &&
-		    tally_bytes_eq(bytes, tally_buf_bytes(&s->refused));
-
-	*out_err = same ? s->refused_err : 0;
-	s->refused_err = 0;
-	tally_buf_fini(&s->refused);
-	return same;
+	return tally_bytes_starts(line_trim(command), tally_bytes_str("{"));
 }
 
-static void ctl_remember_refused(
-    struct ctl_session *s, struct tally_bytes bytes, int err)
+/* Return true if a write of len bytes looks like a full buffer. is_alone: it is
+ * one line of words, and nothing came before it. */
+static bool ctl_is_full_buffer(size_t len, bool is_alone)
 {
-	tally_buf_reset(&s->refused);
-	tally_buf_put(&s->refused, bytes.p, bytes.len);
-	s->refused_err = s->refused.err ? 0 : err;
+	if (len >= SPLIT_BYTES || len % PAGE_BYTES == 0)
+		return true;
+	if (is_alone)
+		return false;
+	return len % BLOCK_BYTES == 0 ||
+	       (len > PAGE_BYTES && (len + PAGE_SLACK_BYTES) % PAGE_BYTES <
+					2 * PAGE_SLACK_BYTES);
 }
 
-/* Consume and run the next line of *rest. *out_bytes receives the consumed
- * bytes; *out_none is set if there was no complete line. */
-static int ctl_write_line(struct fs *fs, struct caller *c,
-    struct ctl_session *s, struct tally_bytes *rest,
-    struct tally_bytes *out_bytes, bool *out_none)
+/* Classify the end of s->held, to which body has just been added. *out_len
+ * receives the length of the commands to run; the rest is a fragment. */
+static int ctl_frame(const struct ctl_session *s, struct tally_bytes body,
+    size_t *out_len, struct tally_errmsg *msg)
 {
-	struct tally_bytes before = *rest, line;
-	enum line_what what = line_next(&s->line, rest, &line);
+	struct tally_bytes tail = tally_buf_bytes(&s->held);
+	size_t len;
 
-	*out_bytes = tally_bytes(before.p, before.len - rest->len);
-	*out_none = what == LINE_NONE;
-	if (what == LINE_NONE)
+	while ((len = line_command_len(tail)))
+		tail = tally_bytes(tail.p + len, tail.len - len);
+	*out_len = s->held.len - tail.len;
+	if (!tail.len ||
+	    (!s->lacks_newline &&
+		ctl_is_full_buffer(body.len,
+		    !*out_len && tail.len == body.len && !ctl_is_json(tail))))
 		return 0;
-	if (what != LINE_READY)
-		return ctl_refuse(fs, c, s, what);
-	return ctl_run(fs, c, s, line);
+	if (ctl_is_json(tail))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "the JSON object does not end in this write; if the shell "
+		    "has split it, use: printf '%%s\\n' \"$json\" | jq -c . "
+		    ">%s",
+		    s->op->ctl);
+	/* dash writes the words that precede a long one separately. */
+	if (*out_len || body.len >= PAGE_BYTES || body.len % BLOCK_BYTES == 0 ||
+	    isblank(body.p[body.len - 1]))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "the write may end in the middle of a command; end each "
+		    "command with a newline, and give echo one argument: echo "
+		    "\"$key $value\" >%s",
+		    s->op->ctl);
+	*out_len = s->held.len;
+	return 0;
 }
 
-/* Run lines until one fails. *out_done receives the offset of the failed line,
- * or body.len. */
-static int ctl_write_lines(struct fs *fs, struct caller *c,
-    struct ctl_session *s, struct tally_bytes body, size_t *out_done)
+/* Run the commands that body completes, until one fails. *out_done receives the
+ * offset in body of that command, or body.len. */
+static int ctl_run_all(struct fs *fs, struct caller *c, struct ctl_session *s,
+    struct tally_bytes body, size_t *out_done)
 {
-	const uint8_t *nl = body.len ? memchr(body.p, '\n', body.len) : NULL;
-	struct tally_bytes rest = body, bytes;
-	bool began = line_began(&s->line); /* in an earlier write */
-	bool none = false;
+	const size_t max = remote_max_value(fs->remote) + CTL_LINE_EXTRA;
+	const size_t before = s->held.len;
+	size_t at = 0, end = 0, len = 0;
 	int err;
 
-	bytes = body;
-	if (nl)
-		bytes.len = (size_t)(nl - body.p) + 1;
 	*out_done = 0;
-	if (ctl_was_refused(s, bytes, &err))
-		return err;
-	for (;;) {
-		err = ctl_write_line(fs, c, s, &rest, &bytes, &none);
-		if (none)
-			*out_done = body.len;
-		if (none || err)
-			break;
-		*out_done = body.len - rest.len;
+	tally_buf_put(&s->held, body.p, body.len);
+	err = s->held.err ? s->held.err : ctl_frame(s, body, &end, &c->msg);
+	if (!err && s->held.len - end > max)
+		err = tally_fail(&c->msg, TALLY_EMSGSIZE,
+		    "command is longer than %zu bytes", max);
+	if (err)
+		return s->error = ctl_refuse(fs, c, s, err);
+	for (; !err && at < end; at += len) {
+		struct tally_bytes command = {s->held.p + at, end - at};
+		const bool is_late_newline =
+		    s->lacks_newline && *command.p == '\n';
+
+		len = line_command_len(command);
+		command.len = len = len ? len : command.len;
+		s->lacks_newline = command.p[len - 1] != '\n';
+		*out_done = at ? at - before : 0;
+		err = is_late_newline ? 0 : ctl_run(fs, c, s, command);
 	}
-	if (err && (*out_done || began))
-		ctl_remember_refused(s, bytes, err);
-	return *out_done ? 0 : err;
+	if (!err)
+		*out_done = body.len;
+	else if (len < s->held.len || before >= SPLIT_BYTES)
+		s->error = err;
+	tally_buf_drop(&s->held, err ? s->held.len : end);
+	return err;
 }
 
 int ctl_write(struct fs *fs, struct caller *c, struct ctl_session *s,
@@ -409,22 +442,22 @@ int ctl_write(struct fs *fs, struct caller *c, struct ctl_session *s,
 {
 	int err;
 
+	*out_done = 0;
 	(void)pthread_mutex_lock(&s->run);
-	line_limit(&s->line, remote_max_value(fs->remote) + CTL_LINE_EXTRA);
-	err = ctl_write_lines(fs, c, s, body, out_done);
+	err = s->error ? s->error : ctl_run_all(fs, c, s, body, out_done);
 	(void)pthread_mutex_unlock(&s->run);
-	return err;
+	return *out_done ? 0 : err;
 }
 
-bool ctl_began(struct ctl_session *s)
+bool ctl_is_midway(struct ctl_session *s)
 {
-	bool began;
+	bool is_midway;
 
 	if (pthread_mutex_trylock(&s->run))
 		return true; /* another thread is writing */
-	began = line_began(&s->line);
+	is_midway = s->held.len || s->error;
 	(void)pthread_mutex_unlock(&s->run);
-	return began;
+	return is_midway;
 }
 
 void ctl_read(struct ctl_session *s, size_t len, struct tally_buf *out)
@@ -439,13 +472,15 @@ void ctl_read(struct ctl_session *s, size_t len, struct tally_buf *out)
 
 int ctl_flush(struct fs *fs, struct caller *c, struct ctl_session *s)
 {
-	struct tally_bytes line;
 	int err = 0;
 
 	if (pthread_mutex_trylock(&s->run))
 		return 0; /* a write is still in progress */
-	if (line_last(&s->line, &line))
-		err = ctl_run(fs, c, s, line);
+	if (!s->error && line_trim(tally_buf_bytes(&s->held)).len)
+		err = s->error = ctl_refuse(fs, c, s,
+		    tally_fail(&c->msg, TALLY_EINVAL,
+			"the last command is incomplete and was not run; end "
+			"it with a newline"));
 	(void)pthread_mutex_unlock(&s->run);
 	return err;
 }

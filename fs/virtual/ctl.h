@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Control files. Each line written runs one API operation before write(2)
+ * Control files. Each command written runs one API operation before write(2)
  * returns, with the rights of the user who opened the file; lines starting with
  * '#' are comments. Responses can be read from the same descriptor. Each user's
  * recent responses and last error are retained. All functions are thread-safe.
@@ -30,19 +30,20 @@ void ctl_free(struct ctl *ctl);
 
 /* Start a session. If readable, responses are queued for
  * ctl_read. */
-struct ctl_session *ctl_session_new(
-    struct fs *fs, const struct tree_row *row, bool readable);
+struct ctl_session *ctl_session_new(const struct tree_row *row, bool readable);
 void ctl_session_free(struct ctl_session *s);
-/* Run the complete lines in body. *out_done receives the number of bytes
- * consumed. It is short if a line other than the first failed; the next write
- * then returns that error. */
+/* Run the commands in body; ctl.c gives the framing rules. *out_done receives
+ * the number of bytes consumed. It is short if a command other than the first
+ * failed; every later write then returns that error. */
 int ctl_write(struct fs *fs, struct caller *c, struct ctl_session *s,
     struct tally_bytes body, size_t *out_done) TALLY_MUST_CHECK;
 /* Move up to len bytes of unread responses to out. */
 void ctl_read(struct ctl_session *s, size_t len, struct tally_buf *out);
-/* Return true if an unterminated line is buffered. */
-bool ctl_began(struct ctl_session *s);
-/* Run an unterminated line, if there is one. */
+/* Return true if a new session would misread the next write, because a fragment
+ * is held or a batch has failed. */
+bool ctl_is_midway(struct ctl_session *s);
+/* Report a close by the writer. Runs nothing, and returns TALLY_EINVAL if a
+ * fragment is held. */
 int ctl_flush(
     struct fs *fs, struct caller *c, struct ctl_session *s) TALLY_MUST_CHECK;
 

@@ -19,6 +19,9 @@
 
 enum { CTL_WORDS_MAX = 64, CTL_POLL_MS = 20, CTL_POLL_MAX_MS = 500 };
 
+/* The common arguments that tally(1) has options for. */
+static const char ctl_common[] = "id|perm|consistency";
+
 /* --- syntax */
 
 static const char *ctl_file_name(const struct op *op)
@@ -83,10 +86,34 @@ static int ctl_split(struct tally_bytes line, struct tally_buf *text,
 	return text->err;
 }
 
+/* Take the operands of backups/new, where echo has removed the quotes around a
+ * label of several words. A word such as -t was not meant as part of one. */
+static int ctl_parse_label(struct call *call, const struct tally_bytes *words,
+    size_t count, struct tally_errmsg *msg)
+{
+	struct tally_buf label;
+	int err = 0;
+
+	tally_buf_init(&label, SIZE_MAX);
+	for (size_t i = 0; i < count; i++) {
+		if (words[i].len > 1 && *words[i].p == '-' && count > 1)
+			err =
+			    tally_fail(msg, TALLY_EINVAL, "unknown option %.*s",
+				(int)words[i].len, (const char *)words[i].p);
+		tally_buf_put(&label, " ", i > 0);
+		tally_buf_put(&label, words[i].p, words[i].len);
+	}
+	call_put(call, "label", tally_buf_bytes(&label));
+	err = err ? err : label.err;
+	tally_buf_fini(&label);
+	return err;
+}
+
 static int ctl_parse_words(struct call *call, struct tally_bytes *words,
     size_t count, struct tally_errmsg *msg)
 {
 	const char *keyword = ctl_keyword(call->op);
+	const struct tally_bytes local = tally_bytes_str("--consistency=local");
 	size_t at = keyword ? 1 : 0, operands = 0;
 	bool has_options = true;
 	int err = 0;
@@ -103,8 +130,15 @@ static int ctl_parse_words(struct call *call, struct tally_bytes *words,
 	if (count > 2 && ctl_word_is(words[count - 1], "force") &&
 	    call_find_option(call, tally_bytes_str("--force")))
 		words[count - 1] = tally_bytes_str("--force");
+	/* tally clear requires a confirmation that its operation does not. */
+	if (count > 1 && ctl_word_is(words[count - 1], "--yes") &&
+	    strcmp(ctl_file_name(call->op), "clear") == 0)
+		count--;
 	while (!err && at < count) {
 		if (has_options && call_is_option(words[at])) {
+			if (ctl_word_is(words[at], "--local") &&
+			    call_find_option(call, local))
+				words[at] = local;
 			err = call_parse_option(call, words, count, &at, msg);
 		} else if (has_options && ctl_word_is(words[at], "--")) {
 			has_options = false;
@@ -113,6 +147,8 @@ static int ctl_parse_words(struct call *call, struct tally_bytes *words,
 			words[operands++] = words[at++];
 		}
 	}
+	if (!err && ctl_is_backup(call->op))
+		return ctl_parse_label(call, words, operands, msg);
 	return err ? err : call_parse_operands(call, words, operands, msg);
 }
 
@@ -171,7 +207,7 @@ void ctl_command_usage(const struct op *op, struct tally_buf *out)
 	struct call call;
 
 	call_init(&call, op);
-	call.omit = ctl_is_backup(op) ? "async" : NULL;
+	call.offer = ctl_common;
 	tally_buf_printf(
 	    out, "%s: %s\n\nWrite one command per line:\n", op->ctl, op->help);
 	if (!call_needs_document(op)) {
@@ -191,8 +227,7 @@ void ctl_command_usage(const struct op *op, struct tally_buf *out)
 	call_put_paragraph(op->details, out);
 	if (ctl_is_backup(op))
 		call_put_paragraph(
-		    "The whole line is the label. The write returns once the "
-		    "backup is verified, or at once with \"async\":true. "
+		    "The write returns once the backup is verified. "
 		    "Interrupting the write does not stop the backup.",
 		    out);
 	if (op->returns_secret)
@@ -229,7 +264,10 @@ static int ctl_send(struct fs *fs, struct caller *c, struct call *call,
 	cJSON *document = call->document.p && call->op->kind == OP_WRITE
 			      ? ctl_parse_json(call->document)
 			      : NULL;
-	const char *id = ctl_json_text(document, "id");
+	const char *id =
+	    call_find_option(call, tally_bytes_str("--id")) && !document
+		? call_get(call, "id")
+		: ctl_json_text(document, "id");
 	struct tally_request request = {
 	    /* Otherwise the mount would add an idempotency key of its own. */
 	    .idempotency = id && *id && strlen(id) <= CMD_IDEM_MAX ? id : NULL,
@@ -324,14 +362,16 @@ static int ctl_backup_wait(
 }
 
 static int ctl_backup(struct fs *fs, struct caller *c, struct call *call,
-    struct tally_bytes line, struct tally_buf *response)
+    struct tally_buf *response)
 {
+	const struct tally_bytes line = call->document;
+	const char *async = call_get(call, "async");
 	cJSON *json = NULL;
 	char *document = NULL;
-	bool waits = true;
+	bool waits = !async || strcmp(async, "true") != 0;
 	int err;
 
-	if (line.len && *line.p == '{') {
+	if (line.p) {
 		/* All other members are left for the daemon to validate. */
 		struct tally_bytes rest = line;
 
@@ -346,7 +386,6 @@ static int ctl_backup(struct fs *fs, struct caller *c, struct call *call,
 			document = cJSON_PrintUnformatted(json);
 		call->document = document ? tally_bytes_str(document) : line;
 	} else {
-		call_put(call, "label", line);
 		call_put_text(call, "async", "true");
 	}
 	err = ctl_send(fs, c, call, response);
@@ -367,13 +406,11 @@ int ctl_command_run(struct fs *fs, struct caller *c, const struct op *op,
 	if (is_slow && !remote_park(fs->remote, c))
 		return TALLY_EBUSY;
 	call_init(&call, op);
-	if (ctl_is_backup(op)) {
-		err = ctl_backup(fs, c, &call, line, response);
-	} else {
-		err = ctl_parse(&call, line, &c->msg);
-		if (!err)
-			err = ctl_send(fs, c, &call, response);
-	}
+	call.offer = ctl_common;
+	err = ctl_parse(&call, line, &c->msg);
+	if (!err)
+		err = ctl_is_backup(op) ? ctl_backup(fs, c, &call, response)
+					: ctl_send(fs, c, &call, response);
 	call_fini(&call);
 	if (is_slow)
 		remote_unpark(fs->remote);

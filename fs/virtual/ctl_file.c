@@ -28,16 +28,6 @@ static int file_read(struct fs *fs, struct caller *c, struct handle *h,
 	return 0;
 }
 
-/* Record whether an unterminated line is buffered, and under which lock. */
-static void record_line(const struct caller *c, struct handle *h)
-{
-	const struct ctl_file *f = h->data;
-	const bool began = ctl_began(f->session);
-
-	h->record->unstored = began;
-	h->line_session = began ? c->fence.session : 0;
-}
-
 static int file_write(
     struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
 {
@@ -45,27 +35,18 @@ static int file_write(
 	int err = ctl_write(fs, c, f->session, w->bytes, &w->done);
 
 	f->writer = w->owner;
-	record_line(c, h);
+	h->record->unstored = ctl_is_midway(f->session);
+	h->line_session = h->record->unstored ? c->fence.session : 0;
 	return err;
 }
 
-static int file_release(struct fs *fs, struct caller *c, struct handle *h)
-{
-	const struct ctl_file *f = h->data;
-	int err = ctl_flush(fs, c, f->session);
-
-	record_line(c, h);
-	return err;
-}
-
-/* The process that wrote an unterminated line ends it by closing the file. A
- * close by any other must not run half a command. */
+/* Other processes may close their copies while the writer is in a batch. */
 static int file_flush(
     struct fs *fs, struct caller *c, struct handle *h, uint64_t owner)
 {
 	const struct ctl_file *f = h->data;
 
-	return owner == f->writer ? file_release(fs, c, h) : 0;
+	return owner == f->writer ? ctl_flush(fs, c, f->session) : 0;
 }
 
 static void file_free(struct handle *h)
@@ -80,7 +61,6 @@ static const struct file_ops ctl_file_ops = {
     .read = file_read,
     .write = file_write,
     .flush = file_flush,
-    .release = file_release,
     .free = file_free,
     .acts_as_opener = true,
     .reports_errors = true,
@@ -93,8 +73,8 @@ static int ctl_open(struct fs *fs, struct caller *c, struct handle *h)
 	if (!handle_is_writable(h)) /* it shows the usage */
 		return virtual_file_ops.open(fs, c, h);
 	f = h->data = tally_new(struct ctl_file);
-	f->session = ctl_session_new(
-	    fs, h->inode->row, (h->flags & O_ACCMODE) == O_RDWR);
+	f->session =
+	    ctl_session_new(h->inode->row, (h->flags & O_ACCMODE) == O_RDWR);
 	h->ops = &ctl_file_ops;
 	h->is_stream = true;
 	return 0;

@@ -140,6 +140,15 @@ static bool call_is_offered(const struct call *call, const struct op_arg *arg)
 	       op_choice(call->omit, tally_bytes_str(arg->name)) < 0;
 }
 
+/* Return true if v is a common argument that the user may give as an option. */
+static bool call_offers_common(
+    const struct call *call, const struct call_value *v)
+{
+	return v->is_common && call_find(call, v->arg->name) == v &&
+	       call_is_offered(call, v->arg) &&
+	       op_choice(call->offer, tally_bytes_str(v->arg->name)) >= 0;
+}
+
 static const struct op_arg *call_next(
     const struct call *call, const struct op_arg *previous, bool positional)
 {
@@ -268,6 +277,12 @@ void call_put_help(const struct call *call, struct tally_buf *out)
 		if (arg->schema)
 			call_put_fields(arg->schema(), 4, out);
 	}
+	for (const struct call_value *v = call->values; v->arg; v++) {
+		(void)snprintf(option, sizeof(option), "%s %s",
+		    call_arg_name(v->arg, name), call_value_name(v->arg));
+		if (call_offers_common(call, v))
+			call_put_help_line(v->arg, 2, option, out);
+	}
 }
 
 void call_put_paragraph(const char *text, struct tally_buf *out)
@@ -392,14 +407,14 @@ static struct tally_bytes call_option_name(struct tally_bytes word)
 const struct op_arg *call_find_option(
     const struct call *call, struct tally_bytes word)
 {
-	const struct op_schema *schema = call->op->schema();
 	char name[CALL_NAME_MAX];
 
-	for (size_t i = 0; i < schema->count; i++) {
-		const struct op_arg *arg = &schema->args[i];
+	for (const struct call_value *v = call->values; v->arg; v++) {
+		const struct op_arg *arg = v->arg;
 
 		if (!(arg->flags & ARG_POSITIONAL) &&
-		    call_is_offered(call, arg) &&
+		    (v->is_common ? call_offers_common(call, v)
+				  : call_is_offered(call, arg)) &&
 		    tally_bytes_eq(call_option_name(word),
 			tally_bytes_str(call_arg_name(arg, name))))
 			return arg;

@@ -23,7 +23,8 @@ struct call {
 	const struct op *op;
 	const char *omit; /* arguments left out of the syntax, as "a|b" */
 	const char
-	    *require; /* optional arguments that must be given, likewise */
+	    *require;      /* optional arguments that must be given, likewise */
+	const char *offer; /* common arguments that are options, likewise */
 	/* If document.p is set, this JSON text is sent in place of the
 	 * operation's own arguments. It is not copied. */
 	struct tally_bytes document;

@@ -64,10 +64,9 @@ test_commands_work_on_exactly_the_files_whose_modes_allow_it() {
 
 test_unterminated_line_runs_as_its_writer() {
 	as 1001 'printf 3 >keys/job/n'
-	# It runs at the last close, whose request names no user.
-	as 1001 'printf "root +1" >ctl/bump' 2>/dev/null || :
+	not as 1001 'printf "root +1" >ctl/bump'
 	as 1001 'printf "job/n +1" >ctl/bump'
-	wait_for has_content "$k/job/n" 4
+	expect_value "$k/job/n" 4
 	expect_value "$k/root" 1
 }
 

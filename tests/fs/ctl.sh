@@ -169,6 +169,19 @@ test_usage_errors_name_their_cause() {
 	[ ! -e "$k/w" ] || fail "cad did not delete the key"
 }
 
+test_options_are_those_of_the_command_line() {
+	echo 'n 1 --perm 600 --id once' >"$c/bump"
+	echo 'n 1 --perm 600 --id once' >"$c/bump"
+	expect_value "$k/n" 1
+	prints 600 stat -c %a "$k/n"
+	printf 'before the upgrade' >"$mnt/backups/new"
+	expect_json '.label == "before the upgrade"' "$mnt/backups/latest/manifest.json"
+	echo 'hourly --incremental --local' >"$mnt/backups/new"
+	expect_json '.label == "hourly" and .parent' "$mnt/backups/latest/manifest.json"
+	fails_with EINVAL ../backups/new 'hourly --incremntal' 'unknown option --incremntal'
+	fails_with EINVAL ../backups/new 'hourly -t shop' 'unknown option -t'
+}
+
 test_durations_have_units() {
 	echo 'w v --ttl 30d' >"$c/setnx"
 	ttl=$(getfattr --absolute-names --only-values -n user.tally.ttl "$k/w")

@@ -203,7 +203,7 @@ test_limits_and_tenants() {
 	echo '{"tenant":"shop","limits":{"entries":1}}' >"$mnt/ctl/limits"
 	tally -t shop set a 1
 	expect_status 1 tally -t shop set b 1
-	echo shop >"$mnt/ctl/tenant/clear"
+	echo shop --yes >"$mnt/ctl/tenant/clear"
 	prints '' tally -t shop ls
 	echo mounted >"$mnt/ctl/tenant/create"
 	prints 'default mounted shop' jq -r '[.tenants[].name] | join(" ")' "$mnt/auth/tenants.json"

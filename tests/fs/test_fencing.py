@@ -116,8 +116,9 @@ def test_pending_truncation_does_not_outlive_the_lost_lock(here, space):
 
 def test_unterminated_line_does_not_outlive_the_lost_lock(here):
     here.node.tally("publish", "--create", "half", "")
-    for path, line in ("ctl/bump", b"half 1"), ("events/half", b"event"):
-        for ends_line in False, True:
+    for path, line, endings in [("ctl/bump", b"half 1".rjust(4096), [True]),
+                                ("events/half", b"event", [False, True])]:
+        for ends_line in endings:
             with contextlib.suppress(OSError), holding_lock(here):
                 fd = os.open(f"{here}/{path}", os.O_WRONLY)
                 os.write(fd, line)
@@ -132,7 +133,8 @@ def test_unterminated_line_does_not_outlive_the_lost_lock(here):
     assert cat(f"{here}/events/half") == b""
     with holding_lock(here):
         fd = os.open(f"{here}/ctl/bump", os.O_WRONLY)
-        os.write(fd, b"half 1")
+        os.write(fd, b"half 1".rjust(4096))
+    os.write(fd, b"\n")
     os.close(fd)
     assert here.stored("keys", "half") == b"1"
 

@@ -55,30 +55,28 @@ START_TEST(split_lines_are_reassembled)
 }
 END_TEST
 
-START_TEST(unterminated_line_is_returned_last)
+static size_t command_len(const char *text)
 {
-	struct tally_bytes rest = tally_bytes_str("one\ntw");
-	struct tally_bytes line;
-	char out[32];
+	return line_command_len(tally_bytes_str(text));
+}
 
-	line_open(100);
-	ck_assert_int_eq(feed(&rest, out), LINE_READY);
-	ck_assert_int_eq(feed(&rest, out), LINE_NONE);
-	ck_assert(line_began(&l));
-	rest = tally_bytes_str("o");
-	ck_assert_int_eq(feed(&rest, out), LINE_NONE);
-	ck_assert(line_last(&l, &line));
-	ck_assert_uint_eq(line.len, 3);
-	ck_assert_int_eq(memcmp(line.p, "two", 3), 0);
-	ck_assert(!line_last(&l, &line));
-	line_fini(&l);
+START_TEST(command_ends_with_its_line_or_its_json_object)
+{
+	ck_assert_uint_eq(command_len(""), 0);
+	ck_assert_uint_eq(command_len("a 1"), 0);
+	ck_assert_uint_eq(command_len("a {\nb }\n"), 4);
+	ck_assert_uint_eq(command_len("\n{\n"), 1);
+	ck_assert_uint_eq(command_len(" {\n{\n}\n}\n{}"), 9);
+	ck_assert_uint_eq(command_len("{}"), 2);
+	ck_assert_uint_eq(command_len("{\n{}\n"), 0);
+	ck_assert_uint_eq(command_len("{\"\\\"}\"\n"), 0);
+	ck_assert_uint_eq(command_len("{\"{\\\\\"}\nx"), 8);
 }
 END_TEST
 
 START_TEST(line_is_not_returned_twice)
 {
 	struct tally_bytes rest = tally_bytes_str("on");
-	struct tally_bytes line;
 	char out[32];
 
 	line_open(100);
@@ -87,7 +85,7 @@ START_TEST(line_is_not_returned_twice)
 	ck_assert_int_eq(feed(&rest, out), LINE_READY);
 	ck_assert_str_eq(out, "one");
 	ck_assert(!line_began(&l));
-	ck_assert(!line_last(&l, &line));
+	ck_assert_int_eq(feed(&rest, out), LINE_NONE);
 	line_fini(&l);
 }
 END_TEST
@@ -192,9 +190,10 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {split_lines_are_reassembled,
-	    unterminated_line_is_returned_last, line_is_not_returned_twice,
-	    limit_excludes_the_newline, allocation_failure_is_reported,
-	    words_use_shell_quoting, trim_takes_blanks_off};
+	    command_ends_with_its_line_or_its_json_object,
+	    line_is_not_returned_twice, limit_excludes_the_newline,
+	    allocation_failure_is_reported, words_use_shell_quoting,
+	    trim_takes_blanks_off};
 
 	return RUN_TESTS("fs_line", tests);
 }
