@@ -8,6 +8,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -102,6 +103,43 @@ void process_group_signal(const struct process_group *g, int sig)
 	(void)kill(-g->id, sig);
 	if (sig != SIGWINCH)
 		(void)kill(-g->id, SIGCONT);
+}
+
+/* Kill the descendants of parent, except for spared. Each is stopped first, so
+ * that it cannot fork or leave orphans while its children are listed. */
+static void kill_descendants(pid_t parent, pid_t spared)
+{
+	char *pattern = tally_format("/proc/%d/task/*/children", (int)parent);
+	glob_t lists = {0};
+
+	(void)glob(pattern, GLOB_NOSORT, NULL, &lists);
+	for (size_t i = 0; i < lists.gl_pathc; i++) {
+		FILE *list = fopen(lists.gl_pathv[i], "re");
+		char *word = NULL;
+		size_t size = 0;
+
+		while (list && getdelim(&word, &size, ' ', list) > 0) {
+			const pid_t pid = (pid_t)strtol(word, NULL, 10);
+
+			if (pid <= 0 || pid == spared)
+				continue;
+			(void)kill(pid, SIGSTOP);
+			kill_descendants(pid, spared);
+			(void)kill(pid, SIGKILL);
+		}
+		free(word);
+		if (list)
+			(void)fclose(list);
+	}
+	globfree(&lists);
+	free(pattern);
+}
+
+void process_group_kill(const struct process_group *g)
+{
+	/* Orphans are found too, because this process is their subreaper. */
+	kill_descendants(getpid(), g->guard);
+	(void)kill(-g->id, SIGKILL);
 }
 
 static bool move_terminal(const struct process_group *g, pid_t from, pid_t to)

@@ -29,6 +29,9 @@ int process_group_start(struct process_group *g, char **argv,
     const sigset_t *blocked, unsigned kill_ms);
 /* Send a signal to every process, including those that are stopped. */
 void process_group_signal(const struct process_group *g, int sig);
+/* Send SIGKILL to every descendant of this process, including those that have
+ * left the group, as timeout(1) and setsid(1) do. Does not wait for them. */
+void process_group_kill(const struct process_group *g);
 /* Stop the group and this process, until this one is continued. */
 void process_group_suspend(struct process_group *g);
 /* Collect the processes that have ended, and return true if any is left. Call

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """`tally lock` holds a lock for as long as its command runs."""
+import json
 import os
 import pty
 import signal
@@ -144,6 +145,22 @@ def test_a_signal_ends_the_whole_process_group(sandbox, shared_node, name):
     if name == "SIGKILL":
         wait_for(lambda: has_ended(pid), "the command to end")
     assert has_ended(pid)
+
+
+def test_processes_that_ignore_sigterm_end_before_the_lease_does(sandbox, node):
+    script = """trap '' TERM; setsid sh -c 'echo $$; exec sleep 60' & echo $$; exec sleep 60"""
+    holder = start(sandbox, node, "--lease", "4", "stubborn", "--", "sh", "-c", script)
+    pids = [int(holder.stdout.readline()) for _ in range(2)]
+    # The holder cannot reconnect, while the next one can.
+    moved = f"{node.socket}2"
+    os.rename(node.socket, moved)
+    for connection in json.loads(run("tally", "-s", moved, "--json", "debug",
+                                     "connections").out)["connections"]:
+        run("tally", "-s", moved, "disconnect", connection["id"], status=None)
+    survivors = run("tally", "-s", moved, "lock", "stubborn", "--", "sh", "-c",
+                    'for p; do grep -s "^State:.[^Z]" /proc/$p/status; done; :', "-", *pids)
+    assert survivors.out == ""
+    assert holder.wait(DEADLINE_S) == 4
 
 
 def test_the_command_and_then_its_caller_can_use_the_terminal(sandbox, shared_node):

@@ -1,7 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 /* The lock command: run a program while holding a lock, renewing the lease and
  * terminating the program if the lock is lost. The lock is held until every
- * process in the program's process group has ended. */
+ * process in the program's process group has ended.
+ *
+ * The daemon starts a lease no earlier than this process sent its renewal.
+ * Counted from that moment, the program receives SIGTERM after 8/10 of the
+ * lease and SIGKILL after 9/10, so it ends before the next holder starts. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -27,9 +31,9 @@ enum {
 	LOCK_CALL_MS = 2000,
 	LOCK_TIMEOUT_S = 10, /* without --timeout */
 	LOCK_RETRY_MS = 200,
-	LOCK_KILL_MS = 5000,  /* from SIGTERM to SIGKILL */
+	LOCK_KILL_MS = 5000,  /* from SIGTERM to SIGKILL if tally dies */
 	LOCK_RENEWALS = 3,    /* per lease period */
-	LOCK_SAFETY = 10,     /* the last 1/10 of a lease is a safety margin */
+	LOCK_SAFETY = 10,     /* each margin is 1/10 of the lease */
 	LOCK_POLL_MS = 250,   /* not every process of the group sends SIGCHLD */
 	LOCK_BY_SIGNAL = 128, /* plus the signal number, as in sh(1) */
 };
@@ -42,13 +46,14 @@ struct lock_run {
 	uint64_t ino;
 	uint64_t fence; /* 0 = not granted yet */
 	tally_msec lease_ms;
-	tally_msec until; /* the lease is valid until this time */
+	tally_msec until; /* the lock is given up at this time */
 	tally_msec renew; /* time of the next renewal */
 	tally_msec give_up;
 	sigset_t signals;
 	struct process_group group;
 	bool has_started; /* the command; until then, a loss is harmless */
 	bool lost;
+	bool must_close;    /* the session is lost, but may still exist */
 	tally_msec kill_at; /* when to send SIGKILL after losing the lock */
 };
 
@@ -128,9 +133,14 @@ static bool lock_is_transient(int err)
 	return cli_status(err) == CLI_UNREACHED || err == TALLY_EUNKNOWN;
 }
 
+static tally_msec lock_margin_ms(const struct lock_run *r)
+{
+	return r->lease_ms / LOCK_SAFETY;
+}
+
 static void lock_renewed(struct lock_run *r, tally_msec began)
 {
-	r->until = began + r->lease_ms - r->lease_ms / LOCK_SAFETY;
+	r->until = began + r->lease_ms - 2 * lock_margin_ms(r);
 	r->renew = began + r->lease_ms / LOCK_RENEWALS;
 }
 
@@ -141,12 +151,11 @@ static tally_msec lock_timeout_ms(const struct lock_run *r)
 	return (tally_msec)(s ? s : LOCK_TIMEOUT_S) * MS_PER_S;
 }
 
-/* Give up the session after a rollback, and set r->lost. */
+/* Give up the session after a rollback, and set r->lost. The grant may have
+ * survived, so the session is closed only when no command is running. */
 static void lock_abandon(struct lock_run *r)
 {
-	r->lost = true;
-	r->until = tally_clock_mono_ms() + LOCK_CALL_MS;
-	(void)lock_close(r);
+	r->lost = r->must_close = true;
 	if (r->has_started)
 		(void)cli_fail(r->c, r->name, TALLY_ESESSION,
 		    "the lock was lost: the store was rolled back");
@@ -170,7 +179,7 @@ static void lock_renew(struct lock_run *r)
 		lock_renewed(r, began);
 		return;
 	}
-	r->renew = tally_clock_mono_ms() + LOCK_RETRY_MS;
+	r->renew = MIN(tally_clock_mono_ms() + LOCK_RETRY_MS, r->until);
 	if (err == TALLY_ESESSION || err == TALLY_ENOTENANT ||
 	    tally_clock_mono_ms() >= r->until) {
 		r->lost = true;
@@ -189,8 +198,10 @@ static void lock_release(struct lock_run *r)
 {
 	int err;
 
-	if (!r->session || r->lost)
+	if (!r->session || (r->lost && !r->must_close))
 		return;
+	if (r->lost)
+		r->until = tally_clock_mono_ms() + LOCK_CALL_MS;
 	lock_signal = 0;
 	err = lock_close(r);
 	if (err && err != TALLY_ESESSION && err != TALLY_ENOTENANT)
@@ -319,7 +330,7 @@ static int lock_get(struct lock_run *r)
 			r->until = tally_clock_mono_ms() + LOCK_CALL_MS;
 			(void)lock_close(r);
 		}
-		r->lost = false;
+		r->lost = r->must_close = false;
 		r->session = 0;
 		r->fence = 0;
 		err = lock_open(r);
@@ -367,8 +378,8 @@ static void lock_supervise(struct lock_run *r)
 
 	if (r->lost) {
 		if (now >= r->kill_at) {
-			process_group_signal(&r->group, SIGKILL);
-			r->kill_at = now + LOCK_KILL_MS;
+			process_group_kill(&r->group);
+			r->kill_at = now + LOCK_POLL_MS;
 		}
 		return;
 	}
@@ -377,7 +388,8 @@ static void lock_supervise(struct lock_run *r)
 	lock_renew(r);
 	if (r->lost) {
 		process_group_signal(&r->group, SIGTERM);
-		r->kill_at = tally_clock_mono_ms() + LOCK_KILL_MS;
+		r->kill_at =
+		    MIN(tally_clock_mono_ms(), r->until) + lock_margin_ms(r);
 	}
 }
 
@@ -400,8 +412,10 @@ static int lock_command(struct lock_run *r)
 		lock_supervise(r);
 		lock_sleep(r);
 	}
-	if (r->lost)
+	if (r->lost) {
+		process_group_kill(&r->group);
 		return CLI_UNKNOWN;
+	}
 	status = r->group.status;
 	return WIFEXITED(status) ? WEXITSTATUS(status)
 				 : LOCK_BY_SIGNAL + WTERMSIG(status);
