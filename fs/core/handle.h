@@ -43,6 +43,10 @@ struct handle {
 	/* The lock session that covered a buffered, unterminated line, or 0. */
 	_Atomic uint64_t line_session;
 
+	/* The revision of the first write after O_TRUNC, or 0. Protected by the
+	 * inode's I/O lock. */
+	uint64_t replaced_at;
+
 	/* Protected by inode->lock. */
 	struct list link;
 	enum handle_truncation truncation;

@@ -3,6 +3,7 @@
 
 #include "fs/kv/value.h"
 
+#include <inttypes.h>
 #include <string.h>
 #include <sys/param.h>
 
@@ -491,16 +492,39 @@ static int change(struct fs *fs, struct caller *c, struct inode *n,
 	return err;
 }
 
+/* Explain a write that exceeds the limit after earlier ones have replaced the
+ * value. Returns TALLY_ETOOBIG. */
+static int fail_partway(struct fs *fs, struct caller *c, const struct handle *h)
+{
+	struct remote_at at;
+
+	if (inode_address(fs->inodes, h->inode, NULL, INODE_BY_LAST_NAME, &at))
+		return TALLY_ETOOBIG;
+	return tally_fail(&c->msg, TALLY_ETOOBIG,
+	    "a value is limited to %zu bytes (max_value_size), and only the "
+	    "start of this one is stored; store larger files in blobs/, and "
+	    "undo this with: tally revert --since %" PRIu64 " --yes '%s'",
+	    remote_max_value(fs->remote), h->replaced_at - 1, at.path);
+}
+
 static int value_write(
     struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
 {
 	struct change ch = {w->appends ? REMOTE_APPEND : REMOTE_AT,
 	    w->appends ? 0 : w->offset, w->bytes};
 	int err = inode_begin_io(c, h->inode);
+	struct tally_attr attr;
 
 	if (err)
 		return err;
 	err = change(fs, c, h->inode, h, ch, true);
+	if (!err && !h->replaced_at && h->flags & O_TRUNC &&
+	    h->inode->space == SPACE_KEYS) { /* cache/ has no history */
+		attr_cache_last(h->inode, &attr);
+		h->replaced_at = attr.revision;
+	}
+	if (err == TALLY_ETOOBIG && h->replaced_at)
+		err = fail_partway(fs, c, h);
 	inode_end_io(h->inode);
 	return err;
 }

@@ -130,7 +130,8 @@ X(TIMEOUTS_BODY, "timeouts.body", timeouts.body_s, TIME, "30", 1, 86400)
 X(TIMEOUTS_KEY_GRACE, "timeouts.key_grace", timeouts.key_grace_s, TIME, "60", 3,
     604800)
 X(TIMEOUTS_IDLE, "timeouts.idle", timeouts.idle_s, TIME, "3600", 1, 604800)
-X(MAX_VALUE_SIZE, "max_value_size", max_value_size, SIZE, "1M", 1, 1984U << 10)
+X(MAX_VALUE_SIZE, "max_value_size", max_value_size, SIZE, "1020K", 1,
+    1984U << 10)
 X(MAX_BLOB_SIZE, "max_blob_size", max_blob_size, SIZE, "64G", 1,
     UINT64_C(1) << 37)
 X(MAX_STORE_BYTES, "max_store_bytes", max_store_bytes, SIZE, "8G", 1U << 20,

@@ -16,8 +16,11 @@ enum {
 	TALLY_NAME_MAX = 255,  /* bytes of one component */
 	TALLY_TENANT_MAX = 64, /* bytes of a tenant's name */
 	TALLY_XATTR_NAME_MAX = 255,
-	TALLY_XATTRS_MAX = 4096,   /* total bytes per entry */
-	TALLY_VALUE_MAX = 1 << 20, /* default of max_value_size */
+	TALLY_XATTRS_MAX = 4096, /* total bytes per entry */
+	/* Default of max_value_size. cp and cat write 1 MiB, of which the
+	 * kernel passes on more than this at once, so a larger file is refused
+	 * whole. */
+	TALLY_VALUE_MAX = 1020 << 10,
 	/* Upper bound of max_value_size; a value must fit in a log entry. */
 	TALLY_VALUE_HARD_MAX = (2 << 20) - (64 << 10),
 };

@@ -18,7 +18,7 @@ MIB = 1 << 20
 RATE = 50       # requests per second that the tenant is allowed
 PACE_S = 0.001  # between its attempts: the attacker shares the processors
 HELD_MAX = min(20000, FILES_MAX - 100)
-NOISE = os.urandom(MIB)
+NOISE = os.urandom(1020 << 10)  # the largest value
 
 # Each attack makes its nth attempt.
 ATTACKS = {

@@ -92,7 +92,7 @@ find "$b" -mindepth 1 -path "$b/2*" ! -path "$b/$id*" ! -path "$b/$second*" ! -p
 [ ! -e "$b/$delta" ] || fail "find -delete"
 
 # --- a backup continues when the writer is killed
-head -c 1048576 /dev/urandom >"$work/mib"
+head -c 1044480 /dev/urandom >"$work/mib"
 for i in $(seq 60); do cp "$work/mib" "$k/fill$i"; done
 bash -c 'echo fifth >"$1"' - "$b/new" 2>"$work/err" &
 writer=$!

@@ -47,7 +47,7 @@ test_shell_redirections() {
 }
 
 test_sizes_around_every_limit_of_the_write_path() {
-	for n in 0 1 511 512 513 4096 65535 65536 65537 131072 1048575 1048576; do
+	for n in 0 1 511 512 513 4096 65535 65536 65537 131072 1044479 1044480; do
 		head -c "$n" /dev/urandom >"$work/r"
 		cat "$work/r" >"$k/cat"
 		cmp "$work/r" "$k/cat"
@@ -67,18 +67,24 @@ test_sizes_around_every_limit_of_the_write_path() {
 }
 
 test_values_beyond_the_size_limit_are_refused() {
-	expect_errno EFBIG dd if=/dev/zero of="$k/toobig" bs=1048577 count=1
+	expect_errno EFBIG dd if=/dev/zero of="$k/toobig" bs=1044481 count=1
 	expect_errno EFBIG dd if=/dev/zero of="$k/toobig" bs=64k count=17
 	echo small >"$k/kept"
 	head -c 1100000 /dev/zero >"$work/toobig"
 	expect_errno EFBIG dd if="$work/toobig" of="$k/kept" bs=2M
-	[ "$(cat "$k/kept")" = small ] || cmp -n "$(stat -c %s "$k/kept")" "$k/kept" "$work/toobig" ||
-		fail "neither the old value nor the bytes that were accepted"
+	expect_errno EFBIG cp "$work/toobig" "$k/kept"
+	expect_errno EFBIG sh -c 'cat "$0" >"$1"' "$work/toobig" "$k/kept"
+	cp "$work/toobig" "$mnt/blobs/toobig"
+	expect_errno EFBIG cp "$mnt/blobs/toobig" "$k/kept" # copy_file_range
+	expect_value "$k/kept" small
+	expect_errno EFBIG dd if="$work/toobig" of="$k/kept" bs=256k
+	sh -c "$(grep -o "tally revert .*'" "$mnt/ctl/last_error")"
+	wait_for has_content "$k/kept" small
 	# The writes before the one that exceeds the limit stay stored, as on a full disk.
 	expect_errno EFBIG bash -ec '{ head -c 1000000 /dev/zero; cat "$1"; } >"$0"' \
 		"$k/kept" "$work/toobig"
 	cmp -n 1000000 "$k/kept" /dev/zero || fail "accepted writes were lost"
-	expect_errno EFBIG truncate -s 1048577 "$k/kept"
+	expect_errno EFBIG truncate -s 1044481 "$k/kept"
 	finish
 }
 

@@ -74,7 +74,7 @@ test_golden_dump_round_trips() {
 
 store_large_values() {
 	create_tenants large
-	head -c 1048576 /dev/zero | tr '\0' '\1' | tally -t large set escaped -
+	head -c 1044480 /dev/zero | tr '\0' '\1' | tally -t large set escaped -
 	tally -t large blob put big "$work/big"
 }
 

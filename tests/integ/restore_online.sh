@@ -276,4 +276,19 @@ test_a_slow_verification_shows_progress() {
 	wait $client || fail "$(cat verifying)"
 }
 
+# A full 1 MiB was the default limit of 0.10.0.
+test_value_above_the_present_limit_is_restored() {
+	stop_daemon
+	start_archiving 'max_value_size: 1M'
+	head -c 1048576 /dev/urandom >mib
+	tally set large - <mib
+	id=$(tally backup create)
+	tally delete large
+	stop_daemon
+	start_archiving
+	refused 1 max_value_size tally set other - <mib
+	tally restore --from "$id" --yes
+	tally get large | cmp - mib
+}
+
 run_tests "$@"

@@ -39,7 +39,7 @@ def prepare(node):
     must(node, "POST", "blob/set?key=b", BLOB, Content_Type=RAW)
     node.chunk = must(node, "PUT", "blob/chunk", BLOB[:4 * MIB], Content_Type=RAW)["hash"]
     for i in range(6):
-        must(node, "POST", f"set?key=large/{i}", BLOB[i * MIB:][:MIB], Content_Type=RAW)
+        must(node, "POST", f"set?key=large/{i}", BLOB[i * MIB:][:MIB - 4096], Content_Type=RAW)
     must(node, "POST", "events", {"topic": "t", "data": 1})
     new_backup(node)
     return node

@@ -6,7 +6,7 @@ import re
 import pytest
 from tallytest import RAW
 
-MIB = 1 << 20
+VALUE_MAX = 1020 << 10
 
 
 def value(api, key):
@@ -85,10 +85,10 @@ def test_a_value_is_not_a_directory(api):
 
 
 def test_a_value_has_at_most_one_mib(api):
-    api.post("set?key=b/most", b"x" * MIB, Content_Type=RAW)
-    api.expect(413, "POST", "set?key=b/more", b"x" * (MIB + 1), has="TALLY_ETOOBIG",
+    api.post("set?key=b/most", b"x" * VALUE_MAX, Content_Type=RAW)
+    api.expect(413, "POST", "set?key=b/more", b"x" * (VALUE_MAX + 1), has="TALLY_ETOOBIG",
                Content_Type=RAW)
-    api.expect(413, "POST", "set", {"key": "b/more", "value": "x" * (MIB + 1)}, has="TALLY_ETOOBIG")
+    api.expect(413, "POST", "set", {"key": "b/more", "value": "x" * (VALUE_MAX + 1)}, has="TALLY_ETOOBIG")
     api.expect(404, "GET", "get?key=b/more")
 
 

@@ -18,6 +18,7 @@ def node(module_sandbox):
     require_open_files(2 * MAX_CONNS)
     return Node(module_sandbox, config={
         "listen": {"public": "127.0.0.1:0", "private": "127.0.0.1:0"},
+        "max_value_size": "1M",
         "max_conns": MAX_CONNS, "sessions": {"max_connections": 600}, "cache": {"max_bytes": "1M"},
         "archive": {"dir": module_sandbox.dir / "archive"},
         # A stalled connection must hold its resources until the test releases it.

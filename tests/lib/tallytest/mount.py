@@ -22,7 +22,7 @@ LINUX = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 CAN_MAP = LINUX >= (6, 6)  # with MAP_SHARED; see doc/SEMANTICS.md
 CAN_RESEND = LINUX >= (6, 9)  # the requests that a crashed worker did not answer
 CHUNK = 4 << 20
-VALUE_MAX = 1 << 20
+VALUE_MAX = 1020 << 10
 
 # A test that waits for a hung mount cannot handle signals. This script then gets
 # the signal for the process group, or the end of its input if pytest is killed.

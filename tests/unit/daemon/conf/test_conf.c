@@ -41,7 +41,7 @@ START_TEST(defaults_are_the_documented_ones)
 	ck_assert_uint_eq(c.backup.keep, 0);
 	ck_assert_uint_eq(c.drain_timeout_s, 10);
 	ck_assert_uint_eq(c.max_conns, 32768);
-	ck_assert_uint_eq(c.max_value_size, 1 << 20);
+	ck_assert_uint_eq(c.max_value_size, 1020 << 10);
 	ck_assert_uint_eq(c.max_store_bytes, UINT64_C(8) << 30);
 	ck_assert_uint_eq(c.min_free_bytes, 64 << 20);
 	ck_assert_uint_eq(c.commit_delay_us, 2000);
