@@ -140,6 +140,7 @@ static const struct tree_row tree_fixed[] = {
 	"the dashboard as JSON"),
     DIR("cluster/members", TREE_MEMBERS, "one directory for each node"),
     DIR("cluster/members/*", TREE_DIR, "one node"),
+    MEMBER("name", "its name"),
     MEMBER("address", "peer address"),
     MEMBER("role", "voter, standby or spare"),
     MEMBER("state", "leader, follower, unknown"),

@@ -155,16 +155,21 @@ const char *render_id(const cJSON *object)
 const cJSON *render_find(const cJSON *doc, const char *list, const char *id)
 {
 	const cJSON *items = cJSON_GetObjectItemCaseSensitive(doc, list);
-	const cJSON *item;
+	const cJSON *item, *named = NULL;
+	unsigned matches = 0;
 
 	cJSON_ArrayForEach(item, items)
 	{
 		const char *text = render_id(item);
+		const char *name = cJSON_GetStringValue(
+		    cJSON_GetObjectItemCaseSensitive(item, "name"));
 
 		if (text && strcmp(text, id) == 0)
 			return item;
+		if (name && strcmp(name, id) == 0 && !matches++)
+			named = item;
 	}
-	return NULL;
+	return matches == 1 ? named : NULL;
 }
 
 /* Parse the object's "created" member, written by tally_clock_rfc3339. */

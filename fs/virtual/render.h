@@ -48,7 +48,8 @@ int render_doc(struct fs *fs, struct caller *c, enum render_doc which,
     cJSON **out) TALLY_MUST_CHECK;
 /* Invalidate a cached document. */
 void render_forget(struct fs *fs, enum render_doc which);
-/* Return the element of the array doc[list] with this id, or NULL. */
+/* Return the element of the array doc[list] with this id, or else the only one
+ * with this name, or NULL. */
 const cJSON *render_find(const cJSON *doc, const char *list, const char *id);
 /* Return the object's "id" if it is a valid file name, otherwise NULL. */
 const char *render_id(const cJSON *object);

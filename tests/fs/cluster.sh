@@ -53,6 +53,17 @@ test_status_files_describe_the_members() {
 		fail "$(cat "$mnt/cluster/status.json")"
 }
 
+test_member_is_found_by_its_name() {
+	stop_mount
+	crash 3
+	start_node 3 --name db3
+	use 3
+	start_mount mnt
+	wait_for is cluster/members/db3/address "$(peer 3)"
+	is cluster/self/name db3 || fail "name: $(cat "$mnt/cluster/self/name")"
+	[ ! -e "$mnt/cluster/members/db4" ] || fail "an unknown name was found"
+}
+
 test_writes_pass_between_the_mount_and_other_nodes() {
 	echo here >"$mnt/keys/a"
 	expect_status 0 tally -s "$work/n1/sock" get a
