@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The table of virtual paths, and the README generated from it. */
+/* The table of virtual paths, and the README. */
 #include <config.h>
 
 #include "fs/util/tree.h"
@@ -15,180 +15,142 @@
 
 enum { TREE_METRICS_MS = 1000, TREE_STATE_MS = 200, TREE_FOREVER = 0x7fffffff };
 
-#define DIR(p, k, h)                                                           \
+#define DIR(p, k)                                                              \
 	{                                                                      \
-		p, k, 0755, TREE_NOTHING, NULL, NULL, 0, h                     \
+		p, k, 0755, TREE_NOTHING, NULL, NULL, 0                        \
 	}
-#define METRIC(p, r, h)                                                        \
+#define METRIC(p, r)                                                           \
 	{                                                                      \
-		p, TREE_FILE, 0444, TREE_ROUTE, r, NULL, TREE_METRICS_MS, h    \
+		p, TREE_FILE, 0444, TREE_ROUTE, r, NULL, TREE_METRICS_MS       \
 	}
-#define STATE(p, how, r, a, h)                                                 \
+#define STATE(p, how, r, a)                                                    \
 	{                                                                      \
-		p, TREE_FILE, 0444, how, r, a, TREE_STATE_MS, h                \
+		p, TREE_FILE, 0444, how, r, a, TREE_STATE_MS                   \
 	}
-#define LINK(p, how, a, h)                                                     \
+#define LINK(p, how, a)                                                        \
 	{                                                                      \
-		p, TREE_LINK, 0777, how, NULL, a, TREE_STATE_MS, h             \
+		p, TREE_LINK, 0777, how, NULL, a, TREE_STATE_MS                \
 	}
-#define MEMBER(field, h)                                                       \
-	STATE("cluster/members/*/" field, TREE_MEMBER, NULL, field, h)
-#define API_KEY(field, h)                                                      \
-	STATE("auth/keys/*/" field, TREE_API_KEY, NULL, field, h)
-#define PAST(p, what)                                                          \
-	DIR(p, TREE_PAST_ROOT, "the " what " at that point, read-only"),       \
-	    DIR(p "/*", TREE_PAST_ENTRY, NULL)
-#define LOG(name, h)                                                           \
+#define MEMBER(field)                                                          \
+	STATE("cluster/members/*/" field, TREE_MEMBER, NULL, field)
+#define API_KEY(field) STATE("auth/keys/*/" field, TREE_API_KEY, NULL, field)
+#define PAST(p) DIR(p, TREE_PAST_ROOT), DIR(p "/*", TREE_PAST_ENTRY)
+#define LOG(name)                                                              \
 	{                                                                      \
 		"logs/" name, TREE_LOG, 0444, TREE_NOTHING, API "logs/{name}", \
-		    NULL, 0, h                                                 \
+		    NULL, 0                                                    \
 	}
 #define OPS(category)                                                          \
-	METRIC("metrics/ops/" category, API "metrics/ops?category=" category,  \
-	    "operations on " category " in the last second")
+	METRIC("metrics/ops/" category, API "metrics/ops?category=" category)
 
 /* tree_build adds the control files that the operation table declares. */
 static const struct tree_row tree_fixed[] = {
-    DIR("", TREE_DIR, NULL),
-    {"README", TREE_FILE, 0444, TREE_README, NULL, NULL, TREE_FOREVER,
-	"this text"},
-    DIR("keys", TREE_KEYS, "values, one file per key"),
-    DIR("cache", TREE_CACHE, "values that expire and may be evicted"),
-    DIR("blobs", TREE_BLOBS, "large files"),
-    DIR("events", TREE_TOPICS, "event topics"),
-    {"events/*", TREE_TOPIC, 0644, TREE_NOTHING, NULL, NULL, 0,
-	"one event per line; subscribe with tail -f"},
-    DIR("ctl", TREE_DIR, "control files; read one for its usage"),
-    {"ctl/last_error", TREE_FILE, 0444, TREE_LAST_ERROR, NULL, NULL, 0,
-	"your most recent error message"},
-    DIR("watch", TREE_WATCHES, "change streams (not listed): cat watch/app"),
-    {"watch/*", TREE_WATCH, 0444, TREE_NOTHING, NULL, NULL, 0,
-	"changes under a prefix; / is %2F, * is all"},
-    DIR("backups", TREE_BACKUPS, "backups; delete one with rm -r or rmdir"),
-    LINK("backups/latest", TREE_LATEST, NULL,
-	"the newest complete backup of all tenants"),
-    LINK("backups/*-label", TREE_LABEL, NULL,
-	"any label: the newest backup with it (not listed)"),
-    DIR("backups/*", TREE_BACKUP, "one backup"),
+    DIR("", TREE_DIR),
+    {"README", TREE_FILE, 0444, TREE_README, NULL, NULL, TREE_FOREVER},
+    DIR("keys", TREE_KEYS),
+    DIR("cache", TREE_CACHE),
+    DIR("blobs", TREE_BLOBS),
+    DIR("events", TREE_TOPICS),
+    {"events/*", TREE_TOPIC, 0644, TREE_NOTHING, NULL, NULL, 0},
+    DIR("ctl", TREE_DIR),
+    {"ctl/last_error", TREE_FILE, 0444, TREE_LAST_ERROR, NULL, NULL, 0},
+    DIR("watch", TREE_WATCHES),
+    {"watch/*", TREE_WATCH, 0444, TREE_NOTHING, NULL, NULL, 0},
+    DIR("backups", TREE_BACKUPS),
+    LINK("backups/latest", TREE_LATEST, NULL),
+    LINK("backups/*-label", TREE_LABEL, NULL),
+    DIR("backups/*", TREE_BACKUP),
     {"backups/*/manifest.json", TREE_FILE, 0444, TREE_BACKUP_ROUTE, NULL,
-	"manifest.json", TREE_STATE_MS, "contents and checksums"},
-    STATE("backups/*/sha256sum", TREE_CHECKSUM, NULL, "sha256",
-	"checksum of data, for sha256sum -c"),
+	"manifest.json", TREE_STATE_MS},
+    STATE("backups/*/sha256sum", TREE_CHECKSUM, NULL, "sha256"),
     {"backups/*/status", TREE_FILE, 0444, TREE_BACKUP_ROUTE, NULL, "status",
-	TREE_STATE_MS, "state and progress"},
-    {"backups/*/verify", TREE_FILE, 0440, TREE_BACKUP_ROUTE, NULL, "verify", 0,
-	"reading this file verifies the backup"},
+	TREE_STATE_MS},
+    {"backups/*/verify", TREE_FILE, 0440, TREE_BACKUP_ROUTE, NULL, "verify", 0},
     {"backups/*/data", TREE_DATA, 0440, TREE_NOTHING, NULL, "data",
-	TREE_FOREVER, "the whole backup, as a tar file"},
-    DIR("backups/*/tree", TREE_POINT, "its contents (not listed)"),
-    PAST("backups/*/tree/keys", "keys"),
-    PAST("backups/*/tree/blobs", "blobs"),
-    DIR("history", TREE_HISTORY, "past states (not listed)"),
-    DIR("history/*", TREE_POINT, "a revision, or a time: 2026-01-31T14:30:00Z"),
-    {"history/*-ago", TREE_POINT_LINK, 0777, TREE_NOTHING, NULL, NULL, 0,
-	"10m-ago, now, or a backup's ID or label"},
-    PAST("history/*/keys", "keys"),
-    PAST("history/*/blobs", "blobs"),
-    DIR("metrics", TREE_DIR, "counters and rates"),
-    METRIC(
-	"metrics/prometheus", "/metrics", "all metrics in Prometheus format"),
-    METRIC("metrics/json", "/stats", "all metrics as JSON"),
-    METRIC("metrics/rates.json", API "metrics/rates",
-	"operations per second over 1, 10 and 60 s"),
-    DIR("metrics/history", TREE_DIR, "recent rates as CSV"),
-    METRIC("metrics/history/1m.csv", API "metrics/history?window=1m",
-	"the last minute"),
-    METRIC("metrics/history/5m.csv", API "metrics/history?window=5m",
-	"the last 5 minutes"),
-    METRIC("metrics/history/1h.csv", API "metrics/history?window=1h",
-	"the last hour"),
-    METRIC("metrics/history/30d.csv", API "metrics/history?window=30d",
-	"hourly totals of the last 30 days"),
-    DIR("metrics/ops", TREE_DIR, "current rates, one number per file"),
+	TREE_FOREVER},
+    DIR("backups/*/tree", TREE_POINT),
+    PAST("backups/*/tree/keys"),
+    PAST("backups/*/tree/blobs"),
+    DIR("history", TREE_HISTORY),
+    DIR("history/*", TREE_POINT),
+    {"history/*-ago", TREE_POINT_LINK, 0777, TREE_NOTHING, NULL, NULL, 0},
+    PAST("history/*/keys"),
+    PAST("history/*/blobs"),
+    DIR("metrics", TREE_DIR),
+    METRIC("metrics/prometheus", "/metrics"),
+    METRIC("metrics/json", "/stats"),
+    METRIC("metrics/rates.json", API "metrics/rates"),
+    DIR("metrics/history", TREE_DIR),
+    METRIC("metrics/history/1m.csv", API "metrics/history?window=1m"),
+    METRIC("metrics/history/5m.csv", API "metrics/history?window=5m"),
+    METRIC("metrics/history/1h.csv", API "metrics/history?window=1h"),
+    METRIC("metrics/history/30d.csv", API "metrics/history?window=30d"),
+    DIR("metrics/ops", TREE_DIR),
     OPS("values"),
     OPS("cache"),
     OPS("events"),
     OPS("subscriptions"),
     OPS("blobs"),
     OPS("system"),
-    DIR("cluster", TREE_DIR, "cluster membership and health"),
-    STATE("cluster/status.json", TREE_ROUTE, "/cluster", NULL,
-	"cluster status as JSON"),
-    LINK("cluster/leader", TREE_MEMBER_LINK, "leader", "link to the leader"),
-    LINK("cluster/self", TREE_MEMBER_LINK, "self",
-	"link to the node serving this mount"),
-    STATE("cluster/health", TREE_HEALTH, "/healthz", NULL,
-	"liveness: ok or an error"),
-    STATE("cluster/ready", TREE_HEALTH, "/readyz", NULL,
-	"readiness: ok or an error"),
-    STATE("cluster/alarms", TREE_ALARMS, "/status", NULL,
-	"active alarms, one per line"),
+    DIR("cluster", TREE_DIR),
+    STATE("cluster/status.json", TREE_ROUTE, "/cluster", NULL),
+    LINK("cluster/leader", TREE_MEMBER_LINK, "leader"),
+    LINK("cluster/self", TREE_MEMBER_LINK, "self"),
+    STATE("cluster/health", TREE_HEALTH, "/healthz", NULL),
+    STATE("cluster/ready", TREE_HEALTH, "/readyz", NULL),
+    STATE("cluster/alarms", TREE_ALARMS, "/status", NULL),
     {"cluster/archive.json", TREE_FILE, 0440, TREE_ROUTE, API "archive", NULL,
-	TREE_STATE_MS, "progress of the continuous archive"},
+	TREE_STATE_MS},
     {"cluster/lost-blobs.json", TREE_FILE, 0440, TREE_ROUTE,
-	API "admin/lost-blobs", NULL, TREE_STATE_MS,
-	"blobs that cannot be read, as JSON"},
-    STATE("cluster/upgrade.json", TREE_ROUTE, "/db/api/v1/admin/upgrade", NULL,
-	"the log format and the release of each member"),
-    STATE("cluster/verdict", TREE_STATUS, "/status", "verdict",
-	"healthy, degraded or unavailable"),
-    STATE("cluster/max_lag_ms", TREE_STATUS, "/status", "max_lag_ms",
-	"replication lag of the slowest member"),
-    STATE("cluster/dashboard.ascii", TREE_ROUTE, "/dashboard?format=ascii",
-	NULL, "the dashboard without line drawing"),
-    STATE("cluster/dashboard.json", TREE_ROUTE, "/dashboard?format=json", NULL,
-	"the dashboard as JSON"),
-    DIR("cluster/members", TREE_MEMBERS, "one directory for each node"),
-    DIR("cluster/members/*", TREE_DIR, "one node"),
-    MEMBER("name", "its name"),
-    MEMBER("address", "peer address"),
-    MEMBER("role", "voter, standby or spare"),
-    MEMBER("state", "leader, follower, unknown"),
-    MEMBER("match_index", "last log index known to be replicated"),
-    MEMBER("lag_entries", "replication lag in log entries"),
-    MEMBER("lag_ms", "replication lag in milliseconds"),
-    MEMBER("lag_verdict", "excellent, good, acceptable or high"),
-    MEMBER("last_contact_ms", "time since its last message to the leader"),
-    MEMBER("version", "tallyd version"),
-    {"logs", TREE_DIR, 0700, TREE_NOTHING, NULL, NULL, 0,
-	"JSON lines for tail -f (administrators only)"},
-    LOG("server", "recent messages of the node"),
-    LOG("access", "recent requests, if log.access is set"),
-    LOG("slow", "requests that took log.slow_ms or longer"),
-    LOG("security", "failed authentication and other refusals"),
-    LOG("audit", "the node's audit trail"),
-    {"auth", TREE_DIR, 0700, TREE_NOTHING, NULL, NULL, 0,
-	"API credentials (administrators only)"},
-    DIR("auth/keys", TREE_API_KEYS, "one directory for each API key"),
-    DIR("auth/keys/*", TREE_DIR, "one key, by its id"),
-    API_KEY("key_name", "name"),
-    API_KEY("role", "readonly, readwrite or admin"),
-    API_KEY("state", "active or disabled"),
-    API_KEY("last_used", "time of its last use; empty if never"),
-    API_KEY("tenant", "tenant that the key can access"),
-    API_KEY("prefix", "path prefix that the key is restricted to"),
-    API_KEY("created", "creation time"),
-    API_KEY("expires", "expiry time; empty if none"),
+	API "admin/lost-blobs", NULL, TREE_STATE_MS},
+    STATE("cluster/upgrade.json", TREE_ROUTE, "/db/api/v1/admin/upgrade", NULL),
+    STATE("cluster/verdict", TREE_STATUS, "/status", "verdict"),
+    STATE("cluster/max_lag_ms", TREE_STATUS, "/status", "max_lag_ms"),
+    STATE(
+	"cluster/dashboard.ascii", TREE_ROUTE, "/dashboard?format=ascii", NULL),
+    STATE("cluster/dashboard.json", TREE_ROUTE, "/dashboard?format=json", NULL),
+    DIR("cluster/members", TREE_MEMBERS),
+    DIR("cluster/members/*", TREE_DIR),
+    MEMBER("name"),
+    MEMBER("address"),
+    MEMBER("role"),
+    MEMBER("state"),
+    MEMBER("match_index"),
+    MEMBER("lag_entries"),
+    MEMBER("lag_ms"),
+    MEMBER("lag_verdict"),
+    MEMBER("last_contact_ms"),
+    MEMBER("version"),
+    {"logs", TREE_DIR, 0700, TREE_NOTHING, NULL, NULL, 0},
+    LOG("server"),
+    LOG("access"),
+    LOG("slow"),
+    LOG("security"),
+    LOG("audit"),
+    {"auth", TREE_DIR, 0700, TREE_NOTHING, NULL, NULL, 0},
+    DIR("auth/keys", TREE_API_KEYS),
+    DIR("auth/keys/*", TREE_DIR),
+    API_KEY("key_name"),
+    API_KEY("role"),
+    API_KEY("state"),
+    API_KEY("last_used"),
+    API_KEY("tenant"),
+    API_KEY("prefix"),
+    API_KEY("created"),
+    API_KEY("expires"),
     {"auth/tenants.json", TREE_FILE, 0440, TREE_ROUTE, API "admin/tenant/list",
-	NULL, 0, "the tenants with their state and size"},
-    {"debug", TREE_DIR, 0700, TREE_NOTHING, NULL, NULL, 0,
-	"the state of the daemon (administrators only)"},
-    METRIC("debug/threads", "/debug/threads", "its threads as JSON"),
-    METRIC("debug/memory", "/debug/memory", "its memory usage as JSON"),
-    METRIC("debug/connections", "/debug/connections",
-	"its client connections as JSON"),
-    STATE("debug/breakers", TREE_ROUTE, "/admin/circuit-breaker/status", NULL,
-	"its circuit breakers as JSON"),
-    METRIC("debug/usage", "/admin/usage", "its requests by API key as JSON"),
-    STATE("limits.json", TREE_ROUTE, API "limits", NULL,
-	"usage and quotas of this tenant"),
-    STATE("locks.json", TREE_ROUTE, "/v1/locks?limit=10000", NULL,
-	"lock holders and waiters of this tenant"),
-    STATE("dashboard", TREE_ROUTE, "/dashboard", NULL,
-	"the verdict and the main figures on one screen"),
-    STATE("status.json", TREE_ROUTE, "/status", NULL, "node status as JSON"),
-    STATE("config", TREE_ROUTE, API "config", NULL,
-	"effective settings and their sources"),
+	NULL, 0},
+    {"debug", TREE_DIR, 0700, TREE_NOTHING, NULL, NULL, 0},
+    METRIC("debug/threads", "/debug/threads"),
+    METRIC("debug/memory", "/debug/memory"),
+    METRIC("debug/connections", "/debug/connections"),
+    STATE("debug/breakers", TREE_ROUTE, "/admin/circuit-breaker/status", NULL),
+    METRIC("debug/usage", "/admin/usage"),
+    STATE("limits.json", TREE_ROUTE, API "limits", NULL),
+    STATE("locks.json", TREE_ROUTE, "/v1/locks?limit=10000", NULL),
+    STATE("dashboard", TREE_ROUTE, "/dashboard", NULL),
+    STATE("status.json", TREE_ROUTE, "/status", NULL),
+    STATE("config", TREE_ROUTE, API "config", NULL),
 };
 
 enum { TREE_ROWS_MAX = 255, TREE_PATH_MAX = 64 };
@@ -222,15 +184,13 @@ static void tree_add_controls(const char *dir)
 
 			(void)snprintf(path, TREE_PATH_MAX, "%.*s",
 			    (int)(p - op->ctl), op->ctl);
-			tree_add((struct tree_row)DIR(
-			    path, TREE_DIR, "more control files"));
+			tree_add((struct tree_row)DIR(path, TREE_DIR));
 		}
 		tree_add((struct tree_row){.path = op->ctl,
 		    .kind = TREE_CTL,
 		    .mode = 0666,
 		    .render = TREE_USAGE,
-		    .arg = op->name,
-		    .help = op->help});
+		    .arg = op->name});
 	}
 }
 
@@ -245,51 +205,54 @@ __attribute__((constructor)) static void tree_build(void)
 }
 
 /* tests/fs/readme.sh executes the lines that start with "$". */
-static const char tree_intro[] =
+// clang-format off
+static const char tree_readme_text[] =
     "This is a TallyFS mount: a replicated key-value, blob and event store.\n"
-    "Run the examples in this directory. See tallyfs(8) for details.\n"
+    "Run these examples here. tallyfs(8) describes every file.\n"
     "\n"
-    "Each file under keys/ is one key. Each write to it is atomic, is\n"
-    "durable when it returns, and returns its own error. Writes to blobs/\n"
-    "are durable once close or fsync has succeeded. Locks are cluster-wide,\n"
-    "and writes made under a lock fail once it is lost.\n"
+    "Each file in keys/ is one key. A write is atomic, and durable when it returns.\n"
     "\n"
     "  $ mkdir -p keys/demo\n"
-    "  $ echo db1 >keys/demo/host              # set a value\n"
-    "  $ cat keys/demo/host\n"
-    "  $ echo started >>keys/demo/log          # append atomically\n"
-    "  $ echo db2 >keys/demo/new\n"
-    "  $ mv keys/demo/new keys/demo/host       # replace atomically\n"
-    "  $ setfattr -n user.tally.ttl -v 60 keys/demo/log  # expire in 60 s\n"
-    "  $ getfattr -n user.tally.revision keys/demo/host\n"
-    "  $ cp README blobs/demo                  # blobs/ is for large files\n"
-    "  $ echo deployed >>events/demo           # publish an event\n"
+    "  $ echo blue >keys/demo/color              # set a value\n"
+    "  $ cat keys/demo/color\n"
+    "  $ echo started >>keys/demo/log            # append atomically\n"
+    "  $ ls | sort >keys/demo/new && mv keys/demo/new keys/demo/list  # all or none\n"
+    "  $ setfattr -n user.tally.ttl -v 60 keys/demo/log      # expire in 60 s\n"
+    "  $ flock keys/demo/lock echo locked        # on one host at a time\n"
     "\n"
-    "Each line written to a control file is one command, given as shell\n"
-    "words or as JSON. Lines starting with # are comments. If the command\n"
-    "fails, the write fails and ctl/last_error gives the reason.\n"
+    "Each line written to a file in ctl/ is a command, in the words of tally(1) or\n"
+    "as JSON. If the command fails, the write fails.\n"
     "\n"
-    "  $ cat ctl/cas                           # show the usage\n"
-    "  $ echo 'demo/n +1' >ctl/bump\n"
-    "  $ echo 'demo/n 1 2' >ctl/cas            # replace 1 with 2\n"
-    "  $ exec 3<>ctl/bump; echo 'demo/n +5' >&3; cat <&3; exec 3>&-\n"
+    "  $ echo 'demo/color blue green' >ctl/cas && echo swapped   # compare and swap\n"
+    "  $ echo 'demo/n +2' >ctl/bump              # add to a counter\n"
+    "  $ exec 3<>ctl/bump; echo 'demo/n +5' >&3; cat <&3; exec 3>&-  # read result\n"
+    "  $ cat ctl/txn                             # each file shows its usage\n"
+    "  $ cat ctl/last_error                      # why your last operation failed\n"
+    "\n"
+    "  $ cp README blobs/demo                    # large files; durable when closed\n"
+    "  $ echo deployed >>events/demo             # publish; subscribe with tail -f\n"
+    "  $ cat cluster/verdict                     # healthy, degraded or unavailable\n"
     "  $ rm -r keys/demo blobs/demo events/demo\n"
     "\n"
-    "Root can take a backup:\n"
+    "Root can take a backup, and copy it from backups/latest/data:\n"
     "\n"
-    "  $ echo demo >backups/new && ls backups\n"
+    "  $ echo nightly >backups/new && ls backups\n"
     "\n"
     "Errors:\n"
-    "    EROFS           no quorum, or a past state; nothing was written\n"
-    "    ETIMEDOUT       the write may or may not have been applied\n"
-    "    ECANCELED       a comparison failed\n"
-    "    ENOLCK          a lock was lost; see ctl/last_error\n"
-    "    EAGAIN          temporarily unreadable; try again\n"
-    "    EFBIG           the value is too large; use blobs/\n"
-    "    EDQUOT, ENOSPC  the quota is exceeded, or the store is full\n"
-    "    EBUSY           too many requests\n"
+    "  ECANCELED  a comparison failed     EROFS      no quorum; nothing was written\n"
+    "  EFBIG      too large; use blobs/   ETIMEDOUT  it may have been written or not\n"
+    "  ENOLCK     a lock was lost         EDQUOT     the quota is exceeded\n"
     "\n"
-    "Files:\n";
+    "Files:\n"
+    "  keys/ blobs/ events/ ctl/ backups/   see above\n"
+    "  cache/                               values that expire and may be evicted\n"
+    "  watch/                               wait for changes: cat watch/demo\n"
+    "  history/                             the past: ls history/10m-ago/keys/\n"
+    "  cluster/                             health, leader/, members/NAME/\n"
+    "  dashboard status.json metrics/       the state of this node\n"
+    "  config limits.json locks.json        settings, quotas and lock holders\n"
+    "  logs/ auth/ debug/                   for administrators\n";
+// clang-format on
 
 const struct tree_row *tree_root(void)
 {
@@ -450,12 +413,5 @@ bool tree_spans_tenants(const struct tree_row *row)
 
 void tree_readme(struct tally_buf *out)
 {
-	tally_buf_str(out, tree_intro);
-	for (size_t i = 1; i < tree_row_count; i++) {
-		const struct tree_row *row = &tree_rows[i];
-
-		if (row->help)
-			tally_buf_printf(out, "  %-33s%s %s\n", row->path,
-			    tree_is_dir(row) ? "/" : " ", row->help);
-	}
+	tally_buf_str(out, tree_readme_text);
 }

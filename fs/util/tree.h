@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The layout of the mount: one row per virtual path, giving its mode, content
- * source and README description. Rows are immutable and may be used from any
+ * The layout of the mount: one row per virtual path, giving its mode and
+ * content source. Rows are immutable and may be used from any
  * thread.
  */
 #ifndef TALLY_FS_UTIL_TREE_H
@@ -66,7 +66,6 @@ struct tree_row {
 	const char *route;
 	const char *arg;
 	unsigned age_ms; /* how long content is cached */
-	const char *help;
 };
 
 const struct tree_row *tree_root(void);

@@ -62,9 +62,9 @@ stop_daemon
 expect_status 0 tallyfs "$TALLY_SOCKET" "$work/m"
 expect_err 'no daemon responds'
 ls "$work/m" >"$work/top"
-sed -n '/^Files:/,$s/^  \([^ /]*\)[ ].*/\1/p' "$work/m/README" | sort >"$work/documented"
+sed '1,/^Files:/d; s/^  //; s/  .*//; s,/,,g' "$work/m/README" | xargs -n 1 | sort >"$work/documented"
 grep -qx keys "$work/top" || fail "ls without a daemon"
-sort "$work/top" | diff "$work/documented" - || fail "ls without a daemon"
+grep -vx README "$work/top" | sort | diff "$work/documented" - || fail "ls without a daemon"
 start_daemon "$work/node"
 works() { [ "$(cat "$work/m/keys/k")" = v ]; }
 wait_for works

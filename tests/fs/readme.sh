@@ -6,11 +6,13 @@ set -eu
 
 start_daemon "$work/node"
 start_mount mnt
+[ "$(wc -l <"$mnt/README")" -le 48 ] || fail "the README exceeds two screens"
+[ "$(wc -L <"$mnt/README")" -le 80 ] || fail "the README is wider than a screen"
 sed -n 's/^  \$ //p' "$mnt/README" >"$work/examples"
 (cd "$mnt" && sh -ex "$work/examples") >"$work/out" || fail "an example failed"
-for text in db1 user.tally.revision= '"data":"7"'; do
+for text in blue locked swapped healthy '"data":"7"'; do
 	grep -qF "$text" "$work/out" || fail "the examples did not print $text"
 done
-grep -q '"demo"' "$mnt/backups/latest/manifest.json" || fail "no backup"
+grep -q '"nightly"' "$mnt/backups/latest/manifest.json" || fail "no backup"
 [ -z "$(tally ls)" ] || fail "the examples left keys: $(tally ls)"
 stop_mount

@@ -131,17 +131,3 @@ def test_tools_copy_the_whole_mount(here):
     run("rsync", "-a", "--exclude=keys", f"{here}/", "rsync/")
     run("cp", "-r", here, "cp")
     assert run("grep", "-rl", "no_such_text", here, status=1).out == ""
-
-
-def test_readme_lists_exactly_the_files_that_exist(here):
-    found = run("find", here, "-mindepth", 1, "-path", f"{here}/keys", "-prune", "-o",
-                "-printf", "%P\n").out
-    found = found.replace("backups/" + os.readlink(f"{here}/backups/latest"), "backups/*")
-    found = re.sub(r"(cluster/members|auth/keys)/[^/\n]*", r"\1/*", found)
-    listed = re.findall(r"^  ([\w/*.-]+) +/? ", get(f"{here}/README").decode(), re.M)
-    found, listed = ({name.rstrip("/") for name in names} for names in (found.split(), listed))
-    assert found - listed == set()
-    # Streams and past states are found by lookup and are not listed.
-    hidden = (r"keys|(watch|events)/\*|(backups/\*/tree|history/\*)(/keys|/blobs)?"
-              r"|history/\*-ago|backups/\*-label")
-    assert {name for name in listed - found if not re.fullmatch(hidden, name)} == set()
