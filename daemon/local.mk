@@ -137,6 +137,7 @@ libdaemon_a_SOURCES = \
 	daemon/consensus/queue.c \
 	daemon/consensus/truncate.c \
 	daemon/consensus/workarounds.c \
+	daemon/consensus/workarounds.h \
 	daemon/handlers/account.c \
 	daemon/handlers/account.h \
 	daemon/handlers/api_key.c \

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /*
- * Fail-stop wrappers around libraft's disk operations.
+ * The adapter's disk operations and ticks, and its setup; see adapter.h.
  */
 #include <config.h>
 
@@ -13,6 +13,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "daemon/consensus/workarounds.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/disk_watch.h"
 #include "daemon/util/restart.h"
@@ -63,8 +64,16 @@ static _Noreturn void adapter_die(struct adapter *s, const char *what)
 	abort();
 }
 
+void adapter_step(struct adapter *s)
+{
+	workarounds_draw_timeout(s);
+	s->on_step(s->arg);
+}
+
+/* --- the disk */
+
 struct adapter_append {
-	struct raft_io_append req; /* passed to raft_uv */
+	struct raft_io_append req; /* passed to the backend */
 	struct adapter *adapter;
 	struct raft_io_append *orig; /* libraft's request */
 	raft_io_append_cb cb;
@@ -85,7 +94,7 @@ static void on_append(struct raft_io_append *req, int status)
 	disk_watch_end(DISK_OP_LOG);
 	free(a);
 	cb(orig, status);
-	s->on_step(s->arg);
+	adapter_step(s);
 }
 
 static int adapter_append(struct raft_io *io, struct raft_io_append *req,
@@ -93,7 +102,6 @@ static int adapter_append(struct raft_io *io, struct raft_io_append *req,
 {
 	struct adapter *s = list_of(io, struct adapter, io);
 	struct adapter_append *a = tally_new(struct adapter_append);
-	int rc;
 
 	a->req.data = a;
 	a->adapter = s;
@@ -102,6 +110,7 @@ static int adapter_append(struct raft_io *io, struct raft_io_append *req,
 	a->start_ns = tally_clock_mono_ns();
 	req->cb = cb;
 	for (unsigned i = 0; i < n; i++) {
+		/* raft_uv cannot load a segment with other lengths. */
 		tally_assert(entries[i].buf.len % 8 == 0);
 		s->append_bytes += entries[i].buf.len;
 	}
@@ -109,19 +118,24 @@ static int adapter_append(struct raft_io *io, struct raft_io_append *req,
 	s->on_append(s->arg);
 	metrics_add(METRIC_RAFT_APPENDS, 1);
 	disk_watch_begin(DISK_OP_LOG);
-	rc = s->append(io, &a->req, entries, n, on_append);
-	if (rc)
+	if (s->backend.append(io, &a->req, entries, n, on_append))
 		adapter_die(s, "append");
-	return rc;
+	return 0;
 }
 
 static int adapter_set_term(struct raft_io *io, raft_term term)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
 
+	/* libraft rewrites an unchanged term, which clears the vote, before it
+	 * repeats a vote. A crash in between would forget that vote. */
+	if (term == s->disk_term)
+		return 0;
+	tally_assert(term > s->disk_term);
 	s->on_term(term, s->arg);
-	if (s->set_term(io, term))
+	if (s->backend.set_term(io, term))
 		adapter_die(s, "set term");
+	s->disk_term = term;
 	return 0;
 }
 
@@ -129,18 +143,52 @@ static int adapter_set_vote(struct raft_io *io, raft_id id)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
 
-	if (s->set_vote(io, id))
+	/* The vote is stored with the term, which must be written first. */
+	tally_assert(s->disk_term == raft_current_term(s->raft));
+	if (s->backend.set_vote(io, id))
 		adapter_die(s, "set vote");
 	return 0;
 }
+
+static int adapter_load(struct raft_io *io, raft_term *term, raft_id *vote,
+    struct raft_snapshot **snapshot, raft_index *first,
+    struct raft_entry *entries[], size_t *n)
+{
+	struct adapter *s = list_of(io, struct adapter, io);
+	int rc = s->backend.load(io, term, vote, snapshot, first, entries, n);
+
+	if (rc)
+		return rc;
+	s->disk_term = *term;
+	workarounds_unbatch(*entries, *n);
+	if (!workarounds_needs_term(s->raft->id, *snapshot, *entries, *n))
+		return 0;
+	*vote = 0;
+	return adapter_set_term(io, ++*term);
+}
+
+/* --- ticks */
 
 static void adapter_tick(struct raft_io *io)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
 
-	s->tick(io);
-	s->on_step(s->arg);
+	workarounds_tick(s);
+	adapter_step(s);
 	s->on_tick(s->arg);
+}
+
+void adapter_campaign(struct adapter *s)
+{
+	struct raft *r = s->raft;
+
+	/* A leader uses the same timer to decide when to step down. */
+	tally_assert(raft_state(r) != RAFT_LEADER);
+	/* The randomized timeout is less than this. */
+	r->election_timer_start =
+	    s->io.time(&s->io) - 3 * (raft_time)r->election_timeout;
+	workarounds_tick(s);
+	adapter_step(s);
 }
 
 static int adapter_start(struct raft_io *io, unsigned msecs,
@@ -150,8 +198,24 @@ static int adapter_start(struct raft_io *io, unsigned msecs,
 
 	s->tick = tick;
 	s->recv = recv;
-	return s->start(io, msecs, adapter_tick, adapter_recv);
+	return s->backend.start(io, msecs, adapter_tick, adapter_recv);
 }
+
+void adapter_wrap(struct adapter *s, struct raft *raft)
+{
+	tally_assert(!s->raft);
+	s->raft = raft;
+	s->backend = s->io;
+	s->io.start = adapter_start;
+	s->io.load = adapter_load;
+	s->io.append = adapter_append;
+	s->io.set_term = adapter_set_term;
+	s->io.set_vote = adapter_set_vote;
+	s->io.snapshot_get = workarounds_snapshot_get;
+	s->io.send = adapter_send;
+}
+
+/* --- raft_uv as the backend */
 
 /* libraft 0.22.1 reports some failed disk operations only through its tracer
  * and then continues. These prefixes identify them. Failed segment allocation
@@ -189,16 +253,15 @@ int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
 {
 	int rc;
 
-	s->raft = raft;
-	s->loop = loop;
 	s->dir = dir;
-	rc = adapter_net_init(s, transport);
+	rc = adapter_net_init(s, loop, transport);
 	if (rc)
 		return tally_fail(msg, rc, "cannot create the Raft event loop");
 	rc = raft_uv_init(&s->io, loop, dir, &s->network);
 	if (rc)
 		return tally_fail(
 		    msg, adapter_err(rc), "raft log %s: %s", dir, s->io.errmsg);
+	/* Recovery would discard corrupt segments with acknowledged entries. */
 	raft_uv_set_auto_recovery(&s->io, false);
 	raft_uv_set_snapshot_compression(&s->io, false);
 	raft_uv_set_connect_retry_delay(&s->io, ADAPTER_CONNECT_RETRY_MS);
@@ -206,15 +269,6 @@ int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
 	s->tracer =
 	    (struct raft_tracer){.impl = s, .version = 2, .emit = adapter_emit};
 	raft_uv_set_tracer(&s->io, &s->tracer);
-	s->append = s->io.append;
-	s->start = s->io.start;
-	s->set_term = s->io.set_term;
-	s->set_vote = s->io.set_vote;
-	s->io.append = adapter_append;
-	s->io.start = adapter_start;
-	s->io.set_term = adapter_set_term;
-	s->io.set_vote = adapter_set_vote;
-	adapter_peer_wrap(s);
-	workarounds_wrap(s);
+	adapter_wrap(s, raft);
 	return 0;
 }

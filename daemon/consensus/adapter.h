@@ -3,13 +3,26 @@
  * The raft_io adapter between libraft and its disk and network. Private to
  * daemon/consensus; Raft thread only unless stated otherwise.
  *
- * Disk errors are fail-stop: a failed write of the log, term or vote ends the
- * process before libraft can act on state that is not durable.
+ * libraft does all its I/O through a table of functions, which a backend fills:
+ * raft_uv in the daemon, and simio in tests/sim. The adapter replaces some of
+ * them with its own, so that it sees every write, tick and message:
  *
- * libraft's streams are socket pairs that the transport encrypts
- * (adapter_net.c). The transport resolves node ids to addresses, so libraft
- * sees one placeholder address. adapter_peer.c timestamps, bounds and filters
- * each peer's messages.
+ *   libraft - log_mark.c (daemon only) - adapter - backend
+ *
+ * adapter.c has the disk operations, adapter_peer.c the messages, and both call
+ * workarounds.c. They make no decision by any other clock or random source than
+ * the backend's, so a simulation is repeatable. adapter_net.c connects raft_uv
+ * to the peer transport.
+ *
+ * Invariants:
+ *
+ * - libraft never continues after a failed write of the log, term or vote. The
+ *   process ends first, so nothing that is not durable is acknowledged.
+ * - The adapter may drop any message, as the network may. It alters an
+ *   AppendEntries only to another one that the same leader could have sent.
+ *   Raft's safety tolerates both.
+ * - libraft sees each peer's messages in the order of sending.
+ * - on_step follows every tick, delivery and completed append.
  */
 #ifndef TALLY_DAEMON_CONSENSUS_ADAPTER_H
 #define TALLY_DAEMON_CONSENSUS_ADAPTER_H
@@ -24,6 +37,7 @@
 
 enum {
 	ADAPTER_PEERS_MAX = 128,
+	ADAPTER_ADDRESS_LEN = 24, /* a stream number, in decimal */
 	ADAPTER_QUEUE_MAX = 32
 			    << 20, /* bytes of entries waiting for one peer */
 };
@@ -44,18 +58,18 @@ struct adapter_peer {
 };
 
 struct adapter {
-	struct raft_io io;
-	struct raft_uv_transport network;
-	struct raft_tracer tracer;
+	struct raft_io io;      /* libraft's table, and the backend's state */
+	struct raft_io backend; /* the backend's functions; call with &io */
+	raft_io_tick_cb tick;   /* libraft's callbacks */
+	raft_io_recv_cb recv;
 	struct raft *raft;
-	struct uv_loop_s *loop;
-	const char *dir;
+	const char *dir;       /* for messages */
 	uint64_t append_bytes; /* since the last snapshot; node.c resets it */
 	uint64_t append_entries;
 	uint64_t join_index;     /* see node_opts */
 	const uint64_t *applied; /* the store's log index; may be NULL */
 
-	/* Callbacks set by node.c. */
+	/* Callbacks of the owner. */
 	void (*on_tick)(void *arg);   /* every heartbeat_ms */
 	void (*on_step)(void *arg);   /* raft's state may have changed */
 	void (*on_append)(void *arg); /* the log has grown */
@@ -71,71 +85,72 @@ struct adapter {
 	void (*on_snapshot_get)(void *arg);
 	void *arg;
 
+	/* adapter.c */
+	raft_term disk_term;
+	struct raft_tracer tracer;
+
+	/* adapter_peer.c */
 	struct adapter_peer peers[ADAPTER_PEERS_MAX];
-
-	/* adapter_net.c */
-	struct transport *transport;
-	raft_uv_accept_cb accept;
-	uint64_t accepted; /* streams so far */
-	uv_async_t wake;
-	pthread_mutex_t lock; /* protects streams */
-	struct list streams;
-
-	/* The wrapped libraft functions. */
-	int (*append)(struct raft_io *io, struct raft_io_append *req,
-	    const struct raft_entry entries[], unsigned n,
-	    raft_io_append_cb cb);
-	int (*start)(struct raft_io *io, unsigned msecs, raft_io_tick_cb tick,
-	    raft_io_recv_cb recv);
-	int (*send)(struct raft_io *io, struct raft_io_send *req,
-	    const struct raft_message *m, raft_io_send_cb cb);
-	int (*set_term)(struct raft_io *io, raft_term term);
-	int (*set_vote)(struct raft_io *io, raft_id id);
-	raft_io_tick_cb tick;
-	raft_io_recv_cb recv;
-	raft_term led_term; /* the newest term with a known leader */
-	raft_id led_by;
-	bool drops_entries; /* can_accept refused the last ones */
+	uint64_t accepted;     /* inbound streams so far */
+	bool drops_entries;    /* can_accept refused the last ones */
+	raft_time leader_seen; /* last message from a leader */
+	bool is_leader_gone;   /* grant votes at once; set by failover.c */
 
 	/* workarounds.c */
-	raft_term disk_term;
-	raft_time leader_seen;   /* last message from a leader */
-	bool is_leader_gone;     /* set by failover.c */
+	raft_term led_term; /* the newest term with a known leader */
+	raft_id led_by;
 	raft_index loaded_index; /* most recently loaded snapshot */
 	raft_term loaded_term;
 	unsigned snapshot_loads; /* in progress */
-	int (*load)(struct raft_io *io, raft_term *term, raft_id *vote,
-	    struct raft_snapshot **snapshot, raft_index *first,
-	    struct raft_entry *entries[], size_t *n);
-	int (*snapshot_get)(struct raft_io *io,
-	    struct raft_io_snapshot_get *req, raft_io_snapshot_get_cb cb);
-	int (*wrapped_set_term)(struct raft_io *io, raft_term term);
-	int (*wrapped_send)(struct raft_io *io, struct raft_io_send *req,
-	    const struct raft_message *m, raft_io_send_cb cb);
-	int (*wrapped_start)(struct raft_io *io, unsigned msecs,
-	    raft_io_tick_cb tick, raft_io_recv_cb recv);
-	raft_io_tick_cb raft_tick;
-	raft_io_recv_cb raft_recv;
+	unsigned drawn_ms;       /* the election timeout that was drawn last */
+	raft_term drawn_term;    /* and for which term and leader */
+	raft_id drawn_leader;
+
+	/* adapter_net.c */
+	struct raft_uv_transport network;
+	struct uv_loop_s *loop;
+	struct transport *transport;
+	raft_uv_accept_cb accept;
+	uv_async_t wake;
+	pthread_mutex_t lock; /* protects streams */
+	struct list streams;
 };
 
-/* Initialize the adapter for the log in dir, which must outlive it. transport
- * is NULL for a node without peers. Returns 0, or an error described in msg. */
+/* Interpose the adapter between raft and the backend that has filled s->io. The
+ * other fields must be zero, except for those that the owner sets. Afterwards,
+ * pass &s->io to raft_init. */
+void adapter_wrap(struct adapter *s, struct raft *raft);
+/* Fill s->io with raft_uv for the log in dir, which must outlive s, and call
+ * adapter_wrap. transport is NULL for a node without peers. Returns 0, or an
+ * error described in msg. */
 int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
     const char *dir, struct transport *transport, struct tally_errmsg *msg);
 
+/* Finish a step of libraft, and call on_step. */
+void adapter_step(struct adapter *s);
+/* Expire the election timer, so that a voter starts a pre-vote now. Not for the
+ * leader. */
+void adapter_campaign(struct adapter *s);
+/* libraft tracer callback. Ends the process if the trace reports a failed
+ * write. */
+void adapter_emit(struct raft_tracer *t, int type, const void *info);
 /* Translate a libraft status to a TALLY_E code. */
 int adapter_err(int raft);
 
 /* --- adapter_peer.c */
 
-void adapter_peer_wrap(struct adapter *s);
+/* Implement raft_io.send and the backend's receive callback. adapter_send
+ * always returns 0; it reports failure through cb, possibly at once. */
+int adapter_send(struct raft_io *io, struct raft_io_send *req,
+    const struct raft_message *m, raft_io_send_cb cb);
+void adapter_recv(struct raft_io *io, struct raft_message *m);
+/* Record that peer id has opened a stream, which supersedes its earlier ones.
+ * The backend must give its messages the server_address written to out. */
+void adapter_new_stream(
+    struct adapter *s, uint64_t id, char out[ADAPTER_ADDRESS_LEN]);
 /* Find or add a peer, evicting the one silent for longest if necessary. Returns
  * NULL if every slot has sends in progress. */
 struct adapter_peer *adapter_peer(struct adapter *s, uint64_t id);
-void adapter_recv(struct raft_io *io, struct raft_message *m);
-/* libraft tracer callback. Ends the process if the trace reports a failed
- * write. */
-void adapter_emit(struct raft_tracer *t, int type, const void *info);
 /* Return the monotonic time of the last message from id, or 0. */
 int64_t adapter_last_recv_ms(struct adapter *s, uint64_t id);
 /* Return the highest commit index sent to id since the last reset. */
@@ -146,30 +161,11 @@ void adapter_reset_sent_commit(struct adapter *s);
  * term. */
 void adapter_announce_commit(struct adapter *s, uint64_t id, uint64_t index);
 
-/* --- workarounds.c */
-
-/* Install the workarounds. Call after all other wrappers. */
-void workarounds_wrap(struct adapter *s);
-/* libraft treats entries already compacted into a snapshot as new and then
- * reads past their end (replication.c, checkConflictingEntries). Return how
- * many leading entries of a to skip; if all are compacted, empty a instead.
- * Skipping is safe because a snapshot holds only committed entries. */
-unsigned workarounds_entries(
-    const struct raft *r, struct raft_append_entries *a);
-/* Return true if a has other terms than entries that libraft has committed.
- * libraft deems that impossible, and frees the message twice. */
-bool workarounds_contradicts(
-    const struct raft *r, const struct raft_append_entries *a);
-
-/* Return true if the AppendEntries message m must not be sent yet. */
-bool workarounds_early(const struct raft *r, const struct raft_message *m);
-
-/* Deliver a RequestVote message to libraft. */
-void workarounds_vote(struct adapter *s, struct raft_message *m);
-
 /* --- adapter_net.c */
 
-int adapter_net_init(struct adapter *s, struct transport *transport);
+/* Fill s->network. Returns 0 or TALLY_ENOMEM. */
+int adapter_net_init(
+    struct adapter *s, struct uv_loop_s *loop, struct transport *transport);
 /* Take ownership of a stream that peer id opened. Any thread. */
 void adapter_net_accept(struct adapter *s, uint64_t id, int fd);
 

@@ -2,13 +2,14 @@
 /* libraft's network interface. Each stream is one end of a socket pair whose
  * other end the peer transport encrypts. Streams are one-way, from the
  * initiator to the acceptor. The peer thread queues new streams for the Raft
- * thread. */
+ * thread.
+ *
+ * The transport resolves node ids to addresses. The address in the Raft
+ * configuration is only a hint, which is tried after every other failure. */
 #include <config.h>
 
 #include "daemon/consensus/adapter.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -85,18 +86,13 @@ static uv_stream_t *adapter_net_stream(struct adapter *s, int fd)
 	return NULL;
 }
 
-/* Pass the stream's sequence number as its address, to identify old streams. */
 static void adapter_net_accepted(
     struct adapter *s, uint64_t id, uv_stream_t *stream)
 {
-	struct adapter_peer *p = adapter_peer(s, id);
-	char number[32];
+	char address[ADAPTER_ADDRESS_LEN];
 
-	s->accepted++;
-	if (p)
-		p->stream = s->accepted;
-	(void)snprintf(number, sizeof(number), "%" PRIu64, s->accepted);
-	s->accept(&s->network, id, number, stream);
+	adapter_new_stream(s, id, address);
+	s->accept(&s->network, id, address, stream);
 }
 
 static void adapter_net_give(struct adapter *s, const struct adapter_stream *x)
@@ -193,8 +189,10 @@ static void adapter_net_close(
 		cb(t);
 }
 
-int adapter_net_init(struct adapter *s, struct transport *transport)
+int adapter_net_init(
+    struct adapter *s, struct uv_loop_s *loop, struct transport *transport)
 {
+	s->loop = loop;
 	s->transport = transport;
 	list_init(&s->streams);
 	(void)pthread_mutex_init(&s->lock, NULL);

@@ -1,27 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Accounting and filtering of individual Raft messages.
+/* Accounting and filtering of individual Raft messages; see adapter.h.
  *
- * libraft 0.22.1 records a configuration under the index of the first entry in
- * its message (replication.c:861) and then never sees it committed. The next
- * snapshot holds the previous configuration, so a restarted node counts the
- * wrong voters. Messages are therefore split so that each configuration comes
- * first in its piece.
+ * An outgoing message has its terms corrected. An AppendEntries then loses the
+ * entries that were already sent, and is dropped if the rest is not yet due or
+ * exceeds the peer's queue.
  *
- * If a follower is silent for one tick, libraft repeats all unacknowledged
- * entries with every heartbeat. On a reliable stream the copies only delay the
- * response and cause more copies, until the follower makes no progress at all.
- * Entries that were already sent are therefore omitted. What remains is still a
- * valid AppendEntries, so a follower that lacks them rejects it. Only such a
- * rejection, a failed send or a new term makes the leader send them again. */
+ * An incoming message is dropped if its stream was superseded, if it comes from
+ * a second leader, or if this node is not ready for it. An AppendEntries then
+ * loses the entries that are compacted, and is split at configurations. Its
+ * memory belongs to the adapter until it is passed to libraft or dropped. */
 #include <config.h>
 
 #include "daemon/consensus/adapter.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "daemon/consensus/workarounds.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/restart.h"
 
@@ -82,21 +81,44 @@ void adapter_reset_sent_commit(struct adapter *s)
 /* --- sending */
 
 struct adapter_send {
-	struct raft_io_send req; /* passed to raft_uv */
+	struct raft_io_send req; /* passed to the backend */
 	struct adapter *adapter;
 	struct raft_io_send *orig; /* libraft's request, or NULL */
 	raft_io_send_cb cb;
-	uint64_t id;
-	uint64_t bytes;
+	struct raft_message m;
+	uint64_t bytes;   /* counted in the peer's queued_bytes */
+	unsigned resends; /* that remain */
 };
+
+static void on_sent(struct raft_io_send *req, int status);
+
+/* After a synchronous failure libraft abandons its step halfway, and frees the
+ * message that it is answering twice. Report it through the callback. */
+static void adapter_write(struct adapter_send *x)
+{
+	struct adapter *s = x->adapter;
+	int rc = s->backend.send(&s->io, &x->req, &x->m, on_sent);
+
+	if (rc)
+		on_sent(&x->req, rc);
+}
 
 static void on_sent(struct raft_io_send *req, int status)
 {
 	struct adapter_send *x = req->data;
-	struct adapter_peer *p = adapter_find(x->adapter, x->id);
+	struct adapter_peer *p = adapter_find(x->adapter, x->m.server_id);
 
-	if (p)
+	/* raft_uv accepts no messages while closing. */
+	if (status == RAFT_IOERR && x->resends &&
+	    !x->adapter->raft->legacy.closing) {
+		x->resends--;
+		adapter_write(x);
+		return;
+	}
+	if (x->bytes) { /* they protect the peer from eviction */
+		tally_assert(p && p->queued_bytes >= x->bytes);
 		p->queued_bytes -= x->bytes;
+	}
 	if (p && status)
 		p->sent_index = 0;
 	if (x->orig)
@@ -104,6 +126,28 @@ static void on_sent(struct raft_io_send *req, int status)
 	free(x);
 }
 
+/* Pass m to the backend, and call cb with req afterwards unless that is NULL.
+ * bytes is what the caller has added to the peer's queued_bytes. */
+static void adapter_transmit(struct adapter *s, struct raft_io_send *req,
+    const struct raft_message *m, raft_io_send_cb cb, uint64_t bytes)
+{
+	struct adapter_send *x = tally_new(struct adapter_send);
+
+	*x = (struct adapter_send){.req.data = x,
+	    .adapter = s,
+	    .orig = req,
+	    .cb = cb,
+	    .m = *m,
+	    .bytes = bytes};
+	x->m.server_address = adapter_address;
+	/* raft_uv never reads from outbound streams, so the first write after a
+	 * peer restarts is lost. An election would wait for another timeout. */
+	if (m->type == RAFT_REQUEST_VOTE || m->type == RAFT_REQUEST_VOTE_RESULT)
+		x->resends = 1;
+	adapter_write(x);
+}
+
+/* A follower commits no further than the end of the message. */
 static void adapter_record_commit(
     struct adapter_peer *p, const struct raft_append_entries *a)
 {
@@ -115,7 +159,14 @@ static void adapter_record_commit(
 		p->sent_commit = last;
 }
 
-/* Remove the entries from a that were already sent to p, which may be NULL. */
+/* Remove the entries from a that were already sent to p, which may be NULL.
+ *
+ * If a follower is silent for one tick, libraft repeats all unacknowledged
+ * entries with every heartbeat. On a reliable stream the copies only delay the
+ * response and cause more copies, until the follower makes no progress at all.
+ * What remains is still a valid AppendEntries, so a follower that lacks the
+ * entries rejects it. Only such a rejection, a failed send or a new term makes
+ * the leader send them again. */
 static void adapter_omit_sent(
     const struct adapter_peer *p, struct raft_append_entries *a)
 {
@@ -129,134 +180,76 @@ static void adapter_omit_sent(
 	}
 }
 
-/* libraft limits the number of entries queued for a peer, but not their size.
- * Drop messages beyond ADAPTER_QUEUE_MAX. */
-static int adapter_send_entries(struct adapter *s, struct raft_io_send *req,
-    const struct raft_message *m, raft_io_send_cb cb)
+/* Count the entries of m as queued for p, and set *out_bytes to their size.
+ * Returns false if m must be dropped instead. */
+static bool adapter_queue_entries(struct adapter *s, struct adapter_peer *p,
+    const struct raft_message *m, uint64_t *out_bytes)
 {
-	struct adapter_peer *p = adapter_peer(s, m->server_id);
-	struct adapter_send *x;
+	const struct raft_append_entries *a = &m->append_entries;
 	uint64_t bytes = 0;
-	int rc;
 
-	if (workarounds_early(s->raft, m)) {
-		cb(req, RAFT_NOCONNECTION);
-		return 0;
-	}
-	for (unsigned i = 0; i < m->append_entries.n_entries; i++)
-		bytes += m->append_entries.entries[i].buf.len;
+	if (workarounds_is_early(s->raft, m))
+		return false;
+	for (unsigned i = 0; i < a->n_entries; i++)
+		bytes += a->entries[i].buf.len;
+	/* libraft limits the number of entries queued for a peer, but not their
+	 * size. An empty queue takes any message, or it could never be sent. */
 	if (!p ||
 	    (p->queued_bytes && p->queued_bytes + bytes > ADAPTER_QUEUE_MAX)) {
 		metrics_add(METRIC_RAFT_DROPPED, 1);
-		cb(req, RAFT_NOCONNECTION);
-		return 0;
+		return false;
 	}
-	x = tally_new(struct adapter_send);
-	*x = (struct adapter_send){.adapter = s,
-	    .orig = req,
-	    .cb = cb,
-	    .id = m->server_id,
-	    .bytes = bytes};
-	x->req.data = x;
-	req->cb = cb;
 	p->queued_bytes += bytes;
-	rc = s->send(&s->io, &x->req, m, on_sent);
-	if (rc == 0) {
-		p->sent_term = m->append_entries.term;
-		p->sent_index = m->append_entries.prev_log_index +
-				m->append_entries.n_entries;
-		adapter_record_commit(p, &m->append_entries);
-		return 0;
-	}
-	/* libraft double-frees after a synchronous failure, so use the
-	 * callback. */
-	p->queued_bytes -= bytes;
-	free(x);
-	cb(req, rc);
-	return 0;
+	p->sent_term = a->term;
+	p->sent_index = a->prev_log_index + a->n_entries;
+	*out_bytes = bytes;
+	return true;
 }
 
-/* raft_uv never reads from outbound streams, so the first write after a peer
- * restarts is lost. Resend election messages once instead of waiting for
- * another election timeout. */
-struct adapter_vote {
-	struct raft_io_send req;
-	struct adapter *adapter;
-	struct raft_io_send *orig;
-	raft_io_send_cb cb;
-	struct raft_message m;
-	bool is_again;
-};
-
-static void on_vote_sent(struct raft_io_send *req, int status)
+static void adapter_send_entries(struct adapter *s, struct raft_io_send *req,
+    struct raft_message *m, raft_io_send_cb cb)
 {
-	struct adapter_vote *v = req->data;
-	struct adapter *s = v->adapter;
+	struct adapter_peer *p = adapter_peer(s, m->server_id);
+	struct raft_append_entries *a = &m->append_entries;
+	uint64_t bytes = 0;
 
-	/* raft_uv accepts no messages while closing. */
-	if (status == RAFT_IOERR && !v->is_again && !s->raft->legacy.closing) {
-		v->is_again = true;
-		if (s->send(&s->io, &v->req, &v->m, on_vote_sent) == 0)
-			return;
+	s->on_announce(a->leader_commit, s->arg);
+	adapter_omit_sent(p, a);
+	if (a->n_entries && !adapter_queue_entries(s, p, m, &bytes)) {
+		/* The follower rejects the next heartbeat, and libraft then
+		 * tries again. */
+		cb(req, RAFT_NOCONNECTION);
+		return;
 	}
-	v->cb(v->orig, status);
-	free(v);
+	adapter_record_commit(p, a);
+	adapter_transmit(s, req, m, cb, bytes);
 }
 
-static int adapter_send_vote(struct adapter *s, struct raft_io_send *req,
-    const struct raft_message *m, raft_io_send_cb cb)
-{
-	struct adapter_vote *v = tally_new(struct adapter_vote);
-	int rc;
-
-	*v =
-	    (struct adapter_vote){.adapter = s, .orig = req, .cb = cb, .m = *m};
-	v->req.data = v;
-	rc = s->send(&s->io, &v->req, m, on_vote_sent);
-	if (rc)
-		free(v);
-	return rc;
-}
-
-static int adapter_send(struct raft_io *io, struct raft_io_send *req,
+int adapter_send(struct raft_io *io, struct raft_io_send *req,
     const struct raft_message *m, raft_io_send_cb cb)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
-	struct adapter_peer *p = adapter_find(s, m->server_id);
-	struct raft_message to = *m;
+	struct raft_message copy = *m; /* libraft releases the original */
 
-	to.server_address = adapter_address;
-	if (m->type == RAFT_REQUEST_VOTE || m->type == RAFT_REQUEST_VOTE_RESULT)
-		return adapter_send_vote(s, req, &to, cb);
-	if (m->type != RAFT_APPEND_ENTRIES)
-		return s->send(io, req, &to, cb);
-	s->on_announce(to.append_entries.leader_commit, s->arg);
-	adapter_omit_sent(p, &to.append_entries);
-	if (to.append_entries.n_entries)
-		return adapter_send_entries(s, req, &to, cb);
-	adapter_record_commit(p, &to.append_entries);
-	return s->send(io, req, &to, cb);
+	workarounds_correct_term(s, &copy);
+	if (m->type == RAFT_APPEND_ENTRIES)
+		adapter_send_entries(s, req, &copy, cb);
+	else
+		adapter_transmit(s, req, &copy, cb, 0);
+	return 0;
 }
 
 void adapter_announce_commit(struct adapter *s, uint64_t id, uint64_t index)
 {
-	struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
-	    .server_id = id,
-	    .server_address = adapter_address};
-	struct adapter_send *x = tally_new(struct adapter_send);
+	struct raft_message m = {.type = RAFT_APPEND_ENTRIES, .server_id = id};
 
+	tally_assert(raft_state(s->raft) == RAFT_LEADER);
 	m.append_entries =
 	    (struct raft_append_entries){.term = raft_current_term(s->raft),
 		.prev_log_index = index,
 		.prev_log_term = raft_current_term(s->raft),
 		.leader_commit = raft_commit_index(s->raft)};
-	x->adapter = s;
-	x->id = id;
-	x->req.data = x;
-	s->on_announce(m.append_entries.leader_commit, s->arg);
-	adapter_record_commit(adapter_peer(s, id), &m.append_entries);
-	if (s->send(&s->io, &x->req, &m, on_sent))
-		free(x);
+	adapter_send_entries(s, NULL, &m, NULL);
 }
 
 /* --- receiving */
@@ -283,6 +276,7 @@ static struct raft_message adapter_piece(
 	size_t len = 0;
 	uint8_t *batch;
 
+	tally_assert(from <= to && to <= a->n_entries);
 	b->prev_log_index = a->prev_log_index + from;
 	b->prev_log_term = from ? a->entries[from - 1].term : a->prev_log_term;
 	b->n_entries = to - from;
@@ -306,10 +300,16 @@ static struct raft_message adapter_piece(
 	return piece;
 }
 
+/* libraft records a configuration under the index of the first entry in its
+ * message (replication.c, replicationAppend) and then never sees it committed.
+ * The next snapshot holds the previous configuration, so a restarted node
+ * counts the wrong voters. Split m so that each configuration comes first in
+ * its piece. The piece before it may be empty: it delivers the commit index, so
+ * that the previous configuration is committed before it is replaced. */
 static void adapter_recv_entries(struct adapter *s, struct raft_message *m)
 {
 	struct raft_append_entries *a = &m->append_entries;
-	unsigned from = workarounds_entries(s->raft, a);
+	unsigned from = workarounds_skip_compacted(s->raft, a);
 	bool is_cut = from > 0;
 	struct raft_message piece;
 
@@ -317,16 +317,16 @@ static void adapter_recv_entries(struct adapter *s, struct raft_message *m)
 		if (a->entries[i].type != RAFT_CHANGE)
 			continue;
 		piece = adapter_piece(m, from, i);
-		s->recv(&s->io, &piece);
+		workarounds_recv_entries(s, &piece);
 		from = i;
 		is_cut = true;
 	}
 	if (!is_cut) {
-		s->recv(&s->io, m);
+		workarounds_recv_entries(s, m);
 		return;
 	}
 	piece = adapter_piece(m, from, a->n_entries);
-	s->recv(&s->io, &piece);
+	workarounds_recv_entries(s, &piece);
 	adapter_drop(m);
 }
 
@@ -360,13 +360,21 @@ static bool adapter_wants(struct adapter *s, const struct raft_message *m)
 		return adapter_may_append(s, m);
 	if (m->type != RAFT_INSTALL_SNAPSHOT)
 		return true;
-	/* libraft 0.22.1 dereferences NULL if a snapshot arrives while it is
-	 * taking one, and leaks it while installing one. The leader will
-	 * resend. */
-	return !s->raft->legacy.snapshot_taking &&
-	       !s->raft->snapshot.installing &&
+	return workarounds_may_install(s->raft) &&
 	       s->can_accept(
 		   m->server_id, m->install_snapshot.last_index, s->arg);
+}
+
+void adapter_new_stream(
+    struct adapter *s, uint64_t id, char out[ADAPTER_ADDRESS_LEN])
+{
+	struct adapter_peer *p = adapter_peer(s, id);
+
+	s->accepted++;
+	if (p)
+		p->stream = s->accepted;
+	/* The address is all that raft_uv reports about a message's stream. */
+	(void)snprintf(out, ADAPTER_ADDRESS_LEN, "%" PRIu64, s->accepted);
 }
 
 /* libraft assumes ordered delivery: an old rejection would reset a follower's
@@ -378,37 +386,17 @@ static bool adapter_is_late(
 	       strtoull(m->server_address, NULL, 10) < p->stream;
 }
 
-/* A rolled-back majority can elect a second leader for a term, which corrupts
- * libraft's memory. Ignore it; the status exchange exposes the conflict. */
-static bool adapter_is_rival(struct adapter *s, const struct raft_message *m)
-{
-	raft_term term;
-
-	if (raft_state(s->raft) == RAFT_LEADER &&
-	    raft_current_term(s->raft) >= s->led_term) {
-		s->led_term = raft_current_term(s->raft);
-		s->led_by = s->raft->id;
-	}
-	if (m->type != RAFT_APPEND_ENTRIES && m->type != RAFT_INSTALL_SNAPSHOT)
-		return false;
-	term = m->type == RAFT_APPEND_ENTRIES ? m->append_entries.term
-					      : m->install_snapshot.term;
-	if (term > s->led_term || !s->led_by) {
-		s->led_term = term;
-		s->led_by = m->server_id;
-	}
-	return term == s->led_term && m->server_id != s->led_by;
-}
-
 void adapter_recv(struct raft_io *io, struct raft_message *m)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
 	struct adapter_peer *p = adapter_peer(s, m->server_id);
 
-	if (adapter_is_late(p, m) || adapter_is_rival(s, m)) {
+	if (adapter_is_late(p, m) || workarounds_is_rival(s, m)) {
 		adapter_drop(m);
 		return;
 	}
+	/* A message that this node is not ready for still proves that its
+	 * sender is alive. */
 	if (p)
 		p->last_recv_ms = tally_clock_mono_ms();
 	if (p && m->type == RAFT_APPEND_ENTRIES_RESULT &&
@@ -424,16 +412,12 @@ void adapter_recv(struct raft_io *io, struct raft_message *m)
 	if (!adapter_wants(s, m))
 		adapter_drop(m);
 	else if (m->type == RAFT_REQUEST_VOTE)
-		workarounds_vote(s, m);
+		workarounds_recv_vote(s, m);
+	else if (m->type == RAFT_APPEND_ENTRIES_RESULT)
+		workarounds_recv_result(s, m);
 	else if (m->type == RAFT_APPEND_ENTRIES)
 		adapter_recv_entries(s, m);
 	else
 		s->recv(io, m);
-	s->on_step(s->arg);
-}
-
-void adapter_peer_wrap(struct adapter *s)
-{
-	s->send = s->io.send;
-	s->io.send = adapter_send;
+	adapter_step(s);
 }

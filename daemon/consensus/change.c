@@ -78,17 +78,11 @@ static void on_changed(struct raft_change *req, int status)
 		node_op_lost(op);
 }
 
-/* libraft silently drops a promotion if a full disk prevents appending its
- * entry. */
 void node_check_op(struct node *n)
 {
-	struct raft *r = &n->raft;
-
-	if (!n->op || r->legacy.change != &n->op->change ||
-	    raft_state(r) != RAFT_LEADER || r->leader_state.promotee_id ||
-	    r->configuration_uncommitted_index)
+	if (!n->op || !workarounds_is_dropped(&n->raft, &n->op->change))
 		return;
-	r->legacy.change = NULL;
+	workarounds_forget_change(&n->raft, &n->op->change);
 	node_op_end(n->op, TALLY_EFULL,
 	    "a majority has no disk space for the log; nothing changed");
 }
@@ -103,8 +97,7 @@ static void node_op_begun(struct node_op *op, int rc)
 		n->op = op;
 		return;
 	}
-	if (n->raft.legacy.change == &op->change)
-		n->raft.legacy.change = NULL;
+	workarounds_forget_change(&n->raft, &op->change);
 	switch (rc) {
 	case RAFT_NOTLEADER:
 		node_op_end(op, TALLY_ENOQUORUM, "this node is not the leader");

@@ -45,16 +45,10 @@ void node_failover_check(struct node *n)
 static void on_turn(uv_timer_t *h)
 {
 	struct node *n = h->data;
-	struct raft_io *io = &n->adapter.io;
 
 	node_failover_check(n);
-	if (!n->adapter.is_leader_gone)
-		return;
-	/* Expire the timer, whose randomized timeout is less than this. */
-	n->raft.election_timer_start =
-	    io->time(io) - 3 * (raft_time)n->raft.election_timeout;
-	n->adapter.tick(io);
-	n->adapter.on_step(n->adapter.arg);
+	if (n->adapter.is_leader_gone && raft_state(&n->raft) != RAFT_LEADER)
+		adapter_campaign(&n->adapter);
 }
 
 /* Count the voters other than the leader, and those that precede this node. */

@@ -146,10 +146,6 @@ static uint64_t node_pinned_log_max(const struct node *n)
 	return max < n->opts.pinned_log_bytes ? max : n->opts.pinned_log_bytes;
 }
 
-/* Take no snapshot during a configuration change: libraft may lose the previous
- * configuration if the change is rolled back. Take none while one is being
- * loaded for another node either: libraft could delete it meanwhile, and would
- * then send uninitialized memory (uv_snapshot.c, uvSnapshotGetWorkCb). */
 static bool node_may_snapshot(const struct node *n)
 {
 	bool is_forced =
@@ -158,8 +154,7 @@ static bool node_may_snapshot(const struct node *n)
 	if (!is_forced && node_is_pinned(n) &&
 	    n->adapter.append_bytes <= node_pinned_log_max(n))
 		return false;
-	return !n->raft.configuration_uncommitted_index &&
-	       !n->adapter.snapshot_loads &&
+	return workarounds_may_snapshot(&n->adapter) &&
 	       tally_clock_mono_ms() >= n->snapshot_not_before_ms;
 }
 

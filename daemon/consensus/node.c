@@ -32,7 +32,6 @@
 
 enum {
 	NODE_RAFT_INFLIGHT = 512,
-	NODE_LOG_CAPACITY_KIB = 4 << 10, /* below this: RAFT_NOSPACE */
 	NODE_INSTALL_MS = 3000,
 	NODE_CATCH_UP_MS = 60000, /* of one round of a promotion */
 };
@@ -78,11 +77,7 @@ static void node_on_elected(struct node *n)
 		restart_now(RESTART_INVALID, "the log is older than the store");
 	n->barrier.data = n;
 	n->barrier_busy = true;
-	/* If the first segment could not be allocated, libraft retries only
-	 * while an entry is waiting, so bypass the capacity check. */
-	raft_set_capacity_threshold(&n->raft, 0);
-	rc = raft_barrier(&n->raft, &n->barrier, on_barrier);
-	raft_set_capacity_threshold(&n->raft, NODE_LOG_CAPACITY_KIB);
+	rc = workarounds_barrier(&n->raft, &n->barrier, on_barrier);
 	if (rc) { /* tried again on the next tick */
 		n->barrier_busy = false;
 		return;
@@ -111,25 +106,6 @@ static void node_on_deposed(struct node *n)
 	n->opts.on_state(n->opts.arg);
 }
 
-/* Choose a new election timeout for each term and leader. libraft keeps its
- * first choice, so survivors tend to have long timeouts. Half of its range
- * suffices to avoid split votes. One heartbeat is added because other voters
- * may have received the last one later and would refuse.
- *
- * libraft also picks a timeout within a term, for a non-voter or a node with
- * pending writes; that choice is replaced too. */
-static void node_draw_timeout(struct node *n, bool is_due)
-{
-	unsigned *ms = &n->raft.follower_state.randomized_election_timeout;
-	unsigned least = n->raft.election_timeout;
-
-	if (raft_state(&n->raft) != RAFT_FOLLOWER ||
-	    (!is_due && *ms == n->drawn_ms))
-		return;
-	*ms = n->drawn_ms = least + n->raft.heartbeat_timeout +
-			    randombytes_uniform(least / 2 + 1);
-}
-
 /* Publish leadership changes after a Raft step. */
 static void node_check_leader(struct node *n)
 {
@@ -137,7 +113,6 @@ static void node_check_leader(struct node *n)
 	uint64_t term = raft_current_term(&n->raft);
 	const char *address;
 	raft_id leader;
-	bool is_new;
 
 	raft_leader(&n->raft, &leader, &address);
 	atomic_store(&n->leader_id, leader);
@@ -149,9 +124,7 @@ static void node_check_leader(struct node *n)
 	if (n->lead_term && !atomic_load(&n->ready_term) &&
 	    atomic_load(&n->marked_term) == n->lead_term)
 		node_on_ready(n);
-	is_new = leader != n->seen_leader || term != n->seen_term;
-	node_draw_timeout(n, is_new);
-	if (!is_new)
+	if (leader == n->seen_leader && term == n->seen_term)
 		return;
 	n->seen_leader = leader;
 	n->seen_term = term;
@@ -330,7 +303,7 @@ static void *node_main(void *arg)
 {
 	struct node *n = arg;
 
-	node_step(n); /* a single voter leads from the start */
+	adapter_step(&n->adapter); /* a single voter leads from the start */
 	(void)uv_run(&n->loop, UV_RUN_DEFAULT);
 	return NULL;
 }

@@ -19,6 +19,7 @@
 #include "daemon/util/disk_space.h"
 #include "daemon/consensus/budget.h"
 #include "daemon/consensus/pipeline.h"
+#include "daemon/consensus/workarounds.h"
 #include "offline/raftdir.h"
 
 enum {
@@ -177,7 +178,6 @@ struct node {
 	uint64_t barrier_index; /* barrier of lead_term */
 	uint64_t seen_leader;   /* at the last step */
 	uint64_t seen_term;
-	unsigned drawn_ms; /* randomized election timeout that we set */
 
 	/* fsm.c */
 	uint64_t applied; /* last index in the store or the apply queue */

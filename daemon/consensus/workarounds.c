@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Workarounds for defects in libraft 0.22.1. Each comment describes the defect,
+ * with libraft's file and function, and why the workaround is safe. Those that
+ * need the state of a peer or a write are in adapter_peer.c and adapter.c. */
 #include <config.h>
 
-#include "daemon/consensus/adapter.h"
+#include "daemon/consensus/workarounds.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -9,11 +12,10 @@
 #include "base/log.h"
 #include "base/mem.h"
 
-/* Workarounds for defects in libraft 0.22.1, most of them found by tests/sim.
- * See also adapter_peer.c. */
-
 /* configure checks this too, but does not run again after an upgrade. */
 _Static_assert(RAFT_VERSION_NUMBER == 2201, "libraft 0.22.1 is required");
+
+/* --- loading */
 
 static bool workaround_votes_alone(
     const struct raft_configuration *c, raft_id id)
@@ -30,11 +32,12 @@ static bool workaround_votes_alone(
 	return votes;
 }
 
-/* Return true if this node is the only voter in the last loaded
- * configuration. */
-static bool workaround_is_alone(const struct adapter *s,
-    const struct raft_snapshot *snapshot, const struct raft_entry *entries,
-    size_t n)
+/* A sole voter resumes leadership in its previous term (convert.c,
+ * convertToCandidate). A standby may hold entries of that term which the leader
+ * lost in a crash, and would mistake their replacements for them. Start a new
+ * term instead. */
+bool workarounds_needs_term(raft_id id, const struct raft_snapshot *snapshot,
+    const struct raft_entry *entries, size_t n)
 {
 	struct raft_configuration c;
 	bool is_alone;
@@ -44,75 +47,37 @@ static bool workaround_is_alone(const struct adapter *s,
 			continue;
 		if (raft_configuration_decode(&entries[i - 1].buf, &c))
 			return false; /* raft_start reports the error */
-		is_alone = workaround_votes_alone(&c, s->raft->id);
+		is_alone = workaround_votes_alone(&c, id);
 		raft_configuration_close(&c);
 		return is_alone;
 	}
-	return snapshot &&
-	       workaround_votes_alone(&snapshot->configuration, s->raft->id);
-}
-
-/* A sole voter resumes leadership in its previous term (convert.c,
- * convertToCandidate). A standby may hold entries of that term which the leader
- * lost in a crash, and would mistake their replacements for them. Start a new
- * term instead. */
-static int workaround_new_term(
-    struct raft_io *io, raft_term *term, raft_id *vote)
-{
-	struct adapter *s = list_of(io, struct adapter, io);
-	int rc = s->wrapped_set_term(io, *term + 1);
-
-	if (rc)
-		return rc;
-	*term += 1;
-	*vote = 0;
-	return 0;
+	return snapshot && workaround_votes_alone(&snapshot->configuration, id);
 }
 
 /* Entries loaded together share one allocation, which is freed twice if two
  * messages still reference it after compaction (log.c, logRelease). Give each
  * entry its own allocation. */
-static int workaround_load(struct raft_io *io, raft_term *term, raft_id *vote,
-    struct raft_snapshot **snapshot, raft_index *first,
-    struct raft_entry *entries[], size_t *n)
+void workarounds_unbatch(struct raft_entry *entries, size_t n)
 {
-	struct adapter *s = list_of(io, struct adapter, io);
-	int rc = s->load(io, term, vote, snapshot, first, entries, n);
 	void *batch = NULL;
 
-	if (rc)
-		return rc;
-	if (workaround_is_alone(s, *snapshot, *entries, *n))
-		rc = workaround_new_term(io, term, vote);
-	tally_assert(rc == 0); /* set_term ends the process */
-	s->disk_term = *term;
-	for (size_t i = 0; i < *n; i++) {
-		struct raft_entry *e = &(*entries)[i];
+	for (size_t i = 0; i < n; i++) {
+		struct raft_entry *e = &entries[i];
 		void *own = raft_malloc(e->buf.len + 1);
 
 		tally_assert(own && "out of memory");
 		memcpy(own, e->buf.base, e->buf.len);
 		e->buf.base = own;
+		/* The entries of a batch are consecutive. */
 		if (e->batch != batch)
 			raft_free(batch);
 		batch = e->batch;
 		e->batch = NULL;
 	}
 	raft_free(batch);
-	return 0;
 }
 
-/* libraft rewrites an unchanged term, clearing the vote, before it writes a
- * vote. A crash in between would forget the earlier vote, so skip that
- * write. */
-static int workaround_set_term(struct raft_io *io, raft_term term)
-{
-	struct adapter *s = list_of(io, struct adapter, io);
-	int rc = term == s->disk_term ? 0 : s->wrapped_set_term(io, term);
-
-	s->disk_term = rc ? s->disk_term : term;
-	return rc;
-}
+/* --- snapshots */
 
 struct workaround_get {
 	struct raft_io_snapshot_get req;
@@ -130,6 +95,7 @@ static void on_got(struct raft_io_snapshot_get *req,
 	struct workaround_get *g = req->data;
 	struct adapter *s = g->adapter;
 
+	tally_assert(s->snapshot_loads > 0);
 	s->snapshot_loads--;
 	if (status == 0) {
 		s->loaded_index = snapshot->index;
@@ -145,7 +111,7 @@ static void on_got(struct raft_io_snapshot_get *req,
 	free(g);
 }
 
-static int workaround_snapshot_get(struct raft_io *io,
+int workarounds_snapshot_get(struct raft_io *io,
     struct raft_io_snapshot_get *req, raft_io_snapshot_get_cb cb)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
@@ -157,7 +123,7 @@ static int workaround_snapshot_get(struct raft_io *io,
 	*g = (struct workaround_get){.adapter = s, .orig = req, .cb = cb};
 	g->req.data = g;
 	req->cb = cb;
-	rc = s->snapshot_get(io, &g->req, on_got);
+	rc = s->backend.snapshot_get(io, &g->req, on_got);
 	if (rc)
 		free(g);
 	else
@@ -165,11 +131,34 @@ static int workaround_snapshot_get(struct raft_io *io,
 	return rc;
 }
 
+bool workarounds_may_snapshot(const struct adapter *s)
+{
+	/* libraft records a configuration as committed in a later event than
+	 * the one that applies it, and may take a snapshot in between
+	 * (legacy.c, legacyHandleEvent). That would hold the previous
+	 * configuration. */
+	if (s->raft->configuration_uncommitted_index)
+		return false;
+	/* raft_uv could delete the snapshot that it is loading, and would then
+	 * send uninitialized memory (uv_snapshot.c, uvSnapshotGetWorkCb). */
+	return !s->snapshot_loads;
+}
+
+/* libraft dereferences NULL if a snapshot arrives while it is taking one
+ * (legacy.c, takeSnapshotCb), and leaks it while installing one. The leader
+ * sends it again after a timeout. */
+bool workarounds_may_install(const struct raft *r)
+{
+	return !r->legacy.snapshot_taking && !r->snapshot.installing;
+}
+
+/* --- sending */
+
 /* If a snapshot is taken while an older one is being loaded for sending, the
  * newer one is sent with the older term (legacy.c, legacyLoadSnapshotCb), and
  * the receiver's log never matches again. */
 static void workaround_snapshot(
-    struct adapter *s, struct raft_install_snapshot *p)
+    const struct adapter *s, struct raft_install_snapshot *p)
 {
 	if (p->last_index == s->loaded_index)
 		p->last_term = s->loaded_term;
@@ -179,7 +168,7 @@ static void workaround_snapshot(
  * the candidate never learns of a higher one. If only its log is long enough,
  * no leader is ever elected. */
 static void workaround_refusal(
-    struct adapter *s, struct raft_request_vote_result *p)
+    const struct adapter *s, struct raft_request_vote_result *p)
 {
 	raft_term term = raft_current_term(s->raft);
 
@@ -187,24 +176,19 @@ static void workaround_refusal(
 		p->term = term;
 }
 
-static int workaround_send(struct raft_io *io, struct raft_io_send *req,
-    const struct raft_message *m, raft_io_send_cb cb)
+void workarounds_correct_term(const struct adapter *s, struct raft_message *m)
 {
-	struct adapter *s = list_of(io, struct adapter, io);
-	struct raft_message to = *m;
-
 	if (m->type == RAFT_INSTALL_SNAPSHOT)
-		workaround_snapshot(s, &to.install_snapshot);
+		workaround_snapshot(s, &m->install_snapshot);
 	else if (m->type == RAFT_REQUEST_VOTE_RESULT)
-		workaround_refusal(s, &to.request_vote_result);
-	return s->wrapped_send(io, req, &to, cb);
+		workaround_refusal(s, &m->request_vote_result);
 }
 
 /* libraft replicates a configuration before it is durable locally. If only the
  * demoted voter has it when the leader crashes, that node neither campaigns nor
  * votes for a shorter log, and elections deadlock. Send a change to non-voters
  * only after it is committed. */
-bool workarounds_early(const struct raft *r, const struct raft_message *m)
+bool workarounds_is_early(const struct raft *r, const struct raft_message *m)
 {
 	const struct raft_append_entries *a = &m->append_entries;
 	const struct raft_configuration *c = &r->configuration;
@@ -218,13 +202,111 @@ bool workarounds_early(const struct raft *r, const struct raft_message *m)
 	return true;
 }
 
+/* --- receiving */
+
+/* A rolled-back majority can elect a second leader for a term, which corrupts
+ * libraft's memory (recv_append_entries.c treats a leader as a follower).
+ * Ignore it; the status exchange exposes the conflict. */
+bool workarounds_is_rival(struct adapter *s, const struct raft_message *m)
+{
+	raft_term term;
+
+	if (raft_state(s->raft) == RAFT_LEADER &&
+	    raft_current_term(s->raft) >= s->led_term) {
+		s->led_term = raft_current_term(s->raft);
+		s->led_by = s->raft->id;
+	}
+	if (m->type != RAFT_APPEND_ENTRIES && m->type != RAFT_INSTALL_SNAPSHOT)
+		return false;
+	term = m->type == RAFT_APPEND_ENTRIES ? m->append_entries.term
+					      : m->install_snapshot.term;
+	if (term > s->led_term || !s->led_by) {
+		s->led_term = term;
+		s->led_by = m->server_id;
+	}
+	return term == s->led_term && m->server_id != s->led_by;
+}
+
+/* Return the term of a committed entry, or 0 if it was compacted. Each record
+ * of the trail holds the last index of a term. */
+static raft_term workaround_term_at(
+    const struct raft_trail *t, raft_index index)
+{
+	if (index == t->snapshot.index)
+		return t->snapshot.term;
+	if (index <= t->offset)
+		return 0;
+	for (unsigned i = t->front; i != t->back; i = (i + 1) % t->size)
+		if (t->records[i].index >= index)
+			return t->records[i].term;
+	return 0;
+}
+
+/* libraft deems a conflict with a committed entry impossible, and frees the
+ * message twice (recv_append_entries.c and legacy.c, recvCb). It happens if a
+ * majority has lost data. */
+bool workarounds_contradicts(
+    const struct raft *r, const struct raft_append_entries *a)
+{
+	if (a->term < raft_current_term(r)) /* libraft rejects it */
+		return false;
+	for (unsigned i = 0;
+	     i <= a->n_entries && a->prev_log_index + i <= raft_commit_index(r);
+	     i++) {
+		raft_term own =
+		    workaround_term_at(&r->trail, a->prev_log_index + i);
+
+		if (own &&
+		    own != (i ? a->entries[i - 1].term : a->prev_log_term))
+			return true;
+	}
+	return false;
+}
+
+/* libraft treats entries already compacted into a snapshot as new, and then
+ * reads past their end (replication.c, checkConflictingEntries). Skipping them
+ * is safe because a snapshot holds only committed entries, which every later
+ * leader has too. */
+unsigned workarounds_skip_compacted(
+    const struct raft *r, struct raft_append_entries *a)
+{
+	const struct raft_trail *t = &r->trail;
+
+	if (a->prev_log_index >= t->offset)
+		return 0;
+	if (a->prev_log_index + a->n_entries > t->snapshot.index)
+		return (unsigned)(t->snapshot.index - a->prev_log_index);
+	if (a->n_entries) {
+		raft_free(a->entries[0].batch);
+		raft_free(a->entries);
+	}
+	a->entries = NULL;
+	a->n_entries = 0;
+	a->prev_log_index = t->snapshot.index;
+	a->prev_log_term = t->snapshot.term;
+	return 0;
+}
+
+/* A follower sets its commit index to the end of the message if the leader's is
+ * higher, even if that lowers it (replication.c, replicationAppend). Its next
+ * snapshot would then be older than the last, and have the configuration of a
+ * later index. Such a message can commit nothing, so withhold its index. */
+void workarounds_recv_entries(struct adapter *s, struct raft_message *m)
+{
+	struct raft_append_entries *a = &m->append_entries;
+
+	if (a->prev_log_index + a->n_entries < raft_commit_index(s->raft))
+		a->leader_commit = 0;
+	s->recv(&s->io, m);
+}
+
 /* A node unaware of its promotion refuses to vote, which can prevent any
  * election. Let it vote.
  *
  * A follower also refuses votes until its randomized timeout expires, which
  * prolongs failover. The minimum timeout suffices (Ongaro 2014, section
  * 4.2.3). */
-void workarounds_vote(struct adapter *s, struct raft_message *m)
+void workarounds_recv_vote(struct adapter *s, struct raft_message *m)
 {
 	const struct raft_configuration *c = &s->raft->configuration;
 	struct raft_server *own = NULL;
@@ -256,13 +338,12 @@ void workarounds_vote(struct adapter *s, struct raft_message *m)
  * into probe mode (timeout.c, checkContactQuorum). But it omits the heartbeat
  * if anything was sent within the last interval, so a healthy follower is
  * silent for one tick whenever writes pause. Send a heartbeat on every tick. */
-static void workaround_tick(struct raft_io *io)
+void workarounds_tick(struct adapter *s)
 {
-	struct adapter *s = list_of(io, struct adapter, io);
 	const unsigned heartbeat_ms = s->raft->heartbeat_timeout;
 
 	raft_set_heartbeat_timeout(s->raft, 0);
-	s->raft_tick(io);
+	s->tick(&s->io);
 	raft_set_heartbeat_timeout(s->raft, heartbeat_ms);
 }
 
@@ -305,88 +386,69 @@ static void workaround_end_probe(struct raft *r, const struct raft_message *m)
 		p->match_index--;
 }
 
-static void workaround_recv(struct raft_io *io, struct raft_message *m)
+void workarounds_recv_result(struct adapter *s, struct raft_message *m)
 {
-	struct adapter *s = list_of(io, struct adapter, io);
-
-	if (m->type == RAFT_APPEND_ENTRIES_RESULT)
-		workaround_end_probe(s->raft, m);
-	s->raft_recv(io, m);
+	workaround_end_probe(s->raft, m);
+	s->recv(&s->io, m);
 }
 
-static int workaround_start(struct raft_io *io, unsigned msecs,
-    raft_io_tick_cb tick, raft_io_recv_cb recv)
-{
-	struct adapter *s = list_of(io, struct adapter, io);
+/* --- the election timeout */
 
-	s->raft_tick = tick;
-	s->raft_recv = recv;
-	return s->wrapped_start(io, msecs, workaround_tick, workaround_recv);
+/* Choose a new election timeout for each term and leader. libraft keeps its
+ * first choice, so survivors tend to have long timeouts. Half of its range
+ * suffices to avoid split votes. One heartbeat is added because other voters
+ * may have received the last one later and would refuse.
+ *
+ * libraft also picks a timeout within a term, for a non-voter or a node with
+ * pending writes; that choice is replaced too. */
+void workarounds_draw_timeout(struct adapter *s)
+{
+	struct raft *r = s->raft;
+	unsigned *ms = &r->follower_state.randomized_election_timeout;
+	const raft_id leader = r->follower_state.current_leader.id;
+	const int least = (int)(r->election_timeout + r->heartbeat_timeout);
+
+	if (raft_state(r) != RAFT_FOLLOWER ||
+	    (*ms == s->drawn_ms && raft_current_term(r) == s->drawn_term &&
+		leader == s->drawn_leader))
+		return;
+	s->drawn_term = raft_current_term(r);
+	s->drawn_leader = leader;
+	*ms = s->drawn_ms = (unsigned)s->io.random(
+	    &s->io, least, least + (int)r->election_timeout / 2 + 1);
 }
 
-void workarounds_wrap(struct adapter *s)
+/* --- requests of the leader */
+
+/* libraft refuses entries until a majority has preallocated segments. But if
+ * the first allocation has failed, raft_uv retries it only while an entry is
+ * waiting, so a new leader would never write one. */
+int workarounds_barrier(
+    struct raft *r, struct raft_barrier *req, raft_barrier_cb cb)
 {
-	s->wrapped_start = s->io.start;
-	s->io.start = workaround_start;
-	s->load = s->io.load;
-	s->wrapped_set_term = s->io.set_term;
-	s->snapshot_get = s->io.snapshot_get;
-	s->wrapped_send = s->io.send;
-	s->io.load = workaround_load;
-	s->io.set_term = workaround_set_term;
-	s->io.snapshot_get = workaround_snapshot_get;
-	s->io.send = workaround_send;
+	const unsigned short threshold_kib = r->capacity_threshold;
+	int rc;
+
+	raft_set_capacity_threshold(r, 0);
+	rc = raft_barrier(r, req, cb);
+	raft_set_capacity_threshold(r, threshold_kib);
+	return rc;
 }
 
-/* Return the term of a committed entry, or 0 if it was compacted. Each record
- * of the trail holds the last index of a term. */
-static raft_term workaround_term_at(
-    const struct raft_trail *t, raft_index index)
+/* libraft retains the request of some changes that it has refused (legacy.c,
+ * raft_assign), and would use it after the caller has freed it. */
+void workarounds_forget_change(struct raft *r, const struct raft_change *req)
 {
-	if (index == t->snapshot.index)
-		return t->snapshot.term;
-	if (index <= t->offset)
-		return 0;
-	for (unsigned i = t->front; i != t->back; i = (i + 1) % t->size)
-		if (t->records[i].index >= index)
-			return t->records[i].term;
-	return 0;
+	if (r->legacy.change == req)
+		r->legacy.change = NULL;
 }
 
-bool workarounds_contradicts(
-    const struct raft *r, const struct raft_append_entries *a)
+/* libraft silently drops a promotion if a full disk prevents appending its
+ * entry (legacy.c, legacyCheckChangeRequest). The request then has neither a
+ * node that is catching up nor a configuration that awaits its commit. */
+bool workarounds_is_dropped(struct raft *r, const struct raft_change *req)
 {
-	if (a->term < raft_current_term(r)) /* libraft rejects it */
-		return false;
-	for (unsigned i = 0;
-	     i <= a->n_entries && a->prev_log_index + i <= raft_commit_index(r);
-	     i++) {
-		raft_term own =
-		    workaround_term_at(&r->trail, a->prev_log_index + i);
-
-		if (own &&
-		    own != (i ? a->entries[i - 1].term : a->prev_log_term))
-			return true;
-	}
-	return false;
-}
-
-unsigned workarounds_entries(
-    const struct raft *r, struct raft_append_entries *a)
-{
-	const struct raft_trail *t = &r->trail;
-
-	if (a->prev_log_index >= t->offset)
-		return 0;
-	if (a->prev_log_index + a->n_entries > t->snapshot.index)
-		return (unsigned)(t->snapshot.index - a->prev_log_index);
-	if (a->n_entries) {
-		raft_free(a->entries[0].batch);
-		raft_free(a->entries);
-	}
-	a->entries = NULL;
-	a->n_entries = 0;
-	a->prev_log_index = t->snapshot.index;
-	a->prev_log_term = t->snapshot.term;
-	return 0;
+	return r->legacy.change == req && raft_state(r) == RAFT_LEADER &&
+	       !r->leader_state.promotee_id &&
+	       !r->configuration_uncommitted_index;
 }

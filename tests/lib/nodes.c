@@ -617,7 +617,9 @@ void nodes_stop_ticks(void)
 
 void nodes_tick(struct node *n)
 {
-	tick(&n->adapter.io);
+	n->adapter.tick = tick;
+	workarounds_tick(&n->adapter);
+	n->adapter.tick = skip_tick;
 }
 
 /* --- the state */

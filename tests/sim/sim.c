@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/mem.h"
 #include "fsm/query.h"
@@ -27,12 +28,12 @@ void sim_violation(const char *fmt, ...)
 
 struct raft *sim_raft(unsigned i)
 {
-	return raft_fixture_get(&sim->raft, i);
+	return &sim->nodes[i].raft;
 }
 
 raft_time sim_now(void)
 {
-	return raft_fixture_time(&sim->raft);
+	return sim->io.now;
 }
 
 bool sim_is_running(unsigned i)
@@ -70,28 +71,67 @@ static void on_barrier(struct raft_barrier *req, int status)
 	free(req);
 }
 
-/* Runs after every server step, mirroring the daemon. */
-static void on_step(unsigned i)
+static void sim_check_leader(const struct raft *r)
 {
-	struct sim_node *n = &sim->nodes[i];
-	struct raft *r = sim_raft(i);
+	const raft_term term = raft_current_term(r);
+
+	tally_assert(term < SIM_TERMS_MAX);
+	SIM_CHECK(!sim->leaders[term] || sim->leaders[term] == r->id,
+	    "nodes %llu and %llu lead term %llu", sim->leaders[term], r->id,
+	    term);
+	sim->leaders[term] = r->id;
+}
+
+/* A new leader appends a barrier, as in the daemon. */
+static void on_step(void *arg)
+{
+	struct sim_node *n = arg;
+	struct raft *r = &n->raft;
 	struct raft_barrier *b;
 
-	if (!sim_is_running(i))
-		return;
-	if (n->is_fetching && n->fetch_due <= sim_now())
-		node_fetch(n);
-	if (raft_state(r) != RAFT_LEADER ||
+	if (!sim_is_running(n->index) || raft_state(r) != RAFT_LEADER ||
 	    n->barrier_term == raft_current_term(r))
 		return;
+	sim_check_leader(r);
 	SIM_CHECK(n->applied <= raft_last_index(r),
-	    "node %u is the leader, but its store is ahead of its log", i + 1);
-	n->barrier_term = raft_current_term(r);
+	    "node %u is the leader, but its store is ahead of its log",
+	    n->index + 1);
 	b = tally_new(struct raft_barrier);
 	b->data = n;
-	if (raft_barrier(r, b, on_barrier))
+	if (workarounds_barrier(r, b, on_barrier)) {
 		free(b);
+		return;
+	}
+	n->barrier_term = raft_current_term(r);
+	n->barrier_index = b->index;
 	sim->stats.elections++;
+}
+
+static void on_tick(void *arg)
+{
+	struct sim_node *n = arg;
+
+	if (n->is_fetching && n->fetch_due <= sim_now())
+		node_fetch(n);
+	if (n->gone_until <= sim_now())
+		n->adapter.is_leader_gone = false;
+}
+
+static void on_append(void *arg)
+{
+	(void)arg;
+}
+
+/* The daemon publishes these numbers to its other threads. */
+static void on_number(uint64_t term_or_index, void *arg)
+{
+	(void)term_or_index;
+	(void)arg;
+}
+
+static void on_stream(unsigned to, unsigned from, char out[SIMIO_ADDRESS_LEN])
+{
+	adapter_new_stream(&sim->nodes[to].adapter, from + 1, out);
 }
 
 static bool sim_leads(unsigned i)
@@ -100,6 +140,20 @@ static bool sim_leads(unsigned i)
 
 	return sim_is_running(i) && raft_state(r) == RAFT_LEADER &&
 	       sim->nodes[i].ready_term == raft_current_term(r);
+}
+
+/* Send node j the commit index without waiting for a heartbeat. */
+static void sim_announce(unsigned leader, unsigned j)
+{
+	struct sim_node *n = &sim->nodes[leader];
+	raft_index index;
+
+	if (!sim_leads(leader) || j == leader ||
+	    raft_match_index(&n->raft, j + 1, &index))
+		return;
+	index = MIN(index, raft_commit_index(&n->raft));
+	if (index >= n->barrier_index)
+		adapter_announce_commit(&n->adapter, j + 1, index);
 }
 
 /* --- Fault injection */
@@ -129,19 +183,36 @@ static void sim_settings(unsigned i)
 	raft_set_install_snapshot_timeout(r, 3000);
 }
 
-static void sim_stop(unsigned i)
+/* Create what a process has in memory before raft_start. */
+static void sim_boot(unsigned i)
 {
 	struct sim_node *n = &sim->nodes[i];
-	struct raft *r = sim_raft(i);
-	struct raft_io *io = r->io;
 	char address[8];
 
-	simio_crash(&sim->io, i);
-	raft_close(r, NULL);
-	node_crash(n, gen_below(&sim->gen, 2));
+	n->adapter = (struct adapter){.dir = n->dir,
+	    .applied = &n->applied,
+	    .on_tick = on_tick,
+	    .on_step = on_step,
+	    .on_append = on_append,
+	    .on_term = on_number,
+	    .on_announce = on_number,
+	    .can_accept = node_may_accept,
+	    .arg = n};
+	simio_attach(&sim->io, i, &n->adapter.io);
+	adapter_wrap(&n->adapter, &n->raft);
 	(void)snprintf(address, sizeof(address), "%u", i + 1);
-	tally_assert(raft_init(r, io, &n->vtable, i + 1, address) == 0);
+	n->raft = (struct raft){0};
+	tally_assert(raft_init(&n->raft, &n->adapter.io, &n->vtable, i + 1,
+			 address) == 0);
 	sim_settings(i);
+}
+
+static void sim_stop(unsigned i)
+{
+	simio_crash(&sim->io, i);
+	raft_close(sim_raft(i), NULL);
+	node_crash(&sim->nodes[i], gen_below(&sim->gen, 2));
+	sim_boot(i);
 	sim->stats.crashes++;
 }
 
@@ -150,6 +221,7 @@ static void sim_start(unsigned i)
 	node_open(&sim->nodes[i]);
 	tally_assert(raft_start(sim_raft(i)) == 0);
 	simio_up(&sim->io, i);
+	adapter_step(&sim->nodes[i].adapter);
 }
 
 static void sim_stop_or_start(unsigned i)
@@ -194,6 +266,7 @@ static void sim_heal(void)
 		s->net_ms = 10;
 		s->loss = 0;
 		s->hang_until = 0;
+		sim->nodes[i].busy_until = 0;
 	}
 }
 
@@ -201,6 +274,9 @@ static void sim_heal(void)
 
 static void on_change(struct raft_change *req, int status)
 {
+	struct sim_node *n = req->data;
+
+	n->change = NULL;
 	if (status == 0)
 		sim->stats.changes++;
 	free(req);
@@ -222,8 +298,8 @@ static bool sim_may_change(struct raft *r)
 	const struct raft_configuration *c = &r->configuration;
 	raft_index match;
 
-	if (r->legacy.change || r->configuration_uncommitted_index ||
-	    raft_transferee(r))
+	if (sim->nodes[r->id - 1].change ||
+	    r->configuration_uncommitted_index || raft_transferee(r))
 		return false;
 	for (unsigned i = 0; i < c->n; i++)
 		if (c->servers[i].role == RAFT_VOTER &&
@@ -252,7 +328,8 @@ static void sim_change(unsigned leader, unsigned j)
 	    (s && s->role == role))
 		return;
 	(void)snprintf(address, sizeof(address), "%u", j + 1);
-	req = tally_new(struct raft_change);
+	req = sim->nodes[leader].change = tally_new(struct raft_change);
+	req->data = &sim->nodes[leader];
 	if (!s)
 		rc = raft_add(r, req, j + 1, address, on_change);
 	else if (gen_below(&sim->gen, 4) == 0)
@@ -260,9 +337,8 @@ static void sim_change(unsigned leader, unsigned j)
 	else
 		rc = raft_assign(r, req, j + 1, role, on_change);
 	if (rc) {
-		if (r->legacy.change == req)
-			r->legacy.change = NULL;
-		free(req);
+		workarounds_forget_change(r, req);
+		on_change(req, rc);
 	}
 }
 
@@ -284,11 +360,16 @@ static void sim_transfer(unsigned leader)
 
 /* --- one seed */
 
-/* Redraw the election timeout, which the fixture never changes. */
-static void sim_roll(unsigned i)
+/* A follower believes, rightly or not, that the leader's process has ended. */
+static void sim_suspect(unsigned i)
 {
-	raft_fixture_set_randomized_election_timeout(
-	    &sim->raft, i, 1000 + gen_below(&sim->gen, 999));
+	struct sim_node *n = &sim->nodes[i];
+
+	if (!sim_is_running(i) || raft_state(&n->raft) == RAFT_LEADER)
+		return;
+	n->adapter.is_leader_gone = true;
+	n->gone_until = sim_now() + n->raft.election_timeout;
+	adapter_campaign(&n->adapter);
 }
 
 /* Half of the time, the other nodes are healthy and make progress. */
@@ -327,8 +408,10 @@ static void sim_trouble(unsigned i, unsigned j, uint32_t what)
 	else if (what < 82)
 		sim->nodes[i].skew_ms = (int64_t)gen_below(g, 2000) - 1000;
 	else if (what < 86)
-		sim_roll(i);
-	else if (what < 90)
+		sim_suspect(i);
+	else if (what < 88)
+		sim->nodes[i].busy_until = sim_now() + gen_below(g, 3000);
+	else if (what < 91)
 		node_commit(&sim->nodes[i]);
 	else if (what < 97)
 		sim_settings(i);
@@ -339,7 +422,7 @@ static void sim_trouble(unsigned i, unsigned j, uint32_t what)
 static void sim_steps(uint32_t n)
 {
 	while (n-- && !sim->violation[0]) {
-		raft_fixture_step(&sim->raft);
+		simio_step(&sim->io);
 		if (gen_below(&sim->gen, 3) == 0)
 			read_event();
 	}
@@ -373,6 +456,7 @@ static void sim_event(void)
 			if (sim_leads(i))
 				sim_propose(&sim->nodes[i],
 				    1 + gen_below(g, SIM_OPS_MAX - 1));
+	sim_announce(i, j);
 	if (what == 98)
 		sim_transfer(i);
 	else if (what >= 90)
@@ -384,7 +468,6 @@ static void sim_event(void)
 static void sim_found(uint64_t seed, enum sim_flaw flaw)
 {
 	struct raft_configuration conf;
-	unsigned founders;
 
 	sim = tally_new(struct sim);
 	sim->flaw = flaw;
@@ -392,40 +475,25 @@ static void sim_found(uint64_t seed, enum sim_flaw flaw)
 	sim->gen.peek = sim_peek;
 	sim->gen.has_foreign_keys = true;
 	sim->trouble = 3 + gen_below(&sim->gen, 25);
-	founders = gen_below(&sim->gen, 3) ? SIM_FOUNDERS_MAX : 1;
-	tally_assert(raft_fixture_init(&sim->raft) == 0);
-	simio_init(&sim->io, &sim->raft, &sim->gen);
-	sim->io.on_install = node_on_install;
-	sim->io.on_step = on_step;
+	sim->founders = gen_below(&sim->gen, 3) ? SIM_FOUNDERS_MAX : 1;
+	simio_init(&sim->io, &sim->gen);
+	sim->io.on_stream = on_stream;
 	for (unsigned i = 0; i < SIM_CLIENTS; i++)
 		client_init(&sim->clients[i], i);
 	raft_configuration_init(&conf);
 	for (unsigned i = 0; i < SIM_NODES; i++) {
-		char address[8];
-
 		node_init(&sim->nodes[i], i);
-		tally_assert(
-		    raft_fixture_grow(&sim->raft, &sim->nodes[i].vtable) == 0);
-		simio_add(&sim->io);
-		sim_settings(i);
-		(void)snprintf(address, sizeof(address), "%u", i + 1);
-		if (i < founders)
-			tally_assert(raft_configuration_add(&conf, i + 1,
-					 address, RAFT_VOTER) == 0);
+		sim_boot(i);
+		if (i < sim->founders)
+			tally_assert(
+			    raft_configuration_add(&conf, i + 1,
+				sim_raft(i)->address, RAFT_VOTER) == 0);
 	}
-	for (unsigned i = 0; i < SIM_NODES; i++) {
-		if (i < founders)
-			tally_assert(raft_bootstrap(sim_raft(i), &conf) == 0);
-		/* The fixture copies a stable leader's log; prevent it from
-		 * detecting one. */
-		for (unsigned j = 0; j < SIM_NODES; j++)
-			if (i != j)
-				raft_fixture_saturate(&sim->raft, i, j);
-	}
+	for (unsigned i = 0; i < sim->founders; i++)
+		tally_assert(raft_bootstrap(sim_raft(i), &conf) == 0);
 	raft_configuration_close(&conf);
-	tally_assert(raft_fixture_start(&sim->raft) == 0);
 	for (unsigned i = 0; i < SIM_NODES; i++)
-		simio_up(&sim->io, i);
+		sim_start(i);
 }
 
 /* Return true if all members have applied the leader's whole log. */
@@ -501,15 +569,16 @@ static void sim_settle(void)
 			if (sim_leads(i))
 				sim_propose(&sim->nodes[i], 0);
 		sim_steps(10);
-		if (gen_below(&sim->gen, 20) == 0)
-			sim_roll(gen_below(&sim->gen, SIM_NODES));
 		SIM_CHECK(sim_now() < end, "the cluster does not converge");
 	}
 }
 
 static void sim_end(void)
 {
-	raft_fixture_close(&sim->raft);
+	for (unsigned i = 0; i < SIM_NODES; i++) {
+		simio_crash(&sim->io, i);
+		raft_close(sim_raft(i), NULL);
+	}
 	simio_fini(&sim->io);
 	for (unsigned i = 0; i < SIM_NODES; i++)
 		node_fini(&sim->nodes[i]);

@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A deterministic cluster simulation: libraft on simio, real stores and state
- * machines, and retrying clients, all driven by one seed. Invariants:
+ * A deterministic cluster simulation, driven by one seed. Each node runs the
+ * daemon's own libraft, raft_io adapter, workarounds, state machine and store
+ * on simio. The rest of the daemon is a model: proposals, snapshot transfer,
+ * reads, and the choice of membership changes. Invariants:
  *
+ * - A term has at most one leader, and a node casts one vote in it.
+ * - A node's snapshot is never replaced by an older one.
  * - All nodes have the same entry, results and state hash at each index.
  * - An acknowledged operation is applied exactly once, a rejected one never.
  * - A read confirmed by a majority sees all earlier acknowledged writes.

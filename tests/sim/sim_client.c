@@ -181,7 +181,7 @@ void sim_propose(struct sim_node *n, uint32_t n_random)
 	struct sim_batch *b;
 	struct raft_buffer buf;
 	struct tally_buf e;
-	int64_t now_ms = (int64_t)sim_now() + 10000 + n->skew_ms;
+	int64_t now_ms = (int64_t)sim_now() + n->skew_ms;
 	uint32_t n_ops;
 
 	b = tally_new(struct sim_batch);

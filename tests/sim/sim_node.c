@@ -103,7 +103,7 @@ void node_crash(struct sim_node *n, bool is_cut)
 	n->may_lose_commit = false;
 	n->is_fetching = false;
 	n->ready_term = n->barrier_term = 0;
-	n->pinned_until = 0;
+	n->pinned_until = n->busy_until = 0;
 	n->seq = 0;
 }
 
@@ -138,6 +138,7 @@ void node_fetch(struct sim_node *n)
 	n->is_fetching = false;
 	if (!sim_is_running(n->fetch_from))
 		return;
+	node_commit(from);
 	tally_assert(store_begin_read(from->store, &t) == 0);
 	index = store_state(t)->applied_index;
 	store_abort(t);
@@ -151,16 +152,15 @@ void node_fetch(struct sim_node *n)
 	sim->stats.copies++;
 }
 
-/* As in the daemon, fetch the store before libraft installs the snapshot. */
-bool node_on_install(unsigned to, unsigned from, raft_index index)
+/* As in the daemon, fetch the store before libraft installs a snapshot, and
+ * before a joining node receives its first entry. */
+bool node_may_accept(uint64_t from_id, uint64_t need, void *arg)
 {
-	struct sim_node *n = &sim->nodes[to];
+	const unsigned from = (unsigned)from_id - 1;
+	struct sim_node *n = arg;
 
-	if (sim_raft(to)->legacy.snapshot_taking ||
-	    sim_raft(to)->snapshot.installing)
-		return false;
-	if (index <= n->applied)
-		return true;
+	if (need <= n->applied || (need == 1 && n->index < sim->founders))
+		return n->busy_until <= sim_now();
 	if (!n->is_fetching) {
 		n->is_fetching = true;
 		n->fetch_from = from;
@@ -317,11 +317,9 @@ static int on_snapshot(
 	uint64_t index = raft_last_applied(sim_raft(n->index));
 	uint8_t *d;
 
-	/* While a configuration is uncommitted, libraft may snapshot an older
-	 * one. */
 	if (sim->io.servers[n->index].is_frozen ||
 	    n->pinned_until > sim_now() ||
-	    sim_raft(n->index)->configuration_uncommitted_index)
+	    !workarounds_may_snapshot(&n->adapter))
 		return RAFT_BUSY;
 	if (index > n->applied) {
 		if (!n->txn)
@@ -365,7 +363,6 @@ void node_init(struct sim_node *n, unsigned index)
 	};
 	n->dir = run_tmpdir();
 	list_init(&n->batches);
-	node_open(n);
 }
 
 void node_fini(struct sim_node *n)

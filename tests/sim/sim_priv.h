@@ -6,9 +6,9 @@
 #define TALLY_TESTS_SIM_PRIV_H
 
 #include <raft.h>
-#include <raft/fixture.h>
 #include <stdbool.h>
 
+#include "daemon/consensus/workarounds.h"
 #include "fsm/fsm.h"
 #include "fsm/history/history.h"
 #include "lib/audit.h"
@@ -24,6 +24,7 @@ enum {
 	SIM_CLIENT_OPS_MAX = 60,
 	SIM_STEPS = 600,
 	SIM_ENTRIES_MAX = 8192,
+	SIM_TERMS_MAX = 4096,
 	SIM_OPS_MAX = 5,
 	SIM_HEAL_MS = 240000,
 	SIM_MAP_BYTES = 256 << 20,
@@ -55,6 +56,8 @@ struct sim_client {
 
 struct sim_node {
 	unsigned index;
+	struct raft raft;
+	struct adapter adapter;
 	struct raft_fsm vtable;
 	struct raft_tracer tracer; /* with $TEST_SIM_TRACE */
 	char *dir;
@@ -67,8 +70,12 @@ struct sim_node {
 	uint64_t seq;          /* reset on restart, as in tallyd */
 	struct list batches;
 	raft_term barrier_term;
+	raft_index barrier_index;
 	raft_term ready_term;
-	bool is_fetching; /* snapshot transfer */
+	struct raft_change *change; /* in progress, or NULL */
+	raft_time gone_until;       /* ends adapter.is_leader_gone */
+	raft_time busy_until;       /* its apply queue is full */
+	bool is_fetching;           /* snapshot transfer */
 	unsigned fetch_from;
 	raft_time fetch_due;
 	raft_time pinned_until; /* no compaction during a transfer */
@@ -97,11 +104,12 @@ struct sim_read {
 
 struct sim {
 	enum sim_flaw flaw;
-	struct raft_fixture raft;
 	struct simio io;
 	struct gen gen;
-	uint32_t trouble; /* of 100 events */
+	uint32_t trouble;  /* of 100 events */
+	unsigned founders; /* the first nodes are the initial voters */
 	struct sim_node nodes[SIM_NODES];
+	raft_id leaders[SIM_TERMS_MAX]; /* by term */
 	struct sim_client clients[SIM_CLIENTS];
 	struct sim_entry log[SIM_ENTRIES_MAX];
 	uint64_t last;     /* highest index executed anywhere */
@@ -134,7 +142,8 @@ void node_open(struct sim_node *n);
 void node_crash(struct sim_node *n, bool is_cut);
 void node_commit(struct sim_node *n);
 void node_fetch(struct sim_node *n);
-bool node_on_install(unsigned to, unsigned from, raft_index index);
+/* Implements adapter.can_accept. */
+bool node_may_accept(uint64_t from_id, uint64_t need, void *arg);
 /* Replay the log into a new store and the model, and return the digest. */
 void node_replay(uint8_t out[AUDIT_DIGEST_LEN]);
 /* Digest a store after normalizing its applied index. */

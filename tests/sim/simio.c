@@ -27,6 +27,7 @@ struct simop {
 	raft_index index;               /* TRUNCATE */
 	struct simio_snapshot snapshot; /* PUT */
 	unsigned trailing;
+	int status; /* SENT */
 	union {
 		struct raft_io_append *append;
 		struct raft_io_snapshot_put *put;
@@ -45,23 +46,23 @@ struct simio_message {
 	struct list node;
 	unsigned from;
 	unsigned to;
+	unsigned stream;
 	raft_time due;
 	struct raft_message m;
 };
 
-static struct simio *the_net; /* raft_io's impl belongs to the fixture */
+enum {
+	SIMIO_START_MS = 10000,
+	SIMIO_CAPACITY_KIB = 16 << 10, /* two preallocated segments */
+};
+
+/* Runs the callbacks of finished requests. raft_uv calls it on every iteration
+ * of its loop. It is not public, but the static library has it. */
+void LegacyFireCompletedRequests(struct raft *r);
 
 static struct simio_server *simio_of(struct raft_io *io)
 {
-	for (unsigned i = 0; i < the_net->n; i++)
-		if (the_net->servers[i].io == io)
-			return &the_net->servers[i];
-	ck_abort_msg("unknown server");
-}
-
-static raft_time simio_now(const struct simio *s)
-{
-	return raft_fixture_time(s->fixture);
+	return io->impl;
 }
 
 /* --- copies, in memory that libraft may free */
@@ -175,6 +176,9 @@ static void disk_cut_head(struct simio_disk *d, raft_index index)
 static void disk_put(
     struct simio_disk *d, struct simio_snapshot *s, unsigned trailing)
 {
+	RUN_MUST_MSG(s->index >= d->snapshot.index,
+	    "snapshot %llu replaces snapshot %llu", s->index,
+	    d->snapshot.index);
 	simio_snapshot_free(&d->snapshot);
 	d->snapshot = *s;
 	s->index = 0;
@@ -232,11 +236,10 @@ static void simop_end(struct simio_server *s, struct simop *op, int status)
 		op->cb.put(op->req.put, status);
 		break;
 	case SIMOP_GET: /* see tests/fault/snapshot_load.sh for failures */
-		s->loaded = s->disk.snapshot.term;
 		op->cb.get(op->req.get, simio_snapshot(&s->disk.snapshot), 0);
 		break;
 	case SIMOP_SENT:
-		op->cb.send(op->req.send, status);
+		op->cb.send(op->req.send, status ? status : op->status);
 		break;
 	case SIMOP_TRUNCATE:
 		break;
@@ -254,7 +257,7 @@ static struct simop *simop_of(struct list *n)
 static struct simop *simop_new(struct simio_server *s, enum simop_kind kind)
 {
 	struct simop *op = tally_new(struct simop);
-	raft_time due = simio_now(s->net);
+	raft_time due = s->net->now;
 
 	if (kind != SIMOP_SENT)
 		due += gen_below(s->net->gen, 2 * s->disk_ms + 1);
@@ -299,6 +302,24 @@ static bool simio_may_write(struct simio_server *s)
 
 /* --- raft_io */
 
+static int io_init(struct raft_io *io, raft_id id, const char *address)
+{
+	(void)address;
+	RUN_MUST(id == simio_of(io)->index + 1);
+	return 0;
+}
+
+static raft_time io_time(struct raft_io *io)
+{
+	return simio_of(io)->net->now;
+}
+
+static int io_random(struct raft_io *io, int min, int max)
+{
+	return min +
+	       (int)gen_below(simio_of(io)->net->gen, (uint32_t)(max - min));
+}
+
 static int io_start(struct raft_io *io, unsigned msecs, raft_io_tick_cb tick,
     raft_io_recv_cb recv)
 {
@@ -306,71 +327,22 @@ static int io_start(struct raft_io *io, unsigned msecs, raft_io_tick_cb tick,
 
 	s->tick = tick;
 	s->recv = recv;
-	s->next_tick = simio_now(s->net) + gen_below(s->net->gen, msecs);
+	s->tick_ms = msecs;
+	s->next_tick = s->net->now + gen_below(s->net->gen, msecs);
 	return 0;
-}
-
-static bool conf_is_alone(const struct raft_configuration *c, raft_id id)
-{
-	bool votes = false;
-
-	for (unsigned i = 0; i < c->n; i++) {
-		if (c->servers[i].role != RAFT_VOTER)
-			continue;
-		if (c->servers[i].id != id)
-			return false;
-		votes = true;
-	}
-	return votes;
-}
-
-/* Return true if this is the only voter in its latest configuration. */
-static bool disk_is_alone(const struct simio_disk *d, raft_id id)
-{
-	struct raft_configuration c;
-	bool is_alone;
-
-	for (unsigned i = d->n; i; i--) {
-		if (d->entries[i - 1].type != RAFT_CHANGE)
-			continue;
-		RUN_MUST(
-		    raft_configuration_decode(&d->entries[i - 1].buf, &c) == 0);
-		is_alone = conf_is_alone(&c, id);
-		raft_configuration_close(&c);
-		return is_alone;
-	}
-	return d->snapshot.index && conf_is_alone(&d->snapshot.conf, id);
 }
 
 static int io_load(struct raft_io *io, raft_term *term, raft_id *vote,
     struct raft_snapshot **snapshot, raft_index *first,
     struct raft_entry *entries[], size_t *n)
 {
-	struct simio_server *s = simio_of(io);
-	struct simio_disk *d = &s->disk;
+	const struct simio_disk *d = &simio_of(io)->disk;
 
-	/* Mirrors the adapter: libraft 0.22.1 lets a sole voter lead its
-	 * previous term again, although followers may hold entries of that term
-	 * that it has lost. */
-	if (disk_is_alone(d, s->index + 1)) {
-		d->term++;
-		d->vote = 0;
-	}
 	*term = d->term;
 	*vote = d->vote;
 	*snapshot = d->snapshot.index ? simio_snapshot(&d->snapshot) : NULL;
 	*first = d->first;
-	/* No batch, as the adapter does: libraft 0.22.1 frees one twice if two
-	 * messages with parts of it outlive the log. */
-	*entries = d->n ? simio_alloc(d->n * sizeof(**entries)) : NULL;
-	for (unsigned i = 0; i < d->n; i++) {
-		struct raft_entry *e = &(*entries)[i];
-
-		*e = d->entries[i];
-		e->batch = NULL;
-		e->buf.base = simio_alloc(e->buf.len);
-		memcpy(e->buf.base, d->entries[i].buf.base, e->buf.len);
-	}
+	*entries = simio_copy_entries(d->entries, d->n);
 	*n = d->n;
 	return 0;
 }
@@ -477,15 +449,16 @@ static void simio_transmit(
 
 	m->from = s->index;
 	m->to = (unsigned)message->server_id - 1;
-	m->due =
-	    simio_now(s->net) + 1 + gen_below(s->net->gen, 2 * s->net_ms + 1);
+	m->stream = s->net->links[m->from][m->to].opened;
+	m->due = s->net->now + 1 + gen_below(s->net->gen, 2 * s->net_ms + 1);
 	/* In order, as in a stream. */
 	list_each(i, &s->net->messages)
 	{
 		const struct simio_message *o =
 		    list_of(i, struct simio_message, node);
 
-		if (o->from == m->from && o->to == m->to && o->due > m->due)
+		if (o->from == m->from && o->to == m->to &&
+		    o->stream == m->stream && o->due > m->due)
 			m->due = o->due;
 	}
 	m->m = *message;
@@ -494,49 +467,33 @@ static void simio_transmit(
 		    simio_copy_entries(message->append_entries.entries,
 			message->append_entries.n_entries);
 	if (m->m.type == RAFT_INSTALL_SNAPSHOT) {
-		/* Mirrors the adapter: if a newer snapshot was loaded than
-		 * intended, libraft 0.22.1 sends the older one's term. */
-		p->last_term = s->loaded;
 		simio_copy_conf(&message->install_snapshot.conf, &p->conf);
 		p->data.base = simio_alloc(p->data.len);
 		memcpy(p->data.base, message->install_snapshot.data.base,
 		    p->data.len);
 	}
-	/* Mirrors the adapter: a pre-vote rejection carries the real term. */
-	if (m->m.type == RAFT_REQUEST_VOTE_RESULT &&
-	    m->m.request_vote_result.pre_vote &&
-	    !m->m.request_vote_result.vote_granted &&
-	    m->m.request_vote_result.term < s->disk.term)
-		m->m.request_vote_result.term = s->disk.term;
 	list_add_tail(&s->net->messages, &m->node);
-}
-
-/* As the adapter does (workarounds_early). */
-static bool simio_is_early(const struct raft *r, const struct raft_message *m)
-{
-	const struct raft_append_entries *a = &m->append_entries;
-	const struct raft_configuration *c = &r->configuration;
-	raft_index change = r->configuration_uncommitted_index;
-
-	if (m->type != RAFT_APPEND_ENTRIES || !a->n_entries || !change ||
-	    a->prev_log_index + a->n_entries < change)
-		return false;
-	for (unsigned i = 0; i < c->n; i++)
-		if (c->servers[i].id == m->server_id)
-			return c->servers[i].role != RAFT_VOTER;
-	return true;
 }
 
 static int io_send(struct raft_io *io, struct raft_io_send *req,
     const struct raft_message *message, raft_io_send_cb cb)
 {
 	struct simio_server *s = simio_of(io);
-	struct simop *op = simop_new(s, SIMOP_SENT);
+	const bool is_lost = gen_below(s->net->gen, 100) < s->loss;
+	/* Usually the sender does not notice, and otherwise at once or later.
+	 */
+	const uint32_t how = is_lost ? gen_below(s->net->gen, 8) : UINT32_MAX;
+	struct simop *op;
 
+	if (how < 2)
+		s->net->links[s->index][message->server_id - 1].opened++;
+	if (how == 0)
+		return RAFT_IOERR;
+	op = simop_new(s, SIMOP_SENT);
 	op->req.send = req;
 	op->cb.send = cb;
-	if (!s->is_frozen && s->is_up && !simio_is_early(io->data, message) &&
-	    gen_below(s->net->gen, 100) >= s->loss)
+	op->status = how == 1 ? RAFT_IOERR : 0;
+	if (!s->is_frozen && !is_lost)
 		simio_transmit(s, message);
 	return 0;
 }
@@ -554,7 +511,7 @@ static void io_close(struct raft_io *io, raft_io_close_cb cb)
 
 static void simio_work(struct simio_server *s)
 {
-	raft_time now = simio_now(s->net);
+	raft_time now = s->net->now;
 	bool again = true;
 
 	while (again && simio_is_well(s->net, s->index)) {
@@ -570,112 +527,31 @@ static void simio_work(struct simio_server *s)
 		}
 	}
 	if (simio_is_well(s->net, s->index) && s->next_tick <= now) {
-		s->next_tick +=
-		    s->io->data
-			? ((struct raft *)s->io->data)->heartbeat_timeout
-			: 0;
+		s->next_tick = now + s->tick_ms;
 		s->tick(s->io);
 	}
-	s->net->on_step(s->index);
-}
-
-/* Deliver entries [from, to) as a separate message. */
-static void simio_recv_piece(struct simio_server *to,
-    const struct raft_message *m, unsigned from, unsigned end)
-{
-	const struct raft_append_entries *a = &m->append_entries;
-	struct raft_message piece = *m;
-	struct raft_append_entries *b = &piece.append_entries;
-
-	b->prev_log_index = a->prev_log_index + from;
-	if (from)
-		b->prev_log_term = a->entries[from - 1].term;
-	b->n_entries = end - from;
-	b->entries = simio_copy_entries(a->entries + from, b->n_entries);
-	to->recv(to->io, &piece);
-}
-
-/* Mirrors two libraft 0.22.1 workarounds: it assigns a membership change the
- * index of the message's first entry, and it treats already compacted entries
- * from index 1 as new. */
-static void simio_recv_entries(struct simio_server *to, struct raft_message *m)
-{
-	const struct raft_trail *t = &((struct raft *)to->io->data)->trail;
-	struct raft_append_entries *a = &m->append_entries;
-	unsigned from = 0;
-
-	if (a->prev_log_index < t->offset) {
-		if (a->prev_log_index + a->n_entries <= t->snapshot.index) {
-			simio_free_entries(a->entries);
-			a->entries = NULL;
-			a->n_entries = 0;
-			a->prev_log_index = t->snapshot.index;
-			a->prev_log_term = t->snapshot.term;
-		} else {
-			from =
-			    (unsigned)(t->snapshot.index - a->prev_log_index);
-		}
-	}
-	for (unsigned i = from + 1; i < a->n_entries; i++) {
-		if (a->entries[i].type != RAFT_CHANGE)
-			continue;
-		simio_recv_piece(to, m, from, i);
-		from = i;
-	}
-	simio_recv_piece(to, m, from, a->n_entries);
-	simio_free_entries(a->entries);
-}
-
-/* Mirrors the adapter: a node that has not learned of its promotion still votes
- * if it has no leader. */
-static void simio_recv_vote(struct simio_server *to, struct raft_message *m)
-{
-	struct raft *r = to->io->data;
-	const struct raft_configuration *c = &r->configuration;
-	struct raft_server *own = NULL;
-	int role;
-
-	for (unsigned i = 0; i < c->n; i++)
-		if (c->servers[i].id == r->id)
-			own = &c->servers[i];
-	role = own ? own->role : RAFT_VOTER;
-	if (role != RAFT_VOTER) {
-		own->role = RAFT_VOTER;
-		m->request_vote.disrupt_leader |=
-		    simio_now(to->net) - to->last_contact >=
-		    r->election_timeout;
-	}
-	to->recv(to->io, m);
-	if (role != RAFT_VOTER)
-		own->role = role;
 }
 
 static void simio_deliver(struct simio *s, struct simio_message *m)
 {
 	struct simio_server *to = &s->servers[m->to];
-	char address[8] = {(char)('1' + (int)m->from)};
+	struct simio_link *l = &s->links[m->from][m->to];
 
 	list_del(&m->node);
-	m->m.server_id = m->from + 1;
-	m->m.server_address = address;
-	if (s->cut[m->from][m->to] || !simio_is_well(s, m->to) ||
-	    (m->m.type == RAFT_INSTALL_SNAPSHOT &&
-		!s->on_install(
-		    m->to, m->from, m->m.install_snapshot.last_index))) {
+	if (s->cut[m->from][m->to] || !simio_is_well(s, m->to)) {
 		simio_free_message(m);
 		return;
 	}
-	if (m->m.type == RAFT_APPEND_ENTRIES ||
-	    m->m.type == RAFT_INSTALL_SNAPSHOT)
-		to->last_contact = simio_now(s);
-	if (m->m.type == RAFT_APPEND_ENTRIES)
-		simio_recv_entries(to, &m->m);
-	else if (m->m.type == RAFT_REQUEST_VOTE)
-		simio_recv_vote(to, &m->m);
-	else
-		to->recv(to->io, &m->m); /* takes ownership of the payload */
+	if (m->stream > l->accepted) {
+		l->accepted = m->stream;
+		memcpy(l->old_address, l->address, sizeof(l->address));
+		s->on_stream(m->to, m->from, l->address);
+	}
+	m->m.server_id = m->from + 1;
+	m->m.server_address =
+	    m->stream == l->accepted ? l->address : l->old_address;
+	to->recv(to->io, &m->m); /* takes ownership of the payload */
 	free(m);
-	s->on_step(to->index);
 }
 
 static struct simio_message *simio_due(struct simio *s)
@@ -685,44 +561,43 @@ static struct simio_message *simio_due(struct simio *s)
 		struct simio_message *m =
 		    list_of(i, struct simio_message, node);
 
-		if (m->due <= simio_now(s) &&
-		    s->servers[m->to].hang_until <= simio_now(s))
+		if (m->due <= s->now && s->servers[m->to].hang_until <= s->now)
 			return m;
 	}
 	return NULL;
 }
 
-/* The fixture ticks its first server, which drives all of them. */
-static void on_tick(struct raft_io *io)
+void simio_step(struct simio *s)
 {
-	struct simio *s = the_net;
-	unsigned first = gen_below(s->gen, s->n);
+	unsigned first = gen_below(s->gen, SIMIO_SERVERS_MAX);
 
-	if (io != s->servers[0].io)
-		return;
-	for (unsigned i = 0; i < s->n; i++)
-		simio_work(&s->servers[(first + i) % s->n]);
+	s->now++;
+	for (unsigned i = 0; i < SIMIO_SERVERS_MAX; i++)
+		simio_work(&s->servers[(first + i) % SIMIO_SERVERS_MAX]);
 	for (struct simio_message *m = simio_due(s); m; m = simio_due(s))
 		simio_deliver(s, m);
-}
-
-static void on_recv(struct raft_io *io, struct raft_message *m)
-{
-	(void)io;
-	(void)m;
-	ck_abort_msg("the fixture's network is not used");
+	for (unsigned i = 0; i < SIMIO_SERVERS_MAX; i++)
+		if (simio_is_well(s, i))
+			LegacyFireCompletedRequests(s->servers[i].io->data);
 }
 
 bool simio_is_well(const struct simio *s, unsigned i)
 {
 	const struct simio_server *v = &s->servers[i];
 
-	return v->is_up && !v->is_frozen && v->hang_until <= simio_now(s);
+	return v->is_up && !v->is_frozen && v->hang_until <= s->now;
 }
 
 void simio_up(struct simio *s, unsigned i)
 {
 	s->servers[i].is_up = true;
+	for (unsigned j = 0; j < SIMIO_SERVERS_MAX; j++) {
+		s->links[i][j].opened++;
+		s->links[j][i] =
+		    (struct simio_link){.opened = s->links[j][i].opened + 1,
+			.address = "0",
+			.old_address = "0"};
+	}
 }
 
 void simio_crash(struct simio *s, unsigned i)
@@ -749,36 +624,40 @@ void simio_crash(struct simio *s, unsigned i)
 	v->hang_until = 0;
 }
 
-void simio_init(struct simio *s, struct raft_fixture *f, struct gen *g)
+void simio_init(struct simio *s, struct gen *g)
 {
-	*s = (struct simio){.fixture = f, .gen = g};
+	*s = (struct simio){.gen = g, .now = SIMIO_START_MS};
 	list_init(&s->messages);
-	the_net = s;
+	for (unsigned i = 0; i < SIMIO_SERVERS_MAX; i++) {
+		s->servers[i] = (struct simio_server){.net = s,
+		    .index = i,
+		    .disk.first = 1,
+		    .disk_ms = 5,
+		    .net_ms = 10};
+		list_init(&s->servers[i].ops);
+	}
 }
 
-void simio_add(struct simio *s)
+void simio_attach(struct simio *s, unsigned i, struct raft_io *io)
 {
-	struct simio_server *v = &s->servers[s->n];
-	struct raft_io *io = raft_fixture_get(s->fixture, s->n)->io;
-
-	*v = (struct simio_server){
-	    .io = io, .net = s, .index = s->n, .disk_ms = 5, .net_ms = 10};
-	v->disk.first = 1;
-	list_init(&v->ops);
-	memset(io->errmsg, 0, sizeof(io->errmsg)); /* the fixture does not */
-	RUN_MUST(io->start(io, SIMIO_STEP_MS, on_tick, on_recv) == 0);
-	io->start = io_start;
-	io->load = io_load;
-	io->bootstrap = io_bootstrap;
-	io->set_term = io_set_term;
-	io->set_vote = io_set_vote;
-	io->append = io_append;
-	io->truncate = io_truncate;
-	io->snapshot_put = io_snapshot_put;
-	io->snapshot_get = io_snapshot_get;
-	io->send = io_send;
-	io->close = io_close;
-	s->n++;
+	s->servers[i].io = io;
+	*io = (struct raft_io){.version = 2,
+	    .capacity = SIMIO_CAPACITY_KIB,
+	    .impl = &s->servers[i],
+	    .init = io_init,
+	    .close = io_close,
+	    .load = io_load,
+	    .start = io_start,
+	    .bootstrap = io_bootstrap,
+	    .set_term = io_set_term,
+	    .set_vote = io_set_vote,
+	    .send = io_send,
+	    .append = io_append,
+	    .truncate = io_truncate,
+	    .snapshot_put = io_snapshot_put,
+	    .snapshot_get = io_snapshot_get,
+	    .time = io_time,
+	    .random = io_random};
 }
 
 void simio_fini(struct simio *s)
@@ -790,12 +669,11 @@ void simio_fini(struct simio *s)
 		list_del(&m->node);
 		simio_free_message(m);
 	}
-	for (unsigned i = 0; i < s->n; i++) {
+	for (unsigned i = 0; i < SIMIO_SERVERS_MAX; i++) {
 		struct simio_disk *d = &s->servers[i].disk;
 
 		disk_cut_tail(d, 0);
 		free(d->entries);
 		simio_snapshot_free(&d->snapshot);
 	}
-	the_net = NULL;
 }

@@ -1,23 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * A seeded disk and network for raft_fixture, whose own I/O preserves a killed
- * server's memory. Writes are delayed and ordered; a crash retains the
- * completed ones and a prefix of the rest. Messages are delayed or lost, but
- * not reordered. Connections can be cut in either direction, and a server can
- * hang or die at any write.
+ * A seeded clock, disk and network: the backend under each node's adapter, in
+ * place of raft_uv. It knows nothing about libraft's defects.
+ *
+ * Writes are delayed and ordered; a crash retains the completed ones and a
+ * prefix of the rest. Messages are delayed or lost. A failed send breaks its
+ * stream, and only the messages of the next stream can overtake others.
+ * Connections can be cut in either direction, and a server can hang or die at
+ * any write.
  */
 #ifndef TALLY_TESTS_SIMIO_H
 #define TALLY_TESTS_SIMIO_H
 
 #include <raft.h>
-#include <raft/fixture.h>
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "base/list.h"
 #include "lib/gen.h"
 
-enum { SIMIO_SERVERS_MAX = 5, SIMIO_STEP_MS = 5, SIMIO_DATA_MAX = 64 };
+enum { SIMIO_SERVERS_MAX = 5, SIMIO_DATA_MAX = 64, SIMIO_ADDRESS_LEN = 24 };
 
 struct simio_snapshot {
 	raft_index index; /* 0: none */
@@ -46,37 +48,45 @@ struct simio_server {
 	struct list ops; /* pending I/O */
 	raft_io_tick_cb tick;
 	raft_io_recv_cb recv;
+	unsigned tick_ms;
 	raft_time next_tick;
 	raft_time hang_until;
 	unsigned disk_ms;
 	unsigned net_ms;
-	unsigned loss;          /* percentage of sent messages dropped */
-	unsigned freeze_in;     /* writes until a crash; 0 = never */
-	raft_time last_contact; /* last leader contact */
-	raft_term voted_term;   /* term of the last vote */
-	raft_id voted_for;      /* its candidate */
-	raft_term loaded;       /* term of the snapshot that was read last */
+	unsigned loss;        /* percentage of sent messages dropped */
+	unsigned freeze_in;   /* writes until a crash; 0 = never */
+	raft_term voted_term; /* term of the last vote */
+	raft_id voted_for;    /* its candidate */
 	bool is_up;
 	bool is_frozen; /* crashed, but libraft is still open */
 };
 
-struct simio {
-	struct raft_fixture *fixture;
-	struct gen *gen;
-	unsigned n;
-	struct simio_server servers[SIMIO_SERVERS_MAX];
-	struct list messages;
-	bool cut[SIMIO_SERVERS_MAX][SIMIO_SERVERS_MAX]; /* from, to */
-	/* Decide whether an InstallSnapshot message may be delivered. */
-	bool (*on_install)(unsigned to, unsigned from, raft_index index);
-	/* Called after each server step. */
-	void (*on_step)(unsigned server);
+/* The streams from one server to another, numbered in the order of opening. */
+struct simio_link {
+	unsigned opened;
+	unsigned accepted;
+	char address[SIMIO_ADDRESS_LEN];     /* of the accepted stream */
+	char old_address[SIMIO_ADDRESS_LEN]; /* of an earlier one */
 };
 
-void simio_init(struct simio *s, struct raft_fixture *f, struct gen *g);
+struct simio {
+	struct gen *gen;
+	raft_time now;
+	struct simio_server servers[SIMIO_SERVERS_MAX];
+	struct list messages;
+	struct simio_link links[SIMIO_SERVERS_MAX][SIMIO_SERVERS_MAX];
+	bool cut[SIMIO_SERVERS_MAX][SIMIO_SERVERS_MAX]; /* from, to */
+	/* A server accepts a stream. Choose the address of its messages. */
+	void (*on_stream)(
+	    unsigned to, unsigned from, char out[SIMIO_ADDRESS_LEN]);
+};
+
+void simio_init(struct simio *s, struct gen *g);
 void simio_fini(struct simio *s);
-/* For each server after raft_fixture_grow, in order. */
-void simio_add(struct simio *s);
+/* Fill io with the functions of server i, whose Raft id is i + 1. */
+void simio_attach(struct simio *s, unsigned i, struct raft_io *io);
+/* Advance the clock by one millisecond, and run everything that is due. */
+void simio_step(struct simio *s);
 /* libraft has been started (again). */
 void simio_up(struct simio *s, unsigned i);
 /* Discard unwritten data. raft_close() may be called afterwards. */

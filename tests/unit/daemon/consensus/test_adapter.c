@@ -82,6 +82,13 @@ static raft_time on_time(struct raft_io *io)
 	return now;
 }
 
+static int on_random(struct raft_io *io, int min, int max)
+{
+	(void)io;
+	(void)max;
+	return min;
+}
+
 static bool is_vote_free;
 
 static void on_recv_vote(struct raft_io *io, struct raft_message *m)
@@ -115,14 +122,15 @@ static void on_lost(struct raft_io_send *req, int status)
 static void open_adapter(void)
 {
 	memset(&adapter, 0, sizeof(adapter));
-	adapter.raft = &raft;
+	raft = (struct raft){0};
 	adapter.io.send = on_send;
 	adapter.io.time = on_time;
+	adapter.io.random = on_random;
 	adapter.recv = on_recv;
 	adapter.on_step = on_step;
 	adapter.can_accept = can_accept;
 	adapter.on_announce = on_announce;
-	adapter_peer_wrap(&adapter);
+	adapter_wrap(&adapter, &raft);
 	ngot = nsent = nlost = 0;
 	now = 1;
 	may = true;
@@ -428,6 +436,7 @@ START_TEST(sent_state_is_tracked_per_peer)
 	struct raft_message m = message("oo");
 	struct raft_io_send req;
 
+	raft.state = RAFT_LEADER;
 	raft.current_term = TERM;
 	raft.commit_index = PREV + 1;
 	m.append_entries.leader_commit = PREV + 1;
