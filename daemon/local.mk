@@ -11,8 +11,6 @@ libdaemon_a_SOURCES = \
 	daemon/api/audit_overrun.c \
 	daemon/api/auth.c \
 	daemon/api/auth.h \
-	daemon/api/bad_record.c \
-	daemon/api/bad_record.h \
 	daemon/api/certificate.c \
 	daemon/api/certificate.h \
 	daemon/api/cors.c \
@@ -43,8 +41,6 @@ libdaemon_a_SOURCES = \
 	daemon/apply/apply.c \
 	daemon/apply/apply.h \
 	daemon/apply/apply_priv.h \
-	daemon/apply/blocked.c \
-	daemon/apply/blocked.h \
 	daemon/apply/change_buffer.c \
 	daemon/apply/change_buffer.h \
 	daemon/apply/failure.c \
@@ -225,10 +221,6 @@ libdaemon_a_SOURCES = \
 	daemon/repair/inspect_policy.h \
 	daemon/repair/quarantine.c \
 	daemon/repair/quarantine.h \
-	daemon/repair/record.c \
-	daemon/repair/record.h \
-	daemon/repair/record_policy.c \
-	daemon/repair/record_policy.h \
 	daemon/repair/repair.c \
 	daemon/repair/repair.h \
 	daemon/repair/scrub.c \

@@ -31,7 +31,6 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/repair/compact.h"
 #include "daemon/repair/quarantine.h"
-#include "daemon/repair/record.h"
 #include "daemon/repair/repair.h"
 #include "daemon/repair/scrub.h"
 #include "daemon/recovery/backups.h"
@@ -48,7 +47,6 @@
 #include "daemon/util/node_id.h"
 #include "daemon/util/pid_file.h"
 #include "daemon/util/reserve.h"
-#include "store/bad_record.h"
 #include "wire/history.h"
 
 enum {
@@ -83,7 +81,6 @@ struct daemon {
 	_Atomic(struct snapshot *) snapshot;
 	_Atomic(struct blob *) blob;
 	_Atomic(struct compact *) compact;
-	_Atomic(struct record_repair *) records; /* any thread reads it */
 
 	/* Set only when the node has a peer address. */
 	struct keyring *keyring;
@@ -101,25 +98,13 @@ struct daemon {
 
 static struct daemon tallyd; /* libraft's memory stays reachable through it */
 
-/* A bad record is repaired in place, and any other defect after a restart. */
+/* Every defect takes the same path, whichever thread finds it: the next process
+ * verifies all files, and then resumes, repairs the node or exits. */
 static void on_corruption(enum store_fault fault, const char *reason)
 {
-	struct record_repair *records = atomic_load(&tallyd.records);
-
-	if (fault == STORE_FAULT_ROLLBACK)
-		restart_now(RESTART_INVALID, reason);
-	if (fault == STORE_FAULT_FILE)
-		restart_now(RESTART_SUSPECT, reason);
-	if (records) /* otherwise see main_records */
-		record_repair_suspect(records);
-}
-
-static void on_blocked(void)
-{
-	struct record_repair *records = atomic_load(&tallyd.records);
-
-	if (records)
-		record_repair_wake(records);
+	restart_now(
+	    fault == STORE_FAULT_ROLLBACK ? RESTART_INVALID : RESTART_SUSPECT,
+	    reason);
 }
 
 static int main_store(struct daemon *d, struct tally_errmsg *msg)
@@ -163,7 +148,6 @@ static int main_apply(struct daemon *d, struct tally_errmsg *msg)
 	    .on_results = host_on_results,
 	    .on_visible = host_on_progress,
 	    .arg = d->host,
-	    .on_blocked = on_blocked,
 	    .reserve = d->reserve,
 	    .low_free_bytes =
 		d->conf.min_free_bytes + 2 * (uint64_t)DISK_SPACE_LOG_BYTES};
@@ -261,7 +245,6 @@ static void on_peer_request(struct transport_req *r, void *arg)
 	struct blob *blob = atomic_load(&d->blob);
 	struct compact *compact = atomic_load(&d->compact);
 	struct rotation *rotation = atomic_load(&d->rotation);
-	struct record_repair *records = atomic_load(&d->records);
 
 	if (((r->type >= MSG_BLOB_PUT && r->type <= MSG_BLOB_HAVE) ||
 		r->type == MSG_BLOB_IDLE) &&
@@ -272,8 +255,6 @@ static void on_peer_request(struct transport_req *r, void *arg)
 		snapshot_on_request(snapshot, r);
 	else if (r->type == MSG_COMPACT && compact)
 		compact_on_request(compact, r);
-	else if (r->type == MSG_RECORD && records)
-		record_repair_on_request(records, r);
 	else if (r->type == MSG_SECRET && rotation)
 		rotation_on_request(rotation, r);
 	else if (r->type == MSG_BACKUP && cluster)
@@ -284,6 +265,10 @@ static void on_peer_request(struct transport_req *r, void *arg)
 		cluster_on_request(r, cluster);
 	else if (d->discovery)
 		discovery_on_request(d->discovery, r);
+	else if (r->type == MSG_LINEAGE &&
+		 d->inspection.verdict == INSPECT_BAD_STORE)
+		transport_reply(r, TALLY_ECORRUPT,
+		    tally_bytes_str("this node's store is corrupt"));
 	else if (r->type == MSG_STATUS && alarm_get(ALARM_LOST_WRITES, NULL))
 		transport_reply(
 		    r, TALLY_EPRECOND, tally_bytes_str("this node is held"));
@@ -479,21 +464,6 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	return err;
 }
 
-static void main_records(struct daemon *d)
-{
-	d->records = record_repair_start(&(struct record_repair_opts){
-	    .store = d->store,
-	    .apply = d->apply,
-	    .node = d->node,
-	    .transport = d->transport,
-	    .cluster = d->cluster,
-	    .snapshot = d->snapshot,
-	    .data_dir = d->conf.data_dir,
-	    .has_bad_records = d->inspection.verdict == INSPECT_BAD_VALUES});
-	if (store_bad_count(d->store)) /* found while starting */
-		record_repair_suspect(d->records);
-}
-
 /* Start the parts that depend on the store and the transport. */
 static int main_run(struct daemon *d, struct tally_errmsg *msg)
 {
@@ -516,12 +486,10 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 		err = main_blobs(d, msg);
 	if (err)
 		return err;
-	main_records(d);
-	scrub_run(d->scrub, d->blob, d->records);
+	scrub_run(d->scrub, d->blob);
 	d->compact = compact_start(&(struct compact_opts){.apply = d->apply,
 	    .node = d->node,
 	    .reserve = d->reserve,
-	    .records = d->records,
 	    .transport = d->transport,
 	    .cluster = d->cluster,
 	    .name = d->name,
@@ -534,7 +502,6 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	    .transport = d->transport,
 	    .blob = d->blob,
 	    .scrub = d->scrub,
-	    .records = d->records,
 	    .compact = d->compact,
 	    .rotation = d->rotation,
 	};
@@ -753,8 +720,6 @@ static int main_open(struct daemon *d, struct tally_errmsg *msg)
 	peer_file_read(c->data_dir, &d->saved);
 	if (!err)
 		err = startup_plan(c, &d->inspection, &d->saved, &d->plan, msg);
-	if (d->inspection.verdict == INSPECT_BAD_VALUES)
-		alarm_raise(ALARM_CORRUPT, "%s", d->inspection.reason.text);
 	if (!err)
 		err = main_identify(d, msg);
 	return err ? err : main_store(d, msg);
@@ -801,7 +766,6 @@ static void main_stop(struct daemon *d)
 		_exit(0);
 	}
 	compact_stop(d->compact);
-	record_repair_stop(d->records);
 	scrub_stop(d->scrub);
 	blob_stop(d->blob);
 	rotation_stop(d->rotation);
@@ -817,7 +781,6 @@ static void main_stop(struct daemon *d)
 	api_free(d->api);
 	compact_free(d->compact);
 	scrub_free(d->scrub);
-	record_repair_free(atomic_exchange(&d->records, NULL));
 	rotation_free(d->rotation);
 	keyring_free(d->keyring);
 	discovery_free(d->discovery);

@@ -96,15 +96,12 @@ libcore_a_SOURCES = \
 	src/fsm/fsm_feed.c \
 	src/fsm/fsm_head.c \
 	src/fsm/fsm_idem.c \
-	src/fsm/fsm_lost.c \
-	src/fsm/fsm_lost.h \
 	src/fsm/fsm_priv.h \
 	src/fsm/fsm_rollout.c \
 	src/fsm/history/fsm_history.c \
 	src/fsm/history/fsm_history_chunk.c \
 	src/fsm/history/fsm_history_gap.c \
 	src/fsm/history/fsm_history_limit.c \
-	src/fsm/history/fsm_history_lost.c \
 	src/fsm/history/history.h \
 	src/fsm/history/history_paths.c \
 	src/fsm/history/history_paths.h \
@@ -217,9 +214,6 @@ libcore_a_SOURCES = \
 	src/repo/tar/tar_store.c \
 	src/repo/tar/ustar.c \
 	src/repo/tar/ustar.h \
-	src/store/bad_list.c \
-	src/store/bad_record.c \
-	src/store/bad_record.h \
 	src/store/chunk_index.c \
 	src/store/chunk_index.h \
 	src/store/journal.c \
@@ -279,8 +273,6 @@ libcore_a_SOURCES = \
 	src/wire/log_page.h \
 	src/wire/msg.c \
 	src/wire/msg.h \
-	src/wire/msg_record.c \
-	src/wire/msg_record.h \
 	src/wire/op.c \
 	src/wire/op.h \
 	src/wire/op_args.h \

@@ -151,7 +151,6 @@ static int run_on_history(struct past_read *rd)
 
 	v->scope.past = &rd->view;
 	v->scope.now_ms = rd->now_ms;
-	v->scope.shows_lost = false;
 	rd->view.skipped = 0;
 	rd->view.is_paused = false;
 	reply_header(r, "X-Tally-Point: %" PRIu64, rd->view.revision);

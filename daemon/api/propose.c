@@ -8,7 +8,6 @@
 #include <sys/param.h>
 
 #include "daemon/api/audit.h"
-#include "daemon/api/bad_record.h"
 #include "daemon/api/reply.h"
 #include "daemon/api/request_trace.h"
 #include "daemon/consensus/budget.h"
@@ -269,8 +268,6 @@ static void answer(struct write *w, int err)
 		err = fail_newline(r, result);
 	else if (err == TALLY_EFULL || err == TALLY_EBUSY)
 		err = propose_fail(r, &w->proposal);
-	else if (!err && result->err == TALLY_ECORRUPT)
-		err = bad_record_fail_lost(r);
 	else if (err || result->err)
 		err = fail(r, err ? err : result->err);
 	else
@@ -537,9 +534,6 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 		cmd->idem = a->has_id ? a->id : r->headers.idempotency_key;
 		cmd->fence = r->headers.fence;
 	}
-	err = bad_record_check_write(r, cmd);
-	if (err)
-		return err;
 	w = arena_alloc(&r->arena, sizeof(*w));
 	w->proposal.on_done = on_result;
 	w->proposal.grows = adds_data(r, cmd);

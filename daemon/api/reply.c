@@ -9,7 +9,6 @@
 
 #include "daemon/api/audit.h"
 #include "daemon/api/auth.h"
-#include "daemon/api/bad_record.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
 
@@ -170,7 +169,6 @@ static void count_refusal(int err)
 
 void reply_error(struct request *r, int err)
 {
-	err = bad_record_explain(r, err);
 	if (err == TALLY_EACCES && !*r->msg.text && request_checks_modes(r))
 		(void)request_fail(r, err,
 		    "permission denied to user %" PRIu32

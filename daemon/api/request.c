@@ -3,7 +3,6 @@
 #include <config.h>
 
 #include "daemon/api/request.h"
-#include "daemon/api/bad_record.h"
 
 #include <stdlib.h>
 #include <sys/param.h>
@@ -238,8 +237,6 @@ int request_set_view(struct request *r, struct store_txn *t)
 	v->txn = t;
 	v->scope.caller = &r->client.caller;
 	v->scope.now_ms = cluster_clock_passed_ms(store_state(t)->clock_ns);
-	v->scope.shows_lost =
-	    r->op->flags & OP_SHOWS_LOST && bad_record_all_lost(r->host);
 	/* A user who runs a private daemon owns its top directories. */
 	if (peer->is_unix && peer->uid && peer->uid == geteuid()) {
 		v->scope.dir_uid = peer->uid;
@@ -271,8 +268,5 @@ int request_stat(struct request *r, struct tally_attr *out)
 	const uint64_t ino = r->args.common.ino;
 	int err = query_stat(r->view.txn, &r->view.scope, r->view.path, out);
 
-	/* The substitute may be for a record that has only just been found. */
-	if (!err && r->view.scope.shows_lost && !bad_record_all_lost(r->host))
-		return TALLY_ECORRUPT;
 	return !err && ino && ino != out->ino ? TALLY_ESTALE : err;
 }

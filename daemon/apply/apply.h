@@ -12,8 +12,7 @@
  *
  * If the disk is full, the group is executed again until it can be committed,
  * and can be borrowed between attempts; the deterministic state machine
- * reproduces the delivered results. An entry that needs a bad record waits
- * (blocked.h). Any other storage error restarts
+ * reproduces the delivered results. Any other storage error restarts
  * (restart.h) or terminates the process.
  */
 #ifndef TALLY_DAEMON_APPLY_APPLY_H
@@ -93,9 +92,8 @@ struct apply_opts {
 	void (*on_results)(struct proposal_batch *b, void *arg);
 	void (*on_visible)(void *arg);
 	void *arg;
-	void (*on_blocked)(void); /* apply_blocked has changed; may be NULL */
-	struct reserve *reserve;  /* released when the disk is full */
-	uint64_t low_free_bytes;  /* below it, holes are not left filled */
+	struct reserve *reserve; /* released when the disk is full */
+	uint64_t low_free_bytes; /* below it, holes are not left filled */
 };
 
 /* Start the apply thread at the store's applied index. */

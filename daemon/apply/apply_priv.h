@@ -9,7 +9,6 @@
 #include <stdatomic.h>
 
 #include "daemon/apply/apply.h"
-#include "daemon/apply/blocked.h"
 #include "daemon/apply/hash_history.h"
 #include "daemon/apply/modified_index.h"
 
@@ -72,9 +71,6 @@ struct apply {
 	void *drained_arg;
 	void (*on_deferred)(struct proposal *p, void *arg);
 	void *deferred_arg;
-	struct apply_blocked blocked;
-	bool is_released;            /* see apply_release */
-	uint64_t released_additions; /* its argument */
 
 	pthread_mutex_t lineage_lock;
 	struct lineage lineage; /* of the executed entries */
@@ -127,26 +123,11 @@ struct apply {
 	_Atomic uint64_t lock_events;
 	_Atomic uint64_t sessions;
 	_Atomic bool stalled;
-	_Atomic uint64_t
-	    first_new_index; /* see apply_set_log_end; 0 = unknown */
 };
 
 /* Load the state of the store and start the thread. */
 int apply_thread_start(struct apply *a) TALLY_MUST_CHECK;
 /* Return true if no reader has been active recently. Any thread. */
 bool apply_is_unread(struct apply *a);
-
-/* The parts of thread.c that blocked.c uses. Apply thread only. */
-void apply_begin(struct apply *a);
-int apply_run(struct apply *a, struct apply_entry *e);
-void apply_idle(struct apply *a, int64_t until_ns);
-int apply_rebuild(struct apply *a);
-void apply_redo(struct apply *a);
-void apply_commit(struct apply *a);
-void apply_drop(struct apply *a, struct apply_entry *e);
-void apply_run_swaps(struct apply *a, struct list *swaps);
-void apply_run_job(struct apply *a);
-/* Finish e, the last entry of the group, which has met a bad record. */
-void apply_block(struct apply *a, struct apply_entry *e);
 
 #endif

@@ -14,7 +14,7 @@
 #include "base/log.h"
 #include "daemon/util/restart.h"
 #include "fsm/fsm.h"
-#include "store/bad_record.h"
+#include "store/store.h"
 #include "wire/history_author.h"
 
 #define FAILURE_FILE "FAILED_COMMAND"
@@ -102,14 +102,13 @@ void failure_begin(uint64_t index, struct tally_bytes entry)
 	restart_on_crash = on_crash;
 }
 
-void failure_end(const struct store_txn *t, int err)
+void failure_end(int err)
 {
 	const bool has_begun = restart_on_crash != NULL;
 
 	restart_on_crash = NULL;
 	if (!has_begun || !err || err == TALLY_EIO || err == TALLY_EFULL ||
-	    err == TALLY_ENOMEM || err == TALLY_EVERSION ||
-	    (err == TALLY_ECORRUPT && store_bad_last(t)))
+	    err == TALLY_ENOMEM || err == TALLY_EVERSION)
 		return;
 	failure_report(err == TALLY_ECORRUPT ? "failed consistency check"
 					     : tally_err_text(err),

@@ -22,7 +22,6 @@
 #include "fsm/fsm.h"
 #include "fsm/query.h"
 #include "fsm/history/history.h"
-#include "store/bad_record.h"
 
 enum {
 	APPLY_FEW_TENANTS = 16,
@@ -54,7 +53,7 @@ static _Noreturn void apply_die(struct apply *a, int err)
 	    a->opts.store_path, err);
 }
 
-void apply_begin(struct apply *a)
+static void apply_begin(struct apply *a)
 {
 	int err;
 
@@ -166,9 +165,8 @@ static void apply_notify(struct apply *a)
 		fn(arg);
 }
 
-/* Execute e, which is in the group. TALLY_EFULL if the disk is full, and
- * TALLY_ECORRUPT if its first execution meets a bad record. */
-int apply_run(struct apply *a, struct apply_entry *e)
+/* Execute e, which is in the group. TALLY_EFULL if the disk is full. */
+static int apply_run(struct apply *a, struct apply_entry *e)
 {
 	struct list *pos = e->batch ? e->batch->proposals.next : NULL;
 	const int64_t start_ns = e->batch ? tally_clock_mono_ns() : 0;
@@ -181,12 +179,10 @@ int apply_run(struct apply *a, struct apply_entry *e)
 		failure_begin(e->index, tally_bytes(e->data, e->len));
 	err = fsm_apply(
 	    a->fsm, a->txn, tally_bytes(e->data, e->len), on_result, &pos);
-	failure_end(a->txn, err);
+	failure_end(err);
 	if (!err)
 		err = apply_extend_lineage(a, e);
-	if (err == TALLY_EFULL ||
-	    (err == TALLY_ECORRUPT && e->index > a->last_index &&
-		a->opts.on_blocked && store_bad_last(a->txn)))
+	if (err == TALLY_EFULL)
 		return err;
 	if (err)
 		apply_die(a, err);
@@ -233,7 +229,7 @@ static void apply_finish_job(struct apply *a, struct list *node, int err)
 
 /* Wait for a signal, or until until_ns unless it is 0, and lend the open
  * transaction meanwhile. The caller holds a->lock. */
-void apply_idle(struct apply *a, int64_t until_ns)
+static void apply_idle(struct apply *a, int64_t until_ns)
 {
 	a->is_idle = true;
 	if (a->has_refused)
@@ -303,7 +299,7 @@ static bool apply_must_punch(struct apply *a)
 
 /* Execute the group again in a new transaction, up to the last entry that has
  * succeeded before. On TALLY_EFULL, no transaction remains open. */
-int apply_rebuild(struct apply *a)
+static int apply_rebuild(struct apply *a)
 {
 	metrics_add(METRIC_FSM_REDO, 1);
 	store_abort(a->txn);
@@ -330,7 +326,7 @@ int apply_rebuild(struct apply *a)
 /* Restore the open transaction after TALLY_EFULL, then pause. This order lets
  * readers borrow the acknowledged writes while the disk is full. Results that
  * were already delivered are not delivered again. */
-void apply_redo(struct apply *a)
+static void apply_redo(struct apply *a)
 {
 	int err;
 
@@ -343,13 +339,9 @@ void apply_redo(struct apply *a)
 
 static void apply_execute(struct apply *a, struct apply_entry *e)
 {
-	int err;
-
 	list_add_tail(&a->group, &e->node);
-	while ((err = apply_run(a, e)) == TALLY_EFULL)
+	while (apply_run(a, e) == TALLY_EFULL)
 		apply_redo(a);
-	if (err)
-		apply_block(a, e);
 }
 
 /* Statistics published with each commit. */
@@ -361,15 +353,6 @@ struct apply_stats {
 	uint64_t cache_bytes;
 	struct history_state history;
 };
-
-/* A figure that needs a bad record is 0 until that has been repaired. */
-static int apply_tolerate(struct store_txn *t, int err)
-{
-	if (err != TALLY_ECORRUPT || !store_bad_last(t))
-		return err;
-	store_bad_tolerate(t);
-	return 0;
-}
 
 /* Trimming by size leaves history_state.oldest_ns too low. The exact time costs
  * a lookup per tenant, so with many it is refreshed at most once per second. */
@@ -404,15 +387,14 @@ static int apply_read_stats(
 	int err;
 
 	*out = (struct apply_stats){0};
-	err = apply_tolerate(t, fsm_next_expiry(t, &out->next_expiry_ms));
+	err = fsm_next_expiry(t, &out->next_expiry_ms);
 	if (!err)
-		err = apply_tolerate(t, fsm_cache_bytes(t, &out->cache_bytes));
+		err = fsm_cache_bytes(t, &out->cache_bytes);
 	if (!err)
-		err =
-		    apply_tolerate(t, apply_read_history(a, t, &out->history));
+		err = apply_read_history(a, t, &out->history);
 	out->st = *store_state(t);
 	out->live = store_live_bytes(t);
-	return err ? err : apply_tolerate(t, query_lock_counts(t, &out->locks));
+	return err ? err : query_lock_counts(t, &out->locks);
 }
 
 static void apply_publish(struct apply *a, const struct apply_stats *n)
@@ -494,7 +476,7 @@ static void apply_plan_bulk(struct apply *a, int64_t start_ns)
 	    MIN(age_ms * APPLY_COMMIT_MS / cost_ms, APPLY_BULK_MS) * NS_PER_MS;
 }
 
-void apply_commit(struct apply *a)
+static void apply_commit(struct apply *a)
 {
 	int64_t start = tally_clock_mono_ns();
 	struct apply_stats stats;
@@ -534,7 +516,7 @@ void apply_commit(struct apply *a)
 }
 
 /* An installed snapshot covers this entry, so its result is unknown. */
-void apply_drop(struct apply *a, struct apply_entry *e)
+static void apply_drop(struct apply *a, struct apply_entry *e)
 {
 	if (e->batch) {
 		list_each(n, &e->batch->proposals)
@@ -792,7 +774,7 @@ static int apply_install_snapshot(struct apply *a)
 	return 0;
 }
 
-void apply_run_swaps(struct apply *a, struct list *swaps)
+static void apply_run_swaps(struct apply *a, struct list *swaps)
 {
 	for (struct list *n = list_pop(swaps); n; n = list_pop(swaps)) {
 		struct apply_swap *s = list_of(n, struct apply_swap, node);
@@ -825,14 +807,14 @@ static void apply_run_entries(struct apply *a, struct list *entries)
 		if (apply_begins_group(e))
 			apply_commit(a);
 		apply_execute(a, e);
-		if (a->txn && apply_is_overdue(a))
+		if (apply_is_overdue(a))
 			apply_commit(a);
 	}
 	apply_check_drained(a);
 }
 
 /* Run one job between transactions, so that entries take turns with jobs. */
-void apply_run_job(struct apply *a)
+static void apply_run_job(struct apply *a)
 {
 	struct apply_stats stats;
 	struct apply_job *job;

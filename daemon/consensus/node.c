@@ -24,7 +24,6 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/thread.h"
-#include "daemon/apply/blocked.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/reserve.h"
 #include "daemon/util/alarm.h"
@@ -442,7 +441,6 @@ static int node_start_raft(struct node *n, struct tally_errmsg *msg)
 		return node_fail_raft(n, msg, rc, "start");
 	atomic_store(&n->term, raft_current_term(&n->raft));
 	atomic_store(&n->last_index, raft_last_index(&n->raft));
-	apply_set_log_end(n->opts.apply, raft_last_index(&n->raft));
 	return node_check_log(n, msg);
 }
 

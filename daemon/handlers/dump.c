@@ -314,14 +314,10 @@ static int fill(struct dump *d)
 static void put_error(struct dump *d, int err)
 {
 	struct request *r = d->transfer.request;
-	const bool is_record = err == TALLY_ECORRUPT && !d->chunk_err;
 
-	(void)request_fail(r, err, "cannot read %s \"%.*s\": %s%s",
+	(void)request_fail(r, err, "cannot read %s \"%.*s\": %s",
 	    d->scope.space == TALLY_SPACE_BLOBS ? "blob" : "key",
-	    (int)d->path.len, (const char *)d->path.p, tally_err_text(err),
-	    is_record ? "; try again, since the node repairs such records, and "
-			"see `tally status` if it persists"
-		      : "");
+	    (int)d->path.len, (const char *)d->path.p, tally_err_text(err));
 	if (err == TALLY_ERANGE && d->scope.past)
 		(void)past_read_fail(r, d->txn, &d->scope, d->path);
 	dump_encode(&(struct dump_record){.type = DUMP_ERROR,

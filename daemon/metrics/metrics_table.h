@@ -271,10 +271,6 @@ X(STORE_SCRUBBED, COUNTER, "tally_store_scrubbed_total", NULL, NULL,
     "Records verified by scrubbing.")
 X(STORE_SCRUBS, COUNTER, "tally_store_scrubs_total", NULL, NULL,
     "Scrub passes that ended with a matching state hash.")
-X(STORE_BAD_RECORDS, GAUGE, "tally_store_corrupt_records", NULL, NULL,
-    "Records that are known to fail their checksums.")
-X(STORE_REPAIRS, COUNTER, "tally_store_repaired_records_total", NULL, NULL,
-    "Corrupt records that were corrected, fetched or replaced.")
 X(BLOB_SCRUBBED, COUNTER, "tally_blob_scrubbed_total", NULL, NULL,
     "Chunks verified by scrubbing.")
 X(BLOB_CORRUPT, COUNTER, "tally_blob_corrupt_total", NULL, NULL,

@@ -12,10 +12,8 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/recovery/upkeep.h"
-#include "daemon/repair/record.h"
 #include "daemon/util/cluster_clock.h"
 #include "repo/snapshot/snapshot.h"
-#include "store/bad_record.h"
 
 enum { REMEMBERED_MAX = 8, ID_ATTEMPTS = 8 };
 
@@ -242,25 +240,11 @@ static int take_once(struct creation *c)
 	return err;
 }
 
-/* A bad record is usually repaired at once, but not in the snapshot that the
- * backup was reading. */
-static bool was_repaired(struct host *h, tally_msec since_ms)
-{
-	struct store_bad_summary bad;
-
-	store_bad_summarize(h->opts.store, &bad);
-	return bad.reported_ms >= since_ms &&
-	       record_repair_await(h->parts.records);
-}
-
 static int take(struct creation *c)
 {
 	struct host *h = job_backups(&c->job)->host;
-	const tally_msec start_ms = tally_clock_mono_ms();
 	int err = take_once(c);
 
-	if (err == TALLY_ECORRUPT && was_repaired(h, start_ms))
-		err = take_once(c);
 	if (err == TALLY_EFULL && upkeep_run(h, LOCATION_BACKUPS,
 				      &c->job.progress, NULL) != TALLY_EINTR)
 		err = take_once(c);

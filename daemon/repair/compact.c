@@ -16,7 +16,6 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "daemon/repair/quarantine.h"
-#include "daemon/repair/record.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/data_dir.h"
 #include "daemon/util/disk_space.h"
@@ -239,8 +238,6 @@ static int compact_files(struct compact *c)
 	if (log_err == TALLY_EINTR)
 		return log_err;
 	err = apply_call(c->opts.apply, on_compact, c);
-	if (err == TALLY_ECORRUPT && record_repair_await(c->opts.records))
-		err = apply_call(c->opts.apply, on_compact, c);
 	if (err)
 		return err;
 	err = compact_log(c);

@@ -18,7 +18,6 @@ struct compact_opts {
 	struct apply *apply;
 	struct node *node;
 	struct reserve *reserve;
-	struct record_repair *records;
 	struct transport *transport; /* NULL on a node without peers */
 	struct cluster *cluster;     /* likewise */
 	const char *name;            /* of this node */

@@ -163,12 +163,13 @@ static void inspect_membership(
 		inspect_adopt_conf(f, m);
 }
 
-static unsigned inspect_other_voters(const struct peer_saved *m)
+/* Count the other members that have this role. */
+static unsigned inspect_others(const struct peer_saved *m, enum msg_role role)
 {
 	unsigned n = 0;
 
 	for (uint32_t i = 0; i < m->npeers; i++)
-		n += m->peers[i].role == MSG_ROLE_VOTER;
+		n += m->peers[i].role == role;
 	return n;
 }
 
@@ -176,8 +177,7 @@ static enum inspect_store inspect_store(
     const struct findings *f, const uint8_t *cluster)
 {
 	if (f->store_err == TALLY_ECORRUPT)
-		return f->store.is_usable ? INSPECT_STORE_BAD_RECORDS
-					  : INSPECT_STORE_CORRUPT;
+		return INSPECT_STORE_CORRUPT;
 	/* A start without the volumes may have created an unused store. */
 	if (f->store_err ||
 	    memcmp(f->store.cluster_id, cluster, MSG_CLUSTER_LEN) != 0)
@@ -200,7 +200,10 @@ static void inspect_gather(struct findings *f, const struct conf *conf,
 	facts->cause = restart->cause;
 	facts->was_condemned = access(f->invalid_path, F_OK) == 0;
 	facts->has_peers = m->npeers > 0;
-	facts->can_repair = *conf->listen.peer && inspect_other_voters(m);
+	facts->can_repair =
+	    *conf->listen.peer && inspect_others(m, MSG_ROLE_VOTER);
+	facts->has_standby =
+	    *conf->listen.peer && inspect_others(m, MSG_ROLE_STANDBY);
 	out->is_id_rebuilt = f->id_err == TALLY_ECORRUPT && facts->can_repair &&
 			     f->is_log_complete && log->last_index;
 	facts->is_id_known = !f->id_err || out->is_id_rebuilt;
@@ -341,7 +344,7 @@ static int inspect_refuse(const struct findings *f, const struct conf *conf,
 		return tally_fail(msg, TALLY_ECORRUPT, "%s", reason);
 	if (f->id_err) /* the message has its own advice */
 		return tally_fail(msg, f->id_err, "%s", f->id_msg.text);
-	if (inspect_other_voters(&result->member))
+	if (inspect_others(&result->member, MSG_ROLE_VOTER))
 		return tally_fail(msg, TALLY_ECORRUPT,
 		    "%s; start this node with --listen-peer, so that the other "
 		    "voters can repair it",

@@ -4,12 +4,6 @@
 
 #include "daemon/repair/inspect_policy.h"
 
-static bool is_store_readable(const struct inspect_facts *f)
-{
-	return f->store == INSPECT_STORE_INTACT ||
-	       f->store == INSPECT_STORE_BAD_RECORDS;
-}
-
 static bool is_log_missing(const struct inspect_facts *f)
 {
 	if (f->last_index)
@@ -35,8 +29,8 @@ static enum inspect_defect find_log_defect(const struct inspect_facts *f)
 	if (f->is_log_corrupt)
 		return DEFECT_LOG;
 	/* With other members, the store may legitimately lead the log. */
-	if (is_store_readable(f) && f->last_index && !f->has_peers &&
-	    f->applied_index > f->last_index)
+	if (f->store == INSPECT_STORE_INTACT && f->last_index &&
+	    !f->has_peers && f->applied_index > f->last_index)
 		return DEFECT_MISMATCH;
 	return DEFECT_NONE;
 }
@@ -51,16 +45,21 @@ static enum inspect_defect find_store_defect(const struct inspect_facts *f)
 	if (f->store == INSPECT_STORE_CORRUPT ||
 	    (f->store == INSPECT_STORE_ABSENT && is_needed))
 		return DEFECT_STORE;
-	if (is_store_readable(f) && f->applied_index < f->snapshot_index)
+	if (f->store == INSPECT_STORE_INTACT &&
+	    f->applied_index < f->snapshot_index)
 		return DEFECT_MISMATCH;
 	return DEFECT_NONE;
 }
 
+/* A standby can supply a snapshot, but only voters can admit a node again. */
 static struct inspect_decision repair(const struct inspect_facts *f,
     enum inspect_verdict verdict, enum inspect_defect defect)
 {
+	const bool is_possible =
+	    f->can_repair || (verdict == INSPECT_BAD_STORE && f->has_standby);
+
 	return (struct inspect_decision){
-	    f->can_repair ? verdict : INSPECT_REFUSED, defect};
+	    is_possible ? verdict : INSPECT_REFUSED, defect};
 }
 
 struct inspect_decision inspect_decide(const struct inspect_facts *f)
@@ -80,9 +79,6 @@ struct inspect_decision inspect_decide(const struct inspect_facts *f)
 		    f->is_log_complete && f->last_index ? INSPECT_BAD_STORE
 							: INSPECT_BAD_LOG,
 		    in_store);
-	if (f->store == INSPECT_STORE_BAD_RECORDS)
-		return (struct inspect_decision){
-		    INSPECT_BAD_VALUES, DEFECT_STORE};
 	/* It would serve as a new cluster, and collect its chunks as garbage.
 	 */
 	if (f->store == INSPECT_STORE_ABSENT && f->had_log && !f->has_peers &&

@@ -7,8 +7,9 @@
  *    vote, as far as any file can show. Otherwise it needs a new id.
  *  - Files of two clusters are never used together, and never repaired.
  *  - A node that has had data never starts empty.
- *  - A repair is chosen only if another voter exists. The verdict changes no
- *    file, so it does not outlast its cause.
+ *  - A repair is chosen only if another member can make it: a voter or, for the
+ *    store alone, a standby. The verdict changes no file, so it does not
+ *    outlast its cause.
  */
 #ifndef TALLY_DAEMON_REPAIR_INSPECT_POLICY_H
 #define TALLY_DAEMON_REPAIR_INSPECT_POLICY_H
@@ -21,7 +22,6 @@
 enum inspect_store {
 	INSPECT_STORE_INTACT,
 	INSPECT_STORE_ABSENT,
-	INSPECT_STORE_BAD_RECORDS, /* the other records can be trusted */
 	INSPECT_STORE_CORRUPT,
 };
 
@@ -32,6 +32,7 @@ struct inspect_facts {
 	bool is_id_known;   /* from node.json or the log mark */
 	bool has_peers;     /* the files list other members */
 	bool can_repair;    /* one is a voter, and this node has a peer port */
+	bool has_standby;   /* likewise, but one is a standby */
 	bool has_joined;    /* it has been a full member with other voters */
 	bool is_joining;    /* it was admitted, and may not have a log yet */
 	bool has_join_option; /* --join */
@@ -49,8 +50,6 @@ struct inspect_facts {
 
 enum inspect_verdict {
 	INSPECT_INTACT,
-	/* Some records are unreadable. The node serves the others. */
-	INSPECT_BAD_VALUES,
 	/* The log is complete, so the node needs only a new store. */
 	INSPECT_BAD_STORE,
 	/* The node may have lost entries or votes, and needs a new identity. */

@@ -25,7 +25,13 @@
 /* Laid out like a data directory, and on the store's file system. */
 #define SCRATCH "state/repair"
 
-enum { REPAIR_POLL_MS = 50, REPAIR_RETRY_MS = 250 };
+enum {
+	REPAIR_POLL_MS = 50,
+	REPAIR_RETRY_MS = 250,
+	/* Searches that must find every store corrupt before the node exits. It
+	 * responds meanwhile, so that the others reach the same conclusion. */
+	REPAIR_HOPELESS_SEARCHES = 8,
+};
 
 void repair_clean(const char *data_dir)
 {
@@ -57,7 +63,8 @@ static void repair_announce(const struct inspection *inspection)
 		  "again"
 		: "not serving or voting until another member supplies a "
 		  "snapshot",
-	    F_STR("reason", reason), F_END);
+	    F_STR("reason", reason),
+	    F_STR("hint", alarm_action(alarm_name(ALARM_CORRUPT))), F_END);
 }
 
 int repair_begin(const struct conf *conf, const struct inspection *inspection,
@@ -128,34 +135,48 @@ static void on_visible(void *arg)
 	(void)arg;
 }
 
-/* The sender has verified its snapshot, and the log continues it. */
-static void on_full(const void *data_dir)
+/* Delete what earlier repairs have replaced. The corrupt store itself stays,
+ * because `tally recover` may need it if the snapshot never arrives. */
+static void on_full(const void *opts)
 {
-	char *path = data_dir_path(data_dir, "state/data.mdb");
+	const struct repair_opts *o = opts;
 
-	quarantine_shrink(data_dir);
-	if (unlink(path) == 0)
-		tally_log(TALLY_LOG_WARN,
-		    "deleted the corrupt store to make space for the snapshot",
-		    F_STR("file", path), F_END);
-	free(path);
+	/* After an interrupted repair, that store is in the quarantine. */
+	if (o->inspection->facts.store != INSPECT_STORE_ABSENT)
+		quarantine_shrink(o->conf->data_dir);
 }
+
+/* What the searches for a source have found. */
+struct search {
+	/* By position in inspection.member.peers: the member's last response
+	 * was that its store is corrupt too. It may have exited since. */
+	bool is_corrupt[MSG_MEMBERS_MAX];
+	unsigned hopeless; /* consecutive searches in which that held for all */
+};
 
 /* Return a member whose store leads to the same state as the corrupt one did,
  * or 0. Restarts the process if a majority has committed other entries. */
-static uint64_t repair_find_source(const struct repair_opts *o)
+static uint64_t repair_find_source(
+    const struct repair_opts *o, struct search *s)
 {
 	const struct inspection *i = o->inspection;
 	const uint32_t start = randombytes_uniform(i->member.npeers);
-	unsigned voters = 1, conflicts = 0;
+	const unsigned hopeless = s->hopeless;
+	unsigned voters = 1, conflicts = 0, candidates = 0;
 
+	s->hopeless = 0;
 	for (uint32_t k = 0; k < i->member.npeers; k++) {
-		const struct msg_peer *peer =
-		    &i->member.peers[(start + k) % i->member.npeers];
+		const uint32_t at = (start + k) % i->member.npeers;
+		const struct msg_peer *peer = &i->member.peers[at];
 		struct msg_lineage m;
+		const int err = repair_compare(o, peer, i->committed, &m);
 
 		voters += peer->role == MSG_ROLE_VOTER;
-		if (repair_compare(o, peer, i->committed, &m))
+		if (!err || err == TALLY_ECORRUPT)
+			s->is_corrupt[at] = err != 0;
+		candidates +=
+		    peer->role != MSG_ROLE_SPARE && !s->is_corrupt[at];
+		if (err)
 			continue;
 		if (m.relation == LINEAGE_INCLUDES ||
 		    (m.relation == LINEAGE_BEHIND &&
@@ -169,6 +190,8 @@ static uint64_t repair_find_source(const struct repair_opts *o)
 		restart_now(RESTART_CONFLICT, "the store is corrupt, and the "
 					      "other voters lack writes that "
 					      "this node has applied");
+	if (!candidates)
+		s->hopeless = hopeless + 1;
 	return 0;
 }
 
@@ -189,7 +212,8 @@ static int repair_fetch(
 	    .data_dir = scratch,
 	    .min_free_bytes = o->conf->min_free_bytes,
 	    .on_full = on_full,
-	    .arg = o->conf->data_dir};
+	    .arg = o};
+	struct search search = {0};
 	struct snapshot *snapshot;
 	unsigned percent;
 	int err = apply_new(&ao, &so.apply);
@@ -210,7 +234,17 @@ static int repair_fetch(
 			(void)poll(NULL, 0, REPAIR_POLL_MS);
 			continue;
 		}
-		source = apply_visible(so.apply) ? 0 : repair_find_source(o);
+		source = apply_visible(so.apply)
+			     ? 0
+			     : repair_find_source(o, &search);
+		if (search.hopeless >= REPAIR_HOPELESS_SEARCHES)
+			return tally_fail(msg, TALLY_ECORRUPT,
+			    "%s; no other member has an intact store either, "
+			    "so "
+			    "run `tally recover -D %s` on one node, or restore "
+			    "a "
+			    "backup",
+			    o->inspection->reason.text, o->conf->data_dir);
 		if (source)
 			snapshot_fetch(snapshot, source, index ? index : 1);
 		(void)poll(NULL, 0, source ? REPAIR_POLL_MS : REPAIR_RETRY_MS);

@@ -8,6 +8,8 @@
  * (bad store), or a majority has replaced this node's membership (bad log).
  * Then they are quarantined and the process restarts. It also restarts if files
  * that were missing return, and to be held if the cluster lacks its writes.
+ * If every other member has the same kind of defect, the process exits and
+ * leaves the files for `tally recover`.
  *
  * A held node runs in the same way, but repairs nothing.
  */

@@ -33,7 +33,6 @@ struct scrub {
 	struct scrub_opts opts;
 	struct blob *blob;
 	bool is_holding_chunks; /* see scrub_check_quarantine */
-	struct record_repair *repair;
 	pthread_t thread;
 	double credit_bytes; /* that the background scrub may verify */
 	int64_t rewrite_ms;  /* monotonic time of the next attempt */
@@ -81,10 +80,6 @@ static int scrub_store(struct scrub *s, bool is_requested)
 
 	while (!err && !step.result.is_complete) {
 		err = apply_call(s->opts.apply, on_step, &step);
-		if (err == TALLY_ECORRUPT && record_repair_await(s->repair)) {
-			err = 0;
-			continue;
-		}
 		step.is_first = false;
 		pthread_mutex_lock(&s->lock);
 		if (is_requested) {
@@ -189,7 +184,7 @@ static void scrub_background(struct scrub *s)
 	struct step step = {0};
 	double cost;
 
-	if (!s->opts.period_s || alarm_get(ALARM_CORRUPT, NULL))
+	if (!s->opts.period_s)
 		return;
 	apply_view(s->opts.apply, &v);
 	cost = v.live_bytes < SCRUB_STEP_BYTES ? (double)v.live_bytes
@@ -319,9 +314,8 @@ struct scrub *scrub_new(const struct scrub_opts *opts)
 	return s;
 }
 
-void scrub_run(struct scrub *s, struct blob *blob, struct record_repair *repair)
+void scrub_run(struct scrub *s, struct blob *blob)
 {
-	s->repair = repair;
 	s->blob = blob;
 	scrub_check_quarantine(s);
 	if (tally_thread_start(&s->thread, "scrub", scrub_main, s))

@@ -10,7 +10,6 @@
 
 #include "daemon/apply/apply.h"
 #include "daemon/blob/blob.h"
-#include "daemon/repair/record.h"
 
 struct scrub;
 
@@ -26,7 +25,7 @@ struct scrub_opts {
 struct scrub_status {
 	uint64_t number; /* of requests since the start; 0 = none */
 	bool is_running;
-	int err; /* TALLY_ECORRUPT if the store or the log is corrupt */
+	int err; /* TALLY_ECORRUPT if a single node's log is corrupt */
 	uint64_t records, records_total;
 	uint64_t chunks_total;
 	struct blob_check chunks;
@@ -34,8 +33,7 @@ struct scrub_status {
 
 /* Create the service. It stays idle until scrub_run supplies the rest. */
 struct scrub *scrub_new(const struct scrub_opts *opts);
-void scrub_run(
-    struct scrub *s, struct blob *blob, struct record_repair *repair);
+void scrub_run(struct scrub *s, struct blob *blob);
 /* Join the thread. Call before blob_stop and apply_stop. */
 void scrub_stop(struct scrub *s);
 void scrub_free(struct scrub *s);

@@ -48,7 +48,6 @@ struct host_parts {
 	struct rotation *rotation;   /* likewise */
 	struct blob *blob;
 	struct scrub *scrub;
-	struct record_repair *records;
 	struct compact *compact;
 };
 

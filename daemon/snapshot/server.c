@@ -19,7 +19,6 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
-#include "store/bad_record.h"
 
 enum { SPACE_CHECK_BYTES = 16 << 20, OPEN_REPLY_MAX = 256 };
 
@@ -154,16 +153,6 @@ static int make_try(struct create_job *m, bool is_compact)
 	return store_copy(c->opts.store, is_compact, on_bytes, m);
 }
 
-static void make_report(const char *path)
-{
-	struct store_info info = {0};
-
-	(void)!store_verify(path, true, &info, NULL);
-	store_report_corruption(
-	    info.is_usable ? STORE_FAULT_RECORD : STORE_FAULT_FILE,
-	    "a new snapshot failed verification");
-}
-
 static int on_make(struct job *j)
 {
 	struct create_job *m = list_of(j, struct create_job, job);
@@ -174,8 +163,6 @@ static int on_make(struct job *j)
 
 	if (job_is_cancelled(&j->progress))
 		return TALLY_EINTR;
-	if (store_bad_count(c->opts.store))
-		return TALLY_ECORRUPT; /* until it is repaired */
 	f->fd = open(f->path, O_CREAT | O_EXCL | O_RDWR | O_CLOEXEC, 0600);
 	if (f->fd < 0)
 		return tally_err_from_errno(errno);
@@ -190,7 +177,8 @@ static int on_make(struct job *j)
 	if (!err)
 		err = store_copy_state(c->opts.store, f->path, &st);
 	if (err == TALLY_ECORRUPT)
-		make_report(f->path);
+		store_report_corruption(
+		    STORE_FAULT_FILE, "a new snapshot failed verification");
 	if (err)
 		return err;
 	f->index = st.applied_index;

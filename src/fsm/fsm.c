@@ -395,8 +395,6 @@ static int fsm_end_entry(struct fsm *f, struct store_txn *t)
 	struct fsm_ctx c = {.fsm = f, .txn = t};
 	int err = fsm_history_trim(&c);
 
-	if (err == TALLY_ECORRUPT && f->has_lost)
-		(void)fsm_lost_plan_salvage(f, t);
 	fsm_history_record_space(f);
 	return err ? err : fsm_history_flush(&c);
 }
@@ -422,9 +420,6 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 	f->oldest_ns = 0;
 	f->meter = (struct fsm_meter){.budget = e.budget};
 	fsm_history_forget(f);
-	if (f->must_salvage)
-		err = fsm_history_salvage(&(struct fsm_ctx){
-		    .fsm = f, .txn = t, .file_time_ns = e.time_ns});
 	for (uint32_t i = 0; !err && i < e.nops; i++) {
 		struct store_state *st = store_state(t);
 		struct fsm_ctx c = {.fsm = f,
@@ -442,9 +437,7 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 			break;
 		c.file_time_ns = fsm_file_time(&c, i);
 		cmd_result_init(&r);
-		err = f->has_lost
-			  ? fsm_lost_run(&c, i, &op, &r, fsm_run_metered)
-			  : fsm_run_metered(&c, &op, &r);
+		err = fsm_run_metered(&c, &op, &r);
 		r.time_ns = c.file_time_ns;
 		if (err)
 			cmd_result_fini(&r);
@@ -453,8 +446,6 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 	}
 	if (!err && e.nops > 1) /* any of them may have caused what follows */
 		fsm_position = 0;
-	if (!err && f->has_lost)
-		err = fsm_lost_finish(f, t);
 	if (!err)
 		err = fsm_end_entry(f, t);
 	/* The entry must not hold more commands than it declares. */

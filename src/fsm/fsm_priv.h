@@ -85,12 +85,6 @@ struct fsm {
 	struct stage_header restore; /* id is 0 unless a restore is open */
 	struct tally_buf staged;     /* scratch for a staged record */
 	bool has_previous;           /* see fsm_restore_remember */
-
-	bool has_lost; /* between fsm_lost_begin and fsm_lost_end */
-	struct tally_buf lost_plan;
-	bool has_replanned;
-	bool must_salvage;    /* the entry needs a lost record of the history */
-	bool has_substituted; /* in this run of the log entry */
 };
 
 /* The context of one command or transaction. */
@@ -247,9 +241,6 @@ bool fsm_is_operator(const struct fsm_ctx *c);
 int fsm_chunks_remember(struct fsm_ctx *c, const struct fsm_entry *cur);
 int fsm_chunks_update(struct fsm_ctx *c, const struct entry *e);
 
-/* Recompute the references in the tenant's chunk index from its intact blobs.
- */
-int fsm_chunks_recount(struct fsm_ctx *c);
 /* Empty the index of a tenant without blobs. Subtracts its cost from *work, and
  * has finished if that is still positive. */
 int fsm_chunks_purge(struct fsm_ctx *c, int64_t *work);
@@ -319,12 +310,6 @@ int fsm_history_omit(struct fsm_ctx *c, const struct history_change *change);
 /* Remove changes that gaps cover, and prune the gaps. Subtracts its cost from
  * *work, and has finished if that is still positive. */
 int fsm_history_sweep(struct fsm_ctx *c, int64_t *work);
-/* Add a gap to the selected tenant, however many it has. */
-int fsm_history_add_gap(struct fsm_ctx *c, const struct history_gap *g);
-/* Return the bytes charged for a change with a record of this length. */
-int64_t fsm_history_change_bytes(size_t path_len, size_t record_len);
-/* Delete the history's bad records, and what depends on them. */
-int fsm_history_salvage(struct fsm_ctx *c);
 /* The work of one command, and that of removing a change. */
 enum { FSM_HISTORY_BATCH = 4096 };
 int64_t fsm_history_work(const struct history_change *change);
@@ -376,15 +361,6 @@ fsm_op_fn fsm_op;
 #define X(type, number, name, function, traits) fsm_op_fn fsm_op_##function;
 #include "wire/cmd_table.h"
 #undef X
-
-/* Treat the command at a position of the log entry as planned (fsm_lost.h),
- * using run to execute it. Call fsm_lost_finish after the last command. */
-int fsm_lost_run(struct fsm_ctx *c, uint32_t position, const struct cmd *op,
-    struct cmd_result *r, fsm_op_fn *run);
-int fsm_lost_finish(struct fsm *f, struct store_txn *t);
-/* If t has met a bad record of the history, plan fsm_history_salvage and return
- * true, unless that is planned already. */
-bool fsm_lost_plan_salvage(struct fsm *f, struct store_txn *t);
 
 /* Bracket every change of an entry, so that an open restore can stage its
  * previous record. The first does not modify the store. */

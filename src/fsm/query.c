@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "fsm/fsm_priv.h"
-#include "store/bad_record.h"
 #include "wire/path.h"
 
 int query_scope(struct store_txn *t, enum tally_space space,
@@ -66,12 +65,7 @@ int query_entry(struct store_txn *t, const struct query_scope *s,
 static int query_attributes(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes path, struct entry *out)
 {
-	int err = query_record(t, s, path, HISTORY_ATTRIBUTES, out);
-
-	if (err != TALLY_ECORRUPT || !s->shows_lost || s->past)
-		return err;
-	store_bad_tolerate(t);
-	return query_lost(t, s, path, out);
+	return query_record(t, s, path, HISTORY_ATTRIBUTES, out);
 }
 
 /* Choose the first name that the caller may use, or else the last. */
@@ -190,11 +184,8 @@ static int query_stat_implicit(struct store_txn *t, const struct query_scope *s,
 	err = history_iter_open(t, s->past, low, &it);
 	if (!err)
 		err = history_iter_seek(&it, low, &key);
-	if (!err) {
-		/* A bad first entry only leaves the directory without times. */
+	if (!err)
 		err = history_iter_entry(&it, HISTORY_ATTRIBUTES, &e);
-		err = err == TALLY_ECORRUPT ? 0 : err;
-	}
 	if (!err)
 		query_implicit(s, path, &e, out);
 	history_iter_close(&it);

@@ -35,8 +35,6 @@ struct query_scope {
 	uint32_t dir_gid;
 	/* query_resolve prefers a name that this caller may use. */
 	const struct cmd_caller *caller;
-	/* query_stat and query_resolve use query_lost for a bad entry. */
-	bool shows_lost;
 	/* Read this past state of keys or blobs. The queries on entries then
 	 * also fail with TALLY_ERANGE, and a value is valid only until the next
 	 * one is read. Listings pass over gaps. */
@@ -53,12 +51,6 @@ int query_scope(struct store_txn *t, enum tally_space space,
     struct tally_bytes tenant, struct query_scope *out) TALLY_MUST_CHECK;
 /* Get the record at path. */
 int query_entry(struct store_txn *t, const struct query_scope *s,
-    struct tally_bytes path, struct entry *out) TALLY_MUST_CHECK;
-/* Describe the bad entry at path without reading it, so that it can be looked
- * up and replaced (fsm_lost.h). It is an empty file, or a directory if it has
- * children, and is private to the owner of its parent. Its revisions and times
- * are 0. This searches the inode and expiry indexes. */
-int query_lost(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes path, struct entry *out) TALLY_MUST_CHECK;
 /* Get the attributes of path, which may also be an implicit directory or the
  * root (the empty path). */

@@ -209,18 +209,14 @@ static void walk_nodes(struct walk *w, const uint8_t *page,
 			continue;
 		}
 		lowest = start < lowest ? start : lowest;
-		r->original_key = page + at;
-		if (depth == 1)
-			walk_record(
-			    w, page, head->number, &node, at + node.key_len);
 		/* The first key of a branch page is unused. */
 		if (depth == 1 || slot > sizeof(*head))
 			walk_check_order(w, head->number,
-			    tally_bytes(r->original_key, node.key_len),
-			    depth > 1);
+			    tally_bytes(page + at, node.key_len), depth > 1);
 		if (depth == 1)
-			continue;
-		if (sizeof(size_t) > sizeof(node.size))
+			walk_record(
+			    w, page, head->number, &node, at + node.key_len);
+		else if (sizeof(size_t) > sizeof(node.size))
 			walk_page(w, (uint64_t)node.flags << 32 | node.size,
 			    depth - 1);
 		else

@@ -39,9 +39,6 @@ struct page_reader {
 	int err; /* a system error, which proves nothing about the file */
 	uint64_t defects;
 	struct tally_errmsg first_defect;
-	/* A callback may point this at the original of its record's bad key,
-	 * which then takes its place in the check of the order. */
-	const uint8_t *original_key;
 };
 
 /* A record, valid during the callback. value is empty if it is unreadable. */

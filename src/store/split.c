@@ -167,7 +167,7 @@ static int stub_get(
 	if (err || split_is_stub(STORE_ENTRY, key, store_bytes(v), out))
 		return err;
 	return store_key_matches(SPLIT_STUB_DB, key, store_bytes(v))
-		   ? store_bad_report(t, STORE_ENTRY, key, store_bytes(v))
+		   ? store_err(STORE_BAD_CHECKSUM, "stub")
 		   : TALLY_ENOTFOUND;
 }
 
@@ -341,53 +341,6 @@ int split_del(
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	return slot_free(t, s.slot, old);
-}
-
-/* Find the slot of an entry whose stub is bad. */
-static int slot_of(struct store_txn *t, struct tally_bytes key, uint8_t *out)
-{
-	uint8_t buf[SPLIT_KEY_LEN];
-	struct tally_bytes owner;
-
-	for (*out = 0; *out < SPLIT_SLOTS; ++*out) {
-		int err = store_raw_get(
-		    t, STORE_USAGE, slot_key(buf, *out, OWNER), &owner);
-
-		if (err ? err != TALLY_ENOTFOUND
-			: tally_bytes_eq(store_payload(owner), key))
-			return err;
-	}
-	return TALLY_ECORRUPT;
-}
-
-int split_purge(
-    struct store_txn *t, struct tally_bytes key, struct tally_bytes raw)
-{
-	uint8_t buf[SPLIT_KEY_LEN];
-	struct split_stub s;
-	int err = split_is_stub(STORE_ENTRY, key, raw, &s)
-		      ? 0
-		      : slot_of(t, key, &s.slot);
-
-	split_invalidate(t);
-	store_scrub_rewind(t); /* its sum may include the pieces */
-	for (unsigned n = OWNER; !err; n++) {
-		MDB_val k = store_val(slot_key(buf, s.slot, n));
-
-		err = store_raw_get(t, STORE_USAGE, store_bytes(k), &raw);
-		if (err == TALLY_ENOTFOUND) /* confirm the absence */
-			err = store_get(t, STORE_USAGE, store_bytes(k), &raw);
-		if (!err &&
-		    !store_key_is_valid(STORE_USAGE, store_bytes(k), raw))
-			err = TALLY_ECORRUPT;
-		if (err)
-			break;
-		t->integrity.sum -= get_le64(raw.p);
-		err = STORE_CALL(
-		    mdb_del(t->txn, t->env->dbi[STORE_USAGE], &k, NULL),
-		    "piece");
-	}
-	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
 int split_clear(struct store_txn *t)

@@ -69,10 +69,6 @@ int split_put(struct store_txn *t, struct tally_bytes key,
 /* Delete the pieces of the entry old, if it has any. The caller deletes key. */
 int split_del(struct store_txn *t, struct tally_bytes key,
     struct tally_bytes old) TALLY_MUST_CHECK;
-/* Delete the pieces of a bad entry without reading them. raw is its stub, which
- * may be bad too. The caller overwrites key. */
-int split_purge(struct store_txn *t, struct tally_bytes key,
-    struct tally_bytes raw) TALLY_MUST_CHECK;
 /* Delete the records of all slots. t must hold no stubs. */
 int split_clear(struct store_txn *t) TALLY_MUST_CHECK;
 /* Mark the assembled records of t as outdated, after a rollback. */

@@ -102,8 +102,6 @@ int store_err(int mdb, const char *what)
 	switch (mdb) {
 	case 0:
 		return 0;
-	case STORE_BAD_REPORTED:
-		return TALLY_ECORRUPT;
 	case MDB_NOTFOUND:
 		return TALLY_ENOTFOUND;
 	case ENOSPC:
@@ -460,7 +458,6 @@ void store_close(struct store *s)
 	(void)pthread_mutex_destroy(&s->lock);
 	tally_buf_fini(&s->journal.effects);
 	tally_buf_fini(&s->journal.group);
-	tally_buf_fini(&s->bad.items);
 	free(s->dir);
 	free(s);
 }

@@ -134,9 +134,6 @@ struct store_info {
 	struct store_state state;
 	uint8_t cluster_id[STORE_CLUSTER_ID_LEN];
 	struct log_position position; /* of its last command entry */
-	/* After TALLY_ECORRUPT: the only defects are bad records, which can be
-	 * replaced one by one (bad_record.h). */
-	bool is_usable;
 };
 
 /* Check the metadata of a store file that is not being written and, if is_full,
@@ -146,8 +143,7 @@ struct store_info {
 int store_verify(const char *path, bool is_full, struct store_info *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 enum store_fault {
-	STORE_FAULT_RECORD,   /* a record is bad; see bad_record.h */
-	STORE_FAULT_FILE,     /* a page or the state hash is invalid */
+	STORE_FAULT_FILE,     /* a record, a page or the hash is invalid */
 	STORE_FAULT_ROLLBACK, /* the open file was overwritten by an older one
 			       */
 };
@@ -337,11 +333,10 @@ int store_append(struct store_txn *t, enum store_db db, struct tally_bytes key,
 int store_iter_open(struct store_txn *t, enum store_db db,
     struct store_iter **out) TALLY_MUST_CHECK;
 void store_iter_close(struct store_iter *it);
-/* Make the cursor end at any key without this prefix, so that a bad value
- * there does not affect it. prefix is borrowed. */
+/* Make the cursor end at any key without this prefix, before it reads the
+ * value there. prefix is borrowed. */
 void store_iter_limit(struct store_iter *it, struct tally_bytes prefix);
-/* Get the value at the cursor, which has just moved. A bad one fails with
- * TALLY_ECORRUPT, but does not prevent the transaction's commit. */
+/* Get the value at the cursor, which has just moved. */
 int store_iter_value(
     struct store_iter *it, struct tally_bytes *out) TALLY_MUST_CHECK;
 int store_iter_seek(struct store_iter *it, struct tally_bytes key,

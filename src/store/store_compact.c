@@ -95,8 +95,7 @@ int store_compact(struct store *s)
 		err = write_copy(s, path, &info);
 	if (err == TALLY_ECORRUPT)
 		store_report_corruption(
-		    info.is_usable ? STORE_FAULT_RECORD : STORE_FAULT_FILE,
-		    "verification failed during compaction");
+		    STORE_FAULT_FILE, "verification failed during compaction");
 	if (err)
 		return err == TALLY_EIO ? TALLY_EAGAIN : err;
 	err = store_install(s, dir);

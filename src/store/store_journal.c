@@ -10,7 +10,6 @@
 #include "store/store_priv.h"
 
 #include <stdatomic.h>
-#include <string.h>
 #include <sys/mman.h>
 
 #include "store/journal.h"
@@ -27,8 +26,7 @@ enum {
 struct piece {
 	uint64_t revision;
 	uint64_t offset;
-	struct tally_bytes data; /* only its length has been verified */
-	uint64_t checksum;
+	struct tally_bytes data;
 };
 
 static const struct journal_position first_piece = {0, 0};
@@ -57,34 +55,11 @@ static int piece_move(MDB_cursor *cursor, MDB_cursor_op op,
 		return err;
 	if (key.len != JOURNAL_KEY_LEN || key.p[0] != JOURNAL_TAG)
 		return TALLY_ENOTFOUND;
-	if (!store_key_matches(STORE_META, key, store_bytes(v)))
+	if (!store_record_is_valid(STORE_META, key, store_bytes(v)))
 		return store_err(STORE_BAD_CHECKSUM, "journal");
 	*out = (struct piece){get_be64(key.p + 1), get_be64(key.p + 9),
-	    store_payload(store_bytes(v)), get_le64(v.mv_data)};
+	    store_payload(store_bytes(v))};
 	return 0;
-}
-
-/* Verify a copy of a piece's data, and correct one wrong bit in it. A piece is
- * deleted once it is archived, so the stored one is left as it is. */
-static bool piece_verify(
-    struct tally_bytes key, uint8_t *data, size_t len, uint64_t checksum)
-{
-	return store_checksum(STORE_META, key, tally_bytes(data, len)) ==
-		   checksum ||
-	       store_value_correct(STORE_META, key, data, len, checksum);
-}
-
-bool store_journal_is_correctable(
-    struct tally_bytes key, struct tally_bytes raw)
-{
-	uint8_t data[JOURNAL_PIECE];
-	const size_t len = raw.len - STORE_CHECKSUM_LEN;
-
-	if (key.len != JOURNAL_KEY_LEN || key.p[0] != JOURNAL_TAG ||
-	    !store_key_matches(STORE_META, key, raw) || len > sizeof(data))
-		return false;
-	memcpy(data, store_payload(raw).p, len);
-	return piece_verify(key, data, len, get_le64(raw.p));
 }
 
 static int journal_cursor(struct store_txn *t, MDB_cursor **out)
@@ -217,8 +192,6 @@ void store_journal_add(struct store_txn *t, enum store_db db,
 	    (db != STORE_TENANT &&
 		(db != STORE_ENTRY || key.p[0] == TALLY_SPACE_CACHE)))
 		return;
-	if (t->has_substitute) /* the archive does not know such a record */
-		old = tally_bytes(NULL, 0);
 	if (value)
 		journal_encode_put(effects, db, key, *value, old);
 	else
@@ -283,16 +256,7 @@ int store_journal_read(struct store_txn *t, struct journal_position *pos,
 		return err;
 	while (out->len < min_bytes && !out->err &&
 	       !(err = piece_move(cursor, op, *pos, &p))) {
-		uint8_t buf[JOURNAL_KEY_LEN];
-
 		tally_buf_put(out, p.data.p, p.data.len);
-		if (!out->err &&
-		    !piece_verify(piece_key(buf, p.revision, p.offset),
-			out->p + out->len - p.data.len, p.data.len,
-			p.checksum)) {
-			err = store_err(STORE_BAD_CHECKSUM, "journal");
-			break;
-		}
 		*pos = (struct journal_position){
 		    p.revision, p.offset + p.data.len};
 		op = MDB_NEXT;

@@ -11,7 +11,6 @@
 
 #include "base/buf.h"
 #include "base/list.h"
-#include "store/bad_record.h"
 #include "store/store.h"
 #include "store/page_reader.h"
 #include "store/split.h"
@@ -28,7 +27,6 @@ enum {
 	STORE_BAD_ORDER,
 	STORE_BAD_HASH,
 	STORE_ROLLED_BACK,
-	STORE_BAD_REPORTED, /* store_bad_report has been called */
 };
 
 extern const char *const store_names[STORE_DB_COUNT];
@@ -81,17 +79,8 @@ struct store_journal {
 	_Atomic uint64_t keep_from;           /* see store_journal_release */
 };
 
-/* Protected by store.lock; count may be read without it. */
-struct store_bad_list {
-	struct tally_buf items; /* struct store_bad[] */
-	_Atomic size_t count;
-	uint64_t additions;
-	int64_t reported_ms;
-};
-
 struct store {
 	struct store_journal journal;
-	struct store_bad_list bad;
 	char *dir;
 	char path[PATH_MAX]; /* of data.mdb */
 	struct store_opts opts;
@@ -119,8 +108,6 @@ struct store_txn {
 	struct store_integrity saved_integrity;
 	bool is_lent;              /* see store_set_lent */
 	struct split_copy *copies; /* NULL, or one for each slot */
-	bool has_substitute;       /* see store_bad_substitute */
-	struct store_bad last_bad; /* key_len is 0 if there is none */
 };
 
 /* Records of the meta database. */
@@ -170,29 +157,6 @@ bool store_record_is_valid(
 /* Write a record without changing the state hash or the sum of checksums. */
 int store_write(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value, uint64_t checksum) TALLY_MUST_CHECK;
-/* Verify the LMDB value raw, and get the record that it holds or refers to. */
-int store_record_read(struct store_txn *t, enum store_db db,
-    struct tally_bytes key, struct tally_bytes raw,
-    struct tally_bytes *out) TALLY_MUST_CHECK;
-/* Get an LMDB value, or pass each one to fn until it fails, without verifying
- * it. */
-int store_raw_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
-    struct tally_bytes *out) TALLY_MUST_CHECK;
-typedef int (*store_raw_fn)(enum store_db db, struct tally_bytes key,
-    struct tally_bytes raw, void *arg);
-int store_raw_walk(struct store_txn *t, enum store_db db, store_raw_fn fn,
-    void *arg) TALLY_MUST_CHECK;
-/* List a record that has failed a check, or report the file as corrupt if the
- * record cannot be identified. Returns TALLY_ECORRUPT. */
-int store_bad_report(struct store_txn *t, enum store_db db,
-    struct tally_bytes key, struct tally_bytes raw);
-/* Find the original of a key that has failed its check. Returns the database
- * number in the record's checksum, or -1 if the defect is too large. */
-int store_key_correct(enum store_db db, struct tally_bytes key,
-    struct tally_bytes raw, uint8_t out[STORE_KEY_MAX]);
-/* Flip the bit of value that makes it match checksum, if there is one. */
-bool store_value_correct(unsigned number, struct tally_bytes key,
-    uint8_t *value, size_t len, uint64_t checksum);
 /* Compare in LMDB's key order. */
 int store_key_compare(struct tally_bytes a, struct tally_bytes b);
 bool store_scrub_has_passed(
@@ -220,9 +184,6 @@ int store_meta_put(
     MDB_txn *txn, MDB_dbi meta, const char *key, struct tally_bytes value);
 int store_meta_put_bytes(MDB_txn *txn, MDB_dbi meta, struct tally_bytes key,
     struct tally_bytes value);
-/* Return true for a piece of the journal that store_journal_read corrects. */
-bool store_journal_is_correctable(
-    struct tally_bytes key, struct tally_bytes raw);
 /* Journal hooks of a write transaction. A NULL value is a deletion. */
 void store_journal_begin(struct store_txn *t);
 void store_journal_add(struct store_txn *t, enum store_db db,

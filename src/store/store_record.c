@@ -75,13 +75,6 @@ int store_key_compare(struct tally_bytes a, struct tally_bytes b)
 
 /* --- verified LMDB operations; these return LMDB codes */
 
-static int raw_report(
-    struct store_txn *t, enum store_db db, MDB_val k, MDB_val v)
-{
-	(void)store_bad_report(t, db, store_bytes(k), store_bytes(v));
-	return STORE_BAD_REPORTED;
-}
-
 static int raw_get(MDB_txn *txn, MDB_dbi dbi, unsigned db,
     struct tally_bytes key, struct tally_bytes *out)
 {
@@ -114,8 +107,8 @@ static int raw_put(MDB_txn *txn, MDB_dbi dbi, struct tally_bytes key,
 
 /* Move the cursor and check that it finds either nothing or an intact key
  * that sorts before (side -1) or after (side 1) key. */
-static int raw_neighbour(struct store_txn *t, MDB_cursor *cursor,
-    enum store_db db, struct tally_bytes key, MDB_cursor_op op, int side)
+static int raw_neighbour(MDB_cursor *cursor, enum store_db db,
+    struct tally_bytes key, MDB_cursor_op op, int side)
 {
 	MDB_val k = store_val(key), v;
 	int rc = mdb_cursor_get(cursor, &k, &v, op);
@@ -123,7 +116,7 @@ static int raw_neighbour(struct store_txn *t, MDB_cursor *cursor,
 	if (rc)
 		return rc;
 	if (!store_key_is_valid(db, store_bytes(k), store_bytes(v)))
-		return raw_report(t, db, k, v);
+		return STORE_BAD_CHECKSUM;
 	return side * store_key_compare(store_bytes(k), key) > 0
 		   ? 0
 		   : STORE_BAD_ORDER;
@@ -138,10 +131,10 @@ static int raw_confirm_miss(
 
 	if (rc)
 		return rc;
-	rc = raw_neighbour(t, cursor, db, key, MDB_SET_RANGE, 1);
+	rc = raw_neighbour(cursor, db, key, MDB_SET_RANGE, 1);
 	if (rc == 0 || rc == MDB_NOTFOUND)
 		rc = raw_neighbour(
-		    t, cursor, db, key, rc ? MDB_LAST : MDB_PREV, -1);
+		    cursor, db, key, rc ? MDB_LAST : MDB_PREV, -1);
 	mdb_cursor_close(cursor);
 	return rc ? rc : MDB_NOTFOUND;
 }
@@ -157,7 +150,7 @@ static int raw_move(struct store_iter *it, MDB_val k, MDB_cursor_op op)
 	if (rc)
 		return rc;
 	if (!store_key_is_valid(it->db, store_bytes(k), store_bytes(v)))
-		return raw_report(it->txn, it->db, k, v);
+		return STORE_BAD_CHECKSUM;
 	if (op == MDB_NEXT && store_key_compare(previous, store_bytes(k)) >= 0)
 		return STORE_BAD_ORDER;
 	it->found_key = store_bytes(k);
@@ -221,7 +214,8 @@ static void record_account(struct store_txn *t, enum store_db db,
 	}
 }
 
-int store_record_read(struct store_txn *t, enum store_db db,
+/* Verify the LMDB value raw, and get the record that it holds or refers to. */
+static int record_read(struct store_txn *t, enum store_db db,
     struct tally_bytes key, struct tally_bytes raw, struct tally_bytes *out)
 {
 	struct split_stub stub;
@@ -237,7 +231,8 @@ int store_record_read(struct store_txn *t, enum store_db db,
 	}
 	err = split_is_stub(db, key, raw, &stub) ? split_get(t, key, &stub, out)
 						 : TALLY_ECORRUPT;
-	return err == TALLY_ECORRUPT ? store_bad_report(t, db, key, raw) : err;
+	return err == TALLY_ECORRUPT ? store_err(STORE_BAD_CHECKSUM, "get")
+				     : err;
 }
 
 static int record_write(struct store_txn *t, enum store_db db,
@@ -263,7 +258,7 @@ int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
 	int err = STORE_CALL(mdb_get(t->txn, t->env->dbi[db], &k, &v), "get");
 
 	if (!err)
-		err = store_record_read(t, db, key, store_bytes(v), out);
+		err = record_read(t, db, key, store_bytes(v), out);
 	else if (err == TALLY_ENOTFOUND)
 		err = STORE_CALL(raw_confirm_miss(t, db, key), "get");
 	return record_fail(t, err);
@@ -367,14 +362,8 @@ void store_iter_limit(struct store_iter *it, struct tally_bytes prefix)
 
 int store_iter_value(struct store_iter *it, struct tally_bytes *out)
 {
-	const int before = it->txn->err;
-	int err = store_record_read(
-	    it->txn, it->db, it->found_key, it->found_raw, out);
-
-	if (err != TALLY_ECORRUPT)
-		return record_fail(it->txn, err);
-	it->txn->err = before;
-	return err;
+	return record_fail(it->txn,
+	    record_read(it->txn, it->db, it->found_key, it->found_raw, out));
 }
 
 static int iter_found(struct store_iter *it, struct tally_bytes *out_key,

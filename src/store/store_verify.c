@@ -24,8 +24,6 @@ struct totals {
 	enum store_db db;
 	struct state_hash hash;
 	uint64_t sum;
-	uint64_t bad_records; /* whose keys are intact or can be corrected */
-	uint8_t original_key[STORE_KEY_MAX];
 	struct pending *slots;
 	struct tally_buf split; /* the split record being assembled */
 };
@@ -71,9 +69,8 @@ void store_file_on_meta(const struct page_record *record, void *file)
 		return;
 	}
 	if (!store_record_is_valid(STORE_META, record->key, record->value)) {
-		if (!store_journal_is_correctable(record->key, record->value))
-			page_reader_defect(
-			    &f->reader, record->offset, "checksum mismatch");
+		page_reader_defect(
+		    &f->reader, record->offset, "checksum mismatch");
 		return;
 	}
 	value = store_payload(record->value);
@@ -151,24 +148,6 @@ static void totals_add_piece(
 	state_hash_add(&t->hash, STORE_ENTRY, owner, record);
 }
 
-static void totals_add_bad(struct totals *t, const struct page_record *record)
-{
-	/* A correction is slow, and pointless after any other defect. */
-	const bool is_usable = t->bad_records == t->reader->defects &&
-			       t->bad_records < STORE_BAD_MAX;
-
-	page_reader_defect(t->reader, record->offset, "checksum mismatch");
-	if (!is_usable)
-		return;
-	if (store_key_is_valid(t->db, record->key, record->value)) {
-		t->bad_records++;
-	} else if (store_key_correct(t->db, record->key, record->value,
-		       t->original_key) >= 0) {
-		t->bad_records++;
-		t->reader->original_key = t->original_key;
-	}
-}
-
 static void on_record(const struct page_record *record, void *arg)
 {
 	struct totals *t = arg;
@@ -183,7 +162,8 @@ static void on_record(const struct page_record *record, void *arg)
 		return;
 	}
 	if (!store_record_is_valid(t->db, record->key, record->value)) {
-		totals_add_bad(t, record);
+		page_reader_defect(
+		    t->reader, record->offset, "checksum mismatch");
 		return;
 	}
 	t->sum += get_le64(record->value.p);
@@ -207,7 +187,6 @@ int store_file_verify(struct store_file *f)
 	tally_buf_fini(&t.split);
 	free(t.slots);
 	(void)page_reader_walk_free(r);
-	f->info.is_usable = t.bad_records && t.bad_records == r->defects;
 	if (t.sum != f->integrity.sum ||
 	    !state_hash_eq(&t.hash, &f->info.state.hash))
 		page_reader_defect(r, 0, "state hash mismatch");

@@ -84,7 +84,7 @@ enum history_image {
 	/* The value is the first prefix bytes of the next version, before.value
 	 * and the last suffix bytes of the next version. */
 	HISTORY_DELTA,
-	HISTORY_OMITTED, /* attributes only: too large, or a lost record */
+	HISTORY_OMITTED, /* attributes only: too large */
 };
 
 /* All empty for what the cluster does by itself, such as expiry. */

@@ -37,7 +37,6 @@ enum msg_type {
 	MSG_BACKUP = 14,    /* see backup/remote.h */
 	MSG_SECRET = 20,    /* see daemon/conf/keyring.h: state -> stamp */
 	MSG_BLOB_IDLE = 21, /* u64 revision -> nothing, or TALLY_EBUSY */
-	MSG_RECORD = 25,    /* msg_record_query -> msg_record */
 	MSG_DISCOVER = 32,  /* nothing -> msg_discover */
 	MSG_INVITE = 33,    /* msg_joined -> nothing */
 	MSG_LINEAGE = 34,   /* msg_lineage -> msg_lineage */

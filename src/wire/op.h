@@ -122,7 +122,6 @@ enum op_flags {
 	OP_BACKUP_GROUP = 1 << 20, /* open to members of backup.group */
 	OP_ACCEPTED = 1 << 21,     /* success has status 202 */
 	OP_POINT = 1 << 22,        /* can read a past state */
-	OP_SHOWS_LOST = 1 << 23,   /* sees substitutes for lost entries */
 };
 
 enum { OP_ROUTES_MAX = 4 };

@@ -235,8 +235,7 @@ OP(fs_stat,
     PATH_OR_ROOT_ARG,
     .routes = {V1 "fs/stat"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_PATH,
-    .flags = ON_FILE | OP_ANCESTORS | OP_METADATA | OP_POINT |
-	OP_SHOWS_LOST,
+    .flags = ON_FILE | OP_ANCESTORS | OP_METADATA | OP_POINT,
     .help = "read the attributes of an entry",
     .result = "ATTRIBUTES")
 
@@ -1077,11 +1076,11 @@ OP(scrub,
     .routes = {V1 "admin/scrub"}, .methods = OP_POST, .role = OP_ADMIN,
     .slow = true, .cli = "scrub", .ctl = "ctl/scrub",
     .help = "verify this node's store, log and chunks now",
-    .details = "Corrupt records and chunks are fetched from another member. A "
-        "member with any other defect in its store or log restarts to repair "
-        "itself, which closes the connection; a single node reports an error. "
-        "It also checks that this node's backup locations hold every object "
-        "that the backups and the archive need.",
+    .details = "Corrupt chunks are fetched from another member. A member with "
+        "a corrupt store or log restarts to repair itself, which closes the "
+        "connection; a single node with a corrupt store exits. It also checks "
+        "that this node's backup locations hold every object that the backups "
+        "and the archive need.",
     .result = SCRUB_RESULT)
 
 OP_NO_ARGS(scrub_status,

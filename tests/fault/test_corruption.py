@@ -3,7 +3,7 @@
 
 Each round combines a fault, a kind of file and a victim; 75 rounds cover all
 combinations. A cluster must return to three voters with every acknowledged
-write. A single node may instead return errors, or exit and name the remedy.
+write. A single node may instead exit and name the remedy, or refuse a lost chunk.
 Rounds run in parallel, and each worker has its own cluster and single node.
 
 The background scrub is off, so the final table shows which faults are detected

@@ -1,7 +1,6 @@
 # Tests that use a mount. They are skipped (status 77) without FUSE.
 dist_check_SCRIPTS += \
 	tests/fs/backups.sh \
-	tests/fs/bad_records.sh \
 	tests/fs/blobs_s3.sh \
 	tests/fs/cache.sh \
 	tests/fs/callers.sh \

@@ -6,7 +6,6 @@
 #include <config.h>
 
 #include "wire/msg.h"
-#include "wire/msg_record.h"
 
 #include <string.h>
 
@@ -140,22 +139,6 @@ static void fuzz_done(struct tally_bytes in)
 	cmd_result_fini(&result);
 }
 
-static void fuzz_record(struct tally_bytes in)
-{
-	struct msg_record_query query;
-	struct msg_record record;
-	struct tally_buf b;
-
-	if (msg_record_query_decode(in, &query) == 0) {
-		msg_record_query_encode(&query, fuzz_buf(&b));
-		fuzz_same(&b, in);
-	}
-	if (msg_record_decode(in, &record) == 0) {
-		msg_record_encode(&record, fuzz_buf(&b));
-		fuzz_same(&b, in);
-	}
-}
-
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct tally_bytes in = tally_bytes(data, size);
@@ -165,7 +148,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	fuzz_fixed(in);
 	fuzz_ops(in);
 	fuzz_done(in);
-	fuzz_record(in);
 	msg_text(in, text);
 	tally_assert(strlen(text) <= MSG_TEXT_MAX);
 	return 0;

@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 # The limits, exclusions and purging of the history, through every member of a
-# cluster; and its corrupt records.
+# cluster.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 require python3 jq curl
@@ -109,41 +109,6 @@ test_a_new_owner_does_not_see_a_cleared_tenant() {
 	expect_status 1 on 2 -k "$work/new.key" history limits
 	expect_status 0 on 2 -k "$work/new.key" history purge / --yes
 	expect_status 1 on 1 -t shop get card --at "$before"
-}
-
-# flip_change TEXT NODE...: corrupt a retained version.
-flip_change() {
-	text=$1
-	shift
-	on 1 set "$text" "$text=$(seq 1000)"
-	on 1 set "$text" new
-	# The scrub commits the open transaction, which would undo a flip, and
-	# from which a peer does not supply records.
-	for n in 1 2 3; do
-		on "$n" get "$text" >/dev/null
-		on "$n" scrub >/dev/null
-	done
-	for n; do
-		flip "$text=" "$(store_file "$n")"
-	done
-}
-
-test_a_corrupt_change_is_repaired_from_a_peer() {
-	flip_change one 2
-	expect_status 0 on 2 scrub
-	wait_for at 2 metric_is tally_store_repaired_records_total 1
-	expect_history 2 '[.gaps[].path] | index("one") == null'
-}
-
-test_a_lost_change_becomes_a_gap() {
-	flip_change all 1 2 3
-	on 2 scrub >/dev/null 2>&1 || :
-	wait_for history_is 3 '[.gaps[].path] | index("all") != null'
-	wait_for on 1 set all newer
-	for n in 1 2 3; do
-		wait_for at $n metric_is tally_store_corrupt_records 0
-		expect_status 0 on $n scrub
-	done
 }
 
 run_tests "$@"

@@ -25,7 +25,6 @@ test_stores_are_replaced_by_the_only_good_one() {
 	done
 	crash 1 2 3
 	flip balance= "$work/n1/data/state/data.mdb"
-	flip cluster_i "$work/n1/data/state/data.mdb" # more than a bad record
 	truncate -s 10000 "$work/n2/data/state/data.mdb"
 	launch 1
 	launch 2
@@ -101,7 +100,7 @@ test_scrub_finds_unread_corruption() {
 	TALLY_STORE_SCRUB=1 launch 2
 	wait_for_three_voters
 	flip balance= "$work/n2/data/state/data.mdb"
-	logged 2 "repaired a corrupt record.*key 'account'"
+	logged 2 'alarm=repaired.*checksum mismatch'
 	serves 2 account balance=1000
 }
 
@@ -135,32 +134,14 @@ test_reappearing_barrier_is_detected() {
 	expect_refusal 5 'different points in time'
 }
 
-test_single_node_serves_intact_values() {
-	store=$work/n4/data/state/data.mdb
+test_single_node_stops_at_an_unreadable_page() {
 	launch 4
 	wait_for on 4 set good value
-	on 4 set account balance=1000
-	serves 4 account balance=1000
-	rm "$store"
-	logged 4 'wrote it again'
-	flip balance= "$store"
-	for _ in running restarted; do
-		serves 4 good value
-		refused 1 'tally recover' on 4 get account
-		# A read directly after a write uses the open transaction.
-		api=http://tally/db/api/v1
-		expect_status 22 curl -sf --unix-socket "$work/n4/sock" \
-			-d value "$api/fs/write?path=good" --next \
-			-sf --unix-socket "$work/n4/sock" "$api/fs/list"
-		expect_status 1 on 4 dump # commits it
-		refused 1 'tally recover' on 4 scrub
-		refused 1 'store is corrupt' on 4 compact
-		holds 4 'any(.alarm_details[]; .action | test("tally recover"))'
-		crash 4
-		launch 4
-	done
 	serves 4 good value
-	truncate -s 8192 "$store" # the next access raises SIGBUS
+	rm "$(store_file 4)"
+	logged 4 'wrote it again'
+	serves 4 good value
+	truncate -s 8192 "$(store_file 4)" # the next access raises SIGBUS
 	expect_refusal 4 'data.mdb is corrupt'
 }
 

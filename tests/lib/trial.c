@@ -9,7 +9,6 @@
 #include <xxhash.h>
 
 #include "base/log.h"
-#include "fsm/fsm_lost.h"
 #include "lib/fail.h"
 #include "lib/run.h"
 #include "store/store_priv.h"
@@ -23,13 +22,12 @@ enum {
 	TEXT_MAX = 8192,
 };
 
-enum defect { NO_DEFECT, FIRST_BYTE, LAST_BYTE, UNDECODABLE };
+enum defect { NO_DEFECT, FIRST_BYTE, UNDECODABLE };
 
 struct trial {
 	struct store *store;
 	struct fsm *fsm;
 	struct tally_bytes entry;
-	bool gives_up;      /* follow fsm_lost.h */
 	enum defect defect; /* of the following record */
 	enum store_db db;
 	struct tally_bytes key, raw;
@@ -78,13 +76,12 @@ static void corrupt(const struct trial *t, struct store_txn *txn)
 		put_le64(raw, store_checksum(t->db, t->key, value));
 	} else {
 		/* Without a value, the checksum itself is changed. */
-		raw[t->defect == FIRST_BYTE && value.len ? STORE_CHECKSUM_LEN
-							 : t->raw.len - 1] ^= 1;
+		raw[value.len ? STORE_CHECKSUM_LEN : t->raw.len - 1] ^= 1;
 	}
 	RUN_MUST(store_write(txn, t->db, t->key, value, get_le64(raw)) == 0);
 }
 
-static struct outcome run_once(const struct trial *t)
+static struct outcome run(const struct trial *t)
 {
 	uint8_t state[STORE_STATE_LEN];
 	struct outcome o = {0};
@@ -104,20 +101,6 @@ static struct outcome run_once(const struct trial *t)
 	store_abort(txn);
 	if (o.err)
 		return (struct outcome){.err = o.err};
-	return o;
-}
-
-static struct outcome run(const struct trial *t)
-{
-	struct outcome o;
-
-	if (!t->gives_up)
-		return run_once(t);
-	fsm_lost_begin(t->fsm);
-	do
-		o = run_once(t);
-	while (fsm_lost_has_replanned(t->fsm));
-	fsm_lost_end(t->fsm);
 	return o;
 }
 
@@ -155,7 +138,7 @@ static bool is_corruption(int err)
 
 static void corrupt_record(struct trial *t, struct outcome normal)
 {
-	const char *db = store_db_name(t->db);
+	const char *db = store_names[t->db];
 	struct outcome o;
 
 	t->defect = FIRST_BYTE;
@@ -165,12 +148,6 @@ static void corrupt_record(struct trial *t, struct outcome normal)
 	RUN_MUST_MSG(o.err == TALLY_ECORRUPT,
 	    "a corrupt record %#x of %s changes the outcome (error %d)",
 	    t->key.p[0], db, o.err);
-	t->gives_up = true;
-	o = run(t);
-	t->defect = LAST_BYTE;
-	RUN_MUST_MSG(is_same(run(t), o),
-	    "the bytes of a lost record %#x of %s matter", t->key.p[0], db);
-	t->gives_up = false;
 	t->defect = UNDECODABLE;
 	o = run(t);
 	RUN_MUST_MSG(is_corruption(o.err) || o.results == normal.results,
@@ -178,36 +155,26 @@ static void corrupt_record(struct trial *t, struct outcome normal)
 	    t->key.p[0], db, o.err);
 }
 
-struct record_walk {
-	struct trial *trial;
-	struct outcome normal;
-};
-
-static int on_record(
-    enum store_db db, struct tally_bytes key, struct tally_bytes raw, void *arg)
-{
-	struct record_walk *w = arg;
-	struct trial *t = w->trial;
-	struct store_bad bad;
-
-	t->db = db;
-	t->key = key;
-	t->raw = raw;
-	corrupt_record(t, w->normal);
-	while (store_bad_get(t->store, 0, &bad))
-		store_bad_remove(t->store, &bad);
-	return 0;
-}
-
 static void corrupt_each_record(struct trial *t, struct outcome normal)
 {
 	struct store_txn *reader;
+	bool is_small;
 
 	RUN_MUST(store_begin_read(t->store, &reader) == 0);
-	if (store_record_count(reader) <= RECORDS_MAX)
-		for (enum store_db db = 0; db < STORE_DB_COUNT; db++)
-			RUN_MUST(store_raw_walk(reader, db, on_record,
-				     &(struct record_walk){t, normal}) == 0);
+	is_small = store_record_count(reader) <= RECORDS_MAX;
+	for (t->db = 0; is_small && t->db < STORE_DB_COUNT; t->db++) {
+		MDB_cursor *cursor;
+		MDB_val k, v;
+
+		RUN_MUST(!mdb_cursor_open(
+		    reader->txn, reader->env->dbi[t->db], &cursor));
+		while (!mdb_cursor_get(cursor, &k, &v, MDB_NEXT)) {
+			t->key = store_bytes(k);
+			t->raw = store_bytes(v);
+			corrupt_record(t, normal);
+		}
+		mdb_cursor_close(cursor);
+	}
 	store_abort(reader);
 }
 
@@ -247,7 +214,6 @@ static void try_entry(struct trial *t)
 	struct outcome normal;
 	unsigned long calls;
 
-	t->gives_up = run(t).err == TALLY_ECORRUPT;
 	(void)fail_nth(FAIL_LMDB, 0, 0);
 	normal = run(t);
 	calls = fail_nth(0, 0, 0);
@@ -257,8 +223,7 @@ static void try_entry(struct trial *t)
 	work += calls * calls;
 	fail_each_call(t, FAIL_ALLOC, normal);
 	fail_each_call(t, FAIL_LMDB, normal);
-	if (!store_bad_count(t->store))
-		corrupt_each_record(t, normal);
+	corrupt_each_record(t, normal);
 }
 
 void trial_entry(struct tfsm *f, struct tally_bytes entry)

@@ -7,8 +7,7 @@
  * - with each allocation and LMDB call failing in turn. The run reports that
  *   error or has the normal outcome, and so does its repetition;
  * - with each record of the store corrupt in turn, or intact but undecodable.
- *   The run reports corruption or has the normal outcome. If the record is then
- *   given up (fsm_lost.h), the outcome does not depend on its corrupt bytes.
+ *   The run reports corruption or has the normal outcome.
  *
  * The outcome is all results, counters and records. To save time, an entry that
  * resembles an earlier one is not tried, and neither is a very large one or the

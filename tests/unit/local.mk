@@ -71,7 +71,6 @@ check_PROGRAMS += \
 	tests/unit/daemon/metrics/test_metrics \
 	tests/unit/daemon/metrics/test_usage \
 	tests/unit/daemon/recovery/test_remote \
-	tests/unit/daemon/repair/test_record_policy \
 	tests/unit/daemon/safety/test_policies \
 	tests/unit/daemon/safety/test_safety \
 	tests/unit/daemon/service/test_lease \
@@ -113,7 +112,6 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_fsm_limits \
 	tests/unit/src/fsm/test_fsm_link \
 	tests/unit/src/fsm/test_fsm_lock \
-	tests/unit/src/fsm/test_fsm_lost \
 	tests/unit/src/fsm/test_fsm_modes \
 	tests/unit/src/fsm/test_fsm_random \
 	tests/unit/src/fsm/test_fsm_rename \
@@ -197,7 +195,6 @@ tests_unit_src_fsm_test_fsm_head_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_fsm_limits_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_fsm_link_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_fsm_lock_LDFLAGS = $(fail_ldflags)
-tests_unit_src_fsm_test_fsm_lost_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_fsm_modes_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_fsm_rename_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_fsm_restore_LDFLAGS = $(fail_ldflags)

@@ -9,7 +9,6 @@
 
 #include "fsm/fsm_priv.h"
 
-#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 
@@ -152,74 +151,6 @@ static int chunks_reference(struct fsm_ctx *c, const struct blob_list *list,
 		err = chunk_replace(c, hash, &was, &is);
 	}
 	return err;
-}
-
-static int on_compare_hashes(const void *a, const void *b)
-{
-	return memcmp(a, b, BLOB_HASH_LEN);
-}
-
-/* Append the hashes in the tenant's intact blobs to out, and sort them. */
-static int chunks_collect(struct fsm_ctx *c, struct tally_buf *out)
-{
-	uint8_t buf[ENTRY_KEY_MAX];
-	const struct tally_bytes low = entry_key(
-	    buf, TALLY_SPACE_BLOBS, c->tenant.id, tally_bytes(NULL, 0));
-	struct tally_bytes key, value;
-	struct store_iter *it;
-	int err = store_iter_open(c->txn, STORE_ENTRY, &it);
-
-	if (err)
-		return err;
-	store_iter_limit(it, low);
-	err = store_iter_seek(it, low, &key, NULL);
-	while (!err) {
-		struct blob_list list = {0};
-		struct entry e = {0};
-
-		err = store_iter_value(it, &value);
-		if (!err)
-			err = entry_decode(value, &e);
-		if (!err && e.is_blob)
-			err = blob_list_decode(e.value, &list);
-		if (!err && list.n)
-			tally_buf_put(
-			    out, list.hashes, (size_t)list.n * BLOB_HASH_LEN);
-		if (!err || err == TALLY_ECORRUPT)
-			err = store_iter_next(it, &key, NULL);
-	}
-	store_iter_close(it);
-	if (out->len)
-		qsort(out->p, out->len / BLOB_HASH_LEN, BLOB_HASH_LEN,
-		    on_compare_hashes);
-	return err != TALLY_ENOTFOUND ? err : out->err;
-}
-
-int fsm_chunks_recount(struct fsm_ctx *c)
-{
-	uint8_t hash[BLOB_HASH_LEN] = {0};
-	struct tally_buf used;
-	size_t at = 0;
-	int err;
-
-	tally_buf_init(&used, SIZE_MAX);
-	err = chunks_collect(c, &used);
-	while (!err && !(err = chunk_index_next(c->txn, c->tenant.id, hash))) {
-		struct chunk_record was, is;
-		int order = 0;
-
-		err = chunk_index_get(c->txn, c->tenant.id, hash, &was);
-		is = (struct chunk_record){.len = was.len};
-		for (; at < used.len &&
-		       (order = on_compare_hashes(used.p + at, hash)) <= 0;
-		     at += BLOB_HASH_LEN)
-			is.refs += order == 0;
-		is.since_ms = is.refs ? 0 : chunk_now_ms(c);
-		if (!err && is.refs != was.refs)
-			err = chunk_replace(c, hash, &was, &is);
-	}
-	tally_buf_fini(&used);
-	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
 int fsm_chunks_purge(struct fsm_ctx *c, int64_t *work)

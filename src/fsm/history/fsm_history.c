@@ -228,12 +228,7 @@ int fsm_history_remember(struct fsm_ctx *c, struct history_change *change,
 		change->kind = 0;
 		return err;
 	}
-	err = cur->exists ? image_make(change, &cur->e, e, &h->image) : 0;
-	/* The substitute for a lost record is not what the path held. */
-	if (cur->exists && c->fsm->has_lost && !cur->e.ctime_ns &&
-	    cur->e.kind == TALLY_KIND_FILE)
-		image_omit(change);
-	return err;
+	return cur->exists ? image_make(change, &cur->e, e, &h->image) : 0;
 }
 
 /* Return the time for a change of the selected tenant. */
@@ -270,7 +265,7 @@ static int change_bound(struct fsm_ctx *c, struct history_change *change)
 	return 0;
 }
 
-int64_t fsm_history_change_bytes(size_t path_len, size_t record_len)
+static int64_t change_charge(size_t path_len, size_t record_len)
 {
 	return (int64_t)(CHANGE_OVERHEAD + HISTORY_CHANGE_KEY_LEN + record_len +
 			 ENTRY_KEY_HEAD_LEN + path_len +
@@ -297,7 +292,7 @@ static int change_store(struct fsm_ctx *c, const struct history_change *change)
 	history_change_encode(change, &h->encoded);
 	if (h->encoded.err)
 		return TALLY_ENOMEM;
-	bytes = fsm_history_change_bytes(change->path.len, h->encoded.len);
+	bytes = change_charge(change->path.len, h->encoded.len);
 	err = store_insert(c->txn, STORE_HISTORY,
 	    history_change_key(key, h->tenant, change->id),
 	    tally_buf_bytes(&h->encoded));
@@ -376,8 +371,8 @@ static int change_remove(struct fsm_ctx *c, const struct history_change *change,
 	h->account.changes--;
 	h->state.changes--;
 	h->state.removed++;
-	fsm_history_charge(h, &h->account.record_bytes,
-	    -fsm_history_change_bytes(change->path.len, len));
+	fsm_history_charge(
+	    h, &h->account.record_bytes, -change_charge(change->path.len, len));
 	return fsm_history_reference(c, tally_buf_bytes(&h->image), -1);
 }
 

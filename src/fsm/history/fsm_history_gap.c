@@ -241,17 +241,6 @@ static int gaps_store(struct fsm_ctx *c, const struct tally_buf *gaps)
 			 : store_del(c->txn, STORE_HISTORY, key, none);
 }
 
-int fsm_history_add_gap(struct fsm_ctx *c, const struct history_gap *g)
-{
-	const struct tally_buf *old = &c->fsm->history.gaps;
-	struct tally_buf *gaps = &c->fsm->record;
-
-	tally_buf_reset(gaps);
-	tally_buf_put(gaps, old->p, old->len);
-	history_gap_put(g, gaps);
-	return gaps_store(c, gaps);
-}
-
 /* Report whether a gap has ended before the selected tenant's window. */
 static bool gap_is_obsolete(
     const struct fsm_history *h, const struct history_gap *g)

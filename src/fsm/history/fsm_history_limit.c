@@ -228,15 +228,9 @@ int fsm_op_history_trim(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	const struct history_state *s = &c->fsm->history.state;
-	struct tally_bytes unused;
 	int err = fsm_history_load(c);
 
-	/* Needing a lost record is what makes the members give it up. */
-	if (!err && op->key.len && op->key.len <= STORE_KEY_MAX)
-		err = store_get(c->txn,
-		    op->number ? STORE_VERSION : STORE_HISTORY, op->key,
-		    &unused);
-	if (err && err != TALLY_ENOTFOUND)
+	if (err)
 		return err;
 	err = op->space == TALLY_SPACE_BLOBS
 		  ? release(c, op->number, op->size)

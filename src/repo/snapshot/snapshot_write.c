@@ -18,7 +18,6 @@
 #include "repo/lock.h"
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/tar/tar.h"
-#include "store/bad_record.h"
 #include "wire/entry.h"
 
 enum {
@@ -52,10 +51,6 @@ struct writing {
 
 static int store_failed(struct writing *w, int err)
 {
-	if (err == TALLY_ECORRUPT && store_bad_count(w->order->origin.store))
-		return tally_fail(w->msg, err,
-		    "cannot read the store: it has a corrupt record; see "
-		    "`tally status`");
 	return tally_fail(
 	    w->msg, err, "cannot read the store: %s", tally_err_text(err));
 }

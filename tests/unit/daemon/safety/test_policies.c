@@ -42,6 +42,7 @@ static void check_inspection(void)
 	f.is_id_known = pick(2);
 	f.has_peers = pick(2);
 	f.can_repair = pick(2) && f.has_peers;
+	f.has_standby = pick(2) && f.has_peers;
 	f.has_joined = pick(2);
 	f.is_joining = pick(2);
 	f.has_join_option = pick(2);
@@ -67,7 +68,8 @@ static void check_inspection(void)
 	IMPLIES(f.is_foreign, v == INSPECT_REFUSED);
 	IMPLIES(f.cause == RESTART_CONFLICT, v >= INSPECT_HELD);
 	IMPLIES(v == INSPECT_HELD, f.cause == RESTART_CONFLICT);
-	IMPLIES(v == INSPECT_BAD_STORE || v == INSPECT_BAD_LOG, f.can_repair);
+	IMPLIES(v == INSPECT_BAD_STORE, f.can_repair || f.has_standby);
+	IMPLIES(v == INSPECT_BAD_LOG, f.can_repair);
 	IMPLIES(
 	    f.had_log && f.store == INSPECT_STORE_ABSENT && v == INSPECT_INTACT,
 	    f.has_peers || f.has_join_option);

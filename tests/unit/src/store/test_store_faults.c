@@ -240,29 +240,20 @@ END_TEST
 
 static int write_local(void)
 {
-	int err = store_set_anchor(f.store, anchor);
-
-	return err ? err
-		   : store_blockage_write(
-			 f.store, &(struct store_blockage){.decided_index = 9});
+	return store_set_anchor(f.store, anchor);
 }
 
 /* Returns TALLY_ENOTFOUND unless write_local has succeeded. */
 static int read_local(void)
 {
 	uint8_t stored[STORE_ANCHOR_LEN], in_file[STORE_ANCHOR_LEN];
-	struct store_blockage b;
-	struct store_txn *t;
 	int err = store_get_anchor(f.store, stored);
 
-	if (err || (err = store_read_anchor(path, in_file)) ||
-	    (err = store_begin_read(f.store, &t)))
+	if (err || (err = store_read_anchor(path, in_file)))
 		return err;
-	err = store_blockage_get(t, &b);
-	store_abort(t);
 	RUN_MUST(!memcmp(stored, anchor, sizeof(anchor)) &&
 		 !memcmp(in_file, anchor, sizeof(anchor)));
-	return !err && b.decided_index != 9 ? TALLY_ENOTFOUND : err;
+	return 0;
 }
 
 static bool has_local(void)
@@ -270,7 +261,7 @@ static bool has_local(void)
 	return !read_local();
 }
 
-START_TEST(writing_the_anchor_and_the_blockage)
+START_TEST(writing_the_anchor)
 {
 	uint8_t unused[STORE_ANCHOR_LEN];
 
@@ -279,7 +270,7 @@ START_TEST(writing_the_anchor_and_the_blockage)
 }
 END_TEST
 
-START_TEST(reading_the_anchor_and_the_blockage)
+START_TEST(reading_the_anchor)
 {
 	ck_assert_int_eq(write_local(), 0);
 	ck_assert_int_eq(write_local(), 0);
@@ -289,19 +280,12 @@ END_TEST
 
 /* --- reading everything */
 
-static int on_progress(void *arg)
-{
-	(void)arg;
-	return 0;
-}
-
 static int examine(void)
 {
 	struct store_scrub_result scrub = {0};
 	struct journal_position end = {0};
 	struct tally_buf journal;
 	struct store_info info;
-	bool is_consistent = false;
 	struct store_txn *t;
 	uint64_t bytes = 0;
 	int err = store_verify(path, true, &info, NULL);
@@ -310,12 +294,9 @@ static int examine(void)
 		return err;
 	tally_buf_init(&journal, SIZE_MAX);
 	if (!(err = store_scrub_step(t, UINT64_MAX, &scrub)) &&
-	    !(err = store_bad_survey(t, on_progress, NULL, &is_consistent)) &&
 	    !(err = store_journal_bytes(t, &bytes)) &&
 	    !(err = store_journal_read(t, &end, SIZE_MAX, &journal)))
-		RUN_MUST(
-		    scrub.is_complete && is_consistent && bytes == journal.len);
-	RUN_MUST(store_bad_count(f.store) == 0);
+		RUN_MUST(scrub.is_complete && bytes == journal.len);
 	tally_buf_fini(&journal);
 	store_abort(t);
 	return err;
@@ -572,8 +553,7 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {creating, opening_never_replaces_a_store,
-	    committing_with_a_journal, writing_the_anchor_and_the_blockage,
-	    reading_the_anchor_and_the_blockage,
+	    committing_with_a_journal, writing_the_anchor, reading_the_anchor,
 	    a_failed_call_is_not_taken_for_corruption,
 	    changing_the_cluster_and_jumping, installing_a_snapshot,
 	    an_io_error_in_the_compacted_copy_is_not_fatal, compacting,

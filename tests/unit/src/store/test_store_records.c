@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The list of bad records, their repair when calls fail, and the decoding of
- * invalid journals and stubs. */
+/* The classification of errors, the journal, and the decoding of invalid
+ * journals and stubs. */
 #include <config.h>
 
 #include "store/store_priv.h"
@@ -29,12 +29,8 @@ static void on_fault(enum store_fault fault, const char *reason)
 
 static void begin(void)
 {
-	struct store_bad b;
-
 	store_abort(t);
 	RUN_MUST(store_begin_write(f.store, &t) == 0);
-	while (store_bad_get(f.store, 0, &b))
-		store_bad_remove(f.store, &b);
 	last_fault = -1;
 }
 
@@ -60,128 +56,6 @@ static struct tally_bytes key_of(const char *path)
 	return entry_key(key, TALLY_SPACE_KEYS, 1, tally_bytes_str(path));
 }
 
-/* Invert bytes of a record, counted from the start of its checksum. */
-static void corrupt(
-    enum store_db db, struct tally_bytes key, size_t at, size_t len)
-{
-	uint8_t copy[2 * SPLIT_PIECE];
-	struct tally_bytes raw;
-
-	RUN_MUST(store_raw_get(t, db, key, &raw) == 0);
-	raw.p = memcpy(copy, raw.p, raw.len);
-	while (len--)
-		copy[at++] ^= 0xff;
-	RUN_MUST(!store_write(t, db, key, store_payload(raw), get_le64(copy)));
-}
-
-/* Move a record to another key, without changing its checksum. */
-static void corrupt_key(const char *from, const char *to)
-{
-	uint8_t copy[1024];
-	MDB_val key = store_val(key_of(from));
-	struct tally_bytes raw;
-
-	RUN_MUST(store_raw_get(t, STORE_ENTRY, key_of(from), &raw) == 0);
-	raw.p = memcpy(copy, raw.p, raw.len);
-	RUN_MUST(!mdb_del(t->txn, t->env->dbi[STORE_ENTRY], &key, NULL));
-	RUN_MUST(!store_write(
-	    t, STORE_ENTRY, key_of(to), store_payload(raw), get_le64(copy)));
-}
-
-/* Read an entry, which must be bad, and return the last bad record. */
-static struct store_bad meet(const char *path)
-{
-	struct tally_bytes value;
-
-	RUN_MUST(
-	    store_get(t, STORE_ENTRY, key_of(path), &value) == TALLY_ECORRUPT);
-	store_bad_tolerate(t);
-	RUN_MUST(store_bad_last(t));
-	return *store_bad_last(t);
-}
-
-static bool is_intact(void)
-{
-	struct store_scrub_result scrub;
-
-	return !t->err && !store_scrub_step(t, UINT64_MAX, &scrub);
-}
-
-/* --- the list */
-
-START_TEST(the_summary_counts_states_and_ignores_pieces_in_its_digest)
-{
-	struct store_bad_summary s;
-	struct store_bad brief, split;
-	uint64_t digest;
-
-	corrupt(STORE_ENTRY, key_of("brief"), 20, 1);
-	corrupt(STORE_USAGE, first_piece, 20, 1);
-	brief = meet("brief");
-	split = meet("split");
-	store_bad_set_state(f.store, &brief, STORE_BAD_LOST);
-	store_bad_set_state(f.store, &split, STORE_BAD_CONFIRMED);
-	store_bad_summarize(f.store, &s);
-	ck_assert(s.count == 3 && s.pending == 2 && s.unexamined == 1);
-	digest = s.digest;
-
-	begin();
-	store_bad_set_state(f.store, &brief, STORE_BAD_LOST);
-	store_bad_remove(f.store, &brief);
-	corrupt(STORE_ENTRY, key_of("brief"), 30, 1);
-	corrupt(STORE_ENTRY, key_of("split"), 30, 1);
-	(void)meet("split");
-	(void)meet("brief");
-	store_bad_summarize(f.store, &s);
-	ck_assert(s.count == 2 && s.unexamined == 2 && s.digest == digest);
-}
-END_TEST
-
-START_TEST(a_record_that_cannot_be_identified_condemns_the_file)
-{
-	const struct store_bad b = {.db = STORE_ENTRY, .is_key_bad = true};
-	struct tally_bytes value;
-	size_t len;
-
-	corrupt_key("brief", "brxyz");
-	ck_assert_int_eq(
-	    store_get(t, STORE_ENTRY, key_of("brief"), &value), TALLY_ECORRUPT);
-	ck_assert_int_eq(last_fault, STORE_FAULT_FILE);
-	ck_assert_uint_eq(store_bad_count(f.store), 0);
-	ck_assert_int_eq(store_bad_correct(t, &b), TALLY_ECORRUPT);
-	ck_assert_int_eq(
-	    store_entry_length(t, key_of("brief"), &len), TALLY_ECORRUPT);
-	ck_assert_int_eq(
-	    store_entry_length(t, key_of("brxyz"), &len), TALLY_ECORRUPT);
-}
-END_TEST
-
-static int on_progress(void *calls)
-{
-	++*(unsigned *)calls;
-	return 0;
-}
-
-START_TEST(too_many_bad_records_condemn_the_file)
-{
-	unsigned calls = 0;
-	bool is_consistent;
-	uint8_t key[4];
-
-	for (uint32_t i = 0; i <= STORE_BAD_MAX + SPLIT_SLOTS; i++) {
-		const struct tally_bytes k = {key, sizeof(key)};
-
-		put_be32(key, i);
-		RUN_MUST(!store_write(t, STORE_STAGE, k, k,
-		    store_checksum(STORE_STAGE, k, k) ^ UINT64_C(1) << 63));
-	}
-	ck_assert_int_eq(
-	    store_bad_survey(t, on_progress, &calls, &is_consistent), 0);
-	ck_assert_int_eq(last_fault, STORE_FAULT_FILE);
-	ck_assert(calls > 0 && !is_consistent);
-}
-END_TEST
-
 START_TEST(each_code_of_lmdb_is_classified)
 {
 	static const int corruptions[] = {MDB_BAD_TXN, MDB_MAP_RESIZED, EFAULT,
@@ -198,76 +72,6 @@ START_TEST(each_code_of_lmdb_is_classified)
 	ck_assert_int_eq(store_err(MDB_VERSION_MISMATCH, ""), TALLY_EVERSION);
 	ck_assert_int_eq(store_err(EDQUOT, ""), TALLY_EFULL);
 	ck_assert_int_eq(store_err(EACCES, ""), TALLY_EIO);
-}
-END_TEST
-
-/* --- repairs */
-
-/* With each call failing in turn, a repair succeeds only if it is complete. */
-static void try_repair(
-    struct store_bad (*spoil)(void), int (*repair)(const struct store_bad *b))
-{
-	struct fail_loop loop = {.kinds = FAIL_ANY, .code = ENOMEM};
-
-	while (fail_next(&loop)) {
-		struct store_bad b;
-		int err;
-
-		begin();
-		b = spoil();
-		fail_begin(&loop);
-		err = repair(&b);
-		(void)fail_end(&loop);
-		RUN_MUST_MSG(err ? err == TALLY_ENOMEM : is_intact(),
-		    "failing call %lu (%s) gives %d", loop.nth, loop.call, err);
-		if (!loop.call)
-			ck_assert_int_eq(repair(&b), TALLY_ENOTFOUND);
-	}
-}
-
-static int correct(const struct store_bad *b)
-{
-	return store_bad_correct(t, b);
-}
-
-static struct store_bad spoil_keys(void)
-{
-	corrupt_key("brief", "zrief");
-	corrupt_key("split", "aplit");
-	return meet("zrief");
-}
-
-START_TEST(keys_are_corrected_all_or_not_at_all)
-{
-	try_repair(spoil_keys, correct);
-}
-END_TEST
-
-static struct tally_buf original;
-
-static struct store_bad spoil_stub(void)
-{
-	corrupt(STORE_ENTRY, key_of("split"), STORE_CHECKSUM_LEN, 2);
-	return meet("split");
-}
-
-static int restore(const struct store_bad *b)
-{
-	return store_bad_restore(
-	    t, b, tally_buf_bytes(&original), store_state(t));
-}
-
-START_TEST(a_bad_stub_is_replaced_together_with_its_pieces)
-{
-	struct tally_bytes value;
-
-	ck_assert_int_eq(store_get(t, STORE_ENTRY, key_of("split"), &value), 0);
-	tally_buf_init(&original, SIZE_MAX);
-	tally_buf_put(&original, value.p, value.len);
-	try_repair(spoil_stub, restore);
-	ck_assert_int_eq(
-	    store_get(t, STORE_USAGE, first_piece, &value), TALLY_ENOTFOUND);
-	tally_buf_fini(&original);
 }
 END_TEST
 
@@ -408,10 +212,12 @@ END_TEST
 START_TEST(a_piece_of_the_wrong_length_makes_its_entry_bad)
 {
 	const struct tally_bytes wrong = tally_bytes_str("short");
+	struct tally_bytes value;
 
 	ck_assert_int_eq(
 	    store_put(t, STORE_USAGE, first_piece, wrong, wrong), 0);
-	ck_assert_int_eq(meet("split").db, STORE_ENTRY);
+	ck_assert_int_eq(
+	    store_get(t, STORE_ENTRY, key_of("split"), &value), TALLY_ECORRUPT);
 }
 END_TEST
 
@@ -502,7 +308,7 @@ START_TEST(a_large_restore_does_not_displace_the_revisions_before_it)
 }
 END_TEST
 
-/* Invert a byte in the first piece of the journal. */
+/* Invert a bit in the first piece of the journal. */
 static void corrupt_journal(size_t at)
 {
 	uint8_t key[STORE_KEY_MAX], value[4096];
@@ -514,11 +320,11 @@ static void corrupt_journal(size_t at)
 	mdb_cursor_close(cursor);
 	k.mv_data = memcpy(key, k.mv_data, k.mv_size);
 	v.mv_data = memcpy(value, v.mv_data, v.mv_size);
-	value[at] ^= 0xff;
+	value[at] ^= 1;
 	RUN_MUST(!mdb_put(t->txn, t->env->meta, &k, &v, 0));
 }
 
-START_TEST(more_than_one_wrong_bit_of_the_journal_is_corruption)
+START_TEST(one_wrong_bit_of_the_journal_is_corruption)
 {
 	uint64_t revision;
 
@@ -533,13 +339,7 @@ END_TEST
 
 int main(void)
 {
-	const TTest *const tests[] = {
-	    the_summary_counts_states_and_ignores_pieces_in_its_digest,
-	    a_record_that_cannot_be_identified_condemns_the_file,
-	    too_many_bad_records_condemn_the_file,
-	    each_code_of_lmdb_is_classified,
-	    keys_are_corrected_all_or_not_at_all,
-	    a_bad_stub_is_replaced_together_with_its_pieces,
+	const TTest *const tests[] = {each_code_of_lmdb_is_classified,
 	    a_stub_with_an_impossible_field_is_refused,
 	    a_revision_that_is_cut_or_has_a_negative_time_is_refused,
 	    an_effect_that_no_store_produces_is_refused,
@@ -549,7 +349,7 @@ int main(void)
 	    a_slot_with_an_unknown_owner_is_reported_and_passed_over,
 	    the_journal_drops_what_is_released_or_exceeds_its_limit,
 	    a_large_restore_does_not_displace_the_revisions_before_it,
-	    more_than_one_wrong_bit_of_the_journal_is_corruption};
+	    one_wrong_bit_of_the_journal_is_corruption};
 
 	return RUN_TESTS_WITHIN("store_records", on_open, on_close, tests);
 }

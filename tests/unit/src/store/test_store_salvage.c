@@ -97,17 +97,23 @@ struct comparison {
 	uint64_t equal, different;
 };
 
-static int on_entry(
-    enum store_db db, struct tally_bytes key, struct tally_bytes raw, void *arg)
+static void compare_entries(struct store_txn *copy, struct comparison *c)
 {
-	struct comparison *c = arg;
-	struct tally_bytes value;
-	const bool is_equal = !store_get(c->original, db, key, &value) &&
-			      tally_bytes_eq(value, store_payload(raw));
+	struct tally_bytes key, value, original;
+	struct store_iter *it;
+	int err;
 
-	c->equal += is_equal;
-	c->different += !is_equal;
-	return 0;
+	RUN_MUST(store_iter_open(copy, STORE_ENTRY, &it) == 0);
+	while (!(err = store_iter_next(it, &key, &value))) {
+		const bool is_equal =
+		    !store_get(c->original, STORE_ENTRY, key, &original) &&
+		    tally_bytes_eq(value, original);
+
+		c->equal += is_equal;
+		c->different += !is_equal;
+	}
+	RUN_MUST(err == TALLY_ENOTFOUND);
+	store_iter_close(it);
 }
 
 /* Check the report against the copy, and return the number of lost entries. */
@@ -119,7 +125,7 @@ static uint64_t count_lost(void)
 
 	RUN_MUST(store_begin_read(f.store, &c.original) == 0);
 	RUN_MUST(store_begin_read(to, &t) == 0);
-	RUN_MUST(store_raw_walk(t, STORE_ENTRY, on_entry, &c) == 0);
+	compare_entries(t, &c);
 	store_abort(t);
 	store_abort(c.original);
 	RUN_MUST(c.different <= losses[STORE_UNCERTAIN]);
