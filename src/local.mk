@@ -221,8 +221,6 @@ libcore_a_SOURCES = \
 	src/store/page_reader.c \
 	src/store/page_reader.h \
 	src/store/salvage.h \
-	src/store/split.c \
-	src/store/split.h \
 	src/store/state_hash.c \
 	src/store/state_hash.h \
 	src/store/store.c \

@@ -26,7 +26,7 @@
 #include "wire/lineage.h"
 
 enum {
-	STORE_FORMAT = 8,
+	STORE_FORMAT = 9,
 	STORE_CHECKSUM_LEN = 8, /* precedes every value */
 	STORE_CLUSTER_ID_LEN = 16,
 	STORE_KEY_MAX = 511, /* LMDB's limit */
@@ -39,7 +39,7 @@ enum {
 enum store_db {
 	STORE_ENTRY,   /* space, tenant, path -> entry; in the state hash */
 	STORE_TENANT,  /* name -> id and limits; in the state hash */
-	STORE_USAGE,   /* usage, counters, chunk indexes; pieces (split.h) */
+	STORE_USAGE,   /* usage, counters, chunk indexes */
 	STORE_EXPIRY,  /* expiry time, entry key -> empty */
 	STORE_CHANGE,  /* revision, number -> change */
 	STORE_IDEM,    /* idempotency records and their time index */

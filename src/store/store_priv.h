@@ -13,7 +13,6 @@
 #include "base/list.h"
 #include "store/store.h"
 #include "store/page_reader.h"
-#include "store/split.h"
 
 #define STORE_COMPACT_DIR "compact"
 
@@ -106,8 +105,7 @@ struct store_txn {
 	struct store_state saved; /* at the savepoint */
 	struct store_integrity integrity;
 	struct store_integrity saved_integrity;
-	bool is_lent;              /* see store_set_lent */
-	struct split_copy *copies; /* NULL, or one for each slot */
+	bool is_lent; /* see store_set_lent */
 };
 
 /* Records of the meta database. */
@@ -148,9 +146,6 @@ int store_file_verify(struct store_file *f) TALLY_MUST_CHECK;
 uint64_t store_checksum(
     unsigned db, struct tally_bytes key, struct tally_bytes value);
 bool store_key_matches(
-    unsigned db, struct tally_bytes key, struct tally_bytes raw);
-/* Likewise, but also accept the stub of an entry. */
-bool store_key_is_valid(
     unsigned db, struct tally_bytes key, struct tally_bytes raw);
 bool store_record_is_valid(
     unsigned db, struct tally_bytes key, struct tally_bytes raw);

@@ -49,14 +49,6 @@ bool store_key_matches(
 		   (uint32_t)key_hash(db, key, raw.len - STORE_CHECKSUM_LEN);
 }
 
-bool store_key_is_valid(
-    unsigned db, struct tally_bytes key, struct tally_bytes raw)
-{
-	return store_key_matches(db, key, raw) ||
-	       (db == STORE_ENTRY &&
-		   store_key_matches(SPLIT_STUB_DB, key, raw));
-}
-
 bool store_record_is_valid(
     unsigned db, struct tally_bytes key, struct tally_bytes raw)
 {
@@ -115,7 +107,7 @@ static int raw_neighbour(MDB_cursor *cursor, enum store_db db,
 
 	if (rc)
 		return rc;
-	if (!store_key_is_valid(db, store_bytes(k), store_bytes(v)))
+	if (!store_key_matches(db, store_bytes(k), store_bytes(v)))
 		return STORE_BAD_CHECKSUM;
 	return side * store_key_compare(store_bytes(k), key) > 0
 		   ? 0
@@ -149,7 +141,7 @@ static int raw_move(struct store_iter *it, MDB_val k, MDB_cursor_op op)
 	it->key.len = 0;
 	if (rc)
 		return rc;
-	if (!store_key_is_valid(it->db, store_bytes(k), store_bytes(v)))
+	if (!store_key_matches(it->db, store_bytes(k), store_bytes(v)))
 		return STORE_BAD_CHECKSUM;
 	if (op == MDB_NEXT && store_key_compare(previous, store_bytes(k)) >= 0)
 		return STORE_BAD_ORDER;
@@ -214,25 +206,18 @@ static void record_account(struct store_txn *t, enum store_db db,
 	}
 }
 
-/* Verify the LMDB value raw, and get the record that it holds or refers to. */
-static int record_read(struct store_txn *t, enum store_db db,
-    struct tally_bytes key, struct tally_bytes raw, struct tally_bytes *out)
+/* Verify the LMDB value raw, and get the record that it holds. */
+static int record_read(enum store_db db, struct tally_bytes key,
+    struct tally_bytes raw, struct tally_bytes *out)
 {
-	struct split_stub stub;
-	bool is_valid;
-	int err;
+	/* STORE_CALL, because raw may lie outside a corrupt file. */
+	const int err = STORE_CALL(
+	    store_record_is_valid(db, key, raw) ? 0 : STORE_BAD_CHECKSUM,
+	    "get");
 
-	store_is_in_lmdb = true; /* raw may lie outside a corrupt file */
-	is_valid = store_record_is_valid(db, key, raw);
-	store_is_in_lmdb = false;
-	if (is_valid) {
+	if (!err)
 		*out = store_payload(raw);
-		return 0;
-	}
-	err = split_is_stub(db, key, raw, &stub) ? split_get(t, key, &stub, out)
-						 : TALLY_ECORRUPT;
-	return err == TALLY_ECORRUPT ? store_err(STORE_BAD_CHECKSUM, "get")
-				     : err;
+	return err;
 }
 
 static int record_write(struct store_txn *t, enum store_db db,
@@ -258,7 +243,7 @@ int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
 	int err = STORE_CALL(mdb_get(t->txn, t->env->dbi[db], &k, &v), "get");
 
 	if (!err)
-		err = record_read(t, db, key, store_bytes(v), out);
+		err = record_read(db, key, store_bytes(v), out);
 	else if (err == TALLY_ENOTFOUND)
 		err = STORE_CALL(raw_confirm_miss(t, db, key), "get");
 	return record_fail(t, err);
@@ -268,7 +253,6 @@ int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value, struct tally_bytes old)
 {
 	const uint64_t checksum = store_checksum(db, key, value);
-	bool is_stored = false;
 	int err = store_db_hashed(db) ? 0 : store_get(t, db, key, &old);
 
 	if (err && err != TALLY_ENOTFOUND)
@@ -278,11 +262,7 @@ int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
 		    t, db, key, old, store_checksum(db, key, old), -1);
 	store_journal_add(t, db, key, &value, old);
 	record_account(t, db, key, value, checksum, 1);
-	err = db == STORE_ENTRY
-		  ? split_put(t, key, value, checksum, old, &is_stored)
-		  : 0;
-	return err || is_stored ? record_fail(t, err)
-				: store_write(t, db, key, value, checksum);
+	return store_write(t, db, key, value, checksum);
 }
 
 int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
@@ -295,9 +275,6 @@ int store_del(struct store_txn *t, enum store_db db, struct tally_bytes key,
 		return err;
 	record_account(t, db, key, old, store_checksum(db, key, old), -1);
 	store_journal_add(t, db, key, NULL, old);
-	err = db == STORE_ENTRY ? split_del(t, key, old) : 0;
-	if (err)
-		return record_fail(t, err);
 	t->dirty += key.len + RECORD_DIRTY_BYTES;
 	return record_fail(t,
 	    STORE_CALL(mdb_del(t->txn, t->env->dbi[db], &k, NULL), "delete"));
@@ -362,8 +339,8 @@ void store_iter_limit(struct store_iter *it, struct tally_bytes prefix)
 
 int store_iter_value(struct store_iter *it, struct tally_bytes *out)
 {
-	return record_fail(it->txn,
-	    record_read(it->txn, it->db, it->found_key, it->found_raw, out));
+	return record_fail(
+	    it->txn, record_read(it->db, it->found_key, it->found_raw, out));
 }
 
 static int iter_found(struct store_iter *it, struct tally_bytes *out_key,

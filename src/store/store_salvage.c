@@ -6,16 +6,10 @@
  * all unvisited leaf pages are then scanned; a record's checksum identifies its
  * database. If the free list is intact, those pages are exactly the hidden live
  * ones. Otherwise they include obsolete pages, and their records are uncertain.
- *
- * Split records are assembled last, when all pieces have been copied, and are
- * stored whole.
  */
 #include <config.h>
 
 #include "store/salvage.h"
-
-#include <stdlib.h>
-#include <string.h>
 
 #include "store/store_priv.h"
 #include "wire/entry.h"
@@ -30,14 +24,6 @@ struct copier {
 	bool is_whole[STORE_DB_COUNT]; /* the walk reached every record */
 	bool has_free_list;            /* it is intact */
 	uint64_t entries;              /* copied */
-	struct tally_buf stubs;        /* struct found_stub[] */
-};
-
-struct found_stub {
-	struct split_stub stub;
-	bool is_orphan;
-	size_t key_len;
-	uint8_t key[STORE_KEY_MAX];
 };
 
 static bool copier_get(struct copier *c, enum store_db db,
@@ -100,31 +86,13 @@ static void copier_report(struct copier *c, enum store_loss loss,
 		c->result->on_loss(loss, db, key, c->result->arg);
 }
 
-/* If record is a stub, save it for copier_join and return true. */
-static bool copier_defer(struct copier *c, enum store_db db,
-    const struct page_record *record, bool is_orphan)
-{
-	struct split_stub stub;
-	struct found_stub found;
-
-	if (!split_is_stub(db, record->key, record->value, &stub))
-		return false;
-	found = (struct found_stub){
-	    .stub = stub, .is_orphan = is_orphan, .key_len = record->key.len};
-	memcpy(found.key, record->key.p, found.key_len);
-	tally_buf_put(&c->stubs, &found, sizeof(found));
-	return true;
-}
-
 static void on_record(const struct page_record *record, void *arg)
 {
 	struct copier *c = arg;
 
-	if (copier_defer(c, c->db, record, false))
-		return;
 	if (store_record_is_valid(c->db, record->key, record->value))
 		copier_put(c, c->db, record->key, store_payload(record->value));
-	else if (store_key_is_valid(c->db, record->key, record->value))
+	else if (store_key_matches(c->db, record->key, record->value))
 		copier_report(c, STORE_LOST, c->db, record->key);
 }
 
@@ -174,50 +142,11 @@ static void on_orphan(const struct page_record *record, void *arg)
 			store_file_on_meta(record, &c->file);
 		return;
 	}
-	if (!c->is_whole[STORE_ENTRY] &&
-	    copier_defer(c, STORE_ENTRY, record, true))
-		return;
 	while (db < STORE_DB_COUNT &&
 	       !store_record_is_valid(db, key, record->value))
 		db++;
 	if (db < STORE_DB_COUNT && !c->is_whole[db])
 		copier_put_orphan(c, db, key, store_payload(record->value));
-}
-
-static void copier_join_one(struct copier *c, const struct found_stub *f)
-{
-	const struct tally_bytes key = tally_bytes(f->key, f->key_len);
-	struct tally_bytes value;
-	uint8_t *raw;
-	int err = split_assemble(c->txn, key, &f->stub, &raw);
-
-	if (err != TALLY_ENOTFOUND)
-		c->err = err;
-	else if (!f->is_orphan || c->has_free_list)
-		copier_report(c, STORE_LOST, STORE_ENTRY, key);
-	if (err)
-		return;
-	value = tally_bytes(raw + STORE_CHECKSUM_LEN, f->stub.len);
-	if (f->is_orphan)
-		copier_put_orphan(c, STORE_ENTRY, key, value);
-	else
-		copier_put(c, STORE_ENTRY, key, value);
-	free(raw);
-}
-
-/* Replace the copied pieces with whole records. */
-static void copier_join(struct copier *c)
-{
-	struct found_stub found;
-
-	if (!c->err)
-		c->err = c->stubs.err;
-	for (size_t at = 0; !c->err && at < c->stubs.len; at += sizeof(found)) {
-		memcpy(&found, c->stubs.p + at, sizeof(found));
-		copier_join_one(c, &found);
-	}
-	if (!c->err)
-		c->err = split_clear(c->txn);
 }
 
 /* The inode index names the entries whose own keys are unreadable. */
@@ -255,7 +184,6 @@ static void copier_walk(struct copier *c)
 	c->has_free_list =
 	    r->allocated_pages != SIZE_MAX && page_reader_walk_free(r);
 	page_reader_walk_orphans(r, on_orphan, c);
-	copier_join(c);
 	copier_find_lost(c);
 	if (!c->err)
 		c->err = r->err;
@@ -294,11 +222,9 @@ int store_salvage(const char *path, struct store *to, struct store_salvage *s)
 	s->is_exact = s->has_state = false;
 	s->missing = 0;
 	s->oldest_ns = INT64_MAX;
-	tally_buf_init(&c.stubs, SIZE_MAX);
 	c.err = err ? err : store_begin_write(to, &c.txn);
 	if (!c.err)
 		copier_walk(&c);
-	tally_buf_fini(&c.stubs);
 	page_reader_close(&c.file.reader);
 	if (c.err) {
 		store_abort(c.txn);

@@ -87,7 +87,6 @@ int store_commit(struct store_txn *t)
 	if (!err)
 		t->env->commits = t->integrity.commits;
 	store_env_unref(t->env);
-	split_release(t);
 	free(t);
 	return err;
 }
@@ -111,7 +110,6 @@ void store_abort(struct store_txn *t)
 		mdb_txn_abort(t->txn);
 	if (t->env)
 		store_env_unref(t->env);
-	split_release(t);
 	free(t);
 }
 
@@ -139,7 +137,6 @@ void store_reset(struct store_txn *t)
 	pthread_mutex_unlock(&s->lock);
 	if (is_reset)
 		return;
-	split_release(t);
 	mdb_txn_reset(t->txn);
 	pthread_mutex_lock(&s->lock);
 	is_old = t->env != s->env;
@@ -221,7 +218,6 @@ void store_rollback(struct store_txn *t)
 	t->state = t->saved;
 	t->store->journal.effects.len = t->store->journal.saved_len;
 	t->integrity = t->saved_integrity;
-	split_invalidate(t);
 }
 
 void store_set_lent(struct store_txn *t, bool is_lent)

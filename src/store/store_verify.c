@@ -5,18 +5,9 @@
 #include "store/store_priv.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
-#include "base/mem.h"
 #include "wire/cmd.h"
-
-/* A stub that awaits its pieces. */
-struct pending {
-	struct split_stub stub;
-	uint8_t key[STORE_KEY_MAX];
-	size_t key_len; /* 0 if there is none */
-};
 
 /* Recomputed totals. */
 struct totals {
@@ -24,8 +15,6 @@ struct totals {
 	enum store_db db;
 	struct state_hash hash;
 	uint64_t sum;
-	struct pending *slots;
-	struct tally_buf split; /* the split record being assembled */
 };
 
 static bool key_is(const struct page_record *record, const char *name)
@@ -121,46 +110,10 @@ int store_file_read(struct store_file *f, const char *path, bool use_previous)
 	return r->err;
 }
 
-/* Add a split record to the totals with its last piece. The walk visits stubs
- * first, and then the pieces of each slot in order. If anything is missing, the
- * totals will not match. */
-static void totals_add_piece(
-    struct totals *t, struct tally_bytes key, struct tally_bytes piece)
-{
-	struct tally_bytes owner, record;
-	const struct pending *p;
-
-	if (key.len != SPLIT_KEY_LEN || key.p[1] >= SPLIT_SLOTS)
-		return;
-	p = &t->slots[key.p[1]];
-	owner = tally_bytes(p->key, p->key_len);
-	if (!key.p[2] && !key.p[3]) { /* the entry's key precedes the pieces */
-		tally_buf_reset(&t->split);
-		piece = tally_bytes(p->stub.head, ENTRY_HEAD_LEN);
-	}
-	tally_buf_put(&t->split, piece.p, piece.len);
-	if (t->split.err == TALLY_ENOMEM)
-		t->reader->err = TALLY_ENOMEM;
-	record = tally_buf_bytes(&t->split);
-	if (!owner.len || record.len != p->stub.len)
-		return;
-	t->sum += store_checksum(STORE_ENTRY, owner, record);
-	state_hash_add(&t->hash, STORE_ENTRY, owner, record);
-}
-
 static void on_record(const struct page_record *record, void *arg)
 {
 	struct totals *t = arg;
-	struct split_stub stub;
 
-	if (split_is_stub(t->db, record->key, record->value, &stub)) {
-		struct pending *p = &t->slots[stub.slot];
-
-		p->stub = stub;
-		p->key_len = record->key.len;
-		memcpy(p->key, record->key.p, p->key_len);
-		return;
-	}
 	if (!store_record_is_valid(t->db, record->key, record->value)) {
 		page_reader_defect(
 		    t->reader, record->offset, "checksum mismatch");
@@ -170,9 +123,6 @@ static void on_record(const struct page_record *record, void *arg)
 	if (store_db_hashed(t->db))
 		state_hash_add(
 		    &t->hash, t->db, record->key, store_payload(record->value));
-	if (t->db == STORE_USAGE && record->key.len &&
-	    record->key.p[0] == SPLIT_TAG)
-		totals_add_piece(t, record->key, store_payload(record->value));
 }
 
 int store_file_verify(struct store_file *f)
@@ -180,12 +130,8 @@ int store_file_verify(struct store_file *f)
 	struct page_reader *r = &f->reader;
 	struct totals t = {.reader = r};
 
-	t.slots = tally_alloc(SPLIT_SLOTS * sizeof(*t.slots));
-	tally_buf_init(&t.split, SPLIT_MAX);
 	for (t.db = 0; t.db < STORE_DB_COUNT; t.db++)
 		page_reader_walk(r, &f->trees[t.db], on_record, &t);
-	tally_buf_fini(&t.split);
-	free(t.slots);
 	(void)page_reader_walk_free(r);
 	if (t.sum != f->integrity.sum ||
 	    !state_hash_eq(&t.hash, &f->info.state.hash))

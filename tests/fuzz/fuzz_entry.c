@@ -12,7 +12,6 @@
 #include "fsm/fsm.h"
 #include "fsm/tenant/tenant.h"
 #include "fsm/undo/undo.h"
-#include "store/split.h"
 #include "wire/chunk_patch.h"
 #include "wire/event.h"
 #include "wire/head.h"
@@ -50,17 +49,6 @@ static void fuzz_attr(struct tally_bytes in)
 	if (tally_attr_decode(in, &a))
 		return;
 	tally_attr_encode(&a, raw);
-	tally_assert(memcmp(raw, in.p, sizeof(raw)) == 0);
-}
-
-static void fuzz_stub(struct tally_bytes in)
-{
-	uint8_t raw[SPLIT_STUB_LEN];
-	struct split_stub s;
-
-	if (!split_stub_decode(in, &s))
-		return;
-	split_stub_encode(&s, raw);
 	tally_assert(memcmp(raw, in.p, sizeof(raw)) == 0);
 }
 
@@ -273,7 +261,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	fuzz_record(in);
 	fuzz_attr(in);
-	fuzz_stub(in);
 	fuzz_event(in);
 	fuzz_change(in);
 	fuzz_locks(in);

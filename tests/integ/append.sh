@@ -1,10 +1,10 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Values and blobs that appends have split survive crashes, snapshot transfer,
-# maintenance, restores and recovery.
+# Values and blobs that have been appended to, including split chunks, survive
+# crashes, snapshot transfer, maintenance, restores and recovery.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-require curl jq python3
+require curl jq
 . "$top_srcdir/tests/lib/sh/cluster.sh"
 cd "$work"
 
@@ -25,14 +25,6 @@ verify() {
 	tally blob get log | cmp - expected || fail "the blob differs"
 }
 
-# has_split_value DIR: search the store for the record of a slot (FORMAT.md).
-has_split_value() {
-	python3 -c '
-import re, sys
-sys.exit(not re.search(rb"p.\0\0.{8}\x01\0\0\0.log", open(sys.argv[1], "rb").read(), re.S))' \
-		"$1/data/state/data.mdb"
-}
-
 has_split_chunk() {
 	[ -n "$(find "$1/data/blobs" -name tail)" ]
 }
@@ -42,14 +34,13 @@ splits_chunks() {
 	has_split_chunk "$1" || { grow 1 && false; }
 }
 
-echo "a new cluster splits values and chunks"
+echo "a new cluster splits chunks"
 TALLY_ARCHIVE_DIR=$work/archive start_members
 export TALLY_SOCKET="$all_sockets"
 tally set log - <expected
 grow 5
 verify
 for n in 1 2 3; do
-	wait_for has_split_value n$n
 	wait_for splits_chunks n$n
 done
 
@@ -78,7 +69,6 @@ TALLY_SOCKET=$work/n4/sock
 expect_status 0 tally compact
 expect_status 0 tally scrub
 verify
-has_split_value n4 || fail "the value is no longer split"
 
 echo "an online restore"
 TALLY_SOCKET=$work/n1/sock
@@ -123,6 +113,5 @@ cp saved expected
 tally set log - <expected
 grow 3
 verify
-wait_for has_split_value restored
 has_split_chunk restored || fail "no chunk was split"
 stop_daemon

@@ -120,10 +120,10 @@ newer_format() {
 import sys
 p = sys.argv[1]
 b = open(p, "rb").read()
-old = b"format" + bytes([8, 0, 0, 0, 255 - 8])
+old = b"format" + bytes([9, 0, 0, 0, 255 - 9])
 if old not in b:
     sys.exit("no format in " + p)
-open(p, "wb").write(b.replace(old, b"format" + bytes([9, 0, 0, 0, 255 - 9])))
+open(p, "wb").write(b.replace(old, b"format" + bytes([10, 0, 0, 0, 255 - 10])))
 EOF
 }
 
@@ -145,8 +145,8 @@ test_corruption() {
 	stop_daemon
 	with_corrupt node.json 'node.json was written by a newer tallyd' \
 		write_json '{"format":2,"node_id":"1"}'
-	with_corrupt state/data.mdb 'format 7 is older .* backup .*tally restore' \
-		cp "$top_srcdir/tests/data/store-7.mdb"
+	with_corrupt state/data.mdb 'format 8 is older .* backup .*tally restore' \
+		cp "$top_srcdir/tests/data/store-8.mdb"
 	with_corrupt state/data.mdb 'cannot open the store .*data.mdb: .*newer' \
 		newer_format
 	with_corrupt state/data.mdb 'the store .*data.mdb is corrupt: ' \

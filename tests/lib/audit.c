@@ -11,7 +11,6 @@
 #include "base/mem.h"
 #include "fsm/fsm.h"
 #include "fsm/query.h"
-#include "store/split.h"
 #include "wire/entry.h"
 #include "wire/path.h"
 
@@ -269,8 +268,6 @@ static const char *audit_usage(
 {
 	const uint8_t *is = a->usage.p;
 
-	if (key.p[0] == SPLIT_TAG) /* verified by reading the entry */
-		return NULL;
 	if (key.p[0] == LOCK_EXPIRED_TAG)
 		return lock_entries_decode(
 			   value, &(struct lock_entry){0}, 1, &(uint32_t){0})

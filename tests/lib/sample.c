@@ -10,7 +10,6 @@
 
 #include "base/file.h"
 #include "lib/run.h"
-#include "store/split.h"
 #include "wire/api_key.h"
 
 static void run(struct tfsm *f, enum tally_space space, struct cmd op)
@@ -21,7 +20,7 @@ static void run(struct tfsm *f, enum tally_space space, struct cmd op)
 
 static void add_keys(struct tfsm *f)
 {
-	static char big[SPLIT_MIN + 1];
+	static char big[(32 << 10) + 1];
 	struct cmd op = tfsm_op_rename("d/file", "d/link");
 
 	RUN_MUST(tfsm_set(f, "d/file", "value") == 0);
@@ -33,8 +32,8 @@ static void add_keys(struct tfsm *f)
 	run(f, TALLY_SPACE_KEYS, op);
 	op.tenant = tfsm_tenant(f, "shop");
 	run(f, TALLY_SPACE_KEYS, op);
-	RUN_MUST(tfsm_set(f, "split", memset(big, 'x', SPLIT_MIN)) == 0);
-	run(f, TALLY_SPACE_KEYS, tfsm_op_value(CMD_APPEND, "split", "tail"));
+	RUN_MUST(tfsm_set(f, "big", memset(big, 'x', sizeof(big) - 1)) == 0);
+	run(f, TALLY_SPACE_KEYS, tfsm_op_value(CMD_APPEND, "big", "tail"));
 	op = tfsm_op(CMD_LOCK, "d/file");
 	op.ttl_ms = 60000;
 	run(f, TALLY_SPACE_KEYS, op);

@@ -8,7 +8,7 @@
 #include "lib/fsm.h"
 
 /* Like tfsm_open, with a journal. Stores the keys "d/file" (with the link
- * "d/link"), "brief" (which expires) and "split" (a split record), as well as
+ * "d/link"), "brief" (which expires) and "big" (several pages), as well as
  * blobs, events, a lock, an API key and the tenant "shop". */
 void sample_open(struct tfsm *f);
 /* Read the file of the store; the caller frees out. */

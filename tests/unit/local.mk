@@ -152,7 +152,6 @@ check_PROGRAMS += \
 	tests/unit/src/store/test_store_load \
 	tests/unit/src/store/test_store_records \
 	tests/unit/src/store/test_store_salvage \
-	tests/unit/src/store/test_store_split \
 	tests/unit/src/store/test_store_swap \
 	tests/unit/src/wire/test_cmd \
 	tests/unit/src/wire/test_entry \

@@ -406,7 +406,7 @@ END_TEST
 
 START_TEST(compacting)
 {
-	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "split"), 0);
+	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "big"), 0);
 	try_operation(NULL, compact, is_compacted);
 }
 END_TEST

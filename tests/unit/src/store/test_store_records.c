@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /* The classification of errors, the journal, and the decoding of invalid
- * journals and stubs. */
+ * journals. */
 #include <config.h>
 
 #include "store/store_priv.h"
@@ -13,9 +13,6 @@
 #include "lib/run.h"
 #include "lib/sample.h"
 #include "store/journal.h"
-
-static const struct tally_bytes first_piece = {
-    (const uint8_t *)"p\0\0\1", SPLIT_KEY_LEN}; /* of "split" */
 
 static struct tfsm f;
 static struct store_txn *t; /* a write transaction that is never committed */
@@ -76,27 +73,6 @@ START_TEST(each_code_of_lmdb_is_classified)
 END_TEST
 
 /* --- decoding */
-
-START_TEST(a_stub_with_an_impossible_field_is_refused)
-{
-	const struct split_stub invalid[] = {
-	    {.slot = SPLIT_SLOTS, .len = SPLIT_MIN}, {.len = SPLIT_MIN - 1},
-	    {.len = SPLIT_MAX + 1}, {.len = SPLIT_MIN, .written_ns = -1}};
-	uint8_t raw[SPLIT_STUB_LEN];
-	struct split_stub s;
-
-	for (size_t i = 0; i < sizeof(invalid) / sizeof(*invalid); i++) {
-		split_stub_encode(&invalid[i], raw);
-		ck_assert(
-		    !split_stub_decode(tally_bytes(raw, sizeof(raw)), &s));
-	}
-	split_stub_encode(&(struct split_stub){.len = SPLIT_MIN}, raw);
-	ck_assert(split_stub_decode(tally_bytes(raw, sizeof(raw)), &s));
-	ck_assert(!split_stub_decode(tally_bytes(raw, sizeof(raw) - 1), &s));
-	raw[0]++;
-	ck_assert(!split_stub_decode(tally_bytes(raw, sizeof(raw)), &s));
-}
-END_TEST
 
 static int decode_revision(struct tally_bytes raw)
 {
@@ -207,44 +183,6 @@ START_TEST(a_replaced_file_is_noticed)
 }
 END_TEST
 
-/* --- split records */
-
-START_TEST(a_piece_of_the_wrong_length_makes_its_entry_bad)
-{
-	const struct tally_bytes wrong = tally_bytes_str("short");
-	struct tally_bytes value;
-
-	ck_assert_int_eq(
-	    store_put(t, STORE_USAGE, first_piece, wrong, wrong), 0);
-	ck_assert_int_eq(
-	    store_get(t, STORE_ENTRY, key_of("split"), &value), TALLY_ECORRUPT);
-}
-END_TEST
-
-START_TEST(a_slot_with_an_unknown_owner_is_reported_and_passed_over)
-{
-	static uint8_t value[2 * SPLIT_MIN];
-	const struct tally_bytes slot = tally_bytes("p\1\0\0", SPLIT_KEY_LEN);
-	const struct tally_bytes owners[] = {
-	    tally_bytes_str(""), tally_bytes_str("no such entry")};
-	const struct tally_bytes none = {NULL, 0}, old = {value, SPLIT_MIN};
-	struct tally_bytes got;
-
-	for (size_t i = 0; i < sizeof(owners) / sizeof(*owners); i++) {
-		begin();
-		RUN_MUST(!store_put(t, STORE_USAGE, slot, owners[i], none));
-		RUN_MUST(!store_put(t, STORE_ENTRY, key_of("log"), old, none));
-		ck_assert_int_eq(store_put(t, STORE_ENTRY, key_of("log"),
-				     tally_bytes(value, sizeof(value)), old),
-		    0);
-		ck_assert_int_eq(last_fault, STORE_FAULT_FILE);
-		ck_assert_int_eq(
-		    store_get(t, STORE_ENTRY, key_of("log"), &got), 0);
-		ck_assert_uint_eq(got.len, sizeof(value));
-	}
-}
-END_TEST
-
 /* --- the journal */
 
 /* Commit a revision that stores len bytes, and return its number. */
@@ -340,13 +278,10 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {each_code_of_lmdb_is_classified,
-	    a_stub_with_an_impossible_field_is_refused,
 	    a_revision_that_is_cut_or_has_a_negative_time_is_refused,
 	    an_effect_that_no_store_produces_is_refused,
 	    a_patch_applies_only_to_its_own_record, readers_are_counted,
 	    a_replaced_file_is_noticed,
-	    a_piece_of_the_wrong_length_makes_its_entry_bad,
-	    a_slot_with_an_unknown_owner_is_reported_and_passed_over,
 	    the_journal_drops_what_is_released_or_exceeds_its_limit,
 	    a_large_restore_does_not_displace_the_revisions_before_it,
 	    one_wrong_bit_of_the_journal_is_corruption};
