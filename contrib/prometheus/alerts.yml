@@ -217,7 +217,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} uses more than 75% of sessions.max_connections
-          description: tally usage shows the subscriptions of each API key.
+          description: tally debug usage shows the subscriptions of each API key.
           runbook: doc/OPERATIONS.md#tallystreamshigh
 
       - alert: TallyReadersHigh
@@ -313,7 +313,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The archive lags node {{ $labels.instance }}
-          description: Recent writes could not be restored. Run tally archive status.
+          description: Recent writes could not be restored. Run tally backup status --archive.
           runbook: doc/OPERATIONS.md#tallyarchivelag
 
       - alert: TallySlowArchiveWrites
@@ -333,7 +333,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The {{ $labels.service }} circuit breaker of {{ $labels.instance }} is open
-          description: The service is unavailable, or an operator has tripped the breaker. Run tally breaker status.
+          description: The service is unavailable, or an operator has tripped the breaker. Run tally breaker.
           runbook: doc/OPERATIONS.md#tallybreakeropen
 
       - alert: TallyMirrorStale

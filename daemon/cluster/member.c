@@ -256,7 +256,7 @@ static void on_member_response(int err, struct tally_bytes body, void *arg)
 	} else if (err == TALLY_EUNKNOWN) {
 		change_set(c, err,
 		    "the leader did not respond and the change may or may not "
-		    "be committed; check `tally member list`");
+		    "be committed; check `tally cluster members`");
 	}
 	change_end(c);
 }
@@ -275,7 +275,7 @@ static void on_member(void *arg)
 	if (request.id == 0) {
 		change_set(c, TALLY_ENOQUORUM,
 		    "no leader is known, nothing was done: try again when "
-		    "there is one (tally leader show)");
+		    "there is one (tally cluster leader)");
 		change_end(c);
 		return;
 	}

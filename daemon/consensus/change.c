@@ -59,7 +59,7 @@ static void node_op_lost(struct node_op *op)
 {
 	node_op_end(op, TALLY_EUNKNOWN,
 	    "leadership was lost and the change may or may not be committed; "
-	    "check `tally member list`");
+	    "check `tally cluster members`");
 }
 
 static void on_changed(struct raft_change *req, int status)

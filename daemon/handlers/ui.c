@@ -27,7 +27,7 @@ static int find_other(struct request *r, const char *name, uint64_t *out)
 		if (members[i].id == *out)
 			return 0;
 	return request_fail(r, TALLY_ENOTFOUND,
-	    "node %s is not a member; see `tally member list`", name);
+	    "node %s is not a member; see `tally cluster members`", name);
 }
 
 static void finish_relayed(

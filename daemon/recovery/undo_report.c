@@ -277,7 +277,7 @@ static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
 			: "");
 	else if (saved)
 		tally_buf_printf(&text,
-		    "tally restore --from %s --saved \"$(tally backup "
+		    "tally restore %s --saved \"$(tally backup "
 		    "create)\"",
 		    saved);
 	if (text.len && cmd->tenant.len &&
@@ -285,7 +285,8 @@ static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
 		tally_buf_printf(&text, " -t %.*s", (int)cmd->tenant.len,
 		    (const char *)cmd->tenant.p);
 	if (text.len && !s->n[UNDO_F_IS_RECORDED] && cmd->key.len) {
-		tally_buf_str(&text, " --prefix ");
+		/* As an operand, such a path would be taken for an option. */
+		tally_buf_str(&text, *cmd->key.p == '-' ? " --prefix " : " ");
 		tally_shell_word(&text, cmd->key);
 	}
 	if (text.len) {

@@ -171,6 +171,6 @@ int host_find_member(struct host *h, const char *name, uint64_t *out_id,
 	return matches ? 0
 		       : tally_fail(msg, TALLY_ENOTFOUND,
 			     "there is no member named \"%s\"; see `tally "
-			     "member list`",
+			     "cluster members`",
 			     name);
 }

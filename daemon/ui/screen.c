@@ -290,7 +290,7 @@ static void put_replication(struct screen *s, const struct status *d)
 	for (size_t i = 0; i < shown; i++)
 		member_row(&p, &d->members[i]);
 	if (n > shown)
-		row(&p, "and %zu more; see `tally member list`", n - shown);
+		row(&p, "and %zu more; see `tally cluster members`", n - shown);
 	put_band(s, &p, 1);
 }
 

@@ -6,11 +6,14 @@
 
 #include <string.h>
 
+#include "wire/point.h"
+
 struct args {
 	struct cli *c;
 	char **next, **end; /* the remaining words */
 	struct tally_errmsg *msg;
-	bool has_argument; /* an option has been stored in c->call */
+	bool has_argument;   /* an option has been stored in c->call */
+	const char *implied; /* by an alias, and not yet parsed; or NULL */
 };
 
 static const char *args_take(struct args *a)
@@ -89,6 +92,49 @@ static int args_store(struct args *a, enum cli_opt_id id, const char *value)
 	return 0;
 }
 
+/* Store an option that has a former name. --time and --revision each accept
+ * only their own kind of point. */
+static int args_store_former(
+    struct args *a, enum cli_opt_id id, const char *word, const char *value)
+{
+	const bool is_time = args_names_option(word, "time");
+	const int err = args_store(a, id, value);
+	struct point_spec p;
+
+	a->c->former |= CLI_BIT(id);
+	if (err || id != CLI_AT || args_names_option(word, "at"))
+		return err;
+	if (point_parse(a->c->given[id], &p) && p.kind != POINT_BACKUP &&
+	    is_time == (p.kind != POINT_REVISION))
+		return 0;
+	return tally_fail(a->msg, TALLY_EINVAL, "'%s' is not a %s",
+	    a->c->given[id],
+	    is_time ? "time such as 2026-01-31T14:30 or 10m-ago" : "revision");
+}
+
+/* Fail for an option that does not exist. It is one of those in word. */
+static int args_unknown_option(
+    struct args *a, const char *option, const char *word)
+{
+	const int len = (int)strcspn(option, "=");
+	const char *advice = cli_foreign_option(a->c->cmd, word);
+	char nearest[CALL_NAME_MAX];
+
+	if (advice)
+		return tally_fail(a->msg, TALLY_EINVAL,
+		    "unknown option %.*s; %s", (int)strcspn(word, "="), word,
+		    advice);
+	if ((advice = cli_foreign_option(a->c->cmd, option)))
+		return tally_fail(a->msg, TALLY_EINVAL, "unknown option %s; %s",
+		    option, advice);
+	if (option[1] == '-' && cli_nearest_option(a->c, option, nearest))
+		return tally_fail(a->msg, TALLY_EINVAL,
+		    "unknown option %.*s; did you mean %s?", len, option,
+		    nearest);
+	return tally_fail(
+	    a->msg, TALLY_EINVAL, "unknown option %.*s", len, option);
+}
+
 /* Parse --name, --name VALUE or --name=VALUE. */
 static int args_long_option(struct args *a, const char *word)
 {
@@ -96,26 +142,22 @@ static int args_long_option(struct args *a, const char *word)
 	const char *equals = strchr(word, '=');
 	struct tally_bytes words[2] = {tally_bytes_str(word)};
 	const bool has_call = a->c->cmd && !a->c->cmd->operands;
-	char nearest[CALL_NAME_MAX];
 	size_t count = 1, used = 0;
 	int err;
 
 	if (id < CLI_OPTS)
 		return args_store(a, id, equals ? equals + 1 : NULL);
+	if (a->c->cmd && (id = cli_former_option(a->c->cmd, word)) < CLI_OPTS)
+		return args_store_former(
+		    a, id, word, equals ? equals + 1 : NULL);
 	if (args_names_option(word, cli_opts[CLI_KEY_FILE].name) ||
 	    args_names_option(word, cli_opts[CLI_KEY_FILE].old_name))
 		return tally_fail(a->msg, TALLY_EINVAL,
 		    "%.*s is for an encryption key, and must follow a command "
 		    "that reads backups; for an API key, use --api-key-file",
 		    (int)strcspn(word, "="), word);
-	if (!(has_call && call_find_option(&a->c->call, words[0])) &&
-	    cli_nearest_option(a->c, word, nearest))
-		return tally_fail(a->msg, TALLY_EINVAL,
-		    "unknown option %.*s; did you mean %s?",
-		    (int)strcspn(word, "="), word, nearest);
-	if (!has_call)
-		return tally_fail(a->msg, TALLY_EINVAL, "unknown option %.*s",
-		    (int)strcspn(word, "="), word);
+	if (!has_call || !call_find_option(&a->c->call, words[0]))
+		return args_unknown_option(a, word, word);
 	if (a->next < a->end)
 		words[count++] = tally_bytes_str(*a->next);
 	err = call_parse_option(&a->c->call, words, count, &used, a->msg);
@@ -125,17 +167,16 @@ static int args_long_option(struct args *a, const char *word)
 }
 
 /* Parse -x, -xy, -xVALUE or -x VALUE. */
-static int args_short_options(struct args *a, const char *letters)
+static int args_short_options(struct args *a, const char *word)
 {
 	int err = 0;
 
-	for (; *letters && !err; letters++) {
-		const char word[] = {'-', *letters, 0};
-		enum cli_opt_id id = cli_find_option(a->c, word);
+	for (const char *letters = word + 1; *letters && !err; letters++) {
+		const char option[] = {'-', *letters, 0};
+		enum cli_opt_id id = cli_find_option(a->c, option);
 
 		if (id == CLI_OPTS)
-			return tally_fail(
-			    a->msg, TALLY_EINVAL, "unknown option %s", word);
+			return args_unknown_option(a, option, word);
 		if (cli_opts[id].kind != CLI_FLAG)
 			return args_store(
 			    a, id, letters[1] ? letters + 1 : NULL);
@@ -193,7 +234,7 @@ static int args_command(struct args *a, const char *word)
 	if (c->lists_all)
 		return tally_fail(
 		    a->msg, TALLY_EINVAL, "unexpected operand '%s'", word);
-	c->cmd = cli_find_command(c->group, word);
+	c->cmd = cli_find_command(c->group, word, &a->implied);
 	if (c->cmd) {
 		c->verb = word;
 		if (c->cmd->op)
@@ -225,9 +266,10 @@ static bool args_has_tail(const struct args *a)
 static bool args_subcommand(struct args *a, const char *word)
 {
 	struct cli *c = a->c;
-	const struct cli_cmd *cmd = cli_find_command(c->cmd->name, word);
+	const struct cli_cmd *cmd;
 
-	if (!cmd || c->n_args || a->has_argument || args_has_tail(a))
+	if (c->n_args || a->has_argument || args_has_tail(a) ||
+	    !(cmd = cli_find_command(c->cmd->name, word, &a->implied)))
 		return false;
 	call_fini(&c->call);
 	c->cmd = cmd;
@@ -260,7 +302,7 @@ static int args_word(struct args *a, const char *word, bool may_be_option)
 	if (may_be_option && word[0] == '-' && word[1] &&
 	    !args_expects_value(c))
 		return word[1] == '-' ? args_long_option(a, word)
-				      : args_short_options(a, word + 1);
+				      : args_short_options(a, word);
 	if (!c->cmd)
 		return args_command(a, word);
 	if (may_be_option && args_subcommand(a, word))
@@ -279,7 +321,7 @@ static int args_word(struct args *a, const char *word, bool may_be_option)
 
 int cli_scan(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 {
-	struct args a = {c, argv + 1, argv + argc, msg, false};
+	struct args a = {c, argv + 1, argv + argc, msg, false, NULL};
 	bool has_options = true;
 	const char *word;
 	int err = 0;
@@ -292,6 +334,10 @@ int cli_scan(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 			c->tail = a.next;
 		else
 			has_options = false;
+		if (!err && (word = a.implied)) {
+			a.implied = NULL;
+			err = args_word(&a, word, true);
+		}
 	}
 	return err;
 }
@@ -357,7 +403,7 @@ int cli_parse(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 	if (!c->cmd)
 		return tally_fail(msg, TALLY_EINVAL, "the command is missing");
 	c->subject = c->args[0];
-	err = cli_check_options(c, cli_options(c->cmd), msg);
+	err = cli_check_options(c, cli_options(c->cmd) | c->former, msg);
 	if (err || !c->cmd->operands)
 		return err ? err : args_bind(c, msg);
 	if (c->n_args < c->cmd->min_args)

@@ -200,10 +200,11 @@ static const char *cli_tenant(struct cli *c)
 		return NULL;
 	if (cli_op_options(op) & CLI_BIT(CLI_TENANT))
 		return c->given[CLI_TENANT] ? c->given[CLI_TENANT] : tenant;
-	if (tenant)
+	if (tenant && !c->has_warned)
 		(void)fprintf(stderr,
 		    "tally: warning: TALLY_TENANT does not apply to '%s'\n",
 		    c->cmd->name);
+	c->has_warned = true;
 	return NULL;
 }
 
@@ -252,19 +253,58 @@ int cli_reopen(struct cli *c, const char *op_name)
 	return cli_open(c);
 }
 
+/* Options of a command that are arguments of only some of its operations. */
+static const struct {
+	enum cli_opt_id id;
+	const char *arg;
+} forwarded[] = {
+    {CLI_FORCE, "force"}, {CLI_FROM, "after"}, {CLI_LIMIT, "limit"}};
+
 int cli_switch(struct cli *c, const char *op_name)
 {
+	uint64_t allowed;
 	struct tally_errmsg msg;
 
-	if (cli_check_options(c, cli_op_options(op_find(op_name)), &msg))
+	cli_begin(c, op_name);
+	allowed = cli_op_options(c->call.op);
+	for (size_t i = 0; i < sizeof(forwarded) / sizeof(*forwarded); i++) {
+		const char *value = c->given[forwarded[i].id];
+
+		if (!value || !op_arg_find(c->call.op->schema(),
+				  tally_bytes_str(forwarded[i].arg)))
+			continue;
+		allowed |= CLI_BIT(forwarded[i].id);
+		call_put_text(
+		    &c->call, forwarded[i].arg, *value ? value : "true");
+	}
+	if (cli_check_options(c, allowed, &msg))
 		return cli_misuse(c, NULL, msg.text);
-	return cli_reopen(c, op_name);
+	return cli_open(c);
+}
+
+int cli_run_as(struct cli *c, const char *op_name, unsigned first,
+    void (*print)(const cJSON *json))
+{
+	struct tally_bytes words[CLI_ARGS_MAX];
+	struct tally_errmsg msg;
+	const int status = cli_switch(c, op_name);
+
+	if (status)
+		return status;
+	for (unsigned i = first; i < c->n_args; i++)
+		words[i - first] = tally_bytes_str(c->args[i]);
+	if (call_parse_operands(&c->call, words, c->n_args - first, &msg))
+		return cli_misuse(c, NULL, msg.text);
+	c->subject = c->args[first];
+	c->print = print;
+	return cli_execute(c);
 }
 
 static int cli_run_command(struct cli *c)
 {
 	int status = CLI_DONE;
 
+	c->print = c->cmd->print;
 	if (cli_options(c->cmd) & CLI_ONLINE)
 		status = cli_open(c);
 	if (!status && c->call.op)

@@ -80,8 +80,7 @@ enum cli_opt_id {
 	CLI_NO_WAIT,
 	CLI_WAIT,
 	CLI_LEASE,
-	CLI_TIME,
-	CLI_REVISION,
+	CLI_ARCHIVE,
 	CLI_NAGIOS, /* spelled --check */
 	CLI_FOLLOW,
 	CLI_AT,
@@ -152,6 +151,7 @@ struct cli {
 	bool lists_all;    /* the command is "help all" */
 	const char *given[CLI_OPTS]; /* NULL if absent; "" for a flag */
 	uint64_t number[CLI_OPTS];   /* values of numbers and durations */
+	uint64_t former; /* CLI_BITs of the options given by a former name */
 	const char *args[CLI_ARGS_MAX];
 	unsigned n_args;
 	char **tail;         /* for has_tail; NULL-terminated */
@@ -159,9 +159,11 @@ struct cli {
 
 	struct tally *t;    /* NULL in offline commands */
 	const char *tenant; /* from -t or TALLY_TENANT; may be NULL */
+	bool has_warned;    /* that TALLY_TENANT does not apply */
 	struct call call;   /* the next request */
-	struct tally_response response; /* the last response */
-	cJSON *json;                    /* cached by cli_json */
+	void (*print)(const cJSON *json); /* cmd->print, until cli_run_as */
+	struct tally_response response;   /* the last response */
+	cJSON *json;                      /* cached by cli_json */
 	struct tally_buf input; /* standard input, once it has been read */
 	const char *id;         /* idempotency key of the last request */
 	char random_id[CLI_ID_LEN];
@@ -188,8 +190,17 @@ uint64_t cli_options(const struct cli_cmd *cmd);
 
 /* --- names.c; group is the first word of a two-word name, or NULL */
 
-/* Return the command that word, a synonym or an alias names, or NULL. */
-const struct cli_cmd *cli_find_command(const char *group, const char *word);
+/* Return the command that word, a synonym or an alias names, or NULL. An alias
+ * may imply an operand or option, which is stored in *out_word; else NULL is.
+ */
+const struct cli_cmd *cli_find_command(
+    const char *group, const char *word, const char **out_word);
+/* Return the option of cmd that replaces a former "--NAME" or "--NAME=VALUE",
+ * or CLI_OPTS. */
+enum cli_opt_id cli_former_option(const struct cli_cmd *cmd, const char *word);
+/* Return what to write instead of an option of another program, or NULL. cmd
+ * may be NULL. */
+const char *cli_foreign_option(const struct cli_cmd *cmd, const char *word);
 /* Return the command or group that a misspelt word probably means, including
  * group. The result is static, and empty if nothing is close. */
 struct tally_bytes cli_nearest_command(const char *group, const char *word);
@@ -236,6 +247,10 @@ int cli_reopen(struct cli *c, const char *op_name);
 /* Continue the command as a different operation, to which all given options
  * must apply. */
 int cli_switch(struct cli *c, const char *op_name);
+/* Run the command as a different operation, whose operands are those from
+ * c->args[first]. print is as in struct cli_cmd. */
+int cli_run_as(struct cli *c, const char *op_name, unsigned first,
+    void (*print)(const cJSON *json));
 /* Map a TALLY_E* code to an exit status. */
 int cli_status(int err);
 /* Return what a failed request means to a monitoring system. */
@@ -373,18 +388,13 @@ void cli_print_cluster_state(const cJSON *json);
 /* --- output formats and commands that table.c refers to */
 
 void cli_print_aliases(const cJSON *json);
-void cli_print_archive(const cJSON *json);
-void cli_print_archive_totals(const cJSON *json);
 void cli_print_backups(const cJSON *json);
-void cli_print_cluster(const cJSON *json);
 void cli_print_config(const cJSON *json);
 void cli_print_deleted(const cJSON *json);
 void cli_print_history_status(const cJSON *json);
 void cli_print_key(const cJSON *json);
 void cli_print_keys(const cJSON *json);
 void cli_print_tenants(const cJSON *json);
-void cli_print_leader(const cJSON *json);
-void cli_print_upgrade(const cJSON *json);
 void cli_print_limits(const cJSON *json);
 void cli_print_manifest(const cJSON *json);
 void cli_print_members(const cJSON *json);
@@ -421,11 +431,13 @@ int cli_blob_get(struct cli *c);
 int cli_blob_put(struct cli *c);
 int cli_blob_verify(struct cli *c);
 void cli_print_lost_blobs(const cJSON *json);
+int cli_breaker(struct cli *c);
 int cli_chmod(struct cli *c);
 int cli_chown(struct cli *c);
 int cli_clear(struct cli *c);
+int cli_cluster(struct cli *c);
 int cli_config(struct cli *c);
-int cli_dashboard(struct cli *c);
+int cli_debug(struct cli *c);
 int cli_delete(struct cli *c);
 int cli_diff(struct cli *c);
 int cli_doctor(struct cli *c);
@@ -433,6 +445,7 @@ int cli_dump(struct cli *c);
 int cli_events(struct cli *c);
 int cli_export(struct cli *c);
 int cli_file(struct cli *c);
+int cli_gc(struct cli *c);
 int cli_get(struct cli *c);
 int cli_health(struct cli *c);
 int cli_history(struct cli *c);
@@ -463,6 +476,7 @@ int cli_topics(struct cli *c);
 int cli_ttl(struct cli *c);
 int cli_support_bundle(struct cli *c);
 int cli_top(struct cli *c);
+int cli_upgrade(struct cli *c);
 int cli_watch(struct cli *c);
 int cli_xattr_get(struct cli *c);
 

@@ -13,30 +13,128 @@ enum { NAME_LEN = 32, DISTANCE_MAX = 2 };
 static const char *const synonyms[] = {
     "list|ls", "create|new", "delete|rm", "set|put"};
 
-/* Former names of commands, and names that a user would guess. */
+/* Former spellings, and spellings that a user would guess. "GROUP WORD" is
+ * rewritten to "COMMAND IMPLIED". */
 static const struct {
-	const char *group, *word, *command;
+	const char *group, *word, *command, *implied;
 } aliases[] = {
-    {NULL, "locks", "lock list"},
-    {NULL, "topics", "topic list"},
-    {"alias", "delete", "alias revoke"},
-    {"backup", "restore", "restore"},
-    {"breaker", "list", "breaker status"},
-    {"cluster", "status", "cluster"},
-    {"config", "get", "config"},
-    {"config", "list", "config"},
-    {"config", "set", "config"},
-    {"key", "delete", "key revoke"},
-    {"member", "create", "member add"},
-    {"member", "delete", "member remove"},
-    {"tenant", "clear", "clear"},
+    {NULL, "dashboard", "top", "--once"},
+    {NULL, "locks", "lock list", NULL},
+    {NULL, "log-level", "config", "log.level"},
+    {NULL, "log-truncate", "gc", "log"},
+    {NULL, "members", "cluster", "members"},
+    {NULL, "subscribe", "events", "--follow"},
+    {NULL, "topics", "topic list", NULL},
+    {NULL, "usage", "debug", "usage"},
+    {"alias", "delete", "alias revoke", NULL},
+    {"archive", "list", "backup list", "--archive"},
+    {"archive", "status", "backup status", "--archive"},
+    {"archive", "verify", "backup verify", "--archive"},
+    {"backup", "restore", "restore", NULL},
+    {"breaker", "list", "breaker", NULL},
+    {"breaker", "status", "breaker", NULL},
+    {"cluster", "status", "cluster", NULL},
+    {"config", "get", "config", NULL},
+    {"config", "list", "config", NULL},
+    {"config", "set", "config", NULL},
+    {"key", "delete", "key revoke", NULL},
+    {"leader", "show", "cluster", "leader"},
+    {"member", "create", "member add", NULL},
+    {"member", "delete", "member remove", NULL},
+    {"member", "list", "cluster", "members"},
+    {"tenant", "clear", "clear", NULL},
+    {"topic", "disconnect-local", "topic disconnect", "--local"},
+    {"upgrade", "status", "upgrade", NULL},
+    {"xattr", "list", "xattr get", NULL},
 };
 
-/* What other programs call a command. These are only suggested. */
-static const char *const foreign[][2] = {{"cat|read", "get"},
-    {"create|new|add|write", "set"}, {"del|remove|unlink", "delete"},
-    {"undo|rollback", "revert"}, {"nodes", "member list"},
-    {"version", "--version"}};
+/* Former options of a command, and the option that now receives their value.
+ * `restore` treats these as its operands. */
+static const struct {
+	const char *command, *options;
+	enum cli_opt_id id;
+} former_options[] = {
+    {"debug", "--after", CLI_FROM},
+    {"get", "--time|--revision", CLI_AT},
+    {"restore", "--at|--time|--revision", CLI_AT},
+    {"restore", "--prefix", CLI_PREFIX},
+};
+
+/* What other programs call a command: the group or NULL, the words, and our
+ * command. These are only suggested, because their operands differ. */
+static const char *const foreign[][3] = {
+    {NULL, "cat|read|show|mget|hget", "get"},
+    {NULL, "create|new|add|write|update|touch|hset", "set KEY VALUE"},
+    {NULL, "kv", "get KEY' or 'set KEY VALUE"},
+    {NULL, "del|remove|unlink", "delete"},
+    {NULL, "keys|scan|find|tree|dir|grep|search", "list -r [PREFIX]"},
+    {NULL, "exists|test|type|strlen", "stat PATH"},
+    {NULL, "incr|incrby|decr|decrby|inc|increment", "bump KEY [N]"},
+    {NULL, "setex|lease", "set --ttl DURATION KEY VALUE"},
+    {NULL, "expire|persist", "ttl PATH DURATION|never"},
+    {NULL, "mset|multi|exec|transaction", "txn"},
+    {NULL, "rename|move", "mv FROM TO"},
+    {NULL, "copy", "cp"},
+    {NULL, "ln", "link FROM TO' or 'symlink PATH TARGET"},
+    {NULL, "monitor|tail|wait", "watch [PREFIX]"},
+    {NULL, "elect|flock|mutex|unlock", "lock NAME -- COMMAND"},
+    {NULL, "log|blame", "history [PATH]' or 'logs"},
+    {NULL, "undo|rollback", "revert"},
+    {NULL, "checkout|reset", "restore POINT [PATH]"},
+    {NULL, "snapshot|save|bgsave", "backup create' or 'restore"},
+    {NULL, "backups|snapshots", "backup list"},
+    {NULL, "sync|rsync|push", "apply DIR PREFIX"},
+    {NULL, "pull|clone|make-mirror", "mirror PREFIX DIR"},
+    {NULL, "flushall|flushdb", "clear TENANT"},
+    {NULL, "user|role|auth|acl|token", "key create' or 'key list"},
+    {NULL, "tenants|namespace", "tenant list"},
+    {NULL, "du|quota|dbsize", "limits"},
+    {NULL, "info|endpoint|alarm|df|stats", "status"},
+    {NULL, "nodes|node|peers|operator", "cluster members"},
+    {NULL, "move-leader|failover", "leader transfer"},
+    {NULL, "defrag|vacuum|compaction", "compact"},
+    {NULL, "check|fsck|verify", "doctor' or 'scrub"},
+    {NULL, "whoami", "ping"},
+    {NULL, "stop", "shutdown"},
+    {NULL, "version", "--version"},
+    {"backup", "now|save|make|add|run", "backup create"},
+    {"backup", "get|cat|export", "backup download"},
+    {"backup", "check|test", "backup verify"},
+    {"key", "add", "key create"},
+    {"key", "get|set|put", "get KEY' or 'set KEY VALUE"},
+    {"leader", "status|get", "cluster leader"},
+    {"member", "status|show", "cluster members"},
+    {"tenant", "add", "tenant create"},
+};
+
+/* Likewise for options: the commands or NULL for all, the options, and advice.
+ * The first match applies. */
+static const char *const foreign_options[][3] = {
+    {"get", "--prefix|--recurse|-recurse|--recursive|-r|--keys-only|-keys",
+	"use 'tally list -r PREFIX' for names, or 'tally dump PREFIX' for "
+	"values"},
+    {"delete|list", "--prefix|--recurse|-recurse|-R", "use -r PATH"},
+    {"delete", "-f|--force", "omit it; with -r, use --yes"},
+    {"watch|history|dump", "--prefix|-r", "omit it; the operand is a prefix"},
+    {"watch", "--rev|--revision|--since", "use --from REVISION"},
+    {"mkdir", "-p|--parents", "omit it; parents are always created"},
+    {"set", "--nx|--if-absent|--create", "use 'tally setnx KEY VALUE'"},
+    {"set", "--cas|-cas|--revision", "use 'tally cas KEY --revision N VALUE'"},
+    {"set", "--file|-f", "use 'tally set KEY - <FILE'"},
+    {"set", "--ex|--expire|--expires|--lease", "use --ttl DURATION"},
+    {"history", "-p", "use --patch"},
+    {"history", "-n|--limit|--oneline", "use --since POINT, or tail(1)"},
+    {"backup create", "-o|--output|--to",
+	"follow it with 'tally backup download latest FILE'"},
+    {"restore", "--to|--rev", "use 'tally restore POINT [PATH]'"},
+    {"logs", "-n|--tail", "use --lines N"},
+    {"get|list|stat|dump|export", "--rev|--revision|--time", "use --at POINT"},
+    {NULL, "-o|-w|--output|--format|--write-out", "for JSON, use --json"},
+    {NULL, "--endpoint|--endpoints|--host|--server|--address|-H",
+	"use --url URL"},
+    {NULL, "--token|--user|--password|--api-key", "use --api-key-file FILE"},
+    {NULL, "--namespace|--db", "use --tenant NAME"},
+};
 
 static bool are_synonyms(const char *a, const char *b)
 {
@@ -63,17 +161,52 @@ static const struct cli_cmd *find_command(const char *group, const char *word)
 	return NULL;
 }
 
-const struct cli_cmd *cli_find_command(const char *group, const char *word)
+static bool is_same_group(const char *a, const char *b)
 {
-	for (size_t i = 0; i < sizeof(aliases) / sizeof(*aliases); i++) {
-		const char *other = aliases[i].group;
+	return a && b ? strcmp(a, b) == 0 : a == b;
+}
 
-		if ((group && other ? strcmp(group, other) == 0
-				    : group == other) &&
-		    are_synonyms(aliases[i].word, word))
-			return find_command(NULL, aliases[i].command);
+const struct cli_cmd *cli_find_command(
+    const char *group, const char *word, const char **out_word)
+{
+	*out_word = NULL;
+	for (size_t i = 0; i < sizeof(aliases) / sizeof(*aliases); i++) {
+		if (!is_same_group(group, aliases[i].group) ||
+		    !are_synonyms(aliases[i].word, word))
+			continue;
+		*out_word = aliases[i].implied;
+		return find_command(NULL, aliases[i].command);
 	}
 	return find_command(group, word);
+}
+
+/* Return true if "-x", "--NAME" or "--NAME=VALUE" is among options. */
+static bool is_among(const char *options, const char *word)
+{
+	return op_choice(options, tally_bytes(word, strcspn(word, "="))) >= 0;
+}
+
+enum cli_opt_id cli_former_option(const struct cli_cmd *cmd, const char *word)
+{
+	for (size_t i = 0; i < sizeof(former_options) / sizeof(*former_options);
+	     i++)
+		if (strcmp(cmd->name, former_options[i].command) == 0 &&
+		    is_among(former_options[i].options, word))
+			return former_options[i].id;
+	return CLI_OPTS;
+}
+
+const char *cli_foreign_option(const struct cli_cmd *cmd, const char *word)
+{
+	for (size_t i = 0;
+	     i < sizeof(foreign_options) / sizeof(*foreign_options); i++) {
+		const char *const *row = foreign_options[i];
+
+		if ((!row[0] || (cmd && is_among(row[0], cmd->name))) &&
+		    is_among(row[1], word))
+			return row[2];
+	}
+	return NULL;
 }
 
 /* Count the insertions, deletions, substitutions and transpositions that turn a
@@ -107,8 +240,9 @@ struct tally_bytes cli_nearest_command(const char *group, const char *word)
 	struct tally_bytes nearest = {0};
 
 	for (size_t i = 0; i < sizeof(foreign) / sizeof(*foreign); i++)
-		if (!group && op_choice(foreign[i][0], typed) >= 0)
-			return tally_bytes_str(foreign[i][1]);
+		if (is_same_group(group, foreign[i][0]) &&
+		    op_choice(foreign[i][1], typed) >= 0)
+			return tally_bytes_str(foreign[i][2]);
 	for (const struct cli_cmd *cmd = NULL;
 	     limit && typed.len < NAME_LEN && (cmd = cli_next(cmd));) {
 		const char *name = name_in(cmd, group);

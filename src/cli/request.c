@@ -10,8 +10,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "wire/point.h"
-
 enum {
 	WAIT_QUIET_MS = 2500, /* longer than the connect timeout */
 	WAIT_PAUSE_MS = 100,
@@ -253,14 +251,13 @@ int cli_print_response(struct cli *c)
 {
 	if (!c->given[CLI_JSON] && isatty(STDOUT_FILENO) && cli_json(c))
 		cli_escape_json(c->json);
-	if (c->given[CLI_JSON] ||
-	    (!c->cmd->print && !cJSON_IsObject(cli_json(c))))
+	if (c->given[CLI_JSON] || (!c->print && !cJSON_IsObject(cli_json(c))))
 		response_print_body(c, true);
 	else if (!cli_json(c))
 		return cli_fail(
 		    c, NULL, TALLY_EIO, "the response is not valid JSON");
-	else if (c->cmd->print)
-		c->cmd->print(cli_json(c));
+	else if (c->print)
+		c->print(cli_json(c));
 	else
 		cli_print_default(c->call.op, cli_json(c));
 	return CLI_DONE;
@@ -276,25 +273,8 @@ int cli_execute(struct cli *c)
 int cli_get(struct cli *c)
 {
 	bool is_raw = !c->given[CLI_JSON];
-	struct point_spec spec;
-	int status;
+	int status = cli_send(c, &(struct tally_request){.raw = is_raw});
 
-	if (!!c->given[CLI_AT] + !!c->given[CLI_TIME] +
-		!!c->given[CLI_REVISION] >
-	    1)
-		return cli_misuse(c, "get",
-		    "--at, --time and --revision are mutually exclusive");
-	if (c->given[CLI_TIME] &&
-	    (!point_parse(c->given[CLI_TIME], &spec) ||
-		(spec.kind != POINT_TIME && spec.kind != POINT_AGO)))
-		return cli_misuse(c, "get",
-		    "--time must be an RFC 3339 time, such as "
-		    "2026-01-31T14:30:00Z, or a relative one, such as 10m-ago");
-	if (c->given[CLI_TIME] || c->given[CLI_REVISION])
-		call_put_text(&c->call, "point",
-		    c->given[CLI_TIME] ? c->given[CLI_TIME]
-				       : c->given[CLI_REVISION]);
-	status = cli_send(c, &(struct tally_request){.raw = is_raw});
 	if (status == CLI_DONE)
 		response_print_body(c, !is_raw || isatty(STDOUT_FILENO));
 	return status;

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "cli/backup/repo.h"
+#include "wire/point.h"
 
 static void print_nothing(const cJSON *json)
 {
@@ -31,6 +32,14 @@ static int run_topic_create(struct cli *c)
 	return cli_execute(c);
 }
 
+static int run_topic_disconnect(struct cli *c)
+{
+	if (!c->given[CLI_LOCAL])
+		return cli_execute(c);
+	c->given[CLI_LOCAL] = NULL;
+	return cli_run_as(c, "disconnect_local", 0, NULL);
+}
+
 #define LS(op_, name_, help_)                                                  \
 	{                                                                      \
 		.op = op_, .name = name_, .help = help_,                       \
@@ -45,6 +54,7 @@ static int run_topic_create(struct cli *c)
 	{                                                                      \
 		.op = "member", .name = "member " verb_, .help = help_,        \
 		.verb = verb_, .omit = "address", .complete = "m",             \
+		.example = "tally member " verb_ " db3",                       \
 		.run = cli_member_change                                       \
 	}
 #define IMPORT(name_, help_)                                                   \
@@ -106,13 +116,6 @@ static int run_topic_create(struct cli *c)
 		.operands = "PREFIX DIR", .min_args = 2, .max_args = 2,        \
 		.complete = "kf", .run = cli_mirror                            \
 	}
-#define ROLLOUT(verb_, help_)                                                  \
-	{                                                                      \
-		.op = "rollout_control", .name = "rollout " verb_,             \
-		.help = help_, .verb = verb_, .opts = CLI_BIT(CLI_TREE_SPACE), \
-		.operands = "PREFIX", .min_args = 1, .max_args = 1,            \
-		.complete = "k", .run = cli_rollout                            \
-	}
 #define ON_FILE(op_, name_) .op = op_, .name = name_, .opts = CLI_BIT(CLI_SPACE)
 #define CHANGE_FILE(op_, name_)                                                \
 	ON_FILE(op_, name_), .print = print_nothing, .run = cli_file
@@ -125,27 +128,25 @@ static int run_topic_create(struct cli *c)
 #define DATA_DIR CLI_BIT(CLI_DATA_DIR)
 #define LOCATION (CLI_BIT(CLI_FROM_FILE) | CLI_REPO_OPTS)
 #define ON_BACKUP(op_, run_)                                                   \
-	.op = op_, .run = run_, .opts = LOCATION, .operands = "[ID]",          \
-	.max_args = 1, .complete = "b"
-#define ARCHIVE(name_, run_)                                                   \
-	.name = "archive " name_, .section = "Archive", .run = run_,           \
-	.opts = CLI_ONLINE | LOCATION
+	.op = op_, .run = run_, .operands = "[ID]", .max_args = 1,             \
+	.complete = "b"
+#define ARCHIVE CLI_BIT(CLI_ARCHIVE)
 #define MAINTENANCE "Data directories"
 
 /* A row without a name modifies the command that its operation declares. A row
  * with a name adds a command. */
 // clang-format off
 static const struct cli_cmd table_overrides[] = {
-    {.op = "get", .opts = CLI_BIT(CLI_TIME) | CLI_BIT(CLI_REVISION),
-        .run = cli_get},
+    {.op = "get", .run = cli_get},
     {.op = "history", .omit = "cursor|limit", .complete = "k",
-        .run = cli_history},
+        .run = cli_history, .example = "tally history app/ --since 2h --patch"},
     {.op = "diff", .omit = "cursor|limit", .complete = "bkk", .run = cli_diff,
         .details = "Prints a unified diff. The second of two operands is the "
             "path, unless it has the form of a revision, a time or a backup's "
             "ID, or is a backup's label that no entry has as its name; end it "
             "with a slash to make it a path. The exit status is 0 if nothing "
-            "differs, 1 if something does, and greater after an error."},
+            "differs, 1 if something does, and greater after an error.",
+        .example = "tally diff 1h-ago app/"},
     DELETE("delete"),
     DELETE("blob_delete"),
     {.op = "cache_get", .run = cli_get},
@@ -156,60 +157,81 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "watch", .operands = "[PREFIX]", .max_args = 1, .opts = FOLLOW,
         .complete = "k", .run = cli_watch,
         .details = "Prints the revision, operation and key of each change "
-            "until interrupted. Reconnects without losing changes."},
+            "until interrupted. Reconnects without losing changes.",
+        .example = "tally watch app/"},
 
-    {ON_FILE("fs_stat", "stat"), .run = cli_file},
+    {ON_FILE("fs_stat", "stat"), .run = cli_file,
+        .example = "tally stat app/color"},
     {ON_FILE("fs_read", "readlink"), .require = "path", .run = cli_readlink,
         .details = "Fails if the entry is of another type.",
-        .help = "print the target of a symbolic link"},
+        .help = "print the target of a symbolic link",
+        .example = "tally readlink app/current"},
     {ON_FILE("fs_write", "append"), .require = "data", .print = print_nothing,
         .omit = "mode|offset|excl|ino_seed|setattr|atime_ns|mtime_ns|ttl",
         .run = cli_append,
-        .help = "append to a value atomically, creating it if necessary"},
-    {CHANGE_FILE("fs_truncate", "truncate")},
-    {CHANGE_FILE("fs_mkdir", "mkdir")},
-    {CHANGE_FILE("fs_mknod", "mknod")},
-    {CHANGE_FILE("fs_rmdir", "rmdir")},
-    {CHANGE_FILE("fs_rename", "mv"), .omit = "to_at|from_parent"},
-    {CHANGE_FILE("fs_link", "link"), .omit = "to_at"},
-    {CHANGE_FILE("fs_symlink", "symlink")},
+        .help = "append to a value atomically, creating it if necessary",
+        .example = "tally append app/hosts db3,"},
+    {CHANGE_FILE("fs_truncate", "truncate"),
+        .example = "tally truncate app/notes 0"},
+    {CHANGE_FILE("fs_mkdir", "mkdir"),
+        .example = "tally mkdir --perm 700 app/secrets"},
+    {CHANGE_FILE("fs_mknod", "mknod"), .example = "tally mknod app/queue fifo"},
+    {CHANGE_FILE("fs_rmdir", "rmdir"), .example = "tally rmdir app/old"},
+    {CHANGE_FILE("fs_rename", "mv"), .omit = "to_at|from_parent",
+        .example = "tally mv app/config.new app/config"},
+    {CHANGE_FILE("fs_link", "link"), .omit = "to_at",
+        .example = "tally link app/config app/config.saved"},
+    {CHANGE_FILE("fs_symlink", "symlink"),
+        .example = "tally symlink app/current v2"},
     {.op = "fs_setattr", .name = "ttl",
         .opts = CLI_BIT(CLI_SPACE) | CLI_BIT(CLI_AT), .operands = "PATH [DURATION|never]",
         .min_args = 1, .max_args = 2, .complete = "k", .print = print_nothing,
-        .run = cli_ttl, .help = "show or change the time until an entry expires"},
+        .run = cli_ttl, .help = "show or change the time until an entry expires",
+        .example = "tally ttl sessions/alice 30m"},
     {ON_FILE("fs_setattr", "chmod"), .operands = "MODE PATH", .min_args = 2,
         .max_args = 2, .print = print_nothing, .run = cli_chmod,
-        .help = "set the permission bits of an entry, in octal"},
+        .help = "set the permission bits of an entry, in octal",
+        .example = "tally chmod 600 app/password"},
     {ON_FILE("fs_setattr", "chown"), .operands = "[USER][:GROUP] PATH",
         .min_args = 2, .max_args = 2, .print = print_nothing, .run = cli_chown,
         .help = "set the owner or group of an entry",
-        .details = "Each is a number, or a name that this host knows."},
+        .details = "Each is a number, or a name that this host knows.",
+        .example = "tally chown www-data:www-data app/password"},
     {ON_FILE("fs_xattr_get", "xattr get"), .require = "path",
-        .run = cli_xattr_get},
-    {ON_FILE("fs_xattr_get", "xattr list"), .require = "path", .omit = "name",
-        .run = cli_xattr_get, .help = "list the names of extended attributes"},
-    {CHANGE_FILE("fs_xattr_set", "xattr set"), .require = "value"},
-    {CHANGE_FILE("fs_xattr_delete", "xattr delete")},
+        .run = cli_xattr_get,
+        .help = "print an extended attribute, or list their names",
+        .example = "tally xattr get app/config user.owner"},
+    {CHANGE_FILE("fs_xattr_set", "xattr set"), .require = "value",
+        .example = "tally xattr set app/config user.owner alice"},
+    {CHANGE_FILE("fs_xattr_delete", "xattr delete"),
+        .example = "tally xattr delete app/config user.owner"},
 
-    {.op = "publish", .print = print_nothing},
+    {.op = "publish", .print = print_nothing,
+        .example = "tally publish deploys started"},
     {.op = "publish", .name = "topic create", .operands = "TOPIC",
         .min_args = 1, .max_args = 1,
         .print = print_nothing, .run = run_topic_create,
         .help = "create an empty topic",
-        .details = "Fails if it exists. Publishing also creates a topic."},
+        .details = "Fails if it exists. Publishing also creates a topic.",
+        .example = "tally topic create deploys"},
     {.op = "events", .name = "topic list", .operands = "", .run = cli_topics,
-        .help = "list the topics"},
+        .help = "list the topics", .example = "tally topic list"},
     {.op = "events", .name = "events", .operands = "TOPIC", .min_args = 1,
-        .max_args = 1, .opts = FOLLOW, .run = cli_events,
-        .help = "print the retained events of a topic"},
+        .max_args = 1, .opts = FOLLOW | CLI_BIT(CLI_FOLLOW), .run = cli_events,
+        .help = "print the retained events of a topic, or follow it",
+        .details = "With --follow, prints new events instead, until "
+            "interrupted, and reconnects without losing any; add --from 0 to "
+            "begin with the retained ones.",
+        .example = "tally events deploys --follow"},
+    {.op = "topic_delete", .example = "tally topic delete deploys"},
+    {.op = "disconnect_all", .opts = CLI_BIT(CLI_LOCAL),
+        .run = run_topic_disconnect,
+        .example = "tally topic disconnect -t shop"},
     {.op = "lock_list", .omit = "offset|limit", .complete = "k",
         .run = cli_locks,
         .details = "A lock that is named list can be taken as usual, since "
-            "'--' then follows."},
-    {.op = "subscribe", .operands = "TOPIC", .min_args = 1, .max_args = 1,
-        .opts = FOLLOW, .run = cli_watch,
-        .details = "Prints one event per line until interrupted. --from 0 "
-            "includes all retained events. Reconnects without losing events."},
+            "'--' then follows.",
+        .example = "tally lock list jobs/"},
     {.op = "lock_open", .name = "lock",
         .operands = "NAME -- COMMAND [ARGUMENT...]", .min_args = 1,
         .max_args = 1, .has_tail = true, .complete = "k", .run = cli_lock,
@@ -219,7 +241,8 @@ static const struct cli_cmd table_overrides[] = {
         .details = "This is the same lock as flock(1) on keys/NAME in a mount. "
             "Writes that COMMAND makes with tally are refused once the lock is "
             "lost. The exit status is that of COMMAND, or 4 if the lock was "
-            "lost and COMMAND was terminated."},
+            "lost and COMMAND was terminated.",
+        .example = "tally lock --wait 5m jobs/migrate -- ./migrate.sh"},
 
     {.op = "blob_set", .operands = "KEY [FILE]", .min_args = 1, .max_args = 2,
         .opts = CLI_BIT(CLI_TTL), .complete = "kf", .run = cli_blob_put,
@@ -228,14 +251,18 @@ static const struct cli_cmd table_overrides[] = {
         .complete = "kf", .run = cli_blob_get,
         .details = "Writes to standard output, or replaces FILE once the "
             "whole blob has arrived."},
-    {.op = "blob_verify", .print = cli_print_flat, .run = cli_blob_verify},
-    {.op = "blob_lost", .print = cli_print_lost_blobs},
+    {.op = "blob_verify", .print = cli_print_flat, .run = cli_blob_verify,
+        .example = "tally blob verify images/base.img"},
+    {.op = "blob_lost", .print = cli_print_lost_blobs,
+        .example = "tally blob lost"},
 
-    {.op = "dump", .omit = "base", .complete = "k", .run = cli_dump},
+    {.op = "dump", .omit = "base", .complete = "k", .run = cli_dump,
+        .example = "tally dump app/ >app.jsonl"},
     {.op = "load", .operands = "[FILE]", .max_args = 1, .complete = "f",
         .run = cli_load, .help = "store a dump, or the JSON output of etcdctl",
         .details = "Reads FILE or standard input. Existing entries with the "
-            "same keys are overwritten, and others are left alone."},
+            "same keys are overwritten, and others are left alone.",
+        .example = "tally load app.jsonl"},
     IMPORT("import", "store a directory or a tar archive as keys"),
     EXPORT("export", "copy keys to a directory or a tar archive"),
     IMPORT("blob import", "store a directory or a tar archive as blobs"),
@@ -245,166 +272,234 @@ static const struct cli_cmd table_overrides[] = {
 
     MIRROR("mirror", "keep a local directory equal to a prefix", CLI_BIT(CLI_TREE_SPACE)),
     MIRROR("blob mirror", "keep a local directory equal to a prefix of blobs", 0),
-    {.op = "rollout", .name = "rollout", .operands = "PREFIX [pause|resume|forget]",
-        .min_args = 1, .max_args = 2, .complete = "k", .run = cli_rollout,
+    {.op = "rollout", .name = "rollout", .operands = "[pause|resume|forget] PREFIX",
+        .min_args = 1, .max_args = 2, .complete = "kk", .run = cli_rollout,
+        .help = "show or control which version each mirror has",
         .opts = CLI_BIT(CLI_TREE_SPACE) | CLI_BIT(CLI_WAIT_FLAG),
         .details = "Exits with status 1 if the prefix's current version is "
             "halted. With --wait, succeeds only when every running mirror, "
-            "and at least one, has that version."},
-    ROLLOUT("pause", "let no further mirror install a new version"),
-    ROLLOUT("resume", "end a pause, and let halted versions be tried again"),
-    ROLLOUT("forget", "remove the reports of stale and stopped mirrors"),
+            "and at least one, has that version. pause lets no further mirror "
+            "install a new version; resume ends a pause, and lets halted "
+            "versions be tried again; forget removes the reports of stale and "
+            "stopped mirrors.",
+        .example = "tally rollout --wait nginx\n"
+            "tally rollout pause nginx"},
 
     {.op = "backup_new", .omit = "tenant", .opts = CLI_BIT(CLI_TENANT),
         .run = cli_backup_new,
         .details = "Prints the ID once the backup is verified. It includes "
             "every acknowledged write, or with --local whatever this node "
-            "has. Interrupting the command does not stop the backup."},
-    {.op = "backup_list", .opts = LOCATION, .print = cli_print_backups,
-        .run = cli_backup_list,
+            "has. Interrupting the command does not stop the backup.",
+        .example = "tally backup create nightly"},
+    {.op = "backup_list", .opts = LOCATION | ARCHIVE,
+        .print = cli_print_backups, .run = cli_backup_list,
         .details = "Covers all reachable members and the S3 location, or with "
-            "--from one location, without a daemon."},
-    {.op = "backup_survey", .opts = LOCATION, .operands = "[LOCATION...]",
+            "--from one location, without a daemon. With --archive, lists the "
+            "times and revisions that can be restored.",
+        .example = "tally backup list"},
+    {.op = "backup_survey", .opts = LOCATION | ARCHIVE,
+        .operands = "[LOCATION...]",
         .max_args = CLI_ARGS_MAX - 1, .complete = "fff",
         .print = cli_print_restorable, .run = cli_backup_status,
         .details = "Checks that every needed object exists, and prints the "
             "command that restores the newest state. With --from or a "
             "LOCATION, needs no daemon. Exits with status 1 if that state "
-            "cannot be restored, or if something is corrupt or lost."},
+            "cannot be restored, or if something is corrupt or lost. With "
+            "--archive, shows how far archiving has progressed, and exits with "
+            "status 1 if it is failing.",
+        .example = "tally backup status s3://backups/tally"},
     {ON_BACKUP("backup_show", cli_backup_show), .print = cli_print_manifest,
+        .opts = LOCATION,
         .details = "ID may be a label, or latest. With --from, needs no "
-            "daemon, and ID defaults to latest."},
+            "daemon, and ID defaults to latest.",
+        .example = "tally backup show latest"},
     {ON_BACKUP("backup_verify", cli_backup_verify), .print = cli_print_verified,
+        .opts = LOCATION | ARCHIVE,
+        .help = "verify every byte of a backup, or of the archive",
         .details = "ID may be a label, or latest. With --from, which may also "
-            "be a data file, needs no daemon, and ID defaults to latest."},
+            "be a data file, needs no daemon, and ID defaults to latest.",
+        .example = "tally backup verify latest\n"
+            "tally backup verify --from nightly.tar.gz"},
     {.op = "backup_data", .name = "backup download", .operands = "ID [FILE]",
         .min_args = 1, .max_args = 2, .complete = "bf",
         .run = cli_backup_download,
         .details = "Writes to standard output, or replaces FILE once the "
-            "whole backup has arrived."},
+            "whole backup has arrived.",
+        .example = "tally backup download latest nightly.tar"},
     {.op = "backup_drill", .omit = "wait", .complete = "b",
-        .run = cli_backup_drill},
+        .run = cli_backup_drill, .example = "tally backup drill latest"},
     {.op = "backup_diff", .omit = "blobs|after|limit", .complete = "bb",
         .run = cli_backup_diff,
         .details = "Prints A (added), D (deleted) or M (modified) and the path "
-            "of each such key and blob. Times are not compared."},
+            "of each such key and blob. Times are not compared.",
+        .example = "tally backup diff before-upgrade latest"},
     {.op = "backup_delete", .complete = "b", .print = cli_print_deleted,
         .run = cli_backup_delete,
         .details = "ID may be the label of a single backup, but not latest. "
-            "Prints the ID. Other backups remain complete."},
+            "Prints the ID. Other backups remain complete.",
+        .example = "tally backup delete before-upgrade"},
     {.name = "backup prune", .section = "Backups", .operands = "",
         .opts = CLI_ONLINE | LOCATION | CLI_BIT(CLI_YES) | CLI_BIT(CLI_FORCE),
         .print = cli_print_pruned, .run = cli_backup_prune,
         .help = "delete the backups and archive of an obsolete cluster",
         .details = "Requires --from and --cluster. Without --yes, only shows "
             "what it would delete. Refuses the cluster of the daemon and, "
-            "without --force, one that has written there within 15 minutes."},
-
-    {.op = "archive_status", .run = cli_archive_status},
-    {ARCHIVE("list", cli_archive_list), .operands = "",
-        .print = cli_print_archive,
-        .help = "list the times and revisions that can be restored"},
-    {ARCHIVE("verify", cli_archive_verify), .operands = "",
-        .print = cli_print_archive_totals,
-        .help = "verify every object of the archive"},
-    {ARCHIVE("cat", cli_archive_cat), .operands = "[FIRST [LAST]]",
+            "without --force, one that has written there within 15 minutes.",
+        .example = "tally backup prune --from /srv/backups --cluster 3fa85f64"},
+    {.op = "backup_accept", .example = "tally backup accept"},
+    {.name = "archive cat", .section = "Backups", .opts = CLI_ONLINE | LOCATION,
+        .run = cli_archive_cat, .operands = "[FIRST [LAST]]",
         .max_args = 2, .help = "print archived changes as JSON lines",
-        .details = "FIRST and LAST are revisions."},
+        .details = "FIRST and LAST are revisions.",
+        .example = "tally archive cat 4700 4720"},
 
-    {.op = "history_status", .print = cli_print_history_status},
-    {.op = "history_limits", .run = cli_history_bound},
-    {.op = "history_exclude", .complete = "k", .run = cli_history_bound},
-    {.op = "history_include", .complete = "k", .run = cli_history_bound},
-    {.op = "history_purge", .complete = "k", .run = cli_history_bound},
+    {.op = "history_status", .print = cli_print_history_status,
+        .example = "tally history status"},
+    {.op = "history_limits", .run = cli_history_bound,
+        .example = "tally history limits --age 30d --bytes 4G"},
+    {.op = "history_exclude", .complete = "k", .run = cli_history_bound,
+        .example = "tally history exclude --yes sessions/"},
+    {.op = "history_include", .complete = "k", .run = cli_history_bound,
+        .example = "tally history include sessions/"},
+    {.op = "history_purge", .complete = "k", .run = cli_history_bound,
+        .example = "tally history purge --yes app/password"},
 
-    {.op = "revert", .complete = "kk", .run = cli_revert},
+    {.op = "revert", .complete = "kk", .run = cli_revert,
+        .example = "tally revert app/ --since 2h\n"
+            "tally revert 4711 --yes"},
 
     {.op = "key_create", .omit = "tenant", .print = cli_print_secret,
-        .run = cli_key_create},
+        .run = cli_key_create,
+        .example = "tally key create --prefix app/ web >web.key"},
     {.op = "key_revoke", .complete = "a", .run = cli_key_command,
         .opts = CLI_BIT(CLI_TENANT),
         .details = "The operand may also be the name of the API key, unless "
-            "several have that name. Revocation is permanent."},
-    {ON_API_KEY("key_disable")},
-    {ON_API_KEY("key_enable")},
+            "several have that name. Revocation is permanent.",
+        .example = "tally key revoke web"},
+    {ON_API_KEY("key_disable"), .example = "tally key disable web"},
+    {ON_API_KEY("key_enable"), .example = "tally key enable web"},
     {.op = "key_list", .opts = CLI_BIT(CLI_TENANT), .print = cli_print_keys,
-        .run = cli_key_list},
-    {ON_API_KEY("key_show"), .print = cli_print_key},
-    {.op = "alias_create", .print = cli_print_secret},
-    {.op = "alias_list", .print = cli_print_aliases},
+        .run = cli_key_list, .example = "tally key list --role admin"},
+    {ON_API_KEY("key_show"), .print = cli_print_key,
+        .example = "tally key show web"},
+    {.op = "alias_revoke",
+        .example = "tally -k web.key alias revoke - <worker.key"},
+    {.op = "alias_create", .print = cli_print_secret,
+        .example = "tally -k web.key alias create >worker.key"},
+    {.op = "alias_list", .print = cli_print_aliases,
+        .example = "tally -k web.key alias list"},
     {.op = "limits", .operands = "[NAME=NUMBER...]", .max_args = CLI_ARGS_MAX,
         .print = cli_print_limits, .run = cli_limits,
         .help = "show the tenant's usage, or change its limits",
         .details = "Only administrators can change limits. 0 means unlimited. "
-            "A number of bytes may end in K, M, G or T."},
-    {.op = "tenant_list", .print = cli_print_tenants},
-    {.op = "tenant_delete", .run = cli_history_bound},
-    {.op = "tenant_clear", .opts = CLI_BIT(CLI_YES), .run = cli_clear},
+            "A number of bytes may end in K, M, G or T.",
+        .example = "tally -t shop limits bytes=2G entries=100000"},
+    {.op = "tenant_create", .example = "tally tenant create shop"},
+    {.op = "tenant_list", .print = cli_print_tenants,
+        .example = "tally tenant list"},
+    {.op = "tenant_delete", .run = cli_history_bound,
+        .example = "tally tenant delete shop --yes"},
+    {.op = "tenant_clear", .opts = CLI_BIT(CLI_YES), .run = cli_clear,
+        .example = "tally clear staging --yes"},
 
-    {.op = "cluster", .print = cli_print_cluster},
-    {.op = "cluster", .name = "member list", .print = cli_print_members,
-        .help = "print only the table of members",
-        .details = "An asterisk marks the node that responded."},
+    {.op = "cluster", .operands = "[members|leader]", .max_args = 1,
+        .run = cli_cluster, .help = "show the members and the leader",
+        .details = "members prints only the table, in which an asterisk marks "
+            "the node that responded. leader prints only the leader's ID, "
+            "address and name.",
+        .example = "tally cluster members"},
     {.op = "member", .name = "member add", .verb = "add", .require = "address",
-        .run = cli_member_change, .help = "add a node as a spare"},
+        .run = cli_member_change, .help = "add a node as a spare",
+        .example = "tally member add 4 db4.example.com:8081"},
     MEMBER("promote", "make a spare a standby, or a standby a voter"),
     MEMBER("demote", "make a voter a standby, or a standby a spare"),
     MEMBER("remove", "remove a member permanently"),
     {.op = "rotate_secret", .run = cli_rotate_secret,
         .details = "With --secret -, the secret is read from standard input, "
             "which hides it from ps(1). Each member writes the new secret to "
-            "DATA_DIR/secret."},
-    {.op = "leader_show", .print = cli_print_leader},
-    {.op = "upgrade_status", .print = cli_print_upgrade},
-    {.op = "leader_transfer", .complete = "m", .run = cli_member_change},
+            "DATA_DIR/secret.",
+        .example = "tally rotate-secret"},
+    {.op = "upgrade_status", .operands = "[finalize]", .max_args = 1,
+        .run = cli_upgrade,
+        .help = "show each member's release, or finalize an upgrade",
+        .details = "finalize switches to the newest log format, which ends "
+            "rollbacks. Every member must be reachable and support it.",
+        .example = "tally upgrade finalize"},
+    {.op = "leader_transfer", .complete = "m", .run = cli_member_change,
+        .example = "tally leader transfer db2"},
 
     {.op = "ready", .run = cli_health,
         .details = "Does not wait. If the node is not ready, prints the reason "
-            "and exits with status 3."},
-    {.op = "ping", .print = cli_print_node, .run = cli_ping},
+            "and exits with status 3.",
+        .example = "tally health --timeout 2"},
+    {.op = "ping", .print = cli_print_node, .run = cli_ping,
+        .example = "tally -u https://db1:8080 -k web.key ping"},
     {.op = "status", .opts = CLI_BIT(CLI_LONG) | CLI_BIT(CLI_NAGIOS),
         .print = cli_print_node, .run = cli_node_status,
         .details = "Prints the verdict (healthy, degraded or unavailable), its "
             "reasons and the next steps. Scripts should use --json, or --long "
             "for one field per line. With --check, the exit status is 0 if "
             "healthy, 1 if degraded, 2 if unavailable or not responding, and 3 "
-            "if the check itself failed."},
-    {.op = "dashboard", .omit = "format|activity|history|node",
-        .run = cli_dashboard},
-    {.op = "dashboard", .name = "top", .operands = "[SECONDS]", .max_args = 1,
-        .run = cli_top,
+            "if the check itself failed.",
+        .example = "tally status --check"},
+    {.op = "dashboard", .operands = "[SECONDS]", .max_args = 1,
+        .opts = CLI_BIT(CLI_ONCE), .run = cli_top,
         .help = "show the dashboard live, with rates and the busiest tenants",
         .details = "Refreshes every second, or every SECONDS, until q is "
-            "pressed. Without a terminal, prints one screen."},
+            "pressed. Without a terminal, prints one screen. --once prints the "
+            "mount's file dashboard, which has no rates.",
+        .example = "tally top 5"},
     {.op = "config", .operands = "[SETTING [VALUE]]", .max_args = 2,
         .print = cli_print_config, .run = cli_config,
         .help = "show the configuration, or change a setting",
         .details = "Secrets are masked. A change applies to this node until "
-            "the next reload."},
+            "the next reload.",
+        .example = "tally config log.level debug"},
     {.op = "metrics", .name = "metrics",
         .operands = "[json | rates | history [WINDOW] | ops [CATEGORY]]",
         .max_args = 2, .run = cli_metrics,
         .help = "print this node's metrics, rates or history",
         .details = "Without an operand, prints all metrics in the text format "
-            "of Prometheus."},
+            "of Prometheus.",
+        .example = "tally metrics rates"},
     {.op = "logs", .omit = "from|size", .opts = CLI_BIT(CLI_FOLLOW),
         .run = cli_logs,
         .details = "Prints the most recent lines, with --json as JSON lines. "
-            "The access log is empty unless log.access is set."},
-    {.op = "reload", .print = cli_print_reload},
-    {.op = "scrub", .run = cli_job},
-    {.op = "compact", .run = cli_job},
-    {.op = "breaker_status", .print = cli_print_rows},
-    {.op = "breaker_trip", .print = cli_print_rows},
-    {.op = "breaker_reset", .print = cli_print_rows},
-    {.op = "debug_threads", .print = cli_print_rows},
-    {.op = "debug_connections", .print = cli_print_rows},
-    {.op = "debug_memory"},
+            "The access log is empty unless log.access is set.",
+        .example = "tally logs --level warning --follow"},
+    {.op = "rate_limit", .example = "tally rate-limit values 500 1000"},
+    {.op = "reload", .print = cli_print_reload, .example = "tally reload"},
+    {.op = "scrub", .run = cli_job, .example = "tally scrub"},
+    {.op = "compact", .run = cli_job, .example = "tally compact"},
+    {.op = "drain", .example = "tally drain"},
+    {.op = "undrain", .example = "tally undrain"},
+    {.op = "shutdown", .example = "tally shutdown --node db2"},
+    {.op = "disconnect", .example = "tally disconnect 42"},
+    {.op = "gc", .operands = "[log]", .max_args = 1, .run = cli_gc,
+        .opts = CLI_BIT(CLI_FORCE),
+        .help = "release this node's unused chunks and memory, or its log",
+        .details = "Chunks that were used within blobs.grace are retained. log "
+            "takes a snapshot and truncates the Raft log instead; --force also "
+            "discards the entries that another member needs.",
+        .example = "tally gc log"},
+    {.op = "breaker_status", .operands = "[trip|reset] [s3|tracing]",
+        .max_args = 2, .run = cli_breaker,
+        .help = "show, stop or resume this node's requests to a service",
+        .details = "Shows the circuit breakers. After trip, and until reset or "
+            "a restart, backups and archiving to S3 fail, or spans are dropped.",
+        .example = "tally breaker trip s3"},
+    {.op = "debug_connections", .operands = "connections|memory|threads|usage",
+        .min_args = 1, .max_args = 1, .opts = FOLLOW, .run = cli_debug,
+        .help = "show what the daemon's resources are used for",
+        .details = "usage counts the requests of each API key since the node "
+            "started. --from and --limit page through the connections.",
+        .example = "tally debug connections --limit 20"},
     {.op = "debug_memory", .name = "support-bundle", .operands = "[FILE]",
         .max_args = 1, .complete = "f", .run = cli_support_bundle,
         .help = "collect this node's state and logs for a bug report",
         .details = "Writes a .tar.gz without values or secrets, and prints its "
-            "name. FILE must not exist; \"-\" is standard output."},
+            "name. FILE must not exist; \"-\" is standard output.",
+        .example = "tally support-bundle report.tar.gz"},
     {.op = "get", .name = "bench", .section = "Node",
         .operands = "[CLIENTS [SECONDS]]", .max_args = 2, .complete = "",
         .opts = CLI_BIT(CLI_PREFIX), .omit = "point", .run = cli_bench,
@@ -412,8 +507,8 @@ static const struct cli_cmd table_overrides[] = {
         .details = "CLIENTS (default 16) write and then read 1000 temporary "
             "keys, each for SECONDS (default 5). The keys start with PREFIX "
             "and are deleted afterwards. This is real load: it slows other "
-            "clients, and is recorded in the archive and the audit trail."},
-    {.op = "key_usage", .print = cli_print_key_usage},
+            "clients, and is recorded in the archive and the audit trail.",
+        .example = "tally bench 32 10"},
 
     {.name = "doctor", .section = MAINTENANCE, .operands = "",
         .opts = DATA_DIR | CLI_ONLINE, .run = cli_doctor,
@@ -422,23 +517,25 @@ static const struct cli_cmd table_overrides[] = {
             "if -s or -u is also given. Prints OK, WARN or FAIL for each "
             "check. The exit status is 0 if all are OK, 1 after a warning, 2 "
             "after a failure or if no daemon responds, and 3 if the command "
-            "line is wrong or the checks were refused."},
+            "line is wrong or the checks were refused.",
+        .example = "tally doctor -D /var/lib/tally"},
     {.name = "restore", .section = MAINTENANCE, .operands = "[POINT] [PATH]",
         .max_args = 2, .complete = "bk",
-        .opts = DATA_DIR | CLI_ONLINE | CLI_BIT(CLI_FROM_FILE) |
-            CLI_BIT(CLI_TENANT) | CLI_BIT(CLI_PREFIX) | CLI_REPO_OPTS |
+        .opts = DATA_DIR | CLI_ONLINE | LOCATION | CLI_BIT(CLI_TENANT) |
             CLI_BIT(CLI_BLOBS_S3) | CLI_BIT(CLI_BLOBS_KEY_FILE) |
-            CLI_BIT(CLI_TIME) |
-            CLI_BIT(CLI_REVISION) | CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_YES) |
-            CLI_BIT(CLI_AT) | CLI_BIT(CLI_SAVED) | CLI_BIT(CLI_SKIP_CONFLICTS),
+            CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_YES) | CLI_BIT(CLI_SAVED) |
+            CLI_BIT(CLI_SKIP_CONFLICTS),
         .run = cli_restore,
         .help = "restore a backup, a time or a revision",
-        .details = "Replaces the keys and blobs of the running cluster "
+        .details = "Returns the keys and blobs at or below PATH to POINT "
             "atomically, and prints the command that undoes it. Without --yes, "
-            "only lists the changes. PATH, or --prefix, selects that entry and "
-            "everything below it. With --data-dir, "
+            "only lists the changes. POINT is " POINT_SYNTAX ". With --from, "
+            "it defaults to the newest state of SOURCE. With --data-dir, "
             "creates a new data directory instead; DIR must be empty or "
-            "absent. A corrupt source is refused before anything changes."},
+            "absent. A corrupt source is refused before anything changes.",
+        .example = "tally restore '2026-12-28 11:00' app/\n"
+            "tally restore nightly --yes\n"
+            "tally restore --from nightly.tar.gz -D /var/lib/tally"},
     {.name = "recover", .section = MAINTENANCE, .operands = "[REPORT...]",
         .max_args = CLI_ARGS_MAX, .complete = "ffffffff", .run = cli_recover,
         .opts = DATA_DIR | CLI_BIT(CLI_REPORT) | CLI_BIT(CLI_YES) |
@@ -450,17 +547,21 @@ static const struct cli_cmd table_overrides[] = {
             "permanently lost. From a corrupt directory, salvages all readable "
             "data and names the lost keys; --force accepts their loss. If a "
             "command stops every node, pass its name from `tally doctor -D`: "
-            "tally recover -D /var/lib/tally --refuse 4711.1 --yes"},
+            "tally recover -D /var/lib/tally --refuse 4711.1 --yes",
+        .example = "tally recover -D /var/lib/tally --report >db2.report\n"
+            "tally recover -D /var/lib/tally db2.report --yes"},
     {.name = "log-info", .section = MAINTENANCE, .operands = "",
         .opts = DATA_DIR, .run = cli_loginfo,
         .help = "describe the log and store of a stopped node",
-        .details = "Exits with status 1 if the log is corrupt."},
+        .details = "Exits with status 1 if the log is corrupt.",
+        .example = "tally log-info -D /var/lib/tally"},
     {.name = "audit verify", .section = MAINTENANCE, .operands = "",
         .opts = DATA_DIR | CLI_BIT(CLI_FROM), .run = cli_audit_verify,
         .help = "verify the hash chain of the audit log",
         .details = "Can run while tallyd does. Record the final hash elsewhere "
             "in order to detect later truncation. Exits with status 1 if the "
-            "chain is broken."},
+            "chain is broken.",
+        .example = "tally audit verify -D /var/lib/tally"},
 };
 // clang-format on
 

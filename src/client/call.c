@@ -463,8 +463,7 @@ static int call_complete(struct call *call, struct tally_errmsg *msg)
 	return 0;
 }
 
-/* Return true if word is a point, other than a backup's bare label. */
-static bool call_is_point(struct tally_bytes word)
+bool call_is_point(struct tally_bytes word)
 {
 	static const char digits[] = "0123456789";
 	char text[POINT_TEXT_MAX + 1] = "";

@@ -51,6 +51,8 @@ const char *call_get(const struct call *call, const char *name);
 /* Return true if word is "--" followed by a lower-case letter. Other words,
  * such as "-5" and "-----BEGIN", can be operands without a preceding "--". */
 bool call_is_option(struct tally_bytes word);
+/* Return true if word is a point, other than a backup's bare label. */
+bool call_is_point(struct tally_bytes word);
 /* Return the argument for the option "--NAME" or "--NAME=VALUE", or NULL. */
 const struct op_arg *call_find_option(
     const struct call *call, struct tally_bytes word);

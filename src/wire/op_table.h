@@ -704,14 +704,14 @@ OP(subscribe,
     PROGRESS_ARG,
     .routes = {V1 "events/subscribe"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_WATCH, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_EVENTS,
-    .flags = OP_TENANT, .cli = "subscribe",
+    .flags = OP_TENANT,
     .help = "stream events as they are published",
     .result = "lines of EVENT or lines of NOTICE")
 
 OP_NO_ARGS(disconnect_local,
     .routes = {V1 "events/purge"}, .methods = OP_POST | OP_DELETE,
     .role = OP_READWRITE, .flags = OP_TENANT | OP_NO_PREFIX,
-    .cli = "topic disconnect-local", .ctl = "ctl/topic/disconnect-local",
+    .ctl = "ctl/topic/disconnect-local",
     .help = "disconnect the tenant's subscribers from this node",
     .result = "{success, disconnected_sessions}")
 
@@ -966,7 +966,7 @@ OP(join,
 
 OP_NO_ARGS(leader_show,
     .routes = {V1 "leader"}, .methods = OP_GET, .role = OP_READONLY,
-    .flags = OP_ANY_TENANT, .cli = "leader show",
+    .flags = OP_ANY_TENANT,
     .help = "show the leader's ID, address and name",
     .result = "{leader, term, self, address, name}")
 
@@ -1039,7 +1039,7 @@ OP(log_level,
     ARG(level, TEXT, ARG_OPERAND,
         "debug, info, warning, error or critical; also MODULE=LEVEL,..."),
     .routes = {V1 "admin/log-level"}, .methods = OP_POST, .role = OP_ADMIN,
-    .ctl = "ctl/log-level", .cli = "log-level",
+    .ctl = "ctl/log-level",
     .help = "change this node's log level until the next reload",
     .result = STATUS_RESULT)
 

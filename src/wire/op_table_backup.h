@@ -218,7 +218,7 @@ OP(archive_ranges,
 
 OP_NO_ARGS(archive_status,
     .routes = {V1 "archive"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .cli = "archive status",
+    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP,
     .help = "show how far the continuous archive has progressed",
     .details = "The state is disabled, starting (the latest revision is not "
         "yet known to be restorable), ok or failing. lag_ms is how long the "

@@ -40,7 +40,7 @@ OP_NO_ARGS(gc,
 OP(log_truncate,
     ARG(force, BOOL, 0, "also discard entries that another member needs"),
     .routes = {"/admin/wal/truncate"}, .methods = OP_POST, .role = OP_ADMIN,
-    .slow = true, .cli = "log-truncate", .ctl = "ctl/log-truncate",
+    .slow = true, .ctl = "ctl/log-truncate",
     .help = "take a snapshot and truncate this node's Raft log",
     .details = "Fails with TALLY_EMEMBER if a member that lags or is "
         "unreachable would then need a snapshot transfer. The last 64 entries "
@@ -56,14 +56,14 @@ OP(log_truncate,
 OP(breaker_status,
     SERVICE_ARG(ARG_POSITIONAL),
     .routes = {"/admin/circuit-breaker/status"}, .methods = OP_GET,
-    .role = OP_ADMIN, .flags = OP_ANY_TENANT, .cli = "breaker status",
+    .role = OP_ADMIN, .flags = OP_ANY_TENANT, .cli = "breaker",
     .help = "show this node's circuit breakers",
     .result = BREAKERS_RESULT)
 
 OP(breaker_trip,
     SERVICE_ARG(ARG_OPERAND),
     .routes = {"/admin/circuit-breaker/trip"}, .methods = OP_POST,
-    .role = OP_ADMIN, .cli = "breaker trip", .ctl = "ctl/breaker/trip",
+    .role = OP_ADMIN, .ctl = "ctl/breaker/trip",
     .help = "stop this node's requests to an external service",
     .details = "Until a reset or a restart, backups and archiving to S3 fail, "
         "or spans are dropped.",
@@ -72,7 +72,7 @@ OP(breaker_trip,
 OP(breaker_reset,
     SERVICE_ARG(ARG_OPERAND),
     .routes = {"/admin/circuit-breaker/reset"}, .methods = OP_POST,
-    .role = OP_ADMIN, .cli = "breaker reset", .ctl = "ctl/breaker/reset",
+    .role = OP_ADMIN, .ctl = "ctl/breaker/reset",
     .help = "resume this node's requests to an external service",
     .result = BREAKERS_RESULT)
 
@@ -81,13 +81,13 @@ OP(breaker_reset,
 
 OP_NO_ARGS(debug_threads,
     .routes = {"/debug/threads"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_ANY_TENANT, .cli = "debug threads",
+    .flags = OP_ANY_TENANT,
     .help = "list the daemon's threads",
     .result = "{threads: [{tid, name, state, cpu_ms, wait_channel}]}")
 
 OP_NO_ARGS(debug_memory,
     .routes = {"/debug/memory"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_ANY_TENANT, .cli = "debug memory",
+    .flags = OP_ANY_TENANT,
     .help = "show the daemon's memory usage",
     .result = "{resident_bytes, peak_resident_bytes, anonymous_bytes, "
         "file_bytes, swap_bytes, heap_used_bytes, heap_free_bytes, "
@@ -98,7 +98,7 @@ OP(debug_connections,
     ARG(limit, U64, 0, "the most connections to list (default 1000)",
         .min = 1, .max = 10000),
     .routes = {"/debug/connections"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_ANY_TENANT, .cli = "debug connections",
+    .flags = OP_ANY_TENANT, .cli = "debug",
     .help = "list this node's client connections",
     .result = "{total, connections: [{id: integer, listener, client, state, "
         "age_ms, requests, operation, key_id, queued_bytes}], more}")
@@ -114,7 +114,7 @@ OP(disconnect,
 
 OP_NO_ARGS(key_usage,
     .routes = {"/admin/usage"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_ANY_TENANT, .cli = "usage",
+    .flags = OP_ANY_TENANT,
     .help = "show this node's requests by API key",
     .details = "Counts begin when the node starts. Requests with an alias "
         "count for its API key. Storage is accounted by tenant; see limits.",

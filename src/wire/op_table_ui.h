@@ -12,7 +12,7 @@ OP(dashboard,
         .max = 300)
     ARG(node, TEXT, 0, "with format json: the name or ID of the member to show"),
     .routes = {"/dashboard"}, .methods = OP_GET, .role = OP_READONLY,
-    .flags = OP_ANY_TENANT, .cli = "dashboard",
+    .flags = OP_ANY_TENANT, .cli = "top",
     .help = "show the verdict and the main figures on one screen",
     .details = "Its cost does not depend on the number of entries.",
     .result = "text/plain or DASHBOARD; see \"Status documents\"")

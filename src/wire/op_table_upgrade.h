@@ -5,7 +5,7 @@
 
 OP_NO_ARGS(upgrade_status,
     .routes = {V1 "admin/upgrade"}, .methods = OP_GET, .role = OP_ADMIN,
-    .barrier = OP_BARRIER_ALL, .flags = OP_ANY_TENANT, .cli = "upgrade status",
+    .barrier = OP_BARRIER_ALL, .flags = OP_ANY_TENANT, .cli = "upgrade",
     .help = "show the log format and the release of each member",
     .details = "format_max is the newest format that a member supports, or 0 "
         "if that is unknown.",
@@ -14,7 +14,7 @@ OP_NO_ARGS(upgrade_status,
 
 OP_NO_ARGS(upgrade_finalize,
     .routes = {V1 "admin/upgrade/finalize"}, .methods = OP_POST,
-    .role = OP_ADMIN, .barrier = OP_BARRIER_ALL, .cli = "upgrade finalize",
+    .role = OP_ADMIN, .barrier = OP_BARRIER_ALL,
     .ctl = "ctl/finalize-upgrade",
     .help = "switch to the newest log format, which ends rollbacks",
     .details = "Fails with TALLY_EPRECOND unless every member is reachable and "

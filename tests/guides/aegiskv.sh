@@ -168,7 +168,7 @@ cat >"$work/emergency.json" <<END
 END
 start_daemon "$work/emergency" -c "$work/emergency.json"
 prints 6 tally get wipes
-shows emergency-node-1 at 0 tally member list
+shows emergency-node-1 at 0 tally cluster members
 end_separate
 
 equivalent 'curl -X POST localhost:7702/admin/rate-limit?ops_per_sec=1000' \

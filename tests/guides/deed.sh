@@ -46,12 +46,12 @@ write_and_truncate() {
 	http 'set?key=log[1-100]' -d '{"value":"v"}' && reports '.first_index > 30' log-truncate
 }
 
-equivalent 'master.trim_log(min_seq)' '`tally log-truncate`; the log is also truncated automatically'
+equivalent 'master.trim_log(min_seq)' '`tally gc log`; the log is also truncated automatically'
 wait_for write_and_truncate
 guide_expect log1 v
 await 'log truncated.*first_index=[1-9][0-9]' cat "$work/node0/log"
 
-equivalent 'slave.get_replication_lag(); get_slave_states()' '`tally member list`, or /cluster'
+equivalent 'slave.get_replication_lag(); get_slave_states()' '`tally cluster members`, or /cluster'
 await . leader_number
 leader=$(cat "$work/awaited")
 follower=$(((leader + 1) % 3))
@@ -153,12 +153,12 @@ end_separate
 equivalent 'dashboard.get_stats(...)' 'one document: /status, or `status.json` of a mount'
 wait_for reports '.store.entries > 100 and .members == 3 and (.timestamp | length) > 0' status
 
-equivalent 'dashboard.format_dashboard(&stats)' '`tally dashboard`, or `cat dashboard`'
-expect_status 0 tally dashboard
+equivalent 'dashboard.format_dashboard(&stats)' '`tally top --once`, or `cat dashboard`'
+expect_status 0 tally top --once
 for text in STORE CONNECTIONS REPLICATION AUTHENTICATION TRANSACTIONS BACKUPS 'Admin keys +1 '; do
 	expect_match "$text"
 done
 
 equivalent 'Problem: Dashboard shows incorrect stats' 'it follows a change within seconds'
 head -c 1M /dev/urandom | tally blob put picture
-await 'Blobs +1.0 MiB' tally dashboard
+await 'Blobs +1.0 MiB' tally top --once

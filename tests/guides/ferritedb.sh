@@ -137,8 +137,8 @@ verbatim 'grep "user_id.*admin" audit.log'
 shows api/create grep 'user_id.*admin' "$audit"
 
 equivalent 'RUST_LOG=sqlx=debug,ferritedb=debug' \
-	'`tally log-level warning,raft=debug`, without a restart'
-expect_status 0 at 2 tally log-level warning,raft=debug
+	'`tally config log.level warning,raft=debug`, without a restart'
+expect_status 0 at 2 tally config log.level warning,raft=debug
 shows '^log.level .*raft=(debug|DEBUG)' at 2 tally config
 
 # --- Backup and restore

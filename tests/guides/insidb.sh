@@ -127,7 +127,7 @@ expect_http 200 "$api/limits" -H "$auth"
 expect_json '.usage.bytes_on_disk > 100000 and .max_limits != null'
 
 equivalent 'memory, disk, events and subscriptions per API key' \
-	'a key of InsiDB is a tenant with one key; `tally usage` also counts requests per key'
+	'a key of InsiDB is a tenant with one key; `tally debug usage` also counts requests per key'
 create_tenants metered
 metered=$(tally -t metered key create meter)
 head -c 3000 /dev/zero | tally -t metered set value -

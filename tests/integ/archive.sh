@@ -84,7 +84,7 @@ test_cat_names_the_author() {
 test_progress_is_shown_only_on_a_terminal() {
 	archive_two_values
 	script -qefc 'tally archive verify && tally archive cat >lines' terminal </dev/null >/dev/null
-	grep 'archive verify: [0-9]* revisions, [0-9.]* MiB' terminal
+	grep 'backup verify: [0-9]* revisions, [0-9.]* MiB' terminal
 	grep 'archive cat: [0-9]* changes, [0-9.]* MiB' terminal
 	expect_status 0 tally archive verify
 	[ ! -s err ] || fail "progress without a terminal: $(cat err)"

@@ -232,7 +232,7 @@ test_without_history_only_saved_values_are_overwritten() {
 	saved=$(tally backup new)
 	expect_status 0 tally -s "$TALLY_SOCKET" restore --from "$full" --saved "$saved" --yes
 	expect_state old
-	expect_match "^to undo this: tally restore --from $saved.*backup create -s "
+	expect_match "^to undo this: tally restore $saved.*backup create -s "
 	undo_to_new
 	expect_no_leftovers
 }

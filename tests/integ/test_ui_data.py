@@ -235,7 +235,7 @@ def test_paging_and_search(sandbox, site, page):
 
 def test_a_backup_is_created_verified_and_restored(site, page):
     page.go("Backups")
-    page.see("#ranges", "UTC", "tally restore --time")
+    page.see("#ranges", "UTC", "tally restore 2")
     page.find("form.toolbar input").send_keys("before <b>upgrade</b>")
     page.activate("Back up now")
     page.see("#progress", "complete")

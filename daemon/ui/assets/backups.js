@@ -31,7 +31,7 @@ function showRanges({ranges}) {
     table(['From', 'To', 'Span', '>Revisions'], [...ranges].reverse().map(r => [exact(r.from), exact(r.to),
       duration((Date.parse(r.to) - Date.parse(r.from)) / 1000), `${count(r.first_revision)} to ${count(r.last_revision)}`])),
     h('p.quiet', {}, ranges.length > 1 && 'There is a gap between these ranges. ', 'To preview a restore in a shell, run ',
-      code(`tally restore --time ${ranges.at(-1).to} --dry-run`))];
+      code(`tally restore ${ranges.at(-1).to} --dry-run`))];
 }
 
 function showBackups({backups, unreachable = [], warning, latest_error: refusal}, actionsOf) {

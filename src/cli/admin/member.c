@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The cluster, member, leader and rotate-secret commands. */
+/* The cluster, member, leader, upgrade and rotate-secret commands. */
 #include <config.h>
 
 #include "cli/columns.h"
@@ -61,7 +61,7 @@ void cli_print_cluster_state(const cJSON *json)
 			   "an empty data directory and --join.");
 }
 
-void cli_print_cluster(const cJSON *json)
+static void print_cluster(const cJSON *json)
 {
 	(void)printf("cluster_id          %s\n"
 		     "leader              %s\n"
@@ -73,7 +73,7 @@ void cli_print_cluster(const cJSON *json)
 	cli_print_cluster_state(json);
 }
 
-void cli_print_upgrade(const cJSON *json)
+static void print_upgrade(const cJSON *json)
 {
 	static const char names[] = "id|status|version|format_max|name";
 
@@ -82,7 +82,7 @@ void cli_print_upgrade(const cJSON *json)
 	    cli_field(json, "message"));
 }
 
-void cli_print_leader(const cJSON *json)
+static void print_leader(const cJSON *json)
 {
 	const char *name = cli_field(json, "name");
 
@@ -91,6 +91,26 @@ void cli_print_leader(const cJSON *json)
 		    cli_field(json, "address"), *name ? " " : "", name);
 	else
 		(void)puts("none");
+}
+
+int cli_cluster(struct cli *c)
+{
+	if (!c->n_args)
+		return cli_run_as(c, "cluster", 0, print_cluster);
+	if (strcmp(c->args[0], "members") == 0)
+		return cli_run_as(c, "cluster", 1, cli_print_members);
+	if (strcmp(c->args[0], "leader") == 0)
+		return cli_run_as(c, "leader_show", 1, print_leader);
+	return cli_misuse(c, c->args[0], "expected members or leader");
+}
+
+int cli_upgrade(struct cli *c)
+{
+	if (!c->n_args)
+		return cli_run_as(c, "upgrade_status", 0, print_upgrade);
+	if (strcmp(c->args[0], "finalize") == 0)
+		return cli_run_as(c, "upgrade_finalize", 1, NULL);
+	return cli_misuse(c, c->args[0], "expected finalize");
 }
 
 /* Pause and return true if err means that nothing was done and time remains. */

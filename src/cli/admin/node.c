@@ -5,6 +5,7 @@
 #include "cli/cli.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/mem.h"
 
@@ -110,7 +111,7 @@ int cli_config(struct cli *c)
 		return cli_misuse(c, c->args[0], "expected SETTING and VALUE");
 	if (c->n_args < 2)
 		return c->n_args ? config_show(c) : cli_execute(c);
-	if (op_choice("config|set|put", verb) < 0)
+	if (op_choice("get|list|ls", verb) >= 0)
 		return cli_misuse(c, c->args[1], "unexpected operand");
 	status = cli_switch(c, "config_set");
 	if (status)
@@ -126,4 +127,36 @@ void cli_print_reload(const cJSON *json)
 {
 	cli_print_list(json, "changed", "changed          ");
 	cli_print_list(json, "needs_restart", "needs a restart  ");
+}
+
+int cli_breaker(struct cli *c)
+{
+	if (c->n_args && strcmp(c->args[0], "trip") == 0)
+		return cli_run_as(c, "breaker_trip", 1, cli_print_rows);
+	if (c->n_args && strcmp(c->args[0], "reset") == 0)
+		return cli_run_as(c, "breaker_reset", 1, cli_print_rows);
+	return cli_run_as(c, "breaker_status", 0, cli_print_rows);
+}
+
+int cli_debug(struct cli *c)
+{
+	if (strcmp(c->args[0], "connections") == 0)
+		return cli_run_as(c, "debug_connections", 1, cli_print_rows);
+	if (strcmp(c->args[0], "memory") == 0)
+		return cli_run_as(c, "debug_memory", 1, NULL);
+	if (strcmp(c->args[0], "threads") == 0)
+		return cli_run_as(c, "debug_threads", 1, cli_print_rows);
+	if (strcmp(c->args[0], "usage") == 0)
+		return cli_run_as(c, "key_usage", 1, cli_print_key_usage);
+	return cli_misuse(
+	    c, c->args[0], "expected connections, memory, threads or usage");
+}
+
+int cli_gc(struct cli *c)
+{
+	if (!c->n_args)
+		return cli_run_as(c, "gc", 0, NULL);
+	if (strcmp(c->args[0], "log") == 0)
+		return cli_run_as(c, "log_truncate", 1, NULL);
+	return cli_misuse(c, c->args[0], "expected log");
 }

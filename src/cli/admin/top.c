@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* `tally dashboard` and `tally top`. The daemon draws the screen; top repaints
+/* `tally top`. The daemon draws the screen, and this command repaints
  * it with the control sequences of ECMA-48 and xterm. */
 #include <config.h>
 
@@ -35,7 +35,7 @@ static const char *preferred_format(const struct cli *c)
 	return is_utf8 ? "text" : "ascii";
 }
 
-int cli_dashboard(struct cli *c)
+static int print_once(struct cli *c)
 {
 	call_put_text(&c->call, "format", preferred_format(c));
 	return cli_execute(c);
@@ -172,11 +172,15 @@ int cli_top(struct cli *c)
 			     seconds > INTERVAL_MAX_S))
 		return cli_misuse(
 		    c, c->args[0], "SECONDS must be a number from 1 to 3600");
+	if (c->given[CLI_ONCE])
+		return c->n_args ? cli_misuse(c, c->args[0],
+				       "SECONDS does not apply with --once")
+				 : print_once(c);
 	c->subject = NULL;
 	call_put_text(&c->call, "activity", "true");
 	if (c->given[CLI_JSON] || !isatty(STDOUT_FILENO) || !term ||
 	    strcmp(term, "dumb") == 0)
-		return cli_dashboard(c);
+		return print_once(c);
 	call_put_text(&c->call, "format", preferred_format(c));
 	status = cli_send(c, NULL);
 	if (!status)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The archive commands. Except for `archive status`, they read the archive
- * directly, so they work without a daemon. */
+/* `tally archive cat`, and the backup commands with --archive. Except for the
+ * status, they read the archive directly, so they work without a daemon. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -14,8 +14,14 @@
 
 int cli_archive_status(struct cli *c)
 {
-	int status = cli_execute(c);
+	int status;
 
+	c->given[CLI_ARCHIVE] = NULL;
+	if (c->given[CLI_FROM_FILE] || c->n_args)
+		return cli_misuse(c, "--archive",
+		    "a location has no progress to show; omit --archive to see "
+		    "what it can restore");
+	status = cli_run_as(c, "archive_status", 0, NULL);
 	return !status && cli_state_is(c, "failing") ? CLI_REFUSED : status;
 }
 
@@ -86,7 +92,7 @@ static int survey_archive(struct cli_location *l, bool is_strict)
 
 /* --- list */
 
-void cli_print_archive(const cJSON *json)
+static void print_archive(const cJSON *json)
 {
 	cli_print_ranges(cJSON_GetObjectItem(json, "ranges"), "");
 }
@@ -113,12 +119,13 @@ static int run_list(struct cli_location *l)
 
 int cli_archive_list(struct cli *c)
 {
+	c->print = print_archive;
 	return cli_location_run(c, run_list);
 }
 
 /* --- verify */
 
-void cli_print_archive_totals(const cJSON *json)
+static void print_archive_totals(const cJSON *json)
 {
 	(void)printf("ok: %s bases, %s segments, %s revisions, %s chunks, %s "
 		     "gaps\n",
@@ -171,6 +178,9 @@ static int run_verify(struct cli_location *l)
 
 int cli_archive_verify(struct cli *c)
 {
+	if (c->n_args)
+		return cli_misuse(c, c->args[0], "--archive takes no ID");
+	c->print = print_archive_totals;
 	return cli_location_run(c, run_verify);
 }
 

@@ -187,8 +187,11 @@ static int list_offline(struct cli_location *l)
 int cli_backup_list(struct cli *c)
 {
 	const bool is_offline = c->given[CLI_FROM_FILE];
-	const int status = cli_location_check_options(c, is_offline);
+	int status;
 
+	if (c->given[CLI_ARCHIVE])
+		return cli_archive_list(c);
+	status = cli_location_check_options(c, is_offline);
 	if (status)
 		return status;
 	return is_offline ? cli_location_run(c, list_offline) : cli_execute(c);
@@ -340,7 +343,8 @@ static int verify_offline(struct cli_location *l)
 
 int cli_backup_verify(struct cli *c)
 {
-	return run_on_backup(c, verify_offline);
+	return c->given[CLI_ARCHIVE] ? cli_archive_verify(c)
+				     : run_on_backup(c, verify_offline);
 }
 
 /* --- delete */

@@ -213,6 +213,8 @@ int cli_backup_status(struct cli *c)
 {
 	int err, status;
 
+	if (c->given[CLI_ARCHIVE])
+		return cli_archive_status(c);
 	if (c->given[CLI_FROM_FILE])
 		c->args[c->n_args++] = c->given[CLI_FROM_FILE];
 	c->subject = NULL;

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/thread.h"
+#include "wire/point.h"
 
 enum { PROGRESS_MS = 500, CLUSTER_DIGITS_MIN = 8 };
 
@@ -90,26 +91,28 @@ bool cli_repo_whole_cluster(struct cli_repo *r, const uint8_t **out)
 		   2 * sizeof(r->cluster), NULL, NULL, NULL) == 0;
 }
 
-int cli_repo_query(
-    const struct cli *c, struct repo_query *out, struct tally_errmsg *msg)
+bool cli_repo_query(const char *point, struct repo_query *out)
 {
-	const char *time = c->given[CLI_TIME];
+	const tally_nsec now_ns = tally_clock_real_ns();
+	struct point_spec p;
 
 	*out = (struct repo_query){.kind = REPO_NEWEST};
-	if (time && c->given[CLI_REVISION])
-		return tally_fail(msg, TALLY_EINVAL,
-		    "give either --time or --revision, not both");
-	if (c->given[CLI_REVISION]) {
+	if (!point || !point_parse(point, &p))
+		return !point;
+	if (p.kind == POINT_AGO)
+		p.time_ns = p.ago_s < (uint64_t)(now_ns / NS_PER_S)
+				? now_ns - (tally_nsec)p.ago_s * NS_PER_S
+				: 0;
+	*out = (struct repo_query){.kind = REPO_TIME,
+	    .name = p.backup,
+	    .time_ns = p.time_ns,
+	    .revision = p.revision};
+	if (p.kind == POINT_REVISION)
 		out->kind = REPO_REVISION;
-		out->revision = c->number[CLI_REVISION];
-	} else if (time) {
-		out->kind = REPO_TIME;
-		if (!tally_clock_parse(time, &out->time_ns))
-			return tally_fail(msg, TALLY_EINVAL,
-			    "--time must be an RFC 3339 time with a zone, such "
-			    "as 2026-12-25T14:30:00Z");
-	}
-	return 0;
+	else if (p.kind == POINT_BACKUP)
+		out->kind = strcmp(p.backup, "latest") == 0 ? REPO_NEWEST_BACKUP
+							    : REPO_NAME;
+	return true;
 }
 
 int cli_repo_check_cluster(const struct cli_repo *r,

@@ -44,10 +44,9 @@ int cli_repo_cluster(struct cli_repo *r, const struct catalog *catalog,
 /* Get the cluster that --cluster names, and return true, if it is a whole ID.
  */
 bool cli_repo_whole_cluster(struct cli_repo *r, const uint8_t **out);
-/* Translate --time and --revision; without either, select the newest state.
- * Fails with TALLY_EINVAL. */
-int cli_repo_query(const struct cli *c, struct repo_query *out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Translate a point, which *out then refers to; NULL selects the newest state.
+ * A relative time uses this host's clock. Returns false if point is invalid. */
+bool cli_repo_query(const char *point, struct repo_query *out);
 /* Call repo_source_point with the cluster that --cluster names, and check the
  * result with cli_repo_check_cluster. r must outlive the point, which the
  * caller closes even after an error. */

@@ -33,6 +33,7 @@ struct daemon_store {
 struct restore {
 	struct cli *cli;
 	const char *from;
+	char name[POINT_TEXT_MAX + 1]; /* from, if POINT names the source */
 	const char *dir; /* the data directory, or a temporary one */
 	int spool_fd;    /* a copy of standard input, or -1 */
 	struct cli_repo repo;
@@ -206,7 +207,8 @@ static int fail(struct restore *r, int err)
 	cli_repo_hide_progress(&r->repo);
 	/* Any other name is more likely a mistyped file than a label. */
 	if (err == TALLY_ECONN &&
-	    (backup_id_valid(r->from) || strcmp(r->from, "latest") == 0))
+	    (r->from == r->name || backup_id_valid(r->from) ||
+		strcmp(r->from, "latest") == 0))
 		return cli_fail(r->cli, NULL, err, r->msg.text);
 	return cli_repo_fail(r->cli, err, &r->msg);
 }
@@ -415,58 +417,64 @@ static bool reads_source(const struct cli *c)
 	       c->given[CLI_OLD_KEY_FILES] || c->given[CLI_CLUSTER];
 }
 
-/* Assign the operands. *out_point is NULL if an option names the source. */
-static int take_operands(
-    struct cli *c, const char **out_point, struct tally_errmsg *msg)
+/* Return true if a POINT was probably meant for --from. */
+static bool names_file(const char *point)
 {
-	const bool has_source = c->given[CLI_FROM_FILE] || c->given[CLI_TIME] ||
-				c->given[CLI_REVISION];
+	return *point == '/' || object_store_is_s3(point) ||
+	       strcmp(point, "-") == 0 ||
+	       (strpbrk(point, "./") && access(point, F_OK) == 0);
+}
+
+/* Store POINT and PATH as the options --at and --prefix, which they were. */
+static int take_operands(struct cli *c, struct tally_errmsg *msg)
+{
+	const char **point = &c->given[CLI_AT], **path = &c->given[CLI_PREFIX];
+	const char *from = c->given[CLI_FROM_FILE];
 	unsigned next = 0;
 
-	*out_point = c->given[CLI_AT];
-	if (c->given[CLI_AT] && has_source)
-		return tally_fail(msg, TALLY_EINVAL,
-		    "--at conflicts with --from, --time and --revision");
-	if (!*out_point && !has_source && c->n_args)
-		*out_point = c->args[next++];
-	if (next < c->n_args && !c->given[CLI_PREFIX] && *c->args[next])
-		c->given[CLI_PREFIX] = c->args[next++];
+	/* A source has a default point, so a single operand may be the path. */
+	if (!*point && c->n_args &&
+	    (!from || c->n_args > 1 ||
+		call_is_point(tally_bytes_str(c->args[0]))))
+		*point = c->args[next++];
+	if (next < c->n_args && !*path && *c->args[next])
+		*path = c->args[next++];
 	if (next < c->n_args)
 		return tally_fail(msg, TALLY_EINVAL, "unexpected operand '%s'",
 		    c->args[next]);
-	if (*out_point &&
-	    (**out_point == '/' || object_store_is_s3(*out_point)))
+	if (!from && !*point)
 		return tally_fail(
-		    msg, TALLY_EINVAL, "name a file or a URL with --from");
-	if (!has_source && !*out_point)
+		    msg, TALLY_EINVAL, "a POINT or --from SOURCE is required");
+	if (!from && names_file(*point))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "a POINT, or one of --from, --time and --revision, is "
-		    "required");
+		    "name a file or a URL with --from: tally restore --from %s",
+		    *point);
 	return 0;
 }
 
-static int check_usage(
-    const struct cli *c, struct repo_query *query, struct tally_errmsg *msg)
+static int check_usage(struct restore *r, struct tally_errmsg *msg)
 {
-	const char *from = c->given[CLI_FROM_FILE], *time = c->given[CLI_TIME];
-	const bool is_offline = c->given[CLI_DATA_DIR];
-	struct point_spec spec;
-	int err = 0;
+	const struct cli *c = r->cli;
+	const char *point = c->given[CLI_AT];
+	const bool is_offline = r->dir;
 
-	/* Only the daemon resolves a relative time. */
-	if (from || !time || c->given[CLI_REVISION] ||
-	    !point_parse(time, &spec) || spec.kind != POINT_AGO)
-		err = cli_repo_query(c, query, msg);
-	if (err)
-		return err;
-	if (!from && (is_offline || reads_source(c)))
+	if (!cli_repo_query(point, &r->query))
+		return tally_fail(
+		    msg, TALLY_EINVAL, "'%s' is not " POINT_SYNTAX, point);
+	if (r->from && point && (backup_name(r->from) || is_stream(r->from)))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "--from SOURCE is required with --data-dir, --cluster or a "
-		    "key");
-	if (from && (time || c->given[CLI_REVISION]) &&
-	    (backup_name(from) || is_stream(from)))
-		return tally_fail(msg, TALLY_EINVAL,
-		    "--time and --revision require an archive, not a backup");
+		    "--from names one backup, so POINT does not apply; end a "
+		    "PATH of that form with a slash");
+	/* This process can read a backup that the daemon serves. */
+	if (!r->from && (is_offline || reads_source(c))) {
+		if (!r->query.name)
+			return tally_fail(msg, TALLY_EINVAL,
+			    "--from SOURCE is required for a time or revision "
+			    "with --data-dir, --cluster or a key");
+		(void)snprintf(r->name, sizeof(r->name),
+		    POINT_BACKUP_PREFIX "%s", r->query.name);
+		r->from = r->name;
+	}
 	if (blobs_url(c) ? is_offline && !object_store_is_s3(blobs_url(c))
 			 : !!c->given[CLI_BLOBS_KEY_FILE])
 		return tally_fail(msg, TALLY_EINVAL,
@@ -483,9 +491,8 @@ static int check_usage(
 		    "--dry-run, --saved and --skip-conflicts cannot be "
 		    "combined with --data-dir");
 	if (is_offline)
-		return cli_check_options(c,
-		    cli_options(c->cmd) & ~(backup_name(from) ? 0 : CLI_ONLINE),
-		    msg);
+		return cli_check_options(
+		    c, backup_name(r->from) ? UINT64_MAX : ~CLI_ONLINE, msg);
 	return 0;
 }
 
@@ -495,11 +502,9 @@ int cli_restore(struct cli *c)
 	    .from = c->given[CLI_FROM_FILE],
 	    .dir = c->given[CLI_DATA_DIR],
 	    .spool_fd = -1};
-	const char *point;
 	int err, status;
 
-	if (take_operands(c, &point, &r.msg) ||
-	    check_usage(c, &r.query, &r.msg))
+	if (take_operands(c, &r.msg) || check_usage(&r, &r.msg))
 		return cli_misuse(c, "restore", r.msg.text);
 	if (r.dir && (err = guard_path(r.dir, &r.msg)))
 		return cli_fail(c, NULL, err, r.msg.text);
@@ -507,7 +512,7 @@ int cli_restore(struct cli *c)
 	if (!r.dir && (status = cli_reopen(c, "restore")))
 		return status;
 	if (!r.from)
-		return cli_restore_remote(c, point);
+		return cli_restore_remote(c, c->given[CLI_AT]);
 	if (!r.dir && backup_name(r.from) && !reads_source(c))
 		return restore_by_name(c, backup_name(r.from));
 	r.query.tenant = r.dir ? c->given[CLI_TENANT] : c->tenant;

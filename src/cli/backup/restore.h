@@ -8,8 +8,7 @@
 
 #include "cli/backup/repo.h"
 
-/* Restore a point that the daemon resolves. It is NULL with --time or
- * --revision. */
+/* Restore a point that the daemon resolves. */
 int cli_restore_remote(struct cli *c, const char *point);
 /* Upload the part of p that the options select, and restore it. This ends the
  * progress display, and removes scratch_dir before the daemon begins. */

@@ -298,11 +298,8 @@ static int send_restore(struct cli *c, const char *source)
 int cli_restore_remote(struct cli *c, const char *point)
 {
 	cli_begin(c, "restore");
-	if (point)
-		call_put_text(&c->call, "from", point);
+	call_put_text(&c->call, "from", point);
 	put_given(c, "allow_plaintext", CLI_ALLOW_PLAINTEXT);
-	put_given(c, "time", CLI_TIME);
-	put_given(c, "revision", CLI_REVISION);
 	return send_restore(c, NULL);
 }
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The watch, subscribe and events commands. */
+/* The watch and events commands. */
 #include <config.h>
 
 #include "cli/cli.h"
@@ -191,6 +191,8 @@ int cli_events(struct cli *c)
 	    .left = c->given[CLI_LIMIT] ? c->number[CLI_LIMIT] : UINT64_MAX};
 	int status;
 
+	if (c->given[CLI_FOLLOW])
+		return cli_watch(c);
 	call_put_text(&c->call, "topic", c->args[0]);
 	call_put_number(&c->call, "limit", WATCH_PAGE);
 	if (c->given[CLI_FROM])

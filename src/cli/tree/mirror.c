@@ -376,13 +376,18 @@ static void warn_if_unused(struct cli *c, const struct target *t)
 				      "this prefix has reported\n");
 }
 
+static bool is_verb(const char *word)
+{
+	return op_choice("pause|resume|forget", tally_bytes_str(word)) >= 0;
+}
+
 static int control(struct cli *c, const struct target *t, const char *verb)
 {
 	int status;
 
 	if (c->given[CLI_WAIT_FLAG] || c->given[CLI_LOCAL])
 		return cli_misuse(c, verb, "--wait and --local do not apply");
-	if (op_choice("pause|resume|forget", tally_bytes_str(verb)) < 0)
+	if (!is_verb(verb))
 		return cli_misuse(c, verb, "expected pause, resume or forget");
 	if (strcmp(verb, "pause") == 0 && (status = check_known(c, t)))
 		return status;
@@ -401,10 +406,20 @@ static int control(struct cli *c, const struct target *t, const char *verb)
 
 int cli_rollout(struct cli *c)
 {
-	const char *verb = c->n_args > 1 ? c->args[1] : c->cmd->verb;
+	const char *verb = NULL;
 	struct target target;
-	int status = parse_target(c, &target);
+	int status;
 
+	/* The verb may also follow the prefix. */
+	if (is_verb(c->args[0]) && c->n_args == 1)
+		return cli_misuse(c, c->args[0], "PREFIX is missing");
+	if (c->n_args > 1) {
+		const unsigned at = is_verb(c->args[0]) ? 0 : 1;
+
+		verb = c->args[at];
+		c->subject = c->args[0] = c->args[!at];
+	}
+	status = parse_target(c, &target);
 	if (!status)
 		status = verb ? control(c, &target, verb) : show(c, &target);
 	free(target.prefix);

@@ -483,7 +483,8 @@ static int refuse_range(const struct search *s, const char *problem)
 	(void)tally_fail(s->msg, 0, "%s%s%s; available: %.*s%s", problem,
 	    *s->corruption.text ? "; " : "", s->corruption.text, (int)text.len,
 	    (const char *)text.p,
-	    first ? ", and older ranges (see `tally archive list`)" : "");
+	    first ? ", and older ranges (see `tally backup list --archive`)"
+		  : "");
 	tally_buf_fini(&text);
 	return TALLY_ERANGE;
 }

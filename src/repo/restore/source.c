@@ -236,15 +236,17 @@ void repo_source_fini(struct repo_source *s)
 
 /* --- points */
 
-static bool is_point_in_time(const struct repo_query *q)
+/* A source that is one backup leaves no point to choose. */
+static int check_no_point(
+    const char *from, const struct repo_query *q, struct tally_errmsg *msg)
 {
-	return q->kind == REPO_TIME || q->kind == REPO_REVISION;
-}
-
-static int needs_archive(struct tally_errmsg *msg)
-{
-	return tally_fail(msg, TALLY_EINVAL,
-	    "--time and --revision require an archive, not a backup");
+	return q->kind == REPO_NEWEST
+		   ? 0
+		   : tally_fail(msg, TALLY_EINVAL,
+			 "%s is one backup; to choose a point, name the "
+			 "directory "
+			 "or URL of the backups and the archive",
+			 from);
 }
 
 static int open_location(const char *from, const struct repo_opts *opts,
@@ -255,8 +257,8 @@ static int open_location(const char *from, const struct repo_opts *opts,
 	struct repo_choice choice;
 	int err = repo_source_open(from, opts, &s, msg);
 
-	if (!err && *s.name && is_point_in_time(&q))
-		err = needs_archive(msg);
+	if (!err && *s.name)
+		err = check_no_point(from, &q, msg);
 	if (*s.name) {
 		q.kind = REPO_NAME;
 		q.name = s.name;
@@ -321,10 +323,8 @@ int repo_source_point(const char *from, const struct repo_opts *opts,
 	*out = NULL;
 	if (!is_backup)
 		err = open_location(from, opts, *query, scratch, out, msg);
-	else
-		err = is_point_in_time(query)
-			  ? needs_archive(msg)
-			  : repo_file_point(NULL, file, opts, out, msg);
+	else if (!(err = check_no_point(from, query, msg)))
+		err = repo_file_point(NULL, file, opts, out, msg);
 	if (!err && is_backup)
 		err = check_name(file, *out, msg);
 	free(file);

@@ -222,6 +222,52 @@ START_TEST(inapplicable_options_are_named)
 }
 END_TEST
 
+START_TEST(former_spellings_are_rewritten)
+{
+	static const char *const rows[][3] = {
+	    {"member ls", "cluster", "members"},
+	    {"-s /sock log-level debug", "config", "log.level"},
+	    {"log-truncate --force", "gc", "log"},
+	    {"breaker status s3", "breaker", "s3"},
+	    {"xattr list a", "xattr get", "a"},
+	    {"debug connections --after 7", "debug", "connections"},
+	    {"-- subscribe -t", "events", "-t"},
+	};
+
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+		ck_assert_msg(!parse(rows[i][0]), "%s", msg.text);
+		ck_assert_str_eq(c.cmd->name, rows[i][1]);
+		ck_assert_str_eq(c.args[0], rows[i][2]);
+	}
+	ck_assert(c.given[CLI_FOLLOW]);
+	ck_assert_int_eq(parse("restore --revision=7 --prefix app"), 0);
+	ck_assert_str_eq(c.given[CLI_AT], "7");
+	ck_assert_str_eq(c.given[CLI_PREFIX], "app");
+}
+END_TEST
+
+START_TEST(guesses_fail_with_the_right_command)
+{
+	static const char *const rows[][2] = {
+	    {"incr visits", "'bump KEY [N]'"},
+	    {"snapshot save file", "'backup create'"},
+	    {"backup get latest", "'backup download'"},
+	    {"get --prefix app/", "'tally list -r PREFIX'"},
+	    {"get a --rev=4", "use --at POINT"},
+	    {"get -recurse app/", "-recurse; use 'tally list -r"},
+	    {"rm -rf app", "-f; omit it; with -r, use --yes"},
+	    {"--endpoints=db1 get a", "use --url URL"},
+	    {"restore --time 1700000000", "'1700000000' is not a time"},
+	    {"get a --revision 10m", "'10m' is not a revision"},
+	};
+
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+		ck_assert_int_eq(parse(rows[i][0]), TALLY_EINVAL);
+		ck_assert_msg(strstr(msg.text, rows[i][1]), "%s", msg.text);
+	}
+}
+END_TEST
+
 /* No option of the program may hide an argument of the operation. */
 static void check_no_hidden_options(const struct cli_cmd *cmd)
 {
@@ -359,6 +405,7 @@ int main(void)
 	    help_of_everything, wrong_lines_are_refused, numbers_are_exact,
 	    error_codes_map_to_exit_statuses, table_is_consistent,
 	    inapplicable_options_are_named, json_bytes_in_every_form,
+	    former_spellings_are_rewritten, guesses_fail_with_the_right_command,
 	    scalars_are_formatted, large_integers_are_exact,
 	    an_empty_member_list_is_explained};
 

@@ -158,9 +158,9 @@ START_TEST(a_backup_is_refused_with_a_time_a_revision_or_another_cluster)
 
 	download("saved");
 	FAILS(open_with("saved", AT_TIME(1)), TALLY_EINVAL);
-	SAYS("require an archive");
+	SAYS("is one backup");
 	FAILS(open_with("repo/label", AT_REVISION(1)), TALLY_EINVAL);
-	SAYS("require an archive");
+	SAYS("is one backup");
 	FAILS(open_with("saved", query), 1);
 	query.cluster = other;
 	FAILS(open_with("saved", query), TALLY_EINVAL);
