@@ -58,7 +58,7 @@ void apply_hash(struct tally_bytes chunk, uint8_t out[BLOB_HASH_LEN]);
 /* Pass each chunk of a local file to on_chunk, which returns an exit status.
  * Fails unless the file is still as it was first read. */
 typedef int (*apply_chunk_fn)(struct tally_bytes chunk, void *arg);
-int apply_read(struct apply *a, const struct apply_node *n,
+int apply_scan(struct apply *a, const struct apply_node *n,
     apply_chunk_fn on_chunk, void *arg);
 /* Append the contents of a local file or link to out. */
 int apply_load(

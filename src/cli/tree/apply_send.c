@@ -144,7 +144,7 @@ static int send_node(struct sender *s, const struct apply_node *n)
 	tally_buf_init(&value, TALLY_VALUE_HARD_MAX);
 	if (e->is_blob) {
 		cli_upload_init(&s->upload);
-		status = apply_read(s->apply, n, on_chunk, s);
+		status = apply_scan(s->apply, n, on_chunk, s);
 		tally_buf_fini(&s->upload.hashes);
 		r.size = e->blob_size;
 		r.chunks = e->value;

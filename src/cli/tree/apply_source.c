@@ -234,7 +234,7 @@ static int on_reread(struct tally_bytes chunk, void *arg)
 	return r->on_chunk ? r->on_chunk(chunk, r->arg) : CLI_DONE;
 }
 
-int apply_read(struct apply *a, const struct apply_node *n,
+int apply_scan(struct apply *a, const struct apply_node *n,
     apply_chunk_fn on_chunk, void *arg)
 {
 	struct rereading r = {a, n, n->local.value, on_chunk, arg};
@@ -253,7 +253,7 @@ int apply_load(
     struct apply *a, const struct apply_node *n, struct tally_buf *out)
 {
 	const int status = n->local.kind == TALLY_KIND_FILE
-			       ? apply_read(a, n, on_loaded, out)
+			       ? apply_scan(a, n, on_loaded, out)
 			       : on_loaded(n->local.value, out);
 
 	return !status && out->err
@@ -434,7 +434,7 @@ static int verify_copy(struct apply *a, const struct apply_node *n)
 	free(now.values[0]);
 	return status || e->kind != TALLY_KIND_FILE
 		   ? status
-		   : apply_read(a, n, NULL, NULL);
+		   : apply_scan(a, n, NULL, NULL);
 }
 
 int apply_check(struct apply *a)
