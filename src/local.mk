@@ -196,6 +196,8 @@ libcore_a_SOURCES = \
 	src/repo/restore/sorter.h \
 	src/repo/restore/source.c \
 	src/repo/restore/source.h \
+	src/repo/restore/unpack.c \
+	src/repo/restore/unpack.h \
 	src/repo/snapshot/catalog.c \
 	src/repo/snapshot/changes.c \
 	src/repo/snapshot/changes.h \

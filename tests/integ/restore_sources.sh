@@ -185,4 +185,40 @@ test_a_chunk_that_no_source_has_prevents_nothing_else() {
 	[ -d partial/state ] || fail "the rest was not retained"
 }
 
+test_a_wrapped_backup_is_read() {
+	require zstd xz bzip2
+	start_daemon "$work/node"
+	tally set app/host good
+	mkdir -p latest/tree/keys
+	tally backup download "$(tally backup create)" latest/data
+	tally set app/host oops
+	echo '{}' >latest/manifest.json
+	echo 'only a key' >latest/tree/keys/data
+	for program in gzip zstd xz bzip2; do
+		$program <latest/data >"data.$program"
+	done
+	tar -C latest -czf inside.tgz .
+	tar -C latest -cf ordered.tar manifest.json tree data
+	tar -cJf directory.txz latest
+	tar -cf nested.tar data.gzip
+	for file in data.* ./*.t*; do
+		expect_status 0 tally backup verify --from "$file"
+		expect_status 0 tally restore --from "./$file" -D "restored-${file#./}"
+	done
+	expect_status 0 tally backup show --from - <inside.tgz
+	expect_match '^state +complete'
+	expect_status 0 tally restore --from inside.tgz app --dry-run
+	expect_match '1 changed'
+	tar -cz latest | tally restore --from - --yes
+	prints good tally get app/host
+	refused 2 'tally restore --from data.gzip$' tally restore data.gzip
+
+	cp -r latest other
+	tar -czf two latest other
+	refused 1 'two does not hold a single backup; extract it' tally restore --from two -D never
+	refused 1 'manifest.json is not a backup, nor' tally backup verify --from latest/manifest.json
+	head -c "$(($(wc -c <data.gzip) / 2))" data.gzip >half
+	refused 1 'cannot unpack half' tally restore --from half -D never
+}
+
 run_tests "$@"

@@ -261,10 +261,39 @@ void cli_print_manifest(const cJSON *json)
 	cJSON_Delete(summary);
 }
 
-static int show_offline(struct cli_location *l)
+/* Open the file that --from names. The caller closes *out, even after an error.
+ */
+static int open_file(
+    struct cli_location *l, struct manifest *m, struct recovery_point **out)
+{
+	const struct repo_scratch scratch = {.dir = cli_repo_tmpdir()};
+	const struct cli *c = l->cli;
+	int err = repo_wrapped_point(c->given[CLI_FROM_FILE], &l->options.opts,
+	    &scratch, m, out, &l->msg);
+
+	if (!err)
+		err = cli_repo_check_cluster(&l->options, *out, &l->msg);
+	if (!err && c->n_args && strcmp(c->args[0], m->id) != 0)
+		err = tally_fail(&l->msg, TALLY_ENOTFOUND,
+		    "the file holds backup %s", m->id);
+	return err;
+}
+
+static int show_file(struct cli_location *l, struct json_writer *w)
+{
+	struct recovery_point *p = NULL;
+	struct manifest m;
+	const int err = open_file(l, &m, &p);
+
+	if (!err)
+		manifest_put_json(&m, w);
+	recovery_close(p);
+	return err;
+}
+
+static int show_location(struct cli_location *l, struct json_writer *w)
 {
 	struct repo_choice choice;
-	struct json_writer w;
 	int err = cli_location_open(l, l->cli->given[CLI_FROM_FILE], true);
 
 	if (!err)
@@ -272,10 +301,19 @@ static int show_offline(struct cli_location *l)
 		    &l->source.site, l->cluster, &l->surveys, &l->msg);
 	if (!err)
 		err = choose(l, &choice);
-	cli_document_begin(&w);
 	if (!err)
-		put_choice(l, &choice, &w);
-	return cli_location_finish(l, err, &w);
+		put_choice(l, &choice, w);
+	return err;
+}
+
+static int show_offline(struct cli_location *l)
+{
+	const bool is_file = cli_location_is_file(l->cli->given[CLI_FROM_FILE]);
+	struct json_writer w;
+
+	cli_document_begin(&w);
+	return cli_location_finish(
+	    l, is_file ? show_file(l, &w) : show_location(l, &w), &w);
 }
 
 int cli_backup_show(struct cli *c)
@@ -291,16 +329,10 @@ void cli_print_verified(const cJSON *json)
 
 static int verify_file(struct cli_location *l, struct json_writer *w)
 {
-	const struct cli *c = l->cli;
 	struct recovery_point *p = NULL;
-	int err = repo_file_point(
-	    NULL, c->given[CLI_FROM_FILE], &l->options.opts, &p, &l->msg);
+	struct manifest m;
+	int err = open_file(l, &m, &p);
 
-	if (!err)
-		err = cli_repo_check_cluster(&l->options, p, &l->msg);
-	if (!err && c->n_args && strcmp(c->args[0], p->name) != 0)
-		err = tally_fail(&l->msg, TALLY_ENOTFOUND,
-		    "the file holds backup %s", p->name);
 	if (!err)
 		err = snapshot_check_point(p, true, &l->msg);
 	if (!err) {

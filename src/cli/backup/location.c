@@ -4,6 +4,7 @@
 #include "cli/backup/location.h"
 
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 
 int cli_location_check_options(const struct cli *c, bool is_offline)
@@ -34,7 +35,8 @@ bool cli_location_is_file(const char *from)
 {
 	struct stat st;
 
-	return stat(from, &st) == 0 && !S_ISDIR(st.st_mode);
+	return strcmp(from, "-") == 0 ||
+	       (stat(from, &st) == 0 && !S_ISDIR(st.st_mode));
 }
 
 int cli_location_open(
@@ -45,8 +47,8 @@ int cli_location_open(
 
 	if (cli_location_is_file(from))
 		return tally_fail(&l->msg, TALLY_EINVAL,
-		    "%s is a file; only `tally backup verify` and `tally "
-		    "restore` read one",
+		    "%s is a file; use `tally backup show --from`, `backup "
+		    "verify --from` or `restore --from`",
 		    from);
 	err = repo_source_open(from, &l->options.opts, s, &l->msg);
 	if (!err && *s->name && !allows_backup)

@@ -5,6 +5,7 @@
 
 #include <inttypes.h>
 #include <sodium.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -47,6 +48,13 @@ void cli_repo_fini(struct cli_repo *r)
 	cli_repo_hide_progress(r);
 	crypt_key_free(r->opts.key);
 	r->opts.key = NULL;
+}
+
+const char *cli_repo_tmpdir(void)
+{
+	const char *dir = getenv("TMPDIR");
+
+	return dir && *dir ? dir : "/var/tmp";
 }
 
 static bool is_selected(const struct cli_repo *r, const uint8_t *cluster)

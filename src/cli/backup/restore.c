@@ -5,7 +5,6 @@
 #include "cli/cli.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,8 +21,6 @@
 #include "repo/restore/restore.h"
 #include "wire/point.h"
 
-enum { COPY_BYTES = 64 << 10 };
-
 /* A read-only object store whose objects are named ID/data. */
 struct daemon_store {
 	struct object_store base;
@@ -35,7 +32,6 @@ struct restore {
 	const char *from;
 	char name[POINT_TEXT_MAX + 1]; /* from, if POINT names the source */
 	const char *dir; /* the data directory, or a temporary one */
-	int spool_fd;    /* a copy of standard input, or -1 */
 	struct cli_repo repo;
 	struct repo_query query;
 	struct daemon_store daemon;
@@ -136,51 +132,6 @@ static int open_from_daemon(struct restore *r, const char *name)
 
 /* ---- Other sources ---- */
 
-/* A backup is read out of order, so copy a stream to an unlinked file. */
-static int spool(struct restore *r, int fd)
-{
-	uint8_t block[COPY_BYTES];
-	int err = tally_file_scratch(NULL, r->dir, &r->spool_fd, &r->msg);
-	ssize_t n;
-
-	while (!err && (n = read(fd, block, sizeof(block))) != 0) {
-		if (n < 0 && errno != EINTR)
-			err = tally_fail_errno(&r->msg, "read", "the backup");
-		else if (n > 0 && tally_file_write(r->spool_fd,
-				      tally_bytes(block, (size_t)n)))
-			err = tally_fail_errno(
-			    &r->msg, "write a copy in", r->dir);
-	}
-	return err;
-}
-
-static int open_stream(struct restore *r, const char *from)
-{
-	bool is_stdin = strcmp(from, "-") == 0;
-	int fd = STDIN_FILENO;
-	int err =
-	    is_stdin ? 0 : tally_file_open(NULL, from, O_RDONLY, &fd, &r->msg);
-	char path[32];
-	size_t len;
-
-	if (!err)
-		err = spool(r, fd);
-	if (!is_stdin && fd >= 0)
-		(void)close(fd);
-	if (err)
-		return err;
-	len = (size_t)snprintf(
-	    path, sizeof(path), "/proc/self/fd/%d", r->spool_fd);
-	err = repo_file_point(NULL, path, &r->repo.opts, &r->point, &r->msg);
-	if (err && strncmp(r->msg.text, path, len) == 0) {
-		struct tally_errmsg rest = r->msg;
-
-		(void)tally_fail(&r->msg, err, "%s%s",
-		    is_stdin ? "standard input" : from, rest.text + len);
-	}
-	return err;
-}
-
 static bool is_stream(const char *from)
 {
 	struct stat st;
@@ -192,13 +143,17 @@ static bool is_stream(const char *from)
 static int open_point(struct restore *r)
 {
 	const char *name = backup_name(r->from);
+	const struct repo_scratch scratch = {.dir = r->dir};
+	struct manifest m;
 	int err;
 
 	cli_repo_show_progress(&r->repo, "restore");
 	if (!name && !is_stream(r->from))
 		return cli_repo_point(
 		    &r->repo, r->from, r->query, r->dir, &r->point, &r->msg);
-	err = name ? open_from_daemon(r, name) : open_stream(r, r->from);
+	err = name ? open_from_daemon(r, name)
+		   : repo_wrapped_point(r->from, &r->repo.opts, &scratch, &m,
+			 &r->point, &r->msg);
 	return err ? err : cli_repo_check_cluster(&r->repo, r->point, &r->msg);
 }
 
@@ -382,9 +337,7 @@ static int restore_offline(struct restore *r)
 /* Open the source here, with the user's files, key and credentials. */
 static int restore_online(struct restore *r)
 {
-	const char *tmp = getenv("TMPDIR");
-	char *dir = tally_format(
-	    "%s/tally-restore-XXXXXX", tmp && *tmp ? tmp : "/var/tmp");
+	char *dir = tally_format("%s/tally-restore-XXXXXX", cli_repo_tmpdir());
 	int status, err;
 
 	r->dir = mkdtemp(dir);
@@ -500,8 +453,7 @@ int cli_restore(struct cli *c)
 {
 	struct restore r = {.cli = c,
 	    .from = c->given[CLI_FROM_FILE],
-	    .dir = c->given[CLI_DATA_DIR],
-	    .spool_fd = -1};
+	    .dir = c->given[CLI_DATA_DIR]};
 	int err, status;
 
 	if (take_operands(c, &r.msg) || check_usage(&r, &r.msg))
@@ -531,7 +483,5 @@ int cli_restore(struct cli *c)
 			 : restore_online(&r);
 	recovery_close(r.point);
 	cli_repo_fini(&r.repo);
-	if (r.spool_fd >= 0)
-		(void)close(r.spool_fd);
 	return status;
 }

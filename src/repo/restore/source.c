@@ -4,12 +4,16 @@
 
 #include "repo/restore/source.h"
 
+#include <fcntl.h>
 #include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
+#include "base/file.h"
 #include "base/mem.h"
+#include "repo/restore/unpack.h"
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/snapshot/snapshot.h"
 #include "repo/tar/tar.h"
@@ -63,20 +67,60 @@ int repo_file_describe(struct object_store *store, const char *name,
 	return 0;
 }
 
+static int open_file(struct object_store *store, const char *name,
+    const struct repo_opts *opts, struct manifest *m,
+    struct recovery_point **out, struct tally_errmsg *msg)
+{
+	struct repo *r;
+	int err = open_tar(store, name, opts, &r, m, msg);
+
+	if (!err)
+		err = snapshot_point_open(r, m, out, msg);
+	if (err)
+		repo_close(r);
+	else
+		(*out)->repo = r;
+	return err;
+}
+
 int repo_file_point(struct object_store *store, const char *name,
     const struct repo_opts *opts, struct recovery_point **out,
     struct tally_errmsg *msg)
 {
 	struct manifest m;
-	struct repo *r;
-	int err = open_tar(store, name, opts, &r, &m, msg);
 
+	return open_file(store, name, opts, &m, out, msg);
+}
+
+int repo_wrapped_point(const char *path, const struct repo_opts *opts,
+    const struct repo_scratch *scratch, struct manifest *out_manifest,
+    struct recovery_point **out, struct tally_errmsg *msg)
+{
+	const bool is_stdin = strcmp(path, "-") == 0;
+	const char *name = is_stdin ? "standard input" : path;
+	int fd =
+	    is_stdin ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+	char bare[32];
+	struct stat st;
+	size_t len;
+	int err;
+
+	if (fd < 0)
+		return tally_fail_errno(msg, "open", name);
+	err = repo_unpack(&fd, name, scratch, opts->progress, msg);
+	len = (size_t)snprintf(bare, sizeof(bare), "/proc/self/fd/%d", fd);
+	/* A file that was not copied is opened by its name, for later messages.
+	 */
 	if (!err)
-		err = snapshot_point_open(r, &m, out, msg);
-	if (err)
-		repo_close(r);
-	else
-		(*out)->repo = r;
+		err = open_file(NULL,
+		    !is_stdin && !fstat(fd, &st) && st.st_nlink ? path : bare,
+		    opts, out_manifest, out, msg);
+	if (err && strncmp(msg->text, bare, len) == 0) {
+		const struct tally_errmsg rest = *msg;
+
+		(void)tally_fail(msg, err, "%s%s", name, rest.text + len);
+	}
+	(void)close(fd);
 	return err;
 }
 
@@ -318,13 +362,14 @@ int repo_source_point(const char *from, const struct repo_opts *opts,
 	const bool is_file = has_type(from, "", S_IFREG);
 	const bool is_backup = is_file || holds_data_file(from, opts);
 	char *file = tally_format("%s%s", from, is_file ? "" : "/data");
+	struct manifest m;
 	int err;
 
 	*out = NULL;
 	if (!is_backup)
 		err = open_location(from, opts, *query, scratch, out, msg);
 	else if (!(err = check_no_point(from, query, msg)))
-		err = repo_file_point(NULL, file, opts, out, msg);
+		err = repo_wrapped_point(file, opts, scratch, &m, out, msg);
 	if (!err && is_backup)
 		err = check_name(file, *out, msg);
 	free(file);

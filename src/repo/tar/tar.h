@@ -9,6 +9,9 @@
 
 #include "repo/snapshot/manifest.h"
 
+/* The name of the first member, which describes the backup for people. */
+#define TAR_SUMMARY "manifest.json"
+
 struct tar_export;
 
 /* Return the bytes that an object of this size takes in the file. */

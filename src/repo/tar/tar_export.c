@@ -214,7 +214,7 @@ static int load_member(struct tar_export *e, size_t i, struct tally_buf *raw,
 
 	tally_buf_reset(&e->bytes);
 	if (i == MEMBER_SUMMARY)
-		put_member(e, "manifest.json", summarize(&e->m, summary));
+		put_member(e, TAR_SUMMARY, summarize(&e->m, summary));
 	else if (i == MEMBER_MANIFEST)
 		put_member(
 		    e, manifest_name(&e->m).s, tally_buf_bytes(&e->manifest));

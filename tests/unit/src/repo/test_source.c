@@ -172,7 +172,7 @@ START_TEST(a_tar_file_of_a_whole_location_is_refused)
 {
 	/* NOLINTNEXTLINE(cert-env33-c) */
 	OK(system("cd repo && tar -cf ../all.tar --format=ustar *"));
-	FAILS(open_newest("all.tar"), TALLY_ECORRUPT);
+	FAILS(open_newest("all.tar"), TALLY_EINVAL);
 	SAYS("extract it first");
 }
 END_TEST
