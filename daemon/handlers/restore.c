@@ -77,8 +77,8 @@ static int set_target(
 	    (!point_parse(a->time, &spec) ||
 		!(spec.kind == POINT_TIME || spec.kind == POINT_AGO)))
 		return request_fail(r, TALLY_EINVAL,
-		    "argument \"time\" must be an RFC 3339 time with a zone, "
-		    "such as 2026-12-25T14:30:00Z, or a relative time");
+		    "argument \"time\" must be a time such as 2026-12-25 14:30 "
+		    "(UTC) or 10m-ago");
 	(void)snprintf(text, 24, "%" PRIu64, a->revision);
 	if (!a->has_from) {
 		c->undo.point = a->has_time ? a->time : text;
@@ -86,7 +86,8 @@ static int set_target(
 	}
 	if (spec.kind == POINT_AGO)
 		return request_fail(r, TALLY_EINVAL,
-		    "another archive requires an RFC 3339 time");
+		    "another archive requires a time such as 2026-12-25 14:30 "
+		    "(UTC)");
 	c->order.query =
 	    (struct repo_query){.kind = a->has_time ? REPO_TIME : REPO_REVISION,
 		.time_ns = spec.time_ns,

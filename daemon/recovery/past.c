@@ -367,8 +367,8 @@ static void load(struct past *past, const char *name, struct past_waiter *w)
 	list_add_tail(&past->points, &p->node);
 	if (!parse_name(name, p))
 		err = tally_fail(&p->load.msg, TALLY_EINVAL,
-		    "\"%.100s\" is not a revision, an RFC 3339 time such as "
-		    "2026-01-31T14:30:00Z, or " PAST_BACKUP "ID",
+		    "\"%.100s\" is not a revision, a time such as "
+		    "2026-01-31 14:30 (UTC), or " PAST_BACKUP "ID",
 		    name);
 	else if (past->loading >= LOADING_MAX)
 		err = tally_fail(&p->load.msg, TALLY_EBUSY,

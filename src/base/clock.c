@@ -5,6 +5,7 @@
 #include "base/clock.h"
 
 #include <string.h>
+#include <strings.h>
 #include <time.h>
 
 static tally_nsec clock_get(clockid_t id)
@@ -92,44 +93,61 @@ static int clock_field(
 /* Parse the rest of the text as a zone, in seconds east of UTC. */
 static bool clock_zone(const char *p, int *out_s)
 {
-	const char sign = *p++;
 	int hours, minutes;
+	char sign;
 
 	*out_s = 0;
-	if (sign != '+' && sign != '-')
-		return (sign == 'Z' || sign == 'z') && !*p;
-	hours = clock_field(&p, 2, 23, ":");
+	p += *p == ' ' && p[1];
+	if (*p != '+' && *p != '-')
+		return !*p || !strcasecmp(p, "Z") || !strcmp(p, "UTC");
+	sign = *p++;
+	hours = clock_field(&p, 2, 23, "");
+	p += *p == ':';
 	minutes = clock_field(&p, 2, 59, "");
 	*out_s = (sign == '+' ? 60 : -60) * (hours * 60 + minutes);
 	return hours >= 0 && minutes >= 0 && !*p;
+}
+
+/* Consume "Thh:mm[:ss[.fraction]]". Return the time since midnight, or -1. */
+static tally_nsec clock_time_of_day(const char **p)
+{
+	const bool has_separator = strchr("Tt ", *(*p)++);
+	const int hour = clock_field(p, 2, 23, ":");
+	const int minute = hour < 0 ? -1 : clock_field(p, 2, 59, "");
+	int second = 0;
+	tally_nsec fraction = 0;
+
+	if (**p == ':') {
+		++*p;
+		second = clock_field(p, 2, 60, "");
+		/* date(1) writes a comma. */
+		if ((**p == '.' || **p == ',') && (*p)[1] >= '0' &&
+		    (*p)[1] <= '9')
+			for (tally_nsec unit = NS_PER_S;
+			     *++*p >= '0' && **p <= '9';)
+				fraction += (unit /= 10) * (**p - '0');
+	}
+	if (!has_separator || minute < 0 || second < 0)
+		return -1;
+	return (tally_nsec)((hour * 60 + minute) * 60 + second) * NS_PER_S +
+	       fraction;
 }
 
 bool tally_clock_parse(const char *text, tally_nsec *out_ns)
 {
 	const int year = clock_field(&text, 4, 2261, "-");
 	const int month = clock_field(&text, 2, 12, "-");
-	const int day = clock_field(&text, 2, 31, "Tt ");
-	const int hour = clock_field(&text, 2, 23, ":");
-	const int minute = clock_field(&text, 2, 59, ":");
-	const int second = clock_field(&text, 2, 60, "");
+	const int day = clock_field(&text, 2, 31, "");
+	const tally_nsec of_day = *text ? clock_time_of_day(&text) : 0;
 	struct tm tm = {
 	    .tm_year = year - 1900, .tm_mon = month - 1, .tm_mday = day};
-	tally_nsec seconds, fraction = 0;
 	int zone_s;
 
-	if (year < 1970 || month < 1 || day < 1 || hour < 0 || minute < 0 ||
-	    second < 0)
+	if (year < 1970 || month < 1 || day < 1 || of_day < 0 ||
+	    !clock_zone(text, &zone_s))
 		return false;
-	/* date(1) writes a comma. */
-	if ((*text == '.' || *text == ',') && text[1] >= '0' && text[1] <= '9')
-		for (tally_nsec unit = NS_PER_S;
-		     *++text >= '0' && *text <= '9';)
-			fraction += (unit /= 10) * (*text - '0');
-	if (!clock_zone(text, &zone_s))
-		return false;
-	seconds = timegm(&tm) + (hour * 60 + minute) * 60 + second - zone_s;
-	*out_ns = seconds * NS_PER_S + fraction;
-	return tm.tm_mday == day && seconds >= 0;
+	*out_ns = (tally_nsec)(timegm(&tm) - zone_s) * NS_PER_S + of_day;
+	return tm.tm_mday == day && *out_ns >= 0;
 }
 
 /* Avoids strftime(3), which cost a tenth of a small read: every response

@@ -30,8 +30,11 @@ tally_msec tally_clock_mono_ms(void);
 tally_msec tally_clock_boot_ms(void);
 /* Format as "2026-11-21T11:32:00.123Z" (RFC 3339). */
 void tally_clock_rfc3339(tally_nsec real_ns, char out[32]);
-/* Parse an RFC 3339 time between 1970 and 2261, such as "2026-11-21T11:32:00Z"
- * or "2026-11-21 12:32:00.5+01:00". Returns false if text is anything else. */
+/* Parse a time between 1970 and 2261: as in RFC 3339, such as
+ * "2026-11-21 12:32:00.5+01:00", or as ls(1) prints it, with " +0100". The
+ * seconds, the time of day and the zone may be omitted. The default zone is
+ * UTC, so that a text means the same on every host. Returns false if text is
+ * anything else. */
 bool tally_clock_parse(const char *text, tally_nsec *out_ns);
 /* Format as "Sat, 21 Nov 2026 11:32:00 GMT" (RFC 9110, section 5.6.7). */
 void tally_clock_http_date(tally_nsec real_ns, char out[32]);

@@ -7,9 +7,11 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/redact.h"
+#include "wire/point.h"
 
 enum {
 	CLI_STDIN_MAX = 64 << 20,
@@ -300,6 +302,40 @@ int cli_run_as(struct cli *c, const char *op_name, unsigned first,
 	return cli_execute(c);
 }
 
+void cli_warn_of_zone(const char *point)
+{
+	char local[POINT_TEXT_MAX + 1], zone[8];
+	tally_nsec ns, unused;
+	struct tm tm;
+	time_t s;
+
+	if (!point || !tally_clock_parse(point, &ns))
+		return;
+	s = (time_t)(ns / NS_PER_S);
+	if (!localtime_r(&s, &tm) || !tm.tm_gmtoff ||
+	    !strftime(zone, sizeof(zone), "%z", &tm))
+		return;
+	(void)snprintf(local, sizeof(local), "%s%s%s", point,
+	    strchr(point, ':') ? "" : " 00:00", zone);
+	/* This fails if the point has a zone already. */
+	if (tally_clock_parse(local, &unused))
+		(void)fprintf(stderr,
+		    "tally: warning: %s is taken as UTC; for local time, write "
+		    "'%s'\n",
+		    point, local);
+}
+
+static void cli_warn_of_zones(const struct cli *c)
+{
+	const struct op_schema *schema = c->call.op->schema();
+
+	cli_warn_of_zone(c->given[CLI_AT]);
+	for (size_t i = 0; i < schema->count; i++)
+		if (schema->args[i].flags & ARG_POINT)
+			cli_warn_of_zone(
+			    call_get(&c->call, schema->args[i].name));
+}
+
 static int cli_run_command(struct cli *c)
 {
 	int status = CLI_DONE;
@@ -307,8 +343,10 @@ static int cli_run_command(struct cli *c)
 	c->print = c->cmd->print;
 	if (cli_options(c->cmd) & CLI_ONLINE)
 		status = cli_open(c);
-	if (!status && c->call.op)
+	if (!status && c->call.op) {
+		cli_warn_of_zones(c);
 		status = cli_substitute_input(c);
+	}
 	return status ? status : c->cmd->run(c);
 }
 

@@ -251,6 +251,9 @@ int cli_switch(struct cli *c, const char *op_name);
  * c->args[first]. print is as in struct cli_cmd. */
 int cli_run_as(struct cli *c, const char *op_name, unsigned first,
     void (*print)(const cJSON *json));
+/* Warn if point, which may be NULL, is a time without a zone, and local time is
+ * not UTC. */
+void cli_warn_of_zone(const char *point);
 /* Map a TALLY_E* code to an exit status. */
 int cli_status(int err);
 /* Return what a failed request means to a monitoring system. */

@@ -13,14 +13,14 @@
 #define POINT_BACKUP_PREFIX "backup:"
 /* For help texts and error messages. */
 #define POINT_SYNTAX                                                           \
-	"a revision, an RFC 3339 time, a relative time such as 10m-ago, or "   \
+	"a revision, a time such as 2026-01-31 14:30 (UTC) or 10m-ago, or "    \
 	"a backup's ID or label"
 
 enum { POINT_TEXT_MAX = 263 }; /* the prefix and the longest label */
 
 enum point_kind {
 	POINT_REVISION, /* 4710 */
-	POINT_TIME,     /* 2026-01-31T14:30:00Z */
+	POINT_TIME,     /* 2026-01-31 14:30; see tally_clock_parse */
 	POINT_AGO,      /* 10m-ago, 1h30m-ago, 10m; `now` is 0s-ago */
 	POINT_BACKUP,   /* anything else: an ID, a label or `latest` */
 };

@@ -88,6 +88,28 @@ test_listings_pass_over_many_later_entries() {
 	[ "$(tally ls --at now many | wc -l)" -eq 13002 ] || fail "a page is missing"
 }
 
+test_a_time_without_a_zone_is_utc() {
+	start_daemon "$work/node"
+	make_history
+	was=$(tally get app/host)
+	next=$(($(date +%s) + 1))
+	time=$(date -u -d "@$next" '+%F %T')
+	wait_for tally get --at "$time" app/host
+	tally set app/host later
+	prints "$was" cat "$h/$time/keys/app/host"
+	export TZ=IST-5:30
+	refused 0 "taken as UTC; for local time, write '$time\\+0530'" tally get --at "$time" app/host
+	expect_out "$was"
+	expect_status 0 tally restore "$time" app --dry-run
+	expect_match "^would restore $(date -u -d "@$next" +%FT%T).000Z: 0 added, 1 changed"
+	expect_status 0 tally revert --since "$time" --dry-run
+	expect_match "^changes after revision [0-9]+ \\($(date -u -d "@$next" +%FT%T).000Z"
+	printed=$(tally list -l app | grep -w host | grep -oE '2[0-9-]{9} [0-9:]{8}Z')
+	[ $(($(date -d "$printed" +%s) - next)) -lt 600 ] || fail "list -l printed $printed"
+	tally backup create "${time% *}"
+	refused 2 "both a time and the label.*'backup:${time% *}'" tally restore "${time% *}" --yes
+}
+
 test_other_points_are_refused_with_the_range() {
 	start_daemon "$work/node"
 	make_history

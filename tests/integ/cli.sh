@@ -133,7 +133,7 @@ test_ls() {
 		fail "ls: $(wc -l <"$work/out") directories"
 	prints b tally ls a
 	expect_status 0 tally ls a/ -l
-	grep -qE '^-rw-r--r-- +[0-9]+ +[0-9]+ +5 +[0-9]+ +[-0-9]+ [:0-9]+ +b$' \
+	grep -qE '^-rw-r--r-- +[0-9]+ +[0-9]+ +5 +[0-9]+ +[-0-9]+ [:0-9]+Z +b$' \
 		"$work/out" || fail "ls -l printed '$(cat "$work/out")'"
 	tally ls | grep -qx a/ || fail "ls does not mark directories"
 	expect_status 1 tally ls a/b

@@ -458,6 +458,7 @@ int cli_restore(struct cli *c)
 
 	if (take_operands(c, &r.msg) || check_usage(&r, &r.msg))
 		return cli_misuse(c, "restore", r.msg.text);
+	cli_warn_of_zone(c->given[CLI_AT]);
 	if (r.dir && (err = guard_path(r.dir, &r.msg)))
 		return cli_fail(c, NULL, err, r.msg.text);
 	/* The operation determines whether a tenant applies. */

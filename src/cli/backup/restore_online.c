@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "repo/snapshot/snapshot.h"
 #include "repo/tar/tar.h"
+#include "wire/point.h"
 
 enum { PIECE_BYTES = 1 << 20 };
 
@@ -138,18 +139,33 @@ void cli_print_undo(const struct cli *c, const char *command)
 	(void)putchar('\n');
 }
 
+/* Print the revision that an argument of a revert selects, and its instant. */
+static void print_bound(const struct cli *c, const cJSON *json,
+    const char *relation, const char *arg, const char *member)
+{
+	char time[32];
+	tally_nsec ns;
+
+	if (!*cli_field(json, member))
+		return;
+	(void)printf(
+	    "changes %s revision %s", relation, cli_field(json, member));
+	if (call_get(&c->call, arg) &&
+	    tally_clock_parse(call_get(&c->call, arg), &ns)) {
+		tally_clock_rfc3339(ns, time);
+		(void)printf(" (%s)", time);
+	}
+	(void)putchar('\n');
+}
+
 static void print_result(
     const struct cli *c, const cJSON *json, const char *source)
 {
 	const bool is_preview =
 	    cJSON_IsTrue(cJSON_GetObjectItem(json, "dry_run"));
 
-	if (*cli_field(json, "since_revision"))
-		(void)printf("changes after revision %s\n",
-		    cli_field(json, "since_revision"));
-	if (*cli_field(json, "until_revision"))
-		(void)printf("changes up to revision %s\n",
-		    cli_field(json, "until_revision"));
+	print_bound(c, json, "after", "since", "since_revision");
+	print_bound(c, json, "up to", "until", "until_revision");
 	print_entries(json);
 	if (*cli_field(json, "refusal")) {
 		if (*cli_field(json, "scope"))
@@ -244,7 +260,8 @@ static int send_undo(struct cli *c, const char *source)
 	if (!is_confirmed)
 		call_put_text(&c->call, "dry_run", "true");
 	status = is_restore ? cli_send_with_progress(c) : cli_send(c, NULL);
-	if (status == CLI_REFUSED && !source &&
+	if (status == CLI_REFUSED &&
+	    !(is_restore && call_get(&c->call, "upload")) &&
 	    strstr(c->response.error.text, " conflicts, "))
 		list_conflicts(c);
 	return status ? status : conclude(c, source, !is_confirmed);
@@ -295,12 +312,35 @@ static int send_restore(struct cli *c, const char *source)
 	return send_undo(c, source);
 }
 
+/* Return true if a backup has this label, as it may after `date +%F
+ * >backups/new`. */
+static bool is_label(struct cli *c, const char *text)
+{
+	cli_begin(c, "backup_show");
+	call_put_text(&c->call, "id", text);
+	return cli_request(c, NULL) == 0;
+}
+
 int cli_restore_remote(struct cli *c, const char *point)
 {
+	struct tally_errmsg msg;
+	char time[32] = "";
+	tally_nsec ns;
+
+	if (tally_clock_parse(point, &ns))
+		tally_clock_rfc3339(ns, time);
+	if (*time && strcmp(time, point) != 0 && is_label(c, point)) {
+		(void)tally_fail(&msg, 0,
+		    "this is both a time and the label of a backup; write %s "
+		    "or "
+		    "'" POINT_BACKUP_PREFIX "%s'",
+		    time, point);
+		return cli_misuse(c, point, msg.text);
+	}
 	cli_begin(c, "restore");
 	call_put_text(&c->call, "from", point);
 	put_given(c, "allow_plaintext", CLI_ALLOW_PLAINTEXT);
-	return send_restore(c, NULL);
+	return send_restore(c, *time ? time : NULL);
 }
 
 /* --- Sources that only this process can read */

@@ -81,8 +81,8 @@ static void list_add_attributes(struct columns *t, const struct tally_attr *a)
 		if (a->mode >> (11 - i) & 1)
 			mode[3 * i + 3] =
 			    (mode[3 * i + 3] == 'x' ? "sst" : "SST")[i];
-	if (localtime_r(&sec, &tm))
-		(void)strftime(when, sizeof(when), "%Y-%m-%d %H:%M:%S", &tm);
+	if (gmtime_r(&sec, &tm))
+		(void)strftime(when, sizeof(when), "%Y-%m-%d %H:%M:%SZ", &tm);
 	columns_addf(t, "%s", mode);
 	columns_addf(t, "%" PRIu32, a->uid);
 	columns_addf(t, "%" PRIu32, a->gid);

@@ -209,11 +209,16 @@ END_TEST
 
 START_TEST(clock_parses_rfc3339)
 {
-	static const char *const invalid[] = {"", "2026-12-25",
-	    "2026-12-25T14:30:00", "2026-02-30T00:00:00Z",
+	static const char *const invalid[] = {"", "2026-12", "2026-12-25T",
+	    "2026-12-25 14", "2026-12-25-nightly", "2026-12-25_14:30",
+	    "2026-12-25 14:30:", "2026-12-25 14:30 CET", "2026-02-30T00:00:00Z",
 	    "2026-12-25T24:00:00Z", "2026-12-25T14:30:00.Z",
 	    "2026-12-25T14:30:00Zx", "2026-12-25T14:30:00+1",
 	    "1970-01-01T00:00:00+01:00", "9999-01-01T00:00:00Z"};
+	static const char *const brief[] = {"2026-12-25 14:30",
+	    "2026-12-25T14:30", "2026-12-25 14:30:00", "2026-12-25T14:30Z",
+	    "2026-12-25 14:30:00 UTC", "2026-12-25 15:30+01:00",
+	    "2026-12-25 15:30:00.000000000 +0100"};
 	const tally_nsec expected = INT64_C(1798209000) * NS_PER_S;
 	tally_nsec ns;
 
@@ -222,6 +227,12 @@ START_TEST(clock_parses_rfc3339)
 	ck_assert(
 	    tally_clock_parse("2026-12-25 09:00:00.0000000129-05:30", &ns));
 	ck_assert_int_eq(ns, expected + 12);
+	for (size_t i = 0; i < sizeof(brief) / sizeof(brief[0]); i++)
+		ck_assert_msg(
+		    tally_clock_parse(brief[i], &ns) && ns == expected, "%s",
+		    brief[i]);
+	ck_assert(tally_clock_parse("2026-12-25", &ns));
+	ck_assert_int_eq(ns, expected - INT64_C(52200) * NS_PER_S);
 	for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++)
 		ck_assert_msg(
 		    !tally_clock_parse(invalid[i], &ns), "%s", invalid[i]);
