@@ -24,6 +24,9 @@ int main(int argc, char **argv)
 		const char *topic = c.cmd ? c.cmd->name : c.group;
 
 		(void)fprintf(stderr, "tally: %s\n", msg.text);
+		if (c.cmd && c.cmd->example)
+			(void)fprintf(stderr, "Example: %.*s\n",
+			    (int)strcspn(c.cmd->example, "\n"), c.cmd->example);
 		if (!c.cmd && argc == 1 + !!c.group)
 			cli_print_help(&c, stderr);
 		else

@@ -33,6 +33,8 @@ static const struct {
     {"backup", "restore", "restore", NULL},
     {"breaker", "list", "breaker", NULL},
     {"breaker", "status", "breaker", NULL},
+    {"cluster", "health", "health", NULL},
+    {"cluster", "list", "cluster", "members"},
     {"cluster", "status", "cluster", NULL},
     {"config", "get", "config", NULL},
     {"config", "list", "config", NULL},
@@ -114,6 +116,7 @@ static const char *const foreign_options[][3] = {
 	"use 'tally list -r PREFIX' for names, or 'tally dump PREFIX' for "
 	"values"},
     {"delete|list", "--prefix|--recurse|-recurse|-R", "use -r PATH"},
+    {"list", "-a|--all", "omit it; no entry is hidden"},
     {"delete", "-f|--force", "omit it; with -r, use --yes"},
     {"watch|history|dump", "--prefix|-r", "omit it; the operand is a prefix"},
     {"watch", "--rev|--revision|--since", "use --from REVISION"},
