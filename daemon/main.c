@@ -542,7 +542,7 @@ static void main_raise_format(struct daemon *d)
 {
 	const struct cmd op = {.type = CMD_FORMAT,
 	    .space = TALLY_SPACE_KEYS,
-	    .version = cmd_version_max()};
+	    .format.version = cmd_version_max()};
 	struct proposal *p = tally_new(struct proposal);
 	int err;
 

@@ -252,6 +252,7 @@ libcore_a_SOURCES = \
 	src/wire/chunk_patch.h \
 	src/wire/cmd.c \
 	src/wire/cmd.h \
+	src/wire/cmd_payload.h \
 	src/wire/cmd_table.h \
 	src/wire/cmd_version.c \
 	src/wire/dump.c \

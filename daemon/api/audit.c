@@ -207,7 +207,7 @@ static void record_txn_reads(const struct request *r, const struct cmd *cmd)
 	struct cmd_txn txn;
 	struct cmd step;
 
-	if (cmd_txn_decode(cmd->value, &txn))
+	if (cmd_txn_decode(cmd->txn.steps, &txn))
 		return;
 	while (txn.ops.left && !cmd_txn_next(&txn.ops, &step))
 		record_command_read(r, &step);
@@ -237,12 +237,14 @@ void audit_summarize(struct request *r, const struct cmd *cmd, struct cmd *out)
 	if (!is_audited(r, cmd))
 		return;
 	out->at = cmd->at;
-	out->at2 = cmd->at2;
 	out->tenant = arena_copy(&r->arena, cmd->tenant);
 	out->key = arena_copy(&r->arena, cmd->key);
-	out->key2 = arena_copy(&r->arena, cmd->key2);
+	if (cmd_has(cmd->type, CMD_T_TARGET))
+		out->to = (struct cmd_target){
+		    .key = arena_copy(&r->arena, cmd->to.key),
+		    .at = cmd->to.at};
 	if (cmd->type == CMD_TXN)
-		out->value = arena_copy(&r->arena, cmd->value);
+		out->txn.steps = arena_copy(&r->arena, cmd->txn.steps);
 }
 
 /* Record cmd, which is top or one step of it. In "from" and "to", revision 0
@@ -253,7 +255,7 @@ static void record_change(const struct request *r, const struct cmd *top,
 	static const char *const spaces[] = {[TALLY_SPACE_KEYS] = "keys",
 	    [TALLY_SPACE_BLOBS] = "blobs",
 	    [TALLY_SPACE_AUTH] = "auth"};
-	struct tally_bytes path = cmd->key, to = cmd->key2;
+	struct tally_bytes path = cmd->key, to = {NULL, 0};
 	struct json_writer *line;
 
 	if (!result->changed ||
@@ -263,17 +265,18 @@ static void record_change(const struct request *r, const struct cmd *top,
 		cmd->type == CMD_TENANT_DELETE))
 		return;
 	/* The result has the resolved paths. */
-	if ((cmd->at || cmd->at2) && cmd->type != CMD_LOCK) {
+	if (cmd_is_relative(cmd) && cmd->type != CMD_LOCK) {
 		to = tally_buf_bytes(&result->data);
 		path = tally_bytes_cut(&to, '\0');
+	} else if (cmd_has(cmd->type, CMD_T_TARGET)) {
+		to = cmd->to.key;
 	}
 	line = begin_line(r, "change");
 	json_str(line, "op", cmd_name(cmd->type));
 	json_str(line, "space", spaces[top->space]);
 	add_nonempty(line, "tenant_id", top->tenant);
 	add_nonempty(line, "path", path);
-	if (cmd_has(cmd->type, CMD_T_TARGET))
-		add_nonempty(line, "to_path", to);
+	add_nonempty(line, "to_path", to);
 	if (result->time_ns)
 		json_u64(line, "from", result->was_revision);
 	json_u64(line, "to",
@@ -291,7 +294,7 @@ static void record_txn(const struct request *r, const struct cmd *top,
 	struct cmd_result one;
 	struct cmd_txn txn;
 	struct cmd step;
-	int err = cmd_txn_decode(top->value, &txn);
+	int err = cmd_txn_decode(top->txn.steps, &txn);
 
 	if (err)
 		return;

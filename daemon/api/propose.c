@@ -203,7 +203,7 @@ static uint32_t result_bytes(const struct request *r, const struct cmd *cmd)
 	struct cmd_txn txn;
 	struct cmd step;
 
-	if (cmd->type != CMD_TXN || cmd_txn_decode(cmd->value, &txn))
+	if (cmd->type != CMD_TXN || cmd_txn_decode(cmd->txn.steps, &txn))
 		return 0;
 	while (txn.ops.left && !cmd_txn_next(&txn.ops, &step))
 		if (step.type == CMD_GET)
@@ -219,8 +219,7 @@ static bool adds_data(const struct request *r, const struct cmd *cmd)
 static int hold_share(struct request *r, const struct cmd *cmd)
 {
 	const uint32_t reads = result_bytes(r, cmd);
-	const uint32_t len =
-	    (uint32_t)(WRITE_OVERHEAD + cmd->value.len + cmd->old.len);
+	const uint32_t len = (uint32_t)(WRITE_OVERHEAD + cmd_data_len(cmd));
 	int err =
 	    adds_data(r, cmd) || len > BUDGET_SMALL_BYTES
 		? request_hold(r, SHARE_WRITE_BYTES, len, WRITE_BYTES_MAX)
@@ -453,7 +452,10 @@ void propose_set_target(const struct request *r, struct cmd *cmd)
 	cmd->key = r->args.path;
 	cmd->at = a->at;
 	cmd->ino = a->ino;
-	cmd->parent = a->parent;
+	if (cmd_has(cmd->type, CMD_T_TARGET))
+		cmd->to.parent = a->parent;
+	else
+		cmd->parent = a->parent;
 	cmd->uid = r->client.uid;
 	cmd->gid = r->client.gid;
 	if (a->has_perm)
@@ -511,7 +513,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 
 	if (err)
 		return err;
-	if (cmd->value.len > COMMAND_VALUE_MAX)
+	if (cmd_data_len(cmd) > COMMAND_VALUE_MAX)
 		return TALLY_ETOOBIG;
 	err = hold_share(r, cmd);
 	if (err)

@@ -16,7 +16,8 @@ typedef int (*propose_done_fn)(
     struct request *r, const struct cmd_result *result);
 
 /* Copy what concerns the target entry from the request to cmd: its path, the
- * preconditions, and the owner and mode of a new entry. */
+ * preconditions, and the owner and mode of a new entry. The type of cmd must be
+ * set. */
 void propose_set_target(const struct request *r, struct cmd *cmd);
 
 /* Set the members of caller that the history records as the author. They live

@@ -126,7 +126,7 @@ struct blob_target {
 	struct tally_bytes path;
 	bool is_update; /* the client has edited that blob */
 };
-/* Append the items of CMD_F_PATCHES for replacing the target with l, whose
+/* Append the patches of a CMD_SET for replacing the target with l, whose
  * chunks are stored. What cannot be patched, for any reason, is left out. */
 void blob_make_patches(struct blob *b, const struct blob_target *target,
     const struct blob_list *l, struct tally_buf *out);

@@ -615,7 +615,7 @@ void node_expire(struct node *n)
 {
 	struct cmd op = {.type = CMD_EXPIRE,
 	    .space = TALLY_SPACE_KEYS,
-	    .number = NODE_EXPIRE_MAX};
+	    .expire.max_entries = NODE_EXPIRE_MAX};
 	struct apply_view v;
 	struct proposal *p;
 	bool is_due, evicts;
@@ -631,7 +631,8 @@ void node_expire(struct node *n)
 	n->has_evicted = evicts;
 	if (evicts) {
 		op.space = TALLY_SPACE_CACHE;
-		op.size = atomic_load(&n->max_cache_bytes) / 10 * 9;
+		op.expire.cache_bytes =
+		    atomic_load(&n->max_cache_bytes) / 10 * 9;
 	}
 	p = tally_new(struct proposal);
 	tally_buf_init(&p->op, CMD_ENTRY_MAX);

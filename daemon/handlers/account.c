@@ -10,7 +10,6 @@
 
 enum {
 	CLEAR_BATCH = 1000, /* entries per command */
-	LIMIT_PAIR_LEN = 9, /* u8 enum quota and le64 limit */
 };
 
 /* SCHEMA(quota) names the quotas, in the order of enum quota. */
@@ -124,22 +123,17 @@ int handle_limits_set(struct request *r, const struct limits_set_args *a)
 {
 	const struct op_arg *args = quota_args();
 	const uint8_t *limits = a->limits;
-	uint8_t pairs[QUOTAS * LIMIT_PAIR_LEN];
-	struct cmd cmd = {
-	    .type = CMD_LIMITS, .space = TALLY_SPACE_KEYS, .value = {pairs, 0}};
+	struct cmd cmd = {.type = CMD_LIMITS, .space = TALLY_SPACE_KEYS};
 	int err = request_open_view(r, 0);
 
 	for (unsigned i = 0; i < QUOTAS; i++) {
-		uint64_t limit;
-
 		if (!limits[args[i].has_offset])
 			continue;
-		memcpy(&limit, limits + args[i].offset, sizeof(limit));
-		pairs[cmd.value.len] = (uint8_t)i;
-		put_le64(pairs + cmd.value.len + 1, limit);
-		cmd.value.len += LIMIT_PAIR_LEN;
+		memcpy(&cmd.limits.max[i], limits + args[i].offset,
+		    sizeof(uint64_t));
+		cmd.limits.mask |= 1U << i;
 	}
-	if (!err && !cmd.value.len)
+	if (!err && !cmd.limits.mask)
 		err = request_fail(r, TALLY_EINVAL, "\"limits\" is empty");
 	if (!err)
 		err = select_tenant(r, a->tenant, a->api_key, &cmd.tenant);
@@ -173,7 +167,7 @@ static int clear_batch(struct request *r)
 	struct cmd cmd = {.type = CMD_CLEAR,
 	    .space = TALLY_SPACE_AUTH,
 	    .tenant = c->tenant,
-	    .number = CLEAR_BATCH};
+	    .clear.max_entries = CLEAR_BATCH};
 
 	return propose(r, &cmd, on_cleared);
 }

@@ -26,10 +26,10 @@ static const char *const state_names[] = {[KEY_ACTIVE] = "active",
     [KEY_DISABLED] = "disabled",
     [KEY_REVOKED] = "revoked"};
 
-static struct cmd key_command(enum cmd_type type, uint32_t flags)
+static struct cmd key_command(enum cmd_type type)
 {
 	return (struct cmd){.type = type,
-	    .flags = flags,
+
 	    .space = TALLY_SPACE_AUTH,
 	    .tenant = tally_bytes_str(KEY_STORE_TENANT),
 	    .max_size = RECORD_MAX};
@@ -54,7 +54,7 @@ static void erase_response(struct request *r)
 static int create(struct request *r, struct apikey_record *record,
     const struct key_id *alias_id, uint64_t ttl_s)
 {
-	struct cmd cmd = key_command(CMD_SET, CMD_F_CREATE_ONLY);
+	struct cmd cmd = key_command(CMD_SET);
 	uint8_t raw[APIKEY_RAW_LEN];
 	char text[APIKEY_TEXT_MAX];
 	struct tally_buf value;
@@ -69,6 +69,7 @@ static int create(struct request *r, struct apikey_record *record,
 	apikey_text(raw, text);
 	key_hash(raw, record->hash);
 	cmd.key = key_name(id, &name);
+	cmd.flags = CMD_F_CREATE_ONLY;
 	r->on_free = erase_response;
 	/* Growing the buffer later would leave a copy of the secret behind. */
 	(void)tally_buf_reserve(&r->out, 2 * sizeof(text) + 64);
@@ -217,10 +218,10 @@ static void put_step(struct cmd cmd, struct key_id id, struct tally_buf *out)
 /* Propose the transaction in ops, and free them. */
 static int propose_steps(struct request *r, struct tally_buf *ops)
 {
-	struct cmd cmd = key_command(CMD_TXN, 0);
+	struct cmd cmd = key_command(CMD_TXN);
 	int err;
 
-	cmd.value = tally_buf_bytes(ops);
+	cmd.txn.steps = tally_buf_bytes(ops);
 	err = ops->err ? ops->err : propose(r, &cmd, reply_revision);
 	tally_buf_fini(ops);
 	return err;
@@ -235,11 +236,11 @@ static int revoke_key(struct request *r, struct key_id id)
 	tally_buf_init(&ops, CMD_ENTRY_MAX);
 	cmd_txn_begin(&ops, 0, 2 + KEY_ALIASES_MAX, 0);
 	put_step((struct cmd){.type = CMD_SETATTR,
-		     .mask = CMD_M_TTL,
+		     .setattr.mask = CMD_M_TTL,
 		     .ttl_ms = ttl_to_ms(REVOKED_RETAIN_S)},
 	    id, &ops);
 	put_step((struct cmd){.type = CMD_RENAME,
-		     .key2 = key_revoked_name(id, &revoked)},
+		     .to.key = key_revoked_name(id, &revoked)},
 	    id, &ops);
 	for (unsigned slot = 0; slot < KEY_ALIASES_MAX; slot++)
 		put_step((struct cmd){.type = CMD_DELETE},
@@ -272,12 +273,13 @@ static int check_own_key(struct request *r, const char *text)
 
 int handle_key_revoke(struct request *r, const struct key_revoke_args *a)
 {
-	struct cmd revoke_all = key_command(CMD_LIMITS, CMD_F_REMOVE);
+	struct cmd revoke_all = key_command(CMD_LIMITS);
 	struct key_id id;
 	int err = r->client.is_confined ? check_own_key(r, a->key) : 0;
 
 	if (err)
 		return err;
+	revoke_all.limits.revokes = true;
 	if (strcmp(a->key, "all") == 0)
 		return propose(r, &revoke_all, reply_revision);
 	err = parse_id(r, "key", a->key, &id);
@@ -304,8 +306,8 @@ int handle_alias_revoke(struct request *r, const struct alias_revoke_args *a)
 
 static int set_disabled(struct request *r, const char *text, bool is_disabled)
 {
-	struct cmd step = {
-	    .type = CMD_SETXATTR, .key2 = tally_bytes_str(KEY_XATTR_DISABLED)};
+	struct cmd step = {.type = CMD_SETXATTR,
+	    .xattr.name = tally_bytes_str(KEY_XATTR_DISABLED)};
 	struct stored_key key;
 	struct tally_buf ops;
 	int err = host_check_serving(r->host, TALLY_ENOQUORUM, &r->msg);
@@ -320,7 +322,7 @@ static int set_disabled(struct request *r, const char *text, bool is_disabled)
 	tally_buf_init(&ops, CMD_ENTRY_MAX);
 	cmd_txn_begin(&ops, 0, is_disabled ? 1 : 2, 0);
 	put_step(step, key.id, &ops);
-	step.flags = CMD_F_REMOVE;
+	step.xattr.removes = true;
 	if (!is_disabled)
 		put_step(step, key.id, &ops);
 	return propose_steps(r, &ops);

@@ -189,19 +189,20 @@ static void on_claimed(struct proposal *p)
 		(void)transfer_end(t, err);
 }
 
-int transfer_claim(struct transfer *t, struct cmd *cmd,
+int transfer_claim(struct transfer *t, struct cmd_chunks chunks,
     int (*run)(struct blob *b, struct transfer *t),
     int (*next)(struct transfer *t))
 {
 	struct request *r = t->request;
+	struct cmd cmd = {.type = CMD_CHUNKS,
+	    .space = TALLY_SPACE_BLOBS,
+	    .tenant = r->client.tenant,
+	    .chunks = chunks};
 	int err;
 
-	cmd->type = CMD_CHUNKS;
-	cmd->space = TALLY_SPACE_BLOBS;
-	cmd->tenant = r->client.tenant;
-	cmd->ttl_ms = ttl_to_ms(r->host->opts.conf->blobs.grace_s);
+	cmd.chunks.grace_ms = ttl_to_ms(r->host->opts.conf->blobs.grace_s);
 	t->claim = (struct proposal){.on_done = on_claimed, .grows = true};
-	err = host_propose(r->host, cmd, &t->claim);
+	err = host_propose(r->host, &cmd, &t->claim);
 	if (err)
 		return propose_fail(r, &t->claim);
 	t->is_busy = true;

@@ -48,15 +48,15 @@ static inline bool transfer_checks_chunks(const struct request *r)
 	return !request_is_operator(r);
 }
 
-/* Append the chunks of list to the value of a CMD_CHUNKS. Their lengths are
+/* Append the chunks of list to the items of a CMD_CHUNKS. Their lengths are
  * verified if is_sized is set. */
 void transfer_put_chunks(
     const struct blob_list *list, bool is_sized, struct tally_buf *out);
 
-/* Like transfer_submit on a worker for writes, but first replicate cmd, a
- * CMD_CHUNKS of which only the value, size and flags need to be set. A refusal
- * ends the transfer. Returns an error if cmd cannot be proposed. */
-int transfer_claim(struct transfer *t, struct cmd *cmd,
+/* Like transfer_submit on a worker for writes, but first replicate a
+ * CMD_CHUNKS with this payload and the configured grace period. A refusal ends
+ * the transfer. Returns an error if the command cannot be proposed. */
+int transfer_claim(struct transfer *t, struct cmd_chunks chunks,
     int (*run)(struct blob *b, struct transfer *t),
     int (*next)(struct transfer *t)) TALLY_MUST_CHECK;
 

@@ -129,10 +129,8 @@ static int propose_blob(struct transfer *t)
 	tally_buf_init(&list, CMD_ENTRY_MAX);
 	blob_list_encode(&u->list, &list);
 	u->cmd.value = tally_buf_bytes(&list);
-	if (u->patches.len && !u->patches.err) {
-		u->cmd.flags |= CMD_F_PATCHES;
-		u->cmd.old = tally_buf_bytes(&u->patches);
-	}
+	if (!u->patches.err)
+		u->cmd.set.patches = tally_buf_bytes(&u->patches);
 	err = list.err ? list.err
 		       : propose_on_target(t->request, &u->cmd, on_created);
 	tally_buf_fini(&list);
@@ -194,11 +192,12 @@ static int on_hashed(struct transfer *t)
 {
 	const struct upload *u = upload_of(t);
 	uint8_t item[CMD_CHUNK_LEN];
-	struct cmd cmd = {.value = {item, sizeof(item)}, .size = u->size};
+	const struct cmd_chunks chunks = {
+	    .items = {item, sizeof(item)}, .blob_size = u->size};
 
 	memcpy(item, u->hash, BLOB_HASH_LEN);
 	put_le32(item + BLOB_HASH_LEN, (uint32_t)u->chunk.len);
-	return transfer_claim(t, &cmd, run_store, on_stored);
+	return transfer_claim(t, chunks, run_store, on_stored);
 }
 
 /* Report whether the next chunk must enter the tenant's index before it is
@@ -365,8 +364,8 @@ static int on_retained(struct transfer *t)
  * blob is to be created, size only determines their number. */
 static int claim_chunks(struct upload *u, uint64_t size, bool has_target)
 {
-	struct cmd cmd = {
-	    .flags = CMD_F_MUST_EXIST, .size = has_target ? size : 0};
+	struct cmd_chunks chunks = {
+	    .must_be_indexed = true, .blob_size = has_target ? size : 0};
 	struct tally_buf items;
 	int err = u->hashes.err;
 
@@ -377,10 +376,11 @@ static int claim_chunks(struct upload *u, uint64_t size, bool has_target)
 	    .hashes = u->hashes.p};
 	tally_buf_init(&items, CMD_ENTRY_MAX);
 	transfer_put_chunks(&u->list, has_target, &items);
-	cmd.value = tally_buf_bytes(&items);
-	err = items.err ? items.err
-			: transfer_claim(&u->transfer, &cmd, run_ensure_quorum,
-			      has_target ? propose_blob : on_retained);
+	chunks.items = tally_buf_bytes(&items);
+	err = items.err
+		  ? items.err
+		  : transfer_claim(&u->transfer, chunks, run_ensure_quorum,
+			has_target ? propose_blob : on_retained);
 	tally_buf_fini(&items);
 	return err;
 }
@@ -432,11 +432,10 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 	/* This is a write to an open file, which keeps its TTL as in fs/write.
 	 */
 	if (r->args.common.at && !r->args.path.len && !a->has_ttl)
-		u->cmd.flags |= CMD_F_KEEP_TTL;
+		u->cmd.set.keeps_ttl = true;
 	if (a->has_revision)
 		err = propose_expect_revision(r, &u->cmd, a->revision);
-	if (a->in_place)
-		u->cmd.flags |= CMD_F_IN_PLACE;
+	u->cmd.set.in_place = a->in_place;
 	set_target(u, a->has_revision || r->headers.has_if_match);
 	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);
 	if (!err && a->size && transfer_checks_chunks(r))

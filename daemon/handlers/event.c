@@ -44,8 +44,8 @@ int handle_publish(struct request *r, const struct publish_args *a)
 	    .flags = a->excl ? CMD_F_CREATE_ONLY : 0,
 	    .mode = DEFAULT_FILE_MODE,
 	    .ttl_ms = ttl_to_ms(conf->events.max_age_s),
-	    .limit_entries = conf->events.max_count,
-	    .limit_bytes = conf->events.max_bytes};
+	    .publish.max_events = conf->events.max_count,
+	    .publish.max_bytes = conf->events.max_bytes};
 	struct tally_buf lines;
 	int err = check_topic_name(r);
 

@@ -14,23 +14,19 @@ static void setattr_command(
     struct request *r, const struct fs_setattr_args *a, struct cmd *out)
 {
 	const struct common_args *common = &r->args.common;
-	uint8_t *atime;
 
 	*out = (struct cmd){.type = CMD_SETATTR,
-	    .mtime_ns = a->mtime_ns,
-	    .size = a->size,
+	    .setattr.atime_ns = a->atime_ns,
+	    .setattr.mtime_ns = a->mtime_ns,
+	    .setattr.size = a->size,
 	    .ttl_ms = ttl_to_ms(a->ttl),
-	    .mask = (common->has_perm ? (uint32_t)CMD_M_MODE : 0) |
-		    (common->has_uid ? (uint32_t)CMD_M_UID : 0) |
-		    (common->has_gid ? (uint32_t)CMD_M_GID : 0) |
-		    (a->has_mtime_ns ? (uint32_t)CMD_M_MTIME : 0) |
-		    (a->has_size ? (uint32_t)CMD_M_SIZE : 0) |
-		    (a->has_ttl ? (uint32_t)CMD_M_TTL : 0)};
-	if (a->has_atime_ns) {
-		atime = arena_alloc(&r->arena, sizeof(uint64_t));
-		put_le64(atime, (uint64_t)a->atime_ns);
-		out->value = tally_bytes(atime, sizeof(uint64_t));
-	}
+	    .setattr.mask = (common->has_perm ? (uint32_t)CMD_M_MODE : 0) |
+			    (common->has_uid ? (uint32_t)CMD_M_UID : 0) |
+			    (common->has_gid ? (uint32_t)CMD_M_GID : 0) |
+			    (a->has_atime_ns ? (uint32_t)CMD_M_ATIME : 0) |
+			    (a->has_mtime_ns ? (uint32_t)CMD_M_MTIME : 0) |
+			    (a->has_size ? (uint32_t)CMD_M_SIZE : 0) |
+			    (a->has_ttl ? (uint32_t)CMD_M_TTL : 0)};
 	propose_set_target(r, out);
 }
 
@@ -39,7 +35,7 @@ int handle_fs_setattr(struct request *r, const struct fs_setattr_args *a)
 	struct cmd cmd;
 
 	setattr_command(r, a, &cmd);
-	if (!cmd.mask && !a->has_atime_ns)
+	if (!cmd.setattr.mask)
 		return request_fail(r, TALLY_EINVAL,
 		    "nothing to set: give perm, uid, gid, atime_ns, mtime_ns, "
 		    "size or ttl");
@@ -83,7 +79,7 @@ static int write_and_setattr(
 	cmd_txn_begin(&ops, 0, 2, 0);
 	cmd_encode(write, &ops);
 	cmd_encode(&setattr, &ops);
-	txn.value = tally_buf_bytes(&ops);
+	txn.txn.steps = tally_buf_bytes(&ops);
 	err = ops.err ? ops.err : propose(r, &txn, on_last_step);
 	tally_buf_fini(&ops);
 	return err;
@@ -95,10 +91,9 @@ int handle_fs_write(struct request *r, const struct fs_write_args *a)
 	    [WRITE_APPEND] = CMD_APPEND,
 	    [WRITE_AT] = CMD_WRITE_AT};
 	struct cmd cmd = {.type = types[a->mode],
-	    .flags = (a->mode == WRITE_REPLACE ? (uint32_t)CMD_F_KEEP_TTL : 0) |
-		     (a->excl ? (uint32_t)CMD_F_CREATE_ONLY : 0),
+	    .flags = a->excl ? CMD_F_CREATE_ONLY : 0,
 	    .value = a->data,
-	    .number = (int64_t)a->offset,
+
 	    .mode = DEFAULT_FILE_MODE,
 	    .new_ino = a->has_ino_seed ? tally_ino_from_seed(a->ino_seed) : 0};
 
@@ -108,6 +103,10 @@ int handle_fs_write(struct request *r, const struct fs_write_args *a)
 		    "fs/write cannot write blobs; use blob/set or blob/commit");
 	if (a->has_offset && a->mode != WRITE_AT)
 		return request_reject(r, "offset", "mode=at");
+	if (cmd.type == CMD_SET)
+		cmd.set.keeps_ttl = true;
+	if (cmd.type == CMD_WRITE_AT)
+		cmd.write_at.offset = (int64_t)a->offset;
 	if (a->has_revision && propose_expect_revision(r, &cmd, a->revision))
 		return TALLY_EINVAL;
 	if (a->setattr)
@@ -122,8 +121,9 @@ int handle_fs_write(struct request *r, const struct fs_write_args *a)
 
 int handle_fs_truncate(struct request *r, const struct fs_truncate_args *a)
 {
-	struct cmd cmd = {
-	    .type = CMD_TRUNCATE, .flags = CMD_F_MUST_EXIST, .size = a->size};
+	struct cmd cmd = {.type = CMD_TRUNCATE,
+	    .flags = CMD_F_MUST_EXIST,
+	    .truncate.size = a->size};
 
 	return propose_on_target(r, &cmd, reply_result_attr);
 }
@@ -141,8 +141,9 @@ static int on_unlinked(struct request *r, const struct cmd_result *result)
 
 int handle_fs_unlink(struct request *r, const struct fs_unlink_args *a)
 {
-	struct cmd cmd = {
-	    .type = CMD_DELETE, .flags = CMD_F_MUST_EXIST | CMD_F_KEEP_DIR};
+	struct cmd cmd = {.type = CMD_DELETE,
+	    .flags = CMD_F_MUST_EXIST,
+	    .unlink.keeps_parents = true};
 
 	(void)a;
 	return propose_on_target(r, &cmd, on_unlinked);
@@ -162,8 +163,8 @@ int handle_fs_mknod(struct request *r, const struct fs_mknod_args *a)
 	    TALLY_KIND_SOCKET, TALLY_KIND_CHAR, TALLY_KIND_BLOCK};
 	const bool is_device = tally_kind_is_device(kinds[a->type]);
 	struct cmd cmd = {.type = CMD_MKNOD,
-	    .kind = kinds[a->type],
-	    .rdev = a->rdev,
+	    .mknod.kind = kinds[a->type],
+	    .mknod.rdev = a->rdev,
 	    .mode = DEFAULT_FILE_MODE};
 
 	if (a->rdev && !is_device)
@@ -186,11 +187,11 @@ int handle_fs_rmdir(struct request *r, const struct fs_rmdir_args *a)
 int handle_fs_rename(struct request *r, const struct fs_rename_args *a)
 {
 	struct cmd cmd = {.type = CMD_RENAME,
-	    .flags = (a->noreplace ? (uint32_t)CMD_F_NOREPLACE : 0) |
-		     (a->exchange ? (uint32_t)CMD_F_EXCHANGE : 0),
-	    .key2 = a->to,
-	    .at2 = a->to_at,
-	    .from_parent = a->from_parent};
+	    .parent = a->from_parent,
+	    .to = {.key = a->to,
+		.at = a->to_at,
+		.no_replace = a->noreplace,
+		.is_exchange = a->exchange}};
 	int err = a->to_at ? 0 : request_check_prefix(r, a->to);
 
 	return err ? err : propose_on_target(r, &cmd, reply_result_attr);
@@ -198,7 +199,8 @@ int handle_fs_rename(struct request *r, const struct fs_rename_args *a)
 
 int handle_fs_link(struct request *r, const struct fs_link_args *a)
 {
-	struct cmd cmd = {.type = CMD_LINK, .key2 = a->to, .at2 = a->to_at};
+	struct cmd cmd = {
+	    .type = CMD_LINK, .to = {.key = a->to, .at = a->to_at}};
 	int err = a->to_at ? 0 : request_check_prefix(r, a->to);
 
 	if (!err)

@@ -188,8 +188,8 @@ int handle_history_limits(
     struct request *r, const struct history_limits_args *a)
 {
 	struct cmd cmd = {.type = CMD_HISTORY_LIMITS,
-	    .mask = (a->age ? HISTORY_SET_AGE : 0U) |
-		    (a->bytes ? HISTORY_SET_BYTES : 0U)};
+	    .history_limits = {.sets_age = a->age, .sets_bytes = a->bytes}};
+	const bool is_change = a->age || a->bytes;
 	struct tally_buf loss, message;
 	struct history_window w;
 	struct history_state s;
@@ -203,7 +203,7 @@ int handle_history_limits(
 		return err;
 	tally_buf_init(&loss, MESSAGE_MAX);
 	tally_buf_init(&message, MESSAGE_MAX);
-	if (cmd.mask && history_is_on(&w.state))
+	if (is_change && history_is_on(&w.state))
 		describe_loss(
 		    &s, oldest_ns, s.max_age_s < w.state.max_age_s, &loss);
 	is_dry = loss.len && !a->yes;
@@ -220,10 +220,10 @@ int handle_history_limits(
 	json_u64(&r->json, "max_age_s", s.max_age_s);
 	json_u64(&r->json, "max_bytes", s.max_bytes);
 	err = finish(r, &message);
-	if (err || is_dry || !cmd.mask)
+	if (err || is_dry || !is_change)
 		return err ? err : reply_json(r);
-	cmd.limit_entries = s.max_age_s;
-	cmd.limit_bytes = s.max_bytes;
+	cmd.history_limits.max_age_s = s.max_age_s;
+	cmd.history_limits.max_bytes = s.max_bytes;
 	return propose(r, &cmd, on_limited);
 }
 
@@ -432,7 +432,8 @@ static int handle_gap(struct request *r, enum history_action action,
 {
 	const struct tally_bytes prefix = r->client.caller.prefix;
 	struct gap_request *g = r->context = arena_alloc(&r->arena, sizeof(*g));
-	struct cmd cmd = {.type = CMD_HISTORY_GAP, .number = action};
+	struct cmd cmd = {
+	    .type = CMD_HISTORY_GAP, .history_gap.action = action};
 	int err;
 
 	path.len -= path.p[path.len - 1] == '/';

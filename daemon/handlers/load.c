@@ -78,16 +78,16 @@ static int add_creation(struct request *r, struct load *l,
 		cmd.ttl_ms = record->ttl_ms;
 	} else if (record->kind == TALLY_KIND_DIR) {
 		cmd.type = CMD_MKDIR;
-		cmd.flags = CMD_F_KEEP_DIR;
+		cmd.mkdir.may_exist = true;
 	} else {
 		add_step(l, &(struct cmd){.type = CMD_DELETE,
-				.flags = CMD_F_KEEP_DIR,
+				.unlink.keeps_parents = true,
 				.key = cmd.key});
 		cmd.type = CMD_SYMLINK;
 		if (record->kind != TALLY_KIND_SYMLINK) {
 			cmd.type = CMD_MKNOD;
-			cmd.kind = record->kind;
-			cmd.rdev = record->rdev;
+			cmd.mknod.kind = record->kind;
+			cmd.mknod.rdev = record->rdev;
 		}
 	}
 	if (dump_is_blob(record)) {
@@ -102,26 +102,25 @@ static int add_creation(struct request *r, struct load *l,
 static void add_attributes(
     struct load *l, const struct dump_record *record, struct cmd cmd)
 {
-	struct cmd xattr = {.type = CMD_SETXATTR, .key = cmd.key};
-	uint8_t atime[sizeof(uint64_t)];
+	struct cmd step = {.type = CMD_SETXATTR, .key = cmd.key};
 
-	for (size_t at = 0;
-	     entry_xattr_next(record->xattrs, &at, &xattr.key2, &xattr.value);)
-		add_step(l, &xattr);
+	for (size_t at = 0; entry_xattr_next(
+		 record->xattrs, &at, &step.xattr.name, &step.xattr.value);)
+		add_step(l, &step);
 	cmd.type = CMD_SETATTR;
-	cmd.mtime_ns = record->mtime_ns;
+	cmd.setattr.mtime_ns = record->mtime_ns;
+	cmd.setattr.atime_ns = record->atime_ns;
 	if (record->has & DUMP_HAS_MODE && record->kind != TALLY_KIND_SYMLINK)
-		cmd.mask |= CMD_M_MODE;
+		cmd.setattr.mask |= CMD_M_MODE;
 	if (record->has & DUMP_HAS_UID)
-		cmd.mask |= CMD_M_UID;
+		cmd.setattr.mask |= CMD_M_UID;
 	if (record->has & DUMP_HAS_GID)
-		cmd.mask |= CMD_M_GID;
+		cmd.setattr.mask |= CMD_M_GID;
 	if (record->has & DUMP_HAS_MTIME)
-		cmd.mask |= CMD_M_MTIME;
-	put_le64(atime, (uint64_t)record->atime_ns);
+		cmd.setattr.mask |= CMD_M_MTIME;
 	if (record->has & DUMP_HAS_ATIME)
-		cmd.value = tally_bytes(atime, sizeof(atime));
-	if (cmd.mask || cmd.value.len)
+		cmd.setattr.mask |= CMD_M_ATIME;
+	if (cmd.setattr.mask)
 		add_step(l, &cmd);
 }
 
@@ -223,7 +222,7 @@ static int propose_steps(struct request *r)
 	tally_buf_init(&txn, CMD_ENTRY_MAX);
 	cmd_txn_begin(&txn, 0, l->n_steps, 0);
 	tally_buf_put(&txn, l->steps.p, l->steps.len);
-	cmd.value = tally_buf_bytes(&txn);
+	cmd.txn.steps = tally_buf_bytes(&txn);
 	err = txn.err ? txn.err : propose(r, &cmd, on_stored);
 	tally_buf_fini(&txn);
 	return err;
@@ -249,7 +248,7 @@ static int on_quorum(struct transfer *t)
 /* Check that the tenant has the chunks, and put them on a majority. */
 static int secure_chunks(struct request *r, struct load *l)
 {
-	struct cmd cmd = {.flags = CMD_F_MUST_EXIST};
+	struct cmd_chunks chunks = {.must_be_indexed = true};
 	struct tally_buf items;
 	int err;
 
@@ -261,12 +260,12 @@ static int secure_chunks(struct request *r, struct load *l)
 	tally_buf_init(&items, CMD_ENTRY_MAX / 4 * 3);
 	for (unsigned i = 0; i < l->n_lists; i++) {
 		transfer_put_chunks(&l->lists[i], true, &items);
-		cmd.size += l->lists[i].size;
+		chunks.blob_size += l->lists[i].size;
 	}
-	cmd.value = tally_buf_bytes(&items);
+	chunks.items = tally_buf_bytes(&items);
 	err = items.err ? items.err
-			: transfer_claim(
-			      &l->transfer, &cmd, run_ensure_quorum, on_quorum);
+			: transfer_claim(&l->transfer, chunks,
+			      run_ensure_quorum, on_quorum);
 	tally_buf_fini(&items);
 	return err ? transfer_end(&l->transfer, err) : 0;
 }

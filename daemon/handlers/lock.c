@@ -30,9 +30,13 @@ static uint32_t session_uid(const struct request *r)
 static int propose_in_session(
     struct request *r, struct cmd *cmd, propose_done_fn on_done)
 {
-	propose_set_target(r, cmd);
-	cmd->uid = session_uid(r);
-	return propose(r, cmd, on_done);
+	struct cmd_session *session =
+	    cmd->type == CMD_LOCK || cmd->type == CMD_UNLOCK
+		? &cmd->lock.session
+		: &cmd->lease;
+
+	session->uid = session_uid(r);
+	return propose_on_target(r, cmd, on_done);
 }
 
 /* --- Sessions */
@@ -51,8 +55,7 @@ static int on_opened(struct request *r, const struct cmd_result *result)
 int handle_lock_open(struct request *r, const struct lock_open_args *a)
 {
 	struct cmd cmd = {.type = CMD_SESSION_OPEN,
-	    .key2 = a->name,
-	    .ttl_ms = lease_ms(a->ttl)};
+	    .lease = {.holder = a->name, .lease_ms = lease_ms(a->ttl)}};
 
 	return propose_in_session(r, &cmd, on_opened);
 }
@@ -66,8 +69,7 @@ static int on_renewed(struct request *r, const struct cmd_result *result)
 int handle_lock_renew(struct request *r, const struct lock_renew_args *a)
 {
 	struct cmd cmd = {.type = CMD_SESSION_RENEW,
-	    .session = a->session,
-	    .size = a->changes};
+	    .lease = {.id = a->session, .min_changes = a->changes}};
 
 	/* Renewals are idempotent, so their results need not be stored. */
 	r->args.common.has_id = false;
@@ -98,10 +100,9 @@ static int propose_lock(struct request *r, struct cmd *cmd, bool is_shared)
 {
 	uint64_t *wait = r->context = arena_alloc(&r->arena, sizeof(*wait));
 
-	*wait = cmd->wait;
+	*wait = cmd->lock.wait;
 	cmd->type = CMD_LOCK;
-	cmd->flags |= (is_shared ? (uint32_t)CMD_F_SHARED : 0) |
-		      (cmd->wait ? (uint32_t)CMD_F_WAIT : 0);
+	cmd->lock.is_shared = is_shared;
 	return propose_in_session(r, cmd, on_locked);
 }
 
@@ -113,12 +114,12 @@ static int on_released(struct request *r, const struct cmd_result *result)
 
 int handle_lock_acquire(struct request *r, const struct lock_acquire_args *a)
 {
-	struct cmd cmd = {.session = a->session,
-	    .lock_owner = a->owner,
-	    .wait = a->wait,
-	    .key2 = a->name,
-	    .ttl_ms = a->session ? 0 : lease_ms(a->ttl),
-	    .mode = DEFAULT_FILE_MODE};
+	struct cmd cmd = {.mode = DEFAULT_FILE_MODE,
+	    .lock.session = {.id = a->session,
+		.holder = a->name,
+		.lease_ms = a->session ? 0 : lease_ms(a->ttl)},
+	    .lock.owner = a->owner,
+	    .lock.wait = a->wait};
 
 	if (a->session && (a->has_ttl || a->has_name))
 		return request_reject(
@@ -128,13 +129,14 @@ int handle_lock_acquire(struct request *r, const struct lock_acquire_args *a)
 
 int handle_lock_release(struct request *r, const struct lock_release_args *a)
 {
-	struct cmd cmd = {.type = a->has_key ? CMD_UNLOCK : CMD_SESSION_CLOSE,
-	    .session = a->session,
-	    .lock_owner = a->owner};
+	struct cmd close = {.type = CMD_SESSION_CLOSE, .lease.id = a->session};
+	struct cmd unlock = {.type = CMD_UNLOCK,
+	    .lock = {.session.id = a->session, .owner = a->owner}};
 
 	if (a->has_owner && !a->has_key)
 		return request_reject(r, "owner", "\"key\"");
-	return propose_in_session(r, &cmd, on_released);
+	return propose_in_session(
+	    r, a->has_key ? &unlock : &close, on_released);
 }
 
 /* Translate the arguments that the operations on fs/lock share. In the state
@@ -143,12 +145,12 @@ int handle_lock_release(struct request *r, const struct lock_release_args *a)
 static int range_command(
     struct request *r, const struct fs_lock_args *a, struct cmd *out)
 {
-	*out = (struct cmd){.session = a->session,
-	    .lock_owner = a->owner,
-	    .wait = a->wait,
-	    .number = (int64_t)a->pid,
-	    .version = a->reclaim,
-	    .flags = a->posix ? CMD_F_POSIX : 0};
+	*out = (struct cmd){.lock = {.session.id = a->session,
+				.owner = a->owner,
+				.wait = a->wait,
+				.pid = (uint32_t)a->pid,
+				.reclaim = a->reclaim,
+				.is_posix = a->posix}};
 	if (a->reclaim && (a->wait || r->op->methods != OP_POST))
 		return request_reject(r, "reclaim", "POST without \"wait\"");
 	if (!r->args.common.ino && !r->args.common.at && !a->has_path)
@@ -161,8 +163,9 @@ static int range_command(
 		return request_fail(r, TALLY_EINVAL,
 		    "\"end\" must be given, and not be less than \"start\"");
 	if (a->has_end && (a->start || a->end != LOCK_END)) {
-		out->start = a->start + (a->start > 0 && a->start < LOCK_END);
-		out->end = a->end + (a->end < LOCK_END);
+		out->lock.start =
+		    a->start + (a->start > 0 && a->start < LOCK_END);
+		out->lock.end = a->end + (a->end < LOCK_END);
 	}
 	return 0;
 }
@@ -379,8 +382,8 @@ static int test_range(struct request *r, const struct fs_lock_args *a)
 	want = (struct lock_entry){.session = a->session,
 	    .owner = a->owner,
 	    .type = a->shared ? LOCK_SHARED : LOCK_EXCLUSIVE,
-	    .start = range.start,
-	    .end = range.end ? range.end : LOCK_END};
+	    .start = range.lock.start,
+	    .end = range.lock.end ? range.lock.end : LOCK_END};
 	json_array(reply_begin(r), "locks");
 	err = query_lock_test(r->view.txn, kind, attr.ino, &want, &other);
 	if (!err)

@@ -89,8 +89,9 @@ int handle_rollout_report(
 	    .limit = (uint32_t)a->limit};
 	struct cmd cmd = {.type = CMD_ROLLOUT_REPORT,
 	    .key = a->prefix,
-	    .number = (int64_t)a->instance,
-	    .ttl_ms = ttl_to_ms(a->lease ? a->lease : LEASE_DEFAULT_S)};
+	    .rollout_report.instance = (uint32_t)a->instance,
+	    .rollout_report.lease_ms =
+		ttl_to_ms(a->lease ? a->lease : LEASE_DEFAULT_S)};
 	struct tally_buf value;
 	int err;
 
@@ -108,7 +109,7 @@ int handle_rollout_report(
 	set_reporter(r, &report);
 	tally_buf_init(&value, CMD_ENTRY_MAX);
 	rollout_report_encode(&report, &value);
-	cmd.value = tally_buf_bytes(&value);
+	cmd.rollout_report.report = tally_buf_bytes(&value);
 	/* Reports are idempotent, so their results need not be stored. */
 	r->args.common.has_id = false;
 	r->headers.idempotency_key.len = 0;
@@ -126,8 +127,9 @@ static int on_controlled(struct request *r, const struct cmd_result *result)
 int handle_rollout_control(
     struct request *r, const struct rollout_control_args *a)
 {
-	struct cmd cmd = {
-	    .type = CMD_ROLLOUT_CONTROL, .key = a->prefix, .number = a->verb};
+	struct cmd cmd = {.type = CMD_ROLLOUT_CONTROL,
+	    .key = a->prefix,
+	    .rollout_control.verb = a->verb};
 	const int err = normalize(r, &cmd.key);
 
 	return err ? err : propose(r, &cmd, on_controlled);

@@ -124,7 +124,7 @@ static int choose_secret(struct request *r, const struct rotate_secret_args *a,
 int handle_rotate_secret(struct request *r, const struct rotate_secret_args *a)
 {
 	struct cmd revoke_all = {.type = CMD_LIMITS,
-	    .flags = CMD_F_REMOVE,
+	    .limits.revokes = true,
 	    .space = TALLY_SPACE_AUTH,
 	    .tenant = tally_bytes_str(KEY_STORE_TENANT)};
 	struct secret_change *c = arena_alloc(&r->arena, sizeof(*c));

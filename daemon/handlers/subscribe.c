@@ -151,7 +151,7 @@ static int on_disconnected(struct request *r, const struct cmd_result *result)
 /* Every node ends the subscriptions that are older than this command. */
 int handle_disconnect_all(struct request *r)
 {
-	struct cmd cmd = {.type = CMD_LIMITS, .flags = CMD_F_REMOVE};
+	struct cmd cmd = {.type = CMD_LIMITS, .limits.revokes = true};
 	int err =
 	    request_checks_modes(r) ? refuse_user(r) : request_open_view(r, 0);
 

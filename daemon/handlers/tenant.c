@@ -134,8 +134,8 @@ static struct cmd delete_command(const struct tenant_id *t)
 	return (struct cmd){.type = CMD_TENANT_DELETE,
 	    .space = TALLY_SPACE_AUTH,
 	    .tenant = name_of(t),
-	    .revision = t->created,
-	    .number = DELETE_BATCH};
+	    .tenant_delete = {
+		.created = t->created, .max_records = DELETE_BATCH}};
 }
 
 static int reply_deletion(const struct deletion *d, bool is_preview)

@@ -538,14 +538,15 @@ static int claim_rebuilt(struct run *r)
 	struct tally_reader in = tally_reader(r->rebuilt.p, r->rebuilt.len);
 	struct cmd cmd = {.type = CMD_CHUNKS,
 	    .space = TALLY_SPACE_BLOBS,
-	    .flags = CMD_F_PATCHES,
-	    .ttl_ms = ttl_to_ms(r->undo->host->opts.conf->blobs.grace_s)};
+	    .chunks.is_rebuilt = true,
+	    .chunks.grace_ms =
+		ttl_to_ms(r->undo->host->opts.conf->blobs.grace_s)};
 	struct cmd_result result;
 	int err = 0;
 
 	while (!err && in.left) {
 		cmd.tenant = rd_bytes(&in, rd_u8(&in));
-		cmd.value = rd_bytes(&in, CMD_CHUNK_LEN);
+		cmd.chunks.items = rd_bytes(&in, CMD_CHUNK_LEN);
 		err = job_execute(&r->undo->job, &cmd, false, &result, r->msg);
 		cmd_result_fini(&result);
 	}

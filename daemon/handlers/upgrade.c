@@ -127,6 +127,6 @@ int handle_upgrade_finalize(struct request *r)
 		return err;
 	if (u.target <= u.format)
 		return reply_format(r, u.format, false);
-	cmd.version = u.target;
+	cmd.format.version = u.target;
 	return propose(r, &cmd, on_finalized);
 }

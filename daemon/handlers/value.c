@@ -211,7 +211,7 @@ static int on_bumped(struct request *r, const struct cmd_result *result)
 int handle_bump(struct request *r, const struct bump_args *a)
 {
 	struct cmd cmd = {.type = CMD_BUMP,
-	    .number = a->value,
+	    .bump.increment = a->value,
 	    .mode = DEFAULT_FILE_MODE,
 	    .ttl_ms = ttl_to_ms(a->ttl)};
 
@@ -241,8 +241,10 @@ static int add_compare(
 
 	if (c->has_value)
 		expect_value(r, &cmd, c->value);
+	else if (c->has_exists && c->exists)
+		cmd.flags = CMD_F_MUST_EXIST;
 	else if (c->has_exists)
-		cmd.flags = c->exists ? CMD_F_MUST_EXIST : CMD_F_MISSING;
+		cmd.compare.must_be_missing = true;
 	else
 		cmd.flags =
 		    c->has_revision ? CMD_F_OLD_REVISION : CMD_F_OLD_VERSION;
@@ -265,8 +267,7 @@ static int add_step(
 		    r, TALLY_EINVAL, "argument \"value\" is missing");
 	} else if (s->op == STEP_BUMP) {
 		cmd.type = CMD_BUMP;
-		cmd.value = tally_bytes(NULL, 0);
-		if (!args_parse_i64(s->value, &cmd.number))
+		if (!args_parse_i64(s->value, &cmd.bump.increment))
 			return request_fail(r, TALLY_EINVAL,
 			    "\"value\" must be a signed 64-bit integer");
 	}
@@ -330,8 +331,7 @@ static int on_txn_done(struct request *r, const struct cmd_result *result)
 int handle_txn(struct request *r, const struct txn_args *a)
 {
 	const struct txn_compare_args *compare = a->compare.items;
-	struct cmd cmd = {
-	    .type = CMD_TXN, .flags = a->has_otherwise ? CMD_F_HAS_ELSE : 0};
+	struct cmd cmd = {.type = CMD_TXN, .txn.has_else = a->has_otherwise};
 	struct tally_buf ops;
 	int err = 0;
 
@@ -344,7 +344,7 @@ int handle_txn(struct request *r, const struct txn_args *a)
 		err = add_branch(r, "then", a->then, &ops);
 	if (!err)
 		err = add_branch(r, "else", a->otherwise, &ops);
-	cmd.value = tally_buf_bytes(&ops);
+	cmd.txn.steps = tally_buf_bytes(&ops);
 	if (!err)
 		err = ops.err ? ops.err : propose(r, &cmd, on_txn_done);
 	tally_buf_fini(&ops);

@@ -147,21 +147,21 @@ int handle_fs_xattr_get(struct request *r, const struct fs_xattr_get_args *a)
 	return reply_send(r, 200, REPLY_RAW);
 }
 
-/* Set the time to live, or clear it if cmd removes the attribute. */
-static int change_ttl(struct request *r, const struct cmd *xattr)
+/* Set the time to live, or clear it if the attribute is removed. */
+static int change_ttl(struct request *r, const struct cmd_xattr *xattr)
 {
-	struct cmd cmd = {.type = CMD_SETATTR, .mask = CMD_M_TTL};
+	struct cmd cmd = {.type = CMD_SETATTR, .setattr.mask = CMD_M_TTL};
 	uint64_t ttl_s = 0;
 
-	if (!(xattr->flags & CMD_F_REMOVE) &&
+	if (!xattr->removes &&
 	    (xattr->value.len > TTL_DIGITS_MAX ||
 		!tally_duration_parse(xattr->value, TALLY_DURATION_S, &ttl_s)))
 		return request_fail(r, TALLY_EINVAL,
 		    COMPUTED_PREFIX "ttl must be a number of seconds, or a "
 				    "duration such as 30d");
-	if (xattr->flags & (CMD_F_CREATE_ONLY | CMD_F_REPLACE_ONLY))
+	if (xattr->create_only || xattr->replace_only)
 		return request_reject(r,
-		    xattr->flags & CMD_F_CREATE_ONLY ? "create" : "replace",
+		    xattr->create_only ? "create" : "replace",
 		    "stored attributes");
 	cmd.ttl_ms = ttl_to_ms(ttl_s);
 	return propose_on_target(r, &cmd, reply_result_attr);
@@ -169,7 +169,7 @@ static int change_ttl(struct request *r, const struct cmd *xattr)
 
 static int change(struct request *r, struct cmd *cmd)
 {
-	const struct tally_bytes name = cmd->key2;
+	const struct tally_bytes name = cmd->xattr.name;
 
 	if (name.len > TALLY_XATTR_NAME_MAX)
 		return request_fail(r, TALLY_ETOOBIG,
@@ -182,7 +182,7 @@ static int change(struct request *r, struct cmd *cmd)
 		return request_fail(
 		    r, TALLY_EINVAL, "\"name\" is not a valid attribute name");
 	if (find_computed(name) == XATTR_TTL)
-		return change_ttl(r, cmd);
+		return change_ttl(r, &cmd->xattr);
 	if (is_computed(name))
 		return request_fail(r, TALLY_EPERM,
 		    "attribute %.*s is read-only", (int)name.len,
@@ -193,10 +193,10 @@ static int change(struct request *r, struct cmd *cmd)
 int handle_fs_xattr_set(struct request *r, const struct fs_xattr_set_args *a)
 {
 	struct cmd cmd = {.type = CMD_SETXATTR,
-	    .flags = (a->create ? (uint32_t)CMD_F_CREATE_ONLY : 0) |
-		     (a->replace ? (uint32_t)CMD_F_REPLACE_ONLY : 0),
-	    .key2 = a->name,
-	    .value = a->value};
+	    .xattr = {.name = a->name,
+		.value = a->value,
+		.create_only = a->create,
+		.replace_only = a->replace}};
 
 	return change(r, &cmd);
 }
@@ -205,7 +205,7 @@ int handle_fs_xattr_delete(
     struct request *r, const struct fs_xattr_delete_args *a)
 {
 	struct cmd cmd = {
-	    .type = CMD_SETXATTR, .flags = CMD_F_REMOVE, .key2 = a->name};
+	    .type = CMD_SETXATTR, .xattr = {.name = a->name, .removes = true}};
 
 	return change(r, &cmd);
 }

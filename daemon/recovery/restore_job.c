@@ -140,21 +140,16 @@ static int begin(struct restore_job *j)
 static int create_tenant(struct restore_job *j, struct tally_bytes name,
     const struct fsm_tenant *tenant)
 {
-	uint8_t limits[QUOTAS][9];
+	struct cmd cmd = {.type = CMD_TENANT_CREATE,
+	    .space = TALLY_SPACE_AUTH,
+	    .tenant = name,
+	    .caller = j->order->caller,
+	    .limits.mask = (1 << QUOTAS) - 1};
 	struct cmd_result result;
 	int err;
 
-	for (unsigned i = 0; i < QUOTAS; i++) {
-		limits[i][0] = (uint8_t)i;
-		put_le64(limits[i] + 1, tenant->max[i]);
-	}
-	err = job_execute(j->job,
-	    &(struct cmd){.type = CMD_TENANT_CREATE,
-		.space = TALLY_SPACE_AUTH,
-		.tenant = name,
-		.value = tally_bytes(limits, sizeof(limits)),
-		.caller = j->order->caller},
-	    true, &result, j->msg);
+	memcpy(cmd.limits.max, tenant->max, sizeof(cmd.limits.max));
+	err = job_execute(j->job, &cmd, true, &result, j->msg);
 	cmd_result_fini(&result);
 	if (err == TALLY_EQUOTA)
 		return tally_fail(

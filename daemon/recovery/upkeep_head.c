@@ -349,11 +349,11 @@ static void propose(struct upkeep *u)
 	const size_t count = changed_rows(u, rows);
 	struct cmd cmd = {.type = CMD_HEADS,
 	    .space = TALLY_SPACE_KEYS,
-	    .lock_owner = u->node.ready ? find_removed(u) : 0};
+	    .heads.removed_node = u->node.ready ? find_removed(u) : 0};
 	struct heads *s = &u->heads;
 	struct tally_buf known, stored;
 
-	if (!count && !cmd.lock_owner)
+	if (!count && !cmd.heads.removed_node)
 		return;
 	tally_buf_init(&known, CMD_ENTRY_MAX);
 	tally_buf_init(&stored, CMD_ENTRY_MAX);
@@ -361,8 +361,8 @@ static void propose(struct upkeep *u)
 		head_encode(&rows[i]->known, &known);
 		head_encode(&rows[i]->stored, &stored);
 	}
-	cmd.value = tally_buf_bytes(&known);
-	cmd.old = tally_buf_bytes(&stored);
+	cmd.heads.rows = tally_buf_bytes(&known);
+	cmd.heads.expected = tally_buf_bytes(&stored);
 	s->proposal =
 	    (struct proposal){.on_done = on_proposed, .is_awaited = true};
 	s->proposed_ms = u->now_ms;

@@ -64,8 +64,8 @@ void key_use_record(struct host *h, const struct stored_key *key)
 		.space = TALLY_SPACE_AUTH,
 		.tenant = tally_bytes_str(KEY_STORE_TENANT),
 		.key = key_name(key->id, &name),
-		.key2 = tally_bytes_str(KEY_XATTR_USED),
-		.value = tally_bytes(value, sizeof(value))},
+		.xattr.name = tally_bytes_str(KEY_XATTR_USED),
+		.xattr.value = tally_bytes(value, sizeof(value))},
 	    &u->proposal);
 }
 

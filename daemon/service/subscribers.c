@@ -61,7 +61,7 @@ static struct cmd count_command(const struct count *c)
 	    .key = tally_bytes_str(c->key),
 	    .max_size = sizeof(uint64_t),
 	    .ttl_ms = COUNT_TTL_MS,
-	    .size = c->current};
+	    .slots.count = c->current};
 }
 
 void subscribers_add(struct host *h, struct tally_bytes tenant, int delta)
@@ -80,7 +80,7 @@ void subscribers_claim(
 	c->reported = COUNT_UNKNOWN; /* report again, whatever the outcome */
 	c->is_limited = true;
 	*out = count_command(c);
-	out->limit_entries = limit;
+	out->slots.limit = limit;
 }
 
 int subscribers_total(

@@ -48,7 +48,7 @@ static struct cmd_effect estimate_txn(const struct cmd *op)
 	struct cmd_txn txn;
 	struct cmd step;
 
-	if (cmd_txn_decode(op->value, &txn))
+	if (cmd_txn_decode(op->txn.steps, &txn))
 		return branch[0];
 	for (uint32_t i = 0; txn.ops.left && !cmd_txn_next(&txn.ops, &step);
 	     i++) {
@@ -74,31 +74,37 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 	case CMD_PUBLISH:
 		return estimate_value(op, op->value.len);
 	case CMD_WRITE_AT:
-		return estimate_value(op, (uint64_t)op->number + op->value.len);
+		return estimate_value(
+		    op, (uint64_t)op->write_at.offset + op->value.len);
 	case CMD_TRUNCATE:
-		return estimate_value(op, op->size);
+		return estimate_value(op, op->truncate.size);
 	case CMD_SETATTR:
-		return estimate_value(op, op->mask & CMD_M_SIZE ? op->size : 0);
+		return estimate_value(
+		    op, op->setattr.mask & CMD_M_SIZE ? op->setattr.size : 0);
 	case CMD_BUMP:
 	case CMD_MKDIR:
 	case CMD_MKNOD:
 	case CMD_SYMLINK:
-	case CMD_SETXATTR:
 	case CMD_LOCK:
 	case CMD_SLOTS:
-		return estimate_entry(op->key, op->key2.len + op->value.len);
+		return estimate_entry(op->key, op->value.len);
+	case CMD_SETXATTR:
+		return estimate_entry(
+		    op->key, op->xattr.name.len + op->xattr.value.len);
 	case CMD_RENAME:
 	case CMD_LINK:
-		return estimate_entry(op->key2, 0);
+		return estimate_entry(op->to.key, 0);
 	case CMD_TXN:
 		return estimate_txn(op);
 	case CMD_DELETE:
 	case CMD_RMDIR:
 		return estimate_removals(1);
 	case CMD_EXPIRE:
+		return estimate_removals(op->expire.max_entries);
 	case CMD_CLEAR:
+		return estimate_removals(op->clear.max_entries);
 	case CMD_TENANT_DELETE:
-		return estimate_removals(op->number);
+		return estimate_removals(op->tenant_delete.max_records);
 	case CMD_HISTORY_LIMITS:
 	case CMD_HISTORY_TRIM:
 	case CMD_HISTORY_GAP:
@@ -113,8 +119,8 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 		    .writes = 4 * (op->value.len + EFFECT_PUT_BYTES)};
 	case CMD_CHUNKS:
 		return (struct cmd_effect){
-		    .writes =
-			(op->value.len / CMD_CHUNK_LEN + 1) * EFFECT_PUT_BYTES};
+		    .writes = (op->chunks.items.len / CMD_CHUNK_LEN + 1) *
+			      EFFECT_PUT_BYTES};
 	case CMD_ROLLOUT_REPORT:
 	case CMD_ROLLOUT_CONTROL:
 		return (struct cmd_effect){.writes = 8 * EFFECT_PUT_BYTES};

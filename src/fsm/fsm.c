@@ -134,7 +134,8 @@ static int fsm_op_event(
 		return err;
 	if (op->type == CMD_PUBLISH)
 		return fsm_op_publish(c, op, r);
-	if (op->type == CMD_SETATTR && !(op->mask & (CMD_M_SIZE | CMD_M_TTL)))
+	if (op->type == CMD_SETATTR &&
+	    !(op->setattr.mask & (CMD_M_SIZE | CMD_M_TTL)))
 		return fsm_op_setattr(c, op, r);
 	return op->type == CMD_DELETE ? fsm_delete_topic(c, op, r)
 				      : TALLY_ENOTSUP;
@@ -145,7 +146,7 @@ static int fsm_op_event(
 static bool fsm_blob_supports(const struct cmd *op)
 {
 	return cmd_has(op->type, CMD_T_BLOBS) &&
-	       !(op->type == CMD_SETATTR && op->mask & CMD_M_SIZE);
+	       !(op->type == CMD_SETATTR && op->setattr.mask & CMD_M_SIZE);
 }
 
 static int fsm_execute(
@@ -194,14 +195,14 @@ static int fsm_execute_at(
     struct fsm_ctx *c, struct cmd op, struct cmd_result *r)
 {
 	const struct query_scope s = fsm_query_scope(c);
-	uint8_t key[TALLY_PATH_MAX], key2[TALLY_PATH_MAX];
+	uint8_t key[TALLY_PATH_MAX], to[TALLY_PATH_MAX];
 	const bool is_bare = op.at && !op.key.len;
 	int err = query_resolve(c->txn, &s, op.at, key, &op.key);
 
 	if (!err && is_bare)
 		err = fsm_check_one_name(c, &op);
-	if (!err)
-		err = query_resolve(c->txn, &s, op.at2, key2, &op.key2);
+	if (!err && cmd_has(op.type, CMD_T_TARGET))
+		err = query_resolve(c->txn, &s, op.to.at, to, &op.to.key);
 	if (!err)
 		err = fsm_execute(c, &op, r);
 	if (err || !r || r->data.len || op.type == CMD_GET)
@@ -210,27 +211,27 @@ static int fsm_execute_at(
 	tally_buf_put(&r->data, op.key.p, op.key.len);
 	if (cmd_has(op.type, CMD_T_TARGET)) {
 		tally_buf_u8(&r->data, 0);
-		tally_buf_put(&r->data, op.key2.p, op.key2.len);
+		tally_buf_put(&r->data, op.to.key.p, op.to.key.len);
 	}
 	return r->data.err;
 }
 
 int fsm_op(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	return op->at || op->at2 ? fsm_execute_at(c, *op, r)
-				 : fsm_execute(c, op, r);
+	return cmd_is_relative(op) ? fsm_execute_at(c, *op, r)
+				   : fsm_execute(c, op, r);
 }
 
-/* Raise the log format to op->version. A node that does not support it must
- * stop here, since it cannot execute what follows. */
+/* Raise the log format to op->format.version. A node that does not support it
+ * must stop here, since it cannot execute what follows. */
 int fsm_op_format(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct store_state *st = store_state(c->txn);
 
-	if (op->version > cmd_version_max())
+	if (op->format.version > cmd_version_max())
 		return TALLY_EVERSION;
-	if (op->version > fsm_log_format(st))
-		st->log_format = (uint32_t)op->version;
+	if (op->format.version > fsm_log_format(st))
+		st->log_format = op->format.version;
 	r->number = fsm_log_format(st);
 	return 0;
 }
@@ -311,7 +312,7 @@ static bool fsm_ttl_is_too_short(const struct fsm_ctx *c, const struct cmd *op)
 		       cmd_has(op->type, CMD_T_IN_TXN) &&
 		       !(c->space == TALLY_SPACE_AUTH &&
 			   op->type == CMD_SETATTR);
-	if (cmd_txn_decode(op->value, &txn))
+	if (cmd_txn_decode(op->txn.steps, &txn))
 		return false;
 	while (txn.ops.left && !cmd_txn_next(&txn.ops, &step))
 		if (fsm_ttl_is_too_short(c, &step))

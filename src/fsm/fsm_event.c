@@ -164,9 +164,10 @@ static int event_trim(
 		if (err)
 			return err;
 		if (begin >= newest ||
-		    ((!op->limit_entries || t->events <= op->limit_entries) &&
-			(!op->limit_bytes ||
-			    t->end - begin <= op->limit_bytes)))
+		    ((!op->publish.max_events ||
+			 t->events <= op->publish.max_events) &&
+			(!op->publish.max_bytes ||
+			    t->end - begin <= op->publish.max_bytes)))
 			return 0;
 		err = event_drop(c, path, FSM_CHANGE_DELETE, t);
 		if (err)

@@ -65,8 +65,9 @@ int fsm_op_heads(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	int err;
 
 	(void)r;
-	if (op->value.len % HEAD_LEN || op->old.len != op->value.len ||
-	    op->value.len / HEAD_LEN > HEADS_MAX)
+	if (op->heads.rows.len % HEAD_LEN ||
+	    op->heads.expected.len != op->heads.rows.len ||
+	    op->heads.rows.len / HEAD_LEN > HEADS_MAX)
 		return TALLY_EINVAL;
 	err = query_heads(c->txn, &rows);
 	if (err)
@@ -74,10 +75,12 @@ int fsm_op_heads(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	tally_buf_reset(record);
 	tally_buf_u8(record, HEAD_VERSION);
 	tally_buf_put(record, rows.p, rows.len);
-	if (op->lock_owner && !record->err)
-		remove_node(record, op->lock_owner);
-	for (size_t at = 0; at < op->value.len && !record->err; at += HEAD_LEN)
-		replace_row(record, op->value.p + at, op->old.p + at);
+	if (op->heads.removed_node && !record->err)
+		remove_node(record, op->heads.removed_node);
+	for (size_t at = 0; at < op->heads.rows.len && !record->err;
+	     at += HEAD_LEN)
+		replace_row(
+		    record, op->heads.rows.p + at, op->heads.expected.p + at);
 	return record->err
 		   ? TALLY_ENOMEM
 		   : store_put(c->txn, STORE_USAGE, tally_bytes_str(HEADS_KEY),

@@ -55,17 +55,16 @@ static int hash_command(
 	op.max_size = op.default_ttl_ms = 0;
 	op.caller = (struct cmd_caller){
 	    .uid = op.caller.uid, .prefix = op.caller.prefix};
-	if (op.flags & CMD_F_PATCHES)
-		op.old.len = 0;
-	op.flags &= ~(uint32_t)CMD_F_PATCHES;
+	if (op.type == CMD_SET)
+		op.set.patches.len = 0;
 	if (op.type == CMD_PUBLISH)
-		op.ttl_ms = op.limit_bytes = op.limit_entries = 0;
+		op.ttl_ms = op.publish.max_bytes = op.publish.max_events = 0;
 	/* A relative point moves between attempts; op.old has its text. */
 	if (op.type == CMD_RESTORE || op.type == CMD_REVERT)
 		op.revision = op.start = op.end = 0;
 	if (op.type == CMD_TXN) {
-		err = cmd_txn_decode(op.value, &txn);
-		op.value.len -= txn.ops.left;
+		err = cmd_txn_decode(op.txn.steps, &txn);
+		op.txn.steps.len -= txn.ops.left;
 	}
 	tally_buf_reset(scratch);
 	cmd_encode(&op, scratch);

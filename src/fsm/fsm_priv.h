@@ -101,7 +101,7 @@ struct fsm_ctx {
 	struct fsm_retained retained;
 	struct tally_bytes moved_to; /* while an undo moves an entry back */
 	bool defers_links;           /* during an undo; see fsm_link.c */
-	struct tally_bytes patches; /* while a blob with CMD_F_PATCHES is set */
+	struct tally_bytes patches;  /* of the CMD_SET being executed */
 	enum tally_space space;
 	struct fsm_tenant tenant;
 	struct tally_bytes tenant_name;
@@ -390,13 +390,14 @@ int fsm_record_del(struct fsm_ctx *c, enum store_db db, struct tally_bytes key);
 /* Return a new fencing number. It is the state clock in nanoseconds, so it also
  * increases across a restore. */
 uint64_t fsm_fence(struct fsm_ctx *c);
-/* Load op's session. Returns TALLY_ESESSION if it has ended, or TALLY_EPERM if
- * it belongs to another user. */
+/* Load the session that s names. Returns TALLY_ESESSION if it has ended, or
+ * TALLY_EPERM if it belongs to another user. */
 int fsm_session_load(
-    struct fsm_ctx *c, const struct cmd *op, struct fsm_session *out);
-/* Check that op may open a session; fsm_session_new then opens it. */
-int fsm_session_check_new(struct fsm_ctx *c, const struct cmd *op);
-int fsm_session_new(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_id);
+    struct fsm_ctx *c, const struct cmd_session *s, struct fsm_session *out);
+/* Check that s may be opened; fsm_session_new then opens it. */
+int fsm_session_check_new(struct fsm_ctx *c, const struct cmd_session *s);
+int fsm_session_new(
+    struct fsm_ctx *c, const struct cmd_session *s, uint64_t *out_id);
 int fsm_session_adjust(
     struct fsm_ctx *c, uint64_t id, int64_t held, uint64_t grants);
 int fsm_session_count_change(struct fsm_ctx *c, uint64_t id);

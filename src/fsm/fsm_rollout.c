@@ -146,7 +146,7 @@ static bool turn_is_taken(struct work *w, const struct cmd *op)
 {
 	const struct rollout_turn *t = turn_find(w);
 
-	return t && t->instance != (uint32_t)op->number;
+	return t && t->instance != op->rollout_report.instance;
 }
 
 /* Renew or close a turn's session, which may belong to another tenant. */
@@ -159,7 +159,7 @@ static int turn_session(
 
 	w->c->tenant.id = get_be32(w->key + 1);
 	err = fsm_op_session(
-	    w->c, &(struct cmd){.type = type, .session = t->session}, &unused);
+	    w->c, &(struct cmd){.type = type, .lease.id = t->session}, &unused);
 	w->c->tenant.id = tenant;
 	return fsm_is_local(err) ? err : 0;
 }
@@ -179,8 +179,8 @@ static int turn_begin(
     struct work *w, const struct cmd *op, struct rollout_report *report)
 {
 	const struct cmd open = {.type = CMD_SESSION_OPEN,
-	    .ttl_ms = op->ttl_ms,
-	    .key2 = tally_bytes_str(report->host)};
+	    .lease.lease_ms = op->rollout_report.lease_ms,
+	    .lease.holder = tally_bytes_str(report->host)};
 	struct rollout *r = &w->rollout;
 	struct cmd_result session = {0};
 	uint32_t limit = report->limit;
@@ -201,7 +201,7 @@ static int turn_begin(
 		.version = report->candidate,
 		.since_ms = w->now_ms,
 		.limit = report->limit,
-		.instance = (uint32_t)op->number};
+		.instance = op->rollout_report.instance};
 	memcpy(r->turns[r->n_turns++].mirror, w->key + ROLLOUT_KEY_LEN,
 	    ROLLOUT_ID_LEN);
 	report->granted = report->candidate;
@@ -530,8 +530,9 @@ int fsm_op_rollout_report(
 	int64_t previous_ms = 0;
 	struct work *w = work_new(c);
 	struct rollout_report report;
-	int err = rollout_report_decode(op->value, &report) ? TALLY_EINVAL
-							    : work_open(w, op);
+	int err = rollout_report_decode(op->rollout_report.report, &report)
+		      ? TALLY_EINVAL
+		      : work_open(w, op);
 
 	if (!err)
 		err = report_admit(w, &report, &previous_ms);
@@ -563,22 +564,21 @@ int fsm_op_rollout_report(
 int fsm_op_rollout_control(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
+	const uint32_t verb = op->rollout_control.verb;
 	struct work *w = work_new(c);
 	struct rollout *rollout = &w->rollout;
-	int err = op->number < ROLLOUT_PAUSE || op->number > ROLLOUT_FORGET
-		      ? TALLY_EINVAL
-		      : work_open(w, op);
+	int err = verb > ROLLOUT_FORGET ? TALLY_EINVAL : work_open(w, op);
 
-	if (!err && !w->exists && op->number == ROLLOUT_PAUSE)
+	if (!err && !w->exists && verb == ROLLOUT_PAUSE)
 		err = check_tenant_count(w);
 	if (!err)
 		err = end_lost_turns(w);
 	r->has_number = !err;
-	if (!err && op->number == ROLLOUT_FORGET)
+	if (!err && verb == ROLLOUT_FORGET)
 		err = forget(w, r);
 	else
-		rollout->is_paused = op->number == ROLLOUT_PAUSE;
-	if (op->number == ROLLOUT_RESUME) {
+		rollout->is_paused = verb == ROLLOUT_PAUSE;
+	if (verb == ROLLOUT_RESUME) {
 		rollout->n_halts = rollout->losses = 0;
 		rollout->resumed_ms = MAX(w->now_ms, rollout->resumed_ms + 1);
 	}

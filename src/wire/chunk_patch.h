@@ -31,7 +31,7 @@ void chunk_patch_chain(struct tally_bytes extents, struct tally_buf *chain);
 int chunk_patch_apply_chain(
     struct tally_bytes chain, uint8_t *chunk) TALLY_MUST_CHECK;
 
-/* An item of a command with CMD_F_PATCHES. */
+/* An item of cmd_set.patches. */
 struct chunk_patch {
 	const uint8_t *hash; /* of the result */
 	const uint8_t *base;

@@ -17,8 +17,21 @@ static const struct {
 #undef X
 };
 
-/* Integers, and byte strings with a length prefix of 8, 16 or 32 bits. */
+enum {
+	CMD_TYPES = sizeof(cmd_types) / sizeof(cmd_types[0]),
+	PAYLOAD_BIT = 40, /* the presence bit of a payload's first field */
+	PAYLOAD_FIELDS_MAX = 16,
+};
+
+_Static_assert(
+    sizeof(struct cmd) == offsetof(struct cmd, payload) + CMD_PAYLOAD_SIZE,
+    "a payload exceeds CMD_PAYLOAD_SIZE");
+
+/* A boolean is only its presence bit. A byte string has a length prefix of 8,
+ * 16 or 32 bits. */
 enum field_type {
+	FIELD_NONE,
+	FIELD_BOOL,
 	FIELD_U32,
 	FIELD_U64,
 	FIELD_BYTES8,
@@ -26,67 +39,112 @@ enum field_type {
 	FIELD_BYTES32
 };
 
-/* The optional fields, in encoding order. Fields that share a presence bit are
- * encoded together if any of them is nonzero. */
-static const struct field {
-	unsigned bit;
-	enum field_type type;
-	size_t offset;
-} cmd_fields[] = {
-    {0, FIELD_U32, offsetof(struct cmd, uid)},
-    {0, FIELD_U32, offsetof(struct cmd, gid)},
-    {1, FIELD_U32, offsetof(struct cmd, mode)},
-    {2, FIELD_U32, offsetof(struct cmd, mask)},
-    {3, FIELD_U64, offsetof(struct cmd, ttl_ms)},
-    {4, FIELD_U64, offsetof(struct cmd, number)},
-    {5, FIELD_U64, offsetof(struct cmd, size)},
-    {6, FIELD_U64, offsetof(struct cmd, max_size)},
-    {7, FIELD_U64, offsetof(struct cmd, ino)},
-    {8, FIELD_U64, offsetof(struct cmd, revision)},
-    {9, FIELD_U64, offsetof(struct cmd, version)},
-    {10, FIELD_U64, offsetof(struct cmd, mtime_ns)},
-    {11, FIELD_U64, offsetof(struct cmd, limit_bytes)},
-    {11, FIELD_U64, offsetof(struct cmd, limit_entries)},
-    {12, FIELD_BYTES8, offsetof(struct cmd, tenant)},
-    {13, FIELD_BYTES8, offsetof(struct cmd, idem)},
-    {14, FIELD_BYTES16, offsetof(struct cmd, key)},
-    {15, FIELD_BYTES16, offsetof(struct cmd, key2)},
-    {16, FIELD_BYTES32, offsetof(struct cmd, value)},
-    {17, FIELD_BYTES32, offsetof(struct cmd, old)},
-    {18, FIELD_U64, offsetof(struct cmd, session)},
-    {19, FIELD_U64, offsetof(struct cmd, lock_owner)},
-    {20, FIELD_U64, offsetof(struct cmd, start)},
-    {20, FIELD_U64, offsetof(struct cmd, end)},
-    {21, FIELD_U64, offsetof(struct cmd, wait)},
-    {22, FIELD_U64, offsetof(struct cmd, parent)},
-    {22, FIELD_U64, offsetof(struct cmd, from_parent)},
-    {23, FIELD_U64, offsetof(struct cmd, default_ttl_ms)},
-    {24, FIELD_U64, offsetof(struct cmd, new_ino)},
-    {25, FIELD_U64, offsetof(struct cmd, at)},
-    {25, FIELD_U64, offsetof(struct cmd, at2)},
-    {26, FIELD_U32, offsetof(struct cmd, caller.flags)},
-    {26, FIELD_U32, offsetof(struct cmd, caller.uid)},
-    {26, FIELD_U32, offsetof(struct cmd, caller.gid)},
-    {26, FIELD_BYTES16, offsetof(struct cmd, caller.groups)},
-    {26, FIELD_BYTES16, offsetof(struct cmd, caller.prefix)},
-    {27, FIELD_U64, offsetof(struct cmd, fence.session)},
-    {27, FIELD_U64, offsetof(struct cmd, fence.ino)},
-    {27, FIELD_U64, offsetof(struct cmd, fence.number)},
-    {28, FIELD_U32, offsetof(struct cmd, kind)},
-    {28, FIELD_U64, offsetof(struct cmd, rdev)},
-    {29, FIELD_BYTES8, offsetof(struct cmd, caller.key_id)},
-    {30, FIELD_BYTES8, offsetof(struct cmd, caller.tenant)},
-    {31, FIELD_U32, offsetof(struct cmd, caller.author_uid)},
-    {31, FIELD_BYTES8, offsetof(struct cmd, caller.name)},
-    {31, FIELD_BYTES8, offsetof(struct cmd, caller.node)},
-    {32, FIELD_BYTES8, offsetof(struct cmd, caller.alias_id)},
-    {32, FIELD_U64, offsetof(struct cmd, caller.alias_revision)},
+/* A member of struct cmd. It is encoded only if it is not zero or empty. */
+struct field {
+	uint8_t type; /* enum field_type */
+	uint16_t offset;
+	uint16_t traits; /* a command needs one of these, if any, to have it */
 };
 
-enum {
-	CMD_TYPES = sizeof(cmd_types) / sizeof(cmd_types[0]),
-	CMD_FIELDS = sizeof(cmd_fields) / sizeof(cmd_fields[0]),
+/* clang-format off */
+#define TYPE_OF(member) _Generic(((struct cmd *)0)->member, \
+	bool: FIELD_BOOL, uint32_t: FIELD_U32, uint64_t: FIELD_U64, \
+	int64_t: FIELD_U64, struct tally_bytes: FIELD_BYTES32)
+#define ROW(type, member, traits) {type, offsetof(struct cmd, member), traits}
+#define SHARED(member, traits) ROW(TYPE_OF(member), member, traits)
+#define F(member) SHARED(member, 0)
+#define F8(member) ROW(FIELD_BYTES8, member, 0)
+#define F16(member) ROW(FIELD_BYTES16, member, 0)
+
+/* In both tables, the position of a field determines its presence bit and the
+ * order of encoding, so new fields go at the end. */
+static const struct field cmd_shared[] = {
+	F8(tenant), F8(idem),
+	F(caller.flags), F(caller.uid), F(caller.gid), F16(caller.groups),
+	F16(caller.prefix), F8(caller.key_id), F8(caller.alias_id),
+	F(caller.alias_revision), F8(caller.tenant), F(caller.author_uid),
+	F8(caller.name), F8(caller.node),
+	F(fence.session), F(fence.ino), F(fence.number),
+	ROW(FIELD_BYTES16, key, CMD_T_PATH | CMD_T_SCOPE),
+	SHARED(at, CMD_T_PATH), SHARED(ino, CMD_T_PATH),
+	SHARED(parent, CMD_T_PATH), SHARED(revision, CMD_T_PATH),
+	SHARED(version, CMD_T_PATH), SHARED(old, CMD_T_PATH),
+	SHARED(uid, CMD_T_ATTRS), SHARED(gid, CMD_T_ATTRS),
+	SHARED(mode, CMD_T_ATTRS), SHARED(ttl_ms, CMD_T_ATTRS),
+	SHARED(default_ttl_ms, CMD_T_ATTRS), SHARED(max_size, CMD_T_ATTRS),
+	SHARED(value, CMD_T_CONTENTS), SHARED(new_ino, CMD_T_CONTENTS),
 };
+
+#define TARGET F16(to.key), F(to.at), F(to.parent)
+#define LOCK F(lock.session.id), F(lock.session.uid), F(lock.owner), \
+	F(lock.is_posix), F(lock.start), F(lock.end), F(lock.wait)
+#define LIMITS F(limits.mask), F(limits.max[0]), F(limits.max[1]), \
+	F(limits.max[2]), F(limits.max[3]), F(limits.max[4]), \
+	F(limits.max[5]), F(limits.max[6])
+_Static_assert(QUOTAS == 7, "LIMITS must list every quota");
+#define UNDO F16(key), F16(key2), F(value), F(old), F(revision), F(version), \
+	F(uid), F(gid), F(number), F(size), F(mtime_ns), F(session), \
+	F(lock_owner), F(start), F(end)
+
+static const struct field cmd_payloads[CMD_TYPES][PAYLOAD_FIELDS_MAX] = {
+	[CMD_SET] = {F(set.keeps_ttl), F(set.in_place), F(set.patches)},
+	[CMD_DELETE] = {F(unlink.keeps_parents)},
+	[CMD_BUMP] = {F(bump.increment)},
+	[CMD_WRITE_AT] = {F(write_at.offset)},
+	[CMD_TRUNCATE] = {F(truncate.size)},
+	[CMD_MKDIR] = {F(mkdir.may_exist)},
+	[CMD_MKNOD] = {F(mknod.kind), F(mknod.rdev)},
+	[CMD_RENAME] = {TARGET, F(to.no_replace), F(to.is_exchange)},
+	[CMD_LINK] = {TARGET},
+	[CMD_SETATTR] = {F(setattr.mask), F(setattr.size), F(setattr.mtime_ns),
+	    F(setattr.atime_ns)},
+	[CMD_SETXATTR] = {F16(xattr.name), F(xattr.value), F(xattr.create_only),
+	    F(xattr.replace_only), F(xattr.removes)},
+	[CMD_COMPARE] = {F(compare.must_be_missing)},
+	[CMD_TXN] = {F(txn.steps), F(txn.has_else)},
+	[CMD_PUBLISH] = {F(publish.max_events), F(publish.max_bytes)},
+	[CMD_CHUNKS] = {F(chunks.items), F(chunks.grace_ms),
+	    F(chunks.blob_size), F(chunks.must_be_indexed),
+	    F(chunks.is_rebuilt)},
+	[CMD_EXPIRE] = {F(expire.max_entries), F(expire.cache_bytes)},
+	[CMD_SESSION_OPEN] = {F(lease.uid), F(lease.lease_ms),
+	    F16(lease.holder)},
+	[CMD_SESSION_RENEW] = {F(lease.id), F(lease.uid),
+	    F(lease.min_changes)},
+	[CMD_SESSION_CLOSE] = {F(lease.id), F(lease.uid)},
+	[CMD_SESSION_EXPIRE] = {F(lease.id), F(lease.renewals)},
+	[CMD_LOCK] = {LOCK, F(lock.is_shared), F(lock.pid), F(lock.reclaim),
+	    F(lock.session.lease_ms), F16(lock.session.holder)},
+	[CMD_UNLOCK] = {LOCK},
+	[CMD_LIMITS] = {LIMITS, F(limits.revokes)},
+	[CMD_TENANT_CREATE] = {LIMITS},
+	[CMD_SLOTS] = {F(slots.count), F(slots.limit)},
+	[CMD_CLEAR] = {F(clear.max_entries)},
+	[CMD_TENANT_DELETE] = {F(tenant_delete.created),
+	    F(tenant_delete.max_records)},
+	[CMD_HISTORY_LIMITS] = {F(history_limits.sets_age),
+	    F(history_limits.sets_bytes), F(history_limits.max_age_s),
+	    F(history_limits.max_bytes)},
+	[CMD_HISTORY_GAP] = {F(history_gap.action)},
+	[CMD_HISTORY_TRIM] = {UNDO},
+	[CMD_RESTORE] = {UNDO},
+	[CMD_REVERT] = {UNDO},
+	[CMD_RESTORE_BEGIN] = {UNDO},
+	[CMD_RESTORE_STAGE] = {UNDO},
+	[CMD_RESTORE_COMMIT] = {UNDO},
+	[CMD_RESTORE_DISCARD] = {UNDO},
+	[CMD_TREE_STAGE] = {UNDO},
+	[CMD_TREE_COMMIT] = {UNDO},
+	[CMD_TREE_DISCARD] = {UNDO},
+	[CMD_ROLLOUT_REPORT] = {F(rollout_report.report),
+	    F(rollout_report.instance), F(rollout_report.lease_ms)},
+	[CMD_ROLLOUT_CONTROL] = {F(rollout_control.verb)},
+	[CMD_HEADS] = {F(heads.rows), F(heads.expected), F(heads.removed_node)},
+	[CMD_FORMAT] = {F(format.version)},
+};
+/* clang-format on */
+
+enum { SHARED_FIELDS = sizeof(cmd_shared) / sizeof(cmd_shared[0]) };
 
 /* The year 2116. The bound prevents overflow when a duration is added. */
 static const int64_t CMD_TIME_MAX_NS = (int64_t)1 << 62;
@@ -101,12 +159,12 @@ bool cmd_has(enum cmd_type type, unsigned traits)
 	return cmd_types[type].traits & traits;
 }
 
-static bool cmd_txn_grows(struct tally_bytes value)
+static bool cmd_txn_grows(struct tally_bytes steps)
 {
 	struct cmd_txn txn;
 	struct cmd op;
 
-	if (cmd_txn_decode(value, &txn))
+	if (cmd_txn_decode(steps, &txn))
 		return true;
 	while (txn.ops.left)
 		if (cmd_txn_next(&txn.ops, &op) || cmd_grows(&op) ||
@@ -126,19 +184,52 @@ bool cmd_caller_in_group(const struct cmd_caller *caller, uint32_t gid)
 bool cmd_grows(const struct cmd *c)
 {
 	if (c->type == CMD_TXN)
-		return cmd_txn_grows(c->value);
+		return cmd_txn_grows(c->txn.steps);
 	if (c->type == CMD_TRUNCATE)
-		return c->size > 0;
-	if (c->type ==
-	    CMD_SETATTR) /* the access time is an extended attribute */
-		return c->value.len || (c->mask & CMD_M_SIZE && c->size > 0);
+		return c->truncate.size > 0;
+	/* The access time is stored as an extended attribute. */
+	if (c->type == CMD_SETATTR)
+		return c->setattr.mask & CMD_M_ATIME ||
+		       (c->setattr.mask & CMD_M_SIZE && c->setattr.size > 0);
+	if (c->type == CMD_SETXATTR)
+		return !c->xattr.removes;
 	return cmd_has(c->type, CMD_T_GROWS) && !(c->flags & CMD_F_REMOVE);
+}
+
+bool cmd_is_relative(const struct cmd *c)
+{
+	return c->at || (cmd_has(c->type, CMD_T_TARGET) && c->to.at);
+}
+
+struct cmd cmd_as(const struct cmd *c, enum cmd_type type)
+{
+	struct cmd out = *c;
+
+	out.type = type;
+	memset(out.payload, 0, sizeof(out.payload));
+	return out;
+}
+
+/* Return the field with this presence bit, or NULL if the type has none. */
+static const struct field *field_find(enum cmd_type type, unsigned bit)
+{
+	const struct field *f;
+
+	if (bit < SHARED_FIELDS)
+		f = &cmd_shared[bit];
+	else if (bit >= PAYLOAD_BIT && bit < PAYLOAD_BIT + PAYLOAD_FIELDS_MAX)
+		f = &cmd_payloads[type][bit - PAYLOAD_BIT];
+	else
+		return NULL;
+	return f->type && (!f->traits || cmd_has(type, f->traits)) ? f : NULL;
 }
 
 static bool field_is_set(const struct field *f, const struct cmd *c)
 {
 	const void *p = (const char *)c + f->offset;
 
+	if (f->type == FIELD_BOOL)
+		return *(const bool *)p;
 	if (f->type == FIELD_U32)
 		return *(const uint32_t *)p != 0;
 	if (f->type == FIELD_U64)
@@ -152,6 +243,8 @@ static void field_encode(
 	const void *p = (const char *)c + f->offset;
 	struct tally_bytes bytes;
 
+	if (f->type == FIELD_BOOL)
+		return;
 	if (f->type == FIELD_U32) {
 		tally_buf_le32(out, *(const uint32_t *)p);
 		return;
@@ -179,6 +272,9 @@ static void field_decode(
 	void *p = (char *)c + f->offset;
 
 	switch (f->type) {
+	case FIELD_BOOL:
+		*(bool *)p = true;
+		break;
 	case FIELD_U32:
 		*(uint32_t *)p = rd_le32(r);
 		break;
@@ -197,14 +293,47 @@ static void field_decode(
 	}
 }
 
+/* Return the presence bits of c. */
 static uint64_t cmd_present(const struct cmd *c)
 {
+	const struct field *payload = cmd_payloads[c->type];
 	uint64_t present = 0;
 
-	for (size_t i = 0; i < CMD_FIELDS; i++)
-		if (field_is_set(&cmd_fields[i], c))
-			present |= UINT64_C(1) << cmd_fields[i].bit;
+	for (unsigned i = 0; i < SHARED_FIELDS; i++)
+		if (field_is_set(&cmd_shared[i], c) && field_find(c->type, i))
+			present |= UINT64_C(1) << i;
+	for (unsigned i = 0; i < PAYLOAD_FIELDS_MAX && payload[i].type; i++)
+		if (field_is_set(&payload[i], c))
+			present |= UINT64_C(1) << (PAYLOAD_BIT + i);
 	return present;
+}
+
+/* Clear the lowest of the bits, which are not 0, and return its field. */
+static const struct field *field_next(enum cmd_type type, uint64_t *bits)
+{
+	const unsigned bit = (unsigned)__builtin_ctzll(*bits);
+
+	*bits &= *bits - 1;
+	return field_find(type, bit);
+}
+
+static uint32_t flags_allowed(enum cmd_type type)
+{
+	return cmd_has(type, CMD_T_PATH) ? CMD_F_ALL : CMD_F_REMOVE;
+}
+
+size_t cmd_data_len(const struct cmd *c)
+{
+	size_t len = 0;
+
+	for (uint64_t present = cmd_present(c); present;) {
+		const struct field *f = field_next(c->type, &present);
+		const void *p = (const char *)c + f->offset;
+
+		if (f->type == FIELD_BYTES32)
+			len += ((const struct tally_bytes *)p)->len;
+	}
+	return len;
 }
 
 void cmd_encode(const struct cmd *c, struct tally_buf *out)
@@ -215,12 +344,10 @@ void cmd_encode(const struct cmd *c, struct tally_buf *out)
 	tally_buf_le32(out, 0); /* length, filled in below */
 	tally_buf_u8(out, (uint8_t)c->type);
 	tally_buf_u8(out, c->space);
-	tally_buf_le16(out, (uint16_t)(present >> 32));
-	tally_buf_le32(out, c->flags);
-	tally_buf_le32(out, (uint32_t)present);
-	for (size_t i = 0; i < CMD_FIELDS; i++)
-		if (present & UINT64_C(1) << cmd_fields[i].bit)
-			field_encode(&cmd_fields[i], c, out);
+	tally_buf_le16(out, (uint16_t)(c->flags & flags_allowed(c->type)));
+	tally_buf_le64(out, present);
+	while (present)
+		field_encode(field_next(c->type, &present), c, out);
 	if (!out->err)
 		put_le32(out->p + start, (uint32_t)(out->len - start));
 }
@@ -242,23 +369,28 @@ int cmd_decode(struct tally_reader *r, struct cmd *out)
 	op = tally_reader(op.p, len - 4);
 	type = rd_u8(&op);
 	c.space = rd_u8(&op);
-	present = (uint64_t)rd_le16(&op) << 32;
-	c.flags = rd_le32(&op);
-	present |= rd_le32(&op);
-	if (type >= CMD_TYPES || c.flags > CMD_F_ALL ||
-	    present >> cmd_fields[CMD_FIELDS - 1].bit > 1)
-		return TALLY_EVERSION;
+	c.flags = rd_le16(&op);
+	present = rd_le64(&op);
 	if (type < CMD_SET)
 		return TALLY_ECORRUPT;
-	if (!cmd_types[type].name) /* not every number is assigned */
+	/* Not every number is assigned. */
+	if (type >= CMD_TYPES || !cmd_types[type].name)
 		return TALLY_EVERSION;
 	c.type = (enum cmd_type)type;
-	for (size_t i = 0; i < CMD_FIELDS; i++)
-		if (present & UINT64_C(1) << cmd_fields[i].bit)
-			field_decode(&cmd_fields[i], &op, &c);
-	if (op.bad || op.left || cmd_present(&c) != present)
-		return TALLY_ECORRUPT; /* zero fields must be omitted */
-	if (c.mask > CMD_M_ALL || c.caller.flags > CMD_CALLER_ALL)
+	while (present) {
+		const struct field *f = field_next(c.type, &present);
+
+		if (!f)
+			return TALLY_EVERSION;
+		field_decode(f, &op, &c);
+		if (!field_is_set(f, &c)) /* each command has one encoding */
+			return TALLY_ECORRUPT;
+	}
+	if (op.bad || op.left)
+		return TALLY_ECORRUPT;
+	if (c.flags & ~flags_allowed(c.type) ||
+	    c.caller.flags > CMD_CALLER_ALL ||
+	    (c.type == CMD_SETATTR && c.setattr.mask > CMD_M_ALL))
 		return TALLY_EVERSION;
 	*out = c;
 	return 0;

@@ -11,12 +11,13 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "wire/attr.h"
+#include "wire/cmd_payload.h"
 #include "wire/quota.h"
 
 enum {
 	/* The oldest supported log format, in which every log begins. See also
 	 * cmd_version_max. */
-	CMD_VERSION = 10,
+	CMD_VERSION = 11,
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
 	CMD_ENTRY_HEAD_LEN = 40,
@@ -38,29 +39,32 @@ enum {
 
 /* Properties of a command type, declared in cmd_table.h. */
 enum cmd_trait {
-	CMD_T_PATH = 1 << 0,          /* key is a path */
-	CMD_T_EMPTY_PATH = 1 << 1,    /* the path may be empty */
-	CMD_T_IN_TXN = 1 << 2,        /* allowed in a transaction */
-	CMD_T_BLOBS = 1 << 3,         /* allowed in the blob namespace */
-	CMD_T_GROWS = 1 << 4,         /* may need space; see cmd_grows */
-	CMD_T_NO_TENANT = 1 << 5,     /* applies to all tenants */
-	CMD_T_SESSION = 1 << 6,       /* manages a lock session */
-	CMD_T_IF_MATCH = 1 << 7,      /* honors CMD_F_IF_MATCH */
-	CMD_T_IF_NONE_MATCH = 1 << 8, /* honors CMD_F_CREATE_ONLY */
-	CMD_T_TARGET = 1 << 13,       /* key2 is the path of a new name */
+	/* Which of the shared members of struct cmd it has. */
+	CMD_T_PATH = 1 << 0,     /* key, at and preconditions, of one entry */
+	CMD_T_SCOPE = 1 << 1,    /* key alone, for everything at or below it */
+	CMD_T_ATTRS = 1 << 2,    /* attributes, and the configuration */
+	CMD_T_CONTENTS = 1 << 3, /* value and new_ino */
+	CMD_T_TARGET = 1 << 4,   /* its payload is a struct cmd_target */
+
+	CMD_T_EMPTY_PATH = 1 << 5, /* with CMD_T_PATH: key may be empty */
+	CMD_T_IN_TXN = 1 << 6,     /* allowed in a transaction */
+	CMD_T_BLOBS = 1 << 7,      /* allowed in the blob namespace */
+	CMD_T_GROWS = 1 << 8,      /* may need space; see cmd_grows */
+	CMD_T_NO_TENANT = 1 << 9,  /* applies to all tenants */
 
 	/* What it does to the entry, for permission checks. */
-	CMD_T_READS = 1 << 9,
-	CMD_T_WRITES = 1 << 10,
-	CMD_T_CREATES = 1 << 11,
-	CMD_T_REMOVES = 1 << 12,
+	CMD_T_READS = 1 << 10,
+	CMD_T_WRITES = 1 << 11,
+	CMD_T_CREATES = 1 << 12,
+	CMD_T_REMOVES = 1 << 13,
 
 	/* Common combinations. */
-	CMD_T_VALUE = CMD_T_PATH | CMD_T_IN_TXN | CMD_T_GROWS | CMD_T_IF_MATCH |
+	CMD_T_VALUE = CMD_T_PATH | CMD_T_ATTRS | CMD_T_IN_TXN | CMD_T_GROWS |
 		      CMD_T_WRITES | CMD_T_CREATES,
-	CMD_T_ENTRY = CMD_T_PATH | CMD_T_IN_TXN | CMD_T_BLOBS | CMD_T_IF_MATCH,
-	CMD_T_NEW_ENTRY = CMD_T_PATH | CMD_T_IN_TXN | CMD_T_BLOBS |
-			  CMD_T_GROWS | CMD_T_IF_NONE_MATCH | CMD_T_CREATES,
+	CMD_T_ENTRY = CMD_T_PATH | CMD_T_IN_TXN | CMD_T_BLOBS,
+	CMD_T_NEW_ENTRY =
+	    CMD_T_ENTRY | CMD_T_ATTRS | CMD_T_GROWS | CMD_T_CREATES,
+	CMD_T_NEW_NAME = CMD_T_ENTRY | CMD_T_ATTRS | CMD_T_GROWS | CMD_T_TARGET,
 };
 
 enum cmd_type {
@@ -69,6 +73,7 @@ enum cmd_type {
 #undef X
 };
 
+/* The preconditions that a command sets for its entry. */
 enum cmd_flags {
 	CMD_F_CREATE_ONLY = 1 << 0,  /* TALLY_EEXIST if the entry exists */
 	CMD_F_MUST_EXIST = 1 << 1,   /* TALLY_ENOTFOUND if it does not */
@@ -77,42 +82,11 @@ enum cmd_flags {
 	CMD_F_OLD_REVISION = 1 << 4, /* revision must match */
 	CMD_F_OLD_VERSION = 1 << 5,  /* version must match */
 	CMD_F_IF_MATCH = 1 << 6,     /* as OLD_REVISION, but TALLY_EPRECOND */
-	CMD_F_KEEP_TTL = 1 << 7,     /* SET: preserve the expiry time */
-	CMD_F_NOREPLACE = 1 << 8,    /* RENAME: the target must not exist */
-	CMD_F_REPLACE_ONLY = 1 << 9, /* SETXATTR: TALLY_ENODATA if missing */
-	/* SETXATTR: remove the attribute. LIMITS: revoke all existing API keys
-	 * and subscriptions. TREE_STAGE, TREE_COMMIT: the items only remove. */
-	CMD_F_REMOVE = 1 << 10,
-	CMD_F_MISSING = 1 << 11,  /* COMPARE: the entry must not exist */
-	CMD_F_HAS_ELSE = 1 << 12, /* TXN: there is an else branch */
-	CMD_F_SHARED = 1 << 13,   /* LOCK: shared rather than exclusive */
-	CMD_F_POSIX = 1 << 14,    /* LOCK, UNLOCK: fcntl rather than flock */
-	/* LOCK: queue on conflict. UNLOCK: cancel only if still queued. */
-	CMD_F_WAIT = 1 << 15,
-	CMD_F_EXCHANGE = 1 << 16, /* RENAME: swap the two entries */
-	/* DELETE: do not prune emptied parents. MKDIR: succeed without a change
-	 * if the directory exists. */
-	CMD_F_KEEP_DIR = 1 << 17,
-	/* SET of a blob: old holds items of wire/chunk_patch.h for the history,
-	 * in which an idempotent retry may differ. CHUNKS: a revert has rebuilt
-	 * them, so no limit applies. */
-	CMD_F_PATCHES = 1 << 18,
-	CMD_F_IN_PLACE = 1 << 19, /* SET: keep the generation */
-	/* SET, DELETE: old may lack the final newline of the stored value, and
-	 * the new value then keeps it. */
-	CMD_F_IGNORE_NEWLINE = 1 << 20,
-	CMD_F_ALL = (1 << 21) - 1,
-};
-
-/* The attributes that SETATTR changes. */
-enum cmd_mask {
-	CMD_M_MODE = 1 << 0,
-	CMD_M_UID = 1 << 1,
-	CMD_M_GID = 1 << 2,
-	CMD_M_MTIME = 1 << 3,
-	CMD_M_SIZE = 1 << 4,
-	CMD_M_TTL = 1 << 5,
-	CMD_M_ALL = (1 << 6) - 1,
+	/* old may lack the final newline of the stored value. CMD_SET then
+	 * keeps that newline. */
+	CMD_F_IGNORE_NEWLINE = 1 << 7,
+	CMD_F_REMOVE = 1 << 15, /* TREE_STAGE, TREE_COMMIT: only removals */
+	CMD_F_ALL = (1 << 8) - 1,
 };
 
 enum cmd_caller_flags {
@@ -167,68 +141,93 @@ struct cmd_fence {
 	uint64_t number;  /* fencing number of the grant; 0 = any grant */
 };
 
-/* A decoded command. Byte strings point into the encoded input. Unused fields
- * are zero and are not encoded. Commands in a transaction take their tenant,
- * namespace, caller and fence from the transaction. */
+/* A command. After decoding, its byte strings point into the encoded input.
+ *
+ * The members before the union mean the same for every command that has them,
+ * which its traits determine. The others are zero after decoding, so any code
+ * may read them. Of the union, only the member for the command's type may be
+ * read: check the type first.
+ *
+ * Commands in a transaction take their tenant, namespace, caller and fence from
+ * the transaction. */
 struct cmd {
 	enum cmd_type type;
 	uint8_t space; /* enum tally_space */
-	uint32_t flags;
 	struct tally_bytes tenant;
 	struct tally_bytes idem; /* idempotency key */
 	struct cmd_caller caller;
 	struct cmd_fence fence;
 
-	struct tally_bytes key;
-	/* RENAME, LINK: target. SETXATTR: attribute. SESSION_OPEN: holder's
-	 * name. */
-	struct tally_bytes key2;
-	uint64_t at;  /* inode that key is relative to; 0 = the root */
-	uint64_t at2; /* RENAME, LINK: the same for key2 */
-	/* SYMLINK: target. TXN: see struct cmd_txn. SETATTR: le64 access time.
-	 * LIMITS: pairs of u8 enum quota and le64 limit. */
-	struct tally_bytes value;
-	/* BUMP: increment. WRITE_AT: offset. LOCK: process ID. EXPIRE, CLEAR:
-	 * maximum number of entries. */
-	int64_t number;
-	/* TRUNCATE, SETATTR: new size. SLOTS: subscribers. SESSION_RENEW: lower
-	 * bound of the session's changes. */
-	uint64_t size;
-	uint64_t limit_bytes;   /* LIMITS: quota; PUBLISH: retention */
-	uint64_t limit_entries; /* the same; SLOTS: cluster-wide limit */
+	/* CMD_T_PATH: the entry. CMD_T_SCOPE has only the key. */
+	struct tally_bytes key; /* a path */
+	uint64_t at; /* inode that key is relative to; 0 = the root */
 
-	/* Attributes of a new entry, or the new attributes for SETATTR. */
-	uint32_t mask;
+	/* CMD_T_PATH: what the entry is expected to be. A wrong inode number
+	 * gives TALLY_ESTALE, and 0 matches any. */
+	uint32_t flags; /* enum cmd_flags */
+	uint64_t ino;
+	uint64_t parent; /* inode number of its directory */
+	uint64_t revision;
+	uint64_t version;
+	struct tally_bytes old; /* its value, or the hash of that */
+
+	/* CMD_T_ATTRS: for the entries that the command creates, and for those
+	 * attributes of an existing one that it sets. */
 	uint32_t uid;
 	uint32_t gid;
 	uint32_t mode;
-	int64_t mtime_ns;
-	uint64_t ttl_ms;  /* from the log entry's time; 0 = default_ttl_ms */
-	uint64_t new_ino; /* from tally_ino_from_seed; 0 = allocate one */
-	uint32_t kind;    /* MKNOD: enum tally_kind */
-	uint64_t rdev;    /* MKNOD: device number */
+	uint64_t ttl_ms; /* from the log entry's time; 0 = default_ttl_ms */
 
-	/* Preconditions. A wrong inode number gives TALLY_ESTALE; 0 = any. */
-	uint64_t ino;
-	uint64_t parent;      /* directory of key, or of the target */
-	uint64_t from_parent; /* directory of a RENAME's source */
-	uint64_t revision;
-	uint64_t version;
-	struct tally_bytes old;
-
-	/* Sessions and locks. The restore commands use session for the ID of
-	 * the restore, and lock_owner for the node that performs it. HEADS
-	 * uses lock_owner for a node that has been removed. */
-	uint64_t session;
-	uint64_t lock_owner; /* distinguishes holders within a session */
-	uint64_t start;      /* first byte; 0 with end 0 = the whole file */
-	uint64_t end;        /* last byte */
-	uint64_t wait;       /* request number, chosen by the client */
-
-	/* Configuration of the proposing node. An idempotent retry may differ
-	 * in these. */
-	uint64_t max_size;       /* largest value allowed */
+	/* CMD_T_ATTRS: the configuration of the proposing node. An idempotent
+	 * retry may differ in these. */
 	uint64_t default_ttl_ms; /* 0 = never expires */
+	uint64_t max_size;       /* largest value allowed */
+
+	/* CMD_T_CONTENTS */
+	struct tally_bytes value; /* the bytes to write to the entry */
+	uint64_t new_ino; /* from tally_ino_from_seed; 0 = allocate one */
+
+	/* Of the commands for restores, trees and trimming the history. */
+	struct tally_bytes key2;
+	int64_t number;
+	uint64_t size;
+	int64_t mtime_ns;
+	uint64_t session;
+	uint64_t lock_owner;
+	uint64_t start;
+	uint64_t end;
+
+	union {
+		/* First, since an initializer clears only the first member. */
+		uint8_t payload[CMD_PAYLOAD_SIZE];
+		struct cmd_set set;
+		struct cmd_unlink unlink; /* CMD_DELETE */
+		struct cmd_bump bump;
+		struct cmd_write_at write_at;
+		struct cmd_truncate truncate;
+		struct cmd_mkdir mkdir;
+		struct cmd_mknod mknod;
+		struct cmd_target to; /* CMD_RENAME, CMD_LINK */
+		struct cmd_setattr setattr;
+		struct cmd_xattr xattr; /* CMD_SETXATTR */
+		struct cmd_compare compare;
+		struct cmd_transaction txn;
+		struct cmd_publish publish;
+		struct cmd_chunks chunks;
+		struct cmd_expire expire;
+		struct cmd_session lease; /* CMD_SESSION_* */
+		struct cmd_lock lock;     /* CMD_LOCK, CMD_UNLOCK */
+		struct cmd_limits limits; /* CMD_LIMITS, CMD_TENANT_CREATE */
+		struct cmd_slots slots;
+		struct cmd_clear clear;
+		struct cmd_tenant_delete tenant_delete;
+		struct cmd_history_limits history_limits;
+		struct cmd_history_gap history_gap;
+		struct cmd_rollout_report rollout_report;
+		struct cmd_rollout_control rollout_control;
+		struct cmd_heads heads;
+		struct cmd_format format;
+	};
 };
 
 /* Return the lower-case name of a command type. */
@@ -239,10 +238,20 @@ bool cmd_has(enum cmd_type type, unsigned traits);
  * full. A transaction is classified by its contents. */
 bool cmd_grows(const struct cmd *c);
 
-/* Append c to out. Failures are recorded in out->err. */
+/* Return true if a path of c is relative to an inode. */
+bool cmd_is_relative(const struct cmd *c);
+/* Return the total length of those byte strings of c that can be large: values
+ * and lists, but not paths and names. */
+size_t cmd_data_len(const struct cmd *c);
+/* Return the shared members of c as a command of another type, whose payload is
+ * zero. */
+struct cmd cmd_as(const struct cmd *c, enum cmd_type type);
+
+/* Append c to out, without the members that its type does not have. Failures
+ * are recorded in out->err. */
 void cmd_encode(const struct cmd *c, struct tally_buf *out);
 /* Consume one command from r. Returns 0, TALLY_ECORRUPT, or TALLY_EVERSION for
- * an unknown type, flag or field. */
+ * an unknown type, or a flag or field that this type does not have. */
 int cmd_decode(struct tally_reader *r, struct cmd *out);
 
 /* What a command does to a node, in bytes; see fsm/effect.h. */
@@ -290,7 +299,7 @@ void cmd_entry_put_budget(struct tally_buf *out, const struct cmd_budget *b);
 /* Decode the header. Returns 0, TALLY_EVERSION or TALLY_ECORRUPT. */
 int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out);
 
-/* The value of a CMD_TXN. */
+/* The decoded steps of a CMD_TXN. */
 struct cmd_txn {
 	uint32_t ncompare;
 	uint32_t nthen;
@@ -326,7 +335,7 @@ struct cmd_result {
 	uint64_t limit;         /* ... the limit ... */
 	enum quota limited;     /* ... and which quota it is */
 	/* Owned. GET: the value. TXN: encoded results. LOCK: le64 session and
-	 * inode number. Other commands with at or at2: the resolved key, and
+	 * inode number. If cmd_is_relative: the resolved key, and
 	 * with CMD_T_TARGET a NUL and the resolved target. */
 	struct tally_buf data;
 

@@ -242,10 +242,8 @@ enum history_sweep {
 	HISTORY_SWEEP_NAMES, /* also their contents under other names */
 };
 
-/* The number of a CMD_HISTORY_GAP. */
+/* What a CMD_HISTORY_GAP does. */
 enum history_action { HISTORY_PURGE, HISTORY_EXCLUDE, HISTORY_INCLUDE };
-/* The mask of a CMD_HISTORY_LIMITS. */
-enum { HISTORY_SET_AGE = 1 << 0, HISTORY_SET_BYTES = 1 << 1 };
 
 /* A path that has no history before a revision, with everything below it, among
  * both keys and blobs. A tenant's gaps are concatenated in one record. */

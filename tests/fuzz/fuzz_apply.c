@@ -60,21 +60,20 @@ static void fuzz_lock(struct tally_buf *b)
 	struct cmd op = {.type = CMD_SESSION_OPEN,
 	    .space = TALLY_SPACE_KEYS,
 	    .tenant = tally_bytes_str("default"),
-	    .ttl_ms = 15000};
+	    .lease.lease_ms = 15000};
 
 	cmd_encode(&op, b);
-	op.type = CMD_LOCK;
-	op.session = FUZZ_SESSION;
+	op = cmd_as(&op, CMD_LOCK);
+	op.lock.session.id = FUZZ_SESSION;
 	op.ino = 16;
 	cmd_encode(&op, b);
-	op.lock_owner = 1;
-	op.flags = CMD_F_WAIT;
-	op.wait = 1;
+	op.lock.owner = 1;
+	op.lock.wait = 1;
 	cmd_encode(&op, b);
-	op.lock_owner = 2;
-	op.flags |= CMD_F_POSIX;
+	op.lock.owner = 2;
+	op.lock.is_posix = true;
 	cmd_encode(&op, b);
-	op.lock_owner = 3;
+	op.lock.owner = 3;
 	cmd_encode(&op, b);
 }
 

@@ -40,7 +40,8 @@ static uint32_t fuzz_ops(struct tally_reader *r, uint32_t most)
 		if (cmd_decode(r, &op))
 			break;
 		fuzz_op(&op, start, (size_t)(r->p - start));
-		if (op.type == CMD_TXN && cmd_txn_decode(op.value, &t) == 0) {
+		if (op.type == CMD_TXN &&
+		    cmd_txn_decode(op.txn.steps, &t) == 0) {
 			struct tally_reader in = t.ops;
 
 			while (cmd_decode(&in, &op) == 0)

@@ -55,7 +55,7 @@ void tfsm_reopen(struct tfsm *f)
 
 struct cmd tfsm_op(enum cmd_type type, const char *key)
 {
-	return (struct cmd){
+	struct cmd op = {
 	    .type = type,
 	    .space = TALLY_SPACE_KEYS,
 	    .mode = 0644,
@@ -63,13 +63,20 @@ struct cmd tfsm_op(enum cmd_type type, const char *key)
 	    .tenant = tally_bytes_str("default"),
 	    .key = tally_bytes_str(key),
 	};
+
+	if (type == CMD_LIMITS)
+		op.limits.mask = 1 << QUOTA_BYTES | 1 << QUOTA_ENTRIES;
+	return op;
 }
 
 struct cmd tfsm_op_value(enum cmd_type type, const char *key, const char *value)
 {
 	struct cmd op = tfsm_op(type, key);
 
-	op.value = tally_bytes_str(value);
+	if (type == CMD_SETXATTR)
+		op.xattr.value = tally_bytes_str(value);
+	else
+		op.value = tally_bytes_str(value);
 	return op;
 }
 
@@ -77,7 +84,7 @@ struct cmd tfsm_op_rename(const char *from, const char *to)
 {
 	struct cmd op = tfsm_op(CMD_RENAME, from);
 
-	op.key2 = tally_bytes_str(to);
+	op.to.key = tally_bytes_str(to);
 	return op;
 }
 
@@ -193,8 +200,8 @@ struct cmd tfsm_op_txn(struct tfsm *f, struct tfsm_branch compares,
 		for (uint32_t i = 0; i < all[b].n; i++)
 			cmd_encode(&all[b].ops[i], &f->txn);
 	RUN_MUST(f->txn.err == 0);
-	op.value = tally_buf_bytes(&f->txn);
-	op.flags = elses.ops ? (uint32_t)CMD_F_HAS_ELSE : 0;
+	op.txn.steps = tally_buf_bytes(&f->txn);
+	op.txn.has_else = elses.ops;
 	return op;
 }
 

@@ -35,8 +35,9 @@ void tfsm_close(struct tfsm *f);
 /* Close the store and open it again. */
 void tfsm_reopen(struct tfsm *f);
 
-/* Build commands with tenant "default", mode 0644 and the default limit. The
- * strings are not copied. */
+/* Build commands with tenant "default", mode 0644 and the default limit. A
+ * CMD_LIMITS sets the limits on bytes and entries. The strings are not copied.
+ */
 struct cmd tfsm_op(enum cmd_type type, const char *key);
 struct cmd tfsm_op_value(
     enum cmd_type type, const char *key, const char *value);

@@ -80,11 +80,11 @@ static void gen_compares(struct gen *g, struct cmd *op)
 
 static void gen_setattr(struct gen *g, struct cmd *op)
 {
-	op->mask = gen_below(g, CMD_M_ALL + 1);
+	op->setattr.mask = gen_below(g, CMD_M_ATIME); /* which is not modeled */
 	if (gen_below(g, 2))
-		op->mask &= ~(uint32_t)(CMD_M_SIZE | CMD_M_TTL);
-	op->size = gen_below(g, GEN_VALUE_MAX + 3);
-	op->mtime_ns = gen_below(g, 100);
+		op->setattr.mask &= ~(uint32_t)(CMD_M_SIZE | CMD_M_TTL);
+	op->setattr.size = gen_below(g, GEN_VALUE_MAX + 3);
+	op->setattr.mtime_ns = gen_below(g, 100);
 	op->ttl_ms = gen_below(g, 3) * 20;
 	if (gen_below(g, 8) == 0)
 		op->key.len = 0;
@@ -93,18 +93,23 @@ static void gen_setattr(struct gen *g, struct cmd *op)
 static void gen_setxattr(struct gen *g, struct cmd *op)
 {
 	static const char *const names[] = {"x", "y", "z"};
-	static const uint32_t flags[] = {
-	    0, 0, CMD_F_CREATE_ONLY, CMD_F_REPLACE_ONLY, CMD_F_REMOVE};
+	unsigned how;
 
-	op->key2 = tally_bytes_str(names[gen_below(g, 3)]);
-	op->flags = flags[gen_below(g, 5)];
-	op->value = tally_bytes("12345", gen_below(g, 6));
+	op->xattr.name = tally_bytes_str(names[gen_below(g, 3)]);
+	how = gen_below(g, 5);
+	op->xattr.create_only = how == 2;
+	op->xattr.replace_only = how == 3;
+	op->xattr.removes = how == 4;
+	op->xattr.value = tally_bytes("12345", gen_below(g, 6));
 }
 
 static void gen_limits(struct gen *g, struct cmd *op)
 {
-	op->limit_bytes = gen_below(g, 2) ? 100 + gen_below(g, 400) : 0;
-	op->limit_entries = gen_below(g, 2) ? 5 + gen_below(g, 20) : 0;
+	op->limits.mask = 1 << QUOTA_BYTES | 1 << QUOTA_ENTRIES;
+	op->limits.max[QUOTA_BYTES] =
+	    gen_below(g, 2) ? 100 + gen_below(g, 400) : 0;
+	op->limits.max[QUOTA_ENTRIES] =
+	    gen_below(g, 2) ? 5 + gen_below(g, 20) : 0;
 }
 
 /* Fill in the type-specific fields. */
@@ -114,7 +119,7 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_SET:
 		op->value = gen_value(g);
 		op->ttl_ms = gen_below(g, 4) ? 0 : 1 + gen_below(g, 40);
-		op->flags = gen_below(g, 4) ? 0 : (uint32_t)CMD_F_KEEP_TTL;
+		op->set.keeps_ttl = !gen_below(g, 4);
 		gen_compares(g, op);
 		break;
 	case CMD_APPEND:
@@ -122,13 +127,13 @@ static void gen_details(struct gen *g, struct cmd *op)
 		break;
 	case CMD_WRITE_AT:
 		op->value = gen_value(g);
-		op->number = (int64_t)gen_below(g, GEN_VALUE_MAX) - 1;
+		op->write_at.offset = (int64_t)gen_below(g, GEN_VALUE_MAX) - 1;
 		break;
 	case CMD_BUMP:
-		op->number = (int64_t)gen_below(g, 10) - 4;
+		op->bump.increment = (int64_t)gen_below(g, 10) - 4;
 		break;
 	case CMD_TRUNCATE:
-		op->size = gen_below(g, GEN_VALUE_MAX + 3);
+		op->truncate.size = gen_below(g, GEN_VALUE_MAX + 3);
 		break;
 	case CMD_DELETE:
 	case CMD_RMDIR:
@@ -138,16 +143,15 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_COMPARE:
 		gen_compares(g, op);
 		op->flags &= ~(uint32_t)CMD_F_CREATE_ONLY;
-		op->flags |= gen_below(g, 4) ? 0 : (uint32_t)CMD_F_MISSING;
+		op->compare.must_be_missing = !gen_below(g, 4);
 		break;
 	case CMD_RENAME:
-		op->key2 = gen_path(g, g->key2);
-		op->flags = gen_below(g, 4) ? 0 : (uint32_t)CMD_F_NOREPLACE;
-		if (!op->flags && gen_below(g, 3) == 0)
-			op->flags = CMD_F_EXCHANGE;
+		op->to.key = gen_path(g, g->key2);
+		op->to.no_replace = !gen_below(g, 4);
+		op->to.is_exchange = !op->to.no_replace && !gen_below(g, 3);
 		break;
 	case CMD_LINK:
-		op->key2 = gen_path(g, g->key2);
+		op->to.key = gen_path(g, g->key2);
 		break;
 	case CMD_SYMLINK:
 		op->value = tally_bytes("../target", gen_below(g, 10));
@@ -159,14 +163,14 @@ static void gen_details(struct gen *g, struct cmd *op)
 		gen_setxattr(g, op);
 		break;
 	case CMD_EXPIRE:
-		op->number = gen_below(g, 6);
+		op->expire.max_entries = gen_below(g, 6);
 		op->tenant.len = 0;
 		break;
 	case CMD_LIMITS:
 		gen_limits(g, op);
 		break;
 	case CMD_MKNOD:
-		op->kind = TALLY_KIND_FIFO + gen_below(g, 2);
+		op->mknod.kind = TALLY_KIND_FIFO + gen_below(g, 2);
 		break;
 	case CMD_TENANT_CREATE:
 		op->tenant = tally_bytes_str("other");
@@ -267,8 +271,8 @@ static void gen_txn(struct gen *g, struct cmd *op)
 		}
 	}
 	gen_simple(g, CMD_TXN, op);
-	op->value = tally_buf_bytes(&g->txn);
-	op->flags = gen_below(g, 2) ? (uint32_t)CMD_F_HAS_ELSE : 0;
+	op->txn.steps = tally_buf_bytes(&g->txn);
+	op->txn.has_else = gen_below(g, 2);
 }
 
 void gen_op(struct gen *g, struct cmd *out)

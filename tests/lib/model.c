@@ -350,7 +350,7 @@ static int model_put_value(struct model *m, const struct cmd *op,
 	if (len)
 		memcpy(next.value, value, len);
 	if (n && (op->type == CMD_BUMP ||
-		     (op->type == CMD_SET && !(op->flags & CMD_F_IN_PLACE))))
+		     (op->type == CMD_SET && !op->set.in_place)))
 		next.a.generation++;
 	next.a.size = len;
 	return model_store(m, op->key, n, &next, FSM_CHANGE_SET, r);
@@ -374,7 +374,7 @@ static int model_bump(struct model *m, const struct cmd *op,
 	errno = 0;
 	old = strtoll(text, &end, 10);
 	if (len == 0 || len > 23 || end != text + len || errno ||
-	    __builtin_add_overflow(old, op->number, &sum))
+	    __builtin_add_overflow(old, op->bump.increment, &sum))
 		return TALLY_ENOTINT;
 	r->has_number = true;
 	r->number = sum < 0 ? 0 : sum;
@@ -388,7 +388,7 @@ static int model_edit(struct model *m, const struct cmd *op,
 	char value[2 * GEN_VALUE_MAX + 80] = {0};
 	uint64_t old = n ? n->a.size : 0, at = 0, size;
 
-	if (op->type == CMD_WRITE_AT && op->number < 0)
+	if (op->type == CMD_WRITE_AT && op->write_at.offset < 0)
 		return TALLY_EINVAL;
 	if (n)
 		memcpy(value, n->value, old);
@@ -396,11 +396,11 @@ static int model_edit(struct model *m, const struct cmd *op,
 		at = old;
 		size = old + op->value.len;
 	} else if (op->type == CMD_WRITE_AT) {
-		size = (uint64_t)op->number + op->value.len;
+		size = (uint64_t)op->write_at.offset + op->value.len;
 		size = size < old ? old : size;
-		at = (uint64_t)op->number;
+		at = (uint64_t)op->write_at.offset;
 	} else {
-		size = op->size;
+		size = op->truncate.size;
 		if (size < old)
 			memset(value + size, 0, old - size);
 	}
@@ -442,7 +442,7 @@ static int model_value(
 		return model_refuse(err, op, n, r);
 	if (op->type == CMD_SET)
 		return model_put_value(m, op, n, (const char *)op->value.p,
-		    op->value.len, op->flags & CMD_F_KEEP_TTL, r);
+		    op->value.len, op->set.keeps_ttl, r);
 	return op->type == CMD_BUMP ? model_bump(m, op, n, r)
 				    : model_edit(m, op, n, r);
 }
@@ -503,7 +503,7 @@ static int model_make(
 	if (!dir && model_has_children(m, op->key))
 		return TALLY_EEXIST;
 	if (op->type == CMD_MKNOD)
-		next.a.kind = (enum tally_kind)op->kind;
+		next.a.kind = (enum tally_kind)op->mknod.kind;
 	if (link) {
 		next.a.mode = 0777;
 		next.a.size = op->value.len;
@@ -542,31 +542,32 @@ static int model_setattr(
 
 	if (err)
 		return err;
-	if ((op->mask & of_values) && next.a.kind != TALLY_KIND_FILE)
+	if ((op->setattr.mask & of_values) && next.a.kind != TALLY_KIND_FILE)
 		return model_not_a_value(next.a.kind);
-	if (op->mask & CMD_M_SIZE) {
-		if (op->size > op->max_size)
+	if (op->setattr.mask & CMD_M_SIZE) {
+		if (op->setattr.size > op->max_size)
 			return TALLY_ETOOBIG;
-		if (op->size > next.a.size)
+		if (op->setattr.size > next.a.size)
 			memset(next.value + next.a.size, 0,
-			    op->size - next.a.size);
-		next.a.size = op->size;
+			    op->setattr.size - next.a.size);
+		next.a.size = op->setattr.size;
 		next.a.mtime_ns = m->file_time_ns;
 	}
-	if (op->mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID))
+	if (op->setattr.mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID))
 		next.has_owner = true;
-	if (op->mask & CMD_M_MODE)
+	if (op->setattr.mask & CMD_M_MODE)
 		next.a.mode = op->mode;
-	if (op->mask & CMD_M_UID)
+	if (op->setattr.mask & CMD_M_UID)
 		next.a.uid = op->uid;
-	if (op->mask & CMD_M_GID)
+	if (op->setattr.mask & CMD_M_GID)
 		next.a.gid = op->gid;
-	if (op->mask & CMD_M_MTIME)
-		next.a.mtime_ns = op->mtime_ns;
-	if (op->mask & CMD_M_TTL)
+	if (op->setattr.mask & CMD_M_MTIME)
+		next.a.mtime_ns = op->setattr.mtime_ns;
+	if (op->setattr.mask & CMD_M_TTL)
 		next.a.expires_at_ms = model_expires(m, op);
 	return model_store(m, op->key, cur, &next,
-	    op->mask & CMD_M_SIZE ? FSM_CHANGE_SET : FSM_CHANGE_ATTR, r);
+	    op->setattr.mask & CMD_M_SIZE ? FSM_CHANGE_SET : FSM_CHANGE_ATTR,
+	    r);
 }
 
 static int model_setxattr(
@@ -578,17 +579,17 @@ static int model_setxattr(
 
 	if (err)
 		return err;
-	x = &next.xattr[op->key2.p[0] - 'x'];
-	if (x->is_set && (op->flags & CMD_F_CREATE_ONLY))
+	x = &next.xattr[op->xattr.name.p[0] - 'x'];
+	if (x->is_set && op->xattr.create_only)
 		return TALLY_EEXIST;
-	if (!x->is_set && (op->flags & (CMD_F_REPLACE_ONLY | CMD_F_REMOVE)))
+	if (!x->is_set && (op->xattr.replace_only || op->xattr.removes))
 		return TALLY_ENODATA;
 	*x = (struct model_xattr){0};
-	if (!(op->flags & CMD_F_REMOVE)) {
+	if (!op->xattr.removes) {
 		x->is_set = true;
-		x->len = (uint8_t)op->value.len;
+		x->len = (uint8_t)op->xattr.value.len;
 		if (x->len)
-			memcpy(x->value, op->value.p, x->len);
+			memcpy(x->value, op->xattr.value.p, x->len);
 	}
 	next.a.xattr_bytes =
 	    (uint32_t)(model_charge(&next) - next.a.size - strlen(next.path));
@@ -620,18 +621,18 @@ static int model_rename_check(struct model *m, const struct cmd *op,
 		if (model_is_below(m, i, op->key) && strlen(n->path) > longest)
 			longest = strlen(n->path);
 	}
-	if (longest - op->key.len + op->key2.len > TALLY_PATH_MAX && longest)
+	if (longest - op->key.len + op->to.key.len > TALLY_PATH_MAX && longest)
 		return TALLY_ENAMETOOLONG;
 	if (!from && !children)
 		return TALLY_ENOTFOUND;
-	if (tally_path_under(op->key2, op->key))
+	if (tally_path_under(op->to.key, op->key))
 		return TALLY_EINVAL;
-	if (tally_bytes_eq(op->key, op->key2))
+	if (tally_bytes_eq(op->key, op->to.key))
 		return 0;
-	if (model_below_value(m, op->key2))
+	if (model_below_value(m, op->to.key))
 		return TALLY_ENOTDIR;
-	children = model_has_children(m, op->key2);
-	if ((op->flags & CMD_F_NOREPLACE) && (to || children))
+	children = model_has_children(m, op->to.key);
+	if (op->to.no_replace && (to || children))
 		return TALLY_EEXIST;
 	if (!dir && (children || (to && to->a.kind == TALLY_KIND_DIR)))
 		return TALLY_EISDIR;
@@ -655,12 +656,12 @@ static int model_rename(
     struct model *m, const struct cmd *op, struct cmd_result *r)
 {
 	struct model_node *from = model_find(m, m->tenant, op->key);
-	struct model_node *to = model_find(m, m->tenant, op->key2);
-	int64_t longer = (int64_t)op->key2.len - (int64_t)op->key.len;
+	struct model_node *to = model_find(m, m->tenant, op->to.key);
+	int64_t longer = (int64_t)op->to.key.len - (int64_t)op->key.len;
 	int64_t more = from ? longer : 0;
 	int err = model_rename_check(m, op, from, to);
 
-	if (err || tally_bytes_eq(op->key, op->key2) ||
+	if (err || tally_bytes_eq(op->key, op->to.key) ||
 	    (from && to && from->a.ino == to->a.ino))
 		return err;
 	for (int i = 0; i < MODEL_NODES_MAX; i++)
@@ -677,19 +678,19 @@ static int model_rename(
 	model_touch(m);
 	for (int i = 0; i < MODEL_NODES_MAX; i++)
 		if (model_is_below(m, i, op->key))
-			model_move(&m->s.nodes[i], op->key, op->key2);
+			model_move(&m->s.nodes[i], op->key, op->to.key);
 	if (from) {
 		from->a.revision = m->op_revision;
 		from->a.version++;
 		from->a.ctime_ns = m->file_time_ns;
 		r->has_attr = true;
 		r->attr = from->a;
-		model_move(from, op->key, op->key2);
+		model_move(from, op->key, op->to.key);
 		model_spread(m, from, FSM_CHANGE_ATTR);
 	}
-	model_change(m, FSM_CHANGE_RENAME, op->key2, op->key);
+	model_change(m, FSM_CHANGE_RENAME, op->to.key, op->key);
 	model_touch_parent(m, op->key);
-	model_touch_parent(m, op->key2);
+	model_touch_parent(m, op->to.key);
 	return 0;
 }
 
@@ -709,13 +710,13 @@ static int model_link(
 		return TALLY_EPERM;
 	if (from->a.nlink == ENTRY_NAMES_MAX)
 		return TALLY_EMLINK;
-	if (model_below_value(m, op->key2))
+	if (model_below_value(m, op->to.key))
 		return TALLY_ENOTDIR;
-	if (model_find(m, m->tenant, op->key2) ||
-	    model_has_children(m, op->key2))
+	if (model_find(m, m->tenant, op->to.key) ||
+	    model_has_children(m, op->to.key))
 		return TALLY_EEXIST;
 	next = *from;
-	return model_store(m, op->key2, NULL, &next,
+	return model_store(m, op->to.key, NULL, &next,
 	    next.a.kind == TALLY_KIND_SYMLINK ? FSM_CHANGE_SYMLINK
 					      : FSM_CHANGE_SET,
 	    r);
@@ -736,36 +737,37 @@ static int model_exchange(
     struct model *m, const struct cmd *op, struct cmd_result *r)
 {
 	struct cmd a = *op, b = *op;
-	size_t dir = tally_path_parent(op->key2);
+	size_t dir = tally_path_parent(op->to.key);
 	char temp[TALLY_PATH_MAX + 8];
 	uint64_t max = m->s.max_bytes[m->tenant];
 	int err, full;
 
-	if (tally_bytes_eq(op->key, op->key2))
+	if (tally_bytes_eq(op->key, op->to.key))
 		return model_rename(m, op, r);
-	if (tally_path_under(op->key, op->key2))
+	if (tally_path_under(op->key, op->to.key))
 		return TALLY_EINVAL;
 	full = model_quota(m,
-	    (model_count(m, op->key) - model_count(m, op->key2)) *
-		((int64_t)op->key2.len - (int64_t)op->key.len),
+	    (model_count(m, op->key) - model_count(m, op->to.key)) *
+		((int64_t)op->to.key.len - (int64_t)op->key.len),
 	    0, r);
-	for (int i = 0; i == 0 || model_find(m, m->tenant, a.key2) ||
-			model_has_children(m, a.key2);
+	for (int i = 0; i == 0 || model_find(m, m->tenant, a.to.key) ||
+			model_has_children(m, a.to.key);
 	     i++) {
 		(void)snprintf(temp, sizeof(temp), "%.*s%s.%d", (int)dir,
-		    (const char *)op->key2.p, dir ? "/" : "", i);
-		a.key2 = tally_bytes_str(temp);
+		    (const char *)op->to.key.p, dir ? "/" : "", i);
+		a.to.key = tally_bytes_str(temp);
 	}
 	m->saved = m->s;
 	m->s.max_bytes[m->tenant] = 0;
 	err = model_rename(m, &a, r);
 	b.flags = 0;
-	b.key = op->key2;
-	b.key2 = op->key;
+	b.to.no_replace = false;
+	b.key = op->to.key;
+	b.to.key = op->key;
 	if (!err)
 		err = model_rename(m, &b, r);
-	b.key = a.key2;
-	b.key2 = op->key2;
+	b.key = a.to.key;
+	b.to.key = op->to.key;
 	r->has_attr = false;
 	if (!err)
 		err = model_rename(m, &b, r);
@@ -792,7 +794,7 @@ static int model_expire(
     struct model *m, const struct cmd *op, struct cmd_result *r)
 {
 	r->has_number = true;
-	for (; r->number < op->number; r->number++) {
+	for (; r->number < op->expire.max_entries; r->number++) {
 		struct model_node *first = NULL;
 
 		for (int i = 0; i < MODEL_NODES_MAX; i++) {
@@ -817,8 +819,8 @@ static int model_limits(struct model *m, const struct cmd *op)
 	model_touch(m);
 	model_change(
 	    m, FSM_CHANGE_ATTR, tally_bytes("", 0), tally_bytes("", 0));
-	m->s.max_bytes[m->tenant] = op->limit_bytes;
-	m->s.max_entries[m->tenant] = op->limit_entries;
+	m->s.max_bytes[m->tenant] = op->limits.max[QUOTA_BYTES];
+	m->s.max_entries[m->tenant] = op->limits.max[QUOTA_ENTRIES];
 	return 0;
 }
 
@@ -827,7 +829,7 @@ static int model_compare(struct model *m, const struct cmd *op)
 	struct model_node *n = model_find(m, m->tenant, op->key);
 	int err;
 
-	if (op->flags & CMD_F_MISSING)
+	if (op->compare.must_be_missing)
 		return n ? TALLY_ECOMPARE : 0;
 	if ((op->flags & CMD_F_MUST_EXIST) && !n)
 		return TALLY_ECOMPARE;
@@ -846,7 +848,7 @@ static int model_txn(
 	bool met = true;
 	int err = 0;
 
-	RUN_MUST(cmd_txn_decode(op->value, &t) == 0);
+	RUN_MUST(cmd_txn_decode(op->txn.steps, &t) == 0);
 	for (uint32_t i = 0; i < t.ncompare; i++) {
 		RUN_MUST(cmd_decode(&t.ops, &inner) == 0);
 		if (met && !err)
@@ -858,7 +860,7 @@ static int model_txn(
 	}
 	if (err)
 		return err;
-	if (!met && !(op->flags & CMD_F_HAS_ELSE))
+	if (!met && !op->txn.has_else)
 		return TALLY_ECOMPARE;
 	r->succeeded = met;
 	m->saved = m->s;
@@ -868,8 +870,9 @@ static int model_txn(
 		RUN_MUST(cmd_decode(&t.ops, &inner) == 0);
 		if ((i < t.nthen) != met || inner.type == CMD_GET)
 			continue;
-		err = inner.flags & CMD_F_EXCHANGE ? TALLY_ENOTSUP
-						   : model_op(m, &inner, &one);
+		err = inner.type == CMD_RENAME && inner.to.is_exchange
+			  ? TALLY_ENOTSUP
+			  : model_op(m, &inner, &one);
 		if (err == TALLY_EQUOTA) {
 			r->usage = one.usage;
 			r->limit = one.limit;
@@ -900,8 +903,8 @@ static int model_execute(
 	case CMD_RMDIR:
 		return model_rmdir(m, op, r);
 	case CMD_RENAME:
-		return (op->flags & CMD_F_EXCHANGE ? model_exchange
-						   : model_rename)(m, op, r);
+		return (op->to.is_exchange ? model_exchange : model_rename)(
+		    m, op, r);
 	case CMD_LINK:
 		return model_link(m, op, r);
 	case CMD_SETATTR:
@@ -1015,7 +1018,7 @@ static int model_access(struct model *m, const struct cmd *op)
 	/* A time to live removes the entry later, under all its names. */
 	if (op->ttl_ms &&
 	    (op->type == CMD_BUMP ||
-		(op->type == CMD_SET && !(op->flags & CMD_F_KEEP_TTL))) &&
+		(op->type == CMD_SET && !op->set.keeps_ttl)) &&
 	    (!model_allows(m, dir, 2) || !model_may_remove_links(m, n)))
 		return TALLY_EACCES;
 	return model_allows(m, deletes ? dir : n, 2) ? 0 : TALLY_EACCES;
@@ -1071,7 +1074,7 @@ static void model_expire_targets(struct model *m, struct cmd op)
 	struct cmd_txn t;
 
 	if (op.type == CMD_TXN) {
-		RUN_MUST(cmd_txn_decode(op.value, &t) == 0);
+		RUN_MUST(cmd_txn_decode(op.txn.steps, &t) == 0);
 		while (cmd_decode(&t.ops, &op) == 0)
 			model_expire_targets(m, op);
 		return;
@@ -1079,7 +1082,7 @@ static void model_expire_targets(struct model *m, struct cmd op)
 	if (cmd_has(op.type, CMD_T_PATH) && !model_resolve(m, &op, buf))
 		model_expire_path(m, op.key);
 	if (cmd_has(op.type, CMD_T_TARGET))
-		model_expire_path(m, op.key2);
+		model_expire_path(m, op.to.key);
 }
 
 static struct model_idem *model_idem_slot(

@@ -636,7 +636,7 @@ void peers_send(int i, int to, unsigned n, enum cmd_type type)
 	    .space = 1,
 	    .tenant = tally_bytes_str("default"),
 	    .key = tally_bytes_str("key"),
-	    .value = tally_bytes(
+	    .txn.steps = tally_bytes(
 		empty_txn, type == CMD_TXN ? sizeof(empty_txn) : 0)};
 	struct list list;
 

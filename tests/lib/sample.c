@@ -35,7 +35,7 @@ static void add_keys(struct tfsm *f)
 	RUN_MUST(tfsm_set(f, "big", memset(big, 'x', sizeof(big) - 1)) == 0);
 	run(f, TALLY_SPACE_KEYS, tfsm_op_value(CMD_APPEND, "big", "tail"));
 	op = tfsm_op(CMD_LOCK, "d/file");
-	op.ttl_ms = 60000;
+	op.lock.session.lease_ms = 60000;
 	run(f, TALLY_SPACE_KEYS, op);
 }
 

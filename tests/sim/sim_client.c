@@ -48,7 +48,7 @@ void client_op(struct sim_client *c, struct cmd *out)
 	if (sim->flaw == SIM_FORGETS_IDEM)
 		out->idem.len = 0;
 	if (client_is_bump(c->number)) {
-		out->number = 1;
+		out->bump.increment = 1;
 	} else {
 		out->flags = CMD_F_CREATE_ONLY;
 		out->value = tally_bytes_str("x");

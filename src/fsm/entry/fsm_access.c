@@ -289,19 +289,19 @@ static int access_check_rename(
 	const struct query_scope s = fsm_query_scope(c);
 	const struct tally_bytes dir = {op->key.p, tally_path_parent(op->key)};
 	struct lookup to = {0};
-	int err = tally_path_check(op->key2);
+	int err = tally_path_check(op->to.key);
 
 	if (!err)
-		err = access_lookup(c->txn, &s, &c->caller, op->key2, &to);
+		err = access_lookup(c->txn, &s, &c->caller, op->to.key, &to);
 	if (!err)
 		err = access_check_name(&c->caller, &to);
-	if (err || tally_bytes_eq(dir,
-		       tally_bytes(op->key2.p, tally_path_parent(op->key2))))
+	if (err || tally_bytes_eq(dir, tally_bytes(op->to.key.p,
+					   tally_path_parent(op->to.key))))
 		return err;
 	/* A directory that changes its parent must be writable (rename(2)). */
 	if (from->entry.kind == TALLY_KIND_DIR)
 		err = query_check_mode(&c->caller, &from->entry, QUERY_WRITE);
-	if (!err && (op->flags & CMD_F_EXCHANGE) && to.exists &&
+	if (!err && op->to.is_exchange && to.exists &&
 	    to.entry.kind == TALLY_KIND_DIR)
 		err = query_check_mode(&c->caller, &to.entry, QUERY_WRITE);
 	return err;
@@ -315,10 +315,10 @@ static int access_check_link(
 	const struct query_scope s = fsm_query_scope(c);
 	const uint32_t setgid = S_ISGID | S_IXGRP;
 	struct lookup to = {0};
-	int err = tally_path_check(op->key2);
+	int err = tally_path_check(op->to.key);
 
 	if (!err)
-		err = access_lookup(c->txn, &s, &c->caller, op->key2, &to);
+		err = access_lookup(c->txn, &s, &c->caller, op->to.key, &to);
 	if (err || to.exists)
 		return err ? err : TALLY_EEXIST;
 	if (from->uid != c->caller.uid &&
@@ -344,39 +344,40 @@ static bool is_now(const struct fsm_ctx *c, int64_t time_ns)
 static bool access_suits_writer(
     const struct fsm_ctx *c, const struct cmd *op, const struct tally_attr *a)
 {
+	const uint32_t mask = op->setattr.mask;
 	const uint32_t setid = a->mode & (S_ISUID | S_ISGID);
 
-	if (op->mask & CMD_M_MODE &&
+	if (mask & CMD_M_MODE &&
 	    (!(c->caller.flags & CMD_CALLER_HAS_OPEN) || !setid ||
 		a->kind != TALLY_KIND_FILE || (op->mode | setid) != a->mode))
 		return false;
-	if (op->value.len == sizeof(uint64_t) &&
-	    !is_now(c, (int64_t)get_le64(op->value.p)))
+	if (mask & CMD_M_ATIME && !is_now(c, op->setattr.atime_ns))
 		return false;
-	return !(op->mask & (CMD_M_UID | CMD_M_GID)) &&
+	return !(mask & (CMD_M_UID | CMD_M_GID)) &&
 	       !(a->flags & TALLY_ATTR_COMMON) &&
-	       (!(op->mask & CMD_M_MTIME) || is_now(c, op->mtime_ns));
+	       (!(mask & CMD_M_MTIME) || is_now(c, op->setattr.mtime_ns));
 }
 
 static int access_check_setattr(
     const struct fsm_ctx *c, const struct cmd *op, const struct tally_attr *a)
 {
+	const uint32_t mask = op->setattr.mask;
 	const struct cmd_caller *caller = &c->caller;
 	const bool is_owner = a->uid == caller->uid;
 
 	if (!is_owner && !access_suits_writer(c, op, a))
 		return TALLY_EPERM;
-	if ((op->mask & CMD_M_UID) && op->uid != a->uid)
+	if ((mask & CMD_M_UID) && op->uid != a->uid)
 		return TALLY_EPERM;
-	if ((op->mask & CMD_M_GID) && op->gid != a->gid &&
+	if ((mask & CMD_M_GID) && op->gid != a->gid &&
 	    !cmd_caller_in_group(caller, op->gid))
 		return TALLY_EPERM;
 	/* New entries of a set-group-ID directory would get that group. */
-	if ((op->mask & CMD_M_MODE) && (op->mode & ~a->mode & S_ISGID) &&
-	    !(op->mask & CMD_M_GID && op->gid != a->gid) &&
+	if ((mask & CMD_M_MODE) && (op->mode & ~a->mode & S_ISGID) &&
+	    !(mask & CMD_M_GID && op->gid != a->gid) &&
 	    !cmd_caller_in_group(caller, a->gid))
 		return TALLY_EPERM;
-	if (is_owner && !(op->mask & (CMD_M_SIZE | CMD_M_TTL)))
+	if (is_owner && !(mask & (CMD_M_SIZE | CMD_M_TTL)))
 		return 0;
 	return query_check_mode(caller, a, QUERY_WRITE);
 }
@@ -388,9 +389,9 @@ static bool access_sets_expiry(const struct fsm_ctx *c, const struct cmd *op)
 	if (!op->ttl_ms || c->space == TALLY_SPACE_CACHE)
 		return false;
 	if (op->type == CMD_SETATTR)
-		return op->mask & CMD_M_TTL;
+		return op->setattr.mask & CMD_M_TTL;
 	return op->type == CMD_BUMP ||
-	       (op->type == CMD_SET && !(op->flags & CMD_F_KEEP_TTL));
+	       (op->type == CMD_SET && !op->set.keeps_ttl);
 }
 
 /* See "User extended attributes" in xattr(7). */
@@ -409,8 +410,8 @@ static int access_check_lock(
 	const struct query_scope s = fsm_query_scope(c);
 	unsigned want = QUERY_READ | QUERY_WRITE;
 
-	if (op->flags & CMD_F_POSIX)
-		want = op->flags & CMD_F_SHARED ? QUERY_READ : QUERY_WRITE;
+	if (op->lock.is_posix)
+		want = op->lock.is_shared ? QUERY_READ : QUERY_WRITE;
 	return query_access_ino(c->txn, &s, &c->caller, ino, want);
 }
 
@@ -432,7 +433,7 @@ static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
 		return access_check_lock(
 		    c, op, op->key.len ? l.entry.ino : op->ino);
 	/* MKDIR would otherwise take over an implicit directory. */
-	if ((op->type == CMD_MKDIR && !(op->flags & CMD_F_KEEP_DIR)) ||
+	if ((op->type == CMD_MKDIR && !op->mkdir.may_exist) ||
 	    (creates && (op->flags & CMD_F_CREATE_ONLY)))
 		return TALLY_EEXIST;
 	if (cmd_has(op->type, CMD_T_READS) ||
@@ -466,7 +467,7 @@ static bool access_in_scope(const struct cmd *op, struct tally_bytes prefix)
 		return tally_bytes_starts(prefix, op->key);
 	return tally_bytes_starts(op->key, prefix) &&
 	       (!cmd_has(op->type, CMD_T_TARGET) ||
-		   tally_bytes_starts(op->key2, prefix));
+		   tally_bytes_starts(op->to.key, prefix));
 }
 
 /* Expiry removes all names of a file, so it needs the right to each. */

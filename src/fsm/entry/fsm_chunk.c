@@ -240,39 +240,38 @@ static int refuse(struct cmd_result *r, uint64_t usage, uint64_t limit)
 
 /* Check that the tenant may have the items of op, without a change. */
 static int chunks_check(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+    struct fsm_ctx *c, const struct cmd_chunks *op, struct cmd_result *r)
 {
 	const uint64_t limit = fsm_loose_limit(c->tenant.max[QUOTA_BYTES]);
 	uint64_t loose, more = 0;
 	int err =
 	    fsm_counter_get(c->txn, FSM_COUNT_LOOSE, c->tenant.id, &loose);
 
-	for (size_t at = 0; !err && at < op->value.len; at += CMD_CHUNK_LEN) {
-		const uint8_t *hash = op->value.p + at;
+	for (size_t at = 0; !err && at < op->items.len; at += CMD_CHUNK_LEN) {
+		const uint8_t *hash = op->items.p + at;
 		const uint32_t len = get_le32(hash + BLOB_HASH_LEN);
 		struct chunk_record has;
 
 		err = chunk_index_get(c->txn, c->tenant.id, hash, &has);
 		if (err)
 			break;
-		if (!(op->flags & CMD_F_MUST_EXIST)) {
+		if (!op->must_be_indexed) {
 			more += has.len ? 0 : loose_charge(len);
 			err = len && len <= BLOB_CHUNK ? 0 : TALLY_EINVAL;
-		} else if (!is_current(&has, chunk_now_ms(c), op->ttl_ms)) {
+		} else if (!is_current(&has, chunk_now_ms(c), op->grace_ms)) {
 			err = TALLY_ENOTFOUND;
 		} else if (len && len != has.len) {
 			err = TALLY_EINVAL; /* it would be charged too little */
 		}
 	}
-	if (err || !more || !limit || op->flags & CMD_F_PATCHES ||
-	    loose + more <= limit)
+	if (err || !more || !limit || op->is_rebuilt || loose + more <= limit)
 		return err;
 	r->has_number = true; /* distinguishes this limit from the quota */
 	return refuse(r, loose, limit);
 }
 
 /* Add the items of op to the index, or restart their grace periods. */
-static int chunks_claim(struct fsm_ctx *c, const struct cmd *op)
+static int chunks_claim(struct fsm_ctx *c, const struct cmd_chunks *op)
 {
 	uint64_t grace_ms;
 	int err =
@@ -280,9 +279,9 @@ static int chunks_claim(struct fsm_ctx *c, const struct cmd *op)
 
 	if (!err)
 		err = fsm_counter_add(c->txn, FSM_COUNT_GRACE, c->tenant.id,
-		    (int64_t)(op->ttl_ms - grace_ms));
-	for (size_t at = 0; !err && at < op->value.len; at += CMD_CHUNK_LEN) {
-		const uint8_t *hash = op->value.p + at;
+		    (int64_t)(op->grace_ms - grace_ms));
+	for (size_t at = 0; !err && at < op->items.len; at += CMD_CHUNK_LEN) {
+		const uint8_t *hash = op->items.p + at;
 		struct chunk_record was,
 		    is = {.since_ms = c->latest_ns / NS_PER_MS};
 
@@ -301,19 +300,20 @@ int fsm_op_chunks(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	struct fsm_usage usage;
 	int err;
 
-	if (c->space != TALLY_SPACE_BLOBS || op->value.len % CMD_CHUNK_LEN ||
-	    !op->ttl_ms || op->ttl_ms > INT64_MAX)
+	if (c->space != TALLY_SPACE_BLOBS ||
+	    op->chunks.items.len % CMD_CHUNK_LEN || !op->chunks.grace_ms ||
+	    op->chunks.grace_ms > INT64_MAX)
 		return TALLY_EINVAL;
-	if (quota && op->size > quota) {
+	if (quota && op->chunks.blob_size > quota) {
 		err = fsm_usage_get(c->txn, c->tenant.id, &usage);
 		return err ? err : refuse(r, usage.used[QUOTA_BYTES], quota);
 	}
-	err = chunks_trim(c, op->ttl_ms, TRIM_STEP);
+	err = chunks_trim(c, op->chunks.grace_ms, TRIM_STEP);
 	if (!err)
-		err = chunks_check(c, op, r);
+		err = chunks_check(c, &op->chunks, r);
 	if (!err)
 		err = fsm_tenant_create(c);
-	return err ? err : chunks_claim(c, op);
+	return err ? err : chunks_claim(c, &op->chunks);
 }
 
 int query_chunk(struct store_txn *t, const struct query_scope *s,

@@ -15,7 +15,7 @@ int fsm_op_mkdir(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	bool is_dir = false;
 	int err = fsm_load(c, op->key, &cur);
 
-	if (!err && op->flags & CMD_F_KEEP_DIR) {
+	if (!err && op->mkdir.may_exist) {
 		is_dir = cur.exists && cur.e.kind == TALLY_KIND_DIR;
 		if (!cur.exists)
 			err = fsm_has_children(c, op->key, &is_dir);
@@ -93,13 +93,14 @@ int fsm_op_mknod(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	uint8_t rdev[8];
 	struct entry e;
 
-	if (op->kind < TALLY_KIND_FIFO || op->kind > TALLY_KIND_BLOCK)
+	if (op->mknod.kind < TALLY_KIND_FIFO ||
+	    op->mknod.kind > TALLY_KIND_BLOCK)
 		return TALLY_EINVAL;
-	fsm_entry_init(c, op, (enum tally_kind)op->kind, &e);
+	fsm_entry_init(c, op, (enum tally_kind)op->mknod.kind, &e);
 	if (tally_kind_is_device(e.kind)) {
-		put_le64(rdev, op->rdev);
+		put_le64(rdev, op->mknod.rdev);
 		e.value = tally_bytes(rdev, sizeof(rdev));
-	} else if (op->rdev) {
+	} else if (op->mknod.rdev) {
 		return TALLY_EINVAL;
 	}
 	return dir_create(c, op, &e, r);
@@ -109,7 +110,8 @@ int fsm_op_mknod(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 static bool dir_stays_common(const struct cmd *op)
 {
 	return !op->key.len &&
-	       !(op->mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID));
+	       (op->type != CMD_SETATTR ||
+		   !(op->setattr.mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID)));
 }
 
 static int dir_store(struct fsm_ctx *c, const struct cmd *op,
@@ -158,7 +160,7 @@ static int dir_load_any(struct fsm_ctx *c, const struct cmd *op,
 	return 0;
 }
 
-/* Truncate or zero-extend the value to op->size. */
+/* Truncate or zero-extend the value to op->setattr.size. */
 static int dir_resize(struct fsm_ctx *c, const struct cmd *op, struct entry *e)
 {
 	struct tally_buf *v = &c->fsm->value;
@@ -167,18 +169,18 @@ static int dir_resize(struct fsm_ctx *c, const struct cmd *op, struct entry *e)
 
 	if (e->kind != TALLY_KIND_FILE)
 		return e->kind == TALLY_KIND_DIR ? TALLY_EISDIR : TALLY_ENOTREG;
-	if (op->size > fsm_max_size(op))
+	if (op->setattr.size > fsm_max_size(op))
 		return TALLY_ETOOBIG;
-	if (keep > op->size)
-		keep = (size_t)op->size;
+	if (keep > op->setattr.size)
+		keep = (size_t)op->setattr.size;
 	tally_buf_reset(v);
-	p = tally_buf_reserve(v, (size_t)op->size);
+	p = tally_buf_reserve(v, (size_t)op->setattr.size);
 	if (!p)
 		return TALLY_ENOMEM;
 	if (keep)
 		memcpy(p, e->value.p, keep);
-	memset(p + keep, 0, (size_t)op->size - keep);
-	v->len = (size_t)op->size;
+	memset(p + keep, 0, (size_t)op->setattr.size - keep);
+	v->len = (size_t)op->setattr.size;
 	e->value = tally_buf_bytes(v);
 	e->mtime_ns = c->file_time_ns;
 	return 0;
@@ -187,13 +189,14 @@ static int dir_resize(struct fsm_ctx *c, const struct cmd *op, struct entry *e)
 /* Set the access time, building e's new extended attributes in block. It is
  * dropped if user attributes leave no space for it. */
 static int dir_set_atime(
-    const struct cmd *op, struct entry *e, struct tally_buf *block)
+    int64_t atime_ns, struct entry *e, struct tally_buf *block)
 {
+	uint8_t value[8];
 	int err;
 
-	if (op->value.len != 8)
-		return TALLY_EINVAL;
-	err = entry_xattr_set(e->xattrs, ENTRY_ATIME, op->value, block);
+	put_le64(value, (uint64_t)atime_ns);
+	err = entry_xattr_set(
+	    e->xattrs, ENTRY_ATIME, tally_bytes(value, sizeof(value)), block);
 	if (err)
 		return err == TALLY_ETOOBIG ? 0 : err;
 	e->xattrs = tally_buf_bytes(block);
@@ -203,6 +206,7 @@ static int dir_set_atime(
 int fsm_op_setattr(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
+	const uint32_t mask = op->setattr.mask;
 	enum fsm_change_kind kind = FSM_CHANGE_ATTR;
 	struct tally_buf xattrs;
 	struct fsm_entry cur;
@@ -210,29 +214,29 @@ int fsm_op_setattr(
 	int err = dir_load_any(c, op, &cur, &e);
 
 	tally_buf_init(&xattrs, 2 * TALLY_XATTRS_MAX);
-	if (!err && (op->mask & CMD_M_SIZE)) {
+	if (!err && (mask & CMD_M_SIZE)) {
 		err = dir_resize(c, op, &e);
 		kind = FSM_CHANGE_SET;
 	}
-	if (!err && (op->mask & CMD_M_TTL) && e.kind != TALLY_KIND_FILE)
+	if (!err && (mask & CMD_M_TTL) && e.kind != TALLY_KIND_FILE)
 		err = e.kind == TALLY_KIND_DIR ? TALLY_EISDIR : TALLY_ENOTREG;
-	if (!err && op->value.len)
-		err = dir_set_atime(op, &e, &xattrs);
+	if (!err && (mask & CMD_M_ATIME))
+		err = dir_set_atime(op->setattr.atime_ns, &e, &xattrs);
 	if (err)
 		goto out;
-	if (op->mask & (CMD_M_SIZE | CMD_M_UID | CMD_M_GID))
+	if (mask & (CMD_M_SIZE | CMD_M_UID | CMD_M_GID))
 		fsm_drop_setid(c, &e);
-	if (op->mask & CMD_M_MODE)
+	if (mask & CMD_M_MODE)
 		e.mode = op->mode & 07777;
-	if (op->mask & CMD_M_UID)
+	if (mask & CMD_M_UID)
 		e.uid = op->uid;
-	if (op->mask & CMD_M_GID)
+	if (mask & CMD_M_GID)
 		e.gid = op->gid;
-	if (op->mask & CMD_M_MTIME)
-		e.mtime_ns = op->mtime_ns;
-	if (op->mask & CMD_M_TTL)
+	if (mask & CMD_M_MTIME)
+		e.mtime_ns = op->setattr.mtime_ns;
+	if (mask & CMD_M_TTL)
 		e.expires_at_ms = fsm_expires(c, op);
-	if (op->mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID))
+	if (mask & (CMD_M_MODE | CMD_M_UID | CMD_M_GID))
 		err = fsm_check_privilege(c, &e);
 	if (!err)
 		err = dir_store(c, op, &cur, &e, kind, r);
@@ -245,7 +249,7 @@ int fsm_op_setxattr(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct tally_buf *block = &c->fsm->value;
-	struct tally_bytes value = op->value;
+	struct tally_bytes value = op->xattr.value;
 	struct tally_bytes old;
 	struct fsm_entry cur;
 	struct entry e;
@@ -254,19 +258,19 @@ int fsm_op_setxattr(
 
 	if (err)
 		return err;
-	if (op->key2.len == 0 || op->value.len > TALLY_XATTRS_MAX)
-		return op->key2.len ? TALLY_ETOOBIG : TALLY_EINVAL;
-	has = entry_xattr_get(e.xattrs, op->key2, &old) == 0;
-	if (has && (op->flags & CMD_F_CREATE_ONLY))
+	if (op->xattr.name.len == 0 || op->xattr.value.len > TALLY_XATTRS_MAX)
+		return op->xattr.name.len ? TALLY_ETOOBIG : TALLY_EINVAL;
+	has = entry_xattr_get(e.xattrs, op->xattr.name, &old) == 0;
+	if (has && op->xattr.create_only)
 		return TALLY_EEXIST;
-	if (!has && (op->flags & (CMD_F_REPLACE_ONLY | CMD_F_REMOVE)))
+	if (!has && (op->xattr.replace_only || op->xattr.removes))
 		return TALLY_ENODATA;
 	if (!value.p)
 		value.p = (const uint8_t *)"";
-	if (op->flags & CMD_F_REMOVE)
+	if (op->xattr.removes)
 		value = tally_bytes(NULL, 0);
 	tally_buf_reset(block);
-	err = entry_xattr_set(e.xattrs, op->key2, value, block);
+	err = entry_xattr_set(e.xattrs, op->xattr.name, value, block);
 	if (err)
 		return err;
 	e.xattrs = tally_buf_bytes(block);

@@ -149,8 +149,8 @@ static int evict_next(
 	return err;
 }
 
-/* Shrink the cache to op->size bytes, in order of expiry. Tenants that use no
- * more than an equal share of that size lose nothing. */
+/* Shrink the cache to the requested size, in order of expiry. Tenants that use
+ * no more than an equal share of that size lose nothing. */
 static int expire_evict(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
@@ -161,14 +161,14 @@ static int expire_evict(
 	int err = evict_count_tenants(c, &tenants);
 
 	r->has_number = true;
-	while (!err && tenants && r->number < op->number &&
+	while (!err && tenants && r->number < op->expire.max_entries &&
 	       !fsm_is_spent(c->fsm)) {
 		err = fsm_usage_flush(c);
 		if (!err)
 			err = fsm_cache_bytes(c->txn, &bytes);
-		if (err || bytes <= op->size)
+		if (err || bytes <= op->expire.cache_bytes)
 			break;
-		err = evict_next(c, op->size / tenants, &at);
+		err = evict_next(c, op->expire.cache_bytes / tenants, &at);
 		if (!err)
 			err = expire_follow(
 			    c, tally_bytes(at.key, at.len), buf, &path);
@@ -188,7 +188,7 @@ int fsm_op_expire(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	if (op->space == TALLY_SPACE_CACHE)
 		return expire_evict(c, op, r);
 	r->has_number = true;
-	while (r->number < op->number && !fsm_is_spent(c->fsm)) {
+	while (r->number < op->expire.max_entries && !fsm_is_spent(c->fsm)) {
 		err = expire_due(c, buf, &path);
 		if (err)
 			return err == TALLY_ENOTFOUND ? 0 : err;
@@ -214,7 +214,8 @@ static int expire_one(
 	if (fsm_is_spent(c->fsm))
 		return TALLY_EBUSY;
 	/* Do not prune a directory that the command refers to. */
-	if (op->at || op->at2 || op->parent || op->type == CMD_RMDIR)
+	if (cmd_is_relative(op) || op->parent || op->type == CMD_RMDIR ||
+	    (cmd_has(op->type, CMD_T_TARGET) && op->to.parent))
 		return fsm_remove(c, path, &cur, FSM_CHANGE_EXPIRE);
 	return fsm_remove_and_prune(c, path, &cur, FSM_CHANGE_EXPIRE);
 }
@@ -281,13 +282,13 @@ int fsm_expire_targets(struct fsm_ctx *c, const struct cmd *op)
 	if (c->space == TALLY_SPACE_EVENTS)
 		return 0;
 	if (op->type == CMD_TXN) {
-		err = cmd_txn_check(op->value);
-		return err ? err : expire_txn_targets(c, op->value);
+		err = cmd_txn_check(op->txn.steps);
+		return err ? err : expire_txn_targets(c, op->txn.steps);
 	}
 	if (!cmd_has(op->type, CMD_T_PATH))
 		return 0;
 	err = expire_path(c, op, op->at, op->key);
 	if (!err && cmd_has(op->type, CMD_T_TARGET))
-		err = expire_path(c, op, op->at2, op->key2);
+		err = expire_path(c, op, op->to.at, op->to.key);
 	return err;
 }

@@ -186,11 +186,12 @@ int fsm_op_link(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	struct cmd create = *op;
 	struct fsm_entry from;
 	struct entry e;
-	int err = tally_path_check(op->key2);
+	int err = tally_path_check(op->to.key);
 
 	if (c->space != TALLY_SPACE_KEYS && c->space != TALLY_SPACE_BLOBS)
 		return TALLY_ENOTSUP;
-	create.key = op->key2;
+	create.key = op->to.key;
+	create.parent = op->to.parent;
 	if (!err)
 		err = fsm_load(c, op->key, &from);
 	if (!err)

@@ -127,14 +127,14 @@ int fsm_create_target_parents(struct fsm_ctx *c, const struct cmd *op,
     uint64_t more_bytes, struct cmd_result *r)
 {
 	struct parents p;
-	int err = parents_find(c, op->key2, &p);
+	int err = parents_find(c, op->to.key, &p);
 
 	if (err || !p.count)
 		return err;
 	err = parents_afford(c, &p, (struct cmd_effect){.grows = more_bytes});
 	if (!err)
 		err = fsm_check_growth(c, p.bytes + more_bytes, p.count, r);
-	return err ? err : parents_store(c, op, op->key2, &p);
+	return err ? err : parents_store(c, op, op->to.key, &p);
 }
 
 int fsm_remove_and_prune(struct fsm_ctx *c, struct tally_bytes path,

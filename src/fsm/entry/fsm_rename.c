@@ -29,7 +29,8 @@ static uint64_t rename_writes(
 	const size_t key_len = ENTRY_KEY_HEAD_LEN + path_len;
 
 	return effect_of_del(key_len) +
-	       effect_of_put(key_len - op->key.len + op->key2.len, record_len);
+	       effect_of_put(
+		   key_len - op->key.len + op->to.key.len, record_len);
 }
 
 static int rename_add(const struct cmd *op, struct tally_bytes path,
@@ -49,7 +50,7 @@ static int rename_add(const struct cmd *op, struct tally_bytes path,
 	    l->bytes > FSM_RENAME_BYTES_MAX ||
 	    l->writes > EFFECT_COMMAND_MAX - CMD_ENTRY_MAX)
 		return TALLY_EXDEV;
-	if (path.len - op->key.len + op->key2.len > TALLY_PATH_MAX)
+	if (path.len - op->key.len + op->to.key.len > TALLY_PATH_MAX)
 		return TALLY_ENAMETOOLONG;
 	tally_buf_le16(&l->paths, (uint16_t)path.len);
 	tally_buf_put(&l->paths, path.p, path.len);
@@ -86,15 +87,15 @@ static int rename_target(
     struct fsm_ctx *c, const struct cmd *op, bool is_dir, struct fsm_entry *to)
 {
 	bool children = false;
-	int err = fsm_check_parents(c, op->parent, op->key2);
+	int err = fsm_check_parents(c, op->to.parent, op->to.key);
 
 	if (!err)
-		err = fsm_load(c, op->key2, to);
+		err = fsm_load(c, op->to.key, to);
 	if (!err)
-		err = fsm_has_children(c, op->key2, &children);
+		err = fsm_has_children(c, op->to.key, &children);
 	if (err)
 		return err;
-	if ((op->flags & CMD_F_NOREPLACE) && (to->exists || children))
+	if (op->to.no_replace && (to->exists || children))
 		return TALLY_EEXIST;
 	if (!is_dir)
 		return children || (to->exists && to->e.kind == TALLY_KIND_DIR)
@@ -114,12 +115,12 @@ static int rename_children(
 	struct entry e;
 	int err = 0;
 
-	memcpy(buf, op->key2.p, op->key2.len);
+	memcpy(buf, op->to.key.p, op->to.key.len);
 	while (!err && r.left) {
 		struct tally_bytes from = rd_bytes(&r, rd_le16(&r));
 		size_t tail = from.len - op->key.len;
 
-		memcpy(buf + op->key2.len, from.p + op->key.len, tail);
+		memcpy(buf + op->to.key.len, from.p + op->key.len, tail);
 		err = fsm_load(c, from, &cur);
 		if (!err && !cur.exists)
 			err = TALLY_EINTERNAL;
@@ -127,7 +128,7 @@ static int rename_children(
 			break;
 		e = cur.e;
 		err = fsm_move(
-		    c, from, tally_bytes(buf, op->key2.len + tail), &cur, &e);
+		    c, from, tally_bytes(buf, op->to.key.len + tail), &cur, &e);
 	}
 	return err;
 }
@@ -150,10 +151,10 @@ static int rename_self(struct fsm_ctx *c, const struct cmd *op,
 	out->version++;
 	out->ctime_ns = c->file_time_ns;
 	fsm_result_entry(r, out);
-	err = fsm_move(c, op->key, op->key2, &cur, out);
+	err = fsm_move(c, op->key, op->to.key, &cur, out);
 	return err || !out->links
 		   ? err
-		   : fsm_links_spread(c, op->key2, FSM_CHANGE_ATTR);
+		   : fsm_links_spread(c, op->to.key, FSM_CHANGE_ATTR);
 }
 
 static int rename_do(struct fsm_ctx *c, const struct cmd *op,
@@ -161,10 +162,10 @@ static int rename_do(struct fsm_ctx *c, const struct cmd *op,
 {
 	struct fsm_entry to;
 	struct entry e;
-	int err = fsm_load(c, op->key2, &to);
+	int err = fsm_load(c, op->to.key, &to);
 
 	if (!err && to.exists)
-		err = fsm_remove(c, op->key2, &to,
+		err = fsm_remove(c, op->to.key, &to,
 		    to.e.kind == TALLY_KIND_DIR ? FSM_CHANGE_RMDIR
 						: FSM_CHANGE_DELETE);
 	if (!err)
@@ -174,13 +175,13 @@ static int rename_do(struct fsm_ctx *c, const struct cmd *op,
 	if (!err)
 		err = fsm_touch(c);
 	if (!err)
-		err =
-		    fsm_change_put(c, FSM_CHANGE_RENAME, op->key2, op->key, &e);
+		err = fsm_change_put(
+		    c, FSM_CHANGE_RENAME, op->to.key, op->key, &e);
 	if (!err)
 		err = fsm_expire_emptied(c, op->key);
 	if (!err)
 		err = fsm_touch_parent(c, op->key);
-	return err ? err : fsm_touch_parent(c, op->key2);
+	return err ? err : fsm_touch_parent(c, op->to.key);
 }
 
 /* Charge for longer paths, and credit a replaced target. */
@@ -190,8 +191,8 @@ static int rename_quota(struct fsm_ctx *c, const struct cmd *op, uint64_t count,
 	uint64_t was = count * op->key.len;
 
 	if (to->exists)
-		was += entry_charge(op->key2.len, &to->e);
-	return fsm_check_quota(c, was, count * op->key2.len, r);
+		was += entry_charge(op->to.key.len, &to->e);
+	return fsm_check_quota(c, was, count * op->to.key.len, r);
 }
 
 /* Check the budget for moving from, which need not exist, and the list. */
@@ -203,9 +204,9 @@ static int rename_afford(struct fsm_ctx *c, const struct cmd *op,
 		      rename_writes(op, op->key.len, from->raw.len) +
 		      fsm_links_effect(&from->e, &from->e).writes};
 
-	if (op->key2.len > op->key.len)
+	if (op->to.key.len > op->key.len)
 		e.grows = (uint64_t)(l->count + from->exists) *
-			  (op->key2.len - op->key.len);
+			  (op->to.key.len - op->key.len);
 	return fsm_afford(c, e);
 }
 
@@ -215,10 +216,10 @@ static int rename_check(struct fsm_ctx *c, const struct cmd *op,
 {
 	struct fsm_entry from, to;
 	bool is_dir;
-	int err = tally_path_check(op->key2);
+	int err = tally_path_check(op->to.key);
 
-	if (!err && op->from_parent)
-		err = fsm_check_parents(c, op->from_parent, op->key);
+	if (!err && op->parent)
+		err = fsm_check_parents(c, op->parent, op->key);
 	if (!err)
 		err = fsm_load(c, op->key, &from);
 	if (!err)
@@ -234,9 +235,9 @@ static int rename_check(struct fsm_ctx *c, const struct cmd *op,
 	if (!err && !from.exists && op->ino &&
 	    op->ino != fsm_implicit_ino(c->space, c->tenant.id, op->key))
 		err = TALLY_ESTALE;
-	if (!err && tally_path_under(op->key2, op->key))
+	if (!err && tally_path_under(op->to.key, op->key))
 		err = TALLY_EINVAL; /* into itself */
-	*out_same = tally_bytes_eq(op->key, op->key2);
+	*out_same = tally_bytes_eq(op->key, op->to.key);
 	if (err || *out_same || (err = rename_target(c, op, is_dir, &to)))
 		return err;
 	*out_same = from.e.links && from.e.ino == to.e.ino;
@@ -250,14 +251,14 @@ static int rename_one(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	size_t longer =
-	    op->key2.len > op->key.len ? op->key2.len - op->key.len : 0;
+	    op->to.key.len > op->key.len ? op->to.key.len - op->key.len : 0;
 	struct rename_list l = {0};
 	bool is_same = false;
 	int err;
 
 	tally_buf_init(&l.paths, RENAME_LIST_MAX);
 	err = rename_check(c, op, &l, &is_same, r);
-	if (!err && !(op->flags & CMD_F_EXCHANGE))
+	if (!err && !op->to.is_exchange)
 		err =
 		    fsm_create_target_parents(c, op, (l.count + 1) * longer, r);
 	if (!err && !is_same)
@@ -317,10 +318,10 @@ static int rename_steps(struct fsm_ctx *c, const struct cmd *there,
 	int err;
 
 	tally_buf_init(&temp, TALLY_PATH_MAX);
-	err = rename_temp_name(c, there->key2, &temp);
-	away.key2 = last.key = tally_buf_bytes(&temp);
-	last.key2 = there->key2;
-	last.parent = there->parent;
+	err = rename_temp_name(c, there->to.key, &temp);
+	away.to.key = last.key = tally_buf_bytes(&temp);
+	last.to.key = there->to.key;
+	last.to.parent = there->to.parent;
 	if (!err)
 		err = rename_one(c, &away, r);
 	was = r->was_revision;
@@ -342,18 +343,19 @@ static int rename_exchange(
 	int err, full = 0;
 	uint64_t a, b;
 
-	back.key = op->key2;
-	back.key2 = op->key;
-	back.from_parent = op->parent;
-	back.parent = op->from_parent;
-	back.flags = CMD_F_EXCHANGE;
+	back.key = op->to.key;
+	back.to.key = op->key;
+	back.parent = op->to.parent;
+	back.to.parent = op->parent;
+	back.to.no_replace = false;
+	back.flags = 0;
 	back.ino = 0;
 	err = rename_count(c, op, &a);
 	if (!err)
 		err = rename_count(c, &back, &b);
 	if (!err)
-		full = fsm_check_quota(c, a * op->key.len + b * op->key2.len,
-		    a * op->key2.len + b * op->key.len, r);
+		full = fsm_check_quota(c, a * op->key.len + b * op->to.key.len,
+		    a * op->to.key.len + b * op->key.len, r);
 	/* The renames report any other refusal. */
 	if (fsm_is_local(err) || fsm_is_local(full))
 		return err ? err : full;
@@ -368,9 +370,9 @@ int fsm_op_rename(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	struct fsm_ctx before = *c;
 	int err;
 
-	if (!(op->flags & CMD_F_EXCHANGE) || tally_bytes_eq(op->key, op->key2))
+	if (!op->to.is_exchange || tally_bytes_eq(op->key, op->to.key))
 		return rename_one(c, op, r);
-	if (tally_path_under(op->key, op->key2))
+	if (tally_path_under(op->key, op->to.key))
 		return TALLY_EINVAL;
 	err = fsm_savepoint(c);
 	if (err)

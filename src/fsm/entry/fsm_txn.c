@@ -46,8 +46,9 @@ static int txn_branch(struct fsm_ctx *c, struct cmd_txn *t, uint32_t skip,
 		if (err)
 			break;
 		cmd_result_init(&one);
-		err = op.flags & CMD_F_EXCHANGE ? TALLY_ENOTSUP
-						: fsm_op(c, &op, &one);
+		err = op.type == CMD_RENAME && op.to.is_exchange
+			  ? TALLY_ENOTSUP
+			  : fsm_op(c, &op, &one);
 		one.err = err;
 		one.changed = one.has_attr && op.type != CMD_GET;
 		one.revision = store_state(c->txn)->revision;
@@ -76,11 +77,11 @@ int fsm_op_txn(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	struct cmd_txn t;
 	int64_t newline;
 	bool met;
-	int err = cmd_txn_decode(op->value, &t);
+	int err = cmd_txn_decode(op->txn.steps, &t);
 
 	if (!err)
 		err = txn_compare(c, &t, &met, &newline);
-	if (!err && !met && !(op->flags & CMD_F_HAS_ELSE)) {
+	if (!err && !met && !op->txn.has_else) {
 		r->number = newline;
 		r->has_number = newline != 0;
 		err = TALLY_ECOMPARE;

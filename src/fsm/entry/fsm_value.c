@@ -111,8 +111,8 @@ static int value_load(struct fsm_ctx *c, const struct cmd *op,
 
 static bool value_is_replacement(const struct cmd *op)
 {
-	return op->type != CMD_APPEND && op->type != CMD_WRITE_AT &&
-	       op->type != CMD_TRUNCATE && !(op->flags & CMD_F_IN_PLACE);
+	return op->type == CMD_BUMP ||
+	       (op->type == CMD_SET && !op->set.in_place);
 }
 
 /* Store a new value, preserving the entry's other attributes. */
@@ -182,9 +182,9 @@ int fsm_op_set(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		err = value_keep_newline(c, op, cur.e.value, &value);
 	if (err)
 		return err;
-	if (op->flags & CMD_F_PATCHES && c->space == TALLY_SPACE_BLOBS)
-		c->patches = op->old;
-	err = value_store(c, op, &cur, value, op->flags & CMD_F_KEEP_TTL, r);
+	if (c->space == TALLY_SPACE_BLOBS)
+		c->patches = op->set.patches;
+	err = value_store(c, op, &cur, value, op->set.keeps_ttl, r);
 	if (!err)
 		err = fsm_history_patch(c);
 	c->patches.len = 0;
@@ -215,7 +215,7 @@ int fsm_op_delete(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		return TALLY_EISDIR;
 	fsm_result_entry(r, &cur.e);
 	r->was_revision = cur.e.revision;
-	if (op->flags & CMD_F_KEEP_DIR)
+	if (op->unlink.keeps_parents)
 		return fsm_remove(c, op->key, &cur, FSM_CHANGE_DELETE);
 	return fsm_remove_and_prune(c, op->key, &cur, FSM_CHANGE_DELETE);
 }
@@ -250,7 +250,7 @@ int fsm_op_bump(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 
 	if (!err && cur.exists)
 		err = value_parse(cur.e.value, &value);
-	if (!err && __builtin_add_overflow(value, op->number, &value))
+	if (!err && __builtin_add_overflow(value, op->bump.increment, &value))
 		err = TALLY_ENOTINT;
 	if (err)
 		return err;
@@ -281,7 +281,7 @@ static int value_edit(const struct cmd *op, struct tally_bytes old,
 	if (op->type == CMD_APPEND && op->value.len)
 		memcpy(p + old.len, op->value.p, op->value.len);
 	if (op->type == CMD_WRITE_AT && op->value.len)
-		memcpy(p + op->number, op->value.p, op->value.len);
+		memcpy(p + op->write_at.offset, op->value.p, op->value.len);
 	return 0;
 }
 
@@ -294,15 +294,15 @@ int fsm_op_write(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 
 	if (err)
 		return err;
-	if (op->type == CMD_WRITE_AT && op->number < 0)
+	if (op->type == CMD_WRITE_AT && op->write_at.offset < 0)
 		return TALLY_EINVAL;
 	old = cur.exists ? cur.e.value : tally_bytes(NULL, 0);
 	if (op->type == CMD_TRUNCATE)
-		size = op->size;
+		size = op->truncate.size;
 	else if (op->type == CMD_APPEND)
 		size = old.len + op->value.len;
 	else
-		size = (uint64_t)op->number + op->value.len;
+		size = (uint64_t)op->write_at.offset + op->value.len;
 	if (op->type == CMD_WRITE_AT && size < old.len)
 		size = old.len;
 	if (size > fsm_max_size(op))
@@ -339,7 +339,7 @@ int fsm_op_compare(
 
 	if (err)
 		return err;
-	if (op->flags & CMD_F_MISSING)
+	if (op->compare.must_be_missing)
 		return cur.exists ? TALLY_ECOMPARE : 0;
 	if ((op->flags & CMD_F_MUST_EXIST) && !cur.exists)
 		return TALLY_ECOMPARE;

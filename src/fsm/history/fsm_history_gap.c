@@ -292,7 +292,7 @@ static int gaps_edit(
 {
 	const struct fsm_history *h = &c->fsm->history;
 	const uint64_t revision = store_state(c->txn)->revision;
-	const bool is_purge = op->number == HISTORY_PURGE;
+	const bool is_purge = op->history_gap.action == HISTORY_PURGE;
 	const struct history_gap new = {op->key,
 	    is_purge ? revision : HISTORY_EXCLUDED,
 	    is_purge ? HISTORY_SWEEP_NAMES : HISTORY_SWEEP_PATH};
@@ -306,14 +306,14 @@ static int gaps_edit(
 		const bool is_covered = gap_is_covered(&g, &new);
 
 		was_covered |= is_covered;
-		if (is_covered && op->number == HISTORY_INCLUDE)
+		if (is_covered && op->history_gap.action == HISTORY_INCLUDE)
 			g.until = revision;
 		else if (is_covered || gap_is_obsolete(h, &g))
 			continue;
 		history_gap_put(&g, out);
 		count++;
 	}
-	if (op->number == HISTORY_INCLUDE)
+	if (op->history_gap.action == HISTORY_INCLUDE)
 		return was_covered ? 0 : TALLY_ENOTFOUND;
 	history_gap_put(&new, out);
 	/* Exclusions leave space for purges, and a purge of all always fits. */
@@ -329,11 +329,13 @@ int fsm_op_history_gap(
 	int64_t work = FSM_HISTORY_BATCH;
 	int err = op->key.len ? tally_path_check(op->key) : 0;
 
-	if (err || op->number < 0 || op->number > HISTORY_INCLUDE)
+	if (err || op->history_gap.action > HISTORY_INCLUDE)
 		return err ? err : TALLY_EINVAL;
 	r->has_number = true;
-	if (!c->tenant.id && op->number != HISTORY_EXCLUDE)
-		return op->number == HISTORY_PURGE ? 0 : TALLY_ENOTFOUND;
+	if (!c->tenant.id && op->history_gap.action != HISTORY_EXCLUDE)
+		return op->history_gap.action == HISTORY_PURGE
+			   ? 0
+			   : TALLY_ENOTFOUND;
 	/* Backups and the archive get a new tenant only with a revision. */
 	if (!c->tenant.id)
 		err = fsm_op_limits(c, &(struct cmd){.type = CMD_LIMITS}, r);

@@ -246,17 +246,18 @@ int fsm_op_history_limits(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct history_state *s = &c->fsm->history.state;
-	int err = op->limit_entries > HISTORY_AGE_MAX_S ? TALLY_EINVAL
-							: fsm_history_load(c);
+	int err = op->history_limits.max_age_s > HISTORY_AGE_MAX_S
+		      ? TALLY_EINVAL
+		      : fsm_history_load(c);
 	const struct history_state was = *s;
 
 	(void)r;
 	if (err)
 		return err;
-	if (op->mask & HISTORY_SET_AGE)
-		s->max_age_s = op->limit_entries;
-	if (op->mask & HISTORY_SET_BYTES)
-		s->max_bytes = op->limit_bytes;
+	if (op->history_limits.sets_age)
+		s->max_age_s = op->history_limits.max_age_s;
+	if (op->history_limits.sets_bytes)
+		s->max_bytes = op->history_limits.max_bytes;
 	/* Changes that were not recorded separate the old ones from now. */
 	if (!history_is_on(&was)) {
 		s->begin_revision = store_state(c->txn)->revision;

@@ -318,14 +318,10 @@ static int lock_find(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_ino)
 static int lock_create(struct fsm_ctx *c, const struct cmd *op,
     struct cmd_result *r, uint64_t *out_ino)
 {
-	struct cmd set = *op;
+	struct cmd set = cmd_as(op, CMD_SET);
 	int err;
 
-	set.type = CMD_SET;
 	set.flags = CMD_F_CREATE_ONLY;
-	set.ttl_ms = 0;
-	if (c->caller.node.len) /* op->uid is the owner of the session */
-		set.uid = c->caller.author_uid;
 	set.value = tally_bytes("", 0);
 	err = fsm_op_set(c, &set, r);
 	*out_ino = r->attr.ino;
@@ -335,19 +331,16 @@ static int lock_create(struct fsm_ctx *c, const struct cmd *op,
 
 static int lock_request(const struct cmd *op, struct lock_entry *out)
 {
-	bool is_range = (op->flags & CMD_F_POSIX) && (op->start || op->end);
+	bool is_range = op->lock.is_posix && (op->lock.start || op->lock.end);
 
-	*out = (struct lock_entry){.session = op->session,
-	    .owner = op->lock_owner,
-	    .start = is_range ? op->start : 0,
-	    .end = is_range ? op->end : LOCK_END,
-	    .wait = op->wait,
-	    .pid = (uint32_t)op->number,
-	    .type = op->flags & CMD_F_SHARED ? LOCK_SHARED : LOCK_EXCLUSIVE};
-	if (out->start > out->end || out->end > LOCK_END ||
-	    ((op->flags & CMD_F_WAIT) && !op->wait))
-		return TALLY_EINVAL;
-	return 0;
+	*out = (struct lock_entry){.session = op->lock.session.id,
+	    .owner = op->lock.owner,
+	    .start = is_range ? op->lock.start : 0,
+	    .end = is_range ? op->lock.end : LOCK_END,
+	    .wait = op->lock.wait,
+	    .pid = op->lock.pid,
+	    .type = op->lock.is_shared ? LOCK_SHARED : LOCK_EXCLUSIVE};
+	return out->start > out->end || out->end > LOCK_END ? TALLY_EINVAL : 0;
 }
 
 static void lock_set_result(struct cmd_result *r, const struct lock_entry *e,
@@ -383,12 +376,12 @@ static int lock_check(struct fsm_ctx *c, const struct fsm_locks *l,
     const struct lock_entry *e, const struct cmd *op, uint32_t held,
     bool *out_now)
 {
-	bool waits = op->flags & CMD_F_WAIT;
+
 	uint64_t of_tenant = 0;
 	int err = 0;
 
 	*out_now = !lock_is_blocked(l, e);
-	if (!*out_now && !waits)
+	if (!*out_now && !e->wait)
 		return TALLY_ELOCKED;
 	err =
 	    fsm_counter_get(c->txn, FSM_COUNT_LOCKS, c->tenant.id, &of_tenant);
@@ -398,9 +391,8 @@ static int lock_check(struct fsm_ctx *c, const struct fsm_locks *l,
 	    of_tenant >= (fsm_is_operator(c) ? FSM_LOCKS_OPERATOR_MAX
 					     : FSM_LOCKS_TENANT_MAX))
 		return TALLY_ENOLOCK;
-	return !*out_now && op->flags & CMD_F_POSIX
-		   ? fsm_lock_check_deadlock(c, l, e)
-		   : 0;
+	return !*out_now && op->lock.is_posix ? fsm_lock_check_deadlock(c, l, e)
+					      : 0;
 }
 
 static int lock_put(struct fsm_ctx *c, const struct cmd *op,
@@ -411,10 +403,10 @@ static int lock_put(struct fsm_ctx *c, const struct cmd *op,
 
 	if (now) {
 		lock_grant(c, l, &request, e);
-		err = fsm_reclaim_revoke(c, l, &request, op->version);
+		err = fsm_reclaim_revoke(c, l, &request, op->lock.reclaim);
 	} else {
 		/* Conversion first releases the old lock; see flock(2). */
-		if (!(op->flags & CMD_F_POSIX))
+		if (!op->lock.is_posix)
 			lock_carve(l, &request, true);
 		lock_insert(l, l->n, e);
 	}
@@ -436,9 +428,8 @@ static int lock_begin(struct fsm_ctx *c, const struct cmd *op,
 	if (!err)
 		err = lock_find(c, op, out_ino);
 	if (!err)
-		err = lock_load(c,
-		    op->flags & CMD_F_POSIX ? LOCK_POSIX : LOCK_FLOCK, *out_ino,
-		    out);
+		err = lock_load(c, op->lock.is_posix ? LOCK_POSIX : LOCK_FLOCK,
+		    *out_ino, out);
 	return err;
 }
 
@@ -451,25 +442,26 @@ static int lock_acquire(
 	struct fsm_locks *l;
 	uint64_t ino;
 	bool now;
-	int err = op->session ? fsm_session_load(c, op, &s)
-			      : fsm_session_check_new(c, op);
+	int err = op->lock.session.id
+		      ? fsm_session_load(c, &op->lock.session, &s)
+		      : fsm_session_check_new(c, &op->lock.session);
 
 	if (!err)
 		err = lock_begin(c, op, &e, &ino, &l);
 	if (err)
 		return err;
-	known = op->session ? lock_find_existing(l, &e) : NULL;
+	known = op->lock.session.id ? lock_find_existing(l, &e) : NULL;
 	if (known) {
-		lock_set_result(r, known, op->session, ino);
+		lock_set_result(r, known, op->lock.session.id, ino);
 		return 0;
 	}
 	err = lock_check(c, l, &e, op, s.s.held, &now);
-	if (!err && op->version)
-		err = fsm_reclaim_check(c, l, &e, op->version);
+	if (!err && op->lock.reclaim)
+		err = fsm_reclaim_check(c, l, &e, op->lock.reclaim);
 	if (!err && !ino)
 		err = lock_create(c, op, r, &l->ino);
-	if (!err && !op->session)
-		err = fsm_session_new(c, op, &e.session);
+	if (!err && !op->lock.session.id)
+		err = fsm_session_new(c, &op->lock.session, &e.session);
 	if (!err)
 		err = lock_put(c, op, l, &e, now);
 	if (!err)
@@ -477,45 +469,40 @@ static int lock_acquire(
 	return err;
 }
 
-/* Cancel a request. If it has been granted meanwhile, release it, or with
- * CMD_F_WAIT report the grant. Returns true if l changed. */
-static bool lock_cancel(
-    struct fsm_locks *l, const struct cmd *op, struct cmd_result *r)
+/* Cancel a request. If it has been granted meanwhile, release it.
+ * Returns true if l changed. */
+static bool lock_cancel(struct fsm_locks *l, const struct cmd *op)
 {
 	for (uint32_t i = 0; i < l->n; i++) {
 		const struct lock_entry *e = &l->v[i];
 
-		if (e->session != op->session || e->wait != op->wait)
+		if (e->session != op->lock.session.id ||
+		    e->wait != op->lock.wait)
 			continue;
-		if (e->fence && (op->flags & CMD_F_WAIT)) {
-			lock_set_result(r, e, op->session, l->ino);
-			return false;
-		}
 		lock_remove(l, i);
 		return true;
 	}
 	return false;
 }
 
-static int lock_release(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+static int lock_release(struct fsm_ctx *c, const struct cmd *op)
 {
 	struct fsm_session s;
 	struct lock_entry e;
 	struct fsm_locks *l;
 	uint64_t ino;
-	int err = fsm_session_load(c, op, &s);
+	int err = fsm_session_load(c, &op->lock.session, &s);
 
 	if (!err)
 		err = lock_begin(c, op, &e, &ino, &l);
 	if (err)
 		return err;
-	if (op->wait && !lock_cancel(l, op, r))
+	if (op->lock.wait && !lock_cancel(l, op))
 		return 0;
 	/* Unlocking can split a grant, and so can granting each wait. */
-	if (!op->wait && 2 * l->n - lock_grants(l) >= FSM_LOCKS_CAP)
+	if (!op->lock.wait && 2 * l->n - lock_grants(l) >= FSM_LOCKS_CAP)
 		return TALLY_ENOLOCK;
-	if (!op->wait)
+	if (!op->lock.wait)
 		lock_carve(l, &e, true);
 	err = lock_serve(c, l);
 	return err ? err : lock_save(c, l);
@@ -525,13 +512,15 @@ int fsm_op_lock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	int err = lock_acquire(c, op, r);
 
-	return err || !op->session ? err
-				   : fsm_session_count_change(c, op->session);
+	return err || !op->lock.session.id
+		   ? err
+		   : fsm_session_count_change(c, op->lock.session.id);
 }
 
 int fsm_op_unlock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	int err = lock_release(c, op, r);
+	int err = lock_release(c, op);
 
-	return err ? err : fsm_session_count_change(c, op->session);
+	(void)r;
+	return err ? err : fsm_session_count_change(c, op->lock.session.id);
 }

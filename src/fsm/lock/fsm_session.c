@@ -74,9 +74,9 @@ static int session_read(struct fsm_ctx *c, uint64_t id, struct fsm_session *out)
 }
 
 int fsm_session_load(
-    struct fsm_ctx *c, const struct cmd *op, struct fsm_session *out)
+    struct fsm_ctx *c, const struct cmd_session *op, struct fsm_session *out)
 {
-	int err = session_read(c, op->session, out);
+	int err = session_read(c, op->id, out);
 
 	if (!err && out->s.tenant != c->tenant.id)
 		err = TALLY_ESESSION;
@@ -131,14 +131,14 @@ int fsm_lock_count(
 	    c, STORE_LEASE, lock_session_key(key, 0), tally_buf_bytes(rec));
 }
 
-int fsm_session_check_new(struct fsm_ctx *c, const struct cmd *op)
+int fsm_session_check_new(struct fsm_ctx *c, const struct cmd_session *op)
 {
 	struct lock_counts n;
 	uint64_t own = 0;
 	int err;
 
-	if (op->ttl_ms < FSM_LEASE_MIN_MS || op->ttl_ms > FSM_LEASE_MAX_MS ||
-	    op->key2.len > LOCK_NAME_MAX)
+	if (op->lease_ms < FSM_LEASE_MIN_MS ||
+	    op->lease_ms > FSM_LEASE_MAX_MS || op->holder.len > LOCK_NAME_MAX)
 		return TALLY_EINVAL;
 	err = query_lock_counts(c->txn, &n);
 	if (!err && !fsm_is_operator(c))
@@ -150,10 +150,12 @@ int fsm_session_check_new(struct fsm_ctx *c, const struct cmd *op)
 	return n.sessions + own / 3 >= FSM_SESSIONS_MAX ? TALLY_ENOLOCK : 0;
 }
 
-int fsm_session_new(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_id)
+int fsm_session_new(
+    struct fsm_ctx *c, const struct cmd_session *op, uint64_t *out_id)
 {
-	struct lock_session s = {
-	    .ttl_ms = (uint32_t)op->ttl_ms, .uid = op->uid, .name = op->key2};
+	struct lock_session s = {.ttl_ms = (uint32_t)op->lease_ms,
+	    .uid = op->uid,
+	    .name = op->holder};
 	int err = fsm_tenant_create(c);
 
 	if (err)
@@ -233,30 +235,33 @@ int fsm_op_session(
 	int err;
 
 	if (op->type == CMD_SESSION_OPEN) {
-		err = fsm_session_check_new(c, op);
+		err = fsm_session_check_new(c, &op->lease);
 		if (!err)
-			err = fsm_session_new(c, op, &id);
+			err = fsm_session_new(c, &op->lease, &id);
 		r->number = (int64_t)id;
 		r->has_number = !err;
 		return err;
 	}
 	if (op->type == CMD_SESSION_EXPIRE)
-		err = session_read(c, op->session, &s);
+		err = session_read(c, op->lease.id, &s);
 	else
-		err = fsm_session_load(c, op, &s);
+		err = fsm_session_load(c, &op->lease, &s);
 	if (err)
 		return err;
 	/* The client has seen changes that a rollback of the store has erased.
 	 */
-	if (op->type == CMD_SESSION_RENEW && s.s.changes < op->size)
+	if (op->type == CMD_SESSION_RENEW &&
+	    s.s.changes < op->lease.min_changes)
 		return TALLY_ESESSION;
 	if (op->type == CMD_SESSION_RENEW)
 		return session_renew(c, &s, r);
-	if (op->type == CMD_SESSION_EXPIRE && op->version != s.s.renewals)
+	if (op->type == CMD_SESSION_EXPIRE &&
+	    op->lease.renewals != s.s.renewals)
 		return TALLY_ECOMPARE;
 	r->number = s.s.held;
 	r->has_number = true;
 	if (op->type == CMD_SESSION_EXPIRE && s.s.held)
 		err = fsm_reclaim_trim(c, &reclaimable);
-	return err ? err : session_end(c, op->session, s.s.tenant, reclaimable);
+	return err ? err
+		   : session_end(c, op->lease.id, s.s.tenant, reclaimable);
 }

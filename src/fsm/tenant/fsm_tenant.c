@@ -215,31 +215,20 @@ int fsm_tenant_change(struct fsm_ctx *c)
 	return fsm_change_put(c, FSM_CHANGE_ATTR, root, root, &node.e);
 }
 
-/* Set the limits listed in op->value, or without a list the byte and entry
- * limits. */
-static int tenant_set(struct fsm_tenant *t, const struct cmd *op)
+static int tenant_set(struct fsm_tenant *t, const struct cmd_limits *limits)
 {
-	struct tally_reader r = tally_reader(op->value.p, op->value.len);
-
-	if (!op->value.len && !(op->flags & CMD_F_REMOVE)) {
-		t->max[QUOTA_BYTES] = op->limit_bytes;
-		t->max[QUOTA_ENTRIES] = op->limit_entries;
-	}
-	while (r.left) {
-		uint8_t which = rd_u8(&r);
-		uint64_t max = rd_le64(&r);
-
-		if (r.bad || which >= QUOTAS)
-			return TALLY_EINVAL;
-		t->max[which] = max;
-	}
+	if (limits->mask >> QUOTAS)
+		return TALLY_EINVAL;
+	for (unsigned i = 0; i < QUOTAS; i++)
+		if (limits->mask & 1U << i)
+			t->max[i] = limits->max[i];
 	return 0;
 }
 
 int fsm_op_limits(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct fsm_tenant t = c->tenant;
-	int err = tenant_set(&t, op);
+	int err = tenant_set(&t, &op->limits);
 
 	(void)r;
 	if (!err)
@@ -249,9 +238,9 @@ int fsm_op_limits(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	if (err)
 		return err;
 	t.id = c->tenant.id;
-	if (op->flags & CMD_F_REMOVE)
+	if (op->limits.revokes)
 		t.ended = c->revision;
-	if (op->flags & CMD_F_REMOVE && c->space == TALLY_SPACE_AUTH)
+	if (op->limits.revokes && c->space == TALLY_SPACE_AUTH)
 		fsm_end_access(c);
 	c->tenant = t;
 	err = fsm_tenant_change(c);
@@ -299,7 +288,7 @@ int fsm_op_tenant_create(
 	if (!err && (t->id || tenant_is_built_in(op->tenant)))
 		err = TALLY_EEXIST;
 	if (!err)
-		err = tenant_set(t, op);
+		err = tenant_set(t, &op->limits);
 	if (!err)
 		err = tenant_allocate(c, &t->id);
 	if (err || (err = fsm_tenant_change(c)))
@@ -338,7 +327,7 @@ int fsm_op_slots(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	const struct query_scope all = fsm_query_scope(c);
 	const struct tally_bytes tenant = {
 	    op->key.p, tally_path_parent(op->key)};
-	struct cmd set = *op;
+	struct cmd write = cmd_as(op, op->slots.count ? CMD_SET : CMD_DELETE);
 	uint64_t sum = 0, was = 0;
 	uint8_t value[8];
 	struct fsm_entry cur;
@@ -350,16 +339,16 @@ int fsm_op_slots(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		return err;
 	if (cur.exists && cur.e.value.len == sizeof(value))
 		was = get_le64(cur.e.value.p);
-	if (op->size > was && op->limit_entries &&
-	    sum - was + op->size > op->limit_entries) {
+	if (op->slots.count > was && op->slots.limit &&
+	    sum - was + op->slots.count > op->slots.limit) {
 		r->usage = sum;
-		r->limit = op->limit_entries;
+		r->limit = op->slots.limit;
 		r->limited = QUOTA_SUBSCRIBERS;
 		return TALLY_EQUOTA;
 	}
-	if (!op->size)
-		return fsm_op_delete(c, op, r);
-	put_le64(value, op->size);
-	set.value = tally_bytes(value, sizeof(value));
-	return fsm_op_set(c, &set, r);
+	if (!op->slots.count)
+		return fsm_op_delete(c, &write, r);
+	put_le64(value, op->slots.count);
+	write.value = tally_bytes(value, sizeof(value));
+	return fsm_op_set(c, &write, r);
 }

@@ -119,11 +119,11 @@ static int remove_entries(struct fsm_ctx *c, int64_t *work)
 int fsm_op_clear(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct history_account *a = &c->fsm->history.account;
-	int64_t work = op->number;
+	int64_t work = op->clear.max_entries;
 	int err = c->tenant.id ? remove_entries(c, &work) : 0;
 
 	r->has_number = true;
-	r->number = op->number - work;
+	r->number = op->clear.max_entries - work;
 	if (err < 0 || !c->tenant.id ||
 	    (err = fsm_history_select(c, c->tenant.id)))
 		return err;
@@ -206,7 +206,8 @@ static int purge_sessions(struct fsm_ctx *c, int64_t *work)
 	if (err != MORE)
 		return err;
 	err = fsm_op_session(c,
-	    &(struct cmd){.type = CMD_SESSION_CLOSE, .session = s.id}, &unused);
+	    &(struct cmd){.type = CMD_SESSION_CLOSE, .lease.id = s.id},
+	    &unused);
 	return err ? err : MORE;
 }
 
@@ -378,14 +379,15 @@ static int mark(struct fsm_ctx *c)
 int fsm_op_tenant_delete(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	int64_t work = op->number;
+	int64_t work = op->tenant_delete.max_records;
 	int err = tenant_is_built_in(op->tenant) || work <= 0
 		      ? TALLY_EINVAL
 		      : tenant_get(c->txn, op->tenant, &c->tenant);
 
 	r->has_number = !err;
 	/* The tenant that was meant has been deleted already. */
-	if (err || !c->tenant.id || c->tenant.created != op->revision)
+	if (err || !c->tenant.id ||
+	    c->tenant.created != op->tenant_delete.created)
 		return err;
 	c->tenant_name = op->tenant;
 	c->space = TALLY_SPACE_KEYS;

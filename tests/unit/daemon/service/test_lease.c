@@ -136,8 +136,12 @@ static struct cmd sim_op(
 {
 	struct cmd op = tfsm_op(type, "");
 
-	op.session = h->session;
-	op.ino = type == CMD_LOCK || type == CMD_UNLOCK ? s->ino : 0;
+	if (type == CMD_LOCK || type == CMD_UNLOCK) {
+		op.lock.session.id = h->session;
+		op.ino = s->ino;
+	} else {
+		op.lease.id = h->session;
+	}
 	return op;
 }
 
@@ -190,8 +194,8 @@ static void sim_look(struct sim *s)
 	for (size_t i = 0; i < d.n; i++) {
 		struct cmd op = tfsm_op(CMD_SESSION_EXPIRE, "");
 
-		op.session = d.id[i];
-		op.version = d.renewals[i];
+		op.lease.id = d.id[i];
+		op.lease.renewals = d.renewals[i];
 		op.tenant.len = 0;
 		ck_assert_int_eq(tfsm_run(&s->f, &op), 0);
 		s->expired++;
@@ -242,15 +246,14 @@ static void sim_request(struct sim *s, struct holder *h)
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 
 	if (!h->session) {
-		op.ttl_ms = SIM_LEASE_MS;
+		op.lease.lease_ms = SIM_LEASE_MS;
 		ck_assert_int_eq(tfsm_run(&s->f, &op), 0);
 		h->session = (uint64_t)s->f.r.number;
 		h->until_ms = s->ms + SIM_LEASE_MS;
 		h->renew_ms = s->ms + SIM_LEASE_MS / 3;
 	}
 	op = sim_op(s, CMD_LOCK, h);
-	op.flags = CMD_F_WAIT;
-	op.wait = h->wait = 1;
+	op.lock.wait = h->wait = 1;
 	if (tfsm_run(&s->f, &op) == TALLY_ESESSION) {
 		sim_drop(h);
 		return;

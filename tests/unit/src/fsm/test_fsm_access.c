@@ -132,7 +132,7 @@ START_TEST(refused_creation_leaves_no_parents)
 	struct cmd limits = tfsm_op(CMD_LIMITS, "");
 
 	make(CMD_MKDIR, "d", 0777);
-	limits.limit_entries = 3;
+	limits.limits.max[QUOTA_ENTRIES] = 3;
 	ck_assert_int_eq(tfsm_run(&f, &limits), 0);
 	ck_assert_int_eq(
 	    run_as(user, tfsm_op(CMD_SET, "d/a/b/f")), TALLY_EQUOTA);
@@ -148,7 +148,7 @@ START_TEST(unprivileged_caller_cannot_forge_setid_files)
 	ck_assert_int_eq(
 	    run_as(api_key, tfsm_op_value(CMD_APPEND, "app/f", "x")), 0);
 	ck_assert_uint_eq(f.r.attr.mode, 0755);
-	op.mask = CMD_M_MODE;
+	op.setattr.mask = CMD_M_MODE;
 	op.mode = 04755;
 	ck_assert_int_eq(run_as(api_key, op), TALLY_EPERM);
 	op.mode = 02755;
@@ -160,8 +160,8 @@ START_TEST(only_root_creates_devices)
 {
 	struct cmd op = tfsm_op(CMD_MKNOD, "app/null");
 
-	op.kind = TALLY_KIND_CHAR;
-	op.rdev = 0x103;
+	op.mknod.kind = TALLY_KIND_CHAR;
+	op.mknod.rdev = 0x103;
 	ck_assert_int_eq(run_as(api_key, op), TALLY_EPERM);
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert(f.r.attr.rdev == 0x103 && f.r.attr.size == 0);
@@ -173,7 +173,7 @@ START_TEST(retry_ignores_node_configuration)
 	struct cmd bump = tfsm_op(CMD_BUMP, "n");
 	struct tfsm_branch none = {0}, then = {&bump, 1};
 
-	bump.number = 1;
+	bump.bump.increment = 1;
 	for (unsigned i = 1; i <= 2; i++) {
 		struct cmd op;
 

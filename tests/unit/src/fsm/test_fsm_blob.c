@@ -88,7 +88,7 @@ START_TEST(a_blob_is_named_like_a_key)
 	ck_assert_int_eq(set("d/e/f", 9), 0);
 	ck_assert_int_eq(set("d", 9), TALLY_EISDIR);
 	ck_assert_int_eq(set("d/e/f/g", 9), TALLY_ENOTDIR);
-	op.key2 = tally_bytes_str("n");
+	op.to.key = tally_bytes_str("n");
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_int_eq(run(CMD_DELETE, "n/e/f"), 0);
 	ck_assert_uint_eq(f.r.attr.size, 9);
@@ -108,9 +108,9 @@ START_TEST(invalid_chunk_list_is_refused)
 	ck_assert_int_eq(run(CMD_TRUNCATE, "a"), TALLY_ENOTSUP);
 	ck_assert_int_eq(run(CMD_BUMP, "a"), TALLY_ENOTSUP);
 	ck_assert_int_eq(set("b", 5), 0);
-	size.mask = CMD_M_SIZE;
+	size.setattr.mask = CMD_M_SIZE;
 	ck_assert_int_eq(tfsm_run(&f, &size), TALLY_ENOTSUP);
-	size.mask = CMD_M_MODE;
+	size.setattr.mask = CMD_M_MODE;
 	size.mode = 0600;
 	ck_assert_int_eq(tfsm_run(&f, &size), 0);
 	ck_assert_uint_eq(f.r.attr.size, 5);
@@ -126,7 +126,7 @@ START_TEST(transaction_cannot_edit_a_chunk_list)
 	tally_buf_init(&steps, CMD_ENTRY_MAX);
 	cmd_txn_begin(&steps, 0, 1, 0);
 	cmd_encode(&step, &steps);
-	txn.value = tally_buf_bytes(&steps);
+	txn.txn.steps = tally_buf_bytes(&steps);
 	ck_assert_int_eq(tfsm_run(&f, &txn), TALLY_ENOTSUP);
 	tally_buf_fini(&steps);
 }
@@ -150,7 +150,7 @@ START_TEST(quota_counts_blob_size)
 {
 	struct cmd op = tfsm_op(CMD_LIMITS, "");
 
-	op.limit_bytes = BLOB_CHUNK;
+	op.limits.max[QUOTA_BYTES] = BLOB_CHUNK;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_int_eq(set("a", BLOB_CHUNK), TALLY_EQUOTA);
 	ck_assert_int_eq(set("a", BLOB_CHUNK - 1), 0);
@@ -185,7 +185,7 @@ END_TEST
 enum { GRACE_MS = 60000 };
 
 /* Claim the chunk whose hash consists of the byte id. */
-static int claim(const char *tenant, uint8_t id, uint32_t len, uint32_t flags)
+static int claim(const char *tenant, uint8_t id, uint32_t len, bool is_use)
 {
 	struct cmd op = blob_op(CMD_CHUNKS, "");
 	uint8_t item[CMD_CHUNK_LEN];
@@ -193,15 +193,15 @@ static int claim(const char *tenant, uint8_t id, uint32_t len, uint32_t flags)
 	memset(item, id, BLOB_HASH_LEN);
 	put_le32(item + BLOB_HASH_LEN, len);
 	op.tenant = tfsm_tenant(&f, tenant);
-	op.value = tally_bytes(item, sizeof(item));
-	op.flags = flags;
-	op.ttl_ms = GRACE_MS;
+	op.chunks.items = tally_bytes(item, sizeof(item));
+	op.chunks.must_be_indexed = is_use;
+	op.chunks.grace_ms = GRACE_MS;
 	return tfsm_run(&f, &op);
 }
 
 static int use(const char *tenant, uint8_t id, uint32_t len)
 {
-	return claim(tenant, id, len, CMD_F_MUST_EXIST);
+	return claim(tenant, id, len, true);
 }
 
 START_TEST(a_tenant_has_only_its_own_chunks)
@@ -230,20 +230,21 @@ START_TEST(unreferenced_chunks_are_limited_by_the_quota)
 	enum { ALLOWED = 2 + FSM_LOOSE_BYTES_EXTRA / BLOB_CHUNK };
 	struct cmd limits = tfsm_op(CMD_LIMITS, "");
 
-	limits.limit_bytes = BLOB_CHUNK + 1;
+	limits.limits.max[QUOTA_BYTES] = BLOB_CHUNK + 1;
 	ck_assert_int_eq(tfsm_run(&f, &limits), 0);
 	for (uint8_t i = 0; i < ALLOWED; i++)
-		ck_assert_int_eq(claim("default", 7 + i, BLOB_CHUNK, 0), 0);
-	ck_assert_int_eq(claim("default", 1, 1, 0), TALLY_EQUOTA);
-	ck_assert_int_eq(claim("default", 7, BLOB_CHUNK, 0), 0); /* a repeat */
-	ck_assert_int_eq(claim("other", 1, BLOB_CHUNK, 0), 0);
+		ck_assert_int_eq(claim("default", 7 + i, BLOB_CHUNK, false), 0);
+	ck_assert_int_eq(claim("default", 1, 1, false), TALLY_EQUOTA);
+	ck_assert_int_eq(
+	    claim("default", 7, BLOB_CHUNK, false), 0); /* a repeat */
+	ck_assert_int_eq(claim("other", 1, BLOB_CHUNK, false), 0);
 	/* A committed chunk stops counting, and a deleted one counts again. */
 	ck_assert_int_eq(set("a", BLOB_CHUNK), 0);
-	ck_assert_int_eq(claim("default", 1, 1, 0), 0);
+	ck_assert_int_eq(claim("default", 1, 1, false), 0);
 	ck_assert_int_eq(run(CMD_DELETE, "a"), 0);
-	ck_assert_int_eq(claim("default", 2, 1, 0), TALLY_EQUOTA);
+	ck_assert_int_eq(claim("default", 2, 1, false), TALLY_EQUOTA);
 	tfsm_sleep_ms(&f, GRACE_MS);
-	ck_assert_int_eq(claim("default", 2, BLOB_CHUNK, 0), 0);
+	ck_assert_int_eq(claim("default", 2, BLOB_CHUNK, false), 0);
 }
 END_TEST
 

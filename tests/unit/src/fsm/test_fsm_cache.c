@@ -51,8 +51,8 @@ static int64_t evict(uint64_t keep)
 {
 	struct cmd op = {.type = CMD_EXPIRE,
 	    .space = TALLY_SPACE_CACHE,
-	    .number = 100,
-	    .size = keep};
+	    .expire.max_entries = 100,
+	    .expire.cache_bytes = keep};
 
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	return f.r.number;
@@ -98,8 +98,9 @@ static int in_cache(struct cmd op)
 /* Return the number of entries that remain after a sweep ms from now. */
 static uint64_t sweep_after(int64_t ms)
 {
-	const struct cmd op = {
-	    .type = CMD_EXPIRE, .space = TALLY_SPACE_KEYS, .number = 99};
+	const struct cmd op = {.type = CMD_EXPIRE,
+	    .space = TALLY_SPACE_KEYS,
+	    .expire.max_entries = 99};
 
 	tfsm_sleep_ms(&f, ms);
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
@@ -111,7 +112,7 @@ START_TEST(directories_and_links_expire_and_are_evicted)
 {
 	struct cmd fifo = tfsm_op(CMD_MKNOD, "d/fifo");
 
-	fifo.kind = TALLY_KIND_FIFO;
+	fifo.mknod.kind = TALLY_KIND_FIFO;
 	for (int by_eviction = 0; by_eviction < 2; by_eviction++) {
 		ck_assert_int_eq(in_cache(tfsm_op(CMD_MKDIR, "d")), 0);
 		ck_assert_int_eq(in_cache(tfsm_op(CMD_MKDIR, "d/empty")), 0);
@@ -135,7 +136,7 @@ static void check_emptying(bool by_unlink)
 	ck_assert_int_eq(cache("default", "d/implicit/f", 1000000), 0);
 	tfsm_sleep_ms(&f, 200);
 	ck_assert_uint_eq(sweep_after(0), 2);
-	unlink.flags = CMD_F_KEEP_DIR;
+	unlink.unlink.keeps_parents = true;
 	ck_assert_int_eq(
 	    in_cache(by_unlink ? unlink : tfsm_op_rename("d/implicit/f", "f")),
 	    0);
@@ -158,7 +159,7 @@ START_TEST(everything_expires)
 	tfsm_sleep_ms(&f, 10);
 	ck_assert_int_eq(tfsm_run(&f, &(struct cmd){.type = CMD_EXPIRE,
 					  .space = TALLY_SPACE_KEYS,
-					  .number = 9}),
+					  .expire.max_entries = 9}),
 	    0);
 	ck_assert_int_eq(f.r.number, 1);
 	ck_assert(is_cached("a", "1") && !is_cached("a", "dir/2"));

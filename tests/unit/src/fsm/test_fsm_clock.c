@@ -33,7 +33,7 @@ static int64_t count_expired(void)
 {
 	struct cmd op = tfsm_op(CMD_EXPIRE, "");
 
-	op.number = 100;
+	op.expire.max_entries = 100;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	return f.r.number;
 }
@@ -87,7 +87,7 @@ START_TEST(results_and_changes_survive_a_correction)
 {
 	struct cmd op = tfsm_op(CMD_BUMP, "n");
 
-	op.number = 1;
+	op.bump.increment = 1;
 	op.idem = tally_bytes_str("id");
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	correct_time();
@@ -133,7 +133,7 @@ START_TEST(an_api_key_can_be_revoked_but_not_issued_briefly)
 	ck_assert_int_eq(tfsm_run(&f, &key), TALLY_ECLOCK);
 	key.ttl_ms = 0;
 	ck_assert_int_eq(tfsm_run(&f, &key), 0);
-	revoke.mask = CMD_M_TTL;
+	revoke.setattr.mask = CMD_M_TTL;
 	revoke.ttl_ms = HOUR_MS;
 	ck_assert_int_eq(tfsm_run(&f, &revoke), 0);
 }

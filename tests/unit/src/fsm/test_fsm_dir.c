@@ -51,13 +51,17 @@ static int do_symlink(const char *key, const char *target)
 	return tfsm_run(&f, &op);
 }
 
+enum xattr_mode { SET_ANY, CREATE_ONLY, REPLACE_ONLY, REMOVE };
+
 static int do_setxattr(
-    const char *key, const char *name, const char *value, uint32_t flags)
+    const char *key, const char *name, const char *value, enum xattr_mode how)
 {
 	struct cmd op = tfsm_op_value(CMD_SETXATTR, key, value);
 
-	op.key2 = tally_bytes_str(name);
-	op.flags = flags;
+	op.xattr.name = tally_bytes_str(name);
+	op.xattr.create_only = how == CREATE_ONLY;
+	op.xattr.replace_only = how == REPLACE_ONLY;
+	op.xattr.removes = how == REMOVE;
 	return tfsm_run(&f, &op);
 }
 
@@ -215,12 +219,12 @@ START_TEST(the_root_takes_attributes)
 
 	ck_assert_int_eq(attr_of("").kind, TALLY_KIND_DIR);
 	ck_assert_uint_eq(attr_of("").mode, 0755);
-	op.mask = CMD_M_MODE;
+	op.setattr.mask = CMD_M_MODE;
 	op.mode = 0700;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_uint_eq(attr_of("").mode, 0700);
 	ck_assert_uint_eq(attr_of("").flags, 0);
-	ck_assert_int_eq(do_setxattr("", "user.x", "1", 0), 0);
+	ck_assert_int_eq(do_setxattr("", "user.x", "1", SET_ANY), 0);
 	ck_assert(has_xattr("", "user.x", "1"));
 	ck_assert_int_eq(tfsm_set(&f, "a", "1"), 0);
 	ck_assert_int_eq(attr_of("").mtime_ns, attr_of("a").mtime_ns);
@@ -266,10 +270,10 @@ START_TEST(setattr_honors_the_mask)
 	op.mode = 0177755;
 	op.uid = 5;
 	op.gid = 6;
-	op.mtime_ns = -77;
-	op.size = 2;
+	op.setattr.mtime_ns = -77;
+	op.setattr.size = 2;
 	op.ttl_ms = 1000;
-	op.mask = CMD_M_UID;
+	op.setattr.mask = CMD_M_UID;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	a = attr_of("k");
 	ck_assert_uint_eq(a.uid, 5);
@@ -278,7 +282,8 @@ START_TEST(setattr_honors_the_mask)
 	ck_assert_uint_eq(a.size, 5);
 	ck_assert_int_eq(a.expires_at_ms, 0);
 	ck_assert_uint_eq(a.version, 2);
-	op.mask = CMD_M_MODE | CMD_M_GID | CMD_M_MTIME | CMD_M_SIZE | CMD_M_TTL;
+	op.setattr.mask =
+	    CMD_M_MODE | CMD_M_GID | CMD_M_MTIME | CMD_M_SIZE | CMD_M_TTL;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	a = attr_of("k");
 	ck_assert_uint_eq(a.gid, 6);
@@ -286,7 +291,7 @@ START_TEST(setattr_honors_the_mask)
 	ck_assert_int_eq(a.mtime_ns, -77);
 	ck_assert_int_ne(a.expires_at_ms, 0);
 	ck_assert(tfsm_has(&f, "k", "va"));
-	op.mask = CMD_M_TTL;
+	op.setattr.mask = CMD_M_TTL;
 	op.ttl_ms = 0;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_int_eq(attr_of("k").expires_at_ms, 0);
@@ -297,21 +302,18 @@ END_TEST
 START_TEST(atime_changes_only_when_set)
 {
 	struct cmd op = tfsm_op(CMD_SETATTR, "k");
-	uint8_t time[8];
 
 	ck_assert_int_eq(tfsm_set(&f, "k", "value"), 0);
 	ck_assert(!attr_of("k").has_atime);
-	for (uint64_t ns = 0; ns < 2; ns++) {
-		put_le64(time, ns);
-		op.value = tally_bytes(time, sizeof(time));
+	for (int64_t ns = 0; ns < 2; ns++) {
+		op.setattr =
+		    (struct cmd_setattr){.mask = CMD_M_ATIME, .atime_ns = ns};
 		ck_assert_int_eq(tfsm_run(&f, &op), 0);
 		ck_assert_int_eq(tfsm_set(&f, "k", "other"), 0);
 		ck_assert(attr_of("k").has_atime);
-		ck_assert_int_eq(attr_of("k").atime_ns, (int64_t)ns);
+		ck_assert_int_eq(attr_of("k").atime_ns, ns);
 		ck_assert_uint_eq(attr_of("k").xattr_bytes, 0);
 	}
-	op.value.len = 7;
-	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EINVAL);
 }
 END_TEST
 
@@ -320,8 +322,8 @@ START_TEST(setattr_resizes_values_only)
 	struct cmd op = tfsm_op(CMD_SETATTR, "k");
 	struct cmd ttl = tfsm_op(CMD_SETATTR, "k");
 
-	op.mask = CMD_M_SIZE;
-	ttl.mask = CMD_M_TTL;
+	op.setattr.mask = CMD_M_SIZE;
+	ttl.setattr.mask = CMD_M_TTL;
 	ttl.ttl_ms = 5;
 	ck_assert_int_eq(do_mkdir("k"), 0);
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EISDIR);
@@ -332,10 +334,10 @@ START_TEST(setattr_resizes_values_only)
 	ck_assert_int_eq(tfsm_run(&f, &ttl), TALLY_ENOTREG);
 	ck_assert_int_eq(tfsm_set(&f, "v", "1"), 0);
 	op.key = tally_bytes_str("v");
-	op.size = 3;
+	op.setattr.size = 3;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_uint_eq(attr_of("v").size, 3);
-	op.size = TALLY_VALUE_MAX + 1;
+	op.setattr.size = TALLY_VALUE_MAX + 1;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ETOOBIG);
 }
 END_TEST
@@ -345,13 +347,13 @@ START_TEST(attributes_make_a_directory_explicit)
 	struct cmd op = tfsm_op(CMD_SETATTR, "a/b");
 
 	ck_assert_int_eq(tfsm_set(&f, "a/b/c", "1"), 0);
-	op.mask = CMD_M_MODE;
+	op.setattr.mask = CMD_M_MODE;
 	op.mode = 0700;
 	op.ino = attr_of("a").ino;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESTALE);
 	op.ino = attr_of("a/b").ino;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	ck_assert_int_eq(do_setxattr("a", "user.x", "1", 0), 0);
+	ck_assert_int_eq(do_setxattr("a", "user.x", "1", SET_ANY), 0);
 	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "a/b/c"), 0);
 	ck_assert_uint_eq(attr_of("a/b").mode, 0700);
 	ck_assert_uint_eq(attr_of("a/b").flags, 0);
@@ -362,28 +364,27 @@ END_TEST
 
 START_TEST(xattrs_are_set_replaced_and_removed)
 {
-	ck_assert_int_eq(do_setxattr("k", "user.a", "1", 0), TALLY_ENOTFOUND);
+	ck_assert_int_eq(
+	    do_setxattr("k", "user.a", "1", SET_ANY), TALLY_ENOTFOUND);
 	ck_assert_int_eq(tfsm_set(&f, "k", "v"), 0);
 	ck_assert_int_eq(
-	    do_setxattr("k", "user.b", "1", CMD_F_REPLACE_ONLY), TALLY_ENODATA);
+	    do_setxattr("k", "user.b", "1", REPLACE_ONLY), TALLY_ENODATA);
+	ck_assert_int_eq(do_setxattr("k", "user.b", "", REMOVE), TALLY_ENODATA);
+	ck_assert_int_eq(do_setxattr("k", "user.b", "1", CREATE_ONLY), 0);
 	ck_assert_int_eq(
-	    do_setxattr("k", "user.b", "", CMD_F_REMOVE), TALLY_ENODATA);
-	ck_assert_int_eq(do_setxattr("k", "user.b", "1", CMD_F_CREATE_ONLY), 0);
-	ck_assert_int_eq(
-	    do_setxattr("k", "user.b", "2", CMD_F_CREATE_ONLY), TALLY_EEXIST);
-	ck_assert_int_eq(
-	    do_setxattr("k", "user.b", "2", CMD_F_REPLACE_ONLY), 0);
-	ck_assert_int_eq(do_setxattr("k", "user.a", "", 0), 0);
-	ck_assert_int_eq(do_setxattr("k", "user.c", "3", 0), 0);
+	    do_setxattr("k", "user.b", "2", CREATE_ONLY), TALLY_EEXIST);
+	ck_assert_int_eq(do_setxattr("k", "user.b", "2", REPLACE_ONLY), 0);
+	ck_assert_int_eq(do_setxattr("k", "user.a", "", SET_ANY), 0);
+	ck_assert_int_eq(do_setxattr("k", "user.c", "3", SET_ANY), 0);
 	ck_assert(has_xattr("k", "user.a", ""));
 	ck_assert(has_xattr("k", "user.b", "2"));
-	ck_assert_int_eq(do_setxattr("k", "user.b", "", CMD_F_REMOVE), 0);
+	ck_assert_int_eq(do_setxattr("k", "user.b", "", REMOVE), 0);
 	ck_assert(!has_xattr("k", "user.b", "2"));
 	ck_assert(has_xattr("k", "user.c", "3"));
 	ck_assert(tfsm_has(&f, "k", "v"));
 	ck_assert_int_eq(tfsm_set(&f, "k", "w"), 0);
 	ck_assert(has_xattr("k", "user.c", "3"));
-	ck_assert_int_eq(do_setxattr("k", "", "3", 0), TALLY_EINVAL);
+	ck_assert_int_eq(do_setxattr("k", "", "3", SET_ANY), TALLY_EINVAL);
 }
 END_TEST
 
@@ -396,20 +397,20 @@ START_TEST(xattrs_have_limits)
 	memset(fill, 'x', sizeof(fill));
 	memset(name, 'n', sizeof(name) - 1);
 	ck_assert_int_eq(tfsm_set(&f, "k", "v"), 0);
-	ck_assert_int_eq(do_setxattr("k", name, "1", 0), TALLY_ETOOBIG);
+	ck_assert_int_eq(do_setxattr("k", name, "1", SET_ANY), TALLY_ETOOBIG);
 	name[TALLY_XATTR_NAME_MAX] = '\0';
-	ck_assert_int_eq(do_setxattr("k", name, "1", 0), 0);
-	ck_assert_int_eq(do_setxattr("k", name, "", CMD_F_REMOVE), 0);
-	op.key2 = tally_bytes_str("user.x");
-	op.value = tally_bytes(fill, TALLY_XATTRS_MAX - 3 - 6 + 1);
+	ck_assert_int_eq(do_setxattr("k", name, "1", SET_ANY), 0);
+	ck_assert_int_eq(do_setxattr("k", name, "", REMOVE), 0);
+	op.xattr.name = tally_bytes_str("user.x");
+	op.xattr.value = tally_bytes(fill, TALLY_XATTRS_MAX - 3 - 6 + 1);
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ETOOBIG);
-	op.value.len = sizeof(fill);
+	op.xattr.value.len = sizeof(fill);
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ETOOBIG);
-	op.value.len = TALLY_XATTRS_MAX - 3 - 6;
+	op.xattr.value.len = TALLY_XATTRS_MAX - 3 - 6;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_uint_eq(attr_of("k").xattr_bytes, TALLY_XATTRS_MAX);
-	ck_assert_int_eq(do_setxattr("k", "y", "", 0), TALLY_ETOOBIG);
-	op.value.len--;
+	ck_assert_int_eq(do_setxattr("k", "y", "", SET_ANY), TALLY_ETOOBIG);
+	op.xattr.value.len--;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_uint_eq(attr_of("k").xattr_bytes, TALLY_XATTRS_MAX - 1);
 }
@@ -429,10 +430,13 @@ START_TEST(creation_checks_parent_inode)
 	ck_assert_int_eq(tfsm_set(&f, "k", "1"), 0);
 	ino = attr_of("d").ino;
 	for (size_t i = 0; i < sizeof(ops) / sizeof(ops[0]); i++) {
-		ops[i].parent = attr_of("e").ino;
+		uint64_t *parent = ops[i].type == CMD_RENAME ? &ops[i].to.parent
+							     : &ops[i].parent;
+
+		*parent = attr_of("e").ino;
 		ck_assert_int_eq(tfsm_run(&f, &ops[i]), TALLY_ESTALE);
 		ck_assert(is_missing("d/new"));
-		ops[i].parent = ino;
+		*parent = ino;
 		ck_assert_int_eq(tfsm_run(&f, &ops[i]), 0);
 		ck_assert_int_eq(tfsm_rename(&f, "d/new", "was"), 0);
 		ck_assert_int_eq(tfsm_rename(&f, "d", "moved"), 0);
@@ -462,11 +466,10 @@ START_TEST(removal_checks_parent_inode)
 	sub = attr_of("d/sub").ino;
 	for (size_t i = 0; i < sizeof(ops) / sizeof(ops[0]); i++) {
 		uint64_t right = i == 1 ? sub : d, wrong = i == 1 ? d : sub;
-		uint64_t *from = i < 2 ? &ops[i].from_parent : &ops[i].parent;
 
-		*from = wrong;
+		ops[i].parent = wrong;
 		ck_assert_int_eq(tfsm_run(&f, &ops[i]), TALLY_ESTALE);
-		*from = right;
+		ops[i].parent = right;
 		ck_assert_int_eq(tfsm_run(&f, &ops[i]), 0);
 	}
 }

@@ -49,13 +49,15 @@ static struct cmd large(enum cmd_type type, const char *key)
 {
 	struct cmd op = tfsm_op(type, key);
 
-	if (type == CMD_TRUNCATE || type == CMD_SETATTR)
-		op.size = LARGE;
+	if (type == CMD_TRUNCATE)
+		op.truncate.size = LARGE;
+	else if (type == CMD_SETATTR)
+		op.setattr =
+		    (struct cmd_setattr){.mask = CMD_M_SIZE, .size = LARGE};
 	else if (type == CMD_WRITE_AT)
-		op.number = LARGE;
+		op.write_at.offset = LARGE;
 	else
 		op.value = tally_bytes(zeros, LARGE);
-	op.mask = type == CMD_SETATTR ? CMD_M_SIZE : 0;
 	return op;
 }
 
@@ -137,7 +139,7 @@ START_TEST(an_oversized_value_reserves_nothing)
 {
 	struct cmd op = tfsm_op(CMD_TRUNCATE, "k");
 
-	op.size = UINT64_MAX;
+	op.truncate.size = UINT64_MAX;
 	ck_assert_uint_lt(effect_estimate(&op).writes, SMALL_BUDGET);
 	ck_assert_int_eq(run_within(&op, SMALL_BUDGET, ANY), TALLY_ETOOBIG);
 }
@@ -156,12 +158,12 @@ START_TEST(small_commands_on_large_entries_are_deferred)
 	must_defer_writes(tfsm_op_value(CMD_WRITE_AT, "d/0", "x"));
 	must_defer_writes(tfsm_op(CMD_SETATTR, "d/0"));
 	op = tfsm_op_value(CMD_SETXATTR, "d/0", "x");
-	op.key2 = tally_bytes_str("user.a");
+	op.xattr.name = tally_bytes_str("user.a");
 	must_defer_writes(op);
 	must_defer_writes(tfsm_op_rename("d/7", "file"));
 	must_defer_writes(tfsm_op_rename("d", "e"));
 	op = tfsm_op_rename("e", "file");
-	op.flags = CMD_F_EXCHANGE;
+	op.to.is_exchange = true;
 	must_defer_writes(op);
 	must_defer_writes(op);
 	must_defer_writes(
@@ -214,10 +216,11 @@ START_TEST(batches_of_removals_end_with_the_budget)
 	make_files(100);
 	begin_restore();
 	tfsm_sleep_ms(&f, 1000);
-	op.number = FILES;
+	op.expire.max_entries = FILES;
 	ck_assert_int_eq(run_within(&op, SMALL_BUDGET, 1), 0);
 	ck_assert_int_eq(f.r.number, 1);
-	op.type = CMD_CLEAR;
+	op = tfsm_op(CMD_CLEAR, "");
+	op.clear.max_entries = FILES;
 	ck_assert_int_eq(run_within(&op, SMALL_BUDGET, 1), 0);
 	ck_assert_int_eq(f.r.number, 1);
 	op = tfsm_op(CMD_RMDIR, "d");
@@ -234,7 +237,7 @@ START_TEST(the_commit_of_a_restore_is_measured)
 	struct cmd clear = tfsm_op(CMD_CLEAR, "");
 	struct cmd commit = tfsm_op(CMD_RESTORE_COMMIT, "");
 
-	clear.number = FILES;
+	clear.clear.max_entries = FILES;
 	commit.session = RESTORE_ID;
 	make_files(0);
 	begin_restore();

@@ -145,7 +145,7 @@ START_TEST(a_topic_may_have_no_events)
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	op.flags = CMD_F_CREATE_ONLY;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EEXIST);
-	mode.mask = CMD_M_MODE;
+	mode.setattr.mask = CMD_M_MODE;
 	mode.mode = 0600;
 	ck_assert_int_eq(tfsm_run(&f, &mode), 0);
 	ck_assert_int_eq(publish("t", "a\n"), 0);
@@ -161,14 +161,14 @@ START_TEST(retention_drops_old_events)
 	ck_assert_int_eq(publish("t", "a\n"), 0);
 	ck_assert_int_eq(publish("t", "b\n"), 0);
 	ck_assert_int_eq(publish("t", "c\n"), 0);
-	op.limit_entries = 3;
+	op.publish.max_events = 3;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert(has_from("t", 0, "c\nd\ne\n"));
-	op.limit_entries = 0;
-	op.limit_bytes = 7;
+	op.publish.max_events = 0;
+	op.publish.max_bytes = 7;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert(has_from("t", 0, "d\ne\n"));
-	op.limit_bytes = 1; /* the newest stays */
+	op.publish.max_bytes = 1; /* the newest stays */
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert(has_from("t", 0, "d\ne\n"));
 	ck_assert_uint_eq(topic_of("t").events, 2);
@@ -179,7 +179,8 @@ END_TEST
 START_TEST(events_expire)
 {
 	struct cmd op = event_op(CMD_PUBLISH, "t", "a\n");
-	struct cmd expire = {.type = CMD_EXPIRE, .space = 1, .number = 10};
+	struct cmd expire = {
+	    .type = CMD_EXPIRE, .space = 1, .expire.max_entries = 10};
 	uint64_t end;
 
 	op.ttl_ms = 1000;
@@ -244,7 +245,7 @@ START_TEST(a_quota_holds)
 	struct cmd limits = tfsm_op(CMD_LIMITS, "");
 
 	ck_assert_int_eq(publish("t", "a\n"), 0);
-	limits.limit_bytes = tfsm_usage(&f).used[QUOTA_BYTES];
+	limits.limits.max[QUOTA_BYTES] = tfsm_usage(&f).used[QUOTA_BYTES];
 	ck_assert_int_eq(tfsm_run(&f, &limits), 0);
 	ck_assert_int_eq(publish("t", "b\n"), TALLY_EQUOTA);
 	ck_assert_int_eq(publish("u", "b\n"), TALLY_EQUOTA);

@@ -34,8 +34,8 @@ static void replace(struct head old, struct head new)
 	tally_buf_init(&b, 2 * HEAD_LEN);
 	head_encode(&old, &b);
 	head_encode(&new, &b);
-	op.old = tally_bytes(b.p, HEAD_LEN);
-	op.value = tally_bytes(b.p + HEAD_LEN, HEAD_LEN);
+	op.heads.expected = tally_bytes(b.p, HEAD_LEN);
+	op.heads.rows = tally_bytes(b.p + HEAD_LEN, HEAD_LEN);
 	ck_assert(!cmd_grows(&op)); /* so a full store admits it */
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	tally_buf_fini(&b);
@@ -86,7 +86,7 @@ START_TEST(a_removed_node_loses_its_rows)
 
 	for (uint64_t node = 0; node < 3; node++)
 		replace(row(node, 0), row(node, 5));
-	op.lock_owner = 1;
+	op.heads.removed_node = 1;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_uint_eq(revision_of(0), 5);
 	ck_assert_uint_eq(revision_of(1), 0);
@@ -109,9 +109,9 @@ END_TEST
 
 START_TEST(a_partial_row_is_refused)
 {
-	struct cmd op = tfsm_op_value(CMD_HEADS, "", "x");
+	struct cmd op = tfsm_op(CMD_HEADS, "");
 
-	op.old = op.value;
+	op.heads.expected = op.heads.rows = tally_bytes_str("x");
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EINVAL);
 }
 END_TEST

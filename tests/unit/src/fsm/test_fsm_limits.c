@@ -30,8 +30,8 @@ static int do_limits(uint64_t bytes, uint64_t entries)
 {
 	struct cmd op = tfsm_op(CMD_LIMITS, "");
 
-	op.limit_bytes = bytes;
-	op.limit_entries = entries;
+	op.limits.max[QUOTA_BYTES] = bytes;
+	op.limits.max[QUOTA_ENTRIES] = entries;
 	return tfsm_run(&f, &op);
 }
 
@@ -48,7 +48,7 @@ static int do_expire(int64_t most)
 {
 	struct cmd op = tfsm_op(CMD_EXPIRE, "");
 
-	op.number = most;
+	op.expire.max_entries = most;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert(f.r.has_number);
 	return (int)f.r.number;
@@ -123,7 +123,7 @@ START_TEST(tenant_over_quota_can_shrink)
 	ck_assert_int_eq(tfsm_set(&f, "k", "1234567890"), 0);
 	ck_assert_int_eq(do_limits(5, 1), 0);
 	ck_assert_int_eq(tfsm_set(&f, "k", "12345678901"), TALLY_EQUOTA);
-	xattr.key2 = tally_bytes_str("user.x");
+	xattr.xattr.name = tally_bytes_str("user.x");
 	ck_assert_int_eq(tfsm_run(&f, &xattr), TALLY_EQUOTA);
 	ck_assert_int_eq(tfsm_set(&f, "k", "123456789"), 0);
 	ck_assert_int_eq(tfsm_do(&f, CMD_BUMP, "k"), 0);
@@ -256,7 +256,7 @@ START_TEST(renewed_entry_does_not_expire)
 	ck_assert_int_eq(do_set_ttl("a", "default", 10), 0);
 	ck_assert_int_eq(do_set_ttl("a", "default", 1000), 0);
 	ck_assert_int_eq(do_set_ttl("b", "default", 10), 0);
-	op.mask = CMD_M_TTL;
+	op.setattr.mask = CMD_M_TTL;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_int_eq(do_set_ttl("c", "default", 10), 0);
 	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "c"), 0);
@@ -302,7 +302,7 @@ START_TEST(a_corrupt_expiry_index_is_a_local_failure)
 	struct store_txn *t;
 	int64_t ms;
 
-	expire.number = 10;
+	expire.expire.max_entries = 10;
 	ck_assert_int_eq(do_set_ttl("k", "default", 10), 0);
 	corrupt_expiry(tally_bytes(NULL, 0));
 	ck_assert_int_eq(apply_one(tfsm_op(CMD_DELETE, "k")), TALLY_ECORRUPT);
@@ -420,10 +420,9 @@ END_TEST
 static int do_limit(enum quota which, uint64_t max)
 {
 	struct cmd op = tfsm_op(CMD_LIMITS, "");
-	uint8_t pair[9] = {(uint8_t)which};
 
-	put_le64(pair + 1, max);
-	op.value = tally_bytes(pair, sizeof(pair));
+	op.limits.mask = 1U << which;
+	op.limits.max[which % QUOTAS] = max;
 	return tfsm_run(&f, &op);
 }
 
@@ -491,8 +490,8 @@ static int do_slots(const char *key, uint64_t n)
 
 	op.space = TALLY_SPACE_AUTH;
 	op.tenant = tally_bytes_str("_subscribers");
-	op.size = n;
-	op.limit_entries = 5;
+	op.slots.count = n;
+	op.slots.limit = 5;
 	op.ttl_ms = 1000;
 	return tfsm_run(&f, &op);
 }
@@ -516,7 +515,7 @@ START_TEST(subscribers_of_all_nodes_count_together)
 	ck_assert_int_eq(do_slots("t/1", 5), 0);
 	ck_assert_int_eq(do_slots("t", 1), TALLY_EINVAL);
 	tfsm_sleep_ms(&f, 2000); /* node 1 has died */
-	expire.number = 10;
+	expire.expire.max_entries = 10;
 	ck_assert_int_eq(tfsm_run(&f, &expire), 0);
 	ck_assert_int_eq(do_slots("t/2", 5), 0);
 }
@@ -535,11 +534,11 @@ START_TEST(clear_removes_all_entries)
 	ck_assert_int_eq(tfsm_run(&f, &cached), 0);
 	ck_assert_int_eq(publish("1\n2\n"), 0);
 	clear.space = TALLY_SPACE_AUTH;
-	clear.number = 2;
+	clear.clear.max_entries = 2;
 	ck_assert_int_eq(tfsm_run(&f, &clear), 0);
 	ck_assert_int_eq(f.r.number, 2);
 	tfsm_audit(&f);
-	clear.number = 10;
+	clear.clear.max_entries = 10;
 	ck_assert_int_eq(tfsm_run(&f, &clear), 0);
 	ck_assert_int_eq(f.r.number, 3);
 	ck_assert_uint_eq(tfsm_usage(&f).used[QUOTA_ENTRIES], 0);
@@ -557,7 +556,7 @@ START_TEST(revocation_records_its_revision)
 	struct store_txn *t;
 
 	ck_assert_int_eq(do_limit(QUOTA_BYTES, 100), 0);
-	op.flags = CMD_F_REMOVE;
+	op.limits = (struct cmd_limits){.revokes = true};
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
 	ck_assert_int_eq(query_scope(t, TALLY_SPACE_KEYS,
@@ -587,9 +586,9 @@ START_TEST(only_a_valid_api_key_changes_api_keys)
 	struct cmd disable = tfsm_op(CMD_SETXATTR, name), enable;
 	struct cmd revoke_all = tfsm_op(CMD_LIMITS, "");
 
-	disable.key2 = tally_bytes_str(KEY_XATTR_DISABLED);
+	disable.xattr.name = tally_bytes_str(KEY_XATTR_DISABLED);
 	enable = disable;
-	enable.flags = revoke_all.flags = CMD_F_REMOVE;
+	enable.xattr.removes = revoke_all.limits.revokes = true;
 	ck_assert_int_eq(change_keys(create, ""), 0);
 	ck_assert_int_eq(change_keys(successor, id), 0);
 

@@ -37,7 +37,7 @@ static int link_to(const char *from, const char *to)
 {
 	struct cmd op = tfsm_op(CMD_LINK, from);
 
-	op.key2 = tally_bytes_str(to);
+	op.to.key = tally_bytes_str(to);
 	return run(op);
 }
 

@@ -12,6 +12,8 @@
 
 #include "wire/lock.h"
 
+enum { SHARED = 1 }; /* a flag of the helpers; 0 = exclusive */
+
 static struct tfsm f;
 static uint64_t ino; /* of the file "f" */
 
@@ -32,8 +34,8 @@ static uint64_t session(void)
 {
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 
-	op.ttl_ms = 15000;
-	op.key2 = tally_bytes_str("test");
+	op.lease.lease_ms = 15000;
+	op.lease.holder = tally_bytes_str("test");
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	return (uint64_t)f.r.number;
 }
@@ -42,7 +44,7 @@ static int end(enum cmd_type type, uint64_t id)
 {
 	struct cmd op = tfsm_op(type, "");
 
-	op.session = id;
+	op.lease.id = id;
 	return tfsm_run(&f, &op);
 }
 
@@ -59,11 +61,11 @@ static int do_flock(uint64_t s, uint64_t owner, uint32_t flags, uint64_t wait)
 {
 	struct cmd op = tfsm_op(CMD_LOCK, "");
 
-	op.session = s;
-	op.lock_owner = owner;
+	op.lock.session.id = s;
+	op.lock.owner = owner;
 	op.ino = ino;
-	op.flags = flags | (wait ? (uint32_t)CMD_F_WAIT : 0);
-	op.wait = wait;
+	op.lock.is_shared = flags & SHARED;
+	op.lock.wait = wait;
 	return run_lock(&op);
 }
 
@@ -71,20 +73,20 @@ static int unflock(uint64_t s, uint64_t owner)
 {
 	struct cmd op = tfsm_op(CMD_UNLOCK, "");
 
-	op.session = s;
-	op.lock_owner = owner;
+	op.lock.session.id = s;
+	op.lock.owner = owner;
 	op.ino = ino;
 	return run_lock(&op);
 }
 
-static int do_cancel(uint64_t s, uint64_t wait, uint32_t flags)
+static int do_cancel(uint64_t s, uint64_t wait, bool is_posix)
 {
 	struct cmd op = tfsm_op(CMD_UNLOCK, "");
 
-	op.session = s;
+	op.lock.session.id = s;
 	op.ino = ino;
-	op.wait = wait;
-	op.flags = flags;
+	op.lock.wait = wait;
+	op.lock.is_posix = is_posix;
 	return run_lock(&op);
 }
 
@@ -93,12 +95,13 @@ static struct cmd range(
 {
 	struct cmd op = tfsm_op(type, "");
 
-	op.session = s;
-	op.lock_owner = 1;
+	op.lock.session.id = s;
+	op.lock.owner = 1;
 	op.ino = ino;
-	op.flags = flags | CMD_F_POSIX;
-	op.start = from;
-	op.end = to;
+	op.lock.is_posix = true;
+	op.lock.is_shared = flags & SHARED;
+	op.lock.start = from;
+	op.lock.end = to;
 	return op;
 }
 
@@ -181,7 +184,7 @@ START_TEST(exclusive_lock_has_one_holder)
 	ck_assert(f.r.succeeded && f.r.has_number);
 	ck_assert_int_eq(do_flock(b, 1, 0, 0), TALLY_ELOCKED);
 	ck_assert_int_eq(do_flock(a, 2, 0, 0), TALLY_ELOCKED);
-	ck_assert_int_eq(do_flock(b, 1, CMD_F_SHARED, 0), TALLY_ELOCKED);
+	ck_assert_int_eq(do_flock(b, 1, SHARED, 0), TALLY_ELOCKED);
 	ck_assert_int_eq(unflock(a, 2), 0);
 	ck_assert_str_eq(show(LOCK_FLOCK, a), "x0- ");
 	ck_assert_int_eq(unflock(a, 1), 0);
@@ -195,9 +198,9 @@ START_TEST(shared_lock_has_many_holders)
 {
 	uint64_t a = session(), b = session();
 
-	ck_assert_int_eq(do_flock(a, 1, CMD_F_SHARED, 0), 0);
-	ck_assert_int_eq(do_flock(a, 2, CMD_F_SHARED, 0), 0);
-	ck_assert_int_eq(do_flock(b, 1, CMD_F_SHARED, 0), 0);
+	ck_assert_int_eq(do_flock(a, 1, SHARED, 0), 0);
+	ck_assert_int_eq(do_flock(a, 2, SHARED, 0), 0);
+	ck_assert_int_eq(do_flock(b, 1, SHARED, 0), 0);
 	ck_assert_int_eq(do_flock(b, 2, 0, 0), TALLY_ELOCKED);
 	ck_assert_uint_eq(counts().locks, 3);
 }
@@ -278,7 +281,7 @@ START_TEST(waiters_are_served_in_order)
 
 	ck_assert_int_eq(do_flock(a, 1, 0, 0), 0);
 	ck_assert_int_eq(do_flock(b, 1, 0, 1), 0);
-	ck_assert_int_eq(do_flock(c, 1, CMD_F_SHARED, 1), 0);
+	ck_assert_int_eq(do_flock(c, 1, SHARED, 1), 0);
 	ck_assert(!f.r.succeeded);
 	ck_assert_str_eq(show(LOCK_FLOCK, a), "x0- wait:?x0- wait:?s0- ");
 	ck_assert_uint_eq(counts().waits, 2);
@@ -293,10 +296,10 @@ START_TEST(waiting_writer_does_not_block_readers)
 {
 	uint64_t a = session(), b = session();
 
-	ck_assert_int_eq(do_flock(a, 1, CMD_F_SHARED, 0), 0);
+	ck_assert_int_eq(do_flock(a, 1, SHARED, 0), 0);
 	ck_assert_int_eq(do_flock(b, 1, 0, 1), 0);
-	ck_assert_int_eq(do_flock(a, 2, CMD_F_SHARED, 1), 0);
-	ck_assert_int_eq(do_flock(a, 3, CMD_F_SHARED, 0), 0);
+	ck_assert_int_eq(do_flock(a, 2, SHARED, 1), 0);
+	ck_assert_int_eq(do_flock(a, 3, SHARED, 0), 0);
 	ck_assert_str_eq(show(LOCK_FLOCK, a), "s0- s0- s0- wait:?x0- ");
 }
 END_TEST
@@ -309,19 +312,18 @@ START_TEST(wait_can_be_cancelled)
 	ck_assert_int_eq(do_flock(b, 1, 0, 5), 0);
 	ck_assert_int_eq(do_flock(b, 1, 0, 5), 0); /* a retry */
 	ck_assert_uint_eq(counts().waits, 1);
-	ck_assert_int_eq(do_cancel(b, 6, CMD_F_WAIT), 0);
+	ck_assert_int_eq(do_cancel(b, 6, false), 0);
 	ck_assert_uint_eq(counts().waits, 1);
-	ck_assert_int_eq(do_cancel(b, 5, CMD_F_WAIT), 0);
+	ck_assert_int_eq(do_cancel(b, 5, false), 0);
 	ck_assert(!f.r.succeeded);
 	ck_assert_uint_eq(counts().waits, 0);
-	/* Cancelling a granted wait reports or releases the grant. */
+	/* Cancelling a granted wait releases the grant. */
 	ck_assert_int_eq(do_flock(b, 1, 0, 6), 0);
 	events = fsm_lock_events(f.fsm);
 	ck_assert_int_eq(unflock(a, 1), 0);
 	ck_assert_uint_gt(fsm_lock_events(f.fsm), events);
-	ck_assert_int_eq(do_cancel(b, 6, CMD_F_WAIT), 0);
-	ck_assert(f.r.succeeded && (uint64_t)f.r.number == fence());
-	ck_assert_int_eq(do_cancel(b, 6, 0), 0);
+	ck_assert_uint_ne(fence(), 0);
+	ck_assert_int_eq(do_cancel(b, 6, false), 0);
 	ck_assert_uint_eq(fence(), 0);
 }
 END_TEST
@@ -356,9 +358,9 @@ START_TEST(flock_changes_its_type)
 	uint64_t a = session(), b = session();
 
 	ck_assert_int_eq(do_flock(a, 1, 0, 0), 0);
-	ck_assert_int_eq(do_flock(a, 1, CMD_F_SHARED, 0), 0);
+	ck_assert_int_eq(do_flock(a, 1, SHARED, 0), 0);
 	ck_assert_str_eq(show(LOCK_FLOCK, a), "s0- ");
-	ck_assert_int_eq(do_flock(b, 1, CMD_F_SHARED, 0), 0);
+	ck_assert_int_eq(do_flock(b, 1, SHARED, 0), 0);
 	/* A failed non-blocking conversion retains the old lock. */
 	ck_assert_int_eq(do_flock(a, 1, 0, 0), TALLY_ELOCKED);
 	ck_assert_str_eq(show(LOCK_FLOCK, a), "s0- ?s0- ");
@@ -386,14 +388,14 @@ START_TEST(ranges_are_split_and_joined)
 	uint64_t a = session(), b = session();
 
 	ck_assert_int_eq(do_range(a, 0, 0, 99), 0);
-	ck_assert_int_eq(do_range(a, CMD_F_SHARED, 10, 19), 0);
+	ck_assert_int_eq(do_range(a, SHARED, 10, 19), 0);
 	ck_assert_str_eq(show(LOCK_POSIX, a), "x0-9 x20-99 s10-19 ");
 	ck_assert_int_eq(unrange(a, 50, 59), 0);
 	ck_assert_str_eq(show(LOCK_POSIX, a), "x0-9 x20-49 x60-99 s10-19 ");
 	ck_assert_int_eq(do_range(b, 0, 45, 50), TALLY_ELOCKED);
 	ck_assert_int_eq(do_range(b, 0, 50, 59), 0);
-	ck_assert_int_eq(do_range(b, CMD_F_SHARED, 5, 15), TALLY_ELOCKED);
-	ck_assert_int_eq(do_range(b, CMD_F_SHARED, 11, 15), 0);
+	ck_assert_int_eq(do_range(b, SHARED, 5, 15), TALLY_ELOCKED);
+	ck_assert_int_eq(do_range(b, SHARED, 11, 15), 0);
 	ck_assert_int_eq(do_range(a, 0, 10, 19), TALLY_ELOCKED);
 	ck_assert_int_eq(unrange(b, 0, LOCK_END), 0);
 	ck_assert_int_eq(do_range(a, 0, 10, 59), 0);
@@ -411,14 +413,14 @@ END_TEST
 START_TEST(late_cancellation_keeps_earlier_ranges)
 {
 	uint64_t a = session(), b = session();
-	struct cmd op = range(CMD_LOCK, a, CMD_F_WAIT, 10, 19);
+	struct cmd op = range(CMD_LOCK, a, 0, 10, 19);
 
 	ck_assert_int_eq(do_range(a, 0, 0, 9), 0);
 	ck_assert_int_eq(do_range(b, 0, 10, 19), 0);
-	op.wait = 1;
+	op.lock.wait = 1;
 	ck_assert_int_eq(run_lock(&op), 0);
 	ck_assert_int_eq(unrange(b, 10, 19), 0);
-	ck_assert_int_eq(do_cancel(a, 1, CMD_F_POSIX), 0);
+	ck_assert_int_eq(do_cancel(a, 1, true), 0);
 	ck_assert_str_eq(show(LOCK_POSIX, a), "x0-19 ");
 }
 END_TEST
@@ -429,24 +431,24 @@ START_TEST(a_range_waits_for_what_it_overlaps)
 	struct cmd op;
 
 	ck_assert_int_eq(do_range(a, 0, 0, 9), 0);
-	op = range(CMD_LOCK, b, CMD_F_WAIT, 5, 20);
-	op.wait = 1;
+	op = range(CMD_LOCK, b, 0, 5, 20);
+	op.lock.wait = 1;
 	ck_assert_int_eq(run_lock(&op), 0);
 	ck_assert(!f.r.succeeded);
 	/* Only a conflicting grant blocks a range. */
-	op = range(CMD_LOCK, c, CMD_F_WAIT, 30, 40);
-	op.wait = 1;
+	op = range(CMD_LOCK, c, 0, 30, 40);
+	op.lock.wait = 1;
 	ck_assert_int_eq(run_lock(&op), 0);
 	ck_assert(f.r.succeeded);
 	/* A holder does not queue after its own waiter. */
-	op = range(CMD_LOCK, a, CMD_F_WAIT, 10, 15);
-	op.wait = 1;
+	op = range(CMD_LOCK, a, 0, 10, 15);
+	op.lock.wait = 1;
 	ck_assert_int_eq(run_lock(&op), 0);
 	ck_assert(f.r.succeeded);
 	ck_assert_str_eq(show(LOCK_POSIX, a), "?x30-40 x0-15 wait:?x5-20 ");
 	ck_assert_int_eq(unrange(a, 0, 9), 0);
 	ck_assert_str_eq(show(LOCK_POSIX, a), "?x30-40 x10-15 wait:?x5-20 ");
-	ck_assert_int_eq(do_range(a, CMD_F_SHARED, 10, 15), 0);
+	ck_assert_int_eq(do_range(a, SHARED, 10, 15), 0);
 	ck_assert_int_eq(unrange(a, 10, 15), 0);
 	ck_assert_str_eq(show(LOCK_POSIX, b), "?x30-40 x5-20 ");
 }
@@ -479,7 +481,7 @@ static int reclaim(uint64_t s, uint64_t from, uint64_t first, uint64_t last)
 {
 	struct cmd op = range(CMD_LOCK, s, 0, first, last);
 
-	op.version = from;
+	op.lock.reclaim = from;
 	return run_lock(&op);
 }
 
@@ -508,9 +510,9 @@ END_TEST
 START_TEST(a_grant_to_a_waiter_prevents_the_reclaim)
 {
 	uint64_t old = session(), waiter = session();
-	struct cmd wait = range(CMD_LOCK, waiter, CMD_F_WAIT, 5, 5);
+	struct cmd wait = range(CMD_LOCK, waiter, 0, 5, 5);
 
-	wait.wait = 1;
+	wait.lock.wait = 1;
 	ck_assert_int_eq(do_range(old, 0, 1, 9), 0);
 	ck_assert_int_eq(do_range(old, 0, 21, 29), 0);
 	ck_assert_int_eq(run_lock(&wait), 0);
@@ -526,11 +528,11 @@ START_TEST(a_renewal_that_came_first_wins)
 	uint64_t a = session();
 	struct cmd op = tfsm_op(CMD_SESSION_EXPIRE, "");
 
-	op.session = a;
+	op.lease.id = a;
 	op.tenant.len = 0;
 	ck_assert_int_eq(end(CMD_SESSION_RENEW, a), 0);
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ECOMPARE);
-	op.version = 1;
+	op.lease.renewals = 1;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESESSION);
 }
@@ -541,21 +543,21 @@ START_TEST(session_is_bound_to_tenant_and_user)
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 	uint64_t id;
 
-	op.ttl_ms = 15000;
-	op.uid = 1000;
+	op.lease.lease_ms = 15000;
+	op.lease.uid = 1000;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	id = (uint64_t)f.r.number;
 	op = tfsm_op(CMD_SESSION_RENEW, "");
-	op.session = id;
-	op.uid = 1001;
+	op.lease.id = id;
+	op.lease.uid = 1001;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EPERM);
-	op.uid = 1000;
+	op.lease.uid = 1000;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	op.uid = 0;
+	op.lease.uid = 0;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	op.tenant = tfsm_tenant(&f, "other");
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESESSION);
-	op.session = 0;
+	op.lease.id = 0;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESESSION);
 }
 END_TEST
@@ -566,8 +568,8 @@ START_TEST(lock_by_path_locks_the_inode)
 	struct tally_attr attr;
 	uint64_t s;
 
-	op.ttl_ms = 5000;
-	op.number = 42;
+	op.lock.session.lease_ms = 5000;
+	op.lock.pid = 42;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0); /* A session was opened. */
 	ck_assert_uint_eq(f.r.data.len, 16);
 	s = get_le64(f.r.data.p);
@@ -582,7 +584,7 @@ START_TEST(lock_by_path_locks_the_inode)
 	op.key = tally_bytes_str("n");
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ELOCKED);
 	op.type = CMD_UNLOCK;
-	op.session = s;
+	op.lock.session.id = s;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_str_eq(show(LOCK_FLOCK, s), "");
 }
@@ -593,13 +595,13 @@ START_TEST(new_lock_files_have_distinct_inodes)
 {
 	struct cmd op = tfsm_op(CMD_LOCK, "a");
 
-	op.session = session();
-	op.lock_owner = 2305843009213693999;
+	op.lock.session.id = session();
+	op.lock.owner = 2305843009213693999;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	op.key = tally_bytes_str("b");
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_uint_eq(counts().locks, 2);
-	ck_assert_int_eq(end(CMD_SESSION_CLOSE, op.session), 0);
+	ck_assert_int_eq(end(CMD_SESSION_CLOSE, op.lock.session.id), 0);
 	ck_assert_uint_eq(counts().locks, 0);
 }
 END_TEST
@@ -608,7 +610,7 @@ START_TEST(only_values_are_locked)
 {
 	struct cmd op = tfsm_op(CMD_LOCK, "d");
 
-	op.ttl_ms = 5000;
+	op.lock.session.lease_ms = 5000;
 	ck_assert_int_eq(tfsm_do(&f, CMD_MKDIR, "d"), 0);
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EISDIR);
 	op.key = tally_bytes_str("f/under");
@@ -623,12 +625,10 @@ START_TEST(only_values_are_locked)
 	op.ino = 1000;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ENOTFOUND);
 	op.ino = ino;
-	op.flags = CMD_F_WAIT; /* without a number */
-	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EINVAL);
 	op.flags = 0;
-	op.ttl_ms = FSM_LEASE_MIN_MS - 1;
+	op.lock.session.lease_ms = FSM_LEASE_MIN_MS - 1;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EINVAL);
-	op.ttl_ms = FSM_LEASE_MAX_MS + 1;
+	op.lock.session.lease_ms = FSM_LEASE_MAX_MS + 1;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EINVAL);
 	ck_assert_uint_eq(counts().sessions, 0);
 }
@@ -677,7 +677,7 @@ START_TEST(locks_per_session_are_limited)
 			ops[i] = range(CMD_LOCK, a, 0, 3 * i, 3 * i);
 			ops[i].ino = f.r.attr.ino;
 		}
-		ops[0].end = 1; /* 0-0 means the whole file */
+		ops[0].lock.end = 1; /* 0-0 means the whole file */
 		ck_assert_int_eq(
 		    tfsm_apply(&f, tfsm_pack(&f, ops, STEP), STEP, NULL), 0);
 	}
@@ -694,7 +694,7 @@ START_TEST(session_count_is_limited)
 	struct cmd *ops = calloc(FSM_SESSIONS_MAX, sizeof(*ops));
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 
-	op.ttl_ms = 1000;
+	op.lease.lease_ms = 1000;
 	for (uint32_t i = 0; i < FSM_SESSIONS_MAX; i++)
 		ops[i] = op;
 	for (uint32_t i = 0; i < FSM_SESSIONS_MAX; i += FSM_SESSIONS_MAX / 4)
@@ -705,7 +705,7 @@ START_TEST(session_count_is_limited)
 	ck_assert_uint_eq(counts().sessions, FSM_SESSIONS_MAX);
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ENOLOCK);
 	op = tfsm_op(CMD_LOCK, "new");
-	op.ttl_ms = 1000;
+	op.lock.session.lease_ms = 1000;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ENOLOCK);
 	ck_assert(!tfsm_has(&f, "new", ""));
 	free(ops);
@@ -728,7 +728,7 @@ static struct cmd session_of(const char *tenant)
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 
 	op.tenant = tfsm_tenant(&f, tenant);
-	op.ttl_ms = 1000;
+	op.lease.lease_ms = 1000;
 	return op;
 }
 
@@ -757,7 +757,7 @@ START_TEST(locks_of_a_tenant_are_limited)
 
 		ck_assert_int_eq(tfsm_run(&f, &open), 0);
 		lock.tenant = open.tenant;
-		lock.session = (uint64_t)f.r.number;
+		lock.lock.session.id = (uint64_t)f.r.number;
 		if (i < FULL)
 			repeat(lock, FSM_LOCKS_SESSION_MAX);
 		else
@@ -783,7 +783,7 @@ static struct cmd jam_op(
 {
 	struct cmd op = range(type, j->session[owner % 2], 0, 0, 0);
 
-	op.lock_owner = owner;
+	op.lock.owner = owner;
 	op.ino = j->file[file];
 	return op;
 }
@@ -868,11 +868,10 @@ START_RANDOM_TEST(deadlock_is_refused, 1)
 		(void)jam_waits(&j);
 		if (j.waits[owner])
 			continue;
-		op.flags |=
-		    CMD_F_WAIT | (r >> 3 & 1 ? (uint32_t)CMD_F_SHARED : 0);
-		op.start = r >> 4 & 3;
-		op.end = op.start + (r >> 6 & 3);
-		op.wait = i;
+		op.lock.is_shared = r >> 3 & 1;
+		op.lock.start = r >> 4 & 3;
+		op.lock.end = op.lock.start + (r >> 6 & 3);
+		op.lock.wait = i;
 		err = run_lock(&op);
 		ck_assert(err == 0 || err == TALLY_EDEADLOCK);
 		if (!err && r >> 20 & 7)
@@ -882,8 +881,7 @@ START_RANDOM_TEST(deadlock_is_refused, 1)
 			 * what they can. */
 			refused++;
 			(void)jam_drains(&j, owner);
-			op.flags &= ~(uint32_t)CMD_F_WAIT;
-			op.wait = 0;
+			op.lock.wait = 0;
 			ck_assert_int_eq(run_lock(&op), TALLY_ELOCKED);
 		} else {
 			ck_assert(jam_drains(&j, JAM_OWNERS));
@@ -905,10 +903,9 @@ static int close_cycle(uint64_t s, uint64_t n)
 		bool waits = i > n;
 
 		op = range(CMD_LOCK, s, 0, 0, 0);
-		op.lock_owner = waits ? i - n : i;
-		op.start = op.end = waits ? op.lock_owner % n + 1 : i;
-		op.wait = waits ? i : 0;
-		op.flags |= waits ? (uint32_t)CMD_F_WAIT : 0;
+		op.lock.owner = waits ? i - n : i;
+		op.lock.start = op.lock.end = waits ? op.lock.owner % n + 1 : i;
+		op.lock.wait = waits ? i : 0;
 		if (i == 2 * n)
 			break;
 		ck_assert_int_eq(tfsm_run(&f, &op), 0);
@@ -940,14 +937,13 @@ START_RANDOM_TEST(random_requests_preserve_invariants, 1)
 		struct cmd op = range(r % 3 ? CMD_LOCK : CMD_UNLOCK,
 		    s[r >> 8 & 3], 0, r >> 16 & 31, 0);
 
-		op.lock_owner = r >> 24 & 1;
-		op.end = op.start + (r >> 32 & 15);
-		op.flags = (r >> 40 & 1 ? (uint32_t)CMD_F_POSIX : 0) |
-			   (r >> 41 & 1 ? (uint32_t)CMD_F_SHARED : 0) |
-			   (r >> 42 & 1 ? (uint32_t)CMD_F_WAIT : 0);
-		op.wait = op.flags & CMD_F_WAIT ? i - (r >> 44 & 3) : 0;
-		if (op.type == CMD_LOCK && op.wait)
-			op.wait = i;
+		op.lock.owner = r >> 24 & 1;
+		op.lock.end = op.lock.start + (r >> 32 & 15);
+		op.lock.is_posix = r >> 40 & 1;
+		op.lock.is_shared = r >> 41 & 1;
+		op.lock.wait = r >> 42 & 1 ? i - (r >> 44 & 3) : 0;
+		if (op.type == CMD_LOCK && op.lock.wait)
+			op.lock.wait = i;
 		(void)tfsm_run(&f, &op);
 		if (i % 16 == 0)
 			tfsm_audit(&f);

@@ -53,12 +53,6 @@ static int run(struct cmd op)
 	return tfsm_run(&f, &op);
 }
 
-static struct cmd with_flags(uint32_t flags, struct cmd op)
-{
-	op.flags = flags;
-	return op;
-}
-
 static struct cmd link_op(const char *from, const char *to)
 {
 	struct cmd op = tfsm_op_rename(from, to);
@@ -67,15 +61,23 @@ static struct cmd link_op(const char *from, const char *to)
 	return op;
 }
 
+static struct cmd exchange_op(const char *a, const char *b)
+{
+	struct cmd op = tfsm_op_rename(a, b);
+
+	op.to.is_exchange = true;
+	return op;
+}
+
 /* Describe setting one attribute. */
 static struct cmd attr_op(const char *path, enum cmd_mask which, int64_t value)
 {
 	struct cmd op = tfsm_op(CMD_SETATTR, path);
 
-	op.mask = which;
+	op.setattr.mask = which;
 	op.mode = op.uid = op.gid = (uint32_t)value;
-	op.mtime_ns = value;
-	op.size = which == CMD_M_SIZE ? (uint64_t)value : 0;
+	op.setattr.mtime_ns = value;
+	op.setattr.size = which == CMD_M_SIZE ? (uint64_t)value : 0;
 	op.ttl_ms = which == CMD_M_TTL ? (uint64_t)value : 0;
 	return op;
 }
@@ -100,7 +102,7 @@ START_TEST(set_group_id_needs_membership)
 
 	make(CMD_MKDIR, "d", USER, 0755);
 	ck_assert_int_eq(run(both), TALLY_EPERM);
-	both.mask |= CMD_M_GID;
+	both.setattr.mask |= CMD_M_GID;
 	both.gid = FOREIGN_GROUP;
 	ck_assert_int_eq(run(both), TALLY_EPERM);
 	both.gid = GROUP;
@@ -115,7 +117,6 @@ START_TEST(a_writer_may_only_truncate_and_touch)
 {
 	const int64_t hour_ns = (int64_t)3600 * NS_PER_S;
 	struct cmd atime = attr_op("f", 0, 0);
-	uint8_t raw[8];
 
 	tfsm_sleep_ms(&f, 2 * 3600 * MS_PER_S);
 	make(CMD_SET, "f", OTHER, 0666);
@@ -127,10 +128,10 @@ START_TEST(a_writer_may_only_truncate_and_touch)
 	    run(attr_op("f", CMD_M_MTIME, f.now_ns + hour_ns)), TALLY_EPERM);
 	ck_assert_int_eq(run(attr_op("f", CMD_M_MODE, 0600)), TALLY_EPERM);
 	ck_assert_int_eq(run(attr_op("f", CMD_M_GID, GROUP)), TALLY_EPERM);
-	atime.value = tally_bytes(raw, sizeof(raw));
-	put_le64(raw, 1);
+	atime.setattr.mask = CMD_M_ATIME;
+	atime.setattr.atime_ns = 1;
 	ck_assert_int_eq(run(atime), TALLY_EPERM);
-	put_le64(raw, (uint64_t)f.now_ns);
+	atime.setattr.atime_ns = f.now_ns;
 	ck_assert_int_eq(run(atime), 0);
 }
 END_TEST
@@ -180,7 +181,7 @@ static int set_xattr(const char *path)
 {
 	struct cmd op = tfsm_op_value(CMD_SETXATTR, path, "v");
 
-	op.key2 = tally_bytes_str("user.a");
+	op.xattr.name = tally_bytes_str("user.a");
 	return run(op);
 }
 
@@ -210,13 +211,9 @@ START_TEST(a_directory_must_be_writable_to_change_its_parent)
 	make(CMD_SET, "b/file", OTHER, 0600);
 	ck_assert_int_eq(run(tfsm_op_rename("a/closed", "b/x")), TALLY_EACCES);
 	ck_assert_int_eq(run(tfsm_op_rename("a/closed", "a/x")), 0);
-	ck_assert_int_eq(
-	    run(with_flags(CMD_F_EXCHANGE, tfsm_op_rename("b/own", "a/x"))),
-	    TALLY_EACCES);
+	ck_assert_int_eq(run(exchange_op("b/own", "a/x")), TALLY_EACCES);
 	ck_assert_int_eq(run(tfsm_op_rename("b/own", "a/own")), 0);
-	ck_assert_int_eq(
-	    run(with_flags(CMD_F_EXCHANGE, tfsm_op_rename("a/own", "b/file"))),
-	    0);
+	ck_assert_int_eq(run(exchange_op("a/own", "b/file")), 0);
 	ck_assert(tfsm_has(&f, "a/own", "1"));
 	ck_assert_int_eq(run(tfsm_op_rename("a/own", "b/../c")), TALLY_EINVAL);
 }
@@ -250,12 +247,16 @@ END_TEST
 
 /* --- locks */
 
+enum { POSIX = 1, SHARED = 2 };
+
 static int lock(const char *path, uint64_t ino, uint32_t flags)
 {
-	struct cmd op = with_flags(flags, tfsm_op(CMD_LOCK, path));
+	struct cmd op = tfsm_op(CMD_LOCK, path);
 
 	op.ino = ino;
-	op.ttl_ms = 60000;
+	op.lock.is_posix = flags & POSIX;
+	op.lock.is_shared = flags & SHARED;
+	op.lock.session.lease_ms = 60000;
 	return run(op);
 }
 
@@ -266,8 +267,8 @@ START_TEST(a_lock_needs_the_right_to_open_the_file)
 
 	ck_assert_int_eq(lock("secret", 0, 0), TALLY_EACCES);
 	ck_assert_int_eq(lock("", secret, 0), TALLY_EACCES);
-	ck_assert_int_eq(lock("readable", 0, CMD_F_POSIX), TALLY_EACCES);
-	ck_assert_int_eq(lock("", readable, CMD_F_POSIX | CMD_F_SHARED), 0);
+	ck_assert_int_eq(lock("readable", 0, POSIX), TALLY_EACCES);
+	ck_assert_int_eq(lock("", readable, POSIX | SHARED), 0);
 	ck_assert_int_eq(lock("readable", 0, 0), 0);
 	as_root(tfsm_op(CMD_DELETE, "secret"));
 	ck_assert_int_eq(lock("", secret, 0), 0);
@@ -314,10 +315,11 @@ START_TEST(a_command_needs_a_key_that_is_valid_when_it_is_applied)
 	create.ttl_ms = 1000;
 	as_root(create);
 	ck_assert_int_eq(write_with_key(), 0);
-	disable.key2 = tally_bytes_str(KEY_XATTR_DISABLED);
+	disable.xattr.name = tally_bytes_str(KEY_XATTR_DISABLED);
 	as_root(disable);
 	ck_assert_int_eq(write_with_key(), TALLY_EAUTH);
-	as_root(with_flags(CMD_F_REMOVE, disable));
+	disable.xattr.removes = true;
+	as_root(disable);
 	ck_assert_int_eq(write_with_key(), 0);
 	tfsm_sleep_ms(&f, 1000);
 	ck_assert_int_eq(write_with_key(), TALLY_EAUTH);
@@ -326,6 +328,7 @@ END_TEST
 
 START_TEST(an_alias_does_not_outlive_its_record_or_its_key)
 {
+	struct cmd revoke_all = key_op(CMD_LIMITS, "");
 	as_root(key_op(CMD_SET, key_name));
 	as_root(key_op(CMD_SET, alias_name));
 	caller = (struct cmd_caller){.key_id = tally_bytes_str("11111111"),
@@ -337,7 +340,8 @@ START_TEST(an_alias_does_not_outlive_its_record_or_its_key)
 	ck_assert_int_eq(write_with_key(), TALLY_EAUTH);
 	caller.alias_revision = f.r.revision;
 	ck_assert_int_eq(write_with_key(), 0);
-	as_root(with_flags(CMD_F_REMOVE, key_op(CMD_LIMITS, "")));
+	revoke_all.limits.revokes = true;
+	as_root(revoke_all);
 	ck_assert_int_eq(write_with_key(), TALLY_EAUTH);
 }
 END_TEST
@@ -423,7 +427,7 @@ START_TEST(a_chmod_after_several_renames_protects_the_past)
 	point = tfsm_state(&f).revision;
 	as_root(tfsm_op_rename("a", "b"));
 	as_root(tfsm_op_rename("b", "c"));
-	as_root(with_flags(CMD_F_EXCHANGE, tfsm_op_rename("x", "y")));
+	as_root(exchange_op("x", "y"));
 	ck_assert(may_read_at("a", point) && may_read_at("x", point));
 	as_root(attr_op("c", CMD_M_MODE, 0600));
 	ck_assert(!may_read_at("a", point));

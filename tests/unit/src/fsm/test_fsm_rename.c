@@ -39,11 +39,14 @@ static bool is_missing(const char *key)
 	return tfsm_stat(&f, key, &a) == TALLY_ENOTFOUND;
 }
 
+enum { NOREPLACE = 1, EXCHANGE = 2 };
+
 static int do_rename(const char *from, const char *to, uint32_t flags)
 {
 	struct cmd op = tfsm_op_rename(from, to);
 
-	op.flags = flags;
+	op.to.no_replace = flags & NOREPLACE;
+	op.to.is_exchange = flags & EXCHANGE;
 	return tfsm_run(&f, &op);
 }
 
@@ -71,13 +74,13 @@ START_TEST(a_file_replaces_a_value_in_one_revision)
 {
 	ck_assert_int_eq(tfsm_set(&f, "a", "new"), 0);
 	ck_assert_int_eq(tfsm_set(&f, "b", "old"), 0);
-	ck_assert_int_eq(do_rename("a", "b", CMD_F_NOREPLACE), TALLY_EEXIST);
+	ck_assert_int_eq(do_rename("a", "b", NOREPLACE), TALLY_EEXIST);
 	ck_assert_int_eq(tfsm_rename(&f, "a", "b"), 0);
 	ck_assert_uint_eq(f.r.revision, 3);
 	ck_assert(tfsm_has(&f, "b", "new"));
 	ck_assert_str_eq(tfsm_changes(&f, 2), "delete b;rename b<a;");
 	ck_assert_uint_eq(tfsm_state(&f).entries, 1);
-	ck_assert_int_eq(do_rename("b", "c", CMD_F_NOREPLACE), 0);
+	ck_assert_int_eq(do_rename("b", "c", NOREPLACE), 0);
 }
 END_TEST
 
@@ -85,9 +88,9 @@ START_TEST(noreplace_sees_implicit_directories)
 {
 	ck_assert_int_eq(tfsm_set(&f, "a", "1"), 0);
 	ck_assert_int_eq(tfsm_set(&f, "d/x", "1"), 0);
-	ck_assert_int_eq(do_rename("a", "d", CMD_F_NOREPLACE), TALLY_EEXIST);
+	ck_assert_int_eq(do_rename("a", "d", NOREPLACE), TALLY_EEXIST);
 	ck_assert_int_eq(tfsm_set(&f, "e/x", "1"), 0);
-	ck_assert_int_eq(do_rename("e", "d", CMD_F_NOREPLACE), TALLY_EEXIST);
+	ck_assert_int_eq(do_rename("e", "d", NOREPLACE), TALLY_EEXIST);
 	ck_assert_int_eq(do_rename("e", "d", 0), TALLY_ENOTEMPTY);
 }
 END_TEST
@@ -216,7 +219,7 @@ START_TEST(rename_preserves_expiry)
 	ck_assert_int_ne(attr_of("e/t").expires_at_ms, 0);
 	tfsm_audit(&f);
 	tfsm_sleep_ms(&f, 2000);
-	expire.number = 10;
+	expire.expire.max_entries = 10;
 	ck_assert_int_eq(tfsm_run(&f, &expire), 0);
 	ck_assert_int_eq(f.r.number, 2);
 	ck_assert_str_eq(tfsm_changes(&f, 4), "expire e/t;expire u;");
@@ -246,7 +249,7 @@ START_TEST(a_rename_cannot_overrun_the_quota)
 	ck_assert_int_eq(tfsm_set(&f, "d/x", "1234"), 0);
 	ck_assert_int_eq(tfsm_set(&f, "d/y", "1234"), 0);
 	ck_assert_uint_eq(tfsm_usage(&f).used[QUOTA_BYTES], 14);
-	op.limit_bytes = 17;
+	op.limits.max[QUOTA_BYTES] = 17;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_int_eq(tfsm_rename(&f, "d", "ddd"), TALLY_EQUOTA);
 	ck_assert_uint_eq(f.r.usage, 14);
@@ -259,7 +262,7 @@ START_TEST(a_rename_cannot_overrun_the_quota)
 	/* A replaced target is credited. */
 	ck_assert_int_eq(tfsm_rename(&f, "dd/y", "dd/xx"), 0);
 	ck_assert_uint_eq(tfsm_usage(&f).used[QUOTA_BYTES], 9);
-	op.limit_bytes = 1;
+	op.limits.max[QUOTA_BYTES] = 1;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_int_eq(tfsm_rename(&f, "dd/xx", "dd/yy"), 0);
 	ck_assert_int_eq(tfsm_rename(&f, "dd", "d"), 0);
@@ -330,7 +333,7 @@ START_TEST(exchange_swaps_files)
 	ck_assert_int_eq(tfsm_set(&f, "d/.0", "3"), 0);
 	a = attr_of("a");
 	b = attr_of("d/b");
-	ck_assert_int_eq(do_rename("a", "d/b", CMD_F_EXCHANGE), 0);
+	ck_assert_int_eq(do_rename("a", "d/b", EXCHANGE), 0);
 	ck_assert_uint_eq(f.r.revision, 4);
 	ck_assert_uint_eq(f.r.attr.ino, a.ino);
 	ck_assert_uint_eq(attr_of("d/b").ino, a.ino);
@@ -347,10 +350,10 @@ START_TEST(exchange_swaps_trees_and_files)
 	ck_assert_int_eq(tfsm_set(&f, "a/x/1", "1"), 0);
 	ck_assert_int_eq(tfsm_set(&f, "a/2", "2"), 0);
 	ck_assert_int_eq(tfsm_set(&f, "b", "3"), 0);
-	ck_assert_int_eq(do_rename("b", "a", CMD_F_EXCHANGE), 0);
+	ck_assert_int_eq(do_rename("b", "a", EXCHANGE), 0);
 	ck_assert(tfsm_has(&f, "a", "3"));
 	ck_assert(tfsm_has(&f, "b/x/1", "1") && tfsm_has(&f, "b/2", "2"));
-	ck_assert_int_eq(do_rename("b", "a", CMD_F_EXCHANGE), 0);
+	ck_assert_int_eq(do_rename("b", "a", EXCHANGE), 0);
 	ck_assert(tfsm_has(&f, "a/x/1", "1") && tfsm_has(&f, "b", "3"));
 	ck_assert_uint_eq(tfsm_state(&f).entries, 3);
 }
@@ -360,13 +363,11 @@ START_TEST(refused_exchange_changes_nothing)
 {
 	ck_assert_int_eq(tfsm_set(&f, "a/b", "1"), 0);
 	ck_assert_int_eq(tfsm_set(&f, "c", "2"), 0);
-	ck_assert_int_eq(
-	    do_rename("c", "none", CMD_F_EXCHANGE), TALLY_ENOTFOUND);
-	ck_assert_int_eq(
-	    do_rename("none", "c", CMD_F_EXCHANGE), TALLY_ENOTFOUND);
-	ck_assert_int_eq(do_rename("a", "a/b", CMD_F_EXCHANGE), TALLY_EINVAL);
-	ck_assert_int_eq(do_rename("a/b", "a", CMD_F_EXCHANGE), TALLY_EINVAL);
-	ck_assert_int_eq(do_rename("a", "a", CMD_F_EXCHANGE), 0);
+	ck_assert_int_eq(do_rename("c", "none", EXCHANGE), TALLY_ENOTFOUND);
+	ck_assert_int_eq(do_rename("none", "c", EXCHANGE), TALLY_ENOTFOUND);
+	ck_assert_int_eq(do_rename("a", "a/b", EXCHANGE), TALLY_EINVAL);
+	ck_assert_int_eq(do_rename("a/b", "a", EXCHANGE), TALLY_EINVAL);
+	ck_assert_int_eq(do_rename("a", "a", EXCHANGE), 0);
 	ck_assert(!f.r.has_attr);
 	ck_assert_uint_eq(tfsm_state(&f).revision, 2);
 	ck_assert_str_eq(tfsm_changes(&f, 2), "");

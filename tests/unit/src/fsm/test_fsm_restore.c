@@ -58,7 +58,8 @@ static void random_write(struct tfsm *f)
 	if (op.type == CMD_SET || op.type == CMD_SYMLINK)
 		op.value = tally_bytes(&"xyz"[pick(3)], 1);
 	if (op.type == CMD_RENAME)
-		op.key2 = tally_bytes_str(random_path());
+		if (cmd_has(op.type, CMD_T_TARGET))
+			op.to.key = tally_bytes_str(random_path());
 	op.caller.flags = pick(2) ? CMD_CALLER_OWNS_PARENTS : 0;
 	(void)tfsm_run(f, &op);
 }
@@ -224,7 +225,7 @@ START_TEST(without_history_a_commit_overwrites_only_saved_writes)
 	struct cmd commit = tfsm_op(CMD_RESTORE_COMMIT, "");
 	struct cmd off = tfsm_op(CMD_HISTORY_LIMITS, "");
 
-	off.mask = 1;
+	off.history_limits.sets_age = true;
 	commit.session = ID;
 	ck_assert_int_eq(tfsm_set(&point, "a/changed", "old"), 0);
 	ck_assert_int_eq(tfsm_set(&point, "a/same", "old"), 0);

@@ -38,9 +38,9 @@ static struct cmd report_op(
 	tally_buf_init(b, 4096);
 	rollout_report_encode(&r, b);
 	op.tenant = tenant;
-	op.value = tally_buf_bytes(b);
-	op.ttl_ms = 15000;
-	op.number = instance;
+	op.rollout_report.report = tally_buf_bytes(b);
+	op.rollout_report.lease_ms = 15000;
+	op.rollout_report.instance = instance;
 	return op;
 }
 
@@ -93,7 +93,7 @@ static void expire_first_turn(void)
 	struct cmd op = tfsm_op(CMD_SESSION_EXPIRE, "");
 
 	(void)load();
-	op.session = seen.turns[0].session;
+	op.lease.id = seen.turns[0].session;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 }
 
@@ -102,7 +102,7 @@ static void control(enum rollout_action action)
 	struct cmd op = tfsm_op(CMD_ROLLOUT_CONTROL, "app/");
 
 	op.tenant = tenant;
-	op.number = action;
+	op.rollout_control.verb = action;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 }
 
@@ -216,8 +216,8 @@ START_TEST(a_deleted_tenant_leaves_nothing)
 	struct cmd op = tfsm_op(CMD_TENANT_DELETE, "");
 
 	op.tenant = tenant = tfsm_tenant(&f, "shop");
-	op.revision = tfsm_state(&f).revision;
-	op.number = 100;
+	op.tenant_delete.created = tfsm_state(&f).revision;
+	op.tenant_delete.max_records = 100;
 	ck_assert_int_eq(report(1, ROLLOUT_WAITING, 1), ROLLOUT_PROCEED);
 	control(ROLLOUT_PAUSE);
 	ck_assert_int_eq(report(2, ROLLOUT_WAITING, 1), ROLLOUT_PAUSED);
@@ -285,12 +285,12 @@ START_TEST(a_pause_precedes_the_first_report)
 END_TEST
 
 static int control_as(
-    struct cmd_caller caller, const char *prefix, int64_t action)
+    struct cmd_caller caller, const char *prefix, uint32_t action)
 {
 	struct cmd op = tfsm_op(CMD_ROLLOUT_CONTROL, prefix);
 
 	op.caller = caller;
-	op.number = action;
+	op.rollout_control.verb = action;
 	return tfsm_run(&f, &op);
 }
 

@@ -54,8 +54,8 @@ static bool delete_one(const char *tenant, uint64_t created)
 {
 	struct cmd op = op_of(tenant, CMD_TENANT_DELETE, "");
 
-	op.revision = created;
-	op.number = 1;
+	op.tenant_delete.created = created;
+	op.tenant_delete.max_records = 1;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	return f.r.number;
 }
@@ -87,10 +87,10 @@ static void fill(const char *tenant)
 
 	ops[3].idem = tally_bytes_str("once");
 	ops[4].space = TALLY_SPACE_CACHE;
-	ops[4].ttl_ms = ops[5].ttl_ms = ops[6].ttl_ms = 60000;
+	ops[4].ttl_ms = ops[5].lease.lease_ms = ops[6].chunks.grace_ms = 60000;
 	ops[7].session = tfsm_state(&f).revision + 1;
 	ops[6].space = TALLY_SPACE_BLOBS;
-	ops[6].value = tally_bytes(chunk, sizeof(chunk));
+	ops[6].chunks.items = tally_bytes(chunk, sizeof(chunk));
 	for (size_t i = 0; i < sizeof(ops) / sizeof(*ops); i++)
 		ck_assert_int_eq(tfsm_run(&f, &ops[i]), 0);
 }
@@ -201,7 +201,7 @@ START_TEST(clearing_removes_a_directory_after_its_contents)
 	ck_assert_int_eq(tfsm_set(&f, "d/e/k", "v"), 0);
 	ck_assert_int_eq(tfsm_set(&f, "d-", "v"), 0);
 	from = tfsm_state(&f).revision;
-	clear.number = 10;
+	clear.clear.max_entries = 10;
 	ck_assert_int_eq(tfsm_run(&f, &clear), 0);
 	ck_assert_str_eq(tfsm_changes(&f, from),
 	    "delete d/e/k;delete d/e;delete d;delete d-;");
@@ -249,8 +249,8 @@ START_TEST(a_restore_and_a_deletion_exclude_each_other)
 
 	fill("shop");
 	begin.session = discard.session = 7;
-	delete.revision = 1;
-	delete.number = 1;
+	delete.tenant_delete.created = 1;
+	delete.tenant_delete.max_records = 1;
 	ck_assert_int_eq(tfsm_run(&f, &begin), 0);
 	ck_assert_int_eq(tfsm_run(&f, &delete), TALLY_EEXIST);
 	ck_assert_int_eq(tfsm_run(&f, &discard), 0);
@@ -269,8 +269,8 @@ START_TEST(a_deletion_removes_loose_chunks_and_saved_results)
 	struct cmd delete = op_of("shop", CMD_TENANT_DELETE, "");
 
 	fill("shop");
-	delete.revision = 1;
-	delete.number = 1000;
+	delete.tenant_delete.created = 1;
+	delete.tenant_delete.max_records = 1000;
 	do
 		ck_assert_int_eq(tfsm_run(&f, &delete), 0);
 	while (f.r.number);

@@ -235,7 +235,7 @@ START_TEST(an_excluded_path_is_applied_but_not_recorded)
 {
 	struct cmd exclude = tfsm_op(CMD_HISTORY_GAP, "t/tmp");
 
-	exclude.number = HISTORY_EXCLUDE;
+	exclude.history_gap.action = HISTORY_EXCLUDE;
 	ck_assert_int_eq(tfsm_run(&f, &exclude), 0);
 	add_file("t/tmp/a");
 	ck_assert_int_eq(run(CMD_TREE_COMMIT, 0, 0), 0);
@@ -248,7 +248,7 @@ START_TEST(staged_parts_count_against_the_quota)
 {
 	struct cmd limits = tfsm_op(CMD_LIMITS, "");
 
-	limits.limit_bytes = 10;
+	limits.limits.max[QUOTA_BYTES] = 10;
 	ck_assert_int_eq(tfsm_run(&f, &limits), 0);
 	add_file("t/a");
 	ck_assert_int_eq(run(CMD_TREE_STAGE, ID, 0), 0);

@@ -111,14 +111,16 @@ START_TEST(compares_check_existence_revision_and_version)
 	struct cmd op = tfsm_op(CMD_COMPARE, "k");
 	struct tfsm_branch one = {&op, 1};
 
-	op.flags = CMD_F_MISSING;
+	op.compare.must_be_missing = true;
 	ck_assert_int_eq(do_txn(one, none, none), 0);
+	op.compare.must_be_missing = false;
 	op.flags = CMD_F_MUST_EXIST;
 	ck_assert_int_eq(do_txn(one, none, none), TALLY_ECOMPARE);
 	ck_assert_int_eq(tfsm_set(&f, "k", "1"), 0);
 	ck_assert_int_eq(do_txn(one, none, none), 0);
-	op.flags = CMD_F_MISSING;
+	op.compare.must_be_missing = true;
 	ck_assert_int_eq(do_txn(one, none, none), TALLY_ECOMPARE);
+	op.compare.must_be_missing = false;
 	op.flags = CMD_F_OLD_REVISION;
 	op.revision = 1;
 	ck_assert_int_eq(do_txn(one, none, none), 0);
@@ -232,13 +234,13 @@ START_TEST(the_quota_holds_inside)
 	    tfsm_op_value(CMD_SET, "c", "12345")};
 
 	ck_assert_int_eq(tfsm_set(&f, "a", "12345"), 0);
-	limits.limit_bytes = 11;
+	limits.limits.max[QUOTA_BYTES] = 11;
 	ck_assert_int_eq(tfsm_run(&f, &limits), 0);
 	ck_assert_int_eq(do_txn(none, BRANCH(ops), none), TALLY_EQUOTA);
 	ck_assert_uint_eq(f.r.usage, 6);
 	ck_assert_uint_eq(f.r.limit, 11);
 	ck_assert_uint_eq(tfsm_usage(&f).used[QUOTA_BYTES], 6);
-	limits.limit_bytes = 12;
+	limits.limits.max[QUOTA_BYTES] = 12;
 	ck_assert_int_eq(tfsm_run(&f, &limits), 0);
 	ck_assert_int_eq(do_txn(none, BRANCH(ops), none), 0);
 	ck_assert_uint_eq(tfsm_usage(&f).used[QUOTA_BYTES], 12);
@@ -251,7 +253,7 @@ START_TEST(oversized_result_is_refused)
 	struct cmd gets[] = {tfsm_op(CMD_GET, "big"), tfsm_op(CMD_GET, "big"),
 	    tfsm_op(CMD_GET, "big"), tfsm_op(CMD_GET, "big")};
 
-	big.size = TALLY_VALUE_MAX;
+	big.truncate.size = TALLY_VALUE_MAX;
 	ck_assert_int_eq(tfsm_run(&f, &big), 0);
 	ck_assert_int_eq(do_txn(none, BRANCH(gets), none), TALLY_ETOOBIG);
 	ck_assert_int_eq(do_txn(none, (struct tfsm_branch){gets, 3}, none), 0);
@@ -274,10 +276,10 @@ START_TEST(a_malformed_transaction_is_a_local_failure)
 	ck_assert_int_eq(
 	    tfsm_apply(&f, tfsm_pack(&f, &op, 1), 1, NULL), TALLY_ECORRUPT);
 	op = tfsm_op_txn(&f, none, one, none);
-	op.value.len--;
+	op.txn.steps.len--;
 	ck_assert_int_eq(
 	    tfsm_apply(&f, tfsm_pack(&f, &op, 1), 1, NULL), TALLY_ECORRUPT);
-	op.value.len = 5;
+	op.txn.steps.len = 5;
 	ck_assert_int_eq(
 	    tfsm_apply(&f, tfsm_pack(&f, &op, 1), 1, NULL), TALLY_ECORRUPT);
 	ck_assert_uint_eq(tfsm_state(&f).revision, 0);
@@ -289,7 +291,7 @@ START_TEST(a_retry_gets_the_first_result)
 	struct cmd op = with_idem(tfsm_op(CMD_BUMP, "n"), "retry me");
 	struct cmd_result first;
 
-	op.number = 2;
+	op.bump.increment = 2;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	first = f.r;
 	ck_assert_int_eq(tfsm_set(&f, "x", "1"), 0);
@@ -345,7 +347,7 @@ START_TEST(a_retry_gets_a_large_result)
 	    with_idem(tfsm_op_txn(&f, none, BRANCH(gets), none), "large");
 	size_t len;
 
-	big.size = TALLY_VALUE_MAX;
+	big.truncate.size = TALLY_VALUE_MAX;
 	ck_assert_int_eq(tfsm_run(&f, &big), 0);
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	len = f.r.data.len;
@@ -392,7 +394,7 @@ START_TEST(idempotency_records_expire)
 	struct cmd op = with_idem(tfsm_op(CMD_BUMP, "n"), "id");
 	struct cmd other = with_idem(tfsm_op(CMD_BUMP, "m"), "id");
 
-	op.number = 1;
+	op.bump.increment = 1;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	tfsm_sleep_ms(&f, FSM_IDEM_AGE_MAX_S * 1000LL - 1000);
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
@@ -420,7 +422,7 @@ START_TEST(idempotency_records_belong_to_their_caller)
 {
 	struct cmd op = with_idem(tfsm_op(CMD_BUMP, "n"), "id");
 
-	op.number = 1;
+	op.bump.increment = 1;
 	add_api_key("6f6e65206b657920");
 	add_api_key("616e6f7468657220");
 	for (int round = 0; round < 2; round++) {
@@ -453,9 +455,9 @@ START_TEST(idempotency_records_are_trimmed_by_size)
 	struct cmd op;
 
 	victim.tenant = tfsm_tenant(&f, "other");
-	victim.number = 1;
+	victim.bump.increment = 1;
 	ck_assert_int_eq(tfsm_run(&f, &victim), 0);
-	limits.limit_bytes = 2 * TALLY_VALUE_MAX;
+	limits.limits.max[QUOTA_BYTES] = 2 * TALLY_VALUE_MAX;
 	ck_assert_int_eq(tfsm_run(&f, &limits), 0);
 	for (int i = 0; i < KEYS; i++) {
 		(void)snprintf(ids[i], sizeof(ids[i]), "%d", i);
@@ -464,7 +466,7 @@ START_TEST(idempotency_records_are_trimmed_by_size)
 	ck_assert_int_eq(
 	    tfsm_apply(&f, tfsm_pack(&f, ops, KEYS), KEYS, NULL), 0);
 	ck_assert_uint_eq(tfsm_state(&f).idem_count, KEYS + 1);
-	big.size = TALLY_VALUE_MAX - 32768; /* leaves space for some */
+	big.truncate.size = TALLY_VALUE_MAX - 32768; /* leaves space for some */
 	ck_assert_int_eq(tfsm_run(&f, &big), 0);
 	for (char id[] = "a"; id[0] < 'a' + LARGE; id[0]++) {
 		op = with_idem(

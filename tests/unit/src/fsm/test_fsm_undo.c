@@ -106,7 +106,8 @@ static uint64_t with_mode(enum cmd_type type, const char *path, uint32_t mode)
 {
 	struct cmd op = tfsm_op(type, path);
 
-	op.mask = type == CMD_SETATTR ? CMD_M_MODE : 0;
+	if (type == CMD_SETATTR)
+		op.setattr.mask = CMD_M_MODE;
 	op.mode = mode;
 	return run(op);
 }
@@ -177,6 +178,7 @@ static unsigned pick(unsigned n)
 
 static void random_change(void)
 {
+	struct tally_bytes to;
 	static const enum cmd_type types[] = {CMD_SET, CMD_SET, CMD_DELETE,
 	    CMD_DELETE, CMD_MKDIR, CMD_RMDIR, CMD_RENAME, CMD_SYMLINK,
 	    CMD_SETATTR, CMD_LINK, CMD_LINK};
@@ -188,8 +190,11 @@ static void random_change(void)
 		if (op.type == CMD_SET || op.type == CMD_SYMLINK)
 			op.value = tally_bytes("xyz", 1 + pick(3));
 		if (cmd_has(op.type, CMD_T_TARGET))
-			op.key2 = tally_bytes_str(paths[pick(PATHS)]);
-		op.mask = op.type == CMD_SETATTR ? CMD_M_MODE : 0;
+			to = tally_bytes_str(paths[pick(PATHS)]);
+		if (cmd_has(op.type, CMD_T_TARGET))
+			op.to.key = to;
+		if (op.type == CMD_SETATTR)
+			op.setattr.mask = CMD_M_MODE;
 		op.mode = 0700 + pick(8);
 		op.caller.flags = pick(2) ? CMD_CALLER_OWNS_PARENTS : 0;
 		(void)tfsm_run(&f, &op);
@@ -257,7 +262,7 @@ static uint64_t link_to(const char *from, const char *to)
 {
 	struct cmd op = tfsm_op(CMD_LINK, from);
 
-	op.key2 = tally_bytes_str(to);
+	op.to.key = tally_bytes_str(to);
 	return run(op);
 }
 
@@ -326,7 +331,7 @@ START_TEST(a_locked_name_is_not_separated)
 	set("a", "old");
 	point = link_to("a", "b");
 	set("a", "new");
-	lock.ttl_ms = 60000;
+	lock.lock.session.lease_ms = 60000;
 	run(lock);
 	must_conflict(restore("b", point), UNDO_LOCKED);
 	ck_assert(!restore("", point));
@@ -354,7 +359,7 @@ static uint64_t copy_to(const char *path)
 	struct cmd touch = tfsm_op(CMD_SETATTR, path);
 
 	set(path, "value");
-	touch.mask = CMD_M_MTIME;
+	touch.setattr.mask = CMD_M_MTIME;
 	return run(touch);
 }
 
@@ -393,8 +398,8 @@ static void shrink_history(void)
 {
 	struct cmd op = tfsm_op(CMD_HISTORY_LIMITS, "");
 
-	op.mask = HISTORY_SET_BYTES;
-	op.limit_bytes = SMALL_HISTORY;
+	op.history_limits.sets_bytes = true;
+	op.history_limits.max_bytes = SMALL_HISTORY;
 	run(op);
 }
 
@@ -443,7 +448,7 @@ START_TEST(a_blob_is_moved_back_although_its_chunks_are_not_retained)
 
 	shrink_history();
 	point = run(on_blob(tfsm_op(CMD_SET, "a")));
-	exclude.number = HISTORY_EXCLUDE;
+	exclude.history_gap.action = HISTORY_EXCLUDE;
 	run(exclude);
 	set("large", memset(large, 'x', sizeof(large) - 1));
 	moved = run(on_blob(tfsm_op_rename("a", "b")));
@@ -461,7 +466,7 @@ START_TEST(a_key_is_not_linked_to_a_blob_with_its_old_number)
 	uint64_t removed, created;
 
 	blob.new_ino = tally_ino_from_seed(1);
-	touch.mask = CMD_M_MTIME;
+	touch.setattr.mask = CMD_M_MTIME;
 	key = blob;
 	key.space = TALLY_SPACE_KEYS;
 	run(key);
@@ -634,7 +639,7 @@ START_TEST(only_a_named_expiry_is_undone)
 	op.ttl_ms = 1000;
 	written = run(op);
 	tfsm_sleep_ms(&f, 2000);
-	expire.number = 1;
+	expire.expire.max_entries = 1;
 	expired = run(expire);
 	ck_assert(!restore("", written) && summary.n[UNDO_F_EXPIRED] == 1);
 	ck_assert_int_eq(tfsm_stat(&f, "k", &a), TALLY_ENOTFOUND);
@@ -696,8 +701,8 @@ START_TEST(what_is_overwritten_must_fit_the_tenants_share)
 	struct cmd other = tfsm_op_value(CMD_SET, "k", large);
 	uint64_t point = set("small", "1");
 
-	limits.mask = 2;
-	limits.limit_bytes = 100000;
+	limits.history_limits.sets_bytes = true;
+	limits.history_limits.max_bytes = 100000;
 	run(limits);
 	memset(large, 'x', sizeof(large) - 1);
 	set("one", large);

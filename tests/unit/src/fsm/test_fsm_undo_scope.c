@@ -65,7 +65,7 @@ static uint64_t set_attr(const char *path, enum cmd_mask which, uint32_t value)
 {
 	struct cmd op = tfsm_op(CMD_SETATTR, path);
 
-	op.mask = which;
+	op.setattr.mask = which;
 	op.mode = op.uid = op.gid = value;
 	op.ttl_ms = which == CMD_M_TTL ? value : 0;
 	return run(op);
@@ -75,7 +75,7 @@ static void gap(enum history_action action, const char *path)
 {
 	struct cmd op = tfsm_op(CMD_HISTORY_GAP, path);
 
-	op.number = action;
+	op.history_gap.action = action;
 	(void)run(op);
 }
 
@@ -291,7 +291,7 @@ START_TEST(a_key_does_not_see_what_was_cleared_before_its_creation)
 	uint64_t cleared;
 
 	(void)set("f", "previous owner");
-	clear.number = 10;
+	clear.clear.max_entries = 10;
 	cleared = run(clear);
 	op = revert_op("", cleared, cleared);
 	op.size = set("other", "1"); /* the key's revision */

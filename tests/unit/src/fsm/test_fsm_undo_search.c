@@ -193,15 +193,17 @@ static int run(struct cmd op)
 {
 	const uint64_t before = revision();
 	const size_t trace_len = trace.len;
+	const struct cmd_target to =
+	    cmd_has(op.type, CMD_T_TARGET) ? op.to : (struct cmd_target){0};
 	int err;
 
 	tally_buf_printf(&trace,
 	    "%" PRIu64
-	    ": %s %d:%.*s %.*s flags=%#x mask=%#x caller=%#x number=%" PRId64
+	    ": %s %d:%.*s %.*s exchange=%d mask=%#x caller=%#x number=%" PRId64
 	    " revision=%" PRIu64,
-	    before + 1, cmd_name(op.type), op.space, TEXT(op.key),
-	    TEXT(op.key2), op.flags, op.mask, op.caller.flags, op.number,
-	    op.revision);
+	    before + 1, cmd_name(op.type), op.space, TEXT(op.key), TEXT(to.key),
+	    to.is_exchange, op.type == CMD_SETATTR ? op.setattr.mask : 0,
+	    op.caller.flags, op.number, op.revision);
 	for (size_t at = 0; op.type == CMD_REVERT && at < op.value.len;
 	     at += UNDO_RANGE_LEN)
 		tally_buf_printf(&trace, " %" PRIu64 "-%" PRIu64,
@@ -323,8 +325,8 @@ static struct cmd touch_op(const char *path)
 {
 	struct cmd op = tfsm_op(CMD_SETATTR, path);
 
-	op.mask = CMD_M_MTIME;
-	op.mtime_ns = 1;
+	op.setattr.mask = CMD_M_MTIME;
+	op.setattr.mtime_ns = 1;
 	return op;
 }
 
@@ -335,10 +337,9 @@ static const char *const names[] = {
 
 static const struct verb {
 	enum cmd_type type;
-	uint32_t flags;
+	bool is_exchange;
 } verbs[] = {{CMD_SET, 0}, {CMD_MKDIR, 0}, {CMD_SYMLINK, 0}, {CMD_DELETE, 0},
-    {CMD_RMDIR, 0}, {CMD_LINK, 0}, {CMD_RENAME, 0},
-    {CMD_RENAME, CMD_F_EXCHANGE}};
+    {CMD_RMDIR, 0}, {CMD_LINK, 0}, {CMD_RENAME, 0}, {CMD_RENAME, true}};
 
 enum {
 	NAMES = sizeof(names) / sizeof(*names),
@@ -349,12 +350,12 @@ static struct cmd change_op(struct verb verb, const char *path, const char *to)
 {
 	struct cmd op = tfsm_op(verb.type, path);
 
-	op.flags = verb.flags;
 	op.mode = 0777;
 	if (op.type == CMD_SET || op.type == CMD_SYMLINK)
 		op.value = tally_bytes_str("x");
 	if (cmd_has(op.type, CMD_T_TARGET))
-		op.key2 = tally_bytes_str(to);
+		op.to = (struct cmd_target){.key = tally_bytes_str(to),
+		    .is_exchange = verb.is_exchange};
 	return op;
 }
 
@@ -420,7 +421,7 @@ static void extend(struct cmd *ops, unsigned count, unsigned max)
 			       to = n / VERBS / SHORT_NAMES;
 
 		if ((to && !cmd_has(verb.type, CMD_T_TARGET)) ||
-		    (verb.flags & CMD_F_EXCHANGE && to < from))
+		    (verb.is_exchange && to < from))
 			continue;
 		ops[count] = change_op(verb, names[from], names[to]);
 		ops[count].caller.flags = CMD_CALLER_OWNS_PARENTS;
@@ -525,7 +526,7 @@ static bool try_change(struct verb verb)
 
 	if (verb.type == CMD_SETATTR) {
 		op = tfsm_op(CMD_SETATTR, pick(8) ? path : "");
-		op.mask = sometimes(EXPIRY, 2) ? CMD_M_TTL : CMD_M_MODE;
+		op.setattr.mask = sometimes(EXPIRY, 2) ? CMD_M_TTL : CMD_M_MODE;
 		op.mode = pick(2) ? 0777 : 02755;
 	}
 	touch.space = op.space = random_space();
@@ -559,26 +560,28 @@ static void random_change(void)
 /* Change the conditions under which a plan is made. */
 static void random_condition(void)
 {
-	const uint8_t quota[9] = {QUOTA_ENTRIES, (uint8_t)pick(6)};
+	const uint64_t quota = pick(6);
 	struct cmd op = tfsm_op(CMD_EXPIRE, "");
 
 	if (sometimes(EXPIRY, 3)) {
 		tfsm_sleep_ms(&f, TTL_MS);
-		op.number = 1;
+		op.expire.max_entries = 1;
 	} else if (sometimes(LOCKS, 3)) {
 		op = tfsm_op(CMD_LOCK, random_name());
 		op.space = random_space();
-		op.ttl_ms = TTL_MS;
+		op.lock.session.lease_ms = TTL_MS;
 	} else if (sometimes(LIMITS, 3)) {
 		op.type = CMD_LIMITS;
-		op.value = tally_bytes(quota, sizeof(quota));
+		op.limits.mask = 1 << QUOTA_ENTRIES;
+		op.limits.max[QUOTA_ENTRIES] = quota;
 	} else if (sometimes(GAPS, 3)) {
 		op = tfsm_op(CMD_HISTORY_GAP, random_name());
-		op.number = pick(HISTORY_INCLUDE + 1);
+		op.history_gap.action = pick(HISTORY_INCLUDE + 1);
 	} else if (uses[SMALL_HISTORY]) {
 		op.type = CMD_HISTORY_LIMITS;
-		op.mask = HISTORY_SET_BYTES;
-		op.limit_bytes = pick(4) ? 1000 * pick(10) : 1 << 30;
+		op.history_limits.sets_bytes = true;
+		op.history_limits.max_bytes =
+		    pick(4) ? 1000 * pick(10) : 1 << 30;
 	} else {
 		return;
 	}

@@ -36,7 +36,8 @@ static int do_cas(const char *key, const char *old, const char *value)
 {
 	struct cmd op = tfsm_op_value(CMD_SET, key, value);
 
-	op.flags = CMD_F_OLD_VALUE | CMD_F_KEEP_TTL;
+	op.flags = CMD_F_OLD_VALUE;
+	op.set.keeps_ttl = true;
 	op.old = tally_bytes_str(old);
 	return tfsm_run(&f, &op);
 }
@@ -45,7 +46,7 @@ static int do_bump(const char *key, int64_t by)
 {
 	struct cmd op = tfsm_op(CMD_BUMP, key);
 
-	op.number = by;
+	op.bump.increment = by;
 	return tfsm_run(&f, &op);
 }
 
@@ -53,7 +54,7 @@ static int do_write_at(const char *key, int64_t offset, const char *value)
 {
 	struct cmd op = tfsm_op_value(CMD_WRITE_AT, key, value);
 
-	op.number = offset;
+	op.write_at.offset = offset;
 	return tfsm_run(&f, &op);
 }
 
@@ -61,7 +62,7 @@ static int do_truncate(const char *key, uint64_t size)
 {
 	struct cmd op = tfsm_op(CMD_TRUNCATE, key);
 
-	op.size = size;
+	op.truncate.size = size;
 	return tfsm_run(&f, &op);
 }
 
@@ -287,12 +288,12 @@ START_TEST(inode_precondition_is_checked)
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ENOTFOUND);
 	ck_assert_int_eq(tfsm_set(&f, "k", "1"), 0);
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESTALE);
-	op.type = CMD_DELETE;
+	op = cmd_as(&op, CMD_DELETE);
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESTALE);
-	op.type = CMD_RENAME;
-	op.key2 = tally_bytes_str("l");
+	op = cmd_as(&op, CMD_RENAME);
+	op.to.key = tally_bytes_str("l");
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESTALE);
-	op.type = CMD_SETATTR;
+	op = cmd_as(&op, CMD_SETATTR);
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESTALE);
 	ck_assert(tfsm_has(&f, "k", "1"));
 }
@@ -469,23 +470,23 @@ START_TEST(values_have_a_hard_limit)
 	static const uint8_t fill[TALLY_XATTRS_MAX - 10];
 
 	grow.max_size = 0;
-	grow.size = TALLY_VALUE_HARD_MAX + 1;
+	grow.truncate.size = TALLY_VALUE_HARD_MAX + 1;
 	ck_assert_int_eq(tfsm_run(&f, &grow), TALLY_ETOOBIG);
 	grow.max_size = UINT64_MAX;
 	ck_assert_int_eq(tfsm_run(&f, &grow), TALLY_ETOOBIG);
-	grow.size = TALLY_VALUE_HARD_MAX;
+	grow.truncate.size = TALLY_VALUE_HARD_MAX;
 	ck_assert_int_eq(tfsm_run(&f, &grow), 0);
-	xattr.key2 = tally_bytes_str("user.x");
-	xattr.value = tally_bytes(fill, sizeof(fill));
+	xattr.xattr.name = tally_bytes_str("user.x");
+	xattr.xattr.value = tally_bytes(fill, sizeof(fill));
 	ck_assert_int_eq(tfsm_run(&f, &xattr), 0);
 	at.max_size = 0;
-	at.number = TALLY_VALUE_HARD_MAX - 1;
+	at.write_at.offset = TALLY_VALUE_HARD_MAX - 1;
 	ck_assert_int_eq(tfsm_run(&f, &at), 0);
-	at.number++;
+	at.write_at.offset++;
 	ck_assert_int_eq(tfsm_run(&f, &at), TALLY_ETOOBIG);
 	grow.type = CMD_SETATTR;
-	grow.mask = CMD_M_SIZE;
-	grow.size = TALLY_VALUE_HARD_MAX + 1;
+	grow.setattr.mask = CMD_M_SIZE;
+	grow.setattr.size = TALLY_VALUE_HARD_MAX + 1;
 	ck_assert_int_eq(tfsm_run(&f, &grow), TALLY_ETOOBIG);
 }
 END_TEST
@@ -499,7 +500,7 @@ START_TEST(ttl_is_set_kept_and_cleared)
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_int_eq(attr_of("k").expires_at_ms, want);
 	op.ttl_ms = 0;
-	op.flags = CMD_F_KEEP_TTL;
+	op.set.keeps_ttl = true;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_int_eq(attr_of("k").expires_at_ms, want);
 	op.type = CMD_APPEND;

@@ -214,8 +214,10 @@ static struct cmd random_op(struct gen *g)
 			       ? tally_bytes(noise + gen_below(g, 3), 1500)
 			       : tally_bytes(noise + gen_below(g, 999),
 				     op.type == CMD_TRUNCATE ? 0 : 20);
-		op.number = op.type == CMD_WRITE_AT ? gen_below(g, 2000) : 0;
-		op.size = op.type == CMD_TRUNCATE ? gen_below(g, 2000) : 0;
+		if (op.type == CMD_WRITE_AT)
+			op.write_at.offset = gen_below(g, 2000);
+		if (op.type == CMD_TRUNCATE)
+			op.truncate.size = gen_below(g, 2000);
 	} else if (choice == 3) {
 		chunks[gen_below(g, POOL - 1)] = (char)('a' + gen_below(g, 9));
 		chunks[gen_below(g, POOL)] = '\0';
@@ -343,7 +345,7 @@ START_TEST(small_edits_of_a_large_value_retain_little)
 	for (int i = 0; i < 200; i++) {
 		op = tfsm_op_value(
 		    i % 2 ? CMD_APPEND : CMD_WRITE_AT, "log", "line\n");
-		op.number = i % 2 ? 0 : i * 4000;
+		op.write_at.offset = i % 2 ? 0 : i * 4000;
 		(void)must_run(op);
 	}
 	ck_assert_uint_lt(window_of("default").state.bytes, 200 * 300);

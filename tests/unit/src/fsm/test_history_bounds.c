@@ -129,7 +129,7 @@ static struct cmd gap(enum history_action action, const char *path)
 {
 	struct cmd op = tfsm_op(CMD_HISTORY_GAP, path);
 
-	op.number = action;
+	op.history_gap.action = action;
 	return op;
 }
 
@@ -281,8 +281,8 @@ static void set_max_bytes(uint64_t bytes)
 {
 	struct cmd op = tfsm_op(CMD_HISTORY_LIMITS, "");
 
-	op.mask = HISTORY_SET_BYTES;
-	op.limit_bytes = bytes;
+	op.history_limits.sets_bytes = true;
+	op.history_limits.max_bytes = bytes;
 	(void)run(op);
 }
 
@@ -325,11 +325,11 @@ END_TEST
 
 /* --- exclusions */
 
-static int edit_gap(int64_t action, const char *path)
+static int edit_gap(uint32_t action, const char *path)
 {
 	struct cmd op = tfsm_op(CMD_HISTORY_GAP, path);
 
-	op.number = action;
+	op.history_gap.action = action;
 	return tfsm_run(&f, &op);
 }
 
@@ -370,10 +370,10 @@ START_TEST(an_invalid_gap_or_age_is_refused)
 
 	ck_assert_int_eq(edit_gap(HISTORY_PURGE, "a/.."), TALLY_EINVAL);
 	ck_assert_int_eq(edit_gap(HISTORY_INCLUDE + 1, "a"), TALLY_EINVAL);
-	ck_assert_int_eq(edit_gap(-1, "a"), TALLY_EINVAL);
+	ck_assert_int_eq(edit_gap(UINT32_MAX, "a"), TALLY_EINVAL);
 	ck_assert_int_eq(edit_gap(HISTORY_INCLUDE, "a"), TALLY_ENOTFOUND);
 	ck_assert_int_eq(edit_gap(HISTORY_PURGE, "a"), 0);
-	age.limit_entries = (uint64_t)HISTORY_AGE_MAX_S + 1;
+	age.history_limits.max_age_s = (uint64_t)HISTORY_AGE_MAX_S + 1;
 	ck_assert_int_eq(tfsm_run(&f, &age), TALLY_EINVAL);
 	ck_assert_uint_eq(tfsm_state(&f).revision, 0);
 }

@@ -114,8 +114,7 @@ static struct cmd set_op(
 		chunk_patch_put(&(struct chunk_patch){was->hash, v->hash,
 				    tally_buf_bytes(&list)},
 		    &patches);
-		op.flags = CMD_F_PATCHES;
-		op.old = tally_buf_bytes(&patches);
+		op.set.patches = tally_buf_bytes(&patches);
 		tally_buf_reset(&list);
 	}
 	blob_list_encode(&(struct blob_list){v->len, 1, v->hash}, &list);
@@ -248,7 +247,7 @@ START_TEST(a_renamed_or_copied_blob_beyond_the_budget_displaces_nothing)
 	(void)run(set_op("tmp", versions, NULL));
 	(void)run(set_op("copy", versions, NULL));
 	set_budget(LEN / 2);
-	move.key2 = tally_bytes_str("big");
+	move.to.key = tally_bytes_str("big");
 	(void)run(move);
 	(void)run(tfsm_op(CMD_DELETE, "copy"));
 	(void)run(tfsm_op(CMD_DELETE, "big"));
@@ -300,8 +299,8 @@ START_TEST(a_patched_chunk_is_restored_only_after_it_was_stored_again)
 	ck_assert_int_eq(tfsm_run(&f, &restore), TALLY_ECOMPARE);
 	memcpy(item, versions->hash, BLOB_HASH_LEN);
 	put_le32(item + BLOB_HASH_LEN, versions->len);
-	claim.value = tally_bytes(item, sizeof(item));
-	claim.ttl_ms = 1000;
+	claim.chunks.items = tally_bytes(item, sizeof(item));
+	claim.chunks.grace_ms = 1000;
 	(void)run(claim);
 	ck_assert_int_eq(tfsm_run(&f, &restore), 0);
 	(void)tenant();

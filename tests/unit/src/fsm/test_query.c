@@ -182,7 +182,7 @@ START_TEST(an_empty_root_lists_nothing)
 	struct cmd op = tfsm_op(CMD_SETATTR, "");
 
 	list_is("", "");
-	op.mask = CMD_M_MODE;
+	op.setattr.mask = CMD_M_MODE;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	list_is("", "");
 	ck_assert_int_eq(tfsm_set(&f, "\x01", "v"), 0);

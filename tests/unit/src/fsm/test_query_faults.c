@@ -173,15 +173,16 @@ END_TEST
 
 /* Lock ten bytes in a session, or in a new one. Returns the session. */
 static uint64_t lock(
-    uint64_t session, const char *key, uint64_t start, uint32_t flags)
+    uint64_t session, const char *key, uint64_t start, bool waits)
 {
 	struct cmd op = tfsm_op(CMD_LOCK, key);
 
-	op.flags = CMD_F_POSIX | flags;
-	op.session = session;
-	op.start = op.wait = start;
-	op.end = start + 9;
-	op.ttl_ms = 60000;
+	op.lock.is_posix = true;
+	op.lock.session.id = session;
+	op.lock.start = start;
+	op.lock.wait = waits ? start : 0;
+	op.lock.end = start + 9;
+	op.lock.session.lease_ms = 60000;
 	(void)run(op);
 	return get_le64(f.r.data.p);
 }
@@ -202,11 +203,11 @@ static int session_locks(struct store_txn *t, struct tally_buf *out)
 
 START_TEST(a_session_lists_only_its_own_locks_and_waits)
 {
-	const uint64_t first = lock(0, "a", 10, 0),
-		       second = lock(0, "a", 30, 0);
+	const uint64_t first = lock(0, "a", 10, false),
+		       second = lock(0, "a", 30, false);
 
-	(void)lock(first, "b", 50, 0);
-	(void)lock(second, "b", 55, CMD_F_WAIT);
+	(void)lock(first, "b", 50, false);
+	(void)lock(second, "b", 55, true);
 	number = first;
 	ck_assert_str_eq(trial_query(&f, session_locks), "10 50 ");
 	number = second;
@@ -228,10 +229,10 @@ static int conflict(struct store_txn *t, struct tally_buf *out)
 
 START_TEST(a_lock_test_finds_the_lowest_conflicting_grant)
 {
-	(void)lock(0, "a", 30, 0);
-	(void)lock(0, "a", 10, 0);
-	(void)lock(0, "a", 50, 0);
-	(void)lock(0, "a", 55, CMD_F_WAIT);
+	(void)lock(0, "a", 30, false);
+	(void)lock(0, "a", 10, false);
+	(void)lock(0, "a", 50, false);
+	(void)lock(0, "a", 55, true);
 	revision = get_le64(f.r.data.p + 8); /* the inode number */
 	number = 0;
 	ck_assert_str_eq(trial_query(&f, conflict), "10");
@@ -270,11 +271,11 @@ START_TEST(holdings_omit_a_tenant_that_is_being_deleted)
 
 	delete.tenant = write.tenant = tfsm_tenant(&f, "shop");
 	(void)run(write);
-	(void)lock(0, "a", 1, 0);
+	(void)lock(0, "a", 1, false);
 	ck_assert_str_eq(
 	    trial_query(&f, holdings), "default:1,1 shop:1,0 deleted:0");
-	delete.revision = 1;
-	delete.number = 1;
+	delete.tenant_delete.created = 1;
+	delete.tenant_delete.max_records = 1;
 	(void)run(delete);
 	ck_assert_str_eq(trial_query(&f, holdings), "default:1,1 deleted:4");
 }
@@ -316,7 +317,7 @@ START_TEST(a_summary_says_what_one_revision_did_to_a_path)
 	ck_assert_str_eq(summary_of("d/a"), "contents<>d/b");
 	ck_assert_str_eq(summary_of("d/b"), "contents<d/a>");
 	ck_assert_str_eq(summary_of("d"), ""); /* only its times changed */
-	chmod.mask = CMD_M_MODE;
+	chmod.setattr.mask = CMD_M_MODE;
 	revision = run(chmod);
 	ck_assert_str_eq(summary_of("d/b"), "attributes<>");
 }

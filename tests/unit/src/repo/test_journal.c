@@ -105,7 +105,7 @@ START_TEST(an_append_is_journaled_as_the_appended_bytes)
 	op = tfsm_op_value(CMD_APPEND, "log", "one more line\n");
 	OK(tfsm_run(&one->f, &op));
 	op.type = CMD_WRITE_AT;
-	op.number = 1000;
+	op.write_at.offset = 1000;
 	OK(tfsm_run(&one->f, &op));
 	ck_assert_uint_lt(journal_bytes(one) - before, 400);
 	fix_flush(one);
@@ -257,8 +257,8 @@ START_TEST(a_tenant_created_without_a_revision_is_restored)
 	struct recovery_result result;
 
 	fix_base(one);
-	op.ttl_ms = FSM_LEASE_MAX_MS;
-	op.session = 7;
+	op.lease.lease_ms = FSM_LEASE_MAX_MS;
+	op.lease.id = 7;
 	OK(tfsm_run(&one->f, &op));
 	ck_assert_uint_eq(tfsm_state(&one->f).revision, 0);
 	fix_set(one, "a", "1");

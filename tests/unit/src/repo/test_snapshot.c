@@ -99,12 +99,12 @@ START_TEST(a_delta_compares_only_what_has_changed)
 	assert_hinted(tfsm_op_value(CMD_SET, longest, "1"));
 
 	op = tfsm_op_value(CMD_SETXATTR, "files/0012", "1");
-	op.key2 = tally_bytes_str("user.x");
+	op.xattr.name = tally_bytes_str("user.x");
 	assert_hinted(op);
 
 	op = tfsm_op_value(CMD_PUBLISH, "topic", "event\n");
 	op.space = TALLY_SPACE_EVENTS;
-	op.limit_entries = 2;
+	op.publish.max_events = 2;
 	op.ttl_ms = 1000;
 	for (int i = 0; i < 4; i++)
 		assert_hinted(op);
@@ -117,7 +117,7 @@ START_TEST(a_delta_compares_only_what_has_changed)
 	tfsm_sleep_ms(&one->f, 2000);
 	op = tfsm_op(CMD_EXPIRE, "");
 	op.tenant.len = 0;
-	op.number = 10;
+	op.expire.max_entries = 10;
 	assert_hinted(op);
 	ck_assert(!tfsm_has(&one->f, "files/brief", "1"));
 }
@@ -201,8 +201,8 @@ START_TEST(the_cache_and_sessions_are_omitted)
 	op.space = TALLY_SPACE_CACHE;
 	OK(tfsm_run(&one->f, &op));
 	op = tfsm_op(CMD_SESSION_OPEN, "");
-	op.ttl_ms = FSM_LEASE_MAX_MS;
-	op.session = 7;
+	op.lease.lease_ms = FSM_LEASE_MAX_MS;
+	op.lease.id = 7;
 	OK(tfsm_run(&one->f, &op));
 	ck_assert_uint_eq(fix_delta(one).layer_count, 2);
 	ck_assert_uint_eq(fix_backup(one).state.entries, entries);

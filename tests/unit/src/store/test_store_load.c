@@ -48,10 +48,10 @@ static void fill(void)
 	ops[4].ttl_ms = 5000;
 	ops[5].tenant = tfsm_tenant(&f, "other");
 	ops[5].ttl_ms = 1000;
-	ops[6].key2 = tally_bytes_str("user.x");
+	ops[6].xattr.name = tally_bytes_str("user.x");
 	ops[6].idem = tally_bytes_str("once");
-	ops[7].limit_bytes = 1 << 20;
-	ops[8].mask = CMD_M_UID;
+	ops[7].limits.max[QUOTA_BYTES] = 1 << 20;
+	ops[8].setattr.mask = CMD_M_UID;
 	ops[8].uid = 9;
 	ck_assert_int_eq(tfsm_apply(&f, tfsm_pack(&f, ops, 9), 9, NULL), 0);
 }
@@ -220,7 +220,7 @@ START_TEST(loaded_store_accepts_writes)
 	ck_assert_uint_eq(is.max[QUOTA_BYTES], was.max[QUOTA_BYTES]);
 	ck_assert(tfsm_has(&f, "a/b/c", "value"));
 	tfsm_sleep_ms(&f, 10000);
-	expire.number = 10;
+	expire.expire.max_entries = 10;
 	ck_assert_int_eq(tfsm_run(&f, &expire), 0);
 	ck_assert_int_eq(f.r.number, 2);
 	ck_assert_int_eq(tfsm_set(&f, "new", "1"), 0);

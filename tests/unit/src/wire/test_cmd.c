@@ -10,21 +10,27 @@
 #include "lib/run.h"
 #include "wire/entry.h"
 
-enum { SAMPLES = CMD_MKNOD + 1 };
+static const enum cmd_type types[] = {
+#define X(type, number, name, function, traits) type,
+#include "wire/cmd_table.h"
+#undef X
+};
+
+enum { TYPES = sizeof(types) / sizeof(*types), PRESENCE_AT = 8 };
 
 static struct tally_buf b;
-static struct tally_buf txn;
+static struct tally_buf both;
 
 static void on_open(void)
 {
 	tally_buf_init(&b, 8 << 20);
-	tally_buf_init(&txn, 8 << 20);
+	tally_buf_init(&both, 8 << 20);
 }
 
 static void on_close(void)
 {
 	tally_buf_fini(&b);
-	tally_buf_fini(&txn);
+	tally_buf_fini(&both);
 }
 
 static struct cmd basic(enum cmd_type type, const char *key)
@@ -35,138 +41,193 @@ static struct cmd basic(enum cmd_type type, const char *key)
 	    .key = tally_bytes_str(key)};
 }
 
-/* Return a command with every field set. */
-static struct cmd full(void)
-{
-	struct cmd c = basic(CMD_SET, "a/key");
+#define S(text) tally_bytes_str(text)
 
-	c.flags = CMD_F_CREATE_ONLY | CMD_F_HAS_ELSE;
-	c.mask = CMD_M_MODE | CMD_M_TTL;
-	c.uid = 0x01020304;
-	c.gid = 0x05060708;
-	c.mode = 07777;
-	c.ttl_ms = 0x1112131415161718;
-	c.number = -0x2122232425262728;
-	c.size = 0x3132333435363738;
-	c.max_size = 0x4142434445464748;
-	c.ino = 0x5152535455565758;
-	c.revision = 0x6162636465666768;
-	c.version = 0x7172737475767778;
-	c.mtime_ns = -1;
-	c.limit_bytes = 0x8182838485868788;
-	c.limit_entries = 0x9192939495969798;
-	c.idem = tally_bytes_str("idempotent");
-	c.key2 = tally_bytes_str("a/second");
-	c.value = tally_bytes("v\0v", 3);
-	c.old = tally_bytes_str("old");
-	c.session = 0xa1a2a3a4a5a6a7a8;
-	c.lock_owner = 0xb1b2b3b4b5b6b7b8;
-	c.start = 0xc1c2c3c4c5c6c7c8;
-	c.end = 0xd1d2d3d4d5d6d7d8;
-	c.wait = 0xe1e2e3e4e5e6e7e8;
-	c.parent = 17;
-	c.from_parent = 1;
-	c.default_ttl_ms = 2;
-	c.new_ino = 3;
-	c.at = 4;
-	c.at2 = 5;
-	c.caller.flags = 6;
-	c.caller.uid = 7;
-	c.caller.gid = 8;
-	c.fence.session = 9;
-	c.fence.ino = 10;
-	c.fence.number = 11;
-	c.kind = 12;
-	c.rdev = 13;
-	c.caller.groups = tally_bytes("\1\0\0\0", 4);
-	c.caller.prefix = tally_bytes_str("a/");
+/* These two set every member of the type's payload to a value of its own. */
+static void fill_entry_payload(struct cmd *c)
+{
+	const struct cmd_target to = {S("to/key"), 51, 52, false, false};
+
+	switch ((int)c->type) {
+	case CMD_SET:
+		c->set = (struct cmd_set){true, true, S("patches")};
+		break;
+	case CMD_DELETE:
+		c->unlink.keeps_parents = true;
+		break;
+	case CMD_BUMP:
+		c->bump.increment = -51;
+		break;
+	case CMD_WRITE_AT:
+		c->write_at.offset = 51;
+		break;
+	case CMD_TRUNCATE:
+		c->truncate.size = 51;
+		break;
+	case CMD_MKDIR:
+		c->mkdir.may_exist = true;
+		break;
+	case CMD_MKNOD:
+		c->mknod = (struct cmd_mknod){51, 52};
+		break;
+	case CMD_RENAME:
+		c->to = to;
+		c->to.no_replace = c->to.is_exchange = true;
+		break;
+	case CMD_LINK:
+		c->to = to;
+		break;
+	case CMD_SETATTR:
+		c->setattr = (struct cmd_setattr){CMD_M_ALL, 51, -52, 53};
+		break;
+	case CMD_SETXATTR:
+		c->xattr = (struct cmd_xattr){
+		    S("user.name"), S("xattr"), true, true, true};
+		break;
+	case CMD_COMPARE:
+		c->compare.must_be_missing = true;
+		break;
+	case CMD_TXN:
+		c->txn = (struct cmd_transaction){
+		    tally_bytes("\0\0\0\0\0", 6), true};
+		break;
+	case CMD_PUBLISH:
+		c->publish = (struct cmd_publish){51, 52};
+		break;
+	case CMD_CHUNKS:
+		c->chunks = (struct cmd_chunks){S("items"), 51, 52, true, true};
+		break;
+	case CMD_EXPIRE:
+		c->expire = (struct cmd_expire){51, 52};
+		break;
+	}
+}
+
+static void fill_other_payload(struct cmd *c)
+{
+	const struct cmd_limits limits = {
+	    5, {51, 52, 53, 54, 55, 56, 57}, false};
+	const struct cmd_lock lock = {.session = {.id = 51, .uid = 52},
+	    .owner = 53,
+	    .is_posix = true,
+	    .start = 54,
+	    .end = 55,
+	    .wait = 56};
+
+	switch ((int)c->type) {
+	case CMD_SESSION_OPEN:
+		c->lease = (struct cmd_session){
+		    .uid = 51, .lease_ms = 52, .holder = S("holder")};
+		break;
+	case CMD_SESSION_RENEW:
+		c->lease = (struct cmd_session){
+		    .id = 51, .uid = 52, .min_changes = 53};
+		break;
+	case CMD_SESSION_CLOSE:
+		c->lease = (struct cmd_session){.id = 51, .uid = 52};
+		break;
+	case CMD_SESSION_EXPIRE:
+		c->lease = (struct cmd_session){.id = 51, .renewals = 52};
+		break;
+	case CMD_LOCK:
+		c->lock = lock;
+		c->lock.is_shared = true;
+		c->lock.pid = 57;
+		c->lock.reclaim = 58;
+		c->lock.session.lease_ms = 59;
+		c->lock.session.holder = S("holder");
+		break;
+	case CMD_UNLOCK:
+		c->lock = lock;
+		break;
+	case CMD_LIMITS:
+		c->limits = limits;
+		c->limits.revokes = true;
+		break;
+	case CMD_TENANT_CREATE:
+		c->limits = limits;
+		break;
+	case CMD_SLOTS:
+		c->slots = (struct cmd_slots){51, 52};
+		break;
+	case CMD_CLEAR:
+		c->clear.max_entries = 51;
+		break;
+	case CMD_TENANT_DELETE:
+		c->tenant_delete = (struct cmd_tenant_delete){51, 52};
+		break;
+	case CMD_HISTORY_LIMITS:
+		c->history_limits =
+		    (struct cmd_history_limits){true, true, 51, 52};
+		break;
+	case CMD_HISTORY_GAP:
+		c->history_gap.action = 2;
+		break;
+	case CMD_ROLLOUT_REPORT:
+		c->rollout_report =
+		    (struct cmd_rollout_report){S("report"), 51, 52};
+		break;
+	case CMD_ROLLOUT_CONTROL:
+		c->rollout_control.verb = 2;
+		break;
+	case CMD_HEADS:
+		c->heads = (struct cmd_heads){S("rows"), S("expected"), 51};
+		break;
+	case CMD_FORMAT:
+		c->format.version = 51;
+		break;
+	}
+}
+
+/* Return a command with every field that its type has. */
+static struct cmd full(enum cmd_type type)
+{
+	struct cmd c =
+	    basic(type, cmd_has(type, CMD_T_PATH | CMD_T_SCOPE) ? "a/key" : "");
+
+	c.idem = S("idempotent");
+	c.caller = (struct cmd_caller){CMD_CALLER_ALL, 1, 2,
+	    tally_bytes("\1\0\0", 4), S("a/"), S("key id"), S("alias id"), 3,
+	    S("confined"), 4, S("name"), S("node")};
+	c.fence = (struct cmd_fence){5, 6, 7};
+	if (cmd_has(type, CMD_T_PATH)) {
+		c.flags = CMD_F_ALL;
+		c.at = 0x1112131415161718;
+		c.ino = 12;
+		c.parent = 13;
+		c.revision = 14;
+		c.version = 15;
+		c.old = S("old");
+	}
+	if (cmd_has(type, CMD_T_ATTRS)) {
+		c.uid = 0x21222324;
+		c.gid = 22;
+		c.mode = 07777;
+		c.ttl_ms = 24;
+		c.default_ttl_ms = 25;
+		c.max_size = 26;
+	}
+	if (cmd_has(type, CMD_T_CONTENTS)) {
+		c.value = tally_bytes("v\0v", 3);
+		c.new_ino = 31;
+	}
+	fill_entry_payload(&c);
+	fill_other_payload(&c);
 	return c;
 }
 
-/* Build one command of each type, and one with every field. */
-static void samples(struct cmd out[SAMPLES])
+/* Check that two commands have the same encoding. The golden file shows that
+ * the encoding includes every field. */
+static void same(const struct cmd *c, const struct cmd *d)
 {
-	int n = 0;
+	size_t len;
 
-	for (int type = CMD_SET; type <= CMD_MKNOD; type++)
-		out[n++] = basic((enum cmd_type)type, "dir/key");
-	out[n] = full();
-	out[0].value = tally_bytes_str("value");
-	out[0].mode = 0644;
-	out[0].ttl_ms = 60000;
-	out[1].flags = CMD_F_OLD_VALUE;
-	out[1].old = tally_bytes_str("old");
-	out[2].number = -3;
-	out[3].value = tally_bytes_str("more");
-	out[4].number = 4096;
-	out[5].size = 10;
-	out[6].uid = 1000;
-	out[7].ino = 77;
-	out[8].key2 = tally_bytes_str("other/key");
-	out[9].value = tally_bytes_str("../target");
-	out[10].mask = CMD_M_MTIME;
-	out[10].mtime_ns = 5;
-	out[11].key2 = tally_bytes_str("user.name");
-	out[12].key.len = 0;
-	cmd_txn_begin(&txn, 1, 1, 0);
-	out[15] = basic(CMD_COMPARE, "c");
-	out[15].flags = CMD_F_MISSING;
-	cmd_encode(&out[15], &txn);
-	out[16] = basic(CMD_GET, "g");
-	cmd_encode(&out[16], &txn);
-	out[12].value = tally_buf_bytes(&txn);
-	out[13].number = 100;
-	out[13].tenant.len = 0;
-	out[14].limit_entries = 9;
-	out[14].idem = tally_bytes_str("once");
-}
-
-static void same(const struct cmd *x, const struct cmd *y)
-{
-	ck_assert_int_eq(x->type, y->type);
-	ck_assert_uint_eq(x->space, y->space);
-	ck_assert_uint_eq(x->flags, y->flags);
-	ck_assert_uint_eq(x->mask, y->mask);
-	ck_assert_uint_eq(x->uid, y->uid);
-	ck_assert_uint_eq(x->gid, y->gid);
-	ck_assert_uint_eq(x->mode, y->mode);
-	ck_assert_uint_eq(x->ttl_ms, y->ttl_ms);
-	ck_assert_int_eq(x->number, y->number);
-	ck_assert_uint_eq(x->size, y->size);
-	ck_assert_uint_eq(x->max_size, y->max_size);
-	ck_assert_uint_eq(x->ino, y->ino);
-	ck_assert_uint_eq(x->revision, y->revision);
-	ck_assert_uint_eq(x->version, y->version);
-	ck_assert_int_eq(x->mtime_ns, y->mtime_ns);
-	ck_assert_uint_eq(x->limit_bytes, y->limit_bytes);
-	ck_assert_uint_eq(x->limit_entries, y->limit_entries);
-	ck_assert(tally_bytes_eq(x->tenant, y->tenant));
-	ck_assert(tally_bytes_eq(x->idem, y->idem));
-	ck_assert(tally_bytes_eq(x->key, y->key));
-	ck_assert(tally_bytes_eq(x->key2, y->key2));
-	ck_assert(tally_bytes_eq(x->value, y->value));
-	ck_assert(tally_bytes_eq(x->old, y->old));
-	ck_assert_uint_eq(x->session, y->session);
-	ck_assert_uint_eq(x->lock_owner, y->lock_owner);
-	ck_assert_uint_eq(x->start, y->start);
-	ck_assert_uint_eq(x->end, y->end);
-	ck_assert_uint_eq(x->wait, y->wait);
-	ck_assert_uint_eq(x->parent, y->parent);
-	ck_assert_uint_eq(x->from_parent, y->from_parent);
-	ck_assert_uint_eq(x->default_ttl_ms, y->default_ttl_ms);
-	ck_assert_uint_eq(x->new_ino, y->new_ino);
-	ck_assert_uint_eq(x->at, y->at);
-	ck_assert_uint_eq(x->at2, y->at2);
-	ck_assert_uint_eq(x->caller.flags, y->caller.flags);
-	ck_assert_uint_eq(x->caller.uid, y->caller.uid);
-	ck_assert_uint_eq(x->caller.gid, y->caller.gid);
-	ck_assert_uint_eq(x->fence.session, y->fence.session);
-	ck_assert_uint_eq(x->fence.ino, y->fence.ino);
-	ck_assert_uint_eq(x->fence.number, y->fence.number);
-	ck_assert_uint_eq(x->kind, y->kind);
-	ck_assert_uint_eq(x->rdev, y->rdev);
-	ck_assert(tally_bytes_eq(x->caller.groups, y->caller.groups));
-	ck_assert(tally_bytes_eq(x->caller.prefix, y->caller.prefix));
+	tally_buf_reset(&both);
+	cmd_encode(c, &both);
+	len = both.len;
+	cmd_encode(d, &both);
+	ck_assert_uint_eq(both.len, 2 * len);
+	ck_assert_mem_eq(both.p, both.p + len, len);
 }
 
 static int decode(struct cmd *out)
@@ -181,11 +242,13 @@ static int decode(struct cmd *out)
 
 START_TEST(an_operation_reads_back)
 {
-	struct cmd c = full(), d;
+	struct cmd c = full(CMD_LOCK), d;
 
 	cmd_encode(&c, &b);
 	ck_assert_int_eq(decode(&d), 0);
 	same(&c, &d);
+	ck_assert(d.lock.is_shared && d.lock.pid == 57 && d.at == c.at);
+	ck_assert(tally_bytes_eq(d.lock.session.holder, S("holder")));
 	tally_buf_reset(&b);
 	c = (struct cmd){.type = CMD_GET};
 	cmd_encode(&c, &b);
@@ -195,21 +258,49 @@ START_TEST(an_operation_reads_back)
 }
 END_TEST
 
-START_TEST(all_known_flags_are_accepted)
+/* The decoder would refuse them, which stops every node. */
+START_TEST(members_of_other_commands_are_not_encoded)
 {
-	struct cmd c = full(), d;
+	struct cmd c = full(CMD_SET), d;
 
-	c.flags = CMD_F_ALL;
-	c.mask = CMD_M_ALL;
+	c = cmd_as(&c, CMD_CLEAR);
 	cmd_encode(&c, &b);
 	ck_assert_int_eq(decode(&d), 0);
-	same(&c, &d);
+	ck_assert(!d.flags && !d.key.len && !d.mode && !d.value.len);
+	ck_assert(tally_bytes_eq(d.idem, c.idem));
+}
+END_TEST
+
+START_TEST(fields_of_other_commands_are_refused)
+{
+	for (size_t i = 0; i < TYPES; i++) {
+		struct cmd c = full(types[i]), d;
+		uint64_t present;
+
+		if (!c.key.len &&
+		    (c.type == CMD_HISTORY_TRIM ||
+			strstr(cmd_name(c.type), "re") == cmd_name(c.type) ||
+			strstr(cmd_name(c.type), "apply")))
+			continue;
+		tally_buf_reset(&b);
+		cmd_encode(&c, &b);
+		present = get_le64(b.p + PRESENCE_AT);
+		for (uint64_t bit = 1; bit; bit <<= 1) {
+			put_le64(b.p + PRESENCE_AT, present | bit);
+			ck_assert_int_eq(
+			    decode(&d), present & bit ? 0 : TALLY_EVERSION);
+		}
+		put_le64(b.p + PRESENCE_AT, present);
+		b.p[6] |= CMD_F_MUST_EXIST;
+		ck_assert_int_eq(decode(&d),
+		    cmd_has(c.type, CMD_T_PATH) ? 0 : TALLY_EVERSION);
+	}
 }
 END_TEST
 
 START_TEST(a_short_operation_is_corrupt)
 {
-	struct cmd c = full(), d;
+	struct cmd c = full(CMD_SET), d;
 
 	cmd_encode(&c, &b);
 	for (size_t n = 0; n < b.len; n++) {
@@ -232,14 +323,12 @@ END_TEST
 /* The encoding is canonical: zero fields are omitted. */
 START_TEST(a_field_that_is_zero_is_corrupt)
 {
-	struct cmd c = full(), d;
+	struct cmd c = {.type = CMD_BUMP, .bump.increment = 1}, d;
 
 	cmd_encode(&c, &b);
-	ck_assert_uint_eq(get_le64(b.p + CMD_OP_HEAD_LEN + 16), c.ttl_ms);
-	put_le64(b.p + CMD_OP_HEAD_LEN + 16, 0);
-	ck_assert_int_eq(decode(&d), TALLY_ECORRUPT);
-	put_le64(b.p + CMD_OP_HEAD_LEN + 16, 1);
 	ck_assert_int_eq(decode(&d), 0);
+	put_le64(b.p + CMD_OP_HEAD_LEN, 0);
+	ck_assert_int_eq(decode(&d), TALLY_ECORRUPT);
 }
 END_TEST
 
@@ -255,25 +344,6 @@ static int decode_with(size_t at, uint8_t byte)
 	return err;
 }
 
-/* Ignoring them would make nodes diverge. */
-START_TEST(an_alias_uses_the_upper_presence_bits)
-{
-	static const char expected[] = "\41\0\0\0\1\0\1\0\0\0\0\0\0\0\0\0"
-				       "\10an alias\7\0\0\0\0\0\0\0";
-	struct cmd c = {.type = CMD_SET,
-	    .caller = {
-		.alias_id = tally_bytes_str("an alias"), .alias_revision = 7}};
-	struct tally_reader in;
-
-	cmd_encode(&c, &b);
-	ck_assert_uint_eq(b.len, sizeof(expected) - 1);
-	ck_assert_mem_eq(b.p, expected, b.len);
-	in = tally_reader(b.p, b.len);
-	ck_assert_int_eq(cmd_decode(&in, &c), 0);
-	ck_assert_uint_eq(c.caller.alias_revision, 7);
-}
-END_TEST
-
 START_TEST(only_the_types_of_the_table_are_decoded)
 {
 	static const bool is_assigned[UINT8_MAX + 1] = {
@@ -281,7 +351,7 @@ START_TEST(only_the_types_of_the_table_are_decoded)
 #include "wire/cmd_table.h"
 #undef X
 	};
-	struct cmd c = full();
+	struct cmd c = {.type = CMD_GET};
 
 	cmd_encode(&c, &b);
 	for (int type = 1; type <= UINT8_MAX; type++)
@@ -290,58 +360,53 @@ START_TEST(only_the_types_of_the_table_are_decoded)
 }
 END_TEST
 
-START_TEST(newer_types_flags_and_fields_are_refused)
+/* Ignoring them would make nodes diverge. */
+START_TEST(newer_types_and_flags_are_refused)
 {
-	struct cmd c = full();
+	struct cmd c = {.type = CMD_SETATTR,
+	    .caller.flags = CMD_CALLER_ALL,
+	    .setattr.mask = CMD_M_ALL};
 
 	cmd_encode(&c, &b);
+	ck_assert_int_eq(decode_with(4, CMD_SETATTR), 0);
 	ck_assert_int_eq(decode_with(4, 0), TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(4, 0xff), TALLY_EVERSION);
 	ck_assert_int_eq(decode_with(7, 0x80), TALLY_EVERSION);
-	ck_assert_int_eq(decode_with(10, 0x80), TALLY_EVERSION);
-	ck_assert_int_eq(decode_with(11, 0x80), TALLY_EVERSION);
-	/* owner 8 bytes, mode 4, then the mask */
-	ck_assert_uint_eq(b.p[CMD_OP_HEAD_LEN + 12], c.mask);
-	ck_assert_int_eq(
-	    decode_with(CMD_OP_HEAD_LEN + 12, 0x40), TALLY_EVERSION);
-	ck_assert_int_eq(
-	    decode_with(CMD_OP_HEAD_LEN + 15, 0x80), TALLY_EVERSION);
+	ck_assert_int_eq(decode_with(CMD_OP_HEAD_LEN + 1, 1), TALLY_EVERSION);
+	ck_assert_int_eq(decode_with(CMD_OP_HEAD_LEN + 5, 1), TALLY_EVERSION);
 }
 END_TEST
 
-static void encode_samples(uint32_t *out_n)
+static void encode_samples(void)
 {
-	struct cmd ops[SAMPLES];
-
-	samples(ops);
 	cmd_entry_begin(
 	    &b, 0x0102030405060708, 0x1112131415161718, 1795260720123456789);
-	for (int i = 0; i < SAMPLES; i++)
-		cmd_encode(&ops[i], &b);
-	cmd_entry_end(&b, SAMPLES);
-	*out_n = SAMPLES;
+	for (size_t i = 0; i < TYPES; i++) {
+		const struct cmd c = full(types[i]);
+
+		cmd_encode(&c, &b);
+	}
+	cmd_entry_end(&b, TYPES);
 }
 
 START_TEST(a_log_entry_is_as_documented)
 {
-	struct cmd ops[SAMPLES];
 	struct cmd_entry e;
 	struct cmd d;
-	uint32_t n;
 
-	encode_samples(&n);
+	encode_samples();
 	ck_assert_uint_eq(b.len % 8, 0);
-	run_golden("log-10.bin", b.p, b.len);
+	run_golden("log-11.bin", b.p, b.len);
 	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
 	ck_assert_uint_eq(e.origin, 0x0102030405060708);
 	ck_assert_uint_eq(e.seq, 0x1112131415161718);
 	ck_assert_int_eq(e.time_ns, 1795260720123456789);
-	ck_assert_uint_eq(e.nops, n);
-	tally_buf_reset(&txn);
-	samples(ops);
-	for (uint32_t i = 0; i < n; i++) {
+	ck_assert_uint_eq(e.nops, TYPES);
+	for (size_t i = 0; i < TYPES; i++) {
+		const struct cmd c = full(types[i]);
+
 		ck_assert_int_eq(cmd_decode(&e.ops, &d), 0);
-		same(&ops[i], &d);
+		same(&c, &d);
 	}
 	ck_assert_uint_eq(e.ops.left, 0);
 }
@@ -399,9 +464,8 @@ static int entry_with(size_t at, uint8_t byte)
 START_TEST(a_corrupt_log_entry_is_refused)
 {
 	struct cmd_entry e;
-	uint32_t n;
 
-	encode_samples(&n);
+	encode_samples();
 	for (size_t len = 0; len + 8 <= b.len; len++)
 		ck_assert_int_eq(cmd_entry_decode(tally_bytes(b.p, len), &e),
 		    TALLY_ECORRUPT);
@@ -600,12 +664,12 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {an_operation_reads_back,
-	    all_known_flags_are_accepted, a_short_operation_is_corrupt,
+	    members_of_other_commands_are_not_encoded,
+	    fields_of_other_commands_are_refused, a_short_operation_is_corrupt,
 	    a_field_that_is_zero_is_corrupt,
-	    an_alias_uses_the_upper_presence_bits,
+
 	    only_the_types_of_the_table_are_decoded,
-	    newer_types_flags_and_fields_are_refused,
-	    a_log_entry_is_as_documented,
+	    newer_types_and_flags_are_refused, a_log_entry_is_as_documented,
 
 	    an_empty_log_entry_reads_back, a_margin_is_rounded_up,
 	    a_corrupt_log_entry_is_refused, commands_per_entry_are_limited,

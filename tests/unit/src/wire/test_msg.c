@@ -546,8 +546,8 @@ START_TEST(an_operation_that_no_log_may_hold_is_refused)
 	}
 	/* A transaction whose only command is truncated. */
 	c = (struct cmd){.type = CMD_TXN, .space = 1};
-	for (c.value = tally_bytes(one_then, 1);
-	     c.value.len <= sizeof(one_then); c.value.len++) {
+	for (c.txn.steps = tally_bytes(one_then, 1);
+	     c.txn.steps.len <= sizeof(one_then); c.txn.steps.len++) {
 		tally_buf_reset(&op);
 		cmd_encode(&c, &op);
 		ck_assert_int_eq(
