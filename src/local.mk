@@ -119,7 +119,6 @@ libcore_a_SOURCES = \
 	src/fsm/tenant/fsm_tenant.c \
 	src/fsm/tenant/fsm_tenant_delete.c \
 	src/fsm/tenant/tenant.h \
-	src/fsm/undo/fsm_restore.c \
 	src/fsm/undo/fsm_tree.c \
 	src/fsm/undo/fsm_undo.c \
 	src/fsm/undo/undo.h \
@@ -183,8 +182,8 @@ libcore_a_SOURCES = \
 	src/repo/object_priv.h \
 	src/repo/repo.c \
 	src/repo/repo.h \
-	src/repo/restore/plan.c \
-	src/repo/restore/plan.h \
+	src/repo/restore/diff.c \
+	src/repo/restore/diff.h \
 	src/repo/restore/point.c \
 	src/repo/restore/point.h \
 	src/repo/restore/replay.c \

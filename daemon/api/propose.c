@@ -162,10 +162,6 @@ static int fail_tenant(const struct write *w, int err)
 
 	if (err == TALLY_ENOTENANT)
 		return err; /* see reply_error */
-	if (w->summary.type == CMD_TENANT_DELETE && err == TALLY_EEXIST)
-		return request_fail(r, TALLY_ELOCKED,
-		    "an online restore covers this tenant; try again when it "
-		    "has ended");
 	if (w->summary.type != CMD_TENANT_CREATE)
 		return 0;
 	if (err == TALLY_EEXIST)

@@ -33,24 +33,24 @@ int blob_list_entry(const struct entry *e, struct tally_buf *out)
 }
 
 /* Also add the sizes of the blobs to *bytes. */
-static int list_chunks(struct store_txn *t, enum store_db db,
-    struct tally_buf *out, uint64_t *bytes)
+static int list_chunks(
+    struct store_txn *t, struct tally_buf *out, uint64_t *bytes)
 {
 	const uint8_t first = TALLY_SPACE_BLOBS;
 	struct tally_bytes key, value;
 	struct store_iter *it;
 	struct entry e;
-	int err = store_iter_open(t, db, &it);
+	int err = store_iter_open(t, STORE_ENTRY, &it);
 
 	if (err)
 		return err;
 	store_iter_limit(it, tally_bytes(&first, 1));
 	err = store_iter_seek(it, tally_bytes(&first, 1), &key, &value);
 	while (!err && key.p[0] == TALLY_SPACE_BLOBS) {
-		err = value.len ? entry_decode(value, &e) : 0;
-		if (!err && value.len)
+		err = entry_decode(value, &e);
+		if (!err)
 			err = blob_list_entry(&e, out);
-		if (!err && value.len && e.is_blob)
+		if (!err && e.is_blob)
 			*bytes += e.blob_size;
 		if (!err)
 			err = store_iter_next(it, &key, &value);
@@ -59,10 +59,10 @@ static int list_chunks(struct store_txn *t, enum store_db db,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* List the chunks of the blobs that `tally apply` has staged. */
+/* List the chunks of the blobs that an apply or a restore has staged. */
 static int list_parts(struct store_txn *t, struct tally_buf *out)
 {
-	const uint8_t tag = STAGE_TAG_TREE + TALLY_SPACE_BLOBS;
+	const uint8_t tag = STAGE_TAG_PART;
 	struct tally_bytes key, part, path, record;
 	struct store_iter *it;
 	struct entry e;
@@ -74,8 +74,10 @@ static int list_parts(struct store_txn *t, struct tally_buf *out)
 	err = store_iter_seek(it, tally_bytes(&tag, 1), &key, &part);
 	while (!err) {
 		struct tally_reader in = tally_reader(part.p, part.len);
+		struct stage_part of;
 
-		while (!err && in.left &&
+		err = stage_part_decode(key, &of);
+		while (!err && of.space == TALLY_SPACE_BLOBS && in.left &&
 		       stage_item_take(&in, TALLY_SPACE_BLOBS, &path, &record))
 			if (record.len && !(err = entry_decode(record, &e)))
 				err = blob_list_entry(&e, out);
@@ -89,13 +91,12 @@ static int list_parts(struct store_txn *t, struct tally_buf *out)
 int blob_list_current(struct store_txn *t, struct tally_buf *out)
 {
 	uint64_t bytes = 0;
-	int err = list_chunks(t, STORE_ENTRY, out, &bytes);
+	int err = list_chunks(t, out, &bytes);
 
 	if (err)
 		return err;
 	metrics_set(METRIC_BLOB_TOTAL_BYTES, bytes);
-	err = list_chunks(t, STORE_STAGE, out, &bytes);
-	return err ? err : list_parts(t, out);
+	return list_parts(t, out);
 }
 
 int blob_list_all(

@@ -69,6 +69,23 @@ static int filter_missing(struct blob *b, struct tally_buf *hashes)
 	return err;
 }
 
+int blob_find(struct blob *b, const struct blob_list *l)
+{
+	uint8_t *buf = tally_alloc(BLOB_CHUNK);
+	struct tally_buf hashes;
+	uint32_t len;
+	int err;
+
+	tally_buf_init(&hashes, SIZE_MAX);
+	tally_buf_put(&hashes, l->hashes, (size_t)l->n * BLOB_HASH_LEN);
+	err = hashes.err ? hashes.err : filter_missing(b, &hashes);
+	for (size_t i = 0; !err && i < hashes.len; i += BLOB_HASH_LEN)
+		err = blob_get(b, hashes.p + i, buf, &len);
+	tally_buf_fini(&hashes);
+	free(buf);
+	return err;
+}
+
 int blob_filter_lost(struct blob *b, struct tally_buf *hashes, bool is_thorough,
     struct job_progress *progress)
 {

@@ -12,7 +12,7 @@
 #include "daemon/api/point.h"
 #include "daemon/recovery/job_command.h"
 #include "daemon/recovery/restore.h"
-#include "daemon/recovery/undo_report.h"
+#include "daemon/recovery/undo_preview.h"
 #include "daemon/util/cluster_clock.h"
 
 struct run {
@@ -25,17 +25,13 @@ struct run {
 	char tenant[TALLY_TENANT_MAX + 1]; /* that the client has named */
 
 	struct restore_facts facts;
-	struct undo_summary summary;
+	struct undo_preview preview;
 	int refusal; /* of the preview */
-	bool needs_space;
 	bool has_items;
-	uint64_t first; /* revision of the tenant's window */
-	struct undo_list changes, conflicts, gaps;
+	uint64_t first;         /* revision of the tenant's window */
 	struct tally_buf blobs; /* each a stage item: its path and chunks */
 	struct tally_buf
-	    rebuilt;    /* each a tenant's name and an item of CMD_CHUNKS */
-	uint32_t named; /* the tenant whose name is cached */
-	struct tally_bytes name;
+	    rebuilt; /* each a tenant's name and an item of CMD_CHUNKS */
 };
 
 /* --- backups */
@@ -238,16 +234,6 @@ static int find_sources(struct run *r)
 
 /* --- the preview */
 
-static int name_tenant(struct run *r, uint32_t id)
-{
-	if (r->cmd->tenant.len)
-		r->name = r->cmd->tenant;
-	if (r->cmd->tenant.len || id == r->named)
-		return 0;
-	r->named = id;
-	return query_tenant_name(r->txn, id, &r->name);
-}
-
 /* Note the chunks of a blob that the history retains as patches. */
 static int list_patched(struct run *r, uint32_t tenant, const struct entry *e)
 {
@@ -261,67 +247,33 @@ static int list_patched(struct run *r, uint32_t tenant, const struct entry *e)
 		err = history_chunk_get(r->txn, tenant, hash, &c);
 		if (err || !c.is_patched)
 			continue;
-		tally_buf_u8(&r->rebuilt, (uint8_t)r->name.len);
-		tally_buf_put(&r->rebuilt, r->name.p, r->name.len);
+		tally_buf_u8(&r->rebuilt, (uint8_t)r->preview.name.len);
+		tally_buf_put(
+		    &r->rebuilt, r->preview.name.p, r->preview.name.len);
 		tally_buf_put(&r->rebuilt, hash, BLOB_HASH_LEN);
 		tally_buf_le32(&r->rebuilt, c.len);
 	}
 	return err ? err : r->rebuilt.err;
 }
 
-static int list_item(
+/* Note the blob that an item brings back, even if it has a conflict, which may
+ * have ended by the time of the command. */
+static int list_blob(
     struct run *r, struct undo_plan *p, const struct undo_item *i)
 {
 	struct entry e;
-	int err = name_tenant(r, undo_tenant(i));
+	int err;
 
-	if (err)
-		return err;
-	if (i->conflict || r->undo->is_dry_run)
-		undo_list_add(
-		    i->conflict ? &r->conflicts : &r->changes, r->name, i);
-	/* A conflict may have ended by the time of the command. */
-	if (!i->action || r->undo->is_dry_run ||
-	    i->key.p[0] != TALLY_SPACE_BLOBS ||
+	if (!i->action || i->key.p[0] != TALLY_SPACE_BLOBS ||
 	    i->kind_wanted != TALLY_KIND_FILE)
 		return 0;
 	err = undo_target(p, i, &e);
-	if (err || !e.is_blob)
+	if (err || !e.is_blob ||
+	    (err = undo_preview_name(&r->preview, r->txn, undo_tenant(i))))
 		return err;
 	stage_item_put(&r->blobs, entry_key_path(i->key), e.value);
 	return r->blobs.err ? r->blobs.err
 			    : list_patched(r, undo_tenant(i), &e);
-}
-
-static int list_gaps(struct run *r, const struct undo_plan *p)
-{
-	struct tally_reader in = tally_reader(p->gaps.p, p->gaps.len);
-	struct history_gap gap;
-	int err = 0;
-
-	while (in.left &&
-	       !(err = name_tenant(r, get_be32(rd_bytes(&in, 4).p))) &&
-	       history_gap_take(&in, &gap)) {
-		json_object(&r->gaps.writer, NULL);
-		json_text(&r->gaps.writer, "tenant", r->name);
-		json_bytes(&r->gaps.writer, "key", gap.path);
-		json_end(&r->gaps.writer);
-	}
-	return err ? err : r->gaps.json.err;
-}
-
-/* Predict the one refusal that does not come from the plan. */
-static void check_space(struct run *r, const struct undo_plan *p)
-{
-	const uint64_t max = r->undo->host->opts.conf->max_store_bytes;
-
-	r->needs_space = p->effect.grows > 0;
-	if (r->undo->is_dry_run && r->needs_space &&
-	    !r->summary.n[UNDO_F_PROBLEM] &&
-	    store_state(r->txn)->bytes + p->effect.grows > max) {
-		r->summary.n[UNDO_F_PROBLEM] = UNDO_STORE_FULL;
-		r->summary.n[UNDO_F_LIMIT] = max;
-	}
 }
 
 /* Whether the history has every version that the plan needs. */
@@ -340,26 +292,12 @@ static bool is_covered_by_history(const struct undo_plan *p)
 
 static int preview(struct run *r)
 {
-	struct history_window w;
 	struct undo_plan p;
-	int err = history_window(r->txn, 0, &w);
+	int err = undo_preview_make(&r->preview, r->undo->host, r->txn, &p);
 
-	if (err)
-		return err;
-	/* The recorded limit of the disks may be outdated, so it must not keep
-	 * the command from being proposed. */
-	err = undo_plan_make(r->txn, r->cmd, cluster_clock_ns() / NS_PER_MS,
-	    r->undo->is_dry_run && w.state.disk_bytes ? w.state.disk_bytes
-						      : UINT64_MAX,
-	    &p);
-	r->summary = p.summary;
 	r->has_items = p.count > 0;
-	check_space(r, &p);
 	for (size_t i = 0; !err && i < p.count; i++)
-		if (p.items[i].action || p.items[i].conflict)
-			err = list_item(r, &p, &p.items[i]);
-	if (!err)
-		err = list_gaps(r, &p);
+		err = list_blob(r, &p, &p.items[i]);
 	/* A backup has what the history lacks. */
 	if (!err && *r->undo->backup.manifest.id && !is_covered_by_history(&p))
 		r->undo->is_outside = true;
@@ -369,13 +307,13 @@ static int preview(struct run *r)
 
 static int explain(struct run *r)
 {
-	const uint64_t problem = r->summary.n[UNDO_F_PROBLEM];
+	const uint64_t problem = r->preview.summary.n[UNDO_F_PROBLEM];
 	struct query_scope s = {0};
 
 	if (problem != UNDO_OUT_OF_RANGE ||
 	    (r->cmd->tenant.len &&
 		query_scope(r->txn, TALLY_SPACE_KEYS, r->cmd->tenant, &s)))
-		return undo_explain(r->cmd, &r->summary, r->msg);
+		return undo_explain(r->cmd, &r->preview.summary, r->msg);
 	return point_fail_range(r->txn, s.tenant,
 	    r->cmd->type == CMD_REVERT ? "the state before or after a selected "
 					 "revision"
@@ -444,8 +382,8 @@ static int describe(struct run *r)
 	int err = r->cmd->tenant.len ? on_described(r->cmd->tenant, NULL, r)
 				     : query_holdings(r->txn, on_described, r);
 
-	f->entries += r->summary.n[UNDO_F_ADDED];
-	f->entries -= MIN(f->entries, r->summary.n[UNDO_F_REMOVED]);
+	f->entries += r->preview.summary.n[UNDO_F_ADDED];
+	f->entries -= MIN(f->entries, r->preview.summary.n[UNDO_F_REMOVED]);
 	memcpy(f->cluster,
 	    *backup->id ? backup->timeline.cluster
 			: store_cluster_id(u->host->opts.store),
@@ -475,7 +413,7 @@ static void repair(struct run *r)
 /* Fails if the selection is refused. If only the plan is, r->msg says why. */
 static int prepare(struct run *r)
 {
-	const uint64_t *problem = &r->summary.n[UNDO_F_PROBLEM];
+	const uint64_t *problem = &r->preview.summary.n[UNDO_F_PROBLEM];
 	int err = store_begin_read(r->undo->host->opts.store, &r->txn);
 
 	if (!err)
@@ -499,10 +437,13 @@ static int prepare(struct run *r)
 
 /* --- the command */
 
-/* A majority must store the chunks of a blob before it becomes current. */
+/* A majority must store the chunks of a blob before it becomes current. A dry
+ * run only checks that they exist. */
 static int ensure_chunks(struct run *r)
 {
 	struct tally_reader in = tally_reader(r->blobs.p, r->blobs.len);
+	int (*const ensure)(struct blob * b, const struct blob_list *l) =
+	    r->undo->is_dry_run ? blob_find : blob_ensure_quorum;
 	int err = 0;
 
 	while (!err && in.left) {
@@ -513,8 +454,8 @@ static int ensure_chunks(struct run *r)
 
 		err = blob_list_decode(rd_bytes(&in, rd_le32(&in)), &list);
 		while (!err &&
-		       (err = blob_ensure_quorum(r->undo->host->parts.blob,
-			    &list)) == TALLY_ENOQUORUM &&
+		       (err = ensure(r->undo->host->parts.blob, &list)) ==
+			   TALLY_ENOQUORUM &&
 		       job_pause(&r->undo->job, deadline_ms))
 			err = 0;
 		if (err)
@@ -556,7 +497,7 @@ static int claim_rebuilt(struct run *r)
 static int execute(struct run *r)
 {
 	struct undo *u = r->undo;
-	const struct undo_summary *s = &r->summary;
+	const struct undo_summary *s = &r->preview.summary;
 	const uint64_t problem = s->n[UNDO_F_PROBLEM];
 	int err = 0;
 
@@ -569,14 +510,9 @@ static int execute(struct run *r)
 		if (!err)
 			err = claim_rebuilt(r);
 		if (!err)
-			err = job_undo(&u->job, r->cmd, r->needs_space,
-			    &r->summary, &u->revision, r->msg);
+			err = job_undo(&u->job, r->cmd, r->preview.needs_space,
+			    &r->preview.summary, &u->revision, r->msg);
 	}
-	if (!err && r->cmd->type == CMD_REVERT && !undo_changes(s) &&
-	    s->n[UNDO_F_EXPIRED])
-		return tally_fail(r->msg, TALLY_ENOTFOUND,
-		    "the earlier versions have expired; to bring one back "
-		    "without its expiry time, name the revision of its expiry");
 	if (u->revision)
 		tally_log(TALLY_LOG_INFO,
 		    r->cmd->type == CMD_REVERT ? "revert completed"
@@ -584,6 +520,19 @@ static int execute(struct run *r)
 		    F_U64("changes", undo_changes(s)),
 		    F_U64("revision", u->revision), F_END);
 	return err;
+}
+
+/* A revert that has nothing left to bring back must not appear to succeed. */
+static int check_expired(struct run *r)
+{
+	const struct undo_summary *s = &r->preview.summary;
+
+	if (r->cmd->type != CMD_REVERT || s->n[UNDO_F_PROBLEM] ||
+	    undo_changes(s) || !s->n[UNDO_F_EXPIRED])
+		return 0;
+	return tally_fail(r->msg, TALLY_ENOTFOUND,
+	    "the earlier versions have expired; to bring one back "
+	    "without its expiry time, name the revision of its expiry");
 }
 
 static void report(struct run *r, struct tally_buf *out)
@@ -602,24 +551,15 @@ static void report(struct run *r, struct tally_buf *out)
 		restore_facts_put_json(&r->facts, r->cmd->tenant, r->cmd->key,
 		    cluster_clock_ns(), &w);
 	}
-	json_bool(&w, "dry_run", u->is_dry_run);
 	/* Say where the selection begins, unless revisions do. */
 	if (u->since || (r->first && !r->cmd->value.len))
 		json_u64(&w, "since_revision",
 		    u->since ? r->cmd->start - 1 : r->first);
 	if (u->until)
 		json_u64(&w, "until_revision", r->cmd->end);
-	undo_put_result(r->cmd, &r->summary, u->revision,
-	    *u->saved.manifest.id ? u->saved.manifest.id : NULL, &w);
-	json_bool(&w, "truncated",
-	    r->changes.is_truncated || r->conflicts.is_truncated);
-	if (u->is_dry_run)
-		undo_list_put(&r->changes, "changes", &w);
-	if (u->is_dry_run || r->summary.n[UNDO_F_CONFLICTS])
-		undo_list_put(&r->conflicts, "conflicts", &w);
-	undo_list_put(&r->gaps, "gaps", &w);
-	if (r->summary.n[UNDO_F_PROBLEM])
-		json_str(&w, "refusal", r->msg->text);
+	undo_preview_put(&r->preview, u->revision,
+	    *u->saved.manifest.id ? u->saved.manifest.id : NULL, r->msg->text,
+	    &w);
 	(void)json_finish_line(&w);
 }
 
@@ -637,16 +577,17 @@ int undo_run(struct job *j)
 	(void)snprintf(r.points, sizeof(r.points), "%s\n%s", first ? first : "",
 	    u->until ? u->until : "");
 	u->cmd.old = tally_bytes_str(r.points);
-	undo_list_init(&r.changes);
-	undo_list_init(&r.conflicts);
-	undo_list_init(&r.gaps);
-	r.gaps.json.limit = SIZE_MAX;
+	undo_preview_init(&r.preview, &u->cmd, u->is_dry_run);
 	tally_buf_init(&r.blobs, SIZE_MAX);
 	tally_buf_init(&r.rebuilt, SIZE_MAX);
 	if (!err && !u->is_outside)
 		err = prepare(&r);
 	if (!err && !u->is_outside && !u->is_dry_run)
 		err = execute(&r);
+	else if (!err && !u->is_outside && !r.refusal)
+		err = ensure_chunks(&r);
+	if (!err)
+		err = check_expired(&r);
 	if (!err && !u->is_outside && u->cmd.type == CMD_RESTORE)
 		repair(&r);
 	if (!err && !u->is_outside)
@@ -657,9 +598,7 @@ int undo_run(struct job *j)
 		tally_fail_prefix(&j->msg, "nothing was %s",
 		    u->cmd.type == CMD_REVERT ? "reverted" : "restored");
 	u->cmd.old.len = 0;
-	tally_buf_fini(&r.changes.json);
-	tally_buf_fini(&r.conflicts.json);
-	tally_buf_fini(&r.gaps.json);
+	undo_preview_fini(&r.preview);
 	tally_buf_fini(&r.blobs);
 	tally_buf_fini(&r.rebuilt);
 	return err == TALLY_EAUTH ? TALLY_EIO : err; /* of a bucket */

@@ -1,35 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The restore service, which runs one job at a time: a restore, a piece of an
- * upload, or the removal of what an interrupted restore has staged. */
+/* The restore service, which runs one job at a time: a restore, or a piece of
+ * an upload. */
 #include <config.h>
 
 #include "daemon/recovery/restore_priv.h"
 
 #include <inttypes.h>
-#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
 
 #include "base/file.h"
-#include "base/log.h"
 #include "base/mem.h"
 #include "daemon/recovery/job_command.h"
-#include "daemon/util/cluster_clock.h"
-#include "fsm/fsm.h"
 
-enum {
-	UPLOAD_IDLE_MS = 600000, /* then an unused upload is deleted */
-	/* The leader then assumes that the restoring node is lost. */
-	STAGE_AGE_MAX_S = 24 * 3600,
-	SWEEP_MS = 5000,
-};
+enum { UPLOAD_IDLE_MS = 600000 }; /* then an unused upload is deleted */
 
 struct restores {
 	struct job_pool *pool;
 	struct job job;
-	bool is_busy; /* the job owns the fields up to the sweep */
+	bool is_busy; /* the job owns the other fields */
 	struct restore_order *order;
 	struct restore_piece *piece;
 	struct restore_run run;
@@ -38,11 +29,6 @@ struct restores {
 	int upload_fd;
 	uint64_t upload_bytes;
 	tally_msec upload_ms;
-
-	struct job sweep;
-	bool is_sweeping;
-	uint64_t sweep_id;
-	tally_msec sweep_at_ms;
 };
 
 static struct restores *restores_of(struct job *j)
@@ -186,8 +172,6 @@ int restore_submit(
 		return err;
 	s->order = o;
 	s->run = (struct restore_run){.order = o};
-	randombytes_buf(&s->run.id, sizeof(s->run.id));
-	s->run.id |= 1;
 	return start(h, s, run_order, on_order_done, msg);
 }
 
@@ -210,57 +194,21 @@ void restore_status(struct host *h, struct json_writer *w)
 	json_u64(w, "total", total);
 }
 
-/* --- Interrupted restores */
-
-static int sweep(struct job *j)
-{
-	return restore_discard(j, list_of(j, struct restores, sweep)->sweep_id);
-}
-
-static void on_swept(struct job *j)
-{
-	list_of(j, struct restores, sweep)->is_sweeping = false;
-	if (!j->err)
-		tally_log(TALLY_LOG_INFO,
-		    "discarded the staged records of a restore", F_END);
-}
-
-/* Report whether this node, which is idle, should discard the staging area. */
-static bool is_abandoned(struct host *h, const struct stage_header *stage)
-{
-	const int64_t age_s = (cluster_clock_ns() - stage->begun_ns) / NS_PER_S;
-	uint64_t term;
-
-	if (stage->id && stage->node_id == h->opts.node_id)
-		return true;
-	return node_leads(h->parts.node, &term) &&
-	       (!stage->id || age_s > STAGE_AGE_MAX_S);
-}
+/* --- The service */
 
 static void on_second(struct host *h, void *state)
 {
-	const tally_msec now = tally_clock_mono_ms();
-	struct stage_header stage = {0};
 	struct restores *s = state;
-	struct store_txn *t;
 
-	if (s->is_busy)
-		return;
-	if (now - s->upload_ms > UPLOAD_IDLE_MS)
+	(void)h;
+	if (!s->is_busy &&
+	    tally_clock_mono_ms() - s->upload_ms > UPLOAD_IDLE_MS)
 		drop_upload(s);
-	if (s->is_sweeping || now < s->sweep_at_ms ||
-	    host_snapshot_latest(h, &t) || fsm_restore_status(t, &stage) ||
-	    !is_abandoned(h, &stage))
-		return;
-	s->sweep_at_ms = now + SWEEP_MS;
-	s->sweep_id = stage.id;
-	s->sweep = (struct job){.run = sweep, .done = on_swept, .arg = h};
-	s->is_sweeping = job_submit(s->pool, &s->sweep) == 0;
 }
 
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 {
-	((struct restores *)state)->pool = host_pool_new(h, "restore", 2, 2);
+	((struct restores *)state)->pool = host_pool_new(h, "restore", 1, 1);
 	return restore_scratch_sweep(h, msg);
 }
 

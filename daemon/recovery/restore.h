@@ -2,7 +2,7 @@
  *
  * The online restore from a source outside the history. It copies the selected
  * records of a recovery point to a scratch directory, stages the differences
- * through the log, and commits; see fsm/undo/fsm_restore.c. Chunks are fetched
+ * through the log, and commits; see fsm/undo/fsm_tree.c. Chunks are fetched
  * one at a time, if the cluster lacks them. API thread only, unless noted.
  */
 #ifndef TALLY_DAEMON_RECOVERY_RESTORE_H

@@ -1,10 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The steps of a staged restore, which run on a job thread. */
+/* The steps of a restore from a backup or the archive, on a job thread.
+ *
+ *     compare -> preview -> create tenants -> stage -> commit
+ *        ^                                               |
+ *        +------------- the scope has changed -----------+
+ *
+ * The comparison, the preview and the digest that the commit expects all come
+ * from one snapshot (see fsm/undo/fsm_tree.c). A dry run takes the same steps
+ * up to the commit, and reads the same chunks, but stores nothing. */
 #include <config.h>
 
 #include "daemon/recovery/restore_priv.h"
 
-#include <stdio.h>
+#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -12,16 +20,18 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/recovery/job_command.h"
+#include "daemon/recovery/undo_preview.h"
 #include "daemon/service/key_store.h"
-#include "daemon/recovery/undo_report.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
-#include "repo/restore/plan.h"
+#include "fsm/effect.h"
+#include "repo/restore/diff.h"
 
 enum {
-	BATCH_BYTES = 128 << 10, /* of the items in one command */
+	PART_BYTES = 128 << 10, /* of the items in one command */
 	/* Chunks that await their records; far less than a grace period. */
-	BATCH_CHUNKS = 16,
+	PART_CHUNKS = 16,
+	ATTEMPTS_MAX = 5,
 };
 
 struct restore_job {
@@ -30,24 +40,27 @@ struct restore_job {
 	struct host *host;
 	const struct restore_order *order;
 	struct restore_source source;
-	struct plan plan;
 	struct tally_errmsg *msg;
-
-	struct tally_buf batch; /* items of one tenant and namespace */
-	struct tally_buf batch_tenant;
-	enum tally_space batch_space;
-	unsigned batch_chunks;
-	uint8_t *chunk;
-
-	struct cmd commit;
-	struct undo_summary summary;
-	int64_t growth; /* of the store, in bytes */
-	uint64_t lost_api_keys;
-	uint64_t new_tenants;
-	bool creates_tenants;  /* rather than counting them */
-	struct undo_list list; /* for a dry run */
 	struct restore_facts facts;
+	uint8_t *chunk;
+	uint64_t created_tenants;
+
+	/* The rest belongs to one attempt. */
+	struct diff diff;
+	struct tally_buf targets; /* see diff_collect */
+	struct cmd commit;        /* its size counts the parts */
+	uint8_t digest[STAGE_DIGEST_LEN];
+	struct undo_preview preview;
+	uint64_t lost_api_keys;
+	uint64_t tenants, new_tenants; /* of the cluster, and that it lacks */
+
+	struct tally_buf part; /* items of one tenant and namespace */
+	struct tally_buf part_tenant;
+	enum tally_space part_space;
+	unsigned part_chunks;
 };
+
+static const struct tally_bytes none = {NULL, 0};
 
 static bool is_stopping(const struct restore_job *j)
 {
@@ -58,81 +71,6 @@ static void set_step(struct restore_job *j, int step)
 {
 	j->job->progress.done = j->job->progress.total = 0;
 	j->run->step = step;
-}
-
-/* --- Commands */
-
-int restore_discard(struct job *j, uint64_t id)
-{
-	const struct cmd cmd = {.type = CMD_RESTORE_DISCARD,
-	    .space = TALLY_SPACE_KEYS,
-	    .session = id};
-	struct cmd_result result;
-	int err;
-
-	do {
-		err = job_execute(j, &cmd, false, &result, NULL);
-		cmd_result_fini(&result);
-	} while (!err && result.number && !job_is_cancelled(&j->progress));
-	return err;
-}
-
-/* Execute a command that precedes the commit, and so changes nothing. */
-static int prepare(struct restore_job *j, struct cmd cmd)
-{
-	struct cmd_result result;
-	int err;
-
-	cmd.session = j->run->id;
-	err = job_execute(j->job, &cmd, j->growth > 0, &result, j->msg);
-	cmd_result_fini(&result);
-	return err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err;
-}
-
-/* Replace *txn with the newest snapshot, and get its open restore, if any. */
-static int renew(
-    struct restore_job *j, struct store_txn **txn, uint64_t *out_id)
-{
-	struct apply *apply = j->host->parts.apply;
-	struct stage_header h = {0};
-	int err;
-
-	apply_want(apply, apply_executed(apply));
-	store_abort(*txn);
-	*txn = NULL;
-	err = store_begin_read(j->host->opts.store, txn);
-	if (!err)
-		err = fsm_restore_status(*txn, &h);
-	*out_id = h.id;
-	return err == TALLY_ENOTFOUND ? 0 : err;
-}
-
-/* Open the restore in place of any other, whose node may have failed, and take
- * a snapshot that includes that step. */
-static int begin(struct restore_job *j)
-{
-	const tally_msec deadline_ms = tally_clock_mono_ms() + JOB_PATIENCE_MS;
-	const char *prefix = j->order->prefix;
-	const struct cmd cmd = {.type = CMD_RESTORE_BEGIN,
-	    .space = TALLY_SPACE_KEYS,
-	    .tenant = tally_bytes_str(j->source.tenant),
-	    .key = tally_bytes_str(prefix ? prefix : ""),
-	    .lock_owner = j->host->opts.node_id};
-	uint64_t open_id;
-	int err;
-
-	while ((err = prepare(j, cmd)) == TALLY_EEXIST &&
-	       job_pause(j->job, deadline_ms)) {
-		err = renew(j, &j->plan.live, &open_id);
-		if (err)
-			return err;
-		(void)restore_discard(j->job, open_id);
-	}
-	while (!err && !(err = renew(j, &j->plan.live, &open_id)) &&
-	       open_id != j->run->id)
-		if (!job_pause(j->job, deadline_ms))
-			err = TALLY_ETIMEDOUT;
-	return err;
 }
 
 /* --- Tenants */
@@ -151,208 +89,328 @@ static int create_tenant(struct restore_job *j, struct tally_bytes name,
 	memcpy(cmd.limits.max, tenant->max, sizeof(cmd.limits.max));
 	err = job_execute(j->job, &cmd, true, &result, j->msg);
 	cmd_result_fini(&result);
-	if (err == TALLY_EQUOTA)
-		return tally_fail(
-		    j->msg, err, "the cluster has too many tenants");
+	j->created_tenants += !err || err == TALLY_EUNKNOWN;
 	return err == TALLY_EEXIST     ? 0
 	       : err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM
 				       : err;
 }
 
-/* Count or create a tenant of the source, if it is in scope and missing. */
-static int on_source_tenant(
-    struct tally_bytes name, const struct fsm_tenant *tenant, void *arg)
+/* Check whether a tenant of the source is in the scope, and missing. */
+static int is_missing(struct restore_job *j, struct tally_bytes name,
+    const struct fsm_tenant *tenant, bool *out)
 {
-	struct restore_job *j = arg;
 	struct fsm_tenant live;
 	int err;
 
+	*out = false;
 	if (tenant->is_deleting ||
-	    (*j->source.tenant &&
-		!tally_bytes_eq(name, tally_bytes_str(j->source.tenant))))
+	    (j->commit.tenant.len && !tally_bytes_eq(name, j->commit.tenant)))
 		return 0;
-	err = tenant_get_active(j->plan.live, name, &live);
-	if (err != TALLY_ENOTENANT)
-		return err;
-	if (j->creates_tenants)
-		return create_tenant(j, name, tenant);
-	j->new_tenants++;
+	err = tenant_get(j->diff.live, name, &live);
+	*out = !live.id && !tenant_is_built_in(name);
+	return !err && live.is_deleting ? TALLY_ENOTENANT : err;
+}
+
+static int on_count_missing(
+    struct tally_bytes name, const struct fsm_tenant *tenant, void *arg)
+{
+	struct restore_job *j = arg;
+	bool is_new;
+	const int err = is_missing(j, name, tenant, &is_new);
+
+	j->new_tenants += is_new;
+	return err;
+}
+
+static int on_create_missing(
+    struct tally_bytes name, const struct fsm_tenant *tenant, void *arg)
+{
+	bool is_new;
+	const int err = is_missing(arg, name, tenant, &is_new);
+
+	return err || !is_new ? err : create_tenant(arg, name, tenant);
+}
+
+static int on_count_live(
+    struct tally_bytes name, const struct fsm_tenant *tenant, void *arg)
+{
+	(void)name;
+	((struct restore_job *)arg)->tenants += tenant->id <= STORE_TENANTS_MAX;
 	return 0;
 }
 
-static int visit_tenants(struct restore_job *j, bool creates)
+static int count_tenants(struct restore_job *j)
 {
-	int err = store_begin_read(j->host->opts.store, &j->plan.live);
+	int err;
 
-	j->creates_tenants = creates;
+	j->tenants = j->new_tenants = 0;
+	err = tenant_each(j->source.txn, none, on_count_missing, j);
 	if (!err)
-		err = tenant_each(
-		    j->source.txn, tally_bytes(NULL, 0), on_source_tenant, j);
-	store_abort(j->plan.live);
-	j->plan.live = NULL;
+		err = tenant_each(j->diff.live, none, on_count_live, j);
+	if (!err && j->tenants + j->new_tenants > STORE_TENANTS_MAX)
+		return tally_fail(
+		    j->msg, TALLY_EQUOTA, "the cluster has too many tenants");
 	return err;
 }
 
-/* --- Staging */
-
-static int flush(struct restore_job *j)
-{
-	int err = j->batch.err;
-
-	if (!err && j->batch.len)
-		err =
-		    prepare(j, (struct cmd){.type = CMD_RESTORE_STAGE,
-				   .space = (uint8_t)j->batch_space,
-				   .tenant = tally_buf_bytes(&j->batch_tenant),
-				   .value = tally_buf_bytes(&j->batch)});
-	j->batch_chunks = 0;
-	tally_buf_reset(&j->batch);
-	return err;
-}
-
-static bool has_chunk(struct restore_job *j, const uint8_t *hash)
-{
-	struct blob *blob = j->host->parts.blob;
-	uint32_t len;
-
-	return blob_get(blob, hash, j->chunk, &len) == 0 &&
-	       blob_ensure_quorum(blob, &(struct blob_list){len, 1, hash}) == 0;
-}
-
-/* Store a blob's chunks on a majority. Its staged record then retains them. */
-static int put_chunks(struct restore_job *j, const struct plan_item *item)
-{
-	struct recovery_point *p = j->source.point;
-	struct blob_list l;
-	int err = blob_list_decode(item->entry.value, &l);
-
-	if (!j->chunk)
-		j->chunk = tally_alloc(BLOB_CHUNK);
-	for (size_t i = 0; !err && i < l.n; i++) {
-		const uint8_t *hash = l.hashes + i * BLOB_HASH_LEN;
-		uint32_t len;
-
-		j->batch_chunks++;
-		if (is_stopping(j))
-			return TALLY_EINTR;
-		if (has_chunk(j, hash))
-			continue;
-		err = p->get_chunk(p, hash, j->chunk, &len, j->msg);
-		if (!err)
-			err = restore_put_chunk(
-			    j->job, tally_bytes(j->chunk, len));
-	}
-	if (err == TALLY_ENODATA)
-		return tally_fail(j->msg, TALLY_ECORRUPT,
-		    "the blob \"%.*s\" had already lost a chunk in %s; narrow "
-		    "the scope, or restore an earlier state",
-		    (int)MIN(item->path.len, 200), (const char *)item->path.p,
-		    j->source.name);
-	return err || l.n <= 1 ? err
-			       : blob_ensure_quorum(j->host->parts.blob, &l);
-}
-
-static int stage(struct restore_job *j, const struct plan_item *i)
-{
-	int err = 0;
-
-	if (i->space != j->batch_space ||
-	    !tally_bytes_eq(i->tenant, tally_buf_bytes(&j->batch_tenant)) ||
-	    j->batch.len + i->record.len > BATCH_BYTES ||
-	    i->entry.blob_size > (uint64_t)BATCH_CHUNKS * BLOB_CHUNK)
-		err = flush(j);
-	if (!err && i->record.len && i->entry.is_blob && !i->is_live)
-		err = put_chunks(j, i);
-	if (err)
-		return err;
-	j->batch_space = i->space;
-	tally_buf_reset(&j->batch_tenant);
-	tally_buf_put(&j->batch_tenant, i->tenant.p, i->tenant.len);
-	stage_item_put(&j->batch, i->path, i->record);
-	return j->batch_chunks >= BATCH_CHUNKS ? flush(j) : 0;
-}
-
-static int on_survey_item(const struct plan_item *i, void *arg)
-{
-	uint8_t buf[ENTRY_KEY_MAX];
-	const struct undo_item item = {
-	    .key = entry_key(buf, i->space, 0, i->path),
-	    .action = (uint8_t)i->action,
-	    .kind_wanted = (uint8_t)i->entry.kind};
-	struct restore_job *j = arg;
-
-	if (is_stopping(j))
-		return TALLY_EINTR;
-	if (i->action == UNDO_KEEP)
-		return 0;
-	j->summary.n[i->action]++;
-	j->growth += i->growth;
-	if (j->order->is_dry_run)
-		undo_list_add(&j->list, i->tenant, &item);
-	return j->list.json.err;
-}
-
-static int on_staged_item(const struct plan_item *i, void *arg)
-{
-	struct restore_job *j = arg;
-
-	j->job->progress.done += i->action != UNDO_KEEP;
-	return is_stopping(j) ? TALLY_EINTR : stage(j, i);
-}
+/* --- The preview */
 
 static int on_api_key(const struct stored_key *key, void *arg)
 {
 	struct stored_key current;
 	struct restore_job *j = arg;
-	int err = key_find(j->plan.live, key->id, &current);
+	int err = key_find(j->diff.live, key->id, &current);
 
 	j->lost_api_keys += err == TALLY_ENOTFOUND;
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* Count the differences. Whether they need space decides whether a full store
- * admits the commands that stage them. */
-static int survey(struct restore_job *j)
+/* Collect the targets, and the digest of the scope that they differ from. */
+static int compare(struct restore_job *j)
 {
-	struct plan *p = &j->plan;
-	int err = store_begin_read(j->host->opts.store, &p->live);
+	const struct tally_bytes tenant = j->commit.tenant;
+	const struct tally_bytes prefix = j->commit.key;
+	struct diff *d = &j->diff;
+	int err = count_tenants(j);
 
-	p->point = j->source.txn;
-	p->tenant = *j->source.tenant ? j->source.tenant : NULL;
-	p->prefix = j->order->prefix;
-	p->now_ms = cluster_clock_ns() / NS_PER_MS;
-	p->on_item = on_survey_item;
-	p->arg = j;
+	d->now_ms = cluster_clock_ns() / NS_PER_MS;
+	j->lost_api_keys = 0;
+	tally_buf_reset(&j->targets);
 	if (!err)
-		err = plan_walk(p);
+		err = key_list(d->point, on_api_key, j);
 	if (!err)
-		err = key_list(p->point, on_api_key, j);
-	store_abort(p->live);
-	p->live = NULL;
-	j->summary.n[UNDO_F_EXPIRED] = p->expired;
-	j->facts.entries = p->entries;
-	if (!err)
-		err = visit_tenants(j, false);
-	if (!err && !p->matches && j->order->query.tenant &&
-	    (p->prefix || !j->new_tenants))
+		err = diff_collect(d, &j->targets);
+	j->facts.entries = d->entries;
+	if (err == TALLY_ETOOBIG)
+		return undo_explain(&j->commit,
+		    &(struct undo_summary){.n[UNDO_F_PROBLEM] = UNDO_TOO_LARGE},
+		    j->msg);
+	if (!err && !d->matches && j->order->query.tenant &&
+	    (prefix.len || !j->new_tenants))
 		return tally_fail(j->msg, TALLY_ENOTFOUND,
 		    "tenant \"%s\" has no keys or blobs%s%s, either now or in "
 		    "%s",
-		    p->tenant, p->prefix ? " at or below " : "",
-		    p->prefix ? p->prefix : "", j->source.name);
+		    (const char *)tenant.p, prefix.len ? " at or below " : "",
+		    (const char *)prefix.p, j->source.name);
+	return err ? err
+		   : undo_scope_digest(
+			 d->live, &j->commit, d->now_ms, j->digest);
+}
+
+/* A dry run reports a refused plan with its items, and so does not fail. */
+static int preview(struct restore_job *j)
+{
+	struct undo_preview *v = &j->preview;
+	struct undo_plan plan;
+	int err;
+
+	undo_preview_fini(v);
+	undo_preview_init(v, &j->commit, j->order->is_dry_run);
+	v->point = j->source.txn;
+	j->commit.value = tally_buf_bytes(&j->targets);
+	err = undo_preview_make(v, j->host, j->diff.live, &plan);
+	j->commit.value = none;
+	if (!err && v->summary.n[UNDO_F_PROBLEM]) {
+		const int refusal =
+		    undo_explain(&j->commit, &v->summary, j->msg);
+
+		err = v->is_dry_run && plan.count ? 0 : refusal;
+	}
+	undo_plan_fini(&plan);
 	return err;
 }
 
-static int stage_all(struct restore_job *j)
-{
-	int err = begin(j);
+/* --- Staging */
 
-	j->plan.on_item = on_staged_item;
+/* Send the current part. An empty one keeps the others from expiring. */
+static int send_part(struct restore_job *j)
+{
+	struct undo_summary refusal;
+	struct cmd_result result;
+	uint8_t idem[16];
+	int err = j->part.err;
+
+	/* The command is repeated if the leader changes. */
+	randombytes_buf(idem, sizeof(idem));
+	cmd_result_init(&result);
+	if (!err && !j->order->is_dry_run)
+		err = job_execute(j->job,
+		    &(struct cmd){.type = CMD_TREE_STAGE,
+			.space = (uint8_t)j->part_space,
+			.tenant = tally_buf_bytes(&j->part_tenant),
+			.idem = tally_bytes(idem, sizeof(idem)),
+			.number = STAGE_FOR_RESTORE,
+			.session = j->commit.session,
+			.size = j->commit.size++,
+			.value = tally_buf_bytes(&j->part)},
+		    j->preview.needs_space, &result, j->msg);
+	if (err == TALLY_ECOMPARE &&
+	    !undo_summary_decode(tally_buf_bytes(&result.data), &refusal))
+		err = undo_explain(&j->commit, &refusal, j->msg);
+	cmd_result_fini(&result);
+	j->part_chunks = 0;
+	tally_buf_reset(&j->part);
+	return err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err;
+}
+
+/* Make sure that a majority stores a chunk, or in a dry run that it could. */
+static int put_chunk(struct restore_job *j, const uint8_t *hash)
+{
+	struct recovery_point *p = j->source.point;
+	struct blob *blob = j->host->parts.blob;
+	uint32_t len;
+	int err = blob_get(blob, hash, j->chunk, &len);
+
+	if (!err && !j->order->is_dry_run)
+		err =
+		    blob_ensure_quorum(blob, &(struct blob_list){len, 1, hash});
 	if (!err)
-		err = plan_walk(&j->plan);
-	store_abort(j->plan.live);
-	j->plan.live = NULL;
-	return err ? err : flush(j);
+		return 0;
+	err = p->get_chunk(p, hash, j->chunk, &len, j->msg);
+	return err || j->order->is_dry_run
+		   ? err
+		   : restore_put_chunk(j->job, tally_bytes(j->chunk, len));
+}
+
+/* Store a blob's chunks. Its staged record then retains them. */
+static int put_chunks(
+    struct restore_job *j, struct tally_bytes path, const struct entry *e)
+{
+	struct blob_list l;
+	int err = blob_list_decode(e->value, &l);
+
+	for (size_t i = 0; !err && i < l.n; i++) {
+		err = is_stopping(j)
+			  ? TALLY_EINTR
+			  : put_chunk(j, l.hashes + i * BLOB_HASH_LEN);
+		if (!err && ++j->part_chunks >= PART_CHUNKS)
+			err = send_part(j);
+	}
+	if (err == TALLY_ENODATA)
+		return tally_fail(j->msg, TALLY_ECORRUPT,
+		    "the blob \"%.*s\" had already lost a chunk in %s; narrow "
+		    "the scope, or restore an earlier state",
+		    (int)MIN(path.len, 200), (const char *)path.p,
+		    j->source.name);
+	/* The grace period of the first chunks may be running out. */
+	return err || l.n <= 1 || j->order->is_dry_run
+		   ? err
+		   : blob_ensure_quorum(j->host->parts.blob, &l);
+}
+
+/* Report whether the blob at key has e's chunks already. If it has lost any,
+ * that does not prevent the restore; see restore_repair. */
+static bool is_live(
+    struct restore_job *j, struct tally_bytes key, const struct entry *e)
+{
+	struct tally_bytes raw;
+	struct entry live;
+
+	return !store_get(j->diff.live, STORE_ENTRY, key, &raw) &&
+	       !entry_decode(raw, &live) &&
+	       tally_bytes_eq(live.value, e->value);
+}
+
+static int stage_item(
+    struct restore_job *j, struct tally_bytes key, struct tally_bytes record)
+{
+	const struct tally_bytes *tenant = &j->preview.name;
+	struct entry e = {0};
+	int err =
+	    undo_preview_name(&j->preview, j->diff.live, get_be32(key.p + 1));
+
+	if (!err && j->part.len &&
+	    (key.p[0] != j->part_space ||
+		!tally_bytes_eq(*tenant, tally_buf_bytes(&j->part_tenant)) ||
+		j->part.len + record.len > PART_BYTES))
+		err = send_part(j);
+	if (err || (record.len && (err = entry_decode(record, &e))))
+		return err;
+	j->part_space = (enum tally_space)key.p[0];
+	tally_buf_reset(&j->part_tenant);
+	tally_buf_put(&j->part_tenant, tenant->p, tenant->len);
+	if (e.is_blob && !is_live(j, key, &e))
+		err = put_chunks(j, entry_key_path(key), &e);
+	stage_item_put(&j->part, entry_key_path(key), record);
+	return err;
+}
+
+static int stage(struct restore_job *j)
+{
+	struct tally_reader in = tally_reader(j->targets.p, j->targets.len);
+	struct tally_bytes key, record;
+	int err = 0;
+
+	while (!err && in.left && stage_keyed_take(&in, &key, &record)) {
+		err = is_stopping(j) ? TALLY_EINTR : stage_item(j, key, record);
+		j->job->progress.done++;
+	}
+	return err ? err : send_part(j);
+}
+
+/* Remove the parts of an attempt that has failed; otherwise they expire.
+ * Returns a revision that includes whatever made it fail, or 0. */
+static uint64_t discard(struct restore_job *j)
+{
+	struct cmd_result result;
+	const int err = job_execute(j->job,
+	    &(struct cmd){.type = CMD_TREE_DISCARD,
+		.space = TALLY_SPACE_KEYS,
+		.tenant = tally_bytes_str("default"),
+		.session = j->commit.session},
+	    false, &result, NULL);
+	const uint64_t revision = err ? 0 : result.revision;
+
+	cmd_result_fini(&result);
+	return revision;
+}
+
+/* --- Attempts */
+
+/* Take a snapshot of the live store that includes a revision. */
+static int take_snapshot(struct restore_job *j, uint64_t revision)
+{
+	const tally_msec deadline_ms = tally_clock_mono_ms() + JOB_PATIENCE_MS;
+	struct apply *apply = j->host->parts.apply;
+
+	do {
+		const int err =
+		    store_begin_read(j->host->opts.store, &j->diff.live);
+
+		if (err || store_state(j->diff.live)->revision >= revision)
+			return err;
+		store_abort(j->diff.live);
+		j->diff.live = NULL;
+		apply_want(apply, apply_executed(apply));
+	} while (job_pause(j->job, deadline_ms));
+	return TALLY_ETIMEDOUT;
+}
+
+/* Fails with TALLY_ESTALE if the scope has changed since the snapshot. */
+static int attempt(struct restore_job *j, uint64_t revision)
+{
+	struct undo_preview *v = &j->preview;
+	int err = take_snapshot(j, revision);
+
+	set_step(j, RESTORE_COMPARING);
+	randombytes_buf(&j->commit.session, sizeof(j->commit.session));
+	j->commit.session |= 1;
+	j->commit.size = 0;
+	if (!err)
+		err = compare(j);
+	if (!err)
+		err = preview(j);
+	if (!err && !v->is_dry_run && j->new_tenants)
+		err = tenant_each(j->source.txn, none, on_create_missing, j);
+	if (!err && !v->summary.n[UNDO_F_PROBLEM] && undo_changes(&v->summary))
+		err = stage(j);
+	store_abort(j->diff.live);
+	j->diff.live = NULL;
+	if (err || !j->commit.size)
+		return err;
+	j->run->step = RESTORE_COMMITTING;
+	return job_undo(j->job, &j->commit, v->needs_space, &v->summary,
+	    &j->run->revision, j->msg);
 }
 
 /* --- The result */
@@ -361,20 +419,18 @@ static void report(struct restore_job *j, struct tally_buf *out)
 {
 	struct json_writer w;
 
+	/* These never reach the plan. */
+	j->preview.summary.n[UNDO_F_EXPIRED] += j->diff.expired;
 	json_begin(&w, out);
 	json_bytes(&w, "source", tally_bytes_str(j->source.name));
 	json_u64(&w, "source_revision", j->source.revision);
 	restore_facts_put_json(
 	    &j->facts, j->commit.tenant, j->commit.key, cluster_clock_ns(), &w);
-	json_bool(&w, "dry_run", j->order->is_dry_run);
 	json_u64(&w, "api_keys_not_restored", j->lost_api_keys);
-	json_u64(&w, "tenants_created", j->new_tenants);
-	undo_put_result(
-	    &j->commit, &j->summary, j->run->revision, j->order->saved, &w);
-	if (j->order->is_dry_run) {
-		json_bool(&w, "truncated", j->list.is_truncated);
-		undo_list_put(&j->list, "changes", &w);
-	}
+	json_u64(&w, "tenants_created",
+	    j->order->is_dry_run ? j->new_tenants : j->created_tenants);
+	undo_preview_put(
+	    &j->preview, j->run->revision, j->order->saved, j->msg->text, &w);
 	(void)json_finish_line(&w);
 }
 
@@ -385,9 +441,12 @@ static int explain(struct restore_job *j, int err)
 		return err;
 	if (is_stopping(j))
 		(void)tally_fail(j->msg, err, "this node is stopping");
-	else if (err == TALLY_ESTALE || err == TALLY_EEXIST)
+	else if (err == TALLY_ESTALE)
 		err = tally_fail(j->msg, TALLY_ECOMPARE,
-		    "another restore was started in the meantime");
+		    "clients have changed entries in the scope during each of "
+		    "%d attempts; stop them (`tally history` lists their "
+		    "changes), or narrow the scope",
+		    ATTEMPTS_MAX);
 	else if (err == TALLY_ENOTENANT)
 		(void)tally_fail(j->msg, err,
 		    "a tenant is being deleted; try again when `tally tenant "
@@ -400,7 +459,7 @@ static int explain(struct restore_job *j, int err)
 		err = tally_fail(j->msg, TALLY_EIO, BLOB_OUTAGE_TEXT);
 	else if (!*j->msg->text)
 		(void)tally_fail(j->msg, err, "%s", tally_err_text(err));
-	tally_fail_prefix(j->msg, j->creates_tenants
+	tally_fail_prefix(j->msg, j->created_tenants
 				      ? "nothing was restored, but empty "
 					"tenants may have been created"
 				      : "nothing was restored");
@@ -415,7 +474,8 @@ static int explain(struct restore_job *j, int err)
 static int apply_source(struct restore_job *j)
 {
 	const struct restore_order *o = j->order;
-	int err;
+	uint64_t revision = apply_executed_revision(j->host->parts.apply);
+	int err = TALLY_ESTALE;
 
 	j->commit = (struct cmd){.type = CMD_RESTORE_COMMIT,
 	    .space = TALLY_SPACE_KEYS,
@@ -425,34 +485,25 @@ static int apply_source(struct restore_job *j)
 	    .caller = o->caller,
 	    .number = o->policy,
 	    .version = o->saved_revision,
-	    .session = j->run->id};
+	    .old = tally_bytes(j->digest, sizeof(j->digest))};
+	j->diff = (struct diff){.point = j->source.txn,
+	    .tenant = j->commit.tenant,
+	    .prefix = j->commit.key};
 	if (o->saved_tenant && strcmp(o->saved_tenant, j->source.tenant) != 0)
 		return tally_fail(j->msg, TALLY_EINVAL,
 		    "the --saved backup holds only tenant \"%s\"",
 		    o->saved_tenant);
-	err = survey(j);
-	if (err)
-		return err;
 	set_step(j, RESTORE_CHECKING);
 	restore_repair(j->job,
 	    &(struct restore_scope){
 		j->commit.tenant, j->commit.key, o->is_dry_run},
 	    j->source.point, &j->facts);
-	if (!o->is_dry_run && j->new_tenants)
-		err = visit_tenants(j, true);
-	if (err || o->is_dry_run || !undo_changes(&j->summary))
-		return err;
-	set_step(j, RESTORE_COMPARING);
-	err = stage_all(j);
-	restore_source_close(&j->source);
-	j->run->step = RESTORE_COMMITTING;
-	if (!err)
-		err = job_undo(j->job, &j->commit, j->growth > 0, &j->summary,
-		    &j->run->revision, j->msg);
-	j->summary.n[UNDO_F_EXPIRED] = j->plan.expired;
-	/* Without a quorum, the service discards the records later. */
-	if (err != TALLY_EUNKNOWN && err != TALLY_ENOQUORUM)
-		(void)restore_discard(j->job, j->run->id);
+	for (int n = 0; err == TALLY_ESTALE && n < ATTEMPTS_MAX; n++) {
+		err = attempt(j, revision);
+		if (err && j->commit.size && err != TALLY_EUNKNOWN &&
+		    err != TALLY_ENOQUORUM)
+			revision = discard(j);
+	}
 	return err;
 }
 
@@ -467,9 +518,11 @@ int restore_perform(struct job *job, struct restore_run *run, int upload_fd)
 	    .msg = msg};
 	int err = restore_source_open(job, o, upload_fd, &j.source);
 
-	tally_buf_init(&j.batch, CMD_ENTRY_MAX);
-	tally_buf_init(&j.batch_tenant, TALLY_TENANT_MAX);
-	undo_list_init(&j.list);
+	j.chunk = tally_alloc(BLOB_CHUNK);
+	tally_buf_init(&j.targets, EFFECT_COMMAND_MAX);
+	tally_buf_init(&j.part, CMD_ENTRY_MAX);
+	tally_buf_init(&j.part_tenant, TALLY_TENANT_MAX);
+	undo_preview_init(&j.preview, &j.commit, o->is_dry_run);
 	if (!err) {
 		msg->text[0] = '\0';
 		restore_facts_warn(&j.facts, o->warning);
@@ -487,11 +540,12 @@ int restore_perform(struct job *job, struct restore_run *run, int upload_fd)
 	else if (!o->is_dry_run)
 		tally_log(TALLY_LOG_INFO, "restore completed",
 		    F_STR("source", j.source.name),
-		    F_U64("changes", undo_changes(&j.summary)),
+		    F_U64("changes", undo_changes(&j.preview.summary)),
 		    F_U64("revision", run->revision), F_END);
-	tally_buf_fini(&j.batch);
-	tally_buf_fini(&j.batch_tenant);
-	tally_buf_fini(&j.list.json);
+	undo_preview_fini(&j.preview);
+	tally_buf_fini(&j.targets);
+	tally_buf_fini(&j.part);
+	tally_buf_fini(&j.part_tenant);
 	free(j.chunk);
 	return err;
 }

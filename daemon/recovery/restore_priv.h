@@ -46,7 +46,6 @@ void restore_repair(struct job *j, const struct restore_scope *scope,
 /* A restore in progress. The API thread may read its step. */
 struct restore_run {
 	const struct restore_order *order;
-	uint64_t id;
 	_Atomic enum {
 		RESTORE_READING,
 		RESTORE_CHECKING,
@@ -59,8 +58,5 @@ struct restore_run {
 /* Perform the restore. */
 int restore_perform(
     struct job *j, struct restore_run *run, int upload_fd) TALLY_MUST_CHECK;
-/* Close the restore with this ID if it is open, and delete the staged records.
- * Fails with TALLY_ESTALE if another restore is open. */
-int restore_discard(struct job *j, uint64_t id);
 
 #endif

@@ -204,10 +204,13 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 		return tally_fail(msg, TALLY_ECOMPARE,
 		    "the selection has come to include another blob in the "
 		    "meantime; run the command again");
+	case UNDO_UNSTAGED:
+		return tally_fail(msg, TALLY_ECOMPARE,
+		    "another restore was started in the meantime, or this one "
+		    "has stalled for 15 minutes");
 	case UNDO_OK:
 	case UNDO_INVALID:
 	case UNDO_OUTDATED:
-	case UNDO_UNSTAGED:
 	case UNDO_STAGING_FULL:
 	case UNDO_PROBLEMS:
 		break;

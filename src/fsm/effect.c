@@ -108,11 +108,8 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 	case CMD_HISTORY_LIMITS:
 	case CMD_HISTORY_TRIM:
 	case CMD_HISTORY_GAP:
-	case CMD_RESTORE_DISCARD:
 	case CMD_TREE_DISCARD:
 		return estimate_removals(CMD_ENTRY_OPS_MAX);
-	case CMD_RESTORE_STAGE: /* counts as stored only after the commit */
-		return (struct cmd_effect){.writes = 2 * op->value.len};
 	case CMD_TREE_STAGE:
 	case CMD_TREE_COMMIT: /* deferred if it needs more */
 		return (struct cmd_effect){
@@ -130,7 +127,6 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 	case CMD_RESTORE_COMMIT: /* deferred until its real size is reserved */
 	case CMD_RESTORE:
 	case CMD_REVERT:
-	case CMD_RESTORE_BEGIN:
 	case CMD_SESSION_OPEN:
 	case CMD_SESSION_RENEW:
 	case CMD_SESSION_CLOSE:

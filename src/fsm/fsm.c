@@ -320,6 +320,15 @@ static bool fsm_ttl_is_too_short(const struct fsm_ctx *c, const struct cmd *op)
 	return false;
 }
 
+/* Report whether a retry must succeed once the cause of a refusal has passed.
+ */
+static bool fsm_is_transient(const struct cmd *op, int refusal)
+{
+	return refusal == TALLY_EBUSY || refusal == TALLY_ECLOCK ||
+	       refusal == TALLY_EAUTH ||
+	       (refusal == TALLY_ESTALE && op->type == CMD_RESTORE_COMMIT);
+}
+
 /* Execute a command, or return its saved result if it is a retry. */
 static int fsm_run(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
@@ -353,9 +362,7 @@ static int fsm_run(
 	r->changed = c->revision != 0;
 	r->revision = store_state(c->txn)->revision;
 	err = fsm_end_revision(c, op);
-	/* A retry must succeed once the cause has passed. */
-	if (!err && idempotent && r->err != TALLY_EBUSY &&
-	    r->err != TALLY_ECLOCK && r->err != TALLY_EAUTH)
+	if (!err && idempotent && !fsm_is_transient(op, r->err))
 		err = fsm_idem_save(c, op, request, r);
 	return err;
 }
@@ -412,8 +419,6 @@ int fsm_apply(struct fsm *f, struct store_txn *t, struct tally_bytes entry,
 		err = fsm_tree_expire(t, e.time_ns / NS_PER_MS);
 	if (!err)
 		err = fsm_next_expiry(t, &expiry_ms);
-	if (!err)
-		err = fsm_restore_status(t, &f->restore);
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
 	err = 0;

@@ -102,11 +102,6 @@ int fsm_next_expiry(struct store_txn *t, int64_t *out_ms) TALLY_MUST_CHECK;
  * quotas. */
 int fsm_cache_bytes(struct store_txn *t, uint64_t *out) TALLY_MUST_CHECK;
 
-/* Get the header of the open online restore. Its id is 0 if only the records of
- * a finished one remain. Returns TALLY_ENOTFOUND if nothing is staged. */
-int fsm_restore_status(
-    struct store_txn *t, struct stage_header *out) TALLY_MUST_CHECK;
-
 /* --- change feed records */
 
 enum fsm_change_kind {

@@ -81,10 +81,8 @@ struct fsm {
 	bool has_expired; /* some entry is overdue at this log entry's time */
 	fsm_touch_fn on_touch; /* may be NULL */
 	void *touch_arg;
-	int64_t oldest_ns; /* lower bound of change times; 0 = unknown */
-	struct stage_header restore; /* id is 0 unless a restore is open */
-	struct tally_buf staged;     /* scratch for a staged record */
-	bool has_previous;           /* see fsm_restore_remember */
+	int64_t oldest_ns;       /* lower bound of change times; 0 = unknown */
+	struct tally_buf staged; /* scratch for a staged record */
 };
 
 /* The context of one command or transaction. */
@@ -362,22 +360,11 @@ fsm_op_fn fsm_op;
 #include "wire/cmd_table.h"
 #undef X
 
-/* Bracket every change of an entry, so that an open restore can stage its
- * previous record. The first does not modify the store. */
-int fsm_restore_remember(
-    struct fsm_ctx *c, struct tally_bytes key, const struct fsm_entry *cur);
-int fsm_restore_preserve(struct fsm_ctx *c, struct tally_bytes key);
-
-/* Delete the parts of one apply, if any has expired. */
+/* Delete the parts of one apply or restore, if any has expired. */
 int fsm_tree_expire(struct store_txn *t, int64_t now_ms);
-/* Likewise for one of c->tenant. Returns TALLY_ENOTFOUND if it has none. */
+/* Likewise for an apply of c->tenant. Returns TALLY_ENOTFOUND if it has none.
+ */
 int fsm_tree_purge(struct fsm_ctx *c);
-
-/* Plan and apply a revert or restore (undo.h). The data in r is the summary,
- * also with the refusal TALLY_ECOMPARE. on_accepted, which may be NULL, is
- * called before the first change. */
-int fsm_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r,
-    int (*on_accepted)(struct fsm_ctx *c));
 
 /* Delete a topic with all its events. */
 int fsm_delete_topic(

@@ -41,13 +41,8 @@ X(CMD_PUBLISH, 24, "publish", publish, CMD_T_PATH | CMD_T_ATTRS | CMD_T_CONTENTS
 X(CMD_SLOTS, 25, "slots", slots, CMD_T_PATH | CMD_T_ATTRS)
 X(CMD_CLEAR, 26, "clear", clear, 0)
 X(CMD_MKNOD, 27, "mknod", mknod, CMD_T_NEW_ENTRY)
-X(CMD_RESTORE_BEGIN, 28, "restore_begin", restore_begin,
-    CMD_T_NO_TENANT | CMD_T_GROWS)
-X(CMD_RESTORE_STAGE, 29, "restore_stage", restore_stage,
-    CMD_T_BLOBS | CMD_T_GROWS)
 X(CMD_RESTORE_COMMIT, 30, "restore", restore_commit,
     CMD_T_NO_TENANT | CMD_T_GROWS)
-X(CMD_RESTORE_DISCARD, 31, "restore_discard", restore_discard, CMD_T_NO_TENANT)
 X(CMD_FORMAT, 32, "format", format, CMD_T_NO_TENANT)
 X(CMD_CHUNKS, 33, "chunks", chunks, CMD_T_BLOBS | CMD_T_GROWS)
 X(CMD_HISTORY_LIMITS, 34, "history_limits", history_limits, CMD_T_NO_TENANT)

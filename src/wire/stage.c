@@ -7,34 +7,6 @@
 #include <sodium.h>
 #include <string.h>
 
-void stage_header_encode(const struct stage_header *h, struct tally_buf *out)
-{
-	tally_buf_le32(out, STAGE_VERSION);
-	tally_buf_le32(out, h->tenant);
-	tally_buf_le64(out, h->id);
-	tally_buf_le64(out, h->node_id);
-	tally_buf_le64(out, (uint64_t)h->begun_ns);
-	tally_buf_put(out, h->prefix, h->prefix_len);
-}
-
-int stage_header_decode(struct tally_bytes in, struct stage_header *out)
-{
-	struct tally_reader r = tally_reader(in.p, in.len);
-	const uint32_t version = rd_le32(&r);
-
-	if (version > STAGE_VERSION)
-		return TALLY_EVERSION;
-	out->tenant = rd_le32(&r);
-	out->id = rd_le64(&r);
-	out->node_id = rd_le64(&r);
-	out->begun_ns = (int64_t)rd_le64(&r);
-	if (r.bad || !version || !out->id || r.left > sizeof(out->prefix))
-		return TALLY_ECORRUPT;
-	out->prefix_len = (uint16_t)r.left;
-	memcpy(out->prefix, r.p, r.left);
-	return 0;
-}
-
 void stage_item_put(
     struct tally_buf *out, struct tally_bytes path, struct tally_bytes record)
 {
@@ -61,6 +33,14 @@ bool stage_item_take(struct tally_reader *in, enum tally_space space,
 		return false;
 	return e.is_blob ==
 	       (e.kind == TALLY_KIND_FILE && space == TALLY_SPACE_BLOBS);
+}
+
+bool stage_keyed_take(struct tally_reader *in, struct tally_bytes *out_key,
+    struct tally_bytes *out_record)
+{
+	*out_key = rd_bytes(in, rd_le16(in));
+	*out_record = rd_bytes(in, rd_le32(in));
+	return !in->bad && out_key->len >= ENTRY_KEY_HEAD_LEN;
 }
 
 void stage_tree_encode(const struct stage_tree *t, struct tally_buf *out)
@@ -100,11 +80,28 @@ struct tally_bytes stage_tree_key(uint8_t buf[STAGE_KEY_MAX], uint64_t id)
 }
 
 struct tally_bytes stage_part_key(
-    uint8_t buf[STAGE_KEY_MAX], const struct stage_tree *t, uint32_t part)
+    uint8_t buf[STAGE_KEY_MAX], const struct stage_part *p)
 {
-	put_be32(buf + stage_tree_key(buf, t->id).len, part);
-	buf[0] = (uint8_t)(STAGE_TAG_TREE + t->space);
-	return tally_bytes(buf, STAGE_KEY_MAX);
+	uint8_t *at = buf + stage_tree_key(buf, p->id).len;
+
+	buf[0] = STAGE_TAG_PART;
+	put_be32(at, p->number);
+	at[4] = (uint8_t)p->space;
+	at = mempcpy(at + 5, p->tenant.p, p->tenant.len);
+	return tally_bytes(buf, (size_t)(at - buf));
+}
+
+int stage_part_decode(struct tally_bytes key, struct stage_part *out)
+{
+	const size_t head_len = STAGE_KEY_MAX - TALLY_TENANT_MAX;
+
+	if (key.len <= head_len || key.len > STAGE_KEY_MAX)
+		return TALLY_ECORRUPT;
+	*out = (struct stage_part){.id = get_be64(key.p + 1),
+	    .number = get_be32(key.p + 9),
+	    .space = (enum tally_space)key.p[13],
+	    .tenant = tally_bytes(key.p + head_len, key.len - head_len)};
+	return 0;
 }
 
 void stage_digest_add(uint8_t digest[STAGE_DIGEST_LEN], struct tally_bytes path,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * Encoding of the staging area of an online restore and of `tally apply`; see
- * doc/dev/FORMAT.md, fsm/undo/fsm_restore.c and fsm/undo/fsm_tree.c.
+ * doc/dev/FORMAT.md and fsm/undo/fsm_tree.c.
  */
 #ifndef TALLY_WIRE_STAGE_H
 #define TALLY_WIRE_STAGE_H
@@ -10,24 +10,7 @@
 
 enum { STAGE_VERSION = 1 };
 
-/* The key of the header, which sorts before every entry key. */
-static const struct tally_bytes STAGE_HEADER_KEY = {(const uint8_t *)"", 1};
-
-/* Describes the open restore. */
-struct stage_header {
-	uint32_t tenant; /* 0 = all */
-	uint64_t id;
-	uint64_t node_id; /* of the node that performs it */
-	int64_t begun_ns;
-	uint16_t prefix_len;
-	uint8_t prefix[TALLY_PATH_MAX];
-};
-
-void stage_header_encode(const struct stage_header *h, struct tally_buf *out);
-/* Returns 0, TALLY_EVERSION or TALLY_ECORRUPT. */
-int stage_header_decode(struct tally_bytes in, struct stage_header *out);
-
-/* Append an item to the value of a CMD_RESTORE_STAGE. record is an encoded
+/* Append an item to the value of a CMD_TREE_STAGE. record is an encoded
  * entry, or empty if the path must not exist. */
 void stage_item_put(
     struct tally_buf *out, struct tally_bytes path, struct tally_bytes record);
@@ -35,21 +18,29 @@ void stage_item_put(
 bool stage_item_take(struct tally_reader *in, enum tally_space space,
     struct tally_bytes *out_path, struct tally_bytes *out_record);
 
+/* Consume an item of a plan's list, which has an entry key in place of the path
+ * and may span tenants and namespaces. Such a list is never stored or sent, so
+ * only its framing is checked. Returns false at the end. */
+bool stage_keyed_take(struct tally_reader *in, struct tally_bytes *out_key,
+    struct tally_bytes *out_record);
+
 enum {
-	/* Keys from this byte on belong to trees. It begins the key of a
-	 * header, and that of a part once the namespace is added to it. */
-	STAGE_TAG_TREE = 0x80,
-	STAGE_KEY_MAX = 13,
+	STAGE_TAG_TREE = 0x80, /* begins the key of a header */
+	STAGE_TAG_PART = 0x81,
+	STAGE_KEY_MAX = 14 + TALLY_TENANT_MAX,
 	STAGE_DIGEST_LEN = 16,
 };
+
+/* What a CMD_TREE_STAGE is for; cmd.number. */
+enum stage_purpose { STAGE_FOR_APPLY, STAGE_FOR_RESTORE };
 
 /* The uid of an item whose owner the commit chooses. */
 static const uint32_t STAGE_NO_OWNER = UINT32_MAX;
 
-/* Describes the parts that one `tally apply` has staged. */
+/* Describes the parts that one apply or restore has staged. */
 struct stage_tree {
 	uint64_t id;
-	uint32_t tenant;
+	uint32_t tenant; /* this and the next are 0 for a restore */
 	enum tally_space space;
 	uint32_t parts;
 	uint64_t bytes;  /* of their items */
@@ -60,10 +51,22 @@ struct stage_tree {
 void stage_tree_encode(const struct stage_tree *t, struct tally_buf *out);
 /* Returns 0, TALLY_EVERSION or TALLY_ECORRUPT. */
 int stage_tree_decode(struct tally_bytes in, struct stage_tree *out);
-/* Build the key of a header, or of a part, in buf. */
+/* Build the key of a header in buf. */
 struct tally_bytes stage_tree_key(uint8_t buf[STAGE_KEY_MAX], uint64_t id);
+
+/* The key of a part. Its items belong to one tenant and namespace. */
+struct stage_part {
+	uint64_t id; /* of the tree */
+	uint32_t number;
+	enum tally_space space;
+	struct tally_bytes tenant; /* at most TALLY_TENANT_MAX bytes */
+};
+
+/* Build the key of a part in buf. */
 struct tally_bytes stage_part_key(
-    uint8_t buf[STAGE_KEY_MAX], const struct stage_tree *t, uint32_t part);
+    uint8_t buf[STAGE_KEY_MAX], const struct stage_part *p);
+/* The name in *out points into key. Returns 0 or TALLY_ECORRUPT. */
+int stage_part_decode(struct tally_bytes key, struct stage_part *out);
 
 /* Add the next entry of a tree to its digest, which starts as zeros. It covers
  * what identifies a version of the entry, and reveals nothing of the contents.

@@ -163,13 +163,14 @@ static void fuzz_stage(struct tally_bytes in)
 	struct tally_reader r = tally_reader(in.p, in.len);
 	struct tally_bytes path, record;
 	struct undo_summary summary;
-	struct stage_header h;
+	uint8_t key[STAGE_KEY_MAX];
+	struct stage_part part;
 	struct stage_tree tree;
 	struct tally_buf b;
 
 	tally_buf_init(&b, FUZZ_MAX);
-	if (stage_header_decode(in, &h) == 0) {
-		stage_header_encode(&h, &b);
+	if (stage_part_decode(in, &part) == 0 && in.p[0] == STAGE_TAG_PART) {
+		tally_buf_put(&b, key, stage_part_key(key, &part).len);
 		fuzz_same(&b, in);
 	}
 	if (stage_tree_decode(in, &tree) == 0) {

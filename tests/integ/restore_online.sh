@@ -103,6 +103,38 @@ test_refusals_change_nothing() {
 	expect_no_leftovers
 }
 
+# refuses_alike PATTERN OPTION...: the dry run and the restore both fail.
+refuses_alike() {
+	refuses 1 "$@" --dry-run
+	refuses 1 "$@" --yes
+}
+
+test_a_dry_run_reports_a_lock() {
+	tally lock app/c -- sh -c 'touch held; until [ -e release ]; do sleep 0.1; done' &
+	holder=$!
+	wait_for test -e held
+	for source in "$full" full.tar "saved/$full" "archive --revision $old_revision"; do
+		wait_for is_archived
+		# shellcheck disable=SC2086 # several words
+		refuses_alike 'keys/app/c is locked' --from $source
+	done
+	expect_status 0 tally restore --from full.tar --skip-conflicts --dry-run
+	expect_match '^skipped conflict  keys/app/c'
+	touch release
+	wait $holder
+}
+
+test_a_dry_run_reports_a_lost_chunk() {
+	before=$(revision)
+	head -c 50000 /dev/urandom | tally blob put small -
+	tally blob rm small
+	wait_for is_archived
+	stop_daemon
+	find node/data/blobs -type f -size +40k -size -60k -delete
+	start_archiving
+	refuses_alike 'chunk of that version is lost' $((before + 1)) small
+}
+
 test_everything_is_restored_in_one_revision() {
 	was=$(revision)
 	expect_status 0 tally restore --from "saved/$full" --yes
@@ -198,12 +230,37 @@ test_a_crash_leaves_the_old_or_the_new_state() {
 		count=$(tally -t filler ls | wc -l)
 		[ "$count" = 20 ] || [ "$count $is_reported" = '0 false' ] || fail "$count entries were restored"
 	done
-	wait_for grep -q 'discarded the staged records' node/log
 	restore_filler
 	kill_daemon
 	start_archiving
 	[ "$(tally -t filler ls | wc -l)" = 20 ] || fail "an acknowledged restore was lost"
 	expect_no_leftovers
+}
+
+# restore_while_writing TENANT: restore $filled while that tenant is written.
+restore_while_writing() {
+	tally -t filler restore 0 --yes
+	rm -f stop
+	until [ -e stop ]; do # curl repeats the request for each number
+		http 'bump#[1-200]' -H "X-Tally-Tenant: $1" -d '{"key":"busy","value":1}' >/dev/null
+	done &
+	writer=$!
+	wait_for tally -t "$1" get busy
+	restore_filler >result || true
+	touch stop
+	wait $writer
+}
+
+test_only_writes_in_the_scope_hold_up_a_restore() {
+	fill_tenant
+	restore_while_writing shop
+	[ "$(tally -t filler ls | wc -l)" = 20 ] || fail "$(cat result)"
+	restore_while_writing filler
+	if grep -q 'nothing was restored: clients have changed entries' result; then
+		prints busy tally -t filler ls
+	else # the writer has stalled for a whole attempt
+		jq -e '.added == 20 and .removed == 1' result
+	fi
 }
 
 test_a_restore_that_frees_space_works_on_a_full_store() {
@@ -214,7 +271,7 @@ test_a_restore_that_frees_space_works_on_a_full_store() {
 	expect_status 1 tally set other full
 	expect_status 0 tally restore --from "$empty" --yes
 	tally set other mistake
-	refuses 1 'store full' --from "node/data/backups/$filled" --yes
+	refuses_alike 'store full' --from "node/data/backups/$filled"
 	refused 1 'store full' tally -t filler revert $(($(revision) - 1)) --yes
 	expect_no_leftovers
 }
@@ -223,7 +280,7 @@ test_without_history_only_saved_values_are_overwritten() {
 	latest=$(tally backup new)
 	tally set other mistake
 	tally history limits --age off --yes
-	refuses 1 'history is turned off.*--saved' --from "$latest" --yes
+	refuses_alike 'history is turned off.*--saved' --from "$latest"
 	saved=$(tally backup new)
 	tally set app/a acknowledged
 	refuses 1 'newer than the --saved' --from "$latest" --saved "$saved" --yes
@@ -246,7 +303,7 @@ test_a_backup_restores_what_the_history_has_purged() {
 
 test_a_backup_restores_what_the_history_excludes() {
 	tally history exclude app/a --yes
-	refuses 1 'app/a is excluded.*--saved' "$full" --yes
+	refuses_alike 'app/a is excluded.*--saved' "$full"
 	tally restore "$full" --skip-conflicts --yes
 	prints changed tally get app/a
 	prints old tally get other
@@ -256,9 +313,10 @@ test_a_backup_restores_what_the_history_excludes() {
 
 test_a_slow_restore_shows_progress_and_excludes_another() {
 	tally history limits --age off --yes # so that it must read the backup
+	saved=$(tally backup new)
 	# shellcheck disable=SC2046 # several files
 	block_opens $(find node/data/backups -path '*/chunks/*' -type f)
-	script -qefc "tally restore --from $full --dry-run" terminal </dev/null >/dev/null &
+	script -qefc "tally restore --from $full --saved $saved --dry-run" terminal </dev/null >/dev/null &
 	client=$!
 	wait_for grep -q 'restore: reading the source' terminal
 	refuses 1 'already running' --from "$shop" --yes

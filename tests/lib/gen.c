@@ -189,10 +189,7 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_CLEAR:
 	case CMD_RESTORE: /* covered by test_fsm_undo.c */
 	case CMD_REVERT:
-	case CMD_RESTORE_BEGIN:
-	case CMD_RESTORE_STAGE:
 	case CMD_RESTORE_COMMIT:
-	case CMD_RESTORE_DISCARD:
 	case CMD_TREE_STAGE: /* covered by test_fsm_tree.c */
 	case CMD_TREE_COMMIT:
 	case CMD_TREE_DISCARD:

@@ -138,7 +138,7 @@ check_PROGRAMS += \
 	tests/unit/src/repo/test_integrity \
 	tests/unit/src/repo/test_journal \
 	tests/unit/src/repo/test_keeper \
-	tests/unit/src/repo/test_plan \
+	tests/unit/src/repo/test_diff \
 	tests/unit/src/repo/test_policy \
 	tests/unit/src/repo/test_resolve \
 	tests/unit/src/repo/test_restore \
@@ -220,7 +220,7 @@ tests_unit_src_repo_test_catalog_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
 tests_unit_src_repo_test_crypt_LDFLAGS = $(fail_ldflags)
 tests_unit_src_repo_test_damage_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
 tests_unit_src_repo_test_faults_LDFLAGS = $(fail_ldflags) $(repo_memory_ldflags)
-tests_unit_src_repo_test_plan_LDFLAGS = $(fail_ldflags)
+tests_unit_src_repo_test_diff_LDFLAGS = $(fail_ldflags)
 tests_unit_src_repo_test_restore_LDFLAGS = $(fail_ldflags)
 tests_unit_src_repo_test_writer_LDFLAGS = $(AM_LDFLAGS) $(repo_memory_ldflags)
 

@@ -301,12 +301,8 @@ static int record_put(struct fsm_ctx *c, struct history_change change,
 	change.path = entry_key_path(key);
 	err = fsm_history_remember(c, &change, cur, e);
 	if (!err)
-		err = fsm_restore_remember(c, key, cur);
-	if (!err)
 		err = store_put(c->txn, STORE_ENTRY, key, record,
 		    cur->exists ? cur->raw : tally_bytes(NULL, 0));
-	if (!err)
-		err = fsm_restore_preserve(c, key);
 	if (!err)
 		err = fsm_history_add(c, &change);
 	st->bytes = st->bytes - was_len + key.len + record.len;
@@ -436,11 +432,7 @@ static int record_del(struct fsm_ctx *c, struct history_change change,
 	change.path = entry_key_path(key);
 	err = fsm_history_remember(c, &change, cur, NULL);
 	if (!err)
-		err = fsm_restore_remember(c, key, cur);
-	if (!err)
 		err = store_del(c->txn, STORE_ENTRY, key, cur->raw);
-	if (!err)
-		err = fsm_restore_preserve(c, key);
 	if (!err)
 		err = fsm_history_add(c, &change);
 	if (!err)

@@ -353,14 +353,9 @@ static int (*const purge_steps[])(struct fsm_ctx *c, int64_t *work) = {
 
 static int mark(struct fsm_ctx *c)
 {
-	const struct stage_header *restore = &c->fsm->restore;
 	uint8_t key[FSM_MOVED_KEY_LEN];
 	int err;
 
-	/* Its commit would store entries under the tenant's ID. */
-	if (restore->id &&
-	    (!restore->tenant || restore->tenant == c->tenant.id))
-		return TALLY_EEXIST;
 	if (c->fsm->on_touch)
 		c->fsm->on_touch(
 		    fsm_tenant_key(key, c->tenant.id), c->fsm->touch_arg);

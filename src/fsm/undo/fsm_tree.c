@@ -1,21 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The commands of `tally apply`, which replaces a tree under one revision.
+/* The staging protocol, by which `tally apply` and a restore from a backup or
+ * the archive replace a tree under one revision.
  *
- * The client reads the tree with its digest, and sends the differences as the
- * items of wire/stage.h. Those that do not fit in the commit precede it as
- * numbered *parts*, which are stored in STORE_STAGE under a header:
+ * The proposer reads the tree with its digest, and sends the differences as the
+ * items of wire/stage.h. They precede the commit as numbered *parts*, which are
+ * stored in STORE_STAGE under a header:
  *
  *     absent -> staged (part 0, 1, ...) -> committed, discarded or expired
  *
- * The commit is planned like a restore; see undo.h. Invariants:
+ * An apply has one tenant and namespace, and its commit carries the last items.
+ * The parts of a restore may belong to any. Both commits are planned like a
+ * revert; see undo.h. Invariants:
  *
  * 1. A commit has all parts or is refused. Each command states how many parts
  *    precede it, so an expired upload cannot be continued.
  * 2. A commit is refused if any record at or below the prefix has changed.
+ *    Ordinary writes therefore need not know of staged trees.
  * 3. Rights are checked only by the commit, against the state that it changes.
  *    The proposer derives the ID from the caller, so no other can use it.
- * 4. Parts are bounded by the limits below, by the tenant's quota and by
- *    max_store_bytes, and they retain their chunks. */
+ * 4. The parts of applies are bounded by the limits below, by the tenant's
+ *    quota and by max_store_bytes. A restore must not be held up by these. It
+ *    is bounded by EFFECT_COMMAND_MAX, and replaces any other restore.
+ * 5. Parts retain their chunks (daemon/blob/references.c). */
 #include <config.h>
 
 #include "fsm/undo/undo_priv.h"
@@ -89,6 +95,21 @@ static int census_take(struct store_txn *t, uint32_t tenant, struct census *out)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+static bool is_for_restore(const struct cmd *op)
+{
+	return op->type == CMD_RESTORE_COMMIT ||
+	       (op->type == CMD_TREE_STAGE && op->number == STAGE_FOR_RESTORE);
+}
+
+/* Return the header that op's upload begins with. */
+static struct stage_tree tree_new(const struct fsm_ctx *c, const struct cmd *op)
+{
+	if (is_for_restore(op))
+		return (struct stage_tree){.id = op->session};
+	return (struct stage_tree){
+	    .id = op->session, .tenant = c->tenant.id, .space = c->space};
+}
+
 /* Get the header of op's upload, which has no parts if there is none. */
 static int tree_get(
     struct fsm_ctx *c, const struct cmd *op, struct stage_tree *out)
@@ -98,21 +119,46 @@ static int tree_get(
 	int err = store_get(
 	    c->txn, STORE_STAGE, stage_tree_key(key, op->session), &raw);
 
-	*out = (struct stage_tree){
-	    .id = op->session, .tenant = c->tenant.id, .space = c->space};
+	*out = tree_new(c, op);
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	return stage_tree_decode(raw, out);
 }
 
+/* Get the part with the given number, which the header says exists. */
+static int part_get(struct store_txn *t, const struct stage_tree *tree,
+    uint32_t number, struct stage_part *out, struct tally_bytes *out_items)
+{
+	uint8_t buf[STAGE_KEY_MAX];
+	struct tally_bytes key;
+	struct store_iter *it;
+	int err = store_iter_open(t, STORE_STAGE, &it);
+
+	if (err)
+		return err;
+	*out = (struct stage_part){
+	    .id = tree->id, .number = number, .tenant = tally_bytes_str("")};
+	err = store_iter_seek(it, stage_part_key(buf, out), &key, out_items);
+	store_iter_close(it);
+	if (!err)
+		err = stage_part_decode(key, out);
+	return err == TALLY_ENOTFOUND ||
+		       (!err && (out->id != tree->id || out->number != number))
+		   ? TALLY_ECORRUPT
+		   : err;
+}
+
 static int tree_drop(struct store_txn *t, const struct stage_tree *tree)
 {
 	uint8_t key[STAGE_KEY_MAX];
+	struct tally_bytes items;
+	struct stage_part part;
 	int err = 0;
 
 	for (uint32_t n = 0; !err && n < tree->parts; n++)
-		err = store_del(
-		    t, STORE_STAGE, stage_part_key(key, tree, n), none);
+		if (!(err = part_get(t, tree, n, &part, &items)))
+			err = store_del(
+			    t, STORE_STAGE, stage_part_key(key, &part), none);
 	if (!err && tree->parts)
 		err = store_del(
 		    t, STORE_STAGE, stage_tree_key(key, tree->id), none);
@@ -150,7 +196,7 @@ static int check_command(
 
 	*out_charge = 0;
 	if ((c->space != TALLY_SPACE_KEYS && c->space != TALLY_SPACE_BLOBS) ||
-	    tally_path_check(op->key))
+	    (!is_for_restore(op) && tally_path_check(op->key)))
 		return TALLY_EINVAL;
 	while (in.left) {
 		if (!stage_item_take(&in, c->space, &path, &record))
@@ -161,21 +207,20 @@ static int check_command(
 	return fsm_tenant_create(c);
 }
 
-/* Validate op, and get the upload that it continues. */
+/* Get the upload that op continues. */
 static int tree_continue(struct fsm_ctx *c, const struct cmd *op,
-    struct stage_tree *out, uint64_t *out_charge, struct cmd_result *r)
+    struct stage_tree *out, struct cmd_result *r)
 {
-	int err = check_command(c, op, out_charge);
+	const struct stage_tree own = tree_new(c, op);
+	const int err = tree_get(c, op, out);
 
-	if (err || (err = tree_get(c, op, out)))
-		return err;
-	if (out->parts != op->size || out->tenant != c->tenant.id ||
-	    out->space != c->space)
+	if (!err && (out->parts != op->size || out->tenant != own.tenant ||
+			out->space != own.space))
 		return refuse_for(r, UNDO_UNSTAGED);
-	return 0;
+	return err;
 }
 
-/* Check that a tree may gain a part of op's size and with this charge. */
+/* Check that an apply may gain a part of op's size and with this charge. */
 static int check_limits(struct fsm_ctx *c, const struct cmd *op,
     const struct stage_tree *tree, uint64_t charge, struct cmd_result *r)
 {
@@ -202,22 +247,46 @@ static int check_limits(struct fsm_ctx *c, const struct cmd *op,
 				 .grows = charge ? n.all_bytes + len : 0});
 }
 
+/* Likewise for a restore. Its first part removes those of any other, whose node
+ * may have failed. Only the commit counts against max_store_bytes, because the
+ * restore may be what frees the store. */
+static int admit_restore(struct fsm_ctx *c, const struct cmd *op,
+    const struct stage_tree *tree, struct cmd_result *r)
+{
+	struct census n;
+	int err;
+
+	if (tree->bytes + op->value.len > EFFECT_COMMAND_MAX ||
+	    tree->parts >= PARTS_MAX)
+		return refuse_for(r, UNDO_TOO_LARGE);
+	if (tree->parts)
+		return 0;
+	err = census_take(c->txn, 0, &n);
+	return err ? err : tree_drop(c->txn, &n.own);
+}
+
 int fsm_op_tree_stage(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct tally_buf *header = &c->fsm->record;
 	uint8_t key[STAGE_KEY_MAX];
 	struct stage_tree tree;
+	struct stage_part part;
 	uint64_t charge;
-	int err = tree_continue(c, op, &tree, &charge, r);
+	int err = check_command(c, op, &charge);
 
 	if (!err)
-		err = check_limits(c, op, &tree, charge, r);
+		err = tree_continue(c, op, &tree, r);
+	if (!err)
+		err = is_for_restore(op)
+			  ? admit_restore(c, op, &tree, r)
+			  : check_limits(c, op, &tree, charge, r);
 	if (err)
 		return err;
 	c->fsm->meter.writes += op->value.len + 2 * EFFECT_PUT_BYTES;
-	err = store_put(c->txn, STORE_STAGE,
-	    stage_part_key(key, &tree, tree.parts++), op->value, none);
+	part = (struct stage_part){tree.id, tree.parts++, c->space, op->tenant};
+	err = store_put(
+	    c->txn, STORE_STAGE, stage_part_key(key, &part), op->value, none);
 	tree.bytes += op->value.len;
 	tree.charge += charge;
 	tree.expires_at_ms = c->latest_ns / NS_PER_MS + IDLE_MS;
@@ -239,22 +308,73 @@ int fsm_op_tree_discard(
 	return err ? err : tree_drop(c->txn, &tree);
 }
 
-/* Collect the items of the parts and of op, with their attributes completed. */
+/* --- the commits */
+
+/* Append the items of a restore's part to out, with entry keys. A part names
+ * its tenant, which may have been deleted since. */
+static int add_restored(struct fsm_ctx *c, const struct cmd *op,
+    const struct stage_part *part, struct tally_bytes items,
+    struct tally_buf *out)
+{
+	struct tally_reader in = tally_reader(items.p, items.len);
+	struct tally_bytes path, record;
+	uint8_t key[ENTRY_KEY_MAX];
+	struct query_scope s;
+	const int err = query_scope(c->txn, part->space, part->tenant, &s);
+
+	if (err || !in.left)
+		return err;
+	if (!s.tenant)
+		return TALLY_ESTALE;
+	if (op->tenant.len && !tally_bytes_eq(op->tenant, part->tenant))
+		return TALLY_EINVAL;
+	while (in.left) {
+		/* The items were valid when they were staged. */
+		if (!stage_item_take(&in, part->space, &path, &record))
+			return TALLY_ECORRUPT;
+		if (!tally_path_within(path, op->key) &&
+		    !tally_path_within(op->key, path))
+			return TALLY_EINVAL;
+		stage_item_put(
+		    out, entry_key(key, part->space, s.tenant, path), record);
+	}
+	return out->err;
+}
+
+/* List the targets for the plan: the items of the parts, and those of op. */
 static int collect(struct fsm_ctx *c, const struct cmd *op,
     const struct stage_tree *tree, struct tally_buf *out)
 {
-	uint8_t key[STAGE_KEY_MAX];
-	struct tally_bytes part;
+	struct tally_bytes items;
+	struct stage_part part;
 	int err = 0;
 
-	for (uint32_t n = 0; !err && n < tree->parts; n++) {
-		err = store_get(
-		    c->txn, STORE_STAGE, stage_part_key(key, tree, n), &part);
-		if (err)
-			return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
-		err = undo_tree_complete(c, op, part, out);
-	}
-	return err ? err : undo_tree_complete(c, op, op->value, out);
+	for (uint32_t n = 0; !err && n < tree->parts; n++)
+		if (!(err = part_get(c->txn, tree, n, &part, &items)))
+			err = is_for_restore(op)
+				  ? add_restored(c, op, &part, items, out)
+				  : undo_tree_complete(c, op, items, out);
+	return err || is_for_restore(op)
+		   ? err
+		   : undo_tree_complete(c, op, op->value, out);
+}
+
+/* A refusal leaves the parts, because a deferred command is proposed again. */
+static int commit(struct fsm_ctx *c, struct cmd op,
+    const struct stage_tree *tree, struct cmd_result *r)
+{
+	struct tally_buf items;
+	int err;
+
+	tally_buf_init(&items, EFFECT_COMMAND_MAX);
+	err = collect(c, &op, tree, &items);
+	op.value = tally_buf_bytes(&items);
+	if (err == TALLY_ETOOBIG)
+		err = refuse_for(r, UNDO_TOO_LARGE);
+	else if (!err)
+		err = fsm_op_undo(c, &op, r);
+	tally_buf_fini(&items);
+	return err ? err : tree_drop(c->txn, tree);
 }
 
 int fsm_op_tree_commit(
@@ -263,24 +383,39 @@ int fsm_op_tree_commit(
 	enum undo_problem problem = UNDO_OK;
 	struct cmd whole = *op;
 	struct stage_tree tree;
-	struct tally_buf items;
 	uint64_t charge;
-	int err = tree_continue(c, op, &tree, &charge, r);
+	int err = check_command(c, op, &charge);
 
+	if (!err)
+		err = tree_continue(c, op, &tree, r);
 	if (!err)
 		err = undo_tree_check(c, op, &problem);
 	if (err || problem)
 		return err ? err : refuse_for(r, problem);
-	tally_buf_init(&items, EFFECT_COMMAND_MAX);
-	err = collect(c, op, &tree, &items);
-	whole.value = tally_buf_bytes(&items);
 	/* As with any write, the history need not retain what is replaced. */
 	whole.version = UINT64_MAX;
 	whole.number = UNDO_REFUSE;
-	if (err == TALLY_ETOOBIG)
-		err = refuse_for(r, UNDO_TOO_LARGE);
-	else if (!err)
-		err = fsm_undo(c, &whole, r, NULL);
-	tally_buf_fini(&items);
-	return err ? err : tree_drop(c->txn, &tree);
+	return commit(c, whole, &tree, r);
+}
+
+/* Refuses with TALLY_ESTALE if the scope has changed. That result is not saved
+ * under the idempotency key, which the next attempt uses again. */
+int fsm_op_restore_commit(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	uint8_t digest[STAGE_DIGEST_LEN];
+	struct stage_tree tree;
+	int err;
+
+	if (op->value.len || (op->key.len && tally_path_check(op->key)))
+		return TALLY_EINVAL;
+	err = tree_continue(c, op, &tree, r);
+	if (!err)
+		err = undo_scope_digest(
+		    c->txn, op, c->entry_ns / NS_PER_MS, digest);
+	if (err)
+		return err;
+	return tally_bytes_eq(op->old, tally_bytes(digest, sizeof(digest)))
+		   ? commit(c, *op, &tree, r)
+		   : TALLY_ESTALE;
 }

@@ -190,8 +190,9 @@ static int apply(
 	return err && !fsm_is_local(err) ? TALLY_EINTERNAL : err;
 }
 
-int fsm_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r,
-    int (*on_accepted)(struct fsm_ctx *c))
+/* This also serves the commits of fsm_tree.c. The data in r is the summary,
+ * even with the refusal TALLY_ECOMPARE. */
+int fsm_op_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	const struct fsm_tenant tenant = c->tenant;
 	struct undo_plan p = {0};
@@ -212,8 +213,6 @@ int fsm_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r,
 		err = TALLY_ENOMEM;
 	if (!err && undo_is_refused(&p))
 		err = TALLY_ECOMPARE;
-	if (!err && on_accepted)
-		err = on_accepted(c);
 	c->retained.is_planned = p.summary.n[UNDO_F_IS_RECORDED];
 	if (!err && undo_changes(&p.summary))
 		err = apply(c, &p, tally_reader(targets.p, targets.len));
@@ -221,9 +220,4 @@ int fsm_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r,
 	tally_buf_fini(&targets);
 	undo_plan_fini(&p);
 	return err;
-}
-
-int fsm_op_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
-{
-	return fsm_undo(c, op, r, NULL);
 }

@@ -74,8 +74,7 @@ enum undo_problem {
 	UNDO_STORE_FULL, /* only in a preview; the leader decides */
 	UNDO_UNSTORED, /* likewise: a chunk has not been rebuilt from its patch
 			*/
-	UNDO_OUTDATED, /* this and the next two concern an apply; see fsm_tree.c
-			*/
+	UNDO_OUTDATED, /* for this and the next two, see fsm_tree.c */
 	UNDO_UNSTAGED,
 	UNDO_STAGING_FULL,
 	UNDO_FOREIGN, /* a listed revision has no change of the tenant */
@@ -151,19 +150,26 @@ struct undo_plan {
 	uint64_t hidden_until;    /* see history_window_narrow */
 	bool needs_backup;        /* it overwrites an excluded path */
 	struct tally_buf keys;
-	struct tally_buf links;  /* struct undo_link[] */
-	struct tally_buf record; /* see undo_target */
+	struct tally_buf links;   /* struct undo_link[] */
+	struct tally_buf parents; /* keyed items above a restore's scope */
+	struct tally_buf record;  /* see undo_target */
 	struct history_view views[2];
 };
 
-/* Plan op, which is a CMD_REVERT, a CMD_RESTORE, a CMD_RESTORE_COMMIT whose
- * key is the staged scope, or a CMD_TREE_COMMIT with all its items completed.
+/* Plan op, which is a CMD_REVERT or a CMD_RESTORE, or else a CMD_RESTORE_COMMIT
+ * or CMD_TREE_COMMIT whose value lists all targets for stage_keyed_take.
  * disk_bytes is the history that the disks allow. The plan borrows t and the
  * strings of op. Returns 0, also if the summary has a problem, or a store
  * error. The caller calls undo_plan_fini in any case. */
 int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
     uint64_t disk_bytes, struct undo_plan *out) TALLY_MUST_CHECK;
 void undo_plan_fini(struct undo_plan *p);
+
+/* Compute the digest that a CMD_RESTORE_COMMIT expects of its scope: the keys
+ * and blobs at or below op->key, in op->tenant or else in all tenants. Entries
+ * that have expired by now_ms do not count. Returns 0 or a store error. */
+int undo_scope_digest(struct store_txn *t, const struct cmd *op, int64_t now_ms,
+    uint8_t out[STAGE_DIGEST_LEN]) TALLY_MUST_CHECK;
 
 static inline bool undo_applies(const struct undo_item *i)
 {

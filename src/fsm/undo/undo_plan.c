@@ -66,16 +66,12 @@ int undo_current(
 int undo_target(
     struct undo_plan *p, const struct undo_item *i, struct entry *out)
 {
-	struct tally_bytes raw;
-	int err;
+	const int err =
+	    undo_is_staged(p)
+		? undo_tree_target(p, i, out)
+		: history_get(p->txn, undo_view(p, 0, i->key, i->target),
+		      i->key, HISTORY_CONTENTS, out);
 
-	if (p->op.type == CMD_TREE_COMMIT)
-		err = undo_tree_target(p, i, out);
-	else if (!undo_is_staged(p))
-		err = history_get(p->txn, undo_view(p, 0, i->key, i->target),
-		    i->key, HISTORY_CONTENTS, out);
-	else if (!(err = store_get(p->txn, STORE_STAGE, i->key, &raw)))
-		err = raw.len ? entry_decode(raw, out) : TALLY_ENOTFOUND;
 	if (err)
 		return err;
 	if (i->flags & UNDO_REVIVED)
@@ -566,6 +562,7 @@ int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
 	    .txn = t, .op = *op, .now_ms = now_ms, .disk_bytes = disk_bytes};
 	tally_buf_init(&out->gaps, SIZE_MAX);
 	tally_buf_init(&out->links, SIZE_MAX);
+	tally_buf_init(&out->parents, SIZE_MAX);
 	tally_buf_init(&out->keys, UNDO_KEY_BYTES_MAX);
 	tally_buf_init(&out->record, CMD_RESULT_DATA_MAX);
 	tally_buf_init(&out->views[0].value, TALLY_VALUE_HARD_MAX);
@@ -595,6 +592,7 @@ void undo_plan_fini(struct undo_plan *p)
 	tally_buf_fini(&p->gaps);
 	tally_buf_fini(&p->keys);
 	tally_buf_fini(&p->links);
+	tally_buf_fini(&p->parents);
 	tally_buf_fini(&p->record);
 	history_view_close(&p->views[0]);
 	history_view_close(&p->views[1]);

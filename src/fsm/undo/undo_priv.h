@@ -108,15 +108,15 @@ typedef int undo_inode_fn(
     struct undo_plan *p, const struct undo_item *i, uint64_t ino, void *arg);
 int undo_link_each(struct undo_plan *p, undo_inode_fn *fn, void *arg);
 
-/* --- undo_tree.c; op is a CMD_TREE_COMMIT */
+/* --- undo_tree.c; op is a CMD_TREE_COMMIT, except for the last function */
 
 /* Set *out if the tree does not have the digest that op expects. Refuses with
  * TALLY_EPERM or TALLY_EACCES if the caller cannot reach it. */
 int undo_tree_check(
     struct fsm_ctx *c, const struct cmd *op, enum undo_problem *out);
-/* Append valid items to out, with the attributes that the client omits. Refuses
- * with TALLY_EINVAL or TALLY_EPERM if one is outside the tree or the caller's
- * prefix, and with TALLY_ETOOBIG if out is full. */
+/* Append valid items to out, with entry keys and the attributes that the client
+ * omits. Refuses with TALLY_EINVAL or TALLY_EPERM if one is outside the tree or
+ * the caller's prefix, and with TALLY_ETOOBIG if out is full. */
 int undo_tree_complete(struct fsm_ctx *c, const struct cmd *op,
     struct tally_bytes items, struct tally_buf *out);
 /* Like undo_target. The target of a selected item is its offset in op. */

@@ -392,50 +392,30 @@ static int check_scope_exists(struct undo_plan *p)
 	return err == TALLY_ENOTFOUND ? undo_refuse(p, UNDO_NO_MATCH) : err;
 }
 
+/* The order of the items within a tenant and namespace ensures that no path has
+ * two. Those above the scope only say how to create a missing parent. */
 static int select_staged(struct selection *s)
 {
-	struct tally_bytes key;
-	struct store_iter *it;
-	int err = store_iter_open(s->plan->txn, STORE_STAGE, &it);
-
-	if (err)
-		return err;
-	err = store_iter_first(it, &key, NULL);
-	while (!err && key.p[0] < STAGE_TAG_TREE) {
-		if (key.len > ENTRY_KEY_MAX)
-			err = TALLY_ECORRUPT;
-		else if (key.len >= ENTRY_KEY_HEAD_LEN &&
-			 tally_path_within(
-			     entry_key_path(key), s->plan->op.key))
-			err = mark(s, key, 1, 0);
-		if (!err)
-			err = store_iter_next(it, &key, NULL);
-	}
-	store_iter_close(it);
-	return err == TALLY_ENOTFOUND ? 0 : err;
-}
-
-/* The order of the items ensures that no path has two. */
-static int select_tree(struct selection *s)
-{
 	struct undo_plan *p = s->plan;
-	const enum tally_space space = (enum tally_space)p->op.space;
 	struct tally_reader in = tally_reader(p->op.value.p, p->op.value.len);
-	struct tally_bytes previous = none, path, record;
-	uint8_t buf[ENTRY_KEY_MAX];
+	struct tally_bytes previous = none, key, record;
 	int err = 0;
 
 	while (!err && in.left && !(err = count_examined(s))) {
 		const size_t offset = p->op.value.len - in.left;
 
-		if (!stage_item_take(&in, space, &path, &record) ||
-		    tally_bytes_cmp(previous, path) >= 0)
+		if (!stage_keyed_take(&in, &key, &record) ||
+		    (tally_bytes_starts(
+			 previous, tally_bytes(key.p, ENTRY_KEY_HEAD_LEN)) &&
+			tally_bytes_cmp(previous, key) >= 0))
 			return undo_refuse(p, UNDO_INVALID);
-		previous = path;
-		err = mark(s, entry_key(buf, space, p->scope.tenant, path),
-		    offset + 1, 0);
+		previous = key;
+		if (tally_path_within(entry_key_path(key), p->op.key))
+			err = mark(s, key, offset + 1, 0);
+		else
+			stage_item_put(&p->parents, key, record);
 	}
-	return err;
+	return err ? err : p->parents.err;
 }
 
 /* --- tenants */
@@ -661,8 +641,7 @@ struct undo_item *undo_find(const struct undo_plan *p, struct tally_bytes key)
 static int select_items(struct selection *s)
 {
 	struct undo_plan *p = s->plan;
-	int err = p->op.type == CMD_RESTORE_COMMIT ? select_staged(s)
-		  : p->op.type == CMD_TREE_COMMIT  ? select_tree(s)
+	int err = undo_is_staged(p)  ? select_staged(s)
 		  : p->op.tenant.len ? select_tenant(s, p->scope.tenant)
 				     : select_all_tenants(s);
 

@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The targets of `tally apply`; see fsm_tree.c.
+/* The precondition and the targets of a staged tree; see fsm_tree.c.
  *
- * A client supplies types, modes and contents, and an administrator also
- * owners. The other attributes come from the current state. They are decided
- * before planning, so that what is applied is exactly what was checked. */
+ * A restore supplies complete records. The client of an apply supplies types,
+ * modes and contents, and an administrator also owners. The other attributes
+ * come from the current state. They are decided before planning, so that what
+ * is applied is exactly what was checked. */
 #include <config.h>
 
 #include "fsm/undo/undo_priv.h"
 
+#include <string.h>
 #include <sys/stat.h>
 
 #include "base/clock.h"
@@ -27,27 +29,51 @@ static bool covers(const struct cmd_caller *caller, struct tally_bytes path)
 		   tally_bytes_starts(prefix, path));
 }
 
-static int digest_below(
-    struct fsm_ctx *c, struct tally_bytes dir, uint8_t *digest)
+/* The digest of the entries at or below a path. */
+struct scan {
+	struct store_txn *txn;
+	struct tally_bytes path;
+	int64_t now_ms;
+	bool is_bounded; /* fail with TALLY_ETOOBIG beyond the limits */
+	uint64_t count, bytes;
+	uint8_t digest[STAGE_DIGEST_LEN];
+};
+
+static int scan_record(
+    struct scan *s, struct tally_bytes key, struct tally_bytes raw)
+{
+	struct entry e;
+	const int err = entry_decode(raw, &e);
+
+	if (!err && !entry_is_expired(&e, s->now_ms))
+		stage_digest_add(s->digest, entry_key_path(key), &e);
+	return err;
+}
+
+static int scan_tree(struct scan *s, enum tally_space space, uint32_t tenant)
 {
 	uint8_t buf[ENTRY_KEY_MAX + 1];
-	struct tally_bytes low = entry_key(buf, c->space, c->tenant.id, dir);
+	struct tally_bytes low = entry_key(buf, space, tenant, s->path);
 	struct tally_bytes key, raw;
-	uint64_t count = 0, bytes = 0;
 	struct store_iter *it;
-	struct entry e;
-	int err = store_iter_open(c->txn, STORE_ENTRY, &it);
+	int err = 0;
 
-	if (err)
+	/* Siblings such as "a.b" sort between "a" and "a/". */
+	if (s->path.len) {
+		err = store_get(s->txn, STORE_ENTRY, low, &raw);
+		if (!err)
+			err = scan_record(s, low, raw);
+		buf[low.len++] = '/';
+	}
+	if ((err && err != TALLY_ENOTFOUND) ||
+	    (err = store_iter_open(s->txn, STORE_ENTRY, &it)))
 		return err;
-	buf[low.len++] = '/';
 	store_iter_limit(it, low);
 	err = store_iter_seek(it, low, &key, &raw);
-	while (!err && !(err = entry_decode(raw, &e))) {
-		if (!entry_is_expired(&e, c->entry_ns / NS_PER_MS))
-			stage_digest_add(digest, entry_key_path(key), &e);
-		bytes += raw.len;
-		err = ++count > UNDO_CHANGES_MAX || bytes > SCAN_BYTES_MAX
+	while (!err && !(err = scan_record(s, key, raw))) {
+		s->bytes += raw.len;
+		err = s->is_bounded && (++s->count > UNDO_CHANGES_MAX ||
+					   s->bytes > SCAN_BYTES_MAX)
 			  ? TALLY_ETOOBIG
 			  : store_iter_next(it, &key, &raw);
 	}
@@ -55,25 +81,53 @@ static int digest_below(
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+static int scan_tenant(
+    struct tally_bytes name, const struct fsm_tenant *tenant, void *scan)
+{
+	int err;
+
+	(void)name;
+	if (!tenant->id || tenant->is_deleting)
+		return 0;
+	err = scan_tree(scan, TALLY_SPACE_KEYS, tenant->id);
+	return err ? err : scan_tree(scan, TALLY_SPACE_BLOBS, tenant->id);
+}
+
+int undo_scope_digest(struct store_txn *t, const struct cmd *op, int64_t now_ms,
+    uint8_t out[STAGE_DIGEST_LEN])
+{
+	/* An administrator must be able to restore a store of any size. */
+	struct scan s = {.txn = t, .path = op->key, .now_ms = now_ms};
+	struct fsm_tenant tenant;
+	int err;
+
+	if (!op->tenant.len)
+		err = tenant_each(t, op->tenant, scan_tenant, &s);
+	else if (!(err = tenant_get(t, op->tenant, &tenant)))
+		err = scan_tenant(op->tenant, &tenant, &s);
+	memcpy(out, s.digest, sizeof(s.digest));
+	return err;
+}
+
 int undo_tree_check(
     struct fsm_ctx *c, const struct cmd *op, enum undo_problem *out)
 {
 	const struct query_scope s = fsm_query_scope(c);
-	uint8_t digest[STAGE_DIGEST_LEN] = {0};
-	struct fsm_entry top;
+	struct scan scan = {.txn = c->txn,
+	    .path = op->key,
+	    .now_ms = c->entry_ns / NS_PER_MS,
+	    .is_bounded = true};
 	int err = covers(&c->caller, op->key)
 		      ? query_access(c->txn, &s, &c->caller, op->key, 0)
 		      : TALLY_EPERM;
 
-	if ((err && err != TALLY_ENOTFOUND) ||
-	    (err = fsm_load(c, op->key, &top)))
+	if (err && err != TALLY_ENOTFOUND)
 		return err;
-	if (top.exists && !entry_is_expired(&top.e, c->entry_ns / NS_PER_MS))
-		stage_digest_add(digest, op->key, &top.e);
-	err = digest_below(c, op->key, digest);
+	err = scan_tree(&scan, c->space, c->tenant.id);
 	if (err == TALLY_ETOOBIG)
 		*out = UNDO_TOO_LARGE;
-	else if (!tally_bytes_eq(op->old, tally_bytes(digest, sizeof(digest))))
+	else if (!tally_bytes_eq(
+		     op->old, tally_bytes(scan.digest, STAGE_DIGEST_LEN)))
 		*out = UNDO_OUTDATED;
 	return err == TALLY_ETOOBIG ? 0 : err;
 }
@@ -152,6 +206,7 @@ int undo_tree_complete(struct fsm_ctx *c, const struct cmd *op,
 	struct tally_reader in = tally_reader(items.p, items.len);
 	struct tally_buf *record = &c->fsm->staged;
 	struct tally_bytes path, raw;
+	uint8_t key[ENTRY_KEY_MAX];
 	int err = 0;
 
 	while (!err && in.left) {
@@ -168,7 +223,9 @@ int undo_tree_complete(struct fsm_ctx *c, const struct cmd *op,
 		tally_buf_reset(record);
 		if (raw.len && !(err = complete(c, op, path, &cur.e, &e)))
 			entry_encode(&e, record);
-		stage_item_put(out, path, tally_buf_bytes(record));
+		stage_item_put(out,
+		    entry_key(key, c->space, c->tenant.id, path),
+		    tally_buf_bytes(record));
 		if (!err)
 			err = record->err ? TALLY_ENOMEM : out->err;
 	}
@@ -182,20 +239,25 @@ int undo_tree_target(
 {
 	const struct query_scope s = {
 	    .space = (enum tally_space)p->op.space, .tenant = p->scope.tenant};
-	struct tally_bytes path = entry_key_path(i->key), raw;
+	struct tally_bytes path = entry_key_path(i->key), key, raw;
+	struct tally_reader in = tally_reader(p->parents.p, p->parents.len);
 	struct tally_attr a;
 	int err;
 
 	if (i->flags & UNDO_SELECTED) {
-		struct tally_reader in = tally_reader(
+		in = tally_reader(
 		    p->op.value.p + i->target, p->op.value.len - i->target);
-
-		if (!stage_item_take(&in, s.space, &path, &raw))
+		if (!stage_keyed_take(&in, &key, &raw))
 			return TALLY_EINTERNAL;
 		return raw.len ? entry_decode(raw, out) : TALLY_ENOTFOUND;
 	}
-	/* A missing parent, as in fsm_parents.c. */
-	if (!(p->op.caller.flags & CMD_CALLER_OWNS_PARENTS))
+	/* A missing parent. A restore gives it the record of its source, and an
+	 * apply creates it as fsm_parents.c does. */
+	while (in.left && stage_keyed_take(&in, &key, &raw))
+		if (raw.len && tally_bytes_eq(key, i->key))
+			return entry_decode(raw, out);
+	if (p->op.type != CMD_TREE_COMMIT ||
+	    !(p->op.caller.flags & CMD_CALLER_OWNS_PARENTS))
 		return TALLY_ENOTFOUND;
 	err = query_stat(p->txn, &s, path, &a);
 	if (err != TALLY_ENOTFOUND)

@@ -11,7 +11,7 @@
 
 #include "fsm/effect.h"
 
-enum { LARGE = 100000, SMALL_BUDGET = 10000, FILES = 8, RESTORE_ID = 7 };
+enum { LARGE = 100000, SMALL_BUDGET = 10000, FILES = 8 };
 
 static const uint64_t ANY = UINT64_MAX / 2;
 static const uint8_t zeros[LARGE];
@@ -72,15 +72,6 @@ static void make_files(uint64_t ttl_ms)
 		op.ttl_ms = ttl_ms;
 		ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	}
-}
-
-/* While a restore is open, each removal copies the record. */
-static void begin_restore(void)
-{
-	struct cmd op = tfsm_op(CMD_RESTORE_BEGIN, "");
-
-	op.session = RESTORE_ID;
-	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 }
 
 /* Require that op is deferred without an effect, and that it succeeds once the
@@ -214,33 +205,31 @@ START_TEST(batches_of_removals_end_with_the_budget)
 	struct cmd op = tfsm_op(CMD_EXPIRE, "");
 
 	make_files(100);
-	begin_restore();
 	tfsm_sleep_ms(&f, 1000);
 	op.expire.max_entries = FILES;
-	ck_assert_int_eq(run_within(&op, SMALL_BUDGET, 1), 0);
+	ck_assert_int_eq(run_within(&op, 1, 1), 0);
 	ck_assert_int_eq(f.r.number, 1);
 	op = tfsm_op(CMD_CLEAR, "");
 	op.clear.max_entries = FILES;
-	ck_assert_int_eq(run_within(&op, SMALL_BUDGET, 1), 0);
+	ck_assert_int_eq(run_within(&op, 1, 1), 0);
 	ck_assert_int_eq(f.r.number, 1);
 	op = tfsm_op(CMD_RMDIR, "d");
 	for (uint64_t left = FILES - 3; left; left--) {
-		ck_assert_int_eq(run_within(&op, SMALL_BUDGET, 1), TALLY_EBUSY);
+		ck_assert_int_eq(run_within(&op, 1, 1), TALLY_EBUSY);
 		ck_assert_uint_eq(tfsm_state(&f).entries, left);
 	}
-	ck_assert_int_eq(run_within(&op, SMALL_BUDGET, 1), TALLY_ENOTFOUND);
+	ck_assert_int_eq(run_within(&op, 1, 1), TALLY_ENOTFOUND);
 }
 END_TEST
 
-START_TEST(the_commit_of_a_restore_is_measured)
+START_TEST(a_restore_is_measured)
 {
 	struct cmd clear = tfsm_op(CMD_CLEAR, "");
-	struct cmd commit = tfsm_op(CMD_RESTORE_COMMIT, "");
+	struct cmd commit = tfsm_op(CMD_RESTORE, "");
 
 	clear.clear.max_entries = FILES;
-	commit.session = RESTORE_ID;
 	make_files(0);
-	begin_restore();
+	commit.revision = tfsm_state(&f).revision;
 	ck_assert_int_eq(tfsm_run(&f, &clear), 0);
 	ck_assert_int_eq(run_within(&commit, FILES * LARGE, ANY), TALLY_EBUSY);
 	must_fit_exactly(commit);
@@ -305,8 +294,7 @@ int main(void)
 	    an_oversized_value_reserves_nothing,
 	    small_commands_on_large_entries_are_deferred,
 	    no_command_exceeds_max_store_bytes, results_use_the_budget,
-	    batches_of_removals_end_with_the_budget,
-	    the_commit_of_a_restore_is_measured,
+	    batches_of_removals_end_with_the_budget, a_restore_is_measured,
 	    the_budget_has_a_fixed_encoding,
 	    every_command_that_writes_reserves_something,
 	    a_transaction_reserves_its_larger_branch};

@@ -9,21 +9,23 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "repo/restore/plan.h"
+#include "fsm/undo/undo.h"
+#include "repo/restore/diff.h"
 
 enum { ID = 7, ROUNDS = 40 };
 
 static struct tfsm live, point;
 static struct tally_buf items;
-static unsigned seed, differences;
-static bool has_writer; /* random writes accompany every step */
+static unsigned seed;
+static struct cmd commit; /* of what was staged last */
+static uint8_t digest[STAGE_DIGEST_LEN];
 
 static void on_open(void)
 {
 	trial_open(&live);
 	tfsm_open(&point);
 	tally_buf_init(&items, CMD_ENTRY_MAX);
-	has_writer = false;
+	commit.session = ID;
 }
 
 static void on_close(void)
@@ -64,55 +66,44 @@ static void random_write(struct tfsm *f)
 	(void)tfsm_run(f, &op);
 }
 
-static int run(enum cmd_type type, uint64_t id, const char *prefix)
+static int send_part(const char *tenant)
 {
-	struct cmd op = tfsm_op(type, prefix);
+	struct cmd op = tfsm_op(CMD_TREE_STAGE, "");
 
-	op.session = id;
-	if (type == CMD_RESTORE_STAGE)
-		op.value = tally_buf_bytes(&items);
+	op.tenant = tally_bytes_str(tenant);
+	op.number = STAGE_FOR_RESTORE;
+	op.session = commit.session;
+	op.size = commit.size++;
+	op.value = tally_buf_bytes(&items);
 	return tfsm_run(&live, &op);
 }
 
-static int stage_item(const struct plan_item *item, void *arg)
-{
-	(void)arg;
-	differences += item->action != UNDO_KEEP;
-	tally_buf_reset(&items);
-	stage_item_put(&items, item->path, item->record);
-	ck_assert_int_eq(run(CMD_RESTORE_STAGE, ID, ""), 0);
-	if (has_writer)
-		random_write(&live);
-	return 0;
-}
-
+/* Begin a restore of all tenants, and stage each difference as a part. */
 static void stage(const char *prefix)
 {
-	struct plan p = {
-	    .tenant = "default", .prefix = prefix, .on_item = stage_item};
+	struct diff d = {.prefix = tally_bytes_str(prefix)};
+	const uint64_t id = commit.session + 1;
+	struct tally_bytes key, record;
+	struct tally_buf targets;
 
-	ck_assert_int_eq(run(CMD_RESTORE_BEGIN, ID, prefix), 0);
-	for (int i = 0; has_writer && i < 4; i++)
-		random_write(&live);
-	ck_assert_int_eq(store_begin_read(live.store, &p.live), 0);
-	ck_assert_int_eq(store_begin_read(point.store, &p.point), 0);
-	differences = 0;
-	ck_assert_int_eq(plan_walk(&p), 0);
-	store_abort(p.live);
-	store_abort(p.point);
-	for (int i = 0; has_writer && i < 4; i++)
-		random_write(&live);
-}
-
-static void discard(void)
-{
-	struct stage_header h;
-	struct store_txn *t;
-
-	ck_assert_int_eq(run(CMD_RESTORE_DISCARD, ID, ""), 0);
-	ck_assert_int_eq(store_begin_read(live.store, &t), 0);
-	ck_assert_int_eq(fsm_restore_status(t, &h), TALLY_ENOTFOUND);
-	store_abort(t);
+	commit = tfsm_op(CMD_RESTORE_COMMIT, prefix);
+	commit.tenant.len = 0;
+	commit.session = id;
+	commit.old = tally_bytes(digest, sizeof(digest));
+	tally_buf_init(&targets, SIZE_MAX);
+	ck_assert_int_eq(store_begin_read(live.store, &d.live), 0);
+	ck_assert_int_eq(store_begin_read(point.store, &d.point), 0);
+	ck_assert_int_eq(diff_collect(&d, &targets), 0);
+	ck_assert_int_eq(undo_scope_digest(d.live, &commit, 0, digest), 0);
+	store_abort(d.live);
+	store_abort(d.point);
+	for (struct tally_reader in = tally_reader(targets.p, targets.len);
+	     in.left && stage_keyed_take(&in, &key, &record);) {
+		tally_buf_reset(&items);
+		stage_item_put(&items, entry_key_path(key), record);
+		ck_assert_int_eq(send_part("default"), 0);
+	}
+	tally_buf_fini(&targets);
 }
 
 struct listing {
@@ -150,10 +141,10 @@ static struct listing list(struct tfsm *f, const char *prefix, bool is_inside)
 	return l;
 }
 
-START_RANDOM_TEST(concurrent_writes_do_not_survive_the_commit, 1, 987913345)
+START_RANDOM_TEST(a_commit_never_mixes_in_a_concurrent_write, 1, 987913345)
 {
 	static const char *const prefixes[] = {"", "a", "f", "a/b", "f/g"};
-	unsigned commits = 0;
+	unsigned commits = 0, refusals = 0;
 
 	seed = (unsigned)run_seed();
 	for (int round = 0; round < ROUNDS; round++) {
@@ -166,13 +157,15 @@ START_RANDOM_TEST(concurrent_writes_do_not_survive_the_commit, 1, 987913345)
 			random_write(&point);
 			random_write(&live);
 		}
-		has_writer = true;
 		stage(prefix);
+		for (int i = 0; i < round % 4; i++)
+			random_write(&live);
 		outside = list(&live, prefix, false);
 		want = list(&live, prefix, true);
 		revision = tfsm_state(&live).revision;
-		err = run(CMD_RESTORE_COMMIT, ID, "");
-		ck_assert(!err || err == TALLY_ECOMPARE);
+		err = tfsm_run(&live, &commit);
+		ck_assert(!err || err == TALLY_ECOMPARE ||
+			  (err == TALLY_ESTALE && round % 4));
 		ck_assert_uint_le(tfsm_state(&live).revision, revision + !err);
 		if (!err)
 			want = list(&point, prefix, true);
@@ -181,14 +174,13 @@ START_RANDOM_TEST(concurrent_writes_do_not_survive_the_commit, 1, 987913345)
 		got = list(&live, prefix, false);
 		ck_assert_str_eq(got.text, outside.text);
 		tfsm_audit(&live);
-		discard();
 		commits += !err;
-		has_writer = false;
+		refusals += err == TALLY_ESTALE;
 		stage(prefix);
-		ck_assert(err || differences == 0);
-		discard();
+		ck_assert(err || commit.size <= (strchr(prefix, '/') != NULL));
 	}
-	ck_assert_uint_gt(commits, ROUNDS / 2);
+	ck_assert_uint_gt(commits, ROUNDS / 4);
+	ck_assert_uint_gt(refusals, 0);
 }
 END_TEST
 
@@ -207,7 +199,7 @@ START_TEST(staged_records_are_invisible_until_the_commit)
 	tfsm_reopen(&live);
 	ck_assert_uint_eq(tfsm_state(&live).revision, revision);
 	ck_assert(tfsm_has(&live, "changed", "new"));
-	ck_assert_int_eq(run(CMD_RESTORE_COMMIT, ID, ""), 0);
+	ck_assert_int_eq(tfsm_run(&live, &commit), 0);
 	ck_assert_uint_eq(tfsm_state(&live).revision, revision + 1);
 	ck_assert_str_eq(tfsm_changes(&live, revision),
 	    "delete extra;set changed;set lost;");
@@ -215,74 +207,104 @@ START_TEST(staged_records_are_invisible_until_the_commit)
 	ck_assert_int_eq(tfsm_stat(&live, "changed", &after), 0);
 	ck_assert_uint_eq(after.ino, before.ino);
 	ck_assert_uint_eq(after.version, before.version + 1);
-	ck_assert_int_eq(run(CMD_RESTORE_COMMIT, ID, ""), TALLY_ESTALE);
+	ck_assert_int_eq(tfsm_run(&live, &commit), TALLY_ECOMPARE);
+}
+END_TEST
+
+START_TEST(only_a_write_in_the_scope_refuses_the_commit)
+{
+	static const char *const keys[] = {"a/changed", "a/same", "a/new"};
+
+	ck_assert_int_eq(tfsm_set(&point, "a/changed", "old"), 0);
+	ck_assert_int_eq(tfsm_set(&point, "a/same", "old"), 0);
+	ck_assert_int_eq(tfsm_set(&live, "a/changed", "new"), 0);
+	for (size_t i = 0; i < sizeof(keys) / sizeof(*keys); i++) {
+		stage("a");
+		commit.idem = tally_bytes_str("one request");
+		ck_assert_int_eq(tfsm_set(&live, keys[i], "late"), 0);
+		ck_assert_int_eq(tfsm_run(&live, &commit), TALLY_ESTALE);
+		ck_assert(tfsm_has(&live, keys[i], "late"));
+	}
+	stage("a");
+	commit.idem = tally_bytes_str("one request");
+	ck_assert_int_eq(tfsm_set(&live, "a.b", "late"), 0);
+	ck_assert_int_eq(tfsm_run(&live, &commit), 0);
+	ck_assert(tfsm_has(&live, "a/changed", "old"));
+	ck_assert(tfsm_has(&live, "a.b", "late"));
 }
 END_TEST
 
 START_TEST(without_history_a_commit_overwrites_only_saved_writes)
 {
-	static const char *const keys[] = {"a/changed", "a/same", "a/new"};
-	struct cmd commit = tfsm_op(CMD_RESTORE_COMMIT, "");
 	struct cmd off = tfsm_op(CMD_HISTORY_LIMITS, "");
 
 	off.history_limits.sets_age = true;
-	commit.session = ID;
-	ck_assert_int_eq(tfsm_set(&point, "a/changed", "old"), 0);
-	ck_assert_int_eq(tfsm_set(&point, "a/same", "old"), 0);
-	ck_assert_int_eq(tfsm_set(&live, "a/changed", "new"), 0);
-	stage("a");
+	ck_assert_int_eq(tfsm_set(&point, "key", "old"), 0);
 	ck_assert_int_eq(tfsm_run(&live, &off), 0);
-	for (size_t i = 0; i < sizeof(keys) / sizeof(*keys); i++) {
-		commit.version = tfsm_state(&live).revision;
-		ck_assert_int_eq(tfsm_set(&live, keys[i], "late"), 0);
-		ck_assert_int_eq(tfsm_run(&live, &commit), TALLY_ECOMPARE);
-		ck_assert_uint_eq(
-		    tfsm_state(&live).revision, commit.version + 1);
-		ck_assert(tfsm_has(&live, keys[i], "late"));
-	}
-	commit.version++;
-	ck_assert_int_eq(tfsm_set(&live, "outside", "late"), 0);
-	ck_assert_int_eq(tfsm_run(&live, &commit), 0);
-	ck_assert(tfsm_has(&live, "a/changed", "old"));
-	ck_assert(tfsm_has(&live, "outside", "late"));
-}
-END_TEST
-
-START_TEST(a_discarded_restore_cannot_commit)
-{
-	ck_assert_int_eq(tfsm_set(&live, "key", "value"), 0);
+	ck_assert_int_eq(tfsm_set(&live, "key", "saved"), 0);
+	ck_assert_int_eq(tfsm_set(&live, "key", "late"), 0);
 	stage("");
-	ck_assert_int_eq(run(CMD_RESTORE_BEGIN, ID, ""), 0);
-	ck_assert_int_eq(run(CMD_RESTORE_BEGIN, ID + 2, ""), TALLY_EEXIST);
-	ck_assert_int_eq(run(CMD_RESTORE_DISCARD, ID + 2, ""), TALLY_ESTALE);
-	discard();
-	ck_assert_int_eq(run(CMD_RESTORE_BEGIN, ID + 2, ""), 0);
-	ck_assert_int_eq(run(CMD_RESTORE_STAGE, ID, ""), TALLY_ESTALE);
-	ck_assert_int_eq(run(CMD_RESTORE_COMMIT, ID, ""), TALLY_ESTALE);
-	ck_assert_int_eq(run(CMD_RESTORE_COMMIT, ID + 2, ""), 0);
-	ck_assert(tfsm_has(&live, "key", "value"));
+	commit.version = tfsm_state(&live).revision - 1;
+	ck_assert_int_eq(tfsm_run(&live, &commit), TALLY_ECOMPARE);
+	ck_assert(tfsm_has(&live, "key", "late"));
+	commit.version++;
+	ck_assert_int_eq(tfsm_run(&live, &commit), 0);
+	ck_assert(tfsm_has(&live, "key", "old"));
 }
 END_TEST
 
-START_TEST(an_invalid_item_refuses_its_whole_command)
+START_TEST(a_restore_replaces_the_parts_of_another)
 {
-	static const char *const bad[][2] = {
-	    {"other", ""}, {"a//b", ""}, {"a/b", "not an entry"}};
-	const struct tally_bytes none = {0};
+	struct cmd first;
 
+	ck_assert_int_eq(tfsm_set(&point, "key", "old"), 0);
+	stage("");
+	first = commit;
+	stage("");
+	ck_assert_int_eq(tfsm_run(&live, &first), TALLY_ECOMPARE);
+	ck_assert_uint_eq(tfsm_state(&live).entries, 0);
+	ck_assert_int_eq(tfsm_run(&live, &commit), 0);
+	ck_assert(tfsm_has(&live, "key", "old"));
+}
+END_TEST
+
+START_TEST(an_item_outside_the_scope_refuses_the_commit)
+{
 	ck_assert_int_eq(tfsm_set(&live, "a/key", "value"), 0);
-	ck_assert_int_eq(run(CMD_RESTORE_BEGIN, ID, "a"), 0);
-	for (size_t i = 0; i < sizeof(bad) / sizeof(*bad); i++) {
-		tally_buf_reset(&items);
-		stage_item_put(&items, tally_bytes_str("a/key"), none);
-		stage_item_put(&items, tally_bytes_str(bad[i][0]),
-		    tally_bytes_str(bad[i][1]));
-		ck_assert_int_eq(run(CMD_RESTORE_STAGE, ID, ""), TALLY_EINVAL);
-		items.len--;
-		ck_assert_int_eq(run(CMD_RESTORE_STAGE, ID, ""), TALLY_EINVAL);
-	}
-	ck_assert_int_eq(run(CMD_RESTORE_COMMIT, ID, ""), 0);
+	ck_assert_int_eq(tfsm_set(&live, "other", "value"), 0);
+	stage("a");
+	tally_buf_reset(&items);
+	stage_item_put(&items, tally_bytes_str("other"), tally_bytes(NULL, 0));
+	ck_assert_int_eq(send_part("default"), 0);
+	ck_assert_int_eq(tfsm_run(&live, &commit), TALLY_EINVAL);
 	ck_assert(tfsm_has(&live, "a/key", "value"));
+}
+END_TEST
+
+START_TEST(a_tenant_that_was_deleted_refuses_the_commit)
+{
+	struct cmd delete = tfsm_op(CMD_TENANT_DELETE, "");
+
+	delete.tenant = tfsm_tenant(&live, "shop");
+	delete.tenant_delete.created = tfsm_state(&live).revision;
+	delete.tenant_delete.max_records = 1000;
+	ck_assert_int_eq(tfsm_set(&point, "key", "old"), 0);
+	stage("");
+	ck_assert_int_eq(send_part("shop"), 0);
+	ck_assert_int_eq(tfsm_run(&live, &delete), 0);
+	ck_assert_int_eq(tfsm_run(&live, &commit), TALLY_ESTALE);
+	ck_assert_uint_eq(tfsm_state(&live).entries, 0);
+}
+END_TEST
+
+START_TEST(a_directory_that_was_implicit_only_loses_its_record)
+{
+	ck_assert_int_eq(tfsm_do(&live, CMD_MKDIR, "used"), 0);
+	ck_assert_int_eq(tfsm_set(&point, "used/a", "1"), 0);
+	stage("");
+	ck_assert_int_eq(tfsm_run(&live, &commit), 0);
+	ck_assert(tfsm_has(&live, "used/a", "1"));
+	ck_assert_uint_eq(tfsm_state(&live).entries, 1);
 }
 END_TEST
 
@@ -291,7 +313,7 @@ START_TEST(a_file_above_the_prefix_refuses_the_commit)
 	ck_assert_int_eq(tfsm_set(&point, "a/key", "value"), 0);
 	ck_assert_int_eq(tfsm_set(&live, "a", "file"), 0);
 	stage("a/key");
-	ck_assert_int_eq(run(CMD_RESTORE_COMMIT, ID, ""), TALLY_ECOMPARE);
+	ck_assert_int_eq(tfsm_run(&live, &commit), TALLY_ECOMPARE);
 	ck_assert(tfsm_has(&live, "a", "file"));
 }
 END_TEST
@@ -302,44 +324,40 @@ START_TEST(an_implicit_directory_above_the_prefix_is_no_difference)
 	ck_assert_int_eq(tfsm_set(&point, "a/key", "old"), 0);
 	ck_assert_int_eq(tfsm_set(&live, "a/key", "new"), 0);
 	stage("a/key");
-	ck_assert_int_eq(run(CMD_RESTORE_COMMIT, ID, ""), 0);
+	ck_assert_int_eq(tfsm_run(&live, &commit), 0);
 	ck_assert_str_eq(tfsm_changes(&live, 1), "set a/key;");
-	ck_assert_uint_eq(differences, 1);
 }
 END_TEST
 
-START_TEST(the_header_has_a_fixed_encoding)
+START_TEST(the_key_of_a_part_has_a_fixed_encoding)
 {
-	static const char golden[] = "\1\0\0\0\2\0\0\0\3\0\0\0\0\0\0\0"
-				     "\4\0\0\0\0\0\0\0\5\0\0\0\0\0\0\0a/";
-	const struct tally_bytes bytes =
-	    tally_bytes(golden, sizeof(golden) - 1);
-	struct stage_header h;
+	static const uint8_t golden[] = {0x81, [8] = 2, [12] = 3, 1, 't'};
+	const struct tally_bytes bytes = {golden, sizeof(golden)};
+	uint8_t key[STAGE_KEY_MAX];
+	struct stage_part p;
 
-	ck_assert_int_eq(stage_header_decode(bytes, &h), 0);
-	ck_assert(h.tenant == 2 && h.id == 3 && h.node_id == 4 &&
-		  h.begun_ns == 5 && h.prefix_len == 2);
-	stage_header_encode(&h, &items);
-	ck_assert(tally_bytes_eq(tally_buf_bytes(&items), bytes));
+	ck_assert_int_eq(stage_part_decode(bytes, &p), 0);
+	ck_assert(p.id == 2 && p.number == 3 && p.space == TALLY_SPACE_KEYS);
+	ck_assert(tally_bytes_eq(stage_part_key(key, &p), bytes));
 	ck_assert_int_eq(
-	    stage_header_decode(tally_bytes(golden, 31), &h), TALLY_ECORRUPT);
-	items.p[0]++;
-	ck_assert_int_eq(
-	    stage_header_decode(tally_buf_bytes(&items), &h), TALLY_EVERSION);
+	    stage_part_decode(tally_bytes(golden, 14), &p), TALLY_ECORRUPT);
 }
 END_TEST
 
 int main(void)
 {
 	const TTest *const tests[] = {
-	    concurrent_writes_do_not_survive_the_commit,
+	    a_commit_never_mixes_in_a_concurrent_write,
 	    staged_records_are_invisible_until_the_commit,
 	    without_history_a_commit_overwrites_only_saved_writes,
-	    a_discarded_restore_cannot_commit,
-	    an_invalid_item_refuses_its_whole_command,
+	    only_a_write_in_the_scope_refuses_the_commit,
+	    a_restore_replaces_the_parts_of_another,
+	    an_item_outside_the_scope_refuses_the_commit,
+	    a_tenant_that_was_deleted_refuses_the_commit,
+	    a_directory_that_was_implicit_only_loses_its_record,
 	    a_file_above_the_prefix_refuses_the_commit,
 	    an_implicit_directory_above_the_prefix_is_no_difference,
-	    the_header_has_a_fixed_encoding};
+	    the_key_of_a_part_has_a_fixed_encoding};
 
 	return RUN_TESTS_WITHIN("fsm_restore", on_open, on_close, tests);
 }

@@ -241,29 +241,6 @@ START_TEST(a_deletion_removes_only_the_tenants_keys_and_their_aliases)
 }
 END_TEST
 
-START_TEST(a_restore_and_a_deletion_exclude_each_other)
-{
-	struct cmd begin = op_of("", CMD_RESTORE_BEGIN, "");
-	struct cmd discard = op_of("", CMD_RESTORE_DISCARD, "");
-	struct cmd delete = op_of("shop", CMD_TENANT_DELETE, "");
-
-	fill("shop");
-	begin.session = discard.session = 7;
-	delete.tenant_delete.created = 1;
-	delete.tenant_delete.max_records = 1;
-	ck_assert_int_eq(tfsm_run(&f, &begin), 0);
-	ck_assert_int_eq(tfsm_run(&f, &delete), TALLY_EEXIST);
-	ck_assert_int_eq(tfsm_run(&f, &discard), 0);
-	begin.tenant = delete.tenant;
-	ck_assert_int_eq(tfsm_run(&f, &begin), 0);
-	ck_assert_int_eq(tfsm_run(&f, &delete), TALLY_EEXIST);
-	ck_assert_int_eq(tfsm_run(&f, &discard), 0);
-	ck_assert(delete_one("shop", 1));
-	begin.tenant.len = 0;
-	ck_assert_int_eq(tfsm_run(&f, &begin), TALLY_ENOTENANT);
-}
-END_TEST
-
 START_TEST(a_deletion_removes_loose_chunks_and_saved_results)
 {
 	struct cmd delete = op_of("shop", CMD_TENANT_DELETE, "");
@@ -288,7 +265,6 @@ int main(void)
 	    ids_are_limited_and_reused,
 	    clearing_removes_a_directory_after_its_contents,
 	    a_deletion_removes_only_the_tenants_keys_and_their_aliases,
-	    a_restore_and_a_deletion_exclude_each_other,
 	    a_deletion_removes_loose_chunks_and_saved_results};
 
 	return RUN_TESTS_WITHIN("fsm_tenant", on_open, on_close, tests);

@@ -121,11 +121,14 @@ END_TEST
 
 START_TEST(a_restore_leaves_the_parts_alone)
 {
+	struct cmd restore = tfsm_op(CMD_TREE_STAGE, "");
+
 	add_file("t/a");
 	ck_assert_int_eq(run(CMD_TREE_STAGE, ID, 0), 0);
-	ck_assert_int_eq(run(CMD_RESTORE_BEGIN, ID, 0), 0);
-	ck_assert_int_eq(run(CMD_RESTORE_COMMIT, ID, 0), 0);
-	ck_assert_int_eq(run(CMD_RESTORE_DISCARD, ID, 0), 0);
+	restore.number = STAGE_FOR_RESTORE;
+	restore.session = ID + 2;
+	ck_assert_int_eq(tfsm_run(&f, &restore), 0);
+	ck_assert_int_eq(run(CMD_TREE_COMMIT, ID + 2, 1), UNDO_UNSTAGED);
 	ck_assert_int_eq(run(CMD_TREE_COMMIT, ID, 1), 0);
 	ck_assert(tfsm_has(&f, "t/a", "new"));
 }

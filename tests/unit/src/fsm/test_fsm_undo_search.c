@@ -618,22 +618,27 @@ static struct tally_bytes items_for(
 
 static void restore_from_backup(struct cmd op, const struct state *goal)
 {
+	uint8_t digest[STAGE_DIGEST_LEN];
+
 	op.session = 1;
-	op.type = CMD_RESTORE_BEGIN;
-	RUN_MUST(!run(op));
-	for (int i = 0; i < 2; i++) {
+	op.size = 0;
+	for (; op.size < 2; op.size++) {
 		struct cmd stage = op;
 
-		stage.type = CMD_RESTORE_STAGE;
-		stage.space = i ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
+		stage.space = op.size ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
 		stage.value = items_for(&stage, goal);
+		stage.type = CMD_TREE_STAGE;
+		stage.number = STAGE_FOR_RESTORE;
 		RUN_MUST(!run(stage));
 	}
-	random_change();
+	RUN_MUST(!undo_scope_digest(t, &op, f.now_ns / NS_PER_MS, digest));
+	if (pick(2))
+		random_change();
 	op.type = CMD_RESTORE_COMMIT;
+	op.old = tally_bytes(digest, sizeof(digest));
 	if (commit(op) && is_complete())
 		must_be(goal, op.key, true);
-	op.type = CMD_RESTORE_DISCARD;
+	op.type = CMD_TREE_DISCARD;
 	RUN_MUST(!run(op));
 }
 

@@ -125,17 +125,15 @@ END_TEST
 
 START_TEST(a_delta_after_a_restore_compares_only_what_has_changed)
 {
-	struct cmd op = tfsm_op(CMD_RESTORE_BEGIN, "");
+	struct cmd op = tfsm_op(CMD_RESTORE, "");
 
 	add_files("1");
 	fix_set(one, "dir/a", "1");
 	fix_backup(one);
-	op.session = 7;
-	OK(tfsm_run(&one->f, &op));
+	op.revision = tfsm_state(&one->f).revision;
 	assert_hinted(tfsm_op_value(CMD_SET, "files/0001", "2"));
 	assert_hinted(tfsm_op_value(CMD_SET, "files/new", "2"));
 	assert_hinted(tfsm_op(CMD_DELETE, "dir/a"));
-	op.type = CMD_RESTORE_COMMIT;
 	assert_hinted(op);
 	ck_assert(tfsm_has(&one->f, "dir/a", "1"));
 }

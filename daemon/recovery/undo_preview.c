@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Plans a revert or restore on a read transaction, and reports the outcome. */
+#include <config.h>
+
+#include "daemon/recovery/undo_preview.h"
+
+#include "daemon/util/cluster_clock.h"
+#include "repo/restore/diff.h"
+
+void undo_preview_init(
+    struct undo_preview *v, const struct cmd *cmd, bool is_dry_run)
+{
+	*v = (struct undo_preview){.cmd = cmd, .is_dry_run = is_dry_run};
+	undo_list_init(&v->changes);
+	undo_list_init(&v->conflicts);
+	undo_list_init(&v->gaps);
+	v->gaps.json.limit = SIZE_MAX;
+}
+
+void undo_preview_fini(struct undo_preview *v)
+{
+	tally_buf_fini(&v->changes.json);
+	tally_buf_fini(&v->conflicts.json);
+	tally_buf_fini(&v->gaps.json);
+}
+
+int undo_preview_name(struct undo_preview *v, struct store_txn *t, uint32_t id)
+{
+	if (v->cmd->tenant.len)
+		v->name = v->cmd->tenant;
+	if (v->cmd->tenant.len || id == v->named)
+		return 0;
+	v->named = id;
+	return id >= DIFF_NEW_TENANT
+		   ? query_tenant_name(v->point, id - DIFF_NEW_TENANT, &v->name)
+		   : query_tenant_name(t, id, &v->name);
+}
+
+static int list_items(
+    struct undo_preview *v, struct store_txn *t, const struct undo_plan *p)
+{
+	int err = 0;
+
+	for (size_t n = 0; !err && n < p->count; n++) {
+		const struct undo_item *i = &p->items[n];
+
+		if ((i->conflict || (i->action && v->is_dry_run)) &&
+		    !(err = undo_preview_name(v, t, undo_tenant(i))))
+			undo_list_add(i->conflict ? &v->conflicts : &v->changes,
+			    v->name, i);
+	}
+	return err;
+}
+
+static int list_gaps(
+    struct undo_preview *v, struct store_txn *t, const struct undo_plan *p)
+{
+	struct tally_reader in = tally_reader(p->gaps.p, p->gaps.len);
+	struct history_gap gap;
+	int err = 0;
+
+	while (in.left &&
+	       !(err = undo_preview_name(v, t, get_be32(rd_bytes(&in, 4).p))) &&
+	       history_gap_take(&in, &gap)) {
+		json_object(&v->gaps.writer, NULL);
+		json_text(&v->gaps.writer, "tenant", v->name);
+		json_bytes(&v->gaps.writer, "key", gap.path);
+		json_end(&v->gaps.writer);
+	}
+	return err ? err : v->gaps.json.err;
+}
+
+/* Predict the refusal that the leader decides, rather than the plan. */
+static void check_space(struct undo_preview *v, struct host *h,
+    struct store_txn *t, const struct undo_plan *p)
+{
+	const uint64_t max = h->opts.conf->max_store_bytes;
+
+	v->needs_space = p->effect.grows > 0;
+	if (v->is_dry_run && v->needs_space && !v->summary.n[UNDO_F_PROBLEM] &&
+	    store_state(t)->bytes + p->effect.grows > max) {
+		v->summary.n[UNDO_F_PROBLEM] = UNDO_STORE_FULL;
+		v->summary.n[UNDO_F_LIMIT] = max;
+	}
+}
+
+int undo_preview_make(struct undo_preview *v, struct host *h,
+    struct store_txn *t, struct undo_plan *out)
+{
+	struct history_window w;
+	int err = history_window(t, 0, &w);
+
+	*out = (struct undo_plan){0};
+	if (err)
+		return err;
+	/* The recorded limit of the disks may be outdated, so it must not keep
+	 * the command from being proposed. */
+	err = undo_plan_make(t, v->cmd, cluster_clock_ns() / NS_PER_MS,
+	    v->is_dry_run && w.state.disk_bytes ? w.state.disk_bytes
+						: UINT64_MAX,
+	    out);
+	v->summary = out->summary;
+	check_space(v, h, t, out);
+	if (!err)
+		err = list_items(v, t, out);
+	return err ? err : list_gaps(v, t, out);
+}
+
+void undo_preview_put(struct undo_preview *v, uint64_t revision,
+    const char *saved, const char *refusal, struct json_writer *out)
+{
+	json_bool(out, "dry_run", v->is_dry_run);
+	undo_put_result(v->cmd, &v->summary, revision, saved, out);
+	json_bool(out, "truncated",
+	    v->changes.is_truncated || v->conflicts.is_truncated);
+	if (v->is_dry_run)
+		undo_list_put(&v->changes, "changes", out);
+	if (v->is_dry_run || v->summary.n[UNDO_F_CONFLICTS])
+		undo_list_put(&v->conflicts, "conflicts", out);
+	undo_list_put(&v->gaps, "gaps", out);
+	if (v->summary.n[UNDO_F_PROBLEM])
+		json_str(out, "refusal", refusal);
+}
