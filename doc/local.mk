@@ -19,6 +19,7 @@ EXTRA_DIST += \
 	%D%/RECOVERY.md \
 	%D%/S3.md \
 	%D%/SCALING.md \
+	%D%/SCRIPTING.md \
 	%D%/SECURITY.md \
 	%D%/SEMANTICS.md \
 	%D%/TUTORIAL.md \

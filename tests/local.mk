@@ -12,6 +12,7 @@ dist_check_SCRIPTS += \
 	tests/guides/quickstart.sh \
 	tests/guides/readme.sh \
 	tests/guides/scaling.sh \
+	tests/guides/scripting.sh \
 	tests/guides/tutorial.sh \
 	tests/integ/accounts.sh \
 	tests/integ/test_api.py \

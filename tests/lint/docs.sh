@@ -69,7 +69,7 @@ check_blocks() {
 
 # Every command and option, in the text and in the blocks, is in tally(1).
 check_commands() {
-	local guides=(README doc/{TUTORIAL,CONCEPTS}.md "${how_to[@]}") manual first second option
+	local guides=(README doc/{TUTORIAL,SCRIPTING,CONCEPTS}.md "${how_to[@]}") manual first second option
 	manual=$(sed -n 's/\\-/-/g; s/^\.CMD "\([^"]*\)".*/\1/p' doc/man/tally.1)
 	while read -r first second; do
 		grep -qxE "$first( $second)?" <<<"$manual" ||
