@@ -15,6 +15,7 @@
 #include "fs/fuse/ops_priv.h"
 
 #include <errno.h>
+#include <linux/fuse.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <sys/param.h>
@@ -69,11 +70,23 @@ static void describe(
 	fi->fh = supervisor_number(h);
 	fi->direct_io = !h->uses_pages;
 	fi->keep_cache = h->uses_pages && h->keeps_pages;
-	fi->nonseekable = h->is_stream;
 	/* Any close by a process releases its fcntl locks on the file. */
 	fi->noflush = !handle_is_writable(h) &&
 		      !locks_has_posix(o->fs->locks, h->inode->ino);
 	h->is_published = true;
+}
+
+/* A stream has no file position, which would soon exceed the file's size and
+ * end sendfile(2) early. libfuse cannot set FOPEN_STREAM. */
+static int reply_open(
+    fuse_req_t req, const struct handle *h, const struct fuse_file_info *fi)
+{
+	const struct fuse_open_out stream = {
+	    .fh = fi->fh, .open_flags = FOPEN_DIRECT_IO | FOPEN_STREAM};
+
+	return h->is_stream
+		   ? fuse_reply_buf(req, (const char *)&stream, sizeof(stream))
+		   : fuse_reply_open(req, fi);
 }
 
 /* The caller was interrupted and will never have the descriptor. */
@@ -125,7 +138,7 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 	describe(&o, rq.handle, fi);
 	if (rq.handle->inode->kind == TALLY_KIND_DIR)
 		fi->direct_io = false;
-	if (fuse_reply_open(req, fi) == -ENOENT)
+	if (reply_open(req, rq.handle, fi) == -ENOENT)
 		abandon(&o, rq.handle);
 	ops_end(&o);
 }
@@ -312,6 +325,13 @@ static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 	int err;
 
 	(void)id;
+	/* Only a read that fills the page cache, as for sendfile(2), has no
+	 * owner. It would consume data that is meant for one descriptor. After
+	 * EINVAL, programs such as busybox cat fall back to read(2). */
+	if ((h->is_stream || h->ops->wait) && !fi->lock_owner) {
+		ops_done(&o, NULL, NULL, TALLY_EINVAL);
+		return;
+	}
 	if (h->ops->wait) {
 		wait_for_data(req, h, size);
 		ops_end(&o);

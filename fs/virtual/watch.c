@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/param.h>
 
 #include "base/json_writer.h"
 #include "base/mem.h"
@@ -133,21 +134,20 @@ static void wake_poller(struct watch *w)
 	w->wake = NULL;
 }
 
-/* Complete waiting reads, with whole lines if one fits. */
+/* Complete waiting reads, with at most one line each: bash and head(1) would
+ * seek back over further lines, and so lose them. */
 static void deliver(struct watch *w)
 {
 	while (is_ready(w) && !list_empty(&w->readers)) {
 		struct watch_reader *r =
 		    list_of(list_pop(&w->readers), struct watch_reader, link);
 		struct tally_bytes data = tally_buf_bytes(&w->unread);
+		const uint8_t *end =
+		    data.len ? memchr(data.p, '\n', data.len) : NULL;
 
-		if (data.len > r->waiter.size) {
-			const uint8_t *end =
-			    memrchr(data.p, '\n', r->waiter.size);
-
-			data.len =
-			    end ? (size_t)(end - data.p) + 1 : r->waiter.size;
-		}
+		if (end)
+			data.len = (size_t)(end - data.p) + 1;
+		data.len = MIN(data.len, r->waiter.size);
 		r->waiter.reply(0, data, r->waiter.arg);
 		tally_buf_drop(&w->unread, data.len);
 		(void)pthread_cond_broadcast(&w->ws->wake);
@@ -487,7 +487,17 @@ static int watch_open(struct fs *fs, struct caller *c, struct handle *h)
 	return watch_start(fs, c, h, revision);
 }
 
+/* With a size of 0, sendfile(2) would report the end of the file. */
+static int watch_getattr(
+    struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
+{
+	int err = virtual_getattr(fs, c, n, out);
+
+	out->st.st_size = 1;
+	return err;
+}
+
 const struct inode_ops watch_ops = {
-    .getattr = virtual_getattr,
+    .getattr = watch_getattr,
     .open = watch_open,
 };

@@ -2,8 +2,7 @@
  *
  * watch/PREFIX streams the changes to keys that start with PREFIX, as JSON
  * lines, from the time it is opened. In the name, %2F stands for "/" and %25
- * for
- * "%", and a final "*" is ignored.
+ * for "%", and a final "*" is ignored.
  *
  * Each open file has a thread that watches as the user who opened it, and that
  * resumes after a failover. A blocked read does not occupy a FUSE worker. All

@@ -131,3 +131,13 @@ def test_no_line_runs_after_a_failed_first_one(here):
 
 def test_syntax_error_has_a_response(here):
     assert bump(here, "one two three\n")[1][-1]["code"] == "TALLY_EINVAL"
+
+
+# busybox cat tries sendfile(2), which reads through the page cache at the file position.
+@pytest.mark.parametrize("padding", [0, 3000])
+def test_busybox_cat_reads_each_response_whole(here, padding):
+    require("busybox")
+    script = 'exec 3<>"$0"; for n in 1 2; do echo "$1" >&3; busybox cat <&3; done'
+    key = f"sendfile{padding}"
+    result = run("sh", "-ec", script, f"{here}/ctl/bump", key + " " * padding)
+    assert [json.loads(line)["data"] for line in result.out.splitlines()] == ["1", "2"]

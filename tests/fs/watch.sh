@@ -53,6 +53,23 @@ forget "$reader"
 app.d/y" ] || fail "watch/*: $(cat "$work/all")"
 wait_for has_lines "$work/y" 2
 
+# --- bash reads ahead and seeks back, which must not lose the lines that wait
+exec 3<"$w/burst"
+for n in 1 2 3; do echo $n >"$k/burst$n"; done
+watch burst "$work/burst" head -n 1
+echo 4 >"$k/burst4"
+wait "$reader"
+forget "$reader"
+for n in 1 2 3 4; do
+	read -r line <&3
+	expect_equal "$(jq -r .key <<<"$line")" "burst$n"
+	echo >"$k/burst.more"
+done
+exec 3<&-
+
+# --- sendfile(2), which busybox cat tries first, is refused instead of ending
+expect_errno EINVAL python3 -c 'import os; os.sendfile(1, 0, None, 4096)' <"$w/app"
+
 # --- watches are not listed, so tree walks do not block on them
 [ -z "$(ls -A "$w")" ] || fail "watch/ lists $(ls -A "$w")"
 refusal=EPERM
