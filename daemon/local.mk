@@ -70,7 +70,6 @@ libdaemon_a_SOURCES = \
 	daemon/blob/references.c \
 	daemon/blob/replication.c \
 	daemon/blob/scrub.c \
-	daemon/blob/space.c \
 	daemon/cluster/admission.c \
 	daemon/cluster/admission_policy.c \
 	daemon/cluster/admission_policy.h \

@@ -41,7 +41,6 @@
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
 #include "daemon/util/data_dir.h"
-#include "daemon/util/disk_space.h"
 #include "daemon/util/disk_watch.h"
 #include "daemon/util/fd_limit.h"
 #include "daemon/util/node_id.h"
@@ -148,9 +147,7 @@ static int main_apply(struct daemon *d, struct tally_errmsg *msg)
 	    .on_results = host_on_results,
 	    .on_visible = host_on_progress,
 	    .arg = d->host,
-	    .reserve = d->reserve,
-	    .low_free_bytes =
-		d->conf.min_free_bytes + 2 * (uint64_t)DISK_SPACE_LOG_BYTES};
+	    .reserve = d->reserve};
 	int err = apply_new(&ao, &d->apply);
 
 	return err ? tally_fail(
@@ -199,7 +196,6 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 	    .snapshot_log_bytes = d->conf.raft.snapshot_log_bytes,
 	    .pinned_log_bytes = d->conf.raft.pinned_log_bytes,
 	    .min_free_bytes = d->conf.min_free_bytes,
-	    .blob_free_bytes = MAIN_BLOBS_FREE * d->conf.min_free_bytes,
 	    .map_bytes = store_map_bytes(d->store),
 	    .max_store_bytes = d->conf.max_store_bytes,
 	    .max_cache_bytes = d->conf.cache.max_bytes,
@@ -450,7 +446,6 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	    /* Refuse blobs before other writes: deleted chunks are freed
 	     * late. */
 	    .min_free_bytes = MAIN_BLOBS_FREE * d->conf.min_free_bytes,
-	    .store_free_bytes = d->conf.min_free_bytes + DISK_SPACE_LOG_BYTES,
 	    .grace_s = d->conf.blobs.grace_s,
 	    .scrub_s = d->conf.blobs.scrub_s,
 	    .on_accepted = host_on_job_accepted,

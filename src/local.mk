@@ -233,7 +233,6 @@ libcore_a_SOURCES = \
 	src/store/store_lineage.c \
 	src/store/store_load.c \
 	src/store/store_priv.h \
-	src/store/store_punch.c \
 	src/store/store_record.c \
 	src/store/store_revision_jump.c \
 	src/store/store_salvage.c \

@@ -93,7 +93,6 @@ struct apply_opts {
 	void (*on_visible)(void *arg);
 	void *arg;
 	struct reserve *reserve; /* released when the disk is full */
-	uint64_t low_free_bytes; /* below it, holes are not left filled */
 };
 
 /* Start the apply thread at the store's applied index. */

@@ -111,7 +111,6 @@ struct apply {
 	_Atomic bool must_notify; /* see apply_notify_next */
 	_Atomic uint64_t live_bytes;
 	_Atomic uint64_t reusable_bytes;
-	uint64_t hole_bytes; /* of the store; apply thread only */
 	_Atomic uint64_t entries;
 	_Atomic int64_t next_expiry_ms;
 	_Atomic uint64_t cache_bytes;

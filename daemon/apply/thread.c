@@ -41,7 +41,6 @@ enum {
 	APPLY_PAGE_BYTES = 4096,
 	/* An entry with a larger budget begins a new group. */
 	APPLY_LARGE_BYTES = 32 << 20,
-	APPLY_PUNCH_BYTES = 2 << 20, /* smaller amounts are ignored */
 };
 
 static _Noreturn void apply_die(struct apply *a, int err)
@@ -286,17 +285,6 @@ static void apply_pause(struct apply *a)
 	pthread_mutex_unlock(&a->lock);
 }
 
-/* Return true if free pages must be returned to the file system. Once the store
- * has holes, LMDB fills those first, and would exhaust the disk while the pages
- * that it frees meanwhile lie unused. */
-static bool apply_must_punch(struct apply *a)
-{
-	return atomic_load(&a->reusable_bytes) >= APPLY_PUNCH_BYTES &&
-	       a->hole_bytes >= APPLY_PUNCH_BYTES &&
-	       tally_file_free_bytes(a->opts.store_path) <
-		   a->opts.low_free_bytes;
-}
-
 /* Execute the group again in a new transaction, up to the last entry that has
  * succeeded before. On TALLY_EFULL, no transaction remains open. */
 static int apply_rebuild(struct apply *a)
@@ -304,10 +292,6 @@ static int apply_rebuild(struct apply *a)
 	metrics_add(METRIC_FSM_REDO, 1);
 	store_abort(a->txn);
 	a->txn = NULL;
-	/* A failed commit may have filled holes, too. */
-	if (atomic_load(&a->stalled) && a->hole_bytes >= APPLY_PUNCH_BYTES &&
-	    store_punch_all(a->opts.store) == TALLY_EIO)
-		apply_die(a, TALLY_EIO);
 	apply_begin(a);
 	list_each(n, &a->group)
 	{
@@ -400,10 +384,8 @@ static int apply_read_stats(
 static void apply_publish(struct apply *a, const struct apply_stats *n)
 {
 	const struct store_state *st = &n->st;
-	uint64_t used = store_used_bytes(a->opts.store);
+	const uint64_t used = store_used_bytes(a->opts.store);
 
-	a->hole_bytes = store_hole_bytes(a->opts.store);
-	used -= a->hole_bytes;
 	atomic_store(&a->live_bytes, n->live);
 	atomic_store(&a->reusable_bytes, used > n->live ? used - n->live : 0);
 	atomic_store(&a->store_bytes, st->bytes);
@@ -509,8 +491,6 @@ static void apply_commit(struct apply *a)
 	a->group_ops = 0;
 	apply_plan_bulk(a, start);
 	apply_free_group(a);
-	if (apply_must_punch(a) && store_punch_step(a->opts.store) == TALLY_EIO)
-		apply_die(a, TALLY_EIO);
 	apply_publish(a, &stats);
 	a->opts.on_visible(a->opts.arg);
 }

@@ -93,12 +93,6 @@ int blob_put_local(
 {
 	int err = chunk_put_shared(b->chunks, hash, data);
 
-	/* Other workers may take the space first. */
-	for (unsigned i = 0;
-	     err == TALLY_EFULL && i < 2 * BLOB_WORKERS &&
-	     blob_make_space(b, b->opts.min_free_bytes + data.len);
-	     i++)
-		err = chunk_put_shared(b->chunks, hash, data);
 	if (!err)
 		census_mark(b->census, hash, CENSUS_STORED);
 	return err;
@@ -352,7 +346,6 @@ int blob_start(
 	(void)pthread_mutex_init(&b->fetching, NULL);
 	(void)pthread_mutex_init(&b->marking, NULL);
 	(void)pthread_mutex_init(&b->collecting, NULL);
-	(void)pthread_mutex_init(&b->space.lock, NULL);
 	tally_cond_init(&b->replied);
 	blob_pools(b);
 	b->census = census_new(b);
@@ -400,7 +393,6 @@ void blob_free(struct blob *b)
 	(void)pthread_mutex_destroy(&b->fetching);
 	(void)pthread_mutex_destroy(&b->marking);
 	(void)pthread_mutex_destroy(&b->collecting);
-	(void)pthread_mutex_destroy(&b->space.lock);
 	(void)pthread_mutex_destroy(&b->lock);
 	free(b);
 }

@@ -56,9 +56,8 @@ struct blob_opts {
 	uint64_t cache_bytes;     /* for chunks from the bucket */
 	const char *scrub_cursor; /* file; must outlive the service */
 	uint64_t min_free_bytes;
-	uint64_t store_free_bytes; /* at which the store accepts writes */
-	unsigned grace_s;          /* retention of unreferenced chunks */
-	unsigned scrub_s;          /* duration of a scrub pass; 0 = never */
+	unsigned grace_s; /* retention of unreferenced chunks */
+	unsigned scrub_s; /* duration of a scrub pass; 0 = never */
 	/* As in job_pool_opts, for the jobs of blob_submit. */
 	void (*on_accepted)(void *arg);
 	void (*on_finished)(struct job *j, void *arg);

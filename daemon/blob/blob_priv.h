@@ -17,17 +17,6 @@
 /* The pools after those of enum blob_kind. */
 enum { BLOB_PEERS = BLOB_READS + 1, BLOB_SURVEYS, BLOB_POOLS };
 
-/* See space.c. */
-struct blob_space {
-	pthread_mutex_t lock;
-	/* At the last collection. */
-	uint64_t removed;      /* of struct history_state */
-	uint64_t spared_bytes; /* of struct chunk_stats */
-	tally_msec collect_ms;
-
-	unsigned full_ticks; /* maintenance thread only */
-};
-
 struct blob {
 	struct blob_opts opts;
 	struct chunks *chunks;
@@ -41,7 +30,6 @@ struct blob {
 	bool is_started; /* the threads are running */
 	pthread_t maintenance, census_thread;
 	pthread_mutex_t marking; /* one blob_collect at a time */
-	struct blob_space space;
 	pthread_mutex_t collecting;
 	pthread_mutex_t
 	    fetching;          /* one fetch at a time, to fit the peer queue */
@@ -107,18 +95,6 @@ int blob_rebuild(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 /* --- maintenance.c */
 
 void *blob_maintenance_main(void *blob);
-/* Return false if the cluster may have lost writes that refer to chunks. */
-bool blob_may_collect(struct blob *b);
-
-/* --- space.c */
-
-/* Release the store's free pages and trim the history until want bytes are free
- * for chunks. Returns false if that is not possible. Blocks for up to several
- * seconds. */
-bool blob_make_space(struct blob *b, uint64_t want);
-/* Do so for the store while its disk is full. Call once per second. */
-void blob_space_tick(struct blob *b);
-
 /* --- references.c */
 
 /* Sort a list of hashes and remove duplicates; search such a list. */

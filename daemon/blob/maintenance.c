@@ -83,8 +83,7 @@ static void fetch_missing(struct maintenance *k, uint8_t *hashes, size_t n)
 		err = 0;
 		if (census_has(b->census, hash))
 			census_mark(b->census, hash, CENSUS_STORED);
-		else if (!chunk_has_space(b->chunks, 1) && /* it may be short */
-			 !blob_make_space(b, b->opts.min_free_bytes + 1))
+		else if (!chunk_has_space(b->chunks, 1)) /* it may be short */
 			err = TALLY_EFULL;
 		else
 			err = blob_fetch(b, hash, k->buf, &len);
@@ -135,7 +134,7 @@ static void check_missing(struct maintenance *k)
 /* --- garbage collection */
 
 /* A chunk's grace period runs while only the history retains it, so that
- * trimming frees the space when it would have been free without a history. */
+ * a purge frees the space when it would have been free without a history. */
 static int maint_sweep(struct blob *b, const struct tally_buf *used,
     const struct tally_buf *current, struct chunk_stats *out)
 {
@@ -204,7 +203,8 @@ static bool has_unheard_voter(struct blob *b)
 }
 
 /* The bucket's collector waits for every member by itself. */
-bool blob_may_collect(struct blob *b)
+/* Return false if the cluster may have lost writes that refer to chunks. */
+static bool blob_may_collect(struct blob *b)
 {
 	return !alarm_get(ALARM_LOST_WRITES, NULL) &&
 	       (b->offload || !has_unheard_voter(b));
@@ -236,7 +236,6 @@ void *blob_maintenance_main(void *blob)
 
 	tally_buf_init(&k.scrub.hashes, BLOB_USED_MAX);
 	while (blob_sleep(k.blob, MAINT_TICK_MS)) {
-		blob_space_tick(k.blob);
 		if (k.blob->offload && !offload_tick(k.blob->offload))
 			continue;
 		if (alarm_get(ALARM_BUCKET_SHARED, NULL) &&

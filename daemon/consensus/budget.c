@@ -118,6 +118,14 @@ uint64_t budget_margin(const struct budget *b)
 	return MAX(MIN(share, BUDGET_MARGIN_MAX), BUDGET_MARGIN_MIN);
 }
 
+uint64_t budget_retains(uint64_t disk_allowance)
+{
+	/* Until the disk is full, any single value is retained. */
+	return disk_allowance
+		   ? MAX(disk_allowance / BUDGET_DISK_FACTOR, CMD_ENTRY_MAX)
+		   : BUDGET_SMALL_BYTES;
+}
+
 /* A transaction reports its need only up to the step that did not fit. Doubling
  * bounds the number of attempts. */
 struct cmd_effect budget_correct(struct cmd_effect was, struct cmd_effect need)
@@ -141,10 +149,11 @@ int budget_explain(const struct proposal *p, struct tally_errmsg *msg)
 		    p->limit_bytes);
 	case WRITE_LIMIT_DISK:
 		return tally_fail(msg, p->err,
-		    "disk full: delete entries, or free disk space if that is "
-		    "refused too; the write would leave the leader or too many "
-		    "voters less than "
-		    "min_free_bytes (%" PRIu64 ")",
+		    "disk full: free disk space, or delete entries and shrink "
+		    "the history with `tally history purge PATH` or `tally "
+		    "history limits --bytes SIZE`; the write would leave the "
+		    "leader or too many voters less than min_free_bytes "
+		    "(%" PRIu64 ")",
 		    p->limit_bytes);
 	case WRITE_LIMIT_COMMAND:
 		return tally_fail(msg, p->err,

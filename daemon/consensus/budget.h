@@ -84,6 +84,10 @@ enum budget_verdict budget_decide_rewrite(
     const struct budget *b, struct cmd_effect e, enum write_limit *out_limit);
 /* Return the margin for the next entry, whose commands b includes. */
 uint64_t budget_margin(const struct budget *b);
+/* Return cmd_budget.retains for disks with this allowance. A removal is never
+ * refused, so this is all that keeps its copies in the history from exhausting
+ * the disk, after which not even a purge could be applied. */
+uint64_t budget_retains(uint64_t disk_allowance);
 /* Return the new estimate of a command that was deferred with need. */
 struct cmd_effect budget_correct(struct cmd_effect was, struct cmd_effect need);
 

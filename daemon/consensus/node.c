@@ -183,9 +183,18 @@ static bool node_sample_disk(
 	return out->log == disk_space_of_files(n->opts.raft_dir);
 }
 
+/* Return the bytes by which the store may grow within its map, part of which is
+ * left for removals. Only the history can come near that, since max_store_bytes
+ * bounds the rest. */
+static uint64_t node_map_free(const struct node *n, uint64_t live_bytes)
+{
+	const uint64_t usable = n->opts.map_bytes - n->opts.map_bytes / 8;
+
+	return usable ? usable - MIN(usable, live_bytes) : UINT64_MAX;
+}
+
 static void node_check_space(struct node *n)
 {
-	const struct history_state history = apply_history(n->opts.apply);
 	struct apply_view v;
 	struct disk_space_now now;
 	uint64_t index = atomic_load(&n->disk_index);
@@ -193,11 +202,7 @@ static void node_check_space(struct node *n)
 	apply_view(n->opts.apply, &v);
 	now.live = v.live_bytes;
 	now.reusable = v.reusable_bytes;
-	now.history = MIN(history.bytes - history.chunk_bytes, now.live);
-	n->history.map_free =
-	    n->opts.map_bytes ? n->opts.map_bytes - MIN(n->opts.map_bytes,
-							now.live - now.history)
-			      : UINT64_MAX;
+	now.map_free = node_map_free(n, v.live_bytes);
 	/* Do not recreate the reserve while the apply thread needs its
 	 * space. */
 	if (node_sample_disk(n, !v.stalled, &now)) {
@@ -217,7 +222,13 @@ static void node_check_space(struct node *n)
 	node_check_store(n, v.executed_store_bytes);
 	metrics_set(METRIC_DISK_FREE_BYTES, now.free);
 	metrics_set(METRIC_DISK_USED_BYTES, disk_space_used(n->opts.raft_dir));
-	if (atomic_load(&n->disk_full))
+	if (!now.map_free)
+		alarm_raise(ALARM_DISK_FULL,
+		    "the store and its history fill their map of %" PRIu64
+		    " bytes; lower `tally history limits`, or raise "
+		    "max_store_bytes and any `ulimit -v`",
+		    n->opts.map_bytes);
+	else if (atomic_load(&n->disk_full))
 		alarm_raise(ALARM_DISK_FULL,
 		    "%s has %" PRIu64
 		    " bytes free; writes that add data are refused",

@@ -47,8 +47,7 @@ struct node_opts {
 	uint64_t snapshot_log_bytes;
 	uint64_t pinned_log_bytes;
 	uint64_t min_free_bytes;
-	uint64_t blob_free_bytes; /* below which blobs are refused */
-	uint64_t map_bytes;       /* of the store; 0 = unlimited */
+	uint64_t map_bytes; /* of the store; 0 = unlimited */
 	uint64_t max_store_bytes;
 	uint64_t max_cache_bytes;
 	const uint8_t *cluster_id;
@@ -99,8 +98,6 @@ void node_stop(struct node *n);
  * p->since_ms marks a retry, which keeps its original deadline and waits for
  * node_retry_now, a tick or a change of the leader. */
 int node_propose(struct node *n, struct proposal *p) TALLY_MUST_CHECK;
-/* Propose op, which adds no data, and discard the outcome. Any thread. */
-void node_propose_detached(struct node *n, const struct cmd *op);
 /* Dispatch the queued retries. Any thread. */
 void node_retry_now(struct node *n);
 

@@ -129,11 +129,9 @@ struct failover {
 
 /* See history_trim.c. */
 struct node_history {
-	int64_t now_ns;          /* from which ages are measured; 0 = unknown */
-	int64_t mono_ns;         /* when that was advanced */
-	uint64_t map_free;       /* bytes of the map that other data leaves */
-	uint64_t peer_allowance; /* of the smallest disk that is not full */
-	_Atomic bool is_busy;    /* a trim has been proposed */
+	int64_t now_ns;       /* from which ages are measured; 0 = unknown */
+	int64_t mono_ns;      /* when that was advanced */
+	_Atomic bool is_busy; /* a trim has been proposed */
 };
 
 struct node {
@@ -271,8 +269,6 @@ void node_retry(struct node *n);
 void node_expire(struct node *n);
 /* Propose to trim the history if that is due. */
 void node_check_history(struct node *n);
-/* Return cmd_budget.history_space. */
-uint64_t node_history_space(const struct node *n);
 void node_time_out(struct node *n);
 void node_refuse_growth(struct node *n);
 /* Remove and return the batch of an entry that this process proposed, or

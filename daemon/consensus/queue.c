@@ -136,11 +136,6 @@ void node_check_quorum(struct node *n)
 		disks[i] = (struct budget_disk){n->disks[i].allowance,
 		    node_written_at(n, n->disks[i].index)};
 	pthread_mutex_unlock(&n->members_lock);
-	n->history.peer_allowance = UINT64_MAX;
-	for (size_t i = 0; i < count; i++)
-		if (disks[i].allowance)
-			n->history.peer_allowance =
-			    MIN(n->history.peer_allowance, disks[i].allowance);
 	n->quorum = budget_quorum(disks, count, atomic_load(&n->voters));
 	atomic_store(&n->is_quorum_spent, !n->quorum.allowance);
 }
@@ -271,10 +266,11 @@ static struct proposal_batch *node_pack(struct node *n, struct list *admitted,
 		b->count++;
 	}
 	cmd_entry_end(out, b->count);
-	cmd_entry_put_budget(
-	    out, &(struct cmd_budget){.writes = r->effect.writes + r->margin,
-		     .max_store_bytes = n->opts.max_store_bytes,
-		     .history_space = node_history_space(n)});
+	cmd_entry_put_budget(out,
+	    &(struct cmd_budget){.writes = r->effect.writes + r->margin,
+		.max_store_bytes = n->opts.max_store_bytes,
+		.retains = budget_retains(MIN(
+		    atomic_load(&n->disk_allowance), n->quorum.allowance))});
 	return b;
 }
 
@@ -738,7 +734,6 @@ static void on_drained(void *arg)
 void node_queue_init(struct node *n)
 {
 	n->quorum = budget_quorum(NULL, 0, 1);
-	n->history.peer_allowance = UINT64_MAX;
 	list_init(&n->inbox);
 	list_init(&n->again);
 	list_init(&n->waiting);

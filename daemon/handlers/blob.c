@@ -90,8 +90,9 @@ static void on_done(struct job *j)
 	if (err == TALLY_EFULL)
 		(void)request_fail(t->request, err,
 		    "the disk for blobs is full (min_free_bytes) on this node "
-		    "or on too many voters; free space there, run "
-		    "`tally compact`, or delete blobs and run `tally gc`");
+		    "or on too many voters; free space there, or delete "
+		    "blobs, release them with `tally history purge PATH` or "
+		    "`tally history limits --bytes SIZE`, and run `tally gc`");
 	else if (err == TALLY_EAGAIN && t->is_local)
 		err = revocation_fail_unconfirmed(t->request);
 	else if (err)

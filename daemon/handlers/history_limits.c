@@ -68,13 +68,12 @@ static int put_totals(struct request *r, const struct history_state *s)
 
 static const char *limited_by(const struct history_window *w)
 {
-	static const char *const causes[] = {
-	    "start", "age", "bytes", "disk", "corruption"};
+	static const char *const causes[] = {"start", "age", "bytes"};
 
 	if (!history_is_on(&w->state))
 		return "off";
 	return causes[w->account.floor > w->state.begin_revision
-			  ? MIN(w->account.cause, HISTORY_BY_CORRUPTION)
+			  ? MIN(w->account.cause, HISTORY_BY_BYTES)
 			  : HISTORY_BY_NOTHING];
 }
 
@@ -99,8 +98,6 @@ int handle_history_status(struct request *r)
 	json_str(out, "limited_by", limited_by(&w));
 	json_u64(out, "max_age_s", w.state.max_age_s);
 	json_u64(out, "max_bytes", w.state.max_bytes);
-	if (w.state.disk_bytes)
-		json_u64(out, "disk_limit_bytes", w.state.disk_bytes);
 	if (a->omitted_revision > w.first)
 		json_u64(out, "omitted_revision", a->omitted_revision);
 	put_gaps(r, &w);

@@ -94,7 +94,9 @@ static const char *compact_reason(int err)
 	switch (err) {
 	case TALLY_EFULL:
 		return "a copy of the live data does not fit on its disk; "
-		       "delete data or free space";
+		       "free space, or delete data and release it with `tally "
+		       "history purge PATH` or `tally history limits --bytes "
+		       "SIZE`";
 	case TALLY_EBUSY:
 		return "another compaction, a backup or a snapshot transfer is "
 		       "running; try again";

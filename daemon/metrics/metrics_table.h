@@ -226,7 +226,7 @@ X(CHANGES_KEPT, GAUGE, "tally_changes_kept", NULL, NULL,
 X(HISTORY_BYTES, GAUGE, "tally_history_bytes", NULL, NULL,
     "Size of the history, with the chunks that only it retains.")
 X(HISTORY_MAX_BYTES, GAUGE, "tally_history_max_bytes", NULL, NULL,
-    "Its budget, or less if disk space is short; 0 if the history is off.")
+    "Its budget; 0 if the history is off.")
 X(HISTORY_CHANGES, GAUGE, "tally_history_changes", NULL, NULL,
     "Changes in the history.")
 X(HISTORY_OLDEST, GAUGE, "tally_history_oldest_timestamp_seconds", NULL, NULL,

@@ -4,6 +4,7 @@
 
 #include "daemon/recovery/undo_preview.h"
 
+#include "daemon/consensus/budget.h"
 #include "daemon/util/cluster_clock.h"
 #include "repo/restore/diff.h"
 
@@ -87,17 +88,14 @@ static void check_space(struct undo_preview *v, struct host *h,
 int undo_preview_make(struct undo_preview *v, struct host *h,
     struct store_txn *t, struct undo_plan *out)
 {
-	struct history_window w;
-	int err = history_window(t, 0, &w);
+	struct node_view node;
+	int err;
 
-	*out = (struct undo_plan){0};
-	if (err)
-		return err;
-	/* The recorded limit of the disks may be outdated, so it must not keep
-	 * the command from being proposed. */
+	/* This node's disk stands in for the leader's, so it must not keep the
+	 * command from being proposed. */
+	node_view(h->parts.node, &node);
 	err = undo_plan_make(t, v->cmd, cluster_clock_ns() / NS_PER_MS,
-	    v->is_dry_run && w.state.disk_bytes ? w.state.disk_bytes
-						: UINT64_MAX,
+	    v->is_dry_run ? budget_retains(node.disk.allowance) : UINT64_MAX,
 	    out);
 	v->summary = out->summary;
 	check_space(v, h, t, out);

@@ -97,7 +97,6 @@ static void put_storage(struct json_writer *w, const struct status *s)
 	json_u64(w, "max_bytes", history_max_bytes(&s->history));
 	json_u64(w, "max_age_s", s->history.max_age_s);
 	json_u64(w, "oldest_s", s->history_oldest_s);
-	json_bool(w, "limited_by_disk", s->history.disk_bytes != 0);
 	json_end(w);
 	json_object(w, "disk");
 	json_u64(w, "free_bytes", s->node.disk_free);

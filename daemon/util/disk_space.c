@@ -30,8 +30,9 @@ static uint64_t disk_space_allowance(const struct disk_space *s, uint64_t need,
 	uint64_t bytes = excess(avail + now->reusable, need);
 
 	if (s->max_live)
-		bytes = MAX(excess(s->max_live + now->history, now->live),
+		bytes = MAX(excess(s->max_live, now->live),
 		    excess(now->reusable, SPACE_MANY * need));
+	bytes = MIN(bytes, now->map_free);
 	return MAX(
 	    MIN(bytes, excess(now->free, need / 4 + DISK_SPACE_SEGMENT_BYTES)),
 	    SPACE_ALLOWANCE_MIN);
@@ -41,9 +42,8 @@ void disk_space_update(
     struct disk_space *s, uint64_t min_free, const struct disk_space_now *now)
 {
 	const uint64_t need = MAX(min_free, DISK_SPACE_SEGMENT_BYTES);
-	uint64_t quarter = need / 4,
-		 avail = now->free + now->log + now->history;
-	const uint64_t live = MAX(excess(now->live, now->history), 1);
+	uint64_t quarter = need / 4, avail = now->free + now->log;
+	const uint64_t live = MAX(now->live, 1);
 	uint64_t margin = s->is_full ? need / SPACE_MARGIN : 0;
 
 	avail -= MIN(avail, DISK_SPACE_LOG_BYTES);
@@ -54,7 +54,7 @@ void disk_space_update(
 		s->max_live = live;
 		s->low_avail = avail;
 	}
-	if (now->free < quarter)
+	if (now->free < quarter || !now->map_free)
 		s->is_full = true;
 	else if (s->max_live)
 		s->is_full = live + margin >= s->max_live &&

@@ -10,9 +10,6 @@
  * fragmented and a large value may still grow the file. When space runs low,
  * live data is therefore capped at its current size; the cap is reset after
  * each further substantial drop.
- *
- * The history's records count as available too, since every write trims more
- * than it adds while space is short (fsm/history/fsm_history_limit.c).
  */
 #ifndef TALLY_DAEMON_UTIL_DISK_SPACE_H
 #define TALLY_DAEMON_UTIL_DISK_SPACE_H
@@ -32,8 +29,8 @@ struct disk_space_now {
 	uint64_t free;     /* free in the file system */
 	uint64_t log;      /* used by the Raft log */
 	uint64_t live;     /* used pages in the store file */
-	uint64_t reusable; /* free pages in the store file, except holes */
-	uint64_t history;  /* of live; released as writes need it */
+	uint64_t reusable; /* free pages in the store file */
+	uint64_t map_free; /* by which live may grow within the store's map */
 };
 
 /* Initialize to zero. */

@@ -69,7 +69,6 @@ struct chunk_stats {
 	uint64_t unused;
 	uint64_t removed;
 	uint64_t removed_bytes;
-	uint64_t spared_bytes; /* would otherwise have been removed */
 };
 /* Call fn for each chunk. For a split chunk, len includes only its share of the
  * base. A nonzero result ends the walk and is returned. */

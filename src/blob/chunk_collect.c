@@ -203,7 +203,6 @@ static int on_sweep(const uint8_t hash[BLOB_HASH_LEN], uint64_t len, void *arg)
 	    (m || s->grace_ms == 0) && s->now_ms - next.since_ms >= s->grace_ms;
 	is_expired = is_due && !is_spared && chunk_unlink(c, path);
 	pthread_mutex_unlock(&c->lock);
-	s->stats.spared_bytes += is_due && is_spared ? len : 0;
 	if (is_expired) {
 		s->stats.removed++;
 		s->stats.removed_bytes += len;

@@ -5,6 +5,7 @@
 #include "fsm/fsm_priv.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "base/mem.h"
@@ -67,7 +68,8 @@ bool fsm_is_local(int err)
 bool fsm_is_spent(const struct fsm *f)
 {
 	return f->meter.writes > f->meter.budget.writes ||
-	       f->meter.history_bytes > fsm_history_entry_max(f);
+	       f->meter.history_bytes >
+		   MIN(EFFECT_HISTORY_MAX, fsm_history_records_max(f));
 }
 
 int fsm_savepoint(struct fsm_ctx *c)
@@ -403,7 +405,6 @@ static int fsm_end_entry(struct fsm *f, struct store_txn *t)
 	struct fsm_ctx c = {.fsm = f, .txn = t};
 	int err = fsm_history_trim(&c);
 
-	fsm_history_record_space(f);
 	return err ? err : fsm_history_flush(&c);
 }
 

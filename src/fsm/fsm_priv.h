@@ -42,7 +42,7 @@ struct fsm_meter {
 	uint64_t writes;
 	uint64_t history_bytes;
 	uint64_t history_changes;
-	uint64_t history_before; /* its size when the entry began */
+	bool has_history; /* the entry has loaded its state */
 	/* When the current command began. */
 	uint64_t writes_before;
 	uint64_t store_bytes_before;
@@ -293,16 +293,11 @@ int fsm_history_select(struct fsm_ctx *c, uint32_t tenant);
 int fsm_history_flush(struct fsm_ctx *c);
 /* Empty the cache without writing it. */
 void fsm_history_forget(struct fsm *f);
-/* Return the bytes that the history, and that one revision, may retain. The
+/* Return the bytes of records and chunks that one revision may retain. The
  * state must be loaded. */
-uint64_t fsm_history_limit(const struct fsm *f);
 uint64_t fsm_history_revision_max(const struct fsm *f);
-/* Return the bytes of history that the disks allow, or UINT64_MAX. */
-uint64_t fsm_history_disk_share(const struct fsm *f);
-/* Return the bytes of history after which a log entry defers its commands. */
-uint64_t fsm_history_entry_max(const struct fsm *f);
-/* Record the disks' limit in the state, if that is to be written anyway. */
-void fsm_history_record_space(struct fsm *f);
+/* Return the bytes of those that may be records, which are copies. */
+uint64_t fsm_history_records_max(const struct fsm *f);
 /* Discard the contents that a change of the selected tenant retains. */
 int fsm_history_omit(struct fsm_ctx *c, const struct history_change *change);
 /* Remove changes that gaps cover, and prune the gaps. Subtracts its cost from

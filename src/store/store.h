@@ -108,23 +108,6 @@ uint64_t store_live_bytes(struct store_txn *t);
 /* Make every finished commit durable. */
 int store_sync(struct store *s) TALLY_MUST_CHECK;
 
-/* --- returning free pages to the file system
- *
- * Writer thread only. Except for store_hole_bytes, no write transaction may be
- * open, and the store must not have nosync. */
-
-/* Begin a pass over the pages that are free now. This commits, if it can. */
-int store_punch_begin(struct store *s) TALLY_MUST_CHECK;
-/* Deallocate up to about 32 MiB of free pages, continuing after the previous
- * step. Returns 0 at the end of the free list, TALLY_EAGAIN before it,
- * TALLY_EBUSY if a reader delays the pass, or TALLY_ENOTSUP if the file system
- * cannot make holes. Some file systems release the space only at store_sync. */
-int store_punch_step(struct store *s) TALLY_MUST_CHECK;
-/* Make a whole pass, and sync. */
-int store_punch_all(struct store *s) TALLY_MUST_CHECK;
-/* Return the part of store_used_bytes that occupies no disk space. */
-uint64_t store_hole_bytes(struct store *s);
-
 /* --- integrity
  *
  * Every record has a checksum. A function that encounters a bad record or page

@@ -7,39 +7,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <poll.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/file.h"
 
-enum {
-	COMPACT_SLACK_BYTES = 256 << 10,
-	COMPACT_READER_POLLS = 20,
-	COMPACT_POLL_MS = 100,
-};
-
-static bool has_space(const struct store *s, uint64_t bytes)
-{
-	return tally_file_free_bytes(s->dir) >= bytes + COMPACT_SLACK_BYTES;
-}
-
-/* Make space for the copy at the expense of the original, unless that is
- * corrupt and might have live pages on its free list. */
-static int punch_free_pages(struct store *s)
-{
-	struct store_info info;
-	int err = store_verify(s->path, true, &info, NULL);
-
-	for (int i = 0; !err && (err = store_punch_all(s)) == TALLY_EBUSY &&
-			i < COMPACT_READER_POLLS;
-	     i++) {
-		(void)poll(NULL, 0, COMPACT_POLL_MS);
-		err = 0;
-	}
-	return err == TALLY_ENOTSUP ? 0 : err;
-}
+enum { COMPACT_SLACK_BYTES = 256 << 10 };
 
 static int on_bytes(const void *p, size_t len, void *file)
 {
@@ -82,9 +56,7 @@ int store_compact(struct store *s)
 		return err;
 	live = store_live_bytes(t);
 	store_abort(t);
-	if (!has_space(s, live))
-		err = punch_free_pages(s);
-	if (!err && !has_space(s, live))
+	if (tally_file_free_bytes(s->dir) < live + COMPACT_SLACK_BYTES)
 		err = TALLY_EFULL;
 	(void)snprintf(dir, sizeof(dir), "%s/" STORE_COMPACT_DIR, s->dir);
 	(void)snprintf(

@@ -47,13 +47,6 @@ struct store_integrity {
 	struct store_scrub scrub;
 };
 
-/* The position of a pass over the free list; see store_punch.c. */
-struct store_punch {
-	size_t commit; /* the next record */
-	size_t pages;  /* of that record, already examined */
-	size_t goal;   /* the last record that the pass must include */
-};
-
 /* One LMDB environment, referenced by the store (until store_swap replaces it)
  * and by each of its transactions. */
 struct store_env {
@@ -63,7 +56,6 @@ struct store_env {
 	MDB_dbi meta;
 	_Atomic uint64_t commits; /* as of the last commit by this process */
 	_Atomic bool is_replaced;
-	struct store_punch punch;
 	unsigned refs;    /* protected by store.lock */
 	struct list idle; /* reset transactions; protected by store.lock */
 };

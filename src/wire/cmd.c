@@ -443,8 +443,8 @@ void cmd_entry_put_budget(struct tally_buf *out, const struct cmd_budget *b)
 {
 	tally_buf_le64(out, b->writes);
 	tally_buf_le64(out, b->max_store_bytes);
-	if (b->history_space)
-		tally_buf_le64(out, b->history_space);
+	if (b->retains)
+		tally_buf_le64(out, b->retains);
 }
 
 int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out)
@@ -473,8 +473,8 @@ int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out)
 	e.budget = (struct cmd_budget){UINT64_MAX, UINT64_MAX, 0};
 	if (!r.bad && r.left >= CMD_BUDGET_LEN) {
 		r.left -= CMD_BUDGET_LEN - CMD_BUDGET_MIN;
-		e.budget.history_space = get_le64(r.p + r.left);
-		r.bad = !e.budget.history_space;
+		e.budget.retains = get_le64(r.p + r.left);
+		r.bad = !e.budget.retains;
 	}
 	if (!r.bad && r.left >= CMD_BUDGET_MIN) {
 		r.left -= CMD_BUDGET_MIN;

@@ -21,7 +21,7 @@ enum {
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
 	CMD_ENTRY_HEAD_LEN = 40,
-	CMD_BUDGET_MIN = 16, /* without history_space */
+	CMD_BUDGET_MIN = 16, /* without retains */
 	CMD_BUDGET_LEN = 24,
 	CMD_OP_HEAD_LEN = 16,
 	CMD_ENTRY_SOFT_MAX = 256 << 10, /* batching stops at this size */
@@ -264,9 +264,9 @@ struct cmd_effect {
 struct cmd_budget {
 	uint64_t writes;
 	uint64_t max_store_bytes;
-	/* The disk space that would be available if there were no history; 0 if
-	 * it is unknown. See fsm_history_limit. */
-	uint64_t history_space;
+	/* Bytes of history records that one revision may add, or 0 for any;
+	 * further changes omit their contents. */
+	uint64_t retains;
 };
 
 /* A decoded log entry. */

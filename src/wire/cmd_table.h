@@ -46,8 +46,7 @@ X(CMD_RESTORE_COMMIT, 30, "restore", restore_commit,
 X(CMD_FORMAT, 32, "format", format, CMD_T_NO_TENANT)
 X(CMD_CHUNKS, 33, "chunks", chunks, CMD_T_BLOBS | CMD_T_GROWS)
 X(CMD_HISTORY_LIMITS, 34, "history_limits", history_limits, CMD_T_NO_TENANT)
-X(CMD_HISTORY_TRIM, 35, "history_trim", history_trim,
-    CMD_T_NO_TENANT | CMD_T_BLOBS)
+X(CMD_HISTORY_TRIM, 35, "history_trim", history_trim, CMD_T_NO_TENANT)
 X(CMD_HISTORY_GAP, 36, "history_gap", history_gap, CMD_T_SCOPE)
 X(CMD_RESTORE, 37, "restore", undo, CMD_T_NO_TENANT | CMD_T_GROWS)
 X(CMD_REVERT, 38, "revert", undo, CMD_T_NO_TENANT | CMD_T_GROWS)

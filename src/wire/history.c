@@ -237,7 +237,6 @@ void history_state_encode(const struct history_state *s, struct tally_buf *out)
 	tally_buf_le64(out, s->changes);
 	tally_buf_le64(out, s->chunk_bytes);
 	tally_buf_le64(out, s->removed);
-	tally_buf_le64(out, s->disk_bytes);
 	tally_buf_le64(out, (uint64_t)s->oldest_ns);
 	tally_buf_le64(out, (uint64_t)s->aged_ns);
 	tally_buf_le64(out, s->is_behind);
@@ -260,7 +259,6 @@ int history_state_decode(struct tally_bytes in, struct history_state *out)
 	out->changes = rd_le64(&r);
 	out->chunk_bytes = rd_le64(&r);
 	out->removed = rd_le64(&r);
-	out->disk_bytes = rd_le64(&r);
 	out->oldest_ns = (int64_t)rd_le64(&r);
 	out->aged_ns = (int64_t)rd_le64(&r);
 	out->is_behind = rd_le64(&r);

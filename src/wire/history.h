@@ -173,11 +173,10 @@ struct history_state {
 	/* Further sums over all accounts. */
 	uint64_t changes;
 	uint64_t chunk_bytes;
-	uint64_t removed;    /* changes, ever */
-	uint64_t disk_bytes; /* the limit that the disks last imposed, or 0 */
-	int64_t oldest_ns;   /* no change is older; 0 if there is none */
-	int64_t aged_ns;     /* the time at which max_age_s was last enforced */
-	uint64_t is_behind;  /* 1 while unreadable changes await removal */
+	uint64_t removed;   /* changes, ever */
+	int64_t oldest_ns;  /* no change is older; 0 if there is none */
+	int64_t aged_ns;    /* the time at which max_age_s was last enforced */
+	uint64_t is_behind; /* 1 while unreadable changes await removal */
 };
 
 /* Why a tenant's floor was last raised. */
@@ -185,8 +184,6 @@ enum history_cause {
 	HISTORY_BY_NOTHING,
 	HISTORY_BY_AGE,
 	HISTORY_BY_BYTES,
-	HISTORY_BY_DISK,
-	HISTORY_BY_CORRUPTION,
 };
 
 /* The record of one tenant; all zero before its first change. */
@@ -225,12 +222,10 @@ static inline bool history_is_on(const struct history_state *s)
 	return s->max_age_s && s->max_bytes;
 }
 
-/* Return the budget in effect, which the disks may have lowered. */
+/* Return the bytes that the history may retain. */
 static inline uint64_t history_max_bytes(const struct history_state *s)
 {
-	if (!history_is_on(s))
-		return 0;
-	return s->disk_bytes ? s->disk_bytes : s->max_bytes;
+	return history_is_on(s) ? s->max_bytes : 0;
 }
 
 /* --- gaps */

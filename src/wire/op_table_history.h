@@ -121,8 +121,8 @@ OP_NO_ARGS(history_status,
         "cluster's administrator sees the totals.",
     .result = "{enabled: boolean, first_revision, first_time: string, "
         "revision, changes: integer, bytes, chunk_bytes, limited_by: "
-        "start|age|bytes|disk|corruption|off, max_age_s, max_bytes, "
-        "disk_limit_bytes?, omitted_revision?, gaps: [{path, excluded: "
+        "start|age|bytes|off, max_age_s, max_bytes, "
+        "omitted_revision?, gaps: [{path, excluded: "
         "boolean, first_revision?}], total?: {changes: integer, bytes, "
         "chunk_bytes, removed, oldest_time?: string}}")
 

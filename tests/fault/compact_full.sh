@@ -36,6 +36,7 @@ expect_values 1 15 30
 for i in $(seq 9 30); do
 	tally delete "k$i"
 done
+tally history limits --bytes 1M --yes >/dev/null
 expect_status 0 tally compact
 # The old file is released when its last reader ends, and the file system frees
 # its blocks with the next journal commit.

@@ -1,88 +1,87 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# On a small disk the history yields to writes, fairly and no more than needed.
+# The history counts as used space. It survives a full disk, and each remedy that
+# the error names makes the node writable again.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/disk.sh"
 require jq
-export TALLY_MIN_FREE_BYTES=16M TALLY_RAFT_SNAPSHOT_LOG_BYTES=8M
-# Longer than the interval of the census, which must not restart it.
-export TALLY_BLOBS_GRACE=7
+export TALLY_MIN_FREE_BYTES=16M TALLY_RAFT_SNAPSHOT_LOG_BYTES=8M TALLY_BLOBS_GRACE=1
 
-history_is() {
-	reports "$1" history status
+# write KEY: with a value that shares nothing with the previous one
+write() {
+	head -c 1000000 /dev/urandom | tally set "$1" -
 }
 
-expect_history() {
-	history_is "$1" || fail "not $1: $(tally history status)"
-}
-
-# overwrite COUNT COMMAND...: with alternating values
-overwrite() {
-	count=$1
-	shift
-	for i in $(seq "$count"); do
-		expect_status 0 tally "$@" - <"$work/value$((i % 2))"
+# Overwrite KEY, in which % is a counter, until even a log truncation cannot help.
+fill() {
+	count=0 refusals=0
+	while [ "$refusals" -lt 25 ]; do
+		count=$((count + 1))
+		[ "$count" -lt 1000 ] || fail "the disk does not fill up"
+		if write "$(echo "$1" | sed "s/%/$count/")" 2>"$work/err"; then
+			refusals=0
+		else
+			refusals=$((refusals + 1))
+		fi
 	done
+	expect_err 'disk full: .*tally history purge PATH.*tally history limits --bytes'
 }
 
-# Each write records the limit that the disk imposes.
-is_tight() {
-	tally set more 1 && history_is '.disk_limit_bytes < 6000000'
+expect_writable() {
+	for i in $(seq 10); do
+		wait_for write "more/$i"
+	done
+	tally delete -r more/ --yes >/dev/null
+	tally history purge more --yes >/dev/null
 }
 
-a_key_can_be_overwritten_forever() {
-	overwrite 300 set k
-	expect_history '.limited_by == "disk" and .changes > 5'
-	tally status | grep -q '^history .*disk space' || fail "$(tally status)"
+lower_limits_free_the_disk() {
+	first=$(tally history status --json | jq .revision)
+	fill k
+	prints old tally get --at "$first" small
+	tally delete small
+	tally history limits --bytes 1M --yes >/dev/null
+	expect_writable
+	tally history limits --bytes 1G --yes >/dev/null
 }
 
-a_disk_that_others_fill_takes_writes_and_retains_history() {
-	changes=$(tally history status --json | jq .changes)
-	fallocate -l "$(($(free_mib) - 12))M" "$disk/filler"
-	wait_for is_tight
-	rm "$disk/filler"
-	expect_history ".changes >= $changes - 2"
+a_purge_frees_the_disk() {
+	fill k
+	tally history purge k --yes >/dev/null
+	expect_writable
 }
 
-retained_chunks_give_way_to_a_blob() {
+# The history's copy of the tree would not fit.
+a_large_deletion_frees_the_disk() {
+	fill tree/%
+	wait_for reports '.alarms != []' status
+	tally delete -r tree/ --yes >/dev/null
+	expect_writable
+}
+
+collect_and_put() {
+	tally gc >/dev/null && tally blob put c "$work/blob"
+}
+
+a_purge_frees_the_space_of_a_deleted_blob() {
 	head -c 12000000 /dev/urandom >"$work/blob"
 	tally blob put b "$work/blob"
 	tally blob rm b
-	expect_history '.chunk_bytes >= 12000000'
 	# Blobs need four times min_free_bytes.
-	fallocate -l "$(($(free_mib) - 64 - 4))M" "$disk/filler"
-	head -c 8000000 /dev/urandom >"$work/blob"
-	wait_for tally blob put c "$work/blob" # after blobs.grace
-	expect_history '.chunk_bytes == 0 and .limited_by == "disk"'
-	rm "$disk/filler"
-}
-
-earlier_values_give_way_to_a_blob() {
-	overwrite 25 set k
-	expect_history '.bytes >= 15000000'
-	tally compact >/dev/null # so that neither the log nor free pages can help
 	fallocate -l "$(($(free_mib) - 64 - 1))M" "$disk/filler"
 	head -c 4000000 /dev/urandom >"$work/blob"
-	expect_status 0 tally blob put d "$work/blob"
-	expect_history '.changes > 0'
+	refused 1 'tally history purge PATH.*tally gc' tally blob put c "$work/blob"
+	tally history purge b --yes >/dev/null
+	wait_for collect_and_put
 	rm "$disk/filler"
 }
 
-the_quiet_tenant_has_its_history() {
-	[ "$(tally -t quiet history status --json | jq .changes)" = 2 ] ||
-		fail "$(tally -t quiet history status)"
-}
-
-make_disk 320M
-head -c 1000000 /dev/urandom >"$work/value0"
-head -c 1000000 /dev/urandom >"$work/value1"
+make_disk 160M
 start_daemon "$work/a"
-create_tenants quiet
-tally -t quiet set k old
-tally -t quiet set k new
-retained_chunks_give_way_to_a_blob # while the Raft log's size is steady
-a_key_can_be_overwritten_forever
-a_disk_that_others_fill_takes_writes_and_retains_history
-earlier_values_give_way_to_a_blob
-the_quiet_tenant_has_its_history
+a_purge_frees_the_space_of_a_deleted_blob # while the Raft log's size is steady
+tally set small old
+lower_limits_free_the_disk
+a_purge_frees_the_disk
+a_large_deletion_frees_the_disk
+! grep 'wait for space' "$work/a/log" || fail "the disk was exhausted"
 stop_daemon

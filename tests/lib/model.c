@@ -923,6 +923,8 @@ static int model_execute(
 		return model_limits(m, op);
 	case CMD_COMPARE:
 		return model_compare(m, op);
+	case CMD_HISTORY_LIMITS: /* no entry is affected */
+		return 0;
 	case CMD_GET:
 		break;
 	}

@@ -168,6 +168,14 @@ static uint32_t propose_pack(
 		}
 		if (i < n_random) {
 			gen_op(&sim->gen, &op);
+			/* Each leader sets another small budget, so the history
+			 * is trimmed. */
+			if (i == 0 && b->seq % 8 == 1)
+				op = (struct cmd){.type = CMD_HISTORY_LIMITS,
+				    .space = TALLY_SPACE_KEYS,
+				    .history_limits = {.sets_bytes = true,
+					.max_bytes = (b->owner->index + 1) *
+						     UINT64_C(4096)}};
 			cmd_encode(&op, out);
 			n++;
 		}
@@ -200,10 +208,6 @@ void sim_propose(struct sim_node *n, uint32_t n_random)
 	cmd_entry_begin(&e, n->index + 1, b->seq, now_ms * SIM_NS_PER_MS);
 	n_ops = propose_pack(b, n_random, &e);
 	cmd_entry_end(&e, n_ops);
-	/* Each leader has a small disk of another size, so the history is
-	 * trimmed. */
-	cmd_entry_put_budget(&e, &(struct cmd_budget){UINT64_MAX, UINT64_MAX,
-				     (n->index + 1) * UINT64_C(16384)});
 	tally_assert(e.err == 0);
 	buf = (struct raft_buffer){raft_malloc(e.len), e.len};
 	tally_assert(buf.base);

@@ -78,12 +78,9 @@ static void print_history(const cJSON *history)
 		return;
 	}
 	tally_clock_rfc3339((int64_t)oldest_s * NS_PER_S, oldest);
-	(void)printf("history   %s of %s%s",
+	(void)printf("history   %s of %s",
 	    units_bytes(number(history, NULL, "bytes")).text,
-	    units_bytes(number(history, NULL, "max_bytes")).text,
-	    cJSON_IsTrue(cJSON_GetObjectItem(history, "limited_by_disk"))
-		? " (disk space)"
-		: "");
+	    units_bytes(number(history, NULL, "max_bytes")).text);
 	if (oldest_s > 0)
 		(void)printf(", oldest change %.19sZ", oldest);
 	(void)putchar('\n');

@@ -29,8 +29,6 @@ static const char *cause_text(const char *cause)
 	    {"start", "nothing; the history began there"},
 	    {"age", "the age limit"},
 	    {"bytes", "the byte budget"},
-	    {"disk", "free disk space"},
-	    {"corruption", "a corrupt record"},
 	    {"off", "the history is off; see `tally history limits`"},
 	};
 
@@ -71,13 +69,9 @@ void cli_print_history_status(const cJSON *json)
 	print_size("retained", json);
 	if (cJSON_HasObjectItem(json, "total"))
 		print_size("cluster", cJSON_GetObjectItem(json, "total"));
-	(void)printf("%-10s %s, %s", "limits",
+	(void)printf("%-10s %s, %s\n", "limits",
 	    tally_duration_format(number(json, "max_age_s")).text,
 	    units_bytes(number(json, "max_bytes")).text);
-	if (cJSON_HasObjectItem(json, "disk_limit_bytes"))
-		(void)printf(" (free disk space allows %s)",
-		    units_bytes(number(json, "disk_limit_bytes")).text);
-	(void)putchar('\n');
 	if (cJSON_HasObjectItem(json, "omitted_revision"))
 		(void)printf("%-10s some contents before revision %s were too "
 			     "large to retain, or were purged\n",

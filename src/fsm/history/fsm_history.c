@@ -88,8 +88,7 @@ int fsm_history_load(struct fsm_ctx *c)
 		h->is_state_dirty = true;
 		err = 0;
 	}
-	if (!err && !c->fsm->meter.history_before)
-		c->fsm->meter.history_before = MAX(h->state.bytes, 1);
+	c->fsm->meter.has_history |= !err;
 	h->has_state = !err;
 	return err;
 }
@@ -255,7 +254,7 @@ static int change_bound(struct fsm_ctx *c, struct history_change *change)
 
 	if (err || !len || change->before.kind != TALLY_KIND_FILE)
 		return err;
-	if (c->retained.record_bytes + len > EFFECT_COMMAND_MAX ||
+	if (c->retained.record_bytes + len > fsm_history_records_max(c->fsm) ||
 	    c->retained.record_bytes + c->retained.chunk_bytes + len +
 		    chunk_bytes >
 		fsm_history_revision_max(c->fsm))
@@ -480,7 +479,7 @@ static int reload_state(struct fsm_ctx *c)
 	struct fsm_history *h = &c->fsm->history;
 	int err;
 
-	if (h->has_state || !c->fsm->meter.history_before)
+	if (h->has_state || !c->fsm->meter.has_history)
 		return 0;
 	err = history_state_get(c->txn, &h->state);
 	h->has_state = !err;
@@ -491,7 +490,7 @@ int fsm_history_trim(struct fsm_ctx *c)
 {
 	struct fsm_history *h = &c->fsm->history;
 	int err = reload_state(c); /* before the limit, which depends on it */
-	const uint64_t limit = fsm_history_limit(c->fsm);
+	const uint64_t limit = history_max_bytes(&h->state);
 	const uint64_t slack = MIN(limit / 64, TRIM_SLACK_MAX);
 	int64_t work = TRIM_STEP + 2 * (int64_t)c->fsm->meter.history_changes;
 	uint64_t second;
@@ -500,9 +499,7 @@ int fsm_history_trim(struct fsm_ctx *c)
 	       !(err = select_largest(c, &second))) {
 		const uint64_t most = account_bytes(&h->account);
 
-		h->account.cause = limit < h->state.max_bytes
-				       ? HISTORY_BY_DISK
-				       : HISTORY_BY_BYTES;
+		h->account.cause = HISTORY_BY_BYTES;
 		err = fsm_history_drop_oldest(c,
 		    slack +
 			MIN(h->state.bytes - limit, most - MIN(most, second)),

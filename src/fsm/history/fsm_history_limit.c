@@ -1,18 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The limits of the history: its budget, its age, and the space on the disks.
+/* The limits of the history: its budget and its age.
  *
- * Every log entry trims the history to fsm_history_limit. What is not urgent is
+ * Every log entry trims the history to its budget. What is not urgent is
  * left to CMD_HISTORY_TRIM, which the leader proposes while history_is_due.
  * Neither that nor a change of the limits takes a revision.
  *
- * The leader admits writes as if the history's bytes were free space. These
- * rules make that true in time:
- *
- * - The history does not grow beyond a share of that space.
- * - While it is above its share, an entry trims twice what it writes. A wrong
- *   measurement, or a disk that is full for a moment, therefore costs only as
- *   much history as is written meanwhile.
- * - An entry retains little compared with the space, so a removal frees it. */
+ * Only these replicated limits and a purge remove changes. A full disk does
+ * not: the history counts as used space there, like any other data. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
@@ -22,12 +16,6 @@
 #include "base/clock.h"
 
 enum {
-	SPACE_SHARES = 3,
-	RELEASE_FACTOR = 2,
-	/* What a revision and an entry may retain even on a full disk. */
-	REVISION_BYTES_MIN = 64 << 10,
-	ENTRY_BYTES_MIN = 256 << 10,
-	ENTRY_SHARES = 16,
 	/* Changes may outlive the age limit by this part of it, or this long,
 	 * so that one command removes many. */
 	LATE_DIVISOR = 64,
@@ -37,51 +25,18 @@ enum {
 
 /* --- the budget */
 
-static uint64_t space_share(const struct fsm *f, unsigned shares)
-{
-	const uint64_t space = f->meter.budget.history_space;
-
-	return space ? space / shares : UINT64_MAX;
-}
-
-uint64_t fsm_history_disk_share(const struct fsm *f)
-{
-	return space_share(f, SPACE_SHARES);
-}
-
-uint64_t fsm_history_limit(const struct fsm *f)
-{
-	const uint64_t before = f->meter.history_before;
-	const uint64_t shrunk =
-	    before - MIN(before, RELEASE_FACTOR * f->meter.writes);
-
-	if (!history_is_on(&f->history.state))
-		return 0;
-	return MIN(f->history.state.max_bytes,
-	    MAX(space_share(f, SPACE_SHARES), shrunk));
-}
-
 uint64_t fsm_history_revision_max(const struct fsm *f)
 {
-	const uint64_t limit = MIN(fsm_history_limit(f),
-	    MAX(space_share(f, SPACE_SHARES), REVISION_BYTES_MIN));
+	const uint64_t limit = history_max_bytes(&f->history.state);
 
 	return limit - limit / 8;
 }
 
-uint64_t fsm_history_entry_max(const struct fsm *f)
+uint64_t fsm_history_records_max(const struct fsm *f)
 {
-	return MIN(EFFECT_HISTORY_MAX,
-	    MAX(space_share(f, ENTRY_SHARES), ENTRY_BYTES_MIN));
-}
+	const uint64_t retains = f->meter.budget.retains;
 
-void fsm_history_record_space(struct fsm *f)
-{
-	struct history_state *s = &f->history.state;
-	const uint64_t share = space_share(f, SPACE_SHARES);
-
-	if (f->history.is_state_dirty)
-		s->disk_bytes = share < s->max_bytes ? MAX(share, 1) : 0;
+	return retains ? MIN(retains, EFFECT_COMMAND_MAX) : EFFECT_COMMAND_MAX;
 }
 
 int64_t fsm_history_work(const struct history_change *change)
@@ -166,62 +121,6 @@ static int catch_up(struct fsm_ctx *c, int64_t now_ns)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* --- space for blobs */
-
-/* The bytes to reduce are those of the records, or else those of the chunks. */
-static uint64_t account_part(const struct history_account *a, bool is_records)
-{
-	return is_records ? a->record_bytes : a->chunk_bytes;
-}
-
-static uint64_t total_part(const struct history_state *s, bool is_records)
-{
-	return is_records ? s->bytes - s->chunk_bytes : s->chunk_bytes;
-}
-
-/* Select the tenant that has the most of them. */
-static int select_most(struct fsm_ctx *c, bool is_records, uint64_t *out_second)
-{
-	struct history_account a;
-	uint32_t tenant = 0, best = 0;
-	uint64_t most = 0;
-	int err = fsm_history_flush(c);
-
-	*out_second = 0;
-	while (!err &&
-	       !(err = history_tenant_next(
-		     c->txn, HISTORY_TAG_ACCOUNT, &tenant)) &&
-	       !(err = history_account_get(c->txn, tenant, &a))) {
-		const uint64_t bytes = account_part(&a, is_records);
-
-		*out_second = MAX(*out_second, MIN(most, bytes));
-		best = bytes > most ? tenant : best;
-		most = MAX(most, bytes);
-	}
-	return err == TALLY_ENOTFOUND && best ? fsm_history_select(c, best)
-					      : err;
-}
-
-/* Trim for one batch, or until only max of them are retained. */
-static int release(struct fsm_ctx *c, bool is_records, uint64_t max)
-{
-	struct fsm_history *h = &c->fsm->history;
-	int64_t work = FSM_HISTORY_BATCH;
-	uint64_t second;
-	int err = 0;
-
-	while (!err && work-- > 0 && total_part(&h->state, is_records) > max) {
-		err = select_most(c, is_records, &second);
-		while (!err && work > 0 &&
-		       total_part(&h->state, is_records) > max &&
-		       account_part(&h->account, is_records) >= second) {
-			h->account.cause = HISTORY_BY_DISK;
-			err = fsm_history_drop_oldest(c, 0, &work);
-		}
-	}
-	return err == TALLY_ENOTFOUND ? 0 : err;
-}
-
 /* --- commands */
 
 int fsm_op_history_trim(
@@ -232,13 +131,9 @@ int fsm_op_history_trim(
 
 	if (err)
 		return err;
-	err = op->space == TALLY_SPACE_BLOBS
-		  ? release(c, op->number, op->size)
-		  : catch_up(c, MAX(MIN(op->mtime_ns, c->entry_ns), 0));
+	err = catch_up(c, MAX(MIN(op->mtime_ns, c->entry_ns), 0));
 	r->has_number = true;
-	r->number = op->space == TALLY_SPACE_BLOBS
-			? total_part(s, op->number) > op->size
-			: s->is_behind != 0;
+	r->number = s->is_behind != 0;
 	return err;
 }
 

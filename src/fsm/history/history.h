@@ -18,8 +18,8 @@
  *    version that a delta refers to therefore exists, and a change need only
  *    retain the chunks that this version lacks.
  * 3. Recording never refuses a command. If one revision would retain more than
- *    the budget, its further changes omit the contents, which then cannot be
- *    read; see HISTORY_OMITTED.
+ *    the budget, or copy more than the disks can take, its further changes omit
+ *    the contents, which then cannot be read; see HISTORY_OMITTED.
  * 4. Everything derives from the log, so all nodes hold the same bytes.
  *
  * The functions here only read; fsm_history.c writes. They run on the thread

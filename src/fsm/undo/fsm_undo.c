@@ -202,7 +202,7 @@ int fsm_op_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	tally_buf_init(&targets, SIZE_MAX);
 	if (!err)
 		err = undo_plan_make(c->txn, op, c->entry_ns / NS_PER_MS,
-		    fsm_history_disk_share(c->fsm), &p);
+		    fsm_history_records_max(c->fsm), &p);
 	if (!err && !undo_is_refused(&p))
 		err = fsm_afford(c, p.effect);
 	if (!err && !undo_is_refused(&p))

@@ -158,7 +158,7 @@ struct undo_plan {
 
 /* Plan op, which is a CMD_REVERT or a CMD_RESTORE, or else a CMD_RESTORE_COMMIT
  * or CMD_TREE_COMMIT whose value lists all targets for stage_keyed_take.
- * disk_bytes is the history that the disks allow. The plan borrows t and the
+ * disk_bytes is as cmd_budget.retains, but not 0. The plan borrows t and the
  * strings of op. Returns 0, also if the summary has a problem, or a store
  * error. The caller calls undo_plan_fini in any case. */
 int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,

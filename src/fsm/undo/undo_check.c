@@ -633,19 +633,17 @@ static int check_history(struct undo_plan *p, struct totals *t)
 
 	if (err)
 		return err;
-	limit =
-	    history_is_on(&w.state) ? MIN(w.state.max_bytes, p->disk_bytes) : 0;
+	limit = history_max_bytes(&w.state);
 	/* Trimming goes somewhat below the limit, and others keep writing. */
 	n[UNDO_F_LIMIT] = limit - limit / 8;
-	n[UNDO_F_BY_DISK] =
-	    history_is_on(&w.state) && limit < w.state.max_bytes;
 	if (w.state.bytes + needed > n[UNDO_F_LIMIT])
 		err = add_other_shares(p, most, &needed);
 	n[UNDO_F_NEEDED] = needed;
-	if (needed <= n[UNDO_F_LIMIT] &&
-	    t->history_records > EFFECT_COMMAND_MAX) {
+	limit = MIN(p->disk_bytes, EFFECT_COMMAND_MAX);
+	if (needed <= n[UNDO_F_LIMIT] && t->history_records > limit) {
 		n[UNDO_F_NEEDED] = t->history_records;
-		n[UNDO_F_LIMIT] = EFFECT_COMMAND_MAX;
+		n[UNDO_F_LIMIT] = limit;
+		n[UNDO_F_BY_DISK] = limit < EFFECT_COMMAND_MAX;
 	}
 	if (err)
 		return err;

@@ -13,8 +13,10 @@ static struct disk_space_now now;
 static void begin(void)
 {
 	space = (struct disk_space){0};
-	now = (struct disk_space_now){
-	    .free = 100 * MB, .log = DISK_SPACE_LOG_BYTES, .live = 10 * MB};
+	now = (struct disk_space_now){.free = 100 * MB,
+	    .log = DISK_SPACE_LOG_BYTES,
+	    .live = 10 * MB,
+	    .map_free = UINT64_MAX};
 }
 
 static bool is_full(void)

@@ -16,12 +16,12 @@ enum { VALUE_LEN = 10000, DAY_MS = 24 * 3600 * MS_PER_S, MANY = 6000 };
 
 static struct tfsm f;
 static struct store_txn *t; /* a read transaction; see window_of */
-static uint64_t space;      /* cmd_budget.history_space of the next entries */
+static uint64_t retains;    /* of the budget of the next entries */
 
 static void on_open(void)
 {
 	trial_open(&f);
-	space = 0;
+	retains = 0;
 }
 
 static void on_close(void)
@@ -36,7 +36,7 @@ static uint64_t run(struct cmd op)
 {
 	(void)tfsm_pack(&f, &op, 1);
 	cmd_entry_put_budget(
-	    &f.buf, &(struct cmd_budget){UINT64_MAX, UINT64_MAX, space});
+	    &f.buf, &(struct cmd_budget){UINT64_MAX, UINT64_MAX, retains});
 	cmd_result_fini(&f.r);
 	RUN_MUST(tfsm_apply(&f, tally_buf_bytes(&f.buf), 1, &f.r) == 0);
 	RUN_MUST(f.r.err == 0);
@@ -177,21 +177,18 @@ START_TEST(a_change_from_the_future_does_not_stop_aging)
 }
 END_TEST
 
-START_TEST(short_space_trims_the_largest_tenant_as_it_is_written)
+START_TEST(the_budget_trims_the_largest_tenant)
 {
-	uint64_t before;
+	struct cmd op = tfsm_op(CMD_HISTORY_LIMITS, "");
 
+	op.history_limits.sets_bytes = true;
+	op.history_limits.max_bytes = 30 * VALUE_LEN;
+	(void)run(op);
 	churn("quiet", 5);
-	churn("default", 200);
-	before = window_of("default").state.bytes;
-	space = 1;
-	(void)set("small", "x");
-	ck_assert_uint_gt(
-	    window_of("default").state.bytes, before - before / 16);
-	space = 90 * VALUE_LEN;
-	churn("default", 200);
-	ck_assert_uint_le(window_of("default").state.bytes, space / 3);
-	ck_assert_uint_eq(window_of("default").account.cause, HISTORY_BY_DISK);
+	churn("default", 100);
+	ck_assert_uint_le(
+	    window_of("default").state.bytes, op.history_limits.max_bytes);
+	ck_assert_uint_eq(window_of("default").account.cause, HISTORY_BY_BYTES);
 	ck_assert_uint_eq(window_of("quiet").account.changes, 5);
 }
 END_TEST
@@ -204,10 +201,10 @@ START_TEST(a_removal_frees_a_full_disk)
 	churn("default", 200);
 	(void)set("big", memset(big, 'x', sizeof(big) - 1));
 	before = window_of("default").state.bytes;
-	space = 1;
+	retains = 64 << 10;
 	(void)run(tfsm_op(CMD_DELETE, "big"));
-	ck_assert_uint_le(window_of("default").state.bytes, before);
-	ck_assert_uint_gt(window_of("default").account.changes, 190);
+	ck_assert_uint_le(window_of("default").state.bytes, before + 1000);
+	ck_assert_uint_eq(window_of("default").account.changes, 202);
 }
 END_TEST
 
@@ -270,7 +267,7 @@ START_TEST(gaps_are_bounded_and_pruned)
 }
 END_TEST
 
-/* --- the budget and the release of space */
+/* --- the budget */
 
 static struct history_state history_now(void)
 {
@@ -295,31 +292,6 @@ START_TEST(the_window_begins_anew_when_the_history_is_enabled)
 	set_max_bytes(1 << 20);
 	churn("default", 2);
 	ck_assert_uint_eq(window_of("default").first, 5);
-}
-END_TEST
-
-START_TEST(releasing_space_trims_the_largest_history_first)
-{
-	struct cmd release = tfsm_op(CMD_HISTORY_TRIM, "");
-
-	churn("default", 3);
-	churn("large", 7);
-	churn("small", 2);
-	release.space = TALLY_SPACE_BLOBS;
-	release.number = 1; /* records rather than chunks */
-	release.size = 7 * VALUE_LEN;
-	(void)run(release);
-	ck_assert_uint_le(history_now().bytes, release.size);
-	ck_assert_uint_eq(window_of("default").account.changes, 3);
-	ck_assert_uint_eq(window_of("large").account.cause, HISTORY_BY_DISK);
-	release.number = 0;
-	release.size = 0;
-	(void)run(release); /* there are no chunks to release */
-	ck_assert_uint_gt(history_now().bytes, 0);
-	release.number = 1;
-	(void)run(release);
-	ck_assert_uint_eq(history_now().bytes, 0);
-	ck_assert_int_eq(f.r.number, 0);
 }
 END_TEST
 
@@ -383,14 +355,12 @@ int main(void)
 {
 	const TTest *tests[] = {the_whole_age_remains_readable,
 	    a_change_from_the_future_does_not_stop_aging,
-	    short_space_trims_the_largest_tenant_as_it_is_written,
-	    a_removal_frees_a_full_disk,
+	    the_budget_trims_the_largest_tenant, a_removal_frees_a_full_disk,
 	    a_purge_follows_only_that_file_through_renames,
 	    the_leader_finishes_a_purge_and_spares_later_changes,
 	    gaps_are_bounded_and_pruned,
 
 	    the_window_begins_anew_when_the_history_is_enabled,
-	    releasing_space_trims_the_largest_history_first,
 	    an_excluded_path_is_recorded_again_after_its_inclusion,
 	    a_purge_of_everything_replaces_other_purges_but_no_exclusion,
 	    an_invalid_gap_or_age_is_refused};

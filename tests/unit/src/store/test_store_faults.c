@@ -411,19 +411,6 @@ START_TEST(compacting)
 }
 END_TEST
 
-static int punch(void)
-{
-	const int err = store_punch_all(f.store);
-
-	return err == TALLY_ENOTSUP ? 0 : err;
-}
-
-START_TEST(punching_free_pages)
-{
-	try_operation(NULL, punch, is_examined);
-}
-END_TEST
-
 /* --- loading */
 
 static int load_db(
@@ -502,14 +489,6 @@ START_TEST(a_commit_reports_an_io_error_and_changes_nothing)
 }
 END_TEST
 
-START_TEST(a_full_disk_does_not_prevent_punching)
-{
-	(void)fail_nth(FAIL_LMDB_WRITE, 2, ENOSPC);
-	ck_assert_int_eq(store_punch_begin(f.store), 0);
-	ck_assert_uint_eq(fail_nth(0, 0, 0), 2);
-}
-END_TEST
-
 START_TEST(a_reader_recovers_from_a_failed_renewal)
 {
 	struct fail_loop loop = {.kinds = FAIL_LMDB, .code = ENOMEM};
@@ -556,10 +535,8 @@ int main(void)
 	    committing_with_a_journal, writing_the_anchor, reading_the_anchor,
 	    a_failed_call_is_not_taken_for_corruption,
 	    changing_the_cluster_and_jumping, installing_a_snapshot,
-	    an_io_error_in_the_compacted_copy_is_not_fatal, compacting,
-	    punching_free_pages, loading,
+	    an_io_error_in_the_compacted_copy_is_not_fatal, compacting, loading,
 	    a_commit_reports_an_io_error_and_changes_nothing,
-	    a_full_disk_does_not_prevent_punching,
 	    a_reader_recovers_from_a_failed_renewal,
 	    a_second_recovery_ends_the_history_before_the_first};
 

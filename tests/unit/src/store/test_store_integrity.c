@@ -284,39 +284,6 @@ START_TEST(compaction_preserves_state_and_open_readers)
 }
 END_TEST
 
-/* The reader's pages are freed by the commit that follows its snapshot. */
-START_TEST(punching_spares_readers_and_the_previous_commit)
-{
-	struct tally_bytes value;
-	struct store_txn *reader;
-	struct store_info info;
-	struct store_file previous;
-	uint64_t holes;
-
-	for (unsigned i = 0; i < RECORDS; i++)
-		put(i, 9000);
-	ck_assert_int_eq(store_begin_read(s, &reader), 0);
-	for (unsigned i = 1; i < RECORDS; i++)
-		put(i, 0);
-	ck_assert_int_eq(store_punch_all(s), TALLY_EBUSY);
-	for (unsigned i = 0; i < RECORDS; i++)
-		RUN_MUST(!store_get(reader, STORE_ENTRY, key_of(i), &value));
-	store_abort(reader);
-	holes = store_hole_bytes(s);
-	ck_assert_int_eq(store_punch_all(s), 0);
-	ck_assert_uint_ge(store_hole_bytes(s) - holes, RECORDS * 9000);
-	ck_assert_int_eq(store_file_open(&previous, path, true), 0);
-	ck_assert_int_eq(store_file_verify(&previous), 0);
-	page_reader_close(&previous.reader);
-	reopen();
-	for (unsigned i = 0; i < RECORDS; i++) {
-		put(i, i % 3 ? 9000 : 40);
-		RUN_MUST(!(i % 7 ? store_punch_step(s) : store_punch_all(s)));
-	}
-	ck_assert_int_eq(store_verify(path, true, &info, NULL), 0);
-}
-END_TEST
-
 START_TEST(oversized_page_count_is_corruption)
 {
 	enum { LAST_PAGE_HIGH_BYTE = 141 }; /* of MDB_meta.mm_last_pg */
@@ -362,7 +329,6 @@ int main(void)
 	    scrub_survives_writes_and_restarts, scrub_finds_a_missing_record,
 	    zeroed_catalog_is_corruption, verified_file_is_safe_to_read,
 	    compaction_preserves_state_and_open_readers,
-	    punching_spares_readers_and_the_previous_commit,
 	    oversized_page_count_is_corruption, unreadable_page_is_corruption,
 	    corrupt_store_is_not_compacted};
 
