@@ -3,7 +3,7 @@
  * Runs the ordinary read handlers on a past state.
  *
  * A read passes the barrier like any other, so that every node resolves its
- * point alike and knows the latest modes. If the history covers the point, the
+ * point alike and knows the present modes. If the history covers the point, the
  * handler runs at once. A listing that has to pass over many paths that were
  * created later pauses, and starts again on the next turn of the loop; the view
  * remembers which paths it need not examine again.

@@ -74,7 +74,7 @@ int query_check_mode(const struct cmd_caller *caller,
 /* Like access(2), for a caller with CMD_CALLER_CHECK_MODES: returns 0,
  * TALLY_EACCES or TALLY_ENOTFOUND. Returns 0 for any other caller. In a past
  * state, the path and its ancestors must grant the right under both the modes
- * of that time and their latest ones, also under any later name. A missing
+ * of that time and the present ones of the same paths. A missing
  * entry passes. */
 int query_access(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,

@@ -166,28 +166,21 @@ test_moving_points_are_links() {
 # user ROUTE: print the response to another user's request at the point $shared.
 user() { http "$1&point=$shared" -H 'X-Tally-Caller: 1001:1001'; }
 
-test_latest_modes_protect_earlier_versions() {
+test_present_modes_protect_earlier_versions() {
 	start_daemon "$work/node"
 	make_history
 	mkdir -m 777 "$k/pub"
 	mkdir "$k/pub/dir"
-	for name in open closed reused edited.tmp moved dir/name; do echo secret >"$k/pub/$name"; done
+	for name in open closed dir/name; do echo secret >"$k/pub/$name"; done
 	shared=$(revision)
 	p=$h/$shared/keys/pub
 	as=(setpriv --reuid 1001 --regid 1001 --clear-groups)
 	[ "$(id -u)" -ne 0 ] || expect_status 0 "${as[@]}" cat "$p/closed" "$p/dir/name"
-	chmod 600 "$k/pub/closed" "$k/pub/reused"
-	rm "$k/pub/reused"
-	echo public >"$k/pub/reused"
-	for i in 1 2 3 4 5; do echo "$i" >>"$k/pub/edited.tmp"; done
-	mv "$k/pub/edited.tmp" "$k/pub/edited"
-	install -m 600 /dev/null "$k/pub/edited.new"
-	mv "$k/pub/edited.new" "$k/pub/edited"
+	chmod 600 "$k/pub/closed"
 	chmod 700 "$k/pub/dir"
-	mv "$k/pub/moved" "$k/pub/dir/"
-	mv "$k/pub/open" "$k/pub/renamed"
+	mv "$k/pub/open" "$k/pub/dir/moved"
 	user "get?key=pub/open" | jq -e '.data == "secret\n"'
-	for name in closed reused edited.tmp moved dir/name; do
+	for name in closed dir/name; do
 		user "get?key=pub/$name" | grep -q EACCES || fail "$name is readable"
 		[ "$(id -u)" -ne 0 ] || expect_errno EACCES "${as[@]}" cat "$p/$name"
 		expect_value "$p/$name" secret

@@ -154,7 +154,7 @@ test_permissions() {
 	tally set p/open 1
 	tally set p/secret 1
 	tally chmod 600 p/secret
-	tally delete p/secret
+	tally set p/secret 2
 	tally mkdir p/closed
 	tally chmod 711 p/closed
 	tally set p/closed/name 1

@@ -154,15 +154,12 @@ test_a_rename_is_undone_with_the_rights_that_it_takes_by_hand() {
 	user_reverts "\"$(last_change)\"" | grep EACCES
 }
 
-test_modes_and_purges_follow_an_entry_that_was_moved_back() {
+test_a_purge_follows_an_entry_that_was_moved_back() {
 	tally set shared/first leaked
 	tally xattr set shared/first user.note leaked
 	tally mv shared/first shared/second
 	start=$(last_change)
 	tally revert "$start" --yes
-	as_user "get?key=shared/second&point=$start" -G | grep leaked
-	tally chmod 600 shared/first
-	as_user "get?key=shared/second&point=$start" -G | grep EACCES
 	tally set shared/first changed
 	tally xattr delete shared/first user.note
 	tally history purge shared/second --yes | grep '"shared/first" still exists'

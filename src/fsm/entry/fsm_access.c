@@ -60,10 +60,6 @@ static int access_lookup(struct store_txn *t, const struct query_scope *s,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* The entries that one check may examine. Each rename of a component takes as
- * many as its new path has components. Beyond this, access is denied. */
-enum { ACCESS_STEPS_MAX = 4096 };
-
 static int access_check_entry(
     const struct cmd_caller *caller, const struct entry *e, unsigned want)
 {
@@ -76,107 +72,39 @@ static int access_check_entry(
 							     : want);
 }
 
-/* Check the modes that path has now or, if it was removed, had last. */
-static int access_check_latest(struct store_txn *t, const struct query_scope *s,
+/* Check one component of a path in a past state, under its modes of that time
+ * and those of the entry that has the same path now. Without a record it is
+ * either missing or an implicit directory, which anyone may search and list. */
+static int access_check_past(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
 {
 	uint8_t buf[ENTRY_KEY_MAX];
+	const struct tally_bytes key =
+	    entry_key(buf, s->space, s->tenant, path);
+	struct tally_bytes raw;
 	struct entry e;
-	int err = history_latest(t, entry_key(buf, s->space, s->tenant, path),
-	    s->past->revision, &e);
+	int err = store_get(t, STORE_ENTRY, key, &raw);
 
 	s->past->access_steps++;
-	if (err)
-		return err == TALLY_ENOTFOUND ? 0 : err;
-	return access_check_entry(caller, &e, want);
-}
-
-/* Get the new inode number of an entry that a revert or restore moved back, and
- * where its changes begin. */
-static int access_moved_back(struct store_txn *t, const struct query_scope *s,
-    const struct history_change *c, uint64_t *out_ino, struct history_id *out)
-{
-	struct history_view v = {
-	    .tenant = s->tenant, .revision = c->id.revision};
-	uint8_t buf[ENTRY_KEY_MAX];
-	struct entry e;
-	const int err =
-	    history_get(t, &v, entry_key(buf, s->space, s->tenant, c->other),
-		HISTORY_ATTRIBUTES, &e);
-
-	*out_ino = err ? 0 : e.ino;
-	*out = (struct history_id){v.revision + 1, 0};
-	return fsm_is_local(err) ? err : 0;
-}
-
-/* Follow an entry through its later renames. Check its modes when it left each
- * path, and the latest ones of each new path. Reusing a name thus does not
- * expose the entry, and neither does the temporary name that an editor used. */
-static int access_follow(struct store_txn *t, const struct query_scope *s,
-    const struct cmd_caller *caller, struct tally_bytes path, uint64_t ino,
-    unsigned want, size_t steps_max)
-{
-	struct history_id from = {s->past->revision + 1, 0};
-	uint8_t buf[ENTRY_KEY_MAX];
-	struct history_change c;
-
-	while (s->past->access_steps < steps_max) {
-		int err = history_departure(t,
-		    entry_key(buf, s->space, s->tenant, path), ino, from, &c);
-
-		if (err)
-			return err == TALLY_ENOTFOUND ? 0 : err;
-		err = access_check_entry(caller, &c.before, want);
-		if (err || !history_has_moved(&c))
-			return err;
-		path = c.other;
-		from = history_after_rename(&c);
-		for (size_t len = 1; !err && len <= path.len; len++)
-			if (len == path.len || path.p[len] == '/')
-				err = access_check_latest(t, s, caller,
-				    tally_bytes(path.p, len),
-				    len == path.len ? want : QUERY_SEARCH);
-		if (!err && c.kind != HISTORY_MOVE_OUT)
-			err = access_moved_back(t, s, &c, &ino, &from);
-		if (err)
-			return err;
-	}
-	return TALLY_EACCES;
-}
-
-/* Check one component of a path in a past state. Without a record it is either
- * missing or an implicit directory, which anyone may search and list. */
-static int access_check_past(struct store_txn *t, const struct query_scope *s,
-    const struct cmd_caller *caller, struct tally_bytes path, unsigned want,
-    size_t steps_max)
-{
-	uint8_t buf[ENTRY_KEY_MAX];
-	struct entry e;
-	int err = access_check_latest(t, s, caller, path, want);
-
+	if (!err && !(err = entry_decode(raw, &e)))
+		err = access_check_entry(caller, &e, want);
+	if (!err || err == TALLY_ENOTFOUND)
+		err = history_get(t, s->past, key, HISTORY_ATTRIBUTES, &e);
 	if (!err)
-		err = history_get(t, s->past,
-		    entry_key(buf, s->space, s->tenant, path),
-		    HISTORY_ATTRIBUTES, &e);
-	if (err)
-		return err == TALLY_ENOTFOUND ? 0 : err;
-	err = access_check_entry(caller, &e, want);
-	return err ? err
-		   : access_follow(t, s, caller, path, e.ino, want, steps_max);
+		err = access_check_entry(caller, &e, want);
+	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
 static int access_past(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
 {
-	const size_t max = s->past->access_steps + ACCESS_STEPS_MAX;
 	int err = path.len > TALLY_PATH_MAX ? TALLY_ENAMETOOLONG : 0;
 
 	for (size_t len = 0; !err && len < path.len; len++)
 		if (!len || path.p[len] == '/')
 			err = access_check_past(t, s, caller,
-			    tally_bytes(path.p, len), QUERY_SEARCH, max);
-	return err || !want ? err
-			    : access_check_past(t, s, caller, path, want, max);
+			    tally_bytes(path.p, len), QUERY_SEARCH);
+	return err || !want ? err : access_check_past(t, s, caller, path, want);
 }
 
 int query_access(struct store_txn *t, const struct query_scope *s,

@@ -111,11 +111,6 @@ int history_get(struct store_txn *t, struct history_view *v,
     struct tally_bytes key, enum history_detail detail,
     struct entry *out) TALLY_MUST_CHECK;
 
-/* Get the attributes that the path has now or, if it was removed after the
- * revision, that it had last. Fails with TALLY_ENOTFOUND if there are none. */
-int history_latest(struct store_txn *t, struct tally_bytes key,
-    uint64_t revision, struct entry *out) TALLY_MUST_CHECK;
-
 /* If the entry that had this key and inode number before the change from has
  * since been removed or renamed, get its last change under that key. Otherwise
  * fail with TALLY_ENOTFOUND. */

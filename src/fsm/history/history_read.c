@@ -247,29 +247,6 @@ int history_get(struct store_txn *t, struct history_view *v,
 	return err;
 }
 
-int history_latest(struct store_txn *t, struct tally_bytes key,
-    uint64_t revision, struct entry *out)
-{
-	uint8_t buf[HISTORY_INDEX_KEY_MAX];
-	struct history_change c;
-	struct store_iter *it;
-	struct version last;
-	int err = current_get(t, key, out);
-
-	if (err != TALLY_ENOTFOUND || (err = versions_open(t, key, buf, &it)))
-		return err;
-	err = version_seek(it, key, ID_END, &last);
-	if (err == TALLY_ENOTFOUND)
-		err = version_move(it, store_iter_prev, &last);
-	if (!err &&
-	    (last.id.revision <= revision || last.image == HISTORY_ABSENT))
-		err = TALLY_ENOTFOUND;
-	if (!err && !(err = version_change(t, &last, &c)))
-		change_attributes(&c, out);
-	store_iter_close(it);
-	return err;
-}
-
 /* Get the first change from id on, if it replaced the entry with this inode. */
 static int change_of_inode(struct store_txn *t, struct store_iter *it,
     struct tally_bytes key, uint64_t ino, struct history_id id,

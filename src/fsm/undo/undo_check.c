@@ -59,7 +59,8 @@ static int check_read(
 	const struct cmd_caller *caller = &p->op.caller;
 	const struct tally_bytes path = entry_key_path(key);
 	struct query_scope then = scope_of(key);
-	struct entry was, latest;
+	struct fsm_entry now;
+	struct entry was;
 	int err;
 
 	then.past = undo_view(p, 0, key, revision);
@@ -69,11 +70,11 @@ static int check_read(
 		return err;
 	err = history_get(p->txn, then.past, key, HISTORY_ATTRIBUTES, &was);
 	if (!err)
-		err = history_latest(p->txn, key, revision, &latest);
+		err = undo_current(p, key, &now);
 	if (fsm_is_local(err))
 		return err;
-	return !err && was.uid == caller->uid && latest.uid == caller->uid &&
-		       was.ino == latest.ino
+	return !err && was.uid == caller->uid &&
+		       (!now.exists || now.e.uid == caller->uid)
 		   ? 0
 		   : TALLY_EACCES;
 }

@@ -417,68 +417,27 @@ START_TEST(the_mode_of_a_topic_protects_its_events)
 }
 END_TEST
 
-START_TEST(a_chmod_after_several_renames_protects_the_past)
-{
-	uint64_t point;
-
-	make(CMD_SET, "a", OTHER, 0644);
-	make(CMD_SET, "x", OTHER, 0644);
-	make(CMD_SET, "y", OTHER, 0644);
-	point = tfsm_state(&f).revision;
-	as_root(tfsm_op_rename("a", "b"));
-	as_root(tfsm_op_rename("b", "c"));
-	as_root(exchange_op("x", "y"));
-	ck_assert(may_read_at("a", point) && may_read_at("x", point));
-	as_root(attr_op("c", CMD_M_MODE, 0600));
-	ck_assert(!may_read_at("a", point));
-	as_root(attr_op("y", CMD_M_MODE, 0600));
-	ck_assert(!may_read_at("x", point));
-}
-END_TEST
-
-START_TEST(the_past_of_a_file_follows_it_through_renames)
+START_TEST(the_past_needs_the_present_modes_of_the_same_path)
 {
 	make(CMD_SET, "d/f", OTHER, 0644);
-	for (int i = 0; i < 5; i++)
-		as_root(tfsm_op_value(CMD_APPEND, "d/f", "x"));
-	as_root(tfsm_op_rename("d/f", "e/g"));
-	make(CMD_SET, "d/f", OTHER, 0644);
-	for (int i = 0; i < 9; i++)
-		as_root(tfsm_op_value(CMD_APPEND, "d/f", "x"));
+	as_root(attr_op("d/f", CMD_M_MODE, 0600));
+	ck_assert(!may_read_at("d/f", 1));
+	as_root(tfsm_op_rename("d/f", "d/g"));
 	ck_assert(may_read_at("d/f", 1));
-	as_root(attr_op("e/g", CMD_M_MODE, 0600));
-	ck_assert(!may_read_at("d/f", 1));
-	ck_assert(may_read_at("d/f", 8));
-	as_root(attr_op("e/g", CMD_M_MODE, 0644));
-	as_root(attr_op("e", CMD_M_MODE, 0700));
+	as_root(attr_op("d", CMD_M_MODE, 0700));
 	ck_assert(!may_read_at("d/f", 1));
 }
 END_TEST
 
-START_TEST(the_past_of_a_file_follows_it_through_a_revert)
+START_TEST(the_past_needs_the_modes_of_that_time)
 {
-	struct cmd revert = tfsm_op(CMD_REVERT, "");
-
-	make(CMD_SET, "first", OTHER, 0644);
-	as_root(tfsm_op_rename("first", "second"));
-	revert.start = revert.end = 2;
-	as_root(revert);
-	ck_assert(may_read_at("second", 2));
-	as_root(attr_op("first", CMD_M_MODE, 0600));
-	as_root(tfsm_op(CMD_DELETE, "first"));
-	make(CMD_SET, "first", OTHER, 0644);
-	ck_assert(!may_read_at("second", 2));
-}
-END_TEST
-
-START_TEST(a_replacement_does_not_expose_the_file_that_it_replaced)
-{
-	make(CMD_SET, "f", OTHER, 0644);
-	as_root(attr_op("f", CMD_M_MODE, 0600));
-	make(CMD_SET, "new", OTHER, 0644);
-	as_root(tfsm_op_rename("new", "f"));
+	make(CMD_SET, "f", OTHER, 0600);
+	as_root(attr_op("f", CMD_M_MODE, 0644));
 	ck_assert(!may_read_at("f", 1));
-	ck_assert(may_read_at("f", 4));
+	ck_assert(may_read_at("f", 2));
+	as_root(tfsm_op(CMD_DELETE, "f"));
+	ck_assert(!may_read_at("f", 1));
+	ck_assert(may_read_at("f", 2));
 }
 END_TEST
 
@@ -499,10 +458,8 @@ int main(void)
 	    an_alias_does_not_outlive_its_record_or_its_key,
 	    a_name_that_was_not_supplied_needs_a_listing,
 	    the_mode_of_a_topic_protects_its_events,
-	    a_chmod_after_several_renames_protects_the_past,
-	    the_past_of_a_file_follows_it_through_renames,
-	    the_past_of_a_file_follows_it_through_a_revert,
-	    a_replacement_does_not_expose_the_file_that_it_replaced};
+	    the_past_needs_the_present_modes_of_the_same_path,
+	    the_past_needs_the_modes_of_that_time};
 
 	return RUN_TESTS_WITHIN("fsm_modes", on_open, on_close, tests);
 }
