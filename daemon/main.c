@@ -8,12 +8,15 @@
  * does the same, but ends by restarting. */
 #include <config.h>
 
+#include <inttypes.h>
 #include <pthread.h>
 #include <sodium.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -51,6 +54,8 @@
 enum {
 	EXIT_CANNOT = 1,
 	EXIT_USAGE = 2,
+	/* For page overhead, the change feed and pages pinned by readers. */
+	MAIN_MAP_FACTOR = 3,
 	MAIN_MAP_EXTRA = 1 << 30,
 	MAIN_BLOBS_FREE = 4, /* times min_free_bytes */
 };
@@ -106,6 +111,27 @@ static void on_corruption(enum store_fault fault, const char *reason)
 	    reason);
 }
 
+/* Return the address space for a store with this much data, besides its
+ * history. */
+static uint64_t main_map_bytes(uint64_t data_bytes)
+{
+	const uint64_t needed =
+	    MAIN_MAP_FACTOR * data_bytes + MAIN_MAP_EXTRA / 4;
+	const uint64_t wanted =
+	    MAIN_MAP_FACTOR * (data_bytes + HISTORY_BYTES_DEFAULT) +
+	    MAIN_MAP_EXTRA;
+	struct rlimit limit;
+	uint64_t left;
+
+	if (getrlimit(RLIMIT_AS, &limit) < 0)
+		return wanted;
+	/* The history does with less under a limit. Stacks and heaps need their
+	 * part, and a compaction or a snapshot transfer maps a second store. */
+	left =
+	    limit.rlim_cur - MIN(limit.rlim_cur, 2 * (uint64_t)MAIN_MAP_EXTRA);
+	return MAX(needed, MIN(wanted, left / 2));
+}
+
 static int main_store(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct store_opts so = {.create = true};
@@ -119,16 +145,20 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 
 	if (*conf_archive_location(&d->conf))
 		so.journal_bytes = d->conf.archive.spool_bytes;
-	/* Allow for page overhead, the change feed and pages pinned by
-	 * readers. */
-	so.map_bytes = 3 * (d->conf.max_store_bytes + so.journal_bytes +
-			       HISTORY_BYTES_DEFAULT) +
-		       MAIN_MAP_EXTRA;
+	so.map_bytes =
+	    main_map_bytes(d->conf.max_store_bytes + so.journal_bytes);
 	d->reserve = reserve_new(d->conf.data_dir, d->conf.min_free_bytes / 2);
 	repair_clean(d->conf.data_dir);
 	err = d->plan == STARTUP_REPAIR || d->plan == STARTUP_HOLD
 		  ? repair_begin(&d->conf, &d->inspection, &so, &d->store, msg)
 		  : store_open(d->state_dir, &so, &d->store, msg);
+	if (err == TALLY_ENOMEM)
+		return tally_fail(msg, err,
+		    "the store needs %" PRIu64 " MiB of address space; raise "
+		    "its limit (ulimit -v, LimitAS=), or lower max_store_bytes "
+		    "(%" PRIu64 " MiB)%s",
+		    so.map_bytes >> 20, d->conf.max_store_bytes >> 20,
+		    so.journal_bytes ? " or archive.spool_bytes" : "");
 	if (err)
 		return err;
 	po.store = d->store;

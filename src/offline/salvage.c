@@ -37,7 +37,6 @@ struct salvage {
 	struct salvage_info info;
 	struct store_ancestry ancestry;
 	struct tally_path scratch_dir, result_dir;
-	uint64_t map_bytes;
 	struct store *scratch;
 	struct fsm *fsm;
 	struct tally_buf losses; /* array of struct loss; sorted once copied */
@@ -330,7 +329,7 @@ int salvage_begin(const char *path, enum salvage_source source,
 	s->fsm = fsm_new();
 	tally_buf_init(&s->losses, SIZE_MAX);
 	(void)stat(path, &st);
-	opts.map_bytes = s->map_bytes =
+	opts.map_bytes =
 	    SALVAGE_MAP_MIN +
 	    SALVAGE_MAP_FACTOR * ((uint64_t)st.st_size + log_bytes);
 	err = tally_file_join(work_dir, "scratch", &s->scratch_dir, msg);
@@ -488,7 +487,7 @@ int salvage_finish(struct salvage *s, struct tally_errmsg *msg)
 	struct loader l = {.salvage = s};
 	struct store_txn *t = NULL;
 	struct state_hash hash;
-	int err = store_load_begin(s->result_dir.s, s->map_bytes, &l.load, msg);
+	int err = store_load_begin(s->result_dir.s, &l.load, msg);
 
 	if (err)
 		return err;

@@ -5,6 +5,7 @@
 #include "store/store_priv.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -281,23 +282,27 @@ static int env_open_readers(MDB_env *mdb, const char *dir, unsigned flags)
 	return rc;
 }
 
+static uint64_t wanted_map_bytes(const struct store *s)
+{
+	struct stat st;
+
+	if (s->opts.map_bytes)
+		return s->opts.map_bytes;
+	return STORE_MAP_SLACK +
+	       (stat(s->path, &st) ? 0 : 2 * (uint64_t)st.st_size);
+}
+
 static int env_open_mdb(struct store_env *e, const char *dir)
 {
 	const struct store_opts *opts = &e->store->opts;
-	uint64_t map = opts->map_bytes;
-	struct stat st;
 	unsigned flags = MDB_NOTLS | MDB_NORDAHEAD;
 	int dead;
 	int rc;
 
-	if (!map)
-		map =
-		    STORE_MAP_SLACK +
-		    (stat(e->store->path, &st) ? 0 : 2 * (uint64_t)st.st_size);
 	flags |= opts->nosync ? MDB_NOSYNC : MDB_NOMETASYNC;
 	rc = mdb_env_create(&e->mdb);
 	if (rc == 0)
-		rc = mdb_env_set_mapsize(e->mdb, map);
+		rc = mdb_env_set_mapsize(e->mdb, wanted_map_bytes(e->store));
 	if (rc == 0)
 		rc = mdb_env_set_maxdbs(e->mdb, STORE_DB_COUNT + 1);
 	if (rc == 0)
@@ -404,6 +409,11 @@ static int store_attach(struct store *s, struct tally_errmsg *msg)
 	store_swap_clean(s->dir, STORE_COMPACT_DIR);
 	memcpy(s->cluster_id, info.cluster_id, sizeof(s->cluster_id));
 	err = err ? store_create(s) : store_env_open(s, s->dir, false, &s->env);
+	if (err == TALLY_ENOMEM)
+		return tally_fail(msg, err,
+		    "the store %s needs %" PRIu64 " MiB of address space; "
+		    "raise its limit (ulimit -v, LimitAS=)",
+		    s->path, wanted_map_bytes(s) >> 20);
 	if (err)
 		return tally_fail(msg, err, "cannot open the store %s: %s",
 		    s->path, tally_err_text(err));

@@ -341,8 +341,8 @@ int store_iter_del(struct store_iter *it) TALLY_MUST_CHECK;
 struct store_load;
 
 /* Create a store in dir. Fails with TALLY_EEXIST if a used one is there. */
-int store_load_begin(const char *dir, uint64_t map_bytes,
-    struct store_load **out, struct tally_errmsg *msg);
+int store_load_begin(
+    const char *dir, struct store_load **out, struct tally_errmsg *msg);
 /* Load a record of STORE_ENTRY or STORE_TENANT, in ascending key order per
  * database. The other databases are derived. Commits periodically. */
 int store_load_put(struct store_load *l, enum store_db db,

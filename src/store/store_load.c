@@ -12,6 +12,9 @@
 #include "wire/entry.h"
 #include "wire/path.h"
 
+/* For one transaction, with partly filled pages and derived databases. */
+enum { LOAD_MAP_BYTES = 8 * STORE_TXN_SOFT_MAX };
+
 struct store_load {
 	struct store *store;
 	struct store_txn *txn;
@@ -31,11 +34,11 @@ static bool load_is_used(const struct store_state *st)
 	return st->entries || st->revision || st->applied_index;
 }
 
-int store_load_begin(const char *dir, uint64_t map_bytes,
-    struct store_load **out, struct tally_errmsg *msg)
+int store_load_begin(
+    const char *dir, struct store_load **out, struct tally_errmsg *msg)
 {
 	struct store_opts opts = {
-	    .map_bytes = map_bytes, .create = true, .nosync = true};
+	    .map_bytes = LOAD_MAP_BYTES, .create = true, .nosync = true};
 	struct store_load *l = tally_new(struct store_load);
 	int err;
 
@@ -288,6 +291,11 @@ int store_load_put(struct store_load *l, enum store_db db,
 		return err;
 	err = store_commit(l->txn);
 	l->txn = NULL;
+	/* The map grows with the store, since address space may be limited.
+	 * The last transaction may rewrite any page. */
+	if (!err)
+		err = store_grow_map(
+		    l->store, 2 * store_used_bytes(l->store) + LOAD_MAP_BYTES);
 	return err ? err : store_begin_write(l->store, &l->txn);
 }
 

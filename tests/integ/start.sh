@@ -156,6 +156,26 @@ test_corruption() {
 	with_corrupt "raft/$first" 'raft log .*/raft: ' flip_start
 }
 
+test_limited_address_space() {
+	require prlimit
+	# The shadow memory of a sanitizer does not fit.
+	prlimit --as=4000000000 tally --version >/dev/null 2>&1 || return 0
+	refused 1 'needs [0-9]* MiB of address space; .*ulimit -v.*max_store_bytes' \
+		timeout 60 prlimit --as=4000000000 tallyd -D "$work/large" -s "$work/sock"
+	(
+		prlimit --pid "$(exec sh -c 'echo $PPID')" --as=4000000000
+		TALLY_MAX_STORE_BYTES=256M start_daemon "$work/limited"
+		trap 'kill -KILL $daemon_pids 2>/dev/null || :' EXIT
+		tally set k v
+		tally compact >/dev/null
+		tally backup new one >/dev/null
+		stop_daemon
+		expect_status 0 tally restore --from "$work/limited/data" -D "$work/copy"
+		tally doctor -D "$work/limited/data" >"$work/out" || :
+		expect_match 'the store is intact'
+	)
+}
+
 test_usage() {
 	refuses_to_start 2 'no/such' -c "$work/no/such"
 	echo 'min_free_bytes: x' >"$work/bad.yaml"

@@ -14,10 +14,6 @@
 #include "repo/repo.h"
 #include "wire/entry.h"
 
-/* Map size per record byte, allowing for partly filled pages and derived
- * databases. */
-enum { MAP_FACTOR = 8, MAP_EXTRA = 512 << 20 };
-
 struct build {
 	struct recovery_point *point;
 	const char *dir;
@@ -37,6 +33,12 @@ static int write_failed(const struct build *b, int rc)
 		return tally_fail(b->msg, rc,
 		    "%s contains an invalid record: %s", b->point->name,
 		    tally_err_text(rc));
+	if (rc == TALLY_ENOMEM)
+		return tally_fail(b->msg, rc,
+		    "cannot write %s: out of memory or address space; the "
+		    "store needs twice its size and 512 MiB of the latter "
+		    "(ulimit -v)",
+		    b->dir);
 	return tally_fail(b->msg, rc, "cannot write %s: %s", b->dir,
 	    rc == TALLY_EFULL ? "no space is left" : tally_err_text(rc));
 }
@@ -66,10 +68,9 @@ static int on_record(enum store_db db, struct tally_bytes key,
 static int build_store(struct build *b)
 {
 	struct recovery_point *p = b->point;
-	uint64_t map = p->state.bytes * MAP_FACTOR + MAP_EXTRA;
 	char got[STATE_HASH_HEX_LEN], want[STATE_HASH_HEX_LEN];
 	struct state_hash hash;
-	int rc = store_load_begin(b->dir, map, &b->load, b->msg);
+	int rc = store_load_begin(b->dir, &b->load, b->msg);
 
 	if (rc)
 		return rc;

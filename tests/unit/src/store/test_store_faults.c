@@ -443,7 +443,7 @@ static int load(void)
 
 	if (err)
 		return err;
-	if (!(err = store_load_begin(other, 0, &l, NULL)) &&
+	if (!(err = store_load_begin(other, &l, NULL)) &&
 	    !(err = load_db(l, from, STORE_TENANT)) &&
 	    !(err = load_db(l, from, STORE_ENTRY)))
 		err = store_load_finish(l, store_state(from), &hash);

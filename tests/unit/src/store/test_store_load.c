@@ -23,7 +23,7 @@ static void on_open(void)
 {
 	tfsm_open(&f);
 	dir = run_tmpdir();
-	ck_assert_int_eq(store_load_begin(dir, 64 << 20, &load, NULL), 0);
+	ck_assert_int_eq(store_load_begin(dir, &load, NULL), 0);
 }
 
 static void on_close(void)
@@ -269,7 +269,7 @@ START_TEST(a_large_state_loads_in_parts)
 
 	store_load_abort(load);
 	run_rmtree(dir);
-	ck_assert_int_eq(store_load_begin(dir, 256 << 20, &load, NULL), 0);
+	ck_assert_int_eq(store_load_begin(dir, &load, NULL), 0);
 	e.value = tally_bytes(big, sizeof(big));
 	for (uint64_t i = 0; i < n; i++) {
 		(void)snprintf(path, sizeof(path), "k%03u", (unsigned)i);
@@ -401,8 +401,7 @@ START_TEST(a_used_directory_is_refused)
 	ck_assert_int_eq(tfsm_do(&f, CMD_DELETE, "k"), 0);
 	store_close(f.store);
 	f.store = NULL;
-	ck_assert_int_eq(
-	    store_load_begin(path, 64 << 20, &other, &msg), TALLY_EEXIST);
+	ck_assert_int_eq(store_load_begin(path, &other, &msg), TALLY_EEXIST);
 	ck_assert_ptr_nonnull(strstr(msg.text, path));
 	free(path);
 }
