@@ -3,6 +3,7 @@
 
 #include "fs/kv/value.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <string.h>
 #include <sys/param.h>
@@ -498,13 +499,14 @@ static int fail_partway(struct fs *fs, struct caller *c, const struct handle *h)
 {
 	struct remote_at at;
 
-	if (inode_address(fs->inodes, h->inode, NULL, INODE_BY_LAST_NAME, &at))
+	if (inode_address(fs->inodes, h->inode, NULL, INODE_BY_PATH, &at))
 		return TALLY_ETOOBIG;
 	return tally_fail(&c->msg, TALLY_ETOOBIG,
 	    "a value is limited to %zu bytes (max_value_size), and only the "
 	    "start of this one is stored; store larger files in blobs/, and "
-	    "undo this with: tally revert --since %" PRIu64 " --yes '%s'",
-	    remote_max_value(fs->remote), h->replaced_at - 1, at.path);
+	    "undo this with: tally revert --since %" PRIu64 " --yes '%s%s'",
+	    remote_max_value(fs->remote), h->replaced_at - 1, at.path,
+	    isdigit((unsigned char)*at.path) ? "/" : ""); /* not a revision */
 }
 
 static int value_write(

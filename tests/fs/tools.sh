@@ -77,9 +77,11 @@ test_values_beyond_the_size_limit_are_refused() {
 	cp "$work/toobig" "$mnt/blobs/toobig"
 	expect_errno EFBIG cp "$mnt/blobs/toobig" "$k/kept" # copy_file_range
 	expect_value "$k/kept" small
-	expect_errno EFBIG dd if="$work/toobig" of="$k/kept" bs=256k
+	mkdir "$k/1"
+	echo small >"$k/1/kept"
+	expect_errno EFBIG dd if="$work/toobig" of="$k/1/kept" bs=256k
 	sh -c "$(grep -o "tally revert .*'" "$mnt/ctl/last_error")"
-	wait_for has_content "$k/kept" small
+	wait_for has_content "$k/1/kept" small
 	# The writes before the one that exceeds the limit stay stored, as on a full disk.
 	expect_errno EFBIG bash -ec '{ head -c 1000000 /dev/zero; cat "$1"; } >"$0"' \
 		"$k/kept" "$work/toobig"
