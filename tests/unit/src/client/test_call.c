@@ -43,12 +43,12 @@ START_TEST(words_become_requests)
 	    {"set", "k -v --ttl 30d", "POST",
 		"/db/api/v1/set?key=k&ttl=2592000", "-v"},
 	    {"cas", "k a \xff", "POST", "/db/api/v1/cas",
-		"{\"key\":\"k\",\"old_value\":\"a\",\"new_value_base64\":\"/"
-		"w==\"}"},
+		"{\"key\":\"k\",\"old_value\":\"a\",\"ignore_newline\":true,"
+		"\"new_value_base64\":\"/w==\"}"},
 	    {"cas", "k b --revision=18446744073709551615", "POST",
 		"/db/api/v1/cas",
-		"{\"key\":\"k\",\"revision\":\"18446744073709551615\",\"new_"
-		"value\":\"b\"}"},
+		"{\"key\":\"k\",\"revision\":\"18446744073709551615\","
+		"\"ignore_newline\":true,\"new_value\":\"b\"}"},
 	    {"bump", "n", "POST", "/db/api/v1/bump",
 		"{\"key\":\"n\",\"value\":\"1\"}"},
 	    {"bump", "n -9223372036854775808", "POST", "/db/api/v1/bump",

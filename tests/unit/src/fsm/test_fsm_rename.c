@@ -309,7 +309,7 @@ START_TEST(a_tree_of_64_mebibytes_is_too_much)
 	static uint8_t big[TALLY_VALUE_MAX];
 	char name[16];
 
-	for (int i = 0; i < 64; i++) {
+	for (int i = 0; i < 65; i++) {
 		struct cmd op;
 
 		(void)snprintf(name, sizeof(name), "d/%02d", i);

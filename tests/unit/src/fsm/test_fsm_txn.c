@@ -251,13 +251,14 @@ START_TEST(oversized_result_is_refused)
 {
 	struct cmd big = tfsm_op(CMD_TRUNCATE, "big");
 	struct cmd gets[] = {tfsm_op(CMD_GET, "big"), tfsm_op(CMD_GET, "big"),
-	    tfsm_op(CMD_GET, "big"), tfsm_op(CMD_GET, "big")};
+	    tfsm_op(CMD_GET, "big"), tfsm_op(CMD_GET, "big"),
+	    tfsm_op(CMD_GET, "big")};
 
 	big.truncate.size = TALLY_VALUE_MAX;
 	ck_assert_int_eq(tfsm_run(&f, &big), 0);
 	ck_assert_int_eq(do_txn(none, BRANCH(gets), none), TALLY_ETOOBIG);
-	ck_assert_int_eq(do_txn(none, (struct tfsm_branch){gets, 3}, none), 0);
-	ck_assert_uint_gt(f.r.data.len, 3U * TALLY_VALUE_MAX);
+	ck_assert_int_eq(do_txn(none, (struct tfsm_branch){gets, 4}, none), 0);
+	ck_assert_uint_gt(f.r.data.len, 4U * TALLY_VALUE_MAX);
 }
 END_TEST
 
