@@ -92,6 +92,21 @@ int repo_file_point(struct object_store *store, const char *name,
 	return open_file(store, name, opts, &m, out, msg);
 }
 
+/* A backup from before 0.10.0 unpacks like the archive of something else. Only
+ * the end of the original file identifies it. */
+static int explain_refusal(const char *path, int err, struct tally_errmsg *msg)
+{
+	struct object_store *objects = NULL;
+	struct tally_errmsg why;
+	struct stat st;
+
+	if (stat(path, &st) == 0 && S_ISREG(st.st_mode) &&
+	    tar_store_open(NULL, path, &objects, &why) == TALLY_EVERSION)
+		err = tally_fail(msg, TALLY_EVERSION, "%s", why.text);
+	object_store_close(objects);
+	return err;
+}
+
 int repo_wrapped_point(const char *path, const struct repo_opts *opts,
     const struct repo_scratch *scratch, struct manifest *out_manifest,
     struct recovery_point **out, struct tally_errmsg *msg)
@@ -108,6 +123,8 @@ int repo_wrapped_point(const char *path, const struct repo_opts *opts,
 	if (fd < 0)
 		return tally_fail_errno(msg, "open", name);
 	err = repo_unpack(&fd, name, scratch, opts->progress, msg);
+	if (err)
+		err = explain_refusal(is_stdin ? "/dev/stdin" : path, err, msg);
 	len = (size_t)snprintf(bare, sizeof(bare), "/proc/self/fd/%d", fd);
 	/* A file that was not copied is opened by its name, for later messages.
 	 */
