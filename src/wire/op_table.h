@@ -40,7 +40,7 @@ SCHEMA(common,
     ARG(min_revision, U64, 0, "wait until this revision is readable",
         .needs = OP_READ_OPTIONS)
     ARG(point, TEXT, ARG_POINT,
-        "read a past state: a revision, an RFC 3339 time, a relative time "
+        "read a past state: a revision, a time (UTC by default), a relative time "
         "such as 10m-ago, or a backup's ID or label", .needs = OP_POINT)
     ARG(rebuild, BOOL, 0,
         "read the backup that point names, even if the history covers it",

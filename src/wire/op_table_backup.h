@@ -126,7 +126,7 @@ OP(restore,
     ARG(upload, TEXT, 0, "the name of a completed upload", .group = 1)
     ARG(warning, TEXT, 0, "a warning about the upload, to add to the result",
         .max = 1024)
-    ARG(time, TEXT, 0, "an RFC 3339 or relative time", .group = 2)
+    ARG(time, TEXT, 0, "a time (UTC by default), or a relative time", .group = 2)
     ARG(revision, U64, 0, "a revision", .group = 2)
     ARG(tenant, TENANT, 0, "restore only this tenant")
     ARG(prefix, BYTES, 0, "the same as path", .min = 1,

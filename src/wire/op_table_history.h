@@ -47,7 +47,7 @@ OP(history,
 
 OP(diff,
     ARG(from, TEXT, ARG_OPERAND | ARG_POINT,
-        "a revision, a time (RFC 3339 or 10m-ago) or a backup",
+        "a revision, a time (2026-01-31 14:30 or 10m-ago) or a backup",
         .placeholder = "POINT")
     ARG(to, TEXT, ARG_POSITIONAL | ARG_POINT,
         "the point to compare it with (default: now)", .placeholder = "POINT")

@@ -16,6 +16,7 @@ load() { # PREFIX COUNT
 }
 
 
+is_past() { [ "$(date +%s)" -ge "$1" ]; }
 at_old() { tally "$@" --at "$old"; }
 
 # Create the state that the tests look back to, and then change it. That state is
@@ -94,7 +95,7 @@ test_a_time_without_a_zone_is_utc() {
 	was=$(tally get app/host)
 	next=$(($(date +%s) + 1))
 	time=$(date -u -d "@$next" '+%F %T')
-	wait_for tally get --at "$time" app/host
+	wait_for is_past "$next"
 	tally set app/host later
 	prints "$was" cat "$h/$time/keys/app/host"
 	export TZ=IST-5:30
