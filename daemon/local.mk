@@ -100,6 +100,8 @@ libdaemon_a_SOURCES = \
 	daemon/cluster/read_index.c \
 	daemon/cluster/rotation.c \
 	daemon/cluster/rotation.h \
+	daemon/cluster/state.c \
+	daemon/cluster/state.h \
 	daemon/cluster/status.c \
 	daemon/cluster/step_down.c \
 	daemon/conf/conf.c \

@@ -1,6 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /* The leader's side of a join: gathers the facts for admission_policy.h, and
- * makes the membership changes, each of which needs a quorum. */
+ * makes the membership changes, each of which needs a quorum.
+ *
+ *     check -> add as a spare -> remove the predecessor, if any -> respond
+ *
+ * The leader retains nothing between requests. The new member records which one
+ * it replaces in the configuration, and the node repeats its request until it
+ * succeeds, so any later leader continues where this one has stopped. A spare
+ * does not vote, so adding it first cannot cost the cluster its quorum. */
 #include <config.h>
 
 #include <sodium.h>
@@ -113,6 +120,9 @@ static enum admission_liveness admission_liveness(
 {
 	const struct peer_entry *e = cluster_get_peer(cl, id);
 
+	/* A member that has responded since the joining process started is
+	 * another process. Only a failure to connect counts as evidence that it
+	 * is dead; a member that is merely silent may be slow. */
 	if (!e || cluster_is_concurrent(e, uptime_ms))
 		return ADMISSION_RUNNING;
 	if (e->is_disconnected &&
@@ -226,7 +236,8 @@ static void on_cancelled(int err, const char *text, void *arg)
 	struct cluster *cl = arg;
 
 	(void)err, (void)text; /* a later tick tries again */
-	cl->is_cancelling = false;
+	tally_assert(cl->cancelled_id);
+	cl->cancelled_id = 0;
 }
 
 /* Otherwise the node could use that spare to return after its removal. */
@@ -238,19 +249,20 @@ void cluster_admission_tick(struct cluster *cl)
 
 	if (!node_leads(cl->opts.node, &term))
 		return;
-	for (size_t i = 0; i < n && !cl->is_cancelling; i++) {
+	for (size_t i = 0; i < n && !cl->cancelled_id; i++) {
 		const struct peer_entry *old =
 		    cluster_find_peer(cl, members[i].replaces);
 		const struct msg_member m = {
 		    .verb = MSG_REMOVE, .id = members[i].id};
+		const bool has_returned =
+		    members[i].replaces == cl->opts.id ||
+		    (old && old->is_member && !old->is_disconnected &&
+			cluster_is_concurrent(old, PEER_LOST_MS));
 
-		cl->is_cancelling =
-		    members[i].role == MSG_ROLE_SPARE &&
-		    (members[i].replaces == cl->opts.id ||
-			(old && old->is_member && !old->is_disconnected &&
-			    cluster_is_concurrent(old, PEER_LOST_MS)));
-		if (cl->is_cancelling)
-			cluster_change_member(cl, &m, on_cancelled, cl);
+		if (members[i].role != MSG_ROLE_SPARE || !has_returned)
+			continue;
+		cl->cancelled_id = m.id;
+		cluster_change_member(cl, &m, on_cancelled, cl);
 	}
 }
 
@@ -296,7 +308,7 @@ void cluster_on_join(struct cluster *cl, struct transport_req *r)
 	peer_full_address(r->from, j.address, address);
 	memcpy(j.address, address, sizeof(j.address));
 	node_view(cl->opts.node, &v);
-	if (cl->is_superseded)
+	if (cl->state.origin == CLUSTER_SUPERSEDED)
 		cluster_reply_text(
 		    r, TALLY_EAGAIN, "the node is out of service");
 	else if (!sodium_is_zero(j.cluster, MSG_CLUSTER_LEN) &&

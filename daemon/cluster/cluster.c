@@ -87,6 +87,8 @@ bool cluster_post(struct cluster *cl, void (*fn)(void *arg), void *arg)
 {
 	bool can;
 
+	/* The lock orders this with on_stop, so that fn is queued before the
+	 * caller of cluster_stop goes on to stop the transport. */
 	pthread_mutex_lock(&cl->lock);
 	can = !completion_is_done(&cl->stopped);
 	if (can)
@@ -203,6 +205,8 @@ static void on_tick(void *arg)
 	if (now - cl->status_ms < CLUSTER_STATUS_MS)
 		return;
 	cl->status_ms = now;
+	/* The first step updates the members and roles that the others use, and
+	 * the last one persists what they have decided. */
 	cluster_status_tick(cl, now);
 	cluster_update_clock(cl);
 	cluster_identity_tick(cl, now);
@@ -215,23 +219,36 @@ static void on_tick(void *arg)
 	peer_file_tick(cl, now);
 }
 
-/* Load the peers known before the last shutdown. */
+static enum cluster_origin saved_origin(
+    const struct cluster *cl, const struct peer_saved *saved)
+{
+	if (saved->is_superseded && saved->npeers)
+		return CLUSTER_SUPERSEDED;
+	/* `tally recover` changes the cluster id. */
+	if (!saved->is_founding ||
+	    memcmp(saved->cluster, cl->cluster_id, MSG_CLUSTER_LEN) != 0)
+		return CLUSTER_ESTABLISHED;
+	return cl->opts.bootstrap_expect > 1 ? CLUSTER_FORMING
+					     : CLUSTER_FOUNDING;
+}
+
+/* Load the states and the peers from before the last shutdown. */
 static void cluster_load(struct cluster *cl)
 {
 	struct peer_saved *saved = tally_new(struct peer_saved);
 
 	peer_file_read(cl->opts.data_dir, saved);
-	cl->has_joined = saved->has_joined;
-	cl->is_removed = saved->is_removed && saved->npeers;
+	cl->state = (struct cluster_state){.origin = saved_origin(cl, saved),
+	    .join = saved->has_joined     ? CLUSTER_JOIN_DONE
+		    : cl->opts.is_joining ? CLUSTER_JOIN_SPARE
+					  : CLUSTER_JOIN_ALONE,
+	    .listing = saved->is_removed && saved->npeers ? CLUSTER_REMOVED
+							  : CLUSTER_LISTED};
 	cl->format = saved->format > CMD_VERSION ? saved->format : CMD_VERSION;
 	cl->join_index = saved->join_index;
-	/* `tally recover` changes the cluster id. */
-	cl->is_founding =
-	    saved->is_founding &&
-	    memcmp(saved->cluster, cl->cluster_id, MSG_CLUSTER_LEN) == 0;
-	cl->is_forming = cl->is_founding && cl->opts.bootstrap_expect > 1;
-	cl->is_superseded = saved->is_superseded && saved->npeers;
-	for (uint32_t i = 0; !cl->is_superseded && i < saved->npeers; i++) {
+	/* The file of a superseded node lists the other cluster's members. */
+	for (uint32_t i = 0;
+	     cl->state.origin != CLUSTER_SUPERSEDED && i < saved->npeers; i++) {
 		struct peer_entry *e = cluster_get_peer(cl, saved->peers[i].id);
 
 		if (e)
@@ -266,8 +283,6 @@ int cluster_start(const struct cluster_opts *opts, struct cluster **out,
 	list_init(&cl->messages);
 	cluster_load(cl);
 	cl->unconfirmed = node_position(opts->node);
-	cl->join = opts->is_joining && !cl->has_joined ? CLUSTER_JOIN_SPARE
-						       : CLUSTER_JOIN_OFF;
 	cl->file = peer_file_start(opts->data_dir);
 	*out = cl;
 	cluster_read_start(cl);
@@ -279,6 +294,7 @@ static void on_stop(void *arg)
 {
 	struct cluster *cl = arg;
 
+	tally_assert(!cl->is_stopped);
 	cl->file_ms = 0; /* force a final write */
 	peer_file_tick(cl, tally_clock_mono_ms());
 	cl->is_stopped = true;
@@ -303,8 +319,8 @@ void cluster_free(struct cluster *cl)
 {
 	if (!cl)
 		return;
-	tally_assert(!cl->rounds.round && list_empty(&cl->rounds.readers) &&
-		     list_empty(&cl->held));
+	tally_assert(!cl->rounds.round && list_empty(&cl->rounds.readers));
+	tally_assert(list_empty(&cl->held) && list_empty(&cl->queued_txns));
 	for (struct list *i = list_pop(&cl->entries); i;
 	     i = list_pop(&cl->entries))
 		free(list_of(i, struct peer_entry, node));

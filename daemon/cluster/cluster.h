@@ -3,7 +3,7 @@
  * Cluster services outside Raft: forwarding to the leader, ReadIndex,
  * membership requests, joining and the periodic status exchange. The peer
  * thread (transport.h) owns the state; functions that other threads may call
- * say so.
+ * say so. cluster_priv.h describes the design.
  */
 #ifndef TALLY_DAEMON_CLUSTER_CLUSTER_H
 #define TALLY_DAEMON_CLUSTER_CLUSTER_H

@@ -1,7 +1,42 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * State shared by the files of daemon/cluster. Only the peer thread writes it;
- * other threads read the fields under the lock. The exception is `direct`.
+ * The design of daemon/cluster, and the state that its files share.
+ *
+ * Raft orders the writes. This directory does what a node needs besides, by
+ * requests over the transport:
+ *
+ *     status.c      polls every known node four times a second. The facts that
+ *                   it gathers drive the next seven.
+ *     contact.c     finds members that have moved
+ *     identity.c    refuses clones, and notices a mistaken bootstrap
+ *     clock.c       agrees on the time
+ *     health.c      measures lag, and finds partial partitions
+ *     divergence.c  compares logs and state hashes
+ *     step_down.c   moves leadership away from an unfit node
+ *     join.c        takes a new node from spare to voter
+ *     admission.c   is the leader's side of a join
+ *     member.c      routes and checks membership changes
+ *     forward.c     sends a follower's writes to the leader
+ *     read_index.c  confirms leadership for linearizable reads
+ *
+ * state.h names the states that result. Files that end in _policy, clock_vote.c
+ * and coverage.c are pure decisions, which the tests enumerate. discovery.c and
+ * rotation.c have their own state.
+ *
+ * Invariants:
+ *
+ * 1. Raft's safety does not depend on a status, which may be late or lost. A
+ *    status can take this node out of service or prompt a request to the
+ *    leader, but only the log changes the membership or the data.
+ * 2. Periodic work derives its next step from the present facts, and every
+ *    request may be repeated. No step therefore needs recovery after a crash.
+ * 3. Only the peer thread writes this state, so it reads without the lock.
+ *    Other threads read under the lock. The exceptions are noted below.
+ * 4. The peer thread never waits for the disk (see peer_file.h), so a node
+ *    whose disk hangs can still report that.
+ * 5. Once is_stopped is set, no state changes, and node, apply and snapshot are
+ *    not used. Calls may still complete, so their callbacks check it.
+ * 6. Alarms report the states, and no decision reads one.
  *
  * An entry is another known node, not necessarily a member. A round is one
  * leadership confirmation, shared by all readers that arrived before it.
@@ -17,6 +52,7 @@
 #include "daemon/cluster/divergence_policy.h"
 #include "base/completion.h"
 #include "daemon/cluster/cluster.h"
+#include "daemon/cluster/state.h"
 #include "daemon/util/alarm.h"
 
 enum {
@@ -90,13 +126,6 @@ struct cluster_fresh {
 	int64_t since_ms;
 };
 
-enum cluster_join {           /* see join.c */
-	CLUSTER_JOIN_OFF,     /* not joining */
-	CLUSTER_JOIN_SPARE,   /* spare, or role unknown */
-	CLUSTER_JOIN_STANDBY, /* catching up */
-	CLUSTER_JOIN_STATES
-};
-
 struct peer_file;
 
 struct cluster {
@@ -115,15 +144,8 @@ struct cluster {
 	struct msg_status leader; /* the leader's last status; id 0 = none */
 	int64_t leader_ms;        /* when it arrived */
 	uint32_t format;
-	bool is_removed;
-	bool is_diverged;
-	bool hash_mismatch;
-	enum cluster_join join;
-	bool has_joined;
-	bool is_founding; /* see peer_saved */
-	bool is_forming;
-	bool is_superseded;
-	bool is_stale;
+	struct cluster_state state;
+	/* Any thread writes the rest of this group, under the lock. */
 	int64_t fresh_ms;
 	struct cluster_fresh fresh[PEER_FRESH];
 	unsigned nfresh;
@@ -132,43 +154,56 @@ struct cluster {
 
 	struct cluster_rounds direct; /* only the thread of the branch */
 
-	/* Peer thread only. */
+	/* Peer thread only, grouped by the file that owns them. */
+	int64_t start_ms;
 	struct cluster_rounds rounds;
-	struct list messages; /* forwarded batches in flight */
-	struct list held;     /* proposals awaiting a retry */
-	struct msg_hash hashes[CLUSTER_HASHES];
-	unsigned nhashes;
-	bool is_rehashed;    /* see msg_status */
-	int64_t outvoted_ms; /* since when a majority contradicts this node */
-	uint64_t doubted_index; /* being compared with a read index; 0 = none */
-	bool is_ahead_of_majority;
-	struct log_position unconfirmed; /* see cluster_lineage_receive */
-	bool is_cancelling; /* a replacement; see cluster_admission_tick */
-	int64_t held_ms;    /* last response from a held member; 0 = none */
-	bool was_ready;
-	bool has_logged_role;
-	bool has_logged_version; /* the version error was logged */
-	bool is_role_pending;    /* our role request is outstanding */
-	int64_t role_request_ms;
-	int64_t role_log_ms;  /* last log line about a refused role */
-	int64_t progress_ms;  /* last progress report */
-	uint64_t had;         /* applied index at that report */
-	uint64_t lag;         /* missing entries at that report */
-	bool falls_behind;    /* the lag is not shrinking */
-	int64_t step_down_ms; /* last attempt to step down */
-	int64_t full_ms;      /* start of leading with a bad disk; 0 = none */
+	struct clock_decision clock;
+
+	/* forward.c */
+	struct list messages;    /* forwarded batches in flight */
+	struct list held;        /* proposals awaiting a retry */
 	struct list queued_txns; /* waiting for the forwarding window */
 	unsigned txns;           /* forwarded transactions in flight */
 	uint64_t txn_leader_id;
-	int64_t start_ms;
+
+	/* status.c */
+	bool was_ready;          /* as last reported through on_state */
+	int64_t leader_since_ms; /* first status from the current leader */
+
+	/* divergence.c */
+	struct msg_hash hashes[CLUSTER_HASHES];
+	unsigned nhashes;
+	int64_t outvoted_ms; /* since when a majority contradicts this node */
+	uint64_t doubted_index;          /* in CLUSTER_DOUBTED */
+	struct log_position unconfirmed; /* see cluster_lineage_receive */
+	int64_t held_ms; /* last response from a held member; 0 = none */
+
+	/* admission.c */
+	uint64_t cancelled_id; /* a spare that is being removed; 0 = none */
+
+	/* join.c */
+	bool has_logged_role;
+	bool is_role_pending; /* our role request is outstanding */
+	int64_t role_request_ms;
+	int64_t role_log_ms; /* last log line about a refused role */
+	int64_t progress_ms; /* last progress report */
+	uint64_t had;        /* applied index at that report */
+	uint64_t lag;        /* missing entries at that report */
+	bool falls_behind;   /* the lag is not shrinking */
 	uint64_t join_index; /* see node_opts */
 	uint64_t join_mark;  /* changes whenever the join makes progress */
 	int64_t join_mark_ms;
-	int64_t leader_since_ms; /* first status from the current leader */
-	struct clock_decision clock;
+
+	/* step_down.c */
+	int64_t step_down_ms; /* last attempt to step down */
+	int64_t full_ms;      /* start of leading with a bad disk; 0 = none */
+
+	/* identity.c */
 	int64_t clone_ms;    /* last refusal of a clone; 0 = none */
-	int64_t invited_ms;  /* see identity.c; 0 = none */
+	int64_t invited_ms;  /* last sign of another cluster; 0 = none */
 	int64_t stranger_ms; /* last claim of a member with another secret */
+
+	/* peer_file.c */
 	struct peer_file *file;
 	int64_t file_ms;       /* when it was last written */
 	uint64_t file_hash;    /* hash of members and addresses */

@@ -83,7 +83,7 @@ void cluster_contact_receive(
 static bool contact_is_needed(struct cluster *cl, int64_t now_ms)
 {
 	/* A spare has no configuration. */
-	if (cl->join != CLUSTER_JOIN_OFF &&
+	if (cluster_is_joining(&cl->state) &&
 	    now_ms - cl->leader_ms >= PEER_LOST_MS)
 		return true;
 	list_each(i, &cl->entries)

@@ -1,6 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 /*
  * Join requests and the bootstrap decision, before Raft starts.
+ *
+ * The caller's thread repeats a round of join requests to every known address,
+ * while the peer thread responds to other starting nodes and takes invitations.
+ * Discovery ends when a leader admits this node or refuses it for good, or when
+ * bootstrap_policy.h lets it bootstrap.
+ *
+ * Two clusters must never arise where one was meant. Any sign of an existing
+ * cluster is therefore persisted in DIR/peers and rules out a bootstrap. The
+ * decision to bootstrap is made under the lock that also guards the responses,
+ * so an invitation is either taken before it or left to identity.c.
  */
 #include <config.h>
 

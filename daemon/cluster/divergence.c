@@ -1,7 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Divergence check. Members exchange the positions of their newest committed
  * entries, and state hashes, which they compare at equal log indexes.
- * divergence_policy.h draws the conclusions. */
+ * divergence_policy.h draws the conclusions.
+ *
+ * The state machine is deterministic, so equal logs must give equal hashes. The
+ * positions show whether the logs are equal (enum cluster_lineage), and only
+ * then do the hashes show corruption (enum cluster_hashes). Members run at
+ * different speeds, so each retains its recent hashes to find a common index.
+ *
+ * A node only ever takes itself out of service. It stops serving as soon as it
+ * is outvoted, but discards its store only if that verdict lasts. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -36,6 +44,7 @@ static void hash_record(struct cluster *cl, const struct apply_hash *h)
 		memmove(cl->hashes, cl->hashes + 1,
 		    cl->nhashes * sizeof(cl->hashes[0]));
 	}
+	tally_assert(cl->nhashes < CLUSTER_HASHES);
 	to = &cl->hashes[cl->nhashes++];
 	to->index = h->index;
 	for (int i = 0; i < 4; i++)
@@ -60,7 +69,7 @@ void cluster_hash_report(struct cluster *cl, struct msg_status *m)
 	memcpy(
 	    m->hashes, cl->hashes + cl->nhashes - n, n * sizeof(m->hashes[0]));
 	m->nhashes = n;
-	m->is_rehashed = cl->is_rehashed;
+	m->is_rehashed = cl->state.hashes == CLUSTER_HASHES_VERIFIED;
 }
 
 /* --- comparison */
@@ -167,8 +176,12 @@ static void on_read_index(int err, uint64_t index, void *arg)
 {
 	struct cluster *cl = arg;
 
-	cl->is_ahead_of_majority = !err && index < cl->doubted_index;
-	cl->doubted_index = 0;
+	tally_assert(cl->state.lineage == CLUSTER_DOUBTED);
+	/* After an error, the next tick raises the doubt again. */
+	if (!cl->is_stopped)
+		(void)cluster_set_lineage(cl, !err && index < cl->doubted_index
+						  ? CLUSTER_AHEAD
+						  : CLUSTER_INCLUDED);
 }
 
 /* A leader that seems to lack a committed entry has usually reported before the
@@ -180,10 +193,11 @@ static void lineage_check_leader(struct cluster *cl, const struct node_view *v)
 
 	if (v->ready)
 		cl->unconfirmed = own;
-	if (cl->doubted_index || !cl->leader.id ||
+	if (cl->state.lineage != CLUSTER_INCLUDED || !cl->leader.id ||
 	    cl->leader.id != v->leader_id || cl->leader.last_index >= own.index)
 		return;
 	cl->doubted_index = own.index;
+	(void)cluster_set_lineage(cl, CLUSTER_DOUBTED);
 	cluster_read_index(cl, on_read_index, cl);
 }
 
@@ -195,9 +209,9 @@ static struct divergence_decision divergence_judge(
 	struct divergence_member others[PEER_TABLE_MAX];
 	struct divergence_facts f = {.others = others,
 	    .is_voter = v->is_voter,
-	    .is_rehashed = cl->is_rehashed,
-	    .was_diverged = cl->is_diverged,
-	    .is_ahead_of_majority = cl->is_ahead_of_majority};
+	    .is_rehashed = cl->state.hashes == CLUSTER_HASHES_VERIFIED,
+	    .was_diverged = cluster_is_diverged(&cl->state),
+	    .is_ahead_of_majority = cl->state.lineage == CLUSTER_AHEAD};
 
 	list_each(i, &cl->entries)
 	{
@@ -206,6 +220,7 @@ static struct divergence_decision divergence_judge(
 
 		if (!e->is_member || e->role == MSG_ROLE_SPARE)
 			continue;
+		tally_assert(f.nothers < PEER_TABLE_MAX);
 		others[f.nothers++] = (struct divergence_member){
 		    .is_voter = e->role == MSG_ROLE_VOTER,
 		    .is_leader = e->id == v->leader_id,
@@ -240,7 +255,7 @@ static void divergence_act(struct cluster *cl, enum divergence_verdict verdict)
 
 void cluster_hash_tick(struct cluster *cl)
 {
-	bool was = cl->is_diverged, had = cl->hash_mismatch, is;
+	bool was = cluster_is_diverged(&cl->state), is, is_verified;
 	struct divergence_decision d;
 	struct node_view v;
 
@@ -249,13 +264,16 @@ void cluster_hash_tick(struct cluster *cl)
 	d = divergence_judge(cl, &v);
 	hash_refresh(cl);
 	is = d.verdict != DIVERGENCE_SERVE;
-	cl->is_rehashed = !cl->opts.rehash ||
-			  cl->opts.rehash(d.has_mismatch, cl->opts.rehash_arg);
-	pthread_mutex_lock(&cl->lock);
-	cl->is_diverged = is;
-	cl->hash_mismatch = d.has_mismatch;
-	pthread_mutex_unlock(&cl->lock);
+	/* Called without a mismatch too, so that the next one is verified anew.
+	 */
+	is_verified = !cl->opts.rehash ||
+		      cl->opts.rehash(d.has_mismatch, cl->opts.rehash_arg);
+	(void)cluster_set_hashes(cl, !d.has_mismatch ? CLUSTER_HASHES_MATCH
+				     : is_verified   ? CLUSTER_HASHES_VERIFIED
+						   : CLUSTER_HASHES_VERIFYING);
+	(void)cluster_set_verdict(cl, d.verdict);
 	metrics_set(METRIC_DIVERGED, is);
+	/* A snapshot would spread the suspect state to other members. */
 	if (cl->opts.snapshot)
 		snapshot_refuse(cl->opts.snapshot, is);
 	if (is && !was)
@@ -263,7 +281,5 @@ void cluster_hash_tick(struct cluster *cl)
 		    "the state of this node differs from that of the other "
 		    "members; it has stopped serving",
 		    F_U64("node_id", cl->opts.id), F_END);
-	if (is != was || had != d.has_mismatch)
-		cluster_on_state(cl);
 	divergence_act(cl, d.verdict);
 }

@@ -1,9 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Forwarding of operations from a follower to the leader.
  *
- * A proposal is owned by a message in flight, the retry list or the Raft
- * thread. It is retried only if it is known not to have been executed. If it
- * was sent without a response, it fails with TALLY_EUNKNOWN. */
+ * A proposal has one owner at a time:
+ *
+ *     Raft thread -> [queued_txns] -> message in flight -> completed
+ *          ^               |                 |
+ *          +------------- held <-------------+
+ *
+ * Invariants:
+ *
+ * 1. A proposal is executed at most once. It is held for a retry only if it was
+ *    never sent, or if the leader has responded that it did not execute it. If
+ *    it was sent without a response, it fails with TALLY_EUNKNOWN.
+ * 2. Every proposal completes. Messages time out, and so does the wait in
+ *    either list, as a definite failure.
+ * 3. The leader does not forward what it receives (proposal.direct), so a
+ *    proposal cannot circulate between nodes that disagree on the leader.
+ * 4. cl->txns counts the messages in cl->messages that have a transaction. */
 #include <config.h>
 
 #include <stdlib.h>
@@ -28,15 +41,20 @@ struct cluster_handed {
 	struct list proposals;
 };
 
+enum message_state {
+	MESSAGE_SENT,      /* in cl->messages, with its proposals */
+	MESSAGE_ABANDONED, /* they have failed, and it awaits its callback */
+};
+
 struct cluster_message {
-	struct list node; /* peer->messages */
+	struct list node; /* cluster.messages */
 	struct cluster *cluster;
 	struct list proposals;
 	uint32_t count;
 	uint64_t leader_id;
 	int64_t old_ms; /* when another leader appeared; 0 = none */
 	bool is_txn;
-	bool is_over; /* its proposals have already completed */
+	enum message_state state;
 };
 
 /* The leader's proposals for one received message. */
@@ -195,23 +213,32 @@ static void forward_release(struct cluster *cl, uint64_t refused_by)
 
 static void forward_resume(struct cluster *cl);
 
+/* Take m out of flight, which frees its place in the window. */
+static void forward_detach(struct cluster_message *m)
+{
+	tally_assert(m->state == MESSAGE_SENT);
+	tally_assert(!m->is_txn || m->cluster->txns > 0);
+	list_del(&m->node);
+	m->cluster->txns -= m->is_txn;
+}
+
 static void on_message(int err, struct tally_bytes body, void *arg)
 {
 	struct cluster_message *m = arg;
 
-	if (!m->is_over) {
-		list_del(&m->node);
+	if (m->state == MESSAGE_SENT) {
+		forward_detach(m);
 		if (err)
 			forward_set_all(m, err);
 		else
 			forward_read(m, body);
 		forward_end(m);
+		/* Retrying at the same leader at once would only spin. */
 		forward_release(m->cluster, m->leader_id);
+		if (m->is_txn)
+			forward_resume(m->cluster);
 	}
-	if (m->is_txn) {
-		m->cluster->txns--;
-		forward_resume(m->cluster);
-	}
+	tally_assert(list_empty(&m->proposals));
 	free(m);
 }
 
@@ -231,14 +258,13 @@ static void forward_give_up(struct cluster *cl, int64_t now_ms)
 
 		if (!v.leader_id || v.leader_id == m->leader_id)
 			continue;
+		/* After an orderly transfer, the old leader still responds. */
 		if (!m->old_ms)
 			m->old_ms = now_ms;
 		if (now_ms - m->old_ms < CLUSTER_OLD_LEADER_MS)
 			continue;
-		list_del(i);
-		cl->txns -= m->is_txn;
-		m->is_txn = false;
-		m->is_over = true; /* freed by on_message */
+		forward_detach(m);
+		m->state = MESSAGE_ABANDONED;
 		forward_set_all(m, TALLY_EUNKNOWN);
 		forward_end(m);
 	}
@@ -295,6 +321,7 @@ static void forward_send(
 		pr->times = times;
 		msg_op_encode(&op, &body);
 	}
+	tally_assert(m->count > 0 && m->count <= MSG_OPS_MAX);
 	msg_list_end(&body, 0, m->count);
 	metrics_add(METRIC_FORWARD_MESSAGES, 1);
 	if (body.err) {
@@ -309,6 +336,7 @@ static void forward_send(
 	m->is_txn = forward_is_txn(forward_proposal(m->proposals.next));
 	request.is_bulk = m->is_txn;
 	cl->txns += m->is_txn;
+	tally_assert(cl->txns <= FORWARD_TXNS_MAX);
 	cluster_call(cl, &request, &body);
 }
 
@@ -445,7 +473,10 @@ static void received_reply(struct cluster_received *t)
 
 static void received_end(struct cluster_received *t)
 {
-	if (atomic_fetch_sub(&t->left, 1) == 1)
+	const uint32_t left = atomic_fetch_sub(&t->left, 1);
+
+	tally_assert(left > 0);
+	if (left == 1)
 		received_reply(t);
 }
 
@@ -471,6 +502,7 @@ static int received_read(struct transport_req *r, struct cluster_received **out)
 		return TALLY_ENOMEM;
 	t->req = r;
 	t->count = 0;
+	/* One more, so that the reply waits until all have been proposed. */
 	atomic_init(&t->left, count + 1);
 	while (!err && t->count < count) {
 		struct proposal *pr = &t->proposals[t->count];
@@ -511,8 +543,9 @@ void cluster_on_forward(struct cluster *cl, struct transport_req *r)
 	 * barrier is visible, their operations wait in its queue like its own.
 	 */
 	node_view(cl->opts.node, &v);
-	if (v.is_leader && !cl->is_diverged && !cl->is_forming &&
-	    !cl->is_superseded)
+	if (v.is_leader && !cluster_is_diverged(&cl->state) &&
+	    cl->state.origin != CLUSTER_FORMING &&
+	    cl->state.origin != CLUSTER_SUPERSEDED)
 		err = received_read(r, &t);
 	if (err) {
 		cluster_reply_text(r, err, "");

@@ -1,6 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /*
  * Detection of gray failures: replication lag and partial network partitions.
+ *
+ * A node measures its own lag (enum cluster_freshness), as the age of the
+ * newest read index that it has made visible. That needs no agreement between
+ * clocks, and also grows if the node cannot reach a leader at all.
  */
 #include <config.h>
 
@@ -24,16 +28,16 @@ static void health_check_lag(struct cluster *cl, int64_t now_ms)
 	int64_t lag_ms =
 	    cl->leader_ms -
 	    (fresh_ms > cl->leader_since_ms ? fresh_ms : cl->leader_since_ms);
-	bool is_lagging, is_stale;
+	bool is_lagging, is_unconfirmed;
 
-	if (cl->join != CLUSTER_JOIN_OFF)
+	if (cluster_is_joining(&cl->state))
 		return;
 	is_lagging = cl->leader.id && cl->leader.is_ready &&
 		     cl->leader.has_you &&
 		     cl->leader.your_role != MSG_ROLE_SPARE &&
 		     lag_ms > limit_ms + HEALTH_SLACK_MS;
-	is_stale = is_lagging || now_ms - (fresh_ms ? fresh_ms : cl->start_ms) >
-				     limit_ms + PEER_LOST_MS;
+	is_unconfirmed = now_ms - (fresh_ms ? fresh_ms : cl->start_ms) >
+			 limit_ms + PEER_LOST_MS;
 	if (is_lagging)
 		alarm_raise(ALARM_LAGGING,
 		    "the node lags the leader by %" PRId64
@@ -41,12 +45,9 @@ static void health_check_lag(struct cluster *cl, int64_t now_ms)
 		    lag_ms, cl->opts.max_lag_ms);
 	else
 		alarm_clear(ALARM_LAGGING);
-	if (is_stale == cl->is_stale)
-		return;
-	pthread_mutex_lock(&cl->lock);
-	cl->is_stale = is_stale;
-	pthread_mutex_unlock(&cl->lock);
-	cluster_on_state(cl);
+	(void)cluster_set_freshness(cl, is_lagging       ? CLUSTER_LAGGING
+					: is_unconfirmed ? CLUSTER_UNCONFIRMED
+							 : CLUSTER_CURRENT);
 }
 
 /* Return true if e reaches this node, or the leader reaches e. */

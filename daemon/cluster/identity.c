@@ -12,6 +12,10 @@
  * serving, and rejoins by itself only if that discards no write. A node that
  * its own cluster invites under another id runs on an outdated copy of its
  * directory, and rejoins like a corrupt one.
+ *
+ * The states are those of enum cluster_origin. Only a cluster that has never
+ * had enough voters can be superseded, so an invitation cannot stop one that is
+ * established; that only raises an alarm.
  */
 #include <config.h>
 
@@ -48,6 +52,8 @@ bool cluster_identity_check(struct cluster *cl, struct transport_req *r,
 	const struct peer_entry *e = cluster_find_peer(cl, r->peer_id);
 	struct tally_errmsg msg;
 
+	/* There is nothing to protect if no process is known to respond under
+	 * this id, or if the sender is that process. */
 	if (!e || !*e->address || e->is_disconnected || e->stamp == m->stamp ||
 	    (!e->confirmed_ms && strcmp(e->address, address) == 0))
 		return true;
@@ -92,7 +98,7 @@ void cluster_invite(struct cluster *cl, const struct peer_entry *e)
 
 	/* A spare's address may be an operator's typing error. */
 	if (!e->is_member || e->role == MSG_ROLE_SPARE || !*e->address ||
-	    cl->is_removed)
+	    cl->state.listing == CLUSTER_REMOVED)
 		return;
 	cluster = tally_new(struct msg_joined);
 	peer_describe(cl, cluster);
@@ -123,11 +129,8 @@ static void identity_supersede(
 
 	peer_saved_init(&saved, cl->opts.id, older);
 	peer_file_post(cl->file, &saved);
-	pthread_mutex_lock(&cl->lock);
-	cl->is_superseded = true;
-	pthread_mutex_unlock(&cl->lock);
 	cl->invited_ms = tally_clock_mono_ms();
-	cluster_on_state(cl);
+	(void)cluster_set_origin(cl, CLUSTER_SUPERSEDED);
 }
 
 /* Return true if a newer configuration of this cluster has another member at
@@ -138,7 +141,7 @@ static bool identity_is_replaced(
 	struct node_view v;
 
 	node_view(cl->opts.node, &v);
-	if (cl->join != CLUSTER_JOIN_OFF || !newer->leader_id ||
+	if (cluster_is_joining(&cl->state) || !newer->leader_id ||
 	    newer->index <= v.last_index ||
 	    memcmp(newer->cluster, cl->cluster_id, MSG_CLUSTER_LEN) != 0)
 		return false;
@@ -153,10 +156,10 @@ void cluster_on_invite(struct cluster *cl, struct transport_req *r)
 	struct msg_joined *other = tally_new(struct msg_joined);
 	int err = cluster_invite_decode(r, other);
 	bool is_news =
-	    !err && !cl->is_superseded &&
+	    !err && cl->state.origin != CLUSTER_SUPERSEDED &&
 	    memcmp(other->cluster, cl->cluster_id, MSG_CLUSTER_LEN) != 0;
 
-	if (is_news && cl->is_founding) {
+	if (is_news && cluster_is_new(&cl->state)) {
 		identity_supersede(cl, other);
 	} else if (is_news && other->leader_id) {
 		/* This cluster was restored, recovered or has grown, so only an
@@ -180,9 +183,9 @@ void cluster_on_invite(struct cluster *cl, struct transport_req *r)
  * the secret matters only as a possible reason why it has no leader. */
 void cluster_on_foreign_member(struct cluster *cl, const char *from)
 {
-	if (cl->is_stopped || cl->is_superseded)
+	if (cl->is_stopped || cl->state.origin == CLUSTER_SUPERSEDED)
 		return;
-	if (!cl->is_founding) {
+	if (!cluster_is_new(&cl->state)) {
 		cl->stranger_ms = tally_clock_mono_ms();
 		if (!cluster_leader(cl) &&
 		    cl->stranger_ms - cl->start_ms >= PEER_LOST_MS)
@@ -208,6 +211,8 @@ static void identity_superseded_tick(
 	struct peer_saved saved;
 
 	alarm_raise(ALARM_SUPERSEDED, "%s", reason);
+	/* Rejoining discards the store. That is harmless only if every entry
+	 * has been applied, and none of them has created a revision. */
 	if (!cl->opts.restart || !v->ready ||
 	    now_ms - cl->invited_ms < IDENTITY_SETTLE_MS ||
 	    apply_visible(cl->opts.apply) < v->last_index ||
@@ -224,7 +229,7 @@ void cluster_identity_tick(struct cluster *cl, int64_t now_ms)
 	struct node_view v;
 
 	node_view(cl->opts.node, &v);
-	if (cl->is_superseded)
+	if (cl->state.origin == CLUSTER_SUPERSEDED)
 		identity_superseded_tick(cl, &v, now_ms);
 	if (now_ms - cl->clone_ms >= IDENTITY_ALARM_MS)
 		alarm_clear(ALARM_CLONE);
@@ -232,11 +237,7 @@ void cluster_identity_tick(struct cluster *cl, int64_t now_ms)
 		alarm_clear(ALARM_OTHER_CLUSTER);
 	if (cluster_leader(cl) || now_ms - cl->stranger_ms >= IDENTITY_ALARM_MS)
 		alarm_clear(ALARM_OTHER_SECRET);
-	if (cl->is_founding && v.voters > 1 &&
-	    2 * v.voters > cl->opts.bootstrap_expect) {
-		pthread_mutex_lock(&cl->lock);
-		cl->is_founding = cl->is_forming = false;
-		pthread_mutex_unlock(&cl->lock);
-		cluster_on_state(cl);
-	}
+	if (cluster_is_new(&cl->state) && v.voters > 1 &&
+	    2 * v.voters > cl->opts.bootstrap_expect)
+		(void)cluster_set_origin(cl, CLUSTER_ESTABLISHED);
 }

@@ -41,16 +41,17 @@ void cluster_self(struct cluster *cl, struct cluster_self *out)
 	has_leader = cl->leader.id && cl->leader.is_ready &&
 		     tally_clock_mono_ms() - cl->leader_ms < PEER_LOST_MS;
 	*out = (struct cluster_self){
-	    .is_joining = cl->join != CLUSTER_JOIN_OFF,
-	    .is_forming = cl->is_forming,
-	    .is_superseded = cl->is_superseded,
-	    .is_stale = cl->is_stale,
-	    .is_cut_off = cl->is_stale && !is_leader && !has_leader,
+	    .is_joining = cluster_is_joining(&cl->state),
+	    .is_forming = cl->state.origin == CLUSTER_FORMING,
+	    .is_superseded = cl->state.origin == CLUSTER_SUPERSEDED,
+	    .is_stale = cl->state.freshness != CLUSTER_CURRENT,
+	    .is_cut_off = cl->state.freshness != CLUSTER_CURRENT &&
+			  !is_leader && !has_leader,
 	    .is_spare = cl->leader.id && cl->leader.has_you &&
 			cl->leader.your_role == MSG_ROLE_SPARE,
-	    .is_removed = cl->is_removed,
-	    .is_diverged = cl->is_diverged,
-	    .hash_mismatch = cl->hash_mismatch,
+	    .is_removed = cl->state.listing == CLUSTER_REMOVED,
+	    .is_diverged = cluster_is_diverged(&cl->state),
+	    .hash_mismatch = cl->state.hashes != CLUSTER_HASHES_MATCH,
 	    .staleness_ms = fresh ? tally_clock_mono_ms() - fresh : -1,
 	    .format = cl->format,
 	};
@@ -106,7 +107,7 @@ static void info_self(struct cluster *cl, struct peer_info *out)
 	out->has_clock = true;
 	out->last_contact_ms = 0;
 	out->chunks = cluster_own_chunks(cl);
-	if (cl->is_diverged)
+	if (cluster_is_diverged(&cl->state))
 		out->state = PEER_DIVERGED;
 	else if (cl->format > cmd_version_max())
 		out->state = PEER_TOO_OLD;

@@ -3,7 +3,12 @@
  * then requests the standby role, which starts replication, and the voter role
  * once it has caught up, which the leader refuses until the node has the blob
  * chunks too (member.c). The leader's status reports the current role, so every
- * step can be repeated or performed by an operator. */
+ * step can be repeated or performed by an operator.
+ *
+ * The states are those of enum cluster_join. The order matters because a voter
+ * counts toward the quorum at once: an empty one could halt all writes while it
+ * copies the store. A node requests roles only until it has joined, so it never
+ * undoes an operator's later change. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -30,20 +35,17 @@ enum {
 
 static void join_move(struct cluster *cl, enum cluster_join to)
 {
-	static const char *const names[CLUSTER_JOIN_STATES] = {
-	    "member", "spare", "standby"};
+	static const char *const names[] = {[CLUSTER_JOIN_SPARE] = "spare",
+	    [CLUSTER_JOIN_STANDBY] = "standby",
+	    [CLUSTER_JOIN_DONE] = "member"};
+	const enum cluster_join from = cl->state.join;
 
-	if (cl->join == to)
+	tally_assert(cluster_is_joining(&cl->state));
+	if (!cluster_set_join(cl, to))
 		return;
-
-	tally_log(TALLY_LOG_INFO, "joining", F_STR("from", names[cl->join]),
+	tally_log(TALLY_LOG_INFO, "joining", F_STR("from", names[from]),
 	    F_STR("to", names[to]), F_END);
-	pthread_mutex_lock(&cl->lock);
-	cl->join = to;
-	cl->has_joined = cl->has_joined || to == CLUSTER_JOIN_OFF;
-	pthread_mutex_unlock(&cl->lock);
-	cl->role_request_ms = 0;
-	cluster_on_state(cl);
+	cl->role_request_ms = 0; /* the next role need not wait */
 }
 
 static void on_role(int err, const char *text, void *arg)
@@ -51,6 +53,7 @@ static void on_role(int err, const char *text, void *arg)
 	int64_t now = tally_clock_mono_ms();
 	struct cluster *cl = arg;
 
+	tally_assert(cl->is_role_pending);
 	cl->is_role_pending = false;
 	if (!err || (cl->role_log_ms && now - cl->role_log_ms < JOIN_LOG_MS))
 		return;
@@ -65,6 +68,7 @@ static void join_request_role(
 	const struct msg_member m = {
 	    .verb = MSG_ASSIGN, .role = role, .id = cl->opts.id};
 
+	tally_assert(cluster_is_joining(&cl->state));
 	if (cl->is_role_pending ||
 	    now_ms - cl->role_request_ms < CLUSTER_JOIN_MS)
 		return;
@@ -101,7 +105,7 @@ static void join_progress(
 
 static void join_done(struct cluster *cl, uint64_t leader_id)
 {
-	join_move(cl, CLUSTER_JOIN_OFF);
+	join_move(cl, CLUSTER_JOIN_DONE);
 	alarm_clear(ALARM_JOIN_STUCK);
 	tally_log(TALLY_LOG_INFO, "joined the cluster",
 	    F_U64("node_id", cl->opts.id), F_U64("leader_id", leader_id),
@@ -120,6 +124,8 @@ static void join_catch_up(struct cluster *cl, int64_t now_ms)
 		struct node_view v;
 
 		node_view(cl->opts.node, &v);
+		/* Until its log has the entry that admitted it, the node
+		 * could not restart as a member. */
 		if (executed && is_near && v.last_index > cl->join_index)
 			join_done(cl, cl->leader.id);
 		return;
@@ -133,17 +139,14 @@ static void join_catch_up(struct cluster *cl, int64_t now_ms)
 /* The first node counts as joined once the cluster has a second voter. */
 static void join_track_founder(struct cluster *cl, const struct node_view *v)
 {
-	if (cl->has_joined || !v->is_voter || v->voters < 2)
-		return;
-	pthread_mutex_lock(&cl->lock);
-	cl->has_joined = true; /* for DIR/peers */
-	pthread_mutex_unlock(&cl->lock);
+	if (v->is_voter && v->voters >= 2)
+		(void)cluster_set_join(cl, CLUSTER_JOIN_DONE);
 }
 
 /* Raise an alarm if the role, snapshot, log and chunks all stand still. */
 static void join_check_stuck(struct cluster *cl, int64_t now_ms)
 {
-	uint64_t mark = cl->join + apply_executed(cl->opts.apply) +
+	uint64_t mark = cl->state.join + apply_executed(cl->opts.apply) +
 			metrics_get(METRIC_BLOB_FETCHED);
 	unsigned percent = 0;
 
@@ -165,7 +168,7 @@ void cluster_join_tick(struct cluster *cl, int64_t now_ms)
 	struct node_view v;
 
 	node_view(cl->opts.node, &v);
-	if (cl->join == CLUSTER_JOIN_OFF) {
+	if (!cluster_is_joining(&cl->state)) {
 		join_track_founder(cl, &v);
 		if (cl->opts.is_standby && v.is_voter && !cl->has_logged_role) {
 			cl->has_logged_role = true;
@@ -182,6 +185,8 @@ void cluster_join_tick(struct cluster *cl, int64_t now_ms)
 		return;
 	}
 	join_check_stuck(cl, now_ms);
+	/* A spare receives no log, so only a recent status of the leader shows
+	 * its role. */
 	if (!cl->leader.id || now_ms - cl->leader_ms >= PEER_LOST_MS ||
 	    !cl->leader.has_you)
 		return;

@@ -1,7 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Routing of membership changes to the leader, which checks them against the
  * placement of the blob chunks (coverage.h). Every change passes through here:
- * an operator's, a joining node's and the replacement of a dead member. */
+ * an operator's, a joining node's and the replacement of a dead member.
+ *
+ *     requested -> sent to the leader -> surveyed -> submitted to Raft -> ended
+ *
+ * Raft protects only the log. The survey keeps the chunks on a majority of the
+ * voters too, and is skipped if the change cannot affect that. A change moves
+ * between the peer thread, a blob worker and the Raft thread, has one owner at
+ * a time, and ends exactly once, in change_end. A node that has lost leadership
+ * does not pass a request on, so requests cannot circulate. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -43,6 +51,7 @@ static void change_set(struct cluster_change *c, int err, const char *text)
 
 static void change_end(struct cluster_change *c)
 {
+	tally_assert(!c->req != !c->cb);
 	if (!c->req)
 		c->cb(c->err, c->text, c->arg);
 	else
@@ -229,6 +238,7 @@ static void change_at_leader(struct cluster_change *c)
 		change_refuse(c);
 		return;
 	}
+	tally_assert(c->position < c->survey.n);
 	c->survey.retry_ms =
 	    change_is_promotion(c) ? MEMBER_VOTE_WAIT_MS : MEMBER_LEAVE_WAIT_MS;
 	c->survey.on_result = on_survey_result;

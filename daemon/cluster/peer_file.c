@@ -208,10 +208,11 @@ static void file_begin_current(
     const struct cluster *cl, struct json_writer *w, struct tally_buf *out)
 {
 	struct peer_saved s = {.self = cl->opts.id,
-	    .join_index = cl->has_joined ? 0 : cl->join_index,
-	    .is_founding = cl->is_founding,
-	    .is_removed = cl->is_removed,
-	    .has_joined = cl->has_joined,
+	    .join_index =
+		cl->state.join == CLUSTER_JOIN_DONE ? 0 : cl->join_index,
+	    .is_founding = cluster_is_new(&cl->state),
+	    .is_removed = cl->state.listing == CLUSTER_REMOVED,
+	    .has_joined = cl->state.join == CLUSTER_JOIN_DONE,
 	    .format = cl->format};
 
 	memcpy(s.cluster, cl->cluster_id, MSG_CLUSTER_LEN);
@@ -357,7 +358,7 @@ void peer_file_tick(struct cluster *cl, int64_t now_ms)
 {
 	struct peer_file *f = cl->file;
 
-	if (cl->is_superseded || !file_is_due(cl, now_ms))
+	if (cl->state.origin == CLUSTER_SUPERSEDED || !file_is_due(cl, now_ms))
 		return;
 	cl->file_ms = now_ms;
 	pthread_mutex_lock(&f->lock);

@@ -123,6 +123,7 @@ static void read_end(struct cluster_round *r, int err)
 {
 	struct cluster_rounds *s = r->rounds;
 
+	tally_assert(s->round == r && !r->is_over);
 	r->is_over = true;
 	s->round = NULL;
 	if (!err)
@@ -141,6 +142,8 @@ static void read_count(struct cluster_round *r)
 	struct node *node = r->rounds->cluster->opts.node;
 	uint64_t term;
 
+	tally_assert(r->yes <= r->voters);
+	/* Leadership is checked again, now that the index has been read. */
 	if (2 * r->yes > r->voters)
 		read_end(r, node_leads(node, &term) && term == r->term
 				? 0
@@ -157,6 +160,7 @@ static void on_term(int err, struct tally_bytes body, void *arg)
 
 	list_del(&t->node);
 	free(t);
+	tally_assert(r->calls > 0);
 	r->calls--;
 	if (r->is_over) {
 		if (r->calls == 0)
@@ -216,6 +220,7 @@ static void read_lead(struct cluster_round *r)
 		r->voters++;
 		if (members[i].id == cl->opts.id)
 			r->yes++;
+		/* Calls to a voter that hangs must not pile up. */
 		else if (read_outstanding(r->rounds, members[i].id) <
 			 CLUSTER_TERMS_MAX)
 			read_request_term(r, members[i].id);
@@ -228,6 +233,7 @@ static void on_read_index(int err, struct tally_bytes body, void *arg)
 	struct cluster_round *r = arg;
 	struct msg_read m = {0};
 
+	tally_assert(r->calls > 0);
 	r->calls--;
 	if (r->is_over) {
 		free(r);
@@ -266,6 +272,9 @@ static void read_start(struct cluster_rounds *s)
 	struct cluster_round *r = tally_new(struct cluster_round);
 	struct cluster *cl = s->cluster;
 
+	/* A reader cannot join a running round, whose index may be older than
+	 * a write that the reader has seen. */
+	tally_assert(!s->round && !s->is_stopped);
 	r->rounds = s;
 	r->since_ms = tally_clock_mono_ms();
 	list_init(&r->readers);

@@ -1,5 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The periodic status exchange between all nodes. */
+/* The periodic status exchange between all nodes.
+ *
+ * Every node polls each entry of its table, with one call at a time, and both
+ * the request and the response carry a status. Only a response proves that the
+ * sender was running after a known time, and that it has seen our status. So
+ * addresses are confirmed, clocks sampled and rollbacks detected from responses
+ * alone.
+ *
+ * Invariants:
+ *
+ * 1. cl->leader comes from a node that claims to lead in a term no older than
+ *    any seen here, and whose log does not conflict with ours. A deposed leader
+ *    therefore cannot report this node as removed (enum cluster_listing).
+ * 2. An address that works is never replaced; see identity.c.
+ * 3. cl->format never decreases, because an upgrade cannot be undone. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -28,7 +42,9 @@ static bool status_is_ready(struct cluster *cl, const struct node_view *v)
 {
 	int64_t fresh = cluster_fresh_since(cl);
 
-	if (cl->is_diverged || cl->is_removed || cl->is_stale ||
+	if (cluster_is_diverged(&cl->state) ||
+	    cl->state.listing == CLUSTER_REMOVED ||
+	    cl->state.freshness != CLUSTER_CURRENT ||
 	    alarm_get(ALARM_DISK_STALLED, NULL))
 		return false;
 	if (v->is_leader)
@@ -87,7 +103,7 @@ static void status_chunks(struct cluster *cl, struct msg_status *m)
 	r = cluster_own_chunks(cl);
 	pthread_mutex_unlock(&cl->lock);
 	m->is_candidate =
-	    cl->join == CLUSTER_JOIN_STANDBY && !cl->opts.is_standby;
+	    cl->state.join == CLUSTER_JOIN_STANDBY && !cl->opts.is_standby;
 	m->has_chunk_counts = r.is_current;
 	m->chunks_missing = r.missing;
 	m->chunks_lost = r.lost;
@@ -114,7 +130,7 @@ static void status_fill(struct cluster *cl, uint64_t to, struct msg_status *m)
 	    .format_max = cmd_version_max(),
 	    .format = cl->format,
 	    .is_ready = status_is_ready(cl, &v),
-	    .is_diverged = cl->is_diverged,
+	    .is_diverged = cluster_is_diverged(&cl->state),
 	    .is_full = v.disk_full,
 	    .disk_allowance = v.disk.allowance,
 	    .disk_index = v.disk.index,
@@ -181,7 +197,7 @@ static void status_check_rollback(
 static void status_from_leader(struct cluster *cl, const struct msg_status *m,
     bool is_response, int64_t now_ms)
 {
-	bool was_removed = cl->is_removed;
+	bool has_changed;
 
 	if (m->leader_id != m->id || m->term < cl->leader.term ||
 	    m->term < node_term(cl->opts.node))
@@ -193,21 +209,21 @@ static void status_from_leader(struct cluster *cl, const struct msg_status *m,
 		cl->leader_since_ms = now_ms;
 	cl->leader = *m;
 	cl->leader_ms = now_ms;
-	cl->is_removed = !m->has_you;
 	pthread_mutex_unlock(&cl->lock);
-	if (cl->is_removed && cl->opts.is_replacing && cl->opts.restart)
+	has_changed = cluster_set_listing(
+	    cl, m->has_you ? CLUSTER_LISTED : CLUSTER_REMOVED);
+	if (!m->has_you && cl->opts.is_replacing && cl->opts.restart)
 		cl->opts.restart(RESTART_OUTDATED,
 		    "the files returned after the cluster had begun "
 		    "to replace this node");
-	if (cl->is_removed == was_removed)
+	if (!has_changed)
 		return;
-	tally_log(cl->is_removed ? TALLY_LOG_WARN : TALLY_LOG_INFO,
-	    cl->is_removed ? "this node was removed from the cluster and has "
-			     "stopped serving; to rejoin, start it with an "
-			     "empty data directory and --join"
-			   : "this node is a member of the cluster",
+	tally_log(!m->has_you ? TALLY_LOG_WARN : TALLY_LOG_INFO,
+	    !m->has_you ? "this node was removed from the cluster and has "
+			  "stopped serving; to rejoin, start it with an "
+			  "empty data directory and --join"
+			: "this node is a member of the cluster",
 	    F_U64("leader_id", m->id), F_END);
-	cluster_on_state(cl);
 }
 
 /* Note a finalized log format, and report it if this build cannot read it. */
@@ -220,14 +236,12 @@ static void status_set_format(struct cluster *cl, uint32_t format)
 	pthread_mutex_unlock(&cl->lock);
 	tally_log(TALLY_LOG_INFO, "the cluster writes a newer format",
 	    F_U64("format", format), F_END);
-	if (format > cmd_version_max() && !cl->has_logged_version) {
-		cl->has_logged_version = true;
+	if (format > cmd_version_max())
 		tally_log(TALLY_LOG_ERROR,
 		    "this tallyd is too old for the cluster's log format; "
 		    "install a newer version",
 		    F_U64("format", format), F_U64("known", cmd_version_max()),
 		    F_END);
-	}
 }
 
 void cluster_status_receive(
@@ -289,6 +303,8 @@ static void status_failed(
 	char text[MSG_TEXT_MAX + 1];
 
 	e->errors++;
+	/* A timeout does not count: the process may only be slow, and so must
+	 * not lose its address or be replaced. */
 	e->is_disconnected = err == TALLY_EAGAIN;
 	if (e->is_disconnected)
 		cluster_invite(cl, e);
@@ -308,13 +324,15 @@ static void on_status(int err, struct tally_bytes body, void *arg)
 	struct msg_status *m = tally_new(struct msg_status);
 	int64_t rtt = (tally_clock_mono_ns() - c->sent_ns) / NS_PER_US;
 
-	if (e)
-		e->is_polling = false;
-	if (e && !cl->is_stopped && err)
+	/* See status_is_forgotten. */
+	tally_assert(e && e->is_polling);
+	e->is_polling = false;
+	if (!cl->is_stopped && err)
 		status_failed(cl, e, err, body);
-	if (e && !cl->is_stopped && !err && !msg_status_decode(body, m)) {
+	if (!cl->is_stopped && !err && !msg_status_decode(body, m)) {
 		cluster_status_receive(cl, c->id, m, rtt);
 		if (m->id == c->id) {
+			/* It was running at some time after the call began. */
 			e->confirmed_ms = c->sent_ns / NS_PER_MS;
 			peer_set_address(cl, e, m->address, m->stamp);
 			e->stamp = m->stamp; /* the dialed address works */
@@ -335,6 +353,7 @@ static void status_poll(struct cluster *cl, struct peer_entry *e)
 	struct tally_buf body;
 
 	*c = (struct cluster_status_call){cl, e->id, tally_clock_mono_ns()};
+	tally_assert(!e->is_polling);
 	e->is_polling = true;
 	cluster_status_encode(cl, e->id, &body);
 	cluster_call(cl, &request, &body);
@@ -380,6 +399,7 @@ static bool status_is_forgotten(const struct peer_entry *e, int64_t now_ms)
 
 static void status_forget(struct cluster *cl, struct peer_entry *e)
 {
+	tally_assert(!e->is_polling && cl->nentries > 0);
 	pthread_mutex_lock(&cl->lock);
 	list_del(&e->node);
 	cl->nentries--;
@@ -393,8 +413,8 @@ static void status_lead(struct cluster *cl)
 {
 	pthread_mutex_lock(&cl->lock);
 	cl->leader.id = 0;
-	cl->is_removed = false;
 	pthread_mutex_unlock(&cl->lock);
+	(void)cluster_set_listing(cl, CLUSTER_LISTED);
 }
 
 void cluster_status_tick(struct cluster *cl, int64_t now_ms)

@@ -2,7 +2,11 @@
 /* Voluntary step-down. All writes pass through the leader, so a leader that has
  * diverged, is draining, or has a full or hanging disk transfers leadership to
  * a healthy voter. Every node also tracks the other disks, which limit what it
- * admits as leader. */
+ * admits as leader.
+ *
+ * A diverged leader leaves in any case, because it serves nothing. The others
+ * leave only for a voter that has none of these conditions, so leadership does
+ * not rotate when all nodes have the same one. */
 #include <config.h>
 
 #include "base/log.h"
@@ -93,7 +97,7 @@ void cluster_step_down_tick(struct cluster *cl, int64_t now_ms)
 		cl->full_ms = 0;
 	else if (cl->full_ms == 0)
 		cl->full_ms = now_ms;
-	if (v.is_leader && cl->is_diverged)
+	if (v.is_leader && cluster_is_diverged(&cl->state))
 		step_down_to(cl, 0, now_ms);
 	is_full = cl->full_ms && now_ms - cl->full_ms >= STEP_DOWN_FULL_MS;
 	if (!is_full && !(v.is_leader && alarm_get(ALARM_DRAINING, NULL)))
