@@ -84,8 +84,21 @@ int blob_check_directory(struct blob *b)
 	case BLOB_DIRECTORY_FOREIGN:
 		break;
 	}
-	(void)blob_directory_watch(&b->opts.directory); /* raises the alarm */
+	/* This also raises the alarm. */
+	b->directory = blob_directory_watch(&b->opts.directory);
 	return TALLY_EAGAIN;
+}
+
+enum blob_outage blob_outage(struct blob *b)
+{
+	if (!b)
+		return BLOB_NO_OUTAGE;
+	if (b->offload && offload_is_failing(b->offload))
+		return BLOB_BUCKET_FAILING;
+	return b->directory == BLOB_DIRECTORY_DETACHED ||
+		       b->directory == BLOB_DIRECTORY_FOREIGN
+		   ? BLOB_VOLUME_MISSING
+		   : BLOB_NO_OUTAGE;
 }
 
 int blob_put_local(

@@ -31,12 +31,12 @@ enum {
 	BLOB_QUERY_MS = 5000,     /* timeout for MSG_BLOB_HAVE */
 };
 
-/* For clients, while ALARM_BUCKET is active. */
+/* For clients, during BLOB_BUCKET_FAILING. */
 #define BLOB_OUTAGE_TEXT                                                       \
 	"the object storage for blobs (blobs.s3) is unavailable; see `tally "  \
 	"status`, and try again"
 
-/* Likewise for ALARM_BLOB_DIR. */
+/* Likewise for BLOB_VOLUME_MISSING. */
 #define BLOB_DETACHED_TEXT                                                     \
 	"this node's volume for blobs is missing; see `tally status`, or use " \
 	"another node"
@@ -88,6 +88,16 @@ enum blob_kind { BLOB_WRITES, BLOB_READS };
 /* Queue j for a worker of that kind. API thread only. done is always called,
  * and never from within this call; a refusal by the pool is in j->err. */
 void blob_submit(struct blob *b, enum blob_kind kind, struct job *j);
+
+/* Why calls fail with TALLY_EAGAIN on this node, whatever the other members do.
+ */
+enum blob_outage {
+	BLOB_NO_OUTAGE,
+	BLOB_BUCKET_FAILING,
+	BLOB_VOLUME_MISSING, /* or another cluster has claimed it */
+};
+/* Return what was last observed. Any thread; does not block. b may be NULL. */
+enum blob_outage blob_outage(struct blob *b);
 
 /* --- blocking operations, for use within jobs */
 

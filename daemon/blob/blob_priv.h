@@ -22,6 +22,7 @@ struct blob {
 	struct chunks *chunks;
 	struct census *census;
 	struct offload *offload; /* NULL for the local backend */
+	_Atomic enum blob_directory_state directory; /* as last observed */
 	struct job_pool *pools[BLOB_POOLS];
 	struct completion stopping;
 	pthread_mutex_t lock;

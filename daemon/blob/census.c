@@ -512,7 +512,7 @@ static bool watch_directory(struct census *c)
 	has_changed = (state == BLOB_DIRECTORY_FOREIGN) !=
 			  (c->directory == BLOB_DIRECTORY_FOREIGN) ||
 		      st.st_dev != c->device || st.st_ino != c->inode;
-	c->directory = state;
+	c->blob->directory = c->directory = state;
 	c->device = st.st_dev;
 	c->inode = st.st_ino;
 	pthread_mutex_lock(&c->lock);

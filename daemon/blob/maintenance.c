@@ -202,12 +202,15 @@ static bool has_unheard_voter(struct blob *b)
 	return has;
 }
 
-/* The bucket's collector waits for every member by itself. */
-/* Return false if the cluster may have lost writes that refer to chunks. */
+/* A held member's writes may refer to chunks that this node considers unused.
+ * The bucket's collector waits for every member by itself. */
 static bool blob_may_collect(struct blob *b)
 {
-	return !alarm_get(ALARM_LOST_WRITES, NULL) &&
-	       (b->offload || !has_unheard_voter(b));
+	struct cluster_self self = {0};
+
+	if (b->opts.cluster)
+		cluster_self(b->opts.cluster, &self);
+	return !self.has_held_member && (b->offload || !has_unheard_voter(b));
 }
 
 static void maint_collect(struct maintenance *k)
@@ -238,8 +241,7 @@ void *blob_maintenance_main(void *blob)
 	while (blob_sleep(k.blob, MAINT_TICK_MS)) {
 		if (k.blob->offload && !offload_tick(k.blob->offload))
 			continue;
-		if (alarm_get(ALARM_BUCKET_SHARED, NULL) &&
-		    !blob_owns_bucket(k.blob))
+		if (k.blob->offload && !blob_owns_bucket(k.blob))
 			alarm_clear(ALARM_BUCKET_SHARED);
 		check_missing(&k);
 		maint_collect(&k);

@@ -425,6 +425,11 @@ bool offload_tick(struct offload *o)
 	return bucket_probe(o->bucket);
 }
 
+bool offload_is_failing(struct offload *o)
+{
+	return bucket_is_failing(o->bucket);
+}
+
 int offload_start(struct blob *b, struct tally_errmsg *msg)
 {
 	struct offload *o = tally_new(struct offload);

@@ -19,6 +19,8 @@ void offload_stop(struct offload *o);
 void offload_free(struct offload *o);
 /* Trim the cache, and return whether the bucket is usable. Call regularly. */
 bool offload_tick(struct offload *o);
+/* Like bucket_is_failing. Any thread. */
+bool offload_is_failing(struct offload *o);
 
 /* Store a chunk in the bucket and the cache. With may_defer, the upload may
  * continue in the background, and only offload_ensure reports its failure. */

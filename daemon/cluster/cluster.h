@@ -151,6 +151,10 @@ void cluster_change_member(struct cluster *cl, const struct msg_member *m,
 void cluster_set_chunks(
     struct cluster *cl, const struct coverage_report *r, int64_t until_ms);
 
+/* Have this node hand over its leadership, and not be chosen by a leader that
+ * does so. Any thread. */
+void cluster_set_draining(struct cluster *cl, bool is_draining);
+
 /* This node's own state. cluster_self may be called on any thread. */
 struct cluster_self {
 	bool is_joining;    /* has not reached its final role */
@@ -159,7 +163,9 @@ struct cluster_self {
 			       member */
 	bool is_stale; /* lags beyond max_lag_ms, or is cut off from the leader
 			*/
-	bool is_cut_off;      /* stale, and no serving leader is in contact */
+	bool is_cut_off; /* stale, and no serving leader is in contact */
+	bool is_lagging; /* stale, although a serving leader is in contact */
+	bool has_held_member; /* which has writes that this node lacks */
 	bool is_spare;        /* the leader sends this member no entries */
 	bool is_removed;      /* the leader does not list this node */
 	bool is_diverged;     /* state hash differs from the majority's */

@@ -53,7 +53,6 @@
 #include "base/completion.h"
 #include "daemon/cluster/cluster.h"
 #include "daemon/cluster/state.h"
-#include "daemon/util/alarm.h"
 
 enum {
 	CLUSTER_HASHES = 64, /* local state hashes retained for comparison */
@@ -145,6 +144,7 @@ struct cluster {
 	int64_t leader_ms;        /* when it arrived */
 	uint32_t format;
 	struct cluster_state state;
+	int64_t held_ms; /* last response from a held member; 0 = none lately */
 	/* Any thread writes the rest of this group, under the lock. */
 	int64_t fresh_ms;
 	struct cluster_fresh fresh[PEER_FRESH];
@@ -152,6 +152,7 @@ struct cluster {
 	struct coverage_report chunks; /* see cluster_set_chunks */
 	int64_t chunks_until_ms;
 
+	atomic_bool is_draining;      /* any thread */
 	struct cluster_rounds direct; /* only the thread of the branch */
 
 	/* Peer thread only, grouped by the file that owns them. */
@@ -176,7 +177,6 @@ struct cluster {
 	int64_t outvoted_ms; /* since when a majority contradicts this node */
 	uint64_t doubted_index;          /* in CLUSTER_DOUBTED */
 	struct log_position unconfirmed; /* see cluster_lineage_receive */
-	int64_t held_ms; /* last response from a held member; 0 = none */
 
 	/* admission.c */
 	uint64_t cancelled_id; /* a spare that is being removed; 0 = none */
@@ -339,7 +339,5 @@ void cluster_step_down_tick(struct cluster *cl, int64_t now_ms);
 
 /* Return this node's report of its chunks. The caller holds cl->lock. */
 struct coverage_report cluster_own_chunks(const struct cluster *cl);
-/* Return true if the last status of e reported this alarm. */
-bool peer_has_alarm(const struct peer_entry *e, enum alarm_kind kind);
 
 #endif

@@ -21,6 +21,7 @@
 #include "daemon/snapshot/snapshot.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/cluster/cluster_priv.h"
+#include "daemon/util/alarm.h"
 
 /* --- own hashes */
 
@@ -162,8 +163,8 @@ void cluster_on_lineage(struct cluster *cl, struct transport_req *r)
 
 void cluster_on_held(struct cluster *cl, struct peer_entry *e)
 {
-	cl->held_ms = tally_clock_mono_ms();
 	pthread_mutex_lock(&cl->lock);
+	cl->held_ms = tally_clock_mono_ms();
 	e->hash = PEER_HASH_UNKNOWN; /* a difference is explained */
 	pthread_mutex_unlock(&cl->lock);
 	alarm_raise(ALARM_LOST_WRITES,
@@ -249,8 +250,12 @@ static void divergence_act(struct cluster *cl, enum divergence_verdict verdict)
 	else if (now_ms - cl->outvoted_ms >= PEER_LOST_MS && cl->opts.restart)
 		cl->opts.restart(RESTART_INVALID,
 		    "the state differs from that of the majority");
-	if (cl->held_ms && now_ms - cl->held_ms >= PEER_LOST_MS)
+	if (cl->held_ms && now_ms - cl->held_ms >= PEER_LOST_MS) {
+		pthread_mutex_lock(&cl->lock);
+		cl->held_ms = 0;
+		pthread_mutex_unlock(&cl->lock);
 		alarm_clear(ALARM_LOST_WRITES);
+	}
 }
 
 void cluster_hash_tick(struct cluster *cl)

@@ -7,7 +7,7 @@
 
 #include "base/clock.h"
 #include "daemon/cluster/cluster_priv.h"
-#include "daemon/util/alarm.h"
+#include "daemon/util/disk_watch.h"
 
 /* The current leader and its commit index. */
 struct info_leader {
@@ -47,6 +47,8 @@ void cluster_self(struct cluster *cl, struct cluster_self *out)
 	    .is_stale = cl->state.freshness != CLUSTER_CURRENT,
 	    .is_cut_off = cl->state.freshness != CLUSTER_CURRENT &&
 			  !is_leader && !has_leader,
+	    .is_lagging = cl->state.freshness == CLUSTER_LAGGING,
+	    .has_held_member = cl->held_ms != 0,
 	    .is_spare = cl->leader.id && cl->leader.has_you &&
 			cl->leader.your_role == MSG_ROLE_SPARE,
 	    .is_removed = cl->state.listing == CLUSTER_REMOVED,
@@ -56,6 +58,11 @@ void cluster_self(struct cluster *cl, struct cluster_self *out)
 	    .format = cl->format,
 	};
 	pthread_mutex_unlock(&cl->lock);
+}
+
+void cluster_set_draining(struct cluster *cl, bool is_draining)
+{
+	cl->is_draining = is_draining;
 }
 
 void cluster_set_chunks(
@@ -111,16 +118,8 @@ static void info_self(struct cluster *cl, struct peer_info *out)
 		out->state = PEER_DIVERGED;
 	else if (cl->format > cmd_version_max())
 		out->state = PEER_TOO_OLD;
-	else if (alarm_get(ALARM_DISK_STALLED, NULL))
+	else if (disk_watch_is_stalled())
 		out->state = PEER_STALLED;
-}
-
-bool peer_has_alarm(const struct peer_entry *e, enum alarm_kind kind)
-{
-	for (uint32_t i = 0; i < e->status.nalarms; i++)
-		if (strcmp(e->status.alarms[i].kind, alarm_name(kind)) == 0)
-			return true;
-	return false;
 }
 
 static void info_other(
@@ -158,11 +157,11 @@ static void info_other(
 		out->state = PEER_TOO_OLD;
 	else if (out->last_contact_ms >= PEER_LOST_MS)
 		return;
-	else if (peer_has_alarm(e, ALARM_DISK_STALLED))
+	else if (e->status.is_stalled)
 		out->state = PEER_STALLED;
 	else if (e->status.is_copying)
 		out->state = PEER_FETCHING;
-	else if (peer_has_alarm(e, ALARM_LAGGING))
+	else if (e->status.is_lagging)
 		out->state = PEER_LAGGING;
 	else
 		out->state = PEER_HEALTHY;

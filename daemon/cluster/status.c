@@ -28,6 +28,7 @@
 #include "daemon/cluster/cluster_priv.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
+#include "daemon/util/disk_watch.h"
 
 /* An outstanding MSG_STATUS request. */
 struct cluster_status_call {
@@ -44,8 +45,7 @@ static bool status_is_ready(struct cluster *cl, const struct node_view *v)
 
 	if (cluster_is_diverged(&cl->state) ||
 	    cl->state.listing == CLUSTER_REMOVED ||
-	    cl->state.freshness != CLUSTER_CURRENT ||
-	    alarm_get(ALARM_DISK_STALLED, NULL))
+	    cl->state.freshness != CLUSTER_CURRENT || disk_watch_is_stalled())
 		return false;
 	if (v->is_leader)
 		return v->ready;
@@ -132,6 +132,9 @@ static void status_fill(struct cluster *cl, uint64_t to, struct msg_status *m)
 	    .is_ready = status_is_ready(cl, &v),
 	    .is_diverged = cluster_is_diverged(&cl->state),
 	    .is_full = v.disk_full,
+	    .is_draining = cl->is_draining,
+	    .is_stalled = disk_watch_is_stalled(),
+	    .is_lagging = cl->state.freshness == CLUSTER_LAGGING,
 	    .disk_allowance = v.disk.allowance,
 	    .disk_index = v.disk.index,
 	    .backup_ns = metrics_get(METRIC_BACKUP_LAST_SUCCESS),

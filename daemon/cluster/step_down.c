@@ -11,7 +11,7 @@
 
 #include "base/log.h"
 #include "daemon/cluster/cluster_priv.h"
-#include "daemon/util/alarm.h"
+#include "daemon/util/disk_watch.h"
 
 enum {
 	STEP_DOWN_MS = 2000,     /* between tries */
@@ -52,8 +52,7 @@ static uint64_t step_down_target(
 		if (!e->is_member || e->role != MSG_ROLE_VOTER ||
 		    e->id == cl->opts.id || !e->has_status ||
 		    now_ms - e->seen_ms > PEER_LOST_MS || e->status.is_full ||
-		    e->status.is_diverged ||
-		    peer_has_alarm(e, ALARM_DRAINING) ||
+		    e->status.is_diverged || e->status.is_draining ||
 		    (v->ready && !e->status.is_ready))
 			continue;
 		if (!best || e->status.last_index > best->status.last_index)
@@ -88,7 +87,7 @@ void cluster_step_down_tick(struct cluster *cl, int64_t now_ms)
 {
 	struct node_view v;
 	uint64_t next_leader;
-	bool is_stalled = alarm_get(ALARM_DISK_STALLED, NULL);
+	bool is_stalled = disk_watch_is_stalled();
 	bool is_full;
 
 	node_view(cl->opts.node, &v);
@@ -100,7 +99,7 @@ void cluster_step_down_tick(struct cluster *cl, int64_t now_ms)
 	if (v.is_leader && cluster_is_diverged(&cl->state))
 		step_down_to(cl, 0, now_ms);
 	is_full = cl->full_ms && now_ms - cl->full_ms >= STEP_DOWN_FULL_MS;
-	if (!is_full && !(v.is_leader && alarm_get(ALARM_DRAINING, NULL)))
+	if (!is_full && !(v.is_leader && cl->is_draining))
 		return;
 	next_leader = step_down_target(cl, &v, now_ms);
 	if (next_leader == 0 || now_ms - cl->step_down_ms < STEP_DOWN_MS)

@@ -6,7 +6,6 @@
 
 #include "daemon/blob/blob.h"
 #include "daemon/service/subscribers.h"
-#include "daemon/util/alarm.h"
 
 enum {
 	CLEAR_BATCH = 1000, /* entries per command */
@@ -43,7 +42,7 @@ int account_put_usage(struct request *r, struct tally_bytes tenant)
 		return err;
 	put_quotas(&r->json, "usage", limits.used, QUOTA_SUBSCRIBERS + 1);
 	put_quotas(&r->json, "max_limits", limits.max, QUOTAS);
-	if (alarm_get(ALARM_BUCKET, NULL))
+	if (blob_outage(r->host->parts.blob) == BLOB_BUCKET_FAILING)
 		json_str(&r->json, "blobs_error", BLOB_OUTAGE_TEXT);
 	return r->out.err;
 }

@@ -9,7 +9,6 @@
 #include "daemon/api/revocation.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/recovery/past.h"
-#include "daemon/util/alarm.h"
 
 static void transfer_free(struct transfer *t)
 {
@@ -24,7 +23,7 @@ static void transfer_free(struct transfer *t)
 	host_job_end(h);
 }
 
-static const char *failure_text(int err)
+static const char *failure_text(struct host *h, int err)
 {
 	switch (err) {
 	case TALLY_ENOQUORUM:
@@ -35,9 +34,9 @@ static const char *failure_text(int err)
 		       "node "
 		       "has a valid copy";
 	case TALLY_EAGAIN:
-		if (alarm_get(ALARM_BUCKET, NULL))
+		if (blob_outage(h->parts.blob) == BLOB_BUCKET_FAILING)
 			return BLOB_OUTAGE_TEXT;
-		if (alarm_get(ALARM_BLOB_DIR, NULL))
+		if (blob_outage(h->parts.blob) == BLOB_VOLUME_MISSING)
 			return BLOB_DETACHED_TEXT;
 		return "a chunk of this blob is only on nodes that are "
 		       "unreachable; try again";
@@ -96,7 +95,8 @@ static void on_done(struct job *j)
 	else if (err == TALLY_EAGAIN && t->is_local)
 		err = revocation_fail_unconfirmed(t->request);
 	else if (err)
-		(void)request_fail(t->request, err, "%s", failure_text(err));
+		(void)request_fail(
+		    t->request, err, "%s", failure_text(t->request->host, err));
 	else
 		err = t->next(t);
 	if (err)
@@ -131,7 +131,7 @@ int transfer_get_chunk(struct blob *b, const struct transfer *t,
 int transfer_fail_missing(struct request *r)
 {
 	return request_fail(
-	    r, TALLY_ECORRUPT, "%s", failure_text(TALLY_ECORRUPT));
+	    r, TALLY_ECORRUPT, "%s", failure_text(r->host, TALLY_ECORRUPT));
 }
 
 void transfer_put_chunks(
@@ -158,7 +158,7 @@ static int fail_claim(
 		    "the lengths of the chunks do not match \"size\": every "
 		    "chunk but the last must have 4 MiB");
 	if (err != TALLY_EQUOTA)
-		return request_fail(r, err, "%s", failure_text(err));
+		return request_fail(r, err, "%s", failure_text(r->host, err));
 	if (!result->has_number)
 		return propose_fail_quota(r, result);
 	return request_fail(r, err,

@@ -11,7 +11,6 @@
 
 #include "base/breaker.h"
 #include "base/log.h"
-#include "daemon/util/alarm.h"
 
 enum { DRAIN_POLL_MS = 20, DRAIN_WAIT_MS = 8000 };
 
@@ -35,7 +34,7 @@ static int reply_drained(struct request *r)
 
 	if (r->host->parts.node)
 		node_view(r->host->parts.node, &v);
-	if (!alarm_get(ALARM_DRAINING, NULL))
+	if (!r->host->is_draining)
 		return request_fail(
 		    r, TALLY_EPRECOND, "another request has ended the drain");
 	(void)request_fail(r, 0,
@@ -52,8 +51,7 @@ static bool drain_is_waiting(const struct request *r)
 	struct node_view v;
 
 	node_view(r->host->parts.node, &v);
-	return alarm_get(ALARM_DRAINING, NULL) &&
-	       (v.is_leader || !v.leader_id) &&
+	return r->host->is_draining && (v.is_leader || !v.leader_id) &&
 	       tally_clock_mono_ns() - r->start_ns <
 		   (tally_nsec)DRAIN_WAIT_MS * NS_PER_MS;
 }
@@ -84,7 +82,7 @@ int handle_drain(struct request *r)
 	struct node_view v = {0};
 	struct drain *d;
 
-	alarm_raise(ALARM_DRAINING, "an operator has drained the node");
+	host_set_draining(r->host, true);
 	if (r->host->parts.node)
 		node_view(r->host->parts.node, &v);
 	if (!v.is_leader || v.voters < 2)
@@ -99,7 +97,7 @@ int handle_drain(struct request *r)
 
 int handle_undrain(struct request *r)
 {
-	alarm_clear(ALARM_DRAINING);
+	host_set_draining(r->host, false);
 	return reply_ok(r);
 }
 
@@ -168,7 +166,7 @@ static int reply_collected(struct request *r, const struct collection *c)
 		    "reads them; try again later");
 	if (err == TALLY_EAGAIN)
 		return request_fail(r, err, "chunks are not collected %s",
-		    alarm_get(ALARM_BUCKET, NULL)
+		    blob_outage(r->host->parts.blob) == BLOB_BUCKET_FAILING
 			? "while blobs.s3 is unavailable"
 			: "without a quorum");
 	if (err)

@@ -22,7 +22,6 @@
 #include "daemon/recovery/job_command.h"
 #include "daemon/recovery/undo_preview.h"
 #include "daemon/service/key_store.h"
-#include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
 #include "fsm/effect.h"
 #include "repo/restore/diff.h"
@@ -454,7 +453,8 @@ static int explain(struct restore_job *j, int err)
 	else if (err == TALLY_ETIMEDOUT)
 		err = tally_fail(j->msg, TALLY_EIO,
 		    "this node does not keep up with the cluster");
-	else if (err == TALLY_EAGAIN && alarm_get(ALARM_BUCKET, NULL))
+	else if (err == TALLY_EAGAIN &&
+		 blob_outage(j->host->parts.blob) == BLOB_BUCKET_FAILING)
 		/* Clients would repeat the whole restore after a 503. */
 		err = tally_fail(j->msg, TALLY_EIO, BLOB_OUTAGE_TEXT);
 	else if (!*j->msg->text)

@@ -249,8 +249,12 @@ static void on_prepare(uv_prepare_t *handle)
 
 static void on_tick(uv_timer_t *handle)
 {
-	disk_watch_check();
-	routing_tick(((struct host_impl *)handle->data)->routing);
+	struct host_impl *m = handle->data;
+	struct node_view v;
+
+	node_view(m->host.parts.node, &v);
+	disk_watch_check(v.disk_full);
+	routing_tick(m->routing);
 }
 
 static void on_second(uv_timer_t *handle)
@@ -304,6 +308,7 @@ void host_connect(struct host *h, const struct host_parts *parts)
 	struct host_impl *m = impl(h);
 
 	h->parts = *parts;
+	host_set_draining(h, h->is_draining);
 	m->routing = routing_new(h->http, parts->node, parts->apply,
 	    parts->cluster, store_cluster_id(h->opts.store));
 	(void)uv_timer_start(&m->tick, on_tick, 0, HOST_TICK_MS);

@@ -22,11 +22,19 @@ struct compact;
 struct rotation;
 struct scrub;
 
+/* What the node waits for until host_connect. */
+enum host_wait {
+	HOST_WAITS_TO_START, /* which includes joining */
+	HOST_WAITS_FOR_REPAIR,
+	HOST_WAITS_FOR_OPERATOR, /* it has writes that its cluster has lost */
+};
+
 struct host_opts {
 	uv_loop_t *loop;
 	struct store *store;
 	const struct conf *conf;
 	uint64_t node_id;
+	enum host_wait wait;
 	/* Reload the configuration and append a JSON report to out. */
 	int (*on_reload)(
 	    void *arg, struct tally_buf *out, struct tally_errmsg *msg);
@@ -57,6 +65,7 @@ struct host {
 	struct host_parts parts; /* all NULL until host_connect */
 	struct http_server *http;
 	bool is_stopping;
+	bool is_draining;    /* see host_set_draining */
 	bool has_stuck_jobs; /* see host_drain */
 	int64_t start_ns;    /* monotonic */
 	unsigned watchers;   /* see host_count_watchers */
@@ -122,6 +131,9 @@ extern const char host_removed[], host_spare[];
 /* Return the reason why the node serves no data at all (it is starting, or has
  * been taken out of service), or NULL. The string is static. */
 const char *host_refusal(struct host *h);
+/* Take the node out of rotation, or return it. A draining node still serves,
+ * but reports that it is not ready, and hands over its leadership. */
+void host_set_draining(struct host *h, bool is_draining);
 /* Check that the node follows the cluster, so that the absence of changes here
  * means that there are none. A node that only lags does follow. Otherwise fail
  * with TALLY_EMEMBER if only an operator can change that, or with TALLY_EAGAIN.

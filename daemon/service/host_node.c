@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "daemon/util/alarm.h"
+#include "daemon/util/disk_watch.h"
 
 const char host_removed[] =
     "this node is no longer a member of its cluster; to add it again, start it "
@@ -22,10 +23,10 @@ const char *host_refusal(struct host *h)
 {
 	struct cluster_self self;
 
-	if (!h->parts.node && alarm_get(ALARM_LOST_WRITES, NULL))
+	if (!h->parts.node && h->opts.wait == HOST_WAITS_FOR_OPERATOR)
 		return "this node has acknowledged writes that its cluster has "
 		       "lost, so it has stopped serving; see `tally doctor`";
-	if (!h->parts.node && alarm_get(ALARM_CORRUPT, NULL))
+	if (!h->parts.node && h->opts.wait == HOST_WAITS_FOR_REPAIR)
 		return "this node's files are corrupt or missing, and it is "
 		       "waiting for its repair; see `tally doctor`";
 	if (!h->parts.node)
@@ -46,6 +47,17 @@ const char *host_refusal(struct host *h)
 		return "the new cluster is waiting for a majority of "
 		       "bootstrap_expect to join";
 	return self.is_removed ? host_removed : NULL;
+}
+
+void host_set_draining(struct host *h, bool is_draining)
+{
+	h->is_draining = is_draining;
+	if (h->parts.cluster)
+		cluster_set_draining(h->parts.cluster, is_draining);
+	if (is_draining)
+		alarm_raise(ALARM_DRAINING, "an operator has drained the node");
+	else
+		alarm_clear(ALARM_DRAINING);
 }
 
 static struct cluster_self self_of(struct host *h)
@@ -102,8 +114,7 @@ static void describe_single(struct host *h, struct peer_info *out)
 	*out = (struct peer_info){.id = n.id,
 	    .address = "local",
 	    .role = MSG_ROLE_VOTER,
-	    .state = alarm_get(ALARM_DISK_STALLED, NULL) ? PEER_STALLED
-							 : PEER_HEALTHY,
+	    .state = disk_watch_is_stalled() ? PEER_STALLED : PEER_HEALTHY,
 	    .is_self = true,
 	    .has_clock = true,
 	    .is_leader = n.is_leader,

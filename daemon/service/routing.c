@@ -19,8 +19,8 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "daemon/util/alarm.h"
 #include "wire/op.h"
+#include "daemon/util/disk_watch.h"
 
 enum {
 	ROUTING_EVICT_MS = 5000, /* between evictions while unhealthy */
@@ -174,7 +174,7 @@ static const char *routing_unhealthy(const struct routing *r)
 
 	if (!r->cluster) /* every address of the client leads to this node */
 		return NULL;
-	if (alarm_get(ALARM_DISK_STALLED, NULL))
+	if (disk_watch_is_stalled())
 		return "this node's disk is not responding";
 	cluster_self(r->cluster, &self);
 	if (self.is_superseded || self.is_removed || self.is_diverged)

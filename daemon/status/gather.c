@@ -15,6 +15,7 @@
 #include "daemon/util/alarm.h"
 #include "daemon/util/fd_limit.h"
 #include "wire/json.h"
+#include "daemon/util/disk_watch.h"
 
 enum {
 	REASON_MAX = 320,
@@ -144,12 +145,13 @@ static const char *follower_unready(
 static const char *serving_unready(
     struct host *h, const struct status *s, char reason[REASON_MAX])
 {
-	char alarm[ALARM_MESSAGE_MAX + 1];
+	char alarm[ALARM_MESSAGE_MAX + 1] = "";
 
-	if (alarm_get(ALARM_DRAINING, NULL))
+	if (h->is_draining)
 		return "the node is draining; `tally undrain` returns it to "
 		       "rotation";
-	if (alarm_get(ALARM_DISK_STALLED, alarm)) {
+	if (disk_watch_is_stalled()) {
+		(void)alarm_get(ALARM_DISK_STALLED, alarm);
 		(void)snprintf(reason, REASON_MAX,
 		    "the disk is not responding: %s", alarm);
 		return reason;
@@ -158,7 +160,7 @@ static const char *serving_unready(
 		return s->node.is_leader ? NULL
 					 : follower_unready(h, s, reason);
 	/* On a slow link, Raft forgets a leader that is still in contact. */
-	return alarm_get(ALARM_LAGGING, reason)
+	return s->cluster.is_lagging && alarm_get(ALARM_LAGGING, reason)
 		   ? reason
 		   : "the node has no leader: it is starting, or there is no "
 		     "quorum";
@@ -184,6 +186,7 @@ static void gather_readiness(
 	s->uptime_s = (tally_clock_mono_ns() - h->start_ns) / NS_PER_S;
 	s->node.id = h->opts.node_id;
 	s->is_started = p->node != NULL;
+	s->is_held = h->opts.wait == HOST_WAITS_FOR_OPERATOR;
 	s->is_standalone = !p->cluster;
 	if (p->node)
 		node_view(p->node, &s->node);
@@ -246,8 +249,7 @@ static void gather_own_alarms(struct status *s)
 		if (alarm_get(kind, message))
 			add_alarm(s, s->self, alarm_name(kind), message);
 	/* A node reports lag only while a leader is in contact. */
-	if (!s->has_leader &&
-	    !alarm_get(s->is_started ? ALARM_LAGGING : ALARM_LOST_WRITES, NULL))
+	if (!s->has_leader && !s->cluster.is_lagging && !s->is_held)
 		add_alarm(s, s->self, alarm_name(ALARM_NO_LEADER),
 		    "the node has no leader");
 	if (s->node.disk_full || s->apply.stalled)
@@ -356,7 +358,7 @@ static const char *limiting_factor(const struct status *s)
 		return "superseded, nothing is served";
 	if (s->cluster.is_removed)
 		return "removed, nothing is served";
-	if (alarm_get(ALARM_DISK_STALLED, NULL))
+	if (disk_watch_is_stalled())
 		return "the disk is not responding";
 	if (!s->has_leader)
 		return "no leader";

@@ -35,6 +35,7 @@ struct status {
 	/* --- STATUS_READINESS */
 	const struct conf *conf;
 	bool is_started; /* false until host_connect: there is no Raft state */
+	bool is_held;    /* see HOST_WAITS_FOR_OPERATOR */
 	bool is_standalone, is_serving, is_joining, is_copying, has_leader;
 	const char *unready; /* why /readyz fails, or NULL */
 	const char *role;

@@ -3,6 +3,9 @@
  * The active alarms of this process. The status exchange sends them to every
  * member, so they appear in any node's /status, cluster/alarms, metrics and
  * `tally doctor`. Alarms are not persistent. Any thread.
+ *
+ * An alarm reports a state that some module owns. Code that depends on the
+ * state queries that module, and reads an alarm only to pass on its message.
  */
 #ifndef TALLY_DAEMON_UTIL_ALARM_H
 #define TALLY_DAEMON_UTIL_ALARM_H

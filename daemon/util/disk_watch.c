@@ -19,6 +19,7 @@ enum { DISK_STALL_MS = 2000, DISK_PROBE_MS = 500, DISK_BLOCK = 4096 };
 
 static _Atomic unsigned disk_pending[DISK_OPS];
 static _Atomic int64_t disk_progress_ms[DISK_OPS];
+static atomic_bool disk_is_stalled;
 
 static struct {
 	pthread_t thread;
@@ -39,7 +40,7 @@ void disk_watch_end(enum disk_op op)
 	atomic_fetch_sub(&disk_pending[op], 1);
 }
 
-void disk_watch_check(void)
+void disk_watch_check(bool is_full)
 {
 	static const char *const names[DISK_OPS] = {
 	    "a log write", "a store commit", "a probe of the data directory"};
@@ -48,19 +49,25 @@ void disk_watch_check(void)
 	for (int op = 0; op < DISK_OPS; op++) {
 		int64_t ms;
 
-		/* On a full disk, log writes wait for space. */
 		if (!atomic_load(&disk_pending[op]) ||
-		    (op == DISK_OP_LOG && alarm_get(ALARM_DISK_FULL, NULL)))
+		    (op == DISK_OP_LOG && is_full))
 			continue;
 		ms = now_ms - atomic_load(&disk_progress_ms[op]);
 		if (ms >= DISK_STALL_MS) {
 			alarm_raise(ALARM_DISK_STALLED,
 			    "%s has been blocked for %" PRId64 " ms", names[op],
 			    ms);
+			disk_is_stalled = true;
 			return;
 		}
 	}
+	disk_is_stalled = false;
 	alarm_clear(ALARM_DISK_STALLED);
+}
+
+bool disk_watch_is_stalled(void)
+{
+	return disk_is_stalled;
 }
 
 /* Only the duration matters, not the results. A direct read reaches the device,

@@ -16,7 +16,12 @@ enum msg_status_flags {
 	STATUS_HAS_YOU = 1 << 3,
 	STATUS_FULL = 1 << 4,
 	STATUS_REHASHED = 1 << 5,
+	STATUS_STALLED = 1 << 6,
+	STATUS_DRAINING = 1 << 7,
 };
+
+/* Its second byte of flags. */
+enum { STATUS_CANDIDATE = 1 << 0, STATUS_LAGGING = 1 << 1 };
 
 enum { MSG_OP_GROWS = 1, MSG_OP_AWAITED = 2, MSG_MEMBER_FORCE = 1 };
 enum { MSG_JOIN_MEMBER = 1, MSG_JOIN_ID = 2, MSG_JOIN_NAME = 4 };
@@ -138,7 +143,9 @@ static uint8_t msg_status_flags(const struct msg_status *m)
 			 (m->is_copying ? STATUS_COPYING : 0) |
 			 (m->has_you ? STATUS_HAS_YOU : 0) |
 			 (m->is_full ? STATUS_FULL : 0) |
-			 (m->is_rehashed ? STATUS_REHASHED : 0));
+			 (m->is_rehashed ? STATUS_REHASHED : 0) |
+			 (m->is_stalled ? STATUS_STALLED : 0) |
+			 (m->is_draining ? STATUS_DRAINING : 0));
 }
 
 void msg_status_encode(const struct msg_status *m, struct tally_buf *out)
@@ -193,7 +200,8 @@ void msg_status_encode(const struct msg_status *m, struct tally_buf *out)
 	tally_buf_le64(out, m->backup_bytes);
 	log_position_encode(m->committed, out);
 	tally_buf_u8(out, (uint8_t)m->relation);
-	tally_buf_u8(out, m->is_candidate);
+	tally_buf_u8(out, (uint8_t)((m->is_candidate ? STATUS_CANDIDATE : 0) |
+				    (m->is_lagging ? STATUS_LAGGING : 0)));
 	tally_buf_u8(out, m->has_chunk_counts);
 	tally_buf_le64(out, m->chunks_missing);
 	tally_buf_le64(out, m->chunks_lost);
@@ -284,6 +292,8 @@ int msg_status_decode(struct tally_bytes in, struct msg_status *out)
 	m.has_you = flags & STATUS_HAS_YOU;
 	m.is_full = flags & STATUS_FULL;
 	m.is_rehashed = flags & STATUS_REHASHED;
+	m.is_stalled = flags & STATUS_STALLED;
+	m.is_draining = flags & STATUS_DRAINING;
 	m.copy_percent = rd_u8(&r);
 	m.your_role = msg_get_role(&r);
 	msg_status_numbers(&r, &m);
@@ -300,7 +310,9 @@ int msg_status_decode(struct tally_bytes in, struct msg_status *out)
 	m.backup_bytes = rd_le64(&r);
 	m.committed = log_position_decode(&r);
 	m.relation = msg_get_relation(&r);
-	m.is_candidate = msg_get_bool(&r);
+	flags = rd_u8(&r);
+	m.is_candidate = flags & STATUS_CANDIDATE;
+	m.is_lagging = flags & STATUS_LAGGING;
 	m.has_chunk_counts = msg_get_bool(&r);
 	m.chunks_missing = rd_le64(&r);
 	m.chunks_lost = rd_le64(&r);

@@ -115,6 +115,9 @@ struct msg_status {
 	bool is_ready;       /* serving leader or caught-up follower */
 	bool is_diverged;    /* has taken itself out of service */
 	bool is_full;        /* its disk is full */
+	bool is_stalled;     /* its disk hangs */
+	bool is_draining;    /* it should not become the leader */
+	bool is_lagging;     /* by its own measurement */
 	bool is_rehashed;    /* has verified its store since a hash mismatch */
 	bool is_copying;     /* is fetching a snapshot */
 	uint8_t copy_percent;

@@ -116,6 +116,20 @@ START_TEST(unready_leader_steps_down)
 }
 END_TEST
 
+START_TEST(draining_leader_avoids_draining_voters)
+{
+	PEERS_SET(1, view.last_index, 40);
+	cluster_set_draining(peers[1].cluster, true);
+	cluster_set_draining(peers[2].cluster, true);
+	PEERS_UNTIL(look(0, 1)->status.is_draining);
+	PEERS_UNTIL(look(0, 2)->status.is_draining);
+	ck_assert_uint_eq(peers[0].node.nchanges, 0);
+	cluster_set_draining(peers[0].cluster, true);
+	PEERS_UNTIL(peers[0].node.nchanges > 0);
+	ck_assert(is_given_to(3));
+}
+END_TEST
+
 START_TEST(only_leader_steps_down)
 {
 	PEERS_SET(1, view.disk_full, true);
@@ -142,6 +156,7 @@ int main(void)
 	    most_current_voter_is_chosen,
 	    target_must_be_able_to_serve,
 	    unready_leader_steps_down,
+	    draining_leader_avoids_draining_voters,
 	    only_leader_steps_down,
 	    freed_space_is_noticed,
 	};
