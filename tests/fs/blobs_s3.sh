@@ -74,7 +74,7 @@ check_outage() {
 	echo works >"$mnt/keys/key"
 	expect_value "$mnt/keys/key" works
 	expect_value "$mnt/history/$revision/blobs/old" old
-	! tally --timeout 60 restore --from "$backup" --yes 2>"$work/err" ||
+	! tally --timeout 60 restore --from "$backup" --prefix big --yes 2>"$work/err" ||
 		fail "a restore succeeded"
 	expect_err 'object storage .* is unavailable'
 	[ ! -e "$b/big" ] || fail "a failed restore has created a blob"
