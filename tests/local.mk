@@ -134,6 +134,7 @@ dist_check_SCRIPTS += \
 	tests/lint/fixtures.sh \
 	tests/lint/format.sh \
 	tests/lint/includes.sh \
+	tests/lint/libraft.sh \
 	tests/lint/man.sh \
 	tests/lint/routes.sh \
 	tests/lint/shell.sh \

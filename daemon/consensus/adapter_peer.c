@@ -386,6 +386,20 @@ static bool adapter_is_late(
 	       strtoull(m->server_address, NULL, 10) < p->stream;
 }
 
+static void adapter_deliver(struct adapter *s, struct raft_message *m)
+{
+	if (m->type == RAFT_APPEND_ENTRIES)
+		adapter_recv_entries(s, m);
+	else if (m->type == RAFT_APPEND_ENTRIES_RESULT)
+		workarounds_recv_result(s, m);
+	else if (m->type == RAFT_REQUEST_VOTE)
+		workarounds_recv_vote(s, m);
+	else if (m->type == RAFT_REQUEST_VOTE_RESULT)
+		workarounds_recv_vote_result(s, m);
+	else
+		s->recv(&s->io, m);
+}
+
 void adapter_recv(struct raft_io *io, struct raft_message *m)
 {
 	struct adapter *s = list_of(io, struct adapter, io);
@@ -409,15 +423,9 @@ void adapter_recv(struct raft_io *io, struct raft_message *m)
 		restart_now(RESTART_CONFLICT,
 		    "the leader would replace entries that this node has "
 		    "applied");
-	if (!adapter_wants(s, m))
-		adapter_drop(m);
-	else if (m->type == RAFT_REQUEST_VOTE)
-		workarounds_recv_vote(s, m);
-	else if (m->type == RAFT_APPEND_ENTRIES_RESULT)
-		workarounds_recv_result(s, m);
-	else if (m->type == RAFT_APPEND_ENTRIES)
-		adapter_recv_entries(s, m);
+	if (adapter_wants(s, m))
+		adapter_deliver(s, m);
 	else
-		s->recv(io, m);
+		adapter_drop(m);
 	adapter_step(s);
 }

@@ -373,7 +373,7 @@ static int node_bootstrap(struct node *n, struct tally_errmsg *msg)
 
 static void node_set_raft(struct node *n)
 {
-	n->raft.tracer = NULL; /* the default tracer prints unconditionally */
+	n->raft.tracer = NULL; /* the default one formats every message */
 	raft_set_election_timeout(&n->raft, n->opts.election_timeout_ms);
 	raft_set_heartbeat_timeout(&n->raft, n->opts.heartbeat_ms);
 	raft_set_pre_vote(&n->raft, true);

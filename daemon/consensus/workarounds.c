@@ -435,6 +435,19 @@ int workarounds_barrier(
 	return rc;
 }
 
+/* The vote that elects a leader makes libraft append a barrier of its own. If
+ * that is refused too, libraft leads but discards the rest of the step
+ * (convert.c, convertToLeader). It then fails no pending request when it steps
+ * down, and their callers wait forever. */
+void workarounds_recv_vote_result(struct adapter *s, struct raft_message *m)
+{
+	const unsigned short threshold_kib = s->raft->capacity_threshold;
+
+	raft_set_capacity_threshold(s->raft, 0);
+	s->recv(&s->io, m);
+	raft_set_capacity_threshold(s->raft, threshold_kib);
+}
+
 /* libraft retains the request of some changes that it has refused (legacy.c,
  * raft_assign), and would use it after the caller has freed it. */
 void workarounds_forget_change(struct raft *r, const struct raft_change *req)

@@ -51,6 +51,8 @@ unsigned workarounds_skip_compacted(
 void workarounds_recv_entries(struct adapter *s, struct raft_message *m);
 /* Deliver a RequestVote message to libraft. */
 void workarounds_recv_vote(struct adapter *s, struct raft_message *m);
+/* Deliver a RequestVote result to libraft. */
+void workarounds_recv_vote_result(struct adapter *s, struct raft_message *m);
 /* Deliver an AppendEntries result to libraft. */
 void workarounds_recv_result(struct adapter *s, struct raft_message *m);
 

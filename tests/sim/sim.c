@@ -115,6 +115,10 @@ static void on_tick(void *arg)
 		node_fetch(n);
 	if (n->gone_until <= sim_now())
 		n->adapter.is_leader_gone = false;
+	if (n->change && workarounds_is_dropped(&n->raft, n->change)) {
+		workarounds_forget_change(&n->raft, n->change);
+		n->change->cb(n->change, RAFT_NOSPACE);
+	}
 }
 
 static void on_append(void *arg)
@@ -265,6 +269,7 @@ static void sim_heal(void)
 		s->disk_ms = 5;
 		s->net_ms = 10;
 		s->loss = 0;
+		s->io->capacity = SIMIO_CAPACITY_KIB;
 		s->hang_until = 0;
 		sim->nodes[i].busy_until = 0;
 	}
@@ -413,6 +418,8 @@ static void sim_trouble(unsigned i, unsigned j, uint32_t what)
 		sim->nodes[i].busy_until = sim_now() + gen_below(g, 3000);
 	else if (what < 91)
 		node_commit(&sim->nodes[i]);
+	else if (what < 94)
+		s->io->capacity = gen_below(g, 3) ? 0 : SIMIO_CAPACITY_KIB;
 	else if (what < 97)
 		sim_settings(i);
 	else

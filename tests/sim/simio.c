@@ -51,10 +51,7 @@ struct simio_message {
 	struct raft_message m;
 };
 
-enum {
-	SIMIO_START_MS = 10000,
-	SIMIO_CAPACITY_KIB = 16 << 10, /* two preallocated segments */
-};
+enum { SIMIO_START_MS = 10000 };
 
 /* Runs the callbacks of finished requests. raft_uv calls it on every iteration
  * of its loop. It is not public, but the static library has it. */

@@ -19,7 +19,12 @@
 #include "base/list.h"
 #include "lib/gen.h"
 
-enum { SIMIO_SERVERS_MAX = 5, SIMIO_DATA_MAX = 64, SIMIO_ADDRESS_LEN = 24 };
+enum {
+	SIMIO_SERVERS_MAX = 5,
+	SIMIO_DATA_MAX = 64,
+	SIMIO_ADDRESS_LEN = 24,
+	SIMIO_CAPACITY_KIB = 16 << 10, /* raft_io.capacity with ample space */
+};
 
 struct simio_snapshot {
 	raft_index index; /* 0: none */

@@ -64,6 +64,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/consensus/test_node_change \
 	tests/unit/daemon/consensus/test_node_quiet \
 	tests/unit/daemon/consensus/test_pipeline \
+	tests/unit/daemon/consensus/test_workarounds \
 	tests/unit/daemon/http/test_http \
 	tests/unit/daemon/http/test_http_life \
 	tests/unit/daemon/http/test_http_text \

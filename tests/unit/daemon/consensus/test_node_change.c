@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "daemon/consensus/node_priv.h"
 #include "lib/run.h"
 #include "lib/test_clock.h"
 
@@ -230,13 +231,60 @@ START_TEST(changes_come_one_at_a_time)
 }
 END_TEST
 
+/* Make libraft refuse entries, as it does when a majority has a full disk. */
+static void refuse_entries(struct node *n)
+{
+	raft_set_capacity_threshold(&n->raft, UINT16_MAX);
+}
+
+static void must_have_no_change(struct node *n)
+{
+	ck_assert_ptr_null(n->raft.legacy.change);
+}
+
+START_TEST(refused_change_is_forgotten)
+{
+	nodes_start_all(2);
+	nodes_refused(nodes_verb(MSG_ADD, 5), 0, "added as spare");
+	nodes_call(0, refuse_entries);
+	ck_assert_int_eq(
+	    nodes_change(0, nodes_assign(5, MSG_ROLE_STANDBY)), TALLY_EBUSY);
+	nodes_call(0, must_have_no_change);
+}
+END_TEST
+
+/* A spare must catch up first, so its entry is refused only later. */
+START_TEST(dropped_promotion_is_reported)
+{
+	struct msg_member m = nodes_assign(3, MSG_ROLE_VOTER);
+
+	nodes_start_all(3);
+	nodes_refused(nodes_assign(3, MSG_ROLE_SPARE), 0, "is now a spare");
+	nodes_call(0, refuse_entries);
+	m.force = true;
+	ck_assert_int_eq(nodes_change(0, m), TALLY_EFULL);
+	nodes_call(0, must_have_no_change);
+}
+END_TEST
+
+START_TEST(new_leader_is_ready_without_log_space)
+{
+	nodes_start_all(2);
+	nodes_call(1, refuse_entries);
+	nodes_refused(nodes_verb(MSG_TRANSFER, 2), 0, "node 2 leads");
+	ck_assert_uint_eq(nodes_leader(0), 1);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {the_last_voter_stays,
 	    unreachable_node_is_not_promoted, a_lost_quorum_is_refused,
 	    a_voter_that_died_just_now_does_not_count, removal_waits_for_commit,
 	    failed_transfer_times_out, leader_transfers_before_removal,
-	    addresses_are_checked, changes_come_one_at_a_time};
+	    addresses_are_checked, changes_come_one_at_a_time,
+	    refused_change_is_forgotten, dropped_promotion_is_reported,
+	    new_leader_is_ready_without_log_space};
 
 	return RUN_TESTS_WITHIN(NODES_NAME, nodes_open, nodes_close, tests);
 }
