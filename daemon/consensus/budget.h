@@ -15,7 +15,7 @@
  * - A removal is neither refused nor made to wait.
  * - The store and the reserved growth together stay within max_store_bytes.
  * - Pending writes exceed the disk's allowance by at most one value. That
- *   lets the disk become full, which raises the alarm and moves the leadership.
+ *   lets the disk become full, which moves the leadership.
  * - The same holds for the disks of a majority of the voters, which can
  *   therefore always apply deletes.
  */

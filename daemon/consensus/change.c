@@ -1,6 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Membership changes and leadership transfers. They run one at a time, and a
- * change that would leave no reachable quorum is refused. */
+/* Membership changes and leadership transfers, one at a time.
+ *
+ * A configuration takes effect when it is appended, before it is committed
+ * (Ongaro's dissertation, section 4.1). If its voters have no quorum, it can be
+ * neither committed nor undone. A change is therefore checked first:
+ *
+ *   CHECKING <-> AWAITS_QUORUM   until a majority of its voters is responsive
+ *   CHECKING <-> AWAITS_PROOF    until they acknowledge a new barrier; only
+ *                                if a node is to lose its vote
+ *   CHECKING  -> SUBMITTED or TRANSFERRING
+ *
+ * and it ends with the result of libraft, or with a refusal.
+ *
+ * A waiting change repeats all checks after every step, because the leadership
+ * and the members may have changed. It fails after two election timeouts.
+ *
+ * Invariants:
+ *
+ * - At most one change is outside CHECKING, and n->op points to it.
+ * - Its callback runs exactly once, and then it is freed. libraft has no
+ *   pointer to it by then.
+ * - A failure before SUBMITTED has changed nothing.
+ * - A leader never gives up its own vote. It transfers the leadership, and the
+ *   client repeats the change there. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -26,14 +48,40 @@ static int node_role_of(const struct node *n, uint64_t id)
 	return -1;
 }
 
+static void node_op_set_state(struct node_op *op, enum node_op_state to)
+{
+	static const unsigned allowed[] = {
+	    [OP_CHECKING] = 1U << OP_AWAITS_QUORUM | 1U << OP_AWAITS_PROOF |
+			    1U << OP_SUBMITTED | 1U << OP_TRANSFERRING |
+			    1U << OP_ENDED,
+	    [OP_AWAITS_QUORUM] = 1U << OP_CHECKING,
+	    [OP_AWAITS_PROOF] = 1U << OP_CHECKING | 1U << OP_ENDED,
+	    [OP_SUBMITTED] = 1U << OP_ENDED,
+	    [OP_TRANSFERRING] = 1U << OP_ENDED,
+	    [OP_ENDED] = 0,
+	};
+	struct node *n = op->n;
+
+	tally_assert(allowed[op->state] & 1U << to);
+	tally_assert((n->op == op) == (op->state != OP_CHECKING));
+	if (n->op == op) {
+		n->op = NULL;
+	} else if (to != OP_ENDED) {
+		tally_assert(!n->op);
+		n->op = op;
+	}
+	op->state = to;
+}
+
 /* --- completion */
 
 static void node_op_end(struct node_op *op, int err, const char *text)
 {
 	struct node *n = op->n;
 
-	if (n->op == op)
-		n->op = NULL;
+	tally_assert(n->raft.legacy.change != &op->change);
+	node_op_set_state(op, OP_ENDED);
+	/* The caller may list the members as soon as it has the result. */
 	node_publish_members(n);
 	if (!err)
 		tally_log_event(TALLY_LOG_INFO, "membership_changed",
@@ -66,6 +114,7 @@ static void on_changed(struct raft_change *req, int status)
 {
 	struct node_op *op = req->data;
 
+	tally_assert(op->state == OP_SUBMITTED);
 	if (status == 0)
 		node_op_end(op, 0, op->done);
 	else if (status == RAFT_NOCONNECTION)
@@ -80,7 +129,8 @@ static void on_changed(struct raft_change *req, int status)
 
 void node_check_op(struct node *n)
 {
-	if (!n->op || !workarounds_is_dropped(&n->raft, &n->op->change))
+	if (!n->op || n->op->state != OP_SUBMITTED ||
+	    !workarounds_is_dropped(&n->raft, &n->op->change))
 		return;
 	workarounds_forget_change(&n->raft, &n->op->change);
 	node_op_end(n->op, TALLY_EFULL,
@@ -94,7 +144,9 @@ static void node_op_begun(struct node_op *op, int rc)
 	struct node *n = op->n;
 
 	if (rc == 0) {
-		n->op = op;
+		node_op_set_state(op, op->c.m.verb == MSG_TRANSFER
+					  ? OP_TRANSFERRING
+					  : OP_SUBMITTED);
 		return;
 	}
 	workarounds_forget_change(&n->raft, &op->change);
@@ -158,40 +210,43 @@ static void on_transferred(struct raft_transfer *req)
 {
 	struct node *n = req->data;
 	struct node_op *op = n->op;
+	const uint64_t target = n->transfer_id;
 	const char *address;
 	raft_id leader;
 
-	n->transfer_busy = false;
+	tally_assert(target);
+	n->transfer_id = 0;
 	raft_leader(&n->raft, &leader, &address);
 	if (leader != n->opts.id)
 		node_leave_end(n);
-	if (!op || op->c.m.verb != MSG_TRANSFER)
+	/* A shutdown or a removal has no change that waits for this. */
+	if (!op || op->state != OP_TRANSFERRING)
 		return;
-	if (leader == n->transfer_id)
-		node_op_endf(op, 0, "node %" PRIu64 " leads", n->transfer_id);
+	if (leader == target)
+		node_op_endf(op, 0, "node %" PRIu64 " leads", target);
 	else if (leader == n->opts.id)
 		node_op_endf(op, TALLY_EAGAIN,
 		    "node %" PRIu64 " did not take over in time, this node "
 		    "still leads: try again",
-		    n->transfer_id);
+		    target);
 	else
 		node_op_endf(op, TALLY_EAGAIN,
 		    "node %" PRIu64 " did not take over, node %" PRIu64
 		    " leads now",
-		    n->transfer_id, (uint64_t)leader);
+		    target, (uint64_t)leader);
 }
 
 static int node_hand_over(struct node *n, uint64_t id)
 {
 	int rc;
 
-	if (n->transfer_busy)
+	tally_assert(id && id != n->opts.id);
+	if (n->transfer_id)
 		return RAFT_CANTCHANGE;
 	n->transfer.data = n;
 	rc = raft_transfer(&n->raft, &n->transfer, id, on_transferred);
 	if (rc)
 		return rc;
-	n->transfer_busy = true;
 	n->transfer_id = id;
 	return 0;
 }
@@ -277,7 +332,7 @@ static struct node_quorum node_quorum_with(
 		q.voters++;
 		if (s->id == n->opts.id)
 			q.here++;
-		else if (op->proof_index)
+		else if (op->proof_index) /* stronger than any recent contact */
 			q.here += node_has_proof(n, op, s->id);
 		else if (node_is_responsive(n, s->id))
 			q.here +=
@@ -303,8 +358,8 @@ static bool node_keeps_quorum(struct node *n, struct node_op *op, bool votes)
 	if (q.here >= need || op->c.m.force)
 		return true;
 	if (tally_clock_mono_ms() < op->until_ms) {
-		op->is_waiting = true;
-		n->op = op;
+		node_op_set_state(
+		    op, op->proof_index ? OP_AWAITS_PROOF : OP_AWAITS_QUORUM);
 		return false;
 	}
 	node_op_endf(op, TALLY_EMEMBER,
@@ -409,8 +464,7 @@ static void node_prove(struct node *n, struct node_op *op)
 	}
 	op->proof_index = b->index;
 	op->proof_term = raft_current_term(&n->raft);
-	op->is_waiting = true;
-	n->op = op;
+	node_op_set_state(op, OP_AWAITS_PROOF);
 }
 
 /* Return true if op's target may lose its vote now. Otherwise op has been ended
@@ -449,6 +503,7 @@ bool node_is_throttled(struct node *n)
 		op->has_index = match;
 		op->has_ms = now;
 	}
+	/* The lag must shrink by half of what the standby has received. */
 	got = (match - op->had_index) / 2;
 	return lag > (op->had_lag > got ? op->had_lag - got : 0) &&
 	       now - n->submit_ms < NODE_HOLD_MS &&
@@ -514,6 +569,7 @@ static void node_op_run(struct node *n, struct node_op *op)
 {
 	const struct msg_member *m = &op->c.m;
 
+	tally_assert(op->state == OP_CHECKING);
 	/* A leader that cannot serve must still be able to transfer
 	 * leadership. */
 	if ((!node_ready(n) && m->verb != MSG_TRANSFER) ||
@@ -521,7 +577,7 @@ static void node_op_run(struct node *n, struct node_op *op)
 		node_op_end(op, TALLY_ENOQUORUM, "this node is not the leader");
 		return;
 	}
-	if (n->op || n->transfer_busy ||
+	if (n->op || n->transfer_id ||
 	    n->raft.configuration_uncommitted_index) {
 		node_op_end(op, TALLY_EBUSY,
 		    "another membership change is in progress; try again");
@@ -554,7 +610,7 @@ void node_retry_op(struct node *n)
 {
 	struct node_op *op = n->op;
 
-	if (op && op->c.m.verb == MSG_TRANSFER && n->transfer_busy &&
+	if (op && op->state == OP_TRANSFERRING &&
 	    tally_clock_mono_ms() >= op->until_ms) {
 		/* libraft reports only once a leader exists, which may never
 		 * happen. */
@@ -565,15 +621,18 @@ void node_retry_op(struct node *n)
 		    n->transfer_id);
 		return;
 	}
-	if (!op || !op->is_waiting)
+	if (!op ||
+	    (op->state != OP_AWAITS_QUORUM && op->state != OP_AWAITS_PROOF))
 		return;
-	op->is_waiting = false;
-	n->op = NULL;
-	if (op->proof_index && raft_current_term(&n->raft) != op->proof_term)
+	/* In another term, the barrier's index may hold another entry. */
+	if (op->state == OP_AWAITS_PROOF &&
+	    raft_current_term(&n->raft) != op->proof_term) {
 		node_op_end(op, TALLY_ENOQUORUM,
 		    "leadership was lost, nothing changed");
-	else
-		node_op_run(n, op); /* repeats every check */
+		return;
+	}
+	node_op_set_state(op, OP_CHECKING);
+	node_op_run(n, op);
 }
 
 /* --- from other threads */
@@ -621,7 +680,7 @@ static void node_run_leave(struct node *n, struct node_task *t)
 	n->left_arg = l->arg;
 	free(l);
 	if (!next_leader ||
-	    (!n->transfer_busy && node_hand_over(n, next_leader))) {
+	    (!n->transfer_id && node_hand_over(n, next_leader))) {
 		node_leave_end(n);
 		return;
 	}

@@ -5,7 +5,11 @@
  * refused, need not wait for the election timeout. It grants votes at once, and
  * the voters take turns to start a pre-vote (Ongaro's dissertation, section
  * 9.6). A mistaken follower disturbs nothing: the leader and the voters that
- * still hear from it reject the pre-vote, and no term is incremented. */
+ * still hear from it reject the pre-vote, and no term is incremented.
+ *
+ * The early election lasts while adapter.is_leader_gone is set, and the timer
+ * runs exactly then. It ends with a new term, a new stream from the leader, or
+ * the ordinary election timeout. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -46,6 +50,7 @@ static void on_turn(uv_timer_t *h)
 {
 	struct node *n = h->data;
 
+	tally_assert(n->adapter.is_leader_gone);
 	node_failover_check(n);
 	if (n->adapter.is_leader_gone && raft_state(&n->raft) != RAFT_LEADER)
 		adapter_campaign(&n->adapter);

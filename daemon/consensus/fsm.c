@@ -1,7 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-/* libraft's state machine interface. Committed entries go to the apply thread.
- * A Raft snapshot is only a descriptor of the durable store; daemon/snapshot
- * transfers the data. */
+/* libraft's state machine interface: committed entries and snapshots.
+ *
+ * Committed entries go to the apply thread, in order. n->applied is the last
+ * index that the store has or will have. libraft's own position is lower after
+ * a restart, which replays the log from its snapshot, and after a snapshot
+ * transfer. Entries up to n->applied are skipped, so each is executed once.
+ *
+ * A Raft snapshot is only a descriptor with an index; the store is its data,
+ * and daemon/snapshot transfers that. Invariant: the store is durable at least
+ * up to the index of this node's snapshot, because the log before it is
+ * discarded. on_snapshot waits for a sync first, and node_can_accept withholds
+ * the leader's snapshot until the store has been fetched. on_restore thus has
+ * nothing to load, and only checks.
+ *
+ * A snapshot is due by the number or size of the entries, or on request
+ * (truncate.c). It is postponed while the log is pinned for a node that is
+ * fetching the store (node_pin), and after a sync that took too long: this
+ * thread sends no heartbeat while it waits. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -46,6 +61,7 @@ static int on_apply(
 	err = cmd_entry_decode(tally_bytes(buf->base, buf->len), &e);
 	if (err)
 		tally_die("cannot decode a log entry", n->opts.raft_dir, err);
+	tally_assert(index <= raft_commit_index(&n->raft));
 	if (e.origin == n->opts.id)
 		b = node_take_batch(n, index, e.seq);
 	n->applied = index;
@@ -106,6 +122,9 @@ static void node_set_trailing(struct node *n, uint64_t index)
 		: 1;
 	uint64_t keep = NODE_TRAILING_BYTES / mean;
 
+	/* Retained entries spare a follower that lags a little the transfer of
+	 * the whole store. libraft holds them in memory, so limit their size.
+	 */
 	if (keep > n->opts.snapshot_entries)
 		keep = n->opts.snapshot_entries;
 	if (n->truncation)
@@ -114,6 +133,8 @@ static void node_set_trailing(struct node *n, uint64_t index)
 	    n->truncation ? node_retain_min(n, index) : NODE_TRAILING_MIN);
 	if (node_is_log_oversized(n))
 		keep = MIN(keep, node_trailing_max(n, index));
+	/* raft_uv takes 0 for a snapshot that replaces the whole log. */
+	tally_assert(keep > 0);
 	raft_set_snapshot_trailing(
 	    &n->raft, (unsigned)MIN(keep, (uint64_t)INT_MAX));
 }
@@ -266,12 +287,14 @@ static int on_snapshot(
 	uint64_t index = raft_last_applied(&n->raft);
 	uint8_t *d;
 
+	/* After a refusal, try again on the next tick, not after each step. */
 	raft_set_snapshot_threshold(&n->raft, UINT_MAX);
 	if (!node_may_snapshot(n))
 		return RAFT_BUSY;
 	if (node_flush(n, index))
 		return RAFT_BUSY;
-	n->applied = index > n->applied ? index : n->applied;
+	/* The flush has advanced the store past any final barriers. */
+	n->applied = MAX(n->applied, index);
 	if (node_is_pinned(n) && !n->truncation)
 		node_break_pin(n);
 	*bufs = raft_malloc(sizeof(**bufs));

@@ -149,6 +149,7 @@ static void on_appended(struct raft_io_append *req, int status)
 	struct mark_append a = *(struct mark_append *)req->data;
 
 	free(req->data);
+	/* After a rewind, these entries may be about to be removed. */
 	if (status == 0 && a.rewinds == a.node->mark.rewinds) {
 		a.node->mark.value.last_index = a.last_index;
 		mark_write(a.node, false);
@@ -181,6 +182,7 @@ static int mark_append(struct raft_io *io, struct raft_io_append *req,
 	struct node *n = mark_node(io);
 	struct mark_append *a = tally_new(struct mark_append);
 
+	tally_assert(count > 0 && n->mark.next_index > 0);
 	for (unsigned i = 0; i < count; i++)
 		mark_extend(n, &entries[i]);
 	*a = (struct mark_append){.req.data = a,

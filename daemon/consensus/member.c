@@ -1,5 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The published member list, replication lag and commit announcements. */
+/* The published member list, replication lag and commit announcements.
+ *
+ * Only the Raft thread may read libraft's configuration. Other threads get a
+ * copy, which is renewed when the configuration changes and on every tick. It
+ * is the latest one, which may not be committed. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -216,7 +220,7 @@ static bool node_send_commit(struct node *n, bool to_all)
 	uint64_t commit = raft_commit_index(&n->raft);
 	bool is_any = false;
 
-	if (!node_ready(n) || raft_state(&n->raft) != RAFT_LEADER)
+	if (n->lead != LEAD_READY || !node_is_in_lead_term(n))
 		return false;
 	for (unsigned i = 0; i < c->n; i++) {
 		uint64_t id = c->servers[i].id;
@@ -226,6 +230,7 @@ static bool node_send_commit(struct node *n, bool to_all)
 		if (id == n->opts.id || c->servers[i].role == RAFT_SPARE ||
 		    raft_match_index(&n->raft, id, &index))
 			continue;
+		/* A follower accepts only an index that its log has. */
 		if (index > commit)
 			index = commit;
 		/* Only entries from the barrier onward are known to be of this

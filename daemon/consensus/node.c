@@ -1,7 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
-/*
- * Startup, leadership tracking and the periodic tick of the Raft thread.
- */
+/* Startup, leadership tracking and the periodic tick of the Raft thread.
+ *
+ * Winning an election does not entitle a node to serve. It does not yet know
+ * which entries of earlier terms are committed (Ongaro's dissertation, section
+ * 6.4), and its store may lack them. It therefore appends a barrier, an empty
+ * entry whose commit commits all earlier ones:
+ *
+ *   NONE -> COMMITTING -> APPLYING -> READY
+ *
+ * Losing the leadership, or its term, leads back to NONE from every state. The
+ * notifications that advance the state carry their term, because they can
+ * arrive after that, even after another election.
+ *
+ * In READY, the store reflects every write that any leader has acknowledged.
+ * Other threads see that state as ready_term. Until the step that deposes the
+ * node has ended, ready_term is outdated, so node_leads compares it with the
+ * term, which is published first. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -37,61 +51,91 @@ enum {
 
 /* --- leadership */
 
-/* Marker that the apply thread returns once the barrier is visible. */
-struct node_mark {
+static void node_set_lead(struct node *n, enum node_lead to)
+{
+	static const unsigned allowed[] = {
+	    [LEAD_NONE] = 1U << LEAD_COMMITTING,
+	    [LEAD_COMMITTING] = 1U << LEAD_APPLYING | 1U << LEAD_NONE,
+	    [LEAD_APPLYING] = 1U << LEAD_READY | 1U << LEAD_NONE,
+	    [LEAD_READY] = 1U << LEAD_NONE,
+	};
+
+	tally_assert(allowed[n->lead] & 1U << to);
+	n->lead = to;
+	if (to == LEAD_NONE) {
+		n->lead_term = 0;
+	} else {
+		tally_assert(raft_state(&n->raft) == RAFT_LEADER);
+		tally_assert(n->lead_term == raft_current_term(&n->raft));
+	}
+	atomic_store(&n->ready_term, to == LEAD_READY ? n->lead_term : 0);
+}
+
+bool node_is_in_lead_term(struct node *n)
+{
+	return n->lead != LEAD_NONE && raft_state(&n->raft) == RAFT_LEADER &&
+	       raft_current_term(&n->raft) == n->lead_term;
+}
+
+/* The barrier of one term. libraft has it first, and then the apply thread. */
+struct node_barrier {
+	struct raft_barrier req;
 	struct node *n;
 	uint64_t term;
 };
 
+/* Apply thread: the barrier is visible. */
 static void on_marked(void *arg)
 {
-	struct node_mark *m = arg;
-	struct node *n = m->n;
+	struct node_barrier *b = arg;
+	struct node *n = b->n;
 
-	atomic_store(&n->marked_term, m->term);
-	free(m);
+	atomic_store(&n->marked_term, b->term);
+	free(b);
 	(void)uv_async_send(&n->wake);
 }
 
 static void on_barrier(struct raft_barrier *req, int status)
 {
-	struct node *n = req->data;
-	struct node_mark *m;
+	struct node_barrier *b = req->data;
+	struct node *n = b->n;
 
-	n->barrier_busy = false;
-	if (status || raft_state(&n->raft) != RAFT_LEADER ||
-	    raft_current_term(&n->raft) != n->lead_term)
+	if (status || !node_is_in_lead_term(n) || b->term != n->lead_term) {
+		free(b);
 		return;
-	m = tally_new(struct node_mark);
-	m->n = n;
-	m->term = n->lead_term;
-	apply_mark(n->opts.apply, n->barrier_index, on_marked, m);
+	}
+	node_set_lead(n, LEAD_APPLYING);
+	apply_mark(n->opts.apply, n->barrier_index, on_marked, b);
 }
 
 static void node_on_elected(struct node *n)
 {
-	int rc;
+	struct node_barrier *b;
 
+	/* The store would skip this leader's entries as already applied. */
 	if (n->applied > raft_last_index(&n->raft))
 		restart_now(RESTART_INVALID, "the log is older than the store");
-	n->barrier.data = n;
-	n->barrier_busy = true;
-	rc = workarounds_barrier(&n->raft, &n->barrier, on_barrier);
-	if (rc) { /* tried again on the next tick */
-		n->barrier_busy = false;
+	b = tally_new(struct node_barrier);
+	*b = (struct node_barrier){
+	    .req.data = b, .n = n, .term = raft_current_term(&n->raft)};
+	if (workarounds_barrier(&n->raft, &b->req, on_barrier)) {
+		free(b); /* tried again after the next step */
 		return;
 	}
 	metrics_add(METRIC_RAFT_ELECTIONS, 1);
-	n->barrier_index = n->barrier.index;
-	n->lead_term = raft_current_term(&n->raft);
+	n->barrier_index = b->req.index;
+	n->lead_term = b->term;
+	node_set_lead(n, LEAD_COMMITTING);
 	n->seq = lineage_seq_base(randombytes_random());
+	/* What the followers knew in an earlier term says nothing now. */
 	memset(n->lags, 0, sizeof(n->lags));
 	adapter_reset_sent_commit(&n->adapter);
 }
 
 static void node_on_ready(struct node *n)
 {
-	atomic_store(&n->ready_term, n->lead_term);
+	tally_assert(n->applied >= n->barrier_index);
+	node_set_lead(n, LEAD_READY);
 	node_refuse_growth(n);
 	tally_log(TALLY_LOG_INFO, "node ready", F_U64("node_id", n->opts.id),
 	    F_U64("term", n->lead_term), F_END);
@@ -100,8 +144,7 @@ static void node_on_ready(struct node *n)
 
 static void node_on_deposed(struct node *n)
 {
-	n->lead_term = 0;
-	atomic_store(&n->ready_term, 0);
+	node_set_lead(n, LEAD_NONE);
 	n->opts.on_state(n->opts.arg);
 }
 
@@ -113,20 +156,22 @@ static void node_check_leader(struct node *n)
 	const char *address;
 	raft_id leader;
 
+	tally_assert(term >= n->seen_term);
 	raft_leader(&n->raft, &leader, &address);
 	atomic_store(&n->leader_id, leader);
 	atomic_store(&n->is_leader, is_leader);
-	if (n->lead_term && (!is_leader || term != n->lead_term))
+	if (n->lead != LEAD_NONE && !node_is_in_lead_term(n))
 		node_on_deposed(n);
-	if (is_leader && !n->lead_term && !n->barrier_busy)
+	if (n->lead == LEAD_NONE && is_leader)
 		node_on_elected(n);
-	if (n->lead_term && !atomic_load(&n->ready_term) &&
+	if (n->lead == LEAD_APPLYING &&
 	    atomic_load(&n->marked_term) == n->lead_term)
 		node_on_ready(n);
 	if (leader == n->seen_leader && term == n->seen_term)
 		return;
 	n->seen_leader = leader;
 	n->seen_term = term;
+	/* Proposals that the previous leader refused have a new chance. */
 	node_retry(n);
 	n->opts.on_state(n->opts.arg);
 }
@@ -146,6 +191,7 @@ static void node_step(void *arg)
 	if (conf != n->conf_index)
 		node_publish_members(n);
 	node_retry_op(n);
+	/* Pump first: a new entry carries the commit index for free. */
 	node_pump(n);
 	node_announce_commit(n);
 }
@@ -155,6 +201,7 @@ static void node_on_term(uint64_t term, void *arg)
 {
 	struct node *n = arg;
 
+	tally_assert(term > atomic_load(&n->term));
 	atomic_store(&n->term, term);
 }
 

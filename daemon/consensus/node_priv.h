@@ -1,11 +1,40 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * State shared by the files of daemon/consensus. The Raft thread owns all
- * fields except the atomics and those protected by a lock.
+ * The design of daemon/consensus, and the state that its files share.
  *
- * A proposal is one operation, and a batch is the proposals of one log entry. A
- * barrier is an empty entry of the leader's term; committing it commits all
- * earlier entries. A leader is ready once its barrier is applied and visible.
+ * One thread, the Raft thread, runs libraft on its own event loop. It owns all
+ * fields except the atomics, through which it publishes its state, and those
+ * protected by a lock. Other threads send it proposals and tasks.
+ *
+ * A proposal is one operation, and a batch is the proposals of one log entry.
+ * A write passes through these files:
+ *
+ *   queue.c     admits it (budget.h), and packs it into an entry (pipeline.h)
+ *   log_mark.c  records the end of the log, and protects committed entries
+ *   adapter.h   writes and sends the entry
+ *   fsm.c       passes the committed entry to the apply thread
+ *   member.c    announces the commit to the followers
+ *
+ * node.c tracks leadership, change.c changes the membership, failover.c hastens
+ * elections, and truncate.c compacts the log on request.
+ *
+ * libraft reports no change of its state. The adapter therefore calls node_step
+ * after every step, which compares that state with what it saw last. Work that
+ * depends on time runs on the tick, once per heartbeat.
+ *
+ * Invariants:
+ *
+ * - The store holds only committed entries. It may be ahead of the log, after a
+ *   snapshot transfer, but not on a leader: the adapter withholds the votes for
+ *   such a log, and a node that is elected nevertheless restarts.
+ * - The store is durable up to the index of every Raft snapshot (fsm.c).
+ * - Only a ready leader submits commands or serves reads (node.c).
+ * - The term is published before the node acts in it, and a commit index before
+ *   another node learns of it. Linearizable reads rely on both.
+ * - Every proposal ends exactly once, and never with a definite failure after
+ *   it has entered the log (queue.c).
+ *
+ * Alarms are raised from this state. No decision here reads one.
  */
 #ifndef TALLY_DAEMON_CONSENSUS_NODE_PRIV_H
 #define TALLY_DAEMON_CONSENSUS_NODE_PRIV_H
@@ -54,9 +83,29 @@ struct node_lag {
 	int64_t since_ms; /* 0 = caught up */
 };
 
+/* How far this node has come as the leader of one term; see node.c. */
+enum node_lead {
+	LEAD_NONE,       /* not the leader, or its barrier is not appended */
+	LEAD_COMMITTING, /* the barrier is in the log */
+	LEAD_APPLYING,   /* it is committed, but not visible to readers */
+	LEAD_READY,
+};
+
+/* See change.c. In the states between the first and the last, node.op points to
+ * the change. */
+enum node_op_state {
+	OP_CHECKING,      /* within node_op_run */
+	OP_AWAITS_QUORUM, /* too few of the future voters are responsive */
+	OP_AWAITS_PROOF,  /* too few have acknowledged its barrier */
+	OP_SUBMITTED,     /* libraft has the new configuration */
+	OP_TRANSFERRING,  /* libraft is transferring the leadership */
+	OP_ENDED,
+};
+
 /* One change of membership or leadership. */
 struct node_op {
 	struct node_task task;
+	enum node_op_state state;
 	struct node *n;
 	struct node_change c;
 	struct raft_change change;
@@ -66,7 +115,6 @@ struct node_op {
 	uint64_t proof_term;
 	/* Deadline for confirming that a quorum is reachable. */
 	int64_t until_ms;
-	bool is_waiting;
 	/* Match index and lag of a standby when its promotion began. */
 	uint64_t had_index; /* 0 = not known yet */
 	uint64_t had_lag;
@@ -170,9 +218,8 @@ struct node {
 	uint64_t full_bytes;
 
 	/* leadership */
-	uint64_t lead_term; /* 0 = not leading */
-	struct raft_barrier barrier;
-	bool barrier_busy;
+	enum node_lead lead;
+	uint64_t lead_term;     /* 0 in LEAD_NONE */
 	uint64_t barrier_index; /* barrier of lead_term */
 	uint64_t seen_leader;   /* at the last step */
 	uint64_t seen_term;
@@ -189,9 +236,8 @@ struct node {
 	/* member.c, change.c */
 	uint64_t conf_index; /* configuration published in members */
 	struct node_op *op;  /* in progress, or NULL */
-	bool transfer_busy;
 	struct raft_transfer transfer;
-	uint64_t transfer_id;
+	uint64_t transfer_id; /* its target; 0 unless libraft has it */
 	void (*on_left)(void *arg);
 	void *left_arg;
 	struct node_stamp stamps[NODE_LAG_RING];
@@ -215,7 +261,7 @@ struct node {
 	_Atomic bool store_full;
 	_Atomic uint64_t checked_bytes; /* the size that store_full reflects */
 	_Atomic uint64_t marked_term;   /* term whose barrier is visible */
-	_Atomic uint64_t ready_term;    /* 0 = not ready */
+	_Atomic uint64_t ready_term;    /* lead_term in LEAD_READY; else 0 */
 	_Atomic uint64_t term;          /* see node_term */
 	_Atomic uint64_t waiting_ops;
 	_Atomic uint64_t waiting_bytes;
@@ -236,6 +282,10 @@ struct node {
 
 /* Queue t for the Raft thread, in order. Takes ownership. Any thread. */
 void node_post(struct node *n, struct node_task *t);
+
+/* Return true if libraft still leads in n->lead_term. Within a step, n->lead
+ * alone may be outdated. */
+bool node_is_in_lead_term(struct node *n);
 
 /* --- log_mark.c */
 

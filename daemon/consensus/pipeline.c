@@ -7,6 +7,7 @@
 #include <sys/param.h>
 
 #include "base/clock.h"
+#include "base/err.h"
 
 void pipeline_add(struct pipeline *p, size_t bytes)
 {
@@ -16,6 +17,7 @@ void pipeline_add(struct pipeline *p, size_t bytes)
 
 void pipeline_remove(struct pipeline *p, size_t bytes)
 {
+	tally_assert(p->entries > 0 && p->bytes >= bytes);
 	p->entries--;
 	p->bytes -= bytes;
 }

@@ -4,7 +4,25 @@
  *
  * The leader admits each proposal by its effect when it builds an entry
  * (budget.h). One that has to wait is overtaken by those that need not. One
- * that the state machine defers joins the end of the queue again. */
+ * that the state machine defers joins the end of the queue again.
+ *
+ * The state of a proposal is the list that holds it:
+ *
+ *   inbox, again  other threads add it here, under n->lock
+ *   waiting       from here it is refused, forwarded or packed into a batch
+ *   inflight      its batch is in the log, but not committed
+ *
+ * A committed batch passes to the apply thread with its entry. A batch that
+ * libraft refuses returns to the front of waiting.
+ *
+ * Invariants:
+ *
+ * - A proposal is in one list, and has one outcome.
+ * - Once in inflight, it fails only with TALLY_EUNKNOWN, because a later leader
+ *   may still commit it. Every other failure means that it was not executed.
+ * - waiting_ops and waiting_bytes count the first three lists.
+ * - The ledger has a reservation for each entry of this term that is not yet
+ *   executed, and its sums are those of its ring. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -35,6 +53,7 @@ static struct proposal *node_proposal(struct list *i)
 
 static void node_fail(struct node *n, struct proposal *p, int err)
 {
+	tally_assert(err < 0);
 	p->err = err;
 	n->opts.on_failed(p, n->opts.arg);
 }
@@ -47,8 +66,10 @@ static void node_fail_list(struct node *n, struct list *proposals, int err)
 
 static void node_forget_waiting(struct node *n, struct proposal *p)
 {
-	atomic_fetch_sub(&n->waiting_ops, 1);
-	atomic_fetch_sub(&n->waiting_bytes, p->op.len);
+	const uint64_t ops = atomic_fetch_sub(&n->waiting_ops, 1);
+	const uint64_t bytes = atomic_fetch_sub(&n->waiting_bytes, p->op.len);
+
+	tally_assert(ops > 0 && bytes >= p->op.len);
 }
 
 /* --- admission */
@@ -159,6 +180,8 @@ static struct budget node_budget(struct node *n)
 		l->effect.grows -= r->effect.grows;
 		l->margins -= r->margin;
 	}
+	tally_assert(l->head < l->tail ||
+		     (!l->effect.writes && !l->effect.grows && !l->margins));
 	l->term = n->lead_term;
 	apply_view(n->opts.apply, &v);
 	if (v.executed_store_bytes < n->full_bytes)
@@ -177,6 +200,8 @@ static void node_reserve(struct node *n, const struct node_reservation *r)
 {
 	struct node_ledger *l = &n->ledger;
 
+	tally_assert(l->term == n->lead_term);
+	tally_assert(l->tail - l->head < NODE_RESERVATIONS);
 	l->ring[l->tail++ % NODE_RESERVATIONS] = *r;
 	l->effect.writes += r->effect.writes;
 	l->effect.grows += r->effect.grows;
@@ -214,6 +239,8 @@ static struct node_reservation node_admit(struct node *n, struct list *admitted)
 			awaits_disk |= limit == WRITE_LIMIT_DISK;
 			continue;
 		}
+		/* The first proposal may exceed the soft limits, or it would
+		 * never be submitted. */
 		if (count == CMD_ENTRY_OPS_MAX ||
 		    (count && (len + p->op.len > CMD_ENTRY_SOFT_MAX ||
 				  r.effect.writes + p->effect.writes >
@@ -225,6 +252,7 @@ static struct node_reservation node_admit(struct node *n, struct list *admitted)
 		len += p->op.len;
 		r.effect.writes += p->effect.writes;
 		r.effect.grows += p->effect.grows;
+		/* Later proposals of this entry must count it too. */
 		b.reserved.writes += p->effect.writes;
 		b.reserved.grows += p->effect.grows;
 	}
@@ -295,9 +323,7 @@ struct proposal_batch *node_take_batch(
 	struct proposal_batch *b;
 	int64_t now_ns;
 
-	if (!n->lead_term || raft_state(&n->raft) != RAFT_LEADER ||
-	    raft_current_term(&n->raft) != n->lead_term ||
-	    index <= n->barrier_index)
+	if (!node_is_in_lead_term(n) || index <= n->barrier_index)
 		return NULL;
 	b = node_find_batch(n, seq);
 	if (!b)
@@ -327,7 +353,9 @@ static void on_applied(struct raft_apply *req, int status, void *result)
 	if (!status)
 		pipeline_sample(
 		    &n->pipeline, tally_clock_mono_ns() - r->submit_ns);
-	if (b) { /* it may still be committed */
+	/* node_take_batch has removed the batch if it was committed under this
+	 * leader. Otherwise a later one may still commit it. */
+	if (b) {
 		list_del(&b->node);
 		node_fail_list(n, &b->proposals, TALLY_EUNKNOWN);
 		free(b);
@@ -368,6 +396,7 @@ static int node_submit(
 	int rc;
 
 	tally_assert(r && "out of memory");
+	tally_assert(n->lead == LEAD_READY && node_is_in_lead_term(n));
 	tally_buf_init(&entry, CMD_ENTRY_MAX + CMD_BUDGET_LEN);
 	b = node_pack(n, admitted, reservation, &entry);
 	tally_assert(!entry.err);
@@ -387,12 +416,13 @@ static int node_submit(
 	if (rc) {
 		pipeline_remove(&n->pipeline, entry.len);
 		list_del(&b->node);
-		n->seq--; /* the entries of an epoch are numbered without gaps
-			   */
+		/* The entries of an epoch are numbered without gaps. */
+		n->seq--;
 		node_unpack(n, b, &entry);
 		raft_free(buf.base);
 		raft_free(r);
 	} else {
+		tally_assert(r->req.index == reservation->index);
 		node_reserve(n, reservation);
 	}
 	n->submit_ms = tally_clock_mono_ms();
@@ -452,6 +482,8 @@ static bool node_submit_next(struct node *n)
 	r = node_admit(n, &admitted);
 	if (!list_empty(&admitted))
 		return node_submit(n, &admitted, &r) == 0;
+	/* Everything waits for reservations, which execution releases. Request
+	 * a wake-up, and then check that it has not just been missed. */
 	apply_notify_next(n->opts.apply);
 	return apply_executed(n->opts.apply) != executed;
 }
@@ -517,8 +549,9 @@ void node_time_out(struct node *n)
 
 		if (now - p->since_ms < NODE_WAIT_MS)
 			continue;
-		/* Entries that were submitted meanwhile have kept it waiting.
-		 */
+		/* If the leader has submitted nothing meanwhile, or cannot, the
+		 * cluster is unavailable. Otherwise it is only busy, and a
+		 * proposal that adds no data gets more time. */
 		if ((!p->limit && n->submit_ms <= p->since_ms) ||
 		    !node_ready(n) || (full && p->grows) || node_log_is_full(n))
 			node_refuse(n, p, full ? TALLY_EFULL : TALLY_ENOQUORUM,

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Log truncation on request. libraft truncates only when it takes a snapshot,
- * so fsm.c lowers the threshold while a request is pending. */
+ * so fsm.c lowers the threshold while a request is pending.
+ *
+ * One request is pending at most. It ends on a tick, once a snapshot includes
+ * the commit index of its arrival, or at its deadline. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -36,6 +39,7 @@ uint64_t node_lowest_match(struct node *n, uint64_t index)
 
 uint64_t node_retain_min(struct node *n, uint64_t index)
 {
+	tally_assert(n->truncation);
 	if (!n->truncation->is_compaction)
 		return NODE_TRAILING_MIN;
 	return index - node_lowest_match(n, MIN(index, n->truncation->index)) +
@@ -44,6 +48,7 @@ uint64_t node_retain_min(struct node *n, uint64_t index)
 
 static void truncation_end(struct node *n, struct node_truncation *t, int err)
 {
+	tally_assert(n->truncation != t);
 	if (!err)
 		tally_log(TALLY_LOG_INFO, "log truncated",
 		    F_U64("first_index", node_first_index(n)),
