@@ -144,11 +144,24 @@ START_TEST(free_pages_count_after_restart)
 }
 END_TEST
 
+START_TEST(a_full_map_counts_as_a_full_disk)
+{
+	begin();
+	now.map_free = 5 * MB;
+	must_be(false);
+	ck_assert_uint_eq(space.allowance, 5 * MB);
+	now.map_free = 0;
+	must_be(true);
+	ck_assert_uint_eq(space.allowance, 0);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {log_churn_does_not_flap,
 	    deleted_space_is_reusable, fragmentation_is_bounded,
-	    external_usage_is_tracked, free_pages_count_after_restart};
+	    external_usage_is_tracked, free_pages_count_after_restart,
+	    a_full_map_counts_as_a_full_disk};
 
 	return RUN_TESTS("space", tests);
 }
