@@ -272,6 +272,8 @@ libcore_a_SOURCES = \
 	src/wire/log_page.h \
 	src/wire/msg.c \
 	src/wire/msg.h \
+	src/wire/name.c \
+	src/wire/name.h \
 	src/wire/op.c \
 	src/wire/op.h \
 	src/wire/op_args.h \
@@ -330,6 +332,7 @@ libcli_a_SOURCES = \
 	src/cli/columns.h \
 	src/cli/complete.c \
 	src/cli/entry/blob.c \
+	src/cli/entry/copy.c \
 	src/cli/entry/file.c \
 	src/cli/entry/history.c \
 	src/cli/entry/history_limits.c \

@@ -46,6 +46,7 @@ dist_check_SCRIPTS += \
 	tests/integ/check_config.sh \
 	tests/integ/cli.sh \
 	tests/integ/cli_conventions.sh \
+	tests/integ/cli_names.sh \
 	tests/integ/clocks.sh \
 	tests/integ/wrong_clock.sh \
 	tests/integ/cluster_api.sh \

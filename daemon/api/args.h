@@ -8,6 +8,7 @@
 
 #include "base/err.h"
 #include "daemon/util/arena.h"
+#include "wire/name.h"
 #include "wire/op_args.h"
 
 struct args_input {

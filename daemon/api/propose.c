@@ -79,6 +79,13 @@ static const char *refusal_text(const struct request *r, int err)
 	case TALLY_ENOKEY:
 		return "compare failed: key does not exist; create it with "
 		       "setnx";
+	case TALLY_EPRECOND:
+		return r->args.common.strict_perm && !r->headers.has_if_match
+			   ? "nothing was stored, because the entry exists "
+			     "with "
+			     "another mode or owner; delete it, use chmod or "
+			     "chown first, or omit --perm"
+			   : NULL;
 	case TALLY_EEXIST:
 		return "key already exists";
 	case TALLY_ENOTINT:
@@ -456,6 +463,8 @@ void propose_set_target(const struct request *r, struct cmd *cmd)
 	cmd->gid = r->client.gid;
 	if (a->has_perm)
 		cmd->mode = a->perm;
+	if (a->has_perm && a->strict_perm && !(cmd->flags & CMD_F_CREATE_ONLY))
+		cmd->flags |= CMD_F_SAME_MODE;
 	cmd->max_size = conf->max_value_size;
 	if (r->space == TALLY_SPACE_CACHE)
 		cmd->default_ttl_ms = ttl_to_ms(conf->cache.default_ttl_s);

@@ -14,8 +14,10 @@ int compare_init(
 	const struct tally_bytes prefix = r->client.caller.prefix;
 	const struct tally_bytes dir = {prefix.p, tally_path_parent(prefix)};
 
-	while (path.len && path.p[path.len - 1] == '/')
-		path.len--;
+	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
+		return request_fail(
+		    r, TALLY_EINVAL, "only keys and blobs have a history");
+	path = tally_path_trim(path);
 	if (path.len && tally_path_check(path))
 		return request_fail(r, tally_path_check(path),
 		    "the path must be relative, have at most %d bytes, and "

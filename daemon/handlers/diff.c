@@ -183,6 +183,9 @@ static int put_exists(struct diff *d)
 		struct tally_attr attr;
 
 		scope.space = i / 2 ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
+		if (d->request->args.common.has_space &&
+		    scope.space != d->request->space)
+			continue;
 		err = query_access(side->txn, &scope, c->caller, c->top, 0);
 		if (!err)
 			err = query_stat(side->txn, &scope, c->top, &attr);
@@ -334,7 +337,7 @@ static int set_cursor(struct diff *d, const char *text)
 
 	if (tally_bytes_eq(space, tally_bytes_str(BLOBS)))
 		d->space = TALLY_SPACE_BLOBS;
-	if (err || path.len > TALLY_PATH_MAX ||
+	if (err || path.len > TALLY_PATH_MAX || d->space > d->last_space ||
 	    (d->space == TALLY_SPACE_KEYS &&
 		!tally_bytes_eq(space, tally_bytes_str(KEYS))))
 		return request_fail(d->request, TALLY_EINVAL,
@@ -352,8 +355,8 @@ int handle_diff(struct request *r, const struct diff_args *a)
 	d->old.name = a->from;
 	d->new.name = a->to ? a->to : "now";
 	d->has_patches = !a->name_status;
-	d->space = TALLY_SPACE_KEYS;
-	d->last_space = TALLY_SPACE_BLOBS;
+	d->space = r->space;
+	d->last_space = r->args.common.has_space ? r->space : TALLY_SPACE_BLOBS;
 	if (!err && a->cursor)
 		err = set_cursor(d, a->cursor);
 	return err ? err : diff_continue(d);

@@ -467,12 +467,18 @@ static int dump_begin(struct request *r, const struct dump_args *a,
     const struct dump_missing_args *missing)
 {
 	struct dumps *s = host_state(r->host, &dump_service);
+	const bool has_space = r->args.common.has_space;
 	struct dump *d = arena_alloc(&r->arena, sizeof(*d));
 	struct transfer *t = &d->transfer;
 	uint64_t revision = 0;
 	int err;
 
-	if (a->base && (!a->has_only || r->args.common.has_point))
+	if (r->space == TALLY_SPACE_EVENTS || (a->has_only && has_space))
+		return request_fail(r, TALLY_EINVAL,
+		    "argument \"space\" must be keys, cache or blobs, and "
+		    "conflicts with \"only\"");
+	if (a->base &&
+	    ((!a->has_only && !has_space) || r->args.common.has_point))
 		return request_fail(r, TALLY_EINVAL,
 		    "argument \"base\" requires \"only\", and conflicts with "
 		    "\"point\"");
@@ -489,7 +495,7 @@ static int dump_begin(struct request *r, const struct dump_args *a,
 	tally_buf_init(&d->list_bytes, CMD_ENTRY_MAX);
 	d->active_ms = tally_clock_mono_ms();
 	d->path = d->prefix = arena_copy(&r->arena, a->prefix);
-	d->includes_blobs = !a->has_only;
+	d->includes_blobs = !a->has_only && !has_space && !missing;
 	if (missing) {
 		d->is_fetch = true;
 		d->have = arena_copy(&r->arena, missing->have);
@@ -530,14 +536,10 @@ int handle_dump(struct request *r, const struct dump_args *a)
 
 int handle_dump_missing(struct request *r, const struct dump_missing_args *a)
 {
-	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
-		return request_fail(
-		    r, TALLY_EINVAL, "only keys and blobs can be dumped");
 	if (a->have.len % BLOB_HASH_LEN)
 		return request_fail(
 		    r, TALLY_EINVAL, "have must consist of 32-byte digests");
-	return dump_begin(
-	    r, &(struct dump_args){.prefix = a->prefix, .has_only = true}, a);
+	return dump_begin(r, &(struct dump_args){.prefix = a->prefix}, a);
 }
 
 static bool is_overdue(const struct dump *d)

@@ -241,8 +241,10 @@ static int put_pending(struct listing *l)
 static bool is_selected(const struct listing *l, const struct history_change *c)
 {
 	const struct history_args *a = l->args;
+	const struct request *r = l->scan.request;
 
-	return (!a->has_blob || a->blob == (c->space == TALLY_SPACE_BLOBS)) &&
+	return (!r->args.common.has_space || c->space == r->space) &&
+	       (!a->has_blob || a->blob == (c->space == TALLY_SPACE_BLOBS)) &&
 	       history_author_matches(c, a->author);
 }
 

@@ -309,7 +309,8 @@ static void put_path(struct tally_buf *out, struct tally_bytes path)
 {
 	const bool is_text = tally_json_can(path);
 
-	tally_buf_str(out, path.len ? "\"" : "\"/");
+	tally_buf_printf(out, "\"%s",
+	    path.len ? tally_name_prefix(TALLY_SPACE_KEYS, path) : "/");
 	for (size_t i = 0; i < path.len; i++)
 		if (path.p[i] < ' ' || (path.p[i] > '~' && !is_text))
 			tally_buf_printf(out, "\\x%02x", path.p[i]);
@@ -330,6 +331,7 @@ static void describe_gap(
 		    g->changes, g->changes == 1 ? "" : "s");
 	tally_buf_str(out, " at or below ");
 	put_path(out, g->path);
+	tally_buf_str(out, ", of keys and blobs alike");
 	if (g->action == HISTORY_EXCLUDE)
 		tally_buf_str(out, "\nchanges to an excluded path are not "
 				   "retained and cannot be undone");

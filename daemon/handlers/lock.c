@@ -320,7 +320,9 @@ static int on_listed_lock(
 		err = query_access_listed(r->view.txn, &r->view.scope,
 		    &r->client.caller, path, r->args.path.len);
 	if (err || !tally_bytes_starts(path, r->args.path) ||
-	    !tally_bytes_starts(path, r->client.caller.prefix))
+	    !tally_bytes_starts(path, r->client.caller.prefix) ||
+	    (r->args.common.has_space &&
+		(!space || r->view.scope.space != r->space)))
 		return err == TALLY_EACCES ? 0 : err;
 	if (l->skip) {
 		l->skip--;

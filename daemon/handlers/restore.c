@@ -54,6 +54,7 @@ static int stage(struct undo *u)
 	o->query.tenant =
 	    u->cmd.tenant.len ? copy_text(r, u->cmd.tenant) : NULL;
 	o->prefix = u->cmd.key.len ? copy_text(r, u->cmd.key) : NULL;
+	o->flags = u->cmd.flags;
 	o->policy = (enum undo_policy)u->cmd.number;
 	o->saved = *u->saved.manifest.id ? u->saved.manifest.id : NULL;
 	o->saved_tenant =
@@ -135,7 +136,8 @@ static int set_scope(
 		    "argument \"tenant\" conflicts with X-Tally-Tenant");
 	if (a->has_tenant)
 		u->cmd.tenant = a->tenant;
-	else if (!a->has_path && !a->has_prefix && !r->headers.tenant.p)
+	else if (!a->has_path && !a->has_prefix && !r->headers.tenant.p &&
+		 !r->args.common.has_space)
 		u->cmd.tenant.len = 0;
 	return undo_set_path(u, a->has_path ? a->path : a->prefix);
 }

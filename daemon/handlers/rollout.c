@@ -20,9 +20,9 @@ static int normalize(struct request *r, struct tally_bytes *prefix)
 	const struct tally_bytes path = tally_path_trim(*prefix);
 	uint8_t *copy = arena_alloc(&r->arena, path.len + 1);
 
-	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
+	if (r->space == TALLY_SPACE_EVENTS)
 		return request_fail(
-		    r, TALLY_EINVAL, "only keys and blobs can be mirrored");
+		    r, TALLY_EINVAL, "topics cannot be mirrored");
 	if (!prefix->len)
 		return 0;
 	if (path.len >= TALLY_PATH_MAX || tally_path_check(path))
@@ -252,8 +252,7 @@ static void put_samples(struct census *c, const struct rollout *rollout)
 			continue;
 		tally_buf_printf(c->out,
 		    "tally_mirrors{tenant=\"%s\",space=\"%s\",prefix=",
-		    rollout->tenant,
-		    rollout->space == TALLY_SPACE_BLOBS ? "blobs" : "keys");
+		    rollout->tenant, tally_space_name(rollout->space));
 		json_init(&w, c->out);
 		json_str(&w, NULL, rollout->prefix);
 		tally_buf_printf(c->out, ",state=\"%s\"} %" PRIu32 "\n",

@@ -46,10 +46,18 @@ void undo_init(struct undo *u, struct request *r, enum cmd_type type)
 
 int undo_set_path(struct undo *u, struct tally_bytes path)
 {
+	struct request *r = u->request;
+
+	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
+		return request_fail(r, TALLY_EINVAL,
+		    "only keys and blobs have a history and backups");
+	if (r->args.common.has_space)
+		u->cmd.flags |= r->space == TALLY_SPACE_KEYS ? CMD_F_OMIT_BLOBS
+							     : CMD_F_OMIT_KEYS;
 	u->cmd.key = tally_path_trim(path);
 	if (!u->cmd.key.len || !tally_path_check(u->cmd.key))
 		return 0;
-	return request_fail(u->request, TALLY_EINVAL,
+	return request_fail(r, TALLY_EINVAL,
 	    "the path must be relative, have at most %d bytes, and have no "
 	    "component that is empty, \".\" or \"..\"",
 	    TALLY_PATH_MAX);

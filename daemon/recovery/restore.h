@@ -27,6 +27,7 @@ struct restore_order {
 	bool allows_plaintext;   /* in an upload or a location */
 	const char *warning;     /* from choosing the source; or "" */
 	const char *prefix; /* a path, or NULL for all; requires a tenant */
+	uint32_t flags;     /* CMD_F_OMIT_KEYS, CMD_F_OMIT_BLOBS or 0 */
 	enum undo_policy policy;
 	/* The ID of a backup that may take the place of the history for what is
 	 * overwritten, and its only tenant. Each may be NULL. */

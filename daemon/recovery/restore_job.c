@@ -164,6 +164,25 @@ static int on_api_key(const struct stored_key *key, void *arg)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+/* Remove the targets of a namespace that the restore leaves alone. */
+static void drop_omitted(struct restore_job *j)
+{
+	struct tally_reader in = tally_reader(j->targets.p, j->targets.len);
+	struct tally_bytes key, record;
+	size_t kept = 0;
+
+	for (size_t at = 0; in.left && stage_keyed_take(&in, &key, &record);
+	     at = j->targets.len - in.left) {
+		const size_t len = j->targets.len - in.left - at;
+
+		if (undo_omits(j->order->flags, (enum tally_space)key.p[0]))
+			continue;
+		memmove(j->targets.p + kept, j->targets.p + at, len);
+		kept += len;
+	}
+	j->targets.len = kept;
+}
+
 /* Collect the targets, and the digest of the scope that they differ from. */
 static int compare(struct restore_job *j)
 {
@@ -179,6 +198,8 @@ static int compare(struct restore_job *j)
 		err = key_list(d->point, on_api_key, j);
 	if (!err)
 		err = diff_collect(d, &j->targets);
+	if (!err)
+		drop_omitted(j);
 	j->facts.entries = d->entries;
 	if (err == TALLY_ETOOBIG)
 		return undo_explain(&j->commit,
@@ -478,6 +499,7 @@ static int apply_source(struct restore_job *j)
 	int err = TALLY_ESTALE;
 
 	j->commit = (struct cmd){.type = CMD_RESTORE_COMMIT,
+	    .flags = j->order->flags,
 	    .space = TALLY_SPACE_KEYS,
 	    .tenant = tally_bytes_str(j->source.tenant),
 	    .key = tally_bytes_str(o->prefix ? o->prefix : ""),

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 
 #include "base/text.h"
+#include "wire/name.h"
 
 enum { LIST_BYTES_MAX = 16 << 20, SHOWN_PATH_MAX = 200 };
 
@@ -34,9 +35,13 @@ static const struct {
 	"resolve that conflict"},
 };
 
-static const char *space_name(uint64_t space)
+/* Return what precedes the summary's path in its name. */
+static const char *name_prefix(const struct undo_summary *s)
 {
-	return space == TALLY_SPACE_KEYS ? "keys" : "blobs";
+	return tally_name_prefix(s->n[UNDO_F_SPACE] == TALLY_SPACE_BLOBS
+				     ? TALLY_SPACE_BLOBS
+				     : TALLY_SPACE_KEYS,
+	    tally_bytes(s->path, s->path_len));
 }
 
 /* --- lists */
@@ -67,7 +72,7 @@ void undo_list_add(
 	json_object(w, NULL);
 	json_str(w, "op", actions[i->action]);
 	json_text(w, "tenant", tenant);
-	json_str(w, "space", space_name(i->key.p[0]));
+	json_str(w, "space", tally_space_name((enum tally_space)i->key.p[0]));
 	json_str(w, "type", tally_kind_name((enum tally_kind)kind));
 	if (i->conflict) {
 		json_str(w, "reason", conflicts[i->conflict].name);
@@ -97,10 +102,9 @@ static int explain_conflict(
 		return TALLY_ECOMPARE;
 	return tally_fail(msg,
 	    which == UNDO_DENIED ? TALLY_EACCES : TALLY_ECOMPARE,
-	    "%" PRIu64 " conflict%s: %s/%.*s %s; %s, or use --skip-conflicts "
+	    "%" PRIu64 " conflict%s: %s%.*s %s; %s, or use --skip-conflicts "
 	    "to leave such entries as they are",
-	    count, count == 1 ? "" : "s, of which the first",
-	    space_name(s->n[UNDO_F_SPACE]),
+	    count, count == 1 ? "" : "s, of which the first", name_prefix(s),
 	    s->path_len < SHOWN_PATH_MAX ? s->path_len : SHOWN_PATH_MAX,
 	    (const char *)s->path, conflicts[which].cause,
 	    conflicts[which].remedy);
@@ -225,7 +229,7 @@ static int explain_tree_conflict(
 	const bool is_denied = which == UNDO_DENIED;
 
 	return tally_fail(msg, is_denied ? TALLY_EACCES : TALLY_ECOMPARE,
-	    "%s/%.*s %s; %s", space_name(s->n[UNDO_F_SPACE]),
+	    "%s%.*s %s; %s", name_prefix(s),
 	    s->path_len < SHOWN_PATH_MAX ? s->path_len : SHOWN_PATH_MAX,
 	    (const char *)s->path,
 	    is_denied ? "cannot be changed: permission denied"
@@ -270,6 +274,8 @@ int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg)
 static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
     uint64_t revision, const char *saved, struct json_writer *out)
 {
+	const bool is_partial =
+	    cmd->flags & (CMD_F_OMIT_KEYS | CMD_F_OMIT_BLOBS);
 	struct tally_buf text;
 
 	tally_buf_init(&text, 8 * TALLY_PATH_MAX);
@@ -287,9 +293,12 @@ static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
 	    !(s->n[UNDO_F_IS_RECORDED] && tally_tenant_is_default(cmd->tenant)))
 		tally_buf_printf(&text, " -t %.*s", (int)cmd->tenant.len,
 		    (const char *)cmd->tenant.p);
-	if (text.len && !s->n[UNDO_F_IS_RECORDED] && cmd->key.len) {
-		/* As an operand, such a path would be taken for an option. */
-		tally_buf_str(&text, *cmd->key.p == '-' ? " --prefix " : " ");
+	if (text.len && !s->n[UNDO_F_IS_RECORDED] &&
+	    (cmd->key.len || is_partial)) {
+		tally_buf_str(&text, !is_partial ? " --prefix "
+				     : cmd->flags & CMD_F_OMIT_KEYS
+					 ? " /blobs/"
+					 : " /keys/");
 		tally_shell_word(&text, cmd->key);
 	}
 	if (text.len) {

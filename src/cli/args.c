@@ -5,6 +5,7 @@
 #include "cli/cli.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "wire/point.h"
 
@@ -226,6 +227,14 @@ static int args_unknown_command(struct args *a, const char *word)
 	    (int)nearest.len, (const char *)nearest.p);
 }
 
+/* Return the namespace that word selects before a command, or 0. */
+static enum tally_space args_shorthand(const char *word)
+{
+	if (strcmp(word, "blob") == 0)
+		return TALLY_SPACE_BLOBS;
+	return strcmp(word, "cache") == 0 ? TALLY_SPACE_CACHE : 0;
+}
+
 /* Parse the first or second word of the command name. */
 static int args_command(struct args *a, const char *word)
 {
@@ -235,12 +244,19 @@ static int args_command(struct args *a, const char *word)
 		return tally_fail(
 		    a->msg, TALLY_EINVAL, "unexpected operand '%s'", word);
 	c->cmd = cli_find_command(c->group, word, &a->implied);
+	if (!c->cmd && c->group && args_shorthand(c->group)) {
+		c->group = NULL;
+		c->cmd = cli_find_command(NULL, word, &a->implied);
+	}
 	if (c->cmd) {
 		c->verb = word;
 		if (c->cmd->op)
 			cli_call_init(&c->call, c->cmd);
 	} else if (c->group) {
 		return args_unknown_command(a, word);
+	} else if (!c->shorthand && args_shorthand(word)) {
+		c->shorthand = args_shorthand(word);
+		c->group = word;
 	} else if (!c->given[CLI_HELP] && strcmp(word, "help") == 0) {
 		c->given[CLI_HELP] = "";
 	} else if (c->given[CLI_HELP] && strcmp(word, "all") == 0) {
@@ -352,11 +368,69 @@ static bool args_has_secret(const struct op *op)
 	return false;
 }
 
+static void args_set_name(
+    struct cli *c, enum tally_space space, const char *path)
+{
+	c->space = space;
+	c->path = path;
+	(void)snprintf(c->name, sizeof(c->name), "%s%s",
+	    space ? tally_name_prefix(space, tally_bytes_str(path)) : "/",
+	    path);
+}
+
+int cli_take_name(struct cli *c, const char *word, struct tally_errmsg *msg)
+{
+	enum tally_space space;
+	struct tally_bytes path;
+	const int err = tally_name_parse(
+	    tally_bytes_str(word), c->shorthand, &space, &path, msg);
+
+	if (err)
+		return err;
+	args_set_name(c, space, word + strlen(word) - path.len);
+	c->subject = c->name;
+	return 0;
+}
+
+/* Describe in c the first name that c->call has parsed. */
+static void args_note_name(struct cli *c)
+{
+	const struct op_schema *schema = c->call.op->schema();
+
+	for (size_t i = 0; i < schema->count && !c->path; i++) {
+		const struct op_arg *arg = &schema->args[i];
+		const char *path = call_get(&c->call, arg->name);
+
+		if (!call_is_name(c->call.op, arg))
+			continue;
+		path = path && strcmp(path, "/") != 0 ? path : "";
+		/* c->call may be replaced, so the path needs another owner. */
+		args_set_name(c, c->call.space, path);
+		c->path = c->name + strlen(c->name) -
+			  MIN(strlen(path), strlen(c->name));
+		c->subject = *path ? c->name : c->subject;
+	}
+}
+
+/* After `tally blob`, the second operand of get and set is a local file. */
+static void args_take_file(struct cli *c)
+{
+	const bool is_set = c->cmd->run == cli_set;
+
+	if (c->shorthand != TALLY_SPACE_BLOBS || !c->n_args || c->n_args > 2 ||
+	    (!is_set && c->cmd->run != cli_get))
+		return;
+	c->file = c->n_args == 2 ? c->args[1] : "-";
+	c->args[1] = "-";
+	c->n_args = is_set ? 2 : 1;
+}
+
 /* Store the operands in the operation's arguments. */
 static int args_bind(struct cli *c, struct tally_errmsg *msg)
 {
 	const struct op_arg *first = call_next_operand(&c->call, NULL);
 	struct tally_bytes words[CLI_ARGS_MAX];
+	int err;
 
 	if (call_needs_document(c->call.op)) {
 		c->subject = c->cmd->name;
@@ -372,9 +446,41 @@ static int args_bind(struct cli *c, struct tally_errmsg *msg)
 		    "unexpected operand (withheld, as it may be a secret)");
 	if (first && first->flags & ARG_SECRET)
 		c->subject = NULL;
+	args_take_file(c);
 	for (unsigned i = 0; i < c->n_args; i++)
 		words[i] = tally_bytes_str(c->args[i]);
-	return call_parse_operands(&c->call, words, c->n_args, msg);
+	if (c->shorthand)
+		c->call.relative = c->shorthand;
+	err = call_parse_operands(&c->call, words, c->n_args, msg);
+	if (!err)
+		args_note_name(c);
+	return err;
+}
+
+/* Check the operands of a command that has its own syntax. */
+static int args_check(struct cli *c, struct tally_errmsg *msg)
+{
+	const char *kinds = c->cmd->complete ? c->cmd->complete : "";
+	const size_t at = strcspn(kinds, "n");
+
+	if (c->n_args < c->cmd->min_args)
+		return tally_fail(msg, TALLY_EINVAL, "%.*s is missing",
+		    (int)strcspn(c->cmd->operands, " "), c->cmd->operands);
+	return kinds[at]
+		   ? cli_take_name(c, at < c->n_args ? c->args[at] : "", msg)
+		   : 0;
+}
+
+static bool args_takes_name(const struct cli *c)
+{
+	const struct op_arg *arg = NULL;
+
+	if (c->cmd->operands)
+		return c->cmd->complete && strpbrk(c->cmd->complete, "kn");
+	while ((arg = call_next_operand(&c->call, arg)))
+		if (call_is_name(c->call.op, arg))
+			return true;
+	return false;
 }
 
 /* After an error, the word that makes it a plug-in may not have been parsed. */
@@ -404,10 +510,16 @@ int cli_parse(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 		return tally_fail(msg, TALLY_EINVAL, "the command is missing");
 	c->subject = c->args[0];
 	err = cli_check_options(c, cli_options(c->cmd) | c->former, msg);
-	if (err || !c->cmd->operands)
-		return err ? err : args_bind(c, msg);
-	if (c->n_args < c->cmd->min_args)
-		return tally_fail(msg, TALLY_EINVAL, "%.*s is missing",
-		    (int)strcspn(c->cmd->operands, " "), c->cmd->operands);
-	return 0;
+	if (err)
+		return err;
+	if (c->shorthand && !c->group && !args_takes_name(c))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "'%s' takes no name of an entry, so it cannot follow blob "
+		    "or cache",
+		    c->cmd->name);
+	err = c->cmd->operands ? args_check(c, msg) : args_bind(c, msg);
+	if (!err && c->given[CLI_AT] && c->space == TALLY_SPACE_CACHE)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--at does not apply to the cache, which has no history");
+	return err;
 }

@@ -5,17 +5,21 @@
 #include "cli/cli.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/redact.h"
+#include "wire/path.h"
 #include "wire/point.h"
 
 enum {
 	CLI_STDIN_MAX = 64 << 20,
 	CLI_READ_SIZE = 65536,
+	CLI_PROBE_MS = 1000,
 	CLI_CONNECT_MS = 2000,
 	CLI_TIMEOUT_MAX_S = 86400,
 };
@@ -70,6 +74,61 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 	return "";
 }
 
+/* Return true if the path that c names exists in this namespace or, for the
+ * command history, has been changed there. */
+static bool exists_in(const struct cli *c, enum tally_space space)
+{
+	const bool is_past =
+	    c->cmd->run == cli_history && space != TALLY_SPACE_CACHE;
+	struct tally_request request = {
+	    .once = true, .deadline_ms = CLI_PROBE_MS};
+	struct tally_response response = {0};
+	struct call call;
+	bool exists;
+
+	call_init(&call, op_find(is_past ? "history" : "fs_stat"));
+	call_put(&call, is_past ? "key" : "path",
+	    tally_path_trim(tally_bytes_str(c->path)));
+	call_put_text(&call, "space", tally_space_name(space));
+	if (is_past)
+		call_put_number(&call, "limit", 1);
+	exists = !call_encode(&call, &request, &response.error) &&
+		 !tally_do(c->t, &request, &response);
+	if (exists && is_past) {
+		cJSON *json = cli_parse_json(tally_buf_bytes(&response.body));
+
+		exists =
+		    cJSON_GetArraySize(cJSON_GetObjectItem(json, "versions"));
+		cJSON_Delete(json);
+	}
+	tally_response_fini(&response);
+	call_fini(&call);
+	return exists;
+}
+
+static bool names_entry(const struct cli *c)
+{
+	return c->t && c->space && c->path && *c->path && !c->given[CLI_JSON];
+}
+
+/* Append a pointer to another namespace that has the path that c names. */
+static void put_other_name(const struct cli *c, struct tally_buf *out)
+{
+	static const enum tally_space spaces[] = {
+	    TALLY_SPACE_KEYS, TALLY_SPACE_BLOBS, TALLY_SPACE_CACHE};
+
+	for (size_t i = 0;
+	     names_entry(c) && i < sizeof(spaces) / sizeof(*spaces); i++) {
+		if (spaces[i] == c->space || !exists_in(c, spaces[i]))
+			continue;
+		tally_buf_printf(
+		    out, "; did you mean /%s/", tally_space_name(spaces[i]));
+		cli_escape(tally_bytes_str(c->path), out);
+		tally_buf_u8(out, '?');
+		return;
+	}
+}
+
 /* Append part of an error message, which may have several lines and may quote
  * names from the store. */
 static void put_message(const char *text, struct tally_buf *out)
@@ -108,6 +167,10 @@ int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 		tally_buf_str(&b, what ? ": " : "");
 		put_message(text, &b);
 		tally_buf_str(&b, cli_hint(c, err, text));
+		if ((err == TALLY_ENOTFOUND || err == TALLY_ENOKEY) && what &&
+		    (strcmp(what, c->name) == 0 ||
+			strcmp(what, c->cmd->name) == 0))
+			put_other_name(c, &b);
 		if (repeat)
 			tally_buf_printf(&b,
 			    " (repeat it with --id %s: it will be applied only "
@@ -118,6 +181,20 @@ int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 	(void)fwrite(b.p, 1, tally_redact((char *)b.p, b.len), stderr);
 	tally_buf_fini(&b);
 	return c->is_plugin ? (int)NAGIOS_UNKNOWN : cli_status(err);
+}
+
+void cli_report_nothing(const struct cli *c, const char *text)
+{
+	if (names_entry(c))
+		(void)cli_fail(c, c->name, TALLY_ENOTFOUND, text);
+}
+
+void cli_warn_of_blobs(const struct cli *c)
+{
+	if (c->space == TALLY_SPACE_KEYS && names_entry(c) &&
+	    exists_in(c, TALLY_SPACE_BLOBS))
+		(void)fprintf(stderr,
+		    "tally: warning: /blobs/%s is not included\n", c->path);
 }
 
 int cli_usage_status(const struct cli *c)
@@ -150,6 +227,20 @@ static int cli_read_input(struct cli *c)
 		return cli_fail(
 		    c, "standard input", in->err, tally_err_text(in->err));
 	return CLI_DONE;
+}
+
+/* Make c->file the standard input. */
+static int cli_redirect_input(struct cli *c)
+{
+	struct tally_errmsg msg;
+	int fd, err = tally_file_open(NULL, c->file, O_RDONLY, &fd, &msg);
+
+	if (err)
+		return cli_fail(c, NULL, err, msg.text);
+	if (dup2(fd, STDIN_FILENO) < 0)
+		err = tally_fail_errno(&msg, "read", c->file);
+	(void)close(fd);
+	return err ? cli_fail(c, NULL, err, msg.text) : CLI_DONE;
 }
 
 /* Replace a value, a secret or a JSON document that is "-" with standard input.
@@ -343,6 +434,9 @@ static int cli_run_command(struct cli *c)
 	c->print = c->cmd->print;
 	if (cli_options(c->cmd) & CLI_ONLINE)
 		status = cli_open(c);
+	if (!status && c->cmd->run == cli_set && c->file &&
+	    strcmp(c->file, "-") != 0)
+		status = cli_redirect_input(c);
 	if (!status && c->call.op) {
 		cli_warn_of_zones(c);
 		status = cli_substitute_input(c);

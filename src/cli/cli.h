@@ -55,8 +55,6 @@ enum cli_opt_id {
 	CLI_FROM,
 	CLI_FROM_FILE, /* also spelled --from */
 	CLI_PREFIX,
-	CLI_SPACE,
-	CLI_TREE_SPACE, /* also spelled --space; not the cache */
 	CLI_KEY_FILE,
 	CLI_PASSPHRASE_FILE,
 	CLI_OLD_KEY_FILES,
@@ -131,8 +129,9 @@ struct cli_cmd {
 	const char *operands;
 	unsigned min_args, max_args;
 	bool has_tail; /* the words after "--" are a program to run */
-	/* How to complete each operand: k = key, f = file, b = backup ID,
-	 * m = member, a = API key. */
+	/* How to complete each operand: k = name of an entry, f = file,
+	 * b = backup ID, m = member, a = API key. If the command has its own
+	 * syntax, n is a name that cli_parse stores in c->space and c->path. */
 	const char *complete;
 	/* Print a successful response. Not called with --json. */
 	void (*print)(const cJSON *json);
@@ -140,7 +139,7 @@ struct cli_cmd {
 	int (*run)(struct cli *c);
 };
 
-enum { CLI_ARGS_MAX = 16, CLI_ID_LEN = 33 };
+enum { CLI_ARGS_MAX = 16, CLI_ID_LEN = 33, CLI_NAME_MAX = 512 };
 
 struct cli {
 	const struct cli_cmd
@@ -154,7 +153,16 @@ struct cli {
 	uint64_t former; /* CLI_BITs of the options given by a former name */
 	const char *args[CLI_ARGS_MAX];
 	unsigned n_args;
-	char **tail;         /* for has_tail; NULL-terminated */
+	char **tail; /* for has_tail; NULL-terminated */
+	/* The namespace of relative names after `tally blob` or `tally cache`,
+	 * else 0. */
+	enum tally_space shorthand;
+	/* The entry or prefix that the command names. space is 0 if it names
+	 * no namespace; path is then "", and NULL if it takes no name. */
+	enum tally_space space;
+	const char *path;
+	char name[CLI_NAME_MAX]; /* the same, as it is printed */
+	const char *file;        /* FILE of `tally blob get|put`; may be NULL */
 	const char *subject; /* what error messages are about; may be NULL */
 
 	struct tally *t;    /* NULL in offline commands */
@@ -217,6 +225,10 @@ int cli_parse(struct cli *c, int argc, char **argv,
 /* The first half of cli_parse, which accepts an incomplete command line. */
 int cli_scan(struct cli *c, int argc, char **argv,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Parse a name into c->space, c->path and c->name, and make it the subject.
+ * c->path points into word. */
+int cli_take_name(
+    struct cli *c, const char *word, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Fail if an option was given that is not among the CLI_BITs in allowed. */
 int cli_check_options(const struct cli *c, uint64_t allowed,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
@@ -261,6 +273,12 @@ enum cli_nagios cli_nagios_status(int err, const char *text);
 /* Print "tally: WHAT: TEXT", or its JSON form, on standard error and return the
  * exit status for err, or NAGIOS_UNKNOWN for a plug-in. what may be NULL. */
 int cli_fail(const struct cli *c, const char *what, int err, const char *text);
+/* Report on standard error, unless --json is given, that the command has found
+ * nothing at c->name, and whether another namespace has that path. cli_fail
+ * adds the same advice to TALLY_ENOTFOUND. */
+void cli_report_nothing(const struct cli *c, const char *text);
+/* Warn if c names keys, and the command has left out blobs at the same path. */
+void cli_warn_of_blobs(const struct cli *c);
 /* Return the exit status for an invalid command line: CLI_USAGE, unless that
  * would mean CRITICAL to a monitoring system. */
 int cli_usage_status(const struct cli *c);
@@ -325,6 +343,20 @@ void cli_upload_init(struct cli_upload *u);
 int cli_upload_chunk(
     struct cli *c, struct cli_upload *u, struct tally_bytes chunk);
 
+/* The optional arguments and preconditions of cli_store; each may be NULL. */
+struct cli_store_opts {
+	const char *ttl; /* seconds; only for a blob */
+	const char
+	    *perm; /* octal mode of a new entry, unless --perm is given */
+	const char *if_match, *if_none_match; /* as in struct tally_request */
+};
+
+/* Store the rest of in as the entry that c names, and print nothing. */
+int cli_store(struct cli *c, FILE *in, const struct cli_store_opts *opts);
+/* Stream the response to c->call, a read of c->name, to the file at path or, if
+ * that is NULL or "-", to standard output. */
+int cli_download(struct cli *c, const char *path);
+
 /* --- job.c */
 
 /* Return true if the "state" member of the last response is state. */
@@ -369,6 +401,13 @@ void cli_escape(struct tally_bytes text, struct tally_buf *out);
 void cli_escape_json(cJSON *json);
 /* Print an untrusted name, escaped if standard output is a terminal. */
 void cli_print_name(struct tally_bytes name);
+/* Append the name of an entry to out. Its path is the member of item with this
+ * name, and its namespace is the member "space", or else space. Returns false
+ * if there is no such path. */
+bool cli_json_name(const cJSON *item, const char *member,
+    enum tally_space space, struct tally_buf *out);
+/* Like cli_print_name, for the name of the entry at path. */
+void cli_print_entry(enum tally_space space, struct tally_bytes path);
 /* Likewise for a patch, whose newlines and tabs are retained. */
 void cli_print_patch(struct tally_bytes patch);
 /* Print each string in the array object[name] on a line, after prefix. */
@@ -430,8 +469,6 @@ int cli_backup_prune(struct cli *c);
 int cli_backup_show(struct cli *c);
 int cli_backup_status(struct cli *c);
 int cli_bench(struct cli *c);
-int cli_blob_get(struct cli *c);
-int cli_blob_put(struct cli *c);
 int cli_blob_verify(struct cli *c);
 void cli_print_lost_blobs(const cJSON *json);
 int cli_breaker(struct cli *c);
@@ -440,14 +477,15 @@ int cli_chown(struct cli *c);
 int cli_clear(struct cli *c);
 int cli_cluster(struct cli *c);
 int cli_config(struct cli *c);
+int cli_copy(struct cli *c);
 int cli_debug(struct cli *c);
 int cli_delete(struct cli *c);
 int cli_diff(struct cli *c);
 int cli_doctor(struct cli *c);
 int cli_dump(struct cli *c);
+int cli_edit(struct cli *c);
 int cli_events(struct cli *c);
 int cli_export(struct cli *c);
-int cli_file(struct cli *c);
 int cli_gc(struct cli *c);
 int cli_get(struct cli *c);
 int cli_health(struct cli *c);
@@ -475,6 +513,7 @@ int cli_rollout(struct cli *c);
 int cli_rotate_secret(struct cli *c);
 int cli_restore(struct cli *c);
 int cli_revert(struct cli *c);
+int cli_set(struct cli *c);
 int cli_topics(struct cli *c);
 int cli_ttl(struct cli *c);
 int cli_support_bundle(struct cli *c);

@@ -45,8 +45,11 @@ static void complete_commands(const struct cli *c, const char *partial)
 		if (name)
 			complete_offer(partial, name, strcspn(name, " "));
 	}
-	if (!c->group && !c->given[CLI_HELP])
-		complete_choices(partial, "help");
+	if (c->shorthand && c->group)
+		complete_choices(
+		    partial, "get|set|list|delete|import|export|apply|mirror");
+	else if (!c->group && !c->given[CLI_HELP])
+		complete_choices(partial, "cache|help");
 	else if (!c->group)
 		complete_choices(partial, "all");
 }
@@ -99,13 +102,23 @@ static void complete_names(struct cli *c, const char *partial,
 /* Offer the entries of the directory that partial is in. */
 static void complete_keys(struct cli *c, const char *partial)
 {
-	enum tally_space space = c->call.op->space;
 	const char *slash = strrchr(partial, '/');
-	size_t dir_len = slash ? (size_t)(slash - partial) : 0;
+	const size_t dir_len = slash ? (size_t)(slash - partial) : 0;
 	const cJSON *item, *items;
+	enum tally_space space;
+	struct tally_bytes dir;
 
+	if (slash == partial) {
+		complete_choices(partial, "/blobs/|/cache/|/keys/");
+		return;
+	}
+	if (tally_name_parse(tally_bytes(partial, dir_len), c->shorthand,
+		&space, &dir, NULL))
+		return;
+	if (c->call.op && c->call.op->space == TALLY_SPACE_EVENTS)
+		space = TALLY_SPACE_EVENTS;
 	cli_begin(c, "fs_list");
-	call_put(&c->call, "path", tally_bytes(partial, dir_len));
+	call_put(&c->call, "path", dir);
 	call_put_number(&c->call, "limit", COMPLETE_KEYS_MAX);
 	cli_put_space(c, space);
 	items = complete_fetch(c, "entries");
@@ -117,7 +130,11 @@ static void complete_keys(struct cli *c, const char *partial)
 		    slash ? (int)dir_len + 1 : 0, partial,
 		    cli_field(item, "name"),
 		    strcmp(cli_field(item, "type"), "dir") == 0 ? "/" : "");
-		if (!strchr(key, '\n'))
+		/* The shell would not accept the full name of an ambiguous one.
+		 */
+		if (!strchr(key, '\n') &&
+		    !tally_name_parse(
+			tally_bytes_str(key), 0, &space, &dir, NULL))
 			complete_offer(partial, key, strlen(key));
 	}
 }
@@ -131,9 +148,11 @@ static void complete_operand(struct cli *c, const char *partial)
 
 	for (unsigned i = 0; arg && i < c->n_args; i++)
 		arg = call_next_operand(&c->call, arg);
-	if (arg && arg->flags & ARG_TARGET)
+	if (kind == 'n' ||
+	    (arg && (arg->flags & ARG_TARGET || call_is_name(c->call.op, arg))))
 		kind = 'k';
-	if (c->tail)
+	if (c->tail || (c->shorthand == TALLY_SPACE_BLOBS && c->n_args == 1 &&
+			   (c->cmd->run == cli_get || c->cmd->run == cli_set)))
 		kind = 'f';
 	(void)puts(kind == 'k' ? "keys" : kind == 'f' ? "files" : "words");
 	if (kind == 'k') {

@@ -15,7 +15,7 @@ static const char help_overview[] =
     "  get KEY, set KEY VALUE      read or store a value\n"
     "  list [PREFIX], delete KEY   list a directory, or delete a value\n"
     "  watch [PREFIX]              print changes as they happen\n"
-    "  blob get|put KEY [FILE]     read or store a large file\n"
+    "  get|set /blobs/KEY ...      the same for large files; also /cache/KEY\n"
     "  lock NAME -- COMMAND        run a command under a cluster-wide lock\n"
     "\n"
     "  history [PATH]              show who changed what\n"
@@ -166,6 +166,17 @@ void cli_print_help(const struct cli *c, FILE *f)
 		    c->group ? c->group : "", c->group ? " " : "");
 		help_put_commands(&out, c->group);
 	}
+	if (c->lists_all || (c->shorthand && !c->cmd))
+		call_put_paragraph(
+		    "Entries are named /keys/NAME, /blobs/NAME and "
+		    "/cache/NAME, "
+		    "as in a mount, and NAME is short for /keys/NAME. After "
+		    "'tally blob' or 'tally cache', which may precede any "
+		    "command that takes a name, it is in that namespace "
+		    "instead. 'tally blob get|put NAME [FILE]' reads or writes "
+		    "a "
+		    "local file.",
+		    &out);
 	if (c->lists_all) {
 		tally_buf_str(&out, "\nOptions:\n");
 		help_put_options(&out, CLI_GLOBAL);

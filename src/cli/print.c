@@ -48,6 +48,12 @@ void cli_print_name(struct tally_bytes name)
 	tally_buf_fini(&escaped);
 }
 
+void cli_print_entry(enum tally_space space, struct tally_bytes path)
+{
+	(void)fputs(tally_name_prefix(space, path), stdout);
+	cli_print_name(path);
+}
+
 void cli_escape_json(cJSON *json)
 {
 	struct tally_buf escaped;
@@ -87,6 +93,26 @@ bool cli_json_member(
 	(void)snprintf(other, sizeof(other), "%s_base64", name);
 	return cli_json_bytes(cJSON_GetObjectItem(object, name), out) ||
 	       print_base64(cJSON_GetObjectItem(object, other), out);
+}
+
+bool cli_json_name(const cJSON *item, const char *member,
+    enum tally_space space, struct tally_buf *out)
+{
+	const enum tally_space own =
+	    tally_space_find(tally_bytes_str(cli_field(item, "space")));
+	struct tally_buf path;
+	bool found;
+
+	tally_buf_init(&path, SIZE_MAX);
+	found = cli_json_member(item, member, &path);
+	if (found && (path.len || own || space))
+		tally_buf_str(out, tally_name_prefix(own ? own : space,
+				       tally_buf_bytes(&path)));
+	else if (found)
+		tally_buf_u8(out, '/');
+	tally_buf_put(out, path.p, path.len);
+	tally_buf_fini(&path);
+	return found;
 }
 
 void cli_document_begin(struct json_writer *w)

@@ -92,12 +92,8 @@ void cli_begin(struct cli *c, const char *op_name)
 
 void cli_put_space(struct cli *c, enum tally_space space)
 {
-	if (space == TALLY_SPACE_CACHE)
-		call_put_text(&c->call, "space", "cache");
-	else if (space == TALLY_SPACE_BLOBS)
-		call_put_text(&c->call, "space", "blobs");
-	else if (space == TALLY_SPACE_EVENTS)
-		call_put_text(&c->call, "space", "events");
+	if (space)
+		call_put_text(&c->call, "space", tally_space_name(space));
 }
 
 const char *cli_random_id(struct cli *c)
@@ -144,8 +140,11 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	cli_put_point(c);
 	if (tenant && c->tenant)
 		call_put_text(&c->call, tenant->name, c->tenant);
-	if (c->given[CLI_PERM] && opts & CLI_BIT(CLI_PERM))
+	if (c->given[CLI_PERM] && opts & CLI_BIT(CLI_PERM) &&
+	    !request->is_preparatory) {
 		call_put_text(&c->call, "perm", c->given[CLI_PERM]);
+		call_put_text(&c->call, "strict_perm", "true");
+	}
 	/* libtally adds this argument to GET requests only. */
 	if (c->given[CLI_LOCAL] && opts & CLI_BIT(CLI_LOCAL) &&
 	    !(op->methods & OP_GET))
@@ -273,8 +272,11 @@ int cli_execute(struct cli *c)
 int cli_get(struct cli *c)
 {
 	bool is_raw = !c->given[CLI_JSON];
-	int status = cli_send(c, &(struct tally_request){.raw = is_raw});
+	int status;
 
+	if (c->space == TALLY_SPACE_BLOBS || c->file)
+		return cli_download(c, c->file);
+	status = cli_send(c, &(struct tally_request){.raw = is_raw});
 	if (status == CLI_DONE)
 		response_print_body(c, !is_raw || isatty(STDOUT_FILENO));
 	return status;

@@ -40,16 +40,6 @@ static int run_topic_disconnect(struct cli *c)
 	return cli_run_as(c, "disconnect_local", 0, NULL);
 }
 
-#define LS(op_, name_, help_)                                                  \
-	{                                                                      \
-		.op = op_, .name = name_, .help = help_,                       \
-		.details = "Lists one level; directories end with \"/\". "     \
-			   "With --json, prints one document per page.",       \
-		.opts = CLI_BIT(CLI_LONG) | CLI_BIT(CLI_RECURSIVE) |           \
-			CLI_BIT(CLI_LIMIT),                                    \
-		.operands = "[PREFIX]", .max_args = 1, .complete = "k",        \
-		.run = cli_ls                                                  \
-	}
 #define MEMBER(verb_, help_)                                                   \
 	{                                                                      \
 		.op = "member", .name = "member " verb_, .help = help_,        \
@@ -57,68 +47,8 @@ static int run_topic_disconnect(struct cli *c)
 		.example = "tally member " verb_ " db3",                       \
 		.run = cli_member_change                                       \
 	}
-#define IMPORT(name_, help_)                                                   \
-	{                                                                      \
-		.op = "load", .name = name_, .help = help_,                    \
-		.details =                                                     \
-		    "Stores the entries below the directory PREFIX, "          \
-		    "overwriting those with the same names. A TAR of \"-\" "   \
-		    "is standard input. Symbolic links are never followed.",   \
-		.operands = "DIR|TAR [PREFIX]", .min_args = 1, .max_args = 2,  \
-		.complete = "fk", .run = cli_import                            \
-	}
-#define APPLY(name_, help_, opts_)                                             \
-	{                                                                      \
-		.op = "apply", .name = name_, .help = help_,                   \
-		.details = "Prints the differences, and changes nothing "      \
-			   "without --yes. All of them, including deletions, " \
-			   "become one revision, or none is stored. Entries "  \
-			   "named .git are skipped.",                          \
-		.opts = (opts_) | CLI_BIT(CLI_CHECK) | CLI_BIT(CLI_YES) |      \
-			CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_EXPECT) |           \
-			CLI_BIT(CLI_ALLOW_EMPTY) | CLI_BIT(CLI_NAME_STATUS),   \
-		.omit = "id", .operands = "DIR PREFIX", .min_args = 2,         \
-		.max_args = 2, .complete = "fk", .run = cli_apply              \
-	}
-#define DELETE(op_)                                                            \
-	{                                                                      \
-		.op = op_, .run = cli_delete,                                  \
-		.opts = CLI_BIT(CLI_RECURSIVE) | CLI_BIT(CLI_YES) |            \
-			CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_EXPECT),            \
-		.details = "Succeeds even if the entry does not exist. With "  \
-			   "-r, lists a directory and its contents; with "     \
-			   "--yes too, deletes them in one revision."          \
-	}
-#define EXPORT(name_, help_)                                                   \
-	{                                                                      \
-		.op = "dump", .name = name_, .help = help_,                    \
-		.details =                                                     \
-		    "Copies one revision of the directory PREFIX. A TAR "      \
-		    "ends in .tar, .tar.gz, .tgz or .tar.zst, or is \"-\" "    \
-		    "for standard output. DIR must be empty or absent.",       \
-		.operands = "DIR|TAR [PREFIX]", .min_args = 1, .max_args = 2,  \
-		.complete = "fk", .run = cli_export                            \
-	}
-#define MIRROR(name_, help_, opts_)                                            \
-	{                                                                      \
-		.op = "dump_missing", .name = name_, .help = help_,            \
-		.details = "DIR must be absent, empty, or that of an earlier " \
-			   "mirror. "                                          \
-			   "Versions are switched atomically, and no failure " \
-			   "empties it. "                                      \
-			   "--force accepts another cluster, tenant or "       \
-			   "prefix, or an older state.",                       \
-		.opts = (opts_) | CLI_BIT(CLI_CHECK) | CLI_BIT(CLI_RELOAD) |   \
-			CLI_BIT(CLI_HEALTH) | CLI_BIT(CLI_SOAK) |              \
-			CLI_BIT(CLI_COMMAND_TIMEOUT) | CLI_BIT(CLI_ROLLOUT) |  \
-			CLI_BIT(CLI_LEASE) | CLI_BIT(CLI_ONCE) |               \
-			CLI_BIT(CLI_FORCE),                                    \
-		.operands = "PREFIX DIR", .min_args = 2, .max_args = 2,        \
-		.complete = "kf", .run = cli_mirror                            \
-	}
-#define ON_FILE(op_, name_) .op = op_, .name = name_, .opts = CLI_BIT(CLI_SPACE)
-#define CHANGE_FILE(op_, name_)                                                \
-	ON_FILE(op_, name_), .print = print_nothing, .run = cli_file
+#define ON_FILE(op_, name_) .op = op_, .name = name_
+#define CHANGE_FILE(op_, name_) ON_FILE(op_, name_), .print = print_nothing
 #define ON_API_KEY(op_)                                                        \
 	.op = op_, .complete = "a", .run = cli_key_command,                    \
 	.opts = CLI_BIT(CLI_TENANT),                                           \
@@ -137,8 +67,10 @@ static int run_topic_disconnect(struct cli *c)
  * with a name adds a command. */
 // clang-format off
 static const struct cli_cmd table_overrides[] = {
-    {.op = "get", .run = cli_get},
-    {.op = "history", .omit = "cursor|limit", .complete = "k",
+    {.op = "get", .run = cli_get,
+        .example = "tally get app/color\n"
+            "tally get /blobs/images/base.img >base.img"},
+    {.op = "history", .omit = "cursor|limit|blob", .complete = "k",
         .run = cli_history, .example = "tally history app/ --since 2h --patch"},
     {.op = "diff", .omit = "cursor|limit", .complete = "bkk", .run = cli_diff,
         .details = "Prints a unified diff. The second of two operands is the "
@@ -147,20 +79,52 @@ static const struct cli_cmd table_overrides[] = {
             "with a slash to make it a path. The exit status is 0 if nothing "
             "differs, 1 if something does, and greater after an error.",
         .example = "tally diff 1h-ago app/"},
-    DELETE("delete"),
-    DELETE("blob_delete"),
-    {.op = "cache_get", .run = cli_get},
-    {.op = "txn", .run = run_printing_json},
-    LS("iterate", "list", "list a directory, or keys by prefix"),
-    LS("cache_iterate", "cache list", "list cached keys"),
-    LS("blob_iterate", "blob list", "list blobs"),
+    {.op = "set", .run = cli_set,
+        .details = "A VALUE of \"-\" is standard input, which for a blob may "
+            "have any size.",
+        .example = "tally set app/color blue\n"
+            "tally set /blobs/images/base.img - <base.img\n"
+            "tally set --ttl 10m /cache/sessions/alice token"},
+    {.op = "delete", .run = cli_delete,
+        .opts = CLI_BIT(CLI_RECURSIVE) | CLI_BIT(CLI_YES) |
+            CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_EXPECT),
+        .details = "Succeeds even if the entry does not exist. With -r, lists "
+            "a directory and its contents; with --yes too, deletes them in "
+            "one revision.",
+        .example = "tally delete app/color\n"
+            "tally delete -r /blobs/old --yes"},
+    {.op = "fs_write", .name = "edit", .section = "Values", .operands = "KEY",
+        .min_args = 1, .max_args = 1, .complete = "n", .run = cli_edit,
+        .help = "change an entry in an editor",
+        .details = "Runs $VISUAL, $EDITOR or vi, and stores the text unless the "
+            "entry has changed meanwhile. If it cannot be stored, prints the "
+            "name of a private file that holds it.",
+        .example = "tally edit app/config.yaml"},
+    {.op = "fs_write", .name = "cp", .section = "Files", .operands = "FROM TO",
+        .min_args = 2, .max_args = 2, .complete = "kk", .run = cli_copy,
+        .opts = CLI_BIT(CLI_AT), .help = "copy an entry, also to another namespace",
+        .details = "TO may be a directory. A new entry receives the mode of "
+            "FROM. For local files, use get and set; for directories, use "
+            "export and import.",
+        .example = "tally cp app/config /blobs/saved/\n"
+            "tally cp --at 1h-ago app/config app/config.old"},
+    {.op = "txn", .run = run_printing_json,
+        .example = "tally txn <transfer.json"},
+    {.op = "iterate", .name = "list", .operands = "[PREFIX]", .max_args = 1,
+        .opts = CLI_BIT(CLI_LONG) | CLI_BIT(CLI_RECURSIVE) | CLI_BIT(CLI_LIMIT),
+        .complete = "n", .run = cli_ls,
+        .help = "list a directory, or entries by prefix",
+        .details = "Lists one level; directories end with \"/\". With --json, "
+            "prints one document per page.",
+        .example = "tally list app\n"
+            "tally list -r /blobs"},
     {.op = "watch", .operands = "[PREFIX]", .max_args = 1, .opts = FOLLOW,
-        .complete = "k", .run = cli_watch,
+        .complete = "n", .run = cli_watch,
         .details = "Prints the revision, operation and key of each change "
             "until interrupted. Reconnects without losing changes.",
         .example = "tally watch app/"},
 
-    {ON_FILE("fs_stat", "stat"), .run = cli_file,
+    {ON_FILE("fs_stat", "stat"),
         .example = "tally stat app/color"},
     {ON_FILE("fs_read", "readlink"), .require = "path", .run = cli_readlink,
         .details = "Fails if the entry is of another type.",
@@ -184,16 +148,18 @@ static const struct cli_cmd table_overrides[] = {
     {CHANGE_FILE("fs_symlink", "symlink"),
         .example = "tally symlink app/current v2"},
     {.op = "fs_setattr", .name = "ttl",
-        .opts = CLI_BIT(CLI_SPACE) | CLI_BIT(CLI_AT), .operands = "PATH [DURATION|never]",
-        .min_args = 1, .max_args = 2, .complete = "k", .print = print_nothing,
+        .opts = CLI_BIT(CLI_AT), .operands = "PATH [DURATION|never]",
+        .min_args = 1, .max_args = 2, .complete = "n", .print = print_nothing,
         .run = cli_ttl, .help = "show or change the time until an entry expires",
         .example = "tally ttl sessions/alice 30m"},
     {ON_FILE("fs_setattr", "chmod"), .operands = "MODE PATH", .min_args = 2,
         .max_args = 2, .print = print_nothing, .run = cli_chmod,
+        .complete = "-n",
         .help = "set the permission bits of an entry, in octal",
         .example = "tally chmod 600 app/password"},
     {ON_FILE("fs_setattr", "chown"), .operands = "[USER][:GROUP] PATH",
         .min_args = 2, .max_args = 2, .print = print_nothing, .run = cli_chown,
+        .complete = "-n",
         .help = "set the owner or group of an entry",
         .details = "Each is a number, or a name that this host knows.",
         .example = "tally chown www-data:www-data app/password"},
@@ -234,7 +200,7 @@ static const struct cli_cmd table_overrides[] = {
         .example = "tally lock list jobs/"},
     {.op = "lock_open", .name = "lock",
         .operands = "NAME -- COMMAND [ARGUMENT...]", .min_args = 1,
-        .max_args = 1, .has_tail = true, .complete = "k", .run = cli_lock,
+        .max_args = 1, .has_tail = true, .complete = "n", .run = cli_lock,
         .opts = CLI_BIT(CLI_SHARED) | CLI_BIT(CLI_NO_WAIT) | CLI_BIT(CLI_WAIT) |
             CLI_BIT(CLI_LEASE),
         .help = "run a command while holding a cluster-wide lock",
@@ -244,38 +210,59 @@ static const struct cli_cmd table_overrides[] = {
             "lost and COMMAND was terminated.",
         .example = "tally lock --wait 5m jobs/migrate -- ./migrate.sh"},
 
-    {.op = "blob_set", .operands = "KEY [FILE]", .min_args = 1, .max_args = 2,
-        .opts = CLI_BIT(CLI_TTL), .complete = "kf", .run = cli_blob_put,
-        .help = "store a file or standard input as a blob"},
-    {.op = "blob_get", .operands = "KEY [FILE]", .min_args = 1, .max_args = 2,
-        .complete = "kf", .run = cli_blob_get,
-        .details = "Writes to standard output, or replaces FILE once the "
-            "whole blob has arrived."},
     {.op = "blob_verify", .print = cli_print_flat, .run = cli_blob_verify,
         .example = "tally blob verify images/base.img"},
     {.op = "blob_lost", .print = cli_print_lost_blobs,
         .example = "tally blob lost"},
 
-    {.op = "dump", .omit = "base", .complete = "k", .run = cli_dump,
+    {.op = "dump", .omit = "base|only", .complete = "k", .run = cli_dump,
         .example = "tally dump app/ >app.jsonl"},
     {.op = "load", .operands = "[FILE]", .max_args = 1, .complete = "f",
         .run = cli_load, .help = "store a dump, or the JSON output of etcdctl",
         .details = "Reads FILE or standard input. Existing entries with the "
             "same keys are overwritten, and others are left alone.",
         .example = "tally load app.jsonl"},
-    IMPORT("import", "store a directory or a tar archive as keys"),
-    EXPORT("export", "copy keys to a directory or a tar archive"),
-    IMPORT("blob import", "store a directory or a tar archive as blobs"),
-    EXPORT("blob export", "copy blobs to a directory or a tar archive"),
-    APPLY("apply", "make a prefix of keys equal to a directory", CLI_BIT(CLI_TREE_SPACE)),
-    APPLY("blob apply", "make a prefix of blobs equal to a directory", 0),
+    {.op = "load", .name = "import", .operands = "DIR|TAR [PREFIX]",
+        .min_args = 1, .max_args = 2, .complete = "fn", .run = cli_import,
+        .help = "store a directory or a tar archive",
+        .details = "Stores the entries below the directory PREFIX, overwriting "
+            "those with the same names. A TAR of \"-\" is standard input. "
+            "Symbolic links are never followed.",
+        .example = "tally import photos.tar /blobs/photos"},
+    {.op = "dump", .name = "export", .operands = "DIR|TAR [PREFIX]",
+        .min_args = 1, .max_args = 2, .complete = "fn", .run = cli_export,
+        .help = "copy entries to a directory or a tar archive",
+        .details = "Copies one revision of the directory PREFIX. A TAR ends in "
+            ".tar, .tar.gz, .tgz or .tar.zst, or is \"-\" for standard output. "
+            "DIR must be empty or absent.",
+        .example = "tally export app.tar.gz app"},
+    {.op = "apply", .omit = "id", .operands = "DIR PREFIX", .min_args = 2,
+        .max_args = 2, .complete = "fn", .run = cli_apply,
+        .opts = CLI_BIT(CLI_CHECK) | CLI_BIT(CLI_YES) | CLI_BIT(CLI_DRY_RUN) |
+            CLI_BIT(CLI_EXPECT) | CLI_BIT(CLI_ALLOW_EMPTY) |
+            CLI_BIT(CLI_NAME_STATUS),
+        .help = "make a prefix equal to a directory",
+        .details = "Prints the differences, and changes nothing without --yes. "
+            "All of them, including deletions, become one revision, or none "
+            "is stored, except in the cache. Entries named .git are skipped.",
+        .example = "tally apply ./nginx nginx --yes"},
 
-    MIRROR("mirror", "keep a local directory equal to a prefix", CLI_BIT(CLI_TREE_SPACE)),
-    MIRROR("blob mirror", "keep a local directory equal to a prefix of blobs", 0),
+    {.op = "dump_missing", .name = "mirror", .operands = "PREFIX DIR",
+        .min_args = 2, .max_args = 2, .complete = "nf", .run = cli_mirror,
+        .opts = CLI_BIT(CLI_CHECK) | CLI_BIT(CLI_RELOAD) | CLI_BIT(CLI_HEALTH) |
+            CLI_BIT(CLI_SOAK) | CLI_BIT(CLI_COMMAND_TIMEOUT) |
+            CLI_BIT(CLI_ROLLOUT) | CLI_BIT(CLI_LEASE) | CLI_BIT(CLI_ONCE) |
+            CLI_BIT(CLI_FORCE),
+        .help = "keep a local directory equal to a prefix",
+        .details = "DIR must be absent, empty, or that of an earlier mirror. "
+            "Versions are switched atomically, and no failure empties it. "
+            "--force accepts another cluster, tenant or prefix, or an older "
+            "state.",
+        .example = "tally mirror nginx /var/lib/nginx-conf --reload 'nginx -s reload'"},
     {.op = "rollout", .name = "rollout", .operands = "[pause|resume|forget] PREFIX",
         .min_args = 1, .max_args = 2, .complete = "kk", .run = cli_rollout,
         .help = "show or control which version each mirror has",
-        .opts = CLI_BIT(CLI_TREE_SPACE) | CLI_BIT(CLI_WAIT_FLAG),
+        .opts = CLI_BIT(CLI_WAIT_FLAG),
         .details = "Exits with status 1 if the prefix's current version is "
             "halted. With --wait, succeeds only when every running mirror, "
             "and at least one, has that version. pause lets no further mirror "

@@ -40,7 +40,7 @@ void call_init(struct call *call, const struct op *op)
 	struct call_value *v =
 	    tally_alloc((own->count + common->count + 1) * sizeof(*v));
 
-	*call = (struct call){.op = op, .values = v};
+	*call = (struct call){.op = op, .relative = op->space, .values = v};
 	for (size_t i = 0; i < own->count; i++)
 		*v++ = (struct call_value){.arg = &own->args[i]};
 	for (size_t i = 0; i < common->count; i++)
@@ -121,6 +121,13 @@ bool call_accepts_document(const struct op *op)
 {
 	return !(op->methods & OP_GET) && op->methods & (OP_POST | OP_PUT) &&
 	       !(op->flags & OP_RAW_BODY) && !strchr(op->routes[0], '{');
+}
+
+bool call_is_name(const struct op *op, const struct op_arg *arg)
+{
+	return op->space != TALLY_SPACE_EVENTS && arg->flags & ARG_POSITIONAL &&
+	       (arg->flags & ARG_TARGET || arg->type == ARG_PATH ||
+		   strcmp(arg->name, "path") == 0);
 }
 
 /* Return the argument that has a value and excludes arg, or NULL. */
@@ -354,6 +361,90 @@ static bool call_is_json(struct tally_bytes text)
 	return tally_json_take(&text, NULL) && !text.len;
 }
 
+/* Continue the call as op, with the arguments that both operations have. */
+static void call_become(struct call *call, const struct op *op)
+{
+	struct call old = *call;
+
+	call_init(call, op);
+	call->relative = old.relative;
+	call->space = old.space;
+	call->offer = old.offer;
+	for (const struct call_value *v = old.values; v->arg; v++)
+		if (v->is_set && call_find(call, v->arg->name))
+			call_put(call, v->arg->name, tally_buf_bytes(&v->text));
+	call_fini(&old);
+}
+
+int call_set_space(
+    struct call *call, enum tally_space space, struct tally_errmsg *msg)
+{
+	static const char *const prefixes[] = {[TALLY_SPACE_KEYS] = "",
+	    [TALLY_SPACE_CACHE] = "cache_",
+	    [TALLY_SPACE_BLOBS] = "blob_"};
+	const struct op *op = call->op;
+	const enum tally_space own = op->space ? op->space : TALLY_SPACE_KEYS;
+	char name[CALL_NAME_MAX];
+
+	call->space = space;
+	if (!space || (space == own && !(op->flags & OP_ALL_SPACES)))
+		return 0;
+	if (op->flags & OP_SPACE) {
+		call_put_text(call, "space", tally_space_name(space));
+		return 0;
+	}
+	if (op->flags & OP_ALL_SPACES)
+		return space != TALLY_SPACE_CACHE
+			   ? 0
+			   : tally_fail(msg, TALLY_EINVAL,
+				 "the cache has no history; name a key or a "
+				 "blob");
+	(void)snprintf(name, sizeof(name), "%s%s", prefixes[space],
+	    op->name + strlen(prefixes[own]));
+	if (!op_find(name))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "this command does not apply to /%s; %s",
+		    tally_space_name(space),
+		    space == TALLY_SPACE_BLOBS ? "use a key, or replace the "
+						 "whole blob with `tally set`"
+					       : "name an entry of /blobs");
+	call_become(call, op_find(name));
+	return 0;
+}
+
+static int call_take_name(struct call *call, const struct op_arg *arg,
+    struct tally_bytes word, struct tally_errmsg *msg)
+{
+	const unsigned flags = call->op->flags;
+	enum tally_space space;
+	struct tally_bytes path;
+	const int err =
+	    tally_name_parse(word, call->relative, &space, &path, msg);
+
+	if (err)
+		return err;
+	if (call->space && space && call->space != space)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "the names are in /%s and /%s, but must be in one "
+		    "namespace; use `tally cp` to copy between them",
+		    tally_space_name(call->space), tally_space_name(space));
+	if (word.len && !path.len && arg->type == ARG_PATH &&
+	    !(arg->flags & ARG_ROOT_OK))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "'%.*s' is a directory; name an entry in it", QUOTED(word));
+	if (space && !path.len && flags & OP_ALL_SPACES && !(flags & OP_SPACE))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "this command applies to keys and blobs alike; write / for "
+		    "all of both");
+	/* These operations refuse an empty path, as from an unset variable. */
+	if (word.len && !path.len && arg->type == ARG_BYTES &&
+	    strcmp(arg->name, "path") == 0)
+		path = tally_bytes_str("/");
+	call->space = space ? space : call->space;
+	call_put(call, arg->name, path);
+	return 0;
+}
+
 /* Store one word. Paths, lengths, and the choices and bounds of options are
  * left for the daemon to check. */
 static int call_take(struct call *call, const struct op_arg *arg,
@@ -373,6 +464,11 @@ static int call_take(struct call *call, const struct op_arg *arg,
 	if (rival)
 		return tally_fail(msg, TALLY_EINVAL, "%s conflicts with %s",
 		    name, call_arg_name(rival, buf));
+	/* Otherwise the mode would be ignored for an existing entry. */
+	if (strcmp(arg->name, "perm") == 0)
+		call_put_text(call, "strict_perm", "true");
+	if (call_is_name(call->op, arg))
+		return call_take_name(call, arg, word, msg);
 	if (arg->type == ARG_U64 || arg->type == ARG_I64)
 		expected = call_take_integer(call, arg, word, buf);
 	else if (choices && op_choice(choices, word) < 0)
@@ -446,7 +542,8 @@ int call_parse_option(struct call *call, const struct tally_bytes *words,
 	return call_take(call, arg, word, msg);
 }
 
-/* Apply presets and report the first required argument that has no value. */
+/* Apply presets, report the first required argument that has no value, and
+ * select the namespace. */
 static int call_complete(struct call *call, struct tally_errmsg *msg)
 {
 	char name[CALL_NAME_MAX];
@@ -460,7 +557,8 @@ static int call_complete(struct call *call, struct tally_errmsg *msg)
 			return tally_fail(msg, TALLY_EINVAL, "%s is missing",
 			    call_arg_name(v->arg, name));
 	}
-	return 0;
+	return call_set_space(
+	    call, call->space ? call->space : call->relative, msg);
 }
 
 bool call_is_point(struct tally_bytes word)

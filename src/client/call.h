@@ -7,6 +7,8 @@
  *   - Positional arguments are operands, in table order.
  *   - Every other argument is an option: --name VALUE, --name=VALUE, or --name
  *     for a boolean. Underscores in its name become hyphens.
+ *   - An operand that is the path of an entry is a name, as in wire/name.h. Its
+ *     namespace may replace the operation, as "get" with "cache_get".
  *
  * Functions that take msg return 0, or TALLY_EINVAL with a message that names
  * the argument. A struct call belongs to one thread.
@@ -15,6 +17,7 @@
 #define TALLY_CLIENT_CALL_H
 
 #include "client/client.h"
+#include "wire/name.h"
 #include "wire/op.h"
 
 struct call_value;
@@ -28,6 +31,9 @@ struct call {
 	/* If document.p is set, this JSON text is sent in place of the
 	 * operation's own arguments. It is not copied. */
 	struct tally_bytes document;
+	/* The namespace of relative names (0: keys), and that of the names that
+	 * have been parsed (0: there were none). */
+	enum tally_space relative, space;
 	struct call_value *values;     /* private */
 	struct tally_buf target, body; /* private */
 };
@@ -64,6 +70,10 @@ int call_parse_option(struct call *call, const struct tally_bytes *words,
  * missing. Call this once, after the options. */
 int call_parse_operands(struct call *call, const struct tally_bytes *words,
     size_t count, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Make the call act on this namespace, unless it is 0. call->op may change,
+ * and then loses the arguments that the new operation lacks. */
+int call_set_space(struct call *call, enum tally_space space,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Parse a decimal number. With is_seconds it may end in s, m, h or d. Return
  * false if text is malformed or the result exceeds 64 bits. */
 bool call_parse_number(const char *text, bool is_seconds, uint64_t *out);
@@ -75,6 +85,8 @@ bool call_parse_number(const char *text, bool is_seconds, uint64_t *out);
 bool call_needs_document(const struct op *op);
 /* Return true if the arguments of op can be sent as a JSON document. */
 bool call_accepts_document(const struct op *op);
+/* Return true if arg, an argument of op, is given as the name of an entry. */
+bool call_is_name(const struct op *op, const struct op_arg *arg);
 /* Iterate over the operands or the options that the user may still give. Start
  * with previous NULL; NULL marks the end. */
 const struct op_arg *call_next_operand(

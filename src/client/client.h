@@ -196,7 +196,7 @@ struct tally_line {
 struct tally_follow {
 	const char *topic; /* topic to subscribe to; NULL = watch keys */
 	struct tally_bytes prefix; /* key prefix to watch */
-	bool watches_blobs;        /* instead of keys */
+	const char *space;         /* namespace to watch; NULL = keys */
 	bool watches_ancestors;    /* the directories above the prefix too */
 	bool has_from;             /* false = start at the current position */
 	uint64_t from; /* Resume after this sequence number or revision. Updated

@@ -171,8 +171,8 @@ static int follow_once(struct follow *w, struct tally_response *a)
 			      : "/db/api/v1/watch?progress=10000");
 	tally_target_add(&target, f->topic ? "topic" : "prefix",
 	    f->topic ? tally_bytes_str(f->topic) : f->prefix);
-	if (f->watches_blobs)
-		tally_buf_str(&target, "&space=blobs");
+	if (f->space)
+		tally_target_add(&target, "space", tally_bytes_str(f->space));
 	if (f->watches_ancestors)
 		tally_buf_str(&target, "&ancestors=true");
 	if (f->has_from)

@@ -226,6 +226,8 @@ int fsm_op_publish(
 		return err;
 	if (dir.exists && (op->flags & CMD_F_CREATE_ONLY))
 		return TALLY_EEXIST;
+	if (fsm_mode_differs(op, &dir))
+		return TALLY_EPRECOND;
 	fsm_entry_init(c, op, TALLY_KIND_FILE, &e);
 	if (!dir.exists && (err = fsm_check_privilege(c, &e)))
 		return err;

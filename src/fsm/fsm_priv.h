@@ -410,6 +410,8 @@ int fsm_lock_check_deadlock(struct fsm_ctx *c, const struct fsm_locks *l,
 uint64_t fsm_max_size(const struct cmd *op);
 /* Check op's preconditions: inode number, revision, version and old value. */
 int fsm_check_old(const struct cmd *op, const struct fsm_entry *cur);
+/* Report whether cur violates the precondition CMD_F_SAME_MODE of op. */
+bool fsm_mode_differs(const struct cmd *op, const struct fsm_entry *cur);
 /* Initialize a new entry with op's owner, mode and TTL. */
 void fsm_entry_init(struct fsm_ctx *c, const struct cmd *op,
     enum tally_kind kind, struct entry *out);

@@ -446,7 +446,7 @@ static int check_access(struct fsm_ctx *c, const struct cmd *op)
 	if (op->key.len > TALLY_PATH_MAX ||
 	    (op->key.len &&
 		(path.len + 1 != op->key.len || tally_path_check(path))) ||
-	    (c->space != TALLY_SPACE_KEYS && c->space != TALLY_SPACE_BLOBS))
+	    c->space > TALLY_SPACE_BLOBS)
 		return TALLY_EINVAL;
 	if (!tally_bytes_starts(op->key, c->caller.prefix))
 		return TALLY_EPERM;

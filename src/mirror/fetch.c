@@ -41,8 +41,8 @@ struct reader {
 void fetch_put_subject(
     enum tally_space space, const char *prefix, struct tally_buf *out)
 {
-	tally_buf_printf(out, "the %s \"%s\" in ",
-	    space == TALLY_SPACE_BLOBS ? "blobs" : "keys", prefix);
+	tally_buf_printf(
+	    out, "the %s \"%s\" in ", tally_space_name(space), prefix);
 }
 
 static int open_staging(
@@ -257,8 +257,7 @@ static int receive(struct reader *r)
 
 	call_init(&call, op_find("dump_missing"));
 	call_put_text(&call, "prefix", f->prefix);
-	if (f->space == TALLY_SPACE_BLOBS)
-		call_put_text(&call, "space", "blobs");
+	call_put_text(&call, "space", tally_space_name(f->space));
 	if (f->layout)
 		put_have(&call, &f->layout->tree);
 	else
@@ -306,10 +305,10 @@ int fetch_read(struct fetch *f, struct tally_errmsg *msg)
 		has_files |= f->tree.v[i].kind != TALLY_KIND_DIR;
 	if (!has_files)
 		return tally_fail(msg, TALLY_ENOTFOUND,
-		    "the prefix \"%s\" has no %s", f->prefix,
-		    f->space == TALLY_SPACE_BLOBS
-			? "blobs"
-			: "keys (for blobs, add --space blobs)");
+		    "the prefix \"%s%s\" has no %s",
+		    tally_name_prefix(f->space, tally_bytes_str(f->prefix)),
+		    f->prefix,
+		    f->space == TALLY_SPACE_BLOBS ? "blobs" : "keys");
 	tree_sort(&f->tree);
 	f->version = tree_version(&f->tree);
 	tree_localize(&f->tree);

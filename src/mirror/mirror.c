@@ -152,8 +152,7 @@ static void describe(const struct mirror *m, bool is_last, struct call *call)
 
 	(void)gethostname(host, sizeof(host) - 1);
 	call_put_text(call, "prefix", m->opts.prefix);
-	if (m->opts.space == TALLY_SPACE_BLOBS)
-		call_put_text(call, "space", "blobs");
+	call_put_text(call, "space", tally_space_name(m->opts.space));
 	call_put_text(call, "host", *host ? host : "unnamed");
 	put_clipped(call, "directory", m->layout.dir.path, true);
 	call_put_text(call, "state",
@@ -550,7 +549,7 @@ int mirror_run(const struct mirror_opts *opts, struct tally_errmsg *msg)
 	    .first_ms = RETRY_FIRST_MS, .max_ms = RETRY_MAX_MS / 3};
 	m->follow =
 	    (struct tally_follow){.prefix = tally_bytes_str(opts->prefix),
-		.watches_blobs = opts->space == TALLY_SPACE_BLOBS,
+		.space = tally_space_name(opts->space),
 		.watches_ancestors = true,
 		.on_line = on_line,
 		.interrupted = is_due,

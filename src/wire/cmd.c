@@ -316,7 +316,9 @@ static const struct field *field_next(enum cmd_type type, uint64_t *bits)
 
 static uint32_t flags_allowed(enum cmd_type type)
 {
-	return cmd_has(type, CMD_T_PATH) ? CMD_F_ALL : CMD_F_REMOVE;
+	return cmd_has(type, CMD_T_PATH)
+		   ? CMD_F_ALL
+		   : CMD_F_OMIT_KEYS | CMD_F_OMIT_BLOBS | CMD_F_REMOVE;
 }
 
 size_t cmd_data_len(const struct cmd *c)

@@ -85,8 +85,13 @@ enum cmd_flags {
 	/* old may lack the final newline of the stored value. CMD_SET then
 	 * keeps that newline. */
 	CMD_F_IGNORE_NEWLINE = 1 << 7,
+	/* TALLY_EPRECOND if the entry exists with another mode or uid. */
+	CMD_F_SAME_MODE = 1 << 8,
+	CMD_F_ALL = (1 << 9) - 1,
+	/* REVERT, RESTORE, RESTORE_COMMIT: leave this namespace as it is. */
+	CMD_F_OMIT_KEYS = 1 << 13,
+	CMD_F_OMIT_BLOBS = 1 << 14,
 	CMD_F_REMOVE = 1 << 15, /* TREE_STAGE, TREE_COMMIT: only removals */
-	CMD_F_ALL = (1 << 8) - 1,
 };
 
 enum cmd_caller_flags {

@@ -11,6 +11,7 @@
 #include "base/json_writer.h"
 #include "base/text.h"
 #include "wire/json.h"
+#include "wire/name.h"
 #include "wire/op.h"
 
 enum { LINK_TARGET_MAX = 4095, QUOTED_MAX = 80 };
@@ -145,8 +146,7 @@ static void put_xattrs(struct json_writer *w, struct tally_bytes block)
 
 static void put_entry(const struct dump_record *r, struct json_writer *w)
 {
-	json_str(w, members[M_SPACE],
-	    r->space == TALLY_SPACE_BLOBS ? "blobs" : "keys");
+	json_str(w, members[M_SPACE], tally_space_name(r->space));
 	json_bytes(w, members[M_KEY], r->key);
 	if (r->digest.len)
 		json_bytes(w, members[M_DIGEST], r->digest);
@@ -434,11 +434,12 @@ static void take_entry(struct object *o, struct dump_record *r)
 {
 	struct tally_buf *scratch = o->decoder->scratch;
 	struct tally_bytes text = take_bytes(o, M_SPACE, scratch);
-	const int space = text.p ? op_choice("keys|blobs", text) : 0;
+	const enum tally_space space =
+	    text.p ? tally_space_find(text) : TALLY_SPACE_KEYS;
 
-	if (space < 0)
-		reject(o, M_SPACE, "must be keys or blobs");
-	r->space = space ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
+	if (!space)
+		reject(o, M_SPACE, "must be keys, cache or blobs");
+	r->space = space ? space : TALLY_SPACE_KEYS;
 	require(o, M_KEY);
 	r->key = take_bytes(o, M_KEY, &o->decoder->key);
 	if (!o->err && (r->key.len || r->kind != TALLY_KIND_DIR))

@@ -54,6 +54,8 @@ SCHEMA(common,
     ARG(space, ENUM, 0, "the namespace", .choices = "keys|cache|blobs|events",
         .needs = OP_SPACE)
     ARG(perm, OCTAL, 0, "permission bits", .needs = OP_PERM)
+    ARG(strict_perm, BOOL, 0, "refuse to write to an existing entry unless it "
+        "has perm and the owner that a new one would have", .needs = OP_PERM)
     ARG(uid, U64, 0, "owner", .max = UINT32_MAX - 1, .needs = OP_OWNER)
     ARG(gid, U64, 0, "group", .max = UINT32_MAX - 1, .needs = OP_OWNER)
     ARG(id, BYTES, 0, "idempotency key", .max = CMD_IDEM_MAX,
@@ -502,7 +504,8 @@ OP(lock_list,
     ARG(limit, U64, 0, "page size (default 1000, capped at 10000)"),
     .routes = {"/v1/locks", V1 "locks"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
-    .flags = OP_TENANT | OP_ANCESTORS, .cli = "lock list",
+    .flags = OP_TENANT | OP_ANCESTORS | OP_SPACE | OP_ALL_SPACES,
+    .cli = "lock list",
     .help = "list the tenant's lock holders and waiters",
     .details = "Each lock also has the members ino, holder, space and key. "
         "The last two are absent if the file has been deleted.",
@@ -516,7 +519,6 @@ OP(blob_get,
     .routes = {V1 "blob/get"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_ALL, .space = TALLY_SPACE_BLOBS,
     .flags = OP_TENANT | OP_IF_MATCH | OP_IF_CHANGED | OP_RANGE | OP_POINT,
-    .cli = "blob get",
     .help = "read a blob",
     .result = "application/octet-stream")
 
@@ -536,7 +538,6 @@ OP(blob_set,
     .routes = {V1 "blob/set"}, .methods = OP_POST | OP_PUT,
     .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
     .flags = CREATES | OP_IF_MATCH | OP_RAW_BODY | OP_STREAMED,
-    .cli = "blob put",
     .help = "store a blob",
     .details = "The blob becomes visible once a majority has all of it.",
     .result = REVISION_RESULT)
@@ -545,7 +546,7 @@ OP(blob_delete,
     KEY_ARG,
     .routes = {V1 "blob/delete"}, .methods = OP_POST | OP_DELETE,
     .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
-    .flags = OP_TENANT | OP_IF_MATCH | OP_ACCEPTED, .cli = "blob delete",
+    .flags = OP_TENANT | OP_IF_MATCH | OP_ACCEPTED,
     .help = "delete a blob",
     .result = "{revision, version}; the status is 202")
 
@@ -602,35 +603,35 @@ OP(blob_commit,
 OP_LIKE(cache_get, get,
     .routes = {V1 "cache/get"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_PATH, .space = TALLY_SPACE_CACHE,
-    .flags = OP_TENANT | OP_IF_CHANGED, .cli = "cache get",
+    .flags = OP_TENANT | OP_IF_CHANGED,
     .help = "read a cached value",
     .result = "{data}")
 
 OP_LIKE(cache_set, set,
     .routes = {V1 "cache/set"}, .methods = OP_POST | OP_PUT,
     .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
-    .flags = CREATES | OP_IF_MATCH, .cli = "cache set",
+    .flags = CREATES | OP_IF_MATCH,
     .help = "cache a value",
     .result = REVISION_RESULT)
 
 OP_LIKE(cache_setnx, setnx,
     .routes = {V1 "cache/setnx"}, .methods = OP_POST | OP_PUT,
     .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
-    .flags = CREATES, .cli = "cache setnx", .ctl = "ctl/cache/setnx",
+    .flags = CREATES, .ctl = "ctl/cache/setnx",
     .help = "cache a value unless the key exists",
     .result = REVISION_RESULT)
 
 OP_LIKE(cache_delete, delete,
     .routes = {V1 "cache/delete"}, .methods = OP_POST | OP_DELETE,
     .role = OP_READWRITE, .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
-    .flags = OP_TENANT | OP_IF_MATCH, .cli = "cache delete",
+    .flags = OP_TENANT | OP_IF_MATCH,
     .help = "delete a cached value",
     .result = REVISION_RESULT)
 
 OP_LIKE(cache_cas, cas,
     .routes = {V1 "cache/cas"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
-    .flags = OP_TENANT | OP_GROWS | OP_IF_MATCH, .cli = "cache cas",
+    .flags = OP_TENANT | OP_GROWS | OP_IF_MATCH,
     .ctl = "ctl/cache/cas",
     .help = "compare and swap in the cache",
     .result = REVISION_RESULT)
@@ -638,7 +639,7 @@ OP_LIKE(cache_cas, cas,
 OP_LIKE(cache_cad, cad,
     .routes = {V1 "cache/cad"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
-    .flags = OP_TENANT | OP_IF_MATCH, .cli = "cache cad",
+    .flags = OP_TENANT | OP_IF_MATCH,
     .ctl = "ctl/cache/cad",
     .help = "compare and delete in the cache",
     .result = REVISION_RESULT)
@@ -646,7 +647,7 @@ OP_LIKE(cache_cad, cad,
 OP_LIKE(cache_bump, bump,
     .routes = {V1 "cache/bump"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .space = TALLY_SPACE_CACHE,
-    .flags = CREATES | OP_IF_MATCH, .cli = "cache bump",
+    .flags = CREATES | OP_IF_MATCH,
     .ctl = "ctl/cache/bump",
     .help = "add to a cached counter",
     .result = "{data, revision, version}")
@@ -743,8 +744,8 @@ OP(dump,
     ARG(only, ENUM, 0, "dump only this namespace", .choices = "keys|blobs")
     ARG(base, BOOL, 0, "describe the directory PREFIX/ for apply"),
     .routes = {V1 "dump"}, .methods = OP_GET, .role = OP_READONLY,
-    .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT | OP_POINT,
-    .cli = "dump",
+    .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
+    .flags = OP_TENANT | OP_POINT | OP_SPACE | OP_ALL_SPACES, .cli = "dump",
     .is_download = true,
     .help = "print keys and blobs as JSON lines",
     .details = "Everything is from one revision. The dump is complete only if "

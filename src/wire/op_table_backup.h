@@ -140,7 +140,8 @@ OP(restore,
     ARG(dry_run, BOOL, 0, "only list what would change")
     ARG(yes, BOOL, 0, "confirm that current data is to be replaced"),
     .routes = {V1 "restore"}, .methods = OP_POST, .role = OP_ADMIN,
-    .barrier = OP_BARRIER_LOCKS, .flags = OP_TENANT | OP_NO_PREFIX,
+    .barrier = OP_BARRIER_LOCKS,
+    .flags = OP_TENANT | OP_NO_PREFIX | OP_SPACE | OP_ALL_SPACES,
     .slow = true, .may_lack_tenant = true, .ctl = "ctl/restore",
     .help = "restore keys and blobs into the running cluster",
     .details = "Makes all changes visible under one revision, which the "

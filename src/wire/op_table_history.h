@@ -31,7 +31,7 @@ OP(history,
     CURSOR_ARGS,
     .routes = {V1 "history"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
-    .flags = OP_TENANT | OP_ANCESTORS,
+    .flags = OP_TENANT | OP_ANCESTORS | OP_SPACE | OP_ALL_SPACES,
     .slow = true, .cli = "history", .ctl = "ctl/history",
     .help = "list the changes to keys and blobs, oldest first",
     .details = "Each change has a revision, a time, an operation, an author "
@@ -58,7 +58,7 @@ OP(diff,
     CURSOR_ARGS,
     .routes = {V1 "diff"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
-    .flags = OP_TENANT | OP_ANCESTORS,
+    .flags = OP_TENANT | OP_ANCESTORS | OP_SPACE | OP_ALL_SPACES,
     .slow = true, .cli = "diff", .ctl = "ctl/diff",
     .help = "show how keys and blobs differ between two points",
     .details = "Compares the type, contents, mode, owner, expiry and extended "
@@ -99,8 +99,8 @@ OP(revert,
     ARG(yes, BOOL, 0, "apply the changes instead of listing them"),
     .routes = {V1 "revert"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .barrier = OP_BARRIER_LOCKS,
-    .flags = OP_TENANT | OP_ANCESTORS | OP_METADATA, .slow = true,
-    .cli = "revert", .ctl = "ctl/revert",
+    .flags = OP_TENANT | OP_ANCESTORS | OP_METADATA | OP_SPACE | OP_ALL_SPACES,
+    .slow = true, .cli = "revert", .ctl = "ctl/revert",
     .help = "undo the selected changes",
     .details = "Returns each key or blob to its state before the first "
         "selected change, under one revision. Without yes, it only lists the "
@@ -147,7 +147,8 @@ OP(history_limits,
         "/ means all", .aliases = "key", .min = 1, .max = TALLY_PATH_MAX + 1)
 #define GAP_OP(name) \
     .routes = {V1 "history/" name}, .methods = OP_POST, .role = OP_ADMIN, \
-    .barrier = OP_BARRIER_ALL, .flags = OP_TENANT, .for_tenants = true, \
+    .barrier = OP_BARRIER_ALL, .flags = OP_TENANT | OP_ALL_SPACES, \
+    .for_tenants = true, \
     .slow = true, .cli = "history " name, .ctl = "ctl/history-" name, \
     .result = "{dry_run, changes: integer, more, revision, current: [{path}], " \
         "message}; more means that changes is a lower bound, and current " \

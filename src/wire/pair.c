@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/text.h"
 #include "base/text_diff.h"
+#include "wire/name.h"
 
 /* --- Comparing */
 
@@ -161,9 +162,11 @@ static void put_contents(struct tally_buf *out, const struct pair *p)
 
 void pair_patch(const struct pair *p, struct tally_buf *out)
 {
-	put_file_name(out, "diff ", "a/", p, true);
-	put_file_name(out, " ", "b/", p, true);
-	tally_buf_str(out, p->space == TALLY_SPACE_BLOBS ? " (blob)\n" : "\n");
+	const char *root = tally_name_prefix(p->space, p->path);
+
+	put_file_name(out, "diff ", *root ? root : "a/", p, true);
+	put_file_name(out, " ", *root ? root : "b/", p, true);
+	tally_buf_str(out, "\n");
 	if (p->has_old)
 		put_attributes(out, p->has_new ? "old" : "deleted", &p->old,
 		    p->has_new ? &p->new : NULL);

@@ -64,9 +64,18 @@ test_commands_for_attributes() {
 
 test_commands_take_a_namespace() {
 	echo big | tally blob put a
-	tally mv --space blobs a b
+	tally mv /blobs/a /blobs/b
 	prints big cat "$mnt/blobs/b"
-	expect_status 1 tally mv --space nowhere b c
+	expect_status 2 tally mv /nowhere/b c
+}
+
+test_control_files_take_the_names_of_the_cli() {
+	echo '/cache/hits +2' >"$mnt/ctl/bump"
+	echo '/keys/hits +3' >"$mnt/ctl/cache/bump"
+	prints 2 tally get /cache/hits
+	prints 3 tally get hits
+	expect_errno EINVAL bash -c "echo 'cache/hits +1' >$mnt/ctl/bump"
+	expect_status 1 tally get /keys/cache/hits
 }
 
 test_every_interface_accepts_durations_with_units() {
@@ -159,7 +168,7 @@ test_locks_are_listed() {
 	tally lock job -- true 8<&- 9<&- &
 	waiter=$!
 	wait_for eval 'tally locks | grep ^waiting'
-	prints $'held exclusive keys/job\nheld shared blobs/job\nwaiting exclusive keys/job' \
+	prints $'held exclusive job\nheld shared /blobs/job\nwaiting exclusive job' \
 		eval "tally locks | awk 'NR > 1 {print \$1, \$2, \$NF}' | sort"
 	wait_for jq -e '.locks | length == 3' "$mnt/locks.json"
 	prints '' tally locks other

@@ -113,7 +113,7 @@ test_get_and_history_read_the_past() {
 	[ "$(cut -d' ' -f3 "$work/out" | uniq | xargs)" = 'put attr put delete' ] || fail "$(cat "$work/out")"
 	grep -q "^$second 2.*Z put $(id -un)@.* app/host\$" "$work/out" || fail "$(cat "$work/out")"
 	[ "$(tally history --after "$second" app/host | wc -l)" -eq 1 ] || fail "history --after"
-	tally history --blob big | grep -q delete || fail "history --blob"
+	tally history /blobs/big | grep -q delete || fail "history of a blob"
 	[ -z "$(tally -t other history app/host)" ] || fail "history of another tenant"
 	ctl history "app/host --until $first" | jq -e '.versions[0].op == "put"'
 	ctl diff "$first app/host" | jq -r '.changes[].patch' | grep -qx -- -one || fail "ctl/diff"
@@ -124,10 +124,10 @@ test_backups_are_compared() {
 	new=$(tally backup create --incremental)
 	diff -r -x fifo "$mnt/backups/latest/tree/keys" "$k" || fail "the latest backup differs"
 	expect_status 0 tally backup diff "$old" latest
-	[ "$(grep -c '^A keys/many/.' "$work/out")" -eq 1080 ] || fail "a page of the diff is missing"
-	grep -v ' keys/many/' "$work/out" | diff - <(
-		printf '%s\n' 'A keys/added' 'D keys/app/' 'D keys/app/host' 'D keys/app/link' \
-			'D keys/app/sub/' 'D keys/app/sub/a b%' 'M keys/secret' 'D blobs/big'
+	[ "$(grep -c '^A many/.' "$work/out")" -eq 1080 ] || fail "a page of the diff is missing"
+	grep -v ' many/' "$work/out" | diff - <(
+		printf '%s\n' 'A added' 'D app/' 'D app/host' 'D app/link' \
+			'D app/sub/' 'D app/sub/a b%' 'M secret' 'D /blobs/big'
 	) || fail "wrong differences"
 	[ -z "$(tally backup diff "$new" "$new")$(tally -t other backup diff "$old" "$new")" ] ||
 		fail "differences between equal states"

@@ -122,7 +122,7 @@ test_other_points_are_refused_with_the_range() {
 	expect_status 1 tally get --at yesterday app/host
 	expect_err 'is not a revision'
 	expect_status 2 tally cache ls --at now
-	expect_status 1 tally stat --space cache --at now app
+	expect_status 2 tally stat --at now /cache/app
 }
 
 test_name_of_a_backup_selects_one_backup_of_the_tenant() {

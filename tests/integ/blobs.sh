@@ -89,8 +89,8 @@ test_cli() {
 	rm -r "$work/got"
 	[ -z "$(tally blob get x/empty)" ] || fail "the empty blob has content"
 	expect_status 0 tally blob ls x
-	expect_out "empty
-file"
+	expect_out "/blobs/x/empty
+/blobs/x/file"
 	expect_status 1 tally blob get x/none "$work/none"
 	[ ! -e "$work/none" ] || fail "a missing blob created a file"
 	tally blob rm x/empty

@@ -256,7 +256,7 @@ a_dump_postpones_deletion() {
 	done | head -n 1)
 	wait_for reads "$follower" held
 	mkfifo "$work/pipe"
-	on "$follower" dump --only blobs >"$work/pipe" &
+	on "$follower" dump /blobs >"$work/pipe" &
 	dump_pid=$!
 	exec 3<"$work/pipe"
 	head -c 100000 <&3 >"$work/out"

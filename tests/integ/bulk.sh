@@ -119,7 +119,7 @@ test_bad_dump_stores_nothing() {
 {"key":"x","value":"","vlaue":""}|unknown member "vlaue"
 {"key":"x","value":"a","value_base64":"Yg=="}|more than once
 {"key":"x","value_base64":"?"}|not valid base64
-{"key":"x","value":"","space":"auth"}|must be keys or blobs
+{"key":"x","value":"","space":"auth"}|must be keys, cache or blobs
 {"key":"x","value":"","xattrs":[{"name":"atime","value":""}]}|must start with
 {"key":"x","space":"blobs","size":3}|lacks its last 3 bytes
 {"type":"data","value":"x"}|does not match

@@ -23,7 +23,7 @@ expect_status 1 tally cache setnx k x
 expect_status 1 tally cache cas k other x
 tally cache cas k cached swapped
 [ "$(tally cache bump n +5)" = 5 ] || fail "bump"
-[ "$(tally cache ls | tr '\n' ' ')" = 'k n ' ] || fail "ls: $(tally cache ls)"
+[ "$(tally cache ls | tr '\n' ' ')" = '/cache/k /cache/n ' ] || fail "ls: $(tally cache ls)"
 [ "$(http 'cache/iterate/prefix?prefix=k' |
 	jq -c .data)" = '["k"]' ] || fail "iterate"
 tally cache delete k

@@ -112,7 +112,7 @@ test_ls() {
 	expect_status 0 tally ls many
 	[ "$(sort -u "$work/out" | wc -l)" -eq 1120 ] || fail "ls lost names"
 	[ "$(wc -l <"$work/out")" -eq 1120 ] || fail "ls repeats names"
-	sed 's|^|many/|' "$work/out" >"$work/level"
+	cp "$work/out" "$work/level"
 	expect_status 0 tally ls -r many/
 	cmp "$work/out" "$work/level" || fail "ls -r differs from ls"
 	expect_status 0 tally --json ls -r many/
@@ -131,9 +131,9 @@ test_ls() {
 	expect_status 0 tally ls dirs
 	[ "$(sort -u "$work/out" | wc -l)/$(wc -l <"$work/out")" = 1100/1100 ] ||
 		fail "ls: $(wc -l <"$work/out") directories"
-	prints b tally ls a
+	prints a/b tally ls a
 	expect_status 0 tally ls a/ -l
-	grep -qE '^-rw-r--r-- +[0-9]+ +[0-9]+ +5 +[0-9]+ +[-0-9]+ [:0-9]+Z +b$' \
+	grep -qE '^-rw-r--r-- +[0-9]+ +[0-9]+ +5 +[0-9]+ +[-0-9]+ [:0-9]+Z +a/b$' \
 		"$work/out" || fail "ls -l printed '$(cat "$work/out")'"
 	tally ls | grep -qx a/ || fail "ls does not mark directories"
 	expect_status 1 tally ls a/b
@@ -269,7 +269,7 @@ test_usage() {
 	refused 2 "did you mean 'status'" tally stauts
 	refused 2 "did you mean 'backup verify'" tally backup verfy
 	expect_status 0 tally put synonyms/a 1
-	prints a tally list synonyms
+	prints synonyms/a tally list synonyms
 	expect_status 0 tally rm synonyms/a
 	expect_status 1 tally get synonyms/a
 	expect_status 0 tally help backup

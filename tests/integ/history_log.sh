@@ -46,12 +46,12 @@ test_operations_and_authors() {
 	tally blob put app/host binary
 	wait_for has_expired
 	is "$(tally history app/host | cut -d ' ' -f 3-)" "put $me@one app/host" \
-		"put key:deploy@two app/host" "append $me@two app/host" "put $me@two app/host (blob)"
+		"put key:deploy@two app/host" "append $me@two app/host"
 	is "$(changes app/hostname/)" {put,attr,delete}" app/hostname"
 	is "$(changes --author expiry app/brief)" "expire app/brief"
 	is "$(changes --author "$me" app/brief)" "put app/brief"
 	is "$(changes --author deploy@two)" "put app/host"
-	is "$(changes --blob)" "put app/host (blob)"
+	is "$(changes /blobs)" "put /blobs/app/host"
 	create_tenants other
 	is "$(changes -t other)" ""
 }
@@ -114,7 +114,9 @@ test_diffs() {
 	tally set d/binary - <binary
 	tally blob put d/blob before
 	expect_status 1 tally diff --name-status "$start" d/
-	expect_out "$(printf '%s\n' 'A d/binary' 'D d/gone' 'M d/mode' 'M d/text' 'A d/blob (blob)')"
+	expect_out "$(printf '%s\n' 'A d/binary' 'D d/gone' 'M d/mode' 'M d/text')"
+	expect_status 1 tally diff --name-status "$start" /blobs/d/
+	expect_match '^A /blobs/d/blob$'
 	is "$(tally diff "$start" d/text | tail -n +4)" "$(diff -u before after | tail -n +3)"
 	is "$(tally diff now "$start" d/text | tail -n +4)" "$(diff -u after before | tail -n +3)"
 	is "$(tally diff "$start" d/gone | tail -n 5)" '--- a/d/gone' '+++ /dev/null' '@@ -1 +0,0 @@' \

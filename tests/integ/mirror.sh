@@ -123,12 +123,12 @@ test_the_error_of_a_mirror_that_has_exited_is_shown() {
 test_blobs() {
 	head -c 4300000 /dev/urandom >big
 	tally blob put app/big big
-	start_mirror blobs app --space blobs
+	start_mirror blobs /blobs/app
 	wait_for cmp big blobs/live/big
 	echo new | tally blob put app/new
 	wait_for has_content blobs/live/new new
 	cmp big blobs/live/big
-	tally rollout app --space blobs --wait
+	tally rollout /blobs/app --wait
 	end_mirror TERM "$mirror_pid"
 }
 

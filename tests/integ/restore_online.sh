@@ -80,10 +80,10 @@ test_a_dry_run_lists_the_changes() {
 	expect_status 0 tally restore --from "$full" --prefix app/ --dry-run
 	expect_match '^source: cluster .* scope tenant default, path app, 3 entries$'
 	sed -i '/^source: /d' out
-	expect_out "change  keys/app/a
-add     keys/app/b
-remove  keys/app/c
-add     blobs/app/big
+	expect_out "change  app/a
+add     app/b
+remove  app/c
+add     /blobs/app/big
 would restore $full: 2 added, 1 changed, 1 removed"
 	[ "$(revision)" = "$was" ] || fail "a dry run changed the store"
 }

@@ -104,10 +104,10 @@ test_lost_chunks_of_unchanged_blobs_are_repaired() {
 		# shellcheck disable=SC2086 # several words
 		{
 			expect_status 0 tally restore $source -t shop --yes
-			expect_status 0 tally restore $source app/photo --dry-run
+			expect_status 0 tally restore $source /blobs/app/photo --dry-run
 			expect_match '^would repair 1 lost'
 			expect_status 1 tally blob get app/photo
-			expect_status 0 tally restore $source app/photo --yes
+			expect_status 0 tally restore $source /blobs/app/photo --yes
 			expect_match '^repaired 1 lost'
 		}
 		tally blob get app/photo | cmp - photo

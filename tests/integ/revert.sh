@@ -59,9 +59,9 @@ test_only_the_changes_of_the_author_are_undone() {
 	refuses 2 'select changes' revert --yes
 	refuses 2 'add --yes' revert app/ --since "$start" --author deploy
 	expect_out "changes after revision $start
-change  keys/app/host
-remove  keys/app/junk
-add     keys/app/port
+change  app/host
+remove  app/junk
+add     app/port
 would revert: 1 added, 1 changed, 1 removed"
 	refuses 1 'no change' revert app/ --since 2h --author typo --yes
 	refuses 1 'covers revisions' revert 99999 --yes
@@ -103,7 +103,7 @@ test_conflicts() {
 	tally set app/junk later
 	refuses 1 '2 conflicts' revert "$first-$third" --yes
 	[ "$(grep -c '^conflict' out)" = 2 ] || fail "$(cat out)"
-	tally revert "$first" "$second" --skip-conflicts --yes | grep 'conflict  keys/app/host'
+	tally revert "$first" "$second" --skip-conflicts --yes | grep 'conflict  app/host'
 	has app/host=later app/port=good
 	tally revert "$first..$third" app/host --force --yes
 	has app/host=good app/junk=later
@@ -174,8 +174,8 @@ test_blobs_also_after_an_append() {
 	tally blob rm app/blob
 	tally revert "$(last_change)" --yes
 	tally blob get app/blob | cmp - blob
-	echo more | tally append --space blobs app/blob 2>/dev/null || echo more | tally blob put app/blob
-	tally restore "$start" app/blob --yes
+	echo more | tally append /blobs/app/blob 2>/dev/null || echo more | tally blob put app/blob
+	tally restore "$start" /blobs/app/blob --yes
 	tally blob get app/blob | cmp - blob
 }
 
@@ -226,7 +226,7 @@ test_a_held_lock_stays_exclusive() {
 	tally lock app/lock -- sh -c 'while [ -e held ]; do sleep 0.05; done' &
 	holder=$!
 	wait_for tally get app/lock
-	refuses 1 'keys/app/lock is locked' restore "$start" app --yes
+	refuses 1 'app/lock is locked' restore "$start" app --yes
 	tally restore "$start" app --skip-conflicts --yes
 	has app/lock= app/host=good
 	rm held

@@ -308,6 +308,7 @@ static int restore_offline(struct restore *r)
 {
 	struct recovery_opts opts = {.tenant = r->query.tenant,
 	    .prefix = r->cli->given[CLI_PREFIX],
+	    .space = r->cli->space,
 	    .progress = &r->repo.progress};
 	const bool is_dir_ours = mkdir(r->dir, 0700) == 0;
 	struct recovery_result result = {0};
@@ -390,8 +391,13 @@ static int take_operands(struct cli *c, struct tally_errmsg *msg)
 	    (!from || c->n_args > 1 ||
 		call_is_point(tally_bytes_str(c->args[0]))))
 		*point = c->args[next++];
-	if (next < c->n_args && !*path && *c->args[next])
-		*path = c->args[next++];
+	if (next < c->n_args && !*path && *c->args[next]) {
+		if (cli_take_name(c, c->args[next++], msg))
+			return TALLY_EINVAL;
+		*path = *c->path ? c->path : "/";
+	}
+	if (c->shorthand && !c->path)
+		return tally_fail(msg, TALLY_EINVAL, "PATH is missing");
 	if (next < c->n_args)
 		return tally_fail(msg, TALLY_EINVAL, "unexpected operand '%s'",
 		    c->args[next]);

@@ -25,15 +25,14 @@ static void print_path(const cJSON *change)
 	    cJSON_GetStringValue(cJSON_GetObjectItem(change, "tenant"));
 	struct tally_buf key;
 
-	tally_buf_init(&key, TALLY_PATH_MAX + 1);
-	if (cli_json_member(change, "key", &key) && key.len &&
+	tally_buf_init(&key, CLI_NAME_MAX);
+	if (cli_json_name(change, "key", 0, &key) &&
+	    key.p[key.len - 1] != '/' &&
 	    strcmp(cli_field(change, "type"),
 		tally_kind_name(TALLY_KIND_DIR)) == 0)
 		tally_buf_u8(&key, '/');
 	if (tenant && strcmp(tenant, "default") != 0)
 		(void)printf("%s:", tenant);
-	if (*cli_field(change, "space"))
-		(void)printf("%s/", cli_field(change, "space"));
 	cli_print_name(tally_buf_bytes(&key));
 	tally_buf_fini(&key);
 }
@@ -211,6 +210,7 @@ static int conclude(struct cli *c, const char *source, bool lacks_confirmation)
 	const cJSON *json = cli_json(c);
 	int status = c->given[CLI_JSON] ? cli_print_response(c) : CLI_DONE;
 
+	cli_warn_of_blobs(c);
 	if (!c->given[CLI_JSON])
 		print_result(c, json, source);
 	if (!status)
@@ -305,6 +305,7 @@ static void put_given(struct cli *c, const char *name, enum cli_opt_id id)
 static int send_restore(struct cli *c, const char *source)
 {
 	put_given(c, "prefix", CLI_PREFIX);
+	cli_put_space(c, c->space);
 	put_given(c, "saved", CLI_SAVED);
 	put_given(c, "skip_conflicts", CLI_SKIP_CONFLICTS);
 	put_given(c, "dry_run", CLI_DRY_RUN);

@@ -15,8 +15,8 @@
 
 #include "base/file.h"
 #include "base/mem.h"
-#include "cli/tree/bulk.h"
 #include "wire/blob.h"
+#include "wire/path.h"
 
 enum {
 	BLOB_DEADLINE_MS = 60000, /* time to replicate a chunk */
@@ -55,29 +55,38 @@ static int blob_send(
 static int blob_read(struct cli *c, FILE *in, uint8_t *buf, size_t *out_len)
 {
 	*out_len = fread(buf, 1, BLOB_CHUNK, in);
-	return ferror(in) ? cli_fail(c, c->args[1], tally_err_from_errno(errno),
-				strerror(errno))
+	return ferror(in) ? cli_fail(c, c->file ? c->file : "standard input",
+				tally_err_from_errno(errno), strerror(errno))
 			  : CLI_DONE;
 }
 
-/* Create the blob. With key NULL, only protect the chunks of a slow upload from
- * garbage collection. */
-static int blob_commit(struct cli *c, const char *key, uint64_t size,
-    const struct tally_buf *hashes)
+/* Send the write in c->call with the options of cli_store. */
+static int store_send(struct cli *c, const struct cli_store_opts *opts)
 {
-	struct tally_request settings = {
-	    .is_preparatory = !key, .deadline_ms = blob_deadline_ms(c)};
+	if (opts->ttl)
+		call_put_text(&c->call, "ttl", opts->ttl);
+	if (opts->perm)
+		call_put_text(&c->call, "perm", opts->perm);
+	return cli_send(c, &(struct tally_request){.if_match = opts->if_match,
+			       .if_none_match = opts->if_none_match,
+			       .deadline_ms = blob_deadline_ms(c)});
+}
 
+/* Create the blob that c names. With opts NULL, only protect the chunks of a
+ * slow upload from garbage collection. */
+static int blob_commit(struct cli *c, const struct cli_upload *u,
+    const struct cli_store_opts *opts)
+{
 	cli_begin(c, "blob_commit");
-	call_put_number(&c->call, "size", size);
-	call_put(&c->call, "hashes", tally_buf_bytes(hashes));
-	if (key)
-		call_put_text(&c->call, "key", key);
-	else
-		settings.idempotency = cli_random_id(c);
-	if (key && c->given[CLI_TTL])
-		call_put_number(&c->call, "ttl", c->number[CLI_TTL]);
-	return cli_send(c, &settings);
+	call_put_number(&c->call, "size", u->size);
+	call_put(&c->call, "hashes", tally_buf_bytes(&u->hashes));
+	if (!opts)
+		return cli_send(
+		    c, &(struct tally_request){.is_preparatory = true,
+			   .idempotency = cli_random_id(c),
+			   .deadline_ms = blob_deadline_ms(c)});
+	call_put_text(&c->call, "key", c->path);
+	return store_send(c, opts);
 }
 
 void cli_upload_init(struct cli_upload *u)
@@ -100,17 +109,15 @@ int cli_upload_chunk(
 	    tally_clock_mono_ms() - u->retained_ms < BLOB_KEEPALIVE_MS)
 		return status;
 	u->retained_ms = tally_clock_mono_ms();
-	return blob_commit(c, NULL, u->size, &u->hashes);
+	return blob_commit(c, u, NULL);
 }
 
-int cli_blob_put(struct cli *c)
+static int store_blob(
+    struct cli *c, FILE *in, uint8_t *buf, const struct cli_store_opts *opts)
 {
-	bool is_stdin = c->n_args < 2 || strcmp(c->args[1], "-") == 0;
-	FILE *in = stdin;
-	uint8_t *buf = tally_alloc(BLOB_CHUNK);
 	size_t len = BLOB_CHUNK;
 	struct cli_upload u;
-	int status = is_stdin ? CLI_DONE : bulk_open(c, c->args[1], &in);
+	int status = CLI_DONE;
 
 	cli_upload_init(&u);
 	while (status == CLI_DONE && len == BLOB_CHUNK) {
@@ -119,13 +126,71 @@ int cli_blob_put(struct cli *c)
 			status = cli_upload_chunk(c, &u, tally_bytes(buf, len));
 	}
 	if (status == CLI_DONE)
-		status = blob_commit(c, c->args[0], u.size, &u.hashes);
-	if (status == CLI_DONE)
-		status = cli_print_response(c);
-	if (in && !is_stdin)
-		(void)fclose(in);
+		status = blob_commit(c, &u, opts);
 	tally_buf_fini(&u.hashes);
+	return status;
+}
+
+static int store_value(
+    struct cli *c, FILE *in, uint8_t *buf, const struct cli_store_opts *opts)
+{
+	size_t len;
+	const int status = blob_read(c, in, buf, &len);
+
+	if (status)
+		return status;
+	if (len > TALLY_VALUE_HARD_MAX)
+		return cli_fail(c, c->name, TALLY_ETOOBIG,
+		    "this is too large for a key; use a name in /blobs");
+	cli_begin(c, "fs_write");
+	cli_put_space(c, c->space);
+	call_put_text(&c->call, "path", c->path);
+	call_put(&c->call, "data", tally_bytes(buf, len));
+	return store_send(c, opts);
+}
+
+int cli_store(struct cli *c, FILE *in, const struct cli_store_opts *opts)
+{
+	uint8_t *buf = tally_alloc(BLOB_CHUNK);
+	const int status = c->space == TALLY_SPACE_BLOBS
+			       ? store_blob(c, in, buf, opts)
+			       : store_value(c, in, buf, opts);
+
 	free(buf);
+	return status;
+}
+
+/* Store in as the blob of c->call, a blob_set. */
+static int blob_put(struct cli *c, FILE *in)
+{
+	const char *given = call_get(&c->call, "ttl");
+	char *ttl = given ? tally_strdup(given) : NULL;
+	const int status =
+	    cli_store(c, in, &(struct cli_store_opts){.ttl = ttl});
+
+	free(ttl);
+	return status ? status : cli_print_response(c);
+}
+
+int cli_set(struct cli *c)
+{
+	const char *value = c->args[1];
+	struct stat st;
+	FILE *in;
+	int status;
+
+	if (c->space != TALLY_SPACE_BLOBS)
+		return cli_execute(c);
+	if (strcmp(value, "-") == 0)
+		return blob_put(c, stdin);
+	if (stat(value, &st) == 0 && S_ISREG(st.st_mode))
+		return cli_misuse(c, value,
+		    "this would store the file's name; to store its contents, "
+		    "use `tally set NAME - <FILE`");
+	in = fmemopen((void *)(uintptr_t)value, strlen(value), "r");
+	tally_assert(in);
+	status = blob_put(c, in);
+	(void)fclose(in);
 	return status;
 }
 
@@ -255,7 +320,8 @@ static int blob_stream(
 		    range, sizeof(range), "bytes=%" PRIu64 "-", o->done);
 		request->if_match = etag;
 		request->range = range;
-	} while (err == TALLY_ECONN && o->done > was);
+	} while (err == TALLY_ECONN && o->done > was &&
+		 c->call.op->flags & OP_RANGE);
 	request->if_match = request->range = NULL;
 	return err;
 }
@@ -265,21 +331,23 @@ static int get_finish(struct cli *c, struct blob_out *o, int err)
 {
 	out_close(o, !err);
 	if (o->err)
-		return cli_fail(c, c->args[0], TALLY_EIO, o->msg.text);
-	return err ? cli_fail(c, c->args[0], err, c->response.error.text)
+		return cli_fail(c, c->subject, TALLY_EIO, o->msg.text);
+	return err ? cli_fail(c, c->subject, err, c->response.error.text)
 		   : CLI_DONE;
 }
 
-int cli_blob_get(struct cli *c)
+int cli_download(struct cli *c, const char *path)
 {
-	struct blob_out o = {
-	    .path = c->n_args > 1 ? c->args[1] : NULL, .fd = -1};
+	struct blob_out o = {.path = path, .fd = -1};
 	struct tally_request request = {
 	    .raw = true, .deadline_ms = blob_deadline_ms(c)};
 
 	if (o.path && strcmp(o.path, "-") == 0)
 		o.path = NULL;
-	call_put_text(&c->call, "key", c->args[0]);
+	if (c->given[CLI_JSON] && !o.path)
+		return cli_misuse(c, c->subject,
+		    "a blob cannot be printed as JSON; omit --json, or use "
+		    "`tally dump`");
 	return get_finish(c, &o, blob_stream(c, &request, &o));
 }
 
@@ -318,6 +386,25 @@ int cli_blob_verify(struct cli *c)
 	return status;
 }
 
+static void print_lost_names(const cJSON *blobs)
+{
+	const cJSON *item;
+	struct tally_buf name;
+	struct columns t;
+
+	tally_buf_init(&name, SIZE_MAX);
+	columns_begin(&t, "tenant|key");
+	cJSON_ArrayForEach(item, blobs)
+	{
+		tally_buf_reset(&name);
+		(void)cli_json_name(item, "key", TALLY_SPACE_BLOBS, &name);
+		columns_add_members(&t, item, "tenant");
+		columns_add(&t, tally_buf_bytes(&name));
+	}
+	columns_end(&t);
+	tally_buf_fini(&name);
+}
+
 void cli_print_lost_blobs(const cJSON *json)
 {
 	const cJSON *blobs = cJSON_GetObjectItem(json, "blobs");
@@ -327,7 +414,7 @@ void cli_print_lost_blobs(const cJSON *json)
 	const double past =
 	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "history_chunks"));
 
-	columns_print(blobs, "tenant|key", "tenant|key");
+	print_lost_names(blobs);
 	if (more > 0)
 		(void)fprintf(stderr, "and %.0f more\n", more);
 	if (past > 0)

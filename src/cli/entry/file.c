@@ -12,32 +12,25 @@
 
 #include "base/mem.h"
 
-/* Send c->call in the namespace of --space. */
-static int file_send(struct cli *c, bool is_raw)
+/* Make c->call act on the entry that the command names. */
+static void file_put_name(struct cli *c)
 {
-	if (c->given[CLI_SPACE])
-		call_put_text(&c->call, "space", c->given[CLI_SPACE]);
-	return cli_send(c, &(struct tally_request){.raw = is_raw});
-}
-
-int cli_file(struct cli *c)
-{
-	int status = file_send(c, false);
-
-	return status ? status : cli_print_response(c);
+	call_put_text(&c->call, "path", c->path);
+	cli_put_space(c, c->space);
 }
 
 int cli_append(struct cli *c)
 {
 	call_put_text(&c->call, "mode", "append");
-	return cli_file(c);
+	return cli_execute(c);
 }
 
 int cli_readlink(struct cli *c)
 {
 	struct tally_reader in;
 	struct tally_attr attr;
-	int status = file_send(c, !c->given[CLI_JSON]);
+	int status =
+	    cli_send(c, &(struct tally_request){.raw = !c->given[CLI_JSON]});
 
 	if (status || c->given[CLI_JSON])
 		return status ? status : cli_print_response(c);
@@ -61,10 +54,8 @@ static int ttl_show(struct cli *c)
 	if (c->given[CLI_ID])
 		return cli_misuse(c, NULL, "--id applies only with a DURATION");
 	cli_begin(c, "fs_xattr_get");
-	call_put_text(&c->call, "path", c->args[0]);
+	file_put_name(c);
 	call_put_text(&c->call, "name", "user.tally.ttl");
-	if (c->given[CLI_SPACE])
-		call_put_text(&c->call, "space", c->given[CLI_SPACE]);
 	cli_wait_begin(c);
 	err = cli_request(c, NULL);
 	if (err && err != TALLY_ENODATA)
@@ -96,9 +87,9 @@ int cli_ttl(struct cli *c)
 		return cli_misuse(c, c->args[1],
 		    "expected never, or a positive duration such as 90, 15m, "
 		    "12h or 30d");
-	call_put_text(&c->call, "path", c->args[0]);
+	file_put_name(c);
 	call_put_number(&c->call, "ttl", seconds);
-	return cli_file(c);
+	return cli_execute(c);
 }
 
 int cli_chmod(struct cli *c)
@@ -108,10 +99,9 @@ int cli_chmod(struct cli *c)
 	if (!*mode || mode[strspn(mode, "01234567")])
 		return cli_misuse(
 		    c, mode, "expected an octal mode such as 640");
-	c->subject = c->args[1];
-	call_put_text(&c->call, "path", c->args[1]);
+	file_put_name(c);
 	call_put_text(&c->call, "perm", mode);
-	return cli_file(c);
+	return cli_execute(c);
 }
 
 /* Set the argument "uid" or "gid" from a number, or a name on this host. */
@@ -148,9 +138,8 @@ int cli_chown(struct cli *c)
 	free(user);
 	if (!status && *colon)
 		status = put_owner(c, colon + 1, true);
-	c->subject = c->args[1];
-	call_put_text(&c->call, "path", c->args[1]);
-	return status ? status : cli_file(c);
+	file_put_name(c);
+	return status ? status : cli_execute(c);
 }
 
 int cli_xattr_get(struct cli *c)
@@ -161,7 +150,7 @@ int cli_xattr_get(struct cli *c)
 	if (c->given[CLI_JSON])
 		return cli_misuse(
 		    c, NULL, "--json does not apply to this command");
-	status = file_send(c, true);
+	status = cli_send(c, &(struct tally_request){.raw = true});
 	if (status)
 		return status;
 	body = tally_buf_bytes(&c->response.body);

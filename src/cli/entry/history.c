@@ -79,10 +79,10 @@ static void put_path(const cJSON *item, const char *name, struct tally_buf *out)
 {
 	struct tally_buf path;
 
-	tally_buf_init(&path, TALLY_PATH_MAX);
-	(void)cli_json_member(item, name, &path);
+	tally_buf_init(&path, CLI_NAME_MAX);
+	(void)cli_json_name(item, name, 0, &path);
 	cli_escape(tally_buf_bytes(&path), out);
-	if (!path.len ||
+	if (path.len && path.p[path.len - 1] != '/' &&
 	    field_is(item, "kind", tally_kind_name(TALLY_KIND_DIR)))
 		tally_buf_str(out, "/");
 	tally_buf_fini(&path);
@@ -165,8 +165,6 @@ static void put_subject(const cJSON *item, struct tally_buf *out)
 		tally_buf_str(out, " -> ");
 	}
 	put_path(item, "path", out);
-	if (field_is(item, "space", "blobs"))
-		tally_buf_str(out, " (blob)");
 	if (!field_is(item, "entries", ""))
 		tally_buf_printf(out, " (%s %s)", cli_field(item, "entries"),
 		    field_is(item, "entries", "1") ? "entry" : "entries");
@@ -208,6 +206,9 @@ int cli_history(struct cli *c)
 	    .advance = advance_history};
 	struct columns table;
 	int status = cli_send(c, NULL);
+	const bool is_empty = !status &&
+			      !cJSON_GetArraySize(member(c, "versions")) &&
+			      !cJSON_IsTrue(member(c, "more"));
 
 	columns_begin(&table, "revision|time|operation|author|path");
 	if (isatty(STDOUT_FILENO) && !c->given[CLI_JSON] && !is_set(c, "patch"))
@@ -215,6 +216,8 @@ int cli_history(struct cli *c)
 	if (!status)
 		status = print_pages(c, &pager);
 	columns_fini(&table);
+	if (is_empty)
+		cli_report_nothing(c, "no changes were found");
 	return status;
 }
 
@@ -240,7 +243,7 @@ static void print_name_status(const struct pager *p, const cJSON *item)
 	(void)p;
 	(void)printf("%c ", toupper(*cli_field(item, "change")));
 	print_path(stdout, item, "path");
-	(void)puts(field_is(item, "space", "blobs") ? " (blob)" : "");
+	(void)putchar('\n');
 }
 
 static void advance_diff(struct cli *c)
@@ -253,15 +256,20 @@ static void advance_diff(struct cli *c)
 /* In `diff POINT WORD`, a word that names no entry may be a backup's label. */
 static int try_label(struct cli *c)
 {
+	const bool is_brief = is_set(c, "name_status");
 	const char *word = c->args[1];
 
 	if (c->n_args != 2 || strchr(word, '/') ||
 	    !cJSON_IsFalse(member(c, "exists")))
 		return CLI_DONE;
+	cli_begin(c, "diff");
+	cli_put_space(c, c->shorthand);
+	call_put_text(&c->call, "from", c->args[0]);
+	call_put_text(&c->call, "name_status", is_brief ? "true" : "false");
 	call_put_text(&c->call, "to", word);
-	call_put_text(&c->call, "path", "");
 	if (cli_request(c, NULL) == TALLY_EINVAL &&
 	    strstr(c->response.error.text, POINT_SYNTAX)) {
+		cli_put_space(c, c->space);
 		call_put_text(&c->call, "to", "now");
 		call_put_text(&c->call, "path", word);
 	}
@@ -286,8 +294,8 @@ int cli_diff(struct cli *c)
 	    !cJSON_GetArraySize(member(c, "changes"))) {
 		if (!c->given[CLI_JSON])
 			print_gaps(c);
-		status = cli_fail(c, call_get(&c->call, "path"),
-		    TALLY_ENOTFOUND, "the path does not exist at either point");
+		status = cli_fail(c, c->name, TALLY_ENOTFOUND,
+		    "the path does not exist at either point");
 	}
 	differs = !status && cJSON_GetArraySize(member(c, "changes"));
 	if (!status)
@@ -300,15 +308,6 @@ int cli_diff(struct cli *c)
 }
 
 /* --- backup diff */
-
-static void print_backup_difference(const struct pager *p, const cJSON *item)
-{
-	(void)p;
-	(void)printf("%c %s/", toupper(*cli_field(item, "change")),
-	    cli_field(item, "space"));
-	print_path(stdout, item, "path");
-	(void)putchar('\n');
-}
 
 /* "latest" must mean the same backup in every request. */
 static void pin_backups(struct cli *c)
@@ -334,7 +333,7 @@ static void advance_backups(struct cli *c)
 int cli_backup_diff(struct cli *c)
 {
 	static const struct pager pager = {.list = "changes",
-	    .print_item = print_backup_difference,
+	    .print_item = print_name_status,
 	    .advance = advance_backups};
 	int status;
 

@@ -44,11 +44,10 @@ static void print_gap(const cJSON *gap)
 	    cJSON_IsTrue(cJSON_GetObjectItem(gap, "excluded"));
 	struct tally_buf path;
 
-	tally_buf_init(&path, TALLY_PATH_MAX);
-	(void)cli_json_member(gap, "path", &path);
+	tally_buf_init(&path, CLI_NAME_MAX);
+	(void)cli_json_name(gap, "path", 0, &path);
 	(void)printf("%-10s ", is_excluded ? "excluded" : "gap");
-	cli_print_name(
-	    path.len ? tally_buf_bytes(&path) : tally_bytes_str("/"));
+	cli_print_name(tally_buf_bytes(&path));
 	if (!is_excluded)
 		(void)printf(" has no history before revision %s",
 		    cli_field(gap, "first_revision"));

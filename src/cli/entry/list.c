@@ -18,6 +18,7 @@ struct list_state {
 	struct tally_buf after; /* last name of the previous page */
 	uint64_t left;
 	bool raw;
+	bool has_names;       /* a recursive listing has printed one */
 	const char *headings; /* NULL unless the output is a table */
 	struct columns table;
 	/* Print a page and update after and left. Return an exit status. */
@@ -94,9 +95,15 @@ static void list_add_attributes(struct columns *t, const struct tally_attr *a)
 static void list_print_entry(
     struct list_state *l, const struct tally_attr *a, struct tally_bytes name)
 {
+	const struct tally_bytes dir =
+	    tally_path_trim(tally_bytes_str(l->c->path));
 	struct tally_buf text;
 
 	tally_buf_init(&text, SIZE_MAX);
+	tally_buf_str(
+	    &text, tally_name_prefix(l->c->space, dir.len ? dir : name));
+	tally_buf_put(&text, dir.p, dir.len);
+	tally_buf_str(&text, dir.len ? "/" : "");
 	tally_buf_put(&text, name.p, name.len);
 	tally_buf_str(&text, a->kind == TALLY_KIND_DIR ? "/" : "");
 	if (l->headings) {
@@ -179,7 +186,8 @@ static int on_keys_page(struct list_state *l, bool *out_more)
 
 		tally_buf_init(&key, TALLY_PATH_MAX);
 		if (cli_json_bytes(item, &key)) {
-			cli_print_name(tally_buf_bytes(&key));
+			cli_print_entry(l->c->space, tally_buf_bytes(&key));
+			l->has_names = true;
 			(void)putchar('\n');
 		} else {
 			status = list_invalid(l);
@@ -187,15 +195,15 @@ static int on_keys_page(struct list_state *l, bool *out_more)
 		tally_buf_fini(&key);
 	}
 	*out_more = list_json_next(l, page);
+	if (!status && !l->has_names)
+		cli_report_nothing(l->c, "no entry has this prefix");
 	return status;
 }
 
 int cli_ls(struct cli *c)
 {
 	bool all = c->given[CLI_RECURSIVE], json = c->given[CLI_JSON];
-	struct tally_bytes prefix =
-	    tally_bytes_str(c->n_args ? c->args[0] : "");
-	enum tally_space space = c->call.op->space;
+	const struct tally_bytes prefix = tally_bytes_str(c->path);
 	struct list_state l = {
 	    .c = c,
 	    .left = c->given[CLI_LIMIT] ? c->number[CLI_LIMIT] : UINT64_MAX,
@@ -211,14 +219,11 @@ int cli_ls(struct cli *c)
 	if (all && c->given[CLI_LONG])
 		return cli_misuse(
 		    c, c->cmd->name, "-l and -r are mutually exclusive");
-	c->subject = c->n_args ? c->args[0] : "/";
-	if (!all) {
+	if (!all)
 		cli_begin(c, "fs_list");
-		cli_put_space(c, space);
-		while (prefix.len && prefix.p[prefix.len - 1] == '/')
-			prefix.len--;
-	}
-	call_put(&c->call, all ? "prefix" : "path", prefix);
+	cli_put_space(c, c->space);
+	call_put(&c->call, all ? "prefix" : "path",
+	    all ? prefix : tally_path_trim(prefix));
 	return list_run(&l);
 }
 
@@ -284,8 +289,7 @@ static void print_lock(struct list_state *l, const cJSON *lock)
 		columns_addf(t, "all");
 	columns_add_members(t, lock, "holder|pid");
 	tally_buf_init(&path, SIZE_MAX);
-	tally_buf_printf(&path, "%s/", cli_field(lock, "space"));
-	columns_add(t, cli_json_member(lock, "key", &path)
+	columns_add(t, cli_json_name(lock, "key", 0, &path)
 			   ? tally_buf_bytes(&path)
 			   : tally_bytes_str("(deleted)"));
 	tally_buf_fini(&path);

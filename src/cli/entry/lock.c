@@ -448,6 +448,11 @@ static int lock_check(struct cli *c)
 	if (!c->tail || !c->tail[0])
 		return cli_misuse(
 		    c, c->args[0], "expected NAME -- COMMAND [ARGUMENT...]");
+	if (c->space > TALLY_SPACE_KEYS)
+		return cli_misuse(c, c->name,
+		    "only a key can be locked here; use flock(1) on the file "
+		    "in "
+		    "a mount");
 	if (c->given[CLI_NO_WAIT] && c->given[CLI_WAIT])
 		return cli_misuse(
 		    c, c->args[0], "-n and --wait are mutually exclusive");
@@ -462,7 +467,7 @@ int cli_lock(struct cli *c)
 	uint64_t lease_s =
 	    c->given[CLI_LEASE] ? c->number[CLI_LEASE] : LOCK_LEASE_S;
 	struct lock_run r = {.c = c,
-	    .name = c->args[0],
+	    .name = c->path,
 	    .lease_ms = (tally_msec)lease_s * MS_PER_S};
 	int status = lock_check(c), err;
 
@@ -478,7 +483,7 @@ int cli_lock(struct cli *c)
 	else if (lock_signal)
 		status = LOCK_BY_SIGNAL + lock_signal;
 	else
-		status = cli_fail(c, r.name, err,
+		status = cli_fail(c, c->name, err,
 		    err == TALLY_ELOCKED ? "the lock is held by another client"
 					 : c->response.error.text);
 	lock_release(&r);

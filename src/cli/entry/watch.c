@@ -19,12 +19,13 @@ struct watch_state {
 	struct tally_errmsg lost; /* reason given in a "lost" notice */
 };
 
-static void watch_print_name(const cJSON *event, const char *name)
+static void watch_print_name(
+    const struct cli *c, const cJSON *event, const char *name)
 {
 	struct tally_buf text;
 
 	tally_buf_init(&text, 2 * TALLY_PATH_MAX);
-	(void)cli_json_member(event, name, &text);
+	(void)cli_json_name(event, name, c->space, &text);
 	cli_print_name(tally_buf_bytes(&text));
 	tally_buf_fini(&text);
 }
@@ -39,11 +40,11 @@ static void watch_print(
 		    cJSON_GetNumberValue(
 			cJSON_GetObjectItem(event, "revision")),
 		    line->op);
-		watch_print_name(event, "key");
+		watch_print_name(w->c, event, "key");
 		if (cJSON_HasObjectItem(event, "from") ||
 		    cJSON_HasObjectItem(event, "from_base64")) {
 			(void)fputs(" from ", stdout);
-			watch_print_name(event, "from");
+			watch_print_name(w->c, event, "from");
 		}
 	}
 	(void)putchar('\n');
@@ -121,11 +122,12 @@ static void on_outage(const char *reason, void *arg)
 int cli_watch(struct cli *c)
 {
 	bool is_topic = c->call.op->space == TALLY_SPACE_EVENTS;
-	const char *what = c->n_args ? c->args[0] : "";
+	const char *what = is_topic ? c->args[0] : c->path;
 	struct watch_state w = {
 	    .c = c,
 	    .f = {.topic = is_topic ? what : NULL,
 		.prefix = tally_bytes_str(what),
+		.space = c->space ? tally_space_name(c->space) : NULL,
 		.from = c->number[CLI_FROM],
 		.has_from = c->given[CLI_FROM],
 		.on_line = on_line,
@@ -142,7 +144,7 @@ int cli_watch(struct cli *c)
 		return CLI_DONE;
 	if (*w.lost.text)
 		(void)tally_fail(&c->response.error, err, "%s", w.lost.text);
-	return cli_fail(c, c->n_args ? what : NULL, err,
+	return cli_fail(c, c->n_args ? c->subject : NULL, err,
 	    *c->response.error.text ? c->response.error.text
 				    : tally_err_text(err));
 }

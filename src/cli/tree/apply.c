@@ -141,7 +141,8 @@ static int check_size(const struct run *r, const struct apply_node *n)
 	    " bytes, and %s is %" PRIu64 "; %s",
 	    n->local.blob_size,
 	    n->local.is_blob ? "max_blob_size" : "max_value_size", r->size_max,
-	    n->local.is_blob ? "raise that limit" : "use `tally blob apply`");
+	    n->local.is_blob ? "raise that limit"
+			     : "use a PREFIX below /blobs");
 	return bulk_fail(
 	    r->apply.cli, tally_bytes_str(n->key), TALLY_ETOOBIG, msg.text);
 }
@@ -155,20 +156,19 @@ static int compare(struct run *r)
 	r->local_count = a->count;
 	cli_begin(c, "dump");
 	call_put_text(&c->call, "prefix", a->prefix);
-	call_put_text(
-	    &c->call, "only", a->space == TALLY_SPACE_BLOBS ? "blobs" : "keys");
+	cli_put_space(c, a->space);
 	call_put_text(&c->call, "base", "true");
 	status = bulk_fetch(c, on_record, r);
 	if (status)
 		return status;
 	apply_sort(a);
 	if (a->nodes->stored.kind && a->nodes->stored.kind != TALLY_KIND_DIR)
-		return cli_fail(c, c->args[1], TALLY_ENOTDIR,
+		return cli_fail(c, c->name, TALLY_ENOTDIR,
 		    r->deletes ? "this is not a directory; omit -r"
 			       : "the prefix is not a directory; remove it, or "
 				 "choose another");
 	if (c->given[CLI_EXPECT] && strcmp(c->given[CLI_EXPECT], a->digest))
-		return cli_fail(c, c->args[1], TALLY_ECOMPARE,
+		return cli_fail(c, c->name, TALLY_ECOMPARE,
 		    "the prefix has changed since the preview that --expect "
 		    "names; nothing was applied, so review the differences "
 		    "again");
@@ -238,7 +238,7 @@ static int show(struct run *r, const struct apply_node *n)
 		json_end(&r->json);
 	} else if (c->given[CLI_NAME_STATUS]) {
 		(void)printf("%c ", " AMD"[action]);
-		cli_print_name(tally_bytes_str(n->key));
+		cli_print_entry(r->apply.space, tally_bytes_str(n->key));
 		(void)puts(kind == TALLY_KIND_DIR ? "/" : "");
 	} else {
 		cli_print_patch(tally_buf_bytes(&patch));
@@ -302,24 +302,20 @@ static void put_result(struct run *r, const cJSON *result)
 		json_str(w, "undo", cli_field(result, "undo"));
 }
 
-static const char *describe_no_changes(const struct run *r)
-{
-	if (!r->deletes)
-		return "no changes: the prefix equals the directory";
-	if (r->apply.space == TALLY_SPACE_BLOBS)
-		return "no changes: no such directory of blobs; for keys, use "
-		       "`tally delete`";
-	return "no changes: no such directory of keys; for blobs, use `tally "
-	       "blob delete`";
-}
-
 static void print_result(const struct run *r, const cJSON *result)
 {
 	if (!count_changes(r)) {
-		(void)puts(describe_no_changes(r));
+		if (r->deletes)
+			cli_report_nothing(r->apply.cli,
+			    "no such directory, so nothing was deleted");
+		else
+			(void)puts(
+			    "no changes: the prefix equals the directory");
 		return;
 	}
-	if (result)
+	if (result && r->apply.space == TALLY_SPACE_CACHE)
+		(void)fputs("applied one at a time", stdout);
+	else if (result)
 		(void)printf(
 		    "applied as revision %s", cli_field(result, "revision"));
 	else
@@ -378,7 +374,7 @@ static int prepare(struct run *r)
 		return status;
 	if (fflush(stdout) != 0 || ferror(stdout))
 		return CLI_REFUSED; /* cli_run reports it */
-	if (count_changes(r))
+	if (count_changes(r) && a->space != TALLY_SPACE_CACHE)
 		check_history(a);
 	return c->given[CLI_CHECK] ? apply_check(a) : CLI_DONE;
 }
@@ -416,16 +412,11 @@ static int start(struct cli *c, bool deletes)
 	struct run r = {
 	    .apply = {.cli = c, .space = bulk_space(c), .top.fd = -1},
 	    .deletes = deletes};
-	const char *space = c->given[CLI_TREE_SPACE];
 	const char *digest = c->given[CLI_EXPECT];
 	struct apply *a = &r.apply;
 	int status;
 
-	if (space && !strcmp(space, "blobs"))
-		a->space = TALLY_SPACE_BLOBS;
-	else if (space && strcmp(space, "keys") != 0)
-		return cli_misuse(c, "--space", "must be keys or blobs");
-	if (!*c->args[1])
+	if (!*c->path)
 		return cli_misuse(c, c->cmd->name,
 		    "PREFIX is empty; name a directory below the top");
 	if (c->given[CLI_CHECK] && !*c->given[CLI_CHECK])
@@ -448,6 +439,15 @@ int cli_apply(struct cli *c)
 	return start(c, false);
 }
 
+static int delete_entry(struct cli *c)
+{
+	const int status = cli_execute(c);
+
+	if (!status && strcmp(cli_field(cli_json(c), "version"), "0") == 0)
+		cli_report_nothing(c, "not found, so nothing was deleted");
+	return status;
+}
+
 int cli_delete(struct cli *c)
 {
 	if (!c->given[CLI_RECURSIVE])
@@ -455,11 +455,9 @@ int cli_delete(struct cli *c)
 			       c->given[CLI_EXPECT]
 			   ? cli_misuse(c, c->cmd->name,
 				 "--yes, --dry-run and --expect require -r")
-			   : cli_execute(c);
+			   : delete_entry(c);
 	if (c->given[CLI_ID])
 		return cli_misuse(c, "--id", "cannot be combined with -r");
-	c->args[1] = c->args[0];
-	c->n_args = 2;
 	c->given[CLI_NAME_STATUS] = "";
 	return start(c, true);
 }

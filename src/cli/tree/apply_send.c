@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Sends the differences of `tally apply`. The last batch is the commit, and any
- * earlier ones are staged; see fsm/undo/fsm_tree.c. */
+ * earlier ones are staged; see fsm/undo/fsm_tree.c. The cache, which has no
+ * staging and may lose any entry anyway, is changed one entry at a time. */
 #include <config.h>
 
 #include "cli/tree/apply.h"
@@ -34,7 +35,8 @@ bool apply_differs(const struct apply *a, const struct apply_node *n)
 
 	if (!x->kind && !y->kind)
 		return false;
-	return !n->is_same || x->mode != y->mode || y->expires_at_ms ||
+	return !n->is_same || x->mode != y->mode ||
+	       (y->expires_at_ms && a->space != TALLY_SPACE_CACHE) ||
 	       (a->sets_owners && (x->uid != y->uid || x->gid != y->gid));
 }
 
@@ -127,6 +129,24 @@ static int enqueue(struct sender *s, const struct dump_record *r)
 	return status;
 }
 
+static int load_one(struct cli *c, const struct dump_record *r)
+{
+	struct tally_buf line;
+	int status;
+
+	tally_buf_init(&line, DUMP_RECORD_MAX);
+	dump_encode(r, &line);
+	cli_begin(c, "load");
+	cli_put_space(c, r->space);
+	status = line.err
+		     ? bulk_fail(c, r->key, line.err, tally_err_text(line.err))
+		     : cli_send(c, &(struct tally_request){
+				       .body = tally_buf_bytes(&line),
+				       .idempotency = cli_random_id(c)});
+	tally_buf_fini(&line);
+	return status;
+}
+
 static int send_node(struct sender *s, const struct apply_node *n)
 {
 	const struct entry *e = &n->local;
@@ -153,8 +173,38 @@ static int send_node(struct sender *s, const struct apply_node *n)
 		r.value = tally_buf_bytes(&value);
 	}
 	if (!status)
-		status = enqueue(s, &r);
+		status = r.space == TALLY_SPACE_CACHE
+			     ? load_one(s->apply->cli, &r)
+			     : enqueue(s, &r);
 	tally_buf_fini(&value);
+	return status;
+}
+
+/* Remove what is obsolete or of another type, from the bottom up, and then
+ * store the rest. */
+static int send_to_cache(struct sender *s)
+{
+	const struct apply *a = s->apply;
+	struct cli *c = a->cli;
+	int err, status = CLI_DONE;
+
+	c->is_bulk = true;
+	for (size_t i = a->count; i--;) {
+		const struct apply_node *n = &a->nodes[i];
+
+		if (!n->stored.kind || n->stored.kind == n->local.kind)
+			continue;
+		cli_begin(c, n->stored.kind == TALLY_KIND_DIR ? "fs_rmdir"
+							      : "fs_unlink");
+		cli_put_space(c, a->space);
+		call_put_text(&c->call, "path", n->key);
+		if ((err = cli_request(c, NULL)) && err != TALLY_ENOTFOUND)
+			return cli_fail(
+			    c, c->name, err, c->response.error.text);
+	}
+	for (size_t i = 0; !status && i < a->count; i++)
+		if (a->nodes[i].local.kind && apply_differs(a, &a->nodes[i]))
+			status = send_node(s, &a->nodes[i]);
 	return status;
 }
 
@@ -163,6 +213,8 @@ int apply_send(struct apply *a)
 	struct sender s = {.apply = a, .sent_ms = tally_clock_mono_ms()};
 	int err, status = CLI_DONE;
 
+	if (a->space == TALLY_SPACE_CACHE)
+		return send_to_cache(&s);
 	memcpy(s.stage, cli_random_id(a->cli), sizeof(s.stage));
 	tally_buf_init(&s.batch, DUMP_RECORD_MAX);
 	for (size_t i = 0; !status && i < a->count; i++)

@@ -120,7 +120,7 @@ static int describe(
 			return refuse(a, n->key, TALLY_ETOOBIG,
 			    is_blob ? "the file is too large for a blob"
 				    : "the file is too large for a key; use "
-				      "`tally blob apply`");
+				      "a PREFIX below /blobs");
 	} else if (!S_ISDIR(st.st_mode)) {
 		return refuse(a, n->key, TALLY_EINVAL,
 		    "only files, directories and symbolic links can be "

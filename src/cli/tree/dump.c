@@ -44,22 +44,21 @@ void bulk_progress_clear(struct bulk_progress *p)
 
 enum tally_space bulk_space(const struct cli *c)
 {
-	return cli_subcommand(c->cmd, "blob") ? TALLY_SPACE_BLOBS
-					      : TALLY_SPACE_KEYS;
+	return c->space ? c->space : TALLY_SPACE_KEYS;
 }
 
 char *bulk_directory(const struct cli *c)
 {
-	const char *prefix = c->n_args > 1 ? c->args[1] : "";
+	const char *prefix = c->path;
 	struct tally_bytes path = tally_bytes_str(prefix);
 	struct tally_errmsg msg;
 
 	if (!path.len)
 		return tally_strdup("");
-	path.len -= path.p[path.len - 1] == '/';
+	path = tally_path_trim(path);
 	if (!dump_check_key(path, &msg))
 		return tally_format("%.*s/", (int)path.len, prefix);
-	(void)cli_misuse(c, prefix, msg.text);
+	(void)cli_misuse(c, c->name, msg.text);
 	return NULL;
 }
 
@@ -189,8 +188,9 @@ int bulk_fetch(struct cli *c, bulk_record_fn on_record, void *arg)
 static int print_record(
     const struct dump_record *r, struct tally_bytes text, void *arg)
 {
-	(void)r;
-	(void)arg;
+	bool *has_entries = arg;
+
+	*has_entries |= r->type == DUMP_ENTRY;
 	(void)fwrite(text.p, 1, text.len, stdout);
 	(void)putchar('\n');
 	return ferror(stdout) ? CLI_REFUSED : CLI_DONE; /* cli_run reports it */
@@ -198,7 +198,14 @@ static int print_record(
 
 int cli_dump(struct cli *c)
 {
-	return bulk_fetch(c, print_record, NULL);
+	bool has_entries = false;
+	const int status = bulk_fetch(c, print_record, &has_entries);
+
+	if (!status && has_entries)
+		cli_warn_of_blobs(c);
+	else if (!status)
+		cli_report_nothing(c, "no entry has this prefix");
+	return status;
 }
 
 /* --- load */

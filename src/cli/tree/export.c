@@ -334,11 +334,10 @@ int cli_export(struct cli *c)
 	x.entry = archive_entry_new();
 	tally_assert(x.entry);
 	call_put_text(&c->call, "prefix", x.prefix);
-	call_put_text(&c->call, "only",
-	    bulk_space(c) == TALLY_SPACE_BLOBS ? "blobs" : "keys");
+	cli_put_space(c, bulk_space(c));
 	status = bulk_fetch(c, on_record, &x);
 	if (!status && !x.entries && *x.prefix)
-		status = cli_fail(c, c->args[1], TALLY_ENOTFOUND,
+		status = cli_fail(c, c->name, TALLY_ENOTFOUND,
 		    "there are no entries below this directory");
 	status = close_output(&x, status);
 	archive_entry_free(x.entry);

@@ -197,7 +197,7 @@ static int add_file(struct import *im, struct dump_record *r, uint64_t size)
 	if (size > (is_blob ? BLOB_SIZE_MAX : TALLY_VALUE_HARD_MAX))
 		return refuse(im, is_blob ? "the file is too large for a blob"
 					  : "the file is too large for a key; "
-					    "use `tally blob import`");
+					    "import it below /blobs");
 	r->size = is_blob ? size : 0;
 	/* libarchive notices a truncated archive when it skips the data. */
 	if (loader_is_checking(im->loader))

@@ -34,21 +34,8 @@ struct target {
 
 static int parse_target(const struct cli *c, struct target *out)
 {
-	const struct tally_bytes path =
-	    tally_path_trim(tally_bytes_str(c->args[0]));
-	const char *space = c->given[CLI_TREE_SPACE];
-	struct tally_errmsg msg;
-
-	*out = (struct target){.space = bulk_space(c)};
-	if (space && strcmp(space, "blobs") == 0)
-		out->space = TALLY_SPACE_BLOBS;
-	else if (space && strcmp(space, "keys") != 0)
-		return cli_misuse(c, "--space", "expected keys or blobs");
-	if (*c->args[0] && dump_check_key(path, &msg))
-		return cli_misuse(c, c->args[0], msg.text);
-	out->prefix = tally_format(
-	    "%.*s%s", (int)path.len, c->args[0], path.len ? "/" : "");
-	return CLI_DONE;
+	*out = (struct target){bulk_space(c), bulk_directory(c)};
+	return out->prefix ? CLI_DONE : CLI_USAGE;
 }
 
 /* --- mirror */
@@ -59,7 +46,7 @@ static void on_event(int err, uint64_t version, const char *text, void *arg)
 	struct json_writer w;
 
 	if (err) {
-		(void)bulk_fail(c, tally_bytes_str(c->args[0]), err, text);
+		(void)bulk_fail(c, tally_bytes_str(c->name), err, text);
 	} else if (c->given[CLI_JSON]) {
 		cli_document_begin(&w);
 		json_str(&w, "event", text);
@@ -137,7 +124,7 @@ int cli_mirror(struct cli *c)
 	opts.lease_ms = duration_ms(c, CLI_LEASE, LEASE_DEFAULT_S);
 	err = mirror_run(&opts, &msg);
 	free(target.prefix);
-	return err ? bulk_fail(c, tally_bytes_str(c->args[0]), err, msg.text)
+	return err ? bulk_fail(c, tally_bytes_str(c->name), err, msg.text)
 		   : CLI_DONE;
 }
 
@@ -226,8 +213,8 @@ static void survey_halts(struct survey *s, const struct target *t)
 		    "`tally rollout resume %s%s`",
 		    text_in(item, "host"), text_in(item, "time"),
 		    text_in(item, "error"),
-		    t->space == TALLY_SPACE_BLOBS ? "--space blobs " : "",
-		    *t->prefix ? t->prefix : "''");
+		    tally_name_prefix(t->space, tally_bytes_str(t->prefix)),
+		    t->prefix);
 	}
 	(void)cJSON_AddBoolToObject(s->json, "halted", is_halted);
 	if (*s->version)
@@ -252,8 +239,7 @@ static int request_state(struct cli *c, const struct target *t)
 {
 	cli_begin(c, "rollout");
 	call_put_text(&c->call, "prefix", t->prefix);
-	if (t->space == TALLY_SPACE_BLOBS)
-		cli_put_space(c, t->space);
+	cli_put_space(c, t->space);
 	return cli_send(c, NULL);
 }
 
@@ -270,7 +256,7 @@ static int survey(struct cli *c, const struct target *t, struct survey *s)
 	cJSON_Delete(s->json);
 	s->json = cJSON_Duplicate(cli_json(c), true);
 	if (!s->json)
-		return cli_fail(c, c->args[0], TALLY_EIO, "invalid response");
+		return cli_fail(c, c->name, TALLY_EIO, "invalid response");
 	s->hosts = s->current = s->pending = s->stale = 0;
 	survey_halts(s, t);
 	survey_hosts(s, c->given[CLI_WAIT_FLAG]);
@@ -320,9 +306,9 @@ static int print_survey(const struct cli *c, const struct survey *s)
 		(void)fprintf(stderr,
 		    "tally: warning: stale mirrors (%u) may have any version\n",
 		    s->stale);
-	return s->err ? bulk_fail(
-			    c, tally_bytes_str(c->args[0]), s->err, s->msg.text)
-		      : CLI_DONE;
+	return s->err
+		   ? bulk_fail(c, tally_bytes_str(c->name), s->err, s->msg.text)
+		   : CLI_DONE;
 }
 
 static int show(struct cli *c, const struct target *t)
@@ -362,7 +348,7 @@ static int check_known(struct cli *c, const struct target *t)
 	read_version(c, t, &s);
 	if (s.err != TALLY_ENOTFOUND)
 		return CLI_DONE;
-	return cli_fail(c, c->args[0], s.err,
+	return cli_fail(c, c->name, s.err,
 	    "this prefix has no files and no mirrors, so nothing was paused; "
 	    "check its spelling");
 }
@@ -394,8 +380,7 @@ static int control(struct cli *c, const struct target *t, const char *verb)
 	cli_begin(c, "rollout_control");
 	call_put_text(&c->call, "verb", verb);
 	call_put_text(&c->call, "prefix", t->prefix);
-	if (t->space == TALLY_SPACE_BLOBS)
-		cli_put_space(c, t->space);
+	cli_put_space(c, t->space);
 	if ((status = cli_send(c, NULL)))
 		return status;
 	if (c->given[CLI_JSON] || strcmp(verb, "forget") == 0)
@@ -407,6 +392,7 @@ static int control(struct cli *c, const struct target *t, const char *verb)
 int cli_rollout(struct cli *c)
 {
 	const char *verb = NULL;
+	struct tally_errmsg msg;
 	struct target target;
 	int status;
 
@@ -417,8 +403,10 @@ int cli_rollout(struct cli *c)
 		const unsigned at = is_verb(c->args[0]) ? 0 : 1;
 
 		verb = c->args[at];
-		c->subject = c->args[0] = c->args[!at];
+		c->args[0] = c->args[!at];
 	}
+	if (cli_take_name(c, c->args[0], &msg))
+		return cli_misuse(c, NULL, msg.text);
 	status = parse_target(c, &target);
 	if (!status)
 		status = verb ? control(c, &target, verb) : show(c, &target);

@@ -534,6 +534,12 @@ int fsm_expire_emptied(struct fsm_ctx *c, struct tally_bytes path)
 	    &e);
 }
 
+bool fsm_mode_differs(const struct cmd *op, const struct fsm_entry *cur)
+{
+	return op->flags & CMD_F_SAME_MODE && cur->exists &&
+	       (cur->e.mode != op->mode || cur->e.uid != op->uid);
+}
+
 int fsm_check_old(const struct cmd *op, const struct fsm_entry *cur)
 {
 	const struct entry *e = &cur->e;
@@ -545,6 +551,8 @@ int fsm_check_old(const struct cmd *op, const struct fsm_entry *cur)
 		return TALLY_ESTALE;
 	if ((op->flags & CMD_F_IF_MATCH) &&
 	    (!cur->exists || e->revision != op->revision))
+		return TALLY_EPRECOND;
+	if (fsm_mode_differs(op, cur))
 		return TALLY_EPRECOND;
 	if ((op->flags & compares) && !cur->exists)
 		return TALLY_ENOKEY;

@@ -187,4 +187,11 @@ static inline uint32_t undo_tenant(const struct undo_item *i)
 int undo_target(struct undo_plan *p, const struct undo_item *i,
     struct entry *out) TALLY_MUST_CHECK;
 
+/* Report whether a command with these cmd_flags leaves a namespace alone. */
+static inline bool undo_omits(uint32_t flags, enum tally_space space)
+{
+	return flags & (space == TALLY_SPACE_BLOBS ? CMD_F_OMIT_BLOBS
+						   : CMD_F_OMIT_KEYS);
+}
+
 #endif

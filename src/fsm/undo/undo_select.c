@@ -56,6 +56,8 @@ static int mark(struct selection *s, struct tally_bytes key, uint64_t revision,
 	    .flags = (uint16_t)(flags | UNDO_SELECTED),
 	    .revision = revision};
 
+	if (undo_omits(s->plan->op.flags, (enum tally_space)key.p[0]))
+		return 0;
 	tally_buf_put(keys, key.p, key.len);
 	tally_buf_put(&s->marks, &m, sizeof(m));
 	return keys->err ? keys->err : s->marks.err;
@@ -384,10 +386,12 @@ static int check_scope_exists(struct undo_plan *p)
 	if (!p->op.tenant.len || (scope.tenant && !p->op.key.len))
 		return 0;
 	scope.space = TALLY_SPACE_KEYS;
-	err = scope.tenant ? query_stat(p->txn, &scope, p->op.key, &attr)
-			   : TALLY_ENOTFOUND;
+	err = scope.tenant && !undo_omits(p->op.flags, scope.space)
+		  ? query_stat(p->txn, &scope, p->op.key, &attr)
+		  : TALLY_ENOTFOUND;
 	scope.space = TALLY_SPACE_BLOBS;
-	if (err == TALLY_ENOTFOUND && scope.tenant)
+	if (err == TALLY_ENOTFOUND && scope.tenant &&
+	    !undo_omits(p->op.flags, scope.space))
 		err = query_stat(p->txn, &scope, p->op.key, &attr);
 	return err == TALLY_ENOTFOUND ? undo_refuse(p, UNDO_NO_MATCH) : err;
 }

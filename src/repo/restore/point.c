@@ -189,7 +189,9 @@ int recovery_materialize(struct recovery_point *p, const char *dir,
 	struct build b = {.point = p,
 	    .dir = dir,
 	    .opts = opts,
-	    .filter = {.tenant = opts->tenant, .prefix = opts->prefix},
+	    .filter = {.tenant = opts->tenant,
+		.prefix = opts->prefix,
+		.space = opts->space},
 	    .result.revision = p->state.revision,
 	    .msg = msg};
 	int rc;

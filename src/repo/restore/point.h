@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "base/job_progress.h"
 #include "store/store.h"
+#include "wire/entry.h"
 
 /* The subdirectory of a materialized point that holds its chunks. */
 #define RECOVERY_BLOBS "blobs"
@@ -54,7 +55,8 @@ struct recovery_opts {
 	/* Retain only the keys and blobs whose path starts with this, and their
 	 * parent directories. NULL retains all. */
 	const char *prefix;
-	bool may_be_empty; /* the filter need not match anything */
+	enum tally_space space; /* of the prefix; 0: keys and blobs */
+	bool may_be_empty;      /* the filter need not match anything */
 	/* Also copy the referenced chunks to dir/RECOVERY_BLOBS. */
 	bool with_chunks;
 	/* Optional: deliver them here instead, each once. A nonzero result is

@@ -45,7 +45,8 @@ static bool accepts_entry(
 	    tally_path_trim(tally_bytes_str(f->prefix));
 	struct entry e;
 
-	if (key.p[0] == TALLY_SPACE_EVENTS || key.p[0] == TALLY_SPACE_AUTH)
+	if (key.p[0] == TALLY_SPACE_EVENTS || key.p[0] == TALLY_SPACE_AUTH ||
+	    (f->space && key.p[0] != f->space))
 		return false;
 	if (tally_path_within(path, top)) {
 		f->prefix_matches++;

@@ -7,12 +7,14 @@
 #define TALLY_REPO_FILTER_H
 
 #include "store/store.h"
+#include "wire/entry.h"
 
 /* Initialize tenant and prefix, and zero the rest. */
 struct record_filter {
 	const char *tenant; /* NULL selects every tenant */
 	const char *prefix; /* NULL selects the whole tenant and its API keys */
-	uint32_t tenant_id; /* 0 until the tenant's record has been seen */
+	enum tally_space space; /* of the prefix; 0 selects keys and blobs */
+	uint32_t tenant_id;     /* 0 until the tenant's record has been seen */
 	uint32_t api_key_tenant_id;
 	uint64_t prefix_matches;
 };

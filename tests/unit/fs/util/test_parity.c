@@ -21,12 +21,16 @@ struct row {
 // clang-format off
 /* Operations that a command sends, or whose result it provides. */
 static const struct row cli_indirect[] = {
-    {"fs_list", "list"},
-    {"fs_unlink", "delete"},
+    {"fs_list|blob_iterate|cache_iterate", "list"},
+    {"fs_unlink|blob_delete|cache_delete", "delete"},
     {"lock_acquire|lock_renew|lock_release|lock_wait", "lock"},
     {"lock_show", "lock list"},
-    {"blob_chunk_set|blob_commit", "blob put"},
-    {"blob_chunk_get|blob_download", "blob get"},
+    {"blob_set|blob_chunk_set|blob_commit|cache_set", "set"},
+    {"blob_get|blob_chunk_get|blob_download|cache_get", "get"},
+    {"cache_setnx", "setnx"},
+    {"cache_cas", "cas"},
+    {"cache_cad", "cad"},
+    {"cache_bump", "bump"},
     {"fs_topic|subscribe", "events"},
     {"disconnect_local", "topic disconnect"},
     {"backup_status", "backup create"},

@@ -95,7 +95,7 @@ END_TEST
 START_TEST(other_spellings_name_the_same_command)
 {
 	static const char *const rows[][2] = {{"ls", "list"},
-	    {"blob rm k", "blob delete"}, {"cache put k v", "cache set"},
+	    {"blob rm k", "delete"}, {"cache put k v", "set"},
 	    {"topics", "topic list"}, {"locks", "lock list"},
 	    {"lock ls app/", "lock list"}, {"lock list -- true", "lock"},
 	    {"member rm n1", "member remove"}, {"key delete ci", "key revoke"},

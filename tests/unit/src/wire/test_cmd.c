@@ -191,7 +191,7 @@ static struct cmd full(enum cmd_type type)
 	    S("confined"), 4, S("name"), S("node")};
 	c.fence = (struct cmd_fence){5, 6, 7};
 	if (cmd_has(type, CMD_T_PATH)) {
-		c.flags = CMD_F_ALL;
+		c.flags = CMD_F_SAME_MODE - 1; /* those of the golden file */
 		c.at = 0x1112131415161718;
 		c.ino = 12;
 		c.parent = 13;

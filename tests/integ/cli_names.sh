@@ -1,0 +1,169 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# The names of entries on the command line and in its output.
+set -eu
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+
+setup() {
+	start_daemon "$work/node"
+	for space in keys blobs cache; do
+		tally set "/$space/app/a" "in $space"
+	done
+}
+
+test_a_name_selects_its_namespace() {
+	prints 'in keys' tally get app/a
+	prints 'in blobs' tally blob get app/a
+	prints 'in cache' tally cache get app/a
+	prints 'in keys' tally blob get /keys/app/a
+	prints 5 tally bump /cache/n 5
+	prints 5 tally cache get n
+	tally delete /blobs/app/a
+	expect_status 1 tally blob get app/a
+	prints 'in keys' tally get /keys/app/a
+}
+
+test_doubtful_names_are_refused() {
+	refused 2 'write /cache/host or /keys/cache/host' tally set cache/host x
+	refused 2 'write /blobs or /keys/blobs' tally list blobs
+	refused 2 'did you mean /keys/app/a' tally get /app/a
+	refused 2 'did you mean /blobs/a' tally lock /mnt/tally/blobs/a -- true
+	refused 2 'tally cp' tally mv app/a /blobs/b
+	refused 2 'tally set' tally cas /blobs/app/a x y
+	refused 2 'no history' tally history purge /cache/app
+	refused 2 'takes no name' tally blob status
+	echo contents >file
+	refused 2 "file's name" tally set /blobs/b file
+}
+
+test_printed_names_are_accepted() {
+	for name in /keys/cache/host /keys/-x; do
+		tally set "$name" 'in keys'
+	done
+	prints '/keys/-x app/ /keys/cache/' eval 'tally list | paste -sd " "'
+	for space in keys blobs cache; do
+		{
+			tally list "/$space/app"
+			tally list -r "/$space"
+			tally watch --from 0 --limit 1 "/$space/app/" | cut -d ' ' -f 3
+		} >names
+		[ $space = cache ] || tally history "/$space" | grep -v '/$' | cut -d ' ' -f 5 >>names
+		while read -r name; do
+			prints "in $space" tally get "$name"
+		done <names
+	done
+}
+
+test_trees_are_copied_in_every_namespace() {
+	mkdir -p new/sub
+	echo b >new/sub/b
+	for space in keys blobs cache; do
+		tally export "$space" "/$space/app"
+		tally import "$space" "/$space/copy"
+		prints "in $space" tally get "/$space/copy/a"
+		tally apply new "/$space/copy" --yes
+		prints "$(tally list -r "/$space/copy/sub/")" tally list -r "/$space/copy/"
+		tally mirror --once "/$space/copy" "$space.mirror"
+		diff -r -x '..*' new "$space.mirror"
+		tally delete -r "/$space/copy" --yes
+		expect_status 1 tally stat "/$space/copy"
+	done
+}
+
+test_undoing_is_confined_to_the_namespace() {
+	backup=$(tally backup create)
+	tally backup download "$backup" backup.tar
+	before=$(tally --json set mark 1 | jq .revision)
+	for undo in "revert --since $before" "restore $before" 'restore --from backup.tar'; do
+		tally set app/a changed
+		tally set /blobs/app/a changed
+		# shellcheck disable=SC2086 # several words
+		tally $undo /blobs/app --yes
+		prints changed tally get app/a
+		prints 'in blobs' tally get /blobs/app/a
+		tally set /blobs/app/a changed
+		# shellcheck disable=SC2086
+		tally $undo app --yes
+		prints 'in keys' tally get app/a
+		prints changed tally get /blobs/app/a
+	done
+}
+
+test_names_are_completed() {
+	prints "$(printf 'keys\n/blobs/')" tally __complete get /b
+	prints "$(printf 'keys\n/blobs/app/a')" tally __complete list /blobs/app/
+}
+
+test_finding_nothing_points_to_another_namespace() {
+	tally set /blobs/big/a x
+	hint='did you mean /blobs/big'
+	for command in 'get big/a' 'stat big/a' 'list big' 'export copy big' 'mirror --once big dir'; do
+		# shellcheck disable=SC2086 # several words
+		refused 1 "$hint" tally $command
+	done
+	for command in 'delete big/a' 'delete -r big --yes' 'list -r big/' 'dump big/' 'history big'; do
+		# shellcheck disable=SC2086
+		refused 0 "$hint" tally $command
+	done
+	tally delete /blobs/big/a
+	refused 0 "$hint" tally history big/a
+	refused 0 'nothing was deleted$' tally delete big/a
+	refused 0 '/blobs/app/ is not included' tally dump app/
+}
+
+test_perm_takes_effect_or_fails() {
+	tally set n 1
+	tally publish topic 1
+	for command in 'set app/a' 'set /blobs/app/a' 'set /cache/app/a' 'append app/a' 'bump n' \
+		'publish topic'; do
+		# shellcheck disable=SC2086 # several words
+		refused 1 'another mode or owner' tally $command 7 --perm 600
+	done
+	prints 'in keys' tally get app/a
+	tally chmod 600 app/a
+	tally set --perm 600 app/a secret
+	prints secret tally get app/a
+}
+
+test_cp_copies_between_namespaces() {
+	tally chmod 600 app/a
+	tally cp app/a /blobs/saved/
+	tally cp /blobs/saved/a /cache/b
+	tally cp /cache/b app
+	prints 'in keys' tally get app/b
+	tally stat app/b | grep '^mode *0600'
+	head -c 3000000 /dev/urandom >large
+	tally blob put large large
+	tally blob cp large copy
+	tally get /blobs/copy | cmp - large
+	refused 1 'too large' tally cp /blobs/large app/a
+	refused 1 'tally export - app' tally cp app other
+	refused 2 'tally set NAME - <FILE' tally cp large app/c
+	refused 2 'tally get NAME >FILE' tally cp app/a ./a
+}
+
+test_edit_stores_the_text() {
+	export VISUAL='' TMPDIR="$work/tmp"
+	mkdir tmp
+	for name in app/a /blobs/app/a /cache/app/a; do
+		EDITOR='sed -i s/in.*/edited/' tally edit $name
+		prints edited tally get $name
+	done
+	EDITOR='echo text >' tally edit new/key
+	prints text tally get new/key
+	prints '' ls tmp
+}
+
+test_edit_keeps_the_text_after_a_conflict() {
+	export VISUAL='' TMPDIR="$work"
+	for name in app/a /blobs/app/a new; do
+		refused 1 'your text is in' env EDITOR="tally set $name theirs; echo mine >" tally edit $name
+		command=$(sed -n 's/.*regardless, run: //p' err)
+		prints 700 stat -c %a "$(dirname "${command##*<}")"
+		prints theirs tally get $name
+		sh -c "$command"
+		prints mine tally get $name
+	done
+}
+
+run_tests "$@"
