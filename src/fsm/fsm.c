@@ -255,6 +255,9 @@ static int fsm_end_revision(struct fsm_ctx *c, const struct cmd *op)
 			  op->type == CMD_RESTORE_COMMIT};
 	int err = fsm_usage_flush(c);
 
+	/* Every change is in a revision, and nothing carries over. */
+	tally_assert(c->revision || !c->changes);
+	tally_assert(!c->patches.len);
 	if (!err)
 		err = store_journal_end(c->txn, c->revision ? &origin : NULL);
 	if (!err && c->revision)
@@ -374,15 +377,21 @@ static int fsm_run_metered(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct fsm_meter *m = &c->fsm->meter;
+	const struct store_state *st = store_state(c->txn);
+	const uint64_t revision = st->revision;
+	const int64_t clock_ns = st->clock_ns;
 	int err = 0;
 
 	m->writes_before = m->writes;
-	m->store_bytes_before = store_state(c->txn)->bytes;
+	m->store_bytes_before = st->bytes;
 	m->need = (struct cmd_effect){0};
 	if (fsm_is_spent(c->fsm))
 		r->err = TALLY_EBUSY;
 	else
 		err = fsm_run(c, op, r);
+	/* Readers rely on the revision, and fencing numbers on the clock. */
+	tally_assert(st->revision >= revision && st->clock_ns >= clock_ns);
+	tally_assert(err || !c->revision);
 	m->writes += r->data.len;
 	r->need = m->need;
 	return err;

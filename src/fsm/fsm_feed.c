@@ -24,6 +24,7 @@ int fsm_change_put(struct fsm_ctx *c, enum fsm_change_kind kind,
 	uint8_t rec[CHANGE_MAX];
 	size_t len = CHANGE_HEAD_LEN;
 
+	tally_assert(c->revision);
 	/* One record per revision is enough to wake subscribers, and a deleted
 	 * tenant must not displace the changes of the others. */
 	if ((c->space == TALLY_SPACE_EVENTS || c->tenant.is_deleting) &&

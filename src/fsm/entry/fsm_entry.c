@@ -92,6 +92,9 @@ int fsm_touch(struct fsm_ctx *c)
 	/* The history begins with the first revision, in any namespace. */
 	int err = c->revision ? 0 : fsm_history_load(c);
 
+	/* No other revision begins while this one is open. */
+	tally_assert(
+	    !c->revision || c->revision == store_state(c->txn)->revision);
 	if (err || c->revision)
 		return err;
 	c->revision = ++store_state(c->txn)->revision;
@@ -174,6 +177,7 @@ static void usage_add(struct fsm_ctx *c, uint64_t bytes, int sign)
 	int64_t change = sign * (int64_t)bytes;
 	uint64_t *used = &c->usage.used[usage_quota(c)];
 
+	tally_assert(c->usage_loaded); /* or the flush would lose it */
 	*used = sign < 0 && *used < bytes ? 0 : *used + (uint64_t)change;
 	c->usage_dirty = true;
 	if (c->space == TALLY_SPACE_CACHE)
@@ -183,6 +187,7 @@ static void usage_add(struct fsm_ctx *c, uint64_t bytes, int sign)
 static int usage_refuse(
     const struct fsm_ctx *c, enum quota which, struct cmd_result *r)
 {
+	tally_assert(c->usage_loaded);
 	r->usage = c->usage.used[which];
 	r->limit = c->tenant.max[which];
 	r->limited = which;
@@ -293,6 +298,7 @@ static int record_put(struct fsm_ctx *c, struct history_change change,
 	struct tally_bytes record = tally_buf_bytes(&c->fsm->record);
 	int err;
 
+	tally_assert(c->revision); /* the caller has called fsm_touch */
 	if (c->fsm->record.err)
 		return c->fsm->record.err == TALLY_ENOMEM ? TALLY_ENOMEM
 							  : TALLY_EINTERNAL;
@@ -420,6 +426,7 @@ static int record_del(struct fsm_ctx *c, struct history_change change,
 	int64_t was_ms = cur->e.expires_at_ms;
 	int err = usage_load(c);
 
+	tally_assert(c->revision);
 	if (err)
 		return err;
 	usage_add(c, entry_charge(path.len, &cur->e), -1);

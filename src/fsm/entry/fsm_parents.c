@@ -127,8 +127,10 @@ int fsm_create_target_parents(struct fsm_ctx *c, const struct cmd *op,
     uint64_t more_bytes, struct cmd_result *r)
 {
 	struct parents p;
-	int err = parents_find(c, op->to.key, &p);
+	int err;
 
+	tally_assert(cmd_has(op->type, CMD_T_TARGET));
+	err = parents_find(c, op->to.key, &p);
 	if (err || !p.count)
 		return err;
 	err = parents_afford(c, &p, (struct cmd_effect){.grows = more_bytes});

@@ -13,6 +13,7 @@
 
 static void lock_remove(struct fsm_locks *l, uint32_t at)
 {
+	tally_assert(at < l->n);
 	l->n--;
 	memmove(l->v + at, l->v + at + 1, (l->n - at) * sizeof(l->v[0]));
 }
@@ -20,7 +21,7 @@ static void lock_remove(struct fsm_locks *l, uint32_t at)
 static void lock_insert(
     struct fsm_locks *l, uint32_t at, const struct lock_entry *e)
 {
-	tally_assert(l->n < FSM_LOCKS_CAP);
+	tally_assert(l->n < FSM_LOCKS_CAP && at <= l->n);
 	memmove(l->v + at + 1, l->v + at, (l->n - at) * sizeof(l->v[0]));
 	l->v[at] = *e;
 	l->n++;
