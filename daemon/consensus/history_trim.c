@@ -35,7 +35,7 @@ static void propose_trim(struct node *n, int64_t now_ns)
 {
 	const struct cmd op = {.type = CMD_HISTORY_TRIM,
 	    .space = TALLY_SPACE_KEYS,
-	    .mtime_ns = now_ns};
+	    .history_trim.now_ns = now_ns};
 	struct proposal *p = tally_new(struct proposal);
 
 	*p = (struct proposal){.direct = true, .on_done = on_trimmed, .arg = n};

@@ -22,7 +22,7 @@ struct load {
 	    struct request *r, struct load *l, struct dump_record *record);
 	int (*propose)(struct request *r);
 	struct tally_buf steps; /* or items */
-	struct cmd tree;        /* the command of an apply */
+	struct cmd cmd;         /* the command of an apply */
 	uint8_t digest[STAGE_DIGEST_LEN];
 	unsigned n_steps;
 	unsigned cost; /* sum of dump_load_cost */
@@ -323,7 +323,7 @@ static int check_item(
 {
 	const unsigned owner = record->has & DUMP_HAS_OWNER;
 
-	if (!tally_path_within(record->key, l->tree.key))
+	if (!tally_path_within(record->key, l->cmd.key))
 		return request_fail(r, TALLY_EINVAL,
 		    "every key must be at or below \"prefix\"");
 	if (record->type == DUMP_REMOVAL)
@@ -371,7 +371,7 @@ static int add_item(
 		e.value = tally_buf_bytes(&list);
 	}
 	if (record->type == DUMP_ENTRY) {
-		l->tree.flags = 0;
+		l->cmd.undo.tree.only_removes = false;
 		entry_encode(&e, &encoded);
 	}
 	stage_item_put(&l->steps, record->key, tally_buf_bytes(&encoded));
@@ -388,11 +388,11 @@ static int on_applied(struct request *r, const struct cmd_result *result)
 	struct json_writer *out = reply_begin(r);
 	struct undo_summary summary;
 
-	if (l->tree.type != CMD_TREE_COMMIT)
+	if (l->cmd.type != CMD_TREE_COMMIT)
 		return reply_json(r);
 	if (undo_summary_decode(tally_buf_bytes(&result->data), &summary))
 		return TALLY_EUNKNOWN;
-	undo_put_result(&l->tree, &summary,
+	undo_put_result(&l->cmd, &summary,
 	    result->changed ? result->revision : 0, NULL, out);
 	return reply_json(r);
 }
@@ -410,9 +410,9 @@ static int propose_tree(struct request *r)
 {
 	struct load *l = r->context;
 
-	l->tree.value = tally_buf_bytes(&l->steps);
+	l->cmd.undo.tree.items = tally_buf_bytes(&l->steps);
 	r->on_mismatch = on_refused;
-	return propose(r, &l->tree, on_applied);
+	return propose(r, &l->cmd, on_applied);
 }
 
 /* Derive an ID that no other client can name. */
@@ -444,23 +444,23 @@ int handle_apply(struct request *r, const struct apply_args *a)
 
 	l->add = add_item;
 	l->propose = propose_tree;
-	l->tree = (struct cmd){.type = steps[a->step],
-	    .flags = CMD_F_REMOVE,
+	l->cmd = (struct cmd){.type = steps[a->step],
 	    .key = arena_copy(&r->arena, tally_path_trim(a->prefix)),
 	    .uid = r->client.uid,
 	    .gid = r->client.gid,
-	    .session = a->has_stage ? tree_id(r, a->stage) : 0,
-	    .size = a->parts,
-	    .old = tally_bytes(l->digest, sizeof(l->digest))};
+	    .undo.tree = {.id = a->has_stage ? tree_id(r, a->stage) : 0,
+		.parts = a->parts,
+		.only_removes = true,
+		.digest = tally_bytes(l->digest, sizeof(l->digest))}};
 	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
 		return request_fail(
 		    r, TALLY_EINVAL, "only keys and blobs can be applied");
-	if (dump_check_key(l->tree.key, &r->msg))
+	if (dump_check_key(l->cmd.key, &r->msg))
 		return TALLY_EINVAL;
-	if (l->tree.type != CMD_TREE_COMMIT && !a->has_stage)
+	if (l->cmd.type != CMD_TREE_COMMIT && !a->has_stage)
 		return request_fail(
 		    r, TALLY_EINVAL, "this step requires \"stage\"");
-	if (l->tree.type == CMD_TREE_COMMIT &&
+	if (l->cmd.type == CMD_TREE_COMMIT &&
 	    (!a->has_expect ||
 		sodium_hex2bin(l->digest, sizeof(l->digest), a->expect,
 		    strlen(a->expect), NULL, &len, NULL) ||

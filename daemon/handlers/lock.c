@@ -33,7 +33,7 @@ static int propose_in_session(
 	struct cmd_session *session =
 	    cmd->type == CMD_LOCK || cmd->type == CMD_UNLOCK
 		? &cmd->lock.session
-		: &cmd->lease;
+		: &cmd->session;
 
 	session->uid = session_uid(r);
 	return propose_on_target(r, cmd, on_done);
@@ -55,7 +55,7 @@ static int on_opened(struct request *r, const struct cmd_result *result)
 int handle_lock_open(struct request *r, const struct lock_open_args *a)
 {
 	struct cmd cmd = {.type = CMD_SESSION_OPEN,
-	    .lease = {.holder = a->name, .lease_ms = lease_ms(a->ttl)}};
+	    .session = {.holder = a->name, .lease_ms = lease_ms(a->ttl)}};
 
 	return propose_in_session(r, &cmd, on_opened);
 }
@@ -69,7 +69,7 @@ static int on_renewed(struct request *r, const struct cmd_result *result)
 int handle_lock_renew(struct request *r, const struct lock_renew_args *a)
 {
 	struct cmd cmd = {.type = CMD_SESSION_RENEW,
-	    .lease = {.id = a->session, .min_changes = a->changes}};
+	    .session = {.id = a->session, .min_changes = a->changes}};
 
 	/* Renewals are idempotent, so their results need not be stored. */
 	r->args.common.has_id = false;
@@ -129,7 +129,8 @@ int handle_lock_acquire(struct request *r, const struct lock_acquire_args *a)
 
 int handle_lock_release(struct request *r, const struct lock_release_args *a)
 {
-	struct cmd close = {.type = CMD_SESSION_CLOSE, .lease.id = a->session};
+	struct cmd close = {
+	    .type = CMD_SESSION_CLOSE, .session.id = a->session};
 	struct cmd unlock = {.type = CMD_UNLOCK,
 	    .lock = {.session.id = a->session, .owner = a->owner}};
 

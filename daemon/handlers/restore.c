@@ -54,12 +54,13 @@ static int stage(struct undo *u)
 	o->query.tenant =
 	    u->cmd.tenant.len ? copy_text(r, u->cmd.tenant) : NULL;
 	o->prefix = u->cmd.key.len ? copy_text(r, u->cmd.key) : NULL;
-	o->flags = u->cmd.flags;
-	o->policy = (enum undo_policy)u->cmd.number;
+	o->undo = (struct cmd_undo){.policy = u->cmd.undo.policy,
+	    .omits_keys = u->cmd.undo.omits_keys,
+	    .omits_blobs = u->cmd.undo.omits_blobs,
+	    .saved_revision = u->saved.manifest.state.revision};
 	o->saved = *u->saved.manifest.id ? u->saved.manifest.id : NULL;
 	o->saved_tenant =
 	    *u->saved.manifest.tenant ? u->saved.manifest.tenant : NULL;
-	o->saved_revision = u->saved.manifest.state.revision;
 	o->is_dry_run = u->is_dry_run;
 	o->caller = u->cmd.caller;
 	o->idem = u->cmd.idem;
@@ -150,7 +151,7 @@ int handle_restore(struct request *r, const struct restore_args *a)
 
 	undo_init(u, r, CMD_RESTORE);
 	u->cmd.caller.flags = 0;
-	u->cmd.number = a->skip_conflicts ? UNDO_SKIP : UNDO_REFUSE;
+	u->cmd.undo.policy = a->skip_conflicts ? UNDO_SKIP : UNDO_REFUSE;
 	u->is_dry_run = a->dry_run;
 	u->saved_name = a->has_saved ? a->saved : NULL;
 	u->on_outside = stage;

@@ -51,9 +51,9 @@ int undo_set_path(struct undo *u, struct tally_bytes path)
 	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
 		return request_fail(r, TALLY_EINVAL,
 		    "only keys and blobs have a history and backups");
-	if (r->args.common.has_space)
-		u->cmd.flags |= r->space == TALLY_SPACE_KEYS ? CMD_F_OMIT_BLOBS
-							     : CMD_F_OMIT_KEYS;
+	u->cmd.undo.omits_keys = r->space == TALLY_SPACE_BLOBS;
+	u->cmd.undo.omits_blobs =
+	    r->space == TALLY_SPACE_KEYS && r->args.common.has_space;
 	u->cmd.key = tally_path_trim(path);
 	if (!u->cmd.key.len || !tally_path_check(u->cmd.key))
 		return 0;
@@ -93,9 +93,9 @@ static void audit_undo(const struct undo *u, int err)
 		add_text(line, "until", u->until);
 		add_text(line, "author", a->author);
 	}
-	if (u->cmd.number)
+	if (u->cmd.undo.policy)
 		add_text(line, "conflicts",
-		    u->cmd.number == UNDO_FORCE ? "force" : "skip");
+		    u->cmd.undo.policy == UNDO_FORCE ? "force" : "skip");
 	if (err)
 		add_text(line, "code", tally_err_name(err));
 	else
@@ -275,7 +275,7 @@ static int set_revisions(struct undo *u, const char *list)
 			    (int)(word.len < 64 ? word.len : 64),
 			    word.len ? (const char *)word.p : "");
 	}
-	u->cmd.value = tally_bytes(ranges, merge_ranges(ranges, count));
+	u->cmd.undo.ranges = tally_bytes(ranges, merge_ranges(ranges, count));
 	return 0;
 }
 
@@ -307,12 +307,12 @@ int handle_revert(struct request *r, const struct revert_args *a)
 	u->is_dry_run = a->dry_run || !a->yes;
 	u->since = a->has_since ? a->since : NULL;
 	u->until = a->has_until ? a->until : NULL;
-	u->cmd.size = r->client.key_revision;
+	u->cmd.undo.key_revision = r->client.key_revision;
 	u->cmd.fence = r->headers.fence;
-	u->cmd.key2 = tally_bytes_str(a->has_author ? a->author : "");
-	u->cmd.number = a->force            ? UNDO_FORCE
-			: a->skip_conflicts ? UNDO_SKIP
-					    : UNDO_REFUSE;
+	u->cmd.undo.author = tally_bytes_str(a->has_author ? a->author : "");
+	u->cmd.undo.policy = a->force            ? UNDO_FORCE
+			     : a->skip_conflicts ? UNDO_SKIP
+						 : UNDO_REFUSE;
 	if (a->all_tenants)
 		u->cmd.tenant.len = 0;
 	if (!err)

@@ -69,7 +69,7 @@ static int find_saved(struct run *r)
 		    "the --saved backup %s is corrupt or not from this "
 		    "cluster",
 		    b->manifest.id);
-	r->cmd->version = b->manifest.state.revision;
+	r->cmd->undo.saved_revision = b->manifest.state.revision;
 	return err;
 }
 
@@ -141,11 +141,11 @@ static int resolve_revert(struct run *r)
 		      : 0;
 
 	if (!err && u->since)
-		err = resolve_bound(r, u->since, &r->cmd->start);
-	r->cmd->start += u->since != NULL;
-	r->cmd->end = UINT64_MAX;
+		err = resolve_bound(r, u->since, &r->cmd->undo.first);
+	r->cmd->undo.first += u->since != NULL;
+	r->cmd->undo.last = UINT64_MAX;
 	if (!err && u->until)
-		err = resolve_bound(r, u->until, &r->cmd->end);
+		err = resolve_bound(r, u->until, &r->cmd->undo.last);
 	if (!err && !(err = history_window(r->txn, tenant.id, &w)))
 		r->first = w.first;
 	return err;
@@ -174,8 +174,8 @@ static int check_deletions(struct run *r, const struct resolved_point *p)
 		revision = MIN(revision, tenant.created);
 		time_ns = MIN(time_ns, tenant.created_ns);
 	}
-	if (err ||
-	    (p->time_ns ? p->time_ns >= time_ns : r->cmd->revision >= revision))
+	if (err || (p->time_ns ? p->time_ns >= time_ns
+			       : r->cmd->undo.revision >= revision))
 		return err;
 	r->undo->is_outside = true;
 	return tally_fail(r->msg, TALLY_ERANGE,
@@ -190,9 +190,9 @@ static int resolve_restore(struct run *r)
 	int err;
 
 	err = resolve(r, u->point, &p);
-	r->cmd->revision = p.revision;
+	r->cmd->undo.revision = p.revision;
 	if (*u->backup.manifest.id) {
-		r->cmd->revision = u->backup.manifest.state.revision;
+		r->cmd->undo.revision = u->backup.manifest.state.revision;
 		u->is_outside = err == TALLY_ERANGE;
 		return err ? err : check_deletions(r, &p);
 	}
@@ -367,7 +367,7 @@ static int on_described(
 
 	(void)h;
 	if (!err &&
-	    !history_view_open(r->txn, s.tenant, r->cmd->revision, &view))
+	    !history_view_open(r->txn, s.tenant, r->cmd->undo.revision, &view))
 		r->facts.time_ns = MAX(r->facts.time_ns, view.time_ns);
 	history_view_close(&view);
 	return err ? err : count_entries(r, name);
@@ -403,7 +403,7 @@ static void repair(struct run *r)
 	const struct restore_scope scope = {
 	    r->cmd->tenant, r->cmd->key, u->is_dry_run};
 	const struct repo_query revision = {.kind = REPO_REVISION,
-	    .revision = r->cmd->revision,
+	    .revision = r->cmd->undo.revision,
 	    .tenant = *r->tenant ? r->tenant : NULL};
 
 	restore_repair_query(&u->job, &scope,
@@ -544,19 +544,20 @@ static void report(struct run *r, struct tally_buf *out)
 	if (*u->backup.manifest.id)
 		json_str(&w, "source", u->backup.manifest.id);
 	else if (r->cmd->type == CMD_RESTORE)
-		json_strf(&w, "source", "revision %" PRIu64, r->cmd->revision);
+		json_strf(
+		    &w, "source", "revision %" PRIu64, r->cmd->undo.revision);
 	if (r->cmd->type == CMD_RESTORE) {
-		json_u64(&w, "source_revision", r->cmd->revision);
+		json_u64(&w, "source_revision", r->cmd->undo.revision);
 		json_u64(&w, "api_keys_not_restored", 0);
 		restore_facts_put_json(&r->facts, r->cmd->tenant, r->cmd->key,
 		    cluster_clock_ns(), &w);
 	}
 	/* Say where the selection begins, unless revisions do. */
-	if (u->since || (r->first && !r->cmd->value.len))
+	if (u->since || (r->first && !r->cmd->undo.ranges.len))
 		json_u64(&w, "since_revision",
-		    u->since ? r->cmd->start - 1 : r->first);
+		    u->since ? r->cmd->undo.first - 1 : r->first);
 	if (u->until)
-		json_u64(&w, "until_revision", r->cmd->end);
+		json_u64(&w, "until_revision", r->cmd->undo.last);
 	undo_preview_put(&r->preview, u->revision,
 	    *u->saved.manifest.id ? u->saved.manifest.id : NULL, r->msg->text,
 	    &w);
@@ -576,7 +577,7 @@ int undo_run(struct job *j)
 	err = u->cmd.type == CMD_RESTORE ? find_sources(&r) : 0;
 	(void)snprintf(r.points, sizeof(r.points), "%s\n%s", first ? first : "",
 	    u->until ? u->until : "");
-	u->cmd.old = tally_bytes_str(r.points);
+	u->cmd.undo.points = tally_bytes_str(r.points);
 	undo_preview_init(&r.preview, &u->cmd, u->is_dry_run);
 	tally_buf_init(&r.blobs, SIZE_MAX);
 	tally_buf_init(&r.rebuilt, SIZE_MAX);
@@ -597,7 +598,7 @@ int undo_run(struct job *j)
 	if (err && err != TALLY_EUNKNOWN && !u->is_outside && !u->is_dry_run)
 		tally_fail_prefix(&j->msg, "nothing was %s",
 		    u->cmd.type == CMD_REVERT ? "reverted" : "restored");
-	u->cmd.old.len = 0;
+	u->cmd.undo.points.len = 0;
 	undo_preview_fini(&r.preview);
 	tally_buf_fini(&r.blobs);
 	tally_buf_fini(&r.rebuilt);

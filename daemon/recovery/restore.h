@@ -26,13 +26,11 @@ struct restore_order {
 	struct repo_query query; /* without a tenant, all that it covers */
 	bool allows_plaintext;   /* in an upload or a location */
 	const char *warning;     /* from choosing the source; or "" */
-	const char *prefix; /* a path, or NULL for all; requires a tenant */
-	uint32_t flags;     /* CMD_F_OMIT_KEYS, CMD_F_OMIT_BLOBS or 0 */
-	enum undo_policy policy;
+	const char *prefix;   /* a path, or NULL for all; requires a tenant */
+	struct cmd_undo undo; /* of the commit, without its tree */
 	/* The ID of a backup that may take the place of the history for what is
 	 * overwritten, and its only tenant. Each may be NULL. */
 	const char *saved, *saved_tenant;
-	uint64_t saved_revision;
 	bool is_dry_run;
 	struct cmd_caller caller;
 	struct tally_bytes idem; /* idempotency key; may be empty */

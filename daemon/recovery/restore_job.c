@@ -175,7 +175,7 @@ static void drop_omitted(struct restore_job *j)
 	     at = j->targets.len - in.left) {
 		const size_t len = j->targets.len - in.left - at;
 
-		if (undo_omits(j->order->flags, (enum tally_space)key.p[0]))
+		if (undo_omits(&j->order->undo, (enum tally_space)key.p[0]))
 			continue;
 		memmove(j->targets.p + kept, j->targets.p + at, len);
 		kept += len;
@@ -227,9 +227,9 @@ static int preview(struct restore_job *j)
 	undo_preview_fini(v);
 	undo_preview_init(v, &j->commit, j->order->is_dry_run);
 	v->point = j->source.txn;
-	j->commit.value = tally_buf_bytes(&j->targets);
+	j->commit.undo.targets = tally_buf_bytes(&j->targets);
 	err = undo_preview_make(v, j->host, j->diff.live, &plan);
-	j->commit.value = none;
+	j->commit.undo.targets = none;
 	if (!err && v->summary.n[UNDO_F_PROBLEM]) {
 		const int refusal =
 		    undo_explain(&j->commit, &v->summary, j->msg);
@@ -259,10 +259,10 @@ static int send_part(struct restore_job *j)
 			.space = (uint8_t)j->part_space,
 			.tenant = tally_buf_bytes(&j->part_tenant),
 			.idem = tally_bytes(idem, sizeof(idem)),
-			.number = STAGE_FOR_RESTORE,
-			.session = j->commit.session,
-			.size = j->commit.size++,
-			.value = tally_buf_bytes(&j->part)},
+			.undo.tree = {.is_for_restore = true,
+			    .id = j->commit.undo.tree.id,
+			    .parts = j->commit.undo.tree.parts++,
+			    .items = tally_buf_bytes(&j->part)}},
 		    j->preview.needs_space, &result, j->msg);
 	if (err == TALLY_ECOMPARE &&
 	    !undo_summary_decode(tally_buf_bytes(&result.data), &refusal))
@@ -377,7 +377,7 @@ static uint64_t discard(struct restore_job *j)
 	    &(struct cmd){.type = CMD_TREE_DISCARD,
 		.space = TALLY_SPACE_KEYS,
 		.tenant = tally_bytes_str("default"),
-		.session = j->commit.session},
+		.undo.tree.id = j->commit.undo.tree.id},
 	    false, &result, NULL);
 	const uint64_t revision = err ? 0 : result.revision;
 
@@ -413,9 +413,10 @@ static int attempt(struct restore_job *j, uint64_t revision)
 	int err = take_snapshot(j, revision);
 
 	set_step(j, RESTORE_COMPARING);
-	randombytes_buf(&j->commit.session, sizeof(j->commit.session));
-	j->commit.session |= 1;
-	j->commit.size = 0;
+	randombytes_buf(
+	    &j->commit.undo.tree.id, sizeof(j->commit.undo.tree.id));
+	j->commit.undo.tree.id |= 1;
+	j->commit.undo.tree.parts = 0;
 	if (!err)
 		err = compare(j);
 	if (!err)
@@ -426,7 +427,7 @@ static int attempt(struct restore_job *j, uint64_t revision)
 		err = stage(j);
 	store_abort(j->diff.live);
 	j->diff.live = NULL;
-	if (err || !j->commit.size)
+	if (err || !j->commit.undo.tree.parts)
 		return err;
 	j->run->step = RESTORE_COMMITTING;
 	return job_undo(j->job, &j->commit, v->needs_space, &v->summary,
@@ -499,15 +500,13 @@ static int apply_source(struct restore_job *j)
 	int err = TALLY_ESTALE;
 
 	j->commit = (struct cmd){.type = CMD_RESTORE_COMMIT,
-	    .flags = j->order->flags,
 	    .space = TALLY_SPACE_KEYS,
 	    .tenant = tally_bytes_str(j->source.tenant),
 	    .key = tally_bytes_str(o->prefix ? o->prefix : ""),
 	    .idem = o->idem,
 	    .caller = o->caller,
-	    .number = o->policy,
-	    .version = o->saved_revision,
-	    .old = tally_bytes(j->digest, sizeof(j->digest))};
+	    .undo = o->undo};
+	j->commit.undo.tree.digest = tally_bytes(j->digest, sizeof(j->digest));
 	j->diff = (struct diff){.point = j->source.txn,
 	    .tenant = j->commit.tenant,
 	    .prefix = j->commit.key};
@@ -522,7 +521,7 @@ static int apply_source(struct restore_job *j)
 	    j->source.point, &j->facts);
 	for (int n = 0; err == TALLY_ESTALE && n < ATTEMPTS_MAX; n++) {
 		err = attempt(j, revision);
-		if (err && j->commit.size && err != TALLY_EUNKNOWN &&
+		if (err && j->commit.undo.tree.parts && err != TALLY_EUNKNOWN &&
 		    err != TALLY_ENOQUORUM)
 			revision = discard(j);
 	}

@@ -274,8 +274,7 @@ int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg)
 static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
     uint64_t revision, const char *saved, struct json_writer *out)
 {
-	const bool is_partial =
-	    cmd->flags & (CMD_F_OMIT_KEYS | CMD_F_OMIT_BLOBS);
+	const bool is_partial = cmd->undo.omits_keys || cmd->undo.omits_blobs;
 	struct tally_buf text;
 
 	tally_buf_init(&text, 8 * TALLY_PATH_MAX);
@@ -295,10 +294,9 @@ static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
 		    (const char *)cmd->tenant.p);
 	if (text.len && !s->n[UNDO_F_IS_RECORDED] &&
 	    (cmd->key.len || is_partial)) {
-		tally_buf_str(&text, !is_partial ? " --prefix "
-				     : cmd->flags & CMD_F_OMIT_KEYS
-					 ? " /blobs/"
-					 : " /keys/");
+		tally_buf_str(&text, !is_partial            ? " --prefix "
+				     : cmd->undo.omits_keys ? " /blobs/"
+							    : " /keys/");
 		tally_shell_word(&text, cmd->key);
 	}
 	if (text.len) {
@@ -316,7 +314,7 @@ void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
 	json_u64(out, "removed", s->n[UNDO_F_REMOVED]);
 	json_u64(out, "expired", s->n[UNDO_F_EXPIRED]);
 	json_u64(out, "skipped",
-	    cmd->number == UNDO_SKIP ? s->n[UNDO_F_CONFLICTS] : 0);
+	    cmd->undo.policy == UNDO_SKIP ? s->n[UNDO_F_CONFLICTS] : 0);
 	if (!revision)
 		return;
 	json_u64(out, "revision", revision);

@@ -46,7 +46,7 @@ static int on_session(const struct lock_session *session, void *arg)
 {
 	const struct cmd cmd = {.type = CMD_SESSION_EXPIRE,
 	    .space = TALLY_SPACE_KEYS,
-	    .lease = {.id = session->id, .renewals = session->renewals}};
+	    .session = {.id = session->id, .renewals = session->renewals}};
 	struct lease_expiry *s = arg;
 	struct expiry *e;
 

@@ -113,7 +113,7 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 	case CMD_TREE_STAGE:
 	case CMD_TREE_COMMIT: /* deferred if it needs more */
 		return (struct cmd_effect){
-		    .writes = 4 * (op->value.len + EFFECT_PUT_BYTES)};
+		    .writes = 4 * (op->undo.tree.items.len + EFFECT_PUT_BYTES)};
 	case CMD_CHUNKS:
 		return (struct cmd_effect){
 		    .writes = (op->chunks.items.len / CMD_CHUNK_LEN + 1) *

@@ -59,9 +59,9 @@ static int hash_command(
 		op.set.patches.len = 0;
 	if (op.type == CMD_PUBLISH)
 		op.ttl_ms = op.publish.max_bytes = op.publish.max_events = 0;
-	/* A relative point moves between attempts; op.old has its text. */
+	/* A relative point moves between attempts; its text does not. */
 	if (op.type == CMD_RESTORE || op.type == CMD_REVERT)
-		op.revision = op.start = op.end = 0;
+		op.undo.revision = op.undo.first = op.undo.last = 0;
 	if (op.type == CMD_TXN) {
 		err = cmd_txn_decode(op.txn.steps, &txn);
 		op.txn.steps.len -= txn.ops.left;

@@ -158,8 +158,8 @@ static int turn_session(
 	int err;
 
 	w->c->tenant.id = get_be32(w->key + 1);
-	err = fsm_op_session(
-	    w->c, &(struct cmd){.type = type, .lease.id = t->session}, &unused);
+	err = fsm_op_session(w->c,
+	    &(struct cmd){.type = type, .session.id = t->session}, &unused);
 	w->c->tenant.id = tenant;
 	return fsm_is_local(err) ? err : 0;
 }
@@ -179,8 +179,8 @@ static int turn_begin(
     struct work *w, const struct cmd *op, struct rollout_report *report)
 {
 	const struct cmd open = {.type = CMD_SESSION_OPEN,
-	    .lease.lease_ms = op->rollout_report.lease_ms,
-	    .lease.holder = tally_bytes_str(report->host)};
+	    .session.lease_ms = op->rollout_report.lease_ms,
+	    .session.holder = tally_bytes_str(report->host)};
 	struct rollout *r = &w->rollout;
 	struct cmd_result session = {0};
 	uint32_t limit = report->limit;

@@ -20,7 +20,7 @@ static const struct {
 enum {
 	CMD_TYPES = sizeof(cmd_types) / sizeof(cmd_types[0]),
 	PAYLOAD_BIT = 40, /* the presence bit of a payload's first field */
-	PAYLOAD_FIELDS_MAX = 16,
+	PAYLOAD_FIELDS_MAX = 12,
 };
 
 _Static_assert(
@@ -82,9 +82,10 @@ static const struct field cmd_shared[] = {
 	F(limits.max[2]), F(limits.max[3]), F(limits.max[4]), \
 	F(limits.max[5]), F(limits.max[6])
 _Static_assert(QUOTAS == 7, "LIMITS must list every quota");
-#define UNDO F16(key), F16(key2), F(value), F(old), F(revision), F(version), \
-	F(uid), F(gid), F(number), F(size), F(mtime_ns), F(session), \
-	F(lock_owner), F(start), F(end)
+#define UNDO F(undo.policy), F(undo.omits_keys), F(undo.omits_blobs), \
+	F(undo.saved_revision)
+#define TREE F(undo.tree.id), F(undo.tree.parts), F(undo.tree.items), \
+	F(undo.tree.only_removes)
 
 static const struct field cmd_payloads[CMD_TYPES][PAYLOAD_FIELDS_MAX] = {
 	[CMD_SET] = {F(set.keeps_ttl), F(set.in_place), F(set.patches)},
@@ -107,12 +108,12 @@ static const struct field cmd_payloads[CMD_TYPES][PAYLOAD_FIELDS_MAX] = {
 	    F(chunks.blob_size), F(chunks.must_be_indexed),
 	    F(chunks.is_rebuilt)},
 	[CMD_EXPIRE] = {F(expire.max_entries), F(expire.cache_bytes)},
-	[CMD_SESSION_OPEN] = {F(lease.uid), F(lease.lease_ms),
-	    F16(lease.holder)},
-	[CMD_SESSION_RENEW] = {F(lease.id), F(lease.uid),
-	    F(lease.min_changes)},
-	[CMD_SESSION_CLOSE] = {F(lease.id), F(lease.uid)},
-	[CMD_SESSION_EXPIRE] = {F(lease.id), F(lease.renewals)},
+	[CMD_SESSION_OPEN] = {F(session.uid), F(session.lease_ms),
+	    F16(session.holder)},
+	[CMD_SESSION_RENEW] = {F(session.id), F(session.uid),
+	    F(session.min_changes)},
+	[CMD_SESSION_CLOSE] = {F(session.id), F(session.uid)},
+	[CMD_SESSION_EXPIRE] = {F(session.id), F(session.renewals)},
 	[CMD_LOCK] = {LOCK, F(lock.is_shared), F(lock.pid), F(lock.reclaim),
 	    F(lock.session.lease_ms), F16(lock.session.holder)},
 	[CMD_UNLOCK] = {LOCK},
@@ -126,13 +127,15 @@ static const struct field cmd_payloads[CMD_TYPES][PAYLOAD_FIELDS_MAX] = {
 	    F(history_limits.sets_bytes), F(history_limits.max_age_s),
 	    F(history_limits.max_bytes)},
 	[CMD_HISTORY_GAP] = {F(history_gap.action)},
-	[CMD_HISTORY_TRIM] = {UNDO},
-	[CMD_RESTORE] = {UNDO},
-	[CMD_REVERT] = {UNDO},
-	[CMD_RESTORE_COMMIT] = {UNDO},
-	[CMD_TREE_STAGE] = {UNDO},
-	[CMD_TREE_COMMIT] = {UNDO},
-	[CMD_TREE_DISCARD] = {UNDO},
+	[CMD_HISTORY_TRIM] = {F(history_trim.now_ns)},
+	[CMD_RESTORE] = {UNDO, F16(undo.points), F(undo.revision)},
+	[CMD_REVERT] = {UNDO, F16(undo.points), F(undo.first), F(undo.last),
+	    F(undo.ranges), F16(undo.author), F(undo.key_revision)},
+	[CMD_RESTORE_COMMIT] = {UNDO, F(undo.tree.id), F(undo.tree.parts),
+	    F8(undo.tree.digest)},
+	[CMD_TREE_STAGE] = {TREE, F(undo.tree.is_for_restore)},
+	[CMD_TREE_COMMIT] = {TREE, F8(undo.tree.digest)},
+	[CMD_TREE_DISCARD] = {F(undo.tree.id)},
 	[CMD_ROLLOUT_REPORT] = {F(rollout_report.report),
 	    F(rollout_report.instance), F(rollout_report.lease_ms)},
 	[CMD_ROLLOUT_CONTROL] = {F(rollout_control.verb)},
@@ -190,7 +193,9 @@ bool cmd_grows(const struct cmd *c)
 		       (c->setattr.mask & CMD_M_SIZE && c->setattr.size > 0);
 	if (c->type == CMD_SETXATTR)
 		return !c->xattr.removes;
-	return cmd_has(c->type, CMD_T_GROWS) && !(c->flags & CMD_F_REMOVE);
+	if (c->type == CMD_TREE_STAGE || c->type == CMD_TREE_COMMIT)
+		return !c->undo.tree.only_removes;
+	return cmd_has(c->type, CMD_T_GROWS);
 }
 
 bool cmd_is_relative(const struct cmd *c)
@@ -316,9 +321,7 @@ static const struct field *field_next(enum cmd_type type, uint64_t *bits)
 
 static uint32_t flags_allowed(enum cmd_type type)
 {
-	return cmd_has(type, CMD_T_PATH)
-		   ? CMD_F_ALL
-		   : CMD_F_OMIT_KEYS | CMD_F_OMIT_BLOBS | CMD_F_REMOVE;
+	return cmd_has(type, CMD_T_PATH) ? CMD_F_ALL : 0;
 }
 
 size_t cmd_data_len(const struct cmd *c)

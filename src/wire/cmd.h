@@ -88,10 +88,6 @@ enum cmd_flags {
 	/* TALLY_EPRECOND if the entry exists with another mode or uid. */
 	CMD_F_SAME_MODE = 1 << 8,
 	CMD_F_ALL = (1 << 9) - 1,
-	/* REVERT, RESTORE, RESTORE_COMMIT: leave this namespace as it is. */
-	CMD_F_OMIT_KEYS = 1 << 13,
-	CMD_F_OMIT_BLOBS = 1 << 14,
-	CMD_F_REMOVE = 1 << 15, /* TREE_STAGE, TREE_COMMIT: only removals */
 };
 
 enum cmd_caller_flags {
@@ -192,16 +188,6 @@ struct cmd {
 	struct tally_bytes value; /* the bytes to write to the entry */
 	uint64_t new_ino; /* from tally_ino_from_seed; 0 = allocate one */
 
-	/* Of the commands for restores, trees and trimming the history. */
-	struct tally_bytes key2;
-	int64_t number;
-	uint64_t size;
-	int64_t mtime_ns;
-	uint64_t session;
-	uint64_t lock_owner;
-	uint64_t start;
-	uint64_t end;
-
 	union {
 		/* First, since an initializer clears only the first member. */
 		uint8_t payload[CMD_PAYLOAD_SIZE];
@@ -220,14 +206,16 @@ struct cmd {
 		struct cmd_publish publish;
 		struct cmd_chunks chunks;
 		struct cmd_expire expire;
-		struct cmd_session lease; /* CMD_SESSION_* */
-		struct cmd_lock lock;     /* CMD_LOCK, CMD_UNLOCK */
-		struct cmd_limits limits; /* CMD_LIMITS, CMD_TENANT_CREATE */
+		struct cmd_session session; /* CMD_SESSION_* */
+		struct cmd_lock lock;       /* CMD_LOCK, CMD_UNLOCK */
+		struct cmd_limits limits;   /* CMD_LIMITS, CMD_TENANT_CREATE */
 		struct cmd_slots slots;
 		struct cmd_clear clear;
 		struct cmd_tenant_delete tenant_delete;
 		struct cmd_history_limits history_limits;
+		struct cmd_history_trim history_trim;
 		struct cmd_history_gap history_gap;
+		struct cmd_undo undo; /* reverts, restores and CMD_TREE_* */
 		struct cmd_rollout_report rollout_report;
 		struct cmd_rollout_control rollout_control;
 		struct cmd_heads heads;

@@ -11,7 +11,7 @@
 #include "base/bytes.h"
 #include "wire/quota.h"
 
-enum { CMD_PAYLOAD_SIZE = 128 }; /* no payload is larger in memory */
+enum { CMD_PAYLOAD_SIZE = 168 }; /* no payload is larger in memory */
 
 /* --- entries */
 
@@ -179,8 +179,51 @@ struct cmd_history_limits {
 	uint64_t max_bytes;
 };
 
+struct cmd_history_trim {
+	int64_t
+	    now_ns; /* from which ages count; at most the log entry's time */
+};
+
 struct cmd_history_gap {
 	uint32_t action; /* enum history_action */
+};
+
+/* An upload in parts; see fsm/undo/fsm_tree.c. */
+struct cmd_tree {
+	uint64_t id;
+	uint64_t parts;           /* that precede this command */
+	struct tally_bytes items; /* see wire/stage.h */
+	bool only_removes;        /* so a full store admits these items */
+	bool is_for_restore;      /* CMD_TREE_STAGE: rather than for an apply */
+	struct tally_bytes digest; /* that a commit expects of the scope */
+};
+
+/* The commands that share the planner of fsm/undo/undo.h, which may read all of
+ * these members. Without a tenant, a revert or restore covers all tenants. */
+struct cmd_undo {
+	uint32_t policy; /* enum undo_policy */
+	bool omits_keys; /* leave that namespace as it is */
+	bool omits_blobs;
+	/* The revision of a backup that has what is overwritten, so that the
+	 * history need not retain it; 0 = none. */
+	uint64_t saved_revision;
+
+	/* CMD_RESTORE, CMD_REVERT: the points in time as the client gave them.
+	 * A retry must repeat these, but may resolve them differently. */
+	struct tally_bytes points;
+	uint64_t revision; /* CMD_RESTORE: the state to return to */
+
+	/* CMD_REVERT: the changes must meet all of these. */
+	uint64_t first;            /* revision; 0 = the oldest retained */
+	uint64_t last;             /* revision */
+	struct tally_bytes ranges; /* of UNDO_RANGE_LEN bytes; empty = any */
+	struct tally_bytes author; /* empty = any */
+	uint64_t key_revision;     /* that created the caller's API key, or 0 */
+
+	struct cmd_tree tree; /* CMD_TREE_*, CMD_RESTORE_COMMIT */
+	/* Not encoded: the items of all parts, for stage_keyed_take. Set for
+	 * the plan of a commit. */
+	struct tally_bytes targets;
 };
 
 /* --- rollouts and the cluster */

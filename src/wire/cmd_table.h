@@ -42,21 +42,25 @@ X(CMD_SLOTS, 25, "slots", slots, CMD_T_PATH | CMD_T_ATTRS)
 X(CMD_CLEAR, 26, "clear", clear, 0)
 X(CMD_MKNOD, 27, "mknod", mknod, CMD_T_NEW_ENTRY)
 X(CMD_RESTORE_COMMIT, 30, "restore", restore_commit,
-    CMD_T_NO_TENANT | CMD_T_GROWS)
+    CMD_T_SCOPE | CMD_T_NO_TENANT | CMD_T_GROWS)
 X(CMD_FORMAT, 32, "format", format, CMD_T_NO_TENANT)
 X(CMD_CHUNKS, 33, "chunks", chunks, CMD_T_BLOBS | CMD_T_GROWS)
 X(CMD_HISTORY_LIMITS, 34, "history_limits", history_limits, CMD_T_NO_TENANT)
 X(CMD_HISTORY_TRIM, 35, "history_trim", history_trim, CMD_T_NO_TENANT)
 X(CMD_HISTORY_GAP, 36, "history_gap", history_gap, CMD_T_SCOPE)
-X(CMD_RESTORE, 37, "restore", undo, CMD_T_NO_TENANT | CMD_T_GROWS)
-X(CMD_REVERT, 38, "revert", undo, CMD_T_NO_TENANT | CMD_T_GROWS)
+X(CMD_RESTORE, 37, "restore", undo,
+    CMD_T_SCOPE | CMD_T_NO_TENANT | CMD_T_GROWS)
+X(CMD_REVERT, 38, "revert", undo,
+    CMD_T_SCOPE | CMD_T_NO_TENANT | CMD_T_GROWS)
 X(CMD_HEADS, 39, "heads", heads, CMD_T_NO_TENANT)
 X(CMD_LINK, 40, "link", link, CMD_T_NEW_NAME)
 X(CMD_TENANT_CREATE, 41, "tenant_create", tenant_create,
     CMD_T_NO_TENANT | CMD_T_GROWS)
 X(CMD_TENANT_DELETE, 42, "tenant_delete", tenant_delete, CMD_T_NO_TENANT)
-X(CMD_TREE_STAGE, 44, "apply_stage", tree_stage, CMD_T_BLOBS | CMD_T_GROWS)
-X(CMD_TREE_COMMIT, 45, "apply", tree_commit, CMD_T_BLOBS | CMD_T_GROWS)
+X(CMD_TREE_STAGE, 44, "apply_stage", tree_stage,
+    CMD_T_SCOPE | CMD_T_BLOBS | CMD_T_GROWS)
+X(CMD_TREE_COMMIT, 45, "apply", tree_commit,
+    CMD_T_SCOPE | CMD_T_ATTRS | CMD_T_BLOBS | CMD_T_GROWS)
 X(CMD_TREE_DISCARD, 46, "apply_discard", tree_discard, CMD_T_BLOBS)
 X(CMD_ROLLOUT_REPORT, 48, "rollout_report", rollout_report,
     CMD_T_SCOPE | CMD_T_BLOBS)

@@ -31,9 +31,6 @@ enum {
 	STAGE_DIGEST_LEN = 16,
 };
 
-/* What a CMD_TREE_STAGE is for; cmd.number. */
-enum stage_purpose { STAGE_FOR_APPLY, STAGE_FOR_RESTORE };
-
 /* The uid of an item whose owner the commit chooses. */
 static const uint32_t STAGE_NO_OWNER = UINT32_MAX;
 

@@ -60,7 +60,7 @@ static void fuzz_lock(struct tally_buf *b)
 	struct cmd op = {.type = CMD_SESSION_OPEN,
 	    .space = TALLY_SPACE_KEYS,
 	    .tenant = tally_bytes_str("default"),
-	    .lease.lease_ms = 15000};
+	    .session.lease_ms = 15000};
 
 	cmd_encode(&op, b);
 	op = cmd_as(&op, CMD_LOCK);

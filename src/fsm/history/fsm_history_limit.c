@@ -131,7 +131,7 @@ int fsm_op_history_trim(
 
 	if (err)
 		return err;
-	err = catch_up(c, MAX(MIN(op->mtime_ns, c->entry_ns), 0));
+	err = catch_up(c, MAX(MIN(op->history_trim.now_ns, c->entry_ns), 0));
 	r->has_number = true;
 	r->number = s->is_behind != 0;
 	return err;

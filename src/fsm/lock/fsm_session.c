@@ -235,33 +235,33 @@ int fsm_op_session(
 	int err;
 
 	if (op->type == CMD_SESSION_OPEN) {
-		err = fsm_session_check_new(c, &op->lease);
+		err = fsm_session_check_new(c, &op->session);
 		if (!err)
-			err = fsm_session_new(c, &op->lease, &id);
+			err = fsm_session_new(c, &op->session, &id);
 		r->number = (int64_t)id;
 		r->has_number = !err;
 		return err;
 	}
 	if (op->type == CMD_SESSION_EXPIRE)
-		err = session_read(c, op->lease.id, &s);
+		err = session_read(c, op->session.id, &s);
 	else
-		err = fsm_session_load(c, &op->lease, &s);
+		err = fsm_session_load(c, &op->session, &s);
 	if (err)
 		return err;
 	/* The client has seen changes that a rollback of the store has erased.
 	 */
 	if (op->type == CMD_SESSION_RENEW &&
-	    s.s.changes < op->lease.min_changes)
+	    s.s.changes < op->session.min_changes)
 		return TALLY_ESESSION;
 	if (op->type == CMD_SESSION_RENEW)
 		return session_renew(c, &s, r);
 	if (op->type == CMD_SESSION_EXPIRE &&
-	    op->lease.renewals != s.s.renewals)
+	    op->session.renewals != s.s.renewals)
 		return TALLY_ECOMPARE;
 	r->number = s.s.held;
 	r->has_number = true;
 	if (op->type == CMD_SESSION_EXPIRE && s.s.held)
 		err = fsm_reclaim_trim(c, &reclaimable);
 	return err ? err
-		   : session_end(c, op->lease.id, s.s.tenant, reclaimable);
+		   : session_end(c, op->session.id, s.s.tenant, reclaimable);
 }

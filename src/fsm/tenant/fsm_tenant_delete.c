@@ -206,7 +206,7 @@ static int purge_sessions(struct fsm_ctx *c, int64_t *work)
 	if (err != MORE)
 		return err;
 	err = fsm_op_session(c,
-	    &(struct cmd){.type = CMD_SESSION_CLOSE, .lease.id = s.id},
+	    &(struct cmd){.type = CMD_SESSION_CLOSE, .session.id = s.id},
 	    &unused);
 	return err ? err : MORE;
 }

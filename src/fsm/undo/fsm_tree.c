@@ -98,16 +98,16 @@ static int census_take(struct store_txn *t, uint32_t tenant, struct census *out)
 static bool is_for_restore(const struct cmd *op)
 {
 	return op->type == CMD_RESTORE_COMMIT ||
-	       (op->type == CMD_TREE_STAGE && op->number == STAGE_FOR_RESTORE);
+	       (op->type == CMD_TREE_STAGE && op->undo.tree.is_for_restore);
 }
 
 /* Return the header that op's upload begins with. */
 static struct stage_tree tree_new(const struct fsm_ctx *c, const struct cmd *op)
 {
 	if (is_for_restore(op))
-		return (struct stage_tree){.id = op->session};
+		return (struct stage_tree){.id = op->undo.tree.id};
 	return (struct stage_tree){
-	    .id = op->session, .tenant = c->tenant.id, .space = c->space};
+	    .id = op->undo.tree.id, .tenant = c->tenant.id, .space = c->space};
 }
 
 /* Get the header of op's upload, which has no parts if there is none. */
@@ -117,7 +117,7 @@ static int tree_get(
 	uint8_t key[STAGE_KEY_MAX];
 	struct tally_bytes raw;
 	int err = store_get(
-	    c->txn, STORE_STAGE, stage_tree_key(key, op->session), &raw);
+	    c->txn, STORE_STAGE, stage_tree_key(key, op->undo.tree.id), &raw);
 
 	*out = tree_new(c, op);
 	if (err)
@@ -190,7 +190,8 @@ int fsm_tree_purge(struct fsm_ctx *c)
 static int check_command(
     struct fsm_ctx *c, const struct cmd *op, uint64_t *out_charge)
 {
-	struct tally_reader in = tally_reader(op->value.p, op->value.len);
+	struct tally_reader in =
+	    tally_reader(op->undo.tree.items.p, op->undo.tree.items.len);
 	struct tally_bytes path, record;
 	struct entry e;
 
@@ -214,8 +215,8 @@ static int tree_continue(struct fsm_ctx *c, const struct cmd *op,
 	const struct stage_tree own = tree_new(c, op);
 	const int err = tree_get(c, op, out);
 
-	if (!err && (out->parts != op->size || out->tenant != own.tenant ||
-			out->space != own.space))
+	if (!err && (out->parts != op->undo.tree.parts ||
+			out->tenant != own.tenant || out->space != own.space))
 		return refuse_for(r, UNDO_UNSTAGED);
 	return err;
 }
@@ -224,7 +225,8 @@ static int tree_continue(struct fsm_ctx *c, const struct cmd *op,
 static int check_limits(struct fsm_ctx *c, const struct cmd *op,
     const struct stage_tree *tree, uint64_t charge, struct cmd_result *r)
 {
-	const uint64_t len = op->value.len, quota = c->tenant.max[QUOTA_BYTES];
+	const uint64_t len = op->undo.tree.items.len,
+		       quota = c->tenant.max[QUOTA_BYTES];
 	struct census n;
 	int err = census_take(c->txn, c->tenant.id, &n);
 
@@ -256,7 +258,7 @@ static int admit_restore(struct fsm_ctx *c, const struct cmd *op,
 	struct census n;
 	int err;
 
-	if (tree->bytes + op->value.len > EFFECT_COMMAND_MAX ||
+	if (tree->bytes + op->undo.tree.items.len > EFFECT_COMMAND_MAX ||
 	    tree->parts >= PARTS_MAX)
 		return refuse_for(r, UNDO_TOO_LARGE);
 	if (tree->parts)
@@ -283,11 +285,11 @@ int fsm_op_tree_stage(
 			  : check_limits(c, op, &tree, charge, r);
 	if (err)
 		return err;
-	c->fsm->meter.writes += op->value.len + 2 * EFFECT_PUT_BYTES;
+	c->fsm->meter.writes += op->undo.tree.items.len + 2 * EFFECT_PUT_BYTES;
 	part = (struct stage_part){tree.id, tree.parts++, c->space, op->tenant};
-	err = store_put(
-	    c->txn, STORE_STAGE, stage_part_key(key, &part), op->value, none);
-	tree.bytes += op->value.len;
+	err = store_put(c->txn, STORE_STAGE, stage_part_key(key, &part),
+	    op->undo.tree.items, none);
+	tree.bytes += op->undo.tree.items.len;
 	tree.charge += charge;
 	tree.expires_at_ms = c->latest_ns / NS_PER_MS + IDLE_MS;
 	tally_buf_reset(header);
@@ -356,7 +358,7 @@ static int collect(struct fsm_ctx *c, const struct cmd *op,
 				  : undo_tree_complete(c, op, items, out);
 	return err || is_for_restore(op)
 		   ? err
-		   : undo_tree_complete(c, op, op->value, out);
+		   : undo_tree_complete(c, op, op->undo.tree.items, out);
 }
 
 /* A refusal leaves the parts, because a deferred command is proposed again. */
@@ -368,7 +370,7 @@ static int commit(struct fsm_ctx *c, struct cmd op,
 
 	tally_buf_init(&items, EFFECT_COMMAND_MAX);
 	err = collect(c, &op, tree, &items);
-	op.value = tally_buf_bytes(&items);
+	op.undo.targets = tally_buf_bytes(&items);
 	if (err == TALLY_ETOOBIG)
 		err = refuse_for(r, UNDO_TOO_LARGE);
 	else if (!err)
@@ -393,8 +395,8 @@ int fsm_op_tree_commit(
 	if (err || problem)
 		return err ? err : refuse_for(r, problem);
 	/* As with any write, the history need not retain what is replaced. */
-	whole.version = UINT64_MAX;
-	whole.number = UNDO_REFUSE;
+	whole.undo.saved_revision = UINT64_MAX;
+	whole.undo.policy = UNDO_REFUSE;
 	return commit(c, whole, &tree, r);
 }
 
@@ -407,7 +409,7 @@ int fsm_op_restore_commit(
 	struct stage_tree tree;
 	int err;
 
-	if (op->value.len || (op->key.len && tally_path_check(op->key)))
+	if (op->key.len && tally_path_check(op->key))
 		return TALLY_EINVAL;
 	err = tree_continue(c, op, &tree, r);
 	if (!err)
@@ -415,7 +417,8 @@ int fsm_op_restore_commit(
 		    c->txn, op, c->entry_ns / NS_PER_MS, digest);
 	if (err)
 		return err;
-	return tally_bytes_eq(op->old, tally_bytes(digest, sizeof(digest)))
+	return tally_bytes_eq(
+		   op->undo.tree.digest, tally_bytes(digest, sizeof(digest)))
 		   ? commit(c, *op, &tree, r)
 		   : TALLY_ESTALE;
 }

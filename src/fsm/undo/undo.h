@@ -41,7 +41,7 @@ enum {
 	UNDO_RANGE_LEN = 16, /* an item of CMD_REVERT: le64 first and last */
 };
 
-/* What to do about conflicts; cmd.number. */
+/* What to do about conflicts. */
 enum undo_policy { UNDO_REFUSE, UNDO_FORCE, UNDO_SKIP };
 
 /* Why an item cannot change. UNDO_FORCE overrides only the first two. */
@@ -157,7 +157,7 @@ struct undo_plan {
 };
 
 /* Plan op, which is a CMD_REVERT or a CMD_RESTORE, or else a CMD_RESTORE_COMMIT
- * or CMD_TREE_COMMIT whose value lists all targets for stage_keyed_take.
+ * or CMD_TREE_COMMIT whose undo.targets are set.
  * disk_bytes is as cmd_budget.retains, but not 0. The plan borrows t and the
  * strings of op. Returns 0, also if the summary has a problem, or a store
  * error. The caller calls undo_plan_fini in any case. */
@@ -187,11 +187,10 @@ static inline uint32_t undo_tenant(const struct undo_item *i)
 int undo_target(struct undo_plan *p, const struct undo_item *i,
     struct entry *out) TALLY_MUST_CHECK;
 
-/* Report whether a command with these cmd_flags leaves a namespace alone. */
-static inline bool undo_omits(uint32_t flags, enum tally_space space)
+/* Report whether the command leaves a namespace alone. */
+static inline bool undo_omits(const struct cmd_undo *u, enum tally_space space)
 {
-	return flags & (space == TALLY_SPACE_BLOBS ? CMD_F_OMIT_BLOBS
-						   : CMD_F_OMIT_KEYS);
+	return space == TALLY_SPACE_BLOBS ? u->omits_blobs : u->omits_keys;
 }
 
 #endif

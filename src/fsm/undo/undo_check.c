@@ -135,8 +135,8 @@ static int first_change(struct undo_plan *p, uint32_t tenant,
 {
 	const struct history_search search = {.tenant = tenant,
 	    .path = c->path,
-	    .from = {MAX(from, p->op.start), 0},
-	    .until = p->op.end,
+	    .from = {MAX(from, p->op.undo.first), 0},
+	    .until = p->op.undo.last,
 	    .limit = 1};
 	struct history_id id;
 	struct tally_buf ids;
@@ -176,7 +176,7 @@ int undo_is_temporary(struct undo_plan *p, uint32_t tenant,
 	int err;
 
 	*out = false;
-	if (p->op.value.len || !tally_bytes_eq(c->other, p->op.key) ||
+	if (p->op.undo.ranges.len || !tally_bytes_eq(c->other, p->op.key) ||
 	    dir_len != tally_path_parent(c->other) ||
 	    memcmp(c->path.p, c->other.p, dir_len) != 0)
 		return 0;
@@ -388,7 +388,7 @@ static int is_unrecorded(struct undo_plan *p, const struct undo_item *i,
 
 	*out = !err && history_gaps_until(gaps, entry_key_path(i->key)) ==
 			   HISTORY_EXCLUDED;
-	if (*out && cur->e.revision <= p->op.version) {
+	if (*out && cur->e.revision <= p->op.undo.saved_revision) {
 		p->needs_backup = true;
 		*out = false;
 	}
@@ -650,9 +650,10 @@ static int check_history(struct undo_plan *p, struct totals *t)
 		return err;
 	if (n[UNDO_F_NEEDED] <= n[UNDO_F_LIMIT])
 		n[UNDO_F_IS_RECORDED] = !p->needs_backup;
-	else if (t->newest > p->op.version)
-		return undo_refuse(p, p->op.version ? UNDO_NEWER_THAN_BACKUP
-						    : UNDO_UNRECOVERABLE);
+	else if (t->newest > p->op.undo.saved_revision)
+		return undo_refuse(p, p->op.undo.saved_revision
+					  ? UNDO_NEWER_THAN_BACKUP
+					  : UNDO_UNRECOVERABLE);
 	return 0;
 }
 

@@ -126,7 +126,7 @@ static int check_follows_entries(
 	bool is_empty = true;
 	int err = 0;
 
-	if (p->op.type == CMD_REVERT && p->op.number == UNDO_SKIP &&
+	if (p->op.type == CMD_REVERT && p->op.undo.policy == UNDO_SKIP &&
 	    !i->kind_now && !(i->flags & UNDO_MOVED))
 		err = was_empty(p, i, &is_empty);
 	*out = !is_empty;
@@ -228,7 +228,7 @@ static void find_overtaken(struct undo_plan *p)
 		if (i->flags & UNDO_HALF)
 			i->conflict = UNDO_UNRETAINED;
 		else if (i->flags & UNDO_OVERTAKEN &&
-			 p->op.number != UNDO_FORCE)
+			 p->op.undo.policy != UNDO_FORCE)
 			i->conflict = UNDO_CHANGED_LATER;
 		i->flags |= i->conflict ? UNDO_SKIPPED : 0;
 	}
@@ -261,7 +261,7 @@ static struct undo_item *parent_of(
 static bool is_planned(const struct undo_plan *p, const struct undo_item *i)
 {
 	return i->action && !(i->flags & UNDO_STAYS) &&
-	       (!i->conflict || p->op.number != UNDO_SKIP);
+	       (!i->conflict || p->op.undo.policy != UNDO_SKIP);
 }
 
 static unsigned final_kind(const struct undo_plan *p, const struct undo_item *i)
@@ -298,7 +298,7 @@ static int place(struct undo_plan *p, struct undo_item *i)
 			i->conflict = i->conflict ? i->conflict : UNDO_BLOCKED;
 			return 0;
 		} else if (!final_kind(p, dir) && dir->conflict &&
-			   dir->kind_wanted && p->op.number == UNDO_SKIP) {
+			   dir->kind_wanted && p->op.undo.policy == UNDO_SKIP) {
 			/* It must not lose the protection of its directory. */
 			i->conflict = UNDO_DEPENDENT;
 			return 0;
@@ -376,7 +376,7 @@ static int keep_directory(struct undo_plan *p, struct undo_item *i)
 		return err;
 	if (is_implicit)
 		i->flags |= UNDO_IMPLIED;
-	else if (p->op.type != CMD_REVERT || p->op.number == UNDO_FORCE ||
+	else if (p->op.type != CMD_REVERT || p->op.undo.policy == UNDO_FORCE ||
 		 cur.e.is_automatic)
 		i->flags |= UNDO_STAYS;
 	else if (!i->conflict)
@@ -489,7 +489,7 @@ static bool record_conflicts(struct undo_plan *p)
 
 static int settle(struct undo_plan *p)
 {
-	const bool skips = p->op.number == UNDO_SKIP;
+	const bool skips = p->op.undo.policy == UNDO_SKIP;
 
 	for (int round = 0; round < ROUNDS_MAX; round++) {
 		int err;
@@ -533,7 +533,7 @@ static int summarize(struct undo_plan *p)
 		s->path_len = (uint16_t)path.len;
 		memcpy(s->path, i->key.p + ENTRY_KEY_HEAD_LEN, path.len);
 	}
-	if (!err && s->n[UNDO_F_CONFLICTS] && p->op.number != UNDO_SKIP)
+	if (!err && s->n[UNDO_F_CONFLICTS] && p->op.undo.policy != UNDO_SKIP)
 		return undo_refuse(p, UNDO_HAS_CONFLICTS);
 	return err;
 }
@@ -546,11 +546,12 @@ static bool is_valid(const struct cmd *op)
 	    op->caller.flags & (CMD_CALLER_UNPRIVILEGED | CMD_CALLER_FOREIGN |
 				   CMD_CALLER_CHECK_MODES);
 
-	return op->number >= UNDO_REFUSE && op->number <= UNDO_SKIP &&
+	return op->undo.policy <= UNDO_SKIP &&
 	       (!op->key.len || !tally_path_check(op->key)) &&
 	       (!op->tenant.len || !tally_path_check_tenant(op->tenant)) &&
 	       (!is_restricted || op->type == CMD_TREE_COMMIT ||
-		   (op->type == CMD_REVERT && op->tenant.len && !op->version));
+		   (op->type == CMD_REVERT && op->tenant.len &&
+		       !op->undo.saved_revision));
 }
 
 int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,

@@ -56,7 +56,7 @@ static int mark(struct selection *s, struct tally_bytes key, uint64_t revision,
 	    .flags = (uint16_t)(flags | UNDO_SELECTED),
 	    .revision = revision};
 
-	if (undo_omits(s->plan->op.flags, (enum tally_space)key.p[0]))
+	if (undo_omits(&s->plan->op.undo, (enum tally_space)key.p[0]))
 		return 0;
 	tally_buf_put(keys, key.p, key.len);
 	tally_buf_put(&s->marks, &m, sizeof(m));
@@ -203,7 +203,8 @@ static int on_revert_change(struct selection *s, const struct history_change *c)
 	bool is_transient, is_visible;
 	int err = count_examined(s);
 
-	if (err || (op->key2.len && !history_author_matches(c, op->key2)))
+	if (err || (op->undo.author.len &&
+		       !history_author_matches(c, op->undo.author)))
 		return err;
 	err = check_transient(s, c, &is_transient);
 	if (err || is_transient)
@@ -213,13 +214,15 @@ static int on_revert_change(struct selection *s, const struct history_change *c)
 		return err;
 	/* Without filters, a revision is undone as a whole. */
 	if (!is_visible)
-		return op->value.len && !op->key.len && !op->key2.len
+		return op->undo.ranges.len && !op->key.len &&
+			       !op->undo.author.len
 			   ? undo_refuse(s->plan, UNDO_HIDDEN)
 			   : 0;
 	if (is_move(c))
 		return mark_renames(s, c->id.revision);
 	return mark_change(s, c,
-	    c->kind == HISTORY_EXPIRE && op->value.len ? UNDO_REVIVED : 0);
+	    c->kind == HISTORY_EXPIRE && op->undo.ranges.len ? UNDO_REVIVED
+							     : 0);
 }
 
 /* Select from the revision "first" on, or from the window's start if it is 0.
@@ -258,10 +261,13 @@ static int check_foreign(
 static int revert_tenant(struct selection *s)
 {
 	const struct cmd *op = &s->plan->op;
-	struct tally_reader in = tally_reader(op->value.p, op->value.len);
-	uint64_t lowest = op->value.len ? UINT64_MAX : op->start;
+	struct tally_reader in =
+	    tally_reader(op->undo.ranges.p, op->undo.ranges.len);
+	uint64_t lowest = op->undo.ranges.len ? UINT64_MAX : op->undo.first;
 	bool has_foreign = false;
-	int err = op->value.len ? 0 : revert_range(s, op->start, op->end);
+	int err = op->undo.ranges.len
+		      ? 0
+		      : revert_range(s, op->undo.first, op->undo.last);
 
 	while (!err && !undo_is_refused(s->plan) && in.left) {
 		const uint64_t first = rd_le64(&in), last = rd_le64(&in);
@@ -270,9 +276,9 @@ static int revert_tenant(struct selection *s)
 			return undo_refuse(s->plan, UNDO_INVALID);
 		if (last > s->window.last)
 			return undo_refuse(s->plan, UNDO_OUT_OF_RANGE);
-		lowest = MIN(lowest, MAX(first, op->start));
-		err =
-		    revert_range(s, MAX(first, op->start), MIN(last, op->end));
+		lowest = MIN(lowest, MAX(first, op->undo.first));
+		err = revert_range(
+		    s, MAX(first, op->undo.first), MIN(last, op->undo.last));
 		if (!err && op->tenant.len)
 			err = check_foreign(s, first, last, &has_foreign);
 	}
@@ -280,7 +286,7 @@ static int revert_tenant(struct selection *s)
 	if (!err)
 		err = record_gaps(s, lowest);
 	/* The first change that is listed would not be the first one. */
-	if (!err && (op->start || !s->marks.len) &&
+	if (!err && (op->undo.first || !s->marks.len) &&
 	    history_gaps_until(s->window.gaps, op->key) >= lowest &&
 	    s->plan->gaps.len)
 		return undo_refuse(s->plan, UNDO_IN_GAP);
@@ -294,7 +300,7 @@ static int revert_tenant(struct selection *s)
 
 static int mark_restored(struct selection *s, struct tally_bytes key)
 {
-	const uint64_t revision = s->plan->op.revision;
+	const uint64_t revision = s->plan->op.undo.revision;
 	int err = count_examined(s);
 
 	if (err ||
@@ -315,7 +321,7 @@ static int on_restore_change(
  * index for each, however often they were written. */
 static int restore_from_index(struct selection *s, enum tally_space space)
 {
-	const struct history_id after = {s->plan->op.revision + 1, 0};
+	const struct history_id after = {s->plan->op.undo.revision + 1, 0};
 	const struct history_id end = {UINT64_MAX, UINT32_MAX};
 	uint8_t low[ENTRY_KEY_MAX], buf[HISTORY_INDEX_KEY_MAX];
 	const struct tally_bytes prefix =
@@ -350,7 +356,7 @@ static int restore_from_index(struct selection *s, enum tally_space space)
 static int restore_tenant(struct selection *s)
 {
 	struct undo_plan *p = s->plan;
-	const uint64_t revision = p->op.revision;
+	const uint64_t revision = p->op.undo.revision;
 	const struct history_search search = {.tenant = s->tenant,
 	    .path = p->op.key,
 	    .from = {revision + 1, 0},
@@ -386,12 +392,12 @@ static int check_scope_exists(struct undo_plan *p)
 	if (!p->op.tenant.len || (scope.tenant && !p->op.key.len))
 		return 0;
 	scope.space = TALLY_SPACE_KEYS;
-	err = scope.tenant && !undo_omits(p->op.flags, scope.space)
+	err = scope.tenant && !undo_omits(&p->op.undo, scope.space)
 		  ? query_stat(p->txn, &scope, p->op.key, &attr)
 		  : TALLY_ENOTFOUND;
 	scope.space = TALLY_SPACE_BLOBS;
 	if (err == TALLY_ENOTFOUND && scope.tenant &&
-	    !undo_omits(p->op.flags, scope.space))
+	    !undo_omits(&p->op.undo, scope.space))
 		err = query_stat(p->txn, &scope, p->op.key, &attr);
 	return err == TALLY_ENOTFOUND ? undo_refuse(p, UNDO_NO_MATCH) : err;
 }
@@ -401,12 +407,13 @@ static int check_scope_exists(struct undo_plan *p)
 static int select_staged(struct selection *s)
 {
 	struct undo_plan *p = s->plan;
-	struct tally_reader in = tally_reader(p->op.value.p, p->op.value.len);
+	struct tally_reader in =
+	    tally_reader(p->op.undo.targets.p, p->op.undo.targets.len);
 	struct tally_bytes previous = none, key, record;
 	int err = 0;
 
 	while (!err && in.left && !(err = count_examined(s))) {
-		const size_t offset = p->op.value.len - in.left;
+		const size_t offset = p->op.undo.targets.len - in.left;
 
 		if (!stage_keyed_take(&in, &key, &record) ||
 		    (tally_bytes_starts(
@@ -432,8 +439,8 @@ static int select_tenant(struct selection *s, uint32_t tenant)
 	s->tenant = tenant;
 	s->renames_revision = 0;
 	own = s->window;
-	if (err || (err = history_window_narrow(
-			s->plan->txn, tenant, s->plan->op.size, &own)))
+	if (err || (err = history_window_narrow(s->plan->txn, tenant,
+			s->plan->op.undo.key_revision, &own)))
 		return err;
 	s->plan->hidden_until = own.first;
 	return s->plan->op.type == CMD_REVERT ? revert_tenant(s)

@@ -126,8 +126,8 @@ int undo_tree_check(
 	err = scan_tree(&scan, c->space, c->tenant.id);
 	if (err == TALLY_ETOOBIG)
 		*out = UNDO_TOO_LARGE;
-	else if (!tally_bytes_eq(
-		     op->old, tally_bytes(scan.digest, STAGE_DIGEST_LEN)))
+	else if (!tally_bytes_eq(op->undo.tree.digest,
+		     tally_bytes(scan.digest, STAGE_DIGEST_LEN)))
 		*out = UNDO_OUTDATED;
 	return err == TALLY_ETOOBIG ? 0 : err;
 }
@@ -245,8 +245,8 @@ int undo_tree_target(
 	int err;
 
 	if (i->flags & UNDO_SELECTED) {
-		in = tally_reader(
-		    p->op.value.p + i->target, p->op.value.len - i->target);
+		in = tally_reader(p->op.undo.targets.p + i->target,
+		    p->op.undo.targets.len - i->target);
 		if (!stage_keyed_take(&in, &key, &raw))
 			return TALLY_EINTERNAL;
 		return raw.len ? entry_decode(raw, out) : TALLY_ENOTFOUND;

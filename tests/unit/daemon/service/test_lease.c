@@ -140,7 +140,7 @@ static struct cmd sim_op(
 		op.lock.session.id = h->session;
 		op.ino = s->ino;
 	} else {
-		op.lease.id = h->session;
+		op.session.id = h->session;
 	}
 	return op;
 }
@@ -194,8 +194,8 @@ static void sim_look(struct sim *s)
 	for (size_t i = 0; i < d.n; i++) {
 		struct cmd op = tfsm_op(CMD_SESSION_EXPIRE, "");
 
-		op.lease.id = d.id[i];
-		op.lease.renewals = d.renewals[i];
+		op.session.id = d.id[i];
+		op.session.renewals = d.renewals[i];
 		op.tenant.len = 0;
 		ck_assert_int_eq(tfsm_run(&s->f, &op), 0);
 		s->expired++;
@@ -246,7 +246,7 @@ static void sim_request(struct sim *s, struct holder *h)
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 
 	if (!h->session) {
-		op.lease.lease_ms = SIM_LEASE_MS;
+		op.session.lease_ms = SIM_LEASE_MS;
 		ck_assert_int_eq(tfsm_run(&s->f, &op), 0);
 		h->session = (uint64_t)s->f.r.number;
 		h->until_ms = s->ms + SIM_LEASE_MS;

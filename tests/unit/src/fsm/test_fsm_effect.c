@@ -229,7 +229,7 @@ START_TEST(a_restore_is_measured)
 
 	clear.clear.max_entries = FILES;
 	make_files(0);
-	commit.revision = tfsm_state(&f).revision;
+	commit.undo.revision = tfsm_state(&f).revision;
 	ck_assert_int_eq(tfsm_run(&f, &clear), 0);
 	ck_assert_int_eq(run_within(&commit, FILES * LARGE, ANY), TALLY_EBUSY);
 	must_fit_exactly(commit);

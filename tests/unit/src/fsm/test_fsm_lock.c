@@ -34,8 +34,8 @@ static uint64_t session(void)
 {
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 
-	op.lease.lease_ms = 15000;
-	op.lease.holder = tally_bytes_str("test");
+	op.session.lease_ms = 15000;
+	op.session.holder = tally_bytes_str("test");
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	return (uint64_t)f.r.number;
 }
@@ -44,7 +44,7 @@ static int end(enum cmd_type type, uint64_t id)
 {
 	struct cmd op = tfsm_op(type, "");
 
-	op.lease.id = id;
+	op.session.id = id;
 	return tfsm_run(&f, &op);
 }
 
@@ -528,11 +528,11 @@ START_TEST(a_renewal_that_came_first_wins)
 	uint64_t a = session();
 	struct cmd op = tfsm_op(CMD_SESSION_EXPIRE, "");
 
-	op.lease.id = a;
+	op.session.id = a;
 	op.tenant.len = 0;
 	ck_assert_int_eq(end(CMD_SESSION_RENEW, a), 0);
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ECOMPARE);
-	op.lease.renewals = 1;
+	op.session.renewals = 1;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESESSION);
 }
@@ -543,21 +543,21 @@ START_TEST(session_is_bound_to_tenant_and_user)
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 	uint64_t id;
 
-	op.lease.lease_ms = 15000;
-	op.lease.uid = 1000;
+	op.session.lease_ms = 15000;
+	op.session.uid = 1000;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	id = (uint64_t)f.r.number;
 	op = tfsm_op(CMD_SESSION_RENEW, "");
-	op.lease.id = id;
-	op.lease.uid = 1001;
+	op.session.id = id;
+	op.session.uid = 1001;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_EPERM);
-	op.lease.uid = 1000;
+	op.session.uid = 1000;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
-	op.lease.uid = 0;
+	op.session.uid = 0;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 	op.tenant = tfsm_tenant(&f, "other");
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESESSION);
-	op.lease.id = 0;
+	op.session.id = 0;
 	ck_assert_int_eq(tfsm_run(&f, &op), TALLY_ESESSION);
 }
 END_TEST
@@ -694,7 +694,7 @@ START_TEST(session_count_is_limited)
 	struct cmd *ops = calloc(FSM_SESSIONS_MAX, sizeof(*ops));
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 
-	op.lease.lease_ms = 1000;
+	op.session.lease_ms = 1000;
 	for (uint32_t i = 0; i < FSM_SESSIONS_MAX; i++)
 		ops[i] = op;
 	for (uint32_t i = 0; i < FSM_SESSIONS_MAX; i += FSM_SESSIONS_MAX / 4)
@@ -728,7 +728,7 @@ static struct cmd session_of(const char *tenant)
 	struct cmd op = tfsm_op(CMD_SESSION_OPEN, "");
 
 	op.tenant = tfsm_tenant(&f, tenant);
-	op.lease.lease_ms = 1000;
+	op.session.lease_ms = 1000;
 	return op;
 }
 

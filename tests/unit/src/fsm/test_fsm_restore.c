@@ -25,7 +25,7 @@ static void on_open(void)
 	trial_open(&live);
 	tfsm_open(&point);
 	tally_buf_init(&items, CMD_ENTRY_MAX);
-	commit.session = ID;
+	commit.undo.tree.id = ID;
 }
 
 static void on_close(void)
@@ -71,10 +71,10 @@ static int send_part(const char *tenant)
 	struct cmd op = tfsm_op(CMD_TREE_STAGE, "");
 
 	op.tenant = tally_bytes_str(tenant);
-	op.number = STAGE_FOR_RESTORE;
-	op.session = commit.session;
-	op.size = commit.size++;
-	op.value = tally_buf_bytes(&items);
+	op.undo.tree.is_for_restore = true;
+	op.undo.tree.id = commit.undo.tree.id;
+	op.undo.tree.parts = commit.undo.tree.parts++;
+	op.undo.tree.items = tally_buf_bytes(&items);
 	return tfsm_run(&live, &op);
 }
 
@@ -82,14 +82,14 @@ static int send_part(const char *tenant)
 static void stage(const char *prefix)
 {
 	struct diff d = {.prefix = tally_bytes_str(prefix)};
-	const uint64_t id = commit.session + 1;
+	const uint64_t id = commit.undo.tree.id + 1;
 	struct tally_bytes key, record;
 	struct tally_buf targets;
 
 	commit = tfsm_op(CMD_RESTORE_COMMIT, prefix);
 	commit.tenant.len = 0;
-	commit.session = id;
-	commit.old = tally_bytes(digest, sizeof(digest));
+	commit.undo.tree.id = id;
+	commit.undo.tree.digest = tally_bytes(digest, sizeof(digest));
 	tally_buf_init(&targets, SIZE_MAX);
 	ck_assert_int_eq(store_begin_read(live.store, &d.live), 0);
 	ck_assert_int_eq(store_begin_read(point.store, &d.point), 0);
@@ -177,7 +177,8 @@ START_RANDOM_TEST(a_commit_never_mixes_in_a_concurrent_write, 1, 987913345)
 		commits += !err;
 		refusals += err == TALLY_ESTALE;
 		stage(prefix);
-		ck_assert(err || commit.size <= (strchr(prefix, '/') != NULL));
+		ck_assert(err || commit.undo.tree.parts <=
+				     (strchr(prefix, '/') != NULL));
 	}
 	ck_assert_uint_gt(commits, ROUNDS / 4);
 	ck_assert_uint_gt(refusals, 0);
@@ -244,10 +245,10 @@ START_TEST(without_history_a_commit_overwrites_only_saved_writes)
 	ck_assert_int_eq(tfsm_set(&live, "key", "saved"), 0);
 	ck_assert_int_eq(tfsm_set(&live, "key", "late"), 0);
 	stage("");
-	commit.version = tfsm_state(&live).revision - 1;
+	commit.undo.saved_revision = tfsm_state(&live).revision - 1;
 	ck_assert_int_eq(tfsm_run(&live, &commit), TALLY_ECOMPARE);
 	ck_assert(tfsm_has(&live, "key", "late"));
-	commit.version++;
+	commit.undo.saved_revision++;
 	ck_assert_int_eq(tfsm_run(&live, &commit), 0);
 	ck_assert(tfsm_has(&live, "key", "old"));
 }

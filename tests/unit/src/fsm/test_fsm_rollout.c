@@ -93,7 +93,7 @@ static void expire_first_turn(void)
 	struct cmd op = tfsm_op(CMD_SESSION_EXPIRE, "");
 
 	(void)load();
-	op.lease.id = seen.turns[0].session;
+	op.session.id = seen.turns[0].session;
 	ck_assert_int_eq(tfsm_run(&f, &op), 0);
 }
 

@@ -87,8 +87,9 @@ static void fill(const char *tenant)
 
 	ops[3].idem = tally_bytes_str("once");
 	ops[4].space = TALLY_SPACE_CACHE;
-	ops[4].ttl_ms = ops[5].lease.lease_ms = ops[6].chunks.grace_ms = 60000;
-	ops[7].session = tfsm_state(&f).revision + 1;
+	ops[4].ttl_ms = ops[5].session.lease_ms = ops[6].chunks.grace_ms =
+	    60000;
+	ops[7].undo.tree.id = tfsm_state(&f).revision + 1;
 	ops[6].space = TALLY_SPACE_BLOBS;
 	ops[6].chunks.items = tally_bytes(chunk, sizeof(chunk));
 	for (size_t i = 0; i < sizeof(ops) / sizeof(*ops); i++)

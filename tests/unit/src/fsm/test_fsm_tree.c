@@ -55,10 +55,10 @@ static int run(enum cmd_type type, uint64_t id, uint64_t parts)
 
 	op.caller = caller;
 	op.uid = caller.uid;
-	op.session = id;
-	op.size = parts;
-	op.old = tally_bytes(digest, sizeof(digest));
-	op.value = tally_buf_bytes(&items);
+	op.undo.tree.id = id;
+	op.undo.tree.parts = parts;
+	op.undo.tree.digest = tally_bytes(digest, sizeof(digest));
+	op.undo.tree.items = tally_buf_bytes(&items);
 	err = tfsm_run(&f, &op);
 	tally_buf_reset(&items);
 	if (err != TALLY_ECOMPARE)
@@ -125,8 +125,8 @@ START_TEST(a_restore_leaves_the_parts_alone)
 
 	add_file("t/a");
 	ck_assert_int_eq(run(CMD_TREE_STAGE, ID, 0), 0);
-	restore.number = STAGE_FOR_RESTORE;
-	restore.session = ID + 2;
+	restore.undo.tree.is_for_restore = true;
+	restore.undo.tree.id = ID + 2;
 	ck_assert_int_eq(tfsm_run(&f, &restore), 0);
 	ck_assert_int_eq(run(CMD_TREE_COMMIT, ID + 2, 1), UNDO_UNSTAGED);
 	ck_assert_int_eq(run(CMD_TREE_COMMIT, ID, 1), 0);

@@ -72,10 +72,10 @@ static uint64_t revert(
 
 	for (size_t i = 0; i < 4; i++)
 		put_le64(ranges + 8 * i, i < 2 ? first : second);
-	op.value =
+	op.undo.ranges =
 	    tally_bytes(ranges, second ? sizeof(ranges) : UNDO_RANGE_LEN);
-	op.end = UINT64_MAX;
-	op.number = policy;
+	op.undo.last = UINT64_MAX;
+	op.undo.policy = policy;
 	return undo(op);
 }
 
@@ -83,7 +83,7 @@ static uint64_t restore(const char *path, uint64_t to)
 {
 	struct cmd op = tfsm_op(CMD_RESTORE, path);
 
-	op.revision = to;
+	op.undo.revision = to;
 	return undo(op);
 }
 
@@ -407,8 +407,8 @@ static void restore_after_backup(const char *path, uint64_t to)
 {
 	struct cmd op = tfsm_op(CMD_RESTORE, path);
 
-	op.revision = to;
-	op.version = revision();
+	op.undo.revision = to;
+	op.undo.saved_revision = revision();
 	ck_assert_uint_eq(undo(op), UNDO_OK);
 }
 
@@ -544,8 +544,8 @@ static uint64_t revert_since(const char *path, uint64_t since)
 {
 	struct cmd op = tfsm_op(CMD_REVERT, path);
 
-	op.start = since + 1;
-	op.end = UINT64_MAX;
+	op.undo.first = since + 1;
+	op.undo.last = UINT64_MAX;
 	return undo(op);
 }
 
@@ -687,7 +687,7 @@ START_TEST(a_revert_observes_the_quota)
 	set("a", "1");
 	deleted = run(tfsm_op(CMD_DELETE, "a"));
 	set("b", "1");
-	limits.value = tally_bytes((uint8_t[9]){QUOTA_ENTRIES, 1}, 9);
+	limits.limits.max[QUOTA_ENTRIES] = 1;
 	run(limits);
 	ck_assert_uint_eq(revert("", deleted, 0, UNDO_REFUSE), UNDO_OVER_QUOTA);
 	ck_assert(!revert("", deleted, deleted + 1, UNDO_REFUSE));

@@ -113,8 +113,8 @@ static struct cmd revert_op(const char *path, uint64_t first, uint64_t last)
 
 	put_le64(range, first);
 	put_le64(range + 8, last);
-	op.value = tally_bytes(range, sizeof(range));
-	op.end = UINT64_MAX;
+	op.undo.ranges = tally_bytes(range, sizeof(range));
+	op.undo.last = UINT64_MAX;
 	return op;
 }
 
@@ -127,8 +127,8 @@ static uint64_t revert_since(const char *path, uint64_t first)
 {
 	struct cmd op = tfsm_op(CMD_REVERT, path);
 
-	op.start = first;
-	op.end = UINT64_MAX;
+	op.undo.first = first;
+	op.undo.last = UINT64_MAX;
 	return undo(op);
 }
 
@@ -136,7 +136,7 @@ static struct cmd restore_op(const char *path, uint64_t revision)
 {
 	struct cmd op = tfsm_op(CMD_RESTORE, path);
 
-	op.revision = revision;
+	op.undo.revision = revision;
 	return op;
 }
 
@@ -158,8 +158,8 @@ START_TEST(an_invalid_selection_is_refused)
 	struct cmd cut = revert_op("", 1, 1), policy = cut;
 
 	(void)set("f", "1");
-	cut.value.len--;
-	policy.number = UNDO_SKIP + 1;
+	cut.undo.ranges.len--;
+	policy.undo.policy = UNDO_SKIP + 1;
 	ck_assert_uint_eq(undo(cut), UNDO_INVALID);
 	ck_assert_uint_eq(undo(policy), UNDO_INVALID);
 	ck_assert_uint_eq(undo(revert_op("a/../b", 1, 1)), UNDO_INVALID);
@@ -183,7 +183,7 @@ START_TEST(a_revert_can_select_one_author)
 	write.key = tally_bytes_str("b");
 	write.caller.name = tally_bytes_str("bob");
 	(void)run(write);
-	op.key2 = tally_bytes_str("bob");
+	op.undo.author = tally_bytes_str("bob");
 	ck_assert_uint_eq(undo(op), UNDO_OK);
 	ck_assert(tfsm_has(&f, "a", "1") && !tfsm_has(&f, "b", "1"));
 }
@@ -294,9 +294,9 @@ START_TEST(a_key_does_not_see_what_was_cleared_before_its_creation)
 	clear.clear.max_entries = 10;
 	cleared = run(clear);
 	op = revert_op("", cleared, cleared);
-	op.size = set("other", "1"); /* the key's revision */
+	op.undo.key_revision = set("other", "1"); /* the key's revision */
 	ck_assert_uint_eq(undo(op), UNDO_HIDDEN);
-	op.size = 0;
+	op.undo.key_revision = 0;
 	ck_assert_uint_eq(undo(op), UNDO_OK);
 	ck_assert(tfsm_has(&f, "f", "previous owner"));
 }

@@ -193,21 +193,25 @@ static int run(struct cmd op)
 {
 	const uint64_t before = revision();
 	const size_t trace_len = trace.len;
+	const bool is_undo = op.type == CMD_REVERT || op.type == CMD_RESTORE ||
+			     op.type == CMD_RESTORE_COMMIT;
 	const struct cmd_target to =
 	    cmd_has(op.type, CMD_T_TARGET) ? op.to : (struct cmd_target){0};
 	int err;
 
 	tally_buf_printf(&trace,
 	    "%" PRIu64
-	    ": %s %d:%.*s %.*s exchange=%d mask=%#x caller=%#x number=%" PRId64
+	    ": %s %d:%.*s %.*s exchange=%d mask=%#x caller=%#x policy=%" PRIu32
 	    " revision=%" PRIu64,
 	    before + 1, cmd_name(op.type), op.space, TEXT(op.key), TEXT(to.key),
 	    to.is_exchange, op.type == CMD_SETATTR ? op.setattr.mask : 0,
-	    op.caller.flags, op.number, op.revision);
-	for (size_t at = 0; op.type == CMD_REVERT && at < op.value.len;
+	    op.caller.flags, is_undo ? op.undo.policy : 0,
+	    is_undo ? op.undo.revision : 0);
+	for (size_t at = 0; op.type == CMD_REVERT && at < op.undo.ranges.len;
 	     at += UNDO_RANGE_LEN)
 		tally_buf_printf(&trace, " %" PRIu64 "-%" PRIu64,
-		    get_le64(op.value.p + at), get_le64(op.value.p + at + 8));
+		    get_le64(op.undo.ranges.p + at),
+		    get_le64(op.undo.ranges.p + at + 8));
 	tally_buf_str(&trace, "\n");
 	err = fsm_apply(f.fsm, t, tfsm_pack(&f, &op, 1), on_result, NULL);
 	MUST(
@@ -307,8 +311,8 @@ static struct cmd revert_op(const char *top, uint64_t first, uint8_t set)
 		put_le64(ranges + len + 8, first);
 		len += UNDO_RANGE_LEN;
 	}
-	op.value = tally_bytes(ranges, len);
-	op.end = UINT64_MAX;
+	op.undo.ranges = tally_bytes(ranges, len);
+	op.undo.last = UINT64_MAX;
 	return op;
 }
 
@@ -316,7 +320,7 @@ static struct cmd restore_op(const char *top, uint64_t point)
 {
 	struct cmd op = tfsm_op(CMD_RESTORE, top);
 
-	op.revision = point;
+	op.undo.revision = point;
 	return op;
 }
 
@@ -406,8 +410,8 @@ static void try_every_undo(unsigned count)
 			    tally_buf_bytes(&f.r.data), &summary));
 			if (!summary.n[UNDO_F_CONFLICTS])
 				continue;
-			for (op.number = UNDO_FORCE; op.number <= UNDO_SKIP;
-			     op.number++)
+			for (op.undo.policy = UNDO_FORCE;
+			     op.undo.policy <= UNDO_SKIP; op.undo.policy++)
 				try_undo(op, NULL);
 		}
 	}
@@ -620,22 +624,23 @@ static void restore_from_backup(struct cmd op, const struct state *goal)
 {
 	uint8_t digest[STAGE_DIGEST_LEN];
 
-	op.session = 1;
-	op.size = 0;
-	for (; op.size < 2; op.size++) {
+	op.undo.tree.id = 1;
+	op.undo.tree.parts = 0;
+	for (; op.undo.tree.parts < 2; op.undo.tree.parts++) {
 		struct cmd stage = op;
 
-		stage.space = op.size ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
-		stage.value = items_for(&stage, goal);
+		stage.space =
+		    op.undo.tree.parts ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
+		stage.undo.tree.items = items_for(&stage, goal);
 		stage.type = CMD_TREE_STAGE;
-		stage.number = STAGE_FOR_RESTORE;
+		stage.undo.tree.is_for_restore = true;
 		RUN_MUST(!run(stage));
 	}
 	RUN_MUST(!undo_scope_digest(t, &op, f.now_ns / NS_PER_MS, digest));
 	if (pick(2))
 		random_change();
 	op.type = CMD_RESTORE_COMMIT;
-	op.old = tally_bytes(digest, sizeof(digest));
+	op.undo.tree.digest = tally_bytes(digest, sizeof(digest));
 	if (commit(op) && is_complete())
 		must_be(goal, op.key, true);
 	op.type = CMD_TREE_DISCARD;
@@ -656,8 +661,8 @@ static void random_apply(const struct state *goal)
 		    !entry_is_expired(&r->e, f.now_ns / NS_PER_MS))
 			stage_digest_add(digest, entry_key_path(r->key), &r->e);
 	}
-	op.old = tally_bytes(digest, sizeof(digest));
-	op.value = items_for(&op, goal);
+	op.undo.tree.digest = tally_bytes(digest, sizeof(digest));
+	op.undo.tree.items = items_for(&op, goal);
 	(void)commit(op);
 }
 
@@ -677,12 +682,12 @@ static void random_undo(void)
 		goal = NULL;
 	}
 	if (!kind) { /* everything since the point */
-		op.start = point + 1;
-		op.value.len = 0;
+		op.undo.first = point + 1;
+		op.undo.ranges.len = 0;
 	}
-	op.number = pick(UNDO_SKIP + 1);
+	op.undo.policy = pick(UNDO_SKIP + 1);
 	/* With a backup, the history need not retain what is overwritten. */
-	op.version = !op.caller.uid && pick(2) ? revision() : 0;
+	op.undo.saved_revision = !op.caller.uid && pick(2) ? revision() : 0;
 	if (kind < 6 && pick(4))
 		try_undo(op, goal);
 	else if (kind < 6)

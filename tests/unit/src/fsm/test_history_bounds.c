@@ -119,7 +119,7 @@ static int catch_up(void)
 	int count = 0;
 
 	while (w = window_of("default"), history_is_due(&w.state, f.now_ns)) {
-		op.mtime_ns = f.now_ns;
+		op.history_trim.now_ns = f.now_ns;
 		RUN_MUST(run(op) == w.last && ++count < 10);
 	}
 	return count;

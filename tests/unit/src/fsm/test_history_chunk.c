@@ -293,7 +293,7 @@ START_TEST(a_patched_chunk_is_restored_only_after_it_was_stored_again)
 
 	edit(versions, NULL, 0, 1000);
 	edit(versions + 1, versions, 1000, 10);
-	restore.revision = run(set_op("log", versions, NULL));
+	restore.undo.revision = run(set_op("log", versions, NULL));
 	(void)run(set_op("log", versions + 1, versions));
 	tfsm_sleep_ms(&f, 2 * 3600 * 1000);
 	ck_assert_int_eq(tfsm_run(&f, &restore), TALLY_ECOMPARE);

@@ -257,8 +257,8 @@ START_TEST(a_tenant_created_without_a_revision_is_restored)
 	struct recovery_result result;
 
 	fix_base(one);
-	op.lease.lease_ms = FSM_LEASE_MAX_MS;
-	op.lease.id = 7;
+	op.session.lease_ms = FSM_LEASE_MAX_MS;
+	op.session.id = 7;
 	OK(tfsm_run(&one->f, &op));
 	ck_assert_uint_eq(tfsm_state(&one->f).revision, 0);
 	fix_set(one, "a", "1");

@@ -130,7 +130,7 @@ START_TEST(a_delta_after_a_restore_compares_only_what_has_changed)
 	add_files("1");
 	fix_set(one, "dir/a", "1");
 	fix_backup(one);
-	op.revision = tfsm_state(&one->f).revision;
+	op.undo.revision = tfsm_state(&one->f).revision;
 	assert_hinted(tfsm_op_value(CMD_SET, "files/0001", "2"));
 	assert_hinted(tfsm_op_value(CMD_SET, "files/new", "2"));
 	assert_hinted(tfsm_op(CMD_DELETE, "dir/a"));
@@ -199,8 +199,8 @@ START_TEST(the_cache_and_sessions_are_omitted)
 	op.space = TALLY_SPACE_CACHE;
 	OK(tfsm_run(&one->f, &op));
 	op = tfsm_op(CMD_SESSION_OPEN, "");
-	op.lease.lease_ms = FSM_LEASE_MAX_MS;
-	op.lease.id = 7;
+	op.session.lease_ms = FSM_LEASE_MAX_MS;
+	op.session.id = 7;
 	OK(tfsm_run(&one->f, &op));
 	ck_assert_uint_eq(fix_delta(one).layer_count, 2);
 	ck_assert_uint_eq(fix_backup(one).state.entries, entries);

@@ -43,7 +43,7 @@ static struct cmd basic(enum cmd_type type, const char *key)
 
 #define S(text) tally_bytes_str(text)
 
-/* These two set every member of the type's payload to a value of its own. */
+/* These three set every member of the type's payload to a value of its own. */
 static void fill_entry_payload(struct cmd *c)
 {
 	const struct cmd_target to = {S("to/key"), 51, 52, false, false};
@@ -103,6 +103,47 @@ static void fill_entry_payload(struct cmd *c)
 	}
 }
 
+static void fill_undo_payload(struct cmd *c)
+{
+	const struct cmd_undo undo = {.policy = 2,
+	    .omits_keys = true,
+	    .omits_blobs = true,
+	    .saved_revision = 51};
+
+	switch ((int)c->type) {
+	case CMD_RESTORE:
+		c->undo = undo;
+		c->undo.points = S("points");
+		c->undo.revision = 52;
+		break;
+	case CMD_REVERT:
+		c->undo = undo;
+		c->undo.points = S("points");
+		c->undo.first = 52;
+		c->undo.last = 53;
+		c->undo.ranges = S("ranges");
+		c->undo.author = S("author");
+		c->undo.key_revision = 54;
+		break;
+	case CMD_RESTORE_COMMIT:
+		c->undo = undo;
+		c->undo.tree = (struct cmd_tree){
+		    .id = 52, .parts = 53, .digest = S("digest")};
+		break;
+	case CMD_TREE_STAGE:
+		c->undo.tree =
+		    (struct cmd_tree){51, 52, S("items"), true, true, S("")};
+		break;
+	case CMD_TREE_COMMIT:
+		c->undo.tree = (struct cmd_tree){
+		    51, 52, S("items"), true, false, S("digest")};
+		break;
+	case CMD_TREE_DISCARD:
+		c->undo.tree.id = 51;
+		break;
+	}
+}
+
 static void fill_other_payload(struct cmd *c)
 {
 	const struct cmd_limits limits = {
@@ -116,18 +157,18 @@ static void fill_other_payload(struct cmd *c)
 
 	switch ((int)c->type) {
 	case CMD_SESSION_OPEN:
-		c->lease = (struct cmd_session){
+		c->session = (struct cmd_session){
 		    .uid = 51, .lease_ms = 52, .holder = S("holder")};
 		break;
 	case CMD_SESSION_RENEW:
-		c->lease = (struct cmd_session){
+		c->session = (struct cmd_session){
 		    .id = 51, .uid = 52, .min_changes = 53};
 		break;
 	case CMD_SESSION_CLOSE:
-		c->lease = (struct cmd_session){.id = 51, .uid = 52};
+		c->session = (struct cmd_session){.id = 51, .uid = 52};
 		break;
 	case CMD_SESSION_EXPIRE:
-		c->lease = (struct cmd_session){.id = 51, .renewals = 52};
+		c->session = (struct cmd_session){.id = 51, .renewals = 52};
 		break;
 	case CMD_LOCK:
 		c->lock = lock;
@@ -160,6 +201,9 @@ static void fill_other_payload(struct cmd *c)
 		c->history_limits =
 		    (struct cmd_history_limits){true, true, 51, 52};
 		break;
+	case CMD_HISTORY_TRIM:
+		c->history_trim.now_ns = 51;
+		break;
 	case CMD_HISTORY_GAP:
 		c->history_gap.action = 2;
 		break;
@@ -191,7 +235,7 @@ static struct cmd full(enum cmd_type type)
 	    S("confined"), 4, S("name"), S("node")};
 	c.fence = (struct cmd_fence){5, 6, 7};
 	if (cmd_has(type, CMD_T_PATH)) {
-		c.flags = CMD_F_SAME_MODE - 1; /* those of the golden file */
+		c.flags = CMD_F_ALL;
 		c.at = 0x1112131415161718;
 		c.ino = 12;
 		c.parent = 13;
@@ -212,6 +256,7 @@ static struct cmd full(enum cmd_type type)
 		c.new_ino = 31;
 	}
 	fill_entry_payload(&c);
+	fill_undo_payload(&c);
 	fill_other_payload(&c);
 	return c;
 }
@@ -277,11 +322,6 @@ START_TEST(fields_of_other_commands_are_refused)
 		struct cmd c = full(types[i]), d;
 		uint64_t present;
 
-		if (!c.key.len &&
-		    (c.type == CMD_HISTORY_TRIM ||
-			strstr(cmd_name(c.type), "re") == cmd_name(c.type) ||
-			strstr(cmd_name(c.type), "apply")))
-			continue;
 		tally_buf_reset(&b);
 		cmd_encode(&c, &b);
 		present = get_le64(b.p + PRESENCE_AT);
