@@ -214,7 +214,7 @@ int store_state_parse(struct tally_bytes raw, struct store_state *state,
 
 static int env_create(struct store_env *e, MDB_txn *txn)
 {
-	struct store_txn t = {.env = e, .txn = txn, .is_write = true};
+	struct store_txn t = {.env = e, .txn = txn, .phase = STORE_WRITING};
 	uint8_t *id = e->store->cluster_id;
 	uint8_t format[8];
 	MDB_val k = store_val(tally_bytes_str("format"));
@@ -347,6 +347,7 @@ struct store_env *store_env_ref(struct store *s)
 
 	pthread_mutex_lock(&s->lock);
 	e = s->env;
+	tally_assert(e->refs > 0); /* the store's own */
 	e->refs++;
 	pthread_mutex_unlock(&s->lock);
 	return e;
@@ -374,7 +375,9 @@ void store_env_unref(struct store_env *e)
 	bool is_last;
 
 	pthread_mutex_lock(&s->lock);
+	tally_assert(e->refs > 0);
 	is_last = --e->refs == 0;
+	tally_assert(!is_last || (e != s->env && list_empty(&e->idle)));
 	s->nclosing += is_last;
 	pthread_mutex_unlock(&s->lock);
 	if (!is_last)

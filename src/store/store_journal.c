@@ -167,6 +167,9 @@ void store_journal_begin(struct store_txn *t)
 {
 	struct store_journal *j = &t->store->journal;
 
+	/* There is one writer, so the buffers can belong to the store. An
+	 * aborted transaction may have left data in them. */
+	tally_assert(t->phase == STORE_WRITING);
 	j->effects.limit = JOURNAL_REVISION_MAX - JOURNAL_GROUP;
 	j->group.limit = 2 * JOURNAL_GROUP;
 	buffer_clear(&j->effects);

@@ -1,6 +1,33 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Internal definitions of the store.
+ * Internal definitions of the store, and its design.
+ *
+ * Three objects refer to each other. A store has one current *environment*, an
+ * open LMDB file, and each transaction refers to the environment in which it
+ * began. A snapshot or a compaction replaces the current environment while
+ * readers still use the old one, so environments are counted by reference.
+ * store_txn.c has the phases of a transaction.
+ *
+ * Invariants:
+ *
+ * 1. No record is returned unless it matches its checksum, which also covers
+ *    its key and database. Every read goes through store_record.c, or through
+ *    the readers of meta records and the journal, which make the same check.
+ * 2. In every commit, state.hash is the sum over the records of the hashed
+ *    databases, and integrity.sum that of all checksums outside meta. Every
+ *    modification passes through record_account, and both sums are stored in
+ *    the transaction that stores the records. They expose what a checksum
+ *    cannot: an intact page that is outdated or missing.
+ * 3. A transaction that has met a storage error is never committed, because its
+ *    sums may include a modification that LMDB has refused. store_txn.err
+ *    retains the first error, and store_commit checks it.
+ * 4. integrity.commits never decreases within an environment. This process is
+ *    the only writer, so a lower number means that the file was overwritten.
+ * 5. An environment is closed only after its last transaction has left it.
+ *
+ * The store never changes a corrupt file in order to repair it. It reports the
+ * defect (store_on_corruption); 1, 2 and 4 concern the disk, so they are
+ * checked and never asserted.
  */
 #ifndef TALLY_STORE_STORE_PRIV_H
 #define TALLY_STORE_STORE_PRIV_H
@@ -55,9 +82,9 @@ struct store_env {
 	MDB_dbi dbi[STORE_DB_COUNT];
 	MDB_dbi meta;
 	_Atomic uint64_t commits; /* as of the last commit by this process */
-	_Atomic bool is_replaced;
+	_Atomic bool is_replaced; /* its file is unlinked on purpose */
 	unsigned refs;    /* protected by store.lock */
-	struct list idle; /* reset transactions; protected by store.lock */
+	struct list idle; /* parked transactions; protected by store.lock */
 };
 
 /* The part of the journal that the write transaction has not stored yet. */
@@ -82,14 +109,23 @@ struct store {
 	unsigned nclosing;     /* replaced environments being closed */
 };
 
+/* See store_txn.c. */
+enum store_phase {
+	STORE_DETACHED, /* in no environment */
+	STORE_READING,  /* holds a snapshot */
+	STORE_PARKED,   /* a reader that has been reset */
+	STORE_WRITING,
+	STORE_SAVEPOINT, /* writing, in a child transaction */
+	STORE_LENT,      /* a writer that another thread is reading */
+};
+
 struct store_txn {
 	struct store *store;
-	struct store_env *env; /* NULL for a reset reader after a swap */
-	struct list idle;      /* in env, while is_idle */
-	bool is_idle;
+	enum store_phase phase; /* while parked, protected by store.lock */
+	struct store_env *env;  /* NULL while detached */
+	struct list idle;       /* in env, while parked */
 	MDB_txn *txn;
-	MDB_txn *parent; /* while a savepoint is open, txn is its child */
-	bool is_write;
+	MDB_txn *parent; /* in STORE_SAVEPOINT, txn is its child */
 	bool is_journaled;
 	int err; /* first failure */
 	size_t dirty;
@@ -97,8 +133,20 @@ struct store_txn {
 	struct store_state saved; /* at the savepoint */
 	struct store_integrity integrity;
 	struct store_integrity saved_integrity;
-	bool is_lent; /* see store_set_lent */
 };
+
+/* Change the phase of t, and assert that the transition is allowed. */
+void store_txn_move(struct store_txn *t, enum store_phase to);
+
+static inline bool store_txn_may_write(const struct store_txn *t)
+{
+	return t->phase == STORE_WRITING || t->phase == STORE_SAVEPOINT;
+}
+
+static inline bool store_txn_may_read(const struct store_txn *t)
+{
+	return t->phase != STORE_DETACHED && t->phase != STORE_PARKED;
+}
 
 /* Records of the meta database. */
 #define STORE_ANCHOR_KEY "audit"

@@ -147,7 +147,8 @@ static int raw_move(struct store_iter *it, MDB_val k, MDB_cursor_op op)
 		return STORE_BAD_ORDER;
 	it->found_key = store_bytes(k);
 	it->found_raw = store_bytes(v);
-	if (!it->txn->is_write)
+	/* In a write transaction, a modification invalidates the pointer. */
+	if (it->txn->phase == STORE_READING)
 		it->key = it->found_key;
 	return 0;
 }
@@ -180,7 +181,7 @@ int store_meta_put(
 /* Record a storage error, which dooms the transaction. */
 static int record_fail(struct store_txn *t, int err)
 {
-	if (err && err != TALLY_ENOTFOUND && !t->err && !t->is_lent)
+	if (err && err != TALLY_ENOTFOUND && !t->err && t->phase != STORE_LENT)
 		t->err = err;
 	return err;
 }
@@ -193,6 +194,8 @@ static void record_account(struct store_txn *t, enum store_db db,
 	struct store_integrity *in = &t->integrity;
 	struct state_hash delta = {{0}};
 
+	tally_assert(store_txn_may_write(t));
+	tally_assert(sign == 1 || sign == -1);
 	if (store_db_hashed(db))
 		(sign > 0 ? state_hash_add : state_hash_sub)(
 		    &delta, db, key, value);
@@ -200,6 +203,7 @@ static void record_account(struct store_txn *t, enum store_db db,
 		checksum = -checksum;
 	state_hash_merge(&t->state.hash, &delta);
 	in->sum += checksum;
+	/* The scrub will not visit this record again (store_scrub.c). */
 	if (store_scrub_has_passed(&in->scrub, db, key)) {
 		state_hash_merge(&in->scrub.hash, &delta);
 		in->scrub.sum += checksum;
@@ -240,8 +244,10 @@ int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes *out)
 {
 	MDB_val k = store_val(key), v;
-	int err = STORE_CALL(mdb_get(t->txn, t->env->dbi[db], &k, &v), "get");
+	int err;
 
+	tally_assert(store_txn_may_read(t));
+	err = STORE_CALL(mdb_get(t->txn, t->env->dbi[db], &k, &v), "get");
 	if (!err)
 		err = record_read(db, key, store_bytes(v), out);
 	else if (err == TALLY_ENOTFOUND)
@@ -253,6 +259,8 @@ int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value, struct tally_bytes old)
 {
 	const uint64_t checksum = store_checksum(db, key, value);
+	/* The old value must leave the sums. The caller supplies it for a
+	 * hashed database, where it has always just read it. */
 	int err = store_db_hashed(db) ? 0 : store_get(t, db, key, &old);
 
 	if (err && err != TALLY_ENOTFOUND)
@@ -260,6 +268,7 @@ int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
 	if (!err && old.p)
 		record_account(
 		    t, db, key, old, store_checksum(db, key, old), -1);
+	/* Before the write, which invalidates old. */
 	store_journal_add(t, db, key, &value, old);
 	record_account(t, db, key, value, checksum, 1);
 	return store_write(t, db, key, value, checksum);
@@ -305,6 +314,7 @@ int store_append(struct store_txn *t, enum store_db db, struct tally_bytes key,
 int store_insert(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value)
 {
+	tally_assert(!store_db_hashed(db)); /* it bypasses the journal */
 	return record_add(t, db, key, value, MDB_NOOVERWRITE);
 }
 
@@ -314,9 +324,11 @@ int store_iter_open(
     struct store_txn *t, enum store_db db, struct store_iter **out)
 {
 	MDB_cursor *cursor;
-	int err = STORE_CALL(
-	    mdb_cursor_open(t->txn, t->env->dbi[db], &cursor), "cursor");
+	int err;
 
+	tally_assert(store_txn_may_read(t));
+	err = STORE_CALL(
+	    mdb_cursor_open(t->txn, t->env->dbi[db], &cursor), "cursor");
 	if (err)
 		return record_fail(t, err);
 	*out = tally_new(struct store_iter);
@@ -371,6 +383,7 @@ int store_iter_seek(struct store_iter *it, struct tally_bytes key,
 
 	if (!err)
 		err = iter_found(it, out_key, out_value);
+	/* Any other result than key itself claims that key is absent. */
 	if (err == TALLY_ENOTFOUND ||
 	    (!err && !tally_bytes_eq(key, *out_key))) {
 		int miss =
@@ -404,6 +417,7 @@ int store_iter_prev(struct store_iter *it, struct tally_bytes *out_key,
 static int iter_delete(
     struct store_iter *it, struct tally_bytes key, struct tally_bytes value)
 {
+	tally_assert(!store_db_hashed(it->db)); /* it bypasses the journal */
 	record_account(
 	    it->txn, it->db, key, value, get_le64(it->found_raw.p), -1);
 	it->txn->dirty += RECORD_DIRTY_BYTES;

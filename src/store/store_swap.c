@@ -162,6 +162,9 @@ static int swap_files(struct store *s, const char *dir)
 	return tally_file_sync_dir(s->dir) ? TALLY_EIO : 0;
 }
 
+/* Make e the current environment. Parked readers leave the old one now, since
+ * their owners may not use them for a long time, and they would retain its
+ * file. Active readers leave when they end or are reset. */
 static void swap_publish(struct store *s, struct store_env *e)
 {
 	struct store_env *old;
@@ -176,8 +179,9 @@ static void swap_publish(struct store *s, struct store_env *e)
 		mdb_txn_abort(t->txn);
 		t->txn = NULL;
 		t->env = NULL;
-		t->is_idle = false;
-		old->refs--; /* cannot reach 0: the store holds one */
+		store_txn_move(t, STORE_DETACHED);
+		tally_assert(old->refs > 1); /* the store still holds one */
+		old->refs--;
 	}
 	pthread_mutex_unlock(&s->lock);
 	store_env_unref(old);
@@ -186,10 +190,12 @@ static void swap_publish(struct store *s, struct store_env *e)
 int store_install(struct store *s, const char *dir)
 {
 	struct store_env *e;
+	/* Open it first, because nothing can be undone after the rename. */
 	int err = store_env_open(s, dir, false, &e);
 
 	if (err) /* not fatal, e.g. EMFILE */
 		return err == TALLY_EIO ? TALLY_EAGAIN : err;
+	/* Before the rename, or store_is_unlinked would report a deletion. */
 	s->env->is_replaced = true;
 	err = swap_files(s, dir);
 	if (err) {

@@ -1,5 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Transactions and savepoints. */
+/* Transactions and savepoints. A transaction is in one of these phases:
+ *
+ *          begin_read, renew             reset
+ *   DETACHED -------------> READING <-----------> PARKED
+ *     |  ^                     |         renew       |
+ *     |  +---------------------+---------------------+
+ *     |     the environment was replaced, or renew failed
+ *     |
+ *     | begin_write         savepoint
+ *     +----------> WRITING <---------> SAVEPOINT
+ *                     ^     release, rollback
+ *                     | set_lent
+ *                     v
+ *                    LENT
+ *
+ * store_commit ends it in WRITING, and store_abort in any phase but LENT.
+ *
+ * One thread uses a transaction at a time, except that the writer's thread
+ * detaches parked readers when it replaces the environment (store_swap.c). A
+ * reader therefore enters and leaves PARKED under store.lock, and its owner
+ * reads the phase under that lock wherever it may be PARKED. A parked reader is
+ * always in the current environment: store_reset compares the two under the
+ * same lock. */
 #include <config.h>
 
 #include "store/store_priv.h"
@@ -9,7 +31,25 @@
 
 #include "base/mem.h"
 
-/* commits is the environment's count from before the transaction began. */
+void store_txn_move(struct store_txn *t, enum store_phase to)
+{
+	static const unsigned allowed[] = {
+	    [STORE_DETACHED] = 1 << STORE_READING | 1 << STORE_WRITING,
+	    [STORE_READING] = 1 << STORE_PARKED | 1 << STORE_DETACHED,
+	    [STORE_PARKED] = 1 << STORE_READING | 1 << STORE_DETACHED,
+	    [STORE_WRITING] = 1 << STORE_SAVEPOINT | 1 << STORE_LENT,
+	    [STORE_SAVEPOINT] = 1 << STORE_WRITING,
+	    [STORE_LENT] = 1 << STORE_WRITING,
+	};
+
+	tally_assert(allowed[t->phase] & 1U << to);
+	tally_assert((to == STORE_DETACHED) == !t->env);
+	tally_assert((to == STORE_SAVEPOINT) == !!t->parent);
+	t->phase = to;
+}
+
+/* commits is the environment's count from before the transaction began. A
+ * later count might include a commit that a reader's snapshot rightly lacks. */
 static int txn_load_state(struct store_txn *t, uint64_t commits)
 {
 	struct tally_bytes raw;
@@ -24,16 +64,17 @@ static int txn_load_state(struct store_txn *t, uint64_t commits)
 		   : 0;
 }
 
-static int txn_begin(struct store *s, bool is_write, struct store_txn **out)
+static int txn_begin(
+    struct store *s, enum store_phase phase, struct store_txn **out)
 {
 	struct store_txn *t = tally_new(struct store_txn);
-	unsigned flags = is_write ? 0 : MDB_RDONLY;
+	unsigned flags = phase == STORE_WRITING ? 0 : MDB_RDONLY;
 	uint64_t commits;
 	int err;
 
 	t->store = s;
-	t->is_write = is_write;
 	t->env = store_env_ref(s);
+	store_txn_move(t, phase);
 	commits = t->env->commits;
 	err = STORE_CALL(
 	    mdb_txn_begin(t->env->mdb, NULL, flags, &t->txn), "begin");
@@ -43,7 +84,7 @@ static int txn_begin(struct store *s, bool is_write, struct store_txn **out)
 		store_abort(t);
 		return err;
 	}
-	if (is_write)
+	if (phase == STORE_WRITING)
 		store_journal_begin(t);
 	*out = t;
 	return 0;
@@ -51,12 +92,12 @@ static int txn_begin(struct store *s, bool is_write, struct store_txn **out)
 
 int store_begin_write(struct store *s, struct store_txn **out)
 {
-	return txn_begin(s, true, out);
+	return txn_begin(s, STORE_WRITING, out);
 }
 
 int store_begin_read(struct store *s, struct store_txn **out)
 {
-	return txn_begin(s, false, out);
+	return txn_begin(s, STORE_READING, out);
 }
 
 /* LMDB reports a short write as EIO without setting errno. On most file systems
@@ -74,7 +115,7 @@ int store_commit(struct store_txn *t)
 {
 	int err = t->err;
 
-	tally_assert(!t->parent);
+	tally_assert(t->phase == STORE_WRITING);
 	if (!err)
 		err = store_journal_commit(t);
 	if (!err)
@@ -83,6 +124,7 @@ int store_commit(struct store_txn *t)
 		store_abort(t);
 		return err;
 	}
+	/* LMDB frees its transaction even if this fails. */
 	err = STORE_CALL(txn_commit_mdb(t->txn), "commit");
 	if (!err)
 		t->env->commits = t->integrity.commits;
@@ -99,10 +141,11 @@ void store_abort(struct store_txn *t)
 		return;
 	s = t->store;
 	pthread_mutex_lock(&s->lock);
-	if (t->is_idle) /* hide it from a concurrent swap */
+	tally_assert(t->phase != STORE_LENT);
+	if (t->phase == STORE_PARKED) /* hide it from a concurrent swap */
 		list_del(&t->idle);
 	pthread_mutex_unlock(&s->lock);
-	if (t->parent) {
+	if (t->phase == STORE_SAVEPOINT) {
 		mdb_txn_abort(t->txn);
 		t->txn = t->parent;
 	}
@@ -122,8 +165,8 @@ static void txn_leave(struct store_txn *t)
 		mdb_txn_abort(t->txn);
 	t->txn = NULL;
 	t->env = NULL;
-	if (e)
-		store_env_unref(e);
+	store_txn_move(t, STORE_DETACHED);
+	store_env_unref(e);
 }
 
 void store_reset(struct store_txn *t)
@@ -131,18 +174,20 @@ void store_reset(struct store_txn *t)
 	struct store *s = t->store;
 	bool is_reset, is_old;
 
-	tally_assert(!t->is_write);
 	pthread_mutex_lock(&s->lock);
-	is_reset = t->is_idle || !t->env;
+	is_reset = !store_txn_may_read(t);
 	pthread_mutex_unlock(&s->lock);
 	if (is_reset)
 		return;
+	tally_assert(t->phase == STORE_READING);
+	/* This releases the snapshot, but retains the slot in the reader table.
+	 */
 	mdb_txn_reset(t->txn);
 	pthread_mutex_lock(&s->lock);
 	is_old = t->env != s->env;
 	if (!is_old) {
 		list_add_tail(&t->env->idle, &t->idle);
-		t->is_idle = true;
+		store_txn_move(t, STORE_PARKED);
 	}
 	pthread_mutex_unlock(&s->lock);
 	if (is_old)
@@ -156,13 +201,14 @@ int store_renew(struct store_txn *t)
 	int err;
 
 	pthread_mutex_lock(&s->lock);
-	if (t->is_idle)
+	if (t->phase == STORE_PARKED) {
+		tally_assert(t->env == s->env);
 		list_del(&t->idle);
-	t->is_idle = false;
-	if (!t->env) {
+	} else {
 		t->env = s->env;
 		t->env->refs++;
 	}
+	store_txn_move(t, STORE_READING);
 	pthread_mutex_unlock(&s->lock);
 	commits = t->env->commits;
 	err = STORE_CALL(
@@ -181,7 +227,7 @@ int store_savepoint(struct store_txn *t)
 	MDB_txn *child;
 	int err;
 
-	tally_assert(t->is_write && !t->parent);
+	tally_assert(t->phase == STORE_WRITING);
 	err = STORE_CALL(
 	    mdb_txn_begin(t->env->mdb, t->txn, 0, &child), "savepoint");
 	if (err) {
@@ -190,6 +236,9 @@ int store_savepoint(struct store_txn *t)
 	}
 	t->parent = t->txn;
 	t->txn = child;
+	store_txn_move(t, STORE_SAVEPOINT);
+	/* LMDB undoes only the records. These are outside them until a commit.
+	 */
 	t->saved = t->state;
 	t->store->journal.saved_len = t->store->journal.effects.len;
 	t->saved_integrity = t->integrity;
@@ -200,10 +249,11 @@ int store_release(struct store_txn *t)
 {
 	int err;
 
-	tally_assert(t->parent);
+	tally_assert(t->phase == STORE_SAVEPOINT);
 	err = STORE_CALL(mdb_txn_commit(t->txn), "release");
 	t->txn = t->parent;
 	t->parent = NULL;
+	store_txn_move(t, STORE_WRITING);
 	if (err)
 		t->err = err;
 	return err;
@@ -211,10 +261,11 @@ int store_release(struct store_txn *t)
 
 void store_rollback(struct store_txn *t)
 {
-	tally_assert(t->parent);
+	tally_assert(t->phase == STORE_SAVEPOINT);
 	mdb_txn_abort(t->txn);
 	t->txn = t->parent;
 	t->parent = NULL;
+	store_txn_move(t, STORE_WRITING);
 	t->state = t->saved;
 	t->store->journal.effects.len = t->store->journal.saved_len;
 	t->integrity = t->saved_integrity;
@@ -222,7 +273,8 @@ void store_rollback(struct store_txn *t)
 
 void store_set_lent(struct store_txn *t, bool is_lent)
 {
-	t->is_lent = is_lent;
+	tally_assert(t->phase == (is_lent ? STORE_WRITING : STORE_LENT));
+	store_txn_move(t, is_lent ? STORE_LENT : STORE_WRITING);
 }
 
 struct store_state *store_state(struct store_txn *t)
