@@ -271,7 +271,7 @@ static void scrub_tick(struct scrub *s)
 	if (v.last_index && !raftdir_has_files(raft_dir))
 		scrub_report_log(s, "the Raft log was deleted");
 	free(raft_dir);
-	if (alarm_get(ALARM_DISK_FULL, NULL) && apply_visible(s->opts.apply))
+	if (v.disk_full && apply_visible(s->opts.apply))
 		quarantine_shrink(s->opts.data_dir);
 	scrub_check_quarantine(s);
 	scrub_background(s);
