@@ -27,11 +27,10 @@ int apply_new(const struct apply_opts *opts, struct apply **out)
 	list_init(&a->marks);
 	list_init(&a->swaps);
 	list_init(&a->jobs);
-	list_init(&a->group);
-	atomic_store(&a->drained_high, UINT64_MAX);
+	list_init(&a->group.entries);
+	atomic_store(&a->backlog.high_bytes, UINT64_MAX);
 	(void)pthread_mutex_init(&a->lock, NULL);
-	(void)pthread_mutex_init(&a->lineage_lock, NULL);
-	(void)pthread_mutex_init(&a->history_lock, NULL);
+	(void)pthread_mutex_init(&a->view_lock, NULL);
 	hash_history_init(&a->hashes);
 	tally_cond_init(&a->wake);
 	tally_cond_init(&a->flushed);
@@ -55,6 +54,9 @@ void apply_stop(struct apply *a)
 	pthread_cond_signal(&a->wake);
 	pthread_mutex_unlock(&a->lock);
 	(void)pthread_join(a->thread, NULL);
+	tally_assert(a->group.state == GROUP_NONE);
+	tally_assert(a->loan == LOAN_WORKING);
+	tally_assert(list_empty(&a->queue));
 	if (store_sync(a->opts.store))
 		tally_log(TALLY_LOG_ERROR, "cannot sync the store at shutdown",
 		    F_STR("file", a->opts.store_path), F_END);
@@ -67,8 +69,7 @@ void apply_stop(struct apply *a)
 		free(s);
 	}
 	(void)pthread_mutex_destroy(&a->lock);
-	(void)pthread_mutex_destroy(&a->lineage_lock);
-	(void)pthread_mutex_destroy(&a->history_lock);
+	(void)pthread_mutex_destroy(&a->view_lock);
 	hash_history_fini(&a->hashes);
 	(void)pthread_cond_destroy(&a->wake);
 	(void)pthread_cond_destroy(&a->flushed);
@@ -80,9 +81,10 @@ void apply_stop(struct apply *a)
 void apply_on_drained(struct apply *a, uint64_t high, uint64_t low,
     void (*fn)(void *arg), void *arg)
 {
+	tally_assert(low <= high);
 	pthread_mutex_lock(&a->lock);
-	atomic_store(&a->drained_low, low);
-	atomic_store(&a->drained_high, high);
+	atomic_store(&a->backlog.low_bytes, low);
+	atomic_store(&a->backlog.high_bytes, high);
 	a->on_drained = fn;
 	a->drained_arg = arg;
 	pthread_mutex_unlock(&a->lock);
@@ -90,7 +92,7 @@ void apply_on_drained(struct apply *a, uint64_t high, uint64_t low,
 
 void apply_notify_next(struct apply *a)
 {
-	atomic_store(&a->must_notify, true);
+	atomic_store(&a->backlog.must_notify, true);
 }
 
 void apply_on_deferred(
@@ -113,9 +115,10 @@ void apply_push(struct apply *a, uint64_t index, uint64_t term,
 	e->batch = batch;
 	e->len = data.len;
 	memcpy(e->data, data.p, data.len);
-	atomic_fetch_add(&a->queue_bytes, data.len);
+	/* Before the thread can see the entry, and subtract it again. */
+	atomic_fetch_add(&a->backlog.bytes, data.len);
 	metrics_set(METRIC_FSM_QUEUE_ENTRIES,
-	    atomic_fetch_add(&a->queue_entries, 1) + 1);
+	    atomic_fetch_add(&a->backlog.entries, 1) + 1);
 	pthread_mutex_lock(&a->lock);
 	was_empty = list_empty(&a->queue);
 	list_add_tail(&a->queue, &e->node);
@@ -155,6 +158,8 @@ int apply_call(
 {
 	struct apply_job job = {.fn = fn, .arg = arg};
 
+	/* The apply thread would wait for itself. */
+	tally_assert(!pthread_equal(pthread_self(), a->thread));
 	pthread_mutex_lock(&a->lock);
 	list_add_tail(&a->jobs, &job.node);
 	pthread_cond_signal(&a->wake);
@@ -202,6 +207,20 @@ void apply_want(struct apply *a, uint64_t index)
 	pthread_mutex_unlock(&a->lock);
 }
 
+void apply_move_loan(struct apply *a, enum loan_state to)
+{
+	static const unsigned allowed[] = {
+	    [LOAN_WORKING] = 1 << LOAN_AVAILABLE,
+	    [LOAN_AVAILABLE] = 1 << LOAN_WORKING | 1 << LOAN_LENT,
+	    [LOAN_LENT] = 1 << LOAN_AVAILABLE | 1 << LOAN_RECALLED,
+	    [LOAN_RECALLED] = 1 << LOAN_WORKING,
+	};
+
+	tally_assert(allowed[a->loan] & 1U << to);
+	tally_assert(to != LOAN_LENT || a->group.state == GROUP_OPEN);
+	a->loan = to;
+}
+
 /* LMDB binds a write transaction to a thread only through the writer's mutex,
  * which reads do not touch. */
 struct store_txn *apply_borrow(
@@ -210,14 +229,15 @@ struct store_txn *apply_borrow(
 	struct store_txn *t;
 
 	pthread_mutex_lock(&a->lock);
-	tally_assert(!a->is_lent);
-	t = a->is_idle ? a->txn : NULL;
+	tally_assert(a->loan != LOAN_LENT && a->loan != LOAN_RECALLED);
+	t = a->loan == LOAN_AVAILABLE ? a->group.txn : NULL;
 	if (t && (store_state(t)->applied_index < index ||
 		     store_state(t)->revision < revision))
 		t = NULL;
-	if (t)
+	if (t) {
+		apply_move_loan(a, LOAN_LENT);
 		store_set_lent(t, true);
-	a->is_lent = t != NULL;
+	}
 	a->has_refused |= t == NULL;
 	pthread_mutex_unlock(&a->lock);
 	return t;
@@ -226,10 +246,14 @@ struct store_txn *apply_borrow(
 void apply_return(struct apply *a)
 {
 	pthread_mutex_lock(&a->lock);
-	store_set_lent(a->txn, false);
-	a->is_lent = false;
-	if (!a->is_idle)
+	store_set_lent(a->group.txn, false);
+	if (a->loan == LOAN_RECALLED) {
+		apply_move_loan(a, LOAN_WORKING);
 		pthread_cond_signal(&a->wake);
+	} else {
+		tally_assert(a->loan == LOAN_LENT);
+		apply_move_loan(a, LOAN_AVAILABLE);
+	}
 	pthread_mutex_unlock(&a->lock);
 }
 
@@ -247,40 +271,35 @@ uint64_t apply_read(struct apply *a)
 
 	atomic_store(&a->read_ms, tally_clock_mono_ms());
 	/* A stalled store cannot commit, so do not wait for it. */
-	return was_unread && !atomic_load(&a->stalled)
-		   ? atomic_load(&a->executed_index)
-		   : atomic_load(&a->visible_index);
+	return was_unread && !atomic_load(&a->progress.stalled)
+		   ? atomic_load(&a->progress.executed_index)
+		   : atomic_load(&a->progress.visible_index);
 }
 
 void apply_view(struct apply *a, struct apply_view *out)
 {
-	*out = (struct apply_view){
-	    .executed_index = atomic_load(&a->executed_index),
-	    .visible_index = atomic_load(&a->visible_index),
-	    .visible_revision = atomic_load(&a->visible_revision),
-	    .store_bytes = atomic_load(&a->store_bytes),
-	    .executed_store_bytes = atomic_load(&a->executed_store_bytes),
-	    .written_bytes = atomic_load(&a->written_bytes),
-	    .committed_bytes = atomic_load(&a->committed_bytes),
-	    .live_bytes = atomic_load(&a->live_bytes),
-	    .reusable_bytes = atomic_load(&a->reusable_bytes),
-	    .entries = atomic_load(&a->entries),
-	    .next_expiry_ms = atomic_load(&a->next_expiry_ms),
-	    .cache_bytes = atomic_load(&a->cache_bytes),
-	    .queue_bytes = atomic_load(&a->queue_bytes),
-	    .lock_events = atomic_load(&a->lock_events),
-	    .sessions = atomic_load(&a->sessions),
-	    .stalled = atomic_load(&a->stalled),
-	};
+	/* The thread stores the indexes last, so read them first. */
+	const uint64_t visible_index = apply_visible(a);
+	const uint64_t visible_revision = apply_visible_revision(a);
+	const uint64_t executed_index = apply_executed(a);
+
+	pthread_mutex_lock(&a->view_lock);
+	*out = a->view;
+	pthread_mutex_unlock(&a->view_lock);
+	out->executed_index = executed_index;
+	out->visible_index = visible_index;
+	out->visible_revision = visible_revision;
+	out->queue_bytes = apply_queue_bytes(a);
+	out->stalled = apply_stalled(a);
 }
 
 struct history_state apply_history(struct apply *a)
 {
 	struct history_state s;
 
-	pthread_mutex_lock(&a->history_lock);
+	pthread_mutex_lock(&a->view_lock);
 	s = a->history;
-	pthread_mutex_unlock(&a->history_lock);
+	pthread_mutex_unlock(&a->view_lock);
 	return s;
 }
 
@@ -293,9 +312,9 @@ struct log_position apply_position(struct apply *a)
 {
 	struct log_position at;
 
-	pthread_mutex_lock(&a->lineage_lock);
+	pthread_mutex_lock(&a->view_lock);
 	at = lineage_end(&a->lineage);
-	pthread_mutex_unlock(&a->lineage_lock);
+	pthread_mutex_unlock(&a->view_lock);
 	return at;
 }
 
@@ -305,25 +324,25 @@ enum lineage_relation apply_relate(struct apply *a, struct log_position at)
 	const uint64_t executed = apply_executed(a);
 	enum lineage_relation relation;
 
-	pthread_mutex_lock(&a->lineage_lock);
+	pthread_mutex_lock(&a->view_lock);
 	relation = lineage_relate(&a->lineage, executed, at);
-	pthread_mutex_unlock(&a->lineage_lock);
+	pthread_mutex_unlock(&a->view_lock);
 	return relation;
 }
 
 uint64_t apply_executed(struct apply *a)
 {
-	return atomic_load(&a->executed_index);
+	return atomic_load(&a->progress.executed_index);
 }
 
 uint32_t apply_log_format(struct apply *a)
 {
-	return atomic_load(&a->log_format);
+	return atomic_load(&a->progress.log_format);
 }
 
 uint64_t apply_executed_revision(struct apply *a)
 {
-	return atomic_load(&a->executed_revision);
+	return atomic_load(&a->progress.executed_revision);
 }
 
 struct change_buffer *apply_recent(struct apply *a)
@@ -333,7 +352,7 @@ struct change_buffer *apply_recent(struct apply *a)
 
 uint64_t apply_access_index(struct apply *a)
 {
-	return atomic_load(&a->access_index);
+	return atomic_load(&a->progress.access_index);
 }
 
 uint64_t apply_touched(struct apply *a, struct tally_bytes key)
@@ -343,20 +362,20 @@ uint64_t apply_touched(struct apply *a, struct tally_bytes key)
 
 uint64_t apply_visible(struct apply *a)
 {
-	return atomic_load(&a->visible_index);
+	return atomic_load(&a->progress.visible_index);
 }
 
 uint64_t apply_visible_revision(struct apply *a)
 {
-	return atomic_load(&a->visible_revision);
+	return atomic_load(&a->progress.visible_revision);
 }
 
 uint64_t apply_queue_bytes(struct apply *a)
 {
-	return atomic_load(&a->queue_bytes);
+	return atomic_load(&a->backlog.bytes);
 }
 
 bool apply_stalled(struct apply *a)
 {
-	return atomic_load(&a->stalled);
+	return atomic_load(&a->progress.stalled);
 }

@@ -170,7 +170,8 @@ struct change_buffer *apply_recent(struct apply *a);
  * without readers. API thread only. */
 uint64_t apply_read(struct apply *a);
 
-/* Current statistics. Any thread; the fields are sampled independently. */
+/* Current statistics. Any thread. The sizes and counts belong to one moment,
+ * and are at least as new as the indexes. */
 struct apply_view {
 	uint64_t executed_index;
 	uint64_t visible_index;

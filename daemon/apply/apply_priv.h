@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * State shared by the apply thread (thread.c) and its callers (apply.c).
+ * thread.c describes the design.
  */
 #ifndef TALLY_DAEMON_APPLY_APPLY_PRIV_H
 #define TALLY_DAEMON_APPLY_APPLY_PRIV_H
@@ -44,11 +45,62 @@ struct apply_job {
 	bool is_done;
 };
 
+enum group_state {
+	GROUP_NONE,    /* everything executed is committed */
+	GROUP_OPEN,    /* txn holds the effects of the executed entries */
+	GROUP_LOST,    /* a full disk has ended txn; the entries remain */
+	GROUP_REDOING, /* a new txn holds the effects of some of them */
+};
+
+/* The entries that the next commit will store. Apply thread only, except that a
+ * borrower reads txn. */
+struct apply_group {
+	enum group_state state;
+	struct store_txn *txn; /* NULL in GROUP_NONE and GROUP_LOST */
+	struct list entries;
+	int64_t since_ns; /* monotonic time at which txn began */
+	uint64_t ops;     /* proposed by this node */
+	uint64_t keys;    /* modifications of entries */
+	bool has_auth;    /* one of them may be an API key */
+};
+
+/* Which thread may use the group's transaction. */
+enum loan_state {
+	LOAN_WORKING,   /* the apply thread */
+	LOAN_AVAILABLE, /* none; the apply thread waits for work */
+	LOAN_LENT,      /* the API thread; the apply thread waits for work */
+	LOAN_RECALLED,  /* the API thread; the apply thread waits for it */
+};
+
+/* How far the thread has come. Only that thread writes these, and requests read
+ * them without a lock. Each is stored after everything that it announces. */
+struct apply_progress {
+	_Atomic uint64_t executed_index;
+	_Atomic uint64_t executed_revision;
+	_Atomic uint64_t visible_index;
+	_Atomic uint64_t visible_revision;
+	_Atomic uint64_t access_index; /* see apply_access_index */
+	_Atomic uint32_t log_format;
+	_Atomic bool stalled; /* from TALLY_EFULL until the next commit */
+};
+
+/* Flow control: the entries from apply_push until their commit, and the marks
+ * of apply_on_drained. */
+struct apply_backlog {
+	_Atomic uint64_t bytes;
+	_Atomic uint64_t entries;
+	_Atomic uint64_t high_bytes;
+	_Atomic uint64_t low_bytes;
+	_Atomic bool must_notify; /* see apply_notify_next */
+	bool was_high; /* since the last callback; apply thread only */
+};
+
 struct apply {
 	struct apply_opts opts;
 	struct fsm *fsm;
 	pthread_t thread;
 
+	/* Work and requests from other threads. */
 	pthread_mutex_t lock; /* protects this group of fields */
 	pthread_cond_t wake;
 	pthread_cond_t flushed; /* a flush or a job has ended */
@@ -58,75 +110,51 @@ struct apply {
 	struct list jobs;
 	uint64_t want_index;
 	uint64_t flush_index;
-	uint64_t flush_requested;
+	uint64_t flush_requested; /* a flush is pending while these differ */
 	uint64_t flush_done;
 	uint64_t synced_index; /* durable up to this index */
 	int flush_err;
 	bool watched;
 	bool stop;
-	bool is_idle;     /* the thread is waiting, so txn may be lent */
-	bool is_lent;     /* see apply_borrow */
+	enum loan_state loan;
 	bool has_refused; /* a borrower waits for on_visible */
 	void (*on_drained)(void *arg);
 	void *drained_arg;
 	void (*on_deferred)(struct proposal *p, void *arg);
 	void *deferred_arg;
 
-	pthread_mutex_t lineage_lock;
+	/* What the thread publishes. It alone writes these, so it reads them
+	 * without the lock. No other lock is taken while this one is held. */
+	pthread_mutex_t view_lock; /* protects this group of fields */
+	struct apply_view view;    /* except what progress and backlog hold */
+	struct history_state history;
 	struct lineage lineage; /* of the executed entries */
 
-	uint64_t jump_after; /* store_revision_jump_due */
+	/* These synchronize themselves. */
+	struct apply_progress progress;
+	struct apply_backlog backlog;
+	_Atomic int64_t read_ms; /* monotonic time of the last read */
 	struct hash_history hashes;
 	struct modified_index touched;
 	struct change_buffer *recent;
 
-	/* Apply thread only, except that a borrower reads txn. */
-	struct store_txn *txn;
-	struct list group; /* executed in txn, not yet committed */
-	int64_t txn_since_ns;
-	int64_t commit_ns; /* time of the last commit */
-	uint64_t group_ops;
-	uint64_t group_keys; /* modifications of entries */
-	bool group_has_auth; /* one of them may be an API key */
-	int64_t bulk_ns;     /* the age at which a bulk group is committed */
-	uint64_t running_index;
-	uint64_t last_index;
+	/* Apply thread only. */
+	struct apply_group group;
+	uint64_t running_index; /* of the entry in the state machine */
+	uint64_t last_index;    /* executed, or covered by a snapshot */
 	uint64_t last_entry; /* last_index, ignoring Raft's internal entries */
-	bool was_high;       /* see apply_on_drained */
-
-	pthread_mutex_t history_lock;
-	struct history_state history; /* written only by the apply thread */
-	int64_t oldest_ms; /* monotonic time of the last history_oldest */
-
-	_Atomic uint64_t executed_index;
-	_Atomic uint64_t executed_revision;
-	_Atomic uint64_t access_index;
-	_Atomic uint32_t log_format;
-	_Atomic uint64_t visible_index;
-	_Atomic uint64_t visible_revision;
-	_Atomic uint64_t store_bytes;
-	_Atomic uint64_t executed_store_bytes;
-	_Atomic uint64_t written_bytes;
-	_Atomic uint64_t committed_bytes;
-	_Atomic bool must_notify; /* see apply_notify_next */
-	_Atomic uint64_t live_bytes;
-	_Atomic uint64_t reusable_bytes;
-	_Atomic uint64_t entries;
-	_Atomic int64_t next_expiry_ms;
-	_Atomic uint64_t cache_bytes;
-	_Atomic uint64_t queue_bytes;
-	_Atomic uint64_t queue_entries;
-	_Atomic uint64_t drained_high;
-	_Atomic uint64_t drained_low;
-	_Atomic int64_t read_ms; /* monotonic time of the last read */
-	_Atomic uint64_t lock_events;
-	_Atomic uint64_t sessions;
-	_Atomic bool stalled;
+	uint64_t jump_after; /* store_revision_jump_due */
+	int64_t commit_ns;   /* monotonic time of the last commit */
+	int64_t bulk_ns;     /* the age at which a bulk group is committed */
+	int64_t oldest_ms;   /* monotonic time of the last history_oldest */
 };
 
 /* Load the state of the store and start the thread. */
 int apply_thread_start(struct apply *a) TALLY_MUST_CHECK;
 /* Return true if no reader has been active recently. Any thread. */
 bool apply_is_unread(struct apply *a);
+/* Change a->loan, and assert that the transition is allowed. The caller holds
+ * a->lock. */
+void apply_move_loan(struct apply *a, enum loan_state to);
 
 #endif

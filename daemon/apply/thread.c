@@ -1,5 +1,45 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The apply thread: execution, group commit, jobs and snapshot installation. */
+/* The apply thread: execution, group commit, jobs and snapshot installation.
+ *
+ * A committed log entry is already durable, so its results are delivered as
+ * soon as it is *executed*. A commit of the store costs a sync and matters only
+ * to readers, so many entries share one, and become *visible* together. Until
+ * then they are the *group*, which is in one of these states:
+ *
+ *            an entry, mark or flush           TALLY_EFULL
+ *    NONE <--------------------------> OPEN --------------> LOST
+ *           a commit, or a snapshot      ^                  |  ^
+ *                                        |                  v  | TALLY_EFULL
+ *                                        +--------------- REDOING
+ *
+ * While the thread waits, the API thread may read the open transaction. The
+ * *loan* says which of them may use it:
+ *
+ *            waits              borrow           wakes
+ *   WORKING <-----> AVAILABLE <--------> LENT ---------> RECALLED
+ *      ^     wakes              return                      |
+ *      +----------------------------------------------------+ return
+ *
+ * Invariants:
+ *
+ * 1. Entries take effect once, in the order of the log. last_index never
+ *    decreases, an entry at or below it is dropped, and a snapshot is installed
+ *    only if it lies beyond. The index is committed with the records, so after
+ *    a crash the log is replayed from exactly that point.
+ * 2. A delivered result is never revoked. The group retains its entries until
+ *    they are committed or a snapshot covers them, and the state machine is
+ *    deterministic, so executing them again has the same effects. A redo
+ *    therefore delivers and publishes nothing.
+ * 3. No entry is skipped or refused for a local reason, since this node would
+ *    diverge. A full disk delays it, and any other error ends the process.
+ * 4. visible_index <= executed_index <= last_index, and a thread that reads one
+ *    of them finds everything that describes its entry, because the index is
+ *    stored last.
+ * 5. A borrower sees all executed entries, and no part of another one. The
+ *    thread never waits within an entry or in REDOING, and LOST has no
+ *    transaction to lend.
+ * 6. Jobs and revision jumps run in NONE, because LMDB has a single writer.
+ */
 #include <config.h>
 
 #include "daemon/apply/apply_priv.h"
@@ -43,6 +83,8 @@ enum {
 	APPLY_LARGE_BYTES = 32 << 20,
 };
 
+/* End the process (invariant 3). The next one replays the log, after it has
+ * verified the files if they are suspect. */
 static _Noreturn void apply_die(struct apply *a, int err)
 {
 	if (err == TALLY_ECORRUPT)
@@ -52,52 +94,86 @@ static _Noreturn void apply_die(struct apply *a, int err)
 	    a->opts.store_path, err);
 }
 
-static void apply_begin(struct apply *a)
-{
-	int err;
+/* --- the states of the group */
 
-	if (a->txn)
-		return;
-	err = store_begin_write(a->opts.store, &a->txn);
-	if (err)
-		apply_die(a, err);
-	a->txn_since_ns = tally_clock_mono_ns();
-	a->group_keys = 0;
-	a->group_has_auth = false;
+static void group_move(struct apply_group *g, enum group_state to)
+{
+	static const unsigned allowed[] = {
+	    [GROUP_NONE] = 1 << GROUP_OPEN,
+	    [GROUP_OPEN] = 1 << GROUP_NONE | 1 << GROUP_LOST,
+	    [GROUP_LOST] = 1 << GROUP_REDOING,
+	    [GROUP_REDOING] = 1 << GROUP_OPEN | 1 << GROUP_LOST,
+	};
+
+	tally_assert(allowed[g->state] & 1U << to);
+	tally_assert((to == GROUP_OPEN || to == GROUP_REDOING) == !!g->txn);
+	tally_assert(to != GROUP_NONE || list_empty(&g->entries));
+	g->state = to;
 }
 
+/* Begin the group's transaction, and enter the state to. */
+static void apply_begin(struct apply *a, enum group_state to)
+{
+	const int err = store_begin_write(a->opts.store, &a->group.txn);
+
+	if (err)
+		apply_die(a, err);
+	a->group.since_ns = tally_clock_mono_ns();
+	a->group.keys = 0;
+	a->group.has_auth = false;
+	group_move(&a->group, to);
+}
+
+/* Open a group, unless one is open. */
+static void apply_open(struct apply *a)
+{
+	if (a->group.state != GROUP_OPEN)
+		apply_begin(a, GROUP_OPEN);
+}
+
+/* Give up the transaction after TALLY_EFULL. LMDB cannot continue it. */
+static void group_lose(struct apply_group *g)
+{
+	store_abort(g->txn);
+	g->txn = NULL;
+	group_move(g, GROUP_LOST);
+}
+
+/* --- execution */
+
+/* arg points to the next proposal of the batch, or to NULL. */
 static void on_result(uint32_t op, struct cmd_result *r, void *arg)
 {
 	struct list **pos = arg;
 	struct proposal *p;
 
 	(void)op;
-	if (!*pos) { /* proposed by another node */
+	if (!*pos) { /* proposed by another node, or delivered before */
 		cmd_result_fini(r);
 		return;
 	}
 	p = list_of(*pos, struct proposal, node);
 	p->err = 0;
-	cmd_result_fini(&p->result); /* from before a redo */
+	cmd_result_fini(&p->result); /* from an attempt that met a full disk */
 	p->result = *r;
 	*pos = (*pos)->next;
 }
 
-/* --- execution */
-
+/* Record what the running entry modifies, for the read barrier. */
 static void on_touch(struct tally_bytes key, void *arg)
 {
 	struct apply *a = arg;
 
 	if (key.p[0] == FSM_ACCESS_TAG) {
-		a->group_has_auth = true;
+		a->group.has_auth = true;
 		/* A redo executes older entries again. */
-		if (a->running_index > atomic_load(&a->access_index))
-			atomic_store(&a->access_index, a->running_index);
+		if (a->running_index > atomic_load(&a->progress.access_index))
+			atomic_store(
+			    &a->progress.access_index, a->running_index);
 		return;
 	}
-	a->group_keys += key.p[0] != FSM_MOVED_TAG;
-	a->group_has_auth |= key.p[0] == TALLY_SPACE_AUTH;
+	a->group.keys += key.p[0] != FSM_MOVED_TAG;
+	a->group.has_auth |= key.p[0] == TALLY_SPACE_AUTH;
 	modified_index_add(&a->touched, a->running_index, key);
 }
 
@@ -121,12 +197,12 @@ static int apply_extend_lineage(struct apply *a, const struct apply_entry *e)
 	const struct log_position at = lineage_position(e->index, head.seq);
 
 	if (!err)
-		err = store_lineage_add(a->txn, at);
+		err = store_lineage_add(a->group.txn, at);
 	if (err)
 		return err;
-	pthread_mutex_lock(&a->lineage_lock);
+	pthread_mutex_lock(&a->view_lock);
 	lineage_add(&a->lineage, at);
-	pthread_mutex_unlock(&a->lineage_lock);
+	pthread_mutex_unlock(&a->view_lock);
 	return 0;
 }
 
@@ -164,63 +240,77 @@ static void apply_notify(struct apply *a)
 		fn(arg);
 }
 
-/* Execute e, which is in the group. TALLY_EFULL if the disk is full. */
+/* Run the state machine on e in the group's transaction, and store the results
+ * in its batch. Returns 0 or TALLY_EFULL. */
 static int apply_run(struct apply *a, struct apply_entry *e)
 {
+	const struct tally_bytes data = tally_bytes(e->data, e->len);
 	struct list *pos = e->batch ? e->batch->proposals.next : NULL;
-	const int64_t start_ns = e->batch ? tally_clock_mono_ns() : 0;
+	struct store_txn *t = a->group.txn;
 	int err;
-	bool has_changes;
 
-	apply_begin(a);
 	a->running_index = e->index;
-	if (e->index > a->last_index) /* otherwise it has been acknowledged */
-		failure_begin(e->index, tally_bytes(e->data, e->len));
-	err = fsm_apply(
-	    a->fsm, a->txn, tally_bytes(e->data, e->len), on_result, &pos);
+	/* `tally recover` may refuse a command that is reported as failed. That
+	 * must not happen to one that has been acknowledged. */
+	if (a->group.state != GROUP_REDOING)
+		failure_begin(e->index, data);
+	err = fsm_apply(a->fsm, t, data, on_result, &pos);
 	failure_end(err);
 	if (!err)
 		err = apply_extend_lineage(a, e);
-	if (err == TALLY_EFULL)
-		return err;
-	if (err)
+	if (err && err != TALLY_EFULL)
 		apply_die(a, err);
-	failure_clear(e->index);
-	if (e->index > a->last_index)
-		a->last_index = e->index;
-	if (e->index > a->last_entry)
-		a->last_entry = e->index;
-	store_state(a->txn)->applied_index = a->last_index;
-	store_state(a->txn)->applied_term = e->term;
-	hash_history_add(&a->hashes, e->index, &store_state(a->txn)->hash);
-	atomic_store(&a->log_format, fsm_log_format(store_state(a->txn)));
+	store_state(t)->applied_term = e->term;
+	return err;
+}
+
+/* Tell the other threads that e, the last entry, has been executed. */
+static void apply_announce(struct apply *a, const struct apply_entry *e)
+{
+	struct store_txn *t = a->group.txn;
+	const struct store_state *st = store_state(t);
+	bool has_changes;
+
+	tally_assert(e->index == a->last_index);
+	tally_assert(st->applied_index == e->index);
+	hash_history_add(&a->hashes, e->index, &st->hash);
+	atomic_store(&a->progress.log_format, fsm_log_format(st));
 	/* A reader of executed_revision must find its changes in the buffer. */
-	has_changes = change_buffer_append(a->recent, a->txn);
-	atomic_store(&a->executed_revision, store_state(a->txn)->revision);
+	has_changes = change_buffer_append(a->recent, t);
+	atomic_store(&a->progress.executed_revision, st->revision);
+	pthread_mutex_lock(&a->view_lock);
+	a->view.executed_store_bytes = st->bytes;
+	a->view.written_bytes = a->view.committed_bytes + store_dirty_bytes(t);
+	pthread_mutex_unlock(&a->view_lock);
 	/* The leader releases reservations by the index, so it comes last. */
-	atomic_store(&a->executed_store_bytes, store_state(a->txn)->bytes);
-	atomic_store(&a->written_bytes,
-	    atomic_load(&a->committed_bytes) + store_dirty_bytes(a->txn));
-	atomic_store(&a->executed_index, a->last_index);
-	if (atomic_exchange(&a->must_notify, false))
+	atomic_store(&a->progress.executed_index, a->last_index);
+	if (atomic_exchange(&a->backlog.must_notify, false))
 		apply_notify(a);
 	if (has_changes)
 		a->opts.on_visible(a->opts.arg);
-	if (!e->batch)
-		return 0;
+}
+
+/* Pass on the results of an entry that this node has proposed. */
+static void apply_deliver(
+    struct apply *a, struct apply_entry *e, int64_t start_ns)
+{
+	/* A client that has its result must be able to read its write. */
+	tally_assert(apply_executed(a) >= e->index);
 	apply_defer(a, e);
-	a->group_ops += e->batch->count;
+	a->group.ops += e->batch->count;
 	apply_stamp(e->batch, start_ns);
 	a->opts.on_results(e->batch, a->opts.arg);
 	e->batch = NULL;
-	return 0;
 }
+
+/* --- waiting, and a full disk */
 
 /* The caller holds a->lock. */
 static void apply_finish_job(struct apply *a, struct list *node, int err)
 {
 	struct apply_job *job = list_of(node, struct apply_job, node);
 
+	tally_assert(!job->is_done);
 	job->err = err;
 	job->is_done = true;
 	pthread_cond_broadcast(&a->flushed);
@@ -230,7 +320,9 @@ static void apply_finish_job(struct apply *a, struct list *node, int err)
  * transaction meanwhile. The caller holds a->lock. */
 static void apply_idle(struct apply *a, int64_t until_ns)
 {
-	a->is_idle = true;
+	tally_assert(a->group.state != GROUP_REDOING);
+	apply_move_loan(a, LOAN_AVAILABLE);
+	/* A reader that found this thread busy can try again now. */
 	if (a->has_refused)
 		a->opts.on_visible(a->opts.arg);
 	a->has_refused = false;
@@ -238,9 +330,12 @@ static void apply_idle(struct apply *a, int64_t until_ns)
 		(void)tally_cond_wait_until(&a->wake, &a->lock, until_ns);
 	else
 		pthread_cond_wait(&a->wake, &a->lock);
-	a->is_idle = false;
-	while (a->is_lent)
+	/* Loans are short. Recalling this one also prevents the next, so
+	 * readers cannot starve the writes. */
+	apply_move_loan(a, a->loan == LOAN_LENT ? LOAN_RECALLED : LOAN_WORKING);
+	while (a->loan == LOAN_RECALLED)
 		pthread_cond_wait(&a->wake, &a->lock);
+	tally_assert(a->loan == LOAN_WORKING);
 }
 
 /* Report a full disk, and fail the work that cannot wait for space. A shutdown
@@ -249,12 +344,13 @@ static void apply_stall(struct apply *a)
 {
 	bool is_stopping;
 
-	if (!atomic_exchange(&a->stalled, true)) {
+	if (!atomic_exchange(&a->progress.stalled, true)) {
 		metrics_add(METRIC_FSM_APPLY_ERRORS, 1);
 		tally_log(TALLY_LOG_ERROR,
 		    "disk full, committed writes wait for space",
 		    F_STR("file", a->opts.store_path), F_END);
 	}
+	/* The reserve exists for this moment: it may let the group commit. */
 	reserve_release(a->opts.reserve);
 	pthread_mutex_lock(&a->lock);
 	is_stopping = a->stop;
@@ -285,48 +381,66 @@ static void apply_pause(struct apply *a)
 	pthread_mutex_unlock(&a->lock);
 }
 
-/* Execute the group again in a new transaction, up to the last entry that has
- * succeeded before. On TALLY_EFULL, no transaction remains open. */
-static int apply_rebuild(struct apply *a)
+/* Execute the entries of a lost group again, in a new transaction. The group is
+ * then open, or lost again. */
+static void apply_rebuild(struct apply *a)
 {
+	struct apply_group *g = &a->group;
+
 	metrics_add(METRIC_FSM_REDO, 1);
-	store_abort(a->txn);
-	a->txn = NULL;
-	apply_begin(a);
-	list_each(n, &a->group)
+	apply_begin(a, GROUP_REDOING);
+	list_each(n, &g->entries)
 	{
 		struct apply_entry *e = list_of(n, struct apply_entry, node);
 
-		if (e->index <= a->last_index && apply_run(a, e)) {
-			store_abort(a->txn);
-			a->txn = NULL;
-			return TALLY_EFULL;
+		tally_assert(e->index <= a->last_index && !e->batch);
+		if (apply_run(a, e) == TALLY_EFULL) {
+			group_lose(g);
+			return;
 		}
 	}
-	store_state(a->txn)->applied_index = a->last_index;
-	return 0;
+	/* Invariant 2. This also depends on the file, so it is not asserted. */
+	if (!list_empty(&g->entries) &&
+	    store_state(g->txn)->revision != apply_executed_revision(a))
+		apply_die(a, TALLY_ECORRUPT);
+	store_state(g->txn)->applied_index = a->last_index;
+	group_move(g, GROUP_OPEN);
 }
 
 /* Restore the open transaction after TALLY_EFULL, then pause. This order lets
- * readers borrow the acknowledged writes while the disk is full. Results that
- * were already delivered are not delivered again. */
+ * readers borrow the acknowledged writes while the disk is full. */
 static void apply_redo(struct apply *a)
 {
-	int err;
-
-	do {
+	group_lose(&a->group);
+	while (a->group.state == GROUP_LOST) {
 		apply_stall(a);
-		err = apply_rebuild(a);
+		apply_rebuild(a);
 		apply_pause(a);
-	} while (err);
+	}
 }
 
+/* Execute a new entry, however long the disk is full, and add it to the group.
+ */
 static void apply_execute(struct apply *a, struct apply_entry *e)
 {
-	list_add_tail(&a->group, &e->node);
+	const int64_t start_ns = e->batch ? tally_clock_mono_ns() : 0;
+
+	tally_assert(e->index > a->last_index);
+	apply_open(a);
+	/* A failed attempt leaves a part of e in the transaction. The redo
+	 * removes it, because e is not in the group yet. */
 	while (apply_run(a, e) == TALLY_EFULL)
 		apply_redo(a);
+	list_add_tail(&a->group.entries, &e->node);
+	a->last_index = a->last_entry = e->index;
+	store_state(a->group.txn)->applied_index = e->index;
+	failure_clear(e->index);
+	apply_announce(a, e);
+	if (e->batch)
+		apply_deliver(a, e, start_ns);
 }
+
+/* --- committing */
 
 /* Statistics published with each commit. */
 struct apply_stats {
@@ -381,34 +495,16 @@ static int apply_read_stats(
 	return err ? err : query_lock_counts(t, &out->locks);
 }
 
-static void apply_publish(struct apply *a, const struct apply_stats *n)
+static void apply_set_metrics(struct apply *a, const struct apply_stats *n)
 {
 	const struct store_state *st = &n->st;
-	const uint64_t used = store_used_bytes(a->opts.store);
 
-	atomic_store(&a->live_bytes, n->live);
-	atomic_store(&a->reusable_bytes, used > n->live ? used - n->live : 0);
-	atomic_store(&a->store_bytes, st->bytes);
-	atomic_store(&a->executed_store_bytes, st->bytes);
-	atomic_store(&a->committed_bytes, atomic_load(&a->written_bytes));
-	atomic_store(&a->entries, st->entries);
-	atomic_store(&a->next_expiry_ms, n->next_expiry_ms);
-	atomic_store(&a->cache_bytes, n->cache_bytes);
 	metrics_set(METRIC_CACHE_BYTES, n->cache_bytes);
-	atomic_store(&a->sessions, n->locks.sessions);
-	hash_history_newest(&a->hashes, a->last_entry, &st->hash);
-	atomic_store(&a->lock_events, fsm_lock_events(a->fsm));
-	atomic_store(&a->visible_revision, st->revision);
-	atomic_store(&a->visible_index, st->applied_index);
 	metrics_set(METRIC_STORE_ENTRIES, st->entries);
 	metrics_set(METRIC_STORE_DATA_BYTES, st->bytes);
-	metrics_set(
-	    METRIC_STORE_REUSABLE_BYTES, atomic_load(&a->reusable_bytes));
+	metrics_set(METRIC_STORE_REUSABLE_BYTES, a->view.reusable_bytes);
 	metrics_set(METRIC_STORE_REVISION, st->revision);
 	metrics_set(METRIC_CHANGES_KEPT, st->change_count);
-	pthread_mutex_lock(&a->history_lock);
-	a->history = n->history;
-	pthread_mutex_unlock(&a->history_lock);
 	metrics_set(METRIC_HISTORY_BYTES, n->history.bytes);
 	metrics_set(METRIC_HISTORY_MAX_BYTES, history_max_bytes(&n->history));
 	metrics_set(METRIC_HISTORY_CHANGES, n->history.changes);
@@ -420,30 +516,63 @@ static void apply_publish(struct apply *a, const struct apply_stats *n)
 	metrics_set(METRIC_LOCK_WAITS, n->locks.waits);
 }
 
+/* Tell the other threads about the state that new snapshots see. */
+static void apply_publish(struct apply *a, const struct apply_stats *n)
+{
+	const struct store_state *st = &n->st;
+	const uint64_t used = store_used_bytes(a->opts.store);
+	struct apply_view *v = &a->view;
+
+	tally_assert(a->group.state == GROUP_NONE);
+	pthread_mutex_lock(&a->view_lock);
+	v->live_bytes = n->live;
+	v->reusable_bytes = used > n->live ? used - n->live : 0;
+	v->store_bytes = v->executed_store_bytes = st->bytes;
+	v->committed_bytes = v->written_bytes;
+	v->entries = st->entries;
+	v->next_expiry_ms = n->next_expiry_ms;
+	v->cache_bytes = n->cache_bytes;
+	v->sessions = n->locks.sessions;
+	v->lock_events = fsm_lock_events(a->fsm);
+	a->history = n->history;
+	pthread_mutex_unlock(&a->view_lock);
+	hash_history_newest(&a->hashes, a->last_entry, &st->hash);
+	atomic_store(&a->progress.visible_revision, st->revision);
+	atomic_store(&a->progress.visible_index, st->applied_index);
+	apply_set_metrics(a, n);
+}
+
 static void apply_check_drained(struct apply *a)
 {
-	if (!a->was_high ||
-	    atomic_load(&a->queue_bytes) >= atomic_load(&a->drained_low))
+	if (!a->backlog.was_high || atomic_load(&a->backlog.bytes) >=
+					atomic_load(&a->backlog.low_bytes))
 		return;
-	a->was_high = false;
+	a->backlog.was_high = false;
 	apply_notify(a);
 }
 
 static void apply_free_entry(struct apply *a, struct apply_entry *e)
 {
-	uint64_t waiting = atomic_fetch_sub(&a->queue_bytes, e->len);
+	uint64_t waiting = atomic_fetch_sub(&a->backlog.bytes, e->len);
 
-	if (waiting >= atomic_load(&a->drained_high))
-		a->was_high = true;
+	tally_assert(waiting >= e->len);
+	if (waiting >= atomic_load(&a->backlog.high_bytes))
+		a->backlog.was_high = true;
 	metrics_set(METRIC_FSM_QUEUE_ENTRIES,
-	    atomic_fetch_sub(&a->queue_entries, 1) - 1);
+	    atomic_fetch_sub(&a->backlog.entries, 1) - 1);
 	free(e);
 }
 
-static void apply_free_group(struct apply *a)
+/* End the group, whose transaction has ended. The store has its entries now. */
+static void apply_close(struct apply *a)
 {
-	for (struct list *n = list_pop(&a->group); n; n = list_pop(&a->group))
+	struct apply_group *g = &a->group;
+
+	for (struct list *n = list_pop(&g->entries); n;
+	     n = list_pop(&g->entries))
 		apply_free_entry(a, list_of(n, struct apply_entry, node));
+	g->ops = 0;
+	group_move(g, GROUP_NONE);
 	apply_check_drained(a);
 }
 
@@ -452,45 +581,47 @@ static void apply_free_group(struct apply *a)
 static void apply_plan_bulk(struct apply *a, int64_t start_ns)
 {
 	const int64_t cost_ms = (a->commit_ns - start_ns) / NS_PER_MS + 1;
-	const int64_t age_ms = (start_ns - a->txn_since_ns) / NS_PER_MS;
+	const int64_t age_ms = (start_ns - a->group.since_ns) / NS_PER_MS;
 
 	a->bulk_ns =
 	    MIN(age_ms * APPLY_COMMIT_MS / cost_ms, APPLY_BULK_MS) * NS_PER_MS;
 }
 
+/* Commit the group, if there is one, however long the disk is full. */
 static void apply_commit(struct apply *a)
 {
 	int64_t start = tally_clock_mono_ns();
 	struct apply_stats stats;
 	int err;
 
-	if (!a->txn)
+	if (a->group.state == GROUP_NONE)
 		return;
 	for (;;) {
-		store_state(a->txn)->applied_index = a->last_index;
-		err = apply_read_stats(a, a->txn, &stats);
+		tally_assert(a->group.state == GROUP_OPEN);
+		store_state(a->group.txn)->applied_index = a->last_index;
+		/* Reading these now saves a transaction after the commit. */
+		err = apply_read_stats(a, a->group.txn, &stats);
 		if (err)
 			apply_die(a, err);
 		disk_watch_begin(DISK_OP_STORE);
-		err = store_commit(a->txn);
+		err = store_commit(a->group.txn);
 		disk_watch_end(DISK_OP_STORE);
-		a->txn = NULL;
+		a->group.txn = NULL; /* freed in every case */
 		if (err == 0)
 			break;
 		if (err != TALLY_EFULL)
 			apply_die(a, err);
 		apply_redo(a);
 	}
-	if (atomic_exchange(&a->stalled, false))
+	if (atomic_exchange(&a->progress.stalled, false))
 		tally_log(TALLY_LOG_INFO, "disk has space again",
 		    F_STR("file", a->opts.store_path), F_END);
 	metrics_add(METRIC_FSM_COMMITS, 1);
 	a->commit_ns = tally_clock_mono_ns();
 	metrics_observe(METRIC_H_FSM_COMMIT, (uint64_t)(a->commit_ns - start));
-	metrics_observe(METRIC_H_FSM_COMMIT_OPS, a->group_ops);
-	a->group_ops = 0;
+	metrics_observe(METRIC_H_FSM_COMMIT_OPS, a->group.ops);
 	apply_plan_bulk(a, start);
-	apply_free_group(a);
+	apply_close(a);
 	apply_publish(a, &stats);
 	a->opts.on_visible(a->opts.arg);
 }
@@ -506,6 +637,8 @@ static void apply_drop(struct apply *a, struct apply_entry *e)
 	}
 	apply_free_entry(a, e);
 }
+
+/* --- deciding when to commit */
 
 /* Work dequeued for one iteration of the apply thread. */
 struct apply_todo {
@@ -528,7 +661,7 @@ bool apply_is_unread(struct apply *a)
 /* Return true if commits should be frequent. The caller holds a->lock. */
 static bool apply_has_readers(struct apply *a)
 {
-	return a->watched || a->group_has_auth || !apply_is_unread(a);
+	return a->watched || a->group.has_auth || !apply_is_unread(a);
 }
 
 /* Return the commit deadline that applies even under continuous writes. The
@@ -538,11 +671,12 @@ static int64_t apply_last_due(struct apply *a)
 	int64_t age = MAX((int64_t)a->opts.commit_delay_us * NS_PER_US,
 	    (int64_t)APPLY_UNREAD_MS * NS_PER_MS);
 
-	if (a->group_keys >= APPLY_BULK_KEYS && !apply_has_readers(a) &&
-	    a->want_index <= atomic_load(&a->visible_index) &&
+	/* A bulk group stays open longer only while nothing waits for it. */
+	if (a->group.keys >= APPLY_BULK_KEYS && !apply_has_readers(a) &&
+	    a->want_index <= atomic_load(&a->progress.visible_index) &&
 	    a->flush_requested == a->flush_done)
 		age = MAX(age, a->bulk_ns);
-	return a->txn_since_ns + age;
+	return a->group.since_ns + age;
 }
 
 /* Return when to commit. Commits are expensive and matter only to readers,
@@ -559,11 +693,12 @@ static int64_t apply_due(struct apply *a)
 /* Return true if the open group holds as much memory as it may. */
 static bool apply_is_large(struct apply *a)
 {
-	return store_dirty_bytes(a->txn) >= STORE_TXN_SOFT_MAX ||
-	       MIN(a->group_keys * APPLY_PAGE_BYTES,
-		   atomic_load(&a->live_bytes)) >= APPLY_PAGES_BYTES;
+	return store_dirty_bytes(a->group.txn) >= STORE_TXN_SOFT_MAX ||
+	       MIN(a->group.keys * APPLY_PAGE_BYTES, a->view.live_bytes) >=
+		   APPLY_PAGES_BYTES;
 }
 
+/* Return true if the group must be committed although more entries wait. */
 static bool apply_is_overdue(struct apply *a)
 {
 	int64_t due;
@@ -574,24 +709,33 @@ static bool apply_is_overdue(struct apply *a)
 	return apply_is_large(a) || tally_clock_mono_ns() >= due;
 }
 
+/* Return true if the group must be committed once the queue is empty. The
+ * caller holds a->lock. */
 static bool apply_must_commit(struct apply *a)
 {
-	if (!a->txn)
+	if (a->group.state == GROUP_NONE)
 		return false;
 	/* Writers wait until a commit frees the group's entries. */
-	if (atomic_load(&a->queue_bytes) >= atomic_load(&a->drained_high))
+	if (atomic_load(&a->backlog.bytes) >=
+	    atomic_load(&a->backlog.high_bytes))
 		return true;
-	return a->want_index > atomic_load(&a->visible_index) || a->stop ||
-	       apply_is_large(a) || tally_clock_mono_ns() >= apply_due(a);
+	return a->want_index > atomic_load(&a->progress.visible_index) ||
+	       a->stop || apply_is_large(a) ||
+	       tally_clock_mono_ns() >= apply_due(a);
 }
 
+/* --- the kinds of work */
+
+/* Wait for work or for the commit to be due, and take the work. All of it is
+ * taken under one lock, so todo includes every entry that was pushed before one
+ * of its marks or before its flush. */
 static void apply_wait(struct apply *a, struct apply_todo *todo)
 {
 	pthread_mutex_lock(&a->lock);
 	while (list_empty(&a->queue) && a->flush_requested == a->flush_done &&
 	       list_empty(&a->marks) && list_empty(&a->swaps) &&
 	       list_empty(&a->jobs) && !a->stop && !apply_must_commit(a))
-		apply_idle(a, a->txn ? apply_due(a) : 0);
+		apply_idle(a, a->group.state == GROUP_OPEN ? apply_due(a) : 0);
 	list_init(&todo->entries);
 	list_splice_tail(&todo->entries, &a->queue);
 	list_init(&todo->marks);
@@ -599,21 +743,29 @@ static void apply_wait(struct apply *a, struct apply_todo *todo)
 	list_init(&todo->swaps);
 	list_splice_tail(&todo->swaps, &a->swaps);
 	todo->has_job = !list_empty(&a->jobs);
+	tally_assert(a->flush_done <= a->flush_requested);
 	todo->sync = a->flush_requested != a->flush_done;
 	todo->flush_index = a->flush_index;
 	todo->flush_requested = a->flush_requested;
 	pthread_mutex_unlock(&a->lock);
 }
 
-/* Make everything up to flush_index durable, including trailing barrier and
- * configuration entries, which are never pushed. */
+/* Move past Raft's own entries, such as barriers and configurations, which are
+ * never pushed. The next commit records the index. */
+static void apply_skip_to(struct apply *a, uint64_t index)
+{
+	apply_open(a);
+	a->last_index = MAX(a->last_index, index);
+	atomic_store(&a->progress.executed_index, a->last_index);
+}
+
+/* Make everything up to flush_index durable, so that Raft may delete those
+ * entries. A commit alone can be undone by a power failure (store.h). */
 static void apply_sync(struct apply *a, const struct apply_todo *todo)
 {
 	int err;
 
-	apply_begin(a);
-	if (todo->flush_index > a->last_index)
-		a->last_index = todo->flush_index;
+	apply_skip_to(a, todo->flush_index);
 	apply_commit(a);
 	err = store_sync(a->opts.store);
 	if (err)
@@ -626,6 +778,8 @@ static void apply_sync(struct apply *a, const struct apply_todo *todo)
 	pthread_mutex_unlock(&a->lock);
 }
 
+/* Adopt the state of the store: at the start, and after it has changed by other
+ * means than entries. */
 static int apply_load(struct apply *a)
 {
 	struct apply_stats stats;
@@ -634,9 +788,9 @@ static int apply_load(struct apply *a)
 
 	if (err)
 		return err;
-	pthread_mutex_lock(&a->lineage_lock);
+	pthread_mutex_lock(&a->view_lock);
 	err = store_lineage_get(t, &a->lineage);
-	pthread_mutex_unlock(&a->lineage_lock);
+	pthread_mutex_unlock(&a->view_lock);
 	if (!err)
 		err = apply_read_stats(a, t, &stats);
 	if (err) {
@@ -645,12 +799,14 @@ static int apply_load(struct apply *a)
 	}
 	a->last_index = a->last_entry = store_state(t)->applied_index;
 	failure_clear(a->last_index);
+	/* Any key and any permission may have changed, and the changes that led
+	 * here are unknown. */
 	modified_index_add_all(&a->touched, a->last_index);
-	atomic_store(&a->access_index, a->last_index);
+	atomic_store(&a->progress.access_index, a->last_index);
 	change_buffer_reset(a->recent, store_state(t)->revision);
-	atomic_store(&a->log_format, fsm_log_format(store_state(t)));
-	atomic_store(&a->executed_revision, store_state(t)->revision);
-	atomic_store(&a->executed_index, a->last_index);
+	atomic_store(&a->progress.log_format, fsm_log_format(store_state(t)));
+	atomic_store(&a->progress.executed_revision, store_state(t)->revision);
+	atomic_store(&a->progress.executed_index, a->last_index);
 	apply_publish(a, &stats);
 	store_abort(t);
 	return 0;
@@ -660,8 +816,10 @@ static int apply_load(struct apply *a)
  * log has been applied, and no client has been served since. */
 static void apply_revision_jump(struct apply *a)
 {
-	int err = store_revision_jump_now(a->opts.store);
+	int err;
 
+	tally_assert(a->group.state == GROUP_NONE);
+	err = store_revision_jump_now(a->opts.store);
 	while (err == TALLY_EFULL) {
 		apply_stall(a);
 		apply_pause(a);
@@ -670,7 +828,7 @@ static void apply_revision_jump(struct apply *a)
 	if (!err) /* before any reply carries a new revision */
 		err = store_sync(a->opts.store);
 	a->jump_after = 0;
-	atomic_store(&a->stalled, false);
+	atomic_store(&a->progress.stalled, false);
 	hash_history_clear(&a->hashes);
 	if (!err)
 		err = apply_load(a);
@@ -685,22 +843,20 @@ static void apply_run_marks(struct apply *a, struct apply_todo *todo)
 {
 	if (list_empty(&todo->marks))
 		return;
-	apply_begin(a);
 	list_each(n, &todo->marks)
 	{
-		struct apply_mark *m = list_of(n, struct apply_mark, node);
-
-		if (m->index > a->last_index)
-			a->last_index = m->index;
+		apply_skip_to(a, list_of(n, struct apply_mark, node)->index);
 	}
-	atomic_store(&a->executed_index, a->last_index);
 	apply_commit(a);
+	/* A leader serves once its barrier's mark has run, so the jump precedes
+	 * the first request. */
 	if (a->jump_after && a->last_index > a->jump_after)
 		apply_revision_jump(a);
 	for (struct list *n = list_pop(&todo->marks); n;
 	     n = list_pop(&todo->marks)) {
 		struct apply_mark *m = list_of(n, struct apply_mark, node);
 
+		tally_assert(m->index <= a->last_index);
 		m->fn(m->arg);
 		free(m);
 	}
@@ -730,9 +886,9 @@ static int apply_install_snapshot(struct apply *a)
 	struct tally_errmsg msg;
 	int err = apply_swap_store(a, &msg);
 
-	if (err == TALLY_ESTALE)
+	if (err == TALLY_ESTALE) /* the log has caught up meanwhile */
 		return 0;
-	if (err == TALLY_EIO)
+	if (err == TALLY_EIO) /* it is unknown which file a crash would leave */
 		apply_die(a, err);
 	if (err) {
 		tally_log(TALLY_LOG_ERROR, "cannot install the snapshot",
@@ -742,14 +898,15 @@ static int apply_install_snapshot(struct apply *a)
 	pthread_mutex_lock(&a->lock);
 	a->synced_index = 0;
 	pthread_mutex_unlock(&a->lock);
-	store_abort(a->txn);
-	a->txn = NULL;
-	a->group_ops = 0;
+	if (a->group.state == GROUP_OPEN) { /* in the replaced file */
+		store_abort(a->group.txn);
+		a->group.txn = NULL;
+		apply_close(a);
+	}
 	hash_history_clear(&a->hashes);
 	err = apply_load(a);
 	if (err)
 		apply_die(a, err);
-	apply_free_group(a);
 	a->opts.on_visible(a->opts.arg);
 	return 0;
 }
@@ -758,14 +915,15 @@ static void apply_run_swaps(struct apply *a, struct list *swaps)
 {
 	for (struct list *n = list_pop(swaps); n; n = list_pop(swaps)) {
 		struct apply_swap *s = list_of(n, struct apply_swap, node);
-
-		int err = apply_install_snapshot(a);
+		const int err = apply_install_snapshot(a);
 
 		s->cb(err, a->last_index, s->arg);
 		free(s);
 	}
 }
 
+/* Return true if e may write so much that the group before it should be
+ * committed first, to bound the memory of one transaction. */
 static bool apply_begins_group(const struct apply_entry *e)
 {
 	struct cmd_entry head;
@@ -809,9 +967,11 @@ static void apply_run_job(struct apply *a)
 	if (!node) /* failed by apply_stall */
 		return;
 	job = list_of(node, struct apply_job, node);
+	tally_assert(a->group.state == GROUP_NONE);
 	err = job->fn(a->opts.store, job->arg);
 	if (err == TALLY_EIO)
 		apply_die(a, err);
+	/* A compaction changes the sizes. */
 	if (store_begin_read(a->opts.store, &t) == 0) {
 		if (apply_read_stats(a, t, &stats) == 0)
 			apply_publish(a, &stats);
@@ -830,6 +990,8 @@ static void *apply_main(void *arg)
 
 	while (!stop) {
 		apply_wait(a, &todo);
+		/* A snapshot comes first, because the entries may continue it.
+		 * Flushes and marks refer to the entries, so they follow. */
 		apply_run_swaps(a, &todo.swaps);
 		apply_run_entries(a, &todo.entries);
 		if (todo.sync)
@@ -837,6 +999,7 @@ static void *apply_main(void *arg)
 		apply_run_marks(a, &todo);
 		if (todo.has_job)
 			apply_run_job(a);
+		/* If more entries have arrived, they can share the commit. */
 		pthread_mutex_lock(&a->lock);
 		todo.commit = list_empty(&a->queue) && apply_must_commit(a);
 		stop = a->stop && list_empty(&a->queue);
