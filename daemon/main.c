@@ -41,7 +41,6 @@
 #include "daemon/service/startup.h"
 #include "daemon/signals.h"
 #include "daemon/status/relay.h"
-#include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
 #include "daemon/util/data_dir.h"
 #include "daemon/util/disk_watch.h"
@@ -298,7 +297,7 @@ static void on_peer_request(struct transport_req *r, void *arg)
 		 d->inspection.verdict == INSPECT_BAD_STORE)
 		transport_reply(r, TALLY_ECORRUPT,
 		    tally_bytes_str("this node's store is corrupt"));
-	else if (r->type == MSG_STATUS && alarm_get(ALARM_LOST_WRITES, NULL))
+	else if (r->type == MSG_STATUS && d->inspection.verdict == INSPECT_HELD)
 		transport_reply(
 		    r, TALLY_EPRECOND, tally_bytes_str("this node is held"));
 	else
