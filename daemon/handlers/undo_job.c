@@ -205,6 +205,26 @@ static int resolve_restore(struct run *r)
 	return err ? err : check_deletions(r, &p);
 }
 
+/* Refuse a time that is also a label, as after `date +%F >backups/new`. A time
+ * that ends in Z is never taken for one, so that it can be named. */
+static int check_unambiguous(struct run *r, tally_nsec time_ns)
+{
+	struct undo *u = r->undo;
+	struct past_backup backup;
+	struct tally_errmsg ignored;
+	char time[32];
+
+	if (strchr(u->point, 'Z') ||
+	    past_find_backup(u->host, u->point, *r->tenant ? r->tenant : NULL,
+		&u->job.progress, &backup, &ignored))
+		return 0;
+	tally_clock_rfc3339(time_ns, time);
+	return tally_fail(r->msg, TALLY_EINVAL,
+	    "\"%s\" is both a time and the label of a backup; write %s or "
+	    "'" POINT_BACKUP_PREFIX "%s'",
+	    u->point, time, u->point);
+}
+
 /* Find the backups that a restore names, and decide whether it can use the
  * history at all. */
 static int find_sources(struct run *r)
@@ -216,6 +236,8 @@ static int find_sources(struct run *r)
 	if (!err && u->point && point_parse(u->point, &spec) &&
 	    spec.kind == POINT_BACKUP)
 		err = find_backup(r, spec.backup, &u->backup);
+	if (!err && spec.kind == POINT_TIME)
+		err = check_unambiguous(r, spec.time_ns);
 	if (err)
 		return err;
 	if (*u->backup.manifest.id)

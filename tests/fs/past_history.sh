@@ -108,7 +108,8 @@ test_a_time_without_a_zone_is_utc() {
 	printed=$(tally list -l app | grep -w host | grep -oE '2[0-9-]{9} [0-9:]{8}Z')
 	[ $(($(date -d "$printed" +%s) - next)) -lt 600 ] || fail "list -l printed $printed"
 	tally backup create "${time% *}"
-	refused 2 "both a time and the label.*'backup:${time% *}'" tally restore "${time% *}" --yes
+	refused 1 "both a time and the label.*'backup:${time% *}'" tally restore "${time% *}" --yes
+	expect_status 0 tally restore "backup:${time% *}" --dry-run
 }
 
 test_other_points_are_refused_with_the_range() {

@@ -15,7 +15,6 @@
 #include "base/mem.h"
 #include "repo/snapshot/snapshot.h"
 #include "repo/tar/tar.h"
-#include "wire/point.h"
 
 enum { PIECE_BYTES = 1 << 20 };
 
@@ -313,31 +312,13 @@ static int send_restore(struct cli *c, const char *source)
 	return send_undo(c, source);
 }
 
-/* Return true if a backup has this label, as it may after `date +%F
- * >backups/new`. */
-static bool is_label(struct cli *c, const char *text)
-{
-	cli_begin(c, "backup_show");
-	call_put_text(&c->call, "id", text);
-	return cli_request(c, NULL) == 0;
-}
-
 int cli_restore_remote(struct cli *c, const char *point)
 {
-	struct tally_errmsg msg;
 	char time[32] = "";
 	tally_nsec ns;
 
 	if (tally_clock_parse(point, &ns))
 		tally_clock_rfc3339(ns, time);
-	if (*time && strcmp(time, point) != 0 && is_label(c, point)) {
-		(void)tally_fail(&msg, 0,
-		    "this is both a time and the label of a backup; write %s "
-		    "or "
-		    "'" POINT_BACKUP_PREFIX "%s'",
-		    time, point);
-		return cli_misuse(c, point, msg.text);
-	}
 	cli_begin(c, "restore");
 	call_put_text(&c->call, "from", point);
 	put_given(c, "allow_plaintext", CLI_ALLOW_PLAINTEXT);
