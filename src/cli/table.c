@@ -108,6 +108,10 @@ static const struct cli_cmd table_overrides[] = {
             "export and import.",
         .example = "tally cp app/config /blobs/saved/\n"
             "tally cp --at 1h-ago app/config app/config.old"},
+    {.op = "setnx", .example = "tally setnx --ttl 1h jobs/17/owner db1"},
+    {.op = "cas", .example = "tally cas app/color blue green"},
+    {.op = "cad", .example = "tally cad jobs/17/owner db1"},
+    {.op = "bump", .example = "tally bump visits"},
     {.op = "txn", .run = run_printing_json,
         .example = "tally txn <transfer.json"},
     {.op = "iterate", .name = "list", .operands = "[PREFIX]", .max_args = 1,

@@ -1,7 +1,8 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
 # Check that tally(1) has an entry for exactly the commands that the program
-# offers, and that each entry shows exactly the command's own options.
+# offers, and that each entry shows exactly the command's own options. Each
+# command's help must have an example, which unit/src/cli/test_cli parses.
 set -eu
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
@@ -20,6 +21,8 @@ tally help all | sed -n 's/^  \([a-z][a-z-]*\( [a-z][a-z-]*\)\?\)\( .*\|$\)/\1/p
 	while read -r command; do
 		# shellcheck disable=SC2086 # a command may be two words
 		tally help $command | grep -oE '^  (-., )?--[a-z-]+' | options "$command"
+		# shellcheck disable=SC2086
+		tally help $command | grep -q '^Example' || echo "$command: its help has no example"
 	done | sort -u >"$dir/program"
 
 sed -n 's/\\-/-/g; s/^\.CMD "\([^"]*\)" /\1:/p' "${top_srcdir:?}/doc/man/tally.1" |

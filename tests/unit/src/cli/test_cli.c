@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#include <wordexp.h>
 
 #include "cli/cli.h"
 
@@ -310,6 +311,37 @@ START_TEST(table_is_consistent)
 }
 END_TEST
 
+/* Parse a shell command line, up to its first redirection or operator. */
+static void check_example(const struct cli_cmd *cmd, struct tally_bytes line)
+{
+	char text[256];
+	wordexp_t words;
+
+	(void)snprintf(
+	    text, sizeof(text), "%.*s", (int)line.len, (const char *)line.p);
+	text[strcspn(text, "<>|&")] = '\0';
+	ck_assert_msg(wordexp(text, &words, WRDE_NOCMD) == 0, "%s", text);
+	ck_assert_str_eq(words.we_wordv[0], "tally");
+	cli_fini(&c);
+	ck_assert_msg(!cli_parse(&c, (int)words.we_wordc, words.we_wordv, &msg),
+	    "%s: %s", text, msg.text);
+	ck_assert_msg(c.cmd == cmd && !c.former, "%s is not an example of %s",
+	    text, cmd->name);
+	cli_fini(&c);
+	wordfree(&words);
+}
+
+START_TEST(every_command_has_examples_that_parse)
+{
+	for (const struct cli_cmd *cmd = NULL; (cmd = cli_next(cmd));) {
+		ck_assert_msg(cmd->example, "%s has no example", cmd->name);
+		for (struct tally_bytes rest = tally_bytes_str(cmd->example);
+		     rest.len;)
+			check_example(cmd, tally_bytes_cut(&rest, '\n'));
+	}
+}
+END_TEST
+
 START_TEST(json_bytes_in_every_form)
 {
 	cJSON *json = cJSON_Parse("{\"a\":\"x\",\"b_base64\":\"/w==\","
@@ -404,6 +436,7 @@ int main(void)
 	    former_names_of_options_are_accepted, mistakes_get_a_suggestion,
 	    help_of_everything, wrong_lines_are_refused, numbers_are_exact,
 	    error_codes_map_to_exit_statuses, table_is_consistent,
+	    every_command_has_examples_that_parse,
 	    inapplicable_options_are_named, json_bytes_in_every_form,
 	    former_spellings_are_rewritten, guesses_fail_with_the_right_command,
 	    scalars_are_formatted, large_integers_are_exact,
