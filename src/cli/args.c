@@ -425,6 +425,18 @@ static void args_take_file(struct cli *c)
 	c->n_args = is_set ? 2 : 1;
 }
 
+static bool args_takes_name(const struct cli *c)
+{
+	const struct op_arg *arg = NULL;
+
+	if (c->cmd->operands)
+		return c->cmd->complete && strpbrk(c->cmd->complete, "kn");
+	while ((arg = call_next_operand(&c->call, arg)))
+		if (call_is_name(c->call.op, arg))
+			return true;
+	return false;
+}
+
 /* Store the operands in the operation's arguments. */
 static int args_bind(struct cli *c, struct tally_errmsg *msg)
 {
@@ -449,7 +461,7 @@ static int args_bind(struct cli *c, struct tally_errmsg *msg)
 	args_take_file(c);
 	for (unsigned i = 0; i < c->n_args; i++)
 		words[i] = tally_bytes_str(c->args[i]);
-	if (c->shorthand)
+	if (c->shorthand && args_takes_name(c))
 		c->call.relative = c->shorthand;
 	err = call_parse_operands(&c->call, words, c->n_args, msg);
 	if (!err)
@@ -469,18 +481,6 @@ static int args_check(struct cli *c, struct tally_errmsg *msg)
 	return kinds[at]
 		   ? cli_take_name(c, at < c->n_args ? c->args[at] : "", msg)
 		   : 0;
-}
-
-static bool args_takes_name(const struct cli *c)
-{
-	const struct op_arg *arg = NULL;
-
-	if (c->cmd->operands)
-		return c->cmd->complete && strpbrk(c->cmd->complete, "kn");
-	while ((arg = call_next_operand(&c->call, arg)))
-		if (call_is_name(c->call.op, arg))
-			return true;
-	return false;
 }
 
 /* After an error, the word that makes it a plug-in may not have been parsed. */
