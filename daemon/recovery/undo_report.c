@@ -271,6 +271,15 @@ int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg)
 
 /* --- results */
 
+/* Return what precedes a path of both namespaces in a `tally restore` command.
+ * As an operand, a few would be taken for an option or refused as ambiguous. */
+static const char *path_separator(struct tally_bytes path)
+{
+	return *path.p == '-' || tally_space_find(tally_bytes_cut(&path, '/'))
+		   ? " --prefix "
+		   : " ";
+}
+
 static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
     uint64_t revision, const char *saved, struct json_writer *out)
 {
@@ -294,7 +303,7 @@ static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
 		    (const char *)cmd->tenant.p);
 	if (text.len && !s->n[UNDO_F_IS_RECORDED] &&
 	    (cmd->key.len || is_partial)) {
-		tally_buf_str(&text, !is_partial            ? " --prefix "
+		tally_buf_str(&text, !is_partial ? path_separator(cmd->key)
 				     : cmd->undo.omits_keys ? " /blobs/"
 							    : " /keys/");
 		tally_shell_word(&text, cmd->key);
