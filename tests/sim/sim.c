@@ -456,6 +456,8 @@ static void sim_event(void)
 	uint32_t what = gen_below(g, 100);
 
 	sim_recover();
+	for (unsigned k = 0; k < SIM_NODES; k++)
+		sim_announce(k, j);
 	if (what < sim->trouble)
 		sim_trouble(i, j, gen_below(g, 100));
 	else if (what < 90)
@@ -463,7 +465,6 @@ static void sim_event(void)
 			if (sim_leads(i))
 				sim_propose(&sim->nodes[i],
 				    1 + gen_below(g, SIM_OPS_MAX - 1));
-	sim_announce(i, j);
 	if (what == 98)
 		sim_transfer(i);
 	else if (what >= 90)

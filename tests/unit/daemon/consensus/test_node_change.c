@@ -231,6 +231,14 @@ START_TEST(changes_come_one_at_a_time)
 }
 END_TEST
 
+/* Read by LeakSanitizer. libraft leaks the entry of a change that it refuses.
+ */
+const char *__lsan_default_suppressions(void);
+const char *__lsan_default_suppressions(void)
+{
+	return "leak:configurationEncode";
+}
+
 /* Make libraft refuse entries, as it does when a majority has a full disk. */
 static void refuse_entries(struct node *n)
 {
