@@ -9,10 +9,11 @@
 #include <sodium.h>
 #include <sys/stat.h>
 
+#include "daemon/handlers/undo.h"
 #include "daemon/recovery/undo_report.h"
 #include "wire/dump.h"
 
-enum { BLOB_LOADS_MAX = 16 };
+enum { BLOB_LOADS_MAX = 16, PREVIEW_BYTES_MAX = 32 << 20 };
 
 const struct service load_service = {.size = sizeof(unsigned)};
 
@@ -30,6 +31,7 @@ struct load {
 	struct blob_list lists[CMD_TXN_MAX];
 	unsigned n_lists;
 	bool ignored_owners;
+	bool is_preview; /* of an apply; its chunks need not exist */
 };
 
 static void add_step(struct load *l, const struct cmd *cmd)
@@ -43,7 +45,7 @@ static int put_chunk_list(struct request *r, struct load *l,
     const struct dump_record *record, struct tally_buf *out)
 {
 	const uint64_t size_max = r->host->opts.conf->max_blob_size;
-	struct blob_list *list = &l->lists[l->n_lists++];
+	struct blob_list *list = &l->lists[l->n_lists];
 
 	if (record->size > size_max)
 		return request_fail(r, TALLY_ETOOBIG,
@@ -53,8 +55,9 @@ static int put_chunk_list(struct request *r, struct load *l,
 		    "\"chunks\" must have one %d-byte hash for each 4 MiB of "
 		    "\"size\"",
 		    BLOB_HASH_LEN);
-	if (chunk_grant_check(r, record->chunks))
+	if (!l->is_preview && chunk_grant_check(r, record->chunks))
 		return TALLY_EACCES;
+	l->n_lists += !l->is_preview;
 	*list = (struct blob_list){.size = record->size,
 	    .n = (uint32_t)blob_chunks(record->size),
 	    .hashes = arena_copy(&r->arena, record->chunks).p};
@@ -288,7 +291,8 @@ static int submit(struct request *r, struct load *l, struct tally_bytes rest)
 	struct dump_record record;
 	int err = 0;
 
-	tally_buf_init(&l->steps, CMD_ENTRY_MAX);
+	tally_buf_init(
+	    &l->steps, l->is_preview ? PREVIEW_BYTES_MAX : CMD_ENTRY_MAX);
 	r->context = l;
 	r->on_free = on_free;
 	dump_decoder_init(&decoder);
@@ -415,6 +419,22 @@ static int propose_tree(struct request *r)
 	return propose(r, &l->cmd, on_applied);
 }
 
+static int preview_tree(struct request *r)
+{
+	const struct load *l = r->context;
+	struct undo *u = arena_alloc(&r->arena, sizeof(*u));
+
+	undo_init(u, r, CMD_TREE_COMMIT);
+	u->is_dry_run = true;
+	u->cmd.space = (uint8_t)r->space;
+	u->cmd.key = l->cmd.key;
+	u->cmd.uid = l->cmd.uid;
+	u->cmd.gid = l->cmd.gid;
+	u->cmd.undo.tree = l->cmd.undo.tree;
+	u->cmd.undo.tree.items = tally_buf_bytes(&l->steps);
+	return undo_submit(u);
+}
+
 /* Derive an ID that no other client can name. */
 static uint64_t tree_id(const struct request *r, const char *name)
 {
@@ -443,7 +463,8 @@ int handle_apply(struct request *r, const struct apply_args *a)
 	size_t len = 0;
 
 	l->add = add_item;
-	l->propose = propose_tree;
+	l->is_preview = a->dry_run;
+	l->propose = a->dry_run ? preview_tree : propose_tree;
 	l->cmd = (struct cmd){.type = steps[a->step],
 	    .key = arena_copy(&r->arena, tally_path_trim(a->prefix)),
 	    .uid = r->client.uid,
@@ -457,6 +478,11 @@ int handle_apply(struct request *r, const struct apply_args *a)
 		    r, TALLY_EINVAL, "only keys and blobs can be applied");
 	if (dump_check_key(l->cmd.key, &r->msg))
 		return TALLY_EINVAL;
+	if (a->dry_run &&
+	    (l->cmd.type != CMD_TREE_COMMIT || a->has_stage || a->parts))
+		return request_fail(r, TALLY_EINVAL,
+		    "a dry run is one request, without \"step\", \"stage\" or "
+		    "\"parts\"");
 	if (l->cmd.type != CMD_TREE_COMMIT && !a->has_stage)
 		return request_fail(
 		    r, TALLY_EINVAL, "this step requires \"stage\"");

@@ -4,6 +4,7 @@
  * resolves its points, previews its plan (fsm/undo/undo.h), makes sure that the
  * chunks of its blobs are stored, and proposes one command. The state machine
  * then plans again, so nothing depends on the preview being current.
+ * The preview of an apply takes the same queue, and is always a dry run.
  *
  * API thread only, except for undo_run.
  */

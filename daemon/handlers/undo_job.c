@@ -14,6 +14,7 @@
 #include "daemon/recovery/restore.h"
 #include "daemon/recovery/undo_preview.h"
 #include "daemon/util/cluster_clock.h"
+#include "fsm/effect.h"
 
 struct run {
 	struct undo *undo;
@@ -586,9 +587,67 @@ static void report(struct run *r, struct tally_buf *out)
 	(void)json_finish_line(&w);
 }
 
-int undo_run(struct job *j)
+/* --- the preview of an apply */
+
+static int plan_tree(
+    struct undo *u, struct undo_preview *v, struct store_txn *t)
 {
-	struct undo *u = list_of(j, struct undo, job);
+	enum undo_problem problem;
+	struct tally_buf targets;
+	struct undo_plan plan;
+	int err;
+
+	tally_buf_init(&targets, EFFECT_COMMAND_MAX);
+	err = undo_tree_preview(
+	    t, &u->cmd, cluster_clock_ns() / NS_PER_MS, &targets, &problem);
+	v->summary.n[UNDO_F_PROBLEM] = problem;
+	if (!err && !problem) {
+		err = undo_preview_make(v, u->host, t, &plan);
+		undo_plan_fini(&plan);
+	}
+	tally_buf_fini(&targets);
+	return err;
+}
+
+static int run_tree(struct undo *u)
+{
+	const tally_msec deadline_ms = tally_clock_mono_ms() + JOB_PATIENCE_MS;
+	struct apply *apply = u->host->parts.apply;
+	const uint64_t index = apply_executed(apply);
+	struct tally_errmsg refusal = {""};
+	struct store_txn *t = NULL;
+	struct undo_preview v;
+	struct json_writer w;
+	int err = 0;
+
+	/* The client's comparison may not have had to wait for a recent lock.
+	 */
+	apply_want(apply, index);
+	while (!err && apply_visible(apply) < index)
+		err = job_pause(&u->job, deadline_ms) ? 0 : TALLY_EAGAIN;
+	undo_preview_init(&v, &u->cmd, true);
+	if (!err && !(err = store_begin_read(u->host->opts.store, &t)))
+		err = plan_tree(u, &v, t);
+	store_abort(t);
+	if (!err) {
+		json_begin(&w, u->out);
+		undo_put_result(&u->cmd, &v.summary, 0, NULL, &w);
+		if (v.summary.n[UNDO_F_PROBLEM] &&
+		    undo_explain_tree(&v.summary, &refusal))
+			json_bytes(
+			    &w, "refusal", tally_bytes_str(refusal.text));
+		(void)json_finish_line(&w);
+	}
+	undo_preview_fini(&v);
+	return err ? tally_fail(&u->job.msg, err, "%s", tally_err_text(err))
+		   : 0;
+}
+
+/* --- the job */
+
+static int run_undo(struct undo *u)
+{
+	struct job *j = &u->job;
 	struct run r = {.undo = u, .cmd = &u->cmd, .msg = &j->msg};
 	const char *first = u->point ? u->point : u->since;
 	int err;
@@ -625,4 +684,11 @@ int undo_run(struct job *j)
 	tally_buf_fini(&r.blobs);
 	tally_buf_fini(&r.rebuilt);
 	return err == TALLY_EAUTH ? TALLY_EIO : err; /* of a bucket */
+}
+
+int undo_run(struct job *j)
+{
+	struct undo *u = list_of(j, struct undo, job);
+
+	return u->cmd.type == CMD_TREE_COMMIT ? run_tree(u) : run_undo(u);
 }

@@ -71,15 +71,19 @@ static int list_gaps(
 	return err ? err : v->gaps.json.err;
 }
 
-/* Predict the refusal that the leader decides, rather than the plan. */
+/* Predict the refusals that the leader decides, rather than the plan. */
 static void check_space(struct undo_preview *v, struct host *h,
-    struct store_txn *t, const struct undo_plan *p)
+    struct store_txn *t, const struct node_view *node,
+    const struct undo_plan *p)
 {
 	const uint64_t max = h->opts.conf->max_store_bytes;
 
 	v->needs_space = p->effect.grows > 0;
-	if (v->is_dry_run && v->needs_space && !v->summary.n[UNDO_F_PROBLEM] &&
-	    store_state(t)->bytes + p->effect.grows > max) {
+	if (!v->is_dry_run || !v->needs_space || v->summary.n[UNDO_F_PROBLEM])
+		return;
+	if (node->is_leader && node->disk_full) {
+		v->summary.n[UNDO_F_PROBLEM] = UNDO_DISK_FULL;
+	} else if (store_state(t)->bytes + p->effect.grows > max) {
 		v->summary.n[UNDO_F_PROBLEM] = UNDO_STORE_FULL;
 		v->summary.n[UNDO_F_LIMIT] = max;
 	}
@@ -98,7 +102,7 @@ int undo_preview_make(struct undo_preview *v, struct host *h,
 	    v->is_dry_run ? budget_retains(node.disk.allowance) : UINT64_MAX,
 	    out);
 	v->summary = out->summary;
-	check_space(v, h, t, out);
+	check_space(v, h, t, &node, out);
 	if (!err)
 		err = list_items(v, t, out);
 	return err ? err : list_gaps(v, t, out);

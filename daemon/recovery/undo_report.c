@@ -204,6 +204,11 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 		    "store full: the result would exceed max_store_bytes "
 		    "(%" PRIu64 "); delete entries, or raise it on every node",
 		    s->n[UNDO_F_LIMIT]);
+	case UNDO_DISK_FULL:
+		return tally_fail(msg, TALLY_EFULL,
+		    "disk full: the result would leave the leader less than "
+		    "min_free_bytes; free disk space, or delete entries and "
+		    "shrink the history");
 	case UNDO_UNSTORED:
 		return tally_fail(msg, TALLY_ECOMPARE,
 		    "the selection has come to include another blob in the "

@@ -16,13 +16,16 @@ OP(apply,
     ARG(stage, TEXT, 0, "a unique name for the staged records", .min = 1,
         .max = 64)
     ARG(parts, U64, 0, "the number of requests that have staged records",
-        .max = UINT32_MAX),
+        .max = UINT32_MAX)
+    ARG(dry_run, BOOL, 0, "only report whether a commit would be refused"),
     .routes = {V1 "apply"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS | OP_SPACE | OP_RAW_BODY,
     .cli = "apply",
     .help = "change a directory in one revision, unless it has changed",
     .details = "A request holds up to 1 MiB of entries, or one entry, and up "
         "to 128 blobs. Stage any more first. Staged records are invisible, "
-        "and expire 15 minutes after the last request.",
+        "and expire 15 minutes after the last request. A dry run takes all "
+        "records in one request, and needs no chunks.",
     .result = "{added?: integer, changed?: integer, removed?: integer, "
-        "expired?: integer, skipped?: integer, revision?, undo?: string}")
+        "expired?: integer, skipped?: integer, revision?, undo?: string, "
+        "refusal?: string}")

@@ -193,6 +193,7 @@ test_ordinary_users() {
 	tally set team/main root
 	tally set team/gone root
 	refuses 'permission denied' as_user apply "$src" team
+	refused 1 'permission denied' as_user apply "$src" team --dry-run
 	tally chown 0:4343 team
 	tally chmod 2775 team
 	tally chmod 600 team/gone
@@ -205,6 +206,22 @@ test_ordinary_users() {
 
 	mkdir -m 700 "$src/private"
 	refuses 'private: Permission denied' as_user apply "$src" team
+}
+
+test_a_dry_run_reports_a_refusal() {
+	tally set app/job running
+	before=$(revision)
+	for command in "apply $src" 'delete -r'; do
+		# shellcheck disable=SC2086 # several words
+		refused 1 'app/job is locked' tally lock app/job -- tally $command app --dry-run
+	done
+	expect_status 0 tally apply "$src" app --dry-run
+	[ "$(count_revisions)" -eq 0 ] || fail "a dry run has changed something"
+	create_tenants shop
+	http admin/limits/set -d '{"tenant":"shop","limits":{"entries":1}}'
+	head -c 50000 /dev/urandom >"$src/big"
+	refused 1 'quota exceeded' tally -t shop blob apply "$src" app --dry-run
+	[ -z "$(find "$work/node/data/blobs" -size +40k)" ] || fail "a dry run has uploaded a chunk"
 }
 
 test_recursive_delete() {
@@ -221,7 +238,7 @@ test_recursive_delete() {
 		[ "$(count_revisions)" -eq 0 ] || fail "a preview has changed something"
 		refuses 'omit -r' tally $space delete -r old/app2
 		applies tally $space rm -r old/app
-		prints app2 tally $space list old
+		prints "${space:+blobs/}old/app2" tally $space list old
 		tally revert $((before + 1))-"$(revision)" --yes
 		is_stored $space old/app
 	done

@@ -116,10 +116,10 @@ test_a_dry_run_reports_a_lock() {
 	for source in "$full" full.tar "saved/$full" "archive --revision $old_revision"; do
 		wait_for is_archived
 		# shellcheck disable=SC2086 # several words
-		refuses_alike 'keys/app/c is locked' --from $source
+		refuses_alike ' app/c is locked' --from $source
 	done
 	expect_status 0 tally restore --from full.tar --skip-conflicts --dry-run
-	expect_match '^skipped conflict  keys/app/c'
+	expect_match '^skipped conflict  app/c'
 	touch release
 	wait $holder
 }

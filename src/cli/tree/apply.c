@@ -389,6 +389,8 @@ static int perform(struct run *r)
 	status = prepare(r);
 	if (!status && commits)
 		status = apply_send(&r->apply);
+	else if (!status && count_changes(r))
+		status = apply_preview(&r->apply);
 	if (!status && c->given[CLI_JSON]) {
 		put_result(r, commits ? cli_json(c) : NULL);
 		status = cli_document_print(c, &r->json);

@@ -74,5 +74,7 @@ int apply_check_signals(const struct apply *a);
 bool apply_differs(const struct apply *a, const struct apply_node *n);
 /* Send the differences. On success, the last response is that of the commit. */
 int apply_send(struct apply *a);
+/* Fail as apply_send would, but upload no chunks and store nothing. */
+int apply_preview(struct apply *a);
 
 #endif

@@ -11,6 +11,7 @@
 
 enum {
 	BATCH_BYTES = 512 << 10,
+	PREVIEW_BYTES_MAX = 16 << 20, /* which is one request */
 	/* Once staged, chunks no longer depend on their grace period. */
 	BLOB_WAIT_MS = 1000,
 	KEEPALIVE_MS = 60000, /* well before staged records expire */
@@ -20,6 +21,7 @@ enum {
 
 struct sender {
 	struct apply *apply;
+	bool is_preview;
 	char stage[CLI_ID_LEN];
 	uint64_t parts; /* that are staged */
 	tally_msec sent_ms;
@@ -50,17 +52,21 @@ static int send_step(struct sender *s, const char *step, unsigned deadline_ms)
 	cli_begin(c, "apply");
 	cli_put_space(c, a->space);
 	call_put_text(&c->call, "prefix", a->prefix);
-	call_put_text(&c->call, "step", step);
-	call_put_text(&c->call, "stage", s->stage);
-	call_put_number(&c->call, "parts", s->parts);
+	if (s->is_preview) {
+		call_put_text(&c->call, "dry_run", "true");
+	} else {
+		call_put_text(&c->call, "step", step);
+		call_put_text(&c->call, "stage", s->stage);
+		call_put_number(&c->call, "parts", s->parts);
+	}
 	call_put_text(&c->call, "expect", a->digest);
 	cli_wait_begin(c);
-	return cli_request(
-	    c, &(struct tally_request){.body = tally_buf_bytes(&s->batch),
-		   .idempotency = cli_random_id(c),
-		   .is_preparatory = strcmp(step, "stage") == 0,
-		   .fence = fence && *fence ? fence : NULL,
-		   .deadline_ms = c->given[CLI_TIMEOUT] ? 0 : deadline_ms});
+	return cli_request(c,
+	    &(struct tally_request){.body = tally_buf_bytes(&s->batch),
+		.idempotency = cli_random_id(c),
+		.is_preparatory = s->is_preview || strcmp(step, "stage") == 0,
+		.fence = fence && *fence ? fence : NULL,
+		.deadline_ms = c->given[CLI_TIMEOUT] ? 0 : deadline_ms});
 }
 
 static int fail(struct sender *s, int err)
@@ -114,8 +120,9 @@ static int enqueue(struct sender *s, const struct dump_record *r)
 
 	tally_buf_init(&line, DUMP_RECORD_MAX);
 	dump_encode(r, &line);
-	if (s->blobs == CMD_TXN_MAX ||
-	    (s->batch.len && s->batch.len + line.len > BATCH_BYTES))
+	if (!s->is_preview &&
+	    (s->blobs == CMD_TXN_MAX ||
+		(s->batch.len && s->batch.len + line.len > BATCH_BYTES)))
 		status = stage(s);
 	tally_buf_put(&s->batch, line.p, line.len);
 	if (!status && (line.err || s->batch.err))
@@ -164,7 +171,8 @@ static int send_node(struct sender *s, const struct apply_node *n)
 	tally_buf_init(&value, TALLY_VALUE_HARD_MAX);
 	if (e->is_blob) {
 		cli_upload_init(&s->upload);
-		status = apply_scan(s->apply, n, on_chunk, s);
+		status = s->is_preview ? CLI_DONE
+				       : apply_scan(s->apply, n, on_chunk, s);
 		tally_buf_fini(&s->upload.hashes);
 		r.size = e->blob_size;
 		r.chunks = e->value;
@@ -228,6 +236,48 @@ int apply_send(struct apply *a)
 	/* If this fails, the records expire. */
 	if (status == CLI_REFUSED && s.parts)
 		(void)send_step(&s, "discard", DISCARD_DEADLINE_MS);
+	tally_buf_fini(&s.batch);
+	return status;
+}
+
+static int warn_unchecked(const char *reason)
+{
+	(void)fprintf(stderr,
+	    "tally: warning: rights, locks and quotas were not checked: %s\n",
+	    reason);
+	return CLI_DONE;
+}
+
+static int send_preview(struct sender *s)
+{
+	struct cli *c = s->apply->cli;
+	const int err = send_step(s, "commit", DEADLINE_MS);
+	const char *refusal = err ? "" : cli_field(cli_json(c), "refusal");
+
+	/* A read-only API key may review the differences. */
+	if (err == TALLY_EPERM)
+		return warn_unchecked(c->response.error.text);
+	if (err)
+		return fail(s, err);
+	return *refusal ? cli_fail(c, c->cmd->name, TALLY_ECOMPARE, refusal)
+			: CLI_DONE;
+}
+
+int apply_preview(struct apply *a)
+{
+	struct sender s = {.apply = a, .is_preview = true};
+	int status = CLI_DONE;
+
+	tally_buf_init(&s.batch, SIZE_MAX);
+	for (size_t i = 0;
+	     !status && i < a->count && s.batch.len <= PREVIEW_BYTES_MAX; i++)
+		if (apply_differs(a, &a->nodes[i]))
+			status = send_node(&s, &a->nodes[i]);
+	bulk_progress_clear(&s.progress);
+	if (!status)
+		status = s.batch.len <= PREVIEW_BYTES_MAX
+			     ? send_preview(&s)
+			     : warn_unchecked("the changes exceed 16 MiB");
 	tally_buf_fini(&s.batch);
 	return status;
 }

@@ -355,10 +355,12 @@ static int collect(struct fsm_ctx *c, const struct cmd *op,
 		if (!(err = part_get(c->txn, tree, n, &part, &items)))
 			err = is_for_restore(op)
 				  ? add_restored(c, op, &part, items, out)
-				  : undo_tree_complete(c, op, items, out);
+				  : undo_tree_complete(
+					c, op, items, &c->fsm->staged, out);
 	return err || is_for_restore(op)
 		   ? err
-		   : undo_tree_complete(c, op, op->undo.tree.items, out);
+		   : undo_tree_complete(
+			 c, op, op->undo.tree.items, &c->fsm->staged, out);
 }
 
 /* A refusal leaves the parts, because a deferred command is proposed again. */
@@ -394,9 +396,7 @@ int fsm_op_tree_commit(
 		err = undo_tree_check(c, op, &problem);
 	if (err || problem)
 		return err ? err : refuse_for(r, problem);
-	/* As with any write, the history need not retain what is replaced. */
-	whole.undo.saved_revision = UINT64_MAX;
-	whole.undo.policy = UNDO_REFUSE;
+	undo_tree_set_policy(&whole);
 	return commit(c, whole, &tree, r);
 }
 

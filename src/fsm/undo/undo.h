@@ -77,7 +77,8 @@ enum undo_problem {
 	UNDO_OUTDATED, /* for this and the next two, see fsm_tree.c */
 	UNDO_UNSTAGED,
 	UNDO_STAGING_FULL,
-	UNDO_FOREIGN, /* a listed revision has no change of the tenant */
+	UNDO_FOREIGN,   /* a listed revision has no change of the tenant */
+	UNDO_DISK_FULL, /* like UNDO_STORE_FULL */
 	UNDO_PROBLEMS
 };
 
@@ -164,6 +165,13 @@ struct undo_plan {
 int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
     uint64_t disk_bytes, struct undo_plan *out) TALLY_MUST_CHECK;
 void undo_plan_fini(struct undo_plan *p);
+
+/* Make op, a CMD_TREE_COMMIT that carries all its items, ready for
+ * undo_plan_make, as the commit does. op then points into targets. Returns 0,
+ * also with a problem in *out, or a refusal of the command, or a store error.
+ */
+int undo_tree_preview(struct store_txn *t, struct cmd *op, int64_t now_ms,
+    struct tally_buf *targets, enum undo_problem *out) TALLY_MUST_CHECK;
 
 /* Compute the digest that a CMD_RESTORE_COMMIT expects of its scope: the keys
  * and blobs at or below op->key, in op->tenant or else in all tenants. Entries

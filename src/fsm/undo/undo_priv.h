@@ -116,9 +116,12 @@ int undo_tree_check(
     struct fsm_ctx *c, const struct cmd *op, enum undo_problem *out);
 /* Append valid items to out, with entry keys and the attributes that the client
  * omits. Refuses with TALLY_EINVAL or TALLY_EPERM if one is outside the tree or
- * the caller's prefix, and with TALLY_ETOOBIG if out is full. */
+ * the caller's prefix, and with TALLY_ETOOBIG if out is full. record is a
+ * scratch buffer. */
 int undo_tree_complete(struct fsm_ctx *c, const struct cmd *op,
-    struct tally_bytes items, struct tally_buf *out);
+    struct tally_bytes items, struct tally_buf *record, struct tally_buf *out);
+/* Set the members of op that the client of an apply cannot choose. */
+void undo_tree_set_policy(struct cmd *op);
 /* Like undo_target. The target of a selected item is its offset in op. */
 int undo_tree_target(
     struct undo_plan *p, const struct undo_item *i, struct entry *out);

@@ -201,10 +201,9 @@ static int check_scope(const struct cmd *op, struct tally_bytes path,
 }
 
 int undo_tree_complete(struct fsm_ctx *c, const struct cmd *op,
-    struct tally_bytes items, struct tally_buf *out)
+    struct tally_bytes items, struct tally_buf *record, struct tally_buf *out)
 {
 	struct tally_reader in = tally_reader(items.p, items.len);
-	struct tally_buf *record = &c->fsm->staged;
 	struct tally_bytes path, raw;
 	uint8_t key[ENTRY_KEY_MAX];
 	int err = 0;
@@ -233,6 +232,37 @@ int undo_tree_complete(struct fsm_ctx *c, const struct cmd *op,
 }
 
 /* --- for the plan */
+
+int undo_tree_preview(struct store_txn *t, struct cmd *op, int64_t now_ms,
+    struct tally_buf *targets, enum undo_problem *out)
+{
+	struct fsm_ctx c = {.txn = t,
+	    .space = (enum tally_space)op->space,
+	    .caller = op->caller,
+	    .entry_ns = now_ms * NS_PER_MS,
+	    .file_time_ns = now_ms * NS_PER_MS};
+	struct tally_buf record;
+	int err = fsm_tenant_get(&c, op->tenant);
+
+	*out = UNDO_OK;
+	tally_buf_init(&record, CMD_RESULT_DATA_MAX);
+	if (!err)
+		err = undo_tree_check(&c, op, out);
+	if (!err && !*out)
+		err = undo_tree_complete(
+		    &c, op, op->undo.tree.items, &record, targets);
+	tally_buf_fini(&record);
+	op->undo.targets = tally_buf_bytes(targets);
+	undo_tree_set_policy(op);
+	return err;
+}
+
+void undo_tree_set_policy(struct cmd *op)
+{
+	/* As with any write, the history need not retain what is replaced. */
+	op->undo.saved_revision = UINT64_MAX;
+	op->undo.policy = UNDO_REFUSE;
+}
 
 int undo_tree_target(
     struct undo_plan *p, const struct undo_item *i, struct entry *out)
