@@ -106,7 +106,9 @@ void dump_describe(enum tally_space space, struct tally_bytes path,
 	    .gid = e->gid,
 	    .mtime_ns = e->mtime_ns,
 	    .atime_ns = a.atime_ns,
-	    .expires_at_ms = (uint64_t)e->expires_at_ms,
+	    /* In the cache other types expire too, which is not recorded. */
+	    .expires_at_ms =
+		e->kind == TALLY_KIND_FILE ? (uint64_t)e->expires_at_ms : 0,
 	    .revision = e->revision};
 	if (!e->is_blob && !tally_kind_is_device(e->kind))
 		out->value = e->value;

@@ -66,7 +66,7 @@ test_every_reading_command_takes_every_kind_of_point_on_every_node() {
 		at_old blob get big | cmp "$work/big" - || fail "blob get"
 	done
 	[ "$(at_old readlink app/link) $(at_old xattr get app/host user.note)" = "host first" ] || fail attributes
-	[ "$(at_old blob ls) $(at_old blob ls -r)" = "big big" ] || fail "blob ls"
+	[ "$(at_old blob ls) $(at_old blob ls -r)" = "/blobs/big /blobs/big" ] || fail "blob ls"
 	(($(at_old ttl app/lease) > 3000)) || fail ttl
 	at_old export "$work/export" app
 	[ "$(cat "$work/export/link")" = one ] || fail export
@@ -81,7 +81,7 @@ test_listings_pass_over_many_later_entries() {
 	start_daemon "$work/node"
 	make_history
 	load many/ 13000
-	[ "$(at_old ls many | xargs)" = "00000 z" ] || fail "ls: $(at_old ls many)"
+	[ "$(at_old ls many | xargs)" = "many/00000 many/z" ] || fail "ls: $(at_old ls many)"
 	[ "$(at_old ls -r many/ | xargs)" = "many/00000 many/z" ] || fail "ls -r"
 	[ "$(find "$h/$old/keys/many" -type f | wc -l)" -eq 2 ] || fail "the mount's listing"
 	load new/ 9000

@@ -56,7 +56,8 @@ class Writer:
 
     def restore(self, name, data):
         """Return to the revision at which create() stored data."""
-        self.mount.node.tally("restore", self.revisions[name, data], name.split("/")[1], "--yes")
+        top = "/" + "/".join(name.split("/")[:2])
+        self.mount.node.tally("restore", self.revisions[name, data], top, "--yes")
 
 
 @pytest.fixture(scope="module")

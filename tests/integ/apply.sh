@@ -232,13 +232,13 @@ test_recursive_delete() {
 		echo kept | tally $space put old/app2 -
 		before=$(revision)
 		expect_status 2 tally $space delete -r old/app
-		grep -qx 'D old/app/sub/file' "$work/out" || fail "$(cat "$work/out")"
+		grep -qx "D ${space:+/blobs/}old/app/sub/file" "$work/out" || fail "$(cat "$work/out")"
 		expect_status 2 tally $space delete old/app2 --dry-run
 		expect_status 2 tally $space delete -r / --yes
 		[ "$(count_revisions)" -eq 0 ] || fail "a preview has changed something"
 		refuses 'omit -r' tally $space delete -r old/app2
 		applies tally $space rm -r old/app
-		prints "${space:+blobs/}old/app2" tally $space list old
+		prints "${space:+/blobs/}old/app2" tally $space list old
 		tally revert $((before + 1))-"$(revision)" --yes
 		is_stored $space old/app
 	done
@@ -251,7 +251,7 @@ test_recursive_delete() {
 test_recursive_delete_points_to_the_other_namespace() {
 	echo kept | tally blob put photos/a -
 	expect_status 0 tally delete -r photos --yes
-	expect_err 'no such directory'
+	expect_err 'no such directory.*/blobs/photos'
 	prints kept tally blob get photos/a
 }
 

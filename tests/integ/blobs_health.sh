@@ -76,7 +76,7 @@ lost_blobs_are_named_to_administrators() {
 	done
 	! on 1 blob get corrupt >"$work/out" || fail "a corrupt blob was read"
 	wait_for eval 'on 1 --json blob lost | jq -e ".total == 2"'
-	prints "$(printf 'tenant   key\ndefault  corrupt\nshop     deleted')" on 1 blob lost
+	prints "$(printf 'tenant   key\ndefault  /blobs/corrupt\nshop     /blobs/deleted')" on 1 blob lost
 	wait_for at 1 status_is "$(alarm chunk_lost 1) and .verdict == \"degraded\" and
 		.failures_tolerated == 0"
 	expect_status 2 on 1 doctor

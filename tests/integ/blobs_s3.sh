@@ -79,7 +79,7 @@ postponements() {
 
 # names_as_lost NAME [N]
 names_as_lost() {
-	on "${2:-1}" blob lost >"$work/lost" && [ "$(awk 'NR > 1 { print $2 }' "$work/lost")" = "$1" ]
+	on "${2:-1}" blob lost >"$work/lost" && [ "$(awk 'NR > 1 { print $2 }' "$work/lost")" = "${1:+/blobs/$1}" ]
 }
 
 test_settings() {

@@ -188,7 +188,7 @@ test_trees_round_trip() {
 	[ -z "$(find "$work" -name 'none.tar*')" ] || fail "a failed export left a file"
 
 	cp "$work/big" "$tree/big"
-	refused 1 'tally blob import' tally -t bad import "$tree"
+	refused 1 'import it below /blobs' tally -t bad import "$tree"
 	expect_empty bad
 	tar -C "$tree" --format=posix -cz . | tally -t tree blob import -
 	tally -t tree blob export "$work/tree.tar.gz"

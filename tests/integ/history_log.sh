@@ -133,7 +133,7 @@ test_diffs() {
 	expect_err "creation of the cluster"
 	tally backup new late >/dev/null
 	tally set d/same later
-	for points in 'early late' 'early backup:late' 'early latest d'; do
+	for points in 'early late' 'early backup:late' 'early latest /'; do
 		# shellcheck disable=SC2086
 		expect_status 1 tally diff $points
 		is "$(grep -c ^diff out)" 5
@@ -142,7 +142,7 @@ test_diffs() {
 
 	# An administrator can compare older points.
 	tally history limits --age off --yes
-	expect_status 1 tally diff early late d
+	expect_status 1 tally diff early late /
 	cmp out patch || fail "rebuilt points give another diff"
 	is "$(tally diff --name-status late d)" 'M d/same'
 	is "$(tally diff --name-status late app)" ''

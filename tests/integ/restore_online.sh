@@ -132,7 +132,7 @@ test_a_dry_run_reports_a_lost_chunk() {
 	stop_daemon
 	find node/data/blobs -type f -size +40k -size -60k -delete
 	start_archiving
-	refuses_alike 'chunk of that version is lost' $((before + 1)) small
+	refuses_alike 'chunk of that version is lost' $((before + 1)) /blobs/small
 }
 
 test_everything_is_restored_in_one_revision() {

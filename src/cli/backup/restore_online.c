@@ -259,6 +259,8 @@ static int send_undo(struct cli *c, const char *source)
 	if (!is_confirmed)
 		call_put_text(&c->call, "dry_run", "true");
 	status = is_restore ? cli_send_with_progress(c) : cli_send(c, NULL);
+	if (status == CLI_REFUSED)
+		cli_warn_of_blobs(c);
 	if (status == CLI_REFUSED &&
 	    !(is_restore && call_get(&c->call, "upload")) &&
 	    strstr(c->response.error.text, " conflicts, "))
