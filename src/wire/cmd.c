@@ -330,8 +330,10 @@ size_t cmd_data_len(const struct cmd *c)
 
 	for (uint64_t present = cmd_present(c); present;) {
 		const struct field *f = field_next(c->type, &present);
-		const void *p = (const char *)c + f->offset;
+		const void *p;
 
+		tally_assert(f);
+		p = (const char *)c + f->offset;
 		if (f->type == FIELD_BYTES32)
 			len += ((const struct tally_bytes *)p)->len;
 	}
@@ -348,8 +350,12 @@ void cmd_encode(const struct cmd *c, struct tally_buf *out)
 	tally_buf_u8(out, c->space);
 	tally_buf_le16(out, (uint16_t)(c->flags & flags_allowed(c->type)));
 	tally_buf_le64(out, present);
-	while (present)
-		field_encode(field_next(c->type, &present), c, out);
+	while (present) {
+		const struct field *f = field_next(c->type, &present);
+
+		tally_assert(f);
+		field_encode(f, c, out);
+	}
 	if (!out->err)
 		put_le32(out->p + start, (uint32_t)(out->len - start));
 }
