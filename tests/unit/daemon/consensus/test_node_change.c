@@ -268,6 +268,8 @@ START_TEST(dropped_promotion_is_reported)
 
 	nodes_start_all(3);
 	nodes_refused(nodes_assign(3, MSG_ROLE_SPARE), 0, "is now a spare");
+	/* It may have received its own demotion, but not this entry. */
+	nodes_must_set(0, "a", "1");
 	nodes_call(0, refuse_entries);
 	m.force = true;
 	ck_assert_int_eq(nodes_change(0, m), TALLY_EFULL);
