@@ -83,7 +83,7 @@ struct store_env {
 	MDB_dbi meta;
 	_Atomic uint64_t commits; /* as of the last commit by this process */
 	_Atomic bool is_replaced; /* its file is unlinked on purpose */
-	unsigned refs;    /* protected by store.lock */
+	unsigned refs;            /* protected by store.lock */
 	struct list idle; /* parked transactions; protected by store.lock */
 };
 
