@@ -266,6 +266,11 @@ static int check_path(struct decoder *d, struct slot s)
 		    "path too long: \"%s\" may have %d bytes, and %d in each "
 		    "component",
 		    s.arg->name, TALLY_PATH_MAX, TALLY_NAME_MAX);
+	if (err && path->len && *path->p == '/')
+		return must_be(d, s,
+		    "a relative path: in JSON, write \"a\" for /keys/a; the "
+		    "cache and blobs have their own routes and control files, "
+		    "such as ctl/cache/cas");
 	if (err)
 		return must_be(d, s,
 		    "a relative path without empty, \".\" or \"..\" "

@@ -264,7 +264,11 @@ void ops_done(struct ops_call *o, const char *what, const char *name, int err)
 	bool is_usual = err == TALLY_ENOTFOUND || err == TALLY_ESTALE ||
 			err == TALLY_ENODATA || err == TALLY_ENOTSUP ||
 			err == TALLY_EINTR;
+	const struct inode *n = o->inodes[0];
 
+	if (err == TALLY_EPERM && !o->c.msg.text[0] && n &&
+	    n->space == SPACE_VIRTUAL)
+		(void)tally_fail(&o->c.msg, err, "%s", tree_hint(n->row));
 	locks_record_failure(o->fs->locks, &o->c, err);
 	if (err && !o->is_reported && (what || !is_usual))
 		o->fs->record_error(

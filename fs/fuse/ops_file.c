@@ -27,6 +27,7 @@
 #include "fs/lock/lock.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/retry.h"
+#include "fs/util/tree.h"
 #include "fs/virtual/watch.h"
 
 enum {
@@ -131,7 +132,10 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 	if (err == TALLY_ENOTFOUND && o.c.is_retry)
 		err = open_removed(&o, &rq);
 	if (err) {
-		ops_done(&o, NULL, "open", err);
+		if (err == TALLY_EPERM && o.inodes[0] && o.inodes[0]->row)
+			ops_done(&o, "open", o.inodes[0]->row->path, err);
+		else
+			ops_done(&o, NULL, "open", err);
 		return;
 	}
 	retry_end(o.fs->retries, o.c.pid);

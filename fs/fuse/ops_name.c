@@ -161,7 +161,8 @@ static int do_link(struct ops_call *o, struct inode *dir, const char *name,
 	int err;
 
 	if (dir->space != from->space)
-		return TALLY_EXDEV;
+		return tally_fail(&o->c.msg, TALLY_EXDEV,
+		    "a hard link cannot leave keys/ or blobs/; use cp");
 	if (dir->space != SPACE_KEYS && dir->space != SPACE_BLOBS)
 		return tally_fail(&o->c.msg, TALLY_EPERM,
 		    "only keys/ and blobs/ support hard links");
@@ -241,8 +242,10 @@ static int do_rename(struct ops_call *o, const struct inode_rename *r)
 	if (r->flags && r->flags != RENAME_NOREPLACE &&
 	    r->flags != RENAME_EXCHANGE)
 		return TALLY_EINVAL;
-	if (r->from_dir->space != r->to_dir->space)
+	if (r->from_dir->space != r->to_dir->space) {
+		o->is_reported = true; /* mv(1) copies instead */
 		return TALLY_EXDEV;
+	}
 	if (!r->from_dir->ops->rename)
 		return TALLY_EPERM;
 	if (!err)
@@ -545,6 +548,9 @@ static void change_xattr(
 	err = ops_fence(&o, NULL);
 	if (!err)
 		err = ops_run(&o, id, OPS_BY_ANY, do_setxattr, x);
+	/* cp, mv and sed try to copy ACLs and labels, and do without them. */
+	o.is_reported = (err == TALLY_ENOTSUP || err == TALLY_ENODATA) &&
+			strncmp(x->name, "user.", 5) != 0;
 	finish(&o, x->removes ? "removexattr" : "setxattr", x->name, err);
 }
 

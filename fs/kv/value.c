@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
+#include "base/text.h"
 #include "fs/kv/value.h"
 
 #include <ctype.h>
@@ -14,6 +15,7 @@
 #include "fs/kv/entry.h"
 #include "fs/kv/prefetch.h"
 #include "fs/supervisor/supervisor.h"
+#include "wire/name.h"
 
 enum {
 	CREATE_ATTEMPTS = 8, /* while other clients create and remove it */
@@ -280,12 +282,14 @@ static void publish(const struct caller *c, struct inode *n,
 	inode_unlock(n);
 }
 
+#define TOO_LARGE                                                              \
+	"a value is limited to %zu bytes (max_value_size); store larger "      \
+	"files in blobs/"
+
 static int fail_too_large(struct fs *fs, struct caller *c)
 {
-	return tally_fail(&c->msg, TALLY_ETOOBIG,
-	    "a value is limited to %zu bytes (max_value_size); store larger "
-	    "files in blobs/",
-	    remote_max_value(fs->remote));
+	return tally_fail(
+	    &c->msg, TALLY_ETOOBIG, TOO_LARGE, remote_max_value(fs->remote));
 }
 
 static int change_removed(
@@ -493,20 +497,38 @@ static int change(struct fs *fs, struct caller *c, struct inode *n,
 	return err;
 }
 
-/* Explain a write that exceeds the limit after earlier ones have replaced the
- * value. Returns TALLY_ETOOBIG. */
+/* Explain a write that exceeds the limit when the old value may be gone:
+ * earlier writes have replaced it, or the writer has unlinked it and created
+ * the key again, as mv(1) does. Returns TALLY_ETOOBIG. */
 static int fail_partway(struct fs *fs, struct caller *c, const struct handle *h)
 {
 	struct remote_at at;
+	struct tally_buf name;
 
 	if (inode_address(fs->inodes, h->inode, NULL, INODE_BY_PATH, &at))
 		return TALLY_ETOOBIG;
-	return tally_fail(&c->msg, TALLY_ETOOBIG,
-	    "a value is limited to %zu bytes (max_value_size), and only the "
-	    "start of this one is stored; store larger files in blobs/, and "
-	    "undo this with: tally revert --since %" PRIu64 " --yes '%s%s'",
-	    remote_max_value(fs->remote), h->replaced_at - 1, at.path,
-	    isdigit((unsigned char)*at.path) ? "/" : ""); /* not a revision */
+	tally_buf_init(&name, SIZE_MAX);
+	tally_buf_str(
+	    &name, isdigit((unsigned char)*at.path) /* it is not a revision */
+		       ? "/keys/"
+		       : tally_name_prefix(
+			     TALLY_SPACE_KEYS, tally_bytes_str(at.path)));
+	tally_shell_word(&name, tally_bytes_str(at.path));
+	tally_buf_u8(&name, 0);
+	if (!name.err && h->replaced_at)
+		(void)tally_fail(&c->msg, TALLY_ETOOBIG,
+		    TOO_LARGE ". Only the start of this one is stored; undo "
+			      "that with `tally revert --since %" PRIu64
+			      " %s --yes`",
+		    remote_max_value(fs->remote), h->replaced_at - 1, name.p);
+	else if (!name.err)
+		(void)tally_fail(&c->msg, TALLY_ETOOBIG,
+		    TOO_LARGE ". If this replaced a key, find its last good "
+			      "revision with `tally history %s`, and run "
+			      "`tally revert --since REVISION %s --yes`",
+		    remote_max_value(fs->remote), name.p, name.p);
+	tally_buf_fini(&name);
+	return TALLY_ETOOBIG;
 }
 
 static int value_write(
@@ -525,7 +547,8 @@ static int value_write(
 		attr_cache_last(h->inode, &attr);
 		h->replaced_at = attr.revision;
 	}
-	if (err == TALLY_ETOOBIG && h->replaced_at)
+	if (err == TALLY_ETOOBIG && h->inode->space == SPACE_KEYS &&
+	    (h->replaced_at || h->flags & O_CREAT))
 		err = fail_partway(fs, c, h);
 	inode_end_io(h->inode);
 	return err;

@@ -65,7 +65,7 @@ static const struct tree_row tree_fixed[] = {
     STATE("backups/*/sha256sum", TREE_CHECKSUM, NULL, "sha256"),
     {"backups/*/status", TREE_FILE, 0444, TREE_BACKUP_ROUTE, NULL, "status",
 	TREE_STATE_MS},
-    {"backups/*/verify", TREE_FILE, 0440, TREE_BACKUP_ROUTE, NULL, "verify", 0},
+    {"backups/*/verify", TREE_FILE, 0444, TREE_BACKUP_ROUTE, NULL, "verify", 0},
     {"backups/*/data", TREE_DATA, 0440, TREE_NOTHING, NULL, "data",
 	TREE_FOREVER},
     DIR("backups/*/tree", TREE_POINT),
@@ -153,6 +153,41 @@ static const struct tree_row tree_fixed[] = {
     STATE("config", TREE_ROUTE, API "config", NULL),
 };
 
+/* The first prefix that matches a row's path selects its hint. */
+static const struct {
+	const char *prefix, *text;
+} tree_hints[] = {
+    {"ctl",
+	"ctl/ has a fixed set of commands; see `ls ctl` and `cat ctl/NAME`. "
+	"Count with `echo KEY >ctl/bump`, set with `echo VALUE >keys/KEY`, "
+	"delete with `rm keys/KEY`, expire with `tally ttl KEY 60`, lock "
+	"with `flock keys/KEY COMMAND`, back up with `echo LABEL "
+	">backups/new`"},
+    {"backups", "take a backup with `echo LABEL >backups/new`, delete one with "
+		"`rm -r backups/ID`, and restore one with `echo ID "
+		">ctl/restore` or `tally restore --from FILE`"},
+    {"events", "events/ has one file per topic and no directories; publish "
+	       "with `echo TEXT >>events/TOPIC`"},
+    {"watch", "a watch can only be read: `cat watch/app%2Fhost` reports the "
+	      "changes of keys/app/host"},
+    {"history", "the past can only be read; bring a key back with `cp "
+		"history/10m-ago/keys/KEY keys/KEY`"},
+    {"cluster", "cluster/ only shows the state; change it with `echo transfer "
+		"NAME >ctl/leader`, `echo remove NAME >ctl/member` or `echo 1 "
+		">ctl/drain`"},
+    {"auth", "auth/ only shows the state; change it with `tally key create "
+	     "NAME`, `echo NAME >ctl/key/revoke` or `echo NAME "
+	     ">ctl/tenant/create`"},
+    {"config", "this file only shows the settings; change one with `echo NAME "
+	       "VALUE >ctl/config`"},
+    {"limits", "this file only shows the limits; change one with `tally limits "
+	       "NAME=NUMBER`"},
+    {"logs", "logs/ can only be read; choose the detail with `echo debug "
+	     ">ctl/log-level`"},
+    {"", "only keys/, cache/, blobs/ and events/ store data, as in `echo VALUE "
+	 ">keys/KEY`, and commands go to ctl/; see README"},
+};
+
 enum { TREE_ROWS_MAX = 255, TREE_PATH_MAX = 64 };
 
 static struct tree_row tree_rows[TREE_ROWS_MAX];
@@ -221,7 +256,8 @@ static const char tree_readme_text[] =
     "  $ flock keys/demo/lock echo locked        # on one host at a time\n"
     "\n"
     "Each line written to a file in ctl/ is a command, in the words of tally(1) or\n"
-    "as JSON. If the command fails, the write fails.\n"
+    "as JSON. If the command fails, the write fails. Commands name keys/a as a, and\n"
+    "the other entries as /blobs/a and /cache/a.\n"
     "\n"
     "  $ echo 'demo/color blue green' >ctl/cas && echo swapped   # compare and swap\n"
     "  $ echo 'demo/n +2' >ctl/bump              # add to a counter\n"
@@ -232,6 +268,7 @@ static const char tree_readme_text[] =
     "  $ cp README blobs/demo                    # large files; durable when closed\n"
     "  $ echo deployed >>events/demo             # publish; subscribe with tail -f\n"
     "  $ cat cluster/verdict                     # healthy, degraded or unavailable\n"
+    "  $ cat cluster/leader/name                 # which node leads\n"
     "  $ rm -r keys/demo blobs/demo events/demo\n"
     "\n"
     "Root can take a backup, and copy it from backups/latest/data:\n"
@@ -246,7 +283,7 @@ static const char tree_readme_text[] =
     "Files:\n"
     "  keys/ blobs/ events/ ctl/ backups/   see above\n"
     "  cache/                               values that expire and may be evicted\n"
-    "  watch/                               wait for changes: cat watch/demo\n"
+    "  watch/                               wait for changes: cat watch/app%2Fhost\n"
     "  history/                             the past: ls history/10m-ago/keys/\n"
     "  cluster/                             health, leader/, members/NAME/\n"
     "  dashboard status.json metrics/       the state of this node\n"
@@ -409,6 +446,16 @@ bool tree_spans_tenants(const struct tree_row *row)
 	return row->kind == TREE_API_KEYS || row->kind == TREE_DATA ||
 	       row->kind == TREE_LOG || tree_is_slow(row) ||
 	       strcmp(row->path, "auth/tenants.json") == 0;
+}
+
+const char *tree_hint(const struct tree_row *row)
+{
+	size_t i = 0;
+
+	while (!tally_bytes_starts(
+	    tally_bytes_str(row->path), tally_bytes_str(tree_hints[i].prefix)))
+		i++;
+	return tree_hints[i].text;
 }
 
 void tree_readme(struct tally_buf *out)

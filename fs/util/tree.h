@@ -95,6 +95,8 @@ bool tree_is_slow(const struct tree_row *row);
  * refuses to a request that names one. */
 bool tree_spans_tenants(const struct tree_row *row);
 
+/* Return advice for a user who has tried to change the row, or a name in it. */
+const char *tree_hint(const struct tree_row *row);
 /* Append the content of README. */
 void tree_readme(struct tally_buf *out);
 

@@ -6,18 +6,22 @@
 
 #include <cjson/cJSON.h>
 #include <poll.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/backoff.h"
 #include "base/json_writer.h"
+#include "base/redact.h"
 #include "client/call.h"
 #include "fs/rpc/remote.h"
 #include "fs/util/line.h"
 #include "fs/virtual/render.h"
+#include "wire/api_key.h"
 #include "wire/cmd.h"
 #include "wire/json.h"
 
 enum { CTL_WORDS_MAX = 64, CTL_POLL_MS = 20, CTL_POLL_MAX_MS = 500 };
+enum { CTL_KEYS_PAGE = 1000, KEY_ID_DIGITS = 2 * APIKEY_ID_LEN };
 
 /* The common arguments that tally(1) has options for. */
 static const char ctl_common[] = "id|perm|consistency";
@@ -282,6 +286,73 @@ static int ctl_send(struct fs *fs, struct caller *c, struct call *call,
 	return err;
 }
 
+/* --- API keys by name, as in tally(1). The daemon receives the ID. */
+
+/* Return the operand that may be the name of an existing API key, or NULL. */
+static const char *ctl_key_name(const struct call *call)
+{
+	const char *word;
+
+	if (call->document.p || call->op->returns_secret ||
+	    strncmp(call->op->ctl, "ctl/key/", 8) != 0)
+		return NULL;
+	word = call_get(call, call->op->schema()->args[0].name);
+	return tally_has_secret(word) ||
+		       (strlen(word) == KEY_ID_DIGITS &&
+			   strspn(word, "0123456789abcdefABCDEF") ==
+			       KEY_ID_DIGITS)
+		   ? NULL
+		   : word;
+}
+
+/* If the operand is the name of an API key, replace it with the key's ID. */
+static int ctl_resolve_key(struct fs *fs, struct caller *c, struct call *call,
+    struct tally_buf *scratch)
+{
+	const char *name = ctl_key_name(call);
+	char id[KEY_ID_DIGITS + 1];
+	size_t offset = 0, seen = 0, matches = 0;
+	struct call list;
+	int err = 0;
+
+	if (!name)
+		return 0;
+	call_init(&list, op_find("key_list"));
+	call_put_number(&list, "limit", CTL_KEYS_PAGE);
+	for (; !err && seen == offset; offset += CTL_KEYS_PAGE) {
+		const cJSON *key;
+		cJSON *json;
+
+		call_put_number(&list, "offset", offset);
+		err = ctl_send(fs, c, &list, scratch);
+		json = ctl_parse_json(tally_buf_bytes(scratch));
+		cJSON_ArrayForEach(key, cJSON_GetObjectItem(json, "keys"))
+		{
+			const char *other = ctl_json_text(key, "key_name");
+
+			seen++;
+			if (other && render_id(key) && !strcmp(other, name)) {
+				matches++;
+				(void)snprintf(
+				    id, sizeof(id), "%s", render_id(key));
+			}
+		}
+		cJSON_Delete(json);
+	}
+	call_fini(&list);
+	tally_buf_reset(scratch);
+	if (err || (!matches && strcmp(name, "all") == 0))
+		return err;
+	if (!matches)
+		return tally_fail(&c->msg, TALLY_ENOTFOUND,
+		    "no such API key; see `tally key list`");
+	if (matches > 1 || strcmp(name, "all") == 0)
+		return tally_fail(&c->msg, TALLY_EINVAL,
+		    "this name is ambiguous; use an ID from `tally key list`");
+	call_put_text(call, call->op->schema()->args[0].name, id);
+	return 0;
+}
+
 /* --- backups/new
  *
  * The backup is started asynchronously and then polled, so that the write can
@@ -408,6 +479,8 @@ int ctl_command_run(struct fs *fs, struct caller *c, const struct op *op,
 	call_init(&call, op);
 	call.offer = ctl_common;
 	err = ctl_parse(&call, line, &c->msg);
+	if (!err)
+		err = ctl_resolve_key(fs, c, &call, response);
 	if (!err)
 		err = ctl_is_backup(op) ? ctl_backup(fs, c, &call, response)
 					: ctl_send(fs, c, &call, response);

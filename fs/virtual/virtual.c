@@ -3,6 +3,7 @@
 
 #include "fs/virtual/virtual.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -246,6 +247,12 @@ static int virtual_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 
 	if (!err)
 		*out = virtual_enter(fs, dir, name);
+	/* The kernel refuses an ordinary user's creation without asking. Names
+	 * such as .git and HEAD are the probes of a shell's prompt. */
+	if (err == TALLY_ENOTFOUND && islower((unsigned char)*name) &&
+	    strncmp(dir->row->path, "ctl", 3) == 0)
+		fs->record_error(fs, c, "lookup", name,
+		    tally_fail(&c->msg, err, "%s", tree_hint(dir->row)));
 	return err;
 }
 

@@ -220,6 +220,47 @@ test_api_keys_are_shown_to_root() {
 	prints 700 stat -c %a "$mnt/auth"
 }
 
+test_api_keys_are_named_as_in_the_cli() {
+	for name in web twin twin all; do
+		http admin/api/create -d "{\"key_name\":\"$name\"}" >/dev/null
+	done
+	echo web >"$c/key/disable"
+	expect_status 0 ctl key/show web
+	expect_json '.entity.state == "disabled"'
+	fails_with EINVAL key/revoke twin ambiguous
+	fails_with EINVAL key/revoke all ambiguous
+	fails_with ENOENT key/revoke nobody 'tally key list'
+}
+
+test_perm_sets_the_mode_or_fails() {
+	echo '--perm 600 secret x' >"$c/setnx"
+	prints 600 stat -c %a "$k/secret"
+	echo 1 >"$k/public"
+	not ctl bump '--perm 600 public'
+	expect_value "$k/public" 1
+}
+
+test_a_wrong_guess_is_told_what_to_write() {
+	cd "$mnt"
+	while IFS='|' read -r guess advice; do
+		not sh -c "$guess"
+		expect_match "$advice" ctl/last_error
+	done <<-'EOF'
+		echo hits >ctl/incr|>ctl/bump
+		echo x >foo|>keys/KEY
+		cat ctl/ttl|tally ttl
+		touch backups/new|echo LABEL >backups/new
+		echo db2 >cluster/verdict|>ctl/leader
+		mkdir backups/nightly|echo LABEL >backups/new
+		echo '{"key":"/keys/a"}' >ctl/bump|write "a" for /keys/a
+	EOF
+	echo a >keys/a
+	sed -i s/a/b/ keys/a # tries to set an ACL
+	mv keys/a blobs/a    # tries to rename
+	expect_match 'for /keys/a' ctl/last_error
+	cd /
+}
+
 test_eight_shells_increment_a_counter_with_compare_and_swap() {
 	each=5
 	[ "${TEST_FULL-}" != 1 ] || each=25

@@ -94,6 +94,11 @@ test_every_name_of_a_state_shows_the_same_read_only_tree() {
 			expect_errno EACCES "${as[@]}" cat "$past/keys/private/file"
 		fi
 	done
+	if [ "$(id -u)" -eq 0 ]; then # as in the CLI, backup.group verifies but does not download
+		expect_status 0 "${as[@]}" cat "$mnt/backups/$old/verify"
+		not "${as[@]}" cat "$mnt/backups/$old/data"
+		not setpriv --reuid 1002 --regid 1002 --clear-groups cat "$mnt/backups/$old/verify"
+	fi
 	expect_value "$h/$second/keys/app/link" two
 	[ -z "$(ls "$h")$(find "$mnt/backups" -name tree)" ] || fail "a point is listed"
 	for name in .git 99999999 99999999999999999999999 2001-01-01T00:00:00Z 2200-01-01T00:00:00Z; do

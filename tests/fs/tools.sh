@@ -77,11 +77,17 @@ test_values_beyond_the_size_limit_are_refused() {
 	cp "$work/toobig" "$mnt/blobs/toobig"
 	expect_errno EFBIG cp "$mnt/blobs/toobig" "$k/kept" # copy_file_range
 	expect_value "$k/kept" small
-	mkdir "$k/1"
-	echo small >"$k/1/kept"
-	expect_errno EFBIG dd if="$work/toobig" of="$k/1/kept" bs=256k
-	sh -c "$(grep -o "tally revert .*'" "$mnt/ctl/last_error")"
-	wait_for has_content "$k/1/kept" small
+	mkdir "$k/cache"
+	for name in 1 "cache/it's"; do
+		echo small >"$k/$name"
+		expect_errno EFBIG dd if="$work/toobig" of="$k/$name" bs=256k
+		sh -c "$(grep -o 'tally revert .* --yes' "$mnt/ctl/last_error")"
+		wait_for has_content "$k/$name" small
+	done
+	good=$(revision)
+	expect_errno EFBIG install "$work/toobig" "$k/1" # unlinks it first
+	sh -c "$(grep -o 'tally revert .* --yes' "$mnt/ctl/last_error" | sed "s/REVISION/$good/")"
+	wait_for has_content "$k/1" small
 	# The writes before the one that exceeds the limit stay stored, as on a full disk.
 	expect_errno EFBIG bash -ec '{ head -c 1000000 /dev/zero; cat "$1"; } >"$0"' \
 		"$k/kept" "$work/toobig"
