@@ -6,6 +6,8 @@
 
 #include <string.h>
 #include <sys/param.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "wire/point.h"
 
@@ -219,6 +221,11 @@ static int args_unknown_command(struct args *a, const char *word)
 	const struct tally_bytes nearest =
 	    cli_nearest_command(a->c->group, word);
 
+	if (!nearest.len && a->c->group && strcmp(a->c->group, "backup") == 0)
+		return tally_fail(a->msg, TALLY_EINVAL,
+		    "unknown command '%s'; use 'tally backup create [LABEL]', "
+		    "and then for a file 'tally backup download latest FILE'",
+		    word);
 	if (!nearest.len)
 		return tally_fail(
 		    a->msg, TALLY_EINVAL, "unknown command '%s'", word);
@@ -243,6 +250,8 @@ static int args_command(struct args *a, const char *word)
 	if (c->lists_all)
 		return tally_fail(
 		    a->msg, TALLY_EINVAL, "unexpected operand '%s'", word);
+	if (op_choice("apikey|api-key", tally_bytes_str(word)) >= 0)
+		word = "key";
 	c->cmd = cli_find_command(c->group, word, &a->implied);
 	if (!c->cmd && c->group && args_shorthand(c->group)) {
 		c->group = NULL;
@@ -323,6 +332,10 @@ static int args_word(struct args *a, const char *word, bool may_be_option)
 		return args_command(a, word);
 	if (may_be_option && args_subcommand(a, word))
 		return 0;
+	if (c->cmd->has_tail && c->n_args == c->cmd->max_args) {
+		c->tail = a->next - 1;
+		return 0;
+	}
 	if (!c->cmd->operands && c->n_args == CLI_ARGS_MAX)
 		return tally_fail(a->msg, TALLY_EINVAL,
 		    "more than %d operands; separate the items of a list by "
@@ -392,6 +405,17 @@ int cli_take_name(struct cli *c, const char *word, struct tally_errmsg *msg)
 	return 0;
 }
 
+bool cli_is_local(const char *word)
+{
+	struct tally_bytes rest = tally_bytes_str(word);
+	const struct tally_bytes first = tally_bytes_cut(&rest, '/');
+
+	if (*word == '/')
+		return word[1] &&
+		       !tally_space_find(tally_bytes_cut(&rest, '/'));
+	return op_choice(".|..", first) >= 0;
+}
+
 /* Describe in c the first name that c->call has parsed. */
 static void args_note_name(struct cli *c)
 {
@@ -423,6 +447,24 @@ static void args_take_file(struct cli *c)
 	c->file = c->n_args == 2 ? c->args[1] : "-";
 	c->args[1] = "-";
 	c->n_args = is_set ? 2 : 1;
+}
+
+/* `tally set /blobs/NAME` reads a file or a pipe. A key needs "-", or else an
+ * empty shell variable would replace its value with the script's input. */
+static int args_imply_input(struct cli *c, struct tally_errmsg *msg)
+{
+	struct stat st;
+
+	if (c->cmd->run != cli_set || c->n_args != 1 ||
+	    fstat(STDIN_FILENO, &st) || S_ISCHR(st.st_mode))
+		return 0;
+	if (strncmp(c->args[0], "/blobs/", strlen("/blobs/")) != 0)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "VALUE is missing; for standard input, write: tally set %s "
+		    "-",
+		    c->args[0]);
+	c->args[c->n_args++] = "-";
+	return 0;
 }
 
 static bool args_takes_name(const struct cli *c)
@@ -459,6 +501,8 @@ static int args_bind(struct cli *c, struct tally_errmsg *msg)
 	if (first && first->flags & ARG_SECRET)
 		c->subject = NULL;
 	args_take_file(c);
+	if ((err = args_imply_input(c, msg)))
+		return err;
 	for (unsigned i = 0; i < c->n_args; i++)
 		words[i] = tally_bytes_str(c->args[i]);
 	if (c->shorthand && args_takes_name(c))
@@ -478,9 +522,15 @@ static int args_check(struct cli *c, struct tally_errmsg *msg)
 	if (c->n_args < c->cmd->min_args)
 		return tally_fail(msg, TALLY_EINVAL, "%.*s is missing",
 		    (int)strcspn(c->cmd->operands, " "), c->cmd->operands);
-	return kinds[at]
-		   ? cli_take_name(c, at < c->n_args ? c->args[at] : "", msg)
-		   : 0;
+	if (!kinds[at] ||
+	    !cli_take_name(c, at < c->n_args ? c->args[at] : "", msg))
+		return 0;
+	if (strchr(kinds, 'f') && c->n_args == 2 && cli_is_local(c->args[at]) &&
+	    !cli_is_local(c->args[!at]))
+		tally_fail_prefix(msg,
+		    "either write `tally %s %s %s`, or correct the name",
+		    c->cmd->name, c->args[1], c->args[0]);
+	return TALLY_EINVAL;
 }
 
 /* After an error, the word that makes it a plug-in may not have been parsed. */

@@ -66,6 +66,11 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 		return "; add -r to delete its contents";
 	if (err == TALLY_EISDIR && c->cmd->run == cli_get)
 		return "; use list to see its entries";
+	if (err == TALLY_ENOTFOUND && c->path && strchr(c->path, '*'))
+		return "; wildcards are not expanded, so name the directory";
+	if (err == TALLY_ENOTFOUND && c->cmd->opts & CLI_BIT(CLI_FROM_FILE) &&
+	    c->n_args && !c->given[CLI_FROM_FILE] && !access(c->args[0], F_OK))
+		return "; for a file, use --from FILE";
 	if (strstr(text, "consistency=local"))
 		return " (--local)";
 	if (err == TALLY_ESESSION && c->id && getenv("TALLY_FENCE"))
@@ -74,9 +79,10 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 	return "";
 }
 
-/* Return true if the path that c names exists in this namespace or, for the
+/* Return true if path exists in this namespace or, for the
  * command history, has been changed there. */
-static bool exists_in(const struct cli *c, enum tally_space space)
+static bool exists_in(
+    const struct cli *c, enum tally_space space, const char *path)
 {
 	const bool is_past =
 	    c->cmd->run == cli_history && space != TALLY_SPACE_CACHE;
@@ -88,7 +94,7 @@ static bool exists_in(const struct cli *c, enum tally_space space)
 
 	call_init(&call, op_find(is_past ? "history" : "fs_stat"));
 	call_put(&call, is_past ? "key" : "path",
-	    tally_path_trim(tally_bytes_str(c->path)));
+	    tally_path_trim(tally_bytes_str(path)));
 	call_put_text(&call, "space", tally_space_name(space));
 	if (is_past)
 		call_put_number(&call, "limit", 1);
@@ -106,6 +112,18 @@ static bool exists_in(const struct cli *c, enum tally_space space)
 	return exists;
 }
 
+bool cli_is_entry(const struct cli *c, const char *word)
+{
+	struct tally_errmsg msg;
+	struct tally_bytes path;
+	enum tally_space space;
+
+	return !cli_is_local(word) &&
+	       !tally_name_parse(
+		   tally_bytes_str(word), c->shorthand, &space, &path, &msg) &&
+	       (!path.len || exists_in(c, space, (const char *)path.p));
+}
+
 static bool names_entry(const struct cli *c)
 {
 	return c->t && c->space && c->path && *c->path && !c->given[CLI_JSON];
@@ -119,7 +137,7 @@ static void put_other_name(const struct cli *c, struct tally_buf *out)
 
 	for (size_t i = 0;
 	     names_entry(c) && i < sizeof(spaces) / sizeof(*spaces); i++) {
-		if (spaces[i] == c->space || !exists_in(c, spaces[i]))
+		if (spaces[i] == c->space || !exists_in(c, spaces[i], c->path))
 			continue;
 		tally_buf_printf(
 		    out, "; did you mean /%s/", tally_space_name(spaces[i]));
@@ -192,7 +210,7 @@ void cli_report_nothing(const struct cli *c, const char *text)
 void cli_warn_of_blobs(const struct cli *c)
 {
 	if (c->space == TALLY_SPACE_KEYS && names_entry(c) &&
-	    exists_in(c, TALLY_SPACE_BLOBS))
+	    exists_in(c, TALLY_SPACE_BLOBS, c->path))
 		(void)fprintf(stderr,
 		    "tally: warning: /blobs/%s is not included\n", c->path);
 }

@@ -128,7 +128,7 @@ struct cli_cmd {
 	 * c->args, and the operation's arguments are not parsed. */
 	const char *operands;
 	unsigned min_args, max_args;
-	bool has_tail; /* the words after "--" are a program to run */
+	bool has_tail; /* a program to run follows the operands or "--" */
 	/* How to complete each operand: k = name of an entry, f = file,
 	 * b = backup ID, m = member, a = API key. If the command has its own
 	 * syntax, n is a name that cli_parse stores in c->space and c->path. */
@@ -229,6 +229,9 @@ int cli_scan(struct cli *c, int argc, char **argv,
  * c->path points into word. */
 int cli_take_name(
     struct cli *c, const char *word, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Return true if word can only be a local path: its first component is "." or
+ * "..", or it is absolute and outside /keys, /blobs and /cache. */
+bool cli_is_local(const char *word);
 /* Fail if an option was given that is not among the CLI_BITs in allowed. */
 int cli_check_options(const struct cli *c, uint64_t allowed,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
@@ -277,6 +280,9 @@ int cli_fail(const struct cli *c, const char *what, int err, const char *text);
  * nothing at c->name, and whether another namespace has that path. cli_fail
  * adds the same advice to TALLY_ENOTFOUND. */
 void cli_report_nothing(const struct cli *c, const char *text);
+/* Return true if word names a namespace, or an entry that the daemon confirms
+ * within a second. Reports no error. */
+bool cli_is_entry(const struct cli *c, const char *word);
 /* Warn if c names keys, and the command has left out blobs at the same path. */
 void cli_warn_of_blobs(const struct cli *c);
 /* Return the exit status for an invalid command line: CLI_USAGE, unless that

@@ -10,8 +10,9 @@
 enum { NAME_LEN = 32, DISTANCE_MAX = 2 };
 
 /* Each of these words stands for the others in its row. */
-static const char *const synonyms[] = {
-    "list|ls", "create|new", "delete|rm", "set|put"};
+static const char *const synonyms[] = {"list|ls", "create|new|add",
+    "delete|rm|del|remove", "set|put", "get|cat", "bump|incr", "cp|copy",
+    "mv|rename"};
 
 /* Former spellings, and spellings that a user would guess. "GROUP WORD" is
  * rewritten to "COMMAND IMPLIED". */
@@ -39,10 +40,9 @@ static const struct {
     {"config", "get", "config", NULL},
     {"config", "list", "config", NULL},
     {"config", "set", "config", NULL},
+    {"config", "show", "config", NULL},
     {"key", "delete", "key revoke", NULL},
     {"leader", "show", "cluster", "leader"},
-    {"member", "create", "member add", NULL},
-    {"member", "delete", "member remove", NULL},
     {"member", "list", "cluster", "members"},
     {"tenant", "clear", "clear", NULL},
     {"topic", "disconnect-local", "topic disconnect", "--local"},
@@ -65,18 +65,17 @@ static const struct {
 /* What other programs call a command: the group or NULL, the words, and our
  * command. These are only suggested, because their operands differ. */
 static const char *const foreign[][3] = {
-    {NULL, "cat|read|show|mget|hget", "get"},
+    {NULL, "read|show|mget|hget", "get"},
     {NULL, "create|new|add|write|update|touch|hset", "set KEY VALUE"},
     {NULL, "kv", "get KEY' or 'set KEY VALUE"},
-    {NULL, "del|remove|unlink", "delete"},
+    {NULL, "unlink", "delete"},
     {NULL, "keys|scan|find|tree|dir|grep|search", "list -r [PREFIX]"},
     {NULL, "exists|test|type|strlen", "stat PATH"},
-    {NULL, "incr|incrby|decr|decrby|inc|increment", "bump KEY [N]"},
+    {NULL, "incrby|decr|decrby|inc|increment", "bump KEY [N]"},
     {NULL, "setex|lease", "set --ttl DURATION KEY VALUE"},
     {NULL, "expire|persist", "ttl PATH DURATION|never"},
     {NULL, "mset|multi|exec|transaction", "txn"},
-    {NULL, "rename|move", "mv FROM TO"},
-    {NULL, "copy", "cp"},
+    {NULL, "move", "mv FROM TO"},
     {NULL, "ln", "link FROM TO' or 'symlink PATH TARGET"},
     {NULL, "monitor|tail|wait", "watch [PREFIX]"},
     {NULL, "elect|flock|mutex|unlock", "lock NAME -- COMMAND"},
@@ -99,14 +98,13 @@ static const char *const foreign[][3] = {
     {NULL, "whoami", "ping"},
     {NULL, "stop", "shutdown"},
     {NULL, "version", "--version"},
-    {"backup", "now|save|make|add|run", "backup create"},
+    {"backup", "now|save|make|run", "backup create"},
     {"backup", "get|cat|export", "backup download"},
     {"backup", "check|test", "backup verify"},
-    {"key", "add", "key create"},
+    {"key", "rotate", "key create' and then 'key revoke"},
     {"key", "get|set|put", "get KEY' or 'set KEY VALUE"},
     {"leader", "status|get", "cluster leader"},
     {"member", "status|show", "cluster members"},
-    {"tenant", "add", "tenant create"},
 };
 
 /* Likewise for options: the commands or NULL for all, the options, and advice.
@@ -129,6 +127,13 @@ static const char *const foreign_options[][3] = {
     {"history", "-n|--limit|--oneline", "use --since POINT, or tail(1)"},
     {"backup create", "-o|--output|--to",
 	"follow it with 'tally backup download latest FILE'"},
+    {"key create", "--read-only|--readonly|--ro", "use --role readonly"},
+    {"cp", "-r|-R|-a|--recursive",
+	"for a directory, use 'tally import DIR PREFIX' or 'tally export DIR "
+	"PREFIX'"},
+    {"restore", "--list", "use 'tally backup list'"},
+    {"lock", "-w", "use --wait DURATION"},
+    {"lock", "-c|--command", "use 'tally lock NAME sh -c COMMAND'"},
     {"restore", "--to|--rev", "use 'tally restore POINT [PATH]'"},
     {"logs", "-n|--tail", "use --lines N"},
     {"get|list|stat|dump|export", "--rev|--revision|--time", "use --at POINT"},

@@ -81,7 +81,8 @@ static const struct cli_cmd table_overrides[] = {
         .example = "tally diff 1h-ago app/"},
     {.op = "set", .run = cli_set,
         .details = "A VALUE of \"-\" is standard input, which for a blob may "
-            "have any size.",
+            "have any size, and is the default. Without --ttl, the "
+            "entry's time to live is removed, or in the cache reset.",
         .example = "tally set app/color blue\n"
             "tally set /blobs/images/base.img - <base.img\n"
             "tally set --ttl 10m /cache/sessions/alice token"},
@@ -102,11 +103,13 @@ static const struct cli_cmd table_overrides[] = {
         .example = "tally edit app/config.yaml"},
     {.op = "fs_write", .name = "cp", .section = "Files", .operands = "FROM TO",
         .min_args = 2, .max_args = 2, .complete = "kk", .run = cli_copy,
-        .opts = CLI_BIT(CLI_AT), .help = "copy an entry, also to another namespace",
-        .details = "TO may be a directory. A new entry receives the mode of "
-            "FROM. For local files, use get and set; for directories, use "
-            "export and import.",
+        .opts = CLI_BIT(CLI_AT), .help = "copy an entry or a local file",
+        .details = "A local path begins with ./ or ../, or is absolute and "
+            "outside /keys, /blobs and /cache. TO may be a directory. A new "
+            "entry receives the mode of FROM. For directories, use export and "
+            "import.",
         .example = "tally cp app/config /blobs/saved/\n"
+            "tally cp ./base.img /blobs/images/\n"
             "tally cp --at 1h-ago app/config app/config.old"},
     {.op = "setnx", .example = "tally setnx --ttl 1h jobs/17/owner db1"},
     {.op = "cas", .example = "tally cas app/color blue green"},
@@ -203,7 +206,7 @@ static const struct cli_cmd table_overrides[] = {
             "'--' then follows.",
         .example = "tally lock list jobs/"},
     {.op = "lock_open", .name = "lock",
-        .operands = "NAME -- COMMAND [ARGUMENT...]", .min_args = 1,
+        .operands = "NAME [--] COMMAND [ARGUMENT...]", .min_args = 1,
         .max_args = 1, .has_tail = true, .complete = "n", .run = cli_lock,
         .opts = CLI_BIT(CLI_SHARED) | CLI_BIT(CLI_NO_WAIT) | CLI_BIT(CLI_WAIT) |
             CLI_BIT(CLI_LEASE),
@@ -520,7 +523,8 @@ static const struct cli_cmd table_overrides[] = {
         .help = "restore a backup, a time or a revision",
         .details = "Returns the keys and blobs at or below PATH to POINT "
             "atomically, and prints the command that undoes it. Without --yes, "
-            "only lists the changes. POINT is " POINT_SYNTAX ". With --from, "
+            "only lists the changes. POINT is " POINT_SYNTAX ". A file "
+            "or URL in its place stands for --from. With --from, "
             "it defaults to the newest state of SOURCE. With --data-dir, "
             "creates a new data directory instead; DIR must be empty or "
             "absent. A corrupt source is refused before anything changes.",

@@ -81,8 +81,9 @@ int tally_name_parse(struct tally_bytes word, enum tally_space relative,
 
 const char *tally_name_prefix(enum tally_space space, struct tally_bytes path)
 {
-	/* A word that starts with one of these is an option, or JSON. */
-	const bool is_plain = path.len && !strchr("-{", *path.p) &&
+	/* A word that starts with one of these is an option, JSON, or in a
+	 * control file a comment. */
+	const bool is_plain = path.len && !strchr("-{#", *path.p) &&
 			      !tally_space_find(tally_bytes_cut(&path, '/'));
 
 	tally_assert(space <= TALLY_SPACE_EVENTS);

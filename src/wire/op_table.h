@@ -118,7 +118,8 @@ OP(cas,
     .help = "compare and swap",
     .details = "Fails with TALLY_ECOMPARE if the entry differs, and with "
         "TALLY_ENOKEY if it does not exist. The new value keeps a newline that "
-        "the comparison ignored. JSON is compared exactly by default.",
+        "the comparison ignored. JSON is compared exactly by default. Without "
+        "ttl, the entry's time to live is removed, or in the cache reset.",
     .result = REVISION_RESULT)
 
 OP(cad,

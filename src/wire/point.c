@@ -4,6 +4,8 @@
 
 #include "wire/point.h"
 
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
@@ -23,6 +25,32 @@ static bool parse_ago(struct tally_bytes text, uint64_t *out_s)
 	       tally_duration_parse(text, TALLY_DURATION_S, out_s);
 }
 
+/* Parse "yesterday" or "5 minutes ago", as date(1) does. The unit may be
+ * abbreviated. */
+static bool parse_words(const char *text, uint64_t *out_s)
+{
+	static const struct {
+		const char *name;
+		uint64_t s;
+	} units[] = {{"seconds", 1}, {"minutes", 60}, {"hours", 3600},
+	    {"days", 86400}, {"weeks", 604800}};
+	char count[10], unit[8];
+	int len = 0;
+
+	if (strcmp(text, "yesterday") == 0)
+		text = "1 day ago";
+	(void)sscanf(text, "%9[0-9] %7[a-z] ago%n", count, unit, &len);
+	if (!len || text[len])
+		return false;
+	for (size_t i = 0; i < sizeof(units) / sizeof(*units); i++) {
+		if (strncmp(units[i].name, unit, strlen(unit)) != 0)
+			continue;
+		*out_s = strtoull(count, NULL, 10) * units[i].s;
+		return true;
+	}
+	return false;
+}
+
 bool point_parse(const char *text, struct point_spec *out)
 {
 	const struct tally_bytes all = tally_bytes_str(text);
@@ -35,7 +63,8 @@ bool point_parse(const char *text, struct point_spec *out)
 		    all, TALLY_DURATION_S, &out->revision);
 	if (tally_clock_parse(text, &out->time_ns)) {
 		out->kind = POINT_TIME;
-	} else if (parse_ago(all, &out->ago_s)) {
+	} else if (parse_ago(all, &out->ago_s) ||
+		   parse_words(text, &out->ago_s)) {
 		out->kind = POINT_AGO;
 	} else {
 		*out = (struct point_spec){POINT_BACKUP, .backup = text};

@@ -21,7 +21,7 @@ enum { POINT_TEXT_MAX = 263 }; /* the prefix and the longest label */
 enum point_kind {
 	POINT_REVISION, /* 4710 */
 	POINT_TIME,     /* 2026-01-31 14:30; see tally_clock_parse */
-	POINT_AGO,      /* 10m-ago, 1h30m-ago, 10m; `now` is 0s-ago */
+	POINT_AGO,      /* 1h30m-ago, 10m, 5 minutes ago, yesterday, now */
 	POINT_BACKUP,   /* anything else: an ID, a label or `latest` */
 };
 

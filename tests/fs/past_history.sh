@@ -120,7 +120,7 @@ test_other_points_are_refused_with_the_range() {
 		expect_err 'covers revisions [0-9]+ to [0-9]+, from 2'
 		expect_errno ENOENT ls "$h/$point/"
 	done
-	expect_status 1 tally get --at yesterday app/host
+	expect_status 1 tally get --at someday app/host
 	expect_err 'is not a revision'
 	expect_status 2 tally cache ls --at now
 	expect_status 2 tally stat --at now /cache/app

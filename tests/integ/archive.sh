@@ -55,7 +55,7 @@ test_points_outside_the_archive_are_refused() {
 	refuses_restore 'outside the archive' --from dest/archive --time 2200-01-01T00:00:00+01:00
 	refuses_restore 'outside the archive' --from dest/archive --revision 1000
 	refuses_restore 'no archive' --from node --revision 1
-	expect_status 2 tally restore --from dest/archive --time yesterday -D refused
+	expect_status 2 tally restore --from dest/archive --time someday -D refused
 	expect_status 2 tally restore --from dest/archive --time "$between" --revision 1 -D refused
 }
 

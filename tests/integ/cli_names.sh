@@ -37,10 +37,10 @@ test_doubtful_names_are_refused() {
 }
 
 test_printed_names_are_accepted() {
-	for name in /keys/cache/host /keys/-x; do
+	for name in /keys/cache/host /keys/-x '#x'; do
 		tally set "$name" 'in keys'
 	done
-	prints '/keys/-x app/ /keys/cache/' eval 'tally list | paste -sd " "'
+	prints '/keys/#x /keys/-x app/ /keys/cache/' eval 'tally list | paste -sd " "'
 	for space in keys blobs cache; do
 		{
 			tally list "/$space/app"
@@ -138,8 +138,53 @@ test_cp_copies_between_namespaces() {
 	tally get /blobs/copy | cmp - large
 	refused 1 'too large' tally cp /blobs/large app/a
 	refused 1 'tally export - app' tally cp app other
-	refused 2 'tally set NAME - <FILE' tally cp large app/c
-	refused 2 'tally get NAME >FILE' tally cp app/a ./a
+}
+
+test_cp_copies_local_files() {
+	tally chmod 600 app/a
+	tally cp app/a .
+	prints 600 stat -c %a a
+	refused 2 'tally cp ./a /blobs/' tally cp a /blobs/
+	tally cp ./a /blobs/
+	tally stat /blobs/a | grep '^mode *0600'
+	tally cp /blobs/a "$PWD/b"
+	prints 'in keys' cat b
+	refused 2 'both operands are local' tally cp ./a ./c
+	refused 2 'not apply to a local file' tally cp --perm 644 app/a ./c
+	refused 2 'not apply to a local file' tally cp --at 1 ./a c
+}
+
+test_reversed_operands_are_refused() {
+	mkdir dir
+	refused 2 'tally export DIR app.*tally dump app >FILE.*export ./app' tally export app
+	refused 2 'tally export out.tar app' tally export app out.tar
+	refused 2 "tally export $PWD/out.tar app" tally export app "$PWD/out.tar"
+	refused 2 'tally import dir app' tally import app dir
+	refused 2 'tally mirror app ./dir' tally mirror --once ./dir app
+	refused 2 'tally apply ./dir app' tally apply app ./dir
+	not test -e app
+	refused 0 'exported 1 entry of /keys/ to ./app' tally export ./app
+	refused 0 'imported app into /keys/new/' tally import app new
+	tally dump app >dump.json
+	refused 1 'tally load' tally import dump.json
+	tally export out.tar app
+	refused 1 'tally import' tally load out.tar
+}
+
+test_a_directory_in_the_cache_is_exported() {
+	tally mkdir /cache/app/dir
+	tally export copy /cache/app
+	test -d copy/dir
+}
+
+test_common_spellings_work() {
+	prints '--json -- x' tally lock job echo --json -- x
+	echo piped | tally set /blobs/b
+	prints piped tally cat /blobs/b
+	refused 2 'VALUE is missing' tally set /blobs/b </dev/null
+	refused 2 'tally set app/a -' sh -c 'echo piped | tally set app/a'
+	tally apikey list
+	refused 2 'tally backup download latest FILE' tally backup backup.tar
 }
 
 test_edit_stores_the_text() {

@@ -211,7 +211,10 @@ test_a_wrapped_backup_is_read() {
 	expect_match '1 changed'
 	tar -cz latest | tally restore --from - --yes
 	prints good tally get app/host
-	refused 2 'tally restore --from data.gzip$' tally restore data.gzip
+	expect_status 0 tally restore data.gzip app --dry-run
+	refused 2 'absent.tar: No such file' tally restore absent.tar
+	cp data.gzip nightly
+	refused 2 './nightly for the file, or backup:nightly' tally restore nightly
 
 	cp -r latest other
 	tar -czf two latest other

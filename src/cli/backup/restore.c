@@ -371,21 +371,46 @@ static bool reads_source(const struct cli *c)
 	       c->given[CLI_OLD_KEY_FILES] || c->given[CLI_CLUSTER];
 }
 
-/* Return true if a POINT was probably meant for --from. */
-static bool names_file(const char *point)
+/* If the first operand is a file or a URL, store it as the option --from. */
+static int take_source(struct cli *c, struct tally_errmsg *msg)
 {
-	return *point == '/' || object_store_is_s3(point) ||
-	       strcmp(point, "-") == 0 ||
-	       (strpbrk(point, "./") && access(point, F_OK) == 0);
+	const char *word = c->args[0], *suffix = strrchr(word, '.');
+	struct stat st;
+	const bool exists = stat(word, &st) == 0;
+
+	if (call_is_point(tally_bytes_str(word)))
+		return 0;
+	if (!exists && !object_store_is_s3(word) &&
+	    (cli_is_local(word) ||
+		(suffix && op_choice(".tar|.tgz|.gz|.bz2|.xz|.zst|.zip",
+			       tally_bytes_str(suffix)) >= 0)))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "%s: %s; for a label, write " POINT_BACKUP_PREFIX "%s",
+		    word, strerror(errno), word);
+	if (exists && S_ISREG(st.st_mode) && !strpbrk(word, "./"))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "write ./%s for the file, or " POINT_BACKUP_PREFIX
+		    "%s for a label",
+		    word, word);
+	if (object_store_is_s3(word) || strcmp(word, "-") == 0 ||
+	    (exists && strpbrk(word, "./"))) {
+		c->given[CLI_FROM_FILE] = word;
+		memmove(c->args, c->args + 1, c->n_args-- * sizeof(*c->args));
+	}
+	return 0;
 }
 
 /* Store POINT and PATH as the options --at and --prefix, which they were. */
 static int take_operands(struct cli *c, struct tally_errmsg *msg)
 {
 	const char **point = &c->given[CLI_AT], **path = &c->given[CLI_PREFIX];
-	const char *from = c->given[CLI_FROM_FILE];
+	const char *from;
 	unsigned next = 0;
 
+	if (c->n_args && !*point && !c->given[CLI_FROM_FILE] &&
+	    take_source(c, msg))
+		return TALLY_EINVAL;
+	from = c->given[CLI_FROM_FILE];
 	/* A source has a default point, so a single operand may be the path. */
 	if (!*point && c->n_args &&
 	    (!from || c->n_args > 1 ||
@@ -404,10 +429,6 @@ static int take_operands(struct cli *c, struct tally_errmsg *msg)
 	if (!from && !*point)
 		return tally_fail(
 		    msg, TALLY_EINVAL, "a POINT or --from SOURCE is required");
-	if (!from && names_file(*point))
-		return tally_fail(msg, TALLY_EINVAL,
-		    "name a file or a URL with --from: tally restore --from %s",
-		    *point);
 	return 0;
 }
 
@@ -457,12 +478,11 @@ static int check_usage(struct restore *r, struct tally_errmsg *msg)
 
 int cli_restore(struct cli *c)
 {
-	struct restore r = {.cli = c,
-	    .from = c->given[CLI_FROM_FILE],
-	    .dir = c->given[CLI_DATA_DIR]};
-	int err, status;
+	struct restore r = {.cli = c, .dir = c->given[CLI_DATA_DIR]};
+	int status, err = take_operands(c, &r.msg);
 
-	if (take_operands(c, &r.msg) || check_usage(&r, &r.msg))
+	r.from = c->given[CLI_FROM_FILE];
+	if (err || check_usage(&r, &r.msg))
 		return cli_misuse(c, "restore", r.msg.text);
 	cli_warn_of_zone(c->given[CLI_AT]);
 	if (r.dir && (err = guard_path(r.dir, &r.msg)))

@@ -69,94 +69,141 @@ static int entry_store(
 
 /* --- cp */
 
-static int refuse_local(const struct cli *c, const char *word)
-{
-	return cli_misuse(c, word,
-	    "cp copies entries, not local files; use `tally set NAME - <FILE` "
-	    "or `tally get NAME >FILE`, or import or export for a directory");
-}
-
-static int take_operand(struct cli *c, const char *word)
+static int take_name(struct cli *c, const char *word)
 {
 	struct tally_errmsg msg;
-	const int err = cli_take_name(c, word, &msg);
 
-	if ((err && *word == '/') || strcmp(word, "-") == 0 ||
-	    strcmp(word, ".") == 0 || strncmp(word, "./", 2) == 0 ||
-	    strncmp(word, "..", 2) == 0)
-		return refuse_local(c, word);
-	return err ? cli_misuse(c, NULL, msg.text) : CLI_DONE;
+	if (!*word || strcmp(word, "-") == 0)
+		return cli_misuse(c, "cp",
+		    "expected a name; for standard input or output, use `tally "
+		    "set NAME -` or `tally get NAME`");
+	return cli_take_name(c, word, &msg) ? cli_misuse(c, NULL, msg.text)
+					    : CLI_DONE;
 }
 
-/* Copy the file that c names to the entry to. */
-static int copy_file(
-    struct cli *c, const struct tally_attr *from, const char *to)
+/* Store file as the entry to. As with cp(1), a new copy of a secret is no more
+ * readable than the original, whose mode is given. */
+static int copy_in(struct cli *c, const char *file, mode_t mode, const char *to)
 {
-	char file[32], perm[8];
+	const int status = take_name(c, to);
+	char perm[8];
+
+	(void)snprintf(perm, sizeof(perm), "%o", mode & ACCESSPERMS);
+	return status ? status
+		      : entry_store(
+			    c, file, &(struct cli_store_opts){.perm = perm});
+}
+
+/* Copy the entry that c names, which has this mode, to a file or an entry. */
+static int copy_out(struct cli *c, mode_t mode, const char *to)
+{
 	struct tally_errmsg msg;
+	char file[32];
 	int fd, status;
-	const int err =
-	    tally_file_scratch(NULL, temporary_directory(), &fd, &msg);
 
-	if (err)
+	if (cli_is_local(to)) {
+		(void)umask(umask(0) | (~mode & 077));
+		return entry_fetch(c, to);
+	}
+	if (tally_file_scratch(NULL, temporary_directory(), &fd, &msg))
 		return cli_fail(c, NULL, TALLY_EIO, msg.text);
 	(void)snprintf(file, sizeof(file), "/proc/self/fd/%d", fd);
-	/* As with cp(1), a new copy of a secret is no more readable than it. */
-	(void)snprintf(perm, sizeof(perm), "%o", from->mode & ACCESSPERMS);
-	if (!(status = entry_fetch(c, file)) && !(status = take_operand(c, to)))
-		status = entry_store(
-		    c, file, &(struct cli_store_opts){.perm = perm});
+	if (!(status = entry_fetch(c, file)))
+		status = copy_in(c, file, mode, to);
 	(void)close(fd);
 	return status;
 }
 
-static int copy_to(struct cli *c, const char *to)
+static int copy_local(struct cli *c, const char *from, const char *to)
+{
+	struct stat st;
+
+	if (c->given[CLI_AT] || cli_is_local(to))
+		return cli_misuse(c, from,
+		    c->given[CLI_AT] ? "--at does not apply to a local file"
+				     : "both operands are local; an entry "
+				       "begins with /keys, /blobs or /cache");
+	if (stat(from, &st))
+		return cli_fail(c, from, TALLY_EIO, strerror(errno));
+	return S_ISDIR(st.st_mode)
+		   ? cli_fail(c, from, TALLY_EISDIR,
+			 "this is a directory; use `tally import DIR PREFIX`")
+		   : copy_in(c, from, st.st_mode, to);
+}
+
+static int copy_entry(struct cli *c, const char *from, const char *to)
 {
 	struct tally_errmsg msg;
 	struct tally_attr attr;
-	int err, status = take_operand(c, c->args[0]);
+	int err, status = take_name(c, from);
 
 	if (status)
 		return status;
 	if (c->given[CLI_AT] && c->space == TALLY_SPACE_CACHE)
 		return cli_misuse(c, c->name, "the cache has no history");
+	if (cli_is_local(to) && (c->given[CLI_PERM] || c->given[CLI_ID]))
+		return cli_misuse(
+		    c, to, "--perm and --id do not apply to a local file");
 	err = entry_stat(c, &attr);
-	if (err == TALLY_ENOTFOUND && access(c->args[0], F_OK) == 0)
-		return refuse_local(c, c->args[0]);
+	if (err == TALLY_ENOTFOUND && access(from, F_OK) == 0) {
+		(void)tally_fail(&msg, 0,
+		    "no such entry; for the local file, use `tally cp ./%s %s`",
+		    from, c->args[1]);
+		return cli_misuse(c, c->name, msg.text);
+	}
 	if (err)
 		return cli_fail(c, c->name, err, c->response.error.text);
 	if (attr.kind != TALLY_KIND_DIR)
-		return copy_file(c, &attr, to);
-	(void)tally_fail(&msg, 0,
-	    "this is a directory; use `tally export - %s | tally import - %s`",
-	    c->name, c->args[1]);
+		return copy_out(c, attr.mode, to);
+	if (cli_is_local(to))
+		(void)tally_fail(&msg, 0,
+		    "this is a directory; use `tally export %s %s`", to,
+		    c->name);
+	else
+		(void)tally_fail(&msg, 0,
+		    "this is a directory; use `tally export - %s | tally "
+		    "import - %s`",
+		    c->name, c->args[1]);
 	return cli_fail(c, c->name, TALLY_EISDIR, msg.text);
+}
+
+/* Return true if to is a directory. Unless it is local, c names it. */
+static bool is_directory(struct cli *c, const char *to)
+{
+	const char *at = c->given[CLI_AT];
+	struct tally_attr attr;
+	struct stat st;
+	int err;
+
+	if (cli_is_local(to))
+		return stat(to, &st) == 0 && S_ISDIR(st.st_mode);
+	c->given[CLI_AT] = NULL; /* it applies only to the source */
+	err = entry_stat(c, &attr);
+	c->given[CLI_AT] = at;
+	return !err && attr.kind == TALLY_KIND_DIR;
 }
 
 int cli_copy(struct cli *c)
 {
-	const char *at = c->given[CLI_AT], *base = strrchr(c->args[0], '/');
-	struct tally_attr attr;
-	bool has_slash, is_directory;
-	char *to;
-	int status = take_operand(c, c->args[1]);
+	const char *from = c->args[0], *to = c->args[1];
+	const char *slash = strrchr(from, '/'),
+		   *base = slash ? slash + 1 : from;
+	char *target;
+	int status = cli_is_local(to) ? CLI_DONE : take_name(c, to);
 
 	if (status)
 		return status;
-	if (!*c->args[1])
-		return cli_misuse(c, "cp", "TO is empty");
-	c->given[CLI_AT] = NULL; /* it applies only to the source */
-	has_slash = c->name[strlen(c->name) - 1] == '/';
-	is_directory =
-	    has_slash || (!entry_stat(c, &attr) && attr.kind == TALLY_KIND_DIR);
-	c->given[CLI_AT] = at;
-	to = tally_format("/%s/%s%s%s", tally_space_name(c->space), c->path,
-	    is_directory && !has_slash ? "/" : "",
-	    !is_directory ? ""
-	    : base        ? base + 1
-			  : c->args[0]);
-	status = copy_to(c, to);
-	free(to);
+	if (strcmp(to, "/") == 0)
+		to = "/keys/";
+	if (to[strlen(to) - 1] == '/')
+		target = tally_format("%s%s", to, base);
+	else if (is_directory(c, to))
+		target = tally_format("%s/%s", to, base);
+	else
+		target = tally_strdup(to);
+	status = cli_is_local(from) ? copy_local(c, from, target)
+				    : copy_entry(c, from, target);
+	free(target);
 	return status;
 }
 

@@ -438,7 +438,9 @@ static int start(struct cli *c, bool deletes)
 
 int cli_apply(struct cli *c)
 {
-	return start(c, false);
+	const int status = bulk_check_order(c, 0, true);
+
+	return status ? status : start(c, false);
 }
 
 static int delete_entry(struct cli *c)

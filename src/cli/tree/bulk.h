@@ -29,6 +29,9 @@ enum tally_space bulk_space(const struct cli *c);
 /* Return the PREFIX operand of such a command with one trailing slash, or "".
  * The caller frees it. Reports an invalid one and returns NULL. */
 char *bulk_directory(const struct cli *c);
+/* Refuse the operands if they appear to be reversed. c->args[local] is the
+ * local path, which the command reads if is_input, and else writes. */
+int bulk_check_order(const struct cli *c, unsigned local, bool is_input);
 /* Like cli_fail for an entry, whose untrusted name is printed safely. */
 int bulk_fail(
     const struct cli *c, struct tally_bytes name, int err, const char *text);

@@ -62,6 +62,27 @@ char *bulk_directory(const struct cli *c)
 	return NULL;
 }
 
+int bulk_check_order(const struct cli *c, unsigned local, bool is_input)
+{
+	const char *path = c->args[local], *name = c->args[!local];
+	struct tally_errmsg msg;
+	bool is_reversed;
+
+	if (c->n_args < 2 || strcmp(path, "-") == 0)
+		return CLI_DONE;
+	/* An input may well have the name of an entry, and be stored under a
+	 * new one. */
+	is_reversed = is_input && access(path, F_OK) && !access(name, F_OK);
+	if (!is_reversed && (!is_input || cli_is_local(name)))
+		is_reversed = cli_is_entry(c, path) && !cli_is_entry(c, name);
+	if (!is_reversed)
+		return CLI_DONE;
+	(void)tally_fail(&msg, 0,
+	    "the operands are %s; did you mean `tally %s %s %s`?",
+	    c->cmd->operands, c->cmd->name, c->args[1], c->args[0]);
+	return cli_misuse(c, c->cmd->name, msg.text);
+}
+
 /* Replace control characters, so that input cannot drive the terminal. */
 static char *printable(struct tally_bytes text)
 {
@@ -221,10 +242,16 @@ static int read_input(struct cli *c, struct loader *l, void *arg)
 {
 	struct input *in = arg;
 	struct tally_errmsg msg;
-	int result;
+	int first, result;
 
 	if (in->start >= 0 && fseeko(in->file, in->start, SEEK_SET))
 		return cli_fail(c, in->name, TALLY_EIO, strerror(errno));
+	first = ungetc(getc(in->file), in->file);
+	if (first == EOF ? ferror(in->file) && errno == EISDIR
+			 : !strchr("{ \t\r\n", first))
+		return cli_fail(c, in->name, TALLY_EINVAL,
+		    "this is not a dump; for a directory or a tar archive, use "
+		    "`tally import`");
 	result = dump_read(in->file, loader_add, l, &in->leases, &msg);
 	return result < 0
 		   ? bulk_fail(c, tally_bytes_str(in->name), result, msg.text)

@@ -9,6 +9,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <locale.h>
 #include <stdlib.h>
 #include <string.h>
@@ -321,15 +322,28 @@ static int on_record(
 		   : fail_archive(x, r->key);
 }
 
+/* `tally export app >FILE` would copy every key into the directory app. */
+static int check_operands(const struct cli *c)
+{
+	const char *word = c->args[0];
+	struct tally_errmsg msg;
+
+	if (c->n_args > 1 || strcmp(word, "-") == 0 || !cli_is_entry(c, word))
+		return bulk_check_order(c, 0, false);
+	(void)tally_fail(&msg, 0,
+	    "the first operand is the destination; use `tally export DIR %s` "
+	    "or "
+	    "`tally dump %s >FILE`, or for everything `tally export ./%s`",
+	    word, word, word + (*word == '/'));
+	return cli_misuse(c, word, msg.text);
+}
+
 int cli_export(struct cli *c)
 {
-	struct export_job x = {.cli = c,
-	    .path = c->args[0],
-	    .prefix = bulk_directory(c),
-	    .file.fd = -1};
-	int status;
+	struct export_job x = {.cli = c, .path = c->args[0], .file.fd = -1};
+	int status = check_operands(c);
 
-	if (!x.prefix)
+	if (status || !(x.prefix = bulk_directory(c)))
 		return CLI_USAGE;
 	x.entry = archive_entry_new();
 	tally_assert(x.entry);
@@ -340,6 +354,12 @@ int cli_export(struct cli *c)
 		status = cli_fail(c, c->name, TALLY_ENOTFOUND,
 		    "there are no entries below this directory");
 	status = close_output(&x, status);
+	if (!status && !c->given[CLI_JSON])
+		(void)fprintf(stderr,
+		    "tally: exported %" PRIu64 " %s of /%s/%s to %s\n",
+		    x.entries, x.entries == 1 ? "entry" : "entries",
+		    tally_space_name(bulk_space(c)), x.prefix,
+		    strcmp(x.path, "-") ? x.path : "standard output");
 	archive_entry_free(x.entry);
 	free(x.prefix);
 	return status;

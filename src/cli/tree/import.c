@@ -291,7 +291,14 @@ static int read_members(struct cli *c, struct loader *l, void *arg)
 	(void)c;
 	im->loader = l;
 	im->name = input;
-	status = open_input(im) == ARCHIVE_OK ? CLI_DONE : fail_archive(im);
+	if (open_input(im) == ARCHIVE_OK)
+		status = CLI_DONE;
+	else if (archive_errno(im->archive) == EILSEQ)
+		status =
+		    refuse(im, "this is not a tar archive; use `tally load` "
+			       "for a dump, or `tally cp` for one file");
+	else
+		status = fail_archive(im);
 	while (!status && (rc = archive_read_next_header(im->archive, &e)) !=
 			      ARCHIVE_EOF) {
 		/* A name that the C locale cannot represent is passed on
@@ -318,6 +325,8 @@ int cli_import(struct cli *c)
 	struct stat st = {0};
 	int fd, err, status;
 
+	if ((status = bulk_check_order(c, 0, true)))
+		return status;
 	if (strcmp(c->args[0], "-") != 0)
 		im.path = c->args[0];
 	if (im.path) {
@@ -337,6 +346,10 @@ int cli_import(struct cli *c)
 	tally_buf_init(&im.value, TALLY_VALUE_HARD_MAX);
 	status = loader_run(
 	    c, read_members, &im, im.is_directory || S_ISREG(st.st_mode));
+	if (!status && !c->given[CLI_JSON])
+		(void)fprintf(stderr, "tally: imported %s into /%s/%s\n",
+		    im.path ? im.path : "standard input",
+		    tally_space_name(bulk_space(c)), im.prefix);
 	tally_buf_fini(&im.key);
 	tally_buf_fini(&im.value);
 	tally_buf_fini(&im.xattrs);

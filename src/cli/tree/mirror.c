@@ -112,7 +112,8 @@ int cli_mirror(struct cli *c)
 	struct target target;
 	int err, status = check_options(c);
 
-	if (status || (status = parse_target(c, &target)))
+	if (status || (status = bulk_check_order(c, 1, false)) ||
+	    (status = parse_target(c, &target)))
 		return status;
 	opts.space = target.space;
 	opts.prefix = target.prefix;

@@ -124,7 +124,7 @@ END_TEST
 START_TEST(mistakes_get_a_suggestion)
 {
 	static const char *const rows[][2] = {{"stauts", "'status'?"},
-	    {"cat k", "'get'?"}, {"remove k", "'delete'?"},
+	    {"read k", "'get'?"}, {"unlink k", "'delete'?"},
 	    {"get k --jsno", "--json?"}, {"set k v --tll=5", "--ttl?"},
 	    {"list --recursiv", "--recursive?"}};
 
@@ -250,7 +250,7 @@ END_TEST
 START_TEST(guesses_fail_with_the_right_command)
 {
 	static const char *const rows[][2] = {
-	    {"incr visits", "'bump KEY [N]'"},
+	    {"incrby visits 2", "'bump KEY [N]'"},
 	    {"snapshot save file", "'backup create'"},
 	    {"backup get latest", "'backup download'"},
 	    {"get --prefix app/", "'tally list -r PREFIX'"},

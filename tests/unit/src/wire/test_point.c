@@ -21,13 +21,17 @@ START_TEST(numbers_and_times_are_recognized)
 	ck_assert_uint_eq(parse("now", POINT_AGO).ago_s, 0);
 	ck_assert_uint_eq(parse("2h", POINT_AGO).ago_s, 7200);
 	ck_assert_uint_eq(parse("1d1h30m5s-ago", POINT_AGO).ago_s, 91805);
+	ck_assert_uint_eq(parse("5 minutes ago", POINT_AGO).ago_s, 300);
+	ck_assert_uint_eq(parse("1 hour ago", POINT_AGO).ago_s, 3600);
+	ck_assert_uint_eq(parse("yesterday", POINT_AGO).ago_s, 86400);
 }
 END_TEST
 
 START_TEST(any_other_text_names_a_backup)
 {
 	static const char *const names[] = {"latest", "-ago", "10-ago", "1h30",
-	    "1m1h-ago", "1h1h", "99999999999999999d", "2026-13-01T00:00:00Z"};
+	    "1m1h-ago", "1h1h", "1 month ago", "1 day ago x",
+	    "99999999999999999d", "2026-13-01T00:00:00Z"};
 
 	for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++)
 		ck_assert_str_eq(
