@@ -7,6 +7,8 @@
 
 #include <archive.h>
 #include <archive_entry.h>
+#include <fcntl.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -69,14 +71,17 @@ static int extract(struct unpack *u, struct archive *a)
 	return err;
 }
 
-/* Make u->fd a regular file that is not compressed. */
+/* Make u->fd a regular file that is not compressed, and that this process can
+ * open again. Standard input may have been opened with greater privileges. */
 static int decompress(struct unpack *u)
 {
+	char path[32];
 	struct archive *a = archive_read_new();
 	struct archive_entry *e;
 	struct stat st;
 	int err = 0, rc;
 
+	(void)snprintf(path, sizeof(path), "/proc/self/fd/%d", u->fd);
 	(void)archive_read_support_filter_bzip2(a);
 	(void)archive_read_support_filter_gzip(a);
 	(void)archive_read_support_filter_lz4(a);
@@ -92,7 +97,8 @@ static int decompress(struct unpack *u)
 	else if (rc != ARCHIVE_OK)
 		err = fail_to_decode(u, a);
 	else if (archive_filter_count(a) > 1 || fstat(u->fd, &st) ||
-		 !S_ISREG(st.st_mode))
+		 !S_ISREG(st.st_mode) ||
+		 faccessat(AT_FDCWD, path, R_OK, AT_EACCESS))
 		err = extract(u, a);
 	(void)archive_read_free(a);
 	return err;
