@@ -89,9 +89,9 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "delete", .run = cli_delete,
         .opts = CLI_BIT(CLI_RECURSIVE) | CLI_BIT(CLI_YES) |
             CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_EXPECT),
-        .details = "Succeeds even if the entry does not exist. With -r, lists "
-            "a directory and its contents; with --yes too, deletes them in "
-            "one revision.",
+        .details = "A missing key is reported, but only a missing blob is an "
+            "error. With -r, lists a directory and its contents; with --yes "
+            "too, deletes them in one revision.",
         .example = "tally delete app/color\n"
             "tally delete -r /blobs/old --yes"},
     {.op = "fs_write", .name = "edit", .section = "Values", .operands = "KEY",
