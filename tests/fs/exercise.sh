@@ -6,7 +6,8 @@ set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
 setup() {
-	start_daemon "$work/node"
+	# stress-ng assumes that it can allocate 1 MiB.
+	TALLY_MAX_VALUE_SIZE=1M start_daemon "$work/node"
 	start_mount mnt -o shared_mmap
 	k=$mnt/keys b=$mnt/blobs
 }

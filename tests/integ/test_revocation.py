@@ -118,7 +118,9 @@ def storage_hangs(node):
     """Make the node wait when it opens a chunk, a backup or the archive."""
     with contextlib.ExitStack() as files:
         for top in "n1/data/blobs", "backups", "archive":
-            for path in filter(os.path.isfile, (node.sandbox.dir / top).rglob("*")):
+            # Unlike rglob, os.walk ignores an upload's directory that has just been removed.
+            for path in [f"{parent}/{name}" for parent, _, names in os.walk(node.sandbox.dir / top)
+                         for name in names]:
                 with contextlib.suppress(FileNotFoundError):
                     file = files.enter_context(open(path))
                     wait_for(lambda: lease(file) or top == "archive")
