@@ -164,30 +164,9 @@ static int on_api_key(const struct stored_key *key, void *arg)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* Remove the targets of a namespace that the restore leaves alone. */
-static void drop_omitted(struct restore_job *j)
-{
-	struct tally_reader in = tally_reader(j->targets.p, j->targets.len);
-	struct tally_bytes key, record;
-	size_t kept = 0;
-
-	for (size_t at = 0; in.left && stage_keyed_take(&in, &key, &record);
-	     at = j->targets.len - in.left) {
-		const size_t len = j->targets.len - in.left - at;
-
-		if (undo_omits(&j->order->undo, (enum tally_space)key.p[0]))
-			continue;
-		memmove(j->targets.p + kept, j->targets.p + at, len);
-		kept += len;
-	}
-	j->targets.len = kept;
-}
-
 /* Collect the targets, and the digest of the scope that they differ from. */
 static int compare(struct restore_job *j)
 {
-	const struct tally_bytes tenant = j->commit.tenant;
-	const struct tally_bytes prefix = j->commit.key;
 	struct diff *d = &j->diff;
 	int err = count_tenants(j);
 
@@ -198,20 +177,14 @@ static int compare(struct restore_job *j)
 		err = key_list(d->point, on_api_key, j);
 	if (!err)
 		err = diff_collect(d, &j->targets);
-	if (!err)
-		drop_omitted(j);
 	j->facts.entries = d->entries;
 	if (err == TALLY_ETOOBIG)
 		return undo_explain(&j->commit,
 		    &(struct undo_summary){.n[UNDO_F_PROBLEM] = UNDO_TOO_LARGE},
 		    j->msg);
 	if (!err && !d->matches && j->order->query.tenant &&
-	    (prefix.len || !j->new_tenants))
-		return tally_fail(j->msg, TALLY_ENOTFOUND,
-		    "tenant \"%s\" has no keys or blobs%s%s, either now or in "
-		    "%s",
-		    (const char *)tenant.p, prefix.len ? " at or below " : "",
-		    (const char *)prefix.p, j->source.name);
+	    (d->prefix.len || !j->new_tenants))
+		return undo_explain_empty(&j->commit, j->source.name, j->msg);
 	return err ? err
 		   : undo_scope_digest(
 			 d->live, &j->commit, d->now_ms, j->digest);
@@ -509,7 +482,9 @@ static int apply_source(struct restore_job *j)
 	j->commit.undo.tree.digest = tally_bytes(j->digest, sizeof(j->digest));
 	j->diff = (struct diff){.point = j->source.txn,
 	    .tenant = j->commit.tenant,
-	    .prefix = j->commit.key};
+	    .prefix = j->commit.key,
+	    .omits_keys = o->undo.omits_keys,
+	    .omits_blobs = o->undo.omits_blobs};
 	if (o->saved_tenant && strcmp(o->saved_tenant, j->source.tenant) != 0)
 		return tally_fail(j->msg, TALLY_EINVAL,
 		    "the --saved backup holds only tenant \"%s\"",

@@ -5,6 +5,7 @@
 #include "daemon/recovery/undo_report.h"
 
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "base/text.h"
 #include "wire/name.h"
@@ -140,17 +141,34 @@ static int explain_unrecoverable(const struct cmd *cmd,
 	    s->n[UNDO_F_NEEDED], s->n[UNDO_F_LIMIT], or_save);
 }
 
+int undo_explain_empty(
+    const struct cmd *cmd, const char *source, struct tally_errmsg *msg)
+{
+	const struct cmd_undo *u = &cmd->undo;
+	const int len = (int)MIN(cmd->key.len, SHOWN_PATH_MAX);
+	const char *path = len ? (const char *)cmd->key.p : "";
+	const char *other = u->omits_keys ? "keys" : "blobs";
+
+	if (!u->omits_keys && !u->omits_blobs)
+		return tally_fail(msg, TALLY_ENOTFOUND,
+		    "tenant \"%.*s\" has no keys or blobs%s%.*s, either now or "
+		    "in %s",
+		    (int)cmd->tenant.len, (const char *)cmd->tenant.p,
+		    len ? " at or below " : "", len, path, source);
+	return tally_fail(msg, TALLY_ENOTFOUND,
+	    "there is nothing at or below /%s/%.*s, either now or in %s; for "
+	    "%s, write /%s/%.*s",
+	    u->omits_keys ? "blobs" : "keys", len, path, source, other, other,
+	    len, path);
+}
+
 static int explain_no_match(const struct cmd *cmd, struct tally_errmsg *msg)
 {
 	if (cmd->type == CMD_REVERT)
 		return tally_fail(msg, TALLY_ENOTFOUND,
 		    "no change that you may see matches the selection; `tally "
 		    "history` lists the changes");
-	return tally_fail(msg, TALLY_ENOTFOUND,
-	    "tenant \"%.*s\" has no keys or blobs%s%.*s, either now or then",
-	    (int)cmd->tenant.len, (const char *)cmd->tenant.p,
-	    cmd->key.len ? " at or below " : "", (int)cmd->key.len,
-	    cmd->key.len ? (const char *)cmd->key.p : "");
+	return undo_explain_empty(cmd, "the history", msg);
 }
 
 int undo_explain(const struct cmd *cmd, const struct undo_summary *s,

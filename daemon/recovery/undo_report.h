@@ -28,7 +28,11 @@ void undo_list_put(
 /* Explain the problem in the summary of cmd, and return its error code. */
 int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
     struct tally_errmsg *msg);
-/* Likewise for the commands of an apply. */
+/* Report that neither the store nor source, such as the name of a backup, has
+ * an entry in the scope of a restore. Returns TALLY_ENOTFOUND. */
+int undo_explain_empty(
+    const struct cmd *cmd, const char *source, struct tally_errmsg *msg);
+/* Like undo_explain, for the commands of an apply. */
 int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg);
 
 /* Append the counts to an object that has begun. Unless revision is 0, add it

@@ -52,7 +52,7 @@ check_space() {
 	rm -r "$top/site"
 	wait_for is_missing "$mnt"
 	expect_errno ENOENT touch "$mnt/file"
-	tally restore "$revision" site/ --yes
+	tally restore "$revision" "/$1/site/" --yes
 	shows three
 	echo again >"$mnt/sub/file"
 	wait_for has_content "$top/site/app/sub/file" again

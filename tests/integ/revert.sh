@@ -186,7 +186,7 @@ test_a_restore_of_all_tenants_and_its_undo() {
 	tally -t late set key new
 	tally set app/host new
 	refuses 2 'add --yes' restore "$start"
-	refuses 1 'no keys or blobs' restore "$start" app/typo --yes
+	refuses 1 'nothing at or below /keys/app/typo' restore "$start" app/typo --yes
 	expect_status 0 tally restore "$start" --yes
 	[ "$(tally -t shop get cart)$(tally -t late ls)" = old ] || fail "$(cat out)"
 	undo

@@ -135,9 +135,13 @@ static int walk_space(
 
 static int walk_tenant(struct walk *w, struct tally_bytes name)
 {
-	const int err = walk_space(w, name, TALLY_SPACE_KEYS);
+	int err = 0;
 
-	return err ? err : walk_space(w, name, TALLY_SPACE_BLOBS);
+	if (!w->diff->omits_keys)
+		err = walk_space(w, name, TALLY_SPACE_KEYS);
+	if (!err && !w->diff->omits_blobs)
+		err = walk_space(w, name, TALLY_SPACE_BLOBS);
+	return err;
 }
 
 static int on_point_tenant(

@@ -17,8 +17,9 @@ struct diff {
 	struct store_txn *live;
 	struct store_txn *point;
 	struct tally_bytes tenant; /* empty for all */
-	struct tally_bytes
-	    prefix;     /* a path with everything below it, or empty */
+	/* A path with everything below it, or empty. */
+	struct tally_bytes prefix;
+	bool omits_keys, omits_blobs;
 	int64_t now_ms; /* entries that have expired by then count as absent */
 
 	uint64_t matches; /* result: entries in the scope, in either store */
