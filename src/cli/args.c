@@ -178,6 +178,10 @@ static int args_short_options(struct args *a, const char *word)
 		const char option[] = {'-', *letters, 0};
 		enum cli_opt_id id = cli_find_option(a->c, option);
 
+		/* As in git-log(1). Elsewhere, -n is --no-wait. */
+		if (*letters == 'n' && a->c->cmd &&
+		    a->c->cmd->run == cli_history)
+			id = CLI_LIMIT;
 		if (id == CLI_OPTS)
 			return args_unknown_option(a, option, word);
 		if (cli_opts[id].kind != CLI_FLAG)
@@ -322,6 +326,9 @@ static int args_word(struct args *a, const char *word, bool may_be_option)
 {
 	struct cli *c = a->c;
 
+	if (may_be_option && c->cmd && c->cmd->run == cli_key_create &&
+	    op_choice("--read-only|--readonly", tally_bytes_str(word)) >= 0)
+		word = "--role=readonly";
 	if (may_be_option && call_is_option(tally_bytes_str(word)))
 		return args_long_option(a, word);
 	if (may_be_option && word[0] == '-' && word[1] &&
@@ -449,20 +456,26 @@ static void args_take_file(struct cli *c)
 	c->n_args = is_set ? 2 : 1;
 }
 
-/* `tally set /blobs/NAME` reads a file or a pipe. A key needs "-", or else an
- * empty shell variable would replace its value with the script's input. */
+/* Without a value, set, setnx and append read a file that nothing has read yet,
+ * and for a blob also a pipe. Other input needs "-", or else an empty variable
+ * in a `while read` loop would store the rest of the loop's input. */
 static int args_imply_input(struct cli *c, struct tally_errmsg *msg)
 {
 	struct stat st;
 
-	if (c->cmd->run != cli_set || c->n_args != 1 ||
-	    fstat(STDIN_FILENO, &st) || S_ISCHR(st.st_mode))
+	if (op_choice("set|setnx|append", tally_bytes_str(c->cmd->name)) < 0 ||
+	    c->n_args != 1 || fstat(STDIN_FILENO, &st) || S_ISCHR(st.st_mode))
 		return 0;
-	if (strncmp(c->args[0], "/blobs/", strlen("/blobs/")) != 0)
+	if (S_ISREG(st.st_mode)
+		? lseek(STDIN_FILENO, 0, SEEK_CUR) != 0
+		: strncmp(c->args[0], "/blobs/", strlen("/blobs/")) != 0)
 		return tally_fail(msg, TALLY_EINVAL,
-		    "VALUE is missing; for standard input, write: tally set %s "
-		    "-",
-		    c->args[0]);
+		    "%s is missing; for standard input, write: tally %s%s %s -",
+		    c->cmd->run == cli_append ? "DATA" : "VALUE",
+		    c->shorthand == TALLY_SPACE_CACHE ? "cache "
+		    : c->shorthand                    ? "blob "
+						      : "",
+		    c->cmd->name, c->args[0]);
 	c->args[c->n_args++] = "-";
 	return 0;
 }

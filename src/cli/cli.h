@@ -283,6 +283,8 @@ void cli_report_nothing(const struct cli *c, const char *text);
 /* Return true if word names a namespace, or an entry that the daemon confirms
  * within a second. Reports no error. */
 bool cli_is_entry(const struct cli *c, const char *word);
+/* Say that an operand was taken for a local file, and stored as c->name. */
+void cli_report_upload(const struct cli *c, const char *file);
 /* Warn if c names keys, and the command has left out blobs at the same path. */
 void cli_warn_of_blobs(const struct cli *c);
 /* Return the exit status for an invalid command line: CLI_USAGE, unless that

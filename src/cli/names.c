@@ -124,10 +124,10 @@ static const char *const foreign_options[][3] = {
     {"set", "--file|-f", "use 'tally set KEY - <FILE'"},
     {"set", "--ex|--expire|--expires|--lease", "use --ttl DURATION"},
     {"history", "-p", "use --patch"},
-    {"history", "-n|--limit|--oneline", "use --since POINT, or tail(1)"},
+    {"history", "--oneline", "omit it; each change is one line"},
     {"backup create", "-o|--output|--to",
 	"follow it with 'tally backup download latest FILE'"},
-    {"key create", "--read-only|--readonly|--ro", "use --role readonly"},
+    {"key create", "--ro", "use --role readonly"},
     {"cp", "-r|-R|-a|--recursive",
 	"for a directory, use 'tally import DIR PREFIX' or 'tally export DIR "
 	"PREFIX'"},

@@ -20,7 +20,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_TTL] = {CLI_DURATION, 0, "ttl", "DURATION", .help = "time until the entry expires"},
     [CLI_LONG] = {CLI_FLAG, 'l', "long", NULL, .help = "print all details"},
     [CLI_RECURSIVE] = {CLI_FLAG, 'r', "recursive", NULL, .help = "include everything below the path"},
-    [CLI_LIMIT] = {CLI_NUMBER, 0, "limit", "N", .help = "stop after N lines"},
+    [CLI_LIMIT] = {CLI_NUMBER, 0, "limit", "N", .help = "print at most N items"},
     [CLI_FROM] = {CLI_NUMBER, 0, "from", "N", .help = "start after this revision, sequence number or ID"},
     [CLI_FROM_FILE] = {CLI_FILE, 0, "from", "SOURCE", .help = "a file, directory, s3:// URL, or - for standard input"},
     [CLI_PREFIX] = {CLI_TEXT, 0, "prefix", "PREFIX", .help = "only this path and what is below it"},

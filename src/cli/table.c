@@ -71,7 +71,11 @@ static const struct cli_cmd table_overrides[] = {
         .example = "tally get app/color\n"
             "tally get /blobs/images/base.img >base.img"},
     {.op = "history", .omit = "cursor|limit|blob", .complete = "k",
-        .run = cli_history, .example = "tally history app/ --since 2h --patch"},
+        .opts = CLI_BIT(CLI_LIMIT), .run = cli_history,
+        .details = "Lists the oldest change first. With -n N or --limit N, "
+            "lists only the last N.",
+        .example = "tally history app/ --since 2h --patch\n"
+            "tally history app/color -n 3"},
     {.op = "diff", .omit = "cursor|limit", .complete = "bkk", .run = cli_diff,
         .details = "Prints a unified diff. The second of two operands is the "
             "path, unless it has the form of a revision, a time or a backup's "
@@ -81,7 +85,9 @@ static const struct cli_cmd table_overrides[] = {
         .example = "tally diff 1h-ago app/"},
     {.op = "set", .run = cli_set,
         .details = "A VALUE of \"-\" is standard input, which for a blob may "
-            "have any size, and is the default. Without --ttl, the "
+            "have any size. It is the default after <FILE, and for a blob also "
+            "in a pipe. `tally put /blobs/NAME FILE` stores a local file. "
+            "Without --ttl, the "
             "entry's time to live is removed, or in the cache reset.",
         .example = "tally set app/color blue\n"
             "tally set /blobs/images/base.img - <base.img\n"
@@ -105,7 +111,8 @@ static const struct cli_cmd table_overrides[] = {
         .min_args = 2, .max_args = 2, .complete = "kk", .run = cli_copy,
         .opts = CLI_BIT(CLI_AT), .help = "copy an entry or a local file",
         .details = "A local path begins with ./ or ../, or is absolute and "
-            "outside /keys, /blobs and /cache. TO may be a directory. A new "
+            "outside /keys, /blobs and /cache. FROM is also local if only a "
+            "local file has that name. TO may be a directory. A new "
             "entry receives the mode of FROM. For directories, use export and "
             "import.",
         .example = "tally cp app/config /blobs/saved/\n"
@@ -364,6 +371,8 @@ static const struct cli_cmd table_overrides[] = {
 
     {.op = "key_create", .omit = "tenant", .print = cli_print_secret,
         .run = cli_key_create,
+        .details = "The API key is shown only once. --read-only stands for "
+            "--role readonly.",
         .example = "tally key create --prefix app/ web >web.key"},
     {.op = "key_revoke", .complete = "a", .run = cli_key_command,
         .opts = CLI_BIT(CLI_TENANT),

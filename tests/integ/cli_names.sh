@@ -144,7 +144,13 @@ test_cp_copies_local_files() {
 	tally chmod 600 app/a
 	tally cp app/a .
 	prints 600 stat -c %a a
-	refused 2 'tally cp ./a /blobs/' tally cp a /blobs/
+	refused 0 'local file a to /blobs/bare' tally cp a /blobs/bare
+	prints 'in keys' tally get /blobs/bare
+	refused 0 'local file a to /blobs/put' tally put /blobs/put a
+	prints 'in keys' tally get /blobs/put
+	tally set a entry
+	tally cp a /blobs/bare
+	prints entry tally get /blobs/bare
 	tally cp ./a /blobs/
 	tally stat /blobs/a | grep '^mode *0600'
 	tally cp /blobs/a "$PWD/b"
@@ -185,6 +191,44 @@ test_common_spellings_work() {
 	refused 2 'tally set app/a -' sh -c 'echo piped | tally set app/a'
 	tally apikey list
 	refused 2 'tally backup download latest FILE' tally backup backup.tar
+}
+
+test_an_unread_file_is_the_default_value() {
+	printf 'a\nb\n' >file
+	for name in new /cache/new; do
+		tally setnx $name <file
+		tally set $name <file
+		tally append $name <file
+		refused 2 "tally set $name -" sh -c "{ read -r _; tally set $name; } <file"
+		prints "$(cat file file)" tally get $name
+	done
+	refused 1 'tally put NAME FILE' tally append /blobs/app/a x
+}
+
+test_history_prints_the_last_changes() {
+	seq 2500 | jq -c '{key: "many/\(.)", value: ""}' | tally load
+	prints "$(tally history many | tail -n 3)" tally history many -n 3
+	prints "$(tally history app)" tally history app --limit 100
+	tally --json history many -n 2 >page
+	prints 2 jq '.versions | length' page
+}
+
+test_read_only_is_a_role() {
+	tally key create ci --read-only
+	tally key list | grep 'ci.*readonly\|readonly.*ci'
+}
+
+test_a_flat_object_is_told_how_to_load() {
+	echo '{"flat/a":"x","flat/b":2}' >FILE
+	for command in import load; do
+		refused 1 'use .jq' tally $command FILE
+		sh -c "$(sed -n 's/.*\(jq .*tally load\).*/\1/p' err)"
+		prints x tally get flat/a
+		prints 2 tally get flat/b
+		tally --json export "$command.tar" flat >summary
+		prints 2 jq .exported summary
+		tally delete -r flat --yes
+	done
 }
 
 test_edit_stores_the_text() {

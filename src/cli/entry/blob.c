@@ -172,10 +172,18 @@ static int blob_put(struct cli *c, FILE *in)
 	return status ? status : cli_print_response(c);
 }
 
+void cli_report_upload(const struct cli *c, const char *file)
+{
+	if (!c->given[CLI_JSON])
+		(void)fprintf(stderr, "tally: copied the local file %s to %s\n",
+		    file, c->name);
+}
+
 int cli_set(struct cli *c)
 {
 	const char *value = c->args[1];
 	struct stat st;
+	bool is_file;
 	FILE *in;
 	int status;
 
@@ -183,13 +191,19 @@ int cli_set(struct cli *c)
 		return cli_execute(c);
 	if (strcmp(value, "-") == 0)
 		return blob_put(c, stdin);
-	if (stat(value, &st) == 0 && S_ISREG(st.st_mode))
+	is_file = stat(value, &st) == 0 && S_ISREG(st.st_mode);
+	/* A script's `set NAME "$value"` must never disclose a local file. */
+	if (is_file && strcmp(c->verb, "put") != 0)
 		return cli_misuse(c, value,
 		    "this would store the file's name; to store its contents, "
-		    "use `tally set NAME - <FILE`");
-	in = fmemopen((void *)(uintptr_t)value, strlen(value), "r");
-	tally_assert(in);
+		    "use `tally put NAME FILE`");
+	in = is_file ? fopen(value, "re")
+		     : fmemopen((void *)(uintptr_t)value, strlen(value), "r");
+	if (!in)
+		return cli_fail(c, value, TALLY_EIO, strerror(errno));
 	status = blob_put(c, in);
+	if (!status && is_file)
+		cli_report_upload(c, value);
 	(void)fclose(in);
 	return status;
 }

@@ -145,11 +145,11 @@ static int copy_entry(struct cli *c, const char *from, const char *to)
 		return cli_misuse(
 		    c, to, "--perm and --id do not apply to a local file");
 	err = entry_stat(c, &attr);
-	if (err == TALLY_ENOTFOUND && access(from, F_OK) == 0) {
-		(void)tally_fail(&msg, 0,
-		    "no such entry; for the local file, use `tally cp ./%s %s`",
-		    from, c->args[1]);
-		return cli_misuse(c, c->name, msg.text);
+	if (err == TALLY_ENOTFOUND && !c->given[CLI_AT] && !cli_is_local(to) &&
+	    access(from, F_OK) == 0) {
+		if (!(status = copy_local(c, from, to)))
+			cli_report_upload(c, from);
+		return status;
 	}
 	if (err)
 		return cli_fail(c, c->name, err, c->response.error.text);

@@ -197,6 +197,51 @@ static void advance_history(struct cli *c)
 	copy_member(c, "until", "until_revision");
 }
 
+/* Read the remaining pages, and replace cli_json with a single page that has
+ * the notices of the first and the last --limit changes of all. */
+static int keep_last_changes(struct cli *c)
+{
+	cJSON *page = cJSON_Duplicate(cli_json(c), true);
+	cJSON *kept = cJSON_GetObjectItem(page, "versions");
+	const cJSON *item;
+	int status = CLI_DONE;
+
+	while (!status) {
+		if (!kept || !member(c, "versions")) {
+			status = cli_fail(c, NULL, TALLY_EIO,
+			    "the response is not valid JSON");
+			break;
+		}
+		for (uint64_t n = (uint64_t)cJSON_GetArraySize(kept);
+		     n > c->number[CLI_LIMIT]; n--)
+			cJSON_DeleteItemFromArray(kept, 0);
+		if (!cJSON_IsTrue(member(c, "more")))
+			break;
+		advance_history(c);
+		if (!(status = cli_send(c, NULL)))
+			cJSON_ArrayForEach(item, member(c, "versions"))(void)
+			    cJSON_AddItemToArray(
+				kept, cJSON_Duplicate(item, true));
+	}
+	if (cJSON_HasObjectItem(page, "more"))
+		(void)cJSON_ReplaceItemInObject(
+		    page, "more", cJSON_CreateFalse());
+	cJSON_DeleteItemFromObject(page, "cursor");
+	cJSON_Delete(c->json);
+	c->json = page;
+	return status;
+}
+
+static int print_json(struct cli *c)
+{
+	char *text = cJSON_PrintUnformatted(cli_json(c));
+
+	tally_assert(text);
+	(void)puts(text);
+	cJSON_free(text);
+	return CLI_DONE;
+}
+
 /* In a pipe the history is a log, with exactly one line per change. */
 int cli_history(struct cli *c)
 {
@@ -213,8 +258,12 @@ int cli_history(struct cli *c)
 	columns_begin(&table, "revision|time|operation|author|path");
 	if (isatty(STDOUT_FILENO) && !c->given[CLI_JSON] && !is_set(c, "patch"))
 		pager.table = &table;
+	if (!status && c->given[CLI_LIMIT])
+		status = keep_last_changes(c);
 	if (!status)
-		status = print_pages(c, &pager);
+		status = c->given[CLI_LIMIT] && c->given[CLI_JSON]
+			     ? print_json(c)
+			     : print_pages(c, &pager);
 	columns_fini(&table);
 	if (is_empty)
 		cli_report_nothing(c, "no changes were found");

@@ -315,6 +315,13 @@ static int read_object(struct reader *r)
 	if (!err)
 		err = dump_decode(
 		    &r->decoder, tally_buf_bytes(&r->text), &record, r->msg);
+	if (err && !r->sequence.records &&
+	    strstr(r->msg->text, "unknown member")) {
+		const struct tally_errmsg why = *r->msg;
+
+		return tally_fail(
+		    r->msg, err, "%s; " DUMP_FLAT_ADVICE, why.text);
+	}
 	if (!err)
 		err = dump_sequence_add(&r->sequence, &record, r->msg);
 	if (err || (record.type != DUMP_ENTRY && record.type != DUMP_DATA))

@@ -36,4 +36,9 @@ typedef int (*dump_record_fn)(const struct dump_record *r, void *arg);
 int dump_read(FILE *in, dump_record_fn on_record, void *arg,
     uint64_t *out_leases, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
+/* Advice for input of the form {"KEY": VALUE, ...}. */
+#define DUMP_FLAT_ADVICE                                                       \
+	"for a JSON object of keys and values, use `jq -c 'to_entries[] | "    \
+	".value |= tostring' FILE | tally load`"
+
 #endif

@@ -354,12 +354,19 @@ int cli_export(struct cli *c)
 		status = cli_fail(c, c->name, TALLY_ENOTFOUND,
 		    "there are no entries below this directory");
 	status = close_output(&x, status);
-	if (!status && !c->given[CLI_JSON])
+	if (!status && !c->given[CLI_JSON]) {
 		(void)fprintf(stderr,
 		    "tally: exported %" PRIu64 " %s of /%s/%s to %s\n",
 		    x.entries, x.entries == 1 ? "entry" : "entries",
 		    tally_space_name(bulk_space(c)), x.prefix,
 		    strcmp(x.path, "-") ? x.path : "standard output");
+	} else if (!status && strcmp(x.path, "-") != 0) {
+		struct json_writer w;
+
+		cli_document_begin(&w);
+		json_u64(&w, "exported", x.entries);
+		status = cli_document_print(c, &w);
+	}
 	archive_entry_free(x.entry);
 	free(x.prefix);
 	return status;

@@ -296,7 +296,8 @@ static int read_members(struct cli *c, struct loader *l, void *arg)
 	else if (archive_errno(im->archive) == EILSEQ)
 		status =
 		    refuse(im, "this is not a tar archive; use `tally load` "
-			       "for a dump, or `tally cp` for one file");
+			       "for a dump, or `tally cp` for one "
+			       "file; " DUMP_FLAT_ADVICE);
 	else
 		status = fail_archive(im);
 	while (!status && (rc = archive_read_next_header(im->archive, &e)) !=
