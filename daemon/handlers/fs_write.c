@@ -4,6 +4,8 @@
 
 #include "daemon/handlers/handlers.h"
 
+#include "base/duration.h"
+
 enum { SYMLINK_TARGET_MAX = 4095 };
 
 /* The choices of "mode" in OP(fs_write). */
@@ -40,6 +42,21 @@ int handle_fs_setattr(struct request *r, const struct fs_setattr_args *a)
 		    "nothing to set: give perm, uid, gid, atime_ns, mtime_ns, "
 		    "size or ttl");
 	return propose(r, &cmd, reply_result_attr);
+}
+
+int handle_fs_ttl(struct request *r, const struct fs_ttl_args *a)
+{
+	const struct tally_bytes text = tally_bytes_str(a->duration);
+	struct fs_setattr_args attrs = {.has_ttl = true};
+
+	/* Other stores delete the entry for 0, so it does not mean "never". */
+	if (op_choice("never", text) < 0 &&
+	    (!tally_duration_parse(text, TALLY_DURATION_S, &attrs.ttl) ||
+		!attrs.ttl))
+		return request_fail(r, TALLY_EINVAL,
+		    "expected never, or a positive duration such as 90, 15m, "
+		    "12h or 30d");
+	return handle_fs_setattr(r, &attrs);
 }
 
 /* Respond with the attributes that the last step of a transaction left. */

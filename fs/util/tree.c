@@ -160,8 +160,8 @@ static const struct {
     {"ctl",
 	"ctl/ has a fixed set of commands; see `ls ctl` and `cat ctl/NAME`. "
 	"Count with `echo KEY >ctl/bump`, set with `echo VALUE >keys/KEY`, "
-	"delete with `rm keys/KEY`, expire with `tally ttl KEY 60`, lock "
-	"with `flock keys/KEY COMMAND`, back up with `echo LABEL "
+	"delete with `rm keys/KEY`, expire with `echo KEY 60 >ctl/ttl`, "
+	"lock with `flock keys/KEY COMMAND`, back up with `echo LABEL "
 	">backups/new`"},
     {"backups", "take a backup with `echo LABEL >backups/new`, delete one with "
 		"`rm -r backups/ID`, and restore one with `echo ID "

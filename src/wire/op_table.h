@@ -368,6 +368,15 @@ OP(fs_setattr,
     .help = "change the mode, owner, times, size or TTL of an entry",
     .result = "ATTRIBUTES")
 
+OP(fs_ttl,
+    PATH_ARG
+    ARG(duration, TEXT, ARG_OPERAND, "such as 90, 15m or 30d, or never"),
+    .routes = {V1 "fs/ttl"}, .methods = OP_POST, .role = OP_READWRITE,
+    .kind = OP_WRITE, .flags = ON_FILE | OP_GROWS | OP_IF_MATCH,
+    .ctl = "ctl/ttl",
+    .help = "change the time until an entry expires",
+    .result = "ATTRIBUTES")
+
 OP(fs_xattr_get,
     PATH_OR_ROOT_ARG
     ARG(name, BYTES, ARG_POSITIONAL,

@@ -240,6 +240,17 @@ test_perm_sets_the_mode_or_fails() {
 	expect_value "$k/public" 1
 }
 
+test_ttl_changes_the_expiry() {
+	for name in /keys/session /cache/session /blobs/session; do
+		echo x >"$mnt$name"
+		echo "$name 300" >"$c/ttl"
+		tally ttl $name | grep -xE '2[0-9][0-9]|300'
+	done
+	fails_with EINVAL ttl 'session 0' 'expected never'
+	echo 'session never' >"$c/ttl"
+	prints never tally ttl session
+}
+
 test_a_wrong_guess_is_told_what_to_write() {
 	cd "$mnt"
 	while IFS='|' read -r guess advice; do
@@ -248,7 +259,7 @@ test_a_wrong_guess_is_told_what_to_write() {
 	done <<-'EOF'
 		echo hits >ctl/incr|>ctl/bump
 		echo x >foo|>keys/KEY
-		cat ctl/ttl|tally ttl
+		cat ctl/expire|>ctl/ttl
 		touch backups/new|echo LABEL >backups/new
 		echo db2 >cluster/verdict|>ctl/leader
 		mkdir backups/nightly|echo LABEL >backups/new

@@ -141,6 +141,12 @@ def truncating(t):
     return {"size": 1}, lambda root: os.truncate(root + t.path, 1)
 
 
+@case("fs_ttl", spaces=VALUES)
+def expiring(t):
+    """Cancelling an expiry needs the same right as truncating."""
+    return {"duration": "never"}, lambda root: os.truncate(root + t.path, 1)
+
+
 @case("txn")
 def copying(t):
     check = t.dice.choice(({"value": "1\n"}, {"exists": True}))

@@ -179,6 +179,7 @@ def files(call):
     call("fs_write", b"text", path="d/f")
     call("fs_truncate", path="d/f", size=2)
     call("fs_setattr", path="d/f", atime_ns=1, ttl=600)
+    call("fs_ttl", path="d/f", duration="10m")
     call("fs_symlink", b"f", path="d/l")
     call("fs_mknod", path="d/p", type="fifo")
     call("fs_xattr_set", b"1", path="d/f", name="user.a")

@@ -31,6 +31,7 @@ static const struct row cli_indirect[] = {
     {"cache_cas", "cas"},
     {"cache_cad", "cad"},
     {"cache_bump", "bump"},
+    {"fs_ttl", "ttl"},
     {"fs_topic|subscribe", "events"},
     {"disconnect_local", "topic disconnect"},
     {"backup_status", "backup create"},
