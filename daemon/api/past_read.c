@@ -82,8 +82,8 @@ int past_read_fail(struct request *r, struct store_txn *t,
 		    (int)path.len, text, until);
 	return request_fail(r, TALLY_ERANGE,
 	    "the contents of \"%.*s\" at revision %" PRIu64
-	    " were not retained, because they did not fit in the history; a "
-	    "backup may have them",
+	    " were not retained: they were purged under another name, or did "
+	    "not fit in the history; a backup may have them",
 	    (int)path.len, text, s->past->revision);
 }
 

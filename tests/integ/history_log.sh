@@ -186,6 +186,14 @@ test_gaps_are_reported() {
 	! grep -q p/open err || fail "a gap outside the prefix is named"
 }
 
+test_a_purge_under_another_name_is_reported() {
+	tally set p/before secret
+	start=$(revision)
+	tally mv p/before p/after
+	tally history purge --yes p/after
+	refused 1 'purged under another name' tally get --at "$start" p/before
+}
+
 test_trimming_is_reported() {
 	load_keys tree 3000 v
 	tally history limits --bytes 64K --yes
