@@ -5,13 +5,18 @@
 #include "offline/salvage.h"
 
 #include <inttypes.h>
+#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/clock.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "base/duration.h"
+#include "wire/units.h"
 #include "fsm/fsm.h"
+#include "fsm/history/history.h"
 #include "fsm/tenant/tenant.h"
 #include "store/salvage.h"
 #include "wire/entry.h"
@@ -38,7 +43,9 @@ struct salvage {
 	struct store_ancestry ancestry;
 	struct tally_path scratch_dir, result_dir;
 	struct store *scratch;
+	uint64_t map_bytes; /* of both stores */
 	struct fsm *fsm;
+	char *settings;          /* of the new history, as lines of text */
 	struct tally_buf losses; /* array of struct loss; sorted once copied */
 	char *tenants[TENANT_ID_MAX + 1]; /* names by id */
 };
@@ -279,6 +286,17 @@ static int salvage_tenants(struct salvage *s, struct store_txn *t)
 
 /* --- step 1: copying */
 
+/* A store that is rebuilt from its log also descends from the old cluster, if
+ * the file still names it. */
+static void add_ancestor(const char *path, struct store_ancestry *a)
+{
+	struct store_info old;
+
+	(void)!store_verify(path, false, &old, NULL);
+	if (!sodium_is_zero(old.cluster_id, sizeof(old.cluster_id)))
+		store_ancestry_add(a, old.cluster_id, UINT64_MAX);
+}
+
 static int salvage_copy(
     struct salvage *s, const char *path, enum salvage_source source)
 {
@@ -302,6 +320,8 @@ static int salvage_copy(
 		return err ? err : s->losses.err;
 	}
 	s->ancestry = copy.ancestry;
+	if (source == SALVAGE_EMPTY)
+		add_ancestor(path, &s->ancestry);
 	s->info = (struct salvage_info){
 	    .index = copy.has_state ? store_state(t)->applied_index : 0,
 	    .has_index = copy.has_state,
@@ -329,7 +349,7 @@ int salvage_begin(const char *path, enum salvage_source source,
 	s->fsm = fsm_new();
 	tally_buf_init(&s->losses, SIZE_MAX);
 	(void)stat(path, &st);
-	opts.map_bytes =
+	s->map_bytes = opts.map_bytes =
 	    SALVAGE_MAP_MIN +
 	    SALVAGE_MAP_FACTOR * ((uint64_t)st.st_size + log_bytes);
 	err = tally_file_join(work_dir, "scratch", &s->scratch_dir, msg);
@@ -363,6 +383,7 @@ void salvage_free(struct salvage *s)
 	for (size_t id = 0; id <= TENANT_ID_MAX; id++)
 		free(s->tenants[id]);
 	tally_buf_fini(&s->losses);
+	free(s->settings);
 	fsm_free(s->fsm);
 	if (s->scratch) {
 		store_close(s->scratch);
@@ -481,6 +502,110 @@ static int on_load_entry(struct store_txn *t, struct tally_bytes key,
 		   : store_load_put(l->load, STORE_ENTRY, key, value);
 }
 
+/* The settings of the history pass from the scratch store to the new one. */
+struct settings {
+	struct store_txn *to;
+	FILE *report;
+};
+
+static int copy_limits(struct store_txn *t, const struct settings *s)
+{
+	struct history_state state = history_state_new(
+	    store_state(s->to)->revision, tally_clock_real_ns());
+	struct history_window old;
+	struct tally_buf record;
+	int err = history_window(t, 0, &old);
+
+	if (err)
+		return err;
+	state.max_age_s = old.state.max_age_s;
+	state.max_bytes = old.state.max_bytes;
+	(void)fprintf(s->report, "  limits: %s, %s\n",
+	    tally_duration_format((double)state.max_age_s).text,
+	    units_bytes((double)state.max_bytes).text);
+	tally_buf_init(&record, SIZE_MAX);
+	history_state_encode(&state, &record);
+	err = record.err ? record.err
+			 : store_put(s->to, STORE_HISTORY, HISTORY_STATE_KEY,
+			       tally_buf_bytes(&record), tally_bytes(NULL, 0));
+	tally_buf_fini(&record);
+	return err;
+}
+
+/* Copy a tenant's exclusions. Its other gaps concern only the old history. */
+static int on_copy_exclusions(struct store_txn *t, struct tally_bytes name,
+    struct tally_bytes value, void *arg)
+{
+	const struct settings *s = arg;
+	const uint32_t id = get_le32(value.p + 4);
+	uint8_t key[HISTORY_TENANT_KEY_LEN];
+	struct history_window old;
+	struct history_gap gap;
+	struct tally_reader in;
+	struct tally_buf gaps;
+	int err = history_window(t, id, &old);
+
+	if (err)
+		return err;
+	tally_buf_init(&gaps, SIZE_MAX);
+	in = tally_reader(old.gaps.p, old.gaps.len);
+	while (history_gap_take(&in, &gap)) {
+		if (gap.until != HISTORY_EXCLUDED)
+			continue;
+		gap.sweep = HISTORY_SWEPT;
+		history_gap_put(&gap, &gaps);
+		(void)fputs("  excluded: ", s->report);
+		print_path(
+		    s->report, gap.path.len ? gap.path : tally_bytes_str("/"));
+		(void)fprintf(s->report, " (tenant %.*s)\n", (int)name.len,
+		    (const char *)name.p);
+	}
+	err = gaps.err;
+	if (!err && gaps.len)
+		err = store_put(s->to, STORE_HISTORY,
+		    history_tenant_key(key, HISTORY_TAG_GAPS, id),
+		    tally_buf_bytes(&gaps), tally_bytes(NULL, 0));
+	tally_buf_fini(&gaps);
+	return err;
+}
+
+/* Begin the history of the loaded store, whose revision is only now known, with
+ * the settings in t. */
+static int salvage_settings(struct salvage *s, struct store_txn *t)
+{
+	const struct store_opts opts = {.map_bytes = s->map_bytes};
+	size_t len;
+	struct settings copy = {.report = open_memstream(&s->settings, &len)};
+	struct store *result = NULL;
+	int err = copy.report
+		      ? store_open(s->result_dir.s, &opts, &result, NULL)
+		      : TALLY_ENOMEM;
+
+	if (!err)
+		err = store_begin_write(result, &copy.to);
+	if (!err)
+		err = copy_limits(t, &copy);
+	if (!err)
+		err = each_record(t, STORE_TENANT, tally_bytes(NULL, 0),
+		    on_copy_exclusions, &copy);
+	if (copy.report && fclose(copy.report) && !err)
+		err = TALLY_ENOMEM;
+	if (err)
+		store_abort(copy.to);
+	else
+		err = store_commit(copy.to);
+	if (!err)
+		err = store_sync(result);
+	if (result)
+		store_close(result);
+	return err;
+}
+
+const char *salvage_history_settings(const struct salvage *s)
+{
+	return s->settings;
+}
+
 int salvage_finish(struct salvage *s, struct tally_errmsg *msg)
 {
 	const struct tally_bytes all = {NULL, 0};
@@ -501,6 +626,8 @@ int salvage_finish(struct salvage *s, struct tally_errmsg *msg)
 		store_load_abort(l.load);
 	else
 		err = store_load_finish(l.load, store_state(t), &hash);
+	if (!err)
+		err = salvage_settings(s, t);
 	store_abort(t);
 	return err ? tally_fail(msg, err, "cannot write %s: %s",
 			 s->result_dir.s, tally_err_text(err))

@@ -3,7 +3,8 @@
  * Construction of a new store from a corrupt data directory, in three steps:
  * copy the intact records, apply the log entries that follow them, and load the
  * result as a restore does. The last step rebuilds all indexes, and omits the
- * cache, sessions and locks. Offline only; the source is never modified.
+ * cache, sessions, locks and the history, except for its limits and exclusions.
+ * Offline only; the source is never modified.
  */
 #ifndef TALLY_OFFLINE_SALVAGE_H
 #define TALLY_OFFLINE_SALVAGE_H
@@ -54,5 +55,8 @@ int salvage_finish(
 /* After salvage_finish, describe at most max lost or uncertain records, one per
  * line. */
 void salvage_print(const struct salvage *s, FILE *out, uint64_t max);
+/* After salvage_finish, return the limits and exclusions of the new history as
+ * indented lines, valid as long as s. An unreadable setting has its default. */
+const char *salvage_history_settings(const struct salvage *s);
 
 #endif

@@ -127,7 +127,7 @@ def recover(node, base, *options):
 
 def expect_complete(node, base):
     report, found = recover(node, base)
-    assert "nothing is known to be lost" in report and found == base.keys, report
+    assert "nothing else is known to be lost" in report and found == base.keys, report
 
 
 def test_bad_log_loses_nothing(node, restored):

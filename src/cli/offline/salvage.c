@@ -209,7 +209,7 @@ static int run_build(struct run *r, struct tally_errmsg *msg)
 	return salvage_finish(r->salvage, msg);
 }
 
-/* Describe the result, and return true if it has lost anything. */
+/* Describe the result, and return true if it may have lost entries. */
 static bool run_print(const struct run *r, FILE *out, uint64_t max_names)
 {
 	const struct salvage_info *info = salvage_info(r->salvage);
@@ -239,9 +239,15 @@ static bool run_print(const struct run *r, FILE *out, uint64_t max_names)
 		    "the store was rebuilt from the log alone; if a restore "
 		    "created this directory, the backup's data may be "
 		    "missing\n");
+	(void)fprintf(out,
+	    "the history is lost; a new one begins with the settings that were "
+	    "readable:\n%s"
+	    "if one is missing, set it again with `tally history limits` or "
+	    "`tally history exclude`\n",
+	    salvage_history_settings(r->salvage));
 	if (!info->is_exact || info->index < known || r->is_log_only)
 		return true;
-	(void)fprintf(out, "nothing is known to be lost\n");
+	(void)fprintf(out, "nothing else is known to be lost\n");
 	return false;
 }
 

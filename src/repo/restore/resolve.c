@@ -121,6 +121,11 @@ static int not_found(const struct search *s)
 {
 	const struct repo_query *q = s->query;
 	const char *where = s->count == 1 ? s->sites->name : "the location";
+	const char *advice =
+	    q->ancestry && q->ancestry->count
+		? "for a backup of its predecessor, take the ID from `tally "
+		  "backup list`, as in `tally restore ID`"
+		: "see `tally backup list`";
 	char cluster[64] = "";
 
 	if (q->cluster)
@@ -133,12 +138,11 @@ static int not_found(const struct search *s)
 		    "%s holds no archive%s", where, cluster);
 	if (q->tenant)
 		return tally_fail(s->msg, TALLY_ENOTFOUND,
-		    "%s holds no backups%s with tenant \"%s\"; see `tally "
-		    "backup list`",
-		    where, cluster, q->tenant);
+		    "%s holds no backups%s with tenant \"%s\"; %s", where,
+		    cluster, q->tenant, advice);
 	return tally_fail(s->msg, TALLY_ENOTFOUND,
-	    "%s holds no backups%s with all tenants; see `tally backup list`",
-	    where, cluster);
+	    "%s holds no backups%s with all tenants; %s", where, cluster,
+	    advice);
 }
 
 /* --- the cluster */
