@@ -53,6 +53,7 @@
 enum {
 	EXIT_CANNOT = 1,
 	EXIT_USAGE = 2,
+	EXIT_CORRUPT = 3, /* contrib/systemd does not restart after it */
 	/* For page overhead, the change feed and pages pinned by readers. */
 	MAIN_MAP_FACTOR = 3,
 	MAIN_MAP_EXTRA = 1 << 30,
@@ -536,7 +537,7 @@ static int main_run(struct daemon *d, struct tally_errmsg *msg)
 	return 0;
 }
 
-_Noreturn static void main_fail(const struct tally_errmsg *msg)
+_Noreturn static void main_exit(int status, const struct tally_errmsg *msg)
 {
 	char line[sizeof("tallyd: \n") + sizeof(msg->text)];
 
@@ -546,7 +547,25 @@ _Noreturn static void main_fail(const struct tally_errmsg *msg)
 	(void)snprintf(line, sizeof(line), "tallyd: %s\n", msg->text);
 	log_output_stderr(line);
 	/* Other threads may be running, so skip libuv's exit handlers. */
-	_exit(EXIT_CANNOT);
+	_exit(status);
+}
+
+_Noreturn static void main_fail(const struct tally_errmsg *msg)
+{
+	main_exit(EXIT_CANNOT, msg);
+}
+
+/* Return the exit status for a failed start or repair. Another attempt may find
+ * files that were missing, but cannot help with corrupt ones. */
+static int main_status(const struct daemon *d, int err)
+{
+	const struct inspection *i = &d->inspection;
+
+	return err == TALLY_ECORRUPT &&
+		       (i->facts.store == INSPECT_STORE_CORRUPT ||
+			   i->defect == DEFECT_LOG)
+		   ? EXIT_CORRUPT
+		   : EXIT_CANNOT;
 }
 
 /* --- joining */
@@ -671,7 +690,7 @@ static void on_joined(uv_async_t *h)
 
 	(void)pthread_join(d->joiner, NULL);
 	if (d->join_err)
-		main_fail(msg);
+		main_exit(main_status(d, d->join_err), msg);
 	/* Shutdown would miss the parts that start now. */
 	if (d->host->is_stopping)
 		return;
@@ -829,6 +848,7 @@ int main(int argc, char **argv)
 	struct daemon *d = &tallyd;
 	bool check_only = false;
 	struct tally_errmsg msg = {""};
+	int err;
 
 	tally_env_reserve_streams();
 	switch (conf_from_args(argc, argv, &d->conf, &msg)) {
@@ -878,8 +898,9 @@ int main(int argc, char **argv)
 	if (*d->conf.join && *d->conf.instance_secret_file)
 		startup_wait_for_secret(d->conf.instance_secret_file);
 	d->signals = signals_start(d->loop, &d->conf, argc, argv);
-	if (main_start(d, &msg))
-		main_fail(&msg);
+	err = main_start(d, &msg);
+	if (err)
+		main_exit(main_status(d, err), &msg);
 	tally_log(TALLY_LOG_INFO, "listening", F_STR("socket", d->conf.socket),
 	    F_STR("data_dir", d->conf.data_dir), F_U64("node_id", d->node_id),
 	    F_END);

@@ -16,6 +16,7 @@
 
 #include "base/dir_owner.h"
 #include "base/file.h"
+#include "base/log.h"
 #include "base/mem.h"
 #include "daemon/consensus/node.h"
 #include "daemon/util/data_dir.h"
@@ -37,6 +38,8 @@ struct findings {
 	char raft_dir[PATH_MAX];
 	char store_path[PATH_MAX];
 	char invalid_path[PATH_MAX];
+	char suspect_path[PATH_MAX];
+	bool is_suspect; /* verify the store in full, whatever its size */
 	uint64_t node_id;
 	int id_err, store_err;
 	struct tally_errmsg id_msg, store_msg;
@@ -47,8 +50,8 @@ struct findings {
 	bool is_log_complete; /* confirmed by the log mark */
 };
 
-static int inspect_read(struct findings *f, const struct conf *conf,
-    bool is_suspect, struct tally_errmsg *msg)
+static int inspect_read(
+    struct findings *f, const struct conf *conf, struct tally_errmsg *msg)
 {
 	struct stat st;
 	bool is_small =
@@ -62,7 +65,7 @@ static int inspect_read(struct findings *f, const struct conf *conf,
 	    f->id_err != TALLY_EVERSION)
 		return tally_fail(msg, f->id_err, "%s", f->id_msg.text);
 	err = f->store_err = store_verify(
-	    f->store_path, is_suspect || is_small, &f->store, &f->store_msg);
+	    f->store_path, f->is_suspect || is_small, &f->store, &f->store_msg);
 	if (err && err != TALLY_ECORRUPT && err != TALLY_ENOTFOUND)
 		return tally_fail(msg, err, "%s", f->store_msg.text);
 	(void)raftdir_mark_read(f->dir, &f->mark);
@@ -321,6 +324,7 @@ static void inspect_explain(const struct findings *f,
 static void inspect_clean(const struct findings *f)
 {
 	(void)unlink(f->invalid_path);
+	(void)unlink(f->suspect_path);
 	/* libraft refuses an open segment with an invalid header, although the
 	 * mark shows that it holds nothing that was acknowledged. */
 	if (f->is_log_complete && f->log.state == RAFTDIR_TORN &&
@@ -366,7 +370,7 @@ static int inspect_findings(struct findings *f, const struct conf *conf,
     const struct restart *restart, struct inspection *out,
     struct tally_errmsg *msg)
 {
-	int err = inspect_read(f, conf, restart->cause == RESTART_SUSPECT, msg);
+	int err = inspect_read(f, conf, msg);
 	struct inspect_decision d;
 
 	if (err)
@@ -392,6 +396,32 @@ static void inspect_set_watchdog(tally_msec timeout_ms)
 		(void)notify_send(text);
 }
 
+/* Make later starts verify the store, even if this one is killed. A failing
+ * disk must not prevent the inspection. */
+static void inspect_remember(const struct findings *f)
+{
+	const int err = access(f->suspect_path, F_OK) == 0
+			    ? 0
+			    : tally_file_put(f->dir, INSPECT_SUSPECT_FILE,
+				  tally_bytes_str(""));
+
+	if (err)
+		tally_log(TALLY_LOG_WARN,
+		    "cannot record that the next start must verify the store",
+		    F_STR("path", f->suspect_path),
+		    F_STR("error", tally_err_text(err)), F_END);
+}
+
+/* Verifying a large store may outlast the service manager's start timeout. */
+static void inspect_extend_start(void)
+{
+	char text[64];
+
+	(void)snprintf(text, sizeof(text), "EXTEND_TIMEOUT_USEC=%" PRId64,
+	    (int64_t)INSPECT_WATCHDOG_MS * US_PER_MS);
+	(void)notify_send(text);
+}
+
 int inspect_data_dir(const struct conf *conf, const struct restart *restart,
     bool may_clean, struct inspection *out, struct tally_errmsg *msg)
 {
@@ -403,6 +433,14 @@ int inspect_data_dir(const struct conf *conf, const struct restart *restart,
 	(void)snprintf(f->store_path, PATH_MAX, "%s/state/data.mdb", f->dir);
 	(void)snprintf(
 	    f->invalid_path, PATH_MAX, "%s/" INSPECT_INVALID_FILE, f->dir);
+	(void)snprintf(
+	    f->suspect_path, PATH_MAX, "%s/" INSPECT_SUSPECT_FILE, f->dir);
+	f->is_suspect = restart->cause == RESTART_SUSPECT ||
+			access(f->suspect_path, F_OK) == 0;
+	if (may_clean && f->is_suspect) {
+		inspect_remember(f);
+		inspect_extend_start();
+	}
 	/* After a restart in place, the service manager's watchdog is already
 	 * running, and verifying a large store takes minutes. */
 	if (restart->cause)
@@ -410,6 +448,8 @@ int inspect_data_dir(const struct conf *conf, const struct restart *restart,
 	err = inspect_findings(f, conf, restart, out, msg);
 	if (restart->cause)
 		inspect_set_watchdog(2 * notify_watchdog_ms());
+	if (may_clean && f->store_err == TALLY_ECORRUPT)
+		inspect_remember(f);
 	if (!err && may_clean && out->verdict < INSPECT_BAD_STORE)
 		inspect_clean(f);
 	free(f);

@@ -13,6 +13,9 @@
 /* Records a defect that the files do not show, or a replacement that has begun,
  * until the log has been replaced. */
 #define INSPECT_INVALID_FILE "INVALID"
+/* Empty. Exists from the first sign of corruption until the store has passed a
+ * complete verification, which every start performs meanwhile. */
+#define INSPECT_SUSPECT_FILE "SUSPECT"
 
 struct inspection {
 	struct inspect_facts facts;
@@ -32,8 +35,9 @@ struct inspection {
 };
 
 /* Inspect the directory, which no daemon may be using. If may_clean is set,
- * remove files that are known to be useless. Fails instead of returning
- * INSPECT_REFUSED, with a message that names the next step. */
+ * remove files that are known to be useless, and maintain INSPECT_SUSPECT_FILE.
+ * Fails instead of returning INSPECT_REFUSED, with a message that names the
+ * next step. */
 int inspect_data_dir(const struct conf *conf, const struct restart *restart,
     bool may_clean, struct inspection *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

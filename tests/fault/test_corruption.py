@@ -282,7 +282,7 @@ def play(group, rng, fault, kind, victim, describe):
 
     if has_exited(node):
         last = node.log()[offset:].splitlines()[-1]
-        assert node.process.returncode == 1, f"exit status {node.process.returncode}"
+        assert node.process.returncode in (1, 3), f"exit status {node.process.returncode}"
         assert "tally recover" in last or "node.json" in last, f"no remedy: {last}"
         return outcome, False
     is_intact = results[-1]["state"] == "done"

@@ -76,7 +76,7 @@ test_a_single_node_stops_and_is_recovered() {
 	on 1 set good value
 	corrupt bad 1
 	on 1 compact || : # truncates the log, and then finds the record
-	expect_exit 1 'checksum mismatch.*tally recover.*restore a backup'
+	expect_exit 1 'checksum mismatch.*tally recover.*restore a backup' 3
 	expect_restarts 1 1
 	grep -qa bad=9 "$(store_file 1)"
 	refused 1 'add --force' tally recover -D "$work/n1/data" --yes
@@ -89,12 +89,74 @@ test_a_single_node_stops_and_is_recovered() {
 	expect_status 0 on 1 scrub
 }
 
+# A start verifies a store of this size only if there is a suspicion.
+enlarge() { truncate -s 65M "$(store_file "$1")"; }
+
+test_a_single_node_remembers_its_corruption() {
+	start_node 1
+	enlarge 1
+	corrupt key 1
+	on 1 scrub || :
+	expect_exit 1 'checksum mismatch' 3
+	refused 3 'checksum mismatch.*tally recover' timeout 10 tallyd -D "$work/n1/data" -s "$work/n1/sock"
+	flip key= "$(store_file 1)" # restores the bit
+	start_node 1
+	prints key=1 on 1 get key
+	not test -e "$work/n1/data/SUSPECT"
+}
+
+test_a_waiting_member_remembers_its_corruption() {
+	start_cluster
+	enlarge 3
+	corrupt key 3
+	crash 1 2
+	on 3 scrub || :
+	logged 3 'until another member supplies a snapshot'
+	crash 3
+	for n in 3 1 2; do launch $n; done
+	was_replaced 3 key
+	serves 3 key key=1
+}
+
+test_recovery_retains_the_settings_of_the_history() {
+	start_node 1
+	on 1 history limits --age 30d --bytes 2G --yes
+	on 1 history exclude secrets --yes
+	on 1 tenant create shop
+	on 1 -t shop history exclude cards --yes
+	on 1 set good value
+	backup=$(on 1 backup new nightly)
+	corrupt bad 1
+	crash 1
+	for option in '' --yes; do
+		expect_status 0 tally recover -D "$work/n1/data" --force $option
+		expect_match 'the history is lost'
+		expect_match 'excluded: cards .tenant shop'
+	done
+	start_node 1
+	for value in 1 2; do
+		on 1 set secrets/key $value
+		on 1 set good $value
+	done
+	expect_status 0 on 1 history status
+	expect_match '^limits +30d.* 2.0 GiB'
+	refused 1 'is excluded' on 1 get --at "$(($(on 1 --json set other 1 | jq .revision) - 3))" secrets/key
+	expect_status 0 on 1 -t shop history status
+	expect_match '^excluded +cards'
+	refused 1 'predecessor.*tally backup list.*tally restore ID' on 1 restore latest good --yes
+	expect_status 0 on 1 backup list
+	expect_match "$backup"
+	on 1 restore nightly good --yes
+	prints value on 1 get good
+	expect_status 0 on 1 scrub
+}
+
 test_all_members_stop_and_one_is_recovered() {
 	start_cluster
 	corrupt count 1 2 3
 	on 1 --timeout 2 append count + || : # every member applies it
 	for n in 1 2 3; do
-		expect_exit $n 'no other member has an intact store.*tally recover'
+		expect_exit $n 'no other member has an intact store.*tally recover' 3
 		grep -qa count=9 "$(store_file $n)"
 	done
 	tally recover -D "$work/n1/data" --yes --force

@@ -121,7 +121,7 @@ test_mixed_majority_refuses_to_start() {
 	for n in 1 2 3; do
 		launch $n
 	done
-	expect_refusal 1 'different points in time'
+	expect_exit 1 'different points in time.*tally recover' 3
 	[ -s "$work/n1/data/state/data.mdb" ] || fail "the store was moved"
 }
 
@@ -131,7 +131,7 @@ test_reappearing_barrier_is_detected() {
 	crash 5
 	cp "$work/n5/data/raft/open-1" "$work/n5/data/raft/open-9"
 	launch 5
-	expect_refusal 5 'different points in time'
+	expect_exit 5 'different points in time.*tally recover' 3
 }
 
 test_single_node_stops_at_an_unreadable_page() {
@@ -142,7 +142,7 @@ test_single_node_stops_at_an_unreadable_page() {
 	logged 4 'wrote it again'
 	serves 4 good value
 	truncate -s 8192 "$(store_file 4)" # the next access raises SIGBUS
-	expect_refusal 4 'data.mdb is corrupt'
+	expect_exit 4 'data.mdb is corrupt.*tally recover' 3
 }
 
 test_deleted_store_outlives_a_failed_rewrite() {

@@ -91,7 +91,7 @@ test_waits_for_lock() {
 }
 
 # with_corrupt FILE PATTERN COMMAND...: a copy of $work/one must not start after
-# COMMAND modifies FILE.
+# COMMAND modifies FILE. The exit status is $damage_status, or else 1.
 with_corrupt() {
 	damage_file=$1
 	damage_why=$2
@@ -101,7 +101,7 @@ with_corrupt() {
 	"$@" "$work/damaged/data/$damage_file"
 	refuses_to_start 1 "$damage_why" --check-config \
 		-D "$work/damaged/data" -s "$work/damaged/sock"
-	refuses_to_start 1 "$damage_why" \
+	refuses_to_start "${damage_status:-1}" "$damage_why" \
 		-D "$work/damaged/data" -s "$work/damaged/sock"
 }
 
@@ -149,6 +149,7 @@ test_corruption() {
 		cp "$top_srcdir/tests/data/store-8.mdb"
 	with_corrupt state/data.mdb 'cannot open the store .*data.mdb: .*newer' \
 		newer_format
+	damage_status=3
 	with_corrupt state/data.mdb 'the store .*data.mdb is corrupt: ' \
 		flip_start
 	first=$(basename "$(find "$work/one/data/raft" -name '0*' | sort |

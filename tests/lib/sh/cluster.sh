@@ -168,10 +168,10 @@ logged() {
 	wait_for grep -q -e "$2" "$work/n$1/log"
 }
 
-# expect_exit N PATTERN: the node exits with status 1 and this message.
+# expect_exit N PATTERN [STATUS]: the node exits with this message and status (1).
 expect_exit() {
 	logged "$1" "^tallyd: .*$2"
-	expect_status 1 reap "$(pid_of "$1")"
+	expect_status "${3:-1}" reap "$(pid_of "$1")"
 }
 
 # serves N KEY VALUE: wait until the node can read the key, which has that value.
