@@ -161,7 +161,9 @@ test_all_members_stop_and_one_is_recovered() {
 	done
 	tally recover -D "$work/n1/data" --yes --force
 	start_node 1
-	prints count=1+ on 1 get count
+	# The append was not acknowledged, and the other two may have committed it.
+	expect_status 0 on 1 get count
+	expect_match '^count=1\+?$'
 }
 
 test_the_store_stays_until_a_snapshot_fits() {

@@ -43,7 +43,7 @@ test_memory_is_bounded() {
 	data_kib=$(awk '$1 == "VmData:" { print $2 }' "/proc/$pid/status")
 	[ "$data_kib" -gt 1000000 ] ||
 		prlimit --pid "$pid" --data=$((data_kib * 1024 + 200000000))
-	burst 4 300 fs/truncate '{"path":"k@","size":1048000}'
+	burst 4 300 fs/truncate '{"path":"k@","size":1044000}'
 	only ' 200 | 503 .*write budget| 504 '
 	burst 4 300 'fs/write?path=k@&mode=append' x
 	only ' 200 | 503 .*write budget| 504 '
