@@ -126,7 +126,7 @@ static const char *const foreign_options[][3] = {
     {"history", "-p", "use --patch"},
     {"history", "--oneline", "omit it; each change is one line"},
     {"backup create", "-o|--output|--to",
-	"follow it with 'tally backup download latest FILE'"},
+	"omit it, and then run 'tally backup download latest FILE'"},
     {"key create", "--ro", "use --role readonly"},
     {"cp", "-r|-R|-a|--recursive",
 	"for a directory, use 'tally import DIR PREFIX' or 'tally export DIR "
@@ -141,6 +141,8 @@ static const char *const foreign_options[][3] = {
     {NULL, "--endpoint|--endpoints|--host|--server|--address|-H",
 	"use --url URL"},
     {NULL, "--token|--user|--password|--api-key", "use --api-key-file FILE"},
+    {NULL, "--space|--only|--blob",
+	"name the entry as /keys/NAME, /blobs/NAME or /cache/NAME"},
     {NULL, "--namespace|--db", "use --tenant NAME"},
 };
 
