@@ -261,10 +261,15 @@ test_an_empty_filter_reverts_nothing() {
 	prints v tally get web/k
 }
 
-test_a_revert_by_path_alone_says_what_it_selects() {
+test_a_revert_by_path_alone_is_refused() {
 	tally set web/k v
-	refused 0 'selects all of its retained changes' tally revert web --yes
-	expect_match '^reverted: 0 added, 0 changed'
+	refused 2 'add --since' tally revert web --yes
+	prints v tally get web/k
+}
+
+test_a_removed_option_names_its_replacement() {
+	refused 2 '/blobs/NAME' tally stat --space blobs web
+	refused 2 '/blobs/NAME' tally dump --only blobs
 }
 
 test_a_mistyped_path_is_not_purged() {

@@ -39,7 +39,7 @@ test_unknown_tenants_are_refused() {
 		limits
 		limits bytes=1
 		history k
-		revert k
+		revert k --since 1h
 		revert 1 --yes
 		locks
 		key create k

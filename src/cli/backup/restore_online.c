@@ -287,12 +287,10 @@ int cli_revert(struct cli *c)
 		return cli_misuse(c, "revert",
 		    "select changes by revision, path, --since, --until or "
 		    "--author");
-	if (count == 1 && call_get(&c->call, "path") && !c->given[CLI_JSON])
-		(void)fputs(
-		    "tally: warning: a path alone selects all of its retained "
-		    "changes, including the creation of entries; narrow the "
-		    "selection with a revision or --since\n",
-		    stderr);
+	if (count == 1 && call_get(&c->call, "path"))
+		return cli_misuse(c, "revert",
+		    "a path alone would also undo the creation of its entries; "
+		    "add --since 10m, or a revision from `tally history PATH`");
 	return send_undo(c, NULL);
 }
 
