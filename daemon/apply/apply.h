@@ -49,10 +49,11 @@ struct proposal_times {
 /* The limit that a proposal has reached. The values are sent to peers. */
 enum write_limit {
 	WRITE_LIMIT_NONE,
-	WRITE_LIMIT_STORE,   /* max_store_bytes */
-	WRITE_LIMIT_DISK,    /* min_free_bytes */
-	WRITE_LIMIT_COMMAND, /* EFFECT_COMMAND_MAX */
-	WRITE_LIMIT_BACKLOG, /* BUDGET_BACKLOG_BYTES */
+	WRITE_LIMIT_STORE,     /* max_store_bytes */
+	WRITE_LIMIT_DISK,      /* min_free_bytes */
+	WRITE_LIMIT_COMMAND,   /* EFFECT_COMMAND_MAX */
+	WRITE_LIMIT_BACKLOG,   /* BUDGET_BACKLOG_BYTES */
+	WRITE_LIMIT_EXHAUSTED, /* disk_space.missing */
 };
 
 /* An operation in flight, created and completed on the API thread. */

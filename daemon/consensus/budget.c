@@ -155,6 +155,12 @@ int budget_explain(const struct proposal *p, struct tally_errmsg *msg)
 		    "leader or too many voters less than min_free_bytes "
 		    "(%" PRIu64 ")",
 		    p->limit_bytes);
+	case WRITE_LIMIT_EXHAUSTED:
+		return tally_fail(msg, p->err,
+		    "disk full: free %" PRIu64 " MiB on the file system of the "
+		    "leader's data directory to meet min_free_bytes; the log "
+		    "cannot use free space inside the store",
+		    p->limit_bytes >> 20);
 	case WRITE_LIMIT_COMMAND:
 		return tally_fail(msg, p->err,
 		    "the operation would write more than the limit of %" PRIu64

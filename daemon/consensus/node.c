@@ -216,6 +216,9 @@ static void node_on_announce(uint64_t commit_index, void *arg)
 
 /* --- the tick */
 
+/* Longer than a truncation of the log takes to make room. */
+enum { NODE_NO_ROOM_MS = 3000 };
+
 /* Sample disk usage. Returns false if the log changed size during the
  * sample. */
 static bool node_sample_disk(
@@ -240,6 +243,63 @@ static uint64_t node_map_free(const struct node *n, uint64_t live_bytes)
 	return usable ? usable - MIN(usable, live_bytes) : UINT64_MAX;
 }
 
+/* Return true if this node has no room to apply the leader's entries, including
+ * those that would shrink its store, but would have room without that store. */
+static bool node_is_stuck(
+    struct node *n, const struct disk_space_now *now, bool is_stalled)
+{
+	const int64_t now_ms = tally_clock_mono_ms();
+
+	if (!(is_stalled || now->free < DISK_SPACE_SEGMENT_BYTES) ||
+	    atomic_load(&n->is_leader) || !node_has_other_voters(n) ||
+	    now->live + now->reusable <= n->opts.min_free_bytes)
+		n->no_room_ms = 0;
+	else if (!n->no_room_ms)
+		n->no_room_ms = now_ms;
+	return n->no_room_ms && now_ms - n->no_room_ms >= NODE_NO_ROOM_MS;
+}
+
+/* Raise or clear the alarm. Freeing space always helps, and is the alarm's next
+ * step; the message adds what else helps in this state. */
+static void node_report_disk(
+    struct node *n, const struct disk_space_now *now, bool is_stalled)
+{
+	static const char replace[] =
+	    "the disk is too full to follow the leader; if you cannot free "
+	    "space, shrink the data or `tally history limits` to fit, check "
+	    "that the other voters are healthy, stop the node, remove its "
+	    "state/data.mdb and start it";
+	const uint64_t missing = atomic_load(&n->disk_missing);
+	const bool was_stuck = n->is_stuck;
+
+	n->is_stuck =
+	    node_is_stuck(n, now, is_stalled) && atomic_load(&n->disk_full);
+	if (n->is_stuck && !was_stuck)
+		tally_log(TALLY_LOG_WARN, replace,
+		    F_STR("dir", n->opts.data_dir), F_END);
+	if (!now->map_free)
+		alarm_raise(ALARM_DISK_FULL,
+		    "the store and its history fill their map of %" PRIu64
+		    " bytes; lower `tally history limits`, or raise "
+		    "max_store_bytes and any `ulimit -v`",
+		    n->opts.map_bytes);
+	else if (n->is_stuck)
+		alarm_raise(ALARM_DISK_FULL, "%s", replace);
+	else if (missing)
+		alarm_raise(ALARM_DISK_FULL,
+		    "%s has %" PRIu64 " bytes free; writes that add data are "
+		    "refused until you free %" PRIu64 " MiB outside the store",
+		    n->opts.data_dir, now->free, missing >> 20);
+	else if (atomic_load(&n->disk_full))
+		alarm_raise(ALARM_DISK_FULL,
+		    "%s has %" PRIu64 " bytes free; writes that add data are "
+		    "refused; deleting data helps with `tally history purge "
+		    "PATH` or `tally history limits --bytes SIZE`",
+		    n->opts.data_dir, now->free);
+	else
+		alarm_clear(ALARM_DISK_FULL);
+}
+
 static void node_check_space(struct node *n)
 {
 	struct apply_view v;
@@ -259,6 +319,7 @@ static void node_check_space(struct node *n)
 		index = v.visible_index;
 	}
 	atomic_store(&n->disk_free, now.free);
+	atomic_store(&n->disk_missing, n->space.missing);
 	atomic_store(&n->disk_full,
 	    n->space.is_full || v.stalled || node_log_is_full(n));
 	/* In this order, node_view never pairs an index with an older figure.
@@ -269,19 +330,7 @@ static void node_check_space(struct node *n)
 	node_check_store(n, v.executed_store_bytes);
 	metrics_set(METRIC_DISK_FREE_BYTES, now.free);
 	metrics_set(METRIC_DISK_USED_BYTES, disk_space_used(n->opts.raft_dir));
-	if (!now.map_free)
-		alarm_raise(ALARM_DISK_FULL,
-		    "the store and its history fill their map of %" PRIu64
-		    " bytes; lower `tally history limits`, or raise "
-		    "max_store_bytes and any `ulimit -v`",
-		    n->opts.map_bytes);
-	else if (atomic_load(&n->disk_full))
-		alarm_raise(ALARM_DISK_FULL,
-		    "%s has %" PRIu64
-		    " bytes free; writes that add data are refused",
-		    n->opts.data_dir, now.free);
-	else
-		alarm_clear(ALARM_DISK_FULL);
+	node_report_disk(n, &now, v.stalled);
 	if (atomic_load(&n->store_full))
 		alarm_raise(ALARM_STORE_FULL,
 		    "the store has reached max_store_bytes (%" PRIu64 ")",

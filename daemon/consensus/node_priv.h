@@ -213,6 +213,8 @@ struct node {
 	struct node_written written[NODE_WRITTEN_RING];
 	uint64_t nwritten; /* total ever recorded */
 	struct budget_quorum quorum;
+	int64_t no_room_ms; /* start of a lack of room; 0 = none */
+	bool is_stuck;      /* node_is_stuck at the last check */
 	/* The store counts as full from this size, at which it has refused a
 	 * write; 0 = max_store_bytes. */
 	uint64_t full_bytes;
@@ -256,6 +258,7 @@ struct node {
 	_Atomic bool stop;
 	_Atomic bool expire_busy;
 	bool has_evicted; /* the last node_expire evicted cache entries */
+	_Atomic uint64_t disk_missing; /* space.missing */
 	_Atomic bool disk_full;
 	_Atomic bool is_quorum_spent; /* quorum.allowance is 0 */
 	_Atomic bool store_full;

@@ -81,8 +81,11 @@ static void node_name_limit(
 	const uint64_t bytes[] = {[WRITE_LIMIT_STORE] = n->opts.max_store_bytes,
 	    [WRITE_LIMIT_DISK] = n->opts.min_free_bytes,
 	    [WRITE_LIMIT_COMMAND] = EFFECT_COMMAND_MAX,
-	    [WRITE_LIMIT_BACKLOG] = BUDGET_BACKLOG_BYTES};
+	    [WRITE_LIMIT_BACKLOG] = BUDGET_BACKLOG_BYTES,
+	    [WRITE_LIMIT_EXHAUSTED] = atomic_load(&n->disk_missing)};
 
+	if (limit == WRITE_LIMIT_DISK && bytes[WRITE_LIMIT_EXHAUSTED])
+		limit = WRITE_LIMIT_EXHAUSTED;
 	p->limit = limit;
 	p->limit_bytes = bytes[limit];
 }

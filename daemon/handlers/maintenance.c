@@ -89,14 +89,25 @@ static void describe_scrub(
 			: "");
 }
 
-static const char *compact_reason(int err)
+/* Explain the failure of a member, in a constant or in *buf. The sizes are this
+ * node's, since the members hold the same data. */
+static const char *compact_reason(
+    struct host *h, int err, struct tally_errmsg *buf)
 {
+	struct apply_view v;
+
 	switch (err) {
 	case TALLY_EFULL:
-		return "a copy of the live data does not fit on its disk; "
-		       "free space, or delete data and release it with `tally "
-		       "history purge PATH` or `tally history limits --bytes "
-		       "SIZE`";
+		apply_view(h->parts.apply, &v);
+		(void)tally_fail(buf, err,
+		    "a copy of the live data does not fit on its disk, where "
+		    "%" PRIu64 " MiB must be free; free space%s",
+		    (v.live_bytes >> 20) + 2, /* with the copy's slack */
+		    apply_history(h->parts.apply).bytes >> 20
+			? ", or shrink the history with `tally history purge "
+			  "PATH` or `tally history limits --bytes SIZE`"
+			: " outside the store");
+		return buf->text;
 	case TALLY_EBUSY:
 		return "another compaction, a backup or a snapshot transfer is "
 		       "running; try again";
@@ -116,6 +127,7 @@ static void describe_compact(
 {
 	const struct compact_member *failed = NULL;
 	uint64_t before = 0, after = 0, log_before = 0, log_after = 0;
+	struct tally_errmsg reason;
 	struct compact_status s;
 	size_t compacted = 0;
 
@@ -132,7 +144,8 @@ static void describe_compact(
 		json_u64_str(out, "id", m->id);
 		json_str(out, "name", m->name);
 		if (m->err) {
-			json_str(out, "error", compact_reason(m->err));
+			json_str(
+			    out, "error", compact_reason(h, m->err, &reason));
 			failed = failed ? failed : m;
 		} else {
 			json_u64(out, "bytes_before", m->bytes_before);
@@ -154,7 +167,7 @@ static void describe_compact(
 		    failed->err == TALLY_EFULL ? TALLY_EFULL : TALLY_EMEMBER,
 		    "compacted %zu of %zu stores; cannot compact %s: %s",
 		    compacted, s.total, failed->name,
-		    compact_reason(failed->err));
+		    compact_reason(h, failed->err, &reason));
 	else
 		(void)tally_fail(&p->message, 0,
 		    "compacted %zu of %zu stores from %" PRIu64 " to %" PRIu64

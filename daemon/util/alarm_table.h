@@ -5,7 +5,7 @@
  * .impact (alarm.h). tallyd(8) documents them.
  */
 /* clang-format off */
-X(DISK_FULL, "disk_full", "free disk space, or delete data and shrink the history with `tally history purge PATH` or `tally history limits --bytes SIZE`")
+X(DISK_FULL, "disk_full", "free disk space on that node, or enlarge its disk")
 X(STORE_FULL, "store_full", "delete data or raise max_store_bytes")
 X(DISK_STALLED, "disk_stalled", "check the disk and the kernel log; the node resumes when the disk does", .impact = ALARM_STOPS_NODE)
 X(NO_LEADER, "no_leader", "start or reconnect a majority of the voters; if their data is permanently lost, see `tally help recover`; after a recovery on another node, this one needs a new data directory and --join", .impact = ALARM_STOPS_NODE)

@@ -15,6 +15,7 @@ enum {
 	SPACE_BLOCK = 512, /* unit of st_blocks, see stat(2) */
 	SPACE_MARGIN = 64, /* hysteresis is need / SPACE_MARGIN */
 	SPACE_MANY = 2,    /* above this * need, ignore fragmentation */
+	SPACE_MIB = 1 << 20,
 	SPACE_ALLOWANCE_MIN = 1 << 20, /* until the disk is full */
 };
 
@@ -36,6 +37,17 @@ static uint64_t disk_space_allowance(const struct disk_space *s, uint64_t need,
 	return MAX(
 	    MIN(bytes, excess(now->free, need / 4 + DISK_SPACE_SEGMENT_BYTES)),
 	    SPACE_ALLOWANCE_MIN);
+}
+
+/* Return the bytes to free so that need is met once the log and the reserve
+ * (half of need) have their full sizes, rounded up with a margin. The little
+ * that is free is ignored, since whatever filled the disk may yet take it. */
+static uint64_t disk_space_missing(
+    uint64_t need, const struct disk_space_now *now)
+{
+	const uint64_t log = excess(DISK_SPACE_LOG_BYTES, now->log);
+
+	return ((need + need / 2 + log) / SPACE_MIB + 2) * SPACE_MIB;
 }
 
 void disk_space_update(
@@ -61,6 +73,7 @@ void disk_space_update(
 			     now->reusable < SPACE_MANY * need;
 	else
 		s->is_full = avail + now->reusable < need + margin;
+	s->missing = now->free < quarter ? disk_space_missing(need, now) : 0;
 	s->allowance =
 	    s->is_full ? 0 : disk_space_allowance(s, need, now, avail);
 }

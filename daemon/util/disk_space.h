@@ -38,10 +38,13 @@ struct disk_space {
 	uint64_t max_live;  /* cap on live bytes; 0 = none */
 	uint64_t low_avail; /* available bytes when the cap was set */
 	uint64_t allowance; /* bytes that writes may use; 0 if is_full */
+	/* If free pages in the store cannot help, the bytes (whole MiB) to free
+	 * in the file system so that it is no longer full; otherwise 0. */
+	uint64_t missing;
 	bool is_full;
 };
 
-/* Update s->is_full and s->allowance. min_free is the number of bytes to leave
+/* Update *s. min_free is the number of bytes to leave
  * free, and is raised to one segment; its last quarter is reserved for the log
  * and in-flight writes. */
 void disk_space_update(

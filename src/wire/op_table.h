@@ -1114,8 +1114,8 @@ OP(compact,
     .slow = true, .cli = "compact", .ctl = "ctl/compact",
     .help = "return the stores' free space to the file system",
     .details = "Members are compacted one at a time. Each needs space for a "
-        "copy of its live data, for which the free space inside the store "
-        "counts, and also truncates its Raft log. On a single node, writes "
+        "copy of its live data in the file system, outside the "
+        "store, and also truncates its Raft log. On a single node, writes "
         "wait while the copy is made.",
     .result = COMPACT_RESULT)
 

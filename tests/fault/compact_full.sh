@@ -30,7 +30,8 @@ tally compact >/dev/null # commits the store, and leaves no log to free later
 # The live data does not fit twice, so nothing may change.
 fill_disk
 expect_status 1 tally compact
-expect_err 'does not fit'
+expect_err 'does not fit.* [0-9][0-9] MiB must be free'
+! grep purge "$work/err" || fail "there is no history to purge"
 expect_values 1 15 30
 
 for i in $(seq 9 30); do

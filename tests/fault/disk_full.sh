@@ -44,7 +44,7 @@ verify_keys() {
 
 # Check the behaviour on a full disk.
 serves_while_full() {
-	refused 1 'full: free disk space, or delete entries' tally set one-more - <"$work/value"
+	refused 1 'disk full: free .*min_free_bytes' tally set one-more - <"$work/value"
 	request '/db/api/v1/set?key=one-more' --data-binary @"$work/value" \
 		-H 'Content-Type: application/octet-stream'
 	[ "$http_status" = 507 ] || fail "status $http_status, not 507"

@@ -76,6 +76,21 @@ a_purge_frees_the_space_of_a_deleted_blob() {
 	rm "$disk/filler"
 }
 
+# Another program takes the last byte, so a purge cannot help.
+the_named_amount_frees_an_exhausted_disk() {
+	wait_for is_exhausted
+	! grep purge "$work/err" || fail "the advice cannot help"
+	mib=$(sed 's/.*free \([0-9]*\) MiB.*/\1/' "$work/err")
+	truncate -s "-${mib}M" "$disk/filler"
+	wait_for write k
+}
+
+is_exhausted() {
+	cat /dev/zero >>"$disk/filler" 2>/dev/null || :
+	! tally set k v 2>"$work/err" &&
+		grep -q 'disk full: free [0-9]* MiB on' "$work/err"
+}
+
 make_disk 160M
 start_daemon "$work/a"
 a_purge_frees_the_space_of_a_deleted_blob # while the Raft log's size is steady
@@ -84,4 +99,6 @@ lower_limits_free_the_disk
 a_purge_frees_the_disk
 a_large_deletion_frees_the_disk
 ! grep 'wait for space' "$work/a/log" || fail "the disk was exhausted"
+tally compact >/dev/null
+the_named_amount_frees_an_exhausted_disk
 stop_daemon
