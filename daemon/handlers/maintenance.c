@@ -108,6 +108,12 @@ static const char *compact_reason(
 			  "PATH` or `tally history limits --bytes SIZE`"
 			: " outside the store");
 		return buf->text;
+	case TALLY_ENOMEM:
+		(void)tally_fail(buf, err,
+		    "the copy needs another %" PRIu64
+		    " MiB of address space; " STORE_MAP_ADVICE,
+		    store_map_bytes(h->opts.store) >> 20);
+		return buf->text;
 	case TALLY_EBUSY:
 		return "another compaction, a backup or a snapshot transfer is "
 		       "running; try again";

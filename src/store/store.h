@@ -99,6 +99,10 @@ const uint8_t *store_cluster_id(const struct store *s);
 /* Return the size of all allocated pages, including free ones. */
 uint64_t store_used_bytes(struct store *s);
 uint64_t store_map_bytes(struct store *s);
+/* What to do if the daemon cannot map a second store to replace its own. */
+#define STORE_MAP_ADVICE                                                       \
+	"raise its limit (ulimit -v, LimitAS=), or lower max_store_bytes or "  \
+	"archive.spool_bytes"
 /* Return the number of reader slots in use, out of STORE_READERS_MAX. */
 unsigned store_readers(struct store *s);
 /* Enlarge the map. No transaction may exist; after a failure, close s. */

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/log.h"
 #include "base/mem.h"
 #include "base/thread.h"
 
@@ -193,6 +194,11 @@ int store_install(struct store *s, const char *dir)
 	/* Open it first, because nothing can be undone after the rename. */
 	int err = store_env_open(s, dir, false, &e);
 
+	if (err == TALLY_ENOMEM)
+		tally_log(TALLY_LOG_ERROR,
+		    "a second store does not fit in the address space",
+		    F_STR("hint", STORE_MAP_ADVICE),
+		    F_U64("map_bytes", store_map_bytes(s)), F_END);
 	if (err) /* not fatal, e.g. EMFILE */
 		return err == TALLY_EIO ? TALLY_EAGAIN : err;
 	/* Before the rename, or store_is_unlinked would report a deletion. */

@@ -174,6 +174,12 @@ test_limited_address_space() {
 		expect_status 0 tally restore --from "$work/limited/data" -D "$work/copy"
 		tally doctor -D "$work/limited/data" >"$work/out" || :
 		expect_match 'the store is intact'
+
+		# This store fits once, but not twice.
+		TALLY_MAX_STORE_BYTES=700M start_daemon "$work/once"
+		refused 1 '[0-9] MiB .*ulimit -v.*max_store_bytes' tally compact
+		wait_for grep -q 'address space.*max_store_bytes.*map_bytes' "$work/once/log"
+		stop_daemon
 	)
 }
 
