@@ -165,6 +165,8 @@ struct cluster_self {
 			*/
 	bool is_cut_off; /* stale, and no serving leader is in contact */
 	bool is_lagging; /* stale, although a serving leader is in contact */
+	bool
+	    is_leader_full; /* another node leads, and lacks disks with space */
 	bool has_held_member; /* which has writes that this node lacks */
 	bool is_spare;        /* the leader sends this member no entries */
 	bool is_removed;      /* the leader does not list this node */

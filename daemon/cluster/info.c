@@ -48,6 +48,7 @@ void cluster_self(struct cluster *cl, struct cluster_self *out)
 	    .is_cut_off = cl->state.freshness != CLUSTER_CURRENT &&
 			  !is_leader && !has_leader,
 	    .is_lagging = cl->state.freshness == CLUSTER_LAGGING,
+	    .is_leader_full = !is_leader && has_leader && cl->leader.is_full,
 	    .has_held_member = cl->held_ms != 0,
 	    .is_spare = cl->leader.id && cl->leader.has_you &&
 			cl->leader.your_role == MSG_ROLE_SPARE,

@@ -131,7 +131,7 @@ static void status_fill(struct cluster *cl, uint64_t to, struct msg_status *m)
 	    .format = cl->format,
 	    .is_ready = status_is_ready(cl, &v),
 	    .is_diverged = cluster_is_diverged(&cl->state),
-	    .is_full = v.disk_full,
+	    .is_full = v.disk_full || v.is_quorum_full,
 	    .is_draining = cl->is_draining,
 	    .is_stalled = disk_watch_is_stalled(),
 	    .is_lagging = cl->state.freshness == CLUSTER_LAGGING,

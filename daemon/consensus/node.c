@@ -653,6 +653,8 @@ void node_view(struct node *n, struct node_view *out)
 	    .is_leader = atomic_load(&n->is_leader),
 	    .ready = node_ready(n),
 	    .disk_full = atomic_load(&n->disk_full),
+	    .is_quorum_full =
+		atomic_load(&n->is_leader) && atomic_load(&n->is_quorum_spent),
 	    .store_full = atomic_load(&n->store_full),
 	    .is_voter = atomic_load(&n->is_voter),
 	    .voters = atomic_load(&n->voters),

@@ -125,6 +125,7 @@ struct node_view {
 	bool is_leader;
 	bool ready; /* leader whose first entry is applied and visible */
 	bool disk_full;
+	bool is_quorum_full; /* leader: too many other voters lack space */
 	bool store_full;
 	bool is_voter;
 	unsigned voters;

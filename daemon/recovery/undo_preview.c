@@ -71,6 +71,20 @@ static int list_gaps(
 	return err ? err : v->gaps.json.err;
 }
 
+/* Return true if the leader is known to refuse growth for lack of disk space.
+ */
+static bool is_disk_full(struct host *h, const struct node_view *node)
+{
+	struct cluster_self self;
+
+	if (node->is_leader)
+		return node->disk_full || node->is_quorum_full;
+	if (!h->parts.cluster)
+		return false;
+	cluster_self(h->parts.cluster, &self);
+	return self.is_leader_full;
+}
+
 /* Predict the refusals that the leader decides, rather than the plan. */
 static void check_space(struct undo_preview *v, struct host *h,
     struct store_txn *t, const struct node_view *node,
@@ -81,7 +95,7 @@ static void check_space(struct undo_preview *v, struct host *h,
 	v->needs_space = p->effect.grows > 0;
 	if (!v->is_dry_run || !v->needs_space || v->summary.n[UNDO_F_PROBLEM])
 		return;
-	if (node->is_leader && node->disk_full) {
+	if (is_disk_full(h, node)) {
 		v->summary.n[UNDO_F_PROBLEM] = UNDO_DISK_FULL;
 	} else if (store_state(t)->bytes + p->effect.grows > max) {
 		v->summary.n[UNDO_F_PROBLEM] = UNDO_STORE_FULL;

@@ -224,9 +224,9 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 		    s->n[UNDO_F_LIMIT]);
 	case UNDO_DISK_FULL:
 		return tally_fail(msg, TALLY_EFULL,
-		    "disk full: the result would leave the leader less than "
-		    "min_free_bytes; free disk space, or delete entries and "
-		    "shrink the history");
+		    "disk full: the result would leave the leader or too many "
+		    "voters less than min_free_bytes; free disk space as "
+		    "`tally status` advises");
 	case UNDO_UNSTORED:
 		return tally_fail(msg, TALLY_ECOMPARE,
 		    "the selection has come to include another blob in the "

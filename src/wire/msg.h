@@ -114,7 +114,7 @@ struct msg_status {
 	uint32_t format;     /* log format in use by the cluster */
 	bool is_ready;       /* serving leader or caught-up follower */
 	bool is_diverged;    /* has taken itself out of service */
-	bool is_full;        /* its disk is full */
+	bool is_full;        /* its disk; on a leader, also a quorum's */
 	bool is_stalled;     /* its disk hangs */
 	bool is_draining;    /* it should not become the leader */
 	bool is_lagging;     /* by its own measurement */

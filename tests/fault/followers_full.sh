@@ -51,6 +51,20 @@ take_a_burst() {
 	deletes_work
 }
 
+is_predicted() {
+	! on "$1" apply "$work/tree" tree --dry-run >/dev/null 2>"$work/err" &&
+		grep -q 'disk full' "$work/err"
+}
+
+dry_runs_predict_the_refusal() {
+	mkdir "$work/tree"
+	cp "$work/value" "$work/tree"
+	fallocate -l "$(($(free_mib) - 1))M" "$disk/filler"
+	wait_for is_predicted 1
+	wait_for is_predicted 2
+	refused 1 'disk full' on 2 apply "$work/tree" tree --yes
+}
+
 make_disk 88M
 mkdir "$work/n2"
 ln -s "$disk/data" "$work/n2/data"
@@ -58,3 +72,4 @@ start_cluster
 crash 3 # every majority now includes the small disk
 take_large_entries
 take_a_burst
+dry_runs_predict_the_refusal
