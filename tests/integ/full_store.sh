@@ -39,4 +39,10 @@ expect_status 1 tally -k "$work/key" get n
 expect_err 'revoked'
 expect_status 0 tally txn '{"compare":[{"key":"n","value":"1"}],"then":[{"op":"delete","key":"n"}]}'
 [ -z "$(tally ls -r n)" ] || fail "the transaction did not delete n"
+
+wait_closely is_full
+expect_status 0 tally history purge fill/1 --yes
+expect_status 0 tally history limits --bytes 1M --yes
+expect_status 0 tally delete -r fill/ --yes
+wait_for tally set more - <"$work/value"
 stop_daemon
