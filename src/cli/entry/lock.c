@@ -451,8 +451,7 @@ static int lock_check(struct cli *c)
 	if (c->space > TALLY_SPACE_KEYS)
 		return cli_misuse(c, c->name,
 		    "only a key can be locked here; use flock(1) on the file "
-		    "in "
-		    "a mount");
+		    "in a mount");
 	if (c->given[CLI_NO_WAIT] && c->given[CLI_WAIT])
 		return cli_misuse(
 		    c, c->args[0], "-n and --wait are mutually exclusive");
