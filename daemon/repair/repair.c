@@ -240,10 +240,8 @@ static int repair_fetch(
 		if (search.hopeless >= REPAIR_HOPELESS_SEARCHES)
 			return tally_fail(msg, TALLY_ECORRUPT,
 			    "%s; no other member has an intact store either, "
-			    "so "
-			    "run `tally recover -D %s` on one node, or restore "
-			    "a "
-			    "backup",
+			    "so run `tally recover -D %s` on one node, or "
+			    "restore a backup",
 			    o->inspection->reason.text, o->conf->data_dir);
 		if (source)
 			snapshot_fetch(snapshot, source, index ? index : 1);

@@ -169,13 +169,11 @@ void cli_print_help(const struct cli *c, FILE *f)
 	if (c->lists_all || (c->shorthand && !c->cmd))
 		call_put_paragraph(
 		    "Entries are named /keys/NAME, /blobs/NAME and "
-		    "/cache/NAME, "
-		    "as in a mount, and NAME is short for /keys/NAME. After "
-		    "'tally blob' or 'tally cache', which may precede any "
-		    "command that takes a name, it is in that namespace "
-		    "instead. 'tally blob get|put NAME [FILE]' reads or writes "
-		    "a "
-		    "local file.",
+		    "/cache/NAME, as in a mount, and NAME is short for "
+		    "/keys/NAME. After 'tally blob' or 'tally cache', which "
+		    "may precede any command that takes a name, it is in that "
+		    "namespace instead. 'tally blob get|put NAME [FILE]' reads "
+		    "or writes a local file.",
 		    &out);
 	if (c->lists_all) {
 		tally_buf_str(&out, "\nOptions:\n");

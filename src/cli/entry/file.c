@@ -24,8 +24,7 @@ int cli_append(struct cli *c)
 	if (c->space == TALLY_SPACE_BLOBS)
 		return cli_fail(c, c->name, TALLY_EINVAL,
 		    "a blob is replaced as a whole; use `tally get NAME >FILE "
-		    "&& "
-		    "echo TEXT >>FILE && tally put NAME FILE`, or >> in a "
+		    "&& echo TEXT >>FILE && tally put NAME FILE`, or >> in a "
 		    "mount");
 	call_put_text(&c->call, "mode", "append");
 	return cli_execute(c);

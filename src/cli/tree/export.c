@@ -332,8 +332,7 @@ static int check_operands(const struct cli *c)
 		return bulk_check_order(c, 0, false);
 	(void)tally_fail(&msg, 0,
 	    "the first operand is the destination; use `tally export DIR %s` "
-	    "or "
-	    "`tally dump %s >FILE`, or for everything `tally export ./%s`",
+	    "or `tally dump %s >FILE`, or for everything `tally export ./%s`",
 	    word, word, word + (*word == '/'));
 	return cli_misuse(c, word, msg.text);
 }

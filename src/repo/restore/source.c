@@ -305,8 +305,7 @@ static int check_no_point(
 		   ? 0
 		   : tally_fail(msg, TALLY_EINVAL,
 			 "%s is one backup; to choose a point, name the "
-			 "directory "
-			 "or URL of the backups and the archive",
+			 "directory or URL of the backups and the archive",
 			 from);
 }
 

@@ -154,9 +154,8 @@ static int find_member(struct unpack *u, size_t *out)
 	else if (rc != ARCHIVE_EOF)
 		err = tally_fail(u->msg, TALLY_EINVAL,
 		    "%s is not a backup, nor a compressed file or a tar "
-		    "archive "
-		    "of one; if another program has encrypted it, decrypt it "
-		    "first",
+		    "archive of one; if another program has encrypted it, "
+		    "decrypt it first",
 		    u->name);
 	else if (count != 1)
 		err = tally_fail(u->msg, TALLY_EINVAL,
