@@ -632,14 +632,14 @@ struct peers_answer peers_ask(struct transport *l, uint64_t id,
 void peers_send(int i, int to, unsigned n, enum cmd_type type)
 {
 	static const uint8_t empty_txn[6];
-	const struct cmd op = {.type = type,
+	struct cmd op = {.type = type,
 	    .space = 1,
 	    .tenant = tally_bytes_str("default"),
-	    .key = tally_bytes_str("key"),
-	    .txn.steps = tally_bytes(
-		empty_txn, type == CMD_TXN ? sizeof(empty_txn) : 0)};
+	    .key = tally_bytes_str("key")};
 	struct list list;
 
+	if (type == CMD_TXN)
+		op.txn.steps = tally_bytes(empty_txn, sizeof(empty_txn));
 	if (!peers_since_ms)
 		peers_since_ms = tally_clock_mono_ms();
 	list_init(&list);
