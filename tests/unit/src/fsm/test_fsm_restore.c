@@ -60,8 +60,7 @@ static void random_write(struct tfsm *f)
 	if (op.type == CMD_SET || op.type == CMD_SYMLINK)
 		op.value = tally_bytes(&"xyz"[pick(3)], 1);
 	if (op.type == CMD_RENAME)
-		if (cmd_has(op.type, CMD_T_TARGET))
-			op.to.key = tally_bytes_str(random_path());
+		op.to.key = tally_bytes_str(random_path());
 	op.caller.flags = pick(2) ? CMD_CALLER_OWNS_PARENTS : 0;
 	(void)tfsm_run(f, &op);
 }
@@ -141,18 +140,22 @@ static struct listing list(struct tfsm *f, const char *prefix, bool is_inside)
 	return l;
 }
 
-START_RANDOM_TEST(a_commit_never_mixes_in_a_concurrent_write, 1, 987913345)
+START_RANDOM_TEST(
+    a_commit_never_mixes_in_a_concurrent_write, 1, 987913345, 221889259)
 {
 	static const char *const prefixes[] = {"", "a", "f", "a/b", "f/g"};
 	unsigned commits = 0, refusals = 0;
 
 	seed = (unsigned)run_seed();
-	for (int round = 0; round < ROUNDS; round++) {
+	/* Continue until both outcomes have been tested. */
+	for (int round = 0;
+	     round < ROUNDS || commits <= ROUNDS / 4 || !refusals; round++) {
 		const char *prefix = prefixes[round % 5];
 		struct listing outside, got, want;
 		uint64_t revision;
 		int err;
 
+		ck_assert_int_lt(round, 20 * ROUNDS);
 		for (int i = 0; i < 5; i++) {
 			random_write(&point);
 			random_write(&live);
@@ -180,8 +183,6 @@ START_RANDOM_TEST(a_commit_never_mixes_in_a_concurrent_write, 1, 987913345)
 		ck_assert(err || commit.undo.tree.parts <=
 				     (strchr(prefix, '/') != NULL));
 	}
-	ck_assert_uint_gt(commits, ROUNDS / 4);
-	ck_assert_uint_gt(refusals, 0);
 }
 END_TEST
 
