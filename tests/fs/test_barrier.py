@@ -3,9 +3,11 @@
 change feed is late."""
 import fcntl
 import os
+import select
 
 import pytest
 
+from tallytest import DEADLINE_S
 from tallytest.files import get, opened, put
 from tallytest.mount import Mount, start_proxy
 
@@ -66,8 +68,10 @@ def test_watch_is_a_barrier(here, there, moment):
     with opened(f"{here}/watch/state", os.O_RDONLY) as watch:
         if moment == "after the open":
             put(f"{there}/keys/state", b"ready")
+        # A watch begins at the node's last commit, so it may report an earlier write too.
+        while get(f"{here}/keys/state") != b"ready":
+            assert select.select([watch], [], [], DEADLINE_S)[0], "the value is stale"
             assert b'"state"' in os.read(watch, 4096)
-        assert get(f"{here}/keys/state") == b"ready"
 
 
 # After locking, programs check that the name still leads to the locked file.
