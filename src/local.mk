@@ -366,6 +366,7 @@ libcli_a_SOURCES = \
 	src/cli/tree/import.c \
 	src/cli/tree/loader.c \
 	src/cli/tree/mirror.c \
+	src/cli/tree/rollout.c \
 	src/mirror/fetch.c \
 	src/mirror/fetch.h \
 	src/mirror/layout.c \

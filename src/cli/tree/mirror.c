@@ -1,15 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/* `tally mirror` and `tally rollout`. */
+/* `tally mirror`. */
 #include <config.h>
 
-#include "cli/columns.h"
 #include "cli/tree/bulk.h"
 
-#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/duration.h"
 #include "base/mem.h"
 #include "mirror/fetch.h"
 #include "mirror/mirror.h"
@@ -20,11 +17,7 @@ enum {
 	LEASE_DEFAULT_S = 15,
 	LEASE_MAX_S = 300,
 	STEP_MAX_S = 600, /* so that a whole turn fits in ROLLOUT_TURN_MAX_MS */
-	WAIT_DEFAULT_S = 600,
-	FIRST_REPORT_MS = 15000, /* longer than the interval of reports */
 	BLOB_IDLE_MS = 60000, /* a chunk may have to be fetched from a peer */
-	POLL_MS = 250,
-	POLL_PER_HOST_MS = 2,
 };
 
 struct target {
@@ -37,8 +30,6 @@ static int parse_target(const struct cli *c, struct target *out)
 	*out = (struct target){bulk_space(c), bulk_directory(c)};
 	return out->prefix ? CLI_DONE : CLI_USAGE;
 }
-
-/* --- mirror */
 
 static void on_event(int err, uint64_t version, const char *text, void *arg)
 {
@@ -127,290 +118,4 @@ int cli_mirror(struct cli *c)
 	free(target.prefix);
 	return err ? bulk_fail(c, tally_bytes_str(c->name), err, msg.text)
 		   : CLI_DONE;
-}
-
-/* --- rollout */
-
-/* The state of a rollout with respect to the prefix's present version. */
-struct survey {
-	cJSON *json; /* the response, extended by survey_hosts */
-	char version[17];
-	int err; /* why the version is unknown, halted or rejected */
-	struct tally_errmsg msg;
-	unsigned hosts, current, pending, stale;
-};
-
-static const char *text_in(const cJSON *object, const char *name)
-{
-	const char *text =
-	    cJSON_GetStringValue(cJSON_GetObjectItem(object, name));
-
-	return text ? text : "";
-}
-
-static bool is_set(const cJSON *object, const char *name)
-{
-	return cJSON_IsTrue(cJSON_GetObjectItem(object, name));
-}
-
-static bool is_current(const struct survey *s, const cJSON *host)
-{
-	return strcmp(text_in(host, "version"), s->version) == 0 &&
-	       strcmp(text_in(host, "state"), "idle") == 0 &&
-	       !*text_in(host, "error");
-}
-
-static const char *host_status(const struct survey *s, const cJSON *host)
-{
-	const char *state = text_in(host, "state");
-
-	if (is_set(host, "stale"))
-		return "stale";
-	if (is_set(host, "stopped") && strcmp(state, "failed") != 0)
-		return *text_in(host, "error") ? "error" : "stopped";
-	if (strcmp(state, "idle") != 0)
-		return state;
-	return is_current(s, host)       ? "current"
-	       : *text_in(host, "error") ? "error"
-					 : "behind";
-}
-
-static void survey_hosts(struct survey *s, bool fails_for_hosts)
-{
-	cJSON *item;
-
-	cJSON_ArrayForEach(item, cJSON_GetObjectItem(s->json, "hosts"))
-	{
-		const bool is_stale = is_set(item, "stale");
-
-		s->hosts++;
-		s->stale += is_stale;
-		s->current += !is_stale && is_current(s, item);
-		s->pending += !is_stale && !is_set(item, "stopped") &&
-			      !is_current(s, item);
-		if (fails_for_hosts && !s->err && !is_stale &&
-		    strcmp(text_in(item, "state"), "failed") == 0 &&
-		    strcmp(text_in(item, "candidate"), s->version) == 0)
-			s->err = tally_fail(&s->msg, TALLY_EPRECOND,
-			    "%s:%s: %s", text_in(item, "host"),
-			    text_in(item, "directory"), text_in(item, "error"));
-		(void)cJSON_AddStringToObject(
-		    item, "status", host_status(s, item));
-	}
-}
-
-static void survey_halts(struct survey *s, const struct target *t)
-{
-	bool is_halted = false;
-	const cJSON *item;
-
-	cJSON_ArrayForEach(item, cJSON_GetObjectItem(s->json, "halts"))
-	{
-		if (strcmp(text_in(item, "version"), s->version) != 0)
-			continue;
-		is_halted = true;
-		s->err = tally_fail(&s->msg, TALLY_EPRECOND,
-		    "halted by %s at %s (%s); apply another version, or run "
-		    "`tally rollout resume %s%s`",
-		    text_in(item, "host"), text_in(item, "time"),
-		    text_in(item, "error"),
-		    tally_name_prefix(t->space, tally_bytes_str(t->prefix)),
-		    t->prefix);
-	}
-	(void)cJSON_AddBoolToObject(s->json, "halted", is_halted);
-	if (*s->version)
-		(void)cJSON_AddStringToObject(s->json, "version", s->version);
-}
-
-static void read_version(
-    struct cli *c, const struct target *t, struct survey *s)
-{
-	struct fetch f = {
-	    .client = c->t, .space = t->space, .prefix = t->prefix};
-
-	s->err = fetch_read(&f, &s->msg);
-	*s->version = '\0';
-	if (!s->err)
-		(void)snprintf(s->version, sizeof(s->version),
-		    ROLLOUT_VERSION_FORMAT, f.version);
-	fetch_fini(&f);
-}
-
-static int request_state(struct cli *c, const struct target *t)
-{
-	cli_begin(c, "rollout");
-	call_put_text(&c->call, "prefix", t->prefix);
-	cli_put_space(c, t->space);
-	return cli_send(c, NULL);
-}
-
-/* Replace *s. The version is read again only if the store has changed. */
-static int survey(struct cli *c, const struct target *t, struct survey *s)
-{
-	const uint64_t revision = c->response.revision;
-	const int status = request_state(c, t);
-
-	if (status)
-		return status;
-	if (!s->json || s->err || c->response.revision != revision)
-		read_version(c, t, s);
-	cJSON_Delete(s->json);
-	s->json = cJSON_Duplicate(cli_json(c), true);
-	if (!s->json)
-		return cli_fail(c, c->name, TALLY_EIO, "invalid response");
-	s->hosts = s->current = s->pending = s->stale = 0;
-	survey_halts(s, t);
-	survey_hosts(s, c->given[CLI_WAIT_FLAG]);
-	return CLI_DONE;
-}
-
-static void add_age(struct columns *t, const cJSON *host, const char *name)
-{
-	columns_addf(t, "%s",
-	    tally_duration_format(
-		cJSON_GetNumberValue(cJSON_GetObjectItem(host, name)))
-		.text);
-}
-
-static void print_table(const struct survey *s)
-{
-	const cJSON *host;
-	struct columns t;
-
-	columns_begin(&t, "host|directory|status|version|age|reported|error");
-	cJSON_ArrayForEach(host, cJSON_GetObjectItem(s->json, "hosts"))
-	{
-		columns_add_members(&t, host, "host|directory|status|version");
-		add_age(&t, host, "version_age_seconds");
-		add_age(&t, host, "age_seconds");
-		columns_add_members(&t, host, "error");
-	}
-	columns_end(&t);
-	(void)printf("version %s is on %u of %u mirrors%s%s\n",
-	    *s->version ? s->version : "unknown", s->current, s->hosts,
-	    is_set(s->json, "halted") ? ", halted" : "",
-	    is_set(s->json, "paused") ? ", paused" : "");
-}
-
-static int print_survey(const struct cli *c, const struct survey *s)
-{
-	char *text =
-	    c->given[CLI_JSON] ? cJSON_PrintUnformatted(s->json) : NULL;
-
-	if (text)
-		(void)puts(text);
-	else
-		print_table(s);
-	cJSON_free(text);
-	(void)fflush(stdout);
-	if (s->stale && !c->given[CLI_JSON])
-		(void)fprintf(stderr,
-		    "tally: warning: stale mirrors (%u) may have any version\n",
-		    s->stale);
-	return s->err
-		   ? bulk_fail(c, tally_bytes_str(c->name), s->err, s->msg.text)
-		   : CLI_DONE;
-}
-
-static int show(struct cli *c, const struct target *t)
-{
-	const tally_msec start_ms = tally_clock_mono_ms();
-	struct survey s = {0};
-	int status;
-
-	while (!(status = survey(c, t, &s)) && c->given[CLI_WAIT_FLAG] &&
-	       (s.err ? s.err == TALLY_EBUSY : s.pending || !s.current)) {
-		const tally_msec waited_ms = tally_clock_mono_ms() - start_ms;
-
-		if (waited_ms >= duration_ms(c, CLI_TIMEOUT, WAIT_DEFAULT_S) ||
-		    (!s.hosts && waited_ms >= FIRST_REPORT_MS)) {
-			s.err = tally_fail(&s.msg, TALLY_ETIMEDOUT, "%s",
-			    s.hosts ? "the rollout has not finished in time"
-				    : "no mirror has reported");
-			break;
-		}
-		(void)poll(NULL, 0, POLL_MS + POLL_PER_HOST_MS * (int)s.hosts);
-	}
-	if (!status)
-		status = print_survey(c, &s);
-	cJSON_Delete(s.json);
-	return status;
-}
-
-/* A pause of a misspelt prefix would leave the real rollout running. */
-static int check_known(struct cli *c, const struct target *t)
-{
-	struct survey s = {0};
-	const int status = request_state(c, t);
-
-	if (status ||
-	    cJSON_GetArraySize(cJSON_GetObjectItem(cli_json(c), "hosts")))
-		return status;
-	read_version(c, t, &s);
-	if (s.err != TALLY_ENOTFOUND)
-		return CLI_DONE;
-	return cli_fail(c, c->name, s.err,
-	    "this prefix has no files and no mirrors, so nothing was paused; "
-	    "check its spelling");
-}
-
-/* A prefix that no mirror uses, such as its parent, controls nothing. */
-static void warn_if_unused(struct cli *c, const struct target *t)
-{
-	if (!request_state(c, t) &&
-	    !cJSON_GetArraySize(cJSON_GetObjectItem(cli_json(c), "hosts")))
-		(void)fprintf(stderr, "tally: warning: no mirror of exactly "
-				      "this prefix has reported\n");
-}
-
-static bool is_verb(const char *word)
-{
-	return op_choice("pause|resume|forget", tally_bytes_str(word)) >= 0;
-}
-
-static int control(struct cli *c, const struct target *t, const char *verb)
-{
-	int status;
-
-	if (c->given[CLI_WAIT_FLAG] || c->given[CLI_LOCAL])
-		return cli_misuse(c, verb, "--wait and --local do not apply");
-	if (!is_verb(verb))
-		return cli_misuse(c, verb, "expected pause, resume or forget");
-	if (strcmp(verb, "pause") == 0 && (status = check_known(c, t)))
-		return status;
-	cli_begin(c, "rollout_control");
-	call_put_text(&c->call, "verb", verb);
-	call_put_text(&c->call, "prefix", t->prefix);
-	cli_put_space(c, t->space);
-	if ((status = cli_send(c, NULL)))
-		return status;
-	if (c->given[CLI_JSON] || strcmp(verb, "forget") == 0)
-		return cli_print_response(c);
-	warn_if_unused(c, t);
-	return CLI_DONE;
-}
-
-int cli_rollout(struct cli *c)
-{
-	const char *verb = NULL;
-	struct tally_errmsg msg;
-	struct target target;
-	int status;
-
-	/* The verb may also follow the prefix. */
-	if (is_verb(c->args[0]) && c->n_args == 1)
-		return cli_misuse(c, c->args[0], "PREFIX is missing");
-	if (c->n_args > 1) {
-		const unsigned at = is_verb(c->args[0]) ? 0 : 1;
-
-		verb = c->args[at];
-		c->args[0] = c->args[!at];
-	}
-	if (cli_take_name(c, c->args[0], &msg))
-		return cli_misuse(c, NULL, msg.text);
-	status = parse_target(c, &target);
-	if (!status)
-		status = verb ? control(c, &target, verb) : show(c, &target);
-	free(target.prefix);
-	return status;
 }
