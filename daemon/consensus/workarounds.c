@@ -435,6 +435,18 @@ int workarounds_barrier(
 	return rc;
 }
 
+/* A pre-vote result carries the term that the candidate proposed, which nobody
+ * has begun. libraft tells it from a real one by candidate_state, even if the
+ * node has meanwhile heard from its leader and that member of the union holds
+ * part of a pointer (recv_request_vote_result.c). If the byte is zero, the node
+ * adopts the term and so deposes the leader. Only a candidate needs a result.
+ */
+static bool workaround_is_late_result(
+    struct raft *r, const struct raft_request_vote_result *result)
+{
+	return result->pre_vote && raft_state(r) != RAFT_CANDIDATE;
+}
+
 /* The vote that elects a leader makes libraft append a barrier of its own. If
  * that is refused too, libraft leads but discards the rest of the step
  * (convert.c, convertToLeader). It then fails no pending request when it steps
@@ -443,6 +455,8 @@ void workarounds_recv_vote_result(struct adapter *s, struct raft_message *m)
 {
 	const unsigned short threshold_kib = s->raft->capacity_threshold;
 
+	if (workaround_is_late_result(s->raft, &m->request_vote_result))
+		return;
 	raft_set_capacity_threshold(s->raft, 0);
 	s->recv(&s->io, m);
 	raft_set_capacity_threshold(s->raft, threshold_kib);

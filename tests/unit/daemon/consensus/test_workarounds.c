@@ -606,6 +606,19 @@ START_TEST(pre_vote_rejection_has_the_real_term)
 }
 END_TEST
 
+START_TEST(late_pre_vote_result_leaves_the_term_alone)
+{
+	raft_term term;
+
+	start("vvv");
+	term = raft_current_term(&raft);
+	deliver(2, (struct raft_message){.type = RAFT_REQUEST_VOTE_RESULT,
+		       .request_vote_result = {
+			   .version = 2, .term = term + 1, .pre_vote = true}});
+	ck_assert_uint_eq(raft_current_term(&raft), term);
+}
+END_TEST
+
 START_TEST(node_unaware_of_its_promotion_votes)
 {
 	start("svv");
@@ -852,6 +865,7 @@ int main(void)
 	    sole_voter_starts_a_new_term,
 	    repeated_vote_stays_on_disk,
 	    pre_vote_rejection_has_the_real_term,
+	    late_pre_vote_result_leaves_the_term_alone,
 	    node_unaware_of_its_promotion_votes,
 	    follower_votes_after_the_minimum_timeout,
 	    leader_ignores_a_rival,
