@@ -38,8 +38,10 @@
 enum {
 	ADAPTER_PEERS_MAX = 128,
 	ADAPTER_ADDRESS_LEN = 24, /* a stream number, in decimal */
-	ADAPTER_QUEUE_MAX = 32
-			    << 20, /* bytes of entries waiting for one peer */
+	/* Bytes of entries that may wait for one peer. */
+	ADAPTER_QUEUE_MAX = 32 << 20,
+	/* Bytes of entries in one write of a follower: half a log segment. */
+	ADAPTER_APPEND_MAX = 4 << 20,
 };
 
 struct transport;

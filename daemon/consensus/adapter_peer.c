@@ -7,7 +7,7 @@
  *
  * An incoming message is dropped if its stream was superseded, if it comes from
  * a second leader, or if this node is not ready for it. An AppendEntries then
- * loses the entries that are compacted, and is split at configurations. Its
+ * loses the entries that are compacted, and is split into pieces. Its
  * memory belongs to the adapter until it is passed to libraft or dropped. */
 #include <config.h>
 
@@ -305,20 +305,29 @@ static struct raft_message adapter_piece(
  * The next snapshot holds the previous configuration, so a restarted node
  * counts the wrong voters. Split m so that each configuration comes first in
  * its piece. The piece before it may be empty: it delivers the commit index, so
- * that the previous configuration is committed before it is replaced. */
+ * that the previous configuration is committed before it is replaced.
+ *
+ * raft_uv writes all entries of a message into one segment, even beyond its
+ * preallocated size (uv_append.c, uvAppendEnqueueRequest). On a full disk that
+ * write fails, whereas the allocation of another segment would wait. So split
+ * a large message too. */
 static void adapter_recv_entries(struct adapter *s, struct raft_message *m)
 {
 	struct raft_append_entries *a = &m->append_entries;
 	unsigned from = workarounds_skip_compacted(s->raft, a);
 	bool is_cut = from > 0;
 	struct raft_message piece;
+	size_t bytes = 0; /* of entries [from, i] */
 
 	for (unsigned i = from; i < a->n_entries; i++) {
-		if (a->entries[i].type != RAFT_CHANGE)
+		bytes += a->entries[i].buf.len;
+		if (a->entries[i].type != RAFT_CHANGE &&
+		    bytes <= ADAPTER_APPEND_MAX)
 			continue;
 		piece = adapter_piece(m, from, i);
 		workarounds_recv_entries(s, &piece);
 		from = i;
+		bytes = a->entries[i].buf.len;
 		is_cut = true;
 	}
 	if (!is_cut) {

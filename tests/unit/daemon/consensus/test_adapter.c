@@ -209,6 +209,28 @@ START_TEST(configuration_starts_a_message)
 }
 END_TEST
 
+/* A larger write would extend its segment, and so could fail on a full disk. */
+START_TEST(a_message_is_split_to_fit_into_a_segment)
+{
+	enum { LEN = ADAPTER_APPEND_MAX / 2 };
+	struct raft_message m = message("ooooo");
+	struct raft_entry *e = m.append_entries.entries;
+	char *batch = raft_malloc((size_t)5 * LEN);
+
+	raft_free(e->batch);
+	for (size_t i = 0; i < 5; i++) {
+		e[i].buf = (struct raft_buffer){batch + i * LEN, LEN};
+		e[i].batch = batch;
+		memset(e[i].buf.base, 'a' + (int)i, LEN);
+	}
+	adapter_recv(&adapter.io, &m);
+	ck_assert_uint_eq(ngot, 3);
+	piece_is(0, PREV, "ab");
+	piece_is(1, PREV + 2, "cd");
+	piece_is(2, PREV + 4, "e");
+}
+END_TEST
+
 /* The previous configuration must be committed first. */
 START_TEST(commit_index_precedes_configuration)
 {
@@ -618,6 +640,7 @@ int main(void)
 	const TTest *const tests[] = {
 	    plain_entries_pass_through,
 	    configuration_starts_a_message,
+	    a_message_is_split_to_fit_into_a_segment,
 	    commit_index_precedes_configuration,
 	    entries_wait_for_store,
 	    heartbeats_are_ignored_while_entries_are_dropped,
