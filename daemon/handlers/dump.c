@@ -405,10 +405,7 @@ static void put_base_header(struct request *r, uint64_t revision)
 		.revision = revision,
 		.size = r->space == TALLY_SPACE_BLOBS ? conf->max_blob_size
 						      : conf->max_value_size,
-		.has =
-		    DUMP_HAS_OWNER |
-		    (c->caller.flags & CMD_CALLER_UNPRIVILEGED ? DUMP_IS_FIXED
-							       : 0),
+		.has = DUMP_HAS_OWNER,
 		.uid = c->uid,
 		.gid = c->gid},
 	    &r->out);

@@ -39,6 +39,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_CHECK] = {CLI_TEXT, 0, "check", "COMMAND", .help = "must accept the copy in $TALLY_STAGED"},
     [CLI_EXPECT] = {CLI_TEXT, 0, "expect", "DIGEST", .help = "refuse unless the prefix is as in that preview"},
     [CLI_ALLOW_EMPTY] = {CLI_FLAG, 0, "allow-empty", NULL, .help = "accept a directory without files"},
+    [CLI_LINKS] = {CLI_TEXT, 0, "links", "follow|keep", .help = "what to do with relative links that leave DIR"},
     [CLI_NAME_STATUS] = {CLI_FLAG, 0, "name-status", NULL, .help = "list only the names that differ"},
     [CLI_DRY_RUN] = {CLI_FLAG, 0, "dry-run", NULL, .help = "only print what would change"},
     [CLI_SAVED] = {CLI_TEXT, 0, "saved", "BACKUP", .help = "a backup of what the history cannot retain"},

@@ -253,7 +253,7 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "apply", .omit = "id", .operands = "DIR PREFIX", .min_args = 2,
         .max_args = 2, .complete = "fn", .run = cli_apply,
         .opts = CLI_BIT(CLI_CHECK) | CLI_BIT(CLI_YES) | CLI_BIT(CLI_DRY_RUN) |
-            CLI_BIT(CLI_EXPECT) | CLI_BIT(CLI_ALLOW_EMPTY) |
+            CLI_BIT(CLI_EXPECT) | CLI_BIT(CLI_ALLOW_EMPTY) | CLI_BIT(CLI_LINKS) |
             CLI_BIT(CLI_NAME_STATUS),
         .help = "make a prefix equal to a directory",
         .details = "Prints the differences, and changes nothing without --yes. "

@@ -33,8 +33,8 @@ enum dump_has {
 	DUMP_HAS_MTIME = 1 << 3,
 	DUMP_HAS_ATIME = 1 << 4,
 	DUMP_HAS_OWNER = DUMP_HAS_UID | DUMP_HAS_GID,
-	/* In a base: the client may not change the attributes of this directory
-	 * or, in the header, choose owners. */
+	/* In a base: the client may not change the attributes of this
+	   directory. */
 	DUMP_IS_FIXED = 1 << 5,
 };
 

@@ -90,6 +90,50 @@ test_preview_apply_and_undo() {
 	[ "$(tally get web/nginx2)" = neighbour ] || fail "a neighbour has changed"
 }
 
+# This is the layout of certbot.
+test_links_that_leave_the_tree() {
+	mkdir -p "$work/archive/sub" "$src/d"
+	(umask 077 && echo secret >"$work/archive/key2")
+	ln -s ../key2 "$work/archive/sub/key"
+	ln -s ../main "$src/d/inside"
+	ln -s /etc/hosts "$src/absolute"
+	applies tally apply "$src" r
+	ln -s .. "$src/d/up"
+	for target in ../archive/key2 d/../../src/main d/up/../archive; do
+		ln -sfn "$target" "$src/key"
+		refuses 'key: this link leads out .* --links follow' tally apply "$src" r
+	done
+	expect_status 2 tally apply "$src" r --links copy
+	applies tally apply "$src" r --links keep
+	is_stored r
+
+	ln -sfn ../archive/key2 "$src/key"
+	ln -s ../archive/sub "$src/sub"
+	applies tally apply "$src" r --links follow --check 'grep secret "$TALLY_STAGED/key"'
+	prints "no changes: the prefix equals the directory" tally apply "$src" r --links follow
+	for name in key sub/key; do
+		prints secret tally get r/$name
+		tally --json stat r/$name | jq -e '.mode == "0600"'
+	done
+	prints ../main tally readlink r/d/inside
+	ln -s ../../src "$work/archive/sub/back"
+	refuses 'in a circle' tally apply "$src" r --links follow
+	ln -sfn ../missing "$src/key"
+	rm "$src/sub"
+	refuses 'key: No such file' tally apply "$src" r --links follow
+}
+
+test_owners_are_not_copied() {
+	require_root
+	chown 4242:4343 "$src/main"
+	applies tally apply "$src" r
+	tally --json stat r/main | jq -e '.uid == 0 and .gid == 0'
+	tally chown 7:8 r/main
+	echo two >"$src/main"
+	applies tally apply "$src" r
+	tally --json stat r/main | jq -e '.uid == 7 and .gid == 8'
+}
+
 test_refusals_store_nothing() {
 	refuses 'the check exited with status 3' tally apply "$src" r --check 'exit 3'
 	refuses 'check has changed' tally apply "$src" r --check 'echo >"$TALLY_STAGED/main"'

@@ -92,8 +92,6 @@ static int on_record(
 
 	(void)text;
 	if (d->type == DUMP_HEADER) {
-		/* As in tar(1), only root supplies owners. */
-		a->sets_owners = !geteuid() && !(d->has & DUMP_IS_FIXED);
 		r->size_max = d->size;
 		a->uid = (uint32_t)d->uid;
 		a->gid = (uint32_t)d->gid;
@@ -125,8 +123,6 @@ static int settle_directory(const struct apply *a, struct apply_node *n)
 		    "would expose what the source protects; give either one "
 		    "the read and search permissions of the other");
 	e->mode = n->stored.mode;
-	e->uid = n->stored.uid;
-	e->gid = n->stored.gid;
 	return CLI_DONE;
 }
 
@@ -200,10 +196,8 @@ static int make_patch(
 	if (n->is_same || !p.new.is_blob)
 		p.new.value =
 		    value.len ? tally_buf_bytes(&value) : tally_bytes_str("");
-	if (!a->sets_owners) {
-		p.new.uid = p.has_old ? p.old.uid : a->uid;
-		p.new.gid = p.has_old ? p.old.gid : a->gid;
-	}
+	p.new.uid = p.has_old ? p.old.uid : a->uid;
+	p.new.gid = p.has_old ? p.old.gid : a->gid;
 	if (!status)
 		pair_patch(&p, out);
 	tally_buf_fini(&value);
@@ -423,6 +417,9 @@ static int start(struct cli *c, bool deletes)
 		    "PREFIX is empty; name a directory below the top");
 	if (c->given[CLI_CHECK] && !*c->given[CLI_CHECK])
 		return cli_misuse(c, "--check", "the command is empty");
+	if (c->given[CLI_LINKS] &&
+	    op_choice("follow|keep", tally_bytes_str(c->given[CLI_LINKS])) < 0)
+		return cli_misuse(c, "--links", "expected follow or keep");
 	if (digest && (strlen(digest) != DIGEST_DIGITS ||
 			  digest[strspn(digest, "0123456789abcdef")]))
 		return cli_misuse(c, "--expect",

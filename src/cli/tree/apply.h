@@ -21,14 +21,16 @@ struct apply_node {
 	bool is_fixed;           /* see DUMP_IS_FIXED */
 	bool has_children;       /* locally */
 	bool has_stored_entries; /* below it */
+	/* The length of the key of the nearest link at or above it that is
+	 * followed, or 0. */
+	size_t followed_len;
 };
 
 struct apply {
 	struct cli *cli;
 	enum tally_space space;
-	char *prefix; /* with a final slash */
-	bool sets_owners;
-	uint32_t uid, gid; /* of new entries otherwise */
+	char *prefix;      /* with a final slash */
+	uint32_t uid, gid; /* of new entries; others retain their owners */
 	char digest[65];   /* of the prefix when it was compared */
 
 	struct apply_node *nodes; /* by key; the first is the prefix */

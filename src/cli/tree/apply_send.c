@@ -38,8 +38,7 @@ bool apply_differs(const struct apply *a, const struct apply_node *n)
 	if (!x->kind && !y->kind)
 		return false;
 	return !n->is_same || x->mode != y->mode ||
-	       (y->expires_at_ms && a->space != TALLY_SPACE_CACHE) ||
-	       (a->sets_owners && (x->uid != y->uid || x->gid != y->gid));
+	       (y->expires_at_ms && a->space != TALLY_SPACE_CACHE);
 }
 
 /* Send the batch. Returns a TALLY_E* code. */
@@ -161,10 +160,8 @@ static int send_node(struct sender *s, const struct apply_node *n)
 	    .space = s->apply->space,
 	    .kind = e->kind,
 	    .key = tally_bytes_str(n->key),
-	    .has = DUMP_HAS_MODE | (s->apply->sets_owners ? DUMP_HAS_OWNER : 0),
-	    .mode = e->mode,
-	    .uid = e->uid,
-	    .gid = e->gid};
+	    .has = DUMP_HAS_MODE,
+	    .mode = e->mode};
 	struct tally_buf value;
 	int status;
 

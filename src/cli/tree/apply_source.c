@@ -87,6 +87,99 @@ static int fail_file(const struct apply *a, int err, struct tally_errmsg *msg)
 
 /* --- Listing */
 
+/* Open a local entry. Only a link that the user wants followed is followed. */
+static int open_node(
+    const struct apply *a, const struct apply_node *n, int flags, int *out_fd)
+{
+	const char *name = name_of(a, n->key);
+	struct tally_errmsg msg;
+	int err;
+
+	if (n->followed_len) {
+		*out_fd =
+		    openat(a->top.fd, name, flags | O_NONBLOCK | O_CLOEXEC);
+		return *out_fd < 0 ? fail_system(a, n->key) : CLI_DONE;
+	}
+	err = tally_file_open(&a->top, name, flags, out_fd, &msg);
+	return err ? fail_file(a, err, &msg) : CLI_DONE;
+}
+
+/* Report whether the relative link n, in the directory fd, may lead out of the
+ * tree, or out of the followed directory that contains it. */
+static bool leaves_tree(const struct apply *a, const struct apply_node *n,
+    int fd, const char *target)
+{
+	struct tally_bytes rest = tally_bytes_str(target);
+	bool has_passed_link = false;
+	size_t depth = 0;
+
+	for (const char *p = n->key + (n->followed_len ? n->followed_len + 1
+						       : strlen(a->prefix));
+	     *p; p++)
+		depth += *p == '/';
+	while (rest.len) {
+		const struct tally_bytes part = tally_bytes_cut(&rest, '/');
+		char *path = tally_memdup(
+		    target, (size_t)((const char *)part.p - target) + part.len);
+		struct stat st;
+
+		has_passed_link |=
+		    !fstatat(fd, path, &st, AT_SYMLINK_NOFOLLOW) &&
+		    S_ISLNK(st.st_mode);
+		free(path);
+		if (!tally_bytes_eq(part, tally_bytes_str("..")))
+			depth += part.len &&
+				 !tally_bytes_eq(part, tally_bytes_str("."));
+		else if (has_passed_link || !depth--)
+			return true;
+	}
+	return false;
+}
+
+/* Report whether the directory st is, or has led to, the parent of n. */
+static bool is_ancestor(
+    const struct apply *a, const struct apply_node *n, const struct stat *st)
+{
+	char *path = tally_strdup(name_of(a, n->key));
+	bool is_found = false;
+	struct stat above;
+
+	while (!is_found && *path) {
+		path[tally_path_parent(tally_bytes_str(path))] = '\0';
+		is_found = !fstatat(a->top.fd, path, &above, AT_EMPTY_PATH) &&
+			   above.st_dev == st->st_dev &&
+			   above.st_ino == st->st_ino;
+	}
+	free(path);
+	return is_found;
+}
+
+/* Read the link "name" into n or, if it is to be followed, replace *st. A link
+ * that leaves the tree would dangle on the hosts, or name another file. */
+static int take_link(const struct apply *a, struct apply_node *n, int fd,
+    const char *name, struct stat *st)
+{
+	const char *policy = a->cli->given[CLI_LINKS];
+	char target[PATH_MAX];
+	const ssize_t len = readlinkat(fd, name, target, sizeof(target) - 1);
+
+	if (len < 0)
+		return fail_system(a, n->key);
+	target[len] = '\0';
+	if (*target == '/' || (policy && strcmp(policy, "keep") == 0) ||
+	    !leaves_tree(a, n, fd, target)) {
+		apply_set_value(n, &n->local, tally_bytes_str(target));
+		return CLI_DONE;
+	}
+	if (!policy)
+		return refuse(a, n->key, TALLY_EINVAL,
+		    "this link leads out of the directory, so nothing was "
+		    "applied; add --links follow to store what it points to, "
+		    "or --links keep to store the link");
+	n->followed_len = strlen(n->key);
+	return fstatat(fd, name, st, 0) < 0 ? fail_system(a, n->key) : CLI_DONE;
+}
+
 /* Fill in a node from the entry "name" of the directory fd. */
 static int describe(
     const struct apply *a, struct apply_node *n, int fd, const char *name)
@@ -94,24 +187,19 @@ static int describe(
 	const bool is_blob = a->space == TALLY_SPACE_BLOBS;
 	struct entry *e = &n->local;
 	struct tally_errmsg msg;
-	char target[PATH_MAX];
 	struct stat st;
-	ssize_t len;
+	int status;
 
 	if (dump_check_key(tally_bytes_str(n->key), &msg))
 		return refuse(a, n->key, TALLY_EINVAL, msg.text);
 	if (fstatat(fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
 		return fail_system(a, n->key);
-	*e = (struct entry){.kind = TALLY_KIND_DIR,
-	    .mode = st.st_mode & (S_ISDIR(st.st_mode) ? 03777 : 0777),
-	    .uid = st.st_uid,
-	    .gid = st.st_gid};
+	if (S_ISLNK(st.st_mode) && (status = take_link(a, n, fd, name, &st)))
+		return status;
+	e->kind = TALLY_KIND_DIR;
+	e->mode = st.st_mode & (S_ISDIR(st.st_mode) ? 03777 : 0777);
 	if (S_ISLNK(st.st_mode)) {
-		len = readlinkat(fd, name, target, sizeof(target));
-		if (len < 0)
-			return fail_system(a, n->key);
 		e->kind = TALLY_KIND_SYMLINK;
-		apply_set_value(n, e, tally_bytes(target, (size_t)len));
 	} else if (S_ISREG(st.st_mode)) {
 		e->kind = TALLY_KIND_FILE;
 		e->is_blob = is_blob;
@@ -125,6 +213,10 @@ static int describe(
 		return refuse(a, n->key, TALLY_EINVAL,
 		    "only files, directories and symbolic links can be "
 		    "applied; remove it");
+	} else if (n->followed_len && is_ancestor(a, n, &st)) {
+		return refuse(a, n->key, TALLY_EINVAL,
+		    "following the links leads in a circle; remove the link, "
+		    "or use --links keep");
 	}
 	return CLI_DONE;
 }
@@ -139,17 +231,16 @@ static bool is_skipped(const char *name)
 static int list(struct apply *a, size_t index)
 {
 	const char *key = a->nodes[index].key;
-	struct tally_errmsg msg;
-	int fd, status = CLI_DONE;
-	const int err = tally_file_open(
-	    &a->top, name_of(a, key), O_RDONLY | O_DIRECTORY, &fd, &msg);
-	DIR *dir = err ? NULL : fdopendir(fd);
+	int fd, status =
+		    open_node(a, &a->nodes[index], O_RDONLY | O_DIRECTORY, &fd);
+	DIR *dir = status ? NULL : fdopendir(fd);
 
-	if (err)
-		return fail_file(a, err, &msg);
+	if (status)
+		return status;
 	tally_assert(dir);
 	while (!status) {
 		const struct dirent *d;
+		struct apply_node *child;
 
 		errno = 0;
 		d = readdir(dir);
@@ -160,9 +251,9 @@ static int list(struct apply *a, size_t index)
 		if (is_skipped(d->d_name))
 			continue;
 		a->nodes[index].has_children = true;
-		status = describe(a,
-		    apply_add(a, tally_format("%s/%s", key, d->d_name)), fd,
-		    d->d_name);
+		child = apply_add(a, tally_format("%s/%s", key, d->d_name));
+		child->followed_len = a->nodes[index].followed_len;
+		status = describe(a, child, fd, d->d_name);
 	}
 	(void)closedir(dir);
 	return status;
@@ -180,16 +271,12 @@ void apply_hash(struct tally_bytes chunk, uint8_t out[BLOB_HASH_LEN])
 static int read_chunks(struct apply *a, const struct apply_node *n,
     apply_chunk_fn on_chunk, void *arg)
 {
-	struct tally_errmsg msg;
-	int fd, status = apply_check_signals(a), err;
+	int fd, status = apply_check_signals(a);
 	size_t len = BLOB_CHUNK;
 	FILE *in;
 
-	if (status)
+	if (status || (status = open_node(a, n, O_RDONLY, &fd)))
 		return status;
-	err = tally_file_open(&a->top, name_of(a, n->key), O_RDONLY, &fd, &msg);
-	if (err)
-		return fail_file(a, err, &msg);
 	in = fdopen(fd, "r");
 	tally_assert(in);
 	while (!status && len == BLOB_CHUNK) {
