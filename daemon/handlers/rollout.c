@@ -9,9 +9,14 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "base/text.h"
+
 enum {
 	LEASE_DEFAULT_S = 15,
-	METRICS_ROLLOUTS_MAX = 1024, /* further ones are omitted */
+	/* Of samples with their own prefix label. Any reader can invent
+	 * prefixes, so those that do not exist have a separate limit. */
+	METRICS_BYTES_MAX = 256 << 10,
+	METRICS_ABSENT_BYTES_MAX = 16 << 10,
 };
 
 /* Validate the target, and end it with a slash unless it is the top. */
@@ -45,6 +50,12 @@ static void put_choice(
 	json_text(w, key, word);
 }
 
+static void put_version(struct json_writer *w, const char *key, uint64_t v)
+{
+	if (v)
+		json_strf(w, key, ROLLOUT_VERSION_FORMAT, v);
+}
+
 /* --- Reports and control */
 
 static int parse_version(struct request *r, const char *text, uint64_t *out)
@@ -63,9 +74,9 @@ static void set_reporter(struct request *r, struct rollout_report *report)
 	struct cmd_caller author = {0};
 
 	propose_set_author(r, &author);
-	report->owner = r->client.has_key ? get_le64(r->client.root_key.bytes) |
-						UINT64_C(1) << 63
+	report->owner = r->client.has_key ? get_be64(r->client.root_key.bytes)
 					  : author.author_uid;
+	report->key = r->client.has_key ? get_be64(r->client.key.bytes) : 0;
 	rollout_copy_text(
 	    report->reporter, sizeof(report->reporter), author.name);
 }
@@ -74,10 +85,14 @@ static int on_reported(struct request *r, const struct cmd_result *result)
 {
 	struct tally_reader in = tally_reader(result->data.p, result->data.len);
 	struct json_writer *w = reply_begin(r);
+	uint64_t good;
 
 	put_choice(w, "verdict", ROLLOUT_VERDICTS, rd_u8(&in));
 	json_u64(w, "interval_ms", rd_le32(&in));
 	json_u64(w, "resumed", rd_le64(&in));
+	put_version(w, "good", good = rd_le64(&in));
+	if (good)
+		json_u64(w, "good_at", rd_le64(&in));
 	return reply_json(r);
 }
 
@@ -86,6 +101,8 @@ int handle_rollout_report(
 {
 	struct rollout_report report = {.state = a->state,
 	    .has_stopped = a->stopped,
+	    .is_canary = a->canary,
+	    .revision = a->good_at,
 	    .limit = (uint32_t)a->limit};
 	struct cmd cmd = {.type = CMD_ROLLOUT_REPORT,
 	    .key = a->prefix,
@@ -101,6 +118,8 @@ int handle_rollout_report(
 		return err;
 	if (report.state != ROLLOUT_IDLE && !report.candidate)
 		return request_reject(r, "state", "a candidate");
+	if (report.revision && !report.version)
+		return request_reject(r, "good_at", "a version");
 	rollout_copy_text(
 	    report.host, sizeof(report.host), tally_bytes_str(a->host));
 	rollout_copy_text(
@@ -137,18 +156,13 @@ int handle_rollout_control(
 
 /* --- The state */
 
-static void put_version(struct json_writer *w, const char *key, uint64_t v)
-{
-	if (v)
-		json_strf(w, key, ROLLOUT_VERSION_FORMAT, v);
-}
-
 /* Write everything that precedes the hosts. rollout may be NULL. */
 static void put_head(struct request *r, const struct rollout *rollout)
 {
 	struct json_writer *w = reply_begin(r);
 
-	json_bool(w, "paused", rollout && rollout->is_paused);
+	json_bool(w, "paused",
+	    rollout && rollout_is_paused(rollout, r->view.scope.now_ms));
 	json_array(w, "halts");
 	for (uint32_t i = 0; rollout && i < rollout->n_halts; i++) {
 		const struct rollout_halt *h = &rollout->halts[i];
@@ -171,10 +185,10 @@ static int on_listed(const struct rollout *rollout,
 	const int64_t now_ms = r->view.scope.now_ms;
 	struct json_writer *w = &r->json;
 
-	if (!report)
+	if (!report) {
 		put_head(r, rollout);
-	if (!report || report->seen_ms < now_ms - ROLLOUT_RETAIN_MS)
 		return 0;
+	}
 	json_object(w, NULL);
 	json_str(w, "host", report->host);
 	json_str(w, "directory", report->directory);
@@ -183,6 +197,7 @@ static int on_listed(const struct rollout *rollout,
 	    rollout_state_since(rollout, report->state, report->seen_ms));
 	json_bool(w, "stale", rollout_is_stale(report, now_ms));
 	json_bool(w, "stopped", report->has_stopped);
+	json_bool(w, "canary", report->is_canary);
 	put_version(w, "version", report->version);
 	put_version(w, "candidate", report->candidate);
 	if (*report->error)
@@ -201,13 +216,13 @@ int handle_rollout(struct request *r, const struct rollout_args *a)
 	int err = normalize(r, &prefix);
 
 	if (!err)
-		err = request_access(
-		    r, tally_path_trim(prefix), QUERY_READ | QUERY_SEARCH);
-	if (err)
+		err = query_rollout_access(r->view.txn, &r->view.scope,
+		    &r->client.caller, tally_path_trim(prefix), QUERY_READ);
+	if (err && err != TALLY_ENOTFOUND)
 		return err;
 	rollout_key(key, r->view.scope.tenant, r->space, prefix);
-	err = query_rollouts(
-	    r->view.txn, tally_bytes(key, sizeof(key)), on_listed, r);
+	err = query_rollouts(r->view.txn, tally_bytes(key, sizeof(key)),
+	    r->view.scope.now_ms, on_listed, r);
 	if (!err && !r->out.len)
 		put_head(r, NULL);
 	return err ? err : reply_json(r);
@@ -218,11 +233,14 @@ int handle_rollout(struct request *r, const struct rollout_args *a)
 enum { CURRENT, UPDATING, HALTED, FAILING, STALE, STOPPED, CONDITIONS };
 
 struct census {
+	struct store_txn *txn;
 	struct tally_buf *out;
 	int64_t now_ms;
-	unsigned rollouts;
-	uint32_t seen; /* reports of the present rollout */
-	uint32_t counts[CONDITIONS];
+	struct tally_buf labels;     /* of the present rollout */
+	size_t *bytes_left;          /* the limit that applies to it */
+	uint32_t counts[CONDITIONS]; /* of its mirrors */
+	uint32_t others[CONDITIONS]; /* of rollouts beyond the limits */
+	size_t existing_bytes, absent_bytes;
 };
 
 static unsigned condition_of(const struct rollout *rollout,
@@ -240,52 +258,97 @@ static unsigned condition_of(const struct rollout *rollout,
 	return report->state == ROLLOUT_IDLE ? CURRENT : UPDATING;
 }
 
-/* The prefix has no control characters, so its JSON form is a valid label. */
-static void put_samples(struct census *c, const struct rollout *rollout)
+/* A label must be valid UTF-8, and differ for different prefixes, or Prometheus
+ * rejects the whole page. Other bytes are therefore percent-encoded. */
+static void put_labels(const struct rollout *rollout, struct tally_buf *out)
+{
+	tally_buf_printf(out, "tenant=\"%s\",space=\"%s\",prefix=\"",
+	    rollout->tenant, tally_space_name(rollout->space));
+	for (const char *p = rollout->prefix, *end = p + strlen(p); p < end;) {
+		const uint8_t byte = (uint8_t)*p;
+		const size_t len =
+		    byte < ' ' || strchr("\"%\\", byte)
+			? 0
+			: tally_utf8_len((const uint8_t *)p, (size_t)(end - p));
+
+		if (len)
+			tally_buf_put(out, p, len);
+		else
+			tally_buf_printf(out, "%%%02X", byte);
+		p += MAX(len, 1);
+	}
+	tally_buf_str(out, "\",");
+}
+
+static void put_samples(struct tally_buf *out, struct tally_bytes labels,
+    const uint32_t counts[CONDITIONS])
 {
 	static const char *const names[CONDITIONS] = {
 	    "current", "updating", "halted", "failing", "stale", "stopped"};
-	struct json_writer w;
 
-	for (unsigned i = 0; i < CONDITIONS; i++) {
-		if (!c->counts[i])
-			continue;
-		tally_buf_printf(c->out,
-		    "tally_mirrors{tenant=\"%s\",space=\"%s\",prefix=",
-		    rollout->tenant, tally_space_name(rollout->space));
-		json_init(&w, c->out);
-		json_str(&w, NULL, rollout->prefix);
-		tally_buf_printf(c->out, ",state=\"%s\"} %" PRIu32 "\n",
-		    names[i], c->counts[i]);
-	}
+	for (unsigned i = 0; i < CONDITIONS; i++)
+		if (counts[i])
+			tally_buf_printf(out,
+			    "tally_mirrors{%.*sstate=\"%s\"} %" PRIu32 "\n",
+			    (int)labels.len, (const char *)labels.p, names[i],
+			    counts[i]);
+}
+
+static void end_rollout(struct census *c)
+{
+	const size_t start = c->out->len;
+
+	if (*c->bytes_left && !c->labels.err)
+		put_samples(c->out, tally_buf_bytes(&c->labels), c->counts);
+	else
+		for (unsigned i = 0; i < CONDITIONS; i++)
+			c->others[i] += c->counts[i];
+	*c->bytes_left -= MIN(*c->bytes_left, c->out->len - start);
+	memset(c->counts, 0, sizeof(c->counts));
+	tally_buf_reset(&c->labels);
 }
 
 static int on_counted(const struct rollout *rollout,
     const struct rollout_report *report, void *arg)
 {
 	struct census *c = arg;
+	struct query_scope scope;
+	struct tally_attr unused;
+	int err;
 
-	if (!report) {
-		c->seen = 0;
-		memset(c->counts, 0, sizeof(c->counts));
-		return c->rollouts++ < METRICS_ROLLOUTS_MAX ? 0 : TALLY_EINTR;
-	}
-	if (report->seen_ms >= c->now_ms - ROLLOUT_RETAIN_MS)
+	if (report) {
 		c->counts[condition_of(rollout, report, c->now_ms)]++;
-	if (++c->seen == rollout->reports)
-		put_samples(c, rollout);
+		return 0;
+	}
+	end_rollout(c);
+	err = query_scope(
+	    c->txn, rollout->space, tally_bytes_str(rollout->tenant), &scope);
+	if (!err)
+		err = query_stat(c->txn, &scope,
+		    tally_path_trim(tally_bytes_str(rollout->prefix)), &unused);
+	c->bytes_left = err ? &c->absent_bytes : &c->existing_bytes;
+	if (*c->bytes_left)
+		put_labels(rollout, &c->labels);
 	return 0;
 }
 
 void rollout_put_metrics(struct store_txn *t, struct tally_buf *out)
 {
 	static const uint8_t tag = ROLLOUT_TAG;
-	struct census c = {
-	    .out = out, .now_ms = tally_clock_real_ns() / NS_PER_MS};
+	struct census c = {.txn = t,
+	    .out = out,
+	    .now_ms = tally_clock_real_ns() / NS_PER_MS,
+	    .bytes_left = &c.existing_bytes,
+	    .existing_bytes = METRICS_BYTES_MAX,
+	    .absent_bytes = METRICS_ABSENT_BYTES_MAX};
 
+	tally_buf_init(&c.labels, METRICS_BYTES_MAX);
 	tally_buf_str(out,
 	    "# HELP tally_mirrors Mirrors that have reported within a day.\n"
 	    "# TYPE tally_mirrors gauge\n");
-	if (query_rollouts(t, tally_bytes(&tag, 1), on_counted, &c))
+	if (query_rollouts(t, tally_bytes(&tag, 1), c.now_ms, on_counted, &c))
 		tally_buf_str(out, "# Further rollouts are omitted.\n");
+	end_rollout(&c);
+	put_samples(out, tally_bytes_str(""), c.others);
+	tally_buf_fini(&c.labels);
 }

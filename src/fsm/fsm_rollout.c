@@ -17,18 +17,26 @@
  *    version, since it may be what stops the hosts.
  * 4. Hosts with the same name and directory share a report, but not a turn.
  * 5. Nothing here has a revision or needs free space in the store. Instead, the
- *    records are limited per owner and per tenant, and expire.
+ *    records are limited per owner and per tenant, and expire. A report
+ *    also ends when its API key is revoked.
+ * 6. Any reader can report, so no report removes a halt that is still stopping
+ *    mirrors. If all halts are of that kind, the rollout counts as paused.
+ * 7. Other mirrors wait until each running canary has finished with their
+ *    candidate. A canary that is stale or has stopped delays nothing.
  */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "wire/api_key.h"
 
 enum {
 	SWEEP_RECORDS = 2, /* examined per command, which adds at most two */
@@ -84,10 +92,11 @@ static int put_record(struct work *w, size_t key_len)
 			 tally_bytes(w->key, key_len), tally_buf_bytes(record));
 }
 
-/* Store the rollout, or remove it if it has no reports and is not paused. */
+/* Store the rollout, or remove it if it has no reports and stops nothing. */
 static int work_save(struct work *w)
 {
-	const bool is_needed = w->rollout.reports || w->rollout.is_paused;
+	const bool is_needed = w->rollout.reports || w->rollout.is_paused ||
+			       rollout_halts_in_use(&w->rollout, w->now_ms);
 	const int err = count_record(w, is_needed - w->exists);
 
 	if (err || (!is_needed && !w->exists))
@@ -127,6 +136,38 @@ static int report_count(struct work *w, uint64_t owner, int delta)
 
 	w->rollout.reports += (uint32_t)delta;
 	return err ? err : count_record(w, delta);
+}
+
+/* Get the record of an API key; the ID is in big-endian order. */
+static int key_load(struct store_txn *t, const struct query_scope *keys,
+    uint64_t id, const char *suffix, struct entry *out)
+{
+	char name[2 * APIKEY_ID_LEN + sizeof(KEY_REVOKED_SUFFIX)];
+
+	(void)snprintf(name, sizeof(name), "%016" PRIx64 "%s", id, suffix);
+	return query_entry(t, keys, tally_bytes_str(name), out);
+}
+
+/* Return TALLY_EAUTH if a report's API key has been revoked. One that has only
+ * expired or is disabled passes, so that its mirrors are noticed as stale. */
+static int check_key(struct store_txn *t, const struct rollout_report *report)
+{
+	struct query_scope keys;
+	struct entry e;
+	int err;
+
+	if (!report->key)
+		return 0;
+	err = query_scope(
+	    t, TALLY_SPACE_AUTH, tally_bytes_str(KEY_STORE_TENANT), &keys);
+	if (!err && !(err = key_load(t, &keys, report->key, "", &e)))
+		return e.create_revision <= keys.ended ? TALLY_EAUTH : 0;
+	/* Revoking a key renames its record, and deletes its aliases. */
+	if (err == TALLY_ENOTFOUND)
+		err = key_load(t, &keys, report->key, KEY_REVOKED_SUFFIX, &e);
+	if (err == TALLY_ENOTFOUND)
+		err = key_load(t, &keys, report->owner, KEY_REVOKED_SUFFIX, &e);
+	return !err ? TALLY_EAUTH : err == TALLY_ENOTFOUND ? 0 : err;
 }
 
 /* --- Turns and halts */
@@ -214,32 +255,37 @@ static void halt(
 	struct rollout *r = &w->rollout;
 	struct rollout_halt *h;
 
-	if (rollout_find_halt(r, version))
+	if (rollout_find_halt(r, version) ||
+	    rollout_halts_in_use(r, w->now_ms) == ROLLOUT_HALTS_MAX)
 		return;
-	if (r->n_halts == ROLLOUT_HALTS_MAX)
-		memmove(r->halts, r->halts + 1, --r->n_halts * sizeof(*h));
+	if (r->n_halts == ROLLOUT_HALTS_MAX) {
+		h = r->halts;
+		while (h->seen_ms >= w->now_ms - ROLLOUT_RETAIN_MS)
+			h++;
+		memmove(h, h + 1,
+		    (size_t)(r->halts + --r->n_halts - h) * sizeof(*h));
+	}
 	h = &r->halts[r->n_halts++];
-	*h = (struct rollout_halt){.version = version, .time_ms = w->now_ms};
+	*h = (struct rollout_halt){
+	    .version = version, .time_ms = w->now_ms, .seen_ms = w->now_ms};
 	rollout_copy_text(h->host, sizeof(h->host), tally_bytes_str(host));
 	rollout_copy_text(h->error, sizeof(h->error), tally_bytes_str(error));
 }
 
-static int turn_lose(struct work *w, struct rollout_turn *t)
+static int turn_lose(
+    struct work *w, struct rollout_turn *t, struct rollout_report *report)
 {
 	struct rollout *r = &w->rollout;
-	struct rollout_report report;
-	int err = report_load(w, t->mirror, &report);
+	int err;
 
-	if (err)
-		return err == TALLY_ENOTFOUND ? turn_end(w, t) : err;
 	r->losses = r->lost == t->version ? r->losses + 1 : 1;
 	r->lost = t->version;
 	if (r->losses >= ROLLOUT_LOSSES_MAX)
-		halt(w, t->version, report.host,
+		halt(w, t->version, report->host,
 		    "several mirrors in a row stopped responding during "
 		    "their turns");
-	report.stale_ms = w->now_ms;
-	err = report_save(w, &report);
+	report->stale_ms = w->now_ms;
+	err = report_save(w, report);
 	return err ? err : turn_end(w, t);
 }
 
@@ -249,12 +295,18 @@ static int end_lost_turns(struct work *w)
 
 	for (uint32_t i = w->rollout.n_turns; !err && i--;) {
 		struct rollout_turn *t = &w->rollout.turns[i];
+		struct rollout_report report;
 		struct lock_session unused;
 
-		err = query_session(w->c->txn, t->session, &unused);
-		if (err == TALLY_ESESSION ||
-		    (!err && t->since_ms < w->now_ms - ROLLOUT_TURN_MAX_MS))
-			err = turn_lose(w, t);
+		if (!(err = report_load(w, t->mirror, &report)) &&
+		    !(err = check_key(w->c->txn, &report)))
+			err = query_session(w->c->txn, t->session, &unused);
+		if (err == TALLY_ENOTFOUND || err == TALLY_EAUTH)
+			err = turn_end(w, t);
+		else if (err == TALLY_ESESSION ||
+			 (!err &&
+			     t->since_ms < w->now_ms - ROLLOUT_TURN_MAX_MS))
+			err = turn_lose(w, t, &report);
 	}
 	return err;
 }
@@ -283,14 +335,73 @@ static void take_outcome(struct work *w, struct rollout_report *report)
 	}
 }
 
+/* What the other reports mean for a mirror that has a candidate. */
+struct survey {
+	const struct work *work;
+	const struct rollout_report *asker;
+	bool awaits_canary;
+	uint64_t good, good_revision; /* the newest version that works */
+};
+
+static int on_surveyed(
+    const struct rollout *stored, const struct rollout_report *r, void *arg)
+{
+	struct survey *s = arg;
+	const struct work *w = s->work;
+
+	(void)stored;
+	if (!r)
+		return 0;
+	if (r->revision > s->good_revision &&
+	    !rollout_find_halt(&w->rollout, r->version)) {
+		s->good = r->version;
+		s->good_revision = r->revision;
+	}
+	if (r->is_canary && !r->has_stopped && !rollout_is_stale(r, w->now_ms))
+		s->awaits_canary |=
+		    s->asker->candidate !=
+		    (r->state == ROLLOUT_IDLE        ? r->version
+			: r->state == ROLLOUT_FAILED ? r->candidate
+						     : 0);
+	return 0;
+}
+
+static int survey(
+    struct work *w, const struct rollout_report *asker, struct survey *out)
+{
+	*out = (struct survey){.work = w, .asker = asker};
+	return query_rollouts(w->c->txn, tally_bytes(w->key, ROLLOUT_KEY_LEN),
+	    w->now_ms, on_surveyed, out);
+}
+
+/* Determine what stops a mirror from starting, or else ROLLOUT_WAIT. */
+static int find_obstacle(struct work *w, const struct rollout_report *report,
+    enum rollout_verdict *out)
+{
+	struct rollout *r = &w->rollout;
+	const struct rollout_halt *h = rollout_find_halt(r, report->candidate);
+	struct survey s = {0};
+	int err = 0;
+
+	if (h)
+		r->halts[h - r->halts].seen_ms = w->now_ms;
+	else if (report->state == ROLLOUT_WAITING && !report->is_canary &&
+		 w->now_ms < r->canary_ms)
+		err = survey(w, report, &s);
+	*out = h                                 ? ROLLOUT_HALTED
+	       : rollout_is_paused(r, w->now_ms) ? ROLLOUT_PAUSED
+	       : s.awaits_canary                 ? ROLLOUT_CANARY
+						 : ROLLOUT_WAIT;
+	return err;
+}
+
 /* Grant, renew or end the selected mirror's turn. */
 static int decide(struct work *w, const struct cmd *op,
-    struct rollout_report *report, enum rollout_verdict *out)
+    struct rollout_report *report, enum rollout_verdict obstacle,
+    enum rollout_verdict *out)
 {
-	const bool is_halted =
-	    rollout_find_halt(&w->rollout, report->candidate);
-	const bool may_start = report->state == ROLLOUT_WAITING && !is_halted &&
-			       !w->rollout.is_paused;
+	const bool may_start =
+	    report->state == ROLLOUT_WAITING && obstacle == ROLLOUT_WAIT;
 	const bool wants_turn = !report->has_stopped &&
 				(may_start || report->state == ROLLOUT_TRYING);
 	const bool is_taken = turn_is_taken(w, op);
@@ -303,12 +414,12 @@ static int decide(struct work *w, const struct cmd *op,
 		err = turn_end(w, t);
 	if (!err && may_start && wants_turn && report->limit && !turn_find(w))
 		err = turn_begin(w, op, report);
-	if (is_halted)
+	if (obstacle == ROLLOUT_HALTED)
 		*out = ROLLOUT_HALTED;
 	else if (wants_turn && ((turn_find(w) && !is_taken) || !report->limit))
 		*out = ROLLOUT_PROCEED;
 	else if (report->state == ROLLOUT_WAITING)
-		*out = may_start ? ROLLOUT_WAIT : ROLLOUT_PAUSED;
+		*out = obstacle;
 	else
 		*out = ROLLOUT_NONE;
 	return err;
@@ -354,25 +465,41 @@ static int report_remove(struct work *w, const struct rollout_report *report)
 			 tally_bytes(w->key, sizeof(w->key)));
 }
 
-/* Remove the record with this key if it is older than before_ms. A pause counts
- * as current. */
-static int expire(
-    struct fsm_ctx *c, const uint8_t *key, size_t len, int64_t before_ms)
+/* Return TALLY_ESTALE or TALLY_EAUTH if a report no longer counts. */
+static int check_report(
+    struct store_txn *t, const struct rollout_report *report, int64_t now_ms)
 {
-	const bool is_report = len == ROLLOUT_REPORT_KEY_LEN;
+	return report->seen_ms < now_ms - ROLLOUT_RETAIN_MS
+		   ? TALLY_ESTALE
+		   : check_key(t, report);
+}
+
+static bool has_ended(int err)
+{
+	return err == TALLY_ESTALE || err == TALLY_EAUTH;
+}
+
+/* Remove the record with this key if it has ended, or is_forced is set. */
+static int expire(
+    struct fsm_ctx *c, const uint8_t *key, size_t len, bool is_forced)
+{
 	struct work *w = work_new(c);
-	struct rollout_report report = {.seen_ms = w->now_ms};
+	struct rollout_report report;
 	int err;
 
 	memcpy(w->key, key, len);
-	err = is_report ? report_load(w, key + ROLLOUT_KEY_LEN, &report) : 0;
-	if (!err && report.seen_ms < before_ms) {
+	if (len == ROLLOUT_KEY_LEN) {
 		err = work_load(w);
-		w->rollout.is_paused &= is_report;
-		if (!err && is_report)
-			err = report_remove(w, &report);
-		if (!err)
+		if (is_forced)
+			w->rollout.n_halts = w->rollout.is_paused = 0;
+		if (!err && !w->rollout.reports)
 			err = work_save(w);
+	} else if (!(err = report_load(w, key + ROLLOUT_KEY_LEN, &report)) &&
+		   (is_forced || has_ended(err = check_report(
+					       c->txn, &report, w->now_ms))) &&
+		   !(err = work_load(w)) &&
+		   !(err = report_remove(w, &report))) {
+		err = work_save(w);
 	}
 	free(w);
 	return err;
@@ -391,8 +518,7 @@ static int sweep(struct fsm_ctx *c)
 	err = err == TALLY_ENOTFOUND ? 0 : err;
 	for (int i = 0; !err && i < SWEEP_RECORDS; i++)
 		if (!(err = next_key(c, at, &len, 1)))
-			err = expire(c, at, len,
-			    c->entry_ns / NS_PER_MS - ROLLOUT_RETAIN_MS);
+			err = expire(c, at, len, false);
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
 	return fsm_record_put(
@@ -411,8 +537,7 @@ int fsm_rollout_remove_one(struct fsm_ctx *c)
 		return err;
 	/* The reports go before their rollout. */
 	err = next_key(c, at, &len, ROLLOUT_KEY_LEN);
-	return err && err != TALLY_ENOTFOUND ? err
-					     : expire(c, at, len, INT64_MAX);
+	return err && err != TALLY_ENOTFOUND ? err : expire(c, at, len, true);
 }
 
 /* Remove the reports of the mirrors that are stale or have stopped. */
@@ -436,6 +561,17 @@ static int forget(struct work *w, struct cmd_result *r)
 
 /* --- Commands */
 
+int query_rollout_access(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path, unsigned want)
+{
+	struct tally_attr a;
+	const bool is_file =
+	    !query_stat(t, s, path, &a) && a.kind != TALLY_KIND_DIR;
+
+	return query_access(
+	    t, s, caller, path, want | (is_file ? 0 : QUERY_SEARCH));
+}
+
 static int check_access(struct fsm_ctx *c, const struct cmd *op)
 {
 	const bool is_report = op->type == CMD_ROLLOUT_REPORT;
@@ -450,8 +586,8 @@ static int check_access(struct fsm_ctx *c, const struct cmd *op)
 		return TALLY_EINVAL;
 	if (!tally_bytes_starts(op->key, c->caller.prefix))
 		return TALLY_EPERM;
-	err = query_access(c->txn, &s, &c->caller, path,
-	    QUERY_SEARCH | (is_report ? QUERY_READ : QUERY_WRITE));
+	err = query_rollout_access(
+	    c->txn, &s, &c->caller, path, is_report ? QUERY_READ : QUERY_WRITE);
 	if (err != TALLY_ENOTFOUND)
 		return err;
 	return is_report ? 0 : query_access_name(c->txn, &s, &c->caller, path);
@@ -473,7 +609,8 @@ static int work_open(struct work *w, const struct cmd *op)
 	rollout_key(w->key, c->tenant.id, c->space, op->key);
 	r->space = c->space;
 	rollout_copy_text(r->tenant, sizeof(r->tenant), c->tenant_name);
-	rollout_copy_text(r->prefix, sizeof(r->prefix), op->key);
+	if (op->key.len)
+		memcpy(r->prefix, op->key.p, op->key.len);
 	return work_load(w);
 }
 
@@ -520,13 +657,20 @@ static int report_admit(
 	    w->now_ms + MISSED_REPORTS_MAX *
 			    (int64_t)rollout_interval_ms(
 				w->rollout.reports, ROLLOUT_IDLE, ROLLOUT_NONE);
+	if (report->is_canary)
+		w->rollout.canary_ms =
+		    MAX(w->rollout.canary_ms, report->stale_ms);
+	/* The history retains a later revision for longer. */
+	if (report->revision && old.version == report->version)
+		report->revision = MAX(report->revision, old.revision);
 	return err;
 }
 
 int fsm_op_rollout_report(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
-	enum rollout_verdict verdict = ROLLOUT_NONE;
+	enum rollout_verdict obstacle = ROLLOUT_NONE, verdict = ROLLOUT_NONE;
+	struct survey s = {0};
 	int64_t previous_ms = 0;
 	struct work *w = work_new(c);
 	struct rollout_report report;
@@ -536,10 +680,14 @@ int fsm_op_rollout_report(
 
 	if (!err)
 		err = report_admit(w, &report, &previous_ms);
+	if (!err && !turn_is_taken(w, op))
+		take_outcome(w, &report);
+	if (!err)
+		err = find_obstacle(w, &report, &obstacle);
+	if (!err && obstacle == ROLLOUT_HALTED && !report.version)
+		err = survey(w, &report, &s);
 	if (!err) {
-		if (!turn_is_taken(w, op))
-			take_outcome(w, &report);
-		err = decide(w, op, &report, &verdict);
+		err = decide(w, op, &report, obstacle, &verdict);
 		if (verdict == ROLLOUT_PROCEED)
 			report.state = ROLLOUT_TRYING;
 		else if (verdict != ROLLOUT_HALTED && previous_ms)
@@ -555,6 +703,8 @@ int fsm_op_rollout_report(
 		tally_buf_le32(&r->data, rollout_interval_ms(w->rollout.reports,
 					     report.state, verdict));
 		tally_buf_le64(&r->data, (uint64_t)w->rollout.resumed_ms);
+		tally_buf_le64(&r->data, s.good);
+		tally_buf_le64(&r->data, s.good_revision);
 		err = r->data.err;
 	}
 	free(w);
@@ -589,7 +739,7 @@ int fsm_op_rollout_control(
 }
 
 int query_rollouts(struct store_txn *t, struct tally_bytes prefix,
-    query_rollout_fn on_record, void *arg)
+    int64_t now_ms, query_rollout_fn on_record, void *arg)
 {
 	struct rollout *rollout = tally_new(struct rollout);
 	struct rollout_report report;
@@ -606,9 +756,13 @@ int query_rollouts(struct store_txn *t, struct tally_bytes prefix,
 
 		err = is_report ? rollout_report_decode(value, &report)
 				: rollout_decode(value, rollout);
+		if (!err && is_report)
+			err = check_report(t, &report, now_ms);
 		if (!err)
 			err =
 			    on_record(rollout, is_report ? &report : NULL, arg);
+		else if (has_ended(err))
+			err = 0;
 		if (!err)
 			err = store_iter_next(it, &key, &value);
 	}

@@ -186,11 +186,17 @@ int query_slots(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes tenant, uint64_t *out) TALLY_MUST_CHECK;
 
 /* Visit the rollouts whose keys start with prefix: each once with report NULL,
- * and then with each of its reports. */
+ * and then with each of its reports, unless that is too old at now_ms or its
+ * API key has been revoked. */
 typedef int (*query_rollout_fn)(const struct rollout *rollout,
     const struct rollout_report *report, void *arg);
 int query_rollouts(struct store_txn *t, struct tally_bytes prefix,
-    query_rollout_fn on_record, void *arg) TALLY_MUST_CHECK;
+    int64_t now_ms, query_rollout_fn on_record, void *arg) TALLY_MUST_CHECK;
+/* Check that the caller may have these rights to the directory or file that a
+ * rollout concerns. Returns as query_access does. */
+int query_rollout_access(struct store_txn *t, const struct query_scope *s,
+    const struct cmd_caller *caller, struct tally_bytes path,
+    unsigned want) TALLY_MUST_CHECK;
 
 /* Get the rows of the table of heads (wire/head.h), which may be empty. */
 int query_heads(struct store_txn *t, struct tally_bytes *out) TALLY_MUST_CHECK;

@@ -347,6 +347,7 @@ static void report_if_due(struct mirror *m)
 {
 	static const char *const reasons[] = {
 	    [ROLLOUT_WAIT] = "waiting for a turn",
+	    [ROLLOUT_CANARY] = "waiting for the canaries",
 	    [ROLLOUT_PAUSED] = "the rollout is paused; see `tally rollout`",
 	    [ROLLOUT_HALTED] =
 		"the prefix's version is halted; see `tally rollout`"};

@@ -33,7 +33,8 @@ OP(rollout,
     .result = "{paused: boolean, halts: [{version: string, time: string, "
         "host: string, error: string}], hosts: [{host: string, "
         "directory: string, reporter: string, state: string, stale: boolean, "
-        "stopped: boolean, version?: string, candidate?: string, error?: string, "
+        "stopped: boolean, canary: boolean, version?: string, "
+        "candidate?: string, error?: string, "
         "age_seconds: integer, version_age_seconds: integer}]}")
 
 OP(rollout_report,
@@ -46,6 +47,8 @@ OP(rollout_report,
         .choices = ROLLOUT_STATES)
     ARG(stopped, BOOL, 0, "this is the last report")
     ARG(version, TEXT, 0, "the installed version, in hexadecimal")
+    ARG(good_at, U64, 0, "a revision with that version, if it works there")
+    ARG(canary, BOOL, 0, "the other mirrors wait for this one")
     ARG(candidate, TEXT, 0, "the version that the state concerns")
     ARG(error, BYTES, 0, "why the mirror is not up to date",
         .max = ROLLOUT_TEXT_MAX)
@@ -59,9 +62,12 @@ OP(rollout_report,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_SPACE | OP_OWN_BUCKET,
     .help = "report the state of a mirror",
     .details = "This needs only the right to read the prefix. The verdict is "
-        "none, proceed, wait, paused or halted. The value of resumed increases "
-        "whenever the rollout is resumed.",
-    .result = "{verdict: string, interval_ms: integer, resumed: integer}")
+        "none, proceed, wait, canary, paused or halted. The value of resumed "
+        "increases whenever the rollout is resumed. During a halt, a mirror "
+        "without a version may install the one named by good, which the prefix "
+        "had at the revision good_at.",
+    .result = "{verdict: string, interval_ms: integer, resumed: integer, "
+        "good?: string, good_at?: integer}")
 
 OP(rollout_control,
     ARG(verb, ENUM, ARG_OPERAND, "what to do", .choices = "pause|resume|forget")

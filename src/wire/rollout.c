@@ -70,10 +70,13 @@ void rollout_report_encode(
 	tally_buf_u8(out, FORMAT);
 	tally_buf_le32(out, r->state);
 	tally_buf_le32(out, r->has_stopped);
+	tally_buf_le32(out, r->is_canary);
 	tally_buf_le32(out, r->limit);
 	tally_buf_le64(out, r->version);
 	tally_buf_le64(out, r->candidate);
+	tally_buf_le64(out, r->revision);
 	tally_buf_le64(out, r->owner);
+	tally_buf_le64(out, r->key);
 	tally_buf_le64(out, r->granted);
 	tally_buf_le64(out, (uint64_t)r->seen_ms);
 	tally_buf_le64(out, (uint64_t)r->installed_ms);
@@ -91,10 +94,13 @@ int rollout_report_decode(struct tally_bytes bytes, struct rollout_report *out)
 
 	out->state = take_bounded(&in, ROLLOUT_FAILED);
 	out->has_stopped = take_bounded(&in, 1);
+	out->is_canary = take_bounded(&in, 1);
 	out->limit = take_bounded(&in, ROLLOUT_TURNS_MAX);
 	out->version = rd_le64(&in);
 	out->candidate = rd_le64(&in);
+	out->revision = rd_le64(&in);
 	out->owner = rd_le64(&in);
+	out->key = rd_le64(&in);
 	out->granted = rd_le64(&in);
 	out->seen_ms = (int64_t)rd_le64(&in);
 	out->installed_ms = (int64_t)rd_le64(&in);
@@ -116,6 +122,7 @@ void rollout_encode(const struct rollout *r, struct tally_buf *out)
 	tally_buf_le32(out, r->n_halts);
 	tally_buf_le32(out, r->n_turns);
 	tally_buf_le64(out, (uint64_t)r->resumed_ms);
+	tally_buf_le64(out, (uint64_t)r->canary_ms);
 	tally_buf_le64(out, r->proven);
 	tally_buf_le64(out, r->lost);
 	put_text(out, r->tenant);
@@ -125,6 +132,7 @@ void rollout_encode(const struct rollout *r, struct tally_buf *out)
 
 		tally_buf_le64(out, h->version);
 		tally_buf_le64(out, (uint64_t)h->time_ms);
+		tally_buf_le64(out, (uint64_t)h->seen_ms);
 		put_text(out, h->host);
 		put_text(out, h->error);
 	}
@@ -167,6 +175,7 @@ int rollout_decode(struct tally_bytes bytes, struct rollout *out)
 	out->n_halts = take_bounded(&in, ROLLOUT_HALTS_MAX);
 	out->n_turns = take_bounded(&in, ROLLOUT_TURNS_MAX);
 	out->resumed_ms = (int64_t)rd_le64(&in);
+	out->canary_ms = (int64_t)rd_le64(&in);
 	out->proven = rd_le64(&in);
 	out->lost = rd_le64(&in);
 	take_text(&in, out->tenant, sizeof(out->tenant));
@@ -176,6 +185,7 @@ int rollout_decode(struct tally_bytes bytes, struct rollout *out)
 
 		h->version = rd_le64(&in);
 		h->time_ms = (int64_t)rd_le64(&in);
+		h->seen_ms = (int64_t)rd_le64(&in);
 		take_text(&in, h->host, sizeof(h->host));
 		take_text(&in, h->error, sizeof(h->error));
 	}
@@ -203,6 +213,15 @@ const struct rollout_halt *rollout_find_halt(
 	return NULL;
 }
 
+uint32_t rollout_halts_in_use(const struct rollout *r, int64_t now_ms)
+{
+	uint32_t n = 0;
+
+	for (uint32_t i = 0; i < r->n_halts; i++)
+		n += r->halts[i].seen_ms >= now_ms - ROLLOUT_RETAIN_MS;
+	return n;
+}
+
 /* A fleet sends at most 50 reports per second, except that a turn is requested
  * at least every 30 s. */
 uint32_t rollout_interval_ms(
@@ -210,7 +229,7 @@ uint32_t rollout_interval_ms(
 {
 	const uint32_t spread_ms = 20 * reports;
 
-	if (verdict == ROLLOUT_WAIT)
+	if (verdict == ROLLOUT_WAIT || verdict == ROLLOUT_CANARY)
 		return MIN(MAX(spread_ms, 200), 30000);
 	return MAX(spread_ms, state == ROLLOUT_IDLE ? 10000 : 1000);
 }

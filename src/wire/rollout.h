@@ -25,12 +25,12 @@ enum {
 	ROLLOUT_NAME_MAX = 64,   /* bytes in the name of a host or reporter */
 	ROLLOUT_TEXT_MAX = 255,  /* bytes in a directory or an error */
 	ROLLOUT_TURNS_MAX = 256, /* per rollout, and per API key or user */
-	ROLLOUT_HALTS_MAX = 8,   /* the oldest is forgotten */
-	ROLLOUT_LOSSES_MAX = 3,  /* lost turns in a row that halt a version */
+	ROLLOUT_HALTS_MAX = 64,
+	ROLLOUT_LOSSES_MAX = 3, /* lost turns in a row that halt a version */
 	ROLLOUT_OWNER_REPORTS_MAX = 4096, /* per API key or user */
 	ROLLOUT_TENANT_RECORDS_MAX = 32768,
 	ROLLOUT_TURN_MAX_MS = 3600000,
-	ROLLOUT_RETAIN_MS = 86400000, /* of a report */
+	ROLLOUT_RETAIN_MS = 86400000, /* of a report, or an unused halt */
 };
 
 /* The names of the following values, in order. */
@@ -43,13 +43,14 @@ enum rollout_state {
 };
 
 /* Whether a mirror may install its candidate. */
-#define ROLLOUT_VERDICTS "none|proceed|wait|paused|halted"
+#define ROLLOUT_VERDICTS "none|proceed|wait|paused|halted|canary"
 enum rollout_verdict {
 	ROLLOUT_NONE, /* it has none, or has lost its turn */
 	ROLLOUT_PROCEED,
 	ROLLOUT_WAIT,
 	ROLLOUT_PAUSED,
 	ROLLOUT_HALTED,
+	ROLLOUT_CANARY, /* it waits for the canaries */
 };
 
 enum rollout_action { ROLLOUT_PAUSE, ROLLOUT_RESUME, ROLLOUT_FORGET };
@@ -57,15 +58,17 @@ enum rollout_action { ROLLOUT_PAUSE, ROLLOUT_RESUME, ROLLOUT_FORGET };
 struct rollout_report {
 	/* Supplied by the mirror. */
 	enum rollout_state state;
-	bool has_stopped;
+	bool has_stopped, is_canary;
 	uint32_t limit; /* concurrent turns; 0 = it takes none */
 	uint64_t version, candidate;
+	uint64_t revision; /* at which the prefix had version, if that works */
 	char host[ROLLOUT_NAME_MAX + 1];
 	char directory[ROLLOUT_TEXT_MAX + 1];
 	char error[ROLLOUT_TEXT_MAX + 1];
 
 	/* Supplied by the node that received it. */
 	uint64_t owner; /* identifies the API key or user */
+	uint64_t key;   /* the ID of the API key or its alias, or 0 */
 	char reporter[ROLLOUT_NAME_MAX + 1];
 
 	/* Maintained by the state machine. */
@@ -86,6 +89,7 @@ struct rollout_turn {
 struct rollout_halt {
 	uint64_t version;
 	int64_t time_ms;
+	int64_t seen_ms; /* when it last stopped a mirror */
 	char host[ROLLOUT_NAME_MAX + 1];
 	char error[ROLLOUT_TEXT_MAX + 1];
 };
@@ -97,6 +101,7 @@ struct rollout {
 	uint32_t reports;
 	bool is_paused;
 	int64_t resumed_ms; /* increases with each resumption */
+	int64_t canary_ms;  /* after this, all canaries are stale */
 	uint64_t proven;    /* the version of the last successful turn */
 	uint64_t lost;      /* the version of the last lost turns ... */
 	uint32_t losses;    /* ... and their number */
@@ -127,6 +132,8 @@ void rollout_copy_text(char *out, size_t size, struct tally_bytes text);
 /* Return the halt of a version, or NULL. */
 const struct rollout_halt *rollout_find_halt(
     const struct rollout *r, uint64_t version);
+/* Return the number of halts that have stopped a mirror within a day. */
+uint32_t rollout_halts_in_use(const struct rollout *r, int64_t now_ms);
 /* Return the milliseconds between a mirror's reports. They grow with the fleet,
  * which bounds the writes that it causes. */
 uint32_t rollout_interval_ms(
@@ -140,6 +147,13 @@ static inline enum rollout_state rollout_state_since(
 	return state == ROLLOUT_FAILED && seen_ms <= r->resumed_ms
 		   ? ROLLOUT_WAITING
 		   : state;
+}
+
+/* A rollout that could not record another halt must not try another version. */
+static inline bool rollout_is_paused(const struct rollout *r, int64_t now_ms)
+{
+	return r->is_paused ||
+	       rollout_halts_in_use(r, now_ms) == ROLLOUT_HALTS_MAX;
 }
 
 static inline bool rollout_is_stale(

@@ -7,7 +7,7 @@ import {badge, button, card, code, count, duration, empty, failure, fill, form, 
   update, visible} from './dom.js';
 
 const TONES = {current: 'good', installed: 'good', updating: 'info', waiting: 'info', trying: 'info', stopped: 'plain', stale: 'warn'};
-const SAMPLE = /^tally_mirrors\{tenant="(.*?)",space="(\w+)",prefix=(".*"),state="(\w+)"\} (\d+)$/gm;
+const SAMPLE = /^tally_mirrors\{tenant="(.*?)",space="(\w+)",prefix="(.*)",state="(\w+)"\} (\d+)$/gm;
 
 const link = (space, prefix) => '#/rollouts?' + query({space, prefix: prefix || '/'});
 
@@ -15,7 +15,7 @@ const tone = status => TONES[status] ?? 'bad';
 
 function statusOf({stale, stopped, state, error}) {
   if (stale) return 'stale';
-  if (stopped && state !== 'failed') return 'stopped';
+  if (stopped && state !== 'failed' && !error) return 'stopped';
   return state !== 'idle' ? state : error ? 'error' : 'installed';
 }
 
@@ -23,7 +23,7 @@ function statusOf({stale, stopped, state, error}) {
 async function loadIndex(tenant) {
   const rows = new Map();
   for (const [, owner, space, label, status, n] of (await request('metrics')).matchAll(SAMPLE)) {
-    const prefix = encodeText(JSON.parse(label)), href = link(space, trimPath(prefix));
+    const prefix = label.replace(/(%..)|[^%]+/g, (text, byte) => byte ?? encodeText(text)), href = link(space, trimPath(prefix));
     if (owner !== tenant) continue;
     if (!rows.has(href)) rows.set(href, [h('a.name', {href}, h('strong', {}, showPath(prefix) || '/')), space, []]);
     rows.get(href)[2].push(badge(tone(status), `${count(+n)} ${status}`), ' ');
@@ -40,7 +40,7 @@ function showRollout({paused, halts, hosts}) {
     halts.map(halt => h('p.name', {}, badge('bad', 'halted'), ' Version ', code(halt.version), ` failed on ${visible(halt.host)} at ${time(halt.time)}: ${visible(halt.error)}`)),
     versions.map(version => h('p.quiet', {}, 'Version ', code(version), ` is on ${count(hosts.filter(host => host.version === version).length)} of ${plural(hosts.length, 'mirror')}.`)),
     table(['Host', 'Directory', 'Status', 'Version', '>Installed', '>Reported', 'Error'], hosts.map(host => [
-      h('strong', {}, visible(host.host)), h('span.name', {}, visible(host.directory)), badge(tone(statusOf(host)), statusOf(host)),
+      [h('strong', {}, visible(host.host)), host.canary && [' ', badge('info', 'canary')]], h('span.name', {}, visible(host.directory)), badge(tone(statusOf(host)), statusOf(host)),
       host.version ? code(host.version) : '–', host.version ? `${duration(host.version_age_seconds)} ago` : '–', `${duration(host.age_seconds)} ago`,
       host.error && h('span.name', {}, visible(host.error))]))];
 }

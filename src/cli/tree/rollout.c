@@ -29,9 +29,10 @@ struct target {
 struct survey {
 	cJSON *json; /* the response, extended by survey_hosts */
 	char version[17];
-	int err; /* why the version is unknown, halted or rejected */
+	int err; /* the version is unknown or halted, or a host has an error */
 	struct tally_errmsg msg;
 	unsigned hosts, current, pending, stale;
+	bool is_settled; /* --wait has its result */
 };
 
 static const char *text_in(const cJSON *object, const char *name)
@@ -69,28 +70,49 @@ static const char *host_status(const struct survey *s, const cJSON *host)
 					 : "behind";
 }
 
-static void survey_hosts(struct survey *s, bool fails_for_hosts)
+/* With --wait, an error is final if the host has rejected this version or has
+ * exited. Others may be about to end, as after a revert, so they count as
+ * pending while is_early is set. */
+static void survey_hosts(struct survey *s, bool is_early)
 {
+	const cJSON *failed = NULL;
+	bool is_rejected = false;
 	cJSON *item;
 
 	cJSON_ArrayForEach(item, cJSON_GetObjectItem(s->json, "hosts"))
 	{
+		const char *state = text_in(item, "state");
+		const bool has_error = *text_in(item, "error");
 		const bool is_stale = is_set(item, "stale");
+		const bool is_busy =
+		    !strcmp(state, "waiting") || !strcmp(state, "trying");
+		const bool rejects =
+		    !is_stale && !strcmp(state, "failed") &&
+		    !strcmp(text_in(item, "candidate"), s->version);
 
 		s->hosts++;
 		s->stale += is_stale;
 		s->current += !is_stale && is_current(s, item);
 		s->pending += !is_stale && !is_set(item, "stopped") &&
-			      !is_current(s, item);
-		if (fails_for_hosts && !s->err && !is_stale &&
-		    strcmp(text_in(item, "state"), "failed") == 0 &&
-		    strcmp(text_in(item, "candidate"), s->version) == 0)
-			s->err = tally_fail(&s->msg, TALLY_EPRECOND,
-			    "%s:%s: %s", text_in(item, "host"),
-			    text_in(item, "directory"), text_in(item, "error"));
+			      !is_current(s, item) &&
+			      (!has_error || is_busy || is_early);
+		if (rejects || (has_error && !is_rejected))
+			failed = item;
+		is_rejected |= rejects;
 		(void)cJSON_AddStringToObject(
 		    item, "status", host_status(s, item));
 	}
+	s->is_settled =
+	    s->err ? s->err != TALLY_EBUSY
+		   : is_rejected || (!s->pending && (s->current || failed));
+	if (failed && !s->err)
+		s->err = tally_fail(&s->msg, TALLY_EPRECOND, "%s:%s: %s%s",
+		    text_in(failed, "host"), text_in(failed, "directory"),
+		    text_in(failed, "error"),
+		    is_set(failed, "stale") || is_set(failed, "stopped")
+			? "; if that mirror is retired, run `tally rollout "
+			  "forget`"
+			: "");
 }
 
 static void survey_halts(struct survey *s, const struct target *t)
@@ -139,14 +161,16 @@ static int request_state(struct cli *c, const struct target *t)
 }
 
 /* Replace *s. The version is read again only if the store has changed. */
-static int survey(struct cli *c, const struct target *t, struct survey *s)
+static int survey(
+    struct cli *c, const struct target *t, bool is_early, struct survey *s)
 {
 	const uint64_t revision = c->response.revision;
 	const int status = request_state(c, t);
 
 	if (status)
 		return status;
-	if (!s->json || s->err || c->response.revision != revision)
+	s->err = 0;
+	if (!*s->version || c->response.revision != revision)
 		read_version(c, t, s);
 	cJSON_Delete(s->json);
 	s->json = cJSON_Duplicate(cli_json(c), true);
@@ -154,7 +178,7 @@ static int survey(struct cli *c, const struct target *t, struct survey *s)
 		return cli_fail(c, c->name, TALLY_EIO, "invalid response");
 	s->hosts = s->current = s->pending = s->stale = 0;
 	survey_halts(s, t);
-	survey_hosts(s, c->given[CLI_WAIT_FLAG]);
+	survey_hosts(s, is_early);
 	return CLI_DONE;
 }
 
@@ -174,7 +198,10 @@ static void print_table(const struct survey *s)
 	columns_begin(&t, "host|directory|status|version|age|reported|error");
 	cJSON_ArrayForEach(host, cJSON_GetObjectItem(s->json, "hosts"))
 	{
-		columns_add_members(&t, host, "host|directory|status|version");
+		columns_add_members(&t, host, "host|directory");
+		columns_addf(&t, "%s%s", text_in(host, "status"),
+		    is_set(host, "canary") ? " (canary)" : "");
+		columns_add_members(&t, host, "version");
 		add_age(&t, host, "version_age_seconds");
 		add_age(&t, host, "age_seconds");
 		columns_add_members(&t, host, "error");
@@ -212,13 +239,13 @@ static int show(struct cli *c, const struct target *t)
 	const int64_t wait_s = c->given[CLI_TIMEOUT]
 				   ? (int64_t)c->number[CLI_TIMEOUT]
 				   : WAIT_DEFAULT_S;
+	tally_msec waited_ms = 0;
 	struct survey s = {0};
 	int status;
 
-	while (!(status = survey(c, t, &s)) && c->given[CLI_WAIT_FLAG] &&
-	       (s.err ? s.err == TALLY_EBUSY : s.pending || !s.current)) {
-		const tally_msec waited_ms = tally_clock_mono_ms() - start_ms;
-
+	while (!(status = survey(c, t, waited_ms < FIRST_REPORT_MS, &s)) &&
+	       c->given[CLI_WAIT_FLAG] && !s.is_settled) {
+		waited_ms = tally_clock_mono_ms() - start_ms;
 		if (waited_ms >= wait_s * MS_PER_S ||
 		    (!s.hosts && waited_ms >= FIRST_REPORT_MS)) {
 			s.err = tally_fail(&s.msg, TALLY_ETIMEDOUT, "%s",

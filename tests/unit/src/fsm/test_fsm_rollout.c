@@ -83,7 +83,7 @@ static unsigned load(void)
 
 	ck_assert_int_eq(store_begin_read(f.store, &t), 0);
 	ck_assert_int_eq(
-	    query_rollouts(t, tally_bytes_str("r"), on_record, &n), 0);
+	    query_rollouts(t, tally_bytes_str("r"), 0, on_record, &n), 0);
 	store_abort(t);
 	return n;
 }
@@ -181,6 +181,103 @@ START_TEST(hosts_with_one_name_do_not_share_a_turn)
 	instance = 0;
 	ck_assert_int_eq(report(1, ROLLOUT_TRYING, 1), ROLLOUT_PROCEED);
 	ck_assert_int_eq(report(1, ROLLOUT_FAILED, 1), ROLLOUT_HALTED);
+}
+END_TEST
+
+static int try_version(
+    unsigned host, uint64_t version, enum rollout_state state)
+{
+	return send_report((struct rollout_report){.state = state,
+			       .limit = 1,
+			       .version = OLD,
+			       .candidate = version},
+	    host);
+}
+
+START_TEST(reports_never_lift_a_halt)
+{
+	(void)try_version(1, NEW, ROLLOUT_WAITING);
+	ck_assert_int_eq(try_version(1, NEW, ROLLOUT_FAILED), ROLLOUT_HALTED);
+	for (uint64_t v = 100; v < 100 + 2 * ROLLOUT_HALTS_MAX; v++) {
+		(void)try_version(1, v, ROLLOUT_WAITING);
+		(void)try_version(1, v, ROLLOUT_FAILED);
+	}
+	ck_assert_int_eq(try_version(2, NEW, ROLLOUT_WAITING), ROLLOUT_HALTED);
+	ck_assert_int_eq(try_version(2, 99, ROLLOUT_WAITING), ROLLOUT_PAUSED);
+
+	/* Only the halts that no mirror meets make way for others. */
+	for (int i = 0; i < 2; i++) {
+		tfsm_sleep_ms(&f, ROLLOUT_RETAIN_MS / 2 + 1);
+		ck_assert_int_eq(
+		    try_version(2, NEW, ROLLOUT_WAITING), ROLLOUT_HALTED);
+	}
+	ck_assert_int_eq(try_version(1, 99, ROLLOUT_WAITING), ROLLOUT_PROCEED);
+	ck_assert_int_eq(try_version(1, 99, ROLLOUT_FAILED), ROLLOUT_HALTED);
+	ck_assert_int_eq(try_version(2, NEW, ROLLOUT_WAITING), ROLLOUT_HALTED);
+}
+END_TEST
+
+START_TEST(a_halt_outlasts_the_reports)
+{
+	(void)report(1, ROLLOUT_WAITING, 1);
+	ck_assert_int_eq(report(1, ROLLOUT_FAILED, 1), ROLLOUT_HALTED);
+	tfsm_sleep_ms(&f, ROLLOUT_TURN_MAX_MS);
+	control(ROLLOUT_FORGET);
+	ck_assert_uint_eq(load(), 1);
+	ck_assert_int_eq(report(2, ROLLOUT_WAITING, 1), ROLLOUT_HALTED);
+}
+END_TEST
+
+static int canary(unsigned host, enum rollout_state state, uint64_t version)
+{
+	return send_report((struct rollout_report){.state = state,
+			       .is_canary = true,
+			       .limit = 9,
+			       .version = version,
+			       .candidate = state == ROLLOUT_IDLE ? 0 : NEW},
+	    host);
+}
+
+START_TEST(running_canaries_go_first)
+{
+	(void)canary(1, ROLLOUT_IDLE, OLD);
+	(void)canary(2, ROLLOUT_IDLE, OLD);
+	ck_assert_int_eq(report(3, ROLLOUT_WAITING, 9), ROLLOUT_CANARY);
+	ck_assert_int_eq(canary(1, ROLLOUT_WAITING, OLD), ROLLOUT_PROCEED);
+	(void)canary(1, ROLLOUT_IDLE, NEW);
+	ck_assert_int_eq(report(3, ROLLOUT_WAITING, 0), ROLLOUT_CANARY);
+	ck_assert_int_eq(canary(2, ROLLOUT_WAITING, OLD), ROLLOUT_PROCEED);
+	ck_assert_int_eq(canary(2, ROLLOUT_TRYING, NEW), ROLLOUT_PROCEED);
+	ck_assert_int_eq(report(3, ROLLOUT_WAITING, 9), ROLLOUT_CANARY);
+	(void)canary(2, ROLLOUT_IDLE, NEW);
+	ck_assert_int_eq(report(3, ROLLOUT_WAITING, 9), ROLLOUT_PROCEED);
+
+	/* A canary that has died delays the others only until it is stale. */
+	(void)canary(4, ROLLOUT_IDLE, OLD);
+	ck_assert_int_eq(report(5, ROLLOUT_WAITING, 9), ROLLOUT_CANARY);
+	tfsm_sleep_ms(&f, 60000);
+	(void)canary(1, ROLLOUT_IDLE, NEW);
+	ck_assert_int_eq(report(5, ROLLOUT_WAITING, 9), ROLLOUT_PROCEED);
+}
+END_TEST
+
+START_TEST(the_last_good_version_is_not_the_halted_one)
+{
+	const struct rollout_report has[] = {{.version = 7, .revision = 10},
+	    {.version = OLD, .revision = 20}, {.version = NEW, .revision = 30},
+	    {.version = 8 /* which does not work there */}};
+
+	for (unsigned i = 0; i < 4; i++)
+		(void)send_report(has[i], 10 + i);
+	(void)report(1, ROLLOUT_WAITING, 1);
+	(void)report(1, ROLLOUT_FAILED, 1);
+	ck_assert_int_eq(
+	    send_report((struct rollout_report){.state = ROLLOUT_WAITING,
+			    .candidate = NEW},
+		2),
+	    ROLLOUT_HALTED);
+	ck_assert_uint_eq(get_le64(f.r.data.p + f.r.data.len - 16), OLD);
+	ck_assert_uint_eq(get_le64(f.r.data.p + f.r.data.len - 8), 20);
 }
 END_TEST
 
@@ -317,7 +414,9 @@ int main(void)
 	const TTest *const tests[] = {the_lowest_limit_applies,
 	    only_a_turn_can_halt, a_failure_counts_after_the_lease_has_expired,
 	    several_lost_turns_halt, a_new_host_cannot_halt_a_proven_version,
-	    hosts_with_one_name_do_not_share_a_turn,
+	    hosts_with_one_name_do_not_share_a_turn, reports_never_lift_a_halt,
+	    a_halt_outlasts_the_reports, running_canaries_go_first,
+	    the_last_good_version_is_not_the_halted_one,
 	    reports_are_bounded_per_owner_and_expire,
 	    a_deleted_tenant_leaves_nothing, the_encodings_are_stable,
 	    forgetting_removes_only_stopped_and_stale_mirrors,
