@@ -114,7 +114,7 @@ test_backup_and_corrupt_chunks() {
 	http 'fs/read?space=blobs&path=x/link' | grep -q '"data":"file"'
 	# A corrupt chunk is never served.
 	chunk=$(chunks "$work/b" | head -n 1)
-	printf X | dd of="$chunk" conv=notrunc bs=1 seek=100 2>/dev/null
+	printf corrupted | dd of="$chunk" conv=notrunc bs=1 seek=100 2>/dev/null
 	refused 1 'corrupt' tally blob verify x/file
 	expect_status 1 tally blob get x/file "$work/bad"
 	[ ! -e "$work/bad" ] || fail "a corrupt blob created a file"
