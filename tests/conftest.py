@@ -97,7 +97,10 @@ def pytest_runtest_makereport():
 
 def pytest_runtest_logreport(report):
     if report.skipped:
-        skips.append(report.longrepr[2].removeprefix("Skipped: "))
+        reason = report.longrepr[2].removeprefix("Skipped: ")
+        # tests/kernel/vm runs an old kernel on purpose.
+        if not (os.environ.get("TEST_OLD_KERNEL") and "Linux" in reason):
+            skips.append(reason)
 
 
 pytest_collectreport = pytest_runtest_logreport  # a whole module may be skipped

@@ -1,0 +1,14 @@
+# What `contrib/check kernel` runs on Linux 6.1: the tests whose results depend
+# most on the kernel's caches, locks and handling of a crashed worker.
+kernel_tests = \
+	tests/fs/permissions.sh \
+	tests/fs/poison.sh \
+	tests/fs/test_close_to_open.py \
+	tests/fs/test_exclusive.py \
+	tests/fs/test_mappings.py \
+	tests/fs/test_replaced.py \
+	tests/fs/test_survive.py \
+	tests/fs/test_unlink_open.py \
+	tests/fs/test_values.py \
+	$(END)
+EXTRA_DIST += %D%/init %D%/vm
