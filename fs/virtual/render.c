@@ -107,11 +107,14 @@ static cJSON *render_parse(const struct tally_buf *body)
 		   : NULL;
 }
 
+/* Status files fail quickly, because they are read when something is wrong.
+ * Scripts depend on backups/, which waits as long as any other call. */
 static int render_fetch(
     struct fs *fs, struct caller *c, const char *target, struct tally_buf *out)
 {
-	struct remote_ask ask = {
-	    .target = target, .deadline_ms = REMOTE_QUICK_MS};
+	struct remote_ask ask = {.target = target,
+	    .deadline_ms =
+		strstr(target, "/backups") ? REMOTE_AWAY_MS : REMOTE_QUICK_MS};
 
 	return remote_get(fs->remote, c, &ask, out);
 }
@@ -324,7 +327,7 @@ static int render_backup_member(struct fs *fs, struct caller *c, const char *op,
 		err = remote_get(fs->remote, c,
 		    &(struct remote_ask){.target = request.target,
 			.deadline_ms =
-			    call.op->slow ? REMOTE_LONG_MS : REMOTE_QUICK_MS},
+			    call.op->slow ? REMOTE_LONG_MS : REMOTE_AWAY_MS},
 		    &body);
 	doc = err ? NULL : render_parse(&body);
 	text = cJSON_GetStringValue(cJSON_GetObjectItem(doc, member));
@@ -456,7 +459,7 @@ static int render_backup(
 	int err;
 
 	if (!tree_is_slow(n->row))
-		return render_backup_fetch(fs, c, n, REMOTE_QUICK_MS, out);
+		return render_backup_fetch(fs, c, n, REMOTE_AWAY_MS, out);
 	if (!remote_park(fs->remote, c))
 		return TALLY_EBUSY;
 	err = render_backup_fetch(fs, c, n, REMOTE_LONG_MS, out);

@@ -113,6 +113,12 @@ is_seen_complete() {
 wait_for is_seen_complete
 [ "$(jq -r .ok "$b/$fifth/verify")" = true ] || fail "after an interrupt"
 
+# --- a daemon that is busy for longer than status files wait fails no lookup
+pause_process "$daemon_pid"
+(sleep 4 && kill -CONT "$daemon_pid") &
+[ -s "$b/latest/manifest.json" ] || fail "a lookup did not wait for the daemon"
+wait $!
+
 # --- removal
 expect_errno EPERM rm "$b/new"
 expect_errno EPERM mkdir "$b/mine"
