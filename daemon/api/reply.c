@@ -94,9 +94,8 @@ int reply_ok(struct request *r)
 	return reply_json(r);
 }
 
-/* A mount's kernel must let those write who may connect to the socket. It is
- * not shown a sticky bit, with which fs.protected_regular would deny even root
- * the files of other owners. */
+/* Show who may connect to the socket, and so create entries. If that includes
+ * other users, the directory is sticky; see attr_to_stat in the mount. */
 static void show_common(const struct request *r, struct tally_attr *top)
 {
 	struct tally_attr socket;
@@ -105,6 +104,9 @@ static void show_common(const struct request *r, struct tally_attr *top)
 		return;
 	top->mode |= socket.mode & (S_IWGRP | S_IWOTH);
 	top->gid = socket.gid;
+	if (socket.mode & S_IWOTH ||
+	    (socket.mode & S_IWGRP && socket.gid && !top->uid))
+		top->mode |= S_ISVTX;
 }
 
 int reply_attr(struct request *r, const struct tally_attr *stored)

@@ -50,9 +50,13 @@ void attr_to_stat(
 	    .st_blocks = ((off_t)attr->size + 511) / 512,
 	    /* opendir(3) allocates a buffer of this size. */
 	    .st_blksize = attr->kind == TALLY_KIND_DIR ? 65536 : FS_IO_BLOCK};
-	/* That right belongs to the socket's group only. */
-	if (attr->flags & TALLY_ATTR_COMMON && out->st_gid != attr->gid &&
-	    !(attr->mode & S_IWOTH))
+	/* The right to write belongs to the socket's users. But the kernel
+	 * applies fs.protected_symlinks only to a sticky directory that
+	 * everyone may write to, so there ops_check_create enforces that right.
+	 */
+	if (attr->flags & TALLY_ATTR_COMMON && attr->mode & S_ISVTX)
+		out->st_mode |= S_IWOTH & ~show->umask;
+	else if (attr->flags & TALLY_ATTR_COMMON && out->st_gid != attr->gid)
 		out->st_mode &= ~(mode_t)S_IWGRP;
 	fs_set_time(&out->st_mtim, attr->mtime_ns);
 	fs_set_time(&out->st_ctim, attr->ctime_ns);

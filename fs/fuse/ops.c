@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <linux/fuse.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -198,18 +199,53 @@ int ops_check_writer(struct ops_call *o, const struct inode *n)
 		   : 0;
 }
 
-int ops_check_top(struct ops_call *o, struct inode *n, const char *name)
+bool ops_is_in_group(struct ops_call *o, uint32_t gid)
+{
+	char *end;
+
+	if (gid == o->c.gid)
+		return true;
+	ops_load_groups(o);
+	for (const char *p = o->c.groups; p && *p; p = end + (*end == ','))
+		if (strtoul(p, &end, 10) == gid)
+			return true;
+	return false;
+}
+
+/* Report whether n is a common top directory, and the caller is neither root
+ * nor its owner. If so, *out receives its attributes. */
+static bool is_guest(
+    struct ops_call *o, struct inode *n, struct tally_attr *out)
 {
 	const struct fs_show *show = &o->fs->show;
+
+	if (!n->row || o->c.uid == 0 ||
+	    (show->set_uid && o->c.uid == show->uid))
+		return false;
+	attr_cache_last(n, out);
+	return out->flags & TALLY_ATTR_COMMON && o->c.uid != out->uid;
+}
+
+int ops_check_create(struct ops_call *o, struct inode *dir)
+{
+	struct tally_attr attr;
+
+	if (!is_guest(o, dir, &attr) || !(attr.mode & S_ISVTX) ||
+	    attr.mode & S_IWOTH || ops_is_in_group(o, attr.gid))
+		return 0;
+	return tally_fail(&o->c.msg, TALLY_EACCES,
+	    "only members of the socket's group (%" PRIu32
+	    ") may create entries in a top directory",
+	    attr.gid);
+}
+
+int ops_check_top(struct ops_call *o, struct inode *n, const char *name)
+{
 	struct tally_attr attr;
 	struct inode *child;
 	int err = 0;
 
-	if (!n->row || o->c.uid == 0 ||
-	    (show->set_uid && o->c.uid == show->uid))
-		return 0;
-	attr_cache_last(n, &attr);
-	if (!(attr.flags & TALLY_ATTR_COMMON) || o->c.uid == attr.uid)
+	if (!is_guest(o, n, &attr))
 		return 0;
 	o->c.identity = CALLER_USER;
 	ops_load_groups(o);

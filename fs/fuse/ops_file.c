@@ -204,6 +204,8 @@ static int do_create(struct ops_call *o, fuse_ino_t parent, const char *name,
 	if (!err)
 		err = ops_check_writer(o, dir);
 	if (!err)
+		err = ops_check_create(o, dir);
+	if (!err)
 		err = dir->ops->make ? ops_fence(o, NULL) : TALLY_EPERM;
 	if (err)
 		return ops_check_dirs(o, err);

@@ -123,6 +123,8 @@ static void make(fuse_req_t req, fuse_ino_t parent, const char *what,
 	if (m->perm & S_ISGID)
 		ops_load_groups(&o);
 	if (!err)
+		err = ops_check_create(&o, dir);
+	if (!err)
 		err = ops_fence(&o, NULL);
 	if (!err)
 		err = dir->ops->make && m->kind
@@ -169,6 +171,8 @@ static int do_link(struct ops_call *o, struct inode *dir, const char *name,
 	err = ops_authorize(o, from, OPS_OWNER);
 	if (err)
 		err = ops_authorize(o, from, R_OK | W_OK);
+	if (!err)
+		err = ops_check_create(o, dir);
 	if (!err)
 		err = ops_fence(o, NULL);
 	return err ? err : dir->ops->link(o->fs, &o->c, dir, name, from, out);

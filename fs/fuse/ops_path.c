@@ -75,19 +75,6 @@ static bool may_be_misnamed(
 	return is_by_path(o, n, access);
 }
 
-static bool is_in_group(struct ops_call *o, uint32_t gid)
-{
-	char *end;
-
-	if (gid == o->c.gid)
-		return true;
-	ops_load_groups(o);
-	for (const char *p = o->c.groups; p && *p; p = end + (*end == ','))
-		if (strtoul(p, &end, 10) == gid)
-			return true;
-	return false;
-}
-
 /* Return the rights of a caller other than root, as the kernel derives them. */
 static unsigned rights_of(struct ops_call *o, const struct tally_attr *attr)
 {
@@ -96,7 +83,7 @@ static unsigned rights_of(struct ops_call *o, const struct tally_attr *attr)
 	attr_to_stat(o->fs, attr, &st);
 	if (st.st_uid == o->c.uid)
 		return OPS_OWNER | (st.st_mode >> 6 & 7);
-	return st.st_mode >> (is_in_group(o, st.st_gid) ? 3 : 0) & 7;
+	return st.st_mode >> (ops_is_in_group(o, st.st_gid) ? 3 : 0) & 7;
 }
 
 int ops_authorize(struct ops_call *o, struct inode *n, unsigned rights)

@@ -45,6 +45,10 @@ int ops_check_reader(
  * or for buffered writes, which share one commit. */
 int ops_check_writer(
     struct ops_call *o, const struct inode *n) TALLY_MUST_CHECK;
+bool ops_is_in_group(struct ops_call *o, uint32_t gid);
+/* Check that the caller may add a name to dir, if that is a top directory which
+ * the kernel is shown as writable for everyone (attr_to_stat). */
+int ops_check_create(struct ops_call *o, struct inode *dir) TALLY_MUST_CHECK;
 /* Before a change to n or to a name in it, have the daemon check the modes if n
  * is a common top directory, whose rules the kernel does not know. name is to
  * be removed or replaced, and may be NULL. */

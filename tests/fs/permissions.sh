@@ -23,8 +23,7 @@ setup() {
 	mount_pids="$mount_pids $!"
 	mounts="$mounts $work/own"
 	wait_for "${user[@]}" test -e own/README
-	# With a sticky bit, fs.protected_regular would keep root from users' files.
-	wait_for has_mode 775:2001 {shared,own}/{keys,cache,blobs,events}
+	wait_for has_mode 1777:2001 {shared,own}/{keys,cache,blobs,events}
 }
 
 test_first_steps_of_the_installation_guide_and_of_the_readme() {
@@ -52,6 +51,28 @@ test_descriptor_keeps_its_topic_and_gains_no_access_to_a_replacement() {
 	echo >replaced
 	wait "$member" || fail "a user reached root's topic: $(cat out)"
 	grep -q "^cat: .*Permission denied" out || fail "reading it: $(cat out)"
+}
+
+test_root_does_not_follow_a_members_link_in_a_top_directory() {
+	echo secret >private
+	as_member -c "ln -s $work/private $mnt/keys/link"
+	[ -k "$mnt/keys" ] || fail "keys/ is not sticky"
+	# The kernel gate sets this, as Debian does.
+	[ "$(cat /proc/sys/fs/protected_symlinks)" = 0 ] ||
+		refused 1 'Permission denied' cat "$mnt/keys/link"
+}
+
+test_only_members_create_entries_in_a_top_directory() {
+	local space command
+	for space in keys blobs; do
+		install -d -o 65533 "$mnt/$space/own"
+		install -o 65533 /dev/null "$mnt/$space/own/file"
+		for command in touch mkdir mkfifo 'ln -s own' 'ln own/file' 'mv own/file'; do
+			refused 1 'Permission denied' setpriv --reuid 65533 --regid 65533 --clear-groups \
+				sh -c "cd $mnt/$space && $command new"
+		done
+		prints own ls "$mnt/$space"
+	done
 }
 
 test_refusal_says_who_may_delete() {
