@@ -134,12 +134,27 @@ int transfer_fail_missing(struct request *r)
 	    r, TALLY_ECORRUPT, "%s", failure_text(r->host, TALLY_ECORRUPT));
 }
 
-void transfer_put_chunks(
-    const struct blob_list *list, bool is_sized, struct tally_buf *out)
+int transfer_check_indexed(struct request *r, const uint8_t hash[BLOB_HASH_LEN])
+{
+	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
+
+	if (!err && !r->view.barrier)
+		err = request_open_view(r, 0);
+	return err ? err
+		   : query_chunk(r->view.txn, &r->view.scope, hash,
+			 ttl_to_ms(r->host->opts.conf->blobs.grace_s));
+}
+
+void transfer_put_chunks(struct request *r, const struct blob_list *list,
+    bool is_sized, struct tally_buf *out)
 {
 	for (size_t i = 0; i < list->n; i++) {
-		tally_buf_put(
-		    out, list->hashes + i * BLOB_HASH_LEN, BLOB_HASH_LEN);
+		const uint8_t *hash = list->hashes + i * BLOB_HASH_LEN;
+
+		chunk_grant_put(r, hash, out);
+		if (!transfer_checks_chunks(r))
+			continue;
+		tally_buf_put(out, hash, BLOB_HASH_LEN);
 		tally_buf_le32(
 		    out, is_sized ? blob_chunk_len(list->size, i) : 0);
 	}
@@ -152,7 +167,8 @@ static int fail_claim(
 	if (err == TALLY_EUNKNOWN) /* whatever its outcome, there is no blob */
 		err = TALLY_ENOQUORUM;
 	if (err == TALLY_ENOTFOUND)
-		return transfer_fail_missing(r);
+		return chunk_grant_is_needed(r) ? chunk_grant_fail(r)
+						: transfer_fail_missing(r);
 	if (err == TALLY_EINVAL)
 		return request_fail(r, err,
 		    "the lengths of the chunks do not match \"size\": every "

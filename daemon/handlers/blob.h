@@ -48,10 +48,15 @@ static inline bool transfer_checks_chunks(const struct request *r)
 	return !request_is_operator(r);
 }
 
-/* Append the chunks of list to the items of a CMD_CHUNKS. Their lengths are
- * verified if is_sized is set. */
-void transfer_put_chunks(
-    const struct blob_list *list, bool is_sized, struct tally_buf *out);
+/* Return TALLY_ENOTFOUND unless the tenant's index has the hash in r->view,
+ * which is opened unless a barrier has. */
+int transfer_check_indexed(
+    struct request *r, const uint8_t hash[BLOB_HASH_LEN]) TALLY_MUST_CHECK;
+
+/* Append to the items of a CMD_CHUNKS what the client needs in order to use the
+ * chunks of list. Their lengths are verified if is_sized is set. */
+void transfer_put_chunks(struct request *r, const struct blob_list *list,
+    bool is_sized, struct tally_buf *out);
 
 /* Like transfer_submit on a worker for writes, but first replicate a
  * CMD_CHUNKS with this payload and the configured grace period. A refusal ends

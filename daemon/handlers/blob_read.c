@@ -165,18 +165,6 @@ static int on_chunk_loaded(struct transfer *t)
 	    t, reply_bytes(t->request, tally_bytes(d->chunk, d->chunk_len)));
 }
 
-/* Return TALLY_ENOTFOUND unless the client's tenant has the chunk. */
-static int check_chunk(struct request *r, const uint8_t *hash)
-{
-	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
-
-	if (!err && !r->view.barrier)
-		err = request_open_view(r, 0);
-	return err ? err
-		   : query_chunk(r->view.txn, &r->view.scope, hash,
-			 ttl_to_ms(r->host->opts.conf->blobs.grace_s));
-}
-
 int handle_blob_chunk_get(
     struct request *r, const struct blob_chunk_get_args *a)
 {
@@ -189,13 +177,15 @@ int handle_blob_chunk_get(
 		    "\"hash\" must be %d hexadecimal digits", BLOB_HEX_LEN);
 	err = chunk_grant_check(r, tally_bytes(hash, BLOB_HASH_LEN));
 	if (!err && transfer_checks_chunks(r))
-		err = check_chunk(r, hash);
+		err = transfer_check_indexed(r, hash);
 	/* Only a miss needs a quorum: the tenant may just have stored it. */
-	if (err == TALLY_ENOTFOUND)
-		return r->view.barrier ? transfer_fail_missing(r)
-				       : read_barrier_run(r, OP_BARRIER_ALL);
+	if ((err == TALLY_ENOTFOUND || err == TALLY_EACCES) &&
+	    !r->view.barrier) {
+		r->msg.text[0] = '\0';
+		return read_barrier_run(r, OP_BARRIER_ALL);
+	}
 	if (err)
-		return err;
+		return err == TALLY_ENOTFOUND ? transfer_fail_missing(r) : err;
 	d->list = (struct blob_list){.n = 1, .hashes = hash};
 	err = download_begin(r, d);
 	if (!err)

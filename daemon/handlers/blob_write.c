@@ -191,13 +191,22 @@ static int run_hash(struct blob *b, struct transfer *t)
 static int on_hashed(struct transfer *t)
 {
 	const struct upload *u = upload_of(t);
-	uint8_t item[CMD_CHUNK_LEN];
-	const struct cmd_chunks chunks = {
-	    .items = {item, sizeof(item)}, .blob_size = u->size};
+	struct cmd_chunks chunks = {.blob_size = u->size};
+	struct tally_buf items;
+	int err;
 
-	memcpy(item, u->hash, BLOB_HASH_LEN);
-	put_le32(item + BLOB_HASH_LEN, (uint32_t)u->chunk.len);
-	return transfer_claim(t, chunks, run_store, on_stored);
+	tally_buf_init(&items, CMD_ENTRY_MAX);
+	tally_buf_put(&items, u->hash, BLOB_HASH_LEN);
+	tally_buf_le32(&items, (uint32_t)u->chunk.len);
+	if (u->finish == finish_chunk) {
+		chunk_grant(t->request, u->hash);
+		chunk_grant_put(t->request, u->hash, &items);
+	}
+	chunks.items = tally_buf_bytes(&items);
+	err = items.err ? items.err
+			: transfer_claim(t, chunks, run_store, on_stored);
+	tally_buf_fini(&items);
+	return err;
 }
 
 /* Report whether the next chunk must enter the tenant's index before it is
@@ -360,8 +369,8 @@ static int on_retained(struct transfer *t)
 	return transfer_end(t, reply_ok(t->request));
 }
 
-/* Like ensure_quorum, after checking that the tenant has the chunks. Unless a
- * blob is to be created, size only determines their number. */
+/* Like ensure_quorum, after checking that the client may use the chunks.
+ * Unless a blob is to be created, size only determines their number. */
 static int claim_chunks(struct upload *u, uint64_t size, bool has_target)
 {
 	struct cmd_chunks chunks = {
@@ -375,7 +384,7 @@ static int claim_chunks(struct upload *u, uint64_t size, bool has_target)
 	    .n = (uint32_t)blob_chunks(size),
 	    .hashes = u->hashes.p};
 	tally_buf_init(&items, CMD_ENTRY_MAX);
-	transfer_put_chunks(&u->list, has_target, &items);
+	transfer_put_chunks(u->transfer.request, &u->list, has_target, &items);
 	chunks.items = tally_buf_bytes(&items);
 	err = items.err
 		  ? items.err
@@ -385,31 +394,28 @@ static int claim_chunks(struct upload *u, uint64_t size, bool has_target)
 	return err;
 }
 
-/* Return the name of an argument that needs a blob to apply to, or NULL. */
-static const char *entry_argument(
-    const struct request *r, const struct blob_commit_args *a)
+int handle_blob_retain(struct request *r, const struct blob_retain_args *a)
 {
-	const struct common_args *c = &r->args.common;
-	const struct {
-		const char *name;
-		bool is_given;
-	} args[] = {{"ttl", a->has_ttl}, {"revision", a->has_revision},
-	    {"in_place", a->in_place}, {"ino", c->has_ino},
-	    {"parent", c->has_parent}, {"perm", c->has_perm},
-	    {"uid", c->has_uid}, {"gid", c->has_gid},
-	    {"If-Match", r->headers.has_if_match},
-	    {"If-None-Match", r->headers.if_absent}};
+	const uint64_t size = a->hashes.len / BLOB_HASH_LEN * BLOB_CHUNK;
+	struct upload *u;
+	int err;
 
-	for (size_t i = 0; i < sizeof(args) / sizeof(args[0]); i++)
-		if (args[i].is_given)
-			return args[i].name;
-	return NULL;
+	if (a->hashes.len % BLOB_HASH_LEN)
+		return request_fail(r, TALLY_EINVAL,
+		    "the body must consist of %d-byte hashes", BLOB_HASH_LEN);
+	err = upload_begin(r, 0, &u);
+	if (err)
+		return err;
+	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);
+	err = transfer_checks_chunks(r) || chunk_grant_is_needed(r)
+		  ? claim_chunks(u, size, false)
+		  : ensure_quorum(u, size, on_retained);
+	return err ? transfer_end(&u->transfer, err) : 0;
 }
 
 int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 {
 	const uint64_t size_max = r->host->opts.conf->max_blob_size;
-	const bool has_target = a->has_key || r->args.common.at;
 	struct upload *u;
 	int err;
 
@@ -421,10 +427,11 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 		    "the body must have one %d-byte hash for each 4 MiB of "
 		    "\"size\"",
 		    BLOB_HASH_LEN);
-	if (!has_target && entry_argument(r, a))
-		return request_reject(
-		    r, entry_argument(r, a), "\"key\" or \"at\"");
-	err = chunk_grant_check(r, a->hashes);
+	if (!a->has_key && !r->args.common.at)
+		return request_fail(
+		    r, TALLY_EINVAL, "argument \"key\" is missing");
+	/* Otherwise the claim checks the grants. */
+	err = transfer_checks_chunks(r) ? 0 : chunk_grant_check(r, a->hashes);
 	if (!err)
 		err = upload_begin(r, a->ttl, &u);
 	if (err)
@@ -439,9 +446,8 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 	set_target(u, a->has_revision || r->headers.has_if_match);
 	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);
 	if (!err && a->size && transfer_checks_chunks(r))
-		err = claim_chunks(u, a->size, has_target);
+		err = claim_chunks(u, a->size, true);
 	else if (!err)
-		err = ensure_quorum(
-		    u, a->size, has_target ? propose_blob : on_retained);
+		err = ensure_quorum(u, a->size, propose_blob);
 	return err ? transfer_end(&u->transfer, err) : 0;
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Grants are keyed fingerprints in two hash tables. When the newer table is
- * half full, it replaces the older one. */
+/* In memory, grants are keyed fingerprints in two hash tables. When the newer
+ * table is half full, it replaces the older one. */
 #include <config.h>
 
 #include "daemon/handlers/chunk_grant.h"
@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "daemon/handlers/blob.h"
 
 enum { SLOTS = 1 << 18 };
 
@@ -22,17 +23,32 @@ struct grants {
 	uint8_t key[crypto_shorthash_KEYBYTES];
 };
 
+/* Compute the name of a grant in the chunk index. Chunks are hashed without a
+ * personalization, so no upload can produce this name. The holder of an API key
+ * chooses the user that it acts for, so only the prefix counts. */
+static void grant_name(
+    const struct request *r, const uint8_t *hash, uint8_t out[BLOB_HASH_LEN])
+{
+	static const uint8_t
+	    personal[crypto_generichash_blake2b_PERSONALBYTES] = "chunk grant";
+	const struct cmd_caller *c = &r->client.caller;
+	uint8_t salt[crypto_generichash_blake2b_SALTBYTES] = {0};
+
+	put_le32(salt, c->prefix.len ? 0 : c->uid);
+	(void)crypto_generichash_blake2b_salt_personal(out, BLOB_HASH_LEN,
+	    c->prefix.p, c->prefix.len, hash, BLOB_HASH_LEN, salt, personal);
+}
+
 static uint64_t fingerprint(
-    const struct grants *g, const struct request *r, const uint8_t *hash)
+    const struct grants *g, const struct request *r, const uint8_t *name)
 {
 	const struct tally_bytes tenant = r->client.tenant;
-	uint8_t in[BLOB_HASH_LEN + 4 + crypto_shorthash_BYTES];
+	uint8_t in[BLOB_HASH_LEN + crypto_shorthash_BYTES];
 	uint8_t out[crypto_shorthash_BYTES];
 
-	memcpy(in, hash, BLOB_HASH_LEN);
-	put_le32(in + BLOB_HASH_LEN, r->client.caller.uid);
+	memcpy(in, name, BLOB_HASH_LEN);
 	(void)crypto_shorthash(
-	    in + BLOB_HASH_LEN + 4, tenant.p, tenant.len, g->key);
+	    in + BLOB_HASH_LEN, tenant.p, tenant.len, g->key);
 	(void)crypto_shorthash(out, in, sizeof(in), g->key);
 	return get_le64(out) | UINT64_C(1) << 63;
 }
@@ -61,42 +77,72 @@ static void add(struct grants *g, uint64_t print)
 	*slot = print;
 }
 
+/* Report whether this node has made the grant, and if so renew it. */
+static bool is_in_memory(struct request *r, const uint8_t *name)
+{
+	struct grants *g = host_state(r->host, &chunk_grant_service);
+	const uint64_t print = fingerprint(g, r, name);
+
+	if (!(g->newer && *find(g->newer, print)) &&
+	    !(g->older && *find(g->older, print)))
+		return false;
+	add(g, print);
+	return true;
+}
+
 void chunk_grant(struct request *r, const uint8_t hash[BLOB_HASH_LEN])
 {
 	struct grants *g = host_state(r->host, &chunk_grant_service);
+	uint8_t name[BLOB_HASH_LEN];
 
-	if (request_checks_modes(r))
-		add(g, fingerprint(g, r, hash));
+	if (!chunk_grant_is_needed(r))
+		return;
+	grant_name(r, hash, name);
+	add(g, fingerprint(g, r, name));
 }
 
 int chunk_grant_list(struct request *r, struct tally_bytes list)
 {
 	struct blob_list chunks = {0};
-	int err = request_checks_modes(r) ? blob_list_decode(list, &chunks) : 0;
+	int err =
+	    chunk_grant_is_needed(r) ? blob_list_decode(list, &chunks) : 0;
 
 	for (size_t i = 0; !err && i < chunks.n; i++)
 		chunk_grant(r, chunks.hashes + i * BLOB_HASH_LEN);
 	return err;
 }
 
+void chunk_grant_put(struct request *r, const uint8_t hash[BLOB_HASH_LEN],
+    struct tally_buf *items)
+{
+	uint8_t name[BLOB_HASH_LEN];
+
+	if (!chunk_grant_is_needed(r))
+		return;
+	grant_name(r, hash, name);
+	tally_buf_put(items, name, sizeof(name));
+	tally_buf_le32(items, is_in_memory(r, name) ? CMD_CHUNK_GRANT : 0);
+}
+
+int chunk_grant_fail(struct request *r)
+{
+	return request_fail(r, TALLY_EACCES,
+	    "this client has not recently uploaded the chunk, or opened a blob "
+	    "with it; open or write the blob again");
+}
+
 int chunk_grant_check(struct request *r, struct tally_bytes hashes)
 {
-	struct grants *g = host_state(r->host, &chunk_grant_service);
+	uint8_t name[BLOB_HASH_LEN];
+	int err = 0;
 
-	if (!request_checks_modes(r))
-		return 0;
-	for (size_t at = 0; at < hashes.len; at += BLOB_HASH_LEN) {
-		const uint64_t print = fingerprint(g, r, hashes.p + at);
-
-		if (!(g->newer && *find(g->newer, print)) &&
-		    !(g->older && *find(g->older, print)))
-			return request_fail(r, TALLY_EACCES,
-			    "this user has neither uploaded the chunk nor "
-			    "opened a blob with it since the node started; "
-			    "open or write the blob again");
-		add(g, print);
+	for (size_t at = 0; !err && chunk_grant_is_needed(r) && at < hashes.len;
+	     at += BLOB_HASH_LEN) {
+		grant_name(r, hashes.p + at, name);
+		if (!is_in_memory(r, name))
+			err = transfer_check_indexed(r, name);
 	}
-	return 0;
+	return err == TALLY_ENOTFOUND ? chunk_grant_fail(r) : err;
 }
 
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)

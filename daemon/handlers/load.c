@@ -55,7 +55,9 @@ static int put_chunk_list(struct request *r, struct load *l,
 		    "\"chunks\" must have one %d-byte hash for each 4 MiB of "
 		    "\"size\"",
 		    BLOB_HASH_LEN);
-	if (!l->is_preview && chunk_grant_check(r, record->chunks))
+	/* Otherwise the claim checks the grants. */
+	if (!l->is_preview && !transfer_checks_chunks(r) &&
+	    chunk_grant_check(r, record->chunks))
 		return TALLY_EACCES;
 	l->n_lists += !l->is_preview;
 	*list = (struct blob_list){.size = record->size,
@@ -262,7 +264,8 @@ static int secure_chunks(struct request *r, struct load *l)
 	}
 	tally_buf_init(&items, CMD_ENTRY_MAX / 4 * 3);
 	for (unsigned i = 0; i < l->n_lists; i++) {
-		transfer_put_chunks(&l->lists[i], true, &items);
+		transfer_put_chunks(
+		    l->transfer.request, &l->lists[i], true, &items);
 		chunks.blob_size += l->lists[i].size;
 	}
 	chunks.items = tally_buf_bytes(&items);

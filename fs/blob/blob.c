@@ -14,6 +14,7 @@
 #include "fs/blob/incomplete.h"
 #include "fs/blob/pages.h"
 #include "fs/blob/reader.h"
+#include "fs/blob/retention.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
@@ -57,6 +58,7 @@ struct blob {
 /* handle.data */
 struct blob_file {
 	struct reader *reader;
+	struct retention_entry retained;
 	uint64_t generation; /* when it was opened */
 	bool has_lost; /* writes, to a removal; protected by the I/O lock */
 };
@@ -330,6 +332,18 @@ static int rebase(struct fs *fs, struct caller *c, struct inode *n)
 	return 0;
 }
 
+/* Read the chunk list, which entitles a restricted client to its chunks. A node
+ * forgets that when it restarts, and other nodes learn it only later
+ * (daemon/handlers/chunk_grant.h). */
+static int renew_grants(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct shared_buf *list = NULL;
+	int err = entry_read(fs, c, n, NULL, false, &list);
+
+	shared_buf_unref(list);
+	return err;
+}
+
 static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
@@ -346,9 +360,13 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 	if (!b->commit_id[0])
 		remote_new_id(fs->remote, b->commit_id);
 	attr_cache_set_replacing(n, b->is_replacement);
-	err = remote_commit(fs->remote, c, &at, &list,
-	    replaces ? 0 : b->base->attr.revision, !b->is_replacement,
-	    b->commit_id, &attr);
+	for (bool is_first = true;; is_first = false) {
+		err = remote_commit(fs->remote, c, &at, &list,
+		    replaces ? 0 : b->base->attr.revision, !b->is_replacement,
+		    b->commit_id, &attr);
+		if (err != TALLY_EACCES || !is_first || renew_grants(fs, c, n))
+			break;
+	}
 	if (!err) {
 		entry_changed(fs, c, n, &attr);
 		err = set_base_to_list(n, &list, &attr);
@@ -839,18 +857,14 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 	return err;
 }
 
-/* A restarted node lets an ordinary user's mount read chunks only after it has
- * read their list again. */
 static int blob_read(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
-	struct shared_buf *list = NULL;
 	int err = read_once(fs, c, h, offset, len, out);
 
 	if (err != TALLY_EACCES)
 		return err;
-	err = entry_read(fs, c, h->inode, NULL, false, &list);
-	shared_buf_unref(list);
+	err = renew_grants(fs, c, h->inode);
 	tally_buf_reset(&out->buf);
 	return err ? err : read_once(fs, c, h, offset, len, out);
 }
@@ -913,10 +927,22 @@ static int blob_release(struct fs *fs, struct caller *c, struct handle *h)
 	return 0; /* writeback_commit() has reported a failure */
 }
 
+static struct shared_buf *list_of_handle(struct handle *h)
+{
+	const struct blob *b = blob_of(h->inode);
+	struct shared_buf *list;
+
+	inode_lock(h->inode);
+	list = shared_buf_ref(h->snapshot ? h->snapshot : b->base);
+	inode_unlock(h->inode);
+	return list;
+}
+
 static void blob_free_file(struct handle *h)
 {
 	struct blob_file *f = h->data;
 
+	retention_remove(&f->retained);
 	reader_free(f->reader);
 	free(f);
 }
@@ -991,6 +1017,7 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 	if (!err) {
 		f = h->data = tally_new(struct blob_file);
 		f->reader = reader_new(fs->remote);
+		retention_add(fs->retention, &f->retained, h, list_of_handle);
 		f->generation = b->generation;
 		h->ops = &blob_file_ops;
 		inode_lock(n);

@@ -475,11 +475,8 @@ int remote_chunk_get(struct remote *r, struct caller *c,
 	return call_fini(&k, err);
 }
 
-static void call_init_commit(struct remote_call *k, const struct remote_at *at,
-    const struct blob_list *list)
+static void call_chunks(struct remote_call *k, const struct blob_list *list)
 {
-	call_init(k, "POST", "blob/commit", at);
-	call_u64(k, "size", list->size);
 	call_body(
 	    k, tally_bytes(list->hashes, (size_t)list->n * BLOB_HASH_LEN));
 	k->request.deadline_ms = CHUNK_DEADLINE_MS;
@@ -490,7 +487,8 @@ int remote_chunks_retain(
 {
 	struct remote_call k;
 
-	call_init_commit(&k, NULL, list);
+	call_init(&k, "POST", "blob/retain", NULL);
+	call_chunks(&k, list);
 	return call_fini(&k, call_run(r, c, &k));
 }
 
@@ -501,7 +499,9 @@ int remote_commit(struct remote *r, struct caller *c,
 	struct remote_call k;
 	char etag[24];
 
-	call_init_commit(&k, at, list);
+	call_init(&k, "POST", "blob/commit", at);
+	call_u64(&k, "size", list->size);
+	call_chunks(&k, list);
 	call_option(&k, "in_place", in_place);
 	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", revision);
 	k.request.if_match = revision ? etag : NULL;

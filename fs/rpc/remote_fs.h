@@ -180,7 +180,7 @@ int remote_chunk_put(struct remote *r, struct caller *c,
 /* Replace the contents of out, reusing its memory. */
 int remote_chunk_get(struct remote *r, struct caller *c,
     const uint8_t hash[BLOB_HASH_LEN], struct tally_buf *out) TALLY_MUST_CHECK;
-/* Protect uncommitted chunks from collection for another grace period. */
+/* Protect chunks from collection for another grace period. */
 int remote_chunks_retain(struct remote *r, struct caller *c,
     const struct blob_list *list) TALLY_MUST_CHECK;
 

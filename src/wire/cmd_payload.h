@@ -101,6 +101,10 @@ struct cmd_publish {
 	uint64_t max_bytes;
 };
 
+/* The length of an item of CMD_CHUNKS that is no chunk, but records a client's
+ * right to one. It is free of charge, and need not be indexed already. */
+#define CMD_CHUNK_GRANT UINT32_MAX
+
 /* Add chunks to the tenant's index, or restart their grace periods. */
 struct cmd_chunks {
 	struct tally_bytes items; /* of CMD_CHUNK_LEN bytes each */

@@ -590,9 +590,19 @@ OP_NO_ARGS(blob_chunk_set,
     .help = "store the body, 1 byte to 4 MiB, as one chunk",
     .result = "{hash}")
 
+OP(blob_retain,
+    ARG(hashes, BYTES, ARG_BODY, "32 bytes for each chunk",
+        .max = BLOB_CHUNKS_MAX * BLOB_HASH_LEN),
+    .routes = {V1 "blob/retain"}, .methods = OP_POST, .role = OP_READONLY,
+    .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,
+    .flags = OP_TENANT | OP_RAW_BODY,
+    .help = "retain stored chunks for another blobs.grace",
+    .details = "Repeat this during a slow upload, or while reading a blob that "
+        "may be replaced.",
+    .result = STATUS_RESULT)
+
 OP(blob_commit,
-    ARG(key, PATH, ARG_TARGET,
-        "the key; omit it to only retain the chunks for another blobs.grace")
+    ARG(key, PATH, ARG_TARGET, "the key")
     ARG(size, U64, 0, "the blob's size in bytes")
     ARG(hashes, BYTES, ARG_BODY, "32 bytes for each chunk",
         .max = BLOB_CHUNKS_MAX * BLOB_HASH_LEN)

@@ -134,8 +134,8 @@ probe() {
 	python3 -c 'import sys; sys.stdout.buffer.write(bytes.fromhex(sys.argv[1]))' "$2" >"$work/hash"
 	expect "$3" "$1" "blob/chunk?hash=$2"
 	cat "$work/out"
-	for query in size=8 'size=8&key=copy'; do
-		expect "$3" "$1" "blob/commit?$query" --data-binary "@$work/hash"
+	for target in retain 'commit?size=8&key=copy'; do
+		expect "$3" "$1" "blob/$target" --data-binary "@$work/hash"
 		cat "$work/out"
 	done
 	expect "$3" "$1" 'load?space=blobs' -d \

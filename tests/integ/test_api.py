@@ -80,7 +80,7 @@ REFUSALS = {
     "two_encodings": ("POST", "set", b'{"key":"a","value":"2","value_base64":"Mg=="}',
                       AS_JSON, 400, "more than once"),
     "query_and_body": ("POST", "set?key=a&value=2", b"3", {}, 400, "more than once"),
-    "unused_blob_ttl": ("POST", "blob/commit?size=0&ttl=1", b"", {}, 400, "ttl"),
+    "blob_without_key": ("POST", "blob/commit?size=0&ttl=1", b"", {}, 400, "key"),
     "two_files": ("POST", "blob/set", FORM, {"Content_Type": "multipart/form-data; boundary=x"},
                   400, "second file"),
     "lone_surrogate": ("POST", "set", rb'{"key":"a","value":"\ud83d"}', AS_JSON, 400, "surrogate"),

@@ -217,11 +217,38 @@ def test_a_hash_grants_nothing(node, root):
     for digest in guess, "0" * 64:  # a wrong guess gets the same response
         other.get(f"blob/chunk?hash={digest}", fails="EACCES")
         other.post("blob/commit?key=copy&size=8", bytes.fromhex(digest), fails="EACCES")
+        other.post("blob/retain", bytes.fromhex(digest), fails="EACCES")
     other.post("load?space=blobs", record, fails="EACCES")
     root.post("fs/setattr?space=blobs&path=chunked&perm=644")
     other.get("fs/read?space=blobs&path=chunked")
     assert other.get(f"blob/chunk?hash={guess}") == "secret"
     node.client(uid=1002).get(f"blob/chunk?hash={guess}", fails="EACCES")
+
+
+@pytest.mark.parametrize("kind", ["user", "key"])
+def test_only_a_retained_chunk_is_granted_after_a_restart(sandbox, kind):
+    node = Node(sandbox).start().admit_all_users()
+    hashes = {}
+    for name, perm in ("app/open", 644), ("app/closed", 644), ("private", 600):
+        node.api.post(f"blob/set?key={name}&perm={perm}", json.dumps(name))
+        hashes[name] = node.api.post("blob/chunk", json.dumps(name))["hash"]
+    options = {"uid": 1001} if kind == "user" else {
+        "key": node.create_key("--prefix", "app/", "--role", "readwrite")}
+    client = node.client(**options)
+    for name in "app/open", "app/closed":
+        client.get(f"fs/read?space=blobs&path={name}")
+    for digest in hashes["private"], "0" * 64:
+        client.get(f"blob/chunk?hash={digest}", fails="EACCES")
+        client.post("blob/retain", bytes.fromhex(digest), fails="EACCES")
+        client.post("blob/commit?key=app/copy&size=9", bytes.fromhex(digest), fails="EACCES")
+        client.post("load?space=blobs", {
+            "space": "blobs", "key": "app/copy", "size": 9,
+            "chunks_base64": base64.b64encode(bytes.fromhex(digest)).decode()}, fails="EACCES")
+    client.post("blob/retain", bytes.fromhex(hashes["app/open"]))
+    node.stop()
+    client = node.start().admit_all_users().client(**options)
+    assert client.get(f"blob/chunk?hash={hashes['app/open']}") == "app/open"
+    client.get(f"blob/chunk?hash={hashes['app/closed']}", fails="EACCES")
 
 
 def test_a_top_directory_is_common_until_its_mode_is_set(node, root):

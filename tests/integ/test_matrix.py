@@ -142,9 +142,9 @@ def test_access_is_checked(node, op):
         if not op["for_tenants"]:
             expect(f"{method} {path} by another tenant's administrator",
                    ask(node.private, method, path, node.keys["other"]), [403], b"TALLY_EPERM")
-        # A restore creates its tenant, and an empty commit does nothing.
+        # A restore creates its tenant, and retaining no chunks does nothing.
         if (op["tenant"] and op["role"] != "none"
-            and not op["name"].startswith(("restore", "blob_commit"))):
+            and not op["name"].startswith(("restore", "blob_commit", "blob_retain"))):
             expect(f"{method} {path} for an unknown tenant",
                    ask(node.socket, method, path, X_Tally_Tenant="misspelt"), [400])
 

@@ -221,6 +221,7 @@ def blobs(call):
     call("blob_set", b"contents", key="sample")
     digest = call("blob_chunk_set", b"chunk")["hash"]
     call("blob_chunk_get", hash=digest)
+    call("blob_retain", bytes.fromhex(digest))
     call("blob_commit", bytes.fromhex(digest), key="b", size=5)
     call("blob_iterate")
     call("blob_iterate", values=True)

@@ -231,7 +231,7 @@ static const char *audit_holding(
 
 		a->chunk_refs -= refs;
 		a->loose_chunks += !refs;
-		if (!refs)
+		if (!refs && len != CMD_CHUNK_GRANT)
 			a->loose_bytes += len > FSM_LOOSE_CHUNK_MIN
 					      ? len
 					      : FSM_LOOSE_CHUNK_MIN;

@@ -72,21 +72,25 @@ static int store_send(struct cli *c, const struct cli_store_opts *opts)
 			       .deadline_ms = blob_deadline_ms(c)});
 }
 
-/* Create the blob that c names. With opts NULL, only protect the chunks of a
- * slow upload from garbage collection. */
+/* Create the blob that c names. */
 static int blob_commit(struct cli *c, const struct cli_upload *u,
     const struct cli_store_opts *opts)
 {
 	cli_begin(c, "blob_commit");
 	call_put_number(&c->call, "size", u->size);
 	call_put(&c->call, "hashes", tally_buf_bytes(&u->hashes));
-	if (!opts)
-		return cli_send(
-		    c, &(struct tally_request){.is_preparatory = true,
-			   .idempotency = cli_random_id(c),
-			   .deadline_ms = blob_deadline_ms(c)});
 	call_put_text(&c->call, "key", c->path);
 	return store_send(c, opts);
+}
+
+/* Protect the chunks of a slow upload from garbage collection. */
+static int blob_retain(struct cli *c, const struct cli_upload *u)
+{
+	cli_begin(c, "blob_retain");
+	call_put(&c->call, "hashes", tally_buf_bytes(&u->hashes));
+	return cli_send(c, &(struct tally_request){.is_preparatory = true,
+			       .idempotency = cli_random_id(c),
+			       .deadline_ms = blob_deadline_ms(c)});
 }
 
 void cli_upload_init(struct cli_upload *u)
@@ -109,7 +113,7 @@ int cli_upload_chunk(
 	    tally_clock_mono_ms() - u->retained_ms < BLOB_KEEPALIVE_MS)
 		return status;
 	u->retained_ms = tally_clock_mono_ms();
-	return blob_commit(c, u, NULL);
+	return blob_retain(c, u);
 }
 
 static int store_blob(

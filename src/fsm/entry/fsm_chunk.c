@@ -4,7 +4,11 @@
  * Chunk files are shared by content, so a tenant may address a chunk by hash
  * only if it is in the tenant's index. A chunk that none of the tenant's blobs
  * references is "loose". It occupies the disk until its grace period ends, and
- * until then counts against a limit that derives from the tenant's quota. */
+ * until then counts against a limit that derives from the tenant's quota.
+ *
+ * The index also holds grants (CMD_CHUNK_GRANT), which expire like loose
+ * chunks.
+ */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
@@ -53,7 +57,7 @@ static int grace_get(struct fsm_ctx *c, uint32_t tenant, uint64_t *out_ms)
 
 static uint32_t loose_charge(uint32_t len)
 {
-	return MAX(len, FSM_LOOSE_CHUNK_MIN);
+	return len == CMD_CHUNK_GRANT ? 0 : MAX(len, FSM_LOOSE_CHUNK_MIN);
 }
 
 static struct tally_bytes age_key(uint8_t buf[AGE_KEY_LEN], uint32_t tenant,
@@ -253,8 +257,8 @@ static int chunks_check(
 		struct chunk_record has;
 
 		err = chunk_index_get(c->txn, c->tenant.id, hash, &has);
-		if (err)
-			break;
+		if (err || len == CMD_CHUNK_GRANT)
+			continue;
 		if (!op->must_be_indexed) {
 			more += has.len ? 0 : loose_charge(len);
 			err = len && len <= BLOB_CHUNK ? 0 : TALLY_EINVAL;

@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+#include <config.h>
+
+#include "fs/blob/retention.h"
+
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "base/thread.h"
+#include "fs/rpc/remote_fs.h"
+
+enum {
+	/* The first request also makes the right to read the chunks durable
+	 * (daemon/handlers/chunk_grant.h), so it is sent early. */
+	FIRST_MS = 1000,
+	RETRY_MS = 10000,
+};
+
+struct retention {
+	struct remote *remote;
+	pthread_t thread;
+	pthread_mutex_t lock; /* taken before an inode's */
+	pthread_cond_t wake;
+	struct list entries;
+	tally_msec wake_ms; /* when the thread next examines them */
+	bool is_started;
+	atomic_bool is_stopping;
+};
+
+static tally_msec interval_ms(const struct retention *r)
+{
+	return (tally_msec)remote_grace_s(r->remote) * MS_PER_S / 4;
+}
+
+static bool is_stopping(void *retention)
+{
+	return ((struct retention *)retention)->is_stopping;
+}
+
+/* Send the request for e. r->lock is released meanwhile, so e may be freed. */
+static void renew(struct retention *r, struct retention_entry *e)
+{
+	struct caller c = {.interrupted = is_stopping,
+	    .arg = r,
+	    .at_once = true,
+	    .is_job = true};
+	struct shared_buf *buf = e->get_list(e->handle);
+	struct blob_list list = {0};
+	int err =
+	    buf ? blob_list_decode(tally_bytes(buf->p, buf->len), &list) : 0;
+
+	e->due_ms = tally_clock_mono_ms() + interval_ms(r);
+	list_del(&e->link);
+	list_add_tail(&r->entries, &e->link);
+	(void)pthread_mutex_unlock(&r->lock);
+	if (!err && list.n)
+		err = remote_chunks_retain(r->remote, &c, &list);
+	shared_buf_unref(buf);
+	(void)pthread_mutex_lock(&r->lock);
+	if (!err)
+		return;
+	tally_log(TALLY_LOG_DEBUG, "cannot retain the chunks of an open blob",
+	    F_ERR(err), F_STR("text", c.msg.text), F_END);
+	list_each(p, &r->entries) /* unless the file has been closed */
+	{
+		if (p == &e->link)
+			e->due_ms =
+			    MIN(e->due_ms, tally_clock_mono_ms() + RETRY_MS);
+	}
+}
+
+static void *retention_main(void *arg)
+{
+	struct retention *r = arg;
+
+	(void)pthread_mutex_lock(&r->lock);
+	while (!r->is_stopping) {
+		const tally_msec now_ms = tally_clock_mono_ms();
+		struct retention_entry *e = NULL;
+
+		r->wake_ms = now_ms + interval_ms(r);
+		for (struct list *p = r->entries.next;
+		     p != &r->entries && r->wake_ms > now_ms; p = p->next) {
+			e = list_of(p, struct retention_entry, link);
+			r->wake_ms = MIN(r->wake_ms, e->due_ms);
+		}
+		if (e && r->wake_ms <= now_ms)
+			renew(r, e);
+		else
+			(void)tally_cond_wait_until(
+			    &r->wake, &r->lock, r->wake_ms * NS_PER_MS);
+	}
+	(void)pthread_mutex_unlock(&r->lock);
+	return NULL;
+}
+
+struct retention *retention_new(struct remote *remote)
+{
+	struct retention *r = tally_new(struct retention);
+
+	r->remote = remote;
+	(void)pthread_mutex_init(&r->lock, NULL);
+	tally_cond_init(&r->wake);
+	list_init(&r->entries);
+	return r;
+}
+
+void retention_free(struct retention *r)
+{
+	(void)pthread_mutex_lock(&r->lock);
+	r->is_stopping = true;
+	(void)pthread_cond_signal(&r->wake);
+	(void)pthread_mutex_unlock(&r->lock);
+	if (r->is_started)
+		(void)pthread_join(r->thread, NULL);
+	(void)pthread_cond_destroy(&r->wake);
+	(void)pthread_mutex_destroy(&r->lock);
+	free(r);
+}
+
+void retention_add(struct retention *r, struct retention_entry *e,
+    struct handle *h, retention_list_fn *get_list)
+{
+	*e = (struct retention_entry){.owner = r,
+	    .handle = h,
+	    .get_list = get_list,
+	    .due_ms = tally_clock_mono_ms() + MIN(interval_ms(r), FIRST_MS)};
+	(void)pthread_mutex_lock(&r->lock);
+	list_add_tail(&r->entries, &e->link);
+	if (!r->is_started)
+		r->is_started = !tally_thread_start(
+		    &r->thread, "retain", retention_main, r);
+	if (e->due_ms < r->wake_ms) {
+		r->wake_ms = e->due_ms;
+		(void)pthread_cond_signal(&r->wake);
+	}
+	(void)pthread_mutex_unlock(&r->lock);
+}
+
+void retention_remove(struct retention_entry *e)
+{
+	(void)pthread_mutex_lock(&e->owner->lock);
+	list_del(&e->link);
+	(void)pthread_mutex_unlock(&e->owner->lock);
+}
