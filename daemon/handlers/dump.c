@@ -130,7 +130,8 @@ static int next_entry(struct dump *d, struct entry *out)
 	if (err)
 		return err;
 	d->path = entry_key_path(key);
-	return history_iter_entry(&d->cursor, HISTORY_ATTRIBUTES, out);
+	return history_iter_entry(&d->cursor,
+	    d->scope.past ? HISTORY_ATTRIBUTES : HISTORY_CONTENTS, out);
 }
 
 /* Check the caller's rights, and get the contents of a past entry. */

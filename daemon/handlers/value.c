@@ -111,7 +111,7 @@ int handle_iterate(struct request *r, const struct iterate_args *a)
 		return request_fail(r, TALLY_EINVAL,
 		    "\"offset\" must be at most %d; continue with after=KEY",
 		    ITERATE_SKIP_MAX);
-	r->view.scope.omits_values = r->view.scope.past != NULL;
+	r->view.scope.omits_values = r->view.scope.past || !a->values;
 	json_array(reply_begin(r), "data");
 	it.prefix_len = prefix.len;
 	err = request_check_prefix(r, prefix);

@@ -39,11 +39,26 @@ int query_limits(
 	return 0;
 }
 
+static int query_current(struct store_txn *t, struct tally_bytes key,
+    enum history_detail detail, struct entry *out)
+{
+	struct tally_bytes raw;
+	int err;
+
+	if (detail == HISTORY_ATTRIBUTES) {
+		err = store_get_head(t, STORE_ENTRY, key, &raw);
+		if (err || entry_attr_is_within(raw, STORE_HEAD_LEN))
+			return err ? err : entry_decode(raw, out);
+	}
+	err = store_get(t, STORE_ENTRY, key, &raw);
+	return err ? err : entry_decode(raw, out);
+}
+
 static int query_record(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes path, enum history_detail detail, struct entry *out)
 {
 	uint8_t buf[ENTRY_KEY_MAX];
-	struct tally_bytes key, raw;
+	struct tally_bytes key;
 	int err;
 
 	if (path.len > TALLY_PATH_MAX)
@@ -51,8 +66,8 @@ static int query_record(struct store_txn *t, const struct query_scope *s,
 	key = entry_key(buf, s->space, s->tenant, path);
 	if (s->past)
 		err = history_get(t, s->past, key, detail, out);
-	else if (!(err = store_get(t, STORE_ENTRY, key, &raw)))
-		err = entry_decode(raw, out);
+	else
+		err = query_current(t, key, detail, out);
 	return !err && entry_is_expired(out, s->now_ms) ? TALLY_ENOTFOUND : err;
 }
 

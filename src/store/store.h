@@ -28,6 +28,10 @@
 enum {
 	STORE_FORMAT = 9,
 	STORE_CHECKSUM_LEN = 8, /* precedes every value */
+	/* Of a value with at least STORE_LONG_LEN bytes, the first
+	 * STORE_HEAD_LEN can be verified without reading the others. */
+	STORE_LONG_LEN = 4096,
+	STORE_HEAD_LEN = 512,
 	STORE_CLUSTER_ID_LEN = 16,
 	STORE_KEY_MAX = 511, /* LMDB's limit */
 	STORE_READERS_MAX = 126,
@@ -297,6 +301,10 @@ size_t store_dirty_bytes(const struct store_txn *t);
 /* Look up key. Returns 0, TALLY_ENOTFOUND or a storage error. */
 int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes *out) TALLY_MUST_CHECK;
+/* Likewise, but the caller may use only the length of the value and its first
+ * STORE_HEAD_LEN bytes. The others are not read from the disk or verified. */
+int store_get_head(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, struct tally_bytes *out) TALLY_MUST_CHECK;
 /* Write or delete a record. For databases in the state hash, old must be the
  * current value as returned by store_get, or {NULL, 0} if there is none. */
 int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
@@ -325,6 +333,9 @@ void store_iter_close(struct store_iter *it);
 void store_iter_limit(struct store_iter *it, struct tally_bytes prefix);
 /* Get the value at the cursor, which has just moved. */
 int store_iter_value(
+    struct store_iter *it, struct tally_bytes *out) TALLY_MUST_CHECK;
+/* Likewise, under the conditions of store_get_head. */
+int store_iter_head(
     struct store_iter *it, struct tally_bytes *out) TALLY_MUST_CHECK;
 int store_iter_seek(struct store_iter *it, struct tally_bytes key,
     struct tally_bytes *out_key,

@@ -181,8 +181,9 @@ void store_file_on_meta(const struct page_record *record, void *file);
 /* Verify all pages and records, and the state hash. */
 int store_file_verify(struct store_file *f) TALLY_MUST_CHECK;
 
-/* The low half of a checksum covers db, key and the value's length, so a key
- * can be checked without reading its value. raw includes the checksum. */
+/* The low half of a checksum covers db, key, the value's length and the head of
+ * a long value, so these can be checked without reading the rest. raw includes
+ * the checksum. */
 uint64_t store_checksum(
     unsigned db, struct tally_bytes key, struct tally_bytes value);
 bool store_key_matches(

@@ -28,17 +28,21 @@ struct store_iter {
 
 /* --- checksums */
 
-static uint64_t key_hash(unsigned db, struct tally_bytes key, size_t value_len)
+static uint64_t key_hash(
+    unsigned db, struct tally_bytes key, struct tally_bytes value)
 {
-	return XXH3_64bits_withSeed(
-	    key.p, key.len, (uint64_t)value_len << 8 | db);
+	const uint64_t hash =
+	    XXH3_64bits_withSeed(key.p, key.len, (uint64_t)value.len << 8 | db);
+
+	return value.len < STORE_LONG_LEN
+		   ? hash
+		   : XXH3_64bits_withSeed(value.p, STORE_HEAD_LEN, hash);
 }
 
 uint64_t store_checksum(
     unsigned db, struct tally_bytes key, struct tally_bytes value)
 {
-	return key_hash(db, key, value.len) ^ XXH3_64bits(value.p, value.len)
-						  << 32;
+	return key_hash(db, key, value) ^ XXH3_64bits(value.p, value.len) << 32;
 }
 
 bool store_key_matches(
@@ -46,7 +50,7 @@ bool store_key_matches(
 {
 	return key.len <= STORE_KEY_MAX && raw.len >= STORE_CHECKSUM_LEN &&
 	       get_le32(raw.p) ==
-		   (uint32_t)key_hash(db, key, raw.len - STORE_CHECKSUM_LEN);
+		   (uint32_t)key_hash(db, key, store_payload(raw));
 }
 
 bool store_record_is_valid(
@@ -224,6 +228,17 @@ static int record_read(enum store_db db, struct tally_bytes key,
 	return err;
 }
 
+/* Like record_read, but verify only the head of a long value. */
+static int record_read_head(enum store_db db, struct tally_bytes key,
+    struct tally_bytes raw, struct tally_bytes *out)
+{
+	if (raw.len < STORE_CHECKSUM_LEN + STORE_LONG_LEN)
+		return record_read(db, key, raw, out);
+	*out = store_payload(raw);
+	return STORE_CALL(
+	    store_key_matches(db, key, raw) ? 0 : STORE_BAD_CHECKSUM, "get");
+}
+
 static int record_write(struct store_txn *t, enum store_db db,
     struct tally_bytes key, struct tally_bytes value, uint64_t checksum,
     unsigned flags)
@@ -240,8 +255,8 @@ int store_write(struct store_txn *t, enum store_db db, struct tally_bytes key,
 	return record_write(t, db, key, value, checksum, 0);
 }
 
-int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
-    struct tally_bytes *out)
+static int record_get(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, bool is_whole, struct tally_bytes *out)
 {
 	MDB_val k = store_val(key), v;
 	int err;
@@ -249,10 +264,23 @@ int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
 	tally_assert(store_txn_may_read(t));
 	err = STORE_CALL(mdb_get(t->txn, t->env->dbi[db], &k, &v), "get");
 	if (!err)
-		err = record_read(db, key, store_bytes(v), out);
+		err = is_whole ? record_read(db, key, store_bytes(v), out)
+			       : record_read_head(db, key, store_bytes(v), out);
 	else if (err == TALLY_ENOTFOUND)
 		err = STORE_CALL(raw_confirm_miss(t, db, key), "get");
 	return record_fail(t, err);
+}
+
+int store_get(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    struct tally_bytes *out)
+{
+	return record_get(t, db, key, true, out);
+}
+
+int store_get_head(struct store_txn *t, enum store_db db,
+    struct tally_bytes key, struct tally_bytes *out)
+{
+	return record_get(t, db, key, false, out);
 }
 
 int store_put(struct store_txn *t, enum store_db db, struct tally_bytes key,
@@ -353,6 +381,12 @@ int store_iter_value(struct store_iter *it, struct tally_bytes *out)
 {
 	return record_fail(
 	    it->txn, record_read(it->db, it->found_key, it->found_raw, out));
+}
+
+int store_iter_head(struct store_iter *it, struct tally_bytes *out)
+{
+	return record_fail(it->txn,
+	    record_read_head(it->db, it->found_key, it->found_raw, out));
 }
 
 static int iter_found(struct store_iter *it, struct tally_bytes *out_key,

@@ -87,6 +87,16 @@ int entry_decode(struct tally_bytes in, struct entry *out)
 	return version == ENTRY_VERSION_BLOB ? entry_decode_blob(out) : 0;
 }
 
+bool entry_attr_is_within(struct tally_bytes in, size_t len)
+{
+	/* The size of a blob is in its list of chunks. */
+	return in.len <= len ||
+	       ((in.p[0] == ENTRY_VERSION ||
+		    in.p[0] == ENTRY_VERSION + ENTRY_VERSION_LINKED) &&
+		   in.p[1] == TALLY_KIND_FILE &&
+		   (size_t)ENTRY_HEAD_LEN + get_le16(in.p + 12) <= len);
+}
+
 void entry_encode(const struct entry *e, struct tally_buf *out)
 {
 	uint8_t *p = tally_buf_reserve(out, ENTRY_HEAD_LEN);

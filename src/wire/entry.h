@@ -60,6 +60,9 @@ struct entry {
 /* Decode a record; strings in out point into in. Returns 0, TALLY_EVERSION or
  * TALLY_ECORRUPT. */
 int entry_decode(struct tally_bytes in, struct entry *out);
+/* Return true if decoding a record and entry_attr read at most its first len
+ * bytes, which must be at least ENTRY_HEAD_LEN. Reads no others itself. */
+bool entry_attr_is_within(struct tally_bytes in, size_t len);
 /* Append the record to out. */
 void entry_encode(const struct entry *e, struct tally_buf *out);
 void entry_attr(const struct entry *e, struct tally_attr *out);

@@ -98,7 +98,7 @@ int history_view_open(struct store_txn *t, uint32_t tenant, uint64_t revision,
 void history_view_close(struct history_view *v);
 
 enum history_detail {
-	/* The value may be NULL, but entry_size and entry_attr work. */
+	/* The value must not be read, but entry_size and entry_attr work. */
 	HISTORY_ATTRIBUTES,
 	/* The value is valid until the next such call with the same view. */
 	HISTORY_CONTENTS,

@@ -516,6 +516,11 @@ int history_iter_entry(
 			   ? history_get(
 				 it->txn, it->view, it->key, detail, out)
 			   : past_get(it->txn, it->view, it->key, detail, out);
+	if (detail == HISTORY_ATTRIBUTES) {
+		err = store_iter_head(it->entries, &raw);
+		if (err || entry_attr_is_within(raw, STORE_HEAD_LEN))
+			return err ? err : entry_decode(raw, out);
+	}
 	err = store_iter_value(it->entries, &raw);
 	return err ? err : entry_decode(raw, out);
 }

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "fsm/query.h"
 #include "lib/fail.h"
 #include "lib/run.h"
 #include "lib/sample.h"
@@ -69,6 +70,63 @@ START_TEST(each_code_of_lmdb_is_classified)
 	ck_assert_int_eq(store_err(MDB_VERSION_MISMATCH, ""), TALLY_EVERSION);
 	ck_assert_int_eq(store_err(EDQUOT, ""), TALLY_EFULL);
 	ck_assert_int_eq(store_err(EACCES, ""), TALLY_EIO);
+}
+END_TEST
+
+static int on_child(
+    struct tally_bytes name, const struct tally_attr *attr, void *arg)
+{
+	(void)name;
+	(void)attr;
+	(void)arg;
+	return 0;
+}
+
+/* Store a long value in which the byte at this offset of the record is wrong.
+ * Returns the result of stat, which must equal that of a listing. */
+static int stat_corrupt(size_t offset, struct tally_bytes xattrs)
+{
+	static const uint8_t value[2 * STORE_LONG_LEN];
+	const struct query_scope s = {.space = TALLY_SPACE_KEYS, .tenant = 1};
+	const struct tally_bytes path = tally_bytes_str("long"), none = {0};
+	struct entry e = {.kind = TALLY_KIND_FILE,
+	    .xattrs = xattrs,
+	    .value = {value, sizeof(value)}};
+	struct tally_attr attr;
+	struct tally_buf b;
+	uint64_t checksum;
+	int err;
+
+	begin();
+	tally_buf_init(&b, SIZE_MAX);
+	entry_encode(&e, &b);
+	checksum =
+	    store_checksum(STORE_ENTRY, key_of("long"), tally_buf_bytes(&b));
+	b.p[offset] ^= 1;
+	RUN_MUST(store_write(t, STORE_ENTRY, key_of("long"),
+		     tally_buf_bytes(&b), checksum) == 0);
+	tally_buf_fini(&b);
+	err = query_stat(t, &s, path, &attr);
+	ck_assert_int_eq(query_list(t, &s, none, none, on_child, NULL), err);
+	ck_assert_int_eq(query_entry(t, &s, path, &e), TALLY_ECORRUPT);
+	return err;
+}
+
+/* The corrupt byte shows how much is read. */
+START_TEST(attributes_are_verified_without_reading_a_long_value)
+{
+	static const uint8_t value[STORE_HEAD_LEN];
+	const struct tally_bytes none = {0};
+	struct tally_buf xattrs;
+
+	ck_assert_int_eq(stat_corrupt(STORE_HEAD_LEN, none), 0);
+	ck_assert_int_eq(stat_corrupt(4, none), TALLY_ECORRUPT); /* the owner */
+	tally_buf_init(&xattrs, SIZE_MAX);
+	RUN_MUST(entry_xattr_set(none, tally_bytes_str("user.a"),
+		     tally_bytes(value, sizeof(value)), &xattrs) == 0);
+	ck_assert_int_eq(stat_corrupt(STORE_HEAD_LEN, tally_buf_bytes(&xattrs)),
+	    TALLY_ECORRUPT);
+	tally_buf_fini(&xattrs);
 }
 END_TEST
 
@@ -278,6 +336,7 @@ END_TEST
 int main(void)
 {
 	const TTest *const tests[] = {each_code_of_lmdb_is_classified,
+	    attributes_are_verified_without_reading_a_long_value,
 	    a_revision_that_is_cut_or_has_a_negative_time_is_refused,
 	    an_effect_that_no_store_produces_is_refused,
 	    a_patch_applies_only_to_its_own_record, readers_are_counted,
