@@ -356,6 +356,7 @@ libcli_a_SOURCES = \
 	src/cli/table.c \
 	src/cli/tree/apply.c \
 	src/cli/tree/apply.h \
+	src/cli/tree/apply_batches.c \
 	src/cli/tree/apply_send.c \
 	src/cli/tree/apply_source.c \
 	src/cli/tree/bulk.h \

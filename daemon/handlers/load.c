@@ -335,6 +335,9 @@ static int check_item(
 		    "every key must be at or below \"prefix\"");
 	if (record->type == DUMP_REMOVAL)
 		return 0;
+	if (!l->cmd.undo.tree.digest.len)
+		return request_fail(
+		    r, TALLY_EINVAL, "this step takes only removals");
 	if (record->kind > TALLY_KIND_SYMLINK || record->xattrs.len ||
 	    record->ttl_ms || record->has & (DUMP_HAS_MTIME | DUMP_HAS_ATIME) ||
 	    (owner && owner != DUMP_HAS_OWNER) ||
@@ -461,7 +464,8 @@ static uint64_t tree_id(const struct request *r, const char *name)
 int handle_apply(struct request *r, const struct apply_args *a)
 {
 	static const enum cmd_type steps[] = {
-	    CMD_TREE_COMMIT, CMD_TREE_STAGE, CMD_TREE_DISCARD};
+	    CMD_TREE_COMMIT, CMD_TREE_STAGE, CMD_TREE_DISCARD, CMD_TREE_COMMIT};
+	const bool is_unconditional = a->step == 3; /* remove */
 	struct load *l = arena_alloc(&r->arena, sizeof(*l));
 	size_t len = 0;
 
@@ -475,7 +479,8 @@ int handle_apply(struct request *r, const struct apply_args *a)
 	    .undo.tree = {.id = a->has_stage ? tree_id(r, a->stage) : 0,
 		.parts = a->parts,
 		.only_removes = true,
-		.digest = tally_bytes(l->digest, sizeof(l->digest))}};
+		.digest = tally_bytes(
+		    l->digest, is_unconditional ? 0 : sizeof(l->digest))}};
 	if (r->space != TALLY_SPACE_KEYS && r->space != TALLY_SPACE_BLOBS)
 		return request_fail(
 		    r, TALLY_EINVAL, "only keys and blobs can be applied");
@@ -489,7 +494,10 @@ int handle_apply(struct request *r, const struct apply_args *a)
 	if (l->cmd.type != CMD_TREE_COMMIT && !a->has_stage)
 		return request_fail(
 		    r, TALLY_EINVAL, "this step requires \"stage\"");
-	if (l->cmd.type == CMD_TREE_COMMIT &&
+	if (is_unconditional && (a->has_expect || a->has_stage || a->parts))
+		return request_fail(r, TALLY_EINVAL,
+		    "this step takes no \"expect\", \"stage\" or \"parts\"");
+	if (l->cmd.type == CMD_TREE_COMMIT && !is_unconditional &&
 	    (!a->has_expect ||
 		sodium_hex2bin(l->digest, sizeof(l->digest), a->expect,
 		    strlen(a->expect), NULL, &len, NULL) ||

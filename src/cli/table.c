@@ -97,7 +97,8 @@ static const struct cli_cmd table_overrides[] = {
             CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_EXPECT),
         .details = "A missing key is reported, but only a missing blob is an "
             "error. With -r, lists a directory and its contents; with --yes "
-            "too, deletes them in one revision.",
+            "too, deletes them in one revision, or in batches if there are "
+            "more than 10,000.",
         .example = "tally delete app/color\n"
             "tally delete -r /blobs/old --yes"},
     {.op = "fs_write", .name = "edit", .section = "Values", .operands = "KEY",

@@ -199,7 +199,9 @@ struct cmd_tree {
 	struct tally_bytes items; /* see wire/stage.h */
 	bool only_removes;        /* so a full store admits these items */
 	bool is_for_restore;      /* CMD_TREE_STAGE: rather than for an apply */
-	struct tally_bytes digest; /* that a commit expects of the scope */
+	/* That a commit expects of the scope. Empty for any, if only_removes.
+	 */
+	struct tally_bytes digest;
 };
 
 /* The commands that share the planner of fsm/undo/undo.h, which may read all of

@@ -12,7 +12,8 @@ OP(apply,
     ARG(expect, TEXT, 0, "the digest that dump has reported with base; "
         "required to commit", .max = 64)
     ARG(step, ENUM, 0, "commit (default), stage the records for a later "
-        "commit, or discard those", .choices = "commit|stage|discard")
+        "commit, discard those, or commit removals without expect",
+        .choices = "commit|stage|discard|remove")
     ARG(stage, TEXT, 0, "a unique name for the staged records", .min = 1,
         .max = 64)
     ARG(parts, U64, 0, "the number of requests that have staged records",

@@ -292,6 +292,34 @@ test_recursive_delete() {
 	expect_status 0 tally delete -r implicit --yes
 }
 
+test_a_large_delete_works_in_batches() {
+	seq 10500 | awk '{ printf "{\"key\":\"junk/%d/%d\",\"value\":\"%d\"}\n", $1 % 7, $1, $1 }' |
+		tally load
+	tally set junk2 kept
+	tally export "$work/before" junk
+	expect_status 2 tally delete -r junk
+	expect_match 'would apply in batches'
+
+	# The last batch has the locked entry, and yet nothing may be deleted.
+	before=$(revision)
+	expect_status 1 tally lock junk/0/1001 env -u TALLY_FENCE tally delete -r junk --yes
+	expect_err 'lock'
+	prints 9995 tally get junk/6/9995
+
+	expect_status 0 tally delete -r junk --yes
+	expect_match 'applied as revisions .* 1050[0-9] removed'
+	[ "$(revision)" -gt $((before + 10)) ] || fail "there were no batches"
+	undo=$(sed -n 's/^to undo this: //p' "$work/out")
+	prints junk2 tally list
+	tally set junk2 changed
+	expect_status 2 eval "${undo% --yes*}"
+	expect_err 'All clients will wait'
+	eval "$undo" >/dev/null
+	tally export "$work/after" junk
+	diff -r "$work/before" "$work/after"
+	prints changed tally get junk2
+}
+
 test_recursive_delete_points_to_the_other_namespace() {
 	echo kept | tally blob put photos/a -
 	expect_status 0 tally delete -r photos --yes

@@ -23,4 +23,10 @@ int cli_restore_conclude(const struct cli *c, const cJSON *json);
  * would reach another cluster or tenant. */
 void cli_print_undo(const struct cli *c, const char *command);
 
+/* Entries that one command can change without a noticeable pause. */
+enum { CLI_LARGE_CHANGE = 10000 };
+
+/* After a preview, warn if so many entries would make other clients wait. */
+void cli_warn_of_pause(uint64_t entries);
+
 #endif

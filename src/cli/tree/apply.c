@@ -3,7 +3,8 @@
  * prints the differences, runs the check, and commits them on the condition
  * that the prefix is unchanged. Nothing is sent before the check has passed.
  *
- * `tally delete -r` does the same without a directory. */
+ * `tally delete -r` does the same without a directory, unless there is so much
+ * to delete that other clients would have to wait. */
 #include <config.h>
 
 #include "cli/tree/apply.h"
@@ -27,6 +28,8 @@ struct run {
 	size_t local_count; /* the first nodes, which are sorted */
 	uint64_t size_max;  /* of a file */
 	uint64_t counts[UNDO_REMOVE + 1];
+	bool is_batched; /* see apply_batches.c */
+	struct apply_batches batches;
 	struct json_writer json; /* with --json */
 };
 
@@ -247,6 +250,14 @@ static uint64_t count_changes(const struct run *r)
 	       r->counts[UNDO_REMOVE];
 }
 
+/* Return the command that undoes a result, or "". */
+static const char *undo_of(const struct run *r, const cJSON *result)
+{
+	if (!r->is_batched)
+		return cli_field(result, "undo");
+	return r->batches.undo ? r->batches.undo : "";
+}
+
 /* Warn if the history will not retain the change. */
 static void check_history(const struct apply *a)
 {
@@ -290,10 +301,14 @@ static void put_result(struct run *r, const cJSON *result)
 	json_u64(w, "added", r->counts[UNDO_ADD]);
 	json_u64(w, "changed", r->counts[UNDO_CHANGE]);
 	json_u64(w, "removed", r->counts[UNDO_REMOVE]);
-	if (*cli_field(result, "revision"))
+	if (r->is_batched)
+		json_bool(w, "batched", true);
+	if (r->batches.last)
+		json_u64(w, "revision", r->batches.last);
+	else if (*cli_field(result, "revision"))
 		json_u64(w, "revision", r->apply.cli->response.revision);
-	if (*cli_field(result, "undo"))
-		json_str(w, "undo", cli_field(result, "undo"));
+	if (*undo_of(r, result))
+		json_str(w, "undo", undo_of(r, result));
 }
 
 static void print_result(const struct run *r, const cJSON *result)
@@ -309,9 +324,14 @@ static void print_result(const struct run *r, const cJSON *result)
 	}
 	if (result && r->apply.space == TALLY_SPACE_CACHE)
 		(void)fputs("applied one at a time", stdout);
+	else if (result && r->is_batched)
+		(void)printf("applied as revisions %" PRIu64 "-%" PRIu64,
+		    r->batches.first, r->batches.last);
 	else if (result)
 		(void)printf(
 		    "applied as revision %s", cli_field(result, "revision"));
+	else if (r->is_batched)
+		(void)fputs("would apply in batches, not atomically", stdout);
 	else
 		(void)fputs("would apply", stdout);
 	(void)printf(": %" PRIu64 " added, %" PRIu64 " changed, %" PRIu64
@@ -321,8 +341,8 @@ static void print_result(const struct run *r, const cJSON *result)
 	if (!result)
 		(void)printf("to confirm this comparison, add: --expect %s\n",
 		    r->apply.digest);
-	else if (*cli_field(result, "undo"))
-		cli_print_undo(r->apply.cli, cli_field(result, "undo"));
+	else if (*undo_of(r, result))
+		cli_print_undo(r->apply.cli, undo_of(r, result));
 	else
 		(void)puts("this cannot be undone, because the history has not "
 			   "retained all of it");
@@ -373,6 +393,18 @@ static int prepare(struct run *r)
 	return c->given[CLI_CHECK] ? apply_check(a) : CLI_DONE;
 }
 
+/* A refusal that can be foreseen deletes nothing. */
+static int delete_in_batches(struct run *r, bool commits)
+{
+	int status = apply_preview_batches(&r->apply);
+
+	if (status || !commits)
+		return status;
+	status = apply_delete_batches(&r->apply, &r->batches);
+	r->counts[UNDO_REMOVE] = r->batches.removed;
+	return status;
+}
+
 static int perform(struct run *r)
 {
 	struct cli *c = r->apply.cli;
@@ -381,10 +413,17 @@ static int perform(struct run *r)
 
 	cli_document_begin(&r->json);
 	status = prepare(r);
-	if (!status && commits)
+	r->is_batched = r->deletes && r->apply.space != TALLY_SPACE_CACHE &&
+			count_changes(r) > CLI_LARGE_CHANGE;
+	if (!status && r->is_batched)
+		status = delete_in_batches(r, commits);
+	else if (!status && commits)
 		status = apply_send(&r->apply);
 	else if (!status && count_changes(r))
 		status = apply_preview(&r->apply);
+	if (!status && !commits && !r->deletes &&
+	    r->apply.space != TALLY_SPACE_CACHE)
+		cli_warn_of_pause(count_changes(r));
 	if (!status && c->given[CLI_JSON]) {
 		put_result(r, commits ? cli_json(c) : NULL);
 		status = cli_document_print(c, &r->json);
@@ -430,6 +469,7 @@ static int start(struct cli *c, bool deletes)
 	status = perform(&r);
 	apply_source_close(a);
 	free(a->prefix);
+	free(r.batches.undo);
 	return status;
 }
 

@@ -70,6 +70,19 @@ int apply_check(struct apply *a);
 /* Fail if a signal has arrived since the copy was made. */
 int apply_check_signals(const struct apply *a);
 
+/* --- apply_batches.c; every node is to be removed */
+
+struct apply_batches {
+	uint64_t removed;     /* entries */
+	uint64_t first, last; /* revisions; 0 if nothing has changed */
+	char *undo; /* the command that reverts them, or NULL; to be freed */
+};
+
+/* Fail if any batch would now be refused. */
+int apply_preview_batches(struct apply *a);
+/* Remove the entries, and add what was done to *out, which starts as zeros. */
+int apply_delete_batches(struct apply *a, struct apply_batches *out);
+
 /* --- apply_send.c */
 
 /* Return true if the node has to be added, changed or removed. */

@@ -15,7 +15,8 @@
  * 1. A commit has all parts or is refused. Each command states how many parts
  *    precede it, so an expired upload cannot be continued.
  * 2. A commit is refused if any record at or below the prefix has changed.
- *    Ordinary writes therefore need not know of staged trees.
+ *    Ordinary writes therefore need not know of staged trees. Only removals
+ *    may be committed without that condition, as the batches of a deletion are.
  * 3. Rights are checked only by the commit, against the state that it changes.
  *    The proposer derives the ID from the caller, so no other can use it.
  * 4. The parts of applies are bounded by the limits below, by the tenant's

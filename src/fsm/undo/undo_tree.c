@@ -123,6 +123,8 @@ int undo_tree_check(
 
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
+	if (op->undo.tree.only_removes && !op->undo.tree.digest.len)
+		return 0;
 	err = scan_tree(&scan, c->space, c->tenant.id);
 	if (err == TALLY_ETOOBIG)
 		*out = UNDO_TOO_LARGE;

@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+/* `tally delete -r` of a large directory. The cluster executes one command at a
+ * time, so the entries are removed in batches, between which other clients are
+ * served.
+ *
+ * As with rm(1), a batch removes the names that were listed, whatever they hold
+ * by then. Names that were created since remain, and so do their directories.
+ * The batches go from the last name to the first, so that a directory, whose
+ * mode protects its entries, is removed after them. */
+#include <config.h>
+
+#include "cli/tree/apply.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "base/text.h"
+
+enum {
+	BATCH_ENTRIES = 1000,
+	BATCH_VALUE_BYTES = 8 << 20, /* which the history copies */
+	DEADLINE_MS = 120000,
+};
+
+/* Return the first node of the batch that ends before the node end. */
+static size_t batch_start(const struct apply *a, size_t end)
+{
+	uint64_t bytes = 0;
+	size_t start = end;
+
+	while (
+	    start && end - start < BATCH_ENTRIES && bytes < BATCH_VALUE_BYTES)
+		bytes += a->nodes[--start].stored.value.len;
+	return start;
+}
+
+/* Send the removal of the nodes [start, end). Returns a TALLY_E* code. */
+static int send_batch(
+    const struct apply *a, size_t start, size_t end, bool is_preview)
+{
+	const char *fence = getenv("TALLY_FENCE");
+	struct cli *c = a->cli;
+	struct tally_buf body;
+	int err;
+
+	tally_buf_init(&body, SIZE_MAX);
+	for (size_t i = start; i < end; i++)
+		if (apply_differs(a, &a->nodes[i]))
+			dump_encode(
+			    &(struct dump_record){.type = DUMP_REMOVAL,
+				.space = a->space,
+				.key = tally_bytes_str(a->nodes[i].key)},
+			    &body);
+	tally_assert(!body.err && "out of memory");
+	cli_begin(c, "apply");
+	cli_put_space(c, a->space);
+	call_put_text(&c->call, "prefix", a->prefix);
+	call_put_text(&c->call, "step", "remove");
+	if (is_preview)
+		call_put_text(&c->call, "dry_run", "true");
+	err = cli_request(
+	    c, &(struct tally_request){.body = tally_buf_bytes(&body),
+		   .idempotency = cli_random_id(c),
+		   .is_preparatory = is_preview,
+		   .fence = fence && *fence ? fence : NULL,
+		   .deadline_ms = c->given[CLI_TIMEOUT] ? 0 : DEADLINE_MS});
+	tally_buf_fini(&body);
+	return err;
+}
+
+int apply_preview_batches(struct apply *a)
+{
+	struct bulk_progress progress = {.unit = "entries checked"};
+	struct cli *c = a->cli;
+	const char *refusal = "";
+	int err = 0;
+
+	for (size_t end = a->count, start; end && !err && !*refusal;
+	     end = start) {
+		start = batch_start(a, end);
+		err = send_batch(a, start, end, true);
+		refusal = err ? "" : cli_field(cli_json(c), "refusal");
+		progress.entries = a->count - start;
+		bulk_progress_show(c, &progress);
+	}
+	bulk_progress_clear(&progress);
+	if (err)
+		return cli_fail(c, c->cmd->name, err, c->response.error.text);
+	return *refusal ? cli_fail(c, c->cmd->name, TALLY_ECOMPARE, refusal)
+			: CLI_DONE;
+}
+
+/* Add the response to a batch to *out. */
+static void record_batch(const struct apply *a, struct apply_batches *out)
+{
+	static const char verb[] = "tally revert ";
+	const cJSON *json = cli_json(a->cli);
+	const char *undo = cli_field(json, "undo");
+	struct tally_buf text;
+
+	if (!*cli_field(json, "revision"))
+		return;
+	out->removed += strtoull(cli_field(json, "removed"), NULL, 10);
+	out->last = a->cli->response.revision;
+	if (!out->first)
+		out->first = out->last;
+	else if (!out->undo)
+		return; /* an earlier batch cannot be reverted */
+	free(out->undo);
+	out->undo = NULL;
+	if (strncmp(undo, verb, strlen(verb)) != 0)
+		return;
+	/* The range includes the writes of other clients, so name the path. The
+	 * options that follow the revision in the response remain. */
+	tally_buf_init(&text, SIZE_MAX);
+	tally_buf_printf(&text, "%s%" PRIu64 "-%" PRIu64 " %s", verb,
+	    out->first, out->last,
+	    a->space == TALLY_SPACE_BLOBS ? "/blobs/" : "/keys/");
+	tally_shell_word(&text, tally_bytes_str(a->prefix));
+	tally_buf_str(&text, strchrnul(undo + strlen(verb), ' '));
+	out->undo = tally_memdup(text.p, text.len);
+	tally_buf_fini(&text);
+}
+
+int apply_delete_batches(struct apply *a, struct apply_batches *out)
+{
+	struct bulk_progress progress = {.unit = "entries deleted"};
+	struct cli *c = a->cli;
+	char *text;
+	int err = 0, status;
+
+	c->is_bulk = true;
+	for (size_t end = a->count, start; end && !err; end = start) {
+		start = batch_start(a, end);
+		if (!(err = send_batch(a, start, end, false)))
+			record_batch(a, out);
+		progress.entries = out->removed;
+		bulk_progress_show(c, &progress);
+	}
+	bulk_progress_clear(&progress);
+	if (!err)
+		return CLI_DONE;
+	text = tally_format("stopped after %" PRIu64 " entries: %s; run the "
+			    "command again to delete the others%s%s",
+	    out->removed, c->response.error.text,
+	    out->undo ? ", or undo it with: " : "", out->undo ? out->undo : "");
+	status = bulk_fail(c, tally_bytes_str(c->cmd->name), err, text);
+	free(text);
+	return status;
+}
