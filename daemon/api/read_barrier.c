@@ -113,17 +113,15 @@ static void choose_index(struct barriers *b, struct read *rd)
 	const struct host *h = b->host;
 	struct apply *apply = h->parts.apply;
 
-	/* The staleness of a bounded read is measured on snapshots. */
+	if (rd->consistency == BOUNDED && is_within_bound(h, rd))
+		rd->consistency = LOCAL;
+	/* Staleness is measured on snapshots, so only a commit reduces it. */
 	rd->may_borrow =
 	    rd->barrier >= OP_BARRIER_PATH && rd->consistency != BOUNDED;
-	rd->index = rd->may_borrow ? 0 : apply_read(apply);
 	if (rd->consistency == LOCAL) {
-		/* Observe writes to the target through other clients of this
-		 * node. */
-		if (rd->barrier >= OP_BARRIER_PATH)
-			rd->index = apply_executed(apply);
-	} else if (rd->consistency == BOUNDED && is_within_bound(h, rd)) {
-		rd->index = apply_visible(apply);
+		/* Observe what this node has acknowledged, or reported to a
+		 * watch. */
+		rd->index = apply_executed(apply);
 	} else if (is_sole_voter(h)) {
 		rd->needs_leader = true;
 		rd->index = apply_executed(apply);

@@ -207,6 +207,23 @@ void apply_want(struct apply *a, uint64_t index)
 	pthread_mutex_unlock(&a->lock);
 }
 
+void apply_want_soon(struct apply *a)
+{
+	if (atomic_exchange(&a->is_awaited, true))
+		return;
+	pthread_mutex_lock(&a->lock);
+	pthread_cond_signal(&a->wake);
+	pthread_mutex_unlock(&a->lock);
+}
+
+void apply_want_locks(struct apply *a, bool has_waiters)
+{
+	pthread_mutex_lock(&a->lock);
+	a->has_lock_waiters = has_waiters;
+	pthread_cond_signal(&a->wake);
+	pthread_mutex_unlock(&a->lock);
+}
+
 void apply_move_loan(struct apply *a, enum loan_state to)
 {
 	static const unsigned allowed[] = {
@@ -255,25 +272,6 @@ void apply_return(struct apply *a)
 		apply_move_loan(a, LOAN_AVAILABLE);
 	}
 	pthread_mutex_unlock(&a->lock);
-}
-
-void apply_set_watched(struct apply *a, bool watched)
-{
-	pthread_mutex_lock(&a->lock);
-	a->watched = watched;
-	pthread_cond_signal(&a->wake);
-	pthread_mutex_unlock(&a->lock);
-}
-
-uint64_t apply_read(struct apply *a)
-{
-	bool was_unread = apply_is_unread(a);
-
-	atomic_store(&a->read_ms, tally_clock_mono_ms());
-	/* A stalled store cannot commit, so do not wait for it. */
-	return was_unread && !atomic_load(&a->progress.stalled)
-		   ? atomic_load(&a->progress.executed_index)
-		   : atomic_load(&a->progress.visible_index);
 }
 
 void apply_view(struct apply *a, struct apply_view *out)

@@ -88,7 +88,7 @@ struct proposal_batch {
 struct apply_opts {
 	struct store *store;
 	const char *store_path;   /* of its directory */
-	unsigned commit_delay_us; /* between commits while readers are active */
+	unsigned commit_delay_us; /* see apply_want_soon */
 	/* Called on the apply thread. on_results takes ownership of b. */
 	void (*on_results)(struct proposal_batch *b, void *arg);
 	void (*on_visible)(void *arg);
@@ -153,6 +153,12 @@ struct log_position apply_position(struct apply *a);
 enum lineage_relation apply_relate(struct apply *a, struct log_position at);
 /* Request a prompt commit for a reader that waits for index. Any thread. */
 void apply_want(struct apply *a, uint64_t index);
+/* Request a commit of what has been executed, commit_delay_us after the last
+ * one. For streams, which may need one after every entry. Any thread. */
+void apply_want_soon(struct apply *a);
+/* While has_waiters, commit that soon whenever a waiting lock is granted or a
+ * session ends. Any thread. */
+void apply_want_locks(struct apply *a, bool has_waiters);
 /* Borrow the open write transaction for a short read, which need not wait for a
  * commit and its sync. The apply thread pauses until apply_return, and pointers
  * into the store are valid until then. Returns NULL if the thread is busy, has
@@ -161,15 +167,9 @@ void apply_want(struct apply *a, uint64_t index);
 struct store_txn *apply_borrow(
     struct apply *a, uint64_t index, uint64_t revision);
 void apply_return(struct apply *a);
-/* While watched, commit as often as for active readers. API thread only. */
-void apply_set_watched(struct apply *a, bool watched);
 /* Return the buffer of executed changes that may not be visible yet. While it
  * is enabled, on_visible also announces additions to it. API thread only. */
 struct change_buffer *apply_recent(struct apply *a);
-/* Record read activity, which makes commits frequent for a while. Returns the
- * index that even a local read should wait for, because commits are rare
- * without readers. API thread only. */
-uint64_t apply_read(struct apply *a);
 
 /* Current statistics. Any thread. The sizes and counts belong to one moment,
  * and are at least as new as the indexes. */

@@ -58,10 +58,11 @@ struct apply_group {
 	enum group_state state;
 	struct store_txn *txn; /* NULL in GROUP_NONE and GROUP_LOST */
 	struct list entries;
-	int64_t since_ns; /* monotonic time at which txn began */
-	uint64_t ops;     /* proposed by this node */
-	uint64_t keys;    /* modifications of entries */
-	bool has_auth;    /* one of them may be an API key */
+	int64_t since_ns;   /* monotonic time at which txn began */
+	int64_t changed_ns; /* that of its last new revision, or since_ns */
+	uint64_t ops;       /* proposed by this node */
+	uint64_t keys;      /* modifications of entries */
+	bool has_auth;      /* one of them may be an API key */
 };
 
 /* Which thread may use the group's transaction. */
@@ -114,7 +115,7 @@ struct apply {
 	uint64_t flush_done;
 	uint64_t synced_index; /* durable up to this index */
 	int flush_err;
-	bool watched;
+	bool has_lock_waiters;
 	bool stop;
 	enum loan_state loan;
 	bool has_refused; /* a borrower waits for on_visible */
@@ -133,7 +134,7 @@ struct apply {
 	/* These synchronize themselves. */
 	struct apply_progress progress;
 	struct apply_backlog backlog;
-	_Atomic int64_t read_ms; /* monotonic time of the last read */
+	_Atomic bool is_awaited; /* see apply_want_soon */
 	struct hash_history hashes;
 	struct modified_index touched;
 	struct change_buffer *recent;
@@ -145,14 +146,11 @@ struct apply {
 	uint64_t last_entry; /* last_index, ignoring Raft's internal entries */
 	uint64_t jump_after; /* store_revision_jump_due */
 	int64_t commit_ns;   /* monotonic time of the last commit */
-	int64_t bulk_ns;     /* the age at which a bulk group is committed */
 	int64_t oldest_ms;   /* monotonic time of the last history_oldest */
 };
 
 /* Load the state of the store and start the thread. */
 int apply_thread_start(struct apply *a) TALLY_MUST_CHECK;
-/* Return true if no reader has been active recently. Any thread. */
-bool apply_is_unread(struct apply *a);
 /* Change a->loan, and assert that the transition is allowed. The caller holds
  * a->lock. */
 void apply_move_loan(struct apply *a, enum loan_state to);

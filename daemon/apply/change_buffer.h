@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Buffer of recent changes, for prompt invalidation of client caches.
+ * Buffer of recent changes, from which watches are served.
  *
  * An operation is final once executed, but its change record becomes readable
  * in the store only at the next commit. This buffer passes it from the apply
@@ -11,7 +11,8 @@
 
 #include "fsm/query.h"
 
-enum { CHANGE_BUFFER_BYTES_MAX = 64 << 10 };
+/* A reader that falls further behind than half of this forces a commit. */
+enum { CHANGE_BUFFER_BYTES_MAX = 512 << 10 };
 
 struct change_buffer;
 

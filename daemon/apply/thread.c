@@ -65,16 +65,11 @@
 
 enum {
 	APPLY_FEW_TENANTS = 16,
-	APPLY_STALL_MS = 100,       /* retry interval on a full disk */
-	APPLY_UNREAD_MS = 100,      /* commit interval without readers */
-	APPLY_READ_AGAIN_MS = 1000, /* a reader counts as active this long */
-	/* A group that modifies this many entries within APPLY_UNREAD_MS is a
-	 * bulk group. It stays open for up to APPLY_BULK_MS, so that each page
-	 * is written less often, as far as the disk can then commit it within
-	 * APPLY_COMMIT_MS. */
-	APPLY_BULK_KEYS = 1000,
-	APPLY_BULK_MS = 1000,
-	APPLY_COMMIT_MS = 250,
+	APPLY_STALL_MS = 100, /* retry interval on a full disk */
+	/* The age of a group bounds the replay after a crash, and the delay of
+	 * statistics and of the archive, whose lag must stay below a second. */
+	APPLY_AGE_MS = 500,
+	APPLY_QUIET_MS = 100, /* without a change; the writers have paused */
 	/* Scattered writes modify a page each, however small they are. A group
 	 * is committed when those pages may have reached this size. */
 	APPLY_PAGES_BYTES = 192 << 20,
@@ -118,7 +113,7 @@ static void apply_begin(struct apply *a, enum group_state to)
 
 	if (err)
 		apply_die(a, err);
-	a->group.since_ns = tally_clock_mono_ns();
+	a->group.since_ns = a->group.changed_ns = tally_clock_mono_ns();
 	a->group.keys = 0;
 	a->group.has_auth = false;
 	group_move(&a->group, to);
@@ -277,6 +272,8 @@ static void apply_announce(struct apply *a, const struct apply_entry *e)
 	atomic_store(&a->progress.log_format, fsm_log_format(st));
 	/* A reader of executed_revision must find its changes in the buffer. */
 	has_changes = change_buffer_append(a->recent, t);
+	if (st->revision != apply_executed_revision(a))
+		a->group.changed_ns = tally_clock_mono_ns();
 	atomic_store(&a->progress.executed_revision, st->revision);
 	pthread_mutex_lock(&a->view_lock);
 	a->view.executed_store_bytes = st->bytes;
@@ -576,17 +573,6 @@ static void apply_close(struct apply *a)
 	apply_check_drained(a);
 }
 
-/* Scale the age of the next bulk group by the cost of the commit that began at
- * start_ns. */
-static void apply_plan_bulk(struct apply *a, int64_t start_ns)
-{
-	const int64_t cost_ms = (a->commit_ns - start_ns) / NS_PER_MS + 1;
-	const int64_t age_ms = (start_ns - a->group.since_ns) / NS_PER_MS;
-
-	a->bulk_ns =
-	    MIN(age_ms * APPLY_COMMIT_MS / cost_ms, APPLY_BULK_MS) * NS_PER_MS;
-}
-
 /* Commit the group, if there is one, however long the disk is full. */
 static void apply_commit(struct apply *a)
 {
@@ -596,6 +582,7 @@ static void apply_commit(struct apply *a)
 
 	if (a->group.state == GROUP_NONE)
 		return;
+	atomic_store(&a->is_awaited, false);
 	for (;;) {
 		tally_assert(a->group.state == GROUP_OPEN);
 		store_state(a->group.txn)->applied_index = a->last_index;
@@ -620,7 +607,6 @@ static void apply_commit(struct apply *a)
 	a->commit_ns = tally_clock_mono_ns();
 	metrics_observe(METRIC_H_FSM_COMMIT, (uint64_t)(a->commit_ns - start));
 	metrics_observe(METRIC_H_FSM_COMMIT_OPS, a->group.ops);
-	apply_plan_bulk(a, start);
 	apply_close(a);
 	apply_publish(a, &stats);
 	a->opts.on_visible(a->opts.arg);
@@ -638,7 +624,55 @@ static void apply_drop(struct apply *a, struct apply_entry *e)
 	apply_free_entry(a, e);
 }
 
-/* --- deciding when to commit */
+/* --- deciding when to commit
+ *
+ * A commit rewrites every page that the group has touched, and nothing is
+ * executed meanwhile. The group therefore stays open until it is too large or
+ * too old, the writers pause, or something needs a snapshot of it. */
+
+/* Return the monotonic time from which the open group is too large or too old,
+ * even if more entries wait. */
+static int64_t apply_limit_ns(struct apply *a)
+{
+	const struct apply_group *g = &a->group;
+
+	if (store_dirty_bytes(g->txn) >= STORE_TXN_SOFT_MAX ||
+	    MIN(g->keys * APPLY_PAGE_BYTES, a->view.live_bytes) >=
+		APPLY_PAGES_BYTES)
+		return g->since_ns;
+	return g->since_ns + MAX((int64_t)a->opts.commit_delay_us * NS_PER_US,
+				 (int64_t)APPLY_AGE_MS * NS_PER_MS);
+}
+
+/* Return the monotonic time at which to commit the open group. The caller holds
+ * a->lock. */
+static int64_t apply_due_ns(struct apply *a)
+{
+	const int64_t delay_ns = (int64_t)a->opts.commit_delay_us * NS_PER_US;
+	const struct apply_group *g = &a->group;
+
+	/* A reader waits, or writers wait for the group's entries to be freed.
+	 */
+	if (a->want_index > apply_visible(a) ||
+	    apply_queue_bytes(a) >= atomic_load(&a->backlog.high_bytes))
+		return g->since_ns;
+	/* These can recur with every entry, so their commits are spaced. */
+	if (atomic_load(&a->is_awaited) || g->has_auth ||
+	    (a->has_lock_waiters &&
+		fsm_lock_events(a->fsm) != a->view.lock_events))
+		return MIN(apply_limit_ns(a), a->commit_ns + delay_ns);
+	return MIN(apply_limit_ns(a),
+	    g->changed_ns + MAX(delay_ns, (int64_t)APPLY_QUIET_MS * NS_PER_MS));
+}
+
+/* The caller holds a->lock. */
+static bool apply_is_due(struct apply *a)
+{
+	return a->group.state == GROUP_OPEN &&
+	       tally_clock_mono_ns() >= apply_due_ns(a);
+}
+
+/* --- the kinds of work */
 
 /* Work dequeued for one iteration of the apply thread. */
 struct apply_todo {
@@ -646,85 +680,10 @@ struct apply_todo {
 	struct list swaps;
 	struct list marks;
 	bool has_job;
-	bool commit;
 	bool sync;
 	uint64_t flush_index;
 	uint64_t flush_requested;
 };
-
-bool apply_is_unread(struct apply *a)
-{
-	return tally_clock_mono_ms() - atomic_load(&a->read_ms) >=
-	       APPLY_READ_AGAIN_MS;
-}
-
-/* Return true if commits should be frequent. The caller holds a->lock. */
-static bool apply_has_readers(struct apply *a)
-{
-	return a->watched || a->group.has_auth || !apply_is_unread(a);
-}
-
-/* Return the commit deadline that applies even under continuous writes. The
- * caller holds a->lock. */
-static int64_t apply_last_due(struct apply *a)
-{
-	int64_t age = MAX((int64_t)a->opts.commit_delay_us * NS_PER_US,
-	    (int64_t)APPLY_UNREAD_MS * NS_PER_MS);
-
-	/* A bulk group stays open longer only while nothing waits for it. */
-	if (a->group.keys >= APPLY_BULK_KEYS && !apply_has_readers(a) &&
-	    a->want_index <= atomic_load(&a->progress.visible_index) &&
-	    a->flush_requested == a->flush_done)
-		age = MAX(age, a->bulk_ns);
-	return a->group.since_ns + age;
-}
-
-/* Return when to commit. Commits are expensive and matter only to readers,
- * since the log provides durability. They follow each other at commit_delay_us
- * while there are readers; otherwise a large group accumulates. */
-static int64_t apply_due(struct apply *a)
-{
-	if (apply_has_readers(a))
-		return a->commit_ns +
-		       (int64_t)a->opts.commit_delay_us * NS_PER_US;
-	return apply_last_due(a);
-}
-
-/* Return true if the open group holds as much memory as it may. */
-static bool apply_is_large(struct apply *a)
-{
-	return store_dirty_bytes(a->group.txn) >= STORE_TXN_SOFT_MAX ||
-	       MIN(a->group.keys * APPLY_PAGE_BYTES, a->view.live_bytes) >=
-		   APPLY_PAGES_BYTES;
-}
-
-/* Return true if the group must be committed although more entries wait. */
-static bool apply_is_overdue(struct apply *a)
-{
-	int64_t due;
-
-	pthread_mutex_lock(&a->lock);
-	due = apply_last_due(a);
-	pthread_mutex_unlock(&a->lock);
-	return apply_is_large(a) || tally_clock_mono_ns() >= due;
-}
-
-/* Return true if the group must be committed once the queue is empty. The
- * caller holds a->lock. */
-static bool apply_must_commit(struct apply *a)
-{
-	if (a->group.state == GROUP_NONE)
-		return false;
-	/* Writers wait until a commit frees the group's entries. */
-	if (atomic_load(&a->backlog.bytes) >=
-	    atomic_load(&a->backlog.high_bytes))
-		return true;
-	return a->want_index > atomic_load(&a->progress.visible_index) ||
-	       a->stop || apply_is_large(a) ||
-	       tally_clock_mono_ns() >= apply_due(a);
-}
-
-/* --- the kinds of work */
 
 /* Wait for work or for the commit to be due, and take the work. All of it is
  * taken under one lock, so todo includes every entry that was pushed before one
@@ -734,8 +693,9 @@ static void apply_wait(struct apply *a, struct apply_todo *todo)
 	pthread_mutex_lock(&a->lock);
 	while (list_empty(&a->queue) && a->flush_requested == a->flush_done &&
 	       list_empty(&a->marks) && list_empty(&a->swaps) &&
-	       list_empty(&a->jobs) && !a->stop && !apply_must_commit(a))
-		apply_idle(a, a->group.state == GROUP_OPEN ? apply_due(a) : 0);
+	       list_empty(&a->jobs) && !a->stop && !apply_is_due(a))
+		apply_idle(
+		    a, a->group.state == GROUP_OPEN ? apply_due_ns(a) : 0);
 	list_init(&todo->entries);
 	list_splice_tail(&todo->entries, &a->queue);
 	list_init(&todo->marks);
@@ -945,7 +905,7 @@ static void apply_run_entries(struct apply *a, struct list *entries)
 		if (apply_begins_group(e))
 			apply_commit(a);
 		apply_execute(a, e);
-		if (apply_is_overdue(a))
+		if (tally_clock_mono_ns() >= apply_limit_ns(a))
 			apply_commit(a);
 	}
 	apply_check_drained(a);
@@ -986,7 +946,7 @@ static void *apply_main(void *arg)
 {
 	struct apply *a = arg;
 	struct apply_todo todo;
-	bool stop = false;
+	bool is_due, stop = false;
 
 	while (!stop) {
 		apply_wait(a, &todo);
@@ -999,12 +959,11 @@ static void *apply_main(void *arg)
 		apply_run_marks(a, &todo);
 		if (todo.has_job)
 			apply_run_job(a);
-		/* If more entries have arrived, they can share the commit. */
 		pthread_mutex_lock(&a->lock);
-		todo.commit = list_empty(&a->queue) && apply_must_commit(a);
+		is_due = apply_is_due(a);
 		stop = a->stop && list_empty(&a->queue);
 		pthread_mutex_unlock(&a->lock);
-		if (todo.commit || stop)
+		if (is_due || stop)
 			apply_commit(a);
 	}
 	return NULL;

@@ -465,7 +465,8 @@ static void count_waiters(struct host *h, int delta)
 
 	s->count += (unsigned)delta;
 	metrics_set(METRIC_LOCK_POLLS, s->count);
-	host_count_watchers(h, delta);
+	if (h->parts.apply)
+		apply_want_locks(h->parts.apply, s->count > 0);
 }
 
 static void waiter_end(struct lock_waiter *w, int err)

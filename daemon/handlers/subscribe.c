@@ -109,6 +109,7 @@ int handle_subscribe(struct request *r, const struct subscribe_args *a)
 		return err;
 	*sub = (struct subscription){.stream.ops = &ops,
 	    .stream.feed.prefix = r->args.path,
+	    .stream.feed.needs_snapshot = true,
 	    .progress_ms = a->progress,
 	    .start_revision = r->revision,
 	    .sequence = a->has_from ? a->from : topic.end};

@@ -266,7 +266,9 @@ static int put_executed(struct watch *w, uint64_t *out_newest)
 	tally_buf_reset(&r->out);
 	w->count = 0;
 	w->revision = s->feed.sent;
-	apply_want(apply, apply_executed(apply));
+	/* Writers wait for an early watch. Others reach feed_wait. */
+	if (s->feed.is_early)
+		apply_want(apply, apply_executed(apply));
 	return TALLY_ERANGE;
 }
 
@@ -279,7 +281,7 @@ static int fill(struct stream *s)
 
 	w->count = 0;
 	w->revision = s->feed.sent;
-	err = s->feed.is_early ? put_executed(w, &newest) : TALLY_ERANGE;
+	err = s->feed.needs_snapshot ? TALLY_ERANGE : put_executed(w, &newest);
 	if (err == TALLY_ERANGE) {
 		newest = store_state(t)->revision;
 		if (newest <= s->feed.sent)
@@ -317,7 +319,7 @@ static int check_start(struct request *r, uint64_t from)
 	uint64_t oldest = 0, deleted;
 	int err;
 
-	/* An early watch may have reported it. */
+	/* Another watch may have reported it. */
 	if (from > newest &&
 	    from <= apply_executed_revision(r->host->parts.apply))
 		return 0;
@@ -349,6 +351,7 @@ int handle_watch(struct request *r, const struct watch_args *a)
 {
 	static const struct stream_ops ops = {fill, put_progress};
 	const struct cmd_caller *caller = &r->client.caller;
+	const bool checks_modes = caller->flags & CMD_CALLER_CHECK_MODES;
 	const uint64_t from = a->has_from ? a->from : r->revision;
 	struct watch *w = arena_alloc(&r->arena, sizeof(*w));
 	int err = a->prefix.len > TALLY_PATH_MAX ? TALLY_ENAMETOOLONG
@@ -376,8 +379,8 @@ int handle_watch(struct request *r, const struct watch_args *a)
 	    .feed.sent = from,
 	    .feed.only_departures = a->departures,
 	    /* Modes can be checked only once a change is visible. */
-	    .feed.is_early =
-		a->early && !(caller->flags & CMD_CALLER_CHECK_MODES),
+	    .feed.needs_snapshot = checks_modes,
+	    .feed.is_early = a->early && !checks_modes,
 	    .is_raw = r->headers.accepts_raw};
 	request_set_revision(r, from);
 	return stream_begin(&w->stream, r, a->progress);

@@ -20,8 +20,6 @@
 
 enum {
 	WRITER_RETRY_MS = 1000,
-	WANT_LAG_MS = 300, /* after which executed writes are committed */
-	WANT_EVERY_MS = 500,
 	HOLD_LAG_MS = 2000, /* after which chunks are retained */
 	/* Free space, in multiples of min_free_bytes, below which the archive
 	 * yields to writes. Blobs are refused below 4. */
@@ -114,13 +112,8 @@ void archiver_start_if_due(struct upkeep *u)
 	    a->flushes &&
 	    !archiver_is_flushed(u, a->flush_revision, a->flush_ns);
 
-	/* Commits are costly under load, so request one for each segment. */
-	if (visible < executed &&
-	    (is_urgent || (health_lag_ms(u) >= WANT_LAG_MS &&
-			      u->now_ms - a->wanted_ms >= WANT_EVERY_MS))) {
-		a->wanted_ms = u->now_ms;
+	if (is_urgent && visible < executed)
 		apply_want(apply, apply_executed(apply));
-	}
 	if (a->worker.is_busy || u->now_ms < a->worker.due_ms)
 		return;
 	a->facts = (struct writer_facts){.now_ms = u->now_ms,

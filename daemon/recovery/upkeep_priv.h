@@ -72,7 +72,6 @@ struct archiver {
 	struct writer_view view;
 	uint64_t keeper_holes; /* for which the writer has been closed */
 	uint64_t released;
-	tally_msec wanted_ms; /* when a commit was last requested */
 	bool holds_chunks;
 	/* What the callers of upkeep_flush_archive are waiting for. */
 	unsigned flushes;

@@ -56,7 +56,6 @@ struct feed {
 	struct list ready;
 	struct list backlog; /* ordered by backlog_after */
 	unsigned in_backlog[SLOTS];
-	bool wants_commits;
 	uv_idle_t idle; /* runs while some are ready or in the backlog */
 };
 
@@ -245,13 +244,6 @@ static void on_idle(uv_idle_t *idle)
 		(void)uv_idle_stop(idle);
 }
 
-static void want_commits(struct feed *f, bool wants)
-{
-	if (wants != f->wants_commits)
-		host_count_watchers(f->host, wants ? 1 : -1);
-	f->wants_commits = wants;
-}
-
 void feed_schedule(struct feed_reader *r)
 {
 	if (r->is_in_backlog)
@@ -266,7 +258,7 @@ void feed_wait(struct feed_reader *r)
 	if (r->last <= r->sent || !list_empty(&r->queue_node))
 		return;
 	list_add_tail(&r->feed->waiting, &r->queue_node);
-	want_commits(r->feed, true);
+	apply_want_soon(r->feed->host->parts.apply);
 }
 
 /* Add an early reader to `now`, or to the backlog. */
@@ -311,7 +303,7 @@ static void wake_readers(
 		mark_reader(r, g->first, g->last);
 		if (r->is_early)
 			queue_early(r, now, immediate);
-		else if (g->first > r->feed->visible)
+		else if (r->needs_snapshot && g->first > r->feed->visible)
 			feed_wait(r);
 		else if (list_empty(&r->queue_node))
 			feed_schedule(r);
@@ -380,7 +372,6 @@ static void on_visible(struct host *h, void *state)
 	if (!list_empty(&f->waiting))
 		(void)uv_idle_start(&f->idle, on_idle);
 	list_splice_tail(&f->ready, &f->waiting);
-	want_commits(f, false);
 }
 
 static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
@@ -462,8 +453,9 @@ void feed_close(struct feed_reader *r)
 bool feed_skip(struct feed_reader *r)
 {
 	struct apply *apply = r->feed->host->parts.apply;
-	const uint64_t newest = r->is_early ? apply_executed_revision(apply)
-					    : apply_visible_revision(apply);
+	const uint64_t newest = r->needs_snapshot
+				    ? apply_visible_revision(apply)
+				    : apply_executed_revision(apply);
 	const uint64_t quiet =
 	    r->sent < r->last ? r->quiet : r->feed->dispatched;
 

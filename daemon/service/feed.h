@@ -22,8 +22,9 @@ struct feed_reader {
 	void (*run)(struct feed_reader *r);
 	struct tally_bytes tenant; /* both must outlive the reader */
 	struct tally_bytes prefix;
-	uint64_t sent; /* everything up to this revision has been sent */
-	bool is_early; /* follows executed changes rather than visible ones */
+	uint64_t sent;        /* everything up to this revision has been sent */
+	bool needs_snapshot;  /* follows visible changes, not executed ones */
+	bool is_early;        /* runs before the writer gets its response */
 	bool only_departures; /* see feed_is_departure */
 
 	/* Read-only for the owner: it need not read beyond this revision. */

@@ -123,13 +123,6 @@ int host_snapshot_latest(struct host *h, struct store_txn **out)
 	return host_snapshot(h, apply_visible(h->parts.apply), 0, out);
 }
 
-void host_count_watchers(struct host *h, int delta)
-{
-	h->watchers += (unsigned)delta;
-	if (h->parts.apply)
-		apply_set_watched(h->parts.apply, h->watchers > 0);
-}
-
 /* --- Proposals and the mailbox */
 
 int host_propose(struct host *h, const struct cmd *cmd, struct proposal *p)

@@ -68,7 +68,6 @@ struct host {
 	bool is_draining;    /* see host_set_draining */
 	bool has_stuck_jobs; /* see host_drain */
 	int64_t start_ns;    /* monotonic */
-	unsigned watchers;   /* see host_count_watchers */
 };
 
 enum service_event {
@@ -165,9 +164,6 @@ int host_snapshot(struct host *h, uint64_t min_index, uint64_t min_revision,
 /* Likewise, for everything that is visible now. Needs host_connect. */
 int host_snapshot_latest(
     struct host *h, struct store_txn **out) TALLY_MUST_CHECK;
-/* Adjust the number of watchers by delta. Commits are prompt while there are
- * any. */
-void host_count_watchers(struct host *h, int delta);
 
 /* Encode cmd into p->op and submit p, whose other fields the caller has set. On
  * success p->on_done is called once and must call host_proposal_fini. */

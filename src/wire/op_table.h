@@ -199,7 +199,7 @@ OP(watch,
     ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET, "key prefix")
     ARG(from, U64, 0, "start after this revision (default: now)")
     PROGRESS_ARG
-    ARG(early, BOOL, 0, "report changes before they are readable")
+    ARG(early, BOOL, 0, "report a change before its writer gets a response")
     ARG(departures, BOOL, 0, "report only removals, expiries and renames")
     ARG(ancestors, BOOL, 0, "also report the directories that lead to the prefix")
     ARG(feed, U64, 0, "a random number that names it for watch/progress",

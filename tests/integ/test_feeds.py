@@ -94,7 +94,6 @@ def test_only_its_client_can_name_a_watch(fleet, other):
 def test_a_watch_resumes_from_a_revision_that_is_not_readable_yet(fleet):
     with watch(fleet, "prefix=resume&early=1") as early:
         for _ in range(3):
-            fleet.must("GET", "limits?consistency=local")  # or the next read forces a commit
             fleet.must("POST", "set?key=resume", b"1")
             change = next(c for c in map(json.loads, early) if c["op"] == "set")
             watch(fleet, f"consistency=local&from={change['revision']}").close()

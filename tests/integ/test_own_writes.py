@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """A read sees acknowledged writes, whether or not they have been committed to LMDB."""
+import http.client
+import json
 import random
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tallytest import RAW, Node, seed
+from tallytest import RAW, Node, SlowClient, seed, wait_for
 
 NAMES = ["a", "b", "a/b", "a/c", "b/a", "a/b/a", "a/b/c", "b/a/b", "c"]
 
@@ -129,3 +131,25 @@ def test_reading_a_changed_path_forces_no_commit(sandbox):
     api.expect(404, "GET", f"fs/stat?path=d/{i}")
     # The daemon commits for a read that has waited for 20 ms (BORROW_MS).
     assert node.metric("tally_fsm_commit_ops_count") < 30 + (time.monotonic() - began) / 0.02
+
+
+def test_watchers_and_lock_waiters_force_no_commit(sandbox):
+    node = Node(sandbox, config={"commit_delay_us": 0}).start("--listen-public", "127.0.0.1:0")
+    api = node.api
+    session = api.post("lock/open?ttl=300")["session"]
+    client = SlowClient.for_tenant(api, node.url(), "other")
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(node.client().get, f"lock/wait?session={session}&seen=0&timeout_ms=30000")
+        wait_for(lambda: node.metric("tally_lock_polls"))
+        watch = http.client.HTTPResponse(client.begin("GET", "watch?prefix=busy/"))
+        watch.begin()
+        lines = (line for line in map(json.loads, watch) if line["op"] == "set")
+        began, before = time.monotonic(), node.metric("tally_fsm_commit_ops_count")
+        for i in range(300):
+            client.must("POST", f"set?key=busy/{i}", b"x")
+            assert next(lines)["key"] == f"busy/{i}"
+        # A pause of 100 ms between two writes also causes a commit.
+        commits = node.metric("tally_fsm_commit_ops_count") - before
+        assert commits < 10 + (time.monotonic() - began) / 0.1
+        api.post(f"lock/release?session={session}")
+    client.release()

@@ -190,23 +190,6 @@ END_TEST
 
 /* --- readers */
 
-START_TEST(the_first_reader_sees_what_is_executed)
-{
-	applier_push(&a, 1, 20, true);
-	applier_wait(&a, &a.answered, 20);
-	ck_assert_uint_eq(apply_visible(a.apply), 0);
-	ck_assert_uint_eq(apply_read(a.apply), 20);
-	apply_want(a.apply, 20);
-	applier_wait(&a, &a.visible, 1);
-	/* Later readers do not wait, since commits are now frequent. */
-	applier_push(&a, 21, 30, true);
-	applier_wait(&a, &a.answered, 30);
-	while (apply_read(a.apply) != 20)
-		;
-	ck_assert_uint_eq(apply_visible(a.apply), 20);
-}
-END_TEST
-
 START_TEST(entry_marks_only_its_paths)
 {
 	struct tally_bytes other = tally_bytes_str("other");
@@ -224,12 +207,11 @@ START_TEST(entry_marks_only_its_paths)
 }
 END_TEST
 
-START_TEST(a_watcher_does_not_wait_for_a_group)
+START_TEST(a_stream_hastens_one_commit)
 {
-	apply_set_watched(a.apply, true);
 	applier_push(&a, 1, 1, false);
+	apply_want_soon(a.apply);
 	applier_wait(&a, &a.visible, 1);
-	apply_set_watched(a.apply, false);
 	applier_push(&a, 2, 2, true);
 	applier_wait(&a, &a.answered, 1);
 	ck_assert_uint_eq(apply_visible(a.apply), 1);
@@ -500,9 +482,8 @@ int main(void)
 	    swap_does_not_go_back,
 	    refused_snapshot_changes_nothing,
 	    swap_during_shutdown_fails,
-	    the_first_reader_sees_what_is_executed,
 	    entry_marks_only_its_paths,
-	    a_watcher_does_not_wait_for_a_group,
+	    a_stream_hastens_one_commit,
 	    a_borrower_reads_uncommitted_entries,
 	    the_thread_pauses_for_a_borrower,
 	    changes_are_buffered_before_commit,
