@@ -53,7 +53,7 @@ enum store_db {
 	STORE_STAGE,   /* what a restore or an apply will set; wire/stage.h */
 	STORE_HISTORY, /* tenant, revision -> change; see fsm/history/history.h
 			*/
-	STORE_VERSION, /* entry key, revision -> kind of that change */
+	STORE_VERSION, /* entry key -> its changes; see history_index.h */
 	STORE_DB_COUNT,
 };
 

@@ -54,14 +54,19 @@ struct tally_bytes history_chunk_key(uint8_t buf[HISTORY_CHUNK_KEY_LEN],
 	return tally_bytes(buf, HISTORY_CHUNK_KEY_LEN);
 }
 
-struct tally_bytes history_index_key(uint8_t buf[HISTORY_INDEX_KEY_MAX],
-    struct tally_bytes entry_key, struct history_id id)
+struct tally_bytes history_pack_key(uint8_t buf[HISTORY_INDEX_KEY_MAX],
+    struct tally_bytes entry_key, const struct history_id *last)
 {
+	const uint8_t full_flag = 0x80; /* in the namespace */
+
 	tally_assert(entry_key.len <= ENTRY_KEY_MAX);
 	memmove(buf, entry_key.p, entry_key.len);
 	buf[entry_key.len] = 0;
-	id_put(buf + entry_key.len + 1, id);
-	return tally_bytes(buf, entry_key.len + HISTORY_INDEX_TAIL_LEN);
+	if (!last)
+		return tally_bytes(buf, entry_key.len + 1);
+	buf[0] |= full_flag;
+	id_put(buf + entry_key.len + 1, *last);
+	return tally_bytes(buf, entry_key.len + 1 + HISTORY_ID_LEN);
 }
 
 /* --- changes */
@@ -169,6 +174,74 @@ int history_change_decode(struct tally_bytes key, struct tally_bytes value,
 	if (out->image != HISTORY_ABSENT)
 		return image_decode(&r, out);
 	return r.left ? TALLY_ECORRUPT : 0;
+}
+
+/* --- packs. Their numbers are in unsigned LEB128 (DWARF 5, section 7.6). */
+
+static uint8_t *leb128_put(uint8_t *p, uint64_t n)
+{
+	for (; n >= 0x80; n >>= 7)
+		*p++ = (uint8_t)(n | 0x80);
+	*p++ = (uint8_t)n;
+	return p;
+}
+
+/* Consume a number of at most max, in its shortest form. */
+static uint64_t leb128_take(struct tally_reader *r, uint64_t max)
+{
+	uint64_t n = 0;
+	uint8_t byte = 0x80;
+
+	for (unsigned shift = 0; byte & 0x80 && shift < 64; shift += 7) {
+		byte = rd_u8(r);
+		n |= (uint64_t)(byte & 0x7f) << shift;
+		r->bad |= (shift && !byte) || (shift == 63 && byte > 1);
+	}
+	r->bad |= n > max;
+	return n;
+}
+
+struct tally_bytes history_pack_encode(
+    const struct history_pack *p, uint8_t buf[HISTORY_PACK_BYTES_MAX])
+{
+	uint64_t revision = 0;
+	uint8_t *end = buf;
+
+	*end++ = HISTORY_VERSION;
+	for (unsigned i = 0; i < p->count; i++) {
+		const struct history_version *v = &p->versions[i];
+
+		*end++ = (uint8_t)(v->image << 4 | v->kind);
+		end = leb128_put(end, v->id.revision - revision);
+		end = leb128_put(end, v->id.number);
+		revision = v->id.revision;
+	}
+	return tally_bytes(buf, (size_t)(end - buf));
+}
+
+int history_pack_decode(struct tally_bytes in, struct history_pack *out)
+{
+	struct tally_reader r = tally_reader(in.p, in.len);
+	const uint8_t version = rd_u8(&r);
+	struct history_id id = {0, 0};
+
+	if (version > HISTORY_VERSION)
+		return TALLY_EVERSION;
+	for (out->count = 0; r.left && out->count < HISTORY_PACK_MAX;) {
+		const uint8_t bits = rd_u8(&r);
+		const uint8_t kind = bits & 0xf, image = bits >> 4;
+		const uint64_t step = leb128_take(&r, UINT64_MAX - id.revision);
+		const uint32_t number =
+		    (uint32_t)leb128_take(&r, UINT32_MAX - 1);
+
+		if (kind < HISTORY_PUT || kind > HISTORY_TOUCH ||
+		    image > HISTORY_OMITTED || (!step && number <= id.number))
+			return TALLY_ECORRUPT;
+		id = (struct history_id){id.revision + step, number};
+		out->versions[out->count++] = (struct history_version){
+		    id, (enum history_kind)kind, (enum history_image)image};
+	}
+	return !version || r.bad || r.left || !out->count ? TALLY_ECORRUPT : 0;
 }
 
 /* --- retained chunks */

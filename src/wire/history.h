@@ -43,10 +43,8 @@ enum {
 	HISTORY_TENANT_KEY_LEN = 5,
 	HISTORY_CHANGE_KEY_LEN = HISTORY_TENANT_KEY_LEN + HISTORY_ID_LEN,
 	HISTORY_CHUNK_KEY_LEN = HISTORY_TENANT_KEY_LEN + BLOB_HASH_LEN,
-	/* In STORE_VERSION: the entry's key, a zero byte and the ID. */
-	HISTORY_INDEX_TAIL_LEN = 1 + HISTORY_ID_LEN,
-	HISTORY_INDEX_KEY_MAX = ENTRY_KEY_MAX + HISTORY_INDEX_TAIL_LEN,
-	HISTORY_INDEX_LEN = 2, /* its value: u8 kind, u8 image */
+	/* In STORE_VERSION; see history_pack_key. */
+	HISTORY_INDEX_KEY_MAX = ENTRY_KEY_MAX + 1 + HISTORY_ID_LEN,
 };
 
 static const struct tally_bytes HISTORY_STATE_KEY = {(const uint8_t *)"a", 1};
@@ -58,9 +56,11 @@ struct tally_bytes history_change_key(
     uint8_t buf[HISTORY_CHANGE_KEY_LEN], uint32_t tenant, struct history_id id);
 struct tally_bytes history_chunk_key(uint8_t buf[HISTORY_CHUNK_KEY_LEN],
     uint32_t tenant, const uint8_t hash[BLOB_HASH_LEN], bool is_patched);
-struct tally_bytes history_index_key(uint8_t buf[HISTORY_INDEX_KEY_MAX],
-    struct tally_bytes entry_key, struct history_id id);
-/* Return the ID that ends a change key or an index key. */
+/* That of a path's open pack if last is NULL, and otherwise that of its full
+ * pack which ends with this ID. */
+struct tally_bytes history_pack_key(uint8_t buf[HISTORY_INDEX_KEY_MAX],
+    struct tally_bytes entry_key, const struct history_id *last);
+/* Return the ID that ends a change key. */
 struct history_id history_key_id(struct tally_bytes key);
 int history_id_compare(struct history_id a, struct history_id b);
 
@@ -135,6 +135,32 @@ void history_change_encode(
     const struct history_change *c, struct tally_buf *out);
 int history_change_decode(struct tally_bytes key, struct tally_bytes value,
     struct history_change *out) TALLY_MUST_CHECK;
+
+/* --- the index by path; see fsm/history/history_index.h */
+
+/* What the index says about a change. */
+struct history_version {
+	struct history_id id;
+	enum history_kind kind;
+	enum history_image image;
+};
+
+enum {
+	HISTORY_PACK_MAX = 32, /* versions */
+	HISTORY_PACK_BYTES_MAX = 1 + HISTORY_PACK_MAX * (1 + 10 + 5),
+};
+
+/* At least one version of a path, in ascending order. */
+struct history_pack {
+	unsigned count;
+	struct history_version versions[HISTORY_PACK_MAX];
+};
+
+/* Encode p in buf, and return the part that is used. */
+struct tally_bytes history_pack_encode(
+    const struct history_pack *p, uint8_t buf[HISTORY_PACK_BYTES_MAX]);
+int history_pack_decode(
+    struct tally_bytes in, struct history_pack *out) TALLY_MUST_CHECK;
 
 /* --- retained chunks; see fsm/history/fsm_history_chunk.c */
 

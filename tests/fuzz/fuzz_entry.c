@@ -222,6 +222,7 @@ static void fuzz_history(struct tally_bytes in)
 	struct history_account account;
 	struct history_change change;
 	struct history_state state;
+	struct history_pack pack;
 	struct tally_buf b;
 
 	tally_buf_init(&b, FUZZ_MAX);
@@ -236,6 +237,12 @@ static void fuzz_history(struct tally_bytes in)
 	}
 	if (!history_account_decode(in, &account)) {
 		history_account_encode(&account, &b);
+		fuzz_same(&b, in);
+	}
+	if (!history_pack_decode(in, &pack)) {
+		uint8_t buf[HISTORY_PACK_BYTES_MAX];
+
+		tally_buf_put(&b, buf, history_pack_encode(&pack, buf).len);
 		fuzz_same(&b, in);
 	}
 	fuzz_chunk(in, &b);

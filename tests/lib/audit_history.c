@@ -17,14 +17,14 @@ struct recount {
 	uint64_t record_bytes, chunk_bytes, total_bytes;
 };
 
-enum { RECORD_OVERHEAD = 18 };
+enum { RECORD_OVERHEAD = 18, PACK_CHARGE = 15 };
 
 static const char *count_change(
     struct recount *r, struct tally_bytes key, struct tally_bytes value)
 {
 	const uint32_t tenant = get_be32(key.p + 1);
-	uint8_t buf[HISTORY_INDEX_KEY_MAX];
-	struct tally_bytes index_key, index;
+	uint8_t buf[ENTRY_KEY_MAX];
+	struct history_index x;
 	struct history_change c;
 	struct history_window w;
 
@@ -33,17 +33,16 @@ static const char *count_change(
 		return "a change of the history is malformed";
 	if (c.id.revision < w.account.floor || c.id.revision > w.last)
 		return "a change of the history is outside its window";
-	index_key = history_index_key(
-	    buf, entry_key(buf, c.space, tenant, c.path), c.id);
-	if (store_get(r->txn, STORE_VERSION, index_key, &index) ||
-	    index.len != HISTORY_INDEX_LEN || index.p[0] != c.kind ||
-	    index.p[1] != c.image)
+	if (history_index_get(
+		r->txn, entry_key(buf, c.space, tenant, c.path), &x) ||
+	    history_index_find(&x, c.id) || history_id_compare(x.at.id, c.id) ||
+	    x.at.kind != c.kind || x.at.image != c.image)
 		return "a change of the history is not in its index";
 	r->changes++;
 	r->index_records++;
 	r->references += c.chunks.len / HISTORY_CHUNK_LEN;
-	r->record_bytes += key.len + value.len + index_key.len + index.len +
-			   2 * RECORD_OVERHEAD;
+	r->record_bytes +=
+	    key.len + value.len + x.key.len + PACK_CHARGE + 2 * RECORD_OVERHEAD;
 	return NULL;
 }
 
@@ -101,6 +100,26 @@ static const char *count_record(
 	return NULL;
 }
 
+static const char *count_pack(
+    struct recount *r, struct tally_bytes key, struct tally_bytes value)
+{
+	const uint32_t tenant = get_be32(key.p + 1);
+	struct history_change c;
+	struct history_window w;
+	struct history_pack p;
+
+	if (history_pack_decode(value, &p) ||
+	    history_window(r->txn, tenant, &w))
+		return "a pack of the history's index is malformed";
+	for (unsigned i = 0; i < p.count; i++)
+		if (!history_change_get(r->txn, tenant, p.versions[i].id, &c))
+			r->index_records--;
+		else if (i + 1 == p.count ||
+			 p.versions[i].id.revision > w.account.floor)
+			return "a version in the history's index has no change";
+	return NULL;
+}
+
 static const char *count_database(struct recount *r, enum store_db db)
 {
 	struct tally_bytes key, value;
@@ -115,7 +134,7 @@ static const char *count_database(struct recount *r, enum store_db db)
 		if (db == STORE_HISTORY)
 			wrong = count_record(r, key, value);
 		else
-			r->index_records--;
+			wrong = count_pack(r, key, value);
 	store_iter_close(it);
 	return wrong || err == TALLY_ENOTFOUND ? wrong : "a cursor failed";
 }

@@ -127,6 +127,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_history \
 	tests/unit/src/fsm/test_history_bounds \
 	tests/unit/src/fsm/test_history_chunk \
+	tests/unit/src/fsm/test_history_index \
 	tests/unit/src/fsm/test_query \
 	tests/unit/src/fsm/test_query_faults \
 	tests/unit/src/offline/test_raftdir \
@@ -208,6 +209,7 @@ tests_unit_src_fsm_test_fsm_value_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_history_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_history_bounds_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_history_chunk_LDFLAGS = $(fail_ldflags)
+tests_unit_src_fsm_test_history_index_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_query_LDFLAGS = $(fail_ldflags)
 tests_unit_src_fsm_test_query_faults_LDFLAGS = $(fail_ldflags)
 tests_unit_src_store_test_store_faults_LDFLAGS = $(fail_ldflags)

@@ -13,8 +13,9 @@
 #include "base/clock.h"
 
 enum {
-	/* LMDB's node header and the checksum, for a change and its index. */
-	CHANGE_OVERHEAD = 2 * (10 + STORE_CHECKSUM_LEN),
+	/* LMDB's node header and the checksum, for a change and for a pack that
+	 * holds only its version, and that pack. */
+	CHANGE_OVERHEAD = 2 * (10 + STORE_CHECKSUM_LEN) + 15,
 	DELTA_SHARED_MIN = 64, /* bytes that a delta must save */
 	/* A whole value ends a chain of deltas after this many of its bytes per
 	 * version, or after so many deltas that move a long suffix. */
@@ -267,23 +268,13 @@ static int change_bound(struct fsm_ctx *c, struct history_change *change)
 static int64_t change_charge(size_t path_len, size_t record_len)
 {
 	return (int64_t)(CHANGE_OVERHEAD + HISTORY_CHANGE_KEY_LEN + record_len +
-			 ENTRY_KEY_HEAD_LEN + path_len +
-			 HISTORY_INDEX_TAIL_LEN + HISTORY_INDEX_LEN);
-}
-
-static struct tally_bytes index_key(uint8_t buf[HISTORY_INDEX_KEY_MAX],
-    uint32_t tenant, const struct history_change *c)
-{
-	return history_index_key(
-	    buf, entry_key(buf, c->space, tenant, c->path), c->id);
+			 ENTRY_KEY_HEAD_LEN + path_len);
 }
 
 static int change_store(struct fsm_ctx *c, const struct history_change *change)
 {
 	struct fsm_history *h = &c->fsm->history;
-	const uint8_t index[HISTORY_INDEX_LEN] = {
-	    (uint8_t)change->kind, (uint8_t)change->image};
-	uint8_t key[HISTORY_INDEX_KEY_MAX];
+	uint8_t key[HISTORY_CHANGE_KEY_LEN], path[ENTRY_KEY_MAX];
 	int64_t bytes;
 	int err;
 
@@ -296,9 +287,10 @@ static int change_store(struct fsm_ctx *c, const struct history_change *change)
 	    history_change_key(key, h->tenant, change->id),
 	    tally_buf_bytes(&h->encoded));
 	if (!err)
-		err = store_insert(c->txn, STORE_VERSION,
-		    index_key(key, h->tenant, change),
-		    tally_bytes(index, sizeof(index)));
+		err = history_index_put(c->txn,
+		    entry_key(path, change->space, h->tenant, change->path),
+		    (struct history_version){
+			change->id, change->kind, change->image});
 	if (change->image == HISTORY_OMITTED)
 		h->account.omitted_revision =
 		    MAX(h->account.omitted_revision, change->id.revision);
@@ -345,16 +337,14 @@ int fsm_history_add(struct fsm_ctx *c, struct history_change *change)
 /* --- trimming */
 
 /* Delete a change, at which the cursor is unless that is NULL. len is the
- * length of its record in that case. */
-static int change_remove(struct fsm_ctx *c, const struct history_change *change,
+ * length of its record in that case. Its version remains in the index. */
+static int record_remove(struct fsm_ctx *c, const struct history_change *change,
     struct store_iter *it, size_t len)
 {
 	struct fsm_history *h = &c->fsm->history;
-	uint8_t buf[HISTORY_CHANGE_KEY_LEN], index_buf[HISTORY_INDEX_KEY_MAX];
+	uint8_t buf[HISTORY_CHANGE_KEY_LEN];
 	const struct tally_bytes key =
 	    history_change_key(buf, h->tenant, change->id);
-	const struct tally_bytes index =
-	    index_key(index_buf, h->tenant, change);
 	int err;
 
 	tally_buf_reset(&h->image);
@@ -363,8 +353,6 @@ static int change_remove(struct fsm_ctx *c, const struct history_change *change,
 		return TALLY_ENOMEM;
 	err = it ? store_iter_del(it)
 		 : store_remove(c->txn, STORE_HISTORY, key, &len);
-	if (!err)
-		err = store_remove(c->txn, STORE_VERSION, index, NULL);
 	if (err)
 		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 	h->account.changes--;
@@ -373,6 +361,19 @@ static int change_remove(struct fsm_ctx *c, const struct history_change *change,
 	fsm_history_charge(
 	    h, &h->account.record_bytes, -change_charge(change->path.len, len));
 	return fsm_history_reference(c, tally_buf_bytes(&h->image), -1);
+}
+
+/* Likewise, with its version. Only trimming uses a cursor. */
+static int change_remove(struct fsm_ctx *c, const struct history_change *change,
+    struct store_iter *it, size_t len)
+{
+	uint8_t buf[ENTRY_KEY_MAX];
+	const struct tally_bytes key =
+	    entry_key(buf, change->space, c->fsm->history.tenant, change->path);
+	const int err = record_remove(c, change, it, len);
+
+	return err ? err
+		   : history_index_remove(c->txn, key, change->id, it != NULL);
 }
 
 int fsm_history_remove(struct fsm_ctx *c, const struct history_change *change)
@@ -400,7 +401,7 @@ int fsm_history_omit(struct fsm_ctx *c, const struct history_change *change)
 			: history_change_decode(
 			      history_change_key(key, h->tenant, change->id),
 			      tally_buf_bytes(copy), &bare);
-	if (err || (err = fsm_history_remove(c, change)))
+	if (err || (err = record_remove(c, change, NULL, 0)))
 		return err;
 	h->state.removed--;
 	return change_store(c, &bare);

@@ -31,21 +31,17 @@ struct erasure {
 
 static const struct tally_bytes none = {NULL, 0};
 
-/* Find the first key with the prefix at or after from or, if is_before, the
- * last one before it. */
-static int key_near(struct store_txn *t, enum store_db db,
-    struct tally_bytes from, size_t prefix_len, bool is_before,
-    struct tally_bytes *out)
+/* Find the first key in STORE_HISTORY that has the prefix. */
+static int key_first(
+    struct store_txn *t, struct tally_bytes prefix, struct tally_bytes *out)
 {
 	struct store_iter *it;
-	int err = store_iter_open(t, db, &it);
+	int err = store_iter_open(t, STORE_HISTORY, &it);
 
 	if (err)
 		return err;
-	store_iter_limit(it, tally_bytes(from.p, prefix_len));
-	err = store_iter_seek(it, from, out, NULL);
-	if (is_before && (!err || err == TALLY_ENOTFOUND))
-		err = store_iter_prev(it, out, NULL);
+	store_iter_limit(it, prefix);
+	err = store_iter_seek(it, prefix, out, NULL);
 	store_iter_close(it);
 	return err;
 }
@@ -59,15 +55,16 @@ static int path_step(
 	const uint32_t tenant = c->fsm->history.tenant;
 	const struct history_id id = {
 	    change->id.revision, change->id.number + is_forward};
-	uint8_t buf[HISTORY_INDEX_KEY_MAX];
-	struct tally_bytes key = history_index_key(
-	    buf, entry_key(buf, change->space, tenant, change->path), id);
-	const int err = key_near(c->txn, STORE_VERSION, key,
-	    key.len - HISTORY_ID_LEN, !is_forward, &key);
+	uint8_t buf[ENTRY_KEY_MAX];
+	struct history_index x;
+	int err = history_index_get(
+	    c->txn, entry_key(buf, change->space, tenant, change->path), &x);
 
-	return err ? err
-		   : history_change_get(
-			 c->txn, tenant, history_key_id(key), change);
+	if (!err)
+		err = history_index_find(&x, id);
+	if (!err && !is_forward)
+		err = history_index_prev(&x);
+	return err ? err : history_change_get(c->txn, tenant, x.at.id, change);
 }
 
 /* Replace one half of a rename by the other. They are recorded in a row. */
@@ -135,7 +132,7 @@ static int erasure_step(struct fsm_ctx *c, int64_t *work)
 	    key = history_tenant_key(buf, HISTORY_TAG_ERASURE, tenant);
 	struct history_change change;
 	struct erasure e;
-	int err = key_near(c->txn, STORE_HISTORY, key, key.len, false, &key);
+	int err = key_first(c->txn, key, &key);
 
 	if (err || (err = store_get(c->txn, STORE_HISTORY, key, &value)))
 		return err;
@@ -160,13 +157,19 @@ static int erasure_step(struct fsm_ctx *c, int64_t *work)
 /* --- sweeping */
 
 static int sweep_change(struct fsm_ctx *c, const struct history_gap *g,
-    struct history_id id, int64_t *work)
+    struct tally_bytes key, struct history_id id, int64_t *work)
 {
 	struct erasure e = {.until = g->until};
 	struct history_change change;
 	int err =
 	    history_change_get(c->txn, c->fsm->history.tenant, id, &change);
 
+	/* Trimming has left the version behind. */
+	if (err == TALLY_ENOTFOUND &&
+	    id.revision <= c->fsm->history.account.floor) {
+		--*work;
+		return history_index_remove(c->txn, key, id, false);
+	}
 	if (err)
 		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 	*work -= fsm_history_work(&change);
@@ -183,28 +186,28 @@ static int sweep_change(struct fsm_ctx *c, const struct history_gap *g,
 static int sweep_range(struct fsm_ctx *c, const struct history_gap *g,
     enum tally_space space, uint8_t separator, int64_t *work)
 {
-	uint8_t buf[HISTORY_INDEX_KEY_MAX];
-	struct tally_bytes key,
-	    from = entry_key(buf, space, c->fsm->history.tenant, g->path);
-	size_t prefix_len;
-	int err = 0;
+	uint8_t top[ENTRY_KEY_MAX + 1], buf[ENTRY_KEY_MAX];
+	struct tally_bytes from,
+	    prefix = entry_key(top, space, c->fsm->history.tenant, g->path);
+	struct history_index x;
+	int err = history_index_open(c->txn, &x);
 
 	if (g->path.len)
-		buf[from.len++] = separator;
-	prefix_len = from.len;
+		top[prefix.len++] = separator;
+	if (!err)
+		err = history_index_seek(&x, prefix, prefix);
 	while (!err && *work > 0 &&
-	       !(err = key_near(
-		     c->txn, STORE_VERSION, from, prefix_len, false, &key))) {
-		if (key.len > sizeof(buf) ||
-		    key.len < ENTRY_KEY_HEAD_LEN + HISTORY_INDEX_TAIL_LEN)
-			return TALLY_ECORRUPT;
-		memcpy(buf, key.p, from.len = key.len);
-		if (history_key_id(from).revision <= g->until)
-			err = sweep_change(c, g, history_key_id(from), work);
-		else /* continue with the next path */
-			memset(buf + from.len - HISTORY_ID_LEN, UINT8_MAX,
-			    HISTORY_ID_LEN);
+	       !(err = history_index_find(&x, (struct history_id){0, 0}))) {
+		if (x.at.id.revision > g->until) {
+			err = history_index_next_path(&x);
+			continue;
+		}
+		from = tally_bytes(memcpy(buf, x.key.p, x.key.len), x.key.len);
+		err = sweep_change(c, g, from, x.at.id, work);
+		if (!err)
+			err = history_index_seek(&x, prefix, from);
 	}
+	history_index_close(&x);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 

@@ -4,7 +4,7 @@
  *
  * Every write or removal of an entry adds a *change* in the same transaction.
  * It holds the entry as it was before. STORE_HISTORY orders a tenant's changes
- * by revision, and STORE_VERSION indexes them by path. The state of a path at
+ * by revision, and history_index.h indexes them by path. The state of a path at
  * revision R is that before its first change after R or, if there is none, its
  * current state. Current reads therefore never touch the history, and trimming
  * only has to delete a tenant's oldest change.
@@ -29,6 +29,7 @@
 #ifndef TALLY_FSM_HISTORY_H
 #define TALLY_FSM_HISTORY_H
 
+#include "fsm/history/history_index.h"
 #include "store/store.h"
 #include "wire/history.h"
 
@@ -124,9 +125,11 @@ struct history_iter {
 	struct history_view *view;
 	struct tally_bytes prefix;
 	struct tally_bytes gaps;
-	struct store_iter *entries, *versions;
-	struct tally_bytes entry, version; /* their keys; empty at the end */
+	struct store_iter *entries;
+	struct tally_bytes entry; /* its key; empty at the end */
+	struct history_index versions;
 	struct tally_bytes key;
+	bool has_changed; /* key, since the view's revision */
 };
 
 /* view is NULL for the current state. prefix is borrowed, and includes at least

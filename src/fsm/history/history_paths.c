@@ -10,15 +10,13 @@
 
 /* --- summaries */
 
-static int summary_add(
-    struct store_txn *t, struct tally_bytes index, struct history_summary *s)
+static int summary_add(const struct history_index *x, struct history_summary *s)
 {
 	struct history_change c;
-	int err = history_change_get(
-	    t, get_be32(index.p + 1), history_key_id(index), &c);
+	int err = history_index_change(x, &c);
 
 	if (err || c.kind == HISTORY_TOUCH)
-		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+		return err;
 	if (!s->first.revision)
 		s->first = c.id;
 	s->has_contents |= c.kind != HISTORY_ATTR;
@@ -32,20 +30,15 @@ static int summary_add(
 int history_summarize(struct store_txn *t, struct tally_bytes key,
     uint64_t revision, struct history_summary *out)
 {
-	uint8_t buf[HISTORY_INDEX_KEY_MAX];
-	const struct tally_bytes from =
-	    history_index_key(buf, key, (struct history_id){revision, 0});
-	struct store_iter *it;
-	int err = store_iter_open(t, STORE_VERSION, &it);
+	struct history_index x;
+	int err = history_index_get(t, key, &x);
 
 	*out = (struct history_summary){0};
-	if (err)
-		return err;
-	store_iter_limit(it, tally_bytes(buf, from.len - sizeof(uint32_t)));
-	err = store_iter_seek(it, from, &key, NULL);
-	while (!err && !(err = summary_add(t, key, out)))
-		err = store_iter_next(it, &key, NULL);
-	store_iter_close(it);
+	if (!err)
+		err = history_index_find(&x, (struct history_id){revision, 0});
+	while (!err && x.at.id.revision == revision &&
+	       !(err = summary_add(&x, out)))
+		err = history_index_next(&x);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
@@ -147,11 +140,10 @@ struct changed {
 	struct history_search search;
 	struct tally_buf ids;
 
-	struct store_iter *index;
+	struct history_index index;
 	uint8_t top[ENTRY_KEY_MAX + 1];
 	size_t top_len;
-	uint8_t next[HISTORY_INDEX_KEY_MAX];
-	struct tally_bytes seek; /* where the next step begins */
+	struct tally_bytes seek; /* where the next step begins, unless empty */
 	size_t added;
 };
 
@@ -180,25 +172,22 @@ static int log_steps(struct changed *c, struct path_batch *b)
 
 static int index_step(struct changed *c, struct path_batch *b)
 {
-	struct history_id id, next = {UINT64_MAX, UINT32_MAX};
-	struct tally_bytes key;
-	int err = store_iter_seek(c->index, c->seek, &key, NULL);
+	struct history_index *x = &c->index;
+	int err = c->seek.len ? history_index_seek(
+				    x, tally_bytes(c->top, c->top_len), c->seek)
+			      : history_index_next_path(x);
 
 	if (err)
 		return err;
-	if (key.len < c->top_len + HISTORY_INDEX_TAIL_LEN ||
-	    key.len > HISTORY_INDEX_KEY_MAX)
-		return TALLY_ECORRUPT;
-	id = history_key_id(key);
-	key.len -= HISTORY_INDEX_TAIL_LEN;
-	c->seek = key;
-	if (!tally_path_within(entry_key_path(key), b->top))
+	c->seek = x->key;
+	if (!tally_path_within(entry_key_path(x->key), b->top))
 		return skip_sibling(c->top, c->top_len, &c->seek);
-	if (id.revision <= c->from)
-		next = (struct history_id){c->from + 1, 0};
-	else if (id.revision <= c->search.until)
-		c->added += batch_add(b, entry_key_path(key));
-	c->seek = history_index_key(c->next, key, next);
+	c->seek.len = 0;
+	err = history_index_find(x, (struct history_id){c->from + 1, 0});
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	if (x->at.id.revision <= c->search.until)
+		c->added += batch_add(b, entry_key_path(x->key));
 	return c->added < PATH_BATCH ? 0 : TALLY_ENOTFOUND;
 }
 
@@ -212,20 +201,20 @@ int path_batch_changed(struct path_batch *b, struct store_txn *t,
 		.from = {from + 1, 0},
 		.until = to,
 		.limit = PATH_BATCH}};
-	int err = store_iter_open(t, STORE_VERSION, &c.index);
+	uint8_t start[ENTRY_KEY_MAX];
+	int err = history_index_open(t, &c.index);
 
 	b->count = 0;
 	if (err)
 		return err;
 	c.top_len = entry_key(c.top, b->space, tenant, b->top).len;
-	c.seek = batch_start(b, tenant, c.next);
-	store_iter_limit(c.index, tally_bytes(c.top, c.top_len));
+	c.seek = batch_start(b, tenant, start);
 	tally_buf_init(&c.ids, SIZE_MAX);
 	while (!err && !(err = log_steps(&c, b)))
 		for (unsigned i = 0; !err && i < 2 * PATH_BATCH; i++)
 			err = index_step(&c, b);
 	tally_buf_fini(&c.ids);
-	store_iter_close(c.index);
+	history_index_close(&c.index);
 	batch_settle(b);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }

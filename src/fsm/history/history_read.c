@@ -10,81 +10,6 @@
 
 #include "store/chunk_index.h"
 
-/* --- the index */
-
-struct version {
-	struct tally_bytes key; /* of the entry */
-	struct history_id id;
-	enum history_kind kind;
-	enum history_image image;
-};
-
-/* Decode the record at a cursor that has just moved to key. */
-static int version_read(
-    struct store_iter *it, struct tally_bytes key, struct version *out)
-{
-	struct tally_bytes raw;
-	int err = store_iter_value(it, &raw);
-
-	if (err)
-		return err;
-	if (key.len < ENTRY_KEY_HEAD_LEN + HISTORY_INDEX_TAIL_LEN ||
-	    key.len > HISTORY_INDEX_KEY_MAX || raw.len != HISTORY_INDEX_LEN)
-		return TALLY_ECORRUPT;
-	*out = (struct version){
-	    .key = tally_bytes(key.p, key.len - HISTORY_INDEX_TAIL_LEN),
-	    .id = history_key_id(key),
-	    .kind = (enum history_kind)raw.p[0],
-	    .image = (enum history_image)raw.p[1]};
-	return 0;
-}
-
-typedef int move_fn(
-    struct store_iter *it, struct tally_bytes *key, struct tally_bytes *value);
-
-static int version_move(
-    struct store_iter *it, move_fn *move, struct version *out)
-{
-	struct tally_bytes key;
-	int err = move(it, &key, NULL);
-
-	return err ? err : version_read(it, key, out);
-}
-
-static int version_seek(struct store_iter *it, struct tally_bytes key,
-    struct history_id id, struct version *out)
-{
-	uint8_t buf[HISTORY_INDEX_KEY_MAX];
-	int err =
-	    store_iter_seek(it, history_index_key(buf, key, id), &key, NULL);
-
-	return err ? err : version_read(it, key, out);
-}
-
-/* Sorts after every change. */
-static const struct history_id ID_END = {UINT64_MAX, UINT32_MAX};
-
-/* Open a cursor over the changes of one entry. It borrows buf. */
-static int versions_open(struct store_txn *t, struct tally_bytes key,
-    uint8_t buf[HISTORY_INDEX_KEY_MAX], struct store_iter **out)
-{
-	int err = store_iter_open(t, STORE_VERSION, out);
-
-	if (!err)
-		store_iter_limit(
-		    *out, tally_bytes(history_index_key(buf, key, ID_END).p,
-			      key.len + 1));
-	return err;
-}
-
-static int version_change(
-    struct store_txn *t, const struct version *v, struct history_change *out)
-{
-	int err = history_change_get(t, get_be32(v->key.p + 1), v->id, out);
-
-	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
-}
-
 /* --- lookups */
 
 static int current_get(
@@ -127,35 +52,34 @@ static int delta_apply(const struct history_change *c, struct tally_buf *value)
 	return 0;
 }
 
-/* Build the value before first, a delta at which the cursor is, from the next
- * whole value. */
-static int value_build(struct store_txn *t, struct store_iter *it,
-    const struct version *first, struct tally_buf *out)
+/* Build the value before the delta at the cursor from the next whole value. */
+static int value_build(
+    struct store_txn *t, struct history_index *x, struct tally_buf *out)
 {
-	struct version at = *first, last = *first;
+	const struct history_id first = x->at.id;
+	struct history_id last = first;
 	struct history_change c = {0};
 	int err = 0;
 
-	while (!err && at.image == HISTORY_DELTA) {
-		last = at;
-		err = version_move(it, store_iter_next, &at);
+	while (!err && x->at.image == HISTORY_DELTA) {
+		last = x->at.id;
+		err = history_index_next(x);
 	}
 	if (err == TALLY_ENOTFOUND)
-		err = current_get(t, first->key, &c.before);
-	else if (!err && at.image == HISTORY_OMITTED)
+		err = current_get(t, x->key, &c.before);
+	else if (!err && x->at.image == HISTORY_OMITTED)
 		return TALLY_ERANGE;
 	else if (!err)
-		err = version_change(t, &at, &c);
+		err = history_index_change(x, &c);
 	if (!err) {
 		tally_buf_reset(out);
 		tally_buf_put(out, c.before.value.p, c.before.value.len);
-		err = out->err ? out->err
-			       : version_seek(it, last.key, last.id, &at);
+		err = out->err ? out->err : history_index_find(x, last);
 	}
-	while (!err && !(err = version_change(t, &at, &c)) &&
+	while (!err && !(err = history_index_change(x, &c)) &&
 	       !(err = delta_apply(&c, out)) &&
-	       history_id_compare(at.id, first->id) > 0)
-		err = version_move(it, store_iter_prev, &at);
+	       history_id_compare(x->at.id, first) > 0)
+		err = history_index_prev(x);
 	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 }
 
@@ -186,31 +110,27 @@ static int check_chunks(
 static int past_get(struct store_txn *t, struct history_view *v,
     struct tally_bytes key, enum history_detail detail, struct entry *out)
 {
-	uint8_t buf[HISTORY_INDEX_KEY_MAX];
 	struct history_change c;
-	struct store_iter *it;
-	struct version first;
-	int err = versions_open(t, key, buf, &it);
+	struct history_index x;
+	int err = history_index_get(t, key, &x);
 
+	if (!err)
+		err = history_index_find(
+		    &x, (struct history_id){v->revision + 1, 0});
+	if (err)
+		return err == TALLY_ENOTFOUND ? current_get(t, key, out) : err;
+	if (x.at.image == HISTORY_ABSENT)
+		return TALLY_ENOTFOUND;
+	err = history_index_change(&x, &c);
 	if (err)
 		return err;
-	err = version_seek(
-	    it, key, (struct history_id){v->revision + 1, 0}, &first);
-	if (err == TALLY_ENOTFOUND) {
-		err = current_get(t, key, out);
-	} else if (!err && first.image == HISTORY_ABSENT) {
-		err = TALLY_ENOTFOUND;
-	} else if (!err && !(err = version_change(t, &first, &c))) {
-		change_attributes(&c, out);
-		if (detail == HISTORY_CONTENTS && c.image == HISTORY_OMITTED) {
-			err = TALLY_ERANGE;
-		} else if (detail == HISTORY_CONTENTS &&
-			   c.image == HISTORY_DELTA) {
-			err = value_build(t, it, &first, &v->value);
-			out->value = tally_buf_bytes(&v->value);
-		}
-	}
-	store_iter_close(it);
+	change_attributes(&c, out);
+	if (detail != HISTORY_CONTENTS || c.image == HISTORY_FULL)
+		return 0;
+	if (c.image == HISTORY_OMITTED)
+		return TALLY_ERANGE;
+	err = value_build(t, &x, &v->value);
+	out->value = tally_buf_bytes(&v->value);
 	return err;
 }
 
@@ -248,16 +168,14 @@ int history_get(struct store_txn *t, struct history_view *v,
 }
 
 /* Get the first change from id on, if it replaced the entry with this inode. */
-static int change_of_inode(struct store_txn *t, struct store_iter *it,
-    struct tally_bytes key, uint64_t ino, struct history_id id,
-    struct history_change *out)
+static int change_of_inode(struct history_index *x, uint64_t ino,
+    struct history_id id, struct history_change *out)
 {
-	struct version v;
-	int err = version_seek(it, key, id, &v);
+	int err = history_index_find(x, id);
 
-	if (!err && v.image != HISTORY_ABSENT)
-		err = version_change(t, &v, out);
-	return !err && (v.image == HISTORY_ABSENT || out->before.ino != ino)
+	if (!err && x->at.image != HISTORY_ABSENT)
+		err = history_index_change(x, out);
+	return !err && (x->at.image == HISTORY_ABSENT || out->before.ino != ino)
 		   ? TALLY_ENOTFOUND
 		   : err;
 }
@@ -272,18 +190,21 @@ int history_departure(struct store_txn *t, struct tally_bytes key, uint64_t ino,
     struct history_id from, struct history_change *out)
 {
 	uint64_t high = store_state(t)->revision;
-	uint8_t buf[HISTORY_INDEX_KEY_MAX];
 	struct history_change later;
-	struct store_iter *it;
+	struct history_window w;
+	struct history_index x;
 	struct entry live;
 	int err = current_get(t, key, &live);
 
 	if (!err && live.ino == ino)
 		return TALLY_ENOTFOUND;
 	if ((err && err != TALLY_ENOTFOUND) ||
-	    (err = versions_open(t, key, buf, &it)))
+	    (err = history_index_get(t, key, &x)) ||
+	    (err = history_window(t, get_be32(key.p + 1), &w)))
 		return err;
-	err = change_of_inode(t, it, key, ino, from, out);
+	if (from.revision <= w.account.floor)
+		from = (struct history_id){w.account.floor + 1, 0};
+	err = change_of_inode(&x, ino, from, out);
 	/* Bisect for the inode's last change. It has none after high. */
 	while (!err && !is_departure(out)) {
 		const uint64_t low = out->id.revision;
@@ -292,7 +213,7 @@ int history_departure(struct store_txn *t, struct tally_bytes key, uint64_t ino,
 			? (struct history_id){low + (high - low + 1) / 2, 0}
 			: (struct history_id){low, out->id.number + 1};
 
-		err = change_of_inode(t, it, key, ino, id, &later);
+		err = change_of_inode(&x, ino, id, &later);
 		if (!err && later.id.revision > high)
 			err = TALLY_ENOTFOUND;
 		if (!err) {
@@ -305,7 +226,6 @@ int history_departure(struct store_txn *t, struct tally_bytes key, uint64_t ino,
 			break;
 		}
 	}
-	store_iter_close(it);
 	return err;
 }
 
@@ -325,10 +245,9 @@ int history_iter_open(struct store_txn *t, struct history_view *view,
 		return err;
 	err = view_window(t, view, &w);
 	if (!err)
-		err = store_iter_open(t, STORE_VERSION, &out->versions);
+		err = history_index_open(t, &out->versions);
 	if (err)
 		return err;
-	store_iter_limit(out->versions, prefix);
 	out->gaps = w.gaps;
 	return 0;
 }
@@ -336,8 +255,8 @@ int history_iter_open(struct store_txn *t, struct history_view *view,
 void history_iter_close(struct history_iter *it)
 {
 	store_iter_close(it->entries);
-	store_iter_close(it->versions);
-	it->entries = it->versions = NULL;
+	history_index_close(&it->versions);
+	it->entries = NULL;
 }
 
 /* Handle the result of moving one of the two cursors to *key. */
@@ -348,36 +267,13 @@ static int iter_moved(int err, struct tally_bytes *key)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-static bool iter_has_version_of(
-    const struct history_iter *it, struct tally_bytes key)
-{
-	return it->version.len == key.len + HISTORY_INDEX_TAIL_LEN &&
-	       !it->version.p[key.len] && tally_bytes_starts(it->version, key);
-}
-
-/* Advance the index cursor beyond the changes of it->key before id. Most paths
- * have one change, so a step is tried before a search. */
-static int iter_skip_versions(struct history_iter *it, struct history_id id)
-{
-	uint8_t buf[HISTORY_INDEX_KEY_MAX];
-	int err = 0;
-
-	for (int i = 0; !err && iter_has_version_of(it, it->key) &&
-			history_id_compare(history_key_id(it->version), id) < 0;
-	     i++)
-		err = iter_moved(
-		    i ? store_iter_seek(it->versions,
-			    history_index_key(buf, it->key, id), &it->version,
-			    NULL)
-		      : store_iter_next(it->versions, &it->version, NULL),
-		    &it->version);
-	return err;
-}
-
 /* Advance both cursors beyond it->key. */
 static int iter_pass(struct history_iter *it)
 {
-	int err = iter_skip_versions(it, ID_END);
+	struct history_index *x = &it->versions;
+	int err = tally_bytes_eq(x->key, it->key)
+		      ? iter_moved(history_index_next_path(x), &x->key)
+		      : 0;
 
 	if (err || !tally_bytes_eq(it->entry, it->key))
 		return err;
@@ -389,24 +285,24 @@ static int iter_pass(struct history_iter *it)
 static int iter_select(struct history_iter *it, bool *out_existed)
 {
 	const uint64_t revision = it->view->revision;
-	struct version v = {0};
-	int err =
-	    it->version.len ? version_read(it->versions, it->version, &v) : 0;
+	struct history_index *x = &it->versions;
+	int err = TALLY_ENOTFOUND;
 
-	if (err || (!it->entry.len && !v.key.len))
-		return err ? err : TALLY_ENOTFOUND;
-	it->key = !v.key.len || (it->entry.len &&
-				    tally_bytes_cmp(it->entry, v.key) < 0)
+	if (!it->entry.len && !x->key.len)
+		return err;
+	it->key = !x->key.len || (it->entry.len &&
+				     tally_bytes_cmp(it->entry, x->key) < 0)
 		      ? it->entry
-		      : v.key;
-	*out_existed = tally_bytes_eq(it->entry, it->key);
-	err = iter_skip_versions(it, (struct history_id){revision + 1, 0});
-	if (!err && iter_has_version_of(it, it->key) &&
-	    !(err = version_read(it->versions, it->version, &v)))
-		*out_existed = v.image != HISTORY_ABSENT;
+		      : x->key;
+	if (tally_bytes_eq(x->key, it->key))
+		err =
+		    history_index_find(x, (struct history_id){revision + 1, 0});
+	it->has_changed = !err;
+	*out_existed = it->has_changed ? x->at.image != HISTORY_ABSENT
+				       : tally_bytes_eq(it->entry, it->key);
 	if (history_gaps_until(it->gaps, entry_key_path(it->key)) > revision)
 		*out_existed = false;
-	return err;
+	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
 /* Entry keys from first up to, but without, end, of which none existed. */
@@ -450,20 +346,17 @@ static int iter_pause(struct history_iter *it, struct tally_bytes first)
 /* Move both cursors to the first key >= from. */
 static int iter_seek(struct history_iter *it, struct tally_bytes from)
 {
-	uint8_t buf[HISTORY_INDEX_KEY_MAX];
+	struct history_index *x = &it->versions;
 	int err = iter_moved(
 	    store_iter_seek(it->entries, from, &it->entry, NULL), &it->entry);
 
 	if (err)
 		return err;
-	/* A final zero byte selects what follows a key, and so its changes. */
-	if (from.len > ENTRY_KEY_HEAD_LEN && from.len <= ENTRY_KEY_MAX + 1 &&
-	    !from.p[from.len - 1])
-		from = history_index_key(
-		    buf, tally_bytes(from.p, from.len - 1), ID_END);
-	return iter_moved(
-	    store_iter_seek(it->versions, from, &it->version, NULL),
-	    &it->version);
+	err = history_index_seek(x, it->prefix, from);
+	/* A final zero byte selects what follows a key. */
+	if (!err && tally_bytes_cmp(x->key, from) < 0)
+		err = history_index_next_path(x);
+	return iter_moved(err, &x->key);
 }
 
 static int iter_settle(struct history_iter *it, struct tally_bytes *out_key)
@@ -511,7 +404,7 @@ int history_iter_entry(
 	struct tally_bytes raw;
 	int err;
 
-	if (it->view && iter_has_version_of(it, it->key))
+	if (it->has_changed)
 		return it->key.p[0] == TALLY_SPACE_BLOBS
 			   ? history_get(
 				 it->txn, it->view, it->key, detail, out)
@@ -540,11 +433,10 @@ struct finder {
 	uint8_t log_from[HISTORY_CHANGE_KEY_LEN];
 	bool has_log_begun;
 
-	struct store_iter *index;
+	struct history_index index;
 	uint8_t prefix[ENTRY_KEY_MAX + 1];
 	unsigned ranges; /* that were begun */
-	bool is_in_range;
-	struct version at;
+	bool is_in_path; /* index.at is the next version to examine */
 	size_t path_matches;
 	struct tally_buf found;
 };
@@ -581,44 +473,38 @@ static int log_step(struct finder *f, struct tally_buf *out)
 
 static int index_begin_range(struct finder *f)
 {
-	struct tally_bytes key,
-	    prefix = entry_key(f->prefix,
-		f->ranges / 2 ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS,
-		f->s.tenant, f->s.path);
-	int err;
+	struct tally_bytes prefix = entry_key(f->prefix,
+	    f->ranges / 2 ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS, f->s.tenant,
+	    f->s.path);
 
 	f->prefix[prefix.len++] = f->ranges++ % 2 ? '/' : 0;
-	f->path_matches = 0;
-	store_iter_limit(f->index, prefix);
-	err = store_iter_seek(f->index, prefix, &key, NULL);
-	return err ? err : version_read(f->index, key, &f->at);
+	return history_index_seek(&f->index, prefix, prefix);
 }
 
-/* Examine one record of the index. Returns TALLY_ENOTFOUND after the last. */
+/* Examine one path or one version. Returns TALLY_ENOTFOUND after the last. */
 static int index_step(struct finder *f)
 {
-	const struct version was = f->at;
+	struct history_index *x = &f->index;
 	int err;
 
-	if (!f->is_in_range && f->ranges == INDEX_RANGES)
-		return TALLY_ENOTFOUND;
-	if (!f->is_in_range) {
-		err = index_begin_range(f);
-	} else if (history_id_compare(was.id, f->s.from) < 0) {
-		err = version_seek(f->index, was.key, f->s.from, &f->at);
-	} else if (was.id.revision > f->s.until ||
-		   f->path_matches >= f->s.limit) {
-		err = version_seek(f->index, was.key, ID_END, &f->at);
-	} else {
-		if (is_listed(f, entry_key_path(was.key), was.id, was.kind)) {
-			tally_buf_put(&f->found, &was.id, sizeof(was.id));
+	if (f->is_in_path) {
+		if (is_listed(
+			f, entry_key_path(x->key), x->at.id, x->at.kind)) {
+			tally_buf_put(&f->found, &x->at.id, sizeof(x->at.id));
 			f->path_matches++;
 		}
-		err = version_move(f->index, store_iter_next, &f->at);
-	}
-	if (!err && !tally_bytes_eq(was.key, f->at.key))
+		err = history_index_next(x);
+	} else if (x->key.len || f->ranges < INDEX_RANGES) {
 		f->path_matches = 0;
-	f->is_in_range = !err;
+		err = x->key.len ? history_index_next_path(x)
+				 : index_begin_range(f);
+		if (!err)
+			err = history_index_find(x, f->s.from);
+	} else {
+		return TALLY_ENOTFOUND;
+	}
+	f->is_in_path = !err && x->at.id.revision <= f->s.until &&
+			f->path_matches < f->s.limit;
 	return err && err != TALLY_ENOTFOUND ? err : f->found.err;
 }
 
@@ -669,14 +555,14 @@ int history_find(
 	tally_buf_init(&f.found, SIZE_MAX);
 	err = store_iter_open(t, STORE_HISTORY, &f.log);
 	if (!err)
-		err = store_iter_open(t, STORE_VERSION, &f.index);
+		err = history_index_open(t, &f.index);
 	if (!err) {
 		store_iter_limit(
 		    f.log, tally_bytes(f.log_from, HISTORY_TENANT_KEY_LEN));
 		err = find(&f, out);
 	}
 	store_iter_close(f.log);
-	store_iter_close(f.index);
+	history_index_close(&f.index);
 	tally_buf_fini(&f.found);
 	return err;
 }

@@ -317,39 +317,30 @@ static int on_restore_change(
 	return mark_restored(s, entry_key(buf, c->space, s->tenant, c->path));
 }
 
-/* Mark the paths of the scope that have a later change, by two searches of the
+/* Mark the paths of the scope that have a later change, by one search of the
  * index for each, however often they were written. */
 static int restore_from_index(struct selection *s, enum tally_space space)
 {
 	const struct history_id after = {s->plan->op.undo.revision + 1, 0};
-	const struct history_id end = {UINT64_MAX, UINT32_MAX};
-	uint8_t low[ENTRY_KEY_MAX], buf[HISTORY_INDEX_KEY_MAX];
+	uint8_t buf[ENTRY_KEY_MAX];
 	const struct tally_bytes prefix =
-	    entry_key(low, space, s->tenant, s->plan->op.key);
-	struct tally_bytes at = prefix;
-	struct store_iter *it;
-	int err = store_iter_open(s->plan->txn, STORE_VERSION, &it);
+	    entry_key(buf, space, s->tenant, s->plan->op.key);
+	struct history_index x;
+	int err = history_index_open(s->plan->txn, &x);
 
-	if (err)
-		return err;
-	store_iter_limit(it, prefix);
-	while (!err && !(err = store_iter_seek(it, at, &at, NULL))) {
-		const struct tally_bytes key = {
-		    at.p, at.len - HISTORY_INDEX_TAIL_LEN};
-		bool is_later;
-
-		if (at.len < ENTRY_KEY_HEAD_LEN + HISTORY_INDEX_TAIL_LEN ||
-		    at.len > HISTORY_INDEX_KEY_MAX) {
-			err = TALLY_ECORRUPT;
-			break;
-		}
-		is_later = history_key_id(at).revision >= after.revision;
-		if (is_later &&
-		    tally_path_within(entry_key_path(key), s->plan->op.key))
-			err = mark_restored(s, key);
-		at = history_index_key(buf, key, is_later ? end : after);
+	if (!err)
+		err = history_index_seek(&x, prefix, prefix);
+	while (!err) {
+		err = history_index_find(&x, after);
+		if (err == TALLY_ENOTFOUND)
+			err = 0;
+		else if (!err && tally_path_within(
+				     entry_key_path(x.key), s->plan->op.key))
+			err = mark_restored(s, x.key);
+		if (!err)
+			err = history_index_next_path(&x);
 	}
-	store_iter_close(it);
+	history_index_close(&x);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
