@@ -1,5 +1,6 @@
 # Benchmarks; see doc/BENCHMARKS.md. They are not part of `make check`.
-bench_tools = %D%/load %D%/fsops %D%/disk %D%/gap %D%/lag %D%/paced %D%/fan %D%/unobserved
+bench_tools = %D%/load %D%/fsops %D%/disk %D%/gap %D%/lag %D%/paced %D%/fan %D%/probe \
+	%D%/unobserved
 EXTRA_PROGRAMS += $(bench_tools)
 tests_bench_load_SOURCES = %D%/load.c %D%/proto.c %D%/proto.h %D%/proto_etcd.c
 tests_bench_load_LDADD = libbase.a $(SSL_LIBS)
@@ -9,6 +10,8 @@ tests_bench_fan_SOURCES = %D%/fan.c %D%/proto.c %D%/proto.h %D%/proto_etcd.c
 tests_bench_fan_LDADD = libbase.a $(SSL_LIBS)
 tests_bench_lag_SOURCES = %D%/lag.c %D%/proto.c %D%/proto.h %D%/proto_etcd.c
 tests_bench_lag_LDADD = libbase.a $(SSL_LIBS)
+tests_bench_probe_SOURCES = %D%/probe.c %D%/proto.c %D%/proto.h %D%/proto_etcd.c
+tests_bench_probe_LDADD = libbase.a $(SSL_LIBS)
 tests_bench_paced_SOURCES = %D%/paced.c %D%/proto.c %D%/proto.h %D%/proto_etcd.c
 tests_bench_paced_LDADD = libbase.a $(SSL_LIBS) -lm
 tests_bench_fsops_LDADD = libbase.a

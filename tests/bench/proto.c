@@ -102,13 +102,15 @@ static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
 	    /* As a mount does. The request's key is the feed number. */
 	    [PROTO_WATCH] = "watch?prefix=bench/c&early=1&progress=100&feed=",
 	    [PROTO_CHANGE] = "set?key=bench/k",
+	    [PROTO_PROBE_SET] = "set?key=probe/k",
+	    [PROTO_PROBE_GET] = "get?key=probe/k",
 	    [PROTO_COUNT_SET] = "set?key=bench/count",
 	    [PROTO_COUNT_GET] = "get?consistency=local&key=bench/count"};
 	const char *bearer = getenv("BENCH_KEY");
 	bool is_read = op == PROTO_GET || op == PROTO_LOCAL ||
 		       op == PROTO_CACHE_GET || op == PROTO_COUNT_GET ||
 		       op == PROTO_PAST || op == PROTO_HISTORY ||
-		       op == PROTO_WATCH;
+		       op == PROTO_WATCH || op == PROTO_PROBE_GET;
 	char *text = (char *)out;
 	const char *value = proto_value;
 	char body[80] = "", count[PROTO_VALUE_LEN + 1], past[64];

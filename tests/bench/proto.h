@@ -38,7 +38,9 @@ enum proto_op {
 	PROTO_SESSION,   /* open a session or lease; TallyFS and etcd only */
 	PROTO_LOCK,      /* acquire a free lock in the connection's session */
 	PROTO_UNLOCK,
-	PROTO_WATCH, /* the counter's prefix; TallyFS and etcd only */
+	PROTO_WATCH,     /* the counter's prefix; TallyFS and etcd only */
+	PROTO_PROBE_SET, /* in another directory; TallyFS and etcd only */
+	PROTO_PROBE_GET,
 	PROTO_OPS
 };
 

@@ -128,6 +128,7 @@ static void etcd_put_headers(
 	static const char *const paths[PROTO_OPS] = {
 	    [PROTO_SET] = "/etcdserverpb.KV/Put",
 	    [PROTO_COUNT_SET] = "/etcdserverpb.KV/Put",
+	    [PROTO_PROBE_SET] = "/etcdserverpb.KV/Put",
 	    [PROTO_FILL] = "/etcdserverpb.KV/Txn",
 	    [PROTO_SESSION] = "/etcdserverpb.Lease/LeaseGrant",
 	    [PROTO_LOCK] = "/etcdserverpb.KV/Txn",
@@ -154,11 +155,13 @@ static void etcd_put(struct etcd_out *o, enum proto_op op, uint64_t key)
 {
 	char name[32] = "bench/count", count[32];
 
-	if (op != PROTO_COUNT_SET && op != PROTO_COUNT_GET)
+	if (op == PROTO_PROBE_SET || op == PROTO_PROBE_GET)
+		(void)snprintf(name, sizeof(name), "probe/k%09" PRIu64, key);
+	else if (op != PROTO_COUNT_SET && op != PROTO_COUNT_GET)
 		(void)snprintf(name, sizeof(name), "bench/k%09" PRIu64, key);
 	etcd_u8(o, 1 << 3 | 2); /* key */
 	etcd_text(o, name);
-	if (op == PROTO_SET || op == PROTO_FILL) {
+	if (op == PROTO_SET || op == PROTO_FILL || op == PROTO_PROBE_SET) {
 		etcd_u8(o, 2 << 3 | 2); /* value */
 		etcd_text(o, proto_value);
 	} else if (op == PROTO_COUNT_SET) {
