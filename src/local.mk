@@ -370,6 +370,7 @@ libcli_a_SOURCES = \
 	src/cli/tree/loader.c \
 	src/cli/tree/mirror.c \
 	src/cli/tree/rollout.c \
+	src/mirror/candidate.c \
 	src/mirror/fetch.c \
 	src/mirror/fetch.h \
 	src/mirror/layout.c \
@@ -377,6 +378,10 @@ libcli_a_SOURCES = \
 	src/mirror/mirror.c \
 	src/mirror/mirror.h \
 	src/mirror/mirror_priv.h \
+	src/mirror/preview.c \
+	src/mirror/preview.h \
+	src/mirror/target.c \
+	src/mirror/target.h \
 	src/mirror/tree.c \
 	src/mirror/tree.h \
 	src/mirror/trial.c \

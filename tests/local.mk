@@ -91,6 +91,7 @@ dist_check_SCRIPTS += \
 	tests/integ/test_matrix.py \
 	tests/integ/moved.sh \
 	tests/integ/mirror.sh \
+	tests/integ/mirror_host.sh \
 	tests/integ/test_mirror_fleet.py \
 	tests/integ/test_nginx.py \
 	tests/integ/rollout.sh \

@@ -34,7 +34,7 @@ spec:
           # A sidecar. nginx starts once the startup probe finds the files.
           restartPolicy: Always
           startupProbe:
-            exec: {command: [test, -e, /config/live/nginx.conf]}
+            exec: {command: [test, -e, /config/state/current/nginx.conf]}
             periodSeconds: 1
             failureThreshold: 600
           command:
@@ -42,9 +42,11 @@ spec:
             - mirror
             - web/nginx
             - /config/live
+            - --state-dir=/config/state
             - --rollout=1
             - --reload=kill -HUP "`cat /run/web/nginx.pid`"
-            # The image has neither curl nor nginx. Add them to use --check.
+            # The image has neither curl nor nginx. Add them to use --check,
+            # which in a pod must test the copy in $TALLY_STAGED.
             - >-
               --health=bash -c 'exec 3<>/dev/tcp/127.0.0.1/8080 &&
               printf "GET /ping HTTP/1.0\r\n\r\n" >&3 && head -1 <&3 | grep -q " 200 "'

@@ -92,7 +92,17 @@ static void dump_fini(struct transfer *t)
 	free(d->chunk);
 }
 
-/* Get the directory that a prefix with a final slash names. */
+/* Report whether a prefix with a final slash includes e, the entry that it
+ * names. A mirror can have a single file, if its API key covers that. */
+static bool includes_top(const struct dump *d, const struct entry *e)
+{
+	return e->kind == TALLY_KIND_DIR || d->is_base ||
+	       (d->is_fetch && e->kind == TALLY_KIND_FILE &&
+		   tally_bytes_starts(
+		       d->path, d->transfer.request->client.caller.prefix));
+}
+
+/* Get the entry that a prefix with a final slash names. */
 static int top_entry(struct dump *d, struct entry *out)
 {
 	int err;
@@ -102,8 +112,7 @@ static int top_entry(struct dump *d, struct entry *out)
 	if (d->path.len + 1 != d->prefix.len || tally_path_check(d->path))
 		return TALLY_ENOTFOUND;
 	err = query_entry(d->txn, &d->scope, d->path, out);
-	return err == TALLY_ERANGE ||
-		       (!err && out->kind != TALLY_KIND_DIR && !d->is_base)
+	return err == TALLY_ERANGE || (!err && !includes_top(d, out))
 		   ? TALLY_ENOTFOUND
 		   : err;
 }

@@ -19,6 +19,7 @@ static const char *const env_known[] = {
     "TALLY_KEY",
     "TALLY_LOCK",
     "TALLY_LOCK_FENCE",
+    "TALLY_MIRROR_STATE",
     "TALLY_STAGED",
     "TALLY_TENANT",
     "TALLY_URL",

@@ -23,7 +23,9 @@
 
 #include "base/clock.h"
 
-enum { TREE_DEPTH_MAX = 64 };
+/* More than the longest key can have, and fewer than the usual limit on
+ * descriptors. */
+enum { TREE_DEPTH_MAX = 512 };
 
 /* A resolved name. */
 struct place {

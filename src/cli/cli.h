@@ -89,6 +89,11 @@ enum cli_opt_id {
 	CLI_COMMAND_TIMEOUT,
 	CLI_ROLLOUT,
 	CLI_ONCE,
+	CLI_CANARY,
+	CLI_ADOPT,
+	CLI_OWNER,
+	CLI_PREPARE,
+	CLI_STATE_DIR,
 	CLI_WAIT_FLAG, /* also spelled --wait */
 	CLI_OPTS,
 };
@@ -483,6 +488,10 @@ void cli_print_lost_blobs(const cJSON *json);
 int cli_breaker(struct cli *c);
 int cli_chmod(struct cli *c);
 int cli_chown(struct cli *c);
+/* Parse USER, USER:GROUP or :GROUP, as numbers or names on this host. An output
+ * is unchanged if its part is absent. Returns an exit status. */
+int cli_parse_owner(
+    const struct cli *c, const char *owner, uint64_t *uid, uint64_t *gid);
 int cli_clear(struct cli *c);
 int cli_cluster(struct cli *c);
 int cli_config(struct cli *c);

@@ -36,7 +36,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_REPORT] = {CLI_FLAG, 0, "report", NULL, .help = "print a report for use on another node"},
     [CLI_REFUSE] = {CLI_TEXT, 0, "refuse", "INDEX.N", .help = "refuse the command that stops every node"},
     [CLI_YES] = {CLI_FLAG, 'y', "yes", NULL, .help = "confirm the operation"},
-    [CLI_CHECK] = {CLI_TEXT, 0, "check", "COMMAND", .help = "must accept the copy in $TALLY_STAGED"},
+    [CLI_CHECK] = {CLI_TEXT, 0, "check", "COMMAND", .help = "must accept the new files, in $TALLY_STAGED"},
     [CLI_EXPECT] = {CLI_TEXT, 0, "expect", "DIGEST", .help = "refuse unless the prefix is as in that preview"},
     [CLI_ALLOW_EMPTY] = {CLI_FLAG, 0, "allow-empty", NULL, .help = "accept a directory without files"},
     [CLI_LINKS] = {CLI_TEXT, 0, "links", "follow|keep", .help = "what to do with relative links that leave DIR"},
@@ -58,6 +58,11 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_COMMAND_TIMEOUT] = {CLI_DURATION, 0, "command-timeout", "DURATION", .help = "time limit of each command (default 30s)"},
     [CLI_ROLLOUT] = {CLI_NUMBER, 0, "rollout", "N", .help = "at most N hosts try a new version at a time"},
     [CLI_ONCE] = {CLI_FLAG, 0, "once", NULL, .help = "update once and exit"},
+    [CLI_CANARY] = {CLI_FLAG, 0, "canary", NULL, .help = "try each version before the other hosts"},
+    [CLI_ADOPT] = {CLI_FLAG, 0, "adopt", NULL, .help = "save and replace existing files that differ"},
+    [CLI_OWNER] = {CLI_TEXT, 0, "owner", "USER[:GROUP]", .help = "of the files (default: the mirror's user)"},
+    [CLI_PREPARE] = {CLI_TEXT, 0, "prepare", "COMMAND", .help = "may first change the copy in $TALLY_STAGED"},
+    [CLI_STATE_DIR] = {CLI_FILE, 0, "state-dir", "DIR", .help = "for the versions, the state and the link `current`"},
     [CLI_WAIT_FLAG] = {CLI_FLAG, 0, "wait", NULL, .help = "wait for the outcome, up to --timeout (default 10m)"},
 };
 // clang-format on

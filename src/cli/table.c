@@ -267,13 +267,19 @@ static const struct cli_cmd table_overrides[] = {
         .opts = CLI_BIT(CLI_CHECK) | CLI_BIT(CLI_RELOAD) | CLI_BIT(CLI_HEALTH) |
             CLI_BIT(CLI_SOAK) | CLI_BIT(CLI_COMMAND_TIMEOUT) |
             CLI_BIT(CLI_ROLLOUT) | CLI_BIT(CLI_LEASE) | CLI_BIT(CLI_ONCE) |
-            CLI_BIT(CLI_FORCE),
-        .help = "keep a local directory equal to a prefix",
-        .details = "DIR must be absent, empty, or that of an earlier mirror. "
-            "Versions are switched atomically, and no failure empties it. "
-            "--force accepts another cluster, tenant or prefix, or an older "
-            "state.",
-        .example = "tally mirror nginx /var/lib/nginx-conf --reload 'nginx -s reload'"},
+            CLI_BIT(CLI_FORCE) | CLI_BIT(CLI_CANARY) | CLI_BIT(CLI_ADOPT) |
+            CLI_BIT(CLI_OWNER) | CLI_BIT(CLI_PREPARE) | CLI_BIT(CLI_STATE_DIR) |
+            CLI_BIT(CLI_DRY_RUN),
+        .help = "install each version of a prefix as plain local files",
+        .details = "DIR may have other files, which are left alone. A single "
+            "key is mirrored to a single file. --check sees the new files at "
+            "DIR before they are installed, and the old ones return if "
+            "--reload or --health fails. The state is in /var/lib/tally-mirror, "
+            "or for other users than root in ~/.local/state/tally-mirror. "
+            "--force accepts another cluster or tenant, or an older revision.",
+        .example = "tally mirror web /etc/nginx --adopt --check 'nginx -t' --reload 'nginx -s reload'\n"
+            "tally mirror tls/shop /etc/ssl/shop --owner root:ssl-cert\n"
+            "tally mirror net/hosts /etc/hosts --adopt --dry-run"},
     {.op = "rollout", .name = "rollout", .operands = "[pause|resume|forget] PREFIX",
         .min_args = 1, .max_args = 2, .complete = "kk", .run = cli_rollout,
         .help = "show or control which version each mirror has",

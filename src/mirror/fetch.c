@@ -15,13 +15,10 @@
 
 #include "base/mem.h"
 #include "client/call.h"
+#include "mirror/layout.h"
 #include "wire/dump.h"
 
-enum {
-	HAVE_MAX = 65536, /* digests; further files are fetched again */
-	/* With more entries, it is faster to sync the whole file system. */
-	SYNC_EACH_MAX = 256,
-};
+enum { HAVE_MAX = 65536 }; /* digests; further files are fetched again */
 
 struct reader {
 	struct fetch *f;
@@ -46,18 +43,19 @@ void fetch_put_subject(
 }
 
 static int open_staging(
-    struct layout *l, struct tally_dir *out, struct tally_errmsg *msg)
+    struct fetch *f, struct tally_dir *out, struct tally_errmsg *msg)
 {
-	struct stat st;
-	int err = tally_dir_create(&l->dir, LAYOUT_STAGING, msg);
+	if (f->has_staging)
+		return tally_dir_open(
+		    &f->layout->work, LAYOUT_STAGING, out, msg);
+	f->has_staging = true;
+	return layout_stage(f->layout, out, msg);
+}
 
-	if (!err || err == TALLY_EEXIST)
-		err = tally_dir_open(&l->dir, LAYOUT_STAGING, out, msg);
-	if (!err && (fstat(out->fd, &st) || st.st_uid != geteuid() ||
-			st.st_mode & (S_IWGRP | S_IWOTH)))
-		return tally_fail(msg, TALLY_EPERM,
-		    "%s is not private to this user", out->path);
-	return err;
+/* Return the first component of every path in the tree. */
+static const char *top_name(const struct fetch *f)
+{
+	return f->layout ? f->layout->target.leaf : "top";
 }
 
 static void record_progress(const struct fetch *f)
@@ -124,7 +122,7 @@ static int take_file(
 
 	r->left = dump_is_blob(record) ? record->size : record->value.len;
 	if (!err && r->staging.fd < 0)
-		err = open_staging(r->f->layout, &r->staging, r->msg);
+		err = open_staging(r->f, &r->staging, r->msg);
 	if (!err && record->size &&
 	    record->size > tally_file_free_bytes(r->staging.path))
 		err = tally_fail(r->msg, TALLY_EFULL,
@@ -143,29 +141,26 @@ static int take_file(
 static int take_entry(struct reader *r, const struct dump_record *record)
 {
 	const struct tally_bytes prefix = tally_bytes_str(r->f->prefix);
-	struct tally_bytes path = {NULL, 0};
+	struct tally_bytes path = tally_bytes_str("");
 	struct tree_entry *e;
+	char *name;
 
 	r->entries++;
 	if (record->key.len > prefix.len &&
 	    tally_bytes_starts(record->key, prefix))
 		path = tally_bytes(
 		    record->key.p + prefix.len, record->key.len - prefix.len);
-	else if (record->kind != TALLY_KIND_DIR || r->entries > 1)
+	else if (record->kind > TALLY_KIND_DIR || r->entries > 1)
 		return malformed(r);
-	if (tally_bytes_starts(path, tally_bytes_str("..")))
-		return tally_fail(r->msg, TALLY_EINVAL,
-		    "cannot mirror \"%.*s\": top-level names that begin with "
-		    "two dots are reserved; rename it",
-		    (int)record->key.len, (const char *)record->key.p);
 	if (record->kind > TALLY_KIND_SYMLINK) {
 		r->f->skipped++;
 		return 0;
 	}
-	e = tree_add(&r->f->tree, path, record->kind);
+	name = tally_format("%s%s%.*s", top_name(r->f), path.len ? "/" : "",
+	    (int)path.len, (const char *)path.p);
+	e = tree_add(&r->f->tree, tally_bytes_str(name), record->kind);
+	free(name);
 	e->mode = (uint32_t)record->mode;
-	e->uid = (uint32_t)record->uid;
-	e->gid = (uint32_t)record->gid;
 	e->is_omitted = record->digest.len;
 	if (e->kind == TALLY_KIND_SYMLINK)
 		e->target = tally_memdup(record->value.p, record->value.len);
@@ -286,7 +281,6 @@ static int receive(struct reader *r)
 int fetch_read(struct fetch *f, struct tally_errmsg *msg)
 {
 	struct reader r = {.f = f, .msg = msg, .staging.fd = -1, .fd = -1};
-	bool has_files = false;
 	int err;
 
 	tally_buf_init(&f->origin, PATH_MAX);
@@ -301,17 +295,17 @@ int fetch_read(struct fetch *f, struct tally_errmsg *msg)
 	tally_buf_fini(&r.line);
 	if (err)
 		return err;
-	for (size_t i = 0; i < f->tree.n; i++)
-		has_files |= f->tree.v[i].kind != TALLY_KIND_DIR;
-	if (!has_files)
+	if (!f->tree.n)
 		return tally_fail(msg, TALLY_ENOTFOUND,
 		    "the prefix \"%s%s\" has no %s",
 		    tally_name_prefix(f->space, tally_bytes_str(f->prefix)),
 		    f->prefix,
 		    f->space == TALLY_SPACE_BLOBS ? "blobs" : "keys");
 	tree_sort(&f->tree);
-	f->version = tree_version(&f->tree);
-	tree_localize(&f->tree);
+	tree_add_parents(&f->tree);
+	f->version = tree_version(&f->tree, strlen(top_name(f)));
+	for (size_t i = 0; i < f->tree.n; i++)
+		tree_localize(&f->tree.v[i], f->uid, f->gid);
 	return 0;
 }
 
@@ -326,7 +320,6 @@ void fetch_fini(struct fetch *f)
 struct builder {
 	const struct tree *local;
 	struct tally_dir current, staging;
-	bool syncs_each;
 	struct tally_errmsg *msg;
 };
 
@@ -371,45 +364,19 @@ static int copy_file(struct builder *b, const struct tree_entry *e)
 	    "the local copy of %s has changed", e->path);
 }
 
-static int make_link(struct builder *b, const struct tree_entry *e)
-{
-	const size_t len = tally_path_parent(tally_bytes_str(e->path));
-	const char *name = e->path + len + (len > 0);
-	char *parent = tally_memdup(e->path, len);
-	int fd, err = tally_file_open(&b->staging, len ? parent : ".",
-		    O_RDONLY | O_DIRECTORY, &fd, b->msg);
-
-	free(parent);
-	if (err)
-		return err;
-	if (symlinkat(e->target, fd, name) ||
-	    (geteuid() == 0 &&
-		fchownat(fd, name, e->uid, e->gid, AT_SYMLINK_NOFOLLOW)))
-		err = tally_fail_errno(b->msg, "create", e->path);
-	(void)close(fd);
-	return err;
-}
-
-/* The links in a directory, and the attributes of its other entries, are set
- * before it becomes accessible. */
+/* Create a link, or set the mode of another entry. */
 static int finish(struct builder *b, const struct tree_entry *e)
 {
-	int fd, err;
+	const char *name;
+	const int fd = tree_open_parent(&b->staging, e->path, &name);
+	int err = 0;
 
-	if (e->kind == TALLY_KIND_SYMLINK)
-		return make_link(b, e);
-	err = tally_file_open(&b->staging, *e->path ? e->path : ".",
-	    O_RDONLY | (e->kind == TALLY_KIND_DIR ? O_DIRECTORY : 0), &fd,
-	    b->msg);
-	if (err)
-		return err;
-	if ((geteuid() == 0 && fchown(fd, e->uid, e->gid)) ||
-	    fchmod(fd, e->mode))
-		err = tally_fail_errno(b->msg, "set the owner and mode of",
-		    *e->path ? e->path : b->staging.path);
-	if (!err && b->syncs_each)
-		err = tally_file_sync(fd, e->path, b->msg);
-	(void)close(fd);
+	if (fd < 0 ||
+	    (e->kind == TALLY_KIND_SYMLINK ? symlinkat(e->target, fd, name)
+					   : fchmodat(fd, name, e->mode, 0)))
+		err = tally_fail_errno(b->msg, "create", e->path);
+	if (fd >= 0)
+		(void)close(fd);
 	return err;
 }
 
@@ -417,16 +384,13 @@ int fetch_build(
     struct fetch *f, struct layout_copy *out, struct tally_errmsg *msg)
 {
 	struct layout *l = f->layout;
-	struct builder b = {.local = &l->tree,
-	    .current.fd = -1,
-	    .staging.fd = -1,
-	    .syncs_each = f->tree.n <= SYNC_EACH_MAX,
-	    .msg = msg};
-	int err = open_staging(l, &b.staging, msg);
+	struct builder b = {
+	    .local = &l->tree, .current.fd = -1, .staging.fd = -1, .msg = msg};
+	int err = open_staging(f, &b.staging, msg);
 
 	if (!err && *l->current.name)
 		err = tally_dir_open(&l->dir, l->current.name, &b.current, msg);
-	for (size_t i = 1; !err && i < f->tree.n; i++) {
+	for (size_t i = 0; !err && i < f->tree.n; i++) {
 		const struct tree_entry *e = &f->tree.v[i];
 
 		if (e->kind == TALLY_KIND_DIR)
@@ -439,9 +403,7 @@ int fetch_build(
 		tree_fini(&l->tree);
 	for (size_t i = f->tree.n; !err && i--;)
 		err = finish(&b, &f->tree.v[i]);
-	if (!err && !b.syncs_each && syncfs(b.staging.fd))
-		err = tally_fail_errno(msg, "sync", b.staging.path);
 	tally_dir_close(&b.current);
 	tally_dir_close(&b.staging);
-	return err ? err : layout_seal(l, &f->tree, f->version, out, msg);
+	return err ? err : layout_seal(l, f->version, out, msg);
 }

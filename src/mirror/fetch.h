@@ -7,8 +7,11 @@
 #define TALLY_MIRROR_FETCH_H
 
 #include "client/client.h"
-#include "mirror/layout.h"
+#include "mirror/tree.h"
 #include "wire/entry.h"
+
+struct layout;
+struct layout_copy;
 
 struct fetch {
 	/* Set by the caller; the rest must be zero. */
@@ -16,6 +19,7 @@ struct fetch {
 	enum tally_space space;
 	const char *prefix;    /* empty, or ends with a slash */
 	struct layout *layout; /* NULL: only determine the version */
+	uint32_t uid, gid;     /* of the files */
 	bool accepts_any_origin;
 	unsigned idle_ms; /* limit on silence; 0 = the client's deadline */
 	/* Both may be NULL. The second may send requests. */
@@ -29,17 +33,18 @@ struct fetch {
 	uint64_t version;
 	struct tree tree; /* as it is to be installed */
 	size_t skipped;   /* special files */
+	bool has_staging;
 };
 
 /* Append the start of every origin of this prefix. */
 void fetch_put_subject(
     enum tally_space space, const char *prefix, struct tally_buf *out);
-/* Read the prefix, and store the files that the current copy lacks in
- * LAYOUT_STAGING, which must not exist. Fails with TALLY_ENOTFOUND if the
- * prefix has no files, and with TALLY_EPRECOND if the current copy has another
- * origin. Call fetch_fini in any case. */
+/* Read the prefix, or the single key that it names, and store the files that
+ * the current copy lacks in LAYOUT_STAGING. Fails with TALLY_ENOTFOUND if the
+ * prefix does not exist, and with TALLY_EPRECOND if the current copy has
+ * another origin. Call fetch_fini in any case. */
 int fetch_read(struct fetch *f, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Complete and sync LAYOUT_STAGING, and make it a copy. */
+/* Complete LAYOUT_STAGING, except for the owners, and make it a copy. */
 int fetch_build(struct fetch *f, struct layout_copy *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void fetch_fini(struct fetch *f);

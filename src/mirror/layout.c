@@ -1,14 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The local directory of a mirror. */
+/*
+ * The private directory of a mirror. A switch changes many names in the target,
+ * so it has an undo journal, like SQLite's rollback journal:
+ *
+ * 1. Whatever exists at the paths that will change is saved in undo/, and the
+ *    link "current" is copied to "previous".
+ * 2. The list of those paths is stored as "journal".
+ * 3. The target is updated, and then "current".
+ * 4. The journal is removed once the version is accepted. This is the commit.
+ *
+ * Each step is synced before the next. Without a journal, the target has the
+ * current version, and undo/ and "previous" mean nothing. With one, each of its
+ * paths gets what undo/ has for it, or is removed if undo/ has nothing, and
+ * "previous" becomes "current". That can be repeated after another crash, and
+ * serves alike for a failed update, a failed trial and a killed mirror.
+ */
 #include <config.h>
 
 #include "mirror/layout.h"
 
+#include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
+#include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,49 +37,25 @@
 #include "base/mem.h"
 #include "wire/rollout.h"
 
-#define DATA "..data"
-#define NEXT "..data_tmp"
-#define PREVIOUS "..previous"
-#define STATE "..state"
-#define ORIGIN "..origin"
+#define CURRENT "current"
+#define NEXT "next"
+#define PREVIOUS "previous"
+#define JOURNAL "journal"
+#define UNDO "undo"
+#define STATE "state"
+#define ORIGIN "origin"
+#define TARGET "target"
 #define NAMES ".names"
 #define HEX_DIGITS "0123456789abcdef"
 
 enum {
 	STATE_FORMAT = 1,
 	STATE_LEN = 35,
-	COPY_NAME_LEN = 27,
+	COPY_NAME_LEN = 25,
 	NAMES_MAX = 1 << 30,
 	LOCK_TRIES = 40, /* a killed mirror's child may still have the lock */
 	LOCK_PAUSE_MS = 50,
 };
-
-typedef int name_fn(struct layout *l, const char *name, const void *arg,
-    struct tally_errmsg *msg);
-
-/* Visit the names in a directory below the mirror's. */
-static int each_name(struct layout *l, const char *dir, name_fn *visit,
-    const void *arg, struct tally_errmsg *msg)
-{
-	const struct dirent *e;
-	DIR *d;
-	int fd, err = tally_file_open(
-		    &l->dir, dir, O_RDONLY | O_DIRECTORY, &fd, msg);
-
-	if (err)
-		return err;
-	if (!(d = fdopendir(fd))) {
-		(void)close(fd);
-		return tally_fail_errno(msg, "read", l->dir.path);
-	}
-	while (!err && (errno = 0, e = readdir(d)))
-		if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0)
-			err = visit(l, e->d_name, arg, msg);
-	if (!err && errno)
-		err = tally_fail_errno(msg, "read", l->dir.path);
-	(void)closedir(d);
-	return err;
-}
 
 static bool exists(const struct layout *l, const char *name)
 {
@@ -72,14 +65,6 @@ static bool exists(const struct layout *l, const char *name)
 	       errno != ENOENT;
 }
 
-static int make_link(struct layout *l, const char *target, const char *name,
-    struct tally_errmsg *msg)
-{
-	return symlinkat(target, l->dir.fd, name)
-		   ? tally_fail_errno(msg, "create a link in", l->dir.path)
-		   : 0;
-}
-
 static int sync_directory(struct layout *l, struct tally_errmsg *msg)
 {
 	return tally_file_sync(l->dir.fd, l->dir.path, msg);
@@ -87,121 +72,73 @@ static int sync_directory(struct layout *l, struct tally_errmsg *msg)
 
 /* --- Names */
 
-/* Report whether name is that of a copy, followed by suffix. */
-static bool is_copy(const char *name, const char *suffix)
+/* Report whether name begins with that of a copy. */
+static bool is_copy(const char *name)
 {
-	return strncmp(name, "..", 2) == 0 &&
-	       strspn(name + 2, HEX_DIGITS) == 16 && name[18] == '.' &&
-	       strspn(name + 19, HEX_DIGITS) == 8 &&
-	       strcmp(name + COPY_NAME_LEN, suffix) == 0;
+	return strspn(name, HEX_DIGITS) == 16 && name[16] == '.' &&
+	       strspn(name + 17, HEX_DIGITS) == 8;
 }
 
 uint64_t layout_version(const struct layout_copy *copy)
 {
-	return *copy->name ? strtoull(copy->name + 2, NULL, 16) : 0;
+	return strtoull(copy->name, NULL, 16);
 }
 
-/* Return the existing copy that a link selects, if any. */
-static struct layout_copy read_copy(const struct layout *l, const char *link)
+/* Set l->current to the existing copy that the link selects, if any. */
+static void read_current(struct layout *l)
 {
 	struct layout_copy c = {{0}};
 
-	if (readlinkat(l->dir.fd, link, c.name, sizeof(c.name) - 1) < 0 ||
-	    !is_copy(c.name, "") || !exists(l, c.name))
+	if (readlinkat(l->dir.fd, CURRENT, c.name, COPY_NAME_LEN) < 0 ||
+	    !is_copy(c.name) || !exists(l, c.name))
 		*c.name = '\0';
-	return c;
+	l->current = c;
 }
 
-static bool is_top_link(const struct layout *l, const char *name)
+/* The link dangles if there is no copy. */
+static int link_copy(struct layout *l, const struct layout_copy *copy,
+    const char *name, struct tally_errmsg *msg)
 {
-	char target[sizeof(DATA) + NAME_MAX + 2] = {0};
+	char *to = tally_format(
+	    "%s/%s", *copy->name ? copy->name : "none", l->target.leaf);
+	int err = tally_file_unlink(&l->dir, name, msg);
 
-	return readlinkat(l->dir.fd, name, target, sizeof(target) - 1) > 0 &&
-	       strncmp(target, DATA "/", sizeof(DATA)) == 0 &&
-	       strcmp(target + sizeof(DATA), name) == 0;
+	if (!err && symlinkat(to, l->dir.fd, name))
+		err = tally_fail_errno(msg, "create a link in", l->dir.path);
+	free(to);
+	return err;
 }
 
-static int refuse(struct layout *l, const char *name, struct tally_errmsg *msg)
+static int store_paths(struct layout *l, const char *file,
+    const struct tree *paths, struct tally_errmsg *msg)
 {
-	return tally_fail(msg, TALLY_ENOTEMPTY,
-	    "%s/%s was not created by this mirror; move it elsewhere",
-	    l->dir.path, name);
-}
-
-static int check_name(struct layout *l, const char *name, const void *arg,
-    struct tally_errmsg *msg)
-{
-	static const char *const own[] = {
-	    DATA, NEXT, PREVIOUS, STATE, ORIGIN, ORIGIN ".tmp", LAYOUT_STAGING};
-	bool is_own =
-	    is_copy(name, "") || is_copy(name, NAMES) || is_top_link(l, name);
-
-	(void)arg;
-	for (size_t i = 0; i < sizeof(own) / sizeof(*own); i++)
-		is_own |= strcmp(name, own[i]) == 0;
-	/* Without the state, it may be a volume of Kubernetes. */
-	if ((is_own && l->state_fd >= 0) || strcmp(name, "lost+found") == 0)
-		return 0;
-	return refuse(l, name, msg);
-}
-
-/* Refuse a file that was added below a top-level link. */
-static int check_copy(struct layout *l, struct tally_errmsg *msg)
-{
-	char *file = tally_format("%s" NAMES, l->current.name);
-	struct tree created = {0};
-	struct tally_bytes rest;
-	struct tally_buf names;
+	struct tally_buf list;
 	int err;
 
-	tally_buf_init(&names, NAMES_MAX);
-	err = tally_file_load(&l->dir, file, &names, msg);
-	for (rest = tally_buf_bytes(&names); rest.len;)
-		(void)tree_add(&created, tally_bytes_cut(&rest, '\0'), 0);
-	tree_sort(&created);
-	for (size_t i = 0; !err && i < l->tree.n; i++)
-		if (!tree_find(&created, l->tree.v[i].path))
-			err = refuse(l, l->tree.v[i].path, msg);
-	tree_fini(&created);
-	tally_buf_fini(&names);
-	free(file);
+	tally_buf_init(&list, NAMES_MAX);
+	for (size_t i = 0; i < paths->n; i++)
+		tally_buf_put(
+		    &list, paths->v[i].path, strlen(paths->v[i].path) + 1);
+	err = list.err ? tally_fail(msg, list.err, "there are too many files")
+		       : tally_file_store(&l->dir, file, tally_buf_bytes(&list),
+			     TALLY_FILE_SOLE_WRITER, msg);
+	tally_buf_fini(&list);
 	return err;
 }
 
-/* --- Top-level links */
-
-static int add_link(struct layout *l, const char *name, const void *arg,
+static int load_paths(struct layout *l, const char *file, struct tree *out,
     struct tally_errmsg *msg)
 {
-	char *target = tally_format(DATA "/%s", name);
-	const int err =
-	    is_top_link(l, name) ? 0 : make_link(l, target, name, msg);
+	struct tally_buf list;
+	int err;
 
-	(void)arg;
-	free(target);
+	tally_buf_init(&list, NAMES_MAX);
+	err = tally_file_load(&l->dir, file, &list, msg);
+	for (struct tally_bytes rest = tally_buf_bytes(&list); rest.len;)
+		(void)tree_add(out, tally_bytes_cut(&rest, '\0'), 0);
+	tree_sort(out);
+	tally_buf_fini(&list);
 	return err;
-}
-
-static int remove_dangling_link(struct layout *l, const char *name,
-    const void *arg, struct tally_errmsg *msg)
-{
-	char *target = tally_format(DATA "/%s", name);
-	const int err = is_top_link(l, name) && !exists(l, target)
-			    ? tally_file_unlink(&l->dir, name, msg)
-			    : 0;
-
-	(void)arg;
-	free(target);
-	return err;
-}
-
-static int repair_links(struct layout *l, struct tally_errmsg *msg)
-{
-	const int err = each_name(l, ".", remove_dangling_link, NULL, msg);
-
-	return err || !*l->current.name
-		   ? err
-		   : each_name(l, l->current.name, add_link, NULL, msg);
 }
 
 /* --- State */
@@ -261,6 +198,99 @@ int layout_save_origin(
 
 /* --- Opening */
 
+/* Return the directory for all mirrors of this user, or NULL. */
+static char *default_base(void)
+{
+	const char *base = getenv("TALLY_MIRROR_STATE");
+	const char *xdg = getenv("XDG_STATE_HOME"), *home = getenv("HOME");
+	const struct passwd *user;
+
+	if (base && *base)
+		return tally_strdup(base);
+	if (geteuid() == 0)
+		return tally_strdup("/var/lib/tally-mirror");
+	if (xdg && *xdg == '/')
+		return tally_format("%s/tally-mirror", xdg);
+	if ((!home || *home != '/') && (user = getpwuid(geteuid()))) // NOLINT
+		home = user->pw_dir;
+	return home ? tally_format("%s/.local/state/tally-mirror", home) : NULL;
+}
+
+/* The default has a name such as etc-nginx-1a2b3c4d. */
+static int choose_directory(const struct layout *l,
+    const struct layout_opts *opts, struct tally_path *out,
+    struct tally_errmsg *msg)
+{
+	const char *target = l->target.path.s;
+	char *base, *name, *path;
+	int err;
+
+	if (opts->state_dir)
+		return target_resolve(opts->state_dir, out, msg);
+	if (!(base = default_base()))
+		return tally_fail(
+		    msg, TALLY_ENOTFOUND, "this user has no home directory");
+	name = tally_format("%.128s", target + 1);
+	for (char *c = name; *c; c++)
+		*c = isalnum((unsigned char)*c) || *c == '.' ? *c : '-';
+	path = tally_format("%s/%s-%08" PRIx32, base, name,
+	    (uint32_t)tally_hash_add(
+		tally_hash(tally_bytes_str(target)), opts->subject));
+	err = target_resolve(path, out, msg);
+	free(path);
+	free(name);
+	free(base);
+	return err;
+}
+
+static bool is_within(const char *path, const char *dir)
+{
+	const size_t len = strlen(dir);
+
+	return strncmp(path, dir, len) == 0 && (!path[len] || path[len] == '/');
+}
+
+/* In a dry run, l->dir remains closed if it does not exist. */
+static int open_directory(
+    struct layout *l, const struct layout_opts *opts, struct tally_errmsg *msg)
+{
+	struct tally_path path;
+	struct target self;
+	struct stat st;
+	bool is_empty;
+	int err = choose_directory(l, opts, &path, msg);
+
+	if (err)
+		return err;
+	if (is_within(path.s, l->target.path.s) ||
+	    is_within(l->target.path.s, path.s))
+		return tally_fail(msg, TALLY_EINVAL, "%s and %s overlap",
+		    path.s, l->target.path.s);
+	/* Only the last component is private, so that it can be opened up. */
+	if (!(err = target_init(&self, path.s, msg)) && !l->is_dry_run)
+		err = target_create(&self,
+		    &(struct tree_entry){.kind = TALLY_KIND_DIR,
+			.mode = 0700,
+			.uid = geteuid(),
+			.gid = getegid()},
+		    msg);
+	is_empty = target_is_empty(&self);
+	target_fini(&self);
+	if (err || (l->is_dry_run && is_empty) ||
+	    (err = tally_dir_open(NULL, path.s, &l->dir, msg)))
+		return err;
+	if (fstat(l->dir.fd, &st) || st.st_uid != geteuid() ||
+	    st.st_mode & (S_IWGRP | S_IWOTH))
+		return tally_fail(msg, TALLY_EPERM,
+		    "%s must belong to this user, and not be writable by "
+		    "others",
+		    path.s);
+	if (!is_empty && !exists(l, STATE))
+		return tally_fail(
+		    msg, TALLY_ENOTEMPTY, "%s has other files", path.s);
+	return 0;
+}
+
 static int lock(struct layout *l, struct tally_errmsg *msg)
 {
 	for (int i = 0; flock(l->state_fd, LOCK_EX | LOCK_NB); i++) {
@@ -268,14 +298,35 @@ static int lock(struct layout *l, struct tally_errmsg *msg)
 			return tally_fail_errno(msg, "lock", l->dir.path);
 		if (i == LOCK_TRIES)
 			return tally_fail(msg, TALLY_ELOCKED,
-			    "another mirror is using %s", l->dir.path);
+			    "another mirror is using %s", l->target.path.s);
 		(void)poll(NULL, 0, LOCK_PAUSE_MS);
 	}
 	return 0;
 }
 
-/* Root would leave copies that the directory's own mirror cannot replace. The
- * instance remains the same if only the mirror is restarted. */
+/* The lists of names apply only to the target for which they were made. */
+static int check_target(struct layout *l, struct tally_errmsg *msg)
+{
+	const struct tally_bytes own = tally_bytes_str(l->target.path.s);
+	struct tally_buf path;
+	int err;
+
+	tally_buf_init(&path, PATH_MAX);
+	err = tally_file_load(&l->dir, TARGET, &path, msg);
+	if (err == TALLY_ENOTFOUND)
+		err = l->is_dry_run ? 0
+				    : tally_file_store(&l->dir, TARGET, own,
+					  TALLY_FILE_SOLE_WRITER, msg);
+	else if (!err && !tally_bytes_eq(tally_buf_bytes(&path), own))
+		err = tally_fail(msg, TALLY_ENOTEMPTY,
+		    "%s has the state of the mirror in %.*s; give each mirror "
+		    "its own --state-dir",
+		    l->dir.path, (int)path.len, (const char *)path.p);
+	tally_buf_fini(&path);
+	return err;
+}
+
+/* The instance remains the same if only the mirror is restarted. */
 static int identify(struct layout *l, struct tally_errmsg *msg)
 {
 	struct tally_buf id;
@@ -283,10 +334,6 @@ static int identify(struct layout *l, struct tally_errmsg *msg)
 
 	if (fstat(l->state_fd, &st))
 		return tally_fail_errno(msg, "examine", l->dir.path);
-	if (st.st_uid != geteuid())
-		return tally_fail(msg, TALLY_EPERM,
-		    "%s is a mirror of user %u; run the command as that user",
-		    l->dir.path, (unsigned)st.st_uid);
 	tally_buf_init(&id, PATH_MAX);
 	if (tally_file_load(NULL, "/proc/sys/kernel/random/boot_id", &id, NULL))
 		tally_buf_reset(&id);
@@ -297,179 +344,270 @@ static int identify(struct layout *l, struct tally_errmsg *msg)
 	return 0;
 }
 
-static int open_directory(
-    struct layout *l, const char *path, struct tally_errmsg *msg)
+static int open_work(struct layout *l, struct tally_errmsg *msg)
 {
-	const mode_t mask = umask(0);
-	char real[PATH_MAX];
-	int err = tally_dir_make(NULL, path, 0755, msg);
+	const char *tmp = getenv("TMPDIR");
+	struct tally_path path;
+	int err;
 
-	(void)umask(mask);
-	if (!err)
-		err = tally_dir_open(NULL, path, &l->dir, msg);
-	if (!err && !realpath(path, real))
-		err = tally_fail_errno(msg, "resolve", path);
-	if (!err)
-		(void)snprintf(l->dir.path, sizeof(l->dir.path), "%s", real);
-	return err;
+	if (!l->is_dry_run)
+		return tally_dir_open(NULL, l->dir.path, &l->work, msg);
+	err = tally_file_join(
+	    tmp && *tmp == '/' ? tmp : "/tmp", "tally-XXXXXX", &path, msg);
+	if (!err && !mkdtemp(path.s))
+		err = tally_fail_errno(msg, "create", path.s);
+	return err ? err : tally_dir_open(NULL, path.s, &l->work, msg);
 }
 
-int layout_open(struct layout *l, const char *path, struct tally_errmsg *msg)
+int layout_open(
+    struct layout *l, const struct layout_opts *opts, struct tally_errmsg *msg)
 {
 	int err;
 
-	*l = (struct layout){.dir.fd = -1, .state_fd = -1};
+	*l = (struct layout){.dir.fd = -1,
+	    .work.fd = -1,
+	    .state_fd = -1,
+	    .is_dry_run = opts->is_dry_run};
 	tally_buf_init(&l->origin, PATH_MAX);
-	if ((err = open_directory(l, path, msg)) ||
-	    (!exists(l, STATE) &&
-		(err = each_name(l, ".", check_name, NULL, msg))) ||
-	    (err = tally_file_open(
-		 &l->dir, STATE, O_RDWR | O_CREAT, &l->state_fd, msg)) ||
-	    (err = identify(l, msg)) || (err = lock(l, msg)) ||
-	    (err = load_state(l, msg)) || (err = sync_directory(l, msg)))
+	if ((err = target_init(&l->target, opts->target, msg)))
 		return err;
-	return layout_roll_back(l, msg);
+	l->target.claimant = l->dir.path;
+	if ((err = open_directory(l, opts, msg))) {
+		const struct tally_errmsg why = *msg;
+
+		return tally_fail(
+		    msg, err, "%s; choose another --state-dir", why.text);
+	}
+	if ((err = open_work(l, msg)) || l->dir.fd < 0 ||
+	    (err = tally_file_open(&l->dir, STATE,
+		 l->is_dry_run ? O_RDONLY : O_RDWR | O_CREAT, &l->state_fd,
+		 msg)) ||
+	    (!l->is_dry_run && (err = lock(l, msg))) ||
+	    (err = check_target(l, msg)) || (err = identify(l, msg)) ||
+	    (err = load_state(l, msg)) || l->is_dry_run)
+		return err;
+	/* A failure of either is retried and reported before each fetch. */
+	if (layout_roll_back(l, NULL) || layout_inspect(l, NULL))
+		return 0;
+	/* A host that has lost all of its files is a new host. */
+	if (l->owned.n && target_is_empty(&l->target))
+		err = tally_file_unlink(&l->dir, CURRENT, msg);
+	read_current(l);
+	return err;
 }
 
 void layout_close(struct layout *l)
 {
 	if (l->state_fd >= 0)
 		(void)close(l->state_fd);
+	if (l->is_dry_run && l->work.fd >= 0)
+		(void)tally_file_remove_tree(NULL, l->work.path, NULL);
+	tally_dir_close(&l->work);
 	tally_dir_close(&l->dir);
+	target_fini(&l->target);
 	tally_buf_fini(&l->origin);
 	tree_fini(&l->tree);
+	tree_fini(&l->owned);
 }
 
 int layout_inspect(struct layout *l, struct tally_errmsg *msg)
 {
 	struct stat own, named;
 	struct tally_dir copy;
+	char *names;
 	int err;
 
+	if (l->dir.fd < 0)
+		return 0;
 	if (fstat(l->dir.fd, &own) || stat(l->dir.path, &named) ||
 	    own.st_ino != named.st_ino || own.st_dev != named.st_dev ||
 	    !exists(l, STATE))
 		return tally_fail(msg, TALLY_ESTALE,
 		    "%s has been removed or replaced", l->dir.path);
-	l->current = read_copy(l, DATA);
-	if ((err = each_name(l, ".", check_name, NULL, msg)))
-		return err;
+	read_current(l);
+	tree_fini(&l->owned);
 	if (!*l->current.name) {
 		tree_fini(&l->tree);
-	} else if (!(err = tally_dir_open(
-			 &l->dir, l->current.name, &copy, msg))) {
-		err = tree_scan(&copy, &l->tree, msg);
-		tally_dir_close(&copy);
-		err = err ? err : check_copy(l, msg);
+		return 0;
 	}
-	return err ? err : repair_links(l, msg);
+	names = tally_format("%s" NAMES, l->current.name);
+	if (!(err = tally_dir_open(&l->dir, l->current.name, &copy, msg)) &&
+	    !(err = tree_scan(&copy, &l->tree, msg)))
+		err = load_paths(l, names, &l->owned, msg);
+	tally_dir_close(&copy);
+	free(names);
+	return err;
 }
 
 /* --- Copies */
 
-static int prune_name(struct layout *l, const char *name, const void *arg,
-    struct tally_errmsg *msg)
-{
-	const struct layout_copy *spared = arg;
-
-	if ((is_copy(name, "") || is_copy(name, NAMES) ||
-		strcmp(name, LAYOUT_STAGING) == 0) &&
-	    strncmp(name, l->current.name, COPY_NAME_LEN) != 0 &&
-	    !(spared && strncmp(name, spared->name, COPY_NAME_LEN) == 0))
-		(void)tally_file_remove_tree(&l->dir, name, msg);
-	return 0;
-}
-
 void layout_prune(struct layout *l, const struct layout_copy *spared)
 {
+	DIR *d;
+
 	/* If the link could not be read, any copy may be the current one. */
-	if (!*l->current.name && !faccessat(l->dir.fd, DATA, F_OK, 0))
+	if (l->is_dry_run || exists(l, JOURNAL) ||
+	    (!*l->current.name && !faccessat(l->dir.fd, CURRENT, F_OK, 0)) ||
+	    !(d = opendir(l->dir.path)))
 		return;
-	if (!exists(l, PREVIOUS))
-		(void)each_name(l, ".", prune_name, spared, NULL);
-}
+	for (const struct dirent *e; (e = readdir(d));) {
+		const char *name = e->d_name;
 
-int layout_seal(struct layout *l, const struct tree *tree, uint64_t version,
-    struct layout_copy *out, struct tally_errmsg *msg)
-{
-	struct layout_copy copy;
-	struct tally_buf names;
-	char *file;
-	int fd, err;
-
-	(void)snprintf(copy.name, sizeof(copy.name),
-	    ".." ROLLOUT_VERSION_FORMAT ".%08" PRIx32, version,
-	    randombytes_random());
-	file = tally_format("%s" NAMES, copy.name);
-	tally_buf_init(&names, NAMES_MAX);
-	for (size_t i = 0; i < tree->n; i++)
-		tally_buf_put(
-		    &names, tree->v[i].path, strlen(tree->v[i].path) + 1);
-	err = tally_file_open(
-	    &l->dir, file, O_WRONLY | O_CREAT | O_EXCL, &fd, msg);
-	if (!err) {
-		if (!(err = names.err) &&
-		    !(err = tally_file_write_all(
-			  fd, tally_buf_bytes(&names), l->dir.path, msg)))
-			err = tally_file_sync(fd, l->dir.path, msg);
-		(void)close(fd);
+		if ((is_copy(name) || strcmp(name, LAYOUT_STAGING) == 0 ||
+			strcmp(name, UNDO) == 0) &&
+		    strncmp(name, l->current.name, COPY_NAME_LEN) != 0 &&
+		    !(spared &&
+			strncmp(name, spared->name, COPY_NAME_LEN) == 0))
+			(void)tally_file_remove_tree(&l->dir, name, NULL);
 	}
-	if (!err)
-		err =
-		    tally_file_rename(&l->dir, LAYOUT_STAGING, copy.name, msg);
-	if (!err)
-		*out = copy;
-	tally_buf_fini(&names);
-	free(file);
-	return err;
+	(void)closedir(d);
 }
 
-/* New names get their links before the switch, so that no reader sees a version
- * without some of its files. */
-int layout_switch(struct layout *l, const struct layout_copy *copy,
-    bool is_trial, struct tally_errmsg *msg)
+/* Open a new, empty and private directory. */
+static int make_afresh(const struct tally_dir *dir, const char *name,
+    struct tally_dir *out, struct tally_errmsg *msg)
 {
 	int err;
 
-	if ((err = tally_file_unlink(&l->dir, NEXT, msg)) ||
-	    (err = make_link(l, copy->name, NEXT, msg)) ||
-	    (is_trial &&
-		(err = make_link(l, l->current.name, PREVIOUS, msg))) ||
-	    (err = sync_directory(l, msg)) ||
-	    (err = each_name(l, copy->name, add_link, NULL, msg)) ||
-	    (err = tally_file_rename(&l->dir, NEXT, DATA, msg)))
+	out->fd = -1;
+	if ((err = tally_file_remove_tree(dir, name, msg)) ||
+	    (err = tally_dir_create(dir, name, msg)))
 		return err;
-	l->current = *copy;
-	err = repair_links(l, msg);
-	return err ? err : sync_directory(l, msg);
+	return tally_dir_open(dir, name, out, msg);
+}
+
+int layout_stage(
+    struct layout *l, struct tally_dir *out, struct tally_errmsg *msg)
+{
+	return make_afresh(&l->work, LAYOUT_STAGING, out, msg);
+}
+
+int layout_seal(struct layout *l, uint64_t version, struct layout_copy *out,
+    struct tally_errmsg *msg)
+{
+	struct layout_copy copy;
+	int err;
+
+	(void)snprintf(copy.name, sizeof(copy.name),
+	    ROLLOUT_VERSION_FORMAT ".%08" PRIx32, version,
+	    randombytes_random());
+	err = tally_file_rename(&l->work, LAYOUT_STAGING, copy.name, msg);
+	if (!err)
+		*out = copy;
+	return err;
+}
+
+/* --- Switching */
+
+/* Unlike undo/, these copies are never removed. */
+static int save_adopted(struct layout *l, const struct layout_candidate *c,
+    struct tally_errmsg *msg)
+{
+	char *name = tally_format(LAYOUT_ADOPTED "/" ROLLOUT_VERSION_FORMAT,
+	    layout_version(&c->copy));
+	const struct tree *changes = &c->plan.changes;
+	struct tally_dir dir = {.fd = -1};
+	struct tree paths = {0};
+	int err = 0;
+
+	for (size_t i = 0; i < changes->n; i++)
+		if (changes->v[i].change == TREE_ADOPT)
+			(void)tree_add(
+			    &paths, tally_bytes_str(changes->v[i].path), 0);
+	if (paths.n && !(err = tally_dir_make(&l->dir, name, 0700, msg)))
+		err = tally_dir_open(&l->dir, name, &dir, msg);
+	/* An earlier attempt at this version has put its originals back. */
+	for (size_t i = 0; !err && i < paths.n; i++)
+		err = tally_file_remove_tree(&dir, paths.v[i].path, msg);
+	if (!err)
+		err = target_save(&l->target, &paths, &dir, false, msg);
+	tally_dir_close(&dir);
+	tree_fini(&paths);
+	free(name);
+	return err;
+}
+
+/* Steps 1 and 2. Everything that needs space in l->dir happens here. */
+static int begin(struct layout *l, const struct layout_candidate *c,
+    struct tally_errmsg *msg)
+{
+	char *names = tally_format("%s" NAMES, c->copy.name);
+	struct tally_dir undo;
+	int err;
+
+	if (!(err = make_afresh(&l->dir, UNDO, &undo, msg)) &&
+	    !(err = target_save(
+		  &l->target, &c->plan.changes, &undo, true, msg)) &&
+	    !(err = save_adopted(l, c, msg)) &&
+	    !(err = link_copy(l, &l->current, PREVIOUS, msg)) &&
+	    !(err = link_copy(l, &c->copy, NEXT, msg)) &&
+	    !(err = store_paths(l, names, &c->plan.owned, msg)))
+		err = store_paths(l, JOURNAL, &c->plan.changes, msg);
+	tally_dir_close(&undo);
+	free(names);
+	return err;
+}
+
+int layout_switch(struct layout *l, const struct layout_candidate *c,
+    struct tally_errmsg *msg)
+{
+	int err;
+
+	if ((err = begin(l, c, msg)) ||
+	    (err = target_update(&l->target, &c->plan.changes, &c->dir,
+		 &c->tree, TARGET_INSTALL, msg)))
+		return err;
+	/* The mode of l->dir alone decides which users can follow the link. */
+	if (fchmod(c->dir.fd, 0711))
+		return tally_fail_errno(msg, "set the mode of", c->dir.path);
+	if ((err = tally_file_rename(&l->dir, NEXT, CURRENT, msg)))
+		return err;
+	l->current = c->copy;
+	return sync_directory(l, msg);
 }
 
 int layout_commit(struct layout *l, struct tally_errmsg *msg)
 {
-	const int err = tally_file_unlink(&l->dir, PREVIOUS, msg);
+	int err;
 
-	return err ? err : sync_directory(l, msg);
+	if ((err = tally_file_unlink(&l->dir, JOURNAL, msg)) ||
+	    (err = sync_directory(l, msg)))
+		return err;
+	/* cron refuses a file that has another link. */
+	(void)tally_file_remove_tree(&l->dir, UNDO, NULL);
+	(void)tally_file_unlink(&l->dir, PREVIOUS, NULL);
+	return 0;
 }
 
 int layout_roll_back(struct layout *l, struct tally_errmsg *msg)
 {
-	const struct layout_copy good = read_copy(l, PREVIOUS);
+	struct tree paths = {0}, saved = {0};
+	struct tally_dir undo = {.fd = -1};
 	int err = 0;
 
-	l->current = read_copy(l, DATA);
-	if (*good.name) {
-		/* None of these failures may prevent the switch. */
+	if (exists(l, JOURNAL)) {
+		/* A failure of this must not prevent the rest. */
 		l->state.owes_reload = true;
 		(void)layout_save_state(l, NULL);
-		(void)each_name(l, good.name, add_link, NULL, NULL);
-		err = tally_file_rename(&l->dir, PREVIOUS, DATA, msg);
-		l->current = err ? l->current : good;
+		if (!(err = load_paths(l, JOURNAL, &paths, msg)) &&
+		    !(err = tally_dir_open(&l->dir, UNDO, &undo, msg)) &&
+		    !(err = tree_scan(&undo, &saved, msg)))
+			err = target_update(&l->target, &paths, &undo, &saved,
+			    TARGET_RESTORE, msg);
+		if (!err && exists(l, PREVIOUS) &&
+		    !(err = tally_file_rename(&l->dir, PREVIOUS, CURRENT, msg)))
+			err = sync_directory(l, msg);
+		if (err)
+			tally_fail_prefix(msg, "cannot restore the old files");
 	}
-	if (err || (err = layout_commit(l, msg)))
-		return err;
-	if (!repair_links(l, msg))
-		return 0;
-	layout_prune(l, NULL); /* to free space for the links */
-	err = repair_links(l, msg);
-	return err == TALLY_EEXIST ? 0 : err; /* layout_inspect explains it */
+	read_current(l);
+	tally_dir_close(&undo);
+	tree_fini(&paths);
+	tree_fini(&saved);
+	return err ? err : layout_commit(l, msg);
+}
+
+bool layout_is_switching(const struct layout *l)
+{
+	return exists(l, JOURNAL);
 }

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The local directory of a mirror. Its layout is that of a Kubernetes ConfigMap
- * volume; see "Mirror directories" in doc/dev/FORMAT.md.
+ * The private directory of a mirror, and the switch of its target from one
+ * version to another; see "Mirror directories" in doc/dev/FORMAT.md.
  *
- *	..VERSION.N/        a complete copy of one version
- *	..VERSION.N.names   the paths that were created in it
- *	..data              a link to the current copy
- *	..previous          while that is on trial, a link to the good one
- *	..state, ..origin   see below
- *	NAME                a link to ..data/NAME, for each top-level name
+ *	VERSION.N/NAME    a complete copy of one version; NAME is the target's
+ *	VERSION.N.names   the paths in the target that are ours while it is
+ *current current           a link to VERSION.N/NAME staging/          a copy
+ *that is being fetched adopted/VERSION/  the files of others that this version
+ *has replaced journal, undo/, previous   a switch that can be undone; see
+ *layout.c state, origin, target      see below
  *
  * Functions that return int return 0, or a TALLY_E* code with msg.
  * Single-threaded use only.
@@ -16,9 +16,10 @@
 #ifndef TALLY_MIRROR_LAYOUT_H
 #define TALLY_MIRROR_LAYOUT_H
 
-#include "mirror/tree.h"
+#include "mirror/target.h"
 
-#define LAYOUT_STAGING "..staging"
+#define LAYOUT_STAGING "staging"
+#define LAYOUT_ADOPTED "adopted"
 
 /* The name of a copy; empty if there is none. */
 struct layout_copy {
@@ -33,24 +34,35 @@ struct layout_state {
 	uint64_t rejected; /* a version that failed after its switch ... */
 	uint64_t commands; /* ... with the commands that have this hash */
 	bool owes_reload;
-	bool is_unproven; /* no version has been reloaded and healthy yet */
+	bool is_unproven; /* the current version has not been healthy yet */
 };
 
 struct layout {
-	struct tally_dir dir;
+	struct target target;
+	struct tally_dir dir;  /* closed in a dry run that precedes the first */
+	struct tally_dir work; /* for new copies: dir, or a temporary one */
+	bool is_dry_run;
 	int state_fd;
 	uint32_t instance; /* differs among hosts, even among clones */
 	struct layout_state state;
 	struct layout_copy current;
 	struct tally_buf origin; /* of the current version; empty if unknown */
 	struct tree tree;        /* of it, as of layout_inspect */
+	struct tree owned;       /* its paths that are ours, likewise */
 };
 
-/* Create or open the directory and lock it. Fails with TALLY_ELOCKED, with
- * TALLY_EPERM if it is another user's mirror, or with TALLY_ENOTEMPTY if it has
- * other files. An interrupted trial is rolled back. Call layout_close even
- * after a failure. */
-int layout_open(struct layout *l, const char *path,
+struct layout_opts {
+	const char *target;
+	const char *state_dir; /* NULL: derive it from target and subject */
+	struct tally_bytes subject; /* what is mirrored */
+	bool is_dry_run;            /* lock and change nothing */
+};
+
+/* Create or open the private directory and lock it. Fails with TALLY_ELOCKED,
+ * with TALLY_EPERM if it is not this user's alone, or with TALLY_ENOTEMPTY if
+ * it has another purpose. An interrupted switch is undone. Call layout_close
+ * even after a failure. */
+int layout_open(struct layout *l, const struct layout_opts *opts,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void layout_close(struct layout *l);
 /* Return the version of a copy, or 0. */
@@ -59,24 +71,39 @@ int layout_save_state(struct layout *l, struct tally_errmsg *msg);
 int layout_save_origin(struct layout *l, struct tally_bytes origin,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Update l->current and l->tree, and repair the top-level links. Fails with
- * TALLY_ENOTEMPTY if there is a file that no mirror has created, and with
- * TALLY_ESTALE if the directory has been removed or replaced. */
+/* Update l->current, l->tree and l->owned. Fails with TALLY_ESTALE if the
+ * private directory has been removed or replaced. */
 int layout_inspect(struct layout *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Remove all copies but the current one and spared, which may be NULL. Does
- * nothing during a trial. */
+ * nothing during a switch. */
 void layout_prune(struct layout *l, const struct layout_copy *spared);
 
-/* Turn LAYOUT_STAGING, which has the entries of tree, into a copy. */
-int layout_seal(struct layout *l, const struct tree *tree, uint64_t version,
-    struct layout_copy *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Make a copy the current one. If is_trial, the previous one returns after a
- * crash, until layout_commit. After a failure, call layout_roll_back. */
-int layout_switch(struct layout *l, const struct layout_copy *copy,
-    bool is_trial, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* End a trial, if there is one. Neither needs free space. */
+/* Create and open LAYOUT_STAGING in l->work, removing any earlier one. */
+int layout_stage(struct layout *l, struct tally_dir *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Turn LAYOUT_STAGING into a copy, which is not synced yet. */
+int layout_seal(struct layout *l, uint64_t version, struct layout_copy *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* A copy that is ready to be installed. */
+struct layout_candidate {
+	struct layout_copy copy;
+	struct tally_dir dir;
+	struct tree tree;
+	struct target_plan plan;
+};
+
+/* Carry out the plan, which must be the target's last one, and make the copy
+ * current. Until layout_commit, a crash undoes this. After a failure, call
+ * layout_roll_back. */
+int layout_switch(struct layout *l, const struct layout_candidate *c,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* End a switch, if there is one. Only a rollback of a target on another file
+ * system needs free space. */
 int layout_commit(struct layout *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 int layout_roll_back(
     struct layout *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Report whether a switch has been neither committed nor rolled back. */
+bool layout_is_switching(const struct layout *l);
 
 #endif

@@ -7,12 +7,14 @@
  *	                             |                      |           |
  *	                          rejected                  +-> rolled back
  *
- * 1. ..data only ever selects a complete, synced copy of one revision that has
- *    passed the check (fetch.c, trial.c).
- * 2. The good copy remains until another is healthy. A mirror that starts after
- *    an interrupted trial restores it before using the network (layout.c).
- * 3. No error removes the current copy. Another cluster, tenant or prefix, an
- *    older revision and a prefix without files are errors.
+ * 1. The target only receives files of a complete, synced copy of one revision
+ *    that has passed the check (fetch.c, candidate.c).
+ * 2. On a healthy host, the old files are retained until the new ones are
+ *    healthy too. A mirror that starts after an interrupted switch or trial
+ *    restores them before using the network (layout.c). A host that was not
+ *    healthy retains the version, and gives no verdict on it (trial.c).
+ * 3. No error removes the current files. Another cluster or tenant, an older
+ *    revision and an absent prefix are errors.
  * 4. The watch is only a hint. Each fetch is linearizable and complete, and one
  *    is made periodically, which also undoes local changes.
  */
@@ -154,7 +156,7 @@ static void describe(const struct mirror *m, bool is_last, struct call *call)
 	call_put_text(call, "prefix", m->opts.prefix);
 	call_put_text(call, "space", tally_space_name(m->opts.space));
 	call_put_text(call, "host", *host ? host : "unnamed");
-	put_clipped(call, "directory", m->layout.dir.path, true);
+	put_clipped(call, "directory", m->layout.target.path.s, true);
 	call_put_text(call, "state",
 	    m->rejected ? "failed"
 	    : m->trying ? "trying"
@@ -256,6 +258,27 @@ enum rollout_verdict mirror_report(
 
 /* --- Fetching */
 
+/* Report whether the version that has been read is completely installed. With
+ * --prepare, the files differ from those that were fetched. */
+static bool is_installed(struct mirror *m)
+{
+	struct layout *l = &m->layout;
+	const struct tree *fetched = &m->fetch.tree;
+	struct target_plan plan;
+	bool is_intact;
+
+	if (m->fetch.version != layout_version(&l->current) ||
+	    (m->opts.prepare ? !m->is_prepared
+			     : fetched->n != l->tree.n ||
+				   tree_difference(fetched, &l->tree)))
+		return false;
+	is_intact = !target_plan(&l->target, &l->tree, &l->tree, &l->owned,
+			false, &plan, NULL) &&
+		    !plan.changes.n;
+	target_plan_fini(&plan);
+	return is_intact;
+}
+
 /* Decide what to do with the version that has been read. */
 static int take_version(struct mirror *m, struct tally_errmsg *msg)
 {
@@ -275,7 +298,7 @@ static int take_version(struct mirror *m, struct tally_errmsg *msg)
 		trial_reject(m, 0, false, NULL);
 	if (m->rejected)
 		return 0;
-	if (!is_current || tree_difference(&f->tree, &l->tree)) {
+	if (!is_installed(m)) {
 		if (f->skipped)
 			m->opts.on_event(TALLY_ENOTSUP, 0,
 			    "warning: devices, sockets and FIFOs are left out",
@@ -300,22 +323,29 @@ static void on_progress(void *arg)
 		(void)mirror_report(m, REPORT_HURRIED);
 }
 
-/* Fetch the prefix. Returns only the errors that end the mirror. */
-static int sync_now(struct mirror *m, struct tally_errmsg *msg)
+static void begin_fetch(struct mirror *m)
 {
-	int err = layout_roll_back(&m->layout, msg);
-
 	*m->candidate.name = '\0';
 	fetch_fini(&m->fetch);
 	m->fetch = (struct fetch){.client = m->opts.client,
 	    .space = m->opts.space,
 	    .prefix = m->opts.prefix,
 	    .layout = &m->layout,
+	    .uid = m->opts.uid,
+	    .gid = m->opts.gid,
 	    .idle_ms = m->opts.idle_ms,
 	    .accepts_any_origin = m->opts.is_forced,
 	    .interrupted = mirror_is_stopping,
-	    .on_progress = on_progress,
+	    .on_progress = m->opts.is_dry_run ? NULL : on_progress,
 	    .arg = m};
+}
+
+/* Fetch the prefix. Returns only the errors that end the mirror. */
+static int sync_now(struct mirror *m, struct tally_errmsg *msg)
+{
+	int err = layout_roll_back(&m->layout, msg);
+
+	begin_fetch(m);
 	m->fetch_ms = tally_clock_mono_ms();
 	m->changed_ms = 0;
 	m->may_proceed = false;
@@ -380,8 +410,10 @@ static void report_if_due(struct mirror *m)
 
 static bool owes_service(const struct mirror *m)
 {
-	return *m->layout.current.name &&
-	       (m->layout.state.owes_reload || m->layout.state.is_unproven);
+	const struct layout_state *s = &m->layout.state;
+
+	return (s->owes_reload || s->is_unproven) &&
+	       !layout_is_switching(&m->layout);
 }
 
 /* Polled while the mirror waits. It sends the reports itself, so that the watch
@@ -394,7 +426,7 @@ static bool is_due(void *arg)
 	/* Collect the daemons that a command has started, once they exit. */
 	(void)waitid(P_ALL, 0, &(siginfo_t){0}, WEXITED | WNOHANG);
 	if (is_stopping || m->may_proceed || now_ms >= m->sync_ms ||
-	    (owes_service(m) && now_ms >= m->service_ms))
+	    (now_ms >= m->service_ms && owes_service(m)))
 		return true;
 	if (m->opts.is_once)
 		return now_ms >= m->report_ms;
@@ -471,10 +503,9 @@ static int loop(struct mirror *m, struct tally_errmsg *msg)
 		if (!err && !m->may_proceed &&
 		    !(m->opts.is_once && is_cut_off(m)))
 			report_if_due(m);
-		/* A service that has just started makes its version the good
-		 * one. */
-		if (!err && m->may_proceed && m->layout.state.is_unproven &&
-		    owes_service(m))
+		/* A service that has just started can judge the version. */
+		if (!err && m->may_proceed && owes_service(m) &&
+		    !m->opts.is_once)
 			trial_settle(m);
 		if (!err && m->may_proceed)
 			trial_run(m);
@@ -493,25 +524,32 @@ static int start(struct mirror *m, struct tally_errmsg *msg)
 {
 	struct layout *l = &m->layout;
 	struct tally_buf subject;
-	int err = layout_open(l, m->opts.directory, msg);
+	int err;
 
 	tally_buf_init(&subject, PATH_MAX);
 	fetch_put_subject(m->opts.space, m->opts.prefix, &subject);
+	err = layout_open(l,
+	    &(struct layout_opts){.target = m->opts.directory,
+		.state_dir = m->opts.state_dir,
+		.subject = tally_buf_bytes(&subject),
+		.is_dry_run = m->opts.is_dry_run},
+	    msg);
 	if (!err && *l->current.name && l->origin.len && !m->opts.is_forced &&
 	    !tally_bytes_starts(
 		tally_buf_bytes(&l->origin), tally_buf_bytes(&subject)))
 		err = tally_fail(msg, TALLY_EPRECOND,
 		    "%s mirrors %.*s; to replace them, add --force",
-		    l->dir.path, (int)l->origin.len, (const char *)l->origin.p);
+		    l->target.path.s, (int)l->origin.len,
+		    (const char *)l->origin.p);
 	tally_buf_fini(&subject);
-	if (err)
+	if (err || m->opts.is_dry_run)
 		return err;
 	if (m->opts.is_forced || l->state.commands != trial_commands(&m->opts))
 		l->state.rejected = 0;
 	trial_reject(m, l->state.rejected, true,
 	    "it has failed here before; to try it again, run `tally rollout "
 	    "resume`");
-	if (*l->current.name)
+	if (*l->current.name && !layout_is_switching(l))
 		(void)notify_send("READY=1");
 	return 0;
 }
@@ -538,6 +576,18 @@ static int finish(struct mirror *m, struct tally_errmsg *msg)
 	return err;
 }
 
+static int dry_run(struct mirror *m, struct tally_errmsg *msg)
+{
+	int err;
+
+	begin_fetch(m);
+	if ((err = layout_inspect(&m->layout, msg)) ||
+	    (err = fetch_read(&m->fetch, msg)) ||
+	    (err = fetch_build(&m->fetch, &m->candidate, msg)))
+		return err;
+	return candidate_show(m, msg);
+}
+
 int mirror_run(const struct mirror_opts *opts, struct tally_errmsg *msg)
 {
 	const struct sigaction stop = {
@@ -557,7 +607,10 @@ int mirror_run(const struct mirror_opts *opts, struct tally_errmsg *msg)
 		.arg = m};
 	(void)sigaction(SIGTERM, &stop, NULL);
 	(void)sigaction(SIGINT, &stop, NULL);
-	if (!(err = start(m, msg)) && !(err = loop(m, msg)))
+	(void)signal(SIGCHLD, SIG_DFL); /* SIG_IGN would discard the status */
+	if (!(err = start(m, msg)) && opts->is_dry_run)
+		err = dry_run(m, msg);
+	else if (!err && !(err = loop(m, msg)))
 		err = finish(m, msg);
 	fetch_fini(&m->fetch);
 	layout_close(&m->layout);

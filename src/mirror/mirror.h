@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Keeps a local directory equal to one version of a prefix; see doc/FLEET.md.
+ * Installs the versions of a prefix in a local directory; see doc/FLEET.md.
  */
 #ifndef TALLY_MIRROR_MIRROR_H
 #define TALLY_MIRROR_MIRROR_H
@@ -12,19 +12,30 @@
 struct mirror_opts {
 	struct tally *client;
 	enum tally_space space;
-	const char *prefix; /* empty, or ends with a slash */
-	const char *directory;
-	const char *check, *reload, *health; /* shell commands, or NULL */
-	tally_msec command_ms;               /* time limit of each */
-	tally_msec soak_ms;                  /* health must last this long */
-	tally_msec lease_ms;                 /* of a turn; whole seconds */
-	unsigned idle_ms; /* of a fetch; 0 = the client's deadline */
-	unsigned limit;   /* concurrent turns; 0 = any */
+	const char *prefix;    /* empty, or ends with a slash */
+	const char *directory; /* or a file, for a single key */
+	const char *state_dir; /* NULL for the default */
+	uint32_t uid, gid;     /* of the files */
+	/* Shell commands, or NULL. */
+	const char *prepare, *check, *reload, *health;
+	tally_msec command_ms; /* time limit of each */
+	tally_msec soak_ms;    /* health must last this long */
+	tally_msec lease_ms;   /* of a turn; whole seconds */
+	unsigned idle_ms;      /* of a fetch; 0 = the client's deadline */
+	unsigned limit;        /* concurrent turns; 0 = any */
 	bool is_once;
+	bool is_canary;
+	bool is_dry_run;
+	bool may_adopt;
 	bool is_forced; /* accept another origin or an older revision */
 	/* Receives progress, with err 0, and the errors that are retried. */
 	void (*on_event)(
 	    int err, uint64_t version, const char *text, void *arg);
+	/* Receives each path that a dry run would add, change, adopt or remove,
+	 * with the hunks of a diff, which may be empty. Otherwise, receives the
+	 * paths that were adopted, with the path of the saved file. */
+	void (*on_change)(const char *verb, const char *path,
+	    struct tally_bytes detail, void *arg);
 	void *arg;
 };
 

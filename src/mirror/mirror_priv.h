@@ -7,6 +7,7 @@
 
 #include "base/backoff.h"
 #include "mirror/fetch.h"
+#include "mirror/layout.h"
 #include "mirror/mirror.h"
 #include "wire/rollout.h"
 
@@ -14,7 +15,7 @@
 enum mirror_problem_id {
 	PROBLEM_REJECTED, /* the prefix's version has failed here */
 	PROBLEM_SYNC,     /* it could not be fetched or installed */
-	PROBLEM_SERVICE,  /* the reload or first health check is still owed */
+	PROBLEM_SERVICE,  /* the current version has not been healthy yet */
 	PROBLEM_WAITING,  /* it may not be installed yet */
 	PROBLEM_REPORT,
 	PROBLEMS,
@@ -40,6 +41,7 @@ struct mirror {
 	struct fetch fetch;           /* the last one */
 	struct layout_copy candidate; /* built from it, and not yet current */
 	uint64_t rollbacks;           /* of the cluster, when it began */
+	bool is_prepared;             /* --prepare has run since the start */
 	bool may_proceed;             /* with the candidate */
 	uint64_t trying;              /* the version whose turn this is, or 0 */
 
@@ -66,8 +68,32 @@ void mirror_retry(struct mirror *m, int err, const char *text);
 enum rollout_verdict mirror_report(
     struct mirror *m, enum mirror_report_kind kind);
 
+/* --- candidate.c. Each returns 0, or a TALLY_E* code with msg, which is
+ * TALLY_EPRECOND or TALLY_ETIMEDOUT only if the version is at fault. */
+
+/* Run --prepare on m->candidate, give it its owner, and sync it. Call
+ * candidate_close even after a failure. */
+int candidate_open(struct mirror *m, struct layout_candidate *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+void candidate_close(struct layout_candidate *c);
+/* Compare it with the target as that is now; see target_plan. */
+int candidate_plan(struct mirror *m, struct layout_candidate *c,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Run --check on the planned result. */
+int candidate_check(struct mirror *m, struct layout_candidate *c,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Do all of the above, and pass the differences to opts.on_change. */
+int candidate_show(struct mirror *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
 /* --- trial.c */
 
+/* Renew the turn if that is due, and report whether the mirror is stopping. */
+bool trial_tick(void *mirror);
+/* Run the command that was given with option, unless it is NULL. Returns as
+ * process_group_run does. interrupted may be NULL. */
+int trial_command(struct mirror *m, const char *option, const char *command,
+    bool (*interrupted)(void *mirror),
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Return a hash of the commands that judge an installed version. */
 uint64_t trial_commands(const struct mirror_opts *opts);
 /* Check, install, reload and test the candidate, which may proceed. */

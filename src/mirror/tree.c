@@ -71,9 +71,9 @@ static void hash_text(crypto_generichash_state *h, const char *text)
 	    h, (const uint8_t *)text, strlen(text) + 1);
 }
 
-uint64_t tree_version(const struct tree *t)
+uint64_t tree_version(const struct tree *t, size_t skip)
 {
-	uint8_t hash[BLOB_HASH_LEN], attributes[13];
+	uint8_t hash[BLOB_HASH_LEN], attributes[5];
 	crypto_generichash_state h;
 
 	(void)crypto_generichash_init(&h, NULL, 0, sizeof(hash));
@@ -82,9 +82,7 @@ uint64_t tree_version(const struct tree *t)
 
 		attributes[0] = (uint8_t)e->kind;
 		put_le32(attributes + 1, e->mode);
-		put_le32(attributes + 5, e->uid);
-		put_le32(attributes + 9, e->gid);
-		hash_text(&h, e->path);
+		hash_text(&h, e->path + skip);
 		hash_text(&h, e->target ? e->target : "");
 		(void)crypto_generichash_update(
 		    &h, attributes, sizeof(attributes));
@@ -101,9 +99,7 @@ static void add_parents(struct tree *t, size_t n, size_t i)
 	const char *previous = i ? t->v[i - 1].path : NULL;
 	char *path = tally_strdup(t->v[i].path);
 
-	while (*path) {
-		const size_t len = tally_path_parent(tally_bytes_str(path));
-
+	for (size_t len; (len = tally_path_parent(tally_bytes_str(path)));) {
 		path[len] = '\0';
 		if (tree_find(&(struct tree){.v = t->v, .n = n}, path) ||
 		    (previous && tally_path_under(tally_bytes_str(previous),
@@ -115,28 +111,26 @@ static void add_parents(struct tree *t, size_t n, size_t i)
 	free(path);
 }
 
-void tree_localize(struct tree *t)
+void tree_add_parents(struct tree *t)
 {
-	const size_t n = t->n;
-	const bool is_root = geteuid() == 0;
-
-	for (size_t i = 0; i < n; i++) {
-		struct tree_entry *e = &t->v[i];
-
-		e->mode &= ~(uint32_t)(S_ISUID | S_ISGID);
-		/* An ordinary user must be able to copy and remove them. */
-		if (!is_root)
-			e->mode |=
-			    e->kind == TALLY_KIND_DIR ? S_IRWXU : S_IRUSR;
+	for (size_t i = 0, n = t->n; i < n; i++)
 		add_parents(t, n, i);
-	}
 	tree_sort(t);
 }
 
-static bool is_same(const struct tree_entry *a, const struct tree_entry *b)
+void tree_localize(struct tree_entry *e, uint32_t uid, uint32_t gid)
 {
-	if (a->kind != b->kind ||
-	    (geteuid() == 0 && (a->uid != b->uid || a->gid != b->gid)))
+	e->uid = uid;
+	e->gid = gid;
+	e->mode &= ~(uint32_t)(S_ISUID | S_ISGID);
+	/* An ordinary user must be able to copy and remove it. */
+	if (geteuid() != 0)
+		e->mode |= e->kind == TALLY_KIND_DIR ? S_IRWXU : S_IRUSR;
+}
+
+bool tree_is_same(const struct tree_entry *a, const struct tree_entry *b)
+{
+	if (a->kind != b->kind || a->uid != b->uid || a->gid != b->gid)
 		return false;
 	if (a->kind == TALLY_KIND_SYMLINK)
 		return strcmp(a->target, b->target) == 0;
@@ -150,7 +144,7 @@ const char *tree_difference(const struct tree *wanted, const struct tree *local)
 		const struct tree_entry *e =
 		    tree_find(local, wanted->v[i].path);
 
-		if (!e || !is_same(e, &wanted->v[i]))
+		if (!e || !tree_is_same(e, &wanted->v[i]))
 			return wanted->v[i].path;
 	}
 	return NULL;
@@ -218,6 +212,68 @@ int tree_read_file(int fd, int to_fd, const char *path,
 	return err;
 }
 
+/* --- Local entries */
+
+int tree_open_parent(
+    const struct tally_dir *dir, const char *path, const char **out_name)
+{
+	int fd = dir->fd < 0 ? -1 : fcntl(dir->fd, F_DUPFD_CLOEXEC, 0);
+	int sys = dir->fd < 0 ? ENOENT : errno;
+
+	for (const char *end; fd >= 0 && (end = strchr(path, '/'));
+	     path = end + 1) {
+		char *name = tally_memdup(path, (size_t)(end - path));
+		const int next = openat(
+		    fd, name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+
+		sys = errno;
+		free(name);
+		(void)close(fd);
+		fd = next;
+	}
+	*out_name = path;
+	errno = sys;
+	return fd;
+}
+
+int tree_set_attributes(int fd, const struct tree_entry *e, const char *path,
+    struct tally_errmsg *msg)
+{
+	return fchown(fd, e->uid, e->gid) || fchmod(fd, e->mode)
+		   ? tally_fail_errno(msg, "set the owner and mode of", path)
+		   : 0;
+}
+
+int tree_sync_parents(const struct tally_dir *dir, const struct tree *paths,
+    struct tally_errmsg *msg)
+{
+	const bool is_large = tree_is_large(paths);
+	struct stat st, last = {0};
+	int err = 0;
+
+	for (size_t i = 0; !err && i < paths->n; i++) {
+		const char *name;
+		const int at = tree_open_parent(dir, paths->v[i].path, &name);
+		int fd;
+
+		if (at < 0)
+			continue;
+		fd = openat(at, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+		(void)close(at);
+		if (fd < 0)
+			continue;
+		if (fstat(fd, &st) ||
+		    ((st.st_dev != last.st_dev ||
+			 (!is_large && st.st_ino != last.st_ino)) &&
+			(is_large ? syncfs(fd) : fsync(fd))))
+			err = tally_fail_errno(
+			    msg, "sync the directory of", paths->v[i].path);
+		last = st;
+		(void)close(fd);
+	}
+	return err;
+}
+
 /* --- Scanning */
 
 struct scan {
@@ -256,7 +312,9 @@ static int scan_entry(
 	if (fstatat(parent_fd, name, &st, AT_SYMLINK_NOFOLLOW) ||
 	    (S_ISLNK(st.st_mode) && (len = readlinkat(parent_fd, name, target,
 					 sizeof(target))) < 0))
-		return tally_fail_errno(s->msg, "examine", path);
+		return errno == ENOENT
+			   ? 0
+			   : tally_fail_errno(s->msg, "examine", path);
 	e = tree_add(&s->found, tally_bytes_str(path),
 	    S_ISREG(st.st_mode)   ? TALLY_KIND_FILE
 	    : S_ISDIR(st.st_mode) ? TALLY_KIND_DIR
@@ -305,11 +363,34 @@ int tree_scan(
     const struct tally_dir *dir, struct tree *t, struct tally_errmsg *msg)
 {
 	struct scan s = {.top = dir, .known = t, .msg = msg};
-	int err = scan_entry(&s, dir->fd, ".", "");
+	int err = scan_directory(&s, "");
 
 	for (size_t i = 0; !err && i < s.found.n; i++)
 		if (s.found.v[i].kind == TALLY_KIND_DIR)
 			err = scan_directory(&s, s.found.v[i].path);
+	tree_fini(t);
+	*t = s.found;
+	tree_sort(t);
+	return err;
+}
+
+int tree_examine(const struct tally_dir *dir, const struct tree *paths,
+    struct tree *t, struct tally_errmsg *msg)
+{
+	struct scan s = {.top = dir, .known = t, .msg = msg};
+	int err = 0;
+
+	for (size_t i = 0; !err && i < paths->n; i++) {
+		const char *path = paths->v[i].path, *name;
+		const int fd = tree_open_parent(dir, path, &name);
+
+		if (fd >= 0) {
+			err = scan_entry(&s, fd, name, path);
+			(void)close(fd);
+		} else if (errno != ENOENT && errno != ENOTDIR) {
+			err = tally_fail_errno(msg, "examine", path);
+		}
+	}
 	tree_fini(t);
 	*t = s.found;
 	tree_sort(t);

@@ -13,13 +13,23 @@
 #include "wire/attr.h"
 #include "wire/blob.h"
 
+/* What an installation does to a path. */
+enum tree_change {
+	TREE_ADD,
+	TREE_CHANGE,
+	TREE_ADOPT, /* replace a different entry that is not ours */
+	TREE_CLAIM, /* replace an equal one */
+	TREE_REMOVE,
+};
+
 struct tree_entry {
-	char *path;   /* relative; empty for the top */
+	char *path;   /* relative, and never empty */
 	char *target; /* of a symbolic link, else NULL */
 	enum tally_kind kind;
 	uint32_t mode, uid, gid;
 	uint8_t digest[BLOB_HASH_LEN]; /* of a file; see dump_digest */
 	bool is_omitted;               /* its contents were not fetched */
+	enum tree_change change;       /* only in a plan */
 	/* Of a local file. Its digest is valid while these are unchanged. */
 	ino_t ino;
 	struct timespec ctime;
@@ -39,19 +49,45 @@ struct tree_entry *tree_add(
 void tree_sort(struct tree *t);
 /* Return the entry with this path, or NULL. */
 const struct tree_entry *tree_find(const struct tree *t, const char *path);
-/* Return a nonzero hash of the paths, types, modes, owners and contents. */
-uint64_t tree_version(const struct tree *t);
-/* Reduce t to what this process may install, and add the directories that have
- * no record. */
-void tree_localize(struct tree *t);
+/* Return a nonzero hash of the types, modes, contents and paths, without the
+ * first skip bytes of each path. */
+uint64_t tree_version(const struct tree *t, size_t skip);
+/* Add the directories that have no entry. */
+void tree_add_parents(struct tree *t);
+/* Give e this owner, and reduce its mode to what this process may install. */
+void tree_localize(struct tree_entry *e, uint32_t uid, uint32_t gid);
+/* Compare the types, owners, modes and contents. */
+bool tree_is_same(const struct tree_entry *a, const struct tree_entry *b);
 /* Return the path of an entry of wanted that local lacks or has in another
  * form, or NULL. */
 const char *tree_difference(
     const struct tree *wanted, const struct tree *local);
 
-/* Replace *t with the tree in dir, following no link. Files that are unchanged
- * since *t was scanned are not read again. */
+/* Replace *t with the entries below dir, following no link. Files that are
+ * unchanged since *t was scanned are not read again. */
 int tree_scan(const struct tally_dir *dir, struct tree *t,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Likewise, but only for those of the paths that exist. dir may be closed. */
+int tree_examine(const struct tally_dir *dir, const struct tree *paths,
+    struct tree *t, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Open the parent of path with O_PATH, and point *out_name at the last
+ * component. Returns -1 with errno, which is ENOTDIR if a link is in the way.
+ */
+int tree_open_parent(
+    const struct tally_dir *dir, const char *path, const char **out_name);
+/* Give fd the owner and mode of e. path is only used in the message. */
+int tree_set_attributes(int fd, const struct tree_entry *e, const char *path,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Report whether it is faster to sync the file system than each entry. */
+static inline bool tree_is_large(const struct tree *t)
+{
+	return t->n > 256;
+}
+/* Sync the existing directories that contain these paths, or if there are many
+ * paths, their file systems. */
+int tree_sync_parents(const struct tally_dir *dir, const struct tree *paths,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Computes the digest of a file from its parts. */

@@ -24,6 +24,7 @@ enum {
 	 * while it starts for the first time. */
 	HEALTH_GRACE_MS = 3000,
 	HEALTH_FIRST_GRACE_MS = 15000,
+	HEALTH_BEFORE_ATTEMPTS = 4, /* before a switch */
 };
 
 uint64_t trial_commands(const struct mirror_opts *opts)
@@ -33,8 +34,7 @@ uint64_t trial_commands(const struct mirror_opts *opts)
 	    tally_bytes_str(opts->health ? opts->health : ""));
 }
 
-/* Renew the turn while a command runs. */
-static bool tick(void *arg)
+bool trial_tick(void *arg)
 {
 	struct mirror *m = arg;
 
@@ -47,7 +47,7 @@ static int pause_for(struct mirror *m, tally_msec ms)
 {
 	const tally_msec end_ms = tally_clock_mono_ms() + ms;
 
-	while (!tick(m)) {
+	while (!trial_tick(m)) {
 		if (tally_clock_mono_ms() >= end_ms)
 			return 0;
 		(void)poll(NULL, 0, TICK_MS);
@@ -56,56 +56,20 @@ static int pause_for(struct mirror *m, tally_msec ms)
 }
 
 /* Only the outcome is reported to the cluster, since the output of a command
- * may quote secrets. is_final means that a signal does not interrupt it. */
-static int run(struct mirror *m, const char *option, const char *command,
-    bool is_final, struct tally_errmsg *msg)
+ * may quote secrets. */
+int trial_command(struct mirror *m, const char *option, const char *command,
+    bool (*interrupted)(void *mirror), struct tally_errmsg *msg)
 {
 	struct tally_errmsg outcome;
 	int err = command ? process_group_run(command, m->opts.command_ms,
-				strcmp(option, "--reload") == 0,
-				is_final ? NULL : tick, m, &outcome)
+				strcmp(option, "--reload") == 0, interrupted, m,
+				&outcome)
 			  : 0;
 
 	/* A service manager sends its signal to the command too. */
-	if (err && !is_final && mirror_is_stopping(NULL))
+	if (err && interrupted && mirror_is_stopping(NULL))
 		err = TALLY_EINTR;
 	return err ? tally_fail(msg, err, "%s %s", option, outcome.text) : 0;
-}
-
-/* Remove what the check has left in the copy, and fail if it has changed it. */
-static int verify_copy(struct mirror *m, struct tally_errmsg *msg)
-{
-	const char *changed;
-	struct tree found = {0};
-	struct tally_dir copy;
-	int err = tally_dir_open(&m->layout.dir, m->candidate.name, &copy, msg);
-
-	if (!err)
-		err = tree_scan(&copy, &found, msg);
-	for (size_t i = 0; !err && i < found.n; i++)
-		if (!tree_find(&m->fetch.tree, found.v[i].path))
-			err =
-			    tally_file_remove_tree(&copy, found.v[i].path, msg);
-	if (!err && (changed = tree_difference(&m->fetch.tree, &found)))
-		err = tally_fail(msg, TALLY_EPRECOND,
-		    "--check modified \"%s\" in the staged copy", changed);
-	tree_fini(&found);
-	tally_dir_close(&copy);
-	return err;
-}
-
-static int check(struct mirror *m, struct tally_errmsg *msg)
-{
-	struct tally_path path;
-	int err =
-	    tally_file_join(m->layout.dir.path, m->candidate.name, &path, msg);
-
-	if (!err && setenv("TALLY_STAGED", path.s, 1))
-		err = tally_fail_errno(msg, "set", "TALLY_STAGED");
-	if (!err)
-		err = run(m, "--check", m->opts.check, false, msg);
-	(void)unsetenv("TALLY_STAGED");
-	return err ? err : verify_copy(m, msg);
 }
 
 static int reload(struct mirror *m, unsigned attempts, struct tally_errmsg *msg)
@@ -113,8 +77,9 @@ static int reload(struct mirror *m, unsigned attempts, struct tally_errmsg *msg)
 	const tally_msec end_ms = tally_clock_mono_ms() + m->opts.command_ms;
 	int err;
 
-	for (unsigned i = 0;
-	     (err = run(m, "--reload", m->opts.reload, false, msg)); i++) {
+	for (unsigned i = 0; (err = trial_command(m, "--reload", m->opts.reload,
+				  trial_tick, msg));
+	     i++) {
 		if (i + 1 == attempts || (i && tally_clock_mono_ms() >= end_ms))
 			break;
 		if (pause_for(m, RELOAD_PAUSE_MS << i))
@@ -133,7 +98,8 @@ static int prove_health(
 
 	while (m->opts.health) {
 		const tally_msec began_ms = tally_clock_mono_ms();
-		const int err = run(m, "--health", m->opts.health, false, msg);
+		const int err = trial_command(
+		    m, "--health", m->opts.health, trial_tick, msg);
 
 		healthy_ms = err ? 0 : healthy_ms ? healthy_ms : began_ms;
 		if (!err && began_ms - healthy_ms >= m->opts.soak_ms)
@@ -168,20 +134,17 @@ void trial_reject(
 	free(text);
 }
 
-/* The service cannot run before its first version is installed, so a failed
- * reload is no verdict on that version. With none to return to, it also stays
- * after a failed health check. */
-void trial_settle(struct mirror *m)
+/* A failure here is the host's problem, and no verdict on the version. */
+static void settle(struct mirror *m, unsigned attempts)
 {
 	struct layout_state *s = &m->layout.state;
-	const uint64_t version = layout_version(&m->layout.current);
 	struct tally_errmsg msg;
 	int err = 0;
 
 	if (s->owes_reload && mirror_is_stopping(NULL))
-		err = run(m, "--reload", m->opts.reload, true, &msg);
+		err = trial_command(m, "--reload", m->opts.reload, NULL, &msg);
 	else if (s->owes_reload)
-		err = reload(m, m->opts.is_once ? RELOAD_ATTEMPTS : 1, &msg);
+		err = reload(m, attempts, &msg);
 	s->owes_reload = err;
 	if (!err && s->is_unproven) {
 		err = prove_health(m,
@@ -189,12 +152,9 @@ void trial_settle(struct mirror *m)
 			      : HEALTH_GRACE_MS,
 		    &msg);
 		s->is_unproven = err;
-		if (!err && m->rejected == version)
-			trial_reject(m, 0, false, NULL);
-		else if (err && err != TALLY_EINTR &&
-			 m->fetch.version == version)
-			trial_reject(m, version, true, msg.text);
 	}
+	if (err && s->is_unproven)
+		tally_fail_prefix(&msg, "installed, but not healthy yet");
 	(void)layout_save_state(&m->layout, NULL);
 	mirror_set_problem(m, PROBLEM_SERVICE, err,
 	    err == TALLY_EINTR ? "the mirror was stopped" : msg.text);
@@ -204,6 +164,11 @@ void trial_settle(struct mirror *m)
 			(err ? tally_backoff_next(
 				   &m->service_backoff, tally_clock_mono_ns())
 			     : 0);
+}
+
+void trial_settle(struct mirror *m)
+{
+	settle(m, m->opts.is_once ? RELOAD_ATTEMPTS : 1);
 }
 
 static void roll_back(struct mirror *m)
@@ -219,77 +184,161 @@ static void roll_back(struct mirror *m)
 	m->service_ms = 0;
 }
 
+/* Report whether a failure after the switch could be blamed on the version. */
+static bool is_healthy(struct mirror *m)
+{
+	const struct layout *l = &m->layout;
+	struct tally_errmsg msg;
+
+	/* A service cannot be running without its files. */
+	if (!m->opts.health)
+		return m->opts.reload && !l->state.owes_reload &&
+		       (!target_is_empty(&l->target) ||
+			   (*l->current.name && !l->owned.n));
+	for (unsigned i = 1;; i++) {
+		const int err = trial_command(
+		    m, "--health", m->opts.health, trial_tick, &msg);
+
+		if (err != TALLY_EPRECOND || i == HEALTH_BEFORE_ATTEMPTS ||
+		    pause_for(m, HEALTH_PAUSE_MS))
+			return !err;
+	}
+}
+
+static void announce_adopted(struct mirror *m, const struct tree *changes)
+{
+	const struct layout *l = &m->layout;
+
+	for (size_t i = 0; i < changes->n; i++) {
+		const char *path = changes->v[i].path;
+		char *original, *saved;
+
+		if (changes->v[i].change != TREE_ADOPT)
+			continue;
+		original = tally_format("%s/%s", l->target.parent.path, path);
+		saved = tally_format("%s/" LAYOUT_ADOPTED
+				     "/" ROLLOUT_VERSION_FORMAT "/%s",
+		    l->dir.path, m->trying, path);
+		m->opts.on_change(
+		    "adopted", original, tally_bytes_str(saved), m->opts.arg);
+		free(original);
+		free(saved);
+	}
+}
+
 /* Make the candidate current. is_trial means that it can be rolled back. */
-static int install(struct mirror *m, bool is_trial, struct tally_errmsg *msg)
+static int install(struct mirror *m, struct layout_candidate *c, bool is_trial,
+    struct tally_errmsg *msg)
 {
 	struct layout *l = &m->layout;
-	int err = layout_inspect(l, msg);
+	int err;
 
-	if (!err)
-		err = layout_save_origin(
-		    l, tally_buf_bytes(&m->fetch.origin), msg);
-	if (err)
+	/* The commands may have taken a while. */
+	if ((err = candidate_plan(m, c, msg)) ||
+	    (err = layout_save_origin(
+		 l, tally_buf_bytes(&m->fetch.origin), msg)) ||
+	    (err = layout_switch(l, c, msg)))
 		return err;
+	announce_adopted(m, &c->plan.changes);
 	m->opts.is_forced = false;
 	l->state.revision = m->fetch.revision;
 	l->state.owes_reload = true;
-	l->state.is_unproven = !is_trial;
+	l->state.is_unproven |= !is_trial;
 	err = layout_save_state(l, msg);
-	return err ? err
-		   : layout_switch(
-			 l, &m->candidate, is_trial && *l->current.name, msg);
+	return err || is_trial ? err : layout_commit(l, msg);
 }
 
-/* Reload and test the version that has replaced a good one. */
+/* Return to the old files after the version has failed, and reject it. */
+static void fail_trial(struct mirror *m, const char *why)
+{
+	/* Without --health, only the next reload can show whether the service
+	 * was running at all. */
+	if (m->opts.health)
+		trial_reject(m, m->trying, true, why);
+	roll_back(m);
+	settle(m, RELOAD_ATTEMPTS);
+	if (m->opts.health)
+		return;
+	if (!m->layout.state.owes_reload || mirror_is_stopping(NULL) ||
+	    layout_is_switching(&m->layout))
+		trial_reject(m, m->trying, true, why);
+	else if (m->opts.is_once)
+		mirror_set_problem(m, PROBLEM_SERVICE, TALLY_EPRECOND,
+		    "--reload fails with the old files too; they are restored, "
+		    "but the next run will install the version regardless");
+	else
+		m->sync_ms = 0;
+}
+
+/* Reload and test the version that has replaced healthy files. */
 static void judge(struct mirror *m)
 {
+	struct layout_state *s = &m->layout.state;
 	struct tally_errmsg msg;
 	int err = reload(m, RELOAD_ATTEMPTS, &msg);
 
 	if (!err)
 		err = prove_health(m, HEALTH_GRACE_MS, &msg);
-	if (err && err != TALLY_EINTR)
-		trial_reject(m, m->trying, true, msg.text);
-	if (!err && (err = layout_commit(&m->layout, &msg)))
-		mirror_retry(m, err, msg.text);
-	if (err) {
+	if (err && err != TALLY_EINTR) {
+		fail_trial(m, msg.text);
+	} else if (err || (err = layout_commit(&m->layout, &msg))) {
+		if (err != TALLY_EINTR)
+			mirror_retry(m, err, msg.text);
 		roll_back(m);
 		trial_settle(m);
-		layout_prune(&m->layout, NULL);
-		return;
+	} else {
+		s->owes_reload = s->is_unproven = false;
+		(void)layout_save_state(&m->layout, NULL);
+		mirror_set_problem(m, PROBLEM_SERVICE, 0, NULL);
 	}
-	m->layout.state.owes_reload = false;
-	(void)layout_save_state(&m->layout, NULL);
-	mirror_set_problem(m, PROBLEM_SERVICE, 0, NULL);
+	if (err)
+		layout_prune(&m->layout, NULL);
 }
 
-static void try_candidate(struct mirror *m)
+static void discard_candidate(struct mirror *m)
 {
-	const struct layout *l = &m->layout;
-	const bool is_trial = *l->current.name && !l->state.is_unproven &&
-			      (m->opts.reload || m->opts.health);
-	const bool has_turn =
-	    m->opts.limit && m->trying != layout_version(&l->current);
-	struct tally_errmsg msg;
-	int err = m->opts.check ? check(m, &msg) : 0;
+	*m->candidate.name = '\0';
+	layout_prune(&m->layout, NULL);
+}
 
-	if (err == TALLY_EPRECOND || err == TALLY_ETIMEDOUT) {
-		trial_reject(m, m->trying, false, msg.text);
-		*m->candidate.name = '\0';
-		layout_prune(&m->layout, NULL);
+static void try_candidate(struct mirror *m, struct layout_candidate *c)
+{
+	struct layout *l = &m->layout;
+	const bool is_new = m->trying != layout_version(&l->current);
+	struct tally_errmsg msg;
+	bool is_trial;
+	int err = candidate_open(m, c, &msg);
+
+	if (!err)
+		err = candidate_plan(m, c, &msg);
+	/* --prepare has had the same result as before. */
+	if (!err && !is_new && !c->plan.changes.n && c->tree.n == l->tree.n &&
+	    !tree_difference(&c->tree, &l->tree)) {
+		m->is_prepared = true;
+		discard_candidate(m);
 		return;
 	}
+	if (!err && !(err = target_create(&l->target, c->tree.v, &msg)))
+		err = candidate_check(m, c, &msg);
+	if (err == TALLY_EPRECOND || err == TALLY_ETIMEDOUT) {
+		trial_reject(m, m->trying, false, msg.text);
+		discard_candidate(m);
+		return;
+	}
+	is_trial = !err && is_healthy(m);
 	/* The turn may have been lost, or the version halted, meanwhile. */
 	if (mirror_is_stopping(NULL) ||
-	    (!err && has_turn &&
+	    (!err && is_new && m->opts.limit &&
 		mirror_report(m, REPORT_NORMAL) != ROLLOUT_PROCEED))
 		return;
-	if (err || (err = install(m, is_trial, &msg))) {
-		mirror_retry(m, err, msg.text);
+	if (err || (err = install(m, c, is_trial, &msg))) {
 		roll_back(m);
+		if (!layout_is_switching(l))
+			mirror_retry(m, err, msg.text);
 		return;
 	}
 	*m->candidate.name = '\0';
+	m->is_prepared = true;
 	mirror_announce(m, "installed");
 	(void)notify_send("READY=1");
 	if (is_trial)
@@ -300,8 +349,14 @@ static void try_candidate(struct mirror *m)
 
 void trial_run(struct mirror *m)
 {
+	struct layout_candidate c;
+
 	m->trying = layout_version(&m->candidate);
-	try_candidate(m);
+	try_candidate(m, &c);
+	candidate_close(&c);
+	/* --prepare must not run twice on one copy. */
+	if (*m->candidate.name && m->opts.prepare)
+		m->sync_ms = 0;
 	m->trying = 0;
 	m->may_proceed = false;
 	m->report_ms = 0;

@@ -64,7 +64,7 @@ test_trees_are_copied_in_every_namespace() {
 		tally apply new "/$space/copy" --yes
 		prints "$(tally list -r "/$space/copy/sub/")" tally list -r "/$space/copy/"
 		tally mirror --once "/$space/copy" "$space.mirror"
-		diff -r -x '..*' new "$space.mirror"
+		diff -r new "$space.mirror"
 		tally delete -r "/$space/copy" --yes
 		expect_status 1 tally stat "/$space/copy"
 	done

@@ -21,12 +21,15 @@ setup() {
 	[ "$(id -u)" != 0 ] || tally chown 12:34 app/sub/b
 }
 
-test_the_layout_is_that_of_a_configmap_volume() {
+test_plain_files_belong_to_the_mirrors_user() {
 	once
-	[ "$(cd once && echo *)" = "a empty link sub" ] || fail "names: $(ls once)"
+	expect_equal "$(cd once && find . -mindepth 1 -printf '%P:%y\n' | sort | xargs)" \
+		'a:f empty:f link:l sub/b:f sub:d'
 	has_content once/link 2 || fail "contents"
-	[ "$(readlink once/a) $(stat -L -c %a once/a)" = "..data/a 750" ] || fail "layout or mode"
-	[ "$(id -u)" != 0 ] || [ "$(stat -c %u:%g once/sub/b)" = 12:34 ] || fail "owner"
+	prints "750 $(id -u):$(id -g)" stat -c '%a %u:%g' once/a
+	prints "$(id -u):$(id -g)" stat -c %u:%g once/sub/b
+	prints 700 stat -c %a "$TALLY_MIRROR_STATE"/*-once-*
+	diff -r once "$TALLY_MIRROR_STATE"/*-once-*/current
 }
 
 test_only_a_local_change_is_undone_if_the_prefix_is_unchanged() {
@@ -37,7 +40,7 @@ test_only_a_local_change_is_undone_if_the_prefix_is_unchanged() {
 	rm once/a
 	once
 	has_content once/sub/b 2 || fail "the edit remains"
-	has_content once/a 1 || fail "the link is missing"
+	has_content once/a 1 || fail "the file is missing"
 }
 
 test_only_missing_contents_are_sent() {
@@ -59,22 +62,19 @@ test_a_link_from_the_store_is_never_followed() {
 	once
 	[ -z "$(ls outside)" ] || fail "wrote outside"
 	[ ! -L once/link ] || fail "a deleted name remains"
-	tally set app/..data/x evil
-	refused 1 reserved once
-	tally delete app/..data/x
 }
 
 test_a_rejected_or_altered_version_is_not_installed() {
 	once
 	tally set app/a 2
 	refused 1 'check exited with status 1' once --check 'grep -q 1 "$TALLY_STAGED/a"'
-	refused 1 'check modified' once --check 'echo x >>"$TALLY_STAGED/sub/b"'
+	refused 1 'check exited' once --check 'echo x >>once/sub/b; rm once/a; false'
 	refused 1 'time limit' once --check 'sleep 600' --command-timeout 1
 	[ "$(cat once/a once/sub/b)" = 12 ] || fail "the good version has changed"
 	once --check 'touch "$TALLY_STAGED/litter"' --command-timeout 10m --reload '[ -e tried ] || { touch tried; false; }'
 	has_content once/a 2 || fail "the reload was not retried"
 	[ ! -e once/litter ] || fail "the check's file was installed"
-	[ "$(find once -name b | wc -l)" = 1 ] || fail "old copies remain"
+	[ "$(find "$TALLY_MIRROR_STATE"/*-once-* -name b | wc -l)" = 1 ] || fail "old copies remain"
 }
 
 test_only_a_reload_can_start_a_daemon() {
@@ -94,27 +94,20 @@ test_many_files() {
 	has_content many/300 300 || fail "contents"
 }
 
-test_files_that_it_did_not_create_are_refused() {
-	once
-	tally mirror app jobs --once
-	mkdir used
-	touch used/mine
-	expect_status 1 tally mirror app used --once
-	[ "$(ls -A used)" = mine ] || fail "the directory was changed"
-	tally set app/a 3
-	for name in mine sub/mine; do
-		touch once/$name
-		refused 1 "$name was not created" once
-		rm once/$name
-	done
-	refused 1 force tally mirror app2 once --once
-	if chown 12 jobs/..state 2>/dev/null; then
-		refused 1 'mirror of user 12' tally mirror app jobs --once
-	fi
+test_the_state_serves_one_mirror() {
+	tally mirror app first --once --state-dir state
+	refused 1 'its own --state-dir' tally mirror app second --once --state-dir state
+	refused 1 force tally mirror app2 first --once --state-dir state
+	refused 1 overlap tally mirror app first --once --state-dir first/state
+	refused 1 'has other files' tally mirror app second --once --state-dir first
+	chmod 777 state
+	refused 1 'must belong to this user' tally mirror app first --once --state-dir state
+	not test -e second
 }
 
 test_the_error_of_a_mirror_that_has_exited_is_shown() {
-	tally set cron/..a 1
+	tally set cron/a 1
+	mkdir cron && echo other >cron/a
 	expect_status 1 tally mirror cron cron --once
 	rollout_is cron '.hosts[0].status == "error"' || fail "status"
 	tally metrics | grep -q 'prefix="cron/",state="failing"' || fail "metrics"
@@ -140,7 +133,7 @@ test_a_read_only_key_suffices_and_its_revocation_removes_nothing() {
 	wait_for has_content remote/live/a 1
 	wait_for rollout_is app '[.hosts[] | select(.reporter == "reader") | .status] == ["current"]'
 	tally chmod 751 app
-	wait_for sh -c '[ "$(stat -L -c %a remote/live/..data)" = 751 ]'
+	wait_for sh -c '[ "$(stat -L -c %a remote/state/current)" = 751 ]'
 	expect_status 1 tally -u "$url" -k key rollout pause app
 	expect_status 1 tally -u "$url" -k key rollout app2
 	tally key revoke "$(jq -r .id key.json)"
@@ -155,7 +148,7 @@ test_crashes_and_rollbacks_install_no_bad_version() {
 
 	# A trial that is interrupted by a crash is undone, even without a cluster.
 	start_mirror trial app --reload 'cat live/a >>reloads' --soak 0 \
-		--health 'grep -q 4 live/a || { touch testing; sleep 600; }'
+		--health '! grep -qs 5 live/a || { touch testing; sleep 600; }'
 	wait_for rollout_is app 'any(.hosts[]; (.directory | test("trial")) and .status == "current")'
 	stop_daemon
 	cp -a a older

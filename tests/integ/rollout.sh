@@ -51,7 +51,7 @@ counts_mirrors() { tally metrics | grep -qx "tally_mirrors{tenant=\"default\",sp
 # This service starts just as a second version is staged; see the end.
 tally set late/v good
 start_mirror late late --soak 0 --health 'grep -q good live/v' \
-	--reload '[ "$(ls -d live/..*.names | wc -l)" = 2 ]'
+	--reload '[ "$(ls -d state/*.*/live | wc -l)" = 2 ]'
 wait_for rollout_is late '.hosts[0].status == "error"'
 tally set late/v bad
 

@@ -2,7 +2,8 @@
 """A fleet of mirrors of three nodes, each with a real nginx, under faults.
 
 Good, invalid and unhealthy versions are published. Independently of the mirrors, inotify reports
-each switch, and the installed files must be exactly those of a version that is valid."""
+each switch and each new file, and those must belong to a version that is valid. Each host also has
+a file of its own in the directory."""
 import collections
 import contextlib
 import ctypes
@@ -24,11 +25,13 @@ from tallytest.namespace import unshare_mounts
 MIRRORS, FAULTS = (20, 1000) if FULL else (3, 3)
 NGINX = "nginx -p . -e error.log"
 # The health check waits for the workers of the installed version.
-HEALTH = """until a=$(curl -s --unix-socket http localhost) && [ "${a#* }" = "$(cat live/id)" ]
+HEALTH = """[ -S http ] || exit 1
+    until a=$(curl -s --unix-socket http localhost) && [ "${a#* }" = "$(cat etc/live/id)" ]
     do sleep 0.05; done; [ "${a% *}" = ok ]"""
 # System calls at which a mirror is killed, and about how many an update makes.
-STEPS = {"mkdirat": 4, "fchmod": 7, "fsync": 18, "symlinkat": 4, "pwrite64": 3,
-         "?renameat,?renameat2": 3, "unlinkat": 12, "pipe2": 3, "wait4": 8}
+STEPS = {"mkdirat": 6, "fchmod": 12, "fsync": 28, "symlinkat": 2, "linkat": 5, "pwrite64": 3,
+         "?renameat,?renameat2": 9, "unlinkat": 40, "pipe2": 3, "wait4": 8}
+OWN = {"static/local": "not from the store"}
 
 rng = random.Random()
 
@@ -40,16 +43,29 @@ def kill(process):
     process.wait()
 
 
+def files_in(top):
+    with contextlib.suppress(OSError):
+        return {str(p.relative_to(top)): p.read_text() for p in top.rglob("*") if p.is_file()}
+    return {}
+
+
 class Host:
     """A mirror and its nginx. The mirror reaches the nodes through relays."""
 
-    def __init__(self, fleet, name):
-        self.fleet, self.dir = fleet, fleet.sandbox.dir / name
-        self.live = self.dir / "live"
-        self.live.mkdir(parents=True)
-        if fleet.has_mounts:
-            run("mount", "-t", "tmpfs", "-o", "size=1m,mode=755", "tmpfs", self.live)
-            fleet.sandbox.callback(run, "umount", "--lazy", self.live)
+    def __init__(self, fleet, number):
+        self.fleet, self.dir = fleet, fleet.sandbox.dir / f"h{number}"
+        # Every other host has its state on another file system than its files.
+        self.disks = [self.dir / "etc", self.dir / "var"][:1 + number % 2]
+        self.live, self.state = self.disks[0] / "live", self.disks[-1] / "state"
+        for disk in self.disks:
+            disk.mkdir(parents=True)
+            if fleet.has_mounts:
+                run("mount", "-t", "tmpfs", "-o", "size=1m,mode=755", "tmpfs", disk)
+                fleet.sandbox.callback(run, "umount", "--lazy", disk)
+        self.state.mkdir(0o700)
+        (self.live / "static").mkdir(parents=True)
+        for name, text in OWN.items():
+            (self.live / name).write_text(text)
         self.route, self.connections = None, set()
         self.mirror = self.nginx = None
         for n in range(3):
@@ -101,8 +117,8 @@ class Host:
     def start(self, limit, step=None):
         if self.mirror:
             kill(self.mirror)
-        if (self.live / "..state").exists():
-            with open(self.live / "..state") as state:
+        if (self.state / "state").exists():
+            with open(self.state / "state") as state:
                 fcntl.flock(state, fcntl.LOCK_EX)  # a traced mirror may outlive strace
         tracer = []
         if step:
@@ -110,9 +126,10 @@ class Host:
                       f"inject={step}:signal=KILL:when={rng.randint(1, STEPS[step])}"]
         relays = ",".join(f"{self.dir}/relay{n}" for n in range(3))
         self.mirror = self.spawn(*tracer, "tally", "-s", relays,
-                                 "mirror", "web", "live", "--rollout", str(limit), "--lease", "5m",
+                                 "mirror", "web", self.live, "--state-dir", self.state,
+                                 "--rollout", str(limit), "--lease", "5m",
                                  "--command-timeout", "10m", "--soak", "0", "--health", HEALTH,
-                                 "--check", f'{NGINX} -q -t -c "$TALLY_STAGED/nginx.conf"',
+                                 "--check", f"{NGINX} -q -t -c {self.live}/nginx.conf",
                                  "--reload", f"{NGINX} -c {self.live}/nginx.conf -s reload")
 
     def start_nginx(self):
@@ -121,38 +138,44 @@ class Host:
         self.nginx = self.spawn(*NGINX.split(), "-c", self.live / "nginx.conf")
 
     def fill_disk(self):
-        """lost+found is the only foreign name that a mirror tolerates."""
-        with contextlib.suppress(OSError), open(self.live / "lost+found", "wb", 0) as ballast:
+        path = rng.choice(self.disks) / "ballast"
+        with contextlib.suppress(OSError), open(path, "wb", 0) as ballast:
             while ballast.write(bytes(65536)):
                 pass
-        os.truncate(self.live / "lost+found", max(0, (self.live / "lost+found").stat().st_size -
-                                                  rng.choice([0, 0, 4096, 20000, 60000])))
+        os.truncate(path, max(0, path.stat().st_size - rng.choice([0, 0, 4096, 20000, 60000])))
 
     def heal(self):
         if self.route:
             self.reroute(None)
-        (self.live / "lost+found").unlink(missing_ok=True)
+        for disk in self.disks:
+            (disk / "ballast").unlink(missing_ok=True)
 
     def inspect(self):
-        """Check the installed version, and return its ID."""
+        """Check the version that the link `current` selects, and return its ID."""
         while True:
-            copy = self.live / os.readlink(self.live / "..data")
-            files = {}
-            with contextlib.suppress(OSError):
-                files = {str(p.relative_to(copy)): p.read_text() for p in copy.rglob("*") if p.is_file()}
+            link = os.readlink(self.state / "current")
+            files = files_in(self.state / link)
             kind, expected = self.fleet.versions.get(files.get("id"), (None, None))
             if files == expected and kind in ("good", "unhealthy"):
                 self.fleet.reached[files["id"]].add(self)
                 return files["id"]
-            if copy.name == os.readlink(self.live / "..data"):
-                self.fleet.violations.append(f"{copy} has a version that is {kind}, with {sorted(files)}")
+            if link == os.readlink(self.state / "current"):
+                self.fleet.violations.append(f"{link} has a version that is {kind}, with {sorted(files)}")
                 return None
 
+    def inspect_file(self, name):
+        """Check a file that has appeared in the directory."""
+        text = None
+        with contextlib.suppress(FileNotFoundError):
+            text = (self.live / name).read_text()
+        valid = [files for kind, files in list(self.fleet.versions.values())
+                  if kind in ("good", "unhealthy") and name in files]
+        if not any(text in (None, files[name]) for files in valid):
+            self.fleet.violations.append(f"{self.live / name} is not part of a valid version")
+
     def has(self, number):
-        names = {name for name in os.listdir(self.live)
-                 if not name.startswith(("..", "lost+found"))}
-        return (not (self.live / "..previous").is_symlink() and self.inspect() == number and
-                names == {name.partition("/")[0] for name in self.fleet.versions[number][1]})
+        return (not (self.state / "journal").exists() and (self.state / "current").exists() and
+                self.inspect() == number and files_in(self.live) == self.fleet.versions[number][1] | OWN)
 
     def serves(self, number):
         if not self.has(number):
@@ -172,7 +195,7 @@ class Fleet:
         self.versions, self.reached = {}, collections.defaultdict(set)  # by ID
         self.faults, self.violations = collections.Counter(), []
         self.cluster, self.foreign = Cluster(sandbox, symmetric=True), Node(sandbox, "foreign")
-        self.hosts = [Host(self, f"h{i}") for i in range(MIRRORS)]
+        self.hosts = [Host(self, i) for i in range(MIRRORS)]
         self.cluster.start()
         self.publish("foreign", self.foreign.start().socket)
         self.observe()
@@ -186,7 +209,7 @@ class Fleet:
             host.start(1)
         for host in self.hosts:
             if not host.nginx:
-                self.until((host.live / "nginx.conf").exists, "the first version")
+                self.until(lambda: host.has(self.good), "the first version")
                 host.start_nginx()
         self.until(self.is_served, f"version {self.good}")
         self.must("rollout", "web", "--wait")
@@ -236,8 +259,8 @@ class Fleet:
     def observe(self):
         libc, moved_to, deleted = ctypes.CDLL(None), 0x80, 0x200
         fd = libc.inotify_init()
-        watches = {libc.inotify_add_watch(fd, bytes(h.live), moved_to | deleted): h
-                   for h in self.hosts}
+        watches = {libc.inotify_add_watch(fd, bytes(path), moved_to | deleted): (h, path)
+                   for h in self.hosts for path in (h.state, h.live, h.live / "static")}
         assert -1 not in watches, "cannot use inotify"
 
         def report():
@@ -245,10 +268,15 @@ class Fleet:
                 while data:
                     watch, mask, _, size = struct.unpack_from("iIII", data)
                     name, data = data[16:16 + size].rstrip(b"\0"), data[16 + size:]
-                    if name == b"..data" and mask & deleted:
-                        self.violations.append(f"{watches[watch].live} was emptied")
-                    elif name == b"..data":
-                        watches[watch].inspect()
+                    host, directory = watches[watch]
+                    path = directory / name.decode()
+                    if mask & deleted:
+                        if path.name in ("current", "id", "nginx.conf", "unchanged", "local"):
+                            self.violations.append(f"{path} was removed")
+                    elif path.name == "current":
+                        host.inspect()
+                    elif mask & moved_to and directory != host.state:
+                        host.inspect_file(str(path.relative_to(host.live)))
         threading.Thread(target=report, daemon=True).start()
 
     def is_halted(self):

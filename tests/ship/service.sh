@@ -68,7 +68,7 @@ db systemctl restart tally-mirror@site
 expect two db cat /srv/site/conf
 db systemctl start tallyd
 db systemctl stop tally-mirror@site
-db rm -r /etc/tally/mirror
+db rm -r /etc/tally/mirror /var/lib/tally-mirror
 
 step "the drill is scheduled, and restores the archive and a backup"
 expect active db systemctl is-active tally-drill.timer

@@ -109,8 +109,8 @@ int cli_chmod(struct cli *c)
 	return cli_execute(c);
 }
 
-/* Set the argument "uid" or "gid" from a number, or a name on this host. */
-static int put_owner(struct cli *c, const char *name, bool is_group)
+static int parse_id(
+    const struct cli *c, const char *name, bool is_group, uint64_t *out)
 {
 	const struct passwd *user;
 	const struct group *group;
@@ -125,13 +125,16 @@ static int put_owner(struct cli *c, const char *name, bool is_group)
 				     : "there is no such user on this host");
 		id = user ? user->pw_uid : group->gr_gid;
 	}
-	call_put_number(&c->call, is_group ? "gid" : "uid", id);
+	if (id >= UINT32_MAX)
+		return cli_misuse(c, name, "an ID is at most 4294967294");
+	*out = id;
 	return CLI_DONE;
 }
 
-int cli_chown(struct cli *c)
+int cli_parse_owner(
+    const struct cli *c, const char *owner, uint64_t *uid, uint64_t *gid)
 {
-	const char *owner = c->args[0], *colon = strchrnul(owner, ':');
+	const char *colon = strchrnul(owner, ':');
 	char *user;
 	int status;
 
@@ -139,12 +142,24 @@ int cli_chown(struct cli *c)
 		return cli_misuse(
 		    c, owner, "expected USER, USER:GROUP or :GROUP");
 	user = tally_memdup(owner, (size_t)(colon - owner));
-	status = *user ? put_owner(c, user, false) : CLI_DONE;
+	status = *user ? parse_id(c, user, false, uid) : CLI_DONE;
 	free(user);
-	if (!status && *colon)
-		status = put_owner(c, colon + 1, true);
+	return status || !*colon ? status : parse_id(c, colon + 1, true, gid);
+}
+
+int cli_chown(struct cli *c)
+{
+	uint64_t uid = UINT64_MAX, gid = UINT64_MAX;
+	const int status = cli_parse_owner(c, c->args[0], &uid, &gid);
+
+	if (status)
+		return status;
+	if (uid != UINT64_MAX)
+		call_put_number(&c->call, "uid", uid);
+	if (gid != UINT64_MAX)
+		call_put_number(&c->call, "gid", gid);
 	file_put_name(c);
-	return status ? status : cli_execute(c);
+	return cli_execute(c);
 }
 
 int cli_xattr_get(struct cli *c)

@@ -5,10 +5,10 @@
 #include "cli/tree/bulk.h"
 
 #include <stdlib.h>
+#include <unistd.h>
 #include <string.h>
 
 #include "base/mem.h"
-#include "mirror/fetch.h"
 #include "mirror/mirror.h"
 
 enum {
@@ -19,17 +19,6 @@ enum {
 	STEP_MAX_S = 600, /* so that a whole turn fits in ROLLOUT_TURN_MAX_MS */
 	BLOB_IDLE_MS = 60000, /* a chunk may have to be fetched from a peer */
 };
-
-struct target {
-	enum tally_space space;
-	char *prefix; /* the caller frees it */
-};
-
-static int parse_target(const struct cli *c, struct target *out)
-{
-	*out = (struct target){bulk_space(c), bulk_directory(c)};
-	return out->prefix ? CLI_DONE : CLI_USAGE;
-}
 
 static void on_event(int err, uint64_t version, const char *text, void *arg)
 {
@@ -47,6 +36,46 @@ static void on_event(int err, uint64_t version, const char *text, void *arg)
 		(void)printf("%s " ROLLOUT_VERSION_FORMAT "\n", text, version);
 	}
 	(void)fflush(stdout);
+}
+
+static void on_change(
+    const char *verb, const char *path, struct tally_bytes detail, void *arg)
+{
+	const struct cli *c = arg;
+	const bool is_diff = c->given[CLI_DRY_RUN];
+	struct json_writer w;
+
+	if (c->given[CLI_JSON]) {
+		cli_document_begin(&w);
+		json_str(&w, "event", verb);
+		json_str(&w, "path", path);
+		json_bytes(&w, is_diff ? "diff" : "saved", detail);
+		(void)cli_document_print(c, &w);
+	} else {
+		(void)printf("%s ", verb);
+		cli_print_name(tally_bytes_str(path));
+		(void)fputs(is_diff ? "\n" : " (saved as ", stdout);
+		cli_print_patch(detail);
+		(void)fputs(is_diff ? "" : ")\n", stdout);
+	}
+	(void)fflush(stdout);
+}
+
+static int take_owner(const struct cli *c, struct mirror_opts *opts)
+{
+	const char *owner = c->given[CLI_OWNER];
+	uint64_t uid = geteuid(), gid = getegid();
+	const int status =
+	    owner ? cli_parse_owner(c, owner, &uid, &gid) : CLI_DONE;
+
+	opts->uid = (uint32_t)uid;
+	opts->gid = (uint32_t)gid;
+	if (status || geteuid() == 0 ||
+	    (uid == geteuid() && (gid == getegid() || group_member(opts->gid))))
+		return status;
+	return cli_misuse(c, owner,
+	    "only root can give files to another user, or to a group of which "
+	    "it is not a member");
 }
 
 static int check_options(const struct cli *c)
@@ -72,7 +101,12 @@ static int check_options(const struct cli *c)
 	}
 	if (c->given[CLI_SOAK] && !c->given[CLI_HEALTH])
 		return cli_misuse(c, NULL, "--soak requires --health");
-	if (c->given[CLI_LEASE] && !c->given[CLI_ROLLOUT])
+	if (c->given[CLI_CANARY] && c->given[CLI_ONCE])
+		return cli_misuse(c, NULL,
+		    "--canary conflicts with --once, because other hosts wait "
+		    "only for a running mirror");
+	if (c->given[CLI_LEASE] && !c->given[CLI_ROLLOUT] &&
+	    !c->given[CLI_CANARY])
 		return cli_misuse(c, NULL, "--lease requires --rollout");
 	if (c->given[CLI_LOCAL])
 		return cli_misuse(
@@ -91,31 +125,41 @@ int cli_mirror(struct cli *c)
 {
 	struct mirror_opts opts = {.client = c->t,
 	    .directory = c->args[1],
+	    .state_dir = c->given[CLI_STATE_DIR],
+	    .prepare = c->given[CLI_PREPARE],
 	    .check = c->given[CLI_CHECK],
 	    .reload = c->given[CLI_RELOAD],
 	    .health = c->given[CLI_HEALTH],
 	    .limit = (unsigned)c->number[CLI_ROLLOUT],
 	    .is_once = c->given[CLI_ONCE],
 	    .is_forced = c->given[CLI_FORCE],
+	    .is_canary = c->given[CLI_CANARY],
+	    .is_dry_run = c->given[CLI_DRY_RUN],
+	    .may_adopt = c->given[CLI_ADOPT],
 	    .on_event = on_event,
+	    .on_change = on_change,
 	    .arg = c};
 	struct tally_errmsg msg;
-	struct target target;
+	char *prefix;
 	int err, status = check_options(c);
 
-	if (status || (status = bulk_check_order(c, 1, false)) ||
-	    (status = parse_target(c, &target)))
+	if (status || (status = take_owner(c, &opts)) ||
+	    (status = bulk_check_order(c, 1, false)))
 		return status;
-	opts.space = target.space;
-	opts.prefix = target.prefix;
-	if (target.space == TALLY_SPACE_BLOBS && !c->given[CLI_TIMEOUT])
+	if (!(prefix = bulk_directory(c)))
+		return CLI_USAGE;
+	opts.space = bulk_space(c);
+	opts.prefix = prefix;
+	if (opts.space == TALLY_SPACE_BLOBS && !c->given[CLI_TIMEOUT])
 		opts.idle_ms = BLOB_IDLE_MS;
+	if (opts.is_canary && !opts.limit)
+		opts.limit = 1;
 	opts.command_ms =
 	    duration_ms(c, CLI_COMMAND_TIMEOUT, COMMAND_DEFAULT_S);
 	opts.soak_ms = duration_ms(c, CLI_SOAK, SOAK_DEFAULT_S);
 	opts.lease_ms = duration_ms(c, CLI_LEASE, LEASE_DEFAULT_S);
 	err = mirror_run(&opts, &msg);
-	free(target.prefix);
+	free(prefix);
 	return err ? bulk_fail(c, tally_bytes_str(c->name), err, msg.text)
 		   : CLI_DONE;
 }

@@ -13,6 +13,7 @@
 work=$(mktemp -d "${TMPDIR:-/tmp}/tally-integ-XXXXXX")
 daemon_pids=
 unset TALLY_SOCKET TALLY_URL TALLY_KEY TALLY_TENANT
+export TALLY_MIRROR_STATE="$work/.mirrors"
 
 # cleanup [STATUS]: the exit trap. After a failure, it prints the daemons' logs.
 cleanup() {

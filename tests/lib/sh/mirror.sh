@@ -3,12 +3,12 @@
 # Helpers for tests of `tally mirror`. Source after common.sh.
 
 # start_mirror NAME PREFIX [OPTION...]: mirror to $work/NAME/live, with commands
-# that run in $work/NAME. Sets $mirror_pid.
+# that run in $work/NAME, and the state in $work/NAME/state. Sets $mirror_pid.
 start_mirror() {
 	local host="${work:?}/$1" prefix="$2"
 	shift 2
 	mkdir -p "$host"
-	(cd "$host" && exec tally mirror "$prefix" live --command-timeout 10m "$@" >>log 2>&1) &
+	(cd "$host" && exec tally mirror "$prefix" live --state-dir state --command-timeout 10m "$@" >>log 2>&1) &
 	mirror_pid=$!
 	track "$mirror_pid"
 }

@@ -103,6 +103,7 @@ class Sandbox(contextlib.ExitStack):
         self.callback(run, "rm", "-rf", "--one-file-system", self.dir, status=None)
         self.active.append(self)
         self.callback(self.active.remove, self)
+        os.environ["TALLY_MIRROR_STATE"] = str(self.active[0].dir / ".mirrors")
 
     def write(self, name, content, mode=0o600):
         """Create a file from text or bytes, and return its path."""

@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * The view of a check. In a new mount namespace, the target is covered by an
+ * overlay whose changes go to a tmpfs, and is then updated by the same code as
+ * in a real switch. An existing single file is covered by a copy instead, which
+ * leaves the rest of its directory as it is.
+ *
+ * An ordinary user needs a user namespace for this (Linux 5.11), in which other
+ * users' files appear to belong to the overflow user; see user_namespaces(7).
+ */
+#include <config.h>
+
+#include "mirror/preview.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <mntent.h>
+#include <poll.h>
+#include <sched.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/mount.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+
+enum { POLL_MS = 10 };
+
+/* Shared with the child. */
+struct outcome {
+	int err;
+	struct tally_errmsg msg;
+};
+
+static bool write_proc(const char *path, const char *text)
+{
+	const int fd = open(path, O_WRONLY | O_CLOEXEC);
+	const bool is_done = fd >= 0 && write(fd, text, strlen(text)) > 0;
+
+	if (fd >= 0)
+		(void)close(fd);
+	return is_done;
+}
+
+static bool map_id(const char *path, unsigned id)
+{
+	char line[32];
+
+	(void)snprintf(line, sizeof(line), "%u %u 1", id, id);
+	return write_proc(path, line);
+}
+
+/* A user namespace has only our own IDs, so the new files get those. */
+static int enter_namespace(
+    struct tree *tree, bool *out_is_user, struct tally_errmsg *msg)
+{
+	const uid_t uid = geteuid();
+	const gid_t gid = getegid();
+
+	*out_is_user = unshare(CLONE_NEWNS);
+	if ((*out_is_user && (unshare(CLONE_NEWUSER | CLONE_NEWNS) ||
+				 !write_proc("/proc/self/setgroups", "deny") ||
+				 !map_id("/proc/self/uid_map", uid) ||
+				 !map_id("/proc/self/gid_map", gid))) ||
+	    mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL))
+		return tally_fail_errno(msg, "create", "a mount namespace");
+	for (size_t i = 0; *out_is_user && i < tree->n; i++) {
+		tree->v[i].uid = uid;
+		tree->v[i].gid = gid;
+	}
+	return 0;
+}
+
+static int bind_below(
+    int from_fd, const char *name, const char *to, struct tally_errmsg *msg)
+{
+	char *from = tally_format("/proc/self/fd/%d/%s", from_fd, name);
+	const int err = mount(from, to, NULL, MS_BIND, NULL)
+			    ? tally_fail_errno(msg, "mount", to)
+			    : 0;
+
+	free(from);
+	return err;
+}
+
+/* An overlay hides the mounts below it, so attach them again. They are not
+ * covered themselves, and must therefore be read-only. */
+static int expose_mounts(const char *path, int lower_fd, const char *spared,
+    struct tally_errmsg *msg)
+{
+	FILE *table = setmntent("/proc/self/mounts", "re");
+	const size_t len = strlen(path);
+	struct tree points = {0};
+	int err = 0;
+
+	if (!table)
+		return tally_fail_errno(msg, "read", "/proc/self/mounts");
+	for (const struct mntent *e; (e = getmntent(table));)
+		if (strncmp(e->mnt_dir, path, len) == 0 &&
+		    e->mnt_dir[len] == '/' && strcmp(e->mnt_dir, spared) != 0)
+			(void)tree_add(&points, tally_bytes_str(e->mnt_dir), 0);
+	(void)endmntent(table);
+	tree_sort(&points);
+	for (size_t i = 0; !err && i < points.n; i++) {
+		const char *point = points.v[i].path;
+
+		err = bind_below(lower_fd, point + len + 1, point, msg);
+		if (!err && mount(NULL, point, NULL,
+				MS_BIND | MS_REMOUNT | MS_RDONLY, NULL))
+			err = tally_fail_errno(msg, "protect", point);
+	}
+	tree_fini(&points);
+	return err;
+}
+
+/* Mount an overlay on the directory path. Its top has the attributes of the
+ * upper layer. */
+static int cover(const char *path, const struct tally_dir *scratch,
+    bool is_user, struct tally_errmsg *msg)
+{
+	const int fd = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	char *options = tally_format("lowerdir=/proc/self/fd/%d,"
+				     "upperdir=/proc/self/fd/%d/upper,"
+				     "workdir=/proc/self/fd/%d/work%s",
+	    fd, scratch->fd, scratch->fd, is_user ? ",userxattr" : "");
+	struct stat st;
+	int err = 0;
+
+	if (fd < 0 || fstat(fd, &st) || mkdirat(scratch->fd, "work", 0700) ||
+	    mkdirat(scratch->fd, "upper", 0700) ||
+	    (!is_user &&
+		fchownat(scratch->fd, "upper", st.st_uid, st.st_gid, 0)) ||
+	    fchmodat(scratch->fd, "upper", st.st_mode & ALLPERMS, 0) ||
+	    mount("overlay", path, "overlay", 0, options))
+		err = tally_fail_errno(msg, "mount an overlay on", path);
+	if (!err)
+		err = expose_mounts(path, fd, scratch->path, msg);
+	if (fd >= 0)
+		(void)close(fd);
+	free(options);
+	return err;
+}
+
+/* Replace path with the nearest of its ancestors that exists, if it is absent.
+ */
+static int find_existing(
+    struct tally_path *path, struct stat *out, struct tally_errmsg *msg)
+{
+	while (lstat(path->s, out) || S_ISLNK(out->st_mode)) {
+		*strrchr(path->s, '/') = '\0';
+		if (!*path->s)
+			return tally_fail(msg, TALLY_ENOTSUP,
+			    "the root directory cannot be covered");
+	}
+	return 0;
+}
+
+static int build_view(
+    struct layout *l, struct layout_candidate *c, struct tally_errmsg *msg)
+{
+	struct target *t = &l->target;
+	struct tally_path covered = t->path, cwd;
+	struct tally_dir scratch;
+	struct stat st;
+	bool is_user;
+	int err;
+
+	if ((err = find_existing(&covered, &st, msg)) ||
+	    (err = layout_stage(l, &scratch, msg)) ||
+	    (err = enter_namespace(&c->tree, &is_user, msg)))
+		return err;
+	tally_dir_close(&scratch);
+	if (mount("tmpfs", scratch.path, "tmpfs", 0, "mode=700"))
+		return tally_fail_errno(msg, "mount a tmpfs on", scratch.path);
+	/* Descriptors from the old namespace do not see the new mounts. */
+	scratch.fd = open(scratch.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (!S_ISDIR(st.st_mode)) {
+		err = target_copy(&c->dir, c->tree.v, &scratch, msg);
+		return err ? err
+			   : bind_below(scratch.fd, t->leaf, t->path.s, msg);
+	}
+	if ((err = cover(covered.s, &scratch, is_user, msg)) ||
+	    (err = target_open(t, msg)) ||
+	    (err = target_create(t, c->tree.v, msg)) ||
+	    (err = target_update(
+		 t, &c->plan.changes, &c->dir, &c->tree, TARGET_INSTALL, msg)))
+		return err;
+	/* The working directory may be in the target too. */
+	if (getcwd(cwd.s, sizeof(cwd.s)) &&
+	    strncmp(cwd.s, covered.s, strlen(covered.s)) == 0 && chdir(cwd.s))
+		return tally_fail_errno(msg, "enter", cwd.s);
+	return 0;
+}
+
+int preview_run(struct layout *l, struct layout_candidate *c,
+    const struct preview_command *command, struct tally_errmsg *msg)
+{
+	struct outcome *out = mmap(NULL, sizeof(*out), PROT_READ | PROT_WRITE,
+	    MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	const pid_t parent = getpid();
+	pid_t child;
+	int err;
+
+	if (out == MAP_FAILED)
+		return tally_fail_errno(msg, "start", "--check");
+	out->err =
+	    tally_fail(&out->msg, TALLY_EIO, "--check was not completed");
+	(void)fflush(stdout);
+	if ((child = fork()) == 0) {
+		if (prctl(PR_SET_PDEATHSIG, SIGKILL) || getppid() != parent)
+			_exit(1);
+		out->err = build_view(l, c, &out->msg)
+			       ? TALLY_ENOTSUP
+			       : command->run(command->arg, &out->msg);
+		_exit(0);
+	}
+	if (child < 0)
+		out->err = tally_fail_errno(&out->msg, "start", "--check");
+	while (child > 0 && !waitpid(child, NULL, WNOHANG)) {
+		if (command->interrupted(command->arg))
+			(void)kill(child, SIGTERM);
+		(void)poll(NULL, 0, POLL_MS);
+	}
+	*msg = out->msg;
+	err = out->err;
+	(void)munmap(out, sizeof(*out));
+	return err;
+}

@@ -1,0 +1,640 @@
+// SPDX-License-Identifier: Apache-2.0
+/*
+ * Changing a directory that also has other programs' files.
+ *
+ * A name is ours if we installed it; layout.c has the list. Each file also
+ * carries a claim, an extended attribute that names the mirror's state, so that
+ * other mirrors recognize it whatever their user, state or directory. A claim
+ * ends when that state is removed, and does not apply to a copy of the file.
+ *
+ * An update first writes all new files under temporary names, so that a lack of
+ * space shows before readers see any change. It then removes names, deepest
+ * first, and finally renames the new files.
+ */
+#include <config.h>
+
+#include "mirror/target.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "base/hash.h"
+#include "base/mem.h"
+#include "wire/path.h"
+
+/* cron and sudo skip a name with a dot, logrotate one that ends with a tilde,
+ * wildcards one that begins with a dot, and Traefik one without its suffix. */
+#define TEMP_FORMAT ".tally-%016" PRIx64 "~"
+
+enum { CLAIM_HASH_LEN = 16, XATTR_BYTES = 65536 };
+
+/* Links, and tmpfs before Linux 6.6, allow only the second, which needs root.
+ */
+static const char *const claim_names[] = {
+    "user.tally.mirror", "trusted.tally.mirror"};
+
+/* --- Opening */
+
+int target_resolve(
+    const char *path, struct tally_path *out, struct tally_errmsg *msg)
+{
+	const size_t len = strlen(path);
+	struct tally_path above;
+	char *parent, *name;
+	int fd,
+	    err = tally_file_open(NULL, path, O_PATH | O_DIRECTORY, &fd, msg);
+
+	if (!err) {
+		(void)close(fd);
+		return realpath(path, out->s)
+			   ? 0
+			   : tally_fail_errno(msg, "resolve", path);
+	}
+	if (!len || (err != TALLY_ENOTFOUND && err != TALLY_ENOTDIR))
+		return err;
+	parent = tally_strdup(path);
+	for (size_t i = len; i > 1 && parent[i - 1] == '/'; i--)
+		parent[i - 1] = '\0';
+	name = strrchr(parent, '/');
+	if (name)
+		*name++ = '\0';
+	if (strcmp(name ? name : parent, ".") != 0 &&
+	    strcmp(name ? name : parent, "..") != 0 &&
+	    !(err = target_resolve(!name     ? "."
+				   : *parent ? parent
+					     : "/",
+		  &above, msg)))
+		err = tally_file_join(above.s[1] ? above.s : "/.",
+		    name ? name : parent, out, msg);
+	if (!err && !above.s[1])
+		memmove(out->s, out->s + 2, strlen(out->s + 2) + 1);
+	free(parent);
+	return err;
+}
+
+int target_init(struct target *t, const char *path, struct tally_errmsg *msg)
+{
+	int err;
+
+	*t = (struct target){.parent.fd = -1};
+	if ((err = target_resolve(path, &t->path, msg)))
+		return err;
+	t->leaf = strrchr(t->path.s, '/') + 1;
+	if (!*t->leaf)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "cannot mirror to the root directory; use one mirror for "
+		    "each directory");
+	/* The root directory has an empty path, so that names can be appended.
+	 */
+	memcpy(t->parent.path, t->path.s, (size_t)(t->leaf - 1 - t->path.s));
+	return target_open(t, msg);
+}
+
+void target_fini(struct target *t)
+{
+	tally_dir_close(&t->parent);
+	tree_fini(&t->found);
+}
+
+int target_open(struct target *t, struct tally_errmsg *msg)
+{
+	int err;
+
+	tally_dir_close(&t->parent);
+	err = tally_file_open(NULL, *t->parent.path ? t->parent.path : "/",
+	    O_PATH | O_DIRECTORY, &t->parent.fd, msg);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+bool target_is_empty(const struct target *t)
+{
+	DIR *d = opendir(t->path.s);
+	unsigned names = 0;
+
+	if (!d)
+		return errno == ENOENT;
+	for (const struct dirent *e; !names && (e = readdir(d));)
+		names += strcmp(e->d_name, ".") != 0 &&
+			 strcmp(e->d_name, "..") != 0 &&
+			 strcmp(e->d_name, "lost+found") != 0;
+	(void)closedir(d);
+	return !names;
+}
+
+/* --- Claims */
+
+static char *full_path(const struct target *t, const char *path)
+{
+	return tally_format("%s/%s", t->parent.path, path);
+}
+
+static char *claim_of(const struct target *t, const char *path)
+{
+	char *full = full_path(t, path);
+	char *claim = tally_format(
+	    "%016" PRIx64 "%s", tally_hash(tally_bytes_str(full)), t->claimant);
+
+	free(full);
+	return claim;
+}
+
+/* Return the state of another mirror that claims path, or NULL. The caller
+ * frees it. */
+static char *other_claimant(const struct target *t, const char *path)
+{
+	char *full = full_path(t, path), *own = claim_of(t, path);
+	char claim[CLAIM_HASH_LEN + PATH_MAX] = {0};
+	const char *other = claim + CLAIM_HASH_LEN;
+	bool is_claimed;
+
+	if (lgetxattr(full, claim_names[0], claim, sizeof(claim) - 1) < 0)
+		(void)lgetxattr(full, claim_names[1], claim, sizeof(claim) - 1);
+	is_claimed = strncmp(claim, own, CLAIM_HASH_LEN) == 0 &&
+		     strcmp(claim, own) != 0 &&
+		     (!access(other, F_OK) || errno == EACCES);
+	free(full);
+	free(own);
+	return is_claimed ? tally_strdup(other) : NULL;
+}
+
+/* Claim a new file or link. Not every file system can record that. */
+static void set_claim(int dir_fd, const char *name, const char *claim)
+{
+	char *path = tally_format("/proc/self/fd/%d/%s", dir_fd, name);
+
+	if (lsetxattr(path, claim_names[0], claim, strlen(claim), 0))
+		(void)lsetxattr(path, claim_names[1], claim, strlen(claim), 0);
+	free(path);
+}
+
+/* --- Planning */
+
+struct planner {
+	struct target *t;
+	const struct tree *old, *owned;
+	bool may_adopt;
+	struct target_plan *plan;
+	int err; /* the first refusal */
+	struct tally_errmsg *msg;
+};
+
+static void refuse(struct planner *p, const char *path, const char *why)
+{
+	if (!p->err)
+		p->err = tally_fail(p->msg, TALLY_EEXIST, "%s/%s %s",
+		    p->t->parent.path, path, why);
+}
+
+static void add_change(
+    struct planner *p, const struct tree_entry *e, enum tree_change change)
+{
+	tree_add(&p->plan->changes, tally_bytes_str(e->path), e->kind)->change =
+	    change;
+}
+
+/* A directory can give way to a file only if everything in it is ours. */
+static void check_contents(struct planner *p, const char *path)
+{
+	struct tree inside = {0};
+	struct tally_dir dir;
+
+	if (tally_dir_open(&p->t->parent, path, &dir, NULL) ||
+	    tree_scan(&dir, &inside, NULL))
+		refuse(p, path, "is in the way and cannot be read; move it");
+	for (size_t i = 0; i < inside.n; i++) {
+		char *name = tally_format("%s/%s", path, inside.v[i].path);
+
+		if (!tree_find(p->owned, name))
+			refuse(p, name,
+			    "was not installed by this mirror, and its "
+			    "directory is to become a file; move it elsewhere");
+		free(name);
+	}
+	tree_fini(&inside);
+	tally_dir_close(&dir);
+}
+
+/* Plan for a name at which something other than a wanted directory exists. */
+static void plan_replacement(struct planner *p, const struct tree_entry *wanted,
+    const struct tree_entry *found)
+{
+	const bool is_ours = tree_find(p->owned, found->path);
+	const bool is_same = tree_is_same(wanted, found);
+	char *other = other_claimant(p->t, found->path);
+
+	if (other) {
+		char *why = tally_format(
+		    "belongs to another mirror; to retire that one, stop it "
+		    "and remove %s",
+		    other);
+
+		refuse(p, found->path, why);
+		free(why);
+		free(other);
+	}
+	if (found->kind == TALLY_KIND_DIR)
+		check_contents(p, found->path);
+	else if (found->kind > TALLY_KIND_SYMLINK)
+		refuse(p, found->path, "is a special file; move it elsewhere");
+	if (!is_ours && !is_same && !p->may_adopt)
+		refuse(p, found->path,
+		    "was not installed by this mirror, and differs; to save "
+		    "and replace it, add --adopt");
+	if (!is_same)
+		add_change(p, wanted, is_ours ? TREE_CHANGE : TREE_ADOPT);
+	else if (!is_ours)
+		add_change(p, wanted, TREE_CLAIM);
+}
+
+static void plan_wanted(struct planner *p, const struct tree_entry *wanted)
+{
+	const struct tree_entry *found = tree_find(&p->t->found, wanted->path);
+	const struct tree_entry *old = tree_find(p->old, wanted->path);
+	const bool is_top = !strchr(wanted->path, '/');
+	const bool is_dir = wanted->kind == TALLY_KIND_DIR;
+
+	if (is_top && found && is_dir != (found->kind == TALLY_KIND_DIR))
+		refuse(p, wanted->path,
+		    is_dir ? "is not a directory, but the prefix is one"
+			   : "is a directory; a single key needs the name of "
+			     "a file");
+	if (!found)
+		add_change(p, wanted, TREE_ADD);
+	else if (!is_dir || found->kind != TALLY_KIND_DIR)
+		plan_replacement(p, wanted, found);
+	else if (!tree_find(p->owned, wanted->path))
+		return;
+	/* Even our own directories follow only a change in the store. */
+	else if (old && !tree_is_same(old, wanted) &&
+		 !tree_is_same(found, wanted))
+		add_change(p, wanted, TREE_CHANGE);
+	if (!is_top || !is_dir)
+		(void)tree_add(&p->plan->owned, tally_bytes_str(wanted->path),
+		    wanted->kind);
+}
+
+/* A name that has become something else is no longer ours. */
+static void plan_removal(struct planner *p, const char *path)
+{
+	const struct tree_entry *found = tree_find(&p->t->found, path);
+	const struct tree_entry *old = tree_find(p->old, path);
+	char *other = other_claimant(p->t, path);
+
+	if (found && !other && (!old || old->kind == found->kind))
+		add_change(p, found, TREE_REMOVE);
+	free(other);
+}
+
+int target_plan(struct target *t, const struct tree *wanted,
+    const struct tree *old, const struct tree *owned, bool may_adopt,
+    struct target_plan *out, struct tally_errmsg *msg)
+{
+	struct planner p = {t, old, owned, may_adopt, out, 0, msg};
+	struct tree paths = {0};
+	int err = target_open(t, msg);
+
+	*out = (struct target_plan){0};
+	for (size_t i = 0; i < wanted->n; i++)
+		(void)tree_add(&paths, tally_bytes_str(wanted->v[i].path), 0);
+	for (size_t i = 0; i < owned->n; i++)
+		if (!tree_find(wanted, owned->v[i].path))
+			(void)tree_add(
+			    &paths, tally_bytes_str(owned->v[i].path), 0);
+	if (!err)
+		err = tree_examine(&t->parent, &paths, &t->found, msg);
+	for (size_t i = 0; !err && i < paths.n; i++)
+		if (i < wanted->n)
+			plan_wanted(&p, &wanted->v[i]);
+		else
+			plan_removal(&p, paths.v[i].path);
+	tree_sort(&out->changes);
+	tree_fini(&paths);
+	return err ? err : p.err;
+}
+
+void target_plan_fini(struct target_plan *p)
+{
+	tree_fini(&p->changes);
+	tree_fini(&p->owned);
+}
+
+/* --- Creating entries */
+
+/* Where an entry is created. */
+struct place {
+	int dir_fd;
+	const char *name;
+	const char *path;  /* for messages */
+	const char *claim; /* NULL: retain the times and attributes instead */
+	bool may_link;
+	bool is_synced;
+};
+
+/* Access control lists and security labels are among these. */
+static void copy_attributes(int from, int to)
+{
+	char *names = tally_alloc(2 * XATTR_BYTES),
+	     *value = names + XATTR_BYTES;
+	const ssize_t len = flistxattr(from, names, XATTR_BYTES);
+	struct stat st;
+
+	for (ssize_t i = 0; i < len; i += (ssize_t)strlen(names + i) + 1) {
+		const ssize_t n =
+		    fgetxattr(from, names + i, value, XATTR_BYTES);
+
+		if (n >= 0)
+			(void)fsetxattr(to, names + i, value, (size_t)n, 0);
+	}
+	if (!fstat(from, &st))
+		(void)futimens(to, (struct timespec[]){st.st_atim, st.st_mtim});
+	free(names);
+}
+
+/* The file is private until it is complete. */
+static int copy_file(const struct tally_dir *source, const struct tree_entry *e,
+    const struct place *p, struct tally_errmsg *msg)
+{
+	uint8_t digest[BLOB_HASH_LEN];
+	int from, to = -1;
+	int err = tally_file_open(source, e->path, O_RDONLY, &from, msg);
+
+	if (!err && (to = openat(p->dir_fd, p->name,
+			 O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600)) < 0)
+		err = tally_fail_errno(msg, "create", p->path);
+	if (!err && !(err = tree_read_file(from, to, p->path, digest, msg)) &&
+	    memcmp(digest, e->digest, BLOB_HASH_LEN) != 0)
+		err = tally_fail(msg, TALLY_ECORRUPT,
+		    "%s/%s has changed unexpectedly", source->path, e->path);
+	if (!err && p->claim)
+		set_claim(p->dir_fd, p->name, p->claim);
+	else if (!err)
+		copy_attributes(from, to);
+	if (!err)
+		err = tree_set_attributes(to, e, p->path, msg);
+	if (!err && p->is_synced)
+		err = tally_file_sync(to, p->path, msg);
+	if (from >= 0)
+		(void)close(from);
+	if (to >= 0 && close(to) && !err)
+		err = tally_fail_errno(msg, "write", p->path);
+	return err;
+}
+
+static int make_directory(
+    const struct tree_entry *e, const struct place *p, struct tally_errmsg *msg)
+{
+	int fd, err;
+
+	if ((mkdirat(p->dir_fd, p->name, 0700) && errno != EEXIST) ||
+	    (fd = openat(p->dir_fd, p->name,
+		 O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)) < 0)
+		return tally_fail_errno(msg, "create", p->path);
+	err = tree_set_attributes(fd, e, p->path, msg);
+	if (!err && p->is_synced)
+		err = tally_file_sync(fd, p->path, msg);
+	(void)close(fd);
+	return err;
+}
+
+/* Create the entry e of source at p. Only a directory may exist already. */
+static int create(const struct tally_dir *source, const struct tree_entry *e,
+    const struct place *p, struct tally_errmsg *msg)
+{
+	if (e->kind == TALLY_KIND_DIR)
+		return make_directory(e, p, msg);
+	if (p->may_link) {
+		const char *name;
+		const int fd = tree_open_parent(source, e->path, &name);
+		const bool is_linked = !linkat(fd, name, p->dir_fd, p->name, 0);
+
+		if (fd >= 0)
+			(void)close(fd);
+		if (is_linked)
+			return 0;
+	}
+	if (e->kind == TALLY_KIND_FILE)
+		return copy_file(source, e, p, msg);
+	if (symlinkat(e->target, p->dir_fd, p->name) ||
+	    fchownat(p->dir_fd, p->name, e->uid, e->gid, AT_SYMLINK_NOFOLLOW))
+		return tally_fail_errno(msg, "create", p->path);
+	if (p->claim)
+		set_claim(p->dir_fd, p->name, p->claim);
+	return 0;
+}
+
+/* Create e at its own path in another directory, with private parents. */
+static int copy_to(const struct tally_dir *source, const struct tree_entry *e,
+    const struct tally_dir *to, struct place p, struct tally_errmsg *msg)
+{
+	char *parent =
+	    tally_memdup(e->path, tally_path_parent(tally_bytes_str(e->path)));
+	char *path = tally_format("%s/%s", to->path, e->path);
+	int err = *parent ? tally_dir_make(to, parent, 0700, msg) : 0;
+
+	p.path = path;
+	if (!err && (p.dir_fd = tree_open_parent(to, e->path, &p.name)) < 0) {
+		err = tally_fail_errno(msg, "create", path);
+	} else if (!err) {
+		err = create(source, e, &p, msg);
+		(void)close(p.dir_fd);
+	}
+	free(parent);
+	free(path);
+	return err;
+}
+
+int target_copy(const struct tally_dir *source, const struct tree_entry *e,
+    const struct tally_dir *to, struct tally_errmsg *msg)
+{
+	return copy_to(source, e, to, (struct place){0}, msg);
+}
+
+int target_create(
+    struct target *t, const struct tree_entry *top, struct tally_errmsg *msg)
+{
+	const mode_t mask = umask(0);
+	int err = t->parent.fd < 0
+		      ? tally_dir_make(NULL, t->parent.path, 0755, msg)
+		      : 0;
+
+	(void)umask(mask);
+	if (err || (err = target_open(t, msg)) || top->kind != TALLY_KIND_DIR ||
+	    !faccessat(t->parent.fd, t->leaf, F_OK, AT_SYMLINK_NOFOLLOW))
+		return err;
+	err = tally_dir_make(&t->parent, t->leaf, 0700, msg);
+	return err ? err
+		   : make_directory(top,
+			 &(struct place){t->parent.fd, t->leaf, t->path.s,
+			     .is_synced = true},
+			 msg);
+}
+
+int target_save(const struct target *t, const struct tree *paths,
+    const struct tally_dir *to, bool may_link, struct tally_errmsg *msg)
+{
+	const struct place p = {
+	    .may_link = may_link, .is_synced = !tree_is_large(paths)};
+	int err = 0;
+
+	for (size_t i = 0; !err && i < paths->n; i++) {
+		const struct tree_entry *e =
+		    tree_find(&t->found, paths->v[i].path);
+
+		if (e)
+			err = copy_to(&t->parent, e, to, p, msg);
+	}
+	return err ? err : tree_sync_parents(to, paths, msg);
+}
+
+/* --- Updating */
+
+/* One name during one pass of an update. */
+struct step {
+	const struct tally_dir *source;
+	bool is_restoring;
+	const struct tree_entry *wanted, *found; /* NULL if absent */
+	struct place place;
+	const char *temp;
+};
+
+static bool is_dir(const struct tree_entry *e)
+{
+	return e && e->kind == TALLY_KIND_DIR;
+}
+
+/* A restoration leaves alone what the interrupted update did not reach. */
+static bool needs_rename(const struct step *s)
+{
+	return s->wanted && !is_dir(s->wanted) &&
+	       !(s->is_restoring && s->found &&
+		   tree_is_same(s->wanted, s->found));
+}
+
+static int remove_temporary(const struct step *s, struct tally_errmsg *msg)
+{
+	(void)msg;
+	(void)unlinkat(s->place.dir_fd, s->temp, 0);
+	return 0;
+}
+
+static int write_entry(const struct step *s, struct tally_errmsg *msg)
+{
+	struct place p = s->place;
+	int err;
+
+	if (is_dir(s->wanted)) {
+		if (s->found && !is_dir(s->found) &&
+		    unlinkat(p.dir_fd, p.name, 0))
+			return tally_fail_errno(msg, "remove", p.path);
+		return create(s->source, s->wanted, &p, msg);
+	}
+	p.name = s->temp;
+	err = needs_rename(s) ? create(s->source, s->wanted, &p, msg) : 0;
+	if (err)
+		(void)remove_temporary(s, msg);
+	return err;
+}
+
+/* A directory that has other files remains. */
+static int remove_entry(const struct step *s, struct tally_errmsg *msg)
+{
+	if (!s->found || is_dir(s->wanted) || (s->wanted && !is_dir(s->found)))
+		return 0;
+	if (!unlinkat(s->place.dir_fd, s->place.name,
+		is_dir(s->found) ? AT_REMOVEDIR : 0) ||
+	    errno == ENOENT || (errno == ENOTEMPTY && !s->wanted))
+		return 0;
+	return tally_fail_errno(msg, "remove", s->place.path);
+}
+
+static int rename_entry(const struct step *s, struct tally_errmsg *msg)
+{
+	const struct place *p = &s->place;
+
+	/* Another mirror may have installed a new name meanwhile. NFS has no
+	 * RENAME_NOREPLACE. */
+	if (!needs_rename(s) ||
+	    !renameat2(p->dir_fd, s->temp, p->dir_fd, p->name,
+		s->found ? 0 : RENAME_NOREPLACE) ||
+	    (errno == EINVAL &&
+		!renameat(p->dir_fd, s->temp, p->dir_fd, p->name)))
+		return 0;
+	return tally_fail_errno(msg, "replace", p->path);
+}
+
+typedef int step_fn(const struct step *s, struct tally_errmsg *msg);
+
+static int take_step(const struct target *t, const char *path, struct step s,
+    step_fn *take, struct tally_errmsg *msg)
+{
+	char *full = full_path(t, path), *claim = claim_of(t, path);
+	char *temp =
+	    tally_format(TEMP_FORMAT, tally_hash(tally_bytes_str(claim)));
+	char *other = s.is_restoring && take != remove_temporary
+			  ? other_claimant(t, path)
+			  : NULL;
+	int err = 0;
+
+	s.temp = temp;
+	s.place.path = full;
+	s.place.claim = s.is_restoring ? NULL : claim;
+	s.place.dir_fd = tree_open_parent(&t->parent, path, &s.place.name);
+	if (s.place.dir_fd >= 0) {
+		err = other ? 0 : take(&s, msg);
+		(void)close(s.place.dir_fd);
+	} else if ((errno != ENOENT && errno != ENOTDIR) ||
+		   (s.wanted && !s.is_restoring && take != remove_temporary)) {
+		err = tally_fail_errno(msg, "open the directory of", full);
+	}
+	free(other);
+	free(temp);
+	free(claim);
+	free(full);
+	return err;
+}
+
+int target_update(struct target *t, const struct tree *paths,
+    const struct tally_dir *source, const struct tree *wanted,
+    enum target_direction direction, struct tally_errmsg *msg)
+{
+	static step_fn *const passes[] = {
+	    remove_temporary, write_entry, remove_entry, rename_entry};
+	const bool is_restoring = direction == TARGET_RESTORE;
+	struct step s = {source, is_restoring,
+	    .place = {
+		.may_link = is_restoring, .is_synced = !tree_is_large(paths)}};
+	int err = 0;
+
+	/* An installation acts on what its plan has found, and saved. */
+	if (is_restoring &&
+	    ((err = target_open(t, msg)) ||
+		(err = tree_examine(&t->parent, paths, &t->found, msg))))
+		return err;
+	for (size_t k = 0; k < sizeof(passes) / sizeof(*passes); k++) {
+		const bool is_reversed = passes[k] == remove_entry;
+
+		if (!err && is_reversed && !s.place.is_synced)
+			err = tree_sync_parents(&t->parent, paths, msg);
+		for (size_t i = 0; (!err || is_restoring) && i < paths->n;
+		     i++) {
+			const char *path =
+			    paths->v[is_reversed ? paths->n - 1 - i : i].path;
+			int result;
+
+			s.wanted = tree_find(wanted, path);
+			s.found = tree_find(&t->found, path);
+			result =
+			    take_step(t, path, s, passes[k], err ? NULL : msg);
+			err = err ? err : result;
+		}
+	}
+	return err ? err : tree_sync_parents(&t->parent, paths, msg);
+}

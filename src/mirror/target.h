@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The directory or file that a mirror maintains, and shares with the host.
+ *
+ * Paths are relative to the target's parent, so that a single file is a tree
+ * like any other. No link is followed in them. Functions that return int return
+ * 0, or a TALLY_E* code with msg. Single-threaded use only.
+ */
+#ifndef TALLY_MIRROR_TARGET_H
+#define TALLY_MIRROR_TARGET_H
+
+#include "mirror/tree.h"
+
+struct target {
+	struct tally_path path;  /* absolute */
+	const char *leaf;        /* its last component */
+	struct tally_dir parent; /* closed if it does not exist */
+	const char *claimant;    /* the path of this mirror's state */
+	struct tree found;       /* what the last plan found at our names */
+};
+
+/* What it takes to install a version. All zero is an empty plan. */
+struct target_plan {
+	struct tree changes; /* paths, each with its change */
+	struct tree owned;   /* the paths that are ours afterwards */
+};
+
+/* Make a path absolute, and resolve the links in as much of it as is an
+ * existing directory. */
+int target_resolve(const char *path, struct tally_path *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Set up t, except for its claimant. Creates nothing. Call target_fini even
+ * after a failure. */
+int target_init(struct target *t, const char *path,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+void target_fini(struct target *t);
+/* Open the parent again, since it may have been replaced or mounted. */
+int target_open(struct target *t, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Report whether the target is absent, or an empty directory. */
+bool target_is_empty(const struct target *t);
+/* Create the parent and, if top is a directory, the target, unless they exist.
+ * They are never changed or removed afterwards. */
+int target_create(struct target *t, const struct tree_entry *top,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Compare the target with wanted. old is the version that was installed last,
+ * and owned those of its paths that are ours. Fails with TALLY_EEXIST if a name
+ * may not be replaced; the plan is then complete, but must not be carried out.
+ * Call target_plan_fini in any case. */
+int target_plan(struct target *t, const struct tree *wanted,
+    const struct tree *old, const struct tree *owned, bool may_adopt,
+    struct target_plan *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+void target_plan_fini(struct target_plan *p);
+
+/* Durably save what the last plan found at these paths in the directory to.
+ * With may_link, files are hard links where that is possible. */
+int target_save(const struct target *t, const struct tree *paths,
+    const struct tally_dir *to, bool may_link,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+enum target_direction { TARGET_INSTALL, TARGET_RESTORE };
+
+/* Durably make these paths equal to those in source, which wanted describes,
+ * and remove those that it lacks. TARGET_RESTORE takes the result of
+ * target_save. It may be repeated, and does what it can despite errors. */
+int target_update(struct target *t, const struct tree *paths,
+    const struct tally_dir *source, const struct tree *wanted,
+    enum target_direction direction, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Copy the file e from source to a new path, for use by one command. */
+int target_copy(const struct tally_dir *source, const struct tree_entry *e,
+    const struct tally_dir *to, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+#endif

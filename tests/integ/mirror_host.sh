@@ -1,0 +1,349 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# `tally mirror` in a directory that it shares with the host: names, owners, the
+# view of the check, and the switch. Each test has its own prefix and directory.
+# shellcheck disable=SC2016 # the mirror's shell expands its commands
+set -eu
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+require jq strace setpriv unshare
+require_root
+unshare --mount true || skip "cannot create a mount namespace"
+. "$top_srcdir/tests/lib/sh/mirror.sh"
+
+setup() {
+	chmod 755 "$work"
+	start_daemon "$work/a" --listen-public 127.0.0.1:0
+}
+
+# use NAME: make it the prefix and the directory of `once`.
+use() {
+	name=$1
+	mkdir -p "$name"
+}
+once() { tally mirror "$name" "$work/$name" --once --state-dir "$work/$name.state" "$@"; }
+
+# Print the names, types, modes, owners and contents in a directory.
+describe() {
+	(cd "$1" && find . -printf '%p %y %m %U:%G %l\n' | sort && grep -r '' . | sort)
+}
+
+test_other_files_and_existing_directories_are_left_alone() {
+	use shared
+	mkdir -m 750 shared/old
+	chown 12:34 shared shared/old
+	echo mine >shared/old/mine
+	before=$(describe shared)
+	tally set shared/old/a 1
+	tally set shared/new/b 2
+	tally set shared/kept/c 3
+	once
+	tally chmod 700 shared/new
+	once
+	prints 700 stat -c %a shared/new
+	touch shared/kept/late
+	tally delete -r shared --yes
+	refused 1 'has no keys' once
+	has_content shared/old/a 1 || fail "an absent prefix has removed a file"
+	tally mkdir shared
+	once
+	rm shared/kept/late
+	rmdir shared/kept
+	prints "$before" describe shared
+}
+
+test_a_different_file_is_replaced_only_with_adopt_and_returns_on_failure() {
+	use adopt
+	echo original >adopt/conf
+	printf same >adopt/same
+	chown 12:34 adopt/conf
+	before=$(describe adopt)
+	tally set adopt/conf bad
+	tally set adopt/same same
+	tally set adopt/new 1
+	refused 1 'adopt/conf .*--adopt' once
+	prints "$before" describe adopt
+	refused 1 'rejected' once --adopt --health 'grep -q original adopt/conf' \
+		--reload 'cat adopt/conf >>reloads'
+	prints "$before" describe adopt
+	has_content reloads badoriginal || fail "reloads: $(cat reloads)"
+	tally set adopt/conf good
+	expect_status 0 once --adopt
+	has_content "$(sed -n 's/^adopted .*conf (saved as \(.*\))$/\1/p' "$work/out")" original
+	has_content adopt/conf good
+}
+
+test_a_dry_run_shows_the_differences_and_changes_nothing() {
+	use dry
+	echo old >dry/conf
+	echo new | tally set dry/conf -
+	tally set dry/extra 1
+	refused 1 --adopt once --dry-run
+	expect_match "^adopt $work/dry/conf"
+	expect_match '^-old'
+	expect_match "^add $work/dry/extra"
+	refused 1 'check exited' once --dry-run --adopt --check 'grep -q old dry/conf'
+	tally mirror dry absent/dry --dry-run --check 'grep -q new absent/dry/conf'
+	not test -e dry.state -o -e dry/extra -o -e absent
+	once --adopt
+	prints '' once --dry-run
+	tally delete dry/extra
+	once --dry-run --json | jq -e '.event == "remove"'
+	test -e dry/extra
+}
+
+test_a_single_key_becomes_a_single_file() {
+	mkdir etc
+	echo original >etc/hosts
+	tally set net/hosts one
+	refused 1 'name of a file' tally mirror net/hosts etc --once --adopt
+	refused 1 'not a directory' tally mirror net etc/hosts --once --adopt
+	tally mirror net/hosts etc/other --once --check 'grep -q one etc/other'
+	tally rollout forget net/hosts
+	mkdir single && echo original >single/live
+	start_mirror single net/hosts --adopt --rollout 1 --check '! grep -q bad live'
+	wait_for has_content single/live one
+	tally set net/hosts two
+	tally rollout net/hosts --wait
+	has_content single/state/current two
+	tally set net/hosts bad
+	refused 1 halted tally rollout net/hosts --wait
+	has_content single/live two
+	end_mirror TERM "$mirror_pid"
+	tally key create --role readonly --prefix net/hosts/ below >below.key
+	refused 1 'has no keys' tally -u "http://$(listener public)" -k below.key mirror net/hosts leak --once
+}
+
+test_a_link_in_the_directory_is_never_followed() {
+	use planted
+	mkdir outside
+	echo secret >outside/file
+	before=$(describe outside)
+	ln -s ../outside planted/dir
+	ln -s ../outside/file planted/file
+	tally set planted/dir/file 1
+	tally set planted/file 2
+	refused 1 --adopt once
+	once --adopt --check true
+	rm -r planted/dir
+	ln -s ../outside planted/dir
+	tally delete planted/dir/file
+	once
+	prints "$before" describe outside
+}
+
+test_a_directory_with_other_files_does_not_become_a_file() {
+	use swap
+	tally set swap/x/a 1
+	once
+	touch swap/x/mine
+	tally delete swap/x/a
+	tally set swap/x 2
+	refused 1 'x/mine was not installed' once --adopt
+	rm swap/x/mine
+	once --check 'grep -q 2 swap/x'
+	has_content swap/x 2
+}
+
+test_two_mirrors_share_a_directory_but_not_a_file() {
+	use nest
+	tally set nest/sub/a 1
+	tally set inner/b 2
+	once
+	tally mirror inner nest/sub --once
+	tally set inner/a 1
+	refused 1 "another mirror.* $work/nest.state" tally mirror inner nest/sub --once --adopt
+	cp -a nest/sub copied
+	tally mirror inner copied --once
+	rm -r nest.state
+	tally mirror inner nest/sub --once
+	refused 1 'another mirror' once --adopt
+}
+
+test_the_owner_comes_from_the_host() {
+	name=owned
+	tally set owned/sub/key secret --perm 640
+	tally symlink owned/link sub/key
+	tally chmod 750 owned
+	tally chown 56:78 owned/sub/key
+	once --owner root:34 --check '[ "$(stat -c %u:%g:%a owned/sub/key)" = 0:34:640 ]'
+	prints 0:34:750 stat -c %u:%g:%a owned
+	once --owner 12:34
+	expect_equal "$(stat -c %u:%g owned/sub owned/sub/key owned/link | uniq)" 12:34
+	refused 2 'no such group' once --owner root:no-such-group
+}
+
+test_the_check_sees_the_result_at_the_directory() {
+	use view
+	echo mine >view/mine
+	chown 12:34 view view/mine
+	chmod 440 view/mine
+	tally set view/old 1
+	tally set view/conf 1
+	once
+	tally delete view/old
+	tally set view/conf 2
+	tally set view/new/file 3
+	(cd view && once --check "{ find . -printf '%p %y %m %U:%G %l\n' | sort; grep -r '' . | sort; } >../seen
+		touch litter; rm mine")
+	prints "$(cat seen)" describe view
+	has_content view/mine mine
+	has_content view/conf 2
+}
+
+test_the_check_sees_a_mount_below_the_directory() {
+	use mounted
+	mkdir mounted/volume
+	tally set mounted/conf 1
+	unshare --mount sh -ec 'mount -t tmpfs tmpfs mounted/volume; touch mounted/volume/file
+		tally mirror mounted mounted --once --check "test -e mounted/volume/file && ! rm mounted/volume/file"'
+}
+
+test_an_ordinary_user_has_a_default_state_and_a_view() {
+	as_user() { env -u TALLY_MIRROR_STATE -u XDG_STATE_HOME HOME="$work/home" \
+		setpriv --reuid 4321 --regid 4321 --clear-groups "$@"; }
+	as_user unshare --user --mount true || skip "users cannot create namespaces"
+	mkdir home && cp "$(command -v tally)" home
+	tally key create --role readonly user >home/key
+	chown -R 4321:4321 home
+	tally set user/sub/conf 1 --perm 400
+	set -- "$work/home/tally" -u "http://$(listener public)" -k "$work/home/key" mirror user "$work/home/live" --once
+	unset TALLY_SOCKET
+	as_user "$@" --check 'grep -q 1 ~/live/sub/conf'
+	export TALLY_SOCKET="$work/a/sock"
+	has_content home/.local/state/tally-mirror/*/current/sub/conf 1
+	refused 1 'another mirror' tally mirror user home/live --once --adopt
+	tally set user/sub/conf 2
+	refused 1 'check exited' as_user env -u TALLY_SOCKET "$@" --check 'grep -q 1 ~/live/sub/conf'
+	refused 2 'only root' as_user env -u TALLY_SOCKET "$@" --owner root
+}
+
+test_without_a_namespace_the_old_files_are_not_checked() {
+	# shellcheck disable=SC2317 # an argument of `refused`
+	confined() { strace -f -o /dev/null -e trace=unshare -e inject=unshare:error=EPERM \
+		env ASAN_OPTIONS=detect_leaks=0 tally mirror confined confined --once "$@"; }
+	tally set confined/conf 1
+	refused 1 'would test the old files' confined --check true
+	refused 1 'check modified' confined --check 'echo >>"$TALLY_STAGED/conf"'
+	not test -e confined/conf
+	refused 0 'warning: --check sees' confined --check 'touch "$TALLY_STAGED/litter"'
+	prints conf ls confined
+}
+
+test_prepare_gives_each_host_its_own_values() {
+	use prepared
+	tally set prepared/conf.in 'name NAME'
+	set -- --reload 'echo >>prepared.reloads' --check 'grep -q "name h" prepared/conf' --prepare \
+		'cd "$TALLY_STAGED" && sed "s/NAME/$HOST/" conf.in >conf && rm conf.in'
+	HOST=h1 once "$@"
+	HOST=h1 once "$@"
+	prints 'prepared/conf:name h1' grep -r '' prepared
+	HOST=h2 once "$@"
+	has_content prepared/conf 'name h2'
+	expect_equal "$(wc -l <prepared.reloads)" 2
+	refused 1 'prepare exited' once --prepare false
+	has_content prepared/conf 'name h2'
+}
+
+test_staging_starts_empty_after_a_deep_tree() {
+	use deep
+	path=deep/$(printf 'd/%.0s' $(seq 200))f
+	tally set "$path" 1
+	refused 1 'check exited' once --check false
+	tally delete "$path"
+	tally set deep/conf 1
+	once
+	prints '' find deep deep.state -name d
+}
+
+test_an_unhealthy_host_retains_a_checked_version_and_halts_nothing() {
+	tally set down/conf 1
+	touch running
+	start_mirror down down --rollout 1 --soak 0 --reload 'test -e ../running' \
+		--health 'test -e ../running' --check '! grep -q invalid live/conf'
+	tally rollout down --wait
+	rm running
+	tally set down/conf 2
+	wait_for rollout_is down '.hosts[0].version == .version and .hosts[0].status == "error"'
+	rollout_is down '.halted | not' || fail "halted"
+	touch running
+	wait_for rollout_is down '.hosts[0].status == "current"'
+	has_content down/live/conf 2
+	end_mirror TERM "$mirror_pid"
+}
+
+test_a_failing_reload_is_no_verdict_if_it_fails_with_the_old_files_too() {
+	require_full
+	tally set stopped/conf 1
+	touch running
+	start_mirror stopped stopped --rollout 1 --reload 'test -e ../running'
+	tally rollout stopped --wait
+	rm running
+	tally set stopped/conf 2
+	wait_for grep -q 'installed, but not healthy' stopped/log
+	has_content stopped/live/conf 2
+	rollout_is stopped '.halted | not' || fail "halted"
+	end_mirror TERM "$mirror_pid"
+}
+
+test_a_rollback_works_across_file_systems() {
+	use across
+	echo original >across/conf
+	chown 12:34 across/conf
+	touch -d @1000 across/conf
+	before=$(describe across)
+	tally set across/conf bad
+	mkdir other
+	refused 1 rejected unshare --mount sh -ec 'mount -t tmpfs tmpfs other
+		tally mirror across across --once --adopt --state-dir other/state --health "grep -q original across/conf"'
+	prints "$before" describe across
+	prints 1000 stat -c %Y across/conf
+}
+
+test_a_host_that_has_lost_its_directory_is_new() {
+	use lost
+	tally set lost/conf 1
+	once
+	rm -r lost
+	tally mirror lost lost --once --state-dir lost.state --reload 'echo >>reloads'
+	has_content lost/conf 1
+	test -s reloads
+}
+
+# Kill the mirror at each call that changes a name, and start it without a
+# cluster. A directory becomes a file and the reverse, and a file is adopted.
+test_a_killed_switch_is_undone() {
+	use killed
+	set -- "$work/killed.state"
+	tally set "$name/to-file/a" 1
+	tally set "$name/to-dir" 1
+	tally set "$name/changed" 1
+	echo mine >"$name/mine"
+	echo original >"$name/adopted"
+	once
+	old=$(describe "$name")
+	cp -a "$name" "$name.old" && cp -a "$1" "$name.old-state"
+	tally delete -r "$name" --yes
+	for key in to-file to-dir/b changed adopted; do tally set "$name/$key" 2; done
+	once --adopt
+	new=$(describe "$name")
+	for call in renameat2 ${TEST_FULL:+unlinkat mkdirat fsync linkat}; do
+		n=0
+		while n=$((n + 1)); do
+			rm -r "$name" "$1" && cp -a "$name.old" "$name" && cp -a "$name.old-state" "$1"
+			! strace -o /dev/null -e "trace=?$call" -e "inject=?$call:signal=KILL:when=$n" \
+				env ASAN_OPTIONS=detect_leaks=0 \
+				tally mirror "$name" "$name" --once --adopt --state-dir "$1" >/dev/null 2>&1 || break
+			[ $n -lt 200 ] || fail "the mirror always fails"
+			# It undoes the switch before it refuses the prefix.
+			refused 1 force tally mirror other "$work/$name" --once --state-dir "$1"
+			case $(describe "$name") in
+			"$old") has_content "$1/current/changed" 1 ;;
+			"$new") has_content "$1/current/changed" 2 ;;
+			*) fail "after $call $n: $(describe "$name")" ;;
+			esac
+		done
+		[ $n -gt 1 ] || fail "never killed at $call"
+	done
+}
+
+run_tests "$@"
