@@ -43,6 +43,8 @@ PKG_CHECK_MODULES([ARCHIVE], [libarchive >= 3.6])
 PKG_CHECK_MODULES([ZSTD], [libzstd >= 1.5])
 PKG_CHECK_MODULES([CURL], [libcurl >= 7.88])
 PKG_CHECK_MODULES([EXPAT], [expat])
+TALLY_PREFER_STATIC([STATIC_STORAGE_LIBS],
+  [$RAFT_LIBS $UV_LIBS $LMDB_LIBS $XXHASH_LIBS $ZSTD_LIBS $EXPAT_LIBS])
 AC_SEARCH_LIBS([dlopen], [dl])
 PKG_CHECK_MODULES([FUSE], [fuse3 >= 3.14], [have_fuse=yes], [have_fuse=no])
 dnl The headers of libfuse 3.17 cause warnings with -Wpedantic.

@@ -33,8 +33,12 @@ libbase_a_SOURCES = \
 	src/base/job.c \
 	src/base/job.h \
 	src/base/job_progress.h \
+	src/base/libarchive.c \
+	src/base/libarchive.h \
 	src/base/libcurl.c \
 	src/base/libcurl.h \
+	src/base/library.c \
+	src/base/library.h \
 	src/base/list.h \
 	src/base/log.c \
 	src/base/log.h \
@@ -46,6 +50,8 @@ libbase_a_SOURCES = \
 	src/base/mem.h \
 	src/base/notify.c \
 	src/base/notify.h \
+	src/base/openssl.c \
+	src/base/openssl.h \
 	src/base/process_group.c \
 	src/base/process_group.h \
 	src/base/redact.c \
@@ -305,7 +311,7 @@ libcore_a_SOURCES = \
 	src/wire/units.c \
 	src/wire/units.h \
 	$(END)
-storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(XXHASH_LIBS) $(ARCHIVE_LIBS) \
+storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(XXHASH_LIBS) \
 	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(EXPAT_LIBS) $(SSL_LIBS) -lm
 libcli_a_SOURCES = \
 	src/cli/admin/account.c \
@@ -388,7 +394,9 @@ libcli_a_SOURCES = \
 	$(END)
 bin_PROGRAMS += tally
 tally_SOURCES = src/cli/main.c
-tally_LDADD = libcli.a $(LIBTALLY) $(storage_ldadd)
+# So that it starts quickly, tally maps no library that only a few commands use.
+# It contains the small ones, and loads the large ones on demand (base/library.h).
+tally_LDADD = libcli.a $(LIBTALLY) $(STATIC_STORAGE_LIBS) -lm
 libllhttp_a_SHORTNAME = pic
 if LLHTTP_SOURCE
 # Debian 12 ships llhttp as C sources; nothing of them is copied into this tree.

@@ -82,6 +82,7 @@ dist_check_SCRIPTS += \
 	tests/integ/tenant_scope.sh \
 	tests/integ/tenants.sh \
 	tests/integ/lag.sh \
+	tests/integ/libraries.sh \
 	tests/integ/libtally_install.sh \
 	tests/integ/test_locks.py \
 	tests/integ/test_lock_command.py \

@@ -6,6 +6,17 @@ AC_DEFUN([TALLY_FLAG], [AS_VAR_PUSHDEF([ok], [tally_cv_flag_$2])
     CFLAGS=$tally_save])
   AS_VAR_IF([ok], [yes], [AS_VAR_APPEND([$1], [" $2"])])
   AS_VAR_POPDEF([ok])])
+# TALLY_PREFER_STATIC(VAR, LIBS): set VAR to LIBS, with static libraries in place of the shared
+# ones where the compiler finds them. libuv calls its own libuv_a.a.
+AC_DEFUN([TALLY_PREFER_STATIC], [
+  for tally_word in $2; do
+    AS_CASE([$tally_word], [-lpthread | -ldl | -lrt | -lm], [], [-l*], [
+      for tally_file in lib${tally_word@%:@-l}.a lib${tally_word@%:@-l}_a.a; do
+        AS_IF([test -f "`$CC -print-file-name=$tally_file`"], [tally_word=-l:$tally_file])
+      done])
+    $1="$$1 $tally_word"
+  done
+  AC_SUBST([$1])])
 AC_DEFUN([TALLY_WARNINGS], [
   AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [treat warnings as errors])], [], [enable_werror=no])
   m4_foreach_w([F], [-Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wsign-conversion -Wformat=2 -Wvla -Wundef

@@ -1,52 +1,27 @@
-/* SPDX-License-Identifier: Apache-2.0
- *
- * Resolving libcurl's functions with dlopen(3).
- */
+// SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
 #include "base/libcurl.h"
 
-#include <dlfcn.h>
-#include <pthread.h>
-#include <stdbool.h>
-#include <string.h>
+#include "base/library.h"
 
 struct libcurl libcurl;
 
-static bool resolve(void *library, const char *name, void *out_function)
+static bool init(void)
 {
-	void *address = dlsym(library, name);
-
-	memcpy(out_function, &address, sizeof(address));
-	return address != NULL;
-}
-
-static int load(struct tally_errmsg *msg)
-{
-	void *library = dlopen("libcurl.so.4", RTLD_NOW);
-	bool ok = library != NULL;
-
-#define X(name) ok = ok && resolve(library, "curl_" #name, &libcurl.name);
-	LIBCURL_FUNCTIONS(X)
-#undef X
-	if (!ok)
-		return tally_fail(msg, TALLY_ENOTSUP,
-		    "%s; install libcurl 7.88 or later", dlerror());
-	if (libcurl.global_init(CURL_GLOBAL_DEFAULT))
-		return tally_fail(
-		    msg, TALLY_ENOTSUP, "cannot initialize libcurl");
-	return 0;
+	return libcurl.global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;
 }
 
 int libcurl_load(struct tally_errmsg *msg)
 {
-	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-	static bool is_loaded;
-	int err;
+#define X(name) {"curl_" #name, &libcurl.name},
+	static const struct library_symbol symbols[] = {
+	    LIBCURL_FUNCTIONS(X){0}};
+#undef X
+	static struct library library = {.soname = "libcurl.so.4",
+	    .advice = "libcurl 7.88 or later",
+	    .symbols = symbols,
+	    .init = init};
 
-	pthread_mutex_lock(&lock);
-	err = is_loaded ? 0 : load(msg);
-	is_loaded = !err;
-	pthread_mutex_unlock(&lock);
-	return err;
+	return library_load(&library, msg);
 }

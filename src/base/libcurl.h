@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * libcurl, loaded on first use. Linking it would map about 30 shared libraries
- * at every start of a program, although few runs need it.
+ * libcurl, loaded on first use (library.h).
  */
 #ifndef TALLY_BASE_LIBCURL_H
 #define TALLY_BASE_LIBCURL_H

@@ -7,20 +7,20 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <openssl/err.h>
-#include <openssl/ssl.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
 #include "base/mem.h"
+#include "base/openssl.h"
 
 static const char *tls_reason(void)
 {
-	const char *why = ERR_reason_error_string(ERR_peek_last_error());
+	const char *why =
+	    openssl.ERR_reason_error_string(openssl.ERR_peek_last_error());
 
-	ERR_clear_error();
+	openssl.ERR_clear_error();
 	return why ? why : "unknown TLS error";
 }
 
@@ -28,23 +28,23 @@ static const char *tls_reason(void)
 
 static int on_write(BIO *b, const char *p, int len)
 {
-	const struct tally_conn *c = BIO_get_data(b);
+	const struct tally_conn *c = openssl.BIO_get_data(b);
 	ssize_t n = send(c->fd, p, (size_t)len, MSG_NOSIGNAL);
 
-	BIO_clear_retry_flags(b);
+	openssl.BIO_clear_retry_flags(b);
 	if (n < 0 && (errno == EAGAIN || errno == EINTR))
-		BIO_set_retry_write(b);
+		openssl.BIO_set_retry_write(b);
 	return (int)n;
 }
 
 static int on_read(BIO *b, char *p, int len)
 {
-	const struct tally_conn *c = BIO_get_data(b);
+	const struct tally_conn *c = openssl.BIO_get_data(b);
 	ssize_t n = recv(c->fd, p, (size_t)len, 0);
 
-	BIO_clear_retry_flags(b);
+	openssl.BIO_clear_retry_flags(b);
 	if (n < 0 && (errno == EAGAIN || errno == EINTR))
-		BIO_set_retry_read(b);
+		openssl.BIO_set_retry_read(b);
 	return (int)n;
 }
 
@@ -61,24 +61,24 @@ static BIO_METHOD *tls_method; /* never freed; NULL if allocation failed */
 
 static void tls_make_method(void)
 {
-	tls_method =
-	    BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "tally");
+	tls_method = openssl.BIO_meth_new(
+	    openssl.BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "tally");
 	if (!tls_method)
 		return;
-	(void)BIO_meth_set_write(tls_method, on_write);
-	(void)BIO_meth_set_read(tls_method, on_read);
-	(void)BIO_meth_set_ctrl(tls_method, on_ctrl);
+	(void)openssl.BIO_meth_set_write(tls_method, on_write);
+	(void)openssl.BIO_meth_set_read(tls_method, on_read);
+	(void)openssl.BIO_meth_set_ctrl(tls_method, on_ctrl);
 }
 
 static bool tls_attach(struct tally_conn *c)
 {
-	BIO *b = BIO_new(tls_method);
+	BIO *b = openssl.BIO_new(tls_method);
 
 	if (!b)
 		return false;
-	BIO_set_data(b, c);
-	BIO_set_init(b, 1);
-	SSL_set_bio(c->tls, b, b);
+	openssl.BIO_set_data(b, c);
+	openssl.BIO_set_init(b, 1);
+	openssl.SSL_set_bio(c->tls, b, b);
 	return true;
 }
 
@@ -94,10 +94,11 @@ struct tally_tls {
 static struct stat tls_stat(const struct tally_tls *tls)
 {
 	const char *file =
-	    tls->ca ? tls->ca : secure_getenv(X509_get_default_cert_file_env());
+	    tls->ca ? tls->ca
+		    : secure_getenv(openssl.X509_get_default_cert_file_env());
 	struct stat st;
 
-	if (stat(file ? file : X509_get_default_cert_file(), &st) < 0)
+	if (stat(file ? file : openssl.X509_get_default_cert_file(), &st) < 0)
 		return (struct stat){0};
 	return st;
 }
@@ -106,24 +107,24 @@ static struct stat tls_stat(const struct tally_tls *tls)
 static int tls_load(struct tally_tls *tls, struct tally_errmsg *msg)
 {
 	const struct stat st = tls_stat(tls);
-	SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+	SSL_CTX *context = openssl.SSL_CTX_new(openssl.TLS_client_method());
 
 	if (!context)
 		return tally_fail(msg, TALLY_ENOMEM, "out of memory");
-	(void)SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
-	(void)SSL_CTX_set_mode(
+	(void)openssl.SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION);
+	(void)openssl.SSL_CTX_set_mode(
 	    context, SSL_MODE_ENABLE_PARTIAL_WRITE |
 			 SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
-	SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
-	if (tls->ca ? SSL_CTX_load_verify_file(context, tls->ca) != 1
-		    : SSL_CTX_set_default_verify_paths(context) != 1) {
+	openssl.SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
+	if (tls->ca ? openssl.SSL_CTX_load_verify_file(context, tls->ca) != 1
+		    : openssl.SSL_CTX_set_default_verify_paths(context) != 1) {
 		(void)tally_fail(msg, TALLY_EINVAL,
 		    "cannot load CA certificates from %s: %s",
 		    tls->ca ? tls->ca : "the system trust store", tls_reason());
-		SSL_CTX_free(context);
+		openssl.SSL_CTX_free(context);
 		return TALLY_EINVAL;
 	}
-	SSL_CTX_free(tls->context); /* its sessions hold references */
+	openssl.SSL_CTX_free(tls->context); /* its sessions hold references */
 	tls->context = context;
 	tls->loaded = st;
 	return 0;
@@ -141,7 +142,7 @@ static SSL *tls_new_session(struct tally_tls *tls)
 		st.st_ctim.tv_sec != old->st_ctim.tv_sec ||
 		st.st_ctim.tv_nsec != old->st_ctim.tv_nsec))
 		(void)tls_load(tls, NULL);
-	ssl = SSL_new(tls->context);
+	ssl = openssl.SSL_new(tls->context);
 	(void)pthread_mutex_unlock(&tls->lock);
 	return ssl;
 }
@@ -149,11 +150,15 @@ static SSL *tls_new_session(struct tally_tls *tls)
 int tally_tls_setup(struct tally *t, const char *ca, struct tally_errmsg *msg)
 {
 	bool wanted = false;
+	int err;
 
 	for (unsigned i = 0; i < t->n_sources; i++)
 		wanted |= t->sources[i].is_tls;
 	if (!wanted)
 		return 0;
+	err = openssl_load(msg);
+	if (err)
+		return err;
 	(void)pthread_once(&tls_once, tls_make_method);
 	if (!tls_method)
 		return tally_fail(msg, TALLY_ENOMEM, "out of memory");
@@ -169,7 +174,7 @@ void tally_tls_free(struct tally_tls *tls)
 {
 	if (!tls)
 		return;
-	SSL_CTX_free(tls->context);
+	openssl.SSL_CTX_free(tls->context);
 	(void)pthread_mutex_destroy(&tls->lock);
 	free(tls->ca);
 	free(tls);
@@ -185,10 +190,10 @@ static bool tls_expect(SSL *ssl, char *host)
 
 	if (inet_pton(AF_INET, host, address) == 1 ||
 	    inet_pton(AF_INET6, host, address) == 1)
-		return X509_VERIFY_PARAM_set1_ip_asc(
-			   SSL_get0_param(ssl), host) == 1;
-	return SSL_set1_host(ssl, host) == 1 &&
-	       SSL_set_tlsext_host_name(ssl, host) == 1;
+		return openssl.X509_VERIFY_PARAM_set1_ip_asc(
+			   openssl.SSL_get0_param(ssl), host) == 1;
+	return openssl.SSL_set1_host(ssl, host) == 1 &&
+	       openssl.SSL_set_tlsext_host_name(ssl, host) == 1;
 }
 
 static const char *tls_advice(long verified)
@@ -207,12 +212,13 @@ static const char *tls_advice(long verified)
 
 static int tls_fail(struct tally_conn *c, int why, struct tally_errmsg *msg)
 {
-	long verified = SSL_get_verify_result(c->tls);
+	long verified = openssl.SSL_get_verify_result(c->tls);
 
 	if (verified != X509_V_OK)
 		return tally_fail(msg, TALLY_EAUTH,
 		    "%s: certificate verification failed: %s; %s",
-		    c->source->text, X509_verify_cert_error_string(verified),
+		    c->source->text,
+		    openssl.X509_verify_cert_error_string(verified),
 		    tls_advice(verified));
 	if (why == SSL_ERROR_SSL)
 		return tally_fail(
@@ -235,11 +241,11 @@ int tally_tls_begin(
 	while (!err) {
 		int rc, why;
 
-		ERR_clear_error();
-		rc = SSL_connect(c->tls);
+		openssl.ERR_clear_error();
+		rc = openssl.SSL_connect(c->tls);
 		if (rc == 1)
 			return 0;
-		why = SSL_get_error(c->tls, rc);
+		why = openssl.SSL_get_error(c->tls, rc);
 		if (why != SSL_ERROR_WANT_READ && why != SSL_ERROR_WANT_WRITE)
 			return tls_fail(c, why, msg);
 		err = tally_wait_fd(
@@ -252,18 +258,18 @@ void tally_tls_end(struct tally_conn *c)
 {
 	if (!c->tls)
 		return;
-	ERR_clear_error();
-	(void)SSL_shutdown(c->tls);
-	SSL_free(c->tls);
-	ERR_clear_error();
+	openssl.ERR_clear_error();
+	(void)openssl.SSL_shutdown(c->tls);
+	openssl.SSL_free(c->tls);
+	openssl.ERR_clear_error();
 }
 
 /* Convert an OpenSSL result to the socket convention of -1 and errno. */
 static ssize_t tls_result(struct tally_conn *c, int rc, size_t n)
 {
-	int why = rc == 1 ? SSL_ERROR_NONE : SSL_get_error(c->tls, rc);
+	int why = rc == 1 ? SSL_ERROR_NONE : openssl.SSL_get_error(c->tls, rc);
 
-	ERR_clear_error();
+	openssl.ERR_clear_error();
 	if (why == SSL_ERROR_NONE)
 		return (ssize_t)n;
 	if (why == SSL_ERROR_ZERO_RETURN)
@@ -289,8 +295,8 @@ ssize_t tally_tls_send(struct tally_conn *c, const struct iovec *iov)
 		    c->buf + iov[0].iov_len, iov[1].iov_base, iov[1].iov_len);
 		v = &both;
 	}
-	ERR_clear_error();
-	rc = SSL_write_ex(c->tls, v->iov_base, v->iov_len, &n);
+	openssl.ERR_clear_error();
+	rc = openssl.SSL_write_ex(c->tls, v->iov_base, v->iov_len, &n);
 	return tls_result(c, rc, n);
 }
 
@@ -302,8 +308,8 @@ bool tally_tls_has_data(struct tally_conn *c)
 
 	if (!c->tls)
 		return true;
-	ERR_clear_error();
-	rc = SSL_peek_ex(c->tls, &byte, 1, &n);
+	openssl.ERR_clear_error();
+	rc = openssl.SSL_peek_ex(c->tls, &byte, 1, &n);
 	return tls_result(c, rc, n) >= 0 || errno != EAGAIN;
 }
 
@@ -312,7 +318,7 @@ ssize_t tally_tls_recv(struct tally_conn *c)
 	size_t n = 0;
 	int rc;
 
-	ERR_clear_error();
-	rc = SSL_read_ex(c->tls, c->buf, sizeof(c->buf), &n);
+	openssl.ERR_clear_error();
+	rc = openssl.SSL_read_ex(c->tls, c->buf, sizeof(c->buf), &n);
 	return tls_result(c, rc, n);
 }

@@ -19,4 +19,4 @@ libclient_a_SOURCES = \
 # The request builder is internal to tally and tallyfs.
 noinst_LIBRARIES += libcall.a
 libcall_a_SOURCES = %D%/call.c %D%/call.h
-LIBTALLY = libcall.a libclient.a libcore.a libbase.a $(LLHTTP_LIB) $(CJSON_LIBS) $(SODIUM_LIBS) $(SSL_LIBS)
+LIBTALLY = libcall.a libclient.a libcore.a libbase.a $(LLHTTP_LIB) $(CJSON_LIBS) $(SODIUM_LIBS)

@@ -15,7 +15,7 @@ libtally_so_0_0_0_CFLAGS = $(AM_CFLAGS) $(PIC_FLAGS)
 # nodelete: a name lookup thread may outlive dlclose(3).
 libtally_so_0_0_0_LDFLAGS = $(AM_LDFLAGS) -shared -Wl,-z,nodelete -Wl,-soname,$(libtally_soname) \
 	-Wl,--version-script=$(srcdir)/%D%/libtally.map
-libtally_so_0_0_0_LDADD = libclient.a libbase.a $(LLHTTP_LIB) $(CJSON_LIBS) $(SODIUM_LIBS) $(SSL_LIBS)
+libtally_so_0_0_0_LDADD = libclient.a libbase.a $(LLHTTP_LIB) $(CJSON_LIBS) $(SODIUM_LIBS)
 EXTRA_libtally_so_0_0_0_DEPENDENCIES = %D%/libtally.map
 EXTRA_DIST += %D%/libtally.map
 include_HEADERS += %D%/tally.h

@@ -7,7 +7,6 @@
 #include "object/request.h"
 
 #include <inttypes.h>
-#include <openssl/evp.h>
 #include <poll.h>
 #include <sodium.h>
 #include <stdlib.h>
@@ -18,6 +17,7 @@
 #include "base/clock.h"
 #include "base/libcurl.h"
 #include "base/mem.h"
+#include "base/openssl.h"
 #include "object/credentials.h"
 #include "object/xml.h"
 
@@ -208,7 +208,7 @@ int s3_client_new(const char *url, const struct object_store_opts *opts,
 	struct s3_client *c;
 	int err = libcurl_load(msg);
 
-	if (err)
+	if (err || (err = openssl_load(msg)))
 		return err;
 	c = tally_new(struct s3_client);
 	c->opts.is_cancelled = opts->is_cancelled;
@@ -300,7 +300,8 @@ static int set_checksums(struct s3_client *c, struct tally_bytes body)
 	char hex[2 * sizeof(sha) + 1];
 	bool has_md5;
 
-	if (!EVP_Q_digest(NULL, "SHA256", NULL, body.p, body.len, sha, NULL))
+	if (!openssl.EVP_Q_digest(
+		NULL, "SHA256", NULL, body.p, body.len, sha, NULL))
 		return TALLY_ENOMEM;
 	snprintf(c->hash_header, sizeof(c->hash_header),
 	    "x-amz-content-sha256: %s",
@@ -308,9 +309,9 @@ static int set_checksums(struct s3_client *c, struct tally_bytes body)
 	c->checksum_header[0] = '\0';
 	if (!body.len && strcmp(c->request->method, "PUT"))
 		return 0;
-	has_md5 =
-	    EVP_Q_digest(NULL, "MD5", "-fips", body.p, body.len, md5, NULL);
-	EVP_EncodeBlock(base64, has_md5 ? md5 : sha,
+	has_md5 = openssl.EVP_Q_digest(
+	    NULL, "MD5", "-fips", body.p, body.len, md5, NULL);
+	openssl.EVP_EncodeBlock(base64, has_md5 ? md5 : sha,
 	    has_md5 ? (int)sizeof(md5) : (int)sizeof(sha));
 	snprintf(c->checksum_header, sizeof(c->checksum_header), "%s: %s",
 	    has_md5 ? "Content-MD5" : "x-amz-checksum-sha256", (char *)base64);

@@ -8,7 +8,7 @@ set -eu
 cd "$work"
 for program in tallyd tally; do
 	ldd "${top_builddir:?}/$program" >libraries
-	grep -q libuv libraries || fail "ldd does not list the libraries of $program"
+	grep -q libsodium libraries || fail "ldd does not list the libraries of $program"
 	! grep libraft libraries || fail "$program loads libraft at run time"
 done
 export PKG_CONFIG_PATH="$work${PKG_CONFIG_PATH:+:$PKG_CONFIG_PATH}"

@@ -7,8 +7,6 @@
 
 #include "cli/cli.h"
 
-#include <archive.h>
-#include <archive_entry.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -18,6 +16,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/libarchive.h"
 #include "base/redact.h"
 
 enum { BUNDLE_FILE_MAX = 64 << 20 };
@@ -56,7 +55,7 @@ struct bundle {
 
 static int bundle_fail(const struct bundle *b)
 {
-	const int sys = archive_errno(b->archive);
+	const int sys = libarchive.error_number(b->archive);
 
 	return cli_fail(b->cli, b->path, TALLY_EIO,
 	    sys > 0 ? strerror(sys) : "cannot write the archive");
@@ -65,7 +64,7 @@ static int bundle_fail(const struct bundle *b)
 static int bundle_add(
     struct bundle *b, const char *file, struct tally_bytes text)
 {
-	struct archive_entry *e = archive_entry_new();
+	struct archive_entry *e = libarchive.entry_new();
 	struct tally_buf data;
 	char path[128];
 	bool is_written;
@@ -75,16 +74,16 @@ static int bundle_add(
 	tally_buf_put(&data, text.p, text.len);
 	data.len = tally_redact((char *)data.p, data.len);
 	(void)snprintf(path, sizeof(path), "%s/%s", b->name, file);
-	archive_entry_copy_pathname(e, path);
-	archive_entry_set_mode(e, S_IFREG | 0600);
-	archive_entry_set_mtime(e, b->time, 0);
-	archive_entry_set_size(e, (la_int64_t)data.len);
+	libarchive.entry_copy_pathname(e, path);
+	libarchive.entry_set_mode(e, S_IFREG | 0600);
+	libarchive.entry_set_mtime(e, b->time, 0);
+	libarchive.entry_set_size(e, (la_int64_t)data.len);
 	is_written =
-	    !data.err && archive_write_header(b->archive, e) == ARCHIVE_OK &&
-	    (!data.len || archive_write_data(b->archive, data.p, data.len) ==
+	    !data.err && libarchive.write_header(b->archive, e) == ARCHIVE_OK &&
+	    (!data.len || libarchive.write_data(b->archive, data.p, data.len) ==
 			      (la_ssize_t)data.len);
 	tally_buf_fini(&data);
-	archive_entry_free(e);
+	libarchive.entry_free(e);
 	return is_written ? CLI_DONE : bundle_fail(b);
 }
 
@@ -132,22 +131,22 @@ static int bundle_write(struct bundle *b, int fd)
 	const size_t count = sizeof(bundle_parts) / sizeof(*bundle_parts);
 	int status = CLI_DONE;
 
-	b->archive = archive_write_new();
+	b->archive = libarchive.write_new();
 	tally_assert(b->archive && "out of memory");
 	tally_buf_init(&b->readme, BUNDLE_FILE_MAX);
 	bundle_describe(b);
-	if (archive_write_set_format_ustar(b->archive) ||
-	    archive_write_add_filter_gzip(b->archive) ||
-	    archive_write_set_bytes_in_last_block(b->archive, 1) ||
-	    archive_write_open_fd(b->archive, fd))
+	if (libarchive.write_set_format_ustar(b->archive) ||
+	    libarchive.write_add_filter_gzip(b->archive) ||
+	    libarchive.write_set_bytes_in_last_block(b->archive, 1) ||
+	    libarchive.write_open_fd(b->archive, fd))
 		status = bundle_fail(b);
 	for (size_t i = 0; !status && i < count; i++)
 		status = bundle_collect(b, &bundle_parts[i]);
 	if (!status)
 		status = bundle_add(b, "README", tally_buf_bytes(&b->readme));
-	if (!status && archive_write_close(b->archive) != ARCHIVE_OK)
+	if (!status && libarchive.write_close(b->archive) != ARCHIVE_OK)
 		status = bundle_fail(b);
-	(void)archive_write_free(b->archive);
+	(void)libarchive.write_free(b->archive);
 	tally_buf_fini(&b->readme);
 	return status;
 }
@@ -175,6 +174,7 @@ int cli_support_bundle(struct cli *c)
 {
 	struct bundle b = {.cli = c, .time = time(NULL)};
 	char path[sizeof(b.name) + sizeof(".tar.gz")];
+	struct tally_errmsg msg;
 	bool is_stdout;
 	struct tm utc;
 	int status;
@@ -188,6 +188,8 @@ int cli_support_bundle(struct cli *c)
 		return cli_misuse(c, "--json", "the output is an archive");
 	if (is_stdout && isatty(STDOUT_FILENO))
 		return cli_misuse(c, "-", "standard output is a terminal");
+	if (libarchive_load(&msg))
+		return cli_fail(c, NULL, TALLY_ENOTSUP, msg.text);
 	c->subject = c->cmd->name;
 	bundle_begin_call(c, &bundle_parts[0]);
 	status = cli_send(c, NULL);

@@ -4,8 +4,6 @@
 
 #include "cli/tree/bulk.h"
 
-#include <archive.h>
-#include <archive_entry.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -17,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/libarchive.h"
 #include "base/mem.h"
 
 struct export_job {
@@ -51,14 +50,15 @@ static la_ssize_t on_write(
 		      tally_bytes(data, len));
 
 	if (err)
-		archive_set_error(a, tally_err_errno(err), "cannot be written");
+		libarchive.set_error(
+		    a, tally_err_errno(err), "cannot be written");
 	return err ? -1 : (la_ssize_t)len;
 }
 
 static int fail_archive(const struct export_job *x, struct tally_bytes name)
 {
-	const char *text = archive_error_string(x->archive);
-	const int sys = archive_errno(x->archive);
+	const char *text = libarchive.error_string(x->archive);
+	const int sys = libarchive.error_number(x->archive);
 	char *why = tally_format("%s%s%s", text ? text : "cannot be written",
 	    sys > 0 ? ": " : "", sys > 0 ? strerror(sys) : "");
 	const int status = bulk_fail(
@@ -74,7 +74,7 @@ static void set_time(struct archive_entry *e, int64_t ns)
 {
 	const int64_t seconds = ns / NS_PER_S - (ns % NS_PER_S < 0);
 
-	archive_entry_set_mtime(
+	libarchive.entry_set_mtime(
 	    e, (time_t)seconds, (long)((ns % NS_PER_S + NS_PER_S) % NS_PER_S));
 }
 
@@ -84,30 +84,31 @@ static void describe(const struct export_job *x, const struct dump_record *r)
 	    [TALLY_KIND_DIR] = AE_IFDIR,
 	    [TALLY_KIND_SYMLINK] = AE_IFLNK,
 	    [TALLY_KIND_FIFO] = AE_IFIFO};
-	struct archive_entry *e = archive_entry_clear(x->entry);
+	struct archive_entry *e = libarchive.entry_clear(x->entry);
 	const size_t skip = strlen(x->prefix);
 	char *text = r->key.len > skip
 			 ? tally_memdup(r->key.p + skip, r->key.len - skip)
 			 : tally_strdup(".");
 	struct tally_bytes name, value;
 
-	archive_entry_copy_pathname(e, text);
+	libarchive.entry_copy_pathname(e, text);
 	free(text);
-	archive_entry_set_filetype(e, types[r->kind]);
-	archive_entry_set_perm(e, (mode_t)r->mode);
-	archive_entry_set_uid(e, (la_int64_t)r->uid);
-	archive_entry_set_gid(e, (la_int64_t)r->gid);
+	libarchive.entry_set_filetype(e, types[r->kind]);
+	libarchive.entry_set_perm(e, (mode_t)r->mode);
+	libarchive.entry_set_uid(e, (la_int64_t)r->uid);
+	libarchive.entry_set_gid(e, (la_int64_t)r->gid);
 	set_time(e, r->mtime_ns);
 	if (r->kind == TALLY_KIND_FILE)
-		archive_entry_set_size(e, (la_int64_t)(r->size + r->value.len));
+		libarchive.entry_set_size(
+		    e, (la_int64_t)(r->size + r->value.len));
 	if (r->kind == TALLY_KIND_SYMLINK) {
 		text = tally_memdup(r->value.p, r->value.len);
-		archive_entry_copy_symlink(e, text);
+		libarchive.entry_copy_symlink(e, text);
 		free(text);
 	}
 	for (size_t at = 0; entry_xattr_next(r->xattrs, &at, &name, &value);) {
 		text = tally_memdup(name.p, name.len);
-		archive_entry_xattr_add_entry(e, text, value.p, value.len);
+		libarchive.entry_xattr_add_entry(e, text, value.p, value.len);
 		free(text);
 	}
 }
@@ -133,10 +134,10 @@ static int write_header(struct export_job *x, const struct dump_record *r)
 		    "skipped, because sockets and devices are not exported");
 		return CLI_DONE;
 	}
-	if (archive_write_finish_entry(x->archive) != ARCHIVE_OK)
+	if (libarchive.write_finish_entry(x->archive) != ARCHIVE_OK)
 		return fail_archive(x, tally_bytes(NULL, 0));
 	describe(x, r);
-	rc = archive_write_header(x->archive, x->entry);
+	rc = libarchive.write_header(x->archive, x->entry);
 	/* A name that is not UTF-8 is archived unchanged, with a warning. */
 	return rc == ARCHIVE_OK || (rc == ARCHIVE_WARN && !x->is_directory)
 		   ? CLI_DONE
@@ -222,9 +223,9 @@ static int open_directory(struct export_job *x)
 	    (status = check_empty(x)))
 		return status;
 	x->is_directory = true;
-	x->archive = archive_write_disk_new();
+	x->archive = libarchive.write_disk_new();
 	tally_assert(x->archive);
-	(void)archive_write_disk_set_options(x->archive,
+	(void)libarchive.write_disk_set_options(x->archive,
 	    ARCHIVE_EXTRACT_PERM | ARCHIVE_EXTRACT_TIME |
 		ARCHIVE_EXTRACT_XATTR | ARCHIVE_EXTRACT_SECURE_SYMLINKS |
 		ARCHIVE_EXTRACT_SECURE_NODOTDOT |
@@ -253,15 +254,15 @@ static int open_output(struct export_job *x)
 		return cli_fail(x->cli, NULL, err, msg.text);
 	/* The names in a pax header are UTF-8. */
 	(void)setlocale(LC_CTYPE, "C.UTF-8");
-	x->archive = archive_write_new();
+	x->archive = libarchive.write_new();
 	tally_assert(x->archive);
-	if (archive_write_set_format_pax(x->archive) ||
-	    archive_write_set_format_option(
+	if (libarchive.write_set_format_pax(x->archive) ||
+	    libarchive.write_set_format_option(
 		x->archive, "pax", "xattrheader", "SCHILY") ||
-	    (is_gzip && archive_write_add_filter_gzip(x->archive)) ||
-	    (is_zstd && archive_write_add_filter_zstd(x->archive)) ||
-	    archive_write_set_bytes_in_last_block(x->archive, 1) ||
-	    archive_write_open(x->archive, x, NULL, on_write, NULL))
+	    (is_gzip && libarchive.write_add_filter_gzip(x->archive)) ||
+	    (is_zstd && libarchive.write_add_filter_zstd(x->archive)) ||
+	    libarchive.write_set_bytes_in_last_block(x->archive, 1) ||
+	    libarchive.write_open(x->archive, x, NULL, on_write, NULL))
 		return fail_archive(x, tally_bytes(NULL, 0));
 	return CLI_DONE;
 }
@@ -272,8 +273,9 @@ static int close_output(struct export_job *x, int status)
 	struct tally_errmsg msg;
 	int err;
 
-	if (!status && (archive_write_finish_entry(x->archive) != ARCHIVE_OK ||
-			   archive_write_close(x->archive) != ARCHIVE_OK))
+	if (!status &&
+	    (libarchive.write_finish_entry(x->archive) != ARCHIVE_OK ||
+		libarchive.write_close(x->archive) != ARCHIVE_OK))
 		status = fail_archive(x, tally_bytes(NULL, 0));
 	if (status && x->is_directory)
 		(void)cli_fail(
@@ -281,7 +283,7 @@ static int close_output(struct export_job *x, int status)
 	/* Omit the end-of-archive marker, so that a reader notices the failure.
 	 */
 	x->has_failed = status != CLI_DONE;
-	(void)archive_write_free(x->archive);
+	(void)libarchive.write_free(x->archive);
 	if (x->is_private && finish_directory(x) && !status)
 		status = CLI_REFUSED;
 	if (x->file.fd < 0)
@@ -305,7 +307,7 @@ static int on_record(
 		return CLI_DONE;
 	if (is_top(x, r)) {
 		describe(x, r);
-		x->top = *archive_entry_stat(x->entry);
+		x->top = *libarchive.entry_stat(x->entry);
 		x->has_top = true;
 	}
 	if (!x->archive && (status = open_output(x)))
@@ -316,7 +318,7 @@ static int on_record(
 	}
 	if (status || !r->value.len || r->kind == TALLY_KIND_SYMLINK)
 		return status;
-	return archive_write_data(x->archive, r->value.p, r->value.len) ==
+	return libarchive.write_data(x->archive, r->value.p, r->value.len) ==
 		       (la_ssize_t)r->value.len
 		   ? CLI_DONE
 		   : fail_archive(x, r->key);
@@ -340,11 +342,14 @@ static int check_operands(const struct cli *c)
 int cli_export(struct cli *c)
 {
 	struct export_job x = {.cli = c, .path = c->args[0], .file.fd = -1};
+	struct tally_errmsg msg;
 	int status = check_operands(c);
 
+	if (!status && libarchive_load(&msg))
+		return cli_fail(c, NULL, TALLY_ENOTSUP, msg.text);
 	if (status || !(x.prefix = bulk_directory(c)))
 		return CLI_USAGE;
-	x.entry = archive_entry_new();
+	x.entry = libarchive.entry_new();
 	tally_assert(x.entry);
 	call_put_text(&c->call, "prefix", x.prefix);
 	cli_put_space(c, bulk_space(c));
@@ -366,7 +371,7 @@ int cli_export(struct cli *c)
 		json_u64(&w, "exported", x.entries);
 		status = cli_document_print(c, &w);
 	}
-	archive_entry_free(x.entry);
+	libarchive.entry_free(x.entry);
 	free(x.prefix);
 	return status;
 }

@@ -8,8 +8,6 @@
 
 #include "cli/tree/bulk.h"
 
-#include <archive.h>
-#include <archive_entry.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -19,6 +17,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/libarchive.h"
 #include "base/mem.h"
 
 enum { READ_BYTES = 64 << 10 };
@@ -43,8 +42,8 @@ static int refuse(const struct import *im, const char *text)
 
 static int fail_archive(const struct import *im)
 {
-	const char *text = archive_error_string(im->archive);
-	const int sys = archive_errno(im->archive);
+	const char *text = libarchive.error_string(im->archive);
+	const int sys = libarchive.error_number(im->archive);
 	char *why = tally_format("%s%s%s", text ? text : "cannot be read",
 	    sys > 0 && sys != EILSEQ ? ": " : "",
 	    sys > 0 && sys != EILSEQ ? strerror(sys) : "");
@@ -91,8 +90,9 @@ static int take_xattrs(struct import *im, struct archive_entry *e)
 	size_t len;
 
 	tally_buf_reset(&im->xattrs);
-	(void)archive_entry_xattr_reset(e);
-	while (archive_entry_xattr_next(e, &name, &value, &len) == ARCHIVE_OK) {
+	(void)libarchive.entry_xattr_reset(e);
+	while (
+	    libarchive.entry_xattr_next(e, &name, &value, &len) == ARCHIVE_OK) {
 		struct tally_buf block;
 		int err;
 
@@ -114,12 +114,12 @@ static int take_xattrs(struct import *im, struct archive_entry *e)
 static int take_type(
     struct import *im, struct archive_entry *e, struct dump_record *r)
 {
-	const char *target = archive_entry_symlink(e);
+	const char *target = libarchive.entry_symlink(e);
 
-	if (archive_entry_hardlink(e))
+	if (libarchive.entry_hardlink(e))
 		return refuse(im, "hard links are not imported; create the "
 				  "archive with tar --hard-dereference");
-	switch (archive_entry_filetype(e)) {
+	switch (libarchive.entry_filetype(e)) {
 	case AE_IFREG:
 		r->kind = TALLY_KIND_FILE;
 		r->mode &= ~(uint64_t)(S_ISUID | S_ISGID);
@@ -149,15 +149,15 @@ static int take_attributes(
 {
 	r->has = DUMP_HAS_MODE | DUMP_HAS_MTIME;
 	if (__builtin_mul_overflow(
-		archive_entry_mtime(e), NS_PER_S, &r->mtime_ns) ||
+		libarchive.entry_mtime(e), NS_PER_S, &r->mtime_ns) ||
 	    __builtin_add_overflow(
-		r->mtime_ns, archive_entry_mtime_nsec(e), &r->mtime_ns))
+		r->mtime_ns, libarchive.entry_mtime_nsec(e), &r->mtime_ns))
 		return refuse(im, "its modification time is out of range");
 	if (geteuid()) /* as in tar(1), only root restores owners */
 		return CLI_DONE;
 	r->has |= DUMP_HAS_OWNER;
-	r->uid = (uint64_t)archive_entry_uid(e);
-	r->gid = (uint64_t)archive_entry_gid(e);
+	r->uid = (uint64_t)libarchive.entry_uid(e);
+	r->gid = (uint64_t)libarchive.entry_gid(e);
 	return r->uid < UINT32_MAX && r->gid < UINT32_MAX
 		   ? CLI_DONE
 		   : refuse(im, "its owner or group is out of range");
@@ -170,8 +170,8 @@ static int read_contents(struct import *im, uint64_t size, bool is_blob)
 
 	tally_buf_reset(&im->value);
 	while (!status && size) {
-		const la_ssize_t n = archive_read_data(im->archive, im->block,
-		    size < READ_BYTES ? (size_t)size : READ_BYTES);
+		const la_ssize_t n = libarchive.read_data(im->archive,
+		    im->block, size < READ_BYTES ? (size_t)size : READ_BYTES);
 
 		if (n <= 0)
 			return n ? fail_archive(im)
@@ -231,9 +231,9 @@ static int add_root(struct import *im, const struct dump_record *r)
 
 static int add_member(struct import *im, struct archive_entry *e)
 {
-	const char *name = archive_entry_pathname(e);
+	const char *name = libarchive.entry_pathname(e);
 	struct dump_record r = {.space = bulk_space(im->cli),
-	    .mode = archive_entry_perm(e) & 07777};
+	    .mode = libarchive.entry_perm(e) & 07777};
 	int status;
 
 	if (!name)
@@ -255,29 +255,30 @@ static int add_member(struct import *im, struct archive_entry *e)
 	if (!r.key.len)
 		return add_root(im, &r);
 	return r.kind == TALLY_KIND_FILE
-		   ? add_file(im, &r, (uint64_t)archive_entry_size(e))
+		   ? add_file(im, &r, (uint64_t)libarchive.entry_size(e))
 		   : loader_add(&r, im->loader);
 }
 
 static int open_input(struct import *im)
 {
-	struct archive *a = im->archive =
-	    im->is_directory ? archive_read_disk_new() : archive_read_new();
+	struct archive *a = im->archive = im->is_directory
+					      ? libarchive.read_disk_new()
+					      : libarchive.read_new();
 
 	tally_assert(a);
 	if (im->is_directory) {
-		(void)archive_read_disk_set_symlink_physical(a);
-		(void)archive_read_disk_set_behavior(
+		(void)libarchive.read_disk_set_symlink_physical(a);
+		(void)libarchive.read_disk_set_behavior(
 		    a, ARCHIVE_READDISK_NO_ACL | ARCHIVE_READDISK_NO_FFLAGS |
 			   ARCHIVE_READDISK_NO_SPARSE);
-		return archive_read_disk_open(a, im->top);
+		return libarchive.read_disk_open(a, im->top);
 	}
-	(void)archive_read_support_format_tar(a);
-	(void)archive_read_support_filter_gzip(a);
-	(void)archive_read_support_filter_bzip2(a);
-	(void)archive_read_support_filter_xz(a);
-	(void)archive_read_support_filter_zstd(a);
-	return archive_read_open_filename(a, im->path, READ_BYTES);
+	(void)libarchive.read_support_format_tar(a);
+	(void)libarchive.read_support_filter_gzip(a);
+	(void)libarchive.read_support_filter_bzip2(a);
+	(void)libarchive.read_support_filter_xz(a);
+	(void)libarchive.read_support_filter_zstd(a);
+	return libarchive.read_open_filename(a, im->path, READ_BYTES);
 }
 
 static int read_members(struct cli *c, struct loader *l, void *arg)
@@ -293,29 +294,29 @@ static int read_members(struct cli *c, struct loader *l, void *arg)
 	im->name = input;
 	if (open_input(im) == ARCHIVE_OK)
 		status = CLI_DONE;
-	else if (archive_errno(im->archive) == EILSEQ)
+	else if (libarchive.error_number(im->archive) == EILSEQ)
 		status =
 		    refuse(im, "this is not a tar archive; use `tally load` "
 			       "for a dump, or `tally cp` for one "
 			       "file; " DUMP_FLAT_ADVICE);
 	else
 		status = fail_archive(im);
-	while (!status && (rc = archive_read_next_header(im->archive, &e)) !=
+	while (!status && (rc = libarchive.read_next_header(im->archive, &e)) !=
 			      ARCHIVE_EOF) {
 		/* A name that the C locale cannot represent is passed on
 		 * unchanged, with a warning. */
 		if (rc == ARCHIVE_OK ||
 		    (rc == ARCHIVE_WARN &&
-			archive_errno(im->archive) == EILSEQ))
+			libarchive.error_number(im->archive) == EILSEQ))
 			status = add_member(im, e);
 		else
 			status = fail_archive(im);
 		im->name = input;
 		if (!status && im->is_directory &&
-		    archive_read_disk_descend(im->archive) != ARCHIVE_OK)
+		    libarchive.read_disk_descend(im->archive) != ARCHIVE_OK)
 			status = fail_archive(im);
 	}
-	(void)archive_read_free(im->archive);
+	(void)libarchive.read_free(im->archive);
 	return status;
 }
 
@@ -328,6 +329,8 @@ int cli_import(struct cli *c)
 
 	if ((status = bulk_check_order(c, 0, true)))
 		return status;
+	if (libarchive_load(&msg))
+		return cli_fail(c, NULL, TALLY_ENOTSUP, msg.text);
 	if (strcmp(c->args[0], "-") != 0)
 		im.path = c->args[0];
 	if (im.path) {

@@ -5,8 +5,6 @@
 
 #include "repo/restore/unpack.h"
 
-#include <archive.h>
-#include <archive_entry.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
@@ -15,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/libarchive.h"
 #include "repo/tar/tar.h"
 #include "repo/tar/ustar.h"
 
@@ -30,7 +29,7 @@ struct unpack {
 
 static int fail_to_decode(struct unpack *u, struct archive *a)
 {
-	const char *cause = archive_error_string(a);
+	const char *cause = libarchive.error_string(a);
 
 	return tally_fail(u->msg, TALLY_ECORRUPT, "cannot unpack %s: %s",
 	    u->name, cause ? cause : "it is truncated");
@@ -62,7 +61,7 @@ static int extract(struct unpack *u, struct archive *a)
 
 	if (err)
 		return err;
-	while (!err && (n = archive_read_data(a, block, sizeof(block))) != 0)
+	while (!err && (n = libarchive.read_data(a, block, sizeof(block))) != 0)
 		err = n < 0 ? fail_to_decode(u, a)
 			    : write_block(u, fd, tally_bytes(block, (size_t)n));
 	(void)close(u->fd);
@@ -76,43 +75,43 @@ static int extract(struct unpack *u, struct archive *a)
 static int decompress(struct unpack *u)
 {
 	char path[32];
-	struct archive *a = archive_read_new();
+	struct archive *a = libarchive.read_new();
 	struct archive_entry *e;
 	struct stat st;
 	int err = 0, rc;
 
 	(void)snprintf(path, sizeof(path), "/proc/self/fd/%d", u->fd);
-	(void)archive_read_support_filter_bzip2(a);
-	(void)archive_read_support_filter_gzip(a);
-	(void)archive_read_support_filter_lz4(a);
-	(void)archive_read_support_filter_xz(a);
-	(void)archive_read_support_filter_zstd(a);
-	(void)archive_read_support_format_empty(a);
-	(void)archive_read_support_format_raw(a);
-	rc = archive_read_open_fd(a, u->fd, BLOCK_BYTES);
+	(void)libarchive.read_support_filter_bzip2(a);
+	(void)libarchive.read_support_filter_gzip(a);
+	(void)libarchive.read_support_filter_lz4(a);
+	(void)libarchive.read_support_filter_xz(a);
+	(void)libarchive.read_support_filter_zstd(a);
+	(void)libarchive.read_support_format_empty(a);
+	(void)libarchive.read_support_format_raw(a);
+	rc = libarchive.read_open_fd(a, u->fd, BLOCK_BYTES);
 	if (rc == ARCHIVE_OK)
-		rc = archive_read_next_header(a, &e);
+		rc = libarchive.read_next_header(a, &e);
 	if (rc == ARCHIVE_EOF)
 		err = tally_fail(u->msg, TALLY_EINVAL, "%s is empty", u->name);
 	else if (rc != ARCHIVE_OK)
 		err = fail_to_decode(u, a);
-	else if (archive_filter_count(a) > 1 || fstat(u->fd, &st) ||
+	else if (libarchive.filter_count(a) > 1 || fstat(u->fd, &st) ||
 		 !S_ISREG(st.st_mode) ||
 		 faccessat(AT_FDCWD, path, R_OK, AT_EACCESS))
 		err = extract(u, a);
-	(void)archive_read_free(a);
+	(void)libarchive.read_free(a);
 	return err;
 }
 
 static struct archive *open_archive(int fd)
 {
-	struct archive *a = archive_read_new();
+	struct archive *a = libarchive.read_new();
 
-	(void)archive_read_support_format_tar(a);
-	(void)archive_read_support_format_zip(a);
+	(void)libarchive.read_support_format_tar(a);
+	(void)libarchive.read_support_format_zip(a);
 	(void)lseek(fd, 0, SEEK_SET);
 	/* After a failure, so does the reading of the first header. */
-	(void)archive_read_open_fd(a, fd, BLOCK_BYTES);
+	(void)libarchive.read_open_fd(a, fd, BLOCK_BYTES);
 	return a;
 }
 
@@ -137,13 +136,13 @@ static int find_member(struct unpack *u, size_t *out)
 	struct archive_entry *e;
 	int err = 0, rc;
 
-	for (; (rc = archive_read_next_header(a, &e)) == ARCHIVE_OK ||
+	for (; (rc = libarchive.read_next_header(a, &e)) == ARCHIVE_OK ||
 	       rc == ARCHIVE_WARN;
 	     i++) {
-		const char *path = archive_entry_pathname(e);
+		const char *path = libarchive.entry_pathname(e);
 		const size_t rank = rank_member(path ? path : "");
 
-		if (archive_entry_filetype(e) != AE_IFREG || rank > best)
+		if (libarchive.entry_filetype(e) != AE_IFREG || rank > best)
 			continue;
 		count = rank < best ? 1 : count + 1;
 		best = rank;
@@ -162,7 +161,7 @@ static int find_member(struct unpack *u, size_t *out)
 		    "%s does not hold a single backup; extract it first, and "
 		    "name the directory or file that results",
 		    u->name);
-	(void)archive_read_free(a);
+	(void)libarchive.read_free(a);
 	return err;
 }
 
@@ -173,11 +172,11 @@ static int extract_member(struct unpack *u, size_t number)
 	int err = 0;
 
 	for (size_t i = 0; !err && i <= number; i++)
-		if (archive_read_next_header(a, &e) < ARCHIVE_WARN)
+		if (libarchive.read_next_header(a, &e) < ARCHIVE_WARN)
 			err = fail_to_decode(u, a);
 	if (!err)
 		err = extract(u, a);
-	(void)archive_read_free(a);
+	(void)libarchive.read_free(a);
 	return err;
 }
 
@@ -196,8 +195,10 @@ int repo_unpack(int *fd, const char *name, const struct repo_scratch *scratch,
     struct job_progress *progress, struct tally_errmsg *msg)
 {
 	struct unpack u = {*fd, name, scratch, progress, msg};
-	int err = decompress(&u);
+	int err = libarchive_load(msg);
 
+	if (!err)
+		err = decompress(&u);
 	for (int i = 0; !err && i < ARCHIVES_MAX && !is_data_file(u.fd); i++) {
 		size_t member = 0;
 

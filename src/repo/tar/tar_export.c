@@ -6,13 +6,13 @@
 #include "repo/tar/tar.h"
 
 #include <inttypes.h>
-#include <openssl/evp.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
 #include "base/mem.h"
+#include "base/openssl.h"
 #include "repo/snapshot/layer.h"
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/tar/ustar.h"
@@ -271,8 +271,8 @@ struct digest {
 static void digest_add(struct digest *d, const struct tally_buf *bytes)
 {
 	(void)crypto_generichash_update(&d->blake2b, bytes->p, bytes->len);
-	d->has_failed =
-	    d->has_failed || !EVP_DigestUpdate(d->sha256, bytes->p, bytes->len);
+	d->has_failed = d->has_failed || !openssl.EVP_DigestUpdate(
+					     d->sha256, bytes->p, bytes->len);
 }
 
 static int digest_file(
@@ -319,16 +319,20 @@ static int digest_members(
 int tar_verify(struct repo *r, struct manifest *m, struct tally_bytes manifest,
     struct tally_errmsg *msg)
 {
-	struct tar_export *e = export_new(r, m, manifest);
-	struct digest d = {.sha256 = EVP_MD_CTX_new()};
-	int err;
+	struct tar_export *e;
+	struct digest d;
+	int err = openssl_load(msg);
 
-	d.has_failed =
-	    !d.sha256 || !EVP_DigestInit_ex(d.sha256, EVP_sha256(), NULL);
+	if (err)
+		return err;
+	e = export_new(r, m, manifest);
+	d = (struct digest){.sha256 = openssl.EVP_MD_CTX_new()};
+	d.has_failed = !d.sha256 || !openssl.EVP_DigestInit_ex(
+					d.sha256, openssl.EVP_sha256(), NULL);
 	(void)crypto_generichash_init(&d.blake2b, NULL, 0, BACKUP_HASH_LEN);
 	err = (m->is_file ? digest_file : digest_members)(e, &d, msg);
-	if (!err &&
-	    (d.has_failed || !EVP_DigestFinal_ex(d.sha256, m->sha256, NULL)))
+	if (!err && (d.has_failed ||
+			!openssl.EVP_DigestFinal_ex(d.sha256, m->sha256, NULL)))
 		err =
 		    tally_fail(msg, TALLY_EINTERNAL, "cannot compute SHA-256");
 	if (!err) {
@@ -336,7 +340,7 @@ int tar_verify(struct repo *r, struct manifest *m, struct tally_bytes manifest,
 		    &d.blake2b, m->data_hash, BACKUP_HASH_LEN);
 		m->has_digest = true;
 	}
-	EVP_MD_CTX_free(d.sha256);
+	openssl.EVP_MD_CTX_free(d.sha256);
 	tar_export_close(e);
 	return err;
 }

@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Shared libraries that are loaded on first use. Mapping and relocating them
+ * takes longer than all the rest of a command such as `tally get`, and a host
+ * that does not use them need not have them. Each has a header with a table of
+ * its functions: libarchive.h, libcurl.h and openssl.h.
+ */
+#ifndef TALLY_BASE_LIBRARY_H
+#define TALLY_BASE_LIBRARY_H
+
+#include <stdbool.h>
+
+#include "base/err.h"
+
+struct library_symbol {
+	const char *name; /* NULL ends an array */
+	void *pointer;    /* the function pointer that receives its address */
+};
+
+struct library {
+	const char *soname;
+	const char *advice; /* follows "install" in an error */
+	const struct library_symbol *symbols;
+	bool (*init)(void); /* may be NULL; returns false on failure */
+	bool is_loaded;     /* private */
+};
+
+/* Load and initialize the library, unless that has been done. Any thread.
+ * Returns TALLY_ENOTSUP if it is missing or too old. */
+int library_load(struct library *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+#endif
