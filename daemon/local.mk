@@ -184,6 +184,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/upgrade.c \
 	daemon/handlers/ui.c \
 	daemon/handlers/value.c \
+	daemon/handlers/voters.c \
 	daemon/handlers/watch.c \
 	daemon/handlers/xattr.c \
 	daemon/http/conn.c \

@@ -333,6 +333,11 @@ uint64_t apply_executed(struct apply *a)
 	return atomic_load(&a->progress.executed_index);
 }
 
+unsigned apply_expected_voters(struct apply *a)
+{
+	return atomic_load(&a->progress.voters);
+}
+
 uint32_t apply_log_format(struct apply *a)
 {
 	return atomic_load(&a->progress.log_format);

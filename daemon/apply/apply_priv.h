@@ -82,6 +82,7 @@ struct apply_progress {
 	_Atomic uint64_t visible_revision;
 	_Atomic uint64_t access_index; /* see apply_access_index */
 	_Atomic uint32_t log_format;
+	_Atomic unsigned voters;
 	_Atomic bool stalled; /* from TALLY_EFULL until the next commit */
 };
 

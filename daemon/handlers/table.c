@@ -61,6 +61,7 @@ static const struct service *const services[] = {
     &trend_service,
     &metrics_port_service,
     &control_service,
+    &voters_service,
     &lease_expiry_service,
     &subscribers_service,
     &key_use_service,

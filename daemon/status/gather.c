@@ -339,6 +339,7 @@ static void gather_figures(
 	    .max_connections = fd_limit_clients(s->conf->max_conns),
 	    .active_writes = metrics_get(METRIC_TXN_ACTIVE),
 	    .sessions = t ? metrics_get(METRIC_LOCK_SESSIONS) : 0};
+	s->expected_voters = apply_expected_voters(h->parts.apply);
 	derive_redundancy(s);
 }
 

@@ -209,6 +209,7 @@ static void put_cluster(
 	json_u64_str(w, "self", s->node.id);
 	put_max_lag(w, s);
 	json_u64(w, "failures_tolerated", s->failures_tolerated);
+	json_u64(w, "expected_voters", s->expected_voters);
 	json_array(w, "members");
 	for (size_t i = 0; i < s->n_members; i++)
 		put_member(w, &s->members[i]);

@@ -165,14 +165,14 @@ static void check_alarm(
 	    "%s", message);
 }
 
-/* Whether a voter is unhealthy, or a joining node has yet to become one. */
-static bool lacks_voter(const struct status *s)
+static void check_size(struct verdict *v, const struct status *s)
 {
-	for (size_t i = 0; i < s->n_members; i++)
-		if (s->members[i].info.is_candidate &&
-		    s->members[i].info.role != MSG_ROLE_VOTER)
-			return true;
-	return s->healthy_voters < s->voters;
+	if (s->voters < s->expected_voters)
+		verdict_add(v, VERDICT_WARNING, "under_replicated", "",
+		    "join more nodes, or run `tally member expect` if the "
+		    "cluster is to remain this small",
+		    "the cluster has %u of the %u voters that it should have",
+		    s->voters, s->expected_voters);
 }
 
 static void check_redundancy(struct verdict *v, const struct status *s)
@@ -185,7 +185,7 @@ static void check_redundancy(struct verdict *v, const struct status *s)
 		    s->complete_voters, s->voters);
 	else if (!s->failures_tolerated)
 		verdict_add(v,
-		    lacks_voter(s) ? VERDICT_WARNING : VERDICT_NOTICE,
+		    s->healthy_voters < s->voters ? VERDICT_WARNING : VERDICT_NOTICE,
 		    "no_redundancy", "",
 		    "bring the cluster to three or more healthy voters",
 		    "%u of %u voters are healthy; one more failure stops "
@@ -218,6 +218,8 @@ void verdict_judge(struct verdict *v, const struct status *s)
 		verdict_add(v, VERDICT_WARNING, "not_ready", name,
 		    "use another member until `tally health` succeeds", "%s",
 		    s->unready);
+	if (s->has_leader && s->is_member)
+		check_size(v, s);
 	if (s->has_leader && s->voters > 1)
 		check_redundancy(v, s);
 	verdict_check_thresholds(v, s);

@@ -424,6 +424,7 @@ static const struct cli_cmd table_overrides[] = {
     MEMBER("promote", "make a spare a standby, or a standby a voter"),
     MEMBER("demote", "make a voter a standby, or a standby a spare"),
     MEMBER("remove", "remove a member permanently"),
+    {.op = "member_expect", .example = "tally member expect 3"},
     {.op = "rotate_secret", .run = cli_rotate_secret,
         .details = "With --secret -, the secret is read from standard input, "
             "which hides it from ps(1). Each member writes the new secret to "

@@ -134,6 +134,7 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 	case CMD_UNLOCK:
 	case CMD_LIMITS:
 	case CMD_TENANT_CREATE:
+	case CMD_VOTERS:
 	case CMD_FORMAT:
 		return (struct cmd_effect){.writes = 2 * EFFECT_PUT_BYTES};
 	case CMD_COMPARE:

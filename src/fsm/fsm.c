@@ -226,6 +226,18 @@ int fsm_op(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 
 /* Raise the log format to op->format.version. A node that does not support it
  * must stop here, since it cannot execute what follows. */
+int fsm_op_voters(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	struct store_state *st = store_state(c->txn);
+
+	if (op->voters.count > UINT8_MAX)
+		return TALLY_EINVAL;
+	if (op->voters.may_lower || op->voters.count > st->voters)
+		st->voters = (uint8_t)op->voters.count;
+	r->number = st->voters;
+	return 0;
+}
+
 int fsm_op_format(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct store_state *st = store_state(c->txn);

@@ -144,7 +144,9 @@ void journal_encode_revision_head(
 	tally_buf_le64(out, (uint64_t)r->time_ns);
 	tally_buf_le64(out, (uint64_t)r->clock_ns);
 	tally_buf_le64(out, r->next_ino);
-	tally_buf_le32(out, r->next_tenant);
+	tally_buf_le16(out, (uint16_t)r->next_tenant);
+	tally_buf_u8(out, (uint8_t)(r->next_tenant >> 16));
+	tally_buf_u8(out, r->voters);
 	tally_buf_le32(out, r->uid);
 	tally_buf_u8(out, r->command);
 	tally_buf_u8(out, (uint8_t)r->key_id.len);
@@ -162,7 +164,9 @@ int journal_next_head(
 	out->time_ns = (int64_t)rd_le64(in);
 	out->clock_ns = (int64_t)rd_le64(in);
 	out->next_ino = rd_le64(in);
-	out->next_tenant = rd_le32(in);
+	out->next_tenant = rd_le16(in);
+	out->next_tenant |= (uint32_t)rd_u8(in) << 16;
+	out->voters = rd_u8(in);
 	out->uid = rd_le32(in);
 	out->command = rd_u8(in);
 	out->key_id = rd_bytes(in, rd_u8(in));

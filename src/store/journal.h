@@ -27,6 +27,7 @@ struct journal_revision {
 	int64_t clock_ns;
 	uint64_t next_ino;
 	uint32_t next_tenant;
+	uint8_t voters;
 
 	uint8_t command;           /* enum cmd_type */
 	uint32_t uid;              /* of the author */

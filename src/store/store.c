@@ -138,7 +138,8 @@ void store_state_encode(
 	put_le64(out + 64, s->change_bytes);
 	put_le64(out + 72, s->idem_count);
 	put_le32(out + 80, s->next_tenant);
-	put_le32(out + 84, s->log_format);
+	put_le16(out + 84, (uint16_t)s->log_format);
+	put_le16(out + 86, s->voters);
 	for (int i = 0; i < 4; i++)
 		put_le64(out + 88 + 8 * i, s->hash.lane[i]);
 	put_le64(out + 120, s->idem_bytes);
@@ -163,7 +164,8 @@ int store_state_decode(struct tally_bytes in, struct store_state *out)
 	    .idem_count = get_le64(p + 72),
 	    .idem_bytes = get_le64(p + 120),
 	    .next_tenant = get_le32(p + 80),
-	    .log_format = get_le32(p + 84),
+	    .log_format = get_le16(p + 84),
+	    .voters = p[86],
 	};
 	for (int i = 0; i < 4; i++)
 		out->hash.lane[i] = get_le64(p + 88 + 8 * i);

@@ -72,6 +72,7 @@ struct store_state {
 	uint64_t idem_bytes;
 	uint32_t next_tenant;
 	uint32_t log_format; /* set by CMD_FORMAT; see fsm_log_format */
+	uint8_t voters;      /* that there should be; 0 if not recorded */
 	struct state_hash hash;
 };
 

@@ -227,6 +227,7 @@ int store_journal_end(struct store_txn *t, const struct journal_revision *r)
 		whole.clock_ns = t->state.clock_ns;
 		whole.next_ino = t->state.next_ino;
 		whole.next_tenant = t->state.next_tenant;
+		whole.voters = t->state.voters;
 		whole.effects = tally_reader(j->effects.p, j->effects.len);
 		if (r->is_restore &&
 		    j->effects.len > t->store->opts.journal_bytes / 2) {

@@ -140,6 +140,7 @@ static const struct field cmd_payloads[CMD_TYPES][PAYLOAD_FIELDS_MAX] = {
 	    F(rollout_report.instance), F(rollout_report.lease_ms)},
 	[CMD_ROLLOUT_CONTROL] = {F(rollout_control.verb)},
 	[CMD_HEADS] = {F(heads.rows), F(heads.expected), F(heads.removed_node)},
+	[CMD_VOTERS] = {F(voters.count), F(voters.may_lower)},
 	[CMD_FORMAT] = {F(format.version)},
 };
 /* clang-format on */

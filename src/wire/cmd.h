@@ -219,6 +219,7 @@ struct cmd {
 		struct cmd_rollout_report rollout_report;
 		struct cmd_rollout_control rollout_control;
 		struct cmd_heads heads;
+		struct cmd_voters voters;
 		struct cmd_format format;
 	};
 };

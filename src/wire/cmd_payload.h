@@ -251,6 +251,12 @@ struct cmd_heads {
 	uint64_t removed_node; /* whose rows are deleted first, or 0 */
 };
 
+/* Record how many voters the cluster should have. */
+struct cmd_voters {
+	uint32_t count; /* at most UINT8_MAX */
+	bool may_lower; /* otherwise a higher number remains */
+};
+
 struct cmd_format {
 	uint32_t version; /* of the log from now on, unless it is lower */
 };

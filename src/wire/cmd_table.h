@@ -66,4 +66,5 @@ X(CMD_ROLLOUT_REPORT, 48, "rollout_report", rollout_report,
     CMD_T_SCOPE | CMD_T_BLOBS)
 X(CMD_ROLLOUT_CONTROL, 49, "rollout_control", rollout_control,
     CMD_T_SCOPE | CMD_T_BLOBS)
+X(CMD_VOTERS, 50, "voters", voters, CMD_T_NO_TENANT)
 /* clang-format on */

@@ -960,8 +960,8 @@ OP_NO_ARGS(cluster,
     .flags = OP_ANY_TENANT, .cli = "cluster",
     .help = "list the members and their state",
     .result = "{cluster_id, leader, leader_name, term, self, max_lag_ms, "
-        "max_lag_entries, failures_tolerated, members: [MEMBER], "
-        "alarms: [string], alarm_details: [ALARM]}")
+        "max_lag_entries, failures_tolerated, expected_voters: integer, "
+        "members: [MEMBER], alarms: [string], alarm_details: [ALARM]}")
 
 OP(member,
     ARG(verb, ENUM, ARG_OPERAND, "the change",
@@ -976,6 +976,16 @@ OP(member,
     .details = "A node is added as a spare and promoted to standby, then to "
         "voter. An unsafe change fails with TALLY_EMEMBER.",
     .result = "{status, message}")
+
+OP(member_expect,
+    ARG(voters, U64, ARG_POSITIONAL, "by default, as many as there are now",
+        .min = 1, .max = MSG_MEMBERS_MAX),
+    .routes = {V1 "member/expect"}, .methods = OP_POST, .role = OP_ADMIN,
+    .cli = "member expect", .ctl = "ctl/expect-voters",
+    .help = "set how many voters the cluster should have",
+    .details = "The status warns while there are fewer. The number rises by "
+        "itself as the cluster grows, and survives a restore.",
+    .result = "{status, voters, message}")
 
 OP(join,
     ARG_AS(id, "followerId", U64, ARG_OPERAND, "the node ID", .min = 1)

@@ -315,6 +315,7 @@ def membership(call):
     members = call("cluster")["members"]
     other = [m for m in members if m["name"] != call.node.name and m["state"] != "leader"][0]
     call("upgrade_finalize")
+    call("member_expect", voters=3)
     call("member", verb="demote", id=other["id"])
     call("join", followerId="7", followerAddr="127.0.0.1:1")
     call("leader_transfer", transfer="0")

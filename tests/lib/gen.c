@@ -201,6 +201,7 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_ROLLOUT_REPORT: /* covered by test_fsm_rollout.c */
 	case CMD_ROLLOUT_CONTROL:
 	case CMD_TENANT_DELETE: /* covered by test_fsm_tenant.c */
+	case CMD_VOTERS:        /* covered by tests/integ/voters.sh */
 	case CMD_HEADS:         /* covered by test_fsm_head.c */
 		break;
 	}

@@ -186,6 +186,7 @@ static int replay_apply(struct replay *p, const struct journal_revision *r)
 	st->clock_ns = r->clock_ns;
 	st->next_ino = r->next_ino;
 	st->next_tenant = r->next_tenant;
+	st->voters = r->voters;
 	p->point.time_ns = r->time_ns;
 	while (!err && in.left) {
 		const uint8_t *start = in.p;
@@ -233,6 +234,7 @@ static int read_journal(struct replay *p)
 	st->next_ino = base->next_ino;
 	st->next_tenant = base->next_tenant;
 	st->log_format = base->log_format;
+	st->voters = base->voters;
 	if (base->revision > p->choice.revision_max)
 		return on_revision(
 		    &(struct journal_revision){.revision = base->revision}, p);

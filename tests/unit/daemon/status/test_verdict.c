@@ -92,22 +92,20 @@ START_TEST(backlog_names_the_slow_member)
 }
 END_TEST
 
-START_TEST(two_voters_are_degraded_while_a_third_is_joining)
+START_TEST(a_cluster_is_degraded_until_it_has_its_voters)
 {
-	struct status_member m[3] = {
-	    [2].info = {.id = 3, .role = MSG_ROLE_STANDBY}};
+	struct status_member m[2];
 	struct status s = cluster(m);
-	struct verdict with_standby = {.n = 0}, with_candidate = {.n = 0};
+	struct verdict complete = {.n = 0}, lacking = {.n = 0};
 
-	s.n_members = 3;
-	s.has_leader = true;
-	s.voters = s.healthy_voters = 2;
-	verdict_judge(&with_standby, &s);
-	ck_assert_str_eq(verdict_name(&with_standby), "healthy");
-	m[2].info.is_candidate = true;
-	verdict_judge(&with_candidate, &s);
-	ck_assert_str_eq(verdict_name(&with_candidate), "degraded");
-	ck_assert_str_eq(with_candidate.reasons[0].kind, "no_redundancy");
+	s.has_leader = s.is_member = true;
+	s.voters = s.healthy_voters = s.expected_voters = 2;
+	verdict_judge(&complete, &s);
+	ck_assert_str_eq(verdict_name(&complete), "healthy");
+	s.expected_voters = 3;
+	verdict_judge(&lacking, &s);
+	ck_assert_str_eq(verdict_name(&lacking), "degraded");
+	ck_assert_str_eq(lacking.reasons[0].kind, "under_replicated");
 }
 END_TEST
 
@@ -200,7 +198,7 @@ int main(void)
 {
 	const TTest *tests[] = {each_threshold_has_its_reason,
 	    backlog_names_the_slow_member,
-	    two_voters_are_degraded_while_a_third_is_joining,
+	    a_cluster_is_degraded_until_it_has_its_voters,
 	    alarms_of_any_member_reach_the_verdict,
 	    a_full_list_retains_the_most_severe, ratings_change_at_their_bounds,
 	    figures_have_units};

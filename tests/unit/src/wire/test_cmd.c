@@ -217,6 +217,9 @@ static void fill_other_payload(struct cmd *c)
 	case CMD_HEADS:
 		c->heads = (struct cmd_heads){S("rows"), S("expected"), 51};
 		break;
+	case CMD_VOTERS:
+		c->voters = (struct cmd_voters){51, true};
+		break;
 	case CMD_FORMAT:
 		c->format.version = 51;
 		break;
