@@ -126,6 +126,8 @@ libcore_a_SOURCES = \
 	src/fsm/tenant/fsm_counter.c \
 	src/fsm/tenant/fsm_tenant.c \
 	src/fsm/tenant/fsm_tenant_delete.c \
+	src/fsm/tenant/stored_key.c \
+	src/fsm/tenant/stored_key.h \
 	src/fsm/tenant/tenant.h \
 	src/fsm/undo/fsm_tree.c \
 	src/fsm/undo/fsm_undo.c \

@@ -155,6 +155,7 @@ int handle_restore(struct request *r, const struct restore_args *a)
 	u->is_dry_run = a->dry_run;
 	u->saved_name = a->has_saved ? a->saved : NULL;
 	u->on_outside = stage;
+	c->order.accepts_namesakes = a->force;
 	err = set_source(r, a, c);
 	if (!err)
 		err = set_scope(r, a, u);

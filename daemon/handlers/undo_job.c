@@ -324,6 +324,10 @@ static int preview(struct run *r)
 	/* A backup has what the history lacks. */
 	if (!err && *r->undo->backup.manifest.id && !is_covered_by_history(&p))
 		r->undo->is_outside = true;
+	/* A restore promises the whole scope, unlike a revert. */
+	if (r->cmd->type == CMD_RESTORE && r->cmd->undo.policy != UNDO_SKIP &&
+	    p.gaps.len && !r->preview.summary.n[UNDO_F_PROBLEM])
+		r->preview.summary.n[UNDO_F_PROBLEM] = UNDO_PARTLY_IN_GAP;
 	undo_plan_fini(&p);
 	return err;
 }
@@ -451,7 +455,7 @@ static int prepare(struct run *r)
 	if (!err && *problem) {
 		const int refusal = explain(r);
 
-		err = r->has_items ? 0 : refusal;
+		err = r->has_items || *problem == UNDO_PARTLY_IN_GAP ? 0 : refusal;
 		r->refusal = refusal;
 	}
 	store_abort(r->txn);
@@ -572,7 +576,7 @@ static void report(struct run *r, struct tally_buf *out)
 	if (r->cmd->type == CMD_RESTORE) {
 		json_u64(&w, "source_revision", r->cmd->undo.revision);
 		json_u64(&w, "api_keys_not_restored", 0);
-		restore_facts_put_json(&r->facts, r->cmd->tenant, r->cmd->key,
+		restore_facts_put_json(&r->facts, u->host->opts.store, r->cmd->tenant, r->cmd->key,
 		    cluster_clock_ns(), &w);
 	}
 	/* Say where the selection begins, unless revisions do. */

@@ -35,22 +35,13 @@ struct drill {
 	struct tally_errmsg warning;
 };
 
-static int discard_chunk(
-    const uint8_t *hash, struct tally_bytes data, void *arg)
-{
-	(void)hash;
-	(void)data;
-	(void)arg;
-	return 0;
-}
-
 static int restore_and_check(
     struct drill *d, struct recovery_point *p, struct recovery_result *out)
 {
 	const struct conf *conf = job_backups(&d->job)->conf;
 	const uint64_t need =
 	    DRILL_SPACE_FACTOR * p->state.bytes + conf->min_free_bytes;
-	const struct recovery_opts opts = {.on_chunk = discard_chunk,
+	const struct recovery_opts opts = {.on_chunk = recovery_discard_chunk,
 	    .is_new_cluster = true,
 	    .progress = &d->job.progress};
 	struct tally_errmsg *msg = &d->job.msg;

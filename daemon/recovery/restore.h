@@ -31,6 +31,7 @@ struct restore_order {
 	/* The ID of a backup that may take the place of the history for what is
 	 * overwritten, and its only tenant. Each may be NULL. */
 	const char *saved, *saved_tenant;
+	bool accepts_namesakes; /* different tenants of the source's names */
 	bool is_dry_run;
 	struct cmd_caller caller;
 	struct tally_bytes idem; /* idempotency key; may be empty */

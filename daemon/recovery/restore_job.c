@@ -81,7 +81,8 @@ static int create_tenant(struct restore_job *j, struct tally_bytes name,
 	    .space = TALLY_SPACE_AUTH,
 	    .tenant = name,
 	    .caller = j->order->caller,
-	    .limits.mask = (1 << QUOTAS) - 1};
+	    .limits = {.mask = (1 << QUOTAS) - 1,
+		.origin = tenant_identity(tenant)}};
 	struct cmd_result result;
 	int err;
 
@@ -94,7 +95,24 @@ static int create_tenant(struct restore_job *j, struct tally_bytes name,
 				       : err;
 }
 
-/* Check whether a tenant of the source is in the scope, and missing. */
+/* The API keys of a different tenant would gain access to the restored data. */
+static int refuse_namesake(struct restore_job *j, struct tally_bytes name,
+    const struct fsm_tenant *live)
+{
+	char time[32];
+
+	tally_clock_rfc3339(live->created_ns, time);
+	return tally_fail(j->msg, TALLY_ECOMPARE,
+	    "tenant \"%.*s\" (created %s) is not the tenant of that name in %s, "
+	    "and its API keys could read that one's data; add --force to "
+	    "restore into it nevertheless, or restore other tenants with -t "
+	    "NAME",
+	    (int)name.len, (const char *)name.p,
+	    live->created_ns ? time : "long ago", j->source.name);
+}
+
+/* Check whether a tenant of the source is in the scope, and missing. Fails if
+ * another has taken its name. */
 static int is_missing(struct restore_job *j, struct tally_bytes name,
     const struct fsm_tenant *tenant, bool *out)
 {
@@ -107,7 +125,12 @@ static int is_missing(struct restore_job *j, struct tally_bytes name,
 		return 0;
 	err = tenant_get(j->diff.live, name, &live);
 	*out = !live.id && !tenant_is_built_in(name);
-	return !err && live.is_deleting ? TALLY_ENOTENANT : err;
+	if (err || live.is_deleting)
+		return err ? err : TALLY_ENOTENANT;
+	return live.id && !j->order->accepts_namesakes &&
+		       tenant_identity(&live) != tenant_identity(tenant)
+		   ? refuse_namesake(j, name, &live)
+		   : 0;
 }
 
 static int on_count_missing(
@@ -419,7 +442,7 @@ static void report(struct restore_job *j, struct tally_buf *out)
 	json_bytes(&w, "source", tally_bytes_str(j->source.name));
 	json_u64(&w, "source_revision", j->source.revision);
 	restore_facts_put_json(
-	    &j->facts, j->commit.tenant, j->commit.key, cluster_clock_ns(), &w);
+	    &j->facts, j->host->opts.store, j->commit.tenant, j->commit.key, cluster_clock_ns(), &w);
 	json_u64(&w, "api_keys_not_restored", j->lost_api_keys);
 	json_u64(&w, "tenants_created",
 	    j->order->is_dry_run ? j->new_tenants : j->created_tenants);

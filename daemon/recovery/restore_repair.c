@@ -16,6 +16,9 @@ struct repair {
 	struct job *job;
 	struct host *host;
 	const struct restore_scope *scope;
+	/* A dry run ignores the blobs of this revision or a later one, which
+	 * the restore would replace; or 0. */
+	uint64_t first_replaced;
 	struct tally_buf lost;   /* sorted hashes */
 	struct tally_buf listed; /* by one record */
 	struct tally_buf wanted; /* those of lost that the point refers to */
@@ -56,10 +59,13 @@ int restore_scan_scope(struct store_txn *t, enum tally_space space,
 static int on_live_record(enum store_db db, struct tally_bytes key,
     struct tally_bytes value, void *arg)
 {
-	struct tally_buf *hashes = arg;
+	struct repair *r = arg;
+	struct entry e;
 
-	recovery_record_chunks(db, key, value, hashes);
-	return hashes->err;
+	if (!r->first_replaced || entry_decode(value, &e) ||
+	    e.revision < r->first_replaced)
+		recovery_record_chunks(db, key, value, &r->lost);
+	return r->lost.err;
 }
 
 static int find_lost(struct repair *r, bool is_thorough)
@@ -70,7 +76,7 @@ static int find_lost(struct repair *r, bool is_thorough)
 	if (err)
 		return err;
 	err = restore_scan_scope(
-	    t, TALLY_SPACE_BLOBS, r->scope, on_live_record, &r->lost);
+	    t, TALLY_SPACE_BLOBS, r->scope, on_live_record, r);
 	store_abort(t);
 	sort_hashes(&r->lost);
 	return err ? err
@@ -179,13 +185,8 @@ static int repair_revision(struct repair *r, const struct repo_query *query,
 
 	(void)repair_from_query(r, &latest, facts);
 	(void)repair_from_query(r, query, facts);
-	facts->lost_chunks = 0;
-	if (!r->lost.len)
-		return 0;
-	return tally_fail(&r->msg, TALLY_ENODATA,
-	    "neither the latest backup nor the archive supplies %zu of them; "
-	    "see `tally blob lost`",
-	    r->lost.len / BLOB_HASH_LEN);
+	facts->lost_chunks = r->lost.len / BLOB_HASH_LEN;
+	return 0;
 }
 
 static void repair_init(
@@ -233,6 +234,8 @@ void restore_repair_query(struct job *j, const struct restore_scope *scope,
 	int err;
 
 	repair_init(&r, j, scope);
+	if (!is_backup && scope->is_dry_run)
+		r.first_replaced = query->revision + 1;
 	err = find_lost(&r, is_backup);
 	if (!err)
 		err = is_backup ? repair_from_query(&r, query, facts)

@@ -183,6 +183,11 @@ int undo_explain(const struct cmd *cmd, const struct undo_summary *s,
 		return tally_fail(msg, TALLY_ERANGE,
 		    "the history of this path was purged or is excluded; use "
 		    "a later point, or restore it from a backup");
+	case UNDO_PARTLY_IN_GAP:
+		return tally_fail(msg, TALLY_ECOMPARE,
+		    "the history of some paths in the scope was purged or is "
+		    "excluded (--dry-run lists them); add --skip-conflicts to "
+		    "leave those as they are, or restore from a backup");
 	case UNDO_NO_MATCH:
 		return explain_no_match(cmd, msg);
 	case UNDO_FOREIGN:

@@ -22,21 +22,6 @@ struct tally_bytes key_revoked_name(struct key_id id, struct key_name *buf)
 	return tally_bytes_str(buf->text);
 }
 
-bool key_parse_id(struct tally_bytes text, struct key_id *out)
-{
-	uint8_t raw[APIKEY_RAW_LEN];
-	size_t len;
-
-	if (apikey_parse(text, raw)) {
-		memcpy(out->bytes, raw, APIKEY_ID_LEN);
-		return true;
-	}
-	return text.len &&
-	       sodium_hex2bin(out->bytes, APIKEY_ID_LEN, (const char *)text.p,
-		   text.len, NULL, &len, NULL) == 0 &&
-	       len == APIKEY_ID_LEN;
-}
-
 struct key_id key_alias_id(struct key_id root, unsigned slot)
 {
 	uint8_t hash[crypto_generichash_BYTES_MIN];
@@ -64,35 +49,6 @@ static int key_scope(struct store_txn *t, struct query_scope *out)
 
 	out->now_ms = cluster_clock_passed_ms(store_state(t)->clock_ns);
 	return err;
-}
-
-/* Complete a key whose entry has been read. */
-static int key_decode(
-    const struct query_scope *scope, bool was_renamed, struct stored_key *key)
-{
-	const struct entry *e = &key->entry;
-	struct tally_bytes value;
-
-	key->state = KEY_ACTIVE;
-	if (!entry_xattr_get(
-		e->xattrs, tally_bytes_str(KEY_XATTR_DISABLED), &value))
-		key->state = KEY_DISABLED;
-	/* The scope ends when all keys are revoked at once. */
-	if (was_renamed || e->create_revision <= scope->ended)
-		key->state = KEY_REVOKED;
-	key->revoked_ns = was_renamed ? e->ctime_ns : 0;
-	key->used_s = 0;
-	if (!entry_xattr_get(
-		e->xattrs, tally_bytes_str(KEY_XATTR_USED), &value) &&
-	    value.len == sizeof(key->used_s))
-		key->used_s = (int64_t)get_le64(value.p);
-	key->alias_revision = 0;
-	return apikey_record_decode(key->entry.value, &key->record);
-}
-
-static bool key_is_alias(const struct stored_key *key)
-{
-	return !sodium_is_zero(key->record.parent, APIKEY_ID_LEN);
 }
 
 static int key_read(struct store_txn *t, struct key_id id, bool was_renamed,
@@ -175,46 +131,18 @@ int key_authenticate(struct store_txn *t, struct tally_bytes text,
 	return !err && out_root->state == KEY_DISABLED ? TALLY_EAUTH : err;
 }
 
-struct key_walk {
-	struct query_scope scope;
-	bool with_revoked;
-	int (*on_key)(const struct stored_key *key, void *arg);
-	void *arg;
-};
-
-static int on_entry(struct tally_bytes path, const struct entry *e, void *arg)
+static int walk(struct store_txn *t, bool with_revoked, key_fn on_key, void *arg)
 {
-	struct stored_key key = {.entry = *e};
-	struct key_walk *w = arg;
-	const struct tally_bytes id = tally_bytes_cut(&path, '.');
-	int err = key_parse_id(id, &key.id)
-		      ? key_decode(&w->scope, path.len > 0, &key)
-		      : TALLY_ECORRUPT;
-
-	if (err || key_is_alias(&key) ||
-	    (key.state == KEY_REVOKED && !w->with_revoked))
-		return err;
-	return w->on_key(&key, w->arg);
+	return key_each(t, cluster_clock_passed_ms(store_state(t)->clock_ns),
+	    with_revoked, on_key, arg);
 }
 
-static int key_walk(struct store_txn *t, struct key_walk w)
+int key_list(struct store_txn *t, key_fn on_key, void *arg)
 {
-	const struct tally_bytes all = {0};
-	int err = key_scope(t, &w.scope);
-
-	return err ? err : query_prefix(t, &w.scope, all, all, on_entry, &w);
+	return walk(t, false, on_key, arg);
 }
 
-int key_list(struct store_txn *t,
-    int (*on_key)(const struct stored_key *key, void *arg), void *arg)
+int key_list_all(struct store_txn *t, key_fn on_key, void *arg)
 {
-	return key_walk(t, (struct key_walk){.on_key = on_key, .arg = arg});
-}
-
-int key_list_all(struct store_txn *t,
-    int (*on_key)(const struct stored_key *key, void *arg), void *arg)
-{
-	return key_walk(
-	    t, (struct key_walk){
-		   .with_revoked = true, .on_key = on_key, .arg = arg});
+	return walk(t, true, on_key, arg);
 }

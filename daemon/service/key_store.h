@@ -14,8 +14,7 @@
 #ifndef TALLY_DAEMON_SERVICE_KEY_STORE_H
 #define TALLY_DAEMON_SERVICE_KEY_STORE_H
 
-#include "fsm/query.h"
-#include "wire/api_key.h"
+#include "fsm/tenant/stored_key.h"
 
 enum {
 	KEY_ALIASES_MAX = 16,
@@ -26,25 +25,8 @@ enum {
 	KEY_LEASE_MS = 3000,
 };
 
-enum key_state { KEY_ACTIVE, KEY_DISABLED, KEY_REVOKED };
-
-struct key_id {
-	uint8_t bytes[APIKEY_ID_LEN];
-};
-
 struct key_name {
 	char text[2 * APIKEY_ID_LEN + sizeof(KEY_REVOKED_SUFFIX)];
-};
-
-struct stored_key {
-	struct key_id id;
-	struct apikey_record record;
-	struct entry entry;
-	uint64_t
-	    alias_revision; /* that created the alias it was found by, or 0 */
-	enum key_state state;
-	int64_t used_s;     /* 0 = never */
-	int64_t revoked_ns; /* 0 unless it was revoked by its ID */
 };
 
 static inline bool key_id_eq(struct key_id a, struct key_id b)
@@ -56,8 +38,6 @@ static inline bool key_id_eq(struct key_id a, struct key_id b)
 struct tally_bytes key_name(struct key_id id, struct key_name *buf);
 /* Likewise for the name of its record after revocation. */
 struct tally_bytes key_revoked_name(struct key_id id, struct key_name *buf);
-/* Parse a hexadecimal ID, or extract the ID from a whole key. */
-bool key_parse_id(struct tally_bytes text, struct key_id *out);
 /* Derive the ID of a key's alias in a slot below KEY_ALIASES_MAX. */
 struct key_id key_alias_id(struct key_id root, unsigned slot);
 /* Hash the secret part of a raw key. */
@@ -77,12 +57,8 @@ int key_authenticate(struct store_txn *t, struct tally_bytes text,
     struct key_id *out_id, struct stored_key *out_root) TALLY_MUST_CHECK;
 /* Visit the active and disabled root keys until on_key returns nonzero, and
  * return that. */
-int key_list(struct store_txn *t,
-    int (*on_key)(const struct stored_key *key, void *arg),
-    void *arg) TALLY_MUST_CHECK;
+int key_list(struct store_txn *t, key_fn on_key, void *arg) TALLY_MUST_CHECK;
 /* Likewise, including the revoked ones. */
-int key_list_all(struct store_txn *t,
-    int (*on_key)(const struct stored_key *key, void *arg),
-    void *arg) TALLY_MUST_CHECK;
+int key_list_all(struct store_txn *t, key_fn on_key, void *arg) TALLY_MUST_CHECK;
 
 #endif

@@ -535,7 +535,7 @@ static const struct cli_cmd table_overrides[] = {
         .opts = DATA_DIR | CLI_ONLINE | LOCATION | CLI_BIT(CLI_TENANT) |
             CLI_BIT(CLI_BLOBS_S3) | CLI_BIT(CLI_BLOBS_KEY_FILE) |
             CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_YES) | CLI_BIT(CLI_SAVED) |
-            CLI_BIT(CLI_SKIP_CONFLICTS),
+            CLI_BIT(CLI_SKIP_CONFLICTS) | CLI_BIT(CLI_FORCE),
         .run = cli_restore,
         .help = "restore a backup, a time or a revision",
         .details = "Returns the keys and blobs at or below PATH to POINT "
@@ -544,7 +544,8 @@ static const struct cli_cmd table_overrides[] = {
             "or URL in its place stands for --from. With --from, "
             "it defaults to the newest state of SOURCE. With --data-dir, "
             "creates a new data directory instead; DIR must be empty or "
-            "absent. A corrupt source is refused before anything changes.",
+            "absent. A corrupt source is refused before anything changes. "
+            "--force restores into a different tenant of the same name.",
         .example = "tally restore '2026-12-28 11:00' app/\n"
             "tally restore nightly --yes\n"
             "tally restore --from nightly.tar.gz -D /var/lib/tally"},

@@ -118,7 +118,7 @@ static const struct field cmd_payloads[CMD_TYPES][PAYLOAD_FIELDS_MAX] = {
 	    F(lock.session.lease_ms), F16(lock.session.holder)},
 	[CMD_UNLOCK] = {LOCK},
 	[CMD_LIMITS] = {LIMITS, F(limits.revokes)},
-	[CMD_TENANT_CREATE] = {LIMITS},
+	[CMD_TENANT_CREATE] = {LIMITS, F(limits.origin)},
 	[CMD_SLOTS] = {F(slots.count), F(slots.limit)},
 	[CMD_CLEAR] = {F(clear.max_entries)},
 	[CMD_TENANT_DELETE] = {F(tenant_delete.created),

@@ -157,6 +157,7 @@ struct cmd_limits {
 	uint64_t max[QUOTAS]; /* 0 = unlimited */
 	/* Only for CMD_LIMITS: end the existing API keys and subscriptions. */
 	bool revokes;
+	int64_t origin; /* only for CMD_TENANT_CREATE; see struct fsm_tenant */
 };
 
 /* Store a node's number of subscribers at the key TENANT/NODE. */

@@ -136,7 +136,9 @@ OP(restore,
     ARG(allow_plaintext, BOOL, 0, "accept an unencrypted path, URL or upload "
         "although the cluster has a backup key")
     ARG(skip_conflicts, BOOL, 0, "leave entries that have a conflict, "
-        "such as locked ones")
+        "such as locked ones, and paths that the history does not cover")
+    ARG(force, BOOL, 0, "restore into a tenant although the source has a "
+        "different one of that name")
     ARG(dry_run, BOOL, 0, "only list what would change")
     ARG(yes, BOOL, 0, "confirm that current data is to be replaced"),
     .routes = {V1 "restore"}, .methods = OP_POST, .role = OP_ADMIN,
@@ -151,9 +153,11 @@ OP(restore,
         "created with their limits. Otherwise API keys, limits, "
         "events and the cache are not changed. Lost chunks of the blobs in "
         "the scope are repaired; lost_chunks counts those that remain lost. "
+        "api_keys lists the valid API keys of the tenants in the scope. "
         "There is a warning only if something needs attention.",
     .result = "{source, source_revision, cluster_id, time: string, age_s, "
         "scope: string, entries, repaired_chunks, lost_chunks, warning?: string, "
+        "api_keys: [{id, tenant, role, name}], "
         "api_keys_not_restored, tenants_created?: integer, "
         UNDO_RESULT "}; only a dry run has changes and refusal")
 

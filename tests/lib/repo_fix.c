@@ -377,14 +377,6 @@ int64_t fix_resolve(struct repo_query query)
 	return result;
 }
 
-static int ignore_chunk(const uint8_t *hash, struct tally_bytes data, void *arg)
-{
-	(void)hash;
-	(void)data;
-	(void)arg;
-	return 0;
-}
-
 static int materialize(struct repo_query query, const char *dir,
     struct recovery_opts opts, struct recovery_result *out)
 {
@@ -393,7 +385,7 @@ static int materialize(struct repo_query query, const char *dir,
 
 	if (err)
 		return err;
-	opts.on_chunk = ignore_chunk;
+	opts.on_chunk = recovery_discard_chunk;
 	err = recovery_materialize(p, dir, &opts, out, &fix.msg);
 	recovery_close(p);
 	return err;

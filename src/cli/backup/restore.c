@@ -212,21 +212,27 @@ static void put_result(const struct restore *r,
 {
 	struct restore_facts facts = {
 	    .entries = result->entries, .lost_chunks = result->lost_chunks};
+	char *dir = tally_format("%s/" RESTORE_STATE, r->dir);
+	struct store *store = NULL;
 	struct json_writer w;
 
 	restore_facts_set(&facts, r->point);
+	(void)store_open(dir, &(struct store_opts){0}, &store, NULL);
 	json_begin(&w, out);
+	json_bool(&w, "dry_run", r->cli->given[CLI_DRY_RUN]);
 	json_str(&w, "id", r->point->name);
 	json_u64(&w, "revision", result->revision);
-	restore_facts_put_json(&facts,
+	restore_facts_put_json(&facts, store,
 	    tally_bytes_str(opts->tenant ? opts->tenant : ""),
 	    tally_path_trim(tally_bytes_str(opts->prefix ? opts->prefix : "")),
 	    tally_clock_real_ns(), &w);
 	json_u64(&w, "bytes", result->bytes);
 	json_str(&w, "state_hash", result->state_hash);
-	if (result->chunks && blobs_url(r->cli))
+	if (result->chunks && blobs_url(r->cli) && !r->cli->given[CLI_DRY_RUN])
 		json_str(&w, "blobs_s3", blobs_url(r->cli));
 	(void)json_finish_line(&w);
+	store_close(store);
+	free(dir);
 }
 
 static int print_result(const struct cli *c, const struct tally_buf *text)
@@ -237,7 +243,8 @@ static int print_result(const struct cli *c, const struct tally_buf *text)
 	if (c->given[CLI_JSON]) {
 		(void)fwrite(text->p, 1, text->len, stdout);
 	} else {
-		(void)printf("restored %s: %s entries, revision %s\n",
+		(void)printf("%s %s: %s entries, revision %s\n",
+		    c->given[CLI_DRY_RUN] ? "would restore" : "restored",
 		    cli_field(json, "id"), cli_field(json, "entries"),
 		    cli_field(json, "revision"));
 		cli_restore_print_source(json);
@@ -246,6 +253,7 @@ static int print_result(const struct cli *c, const struct tally_buf *text)
 				     "blobs.backend s3 and blobs.s3 %s\n",
 			    cli_field(json, "blobs_s3"));
 		(void)printf("state_hash %s\n", cli_field(json, "state_hash"));
+		cli_restore_print_keys(json);
 	}
 	status = cli_restore_conclude(c, json);
 	cJSON_Delete(json);
@@ -284,7 +292,7 @@ static int build_directory(
 	struct restore_bucket bucket = {0};
 	int err = restore_check_target(r->dir, &r->msg);
 
-	if (!err)
+	if (!err && !opts->on_chunk)
 		err = open_bucket(r, &bucket);
 	if (!err)
 		err = open_point(r);
@@ -293,7 +301,7 @@ static int build_directory(
 	if (!err)
 		err = restore_point(
 		    r->point, r->dir, opts, &bucket, out, &r->msg);
-	if (err == TALLY_EFULL && !bucket.objects)
+	if (err == TALLY_EFULL && !bucket.objects && !opts->on_chunk)
 		tally_fail_prefix(&r->msg,
 		    "%s is too small; if the blobs belong in a bucket, add "
 		    "--blobs-s3 s3://BUCKET/PREFIX",
@@ -306,9 +314,11 @@ static int build_directory(
 
 static int restore_offline(struct restore *r)
 {
+	const bool is_dry_run = r->cli->given[CLI_DRY_RUN];
 	struct recovery_opts opts = {.tenant = r->query.tenant,
 	    .prefix = r->cli->given[CLI_PREFIX],
 	    .space = r->cli->space,
+	    .on_chunk = is_dry_run ? recovery_discard_chunk : NULL,
 	    .progress = &r->repo.progress};
 	const bool is_dir_ours = mkdir(r->dir, 0700) == 0;
 	struct recovery_result result = {0};
@@ -321,16 +331,41 @@ static int restore_offline(struct restore *r)
 		(void)rmdir(r->dir);
 	if (err)
 		return fail(r, err);
-	if (record_restore(r, &result))
+	if (!is_dry_run && record_restore(r, &result))
 		(void)fprintf(stderr,
 		    "tally: warning: the restore is not audited: %s\n",
 		    r->msg.text);
-	dir_give_to_owner(r->dir);
 	tally_buf_init(&text, SIZE_MAX);
 	put_result(r, &opts, &result, &text);
+	dir_give_to_owner(r->dir);
 	status = print_result(r->cli, &text);
 	tally_buf_fini(&text);
 	return status;
+}
+
+/* Run a function with a temporary directory in r->dir. */
+static int run_in_tmpdir(struct restore *r, int (*run)(struct restore *r))
+{
+	char *dir = tally_format("%s/tally-restore-XXXXXX", cli_repo_tmpdir());
+	int status;
+
+	r->dir = mkdtemp(dir);
+	status =
+	    r->dir ? run(r) : fail(r, tally_fail_errno(&r->msg, "create", dir));
+	if (r->dir)
+		(void)tally_file_remove_tree(NULL, dir, NULL);
+	free(dir);
+	return status;
+}
+
+/* A dry run restores the records elsewhere, and only reads the chunks. The
+ * data directory may still be in use while the operator decides. */
+static int preview_offline(struct restore *r)
+{
+	if (restore_check_target(r->dir, &r->msg))
+		(void)fprintf(stderr, "tally: warning: %s\n", r->msg.text);
+	*r->msg.text = '\0';
+	return run_in_tmpdir(r, restore_offline);
 }
 
 /* ---- The online restore ---- */
@@ -338,17 +373,10 @@ static int restore_offline(struct restore *r)
 /* Open the source here, with the user's files, key and credentials. */
 static int restore_online(struct restore *r)
 {
-	char *dir = tally_format("%s/tally-restore-XXXXXX", cli_repo_tmpdir());
-	int status, err;
+	const int err = open_point(r);
 
-	r->dir = mkdtemp(dir);
-	err = r->dir ? open_point(r) : tally_fail_errno(&r->msg, "create", dir);
-	status = err ? fail(r, err)
-		     : cli_restore_upload(r->cli, &r->repo, r->point, dir);
-	if (r->dir)
-		(void)tally_file_remove_tree(NULL, dir, NULL);
-	free(dir);
-	return status;
+	return err ? fail(r, err)
+		   : cli_restore_upload(r->cli, &r->repo, r->point, r->dir);
 }
 
 static int restore_by_name(struct cli *c, const char *name)
@@ -465,10 +493,10 @@ static int check_usage(struct restore *r, struct tally_errmsg *msg)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "--blobs-s3 and --blobs-encryption-key-file require "
 		    "--data-dir");
-	if (is_offline && (c->given[CLI_DRY_RUN] || c->given[CLI_SAVED] ||
+	if (is_offline && (c->given[CLI_FORCE] || c->given[CLI_SAVED] ||
 			      c->given[CLI_SKIP_CONFLICTS]))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "--dry-run, --saved and --skip-conflicts cannot be "
+		    "--force, --saved and --skip-conflicts cannot be "
 		    "combined with --data-dir");
 	if (is_offline)
 		return cli_check_options(
@@ -506,8 +534,9 @@ int cli_restore(struct cli *c)
 	}
 	err = cli_repo_init(&r.repo, c, &r.msg);
 	status = err     ? fail(&r, err)
-		 : r.dir ? restore_offline(&r)
-			 : restore_online(&r);
+		 : !r.dir ? run_in_tmpdir(&r, restore_online)
+		 : c->given[CLI_DRY_RUN] ? preview_offline(&r)
+			 : restore_offline(&r);
 	recovery_close(r.point);
 	cli_repo_fini(&r.repo);
 	return status;

@@ -16,8 +16,10 @@ int cli_restore_upload(struct cli *c, struct cli_repo *repo,
     struct recovery_point *p, const char *scratch_dir);
 
 /* For the result of any restore (restore_facts_put_json): print the line that
- * describes its source; and report its warning and its lost chunks. */
+ * describes its source; list its API keys; and report its warning and its lost
+ * chunks. */
 void cli_restore_print_source(const cJSON *json);
+void cli_restore_print_keys(const cJSON *json);
 int cli_restore_conclude(const struct cli *c, const cJSON *json);
 /* Print the command that undoes a change, with the options without which it
  * would reach another cluster or tenant. */

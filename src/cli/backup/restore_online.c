@@ -13,6 +13,7 @@
 #include "base/duration.h"
 #include "base/file.h"
 #include "base/mem.h"
+#include "cli/columns.h"
 #include "repo/snapshot/snapshot.h"
 #include "repo/tar/tar.h"
 
@@ -80,6 +81,19 @@ void cli_restore_print_source(const cJSON *json)
 	    tally_duration_format(age_s).text);
 	cli_print_name(tally_bytes_str(scope));
 	(void)printf(", %s entries\n", cli_field(json, "entries"));
+}
+
+void cli_restore_print_keys(const cJSON *json)
+{
+	static const char names[] = "id|tenant|role|name";
+	const cJSON *keys = cJSON_GetObjectItem(json, "api_keys");
+	const int count = cJSON_GetArraySize(keys);
+
+	if (!keys)
+		return;
+	(void)printf("API keys that are valid after the restore: %d\n", count);
+	if (count)
+		columns_print(keys, names, names);
 }
 
 int cli_restore_conclude(const struct cli *c, const cJSON *json)
@@ -215,6 +229,7 @@ static void print_result(
 		(void)printf("not restored: %s API keys that are revoked or "
 			     "unknown in this cluster\n",
 		    cli_field(json, "api_keys_not_restored"));
+	cli_restore_print_keys(json);
 	if (*cli_field(json, "undo"))
 		cli_print_undo(c, cli_field(json, "undo"));
 }
@@ -329,6 +344,7 @@ static int send_restore(struct cli *c, const char *source)
 	cli_put_space(c, c->space);
 	put_given(c, "saved", CLI_SAVED);
 	put_given(c, "skip_conflicts", CLI_SKIP_CONFLICTS);
+	put_given(c, "force", CLI_FORCE);
 	put_given(c, "dry_run", CLI_DRY_RUN);
 	put_given(c, "yes", CLI_YES);
 	return send_undo(c, source);

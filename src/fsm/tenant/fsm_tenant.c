@@ -10,10 +10,11 @@
 
 /* Tenant records (see doc/dev/FORMAT.md), their creation and their limits. */
 enum {
-	TENANT_VERSION = 3,
+	TENANT_VERSION = 4,
 	TENANT_1_LEN = 24,
 	TENANT_2_LEN = 8 + 8 * QUOTAS + 24,
-	TENANT_LEN = TENANT_2_LEN + 17,
+	TENANT_3_LEN = TENANT_2_LEN + 17,
+	TENANT_LEN = TENANT_3_LEN + 8,
 };
 
 static const int64_t TENANT_EVENTS_NS = 86400 * INT64_C(1000000000);
@@ -34,7 +35,7 @@ static struct tally_bytes tenant_encode(
     const struct fsm_tenant *t, uint8_t rec[TENANT_LEN])
 {
 	static const size_t lengths[] = {
-	    0, TENANT_1_LEN, TENANT_2_LEN, TENANT_LEN};
+	    0, TENANT_1_LEN, TENANT_2_LEN, TENANT_3_LEN, TENANT_LEN};
 	uint64_t more = t->events | (uint64_t)t->events_ns | t->ended;
 	uint8_t *p = rec + 8;
 	uint32_t version;
@@ -49,7 +50,8 @@ static struct tally_bytes tenant_encode(
 	put_le64(p + 24, t->created);
 	put_le64(p + 32, (uint64_t)t->created_ns);
 	p[40] = t->is_deleting;
-	version = t->created || t->is_deleting ? 3 : more ? 2 : 1;
+	put_le64(p + 41, (uint64_t)t->origin);
+	version = t->origin ? 4 : t->created || t->is_deleting ? 3 : more ? 2 : 1;
 	put_le32(rec, version);
 	put_le32(rec + 4, t->id);
 	return tally_bytes(rec, lengths[version]);
@@ -77,6 +79,8 @@ int fsm_tenant_decode(struct tally_bytes rec, struct fsm_tenant *out)
 		t.created_ns = (int64_t)rd_le64(&r);
 		t.is_deleting = rd_u8(&r);
 	}
+	if (version >= 4)
+		t.origin = (int64_t)rd_le64(&r);
 	if (r.bad || r.left || version == 0 || version > TENANT_VERSION)
 		return TALLY_ECORRUPT;
 	*out = t;
@@ -295,6 +299,7 @@ int fsm_op_tenant_create(
 		return err;
 	t->created = c->revision;
 	t->created_ns = c->file_time_ns;
+	t->origin = op->limits.origin;
 	c->tenant_name = op->tenant;
 	return tenant_put(c, tally_bytes(NULL, 0));
 }

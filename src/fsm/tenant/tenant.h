@@ -40,7 +40,15 @@ struct fsm_tenant {
 	uint64_t created;
 	int64_t created_ns;
 	bool is_deleting;
+	int64_t origin; /* if a restore has created it, its identity; or 0 */
 };
+
+/* Return what distinguishes a tenant from others of its name, in any cluster.
+ * It is never 0, and a restore that creates the tenant again preserves it. */
+static inline int64_t tenant_identity(const struct fsm_tenant *t)
+{
+	return t->origin ? t->origin : t->created_ns ? t->created_ns : 1;
+}
 
 /* Report whether the tenant holds the daemon's own records. Pure. */
 bool tenant_is_internal(struct tally_bytes name);

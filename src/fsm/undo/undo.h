@@ -79,6 +79,7 @@ enum undo_problem {
 	UNDO_STAGING_FULL,
 	UNDO_FOREIGN,   /* a listed revision has no change of the tenant */
 	UNDO_DISK_FULL, /* like UNDO_STORE_FULL */
+	UNDO_PARTLY_IN_GAP, /* only in the preview of a restore */
 	UNDO_PROBLEMS
 };
 

@@ -116,6 +116,15 @@ void recovery_record_chunks(enum store_db db, struct tally_bytes key,
 		tally_buf_put(hashes, l.hashes, (size_t)l.n * BLOB_HASH_LEN);
 }
 
+int recovery_discard_chunk(
+    const uint8_t *hash, struct tally_bytes data, void *arg)
+{
+	(void)hash;
+	(void)data;
+	(void)arg;
+	return 0;
+}
+
 int recovery_each_chunk(struct recovery_point *p, struct tally_buf *hashes,
     recovery_chunk_fn fn, void *arg, struct recovery_result *result,
     struct tally_errmsg *msg)

@@ -23,6 +23,10 @@ typedef int (*recovery_record_fn)(enum store_db db, struct tally_bytes key,
 typedef int (*recovery_chunk_fn)(
     const uint8_t *hash, struct tally_bytes data, void *arg);
 
+/* A recovery_chunk_fn for a caller that only checks that the chunks exist. */
+int recovery_discard_chunk(
+    const uint8_t *hash, struct tally_bytes data, void *arg);
+
 /* An implementation embeds this as its first member. */
 struct recovery_point {
 	char name[64];      /* for messages, such as a backup ID */

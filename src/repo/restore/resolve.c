@@ -156,13 +156,21 @@ static bool is_candidate(const struct search *s, const struct manifest *m)
 	return m->is_trusted || timeline_is_sealed(&m->timeline);
 }
 
-/* Collect the newest manifest of each cluster, a trusted one if possible. The
- * caller frees *out. */
-static size_t list_clusters(
-    const struct search *s, const struct manifest ***out)
+/* A cluster that has used the sites. A survey changes the catalogs, so this
+ * holds copies. */
+struct candidate {
+	struct manifest manifest; /* its newest, a trusted one if possible */
+	/* What a restore with --cluster would yield, if is_restorable. */
+	struct repo_choice choice;
+	bool is_restorable;
+};
+
+/* The caller frees *out. */
+static size_t list_clusters(const struct search *s, struct candidate **out)
 {
 	struct position at = {0, 0};
-	const struct manifest *m, **list = NULL;
+	struct candidate *list = NULL;
+	const struct manifest *m;
 	size_t n = 0;
 
 	while ((m = next_manifest(s, &at))) {
@@ -170,44 +178,88 @@ static size_t list_clusters(
 
 		if (!is_candidate(s, m))
 			continue;
-		while (i < n && !is_cluster(list[i], m->timeline.cluster))
+		while (i < n &&
+		       !is_cluster(&list[i].manifest, m->timeline.cluster))
 			i++;
 		if (i == n)
-			list = tally_realloc(
-			    list, ++n * sizeof(struct manifest *)),
-			list[i] = m;
-		else if (m->is_trusted > list[i]->is_trusted ||
-			 (m->is_trusted == list[i]->is_trusted &&
-			     strcmp(m->id, list[i]->id) > 0))
-			list[i] = m;
+			list = tally_realloc(list, ++n * sizeof(*list)),
+			list[i] = (struct candidate){.manifest = *m};
+		else if (m->is_trusted > list[i].manifest.is_trusted ||
+			 (m->is_trusted == list[i].manifest.is_trusted &&
+			     strcmp(m->id, list[i].manifest.id) > 0))
+			list[i].manifest = *m;
 	}
 	*out = list;
 	return n;
 }
 
+static int search_cluster(struct search *s, const uint8_t *cluster);
+
+/* Find the newest state of c that can be restored, even if a later one is lost.
+ * For a label or "latest", that is the backup which it names. */
+static void examine(const struct search *s, struct candidate *c)
+{
+	struct repo_query query = *s->query;
+	struct tally_errmsg ignored;
+	struct search own = {.sites = s->sites,
+	    .count = s->count,
+	    .query = &query,
+	    .choice = &c->choice,
+	    .msg = &ignored};
+
+	query.ancestry = NULL;
+	if (query.kind == REPO_TIME || query.kind == REPO_REVISION)
+		query.kind = REPO_NEWEST;
+	c->choice.revision_max = UINT64_MAX;
+	(void)search_cluster(&own, c->manifest.timeline.cluster);
+	c->is_restorable =
+	    own.is_found && c->choice.manifest.status == BACKUP_COMPLETE;
+}
+
+static int compare_newest_first(const void *a, const void *b)
+{
+	const tally_nsec x = ((const struct candidate *)a)->choice.time_ns;
+	const tally_nsec y = ((const struct candidate *)b)->choice.time_ns;
+
+	return (x < y) - (x > y);
+}
+
+static void describe(const struct candidate *c, struct tally_buf *out)
+{
+	const struct store_state *stored = &c->choice.manifest.state;
+	const struct manifest *m = &c->manifest;
+	char time[32];
+
+	tally_clock_rfc3339(c->choice.time_ns, time);
+	tally_buf_printf(out, "%s (", repo_cluster_hex(m->timeline.cluster).s);
+	if (!m->is_trusted)
+		tally_buf_str(out, "encrypted with a key that was not given");
+	else if (!c->is_restorable)
+		tally_buf_str(out, "nothing to restore for this request");
+	else if (stored->revision == c->choice.revision)
+		tally_buf_printf(
+		    out, "%" PRIu64 " entries at %s", stored->entries, time);
+	else /* only a replay could count the entries */
+		tally_buf_printf(out, "archived to revision %" PRIu64 " at %s",
+		    c->choice.revision, time);
+	if (m->ancestry.count)
+		tally_buf_printf(out, ", restored from %.8s",
+		    repo_cluster_hex(m->ancestry.items[0]).s);
+	tally_buf_u8(out, ')');
+}
+
 static int refuse_clusters(
-    const struct search *s, const struct manifest *const *list, size_t n)
+    const struct search *s, struct candidate *list, size_t n)
 {
 	struct tally_buf text;
 
+	for (size_t i = 0; i < n; i++)
+		examine(s, &list[i]);
+	qsort(list, n, sizeof(*list), compare_newest_first);
 	tally_buf_init(&text, sizeof(s->msg->text));
 	for (size_t i = 0; i < MIN(n, SHOWN_MAX); i++) {
-		const struct manifest *m = list[i];
-		char time[32];
-
-		tally_clock_rfc3339(m->created_ns, time);
-		tally_buf_printf(&text, "%s%s (", i ? ", " : "",
-		    repo_cluster_hex(m->timeline.cluster).s);
-		if (m->is_trusted)
-			tally_buf_printf(&text, "%" PRIu64 " entries at %s",
-			    m->state.entries, time);
-		else
-			tally_buf_str(
-			    &text, "encrypted with a key that was not given");
-		if (m->ancestry.count)
-			tally_buf_printf(&text, ", restored from %.8s",
-			    repo_cluster_hex(m->ancestry.items[0]).s);
-		tally_buf_u8(&text, ')');
+		tally_buf_str(&text, i ? ", " : "");
+		describe(&list[i], &text);
 	}
 	(void)tally_fail(s->msg, 0,
 	    "%zu clusters have used this location; see `tally backup status`, "
@@ -221,14 +273,14 @@ static int refuse_clusters(
 /* Get the last revision that a cluster shares with all others, if they descend
  * from it. */
 static bool find_shared(
-    const struct manifest *const *list, size_t n, size_t root, uint64_t *out)
+    const struct candidate *list, size_t n, size_t root, uint64_t *out)
 {
 	*out = UINT64_MAX;
 	for (size_t i = 0; i < n; i++) {
-		const struct store_ancestry *a = &list[i]->ancestry;
+		const struct store_ancestry *a = &list[i].manifest.ancestry;
 		size_t j = 0;
 
-		while (j < a->count && !is_cluster(list[root], a->items[j]))
+		while (j < a->count && !is_cluster(&list[root].manifest, a->items[j]))
 			j++;
 		if (j < a->count)
 			*out = MIN(*out, store_ancestor_last(a, j));
@@ -644,7 +696,7 @@ static int check_unreadable(const struct search *s)
 /* A replacement machine that has started once is a new, empty cluster. */
 static int check_not_replacement(const struct search *s)
 {
-	const struct manifest **list;
+	struct candidate *list;
 	const size_t n = s->query->ancestry && !s->choice->revision
 			     ? list_clusters(s, &list)
 			     : 0;
@@ -732,31 +784,27 @@ static int search_cluster(struct search *s, const uint8_t *cluster)
 static int search_any_cluster(struct search *s)
 {
 	const enum repo_target_kind kind = s->query->kind;
-	const struct manifest **list, *m;
+	const struct manifest *m;
+	struct candidate *list;
 	const size_t n = list_clusters(s, &list);
 	struct position at = {0, 0};
-	struct tally_errmsg refusal = {""};
-	struct tally_errmsg *msg = s->msg;
 	size_t root = 0;
 	int err = TALLY_ERANGE;
 
 	if (!n) {
 		m = kind == REPO_NAME ? NULL : next_manifest(s, &at);
-		return m ? manifest_check_trusted(m, msg) : not_found(s);
+		return m ? manifest_check_trusted(m, s->msg) : not_found(s);
 	}
-	s->msg = &refusal; /* before a survey changes the catalogs */
-	(void)refuse_clusters(s, list, n);
-	s->msg = msg;
 	while (
 	    root < n && !find_shared(list, n, root, &s->choice->revision_max))
 		root++;
 	if (n == 1 ||
 	    (root < n && (kind == REPO_TIME || kind == REPO_REVISION)))
-		err = search_cluster(s, list[root]->timeline.cluster);
+		err = search_cluster(s, list[root].manifest.timeline.cluster);
+	if (n > 1 && (err == TALLY_ERANGE || err == TALLY_ENOTFOUND))
+		err = refuse_clusters(s, list, n);
 	free(list);
-	return n > 1 && (err == TALLY_ERANGE || err == TALLY_ENOTFOUND)
-		   ? tally_fail(msg, TALLY_EINVAL, "%s", refusal.text)
-		   : err;
+	return err;
 }
 
 int repo_resolve(struct repo_site *sites, size_t count,

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "fsm/tenant/stored_key.h"
 #include "repo/blob_bucket.h"
 
 void restore_facts_warn(struct restore_facts *f, const char *text)
@@ -29,10 +30,50 @@ void restore_facts_set(struct restore_facts *f, const struct recovery_point *p)
 	restore_facts_warn(f, p->warning.text);
 }
 
-void restore_facts_put_json(const struct restore_facts *f,
+struct key_listing {
+	struct store_txn *txn;
+	struct tally_bytes tenant;
+	struct json_writer *w;
+};
+
+static int on_api_key(const struct stored_key *key, void *arg)
+{
+	static const char *const roles[] = {[APIKEY_READONLY] = "readonly",
+	    [APIKEY_READWRITE] = "readwrite",
+	    [APIKEY_ADMIN] = "admin"};
+	const struct apikey_record *k = &key->record;
+	const struct key_listing *l = arg;
+	struct fsm_tenant unused;
+	int err;
+
+	if (key->state != KEY_ACTIVE ||
+	    (l->tenant.len && !tally_bytes_eq(k->tenant, l->tenant)))
+		return 0;
+	err = tenant_get_active(l->txn, k->tenant, &unused);
+	if (err)
+		return err == TALLY_ENOTENANT ? 0 : err;
+	json_object(l->w, NULL);
+	json_hex(l->w, "id", tally_bytes(key->id.bytes, APIKEY_ID_LEN));
+	json_text(l->w, "tenant", k->tenant);
+	json_str(l->w, "role", roles[k->role]);
+	json_text(l->w, "name", k->name);
+	json_end(l->w);
+	return 0;
+}
+
+void restore_facts_put_json(struct restore_facts *f, struct store *store,
     struct tally_bytes tenant, struct tally_bytes path, tally_nsec now_ns,
     struct json_writer *w)
 {
+	struct key_listing keys = {.tenant = tenant, .w = w};
+
+	json_array(w, "api_keys");
+	if (!store || store_begin_read(store, &keys.txn) ||
+	    key_each(keys.txn, now_ns / NS_PER_MS, false, on_api_key, &keys))
+		restore_facts_warn(
+		    f, "cannot list the API keys; see `tally key list`");
+	store_abort(keys.txn);
+	json_end(w);
 	json_hex(w, "cluster_id", tally_bytes(f->cluster, sizeof(f->cluster)));
 	json_time(w, "time", f->time_ns);
 	json_i64(w, "age_s", (now_ns - f->time_ns) / NS_PER_S);
@@ -144,8 +185,10 @@ int restore_point(struct recovery_point *p, const char *data_dir,
 	int err = tally_file_join(data_dir, RESTORE_TMP, &tmp, msg);
 
 	all.with_chunks = all.is_new_cluster = true;
-	all.on_chunk = bucket && bucket->objects ? on_chunk : NULL;
-	all.arg = &u;
+	if (bucket && bucket->objects) {
+		all.on_chunk = on_chunk;
+		all.arg = &u;
+	}
 	if (!err && mkdir(data_dir, 0700) != 0 && errno != EEXIST)
 		err = tally_fail_errno(msg, "create", data_dir);
 	if (!err)

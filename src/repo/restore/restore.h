@@ -30,8 +30,9 @@ void restore_facts_set(struct restore_facts *f, const struct recovery_point *p);
 /* Add text, which may be "", to the warning. */
 void restore_facts_warn(struct restore_facts *f, const char *text);
 /* Add the members that doc/API.md describes to the open object. An empty tenant
- * or path stands for all. */
-void restore_facts_put_json(const struct restore_facts *f,
+ * or path stands for all. store is the restored one, whose valid API keys are
+ * listed; if it is NULL or cannot be read, f gets a warning. */
+void restore_facts_put_json(struct restore_facts *f, struct store *store,
     struct tally_bytes tenant, struct tally_bytes path, tally_nsec now_ns,
     struct json_writer *w);
 

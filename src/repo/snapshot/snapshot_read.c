@@ -158,14 +158,6 @@ static int on_record(enum store_db db, struct tally_bytes key,
 	return 0;
 }
 
-static int ignore_chunk(const uint8_t *hash, struct tally_bytes data, void *arg)
-{
-	(void)hash;
-	(void)data;
-	(void)arg;
-	return 0;
-}
-
 int snapshot_check_point(
     struct recovery_point *p, bool with_chunks, struct tally_errmsg *msg)
 {
@@ -181,7 +173,7 @@ int snapshot_check_point(
 		    p->name);
 	if (!err && with_chunks)
 		err = recovery_each_chunk(
-		    p, &c.hashes, ignore_chunk, NULL, &result, msg);
+		    p, &c.hashes, recovery_discard_chunk, NULL, &result, msg);
 	tally_buf_fini(&c.hashes);
 	return err;
 }

@@ -187,6 +187,7 @@ static void fill_other_payload(struct cmd *c)
 		break;
 	case CMD_TENANT_CREATE:
 		c->limits = limits;
+		c->limits.origin = 59;
 		break;
 	case CMD_SLOTS:
 		c->slots = (struct cmd_slots){51, 52};
