@@ -9,6 +9,7 @@
 
 #include "daemon/handlers/scan.h"
 #include "daemon/recovery/upkeep.h"
+#include "repo/restore/resolve.h"
 
 enum { FLUSH_MS = 3000 };
 
@@ -45,6 +46,9 @@ struct ranges {
 static int put_timeline(struct scan *s, struct repo *repo, struct catalog *c,
     const struct timeline_id *id)
 {
+	const struct conf *conf = s->request->host->opts.conf;
+	const struct repo_scratch scratch = {
+	    conf->data_dir, conf->min_free_bytes};
 	struct json_writer *w = &s->request->json;
 	struct survey survey = {.timeline.id = *id};
 	int err = survey_run(repo, c, &survey, &s->job.msg);
@@ -62,8 +66,8 @@ static int put_timeline(struct scan *s, struct repo *repo, struct catalog *c,
 	}
 	if (!err && list_of(s, struct ranges, scan)->verifies &&
 	    survey.range_count) {
-		err = survey_verify_archive(
-		    repo, c, &survey, &(struct archive_totals){0}, &s->job.msg);
+		err = survey_verify_archive(repo, c, &survey, &scratch,
+		    &(struct archive_totals){0}, &s->job.msg);
 		if (err ==
 		    TALLY_ECORRUPT) /* the keeper reports and repairs it */
 			(void)!upkeep_run(s->request->host, LOCATION_ARCHIVE,

@@ -455,7 +455,8 @@ static int prepare(struct run *r)
 	if (!err && *problem) {
 		const int refusal = explain(r);
 
-		err = r->has_items || *problem == UNDO_PARTLY_IN_GAP ? 0 : refusal;
+		err = r->has_items || *problem == UNDO_PARTLY_IN_GAP ? 0
+								     : refusal;
 		r->refusal = refusal;
 	}
 	store_abort(r->txn);
@@ -576,8 +577,8 @@ static void report(struct run *r, struct tally_buf *out)
 	if (r->cmd->type == CMD_RESTORE) {
 		json_u64(&w, "source_revision", r->cmd->undo.revision);
 		json_u64(&w, "api_keys_not_restored", 0);
-		restore_facts_put_json(&r->facts, u->host->opts.store, r->cmd->tenant, r->cmd->key,
-		    cluster_clock_ns(), &w);
+		restore_facts_put_json(&r->facts, u->host->opts.store,
+		    r->cmd->tenant, r->cmd->key, cluster_clock_ns(), &w);
 	}
 	/* Say where the selection begins, unless revisions do. */
 	if (u->since || (r->first && !r->cmd->undo.ranges.len))

@@ -81,8 +81,8 @@ static int create_tenant(struct restore_job *j, struct tally_bytes name,
 	    .space = TALLY_SPACE_AUTH,
 	    .tenant = name,
 	    .caller = j->order->caller,
-	    .limits = {.mask = (1 << QUOTAS) - 1,
-		.origin = tenant_identity(tenant)}};
+	    .limits = {
+		.mask = (1 << QUOTAS) - 1, .origin = tenant_identity(tenant)}};
 	struct cmd_result result;
 	int err;
 
@@ -103,7 +103,8 @@ static int refuse_namesake(struct restore_job *j, struct tally_bytes name,
 
 	tally_clock_rfc3339(live->created_ns, time);
 	return tally_fail(j->msg, TALLY_ECOMPARE,
-	    "tenant \"%.*s\" (created %s) is not the tenant of that name in %s, "
+	    "tenant \"%.*s\" (created %s) is not the tenant of that name in "
+	    "%s, "
 	    "and its API keys could read that one's data; add --force to "
 	    "restore into it nevertheless, or restore other tenants with -t "
 	    "NAME",
@@ -441,8 +442,8 @@ static void report(struct restore_job *j, struct tally_buf *out)
 	json_begin(&w, out);
 	json_bytes(&w, "source", tally_bytes_str(j->source.name));
 	json_u64(&w, "source_revision", j->source.revision);
-	restore_facts_put_json(
-	    &j->facts, j->host->opts.store, j->commit.tenant, j->commit.key, cluster_clock_ns(), &w);
+	restore_facts_put_json(&j->facts, j->host->opts.store, j->commit.tenant,
+	    j->commit.key, cluster_clock_ns(), &w);
 	json_u64(&w, "api_keys_not_restored", j->lost_api_keys);
 	json_u64(&w, "tenants_created",
 	    j->order->is_dry_run ? j->new_tenants : j->created_tenants);

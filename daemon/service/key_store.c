@@ -131,7 +131,8 @@ int key_authenticate(struct store_txn *t, struct tally_bytes text,
 	return !err && out_root->state == KEY_DISABLED ? TALLY_EAUTH : err;
 }
 
-static int walk(struct store_txn *t, bool with_revoked, key_fn on_key, void *arg)
+static int walk(
+    struct store_txn *t, bool with_revoked, key_fn on_key, void *arg)
 {
 	return key_each(t, cluster_clock_passed_ms(store_state(t)->clock_ns),
 	    with_revoked, on_key, arg);

@@ -59,6 +59,7 @@ int key_authenticate(struct store_txn *t, struct tally_bytes text,
  * return that. */
 int key_list(struct store_txn *t, key_fn on_key, void *arg) TALLY_MUST_CHECK;
 /* Likewise, including the revoked ones. */
-int key_list_all(struct store_txn *t, key_fn on_key, void *arg) TALLY_MUST_CHECK;
+int key_list_all(
+    struct store_txn *t, key_fn on_key, void *arg) TALLY_MUST_CHECK;
 
 #endif

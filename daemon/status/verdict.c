@@ -185,7 +185,8 @@ static void check_redundancy(struct verdict *v, const struct status *s)
 		    s->complete_voters, s->voters);
 	else if (!s->failures_tolerated)
 		verdict_add(v,
-		    s->healthy_voters < s->voters ? VERDICT_WARNING : VERDICT_NOTICE,
+		    s->healthy_voters < s->voters ? VERDICT_WARNING
+						  : VERDICT_NOTICE,
 		    "no_redundancy", "",
 		    "bring the cluster to three or more healthy voters",
 		    "%u of %u voters are healthy; one more failure stops "

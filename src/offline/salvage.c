@@ -24,8 +24,7 @@
 
 enum {
 	SALVAGE_MAP_MIN = 256 << 20,
-	SALVAGE_MAP_FACTOR = 4,  /* times the size of the store and the log */
-	SALVAGE_TENANT_LEN = 24, /* a tenant record without limits */
+	SALVAGE_MAP_FACTOR = 4, /* times the size of the store and the log */
 	SALVAGE_NAME_MAX = 64,
 };
 
@@ -209,7 +208,8 @@ static int on_tenant(struct store_txn *t, struct tally_bytes key,
     struct tally_bytes value, void *arg)
 {
 	struct salvage *s = arg;
-	uint32_t id = value.len >= 8 ? get_le32(value.p + 4) : 0;
+	struct fsm_tenant tenant;
+	const uint32_t id = fsm_tenant_decode(value, &tenant) ? 0 : tenant.id;
 
 	if (id == 0 || id > TENANT_ID_MAX)
 		return TALLY_ECORRUPT;
@@ -269,7 +269,7 @@ static int salvage_tenants(struct salvage *s, struct store_txn *t)
 	for (uint32_t id = 1; id < end; id++)
 		missing += is_lost_tenant(s, t, id);
 	for (uint32_t id = 1; !err && id < end; id++) {
-		uint8_t record[SALVAGE_TENANT_LEN] = {1};
+		uint8_t record[TENANT_RECORD_MAX];
 		char name[SALVAGE_NAME_MAX + 1];
 
 		if (!is_lost_tenant(s, t, id))
@@ -277,9 +277,9 @@ static int salvage_tenants(struct salvage *s, struct store_txn *t)
 		tenant_name(s, id, missing == 1, name);
 		s->tenants[id] = tally_strdup(name);
 		on_loss(STORE_LOST, STORE_TENANT, tally_bytes_str(name), s);
-		put_le32(record + 4, id);
 		err = store_put(t, STORE_TENANT, tally_bytes_str(name),
-		    tally_bytes(record, sizeof(record)), none);
+		    fsm_tenant_encode(&(struct fsm_tenant){.id = id}, record),
+		    none);
 	}
 	return err;
 }
@@ -537,7 +537,8 @@ static int on_copy_exclusions(struct store_txn *t, struct tally_bytes name,
     struct tally_bytes value, void *arg)
 {
 	const struct settings *s = arg;
-	const uint32_t id = get_le32(value.p + 4);
+	struct fsm_tenant tenant;
+	const uint32_t id = fsm_tenant_decode(value, &tenant) ? 0 : tenant.id;
 	uint8_t key[HISTORY_TENANT_KEY_LEN];
 	struct history_window old;
 	struct history_gap gap;

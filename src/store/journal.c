@@ -24,18 +24,6 @@ static void effect_begin(struct tally_buf *out, enum journal_kind kind,
 	tally_buf_put(out, key.p, key.len);
 }
 
-/* Return the chunk list of an entry, which is empty unless it is a blob. */
-static struct blob_list chunk_list(struct tally_bytes record)
-{
-	struct blob_list l;
-	struct entry e;
-
-	if (entry_decode(record, &e) || !e.is_blob ||
-	    blob_list_decode(e.value, &l))
-		return (struct blob_list){0};
-	return l;
-}
-
 void journal_encode_chunk(struct tally_buf *out, const struct journal_effect *e)
 {
 	effect_begin(out, e->kind, STORE_ENTRY, e->key);
@@ -55,7 +43,8 @@ static struct tally_bytes hash_at(const struct blob_list *l, size_t i)
 static void encode_chunks(
     struct tally_buf *out, struct tally_bytes value, struct tally_bytes old)
 {
-	const struct blob_list now = chunk_list(value), was = chunk_list(old);
+	const struct blob_list now = entry_chunks(value),
+			       was = entry_chunks(old);
 
 	for (size_t i = 0; i < now.n; i++) {
 		struct journal_effect e = {

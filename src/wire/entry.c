@@ -6,6 +6,13 @@
 
 #include <string.h>
 
+/* The first byte of a record. It is private, so that other code must decode. */
+enum {
+	ENTRY_VERSION = 1,
+	ENTRY_VERSION_BLOB = 2,   /* the value is a list of chunks */
+	ENTRY_VERSION_LINKED = 2, /* added to either if it has several names */
+};
+
 enum { MODE_AUTOMATIC = 1 << 15 }; /* flag in the mode field */
 enum { XATTR_HEAD_LEN = 3 };       /* u8 name length, u16 value length */
 
@@ -95,6 +102,17 @@ bool entry_attr_is_within(struct tally_bytes in, size_t len)
 		    in.p[0] == ENTRY_VERSION + ENTRY_VERSION_LINKED) &&
 		   in.p[1] == TALLY_KIND_FILE &&
 		   (size_t)ENTRY_HEAD_LEN + get_le16(in.p + 12) <= len);
+}
+
+struct blob_list entry_chunks(struct tally_bytes record)
+{
+	struct blob_list l;
+	struct entry e;
+
+	if (entry_decode(record, &e) || !e.is_blob ||
+	    blob_list_decode(e.value, &l))
+		return (struct blob_list){0};
+	return l;
 }
 
 void entry_encode(const struct entry *e, struct tally_buf *out)

@@ -13,11 +13,8 @@
 #include "wire/path.h"
 
 enum {
-	ENTRY_VERSION = 1,
-	ENTRY_VERSION_BLOB = 2,   /* the value is a list of chunks */
-	ENTRY_VERSION_LINKED = 2, /* added to either if it has several names */
-	ENTRY_NAMES_MAX = 128,    /* of one file */
-	ENTRY_HEAD_LEN = 72,      /* bytes before xattrs and value */
+	ENTRY_NAMES_MAX = 128, /* of one file */
+	ENTRY_HEAD_LEN = 72,   /* bytes before xattrs and value */
 };
 
 enum tally_space {
@@ -63,6 +60,9 @@ int entry_decode(struct tally_bytes in, struct entry *out);
 /* Return true if decoding a record and entry_attr read at most its first len
  * bytes, which must be at least ENTRY_HEAD_LEN. Reads no others itself. */
 bool entry_attr_is_within(struct tally_bytes in, size_t len);
+/* Get the chunks that a record refers to, which point into it. There are none
+ * unless it is a valid blob. */
+struct blob_list entry_chunks(struct tally_bytes record);
 /* Append the record to out. */
 void entry_encode(const struct entry *e, struct tally_buf *out);
 void entry_attr(const struct entry *e, struct tally_attr *out);

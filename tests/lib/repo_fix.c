@@ -463,7 +463,8 @@ static int verify_timeline(
 	int err = survey_run(r, c, &s, &fix.msg);
 
 	if (!err && (s.range_count || s.timeline.count))
-		err = survey_verify_archive(r, c, &s, &totals, &fix.msg);
+		err = survey_verify_archive(
+		    r, c, &s, &fix.scratch, &totals, &fix.msg);
 	survey_fini(&s);
 	return err;
 }

@@ -115,7 +115,7 @@ int history_read(struct repo_query query, const struct store_state *state)
 
 	if (err)
 		return err;
-	err = snapshot_check_point(p, true, &fix.msg);
+	err = snapshot_check_point(p, &fix.msg);
 	RUN_MUST_MSG(err || (p->state.revision == state->revision &&
 				state_hash_eq(&p->state.hash, &state->hash)),
 	    "%s has revision %d or other records than revision %d", p->name,
@@ -167,7 +167,7 @@ int history_verify(void)
 		err = survey_list_run(&site, NULL, &l, &fix.msg);
 	for (size_t i = 0; !err && i < l.count; i++)
 		err = survey_verify_archive(
-		    site.repo, c, &l.items[i], &totals, &fix.msg);
+		    site.repo, c, &l.items[i], &fix.scratch, &totals, &fix.msg);
 	survey_list_fini(&l);
 	catalog_fini(c);
 	return err;

@@ -146,6 +146,7 @@ static int run_verify(struct cli_location *l)
 {
 	struct repo_site *site = &l->source.site;
 	const int status = survey_archive(l, true);
+	const struct repo_scratch scratch = {.dir = cli_repo_tmpdir()};
 	struct archive_totals t = {0};
 	struct json_writer w;
 	int err = 0;
@@ -159,8 +160,8 @@ static int run_verify(struct cli_location *l)
 
 		/* A timeline may have only backups. */
 		if (s->range_count || s->corrupt || s->timeline.count)
-			err = survey_verify_archive(
-			    site->repo, &site->catalog, s, &t, &l->msg);
+			err = survey_verify_archive(site->repo, &site->catalog,
+			    s, &scratch, &t, &l->msg);
 	}
 	if (err == TALLY_ECORRUPT && !l->cli->given[CLI_FROM_FILE])
 		alert_daemon(l->cli);

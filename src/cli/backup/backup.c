@@ -334,7 +334,7 @@ static int verify_file(struct cli_location *l, struct json_writer *w)
 	int err = open_file(l, &m, &p);
 
 	if (!err)
-		err = snapshot_check_point(p, true, &l->msg);
+		err = snapshot_check_point(p, &l->msg);
 	if (!err) {
 		json_str(w, "id", p->name);
 		json_u64(w, "revision", p->state.revision);

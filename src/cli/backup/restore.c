@@ -533,10 +533,10 @@ int cli_restore(struct cli *c)
 			return status;
 	}
 	err = cli_repo_init(&r.repo, c, &r.msg);
-	status = err     ? fail(&r, err)
-		 : !r.dir ? run_in_tmpdir(&r, restore_online)
+	status = err                     ? fail(&r, err)
+		 : !r.dir                ? run_in_tmpdir(&r, restore_online)
 		 : c->given[CLI_DRY_RUN] ? preview_offline(&r)
-			 : restore_offline(&r);
+					 : restore_offline(&r);
 	recovery_close(r.point);
 	cli_repo_fini(&r.repo);
 	return status;

@@ -14,8 +14,9 @@ enum {
 	TENANT_1_LEN = 24,
 	TENANT_2_LEN = 8 + 8 * QUOTAS + 24,
 	TENANT_3_LEN = TENANT_2_LEN + 17,
-	TENANT_LEN = TENANT_3_LEN + 8,
 };
+_Static_assert(
+    TENANT_RECORD_MAX == TENANT_3_LEN + 8, "version 4 is the longest");
 
 static const int64_t TENANT_EVENTS_NS = 86400 * INT64_C(1000000000);
 
@@ -31,11 +32,11 @@ bool tenant_is_built_in(struct tally_bytes name)
 }
 
 /* Use the lowest version that can hold t. */
-static struct tally_bytes tenant_encode(
-    const struct fsm_tenant *t, uint8_t rec[TENANT_LEN])
+struct tally_bytes fsm_tenant_encode(
+    const struct fsm_tenant *t, uint8_t rec[TENANT_RECORD_MAX])
 {
 	static const size_t lengths[] = {
-	    0, TENANT_1_LEN, TENANT_2_LEN, TENANT_3_LEN, TENANT_LEN};
+	    0, TENANT_1_LEN, TENANT_2_LEN, TENANT_3_LEN, TENANT_RECORD_MAX};
 	uint64_t more = t->events | (uint64_t)t->events_ns | t->ended;
 	uint8_t *p = rec + 8;
 	uint32_t version;
@@ -51,7 +52,10 @@ static struct tally_bytes tenant_encode(
 	put_le64(p + 32, (uint64_t)t->created_ns);
 	p[40] = t->is_deleting;
 	put_le64(p + 41, (uint64_t)t->origin);
-	version = t->origin ? 4 : t->created || t->is_deleting ? 3 : more ? 2 : 1;
+	version = t->origin                      ? 4
+		  : t->created || t->is_deleting ? 3
+		  : more                         ? 2
+						 : 1;
 	put_le32(rec, version);
 	put_le32(rec + 4, t->id);
 	return tally_bytes(rec, lengths[version]);
@@ -174,10 +178,10 @@ int fsm_tenant_check_key(struct fsm_ctx *c, const struct cmd *op)
 
 static int tenant_put(struct fsm_ctx *c, struct tally_bytes old)
 {
-	uint8_t rec[TENANT_LEN];
+	uint8_t rec[TENANT_RECORD_MAX];
 
 	return store_put(c->txn, STORE_TENANT, c->tenant_name,
-	    tenant_encode(&c->tenant, rec), old);
+	    fsm_tenant_encode(&c->tenant, rec), old);
 }
 
 int fsm_tenant_create(struct fsm_ctx *c)

@@ -55,6 +55,11 @@ bool tenant_is_internal(struct tally_bytes name);
 /* Report whether it is internal or the default one. Pure. */
 bool tenant_is_built_in(struct tally_bytes name);
 
+enum { TENANT_RECORD_MAX = 8 * QUOTAS + 57 }; /* of the longest record */
+
+/* Build the record of t in rec. */
+struct tally_bytes fsm_tenant_encode(
+    const struct fsm_tenant *t, uint8_t rec[TENANT_RECORD_MAX]);
 /* Decode a stored record. Returns 0, TALLY_ECORRUPT or TALLY_EVERSION. */
 int fsm_tenant_decode(
     struct tally_bytes rec, struct fsm_tenant *out) TALLY_MUST_CHECK;

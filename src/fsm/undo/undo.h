@@ -77,8 +77,8 @@ enum undo_problem {
 	UNDO_OUTDATED, /* for this and the next two, see fsm_tree.c */
 	UNDO_UNSTAGED,
 	UNDO_STAGING_FULL,
-	UNDO_FOREIGN,   /* a listed revision has no change of the tenant */
-	UNDO_DISK_FULL, /* like UNDO_STORE_FULL */
+	UNDO_FOREIGN,       /* a listed revision has no change of the tenant */
+	UNDO_DISK_FULL,     /* like UNDO_STORE_FULL */
 	UNDO_PARTLY_IN_GAP, /* only in the preview of a restore */
 	UNDO_PROBLEMS
 };

@@ -14,6 +14,7 @@
 #include "repo/snapshot/layer.h"
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/journal/segment_priv.h"
+#include "repo/restore/resolve.h"
 #include "repo/snapshot/snapshot.h"
 
 struct marking {
@@ -254,20 +255,6 @@ size_t survey_timelines(const struct catalog *c, struct timeline_id **out)
 
 /* --- verifying the archive */
 
-struct counters {
-	struct archive_totals *totals;
-	struct job_progress *progress;
-};
-
-static int on_revision(const struct journal_revision *r, void *arg)
-{
-	const struct counters *t = arg;
-
-	t->totals->revisions += !r->is_partial;
-	job_progress_add(t->progress, !r->is_partial, 0);
-	return 0;
-}
-
 /* Verify the records of the bases, and list their blob chunks. */
 static int verify_bases(struct repo *r, const struct catalog *c,
     const struct timeline *t, struct tally_buf *blobs, struct tally_errmsg *msg)
@@ -291,8 +278,46 @@ static int verify_bases(struct repo *r, const struct catalog *c,
 	return err;
 }
 
+/* Return the last revision of a range that a restore takes from this base. */
+static uint64_t last_of_base(const struct catalog *c, const struct timeline *t,
+    const struct timeline_range *range, const struct manifest *base)
+{
+	uint64_t last = range->last;
+
+	for (const struct manifest *m = c->items; m < c->items + c->count; m++)
+		if (timeline_has_base(t, m) && m->state.revision < last &&
+		    (m->state.revision > base->state.revision ||
+			(m->state.revision == base->state.revision &&
+			    m > base)))
+			last = m->state.revision;
+	return last;
+}
+
+static int verify_range(struct repo *r, const struct catalog *c,
+    struct timeline *t, const struct timeline_range *range,
+    const struct tally_buf *verified, const struct repo_scratch *scratch,
+    struct tally_errmsg *msg)
+{
+	struct repo_choice choice = {.revision_max = UINT64_MAX};
+	int err = 0;
+
+	for (const struct manifest *m = c->items;
+	     !err && m < c->items + c->count; m++) {
+		if (!timeline_has_base(t, m) ||
+		    m->state.revision < range->first)
+			continue;
+		choice.manifest = *m;
+		choice.revision = last_of_base(c, t, range, m);
+		if (choice.revision > m->state.revision)
+			err = replay_verify(
+			    r, t, &choice, verified, scratch, msg);
+	}
+	return err;
+}
+
 int survey_verify_archive(struct repo *r, struct catalog *c, struct survey *s,
-    struct archive_totals *totals, struct tally_errmsg *msg)
+    const struct repo_scratch *scratch, struct archive_totals *totals,
+    struct tally_errmsg *msg)
 {
 	struct timeline *t = &s->timeline;
 	const uint64_t end = timeline_end(t, c);
@@ -317,19 +342,18 @@ int survey_verify_archive(struct repo *r, struct catalog *c, struct survey *s,
 		tally_buf_put(
 		    &blobs, t->segments[i].chunks.p, t->segments[i].chunks.len);
 	err = verify_bases(r, c, t, &blobs, msg);
+	for (size_t i = 0; !err && i < chunk_refs_count(&blobs);
+	     i++, totals->chunks++)
+		err = chunk_ref_get_blob(
+		    r, &t->id, chunk_refs_at(&blobs, i), &raw, msg);
 	for (const struct timeline_range *range = s->ranges;
 	     !err && range < s->ranges + s->range_count; range++) {
 		totals->bases += range->bases;
 		totals->segments += range->segments;
 		totals->gaps += range != s->ranges;
-		err = timeline_walk(r, t, range->first + 1, range->last,
-		    on_revision, &(struct counters){totals, r->opts.progress},
-		    msg);
+		totals->revisions += range->last - range->first;
+		err = verify_range(r, c, t, range, &blobs, scratch, msg);
 	}
-	for (size_t i = 0; !err && i < chunk_refs_count(&blobs);
-	     i++, totals->chunks++)
-		err = chunk_ref_get_blob(
-		    r, &t->id, chunk_refs_at(&blobs, i), &raw, msg);
 	tally_buf_fini(&blobs);
 	tally_buf_fini(&raw);
 	return err;

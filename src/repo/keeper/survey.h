@@ -39,10 +39,13 @@ struct archive_totals {
 	uint64_t gaps; /* between ranges; they are not errors */
 };
 
-/* Read every byte of the surveyed bases, segments and their chunks, and add to
- * *totals. Fails also if the survey found corruption, or if the newest revision
- * cannot be restored. */
+struct repo_scratch;
+
+/* Read every byte of the surveyed bases, segments and their chunks, replay
+ * every range, and add to *totals. Fails also if the survey found corruption,
+ * or if the newest revision cannot be restored. */
 int survey_verify_archive(struct repo *r, struct catalog *c, struct survey *s,
-    struct archive_totals *totals, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+    const struct repo_scratch *scratch, struct archive_totals *totals,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

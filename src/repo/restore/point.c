@@ -107,13 +107,12 @@ void recovery_record_chunks(enum store_db db, struct tally_bytes key,
     struct tally_bytes value, struct tally_buf *hashes)
 {
 	struct blob_list l;
-	struct entry e;
 
 	/* Corrupt records are detected by the state hash and the store. */
-	if (db == STORE_ENTRY && key.len && key.p[0] == TALLY_SPACE_BLOBS &&
-	    !entry_decode(value, &e) && e.is_blob &&
-	    !blob_list_decode(e.value, &l))
-		tally_buf_put(hashes, l.hashes, (size_t)l.n * BLOB_HASH_LEN);
+	if (db != STORE_ENTRY || !key.len || key.p[0] != TALLY_SPACE_BLOBS)
+		return;
+	l = entry_chunks(value);
+	tally_buf_put(hashes, l.hashes, (size_t)l.n * BLOB_HASH_LEN);
 }
 
 int recovery_discard_chunk(

@@ -3,7 +3,10 @@
  * scratch store that holds only entries and tenants.
  *
  * The journal is sorted by key and then merged with the base, so the store is
- * written sequentially and superseded versions cost little. */
+ * written sequentially and superseded versions cost little.
+ *
+ * A verification is the same replay. It stores no records, and instead notes
+ * the chunks that a restore of each version would request. */
 #include <config.h>
 
 #include "repo/restore/resolve.h"
@@ -16,6 +19,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "blob/chunk.h"
+#include "repo/object_priv.h"
 #include "repo/snapshot/snapshot.h"
 #include "repo/restore/sorter.h"
 #include "wire/cmd.h"
@@ -35,6 +39,14 @@ static const enum store_db EXTENSIONS = STORE_STAGE;
 
 static const struct tally_bytes none = {NULL, 0};
 
+struct verification {
+	struct timeline *timeline;
+	const struct tally_buf *verified; /* a set of struct chunk_ref */
+	/* Hashes: of the previous version, of this one, and still to be read.
+	 */
+	struct tally_buf previous, current, unread;
+};
+
 struct replay {
 	struct recovery_point point;
 	struct repo *repo;
@@ -44,7 +56,8 @@ struct replay {
 	struct store_txn *txn;
 	size_t written; /* records in txn */
 	struct sorter *sorter;
-	struct tally_buf records[2]; /* the input and output of a patch */
+	struct tally_buf records[2];       /* the input and output of a patch */
+	struct verification *verification; /* NULL for a restore */
 	struct tally_errmsg *msg;
 };
 
@@ -95,6 +108,41 @@ static int replay_failed(struct replay *p, int err)
 
 /* --- merging the base with the sorted journal */
 
+/* Note the chunks of a version of a record that have yet to be read. Only the
+ * last version is rebuilt from its appends, or a log would take quadratic time.
+ * Each earlier append extends a chunk of the version before it. */
+static int note_chunks(struct replay *p, const struct journal_effect *of,
+    struct tally_bytes value, bool is_last)
+{
+	struct verification *v = p->verification;
+	const struct tally_buf previous = v->current;
+	int err = 0;
+
+	v->current = v->previous;
+	v->previous = previous;
+	tally_buf_reset(&v->current);
+	recovery_record_chunks(of->db, of->key, value, &v->current);
+	for (size_t at = 0; !err && at < v->current.len; at += BLOB_HASH_LEN) {
+		const struct tally_bytes hash = {
+		    v->current.p + at, BLOB_HASH_LEN};
+		struct tally_bytes appended;
+		struct chunk_ref ref;
+		bool is_unread = is_last;
+
+		if (!is_last && at < previous.len &&
+		    memcmp(previous.p + at, hash.p, hash.len) == 0)
+			continue;
+		err = store_get(p->txn, EXTENSIONS, hash, &appended);
+		if (err == TALLY_ENOTFOUND &&
+		    !(err = chunk_ref_init(
+			  p->repo, &v->timeline->id, hash.p, &ref, p->msg)))
+			is_unread = !chunk_refs_find(v->verified, &ref);
+		if (is_unread)
+			tally_buf_put(&v->unread, hash.p, hash.len);
+	}
+	return err ? err : v->current.err;
+}
+
 /* Store the final version of the key of `of`, whose record in the base is
  * value, or none. */
 static int merge_key(
@@ -107,6 +155,9 @@ static int merge_key(
 	for (size_t i = 0;
 	     !err && (e = sorter_peek(p->sorter)) && !sorter_compare(e, &of);
 	     i ^= 1) {
+		if (p->verification &&
+		    (err = note_chunks(p, &of, value, false)))
+			break;
 		if (e->kind == JOURNAL_PATCH) {
 			err = journal_patch(e, value, &p->records[i]);
 			value = tally_buf_bytes(&p->records[i]);
@@ -118,6 +169,8 @@ static int merge_key(
 	}
 	if (err || !value.p)
 		return err;
+	if (p->verification)
+		return note_chunks(p, &of, value, true);
 	if (of.db == STORE_ENTRY) {
 		st->entries++;
 		st->bytes += of.key.len + value.len;
@@ -219,6 +272,8 @@ static int on_revision(const struct journal_revision *r, void *arg)
 		    "nevertheless, name the location and use --cluster",
 		    repo_cluster_hex(p->choice.manifest.timeline.cluster).s,
 		    p->choice.revision_max);
+	if (p->verification)
+		job_progress_add(p->repo->opts.progress, !r->is_partial, 0);
 	return replay_apply(p, r);
 }
 
@@ -238,12 +293,14 @@ static int read_journal(struct replay *p)
 	if (base->revision > p->choice.revision_max)
 		return on_revision(
 		    &(struct journal_revision){.revision = base->revision}, p);
-	if (base->revision < p->choice.revision)
+	if (base->revision < p->choice.revision && !p->verification)
 		err = timeline_load(p->repo,
 		    &(struct catalog){&p->choice.manifest, 1}, &t, p->msg);
 	if (!err)
-		err = timeline_walk(p->repo, &t, base->revision + 1,
-		    p->choice.revision, on_revision, p, p->msg);
+		err = timeline_walk(p->repo,
+		    p->verification ? p->verification->timeline : &t,
+		    base->revision + 1, p->choice.revision, on_revision, p,
+		    p->msg);
 	timeline_fini(&t);
 	return err == TIME_REACHED ? 0 : err;
 }
@@ -363,8 +420,8 @@ static void point_close(struct recovery_point *point)
 }
 
 static int replay(struct repo *r, const struct repo_choice *choice,
-    const struct repo_scratch *scratch, struct recovery_point **out,
-    struct tally_errmsg *msg)
+    const struct repo_scratch *scratch, struct verification *verification,
+    struct recovery_point **out, struct tally_errmsg *msg)
 {
 	const struct manifest *base = &choice->manifest;
 	struct replay *p = tally_new(struct replay);
@@ -381,10 +438,13 @@ static int replay(struct repo *r, const struct repo_choice *choice,
 	    .scratch = scratch,
 	    .sorter = sorter_new(
 		scratch->dir, REPLAY_RUN_BYTES, scratch->min_free_bytes),
+	    .verification = verification,
 	    .msg = msg};
 	for (int i = 0; i < 2; i++)
 		tally_buf_init(
 		    &p->records[i], BLOB_HASH_LEN + CMD_RESULT_DATA_MAX);
+	if (verification)
+		sorter_omit_nothing(p->sorter);
 	err = replay_open_store(p);
 	if (!err)
 		err = replay_run(p);
@@ -413,10 +473,37 @@ int repo_point_open(struct repo *r, const struct repo_choice *choice,
     struct tally_errmsg *msg)
 {
 	int err = choice->manifest.is_base
-		      ? replay(r, choice, scratch, out, msg)
+		      ? replay(r, choice, scratch, NULL, out, msg)
 		      : snapshot_point_open(r, &choice->manifest, out, msg);
 
 	if (!err)
 		(*out)->warning = choice->warning;
+	return err;
+}
+
+int replay_verify(struct repo *r, struct timeline *t,
+    const struct repo_choice *choice, const struct tally_buf *verified,
+    const struct repo_scratch *scratch, struct tally_errmsg *msg)
+{
+	struct verification v = {.timeline = t, .verified = verified};
+	struct recovery_point *p = NULL;
+	int err;
+
+	tally_buf_init(&v.previous, SIZE_MAX);
+	tally_buf_init(&v.current, SIZE_MAX);
+	tally_buf_init(&v.unread, SIZE_MAX);
+	err = replay(r, choice, scratch, &v, &p, msg);
+	if (!err)
+		err = recovery_each_chunk(p, &v.unread, recovery_discard_chunk,
+		    NULL, &(struct recovery_result){.chunks = 0}, msg);
+	if (err == TALLY_ECORRUPT)
+		tally_fail_prefix(msg,
+		    "not all of the revisions %" PRIu64 " to %" PRIu64
+		    " can be restored",
+		    choice->manifest.state.revision, choice->revision);
+	recovery_close(p);
+	tally_buf_fini(&v.previous);
+	tally_buf_fini(&v.current);
+	tally_buf_fini(&v.unread);
 	return err;
 }

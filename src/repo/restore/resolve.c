@@ -280,7 +280,8 @@ static bool find_shared(
 		const struct store_ancestry *a = &list[i].manifest.ancestry;
 		size_t j = 0;
 
-		while (j < a->count && !is_cluster(&list[root].manifest, a->items[j]))
+		while (j < a->count &&
+		       !is_cluster(&list[root].manifest, a->items[j]))
 			j++;
 		if (j < a->count)
 			*out = MIN(*out, store_ancestor_last(a, j));

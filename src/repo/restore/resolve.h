@@ -88,5 +88,13 @@ struct repo_scratch {
 int repo_point_open(struct repo *r, const struct repo_choice *choice,
     const struct repo_scratch *scratch, struct recovery_point **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Check that every revision of t from the chosen base up to the chosen revision
+ * can be restored, by replaying them and reading the chunks that their records
+ * need. The chunks in verified, a set of struct chunk_ref, are not read again.
+ * Fails as a restore would. */
+int replay_verify(struct repo *r, struct timeline *t,
+    const struct repo_choice *choice, const struct tally_buf *verified,
+    const struct repo_scratch *scratch,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

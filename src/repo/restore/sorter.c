@@ -32,6 +32,7 @@ struct run {
 };
 
 struct sorter {
+	bool omits_nothing;
 	const char *dir;
 	size_t run_bytes;
 	uint64_t min_free_bytes;
@@ -76,6 +77,11 @@ void sorter_free(struct sorter *s)
 	free_buffers(s);
 	free(s->runs);
 	free(s);
+}
+
+void sorter_omit_nothing(struct sorter *s)
+{
+	s->omits_nothing = true;
 }
 
 static int compare_keys(
@@ -149,7 +155,8 @@ static int write_run(struct sorter *s)
 		for (end = i + 1; end < count && !compare_item_keys(&items[i],
 						     &items[end], s->effects.p);
 		     end++)
-			if (items[end].kind != JOURNAL_PATCH)
+			if (items[end].kind != JOURNAL_PATCH &&
+			    !s->omits_nothing)
 				i = end;
 		for (; !err && i < end; i++) {
 			tally_buf_put(&s->output,

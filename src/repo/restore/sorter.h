@@ -19,6 +19,8 @@ struct sorter;
 struct sorter *sorter_new(
     const char *dir, size_t run_bytes, uint64_t min_free_bytes);
 void sorter_free(struct sorter *s);
+/* Retain superseded effects too. Call this before adding any. */
+void sorter_omit_nothing(struct sorter *s);
 
 /* Copy a put, patch or delete. encoded is the input from which e was decoded.
  * Fails with TALLY_ENOMEM, TALLY_EFULL or another I/O error. */

@@ -49,13 +49,13 @@ int snapshot_take(struct repo *r, struct catalog *catalog,
 int snapshot_verify(struct repo *r, struct manifest *m,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Check only that the records match the state hash, and that a copied data
- * file has their blob chunks. */
+/* Check only that the records match the state hash, and that m includes the
+ * chunks which a restore of them would request. */
 int snapshot_check_state(struct repo *r, const struct manifest *m,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Likewise for any point. */
-int snapshot_check_point(struct recovery_point *p, bool with_chunks,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Likewise for any point, and read those chunks. */
+int snapshot_check_point(
+    struct recovery_point *p, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* The scan and get_chunk of struct recovery_point, for a manifest with layers.
  */

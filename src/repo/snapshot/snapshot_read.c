@@ -4,6 +4,7 @@
 
 #include "repo/snapshot/snapshot.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -158,24 +159,65 @@ static int on_record(enum store_db db, struct tally_bytes key,
 	return 0;
 }
 
-int snapshot_check_point(
-    struct recovery_point *p, bool with_chunks, struct tally_errmsg *msg)
+/* Check the records of p, and list their chunks. The caller frees c->hashes. */
+static int check_records(
+    struct recovery_point *p, struct check *c, struct tally_errmsg *msg)
 {
-	struct recovery_result result = {.chunks = 0};
-	struct check c = {.hash = {{0}}};
 	int err;
 
-	tally_buf_init(&c.hashes, with_chunks ? SIZE_MAX : 0);
-	err = p->scan(p, on_record, &c, msg);
-	if (!err && !state_hash_eq(&c.hash, &p->state.hash))
-		err = tally_fail(msg, TALLY_ECORRUPT,
+	*c = (struct check){.hash = {{0}}};
+	tally_buf_init(&c->hashes, SIZE_MAX);
+	err = p->scan(p, on_record, c, msg);
+	if (!err && !state_hash_eq(&c->hash, &p->state.hash))
+		return tally_fail(msg, TALLY_ECORRUPT,
 		    "%s is corrupt: its records do not match its state hash",
 		    p->name);
-	if (!err && with_chunks)
-		err = recovery_each_chunk(
-		    p, &c.hashes, recovery_discard_chunk, NULL, &result, msg);
+	return err ? err : repo_buf_error(&c->hashes, msg);
+}
+
+int snapshot_check_point(struct recovery_point *p, struct tally_errmsg *msg)
+{
+	struct check c;
+	int err = check_records(p, &c, msg);
+
+	if (!err)
+		err = recovery_each_chunk(p, &c.hashes, recovery_discard_chunk,
+		    NULL, &(struct recovery_result){.chunks = 0}, msg);
 	tally_buf_fini(&c.hashes);
 	return err;
+}
+
+/* Check that the layers of m list these chunks. Only a listed chunk is
+ * verified, retained, and included in the data file. */
+static int check_listed(struct repo *r, const struct manifest *m,
+    struct tally_buf *hashes, struct tally_errmsg *msg)
+{
+	const size_t count = chunk_sort(hashes->p, hashes->len / BLOB_HASH_LEN);
+	struct tally_buf records, blobs;
+	uint64_t unlisted = 0;
+	int err = 0;
+
+	tally_buf_init(&records, SIZE_MAX);
+	tally_buf_init(&blobs, SIZE_MAX);
+	for (size_t i = 0; !err && count && i < m->layer_count; i++)
+		err = layer_list_chunks(
+		    r, &m->timeline, &m->layers[i], &records, &blobs, msg);
+	chunk_refs_sort(&blobs);
+	for (size_t i = 0; !err && i < count; i++) {
+		struct chunk_ref ref;
+
+		err = chunk_ref_init(
+		    r, &m->timeline, hashes->p + i * BLOB_HASH_LEN, &ref, msg);
+		unlisted += !err && !chunk_refs_find(&blobs, &ref);
+	}
+	tally_buf_fini(&records);
+	tally_buf_fini(&blobs);
+	return err || unlisted <= m->lost_chunks
+		   ? err
+		   : tally_fail(msg, TALLY_ECORRUPT,
+			 "%s is corrupt: it lacks %" PRIu64
+			 " chunks that its blobs need",
+			 m->id, unlisted - m->lost_chunks);
 }
 
 /* The chunks of a layer are read by tar_verify, and those of a file here. */
@@ -183,10 +225,14 @@ int snapshot_check_state(
     struct repo *r, const struct manifest *m, struct tally_errmsg *msg)
 {
 	struct recovery_point *p = NULL;
+	struct check c = {.hash = {{0}}};
 	int err = snapshot_point_open(r, m, &p, msg);
 
-	if (!err)
-		err = snapshot_check_point(p, m->is_file, msg);
+	if (!err && m->is_file)
+		err = snapshot_check_point(p, msg);
+	else if (!err && !(err = check_records(p, &c, msg)))
+		err = check_listed(r, m, &c.hashes, msg);
+	tally_buf_fini(&c.hashes);
 	recovery_close(p);
 	return err;
 }

@@ -309,10 +309,10 @@ START_TEST(a_chunk_that_the_location_lost_is_not_blamed_on_the_cluster)
 
 		ck_assert_uint_eq(m.lost_chunks, 1);
 		OK(fix_point(NEWEST, &p));
-		OK(snapshot_check_point(p, true, &fix.msg));
+		OK(snapshot_check_point(p, &fix.msg));
 		o->len--;
 		table_drop(&memory.objects, is_missing ? o : NULL);
-		FAILS(snapshot_check_point(p, true, &fix.msg), TALLY_ECORRUPT);
+		FAILS(snapshot_check_point(p, &fix.msg), TALLY_ECORRUPT);
 		recovery_close(p);
 		table_clear(&memory.objects);
 	}
@@ -360,6 +360,48 @@ START_TEST(a_segment_must_hold_the_revisions_that_it_claims)
 	FAILS(fix_resolve(NEWEST), TALLY_ERANGE);
 	forge_segment(UINT64_MAX, 1);
 	FAILS(fix_resolve(NEWEST), TALLY_ERANGE);
+}
+END_TEST
+
+/* The journal lists only the chunks that the previous version lacks. */
+START_TEST(verification_finds_a_chunk_that_the_writer_has_overlooked)
+{
+	static const uint8_t hash[BLOB_HASH_LEN] = {1};
+	const struct tally_bytes key = tally_bytes("\3\0\0\0\1a", 6);
+	struct tally_buf list, record;
+
+	tally_buf_init(&list, SIZE_MAX);
+	tally_buf_init(&record, SIZE_MAX);
+	blob_list_encode(&(struct blob_list){1, 1, hash}, &list);
+	entry_encode(&(struct entry){.kind = TALLY_KIND_FILE,
+			 .is_blob = true,
+			 .value = tally_buf_bytes(&list)},
+	    &record);
+	journal_encode_put(&raw, STORE_ENTRY, key, tally_buf_bytes(&record),
+	    tally_buf_bytes(&record));
+	forge_segment(1, 1);
+	FAILS(fix_verify(), TALLY_ECORRUPT);
+	SAYS("revisions 0 to 1");
+	/* An earlier version counts too. */
+	journal_encode_delete(&raw, STORE_ENTRY, key);
+	forge_segment(1, 1);
+	FAILS(fix_verify(), TALLY_ECORRUPT);
+	tally_buf_fini(&list);
+	tally_buf_fini(&record);
+}
+END_TEST
+
+START_TEST(verification_finds_a_chunk_that_a_layer_does_not_list)
+{
+	struct manifest m;
+
+	fix_set_blob("a", tally_bytes_str("unlisted"));
+	fix.chunk_count = 0;
+	m = fix_base(one);
+	OK(snapshot_check_state(one->repo, &m, &fix.msg));
+	m.lost_chunks = 0;
+	FAILS(snapshot_check_state(one->repo, &m, &fix.msg), TALLY_ECORRUPT);
+	SAYS("lacks 1 chunks");
 }
 END_TEST
 
@@ -605,6 +647,8 @@ int main(void)
 	    a_backup_replaces_a_corrupt_page,
 	    a_chunk_that_the_location_lost_is_not_blamed_on_the_cluster,
 	    a_segment_must_hold_the_revisions_that_it_claims,
+	    verification_finds_a_chunk_that_the_writer_has_overlooked,
+	    verification_finds_a_chunk_that_a_layer_does_not_list,
 	    an_invalid_effect_ends_a_replay,
 	    a_patch_for_another_record_ends_a_replay,
 	    forged_appends_to_a_blob_are_refused,

@@ -431,7 +431,7 @@ static int read_file(void)
 
 	if (err)
 		return err;
-	err = snapshot_check_point(p, true, &fix.msg);
+	err = snapshot_check_point(p, &fix.msg);
 	recovery_close(p);
 	return err;
 }
@@ -487,7 +487,7 @@ static int read_sample(void)
 
 	if (err)
 		return err;
-	err = snapshot_check_point(p, false, &fix.msg);
+	err = snapshot_check_point(p, &fix.msg);
 	recovery_close(p);
 	return err;
 }

@@ -126,11 +126,8 @@ START_TEST(invalid_fields_are_corrupt)
 
 	entry_encode(&e, &b);
 	ck_assert_int_eq(decode_with(0, 0), TALLY_ECORRUPT);
-	ck_assert_int_eq(
-	    decode_with(0, ENTRY_VERSION_BLOB + ENTRY_VERSION_LINKED + 1),
-	    TALLY_EVERSION);
-	ck_assert_int_eq(decode_with(0, ENTRY_VERSION + ENTRY_VERSION_LINKED),
-	    TALLY_ECORRUPT);
+	ck_assert_int_eq(decode_with(0, 5), TALLY_EVERSION);
+	ck_assert_int_eq(decode_with(0, 3 /* with links */), TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(1, 0), TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(1, 8), TALLY_ECORRUPT);
 	ck_assert_int_eq(decode_with(3, 0x10), TALLY_ECORRUPT);
