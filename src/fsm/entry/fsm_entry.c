@@ -125,11 +125,14 @@ int fsm_usage_get(struct store_txn *t, uint32_t tenant, struct fsm_usage *out)
 
 static int usage_load(struct fsm_ctx *c)
 {
-	int err;
+	int err = 0;
 
 	if (c->usage_loaded)
 		return 0;
-	err = fsm_usage_get(c->txn, c->tenant.id, &c->usage);
+	/* Until it has a record, a built-in tenant has the ID of the cache. */
+	c->usage = (struct fsm_usage){0};
+	if (c->tenant.id != FSM_USAGE_CACHE)
+		err = fsm_usage_get(c->txn, c->tenant.id, &c->usage);
 	c->usage_loaded = !err;
 	return err;
 }

@@ -185,13 +185,25 @@ START_TEST(bytes_are_counted_once)
 }
 END_TEST
 
+START_TEST(a_first_write_is_not_charged_for_the_cache_of_others)
+{
+	struct cmd op = tfsm_op_value(CMD_SET, "a/b", "1");
+
+	ck_assert_int_eq(cache("other", "key", 1000), 0);
+	op.caller.flags = CMD_CALLER_OWNS_PARENTS;
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+	ck_assert_uint_eq(tfsm_usage(&f).used[QUOTA_BYTES], 5);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {eviction_follows_expiry_order,
 	    eviction_spares_tenants_within_their_share,
 	    directories_and_links_expire_and_are_evicted,
 	    a_directory_lasts_as_long_as_its_entries, everything_expires,
-	    bytes_are_counted_once};
+	    bytes_are_counted_once,
+	    a_first_write_is_not_charged_for_the_cache_of_others};
 
 	return RUN_TESTS_WITHIN("fsm_cache", on_open, on_close, tests);
 }
