@@ -58,6 +58,7 @@ dist_check_SCRIPTS += \
 	tests/integ/alert_rules.sh \
 	tests/integ/prometheus.sh \
 	tests/integ/support_bundle.sh \
+	tests/integ/copies.sh \
 	tests/integ/cors.sh \
 	tests/integ/hardening.sh \
 	tests/integ/events.sh \
@@ -131,6 +132,7 @@ dist_check_SCRIPTS += \
 	tests/integ/test_ui_data.py \
 	tests/integ/scratch_cluster.sh \
 	tests/integ/verdict.sh \
+	tests/integ/voters.sh \
 	tests/lint/commands.sh \
 	tests/lint/conf.sh \
 	tests/lint/docs.sh \
@@ -202,6 +204,8 @@ include %D%/ship/local.mk
 include %D%/soak/local.mk
 EXTRA_PROGRAMS += $(check_tools)
 check_DATA += $(check_tools)
+# integ/copies.sh runs its workload.
+check_DATA += %D%/unit/src/repo/test_copies
 CLEANFILES += $(check_tools)
 EXTRA_DIST += tests/tiers
 # Automake generates these only for "all" and "check", not for a single test.

@@ -225,19 +225,26 @@ void fix_set(struct replica *r, const char *key, const char *value)
 	tfsm_sleep_ms(&r->f, 10);
 }
 
-void fix_set_blob(const char *key, struct tally_bytes data)
+const uint8_t *fix_add_chunk(struct tally_bytes data)
 {
 	struct fix_chunk *c = &fix.chunks[fix.chunk_count++];
-	struct cmd op = tfsm_op(CMD_SET, key);
-	struct tally_buf list;
 
 	RUN_MUST(fix.chunk_count <= FIX_CHUNKS_MAX);
 	free(c->data);
 	c->data = tally_memdup(data.p, data.len);
 	c->len = data.len;
 	chunk_hash(data, c->hash);
+	return c->hash;
+}
+
+void fix_set_blob(const char *key, struct tally_bytes data)
+{
+	struct cmd op = tfsm_op(CMD_SET, key);
+	struct tally_buf list;
+
 	tally_buf_init(&list, 4096);
-	blob_list_encode(&(struct blob_list){data.len, 1, c->hash}, &list);
+	blob_list_encode(
+	    &(struct blob_list){data.len, 1, fix_add_chunk(data)}, &list);
 	op.space = TALLY_SPACE_BLOBS;
 	op.value = tally_buf_bytes(&list);
 	OK(tfsm_run(&one->f, &op));

@@ -40,7 +40,7 @@
 #define FIX_SECRET "0123456789abcdef0123456789abcdef"
 #define FIX_OTHER_SECRET "fedcba9876543210fedcba9876543210"
 
-enum { FIX_JOURNAL_BYTES = 64 << 20, FIX_CHUNKS_MAX = 64 };
+enum { FIX_JOURNAL_BYTES = 64 << 20, FIX_CHUNKS_MAX = 4096 };
 
 struct replica {
 	struct tfsm f;
@@ -95,6 +95,8 @@ size_t fix_count(const char *part, uint64_t *out_bytes);
 /* --- writing; each advances the cluster's clock */
 
 void fix_set(struct replica *r, const char *key, const char *value);
+/* Give the cluster a chunk, and return its hash. */
+const uint8_t *fix_add_chunk(struct tally_bytes data);
 /* Give the first replica a blob of one chunk. */
 void fix_set_blob(const char *key, struct tally_bytes data);
 /* Return the name of the object for such a chunk. */

@@ -43,6 +43,8 @@ libtest_a_SOURCES = \
 	tests/lib/transport_fix.h \
 	tests/lib/trial.c \
 	tests/lib/trial.h \
+	tests/lib/workload.c \
+	tests/lib/workload.h \
 	$(END)
 check_PROGRAMS += \
 	tests/fault/test_fault \
@@ -134,6 +136,7 @@ check_PROGRAMS += \
 	tests/unit/src/object/test_credentials \
 	tests/unit/src/object/test_object_store \
 	tests/unit/src/repo/test_catalog \
+	tests/unit/src/repo/test_copies \
 	tests/unit/src/repo/test_crypt \
 	tests/unit/src/repo/test_damage \
 	tests/unit/src/repo/test_faults \
