@@ -234,6 +234,7 @@ int fsm_op_voters(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		return TALLY_EINVAL;
 	if (op->voters.may_lower || op->voters.count > st->voters)
 		st->voters = (uint8_t)op->voters.count;
+	r->has_number = true;
 	r->number = st->voters;
 	return 0;
 }
@@ -246,6 +247,7 @@ int fsm_op_format(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 		return TALLY_EVERSION;
 	if (op->format.version > fsm_log_format(st))
 		st->log_format = op->format.version;
+	r->has_number = true;
 	r->number = fsm_log_format(st);
 	return 0;
 }

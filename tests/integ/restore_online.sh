@@ -84,7 +84,8 @@ test_a_dry_run_lists_the_changes() {
 add     app/b
 remove  app/c
 add     /blobs/app/big
-would restore $full: 2 added, 1 changed, 1 removed"
+would restore $full: 2 added, 1 changed, 1 removed
+API keys that are valid after the restore: 0"
 	[ "$(revision)" = "$was" ] || fail "a dry run changed the store"
 }
 
@@ -348,6 +349,47 @@ test_value_above_the_present_limit_is_restored() {
 	refused 1 max_value_size tally set other - <mib
 	tally restore --from "$id" --yes
 	tally get large | cmp - mib
+}
+
+test_the_valid_api_keys_are_listed() {
+	tally -t shop key create till
+	tally key create paused >paused.key
+	tally key disable "$(cat paused.key)"
+	for point in "$old_revision" full.tar; do
+		expect_status 0 tally restore "$point" --dry-run
+		expect_match '^API keys that are valid after the restore: 1$'
+		expect_match '^[0-9a-f]{16} +shop +readwrite +till$'
+	done
+	expect_status 0 tally --json restore full.tar -t late --yes
+	expect_json '.api_keys == []'
+	# An offline restore revives the API key that has been revoked since.
+	expect_status 0 tally restore full.tar -D offline --dry-run
+	expect_match '^would restore '
+	expect_match '^[0-9a-f]{16} +default +readwrite +leaked$'
+	[ ! -e offline ] || fail "a dry run created the directory"
+	expect_status 0 tally --json restore full.tar -D offline
+	expect_json '[.api_keys[].name] == ["leaked"]'
+	expect_no_leftovers
+}
+
+test_another_tenant_of_the_same_name_is_not_filled() {
+	tally tenant delete shop --yes
+	wait_for tally tenant create shop
+	for point in "$full" "$shop" full.tar "$old_revision"; do
+		refuses_alike 'tenant "shop" .* is not the tenant of that name.*--force' "$point"
+	done
+	tally restore "$full" -t default --yes
+	prints '' tally -t shop ls
+	tally restore "$shop" --force --yes
+	prints old tally -t shop get cart
+}
+
+test_a_tenant_that_a_restore_has_created_is_the_same() {
+	tally tenant delete shop --yes
+	wait_for tally restore "$shop" --yes
+	tally -t shop set cart spoiled
+	tally restore full.tar --yes
+	prints old tally -t shop get cart
 }
 
 run_tests "$@"

@@ -180,7 +180,9 @@ test_a_chunk_that_no_source_has_prevents_nothing_else() {
 	export TALLY_ARCHIVE_DIR="$work/incomplete"
 	start_daemon "$work/other"
 	wait_for is_archived
-	refused 0 'warning: lost chunks of blobs were not repaired' tally restore now --yes
+	refused 1 '1 lost blob chunks cannot be restored' tally restore now --dry-run
+	refused 1 '1 lost blob chunks cannot be restored' tally restore now --yes
+	refused 1 '1 lost blob chunks cannot be restored' tally restore --from incomplete -D partial --dry-run
 	refused 1 '1 lost blob chunks cannot be restored' tally restore --from incomplete -D partial
 	[ -d partial/state ] || fail "the rest was not retained"
 }

@@ -239,7 +239,11 @@ test_gaps_are_left_and_reported() {
 	tally set app/host new
 	tally history purge app/secret --yes
 	refuses 1 'purged' restore "$start" app/secret --yes
-	tally restore "$start" app --yes | grep 'not covered: app/secret'
+	refuses 1 'purged.*--skip-conflicts' restore "$start" app --dry-run
+	expect_match 'not covered: app/secret'
+	refuses 1 'purged.*--skip-conflicts' restore "$start" app --yes
+	expect_status 0 tally restore "$start" app --skip-conflicts --yes
+	expect_match 'not covered: app/secret'
 	has app/secret=leaked app/host=good
 }
 

@@ -43,7 +43,7 @@ awk '
 		restrict("fuse|fs/", "fs/")
 		restrict("daemon/", "daemon/")
 		restrict("store/", "src/(store|fsm|repo|audit)/|src/offline/(peek[.][ch]|salvage[.]c)|daemon/")
-		restrict("fsm/", "src/(fsm/|(repo/([a-z]*/)?(changes|diff|filter)|offline/salvage)[.]c)|daemon/")
+		restrict("fsm/", "src/(fsm/|(repo/([a-z]*/)?(changes|diff|filter|restore)|offline/salvage)[.]c)|daemon/")
 		restrict("blob/", "src/(blob|repo)/|daemon/")
 		restrict("offline/", "src/(offline|cli)/|daemon/(consensus|repair)/")
 		restrict("client/", "src/(client|libtally|mirror|cli)/|fs/")

@@ -287,6 +287,20 @@ START_TEST(related_clusters_are_unambiguous_only_before_their_fork)
 }
 END_TEST
 
+START_TEST(a_refusal_describes_the_newest_state_of_each_cluster)
+{
+	fix_take(one, (struct snapshot_order){.cluster = other_cluster});
+	fix_base(one);
+	fix_set(one, "a", "1");
+	fix_set(one, "b", "2");
+	fix_flush(one);
+	FAILS(fix_resolve(NEWEST), TALLY_EINVAL);
+	SAYS("--cluster: ab000000000000000000000000000000 (archived to "
+	     "revision 2 at ");
+	SAYS("(0 entries at ");
+}
+END_TEST
+
 START_TEST(a_refusal_lists_only_a_few_clusters)
 {
 	for (uint8_t i = 1; i <= 4; i++)
@@ -371,6 +385,7 @@ int main(void)
 	    a_later_base_does_not_hide_the_journal_of_another_key,
 	    a_path_can_select_a_backup,
 	    related_clusters_are_unambiguous_only_before_their_fork,
+	    a_refusal_describes_the_newest_state_of_each_cluster,
 	    a_refusal_lists_only_a_few_clusters,
 	    a_label_of_several_tenants_needs_the_tenant,
 	    a_later_backup_of_an_earlier_revision_is_ambiguous,

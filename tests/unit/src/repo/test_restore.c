@@ -219,7 +219,7 @@ START_TEST(the_backup_of_a_tenant_serves_no_other)
 }
 END_TEST
 
-static void assert_reported(const struct restore_facts *f, const char *tenant,
+static void assert_reported(struct restore_facts *f, const char *tenant,
     const char *path, const char *part)
 {
 	struct json_writer w;
@@ -227,8 +227,8 @@ static void assert_reported(const struct restore_facts *f, const char *tenant,
 
 	tally_buf_init(&json, SIZE_MAX);
 	json_begin(&w, &json);
-	restore_facts_put_json(
-	    f, tally_bytes_str(tenant), tally_bytes_str(path), 0, &w);
+	restore_facts_put_json(f, one->f.store, tally_bytes_str(tenant),
+	    tally_bytes_str(path), 0, &w);
 	ck_assert_msg(memmem(json.p, json.len, part, strlen(part)), "%.*s",
 	    (int)json.len, json.p);
 	tally_buf_fini(&json);

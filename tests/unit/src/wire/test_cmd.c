@@ -147,7 +147,7 @@ static void fill_undo_payload(struct cmd *c)
 static void fill_other_payload(struct cmd *c)
 {
 	const struct cmd_limits limits = {
-	    5, {51, 52, 53, 54, 55, 56, 57}, false};
+	    5, {51, 52, 53, 54, 55, 56, 57}, false, 0};
 	const struct cmd_lock lock = {.session = {.id = 51, .uid = 52},
 	    .owner = 53,
 	    .is_posix = true,
