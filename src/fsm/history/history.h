@@ -90,6 +90,12 @@ struct history_view {
 	bool is_paused;
 	size_t access_steps;    /* entries that query_access has examined */
 	struct tally_buf voids; /* private: the ranges that were passed over */
+
+	/* While the caller sets this, all lookups must use one transaction that
+	 * does not change. They then read a tenant's window only once. */
+	bool is_frozen;
+	uint32_t window_tenant; /* private: that of window; 0 = none */
+	struct history_window window;
 };
 
 /* Fails with TALLY_ERANGE outside the window. The caller closes out in any

@@ -136,13 +136,18 @@ static int past_get(struct store_txn *t, struct history_view *v,
 
 /* Get the window, which must still cover the view. Its gaps are left empty if
  * the view is the current state. */
-static int view_window(struct store_txn *t, const struct history_view *v,
-    struct history_window *out)
+static int view_window(
+    struct store_txn *t, struct history_view *v, struct history_window *out)
 {
-	int err = history_window(t, v->tenant, out);
+	if (!v->window_tenant || v->window_tenant != v->tenant ||
+	    !v->is_frozen) {
+		const int err = history_window(t, v->tenant, &v->window);
 
-	if (err)
-		return err;
+		v->window_tenant = err || !v->is_frozen ? 0 : v->tenant;
+		if (err)
+			return err;
+	}
+	*out = v->window;
 	if (v->revision == out->last)
 		out->gaps.len = 0;
 	return v->revision < out->first || v->revision > out->last

@@ -131,6 +131,7 @@ struct undo_item {
 	uint32_t from;   /* the one that has the wanted entry's inode now */
 	uint32_t to;     /* the reverse */
 	uint32_t family; /* index in undo_plan.links, with UNDO_LINKED */
+	uint32_t copy;   /* 1 + its offset in undo_plan.copies, or 0 */
 	uint64_t target; /* a revision */
 };
 
@@ -155,6 +156,9 @@ struct undo_plan {
 	struct tally_buf links;   /* struct undo_link[] */
 	struct tally_buf parents; /* keyed items above a restore's scope */
 	struct tally_buf record;  /* see undo_target */
+	/* Short targets, each as le64 revision, le32 length and record. Every
+	 * check needs them, and the history takes several searches for one. */
+	struct tally_buf copies;
 	struct history_view views[2];
 };
 

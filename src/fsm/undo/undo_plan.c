@@ -10,6 +10,8 @@
 /* Skipping an item can cause further conflicts. After this many rounds, the
  * plan is refused. */
 enum { ROUNDS_MAX = 16 };
+/* The limits of undo_plan.copies, which do not affect the result. */
+enum { COPY_BYTES_MAX = 1024, COPIES_BYTES_MAX = 64 << 20 };
 
 static const unsigned PER_ROUND = UNDO_FILLED | UNDO_EMPTIED | UNDO_STAYS |
 				  UNDO_IMPLIED | UNDO_RELINKED | UNDO_HOSTS;
@@ -63,14 +65,36 @@ int undo_current(
 	return entry_decode(out->raw, &out->e);
 }
 
+/* Save the record that undo_target has just returned for i. */
+static void copy_target(struct undo_plan *p, struct undo_item *i)
+{
+	const size_t offset = p->copies.len;
+
+	if (undo_is_staged(p) || p->record.len > COPY_BYTES_MAX)
+		return;
+	tally_buf_le64(&p->copies, i->target);
+	tally_buf_le32(&p->copies, (uint32_t)p->record.len);
+	tally_buf_put(&p->copies, p->record.p, p->record.len);
+	i->copy = p->copies.err ? 0 : (uint32_t)offset + 1;
+}
+
+static int past_target(
+    struct undo_plan *p, const struct undo_item *i, struct entry *out)
+{
+	const uint8_t *copy = i->copy ? p->copies.p + i->copy - 1 : NULL;
+
+	if (copy && get_le64(copy) == i->target)
+		return entry_decode(
+		    tally_bytes(copy + 12, get_le32(copy + 8)), out);
+	return history_get(p->txn, undo_view(p, 0, i->key, i->target), i->key,
+	    HISTORY_CONTENTS, out);
+}
+
 int undo_target(
     struct undo_plan *p, const struct undo_item *i, struct entry *out)
 {
-	const int err =
-	    undo_is_staged(p)
-		? undo_tree_target(p, i, out)
-		: history_get(p->txn, undo_view(p, 0, i->key, i->target),
-		      i->key, HISTORY_CONTENTS, out);
+	const int err = undo_is_staged(p) ? undo_tree_target(p, i, out)
+					  : past_target(p, i, out);
 
 	if (err)
 		return err;
@@ -176,6 +200,8 @@ static int compare(struct undo_plan *p, struct undo_item *i)
 	if (err || !(i->flags & UNDO_SELECTED))
 		return err;
 	err = undo_target(p, i, &wanted);
+	if (!err)
+		copy_target(p, i);
 	if (!err && entry_is_expired(&wanted, p->now_ms)) {
 		i->flags |= UNDO_EXPIRED;
 		err = TALLY_ENOTFOUND;
@@ -554,6 +580,23 @@ static bool is_valid(const struct cmd *op)
 		       !op->undo.saved_revision));
 }
 
+static int plan(struct undo_plan *p)
+{
+	int err = undo_select(p);
+
+	if (err || undo_is_refused(p) || !p->count)
+		return err;
+	for (size_t i = 0; !err && i < p->count; i++)
+		err = compare(p, &p->items[i]);
+	if (err)
+		return err;
+	find_overtaken(p);
+	err = settle(p);
+	if (!err)
+		err = summarize(p);
+	return err || undo_is_refused(p) ? err : undo_check_totals(p);
+}
+
 int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
     uint64_t disk_bytes, struct undo_plan *out)
 {
@@ -566,25 +609,20 @@ int undo_plan_make(struct store_txn *t, const struct cmd *op, int64_t now_ms,
 	tally_buf_init(&out->parents, SIZE_MAX);
 	tally_buf_init(&out->keys, UNDO_KEY_BYTES_MAX);
 	tally_buf_init(&out->record, CMD_RESULT_DATA_MAX);
+	tally_buf_init(&out->copies, COPIES_BYTES_MAX);
 	tally_buf_init(&out->views[0].value, TALLY_VALUE_HARD_MAX);
 	tally_buf_init(&out->views[1].value, TALLY_VALUE_HARD_MAX);
 	if (!is_valid(op))
 		return undo_refuse(out, UNDO_INVALID);
 	if (op->tenant.len)
 		err = query_scope(t, TALLY_SPACE_KEYS, op->tenant, &out->scope);
-	if (!err)
-		err = undo_select(out);
-	if (err || undo_is_refused(out) || !out->count)
-		return err;
-	for (size_t i = 0; !err && i < out->count; i++)
-		err = compare(out, &out->items[i]);
 	if (err)
 		return err;
-	find_overtaken(out);
-	err = settle(out);
-	if (!err)
-		err = summarize(out);
-	return err || undo_is_refused(out) ? err : undo_check_totals(out);
+	/* The caller may write to t once it has the plan. */
+	out->views[0].is_frozen = out->views[1].is_frozen = true;
+	err = plan(out);
+	out->views[0].is_frozen = out->views[1].is_frozen = false;
+	return err;
 }
 
 void undo_plan_fini(struct undo_plan *p)
@@ -595,6 +633,7 @@ void undo_plan_fini(struct undo_plan *p)
 	tally_buf_fini(&p->links);
 	tally_buf_fini(&p->parents);
 	tally_buf_fini(&p->record);
+	tally_buf_fini(&p->copies);
 	history_view_close(&p->views[0]);
 	history_view_close(&p->views[1]);
 	p->items = NULL;
