@@ -19,6 +19,7 @@
 #include <sys/param.h>
 
 #include "daemon/api/audit.h"
+#include "daemon/repair/compact.h"
 #include "fsm/fsm.h"
 
 enum {
@@ -52,6 +53,7 @@ struct read {
 	bool needs_leader; /* this node must be an established leader */
 	/* A revision for which an older snapshot is valid for the target. */
 	uint64_t valid_revision;
+	int64_t excused_ms; /* of its wait, which a compaction has caused */
 	bool may_borrow;
 	struct store_txn *borrowed; /* by is_satisfied, until run_handler */
 };
@@ -311,7 +313,6 @@ static void check_waiting(struct host *h, void *state)
 	struct barriers *b = state;
 	const int64_t now_ns = tally_clock_mono_ns();
 
-	(void)h;
 	list_each_safe(i, next, &b->waiting)
 	{
 		struct read *rd = list_of(i, struct read, node);
@@ -321,7 +322,11 @@ static void check_waiting(struct host *h, void *state)
 		int err = check_node(r);
 
 		if (!err && !is_gone && !is_satisfied(rd)) {
-			if (waited_ms < WAIT_MAX_MS) {
+			/* That pause ends by itself, so it is no failure. */
+			if (compact_is_copying(h->parts.compact) &&
+			    !rd->round && !accepts_visible(rd))
+				rd->excused_ms = waited_ms;
+			if (waited_ms - rd->excused_ms < WAIT_MAX_MS) {
 				want_commit(rd, waited_ms);
 				continue;
 			}

@@ -6,6 +6,7 @@
 #include "daemon/repair/compact.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -35,6 +36,7 @@ enum {
 struct compact {
 	struct compact_opts opts;
 	pthread_t thread;
+	atomic_bool is_copying;
 
 	pthread_mutex_t lock; /* protects the rest */
 	pthread_cond_t wake;
@@ -237,7 +239,9 @@ static int compact_files(struct compact *c)
 
 	if (log_err == TALLY_EINTR)
 		return log_err;
+	atomic_store(&c->is_copying, true);
 	err = apply_call(c->opts.apply, on_compact, c);
+	atomic_store(&c->is_copying, false);
 	if (err)
 		return err;
 	err = compact_log(c);
@@ -420,6 +424,11 @@ void compact_status(struct compact *c, struct compact_status *out)
 	pthread_mutex_lock(&c->lock);
 	*out = c->status;
 	pthread_mutex_unlock(&c->lock);
+}
+
+bool compact_is_copying(struct compact *c)
+{
+	return c && atomic_load(&c->is_copying);
 }
 
 struct compact *compact_start(const struct compact_opts *opts)

@@ -49,6 +49,9 @@ void compact_free(struct compact *c);
  * taking part in a compaction. */
 int compact_request(struct compact *c) TALLY_MUST_CHECK;
 void compact_status(struct compact *c, struct compact_status *out);
+/* Return true while this node applies no entries because it is copying its
+ * store. c may be NULL. */
+bool compact_is_copying(struct compact *c);
 /* Handle MSG_COMPACT, which compacts this node only. Peer thread. */
 void compact_on_request(struct compact *c, struct transport_req *r);
 

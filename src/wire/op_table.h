@@ -1135,8 +1135,8 @@ OP(compact,
     .help = "return the stores' free space to the file system",
     .details = "Members are compacted one at a time. Each needs space for a "
         "copy of its live data in the file system, outside the "
-        "store, and also truncates its Raft log. On a single node, writes "
-        "wait while the copy is made.",
+        "store, and also truncates its Raft log. While a node makes its "
+        "copy, its clients' writes wait, and so do reads of newer data.",
     .result = COMPACT_RESULT)
 
 OP_NO_ARGS(compact_status,

@@ -44,6 +44,28 @@ test_members_are_compacted_in_turn() {
 		fail "the members did not take turns: $turns"
 }
 
+# A FIFO in place of the copy holds the compaction up for longer than a read
+# otherwise waits.
+test_a_read_waits_for_a_compaction() {
+	keep_leader
+	start_members
+	wait_for on 1 leader transfer n1
+	copy=$work/n3/data/state/compact/data.mdb
+	mkdir -p "${copy%/*}"
+	mkfifo "$copy"
+	on 1 compact >/dev/null 2>&1 &
+	compaction=$!
+	wait_for grep -q 'log truncated' "$work/n3/log" # the step before the copy
+	on 1 set k new
+	at 3 http 'get?key=k' >"$work/read" &
+	reader=$!
+	sleep 2.5
+	cat "$copy" >/dev/null
+	wait "$reader"
+	jq -e '.data == "new"' "$work/read" || fail "$(cat "$work/read")"
+	wait "$compaction" || : # a FIFO cannot be synced
+}
+
 test_scrub_repairs_chunks() {
 	start_members
 	head -c 1000000 /dev/urandom >"$work/value"
