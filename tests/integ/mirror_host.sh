@@ -15,8 +15,8 @@ setup() {
 	start_daemon "$work/a" --listen-public 127.0.0.1:0
 }
 
-# use NAME: make it the prefix and the directory of `once`.
-use() {
+# named NAME: make it the prefix and the directory of `once`.
+named() {
 	name=$1
 	mkdir -p "$name"
 }
@@ -28,7 +28,7 @@ describe() {
 }
 
 test_other_files_and_existing_directories_are_left_alone() {
-	use shared
+	named shared
 	mkdir -m 750 shared/old
 	chown 12:34 shared shared/old
 	echo mine >shared/old/mine
@@ -52,7 +52,7 @@ test_other_files_and_existing_directories_are_left_alone() {
 }
 
 test_a_different_file_is_replaced_only_with_adopt_and_returns_on_failure() {
-	use adopt
+	named adopt
 	echo original >adopt/conf
 	printf same >adopt/same
 	chown 12:34 adopt/conf
@@ -73,7 +73,7 @@ test_a_different_file_is_replaced_only_with_adopt_and_returns_on_failure() {
 }
 
 test_a_dry_run_shows_the_differences_and_changes_nothing() {
-	use dry
+	named dry
 	echo old >dry/conf
 	echo new | tally set dry/conf -
 	tally set dry/extra 1
@@ -114,7 +114,7 @@ test_a_single_key_becomes_a_single_file() {
 }
 
 test_a_link_in_the_directory_is_never_followed() {
-	use planted
+	named planted
 	mkdir outside
 	echo secret >outside/file
 	before=$(describe outside)
@@ -132,7 +132,7 @@ test_a_link_in_the_directory_is_never_followed() {
 }
 
 test_a_directory_with_other_files_does_not_become_a_file() {
-	use swap
+	named swap
 	tally set swap/x/a 1
 	once
 	touch swap/x/mine
@@ -145,7 +145,7 @@ test_a_directory_with_other_files_does_not_become_a_file() {
 }
 
 test_two_mirrors_share_a_directory_but_not_a_file() {
-	use nest
+	named nest
 	tally set nest/sub/a 1
 	tally set inner/b 2
 	once
@@ -173,7 +173,7 @@ test_the_owner_comes_from_the_host() {
 }
 
 test_the_check_sees_the_result_at_the_directory() {
-	use view
+	named view
 	echo mine >view/mine
 	chown 12:34 view view/mine
 	chmod 440 view/mine
@@ -191,7 +191,7 @@ test_the_check_sees_the_result_at_the_directory() {
 }
 
 test_the_check_sees_a_mount_below_the_directory() {
-	use mounted
+	named mounted
 	mkdir mounted/volume
 	tally set mounted/conf 1
 	unshare --mount sh -ec 'mount -t tmpfs tmpfs mounted/volume; touch mounted/volume/file
@@ -230,7 +230,7 @@ test_without_a_namespace_the_old_files_are_not_checked() {
 }
 
 test_prepare_gives_each_host_its_own_values() {
-	use prepared
+	named prepared
 	tally set prepared/conf.in 'name NAME'
 	set -- --reload 'echo >>prepared.reloads' --check 'grep -q "name h" prepared/conf' --prepare \
 		'cd "$TALLY_STAGED" && sed "s/NAME/$HOST/" conf.in >conf && rm conf.in'
@@ -245,7 +245,7 @@ test_prepare_gives_each_host_its_own_values() {
 }
 
 test_staging_starts_empty_after_a_deep_tree() {
-	use deep
+	named deep
 	path=deep/$(printf 'd/%.0s' $(seq 200))f
 	tally set "$path" 1
 	refused 1 'check exited' once --check false
@@ -286,7 +286,7 @@ test_a_failing_reload_is_no_verdict_if_it_fails_with_the_old_files_too() {
 }
 
 test_a_rollback_works_across_file_systems() {
-	use across
+	named across
 	echo original >across/conf
 	chown 12:34 across/conf
 	touch -d @1000 across/conf
@@ -300,7 +300,7 @@ test_a_rollback_works_across_file_systems() {
 }
 
 test_a_host_that_has_lost_its_directory_is_new() {
-	use lost
+	named lost
 	tally set lost/conf 1
 	once
 	rm -r lost
@@ -312,7 +312,7 @@ test_a_host_that_has_lost_its_directory_is_new() {
 # Kill the mirror at each call that changes a name, and start it without a
 # cluster. A directory becomes a file and the reverse, and a file is adopted.
 test_a_killed_switch_is_undone() {
-	use killed
+	named killed
 	set -- "$work/killed.state"
 	tally set "$name/to-file/a" 1
 	tally set "$name/to-dir" 1
