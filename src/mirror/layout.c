@@ -50,7 +50,7 @@
 
 enum {
 	STATE_FORMAT = 1,
-	STATE_LEN = 35,
+	STATE_LEN = 36,
 	COPY_NAME_LEN = 25,
 	NAMES_MAX = 1 << 30,
 	LOCK_TRIES = 40, /* a killed mirror's child may still have the lock */
@@ -153,6 +153,7 @@ int layout_save_state(struct layout *l, struct tally_errmsg *msg)
 	put_le64(raw + 11, s->resumed);
 	put_le64(raw + 19, s->rejected);
 	put_le64(raw + 27, s->commands);
+	raw[35] = l->target.is_created;
 	err = tally_file_write_at(
 	    l->state_fd, 0, tally_bytes(raw, sizeof(raw)), l->dir.path, msg);
 	return err ? err : tally_file_sync(l->state_fd, l->dir.path, msg);
@@ -176,6 +177,7 @@ static int load_state(struct layout *l, struct tally_errmsg *msg)
 	    .resumed = get_le64(raw + 11),
 	    .rejected = get_le64(raw + 19),
 	    .commands = get_le64(raw + 27)};
+	l->target.is_created = raw[35];
 	err = tally_file_load(&l->dir, ORIGIN, &l->origin, msg);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
@@ -390,8 +392,10 @@ int layout_open(
 	if (layout_roll_back(l, NULL) || layout_inspect(l, NULL))
 		return 0;
 	/* A host that has lost all of its files is a new host. */
-	if (l->owned.n && target_is_empty(&l->target))
+	if (l->owned.n && target_is_empty(&l->target)) {
+		l->target.is_created = false;
 		err = tally_file_unlink(&l->dir, CURRENT, msg);
+	}
 	read_current(l);
 	return err;
 }

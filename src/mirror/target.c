@@ -270,7 +270,8 @@ static void plan_wanted(struct planner *p, const struct tree_entry *wanted)
 		add_change(p, wanted, TREE_ADD);
 	else if (!is_dir || found->kind != TALLY_KIND_DIR)
 		plan_replacement(p, wanted, found);
-	else if (!tree_find(p->owned, wanted->path))
+	else if (is_top ? !p->t->is_created
+			: !tree_find(p->owned, wanted->path))
 		return;
 	/* Even our own directories follow only a change in the store. */
 	else if (old && !tree_is_same(old, wanted) &&
@@ -470,6 +471,7 @@ int target_create(
 	    !faccessat(t->parent.fd, t->leaf, F_OK, AT_SYMLINK_NOFOLLOW))
 		return err;
 	err = tally_dir_make(&t->parent, t->leaf, 0700, msg);
+	t->is_created = !err;
 	return err ? err
 		   : make_directory(top,
 			 &(struct place){t->parent.fd, t->leaf, t->path.s,

@@ -16,6 +16,7 @@ struct target {
 	const char *leaf;        /* its last component */
 	struct tally_dir parent; /* closed if it does not exist */
 	const char *claimant;    /* the path of this mirror's state */
+	bool is_created;         /* the directory, by this mirror */
 	struct tree found;       /* what the last plan found at our names */
 };
 
@@ -39,7 +40,7 @@ int target_open(struct target *t, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Report whether the target is absent, or an empty directory. */
 bool target_is_empty(const struct target *t);
 /* Create the parent and, if top is a directory, the target, unless they exist.
- * They are never changed or removed afterwards. */
+ * No switch removes them. */
 int target_create(struct target *t, const struct tree_entry *top,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

@@ -5,10 +5,12 @@
 
 #include "mirror/mirror_priv.h"
 
+#include <fcntl.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <unistd.h>
 
 #include "base/hash.h"
 #include "base/mem.h"
@@ -320,6 +322,11 @@ static void try_candidate(struct mirror *m, struct layout_candidate *c)
 	}
 	if (!err && !(err = target_create(&l->target, c->tree.v, &msg)))
 		err = candidate_check(m, c, &msg);
+	/* A directory that was made for the check has this version's mode. */
+	if (err && c->plan.changes.n && c->plan.changes.v->change == TREE_ADD &&
+	    strcmp(c->plan.changes.v->path, l->target.leaf) == 0)
+		l->target.is_created &= unlinkat(l->target.parent.fd,
+					    l->target.leaf, AT_REMOVEDIR) != 0;
 	if (err == TALLY_EPRECOND || err == TALLY_ETIMEDOUT) {
 		trial_reject(m, m->trying, false, msg.text);
 		discard_candidate(m);

@@ -165,10 +165,12 @@ test_the_owner_comes_from_the_host() {
 	tally symlink owned/link sub/key
 	tally chmod 750 owned
 	tally chown 56:78 owned/sub/key
+	refused 1 rejected once --check false
+	not test -e owned
 	once --owner root:34 --check '[ "$(stat -c %u:%g:%a owned/sub/key)" = 0:34:640 ]'
 	prints 0:34:750 stat -c %u:%g:%a owned
 	once --owner 12:34
-	expect_equal "$(stat -c %u:%g owned/sub owned/sub/key owned/link | uniq)" 12:34
+	expect_equal "$(stat -c %u:%g owned owned/sub owned/sub/key owned/link | uniq)" 12:34
 	refused 2 'no such group' once --owner root:no-such-group
 }
 
