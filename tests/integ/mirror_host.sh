@@ -5,7 +5,7 @@
 # shellcheck disable=SC2016 # the mirror's shell expands its commands
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-require jq strace setpriv unshare
+require jq python3 strace setpriv unshare
 require_root
 unshare --mount true || skip "cannot create a mount namespace"
 . "$top_srcdir/tests/lib/sh/mirror.sh"
@@ -213,9 +213,18 @@ test_an_ordinary_user_has_a_default_state_and_a_view() {
 	as_user "$@" --check 'grep -q 1 ~/live/sub/conf'
 	export TALLY_SOCKET="$work/a/sock"
 	has_content home/.local/state/tally-mirror/*/current/sub/conf 1
-	refused 1 'another mirror' tally mirror user home/live --once --adopt
+	# A user cannot mark files on the tmpfs of Linux 6.1.
+	if python3 -c 'import os; os.setxattr("home/key", "user.test", b"")' 2>/dev/null; then
+		refused 1 'another mirror' tally mirror user home/live --once --adopt
+	fi
 	tally set user/sub/conf 2
 	refused 1 'check exited' as_user env -u TALLY_SOCKET "$@" --check 'grep -q 1 ~/live/sub/conf'
+	tally delete user/sub/conf
+	tally set user/sub/conf/file 3
+	as_user env -u TALLY_SOCKET "$@" --check 'grep -q 3 ~/live/sub/conf/file'
+	tally delete -r user/sub --yes
+	tally set user/sub 4
+	as_user env -u TALLY_SOCKET "$@" --check 'grep -q 4 ~/live/sub'
 	refused 2 'only root' as_user env -u TALLY_SOCKET "$@" --owner root
 }
 
