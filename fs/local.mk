@@ -75,14 +75,11 @@ libfs_a_SOURCES = \
 	fs/supervisor/dropper.h \
 	fs/supervisor/supervisor.c \
 	fs/supervisor/supervisor.h \
-	fs/util/caller.c \
 	fs/util/caller.h \
 	fs/util/invalidation_map.c \
 	fs/util/invalidation_map.h \
 	fs/util/line.c \
 	fs/util/line.h \
-	fs/util/retry.c \
-	fs/util/retry.h \
 	fs/util/shared_buf.c \
 	fs/util/shared_buf.h \
 	fs/util/tree.c \

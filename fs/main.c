@@ -35,7 +35,6 @@
 #include "fs/supervisor/dropper.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/invalidation_map.h"
-#include "fs/util/retry.h"
 #include "fs/util/tree.h"
 #include "fs/virtual/ctl.h"
 #include "fs/virtual/render.h"
@@ -91,7 +90,6 @@ static int fs_init(
 		    fs->inodes, opts->subdir_space, opts->subdir_path);
 	fs->content = content_cache_new(fs->inodes, CONTENT_CACHE_BYTES);
 	fs->writeback = writeback_new(fs);
-	fs->retries = retry_table_new();
 	fs->barrier = barrier_new();
 	fs->locks = locks_new(fs->remote, opts->lease_s, holder);
 	fs->incomplete = incomplete_new();
@@ -114,7 +112,6 @@ static void fs_fini(struct fs *fs)
 	retention_free(fs->retention);
 	incomplete_free(fs->incomplete);
 	barrier_free(fs->barrier);
-	retry_table_free(fs->retries);
 	writeback_free(fs->writeback);
 	content_cache_free(fs->content);
 	inode_table_free(fs->inodes);
@@ -258,7 +255,6 @@ static int serve(
 	 */
 	fuse_loop_cfg_set_idle_threads(
 	    loop, (unsigned)MIN(THREADS_SPARE + get_nprocs(), THREADS_MAX));
-	fs->device = caller_device(opts->mountpoint);
 	remote_start(fs->remote);
 	locks_start(fs->locks);
 	writeback_start(fs->writeback);
@@ -323,7 +319,7 @@ static int run_mounted(struct fuse_session *se, struct fs *fs,
 {
 	int err = TALLY_EIO;
 
-	if (channel_start(se, fs->maps_shared) == 0 &&
+	if (channel_start(se, fs->maps_shared, ops_announce_release) == 0 &&
 	    fuse_daemonize(opts->foreground) == 0) {
 		if (log_fd >= 0) {
 			(void)dup2(log_fd, STDERR_FILENO);

@@ -738,14 +738,9 @@ static bool blob_refresh(struct fs *fs, struct handle *locked)
 
 	inode_lock(locked->inode);
 	b->locked_revision = remote_seen_revision(fs->remote);
-	handle_each(h, locked->inode)
-	{
-		if (h->pid != locked->pid)
-			continue;
-		h->is_outdated = true;
-		shared_buf_unref(h->snapshot);
-		h->snapshot = NULL;
-	}
+	locked->is_outdated = true;
+	shared_buf_unref(locked->snapshot);
+	locked->snapshot = NULL;
 	inode_unlock(locked->inode);
 	b->must_load = true;
 	return true;
@@ -879,8 +874,7 @@ static int commit_on_close(
 
 	entry_end_batching(n);
 	if (has_only_truncation(blob_of(n)) && !entry_has_batch(n) &&
-	    (!h->truncation ||
-		(!is_release && !handle_is_last_close(fs, c, h))))
+	    (!h->truncation || !is_release))
 		return 0;
 	/* An O_TRUNC without a write is a truncation, which followers see. */
 	if (has_only_truncation(blob_of(n)) && !blob_of(n)->commit_id[0])
@@ -961,15 +955,18 @@ static int open_stale(struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
-	struct shared_buf *kept = entry_fallback(fs, c, n);
+	struct shared_buf *kept = entry_fallback(fs, n);
 	int err = kept ? check_list(c, kept) : 0;
 
 	if (!err && kept && n->is_superseded && !handle_is_writable(h))
 		h->snapshot = shared_buf_ref(kept);
+	else if (!err && n->is_superseded && !handle_is_writable(h) &&
+		 !n->opens)
+		err = TALLY_ESTALE;
 	if (!err && kept && n->is_removed && (!n->opens || !b->base))
 		install(fs, n, shared_buf_ref(kept));
 	else if (!err && n->is_removed &&
-		 !(c->is_retry && n->opens && b->base && !n->is_obsolete))
+		 !(c->by_number && n->opens && b->base && !n->is_obsolete))
 		err = TALLY_ESTALE;
 	shared_buf_unref(kept);
 	return err;

@@ -106,7 +106,8 @@ void attr_cache_set(struct fs *fs, struct inode *n,
 	inode_lock(n);
 	if (seen->revision >= a->seen.revision) {
 		if (a->last.revision != attr->revision) {
-			is_outdated = a->lent_revision && !is_own;
+			is_outdated =
+			    a->lent_revision && (!is_own || n->last_view);
 			a->has_foreign_change |=
 			    !is_own || attr->version != a->last.version + 1;
 		}
@@ -119,7 +120,8 @@ void attr_cache_set(struct fs *fs, struct inode *n,
 		inode_record_generation(fs->inodes, n, attr->revision);
 	if (has_moved_on && n->is_superseded) {
 		is_outdated = true;
-		if (!n->rebinds) /* see entry_rebind() */
+		if (!n->rebinds &&
+		    !inode_is_reserved(n)) /* an open may follow */
 			content_cache_drop(fs->content, n);
 	}
 	/* The feed may be slower, and fstat(2) must match what is read. */
@@ -304,10 +306,8 @@ bool attr_cache_lend(
 	struct inode_attr *a = &n->attr;
 	struct tally_attr valid;
 
-	if (!is_watched(fs, n) || inode_has_stale_name(fs->inodes, n))
+	if (!is_watched(fs, n))
 		return false;
-	if (!n->row) /* we do not see its use until the name expires */
-		invalidator_record_use(fs, FS_NAME_MS);
 	inode_lock(n);
 	if (!a->lent_revision)
 		a->lent_revision = a->seen.revision;

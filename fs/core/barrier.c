@@ -6,11 +6,17 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "base/thread.h"
 #include "fs/core/invalidator.h"
+
+enum { INTERRUPT_POLL_MS = 50 };
 
 struct barrier {
 	pthread_mutex_t lock;
-	struct list blobs; /* handles */
+	struct list blobs;   /* handles */
+	struct list closing; /* handles, oldest first */
+	uint64_t closes;     /* number of the last of those */
+	pthread_cond_t closed;
 };
 
 struct barrier *barrier_new(void)
@@ -19,11 +25,14 @@ struct barrier *barrier_new(void)
 
 	(void)pthread_mutex_init(&b->lock, NULL);
 	list_init(&b->blobs);
+	list_init(&b->closing);
+	tally_cond_init(&b->closed);
 	return b;
 }
 
 void barrier_free(struct barrier *b)
 {
+	(void)pthread_cond_destroy(&b->closed);
 	(void)pthread_mutex_destroy(&b->lock);
 	free(b);
 }
@@ -39,10 +48,41 @@ void barrier_add(struct barrier *b, struct handle *h)
 
 void barrier_remove(struct barrier *b, struct handle *h)
 {
-	if (h->inode->space != SPACE_BLOBS)
-		return;
 	(void)pthread_mutex_lock(&b->lock);
 	list_del(&h->barrier_link);
+	list_del(&h->closing_link);
+	if (h->closing_number)
+		(void)pthread_cond_broadcast(&b->closed);
+	(void)pthread_mutex_unlock(&b->lock);
+}
+
+void barrier_begin_close(struct barrier *b, struct handle *h)
+{
+	bool truncates;
+
+	inode_lock(h->inode);
+	truncates = h->truncation == TRUNC_PENDING;
+	inode_unlock(h->inode);
+	if (!truncates)
+		return;
+	(void)pthread_mutex_lock(&b->lock);
+	h->closing_number = ++b->closes;
+	list_add_tail(&b->closing, &h->closing_link);
+	(void)pthread_mutex_unlock(&b->lock);
+}
+
+void barrier_wait_for_closes(struct barrier *b, const struct caller *c)
+{
+	uint64_t last;
+
+	(void)pthread_mutex_lock(&b->lock);
+	last = b->closes;
+	while (!list_empty(&b->closing) &&
+	       list_of(b->closing.next, struct handle, closing_link)
+		       ->closing_number <= last &&
+	       (tally_cond_wait_ms(&b->closed, &b->lock, INTERRUPT_POLL_MS) ||
+		   !caller_is_interrupted(c)))
+		;
 	(void)pthread_mutex_unlock(&b->lock);
 }
 

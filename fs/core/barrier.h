@@ -10,6 +10,10 @@
  *   file asks when it finds that fs->grants has changed. The kernel is made to
  *   request the attributes of open blobs, and drops their pages if they differ.
  *
+ * A close that stores a truncation is a barrier too. The kernel reports the
+ * last close only with RELEASE, for which close(2) does not wait. It does queue
+ * that request before any later one, so those wait until the handle is freed.
+ *
  * All functions are thread-safe.
  */
 #ifndef TALLY_FS_CORE_BARRIER_H
@@ -23,6 +27,12 @@ void barrier_free(struct barrier *b);
 /* Register a handle that has been opened, or is being freed. */
 void barrier_add(struct barrier *b, struct handle *h);
 void barrier_remove(struct barrier *b, struct handle *h);
+
+/* Record that RELEASE has arrived for h, before the next request is read. */
+void barrier_begin_close(struct barrier *b, struct handle *h);
+/* Wait for the truncations that were closed so far, or until c is interrupted.
+ */
+void barrier_wait_for_closes(struct barrier *b, const struct caller *c);
 
 /* Make later reads observe every change up to a revision that this mount has
  * seen. Waits for the change feed for up to a second. */

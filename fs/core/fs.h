@@ -16,9 +16,9 @@
 enum {
 	FS_BLOCK = 4096,       /* unit of statfs(2) */
 	FS_IO_BLOCK = 1 << 20, /* st_blksize, so tools write a value at once */
-	/* How long the kernel may cache ... */
-	FS_ATTR_MS = 3600000, /* attributes that the change feed invalidates */
-	FS_NAME_MS = 3000,    /* the name of such an entry */
+	/* How long the kernel may cache attributes that the change feed
+	 * invalidates, and names that never change. */
+	FS_ATTR_MS = 3600000,
 };
 
 /* The mount options that override stored owners and modes. */
@@ -36,7 +36,6 @@ struct fs {
 	struct inode_table *inodes;
 	struct content_cache *content;
 	struct writeback *writeback;
-	struct retry_table *retries;
 	struct barrier *barrier;
 	/* Features, which are opaque to the core. */
 	struct incomplete *incomplete;
@@ -51,14 +50,13 @@ struct fs {
 	uint32_t uid; /* owner of virtual files */
 	uint32_t gid;
 	tally_nsec began_ns;
-	dev_t device;
 	bool has_tenant;         /* a tenant other than the default */
 	bool no_open;            /* -o noopen */
 	bool maps_shared;        /* MAP_SHARED is allowed on direct_io files */
 	_Atomic uint64_t grants; /* number of barriers (barrier.h) */
 	_Atomic uint64_t granted_revision; /* the newest that one required */
 	_Atomic uint64_t feed_id;   /* the number of the open change feed */
-	_Atomic tally_msec used_ms; /* see invalidator_record_use() */
+	_Atomic tally_msec used_ms; /* of the last request */
 	_Atomic bool is_dormant;    /* requests wait for the feed */
 	_Atomic uint64_t rollbacks; /* see invalidator_check_history() */
 

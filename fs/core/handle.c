@@ -10,8 +10,6 @@
 #include "fs/core/writeback.h"
 #include "fs/supervisor/supervisor.h"
 
-enum { JUST_OPENED_MS = 500 };
-
 static struct handle *handle_new(
     struct fs *fs, struct inode *n, struct supervisor_handle *record)
 {
@@ -20,12 +18,12 @@ static struct handle *handle_new(
 	h->inode = inode_ref(fs->inodes, n);
 	h->record = record;
 	h->flags = record->flags;
-	h->pid = record->pid;
+	h->view = record->view;
 	h->uid = record->uid;
 	h->gid = record->gid;
-	h->opened_ms = tally_clock_mono_ms();
 	list_init(&h->link);
 	list_init(&h->barrier_link);
+	list_init(&h->closing_link);
 	return h;
 }
 
@@ -61,7 +59,7 @@ int handle_open(struct fs *fs, struct caller *c, struct inode *n, int flags,
 	if (!record)
 		*r = (struct supervisor_handle){.inode = n->id,
 		    .flags = flags,
-		    .pid = c->pid,
+		    .view = c->view,
 		    .uid = c->uid,
 		    .gid = c->gid};
 	h = handle_new(fs, n, r);
@@ -192,19 +190,13 @@ int handle_check_write(struct caller *c, struct handle *h, bool appends)
 	return appends && is_reported ? 0 : handle_check(c, h, false);
 }
 
-bool handle_is_last_close(
-    const struct fs *fs, const struct caller *c, const struct handle *h)
-{
-	return !inode_is_open_in(h->inode, c->pid, fs->device) &&
-	       (c->pid == h->pid ||
-		   !inode_is_open_in(h->inode, h->pid, fs->device));
-}
-
 void handle_set_snapshot(struct handle *h, struct shared_buf *buf)
 {
 	struct shared_buf *old = h->snapshot;
 
 	h->at_end = h->at_end && old == buf;
+	h->is_finished = h->is_finished && old == buf;
+	h->keeps_old = h->keeps_old && old == buf;
 	h->snapshot = shared_buf_ref(buf);
 	h->record->revision = buf && !h->at_end && !handle_is_writable(h)
 				  ? buf->attr.revision
@@ -216,33 +208,16 @@ int handle_read_snapshot(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
 	(void)fs;
-	(void)c;
 	inode_lock(h->inode);
 	out->shared = shared_buf_ref(h->snapshot);
 	if (out->shared)
 		out->bytes = shared_buf_slice(out->shared, offset, len);
 	h->was_read = true;
 	h->at_end = out->bytes.len == 0;
+	if (!c->fills_pages)
+		h->is_finished =
+		    !out->shared || offset + len >= out->shared->len;
 	handle_set_snapshot(h, h->snapshot);
 	inode_unlock(h->inode);
 	return 0;
-}
-
-struct shared_buf *handle_just_opened(const struct caller *c, struct inode *n)
-{
-	tally_msec since = tally_clock_mono_ms() - JUST_OPENED_MS;
-	struct shared_buf *buf = NULL;
-
-	inode_lock(n);
-	handle_each(h, n)
-	{
-		if (h->snapshot && h->pid == c->pid && h->opened_ms > since &&
-		    !h->at_end && !h->is_outdated && !handle_is_writable(h)) {
-			h->was_sized = true;
-			buf = h->snapshot;
-		}
-	}
-	buf = shared_buf_ref(buf);
-	inode_unlock(n);
-	return buf;
 }

@@ -23,11 +23,10 @@ struct handle {
 	const struct file_ops *ops;
 	struct inode *inode; /* referenced */
 	int flags;           /* of open(2) */
-	int32_t pid;         /* the opener's */
-	uint32_t uid;
+	unsigned view;       /* of the inode; see inode.h */
+	uint32_t uid;        /* the opener's */
 	uint32_t gid;
-	char *groups; /* only if ops->acts_as_opener */
-	tally_msec opened_ms;
+	char *groups;     /* only if ops->acts_as_opener */
 	uint64_t session; /* the lock session that covered O_TRUNC, or 0 */
 	bool uses_pages;  /* the kernel reads through its page cache */
 	bool keeps_pages; /* and the pages that it has are valid */
@@ -35,7 +34,9 @@ struct handle {
 	struct supervisor_handle *record; /* recovery record; never NULL */
 	bool has_private_record;  /* the supervisor had no space for it */
 	struct list barrier_link; /* owned by barrier.c */
-	void *data;               /* private to ops */
+	struct list closing_link; /* likewise */
+	uint64_t closing_number;
+	void *data; /* private to ops */
 
 	/* Set before the kernel learns the handle, and read by each request for
 	 * it, which orders the members above for the other threads. */
@@ -55,8 +56,9 @@ struct handle {
 	struct shared_buf *snapshot; /* the version being read, or NULL */
 	uint64_t grants; /* fs->grants when it was last brought up to date */
 	bool was_read;
-	bool was_sized;   /* fstat(2) has reported the snapshot's size */
-	bool at_end;      /* a read has reported the end of the snapshot */
+	bool is_finished; /* read(2) has returned the snapshot's last byte */
+	bool keeps_old; /* it was overwritten through another view (value.h) */
+	bool at_end;    /* a read has reported the end of the snapshot */
 	bool is_outdated; /* the next read must use the current version */
 };
 
@@ -97,20 +99,10 @@ int handle_check(
 int handle_check_write(
     struct caller *c, struct handle *h, bool appends) TALLY_MUST_CHECK;
 
-/* Return true if a FLUSH request closes the opener's last descriptor of h's
- * file. A shell closes a duplicate before it writes, so FLUSH alone cannot
- * tell. This only lets a truncation without data take effect before close(2)
- * returns; otherwise it takes effect at RELEASE, just afterwards. */
-bool handle_is_last_close(
-    const struct fs *fs, const struct caller *c, const struct handle *h);
-
 /* Make a new reference to buf h's snapshot, with inode->lock held. */
 void handle_set_snapshot(struct handle *h, struct shared_buf *buf);
 /* A read operation that serves h's snapshot. */
 int handle_read_snapshot(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out);
-/* Return a reference to the snapshot that c has just opened, or NULL. GETATTR
- * names no handle, but programs such as tar expect st_size to match it. */
-struct shared_buf *handle_just_opened(const struct caller *c, struct inode *n);
 
 #endif

@@ -19,6 +19,10 @@ enum {
 	FIXED_IDS = 4096, /* private node IDs reserved for tree_id() */
 	EXTRA_NAMES = 1024,
 	INTERRUPT_POLL_MS = 50,
+	CONTENDED_NAMES = 1024, /* slots; a collision only costs requests */
+	/* Ample time for the kernel to get from one request of a system call to
+	 * the next. */
+	NEXT_REQUEST_MS = 2000,
 };
 
 /* A recent lookup of an extra name. */
@@ -39,7 +43,7 @@ struct inode_table {
 	struct list pending;
 	struct extra_name extra[EXTRA_NAMES];
 	struct inode *dead; /* to be freed once the lock is released */
-	_Atomic tally_msec name_stale_ms; /* maximum over all inodes */
+	_Atomic tally_msec contended_ms[CONTENDED_NAMES]; /* until when */
 };
 
 int inode_begin_io(const struct caller *c, struct inode *n)
@@ -71,25 +75,13 @@ static bool is_implicit(uint64_t ino)
 	return ino >= INODE_IMPLICIT && ino < INODE_PRIVATE;
 }
 
-static uint64_t plain_st_ino(const struct inode *n)
+uint64_t inode_st_ino(const struct inode *n)
 {
 	uint64_t ino = n->ino;
 
+	if (n->st_ino)
+		return n->st_ino;
 	return inode_is_addressable(ino) && !is_implicit(n->id) ? ino : n->id;
-}
-
-uint64_t inode_st_ino(const struct inode *n)
-{
-	return n->st_ino ? n->st_ino : plain_st_ino(n);
-}
-
-/* After inode_separate(), the kernel retains the plain number until its next
- * GETATTR, which may come at any moment. The order of the checks covers that.
- */
-bool inode_is_open_in(const struct inode *n, int32_t pid, dev_t device)
-{
-	return caller_has_open(pid, device, plain_st_ino(n)) ||
-	       (n->st_ino && caller_has_open(pid, device, n->st_ino));
 }
 
 const char *inode_space_name(const struct inode *n)
@@ -173,6 +165,12 @@ static struct inode *find(
 			(by == INODE_BY_INO && n->is_superseded)))
 		n = n->next[by];
 	return n;
+}
+
+static struct inode *find_node(struct inode_table *t, uint64_t id)
+{
+	return find(t, INODE_BY_ID,
+	    id - ((uint64_t)inode_view(id) << INODE_VIEW_SHIFT));
 }
 
 static struct inode *find_name(
@@ -376,7 +374,7 @@ void inode_each(
 struct inode *inode_get(struct inode_table *t, uint64_t id)
 {
 	table_lock(t);
-	return table_return(t, find(t, INODE_BY_ID, id));
+	return table_return(t, find_node(t, id));
 }
 
 struct inode *inode_by_ino(struct inode_table *t, uint64_t ino)
@@ -465,7 +463,7 @@ void inode_forget(struct inode_table *t, uint64_t id, uint64_t count)
 	struct inode *n;
 
 	table_lock(t);
-	n = find(t, INODE_BY_ID, id);
+	n = find_node(t, id);
 	if (n) {
 		n->lookups = count < n->lookups ? n->lookups - count : 0;
 		if (n->record)
@@ -477,20 +475,16 @@ void inode_forget(struct inode_table *t, uint64_t id, uint64_t count)
 
 /* --- names */
 
-static void detach(struct inode_table *t, struct inode *n)
+static void detach(struct inode *n)
 {
 	n->is_detached = true;
-	n->name_stale_ms = MAX(n->name_stale_ms, n->name_cached_ms);
-	n->name_cached_ms = 0;
-	if (n->name_stale_ms > t->name_stale_ms)
-		t->name_stale_ms = n->name_stale_ms;
 	if (n->record)
 		n->record->is_detached = true;
 }
 
 static void displace(struct inode_table *t, struct inode *n)
 {
-	detach(t, n);
+	detach(n);
 	index_remove(t, n, INODE_BY_NAME);
 }
 
@@ -533,11 +527,8 @@ static void place(struct inode_table *t, struct inode *n, struct inode *dir,
 		n->name_revision = revision;
 	n->is_detached = false;
 	if (old == n) {
-		if (was_detached) {
-			n->name_cached_ms = n->name_stale_ms;
-			n->name_stale_ms = 0;
+		if (was_detached)
 			record(n);
-		}
 		return;
 	}
 	if (old)
@@ -561,7 +552,7 @@ static void renumber(struct inode_table *t, struct inode *n, uint64_t ino)
 	    (n->is_superseded || !find(t, INODE_BY_INO, ino)))
 		index_add(t, n, INODE_BY_INO);
 	else if (inode_is_addressable(ino))
-		detach(t, n);
+		detach(n);
 	if (n->record)
 		n->record->ino = ino;
 }
@@ -604,20 +595,6 @@ static struct inode *enter_row(
 				  : TALLY_KIND_FILE);
 }
 
-/* n is known under another name than the one that the kernel is looking up.
- * The kernel moves a directory, but takes two names of a file for hard links,
- * so the new name gets another inode if possible. */
-static bool can_move(struct inode_table *t, struct inode *n)
-{
-	detach(t, n);
-	if (n->kind == TALLY_KIND_DIR)
-		n->name_stale_ms = 0;
-	if (n->opens || n->name_stale_ms <= tally_clock_mono_ms())
-		return true;
-	index_remove(t, n, INODE_BY_INO);
-	return false;
-}
-
 static struct inode *enter_entry(
     struct inode_table *t, const struct inode_where *w)
 {
@@ -643,10 +620,11 @@ static struct inode *enter_entry(
 		return NULL;
 	if (w->is_unrequested && (old || n))
 		return NULL;
-	if (n &&
-	    (n == old || (w->is_linked && !n->is_detached) || can_move(t, n)))
+	if (n)
 		return n;
-	n = inode_new(t, choose_id(t, w->ino), NULL, w->parent->space, w->kind);
+	/* Only a private node ID has space for views. */
+	n = inode_new(t, choose_id(t, w->kind == TALLY_KIND_FILE ? 0 : w->ino),
+	    NULL, w->parent->space, w->kind);
 	if (is_ino_in_use(t, w->ino))
 		n->st_ino = generation_ino(w->ino, w->generation);
 	renumber(t, n, w->ino);
@@ -701,17 +679,14 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 	other = find(t, INODE_BY_INO, n->ino);
 	if (other && other != n &&
 	    !n->is_superseded) { /* from a lookup during the rename */
-		detach(t, other);
+		detach(other);
 		index_remove(t, other, INODE_BY_INO);
 	}
 	renumber(t, n, n->ino);
-	n->name_cached_ms = MAX(n->name_cached_ms, n->name_stale_ms);
-	if (n->name_revision <= revision) {
+	if (n->name_revision <= revision)
 		place(t, n, dir, name, revision);
-		n->name_stale_ms = 0;
-	}
 	if (n->is_superseded)
-		detach(t, n);
+		detach(n);
 	table_unlock(t);
 }
 
@@ -721,7 +696,7 @@ bool inode_detach(struct inode_table *t, struct inode *n, uint64_t revision)
 
 	table_lock(t);
 	if (n->parent && (!revision || revision > n->name_revision)) {
-		detach(t, n);
+		detach(n);
 		n->name_revision = MAX(revision, n->name_revision);
 	}
 	is_detached = n->is_detached;
@@ -729,15 +704,11 @@ bool inode_detach(struct inode_table *t, struct inode *n, uint64_t revision)
 	return is_detached;
 }
 
-void inode_drop_name(
-    struct inode_table *t, struct inode *n, tally_msec grace_ms)
+void inode_drop_name(struct inode_table *t, struct inode *n)
 {
 	table_lock(t);
-	if (n->is_detached) {
+	if (n->is_detached)
 		index_remove(t, n, INODE_BY_NAME);
-		n->name_stale_ms =
-		    MIN(n->name_stale_ms, tally_clock_mono_ms() + grace_ms);
-	}
 	table_unlock(t);
 }
 
@@ -754,7 +725,7 @@ void inode_record_generation(
 {
 	table_lock(t);
 	if (n->is_superseded) {
-		detach(t, n);
+		detach(n);
 		renumber(t, n, n->ino);
 		n->name_revision = MAX(revision, n->name_revision);
 	}
@@ -784,17 +755,6 @@ void inode_set_ino(struct inode_table *t, struct inode *n, uint64_t ino)
 	table_unlock(t);
 }
 
-void inode_lend_name(struct inode_table *t, struct inode *n, unsigned ms)
-{
-	if (!ms)
-		return;
-	table_lock(t);
-	n->name_cached_ms = tally_clock_mono_ms() + ms;
-	if (n->is_detached)
-		detach(t, n);
-	table_unlock(t);
-}
-
 bool inode_is_detached(struct inode_table *t, const struct inode *n)
 {
 	bool is_detached;
@@ -805,17 +765,60 @@ bool inode_is_detached(struct inode_table *t, const struct inode *n)
 	return is_detached;
 }
 
-bool inode_has_stale_name(struct inode_table *t, const struct inode *n)
+static _Atomic tally_msec *contended_ms(struct inode_table *t, const char *name)
 {
-	tally_msec now = tally_clock_mono_ms();
+	return &t->contended_ms[tally_hash(tally_bytes_str(name)) %
+				CONTENDED_NAMES];
+}
 
-	if (t->name_stale_ms <= now)
-		return false;
+bool inode_is_contended(struct inode_table *t, const char *name)
+{
+	return *contended_ms(t, name) > tally_clock_mono_ms();
+}
+
+void inode_record_lookup(
+    struct inode_table *t, struct inode *n, const char *name, bool is_confirmed)
+{
 	table_lock(t);
-	while (n && n->name_stale_ms <= now)
-		n = n->parent;
+	if (is_confirmed) {
+		n->confirmed_ms = tally_clock_mono_ms();
+		n->lookup = LOOKUP_CONFIRMED;
+	} else if (n->lookup != LOOKUP_CONFIRMED ||
+		   !inode_is_contended(t, name)) { /* else it was overtaken */
+		n->lookup = LOOKUP_CACHED;
+	}
 	table_unlock(t);
-	return n != NULL;
+}
+
+bool inode_is_reserved(const struct inode *n)
+{
+	return n->lookup == LOOKUP_CONFIRMED &&
+	       tally_clock_mono_ms() - n->confirmed_ms < NEXT_REQUEST_MS;
+}
+
+bool inode_is_misnamed(struct inode_table *t, const struct inode *n)
+{
+	bool is_misnamed = false;
+
+	table_lock(t);
+	for (; n && !n->row; n = n->parent)
+		is_misnamed |= n->is_detached && n->lookup == LOOKUP_CACHED;
+	table_unlock(t);
+	return is_misnamed;
+}
+
+void inode_refuse(struct inode_table *t, struct inode *n)
+{
+	table_lock(t);
+	for (; n && !n->row; n = n->parent) {
+		if (!n->is_detached)
+			continue;
+		*contended_ms(t, n->name) =
+		    tally_clock_mono_ms() + NEXT_REQUEST_MS;
+		if (n->lookup == LOOKUP_CACHED)
+			n->lookup = LOOKUP_REFUSED;
+	}
+	table_unlock(t);
 }
 
 void inode_each_pending(struct inode_table *t, const struct inode *dir,
@@ -895,6 +898,7 @@ void inode_table_restore(struct inode_table *t)
 		n->name = tally_strdup(r->name);
 		t->next_id = MAX(t->next_id, n->id + 1);
 	}
+	t->next_id += UINT32_MAX; /* past the IDs that had no record */
 	for (at = 0; (r = supervisor_inode_next(&at));) {
 		struct inode *n = find(t, INODE_BY_ID, r->id);
 		struct inode *dir = find(t, INODE_BY_ID, r->parent);

@@ -3,13 +3,13 @@
  * The table of inodes that the kernel or a cache refers to.
  *
  * The kernel names an inode by its node ID, and the daemon by its inode number.
- * They are equal where possible. Requests address entries by inode number, so
- * the tree of names is needed only for caching, for implicit directories and
- * for files that are not stored yet. An inode is "detached" when its name is
- * known to be wrong; it then remembers its last name.
+ * Requests address entries by inode number, so the tree of names is needed only
+ * for caching, for implicit directories and for files that are not stored yet.
+ * An inode is "detached" when its name is known to be wrong; it then remembers
+ * its last name.
  *
  * An inode has one name in the tree. Further hard links are "extra" names,
- * which neither the kernel nor the mount caches. That suffices because the feed
+ * which the mount does not cache. That suffices because the feed
  * reports every change of a file under each of its names.
  *
  * An inode of a regular file stands for one generation of it: the content from
@@ -23,10 +23,14 @@
  *               content; writes, attribute changes and locks reach the file.
  *   removed     the file no longer exists, and lives on in the handles
  *
+ * The kernel has one size and one page cache per node ID. If the descriptors of
+ * a file need different sizes, lookups return further node IDs for the same
+ * inode, its "views". The kernel caches attributes only for view 0.
+ *
  * Invariants:
  *
- * 1. The kernel has one size and one page cache per inode. Both describe the
- *    inode's generation, unless a writer or a lock needs the present one.
+ * 1. The kernel's size and pages describe the inode's generation, unless a
+ *    writer or a lock needs the present one.
  * 2. An open superseded inode and the file's current one differ in st_ino.
  * 3. A superseded or removed inode becomes current again only by a rebind, and
  *    only while it is not open (fuse/ops_path.c).
@@ -49,6 +53,16 @@ static const uint64_t INODE_ROOT = 1; /* FUSE_ROOT_ID */
 /* Ranges of inode numbers; see wire/attr.h. */
 static const uint64_t INODE_IMPLICIT = UINT64_C(1) << 62;
 static const uint64_t INODE_PRIVATE = UINT64_C(1) << 63;
+
+/* In a private node ID, these bits hold the view. */
+enum { INODE_VIEW_SHIFT = 48, INODE_VIEWS = 1 << 14 };
+
+/* What is known of the last lookup that returned an inode (fuse/ops_path.c). */
+enum inode_lookup {
+	LOOKUP_CACHED,    /* it may have been outdated */
+	LOOKUP_REFUSED,   /* it was, and the kernel has been told so */
+	LOOKUP_CONFIRMED, /* it was linearizable, and has cached the content */
+};
 
 enum inode_space { SPACE_VIRTUAL, SPACE_KEYS, SPACE_CACHE, SPACE_BLOBS };
 enum inode_index { INODE_BY_ID, INODE_BY_INO, INODE_BY_NAME, INODE_INDEXES };
@@ -87,7 +101,8 @@ struct inode_deferred {
 
 /* Owned by kv/entry.c and protected by inode.lock. */
 struct inode_batch {
-	int32_t creator; /* thread whose attribute changes are batched */
+	bool is_open;     /* attribute changes are batched ... */
+	uint32_t creator; /* ... if this user makes them */
 	struct remote_setattr changes;
 };
 
@@ -108,7 +123,11 @@ struct inode {
 	_Atomic bool is_obsolete; /* it predates a rollback of the store */
 	_Atomic uint64_t name_revision; /* when the name was last verified */
 	_Atomic uint64_t lookups;       /* references of the kernel */
-	_Atomic unsigned opens;         /* handles; changed under inode.lock */
+	_Atomic enum inode_lookup lookup;
+	_Atomic tally_msec confirmed_ms; /* time of a LOOKUP_CONFIRMED */
+	_Atomic unsigned last_view;      /* that was not 0 */
+	_Atomic uint64_t claimed_views;  /* bits; by opens in progress */
+	_Atomic unsigned opens;          /* handles; changed under inode.lock */
 
 	/* Incremented before and after each rebind, under the I/O lock. */
 	_Atomic unsigned rebinds;
@@ -124,9 +143,7 @@ struct inode {
 	bool is_detached;
 	bool indexed[INODE_INDEXES];
 	struct inode *next[INODE_INDEXES];
-	tally_msec name_cached_ms; /* until when the kernel may use the name */
-	tally_msec name_stale_ms;  /* the same for a name that is wrong */
-	unsigned refs;             /* other than lookups; includes children */
+	unsigned refs; /* other than lookups; includes children */
 	struct list pending;
 	struct supervisor_inode *record; /* recovery record */
 
@@ -170,8 +187,17 @@ static inline bool inode_is_stale(const struct inode *n)
 
 /* Return st_ino, which does not change when a directory becomes explicit. */
 uint64_t inode_st_ino(const struct inode *n);
-/* Like caller_has_open(), for any st_ino that the kernel may have for n. */
-bool inode_is_open_in(const struct inode *n, int32_t pid, dev_t device);
+
+/* Convert between node IDs and views. */
+static inline uint64_t inode_node_id(const struct inode *n, unsigned view)
+{
+	return n->id | (uint64_t)view << INODE_VIEW_SHIFT;
+}
+
+static inline unsigned inode_view(uint64_t id)
+{
+	return id >= INODE_PRIVATE ? (id >> INODE_VIEW_SHIFT) % INODE_VIEWS : 0;
+}
 
 /* Return the daemon's name for n's namespace; NULL for keys. */
 const char *inode_space_name(const struct inode *n);
@@ -253,10 +279,8 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 /* Record that n's name was wrong at revision, unless it has been verified
  * since. Returns true if n is detached now. */
 bool inode_detach(struct inode_table *t, struct inode *n, uint64_t revision);
-/* Record that the kernel has dropped n's name, if n is detached. Calls that
- * have already resolved that name may arrive for another grace_ms. */
-void inode_drop_name(
-    struct inode_table *t, struct inode *n, tally_msec grace_ms);
+/* Forget n's name, if n is detached. */
+void inode_drop_name(struct inode_table *t, struct inode *n);
 /* Detach n and let a later lookup of the same entry create another inode. */
 void inode_retire(struct inode_table *t, struct inode *n);
 /* Record a change of n->generation or n->is_superseded, seen at revision. */
@@ -267,11 +291,22 @@ void inode_separate(struct inode_table *t, struct inode *n);
 /* Record that n exists in the store with this inode number. */
 void inode_set_ino(struct inode_table *t, struct inode *n, uint64_t ino);
 
-/* Record that the kernel will cache n's name for ms milliseconds. */
-void inode_lend_name(struct inode_table *t, struct inode *n, unsigned ms);
 bool inode_is_detached(struct inode_table *t, const struct inode *n);
-/* Return true if the kernel may reach n through a name that is wrong. */
-bool inode_has_stale_name(struct inode_table *t, const struct inode *n);
+
+/* --- outdated lookups; see fuse/ops_path.c */
+
+/* Record that a lookup of name returns n. */
+void inode_record_lookup(struct inode_table *t, struct inode *n,
+    const char *name, bool is_confirmed);
+/* Return true if n or a directory above it has lost the name under which it was
+ * last looked up, and that lookup was neither confirmed nor refused. */
+bool inode_is_misnamed(struct inode_table *t, const struct inode *n);
+/* Record that a request for n is refused. The names that it and the directories
+ * above it have lost become contended for a while. */
+void inode_refuse(struct inode_table *t, struct inode *n);
+bool inode_is_contended(struct inode_table *t, const char *name);
+/* Return true if a system call may still rely on a confirmed lookup of n. */
+bool inode_is_reserved(const struct inode *n);
 
 /* Call visit, with the table locked, for each pending file in dir. */
 void inode_each_pending(struct inode_table *t, const struct inode *dir,

@@ -460,19 +460,11 @@ static void distrust(struct inode *n, void *arg)
 	(void)fs->invalidate(n->id, false);
 }
 
-void invalidator_record_use(struct fs *fs, unsigned ms)
-{
-	const tally_msec until_ms = tally_clock_mono_ms() + ms;
-
-	if (fs->used_ms < until_ms)
-		fs->used_ms = until_ms;
-}
-
 void invalidator_wake(struct fs *fs)
 {
 	tally_msec until_ms;
 
-	invalidator_record_use(fs, 0);
+	fs->used_ms = tally_clock_mono_ms();
 	if (!fs->is_dormant)
 		return;
 	until_ms = tally_clock_mono_ms() + QUIET_MS;

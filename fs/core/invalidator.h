@@ -4,11 +4,11 @@
  * invalidation map, detaches inodes that were renamed or removed, and recalls
  * attributes from the kernel.
  *
- * It does not recall names. That needs the directory's lock, which a request in
- * progress may hold, so a killed worker could never exit and be replaced.
- * Instead a request that may have come through a wrong name fails with ESTALE,
- * and the kernel resolves the path again (util/retry.h). Missing names are
- * never cached. While the feed is disconnected, nothing is.
+ * It cannot recall names. That needs the directory's lock, which a request in
+ * progress may hold, so a killed worker could never exit and be replaced. The
+ * kernel therefore caches no names, and the mount answers lookups from its own
+ * cache. Missing names are never cached. While the feed is disconnected,
+ * nothing is.
  *
  * The kernel would retain a removed name that is never looked up again, and so
  * its inode here, until memory is short. Removed inodes are therefore pruned.
@@ -43,8 +43,6 @@ int invalidator_apply(
     struct invalidator *f, const struct tally_event *e) TALLY_MUST_CHECK;
 void invalidator_disconnect(struct invalidator *f, int err);
 
-/* Record that the mount is in use for another ms milliseconds. Any thread. */
-void invalidator_record_use(struct fs *fs, unsigned ms);
 /* Record a request. If the mount is dormant, wait for up to a second until it
  * caches again. Any thread that holds no lock. */
 void invalidator_wake(struct fs *fs);

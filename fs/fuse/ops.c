@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "fs/blob/blob.h"
 #include "fs/core/attr_cache.h"
+#include "fs/core/barrier.h"
 #include "fs/core/invalidator.h"
 #include "fs/kv/directory.h"
 #include "fs/kv/entry.h"
@@ -20,7 +21,6 @@
 #include "fs/lock/lock.h"
 #include "fs/supervisor/dropper.h"
 #include "fs/supervisor/supervisor.h"
-#include "fs/util/retry.h"
 #include "fs/util/tree.h"
 #include "fs/virtual/ctl_file.h"
 #include "fs/virtual/log_file.h"
@@ -29,6 +29,8 @@
 #include "fs/virtual/virtual.h"
 #include "fs/virtual/watch.h"
 #include "wire/cmd.h"
+
+enum { READAHEADS_MAX = 9 /* the kernel's default */ };
 
 /* From FUSE 7.45, which is newer than some installed linux/fuse.h. */
 enum { NOTIFY_PRUNE = 9 };
@@ -107,7 +109,7 @@ static bool on_is_interrupted(void *arg)
 	return fuse_req_interrupted(arg) || is_exiting();
 }
 
-void ops_begin(struct ops_call *o, fuse_req_t req)
+static void begin(struct ops_call *o, fuse_req_t req)
 {
 	const struct fuse_ctx *ctx = fuse_req_ctx(req);
 
@@ -116,12 +118,34 @@ void ops_begin(struct ops_call *o, fuse_req_t req)
 	    .c = {.identity = CALLER_CHECKED,
 		.uid = ctx->uid,
 		.gid = ctx->gid,
-		.pid = ctx->pid,
 		.request = supervisor_request(),
 		.interrupted = on_is_interrupted,
 		.arg = req}};
 	invalidator_wake(o->fs);
 	invalidator_check_history(o->fs);
+}
+
+void ops_begin(struct ops_call *o, fuse_req_t req)
+{
+	begin(o, req);
+	barrier_wait_for_closes(o->fs->barrier, &o->c);
+}
+
+void ops_announce_release(uint64_t fh, void *userdata)
+{
+	const struct fs *fs = userdata;
+	struct handle *h = supervisor_object(fh);
+
+	if (!h)
+		return;
+	(void)atomic_load(&h->is_published);
+	barrier_begin_close(fs->barrier, h);
+}
+
+void ops_act_as_opener(struct ops_call *o, const struct handle *h)
+{
+	o->c.uid = h->uid;
+	o->c.gid = h->gid;
 }
 
 struct handle *ops_begin_file(
@@ -131,15 +155,14 @@ struct handle *ops_begin_file(
 
 	tally_assert(h && "more files were open than could be recovered");
 	(void)atomic_load(&h->is_published);
-	ops_begin(o, req);
+	begin(o, req);
+	if (!h->closing_number) /* otherwise it would wait for itself */
+		barrier_wait_for_closes(o->fs->barrier, &o->c);
+	o->c.view = h->view;
 	if (h->ops->acts_as_opener) {
 		o->c.identity = CALLER_USER;
 		o->c.groups = h->groups;
-	}
-	/* Writeback and RELEASE carry no credentials. */
-	if (h->ops->acts_as_opener || (!o->c.pid && !o->c.uid)) {
-		o->c.uid = h->uid;
-		o->c.gid = h->gid;
+		ops_act_as_opener(o, h);
 	}
 	return h;
 }
@@ -169,7 +192,7 @@ int ops_inode(struct ops_call *o, fuse_ino_t id, struct inode **out)
 	*out = o->inodes[o->inodes[0] != NULL] = inode_get(o->fs->inodes, id);
 	if (!*out)
 		return TALLY_ESTALE;
-	retry_describe(o->fs->retries, &o->c, id);
+	o->c.view = inode_view(id);
 	/* The modes of virtual files do not decide what a user may do. */
 	if ((*out)->space == SPACE_VIRTUAL) {
 		o->c.identity = CALLER_USER;
@@ -291,7 +314,6 @@ void ops_end(struct ops_call *o)
 {
 	inode_put(o->fs->inodes, o->inodes[0]);
 	inode_put(o->fs->inodes, o->inodes[1]);
-	shared_buf_unref(o->c.found);
 	free(o->groups);
 }
 
@@ -323,6 +345,9 @@ static void ops_init(void *userdata, struct fuse_conn_info *conn)
 
 	(void)fs;
 	conn->want &= ~(unsigned)FUSE_CAP_HANDLE_KILLPRIV;
+	/* Beyond this limit, later requests would overtake a RELEASE. */
+	conn->max_background = UINT16_MAX;
+	conn->congestion_threshold = READAHEADS_MAX;
 #ifdef FUSE_CAP_DIRECT_IO_ALLOW_MMAP /* otherwise channel.c requests it */
 	if (fs->maps_shared)
 		conn->want |= conn->capable & FUSE_CAP_DIRECT_IO_ALLOW_MMAP;

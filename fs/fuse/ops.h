@@ -19,6 +19,8 @@ void ops_set_session(struct fuse_session *se);
 int ops_invalidate(uint64_t id, bool pages);
 /* Implements fs.prune. */
 void ops_prune(uint64_t id);
+/* The on_release function of channel_start(). */
+void ops_announce_release(uint64_t fh, void *userdata);
 /* Maps each inode to its file type. */
 inode_select_fn ops_select;
 

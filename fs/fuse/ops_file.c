@@ -26,7 +26,6 @@
 #include "fs/core/dir.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/supervisor.h"
-#include "fs/util/retry.h"
 #include "fs/util/tree.h"
 #include "fs/virtual/watch.h"
 
@@ -105,21 +104,6 @@ static unsigned rights_to_open(int flags)
 	       ((flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY ? W_OK : 0u);
 }
 
-/* The file was removed after the lookup of the kernel's last attempt. OPEN does
- * not reveal O_CREAT, with which ENOENT would be wrong, so let an appender open
- * the file as it would have on a disk, just before the removal. */
-static int open_removed(struct ops_call *o, struct open_request *rq)
-{
-	struct inode *n = o->inodes[0];
-
-	if (!n || !n->is_removed || n->is_obsolete ||
-	    (rq->flags & (O_ACCMODE | O_APPEND | O_TRUNC)) !=
-		(O_WRONLY | O_APPEND))
-		return TALLY_ENOTFOUND;
-	rq->flags |= O_CREAT;
-	return do_open(o, n, rq);
-}
-
 static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 {
 	struct open_request rq = {.flags = fi->flags & ~(O_CREAT | O_EXCL)};
@@ -129,8 +113,6 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 	ops_begin(&o, req);
 	o.open_rights = rights_to_open(rq.flags);
 	err = ops_run(&o, id, OPS_BY_PATH, do_open, &rq);
-	if (err == TALLY_ENOTFOUND && o.c.is_retry)
-		err = open_removed(&o, &rq);
 	if (err) {
 		if (err == TALLY_EPERM && o.inodes[0] && o.inodes[0]->row)
 			ops_done(&o, "open", o.inodes[0]->row->path, err);
@@ -138,7 +120,6 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 			ops_done(&o, NULL, "open", err);
 		return;
 	}
-	retry_end(o.fs->retries, o.c.pid);
 	describe(&o, rq.handle, fi);
 	if (rq.handle->inode->kind == TALLY_KIND_DIR)
 		fi->direct_io = false;
@@ -149,20 +130,24 @@ static void ops_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 
 /* Open a file that another client created after the kernel's lookup. The kernel
  * would repeat open(2) only once, which is not enough while a log is rotated.
- * Returns TALLY_ENOTFOUND if the name has changed again. */
+ * Returns TALLY_ENOTFOUND or TALLY_ESTALE if the name has changed again. */
 static int open_existing(struct ops_call *o, struct inode *dir,
     const char *name, struct open_request *rq, struct inode **out)
 {
 	struct open_request existing = {.flags = rq->flags & ~O_CREAT};
+	const bool by_number = o->c.by_number;
 	int err = dir->ops->lookup(o->fs, &o->c, dir, name, out);
 
 	o->open_rights = rights_to_open(existing.flags);
 	if (err || !ops_may_open(o, dir, *out))
 		return err ? err : TALLY_EEXIST;
-	o->c.is_retry = true;
+	o->c.by_number = true;
 	err = do_open(o, *out, &existing);
+	o->c.by_number = by_number;
+	if (err == TALLY_ESTALE) /* have the next lookup confirmed */
+		inode_refuse(o->fs->inodes, *out);
 	rq->handle = existing.handle;
-	return err == TALLY_ESTALE ? TALLY_ENOTFOUND : err;
+	return err;
 }
 
 /* The caller releases *out, also after a failure. */
@@ -178,14 +163,15 @@ static int create_or_open(struct ops_call *o, struct inode *dir,
 			ops_barrier(o, *out);
 		if (!err)
 			return do_open(o, *out, rq);
+		if (ops_must_repeat(o, &err))
+			continue;
 		if (err != TALLY_EEXIST || (rq->flags & O_EXCL))
-			return ops_check_dirs(o, err);
+			return err;
 		err = dir->space == SPACE_VIRTUAL
 			  ? TALLY_EEXIST
 			  : open_existing(o, dir, name, rq, out);
-		if (err != TALLY_ENOTFOUND)
-			return err == TALLY_EEXIST ? ops_refuse(o)
-						   : ops_check_dirs(o, err);
+		if (err != TALLY_ENOTFOUND && err != TALLY_ESTALE)
+			return err == TALLY_EEXIST ? ops_refuse(o) : err;
 		inode_put(o->fs->inodes, *out);
 		*out = NULL;
 	}
@@ -197,7 +183,7 @@ static int do_create(struct ops_call *o, fuse_ino_t parent, const char *name,
 {
 	struct remote_make m = {.kind = TALLY_KIND_FILE, .perm = mode & 07777};
 	struct inode *dir, *n = NULL;
-	int err = ops_get_dir(o, parent, &dir);
+	int err = ops_inode(o, parent, &dir);
 
 	if (m.perm & S_ISGID)
 		ops_load_groups(o);
@@ -208,7 +194,7 @@ static int do_create(struct ops_call *o, fuse_ino_t parent, const char *name,
 	if (!err)
 		err = dir->ops->make ? ops_fence(o, NULL) : TALLY_EPERM;
 	if (err)
-		return ops_check_dirs(o, err);
+		return err;
 	err = create_or_open(o, dir, name, &m, rq, &n);
 	if (!err && (err = ops_entry(o, n, out)))
 		abandon(o, rq->handle);
@@ -230,7 +216,6 @@ static void ops_create(fuse_req_t req, fuse_ino_t parent, const char *name,
 		ops_done(&o, "create", name, err);
 		return;
 	}
-	/* A retry is not over yet, because the kernel checks the mode next. */
 	describe(&o, rq.handle, fi);
 	if (o.fs->cache && rq.handle->inode->is_pending)
 		e.attr_timeout = PENDING_ATTR_MS / 1000.0;
@@ -334,7 +319,8 @@ static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 	/* Only a read that fills the page cache, as for sendfile(2), has no
 	 * owner. It would consume data that is meant for one descriptor. After
 	 * EINVAL, programs such as busybox cat fall back to read(2). */
-	if ((h->is_stream || h->ops->wait) && !fi->lock_owner) {
+	o.c.fills_pages = !fi->lock_owner;
+	if ((h->is_stream || h->ops->wait) && o.c.fills_pages) {
 		ops_done(&o, NULL, NULL, TALLY_EINVAL);
 		return;
 	}
@@ -393,6 +379,8 @@ static void ops_write(fuse_req_t req, fuse_ino_t id, const char *buf,
 	struct handle *h = ops_begin_file(&o, req, fi);
 
 	(void)id;
+	if (w.is_mapping)
+		ops_act_as_opener(&o, h);
 	reply_write(&o, &w, ops_write_file(&o, h, &w));
 }
 
@@ -475,6 +463,7 @@ static void ops_release(
 	/* A crashed worker may have released it without replying. */
 	if (supervisor_object(fi->fh)) {
 		h = ops_begin_file(&o, req, fi);
+		ops_act_as_opener(&o, h);
 		o.c.interrupted = NULL;
 		if (handle_is_writable(h))
 			ops_fence_close(&o, h);

@@ -39,7 +39,7 @@ static int ops_lock_describe(struct ops_call *o, struct handle *h,
 	    .kind = kind,
 	    .owner = owner,
 	    .end = LOCK_END,
-	    .pid = (uint32_t)o->c.pid,
+	    .pid = (uint32_t)fuse_req_ctx(o->req)->pid,
 	    .uid = o->c.uid};
 	return 0;
 }
@@ -72,7 +72,7 @@ static void ops_lock_refresh(struct fs *fs, struct handle *h)
 
 	barrier_pass(fs, remote_seen_revision(fs->remote));
 	if (n->ops->refresh(fs, h))
-		(void)fs->invalidate(n->id, true);
+		(void)fs->invalidate(inode_node_id(n, h->view), true);
 }
 
 /* --- replies */

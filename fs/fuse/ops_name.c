@@ -2,16 +2,14 @@
 /* Requests on names and attributes.
  *
  * The kernel holds an inode from the first reply that names it until FORGET has
- * returned as many lookups, and may cache its name and attributes meanwhile.
+ * returned as many lookups, and may cache its attributes meanwhile.
  *
  * Invariants:
  *
  * 1. A lookup is counted before the reply, so the change feed can recall what
  *    the reply lends, and is taken back if the kernel does not take the reply.
- * 2. The table knows until when the kernel may use each name. Names are never
- *    recalled; a request through a wrong one is refused (ops_path.c).
- * 3. No name is lent while a second attempt holds a version of its inode, so a
- *    later system call cannot be served that version. */
+ * 2. Names cannot be recalled (core/invalidator.h), so the kernel caches only
+ *    those that never change, except with -o noopen (ops_noopen.c). */
 #include <config.h>
 
 #include "fs/fuse/ops_priv.h"
@@ -25,7 +23,8 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/barrier.h"
 #include "fs/supervisor/supervisor.h"
-#include "fs/util/retry.h"
+
+enum { NOOPEN_NAME_MS = 1000 };
 
 static double seconds(unsigned ms)
 {
@@ -44,15 +43,10 @@ int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 		inode_forget(o->fs->inodes, n->id, 1);
 		return err;
 	}
-	/* A later system call must not be mistaken for the second attempt. */
-	if ((retry_trust(o->fs->retries, o->c.pid, n->id) ||
-		retry_is_reserved(o->fs->retries, n->id)) &&
-	    !n->row)
-		s.name_ms = 0;
-	if (o->c.has_extra_name)
-		s.name_ms = 0;
-	inode_lend_name(o->fs->inodes, n, n->row ? 0 : s.name_ms);
-	*out = (struct fuse_entry_param){.ino = n->id,
+	if (o->fs->no_open && !n->row && s.attr_ms && s.st.st_nlink == 1 &&
+	    n->lookup == LOOKUP_CACHED)
+		s.name_ms = NOOPEN_NAME_MS;
+	*out = (struct fuse_entry_param){.ino = inode_node_id(n, o->c.view),
 	    .attr = s.st,
 	    .attr_timeout = seconds(s.attr_ms),
 	    .entry_timeout = seconds(s.name_ms)};
@@ -71,8 +65,6 @@ static void reply_entry(struct ops_call *o, struct inode *n, const char *what,
 	if (!err)
 		err = ops_entry(o, n, &e);
 	inode_put(o->fs->inodes, n);
-	if (what && err != TALLY_ESTALE) /* a lookup is not the last step */
-		retry_end(o->fs->retries, o->c.pid);
 	if (err) {
 		ops_done(o, what, name, err);
 		return;
@@ -90,18 +82,15 @@ static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 
 	ops_begin(&o, req);
 	err = ops_inode(&o, parent, &dir);
+	if (!err && strlen(name) > TALLY_NAME_MAX)
+		err = TALLY_ENAMETOOLONG;
 	if (!err)
-		err = strlen(name) > TALLY_NAME_MAX
-			  ? TALLY_ENAMETOOLONG
-			  : dir->ops->lookup(o.fs, &o.c, dir, name, &n);
-	if (!err && n->kind != TALLY_KIND_DIR)
-		retry_set_found(o.fs->retries, o.c.pid, n->id, o.c.found);
-	/* After a failed revalidation the kernel repeats only this lookup, so
-	 * keep refusing until it has dropped the directory's name. */
-	if (err == TALLY_ESTALE && dir &&
-	    inode_has_stale_name(o.fs->inodes, dir))
-		o.c.is_retry = false;
-	reply_entry(&o, n, NULL, name, ops_check_dirs(&o, err));
+		err = dir->ops->lookup(o.fs, &o.c, dir, name, &n);
+	o.c.by_number = true; /* as lookups always are */
+	(void)ops_must_repeat(&o, &err);
+	if (!err && n->ops->choose_view)
+		o.c.view = n->ops->choose_view(n);
+	reply_entry(&o, n, NULL, name, err);
 }
 
 /* The creation itself is known already, so do not wait for its event. */
@@ -119,18 +108,21 @@ static void make(fuse_req_t req, fuse_ino_t parent, const char *what,
 	int err;
 
 	ops_begin(&o, req);
-	err = ops_get_dir(&o, parent, &dir);
+	err = ops_inode(&o, parent, &dir);
 	if (m->perm & S_ISGID)
 		ops_load_groups(&o);
 	if (!err)
 		err = ops_check_create(&o, dir);
 	if (!err)
 		err = ops_fence(&o, NULL);
+	if (!err && !(dir->ops->make && m->kind))
+		err = TALLY_EPERM;
 	if (!err)
-		err = dir->ops->make && m->kind
-			  ? dir->ops->make(o.fs, &o.c, dir, name, m, O_EXCL, &n)
-			  : TALLY_EPERM;
-	reply_entry(&o, n, what, name, ops_check_dirs(&o, err));
+		do
+			err = dir->ops->make(
+			    o.fs, &o.c, dir, name, m, O_EXCL, &n);
+		while (ops_must_repeat(&o, &err));
+	reply_entry(&o, n, what, name, err);
 }
 
 static void ops_mknod(fuse_req_t req, fuse_ino_t parent, const char *name,
@@ -183,32 +175,20 @@ static void ops_link(
 {
 	struct inode *dir, *from, *n = NULL;
 	struct ops_call o;
-	int err, from_err;
+	int err;
 
 	ops_begin(&o, req);
-	err = ops_get_dir(&o, parent, &dir);
-	from_err = ops_get_dir(&o, id, &from);
-	/* The kernel ignores a refusal during its check of protected_hardlinks,
-	 * so this is still the first attempt. */
-	if (!err && o.c.is_nameless) {
-		o.c.is_retry = false;
-		err = TALLY_ESTALE;
-	}
-	o.c.found = retry_found(o.fs->retries, o.c.pid, id);
-	if (o.c.found)
+	err = ops_inode(&o, parent, &dir);
+	if (!err)
+		err = ops_inode(&o, id, &from);
+	if (!err &&
+	    inode_is_reserved(from)) /* the daemon may check the rights */
 		ops_load_groups(&o);
 	if (!err)
-		err = from_err ? from_err : do_link(&o, dir, name, from, &n);
-	reply_entry(&o, n, "link", name, ops_check_dirs(&o, err));
-}
-
-/* Reply to the last request of a system call. */
-static void finish(
-    struct ops_call *o, const char *what, const char *name, int err)
-{
-	if (err != TALLY_ESTALE)
-		retry_end(o->fs->retries, o->c.pid);
-	ops_done(o, what, name, err);
+		do
+			err = do_link(&o, dir, name, from, &n);
+		while (ops_must_repeat(&o, &err));
+	reply_entry(&o, n, "link", name, err);
 }
 
 static void remove_name(
@@ -219,14 +199,19 @@ static void remove_name(
 	int err;
 
 	ops_begin(&o, req);
-	err = ops_get_dir(&o, parent, &dir);
+	err = ops_inode(&o, parent, &dir);
 	if (!err)
 		err = ops_fence(&o, NULL);
 	if (!err)
 		err = ops_check_top(&o, dir, name);
-	if (!err)
-		err = dir->ops->remove(o.fs, &o.c, dir, name, is_dir);
-	finish(&o, is_dir ? "rmdir" : "unlink", name, ops_check_dirs(&o, err));
+	if (!err) {
+		/* In a sticky directory, the name must still lead to this. */
+		o.inodes[1] = inode_child(o.fs->inodes, dir, name);
+		do
+			err = dir->ops->remove(o.fs, &o.c, dir, name, is_dir);
+		while (ops_must_repeat(&o, &err));
+	}
+	ops_done(&o, is_dir ? "rmdir" : "unlink", name, err);
 }
 
 static void ops_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -264,14 +249,17 @@ static void ops_rename(fuse_req_t req, fuse_ino_t parent, const char *name,
 {
 	struct inode_rename r = {.from = name, .to = new_name, .flags = flags};
 	struct ops_call o;
-	int err, to_err;
+	int err;
 
 	ops_begin(&o, req);
-	err = ops_get_dir(&o, parent, &r.from_dir);
-	to_err = ops_get_dir(&o, new_parent, &r.to_dir);
+	err = ops_inode(&o, parent, &r.from_dir);
 	if (!err)
-		err = to_err ? to_err : do_rename(&o, &r);
-	finish(&o, "rename", name, ops_check_dirs(&o, err));
+		err = ops_inode(&o, new_parent, &r.to_dir);
+	if (!err)
+		do
+			err = do_rename(&o, &r);
+		while (ops_must_repeat(&o, &err));
+	ops_done(&o, "rename", name, err);
 }
 
 static void ops_forget(fuse_req_t req, fuse_ino_t id, uint64_t count)
@@ -320,8 +308,8 @@ static void ops_getattr(
 
 	ops_begin(&o, req);
 	o.c.handle = fi && !o.fs->no_open ? supervisor_object(fi->fh) : NULL;
-	err = ops_run(
-	    &o, id, o.c.handle ? OPS_BY_HANDLE : OPS_STAT, do_getattr, &s);
+	err = ops_run(&o, id,
+	    o.fs->no_open && !fi ? OPS_BY_PATH : OPS_BY_HANDLE, do_getattr, &s);
 	/* A working directory or O_PATH descriptor outlives its entry. */
 	n = o.inodes[0];
 	if (err == TALLY_ENOTFOUND && n && n->is_removed) {
@@ -434,8 +422,6 @@ static void ops_setattr(fuse_req_t req, fuse_ino_t id, struct stat *st, int set,
 	o.c.handle = h;
 	if (!err)
 		err = do_getattr(&o, o.inodes[0], &s);
-	if (err != TALLY_ESTALE)
-		retry_end(o.fs->retries, o.c.pid);
 	s.attr_ms = 0; /* the kernel would accept them even after a recall */
 	reply_attr(&o, &s, "setattr", err);
 }
@@ -555,7 +541,7 @@ static void change_xattr(
 	/* cp, mv and sed try to copy ACLs and labels, and do without them. */
 	o.is_reported = (err == TALLY_ENOTSUP || err == TALLY_ENODATA) &&
 			strncmp(x->name, "user.", 5) != 0;
-	finish(&o, x->removes ? "removexattr" : "setxattr", x->name, err);
+	ops_done(&o, x->removes ? "removexattr" : "setxattr", x->name, err);
 }
 
 static void ops_setxattr(fuse_req_t req, fuse_ino_t id, const char *name,

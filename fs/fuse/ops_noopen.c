@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 /* With -o noopen the kernel opens and closes files without a request, and reads
  * them from its page cache until the change feed invalidates that. Such a mount
- * is read-only, shows only keys/, and has neither locks nor snapshots. */
+ * is read-only, shows only keys/, and has neither locks nor snapshots.
+ *
+ * The kernel also caches names for a second. When one changes, the feed recalls
+ * the attributes, and the GETATTR that follows is refused (ops_path.c). */
 #include <config.h>
 
 #include "fs/fuse/ops_priv.h"

@@ -1,24 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Corrects the kernel's cached names after changes by other clients.
+/* Serves requests for an inode that has lost its name.
  *
- * A request for an inode that is stale (core/inode.h), or whose cached name is
- * wrong, fails with ESTALE. The kernel then resolves the path again and repeats
- * the call, but only once (util/retry.h). The second attempt has either
+ * The kernel caches no names, but the mount does, and its cache may be behind
+ * the store. A name can also change between LOOKUP and the request that
+ * follows. A change therefore has the daemon verify the path, and a read
+ * notices that the content is gone. Such a request is refused with ESTALE, and
+ * the kernel repeats the system call, but only once (retry_estale() in
+ * include/linux/namei.h).
  *
- * - looked the name up. That lookup was linearizable and read the content too,
- *   so the call takes effect as of then, however often the file is replaced; or
- * - reached the same inode without a name, as through a working directory, a
- *   bind mount or /proc/PID/fd. It is served from that inode, which is first
- *   rebound to what has its name now if it is stale and not open.
+ * That second attempt need not be recognized. The refusal makes the name
+ * "contended", and every lookup of such a name is "confirmed": it is
+ * linearizable, and caches the content. A call that follows it takes effect as
+ * of then, however often the file is replaced.
+ *
+ * A working directory, a bind mount or /proc/PID/fd leads to the same inode
+ * again. Each lookup therefore causes at most one refusal, after which the
+ * inode is addressed by its number. If it is stale (core/inode.h) and not open,
+ * it is first rebound to what has its name now.
  *
  * Invariants:
  *
- * 1. Calls on a descriptor are never repeated, so they are never refused. The
- *    kernel does not mark fstat(2) or fchmod(2) as such; /proc tells.
+ * 1. Calls on a descriptor are never repeated, so a request that could be one,
+ *    such as GETATTR, is never refused.
  * 2. An open never rebinds. The kernel's permission check sends a GETATTR
  *    before it, whose reply carries the size of the new content.
- * 3. An inode is not rebound between another thread's second lookup and the end
- *    of that call.
+ * 3. An inode is not rebound while a confirmed lookup reserves it.
  * 4. The kernel may have checked a caller's rights on an earlier binding. Each
  *    request that needs a right to a rebound inode therefore checks it again,
  *    and gives ESTALE if another rebind follows that check. */
@@ -30,49 +36,18 @@
 #include <unistd.h>
 
 #include "fs/core/attr_cache.h"
-#include "fs/util/retry.h"
-
-enum { TRUSTED_DEPTH = RETRY_INODES / 4 };
 
 int ops_refuse(struct ops_call *o)
 {
-	struct fs *fs = o->fs;
-
-	retry_begin(fs->retries, o->c.pid, o->inodes[0] ? o->inodes[0]->id : 0);
-	for (int i = 0; i < 2 && o->inodes[i]; i++) {
-		struct inode *n = inode_ref(fs->inodes, o->inodes[i]), *parent;
-
-		for (int depth = 0; n && depth < TRUSTED_DEPTH;
-		     depth++, n = parent) {
-			(void)retry_trust(fs->retries, o->c.pid, n->id);
-			parent = inode_parent(fs->inodes, n);
-			inode_put(fs->inodes, n);
-		}
-		inode_put(fs->inodes, n);
-	}
+	inode_refuse(o->fs->inodes, o->inodes[0]);
+	inode_refuse(o->fs->inodes, o->inodes[1]);
 	return TALLY_ESTALE;
 }
 
-/* Return true if the request cannot have come through a descriptor. */
-static bool is_by_path(
-    const struct ops_call *o, const struct inode *n, enum ops_access access)
+static bool is_misnamed(const struct ops_call *o)
 {
-	if (access == OPS_BY_PATH || !n->opens)
-		return true;
-	if (access == OPS_BY_HANDLE)
-		return false;
-	/* Programs compare stat with fstat to notice that a file is gone. */
-	return !inode_is_open_in(n, o->c.pid, o->fs->device) ||
-	       (n->kind == TALLY_KIND_FILE && caller_names_path(o->c.pid));
-}
-
-static bool may_be_misnamed(
-    const struct ops_call *o, const struct inode *n, enum ops_access access)
-{
-	if (o->c.is_retry || access == OPS_BY_HANDLE ||
-	    !inode_has_stale_name(o->fs->inodes, n))
-		return false;
-	return is_by_path(o, n, access);
+	return inode_is_misnamed(o->fs->inodes, o->inodes[0]) ||
+	       inode_is_misnamed(o->fs->inodes, o->inodes[1]);
 }
 
 /* Return the rights of a caller other than root, as the kernel derives them. */
@@ -99,17 +74,16 @@ int ops_authorize(struct ops_call *o, struct inode *n, unsigned rights)
 
 /* Call fn once more, for a request other than an open that has found n stale.
  */
-static int run_stale(struct ops_call *o, struct inode *n,
-    enum ops_access access, ops_inode_fn *fn, void *arg)
+static int run_stale(
+    struct ops_call *o, struct inode *n, ops_inode_fn *fn, void *arg)
 {
+	const bool is_reserved = inode_is_reserved(n);
 	int err = 0;
 
 	if (!n->ops->rebind)
 		return TALLY_ENOTFOUND;
-	if (o->c.found || (!n->opens && !o->c.is_nameless &&
-			      retry_is_reserved(o->fs->retries, n->id)))
-		o->c.has_attr = true;
-	else if (!n->opens)
+	o->c.has_attr = is_reserved;
+	if (!is_reserved && !n->opens)
 		err = n->ops->rebind(o->fs, &o->c, n);
 	if (err)
 		return err;
@@ -121,8 +95,7 @@ static int run_stale(struct ops_call *o, struct inode *n,
 	}
 	/* It was removed during this call, as if after the change. */
 	if (err == TALLY_ESTALE && o->is_change && o->c.has_attr &&
-	    (o->c.found || n->rebinds) && n->is_removed && !n->is_obsolete &&
-	    is_by_path(o, n, access))
+	    n->is_removed && !n->is_obsolete)
 		return 0;
 	return err;
 }
@@ -131,23 +104,25 @@ int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
     ops_inode_fn *fn, void *arg)
 {
 	struct inode *n;
+	bool may_refuse;
 	int err = ops_inode(o, id, &n);
 
 	if (err)
 		return err;
-	if (access != OPS_BY_HANDLE)
-		o->c.found = retry_found(o->fs->retries, o->c.pid, id);
-	err = may_be_misnamed(o, n, access) ? TALLY_ESTALE : fn(o, n, arg);
+	may_refuse =
+	    access == OPS_BY_PATH || (access == OPS_BY_ANY && !n->opens);
+	if (may_refuse &&
+	    (o->is_change || (o->open_rights & W_OK) || o->fs->no_open) &&
+	    is_misnamed(o))
+		return ops_refuse(o);
+	err = fn(o, n, arg);
 	if (err != TALLY_ESTALE)
 		return err;
-	if (may_be_misnamed(o, n, access) ||
-	    (!o->c.found && !o->c.is_nameless && access != OPS_STAT &&
-		is_by_path(o, n, access) && (n->ops->rebind || !o->c.is_retry)))
+	if (may_refuse && is_misnamed(o))
 		return ops_refuse(o);
-	if (!o->open_rights)
-		return run_stale(o, n, access, fn, arg);
-	return n->is_removed || !n->ops->rebind ? TALLY_ENOTFOUND
-						: ops_refuse(o);
+	o->c.by_number = true;
+	err = o->open_rights ? fn(o, n, arg) : run_stale(o, n, fn, arg);
+	return err == TALLY_ESTALE ? ops_refuse(o) : err;
 }
 
 bool ops_may_open(struct ops_call *o, struct inode *dir, struct inode *n)
@@ -164,20 +139,18 @@ bool ops_may_open(struct ops_call *o, struct inode *dir, struct inode *n)
 	return o->c.uid == 0 || !(o->open_rights & ~rights_of(o, &attr));
 }
 
-int ops_get_dir(struct ops_call *o, fuse_ino_t id, struct inode **out)
+bool ops_must_repeat(struct ops_call *o, int *err)
 {
-	bool is_retry = !o->inodes[0] || o->c.is_retry;
-	int err = ops_inode(o, id, out);
-
-	if (!err && may_be_misnamed(o, *out, OPS_BY_PATH))
-		err = TALLY_ESTALE;
-	o->c.is_retry &= is_retry;
-	return err;
-}
-
-int ops_check_dirs(struct ops_call *o, int err)
-{
-	if (err != TALLY_ESTALE || !o->inodes[0])
-		return err;
-	return o->c.is_retry ? TALLY_ENOTFOUND : ops_refuse(o);
+	if (*err != TALLY_ESTALE || !o->inodes[0])
+		return false;
+	if (is_misnamed(o)) {
+		*err = ops_refuse(o);
+		return false;
+	}
+	if (o->c.by_number) {
+		*err = TALLY_ENOTFOUND;
+		return false;
+	}
+	o->c.by_number = true;
+	return true;
 }

@@ -20,10 +20,13 @@ struct ops_call {
 	bool is_reported;     /* ctl/last_error has the failure already */
 };
 
+/* Begin a request, once the truncations that were closed before are stored. */
 void ops_begin(struct ops_call *o, fuse_req_t req);
 /* Begin a request on an open file, and return its handle. */
 struct handle *ops_begin_file(
     struct ops_call *o, fuse_req_t req, const struct fuse_file_info *fi);
+/* Act for the opener of h, in a request that carries no credentials. */
+void ops_act_as_opener(struct ops_call *o, const struct handle *h);
 /* After replying, release what ops_inode() and ops_load_groups() acquired. */
 void ops_end(struct ops_call *o);
 /* Reply with err, which may be 0, and end the request. A failure is recorded in
@@ -66,8 +69,7 @@ void ops_fence_close(struct ops_call *o, const struct handle *h);
 enum ops_access {
 	OPS_BY_PATH,   /* the system call has resolved a path */
 	OPS_BY_ANY,    /* it may also be one such as fchmod(2) */
-	OPS_BY_HANDLE, /* it has used a descriptor */
-	OPS_STAT,      /* as OPS_BY_ANY, for GETATTR */
+	OPS_BY_HANDLE, /* it has, or may well have, used a descriptor */
 };
 
 typedef int ops_inode_fn(struct ops_call *o, struct inode *n, void *arg);
@@ -85,11 +87,9 @@ int ops_authorize(
 /* Return true if n, an entry of dir, is a regular file that the kernel would
  * let the caller open with O_CREAT and o->open_rights. */
 bool ops_may_open(struct ops_call *o, struct inode *dir, struct inode *n);
-/* Get a directory in which the request changes a name, or a file to link. */
-int ops_get_dir(
-    struct ops_call *o, fuse_ino_t id, struct inode **out) TALLY_MUST_CHECK;
-/* Translate the result of an operation in the request's directories. */
-int ops_check_dirs(struct ops_call *o, int err) TALLY_MUST_CHECK;
+/* Process the result of an operation on names in the request's directories.
+ * Returns true if it must be repeated, which then addresses them by number. */
+bool ops_must_repeat(struct ops_call *o, int *err);
 /* Return TALLY_ESTALE, and expect the second attempt. */
 int ops_refuse(struct ops_call *o) TALLY_MUST_CHECK;
 

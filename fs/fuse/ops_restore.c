@@ -20,9 +20,9 @@ static struct handle *reopen(
 					   : CALLER_CHECKED,
 	    .uid = r->uid,
 	    .gid = r->gid,
-	    .pid = r->pid,
+	    .view = r->view,
 	    .only_looks = true,
-	    .is_retry = true};
+	    .by_number = true};
 	uint64_t revision = r->revision;
 	struct handle *h;
 	int err;

@@ -18,10 +18,7 @@
 #include "fs/util/invalidation_map.h"
 #include "fs/util/tree.h"
 
-enum {
-	LOOKUP_ATTEMPTS = 32,   /* while responses are already outdated */
-	DROPPED_NAME_MS = 2000, /* from a path lookup to the call's request */
-};
+enum { LOOKUP_ATTEMPTS = 32 /* while responses are already outdated */ };
 
 /* The root of a namespace never waits for an unreachable daemon. */
 static int directory_getattr(
@@ -100,75 +97,73 @@ static struct inode *directory_enter(
 {
 	struct inode_where where = {.parent = dir, .name = e->name};
 
-	/* The kernel would cache an extra name. */
 	return e->attr.revision && e->attr.nlink <= 1
 		   ? entry_enter(fs, &where, &e->attr, &e->seen)
 		   : NULL;
 }
 
-/* Get the attributes at a name and, for c->wants_content, c->found. */
-static int fetch_name(struct fs *fs, struct caller *c, struct inode *dir,
-    const char *name, const struct remote_at *at, struct tally_attr *out)
+/* Get the attributes at a name and, if it has any that is readable, the
+ * content.
+ */
+static int fetch_name(struct fs *fs, struct caller *c,
+    const struct remote_at *at, struct tally_attr *out,
+    struct shared_buf **out_content)
 {
-	struct inode *old =
-	    c->wants_content ? inode_child(fs->inodes, dir, name) : NULL;
-	bool reads = c->wants_content && (!old || old->kind != TALLY_KIND_DIR);
-	int err = reads ? entry_fetch(fs, c, at, &c->found) : 0;
+	int err = entry_fetch(fs, c, at, out_content);
 
-	inode_put(fs->inodes, old);
-	if (c->found)
-		*out = c->found->attr;
-	/* After any other failure, the entry may have no readable content. */
-	if (c->found || err == TALLY_ENOTFOUND || err == TALLY_EINTR ||
+	if (!err)
+		*out = (*out_content)->attr;
+	if (!err || err == TALLY_ENOTFOUND || err == TALLY_EINTR ||
 	    err == TALLY_EAGAIN)
 		return err;
 	c->msg.text[0] = '\0';
 	return remote_stat(fs->remote, c, at, out);
 }
 
-/* Ask the daemon for a name. *out is NULL if the response was outdated. */
+/* Ask the daemon for a name. *out is NULL if the response was outdated. With
+ * "confirms", the lookup is a confirmed one (fuse/ops_path.c). */
 static int request_name(struct fs *fs, struct caller *c, struct inode *dir,
-    const char *name, bool is_repeated, struct inode **out)
+    const char *name, bool is_repeated, bool confirms, struct inode **out)
 {
 	struct inode_where where = {.parent = dir, .name = name};
+	struct shared_buf *content = NULL;
 	struct tally_attr attr;
 	struct remote_at at;
 	int err = entry_address(fs, dir, name, &at);
 
-	if (is_repeated)
+	if (is_repeated || confirms)
 		at.consistency = REMOTE_PREFER_NEWEST;
 	if (!err)
-		err = fetch_name(fs, c, dir, name, &at, &attr);
+		err = confirms ? fetch_name(fs, c, &at, &attr, &content)
+			       : remote_stat(fs->remote, c, &at, &attr);
 	if (err)
 		return err == TALLY_ENOTFOUND
 			   ? err
 			   : entry_check(fs, c, dir, &at, err);
 	*out = entry_enter(fs, &where, &attr, &c->seen);
-	c->has_extra_name = where.is_extra;
 	/* Another thread has found a later generation. */
-	if (*out && c->found && attr.kind == TALLY_KIND_FILE &&
+	if (*out && content && attr.kind == TALLY_KIND_FILE &&
 	    (*out)->generation != where.generation) {
 		inode_put(fs->inodes, *out);
 		*out = NULL;
 	}
-	if (!*out) {
-		shared_buf_unref(c->found);
-		c->found = NULL;
-	}
+	if (*out && confirms)
+		inode_record_lookup(fs->inodes, *out, name, true);
+	if (*out && content)
+		content_cache_put(fs->content, *out, content);
+	shared_buf_unref(content);
 	return 0;
 }
 
 /* Return the inode at a name if that needs no request. */
 static struct inode *find_cached(
-    struct fs *fs, const struct caller *c, struct inode *dir, const char *name)
+    struct fs *fs, struct inode *dir, const char *name, bool confirms)
 {
 	struct inode *n = inode_child(fs->inodes, dir, name);
 	struct tally_attr attr;
 
-	if (n &&
-	    (n->is_pending ? !inode_is_detached(fs->inodes, n)
-			   : (!c->wants_content || n->kind == TALLY_KIND_DIR) &&
-				 attr_cache_get(fs, n, &attr)))
+	if (n && (n->is_pending ? !inode_is_detached(fs->inodes, n)
+				: !confirms && attr_cache_get(fs, n, &attr)))
 		return n;
 	inode_put(fs->inodes, n);
 	return NULL;
@@ -177,27 +172,32 @@ static struct inode *find_cached(
 static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, struct inode **out)
 {
+	const bool confirms = inode_is_contended(fs->inodes, name);
 	struct inode *old = inode_child(fs->inodes, dir, name);
 	int attempts = 0, err = 0;
 
 	*out = NULL;
-	shared_buf_unref(c->found);
-	c->found = NULL;
-	if (!old && !c->is_retry && attr_cache_is_absent(fs, dir, name))
+	if (!old && !confirms && attr_cache_is_absent(fs, dir, name))
 		return TALLY_ENOTFOUND;
-	while (!err && !*out && !(*out = find_cached(fs, c, dir, name)))
+	while (!err && !*out && !(*out = find_cached(fs, dir, name, confirms)))
 		err = attempts < LOOKUP_ATTEMPTS
-			  ? request_name(fs, c, dir, name, attempts++ > 0, out)
+			  ? request_name(
+				fs, c, dir, name, attempts++ > 0, confirms, out)
 			  : TALLY_EAGAIN;
+	/* The kernel does not repeat a call because a name that it knows gives
+	 * ESTALE. It looks the name up once more, so save the refusal for then.
+	 */
+	if (old && err == TALLY_ESTALE)
+		err = TALLY_ENOTFOUND;
 	if (old && err == TALLY_ENOTFOUND &&
 	    inode_detach(fs->inodes, old, c->seen.revision))
 		(void)fs->invalidate(old->id, false);
-	/* A removed working directory must give ENOENT at once, not ESTALE. */
 	if (old && old != *out && (!err || err == TALLY_ENOTFOUND))
-		inode_drop_name(fs->inodes, old,
-		    old->kind == TALLY_KIND_DIR ? 0 : DROPPED_NAME_MS);
+		inode_drop_name(fs->inodes, old);
 	inode_put(fs->inodes, old);
 	c->has_attr = !err;
+	if (!err && (!confirms || (*out)->is_pending))
+		inode_record_lookup(fs->inodes, *out, name, confirms);
 	if (!err)
 		prefetch_lookup(fs, c, dir, name, attempts > 0);
 	return err;
@@ -303,8 +303,8 @@ static void make_explicit(struct fs *fs, struct caller *c, struct inode *dir)
 	c->msg.text[0] = '\0';
 }
 
-/* Address a name that is to change. The kernel may have found dir through a
- * cached path, so the first attempt has the daemon verify that path. */
+/* Address a name that is to change. The kernel may have found dir through our
+ * cache, so have the daemon verify its path unless c->by_number. */
 static int address_change(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, struct remote_at *out)
 {
@@ -313,23 +313,27 @@ static int address_change(struct fs *fs, struct caller *c, struct inode *dir,
 	if (err)
 		return err;
 	make_explicit(fs, c, dir);
-	if (c->is_retry || dir->is_removed ||
-	    inode_address(fs->inodes, dir, name, INODE_BY_PATH, out))
+	if (c->by_number)
 		return entry_address(fs, dir, name, out);
+	if (dir->is_removed ||
+	    inode_address(fs->inodes, dir, name, INODE_BY_PATH, out))
+		return TALLY_ESTALE;
 	if (!dir->row && inode_is_addressable(dir->ino))
 		out->parent = dir->ino;
 	return 0;
 }
 
-/* These failures show that the cache is behind the store. */
+/* These failures show that the cache is behind the store. If the feed cannot
+ * tell which directory has moved, any may have. */
 static int check_change(
-    struct fs *fs, const struct caller *c, const struct inode *dir, int err)
+    struct fs *fs, const struct caller *c, struct inode *dir, int err)
 {
 	invalidator_check_history(fs);
 	if (dir->space == SPACE_KEYS &&
 	    (err == TALLY_ESTALE || err == TALLY_ENOTFOUND ||
-		err == TALLY_EEXIST))
-		(void)attr_cache_catch_up(fs, c);
+		err == TALLY_EEXIST) &&
+	    !attr_cache_catch_up(fs, c) && err == TALLY_ESTALE && !dir->row)
+		(void)inode_detach(fs->inodes, dir, 0);
 	return err;
 }
 
@@ -389,7 +393,7 @@ static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
 	return *out ? 0 : TALLY_ESTALE;
 }
 
-/* n was replaced after the lookup of the kernel's last attempt. Link what has
+/* n was replaced after a confirmed lookup. Link what has
  * its name now; the kernel has not checked the caller's rights to that. */
 static int link_replacement(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_at *to, struct tally_attr *out)
@@ -402,23 +406,30 @@ static int link_replacement(struct fs *fs, struct caller *c, struct inode *n,
 	return err ? err : remote_link(fs->remote, c, &from, to, out);
 }
 
-/* As in address_change(), the first attempt verifies the cached name of n. */
+/* As in address_change(), the daemon verifies the path of n. */
 static int link_stored(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_at *to, struct tally_attr *out)
 {
+	struct tally_attr last;
 	struct remote_at from;
 	int err = 0;
 
-	if (c->is_retry || n->is_removed ||
-	    inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &from))
+	if (c->by_number)
 		err = entry_address(fs, n, NULL, &from);
+	else if (n->is_removed ||
+		 inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &from))
+		return TALLY_ESTALE;
 	from.ino = n->ino;
 	if (!err)
 		err = entry_check_binding(c, n);
 	if (!err)
 		err = remote_link(fs->remote, c, &from, to, out);
-	if (err == TALLY_ESTALE && c->found && c->found->attr.nlink == 1)
+	attr_cache_last(n, &last);
+	if (err == TALLY_ESTALE && c->by_number && inode_is_reserved(n) &&
+	    last.nlink == 1)
 		return link_replacement(fs, c, n, to, out);
+	if (err == TALLY_ESTALE)
+		(void)inode_detach(fs->inodes, n, 0);
 	if (err)
 		return err;
 	entry_changed(fs, c, n, out);
@@ -445,7 +456,6 @@ static int directory_link(struct fs *fs, struct caller *c, struct inode *dir,
 	attr_cache_touch_dir(dir, attr.revision, attr.ctime_ns);
 	*out = entry_enter(fs, &where, &attr, &c->seen);
 	c->has_attr = true;
-	c->has_extra_name = where.is_extra;
 	return *out ? 0 : TALLY_ESTALE;
 }
 
@@ -501,20 +511,22 @@ static void unlink_end(struct fs *fs, const struct caller *c, struct named f,
 	} else if (is_unlinked) {
 		(void)inode_detach(
 		    fs->inodes, n, n->is_pending ? 0 : c->seen.revision);
-		inode_drop_name(fs->inodes, n, 0);
-		content_cache_drop(fs->content, n);
+		inode_drop_name(fs->inodes, n);
+		if (!inode_is_reserved(n))
+			content_cache_drop(fs->content, n);
 	}
 	inode_end_io(n);
 }
 
 static int remove_stored(struct fs *fs, struct caller *c, struct inode *dir,
-    const char *name, bool is_dir, const struct inode *n,
-    struct tally_attr *out)
+    const char *name, bool is_dir, struct inode *n, struct tally_attr *out)
 {
 	struct tally_attr parent;
 	struct remote_at at;
 	int err = address_change(fs, c, dir, name, &at);
 
+	if (err)
+		return err;
 	/* In a sticky directory the kernel has checked the owner of n. */
 	attr_cache_last(dir, &parent);
 	if ((parent.mode & S_ISVTX) && c->uid != 0 && !is_dir) {
@@ -522,8 +534,9 @@ static int remove_stored(struct fs *fs, struct caller *c, struct inode *dir,
 			return TALLY_ESTALE;
 		at.ino = n->ino;
 	}
-	if (!err)
-		err = remote_remove(fs->remote, c, &at, is_dir, out);
+	err = remote_remove(fs->remote, c, &at, is_dir, out);
+	if (err == TALLY_ESTALE && at.ino)
+		(void)inode_detach(fs->inodes, n, 0);
 	if (err)
 		return check_change(fs, c, dir, err);
 	attr_cache_record_change(fs, c, dir, name, true);
@@ -559,8 +572,9 @@ static int rename_stored(struct fs *fs, struct caller *c,
 
 	if (!err)
 		err = address_change(fs, c, r->to_dir, r->to, &to);
-	if (!err)
-		err = remote_rename(fs->remote, c, &from, &to, r->flags, out);
+	if (err)
+		return err;
+	err = remote_rename(fs->remote, c, &from, &to, r->flags, out);
 	if (err)
 		return check_change(fs, c, r->from_dir, err);
 	attr_cache_record_change(fs, c, r->from_dir, r->from, true);

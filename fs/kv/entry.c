@@ -146,26 +146,21 @@ static bool reads_old_generation(const struct handle *h)
 }
 
 /* Return the handle that c's GETATTR is about, or NULL. fstat(2) names none, so
- * prefer the caller's own, and then a writer, which may write at that size. */
+ * prefer a writer, which may write at that size, and then the newest reader. */
 static const struct handle *choose_handle(
     const struct caller *c, struct inode *n)
 {
-	const struct handle *best = c->handle;
-	int best_rank = c->found ? 1 : -1;
+	const struct handle *best = NULL;
 
-	if (best)
-		return best;
+	if (c->handle)
+		return c->handle;
 	handle_each(h, n)
 	{
-		int rank = 2 * (h->pid == c->pid) + !reads_old_generation(h);
-
-		if (rank > best_rank ||
-		    (best && rank == best_rank && rank % 2 == 0 &&
-			h->snapshot->attr.revision >
-			    best->snapshot->attr.revision)) {
+		if (!reads_old_generation(h))
+			return h;
+		if (!best ||
+		    h->snapshot->attr.revision > best->snapshot->attr.revision)
 			best = h;
-			best_rank = rank;
-		}
 	}
 	return best;
 }
@@ -207,7 +202,11 @@ int entry_get_attr(
 	apply_changes(out, &n->batch.changes);
 	inode_unlock(n);
 	out->kind = n->kind;
-	out->nlink = n->is_removed ? 0 : MAX(out->nlink, 1);
+	/* The kernel would not link a file that has no names. */
+	out->nlink = n->is_removed && (n->opens || n->kind == TALLY_KIND_DIR ||
+					  !inode_is_reserved(n))
+			 ? 0
+			 : MAX(out->nlink, 1);
 	return 0;
 }
 
@@ -216,10 +215,8 @@ void entry_stat(struct fs *fs, struct inode *n, const struct tally_attr *attr,
 {
 	attr_to_stat(fs, attr, &out->st);
 	out->st.st_ino = inode_st_ino(n);
-	if (may_cache && !entry_has_batch(n) && attr_cache_lend(fs, n, attr)) {
+	if (may_cache && !entry_has_batch(n) && attr_cache_lend(fs, n, attr))
 		out->attr_ms = FS_ATTR_MS;
-		out->name_ms = FS_NAME_MS;
-	}
 }
 
 int entry_getattr(
@@ -291,7 +288,7 @@ bool entry_has_batch(struct inode *n)
 void entry_end_batching(struct inode *n)
 {
 	inode_lock(n);
-	n->batch.creator = 0;
+	n->batch.is_open = false;
 	inode_unlock(n);
 }
 
@@ -328,7 +325,7 @@ static bool can_batch(struct fs *fs, const struct caller *c, struct inode *n,
 	new = old;
 	apply_changes(&new, s);
 	inode_lock(n);
-	is_creator = c->pid && n->batch.creator == c->pid;
+	is_creator = n->batch.is_open && n->batch.creator == c->uid;
 	inode_unlock(n);
 	return is_creator && ((c->uid == 0 && remote_is_root(fs->remote)) ||
 				 (new.uid == old.uid &&new.gid == old.gid &&
@@ -492,25 +489,18 @@ struct shared_buf *entry_newest_known(
 	return best;
 }
 
-struct shared_buf *entry_fallback(
-    struct fs *fs, const struct caller *c, struct inode *n)
+struct shared_buf *entry_fallback(struct fs *fs, struct inode *n)
 {
-	bool has_reader = false;
+	bool is_current = n->lookup == LOOKUP_CONFIRMED || n->rebinds;
 
-	if (n->is_obsolete)
-		return NULL;
-	if (c->found)
-		return shared_buf_ref(c->found);
-	if (!c->is_nameless)
-		return NULL;
+	/* The content cache alone may be older than the lookup. */
 	inode_lock(n);
 	handle_each(h, n)
 	{
-		has_reader |= !handle_is_writable(h);
+		is_current |= !handle_is_writable(h);
 	}
 	inode_unlock(n);
-	/* An inode that only writers have open shows the present content. */
-	return has_reader || !n->opens
+	return is_current && !n->is_obsolete
 		   ? entry_newest_known(fs, n, n->generation)
 		   : NULL;
 }
@@ -526,7 +516,7 @@ static int entry_readlink(
 
 	if (!err)
 		content_cache_put(fs->content, n, target);
-	else if (err == TALLY_ESTALE && (target = shared_buf_ref(c->found)))
+	else if (err == TALLY_ESTALE && (target = entry_fallback(fs, n)))
 		err = 0;
 	if (!err)
 		tally_buf_put(out, target->p, target->len);
@@ -535,15 +525,15 @@ static int entry_readlink(
 	return err;
 }
 
-/* Check with a quorum that n exists and, unless the kernel has just looked it
- * up, that it still has its name. */
+/* Check with a quorum that n exists and, unless c->by_number, that it still has
+ * its name. */
 static int verify_name(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct tally_attr attr;
 	struct remote_at at;
 	int err = 0;
 
-	if (c->is_retry)
+	if (c->by_number)
 		err = inode_address(fs->inodes, n, NULL, INODE_BY_NUMBER, &at);
 	else if (inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at))
 		err =
@@ -565,13 +555,13 @@ int entry_open(struct fs *fs, struct caller *c, struct handle *h)
 
 	if (h->flags & O_CREAT) {
 		inode_lock(n);
-		n->batch.creator =
-		    (h->flags & O_EXCL) && handle_is_writable(h) ? c->pid : 0;
+		n->batch.is_open = (h->flags & O_EXCL) && handle_is_writable(h);
+		n->batch.creator = c->uid;
 		inode_unlock(n);
 		return 0;
 	}
 	/* The kernel's size may be that of the previous binding. */
-	if ((n->rebinds || n->is_superseded) && !c->is_retry)
+	if ((n->rebinds || n->is_superseded) && !c->by_number)
 		return TALLY_ESTALE;
 	if (handle_is_writable(h) && !n->is_pending && !n->is_removed &&
 	    !c->only_looks)
@@ -581,8 +571,8 @@ int entry_open(struct fs *fs, struct caller *c, struct handle *h)
 	/* A removed file can be reopened through /proc/PID/fd. */
 	if (!n->is_removed)
 		return err;
-	kept = entry_fallback(fs, c, n);
-	err = kept || (c->is_retry && n->opens && !n->is_obsolete)
+	kept = entry_fallback(fs, n);
+	err = c->by_number && (kept || (n->opens && !n->is_obsolete))
 		  ? 0
 		  : TALLY_ESTALE;
 	shared_buf_unref(kept);
@@ -595,9 +585,7 @@ static bool may_open(const struct caller *c, const struct handle *h)
 
 	if (c->rebinds != n->rebinds || c->rebinds % 2)
 		return false;
-	return !n->is_superseded || (h->flags & O_CREAT) ||
-	       (c->is_retry &&
-		   (handle_is_writable(h) || c->found || c->is_nameless));
+	return !n->is_superseded || (h->flags & O_CREAT) || c->by_number;
 }
 
 int entry_finish_open(struct fs *fs, const struct caller *c, struct handle *h)
@@ -613,7 +601,7 @@ int entry_finish_open(struct fs *fs, const struct caller *c, struct handle *h)
 		return TALLY_ESTALE;
 	/* Its replacement may exist already, with the same st_ino. */
 	if (n->is_superseded && n->opens == 1 && !handle_is_writable(h) &&
-	    c->found)
+	    inode_is_reserved(n))
 		inode_separate(fs->inodes, n);
 	return 0;
 }

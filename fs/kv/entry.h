@@ -43,8 +43,9 @@ int entry_get_attr(struct fs *fs, struct caller *c, struct inode *n,
 /* Fill *out from attr. With may_cache, the kernel can cache it while valid. */
 void entry_stat(struct fs *fs, struct inode *n, const struct tally_attr *attr,
     bool may_cache, struct inode_stat *out);
-/* If n is superseded and c is one of its readers, put the size and mtime of the
- * old content into *attr and return true. Otherwise c needs the present ones.
+/* If n is superseded and c's GETATTR is for its readers, put the size and mtime
+ * of the old content into *attr and return true. Otherwise c needs the present
+ * ones.
  */
 bool entry_get_kept(
     const struct caller *c, struct inode *n, struct tally_attr *attr);
@@ -52,10 +53,9 @@ bool entry_get_kept(
  * that n's handles or the cache hold; or NULL. */
 struct shared_buf *entry_newest_known(
     struct fs *fs, struct inode *n, uint64_t generation);
-/* Return a reference to the content with which c may open a stale inode, or
+/* Return a reference to the content with which a stale inode can be opened, or
  * NULL if the kernel has to look the name up again. */
-struct shared_buf *entry_fallback(
-    struct fs *fs, const struct caller *c, struct inode *n);
+struct shared_buf *entry_fallback(struct fs *fs, struct inode *n);
 /* Read the attributes and content of the newest version at an address. */
 int entry_fetch(struct fs *fs, struct caller *c, const struct remote_at *at,
     struct shared_buf **out) TALLY_MUST_CHECK;
@@ -82,8 +82,8 @@ int entry_drop_setid(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 
 /* Programs such as tar create a file with O_EXCL and then set its times, owner
- * and mode. These changes are batched until the first close. entry_commit_batch
- * needs the I/O lock. */
+ * and mode. Such changes by the same user are batched until the first close.
+ * entry_commit_batch needs the I/O lock. */
 bool entry_has_batch(struct inode *n);
 void entry_end_batching(struct inode *n);
 int entry_commit_batch(

@@ -31,12 +31,6 @@ int value_get(
 	struct shared_buf *known = entry_newest_known(fs, n, 0);
 	int err;
 
-	if (c->found &&
-	    (!known || c->found->attr.revision > known->attr.revision)) {
-		shared_buf_unref(known);
-		known = shared_buf_ref(c->found);
-		content_cache_put(fs->content, n, known);
-	}
 	err = entry_read(fs, c, n, known, false, out);
 	if (!err && *out != known && !n->is_superseded)
 		content_cache_put(fs->content, n, *out);
@@ -64,16 +58,43 @@ static int get_open(
 			 "another client removed this file before it was read");
 }
 
-/* Return true if an O_TRUNC by thread pid, or by any with 0, is pending.
- * n->lock is held. */
-static bool has_truncation(struct inode *n, int32_t pid)
+/* Return true if an O_TRUNC is pending. n->lock is held. */
+static bool has_truncation(struct inode *n)
 {
 	handle_each(h, n)
 	{
-		if (h->truncation == TRUNC_PENDING && (!pid || h->pid == pid))
+		if (h->truncation == TRUNC_PENDING)
 			return true;
 	}
 	return false;
+}
+
+/* Return true if h's view must show its snapshot. n->lock is held. */
+static bool holds_view(const struct handle *h)
+{
+	return h->keeps_old && !h->is_finished && !h->is_outdated;
+}
+
+/* Return the first of 64 views that can show the stored value. */
+static unsigned value_choose_view(struct inode *n)
+{
+	uint64_t truncated = n->claimed_views, unusable = 0;
+	unsigned view;
+
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		truncated |= (uint64_t)(h->truncation == TRUNC_PENDING)
+			     << h->view;
+		unusable |= (uint64_t)holds_view(h) << h->view;
+	}
+	if (n->attr.last.size)
+		unusable |= truncated;
+	inode_unlock(n);
+	view = ~unusable ? (unsigned)__builtin_ctzll(~unusable) : 0;
+	if (view)
+		n->last_view = view;
+	return view;
 }
 
 /* Return true if a read at offset may take a version of any generation.
@@ -82,11 +103,9 @@ static bool can_move_on(const struct handle *h, uint64_t offset)
 {
 	if (!h->snapshot || h->is_outdated || handle_is_writable(h))
 		return true;
-	if (h->inode->is_superseded)
+	if (h->inode->is_superseded || holds_view(h))
 		return false;
-	if (offset == 0)
-		return h->was_read || !h->was_sized;
-	return h->at_end && offset >= h->snapshot->len;
+	return offset == 0 || (h->at_end && offset >= h->snapshot->len);
 }
 
 /* Return true if h's snapshot is at least as new as a read must see, without
@@ -126,12 +145,15 @@ static int update(
 	uint64_t grants = fs->grants, generation;
 	struct tally_attr held = {0};
 	bool is_needed, is_optional, follows_barrier;
+	/* Pages are shared, so they never come from a version being finished.
+	 */
+	const uint64_t position = c->fills_pages ? 0 : offset;
 	int err = 0;
 
 	inode_lock(n);
 	generation = h->snapshot ? attr_generation(&h->snapshot->attr) : 0;
 	is_needed = !is_fresh(fs, h) &&
-		    (can_move_on(h, offset) ||
+		    (can_move_on(h, position) ||
 			generation == attr_generation(&n->attr.last));
 	/* A running program or a copy in progress outlasts an outage. */
 	is_optional =
@@ -150,7 +172,7 @@ static int update(
 	c->only_looks = false;
 	if (err && !is_optional)
 		return err;
-	advance(h, offset, current);
+	advance(h, position, current);
 	if (n->is_superseded)
 		advance(h, offset, entry_newest_known(fs, n, generation));
 	inode_lock(n);
@@ -167,8 +189,7 @@ static int value_read(struct fs *fs, struct caller *c, struct handle *h,
 	int err;
 
 	inode_lock(h->inode);
-	is_truncated =
-	    has_truncation(h->inode, handle_is_writable(h) ? 0 : h->pid);
+	is_truncated = handle_is_writable(h) && has_truncation(h->inode);
 	inode_unlock(h->inode);
 	if (is_truncated)
 		return 0;
@@ -179,9 +200,8 @@ static int value_read(struct fs *fs, struct caller *c, struct handle *h,
 static int value_getattr(
     struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
-	struct shared_buf *opened;
 	struct tally_attr attr;
-	bool may_cache;
+	bool may_cache = !c->view, is_truncated = false;
 	int err = entry_get_attr(fs, c, n, &attr);
 
 	if (err)
@@ -190,21 +210,22 @@ static int value_getattr(
 		entry_stat(fs, n, &attr, false, out);
 		return 0;
 	}
-	/* It may have been overwritten through this inode since the open. */
-	opened = n->is_superseded ? NULL : handle_just_opened(c, n);
-	may_cache = !opened || opened->len == attr.size ||
-		    attr_generation(&opened->attr) == attr_generation(&attr);
-	if (!may_cache) {
-		attr.size = opened->len;
-		attr.mtime_ns = opened->attr.mtime_ns;
-	}
-	shared_buf_unref(opened);
-	/* Other readers see the old value until the truncation is stored. */
 	inode_lock(n);
-	may_cache = may_cache && !has_truncation(n, 0);
-	if (has_truncation(n, c->pid))
-		attr.size = 0;
+	handle_each(h, n)
+	{
+		may_cache &= h->truncation != TRUNC_PENDING &&
+			     !(holds_view(h) && !h->view);
+		if (h->view != c->view)
+			continue;
+		is_truncated |= h->truncation == TRUNC_PENDING;
+		if (holds_view(h)) {
+			attr.size = h->snapshot->attr.size;
+			attr.mtime_ns = h->snapshot->attr.mtime_ns;
+		}
+	}
 	inode_unlock(n);
+	if (is_truncated)
+		attr.size = 0;
 	entry_stat(fs, n, &attr, may_cache, out);
 	return 0;
 }
@@ -262,19 +283,36 @@ static bool has_reader(struct inode *n)
 	return found;
 }
 
-/* Show a new version, or NULL if it is not in memory, to n's handles. Other
- * threads that read a replaced value finish the old one. */
-static void publish(const struct caller *c, struct inode *n,
-    const struct change *ch, struct shared_buf *new)
+/* Return true if a writer shares h's view, and needs the present size. n->lock
+ * is held. */
+static bool shares_view(const struct handle *h)
+{
+	handle_each(other, h->inode)
+	{
+		if (other->view == h->view && handle_is_writable(other))
+			return true;
+	}
+	return false;
+}
+
+/* Show a new version, or NULL if it is not in memory, to n's handles. Readers
+ * of a replaced value finish the old one. */
+static void publish(
+    struct inode *n, const struct change *ch, struct shared_buf *new)
 {
 	inode_lock(n);
 	handle_each(h, n)
 	{
-		if (!handle_is_writable(h) &&
-		    (n->is_superseded ||
-			(ch->mode == REMOTE_REPLACE && !n->is_removed &&
-			    h->pid != c->pid)))
+		const bool is_reader = !handle_is_writable(h);
+
+		if (is_reader && (n->is_superseded || holds_view(h)))
 			continue;
+		if (is_reader && ch->mode == REMOTE_REPLACE && !n->is_removed &&
+		    (ch->body.p || ch->offset)) {
+			h->keeps_old =
+			    h->snapshot && h->snapshot->len && !shares_view(h);
+			continue;
+		}
 		if (new)
 			handle_set_snapshot(h, new);
 		h->is_outdated = !new;
@@ -314,7 +352,7 @@ static int change_removed(
 	if (!new)
 		return TALLY_ENOMEM;
 	attr_cache_set_local(n, &attr);
-	publish(c, n, ch, new);
+	publish(n, ch, new);
 	shared_buf_unref(new);
 	return 0;
 }
@@ -433,7 +471,7 @@ static int change_stored(
 		(old && old->attr.version + 1 == attr.version)))
 		new = patch(old, ch, &attr);
 	content_cache_put(fs->content, n, new);
-	publish(c, n, ch, new);
+	publish(n, ch, new);
 	shared_buf_unref(new);
 	shared_buf_unref(old);
 	return 0;
@@ -461,7 +499,7 @@ static void settle_truncations(struct fs *fs, struct inode *n,
 			continue;
 		h->record->unstored = h->truncation == TRUNC_REFUSED;
 	}
-	is_abandoned = n->is_pending && !has_truncation(n, 0);
+	is_abandoned = n->is_pending && !has_truncation(n);
 	inode_unlock(n);
 	if (is_abandoned)
 		(void)inode_detach(fs->inodes, n, 0);
@@ -477,7 +515,7 @@ static int change(struct fs *fs, struct caller *c, struct inode *n,
 
 	inode_lock(n);
 	own = writer ? writer->truncation : TRUNC_NONE;
-	if (n->is_pending || has_truncation(n, 0) || own == TRUNC_REFUSED ||
+	if (n->is_pending || has_truncation(n) || own == TRUNC_REFUSED ||
 	    (own == TRUNC_SUPERSEDED && ch.mode == REMOTE_AT && ch.offset == 0))
 		ch.mode = REMOTE_REPLACE;
 	inode_unlock(n);
@@ -568,7 +606,7 @@ static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
 	int err;
 
 	inode_lock(n);
-	truncates = has_truncation(n, 0);
+	truncates = has_truncation(n);
 	inode_unlock(n);
 	if (!truncates)
 		return entry_commit_batch(fs, c, n);
@@ -603,15 +641,11 @@ static bool value_refresh(struct fs *fs, struct handle *locked)
 	struct tally_attr attr;
 	const bool is_valid = attr_cache_get(fs, n, &attr);
 
-	/* A replacement that follows the grant must not move the readers. */
+	/* A replacement that follows the grant must not move the reader. */
 	inode_lock(n);
-	handle_each(h, n)
-	{
-		h->is_outdated |= h->pid == locked->pid &&
-				  !(is_valid && h->snapshot &&
-				      attr_generation(&h->snapshot->attr) ==
-					  attr_generation(&attr));
-	}
+	locked->is_outdated |= !(
+	    is_valid && locked->snapshot &&
+	    attr_generation(&locked->snapshot->attr) == attr_generation(&attr));
 	inode_unlock(n);
 	return attr_cache_take_foreign(n) || !is_valid;
 }
@@ -633,10 +667,7 @@ static int value_flush(
 {
 	(void)owner;
 	entry_end_batching(h->inode);
-	if (entry_has_batch(h->inode) ||
-	    (is_truncating(h) && handle_is_last_close(fs, c, h)))
-		return writeback_sync(fs, c, h->inode);
-	return 0;
+	return entry_has_batch(h->inode) ? writeback_sync(fs, c, h->inode) : 0;
 }
 
 static int value_release(struct fs *fs, struct caller *c, struct handle *h)
@@ -673,7 +704,7 @@ static int get_first(
     struct fs *fs, struct caller *c, struct handle *h, struct shared_buf **out)
 {
 	struct inode *n = h->inode;
-	struct shared_buf *kept = entry_fallback(fs, c, n);
+	struct shared_buf *kept = entry_fallback(fs, n);
 	bool was_removed = n->is_removed;
 	int err;
 
@@ -687,14 +718,17 @@ static int get_first(
 		return 0;
 	}
 	shared_buf_unref(kept);
-	if (err == TALLY_ESTALE && (was_removed || (c->is_retry && n->opens)) &&
-	    !n->is_obsolete)
+	/* Only writers have it open, or else its own content is lost. */
+	if (!err && n->is_superseded && !handle_is_writable(h) && !n->opens)
+		return TALLY_ESTALE;
+	if (err == TALLY_ESTALE &&
+	    (was_removed || (c->by_number && n->opens)) && !n->is_obsolete)
 		err = get_open(fs, c, n, out);
 	/* Its content is gone, but the name may have a replacement. */
 	return err && n->is_removed ? TALLY_ESTALE : err;
 }
 
-static int value_open(struct fs *fs, struct caller *c, struct handle *h)
+static int open_view(struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
 	struct shared_buf *first = NULL;
@@ -722,12 +756,37 @@ static int value_open(struct fs *fs, struct caller *c, struct handle *h)
 	if (err)
 		return err;
 	err = entry_finish_open(fs, c, h);
-	if (!err && truncates) {
-		inode_lock(n);
-		h->truncation = TRUNC_PENDING;
-		h->record->unstored = true;
-		inode_unlock(n);
+	if (err)
+		return err;
+	inode_lock(n);
+	h->truncation = truncates ? TRUNC_PENDING : TRUNC_NONE;
+	h->record->unstored = truncates;
+	/* A reader joins a view that shows an old value; a writer ends that. */
+	handle_each(other, n)
+	{
+		if (other == h || other->view != h->view || !holds_view(other))
+			continue;
+		if (handle_is_writable(h)) {
+			other->keeps_old = false;
+		} else {
+			handle_set_snapshot(h, other->snapshot);
+			h->keeps_old = true;
+		}
 	}
+	inode_unlock(n);
+	return 0;
+}
+
+/* Claim the view of a truncation before asking the daemon, so that its readers
+ * can finish in the meantime. */
+static int value_open(struct fs *fs, struct caller *c, struct handle *h)
+{
+	const uint64_t claim = (uint64_t) !!(h->flags & O_TRUNC) << h->view;
+	int err;
+
+	h->inode->claimed_views |= claim;
+	err = open_view(fs, c, h);
+	h->inode->claimed_views &= ~claim;
 	return err;
 }
 
@@ -736,6 +795,7 @@ const struct inode_ops value_ops = {
     .setattr = entry_setattr,
     .getxattr = entry_getxattr,
     .setxattr = entry_setxattr,
+    .choose_view = value_choose_view,
     .open = value_open,
     .rebind = entry_rebind,
     .truncate = value_truncate,

@@ -14,6 +14,17 @@
  * In the last case it finishes the old value first: it moves when it starts
  * again at offset 0 or reads past the end a second time. A removed file lives
  * on in the snapshots of its handles.
+ *
+ * An open with O_TRUNC makes the kernel set the size of its node ID to 0,
+ * before anything is stored. Lookups therefore return another view
+ * (core/inode.h) in the meantime. Its readers retain the old size and pages
+ * until read(2) has reached the end. Only readers that share the writer's view
+ * see the truncation in their size and pages, as they would on a disk.
+ *
+ * That cannot be avoided, so read(2) cannot use the page cache. LOOKUP does not
+ * reveal the flags of an open. Refusing the OPEN makes the kernel look the name
+ * up again, but only once, and not at all for a bind mount or /dev/stdout; and
+ * nothing but the thread ID distinguishes that attempt from another writer's.
  */
 #ifndef TALLY_FS_KV_VALUE_H
 #define TALLY_FS_KV_VALUE_H

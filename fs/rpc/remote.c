@@ -250,7 +250,7 @@ static bool on_is_interrupted(void *arg)
 		return true;
 	if (!caller_is_interrupted(a->c))
 		return false;
-	if (a->c->at_once || (a->is_read && !a->c->pid))
+	if (a->c->at_once || (a->is_read && a->c->identity == CALLER_MOUNT))
 		return true;
 	if (!a->interrupted_ms)
 		a->interrupted_ms = a->is_read ? a->began_ms : now;

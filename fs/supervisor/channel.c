@@ -21,6 +21,7 @@
  * fields are in host byte order. */
 enum {
 	CHANNEL_OPCODE = 4,
+	CHANNEL_RELEASE = 18,
 	CHANNEL_INIT = 26,
 	CHANNEL_IN_UNIQUE = 8,
 	CHANNEL_IN_HEAD = 40,
@@ -52,6 +53,7 @@ enum { CHANNEL_PAGE = 4096, CHANNEL_RESIDENT = 2 * CHANNEL_PAGE };
 /* The unanswered INIT, if the kernel offers CHANNEL_MMAP; otherwise 0. */
 static _Atomic uint64_t channel_init;
 static uint32_t channel_flags2; /* to add to that reply */
+static void (*channel_on_release)(uint64_t fh, void *userdata);
 /* Held by the one thread that waits for the next request. */
 static pthread_mutex_t channel_turn = PTHREAD_MUTEX_INITIALIZER;
 static unsigned channel_misses; /* protected by channel_turn */
@@ -100,8 +102,9 @@ static void channel_touch(volatile uint8_t *buf, size_t len)
 }
 
 /* libfuse cancels its threads while they wait here. */
-static ssize_t channel_take(int fd, void *buf, size_t len)
+static ssize_t channel_take(int fd, uint8_t *buf, size_t len, void *userdata)
 {
+	uint64_t fh;
 	ssize_t n;
 	int cancel;
 
@@ -115,6 +118,11 @@ static ssize_t channel_take(int fd, void *buf, size_t len)
 	n = read(supervisor_device(fd, 0), buf, len);
 	if (n > 0)
 		supervisor_take_request(fd, buf, (size_t)n);
+	if (n >= CHANNEL_IN_HEAD + (ssize_t)sizeof(fh) &&
+	    channel_u32(buf + CHANNEL_OPCODE) == CHANNEL_RELEASE) {
+		memcpy(&fh, buf + CHANNEL_IN_HEAD, sizeof(fh));
+		channel_on_release(fh, userdata);
+	}
 	pthread_cleanup_pop(1);
 	return n;
 }
@@ -122,10 +130,9 @@ static ssize_t channel_take(int fd, void *buf, size_t len)
 static ssize_t channel_read(int fd, void *buf, size_t len, void *userdata)
 {
 	const uint8_t *p = buf;
-	ssize_t n = channel_take(fd, buf, len);
+	ssize_t n = channel_take(fd, buf, len, userdata);
 	uint64_t unique;
 
-	(void)userdata;
 	if (n < CHANNEL_IN_FLAGS2 + 4 ||
 	    channel_u32(p + CHANNEL_OPCODE) != CHANNEL_INIT)
 		return n;
@@ -164,12 +171,14 @@ static ssize_t channel_writev(
 	return writev(supervisor_device(fd, mine), v, count);
 }
 
-int channel_start(struct fuse_session *se, bool maps_shared)
+int channel_start(struct fuse_session *se, bool maps_shared,
+    void (*on_release)(uint64_t fh, void *userdata))
 {
 	static const struct fuse_custom_io io = {
 	    .writev = channel_writev, .read = channel_read};
 	int rc = fuse_session_custom_io(se, &io, fuse_session_fd(se));
 
+	channel_on_release = on_release;
 	channel_flags2 = CHANNEL_NO_EXPORT | (maps_shared ? CHANNEL_MMAP : 0);
 	/* Custom I/O is a build option from libfuse 3.18. */
 	if (rc != -ENOTSUP)

@@ -11,8 +11,12 @@
 #define FUSE_USE_VERSION 312
 #include <fuse_lowlevel.h>
 #include <stdbool.h>
+#include <stdint.h>
 
-/* Call after fuse_session_mount(). Returns 0 or a negative errno. */
-int channel_start(struct fuse_session *se, bool maps_shared);
+/* Call after fuse_session_mount(). Returns 0 or a negative errno. on_release
+ * gets the file handle of each RELEASE and the session's user data, before any
+ * thread reads another request; it must not block. */
+int channel_start(struct fuse_session *se, bool maps_shared,
+    void (*on_release)(uint64_t fh, void *userdata));
 
 #endif

@@ -64,8 +64,8 @@ struct supervisor_handle {
 	uint64_t inode;
 	uint64_t revision; /* of the version being read; 0 = none */
 	int32_t flags;
-	int32_t pid; /* the opener's */
-	uint32_t uid;
+	uint32_t view; /* of the inode */
+	uint32_t uid;  /* the opener's */
 	uint32_t gid;
 	bool unstored; /* there are uncommitted writes */
 	bool locked;   /* lock is valid */

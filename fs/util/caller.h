@@ -8,7 +8,6 @@
 
 #include <stdbool.h>
 #include <stdint.h>
-#include <sys/types.h>
 
 #include "base/err.h"
 
@@ -33,35 +32,27 @@ enum caller_identity {
 };
 
 struct handle;
-struct shared_buf;
 
 struct caller {
 	enum caller_identity identity;
 	uint32_t uid;
 	uint32_t gid;
 	const char *groups; /* supplementary groups as "G1,G2", or NULL */
-	int32_t pid;        /* thread ID; 0 for the kernel */
 	struct caller_fence fence;
 
 	uint64_t request; /* FUSE request number, for idempotency keys */
 	unsigned writes;  /* sent for this request so far */
 	bool (*interrupted)(void *arg); /* NULL = never */
 	void *arg;
-	bool at_once;    /* an interrupt aborts even a write without delay */
-	bool is_job;     /* runs on a background thread */
-	bool only_looks; /* do not wait for an unreachable daemon */
-	bool is_retry;   /* the kernel has just resolved the path (retry.h) */
-	bool has_attr;   /* the inode's attributes were just received */
-	/* The retry has reached the refused inode without a lookup, as it does
-	 * through a bind mount or /proc/PID/fd. */
-	bool is_nameless;
-	bool wants_content; /* a lookup is to set "found" */
-	/* The version that the lookup of this system call found, or NULL. It
-	 * serves the call even if it has been replaced since. */
-	struct shared_buf *found;
+	bool at_once;     /* an interrupt aborts even a write without delay */
+	bool is_job;      /* runs on a background thread */
+	bool only_looks;  /* do not wait for an unreachable daemon */
+	bool by_number;   /* do not verify the path; see fuse/ops_path.c */
+	bool has_attr;    /* the inode's attributes were just received */
+	bool fills_pages; /* a read for the kernel's page cache */
 	const struct handle *handle; /* that a GETATTR names, or NULL */
-	bool has_extra_name; /* out: the kernel must not cache it (inode.h) */
-	unsigned rebinds;    /* of the inode, when the call was authorized */
+	unsigned view; /* of the inode that the request names (core/inode.h) */
+	unsigned rebinds; /* of the inode, when the call was authorized */
 
 	struct caller_seen seen; /* out: the last response */
 	struct tally_errmsg msg; /* out: may be empty */
@@ -71,18 +62,5 @@ static inline bool caller_is_interrupted(const struct caller *c)
 {
 	return c->interrupted && c->interrupted(c->arg);
 }
-
-/* Return the device number of the file system at path, or 0, without sending a
- * request to that file system. */
-dev_t caller_device(const char *path);
-
-/* Return true if thread pid has a descriptor of inode ino on device dev, or if
- * /proc does not reveal it. */
-bool caller_has_open(int32_t pid, dev_t dev, uint64_t ino);
-
-/* Return true if thread pid, whose request is unanswered, is in a call such as
- * stat(2) or chmod(2) that takes a path; false if /proc does not reveal it.
- * Waits until the thread sleeps. */
-bool caller_names_path(int32_t pid);
 
 #endif

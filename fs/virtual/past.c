@@ -59,7 +59,6 @@ static int address_init(
 	*a = (struct address){
 	    .at.space = strcmp(n->name, "blobs") == 0 ? REMOTE_BLOBS : NULL};
 	address_set_point(a, n->parent->parent, n->parent->name);
-	past_link_use(c, a->point, false);
 	return 0;
 }
 
@@ -127,15 +126,29 @@ static void past_free(struct inode *n)
 }
 
 /* Return st_ino of a name in dir. It must differ from that of the live entry,
- * or diff and cp would take the two for the same file. */
-static uint64_t ino_of(const struct inode *dir, const char *name)
+ * or diff and cp would take the two for the same file. One version of a file
+ * has the same number at every point, because a link such as 10m-ago may move
+ * on between the stat(2) and the open(2) that cp compares. */
+static uint64_t ino_of(
+    const struct inode *dir, const char *name, const struct tally_attr *attr)
 {
+	const bool is_dir = attr->kind == TALLY_KIND_DIR;
 	uint64_t hash = tally_hash(tally_bytes_str(name));
 
-	for (; dir; dir = dir->parent)
+	for (; dir; dir = dir->parent) {
 		hash =
 		    tally_hash_add(tally_hash_add(hash, tally_bytes_str("/")),
 			tally_bytes_str(dir->name));
+		if (!is_dir && dir->row->kind == TREE_PAST_ROOT)
+			break;
+	}
+	if (!is_dir) {
+		const uint64_t version[] = {
+		    attr->ino, attr->revision, (uint64_t)attr->ctime_ns};
+
+		hash =
+		    tally_hash_add(hash, tally_bytes(version, sizeof(version)));
+	}
 	return hash | INODE_PRIVATE | INODE_IMPLICIT;
 }
 
@@ -147,7 +160,7 @@ static int past_getattr(
 
 	if (err)
 		return err;
-	attr.ino = ino_of(n->parent, n->name);
+	attr.ino = ino_of(n->parent, n->name, &attr);
 	attr_to_stat(fs, &attr, &out->st);
 	out->attr_ms = FS_ATTR_MS;
 	return 0;
@@ -230,7 +243,6 @@ static int past_list(
 
 	dir_init(&fetched);
 	if (!err) {
-		past_link_use(c, a.point, true);
 		a.at.past = &past;
 		err = dir_fetch(fs, c, &a.at, NULL, &fetched);
 	}
@@ -241,7 +253,7 @@ static int past_list(
 			"and are left out: %s",
 			past.gaps));
 	for (size_t i = 0; !err && dir_get(&fetched, i, &e); i++) {
-		e.attr.ino = ino_of(dir, e.name);
+		e.attr.ino = ino_of(dir, e.name, &e.attr);
 		dir_add_attr(out, e.name, &e.attr);
 	}
 	dir_fini(&fetched);

@@ -23,10 +23,5 @@ extern const struct inode_ops past_link_ops;
  * point. */
 int past_check(struct fs *fs, struct caller *c, const struct inode *dir,
     const char *name, struct remote_past *out) TALLY_MUST_CHECK;
-/* Likewise for the name of a link, as the calling thread sees it. */
-int past_link_resolve(struct fs *fs, struct caller *c, const char *name,
-    struct remote_past *out) TALLY_MUST_CHECK;
-/* Note that the calling thread is using a resolved point. */
-void past_link_use(const struct caller *c, const char *point, bool is_listing);
 
 #endif

@@ -217,7 +217,7 @@ static int check_name(struct fs *fs, struct caller *c, const struct inode *dir,
 	if (row->kind == TREE_POINT)
 		return past_check(fs, c, dir, name, &past);
 	if (row->kind == TREE_POINT_LINK)
-		return past_link_resolve(fs, c, name, &past);
+		return past_check(fs, c, NULL, name, &past);
 	if (row->render == TREE_LABEL)
 		return check_label(fs, c, name);
 	if (tree_is_any(row) && row->kind != TREE_WATCH)
@@ -339,6 +339,30 @@ const struct inode_ops virtual_dir_ops = {
 
 /* --- rendered files */
 
+/* Programs such as tar expect st_size to match what they read, and fstat(2)
+ * names no handle. Each lookup, and so each open, therefore gets its own view.
+ */
+static unsigned file_choose_view(struct inode *n)
+{
+	return n->row->kind == TREE_LINK ? 0 : ++n->last_view % INODE_VIEWS;
+}
+
+/* Return a reference to the text that was last opened in a view, or NULL. */
+static struct shared_buf *get_opened(struct inode *n, unsigned view)
+{
+	struct shared_buf *text = NULL;
+
+	inode_lock(n);
+	handle_each(h, n)
+	{
+		if (h->view == view && h->snapshot)
+			text = h->snapshot;
+	}
+	text = shared_buf_ref(text);
+	inode_unlock(n);
+	return text;
+}
+
 static int file_getattr(
     struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
@@ -355,7 +379,7 @@ static int file_getattr(
 	quick.only_looks = n->row->render != TREE_BACKUP_ROUTE &&
 			   n->row->render != TREE_LATEST &&
 			   n->row->render != TREE_LABEL;
-	text = handle_just_opened(c, n);
+	text = get_opened(n, c->view);
 	err = text ? 0 : render_get(fs, &quick, n, RENDER_STAT, &text);
 	if (err) /* otherwise it exists, but its size is unknown */
 		return err == TALLY_ENOTFOUND || err == TALLY_EINTR ? err : 0;
@@ -400,6 +424,7 @@ static int file_open(struct fs *fs, struct caller *c, struct handle *h)
 const struct inode_ops virtual_file_ops = {
     .getattr = file_getattr,
     .readlink = file_readlink,
+    .choose_view = file_choose_view,
     .open = file_open,
 };
 

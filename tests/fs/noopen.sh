@@ -21,7 +21,7 @@ expect_errno EROFS touch "$mnt/keys/k"
 expect_errno ENOLCK python3 -c 'import fcntl, sys
 fcntl.flock(open(sys.argv[1]), fcntl.LOCK_SH)' "$mnt/keys/k"
 
-# Reads work while the worker is stopped. Retry, because names expire after 3 s.
+# Reads work while the worker is stopped. Retry, because names expire after 1 s.
 reads_alone() {
 	worker=$(pgrep -P "$mount_pid")
 	cat "$mnt/keys/k" >/dev/null

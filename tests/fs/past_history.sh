@@ -155,13 +155,15 @@ test_moving_points_are_links() {
 		echo $value >"$k/app/host"
 		[ "$(cat "$h/now/keys/app/host")" = $value ] || fail "now is cached"
 	done
-	# This shell now walks the tree, so its state stays the same.
+	# cp refuses a file whose number changes between its stat and its open.
+	number=$(stat -c %i "$h/now/keys/app/host")
+	echo other >"$k/other"
+	[ "$(stat -c %i "$h/now/keys/app/host")" = "$number" ] || fail "the number has changed"
 	(
-		: "$h"/now/keys/app/*
+		cd "$h/now"
 		echo five >"$k/app/host"
-		read -r value <"$h/now/keys/app/host"
-		[ "$value" = four ] || fail "the state changed during a walk"
-		[ "$(cat "$h/now/keys/app/host")" = five ] || fail "another process is affected"
+		[ "$(cat keys/app/host)" = four ] || fail "the working directory has moved on"
+		! cmp -s keys/app/host "$h/now/keys/app/host" || fail "two versions are one file"
 	)
 }
 

@@ -71,10 +71,8 @@ def test_value_that_two_mounts_replace_is_never_torn(keys):
     until, reads = time.monotonic() + (3 if FULL else 1), 0
     while (reads := reads + 1) <= 50 or time.monotonic() < until:
         with opened(paths[reads % 2], os.O_RDONLY) as fd:
-            size = os.fstat(fd).st_size
             data = b"".join(iter(lambda: os.read(fd, 4096), b""))
         assert_same(data, next((v for v in values if v[:1] == data[:1]), values[0]))
-        assert size == len(data)
     assert all(map(is_running, writers))
 
 

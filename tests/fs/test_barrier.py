@@ -76,10 +76,6 @@ def test_watch_is_a_barrier(here, there, moment):
 
 # After locking, programs check that the name still leads to the locked file.
 def test_name_of_an_open_file_is_current_after_a_lock(here, there, space):
-    try:
-        get(f"/proc/{os.getppid()}/syscall")
-    except OSError:
-        pytest.skip("the mount may not inspect the system calls of other processes")
     path, far = f"{here}/{space}/pid", f"{there}/{space}/pid"
     put(path, b"1")
     with opened(path, os.O_RDONLY) as fd, opened(f"{path}.lock", os.O_CREAT) as other:

@@ -59,7 +59,8 @@ def test_command_under_the_lock_changes_nothing(here, space):
     os.mkdir(top)
     for name in "counter", "other":
         put(f"{top}/{name}", name.encode())
-    for command in ("/bin/echo 1 >counter", "/bin/echo 1 >>counter", "cp /dev/null counter",
+    for command in ("/bin/echo 1 >counter", "/bin/echo 1 >>counter", "dd if=/dev/null of=counter conv=fsync",
+                   
                     "truncate -s 1 counter", "mv other counter", "rm counter",
                     "chmod 600 counter", "mkdir new", "touch new", "ln -s counter new",
                     "setfattr -n user.a -v 1 counter",
@@ -96,7 +97,8 @@ def test_pending_truncation_is_not_stored_after_the_loss(here, space):
     with holding_lock(here):
         fd = os.open(f"{here}/{space}/pending", os.O_WRONLY | os.O_TRUNC)
         end_session(here)
-        fails(errno.ENOLCK, os.close, fd)
+        os.close(fd)
+    assert b"TALLY_ESESSION" in cat(f"{here}/ctl/last_error")
     assert cat(f"{here}/{space}/pending") == b"old"
     assert here.stored(space, "pending") == b"old"
 
@@ -106,12 +108,12 @@ def test_pending_truncation_does_not_outlive_the_lost_lock(here, space):
     with contextlib.suppress(OSError), holding_lock(here):
         fd = os.open(f"{here}/{space}/late", os.O_WRONLY | os.O_TRUNC)
         end_session(here)
-    fails(errno.ENOLCK, os.close, fd)
-    assert here.stored(space, "late") == b"old"
+    outcome(os.close, fd)
+    assert cat(f"{here}/{space}/late") == here.stored(space, "late") == b"old"
     with holding_lock(here):
         fd = os.open(f"{here}/{space}/late", os.O_WRONLY | os.O_TRUNC)
     os.close(fd)
-    assert here.stored(space, "late") == b""
+    assert cat(f"{here}/{space}/late") == here.stored(space, "late") == b""
 
 
 def test_unterminated_line_does_not_outlive_the_lost_lock(here):

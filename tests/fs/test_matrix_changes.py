@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Every reader gets stored content while another host replaces a file or changes it in
-place, also through a mount whose change feed is late."""
+"""Every reader gets stored content while a file is replaced or changed in place, by another host
+or through the same mount. One mount has a late change feed. The other runs unprivileged, in its
+own PID namespace."""
 import contextlib
 import fcntl
 import itertools
@@ -10,13 +11,14 @@ import select
 import shutil
 import subprocess
 import tempfile
+import threading
 import time
 
 import pytest
 
 from tallytest import DEADLINE_S, FULL, Cluster, run, wait_for
 from tallytest.files import assert_same, fork, get, join, opened, put, wait_for_content
-from tallytest.mount import Mount, start_proxy
+from tallytest.mount import Mount, allow_mounts_by_users, start_confined, start_proxy
 
 SECONDS = float(os.environ.get("TEST_SECONDS") or (5 if FULL else 0))
 # Two programs of different sizes, neither with a final newline.
@@ -62,11 +64,15 @@ class Writer:
 
 @pytest.fixture(scope="module")
 def nodes(module_sandbox):
-    return Cluster(module_sandbox).keep_leader().start()
+    if os.geteuid() == 0:
+        allow_mounts_by_users(module_sandbox)
+    return Cluster(module_sandbox, 3, "--listen-public", "127.0.0.1:0").keep_leader().start()
 
 
 @pytest.fixture(scope="module")
 def near(module_sandbox, nodes):
+    if os.geteuid() == 0:
+        return start_confined(module_sandbox, nodes[3], "near").wait_until_caching()
     return Mount(module_sandbox, nodes[3], "near").start().wait_until_caching()
 
 
@@ -197,6 +203,76 @@ def test_readers_get_a_prefix_during_truncations(writer, space):
          lambda i: os.truncate(f"{writer.mount}/{name}", len(ECHO + LINE * max(lines - i, 0))),
          (ECHO + LINE * lines).startswith,
          [{mapping: mapped_start, busybox_cat: spliced_start}.get(r, r) for r in READERS])
+
+
+# --- a writer on the same mount
+
+@pytest.fixture
+def local(near):
+    return Writer(near, [near])
+
+
+def test_readers_get_whole_versions_during_local_renames(local, space):
+    name = f"{space}/local.rename"
+    local.create(name, ECHO, SHELL)
+    race(local, name, lambda i: local.rename(name, VERSIONS[i % 2]), lambda data: data in VERSIONS)
+
+
+def test_readers_get_whole_lines_during_local_appends(local, space):
+    name = f"{space}/local.append"
+    local.create(name, ECHO)
+    race(local, name, lambda i: local.append(name, LINE), has_whole_lines,
+         READERS[:-1])  # a file that is open for writing cannot be executed
+
+
+# Other readers depend on the size, which an open with O_TRUNC resets as on a disk.
+def test_read_is_atomic_during_local_overwrites(local):
+    def overwrite(i):
+        join(*[fork(local.overwrite, name, data) for data in VERSIONS])
+
+    name = "keys/local.overwrite"
+    local.create(name, ECHO, SHELL)
+    race(local, name, overwrite, lambda data: data in VERSIONS, [cat, python, get] * 10)
+
+
+def test_readers_get_the_old_value_until_the_first_write(local, near):
+    local.create("keys/local.pending", SHELL)
+    with opened(path := f"{near}/keys/local.pending", os.O_WRONLY | os.O_TRUNC) as fd:
+        for reader in READERS:
+            assert reader(path) in (SHELL, None), reader.__name__
+        assert (os.fstat(fd).st_size, os.stat(path).st_size) == (0, len(SHELL))
+        assert os.fstat(fd).st_ino == os.stat(path).st_ino
+        check_readers_keep(near, "keys/local.pending", lambda name, data: (
+            os.write(fd, data), os.dup2(os.open(os.devnull, os.O_RDONLY), fd)))
+
+
+def test_tail_follows_a_log_that_is_about_to_be_overwritten(near):
+    put(path := f"{near}/keys/local.log", b"the previous run\n")
+    with opened(path, os.O_WRONLY | os.O_TRUNC) as fd, running("tail", "-s0.05", "-f", path) as p:
+        expect_line(p, b"the previous run\n")
+        os.write(fd, LINE)
+        expect_line(p, LINE)
+
+
+def test_truncated_file_is_empty_for_every_thread_and_writer(near, space):
+    put(path := f"{near}/{space}/local.threads", b"0123456789")
+    with opened(path, os.O_WRONLY | os.O_TRUNC) as fd:
+        os.stat(path)
+        thread = threading.Thread(target=os.lseek, args=(fd, 0, os.SEEK_END))
+        thread.start()
+        thread.join()
+        assert os.lseek(fd, 0, os.SEEK_CUR) == 0
+        put(path, LINE, os.O_WRONLY | os.O_APPEND)
+    assert get(path) == LINE
+
+
+def test_holder_of_a_removed_lock_file_notices(writer, near, space):
+    name = f"{space}/removed.lock"
+    writer.create(name, b"")
+    with opened(f"{near}/{name}", os.O_WRONLY) as fd:
+        writer.rename(name, b"")
+        near.catch_up()
+        assert not os.path.samestat(os.stat(f"{near}/{name}"), os.fstat(fd))
 
 
 # --- files that stay open

@@ -97,7 +97,7 @@ def test_refused_value_is_reported_and_the_old_one_stays(here, tool):
 
 @pytest.mark.parametrize("command", [
     ["touch"], ["cp", os.devnull], ["mkdir"], ["ln", "-s", "x"],
-    [sys.executable, "-ISc", "import sys; open(sys.argv[1], 'w').close()"],
+    [sys.executable, "-ISc", "import os, sys; f = open(sys.argv[1], 'w'); os.fsync(f)"],
 ], ids=lambda command: os.path.basename(command[0]))
 def test_refused_creation_of_an_empty_file_is_reported(here, command):
     put(f"{here}/keys/existing", OLD)

@@ -213,10 +213,10 @@ def test_reader_sees_local_truncations_and_writes(here, there, space):
     wait_for_content(f"{there}/{f}", b"")
     assert os.pread(reader, 9, 1) == b""
     put(f"{here}/{f}", b"old value")
-    assert os.pread(reader, 9, 1) == b"ld value"
+    assert os.pread(reader, 9, 0) == b"old value"
     with open(f"{here}/{f}", "wb", buffering=0) as writer:
         writer.write(b"n" * 131072)
-        assert os.pread(reader, 3, 1) == b"nnn"
+        assert os.pread(reader, 3, 0) == b"nnn"
     os.close(reader)
 
 
@@ -308,7 +308,7 @@ def test_file_that_is_constantly_replaced_exists_for_every_call(here, space):
 
 # A reference without an open file, such as a bind mount, follows the name.
 def test_path_descriptor_follows_name(here, space):
-    f = f"{here}/{space}/place"
+    f = f"{here}/{space}/place.{space}"
     put(f, b"old")
     fd = os.open(f, os.O_PATH)
     put(f"{f}.new", b"newer")

@@ -210,13 +210,13 @@ def test_close_without_a_write_leaves_an_empty_value(a):
     assert get(a + "/e") == b""
 
 
-def test_empty_value_is_stored_when_close_returns(a, b):
+def test_empty_value_is_stored_before_the_next_call(a, b):
     put(a + "/e", b"full")
     for n in range(20):
         open(a + "/e%d" % n, "w").close()
         assert "e%d" % n in os.listdir(a) and exists(b + "/e%d" % n)
         open(a + "/e", "w").close()
-        assert os.stat(b + "/e").st_size == 0
+        assert get(a + "/e") == b"" and os.stat(b + "/e").st_size == 0
         put(a + "/e", b"full")
 
 

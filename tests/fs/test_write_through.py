@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """In keys/ and cache/, each write(2) is stored when it returns, and returns its own error."""
 import errno
+import fcntl
 import os
 import subprocess
 import tempfile
@@ -8,7 +9,7 @@ import tempfile
 import pytest
 
 from tallytest import run
-from tallytest.files import (CREATE, assert_same, cat, fails, fork, join, opened, put,
+from tallytest.files import (CREATE, assert_same, cat, fails, fork, get, join, opened, put,
                              wait_for_content)
 from tallytest.mount import VALUE_MAX
 
@@ -86,9 +87,25 @@ def test_truncation_without_a_write_is_stored_by_fsync_and_close(here, space):
     with opened(path, CREATE) as fd:
         os.fsync(fd)
         assert here.stored(space, "emptied") == b""
-    put(path, b"old")
-    os.close(os.open(path, CREATE))
-    assert here.stored(space, "emptied") == b""
+    # close(2) does not wait for the truncation, but the next request of any kind does.
+    for _ in range(20):
+        put(path, b"old")
+        os.close(os.open(path, CREATE))
+        os.stat(f"{here}/README")
+        assert here.stored(space, "emptied") == b""
+
+
+def test_truncation_is_stored_before_another_file_is_unlocked(here, there, space):
+    with (opened(f"{here}/keys/guard", os.O_CREAT) as ours,
+          opened(f"{there}/keys/guard", os.O_CREAT) as theirs):
+        for _ in range(20):
+            fcntl.flock(ours, fcntl.LOCK_EX)
+            put(f"{here}/{space}/guarded", b"old")
+            put(f"{here}/{space}/guarded", b"")
+            fcntl.flock(ours, fcntl.LOCK_UN)
+            fcntl.flock(theirs, fcntl.LOCK_EX)
+            assert get(f"{there}/{space}/guarded") == b""
+            fcntl.flock(theirs, fcntl.LOCK_UN)
 
 
 def test_refused_first_write_keeps_the_old_value(here):

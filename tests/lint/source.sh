@@ -3,7 +3,7 @@
 # Check licence identifiers and the lengths of C files and functions. Exceeding
 # the soft limit is reported; exceeding the hard limit fails. Functions are
 # recognized by braces in the first column. Also check that JSON is written only
-# with base/json_writer.h.
+# with base/json_writer.h, and that the mount does not depend on process IDs.
 set -eu
 cd "${top_srcdir:?}"
 rc=0
@@ -65,6 +65,22 @@ awk '
 	}
 	/;$/ { is_output = 0 }
 	END { exit bad }' $(find src daemon fs -name '*.[ch]') || rc=1
+
+# The process or thread ID of a request is 0 if the caller is in another PID
+# namespace, and does not identify a descriptor. The mount may only copy it into
+# a lock, which reports its owner. The supervisor knows its own processes.
+# shellcheck disable=SC2046 # file names contain no spaces
+awk '
+	/^[ \t]*(\/\*|\*( |\/|$))/ { next }
+	FILENAME ~ /^fs\/(main|supervisor\/(supervisor|dropper))\.c$/ &&
+	    !/(->|\.)pid/ { next }
+	FILENAME ~ /^fs\/(lock\/|rpc\/remote_lock|fuse\/ops_lock|supervisor\/supervisor\.h)/ &&
+	    !/pid\)? *(==|!=|<|> )|(==|!=|<| >) *[a-z_.>-]*pid|"\/proc/ { next }
+	/(^|[^a-z])(pid|tid|tgid)([^a-z]|$)|"\/proc/ {
+		print "FAIL: " FILENAME ":" FNR ": do not depend on the process ID of a caller"
+		bad = 1
+	}
+	END { exit bad }' $(find fs -name '*.[ch]') || rc=1
 
 n=$(echo "$code" | grep -c .)
 echo "$n C files read"

@@ -298,8 +298,6 @@ check_PROGRAMS += tests/unit/fs/core/test_inode
 tests_unit_fs_core_test_inode_LDADD = $(fs_test_ldadd)
 check_PROGRAMS += tests/unit/fs/core/test_invalidator
 tests_unit_fs_core_test_invalidator_LDADD = $(fs_test_ldadd)
-check_PROGRAMS += tests/unit/fs/util/test_caller
-tests_unit_fs_util_test_caller_LDADD = $(fs_test_ldadd)
 check_PROGRAMS += tests/unit/fs/util/test_invalidation_map
 tests_unit_fs_util_test_invalidation_map_LDADD = $(fs_test_ldadd)
 check_PROGRAMS += tests/unit/fs/util/test_line
@@ -307,6 +305,4 @@ tests_unit_fs_util_test_line_LDADD = $(fs_test_ldadd) $(LMDB_LIBS)
 tests_unit_fs_util_test_line_LDFLAGS = $(fail_ldflags)
 check_PROGRAMS += tests/unit/fs/util/test_parity
 tests_unit_fs_util_test_parity_LDADD = libtest.a libcli.a $(tallyfs_LDADD) $(LDADD)
-check_PROGRAMS += tests/unit/fs/util/test_retry
-tests_unit_fs_util_test_retry_LDADD = $(fs_test_ldadd)
 endif

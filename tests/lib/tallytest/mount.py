@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -246,6 +247,21 @@ def allow_mounts_by_users(sandbox):
         mknod -m 666 dev/fuse c 10 229
         mount --bind dev/fuse /dev/fuse
         umount dev""", cwd=sandbox.dir)
+
+
+def start_confined(sandbox, node, name):
+    """Return a mount whose tallyfs can learn nothing about its callers: it runs as nobody, in
+    its own PID namespace. This needs allow_mounts_by_users() and the node's public listener."""
+    key = sandbox.write(f"{name}.key", node.create_key("--role", "admin"))
+    run("mount", "--bind", sandbox.write("fuse.conf", "user_allow_other\n"), "/etc/fuse.conf")
+    shutil.copy(shutil.which("tallyfs"), sandbox.dir)  # the build may be private
+    user = str(files.NOBODY)
+    mount = Mount(sandbox, node, name, "allow_other", f"keyfile={key}", source=node.url(), wrapper=[
+        "unshare", "--pid", "--fork", "setpriv", "--reuid", user, "--regid", user, "--clear-groups",
+        "env", f"PATH={sandbox.dir}:/usr/bin:/bin"])
+    for path in key, mount, sandbox.dir / "fuse.conf":
+        os.chown(path, files.NOBODY, -1)
+    return mount.start()
 
 
 @contextlib.contextmanager

@@ -32,17 +32,19 @@ static void expect_address(
 START_TEST(an_inode_lives_while_it_is_referenced)
 {
 	struct inode *d, *f;
+	uint64_t id;
 
 	table_begin();
 	d = directory(keys, "d", 5);
 	f = file(d, "f", 6);
-	ck_assert_uint_eq(f->id, 6);
+	id = inode_node_id(f, 3);
+	ck_assert_uint_eq(inode_view(id), 3);
 	inode_looked_up(table, f);
 	inode_put(table, f);
 	inode_put(table, d);
 	ck_assert_uint_eq(inode_count(table), 4);
-	inode_forget(table, 6, 99);
-	inode_forget(table, 6, 1);
+	inode_forget(table, id, 99);
+	inode_forget(table, id, 1);
 	ck_assert_uint_eq(inode_count(table), 2);
 	ck_assert_ptr_null(inode_get(table, 5));
 	inode_table_free(table);
@@ -132,24 +134,23 @@ START_TEST(an_outdated_response_changes_no_name)
 }
 END_TEST
 
-START_TEST(a_file_moved_by_another_client_is_not_a_hard_link)
+START_TEST(an_outdated_lookup_is_refused_once)
 {
-	struct inode *closed, *open;
+	struct inode *d, *f;
 
 	table_begin();
-	closed = file(keys, "a", 5);
-	open = file(keys, "b", 6);
-	open->opens = 1;
-	inode_lend_name(table, closed, 3600000);
-	inode_lend_name(table, open, 3600000);
-	ck_assert_ptr_ne(enter(keys, "a2", TALLY_KIND_FILE, 5, 2), closed);
-	ck_assert_ptr_eq(enter(keys, "b2", TALLY_KIND_FILE, 6, 2), open);
-	ck_assert(inode_has_stale_name(table, closed));
-	ck_assert(inode_has_stale_name(table, open));
-	inode_drop_name(table, closed, 3600000);
-	ck_assert(inode_has_stale_name(table, closed));
-	inode_drop_name(table, closed, 0);
-	ck_assert(!inode_has_stale_name(table, closed));
+	d = directory(keys, "d", 5);
+	f = file(d, "f", 6);
+	ck_assert(!inode_is_misnamed(table, f));
+	ck_assert(inode_detach(table, d, 2));
+	ck_assert(inode_is_misnamed(table, f));
+	inode_refuse(table, f);
+	ck_assert(!inode_is_misnamed(table, f));
+	ck_assert(!inode_is_contended(table, "f"));
+	inode_record_lookup(table, d, "d", true);
+	ck_assert(!inode_is_misnamed(table, f));
+	inode_record_lookup(table, d, "other", false);
+	ck_assert(inode_is_misnamed(table, f));
 	inode_table_free(table);
 }
 END_TEST
@@ -279,7 +280,7 @@ int main(void)
 	const TTest *tests[] = {an_inode_lives_while_it_is_referenced,
 	    many_inodes_are_found_and_freed, addresses_follow_renames,
 	    paths_have_a_limit, an_outdated_response_changes_no_name,
-	    a_file_moved_by_another_client_is_not_a_hard_link,
+	    an_outdated_lookup_is_refused_once,
 	    directories_moved_into_each_other_form_no_cycle,
 	    a_directory_that_becomes_explicit_keeps_its_identity,
 	    a_pending_file_keeps_its_name_until_it_is_stored,

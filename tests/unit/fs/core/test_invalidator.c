@@ -21,9 +21,12 @@ static uint64_t pruned;
 
 static int on_invalidate(uint64_t id, bool pages)
 {
+	struct inode *n = inode_get(table, id);
+
 	ck_assert(!pages);
-	if (id < INOS)
-		recalls[id]++;
+	if (n && n->ino < INOS)
+		recalls[n->ino]++;
+	inode_put(table, n);
 	return recall_result;
 }
 
@@ -51,7 +54,6 @@ static struct inode *lend(
 	attr_cache_set(&fs, n, &attr,
 	    &(struct caller_seen){10, tally_clock_mono_ms() + 1}, false);
 	ck_assert(attr_cache_lend(&fs, n, &attr));
-	inode_lend_name(table, n, 3600000);
 	return n;
 }
 
@@ -103,7 +105,7 @@ START_TEST(a_removal_detaches_the_entry_and_changes_its_directory)
 	begin();
 	report(TALLY_EVENT_DELETE, 11, FILE_INO, "d/f", "");
 	ck_assert(recalls[FILE_INO] && recalls[DIR_INO] && !recalls[OTHER_INO]);
-	ck_assert(inode_has_stale_name(table, file) && !is_valid(dir));
+	ck_assert(inode_is_misnamed(table, file) && !is_valid(dir));
 	end();
 }
 END_TEST
@@ -114,7 +116,7 @@ START_TEST(the_kernel_forgets_a_removed_entry_but_not_a_renamed_one)
 	report(TALLY_EVENT_RENAME, 11, OTHER_INO, "p", "o");
 	ck_assert_uint_eq(pruned, 0);
 	report(TALLY_EVENT_EXPIRE, 12, FILE_INO, "d/f", "");
-	ck_assert_uint_eq(pruned, FILE_INO);
+	ck_assert_uint_eq(pruned, file->id);
 	end();
 }
 END_TEST
@@ -139,8 +141,8 @@ START_TEST(a_renamed_directory_invalidates_what_is_below_it)
 	begin();
 	report(TALLY_EVENT_RENAME, 11, DIR_INO, "e", "d");
 	ck_assert(recalls[FILE_INO] && recalls[DIR_INO]);
-	ck_assert(inode_has_stale_name(table, file) && !is_valid(file));
-	ck_assert(!inode_has_stale_name(table, other));
+	ck_assert(inode_is_misnamed(table, file) && !is_valid(file));
+	ck_assert(!inode_is_misnamed(table, other));
 	end();
 }
 END_TEST
