@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "fs/core/invalidator.h"
+#include "fs/supervisor/channel.h"
 
 enum { INTERRUPT_POLL_MS = 50 };
 
@@ -77,6 +78,8 @@ void barrier_wait_for_closes(struct barrier *b, const struct caller *c)
 
 	(void)pthread_mutex_lock(&b->lock);
 	last = b->closes;
+	if (!list_empty(&b->closing))
+		channel_pass_turn();
 	while (!list_empty(&b->closing) &&
 	       list_of(b->closing.next, struct handle, closing_link)
 		       ->closing_number <= last &&

@@ -18,6 +18,7 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/content_cache.h"
 #include "fs/rpc/remote_fs.h"
+#include "fs/supervisor/channel.h"
 #include "fs/util/invalidation_map.h"
 #include "wire/event.h"
 
@@ -467,6 +468,7 @@ void invalidator_wake(struct fs *fs)
 	fs->used_ms = tally_clock_mono_ms();
 	if (!fs->is_dormant)
 		return;
+	channel_pass_turn();
 	until_ms = tally_clock_mono_ms() + QUIET_MS;
 	/* Any event makes the thread notice the use. */
 	remote_request_progress(fs->remote, fs->feed_id, QUIET_MS);

@@ -19,6 +19,7 @@
 #include "fs/kv/entry.h"
 #include "fs/kv/value.h"
 #include "fs/lock/lock.h"
+#include "fs/supervisor/channel.h"
 #include "fs/supervisor/dropper.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
@@ -155,6 +156,8 @@ struct handle *ops_begin_file(
 
 	tally_assert(h && "more files were open than could be recovered");
 	(void)atomic_load(&h->is_published);
+	if (h->inode->space != SPACE_KEYS || handle_is_writable(h))
+		channel_pass_turn();
 	begin(o, req);
 	if (!h->closing_number) /* otherwise it would wait for itself */
 		barrier_wait_for_closes(o->fs->barrier, &o->c);
@@ -193,6 +196,8 @@ int ops_inode(struct ops_call *o, fuse_ino_t id, struct inode **out)
 	if (!*out)
 		return TALLY_ESTALE;
 	o->c.view = inode_view(id);
+	if ((*out)->space != SPACE_KEYS || (o->open_rights & W_OK))
+		channel_pass_turn();
 	/* The modes of virtual files do not decide what a user may do. */
 	if ((*out)->space == SPACE_VIRTUAL) {
 		o->c.identity = CALLER_USER;

@@ -15,6 +15,7 @@
 #include "fs/core/barrier.h"
 #include "fs/core/writeback.h"
 #include "fs/lock/lock.h"
+#include "fs/supervisor/channel.h"
 
 /* A blocking request, which outlives its call of the FUSE handler. */
 struct ops_blocked {
@@ -278,6 +279,7 @@ void ops_lock_release(struct ops_call *o, struct handle *h)
 
 	if (!locks_detach(o->fs->locks, h))
 		return;
+	channel_pass_turn();
 	err = ops_lock_commit(o, h);
 	if (err)
 		o->fs->record_error(o->fs, &o->c, "close", NULL, err);

@@ -8,6 +8,7 @@
 
 #include "base/mem.h"
 #include "base/thread.h"
+#include "fs/supervisor/channel.h"
 #include "fs/supervisor/supervisor.h"
 
 /* The kernel sends RELEASE asynchronously, after close(2) has returned. Before
@@ -66,6 +67,7 @@ static const struct held *locks_covering(
 	if (!h || !(h->expired || (file && !h->lost &&
 				      tally_clock_boot_ms() >= l->until_ms)))
 		return h;
+	channel_pass_turn();
 	reclaim_settle(l, c);
 	return file ? held_by_file(&l->held, file)
 		    : held_by_user(&l->held, c->uid);

@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "fs/supervisor/channel.h"
 #include "fs/supervisor/supervisor.h"
 #include "wire/path.h"
 
@@ -366,6 +367,7 @@ static int run_once(struct remote *r, struct caller *c,
 	    rq.is_read ? OUTAGE_READ : OUTAGE_WRITE);
 	rq.interrupted = on_is_interrupted;
 	rq.arg = &attempt;
+	channel_pass_turn();
 	err = tally_do(r->t, &rq, a);
 	free(user);
 	if (attempt.is_slow)

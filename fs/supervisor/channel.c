@@ -21,6 +21,9 @@
  * fields are in host byte order. */
 enum {
 	CHANNEL_OPCODE = 4,
+	CHANNEL_LOOKUP = 1,
+	CHANNEL_OPEN = 14,
+	CHANNEL_READ = 15,
 	CHANNEL_RELEASE = 18,
 	CHANNEL_INIT = 26,
 	CHANNEL_IN_UNIQUE = 8,
@@ -56,6 +59,10 @@ static uint32_t channel_flags2; /* to add to that reply */
 static void (*channel_on_release)(uint64_t fh, void *userdata);
 /* Held by the one thread that waits for the next request. */
 static pthread_mutex_t channel_turn = PTHREAD_MUTEX_INITIALIZER;
+/* Set in that thread. Its destructor unlocks, because libfuse ends idle threads
+ * and cancels the others. */
+static pthread_key_t channel_holder;
+static _Thread_local bool channel_has_turn;
 static unsigned channel_misses; /* protected by channel_turn */
 
 static uint32_t channel_u32(const uint8_t *p)
@@ -90,6 +97,15 @@ static void channel_unlock(void *turn)
 	(void)pthread_mutex_unlock(turn);
 }
 
+void channel_pass_turn(void)
+{
+	if (!channel_has_turn)
+		return;
+	channel_has_turn = false;
+	(void)pthread_setspecific(channel_holder, NULL);
+	channel_unlock(&channel_turn);
+}
+
 /* A process that is being killed cannot fault in pages, and a request that the
  * kernel cannot copy fails with EIO instead of being resent. Only the start of
  * the buffer is made resident, because all of it would cost 1 MiB per thread.
@@ -104,26 +120,34 @@ static void channel_touch(volatile uint8_t *buf, size_t len)
 /* libfuse cancels its threads while they wait here. */
 static ssize_t channel_take(int fd, uint8_t *buf, size_t len, void *userdata)
 {
+	uint32_t opcode = 0;
 	uint64_t fh;
 	ssize_t n;
 	int cancel;
 
 	channel_touch(buf, len);
-	(void)pthread_mutex_lock(&channel_turn);
+	if (!channel_has_turn) {
+		(void)pthread_mutex_lock(&channel_turn);
+		(void)pthread_setspecific(channel_holder, &channel_turn);
+		channel_has_turn = true;
+	}
 	/* ThreadSanitizer loses track of a thread cancelled in poll(). */
 	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel);
 	channel_spin(fd);
 	(void)pthread_setcancelstate(cancel, &cancel);
-	pthread_cleanup_push(channel_unlock, &channel_turn);
 	n = read(supervisor_device(fd, 0), buf, len);
 	if (n > 0)
 		supervisor_take_request(fd, buf, (size_t)n);
-	if (n >= CHANNEL_IN_HEAD + (ssize_t)sizeof(fh) &&
-	    channel_u32(buf + CHANNEL_OPCODE) == CHANNEL_RELEASE) {
+	if (n >= CHANNEL_IN_HEAD)
+		opcode = channel_u32(buf + CHANNEL_OPCODE);
+	if (opcode == CHANNEL_RELEASE &&
+	    n >= CHANNEL_IN_HEAD + (ssize_t)sizeof(fh)) {
 		memcpy(&fh, buf + CHANNEL_IN_HEAD, sizeof(fh));
 		channel_on_release(fh, userdata);
 	}
-	pthread_cleanup_pop(1);
+	if (opcode != CHANNEL_LOOKUP && opcode != CHANNEL_OPEN &&
+	    opcode != CHANNEL_READ && opcode != CHANNEL_RELEASE)
+		channel_pass_turn();
 	return n;
 }
 
@@ -179,6 +203,8 @@ int channel_start(struct fuse_session *se, bool maps_shared,
 	int rc = fuse_session_custom_io(se, &io, fuse_session_fd(se));
 
 	channel_on_release = on_release;
+	if (pthread_key_create(&channel_holder, channel_unlock))
+		return -EAGAIN;
 	channel_flags2 = CHANNEL_NO_EXPORT | (maps_shared ? CHANNEL_MMAP : 0);
 	/* Custom I/O is a build option from libfuse 3.18. */
 	if (rc != -ENOTSUP)

@@ -19,4 +19,11 @@
 int channel_start(struct fuse_session *se, bool maps_shared,
     void (*on_release)(uint64_t fh, void *userdata));
 
+/* Let another thread read requests; call this before anything that may wait.
+ *
+ * Reading a cached value takes less time than waking a thread. The thread that
+ * has received a LOOKUP, OPEN, READ or RELEASE therefore remains the only
+ * reader until it calls this. It has no effect otherwise. Any thread. */
+void channel_pass_turn(void);
+
 #endif
