@@ -1,7 +1,7 @@
 # What `contrib/check kernel` runs on Linux 6.1: the tests whose results depend
 # most on the kernel's caches, locks and handling of a crashed worker.
 kernel_tests = \
-	tests/fs/permissions.sh \
+	tests/fs/permissions.sh::test_root_does_not_follow_a_members_link_in_a_top_directory \
 	tests/fs/poison.sh \
 	tests/fs/test_close_to_open.py \
 	tests/fs/test_exclusive.py \
