@@ -79,7 +79,7 @@ SHAPES = {
         joining, uptime_s, members: integer, voters, healthy_voters, cluster_id, revision,
         applied_index, visible_index, commit_index, last_index, state_hash, staleness_ms, copying,
         copy_percent, store: {NAME: integer}, history: {changes: integer, bytes, max_bytes,
-        max_age_s, oldest_s},
+        max_age_s, oldest_s, changes_since?: string, blobs_since?: string},
         disk: {NAME: number}, blobs: {bytes, total_bytes: integer, backend: local|s3},
         max_value_size, max_blob_size, blobs_grace_s, limiting_factor, failures_tolerated, max_lag_ms,
         max_lag_entries, timestamp, verdict: healthy|degraded|unavailable,

@@ -98,6 +98,11 @@ int handle_history_status(struct request *r)
 	json_str(out, "limited_by", limited_by(&w));
 	json_u64(out, "max_age_s", w.state.max_age_s);
 	json_u64(out, "max_bytes", w.state.max_bytes);
+	if (a->cause == HISTORY_BY_BYTES && a->floor == w.first &&
+	    history_is_young(&w.state, a->floor_ns, cluster_clock_ns()))
+		json_time(out, "changes_since", a->floor_ns);
+	if (history_is_young(&w.state, a->shed_ns, cluster_clock_ns()))
+		json_time(out, "blobs_since", a->shed_ns);
 	if (a->omitted_revision > w.first)
 		json_u64(out, "omitted_revision", a->omitted_revision);
 	put_gaps(r, &w);

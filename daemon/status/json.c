@@ -9,6 +9,7 @@
 
 #include "base/json_writer.h"
 #include "daemon/util/alarm.h"
+#include "daemon/util/cluster_clock.h"
 
 /* --- Fields of both /status and /cluster */
 
@@ -97,6 +98,12 @@ static void put_storage(struct json_writer *w, const struct status *s)
 	json_u64(w, "max_bytes", history_max_bytes(&s->history));
 	json_u64(w, "max_age_s", s->history.max_age_s);
 	json_u64(w, "oldest_s", s->history_oldest_s);
+	if (history_is_young(
+		&s->history, s->history.cut_ns, cluster_clock_ns()))
+		json_time(w, "changes_since", s->history.cut_ns);
+	if (history_is_young(
+		&s->history, s->history.shed_ns, cluster_clock_ns()))
+		json_time(w, "blobs_since", s->history.shed_ns);
 	json_end(w);
 	json_object(w, "disk");
 	json_u64(w, "free_bytes", s->node.disk_free);

@@ -448,6 +448,9 @@ void cli_print_backups(const cJSON *json);
 void cli_print_config(const cJSON *json);
 void cli_print_deleted(const cJSON *json);
 void cli_print_history_status(const cJSON *json);
+/* Print a line, after the label, for each part of the history that the budget
+ * has made shorter than its age limit. */
+void cli_print_history_shortfall(const cJSON *json, const char *label);
 void cli_print_key(const cJSON *json);
 void cli_print_keys(const cJSON *json);
 void cli_print_tenants(const cJSON *json);

@@ -310,6 +310,8 @@ void history_state_encode(const struct history_state *s, struct tally_buf *out)
 	tally_buf_le64(out, s->changes);
 	tally_buf_le64(out, s->chunk_bytes);
 	tally_buf_le64(out, s->removed);
+	tally_buf_le64(out, (uint64_t)s->cut_ns);
+	tally_buf_le64(out, (uint64_t)s->shed_ns);
 	tally_buf_le64(out, (uint64_t)s->oldest_ns);
 	tally_buf_le64(out, (uint64_t)s->aged_ns);
 	tally_buf_le64(out, s->is_behind);
@@ -332,6 +334,8 @@ int history_state_decode(struct tally_bytes in, struct history_state *out)
 	out->changes = rd_le64(&r);
 	out->chunk_bytes = rd_le64(&r);
 	out->removed = rd_le64(&r);
+	out->cut_ns = (int64_t)rd_le64(&r);
+	out->shed_ns = (int64_t)rd_le64(&r);
 	out->oldest_ns = (int64_t)rd_le64(&r);
 	out->aged_ns = (int64_t)rd_le64(&r);
 	out->is_behind = rd_le64(&r);
@@ -355,6 +359,9 @@ void history_account_encode(
 	tally_buf_le64(out, a->cause);
 	tally_buf_le64(out, a->first_clear);
 	tally_buf_le64(out, a->last_clear);
+	tally_buf_le64(out, a->shed_from.revision);
+	tally_buf_le32(out, a->shed_from.number);
+	tally_buf_le64(out, (uint64_t)a->shed_ns);
 }
 
 int history_account_decode(struct tally_bytes in, struct history_account *out)
@@ -375,6 +382,9 @@ int history_account_decode(struct tally_bytes in, struct history_account *out)
 	out->cause = rd_le64(&r);
 	out->first_clear = rd_le64(&r);
 	out->last_clear = rd_le64(&r);
+	out->shed_from.revision = rd_le64(&r);
+	out->shed_from.number = rd_le32(&r);
+	out->shed_ns = (int64_t)rd_le64(&r);
 	return check_end(&r, version);
 }
 

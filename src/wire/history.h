@@ -7,6 +7,7 @@
 #ifndef TALLY_WIRE_HISTORY_H
 #define TALLY_WIRE_HISTORY_H
 
+#include "base/clock.h"
 #include "wire/blob.h"
 #include "wire/entry.h"
 
@@ -199,7 +200,11 @@ struct history_state {
 	/* Further sums over all accounts. */
 	uint64_t changes;
 	uint64_t chunk_bytes;
-	uint64_t removed;   /* changes, ever */
+	uint64_t removed; /* changes, ever */
+	/* The latest times of the changes that the budget has removed, and of
+	 * those whose blob contents it has removed; 0 if there are none. */
+	int64_t cut_ns;
+	int64_t shed_ns;
 	int64_t oldest_ns;  /* no change is older; 0 if there is none */
 	int64_t aged_ns;    /* the time at which max_age_s was last enforced */
 	uint64_t is_behind; /* 1 while unreadable changes await removal */
@@ -231,6 +236,10 @@ struct history_account {
 	/* The revisions of the first and the last CMD_CLEAR. */
 	uint64_t first_clear;
 	uint64_t last_clear;
+	/* The first change whose blob contents the budget has yet to consider,
+	 * and the time of the last one that has lost them. */
+	struct history_id shed_from;
+	int64_t shed_ns;
 };
 
 /* Return the state of a history that begins at this revision and time. */
@@ -252,6 +261,14 @@ static inline bool history_is_on(const struct history_state *s)
 static inline uint64_t history_max_bytes(const struct history_state *s)
 {
 	return history_is_on(s) ? s->max_bytes : 0;
+}
+
+/* Return true if the age limit alone would retain a change of this time. */
+static inline bool history_is_young(
+    const struct history_state *s, int64_t time_ns, int64_t now_ns)
+{
+	return time_ns && history_is_on(s) &&
+	       (now_ns - time_ns) / NS_PER_S < (int64_t)s->max_age_s;
 }
 
 /* --- gaps */

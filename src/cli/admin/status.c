@@ -84,6 +84,7 @@ static void print_history(const cJSON *history)
 	if (oldest_s > 0)
 		(void)printf(", oldest change %.19sZ", oldest);
 	(void)putchar('\n');
+	cli_print_history_shortfall(history, "          ");
 }
 
 static void print_figures(const cJSON *json)

@@ -55,6 +55,23 @@ static void print_gap(const cJSON *gap)
 	tally_buf_fini(&path);
 }
 
+void cli_print_history_shortfall(const cJSON *json, const char *label)
+{
+	static const char *const parts[][2] = {{"changes_since", "changes"},
+	    {"blobs_since", "the earlier contents of blobs"}};
+
+	for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
+		if (*cli_field(json, parts[i][0]))
+			(void)printf("%sshorter than the configured %s: the "
+				     "budget retains %s only since %.19sZ; "
+				     "raise it with `tally history limits "
+				     "--bytes SIZE`\n",
+			    label,
+			    tally_duration_format(number(json, "max_age_s"))
+				.text,
+			    parts[i][1], cli_field(json, parts[i][0]));
+}
+
 void cli_print_history_status(const cJSON *json)
 {
 	const cJSON *gap;
@@ -71,9 +88,10 @@ void cli_print_history_status(const cJSON *json)
 	(void)printf("%-10s %s, %s\n", "limits",
 	    tally_duration_format(number(json, "max_age_s")).text,
 	    units_bytes(number(json, "max_bytes")).text);
+	cli_print_history_shortfall(json, "window     ");
 	if (cJSON_HasObjectItem(json, "omitted_revision"))
-		(void)printf("%-10s some contents before revision %s were too "
-			     "large to retain, or were purged\n",
+		(void)printf("%-10s some contents before revision %s did not "
+			     "fit the budget, or were purged\n",
 		    "omitted", cli_field(json, "omitted_revision"));
 	cJSON_ArrayForEach(gap, cJSON_GetObjectItem(json, "gaps"))
 	    print_gap(gap);

@@ -24,6 +24,7 @@ enum {
 	CHAIN_SUFFIX_SHORT = 4096,
 	TRIM_SLACK_MAX = 64 << 10, /* bytes freed beyond the need */
 	TRIM_STEP = 1024, /* changes per log entry, beyond twice its own */
+	SHED_SKIPS_PER_WORK = 8, /* changes that are only read */
 	/* A new cluster is known to have been empty for this long. */
 	EMPTY_BEFORE_S = 10,
 };
@@ -439,6 +440,60 @@ int fsm_history_drop_oldest(struct fsm_ctx *c, uint64_t bytes, int64_t *work)
 	return err;
 }
 
+/* A revert or restore has promised that it can be undone (undo.h). */
+static bool may_shed(const struct history_change *change)
+{
+	return change->chunks.len && change->command != CMD_REVERT &&
+	       change->command != CMD_RESTORE &&
+	       change->command != CMD_RESTORE_COMMIT;
+}
+
+/* Omit the selected tenant's oldest blob contents until so many bytes are freed
+ * or *work is used up. Returns TALLY_ENOTFOUND if there are no more. Each
+ * change is examined only once in its life. */
+static int shed_blobs(struct fsm_ctx *c, uint64_t bytes, int64_t *work)
+{
+	struct fsm_history *h = &c->fsm->history;
+	struct history_account *a = &h->account;
+	const uint64_t goal = h->state.bytes - MIN(bytes, h->state.bytes);
+	struct history_change change;
+	int err = 0;
+
+	for (unsigned seen = 1; !err && *work > 0 && h->state.bytes > goal &&
+				!(err = history_change_seek(c->txn, h->tenant,
+				      a->shed_from, &change));
+	     seen++) {
+		a->shed_from = change.id;
+		a->shed_from.number++;
+		h->is_account_dirty = true;
+		*work -= seen % SHED_SKIPS_PER_WORK == 0;
+		if (!may_shed(&change))
+			continue;
+		a->shed_ns = change.time_ns;
+		h->state.shed_ns = MAX(h->state.shed_ns, change.time_ns);
+		*work -= fsm_history_work(&change);
+		err = fsm_history_omit(c, &change);
+	}
+	return err;
+}
+
+/* Free so many bytes of the selected tenant's history. One old version of a
+ * large file can outweigh all changes of keys, so such contents go first. */
+static int free_bytes(struct fsm_ctx *c, uint64_t bytes, int64_t *work)
+{
+	struct fsm_history *h = &c->fsm->history;
+	const uint64_t before = h->state.bytes;
+	int err = shed_blobs(c, bytes, work);
+
+	/* The caller decides whether what was freed is enough. */
+	if (err != TALLY_ENOTFOUND || h->state.bytes < before)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	h->account.cause = HISTORY_BY_BYTES;
+	err = fsm_history_drop_oldest(c, bytes, work);
+	h->state.cut_ns = MAX(h->state.cut_ns, h->account.floor_ns);
+	return err;
+}
+
 static uint64_t account_bytes(const struct history_account *a)
 {
 	return a->record_bytes + a->chunk_bytes;
@@ -500,8 +555,7 @@ int fsm_history_trim(struct fsm_ctx *c)
 	       !(err = select_largest(c, &second))) {
 		const uint64_t most = account_bytes(&h->account);
 
-		h->account.cause = HISTORY_BY_BYTES;
-		err = fsm_history_drop_oldest(c,
+		err = free_bytes(c,
 		    slack +
 			MIN(h->state.bytes - limit, most - MIN(most, second)),
 		    &work);

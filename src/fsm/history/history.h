@@ -7,7 +7,8 @@
  * by revision, and history_index.h indexes them by path. The state of a path at
  * revision R is that before its first change after R or, if there is none, its
  * current state. Current reads therefore never touch the history, and trimming
- * only has to delete a tenant's oldest change.
+ * only has to delete a tenant's oldest change. Before the budget does that, it
+ * omits the contents of blobs, oldest first.
  *
  * Invariants:
  *

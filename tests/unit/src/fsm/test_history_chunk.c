@@ -6,6 +6,7 @@
 #include "wire/chunk_patch.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "blob/chunk.h"
 #include "fsm/history/history.h"
@@ -184,7 +185,7 @@ START_RANDOM_TEST(every_version_in_the_window_can_be_rebuilt, 1)
 {
 	static const char *const paths[] = {"a", "b", "c"};
 	const struct version *now[3], *replaced[VERSIONS] = {0};
-	uint64_t revisions[VERSIONS] = {0};
+	uint64_t revisions[VERSIONS] = {0}, first = 0;
 
 	seed = run_seed();
 	edit(versions, NULL, 0, LEN / 2);
@@ -202,8 +203,8 @@ START_RANDOM_TEST(every_version_in_the_window_can_be_rebuilt, 1)
 		revisions[i] =
 		    run(set_op(paths[k], v, below(8) ? now[k] : v - back));
 		now[k] = v;
-		for (uint64_t first = window().first, j = i;
-		     revisions[j] > first; j--) {
+		first = MAX(window().first, window().account.omitted_revision);
+		for (uint64_t j = i; revisions[j] > first; j--) {
 			const struct version *whole = whole_of(replaced[j]);
 			bool is_safe = is_protected(whole);
 
@@ -213,7 +214,7 @@ START_RANDOM_TEST(every_version_in_the_window_can_be_rebuilt, 1)
 			RUN_MUST(is_safe);
 		}
 	}
-	ck_assert_uint_gt(window().account.floor, 0);
+	ck_assert_uint_gt(first, 0);
 	tfsm_audit(&f);
 	set_budget(1);
 	(void)run(tfsm_op(CMD_MKDIR, "d"));
@@ -265,6 +266,48 @@ START_TEST(an_append_fits_a_budget_below_the_chunk)
 	(void)run(set_op("log", versions + 1, versions));
 	ck_assert_uint_eq(window().account.omitted_revision, 0);
 	ck_assert_ptr_eq(whole_of(versions), versions + 1);
+}
+END_TEST
+
+static int read_past(enum tally_space space, const char *path, uint64_t at)
+{
+	const uint32_t id = tenant();
+	uint8_t key[ENTRY_KEY_MAX];
+	struct history_view view;
+	struct entry e;
+	int err = history_view_open(t, id, at, &view);
+
+	if (!err)
+		err = history_get(t, &view,
+		    entry_key(key, space, id, tally_bytes_str(path)),
+		    HISTORY_CONTENTS, &e);
+	history_view_close(&view);
+	return err;
+}
+
+START_TEST(old_contents_go_before_the_changes_of_keys)
+{
+	uint64_t good, uploads[8];
+
+	ck_assert(!tfsm_set(&f, "conf", "good"));
+	good = f.r.revision;
+	ck_assert(!tfsm_set(&f, "conf", "bad"));
+	set_budget(4 * LEN + LEN / 2);
+	for (size_t i = 0; i < 8; i++) {
+		edit(&versions[i], NULL, 0, LEN);
+		uploads[i] = run(set_op("artifact", &versions[i], NULL));
+	}
+	ck_assert_int_eq(read_past(TALLY_SPACE_KEYS, "conf", good), 0);
+	ck_assert_int_eq(
+	    read_past(TALLY_SPACE_BLOBS, "artifact", uploads[0]), TALLY_ERANGE);
+	ck_assert_int_eq(
+	    read_past(TALLY_SPACE_BLOBS, "artifact", uploads[6]), 0);
+	ck_assert(window().state.shed_ns && !window().state.cut_ns);
+	while (!window().state.cut_ns) {
+		ck_assert(!tfsm_set(&f, "conf", "again"));
+		ck_assert_uint_le(window().state.bytes, 4 * LEN + LEN / 2);
+	}
+	ck_assert_uint_eq(window().account.chunk_bytes, 0);
 }
 END_TEST
 
@@ -340,6 +383,7 @@ int main(void)
 	    a_retry_may_have_other_patches,
 	    a_renamed_or_copied_blob_beyond_the_budget_displaces_nothing,
 	    an_append_fits_a_budget_below_the_chunk,
+	    old_contents_go_before_the_changes_of_keys,
 	    a_hash_gives_no_access_to_the_history,
 	    a_patched_chunk_is_restored_only_after_it_was_stored_again,
 	    a_patch_has_its_documented_encoding};
