@@ -109,6 +109,8 @@ libcore_a_SOURCES = \
 	src/fsm/history/fsm_history_gap.c \
 	src/fsm/history/fsm_history_limit.c \
 	src/fsm/history/history.h \
+	src/fsm/history/history_edit.c \
+	src/fsm/history/history_edit.h \
 	src/fsm/history/history_index.c \
 	src/fsm/history/history_index.h \
 	src/fsm/history/history_paths.c \

@@ -1,11 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Lists the changes in the history.
  *
- * The store records every step of a command, but a client is shown the net
- * effect of each revision on each path, at the position of that path's first
- * change. The two halves of a rename form one item, and so do the entries of a
- * renamed tree. An item is therefore pending until the next one is known not to
- * belong to it, and a page ends only before a change that begins a new item.
+ * By default, each row is an edit (fsm/history/history_edit.h), with the items
+ * that make up its net effect. Edits may overlap, so a cursor also names those
+ * that were listed and reach beyond it.
+ *
+ * The argument "all" makes each item a row. The store records every step of a
+ * command, but an item is the net effect of a revision on each path, at the
+ * position of that path's first change. The two halves of a rename form one
+ * item, and so do the entries of a renamed tree. An item is therefore pending
+ * until the next one is known not to belong to it, and a page ends only before
+ * a change that begins a new item.
  *
  * A restored cluster begins with an empty history. Until that is first trimmed,
  * an administrator's listing starts with the changes in its ancestors' archive.
@@ -21,10 +26,18 @@
 #include "daemon/handlers/compare.h"
 #include "daemon/handlers/scan.h"
 #include "daemon/recovery/past.h"
+#include "daemon/util/user_name.h"
+#include "fsm/history/history_edit.h"
 #include "fsm/history/history_paths.h"
 #include "wire/history_author.h"
 
 enum { FIND_BATCH = 2048, AUTHOR_TEXT_MAX = 2048 };
+enum {
+	EDIT_ITEMS_MAX = 1000, /* that are counted */
+	EDIT_ITEMS_SHOWN = 8,  /* unless patches are requested */
+	EDIT_PATCH_BYTES = 1 << 20,
+	OPEN_EDITS_MAX = 40, /* in a cursor; the rest of others gets new rows */
+};
 
 struct item {
 	struct history_change change;
@@ -42,7 +55,14 @@ struct listing {
 	struct history_search search;
 	uint64_t since;
 	struct store_txn *txn;
-	struct item pending; /* unless op is NULL */
+	struct item pending;     /* unless op is NULL */
+	struct tally_buf author; /* the pattern */
+
+	struct tally_buf items; /* of the current edit */
+	struct open_edit {
+		uint64_t start, last;
+	} open[OPEN_EDITS_MAX];
+	size_t open_count;
 
 	bool is_admin;
 	struct tally_bytes gaps;
@@ -99,8 +119,10 @@ static const char *op_name(const struct item *i, bool has_contents)
 	return i->change.command == CMD_APPEND ? "append" : "put";
 }
 
-/* Describe the item that begins at i->change. Leaves op NULL if none does. */
-static int item_make(struct listing *l, struct item *i)
+/* Describe the item that begins at i->change, as the effect of the revisions
+ * from first to last. Leaves op NULL if none begins there. */
+static int item_make(
+    struct listing *l, struct item *i, uint64_t first, uint64_t last)
 {
 	const struct history_change *c = &i->change;
 	struct comparison *compare = &l->compare;
@@ -110,11 +132,9 @@ static int item_make(struct listing *l, struct item *i)
 
 	if (err || history_id_compare(s.first, c->id))
 		return err;
-	err = side_open(
-	    &compare->old, l->txn, l->search.tenant, c->id.revision - 1);
+	err = side_open(&compare->old, l->txn, l->search.tenant, first - 1);
 	if (!err)
-		err = side_open(
-		    &compare->new, l->txn, l->search.tenant, c->id.revision);
+		err = side_open(&compare->new, l->txn, l->search.tenant, last);
 	if (err)
 		return err;
 	err = pair_get(compare, c->space, c->path, &i->pair);
@@ -204,39 +224,54 @@ static const char *cause_name(uint8_t command)
 	return command == CMD_CLEAR ? "clear" : NULL;
 }
 
-/* Append the pending item. The comparison must still be at its revision. */
-static int put_pending(struct listing *l)
+/* Begin a row, whose last change is c. */
+static void begin_row(
+    struct listing *l, const struct history_change *c, const char *op)
 {
 	struct json_writer *out = &l->scan.request->json;
-	struct item *i = &l->pending;
-	const char *cause = cause_name(i->change.command);
+	const char *cause = cause_name(c->command);
+
+	scan_begin_item(&l->scan);
+	json_u64(out, "revision", c->id.revision);
+	put_time("time", c->time_ns, out);
+	json_str(out, "op", op);
+	put_author(c, out);
+	if (cause)
+		json_str(out, "cause", cause);
+}
+
+/* The comparison must still be at the item's revisions. */
+static int put_item(struct listing *l, struct item *i, bool with_patch)
+{
+	struct json_writer *out = &l->scan.request->json;
 	int err = 0;
 
-	if (!i->op)
-		return 0;
-	scan_begin_item(&l->scan);
-	json_u64(out, "revision", i->change.id.revision);
-	put_time("time", i->change.time_ns, out);
-	json_str(out, "op", i->op);
-	put_author(&i->change, out);
 	pair_put_name(&i->pair, out);
 	if (i->from.len)
 		json_bytes(out, "from", i->from);
 	if (i->entries)
 		json_u64(out, "entries", i->entries);
-	if (cause)
-		json_str(out, "cause", cause);
 	/* A rename changes contents only where it replaces an entry. */
-	if (l->args->patch && (!i->from.len || i->pair.has_old) &&
+	if (with_patch && (!i->from.len || i->pair.has_old) &&
 	    !(err = pair_get_contents(&l->compare, &i->pair)) &&
 	    pair_differs(&i->pair))
 		pair_put_patch(&i->pair, out);
-	json_end(out);
-	i->op = NULL;
 	return err;
 }
 
-/* --- Pages */
+static int put_pending(struct listing *l)
+{
+	struct item *i = &l->pending;
+	int err;
+
+	if (!i->op)
+		return 0;
+	begin_row(l, &i->change, i->op);
+	err = put_item(l, i, l->args->patch);
+	json_end(&l->scan.request->json);
+	i->op = NULL;
+	return err;
+}
 
 static bool is_selected(const struct listing *l, const struct history_change *c)
 {
@@ -245,8 +280,217 @@ static bool is_selected(const struct listing *l, const struct history_change *c)
 
 	return (!r->args.common.has_space || c->space == r->space) &&
 	       (!a->has_blob || a->blob == (c->space == TALLY_SPACE_BLOBS)) &&
-	       history_author_matches(c, a->author);
+	       history_author_matches(c, tally_buf_bytes(&l->author));
 }
+
+/* --- Edits */
+
+static struct item *items_of(const struct listing *l, size_t *out_count)
+{
+	*out_count = l->items.len / sizeof(struct item);
+	return (void *)l->items.p;
+}
+
+/* Add a change to the items of an edit, unless its path has one. */
+static int add_change(
+    struct listing *l, const struct history_edit *e, struct history_id id)
+{
+	struct item next = {0};
+	const struct history_change *c = &next.change;
+	size_t count;
+	struct item *all = items_of(l, &count);
+	int err =
+	    history_change_get(l->txn, l->search.tenant, id, &next.change);
+
+	if (err || !is_selected(l, c))
+		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+	for (size_t i = count; e->first != e->last && i-- > 0;) {
+		if (all[i].pair.space != c->space ||
+		    !tally_bytes_eq(all[i].pair.path, c->path))
+			continue;
+		if (c->kind != HISTORY_ATTR && !strcmp(all[i].op, "attr"))
+			all[i].op = op_name(&all[i], true);
+		return 0;
+	}
+	err = item_make(l, &next, e->first, e->last);
+	if (next.op && !(count && item_absorb(&all[count - 1], &next)))
+		tally_buf_put(&l->items, &next, sizeof(next));
+	return err ? err : l->items.err;
+}
+
+static bool has_all_items(const struct listing *l)
+{
+	return l->items.len < EDIT_ITEMS_MAX * sizeof(struct item);
+}
+
+static int collect_items(struct listing *l, const struct history_edit *e)
+{
+	struct history_search s = l->search;
+	struct tally_buf found;
+	size_t count;
+	const uint64_t *revisions = edit_revisions(e, &count);
+	int err = 0;
+
+	tally_buf_init(&found, SIZE_MAX);
+	tally_buf_reset(&l->items);
+	s.from.revision = 0;
+	for (size_t i = 0; !err && i < count && has_all_items(l);) {
+		const struct history_id *ids;
+		size_t n;
+
+		if (s.from.revision != revisions[i])
+			s.from = (struct history_id){revisions[i], 0};
+		s.until = revisions[i];
+		if (!(err = scan_check(&l->scan)))
+			err = history_find(l->txn, &s, &found);
+		ids = (const void *)found.p;
+		n = found.len / sizeof(*ids);
+		for (size_t k = 0; !err && k < n && has_all_items(l); k++) {
+			err = add_change(l, e, ids[k]);
+			s.from.number = ids[k].number + 1;
+		}
+		i += n < s.limit;
+	}
+	tally_buf_fini(&found);
+	return err;
+}
+
+/* Return true if a directory has only followed the entries in it. */
+static bool is_implied(const struct item *i, const struct item *all, size_t n)
+{
+	const struct pair *p = &i->pair;
+
+	if (i->from.len ||
+	    (p->has_new ? p->new.kind : p->old.kind) != TALLY_KIND_DIR ||
+	    (p->has_old &&
+		(p->has_new ? pair_differs(p) : !p->old.is_automatic)))
+		return false;
+	for (size_t k = 0; k < n; k++)
+		if (all[k].pair.space == p->space &&
+		    tally_path_under(all[k].pair.path, p->path))
+			return true;
+	return false;
+}
+
+/* Drop the items that only repeat others, and name the operation of the rest.
+ */
+static const char *settle_items(struct listing *l)
+{
+	size_t count, kept = 0;
+	struct item *all = items_of(l, &count);
+	const char *op = NULL;
+
+	for (size_t i = 0; i < count; i++)
+		if (is_implied(&all[i], all, count))
+			all[i].op = NULL;
+	for (size_t i = 0; i < count; i++) {
+		const char *own = all[i].op;
+
+		if (!own)
+			continue;
+		if (op && !strcmp(op, "delete") && !strcmp(own, "rmdir"))
+			own = op;
+		op = !op || !strcmp(op, own) ? own : "edit";
+		all[kept++] = all[i];
+	}
+	l->items.len = kept * sizeof(*all);
+	return op;
+}
+
+/* Append the row of an edit, unless it has no effect that the client may see.
+ */
+static int put_edit(struct listing *l, const struct history_edit *e)
+{
+	struct json_writer *out = &l->scan.request->json;
+	const size_t len = out->buf->len;
+	struct history_change last;
+	struct item *all;
+	size_t count, i;
+	int err = collect_items(l, e);
+	const bool is_partial = !has_all_items(l);
+	const char *op = err ? NULL : settle_items(l);
+
+	if (!op || (err = history_change_seek(l->txn, l->search.tenant,
+			(struct history_id){e->last, 0}, &last)))
+		return err;
+	all = items_of(l, &count);
+	begin_row(l, &last, op);
+	json_str(out, "revisions", edit_name(e).text);
+	json_u64(out, "first_revision", e->first);
+	err = put_item(l, all, false);
+	json_u64(out, "total", count);
+	if (is_partial)
+		json_bool(out, "partial", true);
+	json_array(out, "changes");
+	for (i = 0; !err && i < count &&
+		    (l->args->patch ? out->buf->len - len < EDIT_PATCH_BYTES
+				    : i < EDIT_ITEMS_SHOWN);
+	     i++) {
+		json_object(out, NULL);
+		json_str(out, "op", all[i].op);
+		err = put_item(l, &all[i], l->args->patch);
+		json_end(out);
+	}
+	json_end(out);
+	if (l->args->patch && (i < count || is_partial))
+		json_bool(out, "patches_omitted", true);
+	json_end(out);
+	return err;
+}
+
+/* Forget the open edits that end before a revision. */
+static void close_edits(struct listing *l, uint64_t revision)
+{
+	for (size_t i = l->open_count; i-- > 0;)
+		if (l->open[i].last < revision)
+			l->open[i] = l->open[--l->open_count];
+}
+
+/* Advance l->search.from to the end of the page. */
+static int list_edits(struct listing *l)
+{
+	const struct history_args *a = l->args;
+	const struct request *r = l->scan.request;
+	struct edit_scope scope = {l->search.tenant, l->search.path,
+	    r->args.common.has_space ? r->space : 0,
+	    tally_buf_bytes(&l->author)};
+	uint64_t after = l->search.from.revision - 1, earlier = a->min_start;
+	struct edit_reader reader;
+	const struct history_edit *e = &reader.edit;
+	int err = 0;
+
+	if (a->has_blob)
+		scope.space = a->blob ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
+	if (!a->cursor && earlier > after + 1)
+		err = edit_rewind(l->txn, &scope, &earlier);
+	edit_reader_init(&reader, l->txn, &scope,
+	    a->cursor || a->min_start <= after + 1 ? after
+						   : MAX(after, earlier),
+	    l->search.until);
+	for (size_t i = 0; !err && i < l->open_count; i++)
+		err = edit_reader_omit(
+		    &reader, l->open[i].start, &l->open[i].last);
+	for (bool is_first = !l->inherited;
+	     !err && !(err = scan_check(&l->scan)) &&
+	     !(err = edit_reader_next(&reader)) &&
+	     (!a->has_max_start || e->start <= a->max_start);
+	     is_first = false) {
+		close_edits(l, e->start);
+		l->search.from = (struct history_id){e->start, 0};
+		l->scan.has_more = !is_first && scan_is_full(&l->scan);
+		if (l->scan.has_more)
+			break;
+		if (e->first && e->start >= a->min_start)
+			err = put_edit(l, e);
+		if (e->last > e->start && l->open_count < OPEN_EDITS_MAX)
+			l->open[l->open_count++] =
+			    (struct open_edit){e->start, e->last};
+	}
+	edit_reader_fini(&reader);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* --- Every revision */
 
 /* Consume one change, or set has_more if it is for the next page. */
 static int list_change(struct listing *l, struct history_id id, bool is_first)
@@ -260,7 +504,7 @@ static int list_change(struct listing *l, struct history_id id, bool is_first)
 		err = history_change_get(
 		    l->txn, l->search.tenant, id, &next.change);
 	if (!err && is_selected(l, &next.change))
-		err = item_make(l, &next);
+		err = item_make(l, &next, id.revision, id.revision);
 	if (err ||
 	    (next.op ? item_absorb(&l->pending, &next) : !!l->pending.op))
 		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
@@ -378,6 +622,21 @@ static int list_inherited(struct listing *l, struct past_journal *order)
 	return TALLY_EIO;
 }
 
+/* --- Pages */
+
+static void put_cursor(const struct listing *l, struct json_writer *out)
+{
+	struct tally_buf text;
+
+	tally_buf_init(&text, SIZE_MAX);
+	tally_buf_printf(&text, "%" PRIu64 ".%" PRIu32, l->search.from.revision,
+	    l->search.from.number);
+	for (size_t i = 0; i < l->open_count; i++)
+		tally_buf_printf(&text, ".%" PRIu64, l->open[i].start);
+	json_bytes(out, "cursor", tally_buf_bytes(&text));
+	tally_buf_fini(&text);
+}
+
 static int put_page(struct listing *l)
 {
 	struct json_writer *out = reply_begin(l->scan.request);
@@ -412,22 +671,28 @@ static int put_page(struct listing *l)
 	if (!err && has_inherited)
 		err = list_inherited(l, &order);
 	if (!err && !l->scan.has_more)
-		err = list_changes(l);
+		err = a->all ? list_changes(l) : list_edits(l);
 	json_end(out);
 	if (l->scan.has_more)
-		json_strf(out, "cursor", "%" PRIu64 ".%" PRIu32,
-		    l->search.from.revision, l->search.from.number);
+		put_cursor(l, out);
 	return err;
 }
 
 static int run_listing(struct job *j)
 {
 	struct listing *l = list_of(j, struct listing, scan.job);
-	int err = store_begin_read(l->scan.request->host->opts.store, &l->txn);
+	int err;
 
-	if (err)
-		return err;
-	err = put_page(l);
+	tally_buf_init(&l->author, SIZE_MAX);
+	tally_buf_init(&l->items, SIZE_MAX);
+	err = user_name_widen(l->args->author, &l->author, &j->msg);
+	if (!err)
+		err = store_begin_read(
+		    l->scan.request->host->opts.store, &l->txn);
+	if (!err)
+		err = put_page(l);
+	tally_buf_fini(&l->author);
+	tally_buf_fini(&l->items);
 	side_close(&l->compare.old);
 	side_close(&l->compare.new);
 	store_abort(l->txn);
@@ -439,11 +704,19 @@ static int run_listing(struct job *j)
 static int set_cursor(struct listing *l, struct request *r)
 {
 	struct tally_bytes text = tally_bytes_str(l->args->cursor);
-	uint64_t revision, number;
+	uint64_t revision = 0, number = 0;
+	bool is_valid =
+	    args_parse_u64(tally_bytes_cut(&text, '.'), 10, &revision) &&
+	    args_parse_u64(tally_bytes_cut(&text, '.'), 10, &number);
 
-	if (!args_parse_u64(tally_bytes_cut(&text, '.'), 10, &revision) ||
-	    !args_parse_u64(text, 10, &number) || !revision ||
-	    number > UINT32_MAX)
+	while (is_valid && text.len && l->open_count < OPEN_EDITS_MAX) {
+		uint64_t *start = &l->open[l->open_count++].start;
+
+		is_valid =
+		    args_parse_u64(tally_bytes_cut(&text, '.'), 10, start) &&
+		    *start && *start < revision;
+	}
+	if (!is_valid || text.len || !revision || number > UINT32_MAX)
 		return request_fail(r, TALLY_EINVAL,
 		    "argument \"cursor\" must be that of the previous page");
 	l->search.from = (struct history_id){revision, (uint32_t)number};
@@ -496,6 +769,9 @@ int handle_history(struct request *r, const struct history_args *a)
 	    .path = l->compare.top,
 	    .until = store_state(r->view.txn)->revision,
 	    .limit = FIND_BATCH};
+	if (!err && a->all && (a->has_min_start || a->has_max_start))
+		err = request_fail(r, TALLY_EINVAL,
+		    "\"min_start\" and \"max_start\" conflict with \"all\"");
 	if (!err && a->until)
 		err = request_point(r, a->until, &l->search.until);
 	if (!err)

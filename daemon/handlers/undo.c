@@ -88,7 +88,7 @@ static void audit_undo(const struct undo *u, int err)
 	if (u->cmd.key.len)
 		json_bytes(line, is_revert ? "path" : "prefix", u->cmd.key);
 	if (is_revert) {
-		add_text(line, "revisions", a->revisions);
+		add_text(line, "revisions", u->revisions);
 		add_text(line, "since", u->since);
 		add_text(line, "until", u->until);
 		add_text(line, "author", a->author);
@@ -236,9 +236,7 @@ static int on_compare_ranges(const void *a, const void *b)
 	return (get_le64(a) > get_le64(b)) - (get_le64(a) < get_le64(b));
 }
 
-/* Join the ranges that overlap, so that no part of the history is searched
- * twice. Returns their new length in bytes. */
-static size_t merge_ranges(uint8_t *ranges, size_t count)
+size_t undo_merge_ranges(uint8_t *ranges, size_t count)
 {
 	uint8_t *last = ranges;
 
@@ -275,7 +273,10 @@ static int set_revisions(struct undo *u, const char *list)
 			    (int)(word.len < 64 ? word.len : 64),
 			    word.len ? (const char *)word.p : "");
 	}
-	u->cmd.undo.ranges = tally_bytes(ranges, merge_ranges(ranges, count));
+	/* The ranges of two edits may overlap. */
+	u->cmd.undo.ranges = tally_bytes(
+	    ranges, u->selects_edits ? count * UNDO_RANGE_LEN
+				     : undo_merge_ranges(ranges, count));
 	return 0;
 }
 
@@ -296,15 +297,25 @@ static int check_all_tenants(struct request *r)
 int handle_revert(struct request *r, const struct revert_args *a)
 {
 	struct undo *u = arena_alloc(&r->arena, sizeof(*u));
+	const bool is_latest = !a->has_revisions && !a->has_since &&
+			       !a->has_until && !a->has_author;
 	int err = a->all_tenants ? check_all_tenants(r) : 0;
 
-	if (!a->has_revisions && !a->path.len && !a->has_since &&
-	    !a->has_until && !a->has_author)
+	if (!err && is_latest && a->path.len && a->all_tenants)
+		return request_fail(r, TALLY_EINVAL,
+		    "the latest edit is that of one tenant; add \"since\" to "
+		    "select in all");
+	if (a->exact && !a->has_revisions)
+		return request_reject(r, "exact", "revisions");
+	if (is_latest && !a->path.len)
 		return request_fail(r, TALLY_EINVAL,
 		    "select changes with \"revisions\", \"path\", \"since\", "
 		    "\"until\" or \"author\"");
 	undo_init(u, r, CMD_REVERT);
 	u->is_dry_run = a->dry_run || !a->yes;
+	u->selects_edits =
+	    is_latest || (a->has_revisions && !a->exact && !a->all_tenants);
+	u->revisions = a->has_revisions ? a->revisions : NULL;
 	u->since = a->has_since ? a->since : NULL;
 	u->until = a->has_until ? a->until : NULL;
 	u->cmd.undo.key_revision = r->client.key_revision;

@@ -20,8 +20,9 @@ struct undo {
 	struct request *request;
 	struct cmd cmd;
 	bool is_dry_run;
+	bool selects_edits; /* by its ranges, or else the latest at its path */
 	/* Each may be NULL. */
-	const char *since, *until;
+	const char *since, *until, *revisions;
 	const char *point;  /* to restore; NULL if the source is elsewhere */
 	const char *source; /* for the audit log, if it is not the point */
 	const char *saved_name;
@@ -50,6 +51,11 @@ int undo_set_path(struct undo *u, struct tally_bytes path) TALLY_MUST_CHECK;
 int undo_submit(struct undo *u) TALLY_MUST_CHECK;
 /* Audit it, and respond with the request's output or message. */
 void undo_finish(struct undo *u, int err);
+
+/* Sort at least one range of CMD_REVERT, and join those that overlap, so that
+ * no part of the history is searched twice. Returns their new length in bytes.
+ * Any thread. */
+size_t undo_merge_ranges(uint8_t *ranges, size_t count);
 
 /* The job, which appends the response to u->out. */
 int undo_run(struct job *j);

@@ -14,14 +14,19 @@
 #include "daemon/recovery/restore.h"
 #include "daemon/recovery/undo_preview.h"
 #include "daemon/util/cluster_clock.h"
+#include "daemon/util/user_name.h"
 #include "fsm/effect.h"
+#include "fsm/history/history_edit.h"
 
 struct run {
 	struct undo *undo;
 	struct cmd *cmd;
 	struct tally_errmsg *msg;
 	struct store_txn *txn;
-	char points[2 * POINT_TEXT_MAX + 2]; /* as the client has given them */
+	struct tally_buf points; /* as the client has given them */
+	/* Of a revert: what replaces the members of the command. */
+	struct tally_buf ranges, author;
+	struct tally_buf edits; /* struct edit_name, of those in the ranges */
 
 	char tenant[TALLY_TENANT_MAX + 1]; /* that the client has named */
 
@@ -132,6 +137,101 @@ static int resolve_bound(struct run *r, const char *text, uint64_t *out)
 		   : err;
 }
 
+/* --- edits */
+
+static void add_range(struct run *r, uint64_t first, uint64_t last)
+{
+	tally_buf_le64(&r->ranges, first);
+	tally_buf_le64(&r->ranges, last);
+}
+
+/* Select the edit that a search with the result err has found, unless the range
+ * from first to last contains it, and finish the reader. Returns err. */
+static int add_edit(struct run *r, struct edit_reader *found, int err,
+    uint64_t first, uint64_t last)
+{
+	const struct history_edit *e = &found->edit;
+	const struct edit_name name = edit_name(e);
+	size_t count;
+	const uint64_t *all = edit_revisions(e, &count);
+
+	if (!err && (e->first < first || e->last > last)) {
+		for (size_t i = 0, run = 0; i < count; i++)
+			if (i + 1 == count || all[i + 1] != all[i] + 1) {
+				add_range(r, all[run], all[i]);
+				run = i + 1;
+			}
+		if (!r->edits.len ||
+		    strcmp((char *)r->edits.p + r->edits.len - sizeof(name),
+			name.text) != 0)
+			tally_buf_put(&r->edits, &name, sizeof(name));
+	}
+	edit_reader_fini(found);
+	return err;
+}
+
+/* Select a range: if it is that of an edit, then only that edit. Either end may
+ * lie within a save, of which a part must not be undone. */
+static int resolve_range(
+    struct run *r, uint32_t tenant, uint64_t first, uint64_t last)
+{
+	struct edit_reader found;
+	int err = TALLY_ENOTFOUND;
+
+	if (first < last)
+		err = add_edit(r, &found,
+		    edit_find_range(r->txn, tenant, first, last, &found), 0, 0);
+	if (err == TALLY_ENOTFOUND)
+		add_range(r, first, last);
+	for (int i = 0;
+	     i < 1 + (first < last) && (!err || err == TALLY_ENOTFOUND); i++)
+		err = add_edit(r, &found,
+		    edit_find_save(r->txn, tenant, i ? last : first, &found),
+		    first, last);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* Replace the ranges of the command with the revisions of whole edits. */
+static int resolve_edits(struct run *r, uint32_t tenant)
+{
+	struct cmd_undo *u = &r->cmd->undo;
+	const struct edit_scope scope = {.tenant = tenant,
+	    .path = r->cmd->key,
+	    .space = u->omits_keys    ? TALLY_SPACE_BLOBS
+		     : u->omits_blobs ? TALLY_SPACE_KEYS
+				      : 0};
+	struct tally_reader in = tally_reader(u->ranges.p, u->ranges.len);
+	struct edit_reader found;
+	int err = 0;
+
+	if (!in.left) {
+		err = add_edit(
+		    r, &found, edit_find_latest(r->txn, &scope, &found), 0, 0);
+		if (err == TALLY_ENOTFOUND)
+			return undo_explain(r->cmd,
+			    &(struct undo_summary){
+				.n[UNDO_F_PROBLEM] = UNDO_NO_MATCH},
+			    r->msg);
+	}
+	while (!err && in.left) {
+		const uint64_t first = rd_le64(&in), last = rd_le64(&in);
+
+		err = resolve_range(r, tenant, first, last);
+	}
+	if (err == TALLY_ERANGE)
+		return tally_fail(r->msg, err,
+		    "the history no longer has the beginning of that edit, so "
+		    "the file would be left incomplete; restore it from a "
+		    "backup");
+	if (err || (err = r->ranges.err) || (err = r->edits.err))
+		return err;
+	u->ranges = tally_bytes(r->ranges.p,
+	    undo_merge_ranges(r->ranges.p, r->ranges.len / UNDO_RANGE_LEN));
+	return 0;
+}
+
+/* --- the selection */
+
 static int resolve_revert(struct run *r)
 {
 	const struct undo *u = r->undo;
@@ -149,7 +249,7 @@ static int resolve_revert(struct run *r)
 		err = resolve_bound(r, u->until, &r->cmd->undo.last);
 	if (!err && !(err = history_window(r->txn, tenant.id, &w)))
 		r->first = w.first;
-	return err;
+	return err || !u->selects_edits ? err : resolve_edits(r, tenant.id);
 }
 
 /* The history of a deleted tenant went with it. Fail if the restore may need
@@ -580,6 +680,13 @@ static void report(struct run *r, struct tally_buf *out)
 		restore_facts_put_json(&r->facts, u->host->opts.store,
 		    r->cmd->tenant, r->cmd->key, cluster_clock_ns(), &w);
 	}
+	if (r->edits.len) {
+		json_array(&w, "edits");
+		for (size_t at = 0; at < r->edits.len;
+		     at += sizeof(struct edit_name))
+			json_str(&w, NULL, (const char *)r->edits.p + at);
+		json_end(&w);
+	}
 	/* Say where the selection begins, unless revisions do. */
 	if (u->since || (r->first && !r->cmd->undo.ranges.len))
 		json_u64(&w, "since_revision",
@@ -661,9 +768,17 @@ static int run_undo(struct undo *u)
 		memcpy(r.tenant, u->cmd.tenant.p,
 		    MIN(u->cmd.tenant.len, TALLY_TENANT_MAX));
 	err = u->cmd.type == CMD_RESTORE ? find_sources(&r) : 0;
-	(void)snprintf(r.points, sizeof(r.points), "%s\n%s", first ? first : "",
-	    u->until ? u->until : "");
-	u->cmd.undo.points = tally_bytes_str(r.points);
+	tally_buf_init(&r.points, SIZE_MAX);
+	tally_buf_init(&r.ranges, SIZE_MAX);
+	tally_buf_init(&r.author, SIZE_MAX);
+	tally_buf_init(&r.edits, SIZE_MAX);
+	tally_buf_printf(&r.points, "%s\n%s\n%s\n%d", first ? first : "",
+	    u->until ? u->until : "", u->revisions ? u->revisions : "",
+	    u->selects_edits);
+	if (!err && !(err = r.points.err))
+		err = user_name_widen(u->cmd.undo.author, &r.author, r.msg);
+	u->cmd.undo.points = tally_buf_bytes(&r.points);
+	u->cmd.undo.author = tally_buf_bytes(&r.author);
 	undo_preview_init(&r.preview, &u->cmd, u->is_dry_run);
 	tally_buf_init(&r.blobs, SIZE_MAX);
 	tally_buf_init(&r.rebuilt, SIZE_MAX);
@@ -684,7 +799,12 @@ static int run_undo(struct undo *u)
 	if (err && err != TALLY_EUNKNOWN && !u->is_outside && !u->is_dry_run)
 		tally_fail_prefix(&j->msg, "nothing was %s",
 		    u->cmd.type == CMD_REVERT ? "reverted" : "restored");
-	u->cmd.undo.points.len = 0;
+	u->cmd.undo.points.len = u->cmd.undo.author.len = 0;
+	u->cmd.undo.ranges.len = 0;
+	tally_buf_fini(&r.points);
+	tally_buf_fini(&r.ranges);
+	tally_buf_fini(&r.author);
+	tally_buf_fini(&r.edits);
 	undo_preview_fini(&r.preview);
 	tally_buf_fini(&r.blobs);
 	tally_buf_fini(&r.rebuilt);

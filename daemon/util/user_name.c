@@ -5,6 +5,7 @@
 
 #include "daemon/util/user_name.h"
 
+#include <errno.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <string.h>
@@ -108,4 +109,49 @@ void user_name(uint32_t uid, char out[USER_NAME_MAX])
 	}
 	memcpy(out, u->name, USER_NAME_MAX);
 	(void)pthread_mutex_unlock(&lock);
+}
+
+int user_name_widen(
+    struct tally_bytes pattern, struct tally_buf *out, struct tally_errmsg *msg)
+{
+	const struct tally_bytes prefix = tally_bytes_str("user:");
+	char name[USER_NAME_MAX], strings[RECORD_MAX];
+	struct passwd record, *pw = NULL;
+	const uint8_t *at;
+	int failed = 0;
+
+	tally_buf_put(out, pattern.p, pattern.len);
+	if (!pattern.len ||
+	    tally_bytes_starts(pattern, tally_bytes_str("key:")))
+		return out->err;
+	if (tally_bytes_starts(pattern, prefix))
+		pattern = tally_bytes(
+		    pattern.p + prefix.len, pattern.len - prefix.len);
+	/* What follows the last "@" is a node, or else part of the name. */
+	at = memrchr(pattern.p, '@', pattern.len);
+	for (int i = 0; i < (at ? 2 : 1) && !pw && !failed; i++) {
+		const size_t len = i ? (size_t)(at - pattern.p) : pattern.len;
+
+		if (len >= sizeof(name))
+			continue;
+		memcpy(name, pattern.p, len);
+		name[len] = '\0';
+		if (strspn(name, "0123456789") == len)
+			break;
+		failed =
+		    getpwnam_r(name, &record, strings, sizeof(strings), &pw);
+		if (failed == ENOENT || failed == ESRCH)
+			failed = 0; /* some services report "not found" so */
+		if (!pw)
+			continue;
+		tally_buf_u8(out, 0);
+		tally_buf_printf(out, "user:%u", (unsigned)pw->pw_uid);
+		tally_buf_put(out, pattern.p + len, pattern.len - len);
+	}
+	if (failed)
+		return tally_fail(msg, TALLY_EIO,
+		    "the name service cannot look up the user \"%s\"; try "
+		    "again, or give the user's number",
+		    name);
+	return out->err;
 }

@@ -20,7 +20,7 @@ static const char help_overview[] =
     "\n"
     "  history [PATH]              show who changed what\n"
     "  diff POINT [PATH]           compare with the past, such as 1h-ago\n"
-    "  revert [PATH] --since 2h    undo changes\n"
+    "  revert PATH [--since 2h]    undo the last edit, or all since\n"
     "\n"
     "  apply DIR PREFIX            publish a directory in one revision\n"
     "  mirror PREFIX DIR           maintain a local copy, and reload a "

@@ -70,9 +70,10 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "get", .run = cli_get,
         .example = "tally get app/color\n"
             "tally get /blobs/images/base.img >base.img"},
-    {.op = "history", .omit = "cursor|limit|blob", .complete = "k",
+    {.op = "history", .omit = "cursor|limit|blob|min_start|max_start",
+        .complete = "k",
         .opts = CLI_BIT(CLI_LIMIT), .run = cli_history,
-        .details = "Lists the oldest change first. With -n N or --limit N, "
+        .details = "Lists the oldest edit first. With -n N or --limit N, "
             "lists only the last N.",
         .example = "tally history app/ --since 2h --patch\n"
             "tally history app/color -n 3"},
@@ -373,8 +374,9 @@ static const struct cli_cmd table_overrides[] = {
         .example = "tally history purge --yes app/password"},
 
     {.op = "revert", .complete = "kk", .run = cli_revert,
-        .example = "tally revert app/ --since 2h\n"
-            "tally revert 4711 --yes"},
+        .example = "tally revert app/conf\n"
+            "tally revert app/ --since 2h\n"
+            "tally revert 4711-4719 --yes"},
 
     {.op = "key_create", .omit = "tenant", .print = cli_print_secret,
         .run = cli_key_create,
@@ -671,7 +673,7 @@ uint64_t cli_op_options(const struct op *op)
 		opts |= CLI_BIT(CLI_LOCAL);
 	if (op->flags & OP_PERM && strcmp(op->name, "fs_setattr") != 0)
 		opts |= CLI_BIT(CLI_PERM);
-	if (op->flags & OP_POINT && strcmp(op->name, "dump_missing") != 0)
+	if (op->flags & OP_POINT)
 		opts |= CLI_BIT(CLI_AT);
 	for (size_t i = 0; i < schema->count; i++) {
 		const struct op_arg *arg = &schema->args[i];

@@ -59,9 +59,12 @@ static int hash_command(
 		op.set.patches.len = 0;
 	if (op.type == CMD_PUBLISH)
 		op.ttl_ms = op.publish.max_bytes = op.publish.max_events = 0;
-	/* A relative point moves between attempts; its text does not. */
-	if (op.type == CMD_RESTORE || op.type == CMD_REVERT)
+	/* A relative point or the latest edit moves between attempts; the text
+	 * that names it does not. */
+	if (op.type == CMD_RESTORE || op.type == CMD_REVERT) {
 		op.undo.revision = op.undo.first = op.undo.last = 0;
+		op.undo.ranges.len = 0;
+	}
 	if (op.type == CMD_TXN) {
 		err = cmd_txn_decode(op.txn.steps, &txn);
 		op.txn.steps.len -= txn.ops.left;

@@ -215,8 +215,8 @@ struct cmd_undo {
 	 * history need not retain it; 0 = none. */
 	uint64_t saved_revision;
 
-	/* CMD_RESTORE, CMD_REVERT: the points in time as the client gave them.
-	 * A retry must repeat these, but may resolve them differently. */
+	/* CMD_RESTORE, CMD_REVERT: the points and revisions as the client gave
+	 * them. A retry must repeat these, but may resolve them differently. */
 	struct tally_bytes points;
 	uint64_t revision; /* CMD_RESTORE: the state to return to */
 

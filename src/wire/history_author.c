@@ -101,8 +101,7 @@ static bool take_prefix(struct tally_bytes *text, const char *prefix)
 	return true;
 }
 
-bool history_author_matches(
-    const struct history_change *c, struct tally_bytes pattern)
+static bool matches(const struct history_change *c, struct tally_bytes pattern)
 {
 	const struct history_author *a = &c->author;
 	const bool wants_expiry =
@@ -110,8 +109,6 @@ bool history_author_matches(
 	const uint8_t *at;
 	size_t len;
 
-	if (!pattern.len)
-		return true;
 	if (wants_expiry || history_is_expiry(c))
 		return wants_expiry && history_is_expiry(c);
 	if (take_prefix(&pattern, KEY)) {
@@ -129,4 +126,12 @@ bool history_author_matches(
 	return who_matches(a, tally_bytes(pattern.p, len)) &&
 	       name_matches(
 		   a->node, tally_bytes(at + 1, pattern.len - len - 1));
+}
+
+bool history_author_matches(
+    const struct history_change *c, struct tally_bytes pattern)
+{
+	if (!pattern.len || matches(c, tally_bytes_cut(&pattern, '\0')))
+		return true;
+	return pattern.len && !c->author.name.len && matches(c, pattern);
 }

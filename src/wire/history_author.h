@@ -26,7 +26,8 @@ void history_author_format(
 /* Return true if the pattern is empty or selects the author. It is "expiry", or
  * [user:|key:]ID[@NODE], where ID is a name, a user's number or a key's ID.
  * Names may be escaped as by history_author_format, whose output always
- * matches. */
+ * matches. A NUL and a second pattern may follow, which applies only to changes
+ * that were recorded without a name. */
 bool history_author_matches(
     const struct history_change *c, struct tally_bytes pattern);
 

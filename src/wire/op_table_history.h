@@ -25,6 +25,11 @@ OP(history,
     ARG(author, BYTES, 0, "only changes by [user:|key:]NAME[@NODE], or expiry",
         .min = 1, .max = 1024)
     ARG(patch, BOOL, 0, "show each change as a unified diff")
+    ARG(all, BOOL, 0, "list every revision and path instead of edits")
+    ARG(min_start, U64, 0, "only the edits that start at this revision or "
+        "later; unlike after, it cuts none", .max = INT64_MAX)
+    ARG(max_start, U64, 0, "only the edits that start at this revision or "
+        "earlier; unlike until, it cuts none")
     ARG(blob, BOOL, 0, "only blobs, or if false, only keys")
     ARG(after, U64, 0, "only changes after this revision", .max = INT64_MAX,
         .group = 1)
@@ -33,16 +38,22 @@ OP(history,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
     .flags = OP_TENANT | OP_ANCESTORS | OP_SPACE | OP_ALL_SPACES,
     .slow = true, .cli = "history", .ctl = "ctl/history",
-    .help = "list the changes to keys and blobs, oldest first",
-    .details = "Each change has a revision, a time, an operation, an author "
-        "and a path. Only entries that the caller may read are listed.",
+    .help = "list the edits of keys and blobs, oldest first",
+    .details = "An edit is a burst of changes by one author, such as a save "
+        "in an editor. It is listed with its revisions, its time, its author "
+        "and its net effect. Only entries that the caller may read are listed.",
     .result = "{truncated, since_revision, until_revision, oldest_revision, "
         "oldest_time: string, " GAPS_RESULT ", versions: [{revision, time, "
-        "op: put|append|delete|expire|mkdir|rmdir|rename|attr, "
+        "op: put|append|delete|expire|mkdir|rmdir|rename|attr|edit, "
         "author: string, uid?, key_id?, name?: bytes, node?: string, space, "
         "path, kind, from?: bytes, entries?, cause?: string, patch?: bytes, "
-        "inherited?: boolean}], "
-        "cursor?: string, more}; while more is true, repeat the request with "
+        "inherited?: boolean, revisions?: string, first_revision?, "
+        "total?: integer, partial?: boolean, patches_omitted?: boolean, "
+        "changes?: [{op: string, space, "
+        "path, kind, from?: bytes, entries?, patch?: bytes}]}], "
+        "cursor?: string, more}; an edit has revisions, which revert takes, "
+        "and the first of its total changes, which is a lower bound if partial "
+        "is true; while more is true, repeat the request with "
         "the cursor, and with until set to until_revision")
 
 OP(diff,
@@ -90,6 +101,7 @@ OP(revert,
         "point", .placeholder = "POINT")
     ARG(author, TEXT, 0, "only the changes by this user or API key",
         .min = 1, .max = 1024)
+    ARG(exact, BOOL, 0, "take the revisions as they are, not as edits")
     ARG(all_tenants, BOOL, 0, "select in every tenant (administrators only)")
     ARG(force, BOOL, 0, "overwrite entries that were changed later",
         .group = 1)
@@ -103,11 +115,13 @@ OP(revert,
     .slow = true, .cli = "revert", .ctl = "ctl/revert",
     .help = "undo the selected changes",
     .details = "Returns each key or blob to its state before the first "
-        "selected change, under one revision. Without yes, it only lists the "
+        "selected change, under one revision. A path alone selects the latest "
+        "edit there, and a range from history selects that edit. Without yes, it only lists the "
         "changes. An entry that was changed again later is a conflict, which "
         "refuses the revert. A word that is a number or a range is a "
         "revision; write 4710/ for a path of that name.",
-    .result = "{since_revision?, until_revision?, " UNDO_RESULT
+    .result = "{since_revision?, until_revision?, edits?: [string], "
+        UNDO_RESULT
         "}; only a preview has changes and refusal")
 
 /* --- Limits, exclusions and purging */
@@ -117,11 +131,15 @@ OP_NO_ARGS(history_status,
     .barrier = OP_BARRIER_ALL, .flags = OP_TENANT, .cli = "history status",
     .ctl = "ctl/history-status",
     .help = "show how far back the tenant's history reaches",
-    .details = "limited_by is what last moved its beginning. Only the "
+    .details = "limited_by is what last moved its beginning. While the byte "
+        "budget makes the history shorter than its age limit, changes_since or "
+        "blobs_since is the time after which it has all changes, or all "
+        "earlier contents of blobs. Only the "
         "cluster's administrator sees the totals.",
     .result = "{enabled: boolean, first_revision, first_time: string, "
         "revision, changes: integer, bytes, chunk_bytes, limited_by: "
         "start|age|bytes|off, max_age_s, max_bytes, "
+        "changes_since?: string, blobs_since?: string, "
         "omitted_revision?, gaps: [{path, excluded: "
         "boolean, first_revision?}], total?: {changes: integer, bytes, "
         "chunk_bytes, removed, oldest_time?: string}}")

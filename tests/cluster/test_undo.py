@@ -148,6 +148,7 @@ class Campaign:
         if rng.random() < 0.4:
             changes = [c for c in tenant.changes[-span:] if rng.random() < 2 / span] or tenant.changes[-1:]
             args["revisions"] = ",".join(str(c.revision) for c in changes)
+            args["exact"] = True  # the model has no times, and so no edits
             since = changes[0].revision - 1
             self.check_foreign_revision(tenant, args)
         else:

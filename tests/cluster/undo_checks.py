@@ -165,7 +165,7 @@ class Reader:
     def history(self, points, revisions, top, author):
         space, patch = self.rng.choice(("keys", "blobs", None, None, None)), self.rng.random() < 0.3
         got = self.pages("history", "versions", key=top or None, since=points[0], until=points[1],
-                         author=author, patch=patch, blob=space and space == "blobs")
+                         author=author, patch=patch, all=True, blob=space and space == "blobs")
         numbers = [v["revision"] for v in got]
         same(numbers, sorted(numbers), "order of the listing")
         selected = self.tenant.select(*revisions, author)

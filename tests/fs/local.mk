@@ -24,6 +24,7 @@ dist_check_SCRIPTS += \
 	tests/fs/parity.sh \
 	tests/fs/past.sh \
 	tests/fs/past_history.sh \
+	tests/fs/edits.sh \
 	tests/fs/permissions.sh \
 	tests/fs/poison.sh \
 	tests/fs/readme.sh \

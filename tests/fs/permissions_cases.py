@@ -331,7 +331,7 @@ def files_in(member):
 
 @case("history", target="tree", shows=files_in("versions"))
 def listing_changes(t):
-    return {"key": t.top, "limit": 1}, lambda root: find(root, t.top, read)
+    return {"key": t.top, "all": True, "limit": 1}, lambda root: find(root, t.top, read)
 
 
 @case("diff", target="tree", shows=files_in("changes"))

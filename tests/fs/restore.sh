@@ -71,7 +71,7 @@ wait $restorer || fail "the restore failed"
 is_restored "$mnt" || fail "the restoring mount is stale"
 wait_for is_restored "$other"
 # The history retains what was overwritten.
-written=$(tally history late | awk '$3 == "put" { print $1 }')
+written=$(tally history --all late | awk '$3 == "put" { print $1 }')
 [ "$(tally get --revision "$written" late)" = 1 ] || fail "an overwritten write is lost"
 echo 5 >&3
 exec 3>&-

@@ -18,7 +18,7 @@ setup() {
 
 # Count the revisions of keys and blobs after $before. API keys take others.
 count_revisions() {
-	tally --json history --after "$before" | jq -s '[.[].versions[].revision] | unique | length'
+	tally --json history --all --after "$before" | jq -s '[.[].versions[].revision] | unique | length'
 }
 
 # listing DIR: describe a tree.
@@ -283,7 +283,7 @@ test_recursive_delete() {
 		refuses 'omit -r' tally $space delete -r old/app2
 		applies tally $space rm -r old/app
 		prints "${space:+/blobs/}old/app2" tally $space list old
-		tally revert $((before + 1))-"$(revision)" --yes
+		tally revert $((before + 1))-"$(revision)" --exact --yes
 		is_stored $space old/app
 	done
 	tally set implicit/a/b 1
@@ -310,6 +310,8 @@ test_a_large_delete_works_in_batches() {
 	expect_match 'applied as revisions .* 1050[0-9] removed'
 	[ "$(revision)" -gt $((before + 10)) ] || fail "there were no batches"
 	undo=$(sed -n 's/^to undo this: //p' "$work/out")
+	expect_equal "$(tally history --after "$before" junk | grep ' delete ' | cut -d ' ' -f 1)" \
+		"$(echo "$undo" | cut -d ' ' -f 3)"
 	prints junk2 tally list
 	tally set junk2 changed
 	expect_status 2 eval "${undo% --yes*}"

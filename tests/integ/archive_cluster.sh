@@ -90,7 +90,7 @@ on_follower blob put b secret
 before=$(on_follower --json set marker '' | jq .revision)
 on_follower set k new
 on_follower blob put b key
-[ "$(on_follower history k | wc -l)" -eq 2 ] || fail "history: $(on_follower history k)"
+[ "$(on_follower history --all k | wc -l)" -eq 2 ] || fail "history: $(on_follower history k)"
 [ "$(on_follower get --revision "$before" k)" = old ] || fail "wrong past value"
 on_follower restore --revision "$before" --yes
 [ "$(on_follower get k)" = old ] || fail "the online restore did not undo the write"

@@ -83,7 +83,7 @@ test_a_user_named_over_tcp_is_only_a_claim() {
 	curl -fsS -H "Authorization: Bearer $(tally key create boss --role admin)" -H 'X-Tally-Caller: 0:0' \
 		-d '{"key":"forged","value":"1"}' "$api/set" >"$work/out"
 	expect_audited '.event == "change" and .path == "forged" and .claimed_uid == 0 and .user_id == null'
-	tally --json history forged | jq -es '[.. | .uid? // empty] | length == 1 and .[0] != 0' >/dev/null ||
+	tally --json history --all forged | jq -es '[.. | .uid? // empty] | length == 1 and .[0] != 0' >/dev/null ||
 		fail "the history believes the claim"
 }
 

@@ -139,7 +139,7 @@ test_tables_have_headings() {
 test_history_has_a_heading_only_on_a_terminal() {
 	require script
 	tally set k v
-	expect_equal "$(tally history | wc -l)" 1
+	expect_equal "$(tally history --all | wc -l)" 1
 	expect_status 0 script -qec 'tally history' /dev/null </dev/null
 	expect_match '^revision +time +operation +author +path'
 	expect_match '^[0-9]+ +20.* put .* k'
@@ -258,12 +258,6 @@ test_an_empty_filter_reverts_nothing() {
 	tally set web/k v
 	refused 2 'path.*empty' tally revert '' --since 1h --yes
 	refused 2 'author.*empty' tally revert web --author '' --yes
-	prints v tally get web/k
-}
-
-test_a_revert_by_path_alone_is_refused() {
-	tally set web/k v
-	refused 2 'add --since' tally revert web --yes
 	prints v tally get web/k
 }
 

@@ -47,7 +47,7 @@ test_printed_names_are_accepted() {
 			tally list -r "/$space"
 			tally watch --from 0 --limit 1 "/$space/app/" | cut -d ' ' -f 3
 		} >names
-		[ $space = cache ] || tally history "/$space" | grep -v '/$' | cut -d ' ' -f 5 >>names
+		[ $space = cache ] || tally history --all "/$space" | grep -v '/$' | cut -d ' ' -f 5 >>names
 		while read -r name; do
 			prints "in $space" tally get "$name"
 		done <names
@@ -207,9 +207,9 @@ test_an_unread_file_is_the_default_value() {
 
 test_history_prints_the_last_changes() {
 	seq 2500 | jq -c '{key: "many/\(.)", value: ""}' | tally load
-	prints "$(tally history many | tail -n 3)" tally history many -n 3
+	prints "$(tally history --all many | tail -n 3)" tally history --all many -n 3
 	prints "$(tally history app)" tally history app --limit 100
-	tally --json history many -n 2 >page
+	tally --json history --all many -n 2 >page
 	prints 2 jq '.versions | length' page
 }
 

@@ -48,6 +48,23 @@ test_switching_off_and_on_moves_the_beginning() {
 	done
 }
 
+test_the_status_says_what_the_budget_has_cut() {
+	on 1 history limits --bytes 1M --yes
+	on 1 set conf good
+	on 1 set conf bad
+	for _ in 1 2 3 4 5 6; do head -c 300K /dev/urandom | on 1 blob put artifact; done
+	on 2 revert conf --yes
+	prints good on 2 get conf
+	for command in status 'history status'; do
+		# shellcheck disable=SC2086
+		on 2 $command | grep 'shorter than the configured .* contents of blobs only since'
+	done
+	expect_history 2 '.changes_since == null'
+	on 1 history limits --bytes 500 --yes
+	wait_for history_is 2 '.changes_since'
+	on 1 history limits --bytes 1G
+}
+
 test_a_quiet_cluster_trims_by_age() {
 	on 1 history limits --age 1s --yes
 	on 1 set k 4

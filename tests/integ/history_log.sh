@@ -9,7 +9,7 @@ require jq curl
 as_user() { http_as 4321 "$@"; }
 
 # changes ARGUMENT...: the listing without revisions, times and authors.
-changes() { tally history "$@" 2>/dev/null | cut -d ' ' -f 3,5-; }
+changes() { tally history --all "$@" 2>/dev/null | cut -d ' ' -f 3,5-; }
 
 # is TEXT LINE...
 is() {
@@ -45,7 +45,7 @@ test_operations_and_authors() {
 	tally set --ttl 1 app/brief v
 	tally blob put app/host binary
 	wait_for has_expired
-	is "$(tally history app/host | cut -d ' ' -f 3-)" "put $me@one app/host" \
+	is "$(tally history --all app/host | cut -d ' ' -f 3-)" "put $me@one app/host" \
 		"put key:deploy@two app/host" "append $me@two app/host"
 	is "$(changes app/hostname/)" {put,attr,delete}" app/hostname"
 	is "$(changes --author expiry app/brief)" "expire app/brief"
@@ -60,7 +60,7 @@ test_points() {
 	start=$(revision)
 	tally -k deploy.key set app/host new
 	tally set app/host newer
-	read -r put time _ <<<"$(tally history --author deploy)"
+	read -r put time _ <<<"$(tally history --all --author deploy)"
 	is "$(changes --since "$start" --until "$put")" "put app/host"
 	is "$(changes --author deploy --until "$time")" "put app/host"
 	is "$(changes --author deploy --since "$time")" ""
@@ -84,13 +84,13 @@ test_renames_and_pages() {
 		"rename dir/ -> dir2/ (2 entries)" "rename dir2/b -> dir2/a" "rename dir2/a -> dir2/b" \
 		"rename dir2/a -> dir2/b"
 	is "$(changes tree/sub/7)" "put tree/sub/7" "rename tree/sub/7 -> moved/sub/7"
-	is "$(tally history --patch dir2/b | grep '^[-+][0-9]' | xargs)" "-2 +1 -1 +2"
+	is "$(tally history --all --patch dir2/b | grep '^[-+][0-9]' | xargs)" "-2 +1 -1 +2"
 
 	# Pages end within a revision.
 	is "$(changes tree/sub | grep '^put' | sort -u | wc -l)" 1500
-	cursor=$(http "history?path=tree&after=$start&limit=2" | jq -r .cursor)
-	is "$(http "history?path=tree&limit=1&cursor=$cursor" | jq -r '.versions[].path')" \
-		"$(tally --json history tree | jq -rs '.[0].versions[2].path')"
+	cursor=$(http "history?all=true&path=tree&after=$start&limit=2" | jq -r .cursor)
+	is "$(http "history?all=true&path=tree&limit=1&cursor=$cursor" | jq -r '.versions[].path')" \
+		"$(tally --json history --all tree | jq -rs '.[0].versions[2].path')"
 	tally set moved-not v
 	tally set movedx v
 	is "$(tally diff --name-status "$loaded" moved | grep -c '^A moved/sub/.')" 1500
@@ -163,10 +163,11 @@ test_permissions() {
 	rename p/closed/name p/out
 	tally set app/leaving 1
 	rename app/leaving p/arrived
-	as_user "history?path=p&patch=true" >out
+	as_user "history?all=true&path=p&patch=true" >out
 	! grep -q 'secret\|closed/' out || fail "a hidden name is listed: $(cat out)"
 	is "$(jq -r '.versions[] | select(.kind == "file") | .op + " " + .path' out)" \
 		"put p/open" "put p/out" "rename p/arrived"
+	! as_user "history?path=p&patch=true" | grep 'secret\|closed/' || fail "an edit has a hidden name"
 	is "$(as_user "diff?from=$((start + 2))&to=$((start + 7))&path=p" | jq '.changes | length')" 0
 	is "$(as_user "history?path=d/mode" | jq -r .code)" TALLY_EACCES
 	is "$(changes -k deploy.key --since "$start")" "put app/leaving" "delete app/leaving"

@@ -10,7 +10,7 @@ as_user() { http_as 4321 "$@"; }
 
 # The revision of the last change of a key or blob, in any of the tenants.
 last_change() {
-	for tenant in default shop late; do tally -t $tenant history 2>/dev/null; done |
+	for tenant in default shop late; do tally -t $tenant history --all 2>/dev/null; done |
 		cut -d ' ' -f 1 | sort -n | tail -n 1
 }
 
@@ -49,7 +49,7 @@ deploy_bad_values() {
 	tally -k deploy.key set app/host bad
 	tally -k deploy.key delete app/port
 	tally -k deploy.key set app/junk bad
-	read -r first second third <<<"$(tally history app --since "$start" | cut -d ' ' -f 1 | xargs)"
+	read -r first second third <<<"$(tally history --all app --since "$start" | cut -d ' ' -f 1 | xargs)"
 }
 
 test_only_the_changes_of_the_author_are_undone() {
@@ -68,7 +68,7 @@ would revert: 1 added, 1 changed, 1 removed"
 	refuses 1 'append a slash' revert 2026-01 --yes
 	expect_status 0 tally revert app/ --since 2h --author deploy --yes
 	has app/host=good app/port=good app/junk=- app/hostname=better other=better
-	tally history app/host | tail -n 1 | grep '@two app/host (revert)'
+	tally history --all app/host | tail -n 1 | grep '@two app/host (revert)'
 	undo
 	has app/host=bad app/port=- app/junk=bad
 }
@@ -101,7 +101,7 @@ test_conflicts() {
 	deploy_bad_values
 	tally set app/host later
 	tally set app/junk later
-	refuses 1 '2 conflicts' revert "$first-$third" --yes
+	refuses 1 '2 conflicts' revert "$first-$third" --exact --yes
 	[ "$(grep -c '^conflict' out)" = 2 ] || fail "$(cat out)"
 	tally revert "$first" "$second" --skip-conflicts --yes | grep 'conflict  app/host'
 	has app/host=later app/port=good
@@ -164,7 +164,7 @@ test_a_purge_follows_an_entry_that_was_moved_back() {
 	tally xattr delete shared/first user.note
 	tally history purge shared/second --yes | grep '"shared/first" still exists'
 	refuses 1 'not retained' get --at $((start + 1)) shared/first
-	! tally history shared --patch | grep leaked || fail "the purge has left a version"
+	! tally history --all shared --patch | grep leaked || fail "the purge has left a version"
 }
 
 test_blobs_also_after_an_append() {

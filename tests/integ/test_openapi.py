@@ -199,6 +199,7 @@ def files(call):
         call("watch_progress", feed=7)
     wait_for(lambda: call("archive_status")["archived_revision"] >= revision)
     call("history", key="sample", patch=True)
+    call("history", key="sample", patch=True, all=True)
     call("diff", **{"from": "0"})
 
 

@@ -162,7 +162,7 @@ def test_timeline_and_revert(site, page):
     site.put("other", "x")
     second = site.put("web/port", "8080\n")
     third = site.put("web/host", "a\n")
-    page.visit("changes")
+    page.visit("changes?all=true")
     page.enter("[name=path]", "web/" + Keys.ENTER)
     page.wait("the filter", lambda: page.revisions_shown() == [third, second, first])
     page.click("Diff", f'[data-revision="{second}"]')
@@ -174,10 +174,37 @@ def test_timeline_and_revert(site, page):
     page.wait("the revert", lambda: len(page.revisions_shown()) == 4)
 
 
+def test_edits_and_versions(site, page):
+    """Filling an empty file continues its save, even on a machine that stalls for seconds."""
+    good = site.put("saved/conf", "good\n")
+    site.put("saved/conf", "")
+    bad = site.put("saved/conf", "bad\n")
+    page.visit("changes?path=saved")
+    page.wait("the edits", lambda: page.revisions_shown() == [bad, good])
+    page.click("Diff", f'[data-revision="{bad}"]')
+    page.see(".diff", "-good", "+bad")
+    page.picture("edits")
+    page.click("Revert", f'[data-revision="{bad}"]')
+    page.confirm("Revert", f"{bad - 1}-{bad}", "1 changed")
+    assert site.get("saved/conf") == "good\n"
+    page.visit("keys?space=keys&dir=saved")
+    page.activate("conf")
+    page.wait("the versions", lambda: len(page.revisions_shown()) == 3)
+    page.picture("versions")
+    page.click("Restore this version", f'[data-revision="{bad}"]')
+    page.confirm("Restore", "1 changed")
+    assert site.get("saved/conf") == "bad\n"
+
+
 @pytest.mark.full
 def test_timeline_filters_and_conflicts(site, page):
     numbers = [site.put("count/n", str(i)) for i in range(70)]
     page.visit("changes?path=count")
+    page.wait("the edits", lambda: page.revisions_shown() == numbers[::-1][:25])
+    page.click("Show older")
+    page.click("Show older")
+    page.wait("all edits", lambda: page.revisions_shown() == numbers[::-1])
+    page.visit("changes?path=count&all=true")
     for shown in 25, 50:
         page.wait("a page", lambda: page.revisions_shown() == numbers[::-1][:shown])
         page.click("Show older")

@@ -86,6 +86,7 @@ check_PROGRAMS += \
 	tests/unit/daemon/util/test_disk_space \
 	tests/unit/daemon/util/test_net \
 	tests/unit/daemon/util/test_rate \
+	tests/unit/daemon/util/test_user_name \
 	tests/unit/src/audit/test_audit \
 	tests/unit/src/base/test_backoff \
 	tests/unit/src/base/test_base \
@@ -129,6 +130,7 @@ check_PROGRAMS += \
 	tests/unit/src/fsm/test_history \
 	tests/unit/src/fsm/test_history_bounds \
 	tests/unit/src/fsm/test_history_chunk \
+	tests/unit/src/fsm/test_history_edit \
 	tests/unit/src/fsm/test_history_index \
 	tests/unit/src/fsm/test_query \
 	tests/unit/src/fsm/test_query_faults \

@@ -66,14 +66,15 @@ export function offerUndo(text, tenant, revision, onChange) {
 
 const conflictChooser = extra => select('Conflicts', {'': 'Change nothing', skip_conflicts: 'Skip those entries', ...extra});
 
-// selection holds the percent-encoded arguments of the operation revert.
-export async function revert(tenant, selection, onChange) {
+// selection holds the percent-encoded arguments of the operation revert. wording may
+// replace the title and the action.
+export async function revert(tenant, selection, onChange, wording) {
   const onConflict = conflictChooser({force: 'Overwrite later changes'}), fields = field('If there are conflicts', onConflict);
   const call = mode => json(`${V1}revert?${query({...selection, [onConflict.value]: !!onConflict.value, [mode]: true})}`, {...SLOW, tenant, method: 'POST'});
   fields.hidden = true;
   const result = await dialog({
-    title: selection.revisions ? `Revert revision ${count(selection.revisions)}?` : 'Revert these changes?',
-    action: 'Revert', isDestructive: true, fields,
+    title: selection.revisions ? `Revert revision${/-/.test(selection.revisions) ? 's' : ''} ${selection.revisions}?` : 'Revert these changes?',
+    action: 'Revert', ...wording, isDestructive: true, fields,
     async preview() {
       const dryRun = await call('dry_run');
       fields.hidden &&= !dryRun.conflicts?.length;

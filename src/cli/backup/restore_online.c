@@ -192,7 +192,10 @@ static void print_result(
 {
 	const bool is_preview =
 	    cJSON_IsTrue(cJSON_GetObjectItem(json, "dry_run"));
+	const cJSON *edit;
 
+	cJSON_ArrayForEach(edit, cJSON_GetObjectItem(json, "edits"))(void)
+	    printf("edit %s\n", cJSON_GetStringValue(edit));
 	print_bound(c, json, "after", "since", "since_revision");
 	print_bound(c, json, "up to", "until", "until_revision");
 	print_entries(json);
@@ -324,10 +327,6 @@ int cli_revert(struct cli *c)
 		return cli_misuse(c, "revert",
 		    "select changes by revision, path, --since, --until or "
 		    "--author");
-	if (count == 1 && call_get(&c->call, "path"))
-		return cli_misuse(c, "revert",
-		    "a path alone would also undo the creation of its entries; "
-		    "add --since 10m, or a revision from `tally history PATH`");
 	return send_undo(c, NULL);
 }
 

@@ -14,6 +14,7 @@
 
 /* The exit statuses of diff(1). */
 enum { DIFF_DIFFERENT = 1, DIFF_TROUBLE = 2 };
+enum { PATHS_SHOWN = 5 }; /* of one edit */
 
 struct pager {
 	const char *list; /* the member that holds the items */
@@ -158,7 +159,7 @@ static void print_beginning(struct cli *c)
 	print_gaps(c);
 }
 
-static void put_subject(const cJSON *item, struct tally_buf *out)
+static void put_change(const cJSON *item, struct tally_buf *out)
 {
 	if (field_is(item, "op", "rename")) {
 		put_path(item, "from", out);
@@ -168,26 +169,64 @@ static void put_subject(const cJSON *item, struct tally_buf *out)
 	if (!field_is(item, "entries", ""))
 		tally_buf_printf(out, " (%s %s)", cli_field(item, "entries"),
 		    field_is(item, "entries", "1") ? "entry" : "entries");
+}
+
+/* The changes of an edit name their operations if these differ. */
+static void put_subject(const cJSON *item, struct tally_buf *out)
+{
+	const char *op = cli_field(item, "op");
+	double rest = cJSON_GetNumberValue(cJSON_GetObjectItem(item, "total"));
+	const bool is_mixed = field_is(item, "op", "edit");
+	const cJSON *change;
+	int shown = 0;
+
+	cJSON_ArrayForEach(change, cJSON_GetObjectItem(item, "changes"))
+	{
+		if (shown == PATHS_SHOWN)
+			break;
+		tally_buf_str(out, shown++ ? ", " : "");
+		if (is_mixed && !field_is(change, "op", op))
+			tally_buf_printf(
+			    out, "%s ", op = cli_field(change, "op"));
+		put_change(change, out);
+		rest--;
+	}
+	if (!shown)
+		put_change(item, out);
+	else if (rest > 0)
+		tally_buf_printf(out, " and %s%.0f more",
+		    cJSON_HasObjectItem(item, "partial") ? "over " : "", rest);
 	if (!field_is(item, "cause", ""))
 		tally_buf_printf(out, " (%s)", cli_field(item, "cause"));
 }
 
 static void print_change(const struct pager *p, const cJSON *item)
 {
+	const bool is_edit = cJSON_HasObjectItem(item, "revisions");
+	const cJSON *change, *changes = cJSON_GetObjectItem(item, "changes");
 	struct tally_buf subject;
 
 	tally_buf_init(&subject, SIZE_MAX);
 	put_subject(item, &subject);
 	if (p->table) {
-		columns_add_members(p->table, item, "revision|time|op|author");
+		columns_add_members(p->table, item,
+		    is_edit ? "revisions|time|op|author"
+			    : "revision|time|op|author");
 		columns_add(p->table, tally_buf_bytes(&subject));
 	} else {
-		(void)printf("%s %s %s %s %.*s\n", cli_field(item, "revision"),
+		(void)printf("%s %s %s %s %.*s\n",
+		    cli_field(item, is_edit ? "revisions" : "revision"),
 		    cli_field(item, "time"), cli_field(item, "op"),
 		    cli_field(item, "author"), (int)subject.len,
 		    (const char *)subject.p);
 		print_patch(item);
+		cJSON_ArrayForEach(change, changes) print_patch(change);
 	}
+	if (cJSON_HasObjectItem(item, "patches_omitted"))
+		(void)fprintf(stderr,
+		    "tally: the edit %s is too large for all its diffs; use "
+		    "--all or `tally diff`\n",
+		    cli_field(item, "revisions"));
 	tally_buf_fini(&subject);
 }
 
@@ -242,7 +281,7 @@ static int print_json(struct cli *c)
 	return CLI_DONE;
 }
 
-/* In a pipe the history is a log, with exactly one line per change. */
+/* In a pipe the history is a log, with exactly one line per edit. */
 int cli_history(struct cli *c)
 {
 	struct pager pager = {.list = "versions",

@@ -163,11 +163,26 @@ static bool is_one_edit(
 	       b->time_ns - a->time_ns <= (int64_t)TEMPORARY_MAX_S * NS_PER_S;
 }
 
+static bool is_listed(const struct undo_plan *p, uint64_t revision)
+{
+	struct tally_reader in =
+	    tally_reader(p->op.undo.ranges.p, p->op.undo.ranges.len);
+
+	while (in.left && !in.bad) {
+		const uint64_t first = rd_le64(&in), last = rd_le64(&in);
+
+		if (first <= revision && revision <= last)
+			return true;
+	}
+	return false;
+}
+
 int undo_is_temporary(struct undo_plan *p, uint32_t tenant,
     const struct history_change *c, bool *out)
 {
 	const size_t dir_len = tally_path_parent(c->path);
 	const bool is_source = c->kind == HISTORY_MOVE_OUT;
+	const bool has_list = p->op.undo.ranges.len;
 	uint8_t buf[ENTRY_KEY_MAX];
 	const struct tally_bytes key =
 	    entry_key(buf, c->space, tenant, c->other);
@@ -176,12 +191,24 @@ int undo_is_temporary(struct undo_plan *p, uint32_t tenant,
 	int err;
 
 	*out = false;
-	if (p->op.undo.ranges.len || !tally_bytes_eq(c->other, p->op.key) ||
-	    dir_len != tally_path_parent(c->other) ||
-	    memcmp(c->path.p, c->other.p, dir_len) != 0)
+	if (has_list ? tally_path_within(c->path, p->op.key)
+		     : !tally_bytes_eq(c->other, p->op.key) ||
+			   dir_len != tally_path_parent(c->other) ||
+			   memcmp(c->path.p, c->other.p, dir_len) != 0)
 		return 0;
 	err = first_change(p, tenant, c,
 	    is_source ? c->before.create_revision : c->id.revision + 1, &end);
+	/* Listed revisions say themselves whether its whole life is undone. */
+	if (!err && has_list) {
+		*out = end.id.revision != c->id.revision &&
+		       tally_bytes_eq(end.path, c->path) &&
+		       end.kind == (is_source ? HISTORY_PUT : HISTORY_DELETE) &&
+		       (!is_source || end.image == HISTORY_ABSENT) &&
+		       tally_path_within(c->other, p->op.key) &&
+		       c->before.kind != TALLY_KIND_DIR &&
+		       is_listed(p, end.id.revision);
+		return 0;
+	}
 	if (!err && is_source)
 		err = history_get(p->txn,
 		    undo_view(p, 0, key, c->id.revision - 1), key,

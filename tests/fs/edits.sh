@@ -1,0 +1,136 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# What real programs do on a mount is one row of the history, and is undone as a
+# whole. tests/unit/src/fsm/test_history_edit.c covers the rules about time.
+# shellcheck disable=SC2016 # commands are evaluated later
+set -eu
+. "${top_srcdir:?}/tests/lib/sh/mount.sh"
+require jq curl vim nano rsync script
+
+setup() {
+	start_daemon "$work/daemon"
+	start_shared_mount mnt
+	k=$mnt/keys
+	mkdir -p "$work/new/sub"
+	printf 'bad\nworse\n' >"$work/new/conf"
+	echo added >"$work/new/sub/added"
+	tar cf "$work/new.tar" -C "$work/new" .
+}
+
+rows() { tally history "$@" 2>/dev/null | cut -d ' ' -f 3,5-; }
+ranges() { tally history "$@" 2>/dev/null | cut -d ' ' -f 1; }
+state() { (cd "$k/$dir" && find . -type f -printf '%p %m ' -exec cat {} \; | sort); }
+has_state() { [ "$(state 2>&1)" = "$1" ]; }
+
+# Run COMMAND in a new directory $dir, right after its files were written. A
+# stalled machine makes a pause, which rightly ends an edit, so that fails.
+attempt() {
+	dir=$(basename "$(mktemp -d "$k/dXXXXXX")")
+	echo good >"$k/$dir/conf"
+	echo other >"$k/$dir/other"
+	before=$(state) start=$(revision)
+	(cd "$k/$dir" && eval "$1") || fail "cannot run: $1"
+	tally --json history --all --after "$start" | jq -es '
+		[.[].versions[] | select(.path | test("\\.sw") | not) | .time |
+			(.[:19] + "Z" | fromdate) + (.[19:23] | "0" + . | tonumber)] |
+		[range(1; length) as $i | .[$i] - .[$i - 1]] | all(. < 0.45)' >/dev/null
+}
+promptly() { wait_for attempt "$1"; }
+
+# undoes ARGUMENT...: that revert brings back $before. It is then reverted itself.
+undoes() {
+	expect_status 0 tally revert "$@" --yes
+	wait_for has_state "$before"
+	undo >/dev/null
+}
+
+# saves COMMAND: it is one edit of conf, whichever way it is selected.
+saves() {
+	promptly "$1"
+	local last revision
+	last=$(revision)
+	expect_equal "$(rows "$dir" --after "$start")" "put $dir/conf"
+	expect_equal "$(rows "$dir/conf")" "put $dir/conf
+put $dir/conf"
+	undoes "$dir/conf"
+	undoes "$(ranges "$dir" --after "$start" --until "$last")"
+	undoes "$(ranges "$dir/conf" --after "$start" --until "$last")"
+	for revision in $(ranges "$dir/conf" --all --after "$start" --until "$last"); do
+		undoes "$revision"
+	done
+}
+
+vi() { vim -u NONE -i NONE -N -es -c "set backupskip= $1" -c 'e conf' -c s/good/bad/ -c wq; }
+
+test_vim() {
+	for copy in no yes; do saves "vi 'uc=200 backupcopy=$copy'"; done
+	saves 'vi nowritebackup'
+}
+
+# Type once nano shows the file, and so has set up the terminal.
+type_in_nano() {
+	: >"$work/screen"
+	{ wait_for grep -q good "$work/screen" && printf 'bad\017\r\030'; } |
+		TERM=xterm timeout 30 script -qec 'nano -I -G conf' /dev/null >"$work/screen"
+}
+
+test_nano() { saves type_in_nano; }
+
+test_sed_cp_install_rsync_and_echo() {
+	saves 'sed -i s/good/bad/ conf'
+	saves 'cp "$work/new/conf" conf'
+	saves 'install -m 600 "$work/new/conf" conf'
+	saves 'rsync -I "$work/new/conf" conf'
+	saves 'echo -e "one\ntwo\nthree" >conf'
+	saves 'echo bad >conf.tmp && mv conf.tmp conf'
+}
+
+test_trees() {
+	for command in 'tar xf "$work/new.tar"' 'rsync -rI "$work/new/" .'; do
+		promptly "$command"
+		rows "$dir" --after "$start" | grep -F "$dir/sub/added" | grep -F "$dir/conf"
+		undoes "$(ranges "$dir" --after "$start")"
+	done
+	promptly 'cd .. && rm -r "$dir"'
+	expect_equal "$(rows "$dir" | tail -n 1)" "delete $dir/conf, $dir/other, $dir/"
+	undoes "$dir"
+}
+
+test_a_path_alone_selects_its_latest_edit() {
+	for value in a b; do tally set alone $value; done
+	refused 2 'add --yes' tally revert alone
+	expect_out "edit $(revision)
+change  alone
+would revert: 0 added, 1 changed, 0 removed"
+	for _ in 1 2; do tally revert alone --id once --yes; done
+	prints a tally get alone
+	tally set alone c
+	ctl revert 'alone --yes'
+	prints a tally get alone
+	tally delete alone
+	http revert -d '{"path":"alone","yes":true}'
+	prints a tally get alone
+	refused 1 'no change' tally revert nonesuch --yes
+}
+
+test_exact_undoes_a_part_of_a_save() {
+	promptly '{ echo one; echo two; } >conf'
+	tally revert "$(revision)" --exact --yes
+	prints one tally get "$dir/conf"
+}
+
+test_overlapping_edits_are_separate_on_any_page() {
+	tally key create --role readwrite other >"$work/key"
+	promptly 'for n in 1 2 3; do echo mine >"mine$n"; tally -k "$work/key" set "$dir/theirs$n" x; done'
+	mine="put $dir/mine1, $dir/mine2, $dir/mine3"
+	theirs=${mine//mine/theirs}
+	expect_equal "$(rows --after "$start")" "$mine
+$theirs"
+	expect_equal "$(rows "$dir" -n 1)" "$theirs"
+	cursor=$(http "history?after=$start&limit=1" | jq -r .cursor)
+	http "history?cursor=$cursor" | jq -e '[.versions[].total] == [3]'
+	tally revert "$(ranges --after "$start" | head -n 1)" --yes
+	expect_equal "$(tally ls "$dir" | grep -c theirs) $(tally ls "$dir" | grep -c mine)" '3 0'
+}
+
+run_tests "$@"
