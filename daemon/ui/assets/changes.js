@@ -3,7 +3,7 @@
 
 import {SLOW, V1, decodeText, encodeText, json, keyLink, parentOf, pathOf, query, showPath, trimPath} from './api.js';
 import {button, card, count, empty, failure, field, form, h, input, oneAtATime, present, select, time, toolbar, visible} from './dom.js';
-import {loadDiff, pathLine, restore, revert, showGaps} from './undo.js';
+import {loadDiff, loadEdit, pathLine, restore, revert, showGaps} from './undo.js';
 
 const PAGE = 25; // rows
 const PATHS_SHOWN = 8; // of one revision
@@ -40,19 +40,20 @@ function showChange(change, cause) {
 }
 
 // Only the page of an entry has a space. There, each row but the newest is a version to return to.
-function showRow({tenant, canWrite}, {path, space}, group, isNewest, onChange) {
+function showRow({tenant, canWrite}, {path, space}, list, group, isNewest, onChange) {
   const {revision, revisions, changes, total} = group, patches = h('div.patches', {'aria-live': 'polite'});
   const isVersion = space && !isNewest && changes.some(c => pathOf(c, 'path') === path && !/delete|expire|rmdir/.test(c.op));
   let shown;
-  const toggle = (text, range) => button(text, () => {
+  const toggle = (text, load) => button(text, () => {
     shown = shown === text ? null : text;
-    present(patches, async () => shown && loadDiff(tenant, {...range, path, space}));
+    present(patches, async () => shown && load());
   }, '.small');
   return h('li', {'data-revision': revision},
     h('div', {}, h('strong', {}, String(revisions)), ' ', h('span.name', {}, visible(group.author)), h('p.muted', {}, time(group.time))),
     h('ul', {}, changes.map(c => showChange(c, group.cause)),
       total > changes.length && h('li.muted', {}, `and ${group.partial ? 'over ' : ''}${count(total - changes.length)} more`)),
-    toolbar(toggle('Diff', {from: group.first_revision - 1, to: revision}), space && toggle('Compare with now', {from: revision}),
+    toolbar(toggle('Diff', () => group.first_revision < revision ? loadEdit(list, group) : loadDiff(tenant, {from: revision - 1, to: revision, path, space})),
+      space && toggle('Compare with now', () => loadDiff(tenant, {from: revision, path, space})),
       canWrite && isVersion && button('Restore this version', () => revert(tenant, {path, space, since: revision}, onChange,
         {title: `Restore the version of revision ${revision}?`, action: 'Restore'}), '.small'),
       canWrite && button('Revert', () => revert(tenant, {revisions, path, space}, onChange), '.small')),
@@ -74,7 +75,7 @@ export async function timeline(context, filter, onChange) {
 
   async function showMore() {
     for (let i = 0; i < PAGE && !next.done; i++, next = await source.next())
-      items.append(showRow(context, filter, next.value, !items.firstChild, onChange));
+      items.append(showRow(context, filter, list, next.value, !items.firstChild, onChange));
     older.hidden = next.done;
   }
 

@@ -23,7 +23,7 @@ function showPatch(change) {
   const lines = new TextDecoder().decode(member(change, 'patch')).replace(/\n$/, '').split('\n');
   const start = lines.findIndex(line => line.startsWith('@@'));
   const shown = lines.filter((line, i) => start >= 0 && i >= start || !/^(diff|---|\+\+\+) /.test(line));
-  return [h('h3.name', {}, `${change.space}/${showPath(pathOf(change, 'path'))} `, h('span.muted', {}, change.change)),
+  return [h('h3.name', {}, `${change.space}/${showPath(pathOf(change, 'path'))} `, h('span.muted', {}, change.change ?? change.op)),
     shown.some(Boolean) && h('pre.diff', {tabindex: 0}, shown.slice(0, LINES_SHOWN).map(line => h({'+': 'ins', '-': 'del', ' ': 'span'}[line[0]] ?? 'span.muted', {}, line))),
     shown.length > LINES_SHOWN && h('p.quiet', {}, `Only the first ${count(LINES_SHOWN)} lines are shown.`)];
 }
@@ -38,6 +38,14 @@ export async function loadDiff(tenant, {from, to, path, space}) {
   } while (page.more && changes.length < PATCHES_SHOWN);
   return [changes.length ? changes.map(showPatch) : h('p.quiet', {}, 'There are no differences.'), showGaps(gaps, 'path'),
     page.more && h('p.quiet', {}, 'More entries differ; ', code('tally diff'), ' shows all.')];
+}
+
+// Show what an edit has changed. A diff of its range would include the work of other authors.
+export async function loadEdit(list, {first_revision: first, revision, author}) {
+  const page = await list({after: first - 1, until: revision, author: encodeText(author), patch: true, limit: 1});
+  const {changes = [], total: all} = page.versions[0] ?? {}, shown = changes.filter(c => c.patch ?? c.patch_base64).slice(0, PATCHES_SHOWN);
+  return [shown.length ? shown.map(showPatch) : h('p.quiet', {}, 'There are no differences.'),
+    all > PATCHES_SHOWN && h('p.quiet', {}, 'More entries differ; ', code('tally history --patch'), ' shows them.')];
 }
 
 const total = result => result.added + result.changed + result.removed;
