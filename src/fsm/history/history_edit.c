@@ -16,11 +16,11 @@
 
 /* The longest intervals between two changes that belong together. */
 enum {
-	PAUSE_MS = 1000,     /* saves of an edit, and most changes of a save */
-	APPEND_MS = 500,     /* appends, as opposed to the lines of a log */
-	WRITE_MS = 5000,     /* the pieces of a slow program's output */
-	BATCH_MS = 30000,    /* the batches of a recursive delete */
-	UPLOAD_MS = 3600000, /* the creation of a blob and its contents */
+	PAUSE_MS = 1000,   /* saves of an edit, and most changes of a save */
+	APPEND_MS = 500,   /* appends, as opposed to the lines of a log */
+	WRITE_MS = 5000,   /* the pieces of a slow program's output */
+	BATCH_MS = 30000,  /* the batches of a recursive delete */
+	FILL_MS = 3600000, /* see is_fill */
 };
 
 enum {
@@ -123,15 +123,21 @@ static uint64_t replaced_by(const struct history_change *c)
 		   : 0;
 }
 
+/* Return true if c stores the first contents of a file that may have been open
+ * all along: the upload of a blob, or the output of a slow program. */
+static bool is_fill(const struct history_change *c)
+{
+	return !c->size &&
+	       (c->space == TALLY_SPACE_BLOBS || c->command == CMD_WRITE_AT);
+}
+
 /* Return true if c adds to a file that has just been left incomplete. */
 static bool is_piece(const struct history_change *c)
 {
-	const bool is_upload = c->space == TALLY_SPACE_BLOBS && !c->size;
-
 	return c->kind == HISTORY_PUT && replaced_by(c) && !stands_alone(c) &&
 	       (c->command == CMD_WRITE_AT || !c->size) &&
 	       is_within(c->before.ctime_ns, c->time_ns,
-		   is_upload ? UPLOAD_MS : WRITE_MS);
+		   is_fill(c) ? FILL_MS : WRITE_MS);
 }
 
 /* --- saves */
@@ -222,7 +228,7 @@ static bool continues(struct edit_reader *r, const struct save *s,
 	    name_matches(c->other, "*~") ? WRITE_MS : PAUSE_MS);
 
 	if (next->time_ns >= deadline_of(s->begin.time_ns) &&
-	    (next->size || next->space != TALLY_SPACE_BLOBS || !is_piece(next)))
+	    !(is_fill(next) && is_piece(next)))
 		return false;
 	if (is_piece(next))
 		return true;

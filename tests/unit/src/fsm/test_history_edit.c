@@ -121,6 +121,16 @@ START_TEST(a_save_survives_other_work_of_its_author)
 }
 END_TEST
 
+START_TEST(an_empty_file_waits_for_a_slow_program)
+{
+	set("report", "old");
+	set("report", "");
+	tfsm_sleep_ms(&f, 600000);
+	write_at("report");
+	ck_assert_str_eq(edits(""), "1 2-3 ");
+}
+END_TEST
+
 START_TEST(another_author_neither_splits_nor_joins)
 {
 	for (int i = 0; i < 6; i++) {
@@ -246,6 +256,7 @@ int main(void)
 	const TTest *const tests[] = {
 	    an_edit_ends_with_a_pause_or_a_second_version,
 	    a_save_survives_other_work_of_its_author,
+	    an_empty_file_waits_for_a_slow_program,
 	    another_author_neither_splits_nor_joins,
 	    a_writer_without_pauses_is_cut, the_lines_of_a_log_are_separate,
 	    the_batches_of_a_large_delete_are_one_edit,
