@@ -57,7 +57,7 @@ test_the_status_says_what_the_budget_has_cut() {
 	prints good on 2 get conf
 	for command in status 'history status'; do
 		# shellcheck disable=SC2086
-		on 2 $command | grep 'shorter than the configured .* contents of blobs only since'
+		on 2 $command | grep 'shorter than the configured .* old blob contents only since'
 	done
 	expect_history 2 '.changes_since == null'
 	on 1 history limits --bytes 500 --yes

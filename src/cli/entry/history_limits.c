@@ -57,19 +57,24 @@ static void print_gap(const cJSON *gap)
 
 void cli_print_history_shortfall(const cJSON *json, const char *label)
 {
-	static const char *const parts[][2] = {{"changes_since", "changes"},
-	    {"blobs_since", "the earlier contents of blobs"}};
+	static const char *const parts[][2] = {
+	    {"changes_since", "changes"}, {"blobs_since", "old blob contents"}};
+	bool is_short = false;
 
-	for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
-		if (*cli_field(json, parts[i][0]))
-			(void)printf("%sshorter than the configured %s: the "
-				     "budget retains %s only since %.19sZ; "
-				     "raise it with `tally history limits "
-				     "--bytes SIZE`\n",
-			    label,
-			    tally_duration_format(number(json, "max_age_s"))
-				.text,
-			    parts[i][1], cli_field(json, parts[i][0]));
+	for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+		if (!*cli_field(json, parts[i][0]))
+			continue;
+		(void)printf("%sshorter than the configured %s: %s only since "
+			     "%.19sZ\n",
+		    label,
+		    tally_duration_format(number(json, "max_age_s")).text,
+		    parts[i][1], cli_field(json, parts[i][0]));
+		is_short = true;
+	}
+	if (is_short)
+		(void)printf("%*sto retain more, run `tally history limits "
+			     "--bytes SIZE`\n",
+		    (int)strlen(label), "");
 }
 
 void cli_print_history_status(const cJSON *json)
