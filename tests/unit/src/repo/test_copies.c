@@ -400,7 +400,7 @@ static void copy_at_random(void)
 		check_past(workload_tenants[workload_pick(2)]);
 }
 
-START_RANDOM_TEST(every_copy_of_a_random_workload_is_exact, 1, 2, 5)
+START_RANDOM_TEST(every_copy_of_a_random_workload_is_exact, 2, 5)
 {
 	const char *keep = getenv("TEST_COPIES_KEEP");
 
