@@ -310,6 +310,7 @@ def test_restore_to_a_point(site, page):
     assert not page.find("dialog .primary").is_enabled()
     page.enter("dialog [name=from]", str(point))
     page.see("dialog", "1 changed")
+    page.see("dialog", "Valid API keys")
     page.press(Keys.ENTER)
     assert page.find("dialog .primary").is_enabled() and site.get("conf/a") == "bad"
     page.confirm("Restore", "keys/conf/a")

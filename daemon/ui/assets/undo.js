@@ -118,7 +118,9 @@ export async function restore({tenant}, initial = {}, onChange = () => {}) {
       const from = point.value.trim();
       if (!from) return {isRefused: true, effect: h('p.quiet', {}, 'Enter a point to see what would change.')};
       const dryRun = await call({from: encodeText(from), dry_run: true});
-      return planOf(dryRun, target(), h('div.inline', {}, facts([['Source', dryRun.source], ['State of', time(dryRun.time)], ['Scope', dryRun.scope]])));
+      return planOf(dryRun, target(), h('div.inline', {}, facts([['Source', dryRun.source], ['State of', time(dryRun.time)], ['Scope', dryRun.scope],
+        ['Valid API keys', dryRun.api_keys.map(k => k.name || k.id).join(', ') || 'None'],
+        dryRun.lost_chunks > 0 && ['Blob chunks that remain lost', count(dryRun.lost_chunks)]])));
     },
     run: plan => call({...pinned(point.value.trim(), plan.result), yes: true}),
   });
