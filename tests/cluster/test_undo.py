@@ -203,6 +203,13 @@ class Campaign:
         node, again = self.rng.choice(NODES), may_undo and self.rng.random() < 0.3
         preview = self.cluster.call(self.dice.choice(NODES), "POST", route, {**args, "dry_run": True},
                                     None, root.headers)
+        # The budget drops the contents of blobs before their changes.
+        if preview.status == 200 and (dropped := [c for c in preview.json().get("conflicts", [])
+                                                  if c["reason"] == "not_retained"]):
+            assert self.is_trimmed and not self.is_covered(tenant, since), preview
+            same({c["space"] for c in dropped}, {"blobs"}, "namespaces of dropped contents")
+            self.counts["refused by the budget"] += 1
+            return
         reply = self.cluster.call(node, "POST", route, {**args, "yes": True}, None, root.headers)
         self.log.append(f"  {self.cluster.last}: {preview.body[:1500]} {reply.body[:400]}")
         writes = None
@@ -261,7 +268,8 @@ class Campaign:
             ("prefix", lambda: reader.prefix(points[0], old, space, path[:dice.randrange(5)])),
             ("dump", lambda: reader.dump(points[0], old, path[:dice.randrange(3)])),
             ("diff", lambda: reader.diff(*((points, (old, new)), (points[::-1], (new, old)),
-                                           ((points[0], None), (old, tenant.now)))[dice.randrange(3)], top)),
+                                           ((points[0], None), (old, tenant.now)))[dice.randrange(3)], top,
+                                         self.is_trimmed and not self.is_covered(tenant, revisions[0]))),
             ("history", lambda: reader.history(points, revisions, top, author))))
         try:
             check()
@@ -383,7 +391,8 @@ class Campaign:
         for number in range(rounds // 3):
             self.round(number + 2)
             windows = [self.check_window(tenant) for tenant in self.tenants]
-            assert any(w["limited_by"] == "bytes" for w in windows), f"nothing was trimmed: {windows}"
+            assert any(w["limited_by"] == "bytes" or "blobs_since" in w for w in windows), \
+                f"nothing was trimmed: {windows}"
 
 
 @pytest.mark.root

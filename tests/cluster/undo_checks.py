@@ -153,12 +153,16 @@ class Reader:
                 return got
             args["cursor"] = page["cursor"]
 
-    def diff(self, points, states, top):
+    def diff(self, points, states, top, may_lack_blobs):
         brief = self.rng.random() < 0.3
         got = self.pages("diff", "changes", path=top or None, name_status=brief,
                          **{"from": points[0], "to": points[1]})
-        same(sorted(((c["space"], c["path"]), c["change"]) for c in got),
-             sorted(differences(*states, top).items()), "diff")
+        expected = differences(*states, top)
+        # A blob that was written counts as modified once its contents are dropped.
+        if may_lack_blobs:
+            got = [c for c in got if (c["space"], c["path"]) in expected or
+                   (c["space"], c["change"]) != ("blobs", "modified")]
+        same(sorted(((c["space"], c["path"]), c["change"]) for c in got), sorted(expected.items()), "diff")
         for c in [] if brief else got:
             same_patch(c, *states)
 
