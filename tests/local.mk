@@ -97,7 +97,7 @@ dist_check_SCRIPTS += \
 	tests/integ/test_mirror_fleet.py \
 	tests/integ/test_nginx.py \
 	tests/integ/rollout.sh \
-	tests/integ/rollout_readers.sh \
+	tests/integ/rollout_rules.sh \
 	tests/integ/object_store.sh \
 	tests/integ/test_openapi.py \
 	tests/integ/test_own_writes.py \

@@ -102,7 +102,7 @@ int handle_rollout_report(
 	struct rollout_report report = {.state = a->state,
 	    .has_stopped = a->stopped,
 	    .is_canary = a->canary,
-	    .revision = a->good_at,
+	    .good_at = a->good_at,
 	    .limit = (uint32_t)a->limit};
 	struct cmd cmd = {.type = CMD_ROLLOUT_REPORT,
 	    .key = a->prefix,
@@ -118,7 +118,7 @@ int handle_rollout_report(
 		return err;
 	if (report.state != ROLLOUT_IDLE && !report.candidate)
 		return request_reject(r, "state", "a candidate");
-	if (report.revision && !report.version)
+	if (report.good_at && !report.version)
 		return request_reject(r, "good_at", "a version");
 	rollout_copy_text(
 	    report.host, sizeof(report.host), tally_bytes_str(a->host));

@@ -673,7 +673,7 @@ uint64_t cli_op_options(const struct op *op)
 		opts |= CLI_BIT(CLI_LOCAL);
 	if (op->flags & OP_PERM && strcmp(op->name, "fs_setattr") != 0)
 		opts |= CLI_BIT(CLI_PERM);
-	if (op->flags & OP_POINT)
+	if (op->flags & OP_POINT && strcmp(op->name, "dump_missing") != 0)
 		opts |= CLI_BIT(CLI_AT);
 	for (size_t i = 0; i < schema->count; i++) {
 		const struct op_arg *arg = &schema->args[i];

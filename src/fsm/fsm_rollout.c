@@ -340,7 +340,7 @@ struct survey {
 	const struct work *work;
 	const struct rollout_report *asker;
 	bool awaits_canary;
-	uint64_t good, good_revision; /* the newest version that works */
+	uint64_t good, good_at; /* the newest version that works */
 };
 
 static int on_surveyed(
@@ -352,10 +352,10 @@ static int on_surveyed(
 	(void)stored;
 	if (!r)
 		return 0;
-	if (r->revision > s->good_revision &&
-	    !rollout_find_halt(&w->rollout, r->version)) {
-		s->good = r->version;
-		s->good_revision = r->revision;
+	if (r->good_at > s->good_at &&
+	    !rollout_find_halt(&w->rollout, r->good)) {
+		s->good = r->good;
+		s->good_at = r->good_at;
 	}
 	if (r->is_canary && !r->has_stopped && !rollout_is_stale(r, w->now_ms))
 		s->awaits_canary |=
@@ -660,9 +660,9 @@ static int report_admit(
 	if (report->is_canary)
 		w->rollout.canary_ms =
 		    MAX(w->rollout.canary_ms, report->stale_ms);
-	/* The history retains a later revision for longer. */
-	if (report->revision && old.version == report->version)
-		report->revision = MAX(report->revision, old.revision);
+	report->good = report->good_at ? report->version : old.good;
+	if (!report->good_at)
+		report->good_at = old.good_at;
 	return err;
 }
 
@@ -704,7 +704,7 @@ int fsm_op_rollout_report(
 					     report.state, verdict));
 		tally_buf_le64(&r->data, (uint64_t)w->rollout.resumed_ms);
 		tally_buf_le64(&r->data, s.good);
-		tally_buf_le64(&r->data, s.good_revision);
+		tally_buf_le64(&r->data, s.good_at);
 		err = r->data.err;
 	}
 	free(w);

@@ -86,9 +86,11 @@ static int take_header(struct reader *r, const struct dump_record *record)
 	    tally_bytes_eq(
 		tally_buf_bytes(&l->origin), tally_buf_bytes(&f->origin)))
 		return 0;
+	/* The remedy comes first, because a report has only the start of this.
+	 */
 	return tally_fail(r->msg, TALLY_EPRECOND,
-	    "the directory mirrors %.*s, not %.*s; if that change is intended, "
-	    "run the mirror once with --force",
+	    "this is another cluster or tenant; if that is intended, start the "
+	    "mirror once with --force: the directory mirrors %.*s, not %.*s",
 	    (int)l->origin.len, (const char *)l->origin.p,
 	    (int)record->origin.len, (const char *)record->origin.p);
 }
@@ -253,6 +255,8 @@ static int receive(struct reader *r)
 	call_init(&call, op_find("dump_missing"));
 	call_put_text(&call, "prefix", f->prefix);
 	call_put_text(&call, "space", tally_space_name(f->space));
+	if (f->at)
+		call_put_number(&call, "point", f->at);
 	if (f->layout)
 		put_have(&call, &f->layout->tree);
 	else

@@ -20,6 +20,7 @@ struct fetch {
 	const char *prefix;    /* empty, or ends with a slash */
 	struct layout *layout; /* NULL: only determine the version */
 	uint32_t uid, gid;     /* of the files */
+	uint64_t at;           /* a past revision to read, or 0 */
 	bool accepts_any_origin;
 	unsigned idle_ms; /* limit on silence; 0 = the client's deadline */
 	/* Both may be NULL. The second may send requests. */

@@ -17,6 +17,8 @@
  *    revision and an absent prefix are errors.
  * 4. The watch is only a hint. Each fetch is linearizable and complete, and one
  *    is made periodically, which also undoes local changes.
+ * 5. A host without files cannot wait out a halt. It reads the last good
+ *version from the history, and tries that like any other, but without a turn.
  */
 #include <config.h>
 
@@ -165,6 +167,12 @@ static void describe(const struct mirror *m, bool is_last, struct call *call)
 	call_put_text(call, "stopped", is_last ? "true" : "false");
 	put_version(call, "version", layout_version(&m->layout.current));
 	put_version(call, "candidate", candidate);
+	if (m->opts.is_canary)
+		call_put_text(call, "canary", "true");
+	if (!p && !candidate && !m->layout.state.is_unproven &&
+	    m->fetch.version &&
+	    m->fetch.version == layout_version(&m->layout.current))
+		call_put_number(call, "good_at", m->fetch.revision);
 	if (p)
 		put_clipped(call, "error", p->msg.text, false);
 	call_put_number(call, "limit", m->opts.limit);
@@ -201,6 +209,8 @@ static enum rollout_verdict take_response(
 	cJSON *json = cJSON_ParseWithLength((const char *)body->p, body->len);
 	const char *word =
 	    cJSON_GetStringValue(cJSON_GetObjectItem(json, "verdict"));
+	const char *good =
+	    cJSON_GetStringValue(cJSON_GetObjectItem(json, "good"));
 	const int verdict =
 	    word ? op_choice(ROLLOUT_VERDICTS, tally_bytes_str(word)) : -1;
 	const uint32_t interval_ms =
@@ -211,6 +221,8 @@ static enum rollout_verdict take_response(
 	    (m->trying || verdict == ROLLOUT_PROCEED
 		    ? MIN(m->opts.lease_ms / 4, 5 * MS_PER_S)
 		    : interval_ms - randombytes_uniform(interval_ms / 4));
+	m->good = good ? strtoull(good, NULL, 16) : 0;
+	m->good_at = number_in(json, "good_at");
 	take_resumption(m, number_in(json, "resumed"));
 	cJSON_Delete(json);
 	return verdict < 0 ? ROLLOUT_NONE : (enum rollout_verdict)verdict;
@@ -348,7 +360,8 @@ static int sync_now(struct mirror *m, struct tally_errmsg *msg)
 	begin_fetch(m);
 	m->fetch_ms = tally_clock_mono_ms();
 	m->changed_ms = 0;
-	m->may_proceed = false;
+	m->may_proceed = m->has_tried_good = false;
+	m->good = 0;
 	m->rollbacks = tally_rollbacks(m->opts.client);
 	if (!err && (err = layout_inspect(&m->layout, msg)) == TALLY_ESTALE)
 		return err;
@@ -370,6 +383,44 @@ static int sync_now(struct mirror *m, struct tally_errmsg *msg)
 		     randombytes_uniform(RESYNC_MS / 4);
 	m->report_ms = 0;
 	return 0;
+}
+
+static bool needs_good(const struct mirror *m)
+{
+	return m->good && !m->has_tried_good && !*m->layout.current.name;
+}
+
+/* Install the last good version instead of the halted one. */
+static void fall_back(struct mirror *m)
+{
+	const uint64_t good = m->good;
+	struct tally_errmsg msg;
+	int err;
+
+	m->has_tried_good = true;
+	begin_fetch(m);
+	m->fetch.at = m->good_at;
+	layout_prune(&m->layout, NULL);
+	mirror_set_problem(m, PROBLEM_WAITING, 0, NULL);
+	if (!(err = fetch_read(&m->fetch, &msg)) && m->fetch.version != good)
+		err = tally_fail(
+		    &msg, TALLY_ERANGE, "the history has other files");
+	if (err || (err = fetch_build(&m->fetch, &m->candidate, &msg))) {
+		tally_fail_prefix(&msg, "the prefix's version is halted, and "
+					"the last good one cannot be read");
+		mirror_retry(m, err, msg.text);
+		if (err == TALLY_ERANGE) /* this is unlikely to change */
+			m->sync_ms = tally_clock_mono_ms() + RETRY_MAX_MS;
+		return;
+	}
+	m->opts.on_event(TALLY_EPRECOND, 0,
+	    "warning: the prefix's version is halted, so this host takes the "
+	    "last good one",
+	    m->opts.arg);
+	trial_run(m);
+	if (*m->layout.current.name && !m->opts.is_once)
+		m->sync_ms =
+		    0; /* to wait for the halted one, as other hosts do */
 }
 
 /* Report if that is due, and learn whether the candidate may be tried. */
@@ -400,9 +451,10 @@ static void report_if_due(struct mirror *m)
 	}
 	m->may_proceed = verdict == ROLLOUT_PROCEED;
 	mirror_set_problem(m, PROBLEM_WAITING,
-	    m->may_proceed            ? 0
-	    : verdict == ROLLOUT_WAIT ? TALLY_ELOCKED
-				      : TALLY_EPRECOND,
+	    m->may_proceed ? 0
+	    : verdict == ROLLOUT_WAIT || verdict == ROLLOUT_CANARY
+		? TALLY_ELOCKED
+		: TALLY_EPRECOND,
 	    reasons[verdict]);
 }
 
@@ -425,7 +477,8 @@ static bool is_due(void *arg)
 
 	/* Collect the daemons that a command has started, once they exit. */
 	(void)waitid(P_ALL, 0, &(siginfo_t){0}, WEXITED | WNOHANG);
-	if (is_stopping || m->may_proceed || now_ms >= m->sync_ms ||
+	if (is_stopping || m->may_proceed || needs_good(m) ||
+	    now_ms >= m->sync_ms ||
 	    (now_ms >= m->service_ms && owes_service(m)))
 		return true;
 	if (m->opts.is_once)
@@ -509,11 +562,13 @@ static int loop(struct mirror *m, struct tally_errmsg *msg)
 			trial_settle(m);
 		if (!err && m->may_proceed)
 			trial_run(m);
+		/* The next fetch may forget the outcome of the trial. */
+		if (!err && m->rejected)
+			report_if_due(m);
+		if (!err && !is_stopping && needs_good(m))
+			fall_back(m);
 		if (err || is_finished(m, start_ms))
 			break;
-		/* The next fetch may forget the outcome of the trial. */
-		if (m->rejected)
-			report_if_due(m);
 		wait_for_work(m);
 	}
 	return err;

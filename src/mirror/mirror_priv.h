@@ -45,6 +45,11 @@ struct mirror {
 	bool may_proceed;             /* with the candidate */
 	uint64_t trying;              /* the version whose turn this is, or 0 */
 
+	/* During a halt, the version for a host that has none, and a revision
+	 * at which the prefix had it. It is tried once after each fetch. */
+	uint64_t good, good_at;
+	bool has_tried_good;
+
 	tally_msec sync_ms, service_ms, report_ms; /* when each is due */
 	tally_msec fetch_ms;   /* when the last fetch began */
 	tally_msec changed_ms; /* first change since the last fetch, or 0 */

@@ -335,7 +335,7 @@ static void try_candidate(struct mirror *m, struct layout_candidate *c)
 	is_trial = !err && is_healthy(m);
 	/* The turn may have been lost, or the version halted, meanwhile. */
 	if (mirror_is_stopping(NULL) ||
-	    (!err && is_new && m->opts.limit &&
+	    (!err && is_new && m->opts.limit && !m->fetch.at &&
 		mirror_report(m, REPORT_NORMAL) != ROLLOUT_PROCEED))
 		return;
 	if (err || (err = install(m, c, is_trial, &msg))) {

@@ -18,8 +18,8 @@ OP(dump_missing,
         .max = 2 << 20, .group = 1)
     ARG(outline, BOOL, 0, "omit the contents of all files", .group = 1),
     .routes = {V1 "dump/missing"}, .methods = OP_POST, .role = OP_READONLY,
-    .kind = OP_LIST, .barrier = OP_BARRIER_ALL, .flags = OP_TENANT | OP_SPACE,
-    .is_download = true,
+    .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
+    .flags = OP_TENANT | OP_SPACE | OP_POINT, .is_download = true,
     .help = "dump one namespace without the contents that the client has",
     .details = "A file whose digest is listed has the member digest instead "
         "of its contents. The header names the cluster and the tenant.",

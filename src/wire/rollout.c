@@ -74,7 +74,8 @@ void rollout_report_encode(
 	tally_buf_le32(out, r->limit);
 	tally_buf_le64(out, r->version);
 	tally_buf_le64(out, r->candidate);
-	tally_buf_le64(out, r->revision);
+	tally_buf_le64(out, r->good);
+	tally_buf_le64(out, r->good_at);
 	tally_buf_le64(out, r->owner);
 	tally_buf_le64(out, r->key);
 	tally_buf_le64(out, r->granted);
@@ -98,7 +99,8 @@ int rollout_report_decode(struct tally_bytes bytes, struct rollout_report *out)
 	out->limit = take_bounded(&in, ROLLOUT_TURNS_MAX);
 	out->version = rd_le64(&in);
 	out->candidate = rd_le64(&in);
-	out->revision = rd_le64(&in);
+	out->good = rd_le64(&in);
+	out->good_at = rd_le64(&in);
 	out->owner = rd_le64(&in);
 	out->key = rd_le64(&in);
 	out->granted = rd_le64(&in);

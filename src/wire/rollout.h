@@ -61,7 +61,7 @@ struct rollout_report {
 	bool has_stopped, is_canary;
 	uint32_t limit; /* concurrent turns; 0 = it takes none */
 	uint64_t version, candidate;
-	uint64_t revision; /* at which the prefix had version, if that works */
+	uint64_t good_at; /* a revision at which the prefix had good */
 	char host[ROLLOUT_NAME_MAX + 1];
 	char directory[ROLLOUT_TEXT_MAX + 1];
 	char error[ROLLOUT_TEXT_MAX + 1];
@@ -72,6 +72,7 @@ struct rollout_report {
 	char reporter[ROLLOUT_NAME_MAX + 1];
 
 	/* Maintained by the state machine. */
+	uint64_t good;    /* the last version that has worked there */
 	uint64_t granted; /* the version of its last turn, until its outcome */
 	int64_t seen_ms;
 	int64_t installed_ms; /* when it first reported this version */

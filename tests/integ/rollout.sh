@@ -84,7 +84,9 @@ tally set app/v 3
 refused 1 'halted by .*check exited' tally rollout app --wait
 expect_err 'tally rollout resume app/'
 wait_for counts_mirrors halted 2
+tally mirror app h3 --once
 refused 1 halted tally mirror app h3 --once
+has_content h3/v 2 || fail "a new host lacks the last good version"
 [ "$(wc -l <checks)" = 1 ] || fail "several hosts tried it"
 rm broken
 tally rollout resume app

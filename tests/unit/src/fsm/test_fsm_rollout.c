@@ -263,8 +263,8 @@ END_TEST
 
 START_TEST(the_last_good_version_is_not_the_halted_one)
 {
-	const struct rollout_report has[] = {{.version = 7, .revision = 10},
-	    {.version = OLD, .revision = 20}, {.version = NEW, .revision = 30},
+	const struct rollout_report has[] = {{.version = 7, .good_at = 10},
+	    {.version = OLD, .good_at = 20}, {.version = NEW, .good_at = 30},
 	    {.version = 8 /* which does not work there */}};
 
 	for (unsigned i = 0; i < 4; i++)

@@ -1,9 +1,11 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# What the holder of a read-only API key can do to a rollout with its reports.
+# Canaries, new hosts during a halt, and what the reports of a read-only API key
+# can do to a rollout.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-require jq curl
+require jq curl unshare
+unshare --map-root-user --mount true || skip "cannot create a mount namespace"
 . "$top_srcdir/tests/lib/sh/mirror.sh"
 
 setup() {
@@ -23,6 +25,48 @@ report() {
 counts() {
 	tally metrics | grep '^tally_mirrors' >samples
 	[ "$(awk "/state=.$1/"' { n += $NF } END { print n + 0 }' samples)" -eq "$2" ]
+}
+
+test_canaries_go_first() {
+	start_mirror canary web --canary --lease 5m \
+		--check 'until [ ! -e hold ]; do sleep 0.1; done; ! grep -q bad live/conf'
+	start_mirror other web --check 'cat live/conf >>seen'
+	wait_for rollout_is web '[.hosts[].status] == ["current", "current"]'
+	touch canary/hold
+	tally set web/conf next
+	wait_for rollout_is web '[.hosts[] | [.canary, .status]] | sort ==
+		[[false, "waiting"], [true, "trying"]]'
+	rm canary/hold
+	tally rollout web --wait
+	tally set web/conf bad
+	refused 1 halted tally rollout web --wait
+	expect_match 'failed \(canary\)'
+	prints goodnext cat other/seen
+}
+
+# The halted version has worked on one host, and the key is newer than the halt.
+test_a_new_host_gets_the_last_good_version() {
+	for host in one two; do tally mirror web $host --once --rollout 1; done
+	tally set web/conf bad
+	tally mirror web one --once --rollout 1
+	refused 1 rejected tally mirror web two --once --rollout 1 --health 'grep good two/conf'
+	(umask 077 && tally key create new --role readonly --prefix web/ >new.key)
+	start_mirror new web --rollout 1 -u "$url" -k "$work/new.key"
+	wait_for rollout_is web 'any(.hosts[]; .status == "waiting" and .version)'
+	has_content new/live/conf good
+	tally set web/conf fixed
+	wait_for has_content new/live/conf fixed
+	wait_for rollout_is web 'any(.hosts[]; .status == "current")'
+	end_mirror TERM "$mirror_pid"
+
+	# The new host may itself be the one that halts the version.
+	tally set web/conf worse
+	refused 1 rejected tally mirror web first --once --rollout 1 --check '! grep worse first/conf'
+	has_content first/conf fixed
+
+	tally history purge web --yes
+	refused 1 'halted, and the last good one cannot be read' tally mirror web late --once
+	[ ! -e late/conf ] || fail "the halted version was installed"
 }
 
 test_any_error_fails_until_the_key_is_revoked() {
