@@ -4,13 +4,14 @@
 # Sourcing this file restarts the test in private mount, network and process
 # namespaces, so that nothing is installed on the host or outlives the test.
 
-cache=${top_builddir:?}/cache
-if [ "$EUID" -ne 0 ] || [ ! -d "$cache/packages" ]; then
-	echo "needs root and the output of tests/ship/prepare; run contrib/check ship"
+# A test that sets $uses_build takes its programs from the build directory instead.
+cache=${TEST_CACHE:-${top_builddir:?}/cache}
+if [ "$EUID" -ne 0 ] || [ ! -d "$cache/root" ] || [[ -z ${uses_build-} && ! -d $cache/packages ]]; then
+	echo "needs root and the output of tests/ship/prepare; run contrib/check ship or fleet"
 	exit 77
 fi
 if [ $$ -ne 1 ]; then
-	exec unshare --mount --net --pid --fork --kill-child --mount-proc bash "$0"
+	exec unshare --mount --net --pid --fork --kill-child --mount-proc bash "$0" "$@"
 fi
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 detach_inherited_mounts
@@ -26,7 +27,7 @@ finish() {
 	set +e
 	for name in "${machines[@]}"; do
 		[ "$status" -eq 0 ] ||
-			on "$name" journalctl -q -n 15 -u 'tally*' -u cron -u logrotate >&2
+			on "$name" journalctl -q -n 15 -u 'tally*' -u cron -u logrotate -u haproxy -u nginx >&2
 		power_off "$name"
 		umount -l "$work/$name/root"
 	done
@@ -107,7 +108,7 @@ create_machine() {
 	[[ " ${machines[*]} " == *" $name "* ]] || machines+=("$name")
 	echo "$name" >"$dir/root/etc/hostname"
 	printf '%s\n' '127.0.0.1 localhost' 10.0.0.{'1 db1','2 db2','3 db3','4 db4'} >"$dir/root/etc/hosts"
-	cp "$cache"/packages/*.deb "$dir/root/root"
+	[ -n "${uses_build-}" ] || cp "$cache"/packages/*.deb "$dir/root/root"
 	boot "$name"
 }
 
@@ -118,7 +119,7 @@ boot() {
 		exec systemd-nspawn --quiet --boot --register=no --keep-unit \
 			--machine "$1" --directory "$work/$1/root" --bind /dev/fuse \
 			--network-namespace-path "/run/netns/$1" --resolv-conf=off \
-			--capability=CAP_IPC_LOCK --link-journal=no --console=read-only
+			--capability=CAP_IPC_LOCK,CAP_NET_ADMIN --link-journal=no --console=read-only
 	) >>"$work/$1/console" 2>&1 &
 	echo $! >"$work/$1/nspawn.pid"
 	eventually has_booted "$1"

@@ -8,5 +8,5 @@ ship_tests = \
 	tests/ship/runbook.sh \
 	tests/ship/service.sh \
 	$(END)
-EXTRA_DIST += $(ship_tests) tests/ship/dm_crypt.py tests/ship/lib.sh \
-	tests/ship/pod.py tests/ship/prepare
+EXTRA_DIST += $(ship_tests) tests/ship/dm_crypt.py tests/ship/fleet.sh \
+	tests/ship/lib.sh tests/ship/pod.py tests/ship/prepare
