@@ -204,7 +204,7 @@ test_a_malformed_digest_is_a_usage_error() {
 
 test_an_offline_restore_refuses_the_options_of_an_online_one() {
 	tally backup create
-	for option in --dry-run --saved=latest --skip-conflicts; do
+	for option in --force --saved=latest --skip-conflicts; do
 		refused 2 'combined with --data-dir' tally restore --from latest -D copy $option
 	done
 	not test -e copy
