@@ -186,6 +186,8 @@ libcore_a_SOURCES = \
 	src/repo/keeper/policy.h \
 	src/repo/keeper/schedule.c \
 	src/repo/keeper/schedule.h \
+	src/repo/keeper/superseded.c \
+	src/repo/keeper/superseded.h \
 	src/repo/keeper/survey.c \
 	src/repo/keeper/survey.h \
 	src/repo/lock.c \

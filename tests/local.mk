@@ -125,7 +125,9 @@ dist_check_SCRIPTS += \
 	tests/integ/start.sh \
 	tests/integ/test_stop.py \
 	tests/integ/test_tcp.py \
+	tests/integ/test_three_years.py \
 	tests/integ/test_tls.py \
+	tests/integ/timelines.sh \
 	tests/integ/tracing.sh \
 	tests/integ/upgrade.sh \
 	tests/integ/test_ui_cluster.py \

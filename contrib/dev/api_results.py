@@ -33,7 +33,7 @@ TYPES = {name: kind for kind, names in {
         label last_used leader leader_name limiting_factor listener location message mode name
         node-badge-id node_id operation owner parent prefix reason revoked role
         seen self service session severity source space start state state_hash status step tenant
-        time timeline timestamp topic type unit uptime wait wait_channel""",
+        time timeline timeline_id timestamp topic type unit uptime wait wait_channel""",
 }.items() for name in names.split()}
 # Members with these endings are integers.
 UNITS = ("_bytes", "_chunks", "_entries", "_index", "_ms", "_ns", "_revision", "_s", "_size", "_us")
@@ -53,14 +53,16 @@ SHAPES = {
     "LOCK": """{kind: flock|posix, type: shared|exclusive, granted, session, owner, pid, wait, fence?,
         start?, end?, holder?: bytes, space?, key?, ino?: string}""",
     "MANIFEST": """{id, label, state: complete|corrupt|unreadable, error?: string, incremental?, parent?, tenant?,
-        encrypted?, created?, revision?, index?, term?, entries?, bytes?, size?, added_bytes?, data_hash?,
+        encrypted?, timeline_id, created?, revision?, index?, term?, entries?, bytes?, size?, added_bytes?, data_hash?,
         sha256?: string, state_hash?, cluster_id?, parent_cluster_id?: string, fork_revision?, format?,
         compression?, location?, warning?: string}""",
     "PROGRESS": """{id, state, label, entries_done, entries_total, bytes_written, percent, error: string?,
         warning?: string}""",
     "LOCATION": """{location, path?: string, problems: [{kind: corrupt|lost|unreadable|unreachable, message, cluster_id?,
         backup?: string, base?: string}], clusters: [{cluster_id, parent_cluster_id?: string, fork_revision?,
-        backups: integer, bytes, newest_backups: [{MANIFEST..., age_s}], ranges: [{timeline, from: string,
+        backups: integer, bytes, newest_backups: [{MANIFEST..., age_s}], timelines: [{timeline_id,
+        state: live|superseded|rival, readable: boolean, backups: integer, bases: integer, time}],
+        ranges: [{timeline, timeline_id, from: string,
         to: string, first_revision, last_revision, after_gap: boolean, bases: integer, segments: integer,
         bytes}]}]}""",
     "NEWEST": """{cluster_id, location, source, revision?, time?, age_s?, warning?: string, command: string} or

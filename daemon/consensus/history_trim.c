@@ -1,11 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /* The leader's part in bounding the history (fsm/history/fsm_history_limit.c):
- * the trimming that it proposes.
- *
- * Ages are measured with a clock that follows the cluster's, but advances at
- * most CATCH_UP_FACTOR times as fast as the monotonic one. It starts from the
- * last time that the history itself vouches for. A clock that is days ahead for
- * a minute thus costs ten minutes of history, also across a restart. */
+ * the trimming that it proposes. */
 #include <config.h>
 
 #include "daemon/consensus/node_priv.h"
@@ -13,12 +8,9 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#include "base/clock.h"
 #include "base/mem.h"
 #include "daemon/util/cluster_clock.h"
 #include "fsm/history/history.h"
-
-enum { CATCH_UP_FACTOR = 10 };
 
 static void on_trimmed(struct proposal *p)
 {
@@ -50,16 +42,12 @@ static void propose_trim(struct node *n, int64_t now_ns)
 void node_check_history(struct node *n)
 {
 	const struct history_state s = apply_history(n->opts.apply);
-	const int64_t mono_ns = tally_clock_mono_ns();
 	struct node_history *h = &n->history;
+	const int64_t now_ns =
+	    age_clock_read(&h->clock, MAX(s.aged_ns, s.oldest_ns));
 
-	if (h->now_ns)
-		h->now_ns += CATCH_UP_FACTOR * (mono_ns - h->mono_ns);
-	h->mono_ns = mono_ns;
-	h->now_ns = MAX(h->now_ns, MAX(s.aged_ns, s.oldest_ns));
-	h->now_ns = MIN(h->now_ns, cluster_clock_ns());
-	if (!node_ready(n) || !history_is_due(&s, h->now_ns) ||
+	if (!node_ready(n) || !history_is_due(&s, now_ns) ||
 	    atomic_exchange(&h->is_busy, true))
 		return;
-	propose_trim(n, h->now_ns);
+	propose_trim(n, now_ns);
 }

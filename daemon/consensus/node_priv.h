@@ -50,6 +50,7 @@
 #include "daemon/consensus/pipeline.h"
 #include "daemon/consensus/workarounds.h"
 #include "offline/raftdir.h"
+#include "daemon/util/cluster_clock.h"
 
 enum {
 	NODE_LAG_RING = 1024,
@@ -177,8 +178,7 @@ struct failover {
 
 /* See history_trim.c. */
 struct node_history {
-	int64_t now_ns;       /* from which ages are measured; 0 = unknown */
-	int64_t mono_ns;      /* when that was advanced */
+	struct age_clock clock;
 	_Atomic bool is_busy; /* a trim has been proposed */
 };
 

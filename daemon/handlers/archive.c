@@ -81,7 +81,7 @@ static int run_ranges(struct job *j)
 {
 	struct scan *s = list_of(j, struct scan, job);
 	struct host *h = s->request->host;
-	struct timeline_id *ids = NULL;
+	struct timeline_summary *list = NULL;
 	struct catalog catalog = {0};
 	struct repo *repo = NULL;
 	size_t count;
@@ -94,13 +94,14 @@ static int run_ranges(struct job *j)
 	    h, LOCATION_ARCHIVE, false, &j->progress, &repo, &j->msg);
 	if (!err)
 		err = catalog_load(repo, &catalog, &j->msg);
-	count = err ? 0 : survey_timelines(&catalog, &ids);
+	count = err ? 0
+		    : catalog_timelines(
+			  &catalog, store_cluster_id(h->opts.store), &list);
 	for (size_t i = 0; !err && i < count; i++)
-		if (memcmp(ids[i].cluster, store_cluster_id(h->opts.store),
-			STORE_CLUSTER_ID_LEN) == 0)
-			err = put_timeline(s, repo, &catalog, &ids[i]);
+		if (list[i].is_readable && list[i].branch == repo->opts.branch)
+			err = put_timeline(s, repo, &catalog, &list[i].id);
 	json_end(&s->request->json);
-	free(ids);
+	free(list);
 	catalog_fini(&catalog);
 	repo_close(repo);
 	return err;

@@ -269,7 +269,12 @@ static int store_backup(struct creation *c)
 		err = location_catalog(h, c->repo, &c->catalog, msg);
 	if (!err)
 		err = choose_id(c);
-	return err ? err : take(c);
+	if (!err)
+		err = upkeep_wait_for_branch(h, &c->job.progress, msg);
+	if (err)
+		return err;
+	c->repo->opts.branch = upkeep_branch(h);
+	return take(c);
 }
 
 /* A tenant's backup says nothing about the cluster's. */
@@ -314,7 +319,7 @@ static void retain(struct creation *c)
 	for (size_t i = 0; i < all.count && !is_due; i++)
 		is_due = policy_backup_is_expired(&all, i,
 		    c->manifest.timeline.cluster, &limits,
-		    (struct repo_time){t.earliest_ns, t.is_confirmed});
+		    (struct repo_time){t.earliest_ns, t.is_confirmed, 0});
 	catalog_fini(&all);
 	if (is_due)
 		err = upkeep_run(
@@ -338,6 +343,7 @@ static int create(struct job *j)
 	struct backups *b = job_backups(j);
 	int err = store_backup(c);
 
+	upkeep_explain_full(b->host, err, &j->msg);
 	if (!is_withdrawn(c, err))
 		report(c, err, tally_clock_mono_ns() - start_ns);
 	if (!err) {

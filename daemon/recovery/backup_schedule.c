@@ -39,7 +39,9 @@ struct scheduler {
 	bool is_busy;  /* a worker owns the members below */
 	bool has_data; /* the store is past revision 0 */
 	bool has_failed;
+	struct timeline_name superseded; /* whose deletion ends the delay */
 	bool is_leader;
+	struct timeline_id timeline; /* each begins with a backup */
 	tally_msec checked_ms;
 	int64_t
 	    empty_since_s; /* when the location was first seen empty, or 0 */
@@ -54,7 +56,7 @@ static int64_t now_s(void)
 /* Return the time of the last scheduled backup. Without one, the schedule
  * begins at the oldest backup. Returns 0 if there is none at all. */
 static int64_t find_last_run(
-    const struct catalog *c, const uint8_t *cluster, int64_t now)
+    const struct catalog *c, const struct timeline_id *t, int64_t now)
 {
 	int64_t last_s = 0, oldest_s = 0;
 
@@ -62,8 +64,9 @@ static int64_t find_last_run(
 		const struct manifest *m = &c->items[i];
 		const int64_t time_s = m->created_ns / NS_PER_S;
 
-		if (!manifest_is_of(m, cluster) || m->is_base || *m->tenant ||
-		    m->status != BACKUP_COMPLETE || time_s > now + FUTURE_S)
+		if (!timeline_id_eq(&m->timeline, t) || m->is_base ||
+		    *m->tenant || m->status != BACKUP_COMPLETE ||
+		    time_s > now + FUTURE_S)
 			continue;
 		if (strcmp(m->label, SCHEDULE_LABEL) == 0)
 			last_s = MAX(last_s, time_s);
@@ -77,8 +80,7 @@ static bool is_needed(const struct catalog *c, void *arg)
 {
 	struct scheduler *s = list_of(arg, struct scheduler, order);
 	const int64_t now = now_s();
-	const int64_t last_s = find_last_run(
-	    c, store_cluster_id(s->backups->host->opts.store), now);
+	const int64_t last_s = find_last_run(c, &s->timeline, now);
 
 	if (last_s || !s->empty_since_s || s->empty_since_s > now)
 		s->empty_since_s = last_s ? 0 : now;
@@ -101,6 +103,9 @@ static int run_check(struct job *j)
 	int err =
 	    location_open(h, LOCATION_BACKUPS, true, &j->progress, &r, &j->msg);
 
+	if (!err)
+		err = repo_own_timeline(
+		    r, store_cluster_id(h->opts.store), &s->timeline, &j->msg);
 	if (!err)
 		err = location_catalog(h, r, &c, &j->msg);
 	if (!err)
@@ -161,12 +166,16 @@ static bool should_check(struct scheduler *s, bool has_data, bool is_leader)
 {
 	const tally_msec age_ms = tally_clock_mono_ms() - s->checked_ms;
 	struct keeper_report report;
+	bool has_space;
 
-	if (now_s() >= s->due_s || age_ms >= RECHECK_MS)
+	upkeep_report(s->backups->host, LOCATION_BACKUPS, &report);
+	has_space = *s->superseded.s &&
+		    strcmp(s->superseded.s, report.superseded.s) != 0;
+	s->superseded = report.superseded;
+	if (has_space || now_s() >= s->due_s || age_ms >= RECHECK_MS)
 		return true;
 	if (s->has_failed)
 		return false;
-	upkeep_report(s->backups->host, LOCATION_BACKUPS, &report);
 	return has_data != s->has_data || is_leader != s->is_leader ||
 	       (has_data && !report.has_backup && age_ms >= RECHECK_EMPTY_MS);
 }

@@ -62,6 +62,7 @@ struct repo_opts location_opts(struct host *h, struct job_progress *progress)
 	    .may_record_corruption = true,
 	    .level = (int)conf->backup.compression,
 	    .rate_limit = conf->backup.rate_limit,
+	    .branch = upkeep_branch(h),
 	    .node_id = h->opts.node_id,
 	    .run_id = locations_of(h)->run_id,
 	    .progress = progress};

@@ -46,20 +46,24 @@ int past_walk_journal(struct host *h, struct past_journal *order,
 {
 	const struct store_ancestry *a = order->ancestry;
 	struct walk w = {.order = order, .msg = msg};
-	struct timeline_id *ids = NULL;
-	size_t count = 0;
 	int err =
 	    location_open(h, LOCATION_ARCHIVE, false, progress, &w.repo, msg);
 
-	if (!err && !(err = catalog_load(w.repo, &w.catalog, msg)))
-		count = survey_timelines(&w.catalog, &ids);
-	for (size_t i = a->count; i-- > 0;)
+	if (!err)
+		err = catalog_load(w.repo, &w.catalog, msg);
+	for (size_t i = a->count; !err && i-- > 0;) {
+		const uint32_t branch =
+		    catalog_last_branch(&w.catalog, a->items[i]);
+		struct timeline_summary *list;
+		const size_t count =
+		    catalog_timelines(&w.catalog, a->items[i], &list);
+
 		for (size_t k = 0; !err && k < count; k++)
-			if (memcmp(ids[k].cluster, a->items[i],
-				STORE_CLUSTER_ID_LEN) == 0)
+			if (list[k].is_readable && list[k].branch == branch)
 				err = walk_timeline(
-				    &w, &ids[k], store_ancestor_last(a, i));
-	free(ids);
+				    &w, &list[k].id, store_ancestor_last(a, i));
+		free(list);
+	}
 	catalog_fini(&w.catalog);
 	repo_close(w.repo);
 	return err;

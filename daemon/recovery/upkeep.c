@@ -18,6 +18,7 @@
 #include "daemon/recovery/upkeep_priv.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/log.h"
 #include "base/thread.h"
@@ -72,6 +73,7 @@ void worker_start(struct worker *w, int (*run)(struct job *j))
 {
 	w->job.run = run;
 	w->is_busy = true;
+	w->branch = w->upkeep->heads.cluster.stored.branch;
 	w->started_ms = w->upkeep->now_ms;
 	if (job_submit(w->pool, &w->job))
 		w->is_finished = true;
@@ -111,9 +113,12 @@ int worker_open(struct worker *w, bool is_patient)
 	if (!w->repo)
 		err = location_open(h, w->place->kind, is_patient,
 		    &w->job.progress, &w->repo, &w->job.msg);
-	if (!err)
-		err = repo_own_timeline(w->repo,
-		    store_cluster_id(h->opts.store), &timeline, &w->job.msg);
+	if (err)
+		return err;
+	w->repo->opts.branch = 0; /* so that the ID is only that of the key */
+	err = repo_own_timeline(
+	    w->repo, store_cluster_id(h->opts.store), &timeline, &w->job.msg);
+	w->repo->opts.branch = w->branch;
 	if (err)
 		return err;
 	memcpy(upkeep_lock(h)->key_id, timeline.key, CRYPT_ID_LEN);
@@ -131,7 +136,7 @@ static int run_check(struct job *j)
 	struct host *h = p->worker.upkeep->host;
 	int err = upkeep_check_volume(h, p->kind, &j->msg);
 
-	if (!err && !p->keeper)
+	if (!err)
 		err = worker_open(&p->worker, true);
 	if (!err && !p->keeper) {
 		const struct repo_origin origin = location_origin(h);
@@ -167,8 +172,14 @@ static void keeper_start_if_due(struct upkeep *u, struct place *p)
 {
 	const struct archiver *a = &u->archiver;
 	const struct cluster_time time = cluster_clock_read();
+	const tally_nsec aged_ns = age_clock_read(
+	    &p->clock, MAX(apply_history(u->host->parts.apply).aged_ns,
+			   p->report.is_valid && !p->report.oldest_ns
+			       ? time.earliest_ns /* there is nothing to lose */
+			       : p->report.oldest_ns));
 	struct keeper_facts f = {.now_ms = u->now_ms,
-	    .time = {time.earliest_ns, time.is_confirmed},
+	    .time = {time.earliest_ns, time.is_confirmed,
+		MAX(time.earliest_ns - aged_ns, 0)},
 	    .limits = limits_of(u->host->opts.conf),
 	    .is_leader = u->node.is_leader,
 	    .has_archive = p == a->place};
@@ -182,6 +193,8 @@ static void keeper_start_if_due(struct upkeep *u, struct place *p)
 		f.is_diverged = a->worker.err == TALLY_ESTALE;
 	}
 	if (!p->is_woken && u->now_ms < p->worker.due_ms &&
+	    p->worker.branch == u->heads.cluster.stored.branch &&
+	    f.is_diverged == p->facts.is_diverged &&
 	    f.writer.generation == p->facts.writer.generation &&
 	    f.time.is_confirmed == p->facts.time.is_confirmed &&
 	    strcmp(f.head, p->facts.head) == 0 &&

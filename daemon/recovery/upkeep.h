@@ -27,6 +27,15 @@ bool upkeep_backup_head(
  * before writing to it. */
 int upkeep_check_volume(struct host *h, enum location_kind kind,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Return the branch on which the cluster has agreed; see repo/repo.h. */
+uint32_t upkeep_branch(struct host *h);
+/* Wait, for some seconds at most, while a rollback may be about to change that
+ * branch. Fails with TALLY_EIO if another copy of the cluster writes it. */
+int upkeep_wait_for_branch(struct host *h, struct job_progress *progress,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* If a backup has failed with err for lack of space, and a superseded timeline
+ * could be dropped, replace msg with that advice. */
+void upkeep_explain_full(struct host *h, int err, struct tally_errmsg *msg);
 /* Record a backup that this node has just published in the head. Blocks until
  * that is replicated, or briefly if there is no quorum. */
 void upkeep_record_backup(struct host *h, const struct manifest *m);

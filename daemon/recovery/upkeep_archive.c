@@ -20,6 +20,7 @@
 
 enum {
 	WRITER_RETRY_MS = 1000,
+	BRANCH_WAIT_MS = 15000,
 	HOLD_LAG_MS = 2000, /* after which chunks are retained */
 	/* Free space, in multiples of min_free_bytes, below which the archive
 	 * yields to writes. Blobs are refused below 4. */
@@ -57,7 +58,9 @@ static int run_step(struct job *j)
 	const struct writer_view *view;
 	uint64_t before;
 
-	if (!a->writer && (err || (err = worker_open(&a->worker, false))))
+	if (!err)
+		err = worker_open(&a->worker, false);
+	if (err && !a->writer)
 		return err;
 	if (!a->writer) {
 		const struct repo_origin origin = location_origin(h);
@@ -108,9 +111,12 @@ void archiver_start_if_due(struct upkeep *u)
 	const tally_nsec time_ns = cluster_clock_ns();
 	const uint64_t executed = apply_executed_revision(apply);
 	const uint64_t visible = apply_visible_revision(apply);
+	const tally_nsec rival_ns = a->place->report.rival_ns;
+	/* A mark after the start of a rival shows that this timeline lives. */
 	const bool is_urgent =
-	    a->flushes &&
-	    !archiver_is_flushed(u, a->flush_revision, a->flush_ns);
+	    (a->view.covered_ns < rival_ns && rival_ns <= time_ns) ||
+	    (a->flushes &&
+		!archiver_is_flushed(u, a->flush_revision, a->flush_ns));
 
 	if (is_urgent && visible < executed)
 		apply_want(apply, apply_executed(apply));
@@ -123,7 +129,10 @@ void archiver_start_if_due(struct upkeep *u)
 	    .is_leader = u->node.is_leader,
 	    .is_alone = u->node.members == 1,
 	    .is_urgent = is_urgent,
-	    .head = heads_revision(u)};
+	    .head = heads_revision(u),
+	    .barrier_ms = u->node.is_leader && visible >= executed
+			      ? u->heads.barrier_ms
+			      : 0};
 	a->must_close = a->keeper_holes != a->place->report.holes;
 	a->keeper_holes = a->place->report.holes;
 	a->is_disk_low = disk_is_low(u);
@@ -167,6 +176,37 @@ void archiver_retain(struct upkeep *u)
 	store_journal_release(u->host->opts.store,
 	    is_failing && u->node.disk_full ? host_revision(u->host)
 					    : a->released);
+}
+
+/* --- Branches */
+
+static bool may_change_branch(const struct upkeep *u)
+{
+	const struct archiver *a = &u->archiver;
+
+	if (!a->place || !u->is_active || !u->node.leader_id || a->view.is_copy)
+		return false;
+	return a->worker.err ? a->worker.err == TALLY_ESTALE
+			     : a->view.is_behind || !a->view.generation;
+}
+
+int upkeep_wait_for_branch(
+    struct host *h, struct job_progress *progress, struct tally_errmsg *msg)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + BRANCH_WAIT_MS;
+	struct upkeep *u = upkeep_lock(h);
+	int err = 0;
+
+	while (may_change_branch(u) && !job_is_cancelled(progress) &&
+	       tally_clock_mono_ms() < until_ms)
+		(void)tally_cond_wait_ms(&u->changed, &u->lock, TICK_MS);
+	if (u->archiver.view.is_copy)
+		err = tally_fail(msg, TALLY_EIO,
+		    "another copy of this cluster writes to %s; see `tally "
+		    "status`",
+		    u->archiver.place->path);
+	upkeep_unlock(u);
+	return err;
 }
 
 /* --- Flushing */

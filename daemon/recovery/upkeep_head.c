@@ -10,6 +10,10 @@
  * The revision only rises. The backup falls only to what a keeper has found
  * after checking that very head without a finding, or on the operator's
  * request.
+ *
+ * The cluster's own row has its branch. Any node may propose the next one, but
+ * all use only the stored one, so they agree. A rollback takes the row back
+ * too.
  */
 #include <config.h>
 
@@ -29,6 +33,7 @@
 #include "fsm/query.h"
 
 enum { PROPOSE_MS = 3000, PROPOSE_URGENT_MS = 250, RECORD_MS = 2000 };
+enum { ROWS_MAX = LOCATION_KINDS + 2 }; /* in one proposal */
 
 _Static_assert((int)HEAD_BACKUP_LEN == BACKUP_ID_LEN, "backup ID");
 _Static_assert((int)HEAD_KEY_ID_LEN == CRYPT_ID_LEN, "key ID");
@@ -134,6 +139,7 @@ void heads_init(struct upkeep *u)
 	}
 	name_row(u, self, "", &u->heads.member.stored);
 	u->heads.member.known = u->heads.member.stored;
+	name_row(u, 0, "cluster", &u->heads.cluster.stored);
 }
 
 /* Adopt what has changed in the stored row, unless this node knows better. */
@@ -194,6 +200,7 @@ static void load_table(struct upkeep *u)
 	for (size_t i = 0; i < u->place_count; i++)
 		merge_row(rows, &u->places[i].head);
 	merge_row(rows, &s->member);
+	(void)heads_find(rows, &s->cluster.stored);
 	/* The directory may be shared with the member that took a backup. */
 	for (size_t i = 0; row_at(s, i, &row); i++) {
 		if (is_member_row(s, &row) &&
@@ -213,6 +220,15 @@ uint64_t heads_revision(const struct upkeep *u)
 	return memcmp(head->key_id, u->key_id, CRYPT_ID_LEN) == 0
 		   ? head->revision
 		   : 0;
+}
+
+uint32_t upkeep_branch(struct host *h)
+{
+	struct upkeep *u = upkeep_lock(h);
+	const uint32_t branch = u->heads.cluster.stored.branch;
+
+	upkeep_unlock(u);
+	return branch;
 }
 
 uint64_t heads_other_key(const struct upkeep *u)
@@ -283,6 +299,16 @@ static void follow_member(struct upkeep *u)
 	}
 }
 
+static void follow_cluster(struct upkeep *u)
+{
+	const struct writer_view *v = &u->archiver.view;
+	struct head_copy *c = &u->heads.cluster;
+
+	c->known = c->stored;
+	if (v->next_branch && v->branch == c->stored.branch)
+		c->known.branch = v->next_branch;
+}
+
 /* --- Proposing */
 
 /* Return a node that has rows but is no member, or 0. */
@@ -304,8 +330,14 @@ static uint64_t find_removed(const struct upkeep *u)
 	return 0;
 }
 
+static bool needs_barrier(const struct upkeep *u)
+{
+	return u->archiver.view.is_behind && u->node.is_leader &&
+	       u->archiver.facts.is_current && u->phase == UPKEEP_RUNNING;
+}
+
 static size_t changed_rows(
-    const struct upkeep *u, const struct head_copy *out[LOCATION_KINDS + 1])
+    const struct upkeep *u, const struct head_copy *out[ROWS_MAX])
 {
 	const struct head_copy *member = &u->heads.member;
 	size_t count = 0;
@@ -316,6 +348,10 @@ static size_t changed_rows(
 			out[count++] = &p->head;
 	if (u->node.members > 1 && !head_eq(&member->known, &member->stored))
 		out[count++] = member;
+	/* Even without a change, the proposal serves as a barrier. */
+	if (!head_eq(&u->heads.cluster.known, &u->heads.cluster.stored) ||
+	    needs_barrier(u))
+		out[count++] = &u->heads.cluster;
 	return count;
 }
 
@@ -326,7 +362,7 @@ static bool can_propose(const struct upkeep *u)
 
 bool heads_are_settled(const struct upkeep *u)
 {
-	const struct head_copy *rows[LOCATION_KINDS + 1];
+	const struct head_copy *rows[ROWS_MAX];
 
 	return !can_propose(u) || !changed_rows(u, rows);
 }
@@ -338,6 +374,8 @@ static void on_proposed(struct proposal *p)
 	struct apply *apply = u->host->parts.apply;
 
 	u->heads.is_proposing = false;
+	if (!p->err)
+		u->heads.barrier_ms = u->heads.pending_barrier_ms;
 	host_proposal_fini(p);
 	if (apply)
 		apply_want(apply, apply_executed(apply));
@@ -345,7 +383,7 @@ static void on_proposed(struct proposal *p)
 
 static void propose(struct upkeep *u)
 {
-	const struct head_copy *rows[LOCATION_KINDS + 1];
+	const struct head_copy *rows[ROWS_MAX];
 	const size_t count = changed_rows(u, rows);
 	struct cmd cmd = {.type = CMD_HEADS,
 	    .space = TALLY_SPACE_KEYS,
@@ -366,6 +404,7 @@ static void propose(struct upkeep *u)
 	s->proposal =
 	    (struct proposal){.on_done = on_proposed, .is_awaited = true};
 	s->proposed_ms = u->now_ms;
+	s->pending_barrier_ms = u->node.is_leader ? u->now_ms : 0;
 	s->is_proposing = host_propose(u->host, &cmd, &s->proposal) == 0;
 	tally_buf_fini(&known);
 	tally_buf_fini(&stored);
@@ -379,6 +418,9 @@ void heads_update(struct upkeep *u)
 	for (size_t i = 0; i < u->place_count; i++)
 		follow_place(u, &u->places[i]);
 	follow_member(u);
+	follow_cluster(u);
+	s->is_urgent |= needs_barrier(u) ||
+			s->cluster.known.branch != s->cluster.stored.branch;
 	if (heads_are_settled(u))
 		s->is_urgent = false;
 	if (can_propose(u) && !s->is_proposing &&

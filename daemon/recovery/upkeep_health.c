@@ -60,6 +60,25 @@ int health_check_keeper(const struct place *p, struct tally_errmsg *msg)
 	return w->err ? tally_fail(msg, w->err, "%s", w->msg.text) : 0;
 }
 
+/* If the location is full, name what the operator can drop. */
+static void add_remedy(const struct place *p, int err, struct tally_errmsg *msg)
+{
+	if (err == TALLY_EFULL && *p->report.superseded.s)
+		(void)tally_fail(msg, 0,
+		    "no space is left; `tally backup prune --from %s "
+		    "--timeline "
+		    "%s` drops a superseded timeline",
+		    p->path, p->report.superseded.s);
+}
+
+void upkeep_explain_full(struct host *h, int err, struct tally_errmsg *msg)
+{
+	struct upkeep *u = upkeep_lock(h);
+
+	add_remedy(u->places, err, msg);
+	upkeep_unlock(u);
+}
+
 /* --- The archive */
 
 static void sample_lag(struct upkeep *u)
@@ -160,6 +179,8 @@ static void watch_archive(struct upkeep *u)
 		s->unvouched_ms = u->now_ms;
 	s->failure.text[0] = '\0';
 	judge_archive(u, &s->failure);
+	add_remedy(a->place,
+	    a->worker.err ? a->worker.err : a->place->worker.err, &s->failure);
 	if (*s->failure.text)
 		alarm_raise(ALARM_ARCHIVE, "cannot archive to %s: %s",
 		    a->place->path, s->failure.text);

@@ -13,6 +13,7 @@
 #include <pthread.h>
 
 #include "daemon/recovery/upkeep.h"
+#include "daemon/util/cluster_clock.h"
 #include "wire/head.h"
 
 enum { TICK_MS = 100, KEEPER_RETRY_MS = 5000, LAG_SAMPLES = 64 };
@@ -25,6 +26,7 @@ struct worker {
 	struct job job;
 	atomic_bool is_finished;
 	struct repo *repo; /* belongs to the job while is_busy */
+	uint32_t branch;   /* of the job */
 
 	bool is_busy;
 	tally_msec due_ms; /* of the next job */
@@ -53,6 +55,7 @@ struct place {
 	struct keeper_facts facts;
 	tally_msec wait_ms;
 
+	struct age_clock clock;
 	bool is_woken;
 	bool is_checked; /* the pass has to act, or is acting */
 	uint64_t passes_begun, passes_ended;
@@ -83,12 +86,15 @@ struct heads {
 	struct tally_buf rows; /* as of loaded_index */
 	bool is_loaded;
 	uint64_t loaded_index;
-	struct head_copy member;
+	struct head_copy member, cluster;
 	char newest[BACKUP_ID_LEN + 1]; /* of all members */
 	struct proposal proposal;
 	bool is_proposing;
 	atomic_bool is_urgent;
 	tally_msec proposed_ms;
+	/* When the leader began its current proposal, and its last successful
+	 * one; see writer_facts.barrier_ms. */
+	tally_msec pending_barrier_ms, barrier_ms;
 };
 
 struct health {
@@ -154,9 +160,9 @@ uint64_t upkeep_request_pass(struct upkeep *u, struct place *p);
 void worker_start(struct worker *w, int (*run)(struct job *j));
 /* Make the result of the finished job that of the step or pass. */
 void worker_take_result(struct worker *w);
-/* Open the repository, and learn the ID of the key. Runs on the worker, without
- * the lock. The volume must be mounted, because this also determines whether it
- * is the data disk. */
+/* Open the repository unless that is done, set its branch, and learn the ID of
+ * the key. Runs on the worker, without the lock. The volume must be mounted,
+ * because this also determines whether it is the data disk. */
 int worker_open(struct worker *w, bool is_patient) TALLY_MUST_CHECK;
 
 void archiver_start_if_due(struct upkeep *u);

@@ -48,6 +48,6 @@ X(BACKUP_FAILED, "backup_failed", "fix the cause; the scheduled backup is retrie
 X(BACKUP_LOST, "backup_lost", "put the backups back; or find out what removed them, and take a new backup or run `tally backup accept`")
 X(BACKUP_OVERDUE, "backup_overdue", "run `tally backup create`, and check backup.schedule or the job that takes backups")
 X(BACKUP_LOCATION, "backup_location", "restore access to backup.dir or backup.s3; see `tally backup status`")
-X(BACKUP_COLLECTION, "backup_collection", "give the node the missing key in backup.old_key_files, or delete the backup that cannot be read; until then no space is freed")
+X(BACKUP_COLLECTION, "backup_collection", "run the command in the message; `tally backup status` shows what it would delete")
 X(BACKUP_KEY, "backup_key", "give every member the same backup.key_file or backup.passphrase_file, and restart those that differ")
 /* clang-format on */

@@ -6,8 +6,11 @@
 
 #include <pthread.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
+
+enum { CATCH_UP_FACTOR = 10 };
 
 struct clock_state {
 	enum { STATE_STANDALONE, STATE_UNCONFIRMED, STATE_DECIDED } kind;
@@ -64,6 +67,22 @@ int64_t cluster_clock_passed_ms(int64_t stored_ns)
 	if (!t.is_confirmed && stored_ns < t.earliest_ns)
 		return stored_ns / NS_PER_MS;
 	return t.earliest_ns / NS_PER_MS;
+}
+
+int64_t age_clock_read(struct age_clock *c, int64_t floor_ns)
+{
+	const int64_t boot_ms = tally_clock_boot_ms();
+	const int64_t system_ns = tally_clock_real_ns();
+	const int64_t cluster_ns = cluster_clock_ns();
+
+	if (c->now_ns)
+		c->now_ns +=
+		    CATCH_UP_FACTOR * (boot_ms - c->boot_ms) * NS_PER_MS;
+	c->boot_ms = boot_ms;
+	/* After a suspend, the system clock is right before the cluster's is.
+	 */
+	c->now_ns = MIN(MAX(c->now_ns, floor_ns), MAX(cluster_ns, system_ns));
+	return MIN(c->now_ns, cluster_ns);
 }
 
 void cluster_clock_reset(void)

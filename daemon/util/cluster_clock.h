@@ -28,6 +28,19 @@ int64_t cluster_clock_ns(void);
  * stored_ns is the store's state clock, which limits an unconfirmed time. */
 int64_t cluster_clock_passed_ms(int64_t stored_ns);
 
+/* The time from which the history and the backups measure ages. It follows the
+ * cluster's, but advances at most ten times as fast as time passes. A clock
+ * that is days ahead for a minute thus costs ten minutes, also across a
+ * restart. Zeroed before its first use, and owned by one thread. */
+struct age_clock {
+	int64_t now_ns;  /* 0 until it has had a floor */
+	int64_t boot_ms; /* when that was advanced */
+};
+
+/* Advance c and return its time. floor_ns is a time that the stored data itself
+ * vouches for, or 0. */
+int64_t age_clock_read(struct age_clock *c, int64_t floor_ns);
+
 /* Mark the clock as unconfirmed until cluster_clock_set. A node with peers
  * calls this at startup, and stamps no log entry in the meantime. */
 void cluster_clock_reset(void);

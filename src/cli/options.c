@@ -29,6 +29,7 @@ const struct cli_opt cli_opts[CLI_OPTS] = {
     [CLI_OLD_KEY_FILES] = {CLI_FILE, 0, "old-encryption-key-files", "FILE[:...]", .help = "earlier keys or passphrases", .old_name = "old-key-files"},
     [CLI_ALLOW_PLAINTEXT] = {CLI_FLAG, 0, "allow-plaintext", NULL, .help = "accept unencrypted backups despite a key"},
     [CLI_CLUSTER] = {CLI_TEXT, 0, "cluster", "ID", .help = "the cluster, if the location holds several"},
+    [CLI_TIMELINE] = {CLI_TEXT, 0, "timeline", "ID", .help = "only this timeline; see `tally backup status`"},
     [CLI_BLOBS_S3] = {CLI_TEXT, 0, "blobs-s3", "URL", .help = "with --data-dir, store the blobs here (TALLY_BLOBS_S3)"},
     [CLI_BLOBS_KEY_FILE] = {CLI_FILE, 0, "blobs-encryption-key-file", "FILE", .help = "and encrypt them (TALLY_BLOBS_KEY_FILE)", .old_name = "blobs-key-file"},
     [CLI_DATA_DIR] = {CLI_FILE, 'D', "data-dir", "DIR", .help = "the data directory"},

@@ -350,10 +350,11 @@ static const struct cli_cmd table_overrides[] = {
     {.name = "backup prune", .section = "Backups", .operands = "",
         .opts = CLI_ONLINE | LOCATION | CLI_BIT(CLI_YES) | CLI_BIT(CLI_FORCE),
         .print = cli_print_pruned, .run = cli_backup_prune,
-        .help = "delete the backups and archive of an obsolete cluster",
-        .details = "Requires --from and --cluster. Without --yes, only shows "
-            "what it would delete. Refuses the cluster of the daemon and, "
-            "without --force, one that has written there within 15 minutes.",
+        .help = "delete the backups and archive of a cluster or a timeline",
+        .details = "Requires --from, and --cluster or --timeline. Without "
+            "--yes, only shows what it would delete. Refuses the cluster of "
+            "the daemon and, without --force, one that has written there "
+            "within 15 minutes, or a cluster's newest timeline.",
         .example = "tally backup prune --from /srv/backups --cluster 3fa85f64"},
     {.op = "backup_accept", .example = "tally backup accept"},
     {.name = "archive cat", .section = "Backups", .opts = CLI_ONLINE | LOCATION,

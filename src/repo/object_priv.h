@@ -29,12 +29,11 @@ const char *repo_parse_timeline(const char *name, struct timeline_id *out);
 /* Parse 2 * len lower-case hexadecimal digits at the start of text. */
 bool repo_parse_hex(const char *text, uint8_t *out, size_t len);
 
-/* Get the timeline of cluster under secret number i; see crypt_derive. */
-int repo_nth_timeline(struct repo *r, size_t i, const uint8_t *cluster,
-    struct timeline_id *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Check that r may read t, and load its keys into r->keys. */
 int repo_select_keys(struct repo *r, const struct timeline_id *t,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Return the branch of the timeline whose keys were selected last. */
+uint32_t repo_branch_of(const struct repo *r, const struct timeline_id *t);
 
 /* Report whether err means that an object exists, but cannot be believed. */
 static inline bool repo_is_untrusted(int err)

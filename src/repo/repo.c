@@ -4,6 +4,7 @@
 
 #include "repo/object_priv.h"
 
+#include <inttypes.h>
 #include <sodium.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -28,6 +29,7 @@ enum {
 	NONCE_LEN = crypto_aead_xchacha20poly1305_ietf_NPUBBYTES,
 	TAG_LEN = crypto_aead_xchacha20poly1305_ietf_ABYTES,
 	CONTEXT_MAX = 2 * REPO_NAME_SIZE,
+	AT_BRANCH = CRYPT_ID_LEN / 2, /* in timeline_id.key */
 };
 
 _Static_assert(AT_NONCE + NONCE_LEN == FRAME_HEAD_LEN, "frame head");
@@ -120,7 +122,16 @@ bool timeline_id_eq(const struct timeline_id *a, const struct timeline_id *b)
 
 bool timeline_is_sealed(const struct timeline_id *t)
 {
-	return !sodium_is_zero(t->key, sizeof(t->key));
+	return !sodium_is_zero(t->key, AT_BRANCH);
+}
+
+struct timeline_name timeline_name(const struct timeline_id *t)
+{
+	struct timeline_name name;
+
+	(void)snprintf(name.s, sizeof(name.s), "%08" PRIx32,
+	    (uint32_t)XXH3_64bits(t, sizeof(*t)));
+	return name;
 }
 
 struct repo_cluster_hex repo_cluster_hex(const uint8_t *cluster)
@@ -139,7 +150,7 @@ struct repo_name repo_name(const struct timeline_id *t, const char *fmt, ...)
 	va_list ap;
 	size_t len;
 
-	if (timeline_is_sealed(t)) {
+	if (!sodium_is_zero(t->key, sizeof(t->key))) {
 		key[0] = '-';
 		(void)sodium_bin2hex(
 		    key + 1, sizeof(key) - 1, t->key, sizeof(t->key));
@@ -169,7 +180,7 @@ const char *repo_parse_timeline(const char *name, struct timeline_id *out)
 	name += len + 2 * sizeof(out->cluster);
 	if (*name == '-' &&
 	    repo_parse_hex(name + 1, out->key, sizeof(out->key)) &&
-	    timeline_is_sealed(out))
+	    !sodium_is_zero(out->key, sizeof(out->key)))
 		name += 1 + 2 * sizeof(out->key);
 	return *name == '/' ? name + 1 : NULL;
 }
@@ -190,22 +201,29 @@ static int select_secret(
 	return err;
 }
 
-int repo_nth_timeline(struct repo *r, size_t i, const uint8_t *cluster,
-    struct timeline_id *out, struct tally_errmsg *msg)
-{
-	int err = select_secret(r, i, cluster, msg);
-
-	if (!err)
-		*out = r->keys_of;
-	return err;
-}
-
 int repo_own_timeline(struct repo *r, const uint8_t *cluster,
     struct timeline_id *out, struct tally_errmsg *msg)
 {
-	*out = (struct timeline_id){{0}, {0}};
+	const int err = r->opts.key ? select_secret(r, 0, cluster, msg) : 0;
+
+	*out = r->opts.key ? r->keys_of : (struct timeline_id){{0}, {0}};
 	memcpy(out->cluster, cluster, sizeof(out->cluster));
-	return r->opts.key ? repo_nth_timeline(r, 0, cluster, out, msg) : 0;
+	put_be32(out->key + AT_BRANCH,
+	    get_be32(out->key + AT_BRANCH) ^ r->opts.branch);
+	return err;
+}
+
+uint32_t repo_branch_of(const struct repo *r, const struct timeline_id *t)
+{
+	return get_be32(t->key + AT_BRANCH) ^
+	       (timeline_is_sealed(t) ? get_be32(r->keys.id + AT_BRANCH) : 0);
+}
+
+static bool has_keys_of(const struct repo *r, const struct timeline_id *t)
+{
+	return memcmp(t->cluster, r->keys_of.cluster, sizeof(t->cluster)) ==
+		   0 &&
+	       memcmp(t->key, r->keys_of.key, AT_BRANCH) == 0;
 }
 
 int repo_select_keys(
@@ -224,7 +242,7 @@ int repo_select_keys(
 		return tally_fail(msg, TALLY_EAUTH,
 		    "it is encrypted, and its key file or passphrase is "
 		    "required");
-	for (size_t i = 0; !err && !timeline_id_eq(t, &r->keys_of); i++)
+	for (size_t i = 0; !err && !has_keys_of(r, t); i++)
 		err = select_secret(r, i, t->cluster, msg);
 	return err == TALLY_ENOTFOUND
 		   ? tally_fail(msg, TALLY_EAUTH,

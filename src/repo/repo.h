@@ -42,6 +42,9 @@ struct repo_opts {
 	bool may_record_corruption;
 	int level;           /* of zstd; 0 for no compression */
 	uint64_t rate_limit; /* bytes per second written by snapshot_take */
+	uint32_t branch;     /* that is written; see struct timeline_id */
+	/* Hide the manifests of all timelines but the one of this name. */
+	const char *timeline;
 	/* Identify a writer. run_id differs for each start of the process. */
 	uint64_t node_id, run_id;
 	/* Counts entries, and the bytes read. May be replaced between calls. */
@@ -49,10 +52,14 @@ struct repo_opts {
 	const struct repo_clock *clock;
 };
 
-/* One cluster under one key. */
+/* One history of one cluster, under one key. A history is a *branch*: 0 at
+ * first, and after a rollback the time in seconds at which the new one began.
+ */
 struct timeline_id {
 	uint8_t cluster[STORE_CLUSTER_ID_LEN];
-	uint8_t key[CRYPT_ID_LEN]; /* zero without encryption */
+	/* The ID of the key, or zeros, with the branch XORed into its second
+	 * half. Only a holder of the key can therefore tell the branch. */
+	uint8_t key[CRYPT_ID_LEN];
 };
 
 struct repo {
@@ -86,11 +93,18 @@ struct repo *repo_adopt(struct object_store *objects, const char *location,
 /* Free r, which may be NULL. */
 void repo_close(struct repo *r);
 
-/* Get the timeline that cluster writes under the current key. */
+/* Get the timeline that cluster writes under the current key and branch. */
 int repo_own_timeline(struct repo *r, const uint8_t *cluster,
     struct timeline_id *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 bool timeline_id_eq(const struct timeline_id *a, const struct timeline_id *b);
 bool timeline_is_sealed(const struct timeline_id *t);
+
+/* The short form by which users select a timeline: 8 hexadecimal digits. */
+struct timeline_name {
+	char s[9];
+};
+
+struct timeline_name timeline_name(const struct timeline_id *t);
 
 struct repo_cluster_hex {
 	char s[REPO_CLUSTER_HEX_SIZE];

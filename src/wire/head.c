@@ -12,6 +12,7 @@ enum {
 	AT_BACKUP = AT_KEY_ID + HEAD_KEY_ID_LEN,
 	AT_SURVEYED = AT_BACKUP + HEAD_BACKUP_LEN,
 	AT_MOUNT = AT_SURVEYED + 1,
+	AT_BRANCH = AT_MOUNT + 2,
 };
 
 static void put_row(const struct head *h, uint8_t row[HEAD_LEN])
@@ -24,6 +25,7 @@ static void put_row(const struct head *h, uint8_t row[HEAD_LEN])
 	memcpy(row + AT_BACKUP, h->backup, strlen(h->backup));
 	row[AT_SURVEYED] = h->is_surveyed;
 	put_le16(row + AT_MOUNT, h->mount_len);
+	put_le32(row + AT_BRANCH, h->branch);
 }
 
 void head_encode(const struct head *h, struct tally_buf *out)
@@ -39,7 +41,8 @@ void head_decode(const uint8_t *row, struct head *out)
 	*out = (struct head){.node = get_le64(row),
 	    .revision = get_le64(row + AT_REVISION),
 	    .is_surveyed = row[AT_SURVEYED],
-	    .mount_len = get_le16(row + AT_MOUNT)};
+	    .mount_len = get_le16(row + AT_MOUNT),
+	    .branch = get_le32(row + AT_BRANCH)};
 	memcpy(out->location, row + 8, HEAD_LOCATION_LEN);
 	memcpy(out->key_id, row + AT_KEY_ID, HEAD_KEY_ID_LEN);
 	memcpy(out->backup, row + AT_BACKUP, HEAD_BACKUP_LEN);

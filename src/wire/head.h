@@ -16,7 +16,7 @@ enum {
 	HEAD_BACKUP_LEN = 23,
 	/* Encoded. The node and the location come first and identify a row. */
 	HEAD_NAME_LEN = 8 + HEAD_LOCATION_LEN,
-	HEAD_LEN = HEAD_NAME_LEN + 8 + HEAD_KEY_ID_LEN + HEAD_BACKUP_LEN + 3,
+	HEAD_LEN = HEAD_NAME_LEN + 8 + HEAD_KEY_ID_LEN + HEAD_BACKUP_LEN + 7,
 	HEADS_MAX = 256,
 };
 
@@ -31,6 +31,7 @@ struct head {
 	char backup[HEAD_BACKUP_LEN + 1]; /* an ID, or "" */
 	bool is_surveyed;                 /* so "" means that there is none */
 	uint16_t mount_len; /* the prefix of the path that is a mount point */
+	uint32_t branch;    /* in the cluster's own row; see repo/repo.h */
 };
 
 /* Append one row to out. Failures are recorded in out->err. */

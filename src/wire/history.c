@@ -315,6 +315,7 @@ void history_state_encode(const struct history_state *s, struct tally_buf *out)
 	tally_buf_le64(out, (uint64_t)s->oldest_ns);
 	tally_buf_le64(out, (uint64_t)s->aged_ns);
 	tally_buf_le64(out, s->is_behind);
+	tally_buf_le64(out, (uint64_t)s->purged_ns);
 }
 
 int history_state_decode(struct tally_bytes in, struct history_state *out)
@@ -339,6 +340,7 @@ int history_state_decode(struct tally_bytes in, struct history_state *out)
 	out->oldest_ns = (int64_t)rd_le64(&r);
 	out->aged_ns = (int64_t)rd_le64(&r);
 	out->is_behind = rd_le64(&r);
+	out->purged_ns = (int64_t)rd_le64(&r);
 	return check_end(&r, version);
 }
 

@@ -208,6 +208,7 @@ struct history_state {
 	int64_t oldest_ns;  /* no change is older; 0 if there is none */
 	int64_t aged_ns;    /* the time at which max_age_s was last enforced */
 	uint64_t is_behind; /* 1 while unreadable changes await removal */
+	int64_t purged_ns;  /* the state clock at the last purge, or 0 */
 };
 
 /* Why a tenant's floor was last raised. */

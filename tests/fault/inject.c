@@ -4,6 +4,7 @@
  *
  *   CALL PATH HOW SKIP
  *   clock SECONDS
+ *   suspend SECONDS
  *
  * CALL is write (including log writes), sync, allocate or open (by libuv, for
  * reading). PATH is a substring of the file name. HOW is eio, enospc, short
@@ -11,7 +12,9 @@
  * exists). The first SKIP matching calls succeed. The rule is reread on every
  * call.
  *
- * The clock rule offsets CLOCK_REALTIME and is reread every INJECT_CLOCK_NS. */
+ * The clock rule offsets CLOCK_REALTIME. The suspend rule also offsets
+ * CLOCK_BOOTTIME, so the time has really passed. Both are reread every
+ * INJECT_CLOCK_NS. */
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -221,34 +224,40 @@ int open64(const char *path, int flags, ...)
 	return -1;
 }
 
-/* Return the clock offset in seconds. */
-static long inject_clock(void)
+/* Return the offset of a clock in seconds. */
+static long inject_clock(clockid_t id)
 {
 	static _Atomic(int64_t) next_ns;
-	static atomic_long shift;
+	static atomic_long shift, suspended;
 	struct timespec now;
 	char rule[512], extra;
 	int64_t now_ns;
 	long seconds;
+	bool is_suspend;
 
 	(void)INJECT_REAL(clock_gettime)(CLOCK_MONOTONIC, &now);
 	now_ns = now.tv_sec * INT64_C(1000000000) + now.tv_nsec;
 	if (now_ns >= atomic_load(&next_ns)) {
 		atomic_store(&next_ns, now_ns + INJECT_CLOCK_NS);
-		if (!inject_rule(rule, sizeof(rule)) ||
+		if (!inject_rule(rule, sizeof(rule)))
+			*rule = '\0';
+		is_suspend =
+		    sscanf(rule, "suspend %ld %c", &seconds, &extra) == 1;
+		if (!is_suspend &&
 		    sscanf(rule, "clock %ld %c", &seconds, &extra) != 1)
 			seconds = 0;
 		atomic_store(&shift, seconds);
+		atomic_store(&suspended, is_suspend ? seconds : 0);
 	}
-	return atomic_load(&shift);
+	return atomic_load(id == CLOCK_REALTIME ? &shift : &suspended);
 }
 
 int clock_gettime(clockid_t id, struct timespec *out)
 {
 	int rc = INJECT_REAL(clock_gettime)(id, out);
 
-	if (rc == 0 && id == CLOCK_REALTIME)
-		out->tv_sec += inject_clock();
+	if (rc == 0 && (id == CLOCK_REALTIME || id == CLOCK_BOOTTIME))
+		out->tv_sec += inject_clock(id);
 	return rc;
 }
 

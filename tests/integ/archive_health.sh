@@ -100,9 +100,8 @@ stop_daemon
 
 echo "a size limit that leaves no window"
 start_configured small 'archive: {dir: small/archive, max_bytes: 100K}'
-head -c 200000 /dev/urandom | tally blob put b
 is_cut() {
-	tally bump counter && is_degraded_by archive_window
+	head -c 200000 /dev/urandom | tally blob put b && is_degraded_by archive_window
 }
 wait_for is_cut
 restores_the_present small/archive

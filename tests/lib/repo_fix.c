@@ -315,6 +315,8 @@ int fix_try_flush(struct replica *r)
 	const struct writer_facts facts = {.now_ms = fix.now_ms,
 	    .time_ns = r->f.now_ns,
 	    .revision = tfsm_state(&r->f).revision,
+	    .is_current = r->is_current,
+	    .barrier_ms = r->is_current ? fix.now_ms : 0,
 	    .is_alone = true,
 	    .is_urgent = true};
 	bool has_more;
@@ -344,7 +346,7 @@ int fix_try_keep(struct replica *r)
 	for (int passes = 0; !err && !wait_ms; passes++) {
 		const struct writer_view *view = journal_writer_view(r->writer);
 		const struct keeper_facts facts = {.now_ms = fix.now_ms,
-		    .time = {r->f.now_ns, true},
+		    .time = {r->f.now_ns, true, 0},
 		    .limits = fix.limits,
 		    .is_leader = true,
 		    .has_archive = view->is_open,

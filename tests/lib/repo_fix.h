@@ -49,6 +49,7 @@ struct replica {
 	struct journal_writer *writer;
 	struct keeper *keeper;
 	uint64_t runs;
+	bool is_current; /* it is known not to lag, and writes marks */
 };
 
 extern struct repo_fix {

@@ -150,7 +150,7 @@ static void run_writer(struct task *t, void *arg)
 static void pass(struct node *n, struct keeper *k, tally_msec *out_wait_ms)
 {
 	struct keeper_facts facts = {.now_ms = bucket_now_ms,
-	    .time = {now_ns(), true},
+	    .time = {now_ns(), true, 0},
 	    .limits = sim.limits,
 	    .is_leader = sim.leader == n,
 	    .has_archive = true,

@@ -19,13 +19,16 @@ static double number(const cJSON *json, const char *section, const char *name)
 	return cJSON_IsNumber(item) ? item->valuedouble : 0;
 }
 
-/* Print a label, and the words of first and rest filled into lines. */
+/* Print a label, and the words of first and rest filled into lines. A command
+ * in backquotes stays on one line, so that it can be copied. */
 static void print_filled(const char *label, const char *first, const char *rest)
 {
 	int column = printf("%-*s%s", LABEL_COLUMNS, label, first);
 
 	for (rest += strspn(rest, " "); *rest; rest += strspn(rest, " ")) {
-		const int len = (int)strcspn(rest, " ");
+		const size_t quoted =
+		    *rest == '`' ? 1 + strcspn(rest + 1, "`") : 0;
+		const int len = (int)(quoted + strcspn(rest + quoted, " "));
 
 		if (column + 1 + len > LINE_COLUMNS)
 			column = printf("\n%*s", LABEL_COLUMNS, "") - 1;

@@ -31,13 +31,14 @@ static const char *response_text(struct cli *c, const char *name)
 }
 
 /* Fail unless the selected archive has a base that can be read. If is_strict,
- * all of them must be readable; otherwise the first of the rest is a warning.
+ * all must be, except under a superseded key. The last of the rest is a
+ * warning.
  */
 static int check_bases(struct cli_location *l, bool is_strict)
 {
 	const struct repo_site *site = &l->source.site;
 	const struct manifest *unread = NULL;
-	bool has_base = false;
+	bool has_base = false, fails = false;
 
 	for (size_t i = 0; i < site->catalog.count; i++) {
 		const struct manifest *m = &site->catalog.items[i];
@@ -48,8 +49,12 @@ static int check_bases(struct cli_location *l, bool is_strict)
 			continue;
 		has_base |= m->is_trusted;
 		unread = m->is_trusted ? unread : m;
+		fails |= !m->is_trusted &&
+			 (m->status == BACKUP_CORRUPT ||
+			     !catalog_live(&site->catalog, m->timeline.cluster)
+				  ->is_trusted);
 	}
-	if (unread && (is_strict || !has_base))
+	if (unread && ((is_strict && fails) || !has_base))
 		return tally_fail(&l->msg,
 		    unread->status == BACKUP_CORRUPT ? TALLY_ECORRUPT
 						     : TALLY_EAUTH,
@@ -324,8 +329,18 @@ static int print_gap(struct cat *s, uint64_t last)
 	return print_line(s, &w);
 }
 
-/* Return the first segment that may hold s->next or a later revision. The
- * cluster has a timeline for each of its keys. */
+/* Report whether a rollback has superseded t. */
+static bool is_abandoned(const struct catalog *c, const struct timeline *t)
+{
+	for (size_t i = 0; i < c->count; i++)
+		if (timeline_has_base(t, &c->items[i]))
+			return c->items[i].branch <
+			       catalog_last_branch(c, t->id.cluster);
+	return false;
+}
+
+/* Return the first segment that may hold s->next or a later revision. The live
+ * branch has a timeline for each of its keys. */
 static const struct segment *next_segment(struct cat *s, struct timeline **out)
 {
 	const struct survey_list *l = &s->location->surveys;
@@ -334,6 +349,8 @@ static const struct segment *next_segment(struct cat *s, struct timeline **out)
 	for (size_t i = 0; i < l->count; i++) {
 		struct timeline *t = &l->items[i].timeline;
 
+		if (is_abandoned(&s->location->source.site.catalog, t))
+			continue;
 		for (size_t k = 0; k < t->count; k++) {
 			const struct segment *g = &t->segments[k];
 

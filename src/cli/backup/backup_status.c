@@ -30,9 +30,21 @@ static void print_backup(const cJSON *b)
 	    cli_field(b, "created"), age_of(b).text, cli_field(b, "entries"));
 }
 
+static void print_timeline(const cJSON *t)
+{
+	(void)printf(
+	    "    timeline %s: %s%s, %s backups and %s bases up to %s\n",
+	    cli_field(t, "timeline_id"), cli_field(t, "state"),
+	    cJSON_IsTrue(cJSON_GetObjectItem(t, "readable")) ? ""
+							     : ", unreadable",
+	    cli_field(t, "backups"), cli_field(t, "bases"),
+	    cli_field(t, "time"));
+}
+
 static void print_cluster(const cJSON *cluster, const char *own)
 {
 	const cJSON *b, *ranges = cJSON_GetObjectItem(cluster, "ranges");
+	const cJSON *timelines = cJSON_GetObjectItem(cluster, "timelines");
 	const char *id = cli_field(cluster, "cluster_id");
 
 	(void)printf("  cluster %s%s: %s complete backups, %s bytes\n", id,
@@ -46,6 +58,8 @@ static void print_cluster(const cJSON *cluster, const char *own)
 	{
 		print_backup(b);
 	}
+	if (cJSON_GetArraySize(timelines) > 1)
+		cJSON_ArrayForEach(b, timelines) print_timeline(b);
 	if (cJSON_GetArraySize(ranges))
 		(void)puts("    archive:");
 	cli_print_ranges(ranges, "    ");
@@ -277,19 +291,23 @@ static int check_obsolete(struct cli_location *l, const char *cluster)
 void cli_print_pruned(const cJSON *json)
 {
 	const bool is_done = cJSON_IsTrue(cJSON_GetObjectItem(json, "deleted"));
+	const char *timeline = cli_field(json, "timeline_id");
 
-	(void)printf("%s %s backups and %s archive bases of cluster %s (%s "
-		     "bytes)\n",
+	(void)printf("%s %s backups and %s archive bases of %s %s (%s bytes)\n",
 	    is_done ? "deleted" : "would delete", cli_field(json, "backups"),
-	    cli_field(json, "bases"), cli_field(json, "cluster_id"),
+	    cli_field(json, "bases"), *timeline ? "timeline" : "cluster",
+	    *timeline ? timeline : cli_field(json, "cluster_id"),
 	    cli_field(json, "bytes"));
 	if (is_done)
 		return;
 	if (*cli_field(json, "time"))
 		(void)printf("its newest state is from %s (%s ago)\n",
 		    cli_field(json, "time"), age_of(json).text);
-	(void)puts("make sure that this cluster no longer runs anywhere, and "
-		   "add --yes to delete them");
+	(void)puts(
+	    *timeline
+		? "add --yes to delete them"
+		: "make sure that this cluster no longer runs anywhere, and "
+		  "add --yes to delete them");
 }
 
 static struct holdings count_holdings(const struct cli_location *l)
@@ -383,11 +401,77 @@ static int prune(struct cli_location *l)
 	return cli_location_finish(l, err, &w);
 }
 
+/* Find the timeline that --timeline names, among all of the location. */
+static int find_timeline(struct cli_location *l, struct timeline_summary *out)
+{
+	const struct catalog *c = &l->source.site.catalog;
+	const char *name = l->cli->given[CLI_TIMELINE];
+	int err;
+
+	l->options.opts.timeline = NULL;
+	err = cli_location_open(l, l->cli->given[CLI_FROM_FILE], false);
+	for (size_t i = 0; !err && i < c->count; i++) {
+		const struct timeline_id *id = &c->items[i].timeline;
+		struct timeline_summary *list, *s;
+
+		if (c->items[i].is_file || strcmp(timeline_name(id).s, name) ||
+		    (l->cluster &&
+			memcmp(l->cluster, id->cluster, sizeof(id->cluster))))
+			continue;
+		(void)catalog_timelines(c, id->cluster, &list);
+		for (s = list; !timeline_id_eq(&s->id, id);)
+			s++;
+		*out = *s;
+		free(list);
+		return 0;
+	}
+	return err ? err
+		   : tally_fail(&l->msg, TALLY_ENOTFOUND,
+			 "it is not in this location; see `tally backup "
+			 "status`");
+}
+
+/* This writes nothing, so it works on a full disk. */
+static int prune_timeline(struct cli_location *l)
+{
+	const struct repo_site *site = &l->source.site;
+	const bool deletes = l->cli->given[CLI_YES];
+	struct timeline_summary s = {.backups = 0};
+	struct json_writer w;
+	uint64_t bytes = 0;
+	int err = find_timeline(l, &s);
+
+	if (!err && deletes && !l->cli->given[CLI_FORCE] &&
+	    timeline_id_eq(
+		&catalog_live(&site->catalog, s.id.cluster)->timeline, &s.id))
+		err = tally_fail(&l->msg, TALLY_EPRECOND,
+		    "no later timeline has a backup or a base here, so this "
+		    "may "
+		    "be the cluster's newest state; add --force to delete it "
+		    "nevertheless");
+	if (err)
+		return cli_location_status(l, err);
+	cli_document_begin(&w);
+	json_bool(&w, "deleted", deletes);
+	json_str(&w, "cluster_id", repo_cluster_hex(s.id.cluster).s);
+	json_str(&w, "timeline_id", timeline_name(&s.id).s);
+	put_holdings(
+	    &(struct holdings){.backups = s.backups, .bases = s.bases}, &w);
+	l->options.unit = "objects";
+	cli_repo_show_progress(&l->options, l->cli->cmd->name);
+	err = repo_purge_timeline(
+	    site->repo, &site->catalog, &s.id, !deletes, &bytes, &l->msg);
+	json_u64(&w, "bytes", bytes);
+	return cli_location_finish(l, err, &w);
+}
+
 int cli_backup_prune(struct cli *c)
 {
-	if (!c->given[CLI_FROM_FILE] || !c->given[CLI_CLUSTER])
+	if (!c->given[CLI_FROM_FILE] ||
+	    (!c->given[CLI_CLUSTER] && !c->given[CLI_TIMELINE]))
 		return cli_misuse(c, c->cmd->name,
-		    "--from and --cluster are required; `tally backup status` "
-		    "lists the locations and their clusters");
-	return cli_location_run(c, prune);
+		    "--from and either --cluster or --timeline are required; "
+		    "`tally backup status` lists them");
+	return cli_location_run(
+	    c, c->given[CLI_TIMELINE] ? prune_timeline : prune);
 }

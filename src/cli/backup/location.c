@@ -105,10 +105,11 @@ void cli_print_ranges(const cJSON *ranges, const char *indent)
 	cJSON_ArrayForEach(r, ranges)
 	{
 		const char *id =
-		    cJSON_GetStringValue(cJSON_GetObjectItem(r, "timeline"));
+		    cJSON_GetStringValue(cJSON_GetObjectItem(r, "timeline_id"));
 
-		if (!*indent && id && strcmp(id, timeline) != 0)
-			(void)printf("timeline %s\n", timeline = id);
+		if (id && strcmp(id, timeline) != 0)
+			(void)printf("%stimeline %s of cluster %s\n", indent,
+			    timeline = id, cli_field(r, "timeline"));
 		if (cJSON_IsTrue(cJSON_GetObjectItem(r, "after_gap")))
 			(void)printf("%s  gap\n", indent);
 		(void)printf("%s  %s to %s, revisions %s to %s (%s bases, %s "

@@ -24,6 +24,7 @@ int cli_repo_init(
 
 	*r = (struct cli_repo){.cluster_prefix = cluster,
 	    .opts = {.allows_plaintext = c->given[CLI_ALLOW_PLAINTEXT],
+		.timeline = c->given[CLI_TIMELINE],
 		.progress = &r->progress}};
 	if (cluster &&
 	    (len < CLUSTER_DIGITS_MIN || len >= REPO_CLUSTER_HEX_SIZE ||
@@ -198,6 +199,9 @@ int cli_repo_fail(const struct cli *c, int err, struct tally_errmsg *msg)
 	    !strstr(msg->text, "--encryption-key-file"))
 		tally_fail_prefix(
 		    msg, "use --encryption-key-file or --passphrase-file");
+	if (c->given[CLI_TIMELINE] && *msg->text &&
+	    (err == TALLY_ENOTFOUND || err == TALLY_ECORRUPT))
+		tally_fail_prefix(msg, "timeline %s", c->given[CLI_TIMELINE]);
 	return cli_fail(c, NULL, err == TALLY_ECONN ? TALLY_EIO : err,
 	    *msg->text ? msg->text : tally_err_text(err));
 }

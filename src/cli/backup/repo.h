@@ -15,7 +15,8 @@
 #define CLI_REPO_KEYS                                                          \
 	(CLI_BIT(CLI_KEY_FILE) | CLI_BIT(CLI_PASSPHRASE_FILE) |                \
 	    CLI_BIT(CLI_OLD_KEY_FILES) | CLI_BIT(CLI_ALLOW_PLAINTEXT))
-#define CLI_REPO_OPTS (CLI_REPO_KEYS | CLI_BIT(CLI_CLUSTER))
+#define CLI_REPO_OPTS                                                          \
+	(CLI_REPO_KEYS | CLI_BIT(CLI_CLUSTER) | CLI_BIT(CLI_TIMELINE))
 
 /* It refers to itself, so it must not be copied. */
 struct cli_repo {

@@ -396,7 +396,8 @@ static int restore_by_name(struct cli *c, const char *name)
 static bool reads_source(const struct cli *c)
 {
 	return c->given[CLI_KEY_FILE] || c->given[CLI_PASSPHRASE_FILE] ||
-	       c->given[CLI_OLD_KEY_FILES] || c->given[CLI_CLUSTER];
+	       c->given[CLI_OLD_KEY_FILES] || c->given[CLI_CLUSTER] ||
+	       c->given[CLI_TIMELINE];
 }
 
 /* If the first operand is a file or a URL, store it as the option --from. */
@@ -478,7 +479,7 @@ static int check_usage(struct restore *r, struct tally_errmsg *msg)
 		if (!r->query.name)
 			return tally_fail(msg, TALLY_EINVAL,
 			    "--from SOURCE is required for a time or revision "
-			    "with --data-dir, --cluster or a key");
+			    "with --data-dir, --cluster, --timeline or a key");
 		(void)snprintf(r->name, sizeof(r->name),
 		    POINT_BACKUP_PREFIX "%s", r->query.name);
 		r->from = r->name;

@@ -350,6 +350,9 @@ int fsm_op_history_gap(
 		err = gaps_store(c, &c->fsm->record);
 	if (err)
 		return err;
+	/* A purge takes no revision, so the clock tells earlier backups. */
+	if (op->history_gap.action == HISTORY_PURGE)
+		h->state.purged_ns = store_state(c->txn)->clock_ns = c->now_ns;
 	err = fsm_history_sweep(c, &work);
 	r->number = work <= 0;
 	h->state.is_behind |= work <= 0;

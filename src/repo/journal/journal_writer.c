@@ -18,6 +18,7 @@ enum {
 	SEGMENT_MS = 400,  /* between the segments of the writer */
 	TAKEOVER_MS = 600, /* for which another node waits for the writer */
 	SKIP_MS = 5000,    /* for another node to supply a missing revision */
+	WATCH_MS = 3000,   /* before a timeline is left */
 };
 
 /* The object that the next segment continues. */
@@ -39,13 +40,22 @@ struct journal_writer {
 	struct end end;
 	struct end base;    /* the newest, when the writer was opened */
 	bool is_confirmed;  /* the store has the same revision as the end */
-	uint64_t checked;   /* the store's revision when that was examined */
 	uint64_t stored;    /* the highest revision seen in the location */
 	uint64_t lost_head; /* whose loss has been reported */
 	uint64_t skipped;   /* the last revision that was given up */
 	uint64_t pending;   /* a revision that has waited since pending_ms */
 	uint64_t stuck;     /* cannot be supplied, since stuck_ms */
 	tally_msec pending_ms, stuck_ms, written_ms;
+
+	uint64_t foreign; /* a revision of this branch under another key */
+	/* A revision that the location had before awaited_ms. */
+	uint64_t awaited;
+	tally_msec awaited_ms;
+	uint32_t free_branch; /* follows all that the location shows */
+	/* The end when it proved to be another history's, and since when. */
+	bool is_stale;
+	struct timeline_mark stale;
+	tally_msec stale_ms;
 };
 
 struct journal_writer *journal_writer_new(
@@ -92,7 +102,6 @@ static void set_end(struct journal_writer *w, struct end end)
 {
 	w->end = end;
 	w->is_confirmed = !*end.name.s;
-	w->checked = UINT64_MAX;
 	w->view.archived = end.revision;
 	w->view.covered_ns = *end.name.s ? end.time_ns : 0;
 	if (*end.name.s)
@@ -157,7 +166,7 @@ static struct end find_end(struct journal_writer *w,
 			 .revision = w->skipped, .time_ns = f->time_ns};
 }
 
-/* After a change of the key, the head is that of the previous timeline. */
+/* In a new timeline, the head is that of the previous one. */
 static bool has_other_timeline(
     const struct catalog *c, const struct timeline_id *id)
 {
@@ -200,12 +209,39 @@ static void adopt(struct journal_writer *w, const struct writer_facts *f,
 	w->view.is_open = true;
 }
 
+/* Find how far this branch has got under other keys. Their segments may be
+ * unreadable, but a store that lacks their revisions was rolled back too. */
+static int find_foreign(struct journal_writer *w, const struct writer_facts *f,
+    const struct catalog *c, struct tally_errmsg *msg)
+{
+	struct timeline_summary *list;
+	const size_t count = catalog_timelines(c, w->id.cluster, &list);
+	uint64_t first;
+	int err = 0;
+
+	w->foreign = 0;
+	for (const struct timeline_summary *s = list; !err && s < list + count;
+	     s++) {
+		if (timeline_id_eq(&s->id, &w->id) ||
+		    (s->is_readable
+			    ? s->branch != w->view.branch
+			    : s->newest_ns / NS_PER_S < w->view.branch ||
+				  s->newest_ns > f->time_ns))
+			continue;
+		err = timeline_peek_end(w->repo, &s->id, &first, msg);
+		w->foreign = MAX(w->foreign, first);
+	}
+	free(list);
+	return err;
+}
+
 static int open_timeline(struct journal_writer *w, const struct writer_facts *f,
     struct tally_errmsg *msg)
 {
 	struct repo *r = w->repo;
 	struct catalog c = {NULL, 0};
 	struct timeline t = {.count = 0};
+	uint32_t last_branch;
 	int err = repo_own_timeline(
 	    r, store_cluster_id(w->origin.store), &w->id, msg);
 
@@ -223,7 +259,16 @@ static int open_timeline(struct journal_writer *w, const struct writer_facts *f,
 	if (!err)
 		err = timeline_load(r, &c, &t, msg);
 	if (!err)
+		err = find_foreign(w, f, &c, msg);
+	if (!err)
 		adopt(w, f, &c, &t);
+	last_branch = catalog_last_branch(&c, w->id.cluster);
+	w->free_branch =
+	    1 + (uint32_t)MAX(MAX(last_branch, w->view.branch),
+		    MAX(f->time_ns, timeline_written_ns(&t, &c)) / NS_PER_S);
+	/* The store is from before a branch, and its timeline has expired. */
+	if (!err && !*w->end.name.s && last_branch > w->view.branch)
+		err = TALLY_ESTALE;
 	timeline_fini(&t);
 	catalog_fini(&c);
 	return err;
@@ -251,15 +296,14 @@ static int follow(struct journal_writer *w, const struct writer_facts *f,
 	}
 }
 
-/* Compare the end with the store, once that has reached it. */
+/* Compare the end with the store, until that has reached it. */
 static int confirm(struct journal_writer *w, const struct writer_facts *f,
     struct tally_errmsg *msg)
 {
 	int err;
 
-	if (w->is_confirmed || w->checked == f->revision)
+	if (w->is_confirmed)
 		return 0;
-	w->checked = f->revision;
 	err = segment_check_history(w->origin.store, w->end.revision,
 	    w->end.clock_ns, !w->end.is_base, msg);
 	w->is_confirmed = !err && f->revision >= w->end.revision;
@@ -387,22 +431,73 @@ static int write_mark(struct journal_writer *w, const struct writer_facts *f,
 	return err;
 }
 
+/* --- branches */
+
+/* Decide what follows from an end that is another history's. */
+static int on_stale(struct journal_writer *w, const struct writer_facts *f,
+    struct tally_errmsg *msg)
+{
+	struct writer_view *v = &w->view;
+
+	if (!w->is_stale) {
+		w->is_stale = true;
+		w->stale =
+		    (struct timeline_mark){w->end.revision, v->covered_ns};
+		w->stale_ms = f->now_ms;
+	}
+	v->is_copy |= w->end.revision > w->stale.revision ||
+		      v->covered_ns > w->stale.time_ns;
+	v->archived = 0; /* none of this history is archived there */
+	if (v->is_copy)
+		return tally_fail(msg, TALLY_ESTALE,
+		    "another copy of this cluster writes there; stop that and "
+		    "restart this node, or give this copy its own cluster ID "
+		    "with `tally recover`");
+	if (f->now_ms - w->stale_ms >= WATCH_MS)
+		v->next_branch = w->free_branch;
+	return tally_fail(msg, TALLY_ESTALE,
+	    "this node's data was rolled back; a new timeline is about to "
+	    "begin");
+}
+
+static void change_branch(struct journal_writer *w)
+{
+	*w = (struct journal_writer){.repo = w->repo,
+	    .origin = w->origin,
+	    .view = {.generation = w->view.generation + 1,
+		.holes = w->view.holes,
+		.hole = w->view.hole,
+		.branch = w->repo->opts.branch}};
+}
+
 int journal_writer_step(struct journal_writer *w, const struct writer_facts *f,
     bool *out_has_more, struct tally_errmsg *msg)
 {
-	int err = w->view.is_open ? 0 : open_timeline(w, f, msg);
+	int err;
 
+	if (w->view.branch != w->repo->opts.branch)
+		change_branch(w);
 	*out_has_more = false;
+	w->view.next_branch = 0;
+	if (f->revision >= w->awaited) { /* as seen by an earlier step */
+		w->awaited = MAX(w->end.revision, w->foreign);
+		w->awaited_ms = f->now_ms;
+	}
+	err = w->view.is_open ? 0 : open_timeline(w, f, msg);
 	if (!err)
 		err = confirm(w, f, msg);
+	if (!err && f->revision < w->awaited && f->barrier_ms > w->awaited_ms)
+		err = TALLY_ESTALE;
 	if (!err && f->revision > w->end.revision)
 		err = advance(w, f, out_has_more, msg);
 	if (!err && mark_is_due(w, f))
 		err = write_mark(w, f, msg);
-	/* The end is another history's, so none of this one is archived there.
-	 */
+	w->view.is_behind =
+	    !err && f->revision < MAX(w->end.revision, w->foreign);
 	if (err == TALLY_ESTALE)
-		w->view.archived = 0;
+		err = on_stale(w, f, msg);
+	else if (!err && !w->view.is_behind)
+		w->is_stale = w->view.is_copy = false;
 	if (err)
 		journal_writer_close(w);
 	return err;

@@ -13,6 +13,12 @@
  * exists. If no node supplies the next revision, it skips ahead. Whenever the
  * end may not be restorable, `generation` increases, and the keeper then has to
  * vouch for it.
+ *
+ * If the location holds revisions of another history, the store was rolled back
+ * or is a copy. The writer watches the timeline for a moment. If that stands
+ * still, it asks for a new branch, and continues there once the caller has set
+ * it in the handle. If it advances, the original is running, and the writer
+ * leaves the location alone.
  */
 #ifndef TALLY_REPO_JOURNAL_WRITER_H
 #define TALLY_REPO_JOURNAL_WRITER_H
@@ -31,6 +37,9 @@ struct writer_facts {
 	bool is_alone;  /* the only member */
 	bool is_urgent; /* archive everything up to time_ns without delay */
 	uint64_t head;  /* a revision that this location once held, or 0 */
+	/* The revision includes all that was committed before this monotonic
+	 * time, as a later log entry has proved. 0 if that is unknown. */
+	tally_msec barrier_ms;
 };
 
 /* The writer's state, for the keeper and for status. A plain value. */
@@ -43,6 +52,13 @@ struct writer_view {
 	/* Counts skips and lost ends, and describes the last one. */
 	uint64_t holes;
 	struct tally_errmsg hole;
+
+	/* The location has revisions that the store lacks. A barrier
+	 * shows whether the store lags or was rolled back. */
+	bool is_behind;
+	uint32_t branch;      /* that it writes */
+	uint32_t next_branch; /* that it asks for, or 0 */
+	bool is_copy;         /* another history is advancing in its timeline */
 };
 
 struct journal_writer;
@@ -56,7 +72,7 @@ void journal_writer_free(struct journal_writer *w);
 /* Do what is due: at most one segment, or a mark. Call this every 100 ms or so,
  * and at once if *out_has_more. It performs no I/O while nothing is due. Fails
  * with TALLY_ENOTSUP if the server ignores conditions, and with TALLY_ESTALE if
- * the store was rolled back. */
+ * the store cannot continue the timeline. */
 int journal_writer_step(struct journal_writer *w,
     const struct writer_facts *facts, bool *out_has_more,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -147,15 +147,7 @@ int segment_check_history(struct store *store, uint64_t revision,
 	if (err == TALLY_ENODATA) /* a corrupt journal proves nothing */
 		err = 0;
 	window_close(&w);
-	return has_diverged ? tally_fail(msg, TALLY_ESTALE,
-				  "its revision %" PRIu64
-				  " is from another history, so this "
-				  "data directory was rolled back, or a copy "
-				  "of it is running; "
-				  "give it a new cluster ID with `tally "
-				  "recover`, or choose another location",
-				  revision)
-			    : err;
+	return has_diverged ? TALLY_ESTALE : err;
 }
 
 /* --- frames */

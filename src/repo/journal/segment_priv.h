@@ -51,8 +51,9 @@ int segment_merge(struct repo *r, const struct timeline_id *t,
 int segment_append(struct repo *r, const struct timeline_id *t,
     const struct repo_origin *origin, struct segment *s, uint64_t *out_next,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Fail with TALLY_ESTALE if the store has another history than an archive whose
- * state clock after this revision was clock_ns, or later unless is_exact. */
+/* Fail with TALLY_ESTALE, without a message, if the store has another history
+ * than an archive whose state clock after this revision was clock_ns, or later
+ * unless is_exact. */
 int segment_check_history(struct store *store, uint64_t revision,
     tally_nsec clock_ns, bool is_exact,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -14,6 +14,8 @@
 
 /* How often a walk may lose the same revision to a merge. */
 enum { RELOADS_MAX = SEGMENT_LEVELS };
+/* For which a node may still take a backup before it learns of a new branch. */
+enum { BRANCH_DELAY_S = 60 };
 
 void timeline_fini(struct timeline *t)
 {
@@ -280,6 +282,27 @@ uint64_t timeline_end(const struct timeline *t, const struct catalog *c)
 			end = MAX(end, c->items[i].state.revision);
 	/* The name of an unreadable segment counts only if it is the next. */
 	return end + is_covered(t, end + 1);
+}
+
+tally_nsec timeline_written_ns(
+    const struct timeline *t, const struct catalog *c)
+{
+	tally_nsec ns = t->mark.time_ns;
+
+	for (size_t i = 0; i < t->count; i++)
+		ns = MAX(ns, t->segments[i].time_ns);
+	for (const struct manifest *m = c->items; m != c->items + c->count; m++)
+		if (timeline_id_eq(&m->timeline, &t->id))
+			ns = MAX(ns, m->created_ns -
+					 (tally_nsec)BRANCH_DELAY_S * NS_PER_S);
+	return ns;
+}
+
+bool timeline_is_rival(const struct timeline *t, const struct catalog *c,
+    uint32_t branch, uint32_t live)
+{
+	return branch > live ||
+	       (branch < live && timeline_written_ns(t, c) / NS_PER_S >= live);
 }
 
 static int compare_ranges(const void *a, const void *b)

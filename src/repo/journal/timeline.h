@@ -60,6 +60,13 @@ int timeline_peek_end(struct repo *r, const struct timeline_id *id,
 bool timeline_has_base(const struct timeline *t, const struct manifest *m);
 /* Return the highest revision of which t shows any trace, intact or not. */
 uint64_t timeline_end(const struct timeline *t, const struct catalog *c);
+/* Return when t was last written, as far as it shows. */
+tally_nsec timeline_written_ns(
+    const struct timeline *t, const struct catalog *c);
+/* Report whether t, which is of this branch, has failed to give way to the
+ * branch `live`: it began later, or was written after that one began. */
+bool timeline_is_rival(const struct timeline *t, const struct catalog *c,
+    uint32_t branch, uint32_t live);
 
 /* A span in which every revision and instant can be restored. */
 struct timeline_range {

@@ -61,6 +61,7 @@ void describe_ranges(const struct survey *s, struct json_writer *w)
 		json_object(w, NULL);
 		json_str(
 		    w, "timeline", repo_cluster_hex(s->timeline.id.cluster).s);
+		json_str(w, "timeline_id", timeline_name(&s->timeline.id).s);
 		/* Round inwards, so that a restore accepts both times. */
 		json_time(w, "from", r->first_ns + NS_PER_MS - 1);
 		json_time(w, "to", r->last_ns);
@@ -131,6 +132,46 @@ static void put_backups(const struct description *d, const struct catalog *c,
 	json_u64(d->w, "backups", count);
 }
 
+/* Add the timelines of a cluster in site i, readable or not. */
+static void put_timelines(
+    const struct description *d, size_t i, const uint8_t *cluster)
+{
+	const struct catalog *c = &d->sites[i].catalog;
+	const struct survey_list *l = &d->surveys[i];
+	struct repo *r = d->sites[i].repo;
+	struct timeline_id live = catalog_live(c, cluster)->timeline;
+	uint32_t branch = catalog_last_branch(c, cluster);
+	struct timeline_summary *list;
+	const size_t n = catalog_timelines(c, cluster, &list);
+
+	if (d->opts->is_daemon && is_cluster(&live, d->opts->cluster) &&
+	    !repo_own_timeline(r, cluster, &live, NULL))
+		branch = r->opts.branch;
+	json_array(d->w, "timelines");
+	for (const struct timeline_summary *s = list; s < list + n; s++) {
+		bool is_rival = false;
+
+		for (size_t k = 0; k < l->count; k++)
+			is_rival |=
+			    timeline_id_eq(&l->items[k].timeline.id, &s->id) &&
+			    timeline_is_rival(
+				&l->items[k].timeline, c, s->branch, branch);
+		json_object(d->w, NULL);
+		json_str(d->w, "timeline_id", timeline_name(&s->id).s);
+		json_str(d->w, "state",
+		    timeline_id_eq(&s->id, &live) ? "live"
+		    : is_rival                    ? "rival"
+						  : "superseded");
+		json_bool(d->w, "readable", s->is_readable);
+		json_u64(d->w, "backups", s->backups);
+		json_u64(d->w, "bases", s->bases);
+		json_time(d->w, "time", s->newest_ns);
+		json_end(d->w);
+	}
+	json_end(d->w);
+	free(list);
+}
+
 /* Describe a cluster in site i, unless it has nothing there. */
 static void put_cluster(
     const struct description *d, size_t i, const uint8_t *cluster)
@@ -158,6 +199,7 @@ static void put_cluster(
 		    store_ancestor_last(&newest->ancestry, 0));
 	}
 	put_backups(d, c, cluster);
+	put_timelines(d, i, cluster);
 	json_array(d->w, "ranges");
 	for (size_t k = 0; k < l->count; k++) {
 		if (!is_cluster(&l->items[k].timeline.id, cluster))
@@ -323,6 +365,9 @@ static void put_command(
 
 	tally_buf_init(&text, SIZE_MAX);
 	put_source(d, d->sites[choice->site].repo, m, &text);
+	if (m->is_base)
+		put_option(&text, " --timeline ",
+		    d->sites[choice->site].repo->opts.timeline);
 	if (timeline_is_sealed(&m->timeline)) {
 		put_option(&text, " --encryption-key-file ", d->opts->key_file);
 		put_option(

@@ -15,6 +15,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "repo/keeper/superseded.h"
 #include "repo/lock.h"
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/journal/segment_priv.h"
@@ -36,9 +37,8 @@ struct keeper {
 	struct repo *repo;
 	struct repo_origin origin;
 	struct catalog catalog;
-	/* The current timeline, and then those of the other known keys. */
-	struct survey *surveys;
-	size_t count;
+	struct survey own;
+	struct superseded_list others;
 	struct keeper_report report;
 	size_t corrupt; /* in the previous survey */
 
@@ -75,9 +75,8 @@ void keeper_free(struct keeper *k)
 	if (!k)
 		return;
 	end_cut(k);
-	for (size_t i = 0; i < k->count; i++)
-		survey_fini(&k->surveys[i]);
-	free(k->surveys);
+	survey_fini(&k->own);
+	superseded_fini(&k->others);
 	catalog_fini(&k->catalog);
 	free(k);
 }
@@ -90,35 +89,6 @@ const struct keeper_report *keeper_report(const struct keeper *k)
 static const uint8_t *cluster(const struct keeper *k)
 {
 	return store_cluster_id(k->origin.store);
-}
-
-static void add_timeline(struct keeper *k, const struct timeline_id *id)
-{
-	for (size_t i = 0; i < k->count; i++)
-		if (timeline_id_eq(&k->surveys[i].timeline.id, id))
-			return;
-	k->surveys =
-	    tally_realloc(k->surveys, (k->count + 1) * sizeof(*k->surveys));
-	k->surveys[k->count++] = (struct survey){.timeline.id = *id};
-}
-
-static int find_timelines(struct keeper *k, struct tally_errmsg *msg)
-{
-	const struct repo_opts *opts = &k->repo->opts;
-	struct timeline_id id;
-	int err = 0;
-
-	for (size_t i = 0; !err; i++)
-		if (!(err = repo_nth_timeline(
-			  k->repo, i, cluster(k), &id, msg)))
-			add_timeline(k, &id);
-	if (err != TALLY_ENOTFOUND)
-		return err;
-	id = (struct timeline_id){{0}, {0}};
-	memcpy(id.cluster, cluster(k), sizeof(id.cluster));
-	if (!opts->key || opts->allows_plaintext)
-		add_timeline(k, &id);
-	return 0;
 }
 
 /* --- the report */
@@ -137,7 +107,7 @@ static uint64_t limits_id(const struct repo_limits *limits)
 static void report_window(struct keeper *k, const struct keeper_facts *f)
 {
 	const struct repo_limits *limits = &f->limits;
-	const struct survey *s = k->surveys;
+	const struct survey *s = &k->own;
 	const struct manifest *oldest = NULL;
 	char since[32];
 	bool is_cut;
@@ -152,9 +122,7 @@ static void report_window(struct keeper *k, const struct keeper_facts *f)
 	if (!oldest)
 		return;
 	tally_clock_rfc3339(oldest->created_ns, since);
-	if (is_cut &&
-	    (limits->archive_max_age_ns ||
-		oldest == policy_newest_base(&k->catalog, &s->timeline)))
+	if (is_cut && limits->archive_max_age_ns)
 		(void)tally_fail(&k->report.short_window, 0,
 		    "the archive needs %" PRIu64
 		    " bytes to reach back to %s, but archive.max_bytes is "
@@ -201,7 +169,7 @@ static void report_archive(struct keeper *k, const struct keeper_facts *f,
     const struct timeline_range *old, size_t old_count)
 {
 	struct keeper_report *r = &k->report;
-	const struct survey *s = k->surveys;
+	const struct survey *s = &k->own;
 	const struct manifest *base =
 	    policy_newest_base(&k->catalog, &s->timeline);
 	const uint64_t end = timeline_end(&s->timeline, &k->catalog);
@@ -230,22 +198,58 @@ static void report_archive(struct keeper *k, const struct keeper_facts *f,
 	report_window(k, f);
 }
 
+static void report_others(struct keeper *k)
+{
+	struct keeper_report *r = &k->report;
+	uint64_t largest = 0;
+
+	for (size_t i = 0; i < k->others.count; i++) {
+		const struct superseded *s = &k->others.items[i];
+		const struct timeline_name name = timeline_name(&s->summary.id);
+
+		r->bytes += s->survey.bytes;
+		if (s->is_rival) {
+			r->rival_ns = MAX(r->rival_ns,
+			    (tally_nsec)s->summary.branch * NS_PER_S);
+			(void)tally_fail(&r->blocked, 0,
+			    "another copy of this cluster has written timeline "
+			    "%s; if this is the real cluster, stop that copy "
+			    "and run `tally backup prune --from %s --timeline "
+			    "%s`",
+			    name.s, k->repo->location, name.s);
+		} else if (s->survey.bytes > largest) {
+			largest = s->survey.bytes;
+			r->superseded = name;
+		}
+	}
+}
+
+static tally_nsec find_oldest(const struct keeper *k)
+{
+	const struct manifest *oldest = NULL;
+
+	for (size_t i = k->catalog.count; i-- > 0;) {
+		const struct manifest *m = &k->catalog.items[i];
+
+		if (manifest_is_of(m, cluster(k)) &&
+		    (!oldest || m->is_base ||
+			(!oldest->is_base && !*m->tenant)))
+			oldest = m;
+	}
+	return oldest ? oldest->created_ns : 0;
+}
+
 /* Also store the verdicts, so that every listing shows them. */
 static void report_backups(struct keeper *k)
 {
 	const struct timeline_id unknown = {{0}, {0}};
 	const struct manifest *newest =
-	    catalog_newest(&k->catalog, cluster(k), "");
+	    catalog_newest_in(&k->catalog, &k->own.timeline.id);
+	const bool is_blocked = k->own.has_opaque_pin && k->own.unpinned.len;
 	struct keeper_report *r = &k->report;
-	bool is_blocked = false;
 
 	if ((r->has_backup = newest != NULL))
 		r->backup = *newest;
-	for (size_t i = 0; i < k->count; i++) {
-		r->bytes += k->surveys[i].bytes;
-		is_blocked |=
-		    k->surveys[i].has_opaque_pin && k->surveys[i].unpinned.len;
-	}
 	for (size_t i = 0; i < k->catalog.count; i++) {
 		struct manifest *m = &k->catalog.items[i];
 		const bool is_unknown =
@@ -259,8 +263,8 @@ static void report_backups(struct keeper *k)
 			    "backup %s is corrupt: %s", m->id, m->error.text);
 		if (is_blocked && is_unknown && !m->is_file)
 			(void)tally_fail(&r->blocked, 0,
-			    "unused chunks are retained until backup %s is "
-			    "deleted, because it cannot be read",
+			    "no space is freed while a backup cannot be read; "
+			    "run `tally backup delete %s`",
 			    m->id);
 		if (m->is_trusted &&
 		    (m->status == BACKUP_CORRUPT) != m->is_error_stored)
@@ -268,12 +272,13 @@ static void report_backups(struct keeper *k)
 	}
 }
 
-/* Survey all timelines and renew the report. */
-static int observe(
-    struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
+/* Survey all timelines and renew the report. Within a pass, they remain the
+ * same ones. */
+static int observe(struct keeper *k, const struct keeper_facts *f,
+    bool begins_pass, struct tally_errmsg *msg)
 {
 	struct keeper_report *r = &k->report;
-	struct survey *own = k->surveys;
+	struct survey *own = &k->own;
 	struct timeline_range *old = own->ranges;
 	const size_t old_count = own->range_count;
 	struct tally_errmsg lost = {""};
@@ -289,8 +294,13 @@ static int observe(
 	}
 	if (!err || err == TALLY_ESTALE)
 		err = catalog_complete(k->repo, &k->catalog, cluster(k), msg);
-	for (size_t i = 0; !err && i < k->count; i++)
-		err = survey_run(k->repo, &k->catalog, &k->surveys[i], msg);
+	if (!err)
+		err = survey_run(k->repo, &k->catalog, own, msg);
+	if (!err && begins_pass)
+		err = superseded_load(k->repo, &k->catalog, &own->timeline.id,
+		    f->time.ns, &k->others, msg);
+	if (!err)
+		err = superseded_survey(k->repo, &k->catalog, &k->others, msg);
 	if (err) { /* the next survey is compared with the last good one */
 		free(own->ranges);
 		own->ranges = old;
@@ -298,14 +308,32 @@ static int observe(
 		return err;
 	}
 	*r = (struct keeper_report){.is_valid = r->is_valid,
+	    .bytes = own->bytes,
+	    .oldest_ns = find_oldest(k),
 	    .holes = r->holes,
 	    .hole = r->hole,
 	    .lost = lost};
 	report_backups(k);
+	report_others(k);
 	if (f->has_archive)
 		report_archive(k, f, old, old_count);
 	r->is_valid = true;
 	free(old);
+	return 0;
+}
+
+/* Nothing that is known of one timeline applies to the next. */
+static int find_timeline(struct keeper *k, struct tally_errmsg *msg)
+{
+	struct timeline_id id;
+	const int err = repo_own_timeline(k->repo, cluster(k), &id, msg);
+
+	if (err || timeline_id_eq(&id, &k->own.timeline.id))
+		return err;
+	survey_fini(&k->own);
+	k->own.timeline.id = id;
+	k->report.is_valid = k->is_cut = false;
+	k->corrupt = 0;
 	return 0;
 }
 
@@ -324,9 +352,9 @@ int keeper_check(
 	for (size_t i = 0; i < k->catalog.count; i++)
 		if (!k->catalog.items[i].is_file)
 			k->catalog.items[i].stored_size = UINT64_MAX;
-	err = find_timelines(k, msg);
+	err = find_timeline(k, msg);
 	if (!err)
-		err = observe(k, f, msg);
+		err = observe(k, f, true, msg);
 	k->survey_ms = repo_now_ms(k->repo) - k->checked_ms;
 	if (err)
 		end_cut(k);
@@ -351,7 +379,7 @@ static void next_base_id(
 static bool needs_base(struct keeper *k, const struct keeper_facts *f,
     const struct store_state *st)
 {
-	const struct survey *s = k->surveys;
+	const struct survey *s = &k->own;
 	const struct manifest *base =
 	    policy_newest_base(&k->catalog, &s->timeline);
 
@@ -370,10 +398,10 @@ static bool needs_base(struct keeper *k, const struct keeper_facts *f,
 /* Report whether the state from the start can still begin the timeline. */
 static bool cut_is_usable(struct keeper *k)
 {
-	const struct timeline *t = &k->surveys->timeline;
+	const struct timeline *t = &k->own.timeline;
 	const uint64_t revision = k->cut ? store_state(k->cut)->revision : 0;
 
-	return k->cut && !k->surveys->range_count &&
+	return k->cut && !k->own.range_count &&
 	       (timeline_find(t, revision + 1, 0) ||
 		   revision >= timeline_end(t, &k->catalog));
 }
@@ -398,12 +426,13 @@ static int write_base(
 	struct snapshot_order order = {.origin = k->origin,
 	    .yields = !f->is_leader && !f->writer.is_writer,
 	    .is_base = true,
-	    .limits = k->surveys->range_count ? limits_id(&f->limits) : 0};
+	    .limits = k->own.range_count ? limits_id(&f->limits) : 0};
 	const bool is_first = cut_is_usable(k);
 	struct manifest m;
 	int err = is_first ? 0 : renew_cut(k, f, msg);
 
-	if (err || f->is_diverged ||
+	/* The writer will not revive a timeline that a later one has left. */
+	if (err || f->is_diverged || (k->report.rival_ns && !k->own.bytes) ||
 	    (!is_first && !needs_base(k, f, store_state(k->cut)))) {
 		k->is_waiting = false;
 		end_cut(k);
@@ -426,15 +455,15 @@ static int write_base(
 
 /* --- retention */
 
-/* Delete the bases and segments that precede oldest, or all if it is NULL. */
-static int expire_archive(struct keeper *k, const struct timeline *t,
-    const struct manifest *oldest, struct tally_errmsg *msg)
+/* Delete the bases and segments that precede oldest. */
+static int expire_archive(
+    struct keeper *k, const struct manifest *oldest, struct tally_errmsg *msg)
 {
-	const uint64_t revision = oldest ? oldest->state.revision : UINT64_MAX;
+	const struct timeline *t = &k->own.timeline;
+	const uint64_t revision = oldest->state.revision;
 	int err = 0;
 
-	for (const struct manifest *m = k->catalog.items;
-	     !err && m != oldest && m != k->catalog.items + k->catalog.count;
+	for (const struct manifest *m = k->catalog.items; !err && m != oldest;
 	     m++) {
 		if (!m->is_base || !timeline_id_eq(&m->timeline, &t->id) ||
 		    m->state.revision > revision)
@@ -454,17 +483,6 @@ static int expire_archive(struct keeper *k, const struct timeline *t,
 	return err;
 }
 
-/* The archive under an earlier key ends, and expires as a whole. */
-static bool has_expired(const struct keeper *k, const struct keeper_facts *f,
-    const struct survey *s)
-{
-	return k->report.is_sound && f->limits.archive_max_age_ns &&
-	       f->time.is_confirmed &&
-	       (!s->range_count ||
-		   s->ranges[s->range_count - 1].last_ns <=
-		       f->time.ns - f->limits.archive_max_age_ns);
-}
-
 static int expire(
     struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
 {
@@ -472,8 +490,16 @@ static int expire(
 	bool is_cut;
 	int err = 0;
 
+	/* The timeline may be that of another copy of the cluster. */
+	if (f->is_diverged)
+		return 0;
+	if (k->report.is_sound || k->report.has_backup)
+		err =
+		    superseded_expire(k->repo, &k->catalog, &k->own.timeline.id,
+			&f->limits, f->time, &k->others, &k->has_changed, msg);
 	for (size_t i = 0; !err && i < k->catalog.count; i++) {
-		if (!policy_backup_is_expired(
+		if (k->catalog.items[i].branch != k->repo->opts.branch ||
+		    !policy_backup_is_expired(
 			&k->catalog, i, cluster(k), &f->limits, f->time))
 			continue;
 		err = manifest_delete(k->repo, &k->catalog.items[i], msg);
@@ -482,24 +508,18 @@ static int expire(
 			tally_log(TALLY_LOG_INFO, "deleted an expired backup",
 			    F_STR("id", k->catalog.items[i].id), F_END);
 	}
-	if (err || !f->has_archive || f->is_diverged)
+	if (err || !f->has_archive)
 		return err;
 	oldest = policy_oldest_base(
-	    &k->catalog, k->surveys, &f->limits, f->time, &is_cut);
+	    &k->catalog, &k->own, &f->limits, f->time, &is_cut);
 	k->is_cut |= is_cut;
-	if (oldest)
-		err = expire_archive(k, &k->surveys->timeline, oldest, msg);
-	for (size_t i = 1; !err && i < k->count; i++)
-		if (has_expired(k, f, &k->surveys[i]))
-			err = expire_archive(
-			    k, &k->surveys[i].timeline, NULL, msg);
-	return err;
+	return oldest ? expire_archive(k, oldest, msg) : 0;
 }
 
 static int merge(
     struct keeper *k, const struct keeper_facts *f, struct tally_errmsg *msg)
 {
-	const struct timeline *t = &k->surveys->timeline;
+	const struct timeline *t = &k->own.timeline;
 	const struct segment *parts[MERGE_SEGMENTS];
 	struct repo_lock lock = {.repo = NULL};
 	size_t from = 0;
@@ -541,7 +561,7 @@ static int sweep(struct keeper *k, const struct keeper_facts *f,
 
 	tally_buf_init(&s->unpinned, SIZE_MAX);
 	if (!err)
-		err = observe(k, f, msg);
+		err = observe(k, f, false, msg);
 	until_ms = repo_now_ms(k->repo) + MAX(SWEEP_MS, k->survey_ms);
 	for (size_t i = 0;
 	     !err && may_sweep(k, s) && i < chunk_refs_count(&before) &&
@@ -591,7 +611,7 @@ static int settle(struct keeper *k, const struct keeper_facts *f,
 
 	*has_changed |= is_outdated;
 	k->has_changed = false;
-	return is_outdated ? observe(k, f, msg) : 0;
+	return is_outdated ? observe(k, f, false, msg) : 0;
 }
 
 static int tidy(struct keeper *k, const struct keeper_facts *f,
@@ -605,10 +625,13 @@ static int tidy(struct keeper *k, const struct keeper_facts *f,
 		err = merge(k, f, msg);
 	/* Only a lasting handle can see a lock become stale, and remove it. */
 	if (!err)
-		(void)!repo_check_idle(k->repo, &k->surveys->timeline.id, NULL);
-	for (size_t i = 0; !err && i < k->count; i++)
-		if (may_sweep(k, &k->surveys[i]))
-			err = sweep(k, f, &k->surveys[i], msg);
+		(void)!repo_check_idle(k->repo, &k->own.timeline.id, NULL);
+	if (!err && may_sweep(k, &k->own))
+		err = sweep(k, f, &k->own, msg);
+	for (struct superseded *s = k->others.items;
+	     !err && s != k->others.items + k->others.count; s++)
+		if (!s->is_rival && may_sweep(k, &s->survey))
+			err = sweep(k, f, &s->survey, msg);
 	*has_changed |= k->has_changed;
 	k->has_changed = false;
 	return err;
@@ -622,7 +645,7 @@ int keeper_act(struct keeper *k, const struct keeper_facts *f,
 	bool has_changed = false;
 	int err;
 
-	if (k->surveys->range_count)
+	if (k->own.range_count)
 		end_cut(k);
 	k->has_changed |= base_err != 0; /* it has reloaded the catalog */
 	err = settle(k, f, &has_changed, msg);

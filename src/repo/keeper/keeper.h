@@ -34,12 +34,18 @@ struct keeper_report {
 	bool is_valid;
 	uint64_t bytes; /* of this cluster's chunks and segments */
 
-	/* The newest complete backup of all tenants, if has_backup. */
+	/* The oldest base, or else backup: a time that has certainly come. */
+	tally_nsec oldest_ns;
+	struct timeline_name superseded; /* the largest such timeline, or "" */
+	tally_nsec rival_ns;             /* when the latest rival began, or 0 */
+
+	/* The timeline's newest complete backup of all tenants, if has_backup.
+	 */
 	bool has_backup;
 	struct manifest backup;
 	struct tally_errmsg corrupt; /* a backup that cannot be restored */
 	struct tally_errmsg lost;    /* the location is behind its head */
-	struct tally_errmsg blocked; /* why chunks cannot be collected */
+	struct tally_errmsg blocked; /* why space cannot be reclaimed */
 
 	/* Whatever the writer of this generation archives can be restored, from
 	 * the revision sound_from on. */

@@ -23,11 +23,19 @@ enum {
 	MARK_IDLE_S = 360,
 };
 
-static bool is_older(
+bool policy_is_older(
     tally_nsec created_ns, tally_nsec max_age_ns, struct repo_time now)
 {
 	return max_age_ns && now.is_confirmed &&
-	       created_ns <= now.ns - max_age_ns;
+	       created_ns <= now.ns - now.lag_ns - max_age_ns;
+}
+
+static bool is_expired(tally_nsec created_ns, size_t newer,
+    const struct repo_limits *limits, struct repo_time now)
+{
+	return newer &&
+	       ((limits->keep && newer >= limits->keep) ||
+		   policy_is_older(created_ns, limits->backup_max_age_ns, now));
 }
 
 static bool is_own_backup(const struct manifest *m, const uint8_t *cluster)
@@ -47,10 +55,30 @@ bool policy_backup_is_expired(const struct catalog *c, size_t i,
 	while (++i < c->count)
 		newer += is_own_backup(&c->items[i], cluster) &&
 			 c->items[i].status == BACKUP_COMPLETE &&
+			 c->items[i].branch == m->branch &&
 			 strcmp(c->items[i].tenant, m->tenant) == 0;
-	return newer &&
-	       ((limits->keep && newer >= limits->keep) ||
-		   is_older(m->created_ns, limits->backup_max_age_ns, now));
+	return is_expired(m->created_ns, newer, limits, now);
+}
+
+bool policy_backups_are_replaced(const struct catalog *c,
+    const struct timeline_id *t, const struct timeline_id *live,
+    const struct repo_limits *limits, struct repo_time now)
+{
+	size_t newer = 0;
+
+	for (size_t i = c->count; i-- > 0;) {
+		const struct manifest *m = &c->items[i];
+
+		if (m->is_base || m->is_file)
+			continue;
+		if (timeline_id_eq(&m->timeline, t))
+			return is_expired(m->is_trusted ? m->created_ns
+							: backup_id_time(m->id),
+			    newer, limits, now);
+		newer += timeline_id_eq(&m->timeline, live) &&
+			 m->status == BACKUP_COMPLETE && !*m->tenant;
+	}
+	return true;
 }
 
 const struct manifest *policy_oldest_base(const struct catalog *c,
@@ -73,8 +101,8 @@ const struct manifest *policy_oldest_base(const struct catalog *c,
 			*out_is_cut = true;
 			return later ? later : m;
 		}
-		if (is_intact &&
-		    is_older(m->created_ns, limits->archive_max_age_ns, now))
+		if (is_intact && policy_is_older(m->created_ns,
+				     limits->archive_max_age_ns, now))
 			return m;
 		if (is_intact)
 			later = m;

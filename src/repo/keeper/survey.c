@@ -161,11 +161,13 @@ static bool may_pin(const struct manifest *m, const struct timeline_id *id)
 }
 
 /* Survey the bases or the backups, from the newest to the oldest. Each base
- * comes after the segments that follow it. */
+ * comes after the segments that follow it. Retention of the archive cannot free
+ * what the backups pin, nor its newest intact base and the journal after it. */
 static int survey_pins(struct marking *k, struct catalog *c, bool is_base)
 {
 	struct survey *s = k->survey;
 	size_t segments = is_base ? s->timeline.count : 0;
+	bool has_base = false;
 	int err = 0;
 
 	for (size_t i = c->count; !err && i-- > 0;) {
@@ -180,6 +182,9 @@ static int survey_pins(struct marking *k, struct catalog *c, bool is_base)
 			    k, &s->timeline.segments[--segments]);
 		if (!err)
 			err = survey_manifest(k, m);
+		if (!has_base)
+			k->bytes = 0;
+		has_base |= !err && timeline_has_base(&s->timeline, m);
 		m->archive_bytes = k->bytes;
 		if (err == TALLY_ENOTFOUND) {
 			catalog_drop(c, i);
@@ -209,9 +214,9 @@ int survey_run(struct repo *r, struct catalog *c, struct survey *s,
 		err = chunk_refs_list(r, k.id, &k.listed, msg);
 	k.is_pinned = tally_alloc(chunk_refs_count(&k.listed) + 1);
 	if (!err)
-		err = survey_pins(&k, c, true);
-	if (!err)
 		err = survey_pins(&k, c, false);
+	if (!err)
+		err = survey_pins(&k, c, true);
 	for (size_t i = 0; !err && i < chunk_refs_count(&k.listed); i++) {
 		const struct chunk_ref *ref = chunk_refs_at(&k.listed, i);
 

@@ -22,6 +22,8 @@ struct search {
 	size_t count;
 	const struct repo_query *query;
 	uint8_t cluster[STORE_CLUSTER_ID_LEN];
+	uint32_t branch;      /* the live one */
+	bool is_in_abandoned; /* the search is in earlier branches instead */
 	struct repo_choice *choice;
 	bool is_found;
 
@@ -315,8 +317,9 @@ static bool is_eligible(
 	    (*m->tenant && (!tenant || strcmp(m->tenant, tenant) != 0)))
 		return false;
 	return q->kind == REPO_NAME ? is_label(s, m)
-				    : q->kind != REPO_REVISION ||
-					  m->state.revision == q->revision;
+				    : m->branch == s->branch &&
+					  (q->kind != REPO_REVISION ||
+					      m->state.revision == q->revision);
 }
 
 /* Return the newest backup that is complete, or that is not. */
@@ -494,23 +497,80 @@ static int search_timeline(
 	return err;
 }
 
+/* A daemon knows its branch. Otherwise the last one is live. */
+static bool knows_branch(const struct search *s)
+{
+	return s->query->ancestry && s->query->cluster &&
+	       memcmp(s->query->cluster, s->cluster, sizeof(s->cluster)) == 0;
+}
+
+static int find_branch(struct search *s)
+{
+	int err = 0;
+
+	s->branch = 0;
+	for (struct repo_site *at = s->sites; !err && at < s->sites + s->count;
+	     at++) {
+		if (!at->repo)
+			continue;
+		/* The listing may have omitted the first base of a branch. */
+		if (s->query->kind != REPO_NAME &&
+		    s->query->kind != REPO_NEWEST_BACKUP)
+			err = catalog_complete(
+			    at->repo, &at->catalog, s->cluster, s->msg);
+		s->branch = MAX(s->branch,
+		    knows_branch(s)
+			? at->repo->opts.branch
+			: catalog_last_branch(&at->catalog, s->cluster));
+	}
+	return err;
+}
+
+/* Refuse to choose if an earlier branch has gone on beside the last one. */
+static int check_rivals(const struct search *s, const struct repo_site *at)
+{
+	const struct manifest *live = catalog_live(&at->catalog, s->cluster);
+	struct timeline_summary *list;
+	const size_t n = catalog_timelines(&at->catalog, s->cluster, &list);
+	int err = 0;
+
+	for (size_t i = 0; !err && i < n; i++) {
+		struct timeline t = {.id = list[i].id};
+
+		if (!list[i].is_readable || list[i].branch == s->branch)
+			continue;
+		err = timeline_load(at->repo, &at->catalog, &t, s->msg);
+		if (!err && timeline_is_rival(
+				&t, &at->catalog, list[i].branch, s->branch))
+			err = tally_fail(s->msg, TALLY_EINVAL,
+			    "two copies of this cluster have written here; see "
+			    "`tally backup status`, and choose --timeline %s, "
+			    "which began first, or --timeline %s",
+			    timeline_name(&t.id).s,
+			    timeline_name(&live->timeline).s);
+		timeline_fini(&t);
+	}
+	free(list);
+	return err;
+}
+
 static int search_archive(struct search *s)
 {
 	int err = 0;
 
 	for (size_t site = 0; !err && site < s->count; site++) {
 		struct repo_site *at = &s->sites[site];
-		struct timeline_id *ids = NULL;
+		struct timeline_summary *list = NULL;
 		size_t n = 0;
 
-		if (at->repo && !(err = catalog_complete(at->repo, &at->catalog,
-				      s->cluster, s->msg)))
-			n = survey_timelines(&at->catalog, &ids);
+		if (at->repo)
+			n = catalog_timelines(&at->catalog, s->cluster, &list);
 		for (size_t i = 0; !err && i < n; i++)
-			if (memcmp(ids[i].cluster, s->cluster,
-				sizeof(s->cluster)) == 0)
-				err = search_timeline(s, site, &ids[i]);
-		free(ids);
+			if (list[i].is_readable &&
+			    (s->is_in_abandoned ? list[i].branch < s->branch
+						: list[i].branch == s->branch))
+				err = search_timeline(s, site, &list[i].id);
+		free(list);
 	}
 	return err;
 }
@@ -560,7 +620,11 @@ static int refuse_point(struct search *s)
 	tally_clock_rfc3339(q->time_ns, time);
 	if (q->kind == REPO_REVISION)
 		(void)snprintf(problem, sizeof(problem),
-		    "revision %" PRIu64 " is outside the archive", q->revision);
+		    "revision %" PRIu64 " is outside the archive%s",
+		    q->revision,
+		    s->branch ? "; for one from before the rollback, add "
+				"--timeline from `tally backup status`"
+			      : "");
 	else if (q->time_ns >
 		 s->shown[(s->range_count - 1) % SHOWN_MAX].last_ns)
 		(void)snprintf(problem, sizeof(problem),
@@ -623,7 +687,7 @@ static int check_sites(const struct search *s)
 }
 
 /* The journal of another key goes on after its bases. The names of its segments
- * tell how far. */
+ * tell how far. One that was begun before this branch is of another history. */
 static int check_other_journals(const struct search *s)
 {
 	struct timeline_id checked = {{0}, {0}};
@@ -635,6 +699,7 @@ static int check_other_journals(const struct search *s)
 	while (!err && (m = next_manifest(s, &at))) {
 		if (!m->is_base || m->status != BACKUP_UNREADABLE ||
 		    !is_cluster(m, s->cluster) ||
+		    backup_id_time(m->id) / NS_PER_S < s->branch ||
 		    timeline_id_eq(&m->timeline, &checked))
 			continue;
 		checked = m->timeline;
@@ -745,6 +810,17 @@ static int search_one(struct search *s)
 	if (!err && !s->is_found && q->kind != REPO_TIME &&
 	    (q->kind == REPO_NAME || q->revision <= s->choice->revision_max))
 		err = search_backups(s);
+	/* A revision may mean another state there, but a time is unique. */
+	if (err || s->is_found || q->kind != REPO_TIME || !s->branch)
+		return err;
+	s->is_in_abandoned = true;
+	err = search_archive(s);
+	s->is_in_abandoned = false;
+	if (s->is_found)
+		(void)tally_fail(&s->choice->warning, 0,
+		    "this state is from timeline %s, which a rollback has "
+		    "superseded",
+		    timeline_name(&s->choice->manifest.timeline).s);
 	return err;
 }
 
@@ -759,7 +835,8 @@ static int search_lineage(struct search *s)
 
 		memcpy(older.cluster, a->items[i], sizeof(older.cluster));
 		s->choice->revision_max = store_ancestor_last(a, i);
-		err = search_one(&older);
+		if (!(err = find_branch(&older)))
+			err = search_one(&older);
 		s->is_found = older.is_found;
 	}
 	if (!err && s->is_found && s->query->kind == REPO_NAME)
@@ -774,8 +851,15 @@ static int search_lineage(struct search *s)
 static int search_cluster(struct search *s, const uint8_t *cluster)
 {
 	const enum repo_target_kind kind = s->query->kind;
+	int err;
 
 	memcpy(s->cluster, cluster, sizeof(s->cluster));
+	err = find_branch(s);
+	for (size_t i = 0; !err && !knows_branch(s) && i < s->count; i++)
+		if (s->sites[i].repo && kind != REPO_NAME)
+			err = check_rivals(s, &s->sites[i]);
+	if (err)
+		return err;
 	return kind == REPO_NAME || kind == REPO_TIME || kind == REPO_REVISION
 		   ? search_lineage(s)
 		   : search_newest(s);

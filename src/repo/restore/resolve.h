@@ -5,6 +5,9 @@
  * It never guesses. A request that names no backup by its ID is refused if more
  * than one cluster is a candidate, or if something that cannot be read may be
  * newer than the best state that can.
+ *
+ * After a rollback, only the live branch has the newest state and gives
+ * revisions their meaning. IDs, labels and times reach earlier branches too.
  */
 #ifndef TALLY_REPO_RESOLVE_H
 #define TALLY_REPO_RESOLVE_H

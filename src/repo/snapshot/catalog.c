@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/mem.h"
 #include "repo/restore/source.h"
@@ -80,6 +81,80 @@ struct manifest *catalog_newest(
 	return NULL;
 }
 
+const struct manifest *catalog_newest_in(
+    const struct catalog *c, const struct timeline_id *t)
+{
+	for (size_t i = c->count; i-- > 0;) {
+		const struct manifest *m = &c->items[i];
+
+		if (!m->is_base && timeline_id_eq(&m->timeline, t) &&
+		    m->status == BACKUP_COMPLETE && !*m->tenant)
+			return m;
+	}
+	return NULL;
+}
+
+/* --- timelines */
+
+static bool claims_cluster(const struct manifest *m, const uint8_t *cluster)
+{
+	return memcmp(m->timeline.cluster, cluster, STORE_CLUSTER_ID_LEN) == 0;
+}
+
+size_t catalog_timelines(const struct catalog *c, const uint8_t *cluster,
+    struct timeline_summary **out)
+{
+	struct timeline_summary *list = *out =
+	    tally_alloc((c->count + 1) * sizeof(*list));
+	size_t n = 0;
+
+	for (const struct manifest *m = c->items; m != c->items + c->count;
+	     m++) {
+		struct timeline_summary s = {.id = m->timeline};
+		size_t i = 0;
+
+		if (m->is_file || !claims_cluster(m, cluster))
+			continue;
+		while (i < n && !timeline_id_eq(&list[i].id, &s.id))
+			i++;
+		if (i < n) {
+			s = list[i];
+			memmove(&list[i], &list[i + 1], (--n - i) * sizeof(s));
+		}
+		s.is_readable |= m->is_trusted;
+		s.branch = MAX(s.branch, m->branch);
+		*(m->is_base ? &s.bases : &s.backups) += 1;
+		s.newest_ns = backup_id_time(m->id);
+		list[n++] = s;
+	}
+	return n;
+}
+
+uint32_t catalog_last_branch(const struct catalog *c, const uint8_t *cluster)
+{
+	uint32_t branch = 0;
+
+	for (size_t i = 0; i < c->count; i++)
+		if (manifest_is_of(&c->items[i], cluster))
+			branch = MAX(branch, c->items[i].branch);
+	return branch;
+}
+
+const struct manifest *catalog_live(
+    const struct catalog *c, const uint8_t *cluster)
+{
+	const uint32_t branch = catalog_last_branch(c, cluster);
+
+	for (size_t i = c->count; i-- > 0;) {
+		const struct manifest *m = &c->items[i];
+
+		if (claims_cluster(m, cluster) &&
+		    (!m->is_trusted || m->branch == branch))
+			return m;
+	}
+	return NULL;
+}
+
 /* --- loading */
 
 static int load_file(
@@ -119,7 +194,8 @@ static int request(struct repo *r, struct catalog *c, const char *name,
 		return 0;
 	err =
 	    m.is_file ? load_file(r, &m, msg) : manifest_load(r, &m, NULL, msg);
-	if (!err)
+	if (!err && (!r->opts.timeline || !strcmp(r->opts.timeline,
+					      timeline_name(&m.timeline).s)))
 		insert(c, &m);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
@@ -462,6 +538,33 @@ static int on_purged(const char *name, uint64_t size, void *arg)
 	return p->is_dry_run ? 0 : repo_delete(p->repo, &t, name, p->msg);
 }
 
+int repo_purge_journal(
+    struct repo *r, const struct timeline_id *t, struct tally_errmsg *msg)
+{
+	return object_list(r->objects, repo_name(t, "journal/").s, NULL,
+	    on_purged, &(struct purge){r, false, &(uint64_t){0}, msg}, msg);
+}
+
+int repo_purge_timeline(struct repo *r, const struct catalog *c,
+    const struct timeline_id *t, bool is_dry_run, uint64_t *out_bytes,
+    struct tally_errmsg *msg)
+{
+	int err = 0;
+
+	*out_bytes = 0;
+	for (const struct manifest *m = c->items;
+	     !err && m != c->items + c->count; m++) {
+		if (m->is_file || !timeline_id_eq(&m->timeline, t))
+			continue;
+		*out_bytes += m->stored_size;
+		err = is_dry_run ? 0 : manifest_delete(r, m, msg);
+	}
+	return err ? err
+		   : object_list(r->objects, repo_name(t, "%s", "").s, NULL,
+			 on_purged,
+			 &(struct purge){r, is_dry_run, out_bytes, msg}, msg);
+}
+
 int repo_purge_cluster(struct repo *r, const uint8_t *cluster, bool is_dry_run,
     uint64_t *out_bytes, struct tally_errmsg *msg)
 {
@@ -475,7 +578,7 @@ int repo_purge_cluster(struct repo *r, const uint8_t *cluster, bool is_dry_run,
 	for (size_t i = c.count; !err && i-- > 0;) {
 		const struct manifest *m = &c.items[i];
 
-		if (memcmp(m->timeline.cluster, cluster, STORE_CLUSTER_ID_LEN))
+		if (!claims_cluster(m, cluster))
 			continue;
 		*out_bytes += m->stored_size + (m->is_file ? m->size : 0);
 		err = is_dry_run ? 0 : manifest_delete(r, m, msg);

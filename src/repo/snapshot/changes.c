@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "fsm/history/history.h"
 #include "fsm/query.h"
 
 enum { KEYS_BYTES_MAX = 16 << 20 };
@@ -116,6 +117,15 @@ int key_ranges_since(
 	}
 	sort_and_join(out);
 	return 0;
+}
+
+int changes_purged_ns(struct store_txn *txn, tally_nsec *out)
+{
+	struct history_window history;
+	const int err = history_window(txn, 0, &history);
+
+	*out = err ? 0 : history.state.purged_ns;
+	return err;
 }
 
 void key_ranges_fini(struct key_ranges *k)

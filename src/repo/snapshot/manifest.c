@@ -43,6 +43,14 @@ bool backup_id_valid(const char *id)
 	return !id[BACKUP_ID_LEN];
 }
 
+tally_nsec backup_id_time(const char *id)
+{
+	struct tm tm = {0};
+	const time_t s = strptime(id, "%Y%m%dT%H%M%S", &tm) ? timegm(&tm) : 0;
+
+	return s < 0 ? 0 : s < INT64_MAX / NS_PER_S ? s * NS_PER_S : INT64_MAX;
+}
+
 void backup_id_next(const char *after, tally_nsec now_ns, unsigned rank,
     unsigned members, char out[BACKUP_ID_LEN + 1])
 {
@@ -100,6 +108,7 @@ void manifest_put_json(const struct manifest *m, struct json_writer *w)
 		json_str(w, "error", m->error.text);
 	if (timeline_is_sealed(&m->timeline))
 		json_bool(w, "encrypted", true);
+	json_str(w, "timeline_id", timeline_name(&m->timeline).s);
 	if (!m->is_trusted)
 		return;
 	if (*m->parent) {
@@ -296,6 +305,7 @@ int manifest_load(struct repo *r, struct manifest *m, struct tally_buf *known,
 		tally_buf_put(known, names.p, names.len);
 	tally_buf_fini(&raw);
 	m->is_trusted = !err;
+	m->branch = err ? 0 : repo_branch_of(r, &m->timeline);
 	m->size = tar_file_bytes(m);
 	if (!repo_is_untrusted(err))
 		return err ? tally_fail(msg, err, "%s", why.text) : 0;

@@ -64,6 +64,7 @@ struct manifest {
 	/* Otherwise the manifest could not be read, and only id and is_base
 	 * are set, and an unauthenticated timeline, which may be zero. */
 	bool is_trusted;
+	uint32_t branch; /* of its timeline */
 	/* Not objects, but ID/data (tar.h) beside ID/manifest.json, as left by
 	 * copying a backup's directory out of a mount. */
 	bool is_file;
@@ -74,7 +75,8 @@ struct manifest {
 	bool is_error_stored, is_error_of_object;
 	uint64_t stored_size; /* of the manifest's object */
 	uint64_t size;        /* of its data file */
-	/* Set for a base by a survey: the size of the archive from here on. */
+	/* Set for a base by a survey: the bytes that deleting the archive from
+	 * here up to its newest base would free. */
 	uint64_t archive_bytes;
 	/* Of the data file; known once all of it has been read. */
 	bool has_digest;
@@ -84,6 +86,8 @@ struct manifest {
 const char *backup_state_name(enum backup_state state);
 /* Check that id has the form YYYYMMDDTHHMMSSZ-NNNNNN. */
 bool backup_id_valid(const char *id);
+/* Return the time in a valid ID, which is known even without the key. */
+tally_nsec backup_id_time(const char *id);
 /* Check that a label is short, printable UTF-8. Returns 0 or TALLY_EINVAL. */
 int backup_label_check(
     const char *label, struct tally_errmsg *msg) TALLY_MUST_CHECK;
@@ -116,6 +120,30 @@ struct manifest *catalog_find(const struct catalog *c, const char *id);
  * for all tenants), or NULL. */
 struct manifest *catalog_newest(
     const struct catalog *c, const uint8_t *cluster, const char *tenant);
+/* Likewise for the backups of all tenants in one timeline. */
+const struct manifest *catalog_newest_in(
+    const struct catalog *c, const struct timeline_id *t);
+
+/* What the manifests show of a timeline. Copied data files belong to none. */
+struct timeline_summary {
+	struct timeline_id id;
+	bool is_readable;
+	uint32_t branch; /* if it is readable */
+	size_t backups, bases;
+	tally_nsec newest_ns; /* in the ID of its newest manifest */
+};
+
+/* Return the number of a cluster's timelines, readable or not, ordered by their
+ * newest manifests. The caller frees *out. */
+size_t catalog_timelines(const struct catalog *c, const uint8_t *cluster,
+    struct timeline_summary **out);
+/* Return the highest branch of the cluster's trusted manifests, or 0. */
+uint32_t catalog_last_branch(const struct catalog *c, const uint8_t *cluster);
+/* Return the cluster's newest manifest that is not known to be of an earlier
+ * branch, or NULL. Its timeline is the one that the cluster has used last. */
+const struct manifest *catalog_live(
+    const struct catalog *c, const uint8_t *cluster);
+
 /* Check that the location is not behind its head. head is the ID of a backup of
  * all tenants that it once held, or "". Adds that backup to c if the listing
  * omitted it. Fails with TALLY_ESTALE if it is gone, although it was neither
@@ -141,6 +169,14 @@ int backup_delete(struct repo *r, const struct catalog *c,
  * deleted. */
 int repo_purge_cluster(struct repo *r, const uint8_t *cluster, bool is_dry_run,
     uint64_t *out_bytes, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Likewise for one timeline, whose manifests are in c. This needs no key, and
+ * writes nothing. */
+int repo_purge_timeline(struct repo *r, const struct catalog *c,
+    const struct timeline_id *t, bool is_dry_run, uint64_t *out_bytes,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Delete only its segments. */
+int repo_purge_journal(struct repo *r, const struct timeline_id *t,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Form the ID of a backup that starts at now_ns. It exceeds `after`, which is
  * an ID or "", even if the clock was set back. Its counter modulo `members` is

@@ -424,15 +424,19 @@ static int check_pinned(struct writing *w)
 	return err;
 }
 
-/* Write the pages of a delta if the parent allows it, or else of a snapshot. */
+/* Write the pages of a delta if the parent allows it, or else of a snapshot. A
+ * delta includes its parent's layers, and with them what was purged since. */
 static int write_pages(struct writing *w, const struct catalog *catalog)
 {
 	const struct manifest *parent =
 	    catalog_newest(catalog, w->m.timeline.cluster, w->m.tenant);
-	int err;
+	tally_nsec purged_ns;
+	int err = changes_purged_ns(w->txn, &purged_ns);
 
+	if (err)
+		return store_failed(w, err);
 	w->m.layer_count = 1;
-	if (!parent || parent->is_file ||
+	if (!parent || parent->is_file || parent->state.clock_ns < purged_ns ||
 	    !timeline_id_eq(&parent->timeline, &w->m.timeline) ||
 	    parent->layer_count >= w->order->layers_max ||
 	    parent->layer_count == MANIFEST_LAYERS_MAX)
@@ -612,6 +616,7 @@ int snapshot_take(struct repo *r, struct catalog *catalog,
 	    .txn = order->txn,
 	    .m = {.is_base = order->is_base,
 		.is_trusted = true,
+		.branch = r->opts.branch,
 		.created_ns = order->time_ns,
 		.limits = order->limits},
 	    .paced_until_ms = repo_now_ms(r)};

@@ -177,6 +177,187 @@ START_TEST(small_segments_are_merged_under_a_reader)
 }
 END_TEST
 
+START_TEST(the_size_limit_counts_only_what_deletion_would_free)
+{
+	static char large[20000];
+
+	memset(large, 'x', sizeof(large));
+	fix_set_blob("backed-up", tally_bytes(large, sizeof(large)));
+	fix_backup(one);
+	fix_set_blob("current", tally_bytes(large, sizeof(large) - 1));
+	fix_base(one);
+	set_blob("backed-up", "small");
+	fix_flush(one);
+	fix_base(one);
+	fix.limits.archive_max_bytes = sizeof(large) / 2;
+	fix.limits.archive_max_age_ns = 1000LL * NS_PER_S;
+	ck_assert_str_eq(fix_keep(one)->short_window.text, "");
+	fix_assert_ranges("2-3 ");
+}
+END_TEST
+
+/* --- superseded timelines */
+
+enum { RETENTION_MS = 100000 };
+
+static void pass_time(tally_msec ms)
+{
+	fix.now_ms += ms;
+	tfsm_sleep_ms(&one->f, ms);
+	tfsm_sleep_ms(&two->f, ms);
+}
+
+static size_t count_objects(const struct timeline_id *t)
+{
+	return fix_count(repo_name(t, "%s", "").s, NULL);
+}
+
+/* Archive two writes of the first replica, and a different one of the second,
+ * whose writer then watches the timeline. Returns the first one's backup. */
+static struct manifest diverge(void)
+{
+	struct manifest m;
+
+	fix.limits = (struct repo_limits){.keep = 1,
+	    .base_every_ns = INT64_MAX,
+	    .archive_max_age_ns = (tally_nsec)RETENTION_MS * NS_PER_MS};
+	fix_base(one);
+	fix_set(one, "a", "1");
+	fix_set(one, "a", "2");
+	fix_flush(one);
+	m = fix_backup(one);
+	two->f.now_ns = one->f.now_ns;
+	fix_set(two, "b", "1");
+	for (int steps = 0; steps < 2; steps++)
+		FAILS(fix_try_flush(two), TALLY_ESTALE);
+	ck_assert_uint_eq(journal_writer_view(two->writer)->next_branch, 0);
+	pass_time(5000);
+	return m;
+}
+
+static void begin_branch(void)
+{
+	FAILS(fix_try_flush(two), TALLY_ESTALE);
+	two->repo->opts.branch = journal_writer_view(two->writer)->next_branch;
+	ck_assert_uint_ne(two->repo->opts.branch, 0);
+	pass_time(2000);
+	fix_flush(two);
+	fix_backup(two);
+	ck_assert(fix_keep(two)->is_sound);
+}
+
+START_TEST(a_rollback_begins_a_timeline_and_the_old_one_expires)
+{
+	struct manifest old;
+
+	fix_use_key(FIX_SECRET, NULL);
+	old = diverge();
+	begin_branch();
+	fix_assert_state(NEWEST, tfsm_state(&two->f));
+	fix_assert_state(AT_REVISION(1), tfsm_state(&two->f));
+	FAILS(fix_resolve(AT_REVISION(2)), TALLY_ERANGE);
+	SAYS("--timeline");
+	fix_assert_state(AT_TIME(old.state.clock_ns), old.state);
+
+	pass_time(RETENTION_MS - 1000);
+	fix_keep(two);
+	fix_assert_state(NAMED(old.id), old.state);
+	pass_time(1000);
+	fix_keep(two);
+	ck_assert_uint_eq(count_objects(&old.timeline), 0);
+	FAILS(fix_resolve(NAMED(old.id)), TALLY_ENOTFOUND);
+	OK(fix_verify());
+
+	/* A second rollback to before the branch does not revive it. */
+	fix_reconnect(one);
+	FAILS(fix_try_flush(one), TALLY_ESTALE);
+}
+END_TEST
+
+START_TEST(a_copy_leaves_a_timeline_that_advances_alone)
+{
+	diverge();
+	two->is_current = true;
+	fix_set(one, "a", "3");
+	fix_flush(one);
+	for (int i = 0; i < 3; i++) {
+		FAILS(fix_try_flush(two), TALLY_ESTALE);
+		SAYS("another copy");
+		ck_assert(!journal_writer_view(two->writer)->next_branch);
+		pass_time(RETENTION_MS);
+	}
+}
+END_TEST
+
+START_TEST(rival_timelines_never_expire)
+{
+	const struct manifest old = diverge();
+
+	begin_branch();
+	one->is_current = true;
+	fix_flush(one); /* only a mark */
+	for (int i = 0; i < 3; i++) {
+		ck_assert_str_ne(fix_keep(one)->blocked.text, "");
+		ck_assert_str_ne(fix_keep(two)->blocked.text, "");
+		pass_time(RETENTION_MS);
+	}
+	FAILS(fix_resolve(NEWEST), TALLY_EINVAL);
+	SAYS("two copies");
+	ck_assert_uint_eq(fix_count("/manifest", NULL), 2);
+	fix_assert_state(NAMED(old.id), old.state);
+}
+END_TEST
+
+START_TEST(a_rollback_to_before_a_new_key_begins_a_timeline)
+{
+	pass_time(1000000000000); /* so that IDs show the time */
+	fix_use_key(FIX_SECRET, NULL);
+	fix_base(one);
+	fix_use_key(FIX_OTHER_SECRET, NULL);
+	fix_base(one);
+	fix_set(one, "a", "1");
+	fix_flush(one);
+	fix_use_key(FIX_SECRET, NULL);
+	two->f.now_ns = one->f.now_ns;
+	for (int steps = 0; steps < 2; steps++)
+		fix_flush(two); /* it may only lag */
+	pass_time(2000);
+	two->is_current = true;
+	FAILS(fix_try_flush(two), TALLY_ESTALE);
+	pass_time(5000);
+	begin_branch();
+	FAILS(fix_resolve(NEWEST), 0);
+}
+END_TEST
+
+START_TEST(an_unreadable_timeline_expires_once_it_stands_still)
+{
+	const struct manifest old = diverge();
+
+	fix_use_key(FIX_SECRET, NULL);
+	fix_flush(one);
+	fix_backup(one);
+	fix_keep(one);
+	pass_time(RETENTION_MS);
+	fix_overwrite(repo_name(&old.timeline, "mark").s, tally_bytes_str("1"));
+	fix_keep(one);
+	ck_assert_uint_eq(fix_count("bases/", NULL), 2);
+
+	/* The record outlives the process, and backups outlive the archive. */
+	pass_time(RETENTION_MS);
+	fix_restart(one);
+	fix_flush(one);
+	fix.limits.keep = 2;
+	fix_keep(one);
+	ck_assert_uint_eq(fix_count("bases/", NULL), 1);
+	ck_assert_uint_eq(fix_count("/manifest", NULL), 2);
+	fix_backup(one);
+	fix_keep(one);
+	ck_assert_uint_eq(count_objects(&old.timeline), 0);
+	ck_assert_uint_eq(fix_count(old.id, NULL), 0);
+}
+END_TEST
+
 /* --- locks */
 
 START_TEST(the_collector_waits_for_a_writer_until_its_lock_is_stale)
@@ -277,6 +458,12 @@ int main(void)
 	    the_next_backup_repairs_a_shared_chunk,
 	    a_lost_segment_is_reported_and_followed_by_a_base,
 	    small_segments_are_merged_under_a_reader,
+	    the_size_limit_counts_only_what_deletion_would_free,
+	    a_rollback_begins_a_timeline_and_the_old_one_expires,
+	    a_copy_leaves_a_timeline_that_advances_alone,
+	    rival_timelines_never_expire,
+	    a_rollback_to_before_a_new_key_begins_a_timeline,
+	    an_unreadable_timeline_expires_once_it_stands_still,
 	    the_collector_waits_for_a_writer_until_its_lock_is_stale,
 	    a_writer_waits_for_the_collector_until_its_lock_is_stale,
 	    a_restarted_node_removes_its_own_lock,

@@ -124,7 +124,7 @@ static const char *retain(
 	const struct catalog c = catalog_of(letters);
 	const struct repo_limits limits = {
 	    .keep = keep, .backup_max_age_ns = max_age_ns};
-	const struct repo_time now = {(tally_nsec)c.count, is_confirmed};
+	const struct repo_time now = {(tally_nsec)c.count, is_confirmed, 0};
 	static char out[ITEMS_MAX + 1];
 
 	(void)snprintf(out, sizeof(out), "%s", letters);
@@ -221,7 +221,7 @@ START_TEST(the_archive_retains_a_base_before_its_window)
 		    .archive_max_bytes = cases[i].max_bytes};
 		bool is_cut;
 		const struct manifest *m = policy_oldest_base(&c, &s, &limits,
-		    (struct repo_time){4, cases[i].is_confirmed}, &is_cut);
+		    (struct repo_time){4, cases[i].is_confirmed, 0}, &is_cut);
 
 		ck_assert_msg((m ? m - items : -1) == cases[i].oldest &&
 				  is_cut == cases[i].is_cut,

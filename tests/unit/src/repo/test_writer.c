@@ -187,6 +187,7 @@ START_TEST(nothing_expires_by_a_clock_that_is_not_confirmed)
 	fix.limits.archive_max_age_ns = 1;
 	pass(one, (struct keeper_facts){.time.is_confirmed = false});
 	ck_assert_uint_eq(bases(), 3);
+	tfsm_sleep_ms(&one->f, 1);
 	pass(one, (struct keeper_facts){.time.is_confirmed = true});
 	ck_assert_uint_eq(bases(), 1);
 }

@@ -1,0 +1,129 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# Timelines end after a rollback, but not because a copy of the cluster runs,
+# and retention is safe from a clock that jumps.
+set -eu
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+. "$top_srcdir/tests/lib/sh/backup.sh"
+export TALLY_MIN_FREE_BYTES=1M
+
+start() {
+	start_configured "$1" 'backup: {dir: repo, keep: 2, max_age: 30d}' 'archive: {enabled: true}'
+}
+
+# timeline STATE
+timeline() {
+	tally --json backup status | jq -r ".locations[0].clusters[0].timelines[] |
+		select(.state == \"$1\") | .timeline_id"
+}
+
+# restores VALUE OPTION...
+restores() {
+	value=$1
+	shift
+	start_restored --from repo "$@"
+	prints "$value" tally get k
+	stop_restored
+}
+
+# Leave a stopped node, and in `copy` its data from before the last write.
+diverge() {
+	start node
+	tally set k first
+	stop_daemon
+	mkdir copy
+	cp -a node/data copy
+	start node
+	tally set k second
+	backup=$(tally backup create before)
+	wait_for is_archived
+	old=$(timeline live)
+	stop_daemon
+}
+
+test_a_rollback_without_a_write_begins_a_timeline() {
+	diverge
+	start copy
+	latest=$(tally backup create)
+	wait_for is_archived
+	tally status --check
+	prints "$old" timeline superseded
+	prints "$latest" manifest latest .id
+	restores first
+	restores second --timeline "$old"
+	restores second backup:before
+	refuses_restore "timeline 12345678" --from repo --timeline 12345678
+	tally archive cat >changes
+	not grep second changes
+	tally archive cat --timeline "$old" | grep second
+
+	refused 1 'add --force' tally backup prune --from repo --timeline "$(timeline live)" --yes
+	tally backup prune --from repo --timeline "$old" | grep 'would delete 1 backups'
+	tally backup verify "$backup"
+	tally backup prune --from repo --timeline "$old" --yes
+	is_listed .id "$latest"
+	tally scrub
+	restores first
+}
+
+test_a_copy_does_not_replace_a_cluster_that_was_idle() {
+	diverge
+	start copy
+	tally set k rehearsal
+	for _ in 1 2 3; do
+		tally backup create
+	done
+	wait_for is_archived
+	stop_daemon
+
+	start node
+	wait_for has_alarm backup_collection
+	tally set k real
+	wait_for is_archived
+	tally backup verify "$backup"
+	refuses_restore "two copies.*--timeline $old" --from repo
+	restores real --timeline "$old"
+	expect_status 1 tally status --check
+	eval "$(tally status | grep -o 'tally backup prune [^`]*' | head -n 1) --yes --force"
+	tally scrub
+	wait_for tally status --check
+	restores real
+}
+
+is_ahead() {
+	tally set k second && archive_is '.covered[:4] > (now | todate[:4])'
+}
+
+test_a_clock_that_jumps_ahead_expires_nothing() {
+	require_no_sanitizers
+	with_faults start node
+	tally set k first
+	first=$(tally backup create)
+	wait_for is_archived
+	tally scrub
+	inject clock 40000000
+	wait_for is_ahead
+	tally backup create
+	tally scrub
+	stop_daemon
+	with_faults start node
+	tally scrub
+	tally scrub
+	tally backup verify "$first"
+	restores first --revision 1
+}
+
+test_the_backup_after_a_purge_is_a_full_one() {
+	start_configured node 'backup: {compression: 0}'
+	tally set password leaked-secret
+	tally backup create
+	tally set password changed
+	tally history purge password --yes
+	prints null manifest "$(tally backup create --incremental)" .parent
+	prints true manifest "$(tally backup create --incremental)" .incremental
+	data_of latest >latest.tar
+	grep changed latest.tar
+	not grep leaked-secret latest.tar
+}
+
+run_tests "$@"
