@@ -89,6 +89,7 @@ static bool track_generation(
 		return false;
 	if (!n->generation || a->is_replacing || fs->no_open) {
 		n->generation = attr_generation(attr);
+		a->generation_revision = attr->revision;
 	} else {
 		a->kept_size = a->last.size;
 		a->kept_mtime_ns = a->last.mtime_ns;

@@ -121,16 +121,30 @@ static bool is_fresh(const struct fs *fs, const struct handle *h)
 	       tally_clock_mono_ms() - n->attr.seen.asked_ms < UNWATCHED_MS;
 }
 
+/* Return true if a read at offset may use new. n->lock is held. */
+static bool can_advance(
+    const struct handle *h, uint64_t offset, const struct shared_buf *new)
+{
+	if (!h->snapshot)
+		return true;
+	if (new->attr.revision < h->snapshot->attr.revision)
+		return false;
+	if (attr_generation(&new->attr) == attr_generation(&h->snapshot->attr))
+		return true;
+	/* Buffered readers test for the end twice, and must not get the rest of
+	 * another value. tail(1) must follow one that is being extended. */
+	if (offset && !h->is_outdated && !handle_is_writable(h) &&
+	    new->attr.revision <= h->inode->attr.generation_revision)
+		return false;
+	return can_move_on(h, offset);
+}
+
 /* Move h's snapshot to new, which may be NULL, if the rule in value.h allows
  * it. */
 static void advance(struct handle *h, uint64_t offset, struct shared_buf *new)
 {
 	inode_lock(h->inode);
-	if (new && (!h->snapshot ||
-		       (new->attr.revision >= h->snapshot->attr.revision &&
-			   (can_move_on(h, offset) ||
-			       attr_generation(&new->attr) ==
-				   attr_generation(&h->snapshot->attr)))))
+	if (new &&can_advance(h, offset, new))
 		handle_set_snapshot(h, new);
 	inode_unlock(h->inode);
 	shared_buf_unref(new);
@@ -296,7 +310,8 @@ static bool shares_view(const struct handle *h)
 }
 
 /* Show a new version, or NULL if it is not in memory, to n's handles. Readers
- * of a replaced value finish the old one. */
+ * of a replaced value finish the old one. The others take that of a removed
+ * file now, because it exists only in the snapshots. */
 static void publish(
     struct inode *n, const struct change *ch, struct shared_buf *new)
 {
@@ -307,12 +322,16 @@ static void publish(
 
 		if (is_reader && (n->is_superseded || holds_view(h)))
 			continue;
-		if (is_reader && ch->mode == REMOTE_REPLACE && !n->is_removed &&
-		    (ch->body.p || ch->offset)) {
+		if (is_reader && ch->mode == REMOTE_REPLACE &&
+		    (ch->body.p || ch->offset) &&
+		    (!n->is_removed || (h->was_read && !h->at_end))) {
 			h->keeps_old =
 			    h->snapshot && h->snapshot->len && !shares_view(h);
 			continue;
 		}
+		if (is_reader && !n->is_removed && h->snapshot &&
+		    attr_generation(&h->snapshot->attr) != n->generation)
+			continue;
 		if (new)
 			handle_set_snapshot(h, new);
 		h->is_outdated = !new;
@@ -345,6 +364,7 @@ static int change_removed(
 	if (attr.size > remote_max_value(fs->remote))
 		return fail_too_large(fs, c);
 	attr.revision++;
+	attr.generation += ch->mode == REMOTE_REPLACE;
 	attr.mtime_ns = attr.ctime_ns = tally_clock_real_ns();
 	old = entry_newest_known(fs, n, 0);
 	new = patch(old, ch, &attr);

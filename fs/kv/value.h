@@ -12,8 +12,8 @@
  * the same generation (core/inode.h). A handle moves to another generation only
  * if it is writable, after a lock, or after an overwrite through its own inode.
  * In the last case it finishes the old value first: it moves when it starts
- * again at offset 0 or reads past the end a second time. A removed file lives
- * on in the snapshots of its handles.
+ * again at offset 0 or, once the new value has changed in place, reads past the
+ * end a second time. A removed file lives on in the snapshots of its handles.
  *
  * An open with O_TRUNC makes the kernel set the size of its node ID to 0,
  * before anything is stored. Lookups therefore return another view

@@ -116,7 +116,8 @@ wait_for is_seen_complete
 # --- a daemon that is busy for longer than status files wait fails no lookup
 pause_process "$daemon_pid"
 (sleep 4 && kill -CONT "$daemon_pid") &
-[ -s "$b/latest/manifest.json" ] || fail "a lookup did not wait for the daemon"
+# Not the built-in test, which the SIGCHLD of that job would interrupt.
+env test -s "$b/latest/manifest.json" || fail "a lookup did not wait for the daemon"
 wait $!
 
 # --- removal

@@ -246,6 +246,16 @@ def test_readers_get_the_old_value_until_the_first_write(local, near):
             os.write(fd, data), os.dup2(os.open(os.devnull, os.O_RDONLY), fd)))
 
 
+def test_reader_finishes_the_old_value_and_follows_a_growing_one(local, near):
+    local.create(name := "keys/local.finished", b"old")
+    with opened(f"{near}/{name}", os.O_RDONLY) as fd, opened(f"{near}/{name}", os.O_RDONLY) as slow:
+        assert (os.read(fd, 9), os.read(slow, 1)) == (b"old", b"o")
+        local.overwrite(name, b"NEWER")
+        assert os.read(fd, 9) == os.read(fd, 9) == b""
+        local.append(name, b"!")
+        assert (os.read(fd, 9), os.read(slow, 9)) == (b"ER!", b"ld")
+
+
 def test_tail_follows_a_log_that_is_about_to_be_overwritten(near):
     put(path := f"{near}/keys/local.log", b"the previous run\n")
     with opened(path, os.O_WRONLY | os.O_TRUNC) as fd, running("tail", "-s0.05", "-f", path) as p:

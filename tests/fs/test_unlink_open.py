@@ -220,6 +220,16 @@ def test_empty_value_is_stored_before_the_next_call(a, b):
         put(a + "/e", b"full")
 
 
+def test_reader_finishes_a_removed_value_that_is_overwritten(a):
+    put(a + "/o", b"old")
+    reader, writer = os.open(a + "/o", os.O_RDONLY), os.open(a + "/o", os.O_WRONLY | os.O_TRUNC)
+    assert os.read(reader, 2) == b"ol"
+    os.unlink(a + "/o")
+    os.write(writer, b"NEWER")
+    assert os.read(reader, 9) == b"d"
+    assert os.pread(reader, 9, 0) == b"NEWER"
+
+
 def test_old_value_remains_until_the_first_write(a, b):
     put(a + "/t", b"old")
     fd = os.open(a + "/t", os.O_WRONLY | os.O_TRUNC)
