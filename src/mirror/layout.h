@@ -3,12 +3,15 @@
  * The private directory of a mirror, and the switch of its target from one
  * version to another; see "Mirror directories" in doc/dev/FORMAT.md.
  *
- *	VERSION.N/NAME    a complete copy of one version; NAME is the target's
- *	VERSION.N.names   the paths in the target that are ours while it is
- *current current           a link to VERSION.N/NAME staging/          a copy
- *that is being fetched adopted/VERSION/  the files of others that this version
- *has replaced journal, undo/, previous   a switch that can be undone; see
- *layout.c state, origin, target      see below
+ *   VERSION.N/NAME     a copy of one version; NAME is the target's
+ *   VERSION.N.names    the target's paths that are ours in that version
+ *   current            a link to VERSION.N/NAME
+ *   staging/           a copy that is being fetched
+ *   adopted/VERSION/   the files of others that this version has replaced
+ *   journal, undo/     a switch that can be undone; see layout.c
+ *   previous, next     the old and the new "current" during a switch
+ *   state, origin      see the structures below
+ *   target             the target's absolute path
  *
  * Functions that return int return 0, or a TALLY_E* code with msg.
  * Single-threaded use only.

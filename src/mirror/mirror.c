@@ -3,9 +3,9 @@
  * The main loop of a mirror. It fetches the prefix, requests a turn, tries the
  * version, reports, and waits for a change:
  *
- *	staged -> turn granted -> checked -> switched -> reloaded -> healthy
- *	                             |                      |           |
- *	                          rejected                  +-> rolled back
+ *   staged -> turn granted -> checked -> switched -> reloaded -> healthy
+ *                                |                      |           |
+ *                             rejected                  +-> rolled back
  *
  * 1. The target only receives files of a complete, synced copy of one revision
  *    that has passed the check (fetch.c, candidate.c).
@@ -18,7 +18,8 @@
  * 4. The watch is only a hint. Each fetch is linearizable and complete, and one
  *    is made periodically, which also undoes local changes.
  * 5. A host without files cannot wait out a halt. It reads the last good
- *version from the history, and tries that like any other, but without a turn.
+ *    version from the history, and tries that like any other, but without
+ *    a turn.
  */
 #include <config.h>
 
@@ -418,9 +419,9 @@ static void fall_back(struct mirror *m)
 	    "last good one",
 	    m->opts.arg);
 	trial_run(m);
+	/* Wait for the halted version, as other hosts do. */
 	if (*m->layout.current.name && !m->opts.is_once)
-		m->sync_ms =
-		    0; /* to wait for the halted one, as other hosts do */
+		m->sync_ms = 0;
 }
 
 /* Report if that is due, and learn whether the candidate may be tried. */

@@ -36,8 +36,8 @@
 
 enum { CLAIM_HASH_LEN = 16, XATTR_BYTES = 65536 };
 
-/* Links, and tmpfs before Linux 6.6, allow only the second, which needs root.
- */
+/* Links, and tmpfs before Linux 6.6, allow only the second, which requires
+ * root. */
 static const char *const claim_names[] = {
     "user.tally.mirror", "trusted.tally.mirror"};
 
