@@ -245,13 +245,6 @@ static int choose_directory(const struct layout *l,
 	return err;
 }
 
-static bool is_within(const char *path, const char *dir)
-{
-	const size_t len = strlen(dir);
-
-	return strncmp(path, dir, len) == 0 && (!path[len] || path[len] == '/');
-}
-
 /* In a dry run, l->dir remains closed if it does not exist. */
 static int open_directory(
     struct layout *l, const struct layout_opts *opts, struct tally_errmsg *msg)
@@ -264,8 +257,10 @@ static int open_directory(
 
 	if (err)
 		return err;
-	if (is_within(path.s, l->target.path.s) ||
-	    is_within(l->target.path.s, path.s))
+	/* A service may read everything in the target, but the default must
+	 * also serve a mirror of the home directory. */
+	if ((opts->state_dir && target_is_within(path.s, l->target.path.s)) ||
+	    target_is_within(l->target.path.s, path.s))
 		return tally_fail(msg, TALLY_EINVAL, "%s and %s overlap",
 		    path.s, l->target.path.s);
 	/* Only the last component is private, so that it can be opened up. */

@@ -80,6 +80,14 @@ int target_resolve(
 	return err;
 }
 
+bool target_is_within(const char *path, const char *dir)
+{
+	const size_t len = strlen(dir);
+
+	return len && strncmp(path, dir, len) == 0 &&
+	       (!path[len] || path[len] == '/');
+}
+
 int target_init(struct target *t, const char *path, struct tally_errmsg *msg)
 {
 	int err;
@@ -260,7 +268,12 @@ static void plan_wanted(struct planner *p, const struct tree_entry *wanted)
 	const struct tree_entry *old = tree_find(p->old, wanted->path);
 	const bool is_top = !strchr(wanted->path, '/');
 	const bool is_dir = wanted->kind == TALLY_KIND_DIR;
+	char *full = full_path(p->t, wanted->path);
 
+	if (target_is_within(full, p->t->claimant))
+		refuse(p, wanted->path,
+		    "is this mirror's state; remove it from the prefix");
+	free(full);
 	if (is_top && found && is_dir != (found->kind == TALLY_KIND_DIR))
 		refuse(p, wanted->path,
 		    is_dir ? "is not a directory, but the prefix is one"

@@ -30,6 +30,9 @@ struct target_plan {
  * existing directory. */
 int target_resolve(const char *path, struct tally_path *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Report whether the resolved path is dir or lies below it. dir may be empty,
+ * and then contains nothing. */
+bool target_is_within(const char *path, const char *dir);
 /* Set up t, except for its claimant. Creates nothing. Call target_fini even
  * after a failure. */
 int target_init(struct target *t, const char *path,

@@ -228,6 +228,22 @@ test_an_ordinary_user_has_a_default_state_and_a_view() {
 	refused 2 'only root' as_user env -u TALLY_SOCKET "$@" --owner root
 }
 
+test_the_home_directory_can_be_mirrored() {
+	set -- env -u TALLY_MIRROR_STATE -u XDG_STATE_HOME HOME="$work/dot" \
+		setpriv --reuid 4321 --regid 4321 --clear-groups
+	"$@" unshare --user --mount true || skip "users cannot create namespaces"
+	mkdir dot && cp "$(command -v tally)" dot
+	tally key create --role readonly dot >dot/key
+	chown -R 4321:4321 dot
+	set -- "$@" env -u TALLY_SOCKET "$work/dot/tally" -u "http://$(listener public)" \
+		-k "$work/dot/key" mirror dot "$work/dot" --once --adopt
+	tally set dot/.local/bin/tool 1
+	"$@" --check 'grep -q 1 ~/.local/bin/tool'
+	has_content dot/.local/bin/tool 1
+	tally set "$(echo dot/.local/state/tally-mirror/*)/target" other
+	refused 1 "this mirror's state" "$@"
+}
+
 test_without_a_namespace_the_old_files_are_not_checked() {
 	# shellcheck disable=SC2317 # an argument of `refused`
 	confined() { strace -f -o /dev/null -e trace=unshare -e inject=unshare:error=EPERM \
