@@ -499,23 +499,25 @@ int layout_seal(struct layout *l, uint64_t version, struct layout_copy *out,
 /* --- Switching */
 
 /* Unlike undo/, these copies are never removed. */
-static int save_adopted(struct layout *l, const struct layout_candidate *c,
-    struct tally_errmsg *msg)
+static int save_replaced(struct layout *l, const struct layout_candidate *c,
+    const char *saved_as, struct tally_errmsg *msg)
 {
-	char *name = tally_format(LAYOUT_ADOPTED "/" ROLLOUT_VERSION_FORMAT,
-	    layout_version(&c->copy));
+	char *name = tally_format(
+	    "%s/" ROLLOUT_VERSION_FORMAT, saved_as, layout_version(&c->copy));
 	const struct tree *changes = &c->plan.changes;
 	struct tally_dir dir = {.fd = -1};
 	struct tree paths = {0};
 	int err = 0;
 
 	for (size_t i = 0; i < changes->n; i++)
-		if (changes->v[i].change == TREE_ADOPT)
+		if (changes->v[i].saved_as &&
+		    strcmp(changes->v[i].saved_as, saved_as) == 0)
 			(void)tree_add(
 			    &paths, tally_bytes_str(changes->v[i].path), 0);
 	if (paths.n && !(err = tally_dir_make(&l->dir, name, 0700, msg)))
 		err = tally_dir_open(&l->dir, name, &dir, msg);
-	/* An earlier attempt at this version has put its originals back. */
+	/* An earlier attempt at this version has put its originals back. Of
+	 * repeated local changes, only the last is retained. */
 	for (size_t i = 0; !err && i < paths.n; i++)
 		err = tally_file_remove_tree(&dir, paths.v[i].path, msg);
 	if (!err)
@@ -537,7 +539,8 @@ static int begin(struct layout *l, const struct layout_candidate *c,
 	if (!(err = make_afresh(&l->dir, UNDO, &undo, msg)) &&
 	    !(err = target_save(
 		  &l->target, &c->plan.changes, &undo, true, msg)) &&
-	    !(err = save_adopted(l, c, msg)) &&
+	    !(err = save_replaced(l, c, TARGET_ADOPTED, msg)) &&
+	    !(err = save_replaced(l, c, TARGET_EDITED, msg)) &&
 	    !(err = link_copy(l, &l->current, PREVIOUS, msg)) &&
 	    !(err = link_copy(l, &c->copy, NEXT, msg)) &&
 	    !(err = store_paths(l, names, &c->plan.owned, msg)))

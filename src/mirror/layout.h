@@ -8,6 +8,7 @@
  *   current            a link to VERSION.N/NAME
  *   staging/           a copy that is being fetched
  *   adopted/VERSION/   the files of others that this version has replaced
+ *   edited/VERSION/    likewise, our files that had local changes
  *   journal, undo/     a switch that can be undone; see layout.c
  *   previous, next     the old and the new "current" during a switch
  *   state, origin      see the structures below
@@ -22,7 +23,6 @@
 #include "mirror/target.h"
 
 #define LAYOUT_STAGING "staging"
-#define LAYOUT_ADOPTED "adopted"
 
 /* The name of a copy; empty if there is none. */
 struct layout_copy {

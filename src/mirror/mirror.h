@@ -33,7 +33,7 @@ struct mirror_opts {
 	    int err, uint64_t version, const char *text, void *arg);
 	/* Receives each path that a dry run would add, change, adopt or remove,
 	 * with the hunks of a diff, which may be empty. Otherwise, receives the
-	 * paths that were adopted, with the path of the saved file. */
+	 * paths that were adopted or edited, each with its saved copy. */
 	void (*on_change)(const char *verb, const char *path,
 	    struct tally_bytes detail, void *arg);
 	void *arg;

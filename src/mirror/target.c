@@ -204,8 +204,18 @@ static void refuse(struct planner *p, const char *path, const char *why)
 static void add_change(
     struct planner *p, const struct tree_entry *e, enum tree_change change)
 {
-	tree_add(&p->plan->changes, tally_bytes_str(e->path), e->kind)->change =
-	    change;
+	const struct tree_entry *found = tree_find(&p->t->found, e->path);
+	const struct tree_entry *old = tree_find(p->old, e->path);
+	struct tree_entry *added =
+	    tree_add(&p->plan->changes, tally_bytes_str(e->path), e->kind);
+
+	added->change = change;
+	if (change == TREE_ADOPT)
+		added->saved_as = TARGET_ADOPTED;
+	else if (found && found->kind == TALLY_KIND_FILE && old &&
+		 old->kind != TALLY_KIND_DIR &&
+		 memcmp(found->digest, old->digest, BLOB_HASH_LEN) != 0)
+		added->saved_as = TARGET_EDITED;
 }
 
 /* A directory can give way to a file only if everything in it is ours. */

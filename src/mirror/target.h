@@ -11,6 +11,10 @@
 
 #include "mirror/tree.h"
 
+/* The values of saved_as, which also name the directories for those files. */
+#define TARGET_ADOPTED "adopted"
+#define TARGET_EDITED "edited"
+
 struct target {
 	struct tally_path path;  /* absolute */
 	const char *leaf;        /* its last component */

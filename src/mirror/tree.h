@@ -30,6 +30,8 @@ struct tree_entry {
 	uint8_t digest[BLOB_HASH_LEN]; /* of a file; see dump_digest */
 	bool is_omitted;               /* its contents were not fetched */
 	enum tree_change change;       /* only in a plan */
+	/* In a plan, the reason to save what is at the path, or NULL. */
+	const char *saved_as;
 	/* Of a local file. Its digest is valid while these are unchanged. */
 	ino_t ino;
 	struct timespec ctime;

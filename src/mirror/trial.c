@@ -207,22 +207,22 @@ static bool is_healthy(struct mirror *m)
 	}
 }
 
-static void announce_adopted(struct mirror *m, const struct tree *changes)
+static void announce_saved(struct mirror *m, const struct tree *changes)
 {
 	const struct layout *l = &m->layout;
 
 	for (size_t i = 0; i < changes->n; i++) {
 		const char *path = changes->v[i].path;
+		const char *saved_as = changes->v[i].saved_as;
 		char *original, *saved;
 
-		if (changes->v[i].change != TREE_ADOPT)
+		if (!saved_as)
 			continue;
 		original = tally_format("%s/%s", l->target.parent.path, path);
-		saved = tally_format("%s/" LAYOUT_ADOPTED
-				     "/" ROLLOUT_VERSION_FORMAT "/%s",
-		    l->dir.path, m->trying, path);
+		saved = tally_format("%s/%s/" ROLLOUT_VERSION_FORMAT "/%s",
+		    l->dir.path, saved_as, m->trying, path);
 		m->opts.on_change(
-		    "adopted", original, tally_bytes_str(saved), m->opts.arg);
+		    saved_as, original, tally_bytes_str(saved), m->opts.arg);
 		free(original);
 		free(saved);
 	}
@@ -241,7 +241,7 @@ static int install(struct mirror *m, struct layout_candidate *c, bool is_trial,
 		 l, tally_buf_bytes(&m->fetch.origin), msg)) ||
 	    (err = layout_switch(l, c, msg)))
 		return err;
-	announce_adopted(m, &c->plan.changes);
+	announce_saved(m, &c->plan.changes);
 	m->opts.is_forced = false;
 	l->state.revision = m->fetch.revision;
 	l->state.owes_reload = true;

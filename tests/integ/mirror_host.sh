@@ -72,6 +72,26 @@ test_a_different_file_is_replaced_only_with_adopt_and_returns_on_failure() {
 	has_content adopt/conf good
 }
 
+test_a_local_change_is_saved_before_it_is_undone() {
+	saved() { sed -n "s|^$1 .*/$2 (saved as \(.*\))\$|\1|p" "$work/out"; }
+	named hotfix
+	echo original >hotfix/conf
+	for key in conf removed untouched; do tally set "hotfix/$key" 1; done
+	expect_status 0 once --adopt
+	original=$(saved adopted conf)
+	echo repair >hotfix/conf
+	expect_status 0 once
+	has_content hotfix/conf 1
+	has_content "$(saved edited conf)" repair || fail "the change is lost"
+	has_content "$original" original
+	echo notes >hotfix/removed
+	tally delete hotfix/removed
+	tally set hotfix/untouched 2
+	expect_status 0 once
+	has_content "$(saved edited removed)" notes
+	prints '' saved edited untouched
+}
+
 test_a_dry_run_shows_the_differences_and_changes_nothing() {
 	named dry
 	echo old >dry/conf
