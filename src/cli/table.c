@@ -286,7 +286,8 @@ static const struct cli_cmd table_overrides[] = {
         .help = "show or control which version each mirror has",
         .opts = CLI_BIT(CLI_WAIT_FLAG),
         .details = "Exits with status 1 if the prefix's current version is "
-            "halted. With --wait, succeeds only when every running mirror, "
+            "halted, or if any mirror has an error. "
+            "With --wait, succeeds only when every running mirror, "
             "and at least one, has that version. pause lets no further mirror "
             "install a new version; resume ends a pause, and lets halted "
             "versions be tried again; forget removes the reports of stale and "
