@@ -294,6 +294,7 @@ libcore_a_SOURCES = \
 	src/wire/op_table.h \
 	src/wire/op_table_apply.h \
 	src/wire/op_table_backup.h \
+	src/wire/op_table_cluster.h \
 	src/wire/op_table_control.h \
 	src/wire/op_table_history.h \
 	src/wire/op_table_logs.h \
