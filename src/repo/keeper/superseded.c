@@ -51,7 +51,8 @@ static int get_record(struct repo *r, const struct timeline_id *own,
 	     !err && in.left >= RECORD_ITEM_LEN;) {
 		struct superseded *s;
 
-		memcpy(id.key, rd_bytes(&in, CRYPT_ID_LEN).p, CRYPT_ID_LEN);
+		memcpy(id.key, in.p, CRYPT_ID_LEN);
+		(void)rd_bytes(&in, CRYPT_ID_LEN);
 		if (timeline_id_eq(&id, own))
 			break;
 		s = add(l, &id);
