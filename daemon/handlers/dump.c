@@ -160,7 +160,9 @@ static int open_entry(struct dump *d, struct entry *e)
 		return err;
 	d->path = path;
 	err = query_access(d->txn, &d->scope, caller, path, QUERY_READ);
-	return err || !d->scope.past || e->kind == TALLY_KIND_DIR
+	/* The top entry precedes the cursor, and already has its contents. */
+	return err || !d->scope.past || !d->is_in_space ||
+		       e->kind == TALLY_KIND_DIR
 		   ? err
 		   : history_iter_entry(&d->cursor, HISTORY_CONTENTS, e);
 }

@@ -69,6 +69,14 @@ test_a_new_host_gets_the_last_good_version() {
 	[ ! -e late/conf ] || fail "the halted version was installed"
 }
 
+test_a_single_key_has_a_last_good_version() {
+	tally mirror web/conf one --once --rollout 1
+	tally set web/conf bad
+	refused 1 rejected tally mirror web/conf one --once --rollout 1 --prepare false
+	tally mirror web/conf new --once
+	has_content new good
+}
+
 test_any_error_fails_until_the_key_is_revoked() {
 	tally mirror web live --once
 	report 'prefix=web/&host=h&error=no%20space'
