@@ -107,6 +107,13 @@ struct inode_batch {
 	struct remote_setattr changes;
 };
 
+/* The version of a value that its latest open with O_TRUNC found. */
+struct inode_truncated {
+	uint64_t revision; /* 0 = it was not stored yet */
+	uint64_t generation;
+	bool was_empty;
+};
+
 struct inode {
 	/* Constant. */
 	uint64_t id;
@@ -156,6 +163,7 @@ struct inode {
 	struct inode_content content;
 	struct inode_deferred deferred;
 	struct inode_batch batch;
+	struct inode_truncated truncated;
 	void *data; /* private to ops */
 };
 

@@ -251,6 +251,7 @@ struct change {
 	enum remote_mode mode;
 	uint64_t offset; /* or the new size */
 	struct tally_bytes body;
+	bool is_deferred; /* an O_TRUNC that no write has followed */
 };
 
 /* Return the version that results from applying ch to old, which may be NULL.
@@ -464,6 +465,37 @@ static int create(struct fs *fs, struct caller *c, struct inode *n,
 	return 0;
 }
 
+/* Store an O_TRUNC that no write has followed. It took place at the open, so it
+ * is dropped, with TALLY_EPRECOND, if all of the present content is newer. */
+static int send_truncation(struct fs *fs, struct caller *c, struct inode *n,
+    struct remote_at *at, struct tally_attr *out)
+{
+	struct remote_setattr s = {.set = REMOTE_SET_SIZE};
+	struct inode_truncated found;
+	int err;
+
+	inode_lock(n);
+	found = n->truncated;
+	inode_unlock(n);
+	if (!found.revision)
+		return TALLY_EPRECOND;
+	s.revision = found.revision;
+	err = remote_setattr(fs->remote, c, at, &s, out);
+	if (err != TALLY_EPRECOND)
+		return err;
+	at->consistency = REMOTE_NEWEST;
+	err = remote_stat(fs->remote, c, at, out);
+	if (err)
+		return err;
+	if (found.was_empty || attr_generation(out) != found.generation) {
+		attr_cache_set_replacing(n, false);
+		attr_cache_set(fs, n, out, &c->seen, false);
+		return TALLY_EPRECOND;
+	}
+	s.revision = 0; /* the old content must go, even after an append */
+	return remote_setattr(fs->remote, c, at, &s, out);
+}
+
 /* Returns TALLY_ESTALE if n turns out to be removed. */
 static int change_stored(
     struct fs *fs, struct caller *c, struct inode *n, const struct change *ch)
@@ -479,7 +511,11 @@ static int change_stored(
 	if (!err && !(attr.revision && attr.ino == n->ino)) {
 		err = entry_address(fs, n, NULL, &at);
 		if (!err)
-			err = send_change(fs, c, n, &at, ch, &attr);
+			err = ch->is_deferred
+				  ? send_truncation(fs, c, n, &at, &attr)
+				  : send_change(fs, c, n, &at, ch, &attr);
+		if (err == TALLY_EPRECOND && ch->is_deferred)
+			return 0;
 		err = entry_check(fs, c, n, &at, err);
 	}
 	if (err)
@@ -592,8 +628,9 @@ static int fail_partway(struct fs *fs, struct caller *c, const struct handle *h)
 static int value_write(
     struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
 {
-	struct change ch = {w->appends ? REMOTE_APPEND : REMOTE_AT,
-	    w->appends ? 0 : w->offset, w->bytes};
+	struct change ch = {.mode = w->appends ? REMOTE_APPEND : REMOTE_AT,
+	    .offset = w->appends ? 0 : w->offset,
+	    .body = w->bytes};
 	int err = inode_begin_io(c, h->inode);
 	struct tally_attr attr;
 
@@ -630,8 +667,8 @@ static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
 	inode_unlock(n);
 	if (!truncates)
 		return entry_commit_batch(fs, c, n);
-	err = change(
-	    fs, c, n, NULL, (struct change){.mode = REMOTE_REPLACE}, true);
+	err = change(fs, c, n, NULL,
+	    (struct change){.mode = REMOTE_REPLACE, .is_deferred = true}, true);
 	(void)fs->invalidate(n->id, false);
 	return err;
 }
@@ -781,6 +818,11 @@ static int open_view(struct fs *fs, struct caller *c, struct handle *h)
 	inode_lock(n);
 	h->truncation = truncates ? TRUNC_PENDING : TRUNC_NONE;
 	h->record->unstored = truncates;
+	if (truncates)
+		n->truncated = (struct inode_truncated){
+		    .revision = n->is_pending ? 0 : n->attr.last.revision,
+		    .generation = attr_generation(&n->attr.last),
+		    .was_empty = !n->attr.last.size};
 	/* A reader joins a view that shows an old value; a writer ends that. */
 	handle_each(other, n)
 	{

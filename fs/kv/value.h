@@ -5,7 +5,8 @@
  * Each write(2) is one replicated operation and returns its own result. An
  * O_TRUNC, and a creation that comes with it, is merged with the first write,
  * so "echo v >key" replaces a value atomically. Without a write it takes effect
- * at fsync or at the last close.
+ * at fsync or at the last close, unless another client has stored a new value
+ * since the open.
  *
  * Values bypass the page cache, except for mappings and splice(2). Each handle
  * holds a snapshot, and each read first advances it to the newest version of

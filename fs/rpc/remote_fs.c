@@ -271,8 +271,11 @@ int remote_setattr(struct remote *r, struct caller *c,
     struct tally_attr *out)
 {
 	struct remote_call k;
+	char etag[24];
 
 	call_init(&k, "POST", "fs/setattr", at);
+	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", s->revision);
+	k.request.if_match = s->revision ? etag : NULL;
 	if (s->set & REMOTE_SET_PERM)
 		call_perm(&k, s->perm);
 	if (s->set & REMOTE_SET_UID)

@@ -90,6 +90,8 @@ struct remote_setattr {
 	int64_t mtime_ns;
 	int64_t atime_ns;
 	uint64_t size;
+	uint64_t
+	    revision; /* TALLY_EPRECOND if the entry has another; 0 = any */
 };
 
 int remote_setattr(struct remote *r, struct caller *c,

@@ -95,6 +95,23 @@ def test_truncation_without_a_write_is_stored_by_fsync_and_close(here, space):
         assert here.stored(space, "emptied") == b""
 
 
+@pytest.mark.parametrize("old, flag, expected", [
+    (None, os.O_TRUNC, b"theirs"), (None, os.O_APPEND, b"theirs"), (b"", os.O_APPEND, b"theirs"),
+    (b"old", os.O_TRUNC, b"theirs"), (b"old", os.O_APPEND, b"")])
+def test_truncation_without_a_write_keeps_a_later_value(here, there, space, old, flag, expected):
+    name = f"later-{'absent' if old is None else len(old)}-{flag}"
+    if old is not None:
+        with opened(f"{here}/{space}/{name}", os.O_WRONLY | os.O_CREAT) as fd:
+            os.write(fd, old)
+    with opened(f"{here}/{space}/{name}", CREATE):
+        with opened(f"{there}/{space}/{name}", os.O_WRONLY | os.O_CREAT | flag) as fd:
+            os.write(fd, b"theirs")
+    assert get(f"{here}/{space}/{name}") == expected
+    assert here.stored(space, name) == expected
+    put(f"{here}/{space}/{name}", b"")
+    assert get(f"{here}/{space}/{name}") == b""
+
+
 def test_truncation_is_stored_before_another_file_is_unlocked(here, there, space):
     with (opened(f"{here}/keys/guard", os.O_CREAT) as ours,
           opened(f"{there}/keys/guard", os.O_CREAT) as theirs):
