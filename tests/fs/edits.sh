@@ -68,6 +68,7 @@ test_vim() {
 }
 
 # Type once nano shows the file, and so has set up the terminal.
+# shellcheck disable=SC2094 # it waits for that output
 type_in_nano() {
 	: >"$work/screen"
 	{ wait_for grep -q good "$work/screen" && printf 'bad\017\r\030'; } |
@@ -83,6 +84,20 @@ test_sed_cp_install_rsync_and_echo() {
 	saves 'rsync -I "$work/new/conf" conf'
 	saves 'echo -e "one\ntwo\nthree" >conf'
 	saves 'echo bad >conf.tmp && mv conf.tmp conf'
+}
+
+# sed renames the old file to the backup. rsync links it, and a revert of conf
+# alone leaves that link.
+test_a_save_that_leaves_a_backup() {
+	promptly 'sed -i.bak s/good/bad/ conf'
+	last=$(revision)
+	undoes "$dir/conf"
+	undoes "$(ranges "$dir" --after "$start" --until "$last")"
+	undoes "$last"
+	promptly 'rsync -Ib "$work/new/conf" conf'
+	tally revert "$dir/conf" --yes
+	prints good tally get "$dir/conf"
+	expect_equal "$(tally ls "$dir" | wc -l)" 3
 }
 
 test_trees() {

@@ -178,7 +178,18 @@ static struct history_id first_of(uint64_t revision)
 	return (struct history_id){revision, 0};
 }
 
-/* End a save with a rename, if that puts its temporary file in place. */
+static bool has_revision(const struct history_edit *e, size_t from, uint64_t n)
+{
+	size_t count;
+	const uint64_t *all = edit_revisions(e, &count);
+
+	while (from < count && all[from] != n)
+		from++;
+	return from < count;
+}
+
+/* End a save with a rename, if that puts its temporary file in place. The file
+ * there may first have been renamed or linked to a backup, as by sed -i.bak. */
 static int add_install(
     struct edit_reader *r, struct save *s, const struct history_change *c)
 {
@@ -187,19 +198,28 @@ static int add_install(
 	const size_t dir = tally_path_parent(c->path);
 	const bool is_beside = dir == tally_path_parent(c->other) &&
 			       !memcmp(c->path.p, c->other.p, dir);
-	struct history_change target; /* its deletion, if it existed */
-	const int err =
-	    change_from(r, c, c->other, first_of(c->id.revision), &target);
+	struct history_change target; /* its backup or deletion, if any */
+	int err = change_from(r, c, c->other, s->begin.id, &target);
+	const bool has_backup = !err && (target.kind == HISTORY_MOVE_OUT ||
+					    target.command == CMD_LINK);
+	uint64_t old;
 
+	if (!has_backup)
+		err = change_from(
+		    r, c, c->other, first_of(c->id.revision), &target);
 	if (err || s->begin.image != HISTORY_ABSENT ||
-	    name_matches(c->other, "*~") ||
-	    replaced_by(&target) > s->begin.id.revision)
+	    name_matches(c->other, "*~"))
 		return err;
-	if (name_matches(c->path, "*tmp*") ||
-	    (is_beside && (replaced_by(&target) ||
-			      memmem(from.p, from.len, to.p, to.len)))) {
-		s->replaced = replaced_by(&target);
+	old = target.image == HISTORY_ABSENT ? 0 : target.before.revision;
+	if (old <= s->begin.id.revision &&
+	    (name_matches(c->path, "*tmp*") ||
+		(is_beside &&
+		    (old || memmem(from.p, from.len, to.p, to.len))))) {
+		s->replaced = old;
 		s->is_piecewise = true;
+		if (has_backup &&
+		    !has_revision(&r->edit, 0, target.id.revision))
+			add_revision(r, target.id.revision);
 		add_revision(r, c->id.revision);
 	}
 	return 0;
@@ -290,16 +310,6 @@ static int add_save_from(
 		c = next;
 	}
 	return err == TALLY_ENOTFOUND ? 0 : err;
-}
-
-static bool has_revision(const struct history_edit *e, size_t from, uint64_t n)
-{
-	size_t count;
-	const uint64_t *all = edit_revisions(e, &count);
-
-	while (from < count && all[from] != n)
-		from++;
-	return from < count;
 }
 
 /* Get the HISTORY_MOVE_OUT of a rename, given a change of its target. That is
@@ -523,7 +533,8 @@ static int offer(struct edit_reader *r, struct burst *b, size_t index)
 	err = add_save(r, &c, &save);
 	if (err)
 		return err;
-	save.replaced = MAX(save.replaced, s.replaced);
+	if (!save.is_piecewise)
+		save.replaced = MAX(save.replaced, s.replaced);
 	if (len && !b->awaits_batch && starts_over(e, b, &save)) {
 		e->revisions.len = len;
 		return TALLY_ENOTFOUND;

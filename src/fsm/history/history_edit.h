@@ -7,7 +7,7 @@
  * with any change, and continues with what only completes that: filling the
  * empty file, writing at an offset, setting attributes, creating the file again
  * after removing it or renaming it to a backup, and renaming a temporary file
- * into place. A save is never divided.
+ * into place, with the backup that precedes this. A save is never divided.
  *
  * An *edit* is a series of saves by one author, without a pause. It ends before
  * a save that replaces a version that the edit has produced, so that each such
