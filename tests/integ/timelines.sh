@@ -17,6 +17,8 @@ timeline() {
 		select(.state == \"$1\") | .timeline_id"
 }
 
+is_superseded() { [ "$(timeline superseded)" = "$old" ]; }
+
 # restores VALUE OPTION...
 restores() {
 	value=$1
@@ -64,6 +66,13 @@ test_a_rollback_without_a_write_begins_a_timeline() {
 	is_listed .id "$latest"
 	tally scrub
 	restores first
+}
+
+test_latest_does_not_reach_back_before_a_rollback() {
+	diverge
+	start copy
+	wait_for is_superseded
+	refused 1 'before the rollback' tally restore latest
 }
 
 test_a_copy_does_not_replace_a_cluster_that_was_idle() {

@@ -138,6 +138,9 @@ static int not_found(const struct search *s)
 	if (q->kind != REPO_NEWEST && q->kind != REPO_NEWEST_BACKUP)
 		return tally_fail(s->msg, TALLY_ENOTFOUND,
 		    "%s holds no archive%s", where, cluster);
+	if (s->branch)
+		advice = "for one from before the rollback, take its ID from "
+			 "`tally backup list`";
 	if (q->tenant)
 		return tally_fail(s->msg, TALLY_ENOTFOUND,
 		    "%s holds no backups%s with tenant \"%s\"; %s", where,
