@@ -71,6 +71,7 @@ test_vim() {
 # shellcheck disable=SC2094 # it waits for that output
 type_in_nano() {
 	: >"$work/screen"
+	# shellcheck disable=SC2094 # the keys wait for the screen
 	{ wait_for grep -q good "$work/screen" && printf 'bad\017\r\030'; } |
 		TERM=xterm timeout 30 script -qec 'nano -I -G conf' /dev/null >"$work/screen"
 }
