@@ -60,6 +60,7 @@ struct apply_group {
 	struct list entries;
 	int64_t since_ns;   /* monotonic time at which txn began */
 	int64_t changed_ns; /* that of its last new revision, or since_ns */
+	uint64_t bytes_max; /* that it may modify */
 	uint64_t ops;       /* proposed by this node */
 	uint64_t keys;      /* modifications of entries */
 	bool has_auth;      /* one of them may be an API key */

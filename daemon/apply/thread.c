@@ -74,6 +74,11 @@ enum {
 	 * is committed when those pages may have reached this size. */
 	APPLY_PAGES_BYTES = 192 << 20,
 	APPLY_PAGE_BYTES = 4096,
+	/* The pages that a group frees are reusable only two commits later, so
+	 * even deletes, which the history copies, need space for a few groups.
+	 * A group may modify this fraction of the disk's free bytes. */
+	APPLY_DISK_DIVISOR = 8,
+	APPLY_BYTES_MIN = 256 << 10,
 	/* An entry with a larger budget begins a new group. */
 	APPLY_LARGE_BYTES = 32 << 20,
 };
@@ -110,9 +115,13 @@ static void group_move(struct apply_group *g, enum group_state to)
 static void apply_begin(struct apply *a, enum group_state to)
 {
 	const int err = store_begin_write(a->opts.store, &a->group.txn);
+	const uint64_t share =
+	    tally_file_free_bytes(a->opts.store_path) / APPLY_DISK_DIVISOR;
 
 	if (err)
 		apply_die(a, err);
+	a->group.bytes_max =
+	    MIN(MAX(share, APPLY_BYTES_MIN), STORE_TXN_SOFT_MAX);
 	a->group.since_ns = a->group.changed_ns = tally_clock_mono_ns();
 	a->group.keys = 0;
 	a->group.has_auth = false;
@@ -637,7 +646,7 @@ static int64_t apply_limit_ns(struct apply *a)
 {
 	const struct apply_group *g = &a->group;
 
-	if (store_dirty_bytes(g->txn) >= STORE_TXN_SOFT_MAX ||
+	if (store_dirty_bytes(g->txn) >= g->bytes_max ||
 	    MIN(g->keys * APPLY_PAGE_BYTES, a->view.live_bytes) >=
 		APPLY_PAGES_BYTES)
 		return g->since_ns;
