@@ -283,6 +283,9 @@ static void want_commit(const struct read *rd, int64_t waited_ms)
 {
 	struct apply *apply = rd->request->host->parts.apply;
 
+	/* A read that a commit has delayed must not cause the next one. */
+	waited_ms =
+	    MIN(waited_ms, tally_clock_mono_ms() - apply_committed_ms(apply));
 	if (rd->round || (rd->may_borrow && waited_ms < BORROW_MS))
 		return;
 	if (rd->request->args.common.min_revision >

@@ -207,6 +207,11 @@ void apply_want(struct apply *a, uint64_t index)
 	pthread_mutex_unlock(&a->lock);
 }
 
+int64_t apply_committed_ms(struct apply *a)
+{
+	return atomic_load(&a->committed_ms);
+}
+
 void apply_want_soon(struct apply *a)
 {
 	if (atomic_exchange(&a->is_awaited, true))

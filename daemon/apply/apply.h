@@ -151,6 +151,9 @@ size_t apply_hashes(struct apply *a, struct apply_hash *out, size_t max);
 struct log_position apply_position(struct apply *a);
 /* Compare the executed entries with at. Any thread. */
 enum lineage_relation apply_relate(struct apply *a, struct log_position at);
+/* Return the monotonic time at which the last commit ended, or INT64_MAX while
+ * one is running. Any thread. */
+int64_t apply_committed_ms(struct apply *a);
 /* Request a prompt commit for a reader that waits for index. Any thread. */
 void apply_want(struct apply *a, uint64_t index);
 /* Request a commit of what has been executed, commit_delay_us after the last

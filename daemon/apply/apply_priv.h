@@ -136,7 +136,8 @@ struct apply {
 	/* These synchronize themselves. */
 	struct apply_progress progress;
 	struct apply_backlog backlog;
-	_Atomic bool is_awaited; /* see apply_want_soon */
+	_Atomic int64_t committed_ms; /* see apply_committed_ms */
+	_Atomic bool is_awaited;      /* see apply_want_soon */
 	struct hash_history hashes;
 	struct modified_index touched;
 	struct change_buffer *recent;

@@ -593,6 +593,7 @@ static void apply_commit(struct apply *a)
 	if (a->group.state == GROUP_NONE)
 		return;
 	atomic_store(&a->is_awaited, false);
+	atomic_store(&a->committed_ms, INT64_MAX);
 	for (;;) {
 		tally_assert(a->group.state == GROUP_OPEN);
 		store_state(a->group.txn)->applied_index = a->last_index;
@@ -615,6 +616,7 @@ static void apply_commit(struct apply *a)
 		    F_STR("file", a->opts.store_path), F_END);
 	metrics_add(METRIC_FSM_COMMITS, 1);
 	a->commit_ns = tally_clock_mono_ns();
+	atomic_store(&a->committed_ms, a->commit_ns / NS_PER_MS);
 	metrics_observe(METRIC_H_FSM_COMMIT, (uint64_t)(a->commit_ns - start));
 	metrics_observe(METRIC_H_FSM_COMMIT_OPS, a->group.ops);
 	apply_close(a);

@@ -377,7 +377,8 @@ static void on_proposed(struct proposal *p)
 	if (!p->err)
 		u->heads.barrier_ms = u->heads.pending_barrier_ms;
 	host_proposal_fini(p);
-	if (apply)
+	/* Otherwise the next proposal is much later than the next commit. */
+	if (apply && u->heads.is_urgent)
 		apply_want(apply, apply_executed(apply));
 }
 
