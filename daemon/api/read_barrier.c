@@ -53,7 +53,7 @@ struct read {
 	bool needs_leader; /* this node must be an established leader */
 	/* A revision for which an older snapshot is valid for the target. */
 	uint64_t valid_revision;
-	int64_t excused_ms; /* of its wait, which a compaction has caused */
+	int64_t excused_ms; /* of its wait, while is_paused */
 	bool may_borrow;
 	struct store_txn *borrowed; /* by is_satisfied, until run_handler */
 };
@@ -311,6 +311,14 @@ static int check_node(struct request *r)
 				       : host_check_readable(r->host, &r->msg);
 }
 
+/* Return true if this node lags for a reason that ends by itself. */
+static bool is_paused(const struct host *h)
+{
+	return compact_is_copying(h->parts.compact) ||
+	       (apply_is_in_large_entry(h->parts.apply) &&
+		   !apply_stalled(h->parts.apply));
+}
+
 static void check_waiting(struct host *h, void *state)
 {
 	struct barriers *b = state;
@@ -325,9 +333,7 @@ static void check_waiting(struct host *h, void *state)
 		int err = check_node(r);
 
 		if (!err && !is_gone && !is_satisfied(rd)) {
-			/* That pause ends by itself, so it is no failure. */
-			if (compact_is_copying(h->parts.compact) &&
-			    !rd->round && !accepts_visible(rd))
+			if (is_paused(h) && !rd->round && !accepts_visible(rd))
 				rd->excused_ms = waited_ms;
 			if (waited_ms - rd->excused_ms < WAIT_MAX_MS) {
 				want_commit(rd, waited_ms);

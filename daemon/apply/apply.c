@@ -212,6 +212,11 @@ int64_t apply_committed_ms(struct apply *a)
 	return atomic_load(&a->committed_ms);
 }
 
+bool apply_is_in_large_entry(struct apply *a)
+{
+	return atomic_load(&a->is_in_large_entry);
+}
+
 void apply_want_soon(struct apply *a)
 {
 	if (atomic_exchange(&a->is_awaited, true))

@@ -154,6 +154,9 @@ enum lineage_relation apply_relate(struct apply *a, struct log_position at);
 /* Return the monotonic time at which the last commit ended, or INT64_MAX while
  * one is running. Any thread. */
 int64_t apply_committed_ms(struct apply *a);
+/* Return true while an entry is executed that may take seconds, such as a large
+ * revert. Any thread. */
+bool apply_is_in_large_entry(struct apply *a);
 /* Request a prompt commit for a reader that waits for index. Any thread. */
 void apply_want(struct apply *a, uint64_t index);
 /* Request a commit of what has been executed, commit_delay_us after the last

@@ -137,7 +137,8 @@ struct apply {
 	struct apply_progress progress;
 	struct apply_backlog backlog;
 	_Atomic int64_t committed_ms; /* see apply_committed_ms */
-	_Atomic bool is_awaited;      /* see apply_want_soon */
+	_Atomic bool is_in_large_entry;
+	_Atomic bool is_awaited; /* see apply_want_soon */
 	struct hash_history hashes;
 	struct modified_index touched;
 	struct change_buffer *recent;

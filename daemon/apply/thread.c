@@ -915,11 +915,14 @@ static void apply_run_entries(struct apply *a, struct list *entries)
 			apply_drop(a, e);
 			continue;
 		}
-		if (apply_begins_group(e))
+		if (apply_begins_group(e)) {
 			apply_commit(a);
+			atomic_store(&a->is_in_large_entry, true);
+		}
 		apply_execute(a, e);
 		if (tally_clock_mono_ns() >= apply_limit_ns(a))
 			apply_commit(a);
+		atomic_store(&a->is_in_large_entry, false);
 	}
 	apply_check_drained(a);
 }
