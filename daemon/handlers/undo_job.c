@@ -634,6 +634,7 @@ static int execute(struct run *r)
 	if (problem && !(r->cmd->idem.len && problem == UNDO_HAS_CONFLICTS))
 		return r->refusal;
 	if (r->cmd->idem.len || undo_changes(s)) {
+		r->cmd->undo.planned_writes = r->preview.writes;
 		err = ensure_chunks(r);
 		if (!err)
 			err = claim_rebuilt(r);

@@ -427,6 +427,7 @@ static int attempt(struct restore_job *j, uint64_t revision)
 	if (err || !j->commit.undo.tree.parts)
 		return err;
 	j->run->step = RESTORE_COMMITTING;
+	j->commit.undo.planned_writes = v->writes;
 	return job_undo(j->job, &j->commit, v->needs_space, &v->summary,
 	    &j->run->revision, j->msg);
 }

@@ -116,6 +116,7 @@ int undo_preview_make(struct undo_preview *v, struct host *h,
 	    v->is_dry_run ? budget_retains(node.disk.allowance) : UINT64_MAX,
 	    out);
 	v->summary = out->summary;
+	v->writes = out->effect.writes;
 	check_space(v, h, t, &node, out);
 	if (!err)
 		err = list_items(v, t, out);

@@ -21,6 +21,7 @@ struct undo_preview {
 	/* The caller replaces this with the result of the command. */
 	struct undo_summary summary;
 	bool needs_space; /* a full store or disk does not admit the command */
+	uint64_t writes;  /* see cmd_undo.planned_writes */
 	struct undo_list changes, conflicts, gaps;
 
 	uint32_t named; /* the tenant whose name is cached */

@@ -124,9 +124,13 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 	case CMD_HEADS:
 		return (struct cmd_effect){
 		    .writes = EFFECT_PUT_BYTES + HEADS_MAX * HEAD_LEN};
-	case CMD_RESTORE_COMMIT: /* deferred until its real size is reserved */
+	case CMD_RESTORE_COMMIT: /* deferred if the state has changed much */
 	case CMD_RESTORE:
 	case CMD_REVERT:
+		return (struct cmd_effect){
+		    .writes =
+			MIN(2 * EFFECT_PUT_BYTES + op->undo.planned_writes,
+			    EFFECT_COMMAND_MAX - 2 * EFFECT_PUT_BYTES)};
 	case CMD_SESSION_OPEN:
 	case CMD_SESSION_RENEW:
 	case CMD_SESSION_CLOSE:

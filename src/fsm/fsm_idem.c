@@ -65,6 +65,9 @@ static int hash_command(
 		op.undo.revision = op.undo.first = op.undo.last = 0;
 		op.undo.ranges.len = 0;
 	}
+	if (op.type == CMD_RESTORE || op.type == CMD_REVERT ||
+	    op.type == CMD_RESTORE_COMMIT)
+		op.undo.planned_writes = 0;
 	if (op.type == CMD_TXN) {
 		err = cmd_txn_decode(op.txn.steps, &txn);
 		op.txn.steps.len -= txn.ops.left;

@@ -83,7 +83,7 @@ static const struct field cmd_shared[] = {
 	F(limits.max[5]), F(limits.max[6])
 _Static_assert(QUOTAS == 7, "LIMITS must list every quota");
 #define UNDO F(undo.policy), F(undo.omits_keys), F(undo.omits_blobs), \
-	F(undo.saved_revision)
+	F(undo.saved_revision), F(undo.planned_writes)
 #define TREE F(undo.tree.id), F(undo.tree.parts), F(undo.tree.items), \
 	F(undo.tree.only_removes)
 

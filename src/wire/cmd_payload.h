@@ -11,7 +11,7 @@
 #include "base/bytes.h"
 #include "wire/quota.h"
 
-enum { CMD_PAYLOAD_SIZE = 168 }; /* no payload is larger in memory */
+enum { CMD_PAYLOAD_SIZE = 176 }; /* no payload is larger in memory */
 
 /* --- entries */
 
@@ -214,6 +214,9 @@ struct cmd_undo {
 	/* The revision of a backup that has what is overwritten, so that the
 	 * history need not retain it; 0 = none. */
 	uint64_t saved_revision;
+	/* The bytes that the proposer's plan writes. The leader reserves them,
+	 * so that the nodes need not plan once only to defer the command. */
+	uint64_t planned_writes;
 
 	/* CMD_RESTORE, CMD_REVERT: the points and revisions as the client gave
 	 * them. A retry must repeat these, but may resolve them differently. */

@@ -108,7 +108,8 @@ static void fill_undo_payload(struct cmd *c)
 	const struct cmd_undo undo = {.policy = 2,
 	    .omits_keys = true,
 	    .omits_blobs = true,
-	    .saved_revision = 51};
+	    .saved_revision = 51,
+	    .planned_writes = 52};
 
 	switch ((int)c->type) {
 	case CMD_RESTORE:
