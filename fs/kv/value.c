@@ -75,6 +75,17 @@ static bool holds_view(const struct handle *h)
 	return h->keeps_old && !h->is_finished && !h->is_outdated;
 }
 
+/* Return true if any handle holds h's view. n->lock is held. */
+static bool is_view_held(const struct handle *h)
+{
+	handle_each(other, h->inode)
+	{
+		if (other->view == h->view && holds_view(other))
+			return true;
+	}
+	return false;
+}
+
 /* Return the first of 64 views that can show the stored value. */
 static unsigned value_choose_view(struct inode *n)
 {
@@ -199,15 +210,18 @@ static int update(
 static int value_read(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
-	bool is_truncated;
+	bool is_truncated, fills_old_pages;
 	int err;
 
 	inode_lock(h->inode);
 	is_truncated = handle_is_writable(h) && has_truncation(h->inode);
+	/* Even a reader that has finished shares the pages of the others. */
+	fills_old_pages = c->fills_pages && h->keeps_old && h->is_finished &&
+			  !h->is_outdated && is_view_held(h);
 	inode_unlock(h->inode);
 	if (is_truncated)
 		return 0;
-	err = update(fs, c, h, offset);
+	err = fills_old_pages ? 0 : update(fs, c, h, offset);
 	return err ? err : handle_read_snapshot(fs, c, h, offset, len, out);
 }
 

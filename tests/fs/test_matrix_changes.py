@@ -315,6 +315,7 @@ def check_readers_keep(mount, name, replace):
         assert os.fstat(unread).st_size == len(SHELL)
         assert_same(os.pread(unread, 1 << 20, 0), SHELL)
         assert_same(first + b"".join(lines), SHELL)
+        os.posix_fadvise(unread, 0, 0, os.POSIX_FADV_DONTNEED)  # the pages are read again
         assert_same(m[:], SHELL)
         assert_same(get(f"/proc/{program.pid}/exe"), SHELL)
         program.stdin.write(b"\n")
