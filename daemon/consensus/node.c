@@ -559,6 +559,8 @@ static int node_open_raft(struct node *n, struct tally_errmsg *msg)
 		return tally_fail(msg, tally_err_from_errno(errno),
 		    "cannot create %s: %s", n->opts.raft_dir, strerror(errno));
 	rc = dir_owner_set(n->opts.raft_dir, n->opts.cluster_id, msg);
+	if (!rc)
+		rc = raftdir_drop_superseded(n->opts.raft_dir, msg);
 	if (rc)
 		return rc;
 	if (!n->opts.is_joining && !node_was_joining(n))

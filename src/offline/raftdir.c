@@ -451,6 +451,45 @@ int raftdir_scan(const char *dir, raftdir_entry_fn on_entry, void *arg,
 	return 0;
 }
 
+/* Delete the closed segments, unless one reaches the snapshot. */
+static int drop_closed(int fd, struct raftdir *d)
+{
+	struct raftdir_names names = {0};
+	int err = names_read(fd, &names, d);
+
+	for (size_t i = 0; i < names.n; i++)
+		if (names.p[i].last >= d->snapshot.index)
+			names.n = 0;
+	for (size_t i = 0; !err && i < names.n; i++)
+		if (names.p[i].last && unlinkat(fd, names.p[i].name, 0) < 0)
+			err = tally_err_from_errno(errno);
+	if (!err && names.n && fsync(fd) < 0)
+		err = tally_err_from_errno(errno);
+	free(names.p);
+	return err;
+}
+
+int raftdir_drop_superseded(const char *dir, struct tally_errmsg *msg)
+{
+	struct raftdir *d = tally_new(struct raftdir);
+	int err = raftdir_scan(dir, NULL, NULL, d, msg);
+
+	/* The closed segments determine the indexes of an open one. */
+	if (!err && d->state != RAFTDIR_CORRUPT && d->n_closed && !d->n_open) {
+		const int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+		err = fd < 0 ? tally_err_from_errno(errno) : drop_closed(fd, d);
+		if (fd >= 0)
+			(void)close(fd);
+		if (err)
+			err = tally_fail(msg, err,
+			    "raft log %s: cannot delete obsolete segments: %s",
+			    dir, tally_err_text(err));
+	}
+	free(d);
+	return err;
+}
+
 bool raftdir_is_file_name(const char *name)
 {
 	static const char *const prefixes[] = {

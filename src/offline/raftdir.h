@@ -105,6 +105,12 @@ int raftdir_entry_read(
  * dir does not exist, or with a system error. */
 int raftdir_scan(const char *dir, raftdir_entry_fn on_entry, void *arg,
     struct raftdir *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Durably delete the segments of dir if all of them end before its snapshot.
+ * libraft leaves them behind if it crashes while it installs the leader's
+ * snapshot, and then refuses to load the log. A corrupt log is left alone.
+ * Fails as raftdir_scan does. */
+int raftdir_drop_superseded(
+    const char *dir, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Return true if libraft gives its files such a name. */
 bool raftdir_is_file_name(const char *name);
 /* Return true if dir holds any file of libraft, or cannot be listed. */

@@ -134,5 +134,5 @@ wait_for are_identical 1 3
 for n in 1 2 3; do
 	[ ! -e "$work/n$n/data/state/new/data.mdb" ] ||
 		fail "node $n has a copy that it does not use"
-	! grep -E ' (ERROR|CRITICAL) ' "$work/n$n/log" || fail "errors at node $n"
+	! errors=$(grep -E ' (ERROR|CRITICAL) ' "$work/n$n/log") || fail "node $n: $errors"
 done

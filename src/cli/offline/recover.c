@@ -348,11 +348,12 @@ static int recover_log(struct recover *r, struct tally_errmsg *msg)
 {
 	const struct raftdir_member *self = dir_self(&r->d);
 	char raft[PATH_MAX], state[PATH_MAX];
-	int err = 0;
+	int err;
 
 	dir_path(&r->d, "raft", raft);
 	dir_path(&r->d, "state", state);
-	if (!recover_is_alone(r))
+	err = raftdir_drop_superseded(raft, msg);
+	if (!err && !recover_is_alone(r))
 		err = raftdir_recover(raft, r->d.node_id, self->address, msg);
 	if (!err)
 		err = raftdir_patch_snapshots(raft, RAFTDIR_DESC_CLUSTER_AT,

@@ -6,6 +6,7 @@
 
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -94,6 +95,41 @@ START_TEST(interrupted_bootstrap_is_repeated)
 }
 END_TEST
 
+/* Run a shell command in the data directory of a node. */
+static void run_in(const struct tnode *t, const char *command)
+{
+	char line[PATH_MAX];
+
+	(void)snprintf(line, sizeof(line), "cd '%s' && %s", t->dir, command);
+	ck_assert_int_eq(system(line), 0);
+}
+
+static bool has_snapshot(void *arg)
+{
+	struct raftdir_snapshot s;
+
+	return !raftdir_read_snapshot(((struct tnode *)arg)->raft_dir, &s) &&
+	       s.index > 1;
+}
+
+/* libraft writes the snapshot first, and then deletes the segments. */
+START_TEST(interrupted_installation_is_finished)
+{
+	struct tnode *t = &nodes.n[0];
+
+	nodes.snapshot_entries = 30;
+	nodes_start_all(2);
+	run_in(t, "mkdir saved && cp raft/0*1-0*1 saved");
+	nodes_must_set_many(0, 40);
+	nodes_wait(has_snapshot, t, "a snapshot");
+	nodes_stop(1);
+	nodes_stop(0);
+	run_in(t, "rm -f raft/0* raft/open-* && cp saved/* raft && "
+		  "touch raft/open-1");
+	nodes_start(0, false);
+}
+END_TEST
+
 /* A restart aborts in a test program. */
 static void must_not_load_snapshot(struct node *n)
 {
@@ -122,6 +158,7 @@ int main(void)
 {
 	const TTest *const tests[] = {appends_do_not_sync_the_log_mark,
 	    barrier_holds_its_index, interrupted_bootstrap_is_repeated,
+	    interrupted_installation_is_finished,
 	    missing_snapshot_is_not_loaded};
 
 	return RUN_TESTS_WITHIN("log_mark", nodes_open, nodes_close, tests);
