@@ -18,8 +18,10 @@ everywhere() {
 	done
 }
 
-# put N KEY FILE: also save the revision in FILE.revision.
+# put N KEY FILE: also save the revision in FILE.revision. A node makes patches
+# against the version that it has, so a read lets it catch up first.
 put() {
+	wait_for on "$1" history status
 	wait_for on "$1" blob put "$2" "$3"
 	on "$1" --json history status | jq .revision >"$3.revision"
 }
@@ -43,7 +45,7 @@ replaced_chunks_outlive_collection() {
 		put $((i % 3 + 1)) log "v$i"
 	done
 	at 1 reports '.chunk_bytes == 50000 and .bytes < 60000' history status ||
-		fail "$(on 1 history status)"
+		fail "$(on 1 --json history status | jq -c .)"
 	everywhere '! -e' v5
 	everywhere -e deleted
 	for i in 0 3 4 5; do
