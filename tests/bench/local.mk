@@ -1,4 +1,4 @@
-# Benchmarks; see doc/BENCHMARKS.md. They are not part of `make check`.
+# Benchmarks; see doc/dev/BENCHMARKS.md. They are not part of `make check`.
 bench_tools = %D%/load %D%/fsops %D%/disk %D%/gap %D%/lag %D%/paced %D%/fan %D%/probe \
 	%D%/unobserved
 EXTRA_PROGRAMS += $(bench_tools)
@@ -22,7 +22,7 @@ tests_bench_unobserved_LDFLAGS = $(AM_LDFLAGS) \
 	-Wl,--wrap=metrics_add,--wrap=metrics_sub,--wrap=metrics_observe \
 	-Wl,--wrap=request_count,--wrap=request_observe,--wrap=request_log_end \
 	-Wl,--wrap=request_trace_begin,--wrap=request_trace_end
-EXTRA_DIST += %D%/run %D%/chart.gp %D%/exhaust.py %D%/parts
+EXTRA_DIST += %D%/run %D%/summary %D%/exhaust.py %D%/parts
 CLEANFILES += $(bench_tools)
 if ENABLE_FS
 bench_fs = tallyfs

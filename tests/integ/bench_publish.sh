@@ -4,13 +4,14 @@
 # source tree, with additional parts that take no time.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
-require curl jq python3 gnuplot
+require curl jq python3
 
 tree=$work/tree
-doc=$tree/doc/BENCHMARKS.md
-mkdir -p "$tree/doc" "$tree/tests/bench"
-cp -r "$top_srcdir"/tests/bench/{run,chart.gp,parts} "$tree/tests/bench"
-cp "$top_srcdir"/doc/*.md "$tree/doc"
+doc=$tree/doc/dev/BENCHMARKS.md
+mkdir -p "$tree/doc/dev" "$tree/tests/bench"
+cp -r "$top_srcdir"/tests/bench/{run,summary,parts} "$tree/tests/bench"
+cp "$top_srcdir"/doc/{BENCHMARKS.md,benchmarks.svg} "$tree/doc"
+cp "$top_srcdir/doc/dev/BENCHMARKS.md" "$doc"
 chmod -R u+w "$tree"
 
 # No part runs etcd here, and the default setup does not download the peers.
@@ -28,8 +29,12 @@ remember() { rm -rf "$work/before" && cp -r "$tree/doc" "$work/before"; }
 unchanged() { diff -r "$work/before" "$tree/doc" || fail "$1 changed the documents"; }
 
 diff <(sed -n 's/^bench_\([a-z_0-9]*\)() {$/\1/p' "$tree"/tests/bench/parts/* | sort) \
-	<(sed -n 's/^<!-- bench: \(.*\) -->$/\1/p' "$tree"/doc/*.md | sort) ||
+	<(sed -n 's/^<!-- bench: \(.*\) -->$/\1/p' "$doc" | sort) ||
 	fail "the parts (<) differ from the tables in doc/ (>)"
+
+remember
+python3 "$tree/tests/bench/summary" "$tree/doc"
+unchanged 'deriving the summary again'
 
 cat >"$tree/tests/bench/parts/test" <<'END'
 bench_test_good() {
@@ -37,10 +42,8 @@ bench_test_good() {
 	for n in 1 "$RATE" 900; do record ours "$n"; done
 	record theirs 100
 	row_ops 'a \n & b' ours peer theirs
-	printf '%s\n' "1 $RATE 1000 2000 100 3000 4000" '64 900 2000 3000 500 4000 9000' | chart
 }
 bench_test_failing() {
-	echo '1 1 1 1 1 1 1' | chart
 	echo '| partial | | | |'
 	false
 	echo '| unreachable | | | |'
@@ -77,7 +80,7 @@ unchanged 'a part without a table'
 # Only the part that succeeds is replaced.
 expect_status 1 bench BENCH_ONLY=test RATE=200
 expect_err 'failed parts: test_failing$'
-diff "$work/before/BENCHMARKS.md" "$doc" | grep '^[<>]' >"$work/changes" || :
+diff "$work/before/dev/BENCHMARKS.md" "$doc" | grep '^[<>]' >"$work/changes" || :
 cat "$work/changes"
 [ "$(grep '^<' "$work/changes")" = '< old good' ] || fail "other text was removed"
 [ "$(grep -c '^> |' "$work/changes")" -eq 3 ] || fail "other rows were added"
@@ -85,15 +88,26 @@ grep -xF '> | a \n & b | 200/s | peer: 100/s | 2.00 |' "$work/changes"
 # The caption is wrapped, and is the only other text.
 sed -n 's/^> \([^|]\)/\1/p' "$work/changes" | paste -sd ' ' |
 	grep -E '^[0-9-]{10}; TallyFS [0-9.]+, etcd [0-9][^;]*; [0-9]+ processors .*; median of 3 rounds of 2 s\.$'
-head -c 4 "$tree/doc/bench-test_good.png" | grep -a PNG
-[ ! -e "$tree/doc/bench-test_failing.png" ] || fail "the chart of a failed part was stored"
 
-# The next run replaces both the table and the chart.
+# The next run replaces the table.
 remember
 expect_status 0 bench BENCH_ONLY=test_good RATE=300
-[ "$(wc -l <"$doc")" -eq "$(wc -l <"$work/before/BENCHMARKS.md")" ] || fail "the table was not replaced"
+[ "$(wc -l <"$doc")" -eq "$(wc -l <"$work/before/dev/BENCHMARKS.md")" ] || fail "the table was not replaced"
 grep -F '| 300/s | peer: 100/s | 3.00 |' "$doc"
-! cmp -s {"$work/before","$tree/doc"}/bench-test_good.png || fail "the chart was not replaced"
+
+# New figures reach the summary and its chart, and a loss is shown as one.
+cat >"$tree/tests/bench/parts/test_commands" <<'END'
+bench_headline_commands() {
+	record slow 50
+	record fast 2
+	row_less '`tally get`' ms 1 slow '`etcdctl get`' fast
+	row_less '`echo >keys/k`' ms 1 fast '`etcdctl put`' slow
+}
+END
+expect_status 0 bench BENCH_ONLY=headline_commands
+grep -F '| 50.0 ms | 2.0 ms | **25 times worse** |' "$tree/doc/BENCHMARKS.md"
+grep -F '| 2.0 ms | 50.0 ms | 25 times better |' "$tree/doc/BENCHMARKS.md"
+grep -F '>25 times worse<' "$tree/doc/benchmarks.svg"
 
 # Without its end marker, the rest of the document would be lost.
 sed -i '/<!-- end: test_good -->/d' "$doc"
