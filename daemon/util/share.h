@@ -17,7 +17,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 
-/* doc/LIMITS.md lists the pools and their capacities. */
+/* doc/dev/RESOURCES.md lists the pools and their capacities. */
 enum share_pool {
 	SHARE_CONNECTIONS,
 	SHARE_BUFFER_BYTES,  /* of request bodies and unsent responses */
