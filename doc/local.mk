@@ -6,6 +6,7 @@ EXTRA_DIST += \
 	%D%/APPENDIX.md \
 	%D%/ARCHITECTURE.md \
 	%D%/BENCHMARKS.md \
+	%D%/COMPARISON.md \
 	%D%/CONCEPTS.md \
 	%D%/FLEET.md \
 	%D%/HISTORY.md \
@@ -23,7 +24,7 @@ EXTRA_DIST += \
 	%D%/SECURITY.md \
 	%D%/SEMANTICS.md \
 	%D%/TUTORIAL.md \
-	%D%/bench-cluster.png \
+	%D%/benchmarks.svg \
 	%D%/dev \
 	%D%/examples \
 	%D%/openapi.json \
