@@ -198,7 +198,7 @@ static void report_archive(struct keeper *k, const struct keeper_facts *f,
 	report_window(k, f);
 }
 
-static void report_others(struct keeper *k)
+static void report_others(struct keeper *k, const struct keeper_facts *f)
 {
 	struct keeper_report *r = &k->report;
 	uint64_t largest = 0;
@@ -208,16 +208,23 @@ static void report_others(struct keeper *k)
 		const struct timeline_name name = timeline_name(&s->summary.id);
 
 		r->bytes += s->survey.bytes;
-		if (s->is_rival) {
+		if (s->is_rival)
 			r->rival_ns = MAX(r->rival_ns,
 			    (tally_nsec)s->summary.branch * NS_PER_S);
+		/* A member that wrote it would have deleted its bases long ago.
+		 */
+		if (s->is_rival || (!s->was_ours && s->summary.bases &&
+				       policy_is_older(s->since_ns,
+					   2 * MIN(f->limits.archive_max_age_ns,
+						   INT64_MAX / 2),
+					   f->time)))
 			(void)tally_fail(&r->blocked, 0,
 			    "another copy of this cluster has written timeline "
 			    "%s; if this is the real cluster, stop that copy "
 			    "and run `tally backup prune --from %s --timeline "
 			    "%s`",
 			    name.s, k->repo->location, name.s);
-		} else if (s->survey.bytes > largest) {
+		if (!s->is_rival && s->survey.bytes > largest) {
 			largest = s->survey.bytes;
 			r->superseded = name;
 		}
@@ -300,7 +307,8 @@ static int observe(struct keeper *k, const struct keeper_facts *f,
 		err = superseded_load(k->repo, &k->catalog, &own->timeline.id,
 		    f->time.ns, &k->others, msg);
 	if (!err)
-		err = superseded_survey(k->repo, &k->catalog, &k->others, msg);
+		err = superseded_survey(
+		    k->repo, &k->catalog, &k->origin, &k->others, msg);
 	if (err) { /* the next survey is compared with the last good one */
 		free(own->ranges);
 		own->ranges = old;
@@ -314,7 +322,7 @@ static int observe(struct keeper *k, const struct keeper_facts *f,
 	    .hole = r->hole,
 	    .lost = lost};
 	report_backups(k);
-	report_others(k);
+	report_others(k, f);
 	if (f->has_archive)
 		report_archive(k, f, old, old_count);
 	r->is_valid = true;

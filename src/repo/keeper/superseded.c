@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "repo/snapshot/manifest_priv.h"
+#include "repo/snapshot/snapshot.h"
 
 #define RECORD_FILE "superseded"
 
@@ -144,12 +145,16 @@ int superseded_load(struct repo *r, const struct catalog *c,
 }
 
 int superseded_survey(struct repo *r, struct catalog *c,
-    struct superseded_list *l, struct tally_errmsg *msg)
+    const struct repo_origin *origin, struct superseded_list *l,
+    struct tally_errmsg *msg)
 {
 	int err = 0;
 
 	for (struct superseded *s = l->items; !err && s != l->items + l->count;
 	     s++) {
+		s->was_ours = (s->summary.is_readable &&
+				  s->summary.branch == r->opts.branch) ||
+			      snapshot_has_receipt(origin, &s->summary.id);
 		if (s->summary.is_readable) {
 			err = survey_run(r, c, &s->survey, msg);
 			s->is_rival = timeline_is_rival(&s->survey.timeline, c,
@@ -178,10 +183,12 @@ static int delete_archive(struct repo *r, const struct catalog *c,
 	return err ? err : repo_purge_journal(r, id, msg);
 }
 
-/* A timeline may wait for nothing but the retention of its backups only if it
- * is known to have been no more than another key for them. */
-static bool has_stood_still(const struct repo *r, const struct superseded *s,
-    const struct repo_limits *limits, struct repo_time now)
+/* Report whether the archive of s has expired, which its backups must wait for
+ * too. Without an archive there is nothing to wait for, unless s is known to be
+ * of another branch: the delay then lets its writer contest ours. */
+static bool archive_has_expired(const struct repo *r,
+    const struct superseded *s, const struct repo_limits *limits,
+    struct repo_time now)
 {
 	if (!s->summary.bases && !s->last_segment && !s->mark_hash &&
 	    (!s->summary.is_readable || s->summary.branch == r->opts.branch))
@@ -203,8 +210,8 @@ int superseded_expire(struct repo *r, const struct catalog *c,
 	     s++) {
 		const struct timeline_id *id = &s->summary.id;
 
-		if (s->is_rival || is_empty(s) ||
-		    !has_stood_still(r, s, limits, now))
+		if (s->is_rival || !s->was_ours || is_empty(s) ||
+		    !archive_has_expired(r, s, limits, now))
 			continue;
 		if (policy_backups_are_replaced(c, id, own, limits, now)) {
 			err = repo_purge_timeline(r, c, id, false, &bytes, msg);

@@ -2,10 +2,14 @@
  *
  * The timelines of a cluster other than the one that a keeper writes.
  *
- * The keeper records since when each of them has stood still. That needs no
- * key: it compares the name of the last segment and the bytes of the mark. A
- * timeline expires only after it has stood still for the retention period, so
- * one that is in use never does.
+ * Such a timeline expires only on evidence that the cluster has left it: it is
+ * our own branch under an earlier key, or this very machine used to write it.
+ * Inactivity alone is no evidence, because a clone cannot tell a rollback from
+ * an original that is switched off.
+ *
+ * The retention period counts from the last write that the keeper has observed,
+ * since nodes change to a new key one at a time. That needs no key: it compares
+ * the name of the last segment and the bytes of the mark.
  *
  * A *rival* is a timeline of another branch that has not given way to ours: it
  * began later, or was written after ours began. Two copies of the cluster have
@@ -22,6 +26,7 @@ struct superseded {
 	/* Unless the timeline is readable, only its id and bytes are set. */
 	struct survey survey;
 	bool is_rival;
+	bool was_ours; /* there is evidence that the cluster has left it */
 
 	/* The record. */
 	tally_nsec since_ns;
@@ -42,7 +47,8 @@ int superseded_load(struct repo *r, const struct catalog *c,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Survey those timelines, and find the rivals of r's branch. */
 int superseded_survey(struct repo *r, struct catalog *c,
-    struct superseded_list *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+    const struct repo_origin *origin, struct superseded_list *l,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Store the record, and delete what has expired. Call this only if own holds a
  * restorable state. Sets *has_changed if it has deleted something. */
 int superseded_expire(struct repo *r, const struct catalog *c,

@@ -25,6 +25,7 @@ struct repo_origin {
 	int (*get_chunk)(
 	    const uint8_t *hash, uint8_t *buf, uint32_t *out_len, void *arg);
 	void *arg;
+	const char *data_dir; /* for receipts (snapshot.h); may be NULL */
 };
 
 struct chunk_ref {

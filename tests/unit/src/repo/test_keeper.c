@@ -274,6 +274,23 @@ START_TEST(a_rollback_begins_a_timeline_and_the_old_one_expires)
 }
 END_TEST
 
+START_TEST(a_copy_retains_the_timeline_of_an_original_that_is_off)
+{
+	const struct manifest old = diverge();
+
+	two->origin.data_dir = two->f.dir;
+	keeper_free(two->keeper);
+	two->keeper = keeper_new(two->repo, &two->origin);
+	begin_branch();
+	pass_time(RETENTION_MS);
+	ck_assert_str_eq(fix_keep(two)->blocked.text, "");
+	pass_time(RETENTION_MS);
+	ck_assert(strstr(fix_keep(two)->blocked.text, "tally backup prune"));
+	fix_assert_state(NAMED(old.id), old.state);
+	ck_assert_uint_eq(fix_count("bases/", NULL), 2);
+}
+END_TEST
+
 START_TEST(a_copy_leaves_a_timeline_that_advances_alone)
 {
 	diverge();
@@ -462,6 +479,7 @@ int main(void)
 	    a_rollback_begins_a_timeline_and_the_old_one_expires,
 	    a_copy_leaves_a_timeline_that_advances_alone,
 	    rival_timelines_never_expire,
+	    a_copy_retains_the_timeline_of_an_original_that_is_off,
 	    a_rollback_to_before_a_new_key_begins_a_timeline,
 	    an_unreadable_timeline_expires_once_it_stands_still,
 	    the_collector_waits_for_a_writer_until_its_lock_is_stale,
