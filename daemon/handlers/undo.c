@@ -4,6 +4,7 @@
 
 #include "daemon/handlers/undo.h"
 
+#include <cjson/cJSON.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
@@ -103,6 +104,28 @@ static void audit_undo(const struct undo *u, int err)
 	audit_event_end(r);
 }
 
+/* A restore that leaves a blob unreadable fails, although the rest is done. */
+static int check_complete(struct request *r)
+{
+	cJSON *json = cJSON_ParseWithLength((const char *)r->out.p, r->out.len);
+	const double lost =
+	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "lost_chunks"));
+	const char *undo =
+	    cJSON_GetStringValue(cJSON_GetObjectItem(json, "undo"));
+	const int err =
+	    lost > 0
+		? request_fail(r, TALLY_ECORRUPT,
+		      "%.0f lost blob chunks cannot be restored from this "
+		      "source, but everything else was restored; "
+		      "`tally blob lost` lists the blobs, which an earlier "
+		      "backup may repair%s%s",
+		      lost, undo ? "; to undo this: " : "", undo ? undo : "")
+		: 0;
+
+	cJSON_Delete(json);
+	return err;
+}
+
 void undo_finish(struct undo *u, int err)
 {
 	struct request *r = u->request;
@@ -111,6 +134,8 @@ void undo_finish(struct undo *u, int err)
 		audit_undo(u, err);
 	if (u->revision)
 		request_set_revision(r, u->revision);
+	if (!err && !u->is_dry_run)
+		err = check_complete(r);
 	if (err)
 		tally_buf_reset(&r->out);
 	request_finish(r, err ? err : reply_json(r));

@@ -153,6 +153,8 @@ OP(restore,
         "created with their limits. Otherwise API keys, limits, "
         "events and the cache are not changed. Lost chunks of the blobs in "
         "the scope are repaired; lost_chunks counts those that remain lost. "
+        "If any does, the rest is restored and the request fails with "
+        "TALLY_ECORRUPT, unless it is a dry run. "
         "api_keys lists the valid API keys of the tenants in the scope. "
         "There is a warning only if something needs attention.",
     .result = "{source, source_revision, cluster_id, time: string, age_s, "

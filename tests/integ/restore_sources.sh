@@ -182,6 +182,11 @@ test_a_chunk_that_no_source_has_prevents_nothing_else() {
 	wait_for is_archived
 	refused 1 '1 lost blob chunks cannot be restored' tally restore now --dry-run
 	refused 1 '1 lost blob chunks cannot be restored' tally restore now --yes
+	tally set k old
+	point=$(revision)
+	tally set k new
+	expect_http 500 "restore?revision=$point&yes=true" -X POST
+	prints old tally get k
 	refused 1 '1 lost blob chunks cannot be restored' tally restore --from incomplete -D partial --dry-run
 	refused 1 '1 lost blob chunks cannot be restored' tally restore --from incomplete -D partial
 	[ -d partial/state ] || fail "the rest was not retained"
