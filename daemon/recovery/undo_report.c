@@ -299,6 +299,9 @@ int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg)
 
 /* --- results */
 
+/* Entries that one command can change without a noticeable pause. */
+enum { LARGE_CHANGE = 10000 };
+
 /* Return what precedes a path of both namespaces in a `tally restore` command.
  * As an operand, a few would be taken for an option or refused as ambiguous. */
 static const char *path_separator(struct tally_bytes path)
@@ -352,6 +355,13 @@ void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
 	json_u64(out, "expired", s->n[UNDO_F_EXPIRED]);
 	json_u64(out, "skipped",
 	    cmd->undo.policy == UNDO_SKIP ? s->n[UNDO_F_CONFLICTS] : 0);
+	if (!revision && !s->n[UNDO_F_PROBLEM] &&
+	    undo_changes(s) > LARGE_CHANGE)
+		json_strf(out, "pause_warning",
+		    "%" PRIu64 " entries would change in one step. All "
+		    "clients will wait for it, which takes seconds for every "
+		    "100,000 entries, and their locks may expire meanwhile",
+		    undo_changes(s));
 	if (!revision)
 		return;
 	json_u64(out, "revision", revision);

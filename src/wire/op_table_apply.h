@@ -29,4 +29,4 @@ OP(apply,
         "records in one request, and needs no chunks.",
     .result = "{added?: integer, changed?: integer, removed?: integer, "
         "expired?: integer, skipped?: integer, revision?, undo?: string, "
-        "refusal?: string}")
+        "refusal?: string, pause_warning?: string}")

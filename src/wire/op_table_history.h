@@ -86,7 +86,8 @@ OP(diff,
     "dry_run, added, changed, removed, expired, skipped: integer, " \
     "revision?, undo?: string, truncated?, changes?: [{op: string, tenant, " \
     "space, type, key}], conflicts?: [{op: string, tenant, space, type, " \
-    "reason, message, key}], gaps?: [{tenant, key}], refusal?: string"
+    "reason, message, key}], gaps?: [{tenant, key}], refusal?: string, " \
+    "pause_warning?: string"
 
 OP(revert,
     ARG(revisions, STRINGS, ARG_POSITIONAL | ARG_NUMBER_OK, "revisions or "

@@ -316,6 +316,9 @@ test_a_large_delete_works_in_batches() {
 	tally set junk2 changed
 	expect_status 2 eval "${undo% --yes*}"
 	expect_err 'All clients will wait'
+	http "revert?revisions=$(echo "$undo" | cut -d ' ' -f 3)&dry_run=true" -X POST | jq -e .pause_warning
+	expect_status 0 tally apply "$work/before" junk --dry-run
+	expect_err 'All clients will wait'
 	eval "$undo" >/dev/null
 	tally export "$work/after" junk
 	diff -r "$work/before" "$work/after"

@@ -55,7 +55,7 @@ const tally = result => `${count(result.added)} added, ${count(result.changed)} 
 
 // Turn the dry run of a revert or restore into the preview of a dialog.
 function planOf(result, tenant, source) {
-  const {changes = [], conflicts = [], refusal, warning} = result;
+  const {changes = [], conflicts = [], refusal, warning, pause_warning: pause} = result;
   const name = c => `${tenant ? '' : c.tenant + ': '}${c.space}/${showPath(pathOf(c, 'key'))}`;
   const isEmpty = !total(result) && !result.tenants_created && !result.repaired_chunks;
   return {result, isRefused: !!refusal || isEmpty, effect: [
@@ -63,7 +63,7 @@ function planOf(result, tenant, source) {
       result.tenants_created > 0 && ` This creates ${plural(result.tenants_created, 'tenant')}.`),
     pathList(changes, c => pathLine(c.op, name(c)), Math.max(changes.length, total(result))),
     pathList(conflicts, c => pathLine('conflict', name(c), ' ', h('span.muted', {}, c.message))),
-    showGaps(result.gaps, 'key'), warning && h('p.error', {}, sentence(warning)),
+    showGaps(result.gaps, 'key'), warning && h('p.error', {}, sentence(warning)), pause && h('p.error', {}, sentence(pause)),
     refusal && h('p.error', {}, result.skipped || !conflicts.length ? sentence(refusal) : 'Conflicts prevent this. Choose above how to treat them.')]};
 }
 

@@ -96,14 +96,20 @@ void cli_restore_print_keys(const cJSON *json)
 		columns_print(keys, names, names);
 }
 
+void cli_print_warning(const cJSON *json, const char *name)
+{
+	(void)fflush(stdout);
+	if (*cli_field(json, name))
+		(void)fprintf(
+		    stderr, "tally: warning: %s\n", cli_field(json, name));
+}
+
 int cli_restore_conclude(const struct cli *c, const cJSON *json)
 {
 	struct tally_errmsg msg;
 
-	(void)fflush(stdout);
-	if (*cli_field(json, "warning"))
-		(void)fprintf(
-		    stderr, "tally: warning: %s\n", cli_field(json, "warning"));
+	cli_print_warning(json, "warning");
+	cli_print_warning(json, "pause_warning");
 	if (!is_nonzero(json, "lost_chunks"))
 		return CLI_DONE;
 	(void)tally_fail(&msg, 0,
@@ -149,23 +155,6 @@ void cli_print_undo(const struct cli *c, const char *command)
 		print_option(c, 't', CLI_TENANT);
 	print_connection(c);
 	(void)putchar('\n');
-}
-
-void cli_warn_of_pause(uint64_t entries)
-{
-	if (entries <= CLI_LARGE_CHANGE)
-		return;
-	(void)fflush(stdout);
-	(void)fprintf(stderr,
-	    "tally: warning: %" PRIu64 " entries would change in one step. All "
-	    "clients will wait for it, which takes seconds for every 100,000 "
-	    "entries, and their locks may expire meanwhile\n",
-	    entries);
-}
-
-static uint64_t count_of(const cJSON *json, const char *name)
-{
-	return strtoull(cli_field(json, name), NULL, 10);
 }
 
 /* Print the revision that an argument of a revert selects, and its instant. */
@@ -247,11 +236,6 @@ static int conclude(struct cli *c, const char *source, bool lacks_confirmation)
 	cli_warn_of_blobs(c);
 	if (!c->given[CLI_JSON])
 		print_result(c, json, source);
-	if (cJSON_IsTrue(cJSON_GetObjectItem(json, "dry_run")) &&
-	    !*cli_field(json, "refusal"))
-		cli_warn_of_pause(count_of(json, "added") +
-				  count_of(json, "changed") +
-				  count_of(json, "removed"));
 	if (!status)
 		status = cli_restore_conclude(c, json);
 	if (!status && *cli_field(json, "refusal"))

@@ -421,9 +421,6 @@ static int perform(struct run *r)
 		status = apply_send(&r->apply);
 	else if (!status && count_changes(r))
 		status = apply_preview(&r->apply);
-	if (!status && !commits && !r->deletes &&
-	    r->apply.space != TALLY_SPACE_CACHE)
-		cli_warn_of_pause(count_changes(r));
 	if (!status && c->given[CLI_JSON]) {
 		put_result(r, commits ? cli_json(c) : NULL);
 		status = cli_document_print(c, &r->json);

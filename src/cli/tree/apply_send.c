@@ -256,6 +256,7 @@ static int send_preview(struct sender *s)
 		return warn_unchecked(c->response.error.text);
 	if (err)
 		return fail(s, err);
+	cli_print_warning(cli_json(c), "pause_warning");
 	return *refusal ? cli_fail(c, c->cmd->name, TALLY_ECOMPARE, refusal)
 			: CLI_DONE;
 }
