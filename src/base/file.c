@@ -16,6 +16,7 @@
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -250,6 +251,15 @@ int tally_dir_open(const struct tally_dir *dir, const char *name,
 	return err ? err
 		   : tally_file_open(
 			 dir, name, O_RDONLY | O_DIRECTORY, &out->fd, msg);
+}
+
+const char *tally_tmpdir(void)
+{
+	const char *dir = getenv("TMPDIR");
+
+	if (dir && *dir)
+		return dir;
+	return access("/var/tmp", W_OK) ? "/tmp" : "/var/tmp";
 }
 
 void tally_dir_close(struct tally_dir *dir)

@@ -36,6 +36,10 @@ int tally_file_join(const char *dir, const char *name, struct tally_path *out,
 
 /* --- Directories */
 
+/* Return $TMPDIR, or else /var/tmp if it is writable, since /tmp may be too
+ * small for a blob or a backup. The caller does not free it. */
+const char *tally_tmpdir(void);
+
 struct tally_dir {
 	int fd;              /* -1 if closed */
 	char path[PATH_MAX]; /* for messages */

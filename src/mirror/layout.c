@@ -343,14 +343,12 @@ static int identify(struct layout *l, struct tally_errmsg *msg)
 
 static int open_work(struct layout *l, struct tally_errmsg *msg)
 {
-	const char *tmp = getenv("TMPDIR");
 	struct tally_path path;
 	int err;
 
 	if (!l->is_dry_run)
 		return tally_dir_open(NULL, l->dir.path, &l->work, msg);
-	err = tally_file_join(
-	    tmp && *tmp == '/' ? tmp : "/tmp", "tally-XXXXXX", &path, msg);
+	err = tally_file_join(tally_tmpdir(), "tally-XXXXXX", &path, msg);
 	if (!err && !mkdtemp(path.s))
 		err = tally_fail_errno(msg, "create", path.s);
 	return err ? err : tally_dir_open(NULL, path.s, &l->work, msg);

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "cli/tree/bulk.h"
 #include "cli/backup/location.h"
 #include "wire/api_key.h"
@@ -151,7 +152,7 @@ static int run_verify(struct cli_location *l)
 {
 	struct repo_site *site = &l->source.site;
 	const int status = survey_archive(l, true);
-	const struct repo_scratch scratch = {.dir = cli_repo_tmpdir()};
+	const struct repo_scratch scratch = {.dir = tally_tmpdir()};
 	struct archive_totals t = {0};
 	struct json_writer w;
 	int err = 0;

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/file.h"
 #include "base/mem.h"
 #include "cli/columns.h"
 #include "cli/backup/location.h"
@@ -266,7 +267,7 @@ void cli_print_manifest(const cJSON *json)
 static int open_file(
     struct cli_location *l, struct manifest *m, struct recovery_point **out)
 {
-	const struct repo_scratch scratch = {.dir = cli_repo_tmpdir()};
+	const struct repo_scratch scratch = {.dir = tally_tmpdir()};
 	const struct cli *c = l->cli;
 	int err = repo_wrapped_point(c->given[CLI_FROM_FILE], &l->options.opts,
 	    &scratch, m, out, &l->msg);

@@ -51,13 +51,6 @@ void cli_repo_fini(struct cli_repo *r)
 	r->opts.key = NULL;
 }
 
-const char *cli_repo_tmpdir(void)
-{
-	const char *dir = getenv("TMPDIR");
-
-	return dir && *dir ? dir : "/var/tmp";
-}
-
 static bool is_selected(const struct cli_repo *r, const uint8_t *cluster)
 {
 	return strncmp(repo_cluster_hex(cluster).s, r->cluster_prefix,

@@ -37,8 +37,6 @@ int cli_repo_init(struct cli_repo *r, const struct cli *c,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* This also ends the progress display. */
 void cli_repo_fini(struct cli_repo *r);
-/* Return the directory for temporary files, which may be large. */
-const char *cli_repo_tmpdir(void);
 
 /* Get the cluster of a catalog that --cluster names, or NULL without that
  * option. The result points into r. */

@@ -346,7 +346,7 @@ static int restore_offline(struct restore *r)
 /* Run a function with a temporary directory in r->dir. */
 static int run_in_tmpdir(struct restore *r, int (*run)(struct restore *r))
 {
-	char *dir = tally_format("%s/tally-restore-XXXXXX", cli_repo_tmpdir());
+	char *dir = tally_format("%s/tally-restore-XXXXXX", tally_tmpdir());
 	int status;
 
 	r->dir = mkdtemp(dir);

@@ -20,13 +20,6 @@
 
 enum { EDIT_MAX = 64 << 20 };
 
-static const char *temporary_directory(void)
-{
-	const char *dir = getenv("TMPDIR");
-
-	return dir && *dir ? dir : "/tmp";
-}
-
 /* Read the attributes of the entry that c names. Returns a TALLY_E* code. */
 static int entry_stat(struct cli *c, struct tally_attr *out)
 {
@@ -105,7 +98,7 @@ static int copy_out(struct cli *c, mode_t mode, const char *to)
 		(void)umask(umask(0) | (~mode & 077));
 		return entry_fetch(c, to);
 	}
-	if (tally_file_scratch(NULL, temporary_directory(), &fd, &msg))
+	if (tally_file_scratch(NULL, tally_tmpdir(), &fd, &msg))
 		return cli_fail(c, NULL, TALLY_EIO, msg.text);
 	(void)snprintf(file, sizeof(file), "/proc/self/fd/%d", fd);
 	if (!(status = entry_fetch(c, file)))
@@ -302,7 +295,7 @@ static int edit(struct cli *c, const char *file, bool *out_is_needed)
 int cli_edit(struct cli *c)
 {
 	const char *slash = strrchr(c->path, '/');
-	char *dir = tally_format("%s/tally-edit.XXXXXX", temporary_directory());
+	char *dir = tally_format("%s/tally-edit.XXXXXX", tally_tmpdir());
 	char *file = NULL;
 	bool is_needed = false;
 	int status;

@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/backup/restore.h"
+
 enum {
 	BATCH_BYTES = 512 << 10,
 	PREVIEW_BYTES_MAX = 16 << 20, /* which is one request */

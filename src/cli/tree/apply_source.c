@@ -442,7 +442,6 @@ int apply_check_signals(const struct apply *a)
 static int make_scratch(struct apply *a, struct tally_dir *out)
 {
 	static const int signals[] = {SIGHUP, SIGINT, SIGPIPE, SIGTERM};
-	const char *tmp = getenv("TMPDIR");
 	struct tally_errmsg msg;
 	struct tally_path path;
 	int err;
@@ -450,8 +449,7 @@ static int make_scratch(struct apply *a, struct tally_dir *out)
 	for (size_t i = 0; i < sizeof(signals) / sizeof(*signals); i++)
 		if (signal(signals[i], on_signal) == SIG_IGN)
 			(void)signal(signals[i], SIG_IGN);
-	a->scratch = tally_format(
-	    "%s/tally-apply-XXXXXX", tmp && *tmp == '/' ? tmp : "/tmp");
+	a->scratch = tally_format("%s/tally-apply-XXXXXX", tally_tmpdir());
 	if (!mkdtemp(a->scratch))
 		return fail_copy(a);
 	err = tally_file_join(a->scratch, "staged", &path, &msg);
