@@ -206,10 +206,13 @@ static void show_change(struct mirror *m, const struct layout_candidate *c,
 	static const char *const verbs[] = {[TREE_ADD] = "add",
 	    [TREE_CHANGE] = "change",
 	    [TREE_ADOPT] = "adopt",
-	    [TREE_REMOVE] = "remove"};
+	    [TREE_REMOVE] = "remove",
+	    [TREE_RETURN] = "return"};
 	const struct target *t = &m->layout.target;
 	const struct tree_entry *a = tree_find(&t->found, change->path);
-	const struct tree_entry *b = tree_find(&c->tree, change->path);
+	const bool returns = change->change == TREE_RETURN;
+	const struct tree_entry *b =
+	    tree_find(returns ? &t->originals : &c->tree, change->path);
 	char *path = tally_format("%s/%s", t->parent.path, change->path);
 	struct tally_buf old, new, diff;
 
@@ -221,7 +224,8 @@ static void show_change(struct mirror *m, const struct layout_candidate *c,
 	if (a && b && (a->uid != b->uid || a->gid != b->gid))
 		tally_buf_printf(&diff, "owner %u:%u -> %u:%u\n", a->uid,
 		    a->gid, b->uid, b->gid);
-	if (load_text(&t->parent, a, &old) && load_text(&c->dir, b, &new) &&
+	if (load_text(&t->parent, a, &old) &&
+	    load_text(returns ? &t->originals_dir : &c->dir, b, &new) &&
 	    !tally_bytes_eq(tally_buf_bytes(&old), tally_buf_bytes(&new)))
 		text_diff(tally_buf_bytes(&old), tally_buf_bytes(&new), &diff);
 	m->opts.on_change(

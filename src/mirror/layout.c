@@ -42,6 +42,7 @@
 #define PREVIOUS "previous"
 #define JOURNAL "journal"
 #define UNDO "undo"
+#define ORIGINALS "originals"
 #define STATE "state"
 #define ORIGIN "origin"
 #define TARGET "target"
@@ -409,6 +410,7 @@ void layout_close(struct layout *l)
 
 int layout_inspect(struct layout *l, struct tally_errmsg *msg)
 {
+	struct target *t = &l->target;
 	struct stat own, named;
 	struct tally_dir copy;
 	char *names;
@@ -423,6 +425,13 @@ int layout_inspect(struct layout *l, struct tally_errmsg *msg)
 		    "%s has been removed or replaced", l->dir.path);
 	read_current(l);
 	tree_fini(&l->owned);
+	tally_dir_close(&t->originals_dir);
+	if (!exists(l, ORIGINALS))
+		tree_fini(&t->originals);
+	else if ((err = tally_dir_open(
+		      &l->dir, ORIGINALS, &t->originals_dir, msg)) ||
+		 (err = tree_scan(&t->originals_dir, &t->originals, msg)))
+		return err;
 	if (!*l->current.name) {
 		tree_fini(&l->tree);
 		return 0;
@@ -496,12 +505,14 @@ int layout_seal(struct layout *l, uint64_t version, struct layout_copy *out,
 
 /* --- Switching */
 
-/* Unlike undo/, these copies are never removed. */
+/* Save them in the directory to. If that is NULL, use one for this version,
+ * which is never removed. */
 static int save_replaced(struct layout *l, const struct layout_candidate *c,
-    const char *saved_as, struct tally_errmsg *msg)
+    const char *saved_as, const char *to, struct tally_errmsg *msg)
 {
-	char *name = tally_format(
-	    "%s/" ROLLOUT_VERSION_FORMAT, saved_as, layout_version(&c->copy));
+	char *name = to ? tally_strdup(to)
+			: tally_format("%s/" ROLLOUT_VERSION_FORMAT, saved_as,
+			      layout_version(&c->copy));
 	const struct tree *changes = &c->plan.changes;
 	struct tally_dir dir = {.fd = -1};
 	struct tree paths = {0};
@@ -534,11 +545,17 @@ static int begin(struct layout *l, const struct layout_candidate *c,
 	struct tally_dir undo;
 	int err;
 
+	/* The original of a name that is not ours has been returned already. */
+	for (size_t i = 0; l->target.originals.n && i < c->plan.changes.n; i++)
+		if (!tree_find(&l->owned, c->plan.changes.v[i].path))
+			(void)tally_file_remove_tree(&l->target.originals_dir,
+			    c->plan.changes.v[i].path, NULL);
 	if (!(err = make_afresh(&l->dir, UNDO, &undo, msg)) &&
 	    !(err = target_save(
 		  &l->target, &c->plan.changes, &undo, true, msg)) &&
-	    !(err = save_replaced(l, c, TARGET_ADOPTED, msg)) &&
-	    !(err = save_replaced(l, c, TARGET_EDITED, msg)) &&
+	    !(err = save_replaced(l, c, TARGET_ADOPTED, NULL, msg)) &&
+	    !(err = save_replaced(l, c, TARGET_ADOPTED, ORIGINALS, msg)) &&
+	    !(err = save_replaced(l, c, TARGET_EDITED, NULL, msg)) &&
 	    !(err = link_copy(l, &l->current, PREVIOUS, msg)) &&
 	    !(err = link_copy(l, &c->copy, NEXT, msg)) &&
 	    !(err = store_paths(l, names, &c->plan.owned, msg)))

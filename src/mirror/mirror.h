@@ -31,9 +31,10 @@ struct mirror_opts {
 	/* Receives progress, with err 0, and the errors that are retried. */
 	void (*on_event)(
 	    int err, uint64_t version, const char *text, void *arg);
-	/* Receives each path that a dry run would add, change, adopt or remove,
-	 * with the hunks of a diff, which may be empty. Otherwise, receives the
-	 * paths that were adopted or edited, each with its saved copy. */
+	/* Receives each path that a dry run would change in any way, with the
+	 * hunks of a diff, which may be empty. Otherwise, receives the paths
+	 * that were adopted or edited, each with its saved copy, and those that
+	 * were returned. */
 	void (*on_change)(const char *verb, const char *path,
 	    struct tally_bytes detail, void *arg);
 	void *arg;

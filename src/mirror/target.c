@@ -92,7 +92,7 @@ int target_init(struct target *t, const char *path, struct tally_errmsg *msg)
 {
 	int err;
 
-	*t = (struct target){.parent.fd = -1};
+	*t = (struct target){.parent.fd = -1, .originals_dir.fd = -1};
 	if ((err = target_resolve(path, &t->path, msg)))
 		return err;
 	t->leaf = strrchr(t->path.s, '/') + 1;
@@ -110,6 +110,8 @@ void target_fini(struct target *t)
 {
 	tally_dir_close(&t->parent);
 	tree_fini(&t->found);
+	tally_dir_close(&t->originals_dir);
+	tree_fini(&t->originals);
 }
 
 int target_open(struct target *t, struct tally_errmsg *msg)
@@ -173,14 +175,19 @@ static char *other_claimant(const struct target *t, const char *path)
 	return is_claimed ? tally_strdup(other) : NULL;
 }
 
-/* Claim a new file or link. Not every file system can record that. */
-static void set_claim(int dir_fd, const char *name, const char *claim)
+/* Claim a new file or link. Not every file system can record that. Returns 0 or
+ * an errno value. */
+static int set_claim(int dir_fd, const char *name, const char *claim)
 {
 	char *path = tally_format("/proc/self/fd/%d/%s", dir_fd, name);
+	int error = lsetxattr(path, claim_names[0], claim, strlen(claim), 0)
+			? errno
+			: 0;
 
-	if (lsetxattr(path, claim_names[0], claim, strlen(claim), 0))
-		(void)lsetxattr(path, claim_names[1], claim, strlen(claim), 0);
+	if (error && !lsetxattr(path, claim_names[1], claim, strlen(claim), 0))
+		error = 0;
 	free(path);
+	return error;
 }
 
 /* --- Planning */
@@ -218,6 +225,13 @@ static void add_change(
 		added->saved_as = TARGET_EDITED;
 }
 
+static bool has_original(const struct target *t, const char *path)
+{
+	const struct tree_entry *e = tree_find(&t->originals, path);
+
+	return e && e->kind != TALLY_KIND_DIR;
+}
+
 /* A directory can give way to a file only if everything in it is ours. */
 static void check_contents(struct planner *p, const char *path)
 {
@@ -230,7 +244,7 @@ static void check_contents(struct planner *p, const char *path)
 	for (size_t i = 0; i < inside.n; i++) {
 		char *name = tally_format("%s/%s", path, inside.v[i].path);
 
-		if (!tree_find(p->owned, name))
+		if (!tree_find(p->owned, name) || has_original(p->t, name))
 			refuse(p, name,
 			    "was not installed by this mirror, and its "
 			    "directory is to become a file; move it elsewhere");
@@ -313,7 +327,10 @@ static void plan_removal(struct planner *p, const char *path)
 	char *other = other_claimant(p->t, path);
 
 	if (found && !other && (!old || old->kind == found->kind))
-		add_change(p, found, TREE_REMOVE);
+		add_change(p, found,
+		    found->kind != TALLY_KIND_DIR && has_original(p->t, path)
+			? TREE_RETURN
+			: TREE_REMOVE);
 	free(other);
 }
 
@@ -358,6 +375,7 @@ struct place {
 	const char *name;
 	const char *path;  /* for messages */
 	const char *claim; /* NULL: retain the times and attributes instead */
+	int *claim_errno;  /* set if a file cannot be claimed */
 	bool may_link;
 	bool is_synced;
 };
@@ -387,7 +405,7 @@ static int copy_file(const struct tally_dir *source, const struct tree_entry *e,
     const struct place *p, struct tally_errmsg *msg)
 {
 	uint8_t digest[BLOB_HASH_LEN];
-	int from, to = -1;
+	int from, to = -1, error;
 	int err = tally_file_open(source, e->path, O_RDONLY, &from, msg);
 
 	if (!err && (to = openat(p->dir_fd, p->name,
@@ -397,10 +415,10 @@ static int copy_file(const struct tally_dir *source, const struct tree_entry *e,
 	    memcmp(digest, e->digest, BLOB_HASH_LEN) != 0)
 		err = tally_fail(msg, TALLY_ECORRUPT,
 		    "%s/%s has changed unexpectedly", source->path, e->path);
-	if (!err && p->claim)
-		set_claim(p->dir_fd, p->name, p->claim);
-	else if (!err)
+	if (!err && !p->claim)
 		copy_attributes(from, to);
+	else if (!err && (error = set_claim(p->dir_fd, p->name, p->claim)))
+		*p->claim_errno = error;
 	if (!err)
 		err = tree_set_attributes(to, e, p->path, msg);
 	if (!err && p->is_synced)
@@ -450,7 +468,7 @@ static int create(const struct tally_dir *source, const struct tree_entry *e,
 	    fchownat(p->dir_fd, p->name, e->uid, e->gid, AT_SYMLINK_NOFOLLOW))
 		return tally_fail_errno(msg, "create", p->path);
 	if (p->claim)
-		set_claim(p->dir_fd, p->name, p->claim);
+		(void)set_claim(p->dir_fd, p->name, p->claim);
 	return 0;
 }
 
@@ -610,7 +628,8 @@ static int take_step(const struct target *t, const char *path, struct step s,
 
 	s.temp = temp;
 	s.place.path = full;
-	s.place.claim = s.is_restoring ? NULL : claim;
+	s.place.claim =
+	    s.is_restoring || s.source == &t->originals_dir ? NULL : claim;
 	s.place.dir_fd = tree_open_parent(&t->parent, path, &s.place.name);
 	if (s.place.dir_fd >= 0) {
 		err = other ? 0 : take(&s, msg);
@@ -634,8 +653,9 @@ int target_update(struct target *t, const struct tree *paths,
 	    remove_temporary, write_entry, remove_entry, rename_entry};
 	const bool is_restoring = direction == TARGET_RESTORE;
 	struct step s = {source, is_restoring,
-	    .place = {
-		.may_link = is_restoring, .is_synced = !tree_is_large(paths)}};
+	    .place = {.claim_errno = &t->claim_errno,
+		.may_link = is_restoring,
+		.is_synced = !tree_is_large(paths)}};
 	int err = 0;
 
 	/* An installation acts on what its plan has found, and saved. */
@@ -650,14 +670,17 @@ int target_update(struct target *t, const struct tree *paths,
 			err = tree_sync_parents(&t->parent, paths, msg);
 		for (size_t i = 0; (!err || is_restoring) && i < paths->n;
 		     i++) {
-			const char *path =
-			    paths->v[is_reversed ? paths->n - 1 - i : i].path;
+			const struct tree_entry *e =
+			    &paths->v[is_reversed ? paths->n - 1 - i : i];
+			const bool returns = e->change == TREE_RETURN;
 			int result;
 
-			s.wanted = tree_find(wanted, path);
-			s.found = tree_find(&t->found, path);
-			result =
-			    take_step(t, path, s, passes[k], err ? NULL : msg);
+			s.source = returns ? &t->originals_dir : source;
+			s.wanted = tree_find(
+			    returns ? &t->originals : wanted, e->path);
+			s.found = tree_find(&t->found, e->path);
+			result = take_step(
+			    t, e->path, s, passes[k], err ? NULL : msg);
 			err = err ? err : result;
 		}
 	}

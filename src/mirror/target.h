@@ -21,7 +21,12 @@ struct target {
 	struct tally_dir parent; /* closed if it does not exist */
 	const char *claimant;    /* the path of this mirror's state */
 	bool is_created;         /* the directory, by this mirror */
-	struct tree found;       /* what the last plan found at our names */
+	int claim_errno; /* of the last file that could not be claimed, or 0 */
+	struct tree found; /* what the last plan found at our names */
+	/* What was at our names before they were adopted. The caller opens
+	 * and scans the directory, if there is one. */
+	struct tally_dir originals_dir;
+	struct tree originals;
 };
 
 /* What it takes to install a version. All zero is an empty plan. */

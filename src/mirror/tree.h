@@ -20,6 +20,7 @@ enum tree_change {
 	TREE_ADOPT, /* replace a different entry that is not ours */
 	TREE_CLAIM, /* replace an equal one */
 	TREE_REMOVE,
+	TREE_RETURN, /* instead, put back what was adopted */
 };
 
 struct tree_entry {

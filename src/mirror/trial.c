@@ -207,25 +207,35 @@ static bool is_healthy(struct mirror *m)
 	}
 }
 
-static void announce_saved(struct mirror *m, const struct tree *changes)
+static void announce_change(struct mirror *m, const struct layout_candidate *c,
+    const struct tree_entry *e)
 {
 	const struct layout *l = &m->layout;
+	const struct tree_entry *old = tree_find(&l->target.found, e->path);
+	const struct tree_entry *new = tree_find(&c->tree, e->path);
+	char *path = tally_format("%s/%s", l->target.parent.path, e->path);
+	struct tally_errmsg msg;
 
-	for (size_t i = 0; i < changes->n; i++) {
-		const char *path = changes->v[i].path;
-		const char *saved_as = changes->v[i].saved_as;
-		char *original, *saved;
+	if (e->saved_as) {
+		char *saved =
+		    tally_format("%s/%s/" ROLLOUT_VERSION_FORMAT "/%s",
+			l->dir.path, e->saved_as, m->trying, e->path);
 
-		if (!saved_as)
-			continue;
-		original = tally_format("%s/%s", l->target.parent.path, path);
-		saved = tally_format("%s/%s/" ROLLOUT_VERSION_FORMAT "/%s",
-		    l->dir.path, saved_as, m->trying, path);
 		m->opts.on_change(
-		    saved_as, original, tally_bytes_str(saved), m->opts.arg);
-		free(original);
+		    e->saved_as, path, tally_bytes_str(saved), m->opts.arg);
 		free(saved);
 	}
+	if (e->change == TREE_RETURN)
+		m->opts.on_change(
+		    "returned", path, tally_bytes_str(""), m->opts.arg);
+	if (e->change == TREE_ADOPT && !old->target &&
+	    !new->target &&new->mode & ~old->mode & 066)
+		m->opts.on_event(tally_fail(&msg, TALLY_EPERM,
+				     "warning: %s had mode %o, and now has the "
+				     "key's mode %o; see `tally help chmod`",
+				     path, old->mode, new->mode),
+		    0, msg.text, m->opts.arg);
+	free(path);
 }
 
 /* Make the candidate current. is_trial means that it can be rolled back. */
@@ -233,6 +243,7 @@ static int install(struct mirror *m, struct layout_candidate *c, bool is_trial,
     struct tally_errmsg *msg)
 {
 	struct layout *l = &m->layout;
+	const bool has_warned = l->target.claim_errno;
 	int err;
 
 	/* The commands may have taken a while. */
@@ -241,7 +252,16 @@ static int install(struct mirror *m, struct layout_candidate *c, bool is_trial,
 		 l, tally_buf_bytes(&m->fetch.origin), msg)) ||
 	    (err = layout_switch(l, c, msg)))
 		return err;
-	announce_saved(m, &c->plan.changes);
+	for (size_t i = 0; i < c->plan.changes.n; i++)
+		announce_change(m, c, &c->plan.changes.v[i]);
+	if (l->target.claim_errno && !has_warned)
+		m->opts.on_event(
+		    tally_fail(msg, TALLY_ENOTSUP,
+			"warning: cannot mark the files in %s with an extended "
+			"attribute (%s), so nothing prevents another mirror "
+			"from adopting them",
+			l->target.path.s, strerror(l->target.claim_errno)),
+		    0, msg->text, m->opts.arg);
 	m->opts.is_forced = false;
 	l->state.revision = m->fetch.revision;
 	l->state.owes_reload = true;

@@ -72,6 +72,47 @@ test_a_different_file_is_replaced_only_with_adopt_and_returns_on_failure() {
 	has_content adopt/conf good
 }
 
+test_deleting_the_key_of_an_adopted_file_returns_the_original() {
+	named lent
+	echo original >lent/conf
+	ln -s conf lent/link
+	chown 12:34 lent/conf
+	chmod 600 lent/conf
+	before=$(describe lent)
+	tally mkdir lent
+	for key in conf link; do tally set "lent/$key" 1; done
+	expect_status 0 once --adopt
+	expect_err 'lent/conf had mode 600, .* 644'
+	tally set lent/conf 2
+	once
+	tally delete lent/conf
+	tally delete lent/link
+	expect_status 0 once --dry-run --check 'grep original lent/link'
+	expect_match '^\+original'
+	refused 1 rejected once --health 'grep -qx 2 lent/conf'
+	has_content lent/conf 2
+	expect_status 0 once
+	expect_match "^returned $work/lent/conf\$"
+	prints "$before" describe lent
+
+	# It is the host's file again, and does not come back once it is removed.
+	tally set lent/conf 3
+	refused 1 --adopt once
+	rm lent/conf
+	once
+	tally delete lent/conf
+	once
+	not test -e lent/conf
+}
+
+test_a_file_system_without_claims_causes_a_warning() {
+	mkdir ram
+	tally set plain/a 1
+	expect_status 0 unshare --mount sh -ec 'mount -t ramfs none ram
+		tally mirror plain ram/plain --once --state-dir plain.state'
+	expect_err 'cannot mark the files'
+}
+
 test_a_local_change_is_saved_before_it_is_undone() {
 	saved() { sed -n "s|^$1 .*/$2 (saved as \(.*\))\$|\1|p" "$work/out"; }
 	named hotfix

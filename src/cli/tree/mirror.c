@@ -43,6 +43,7 @@ static void on_change(
 {
 	const struct cli *c = arg;
 	const bool is_diff = c->given[CLI_DRY_RUN];
+	const bool is_saved = !is_diff && detail.len;
 	struct json_writer w;
 
 	if (c->given[CLI_JSON]) {
@@ -54,9 +55,9 @@ static void on_change(
 	} else {
 		(void)printf("%s ", verb);
 		cli_print_name(tally_bytes_str(path));
-		(void)fputs(is_diff ? "\n" : " (saved as ", stdout);
+		(void)fputs(is_saved ? " (saved as " : "\n", stdout);
 		cli_print_patch(detail);
-		(void)fputs(is_diff ? "" : ")\n", stdout);
+		(void)fputs(is_saved ? ")\n" : "", stdout);
 	}
 	(void)fflush(stdout);
 }
