@@ -16,6 +16,7 @@ enum {
 	 * (daemon/handlers/chunk_grant.h), so it is sent early. */
 	FIRST_MS = 1000,
 	RETRY_MS = 10000,
+	WARNING_MS = 60000, /* between warnings */
 };
 
 struct retention {
@@ -25,6 +26,7 @@ struct retention {
 	pthread_cond_t wake;
 	struct list entries;
 	tally_msec wake_ms; /* when the thread next examines them */
+	tally_msec quiet_until_ms;
 	bool is_started;
 	atomic_bool is_stopping;
 };
@@ -59,10 +61,15 @@ static void renew(struct retention *r, struct retention_entry *e)
 		err = remote_chunks_retain(r->remote, &c, &list);
 	shared_buf_unref(buf);
 	(void)pthread_mutex_lock(&r->lock);
-	if (!err)
+	if (!err || r->is_stopping)
 		return;
-	tally_log(TALLY_LOG_DEBUG, "cannot retain the chunks of an open blob",
-	    F_ERR(err), F_STR("text", c.msg.text), F_END);
+	if (tally_clock_mono_ms() >= r->quiet_until_ms) {
+		r->quiet_until_ms = tally_clock_mono_ms() + WARNING_MS;
+		tally_log(TALLY_LOG_WARN,
+		    "cannot retain the chunks of an open blob, so it may "
+		    "become unreadable if it is replaced",
+		    F_ERR(err), F_STR("text", c.msg.text), F_END);
+	}
 	list_each(p, &r->entries) /* unless the file has been closed */
 	{
 		if (p == &e->link)

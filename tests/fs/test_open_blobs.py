@@ -4,7 +4,7 @@ may not address every chunk retains its rights when it changes to another node."
 import hashlib
 import os
 
-from tallytest import FULL, Cluster, wait_for
+from tallytest import FULL, Cluster, Node, wait_for
 from tallytest.files import assert_same, cat
 from tallytest.mount import CHUNK, Mount
 
@@ -59,3 +59,12 @@ def test_a_key_with_a_prefix_continues_its_upload_on_another_node(sandbox):
         wait_for(lambda: is_stored(first, more[:CHUNK]), "the first upload")
         first.kill()
     assert_same(cat(f"{mount}/blobs/app/log"), old + more)
+
+
+def test_a_failure_to_retain_an_open_blob_is_logged(sandbox):
+    node = Node(sandbox, config={"blobs": {"grace": 8}}).start()
+    mount = mount_with_key(sandbox, node, [], "key", "--role", "readonly")
+    node.tally("blob", "put", "app/file", "-", input=b"content")
+    with open(f"{mount}/blobs/app/file", "rb"):
+        node.tally("key", "revoke", "all")
+        mount.wait_for_log("cannot retain the chunks")
