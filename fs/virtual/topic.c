@@ -3,6 +3,7 @@
 
 #include "fs/virtual/topic.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -13,7 +14,12 @@
 #include "fs/util/line.h"
 #include "fs/virtual/virtual.h"
 
-enum { TOP_ATTR_MS = 1000 };
+enum {
+	TOP_ATTR_MS = 1000,
+	/* Writers' buffers are multiples of the first; see ctl.c. */
+	BLOCK_BYTES = 512,
+	PAGE_BYTES = 4096,
+};
 
 struct topic_file {
 	uint64_t ino;  /* of the topic that was opened */
@@ -21,7 +27,8 @@ struct topic_file {
 	pthread_mutex_t lock; /* protects the rest; held while publishing */
 	uint64_t skipped;     /* bytes dropped before this handle read them */
 	struct line line;
-	uint64_t writer; /* file_write.owner of the last write */
+	bool lacks_newline; /* the last write was published without one */
+	uint64_t writer;    /* file_write.owner of the last write */
 };
 
 static const struct file_ops topic_file_ops;
@@ -322,6 +329,30 @@ static int publish_lines(
 	return err;
 }
 
+/* Shells ignore errors at close, so a short write without a newline is a whole
+ * event, as it is a whole command in a control file. */
+static int publish_write(
+    struct fs *fs, struct caller *c, struct handle *h, struct tally_bytes body)
+{
+	struct topic_file *f = h->data;
+	bool is_whole;
+	int err;
+
+	if (f->lacks_newline && body.len && tally_bytes_cut(&body, '\n').len)
+		return tally_fail(&c->msg, TALLY_EINVAL,
+		    "the previous write was published as a whole event; write "
+		    "each line at once, with its newline");
+	is_whole = !line_began(&f->line) && body.len < PAGE_BYTES &&
+		   body.len % BLOCK_BYTES && !memchr(body.p, '\n', body.len) &&
+		   !isblank(body.p[body.len - 1]);
+	err = publish_lines(fs, c, h, body);
+	if (!err && is_whole)
+		err = publish_lines(fs, c, h, tally_bytes_str("\n"));
+	if (!err)
+		f->lacks_newline = is_whole;
+	return err;
+}
+
 static int topic_write(
     struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
 {
@@ -332,7 +363,7 @@ static int topic_write(
 	tally_buf_init(&before, SIZE_MAX);
 	(void)pthread_mutex_lock(&f->lock);
 	tally_buf_put(&before, part->p, part->len);
-	err = publish_lines(fs, c, h, w->bytes);
+	err = publish_write(fs, c, h, w->bytes);
 	/* Allow the write to be repeated, unless its line is too long. */
 	if (err) {
 		tally_buf_reset(part);

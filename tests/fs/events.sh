@@ -40,6 +40,18 @@ cmp "$work/lines" "$e/lines"
 tar -C "$e" -cf "$work/tar" .
 tar -C "$e" -df "$work/tar" || fail "tar sees a difference"
 
+# --- the write reports the result of an event without a newline
+exec 3>"$e/whole"
+printf whole >&3
+prints whole tally events whole
+expect_errno EINVAL sh -c 'env printf more >&3'
+printf '\n' >&3
+exec 3>&-
+{ printf 'in ' && echo parts; } >"$e/whole"
+prints 'whole
+in parts' tally events whole
+rm "$e/whole"
+
 # No part of an oversized line is published.
 head -c 2000000 /dev/zero | tr '\0' x >"$work/long"
 expect_errno EFBIG sh -c "cat '$work/long' >>'$e/long'"

@@ -119,7 +119,7 @@ def test_pending_truncation_does_not_outlive_the_lost_lock(here, space):
 def test_unterminated_line_does_not_outlive_the_lost_lock(here):
     here.node.tally("publish", "--create", "half", "")
     for path, line, endings in [("ctl/bump", b"half 1".rjust(4096), [True]),
-                                ("events/half", b"event", [False, True])]:
+                                ("events/half", b"event".rjust(4096), [False, True])]:
         for ends_line in endings:
             with contextlib.suppress(OSError), holding_lock(here):
                 fd = os.open(f"{here}/{path}", os.O_WRONLY)
