@@ -115,10 +115,14 @@ wait_for is_seen_complete
 
 # --- a daemon that is busy for longer than status files wait fails no lookup
 pause_process "$daemon_pid"
-(sleep 4 && kill -CONT "$daemon_pid") &
-# Not the built-in test, which the SIGCHLD of that job would interrupt.
-env test -s "$b/latest/manifest.json" || fail "a lookup did not wait for the daemon"
-wait $!
+(touch "$work/started" && test -s "$b/latest/manifest.json") &
+lookup=$!
+wait_for test -e "$work/started"
+# This lookup begins later, and gives up. Unlike the built-in test, it is not
+# interrupted by a SIGCHLD.
+not env test -s "$mnt/status.json"
+kill -CONT "$daemon_pid"
+wait "$lookup" || fail "a lookup did not wait for the daemon"
 
 # --- removal
 expect_errno EPERM rm "$b/new"

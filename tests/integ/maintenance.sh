@@ -59,7 +59,8 @@ test_a_read_waits_for_a_compaction() {
 	on 1 set k new
 	at 3 http 'get?key=k' >"$work/read" &
 	reader=$!
-	sleep 2.5
+	# A read that begins later, and has nothing to excuse it, runs out of time.
+	at 2 expect_http 503 'get?key=k&min_revision=1000000'
 	cat "$copy" >/dev/null
 	wait "$reader"
 	jq -e '.data == "new"' "$work/read" || fail "$(cat "$work/read")"
