@@ -134,10 +134,9 @@ void signals_on_shutdown(void *arg)
 static void on_hangup(uv_signal_t *h, int signum)
 {
 	struct tally_errmsg msg = {""};
-	struct tally_buf out;
+	struct tally_buf out = tally_buf(RELOAD_MAX);
 
 	(void)signum;
-	tally_buf_init(&out, RELOAD_MAX);
 	(void)signals_on_reload(h->data, &out, &msg);
 	tally_buf_fini(&out);
 }

@@ -118,9 +118,8 @@ void audit_event_end(const struct request *r)
 
 static void add_arguments(const struct request *r, struct json_writer *line)
 {
-	struct tally_buf args;
+	struct tally_buf args = tally_buf(AUDIT_LINE_MAX);
 
-	tally_buf_init(&args, AUDIT_LINE_MAX);
 	audit_describe_arguments(r, &args);
 	if (!args.err && args.len > strlen("{}")) {
 		json_raw(line, "args", tally_buf_bytes(&args));

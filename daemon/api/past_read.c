@@ -118,7 +118,7 @@ static int check_gaps(struct request *r)
 	int err = get_gaps(r->view.txn, &r->view.scope, &gaps);
 	struct tally_reader in = tally_reader(gaps.p, gaps.len);
 	struct history_gap g;
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(HTTP_HEAD_MAX);
 
 	if (err || !gaps.len)
 		return err;
@@ -126,7 +126,6 @@ static int check_gaps(struct request *r)
 		dir.len = tally_path_parent(dir);
 	if (history_gaps_until(gaps, dir) > revision)
 		return past_read_fail(r, r->view.txn, &r->view.scope, dir);
-	tally_buf_init(&text, HTTP_HEAD_MAX);
 	while (text.len <= GAPS_SHOWN_BYTES && history_gap_take(&in, &g))
 		if (g.until > revision && lists_path(r, g.path))
 			put_gap(&text, g.path);

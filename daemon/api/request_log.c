@@ -156,10 +156,9 @@ void request_log_end(const struct request *r)
 
 static bool has_parent_component(struct tally_bytes url_path)
 {
-	struct tally_buf decoded;
+	struct tally_buf decoded = tally_buf(HTTP_HEAD_MAX);
 	bool found;
 
-	tally_buf_init(&decoded, HTTP_HEAD_MAX);
 	(void)http_unescape(url_path, false, &decoded);
 	found = args_has_parent_component(tally_buf_bytes(&decoded));
 	tally_buf_fini(&decoded);

@@ -29,11 +29,10 @@ static struct {
 
 void failure_init(const char *data_dir, bool has_log)
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(PATH_MAX);
 
 	failure.dir = data_dir;
 	(void)snprintf(failure.path, PATH_MAX, "%s/" FAILURE_FILE, data_dir);
-	tally_buf_init(&text, PATH_MAX);
 	(void)!tally_file_get(failure.path, &text, NULL);
 	tally_buf_u8(&text, 0);
 	if (!text.err)

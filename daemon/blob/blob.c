@@ -188,10 +188,9 @@ static int run_request(struct job *j)
 	struct blob *b = j->arg;
 	struct peer_job *a = list_of(j, struct peer_job, job);
 	struct msg_chunks m;
-	struct tally_buf out;
+	struct tally_buf out = tally_buf(TRANSPORT_MESSAGE_MAX);
 	int err = msg_chunks_decode(a->r->body, &m);
 
-	tally_buf_init(&out, TRANSPORT_MESSAGE_MAX);
 	if (a->r->type == MSG_BLOB_IDLE)
 		err = serve_idle(b, a->r->body);
 	else if (!err && a->r->type == MSG_BLOB_PUT)
@@ -278,11 +277,10 @@ static int run_survey(struct job *j)
 {
 	struct blob *b = j->arg;
 	struct survey_job *a = list_of(j, struct survey_job, job);
-	struct tally_buf used, current;
+	struct tally_buf used = tally_buf(BLOB_USED_MAX);
+	struct tally_buf current = tally_buf(BLOB_USED_MAX);
 	int err;
 
-	tally_buf_init(&used, BLOB_USED_MAX);
-	tally_buf_init(&current, BLOB_USED_MAX);
 	err = blob_used(b, &used, &current);
 	if (!err)
 		survey_chunks(b, a->survey, &used, &current);

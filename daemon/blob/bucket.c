@@ -439,10 +439,9 @@ static int read_newest(struct bucket *b, const char *cluster,
 {
 	const struct bucket_object *o;
 	char prefix[BUCKET_NAME_LEN];
-	struct tally_buf found;
+	struct tally_buf found = tally_buf(LISTING_MAX);
 	int err;
 
-	tally_buf_init(&found, LISTING_MAX);
 	bucket_copy_prefix(cluster, hash, BLOB_HEX_LEN, prefix);
 	err = list_copies(b, prefix, &found);
 	err = err ? err : TALLY_ENOTFOUND;
@@ -458,10 +457,9 @@ static int read_newest(struct bucket *b, const char *cluster,
 static int read_from_others(struct bucket *b, const uint8_t *hash, int own_err,
     uint8_t *buf, uint32_t *out_len)
 {
-	struct tally_buf ids;
+	struct tally_buf ids = tally_buf(LISTING_MAX);
 	int err;
 
-	tally_buf_init(&ids, LISTING_MAX);
 	err = bucket_io_list(b->io, "clusters/", parse_cluster, &ids);
 	err = err ? err : own_err;
 	for (size_t i = 0; is_unreadable(err) && i < ids.len;
@@ -524,11 +522,10 @@ static int survey_list(struct survey *s, size_t i, int digits)
 {
 	const struct bucket_object *o;
 	char prefix[BUCKET_NAME_LEN];
-	struct tally_buf found;
+	struct tally_buf found = tally_buf(LISTING_MAX);
 	int err;
 
 	s->has_listed = true;
-	tally_buf_init(&found, LISTING_MAX);
 	bucket_copy_prefix(
 	    s->bucket->cluster, survey_hash(s, i), digits, prefix);
 	err = list_copies(s->bucket, prefix, &found);

@@ -122,11 +122,10 @@ static int sweep_chunk(struct pass *p, const struct bucket_object *o, size_t n)
 static int sweep(struct pass *p)
 {
 	const struct bucket_object *o;
-	struct tally_buf all;
+	struct tally_buf all = tally_buf(SIZE_MAX);
 	size_t n;
 	int err;
 
-	tally_buf_init(&all, SIZE_MAX);
 	err = bucket_list_copies(p->bucket, &all);
 	o = (const void *)all.p;
 	n = all.len / sizeof(*o);

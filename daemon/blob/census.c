@@ -263,10 +263,9 @@ static void bad_load(struct census *c)
 /* The next tick repeats a failed write. */
 static void bad_save(struct census *c)
 {
-	struct tally_buf bad;
+	struct tally_buf bad = tally_buf(BLOB_USED_MAX);
 	int err;
 
-	tally_buf_init(&bad, BLOB_USED_MAX);
 	pthread_mutex_lock(&c->lock);
 	for (size_t i = 0; i < c->nwanted; i++)
 		if (c->wanted[i].is_bad && c->wanted[i].state != CENSUS_STORED)
@@ -332,10 +331,9 @@ static bool has_paused(const struct census *c, int factor)
 static int scan_replace(struct scan *s, struct tally_buf *old,
     int (*list)(struct store_txn *t, struct tally_buf *out), bool finds_fresh)
 {
-	struct tally_buf new;
+	struct tally_buf new = tally_buf(BLOB_USED_MAX);
 	int err;
 
-	tally_buf_init(&new, BLOB_USED_MAX);
 	err = list(s->txn, &new);
 	if (!err)
 		blob_sort(&new);
@@ -430,9 +428,8 @@ static void look_up(
     struct census *c, const uint8_t *hashes, size_t n, tally_msec due_ms)
 {
 	const bool is_local = !c->blob->offload;
-	struct tally_buf absent;
+	struct tally_buf absent = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&absent, SIZE_MAX);
 	for (const uint8_t *h = hashes; n--; h += BLOB_HASH_LEN) {
 		if (is_local && is_stored(c, h))
 			census_mark(c, h, CENSUS_STORED);
@@ -455,9 +452,8 @@ static void look_up(
 /* A chunk may have arrived between its lookup and its entry in c->wanted. */
 static void look_up_in_transit(struct census *c, tally_msec now_ms)
 {
-	struct tally_buf hashes;
+	struct tally_buf hashes = tally_buf(CENSUS_AUDIT_STEP * BLOB_HASH_LEN);
 
-	tally_buf_init(&hashes, CENSUS_AUDIT_STEP * BLOB_HASH_LEN);
 	pthread_mutex_lock(&c->lock);
 	for (size_t i = 0; i < c->nwanted; i++)
 		if (now_ms < c->wanted[i].due_ms + TICK_MS)
@@ -700,9 +696,8 @@ static void report(struct census *c, tally_msec fresh_ms, bool has_listed)
 			   (PAUSE_AFTER_GAP + 2) * c->list_duration_ms
 		     : 0;
 	struct coverage_report r;
-	struct tally_buf lost;
+	struct tally_buf lost = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&lost, SIZE_MAX);
 	r = count(c, has_listed, &lost);
 	r.is_current = r.is_current && tally_clock_mono_ms() < until_ms;
 	if (r.lost != c->named || (r.lost && has_listed))

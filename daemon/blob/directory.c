@@ -69,10 +69,9 @@ static int check_owner(const char *dir, const char *owner, bool may_claim,
 	char *neighbour = tally_format("%s/../node.json", dir);
 	char *parent = tally_format("%s/..", dir);
 	char real[PATH_MAX];
-	struct tally_buf found;
+	struct tally_buf found = tally_buf(PATH_MAX);
 	int err;
 
-	tally_buf_init(&found, PATH_MAX);
 	err = tally_file_get(path, &found, msg);
 	if (err == TALLY_ENOTFOUND && access(neighbour, F_OK) == 0 &&
 	    realpath(parent, real) && strcmp(real, owner) != 0)
@@ -132,9 +131,8 @@ static struct claim claim_read(const struct blob_directory *d)
 {
 	char *path = tally_format("%s/" BLOB_CLAIM_FILE, d->data_dir);
 	struct claim c = {0};
-	struct tally_buf b;
+	struct tally_buf b = tally_buf(CLAIM_HEAD_LEN + PATH_MAX);
 
-	tally_buf_init(&b, CLAIM_HEAD_LEN + PATH_MAX);
 	if (tally_file_get(path, &b, NULL) == 0 && b.len > CLAIM_HEAD_LEN &&
 	    b.p[0] == CLAIM_VERSION) {
 		c.is_volume = b.p[1];
@@ -179,11 +177,10 @@ static void claim_write(const struct blob_directory *d)
 {
 	const struct claim old = claim_read(d);
 	const bool is_volume = may_be_volume(d);
-	struct tally_buf b;
+	struct tally_buf b = tally_buf(CLAIM_HEAD_LEN + PATH_MAX);
 
 	if (old.is_here && old.is_volume == is_volume && claim_is_ours(d, &old))
 		return;
-	tally_buf_init(&b, CLAIM_HEAD_LEN + PATH_MAX);
 	tally_buf_u8(&b, CLAIM_VERSION);
 	tally_buf_u8(&b, is_volume);
 	tally_buf_put(&b, d->cluster, DIR_OWNER_ID_LEN);

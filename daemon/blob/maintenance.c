@@ -117,12 +117,11 @@ static void migrate(
 static void check_missing(struct maintenance *k)
 {
 	struct blob *b = k->blob;
-	struct tally_buf list;
+	struct tally_buf list = tally_buf(BLOB_USED_MAX);
 	bool is_all;
 
 	if (census_wants_recount(b->census))
 		chunk_recount(b->chunks);
-	tally_buf_init(&list, BLOB_USED_MAX);
 	is_all = census_take(b->census, &list);
 	if (b->offload)
 		migrate(k, list.p, list.len / BLOB_HASH_LEN, is_all);
@@ -165,12 +164,11 @@ static int maint_sweep(struct blob *b, const struct tally_buf *used,
 /* Collect against a confirmed state only; a stale one may lack references. */
 int blob_collect(struct blob *b, struct chunk_stats *out)
 {
-	struct tally_buf used, current;
+	struct tally_buf used = tally_buf(BLOB_USED_MAX);
+	struct tally_buf current = tally_buf(BLOB_USED_MAX);
 	int err;
 
 	pthread_mutex_lock(&b->marking);
-	tally_buf_init(&current, BLOB_USED_MAX);
-	tally_buf_init(&used, BLOB_USED_MAX);
 	err = blob_used(b, &used, &current);
 	if (!err)
 		err = maint_sweep(b, &used, &current, out);

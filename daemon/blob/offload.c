@@ -363,10 +363,9 @@ bool offload_check_history(struct offload *o)
 	struct apply *apply = o->blob->opts.apply;
 	const struct log_position *at, *foreign = NULL;
 	struct log_position own;
-	struct tally_buf found;
+	struct tally_buf found = tally_buf(BLOB_USED_MAX);
 	int err;
 
-	tally_buf_init(&found, BLOB_USED_MAX);
 	err = bucket_list_positions(o->bucket, &found);
 	if (!err)
 		err = blob_catch_up(o->blob);

@@ -82,14 +82,13 @@ static int list_find(struct blob *b, const struct blob_target *target,
 static bool patch_make(struct blob *b, const uint8_t *hash, const uint8_t *base,
     uint8_t *buf, struct tally_buf *out)
 {
-	struct tally_buf extents;
+	struct tally_buf extents = tally_buf(CHUNK_PATCH_BYTES_MAX);
 	uint32_t len, base_len;
 	bool is_made;
 
 	if (blob_get_local(b, hash, buf, &len) ||
 	    blob_get_local(b, base, buf + BLOB_CHUNK, &base_len))
 		return false;
-	tally_buf_init(&extents, CHUNK_PATCH_BYTES_MAX);
 	is_made =
 	    chunk_patch_make(tally_bytes(buf, len),
 		tally_bytes(buf + BLOB_CHUNK, base_len),
@@ -108,10 +107,9 @@ void blob_make_patches(struct blob *b, const struct blob_target *target,
 {
 	unsigned made = 0, missed = 0;
 	struct blob_list was;
-	struct tally_buf list;
+	struct tally_buf list = tally_buf(CMD_ENTRY_MAX);
 	uint8_t *buf = NULL;
 
-	tally_buf_init(&list, CMD_ENTRY_MAX);
 	if (l->n &&
 	    list_find(b, target, target->is_update || l->size >= WAIT_SIZE_MIN,
 		&list, &was) == 0)

@@ -444,10 +444,10 @@ static int quorum_send(struct blob *b, const struct blob_list *l, uint64_t id,
     struct tally_bytes missing, uint8_t *buf)
 {
 	struct tally_reader r = tally_reader(missing.p, missing.len);
-	struct tally_buf body, none;
+	struct tally_buf none = tally_buf(TRANSPORT_MESSAGE_MAX);
+	struct tally_buf body;
 	int err = 0;
 
-	tally_buf_init(&none, TRANSPORT_MESSAGE_MAX);
 	while (!err && r.left) {
 		uint32_t i = rd_le32(&r), len = 0;
 		const uint8_t *hash = l->hashes + (size_t)i * BLOB_HASH_LEN;
@@ -594,7 +594,8 @@ static coverage_set locate_batch(struct blob *b, const uint64_t *ids,
 {
 	struct blob_group *g = group_new(b);
 	coverage_set asked[MSG_MEMBERS_MAX], self = 0, responded = 0;
-	struct tally_buf body, missing;
+	struct tally_buf missing = tally_buf(TRANSPORT_MESSAGE_MAX);
+	struct tally_buf body;
 	unsigned timeout_ms;
 
 	peer_encode(&body, hashes, n, tally_bytes(NULL, 0));
@@ -613,7 +614,6 @@ static coverage_set locate_batch(struct blob *b, const uint64_t *ids,
 		}
 	}
 	tally_buf_fini(&body);
-	tally_buf_init(&missing, TRANSPORT_MESSAGE_MAX);
 	if (self && blob_missing(b, hashes, n, &missing) == 0 &&
 	    locate_enter(holders, n, self, &missing))
 		responded = self;

@@ -52,10 +52,9 @@ int blob_verify(
 /* Reduce hashes to the chunks that this node's backend is known to lack. */
 static int filter_missing(struct blob *b, struct tally_buf *hashes)
 {
-	struct tally_buf missing;
+	struct tally_buf missing = tally_buf(SIZE_MAX);
 	int err;
 
-	tally_buf_init(&missing, SIZE_MAX);
 	err = blob_missing(
 	    b, hashes->p, (uint32_t)(hashes->len / BLOB_HASH_LEN), &missing);
 	hashes->len = 0;
@@ -72,11 +71,10 @@ static int filter_missing(struct blob *b, struct tally_buf *hashes)
 int blob_find(struct blob *b, const struct blob_list *l)
 {
 	uint8_t *buf = tally_alloc(BLOB_CHUNK);
-	struct tally_buf hashes;
+	struct tally_buf hashes = tally_buf(SIZE_MAX);
 	uint32_t len;
 	int err;
 
-	tally_buf_init(&hashes, SIZE_MAX);
 	tally_buf_put(&hashes, l->hashes, (size_t)l->n * BLOB_HASH_LEN);
 	err = hashes.err ? hashes.err : filter_missing(b, &hashes);
 	for (size_t i = 0; !err && i < hashes.len; i += BLOB_HASH_LEN)
@@ -116,12 +114,11 @@ int blob_scrub_all(struct blob *b,
 {
 	uint8_t *buf = tally_alloc(BLOB_CHUNK);
 	struct blob_check done = {0};
-	struct tally_buf hashes, current;
+	struct tally_buf hashes = tally_buf(BLOB_USED_MAX);
+	struct tally_buf current = tally_buf(BLOB_USED_MAX);
 	size_t n;
 	int err;
 
-	tally_buf_init(&hashes, BLOB_USED_MAX);
-	tally_buf_init(&current, BLOB_USED_MAX);
 	blob_hold(b, true);
 	err = blob_list_all(b, &hashes, &current);
 	n = hashes.len / BLOB_HASH_LEN;

@@ -279,7 +279,7 @@ static void admission_relay(
 	    .timeout_ms = CLUSTER_JOIN_CALL_MS,
 	    .cb = on_relayed,
 	    .arg = r};
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(MSG_STATUS_MAX);
 
 	/* Relay only once: two nodes may each consider the other the leader. */
 	if (request.id == 0 || request.id == cl->opts.id ||
@@ -289,7 +289,6 @@ static void admission_relay(
 		    "permanently lost, see `tally recover`");
 		return;
 	}
-	tally_buf_init(&body, MSG_STATUS_MAX);
 	msg_join_encode(j, &body);
 	cluster_call(cl, &request, &body);
 }

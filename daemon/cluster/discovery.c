@@ -288,12 +288,11 @@ static void discovery_renew_id(struct discovery *d)
 static int discovery_join_at(struct discovery *d, const char *address,
     struct msg_joined *out, struct tally_errmsg *msg)
 {
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(MSG_STATUS_MAX);
 	int err;
 
 	d->opts.self.uptime_ms =
 	    (uint64_t)(tally_clock_mono_ms() - d->start_ms);
-	tally_buf_init(&body, MSG_STATUS_MAX);
 	msg_join_encode(&d->opts.self, &body);
 	err = discovery_call(d, address, MSG_JOIN, tally_buf_bytes(&body));
 	tally_buf_fini(&body);
@@ -323,7 +322,7 @@ static void discovery_invite(struct discovery *d, const struct msg_peer *to)
 	    .timeout_ms = PEER_CALL_MS};
 	const struct peer_saved *known = &d->known;
 	struct msg_joined *cluster;
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(MSG_STATUS_MAX);
 
 	if (!d->opts.self.was_member || known->is_removed ||
 	    to->role == MSG_ROLE_SPARE || known->npeers == MSG_MEMBERS_MAX)
@@ -335,7 +334,6 @@ static void discovery_invite(struct discovery *d, const struct msg_peer *to)
 	memcpy(cluster->peers[known->npeers].address, d->opts.self.address,
 	    sizeof(d->opts.self.address));
 	cluster->npeers = known->npeers + 1;
-	tally_buf_init(&body, MSG_STATUS_MAX);
 	msg_joined_encode(cluster, &body);
 	call.body = tally_buf_bytes(&body);
 	(void)!transport_call_wait(d->opts.transport, &call, &d->response);

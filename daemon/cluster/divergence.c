@@ -146,7 +146,7 @@ void cluster_lineage_receive(struct cluster *cl, struct peer_entry *e)
 
 void cluster_on_lineage(struct cluster *cl, struct transport_req *r)
 {
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(MSG_STATUS_MAX);
 	struct msg_lineage m;
 	int err = msg_lineage_decode(r->body, &m);
 
@@ -156,7 +156,6 @@ void cluster_on_lineage(struct cluster *cl, struct transport_req *r)
 	}
 	m.relation = apply_relate(cl->opts.apply, m.position);
 	m.position = apply_position(cl->opts.apply);
-	tally_buf_init(&body, MSG_STATUS_MAX);
 	msg_lineage_encode(&m, &body);
 	cluster_reply(r, &body);
 }

@@ -301,12 +301,11 @@ static void forward_send(
 	    .arg = m};
 	const struct proposal_times times = {
 	    .leader_id = leader_id, .forward_ns = tally_clock_mono_ns()};
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(FORWARD_BODY_MAX);
 
 	m->cluster = cl;
 	m->leader_id = leader_id;
 	list_init(&m->proposals);
-	tally_buf_init(&body, FORWARD_BODY_MAX);
 	msg_list_begin(&body);
 	while (!list_empty(list)) {
 		struct proposal *pr = forward_proposal(list->next);
@@ -425,9 +424,8 @@ static uint32_t elapsed_us(int64_t start_ns, int64_t end_ns)
 
 static void received_reply(struct cluster_received *t)
 {
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(FORWARD_BODY_MAX);
 
-	tally_buf_init(&body, FORWARD_BODY_MAX);
 	msg_list_begin(&body);
 	for (uint32_t i = 0; i < t->count; i++) {
 		struct proposal *pr = &t->proposals[i];

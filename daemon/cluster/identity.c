@@ -94,7 +94,7 @@ void cluster_invite(struct cluster *cl, const struct peer_entry *e)
 	    .timeout_ms = PEER_CALL_MS,
 	    .cb = on_invited};
 	struct msg_joined *cluster;
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(MSG_STATUS_MAX);
 
 	/* A spare's address may be an operator's typing error. */
 	if (!e->is_member || e->role == MSG_ROLE_SPARE || !*e->address ||
@@ -102,7 +102,6 @@ void cluster_invite(struct cluster *cl, const struct peer_entry *e)
 		return;
 	cluster = tally_new(struct msg_joined);
 	peer_describe(cl, cluster);
-	tally_buf_init(&body, MSG_STATUS_MAX);
 	msg_joined_encode(cluster, &body);
 	call.body = tally_buf_bytes(&body);
 	transport_call(cl->opts.transport, &call);

@@ -279,7 +279,7 @@ static void on_member(void *arg)
 	    .timeout_ms = CLUSTER_MEMBER_MS,
 	    .cb = on_member_response,
 	    .arg = c};
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(MEMBER_BODY_MAX);
 
 	request.id = cl->is_stopped ? 0 : cluster_leader(cl);
 	if (request.id == 0) {
@@ -293,7 +293,6 @@ static void on_member(void *arg)
 		change_at_leader(c);
 		return;
 	}
-	tally_buf_init(&body, MEMBER_BODY_MAX);
 	msg_member_encode(&c->m, &body);
 	cluster_call(cl, &request, &body);
 }

@@ -247,10 +247,9 @@ void peer_saved_init(
 int peer_file_save(const char *data_dir, const struct peer_saved *saved,
     struct tally_errmsg *msg)
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(FILE_MAX);
 	int err;
 
-	tally_buf_init(&text, FILE_MAX);
 	file_render_saved(saved, &text);
 	err = text.err
 		  ? text.err
@@ -303,9 +302,8 @@ static bool file_is_due(struct cluster *cl, int64_t now_ms)
 	bool has_members = file_has_members(cl);
 	uint64_t hash, indexes;
 	struct json_writer w;
-	struct tally_buf b;
+	struct tally_buf b = tally_buf(FILE_MAX);
 
-	tally_buf_init(&b, FILE_MAX);
 	file_begin_current(cl, &w, &b);
 	list_each(i, &cl->entries)
 	{

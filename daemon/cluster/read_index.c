@@ -189,11 +189,10 @@ static void read_request_term(struct cluster_round *r, uint64_t id)
 	struct cluster_term *t = tally_new(struct cluster_term);
 	struct transport_call call = {
 	    .id = id, .type = MSG_TERM, .cb = on_term, .arg = t};
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(READ_BODY_MAX);
 
 	*t = (struct cluster_term){.round = r, .id = id};
 	list_add_tail(&r->rounds->terms, &t->node);
-	tally_buf_init(&body, READ_BODY_MAX);
 	msg_term_encode(r->term, &body);
 	read_call(r, &call, &body);
 }
@@ -253,7 +252,7 @@ static void read_follow(struct cluster_round *r)
 	struct transport_call call = {
 	    .type = MSG_READ_INDEX, .cb = on_read_index, .arg = r};
 	struct node_view v;
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(READ_BODY_MAX);
 
 	node_view(cl->opts.node, &v);
 	if (!v.leader_id || v.leader_id == cl->opts.id) {
@@ -261,7 +260,6 @@ static void read_follow(struct cluster_round *r)
 		return;
 	}
 	call.id = v.leader_id;
-	tally_buf_init(&body, READ_BODY_MAX);
 	msg_read_encode(&m, &body);
 	read_call(r, &call, &body);
 }
@@ -372,7 +370,7 @@ void cluster_on_read_index(struct cluster *cl, struct transport_req *req)
 
 void cluster_on_term(struct cluster *cl, struct transport_req *r)
 {
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(READ_BODY_MAX);
 	uint64_t term;
 	int err = msg_term_decode(r->body, &term);
 
@@ -380,7 +378,6 @@ void cluster_on_term(struct cluster *cl, struct transport_req *r)
 		cluster_reply_text(r, err, "");
 		return;
 	}
-	tally_buf_init(&body, READ_BODY_MAX);
 	msg_term_encode(node_term(cl->opts.node), &body);
 	cluster_reply(r, &body);
 }

@@ -172,7 +172,7 @@ static void take_offer(struct rotation *r, struct transport_req *req)
 	struct tally_errmsg msg = {"malformed keyring state"};
 	struct keyring_stamp stamp;
 	struct keyring_state state;
-	struct tally_buf response;
+	struct tally_buf response = tally_buf(KEYRING_BYTES_MAX);
 	int err = keyring_state_decode(req->body, &state);
 
 	if (!err) {
@@ -181,7 +181,6 @@ static void take_offer(struct rotation *r, struct transport_req *req)
 			err = adopt(r, &state, &msg);
 	}
 	sodium_memzero(&state, sizeof(state));
-	tally_buf_init(&response, KEYRING_BYTES_MAX);
 	keyring_stamp_encode(&r->stamp, &response);
 	transport_reply(req, err,
 	    err ? tally_bytes_str(msg.text) : tally_buf_bytes(&response));
@@ -269,11 +268,10 @@ static void on_response(int err, struct tally_bytes body, void *arg)
 static void send_state(struct rotation *r, struct member *m)
 {
 	struct rotation_call *call = tally_new(struct rotation_call);
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(KEYRING_BYTES_MAX);
 
 	*call = (struct rotation_call){r, m->info.id, r->stamp};
 	m->is_calling = true;
-	tally_buf_init(&body, KEYRING_BYTES_MAX);
 	keyring_state_encode(&r->keyring->state, &body);
 	/* The callback cannot run here: the transport outlives this thread. */
 	transport_call(r->transport,

@@ -740,9 +740,8 @@ void conf_warn_unused(const struct conf *c)
 
 void conf_print(const struct conf *c)
 {
-	struct tally_buf b;
+	struct tally_buf b = tally_buf(CONF_FILE_MAX);
 
-	tally_buf_init(&b, CONF_FILE_MAX);
 	conf_render_yaml(c, &b);
 	(void)printf("# from %s\n", c->file ? c->file : "no file");
 	(void)fwrite(b.p, 1, b.len, stdout);

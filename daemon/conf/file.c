@@ -188,7 +188,7 @@ static void parse_rate(
 static void parse_field(struct parser *p, int id)
 {
 	const struct conf_field *f = &conf_fields[id];
-	struct tally_buf value;
+	struct tally_buf value = tally_buf(CONF_VALUE_MAX);
 	const char *text;
 	size_t len;
 
@@ -197,7 +197,6 @@ static void parse_field(struct parser *p, int id)
 	if (is_null(p))
 		return;
 	text = scalar(p);
-	tally_buf_init(&value, CONF_VALUE_MAX);
 	if (conf_is_list(f->kind))
 		parse_list(p, f->name, &value);
 	else if (f->kind == CONF_KIND_RATE)
@@ -291,11 +290,10 @@ int conf_file_parse(struct tally_bytes text, const char *name,
 int conf_file_read(
     const char *path, struct conf_file *out, struct tally_errmsg *msg)
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(CONF_FILE_MAX);
 	int err;
 
 	*out = (struct conf_file){0};
-	tally_buf_init(&text, CONF_FILE_MAX);
 	err = tally_file_get(path, &text, msg);
 	if (!err)
 		err = conf_file_parse(tally_buf_bytes(&text), path, out, msg);

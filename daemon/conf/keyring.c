@@ -266,10 +266,9 @@ void keyring_free(struct keyring *k)
 static int read_file(struct keyring *k, struct tally_errmsg *msg)
 {
 	char *path = tally_format("%s/keyring", k->data_dir);
-	struct tally_buf data;
+	struct tally_buf data = tally_buf(KEYRING_BYTES_MAX);
 	int err;
 
-	tally_buf_init(&data, KEYRING_BYTES_MAX);
 	err = access(path, F_OK) ? TALLY_ENOTFOUND
 				 : tally_file_get(path, &data, msg);
 	if (!err)
@@ -387,7 +386,7 @@ int keyring_update(struct keyring *k, const struct keyring_state *state,
 {
 	const bool is_new = memcmp(state->key, k->state.key, SECRET_LEN) != 0;
 	struct keyring *next;
-	struct tally_buf data;
+	struct tally_buf data = tally_buf(KEYRING_BYTES_MAX);
 	int err;
 
 	if (is_new && was_replaced(k, state->key))
@@ -401,7 +400,6 @@ int keyring_update(struct keyring *k, const struct keyring_state *state,
 		remember(next, k->state.key);
 	for (unsigned i = 0; i < state->nold; i++)
 		remember(next, state->old[i]);
-	tally_buf_init(&data, KEYRING_BYTES_MAX);
 	file_encode(next, &data);
 	err = data.err ? data.err
 		       : tally_file_put(

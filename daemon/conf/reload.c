@@ -37,11 +37,10 @@ bool conf_is_reloadable(enum conf_id id)
 static bool conf_update(struct conf *c, const struct conf *now, enum conf_id id)
 {
 	struct tally_errmsg nothing;
-	struct tally_buf was, is;
+	struct tally_buf was = tally_buf(CONF_FILE_MAX);
+	struct tally_buf is = tally_buf(CONF_FILE_MAX);
 	bool differs;
 
-	tally_buf_init(&was, CONF_FILE_MAX);
-	tally_buf_init(&is, CONF_FILE_MAX);
 	conf_text(c, id, &was);
 	conf_text(now, id, &is);
 	differs = !tally_bytes_eq(tally_buf_bytes(&was), tally_buf_bytes(&is));

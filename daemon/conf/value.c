@@ -507,9 +507,8 @@ static void conf_put_value(const struct conf *c, enum conf_id id,
 {
 	const struct rate_limit *rate = conf_at_const(c, id);
 	const bool is_rate = conf_fields[id].kind == CONF_KIND_RATE;
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(CONF_FILE_MAX);
 
-	tally_buf_init(&text, CONF_FILE_MAX);
 	if (is_rate) /* not every YAML parser accepts it without the spaces */
 		tally_buf_printf(&text, "{\"limit\": %u, \"burst\": %u}",
 		    rate->limit, rate->burst);

@@ -393,14 +393,13 @@ static int node_submit(
     struct node *n, struct list *admitted, struct node_reservation *reservation)
 {
 	struct node_apply_req *r = raft_malloc(sizeof(*r));
-	struct tally_buf entry;
+	struct tally_buf entry = tally_buf(CMD_ENTRY_MAX + CMD_BUDGET_LEN);
 	struct proposal_batch *b;
 	struct raft_buffer buf;
 	int rc;
 
 	tally_assert(r && "out of memory");
 	tally_assert(n->lead == LEAD_READY && node_is_in_lead_term(n));
-	tally_buf_init(&entry, CMD_ENTRY_MAX + CMD_BUDGET_LEN);
 	b = node_pack(n, admitted, reservation, &entry);
 	tally_assert(!entry.err);
 	buf.len = entry.len;

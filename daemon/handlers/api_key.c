@@ -57,7 +57,7 @@ static int create(struct request *r, struct apikey_record *record,
 	struct cmd cmd = key_command(CMD_SET);
 	uint8_t raw[APIKEY_RAW_LEN];
 	char text[APIKEY_TEXT_MAX];
-	struct tally_buf value;
+	struct tally_buf value = tally_buf(RECORD_MAX);
 	struct key_name name;
 	struct key_id id;
 	int err;
@@ -77,7 +77,6 @@ static int create(struct request *r, struct apikey_record *record,
 	json_str(&r->json, "id", name.text);
 	sodium_memzero(raw, sizeof(raw));
 	sodium_memzero(text, sizeof(text));
-	tally_buf_init(&value, RECORD_MAX);
 	apikey_record_encode(record, &value);
 	cmd.value = tally_buf_bytes(&value);
 	cmd.ttl_ms = ttl_to_ms(ttl_s);
@@ -231,9 +230,8 @@ static int propose_steps(struct request *r, struct tally_buf *ops)
 static int revoke_key(struct request *r, struct key_id id)
 {
 	struct key_name revoked;
-	struct tally_buf ops;
+	struct tally_buf ops = tally_buf(CMD_ENTRY_MAX);
 
-	tally_buf_init(&ops, CMD_ENTRY_MAX);
 	cmd_txn_begin(&ops, 0, 2 + KEY_ALIASES_MAX, 0);
 	put_step((struct cmd){.type = CMD_SETATTR,
 		     .setattr.mask = CMD_M_TTL,

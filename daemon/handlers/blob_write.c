@@ -123,10 +123,9 @@ static int on_created(struct request *r, const struct cmd_result *result)
 static int propose_blob(struct transfer *t)
 {
 	struct upload *u = upload_of(t);
-	struct tally_buf list;
+	struct tally_buf list = tally_buf(CMD_ENTRY_MAX);
 	int err;
 
-	tally_buf_init(&list, CMD_ENTRY_MAX);
 	blob_list_encode(&u->list, &list);
 	u->cmd.value = tally_buf_bytes(&list);
 	if (!u->patches.err)
@@ -192,10 +191,9 @@ static int on_hashed(struct transfer *t)
 {
 	const struct upload *u = upload_of(t);
 	struct cmd_chunks chunks = {.blob_size = u->size};
-	struct tally_buf items;
+	struct tally_buf items = tally_buf(CMD_ENTRY_MAX);
 	int err;
 
-	tally_buf_init(&items, CMD_ENTRY_MAX);
 	tally_buf_put(&items, u->hash, BLOB_HASH_LEN);
 	tally_buf_le32(&items, (uint32_t)u->chunk.len);
 	if (u->finish == finish_chunk) {
@@ -375,7 +373,7 @@ static int claim_chunks(struct upload *u, uint64_t size, bool has_target)
 {
 	struct cmd_chunks chunks = {
 	    .must_be_indexed = true, .blob_size = has_target ? size : 0};
-	struct tally_buf items;
+	struct tally_buf items = tally_buf(CMD_ENTRY_MAX);
 	int err = u->hashes.err;
 
 	if (err)
@@ -383,7 +381,6 @@ static int claim_chunks(struct upload *u, uint64_t size, bool has_target)
 	u->list = (struct blob_list){.size = size,
 	    .n = (uint32_t)blob_chunks(size),
 	    .hashes = u->hashes.p};
-	tally_buf_init(&items, CMD_ENTRY_MAX);
 	transfer_put_chunks(u->transfer.request, &u->list, has_target, &items);
 	chunks.items = tally_buf_bytes(&items);
 	err = items.err

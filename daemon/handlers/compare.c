@@ -138,9 +138,8 @@ void pair_put_name(const struct pair *p, struct json_writer *out)
 
 void pair_put_patch(const struct pair *p, struct json_writer *out)
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(REPLY_MAX);
 
-	tally_buf_init(&text, REPLY_MAX);
 	pair_patch(p, &text);
 	json_bytes(out, "patch", tally_buf_bytes(&text));
 	if (!out->buf->err)

@@ -23,9 +23,8 @@ enum { PROC_FILE_MAX = 1 << 20, CONNECTIONS_DEFAULT = 1000 };
 static const char *read_proc(struct request *r, const char *path)
 {
 	const char *text = "";
-	struct tally_buf buf;
+	struct tally_buf buf = tally_buf(PROC_FILE_MAX);
 
-	tally_buf_init(&buf, PROC_FILE_MAX);
 	if (tally_file_get(path, &buf, NULL) == 0 && buf.len)
 		text =
 		    (const char *)arena_copy(&r->arena, tally_buf_bytes(&buf))

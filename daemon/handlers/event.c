@@ -46,7 +46,7 @@ int handle_publish(struct request *r, const struct publish_args *a)
 	    .ttl_ms = ttl_to_ms(conf->events.max_age_s),
 	    .publish.max_events = conf->events.max_count,
 	    .publish.max_bytes = conf->events.max_bytes};
-	struct tally_buf lines;
+	struct tally_buf lines = tally_buf(CMD_ENTRY_MAX);
 	int err = check_topic_name(r);
 
 	if (!err && !a->data.len && !a->create)
@@ -54,7 +54,6 @@ int handle_publish(struct request *r, const struct publish_args *a)
 		    "there is no event: argument \"data\" is missing or empty");
 	if (err)
 		return err;
-	tally_buf_init(&lines, CMD_ENTRY_MAX);
 	tally_buf_put(&lines, a->data.p, a->data.len);
 	if (lines.len && lines.p[lines.len - 1] != '\n')
 		tally_buf_u8(&lines, '\n');

@@ -86,13 +86,12 @@ static int write_and_setattr(
 	    .ttl = a->ttl,
 	    .has_ttl = a->has_ttl};
 	struct cmd setattr, txn = {.type = CMD_TXN};
-	struct tally_buf ops;
+	struct tally_buf ops = tally_buf(CMD_ENTRY_MAX);
 	int err;
 
 	setattr_command(r, &attrs, &setattr);
 	setattr.flags = 0; /* the preconditions apply to the write */
 	propose_set_target(r, write);
-	tally_buf_init(&ops, CMD_ENTRY_MAX);
 	cmd_txn_begin(&ops, 0, 2, 0);
 	cmd_encode(write, &ops);
 	cmd_encode(&setattr, &ops);

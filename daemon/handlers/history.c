@@ -190,9 +190,8 @@ static bool item_absorb(struct item *tree, const struct item *next)
 
 static void put_author(const struct history_change *c, struct json_writer *out)
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(AUTHOR_TEXT_MAX);
 
-	tally_buf_init(&text, AUTHOR_TEXT_MAX);
 	history_author_format(c, &text);
 	json_bytes(out, "author", tally_buf_bytes(&text));
 	tally_buf_fini(&text);
@@ -326,12 +325,11 @@ static bool has_all_items(const struct listing *l)
 static int collect_items(struct listing *l, const struct history_edit *e)
 {
 	struct history_search s = l->search;
-	struct tally_buf found;
+	struct tally_buf found = tally_buf(SIZE_MAX);
 	size_t count;
 	const uint64_t *revisions = edit_revisions(e, &count);
 	int err = 0;
 
-	tally_buf_init(&found, SIZE_MAX);
 	tally_buf_reset(&l->items);
 	s.from.revision = 0;
 	for (size_t i = 0; !err && i < count && has_all_items(l);) {
@@ -520,10 +518,9 @@ static int list_changes(struct listing *l)
 {
 	struct history_search *s = &l->search;
 	size_t count = s->limit, done = 0;
-	struct tally_buf found;
+	struct tally_buf found = tally_buf(SIZE_MAX);
 	int err = 0;
 
-	tally_buf_init(&found, SIZE_MAX);
 	while (!err && !l->scan.has_more && count == s->limit &&
 	       !(err = history_find(l->txn, s, &found))) {
 		const struct history_id *ids = (const void *)found.p;
@@ -626,9 +623,8 @@ static int list_inherited(struct listing *l, struct past_journal *order)
 
 static void put_cursor(const struct listing *l, struct json_writer *out)
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&text, SIZE_MAX);
 	tally_buf_printf(&text, "%" PRIu64 ".%" PRIu32, l->search.from.revision,
 	    l->search.from.number);
 	for (size_t i = 0; i < l->open_count; i++)

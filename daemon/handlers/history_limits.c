@@ -192,7 +192,8 @@ int handle_history_limits(
 	struct cmd cmd = {.type = CMD_HISTORY_LIMITS,
 	    .history_limits = {.sets_age = a->age, .sets_bytes = a->bytes}};
 	const bool is_change = a->age || a->bytes;
-	struct tally_buf loss, message;
+	struct tally_buf loss = tally_buf(MESSAGE_MAX);
+	struct tally_buf message = tally_buf(MESSAGE_MAX);
 	struct history_window w;
 	struct history_state s;
 	int64_t oldest_ns;
@@ -203,8 +204,6 @@ int handle_history_limits(
 	if (err || (err = parse_limits(r, a, &s)) ||
 	    (err = history_oldest(r->view.txn, &oldest_ns)))
 		return err;
-	tally_buf_init(&loss, MESSAGE_MAX);
-	tally_buf_init(&message, MESSAGE_MAX);
 	if (is_change && history_is_on(&w.state))
 		describe_loss(
 		    &s, oldest_ns, s.max_age_s < w.state.max_age_s, &loss);
@@ -287,10 +286,9 @@ static int survey(struct request *r, struct gap_request *g)
 	    .limit = PREVIEW_CHANGES_MAX};
 	struct query_scope scope = r->view.scope;
 	struct tally_attr attr;
-	struct tally_buf ids;
+	struct tally_buf ids = tally_buf(SIZE_MAX);
 	int err;
 
-	tally_buf_init(&ids, SIZE_MAX);
 	err = history_find(r->view.txn, &search, &ids);
 	g->changes = ids.len / sizeof(struct history_id);
 	for (int i = 0; !err && g->action == HISTORY_PURGE && i < 2; i++) {
@@ -360,10 +358,9 @@ static int reply_gap(struct request *r, bool is_dry, uint64_t revision)
 {
 	const struct gap_request *g = r->context;
 	struct json_writer *w = reply_begin(r);
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(SIZE_MAX);
 	int err;
 
-	tally_buf_init(&text, SIZE_MAX);
 	json_bool(w, "dry_run", is_dry);
 	json_u64(w, "changes", g->changes);
 	json_bool(w, "more", g->changes == PREVIEW_CHANGES_MAX);

@@ -71,10 +71,9 @@ static int put_chunk_list(struct request *r, struct load *l,
 static int add_creation(struct request *r, struct load *l,
     const struct dump_record *record, struct cmd cmd)
 {
-	struct tally_buf list;
+	struct tally_buf list = tally_buf(CMD_ENTRY_MAX);
 	int err = 0;
 
-	tally_buf_init(&list, CMD_ENTRY_MAX);
 	cmd.value = record->value;
 	if (record->xattrs.len) /* add_attributes needs this, and corrects it */
 		cmd.mode |= S_IWUSR;
@@ -221,10 +220,9 @@ static int propose_steps(struct request *r)
 {
 	const struct load *l = r->context;
 	struct cmd cmd = {.type = CMD_TXN};
-	struct tally_buf txn;
+	struct tally_buf txn = tally_buf(CMD_ENTRY_MAX);
 	int err;
 
-	tally_buf_init(&txn, CMD_ENTRY_MAX);
 	cmd_txn_begin(&txn, 0, l->n_steps, 0);
 	tally_buf_put(&txn, l->steps.p, l->steps.len);
 	cmd.txn.steps = tally_buf_bytes(&txn);
@@ -254,7 +252,7 @@ static int on_quorum(struct transfer *t)
 static int secure_chunks(struct request *r, struct load *l)
 {
 	struct cmd_chunks chunks = {.must_be_indexed = true};
-	struct tally_buf items;
+	struct tally_buf items = tally_buf(CMD_ENTRY_MAX / 4 * 3);
 	int err;
 
 	if (!transfer_checks_chunks(r)) {
@@ -262,7 +260,6 @@ static int secure_chunks(struct request *r, struct load *l)
 		    &l->transfer, BLOB_WRITES, run_ensure_quorum, on_quorum);
 		return 0;
 	}
-	tally_buf_init(&items, CMD_ENTRY_MAX / 4 * 3);
 	for (unsigned i = 0; i < l->n_lists; i++) {
 		transfer_put_chunks(
 		    l->transfer.request, &l->lists[i], true, &items);
@@ -367,15 +364,14 @@ static int add_item(
 	    .gid = (uint32_t)record->gid,
 	    .value = record->value,
 	    .is_blob = dump_is_blob(record)};
-	struct tally_buf list, encoded;
+	struct tally_buf list = tally_buf(CMD_ENTRY_MAX);
+	struct tally_buf encoded = tally_buf(CMD_ENTRY_MAX);
 	int err = check_item(r, l, record);
 
 	if (record->has & DUMP_HAS_MODE)
 		e.mode = (uint32_t)record->mode;
 	if (e.kind == TALLY_KIND_SYMLINK)
 		e.mode = ACCESSPERMS;
-	tally_buf_init(&list, CMD_ENTRY_MAX);
-	tally_buf_init(&encoded, CMD_ENTRY_MAX);
 	if (!err && e.is_blob) {
 		err = put_chunk_list(r, l, record, &list);
 		e.value = tally_buf_bytes(&list);

@@ -109,7 +109,7 @@ int handle_rollout_report(
 	    .rollout_report.instance = (uint32_t)a->instance,
 	    .rollout_report.lease_ms =
 		ttl_to_ms(a->lease ? a->lease : LEASE_DEFAULT_S)};
-	struct tally_buf value;
+	struct tally_buf value = tally_buf(CMD_ENTRY_MAX);
 	int err;
 
 	if ((err = normalize(r, &cmd.key)) ||
@@ -126,7 +126,6 @@ int handle_rollout_report(
 	    report.directory, sizeof(report.directory), a->directory);
 	rollout_copy_text(report.error, sizeof(report.error), a->error);
 	set_reporter(r, &report);
-	tally_buf_init(&value, CMD_ENTRY_MAX);
 	rollout_report_encode(&report, &value);
 	cmd.rollout_report.report = tally_buf_bytes(&value);
 	/* Reports are idempotent, so their results need not be stored. */

@@ -706,11 +706,10 @@ static int plan_tree(
     struct undo *u, struct undo_preview *v, struct store_txn *t)
 {
 	enum undo_problem problem;
-	struct tally_buf targets;
+	struct tally_buf targets = tally_buf(EFFECT_COMMAND_MAX);
 	struct undo_plan plan;
 	int err;
 
-	tally_buf_init(&targets, EFFECT_COMMAND_MAX);
 	err = undo_tree_preview(
 	    t, &u->cmd, cluster_clock_ns() / NS_PER_MS, &targets, &problem);
 	v->summary.n[UNDO_F_PROBLEM] = problem;

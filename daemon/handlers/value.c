@@ -332,10 +332,9 @@ int handle_txn(struct request *r, const struct txn_args *a)
 {
 	const struct txn_compare_args *compare = a->compare.items;
 	struct cmd cmd = {.type = CMD_TXN, .txn.has_else = a->has_otherwise};
-	struct tally_buf ops;
+	struct tally_buf ops = tally_buf(CMD_ENTRY_MAX);
 	int err = 0;
 
-	tally_buf_init(&ops, CMD_ENTRY_MAX);
 	cmd_txn_begin(&ops, (uint32_t)a->compare.count, (uint32_t)a->then.count,
 	    (uint32_t)a->otherwise.count);
 	for (size_t i = 0; !err && i < a->compare.count; i++)

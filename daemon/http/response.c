@@ -152,11 +152,10 @@ static void out_error_text(struct json_writer *w, const char *text)
 void http_out_error(
     struct http_conn *c, int err, const char *text, const char *extra)
 {
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(SIZE_MAX);
 	struct json_writer w;
 
 	usage_count_error(err);
-	tally_buf_init(&body, SIZE_MAX);
 	json_begin(&w, &body);
 	out_error_text(&w, text ? text : tally_err_text(err));
 	json_str(&w, "code", tally_err_name(err));

@@ -132,7 +132,7 @@ int ws_accept(struct http_req *req, const struct ws_ask *handshake,
 {
 	static const struct wslay_event_callbacks callbacks = {
 	    .recv_callback = on_ws_recv, .send_callback = on_ws_send};
-	struct tally_buf headers;
+	struct tally_buf headers = tally_buf(WS_HEADERS_MAX);
 	struct ws *ws;
 	int err;
 
@@ -141,7 +141,6 @@ int ws_accept(struct http_req *req, const struct ws_ask *handshake,
 		    "a WebSocket needs Sec-WebSocket-Version: %d and a key of "
 		    "16 bytes",
 		    WS_VERSION);
-	tally_buf_init(&headers, WS_HEADERS_MAX);
 	tally_buf_printf(&headers,
 	    "%sUpgrade: websocket\r\nConnection: Upgrade\r\n"
 	    "Sec-WebSocket-Accept: ",

@@ -114,10 +114,9 @@ static bool export(struct trace_exporter *e, struct tally_bytes spans)
 	    {"service.version", tally_bytes_str(PACKAGE_VERSION), 0},
 	    {"service.instance.id", tally_bytes_str(e->node_id), 0},
 	    {"host.name", tally_bytes_str(e->host), 0}, {0}};
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(2 * QUEUE_BYTES);
 	bool is_sent;
 
-	tally_buf_init(&body, 2 * QUEUE_BYTES);
 	trace_put_request(resource, spans, &body);
 	is_sent = !body.err && breaker_allow(BREAKER_TRACING) && post(e, &body);
 	tally_buf_fini(&body);

@@ -45,10 +45,9 @@ static void add_attempts(
     struct view *v, struct backups *b, uint64_t node_id, const char *name)
 {
 	const struct backup_remote request = {.op = BACKUP_REMOTE_ATTEMPTS};
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(BACKUP_REMOTE_READ_MAX);
 	cJSON *list, *o;
 
-	tally_buf_init(&text, BACKUP_REMOTE_READ_MAX);
 	if (node_id == b->host->opts.node_id)
 		attempts_encode(b, &text);
 	else if (backup_peer_call(b->host, node_id, &request, &text, NULL))
@@ -350,7 +349,7 @@ static int delete_attempt(
 static int check_unambiguous(const struct backup_request *r,
     const struct view *v, const struct manifest *chosen)
 {
-	struct tally_buf others;
+	struct tally_buf others = tally_buf(SIZE_MAX);
 	int err = 0;
 
 	if (r->query.kind != REPO_NAME)
@@ -360,7 +359,6 @@ static int check_unambiguous(const struct backup_request *r,
 		    chosen->id);
 	if (!strcmp(r->query.name, chosen->id))
 		return 0;
-	tally_buf_init(&others, SIZE_MAX);
 	for (size_t i = 0; i < v->sites.count; i++) {
 		const struct catalog *c = &v->sites.items[i].catalog;
 

@@ -29,12 +29,11 @@ struct peer_store {
 static int call(struct peer_store *p, const struct backup_remote *request,
     struct tally_buf *out, struct tally_errmsg *msg)
 {
-	struct tally_buf body, response;
+	struct tally_buf body = tally_buf(MSG_BODY_MAX);
+	struct tally_buf response = tally_buf(TRANSPORT_MESSAGE_MAX);
 	int err;
 
-	tally_buf_init(&body, MSG_BODY_MAX);
 	backup_remote_encode(request, &body);
-	tally_buf_init(&response, TRANSPORT_MESSAGE_MAX);
 	err = body.err
 		  ? body.err
 		  : transport_call_wait(p->host->parts.transport,
@@ -153,11 +152,10 @@ static int remote_list(
     struct object_store *s, struct object_listing *l, struct tally_errmsg *msg)
 {
 	char last[BACKUP_REMOTE_NAME_MAX + 1] = "";
-	struct tally_buf page;
+	struct tally_buf page = tally_buf(TRANSPORT_MESSAGE_MAX);
 	bool has_more = true;
 	int err = 0;
 
-	tally_buf_init(&page, TRANSPORT_MESSAGE_MAX);
 	while (!err && has_more) {
 		tally_buf_reset(&page);
 		err = store_call(s,

@@ -81,10 +81,9 @@ void backups_save_metrics(struct backups *b)
 	static pthread_mutex_t file_lock = PTHREAD_MUTEX_INITIALIZER;
 	char alarm[ALARM_MESSAGE_MAX + 1];
 	struct json_writer w;
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(METRICS_FILE_MAX);
 	int err;
 
-	tally_buf_init(&text, METRICS_FILE_MAX);
 	(void)pthread_mutex_lock(&file_lock);
 	json_begin(&w, &text);
 	json_u64(&w, "format", 1);
@@ -108,11 +107,10 @@ void backups_save_metrics(struct backups *b)
 static void load_metrics(const struct conf *conf)
 {
 	char *path = tally_format("%s/" METRICS_FILE, conf->data_dir);
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(METRICS_FILE_MAX);
 	const char *alarm;
 	cJSON *doc = NULL;
 
-	tally_buf_init(&text, METRICS_FILE_MAX);
 	if (tally_file_get(path, &text, NULL) == 0)
 		doc = cJSON_ParseWithLength((const char *)text.p, text.len);
 	for (size_t i = 0; i < SAVED_METRICS; i++) {

@@ -315,9 +315,8 @@ static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
     uint64_t revision, const char *saved, struct json_writer *out)
 {
 	const bool is_partial = cmd->undo.omits_keys || cmd->undo.omits_blobs;
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(8 * TALLY_PATH_MAX);
 
-	tally_buf_init(&text, 8 * TALLY_PATH_MAX);
 	if (s->n[UNDO_F_IS_RECORDED])
 		tally_buf_printf(&text, "tally revert %" PRIu64 "%s", revision,
 		    !cmd->tenant.len && s->n[UNDO_F_OTHER_TENANTS]

@@ -390,12 +390,11 @@ static void propose(struct upkeep *u)
 	    .space = TALLY_SPACE_KEYS,
 	    .heads.removed_node = u->node.ready ? find_removed(u) : 0};
 	struct heads *s = &u->heads;
-	struct tally_buf known, stored;
+	struct tally_buf known = tally_buf(CMD_ENTRY_MAX);
+	struct tally_buf stored = tally_buf(CMD_ENTRY_MAX);
 
 	if (!count && !cmd.heads.removed_node)
 		return;
-	tally_buf_init(&known, CMD_ENTRY_MAX);
-	tally_buf_init(&stored, CMD_ENTRY_MAX);
 	for (size_t i = 0; i < count; i++) {
 		head_encode(&rows[i]->known, &known);
 		head_encode(&rows[i]->stored, &stored);

@@ -241,7 +241,7 @@ static void survey_one(const char *path, void *arg)
 bool quarantine_tick(const char *data_dir, bool is_replaced)
 {
 	struct survey s = {.is_replaced = is_replaced};
-	struct tally_buf reason;
+	struct tally_buf reason = tally_buf(QUARANTINE_REASON_MAX);
 	char path[PATH_MAX];
 
 	for_each_quarantine(data_dir, survey_one, &s);
@@ -249,7 +249,6 @@ bool quarantine_tick(const char *data_dir, bool is_replaced)
 		alarm_clear(ALARM_REPAIRED);
 		return false;
 	}
-	tally_buf_init(&reason, QUARANTINE_REASON_MAX);
 	(void)!tally_file_get(join(path, s.path, "reason"), &reason, NULL);
 	alarm_raise(ALARM_REPAIRED, "files were replaced and are in %s%s: %.*s",
 	    s.path + strlen(data_dir) + 1,

@@ -113,11 +113,10 @@ static int repair_compare(const struct repair_opts *o,
 	    .address = peer->address,
 	    .type = MSG_LINEAGE,
 	    .timeout_ms = PEER_CALL_MS};
-	struct tally_buf body, response;
+	struct tally_buf body = tally_buf(MSG_STATUS_MAX);
+	struct tally_buf response = tally_buf(MSG_STATUS_MAX);
 	int err;
 
-	tally_buf_init(&body, MSG_STATUS_MAX);
-	tally_buf_init(&response, MSG_STATUS_MAX);
 	msg_lineage_encode(&(struct msg_lineage){.position = at}, &body);
 	call.body = tally_buf_bytes(&body);
 	err = transport_call_wait(o->transport, &call, &response);

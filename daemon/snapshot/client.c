@@ -271,10 +271,9 @@ static void client_request(struct snapshot *c, unsigned slot)
 	struct snapshot_slot *s = &c->client.slots[slot];
 	struct msg_range m = {
 	    .id = c->client.offer.id, .offset = s->offset, .len = s->len};
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(PART_ID_MAX);
 
 	s->state = SLOT_REQUESTED;
-	tally_buf_init(&body, PART_ID_MAX);
 	msg_range_encode(&m, &body);
 	client_call(c, MSG_SNAPSHOT_READ, slot, &body, on_range);
 	tally_buf_fini(&body);
@@ -315,9 +314,8 @@ static void client_release(struct snapshot *c)
 	    .type = MSG_SNAPSHOT_CLOSE,
 	    .timeout_ms = SNAPSHOT_RANGE_MS,
 	    .cb = on_closed};
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(PART_ID_MAX);
 
-	tally_buf_init(&body, PART_ID_MAX);
 	msg_range_encode(&m, &body);
 	lc.body = tally_buf_bytes(&body);
 	transport_call(c->opts.transport, &lc);
@@ -636,7 +634,7 @@ static void client_begin(struct snapshot *c, uint64_t leader_id, uint64_t index)
 {
 	struct snapshot_client *cl = &c->client;
 	struct msg_snapshot want = {.index = index};
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(PART_ID_MAX);
 
 	if (leader_id == cl->source)
 		want.id = cl->offer.id;
@@ -646,7 +644,6 @@ static void client_begin(struct snapshot *c, uint64_t leader_id, uint64_t index)
 	cl->since_ms = tally_clock_mono_ms();
 	cl->written = 0;
 	client_move(c, SNAPSHOT_OPENING);
-	tally_buf_init(&body, PART_ID_MAX);
 	msg_snapshot_encode(&want, &body);
 	client_call(c, MSG_SNAPSHOT_OPEN, 0, &body, on_opened);
 	tally_buf_fini(&body);

@@ -62,14 +62,13 @@ static void server_reply_open(
 {
 	struct msg_snapshot m = {
 	    .index = f->index, .id = f->number, .size = f->size};
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(OPEN_REPLY_MAX);
 
 	if (server_use(c, f, r->peer_id)) {
 		server_refuse(r, TALLY_EBUSY);
 		return;
 	}
 	memcpy(m.hash, f->hash, sizeof(m.hash));
-	tally_buf_init(&body, OPEN_REPLY_MAX);
 	msg_snapshot_encode(&m, &body);
 	f->used_ms = tally_clock_mono_ms();
 	transport_reply(r, 0, tally_buf_bytes(&body));

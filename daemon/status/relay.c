@@ -108,10 +108,9 @@ static int render(
 static void on_arrival(struct task *t)
 {
 	struct serving *s = list_of(t, struct serving, arrival);
-	struct tally_buf out;
+	struct tally_buf out = tally_buf(TRANSPORT_MESSAGE_MAX);
 	int err;
 
-	tally_buf_init(&out, TRANSPORT_MESSAGE_MAX);
 	err = render(s->host, s->req, &out);
 	transport_reply(s->req, err,
 	    err ? tally_bytes_str(tally_err_text(err)) : tally_buf_bytes(&out));

@@ -77,7 +77,7 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 {
 	char *path = data_dir_path(h->opts.conf->data_dir, TREND_FILE);
 	struct trend_file *f = state;
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(TREND_TEXT_MAX);
 	int err;
 
 	(void)msg;
@@ -85,7 +85,6 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	f->trend = trend_new();
 	f->pool = host_pool_new(h, "trend", 1, 0);
 	f->job = (struct job){.run = run_save, .done = on_saved, .arg = f};
-	tally_buf_init(&text, TREND_TEXT_MAX);
 	err = tally_file_get(path, &text, NULL);
 	if (!err)
 		err = trend_parse(f->trend, tally_buf_bytes(&text));

@@ -64,11 +64,10 @@ static int node_id_read(const char *path, uint64_t *out, uint64_t *out_first,
 static int node_id_write(const char *dir, const char *name, uint64_t id,
     uint64_t first, struct tally_errmsg *msg)
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(SIZE_MAX);
 	struct json_writer w;
 	int err;
 
-	tally_buf_init(&text, SIZE_MAX);
 	json_begin(&w, &text);
 	json_u64(&w, "format", NODE_ID_FORMAT);
 	json_u64_str(&w, "node_id", id);

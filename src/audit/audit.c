@@ -400,7 +400,7 @@ static int audit_resume(struct audit *a, struct tally_errmsg *msg)
 {
 	char path[AUDIT_PATH_MAX], aside[AUDIT_PATH_MAX + 8];
 	struct audit_line last;
-	struct tally_buf scratch;
+	struct tally_buf scratch = tally_buf(2 * AUDIT_LINE_MAX);
 	struct stat st;
 	uint64_t end = 0;
 	int fd, err = 0;
@@ -415,7 +415,6 @@ static int audit_resume(struct audit *a, struct tally_errmsg *msg)
 		audit_resume_rotated(a);
 		return 0;
 	}
-	tally_buf_init(&scratch, 2 * AUDIT_LINE_MAX);
 	if (fstat(fd, &st) == 0 &&
 	    audit_last(fd, (uint64_t)st.st_size, &last, &end, &scratch)) {
 		audit_continue(a, &last);

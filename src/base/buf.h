@@ -22,6 +22,12 @@ struct tally_buf {
 	int err;      /* 0, TALLY_ETOOBIG or TALLY_ENOMEM */
 };
 
+/* An empty buffer, for use as an initializer. */
+static inline struct tally_buf tally_buf(size_t limit_bytes)
+{
+	return (struct tally_buf){.limit = limit_bytes};
+}
+
 void tally_buf_init(struct tally_buf *b, size_t limit_bytes);
 /* Free the contents. The buffer can be reused with the same limit. */
 void tally_buf_fini(struct tally_buf *b);

@@ -131,7 +131,7 @@ static int load_index(struct store_load *l, struct tally_bytes key,
 {
 	uint8_t buf[ENTRY_INODE_KEY_LEN];
 	struct tally_bytes number = entry_inode_key(buf, e->ino), old;
-	struct tally_buf names;
+	struct tally_buf names = tally_buf(SIZE_MAX);
 	bool is_link = false;
 	int err = store_get(l->txn, STORE_INODE, number, &old);
 
@@ -149,7 +149,6 @@ static int load_index(struct store_load *l, struct tally_bytes key,
 		tally_buf_put(&l->duplicates, key.p, key.len);
 		return l->duplicates.err;
 	}
-	tally_buf_init(&names, SIZE_MAX);
 	entry_names_edit(old, key, true, &names);
 	err = names.err ? names.err
 			: store_put(l->txn, STORE_INODE, number,
@@ -202,14 +201,13 @@ static int load_recount(struct store_load *l, uint64_t ino)
 {
 	uint8_t buf[ENTRY_INODE_KEY_LEN];
 	struct tally_bytes names, key;
-	struct tally_buf copy;
+	struct tally_buf copy = tally_buf(SIZE_MAX);
 	size_t count;
 	int err =
 	    store_get(l->txn, STORE_INODE, entry_inode_key(buf, ino), &names);
 
 	if (err)
 		return err;
-	tally_buf_init(&copy, SIZE_MAX);
 	tally_buf_put(&copy, names.p, names.len);
 	names = tally_buf_bytes(&copy);
 	count = entry_names_count(names);

@@ -169,7 +169,7 @@ static int jump_history(struct store_txn *t, uint64_t from)
 	struct history_state h =
 	    history_state_new(t->state.revision, tally_clock_real_ns());
 	struct tally_bytes raw;
-	struct tally_buf out;
+	struct tally_buf out = tally_buf(CMD_ENTRY_MAX);
 	int err = store_get(t, STORE_HISTORY, HISTORY_STATE_KEY, &raw);
 
 	if (!err && !(err = history_state_decode(raw, &h))) {
@@ -184,7 +184,6 @@ static int jump_history(struct store_txn *t, uint64_t from)
 	}
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
-	tally_buf_init(&out, CMD_ENTRY_MAX);
 	history_state_encode(&h, &out);
 	err = out.err ? out.err
 		      : store_put(t, STORE_HISTORY, HISTORY_STATE_KEY,

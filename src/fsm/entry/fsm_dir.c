@@ -208,12 +208,11 @@ int fsm_op_setattr(
 {
 	const uint32_t mask = op->setattr.mask;
 	enum fsm_change_kind kind = FSM_CHANGE_ATTR;
-	struct tally_buf xattrs;
+	struct tally_buf xattrs = tally_buf(2 * TALLY_XATTRS_MAX);
 	struct fsm_entry cur;
 	struct entry e;
 	int err = dir_load_any(c, op, &cur, &e);
 
-	tally_buf_init(&xattrs, 2 * TALLY_XATTRS_MAX);
 	if (!err && (mask & CMD_M_SIZE)) {
 		err = dir_resize(c, op, &e);
 		kind = FSM_CHANGE_SET;

@@ -50,13 +50,12 @@ int fsm_index_name(
 	uint8_t buf[ENTRY_INODE_KEY_LEN];
 	const struct tally_bytes number = entry_inode_key(buf, e->ino);
 	struct tally_bytes names = add ? key : none;
-	struct tally_buf edited;
+	struct tally_buf edited = tally_buf(SIZE_MAX);
 	int err = 0;
 
 	/* Events cannot be addressed by inode number. */
 	if (c->space == TALLY_SPACE_EVENTS)
 		return 0;
-	tally_buf_init(&edited, SIZE_MAX);
 	if ((e->links || c->defers_links) &&
 	    !(err = query_names(c->txn, e->ino, &names))) {
 		entry_names_edit(names, key, add, &edited);
@@ -108,13 +107,12 @@ int fsm_links_spread(
     struct fsm_ctx *c, struct tally_bytes path, enum fsm_change_kind kind)
 {
 	struct tally_bytes names, key;
-	struct tally_buf copy;
+	struct tally_buf copy = tally_buf(SIZE_MAX);
 	struct entry e;
 	int err = entry_decode(tally_buf_bytes(&c->fsm->record), &e);
 
 	if (err || (err = query_names(c->txn, e.ino, &names)))
 		return err;
-	tally_buf_init(&copy, SIZE_MAX);
 	tally_buf_put(&copy, names.p, names.len);
 	names = tally_buf_bytes(&copy);
 	for (err = copy.err; !err && entry_names_take(&names, &key);) {

@@ -313,11 +313,10 @@ static int rename_steps(struct fsm_ctx *c, const struct cmd *there,
     const struct cmd *back, struct cmd_result *r)
 {
 	struct cmd away = *there, last = *back;
-	struct tally_buf temp;
+	struct tally_buf temp = tally_buf(TALLY_PATH_MAX);
 	uint64_t was;
 	int err;
 
-	tally_buf_init(&temp, TALLY_PATH_MAX);
 	err = rename_temp_name(c, there->to.key, &temp);
 	away.to.key = last.key = tally_buf_bytes(&temp);
 	last.to.key = there->to.key;

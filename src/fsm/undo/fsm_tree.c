@@ -368,10 +368,9 @@ static int collect(struct fsm_ctx *c, const struct cmd *op,
 static int commit(struct fsm_ctx *c, struct cmd op,
     const struct stage_tree *tree, struct cmd_result *r)
 {
-	struct tally_buf items;
+	struct tally_buf items = tally_buf(EFFECT_COMMAND_MAX);
 	int err;
 
-	tally_buf_init(&items, EFFECT_COMMAND_MAX);
 	err = collect(c, &op, tree, &items);
 	op.undo.targets = tally_buf_bytes(&items);
 	if (err == TALLY_ETOOBIG)

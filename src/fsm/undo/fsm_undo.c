@@ -196,10 +196,9 @@ int fsm_op_undo(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	const struct fsm_tenant tenant = c->tenant;
 	struct undo_plan p = {0};
-	struct tally_buf targets;
+	struct tally_buf targets = tally_buf(SIZE_MAX);
 	int err = fsm_history_flush(c);
 
-	tally_buf_init(&targets, SIZE_MAX);
 	if (!err)
 		err = undo_plan_make(c->txn, op, c->entry_ns / NS_PER_MS,
 		    fsm_history_records_max(c->fsm), &p);

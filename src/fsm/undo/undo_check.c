@@ -139,10 +139,9 @@ static int first_change(struct undo_plan *p, uint32_t tenant,
 	    .until = p->op.undo.last,
 	    .limit = 1};
 	struct history_id id;
-	struct tally_buf ids;
+	struct tally_buf ids = tally_buf(SIZE_MAX);
 	int err;
 
-	tally_buf_init(&ids, SIZE_MAX);
 	err = history_find(p->txn, &search, &ids);
 	if (!err && !ids.len)
 		err = TALLY_ENOTFOUND;

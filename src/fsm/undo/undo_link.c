@@ -34,10 +34,9 @@ static struct undo_link *links_of(const struct undo_plan *p, size_t *out_count)
 static int family_hash(const struct undo_item *i, struct entry wanted,
     uint8_t out[UNDO_FAMILY_LEN])
 {
-	struct tally_buf b;
+	struct tally_buf b = tally_buf(SIZE_MAX);
 	int err;
 
-	tally_buf_init(&b, SIZE_MAX);
 	tally_buf_put(
 	    &b, i->key.p, wanted.links ? ENTRY_KEY_HEAD_LEN : i->key.len);
 	wanted.revision = wanted.create_revision = wanted.version = 0;
@@ -319,10 +318,9 @@ int undo_link_each(struct undo_plan *p, undo_inode_fn *fn, void *arg)
 	size_t count;
 	const struct undo_link *all = links_of(p, &count);
 	struct undo_link *inodes;
-	struct tally_buf b;
+	struct tally_buf b = tally_buf(SIZE_MAX);
 	int err;
 
-	tally_buf_init(&b, SIZE_MAX);
 	for (size_t n = 0; n < count; n++) {
 		struct undo_link l = {.item = all[n].item};
 

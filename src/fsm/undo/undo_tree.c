@@ -243,11 +243,10 @@ int undo_tree_preview(struct store_txn *t, struct cmd *op, int64_t now_ms,
 	    .caller = op->caller,
 	    .entry_ns = now_ms * NS_PER_MS,
 	    .file_time_ns = now_ms * NS_PER_MS};
-	struct tally_buf record;
+	struct tally_buf record = tally_buf(CMD_RESULT_DATA_MAX);
 	int err = fsm_tenant_get(&c, op->tenant);
 
 	*out = UNDO_OK;
-	tally_buf_init(&record, CMD_RESULT_DATA_MAX);
 	if (!err)
 		err = undo_tree_check(&c, op, out);
 	if (!err && !*out)
