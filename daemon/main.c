@@ -218,7 +218,6 @@ static void on_forward(uint64_t leader_id, struct list *proposals, void *arg)
 
 static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 {
-	struct apply_view v;
 	struct node_opts no = {
 	    .raft_dir = d->raft_dir,
 	    .data_dir = d->conf.data_dir,
@@ -233,6 +232,7 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 	    .max_store_bytes = d->conf.max_store_bytes,
 	    .max_cache_bytes = d->conf.cache.max_bytes,
 	    .cluster_id = store_cluster_id(d->store),
+	    .applied_index = apply_visible(d->apply),
 	    .apply = d->apply,
 	    .reserve = d->reserve,
 	    .on_failed = host_on_failed,
@@ -250,8 +250,6 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 	struct node *node = NULL;
 	int err;
 
-	apply_view(d->apply, &v);
-	no.applied_index = v.visible_index;
 	err = node_start(&no, &node, msg);
 	if (!err)
 		atomic_store(&d->node, node);

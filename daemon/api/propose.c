@@ -302,7 +302,7 @@ static bool others_are_behind(const struct write *w)
 
 	if (!cluster || tally_clock_mono_ms() - w->committed_ms > KEY_LEASE_MS)
 		return false;
-	count = cluster_members(cluster, members, MSG_MEMBERS_MAX);
+	count = cluster_members(cluster, members);
 	for (size_t i = 0; i < count; i++)
 		if (!members[i].is_self && members[i].role != MSG_ROLE_SPARE &&
 		    members[i].revision < w->proposal.result.revision)

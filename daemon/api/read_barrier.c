@@ -89,7 +89,7 @@ static bool is_sole_voter(const struct host *h)
 
 	if (!h->parts.cluster)
 		return true;
-	node_view(h->parts.node, &v);
+	v = node_view(h->parts.node);
 	return v.ready && v.is_voter && v.voters == 1;
 }
 

@@ -284,21 +284,22 @@ void apply_return(struct apply *a)
 	pthread_mutex_unlock(&a->lock);
 }
 
-void apply_view(struct apply *a, struct apply_view *out)
+struct apply_view apply_view(struct apply *a)
 {
 	/* The thread stores the indexes last, so read them first. */
 	const uint64_t visible_index = apply_visible(a);
 	const uint64_t visible_revision = apply_visible_revision(a);
 	const uint64_t executed_index = apply_executed(a);
+	struct apply_view v;
 
 	pthread_mutex_lock(&a->view_lock);
-	*out = a->view;
+	v = a->view;
 	pthread_mutex_unlock(&a->view_lock);
-	out->executed_index = executed_index;
-	out->visible_index = visible_index;
-	out->visible_revision = visible_revision;
-	out->queue_bytes = apply_queue_bytes(a);
-	out->stalled = apply_stalled(a);
+	v.executed_index = executed_index;
+	v.visible_index = visible_index;
+	v.visible_revision = visible_revision;
+	v.stalled = apply_stalled(a);
+	return v;
 }
 
 struct history_state apply_history(struct apply *a)

@@ -193,12 +193,11 @@ struct apply_view {
 	uint64_t entries;
 	uint64_t cache_bytes;
 	int64_t next_expiry_ms; /* 0 = nothing expires */
-	uint64_t queue_bytes;
-	uint64_t lock_events; /* fsm_lock_events at the last commit */
-	uint64_t sessions;    /* lock sessions */
-	bool stalled;         /* a commit is waiting for disk space */
+	uint64_t lock_events;   /* fsm_lock_events at the last commit */
+	uint64_t sessions;      /* lock sessions */
+	bool stalled;           /* a commit is waiting for disk space */
 };
-void apply_view(struct apply *a, struct apply_view *out);
+struct apply_view apply_view(struct apply *a);
 /* Return the history's state at the last commit. Any thread. */
 struct history_state apply_history(struct apply *a);
 uint64_t apply_executed(struct apply *a);

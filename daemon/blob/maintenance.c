@@ -188,15 +188,12 @@ int blob_collect(struct blob *b, struct chunk_stats *out)
  * down, so that only its state refers to some of the chunks here. */
 static bool has_unheard_voter(struct blob *b)
 {
-	struct peer_info *m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
-	size_t n = b->opts.cluster
-		       ? cluster_members(b->opts.cluster, m, MSG_MEMBERS_MAX)
-		       : 0;
+	struct peer_info m[MSG_MEMBERS_MAX];
+	size_t n = cluster_members(b->opts.cluster, m);
 	bool has = false;
 
 	for (size_t i = 0; i < n; i++)
 		has |= m[i].role == MSG_ROLE_VOTER && m[i].last_contact_ms < 0;
-	free(m);
 	return has;
 }
 
@@ -204,11 +201,8 @@ static bool has_unheard_voter(struct blob *b)
  * The bucket's collector waits for every member by itself. */
 static bool blob_may_collect(struct blob *b)
 {
-	struct cluster_self self = {0};
-
-	if (b->opts.cluster)
-		cluster_self(b->opts.cluster, &self);
-	return !self.has_held_member && (b->offload || !has_unheard_voter(b));
+	return !cluster_self(b->opts.cluster).has_held_member &&
+	       (b->offload || !has_unheard_voter(b));
 }
 
 static void maint_collect(struct maintenance *k)

@@ -191,14 +191,13 @@ static void peer_encode(struct tally_buf *out, const uint8_t *hashes,
 /* Send a chunk to the standbys that are about to become voters. */
 static void send_to_candidates(struct blob_group *g, struct tally_bytes body)
 {
-	struct peer_info *m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
-	size_t n = cluster_members(g->blob->opts.cluster, m, MSG_MEMBERS_MAX);
+	struct peer_info m[MSG_MEMBERS_MAX];
+	size_t n = cluster_members(g->blob->opts.cluster, m);
 
 	for (size_t i = 0; i < n; i++)
 		if (m[i].is_candidate && m[i].role == MSG_ROLE_STANDBY)
 			group_call(
 			    g, m[i].id, MSG_BLOB_PUT, body, BLOB_TRANSFER_MS);
-	free(m);
 }
 
 /* A candidate could never catch up with uploads that outrun its link, so large
@@ -301,14 +300,11 @@ static int fetch_any(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
     struct tally_buf *out, bool *out_lost)
 {
 	int err = TALLY_EAGAIN;
-	struct peer_info *m;
-	size_t n, first = 0;
+	struct peer_info m[MSG_MEMBERS_MAX];
+	const size_t n = cluster_members(b->opts.cluster, m);
+	size_t first = 0;
 
 	*out_lost = true;
-	if (!b->opts.cluster)
-		return err;
-	m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
-	n = cluster_members(b->opts.cluster, m, MSG_MEMBERS_MAX);
 	for (size_t i = 0; i < n; i++)
 		if (m[i].id == b->fetched_from)
 			first = i;
@@ -325,7 +321,6 @@ static int fetch_any(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 		else if (err != TALLY_ENOTFOUND && err != TALLY_ECORRUPT)
 			*out_lost = false;
 	}
-	free(m);
 	return err;
 }
 
@@ -550,10 +545,8 @@ int blob_ensure_quorum(struct blob *b, const struct blob_list *l)
 static coverage_set locate_reachable(
     struct blob *b, const uint64_t *ids, size_t nids)
 {
-	struct peer_info *m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
-	size_t n = b->opts.cluster
-		       ? cluster_members(b->opts.cluster, m, MSG_MEMBERS_MAX)
-		       : 0;
+	struct peer_info m[MSG_MEMBERS_MAX];
+	size_t n = cluster_members(b->opts.cluster, m);
 	coverage_set set = 0;
 
 	for (size_t i = 0; i < nids; i++) {
@@ -565,7 +558,6 @@ static coverage_set locate_reachable(
 					m[k].state != PEER_STALLED;
 		set |= (coverage_set)is_reachable << i;
 	}
-	free(m);
 	return set;
 }
 
@@ -648,17 +640,15 @@ struct blob_placement blob_locate(struct blob *b, const uint64_t *ids,
 
 bool blob_owns_bucket(struct blob *b)
 {
-	struct peer_info *m;
+	struct peer_info m[MSG_MEMBERS_MAX];
 	bool is_leader = false;
 	size_t n;
 
 	if (!b->offload || !b->opts.cluster)
 		return b->offload != NULL;
-	m = tally_alloc(MSG_MEMBERS_MAX * sizeof(*m));
-	n = cluster_members(b->opts.cluster, m, MSG_MEMBERS_MAX);
+	n = cluster_members(b->opts.cluster, m);
 	for (size_t i = 0; i < n; i++)
 		is_leader |= m[i].is_self && m[i].is_leader;
-	free(m);
 	return is_leader;
 }
 

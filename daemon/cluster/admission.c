@@ -36,7 +36,7 @@ void peer_describe(struct cluster *cl, struct msg_joined *j)
 	size_t n = node_members(cl->opts.node, members, MSG_MEMBERS_MAX);
 
 	memcpy(j->cluster, cl->cluster_id, sizeof(j->cluster));
-	node_view(cl->opts.node, &v);
+	v = node_view(cl->opts.node);
 	j->leader_id = v.leader_id;
 	j->index = v.commit_index;
 	for (size_t i = 0; i < n; i++) {
@@ -184,7 +184,7 @@ static int admission_check(
 	const struct admission_facts f = {.join = j,
 	    .relation = apply_relate(cl->opts.apply, j->committed),
 	    .members = members,
-	    .nmembers = cluster_members(cl, infos, MSG_MEMBERS_MAX)};
+	    .nmembers = cluster_members(cl, infos)};
 	struct admission_decision d;
 
 	if (cl->format < j->format_min || cl->format > j->format_max)
@@ -306,7 +306,7 @@ void cluster_on_join(struct cluster *cl, struct transport_req *r)
 	}
 	peer_full_address(r->from, j.address, address);
 	memcpy(j.address, address, sizeof(j.address));
-	node_view(cl->opts.node, &v);
+	v = node_view(cl->opts.node);
 	if (cl->state.origin == CLUSTER_SUPERSEDED)
 		cluster_reply_text(
 		    r, TALLY_EAGAIN, "the node is out of service");

@@ -72,9 +72,8 @@ void peer_set_address(struct cluster *cl, struct peer_entry *e,
 uint64_t cluster_leader(struct cluster *cl)
 {
 	int64_t now = tally_clock_mono_ms();
-	struct node_view v;
+	const struct node_view v = node_view(cl->opts.node);
 
-	node_view(cl->opts.node, &v);
 	if (v.leader_id)
 		return v.leader_id;
 	/* A spare receives no Raft messages. */

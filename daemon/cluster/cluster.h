@@ -175,7 +175,8 @@ struct cluster_self {
 	int64_t staleness_ms; /* upper bound on the state's age; -1 = unknown */
 	uint32_t format;      /* log format in use; never decreases */
 };
-void cluster_self(struct cluster *cl, struct cluster_self *out);
+/* If cl is NULL, as on a node without peers, all fields are 0. */
+struct cluster_self cluster_self(struct cluster *cl);
 
 enum peer_state {
 	PEER_HEALTHY,
@@ -213,8 +214,10 @@ struct peer_info {
 	struct coverage_report chunks;    /* unknown if it is unreachable */
 	bool is_candidate; /* another node that is waiting to become a voter */
 };
-/* Copy up to max configured members to out and return the count. Any thread. */
-size_t cluster_members(struct cluster *cl, struct peer_info *out, size_t max);
+/* Copy the configured members to out and return the count, which is 0 if cl is
+ * NULL. Any thread. */
+size_t cluster_members(
+    struct cluster *cl, struct peer_info out[MSG_MEMBERS_MAX]);
 /* Return a monotonic time in ms such that all writes acknowledged before it are
  * visible locally, or 0 if unknown. A read index refreshes it every
  * CLUSTER_STATUS_MS. Any thread. */

@@ -123,7 +123,7 @@ void cluster_contact_tick(struct cluster *cl, int64_t now_ms)
 		return;
 	/* A leader's status without has_you would be read as a removal. The
 	 * members poll their leader anyway. */
-	node_view(cl->opts.node, &v);
+	v = node_view(cl->opts.node);
 	if (v.is_leader || v.leader_id == cl->opts.id)
 		return;
 	cl->contact_ms = now_ms;

@@ -136,9 +136,8 @@ bool cluster_has_conflict(struct cluster *cl, const struct peer_entry *e)
  * one could be that of the leader's own entry, applied on top of lost ones. */
 void cluster_lineage_receive(struct cluster *cl, struct peer_entry *e)
 {
-	struct node_view v;
+	const struct node_view v = node_view(cl->opts.node);
 
-	node_view(cl->opts.node, &v);
 	e->is_ours_refuted = e->status.relation == LINEAGE_CONFLICTS;
 	if (e->id == v.leader_id && e->status.relation == LINEAGE_INCLUDES)
 		cl->unconfirmed = node_position(cl->opts.node);
@@ -261,9 +260,8 @@ void cluster_hash_tick(struct cluster *cl)
 {
 	bool was = cluster_is_diverged(&cl->state), is, is_verified;
 	struct divergence_decision d;
-	struct node_view v;
+	const struct node_view v = node_view(cl->opts.node);
 
-	node_view(cl->opts.node, &v);
 	lineage_check_leader(cl, &v);
 	d = divergence_judge(cl, &v);
 	hash_refresh(cl);

@@ -191,13 +191,11 @@ static void forward_read(struct cluster_message *m, struct tally_bytes body)
  * Unless refused_by is 0, do so only if that node has been replaced. */
 static void forward_release(struct cluster *cl, uint64_t refused_by)
 {
-	struct node_view v;
 	struct list held;
 
 	if (cl->is_stopped || list_empty(&cl->held))
 		return;
-	node_view(cl->opts.node, &v);
-	if (refused_by && refused_by == v.leader_id)
+	if (refused_by && refused_by == node_view(cl->opts.node).leader_id)
 		return;
 	list_init(&held);
 	list_splice_tail(&held, &cl->held);
@@ -250,7 +248,7 @@ static void forward_give_up(struct cluster *cl, int64_t now_ms)
 
 	if (list_empty(&cl->messages))
 		return;
-	node_view(cl->opts.node, &v);
+	v = node_view(cl->opts.node);
 	list_each_safe(i, tmp, &cl->messages)
 	{
 		struct cluster_message *m =
@@ -534,14 +532,13 @@ static int received_read(struct transport_req *r, struct cluster_received **out)
 void cluster_on_forward(struct cluster *cl, struct transport_req *r)
 {
 	struct cluster_received *t;
-	struct node_view v;
 	int err = TALLY_ENOQUORUM;
 
 	/* Followers forward as soon as they know a new leader. Until its
 	 * barrier is visible, their operations wait in its queue like its own.
 	 */
-	node_view(cl->opts.node, &v);
-	if (v.is_leader && !cluster_is_diverged(&cl->state) &&
+	if (node_view(cl->opts.node).is_leader &&
+	    !cluster_is_diverged(&cl->state) &&
 	    cl->state.origin != CLUSTER_FORMING &&
 	    cl->state.origin != CLUSTER_SUPERSEDED)
 		err = received_read(r, &t);

@@ -137,9 +137,8 @@ static void identity_supersede(
 static bool identity_is_replaced(
     struct cluster *cl, const struct msg_joined *newer)
 {
-	struct node_view v;
+	const struct node_view v = node_view(cl->opts.node);
 
-	node_view(cl->opts.node, &v);
 	if (cluster_is_joining(&cl->state) || !newer->leader_id ||
 	    newer->index <= v.last_index ||
 	    memcmp(newer->cluster, cl->cluster_id, MSG_CLUSTER_LEN) != 0)
@@ -225,9 +224,8 @@ static void identity_superseded_tick(
 
 void cluster_identity_tick(struct cluster *cl, int64_t now_ms)
 {
-	struct node_view v;
+	const struct node_view v = node_view(cl->opts.node);
 
-	node_view(cl->opts.node, &v);
 	if (cl->state.origin == CLUSTER_SUPERSEDED)
 		identity_superseded_tick(cl, &v, now_ms);
 	if (now_ms - cl->clone_ms >= IDENTITY_ALARM_MS)

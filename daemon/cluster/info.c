@@ -31,16 +31,22 @@ const char *peer_state_name(enum peer_state s)
 	return names[s];
 }
 
-void cluster_self(struct cluster *cl, struct cluster_self *out)
+struct cluster_self cluster_self(struct cluster *cl)
 {
-	int64_t fresh = cluster_fresh_since(cl);
+	struct cluster_self self = {0};
+	bool is_leader, has_leader;
+	int64_t fresh;
 	uint64_t term;
-	bool is_leader = node_leads(cl->opts.node, &term), has_leader;
+
+	if (!cl)
+		return self;
+	fresh = cluster_fresh_since(cl);
+	is_leader = node_leads(cl->opts.node, &term);
 
 	pthread_mutex_lock(&cl->lock);
 	has_leader = cl->leader.id && cl->leader.is_ready &&
 		     tally_clock_mono_ms() - cl->leader_ms < PEER_LOST_MS;
-	*out = (struct cluster_self){
+	self = (struct cluster_self){
 	    .is_joining = cluster_is_joining(&cl->state),
 	    .is_forming = cl->state.origin == CLUSTER_FORMING,
 	    .is_superseded = cl->state.origin == CLUSTER_SUPERSEDED,
@@ -59,6 +65,7 @@ void cluster_self(struct cluster *cl, struct cluster_self *out)
 	    .format = cl->format,
 	};
 	pthread_mutex_unlock(&cl->lock);
+	return self;
 }
 
 void cluster_set_draining(struct cluster *cl, bool is_draining)
@@ -195,14 +202,17 @@ static void info_member(struct cluster *cl, const struct info_leader *l,
 		out->state = PEER_LAGGING;
 }
 
-size_t cluster_members(struct cluster *cl, struct peer_info *out, size_t max)
+size_t cluster_members(
+    struct cluster *cl, struct peer_info out[MSG_MEMBERS_MAX])
 {
 	struct node_member members[MSG_MEMBERS_MAX];
-	size_t n = node_members(cl->opts.node, members, MSG_MEMBERS_MAX);
 	struct info_leader l;
+	size_t n;
 
-	node_view(cl->opts.node, &l.view);
-	n = n < max ? n : max;
+	if (!cl)
+		return 0;
+	n = node_members(cl->opts.node, members, MSG_MEMBERS_MAX);
+	l.view = node_view(cl->opts.node);
 	pthread_mutex_lock(&cl->lock);
 	l.id = l.view.leader_id;
 	if (!l.id && tally_clock_mono_ms() - cl->leader_ms < PEER_LOST_MS)

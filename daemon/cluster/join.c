@@ -121,9 +121,8 @@ static void join_catch_up(struct cluster *cl, int64_t now_ms)
 	if (!is_near)
 		join_progress(cl, executed, commit, now_ms);
 	if (cl->opts.is_standby) {
-		struct node_view v;
+		const struct node_view v = node_view(cl->opts.node);
 
-		node_view(cl->opts.node, &v);
 		/* Until its log has the entry that admitted it, the node
 		 * could not restart as a member. */
 		if (executed && is_near && v.last_index > cl->join_index)
@@ -165,9 +164,8 @@ static void join_check_stuck(struct cluster *cl, int64_t now_ms)
 
 void cluster_join_tick(struct cluster *cl, int64_t now_ms)
 {
-	struct node_view v;
+	const struct node_view v = node_view(cl->opts.node);
 
-	node_view(cl->opts.node, &v);
 	if (!cluster_is_joining(&cl->state)) {
 		join_track_founder(cl, &v);
 		if (cl->opts.is_standby && v.is_voter && !cl->has_logged_role) {

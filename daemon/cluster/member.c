@@ -313,10 +313,7 @@ void cluster_change_member(struct cluster *cl, const struct msg_member *m,
 
 static bool member_is_leader(struct cluster *cl)
 {
-	struct node_view v;
-
-	node_view(cl->opts.node, &v);
-	return v.is_leader;
+	return node_view(cl->opts.node).is_leader;
 }
 
 void cluster_on_member(struct cluster *cl, struct transport_req *r)

@@ -200,9 +200,8 @@ static void read_request_term(struct cluster_round *r, uint64_t id)
 static uint64_t read_committed(struct cluster *cl)
 {
 	uint64_t executed = apply_executed(cl->opts.apply);
-	struct node_view v;
+	const struct node_view v = node_view(cl->opts.node);
 
-	node_view(cl->opts.node, &v);
 	return v.commit_index > executed ? v.commit_index : executed;
 }
 
@@ -251,10 +250,9 @@ static void read_follow(struct cluster_round *r)
 	struct msg_read m = {r->term, apply_visible(cl->opts.apply)};
 	struct transport_call call = {
 	    .type = MSG_READ_INDEX, .cb = on_read_index, .arg = r};
-	struct node_view v;
+	const struct node_view v = node_view(cl->opts.node);
 	struct tally_buf body = tally_buf(READ_BODY_MAX);
 
-	node_view(cl->opts.node, &v);
 	if (!v.leader_id || v.leader_id == cl->opts.id) {
 		read_end(r, TALLY_EAGAIN);
 		return;

@@ -368,7 +368,7 @@ static void run_pass(struct rotation *r)
 	int err;
 
 	(void)pthread_mutex_unlock(&r->lock);
-	n = cluster_members(r->cluster, infos, MSG_MEMBERS_MAX);
+	n = cluster_members(r->cluster, infos);
 	(void)pthread_mutex_lock(&r->lock);
 	refresh_members(r, infos, n);
 	while (r->noffers)

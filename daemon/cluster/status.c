@@ -113,9 +113,8 @@ static void status_fill(struct cluster *cl, uint64_t to, struct msg_status *m)
 {
 	const struct peer_entry *e = cluster_find_peer(cl, to);
 	unsigned percent = 0;
-	struct node_view v;
+	const struct node_view v = node_view(cl->opts.node);
 
-	node_view(cl->opts.node, &v);
 	*m = (struct msg_status){
 	    .id = cl->opts.id,
 	    .committed = cl->unconfirmed,
@@ -181,9 +180,8 @@ void cluster_status_encode(
 static void status_check_rollback(
     struct cluster *cl, const struct msg_status *m)
 {
-	struct node_view v;
+	const struct node_view v = node_view(cl->opts.node);
 
-	node_view(cl->opts.node, &v);
 	/* Read the term last: a later leader may have truncated the log. */
 	if (!cl->opts.restart || !m->is_ready ||
 	    (v.leader_id && v.leader_id != m->id) ||
@@ -435,7 +433,7 @@ void cluster_status_tick(struct cluster *cl, int64_t now_ms)
 		else if (!e->is_polling && (*e->address || e->seen_ms))
 			status_poll(cl, e);
 	}
-	node_view(cl->opts.node, &v);
+	v = node_view(cl->opts.node);
 	if (v.is_leader)
 		status_lead(cl);
 	status_set_format(cl, apply_log_format(cl->opts.apply));

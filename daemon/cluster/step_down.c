@@ -85,12 +85,11 @@ static void report_disks(struct cluster *cl, int64_t now_ms)
 
 void cluster_step_down_tick(struct cluster *cl, int64_t now_ms)
 {
-	struct node_view v;
 	uint64_t next_leader;
 	bool is_stalled = disk_watch_is_stalled();
 	bool is_full;
+	const struct node_view v = node_view(cl->opts.node);
 
-	node_view(cl->opts.node, &v);
 	report_disks(cl, now_ms);
 	if (!v.is_leader || !(v.disk_full || is_stalled))
 		cl->full_ms = 0;

@@ -302,11 +302,10 @@ static void node_report_disk(
 
 static void node_check_space(struct node *n)
 {
-	struct apply_view v;
 	struct disk_space_now now;
 	uint64_t index = atomic_load(&n->disk_index);
+	const struct apply_view v = apply_view(n->opts.apply);
 
-	apply_view(n->opts.apply, &v);
 	now.live = v.live_bytes;
 	now.reusable = v.reusable_bytes;
 	now.map_free = node_map_free(n, v.live_bytes);
@@ -639,11 +638,11 @@ const char *node_name(const struct node *n)
 	return n->opts.name ? n->opts.name : "";
 }
 
-void node_view(struct node *n, struct node_view *out)
+struct node_view node_view(struct node *n)
 {
 	const uint64_t disk_index = atomic_load(&n->disk_index);
 
-	*out = (struct node_view){
+	return (struct node_view){
 	    .id = n->opts.id,
 	    .leader_id = atomic_load(&n->leader_id),
 	    .term = atomic_load(&n->term),

@@ -131,7 +131,7 @@ struct node_view {
 	unsigned voters;
 	unsigned members;
 };
-void node_view(struct node *n, struct node_view *out);
+struct node_view node_view(struct node *n);
 bool node_ready(struct node *n);
 /* Return true if the cluster has a voter besides this node. Any thread. */
 bool node_has_other_voters(struct node *n);

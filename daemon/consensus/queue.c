@@ -126,9 +126,8 @@ static void node_record_written(struct node *n)
 {
 	const struct node_written *last =
 	    &n->written[(n->nwritten - 1) % NODE_WRITTEN_RING];
-	struct apply_view v;
+	const struct apply_view v = apply_view(n->opts.apply);
 
-	apply_view(n->opts.apply, &v);
 	if (v.written_bytes != last->bytes)
 		n->written[n->nwritten++ % NODE_WRITTEN_RING] =
 		    (struct node_written){
@@ -186,7 +185,7 @@ static struct budget node_budget(struct node *n)
 	tally_assert(l->head < l->tail ||
 		     (!l->effect.writes && !l->effect.grows && !l->margins));
 	l->term = n->lead_term;
-	apply_view(n->opts.apply, &v);
+	v = apply_view(n->opts.apply);
 	if (v.executed_store_bytes < n->full_bytes)
 		node_check_store(n, v.executed_store_bytes);
 	b = (struct budget){.store_bytes = v.executed_store_bytes,
@@ -586,16 +585,14 @@ void node_queue_stop(struct node *n)
 /* Return the limit that currently refuses every write that adds data. */
 static enum write_limit node_full_limit(struct node *n)
 {
-	struct apply_view v;
-
 	if (atomic_load(&n->disk_full) || atomic_load(&n->is_quorum_spent) ||
 	    apply_stalled(n->opts.apply))
 		return WRITE_LIMIT_DISK;
 	if (!atomic_load(&n->store_full))
 		return WRITE_LIMIT_NONE;
 	/* A write that follows a removal must not wait for the next check. */
-	apply_view(n->opts.apply, &v);
-	return v.executed_store_bytes < atomic_load(&n->checked_bytes)
+	return apply_view(n->opts.apply).executed_store_bytes <
+		       atomic_load(&n->checked_bytes)
 		   ? WRITE_LIMIT_NONE
 		   : WRITE_LIMIT_STORE;
 }
@@ -647,11 +644,10 @@ void node_expire(struct node *n)
 	struct cmd op = {.type = CMD_EXPIRE,
 	    .space = TALLY_SPACE_KEYS,
 	    .expire.max_entries = NODE_EXPIRE_MAX};
-	struct apply_view v;
+	const struct apply_view v = apply_view(n->opts.apply);
 	struct proposal *p;
 	bool is_due, evicts;
 
-	apply_view(n->opts.apply, &v);
 	is_due = v.next_expiry_ms &&
 		 v.next_expiry_ms <= cluster_clock_ns() / 1000000;
 	evicts = v.cache_bytes > atomic_load(&n->max_cache_bytes) &&

@@ -33,7 +33,7 @@ static int reply_drained(struct request *r)
 	struct node_view v = {0};
 
 	if (r->host->parts.node)
-		node_view(r->host->parts.node, &v);
+		v = node_view(r->host->parts.node);
 	if (!r->host->is_draining)
 		return request_fail(
 		    r, TALLY_EPRECOND, "another request has ended the drain");
@@ -48,9 +48,8 @@ static int reply_drained(struct request *r)
 
 static bool drain_is_waiting(const struct request *r)
 {
-	struct node_view v;
+	const struct node_view v = node_view(r->host->parts.node);
 
-	node_view(r->host->parts.node, &v);
 	return r->host->is_draining && (v.is_leader || !v.leader_id) &&
 	       tally_clock_mono_ns() - r->start_ns <
 		   (tally_nsec)DRAIN_WAIT_MS * NS_PER_MS;
@@ -84,7 +83,7 @@ int handle_drain(struct request *r)
 
 	host_set_draining(r->host, true);
 	if (r->host->parts.node)
-		node_view(r->host->parts.node, &v);
+		v = node_view(r->host->parts.node);
 	if (!v.is_leader || v.voters < 2)
 		return reply_drained(r);
 	d = arena_alloc(&r->arena, sizeof(*d));
@@ -113,7 +112,7 @@ int handle_shutdown(struct request *r, const struct shutdown_args *a)
 	int err;
 
 	if (h->parts.node)
-		node_view(h->parts.node, &v);
+		v = node_view(h->parts.node);
 	/* Such a client would repeat the request on another node. */
 	if (!a->has_node && http_req_header(r->http, "x-tally-failover").p)
 		return request_fail(r, TALLY_EINVAL,
@@ -264,9 +263,8 @@ static void on_truncation_result(
 static int find_replicated(struct request *r, uint64_t *index)
 {
 	struct peer_info members[MSG_MEMBERS_MAX];
-	struct node_view v;
+	const struct node_view v = node_view(r->host->parts.node);
 
-	node_view(r->host->parts.node, &v);
 	*index = v.last_index;
 	for (size_t n = host_members(r->host, members); n--;) {
 		const struct peer_info *m = &members[n];

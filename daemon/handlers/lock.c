@@ -512,7 +512,7 @@ static void on_visible(struct host *h, void *state)
 
 	if (!s->count)
 		return;
-	apply_view(h->parts.apply, &view);
+	view = apply_view(h->parts.apply);
 	if (view.lock_events != s->lock_events)
 		on_second(h, s);
 	s->lock_events = view.lock_events;

@@ -94,15 +94,13 @@ static void describe_scrub(
 static const char *compact_reason(
     struct host *h, int err, struct tally_errmsg *buf)
 {
-	struct apply_view v;
-
 	switch (err) {
 	case TALLY_EFULL:
-		apply_view(h->parts.apply, &v);
 		(void)tally_fail(buf, err,
 		    "a copy of the live data does not fit on its disk, where "
 		    "%" PRIu64 " MiB must be free; free space%s",
-		    (v.live_bytes >> 20) + 2, /* with the copy's slack */
+		    /* Include the slack of the copy. */
+		    (apply_view(h->parts.apply).live_bytes >> 20) + 2,
 		    apply_history(h->parts.apply).bytes >> 20
 			? ", or shrink the history with `tally history purge "
 			  "PATH` or `tally history limits --bytes SIZE`"

@@ -34,10 +34,9 @@ static void on_visible(struct host *h, void *state)
 	const unsigned recorded = apply_expected_voters(h->parts.apply);
 	struct cmd cmd = {.type = CMD_VOTERS, .space = TALLY_SPACE_KEYS};
 	unsigned *proposed = state;
-	struct node_view node;
+	const struct node_view node = node_view(h->parts.node);
 	struct proposal *p;
 
-	node_view(h->parts.node, &node);
 	cmd.voters.count = MAX(lasting_voters(node.voters),
 	    recorded ? 0 : h->opts.conf->bootstrap_expect);
 	if (!node.is_leader || node.voters < 2 ||
@@ -78,7 +77,7 @@ int handle_member_expect(struct request *r, const struct member_expect_args *a)
 
 	if (err)
 		return err;
-	node_view(r->host->parts.node, &node);
+	node = node_view(r->host->parts.node);
 	cmd.voters.count = a->has_voters ? (uint32_t)a->voters : node.voters;
 	if (cmd.voters.count < lasting_voters(node.voters))
 		return request_fail(r, TALLY_EPRECOND,

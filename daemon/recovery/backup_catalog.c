@@ -77,18 +77,14 @@ static void add_attempts(
 static int view_open(const struct backup_request *r, struct view *v)
 {
 	struct host *h = r->backups->host;
-	struct peer_info *members =
-	    tally_alloc(MSG_MEMBERS_MAX * sizeof(*members));
-	size_t n = h->parts.cluster ? cluster_members(h->parts.cluster, members,
-					  MSG_MEMBERS_MAX)
-				    : 0;
+	struct peer_info members[MSG_MEMBERS_MAX];
+	size_t n = cluster_members(h->parts.cluster, members);
 
 	*v = (struct view){.count = 0};
 	add_attempts(v, r->backups, h->opts.node_id, node_name(h->parts.node));
 	for (const struct peer_info *m = members; m < members + n; m++)
 		if (!m->is_self && m->state != PEER_UNREACHABLE)
 			add_attempts(v, r->backups, m->id, m->name);
-	free(members);
 	return sites_open(h, false, r->progress, &v->sites, r->msg);
 }
 

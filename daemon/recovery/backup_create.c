@@ -188,8 +188,7 @@ static void on_started(struct task *t)
 static int choose_id(struct creation *c)
 {
 	struct backups *b = job_backups(&c->job);
-	struct node_member *members =
-	    tally_alloc(MSG_MEMBERS_MAX * sizeof(*members));
+	struct node_member members[MSG_MEMBERS_MAX];
 	size_t n = node_members(b->host->parts.node, members, MSG_MEMBERS_MAX);
 	const bool is_first = !*c->first_id;
 	char after[BACKUP_ID_LEN + 1] = "";
@@ -198,7 +197,6 @@ static int choose_id(struct creation *c)
 
 	for (size_t i = 0; i < n; i++)
 		rank += members[i].id < b->host->opts.node_id;
-	free(members);
 	if (err)
 		return err;
 	(void)pthread_mutex_lock(&b->lock);

@@ -187,7 +187,7 @@ static void on_second(struct host *h, void *state)
 
 	if (!*h->opts.conf->backup.schedule || s->is_busy || host_refusal(h))
 		return;
-	node_view(h->parts.node, &view);
+	view = node_view(h->parts.node);
 	if (!is_current(h, &view) ||
 	    !should_check(s, host_revision(h) > 0, view.is_leader))
 		return;

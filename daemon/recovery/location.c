@@ -185,11 +185,8 @@ static void add_site(struct host *h, struct site_list *sites, size_t slot,
 static void add_members(
     struct host *h, const struct repo_opts *opts, struct site_list *sites)
 {
-	struct peer_info *members =
-	    tally_alloc(MSG_MEMBERS_MAX * sizeof(*members));
-	size_t count = h->parts.cluster ? cluster_members(h->parts.cluster,
-					      members, MSG_MEMBERS_MAX)
-					: 0;
+	struct peer_info members[MSG_MEMBERS_MAX];
+	size_t count = cluster_members(h->parts.cluster, members);
 
 	for (size_t i = 0; i < count; i++) {
 		const struct peer_info *m = &members[i];
@@ -202,7 +199,6 @@ static void add_members(
 				: repo_adopt(
 				      backup_peer_open(h, m->id), name, opts));
 	}
-	free(members);
 }
 
 /* These handles ignore min_free_bytes. They write only small records, and a

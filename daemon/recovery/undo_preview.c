@@ -75,14 +75,9 @@ static int list_gaps(
  */
 static bool is_disk_full(struct host *h, const struct node_view *node)
 {
-	struct cluster_self self;
-
 	if (node->is_leader)
 		return node->disk_full || node->is_quorum_full;
-	if (!h->parts.cluster)
-		return false;
-	cluster_self(h->parts.cluster, &self);
-	return self.is_leader_full;
+	return cluster_self(h->parts.cluster).is_leader_full;
 }
 
 /* Predict the refusals that the leader decides, rather than the plan. */
@@ -111,7 +106,7 @@ int undo_preview_make(struct undo_preview *v, struct host *h,
 
 	/* This node's disk stands in for the leader's, so it must not keep the
 	 * command from being proposed. */
-	node_view(h->parts.node, &node);
+	node = node_view(h->parts.node);
 	err = undo_plan_make(t, v->cmd, cluster_clock_ns() / NS_PER_MS,
 	    v->is_dry_run ? budget_retains(node.disk.allowance) : UINT64_MAX,
 	    out);

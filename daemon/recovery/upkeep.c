@@ -287,7 +287,7 @@ static void tick(struct host *h, void *state)
 		return;
 	pthread_mutex_lock(&u->lock);
 	u->now_ms = tally_clock_mono_ms();
-	node_view(h->parts.node, &u->node);
+	u->node = node_view(h->parts.node);
 	/* A joining node has no configuration until it has the state. */
 	u->is_active = u->node.members && !host_check_readable(h, NULL);
 	for (size_t i = 0; i < u->place_count; i++)

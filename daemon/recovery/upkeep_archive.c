@@ -96,10 +96,8 @@ bool archiver_is_flushed(
 
 static bool follows_leader(const struct upkeep *u)
 {
-	struct cluster_self self = {0};
+	const struct cluster_self self = cluster_self(u->host->parts.cluster);
 
-	if (u->host->parts.cluster)
-		cluster_self(u->host->parts.cluster, &self);
 	return u->node.is_leader ? u->node.ready
 				 : u->node.leader_id && !self.is_stale;
 }

@@ -123,9 +123,7 @@ static void on_transferred(int err, const char *text, void *arg)
 static int compact_prepare(struct compact *c)
 {
 	const struct msg_member transfer = {.verb = MSG_TRANSFER};
-	struct apply_view store;
 	unsigned rounds = 0;
-	struct node_view v;
 
 	do {
 		if (++rounds > COMPACT_ANNOUNCE_ROUNDS)
@@ -133,9 +131,8 @@ static int compact_prepare(struct compact *c)
 		if (!compact_sleep(c, COMPACT_ANNOUNCE_MS))
 			return TALLY_EINTR;
 	} while (compact_is_elsewhere(c));
-	node_view(c->opts.node, &v);
-	apply_view(c->opts.apply, &store);
-	if (v.is_leader && store.live_bytes > COMPACT_LEADER_BYTES) {
+	if (node_view(c->opts.node).is_leader &&
+	    apply_view(c->opts.apply).live_bytes > COMPACT_LEADER_BYTES) {
 		cluster_change_member(
 		    c->opts.cluster, &transfer, on_transferred, c);
 		(void)compact_await_reply(c); /* a failure only delays writes */
@@ -302,7 +299,7 @@ static struct compact_member compact_other(struct compact *c, uint64_t id)
 	    .cb = on_reply,
 	    .arg = c};
 	struct peer_info members[MSG_MEMBERS_MAX];
-	size_t n = cluster_members(c->opts.cluster, members, MSG_MEMBERS_MAX);
+	size_t n = cluster_members(c->opts.cluster, members);
 
 	for (size_t i = 0; i < n; i++)
 		if (members[i].id == id &&
@@ -317,9 +314,8 @@ static struct compact_member compact_other(struct compact *c, uint64_t id)
 static void compact_coordinate(struct compact *c)
 {
 	struct compact_status *s = &c->status;
-	struct node_view v;
+	const struct node_view v = node_view(c->opts.node);
 
-	node_view(c->opts.node, &v);
 	for (size_t i = 0, total = s->total; i < total; i++) {
 		struct compact_member *m = &s->members[i],
 				      result = {.err = TALLY_EINTR};
@@ -378,13 +374,10 @@ static void compact_add(struct compact_status *s, uint64_t id, const char *name)
 int compact_request(struct compact *c)
 {
 	struct peer_info members[MSG_MEMBERS_MAX];
-	size_t n = c->opts.cluster ? cluster_members(c->opts.cluster, members,
-					 MSG_MEMBERS_MAX)
-				   : 0;
-	struct node_view v;
+	size_t n = cluster_members(c->opts.cluster, members);
+	const struct node_view v = node_view(c->opts.node);
 	bool is_busy;
 
-	node_view(c->opts.node, &v);
 	pthread_mutex_lock(&c->lock);
 	is_busy = compact_is_busy(c);
 	if (!is_busy) {

@@ -99,10 +99,9 @@ static bool scrub_scan_log(struct scrub *s, struct tally_errmsg *out)
 	char *dir = data_dir_path(s->opts.data_dir, "raft");
 	const uint8_t *cluster = store_cluster_id(s->opts.store);
 	struct raftdir *log = tally_new(struct raftdir);
-	struct node_view v;
 	int err = raftdir_scan(dir, NULL, NULL, log, out);
+	const struct node_view v = node_view(s->opts.node);
 
-	node_view(s->opts.node, &v);
 	if (!err)
 		(void)raftdir_check_mark(s->opts.data_dir, v.id, cluster, log);
 	if (!err && log->state == RAFTDIR_CORRUPT)
@@ -186,7 +185,7 @@ static void scrub_background(struct scrub *s)
 
 	if (!s->opts.period_s)
 		return;
-	apply_view(s->opts.apply, &v);
+	v = apply_view(s->opts.apply);
 	cost = v.live_bytes < SCRUB_STEP_BYTES ? (double)v.live_bytes
 					       : SCRUB_STEP_BYTES;
 	s->credit_bytes += (double)v.live_bytes / s->opts.period_s;
@@ -263,15 +262,13 @@ static void scrub_check_quarantine(struct scrub *s)
 static void scrub_tick(struct scrub *s)
 {
 	char *raft_dir = data_dir_path(s->opts.data_dir, "raft");
-	struct node_view v;
 
 	scrub_check_file(s);
-	node_view(s->opts.node, &v);
 	/* A joining node has no log files yet. */
-	if (v.last_index && !raftdir_has_files(raft_dir))
+	if (node_view(s->opts.node).last_index && !raftdir_has_files(raft_dir))
 		scrub_report_log(s, "the Raft log was deleted");
 	free(raft_dir);
-	if (v.disk_full && apply_visible(s->opts.apply))
+	if (node_view(s->opts.node).disk_full && apply_visible(s->opts.apply))
 		quarantine_shrink(s->opts.data_dir);
 	scrub_check_quarantine(s);
 	scrub_background(s);

@@ -164,12 +164,10 @@ static void record_members(struct host *h, struct audit_node *a)
 static void on_second(struct host *h, void *state)
 {
 	struct audit_node *a = state;
-	struct node_view v;
 
 	if (!a->is_connected && !http_server_draining(h->http)) {
-		node_view(
-		    h->parts.node, &v); /* admission may have changed the id */
-		a->node_id = v.id;
+		/* Admission may have changed the id. */
+		a->node_id = node_view(h->parts.node).id;
 		set_writer(a, h->parts.apply, NULL);
 	}
 	if (a->trail && h->parts.cluster)

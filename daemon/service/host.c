@@ -243,10 +243,8 @@ static void on_prepare(uv_prepare_t *handle)
 static void on_tick(uv_timer_t *handle)
 {
 	struct host_impl *m = handle->data;
-	struct node_view v;
 
-	node_view(m->host.parts.node, &v);
-	disk_watch_check(v.disk_full);
+	disk_watch_check(node_view(m->host.parts.node).disk_full);
 	routing_tick(m->routing);
 }
 

@@ -21,7 +21,7 @@ const char host_spare[] = "this node is a spare and has no copy of the data";
 
 const char *host_refusal(struct host *h)
 {
-	struct cluster_self self;
+	const struct cluster_self self = cluster_self(h->parts.cluster);
 
 	if (!h->parts.node && h->opts.wait == HOST_WAITS_FOR_OPERATOR)
 		return "this node has acknowledged writes that its cluster has "
@@ -33,9 +33,6 @@ const char *host_refusal(struct host *h)
 		return *h->opts.conf->join ? "joining: the cluster has not "
 					     "admitted this node yet"
 					   : "the node is starting";
-	if (!h->parts.cluster)
-		return NULL;
-	cluster_self(h->parts.cluster, &self);
 	if (self.is_diverged)
 		return "this node's state differs from that of the other "
 		       "members, so it has stopped serving; see `tally doctor`";
@@ -60,27 +57,18 @@ void host_set_draining(struct host *h, bool is_draining)
 		alarm_clear(ALARM_DRAINING);
 }
 
-static struct cluster_self self_of(struct host *h)
-{
-	struct cluster_self self = {0};
-
-	if (h->parts.cluster)
-		cluster_self(h->parts.cluster, &self);
-	return self;
-}
-
 int host_check_readable(struct host *h, struct tally_errmsg *msg)
 {
 	const char *reason = host_refusal(h);
 
-	if (!reason && self_of(h).is_spare)
+	if (!reason && cluster_self(h->parts.cluster).is_spare)
 		reason = host_spare;
 	return reason ? tally_fail(msg, TALLY_EAGAIN, "%s", reason) : 0;
 }
 
 int host_check_following(struct host *h, struct tally_errmsg *msg)
 {
-	const struct cluster_self self = self_of(h);
+	const struct cluster_self self = cluster_self(h->parts.cluster);
 	const int err = host_check_readable(h, msg);
 
 	if (err)
@@ -108,9 +96,8 @@ int host_check_serving(struct host *h, int err, struct tally_errmsg *msg)
 static void describe_single(struct host *h, struct peer_info *out)
 {
 	uint64_t executed = apply_executed(h->parts.apply);
-	struct node_view n;
+	const struct node_view n = node_view(h->parts.node);
 
-	node_view(h->parts.node, &n);
 	*out = (struct peer_info){.id = n.id,
 	    .address = "local",
 	    .role = MSG_ROLE_VOTER,
@@ -132,7 +119,7 @@ size_t host_members(struct host *h, struct peer_info out[MSG_MEMBERS_MAX])
 	if (!h->parts.node)
 		return 0;
 	if (h->parts.cluster)
-		return cluster_members(h->parts.cluster, out, MSG_MEMBERS_MAX);
+		return cluster_members(h->parts.cluster, out);
 	describe_single(h, out);
 	return 1;
 }

@@ -67,15 +67,13 @@ static int on_session(const struct lock_session *session, void *arg)
 static void on_second(struct host *h, void *state)
 {
 	struct lease_expiry *s = state;
-	struct apply_view view;
 	struct store_txn *t;
 	uint64_t term;
 	int err;
 
 	/* Avoid needless reads, which would block on a hung disk. */
-	apply_view(h->parts.apply, &view);
-	if (!view.sessions || !node_leads(h->parts.node, &term) ||
-	    host_refusal(h)) {
+	if (!apply_view(h->parts.apply).sessions ||
+	    !node_leads(h->parts.node, &term) || host_refusal(h)) {
 		lease_forget(s->leases);
 		return;
 	}

@@ -87,10 +87,7 @@ static uint64_t routing_seen_before_start(
  * that lost its data and its secret, and then bootstrapped. */
 static bool routing_is_isolated(const struct routing *r)
 {
-	struct node_view v;
-
-	node_view(r->node, &v);
-	return r->cluster && v.members == 1;
+	return r->cluster && node_view(r->node).members == 1;
 }
 
 static bool routing_refuse(
@@ -170,13 +167,12 @@ static bool on_filter(struct http_req *req, void *arg)
 
 static const char *routing_unhealthy(const struct routing *r)
 {
-	struct cluster_self self;
+	const struct cluster_self self = cluster_self(r->cluster);
 
 	if (!r->cluster) /* every address of the client leads to this node */
 		return NULL;
 	if (disk_watch_is_stalled())
 		return "this node's disk is not responding";
-	cluster_self(r->cluster, &self);
 	if (self.is_superseded || self.is_removed || self.is_diverged)
 		return "this node is out of service";
 	return self.is_stale ? "this node lags the leader or has lost contact "
@@ -202,14 +198,12 @@ struct routing *routing_new(struct http_server *http, struct node *node,
     struct apply *apply, struct cluster *cluster, const uint8_t *cluster_id)
 {
 	struct routing *r = tally_new(struct routing);
-	struct node_view v;
 
-	node_view(node, &v);
 	*r = (struct routing){.http = http,
 	    .node = node,
 	    .apply = apply,
 	    .cluster = cluster,
-	    .node_id = v.id,
+	    .node_id = node_view(node).id,
 	    .process = randombytes_random()};
 	(void)sodium_bin2hex(
 	    r->cluster_id, sizeof(r->cluster_id), cluster_id, MSG_CLUSTER_LEN);

@@ -189,9 +189,8 @@ static void gather_readiness(
 	s->is_held = h->opts.wait == HOST_WAITS_FOR_OPERATOR;
 	s->is_standalone = !p->cluster;
 	if (p->node)
-		node_view(p->node, &s->node);
-	if (p->cluster)
-		cluster_self(p->cluster, &s->cluster);
+		s->node = node_view(p->node);
+	s->cluster = cluster_self(p->cluster);
 	s->is_joining =
 	    p->node ? s->cluster.is_joining : *s->conf->join != '\0';
 	s->has_leader =
@@ -318,7 +317,7 @@ static void gather_figures(
 
 	memcpy(s->cluster_id, store_cluster_id(h->opts.store),
 	    sizeof(s->cluster_id));
-	apply_view(h->parts.apply, &s->apply);
+	s->apply = apply_view(h->parts.apply);
 	if (t)
 		s->store = *store_state(t);
 	s->history = apply_history(h->parts.apply);

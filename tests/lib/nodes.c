@@ -531,9 +531,8 @@ static bool voters_are_known(void *arg)
 	const unsigned *count = arg;
 
 	for (unsigned i = 0; i < *count; i++) {
-		struct node_view v;
+		const struct node_view v = node_view(nodes.n[i].node);
 
-		node_view(nodes.n[i].node, &v);
 		if (v.voters != *count)
 			return false;
 	}

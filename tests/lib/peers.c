@@ -38,11 +38,14 @@ int64_t peers_since_ms;
 
 /* --- Fake node */
 
-void node_view(struct node *n, struct node_view *out)
+struct node_view node_view(struct node *n)
 {
+	struct node_view v;
+
 	pthread_mutex_lock(&n->lock);
-	*out = n->view;
+	v = n->view;
 	pthread_mutex_unlock(&n->lock);
+	return v;
 }
 
 uint64_t node_term(struct node *n)
@@ -513,7 +516,7 @@ void peers_open_chain(int n)
 static bool peers_hears_all(int i, size_t n)
 {
 	struct peer_info info[MSG_MEMBERS_MAX];
-	size_t count = cluster_members(peers[i].cluster, info, MSG_MEMBERS_MAX);
+	size_t count = cluster_members(peers[i].cluster, info);
 	size_t heard = 0;
 
 	for (size_t k = 0; k < count; k++)

@@ -216,7 +216,7 @@ START_TEST(freshness_counts_from_request)
 	peers_open(3, -1);
 	for (int i = 0; i < 3; i++)
 		PEERS_UNTIL(cluster_fresh_since(peers[i].cluster) >= start);
-	cluster_self(peers[1].cluster, &self);
+	self = cluster_self(peers[1].cluster);
 	ck_assert_int_ge(self.staleness_ms, 0);
 	/* Freshness advances only when the committed index is visible. */
 	peers_commit(0, 30);

@@ -258,9 +258,8 @@ END_TEST
 
 static bool is_joining(int i)
 {
-	struct cluster_self self;
+	const struct cluster_self self = cluster_self(peers[i].cluster);
 
-	cluster_self(peers[i].cluster, &self);
 	return self.is_joining;
 }
 
@@ -286,7 +285,7 @@ static bool has_asked(enum msg_role role)
 static struct peer_info info_of(int of, int at)
 {
 	static struct peer_info all[MSG_MEMBERS_MAX];
-	size_t n = cluster_members(peers[at].cluster, all, MSG_MEMBERS_MAX);
+	size_t n = cluster_members(peers[at].cluster, all);
 
 	RUN_MUST((size_t)of < n);
 	return all[of];
@@ -515,9 +514,8 @@ END_TEST
 
 static struct cluster_self self_of(int i)
 {
-	struct cluster_self self;
+	const struct cluster_self self = cluster_self(peers[i].cluster);
 
-	cluster_self(peers[i].cluster, &self);
 	return self;
 }
 

@@ -31,7 +31,7 @@ START_TEST(one_node_leads_and_executes)
 	nodes_start(0, false);
 	ck_assert_uint_eq(nodes_leader(NODES_MAX), 0);
 	ck_assert_int_eq(nodes_set(0, "a", "1"), 0);
-	node_view(nodes.n[0].node, &v);
+	v = node_view(nodes.n[0].node);
 	ck_assert(v.is_leader && v.ready && v.is_voter);
 	ck_assert_uint_eq(v.voters, 1);
 	ck_assert_uint_eq(v.members, 1);
@@ -49,9 +49,8 @@ START_TEST(three_nodes_hold_the_same_state)
 	nodes_same(150);
 	ck_assert_uint_gt(nodes.n[1].forwarded + nodes.n[0].forwarded, 0);
 	for (unsigned i = 0; i < 3; i++) {
-		struct node_view v;
+		const struct node_view v = node_view(nodes.n[i].node);
 
-		node_view(nodes.n[i].node, &v);
 		ck_assert_uint_eq(v.voters, 3);
 		ck_assert(v.is_voter);
 		for (uint64_t id = 1; id <= 3; id++)
@@ -234,9 +233,8 @@ static void on_fill(struct node *n, struct node_task *t)
 
 static bool is_disk_full(void *node)
 {
-	struct node_view v;
+	const struct node_view v = node_view(node);
 
-	node_view(node, &v);
 	return v.disk_full;
 }
 
@@ -325,9 +323,8 @@ static void read_compacted(struct node *n)
 /* Return true if the leader no longer has the entries that this node needs. */
 static bool needs_snapshot(void *node)
 {
-	struct node_view v;
+	const struct node_view v = node_view(node);
 
-	node_view(node, &v);
 	nodes_call(nodes_leader(NODES_MAX), read_compacted);
 	return compacted_index > v.last_index + 1;
 }

@@ -140,7 +140,7 @@ START_TEST(read_index_is_announced_without_delay)
 	struct node_view v;
 
 	nodes_call(leader, stop_announcements);
-	node_view(nodes.n[leader].node, &v);
+	v = node_view(nodes.n[leader].node);
 	node_announce_now(nodes.n[leader].node, follower + 1, v.last_index + 1);
 	ck_assert_int_eq(nodes_set(leader, "key", "value"), 0);
 	wait_for_execution(follower);
