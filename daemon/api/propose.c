@@ -421,22 +421,20 @@ static void on_second(struct host *h, void *state)
 	}
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	struct writes *s = state;
 
-	(void)msg;
 	s->host = h;
 	(void)uv_timer_init(h->opts.loop, &s->poll);
 	s->poll.data = s;
 	list_init(&s->unanswered);
 	list_init(&s->delayed);
-	return 0;
 }
 
 const struct service propose_service = {
     .size = sizeof(struct writes),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_EXECUTED] = on_executed,
 	[SERVICE_VISIBLE] = complete_delayed,
 	[SERVICE_SECOND] = on_second,

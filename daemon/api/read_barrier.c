@@ -439,17 +439,15 @@ static void stop_rounds(struct host *h, void *state)
 	cluster_stop_direct(h->parts.cluster, on_rounds_stopped, h);
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	struct barriers *b = state;
 
-	(void)msg;
 	b->host = h;
 	list_init(&b->waiting);
 	(void)uv_timer_init(h->opts.loop, &b->tick);
 	(void)uv_timer_init(h->opts.loop, &b->retry);
 	b->tick.data = b->retry.data = b;
-	return 0;
 }
 
 static void on_close(struct host *h, void *state)
@@ -464,7 +462,7 @@ static void on_close(struct host *h, void *state)
 
 const struct service read_barrier_service = {
     .size = sizeof(struct barriers),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_VISIBLE] = check_waiting,
 	[SERVICE_IDLE] = begin_round,
 	[SERVICE_CANCEL] = stop_rounds,

@@ -145,14 +145,12 @@ int chunk_grant_check(struct request *r, struct tally_bytes hashes)
 	return err == TALLY_ENOTFOUND ? chunk_grant_fail(r) : err;
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	struct grants *g = state;
 
 	(void)h;
-	(void)msg;
 	crypto_shorthash_keygen(g->key);
-	return 0;
 }
 
 static void on_close(struct host *h, void *state)
@@ -167,6 +165,6 @@ static void on_close(struct host *h, void *state)
 
 const struct service chunk_grant_service = {
     .size = sizeof(struct grants),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_CLOSE] = on_close},
 };

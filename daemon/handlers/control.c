@@ -349,15 +349,13 @@ int handle_breaker_reset(struct request *r, const struct breaker_reset_args *a)
 
 /* --- The service */
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	struct control *c = state;
 
-	(void)msg;
 	list_init(&c->drains);
 	(void)uv_timer_init(h->opts.loop, &c->timer);
 	c->timer.data = c;
-	return 0;
 }
 
 static void on_stop(struct host *h, void *state)
@@ -368,6 +366,6 @@ static void on_stop(struct host *h, void *state)
 
 const struct service control_service = {
     .size = sizeof(struct control),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_DRAIN] = on_stop, [SERVICE_CANCEL] = on_stop},
 };

@@ -582,18 +582,16 @@ static void on_second(struct host *h, void *state)
 	}
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	struct dumps *s = state;
 
 	(void)h;
-	(void)msg;
 	list_init(&s->all);
-	return 0;
 }
 
 const struct service dump_service = {
     .size = sizeof(struct dumps),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_SECOND] = on_second},
 };

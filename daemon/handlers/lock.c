@@ -523,19 +523,17 @@ static void on_detached(struct host *h, void *state)
 	examine(h, state, INT64_MAX);
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	struct lock_waiters *s = state;
 
 	(void)h;
-	(void)msg;
 	list_init(&s->all);
-	return 0;
 }
 
 const struct service lock_wait_service = {
     .size = sizeof(struct lock_waiters),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_VISIBLE] = on_visible,
 	[SERVICE_SECOND] = on_second,
 	[SERVICE_DETACHED] = on_detached},

@@ -180,16 +180,14 @@ int handle_logs(struct request *r, const struct logs_args *a)
 	return respond(g);
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	char *dir = tally_format("%s/audit", h->opts.conf->data_dir);
 	struct logs *s = state;
 
-	(void)msg;
 	s->pool = host_pool_new(h, "audit-read", 1, WAITING_MAX - 1);
 	s->audit = audit_reader_new(dir);
 	free(dir);
-	return 0;
 }
 
 static void on_close(struct host *h, void *state)
@@ -202,6 +200,6 @@ static void on_close(struct host *h, void *state)
 
 const struct service logs_service = {
     .size = sizeof(struct logs),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_CLOSE] = on_close},
 };

@@ -263,20 +263,18 @@ static void on_drain(struct host *h, void *state)
 	}
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	struct maintenance *m = state;
 
-	(void)msg;
 	list_init(&m->waiters);
 	(void)uv_timer_init(h->opts.loop, &m->timer);
 	m->timer.data = m;
-	return 0;
 }
 
 const struct service maintenance_service = {
     .size = sizeof(struct maintenance),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_DRAIN] = on_drain},
 };
 

@@ -18,11 +18,9 @@ struct scans {
 	atomic_bool is_stopping;
 };
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
-	(void)msg;
 	((struct scans *)state)->pool = host_pool_new(h, "scan", SCANS_MAX, 0);
-	return 0;
 }
 
 static void on_drain(struct host *h, void *state)
@@ -32,7 +30,7 @@ static void on_drain(struct host *h, void *state)
 }
 
 const struct service scan_service = {.size = sizeof(struct scans),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_DRAIN] = on_drain}};
 
 static void on_scanned(struct job *j)

@@ -380,11 +380,10 @@ int stream_begin(struct stream *s, struct request *r, uint64_t progress_ms)
 	return 0;
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	struct streams *all = state;
 
-	(void)msg;
 	list_init(&all->all);
 	for (unsigned i = 0; i < TICKS; i++)
 		list_init(&all->wheel[i]);
@@ -392,7 +391,6 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 		list_init(&all->by_id[i]);
 	(void)uv_timer_init(h->opts.loop, &all->timer);
 	all->timer.data = all;
-	return 0;
 }
 
 static void on_detached(struct host *h, void *state)
@@ -408,6 +406,6 @@ static void on_detached(struct host *h, void *state)
 
 const struct service stream_service = {
     .size = sizeof(struct streams),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_DETACHED] = on_detached},
 };

@@ -271,18 +271,16 @@ static void on_drain(struct host *h, void *state)
 	}
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	struct deletions *s = state;
 
-	(void)msg;
 	s->host = h;
 	list_init(&s->waiting);
-	return 0;
 }
 
 const struct service tenant_service = {.size = sizeof(struct deletions),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_SECOND] = on_second,
 	[SERVICE_DRAIN] = on_drain,
 	[SERVICE_CLOSE] = on_drain}};

@@ -218,18 +218,16 @@ int undo_submit(struct undo *u)
 	return 0;
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	struct undos *s = state;
 
-	(void)msg;
 	list_init(&s->waiting);
 	s->pool = host_pool_new(h, "undo", RUNNING_MAX, RUNNING_MAX);
-	return 0;
 }
 
 const struct service undo_service = {
-    .size = sizeof(struct undos), .open = on_open};
+    .size = sizeof(struct undos), .init = on_init};
 
 /* --- revert */
 

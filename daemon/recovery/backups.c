@@ -131,12 +131,11 @@ static void load_metrics(const struct conf *conf)
 
 /* --- Life cycle */
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	char *drill = tally_format("%s/" DRILL_DIR, h->opts.conf->data_dir);
 	struct backups *b = state;
 
-	(void)msg;
 	b->host = h;
 	b->conf = h->opts.conf;
 	b->pool = host_pool_new(h, "backup", JOBS_MAX, 0);
@@ -147,7 +146,6 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	load_metrics(b->conf);
 	(void)tally_file_remove_tree(NULL, drill, NULL);
 	free(drill);
-	return 0;
 }
 
 static void on_cancel(struct host *h, void *state)
@@ -168,6 +166,6 @@ static void on_close(struct host *h, void *state)
 
 const struct service backup_service = {
     .size = sizeof(struct backups),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_CANCEL] = on_cancel, [SERVICE_CLOSE] = on_close},
 };

@@ -374,11 +374,10 @@ static void on_visible(struct host *h, void *state)
 	list_splice_tail(&f->ready, &f->waiting);
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	struct feed *f = state;
 
-	(void)msg;
 	f->host = h;
 	list_init(&f->changed);
 	list_init(&f->waiting);
@@ -386,12 +385,11 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	list_init(&f->backlog);
 	(void)uv_idle_init(h->opts.loop, &f->idle);
 	f->idle.data = f;
-	return 0;
 }
 
 const struct service feed_service = {
     .size = sizeof(struct feed),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_EXECUTED] = on_executed, [SERVICE_VISIBLE] = on_visible},
 };
 

@@ -73,6 +73,8 @@ int host_add(
 	tally_assert(m->service_count < HOST_SERVICES_MAX);
 	m->services[m->service_count] = service;
 	m->states[m->service_count++] = state;
+	if (service->init)
+		service->init(h, state);
 	return service->open ? service->open(h, state, msg) : 0;
 }
 

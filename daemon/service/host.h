@@ -93,6 +93,8 @@ enum service_event {
  * order in which the services were added. */
 struct service {
 	size_t size;
+	/* Set up the state: with init, or with open if that can fail. */
+	void (*init)(struct host *h, void *state);
 	int (*open)(struct host *h, void *state, struct tally_errmsg *msg);
 	void (*on[SERVICE_EVENTS])(struct host *h, void *state);
 };

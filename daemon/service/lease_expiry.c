@@ -88,14 +88,12 @@ static void on_second(struct host *h, void *state)
 		    F_STR("reason", tally_err_text(err)), F_END);
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	struct lease_expiry *s = state;
 
-	(void)msg;
 	s->host = h;
 	s->leases = lease_new();
-	return 0;
 }
 
 static void on_close(struct host *h, void *state)
@@ -108,6 +106,6 @@ static void on_close(struct host *h, void *state)
 
 const struct service lease_expiry_service = {
     .size = sizeof(struct lease_expiry),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_SECOND] = on_second, [SERVICE_CLOSE] = on_close},
 };

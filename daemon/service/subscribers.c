@@ -150,12 +150,10 @@ static void on_idle(struct host *h, void *state)
 	}
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	(void)h;
-	(void)msg;
 	list_init(state);
-	return 0;
 }
 
 static void on_close(struct host *h, void *state)
@@ -171,7 +169,7 @@ static void on_close(struct host *h, void *state)
 
 const struct service subscribers_service = {
     .size = sizeof(struct list),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_SECOND] = on_second,
 	[SERVICE_IDLE] = on_idle,
 	[SERVICE_CLOSE] = on_close},

@@ -114,11 +114,10 @@ static void on_second(struct host *h, void *state)
 	arena_fini(&arena);
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
-	(void)h, (void)msg;
+	(void)h;
 	((struct monitor *)state)->activity = activity_new();
-	return 0;
 }
 
 static void on_close(struct host *h, void *state)
@@ -129,7 +128,7 @@ static void on_close(struct host *h, void *state)
 
 const struct service status_service = {
     .size = sizeof(struct monitor),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_SECOND] = on_second, [SERVICE_CLOSE] = on_close},
 };
 

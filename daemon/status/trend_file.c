@@ -73,14 +73,13 @@ static void on_second(struct host *h, void *state)
 		begin_save(f);
 }
 
-static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
+static void on_init(struct host *h, void *state)
 {
 	char *path = data_dir_path(h->opts.conf->data_dir, TREND_FILE);
 	struct trend_file *f = state;
 	struct tally_buf text = tally_buf(TREND_TEXT_MAX);
 	int err;
 
-	(void)msg;
 	f->host = h;
 	f->trend = trend_new();
 	f->pool = host_pool_new(h, "trend", 1, 0);
@@ -94,7 +93,6 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 		    F_STR("file", path), F_ERR(err), F_END);
 	tally_buf_fini(&text);
 	free(path);
-	return 0;
 }
 
 static void on_cancel(struct host *h, void *state)
@@ -114,7 +112,7 @@ static void on_close(struct host *h, void *state)
 
 const struct service trend_service = {
     .size = sizeof(struct trend_file),
-    .open = on_open,
+    .init = on_init,
     .on = {[SERVICE_SECOND] = on_second,
 	[SERVICE_CANCEL] = on_cancel,
 	[SERVICE_CLOSE] = on_close},
