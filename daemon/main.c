@@ -65,9 +65,7 @@ struct daemon {
 	uv_loop_t *loop;
 	struct signals *signals;
 	uv_async_t joined; /* signalled by the join thread */
-	char *state_dir;
-	char *raft_dir;
-	char *scrub_cursor;
+	struct tally_path state_dir, raft_dir, scrub_cursor;
 	int lock_fd;
 	struct restart restart;
 	struct inspection inspection;
@@ -151,7 +149,7 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 	repair_clean(d->conf.data_dir);
 	err = d->plan == STARTUP_REPAIR || d->plan == STARTUP_HOLD
 		  ? repair_begin(&d->conf, &d->inspection, &so, &d->store, msg)
-		  : store_open(d->state_dir, &so, &d->store, msg);
+		  : store_open(d->state_dir.s, &so, &d->store, msg);
 	if (err == TALLY_ENOMEM)
 		return tally_fail(msg, err,
 		    "the store needs %" PRIu64 " MiB of address space; raise "
@@ -175,7 +173,7 @@ static int main_store(struct daemon *d, struct tally_errmsg *msg)
 static int main_apply(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct apply_opts ao = {.store = d->store,
-	    .store_path = d->state_dir,
+	    .store_path = d->state_dir.s,
 	    .commit_delay_us = d->conf.commit_delay_us,
 	    .on_results = host_on_results,
 	    .on_visible = host_on_progress,
@@ -219,7 +217,7 @@ static void on_forward(uint64_t leader_id, struct list *proposals, void *arg)
 static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 {
 	struct node_opts no = {
-	    .raft_dir = d->raft_dir,
+	    .raft_dir = d->raft_dir.s,
 	    .data_dir = d->conf.data_dir,
 	    .id = d->node_id,
 	    .election_timeout_ms = d->conf.raft.election_timeout_ms,
@@ -473,7 +471,7 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 		.key_file = d->conf.blobs.key_file,
 		.s3 = conf_s3_opts(&d->conf)},
 	    .cache_bytes = d->conf.blobs.cache_bytes,
-	    .scrub_cursor = d->scrub_cursor,
+	    .scrub_cursor = d->scrub_cursor.s,
 	    /* Refuse blobs before other writes: deleted chunks are freed
 	     * late. */
 	    .min_free_bytes = MAIN_BLOBS_FREE * d->conf.min_free_bytes,
@@ -832,9 +830,6 @@ static void main_stop(struct daemon *d)
 	free(d->join);
 	reserve_free(d->reserve);
 	store_close(d->store);
-	free(d->state_dir);
-	free(d->raft_dir);
-	free(d->scrub_cursor);
 	pid_file_remove(d->conf.pid_file);
 	conf_fini(&d->conf);
 	tally_log(TALLY_LOG_INFO, "stopped", F_END);

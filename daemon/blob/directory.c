@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "blob/chunk.h"
 #include "daemon/util/alarm.h"
+#include "daemon/util/data_dir.h"
 
 enum { CLAIM_VERSION = 1, CLAIM_HEAD_LEN = 2 + DIR_OWNER_ID_LEN };
 
@@ -65,16 +66,16 @@ static int check_unused(
 static int check_owner(const char *dir, const char *owner, bool may_claim,
     struct tally_errmsg *msg)
 {
-	char *path = tally_format("%s/owner", dir);
-	char *neighbour = tally_format("%s/../node.json", dir);
-	char *parent = tally_format("%s/..", dir);
+	const struct tally_path path = data_dir_path(dir, "owner");
+	const struct tally_path parent = data_dir_path(dir, "..");
 	char real[PATH_MAX];
 	struct tally_buf found = tally_buf(PATH_MAX);
 	int err;
 
-	err = tally_file_get(path, &found, msg);
-	if (err == TALLY_ENOTFOUND && access(neighbour, F_OK) == 0 &&
-	    realpath(parent, real) && strcmp(real, owner) != 0)
+	err = tally_file_get(path.s, &found, msg);
+	if (err == TALLY_ENOTFOUND &&
+	    access(data_dir_path(dir, "../node.json").s, F_OK) == 0 &&
+	    realpath(parent.s, real) && strcmp(real, owner) != 0)
 		err = tally_fail(msg, TALLY_EINVAL,
 		    "blobs.dir %s is in another node's data directory; give "
 		    "each node its own",
@@ -82,46 +83,41 @@ static int check_owner(const char *dir, const char *owner, bool may_claim,
 	else if (err == TALLY_ENOTFOUND && !may_claim)
 		err = 0;
 	else if (err == TALLY_ENOTFOUND)
-		err = tally_file_put(dir, "owner", tally_bytes_str(owner)) ||
-			      tally_file_sync_dir(parent)
-			  ? tally_fail(msg, TALLY_EIO, "cannot write %s", path)
-			  : 0;
+		err =
+		    tally_file_put(dir, "owner", tally_bytes_str(owner)) ||
+			    tally_file_sync_dir(parent.s)
+			? tally_fail(msg, TALLY_EIO, "cannot write %s", path.s)
+			: 0;
 	else if (!err && !tally_bytes_eq(
 			     tally_buf_bytes(&found), tally_bytes_str(owner)))
 		err = tally_fail(msg, TALLY_EINVAL,
 		    "blobs.dir belongs to the node in %.*s; give each node its "
 		    "own, or remove %s if the data directory has moved",
-		    (int)found.len, (const char *)found.p, path);
+		    (int)found.len, (const char *)found.p, path.s);
 	tally_buf_fini(&found);
-	free(parent);
-	free(neighbour);
-	free(path);
 	return err;
 }
 
 static int check_node(const char *dir, const char *data_dir, bool may_claim,
     struct tally_errmsg *msg)
 {
-	char *standard = tally_format("%s/blobs", data_dir);
+	const struct tally_path standard = data_dir_path(data_dir, "blobs");
 	char owner[PATH_MAX];
 	struct stat a, b;
 	int err = 0;
 
-	if (strcmp(dir, standard) == 0) {
-		free(standard);
+	if (strcmp(dir, standard.s) == 0)
 		return 0;
-	}
 	if ((mkdir(dir, 0700) < 0 && errno != EEXIST) || stat(dir, &a) < 0) {
 		err = tally_fail_errno(msg, "create blobs.dir", dir);
 	} else if (!realpath(data_dir, owner)) {
 		err = tally_fail_errno(msg, "resolve", data_dir);
-	} else if (stat(standard, &b) < 0 || a.st_dev != b.st_dev ||
+	} else if (stat(standard.s, &b) < 0 || a.st_dev != b.st_dev ||
 		   a.st_ino != b.st_ino) {
-		err = check_unused(standard, dir, msg);
+		err = check_unused(standard.s, dir, msg);
 		if (!err)
 			err = check_owner(dir, owner, may_claim, msg);
 	}
-	free(standard);
 	return err;
 }
 
@@ -129,19 +125,18 @@ static int check_node(const char *dir, const char *data_dir, bool may_claim,
 
 static struct claim claim_read(const struct blob_directory *d)
 {
-	char *path = tally_format("%s/" BLOB_CLAIM_FILE, d->data_dir);
 	struct claim c = {0};
 	struct tally_buf b = tally_buf(CLAIM_HEAD_LEN + PATH_MAX);
 
-	if (tally_file_get(path, &b, NULL) == 0 && b.len > CLAIM_HEAD_LEN &&
-	    b.p[0] == CLAIM_VERSION) {
+	if (tally_file_get(
+		data_dir_path(d->data_dir, BLOB_CLAIM_FILE).s, &b, NULL) == 0 &&
+	    b.len > CLAIM_HEAD_LEN && b.p[0] == CLAIM_VERSION) {
 		c.is_volume = b.p[1];
 		memcpy(c.cluster, b.p + 2, sizeof(c.cluster));
 		c.is_here = tally_bytes_eq(tally_bytes_str(d->path),
 		    tally_bytes(b.p + CLAIM_HEAD_LEN, b.len - CLAIM_HEAD_LEN));
 	}
 	tally_buf_fini(&b);
-	free(path);
 	return c;
 }
 
@@ -161,11 +156,10 @@ static bool is_mount_root(const char *path)
 
 static bool may_be_volume(const struct blob_directory *d)
 {
-	char *standard = tally_format("%s/blobs", d->data_dir);
-	const bool is_standard = strcmp(d->path, standard) == 0;
+	const bool is_standard =
+	    strcmp(d->path, data_dir_path(d->data_dir, "blobs").s) == 0;
 	struct stat dir, data;
 
-	free(standard);
 	if (!is_standard || is_mount_root(d->path))
 		return true;
 	return lstat(d->path, &dir) == 0 && stat(d->data_dir, &data) == 0 &&
@@ -235,12 +229,11 @@ static enum blob_directory_state examine(const struct blob_directory *d,
 /* A new store must not inherit the claim of another cluster's. */
 static void claim_forget_other(const struct blob_directory *d)
 {
-	char *path = tally_format("%s/" BLOB_CLAIM_FILE, d->data_dir);
 	const struct claim c = claim_read(d);
 
-	if (!claim_is_ours(d, &c) && unlink(path) == 0)
+	if (!claim_is_ours(d, &c) &&
+	    unlink(data_dir_path(d->data_dir, BLOB_CLAIM_FILE).s) == 0)
 		(void)!tally_file_sync_dir(d->data_dir);
-	free(path);
 }
 
 int blob_directory_open(const struct blob_directory *d,

@@ -15,6 +15,7 @@
 #include "daemon/blob/blob_priv.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
+#include "daemon/util/data_dir.h"
 
 enum {
 	OFFLOAD_THREADS = 6,
@@ -432,11 +433,10 @@ bool offload_is_failing(struct offload *o)
 int offload_start(struct blob *b, struct tally_errmsg *msg)
 {
 	struct offload *o = tally_new(struct offload);
-	char *dir = tally_format("%s/cache", b->opts.directory.path);
-	int err = chunk_cache_open(
-	    dir, b->opts.cache_bytes, b->opts.min_free_bytes, &o->cache, msg);
+	int err =
+	    chunk_cache_open(data_dir_path(b->opts.directory.path, "cache").s,
+		b->opts.cache_bytes, b->opts.min_free_bytes, &o->cache, msg);
 
-	free(dir);
 	o->blob = b;
 	(void)pthread_mutex_init(&o->lock, NULL);
 	(void)pthread_cond_init(&o->changed, NULL);

@@ -15,6 +15,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "daemon/util/data_dir.h"
 
 enum { KEYRING_VERSION = 1, CHECKSUM_LEN = 16 };
 
@@ -265,12 +266,12 @@ void keyring_free(struct keyring *k)
 
 static int read_file(struct keyring *k, struct tally_errmsg *msg)
 {
-	char *path = tally_format("%s/keyring", k->data_dir);
+	const struct tally_path path = data_dir_path(k->data_dir, "keyring");
 	struct tally_buf data = tally_buf(KEYRING_BYTES_MAX);
 	int err;
 
-	err = access(path, F_OK) ? TALLY_ENOTFOUND
-				 : tally_file_get(path, &data, msg);
+	err = access(path.s, F_OK) ? TALLY_ENOTFOUND
+				   : tally_file_get(path.s, &data, msg);
 	if (!err)
 		err = file_decode(tally_buf_bytes(&data), k);
 	if (err == TALLY_ECORRUPT || err == TALLY_EVERSION ||
@@ -279,9 +280,8 @@ static int read_file(struct keyring *k, struct tally_errmsg *msg)
 		    err == TALLY_EVERSION ? err : TALLY_ECORRUPT,
 		    "%s is corrupt or from a newer version: remove it, and "
 		    "configure the secret in DATA_DIR/secret of another member",
-		    path);
+		    path.s);
 	keyring_buf_fini(&data);
-	free(path);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 

@@ -44,18 +44,17 @@ static void mark_abandon(struct node *n)
 {
 	const char *dir = n->opts.data_dir;
 	int err = tally_err_from_errno(errno);
-	char *path = data_dir_path(dir, RAFTDIR_MARK_FILE);
+	const struct tally_path path = data_dir_path(dir, RAFTDIR_MARK_FILE);
 
 	tally_log(TALLY_LOG_WARN,
 	    "cannot write the log mark; a loss of the newest log entries "
 	    "cannot be detected at the next start",
-	    F_STR("file", path), F_ERR(err), F_END);
-	if ((unlink(path) < 0 && errno != ENOENT) || tally_file_sync_dir(dir))
-		tally_die("cannot remove the log mark", path, TALLY_EIO);
+	    F_STR("file", path.s), F_ERR(err), F_END);
+	if ((unlink(path.s) < 0 && errno != ENOENT) || tally_file_sync_dir(dir))
+		tally_die("cannot remove the log mark", path.s, TALLY_EIO);
 	if (n->mark.fd >= 0)
 		(void)close(n->mark.fd);
 	n->mark.fd = -1;
-	free(path);
 }
 
 static void mark_write(struct node *n, bool sync)
@@ -123,7 +122,6 @@ static int mark_load(struct raft_io *io, raft_term *term, raft_id *vote,
 	struct log_mark *m = &n->mark;
 	int rc =
 	    m->wrapped.load(io, term, vote, snapshot, first, entries, count);
-	char *path;
 
 	if (rc)
 		return rc;
@@ -135,11 +133,10 @@ static int mark_load(struct raft_io *io, raft_term *term, raft_id *vote,
 	memcpy(m->value.cluster_id, n->opts.cluster_id, RAFTDIR_CLUSTER_LEN);
 	mark_find_positions(n, *first, *entries, *count);
 	node_mark_commit(n, m->value.committed);
-	path = data_dir_path(n->opts.data_dir, RAFTDIR_MARK_FILE);
-	m->fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+	m->fd = open(data_dir_path(n->opts.data_dir, RAFTDIR_MARK_FILE).s,
+	    O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
 	if (m->fd < 0)
 		mark_abandon(n);
-	free(path);
 	mark_write(n, true);
 	return 0;
 }

@@ -13,6 +13,7 @@
 #include "audit/audit_read.h"
 #include "base/job.h"
 #include "base/mem.h"
+#include "daemon/util/data_dir.h"
 #include "wire/log_page.h"
 
 enum {
@@ -182,12 +183,11 @@ int handle_logs(struct request *r, const struct logs_args *a)
 
 static void on_init(struct host *h, void *state)
 {
-	char *dir = tally_format("%s/audit", h->opts.conf->data_dir);
 	struct logs *s = state;
 
 	s->pool = host_pool_new(h, "audit-read", 1, WAITING_MAX - 1);
-	s->audit = audit_reader_new(dir);
-	free(dir);
+	s->audit =
+	    audit_reader_new(data_dir_path(h->opts.conf->data_dir, "audit").s);
 }
 
 static void on_close(struct host *h, void *state)

@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
+#include "daemon/util/data_dir.h"
 
 #define METRICS_FILE "backup-metrics"
 
@@ -106,12 +107,12 @@ void backups_save_metrics(struct backups *b)
 /* A missing or malformed file leaves the metrics at zero. */
 static void load_metrics(const struct conf *conf)
 {
-	char *path = tally_format("%s/" METRICS_FILE, conf->data_dir);
 	struct tally_buf text = tally_buf(METRICS_FILE_MAX);
 	const char *alarm;
 	cJSON *doc = NULL;
 
-	if (tally_file_get(path, &text, NULL) == 0)
+	if (tally_file_get(data_dir_path(conf->data_dir, METRICS_FILE).s, &text,
+		NULL) == 0)
 		doc = cJSON_ParseWithLength((const char *)text.p, text.len);
 	for (size_t i = 0; i < SAVED_METRICS; i++) {
 		const char *value = cJSON_GetStringValue(
@@ -126,14 +127,14 @@ static void load_metrics(const struct conf *conf)
 		alarm_raise(ALARM_DRILL_FAILED, "%s", alarm);
 	cJSON_Delete(doc);
 	tally_buf_fini(&text);
-	free(path);
 }
 
 /* --- Life cycle */
 
 static void on_init(struct host *h, void *state)
 {
-	char *drill = tally_format("%s/" DRILL_DIR, h->opts.conf->data_dir);
+	const struct tally_path drill =
+	    data_dir_path(h->opts.conf->data_dir, DRILL_DIR);
 	struct backups *b = state;
 
 	b->host = h;
@@ -144,8 +145,7 @@ static void on_init(struct host *h, void *state)
 	(void)pthread_mutex_init(&b->lock, NULL);
 	list_init(&b->attempts);
 	load_metrics(b->conf);
-	(void)tally_file_remove_tree(NULL, drill, NULL);
-	free(drill);
+	(void)tally_file_remove_tree(NULL, drill.s, NULL);
 }
 
 static void on_cancel(struct host *h, void *state)

@@ -165,21 +165,16 @@ static int on_compact(struct store *store, void *arg)
 
 static uint64_t compact_file_bytes(const struct compact *c)
 {
-	char *path = data_dir_path(c->opts.data_dir, "state/data.mdb");
+	const struct tally_path path =
+	    data_dir_path(c->opts.data_dir, "state/data.mdb");
 	struct stat st;
-	uint64_t bytes = stat(path, &st) == 0 ? (uint64_t)st.st_size : 0;
 
-	free(path);
-	return bytes;
+	return stat(path.s, &st) == 0 ? (uint64_t)st.st_size : 0;
 }
 
 static uint64_t compact_log_bytes(const struct compact *c)
 {
-	char *path = data_dir_path(c->opts.data_dir, "raft");
-	const uint64_t bytes = disk_space_of_files(path);
-
-	free(path);
-	return bytes;
+	return disk_space_of_files(data_dir_path(c->opts.data_dir, "raft").s);
 }
 
 static void on_marked(struct proposal *p)

@@ -329,10 +329,8 @@ static void inspect_clean(const struct findings *f)
 	 * mark shows that it holds nothing that was acknowledged. */
 	if (f->is_log_complete && f->log.state == RAFTDIR_TORN &&
 	    f->log.offset == 0 && strncmp(f->log.file, "open-", 5) == 0) {
-		char *path = data_dir_path(f->raft_dir, f->log.file);
 
-		(void)unlink(path);
-		free(path);
+		(void)unlink(data_dir_path(f->raft_dir, f->log.file).s);
 	}
 }
 
@@ -458,24 +456,20 @@ int inspect_data_dir(const struct conf *conf, const struct restart *restart,
 
 bool inspect_has_log(const char *data_dir)
 {
-	char *raft_dir = data_dir_path(data_dir, "raft");
-	bool has_log = raftdir_has_files(raft_dir);
-
-	free(raft_dir);
-	return has_log;
+	return raftdir_has_files(data_dir_path(data_dir, "raft").s);
 }
 
 bool inspect_files_returned(const char *data_dir, const struct inspection *i)
 {
-	char *store = data_dir_path(data_dir, "state/data.mdb");
 	bool has_returned =
 	    !i->facts.has_log_files && inspect_has_log(data_dir);
 	struct store_info info;
 
 	if (!has_returned && i->facts.store == INSPECT_STORE_ABSENT)
-		has_returned = store_verify(store, false, &info, NULL) == 0 &&
-			       info.state.applied_index;
-	free(store);
+		has_returned =
+		    store_verify(data_dir_path(data_dir, "state/data.mdb").s,
+			false, &info, NULL) == 0 &&
+		    info.state.applied_index;
 	return has_returned;
 }
 
@@ -504,13 +498,12 @@ static bool on_entry(const struct raftdir_entry *e, void *arg)
 bool inspect_log_continues(
     const char *data_dir, const struct inspection *i, struct log_position at)
 {
-	char *raft_dir = data_dir_path(data_dir, "raft");
 	struct raftdir *log = tally_new(struct raftdir);
 	struct search s = {at, !at.index && !i->facts.snapshot_index};
 
-	if (at.index && raftdir_scan(raft_dir, on_entry, &s, log, NULL))
+	if (at.index && raftdir_scan(data_dir_path(data_dir, "raft").s,
+			    on_entry, &s, log, NULL))
 		s.is_found = false;
 	free(log);
-	free(raft_dir);
 	return s.is_found;
 }

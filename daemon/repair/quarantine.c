@@ -16,6 +16,7 @@
 
 #include "base/file.h"
 #include "daemon/util/alarm.h"
+#include "daemon/util/data_dir.h"
 #include "offline/raftdir.h"
 
 #define QUARANTINE "corrupt"
@@ -28,13 +29,6 @@ enum { QUARANTINE_KEEP_S = 86400, QUARANTINE_REASON_MAX = 1024 };
 static const char *const places[] = {"", "/state", "/raft"};
 
 enum { PLACE_TOP, PLACE_STATE, PLACE_RAFT, PLACES };
-
-static const char *join(char out[PATH_MAX], const char *dir, const char *name)
-{
-	if (snprintf(out, PATH_MAX, "%s/%s", dir, name) >= PATH_MAX)
-		*out = '\0'; /* makes its user fail */
-	return out;
-}
 
 static bool is_quarantine(const char *name)
 {
@@ -49,10 +43,9 @@ static bool is_quarantine(const char *name)
 /* Return true if the files in path may be deleted, and since when. */
 static bool is_redundant(const char *path, time_t *out_since)
 {
-	char file[PATH_MAX];
 	struct stat st;
 
-	if (stat(join(file, path, REDUNDANT), &st) < 0)
+	if (stat(data_dir_path(path, REDUNDANT).s, &st) < 0)
 		return false;
 	if (out_since)
 		*out_since = st.st_mtime;
@@ -93,18 +86,20 @@ static int move_open(struct move *m, unsigned place)
 static int move_into(
     struct move *m, unsigned from, unsigned to, const char *name)
 {
-	char source[PATH_MAX], dir[PATH_MAX], target[PATH_MAX];
+	char source[PATH_MAX];
+	struct tally_path dir;
 	int err = move_open(m, to);
 
 	if (err)
 		return err;
 	(void)snprintf(source, sizeof(source), "%s%s/%s", m->q->data_dir,
 	    places[from], name);
-	(void)join(dir, m->paths[to], *places[from] ? places[from] + 1 : ".");
-	if (mkdir(dir, 0700) < 0 && errno != EEXIST)
+	dir =
+	    data_dir_path(m->paths[to], *places[from] ? places[from] + 1 : ".");
+	if (mkdir(dir.s, 0700) < 0 && errno != EEXIST)
 		return tally_err_from_errno(errno);
-	if (rename(source, join(target, dir, name)) == 0)
-		return tally_file_sync_dir(dir);
+	if (rename(source, data_dir_path(dir.s, name).s) == 0)
+		return tally_file_sync_dir(dir.s);
 	if (errno == EXDEV)
 		return TALLY_EXDEV;
 	return errno == ENOENT ? 0 : tally_err_from_errno(errno);
@@ -120,8 +115,7 @@ static int move_file(struct move *m, unsigned from, const char *name)
 /* The directory itself stays, because it may be a volume. */
 static int move_log(struct move *m)
 {
-	char path[PATH_MAX];
-	DIR *dir = opendir(join(path, m->q->data_dir, "raft"));
+	DIR *dir = opendir(data_dir_path(m->q->data_dir, "raft").s);
 	const struct dirent *e;
 	int err = 0;
 
@@ -150,7 +144,8 @@ static int move_finish(const struct move *m, unsigned place)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	(void)!tally_file_put(path, "reason", tally_bytes_str(m->q->reason));
 	if (m->q->is_redundant)
-		(void)mknod(join(other, path, REDUNDANT), S_IFREG | 0600, 0);
+		(void)mknod(
+		    data_dir_path(path, REDUNDANT).s, S_IFREG | 0600, 0);
 	return 0;
 }
 
@@ -178,7 +173,7 @@ int quarantine_files(const struct quarantine *q, struct tally_errmsg *msg)
 static void for_each_quarantine(
     const char *data_dir, void (*fn)(const char *path, void *arg), void *arg)
 {
-	char parent[PATH_MAX], path[PATH_MAX];
+	char parent[PATH_MAX];
 	const struct dirent *e;
 
 	for (unsigned place = 0; place < PLACES; place++) {
@@ -189,7 +184,7 @@ static void for_each_quarantine(
 		dir = opendir(parent);
 		while (dir && (e = readdir(dir)))
 			if (is_quarantine(e->d_name))
-				fn(join(path, parent, e->d_name), arg);
+				fn(data_dir_path(parent, e->d_name).s, arg);
 		if (dir)
 			(void)closedir(dir);
 	}
@@ -197,13 +192,13 @@ static void for_each_quarantine(
 
 static void shrink_one(const char *path, void *arg)
 {
-	char sub[PATH_MAX];
 
 	(void)arg;
 	if (!is_redundant(path, NULL))
 		return;
-	(void)tally_file_remove_tree(NULL, join(sub, path, "state"), NULL);
-	(void)tally_file_remove_tree(NULL, join(sub, path, "raft"), NULL);
+	(void)tally_file_remove_tree(
+	    NULL, data_dir_path(path, "state").s, NULL);
+	(void)tally_file_remove_tree(NULL, data_dir_path(path, "raft").s, NULL);
 }
 
 void quarantine_shrink(const char *data_dir)
@@ -242,14 +237,13 @@ bool quarantine_tick(const char *data_dir, bool is_replaced)
 {
 	struct survey s = {.is_replaced = is_replaced};
 	struct tally_buf reason = tally_buf(QUARANTINE_REASON_MAX);
-	char path[PATH_MAX];
 
 	for_each_quarantine(data_dir, survey_one, &s);
 	if (!*s.path) {
 		alarm_clear(ALARM_REPAIRED);
 		return false;
 	}
-	(void)!tally_file_get(join(path, s.path, "reason"), &reason, NULL);
+	(void)!tally_file_get(data_dir_path(s.path, "reason").s, &reason, NULL);
 	alarm_raise(ALARM_REPAIRED, "files were replaced and are in %s%s: %.*s",
 	    s.path + strlen(data_dir) + 1,
 	    is_redundant(s.path, NULL)

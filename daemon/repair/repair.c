@@ -35,10 +35,9 @@ enum {
 
 void repair_clean(const char *data_dir)
 {
-	char *scratch = data_dir_path(data_dir, SCRATCH);
 
-	(void)tally_file_remove_tree(NULL, scratch, NULL);
-	free(scratch);
+	(void)tally_file_remove_tree(
+	    NULL, data_dir_path(data_dir, SCRATCH).s, NULL);
 }
 
 static void repair_announce(const struct inspection *inspection)
@@ -71,25 +70,20 @@ int repair_begin(const struct conf *conf, const struct inspection *inspection,
     const struct store_opts *opts, struct store **out, struct tally_errmsg *msg)
 {
 	const char *dir = conf->data_dir, *reason = inspection->reason.text;
-	char *state = data_dir_path(dir, "state");
-	char *scratch = data_dir_path(dir, SCRATCH);
-	char *store = data_dir_path(scratch, "state");
 	int err = 0;
 
 	repair_announce(inspection);
-	(void)mkdir(state, 0700);
-	(void)mkdir(scratch, 0700);
+	(void)mkdir(data_dir_path(dir, "state").s, 0700);
+	(void)mkdir(data_dir_path(dir, SCRATCH).s, 0700);
 	if (inspection->verdict == INSPECT_BAD_LOG &&
 	    inspection->defect == DEFECT_RESTART)
 		err = tally_file_put(
 		    dir, INSPECT_INVALID_FILE, tally_bytes_str(reason));
 	if (!err)
-		err = store_open(store, opts, out, NULL);
+		err = store_open(
+		    data_dir_path(dir, SCRATCH "/state").s, opts, out, NULL);
 	if (!err && inspection->verdict != INSPECT_BAD_LOG)
 		err = store_set_cluster_id(*out, inspection->member.cluster);
-	free(state);
-	free(scratch);
-	free(store);
 	return err ? tally_fail(msg, err, "cannot prepare the repair of %s: %s",
 			 dir,
 			 err == TALLY_EFULL
@@ -252,25 +246,21 @@ static int repair_fetch(
 static int repair_store(const struct repair_opts *o, struct tally_errmsg *msg)
 {
 	const char *dir = o->conf->data_dir;
-	char *scratch = data_dir_path(dir, SCRATCH);
-	char *state = data_dir_path(dir, "state");
-	char *from = data_dir_path(scratch, "state/data.mdb");
-	char *to = data_dir_path(state, "data.mdb");
+	const struct tally_path from =
+	    data_dir_path(dir, SCRATCH "/state/data.mdb");
+	const struct tally_path to = data_dir_path(dir, "state/data.mdb");
 	const struct quarantine q = {.data_dir = dir,
 	    .reason = o->inspection->reason.text,
 	    .is_redundant = true};
-	int err = repair_fetch(o, scratch, msg);
+	int err = repair_fetch(o, data_dir_path(dir, SCRATCH).s, msg);
 
 	if (!err)
 		err = quarantine_files(&q, msg);
-	if (!err && (rename(from, to) < 0 || tally_file_sync_dir(state)))
-		err = tally_fail_errno(msg, "replace", to);
+	if (!err && (rename(from.s, to.s) < 0 ||
+			tally_file_sync_dir(data_dir_path(dir, "state").s)))
+		err = tally_fail_errno(msg, "replace", to.s);
 	if (!err)
 		restart_now(RESTART_NONE, "the store was replaced");
-	free(scratch);
-	free(state);
-	free(from);
-	free(to);
 	return err;
 }
 
@@ -323,27 +313,27 @@ static int repair_identity(
 	struct quarantine q = {.data_dir = dir,
 	    .reason = o->inspection->reason.text,
 	    .with_log = true};
+	const struct tally_path invalid =
+	    data_dir_path(dir, INSPECT_INVALID_FILE);
 	struct discovery_result admitted;
 	int err = repair_request_admission(o, &admitted, msg);
-	char *invalid;
 
 	if (err)
 		return err;
 	/* Files that have just returned are not those that were inspected. */
 	q.is_redundant = repair_is_redundant(o, &admitted.joined) &&
 			 !inspect_files_returned(dir, o->inspection);
-	invalid = data_dir_path(dir, INSPECT_INVALID_FILE);
 	if (tally_file_put(
 		dir, INSPECT_INVALID_FILE, tally_bytes_str(q.reason)))
-		err = tally_fail_errno(msg, "write", invalid);
+		err = tally_fail_errno(msg, "write", invalid.s);
 	if (!err)
 		err = discovery_save(dir, &admitted, msg);
 	if (!err)
 		err = quarantine_files(&q, msg);
 	if (!err)
 		err = node_id_replace(dir, admitted.id, o->conf->node_id, msg);
-	if (!err && (unlink(invalid) < 0 || tally_file_sync_dir(dir)))
-		err = tally_fail_errno(msg, "remove", invalid);
+	if (!err && (unlink(invalid.s) < 0 || tally_file_sync_dir(dir)))
+		err = tally_fail_errno(msg, "remove", invalid.s);
 	if (!err) {
 		tally_log(TALLY_LOG_INFO,
 		    "set the corrupt files aside; rejoining under a new id",
@@ -351,7 +341,6 @@ static int repair_identity(
 		    F_U64("node_id", admitted.id), F_END);
 		restart_now(RESTART_ADMITTED, "the node was admitted again");
 	}
-	free(invalid);
 	return err;
 }
 

@@ -96,25 +96,24 @@ static int scrub_store(struct scrub *s, bool is_requested)
 /* Return true and describe the defect if the log looks corrupt. */
 static bool scrub_scan_log(struct scrub *s, struct tally_errmsg *out)
 {
-	char *dir = data_dir_path(s->opts.data_dir, "raft");
+	const struct tally_path dir = data_dir_path(s->opts.data_dir, "raft");
 	const uint8_t *cluster = store_cluster_id(s->opts.store);
 	struct raftdir *log = tally_new(struct raftdir);
-	int err = raftdir_scan(dir, NULL, NULL, log, out);
+	int err = raftdir_scan(dir.s, NULL, NULL, log, out);
 	const struct node_view v = node_view(s->opts.node);
 
 	if (!err)
 		(void)raftdir_check_mark(s->opts.data_dir, v.id, cluster, log);
 	if (!err && log->state == RAFTDIR_CORRUPT)
 		err = tally_fail(out, TALLY_ECORRUPT,
-		    "raft log %s: %s, byte %" PRIu64 ": %s", dir, log->file,
+		    "raft log %s: %s, byte %" PRIu64 ": %s", dir.s, log->file,
 		    log->offset, log->why);
 	if (!err && log->snapshot.index &&
 	    !raftdir_snapshot_matches(&log->snapshot, cluster))
 		err = tally_fail(out, TALLY_ECORRUPT,
-		    "raft log %s: snapshot %" PRIu64 " is corrupt", dir,
+		    "raft log %s: snapshot %" PRIu64 " is corrupt", dir.s,
 		    log->snapshot.index);
 	free(log);
-	free(dir);
 	return err == TALLY_ECORRUPT;
 }
 
@@ -229,23 +228,23 @@ static void scrub_rewrite(struct scrub *s, const char *path)
 
 static void scrub_check_file(struct scrub *s)
 {
-	char *path = data_dir_path(s->opts.data_dir, "state/data.mdb");
+	const struct tally_path path =
+	    data_dir_path(s->opts.data_dir, "state/data.mdb");
 	struct store_txn *t;
 
 	if (store_begin_read(s->opts.store, &t) == 0) /* reports any defect */
 		store_abort(t);
 	if (store_is_unlinked(s->opts.store)) {
-		if (access(path, F_OK) == 0)
+		if (access(path.s, F_OK) == 0)
 			restart_now(RESTART_INVALID,
 			    "the store file was replaced while it was in use");
 		if (node_has_other_voters(s->opts.node))
 			restart_now(
 			    RESTART_SUSPECT, "the store file was deleted");
-		scrub_rewrite(s, path);
+		scrub_rewrite(s, path.s);
 	} else {
 		alarm_clear(ALARM_STORE_DELETED);
 	}
-	free(path);
 }
 
 /* Files that may hold the only copy of a blob record also need its chunks. */
@@ -261,13 +260,12 @@ static void scrub_check_quarantine(struct scrub *s)
 
 static void scrub_tick(struct scrub *s)
 {
-	char *raft_dir = data_dir_path(s->opts.data_dir, "raft");
 
 	scrub_check_file(s);
 	/* A joining node has no log files yet. */
-	if (node_view(s->opts.node).last_index && !raftdir_has_files(raft_dir))
+	if (node_view(s->opts.node).last_index &&
+	    !raftdir_has_files(data_dir_path(s->opts.data_dir, "raft").s))
 		scrub_report_log(s, "the Raft log was deleted");
-	free(raft_dir);
 	if (node_view(s->opts.node).disk_full && apply_visible(s->opts.apply))
 		quarantine_shrink(s->opts.data_dir);
 	scrub_check_quarantine(s);

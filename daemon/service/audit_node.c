@@ -9,6 +9,7 @@
 
 #include "audit/anchor.h"
 #include "base/mem.h"
+#include "daemon/util/data_dir.h"
 
 enum {
 	/* The trail may use this fraction of min_free_bytes, since the store
@@ -194,12 +195,13 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 {
 	const struct conf *conf = h->opts.conf;
 	struct audit_node *a = state;
-	struct audit_opts opts = {.max_bytes = conf->audit.max_bytes,
+	const struct tally_path dir = data_dir_path(conf->data_dir, "audit");
+	struct audit_opts opts = {.dir = dir.s,
+	    .max_bytes = conf->audit.max_bytes,
 	    .min_free_bytes = conf->min_free_bytes / RESERVE_DIVISOR,
 	    .on_anchor = on_anchor,
 	    .arg = a};
 	struct json_writer *line;
-	char *dir;
 	int err;
 
 	(void)pthread_mutex_init(&a->lock, NULL);
@@ -210,9 +212,7 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 		return tally_fail(msg, err,
 		    "cannot read the anchor of the audit trail: %s",
 		    tally_err_text(err));
-	opts.dir = dir = tally_format("%s/audit", conf->data_dir);
 	err = audit_open(&opts, &a->trail, msg);
-	free(dir);
 	if (err)
 		return err;
 	audit_report_crash(a->trail);

@@ -26,11 +26,7 @@ enum { STARTUP_SECRET_WAIT_MS = 10000, STARTUP_SECRET_POLL_MS = 50 };
 
 static bool has_file(const struct conf *c, const char *name)
 {
-	char *path = data_dir_path(c->data_dir, name);
-	bool exists = access(path, F_OK) == 0;
-
-	free(path);
-	return exists;
+	return access(data_dir_path(c->data_dir, name).s, F_OK) == 0;
 }
 
 int startup_plan(const struct conf *c, const struct inspection *inspection,

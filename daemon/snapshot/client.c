@@ -144,10 +144,8 @@ struct client_write {
 /* Delete the partial file. */
 static void part_discard(struct snapshot *c)
 {
-	char *part = data_dir_path(c->new_dir, "part");
 
-	(void)unlink(part);
-	free(part);
+	(void)unlink(data_dir_path(c->new_dir, "part").s);
 }
 
 static int on_write(struct job *j)
@@ -379,20 +377,17 @@ struct client_check {
 
 static int check_publish(struct snapshot *c, int fd)
 {
-	char *part = data_dir_path(c->new_dir, "part");
-	char *id = data_dir_path(c->new_dir, "part.id");
-	char *data = data_dir_path(c->new_dir, "data.mdb");
+	const struct tally_path part = data_dir_path(c->new_dir, "part");
 	struct store_state state;
-	int err = store_copy_state(c->opts.store, part, &state);
+	int err = store_copy_state(c->opts.store, part.s, &state);
 
-	if (!err && (fsync(fd) < 0 || rename(part, data) < 0))
+	if (!err &&
+	    (fsync(fd) < 0 ||
+		rename(part.s, data_dir_path(c->new_dir, "data.mdb").s) < 0))
 		err = tally_err_from_errno(errno);
 	if (!err)
 		err = tally_file_sync_dir(c->new_dir);
-	(void)unlink(id);
-	free(part);
-	free(id);
-	free(data);
+	(void)unlink(data_dir_path(c->new_dir, "part.id").s);
 	return err;
 }
 
@@ -479,14 +474,13 @@ static void part_id_encode(
 static bool part_id_read(
     struct snapshot *c, uint64_t *out_source, struct msg_snapshot *out)
 {
-	char *path = data_dir_path(c->new_dir, "part.id");
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	int fd =
+	    open(data_dir_path(c->new_dir, "part.id").s, O_RDONLY | O_CLOEXEC);
 	uint8_t raw[PART_ID_MAX];
 	ssize_t n = fd < 0 ? -1 : read(fd, raw, sizeof(raw));
 
 	if (fd >= 0)
 		(void)close(fd);
-	free(path);
 	if (n < 8)
 		return false;
 	*out_source = get_le64(raw);
@@ -524,7 +518,6 @@ static int on_prepare(struct job *j)
 {
 	struct client_prepare *p = list_of(j, struct client_prepare, job);
 	struct snapshot *c = j->arg;
-	char *path = data_dir_path(c->new_dir, "part");
 	int err = 0;
 
 	if (job_is_cancelled(&j->progress))
@@ -532,11 +525,11 @@ static int on_prepare(struct job *j)
 	else if (mkdir(c->new_dir, 0700) < 0 && errno != EEXIST)
 		err = tally_err_from_errno(errno);
 	if (!err) {
-		p->part->fd = open(path, O_CREAT | O_RDWR | O_CLOEXEC, 0600);
+		p->part->fd = open(data_dir_path(c->new_dir, "part").s,
+		    O_CREAT | O_RDWR | O_CLOEXEC, 0600);
 		err = p->part->fd < 0 ? tally_err_from_errno(errno)
 				      : prepare_have(p);
 	}
-	free(path);
 	if (!err)
 		err = snapshot_check_space(
 		    c, c->new_dir, p->offer.size - p->have);
@@ -670,11 +663,9 @@ void snapshot_client_fetch(
 static int on_abandon(struct job *j)
 {
 	struct snapshot *c = j->arg;
-	char *id = data_dir_path(c->new_dir, "part.id");
 
 	part_discard(c);
-	(void)unlink(id);
-	free(id);
+	(void)unlink(data_dir_path(c->new_dir, "part.id").s);
 	return 0;
 }
 

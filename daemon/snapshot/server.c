@@ -230,7 +230,7 @@ static struct snapshot_file *server_make(struct snapshot *c)
 
 	randombytes_buf(&f->number, sizeof(f->number));
 	(void)snprintf(name, sizeof(name), "%016" PRIx64 ".mdb", f->number);
-	f->path = data_dir_path(c->copies_dir, name);
+	f->path = tally_format("%s/%s", c->copies_dir, name);
 	f->fd = -1;
 	f->since_ms = tally_clock_mono_ms();
 	f->njobs = 1;

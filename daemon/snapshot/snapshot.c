@@ -131,7 +131,6 @@ int snapshot_start(const struct snapshot_opts *opts, struct snapshot **out,
     struct tally_errmsg *msg)
 {
 	struct snapshot *c = tally_new(struct snapshot);
-	char *state = data_dir_path(opts->data_dir, "state");
 	int err;
 
 	c->opts = *opts;
@@ -139,9 +138,8 @@ int snapshot_start(const struct snapshot_opts *opts, struct snapshot **out,
 		c->opts.keep_ms = SNAPSHOT_KEEP_MS;
 	if (!c->opts.full_ms)
 		c->opts.full_ms = SNAPSHOT_FULL_MS;
-	c->copies_dir = data_dir_path(opts->data_dir, "copies");
-	c->new_dir = data_dir_path(state, STORE_NEW_DIR);
-	free(state);
+	c->copies_dir = tally_format("%s/copies", opts->data_dir);
+	c->new_dir = tally_format("%s/state/" STORE_NEW_DIR, opts->data_dir);
 	list_init(&c->done);
 	(void)pthread_mutex_init(&c->lock, NULL);
 	list_init(&c->server.files);

@@ -75,7 +75,8 @@ static void on_second(struct host *h, void *state)
 
 static void on_init(struct host *h, void *state)
 {
-	char *path = data_dir_path(h->opts.conf->data_dir, TREND_FILE);
+	const struct tally_path path =
+	    data_dir_path(h->opts.conf->data_dir, TREND_FILE);
 	struct trend_file *f = state;
 	struct tally_buf text = tally_buf(TREND_TEXT_MAX);
 	int err;
@@ -84,15 +85,14 @@ static void on_init(struct host *h, void *state)
 	f->trend = trend_new();
 	f->pool = host_pool_new(h, "trend", 1, 0);
 	f->job = (struct job){.run = run_save, .done = on_saved, .arg = f};
-	err = tally_file_get(path, &text, NULL);
+	err = tally_file_get(path.s, &text, NULL);
 	if (!err)
 		err = trend_parse(f->trend, tally_buf_bytes(&text));
 	if (err && err != TALLY_ENOTFOUND)
 		tally_log(TALLY_LOG_WARN,
 		    "discarding the unreadable part of the metrics history",
-		    F_STR("file", path), F_ERR(err), F_END);
+		    F_STR("file", path.s), F_ERR(err), F_END);
 	tally_buf_fini(&text);
-	free(path);
 }
 
 static void on_cancel(struct host *h, void *state)

@@ -24,13 +24,13 @@ enum {
 	DATA_DIR_RETRY_MS = 20,
 };
 
-char *data_dir_path(const char *dir, const char *name)
+struct tally_path data_dir_path(const char *dir, const char *name)
 {
-	size_t len = strlen(dir) + strlen(name) + 2;
-	char *p = tally_alloc(len);
+	struct tally_path path;
 
-	(void)snprintf(p, len, "%s/%s", dir, name);
-	return p;
+	if (tally_file_join(dir, name, &path, NULL))
+		*path.s = '\0';
+	return path;
 }
 
 /* Like mkdir -p; mode applies to the last component only. */
@@ -77,10 +77,10 @@ static int data_dir_socket(const char *socket, struct tally_errmsg *msg)
 static int data_dir_lock(const char *dir, int *out_fd, struct tally_errmsg *msg)
 {
 	tally_msec until = tally_clock_mono_ms() + DATA_DIR_LOCK_MS;
-	char *lock = data_dir_path(dir, "LOCK");
+	const struct tally_path lock = data_dir_path(dir, "LOCK");
 	int sys = 0;
 
-	*out_fd = open(lock, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+	*out_fd = open(lock.s, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
 	if (*out_fd < 0)
 		sys = errno;
 	while (!sys && flock(*out_fd, LOCK_EX | LOCK_NB) < 0) {
@@ -90,27 +90,25 @@ static int data_dir_lock(const char *dir, int *out_fd, struct tally_errmsg *msg)
 			(void)poll(NULL, 0, DATA_DIR_RETRY_MS);
 	}
 	if (sys)
-		(void)tally_fail(msg, TALLY_EBUSY, "cannot lock %s: %s", lock,
+		(void)tally_fail(msg, TALLY_EBUSY, "cannot lock %s: %s", lock.s,
 		    sys == EWOULDBLOCK
 			? "another tallyd uses this data directory"
 			: strerror(sys));
-	free(lock);
 	return sys ? TALLY_EBUSY : 0;
 }
 
 int data_dir_try_lock(const char *dir, struct tally_errmsg *msg)
 {
-	char *lock = data_dir_path(dir, "LOCK");
-	int fd = open(lock, O_RDWR | O_CLOEXEC);
+	const struct tally_path lock = data_dir_path(dir, "LOCK");
+	int fd = open(lock.s, O_RDWR | O_CLOEXEC);
 	int err = 0;
 
 	if (fd < 0 && errno != ENOENT)
-		err = tally_fail_errno(msg, "lock", lock);
+		err = tally_fail_errno(msg, "lock", lock.s);
 	if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) < 0) {
 		err = TALLY_EBUSY;
 		(void)close(fd);
 	}
-	free(lock);
 	return err;
 }
 
@@ -128,21 +126,18 @@ int data_dir_open(const char *dir, const char *socket, int *out_lock_fd,
  * interrupted recovery for a member of the old cluster. */
 int data_dir_check(const char *dir, struct tally_errmsg *msg)
 {
-	char *restoring = data_dir_path(dir, RESTORE_TMP);
-	char *recovering = data_dir_path(dir, "RECOVERING");
+	const struct tally_path restoring = data_dir_path(dir, RESTORE_TMP);
 	int err = 0;
 
-	if (access(restoring, F_OK) == 0)
+	if (access(restoring.s, F_OK) == 0)
 		err = tally_fail(msg, TALLY_ECORRUPT,
 		    "a restore into %s did not finish: remove %s and run it "
 		    "again",
-		    dir, restoring);
-	else if (access(recovering, F_OK) == 0)
+		    dir, restoring.s);
+	else if (access(data_dir_path(dir, "RECOVERING").s, F_OK) == 0)
 		err = tally_fail(msg, TALLY_ECORRUPT,
 		    "a recover did not finish: run `tally recover -D %s "
 		    "--yes` again",
 		    dir);
-	free(restoring);
-	free(recovering);
 	return err;
 }

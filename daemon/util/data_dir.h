@@ -8,9 +8,10 @@
 #include <stdbool.h>
 
 #include "base/err.h"
+#include "base/file.h"
 
-/* Return "dir/name". The caller frees it. */
-char *data_dir_path(const char *dir, const char *name);
+/* Return "dir/name", or an empty path if that is too long. */
+struct tally_path data_dir_path(const char *dir, const char *name);
 /* Create dir and the socket's directory if needed, and lock dir until
  * *out_lock_fd is closed. Returns TALLY_EBUSY if it cannot be locked. */
 int data_dir_open(const char *dir, const char *socket, int *out_lock_fd,

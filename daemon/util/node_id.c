@@ -18,6 +18,7 @@
 
 #include "base/file.h"
 #include "base/json_writer.h"
+#include "daemon/util/data_dir.h"
 
 #define NODE_ID_NEXT "next-node.json"
 
@@ -84,17 +85,15 @@ static int node_id_write(const char *dir, const char *name, uint64_t id,
 int node_id_check(const char *data_dir, uint64_t wanted, bool has_log,
     uint64_t *out, struct tally_errmsg *msg)
 {
-	char path[PATH_MAX];
+	const struct tally_path path = data_dir_path(data_dir, "node.json");
 	uint64_t first = 0;
-	int err;
+	int err = node_id_read(path.s, out, &first, msg);
 
-	(void)snprintf(path, sizeof(path), "%s/node.json", data_dir);
-	err = node_id_read(path, out, &first, msg);
 	if (err == 0 && wanted && wanted != *out && wanted != first)
 		return tally_fail(msg, TALLY_EINVAL,
 		    "node_id is %" PRIu64 ", but %s contains %" PRIu64
 		    ": remove the setting or use a new data directory",
-		    wanted, path, *out);
+		    wanted, path.s, *out);
 	if (err != TALLY_ENOTFOUND)
 		return err;
 	if (has_log)
@@ -103,7 +102,7 @@ int node_id_check(const char *data_dir, uint64_t wanted, bool has_log,
 		    "({\"format\":%d,\"node_id\":\"ID\"} with this node's "
 		    "previous id), rejoin with a new data directory and "
 		    "--join, or restore a backup",
-		    path, data_dir, NODE_ID_FORMAT);
+		    path.s, data_dir, NODE_ID_FORMAT);
 	*out = 0;
 	return 0;
 }
@@ -129,11 +128,10 @@ int node_id_load(const char *data_dir, uint64_t wanted, uint64_t *out,
 
 uint64_t node_id_pending(const char *data_dir)
 {
-	char path[PATH_MAX];
+	const struct tally_path path = data_dir_path(data_dir, NODE_ID_NEXT);
 	uint64_t id, first;
 
-	(void)snprintf(path, sizeof(path), "%s/" NODE_ID_NEXT, data_dir);
-	return node_id_read(path, &id, &first, NULL) ? 0 : id;
+	return node_id_read(path.s, &id, &first, NULL) ? 0 : id;
 }
 
 uint64_t node_id_next(const char *data_dir, uint64_t used)
@@ -151,16 +149,14 @@ uint64_t node_id_next(const char *data_dir, uint64_t used)
 int node_id_replace(const char *data_dir, uint64_t id, uint64_t wanted,
     struct tally_errmsg *msg)
 {
-	char path[PATH_MAX];
 	uint64_t old, first = 0;
 	int err;
 
-	(void)snprintf(path, sizeof(path), "%s/node.json", data_dir);
-	(void)node_id_read(path, &old, &first, NULL);
+	(void)node_id_read(
+	    data_dir_path(data_dir, "node.json").s, &old, &first, NULL);
 	err = node_id_write(
 	    data_dir, "node.json", id, wanted ? wanted : first, msg);
-	(void)snprintf(path, sizeof(path), "%s/" NODE_ID_NEXT, data_dir);
 	if (!err)
-		(void)unlink(path);
+		(void)unlink(data_dir_path(data_dir, NODE_ID_NEXT).s);
 	return err;
 }

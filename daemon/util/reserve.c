@@ -62,7 +62,7 @@ struct reserve *reserve_new(const char *data_dir, uint64_t bytes)
 	struct stat st;
 
 	r->dir = tally_strdup(data_dir);
-	r->path = data_dir_path(data_dir, "reserve");
+	r->path = tally_format("%s/reserve", data_dir);
 	r->bytes = bytes;
 	(void)pthread_mutex_init(&r->lock, NULL);
 	if (stat(r->path, &st) == 0)

@@ -119,15 +119,6 @@ int store_copy_state(struct store *s, const char *path, struct store_state *out)
 
 /* --- installing a snapshot */
 
-static char *swap_path(const char *dir, const char *name)
-{
-	size_t len = strlen(dir) + strlen(name) + 2;
-	char *p = tally_alloc(len);
-
-	(void)snprintf(p, len, "%s/%s", dir, name);
-	return p;
-}
-
 void store_swap_clean(const char *dir, const char *staging)
 {
 	char path[PATH_MAX];
@@ -140,8 +131,8 @@ void store_swap_clean(const char *dir, const char *staging)
 
 static int swap_rename(struct store *s, const char *dir, const char *name)
 {
-	char *from = swap_path(dir, name);
-	char *to = swap_path(s->dir, name);
+	char *from = tally_format("%s/%s", dir, name);
+	char *to = tally_format("%s/%s", s->dir, name);
 	int err = 0;
 
 	if (rename(from, to) < 0)
@@ -215,8 +206,8 @@ int store_install(struct store *s, const char *dir)
 
 int store_swap(struct store *s, uint64_t index, struct tally_errmsg *msg)
 {
-	char *dir = swap_path(s->dir, STORE_NEW_DIR);
-	char *file = swap_path(dir, "data.mdb");
+	char *dir = tally_format("%s/%s", s->dir, STORE_NEW_DIR);
+	char *file = tally_format("%s/%s", dir, "data.mdb");
 	struct store_state st;
 	int err = swap_inspect(s, file, false, &st);
 
