@@ -40,13 +40,10 @@ static int list_chunks(
 	struct tally_bytes key, value;
 	struct store_iter *it;
 	struct entry e;
-	int err = store_iter_open(t, STORE_ENTRY, &it);
+	int err = store_iter_start(
+	    t, STORE_ENTRY, tally_bytes(&first, 1), &it, &key, &value);
 
-	if (err)
-		return err;
-	store_iter_limit(it, tally_bytes(&first, 1));
-	err = store_iter_seek(it, tally_bytes(&first, 1), &key, &value);
-	while (!err && key.p[0] == TALLY_SPACE_BLOBS) {
+	while (!err) {
 		err = entry_decode(value, &e);
 		if (!err)
 			err = blob_list_entry(&e, out);
@@ -66,12 +63,9 @@ static int list_parts(struct store_txn *t, struct tally_buf *out)
 	struct tally_bytes key, part, path, record;
 	struct store_iter *it;
 	struct entry e;
-	int err = store_iter_open(t, STORE_STAGE, &it);
+	int err = store_iter_start(
+	    t, STORE_STAGE, tally_bytes(&tag, 1), &it, &key, &part);
 
-	if (err)
-		return err;
-	store_iter_limit(it, tally_bytes(&tag, 1));
-	err = store_iter_seek(it, tally_bytes(&tag, 1), &key, &part);
 	while (!err) {
 		struct tally_reader in = tally_reader(part.p, part.len);
 		struct stage_part of;

@@ -42,15 +42,14 @@ int restore_scan_scope(struct store_txn *t, enum tally_space space,
 	int err =
 	    scope->tenant.len ? query_scope(t, space, scope->tenant, &s) : 0;
 
-	if (err || (err = store_iter_open(t, STORE_ENTRY, &it)))
+	if (err)
 		return err;
 	low = entry_key(buf, space, s.tenant, scope->path);
 	if (!scope->tenant.len)
 		low.len = 1;
-	err = store_iter_seek(it, low, &key, &value);
-	while (!err && tally_bytes_starts(key, low) &&
-	       (!tally_path_within(entry_key_path(key), scope->path) ||
-		   !(stop = fn(STORE_ENTRY, key, value, arg))))
+	err = store_iter_start(t, STORE_ENTRY, low, &it, &key, &value);
+	while (!err && (!tally_path_within(entry_key_path(key), scope->path) ||
+			   !(stop = fn(STORE_ENTRY, key, value, arg))))
 		err = store_iter_next(it, &key, &value);
 	store_iter_close(it);
 	return stop || err == TALLY_ENOTFOUND ? stop : err;

@@ -116,21 +116,17 @@ static int event_oldest(struct fsm_ctx *c, struct tally_bytes name,
 {
 	uint8_t low[ENTRY_KEY_MAX];
 	struct tally_bytes key, path = topic_block(buf, name, 0);
-	struct store_iter *it;
-	int err = store_iter_open(c->txn, STORE_ENTRY, &it);
+	const struct tally_bytes first =
+	    entry_key(low, c->space, c->tenant.id, path);
+	int err = store_seek(c->txn, STORE_ENTRY, first,
+	    first.len - TOPIC_BLOCK_NAME_LEN, &key, NULL);
 
-	if (err)
-		return err;
-	err = store_iter_seek(
-	    it, entry_key(low, c->space, c->tenant.id, path), &key, NULL);
-	if (!err && (key.len != ENTRY_KEY_HEAD_LEN + path.len ||
-			memcmp(key.p, low, key.len - TOPIC_BLOCK_NAME_LEN)))
+	if (!err && key.len != first.len)
 		err = TALLY_ENOTFOUND;
 	if (!err) {
 		memcpy(buf, key.p + ENTRY_KEY_HEAD_LEN, path.len);
 		*out = path;
 	}
-	store_iter_close(it);
 	return err;
 }
 

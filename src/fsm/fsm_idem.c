@@ -209,21 +209,18 @@ static int queue_first(
 {
 	uint8_t head[QUEUE_HEAD_LEN] = {'t'};
 	struct tally_bytes key, value;
-	struct store_iter *it;
-	int err = store_iter_open(c->txn, STORE_IDEM, &it);
+	int err;
 
-	if (err)
-		return err;
 	put_be64(head + 1, from);
-	err =
-	    store_iter_seek(it, tally_bytes(head, sizeof(head)), &key, &value);
+	err = store_seek(c->txn, STORE_IDEM, tally_bytes(head, sizeof(head)), 0,
+	    &key, &value);
 	if (err == TALLY_ENOTFOUND) /* wrap around */
-		err = store_iter_seek(it, tally_bytes(head, 1), &key, &value);
+		err = store_seek(
+		    c->txn, STORE_IDEM, tally_bytes(head, 1), 0, &key, &value);
 	if (!err && key.len != QUEUE_KEY_LEN)
 		err = TALLY_ENOTFOUND;
 	if (!err)
 		memcpy(out, key.p, key.len);
-	store_iter_close(it);
 	return err;
 }
 

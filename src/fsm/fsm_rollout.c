@@ -744,14 +744,10 @@ int query_rollouts(struct store_txn *t, struct tally_bytes prefix,
 	struct rollout *rollout = tally_new(struct rollout);
 	struct rollout_report report;
 	struct tally_bytes key, value;
-	struct store_iter *it = NULL;
-	int err = store_iter_open(t, STORE_USAGE, &it);
+	struct store_iter *it;
+	int err = store_iter_start(t, STORE_USAGE, prefix, &it, &key, &value);
 
-	if (!err) {
-		store_iter_limit(it, prefix);
-		err = store_iter_seek(it, prefix, &key, &value);
-	}
-	while (!err && tally_bytes_starts(key, prefix)) {
+	while (!err) {
 		const bool is_report = key.len > ROLLOUT_KEY_LEN;
 
 		err = is_report ? rollout_report_decode(value, &report)
@@ -766,8 +762,7 @@ int query_rollouts(struct store_txn *t, struct tally_bytes prefix,
 		if (!err)
 			err = store_iter_next(it, &key, &value);
 	}
-	if (it)
-		store_iter_close(it);
+	store_iter_close(it);
 	free(rollout);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }

@@ -40,20 +40,15 @@ int chunk_index_next(
 {
 	uint8_t after[KEY_LEN + 1] = {0};
 	struct tally_bytes key;
-	struct store_iter *it;
-	int err = store_iter_open(t, STORE_USAGE, &it);
+	int err;
 
-	if (err)
-		return err;
 	(void)index_key(after, tenant, hash);
-	store_iter_limit(it, tally_bytes(after, KEY_LEN - BLOB_HASH_LEN));
-	err =
-	    store_iter_seek(it, tally_bytes(after, sizeof(after)), &key, NULL);
+	err = store_seek(t, STORE_USAGE, tally_bytes(after, sizeof(after)),
+	    KEY_LEN - BLOB_HASH_LEN, &key, NULL);
 	if (!err && key.len != KEY_LEN)
 		err = TALLY_ECORRUPT;
 	if (!err)
 		memcpy(hash, key.p + KEY_LEN - BLOB_HASH_LEN, BLOB_HASH_LEN);
-	store_iter_close(it);
 	return err;
 }
 

@@ -176,7 +176,7 @@ static void walk_record(struct walk *w, const uint8_t *page, uint64_t number,
 static void walk_check_order(
     struct walk *w, uint64_t number, struct tally_bytes key, bool is_separator)
 {
-	int order = store_key_compare(tally_bytes(w->bound, w->bound_len), key);
+	int order = tally_bytes_cmp(tally_bytes(w->bound, w->bound_len), key);
 
 	if (w->is_ordered &&
 	    (order > 0 || (order == 0 && !w->bound_is_separator)))

@@ -351,6 +351,17 @@ int store_iter_prev(struct store_iter *it, struct tally_bytes *out_key,
     struct tally_bytes *out_value) TALLY_MUST_CHECK;
 /* Delete the current record (unhashed databases only). */
 int store_iter_del(struct store_iter *it) TALLY_MUST_CHECK;
+/* Open a cursor that is limited to prefix, and move it to its first record.
+ * Close *out even on failure. */
+int store_iter_start(struct store_txn *t, enum store_db db,
+    struct tally_bytes prefix, struct store_iter **out,
+    struct tally_bytes *out_key,
+    struct tally_bytes *out_value) TALLY_MUST_CHECK;
+/* Get the first record at or after key, as store_iter_seek does, provided that
+ * its key shares the first prefix_len bytes. Needs no cursor. */
+int store_seek(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    size_t prefix_len, struct tally_bytes *out_key,
+    struct tally_bytes *out_value) TALLY_MUST_CHECK;
 
 /* --- bulk loading, for restore */
 

@@ -193,8 +193,6 @@ bool store_record_is_valid(
 /* Write a record without changing the state hash or the sum of checksums. */
 int store_write(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value, uint64_t checksum) TALLY_MUST_CHECK;
-/* Compare in LMDB's key order. */
-int store_key_compare(struct tally_bytes a, struct tally_bytes b);
 bool store_scrub_has_passed(
     const struct store_scrub *s, enum store_db db, struct tally_bytes key);
 

@@ -61,14 +61,6 @@ bool store_record_is_valid(
 	       get_le64(raw.p) == store_checksum(db, key, store_payload(raw));
 }
 
-int store_key_compare(struct tally_bytes a, struct tally_bytes b)
-{
-	size_t len = a.len < b.len ? a.len : b.len;
-	int order = len ? memcmp(a.p, b.p, len) : 0;
-
-	return order ? order : (a.len > b.len) - (a.len < b.len);
-}
-
 /* --- verified LMDB operations; these return LMDB codes */
 
 static int raw_get(MDB_txn *txn, MDB_dbi dbi, unsigned db,
@@ -113,7 +105,7 @@ static int raw_neighbour(MDB_cursor *cursor, enum store_db db,
 		return rc;
 	if (!store_key_matches(db, store_bytes(k), store_bytes(v)))
 		return STORE_BAD_CHECKSUM;
-	return side * store_key_compare(store_bytes(k), key) > 0
+	return side * tally_bytes_cmp(store_bytes(k), key) > 0
 		   ? 0
 		   : STORE_BAD_ORDER;
 }
@@ -147,7 +139,7 @@ static int raw_move(struct store_iter *it, MDB_val k, MDB_cursor_op op)
 		return rc;
 	if (!store_key_matches(it->db, store_bytes(k), store_bytes(v)))
 		return STORE_BAD_CHECKSUM;
-	if (op == MDB_NEXT && store_key_compare(previous, store_bytes(k)) >= 0)
+	if (op == MDB_NEXT && tally_bytes_cmp(previous, store_bytes(k)) >= 0)
 		return STORE_BAD_ORDER;
 	it->found_key = store_bytes(k);
 	it->found_raw = store_bytes(v);
@@ -445,6 +437,35 @@ int store_iter_prev(struct store_iter *it, struct tally_bytes *out_key,
     struct tally_bytes *out_value)
 {
 	return iter_move(it, MDB_PREV, out_key, out_value);
+}
+
+int store_iter_start(struct store_txn *t, enum store_db db,
+    struct tally_bytes prefix, struct store_iter **out,
+    struct tally_bytes *out_key, struct tally_bytes *out_value)
+{
+	int err;
+
+	*out = NULL;
+	err = store_iter_open(t, db, out);
+	if (err)
+		return err;
+	store_iter_limit(*out, prefix);
+	return store_iter_seek(*out, prefix, out_key, out_value);
+}
+
+int store_seek(struct store_txn *t, enum store_db db, struct tally_bytes key,
+    size_t prefix_len, struct tally_bytes *out_key,
+    struct tally_bytes *out_value)
+{
+	struct store_iter *it;
+	int err = store_iter_open(t, db, &it);
+
+	if (err)
+		return err;
+	store_iter_limit(it, tally_bytes(key.p, prefix_len));
+	err = store_iter_seek(it, key, out_key, out_value);
+	store_iter_close(it);
+	return err;
 }
 
 /* Delete the current record, which has just been verified. */

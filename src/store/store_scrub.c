@@ -16,7 +16,7 @@ bool store_scrub_has_passed(
 {
 	if (db != s->db)
 		return db < s->db;
-	return store_key_compare(key, tally_bytes(s->key, s->key_len)) <= 0;
+	return tally_bytes_cmp(key, tally_bytes(s->key, s->key_len)) <= 0;
 }
 
 void store_scrub_rewind(struct store_txn *t)

@@ -106,18 +106,15 @@ static int chunks_trim(struct fsm_ctx *c, uint64_t grace_ms, uint32_t max)
 	uint8_t low[AGE_KEY_LEN], hash[BLOB_HASH_LEN] = {0};
 	const struct tally_bytes head = {
 	    age_key(low, c->tenant.id, 0, hash).p, AGE_KEY_HEAD_LEN};
-	struct store_iter *it;
-	int err = store_iter_open(c->txn, STORE_USAGE, &it);
+	int err = 0;
 
-	if (err)
-		return err;
 	for (; !err && max; max--) {
 		struct chunk_record was;
 		struct tally_bytes key;
 
-		err = store_iter_seek(it, head, &key, NULL);
-		if (err || key.len != AGE_KEY_LEN ||
-		    !tally_bytes_starts(key, head))
+		err =
+		    store_seek(c->txn, STORE_USAGE, head, head.len, &key, NULL);
+		if (err || key.len != AGE_KEY_LEN)
 			break;
 		memcpy(hash, key.p + AGE_KEY_HEAD_LEN + 8, sizeof(hash));
 		err = chunk_index_get(c->txn, c->tenant.id, hash, &was);
@@ -125,7 +122,6 @@ static int chunks_trim(struct fsm_ctx *c, uint64_t grace_ms, uint32_t max)
 			break;
 		err = chunk_replace(c, hash, &was, &forgotten);
 	}
-	store_iter_close(it);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 

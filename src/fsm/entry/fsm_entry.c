@@ -36,20 +36,13 @@ int fsm_first_child(
 {
 	uint8_t buf[ENTRY_KEY_MAX + 1];
 	struct tally_bytes low, key;
-	struct store_iter *it;
 	int err;
 
 	low = record_key(c, buf, path);
 	buf[low.len++] = '/';
-	err = store_iter_open(c->txn, STORE_ENTRY, &it);
-	if (err)
-		return err;
-	err = store_iter_seek(it, low, &key, NULL);
-	if (!err && (key.len < low.len || memcmp(key.p, low.p, low.len) != 0))
-		err = TALLY_ENOTFOUND;
+	err = store_seek(c->txn, STORE_ENTRY, low, low.len, &key, NULL);
 	if (!err)
 		*out = entry_key_path(key);
-	store_iter_close(it);
 	return err;
 }
 

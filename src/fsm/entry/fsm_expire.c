@@ -36,13 +36,10 @@ static int expire_first(struct fsm_ctx *c, uint64_t low, int64_t by_ms,
     uint8_t *buf, struct tally_bytes *out_path)
 {
 	struct tally_bytes key, value;
-	struct store_iter *it;
 	const uint8_t from = (uint8_t)(low >> 56);
-	int err = store_iter_open(c->txn, STORE_EXPIRY, &it);
+	int err = store_seek(
+	    c->txn, STORE_EXPIRY, tally_bytes(&from, 1), 0, &key, &value);
 
-	if (err)
-		return err;
-	err = store_iter_seek(it, tally_bytes(&from, 1), &key, &value);
 	if (!err &&
 	    (key.len < 8 + ENTRY_KEY_HEAD_LEN || key.len > 8 + ENTRY_KEY_MAX))
 		err = TALLY_ECORRUPT;
@@ -51,7 +48,6 @@ static int expire_first(struct fsm_ctx *c, uint64_t low, int64_t by_ms,
 		err = TALLY_ENOTFOUND;
 	if (!err)
 		err = expire_follow(c, key, buf, out_path);
-	store_iter_close(it);
 	return err;
 }
 

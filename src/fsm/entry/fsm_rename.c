@@ -67,13 +67,8 @@ static int rename_collect(
 
 	low = entry_key(buf, c->space, c->tenant.id, op->key);
 	buf[low.len++] = '/';
-	err = store_iter_open(c->txn, STORE_ENTRY, &it);
-	if (err)
-		return err;
-	store_iter_limit(it, low);
-	err = store_iter_seek(it, low, &key, &value);
-	while (
-	    !err && key.len > low.len && memcmp(key.p, low.p, low.len) == 0) {
+	err = store_iter_start(c->txn, STORE_ENTRY, low, &it, &key, &value);
+	while (!err && key.len > low.len) {
 		err = rename_add(op, entry_key_path(key), value, l);
 		if (!err)
 			err = store_iter_next(it, &key, &value);

@@ -511,10 +511,10 @@ static int select_largest(struct fsm_ctx *c, uint64_t *out_second)
 	int err = account_flush(c);
 
 	*out_second = 0;
-	if (err || (err = store_iter_open(c->txn, STORE_HISTORY, &it)))
+	if (err)
 		return err;
-	store_iter_limit(it, tally_bytes(&tag, 1));
-	for (err = store_iter_seek(it, tally_bytes(&tag, 1), &key, &raw);
+	for (err = store_iter_start(
+		 c->txn, STORE_HISTORY, tally_bytes(&tag, 1), &it, &key, &raw);
 	     !err && !(err = history_account_decode(raw, &a));
 	     err = store_iter_next(it, &key, &raw)) {
 		*out_second = MAX(*out_second, MIN(most, account_bytes(&a)));

@@ -31,21 +31,6 @@ struct erasure {
 
 static const struct tally_bytes none = {NULL, 0};
 
-/* Find the first key in STORE_HISTORY that has the prefix. */
-static int key_first(
-    struct store_txn *t, struct tally_bytes prefix, struct tally_bytes *out)
-{
-	struct store_iter *it;
-	int err = store_iter_open(t, STORE_HISTORY, &it);
-
-	if (err)
-		return err;
-	store_iter_limit(it, prefix);
-	err = store_iter_seek(it, prefix, out, NULL);
-	store_iter_close(it);
-	return err;
-}
-
 /* --- following a file */
 
 /* Replace change by the next or the previous one of its path. */
@@ -132,7 +117,7 @@ static int erasure_step(struct fsm_ctx *c, int64_t *work)
 	    key = history_tenant_key(buf, HISTORY_TAG_ERASURE, tenant);
 	struct history_change change;
 	struct erasure e;
-	int err = key_first(c->txn, key, &key);
+	int err = store_seek(c->txn, STORE_HISTORY, key, key.len, &key, NULL);
 
 	if (err || (err = store_get(c->txn, STORE_HISTORY, key, &value)))
 		return err;

@@ -169,18 +169,12 @@ int history_tenant_next(
 {
 	uint8_t buf[HISTORY_TENANT_KEY_LEN];
 	struct tally_bytes key = history_tenant_key(buf, tag, *tenant + 1);
-	struct store_iter *it;
-	int err = store_iter_open(t, STORE_HISTORY, &it);
+	int err = store_seek(t, STORE_HISTORY, key, 1, &key, NULL);
 
-	if (err)
-		return err;
-	store_iter_limit(it, tally_bytes(buf, 1));
-	err = store_iter_seek(it, key, &key, NULL);
 	if (!err && key.len < HISTORY_TENANT_KEY_LEN)
 		err = TALLY_ECORRUPT;
 	if (!err)
 		*tenant = get_be32(key.p + 1);
-	store_iter_close(it);
 	return err;
 }
 

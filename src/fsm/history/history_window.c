@@ -271,18 +271,13 @@ static int patch_tenant(struct store_txn *t, const uint8_t *hash, uint32_t *out)
 {
 	uint8_t buf[HISTORY_CHUNK_KEY_LEN];
 	struct tally_bytes key = history_chunk_key(buf, 0, hash, true);
-	struct store_iter *it;
-	int err = store_iter_open(t, STORE_HISTORY, &it);
+	int err =
+	    store_seek(t, STORE_HISTORY, key, 1 + BLOB_HASH_LEN, &key, NULL);
 
-	if (err)
-		return err;
-	store_iter_limit(it, tally_bytes(buf, 1 + BLOB_HASH_LEN));
-	err = store_iter_seek(it, key, &key, NULL);
 	if (!err && key.len != sizeof(buf))
 		err = TALLY_ECORRUPT;
 	if (!err)
 		*out = get_be32(key.p + 1 + BLOB_HASH_LEN);
-	store_iter_close(it);
 	return err;
 }
 
@@ -310,13 +305,10 @@ int history_chunks(struct store_txn *t, struct tally_buf *out)
 	const uint8_t tag = HISTORY_TAG_CHUNK;
 	struct tally_bytes key;
 	struct store_iter *it;
-	int err = store_iter_open(t, STORE_HISTORY, &it);
+	int err = store_iter_start(
+	    t, STORE_HISTORY, tally_bytes(&tag, 1), &it, &key, NULL);
 
-	if (err)
-		return err;
-	store_iter_limit(it, tally_bytes(&tag, 1));
-	for (err = store_iter_seek(it, tally_bytes(&tag, 1), &key, NULL); !err;
-	     err = store_iter_next(it, &key, NULL))
+	for (; !err; err = store_iter_next(it, &key, NULL))
 		if (key.len == HISTORY_CHUNK_KEY_LEN)
 			tally_buf_put(
 			    out, key.p + HISTORY_TENANT_KEY_LEN, BLOB_HASH_LEN);

@@ -44,12 +44,10 @@ static int expired_each(struct fsm_ctx *c, struct tally_bytes prefix,
 {
 	struct tally_bytes key, value;
 	struct store_iter *it;
-	int err = store_iter_open(c->txn, STORE_USAGE, &it);
+	int err =
+	    store_iter_start(c->txn, STORE_USAGE, prefix, &it, &key, &value);
 
-	if (err)
-		return err;
-	err = store_iter_seek(it, prefix, &key, &value);
-	while (!err && tally_bytes_starts(key, prefix)) {
+	while (!err) {
 		uint8_t at[EXPIRED_KEY_LEN];
 		struct lock_entry e;
 		uint32_t n;

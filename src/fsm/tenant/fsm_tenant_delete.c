@@ -33,19 +33,15 @@ static int key_next(struct fsm_ctx *c, enum store_db db,
     uint8_t buf[STORE_KEY_MAX], size_t prefix_len, struct tally_bytes *key)
 {
 	struct tally_bytes found;
-	struct store_iter *it;
-	int err = store_iter_open(c->txn, db, &it);
+	int err;
 
-	if (err)
-		return err;
 	buf[key->len] = 0;
-	store_iter_limit(it, tally_bytes(buf, prefix_len));
-	err = store_iter_seek(it, tally_bytes(buf, key->len + 1), &found, NULL);
+	err = store_seek(c->txn, db, tally_bytes(buf, key->len + 1), prefix_len,
+	    &found, NULL);
 	if (!err && found.len >= STORE_KEY_MAX)
 		err = TALLY_ECORRUPT;
 	if (!err)
 		*key = tally_bytes(memcpy(buf, found.p, found.len), found.len);
-	store_iter_close(it);
 	return err;
 }
 

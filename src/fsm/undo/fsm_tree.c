@@ -82,14 +82,11 @@ static int census_take(struct store_txn *t, uint32_t tenant, struct census *out)
 	struct tally_bytes key, raw;
 	struct stage_tree tree;
 	struct store_iter *it;
-	int err = store_iter_open(t, STORE_STAGE, &it);
+	int err = store_iter_start(
+	    t, STORE_STAGE, tally_bytes(&tag, 1), &it, &key, &raw);
 
 	*out = (struct census){.tenant = tenant};
-	if (err)
-		return err;
-	store_iter_limit(it, tally_bytes(&tag, 1));
-	for (err = store_iter_seek(it, tally_bytes(&tag, 1), &key, &raw);
-	     !err && !(err = stage_tree_decode(raw, &tree));
+	for (; !err && !(err = stage_tree_decode(raw, &tree));
 	     err = store_iter_next(it, &key, &raw))
 		census_add(out, &tree);
 	store_iter_close(it);
@@ -132,15 +129,12 @@ static int part_get(struct store_txn *t, const struct stage_tree *tree,
 {
 	uint8_t buf[STAGE_KEY_MAX];
 	struct tally_bytes key;
-	struct store_iter *it;
-	int err = store_iter_open(t, STORE_STAGE, &it);
+	int err;
 
-	if (err)
-		return err;
 	*out = (struct stage_part){
 	    .id = tree->id, .number = number, .tenant = tally_bytes_str("")};
-	err = store_iter_seek(it, stage_part_key(buf, out), &key, out_items);
-	store_iter_close(it);
+	err = store_seek(
+	    t, STORE_STAGE, stage_part_key(buf, out), 0, &key, out_items);
 	if (!err)
 		err = stage_part_decode(key, out);
 	return err == TALLY_ENOTFOUND ||

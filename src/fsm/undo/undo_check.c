@@ -637,13 +637,10 @@ static int add_other_shares(
 	struct tally_bytes key, raw;
 	struct history_account a;
 	struct store_iter *it;
-	int err = store_iter_open(p->txn, STORE_HISTORY, &it);
+	int err = store_iter_start(
+	    p->txn, STORE_HISTORY, tally_bytes(&tag, 1), &it, &key, &raw);
 
-	if (err)
-		return err;
-	store_iter_limit(it, tally_bytes(&tag, 1));
-	for (err = store_iter_seek(it, tally_bytes(&tag, 1), &key, &raw);
-	     !err && !(err = history_account_decode(raw, &a));
+	for (; !err && !(err = history_account_decode(raw, &a));
 	     err = store_iter_next(it, &key, &raw))
 		if (get_be32(key.p + 1) != most.tenant)
 			*sum += MIN(a.record_bytes + a.chunk_bytes, most.bytes);

@@ -350,14 +350,10 @@ static int has_children(struct undo_plan *p, struct undo_item *i, bool *out)
 	*out = i->flags & UNDO_FILLED || i->key.len == ENTRY_KEY_HEAD_LEN;
 	if (*out)
 		return 0;
-	err = store_iter_open(p->txn, STORE_ENTRY, &it);
-	if (err)
-		return err;
 	memcpy(buf, i->key.p, i->key.len);
 	buf[i->key.len] = '/';
-	store_iter_limit(it, low);
-	for (err = store_iter_seek(it, low, &key, NULL); !err && !*out;
-	     err = store_iter_next(it, &key, NULL)) {
+	for (err = store_iter_start(p->txn, STORE_ENTRY, low, &it, &key, NULL);
+	     !err && !*out; err = store_iter_next(it, &key, NULL)) {
 		const struct undo_item *child = undo_find(p, key);
 
 		*out = !child || final_kind(p, child);

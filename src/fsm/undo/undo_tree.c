@@ -65,11 +65,9 @@ static int scan_tree(struct scan *s, enum tally_space space, uint32_t tenant)
 			err = scan_record(s, low, raw);
 		buf[low.len++] = '/';
 	}
-	if ((err && err != TALLY_ENOTFOUND) ||
-	    (err = store_iter_open(s->txn, STORE_ENTRY, &it)))
+	if (err && err != TALLY_ENOTFOUND)
 		return err;
-	store_iter_limit(it, low);
-	err = store_iter_seek(it, low, &key, &raw);
+	err = store_iter_start(s->txn, STORE_ENTRY, low, &it, &key, &raw);
 	while (!err && !(err = scan_record(s, key, raw))) {
 		s->bytes += raw.len;
 		err = s->is_bounded && (++s->count > UNDO_CHANGES_MAX ||
