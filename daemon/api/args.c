@@ -516,7 +516,7 @@ static int decode_parameter(struct decoder *d, const struct object *o,
 	if (err)
 		return err;
 	tally_buf_reset(&d->scratch);
-	if (http_unescape(escaped, false, &d->scratch) == TALLY_EINVAL)
+	if (http_unescape(escaped, &d->scratch) == TALLY_EINVAL)
 		return must_be(d, s, "correctly percent-encoded");
 	return set_scratch(d, s);
 }

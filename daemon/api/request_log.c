@@ -159,7 +159,7 @@ static bool has_parent_component(struct tally_bytes url_path)
 	struct tally_buf decoded = tally_buf(HTTP_HEAD_MAX);
 	bool found;
 
-	(void)http_unescape(url_path, false, &decoded);
+	(void)http_unescape(url_path, &decoded);
 	found = args_has_parent_component(tally_buf_bytes(&decoded));
 	tally_buf_fini(&decoded);
 	return found;

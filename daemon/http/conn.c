@@ -448,10 +448,8 @@ static void conn_tls_input(struct http_conn *c, const uint8_t *p, size_t len)
 		if (n)
 			conn_input(c, buf, n);
 	}
-	if (err) {
-		c->server->stats.tls_failures++;
+	if (err)
 		http_conn_close(c);
-	}
 }
 
 static void on_alloc(uv_handle_t *h, size_t size, uv_buf_t *out)

@@ -92,7 +92,6 @@ struct http_stats {
 	uint64_t errors_4xx;
 	uint64_t errors_5xx;
 	uint64_t timeouts;
-	uint64_t tls_failures; /* handshake and protocol errors */
 	uint64_t bytes_in;
 	uint64_t bytes_out;
 	unsigned conns;
@@ -301,13 +300,8 @@ void http_conn_refuse(struct http_conn *c, int err, const char *text);
 
 const char *http_method_name(enum http_method method);
 /* Percent-decode in and append it to out; TALLY_EINVAL for an invalid escape.
- * If plus_is_blank, '+' decodes to a space. */
-int http_unescape(
-    struct tally_bytes in, bool plus_is_blank, struct tally_buf *out);
-/* Append the form-decoded value of the first query parameter called name.
- * Returns 0, TALLY_ENOTFOUND or TALLY_EINVAL. */
-int http_query_get(
-    struct tally_bytes query, const char *name, struct tally_buf *out);
+ */
+int http_unescape(struct tally_bytes in, struct tally_buf *out);
 /* Resolve a single byte range (RFC 9110, section 14.1.2) against size. Returns
  * TALLY_ENOTFOUND if the header is absent or unusable and TALLY_ERANGE if the
  * range is unsatisfiable. */

@@ -43,8 +43,7 @@ const char *http_method_name(enum http_method method)
 	return names[method];
 }
 
-int http_unescape(
-    struct tally_bytes in, bool plus_is_blank, struct tally_buf *out)
+int http_unescape(struct tally_bytes in, struct tally_buf *out)
 {
 	size_t len = 0, need = 0;
 	int err = text_plain_len(in, &need);
@@ -56,8 +55,6 @@ int http_unescape(
 		int hi, lo;
 
 		q[len] = in.p[i];
-		if (in.p[i] == '+' && plus_is_blank)
-			q[len] = ' ';
 		if (in.p[i] != '%')
 			continue;
 		hi = text_hex(in.p[i + 1]);
@@ -69,29 +66,6 @@ int http_unescape(
 	}
 	out->len += len;
 	return 0;
-}
-
-int http_query_get(
-    struct tally_bytes query, const char *name, struct tally_buf *out)
-{
-	size_t name_len = strlen(name), start = out->len;
-
-	while (query.len) {
-		struct tally_bytes value = tally_bytes_cut(&query, '&');
-		struct tally_bytes key = tally_bytes_cut(&value, '=');
-		bool same;
-		int rc = http_unescape(key, true, out);
-
-		if (rc)
-			return rc;
-		same = out->len - start == name_len &&
-		       (name_len == 0 ||
-			   memcmp(out->p + start, name, name_len) == 0);
-		out->len = start;
-		if (same)
-			return http_unescape(value, true, out);
-	}
-	return TALLY_ENOTFOUND;
 }
 
 /* Parse a decimal number at *at, saturating on overflow. */

@@ -15,7 +15,6 @@
 enum {
 	CHUNK_DIR_LEN = 2, /* hex digits in a subdirectory name */
 	CHUNK_PATH_MAX = 1100,
-	CHUNK_PIECE = 64 << 10,
 	CHUNK_PART_PATH_MAX = CHUNK_PATH_MAX + 8,
 	CHUNK_BASE_MIN = 32 << 10,  /* a shorter chunk is cheap to rewrite */
 	CHUNK_SPLIT_COST = 8 << 10, /* a directory block and a partial block */

@@ -12,7 +12,6 @@
 
 enum {
 	BLOB_LIST_VERSION = 1,
-	BLOB_LIST_HEAD_LEN = 16,
 	BLOB_CHUNK = 4 << 20, /* bytes of every chunk but the last */
 	BLOB_HASH_LEN = 32,   /* BLAKE2b-256 */
 	BLOB_HEX_LEN = 2 * BLOB_HASH_LEN,

@@ -28,7 +28,6 @@ enum tally_event_kind {
 enum {
 	TALLY_EVENT_VERSION = 1,
 	TALLY_EVENT_HEAD_LEN = 32,
-	TALLY_EVENT_MAX = TALLY_EVENT_HEAD_LEN + 2 * TALLY_PATH_MAX,
 };
 
 struct tally_event {

@@ -85,15 +85,19 @@ static void fix_hold(struct fix *f, struct http_req *req)
 
 static unsigned long fix_number(struct http_req *req, const char *name)
 {
-	struct tally_buf v;
+	struct tally_bytes query = http_req_query(req);
 	unsigned long n = 0;
 
-	tally_buf_init(&v, 32);
-	if (http_query_get(http_req_query(req), name, &v) == 0) {
-		tally_buf_u8(&v, 0);
-		n = strtoul((char *)v.p, NULL, 10);
+	while (query.len) {
+		struct tally_bytes value = tally_bytes_cut(&query, '&');
+
+		if (!tally_bytes_eq(
+			tally_bytes_cut(&value, '='), tally_bytes_str(name)))
+			continue;
+		for (size_t i = 0; i < value.len; i++)
+			n = 10 * n + (unsigned long)(value.p[i] - '0');
+		break;
 	}
-	tally_buf_fini(&v);
 	return n;
 }
 

@@ -15,19 +15,18 @@ START_TEST(escapes_are_decoded)
 {
 	static const struct {
 		const char *in;
-		bool plus;
 		int rc;
 		const char *out;
 	} cases[] = {
-	    {"a%2Fb%2fc", false, 0, "a/b/c"},
-	    {"a+b", false, 0, "a+b"},
-	    {"a+b%2B", true, 0, "a b+"},
-	    {"", false, 0, ""},
-	    {"%", false, TALLY_EINVAL, ""},
-	    {"%4", false, TALLY_EINVAL, ""},
-	    {"ok%g1", false, TALLY_EINVAL, ""},
-	    {"%1g", false, TALLY_EINVAL, ""},
-	    {"%+1", false, TALLY_EINVAL, ""},
+	    {"a%2Fb%2fc", 0, "a/b/c"},
+	    {"a+b", 0, "a+b"},
+	    {"a+b%2B", 0, "a+b+"},
+	    {"", 0, ""},
+	    {"%", TALLY_EINVAL, ""},
+	    {"%4", TALLY_EINVAL, ""},
+	    {"ok%g1", TALLY_EINVAL, ""},
+	    {"%1g", TALLY_EINVAL, ""},
+	    {"%+1", TALLY_EINVAL, ""},
 	};
 	struct tally_buf b;
 
@@ -36,55 +35,19 @@ START_TEST(escapes_are_decoded)
 		tally_buf_reset(&b);
 		tally_buf_str(&b, "x");
 		ck_assert_int_eq(
-		    http_unescape(B(cases[i].in), cases[i].plus, &b),
-		    cases[i].rc);
+		    http_unescape(B(cases[i].in), &b), cases[i].rc);
 		tally_buf_u8(&b, 0);
 		ck_assert_str_eq((char *)b.p + 1, cases[i].out);
 	}
 	tally_buf_reset(&b);
-	ck_assert_int_eq(http_unescape(B("%00"), false, &b), 0);
+	ck_assert_int_eq(http_unescape(B("%00"), &b), 0);
 	ck_assert_uint_eq(b.len, 1);
 	ck_assert_uint_eq(b.p[0], 0);
 	tally_buf_fini(&b);
 	tally_buf_init(&b, 2);
-	ck_assert_int_eq(http_unescape(B("abc"), false, &b), TALLY_ETOOBIG);
+	ck_assert_int_eq(http_unescape(B("abc"), &b), TALLY_ETOOBIG);
 	tally_buf_reset(&b); /* applies to the decoded size */
-	ck_assert_int_eq(http_unescape(B("%01%02"), false, &b), 0);
-	tally_buf_fini(&b);
-}
-END_TEST
-
-START_TEST(query_gives_the_first_value)
-{
-	static const struct {
-		const char *query;
-		int rc;
-		const char *value;
-	} cases[] = {
-	    {"key=a%2Fb&x=1", 0, "a/b"},
-	    {"x=1&key=a=b&key=c", 0, "a=b"},
-	    {"x&key", 0, ""},
-	    {"key=", 0, ""},
-	    {"&&key=1", 0, "1"},
-	    {"k%65y=1", 0, "1"},
-	    {"keys=1&ke=2&x=key", TALLY_ENOTFOUND, ""},
-	    {"", TALLY_ENOTFOUND, ""},
-	    {"x=%zz&key=1", 0, "1"},
-	    {"%zz&key=1", TALLY_EINVAL, ""},
-	    {"key=%zz", TALLY_EINVAL, ""},
-	};
-	struct tally_buf b;
-
-	tally_buf_init(&b, 100);
-	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-		tally_buf_reset(&b);
-		tally_buf_str(&b, "x");
-		ck_assert_int_eq(
-		    http_query_get(B(cases[i].query), "key", &b), cases[i].rc);
-		tally_buf_u8(&b, 0);
-		ck_assert_uint_eq(b.p[0], 'x');
-		ck_assert_str_eq((char *)b.p + 1, cases[i].value);
-	}
+	ck_assert_int_eq(http_unescape(B("%01%02"), &b), 0);
 	tally_buf_fini(&b);
 }
 END_TEST
@@ -135,8 +98,7 @@ END_TEST
 
 int main(void)
 {
-	const TTest *tests[] = {escapes_are_decoded,
-	    query_gives_the_first_value, ranges_are_resolved};
+	const TTest *tests[] = {escapes_are_decoded, ranges_are_resolved};
 
 	return RUN_TESTS("http_text", tests);
 }
