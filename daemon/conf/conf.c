@@ -427,22 +427,13 @@ static int conf_fill(
 }
 
 static int conf_check_peers(
-    const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
+    const struct conf *c, enum conf_id *id, struct tally_errmsg *msg)
 {
-	enum conf_id id;
-
-	if (*c->listen.peer)
+	*id = *c->join ? CONF_JOIN : CONF_ADVERTISE;
+	if (*c->listen.peer || (!*c->join && !*c->advertise))
 		return 0;
-	if (*c->join)
-		id = CONF_JOIN;
-	else if (*c->advertise)
-		id = CONF_ADVERTISE;
-	else
-		return 0;
-	(void)tally_fail(msg, TALLY_EINVAL,
+	return tally_fail(msg, TALLY_EINVAL,
 	    "requires listen.peer, the address for peer connections");
-	conf_prefix_origin(in, id, c->source[id], msg);
-	return TALLY_EINVAL;
 }
 
 /* Return the number of addresses in join, or 0 if one is repeated. */
@@ -460,19 +451,19 @@ static unsigned conf_count_join(const struct conf *c)
 }
 
 static int conf_check_identity(
-    const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
+    const struct conf *c, enum conf_id *id, struct tally_errmsg *msg)
 {
 	bool is_standby = strcmp(c->role, "standby") == 0;
-	enum conf_id id = CONF_ROLE;
 	const char *problem;
 
+	*id = CONF_ROLE;
 	if (*c->name && !msg_name_is_valid(c->name)) {
-		id = CONF_NAME;
+		*id = CONF_NAME;
 		problem = "may contain only letters, digits, '.', '_' and '-', "
 			  "and must not be a number or start with '-'";
 	} else if (c->bootstrap_expect &&
 		   c->bootstrap_expect != conf_count_join(c)) {
-		id = CONF_BOOTSTRAP_EXPECT;
+		*id = CONF_BOOTSTRAP_EXPECT;
 		problem = "requires a join list of exactly that many distinct "
 			  "addresses, the same on every node";
 	} else if (!is_standby && strcmp(c->role, "voter") != 0) {
@@ -483,20 +474,18 @@ static int conf_check_identity(
 	} else {
 		return 0;
 	}
-	(void)tally_fail(msg, TALLY_EINVAL, "%s", problem);
-	conf_prefix_origin(in, id, c->source[id], msg);
-	return TALLY_EINVAL;
+	return tally_fail(msg, TALLY_EINVAL, "%s", problem);
 }
 
 /* Load the TLS files now, so that invalid ones fail a start or reload before
  * anything changes. */
 static int conf_check_tls(
-    const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
+    const struct conf *c, enum conf_id *id, struct tally_errmsg *msg)
 {
-	enum conf_id id = *c->tls.cert ? CONF_TLS_CERT : CONF_TLS_KEY;
 	struct tls_keys *keys = NULL;
 	int err = 0;
 
+	*id = *c->tls.cert ? CONF_TLS_CERT : CONF_TLS_KEY;
 	if (!*c->tls.cert && !*c->tls.key)
 		return 0;
 	if (!*c->tls.cert || !*c->tls.key)
@@ -505,19 +494,17 @@ static int conf_check_tls(
 	else
 		err = tls_keys_load(c->tls.cert, c->tls.key, &keys, msg);
 	tls_keys_free(keys);
-	if (err)
-		conf_prefix_origin(in, id, c->source[id], msg);
-	return err ? TALLY_EINVAL : 0;
+	return err;
 }
 
 static int conf_check_archive(
-    const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
+    const struct conf *c, enum conf_id *id, struct tally_errmsg *msg)
 {
 	const struct object_store_opts opts = conf_s3_opts(c);
-	enum conf_id id = *c->archive.s3 ? CONF_ARCHIVE_S3 : CONF_ARCHIVE_DIR;
 	struct object_store *store = NULL;
 	int err = 0;
 
+	*id = *c->archive.s3 ? CONF_ARCHIVE_S3 : CONF_ARCHIVE_DIR;
 	if (*c->archive.dir && *c->archive.s3)
 		err =
 		    tally_fail(msg, TALLY_EINVAL, "conflicts with archive.dir");
@@ -533,9 +520,7 @@ static int conf_check_archive(
 	else if (*c->archive.s3) /* checks the endpoint and credentials */
 		err = object_store_open(c->archive.s3, &opts, &store, msg);
 	object_store_close(store);
-	if (err)
-		conf_prefix_origin(in, id, c->source[id], msg);
-	return err ? TALLY_EINVAL : 0;
+	return err;
 }
 
 struct object_store_opts conf_s3_opts(const struct conf *c)
@@ -559,65 +544,63 @@ int conf_backup_key(
 }
 
 static int conf_check_backup(
-    const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
+    const struct conf *c, enum conf_id *id, struct tally_errmsg *msg)
 {
 	const struct object_store_opts opts = conf_s3_opts(c);
-	enum conf_id id = *c->backup.key_file ? CONF_BACKUP_KEY_FILE
-					      : CONF_BACKUP_PASSPHRASE_FILE;
 	struct object_store *store = NULL;
 	struct schedule schedule;
 	struct crypt_key *key = NULL;
 	int err = conf_backup_key(c, &key, msg);
 
+	*id = *c->backup.key_file ? CONF_BACKUP_KEY_FILE
+				  : CONF_BACKUP_PASSPHRASE_FILE;
 	if (key || !(*c->backup.key_file || *c->backup.passphrase_file))
-		id = CONF_BACKUP_OLD_KEY_FILES;
+		*id = CONF_BACKUP_OLD_KEY_FILES;
 	crypt_key_free(key);
 	if (!err && *c->backup.schedule) {
-		id = CONF_BACKUP_SCHEDULE;
+		*id = CONF_BACKUP_SCHEDULE;
 		err = schedule_parse(c->backup.schedule, &schedule, msg);
 	}
 	if (!err && strstr(c->backup.dir, "://")) {
-		id = CONF_BACKUP_DIR;
+		*id = CONF_BACKUP_DIR;
 		err = tally_fail(msg, TALLY_EINVAL,
 		    "must be a directory; use backup.s3 for a bucket");
 	}
 	if (!err && *c->backup.s3) {
-		id = CONF_BACKUP_S3;
+		*id = CONF_BACKUP_S3;
 		err = object_store_is_s3(c->backup.s3)
 			  ? object_store_open(c->backup.s3, &opts, &store, msg)
 			  : tally_fail(msg, TALLY_EINVAL,
 				"must have the form s3://BUCKET[/PREFIX]");
 		object_store_close(store);
 	}
-	if (err)
-		conf_prefix_origin(in, id, c->source[id], msg);
-	return err ? TALLY_EINVAL : 0;
+	return err;
 }
 
 static int conf_check_blobs(
-    const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
+    const struct conf *c, enum conf_id *id, struct tally_errmsg *msg)
 {
 	const struct object_store_opts opts = conf_s3_opts(c);
 	const bool is_s3 = strcmp(c->blobs.backend, "s3") == 0;
-	enum conf_id id = CONF_BLOBS_BACKEND;
 	struct object_store *store = NULL;
 	struct crypt_key *key = NULL;
 	const char *problem = NULL;
 	int err = 0;
 
+	*id = CONF_BLOBS_BACKEND;
 	if (!is_s3 && strcmp(c->blobs.backend, "local") != 0) {
 		problem = "must be local or s3";
 	} else if (is_s3 && !object_store_is_s3(c->blobs.s3)) {
 		problem = "s3 requires blobs.s3 to be s3://BUCKET[/PREFIX]";
 	} else if (!is_s3 && (*c->blobs.s3 || *c->blobs.key_file)) {
-		id = *c->blobs.s3 ? CONF_BLOBS_S3 : CONF_BLOBS_KEY_FILE;
+		*id = *c->blobs.s3 ? CONF_BLOBS_S3 : CONF_BLOBS_KEY_FILE;
 		problem = "requires blobs.backend to be s3";
 	} else if (strstr(c->blobs.dir, "://")) {
-		id = CONF_BLOBS_DIR;
+		*id = CONF_BLOBS_DIR;
 		problem = "must be a directory; use blobs.s3 for a bucket";
 	} else if (is_s3) {
 		err = object_store_open(c->blobs.s3, &opts, &store, msg);
-		id = err ? CONF_BLOBS_S3 : CONF_BLOBS_KEY_FILE;
+		*id = err ? CONF_BLOBS_S3 : CONF_BLOBS_KEY_FILE;
 		if (!err)
 			err =
 			    crypt_key_load(c->blobs.key_file, NULL, &key, msg);
@@ -626,38 +609,35 @@ static int conf_check_blobs(
 	crypt_key_free(key);
 	if (problem)
 		err = tally_fail(msg, TALLY_EINVAL, "%s", problem);
-	if (err)
-		conf_prefix_origin(in, id, c->source[id], msg);
-	return err ? TALLY_EINVAL : 0;
+	return err;
+}
+
+static int conf_check_raft(
+    const struct conf *c, enum conf_id *id, struct tally_errmsg *msg)
+{
+	*id = c->source[CONF_RAFT_HEARTBEAT_MS] == CONF_FROM_DEFAULT
+		  ? CONF_RAFT_ELECTION_TIMEOUT_MS
+		  : CONF_RAFT_HEARTBEAT_MS;
+	if (c->raft.heartbeat_ms <= c->raft.election_timeout_ms / 2)
+		return 0;
+	return tally_fail(msg, TALLY_EINVAL,
+	    "heartbeat_ms (%u) must be at most half of election_timeout_ms "
+	    "(%u)",
+	    c->raft.heartbeat_ms, c->raft.election_timeout_ms);
 }
 
 /* Check constraints between fields. */
 static int conf_check(
     const struct conf *c, const struct conf_input *in, struct tally_errmsg *msg)
 {
-	enum conf_id id = CONF_RAFT_HEARTBEAT_MS;
-	int err = conf_check_peers(c, in, msg);
+	enum conf_id id; /* the setting that a check has rejected */
 
-	if (!err)
-		err = conf_check_identity(c, in, msg);
-	if (!err)
-		err = conf_check_tls(c, in, msg);
-	if (!err)
-		err = conf_check_archive(c, in, msg);
-	if (!err)
-		err = conf_check_backup(c, in, msg);
-	if (!err)
-		err = conf_check_blobs(c, in, msg);
-	if (err)
-		return err;
-	if (c->raft.heartbeat_ms <= c->raft.election_timeout_ms / 2)
+	if (!conf_check_peers(c, &id, msg) &&
+	    !conf_check_identity(c, &id, msg) && !conf_check_tls(c, &id, msg) &&
+	    !conf_check_archive(c, &id, msg) &&
+	    !conf_check_backup(c, &id, msg) && !conf_check_blobs(c, &id, msg) &&
+	    !conf_check_raft(c, &id, msg))
 		return 0;
-	if (c->source[id] == CONF_FROM_DEFAULT)
-		id = CONF_RAFT_ELECTION_TIMEOUT_MS;
-	(void)tally_fail(msg, TALLY_EINVAL,
-	    "heartbeat_ms (%u) must be at most half of election_timeout_ms "
-	    "(%u)",
-	    c->raft.heartbeat_ms, c->raft.election_timeout_ms);
 	conf_prefix_origin(in, id, c->source[id], msg);
 	return TALLY_EINVAL;
 }

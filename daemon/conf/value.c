@@ -51,31 +51,12 @@ const char *conf_role_name(enum conf_role role)
 /* Return the keywords of an enumerated kind, or an empty list. */
 static struct conf_words conf_kind_words(enum conf_kind kind)
 {
-	switch (kind) {
-	case CONF_KIND_ROLE:
+	if (kind == CONF_KIND_ROLE)
 		return (struct conf_words){conf_roles, 4};
-	case CONF_KIND_BOOL:
+	if (kind == CONF_KIND_BOOL)
 		return (struct conf_words){conf_bools, 2};
-	case CONF_KIND_FORMAT:
+	if (kind == CONF_KIND_FORMAT)
 		return (struct conf_words){conf_formats, 2};
-	case CONF_KIND_U32:
-	case CONF_KIND_TIME:
-	case CONF_KIND_U64:
-	case CONF_KIND_SIZE:
-	case CONF_KIND_STR:
-	case CONF_KIND_SECRET:
-	case CONF_KIND_ADDR:
-	case CONF_KIND_ADDRS:
-	case CONF_KIND_LEVEL:
-	case CONF_KIND_OUTPUT:
-	case CONF_KIND_URL:
-	case CONF_KIND_NAMES:
-	case CONF_KIND_ORIGINS:
-	case CONF_KIND_NETS:
-	case CONF_KIND_MODE:
-	case CONF_KIND_RATE:
-		break;
-	}
 	return (struct conf_words){NULL, 0};
 }
 
