@@ -573,9 +573,7 @@ static void on_format_raised(struct proposal *p)
 		    "cannot select the newest log format; run "
 		    "`tally upgrade finalize`",
 		    F_ERR(p->err), F_END);
-	else
-		cmd_result_fini(&p->result);
-	tally_buf_fini(&p->op);
+	host_proposal_fini(p);
 	free(p);
 }
 
@@ -586,17 +584,10 @@ static void main_raise_format(struct daemon *d)
 	    .space = TALLY_SPACE_KEYS,
 	    .format.version = cmd_version_max()};
 	struct proposal *p = tally_new(struct proposal);
-	int err;
-
-	tally_buf_init(&p->op, CMD_ENTRY_MAX);
-	cmd_encode(&op, &p->op);
 	p->direct = true;
 	p->on_done = on_format_raised;
-	err = node_propose(d->node, p);
-	if (err) {
-		p->err = err;
+	if (host_propose(d->host, &op, p))
 		on_format_raised(p);
-	}
 }
 
 /* Start as the only member of a new cluster. */

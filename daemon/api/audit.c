@@ -11,6 +11,7 @@
 #include "daemon/api/reply.h"
 #include "daemon/api/request_log.h"
 #include "daemon/service/audit_node.h"
+#include "wire/name.h"
 
 enum {
 	SEEN_MAX = 4096, /* remembered uses of keys, and downloads */
@@ -134,16 +135,12 @@ static void add_arguments(const struct request *r, struct json_writer *line)
 static void add_target(const struct request *r, struct json_writer *line,
     uint64_t at, struct tally_bytes path)
 {
-	static const char *const spaces[] = {[TALLY_SPACE_KEYS] = "keys",
-	    [TALLY_SPACE_CACHE] = "cache",
-	    [TALLY_SPACE_BLOBS] = "blobs",
-	    [TALLY_SPACE_EVENTS] = "events"};
 
 	json_str(line, "op", r->op->name);
 	if (!(r->op->flags & OP_TENANT))
 		return;
-	if (r->space < sizeof(spaces) / sizeof(*spaces) && spaces[r->space])
-		json_str(line, "space", spaces[r->space]);
+	if (r->space <= TALLY_SPACE_EVENTS)
+		json_str(line, "space", tally_space_name(r->space));
 	add_nonempty(line, "tenant_id", r->client.tenant);
 	if (at)
 		json_u64_str(line, "at", at);

@@ -61,15 +61,6 @@ static void put_text(
 	}
 }
 
-static struct tally_bytes choice(const struct op_arg *arg, unsigned index)
-{
-	struct tally_bytes rest = tally_bytes_str(arg->choices);
-
-	while (index--)
-		(void)tally_bytes_cut(&rest, '|');
-	return tally_bytes_cut(&rest, '|');
-}
-
 static void put_members(
     struct json_writer *w, const struct op_schema *schema, const void *base);
 
@@ -101,7 +92,8 @@ static void put_argument(
 		json_bool(w, arg->name, *(const bool *)value);
 		break;
 	case ARG_ENUM:
-		json_text(w, arg->name, choice(arg, *(const unsigned *)value));
+		json_text(w, arg->name,
+		    op_choice_word(arg->choices, *(const unsigned *)value));
 		break;
 	case ARG_OBJECT:
 		json_object(w, arg->name);

@@ -215,7 +215,7 @@ int request_find_backups(struct request *r, int (*next)(struct request *r))
 	s = arena_alloc(&r->arena, sizeof(*s));
 	*s = (struct search){.request = r,
 	    .next = next,
-	    .tenant = (const char *)arena_copy(&r->arena, r->client.tenant).p,
+	    .tenant = arena_string(&r->arena, r->client.tenant),
 	    .sees_all = request_is_cluster_admin(r) || r->client.may_back_up};
 	return search_next(s);
 }

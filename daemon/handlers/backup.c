@@ -72,11 +72,10 @@ static struct backup_call *new_call(
 {
 	struct backup_call *c = arena_alloc(&r->arena, sizeof(*c));
 	const struct tally_bytes tenant = r->headers.tenant;
-	char *text = NULL;
+	const char *text = NULL;
 
 	if (tenant.len && !backup_id_valid(name))
-		text = memcpy(arena_alloc(&r->arena, tenant.len + 1), tenant.p,
-		    tenant.len);
+		text = arena_string(&r->arena, tenant);
 	c->job.run = run_call;
 	c->job.done = send_result;
 	c->request = r;
@@ -147,8 +146,8 @@ int handle_backup_verify_status(
 		    strcmp(verifications[i]->query.name, a->id) == 0)
 			p = &verifications[i]->job.progress;
 	backups_progress_json(p ? "reading" : "", "bytes",
-	    p ? p->bytes_done : 0, p ? p->bytes_total : 0, &r->out);
-	return reply_json(r);
+	    p ? p->bytes_done : 0, p ? p->bytes_total : 0, reply_begin(r));
+	return reply_json_line(r);
 }
 
 int handle_backup_delete(struct request *r, const struct backup_delete_args *a)
@@ -203,11 +202,9 @@ struct creation {
 static void on_started(struct backup_order *o, const char *id)
 {
 	struct creation *c = list_of(o, struct creation, order);
-	struct json_writer w;
 
-	json_begin(&w, &c->request->out);
-	json_str(&w, "id", id);
-	(void)json_finish_line(&w);
+	json_str(reply_begin(c->request), "id", id);
+	(void)json_finish_line(&c->request->json);
 	c->has_responded = reply_send(c->request, 202, REPLY_JSON) == 0;
 }
 
@@ -216,17 +213,14 @@ static void on_created(struct backup_order *o, int err,
 {
 	struct creation *c = list_of(o, struct creation, order);
 	struct request *r = c->request;
-	struct json_writer w;
 
 	if (c->has_responded) {
 		request_unref(r);
 	} else if (err) {
 		request_finish(r, request_fail(r, err, "%s", reason));
 	} else {
-		json_begin(&w, &r->out);
-		manifest_put_json(m, &w);
-		(void)json_finish_line(&w);
-		request_finish(r, reply_json(r));
+		manifest_put_json(m, reply_begin(r));
+		request_finish(r, reply_json_line(r));
 	}
 }
 
@@ -234,16 +228,15 @@ static void on_created(struct backup_order *o, int err,
 static int set_tenant(struct creation *c, struct tally_bytes name)
 {
 	struct request *r = c->request;
-	char *text = arena_alloc(&r->arena, name.len + 1);
 	struct fsm_tenant tenant;
 	int err = tenant_get_active(r->view.txn, name, &tenant);
 
-	c->order.tenant = memcpy(text, name.p, name.len);
+	c->order.tenant = arena_string(&r->arena, name);
 	if (err == TALLY_ENOTENANT)
 		return request_fail_tenant(r, name);
 	if (!err && !tenant.id)
-		return request_fail(
-		    r, TALLY_ENOTFOUND, "tenant \"%s\" is empty", text);
+		return request_fail(r, TALLY_ENOTFOUND,
+		    "tenant \"%s\" is empty", c->order.tenant);
 	return err;
 }
 

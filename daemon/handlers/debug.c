@@ -26,9 +26,7 @@ static const char *read_proc(struct request *r, const char *path)
 	struct tally_buf buf = tally_buf(PROC_FILE_MAX);
 
 	if (tally_file_get(path, &buf, NULL) == 0 && buf.len)
-		text =
-		    (const char *)arena_copy(&r->arena, tally_buf_bytes(&buf))
-			.p;
+		text = arena_string(&r->arena, tally_buf_bytes(&buf));
 	tally_buf_fini(&buf);
 	return text;
 }

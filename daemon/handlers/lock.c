@@ -8,6 +8,7 @@
 #include <sys/param.h>
 
 #include "daemon/metrics/metrics.h"
+#include "wire/name.h"
 
 enum {
 	LEASE_DEFAULT_S = 15,
@@ -285,9 +286,6 @@ static int find_locked_file(struct request *r, uint64_t ino,
     uint8_t buf[TALLY_PATH_MAX], struct tally_bytes *out_path,
     const char **out_space)
 {
-	static const char *const names[] = {[TALLY_SPACE_KEYS] = "keys",
-	    [TALLY_SPACE_CACHE] = "cache",
-	    [TALLY_SPACE_BLOBS] = "blobs"};
 	struct view *v = &r->view;
 
 	*out_path = tally_bytes(NULL, 0);
@@ -300,7 +298,7 @@ static int find_locked_file(struct request *r, uint64_t ino,
 		err = query_resolve(v->txn, &v->scope, ino, buf, out_path);
 		if (err == TALLY_ESTALE)
 			continue;
-		*out_space = names[s];
+		*out_space = tally_space_name(s);
 		return err;
 	}
 	return 0;

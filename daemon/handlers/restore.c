@@ -17,11 +17,6 @@ struct restoration {
 	struct tally_errmsg why;    /* it cannot */
 };
 
-static const char *copy_text(struct request *r, struct tally_bytes text)
-{
-	return memcpy(arena_alloc(&r->arena, text.len + 1), text.p, text.len);
-}
-
 static void on_staged(
     struct restore_order *o, int err, uint64_t revision, const char *reason)
 {
@@ -52,8 +47,8 @@ static int stage(struct undo *u)
 	if (!o->warning)
 		o->warning = u->backup.warning.text;
 	o->query.tenant =
-	    u->cmd.tenant.len ? copy_text(r, u->cmd.tenant) : NULL;
-	o->prefix = u->cmd.key.len ? copy_text(r, u->cmd.key) : NULL;
+	    u->cmd.tenant.len ? arena_string(&r->arena, u->cmd.tenant) : NULL;
+	o->prefix = u->cmd.key.len ? arena_string(&r->arena, u->cmd.key) : NULL;
 	o->undo = (struct cmd_undo){.policy = u->cmd.undo.policy,
 	    .omits_keys = u->cmd.undo.omits_keys,
 	    .omits_blobs = u->cmd.undo.omits_blobs,

@@ -39,17 +39,6 @@ static int normalize(struct request *r, struct tally_bytes *prefix)
 	return 0;
 }
 
-static void put_choice(
-    struct json_writer *w, const char *key, const char *choices, unsigned n)
-{
-	struct tally_bytes rest = tally_bytes_str(choices), word;
-
-	do
-		word = tally_bytes_cut(&rest, '|');
-	while (n--);
-	json_text(w, key, word);
-}
-
 static void put_version(struct json_writer *w, const char *key, uint64_t v)
 {
 	if (v)
@@ -87,7 +76,7 @@ static int on_reported(struct request *r, const struct cmd_result *result)
 	struct json_writer *w = reply_begin(r);
 	uint64_t good;
 
-	put_choice(w, "verdict", ROLLOUT_VERDICTS, rd_u8(&in));
+	json_text(w, "verdict", op_choice_word(ROLLOUT_VERDICTS, rd_u8(&in)));
 	json_u64(w, "interval_ms", rd_le32(&in));
 	json_u64(w, "resumed", rd_le64(&in));
 	put_version(w, "good", good = rd_le64(&in));
@@ -192,8 +181,9 @@ static int on_listed(const struct rollout *rollout,
 	json_str(w, "host", report->host);
 	json_str(w, "directory", report->directory);
 	json_str(w, "reporter", report->reporter);
-	put_choice(w, "state", ROLLOUT_STATES,
-	    rollout_state_since(rollout, report->state, report->seen_ms));
+	json_text(w, "state",
+	    op_choice_word(ROLLOUT_STATES,
+		rollout_state_since(rollout, report->state, report->seen_ms)));
 	json_bool(w, "stale", rollout_is_stale(report, now_ms));
 	json_bool(w, "stopped", report->has_stopped);
 	json_bool(w, "canary", report->is_canary);

@@ -139,7 +139,7 @@ void metrics_hist_get(enum metric_hist h, struct metrics_hist_view *out_view)
 
 /* /proc/self/statm counts all pages, the resident ones, and those of them that
  * belong to files. */
-static void metrics_memory(void)
+void metrics_refresh_memory(void)
 {
 	const uint64_t page = (uint64_t)sysconf(_SC_PAGESIZE);
 	FILE *f = fopen("/proc/self/statm", "re");
@@ -193,7 +193,7 @@ void metrics_refresh_process(void)
 
 	if (getrlimit(RLIMIT_NOFILE, &fds) == 0)
 		metrics_set(METRIC_PROCESS_MAX_FDS, fds.rlim_cur);
-	metrics_memory();
+	metrics_refresh_memory();
 	metrics_set(METRIC_PROCESS_OPEN_FDS, metrics_open_fds());
 	metrics_disk_io();
 	for (int level = 0; level < TALLY_LOG_LEVELS; level++)

@@ -94,4 +94,8 @@ void metrics_render_history(struct tally_buf *out, enum metrics_window w);
 /* The total operation count of one category, followed by a newline. */
 void metrics_render_ops(struct tally_buf *out, enum metrics_category c);
 
+/* Update METRIC_MEMORY_BYTES, which excludes mapped files, and
+ * METRIC_PROCESS_RESIDENT_MEMORY. */
+void metrics_refresh_memory(void);
+
 #endif

@@ -42,16 +42,12 @@ int backups_submit(struct backups *b, struct job *j)
 }
 
 void backups_progress_json(const char *step, const char *unit, uint64_t done,
-    uint64_t total, struct tally_buf *out)
+    uint64_t total, struct json_writer *w)
 {
-	struct json_writer w;
-
-	json_begin(&w, out);
-	json_str(&w, "step", step);
-	json_str(&w, "unit", unit);
-	json_u64(&w, "done", total ? MIN(done, total) : done);
-	json_u64(&w, "total", total);
-	(void)json_finish_line(&w);
+	json_str(w, "step", step);
+	json_str(w, "unit", unit);
+	json_u64(w, "done", total ? MIN(done, total) : done);
+	json_u64(w, "total", total);
 }
 
 /* --- Metrics */

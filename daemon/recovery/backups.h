@@ -64,7 +64,7 @@ void backups_drill_status(struct backups *b, struct tally_buf *out);
 
 /* Append the JSON object that describes the progress of a step. */
 void backups_progress_json(const char *step, const char *unit, uint64_t done,
-    uint64_t total, struct tally_buf *out);
+    uint64_t total, struct json_writer *w);
 /* Handle a MSG_BACKUP request. */
 void backups_on_request(struct host *h, struct transport_req *r);
 /* If this node is taking the backup id, or has failed to, add its progress to

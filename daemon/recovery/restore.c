@@ -13,6 +13,7 @@
 
 #include "base/file.h"
 #include "base/mem.h"
+#include "daemon/recovery/backups.h"
 #include "daemon/recovery/job_command.h"
 
 enum { UPLOAD_IDLE_MS = 600000 }; /* then an unused upload is deleted */
@@ -188,10 +189,8 @@ void restore_status(struct host *h, struct json_writer *w)
 	const uint64_t total = is_running ? s->job.progress.total : 0;
 	const char *const *step = steps[is_running ? s->run.step : 0];
 
-	json_str(w, "step", is_running ? step[0] : "");
-	json_str(w, "unit", step[1]);
-	json_u64(w, "done", total ? MIN(done, total) : done);
-	json_u64(w, "total", total);
+	backups_progress_json(
+	    is_running ? step[0] : "", step[1], done, total, w);
 }
 
 /* --- The service */

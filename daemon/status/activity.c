@@ -122,20 +122,6 @@ static void rank_tenants(struct activity *a)
 
 /* --- samples */
 
-/* Resident pages that no file backs; see statm in proc(5). */
-static uint64_t anonymous_bytes(void)
-{
-	FILE *f = fopen("/proc/self/statm", "re");
-	uint64_t resident = 0, shared = 0;
-
-	if (!f)
-		return 0;
-	if (fscanf(f, "%*u %" SCNu64 " %" SCNu64, &resident, &shared) != 2)
-		resident = shared;
-	(void)fclose(f);
-	return (resident - shared) * (uint64_t)sysconf(_SC_PAGESIZE);
-}
-
 static void read_counters(const struct http_stats *http, struct sample *s)
 {
 	struct metrics_hist_view writes, lists;
@@ -162,7 +148,8 @@ void activity_sample(struct activity *a, const struct http_stats *http)
 	struct activity_window w;
 
 	read_counters(http, &a->samples[a->count++ % SAMPLES]);
-	a->memory = anonymous_bytes();
+	metrics_refresh_memory();
+	a->memory = metrics_get(METRIC_MEMORY_BYTES);
 	if (a->count % ACTIVITY_RECENT_S == 0)
 		rank_tenants(a);
 	w = activity_window(a, 1);

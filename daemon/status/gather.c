@@ -35,9 +35,7 @@ static void describe_member(const struct status *s, const struct peer_info *m,
 	else
 		(void)snprintf(
 		    out->label, sizeof(out->label), "%" PRIu64, m->id);
-	out->role = m->role == MSG_ROLE_VOTER     ? "voter"
-		    : m->role == MSG_ROLE_STANDBY ? "standby"
-						  : "spare";
+	out->role = msg_role_name(m->role);
 	out->state = is_lost                      ? "unknown"
 		     : m->id == s->node.leader_id ? "leader"
 						  : "follower";

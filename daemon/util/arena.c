@@ -44,6 +44,11 @@ struct tally_bytes arena_copy(struct arena *a, struct tally_bytes in)
 	return tally_bytes(p, in.len);
 }
 
+const char *arena_string(struct arena *a, struct tally_bytes in)
+{
+	return (const char *)arena_copy(a, in).p;
+}
+
 void arena_fini(struct arena *a)
 {
 	for (struct arena_block *b = a->blocks, *next; b; b = next) {

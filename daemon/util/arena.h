@@ -19,6 +19,8 @@ struct arena {
 void *arena_alloc(struct arena *a, size_t size);
 /* Copy in and append a NUL, which the length does not include. */
 struct tally_bytes arena_copy(struct arena *a, struct tally_bytes in);
+/* Likewise, as a C string. */
+const char *arena_string(struct arena *a, struct tally_bytes in);
 void arena_fini(struct arena *a);
 
 #endif

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/hash.h"
 #include "base/mem.h"
 
 enum { BUCKETS = 1024, EXEMPT_BYTES_MAX = 256 << 20 };
@@ -25,12 +26,8 @@ static uint64_t refusals[SHARE_POOLS];
 
 static struct share **share_find(struct tally_bytes name)
 {
-	uint32_t hash = 2166136261; /* FNV-1a */
-	struct share **at;
+	struct share **at = &buckets[tally_hash(name) % BUCKETS];
 
-	for (size_t i = 0; i < name.len; i++)
-		hash = (hash ^ name.p[i]) * 16777619;
-	at = &buckets[hash % BUCKETS];
 	while (*at && !share_is(*at, name))
 		at = &(*at)->next;
 	return at;

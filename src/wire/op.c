@@ -150,3 +150,12 @@ int op_choice(const char *choices, struct tally_bytes word)
 	}
 	return -1;
 }
+
+struct tally_bytes op_choice_word(const char *choices, unsigned index)
+{
+	struct tally_bytes rest = tally_bytes_str(choices);
+
+	while (index--)
+		(void)tally_bytes_cut(&rest, '|');
+	return tally_bytes_cut(&rest, '|');
+}

@@ -202,5 +202,7 @@ const struct op_arg *op_arg_find(
 
 /* Return the index of word in a list like "a|b|c" (may be NULL), or -1. */
 int op_choice(const char *choices, struct tally_bytes word);
+/* The inverse of op_choice. Returns an empty word if index is out of range. */
+struct tally_bytes op_choice_word(const char *choices, unsigned index);
 
 #endif
