@@ -105,7 +105,7 @@ static void begin_stop(struct signals *s)
 	s->is_stopping = true;
 	restart_disable();
 	(void)notify_send("STOPPING=1");
-	host_stopping(s->host);
+	s->host->is_stopping = true; /* fails readiness from now on */
 	if (s->host->parts
 		.cluster) /* transfer leadership while still serving requests */
 		node_leave(s->host->parts.node, on_leave, s);

@@ -17,9 +17,6 @@
 #define SCHEMA(name, args)
 #include "wire/op_table.h"
 
-/* Send all metrics as Prometheus text, without checking the client's role. */
-int reply_metrics(struct request *r);
-
 /* Append the metrics of the mirrors of all tenants. */
 void rollout_put_metrics(struct store_txn *t, struct tally_buf *out);
 

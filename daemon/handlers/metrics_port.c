@@ -29,7 +29,7 @@ static const struct {
 } port_handlers[] = {
     {"health", handle_health},
     {"ready", handle_ready},
-    {"metrics", reply_metrics},
+    {"metrics", handle_metrics},
 };
 
 static bool may_connect(const struct http_peer *peer, void *arg)

@@ -196,7 +196,7 @@ static void put_breaker_metrics(struct tally_buf *out)
 	}
 }
 
-int reply_metrics(struct request *r)
+int handle_metrics(struct request *r)
 {
 	const struct status *s =
 	    status_gather(r->host, STATUS_VERDICT, NULL, &r->arena);
@@ -207,11 +207,6 @@ int reply_metrics(struct request *r)
 	account_put_metrics(r);
 	status_put_metrics(s, &r->out);
 	return reply_send(r, 200, "text/plain; version=0.0.4; charset=utf-8");
-}
-
-int handle_metrics(struct request *r)
-{
-	return reply_metrics(r);
 }
 
 int handle_stats(struct request *r)

@@ -86,7 +86,7 @@ static void stream_free(struct stream *s)
 	request_unref(r);
 }
 
-void stream_end(struct stream *s)
+static void stream_end(struct stream *s)
 {
 	const bool has_reason = s->request->out.len;
 

@@ -57,8 +57,6 @@ int stream_begin(
 /* End the streams of r's tenant that have these ops, and return their number.
  */
 uint64_t stream_end_all(struct request *r, const struct stream_ops *ops);
-/* Send request->out and end the response. s may be freed. */
-void stream_end(struct stream *s);
 /* Append the line that tells the client why a JSON stream ends. */
 void stream_put_ended(struct stream *s, const char *reason);
 

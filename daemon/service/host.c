@@ -308,11 +308,6 @@ void host_connect(struct host *h, const struct host_parts *parts)
 	host_on_progress(h); /* results may already be waiting */
 }
 
-void host_stopping(struct host *h)
-{
-	h->is_stopping = true;
-}
-
 void host_job_begin(struct host *h)
 {
 	impl(h)->jobs++;

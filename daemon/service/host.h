@@ -109,8 +109,6 @@ int host_add(struct host *h, const struct service *service,
 /* Return the state of a service that has been added. */
 void *host_state(struct host *h, const struct service *service);
 void host_connect(struct host *h, const struct host_parts *parts);
-/* Fail readiness from now on, because the node is shutting down. */
-void host_stopping(struct host *h);
 /* Stop accepting clients, and call on_drained from the loop once all requests
  * and jobs have ended. If jobs still ignore their cancellation after a few
  * seconds, it is called with has_stuck_jobs set, and nothing may be freed. */
