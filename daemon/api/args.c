@@ -11,7 +11,6 @@
 #include "base/duration.h"
 #include "base/text.h"
 #include "daemon/http/http.h"
-#include "daemon/service/key_store.h"
 #include "fsm/tenant/tenant.h"
 #include "wire/json.h"
 

@@ -8,7 +8,6 @@
 #include <sys/param.h>
 
 #include "daemon/api/auth.h"
-#include "daemon/api/reply.h"
 #include "daemon/api/request_log.h"
 #include "daemon/service/audit_node.h"
 #include "wire/name.h"

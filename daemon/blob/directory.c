@@ -15,7 +15,6 @@
 
 #include "base/dir_owner.h"
 #include "base/file.h"
-#include "base/mem.h"
 #include "blob/chunk.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/data_dir.h"

@@ -7,7 +7,6 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#include "base/mem.h"
 #include "wire/msg.h"
 
 static int reading_compare(const void *a, const void *b)

@@ -11,9 +11,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/log.h"
 #include "base/mem.h"
-#include "daemon/metrics/metrics.h"
 #include "daemon/cluster/peer_file.h"
 #include "daemon/cluster/cluster_priv.h"
 

@@ -16,7 +16,6 @@
 
 #include <sodium.h>
 #include <uv.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -20,12 +20,10 @@
 #include <config.h>
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/log.h"
 #include "base/mem.h"
 #include "daemon/cluster/cluster_priv.h"
 #include "daemon/cluster/peer_file.h"

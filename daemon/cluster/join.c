@@ -11,17 +11,11 @@
  * undoes an operator's later change. */
 #include <config.h>
 
-#include <inttypes.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <time.h>
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "base/mem.h"
 #include "daemon/snapshot/snapshot.h"
-#include "daemon/cluster/peer_file.h"
 #include "daemon/cluster/cluster_priv.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"

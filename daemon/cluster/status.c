@@ -16,7 +16,6 @@
  * 3. cl->format never decreases, because an upgrade cannot be undone. */
 #include <config.h>
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -4,7 +4,6 @@
 
 #include "daemon/conf/keyring.h"
 
-#include <fcntl.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -5,7 +5,6 @@
 #include "daemon/handlers/account.h"
 
 #include <sodium.h>
-#include <stdio.h>
 
 enum {
 	KEYS_PAGE_MAX = 10000,

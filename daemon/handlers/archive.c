@@ -5,7 +5,6 @@
 #include "daemon/handlers/handlers.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "daemon/handlers/scan.h"
 #include "daemon/recovery/upkeep.h"

@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "daemon/recovery/backups.h"
-#include "fsm/query.h"
 
 enum { VERIFICATIONS_MAX = 2 }; /* bounds their memory */
 

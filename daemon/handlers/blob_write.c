@@ -10,7 +10,6 @@
 
 #include <inttypes.h>
 
-#include "daemon/apply/apply.h"
 #include "daemon/http/multipart.h"
 
 enum {

@@ -6,13 +6,11 @@
 #include "daemon/handlers/handlers.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <sys/param.h>
 
 #include "audit/audit.h"
 #include "audit/audit_read.h"
 #include "base/job.h"
-#include "base/mem.h"
 #include "daemon/util/data_dir.h"
 #include "wire/log_page.h"
 

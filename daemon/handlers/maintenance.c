@@ -12,7 +12,6 @@
 #include "daemon/repair/compact.h"
 #include "daemon/repair/scrub.h"
 #include "daemon/util/alarm.h"
-#include "wire/json.h"
 
 enum { MAINTENANCE_POLL_MS = 20 };
 

@@ -10,8 +10,6 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
-#include "base/mem.h"
-
 void http_req_label(
     struct http_req *req, const char *operation, const uint8_t *key_id)
 {

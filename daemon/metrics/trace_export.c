@@ -5,7 +5,6 @@
 #include "daemon/metrics/trace_export.h"
 
 #include <inttypes.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

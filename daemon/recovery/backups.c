@@ -10,7 +10,6 @@
 
 #include "base/file.h"
 #include "base/log.h"
-#include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/data_dir.h"

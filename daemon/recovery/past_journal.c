@@ -7,8 +7,6 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#include "repo/keeper/survey.h"
-
 struct walk {
 	struct past_journal *order;
 	struct repo *repo;

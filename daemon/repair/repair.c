@@ -4,7 +4,6 @@
 
 #include "daemon/repair/repair.h"
 
-#include <errno.h>
 #include <poll.h>
 #include <sodium.h>
 #include <stdio.h>

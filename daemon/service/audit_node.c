@@ -5,10 +5,8 @@
 #include "daemon/service/audit_node.h"
 
 #include <pthread.h>
-#include <stdlib.h>
 
 #include "audit/anchor.h"
-#include "base/mem.h"
 #include "daemon/util/data_dir.h"
 
 enum {

@@ -6,7 +6,6 @@
 
 #include <sodium.h>
 
-#include "base/clock.h"
 #include "daemon/util/cluster_clock.h"
 
 struct tally_bytes key_name(struct key_id id, struct key_name *buf)

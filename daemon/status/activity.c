@@ -4,13 +4,10 @@
 
 #include "daemon/status/activity.h"
 
-#include <inttypes.h>
 #include <math.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"

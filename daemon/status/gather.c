@@ -14,7 +14,6 @@
 #include "daemon/service/key_store.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/fd_limit.h"
-#include "wire/json.h"
 #include "daemon/util/disk_watch.h"
 
 enum {

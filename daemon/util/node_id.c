@@ -10,11 +10,9 @@
 #include <inttypes.h>
 #include <sodium.h>
 #include <stdbool.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include <limits.h>
 
 #include "base/file.h"
 #include "base/json_writer.h"

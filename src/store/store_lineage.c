@@ -5,7 +5,6 @@
 
 #include "store/store_priv.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/mem.h"

@@ -5,7 +5,6 @@
 #include "wire/api_key.h"
 
 #include <sodium.h>
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 

@@ -6,8 +6,6 @@
 
 #include <string.h>
 
-#include "wire/entry.h"
-
 static const struct {
 	const char *name;
 	unsigned traits;

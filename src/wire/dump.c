@@ -12,7 +12,6 @@
 #include "base/text.h"
 #include "wire/json.h"
 #include "wire/name.h"
-#include "wire/op.h"
 
 enum { LINK_TARGET_MAX = 4095, QUOTED_MAX = 80 };
 

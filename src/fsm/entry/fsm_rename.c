@@ -6,10 +6,8 @@
 
 #include "fsm/fsm_priv.h"
 
-#include <stdlib.h>
 #include <string.h>
 
-#include "base/mem.h"
 #include "wire/path.h"
 
 /* Paths below the directory, each as u16 length and bytes. */

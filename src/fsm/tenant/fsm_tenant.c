@@ -3,8 +3,6 @@
 
 #include "fsm/fsm_priv.h"
 
-#include <string.h>
-
 #include "wire/api_key.h"
 #include "wire/path.h"
 

@@ -12,7 +12,6 @@
 #include <string.h>
 
 #include "wire/api_key.h"
-#include "wire/path.h"
 
 static const struct tally_bytes none = {NULL, 0};
 
