@@ -182,6 +182,9 @@ static int args_short_options(struct args *a, const char *word)
 		if (*letters == 'n' && a->c->cmd &&
 		    a->c->cmd->run == cli_history)
 			id = CLI_LIMIT;
+		/* This may be an argument of the operation instead. */
+		if (id == CLI_OPTS && strcmp(word, "-y") == 0)
+			return args_long_option(a, "--yes");
 		if (id == CLI_OPTS)
 			return args_unknown_option(a, option, word);
 		if (cli_opts[id].kind != CLI_FLAG)
@@ -533,8 +536,8 @@ static int args_check(struct cli *c, struct tally_errmsg *msg)
 	const size_t at = strcspn(kinds, "n");
 
 	if (c->n_args < c->cmd->min_args)
-		return tally_fail(msg, TALLY_EINVAL, "%.*s is missing",
-		    (int)strcspn(c->cmd->operands, " "), c->cmd->operands);
+		return tally_fail(msg, TALLY_EINVAL,
+		    "an operand is missing; expected %s", c->cmd->operands);
 	if (!kinds[at] ||
 	    !cli_take_name(c, at < c->n_args ? c->args[at] : "", msg))
 		return 0;

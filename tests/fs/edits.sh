@@ -121,7 +121,13 @@ would revert: 0 added, 1 changed, 0 removed"
 	for _ in 1 2; do tally revert alone --id once --yes; done
 	prints a tally get alone
 	tally set alone c
+	not ctl revert alone
+	grep 'add --yes' "$mnt/ctl/last_error"
+	ctl revert 'alone --dry-run' | jq -e '.changed == 1'
 	ctl revert 'alone --yes'
+	prints a tally get alone
+	tally set alone d
+	tally revert alone -y
 	prints a tally get alone
 	tally delete alone
 	http revert -d '{"path":"alone","yes":true}'

@@ -135,6 +135,7 @@ test_a_local_change_is_saved_before_it_is_undone() {
 
 test_a_dry_run_shows_the_differences_and_changes_nothing() {
 	named dry
+	refused 2 'missing; expected PREFIX DIR' tally mirror dry
 	echo old >dry/conf
 	echo new | tally set dry/conf -
 	tally set dry/extra 1
