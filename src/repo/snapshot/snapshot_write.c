@@ -623,8 +623,8 @@ static char *receipt_path(const char *data_dir, const struct timeline_id *t)
 	glob_t files = {0};
 
 	tally_buf_init(&ids, SIZE_MAX);
-	(void)glob("{/etc/machine-id,/sys/class/net/*/device/net/*/address}",
-	    GLOB_BRACE, NULL, &files);
+	(void)!tally_file_get("/etc/machine-id", &ids, NULL);
+	(void)glob("/sys/class/net/*/device/net/*/address", 0, NULL, &files);
 	for (size_t i = 0; i < files.gl_pathc; i++)
 		(void)!tally_file_get(files.gl_pathv[i], &ids, NULL);
 	hash = tally_hash_add(hash, tally_buf_bytes(&ids));
