@@ -6,6 +6,7 @@ dist_check_SCRIPTS += \
 	tests/guides/aegiskv.sh \
 	tests/guides/deed.sh \
 	tests/guides/entdb.sh \
+	tests/guides/examples.sh \
 	tests/guides/ferritedb.sh \
 	tests/guides/insidb.sh \
 	tests/guides/operations.sh \

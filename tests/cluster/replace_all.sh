@@ -12,8 +12,7 @@ blob_bytes=5000000 rate=32mbit
 election_ms=1000
 
 # The "wait" block that follows every change to a node.
-procedure=$(awk '/<!-- test: wait -->/ { getline; getline; print; exit }' \
-	"$top_srcdir/doc/OPERATIONS.md")
+procedure=$(doc_block wait | sed -n 1p)
 [[ $procedure == until* ]] || fail "the runbook has no wait block"
 
 chunks() {

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A model of the history, written from doc/HISTORY.md and doc/API.md.
+"""A model of the history, written from doc/HISTORY.md, tallyd(8) and doc/API.md.
 
 It shares no method with the store: it has a full copy of every state. A state maps
 (space, path) to an Entry. Directories that exist only while they have children, whether

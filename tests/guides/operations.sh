@@ -7,11 +7,7 @@ set -eu
 . "$top_srcdir/tests/guides/runbook"
 require jq etcd etcdctl
 
-# The test's user owns the daemons, so it is their administrator without sudo.
-mkdir "$work/bin"
-printf '#!/bin/sh\nexec "$@"\n' >"$work/bin/sudo"
-chmod +x "$work/bin/sudo"
-PATH=$work/bin:$PATH
+run_locally
 
 on() {
 	env -C "$work/$1" TALLY_SOCKET="$work/$1/sock" "${@:2}"
@@ -60,5 +56,6 @@ compromise secret "http://127.0.0.1:${port[0]}"
 
 runbook db2 remove member=db3
 wait_for reports db2 '.members == 2' status
+runbook db2 shrink
 crash 1
 no_quorum

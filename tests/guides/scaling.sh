@@ -8,11 +8,7 @@ set -eu
 . "$top_srcdir/tests/guides/runbook"
 require jq
 
-# The test's user owns the daemons, so it is their administrator without sudo.
-mkdir "$work/bin"
-printf '#!/bin/sh\nexec "$@"\n' >"$work/bin/sudo"
-chmod +x "$work/bin/sudo"
-PATH=$work/bin:$PATH
+run_locally
 
 on() {
 	env -C "$work/$1" TALLY_SOCKET="$work/$1/sock" "${@:2}"
@@ -96,7 +92,7 @@ expected=$(checksum old blog)
 [ "$(checksum running blog)" != "$expected" ] || fail "the comparison missed a late write"
 runbook old enable
 on old tally -k "$work/blog.key" get app/late
-move_blog
+check_output=no move_blog # the guide shows a first attempt
 runbook running credentials tenant=blog limits='bytes=100000000 rate=500'
 [ "$(checksum running blog)" = "$expected" ] || fail "blog differs in the running cluster"
 runbook old delete tenant=blog

@@ -236,13 +236,19 @@ detach_inherited_mounts() {
 		xargs -r umount --lazy --no-canonicalize || :
 }
 
-# doc_block NAME: print the command block of doc/*.md that follows the comment
-# <!-- test: NAME -->.
+# doc_block NAME [output]: print the commands of the block of doc/*.md that follows
+# the comment <!-- test: NAME -->, or else the output that it shows. In a "console"
+# block, a command begins with "$ " and continues after a final \ or |, and all
+# other lines are output.
 doc_block() {
-	awk -v mark="<!-- test: $1 -->" '
+	awk -v mark="<!-- test: $1 -->" -v output="${2:+1}" '
 		$0 == mark { found = 1; next }
-		found && /^```/ { if (inside) exit; inside = 1; next }
-		inside
+		found && /^```/ { if (inside) exit; inside = 1; console = /console/; next }
+		inside {
+			command = !console || continued || sub(/^\$ /, "")
+			continued = command && /[\\|]$/
+			if (output ? !command : command) print
+		}
 		END { exit !inside }' "${top_srcdir:?}"/doc/*.md || fail "no guide has a block named $1"
 }
 
