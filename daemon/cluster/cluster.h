@@ -218,6 +218,9 @@ struct peer_info {
  * NULL. Any thread. */
 size_t cluster_members(
     struct cluster *cl, struct peer_info out[MSG_MEMBERS_MAX]);
+/* Return the member of list that has this id, or NULL. */
+const struct peer_info *peer_info_find(
+    const struct peer_info *list, size_t n, uint64_t id);
 /* Return a monotonic time in ms such that all writes acknowledged before it are
  * visible locally, or 0 if unknown. A read index refreshes it every
  * CLUSTER_STATUS_MS. Any thread. */

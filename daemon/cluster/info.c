@@ -227,6 +227,15 @@ size_t cluster_members(
 	return n;
 }
 
+const struct peer_info *peer_info_find(
+    const struct peer_info *list, size_t n, uint64_t id)
+{
+	for (size_t i = 0; i < n; i++)
+		if (list[i].id == id)
+			return &list[i];
+	return NULL;
+}
+
 size_t cluster_alarms(
     struct cluster *cl, uint64_t id, struct msg_alarm out[MSG_ALARMS_MAX])
 {

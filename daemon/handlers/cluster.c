@@ -20,19 +20,6 @@ static int check_started(struct request *r)
 		   : host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
 }
 
-static bool find_member(struct request *r, uint64_t id, struct peer_info *out)
-{
-	struct peer_info members[MSG_MEMBERS_MAX];
-
-	for (size_t n = host_members(r->host, members); n--;) {
-		if (members[n].id == id) {
-			*out = members[n];
-			return true;
-		}
-	}
-	return false;
-}
-
 int handle_cluster(struct request *r)
 {
 	int err = check_started(r);
@@ -157,7 +144,8 @@ static int demote(
 
 int handle_member(struct request *r, const struct member_args *a)
 {
-	struct peer_info info;
+	struct peer_info members[MSG_MEMBERS_MAX];
+	const struct peer_info *info;
 	struct msg_member *m;
 	struct change *c;
 	int err = change_new(r, &c);
@@ -179,13 +167,14 @@ int handle_member(struct request *r, const struct member_args *a)
 	}
 	if (a->has_address)
 		return request_reject(r, "address", "the verb add");
-	if (!find_member(r, m->id, &info))
+	info = peer_info_find(members, host_members(r->host, members), m->id);
+	if (!info)
 		return request_fail(
 		    r, TALLY_ENOTFOUND, "there is no member %" PRIu64, m->id);
 	m->verb = a->verb == VERB_REMOVE ? MSG_REMOVE : MSG_ASSIGN;
 	if (a->verb != VERB_REMOVE)
-		err = a->verb == VERB_PROMOTE ? promote(r, &info, m)
-					      : demote(r, &info, m);
+		err = a->verb == VERB_PROMOTE ? promote(r, info, m)
+					      : demote(r, info, m);
 	return err ? err : change_submit(c);
 }
 

@@ -23,9 +23,8 @@ static int find_other(struct request *r, const char *name, uint64_t *out)
 		*out = 0;
 		return err;
 	}
-	for (size_t i = 0; i < n && r->host->parts.transport; i++)
-		if (members[i].id == *out)
-			return 0;
+	if (r->host->parts.transport && peer_info_find(members, n, *out))
+		return 0;
 	return request_fail(r, TALLY_ENOTFOUND,
 	    "node %s is not a member; see `tally cluster members`", name);
 }

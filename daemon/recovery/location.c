@@ -98,7 +98,7 @@ static bool is_on_data_disk(const struct conf *conf, const char *directory)
 	       MAX(x, y) - MIN(x, y) <= conf->min_free_bytes / 2;
 }
 
-static int no_archive(struct tally_errmsg *msg)
+int location_no_archive(struct tally_errmsg *msg)
 {
 	return tally_fail(msg, TALLY_ENOTSUP,
 	    "this node has no archive; set archive.enabled, archive.dir or "
@@ -112,7 +112,7 @@ int location_open(struct host *h, enum location_kind kind, bool is_patient,
 	const char *path = location_path(h, kind);
 
 	if (!path)
-		return no_archive(msg);
+		return location_no_archive(msg);
 	opts.store.attempts = is_patient ? 0 : IMPATIENT_ATTEMPTS;
 	if (!object_store_is_s3(path) && is_on_data_disk(h->opts.conf, path))
 		opts.store.min_free_bytes = h->opts.conf->min_free_bytes;
@@ -327,7 +327,7 @@ int location_resolve(struct host *h, const struct repo_query *query,
 	sites_close(&sites);
 	if ((err == TALLY_ENOTFOUND || err == TALLY_ERANGE) && uses_archive &&
 	    !has_archive && query->kind != REPO_NEWEST)
-		return no_archive(msg);
+		return location_no_archive(msg);
 	return err;
 }
 

@@ -24,6 +24,8 @@ enum location_kind {
 /* Return the URL or absolute path, or NULL if the archive is disabled. If both
  * kinds are in one location, the results are the same pointer. */
 const char *location_path(struct host *h, enum location_kind kind);
+/* Fail with TALLY_ENOTSUP and name the settings that enable the archive. */
+int location_no_archive(struct tally_errmsg *msg);
 /* Get the options with which this node opens any repository. */
 struct repo_opts location_opts(struct host *h, struct job_progress *progress);
 /* Return this node's store and blobs, for a writer. */

@@ -220,13 +220,6 @@ void archiver_request_flush(struct upkeep *u)
 		a->worker.due_ms = 0;
 }
 
-static int fail_disabled(struct tally_errmsg *msg)
-{
-	return tally_fail(msg, TALLY_ENOTSUP,
-	    "this node has no archive; set archive.enabled, archive.dir or "
-	    "archive.s3");
-}
-
 static int wait_for_flush(
     struct upkeep *u, tally_nsec until_ns, struct tally_errmsg *msg)
 {
@@ -255,7 +248,7 @@ int upkeep_flush_archive(
 	int err;
 
 	if (!location_path(h, LOCATION_ARCHIVE))
-		return fail_disabled(msg);
+		return location_no_archive(msg);
 	u = upkeep_lock(h);
 	archiver_request_flush(u);
 	(void)uv_async_send(&u->wake);

@@ -113,15 +113,6 @@ void audit_node_settings(struct host *h)
 
 /* --- Members */
 
-static const struct peer_info *find(
-    const struct peer_info *list, size_t n, uint64_t id)
-{
-	for (size_t i = 0; i < n; i++)
-		if (list[i].id == id)
-			return &list[i];
-	return NULL;
-}
-
 static void record_member(
     struct audit_node *a, const char *action, const struct peer_info *m)
 {
@@ -143,7 +134,7 @@ static void record_members(struct host *h, struct audit_node *a)
 
 	for (size_t i = 0; i < n; i++) {
 		const struct peer_info *was =
-		    find(a->members, a->nmembers, members[i].id);
+		    peer_info_find(a->members, a->nmembers, members[i].id);
 
 		if (!was)
 			record_member(a, a->is_connected ? "join" : "present",
@@ -152,7 +143,7 @@ static void record_members(struct host *h, struct audit_node *a)
 			record_member(a, "role", &members[i]);
 	}
 	for (size_t i = 0; i < a->nmembers; i++)
-		if (!find(members, n, a->members[i].id))
+		if (!peer_info_find(members, n, a->members[i].id))
 			record_member(a, "remove", &a->members[i]);
 	memcpy(a->members, members, n * sizeof(*members));
 	a->nmembers = n;

@@ -55,18 +55,10 @@ static int session_write(struct fsm_ctx *c, const struct lock_session *s)
 /* Copy the name, because any write invalidates pointers into the store. */
 static int session_read(struct fsm_ctx *c, uint64_t id, struct fsm_session *out)
 {
-	uint8_t key[LOCK_SESSION_KEY_LEN];
-	struct tally_bytes raw = {0};
-	int err = TALLY_ENOTFOUND;
+	const int err = query_session(c->txn, id, &out->s);
 
-	if (id) /* ID 0 holds the counts */
-		err = store_get(
-		    c->txn, STORE_LEASE, lock_session_key(key, id), &raw);
-	if (!err)
-		err = lock_session_decode(
-		    tally_bytes(key, sizeof(key)), raw, &out->s);
 	if (err)
-		return err == TALLY_ENOTFOUND ? TALLY_ESESSION : err;
+		return err;
 	if (out->s.name.len)
 		memcpy(out->name, out->s.name.p, out->s.name.len);
 	out->s.name.p = out->name;

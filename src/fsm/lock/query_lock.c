@@ -29,7 +29,7 @@ int query_session(struct store_txn *t, uint64_t id, struct lock_session *out)
 	struct tally_bytes raw = {0};
 	int err = TALLY_ENOTFOUND;
 
-	if (id)
+	if (id) /* ID 0 holds the counts */
 		err =
 		    store_get(t, STORE_LEASE, lock_session_key(key, id), &raw);
 	if (!err)
