@@ -385,15 +385,11 @@ int api_new(const struct host_opts *opts, const struct api_features *features,
 	    .on_request = on_request,
 	    .on_refused = on_refused,
 	    .arg = a};
-	struct http_server *http;
-	int err = http_server_new(&http_opts, &http);
+	int err;
 
 	*out = a;
 	a->features = features;
-	if (err)
-		return tally_fail(msg, err, "cannot start the HTTP server: %s",
-		    tally_err_text(err));
-	err = host_new(opts, http, &a->host, msg);
+	err = host_new(opts, http_server_new(&http_opts), &a->host, msg);
 	api_load_limits(a);
 	/* This one acts on a revocation before it is acknowledged. */
 	if (!err)

@@ -88,12 +88,11 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	    .on_request = on_request,
 	    .arg = h};
 	struct metrics_port *p = state;
-	int err;
 
 	if (!*address)
 		return 0;
-	err = http_server_new(&opts, &p->http);
-	return err ? err : http_server_listen_tcp(p->http, address, false, msg);
+	p->http = http_server_new(&opts);
+	return http_server_listen_tcp(p->http, address, false, msg);
 }
 
 static void on_drained(void *arg)

@@ -187,7 +187,7 @@ static unsigned server_or(unsigned value, unsigned otherwise)
 	return value ? value : otherwise;
 }
 
-int http_server_new(const struct http_opts *opts, struct http_server **out)
+struct http_server *http_server_new(const struct http_opts *opts)
 {
 	struct http_server *s = tally_new(struct http_server);
 
@@ -219,8 +219,7 @@ int http_server_new(const struct http_opts *opts, struct http_server **out)
 	uv_unref((uv_handle_t *)&s->tick);
 	uv_unref((uv_handle_t *)&s->check);
 	uv_unref((uv_handle_t *)&s->idle);
-	*out = s;
-	return 0;
+	return s;
 }
 
 void http_server_free(struct http_server *s)

@@ -98,7 +98,7 @@ struct http_stats {
 };
 
 /* Create a server, copying opts. Makes the process ignore SIGPIPE. */
-int http_server_new(const struct http_opts *opts, struct http_server **out);
+struct http_server *http_server_new(const struct http_opts *opts);
 /* Listen on a Unix socket with the given mode and group ((gid_t)-1 leaves it
  * unchanged). Replaces a stale socket file; returns TALLY_EEXIST for a live one
  * or another file type. */

@@ -261,7 +261,7 @@ static void fuzz_begin(void)
 	fuzz.n_heads = fuzz.n_answers = 0;
 	fuzz.is_drained = false;
 	llhttp_init(&fuzz.answers, HTTP_RESPONSE, &fuzz.settings);
-	tally_assert(http_server_new(&opts, &fuzz.server) == 0);
+	fuzz.server = http_server_new(&opts);
 	tally_assert(
 	    socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds) == 0);
 	tally_assert(http_server_adopt(fuzz.server, fds[0]) == 0);

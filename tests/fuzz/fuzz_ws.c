@@ -191,7 +191,7 @@ static void fuzz_begin(void)
 	fuzz.has_loop = true;
 	fuzz.is_drained = false;
 	tally_buf_init(&fuzz.out, FUZZ_OUT_MAX);
-	tally_assert(http_server_new(&opts, &fuzz.server) == 0);
+	fuzz.server = http_server_new(&opts);
 	tally_assert(
 	    socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds) == 0);
 	tally_assert(http_server_adopt(fuzz.server, fds[0]) == 0);

@@ -264,7 +264,7 @@ void fix_open(struct fix *f, const struct http_opts *limits)
 	f->later.data = f;
 	ck_assert_int_eq(uv_timer_init(&f->loop, &f->resume), 0);
 	f->resume.data = f;
-	ck_assert_int_eq(http_server_new(&opts, &f->server), 0);
+	f->server = http_server_new(&opts);
 	ck_assert_msg(http_server_listen_unix(
 			  f->server, f->path, 0600, (gid_t)-1, &msg) == 0,
 	    "%s", msg.text);
