@@ -310,11 +310,6 @@ void cluster_change_member(struct cluster *cl, const struct msg_member *m,
 
 /* --- peer requests */
 
-static bool member_is_leader(struct cluster *cl)
-{
-	return node_view(cl->opts.node).is_leader;
-}
-
 void cluster_on_member(struct cluster *cl, struct transport_req *r)
 {
 	struct cluster_change *c;
@@ -325,7 +320,7 @@ void cluster_on_member(struct cluster *cl, struct transport_req *r)
 		cluster_reply_text(r, err, "malformed membership request");
 		return;
 	}
-	if (!member_is_leader(cl)) {
+	if (!node_view(cl->opts.node).is_leader) {
 		cluster_reply_text(r, TALLY_ENOQUORUM,
 		    "the leader has changed, nothing was done: try again");
 		return;

@@ -77,12 +77,6 @@ int query_entry(struct store_txn *t, const struct query_scope *s,
 	return query_record(t, s, path, HISTORY_CONTENTS, out);
 }
 
-static int query_attributes(struct store_txn *t, const struct query_scope *s,
-    struct tally_bytes path, struct entry *out)
-{
-	return query_record(t, s, path, HISTORY_ATTRIBUTES, out);
-}
-
 /* Choose the first name that the caller may use, or else the last. */
 static int query_choose_name(struct store_txn *t, const struct query_scope *s,
     struct tally_bytes names, struct tally_bytes *out)
@@ -122,7 +116,7 @@ int query_resolve(struct store_txn *t, const struct query_scope *s, uint64_t at,
 		return TALLY_ESTALE;
 	err = query_choose_name(t, s, names, &base);
 	if (!err)
-		err = query_attributes(t, s, base, &e);
+		err = query_record(t, s, base, HISTORY_ATTRIBUTES, &e);
 	if (err)
 		return err == TALLY_ENOTFOUND ? TALLY_ESTALE : err;
 	if (e.ino != at)
@@ -165,7 +159,7 @@ static int query_root(
 {
 	const struct tally_bytes root = {NULL, 0};
 	struct entry e = {0};
-	int err = query_attributes(t, s, root, &e);
+	int err = query_record(t, s, root, HISTORY_ATTRIBUTES, &e);
 
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
@@ -215,7 +209,7 @@ int query_stat(struct store_txn *t, const struct query_scope *s,
 
 	if (!path.len)
 		return query_root(t, s, out);
-	err = query_attributes(t, s, path, &e);
+	err = query_record(t, s, path, HISTORY_ATTRIBUTES, &e);
 	if (!err)
 		entry_attr(&e, out);
 	return err == TALLY_ENOTFOUND ? query_stat_implicit(t, s, path, out)
