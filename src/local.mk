@@ -35,6 +35,7 @@ libbase_a_SOURCES = \
 	src/base/job_progress.h \
 	src/base/libarchive.c \
 	src/base/libarchive.h \
+	src/base/libc.h \
 	src/base/libcurl.c \
 	src/base/libcurl.h \
 	src/base/library.c \

@@ -30,6 +30,8 @@ AC_DEFUN([TALLY_WARNINGS], [
 # hides errors from the sanitizers; a level that the compiler or the user has chosen is preserved.
 AC_DEFUN([TALLY_HARDENING], [
   HARDEN_LDFLAGS="-Wl,-z,relro -Wl,-z,now -Wl,-z,noexecstack"
+  dnl musl takes the stack size of threads from here; its default is 128 KiB.
+  AC_CHECK_DECL([__GLIBC__], [], [HARDEN_LDFLAGS="$HARDEN_LDFLAGS -Wl,-z,stack-size=8388608"])
   AC_COMPILE_IFELSE([AC_LANG_PROGRAM([[#ifndef __OPTIMIZE__
 #error
 #endif]])], [

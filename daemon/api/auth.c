@@ -281,9 +281,8 @@ bool auth_describe_socket(const struct request *r, struct tally_attr *out)
 	if (!http_req_peer(r->http)->is_unix || r->client.has_key ||
 	    stat(r->host->opts.conf->socket, &st) != 0)
 		return false;
-	*out = (struct tally_attr){.mode = st.st_mode & ACCESSPERMS,
-	    .uid = st.st_uid,
-	    .gid = st.st_gid};
+	*out = (struct tally_attr){
+	    .mode = st.st_mode & 0777, .uid = st.st_uid, .gid = st.st_gid};
 	return true;
 }
 

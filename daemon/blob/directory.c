@@ -15,6 +15,7 @@
 
 #include "base/dir_owner.h"
 #include "base/file.h"
+#include "base/libc.h"
 #include "blob/chunk.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/data_dir.h"

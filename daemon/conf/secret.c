@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/libc.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/redact.h"

@@ -10,6 +10,7 @@
 #include <sys/param.h>
 
 #include "base/breaker.h"
+#include "base/libc.h"
 #include "base/log.h"
 
 enum { DRAIN_POLL_MS = 20, DRAIN_WAIT_MS = 8000 };

@@ -371,7 +371,7 @@ static int add_item(
 	if (record->has & DUMP_HAS_MODE)
 		e.mode = (uint32_t)record->mode;
 	if (e.kind == TALLY_KIND_SYMLINK)
-		e.mode = ACCESSPERMS;
+		e.mode = 0777;
 	if (!err && e.is_blob) {
 		err = put_chunk_list(r, l, record, &list);
 		e.value = tally_buf_bytes(&list);

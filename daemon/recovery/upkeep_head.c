@@ -28,6 +28,7 @@
 #include <sys/param.h>
 #include <sys/stat.h>
 
+#include "base/libc.h"
 #include "base/log.h"
 #include "base/thread.h"
 #include "fsm/query.h"

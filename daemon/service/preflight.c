@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/guard.h"
+#include "base/libc.h"
 #include "daemon/http/http.h"
 #include "daemon/util/data_dir.h"
 

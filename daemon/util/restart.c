@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/libc.h"
 #include "base/log_output.h"
 #include "base/mem.h"
 #include "base/thread.h"

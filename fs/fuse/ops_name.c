@@ -20,6 +20,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/libc.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/barrier.h"
 #include "fs/supervisor/supervisor.h"

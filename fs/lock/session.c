@@ -18,7 +18,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/random.h>
+#include <unistd.h>
 
 #include "base/log.h"
 #include "base/mem.h"

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/xattr.h>
 
+#include "base/libc.h"
 #include "fs/rpc/remote_priv.h"
 
 enum {

@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/libc.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/notify.h"

@@ -23,6 +23,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/libc.h"
 
 /* More than the longest key can have, and fewer than the usual limit on
  * descriptors. */

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "base/duration.h"
+#include "base/libc.h"
 #include "base/mem.h"
 
 enum { GUARD_POLL_MS = 50, RUN_KILL_MS = 1000, STATUS_NONE = -1 };

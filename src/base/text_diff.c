@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/libc.h"
 
 enum { CONTEXT_LINES = 3, DIFF_TIMEOUT_MS = 2000, READ_SIZE = 65536 };
 

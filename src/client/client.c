@@ -79,7 +79,7 @@ void tally_target_add(
 static bool client_line_ok(const char *s, char lowest)
 {
 	for (; *s; s++)
-		if ((*s >= 0 && *s < lowest) || *s == 0x7f)
+		if ((unsigned char)*s < lowest || *s == 0x7f)
 			return false;
 	return true;
 }

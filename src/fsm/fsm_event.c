@@ -239,7 +239,7 @@ int fsm_op_publish(
 	if (err)
 		return err;
 	begin = t.end;
-	e.mode &= ACCESSPERMS;
+	e.mode &= 0777;
 	e.value = op->value;
 	err = fsm_store(
 	    c, topic_block(buf, op->key, begin), &none, &e, FSM_CHANGE_SET, r);

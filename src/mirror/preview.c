@@ -136,7 +136,7 @@ static int cover(const char *path, const struct tally_dir *scratch,
 	    mkdirat(scratch->fd, "upper", 0700) ||
 	    (!is_user &&
 		fchownat(scratch->fd, "upper", st.st_uid, st.st_gid, 0)) ||
-	    fchmodat(scratch->fd, "upper", st.st_mode & ALLPERMS, 0) ||
+	    fchmodat(scratch->fd, "upper", st.st_mode & 07777, 0) ||
 	    mount("overlay", path, "overlay", 0, options))
 		err = tally_fail_errno(msg, "mount an overlay on", path);
 	if (!err)

@@ -27,6 +27,7 @@
 #include <unistd.h>
 
 #include "base/hash.h"
+#include "base/libc.h"
 #include "base/mem.h"
 #include "wire/path.h"
 

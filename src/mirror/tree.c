@@ -320,7 +320,7 @@ static int scan_entry(
 	    : S_ISDIR(st.st_mode) ? TALLY_KIND_DIR
 	    : S_ISLNK(st.st_mode) ? TALLY_KIND_SYMLINK
 				  : TALLY_KIND_FIFO);
-	e->mode = st.st_mode & ALLPERMS;
+	e->mode = st.st_mode & 07777;
 	e->uid = st.st_uid;
 	e->gid = st.st_gid;
 	e->ino = st.st_ino;

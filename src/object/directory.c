@@ -28,6 +28,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/libc.h"
 #include "base/mem.h"
 #include "object/staging.h"
 

@@ -81,7 +81,7 @@ static int copy_in(struct cli *c, const char *file, mode_t mode, const char *to)
 	const int status = take_name(c, to);
 	char perm[8];
 
-	(void)snprintf(perm, sizeof(perm), "%o", mode & ACCESSPERMS);
+	(void)snprintf(perm, sizeof(perm), "%o", mode & 0777);
 	return status ? status
 		      : entry_store(
 			    c, file, &(struct cli_store_opts){.perm = perm});

@@ -8,6 +8,7 @@
 #include <unistd.h>
 #include <string.h>
 
+#include "base/libc.h"
 #include "base/mem.h"
 #include "mirror/mirror.h"
 
