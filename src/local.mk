@@ -151,6 +151,8 @@ libcore_a_SOURCES = \
 	src/object/object_store.h \
 	src/object/request.c \
 	src/object/request.h \
+	src/object/sigv4.c \
+	src/object/sigv4.h \
 	src/object/staging.c \
 	src/object/staging.h \
 	src/object/xml.c \

@@ -19,7 +19,7 @@ int libcurl_load(struct tally_errmsg *msg)
 	    LIBCURL_FUNCTIONS(X){0}};
 #undef X
 	static struct library library = {.soname = "libcurl.so.4",
-	    .advice = "libcurl 7.88 or later",
+	    .advice = "libcurl 7.76 or later",
 	    .symbols = symbols,
 	    .init = init};
 

@@ -5,6 +5,7 @@
 #ifndef TALLY_BASE_LIBCURL_H
 #define TALLY_BASE_LIBCURL_H
 
+#define CURL_DISABLE_DEPRECATION /* 7.76 lacks the successors */
 #include <curl/curl.h>
 
 #include "base/err.h"
@@ -16,7 +17,6 @@
 	X(easy_setopt)                                                         \
 	X(easy_perform)                                                        \
 	X(easy_getinfo)                                                        \
-	X(easy_header)                                                         \
 	X(easy_strerror)                                                       \
 	X(slist_append)                                                        \
 	X(slist_free_all)

@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/libc.h"
 #include "base/libcurl.h"
 #include "base/mem.h"
 #include "object/request.h"
@@ -248,7 +249,8 @@ static CURLcode perform(struct credential_call *c, CURL *h, const char *url)
 	CURLcode rc;
 
 	libcurl.easy_setopt(h, CURLOPT_URL, url);
-	libcurl.easy_setopt(h, CURLOPT_PROTOCOLS_STR, "http,https");
+	libcurl.easy_setopt(
+	    h, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
 	libcurl.easy_setopt(h, CURLOPT_HTTPHEADER, headers);
 	libcurl.easy_setopt(h, CURLOPT_CUSTOMREQUEST, c->method);
 	if (c->form || c->method)

@@ -11,6 +11,7 @@
 #include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "base/backoff.h"
 #include "base/breaker.h"
@@ -19,6 +20,7 @@
 #include "base/mem.h"
 #include "base/openssl.h"
 #include "object/credentials.h"
+#include "object/sigv4.h"
 #include "object/xml.h"
 
 #define NAME_CHARS                                                             \
@@ -33,7 +35,8 @@ enum {
 	STALL_TIMEOUT_S = 30,
 	STALL_BYTES_PER_S = 1024, /* anything slower is no progress */
 	STALL_ATTEMPTS = 4,       /* that a stalled attempt counts as */
-	TEXT_MAX = 64 << 10,      /* bytes of a URL, header or error document */
+	HEADERS_MAX = 8,
+	TEXT_MAX = 64 << 10, /* bytes of a URL, header or error document */
 };
 
 struct s3_client {
@@ -49,10 +52,12 @@ struct s3_client {
 
 	/* The current request. */
 	struct s3_request *request;
-	char hash_header[128], checksum_header[128];
+	struct tally_buf url;
+	char body_hash[2 * crypto_hash_sha256_BYTES + 1], checksum_header[128];
 	bool was_sent;
 	/* Its current attempt. */
 	struct tally_buf error_body;
+	struct tally_buf headers; /* of the response; NUL ends each */
 	char curl_error[CURL_ERROR_SIZE];
 	struct outcome {
 		bool is_throttled, is_stalled, has_bad_keys;
@@ -93,7 +98,6 @@ static int set_endpoint(
     struct s3_client *c, const char *endpoint, struct tally_errmsg *msg)
 {
 	const char *region = c->region;
-	char *scope;
 
 	if (region[strspn(region, NAME_CHARS)])
 		return tally_fail(
@@ -113,9 +117,6 @@ static int set_endpoint(
 	else
 		c->base_url = tally_format(
 		    "https://%s.s3.%s.amazonaws.com", c->bucket, region);
-	scope = tally_format("aws:amz:%s:s3", region);
-	libcurl.easy_setopt(c->curl, CURLOPT_AWS_SIGV4, scope);
-	free(scope);
 	return 0;
 }
 
@@ -186,6 +187,20 @@ static size_t on_body(char *p, size_t size, size_t n, void *arg)
 	return r->response->err ? 0 : n;
 }
 
+static size_t on_header(char *p, size_t size, size_t n, void *arg)
+{
+	struct s3_client *c = arg;
+	size_t len = size * n;
+
+	while (len > 0 && (uint8_t)p[len - 1] <= ' ')
+		len--;
+	/* A proxy's response, or "100 Continue", may precede the final one. */
+	if (len > 5 && !memcmp(p, "HTTP/", 5))
+		tally_buf_reset(&c->headers);
+	tally_buf_printf(&c->headers, "%.*s%c", (int)len, p, 0);
+	return c->headers.err ? 0 : n;
+}
+
 static void set_transfer_options(struct s3_client *c)
 {
 	CURL *h = c->curl;
@@ -197,6 +212,8 @@ static void set_transfer_options(struct s3_client *c)
 	libcurl.easy_setopt(h, CURLOPT_LOW_SPEED_TIME, (long)c->opts.stall_s);
 	libcurl.easy_setopt(h, CURLOPT_WRITEFUNCTION, on_body);
 	libcurl.easy_setopt(h, CURLOPT_WRITEDATA, c);
+	libcurl.easy_setopt(h, CURLOPT_HEADERFUNCTION, on_header);
+	libcurl.easy_setopt(h, CURLOPT_HEADERDATA, c);
 	libcurl.easy_setopt(h, CURLOPT_XFERINFOFUNCTION, on_progress);
 	libcurl.easy_setopt(h, CURLOPT_XFERINFODATA, c);
 	libcurl.easy_setopt(h, CURLOPT_NOPROGRESS, 0L);
@@ -214,6 +231,8 @@ int s3_client_new(const char *url, const struct object_store_opts *opts,
 	c->opts.is_cancelled = opts->is_cancelled;
 	c->opts.arg = opts->arg;
 	c->opts.stall_s = opts->stall_s ? opts->stall_s : STALL_TIMEOUT_S;
+	tally_buf_init(&c->url, TEXT_MAX);
+	tally_buf_init(&c->headers, TEXT_MAX);
 	tally_buf_init(&c->error_body, TEXT_MAX);
 	c->curl = libcurl.easy_init();
 	if (!c->curl)
@@ -240,6 +259,8 @@ int s3_client_new(const char *url, const struct object_store_opts *opts,
 void s3_client_free(struct s3_client *c)
 {
 	libcurl.easy_cleanup(c->curl);
+	tally_buf_fini(&c->url);
+	tally_buf_fini(&c->headers);
 	tally_buf_fini(&c->error_body);
 	free(c->bucket);
 	free(c->prefix);
@@ -254,7 +275,7 @@ const char *s3_client_prefix(const struct s3_client *c)
 	return c->prefix;
 }
 
-/* libcurl 7.88 signs the URL as written, so it must be in canonical form. */
+/* The URL is signed as written, so it must be in canonical form. */
 void s3_put_encoded(struct tally_buf *url, const char *text, bool is_path)
 {
 	for (; *text; text++) {
@@ -267,29 +288,26 @@ void s3_put_encoded(struct tally_buf *url, const char *text, bool is_path)
 
 static int set_url(struct s3_client *c, const struct s3_request *r)
 {
-	struct tally_buf url;
+	struct tally_buf *url = &c->url;
 	char separator = '?';
-	int err;
 
-	tally_buf_init(&url, TEXT_MAX);
-	tally_buf_printf(&url, "%s/", c->base_url);
+	tally_buf_reset(url);
+	tally_buf_printf(url, "%s/", c->base_url);
 	if (r->name) {
-		s3_put_encoded(&url, c->prefix, true);
-		s3_put_encoded(&url, r->name, true);
+		s3_put_encoded(url, c->prefix, true);
+		s3_put_encoded(url, r->name, true);
 	}
 	for (size_t i = 0; r->query[i][0]; i++) {
 		if (!r->query[i][1])
 			continue;
-		tally_buf_printf(&url, "%c%s=", separator, r->query[i][0]);
-		s3_put_encoded(&url, r->query[i][1], false);
+		tally_buf_printf(url, "%c%s=", separator, r->query[i][0]);
+		s3_put_encoded(url, r->query[i][1], false);
 		separator = '&';
 	}
-	tally_buf_u8(&url, 0);
-	err = url.err;
-	if (!err && libcurl.easy_setopt(c->curl, CURLOPT_URL, url.p))
-		err = TALLY_ENOMEM;
-	tally_buf_fini(&url);
-	return err;
+	tally_buf_u8(url, 0);
+	if (!url->err && libcurl.easy_setopt(c->curl, CURLOPT_URL, url->p))
+		return TALLY_ENOMEM;
+	return url->err;
 }
 
 /* The server verifies the signed hash. Object Lock also requires a checksum:
@@ -297,15 +315,12 @@ static int set_url(struct s3_client *c, const struct s3_request *r)
 static int set_checksums(struct s3_client *c, struct tally_bytes body)
 {
 	uint8_t sha[crypto_hash_sha256_BYTES], md5[16], base64[48];
-	char hex[2 * sizeof(sha) + 1];
 	bool has_md5;
 
 	if (!openssl.EVP_Q_digest(
 		NULL, "SHA256", NULL, body.p, body.len, sha, NULL))
 		return TALLY_ENOMEM;
-	snprintf(c->hash_header, sizeof(c->hash_header),
-	    "x-amz-content-sha256: %s",
-	    sodium_bin2hex(hex, sizeof(hex), sha, sizeof(sha)));
+	sodium_bin2hex(c->body_hash, sizeof(c->body_hash), sha, sizeof(sha));
 	c->checksum_header[0] = '\0';
 	if (!body.len && strcmp(c->request->method, "PUT"))
 		return 0;
@@ -318,33 +333,63 @@ static int set_checksums(struct s3_client *c, struct tally_bytes body)
 	return 0;
 }
 
-/* Sign the request with the current keys, and send it. */
+static int compare_lines(const void *a, const void *b)
+{
+	return strcasecmp(*(char *const *)a, *(char *const *)b);
+}
+
+/* Set lines to the header lines of an attempt, signed with the current keys,
+ * and return their number. The caller frees them. lines must be all NULL. */
+static size_t make_headers(struct s3_client *c, char *lines[HEADERS_MAX])
+{
+	const char *host = strstr((char *)c->url.p, "://") + 3;
+	const char *target = strchrnul(host, '/');
+	const char *user_end = memrchr(host, '@', (size_t)(target - host));
+	const time_t now = time(NULL);
+	char date[sizeof("20130524T000000Z")];
+	const struct sigv4_request signed_part = {
+	    c->request->method, target, lines, c->body_hash, date, c->region};
+	struct tm tm;
+	size_t n = 0;
+
+	host = user_end ? user_end + 1 : host;
+	strftime(date, sizeof(date), "%Y%m%dT%H%M%SZ", gmtime_r(&now, &tm));
+	lines[n++] = tally_format("Host: %.*s", (int)(target - host), host);
+	lines[n++] = tally_strdup("Content-Type: application/octet-stream");
+	lines[n++] = tally_format("x-amz-content-sha256: %s", c->body_hash);
+	lines[n++] = tally_format("x-amz-date: %s", date);
+	if (c->keys.token[0])
+		lines[n++] =
+		    tally_format("x-amz-security-token: %s", c->keys.token);
+	if (c->checksum_header[0])
+		lines[n++] = tally_strdup(c->checksum_header);
+	if (c->request->header)
+		lines[n++] = tally_strdup(c->request->header);
+	qsort(lines, n, sizeof(*lines), compare_lines);
+	lines[n] = sigv4_sign(&signed_part, &c->keys);
+	return n + 1;
+}
+
 static CURLcode perform(struct s3_client *c)
 {
-	char *token = tally_format("x-amz-security-token: %s", c->keys.token);
-	const char *lines[] = {c->hash_header, c->checksum_header,
-	    "Content-Type: application/octet-stream",
-	    c->keys.token[0] ? token : "", c->request->header};
+	char *lines[HEADERS_MAX] = {0};
+	const size_t n = make_headers(c, lines);
 	struct curl_slist *list = NULL, *longer;
 	CURLcode rc = CURLE_OK;
 
-	for (size_t i = 0; i < sizeof(lines) / sizeof(*lines); i++) {
-		if (!lines[i] || !lines[i][0])
-			continue;
+	for (size_t i = 0; i < n; i++) {
 		longer = libcurl.slist_append(list, lines[i]);
 		if (longer)
 			list = longer;
 		else
 			rc = CURLE_OUT_OF_MEMORY;
+		free(lines[i]);
 	}
 	libcurl.easy_setopt(c->curl, CURLOPT_HTTPHEADER, list);
-	libcurl.easy_setopt(c->curl, CURLOPT_USERNAME, c->keys.id);
-	libcurl.easy_setopt(c->curl, CURLOPT_PASSWORD, c->keys.secret);
 	c->curl_error[0] = '\0';
 	if (!rc)
 		rc = libcurl.easy_perform(c->curl);
 	libcurl.slist_free_all(list);
-	free(token);
 	return rc;
 }
 
@@ -372,13 +417,18 @@ bool s3_parse_size(const char *text, uint64_t *out)
 	return digits > 0 && digits < 20 && !text[digits];
 }
 
-static const char *response_header(CURL *h, const char *name)
+static const char *response_header(const struct s3_client *c, const char *name)
 {
-	struct curl_header *header;
+	const size_t len = strlen(name);
 
-	if (libcurl.easy_header(h, name, 0, CURLH_HEADER, -1, &header))
-		return "";
-	return header->value;
+	for (size_t at = 0; at < c->headers.len;) {
+		const char *line = (const char *)c->headers.p + at;
+
+		if (!strncasecmp(line, name, len) && line[len] == ':')
+			return line + len + 1 + strspn(line + len + 1, " \t");
+		at += strlen(line) + 1;
+	}
+	return "";
 }
 
 static bool is_among(const char *code, const char *const *list)
@@ -431,7 +481,7 @@ static int classify(
 static int status_error(
     struct s3_client *c, struct tally_bytes body, struct tally_errmsg *msg)
 {
-	const char *region = response_header(c->curl, "x-amz-bucket-region");
+	const char *region = response_header(c, "x-amz-bucket-region");
 	char code[S3_XML_TEXT_MAX], text[S3_XML_TEXT_MAX];
 
 	s3_xml_find(body, "Code", code);
@@ -465,13 +515,13 @@ static int check_response(struct s3_client *c, struct tally_errmsg *msg)
 		s3_xml_find(body, "Error", text)))
 		return status_error(c, body, msg);
 	if (!s3_parse_size(
-		response_header(c->curl, "Content-Length"), &r->content_length))
+		response_header(c, "Content-Length"), &r->content_length))
 		r->content_length = S3_UNKNOWN;
 	r->is_delimited =
 	    r->content_length != S3_UNKNOWN ||
-	    strstr(response_header(c->curl, "Transfer-Encoding"), "chunked");
+	    strstr(response_header(c, "Transfer-Encoding"), "chunked");
 	snprintf(r->content_range, sizeof(r->content_range), "%s",
-	    response_header(c->curl, "Content-Range"));
+	    response_header(c, "Content-Range"));
 	return 0;
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Signed requests to one S3 bucket (AWS Signature Version 4, through libcurl),
- * with retries. A client is used by one thread at a time.
+ * Signed requests to one S3 bucket (sigv4.h), through libcurl, with retries.
+ * A client is used by one thread at a time.
  */
 #ifndef TALLY_OBJECT_REQUEST_H
 #define TALLY_OBJECT_REQUEST_H

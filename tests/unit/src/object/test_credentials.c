@@ -10,6 +10,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "object/credentials.h"
+#include "object/sigv4.h"
 
 #define OK(call) ck_assert_msg((call) == 0, "%s: %s", #call, msg.text)
 #define FAILS(call, err, part)                                                 \
@@ -172,6 +173,40 @@ START_TEST(a_cancellation_ends_a_process)
 }
 END_TEST
 
+#define EMPTY_HASH                                                             \
+	"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+
+/* The examples "GET Object" and "Get Bucket" of the Amazon S3 API Reference. */
+START_TEST(signatures_match_the_examples_of_aws)
+{
+	static const struct s3_credentials example = {
+	    .id = "AKIAIOSFODNN7EXAMPLE",
+	    .secret = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"};
+	char host[] = "Host: examplebucket.s3.amazonaws.com";
+	char range[] = "Range: bytes=0-9";
+	char hash[] = "x-amz-content-sha256: " EMPTY_HASH;
+	char date[] = "x-amz-date: 20130524T000000Z";
+	struct sigv4_request r = {"GET", "/test.txt",
+	    (char *[]){host, range, hash, date, NULL}, EMPTY_HASH,
+	    "20130524T000000Z", "us-east-1"};
+	char *line = sigv4_sign(&r, &example);
+
+	ck_assert_str_eq(line,
+	    "Authorization: AWS4-HMAC-SHA256 Credential=AKIAIOSFODNN7EXAMPLE/"
+	    "20130524/us-east-1/s3/aws4_request, "
+	    "SignedHeaders=host;range;x-amz-content-sha256;x-amz-date, "
+	    "Signature=f0e8bdb87c964420e857bd35b5d6ed31"
+	    "0bd44f0170aba48dd91039c6036bdb41");
+	free(line);
+	r.target = "/?max-keys=2&prefix=J";
+	r.headers = (char *[]){host, hash, date, NULL};
+	line = sigv4_sign(&r, &example);
+	ck_assert_str_eq(strrchr(line, '=') + 1,
+	    "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7");
+	free(line);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {
@@ -181,7 +216,8 @@ int main(void)
 	    an_unusable_profile_is_not_replaced_by_another_source,
 	    a_missing_token_file_is_named,
 	    the_failure_of_a_process_is_explained,
-	    a_cancellation_ends_a_process};
+	    a_cancellation_ends_a_process,
+	    signatures_match_the_examples_of_aws};
 
 	return RUN_TESTS_WITHIN("S3 credentials", set_up, tear_down, tests);
 }
