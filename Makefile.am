@@ -31,10 +31,19 @@ TESTS = $(dist_check_SCRIPTS) $(check_PROGRAMS)
 include src/local.mk
 include src/client/local.mk
 include src/libtally/local.mk
+if ENABLE_SERVER
 include daemon/local.mk
+endif
 if ENABLE_FS
 include fs/local.mk
 endif
 include contrib/local.mk
+include contrib/binary/local.mk
 include doc/local.mk
 include tests/local.mk
+if !ENABLE_SERVER
+server_targets = bench check dist-bin
+$(server_targets): needs-server
+needs-server:
+	@echo 'This target needs tallyd; configure without --disable-server.' >&2; exit 1
+endif

@@ -13,35 +13,45 @@ AM_PROG_AR
 AC_PROG_RANLIB
 AC_PROG_SED
 PKG_PROG_PKG_CONFIG([0.29])
-PKG_CHECK_MODULES([UV], [libuv >= 1.44])
-dnl Review daemon/consensus/workarounds.c before accepting another version, here
-dnl and in contrib/setup.
-PKG_CHECK_MODULES([RAFT], [raft = 0.22.1], [],
-  [AC_MSG_ERROR([libraft 0.22.1 is required.
+AC_ARG_VAR([CHARTJS], [the file chart.min.js of Chart.js 3, which tallyd embeds])
+AC_ARG_ENABLE([server], [AS_HELP_STRING([--disable-server],
+  [build only the clients, without libraft, LMDB and Chart.js])], [], [enable_server=yes])
+AM_CONDITIONAL([ENABLE_SERVER], [test "x$enable_server" != xno])
+AS_IF([test "x$enable_server" != xno], [
+  PKG_CHECK_MODULES([UV], [libuv >= 1.44])
+  dnl Review daemon/consensus/workarounds.c before accepting another version, here
+  dnl and in contrib/setup.
+  PKG_CHECK_MODULES([RAFT], [raft = 0.22.1], [],
+    [AC_MSG_ERROR([libraft 0.22.1 is required.
 Earlier series can lose committed entries, and TallyFS depends on internals that
-other versions may change. On Debian, run contrib/setup to install it.])])
-dnl Link libraft statically, so that an upgrade of the shared library cannot
-dnl replace that version. Its pkg-config file omits the archive's need for LZ4.
-PKG_CHECK_MODULES([LZ4], [liblz4])
-RAFT_LIBS="`echo "$RAFT_LIBS " | sed 's/-lraft /-l:libraft.a /'` $LZ4_LIBS"
-tally_save_LIBS=$LIBS
-LIBS="$RAFT_LIBS $UV_LIBS $LIBS"
-AC_CHECK_FUNC([raft_uv_init], [],
-  [AC_MSG_ERROR([cannot link the static library libraft.a; see config.log.
+other versions may change. On Debian, run contrib/setup to install it.
+With --disable-server, the clients are built without it.])])
+  dnl Link libraft statically, so that an upgrade of the shared library cannot
+  dnl replace that version. Its pkg-config file omits the archive's need for LZ4.
+  PKG_CHECK_MODULES([LZ4], [liblz4])
+  RAFT_LIBS="`echo "$RAFT_LIBS " | sed 's/-lraft /-l:libraft.a /'` $LZ4_LIBS"
+  tally_save_LIBS=$LIBS
+  LIBS="$RAFT_LIBS $UV_LIBS $LIBS"
+  AC_CHECK_FUNC([raft_uv_init], [],
+    [AC_MSG_ERROR([cannot link the static library libraft.a; see config.log.
 On Debian, run contrib/setup. Elsewhere, build libraft with --enable-static.])])
-LIBS=$tally_save_LIBS
-PKG_CHECK_MODULES([LMDB], [lmdb >= 0.9.24])
+  LIBS=$tally_save_LIBS
+  PKG_CHECK_MODULES([LMDB], [lmdb >= 0.9.24])
+  PKG_CHECK_MODULES([YAML], [yaml-0.1])
+  dnl wslay has no pkg-config file.
+  AC_CHECK_HEADER([wslay/wslay.h], [], [AC_MSG_ERROR([wslay is missing (libwslay-dev)])])
+  AC_SUBST([WSLAY_LIBS], [-lwslay])
+  : "${CHARTJS:=/usr/share/javascript/chart.js/chart.min.js}"
+  AS_IF([test ! -r "$CHARTJS"],
+    [AC_MSG_ERROR([$CHARTJS is missing; install libjs-chart.js or set CHARTJS])])],
+  [LMDB_CFLAGS='-DCLIENTS_ONLY -I$(top_srcdir)/src/store/absent'])
 PKG_CHECK_MODULES([XXHASH], [libxxhash >= 0.8])
 PKG_CHECK_MODULES([CJSON], [libcjson >= 1.7])
-PKG_CHECK_MODULES([YAML], [yaml-0.1])
 PKG_CHECK_MODULES([SODIUM], [libsodium >= 1.0.18])
 PKG_CHECK_MODULES([SSL], [libssl >= 3.0 libcrypto >= 3.0])
-dnl wslay has no pkg-config file.
-AC_CHECK_HEADER([wslay/wslay.h], [], [AC_MSG_ERROR([wslay is missing (libwslay-dev)])])
-AC_SUBST([WSLAY_LIBS], [-lwslay])
 PKG_CHECK_MODULES([ARCHIVE], [libarchive >= 3.6])
 PKG_CHECK_MODULES([ZSTD], [libzstd >= 1.5])
-PKG_CHECK_MODULES([CURL], [libcurl >= 7.88])
+PKG_CHECK_MODULES([CURL], [libcurl >= 7.76])
 PKG_CHECK_MODULES([EXPAT], [expat])
 TALLY_PREFER_STATIC([STATIC_STORAGE_LIBS],
   [$RAFT_LIBS $UV_LIBS $LMDB_LIBS $XXHASH_LIBS $ZSTD_LIBS $EXPAT_LIBS])
@@ -51,10 +61,6 @@ dnl The headers of libfuse 3.17 cause warnings with -Wpedantic.
 FUSE_CFLAGS=`echo " $FUSE_CFLAGS" | sed "s/ -I/ -isystem /g"`
 PKG_CHECK_MODULES([CHECK], [check >= 0.15], [have_check=yes], [have_check=no])
 TALLY_LLHTTP
-AC_ARG_VAR([CHARTJS], [the file chart.min.js of Chart.js 3, which tallyd embeds])
-: "${CHARTJS:=/usr/share/javascript/chart.js/chart.min.js}"
-AS_IF([test ! -r "$CHARTJS"],
-  [AC_MSG_ERROR([$CHARTJS is missing; install libjs-chart.js or set CHARTJS])])
 AC_ARG_ENABLE([fs], [AS_HELP_STRING([--disable-fs], [do not build the FUSE frontend])], [], [enable_fs=auto])
 AS_CASE([$enable_fs:$have_fuse], [yes:no], [AC_MSG_ERROR([--enable-fs needs fuse3])],
   [auto:*], [enable_fs=$have_fuse])
@@ -71,4 +77,4 @@ AC_SUBST([python_dir],
   [`python3 -c 'import os, sys; print(os.path.dirname(sys.executable))' 2>/dev/null`])
 AC_CONFIG_FILES([Makefile src/libtally/tally.pc tests/integ/env.sh])
 AC_OUTPUT
-AC_MSG_NOTICE([fs=$enable_fs check=$have_check sanitizers=$enable_sanitizers werror=$enable_werror fuzz=$enable_fuzz llhttp=$llhttp_from])
+AC_MSG_NOTICE([server=$enable_server fs=$enable_fs check=$have_check sanitizers=$enable_sanitizers werror=$enable_werror fuzz=$enable_fuzz llhttp=$llhttp_from])

@@ -1,6 +1,4 @@
-dist_bashcompletion_DATA = %D%/completion/tallyd
-dist_bashcompletion_DATA += %D%/completion/tally
-dist_bashcompletion_DATA += %D%/completion/tallyfs
+dist_bashcompletion_DATA = %D%/completion/tally %D%/completion/tallyfs
 dist_zshcompletion_DATA = %D%/completion/_tally
 EXTRA_DIST += %D%/setup %D%/systemd/tallyd.service.in %D%/systemd/tallyfs@.service.in
 EXTRA_DIST += %D%/check %D%/quickstart %D%/rolling-restart %D%/dev/node %D%/dev/load-keys %D%/dev/cluster %D%/dev/cppcheck.cfg %D%/dev/cppcheck.suppress %D%/dev/valgrind.supp
@@ -16,19 +14,25 @@ EXTRA_DIST += %D%/kubernetes/kustomization.yaml %D%/kubernetes/statefulset.yaml
 EXTRA_DIST += %D%/kubernetes/services.yaml %D%/kubernetes/disruption-budget.yaml
 EXTRA_DIST += %D%/systemd/tallyd.env %D%/systemd/tally-drill.service.in
 EXTRA_DIST += %D%/systemd/tally-mirror@.service.in %D%/kubernetes/mirror-sidecar.yaml
+if ENABLE_SERVER
+dist_bashcompletion_DATA += %D%/completion/tallyd
 dist_pkgdata_DATA = %D%/tally.yaml
+endif
 if INSTALL_UNITS
-systemdsystemunit_DATA = %D%/systemd/tallyd.service %D%/systemd/tallyd@.service
-systemdsystemunit_DATA += %D%/systemd/tally-drill.service %D%/systemd/tally-mirror@.service
-dist_systemdsystemunit_DATA = %D%/systemd/tally-drill.timer
+systemdsystemunit_DATA = %D%/systemd/tally-mirror@.service
 if ENABLE_FS
 systemdsystemunit_DATA += %D%/systemd/tallyfs@.service
 endif
+if ENABLE_SERVER
+systemdsystemunit_DATA += %D%/systemd/tallyd.service %D%/systemd/tallyd@.service
+systemdsystemunit_DATA += %D%/systemd/tally-drill.service
+dist_systemdsystemunit_DATA = %D%/systemd/tally-drill.timer
 dist_sbin_SCRIPTS = %D%/tallyd-setup
 sysusersdir = $(prefix)/lib/sysusers.d
 dist_sysusers_DATA = %D%/sysusers.d/tally.conf
 tmpfilesdir = $(prefix)/lib/tmpfiles.d
 dist_tmpfiles_DATA = %D%/tmpfiles.d/tally.conf
+endif
 endif
 
 units = %D%/systemd/tallyd.service %D%/systemd/tallyfs@.service %D%/systemd/tally-drill.service

@@ -203,6 +203,7 @@ include %D%/bench/local.mk
 include %D%/fault/local.mk
 include %D%/cluster/local.mk
 include %D%/kernel/local.mk
+include %D%/portable/local.mk
 include %D%/ship/local.mk
 include %D%/soak/local.mk
 EXTRA_PROGRAMS += $(check_tools)

@@ -449,6 +449,13 @@ static int cli_run_command(struct cli *c)
 {
 	int status = CLI_DONE;
 
+#ifdef CLIENTS_ONLY
+	if (c->given[CLI_DATA_DIR])
+		return cli_fail(c, NULL, TALLY_ENOTSUP,
+		    "--data-dir needs LMDB and libraft, but tally was built "
+		    "with --disable-server; use the tally that comes with "
+		    "tallyd");
+#endif
 	c->print = c->cmd->print;
 	if (cli_options(c->cmd) & CLI_ONLINE)
 		status = cli_open(c);

@@ -7,8 +7,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <raft.h>
-#include <raft/uv.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -16,6 +14,17 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "wire/cmd.h"
+
+#ifdef CLIENTS_ONLY
+int raftdir_recover(
+    const char *dir, uint64_t id, const char *address, struct tally_errmsg *msg)
+{
+	(void)dir, (void)id, (void)address;
+	return tally_fail(msg, TALLY_ENOTSUP, "built without libraft");
+}
+#else
+#include <raft.h>
+#include <raft/uv.h>
 
 /* --- callbacks that libraft requires but recovery does not use */
 
@@ -105,6 +114,7 @@ int raftdir_recover(
 	(void)uv_loop_close(&loop);
 	return err;
 }
+#endif
 
 /* --- the cluster id in snapshots */
 

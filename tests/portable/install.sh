@@ -1,0 +1,74 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# The commands of doc/INSTALL.md install the tarball under systemd, on minimal
+# machines without a package of ours or its dependencies: a cluster, the units of
+# a mount and a mirror, an upgrade and the removal.
+# shellcheck disable=SC2016 # the machine's shell expands its commands
+set -eu
+uses_build=yes
+. "${top_srcdir:?}/tests/ship/lib.sh"
+require systemd-nspawn jq
+
+# run MACHINE SCRIPT: with the PATH of a login shell.
+run() { on "$1" sh -lec "$2"; }
+
+step "two nodes form a cluster"
+for n in 1 2 3; do
+	create_machine $n
+	cp "${TEST_TARBALL:?run contrib/check portable}"{,.sha256} "$work/db$n/root/root"
+done
+for name in db1 db2; do
+	documented $name tarball
+	eventually run $name 'tally health'
+done
+expect tally run db1 'stat -c %U /proc/$(systemctl show --value -p MainPID tallyd)/task'
+expect '' on db1 journalctl -q -p warning -u tallyd
+run db1 'tally set site/conf one'
+# Like sudo on RHEL, `on` has no /usr/local in its PATH.
+on db1 /usr/local/sbin/tallyd-setup init
+on db1 cat /var/lib/tally/secret | on db2 /usr/local/sbin/tallyd-setup join db1
+expect one run db2 'tally get site/conf'
+run db1 'tally backup create first && systemctl start tally-drill.service'
+
+step "fstab mounts the store"
+documented db1 mount
+expect one on db1 cat /srv/tally/keys/site/conf
+
+step "a host without a node mounts and mirrors"
+on db1 sed -i 's/#public:/public:/' /etc/tally/tally.yaml
+on db1 systemctl restart tallyd
+eventually run db1 'tally health'
+run db3 'tar -xf tallyfs-*.tar.gz && tallyfs-*/install && mkdir -p /etc/tally/mirror /srv/unit'
+expect_status 2 on db3 getent passwd tally
+run db1 'tally key create host' | run db3 'umask 077; cat >/etc/tally/key'
+etc=$work/db3/root/etc/tally
+printf '%s\n' TALLYFS_SOURCE=http://db1:8080 'TALLYFS_OPTIONS=-o keyfile=/etc/tally/key' \
+	>"$etc/tallyfs.conf"
+printf '%s\n' PREFIX=site DIRECTORY=/srv/site TALLY_URL=http://db1:8080 TALLY_KEY=/etc/tally/key \
+	>"$etc/mirror/site.conf"
+on db3 systemctl enable --now tallyfs@srv-unit tally-mirror@site
+expect one on db3 cat /srv/site/conf
+run db3 'echo two >/srv/unit/keys/site/conf'
+eventually on db3 grep two /srv/site/conf
+
+step "an upgrade retains the settings, and disturbs no running program"
+pid=$(on db1 systemctl show --value -p MainPID tallyd)
+expect_status 0 run db1 'tallyfs-*/install --server'
+expect_match 'Restart it on one node at a time'
+expect "$pid" on db1 systemctl show --value -p MainPID tallyd
+on db1 grep '^  public:' /etc/tally/tally.yaml
+expect two on db1 cat /srv/tally/keys/site/conf
+
+step "removal stops everything, and retains the data"
+on db1 umount /srv/tally
+for name in db3 db1; do
+	run $name 'tallyfs-*/install --remove'
+	expect '' on $name systemctl list-units --no-legend --state=active 'tally*.service' 'tally*.timer'
+	expect '' on $name find /usr/local /usr/sbin /etc/systemd -path '*tally*'
+done
+documented db1 tarball
+eventually run db1 'tally get site/conf | grep two'
+
+step "a package is not shadowed"
+on db3 touch /usr/bin/tallyfs
+refused 1 'a package has installed' run db3 'tallyfs-*/install'

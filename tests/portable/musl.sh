@@ -1,0 +1,26 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# The programs' sources compile with the headers of musl, without a warning.
+# Debian has none of our libraries for musl, so nothing is linked or run.
+set -eu
+. "${top_srcdir:?}/tests/lib/sh/common.sh"
+require musl-gcc
+
+# Only these headers of the host are visible, so that none of glibc's is used.
+mkdir "$work/include"
+for name in archive.h archive_entry.h asm asm-generic cjson curl expat.h expat_external.h \
+	fuse3 linux llhttp.h lmdb.h raft raft.h sodium sodium.h uv uv.h wslay xxhash.h yaml.h \
+	zstd.h zstd_errors.h openssl; do
+	for directory in /usr/include "/usr/include/$(cc -dumpmachine)"; do
+		[ ! -e "$directory/$name" ] || cp -rLs "$directory/$name" "$work/include"
+	done
+done
+
+cd "${top_builddir:?}"
+# shellcheck disable=SC2016 # expanded by make
+make -s -o Makefile -f Makefile -f - flags >"$work/flags" \
+	<<<'flags:; @printf "%s\n" $(filter-out -D% -I/usr/include/%-gnu,$(AM_CPPFLAGS)) $(WARN_CFLAGS)'
+find "$top_srcdir"/{src,daemon,fs} -name '*.c' -print0 |
+	xargs -0 -n 50 -P "${TEST_JOBS:-$(nproc)}" musl-gcc -fsyntax-only -Werror -I. \
+		-DSYSCONFDIR='"/etc"' -isystem "$work/include" "@$work/flags" ||
+	fail "the sources do not compile with musl"
