@@ -238,7 +238,7 @@ static int shrink(struct pending *d, struct caller *c, uint64_t size)
 
 static int grow(struct pending *d, struct caller *c, uint64_t size)
 {
-	static const uint8_t zeros[BLOB_CHUNK];
+	static uint8_t zeros[BLOB_CHUNK]; /* const would put it in the file */
 	const uint64_t old_size = d->size, last = size / BLOB_CHUNK;
 	uint64_t index = blob_chunks(old_size);
 	uint8_t zero_hash[BLOB_HASH_LEN];
