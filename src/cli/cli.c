@@ -452,8 +452,8 @@ static int cli_run_command(struct cli *c)
 #ifdef CLIENTS_ONLY
 	if (c->given[CLI_DATA_DIR])
 		return cli_fail(c, NULL, TALLY_ENOTSUP,
-		    "--data-dir needs LMDB and libraft, but tally was built "
-		    "with --disable-server; use the tally that comes with "
+		    "--data-dir needs LMDB and libraft, which this build lacks "
+		    "(--disable-server); use the program that comes with "
 		    "tallyd");
 #endif
 	c->print = c->cmd->print;
