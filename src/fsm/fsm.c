@@ -224,8 +224,6 @@ int fsm_op(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 				   : fsm_execute(c, op, r);
 }
 
-/* Raise the log format to op->format.version. A node that does not support it
- * must stop here, since it cannot execute what follows. */
 int fsm_op_voters(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct store_state *st = store_state(c->txn);
@@ -239,6 +237,8 @@ int fsm_op_voters(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	return 0;
 }
 
+/* Raise the log format to op->format.version. A node that does not support it
+ * must stop here, since it cannot execute what follows. */
 int fsm_op_format(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	struct store_state *st = store_state(c->txn);
