@@ -206,6 +206,7 @@ include %D%/kernel/local.mk
 include %D%/portable/local.mk
 include %D%/ship/local.mk
 include %D%/soak/local.mk
+include %D%/upgrade/local.mk
 EXTRA_PROGRAMS += $(check_tools)
 check_DATA += $(check_tools)
 # integ/copies.sh runs its workload.

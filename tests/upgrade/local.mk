@@ -1,0 +1,13 @@
+dist_check_SCRIPTS += %D%/test_frozen.py
+# These build earlier releases, and run only in `contrib/check upgrade`.
+upgrade_tests = %D%/by_backup.sh %D%/test_rolling.py
+EXTRA_DIST += $(upgrade_tests) %D%/build-commit %D%/freeze.py %D%/frozen.py \
+	%D%/previous-release
+if HAVE_CHECK
+check_tools += %D%/append_workload
+endif
+
+# Add the fixture of this version to tests/data/frozen.
+.PHONY: freeze
+freeze: all-am built-sources %D%/append_workload tests/fault/inject.so
+	$(srcdir)/tests/lib/pytest -s $(srcdir)/%D%/freeze.py
