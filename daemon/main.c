@@ -552,11 +552,14 @@ _Noreturn static void main_fail(const struct tally_errmsg *msg)
 }
 
 /* Return the exit status for a failed start or repair. Another attempt may find
- * files that were missing, but cannot help with corrupt ones. */
+ * files that were missing, but cannot help with corrupt ones, or with those of
+ * another release. */
 static int main_status(const struct daemon *d, int err)
 {
 	const struct inspection *i = &d->inspection;
 
+	if (err == TALLY_EVERSION && !d->join_err)
+		return EXIT_CORRUPT;
 	return err == TALLY_ECORRUPT &&
 		       (i->facts.store == INSPECT_STORE_CORRUPT ||
 			   i->defect == DEFECT_LOG)

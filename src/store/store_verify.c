@@ -166,8 +166,9 @@ static int verify_fail(const struct store_file *f, const char *path, int err,
 	    STORE_FORMAT,
 	    f->format > STORE_FORMAT
 		? "use the version that wrote it"
-		: "create a backup with the version that wrote it, and load "
-		  "that into a new data directory with `tally restore`");
+		: "create a full backup with the version that wrote it, and "
+		  "load that into a new data directory with `tally restore`; "
+		  "see \"Upgrading from 0.10.0\" in OPERATIONS.md");
 }
 
 int store_verify(const char *path, bool is_full, struct store_info *out,

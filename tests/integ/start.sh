@@ -143,13 +143,13 @@ test_corruption() {
 	start_daemon "$work/damaged"
 	prints here tally get still
 	stop_daemon
+	damage_status=3
 	with_corrupt node.json 'node.json was written by a newer tallyd' \
 		write_json '{"format":2,"node_id":"1"}'
-	with_corrupt state/data.mdb 'format 8 is older .* backup .*tally restore' \
+	with_corrupt state/data.mdb 'format 8 is older .* backup .*tally restore.*Upgrading from' \
 		cp "$top_srcdir/tests/data/store-8.mdb"
 	with_corrupt state/data.mdb 'cannot open the store .*data.mdb: .*newer' \
 		newer_format
-	damage_status=3
 	with_corrupt state/data.mdb 'the store .*data.mdb is corrupt: ' \
 		flip_start
 	first=$(basename "$(find "$work/one/data/raft" -name '0*' | sort |

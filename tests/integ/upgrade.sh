@@ -83,7 +83,7 @@ on 2 set after finalization
 echo "the old release now refuses the data, leaves it intact, and cannot join"
 wait_for_three_voters
 stop_node 2
-expect_status 1 timeout 60 tallyd -D "$work/n2/data" -s "$work/n2/sock" \
+expect_status 3 timeout 60 tallyd -D "$work/n2/data" -s "$work/n2/sock" \
 	--listen-peer "$(peer 2)" --secret-file "$work/secret"
 expect_err "upgrade to log format $new was finalized"
 start_node 2
