@@ -22,7 +22,8 @@ import textwrap
 # have a digit, or a unit, an absolute path, a quoted name or a mark in a table.
 FIGURE = re.compile(r'.*\d.*|\(?/.*|".*"|([KMG]i)?B\W?|[mµu]?s|[*-]')
 # Words that depend on an election, or on how busy and full the machine is.
-ALTERNATIVES = ("leader|follower", "healthy|degraded", "OK|WARN|WARNING", "failure|failures")
+ALTERNATIVES = ("leader|follower", "healthy|degraded", "OK|WARN|WARNING", "failure|failures",
+                "put|rename")  # a pause splits an editor's save
 # This heading is printed only on a terminal.
 HISTORY_HEADING = "revision time operation author path"
 
