@@ -399,6 +399,14 @@ const char *cli_scalar(const cJSON *item, char *buf, size_t size);
 #define cli_field(object, name)                                                \
 	cli_scalar(cJSON_GetObjectItem(object, name),                          \
 	    (char[CLI_FIELD_MAX]){0}, CLI_FIELD_MAX)
+/* Return true if that text equals text. */
+bool cli_field_is(const cJSON *object, const char *name, const char *text);
+/* Return a member as another type; false or 0 if it is absent. cli_u64 is
+ * exact, and also accepts the strings that represent large integers. */
+bool cli_flag(const cJSON *object, const char *name);
+double cli_number(const cJSON *object, const char *name);
+uint64_t cli_u64(const cJSON *object, const char *name);
+
 /* Append a JSON string, or the bytes of {"base64":"..."}. Return false if item
  * is neither. */
 bool cli_json_bytes(const cJSON *item, struct tally_buf *out);
@@ -427,6 +435,8 @@ void cli_print_entry(enum tally_space space, struct tally_bytes path);
 void cli_print_patch(struct tally_bytes patch);
 /* Print each string in the array object[name] on a line, after prefix. */
 void cli_print_list(const cJSON *object, const char *name, const char *prefix);
+/* Print json as one line of JSON. */
+void cli_print_json(const cJSON *json);
 /* Print a scalar, or an array of scalars, as one line. */
 void cli_print_value(const cJSON *item);
 /* Print one "name  value" line per scalar, joining nested names with dots. */

@@ -154,7 +154,7 @@ void cli_print_rows(const cJSON *json)
 		columns_print(
 		    rows, (const char *)names.p, (const char *)names.p);
 	tally_buf_fini(&names);
-	if (cJSON_IsTrue(cJSON_GetObjectItem(json, "more")))
+	if (cli_flag(json, "more"))
 		(void)fprintf(stderr,
 		    "tally: more follow; continue with --after %s\n",
 		    cli_field(rows->child->prev, "id"));

@@ -129,7 +129,7 @@ static void complete_keys(struct cli *c, const char *partial)
 		(void)snprintf(key, sizeof(key), "%.*s%s%s",
 		    slash ? (int)dir_len + 1 : 0, partial,
 		    cli_field(item, "name"),
-		    strcmp(cli_field(item, "type"), "dir") == 0 ? "/" : "");
+		    cli_field_is(item, "type", "dir") ? "/" : "");
 		/* The shell would not accept the full name of an ambiguous one.
 		 */
 		if (!strchr(key, '\n') &&

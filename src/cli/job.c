@@ -18,7 +18,7 @@ enum {
 
 bool cli_state_is(struct cli *c, const char *state)
 {
-	return strcmp(cli_field(cli_json(c), "state"), state) == 0;
+	return cli_field_is(cli_json(c), "state", state);
 }
 
 int cli_poll(struct cli *c, const char *done, const char *total)
@@ -87,10 +87,9 @@ struct follower {
 
 static void print_step(const struct cli *c, const cJSON *json)
 {
-	(void)fprintf(stderr, "%s: ", c->cmd->name);
-	(void)fprintf(stderr, "%s: ", cli_field(json, "step"));
-	(void)fputs(cli_field(json, "done"), stderr);
-	if (strcmp(cli_field(json, "total"), "0") != 0)
+	(void)fprintf(stderr, "%s: %s: %s", c->cmd->name,
+	    cli_field(json, "step"), cli_field(json, "done"));
+	if (!cli_field_is(json, "total", "0"))
 		(void)fprintf(stderr, " of %s", cli_field(json, "total"));
 	(void)fprintf(stderr, " %s\033[K\r", cli_field(json, "unit"));
 }

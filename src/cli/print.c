@@ -199,6 +199,39 @@ const char *cli_scalar(const cJSON *item, char *buf, size_t size)
 	return buf;
 }
 
+bool cli_field_is(const cJSON *object, const char *name, const char *text)
+{
+	return strcmp(cli_field(object, name), text) == 0;
+}
+
+bool cli_flag(const cJSON *object, const char *name)
+{
+	return cJSON_IsTrue(cJSON_GetObjectItem(object, name));
+}
+
+double cli_number(const cJSON *object, const char *name)
+{
+	const cJSON *item = cJSON_GetObjectItem(object, name);
+
+	return cJSON_IsNumber(item) ? item->valuedouble : 0;
+}
+
+uint64_t cli_u64(const cJSON *object, const char *name)
+{
+	uint64_t n;
+
+	return cli_to_number(cli_field(object, name), &n) ? n : 0;
+}
+
+void cli_print_json(const cJSON *json)
+{
+	char *text = cJSON_PrintUnformatted(json);
+
+	tally_assert(text && "out of memory");
+	(void)puts(text);
+	cJSON_free(text);
+}
+
 static bool print_is_scalar(const cJSON *item)
 {
 	return !cJSON_IsObject(item) && !cJSON_IsArray(item);

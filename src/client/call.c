@@ -105,6 +105,13 @@ const char *call_get(const struct call *call, const char *name)
 	return v->text.err ? "" : (const char *)v->text.p;
 }
 
+bool call_is_true(const struct call *c, const char *name)
+{
+	const char *value = call_get(c, name);
+
+	return value && strcmp(value, "true") == 0;
+}
+
 /* --- syntax */
 
 bool call_needs_document(const struct op *op)

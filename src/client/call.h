@@ -51,6 +51,8 @@ void call_put_number(struct call *call, const char *name, uint64_t number);
 /* Return the NUL-terminated value of an argument, or NULL if it has none.
  * Numbers are in decimal, and durations in seconds. */
 const char *call_get(const struct call *call, const char *name);
+/* Return true if a boolean argument is set, and true. */
+bool call_is_true(const struct call *c, const char *name);
 
 /* --- arguments supplied by the user */
 

@@ -113,7 +113,7 @@ static void print_cleared(struct cli *c, const char *tenant, const char *since)
 	char *undo;
 
 	(void)printf("deleted %s entries\n", cli_field(json, "deleted"));
-	if (!*since || strcmp(cli_field(json, "deleted"), "0") == 0)
+	if (!*since || cli_field_is(json, "deleted", "0"))
 		return;
 	(void)puts(
 	    "keys and blobs can be reverted while the history retains them");
@@ -138,8 +138,7 @@ int cli_clear(struct cli *c)
 	/* The deletion takes several revisions, and reports only the last. An
 	 * unreadable history must not prevent it. */
 	cli_begin(c, "history_status");
-	if (!cli_request(c, NULL) &&
-	    cJSON_IsTrue(cJSON_GetObjectItem(cli_json(c), "enabled")))
+	if (!cli_request(c, NULL) && cli_flag(cli_json(c), "enabled"))
 		(void)snprintf(since, sizeof(since), "%s",
 		    cli_field(cli_json(c), "revision"));
 	cli_begin(c, "tenant_clear");
@@ -171,13 +170,12 @@ int cli_key_create(struct cli *c)
 static bool is_of_given_tenant(const struct cli *c, const cJSON *key)
 {
 	return !c->given[CLI_TENANT] ||
-	       strcmp(cli_field(key, "tenant"), c->given[CLI_TENANT]) == 0;
+	       cli_field_is(key, "tenant", c->given[CLI_TENANT]);
 }
 
 int cli_key_list(struct cli *c)
 {
 	cJSON *json, *keys;
-	char *text;
 	int status;
 
 	if (!c->given[CLI_TENANT])
@@ -196,14 +194,12 @@ int cli_key_list(struct cli *c)
 	}
 	if (!c->given[CLI_JSON] && isatty(STDOUT_FILENO))
 		cli_escape_json(json);
-	text = cJSON_PrintUnformatted(json);
-	if (!text)
+	if (!json)
 		status = cli_fail(c, NULL, TALLY_EIO, "invalid response");
 	else if (c->given[CLI_JSON])
-		(void)puts(text);
+		cli_print_json(json);
 	else
 		cli_print_keys(json);
-	cJSON_free(text);
 	cJSON_Delete(json);
 	return status;
 }
@@ -295,7 +291,7 @@ static int match_keys(
 		keys = status ? NULL : cJSON_GetObjectItem(cli_json(c), "keys");
 		cJSON_ArrayForEach(key, keys)
 		{
-			if (strcmp(cli_field(key, "key_name"), name) == 0 &&
+			if (cli_field_is(key, "key_name", name) &&
 			    is_of_given_tenant(c, key))
 				add_match(m, key);
 		}

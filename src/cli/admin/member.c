@@ -144,17 +144,11 @@ int cli_member_change(struct cli *c)
 /* The request is not repeated, since each one would choose another secret. */
 int cli_rotate_secret(struct cli *c)
 {
-	const cJSON *name;
 	int status = cli_send(c, &(struct tally_request){.once = true});
 
 	if (!status)
 		status = cli_print_response(c);
-	if (status || c->given[CLI_JSON])
-		return status;
-	cJSON_ArrayForEach(name, cJSON_GetObjectItem(cli_json(c), "missing"))
-	{
-		if (cJSON_IsString(name))
-			(void)printf("missing: %s\n", name->valuestring);
-	}
-	return CLI_DONE;
+	if (!status && !c->given[CLI_JSON])
+		cli_print_list(cli_json(c), "missing", "missing: ");
+	return status;
 }

@@ -81,7 +81,6 @@ static int config_show(struct cli *c)
 {
 	const int status = cli_send(c, NULL);
 	const cJSON *setting;
-	char *text;
 
 	if (status)
 		return status;
@@ -89,16 +88,10 @@ static int config_show(struct cli *c)
 	if (!setting)
 		return cli_fail(c, c->args[0], TALLY_ENOTFOUND,
 		    "no such setting; `tally config` lists them");
-	if (!c->given[CLI_JSON]) {
+	if (c->given[CLI_JSON])
+		cli_print_json(setting);
+	else
 		cli_print_value(cJSON_GetObjectItem(setting, "value"));
-		return CLI_DONE;
-	}
-	text = cJSON_PrintUnformatted(setting);
-	if (!text)
-		return cli_fail(
-		    c, NULL, TALLY_ENOMEM, tally_err_text(TALLY_ENOMEM));
-	(void)puts(text);
-	cJSON_free(text);
 	return CLI_DONE;
 }
 

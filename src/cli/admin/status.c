@@ -11,14 +11,6 @@
 
 enum { LABEL_COLUMNS = 10, LINE_COLUMNS = 79 };
 
-static double number(const cJSON *json, const char *section, const char *name)
-{
-	const cJSON *item = cJSON_GetObjectItem(
-	    section ? cJSON_GetObjectItem(json, section) : json, name);
-
-	return cJSON_IsNumber(item) ? item->valuedouble : 0;
-}
-
 /* Print a label, and the words of first and rest filled into lines. A command
  * in backquotes stays on one line, so that it can be copied. */
 static void print_filled(const char *label, const char *first, const char *rest)
@@ -62,28 +54,28 @@ static void print_blobs(const cJSON *json)
 {
 	const cJSON *blobs = cJSON_GetObjectItem(json, "blobs");
 
-	if (strcmp(cli_field(blobs, "backend"), "s3") == 0)
+	if (cli_field_is(blobs, "backend", "s3"))
 		(void)printf("blobs     %s in S3, %s on this node\n",
-		    units_bytes(number(blobs, NULL, "total_bytes")).text,
-		    units_bytes(number(blobs, NULL, "bytes")).text);
+		    units_bytes(cli_number(blobs, "total_bytes")).text,
+		    units_bytes(cli_number(blobs, "bytes")).text);
 	else
 		(void)printf("blobs     %s\n",
-		    units_bytes(number(blobs, NULL, "bytes")).text);
+		    units_bytes(cli_number(blobs, "bytes")).text);
 }
 
 static void print_history(const cJSON *history)
 {
-	const double oldest_s = number(history, NULL, "oldest_s");
+	const double oldest_s = cli_number(history, "oldest_s");
 	char oldest[32];
 
-	if (number(history, NULL, "max_bytes") < 1) {
+	if (cli_number(history, "max_bytes") < 1) {
 		(void)puts("history   off");
 		return;
 	}
 	tally_clock_rfc3339((int64_t)oldest_s * NS_PER_S, oldest);
 	(void)printf("history   %s of %s",
-	    units_bytes(number(history, NULL, "bytes")).text,
-	    units_bytes(number(history, NULL, "max_bytes")).text);
+	    units_bytes(cli_number(history, "bytes")).text,
+	    units_bytes(cli_number(history, "max_bytes")).text);
 	if (oldest_s > 0)
 		(void)printf(", oldest change %.19sZ", oldest);
 	(void)putchar('\n');
@@ -92,7 +84,9 @@ static void print_history(const cJSON *history)
 
 static void print_figures(const cJSON *json)
 {
-	const double tolerated = number(json, NULL, "failures_tolerated");
+	const cJSON *store = cJSON_GetObjectItem(json, "store");
+	const cJSON *disk = cJSON_GetObjectItem(json, "disk");
+	const double tolerated = cli_number(json, "failures_tolerated");
 	const char *leader = cli_field(json, "leader_name");
 
 	(void)printf("leader    %s\n", !cli_leader(json) ? "none"
@@ -102,18 +96,18 @@ static void print_figures(const cJSON *json)
 		     "failure%s, lag up to %s\n",
 	    cli_field(json, "healthy_voters"), cli_field(json, "voters"),
 	    tolerated, tolerated == 1 ? "" : "s",
-	    units_ms(number(json, NULL, "max_lag_ms")).text);
+	    units_ms(cli_number(json, "max_lag_ms")).text);
 	(void)printf("store     %s %s, %s of %s, revision %s\n",
-	    units_count(number(json, "store", "entries")).text,
-	    number(json, "store", "entries") == 1 ? "entry" : "entries",
-	    units_bytes(number(json, "store", "bytes")).text,
-	    units_bytes(number(json, "store", "max_bytes")).text,
-	    units_count(number(json, NULL, "revision")).text);
+	    units_count(cli_number(store, "entries")).text,
+	    cli_number(store, "entries") == 1 ? "entry" : "entries",
+	    units_bytes(cli_number(store, "bytes")).text,
+	    units_bytes(cli_number(store, "max_bytes")).text,
+	    units_count(cli_number(json, "revision")).text);
 	print_blobs(json);
 	print_history(cJSON_GetObjectItem(json, "history"));
 	(void)printf("disk      %s free, %.0f%% used\n",
-	    units_bytes(number(json, "disk", "free_bytes")).text,
-	    number(json, "disk", "used_percent"));
+	    units_bytes(cli_number(disk, "free_bytes")).text,
+	    cli_number(disk, "used_percent"));
 }
 
 static void print_summary(const cJSON *json)
@@ -123,7 +117,7 @@ static void print_summary(const cJSON *json)
 	(void)printf("status    %s\n", cli_field(json, "verdict"));
 	(void)printf("node      %s, %s, up %s, version %s\n",
 	    *name ? name : cli_field(json, "node_id"), cli_field(json, "role"),
-	    tally_duration_format(number(json, NULL, "uptime_s")).text,
+	    tally_duration_format(cli_number(json, "uptime_s")).text,
 	    cli_field(json, "version"));
 	/* A node that is still joining has no store to show. */
 	if (cJSON_HasObjectItem(json, "store"))

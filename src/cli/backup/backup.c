@@ -69,8 +69,7 @@ static int backup_wait(struct cli *c, const char *id)
 /* The backup always starts asynchronously, so that progress can be shown. */
 int cli_backup_new(struct cli *c)
 {
-	const char *async = call_get(&c->call, "async");
-	bool waits = !async || strcmp(async, "false") == 0;
+	const bool waits = !call_is_true(&c->call, "async");
 	int status;
 	char *id;
 

@@ -12,12 +12,6 @@
 
 /* --- printing */
 
-static struct tally_duration_text age_of(const cJSON *json)
-{
-	return tally_duration_format(
-	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "age_s")));
-}
-
 static void print_backup(const cJSON *b)
 {
 	const char *tenant = cli_field(b, "tenant");
@@ -27,7 +21,9 @@ static void print_backup(const cJSON *b)
 	if (*cli_field(b, "label"))
 		(void)printf(" \"%s\"", cli_field(b, "label"));
 	(void)printf("\n      %s (%s ago), %s entries\n",
-	    cli_field(b, "created"), age_of(b).text, cli_field(b, "entries"));
+	    cli_field(b, "created"),
+	    tally_duration_format(cli_number(b, "age_s")).text,
+	    cli_field(b, "entries"));
 }
 
 static void print_timeline(const cJSON *t)
@@ -35,8 +31,7 @@ static void print_timeline(const cJSON *t)
 	(void)printf(
 	    "    timeline %s: %s%s, %s backups and %s bases up to %s\n",
 	    cli_field(t, "timeline_id"), cli_field(t, "state"),
-	    cJSON_IsTrue(cJSON_GetObjectItem(t, "readable")) ? ""
-							     : ", unreadable",
+	    cli_flag(t, "readable") ? "" : ", unreadable",
 	    cli_field(t, "backups"), cli_field(t, "bases"),
 	    cli_field(t, "time"));
 }
@@ -103,7 +98,8 @@ static void print_newest(const cJSON *n, const char *own)
 		return;
 	}
 	(void)printf(":\n  revision %s at %s (%s ago), from %s %s in %s\n",
-	    cli_field(n, "revision"), cli_field(n, "time"), age_of(n).text,
+	    cli_field(n, "revision"), cli_field(n, "time"),
+	    tally_duration_format(cli_number(n, "age_s")).text,
 	    backup_id_valid(source) ? "backup" : "the", source,
 	    cli_field(n, "location"));
 	if (*cli_field(n, "warning"))
@@ -132,10 +128,10 @@ static int verdict(struct cli *c)
 	const cJSON *json = cli_json(c);
 
 	(void)fflush(stdout);
-	if (cJSON_IsTrue(cJSON_GetObjectItem(json, "damaged")))
+	if (cli_flag(json, "damaged"))
 		return cli_fail(c, NULL, TALLY_ECORRUPT,
 		    "some backups or archived changes are corrupt or lost");
-	if (!cJSON_IsTrue(cJSON_GetObjectItem(json, "restorable")))
+	if (!cli_flag(json, "restorable"))
 		return cli_fail(c, NULL, TALLY_ENOTFOUND,
 		    "the newest state of all tenants cannot be restored");
 	return CLI_DONE;
@@ -279,7 +275,7 @@ static int check_obsolete(struct cli_location *l, const char *cluster)
 	if (err)
 		return cli_fail(c, "cannot determine the daemon's cluster", err,
 		    c->response.error.text);
-	if (strcmp(cli_field(cli_json(c), "cluster_id"), cluster) != 0)
+	if (!cli_field_is(cli_json(c), "cluster_id", cluster))
 		return CLI_DONE;
 	return cli_location_status(
 	    l, tally_fail(&l->msg, TALLY_EINVAL,
@@ -290,7 +286,7 @@ static int check_obsolete(struct cli_location *l, const char *cluster)
 
 void cli_print_pruned(const cJSON *json)
 {
-	const bool is_done = cJSON_IsTrue(cJSON_GetObjectItem(json, "deleted"));
+	const bool is_done = cli_flag(json, "deleted");
 	const char *timeline = cli_field(json, "timeline_id");
 
 	(void)printf("%s %s backups and %s archive bases of %s %s (%s bytes)\n",
@@ -302,7 +298,8 @@ void cli_print_pruned(const cJSON *json)
 		return;
 	if (*cli_field(json, "time"))
 		(void)printf("its newest state is from %s (%s ago)\n",
-		    cli_field(json, "time"), age_of(json).text);
+		    cli_field(json, "time"),
+		    tally_duration_format(cli_number(json, "age_s")).text);
 	(void)puts(
 	    *timeline
 		? "add --yes to delete them"

@@ -110,7 +110,7 @@ void cli_print_ranges(const cJSON *ranges, const char *indent)
 		if (id && strcmp(id, timeline) != 0)
 			(void)printf("%stimeline %s of cluster %s\n", indent,
 			    timeline = id, cli_field(r, "timeline"));
-		if (cJSON_IsTrue(cJSON_GetObjectItem(r, "after_gap")))
+		if (cli_flag(r, "after_gap"))
 			(void)printf("%s  gap\n", indent);
 		(void)printf("%s  %s to %s, revisions %s to %s (%s bases, %s "
 			     "segments, %s bytes)\n",

@@ -28,18 +28,12 @@ static void print_path(const cJSON *change)
 	tally_buf_init(&key, CLI_NAME_MAX);
 	if (cli_json_name(change, "key", 0, &key) &&
 	    key.p[key.len - 1] != '/' &&
-	    strcmp(cli_field(change, "type"),
-		tally_kind_name(TALLY_KIND_DIR)) == 0)
+	    cli_field_is(change, "type", tally_kind_name(TALLY_KIND_DIR)))
 		tally_buf_u8(&key, '/');
 	if (tenant && strcmp(tenant, "default") != 0)
 		(void)printf("%s:", tenant);
 	cli_print_name(tally_buf_bytes(&key));
 	tally_buf_fini(&key);
-}
-
-static bool is_nonzero(const cJSON *json, const char *name)
-{
-	return cJSON_GetNumberValue(cJSON_GetObjectItem(json, name)) > 0;
 }
 
 static void print_entries(const cJSON *json)
@@ -54,13 +48,13 @@ static void print_entries(const cJSON *json)
 	}
 	cJSON_ArrayForEach(item, cJSON_GetObjectItem(json, "conflicts"))
 	{
-		(void)fputs(is_nonzero(json, "skipped") ? "skipped conflict  "
-							: "conflict  ",
+		(void)fputs(cli_u64(json, "skipped") ? "skipped conflict  "
+						     : "conflict  ",
 		    stdout);
 		print_path(item);
 		(void)printf(" %s\n", cli_field(item, "message"));
 	}
-	if (cJSON_IsTrue(cJSON_GetObjectItem(json, "truncated")))
+	if (cli_flag(json, "truncated"))
 		(void)puts("(further entries are not listed)");
 	cJSON_ArrayForEach(item, cJSON_GetObjectItem(json, "gaps"))
 	{
@@ -72,8 +66,7 @@ static void print_entries(const cJSON *json)
 
 void cli_restore_print_source(const cJSON *json)
 {
-	const double age_s =
-	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "age_s"));
+	const double age_s = cli_number(json, "age_s");
 	const char *scope = cli_field(json, "scope");
 
 	(void)printf("source: cluster %s, time %s, age %s, scope ",
@@ -110,7 +103,7 @@ int cli_restore_conclude(const struct cli *c, const cJSON *json)
 
 	cli_print_warning(json, "warning");
 	cli_print_warning(json, "pause_warning");
-	if (!is_nonzero(json, "lost_chunks"))
+	if (!cli_u64(json, "lost_chunks"))
 		return CLI_DONE;
 	(void)tally_fail(&msg, 0,
 	    "%s lost blob chunks cannot be restored from this source, though "
@@ -179,8 +172,7 @@ static void print_bound(const struct cli *c, const cJSON *json,
 static void print_result(
     const struct cli *c, const cJSON *json, const char *source)
 {
-	const bool is_preview =
-	    cJSON_IsTrue(cJSON_GetObjectItem(json, "dry_run"));
+	const bool is_preview = cli_flag(json, "dry_run");
 	const cJSON *edit;
 
 	cJSON_ArrayForEach(edit, cJSON_GetObjectItem(json, "edits"))(void)
@@ -203,21 +195,21 @@ static void print_result(
 	    cli_field(json, "removed"));
 	if (*cli_field(json, "scope"))
 		cli_restore_print_source(json);
-	if (is_nonzero(json, "tenants_created"))
+	if (cli_u64(json, "tenants_created"))
 		(void)printf("%s %s missing tenants\n",
 		    is_preview ? "would create" : "created",
 		    cli_field(json, "tenants_created"));
-	if (is_nonzero(json, "repaired_chunks"))
+	if (cli_u64(json, "repaired_chunks"))
 		(void)printf("%s %s lost blob chunks\n",
 		    is_preview ? "would repair" : "repaired",
 		    cli_field(json, "repaired_chunks"));
-	if (is_nonzero(json, "skipped"))
+	if (cli_u64(json, "skipped"))
 		(void)printf("not restored: %s entries that have a conflict\n",
 		    cli_field(json, "skipped"));
-	if (is_nonzero(json, "expired"))
+	if (cli_u64(json, "expired"))
 		(void)printf("not restored: %s entries that have expired\n",
 		    cli_field(json, "expired"));
-	if (is_nonzero(json, "api_keys_not_restored"))
+	if (cli_u64(json, "api_keys_not_restored"))
 		(void)printf("not restored: %s API keys that are revoked or "
 			     "unknown in this cluster\n",
 		    cli_field(json, "api_keys_not_restored"));
@@ -265,17 +257,11 @@ static void list_conflicts(struct cli *c)
 	}
 }
 
-static bool is_true(const struct cli *c, const char *name)
-{
-	const char *value = call_get(&c->call, name);
-
-	return value && strcmp(value, "true") == 0;
-}
-
 /* Send c->call. source overrides the name in the result. */
 static int send_undo(struct cli *c, const char *source)
 {
-	const bool is_confirmed = is_true(c, "yes") || is_true(c, "dry_run");
+	const bool is_confirmed =
+	    call_is_true(&c->call, "yes") || call_is_true(&c->call, "dry_run");
 	const bool is_restore = c->call.op == op_find("restore");
 	int status;
 

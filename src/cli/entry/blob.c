@@ -395,10 +395,8 @@ int cli_blob_verify(struct cli *c)
 {
 	int status = cli_execute(c);
 
-	if (!status &&
-	    cJSON_GetNumberValue(cJSON_GetObjectItem(cli_json(c), "damaged")) >
-		cJSON_GetNumberValue(
-		    cJSON_GetObjectItem(cli_json(c), "repaired")))
+	if (!status && cli_number(cli_json(c), "damaged") >
+			   cli_number(cli_json(c), "repaired"))
 		return cli_fail(c, c->subject, TALLY_ECORRUPT,
 		    "a chunk is corrupt, and no other node has an intact copy");
 	return status;
@@ -427,10 +425,8 @@ void cli_print_lost_blobs(const cJSON *json)
 {
 	const cJSON *blobs = cJSON_GetObjectItem(json, "blobs");
 	const double more =
-	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "total")) -
-	    cJSON_GetArraySize(blobs);
-	const double past =
-	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "history_chunks"));
+	    cli_number(json, "total") - cJSON_GetArraySize(blobs);
+	const double past = cli_number(json, "history_chunks");
 
 	print_lost_names(blobs);
 	if (more > 0)

@@ -29,13 +29,6 @@ static const cJSON *member(struct cli *c, const char *name)
 	return cJSON_GetObjectItem(cli_json(c), name);
 }
 
-static bool is_set(const struct cli *c, const char *flag)
-{
-	const char *value = call_get(&c->call, flag);
-
-	return value && strcmp(value, "true") == 0;
-}
-
 /* Set an argument of the next request from a member of the last response. */
 static void copy_member(struct cli *c, const char *arg, const char *name)
 {
@@ -70,11 +63,6 @@ static int print_pages(struct cli *c, const struct pager *p)
 	return status;
 }
 
-static bool field_is(const cJSON *object, const char *name, const char *text)
-{
-	return strcmp(cli_field(object, name), text) == 0;
-}
-
 /* Append a path, escaped so that it stays on its line. */
 static void put_path(const cJSON *item, const char *name, struct tally_buf *out)
 {
@@ -84,7 +72,7 @@ static void put_path(const cJSON *item, const char *name, struct tally_buf *out)
 	(void)cli_json_name(item, name, 0, &path);
 	cli_escape(tally_buf_bytes(&path), out);
 	if (path.len && path.p[path.len - 1] != '/' &&
-	    field_is(item, "kind", tally_kind_name(TALLY_KIND_DIR)))
+	    cli_field_is(item, "kind", tally_kind_name(TALLY_KIND_DIR)))
 		tally_buf_str(out, "/");
 	tally_buf_fini(&path);
 }
@@ -118,7 +106,7 @@ static void print_gaps(struct cli *c)
 	{
 		(void)fputs("tally: ", stderr);
 		print_path(stderr, gap, "path");
-		if (field_is(gap, "until_revision", ""))
+		if (cli_field_is(gap, "until_revision", ""))
 			(void)fputs(" is left out: it is excluded from the "
 				    "history\n",
 			    stderr);
@@ -151,7 +139,7 @@ static void print_beginning(struct cli *c)
 		    "changes are not retained\n",
 		    cli_field(page, "oldest_revision"),
 		    cli_field(page, "oldest_time"));
-	else if (field_is(page, "since_revision", "0"))
+	else if (cli_field_is(page, "since_revision", "0"))
 		(void)fprintf(stderr,
 		    "tally: the listing begins at the creation of the cluster "
 		    "(revision 0, %s)\n",
@@ -161,22 +149,22 @@ static void print_beginning(struct cli *c)
 
 static void put_change(const cJSON *item, struct tally_buf *out)
 {
-	if (field_is(item, "op", "rename")) {
+	if (cli_field_is(item, "op", "rename")) {
 		put_path(item, "from", out);
 		tally_buf_str(out, " -> ");
 	}
 	put_path(item, "path", out);
-	if (!field_is(item, "entries", ""))
+	if (!cli_field_is(item, "entries", ""))
 		tally_buf_printf(out, " (%s %s)", cli_field(item, "entries"),
-		    field_is(item, "entries", "1") ? "entry" : "entries");
+		    cli_field_is(item, "entries", "1") ? "entry" : "entries");
 }
 
 /* The changes of an edit name their operations if these differ. */
 static void put_subject(const cJSON *item, struct tally_buf *out)
 {
 	const char *op = cli_field(item, "op");
-	double rest = cJSON_GetNumberValue(cJSON_GetObjectItem(item, "total"));
-	const bool is_mixed = field_is(item, "op", "edit");
+	double rest = cli_number(item, "total");
+	const bool is_mixed = cli_field_is(item, "op", "edit");
 	const cJSON *change;
 	int shown = 0;
 
@@ -185,7 +173,7 @@ static void put_subject(const cJSON *item, struct tally_buf *out)
 		if (shown == PATHS_SHOWN)
 			break;
 		tally_buf_str(out, shown++ ? ", " : "");
-		if (is_mixed && !field_is(change, "op", op))
+		if (is_mixed && !cli_field_is(change, "op", op))
 			tally_buf_printf(
 			    out, "%s ", op = cli_field(change, "op"));
 		put_change(change, out);
@@ -196,7 +184,7 @@ static void put_subject(const cJSON *item, struct tally_buf *out)
 	else if (rest > 0)
 		tally_buf_printf(out, " and %s%.0f more",
 		    cJSON_HasObjectItem(item, "partial") ? "over " : "", rest);
-	if (!field_is(item, "cause", ""))
+	if (!cli_field_is(item, "cause", ""))
 		tally_buf_printf(out, " (%s)", cli_field(item, "cause"));
 }
 
@@ -271,16 +259,6 @@ static int keep_last_changes(struct cli *c)
 	return status;
 }
 
-static int print_json(struct cli *c)
-{
-	char *text = cJSON_PrintUnformatted(cli_json(c));
-
-	tally_assert(text);
-	(void)puts(text);
-	cJSON_free(text);
-	return CLI_DONE;
-}
-
 /* In a pipe the history is a log, with exactly one line per edit. */
 int cli_history(struct cli *c)
 {
@@ -295,14 +273,15 @@ int cli_history(struct cli *c)
 			      !cJSON_IsTrue(member(c, "more"));
 
 	columns_begin(&table, "revision|time|operation|author|path");
-	if (isatty(STDOUT_FILENO) && !c->given[CLI_JSON] && !is_set(c, "patch"))
+	if (isatty(STDOUT_FILENO) && !c->given[CLI_JSON] &&
+	    !call_is_true(&c->call, "patch"))
 		pager.table = &table;
 	if (!status && c->given[CLI_LIMIT])
 		status = keep_last_changes(c);
-	if (!status)
-		status = c->given[CLI_LIMIT] && c->given[CLI_JSON]
-			     ? print_json(c)
-			     : print_pages(c, &pager);
+	if (!status && c->given[CLI_LIMIT] && c->given[CLI_JSON])
+		cli_print_json(cli_json(c));
+	else if (!status)
+		status = print_pages(c, &pager);
 	columns_fini(&table);
 	if (is_empty)
 		cli_report_nothing(c, "no changes were found");
@@ -313,7 +292,7 @@ int cli_history(struct cli *c)
 
 static void print_diff_notices(struct cli *c)
 {
-	if (field_is(cli_json(c), "from", "0"))
+	if (cli_field_is(cli_json(c), "from", "0"))
 		(void)fputs("tally: the comparison begins at the creation of "
 			    "the cluster (revision 0), when it was empty\n",
 		    stderr);
@@ -344,7 +323,7 @@ static void advance_diff(struct cli *c)
 /* In `diff POINT WORD`, a word that names no entry may be a backup's label. */
 static int try_label(struct cli *c)
 {
-	const bool is_brief = is_set(c, "name_status");
+	const bool is_brief = call_is_true(&c->call, "name_status");
 	const char *word = c->args[1];
 
 	if (c->n_args != 2 || strchr(word, '/') ||
@@ -368,8 +347,9 @@ int cli_diff(struct cli *c)
 {
 	const struct pager pager = {.list = "changes",
 	    .print_notices = print_diff_notices,
-	    .print_item =
-		is_set(c, "name_status") ? print_name_status : print_difference,
+	    .print_item = call_is_true(&c->call, "name_status")
+			      ? print_name_status
+			      : print_difference,
 	    .advance = advance_diff};
 	bool differs;
 	int status;

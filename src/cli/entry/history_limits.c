@@ -10,17 +10,12 @@
 #include "wire/path.h"
 #include "wire/units.h"
 
-static double number(const cJSON *json, const char *name)
-{
-	return cJSON_GetNumberValue(cJSON_GetObjectItem(json, name));
-}
-
 static void print_size(const char *label, const cJSON *json)
 {
 	(void)printf("%-10s %s changes, %s (%s in blob chunks)\n", label,
-	    units_count(number(json, "changes")).text,
-	    units_bytes(number(json, "bytes")).text,
-	    units_bytes(number(json, "chunk_bytes")).text);
+	    units_count(cli_number(json, "changes")).text,
+	    units_bytes(cli_number(json, "bytes")).text,
+	    units_bytes(cli_number(json, "chunk_bytes")).text);
 }
 
 static const char *cause_text(const char *cause)
@@ -40,8 +35,7 @@ static const char *cause_text(const char *cause)
 
 static void print_gap(const cJSON *gap)
 {
-	const bool is_excluded =
-	    cJSON_IsTrue(cJSON_GetObjectItem(gap, "excluded"));
+	const bool is_excluded = cli_flag(gap, "excluded");
 	struct tally_buf path;
 
 	tally_buf_init(&path, CLI_NAME_MAX);
@@ -67,7 +61,7 @@ void cli_print_history_shortfall(const cJSON *json, const char *label)
 		(void)printf("%sshorter than the configured %s: %s only since "
 			     "%.19sZ\n",
 		    label,
-		    tally_duration_format(number(json, "max_age_s")).text,
+		    tally_duration_format(cli_number(json, "max_age_s")).text,
 		    parts[i][1], cli_field(json, parts[i][0]));
 		is_short = true;
 	}
@@ -91,8 +85,8 @@ void cli_print_history_status(const cJSON *json)
 	if (cJSON_HasObjectItem(json, "total"))
 		print_size("cluster", cJSON_GetObjectItem(json, "total"));
 	(void)printf("%-10s %s, %s\n", "limits",
-	    tally_duration_format(number(json, "max_age_s")).text,
-	    units_bytes(number(json, "max_bytes")).text);
+	    tally_duration_format(cli_number(json, "max_age_s")).text,
+	    units_bytes(cli_number(json, "max_bytes")).text);
 	cli_print_history_shortfall(json, "window     ");
 	if (cJSON_HasObjectItem(json, "omitted_revision"))
 		(void)printf("%-10s some contents before revision %s did not "
@@ -113,8 +107,7 @@ int cli_history_bound(struct cli *c)
 	else
 		(void)puts(cli_field(cli_json(c), "message"));
 	/* A script must not take a preview for the change. */
-	if (!status &&
-	    cJSON_IsTrue(cJSON_GetObjectItem(cli_json(c), "dry_run")))
+	if (!status && cli_flag(cli_json(c), "dry_run"))
 		status = CLI_USAGE;
 	return status;
 }

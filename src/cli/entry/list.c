@@ -156,13 +156,12 @@ static bool list_json_next(struct list_state *l, const cJSON *page)
 		tally_buf_reset(&l->after);
 		ok = cli_json_bytes(item, &l->after) ||
 		     cli_json_member(item, "name", &l->after);
-		if (cJSON_IsTrue(cJSON_GetObjectItem(item, "implicit")))
+		if (cli_flag(item, "implicit"))
 			tally_buf_u8(&l->after, '/');
 		n++;
 	}
 	l->left -= n < l->left ? n : l->left;
-	return ok && n > 0 && l->left > 0 &&
-	       cJSON_IsTrue(cJSON_GetObjectItem(page, "more"));
+	return ok && n > 0 && l->left > 0 && cli_flag(page, "more");
 }
 
 static int on_json_page(struct list_state *l, bool *out_more)
@@ -245,8 +244,7 @@ static int print_page(struct list_state *l, const char *array,
 		print(l, item);
 		l->left -= l->left > 0;
 	}
-	*out_more = items->child && l->left > 0 &&
-		    cJSON_IsTrue(cJSON_GetObjectItem(page, "more"));
+	*out_more = items->child && l->left > 0 && cli_flag(page, "more");
 	return l->c->given[CLI_JSON] ? cli_print_response(l->c) : CLI_DONE;
 }
 
@@ -278,9 +276,7 @@ static void print_lock(struct list_state *l, const cJSON *lock)
 
 	if (l->c->given[CLI_JSON])
 		return;
-	columns_addf(t, cJSON_IsTrue(cJSON_GetObjectItem(lock, "granted"))
-			    ? "held"
-			    : "waiting");
+	columns_addf(t, cli_flag(lock, "granted") ? "held" : "waiting");
 	columns_add_members(t, lock, "type");
 	if (cJSON_HasObjectItem(lock, "start"))
 		columns_addf(t, "%s-%s", cli_field(lock, "start"),

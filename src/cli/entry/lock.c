@@ -122,12 +122,6 @@ static int lock_close(struct lock_run *r)
 	return err;
 }
 
-/* Return a 64-bit member, which the API encodes as a string, or 0. */
-static uint64_t lock_number(const cJSON *json, const char *name)
-{
-	return strtoull(cli_field(json, name), NULL, 10);
-}
-
 static bool lock_is_transient(int err)
 {
 	return cli_status(err) == CLI_UNREACHED || err == TALLY_EUNKNOWN;
@@ -232,7 +226,7 @@ static int lock_open(struct lock_run *r)
 		 !lock_signal && cli_wait_again(r->c, err, lock_timeout_ms(r)));
 	if (err)
 		return err;
-	r->session = lock_number(cli_json(r->c), "session");
+	r->session = cli_u64(cli_json(r->c), "session");
 	lock_renewed(r, began);
 	return r->session ? 0
 			  : tally_fail(&r->c->response.error, TALLY_EIO,
@@ -261,8 +255,8 @@ static int lock_request(struct lock_run *r)
 		 cli_wait_again(c, err, lock_timeout_ms(r)));
 	if (err)
 		return err;
-	r->ino = lock_number(cli_json(c), "ino");
-	r->fence = lock_number(cli_json(c), "fence");
+	r->ino = cli_u64(cli_json(c), "ino");
+	r->fence = cli_u64(cli_json(c), "fence");
 	return 0;
 }
 
@@ -280,10 +274,10 @@ static int lock_poll(struct lock_run *r, uint64_t *seen, tally_msec ms)
 		.interrupted = on_interrupted});
 	if (err)
 		return err;
-	*seen = lock_number(cli_json(r->c), "seen");
+	*seen = cli_u64(cli_json(r->c), "seen");
 	cJSON_ArrayForEach(lock, cJSON_GetObjectItem(cli_json(r->c), "locks"))
 	{
-		r->fence = lock_number(lock, "fence");
+		r->fence = cli_u64(lock, "fence");
 	}
 	return 0;
 }

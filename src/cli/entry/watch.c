@@ -36,10 +36,8 @@ static void watch_print(
 	if (w->c->given[CLI_JSON]) {
 		(void)fwrite(line->text.p, 1, line->text.len, stdout);
 	} else {
-		(void)printf("%.0f %s ",
-		    cJSON_GetNumberValue(
-			cJSON_GetObjectItem(event, "revision")),
-		    line->op);
+		(void)printf(
+		    "%.0f %s ", cli_number(event, "revision"), line->op);
 		watch_print_name(w->c, event, "key");
 		if (cJSON_HasObjectItem(event, "from") ||
 		    cJSON_HasObjectItem(event, "from_base64")) {

@@ -326,24 +326,9 @@ static cJSON *doctor_fetch(struct doctor *x, const char *target)
 	return json;
 }
 
-static const char *text_of(const cJSON *json, const char *name)
-{
-	const char *text =
-	    cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(json, name));
-
-	return text ? text : "";
-}
-
-static double number_of(const cJSON *json, const char *name)
-{
-	const cJSON *item = cJSON_GetObjectItemCaseSensitive(json, name);
-
-	return cJSON_IsNumber(item) ? item->valuedouble : 0;
-}
-
 static void doctor_version(struct doctor *x, const cJSON *status)
 {
-	const char *version = text_of(status, "version");
+	const char *version = cli_field(status, "version");
 
 	if (strcmp(version, PACKAGE_VERSION) != 0)
 		doctor_report(x, DOCTOR_WARN,
@@ -371,9 +356,9 @@ static void doctor_lost_blobs(struct doctor *x)
 		if (n++ < DOCTOR_BLOBS_MAX)
 			doctor_report(x, DOCTOR_FAIL,
 			    "blob %s of tenant %s cannot be read",
-			    text_of(
-				b, *text_of(b, "key") ? "key" : "key_base64"),
-			    text_of(b, "tenant"));
+			    cli_field(
+				b, *cli_field(b, "key") ? "key" : "key_base64"),
+			    cli_field(b, "tenant"));
 	}
 	cJSON_Delete(json);
 }
@@ -386,15 +371,15 @@ static void doctor_alarms(struct doctor *x, const cJSON *status)
 
 	cJSON_ArrayForEach(a, alarms)
 	{
-		const bool is_lost = !strcmp(text_of(a, "kind"), "chunk_lost");
-		const bool is_held = !strcmp(text_of(a, "kind"), "lost_writes");
+		const bool is_lost = cli_field_is(a, "kind", "chunk_lost");
+		const bool is_held = cli_field_is(a, "kind", "lost_writes");
 
 		has_lost |= is_lost;
 		doctor_report(x, is_lost || is_held ? DOCTOR_FAIL : DOCTOR_WARN,
-		    "alarm %s on %s%s(id %s): %s; %s", text_of(a, "kind"),
-		    text_of(a, "name"), *text_of(a, "name") ? " " : "",
-		    text_of(a, "node_id"), text_of(a, "message"),
-		    text_of(a, "action"));
+		    "alarm %s on %s%s(id %s): %s; %s", cli_field(a, "kind"),
+		    cli_field(a, "name"), *cli_field(a, "name") ? " " : "",
+		    cli_field(a, "node_id"), cli_field(a, "message"),
+		    cli_field(a, "action"));
 	}
 	if (has_lost)
 		doctor_lost_blobs(x);
@@ -408,7 +393,7 @@ static bool has_alarm(const cJSON *status, const char *kind)
 
 	cJSON_ArrayForEach(a, cJSON_GetObjectItem(status, "alarm_details"))
 	{
-		if (!strcmp(text_of(a, "kind"), kind))
+		if (cli_field_is(a, "kind", kind))
 			return true;
 	}
 	return false;
@@ -417,7 +402,7 @@ static bool has_alarm(const cJSON *status, const char *kind)
 /* Report the verdict, and those of its causes that are not alarms. */
 static void doctor_verdict(struct doctor *x, const cJSON *status)
 {
-	const char *verdict = text_of(status, "verdict");
+	const char *verdict = cli_field(status, "verdict");
 	const cJSON *r;
 
 	if (!*verdict)
@@ -433,20 +418,20 @@ static void doctor_verdict(struct doctor *x, const cJSON *status)
 		    "the status is %s", verdict);
 	cJSON_ArrayForEach(r, cJSON_GetObjectItem(status, "reasons"))
 	{
-		if (!strcmp(text_of(r, "severity"), "warning") &&
-		    !has_alarm(status, text_of(r, "kind")))
+		if (cli_field_is(r, "severity", "warning") &&
+		    !has_alarm(status, cli_field(r, "kind")))
 			doctor_report(x, DOCTOR_WARN, "%s%s%s: %s; %s",
-			    text_of(r, "kind"),
-			    *text_of(r, "name") ? " on " : "",
-			    text_of(r, "name"), text_of(r, "message"),
-			    text_of(r, "action"));
+			    cli_field(r, "kind"),
+			    *cli_field(r, "name") ? " on " : "",
+			    cli_field(r, "name"), cli_field(r, "message"),
+			    cli_field(r, "action"));
 	}
 }
 
 static void doctor_voters(struct doctor *x, const cJSON *status)
 {
-	double voters = number_of(status, "voters");
-	double healthy = number_of(status, "healthy_voters");
+	double voters = cli_number(status, "voters");
+	double healthy = cli_number(status, "healthy_voters");
 
 	if (voters > 1 && 2 * healthy <= voters)
 		doctor_report(x, DOCTOR_WARN,
@@ -456,7 +441,7 @@ static void doctor_voters(struct doctor *x, const cJSON *status)
 		doctor_report(x, healthy < voters ? DOCTOR_WARN : DOCTOR_OK,
 		    "%.0f of %.0f voters are healthy; the cluster tolerates "
 		    "the failure of %.0f more",
-		    healthy, voters, number_of(status, "failures_tolerated"));
+		    healthy, voters, cli_number(status, "failures_tolerated"));
 }
 
 /* Report spares, and clock offsets relative to the queried node. */
@@ -468,10 +453,10 @@ static void doctor_members(struct doctor *x, const cJSON *cluster)
 	cJSON_ArrayForEach(m, cJSON_GetObjectItem(cluster, "members"))
 	{
 		const char *name =
-		    text_of(m, *text_of(m, "name") ? "name" : "id");
-		double ms = number_of(m, "clock_ms");
+		    cli_field(m, *cli_field(m, "name") ? "name" : "id");
+		double ms = cli_number(m, "clock_ms");
 
-		if (strcmp(text_of(m, "role"), "spare") == 0)
+		if (cli_field_is(m, "role", "spare"))
 			doctor_report(x, DOCTOR_WARN,
 			    "member %s is a spare and receives no data; unless "
 			    "it is joining, promote or remove it",
@@ -500,7 +485,7 @@ static void doctor_cluster(struct doctor *x)
 	doctor_verdict(x, status);
 	doctor_alarms(x, status);
 	doctor_voters(x, status);
-	if (number_of(status, "members") > 1)
+	if (cli_number(status, "members") > 1)
 		cluster = doctor_fetch(x, "/cluster");
 	doctor_members(x, cluster);
 	cJSON_Delete(cluster);

@@ -54,19 +54,6 @@ struct recover {
 	uint8_t new_id[STORE_CLUSTER_ID_LEN];
 };
 
-static uint64_t recover_u64(const cJSON *json, const char *name)
-{
-	const cJSON *item = cJSON_GetObjectItemCaseSensitive(json, name);
-	uint64_t v = 0;
-
-	if (cJSON_IsString(item) && cli_to_number(item->valuestring, &v))
-		return v;
-	/* Indexes and terms stay far below 2^53. */
-	return cJSON_IsNumber(item) && item->valuedouble > 0
-		   ? (uint64_t)item->valuedouble
-		   : 0;
-}
-
 static struct recover_other *recover_find(struct recover *r, uint64_t id)
 {
 	for (unsigned i = 0; i < r->n; i++)
@@ -86,18 +73,15 @@ static void recover_read_peers(struct recover *r)
 	cJSON_ArrayForEach(
 	    peer, cJSON_GetObjectItemCaseSensitive(json, "peers"))
 	{
-		struct recover_other *o =
-		    recover_find(r, recover_u64(peer, "id"));
-		const char *seen = cJSON_GetStringValue(
-		    cJSON_GetObjectItemCaseSensitive(peer, "seen"));
+		struct recover_other *o = recover_find(r, cli_u64(peer, "id"));
 
 		if (!o || o->has_report)
 			continue;
-		o->last_term = recover_u64(peer, "term");
-		o->last_index = recover_u64(peer, "index");
+		o->last_term = cli_u64(peer, "term");
+		o->last_index = cli_u64(peer, "index");
 		o->is_seen = o->last_index > 0;
 		(void)snprintf(
-		    o->seen, sizeof(o->seen), "%s", seen ? seen : "");
+		    o->seen, sizeof(o->seen), "%s", cli_field(peer, "seen"));
 	}
 	cJSON_Delete(json);
 	free(text);
@@ -120,7 +104,7 @@ static int recover_read_report(
 	cluster = cJSON_GetStringValue(
 	    cJSON_GetObjectItemCaseSensitive(json, "cluster_id"));
 	dir_hex(r->old_id, hex);
-	if (!json || !recover_u64(json, "tally_report") || !cluster)
+	if (!json || !cli_u64(json, "tally_report") || !cluster)
 		err = tally_fail(msg, TALLY_EINVAL,
 		    "%s is not a report: create one with `tally recover -D DIR "
 		    "--report` on the other node",
@@ -130,12 +114,12 @@ static int recover_read_report(
 		    "%s is from another cluster (%s, this one is %s)", path,
 		    cluster, hex);
 	else
-		o = recover_find(r, recover_u64(json, "node_id"));
+		o = recover_find(r, cli_u64(json, "node_id"));
 	if (o) {
 		o->has_report = true;
-		o->last_term = recover_u64(json, "last_term");
-		o->last_index = recover_u64(json, "last_index");
-		o->applied_index = recover_u64(json, "applied_index");
+		o->last_term = cli_u64(json, "last_term");
+		o->last_index = cli_u64(json, "last_index");
+		o->applied_index = cli_u64(json, "applied_index");
 	}
 	/* An interrupted recovery may have removed that member already. */
 	if (!err && !r->failed.index && r->c->given[CLI_REFUSE])

@@ -280,7 +280,7 @@ static void check_history(const struct apply *a)
 		const struct tally_bytes path =
 		    tally_bytes_str(cli_field(gap, "path"));
 
-		is_lost |= cJSON_IsTrue(cJSON_GetObjectItem(gap, "excluded")) &&
+		is_lost |= cli_flag(gap, "excluded") &&
 			   (tally_path_within(top, path) ||
 			       tally_path_within(path, top));
 	}
@@ -481,7 +481,7 @@ static int delete_entry(struct cli *c)
 {
 	const int status = cli_execute(c);
 
-	if (!status && strcmp(cli_field(cli_json(c), "version"), "0") == 0)
+	if (!status && cli_field_is(cli_json(c), "version", "0"))
 		cli_report_nothing(c, "not found, so nothing was deleted");
 	return status;
 }

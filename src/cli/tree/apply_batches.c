@@ -102,7 +102,7 @@ static void record_batch(const struct apply *a, struct apply_batches *out)
 
 	if (!*cli_field(json, "revision"))
 		return;
-	out->removed += strtoull(cli_field(json, "removed"), NULL, 10);
+	out->removed += cli_u64(json, "removed");
 	out->last = a->cli->response.revision;
 	if (!out->first)
 		out->first = out->last;

@@ -89,8 +89,7 @@ static int send_lines(
 	if (err)
 		return err;
 	l->revision = c->response.revision;
-	l->ignored_owners |=
-	    cJSON_IsTrue(cJSON_GetObjectItem(cli_json(c), "ignored_owners"));
+	l->ignored_owners |= cli_flag(cli_json(c), "ignored_owners");
 	if (l->is_replaying)
 		return 0;
 	l->progress.entries += count;
@@ -242,7 +241,7 @@ static bool stat_directory(struct cli *c, const struct dump_record *r)
 	cli_put_space(c, r->space);
 	call_put(&c->call, "path", r->key);
 	return !cli_request(c, NULL) &&
-	       strcmp(cli_field(cli_json(c), "type"), "dir") == 0;
+	       cli_field_is(cli_json(c), "type", "dir");
 }
 
 int loader_check_private(

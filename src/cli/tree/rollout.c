@@ -35,39 +35,25 @@ struct survey {
 	bool is_settled; /* --wait has its result */
 };
 
-static const char *text_in(const cJSON *object, const char *name)
-{
-	const char *text =
-	    cJSON_GetStringValue(cJSON_GetObjectItem(object, name));
-
-	return text ? text : "";
-}
-
-static bool is_set(const cJSON *object, const char *name)
-{
-	return cJSON_IsTrue(cJSON_GetObjectItem(object, name));
-}
-
 static bool is_current(const struct survey *s, const cJSON *host)
 {
-	return strcmp(text_in(host, "version"), s->version) == 0 &&
-	       strcmp(text_in(host, "state"), "idle") == 0 &&
-	       !*text_in(host, "error");
+	return cli_field_is(host, "version", s->version) &&
+	       cli_field_is(host, "state", "idle") &&
+	       !*cli_field(host, "error");
 }
 
-static const char *host_status(const struct survey *s, const cJSON *host)
+static const char *host_status(
+    const struct survey *s, const cJSON *host, const char *state)
 {
-	const char *state = text_in(host, "state");
-
-	if (is_set(host, "stale"))
+	if (cli_flag(host, "stale"))
 		return "stale";
-	if (is_set(host, "stopped") && strcmp(state, "failed") != 0)
-		return *text_in(host, "error") ? "error" : "stopped";
+	if (cli_flag(host, "stopped") && strcmp(state, "failed") != 0)
+		return *cli_field(host, "error") ? "error" : "stopped";
 	if (strcmp(state, "idle") != 0)
 		return state;
-	return is_current(s, host)       ? "current"
-	       : *text_in(host, "error") ? "error"
-					 : "behind";
+	return is_current(s, host)         ? "current"
+	       : *cli_field(host, "error") ? "error"
+					   : "behind";
 }
 
 /* With --wait, an error is final if the host has rejected this version or has
@@ -81,35 +67,35 @@ static void survey_hosts(struct survey *s, bool is_early)
 
 	cJSON_ArrayForEach(item, cJSON_GetObjectItem(s->json, "hosts"))
 	{
-		const char *state = text_in(item, "state");
-		const bool has_error = *text_in(item, "error");
-		const bool is_stale = is_set(item, "stale");
+		const char *state = cli_field(item, "state");
+		const bool has_error = *cli_field(item, "error");
+		const bool is_stale = cli_flag(item, "stale");
 		const bool is_busy =
 		    !strcmp(state, "waiting") || !strcmp(state, "trying");
 		const bool rejects =
 		    !is_stale && !strcmp(state, "failed") &&
-		    !strcmp(text_in(item, "candidate"), s->version);
+		    cli_field_is(item, "candidate", s->version);
 
 		s->hosts++;
 		s->stale += is_stale;
 		s->current += !is_stale && is_current(s, item);
-		s->pending += !is_stale && !is_set(item, "stopped") &&
+		s->pending += !is_stale && !cli_flag(item, "stopped") &&
 			      !is_current(s, item) &&
 			      (!has_error || is_busy || is_early);
 		if (rejects || (has_error && !is_rejected))
 			failed = item;
 		is_rejected |= rejects;
 		(void)cJSON_AddStringToObject(
-		    item, "status", host_status(s, item));
+		    item, "status", host_status(s, item, state));
 	}
 	s->is_settled =
 	    s->err ? s->err != TALLY_EBUSY
 		   : is_rejected || (!s->pending && (s->current || failed));
 	if (failed && !s->err)
 		s->err = tally_fail(&s->msg, TALLY_EPRECOND, "%s:%s: %s%s",
-		    text_in(failed, "host"), text_in(failed, "directory"),
-		    text_in(failed, "error"),
-		    is_set(failed, "stale") || is_set(failed, "stopped")
+		    cli_field(failed, "host"), cli_field(failed, "directory"),
+		    cli_field(failed, "error"),
+		    cli_flag(failed, "stale") || cli_flag(failed, "stopped")
 			? "; if that mirror is retired, run `tally rollout "
 			  "forget`"
 			: "");
@@ -122,14 +108,14 @@ static void survey_halts(struct survey *s, const struct target *t)
 
 	cJSON_ArrayForEach(item, cJSON_GetObjectItem(s->json, "halts"))
 	{
-		if (strcmp(text_in(item, "version"), s->version) != 0)
+		if (!cli_field_is(item, "version", s->version))
 			continue;
 		is_halted = true;
 		s->err = tally_fail(&s->msg, TALLY_EPRECOND,
 		    "halted by %s at %s (%s); apply another version, or run "
 		    "`tally rollout resume %s%s`",
-		    text_in(item, "host"), text_in(item, "time"),
-		    text_in(item, "error"),
+		    cli_field(item, "host"), cli_field(item, "time"),
+		    cli_field(item, "error"),
 		    tally_name_prefix(t->space, tally_bytes_str(t->prefix)),
 		    t->prefix);
 	}
@@ -184,10 +170,8 @@ static int survey(
 
 static void add_age(struct columns *t, const cJSON *host, const char *name)
 {
-	columns_addf(t, "%s",
-	    tally_duration_format(
-		cJSON_GetNumberValue(cJSON_GetObjectItem(host, name)))
-		.text);
+	columns_addf(
+	    t, "%s", tally_duration_format(cli_number(host, name)).text);
 }
 
 static void print_table(const struct survey *s)
@@ -199,8 +183,8 @@ static void print_table(const struct survey *s)
 	cJSON_ArrayForEach(host, cJSON_GetObjectItem(s->json, "hosts"))
 	{
 		columns_add_members(&t, host, "host|directory");
-		columns_addf(&t, "%s%s", text_in(host, "status"),
-		    is_set(host, "canary") ? " (canary)" : "");
+		columns_addf(&t, "%s%s", cli_field(host, "status"),
+		    cli_flag(host, "canary") ? " (canary)" : "");
 		columns_add_members(&t, host, "version");
 		add_age(&t, host, "version_age_seconds");
 		add_age(&t, host, "age_seconds");
@@ -209,20 +193,16 @@ static void print_table(const struct survey *s)
 	columns_end(&t);
 	(void)printf("version %s is on %u of %u mirrors%s%s\n",
 	    *s->version ? s->version : "unknown", s->current, s->hosts,
-	    is_set(s->json, "halted") ? ", halted" : "",
-	    is_set(s->json, "paused") ? ", paused" : "");
+	    cli_flag(s->json, "halted") ? ", halted" : "",
+	    cli_flag(s->json, "paused") ? ", paused" : "");
 }
 
 static int print_survey(const struct cli *c, const struct survey *s)
 {
-	char *text =
-	    c->given[CLI_JSON] ? cJSON_PrintUnformatted(s->json) : NULL;
-
-	if (text)
-		(void)puts(text);
+	if (c->given[CLI_JSON])
+		cli_print_json(s->json);
 	else
 		print_table(s);
-	cJSON_free(text);
 	(void)fflush(stdout);
 	if (s->stale && !c->given[CLI_JSON])
 		(void)fprintf(stderr,
