@@ -16,16 +16,14 @@ static int verify(struct cli *c, const struct cli_dir *d,
     struct audit_anchor *anchor, struct audit_report *report,
     struct tally_errmsg *msg)
 {
-	char path[PATH_MAX];
-	int err;
+	const struct tally_path store = dir_path(d, DIR_STORE_FILE);
+	const int err = audit_anchor_read(store.s, d->node_id, anchor);
 
-	dir_path(d, "state/data.mdb", path);
-	err = audit_anchor_read(path, d->node_id, anchor);
 	if (err)
 		return tally_fail(msg, err, "cannot read the anchor in %s: %s",
-		    path, tally_err_text(err));
-	dir_path(d, "audit", path);
-	return audit_verify(path, anchor, c->number[CLI_FROM], report, msg);
+		    store.s, tally_err_text(err));
+	return audit_verify(
+	    dir_path(d, "audit").s, anchor, c->number[CLI_FROM], report, msg);
 }
 
 static void warn(

@@ -14,21 +14,23 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "repo/repo.h"
 #include "base/mem.h"
 
 enum { DIR_FILE_MAX = 1 << 20 };
 
-void dir_path(const struct cli_dir *d, const char *name, char out[PATH_MAX])
+struct tally_path dir_path(const struct cli_dir *d, const char *name)
 {
-	(void)snprintf(out, PATH_MAX, "%s/%s", d->path, name);
+	struct tally_path path;
+
+	(void)snprintf(path.s, sizeof(path.s), "%s/%s", d->path, name);
+	return path;
 }
 
 bool dir_has(const struct cli_dir *d, const char *name)
 {
-	char path[PATH_MAX];
 
-	dir_path(d, name, path);
-	return access(path, F_OK) == 0;
+	return access(dir_path(d, name).s, F_OK) == 0;
 }
 
 int dir_lock(struct cli_dir *d, struct tally_errmsg *msg)
@@ -95,11 +97,9 @@ void dir_read_id(struct cli_dir *d)
 {
 	struct dir_check *check = &d->id_check;
 	struct tally_buf text;
-	char path[PATH_MAX];
 	const char *id;
 	cJSON *json;
 
-	dir_path(d, "node.json", path);
 	tally_buf_init(&text, DIR_FILE_MAX);
 	check->err = dir_load(d, "node.json", &text, &check->msg);
 	json = cJSON_ParseWithLength((const char *)text.p, text.len);
@@ -108,7 +108,7 @@ void dir_read_id(struct cli_dir *d)
 	if (!check->err &&
 	    !(id && cli_to_number(id, &d->node_id) && d->node_id))
 		check->err = tally_fail(&check->msg, TALLY_ECORRUPT,
-		    "%s is corrupt: it contains no node_id", path);
+		    "%s/node.json is corrupt: it contains no node_id", d->path);
 	cJSON_Delete(json);
 	tally_buf_fini(&text);
 }
@@ -118,10 +118,9 @@ static void dir_read_log(struct cli_dir *d)
 	struct dir_check *check = &d->log_check;
 	struct raftdir *log = &d->raft;
 	struct raftdir_mark mark;
-	char path[PATH_MAX];
 
-	dir_path(d, "raft", path);
-	check->err = raftdir_scan(path, NULL, NULL, log, &check->msg);
+	check->err =
+	    raftdir_scan(dir_path(d, "raft").s, NULL, NULL, log, &check->msg);
 	if (check->err && check->err != TALLY_ENOTFOUND)
 		return;
 	check->err = 0; /* a missing log is an empty one */
@@ -178,12 +177,10 @@ void dir_inspect(struct cli_dir *d, bool is_full)
 {
 	const struct dir_check *checks[] = {&d->store_check, &d->log_check,
 	    &d->match_check, &d->id_check, NULL};
-	char path[PATH_MAX];
 
 	dir_read_id(d);
-	dir_path(d, DIR_STORE_FILE, path);
-	d->store_check.err =
-	    peek_store(path, is_full, &d->store, &d->store_check.msg);
+	d->store_check.err = peek_store(dir_path(d, DIR_STORE_FILE).s, is_full,
+	    &d->store, &d->store_check.msg);
 	dir_read_log(d);
 	dir_require(d, &d->id_check);
 	dir_require(d, &d->store_check);
@@ -223,12 +220,6 @@ void dir_close(struct cli_dir *d)
 	if (d->lock_fd >= 0)
 		(void)close(d->lock_fd);
 	d->lock_fd = -1;
-}
-
-void dir_hex(const uint8_t *id, char out[CLI_DIR_HEX_LEN])
-{
-	for (size_t i = 0; i < STORE_CLUSTER_ID_LEN; i++)
-		(void)snprintf(out + 2 * i, 3, "%02x", id[i]);
 }
 
 const struct raftdir_member *dir_self(const struct cli_dir *d)
@@ -294,12 +285,10 @@ static void dir_describe_log(const struct raftdir *r, struct json_writer *w)
 
 void dir_describe(const struct cli_dir *d, struct json_writer *w)
 {
-	char hex[CLI_DIR_HEX_LEN];
 
 	cli_document_begin(w);
 	json_u64_str(w, "node_id", d->node_id);
-	dir_hex(d->store.cluster_id, hex);
-	json_str(w, "cluster_id", hex);
+	json_str(w, "cluster_id", repo_cluster_hex(d->store.cluster_id).s);
 	dir_describe_log(&d->raft, w);
 	json_u64(w, "applied_index", d->store.state.applied_index);
 	json_u64(w, "revision", d->store.state.revision);

@@ -5,13 +5,10 @@
 #ifndef TALLY_CLI_DIR_H
 #define TALLY_CLI_DIR_H
 
-#include <limits.h>
-
-#include "offline/peek.h"
+#include "base/file.h"
 #include "cli/cli.h"
+#include "offline/peek.h"
 #include "offline/raftdir.h"
-
-enum { CLI_DIR_HEX_LEN = 2 * STORE_CLUSTER_ID_LEN + 1 };
 
 #define DIR_STORE_FILE "state/data.mdb"
 #define DIR_NEXT_ID "next-node.json" /* see daemon/util/node_id.h */
@@ -37,7 +34,7 @@ struct cli_dir {
 	struct tally_errmsg defect;   /* the first proven one, or empty */
 };
 
-void dir_path(const struct cli_dir *d, const char *name, char out[PATH_MAX]);
+struct tally_path dir_path(const struct cli_dir *d, const char *name);
 bool dir_has(const struct cli_dir *d, const char *name);
 /* Lock the directory. Fails with TALLY_EBUSY if tallyd is using it, or with
  * TALLY_ENOTFOUND if it is not a data directory. */
@@ -53,7 +50,6 @@ int dir_open(struct cli_dir *d, const char *path, bool is_full,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void dir_close(struct cli_dir *d);
 
-void dir_hex(const uint8_t *id, char out[CLI_DIR_HEX_LEN]);
 /* Return a small file as a string that the caller frees, or NULL on error. */
 char *dir_read_file(const struct cli_dir *d, const char *name);
 /* Replace a file atomically and durably. */

@@ -68,7 +68,6 @@ static void doctor_report(
 
 static void doctor_modes(struct doctor *x)
 {
-	char path[PATH_MAX];
 	DIR *dir = opendir(x->d.path);
 	const struct dirent *e;
 	struct stat st;
@@ -80,12 +79,13 @@ static void doctor_modes(struct doctor *x)
 		is_good = false;
 	}
 	while (dir && (e = readdir(dir))) {
-		dir_path(&x->d, e->d_name, path);
-		if (lstat(path, &st) < 0 || !S_ISREG(st.st_mode) ||
+		const struct tally_path path = dir_path(&x->d, e->d_name);
+
+		if (lstat(path.s, &st) < 0 || !S_ISREG(st.st_mode) ||
 		    !(st.st_mode & 077) || strcmp(e->d_name, "LOCK") == 0)
 			continue;
 		doctor_report(x, DOCTOR_WARN,
-		    "%s is accessible to other users: chmod 600", path);
+		    "%s is accessible to other users: chmod 600", path.s);
 		is_good = false;
 	}
 	if (dir)
@@ -229,15 +229,15 @@ static bool doctor_is_restored(const struct cli_dir *d)
 
 static void doctor_restored(struct doctor *x)
 {
-	char path[PATH_MAX], hash[STATE_HASH_HEX_LEN];
+	char hash[STATE_HASH_HEX_LEN];
 	struct store_info info;
 	struct dir_check check;
 
 	doctor_modes(x);
 	doctor_space(x);
 	doctor_leftovers(x);
-	dir_path(&x->d, DIR_STORE_FILE, path);
-	check.err = store_verify(path, true, &info, &check.msg);
+	check.err = store_verify(
+	    dir_path(&x->d, DIR_STORE_FILE).s, true, &info, &check.msg);
 	if (!check.err && info.state.applied_index)
 		check.err = tally_fail(&check.msg, TALLY_ECORRUPT,
 		    "%s has the store of a used node, but not its log",

@@ -25,12 +25,10 @@
 #include "base/clock.h"
 #include "base/dir_owner.h"
 #include "base/file.h"
+#include "repo/repo.h"
 #include "base/mem.h"
 
-enum {
-	RECOVER_MEMBERS_MAX = RAFTDIR_MEMBERS_MAX,
-	RECOVER_REPORT_MAX = 1 << 20
-};
+enum { RECOVER_REPORT_MAX = 1 << 20 };
 
 /* The last known log position of another member. */
 struct recover_other {
@@ -46,10 +44,9 @@ struct recover_other {
 struct recover {
 	struct cli *c;
 	struct cli_dir d;
-	struct recover_other others[RECOVER_MEMBERS_MAX];
+	struct recover_other others[RAFTDIR_MEMBERS_MAX];
 	unsigned n;
 	struct failed_command failed; /* here, or else in a report */
-	bool is_resumed;              /* resuming an interrupted recovery */
 	uint8_t old_id[STORE_CLUSTER_ID_LEN];
 	uint8_t new_id[STORE_CLUSTER_ID_LEN];
 };
@@ -90,8 +87,8 @@ static void recover_read_peers(struct recover *r)
 static int recover_read_report(
     struct recover *r, const char *path, struct tally_errmsg *msg)
 {
+	const struct repo_cluster_hex own = repo_cluster_hex(r->old_id);
 	struct tally_buf text;
-	char hex[CLI_DIR_HEX_LEN];
 	struct recover_other *o = NULL;
 	const char *cluster;
 	cJSON *json;
@@ -103,16 +100,15 @@ static int recover_read_report(
 		   : cJSON_ParseWithLength((const char *)text.p, text.len);
 	cluster = cJSON_GetStringValue(
 	    cJSON_GetObjectItemCaseSensitive(json, "cluster_id"));
-	dir_hex(r->old_id, hex);
 	if (!json || !cli_u64(json, "tally_report") || !cluster)
 		err = tally_fail(msg, TALLY_EINVAL,
 		    "%s is not a report: create one with `tally recover -D DIR "
 		    "--report` on the other node",
 		    path);
-	else if (strcmp(cluster, hex) != 0)
+	else if (strcmp(cluster, own.s) != 0)
 		err = tally_fail(msg, TALLY_EINVAL,
 		    "%s is from another cluster (%s, this one is %s)", path,
-		    cluster, hex);
+		    cluster, own.s);
 	else
 		o = recover_find(r, cli_u64(json, "node_id"));
 	if (o) {
@@ -295,60 +291,51 @@ static bool recover_is_alone(const struct recover *r)
 static int recover_choose_id(struct recover *r, struct tally_errmsg *msg)
 {
 	char *text = dir_read_file(&r->d, DIR_RECOVERING);
-	char hex[CLI_DIR_HEX_LEN + 1];
 	size_t len = 0;
+	int err = 0;
 
-	r->is_resumed = text != NULL;
-	if (text && (sodium_hex2bin(r->new_id, sizeof(r->new_id), text,
-			 strlen(text), "\n", &len, NULL) ||
-			len != sizeof(r->new_id))) {
-		free(text);
-		return tally_fail(msg, TALLY_ECORRUPT,
+	if (!text) {
+		randombytes_buf(r->new_id, sizeof(r->new_id));
+		text = tally_format("%s\n", repo_cluster_hex(r->new_id).s);
+		err = dir_write_file(&r->d, DIR_RECOVERING, text, msg);
+	} else if (sodium_hex2bin(r->new_id, sizeof(r->new_id), text,
+		       strlen(text), "\n", &len, NULL) ||
+		   len != sizeof(r->new_id)) {
+		err = tally_fail(msg, TALLY_ECORRUPT,
 		    "%s/RECOVERING is invalid: remove it and run this command "
 		    "again",
 		    r->d.path);
 	}
 	free(text);
-	if (!r->is_resumed)
-		randombytes_buf(r->new_id, sizeof(r->new_id));
-	dir_hex(r->new_id, hex);
-	(void)strcat(hex, "\n");
-	return r->is_resumed ? 0
-			     : dir_write_file(&r->d, DIR_RECOVERING, hex, msg);
+	return err;
 }
 
 static int recover_remove(
     struct recover *r, const char *name, struct tally_errmsg *msg)
 {
-	char path[PATH_MAX];
-	int err;
+	const int err = tally_file_unlink(NULL, dir_path(&r->d, name).s, msg);
 
-	dir_path(&r->d, name, path);
-	err = tally_file_unlink(NULL, path, msg);
 	return err ? err : tally_dir_sync(NULL, r->d.path, msg);
 }
 
 static int recover_log(struct recover *r, struct tally_errmsg *msg)
 {
 	const struct raftdir_member *self = dir_self(&r->d);
-	char raft[PATH_MAX], state[PATH_MAX];
-	int err;
+	const struct tally_path raft = dir_path(&r->d, "raft");
+	int err = raftdir_drop_superseded(raft.s, msg);
 
-	dir_path(&r->d, "raft", raft);
-	dir_path(&r->d, "state", state);
-	err = raftdir_drop_superseded(raft, msg);
 	if (!err && !recover_is_alone(r))
-		err = raftdir_recover(raft, r->d.node_id, self->address, msg);
+		err = raftdir_recover(raft.s, r->d.node_id, self->address, msg);
 	if (!err)
-		err = raftdir_patch_snapshots(raft, RAFTDIR_DESC_CLUSTER_AT,
+		err = raftdir_patch_snapshots(raft.s, RAFTDIR_DESC_CLUSTER_AT,
 		    r->old_id, r->new_id, STORE_CLUSTER_ID_LEN, msg);
 	if (!err)
-		err = dir_owner_set(raft, r->new_id, msg);
+		err = dir_owner_set(raft.s, r->new_id, msg);
 	if (!err)
 		err = recover_remove(r, RAFTDIR_MARK_FILE, msg);
 	return err ? err
-		   : peek_put_cluster_id(
-			 state, r->new_id, r->d.raft.last_index, msg);
+		   : peek_put_cluster_id(dir_path(&r->d, "state").s, r->new_id,
+			 r->d.raft.last_index, msg);
 }
 
 static int recover_clear_peers(struct recover *r, struct tally_errmsg *msg)
@@ -375,19 +362,16 @@ static int recover_clear_peers(struct recover *r, struct tally_errmsg *msg)
 static int recover_record(struct recover *r, struct tally_errmsg *msg)
 {
 	char *before = dir_read_file(&r->d, "RECOVERED");
-	char from[CLI_DIR_HEX_LEN], to[CLI_DIR_HEX_LEN];
 	struct json_writer w;
 	struct tally_buf b;
 	int err;
 
-	dir_hex(r->old_id, from);
-	dir_hex(r->new_id, to);
 	tally_buf_init(&b, 2 << 20);
 	tally_buf_str(&b, before ? before : "");
 	json_begin(&w, &b);
 	json_i64(&w, "time_ms", tally_clock_real_ns() / NS_PER_MS);
-	json_str(&w, "from_cluster", from);
-	json_str(&w, "to_cluster", to);
+	json_str(&w, "from_cluster", repo_cluster_hex(r->old_id).s);
+	json_str(&w, "to_cluster", repo_cluster_hex(r->new_id).s);
 	json_u64(&w, "last_index", r->d.raft.last_index);
 	json_u64(&w, "last_term", r->d.raft.last_term);
 	json_u64(&w, "members", r->n + 1);
@@ -418,12 +402,9 @@ static int recover_do(struct recover *r, struct tally_errmsg *msg)
 
 static void recover_print_done(const struct recover *r)
 {
-	char hex[CLI_DIR_HEX_LEN];
-
-	dir_hex(r->new_id, hex);
 	(void)printf("recovered: node %" PRIu64
 		     " is the only member of the new cluster %s\n",
-	    r->d.node_id, hex);
+	    r->d.node_id, repo_cluster_hex(r->new_id).s);
 	dir_print_next_steps();
 }
 
@@ -432,12 +413,11 @@ static void recover_print_done(const struct recover *r)
 static int recover_refuse(struct recover *r, struct tally_errmsg *msg)
 {
 	bool is_new = !recover_is_alone(r) || dir_has(&r->d, DIR_RECOVERING);
-	char raft[PATH_MAX];
+	const struct tally_path raft = dir_path(&r->d, "raft");
 	int err = recover_check_refusal(r, msg);
 
-	dir_path(&r->d, "raft", raft);
 	if (err || (err = recover_check_others(r, msg)) ||
-	    (err = raftdir_refuse(raft, &r->failed, true, msg)))
+	    (err = raftdir_refuse(raft.s, &r->failed, true, msg)))
 		return err;
 	(void)printf("will be refused: command %s (%s)\nwill be applied: all "
 		     "other writes in this log\n",
@@ -445,7 +425,7 @@ static int recover_refuse(struct recover *r, struct tally_errmsg *msg)
 	if (!r->c->given[CLI_YES])
 		return 0;
 	err = is_new ? recover_choose_id(r, msg) : 0;
-	err = err ? err : raftdir_refuse(raft, &r->failed, false, msg);
+	err = err ? err : raftdir_refuse(raft.s, &r->failed, false, msg);
 	if (!err && is_new)
 		err = recover_do(r, msg);
 	dir_give_to_owner(r->d.path);

@@ -32,7 +32,7 @@ struct run {
 	const struct cli_dir *dir;
 	struct tally_dir top;            /* the data directory */
 	char name[SALVAGE_DIR_NAME_MAX]; /* of the working directory */
-	char work[PATH_MAX];
+	struct tally_path work;
 	struct salvage *salvage;
 	bool is_log_only; /* nothing proves that the log began with no data */
 };
@@ -82,11 +82,9 @@ static void log_each(const struct cli_dir *d, raftdir_entry_fn fn, void *arg)
 {
 	struct raftdir *scan = tally_new(struct raftdir);
 	struct tally_errmsg msg;
-	char path[PATH_MAX];
 
-	dir_path(d, "raft", path);
 	/* dir_open has reported the errors; use what precedes them. */
-	(void)!raftdir_scan(path, fn, arg, scan, &msg);
+	(void)!raftdir_scan(dir_path(d, "raft").s, fn, arg, scan, &msg);
 	free(scan);
 }
 
@@ -150,12 +148,10 @@ static uint64_t known_index(const struct cli_dir *d)
 static int run_begin(
     struct run *r, enum salvage_source source, struct tally_errmsg *msg)
 {
-	char path[PATH_MAX];
 
 	salvage_free(r->salvage);
-	dir_path(r->dir, DIR_STORE_FILE, path);
-	return salvage_begin(
-	    path, source, r->work, r->dir->raft.bytes, &r->salvage, msg);
+	return salvage_begin(dir_path(r->dir, DIR_STORE_FILE).s, source,
+	    r->work.s, r->dir->raft.bytes, &r->salvage, msg);
 }
 
 /* Start from the last commit. If that is not intact, prefer an intact earlier
@@ -205,7 +201,7 @@ static int run_build(struct run *r, struct tally_errmsg *msg)
 	if (replay.err && replay.err != TALLY_ECORRUPT)
 		return tally_fail(msg, replay.err,
 		    "cannot apply log entry %" PRIu64 " in %s: %s",
-		    replay.index + 1, r->work, tally_err_text(replay.err));
+		    replay.index + 1, r->work.s, tally_err_text(replay.err));
 	return salvage_finish(r->salvage, msg);
 }
 
@@ -306,7 +302,7 @@ static int run_exchange(const struct run *r, struct tally_errmsg *msg)
 		return err;
 	(void)printf("recovered: %s is the first node of a new cluster\n"
 		     "The old files and the full report are in %s.\n",
-	    dir, r->work);
+	    dir, r->work.s);
 	dir_print_next_steps();
 	return 0;
 }
@@ -330,7 +326,7 @@ static int run_resume(struct run *r, struct tally_errmsg *msg)
 	(void)snprintf(r->name, sizeof(r->name), "%.*s",
 	    marker ? (int)strcspn(marker, "/\n") : 0, marker ? marker : "");
 	free(marker);
-	dir_path(r->dir, r->name, r->work);
+	r->work = dir_path(r->dir, r->name);
 	return run_exchange(r, msg);
 }
 
@@ -361,9 +357,9 @@ static int run_new(const struct cli *c, struct run *r, struct tally_errmsg *msg)
 	do { /* an earlier run may have started in the same second */
 		(void)strftime(r->name, sizeof(r->name),
 		    SALVAGE_PREFIX "%Y%m%dT%H%M%SZ", gmtime_r(&now, &tm));
-		dir_path(d, r->name, r->work);
+		r->work = dir_path(d, r->name);
 		now++;
-	} while (access(r->work, F_OK) == 0);
+	} while (access(r->work.s, F_OK) == 0);
 	err = tally_dir_create(&r->top, r->name, msg);
 	if (err)
 		return err;
