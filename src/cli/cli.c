@@ -292,8 +292,7 @@ static int cli_substitute_input(struct cli *c)
 	return status;
 }
 
-/* Return the value of an environment variable, or NULL if it is empty. */
-static const char *cli_getenv(const char *name)
+const char *cli_getenv(const char *name)
 {
 	const char *value = getenv(name);
 

@@ -262,6 +262,8 @@ int cli_complete(int argc, char **argv);
 /* Run a parsed command line. */
 int cli_run(struct cli *c);
 void cli_fini(struct cli *c);
+/* Return the value of an environment variable, or NULL if it is empty. */
+const char *cli_getenv(const char *name);
 /* Create c->t for c->call from the options and the environment. */
 int cli_open(struct cli *c);
 /* Start c->call for an operation, and create c->t anew for it. */

@@ -134,7 +134,6 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	const struct op *op = c->call.op;
 	const struct op_arg *tenant =
 	    op_arg_find(op->schema(), tally_bytes_str("tenant"));
-	const char *fence = getenv("TALLY_FENCE");
 	uint64_t opts = cli_op_options(op);
 
 	cli_put_point(c);
@@ -158,7 +157,7 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	    !request->idempotency) {
 		c->id = c->given[CLI_ID] ? c->given[CLI_ID] : cli_random_id(c);
 		request->idempotency = c->id;
-		request->fence = fence && *fence ? fence : NULL;
+		request->fence = cli_getenv("TALLY_FENCE");
 	}
 	if (!request->interrupted && c->wait_ms) {
 		request->interrupted =

@@ -50,13 +50,12 @@ static void paint_line(struct tally_bytes line, bool is_stale)
 	} words[] = {{"HEALTHY", "1;32"}, {"DEGRADED", "1;33"},
 	    {"UNAVAILABLE", "1;31"}, {"DISCONNECTED", "1;31"},
 	    {"warning", "33"}, {"critical", "31"}};
-	const char *no_color = getenv("NO_COLOR");
 
 	(void)fputs(is_stale ? "\033[K\033[2m" : "\033[K", stdout);
 	for (size_t i = 0; i < sizeof(words) / sizeof(*words); i++) {
 		const struct tally_bytes word = tally_bytes_str(words[i].word);
 
-		if (is_stale || (no_color && *no_color) ||
+		if (is_stale || cli_getenv("NO_COLOR") ||
 		    !tally_bytes_starts(line, word))
 			continue;
 		(void)printf("\033[%sm%s\033[m", words[i].color, words[i].word);

@@ -141,9 +141,7 @@ static int verdict(struct cli *c)
 
 static const char *setting(const char *name, const char *otherwise)
 {
-	const char *value = getenv(name);
-
-	return value && *value ? value : otherwise;
+	return cli_getenv(name) ? cli_getenv(name) : otherwise;
 }
 
 /* Take the arguments from the daemon's variables. Returns false if they name no
@@ -151,19 +149,18 @@ static const char *setting(const char *name, const char *otherwise)
 static bool use_settings(struct cli *c)
 {
 	const char *backups = setting("TALLY_BACKUP_S3",
-	    setting("TALLY_BACKUP_DIR", getenv("TALLY_DATA_DIR")));
+	    setting("TALLY_BACKUP_DIR", cli_getenv("TALLY_DATA_DIR")));
 	const char *archive =
-	    setting("TALLY_ARCHIVE_S3", setting("TALLY_ARCHIVE_DIR", NULL));
+	    setting("TALLY_ARCHIVE_S3", cli_getenv("TALLY_ARCHIVE_DIR"));
 
-	if (backups && *backups)
+	if (backups)
 		c->args[c->n_args++] = backups;
 	if (archive && (!backups || strcmp(archive, backups) != 0))
 		c->args[c->n_args++] = archive;
-	c->given[CLI_KEY_FILE] = setting("TALLY_BACKUP_KEY_FILE", NULL);
+	c->given[CLI_KEY_FILE] = cli_getenv("TALLY_BACKUP_KEY_FILE");
 	c->given[CLI_PASSPHRASE_FILE] =
-	    setting("TALLY_BACKUP_PASSPHRASE_FILE", NULL);
-	c->given[CLI_OLD_KEY_FILES] =
-	    setting("TALLY_BACKUP_OLD_KEY_FILES", NULL);
+	    cli_getenv("TALLY_BACKUP_PASSPHRASE_FILE");
+	c->given[CLI_OLD_KEY_FILES] = cli_getenv("TALLY_BACKUP_OLD_KEY_FILES");
 	return c->n_args;
 }
 

@@ -175,14 +175,11 @@ static const char *blobs_setting(
     const struct cli *c, enum cli_opt_id id, const char *variable)
 {
 	const char *backend = getenv("TALLY_BLOBS_BACKEND");
-	const char *value = getenv(variable);
 
 	if (c->given[id])
 		return c->given[id];
-	return value && *value &&
-		       (c->given[CLI_BLOBS_S3] ||
-			   (backend && strcmp(backend, "s3") == 0))
-		   ? value
+	return c->given[CLI_BLOBS_S3] || (backend && strcmp(backend, "s3") == 0)
+		   ? cli_getenv(variable)
 		   : NULL;
 }
 

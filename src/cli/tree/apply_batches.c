@@ -40,7 +40,6 @@ static size_t batch_start(const struct apply *a, size_t end)
 static int send_batch(
     const struct apply *a, size_t start, size_t end, bool is_preview)
 {
-	const char *fence = getenv("TALLY_FENCE");
 	struct cli *c = a->cli;
 	struct tally_buf body;
 	int err;
@@ -64,7 +63,7 @@ static int send_batch(
 	    c, &(struct tally_request){.body = tally_buf_bytes(&body),
 		   .idempotency = cli_random_id(c),
 		   .is_preparatory = is_preview,
-		   .fence = fence && *fence ? fence : NULL,
+		   .fence = cli_getenv("TALLY_FENCE"),
 		   .deadline_ms = c->given[CLI_TIMEOUT] ? 0 : DEADLINE_MS});
 	tally_buf_fini(&body);
 	return err;

@@ -47,7 +47,6 @@ bool apply_differs(const struct apply *a, const struct apply_node *n)
 static int send_step(struct sender *s, const char *step, unsigned deadline_ms)
 {
 	const struct apply *a = s->apply;
-	const char *fence = getenv("TALLY_FENCE");
 	struct cli *c = a->cli;
 
 	cli_begin(c, "apply");
@@ -66,7 +65,7 @@ static int send_step(struct sender *s, const char *step, unsigned deadline_ms)
 	    &(struct tally_request){.body = tally_buf_bytes(&s->batch),
 		.idempotency = cli_random_id(c),
 		.is_preparatory = s->is_preview || strcmp(step, "stage") == 0,
-		.fence = fence && *fence ? fence : NULL,
+		.fence = cli_getenv("TALLY_FENCE"),
 		.deadline_ms = c->given[CLI_TIMEOUT] ? 0 : deadline_ms});
 }
 

@@ -72,7 +72,6 @@ static int send_lines(
     struct loader *l, struct tally_bytes lines, unsigned count)
 {
 	struct cli *c = l->cli;
-	const char *fence = getenv("TALLY_FENCE");
 	const uint8_t *last = memrchr(lines.p, '\n', lines.len - 1);
 	int err;
 
@@ -82,7 +81,7 @@ static int send_lines(
 	err = cli_request(c,
 	    &(struct tally_request){.body = lines,
 		.idempotency = cli_random_id(c),
-		.fence = fence && *fence ? fence : NULL,
+		.fence = cli_getenv("TALLY_FENCE"),
 		.deadline_ms = c->given[CLI_TIMEOUT] ? 0 : BATCH_DEADLINE_MS});
 	if (err == TALLY_EUNKNOWN && !l->is_replaying)
 		l->in_doubt = count;
