@@ -17,46 +17,15 @@ struct list_state {
 	struct cli *c;
 	struct tally_buf after; /* last name of the previous page */
 	uint64_t left;
-	bool raw;
-	bool has_names;       /* a recursive listing has printed one */
 	const char *headings; /* NULL unless the output is a table */
 	struct columns table;
-	/* Print a page and update after and left. Return an exit status. */
-	int (*on_page)(struct list_state *l, bool *out_more);
+	/* The member that holds the items; NULL for the binary form of fs_list.
+	 */
+	const char *array;
+	/* Print an item, unless --json is given, and append its name to after.
+	 * Return false if it is invalid. */
+	bool (*take)(struct list_state *l, const cJSON *item);
 };
-
-static int list_page(struct list_state *l, bool *out_more)
-{
-	struct call *call = &l->c->call;
-	int status;
-
-	call_put_number(
-	    call, "limit", l->left < LIST_PAGE ? l->left : LIST_PAGE);
-	if (l->after.len)
-		call_put(call, "after", tally_buf_bytes(&l->after));
-	status = cli_send(l->c, &(struct tally_request){.raw = l->raw});
-	return status == CLI_DONE ? l->on_page(l, out_more) : status;
-}
-
-static int list_run(struct list_state *l)
-{
-	const bool is_table = l->headings && !l->c->given[CLI_JSON];
-	bool more = l->left > 0;
-	int status = CLI_DONE;
-
-	tally_buf_init(&l->after, TALLY_PATH_MAX);
-	if (is_table)
-		columns_begin(&l->table, l->headings);
-	while (status == CLI_DONE && more) {
-		status = list_page(l, &more);
-		if (is_table && !status)
-			columns_flush(&l->table);
-	}
-	if (is_table)
-		columns_fini(&l->table);
-	tally_buf_fini(&l->after);
-	return status;
-}
 
 static int list_invalid(struct list_state *l)
 {
@@ -140,80 +109,103 @@ static int on_level_page(struct list_state *l, bool *out_more)
 	return CLI_DONE;
 }
 
-/* --- JSON output */
+/* --- pages */
 
-/* Advance the cursor past page. Return true if another page is needed. */
-static bool list_json_next(struct list_state *l, const cJSON *page)
-{
-	const cJSON *item, *entries = cJSON_GetObjectItem(page, "entries");
-	uint64_t n = 0;
-	bool ok = true;
-
-	if (!entries)
-		entries = cJSON_GetObjectItem(page, "data");
-	cJSON_ArrayForEach(item, entries)
-	{
-		tally_buf_reset(&l->after);
-		ok = cli_json_bytes(item, &l->after) ||
-		     cli_json_member(item, "name", &l->after);
-		if (cli_flag(item, "implicit"))
-			tally_buf_u8(&l->after, '/');
-		n++;
-	}
-	l->left -= n < l->left ? n : l->left;
-	return ok && n > 0 && l->left > 0 && cli_flag(page, "more");
-}
-
+/* Print each item in the last response, or with --json the whole page. */
 static int on_json_page(struct list_state *l, bool *out_more)
 {
-	if (!cli_json(l->c))
+	const cJSON *item, *page = cli_json(l->c);
+	const cJSON *items = cJSON_GetObjectItem(page, l->array);
+
+	if (!cJSON_IsArray(items))
 		return list_invalid(l);
-	*out_more = list_json_next(l, cli_json(l->c));
-	return cli_print_response(l->c);
+	cJSON_ArrayForEach(item, items)
+	{
+		tally_buf_reset(&l->after);
+		if (!l->take(l, item))
+			return list_invalid(l);
+		l->left -= l->left > 0;
+	}
+	*out_more = items->child && l->left > 0 && cli_flag(page, "more");
+	return l->c->given[CLI_JSON] ? cli_print_response(l->c) : CLI_DONE;
 }
 
-/* --- recursive listing */
-
-static int on_keys_page(struct list_state *l, bool *out_more)
+static int list_page(struct list_state *l, bool *out_more)
 {
-	const cJSON *item, *page = cli_json(l->c);
-	int status = page ? CLI_DONE : list_invalid(l);
+	struct call *call = &l->c->call;
+	int status;
 
-	cJSON_ArrayForEach(item, cJSON_GetObjectItem(page, "data"))
-	{
-		struct tally_buf key;
+	call_put_number(
+	    call, "limit", l->left < LIST_PAGE ? l->left : LIST_PAGE);
+	if (l->after.len)
+		call_put(call, "after", tally_buf_bytes(&l->after));
+	status = cli_send(l->c, &(struct tally_request){.raw = !l->array});
+	if (status)
+		return status;
+	return l->array ? on_json_page(l, out_more)
+			: on_level_page(l, out_more);
+}
 
-		tally_buf_init(&key, TALLY_PATH_MAX);
-		if (cli_json_bytes(item, &key)) {
-			cli_print_entry(l->c->space, tally_buf_bytes(&key));
-			l->has_names = true;
-			(void)putchar('\n');
-		} else {
-			status = list_invalid(l);
-		}
-		tally_buf_fini(&key);
+static int list_run(struct list_state *l)
+{
+	const bool is_table = l->headings && !l->c->given[CLI_JSON];
+	bool more = l->left > 0;
+	int status = CLI_DONE;
+
+	tally_buf_init(&l->after, TALLY_PATH_MAX);
+	if (is_table)
+		columns_begin(&l->table, l->headings);
+	while (status == CLI_DONE && more) {
+		status = list_page(l, &more);
+		if (is_table && !status)
+			columns_flush(&l->table);
 	}
-	*out_more = list_json_next(l, page);
-	if (!status && !l->has_names)
-		cli_report_nothing(l->c, "no entry has this prefix");
+	if (is_table)
+		columns_fini(&l->table);
+	tally_buf_fini(&l->after);
 	return status;
+}
+
+/* --- entries */
+
+static bool take_entry(struct list_state *l, const cJSON *entry)
+{
+	const bool is_valid = cli_json_member(entry, "name", &l->after);
+
+	if (cli_flag(entry, "implicit"))
+		tally_buf_u8(&l->after, '/');
+	return is_valid;
+}
+
+static bool take_key(struct list_state *l, const cJSON *key)
+{
+	if (!cli_json_bytes(key, &l->after))
+		return false;
+	if (!l->c->given[CLI_JSON]) {
+		cli_print_entry(l->c->space, tally_buf_bytes(&l->after));
+		(void)putchar('\n');
+	}
+	return true;
 }
 
 int cli_ls(struct cli *c)
 {
 	bool all = c->given[CLI_RECURSIVE], json = c->given[CLI_JSON];
 	const struct tally_bytes prefix = tally_bytes_str(c->path);
+	const uint64_t limit =
+	    c->given[CLI_LIMIT] ? c->number[CLI_LIMIT] : UINT64_MAX;
 	struct list_state l = {
 	    .c = c,
-	    .left = c->given[CLI_LIMIT] ? c->number[CLI_LIMIT] : UINT64_MAX,
-	    .raw = !all && !json,
+	    .left = limit,
 	    .headings = c->given[CLI_LONG]
 			    ? "mode|>uid|>gid|>size|>revision|modified|name"
 			    : NULL,
-	    .on_page = json  ? on_json_page
-		       : all ? on_keys_page
-			     : on_level_page,
+	    .array = all    ? "data"
+		     : json ? "entries"
+			    : NULL,
+	    .take = all ? take_key : take_entry,
 	};
+	int status;
 
 	if (all && c->given[CLI_LONG])
 		return cli_misuse(
@@ -223,42 +215,21 @@ int cli_ls(struct cli *c)
 	cli_put_space(c, c->space);
 	call_put(&c->call, all ? "prefix" : "path",
 	    all ? prefix : tally_path_trim(prefix));
-	return list_run(&l);
+	status = list_run(&l);
+	if (!status && all && limit && l.left == limit)
+		cli_report_nothing(c, "no entry has this prefix");
+	return status;
 }
 
 /* --- topics and locks */
 
-/* Print each element of the array in the last response, or with --json the
- * whole page. print also advances l->after. */
-static int print_page(struct list_state *l, const char *array,
-    void (*print)(struct list_state *l, const cJSON *item), bool *out_more)
-{
-	const cJSON *item, *page = cli_json(l->c);
-	const cJSON *items = cJSON_GetObjectItem(page, array);
-
-	if (!cJSON_IsArray(items))
-		return list_invalid(l);
-	cJSON_ArrayForEach(item, items)
-	{
-		tally_buf_reset(&l->after);
-		print(l, item);
-		l->left -= l->left > 0;
-	}
-	*out_more = items->child && l->left > 0 && cli_flag(page, "more");
-	return l->c->given[CLI_JSON] ? cli_print_response(l->c) : CLI_DONE;
-}
-
-static void print_topic(struct list_state *l, const cJSON *topic)
+static bool take_topic(struct list_state *l, const cJSON *topic)
 {
 	(void)cli_json_member(topic, "topic", &l->after);
 	if (!l->c->given[CLI_JSON])
 		columns_add_members(
 		    &l->table, topic, "events|bytes|emitted_at|topic");
-}
-
-static int on_topics_page(struct list_state *l, bool *out_more)
-{
-	return print_page(l, "topics", print_topic, out_more);
+	return true;
 }
 
 int cli_topics(struct cli *c)
@@ -266,16 +237,18 @@ int cli_topics(struct cli *c)
 	return list_run(&(struct list_state){.c = c,
 	    .left = UINT64_MAX,
 	    .headings = ">events|>bytes|last_event|topic",
-	    .on_page = on_topics_page});
+	    .array = "topics",
+	    .take = take_topic});
 }
 
-static void print_lock(struct list_state *l, const cJSON *lock)
+static bool take_lock(struct list_state *l, const cJSON *lock)
 {
 	struct columns *t = &l->table;
 	struct tally_buf path;
 
+	call_put_number(&l->c->call, "offset", UINT64_MAX - l->left + 1);
 	if (l->c->given[CLI_JSON])
-		return;
+		return true;
 	columns_addf(t, cli_flag(lock, "granted") ? "held" : "waiting");
 	columns_add_members(t, lock, "type");
 	if (cJSON_HasObjectItem(lock, "start"))
@@ -289,14 +262,7 @@ static void print_lock(struct list_state *l, const cJSON *lock)
 			   ? tally_buf_bytes(&path)
 			   : tally_bytes_str("(deleted)"));
 	tally_buf_fini(&path);
-}
-
-static int on_locks_page(struct list_state *l, bool *out_more)
-{
-	int status = print_page(l, "locks", print_lock, out_more);
-
-	call_put_number(&l->c->call, "offset", UINT64_MAX - l->left);
-	return status;
+	return true;
 }
 
 int cli_locks(struct cli *c)
@@ -304,5 +270,6 @@ int cli_locks(struct cli *c)
 	return list_run(&(struct list_state){.c = c,
 	    .left = UINT64_MAX,
 	    .headings = "state|type|range|holder|>pid|path",
-	    .on_page = on_locks_page});
+	    .array = "locks",
+	    .take = take_lock});
 }
