@@ -199,25 +199,6 @@ int cli_backup_list(struct cli *c)
 
 /* --- show and verify */
 
-/* Run a command about one backup, with fn if it is offline. */
-static int run_on_backup(struct cli *c, cli_location_fn fn)
-{
-	const bool is_offline = c->given[CLI_FROM_FILE];
-	int status = cli_location_check_options(c, is_offline);
-
-	if (c->n_args)
-		c->args[0] = cli_backup_name(c->args[0]);
-	if (status || is_offline)
-		return status ? status : cli_location_run(c, fn);
-	if (!c->n_args)
-		return cli_misuse(c, c->cmd->name,
-		    "ID is missing; give an ID, a label or latest");
-	call_put_text(&c->call, "id", c->args[0]);
-	status =
-	    c->call.op->slow ? cli_send_with_progress(c) : cli_send(c, NULL);
-	return status ? status : cli_print_response(c);
-}
-
 /* Choose the backup that the operand or the path of the open source names. */
 static int choose(struct cli_location *l, struct repo_choice *out)
 {
@@ -242,13 +223,73 @@ static int choose(struct cli_location *l, struct repo_choice *out)
 	return err;
 }
 
-static void put_choice(const struct cli_location *l,
-    const struct repo_choice *choice, struct json_writer *w)
+/* Describe the backup in the location that --from names. */
+static int examine_location(
+    struct cli_location *l, bool verifies, struct json_writer *w)
 {
-	manifest_put_json(&choice->manifest, w);
-	json_str(w, "location", l->source.site.name);
-	if (*choice->warning.text)
-		json_str(w, "warning", choice->warning.text);
+	struct repo_site *site = &l->source.site;
+	struct repo_choice choice;
+	int err = cli_location_open(l, l->cli->given[CLI_FROM_FILE], true);
+
+	if (!err && !verifies)
+		err = survey_list_run(site, l->cluster, &l->surveys, &l->msg);
+	if (!err)
+		err = choose(l, &choice);
+	if (!err && verifies)
+		err = snapshot_verify(site->repo, &choice.manifest, &l->msg);
+	if (err)
+		return err;
+	manifest_put_json(&choice.manifest, w);
+	json_str(w, "location", site->name);
+	if (*choice.warning.text)
+		json_str(w, "warning", choice.warning.text);
+	return 0;
+}
+
+/* Likewise if --from names a file. */
+static int examine_file(
+    struct cli_location *l, bool verifies, struct json_writer *w)
+{
+	const struct repo_scratch scratch = {.dir = tally_tmpdir()};
+	const struct cli *c = l->cli;
+	struct recovery_point *p = NULL;
+	struct manifest m;
+	int err = repo_wrapped_point(c->given[CLI_FROM_FILE], &l->options.opts,
+	    &scratch, &m, &p, &l->msg);
+
+	if (!err)
+		err = cli_repo_check_cluster(&l->options, p, &l->msg);
+	if (!err && c->n_args && strcmp(c->args[0], m.id) != 0)
+		err = tally_fail(
+		    &l->msg, TALLY_ENOTFOUND, "the file holds backup %s", m.id);
+	if (!err && !verifies) {
+		manifest_put_json(&m, w);
+	} else if (!err && !(err = snapshot_check_point(p, &l->msg))) {
+		json_str(w, "id", p->name);
+		json_u64(w, "revision", p->state.revision);
+		json_u64(w, "entries", p->state.entries);
+		json_u64(w, "bytes", p->state.bytes);
+	}
+	recovery_close(p);
+	return err;
+}
+
+static int examine_offline(struct cli_location *l)
+{
+	const struct cli *c = l->cli;
+	const bool verifies = c->cmd->run == cli_backup_verify;
+	struct json_writer w;
+	int err;
+
+	cli_document_begin(&w);
+	if (verifies) {
+		json_bool(&w, "ok", true);
+		cli_repo_show_progress(&l->options, c->cmd->name);
+	}
+	err = cli_location_is_file(c->given[CLI_FROM_FILE])
+		  ? examine_file(l, verifies, &w)
+		  : examine_location(l, verifies, &w);
+	return cli_location_finish(l, err, &w);
 }
 
 void cli_print_manifest(const cJSON *json)
@@ -261,64 +302,23 @@ void cli_print_manifest(const cJSON *json)
 	cJSON_Delete(summary);
 }
 
-/* Open the file that --from names. The caller closes *out, even after an error.
- */
-static int open_file(
-    struct cli_location *l, struct manifest *m, struct recovery_point **out)
-{
-	const struct repo_scratch scratch = {.dir = tally_tmpdir()};
-	const struct cli *c = l->cli;
-	int err = repo_wrapped_point(c->given[CLI_FROM_FILE], &l->options.opts,
-	    &scratch, m, out, &l->msg);
-
-	if (!err)
-		err = cli_repo_check_cluster(&l->options, *out, &l->msg);
-	if (!err && c->n_args && strcmp(c->args[0], m->id) != 0)
-		err = tally_fail(&l->msg, TALLY_ENOTFOUND,
-		    "the file holds backup %s", m->id);
-	return err;
-}
-
-static int show_file(struct cli_location *l, struct json_writer *w)
-{
-	struct recovery_point *p = NULL;
-	struct manifest m;
-	const int err = open_file(l, &m, &p);
-
-	if (!err)
-		manifest_put_json(&m, w);
-	recovery_close(p);
-	return err;
-}
-
-static int show_location(struct cli_location *l, struct json_writer *w)
-{
-	struct repo_choice choice;
-	int err = cli_location_open(l, l->cli->given[CLI_FROM_FILE], true);
-
-	if (!err)
-		err = survey_list_run(
-		    &l->source.site, l->cluster, &l->surveys, &l->msg);
-	if (!err)
-		err = choose(l, &choice);
-	if (!err)
-		put_choice(l, &choice, w);
-	return err;
-}
-
-static int show_offline(struct cli_location *l)
-{
-	const bool is_file = cli_location_is_file(l->cli->given[CLI_FROM_FILE]);
-	struct json_writer w;
-
-	cli_document_begin(&w);
-	return cli_location_finish(
-	    l, is_file ? show_file(l, &w) : show_location(l, &w), &w);
-}
-
+/* This also serves `backup verify`. */
 int cli_backup_show(struct cli *c)
 {
-	return run_on_backup(c, show_offline);
+	const bool is_offline = c->given[CLI_FROM_FILE];
+	int status = cli_location_check_options(c, is_offline);
+
+	if (c->n_args)
+		c->args[0] = cli_backup_name(c->args[0]);
+	if (status || is_offline)
+		return status ? status : cli_location_run(c, examine_offline);
+	if (!c->n_args)
+		return cli_misuse(c, c->cmd->name,
+		    "ID is missing; give an ID, a label or latest");
+	call_put_text(&c->call, "id", c->args[0]);
+	status =
+	    c->call.op->slow ? cli_send_with_progress(c) : cli_send(c, NULL);
+	return status ? status : cli_print_response(c);
 }
 
 void cli_print_verified(const cJSON *json)
@@ -327,56 +327,10 @@ void cli_print_verified(const cJSON *json)
 	(void)puts("ok");
 }
 
-static int verify_file(struct cli_location *l, struct json_writer *w)
-{
-	struct recovery_point *p = NULL;
-	struct manifest m;
-	int err = open_file(l, &m, &p);
-
-	if (!err)
-		err = snapshot_check_point(p, &l->msg);
-	if (!err) {
-		json_str(w, "id", p->name);
-		json_u64(w, "revision", p->state.revision);
-		json_u64(w, "entries", p->state.entries);
-		json_u64(w, "bytes", p->state.bytes);
-	}
-	recovery_close(p);
-	return err;
-}
-
-static int verify_location(struct cli_location *l, struct json_writer *w)
-{
-	const char *from = l->cli->given[CLI_FROM_FILE];
-	struct repo_choice choice;
-	int err = cli_location_open(l, from, true);
-
-	if (!err)
-		err = choose(l, &choice);
-	if (!err)
-		err = snapshot_verify(
-		    l->source.site.repo, &choice.manifest, &l->msg);
-	if (!err)
-		put_choice(l, &choice, w);
-	return err;
-}
-
-static int verify_offline(struct cli_location *l)
-{
-	const bool is_file = cli_location_is_file(l->cli->given[CLI_FROM_FILE]);
-	struct json_writer w;
-
-	cli_document_begin(&w);
-	json_bool(&w, "ok", true);
-	cli_repo_show_progress(&l->options, l->cli->cmd->name);
-	return cli_location_finish(
-	    l, is_file ? verify_file(l, &w) : verify_location(l, &w), &w);
-}
-
 int cli_backup_verify(struct cli *c)
 {
 	return c->given[CLI_ARCHIVE] ? cli_archive_verify(c)
-				     : run_on_backup(c, verify_offline);
+				     : cli_backup_show(c);
 }
 
 /* --- delete */
