@@ -225,7 +225,6 @@ static int client_connect(struct client_run *r, struct tally_conn **out)
 			   &c, &r->a->error));
 	if (err)
 		return err;
-	c->spin_us = r->t->spin_us;
 	*out = c;
 	return 0;
 }

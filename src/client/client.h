@@ -43,7 +43,6 @@ struct tally_opts {
 	unsigned deadline_ms; /* per request; 0 = 10,000 */
 	unsigned connect_ms;  /* fail after this long without reaching any
 				 server; 0 = at the deadline */
-	unsigned spin_us;     /* busy-poll this long before sleeping; 0 = off */
 	bool linearizable;    /* false = local reads with read-your-writes */
 	bool cache; /* value functions use the cache, whose entries expire and
 		       may be evicted */

@@ -97,7 +97,6 @@ int tally_conn_open(struct tally_source *s, const struct tally_wait *w,
 	c->source = s;
 	c->fd = fd;
 	c->tls = NULL;
-	c->spin_us = 0;
 	c->reused = c->sent = false;
 	wait = conn_wait_begin(w, false); /* reachable, but may be slow */
 	err = tally_tls_begin(c, &wait, msg);
@@ -179,17 +178,15 @@ static int conn_send(
 	return 0;
 }
 
-/* Receive into c->buf. *out_len is 0 at end of file. */
+/* Receive into c->buf. *out_len is 0 at end of file. If is_pending, try that
+ * before waiting. */
 static int conn_recv(struct tally_conn *c, const struct tally_wait *w,
-    bool spin, size_t *out_len)
+    bool is_pending, size_t *out_len)
 {
-	tally_nsec until =
-	    spin ? tally_clock_mono_ns() + (tally_nsec)c->spin_us * 1000 : 0;
-
 	for (;;) {
 		ssize_t n;
 
-		if (!spin) {
+		if (!is_pending) {
 			int err = tally_wait_fd(w, c->fd, POLLIN, 0);
 
 			if (err)
@@ -202,7 +199,7 @@ static int conn_recv(struct tally_conn *c, const struct tally_wait *w,
 			return 0;
 		}
 		if (errno == EAGAIN)
-			spin = spin && tally_clock_mono_ns() < until;
+			is_pending = false;
 		else if (errno != EINTR)
 			return tally_err_from_errno(errno);
 	}
@@ -229,7 +226,7 @@ int tally_conn_call(struct tally_conn *c, struct tally_bytes head,
 	    {.iov_base = (void *)(uintptr_t)head.p, .iov_len = head.len},
 	    {.iov_base = (void *)(uintptr_t)body.p, .iov_len = body.len},
 	};
-	bool spin = c->spin_us > 0;
+	bool is_pending = false;
 	int err;
 
 	c->sent = false;
@@ -237,7 +234,7 @@ int tally_conn_call(struct tally_conn *c, struct tally_bytes head,
 	while (!err && !ps->complete) {
 		size_t n = 0;
 
-		err = conn_recv(c, w, spin, &n);
+		err = conn_recv(c, w, is_pending, &n);
 		if (err)
 			return conn_broke(c, w, ps, err);
 		if (n == 0)
@@ -248,7 +245,7 @@ int tally_conn_call(struct tally_conn *c, struct tally_bytes head,
 		if (w->quiet_ms && ps->delivered)
 			w->deadline_ns = tally_clock_mono_ns() +
 					 (tally_nsec)*w->quiet_ms * NS_PER_MS;
-		spin = n == sizeof(c->buf); /* more data is likely pending */
+		is_pending = n == sizeof(c->buf); /* more data is likely */
 	}
 	if (!c->sent)
 		ps->keep_alive = false;

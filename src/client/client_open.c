@@ -175,7 +175,6 @@ int tally_open(
 	    opts->deadline_ms ? opts->deadline_ms : CLIENT_DEADLINE_MS;
 	t->connect_ms = opts->connect_ms;
 	t->health_ms = CLIENT_HEALTH_MS;
-	t->spin_us = opts->spin_us;
 	t->linearizable = opts->linearizable;
 	t->cache = opts->cache;
 	err = open_sources(t, opts->source, msg);

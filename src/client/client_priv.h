@@ -95,8 +95,7 @@ struct tally_conn {
 	struct tally_conn *next; /* pool list */
 	struct tally_source *source;
 	int fd;
-	SSL *tls; /* NULL for plain HTTP */
-	unsigned spin_us;
+	SSL *tls;    /* NULL for plain HTTP */
 	bool reused; /* taken from the pool */
 	bool sent;   /* the server may have received the whole request */
 	uint8_t buf[CLIENT_RECV];
@@ -259,7 +258,6 @@ struct tally {
 	unsigned deadline_ms;
 	unsigned connect_ms;
 	unsigned health_ms; /* CLIENT_HEALTH_MS except in tests */
-	unsigned spin_us;
 	bool linearizable;
 	bool cache;
 	_Atomic uint64_t seen; /* highest revision seen by any means */

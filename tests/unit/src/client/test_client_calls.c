@@ -169,7 +169,7 @@ START_TEST(linearizable_reads_name_no_revision)
 	    {FAKE_END, NULL}};
 	struct fake *f;
 
-	fix_open((struct tally_opts){.linearizable = true, .spin_us = 50});
+	fix_open((struct tally_opts){.linearizable = true});
 	tally_observe_revision(client, 9);
 	f = fake_start(fix_path, steps);
 	ck_assert_int_eq(fix_read(0), 0);
