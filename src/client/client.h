@@ -161,14 +161,12 @@ int tally_setnx(struct tally *t, struct tally_bytes key,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 int tally_delete(struct tally *t, struct tally_bytes key,
     uint64_t *out_revision, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Replace (cas) or delete (cad) a key if its value equals old or, when old.p is
- * NULL, if its revision equals old_revision. Return TALLY_ECOMPARE on a
- * mismatch. */
-int tally_cas(struct tally *t, struct tally_bytes key, struct tally_bytes old,
-    uint64_t old_revision, struct tally_bytes value, uint64_t *out_revision,
+/* Replace (cas) or delete (cad) a key if it has this revision. Return
+ * TALLY_ECOMPARE on a mismatch. */
+int tally_cas(struct tally *t, struct tally_bytes key, uint64_t revision,
+    struct tally_bytes value, uint64_t *out_revision,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-int tally_cad(struct tally *t, struct tally_bytes key, struct tally_bytes old,
-    uint64_t old_revision, uint64_t *out_revision,
+int tally_cad(struct tally *t, struct tally_bytes key, uint64_t revision,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 int tally_bump(struct tally *t, struct tally_bytes key, int64_t by,
     int64_t *out_value, struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -229,12 +229,6 @@ int tally_follow(
 	return w.stop ? w.stop : err;
 }
 
-/* {"sequence":N,...} */
-static int publish_sequence(struct tally_bytes body, uint64_t *out)
-{
-	return follow_number(body, "sequence", out) ? 0 : TALLY_EUNKNOWN;
-}
-
 int tally_publish(struct tally *t, const char *topic, struct tally_bytes lines,
     uint64_t *out_sequence, struct tally_errmsg *msg)
 {
@@ -253,8 +247,9 @@ int tally_publish(struct tally *t, const char *topic, struct tally_bytes lines,
 	tally_buf_u8(&target, 0);
 	call.target = (const char *)target.p;
 	err = target.err ? TALLY_ENAMETOOLONG : tally_do(t, &call, &a);
-	if (!err)
-		err = publish_sequence(tally_buf_bytes(&a.body), &sequence);
+	if (!err &&
+	    !follow_number(tally_buf_bytes(&a.body), "sequence", &sequence))
+		err = TALLY_EUNKNOWN;
 	if (err)
 		(void)tally_fail(msg, err, "%s",
 		    *a.error.text ? a.error.text : tally_err_text(err));

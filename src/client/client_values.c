@@ -16,20 +16,6 @@
 
 enum { VALUES_TARGET_MAX = 8192, VALUES_JSON_MAX = 256 << 20 };
 
-static const char values_octets[] = "application/octet-stream";
-
-/* Initialize b with the NUL-terminated target "/db/api/v1/ROUTE?key=...". */
-static void values_target(const struct tally *t, struct tally_buf *b,
-    const char *route, struct tally_bytes key, uint64_t ttl_s)
-{
-	tally_buf_init(b, VALUES_TARGET_MAX);
-	tally_buf_printf(b, "/db/api/v1/%s%s", t->cache ? "cache/" : "", route);
-	tally_target_add(b, "key", key);
-	if (ttl_s)
-		tally_buf_printf(b, "&ttl=%" PRIu64, ttl_s);
-	tally_buf_u8(b, 0);
-}
-
 /* Send a request and return its revision, or copy its error message to msg. */
 static int values_do(struct tally *t, const struct tally_request *call,
     struct tally_response *a, uint64_t *out_revision, struct tally_errmsg *msg)
@@ -51,7 +37,13 @@ static int values_raw(struct tally *t, struct tally_request *call,
 	struct tally_buf target;
 	int err;
 
-	values_target(t, &target, route, key, ttl_s);
+	tally_buf_init(&target, VALUES_TARGET_MAX);
+	tally_buf_printf(
+	    &target, "/db/api/v1/%s%s", t->cache ? "cache/" : "", route);
+	tally_target_add(&target, "key", key);
+	if (ttl_s)
+		tally_buf_printf(&target, "&ttl=%" PRIu64, ttl_s);
+	tally_buf_u8(&target, 0);
 	call->target = (const char *)target.p;
 	err = target.err
 		  ? tally_fail(msg, TALLY_ENAMETOOLONG, "the key is too long")
@@ -67,7 +59,7 @@ static int values_put(struct tally *t, const char *route,
 {
 	struct tally_request call = {.method = "POST",
 	    .body = value,
-	    .type = values_octets,
+	    .type = "application/octet-stream",
 	    .fence = t->fence};
 	struct tally_response a = {0};
 	int err = values_raw(t, &call, route, key, ttl_s, &a, msg);
@@ -126,15 +118,6 @@ static void values_json_begin(
 	json_bytes(w, "key", key);
 }
 
-static void values_json_old(
-    struct json_writer *w, struct tally_bytes old, uint64_t old_revision)
-{
-	if (old.p)
-		json_bytes(w, "old_value", old);
-	else
-		json_u64(w, "revision", old_revision);
-}
-
 /* Close the object in w, send it, and free its buffer. */
 static int values_json(struct tally *t, const char *route,
     struct json_writer *w, struct tally_response *a, uint64_t *out_revision,
@@ -161,8 +144,23 @@ static int values_json(struct tally *t, const char *route,
 	return err;
 }
 
-int tally_cas(struct tally *t, struct tally_bytes key, struct tally_bytes old,
-    uint64_t old_revision, struct tally_bytes value, uint64_t *out_revision,
+int tally_cas(struct tally *t, struct tally_bytes key, uint64_t revision,
+    struct tally_bytes value, uint64_t *out_revision, struct tally_errmsg *msg)
+{
+	struct tally_response a = {0};
+	struct json_writer w;
+	struct tally_buf b;
+	int err;
+
+	values_json_begin(&w, &b, key);
+	json_u64(&w, "revision", revision);
+	json_bytes(&w, "new_value", value);
+	err = values_json(t, "cas", &w, &a, out_revision, msg);
+	tally_response_fini(&a);
+	return err;
+}
+
+int tally_cad(struct tally *t, struct tally_bytes key, uint64_t revision,
     struct tally_errmsg *msg)
 {
 	struct tally_response a = {0};
@@ -171,24 +169,8 @@ int tally_cas(struct tally *t, struct tally_bytes key, struct tally_bytes old,
 	int err;
 
 	values_json_begin(&w, &b, key);
-	values_json_old(&w, old, old_revision);
-	json_bytes(&w, "new_value", value);
-	err = values_json(t, "cas", &w, &a, out_revision, msg);
-	tally_response_fini(&a);
-	return err;
-}
-
-int tally_cad(struct tally *t, struct tally_bytes key, struct tally_bytes old,
-    uint64_t old_revision, uint64_t *out_revision, struct tally_errmsg *msg)
-{
-	struct tally_response a = {0};
-	struct json_writer w;
-	struct tally_buf b;
-	int err;
-
-	values_json_begin(&w, &b, key);
-	values_json_old(&w, old, old_revision);
-	err = values_json(t, "cad", &w, &a, out_revision, msg);
+	json_u64(&w, "revision", revision);
+	err = values_json(t, "cad", &w, &a, NULL, msg);
 	tally_response_fini(&a);
 	return err;
 }

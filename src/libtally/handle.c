@@ -204,15 +204,15 @@ int tally_client_delete(struct tally_client *client, const char *key)
 int tally_client_cas(struct tally_client *client, const char *key,
     uint64_t revision, const void *value, size_t len, uint64_t *out_revision)
 {
-	return tally_cas(client->t, tally_bytes_str(key), tally_bytes(NULL, 0),
-	    revision, tally_bytes(value, len), out_revision, libtally_msg());
+	return tally_cas(client->t, tally_bytes_str(key), revision,
+	    tally_bytes(value, len), out_revision, libtally_msg());
 }
 
 int tally_client_cad(
     struct tally_client *client, const char *key, uint64_t revision)
 {
-	return tally_cad(client->t, tally_bytes_str(key), tally_bytes(NULL, 0),
-	    revision, NULL, libtally_msg());
+	return tally_cad(
+	    client->t, tally_bytes_str(key), revision, libtally_msg());
 }
 
 int tally_client_bump(struct tally_client *client, const char *key, int64_t by,

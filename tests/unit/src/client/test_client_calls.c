@@ -300,12 +300,11 @@ static void on_typed(struct fake *f)
 	ck_assert_int_eq(tally_get(client, key, &out, &rev, &msg), 0);
 	ck_assert_uint_eq(rev, 40);
 	ck_assert(tally_bytes_eq(tally_buf_bytes(&out), odd));
-	ck_assert_int_eq(tally_cas(client, key, odd, 0, key, &rev, &msg), 0);
+	ck_assert_int_eq(tally_cas(client, key, 40, odd, &rev, &msg), 0);
 	ck_assert_str_eq(strstr(fake_request(f, 2), "\r\n\r\n"),
-	    "\r\n\r\n{\"key\":\"a/b\",\"old_value_base64\":\"/w==\","
-	    "\"new_value\":\"a/b\"}");
-	ck_assert_int_eq(
-	    tally_cad(client, odd, tally_bytes(NULL, 0), 7, NULL, &msg), 0);
+	    "\r\n\r\n{\"key\":\"a/b\",\"revision\":40,"
+	    "\"new_value_base64\":\"/w==\"}");
+	ck_assert_int_eq(tally_cad(client, odd, 7, &msg), 0);
 	ck_assert_str_eq(strstr(fake_request(f, 3), "\r\n\r\n"),
 	    "\r\n\r\n{\"key_base64\":\"/w==\",\"revision\":7}");
 	ck_assert_int_eq(tally_bump(client, key, -3, &n, &msg), 0);
