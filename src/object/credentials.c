@@ -56,16 +56,11 @@ bool s3_credentials_equal(
 	       !strcmp(a->token, b->token);
 }
 
-int s3_credentials_fixed(const struct object_store_opts *opts,
-    struct s3_credentials *out, struct tally_errmsg *msg)
+int s3_credentials_fixed(struct s3_credentials *out, struct tally_errmsg *msg)
 {
-	const char *id =
-	    s3_setting(opts->access_key, "AWS_ACCESS_KEY_ID", NULL);
-	const char *secret =
-	    s3_setting(opts->secret_key, "AWS_SECRET_ACCESS_KEY", NULL);
-	/* The token belongs to the keys in the environment. */
-	const char *token =
-	    id == opts->access_key ? NULL : getenv("AWS_SESSION_TOKEN");
+	const char *id = s3_setting(NULL, "AWS_ACCESS_KEY_ID", NULL);
+	const char *secret = s3_setting(NULL, "AWS_SECRET_ACCESS_KEY", NULL);
+	const char *token = getenv("AWS_SESSION_TOKEN");
 
 	out->id[0] = '\0';
 	if ((!id && !secret) ||

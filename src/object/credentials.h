@@ -24,9 +24,9 @@ const char *s3_setting(
 /* Return a setting of the selected profile, which the caller frees, or NULL. */
 char *s3_profile_setting(const char *key);
 
-/* Copy the keys that opts or the environment give; out->id is empty if there
+/* Copy the keys that the environment gives; out->id is empty if there
  * are none. Returns TALLY_EINVAL if they are incomplete or malformed. */
-int s3_credentials_fixed(const struct object_store_opts *opts,
+int s3_credentials_fixed(
     struct s3_credentials *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Update *keys from the other sources, given the region and the cancellation

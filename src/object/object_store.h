@@ -32,10 +32,8 @@ struct object_store_opts {
 	/* For S3. NULL or "" selects the environment variable shown, and then
 	 * the other sources in "S3 servers and credentials" in
 	 * doc/S3.md. */
-	const char *endpoint;   /* AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL */
-	const char *region;     /* AWS_REGION, AWS_DEFAULT_REGION */
-	const char *access_key; /* AWS_ACCESS_KEY_ID */
-	const char *secret_key; /* AWS_SECRET_ACCESS_KEY */
+	const char *endpoint; /* AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL */
+	const char *region;   /* AWS_REGION, AWS_DEFAULT_REGION */
 	/* Attempts per request, with exponential backoff. 0 selects
 	 * AWS_MAX_ATTEMPTS, or 8 (about 10 s). A throttled request always gets
 	 * at least that many. */

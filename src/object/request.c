@@ -241,7 +241,7 @@ int s3_client_new(const char *url, const struct object_store_opts *opts,
 	if (!err)
 		err = parse_url(c, url, msg);
 	if (!err)
-		err = s3_credentials_fixed(opts, &c->keys, msg);
+		err = s3_credentials_fixed(&c->keys, msg);
 	c->has_fixed_keys = c->keys.id[0];
 	if (!err)
 		err = set_server(c, opts, msg);

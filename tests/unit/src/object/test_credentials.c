@@ -76,27 +76,25 @@ START_TEST(keys_that_are_incomplete_or_unsafe_in_a_header_are_refused)
 	FAILS(s3_credentials_set(&out, "i", "s", NULL, "soon", &msg),
 	    TALLY_EPERM, "RFC 3339");
 	OK(s3_credentials_set(&out, "i", "s", "", "", &msg));
-	opts.access_key = "i";
-	FAILS(s3_credentials_fixed(&opts, &out, &msg), TALLY_EINVAL,
+	setenv("AWS_ACCESS_KEY_ID", "i", 1);
+	FAILS(s3_credentials_fixed(&out, &msg), TALLY_EINVAL,
 	    "secret access key is missing");
-	opts = (struct object_store_opts){.secret_key = "s"};
-	FAILS(s3_credentials_fixed(&opts, &out, &msg), TALLY_EINVAL,
+	unsetenv("AWS_ACCESS_KEY_ID");
+	setenv("AWS_SECRET_ACCESS_KEY", "s", 1);
+	FAILS(s3_credentials_fixed(&out, &msg), TALLY_EINVAL,
 	    "access key ID is missing");
 }
 END_TEST
 
-START_TEST(a_session_token_belongs_only_to_the_keys_in_the_environment)
+START_TEST(the_environment_may_give_a_session_token)
 {
 	struct s3_credentials out;
 
 	setenv("AWS_ACCESS_KEY_ID", "i", 1);
 	setenv("AWS_SECRET_ACCESS_KEY", "s", 1);
 	setenv("AWS_SESSION_TOKEN", "t", 1);
-	OK(s3_credentials_fixed(&opts, &out, &msg));
+	OK(s3_credentials_fixed(&out, &msg));
 	ck_assert_str_eq(out.token, "t");
-	opts.access_key = opts.secret_key = "own";
-	OK(s3_credentials_fixed(&opts, &out, &msg));
-	ck_assert_str_eq(out.token, "");
 }
 END_TEST
 
@@ -211,7 +209,7 @@ int main(void)
 {
 	const TTest *tests[] = {
 	    keys_that_are_incomplete_or_unsafe_in_a_header_are_refused,
-	    a_session_token_belongs_only_to_the_keys_in_the_environment,
+	    the_environment_may_give_a_session_token,
 	    the_credentials_file_precedes_the_config_file,
 	    an_unusable_profile_is_not_replaced_by_another_source,
 	    a_missing_token_file_is_named,

@@ -204,10 +204,13 @@ END_TEST
 
 START_TEST(wrong_credentials_are_reported)
 {
-	struct object_store_opts opts = {.secret_key = "wrong"};
+	char *secret = tally_strdup(getenv("AWS_SECRET_ACCESS_KEY"));
 
 	object_store_close(store);
-	OK(object_store_open(location, &opts, &store, &msg));
+	setenv("AWS_SECRET_ACCESS_KEY", "wrong", 1);
+	OK(object_store_open(location, NULL, &store, &msg));
+	setenv("AWS_SECRET_ACCESS_KEY", secret, 1);
+	free(secret);
 	ck_assert_int_eq(object_get(store, "x", &buf, &msg), TALLY_EPERM);
 	ck_assert_ptr_nonnull(strstr(msg.text, "SignatureDoesNotMatch"));
 }
