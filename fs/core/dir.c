@@ -21,7 +21,7 @@ void dir_fini(struct dir *d)
 	tally_buf_fini(&d->offsets);
 }
 
-size_t dir_count(const struct dir *d)
+static size_t dir_count(const struct dir *d)
 {
 	return d->offsets.len / 8;
 }

@@ -25,7 +25,6 @@ struct dir_entry {
 
 void dir_init(struct dir *d);
 void dir_fini(struct dir *d);
-size_t dir_count(const struct dir *d);
 /* Append a name without attributes, or with them. */
 void dir_add(
     struct dir *d, const char *name, uint64_t ino, enum tally_kind kind);

@@ -29,12 +29,6 @@ bool line_began(const struct line *l)
 	return l->part.len && l->part.p[l->part.len - 1] != '\n';
 }
 
-void line_limit(struct line *l, size_t max_bytes)
-{
-	l->max = max_bytes;
-	l->part.limit = max_bytes;
-}
-
 /* Buffer *rest as part of an incomplete line. */
 static enum line_what line_buffer(struct line *l, struct tally_bytes *rest)
 {

@@ -21,8 +21,6 @@ void line_init(struct line *l, size_t max_bytes);
 void line_fini(struct line *l);
 /* Return true if an incomplete line is buffered. */
 bool line_began(const struct line *l);
-/* Change the maximum length for subsequent input. */
-void line_limit(struct line *l, size_t max_bytes);
 
 enum line_what {
 	LINE_NONE,     /* no newline; all of *rest was buffered */

@@ -39,7 +39,7 @@ static void owner_parse(const char *name, uint8_t out[DIR_OWNER_ID_LEN])
 	}
 }
 
-bool dir_owner_is_record(const char *name)
+static bool is_record(const char *name)
 {
 	return strncmp(name, PREFIX, PREFIX_LEN) == 0 &&
 	       strspn(name + PREFIX_LEN, "0123456789abcdef") == HEX_LEN &&
@@ -57,7 +57,7 @@ int dir_owner_get(
 	if (!d)
 		return tally_fail_errno(msg, "open", dir);
 	for (errno = 0; (e = readdir(d)); errno = 0) {
-		if (!dir_owner_is_record(e->d_name))
+		if (!is_record(e->d_name))
 			continue;
 		owner_parse(e->d_name, out);
 		found++;

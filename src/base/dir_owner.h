@@ -30,7 +30,5 @@ int dir_owner_check(const char *dir, const uint8_t cluster[DIR_OWNER_ID_LEN],
  * previous owner. */
 int dir_owner_set(const char *dir, const uint8_t cluster[DIR_OWNER_ID_LEN],
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Return true if a directory entry with this name is an owner record. */
-bool dir_owner_is_record(const char *name);
 
 #endif

@@ -68,11 +68,6 @@ static bool is_named(struct tally_bytes text, const char *name)
 	       strncasecmp((const char *)text.p, name, text.len) == 0;
 }
 
-const char *tally_log_level_name(enum tally_log_level level)
-{
-	return level_names[level];
-}
-
 int tally_log_level_find(struct tally_bytes name)
 {
 	for (int i = 0; i < TALLY_LOG_LEVELS; i++)

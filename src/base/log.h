@@ -90,8 +90,6 @@ void tally_log_setup(const char *levels, enum tally_log_format format);
 /* Restrict the output to a comma-separated list of fields; "" selects all. Call
  * before other threads start. */
 void tally_log_select_fields(const char *fields);
-/* Return "DEBUG", "INFO", "WARNING", "ERROR" or "CRITICAL". */
-const char *tally_log_level_name(enum tally_log_level level);
 /* Return the level with this name in any case, or -1. */
 int tally_log_level_find(struct tally_bytes name);
 /* Return the number of records in the server log with this level. */

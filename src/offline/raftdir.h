@@ -127,10 +127,6 @@ const char *raftdir_role_name(enum raftdir_role role);
 bool raftdir_snapshot_matches(
     const struct raftdir_snapshot *s, const uint8_t *cluster_id);
 
-/* Scan an in-memory open segment that starts at index first (for tests). */
-void raftdir_scan_segment(
-    struct tally_bytes file, uint64_t first, struct raftdir *out);
-
 /* --- raftdir_mark.c
  *
  * A log cannot reveal the loss of its own end: a corrupt last write looks like

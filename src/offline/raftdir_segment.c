@@ -328,17 +328,3 @@ int raftdir_segment(struct raftdir_ctx *c, const struct raftdir_file *f,
 		    "entry count does not match the file name");
 	return err;
 }
-
-void raftdir_scan_segment(
-    struct tally_bytes file, uint64_t first, struct raftdir *out)
-{
-	struct raftdir_file f = {-1, file.p, file.len};
-	struct raftdir_ctx c = {.out = out, .next = first};
-
-	*out = (struct raftdir){0};
-	tally_buf_init(&c.fingerprints, SIZE_MAX);
-	if (raftdir_segment(&c, &f, "segment", 0))
-		raftdir_defect(
-		    out, RAFTDIR_CORRUPT, "segment", 0, "out of memory");
-	tally_buf_fini(&c.fingerprints);
-}

@@ -5,11 +5,23 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "offline/raftdir.h"
+#include "offline/raftdir_priv.h"
 
 /* Fuzz the parsers of log segments and configurations. */
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+/* Scan an open segment that starts at index 1. */
+static void scan_segment(const uint8_t *data, size_t size, struct raftdir *out)
+{
+	const struct raftdir_file f = {-1, data, size};
+	struct raftdir_ctx c = {.out = out, .next = 1};
+
+	*out = (struct raftdir){0};
+	tally_buf_init(&c.fingerprints, SIZE_MAX);
+	(void)!raftdir_segment(&c, &f, "segment", 0);
+	tally_buf_fini(&c.fingerprints);
+}
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -18,7 +30,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 	if (!d || !c)
 		abort();
-	raftdir_scan_segment(tally_bytes(data, size), 1, d);
+	scan_segment(data, size, d);
 	if (d->last_index && !d->first_index)
 		abort();
 	if (raftdir_conf_decode(tally_bytes(data, size), c) == 0)

@@ -116,7 +116,8 @@ int bulk_fail(
 	return status;
 }
 
-int bulk_open(const struct cli *c, const char *path, FILE **out)
+/* Open a file to read, as tally_file_open does. */
+static int open_input(const struct cli *c, const char *path, FILE **out)
 {
 	struct tally_errmsg msg;
 	int fd;
@@ -267,7 +268,7 @@ int cli_load(struct cli *c)
 	struct stat st;
 	int status;
 
-	if (!is_stdin && (status = bulk_open(c, in.name, &in.file)))
+	if (!is_stdin && (status = open_input(c, in.name, &in.file)))
 		return status;
 	if (fstat(fileno(in.file), &st) == 0 && S_ISREG(st.st_mode))
 		in.start = ftello(in.file);
