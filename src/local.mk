@@ -28,6 +28,8 @@ libbase_a_SOURCES = \
 	src/base/guard.c \
 	src/base/guard.h \
 	src/base/hash.h \
+	src/base/json_reader.c \
+	src/base/json_reader.h \
 	src/base/json_writer.c \
 	src/base/json_writer.h \
 	src/base/job.c \

@@ -14,6 +14,7 @@
 
 #include "base/hash.h"
 #include "base/job.h"
+#include "base/json_reader.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/thread.h"
@@ -571,30 +572,22 @@ void remote_request_progress(
 
 /* --- the monitor thread */
 
-/* Return a number from /status, or 0. section may be NULL. */
-static uint64_t status_number(
-    const cJSON *status, const char *section, const char *name)
-{
-	double v = cJSON_GetNumberValue(cJSON_GetObjectItem(
-	    section ? cJSON_GetObjectItem(status, section) : status, name));
-
-	return v > 0 && v < 1e19 ? (uint64_t)v : 0;
-}
-
 static void apply_status(struct remote *r, const cJSON *status)
 {
-	uint64_t max = status_number(status, NULL, "max_value_size");
-	uint64_t max_blob = status_number(status, NULL, "max_blob_size");
-	uint64_t grace = status_number(status, NULL, "blobs_grace_s");
-	uint64_t unused = status_number(status, "disk", "free_bytes");
-	uint64_t reserve = status_number(status, "disk", "min_free_bytes");
+	const cJSON *store = cJSON_GetObjectItem(status, "store");
+	const cJSON *disk = cJSON_GetObjectItem(status, "disk");
+	uint64_t max = json_get_u64(status, "max_value_size");
+	uint64_t max_blob = json_get_u64(status, "max_blob_size");
+	uint64_t grace = json_get_u64(status, "blobs_grace_s");
+	uint64_t unused = json_get_u64(disk, "free_bytes");
+	uint64_t reserve = json_get_u64(disk, "min_free_bytes");
 
 	(void)pthread_mutex_lock(&r->lock);
-	r->space = (struct remote_space){
-	    .bytes = status_number(status, "store", "bytes"),
-	    .max_bytes = status_number(status, "store", "max_bytes"),
-	    .entries = status_number(status, "store", "entries"),
-	    .blob_bytes = status_number(status, "blobs", "bytes"),
+	r->space = (struct remote_space){.bytes = json_get_u64(store, "bytes"),
+	    .max_bytes = json_get_u64(store, "max_bytes"),
+	    .entries = json_get_u64(store, "entries"),
+	    .blob_bytes =
+		json_get_u64(cJSON_GetObjectItem(status, "blobs"), "bytes"),
 	    .disk_free = unused > reserve ? unused - reserve : 0};
 	(void)pthread_mutex_unlock(&r->lock);
 	if (max && max <= TALLY_VALUE_HARD_MAX)
@@ -631,9 +624,7 @@ static void poll_status(struct remote *r)
 	log_failover(r);
 	if (err != TALLY_EINTR)
 		set_outage(r, OUTAGE_ALL, a.status ? 0 : began_ms);
-	status =
-	    err ? NULL
-		: cJSON_ParseWithLength((const char *)a.body.p, a.body.len);
+	status = err ? NULL : json_parse(&a.body);
 	if (status)
 		apply_status(r, status);
 	cJSON_Delete(status);

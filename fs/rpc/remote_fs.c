@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/xattr.h>
 
+#include "base/json_reader.h"
 #include "base/libc.h"
 #include "fs/rpc/remote_priv.h"
 
@@ -202,8 +203,7 @@ static int call_for_json(
 
 	k->request.raw = false;
 	err = call_run(r, c, k);
-	*out = err ? NULL
-		   : cJSON_ParseWithLength((const char *)body->p, body->len);
+	*out = err ? NULL : json_parse(body);
 	return call_fini(k, err);
 }
 
@@ -451,7 +451,7 @@ int remote_chunk_put(struct remote *r, struct caller *c,
 	call_body(&k, data);
 	k.request.deadline_ms = CHUNK_DEADLINE_MS;
 	err = call_for_json(r, c, &k, &json);
-	hex = cJSON_GetStringValue(cJSON_GetObjectItem(json, "hash"));
+	hex = json_get_str(json, "hash");
 	if (!err && (!hex || !blob_unhex(tally_bytes_str(hex), out_hash)))
 		err = fail_malformed(c);
 	cJSON_Delete(json);
@@ -513,14 +513,6 @@ int remote_commit(struct remote *r, struct caller *c,
 	return call_for_attr(r, c, &k, out);
 }
 
-static uint64_t disk_bytes(const cJSON *limits, const char *section)
-{
-	double bytes = cJSON_GetNumberValue(cJSON_GetObjectItem(
-	    cJSON_GetObjectItem(limits, section), "bytes_on_disk"));
-
-	return bytes > 0 && bytes < 1e19 ? (uint64_t)bytes : 0;
-}
-
 int remote_blob_space(
     struct remote *r, struct caller *c, struct remote_blob_space *out)
 {
@@ -531,8 +523,10 @@ int remote_blob_space(
 
 	call_init(&k, "GET", "limits", NULL);
 	err = call_for_json(r, c, &k, &json);
-	used = disk_bytes(json, "usage");
-	max = disk_bytes(json, "max_limits");
+	used =
+	    json_get_u64(cJSON_GetObjectItem(json, "usage"), "bytes_on_disk");
+	max = json_get_u64(
+	    cJSON_GetObjectItem(json, "max_limits"), "bytes_on_disk");
 	out->left = !max ? UINT64_MAX : max > used ? max - used : 0;
 	out->is_unavailable = cJSON_HasObjectItem(json, "blobs_error");
 	cJSON_Delete(json);
@@ -551,7 +545,7 @@ int remote_check_writer(struct remote *r, struct caller *c)
 	call_init(&k, "GET", "ping", NULL);
 	err = call_for_json(r, &user, &k, &json);
 	c->msg = user.msg;
-	role = cJSON_GetStringValue(cJSON_GetObjectItem(json, "entity"));
+	role = json_get_str(json, "entity");
 	if (!err && (!role || (strcmp(role, "readwrite") != 0 &&
 				  strcmp(role, "admin") != 0)))
 		err = tally_fail(&c->msg, TALLY_EPERM,

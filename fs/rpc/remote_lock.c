@@ -10,21 +10,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/json_reader.h"
 #include "base/json_writer.h"
 
 enum { LOCK_TARGET_MAX = 2048, LOCK_BODY_MAX = 1024, LOCK_GRACE_MS = 2000 };
-
-/* 64-bit numbers are sent as strings, because JSON numbers are inexact. */
-static uint64_t lock_u64(const cJSON *o, const char *name)
-{
-	const cJSON *v = cJSON_GetObjectItemCaseSensitive(o, name);
-
-	if (cJSON_IsString(v))
-		return strtoull(v->valuestring, NULL, 10);
-	return cJSON_IsNumber(v) && v->valuedouble > 0
-		   ? (uint64_t)v->valuedouble
-		   : 0;
-}
 
 static void lock_add(struct tally_buf *t, const char *name, uint64_t v)
 {
@@ -74,8 +63,7 @@ static int lock_run(
 	remote_answer_init(&a);
 	err = remote_run(r, c, call, &a);
 	if (!err) {
-		json =
-		    cJSON_ParseWithLength((const char *)a.body.p, a.body.len);
+		json = json_parse(&a.body);
 		if (!cJSON_IsObject(json))
 			err = tally_fail(&c->msg, TALLY_EIO,
 			    "invalid lock response from the daemon; check that "
@@ -121,7 +109,7 @@ int remote_session_open(struct remote *r, struct caller *c, unsigned lease_s,
 	json_bytes(&w, "name", tally_bytes_str(name));
 	err = lock_post(r, c, "/db/api/v1/lock/open", &w, 0, &json);
 	if (!err) {
-		*out = lock_u64(json, "session");
+		*out = json_get_u64(json, "session");
 		err = *out ? 0 : TALLY_EIO;
 	}
 	cJSON_Delete(json);
@@ -177,7 +165,7 @@ static int lock_send(struct remote *r, struct caller *c,
 	call.target = (const char *)t.p;
 	err = lock_run(r, c, &call, &json);
 	if (!err && !is_unlock)
-		*out_granted = lock_u64(json, "fence") != 0;
+		*out_granted = json_get_u64(json, "fence") != 0;
 	cJSON_Delete(json);
 	tally_buf_fini(&t);
 	return lock_session_error(err);
@@ -197,17 +185,15 @@ int remote_unlock(
 
 static void lock_entry(const cJSON *o, struct lock_entry *out)
 {
-	const cJSON *type = cJSON_GetObjectItemCaseSensitive(o, "type");
+	const char *type = json_get_str(o, "type");
 
-	*out = (struct lock_entry){.session = lock_u64(o, "session"),
-	    .owner = lock_u64(o, "owner"),
-	    .start = lock_u64(o, "start"),
-	    .end = lock_u64(o, "end"),
-	    .pid = (uint32_t)lock_u64(o, "pid"),
-	    .type =
-		cJSON_IsString(type) && strcmp(type->valuestring, "shared") == 0
-		    ? LOCK_SHARED
-		    : LOCK_EXCLUSIVE};
+	*out = (struct lock_entry){.session = json_get_u64(o, "session"),
+	    .owner = json_get_u64(o, "owner"),
+	    .start = json_get_u64(o, "start"),
+	    .end = json_get_u64(o, "end"),
+	    .pid = (uint32_t)json_get_u64(o, "pid"),
+	    .type = type && strcmp(type, "shared") == 0 ? LOCK_SHARED
+							: LOCK_EXCLUSIVE};
 }
 
 int remote_lock_test(struct remote *r, struct caller *c,
@@ -253,11 +239,11 @@ int remote_lock_poll(struct remote *r, struct caller *c, struct remote_poll *p)
 	err = lock_run(r, c, &call, &json);
 	if (err)
 		return lock_session_error(err);
-	p->seen = lock_u64(json, "seen");
+	p->seen = json_get_u64(json, "seen");
 	cJSON_ArrayForEach(i, cJSON_GetObjectItemCaseSensitive(json, "locks"))
 	{
-		p->on_listed(
-		    lock_u64(i, "wait"), lock_u64(i, "fence") != 0, p->arg);
+		p->on_listed(json_get_u64(i, "wait"),
+		    json_get_u64(i, "fence") != 0, p->arg);
 	}
 	cJSON_Delete(json);
 	return 0;

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/backoff.h"
+#include "base/json_reader.h"
 #include "base/json_writer.h"
 #include "base/redact.h"
 #include "client/call.h"
@@ -255,12 +256,6 @@ void ctl_command_usage(const struct op *op, struct tally_buf *out)
 
 /* --- execution */
 
-static const char *ctl_json_text(const cJSON *json, const char *name)
-{
-	return cJSON_GetStringValue(
-	    cJSON_GetObjectItemCaseSensitive(json, name));
-}
-
 static cJSON *ctl_parse_json(struct tally_bytes text)
 {
 	return cJSON_ParseWithLength((const char *)text.p, text.len);
@@ -276,7 +271,7 @@ static int ctl_send(struct fs *fs, struct caller *c, struct call *call,
 	const char *id =
 	    call_find_option(call, tally_bytes_str("--id")) && !document
 		? call_get(call, "id")
-		: ctl_json_text(document, "id");
+		: json_get_str(document, "id");
 	struct tally_request request = {
 	    /* Otherwise the mount would add an idempotency key of its own. */
 	    .idempotency = id && *id && strlen(id) <= CMD_IDEM_MAX ? id : NULL,
@@ -333,7 +328,7 @@ static int ctl_resolve_key(struct fs *fs, struct caller *c, struct call *call,
 		json = ctl_parse_json(tally_buf_bytes(scratch));
 		cJSON_ArrayForEach(key, cJSON_GetObjectItem(json, "keys"))
 		{
-			const char *other = ctl_json_text(key, "key_name");
+			const char *other = json_get_str(key, "key_name");
 
 			seen++;
 			if (other && render_id(key) && !strcmp(other, name)) {
@@ -390,8 +385,8 @@ static int ctl_backup_poll(
 	if (err)
 		return err;
 	json = ctl_parse_json(tally_buf_bytes(scratch));
-	state = ctl_json_text(json, "state");
-	reason = ctl_json_text(json, "error");
+	state = json_get_str(json, "state");
+	reason = json_get_str(json, "error");
 	if (state && strcmp(state, "running") == 0)
 		err = TALLY_EAGAIN;
 	else if (!state || strcmp(state, "complete") != 0)

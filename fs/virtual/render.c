@@ -11,6 +11,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/json_reader.h"
 #include "base/mem.h"
 #include "client/call.h"
 #include "client/client.h"
@@ -100,13 +101,6 @@ void render_forget(struct fs *fs, enum render_doc which)
 	(void)pthread_mutex_unlock(&r->lock);
 }
 
-static cJSON *render_parse(const struct tally_buf *body)
-{
-	return body->len
-		   ? cJSON_ParseWithLength((const char *)body->p, body->len)
-		   : NULL;
-}
-
 /* Status files fail quickly, because they are read when something is wrong.
  * Scripts depend on backups/, which waits as long as any other call. */
 static int render_fetch(
@@ -134,7 +128,7 @@ int render_doc(
 			render_cache(fs, c, which, &body, epoch);
 	}
 	if (!err)
-		root = render_parse(&body);
+		root = json_parse(&body);
 	if (!err && !root)
 		err = tally_fail(&c->msg, TALLY_EIO,
 		    "the response from %s is not valid JSON",
@@ -147,8 +141,7 @@ int render_doc(
 
 const char *render_id(const cJSON *object)
 {
-	const cJSON *id = cJSON_GetObjectItemCaseSensitive(object, "id");
-	const char *text = cJSON_GetStringValue(id);
+	const char *text = json_get_str(object, "id");
 
 	if (!text || tally_path_check_name(tally_bytes_str(text)))
 		return NULL;
@@ -164,8 +157,7 @@ const cJSON *render_find(const cJSON *doc, const char *list, const char *id)
 	cJSON_ArrayForEach(item, items)
 	{
 		const char *text = render_id(item);
-		const char *name = cJSON_GetStringValue(
-		    cJSON_GetObjectItemCaseSensitive(item, "name"));
+		const char *name = json_get_str(item, "name");
 
 		if (text && strcmp(text, id) == 0)
 			return item;
@@ -178,8 +170,7 @@ const cJSON *render_find(const cJSON *doc, const char *list, const char *id)
 /* Parse the object's "created" member, written by tally_clock_rfc3339. */
 static int render_created(const cJSON *object, struct timespec *out)
 {
-	const char *text = cJSON_GetStringValue(
-	    cJSON_GetObjectItemCaseSensitive(object, "created"));
+	const char *text = json_get_str(object, "created");
 	struct tm tm = {0};
 	const char *rest =
 	    text ? strptime(text, "%Y-%m-%dT%H:%M:%S", &tm) : NULL;
@@ -297,9 +288,8 @@ static int render_latest(struct fs *fs, struct caller *c, struct tally_buf *out)
 
 	if (err)
 		return err;
-	id = cJSON_GetStringValue(cJSON_GetObjectItem(doc, "latest"));
-	refusal =
-	    cJSON_GetStringValue(cJSON_GetObjectItem(doc, "latest_error"));
+	id = json_get_str(doc, "latest");
+	refusal = json_get_str(doc, "latest_error");
 	if (refusal)
 		err = tally_fail(&c->msg, TALLY_EIO, "%s", refusal);
 	else
@@ -329,8 +319,8 @@ static int render_backup_member(struct fs *fs, struct caller *c, const char *op,
 			.deadline_ms =
 			    call.op->slow ? REMOTE_LONG_MS : REMOTE_AWAY_MS},
 		    &body);
-	doc = err ? NULL : render_parse(&body);
-	text = cJSON_GetStringValue(cJSON_GetObjectItem(doc, member));
+	doc = err ? NULL : json_parse(&body);
+	text = json_get_str(doc, member);
 	if (text)
 		tally_buf_str(out, text);
 	cJSON_Delete(doc);
@@ -404,7 +394,7 @@ static int render_health(
 	tally_buf_init(&body, RENDER_MAX);
 	err = remote_get(fs->remote, c, &ask, &body);
 	if (!err)
-		doc = render_parse(&body);
+		doc = json_parse(&body);
 	text = cJSON_GetObjectItemCaseSensitive(doc, "error");
 	if (!text)
 		text = cJSON_GetObjectItemCaseSensitive(doc, "status");

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/json_reader.h"
 #include "base/mem.h"
 #include "client/client.h"
 #include "fs/core/attr_cache.h"
@@ -146,18 +147,16 @@ static int find_id(struct fs *fs, struct caller *c, enum tree_kind dir,
 {
 	const cJSON *item;
 	const char *list, *state;
-	double size;
 	cJSON *doc;
 	int err = get_ids(fs, c, dir, &doc, &list);
 
 	if (err)
 		return err;
 	item = render_find(doc, list, id);
-	state = cJSON_GetStringValue(cJSON_GetObjectItem(item, "state"));
-	size = cJSON_GetNumberValue(cJSON_GetObjectItem(item, "size"));
+	state = json_get_str(item, "state");
 	*out = (struct item){state && (strcmp(state, "complete") == 0 ||
 					  strcmp(state, "corrupt") == 0),
-	    size > 0 ? (uint64_t)size : 0};
+	    json_get_u64(item, "size")};
 	err = item ? 0 : TALLY_ENOTFOUND;
 	cJSON_Delete(doc);
 	return err;
@@ -193,8 +192,7 @@ static int check_label(struct fs *fs, struct caller *c, const char *name)
 
 	cJSON_ArrayForEach(item, cJSON_GetObjectItem(doc, "backups"))
 	{
-		const char *label =
-		    cJSON_GetStringValue(cJSON_GetObjectItem(item, "label"));
+		const char *label = json_get_str(item, "label");
 
 		exists |= label && strcmp(label, name) == 0;
 	}

@@ -10,6 +10,7 @@
 #include <strings.h>
 #include <sys/param.h>
 
+#include "base/json_reader.h"
 #include "base/json_writer.h"
 #include "base/mem.h"
 #include "base/thread.h"
@@ -178,9 +179,8 @@ static void enqueue(struct watch *w, const struct tally_buf *line)
 
 static int process_line(struct watch *w)
 {
-	cJSON *event =
-	    cJSON_ParseWithLength((const char *)w->line.p, w->line.len);
-	const char *op = cJSON_GetStringValue(cJSON_GetObjectItem(event, "op"));
+	cJSON *event = json_parse(&w->line);
+	const char *op = json_get_str(event, "op");
 	double number =
 	    cJSON_GetNumberValue(cJSON_GetObjectItem(event, "revision"));
 	int err = op && number >= 0 && number < 1e18 ? 0 : TALLY_EIO;

@@ -18,6 +18,7 @@
 #include <cjson/cJSON.h>
 
 #include "base/clock.h"
+#include "base/json_reader.h"
 #include "base/json_writer.h"
 #include "client/call.h"
 
@@ -403,11 +404,9 @@ const char *cli_scalar(const cJSON *item, char *buf, size_t size);
 	    (char[CLI_FIELD_MAX]){0}, CLI_FIELD_MAX)
 /* Return true if that text equals text. */
 bool cli_field_is(const cJSON *object, const char *name, const char *text);
-/* Return a member as another type; false or 0 if it is absent. cli_u64 is
- * exact, and also accepts the strings that represent large integers. */
+/* Return a member as another type; false or 0 if it is absent. */
 bool cli_flag(const cJSON *object, const char *name);
 double cli_number(const cJSON *object, const char *name);
-uint64_t cli_u64(const cJSON *object, const char *name);
 
 /* Append a JSON string, or the bytes of {"base64":"..."}. Return false if item
  * is neither. */

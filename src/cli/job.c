@@ -106,8 +106,7 @@ static bool follow(void *arg)
 		return false;
 	if (!call_encode(&f->call, &request, &response.error) &&
 	    !tally_do(f->cli->t, &request, &response))
-		json = cJSON_ParseWithLength(
-		    (const char *)response.body.p, response.body.len);
+		json = json_parse(&response.body);
 	if (!json)
 		(void)fprintf(stderr, "%s: waiting for the node\033[K\r",
 		    f->cli->cmd->name);

@@ -216,13 +216,6 @@ double cli_number(const cJSON *object, const char *name)
 	return cJSON_IsNumber(item) ? item->valuedouble : 0;
 }
 
-uint64_t cli_u64(const cJSON *object, const char *name)
-{
-	uint64_t n;
-
-	return cli_to_number(cli_field(object, name), &n) ? n : 0;
-}
-
 void cli_print_json(const cJSON *json)
 {
 	char *text = cJSON_PrintUnformatted(json);

@@ -4,11 +4,11 @@
 
 #include "client/client_priv.h"
 
-#include <cjson/cJSON.h>
-
 #include <inttypes.h>
 #include <string.h>
 #include <strings.h>
+
+#include "base/json_reader.h"
 
 static struct tally_parse *parse_of(llhttp_t *http)
 {
@@ -219,9 +219,9 @@ int tally_parse_code(struct tally_response *a)
 
 	if (a->status / 100 == 2 || a->status == 304)
 		return 0;
-	json = cJSON_ParseWithLength((const char *)a->body.p, a->body.len);
-	text = cJSON_GetStringValue(cJSON_GetObjectItem(json, "error"));
-	name = cJSON_GetStringValue(cJSON_GetObjectItem(json, "code"));
+	json = json_parse(&a->body);
+	text = json_get_str(json, "error");
+	name = json_get_str(json, "code");
 	if (name)
 		code = tally_err_by_name(name);
 	if (code == 0)

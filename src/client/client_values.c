@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/json_reader.h"
 #include "base/json_writer.h"
 
 enum { VALUES_TARGET_MAX = 8192, VALUES_JSON_MAX = 256 << 20 };
@@ -179,7 +180,7 @@ int tally_cad(struct tally *t, struct tally_bytes key, uint64_t revision,
 static int values_number(struct tally_bytes body, int64_t *out)
 {
 	cJSON *json = cJSON_ParseWithLength((const char *)body.p, body.len);
-	const char *s = cJSON_GetStringValue(cJSON_GetObjectItem(json, "data"));
+	const char *s = json_get_str(json, "data");
 	int err = TALLY_EIO;
 	char *end;
 

@@ -36,6 +36,7 @@
 
 #include <cjson/cJSON.h>
 
+#include "base/json_reader.h"
 #include "base/mem.h"
 #include "base/notify.h"
 #include "client/call.h"
@@ -197,25 +198,16 @@ static void take_resumption(struct mirror *m, uint64_t resumed)
 	m->sync_ms = m->service_ms = 0;
 }
 
-static uint64_t number_in(const cJSON *json, const char *name)
-{
-	const double n = cJSON_GetNumberValue(cJSON_GetObjectItem(json, name));
-
-	return n >= 0 && n < 1e15 ? (uint64_t)n : 0;
-}
-
 static enum rollout_verdict take_response(
     struct mirror *m, const struct tally_buf *body)
 {
-	cJSON *json = cJSON_ParseWithLength((const char *)body->p, body->len);
-	const char *word =
-	    cJSON_GetStringValue(cJSON_GetObjectItem(json, "verdict"));
-	const char *good =
-	    cJSON_GetStringValue(cJSON_GetObjectItem(json, "good"));
+	cJSON *json = json_parse(body);
+	const char *word = json_get_str(json, "verdict");
+	const char *good = json_get_str(json, "good");
 	const int verdict =
 	    word ? op_choice(ROLLOUT_VERDICTS, tally_bytes_str(word)) : -1;
 	const uint32_t interval_ms =
-	    (uint32_t)MAX(number_in(json, "interval_ms"), TICK_MS);
+	    (uint32_t)MAX(json_get_u64(json, "interval_ms"), TICK_MS);
 
 	m->report_ms =
 	    tally_clock_mono_ms() +
@@ -223,8 +215,8 @@ static enum rollout_verdict take_response(
 		    ? MIN(m->opts.lease_ms / 4, 5 * MS_PER_S)
 		    : interval_ms - randombytes_uniform(interval_ms / 4));
 	m->good = good ? strtoull(good, NULL, 16) : 0;
-	m->good_at = number_in(json, "good_at");
-	take_resumption(m, number_in(json, "resumed"));
+	m->good_at = json_get_u64(json, "good_at");
+	take_resumption(m, json_get_u64(json, "resumed"));
 	cJSON_Delete(json);
 	return verdict < 0 ? ROLLOUT_NONE : (enum rollout_verdict)verdict;
 }

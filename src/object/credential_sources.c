@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/json_reader.h"
 #include "base/libc.h"
 #include "base/libcurl.h"
 #include "base/mem.h"
@@ -67,20 +68,16 @@ int s3_credentials_set(struct s3_credentials *out, const char *id,
 	return 0;
 }
 
-static const char *member(const cJSON *json, const char *name)
-{
-	return cJSON_GetStringValue(cJSON_GetObjectItem(json, name));
-}
-
 static int parse_json(const struct tally_buf *text, const char *token_member,
     struct s3_credentials *out, struct tally_errmsg *msg)
 {
-	cJSON *json = cJSON_ParseWithLength((const char *)text->p, text->len);
-	int err = json ? s3_credentials_set(out, member(json, "AccessKeyId"),
-			     member(json, "SecretAccessKey"),
-			     member(json, token_member),
-			     member(json, "Expiration"), msg)
-		       : tally_fail(msg, TALLY_EPERM, "the result is not JSON");
+	cJSON *json = json_parse(text);
+	int err =
+	    json ? s3_credentials_set(out, json_get_str(json, "AccessKeyId"),
+		       json_get_str(json, "SecretAccessKey"),
+		       json_get_str(json, token_member),
+		       json_get_str(json, "Expiration"), msg)
+		 : tally_fail(msg, TALLY_EPERM, "the result is not JSON");
 
 	cJSON_Delete(json);
 	return err;

@@ -16,8 +16,7 @@ enum {
 
 const char *cli_leader(const cJSON *json)
 {
-	const char *id =
-	    cJSON_GetStringValue(cJSON_GetObjectItem(json, "leader"));
+	const char *id = json_get_str(json, "leader");
 
 	return id && strcmp(id, "0") != 0 ? id : NULL;
 }

@@ -26,11 +26,6 @@ int cli_archive_status(struct cli *c)
 	return !status && cli_state_is(c, "failing") ? CLI_REFUSED : status;
 }
 
-static const char *response_text(struct cli *c, const char *name)
-{
-	return cJSON_GetStringValue(cJSON_GetObjectItem(cli_json(c), name));
-}
-
 /* Fail unless the selected archive has a base that can be read. If is_strict,
  * all must be, except under a superseded key. The last of the rest is a
  * warning.
@@ -84,9 +79,11 @@ static int survey_archive(struct cli_location *l, bool is_strict)
 	if (status)
 		return status;
 	if (!from) {
-		from = response_text(c, "location");
-		l->options.opts.store.endpoint = response_text(c, "endpoint");
-		l->options.opts.store.region = response_text(c, "region");
+		from = json_get_str(cli_json(c), "location");
+		l->options.opts.store.endpoint =
+		    json_get_str(cli_json(c), "endpoint");
+		l->options.opts.store.region =
+		    json_get_str(cli_json(c), "region");
 	}
 	if (!from)
 		return cli_fail(c, NULL, TALLY_ENOTSUP,

@@ -104,8 +104,7 @@ void cli_print_ranges(const cJSON *ranges, const char *indent)
 
 	cJSON_ArrayForEach(r, ranges)
 	{
-		const char *id =
-		    cJSON_GetStringValue(cJSON_GetObjectItem(r, "timeline_id"));
+		const char *id = json_get_str(r, "timeline_id");
 
 		if (id && strcmp(id, timeline) != 0)
 			(void)printf("%stimeline %s of cluster %s\n", indent,

@@ -234,7 +234,7 @@ static void put_result(const struct restore *r,
 
 static int print_result(const struct cli *c, const struct tally_buf *text)
 {
-	cJSON *json = cJSON_ParseWithLength((const char *)text->p, text->len);
+	cJSON *json = json_parse(text);
 	int status;
 
 	if (c->given[CLI_JSON]) {

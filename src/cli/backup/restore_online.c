@@ -21,8 +21,7 @@ enum { PIECE_BYTES = 1 << 20 };
 
 static void print_path(const cJSON *change)
 {
-	const char *tenant =
-	    cJSON_GetStringValue(cJSON_GetObjectItem(change, "tenant"));
+	const char *tenant = json_get_str(change, "tenant");
 	struct tally_buf key;
 
 	tally_buf_init(&key, CLI_NAME_MAX);
@@ -48,8 +47,8 @@ static void print_entries(const cJSON *json)
 	}
 	cJSON_ArrayForEach(item, cJSON_GetObjectItem(json, "conflicts"))
 	{
-		(void)fputs(cli_u64(json, "skipped") ? "skipped conflict  "
-						     : "conflict  ",
+		(void)fputs(json_get_u64(json, "skipped") ? "skipped conflict  "
+							  : "conflict  ",
 		    stdout);
 		print_path(item);
 		(void)printf(" %s\n", cli_field(item, "message"));
@@ -103,7 +102,7 @@ int cli_restore_conclude(const struct cli *c, const cJSON *json)
 
 	cli_print_warning(json, "warning");
 	cli_print_warning(json, "pause_warning");
-	if (!cli_u64(json, "lost_chunks"))
+	if (!json_get_u64(json, "lost_chunks"))
 		return CLI_DONE;
 	(void)tally_fail(&msg, 0,
 	    "%s lost blob chunks cannot be restored from this source, though "
@@ -195,21 +194,21 @@ static void print_result(
 	    cli_field(json, "removed"));
 	if (*cli_field(json, "scope"))
 		cli_restore_print_source(json);
-	if (cli_u64(json, "tenants_created"))
+	if (json_get_u64(json, "tenants_created"))
 		(void)printf("%s %s missing tenants\n",
 		    is_preview ? "would create" : "created",
 		    cli_field(json, "tenants_created"));
-	if (cli_u64(json, "repaired_chunks"))
+	if (json_get_u64(json, "repaired_chunks"))
 		(void)printf("%s %s lost blob chunks\n",
 		    is_preview ? "would repair" : "repaired",
 		    cli_field(json, "repaired_chunks"));
-	if (cli_u64(json, "skipped"))
+	if (json_get_u64(json, "skipped"))
 		(void)printf("not restored: %s entries that have a conflict\n",
 		    cli_field(json, "skipped"));
-	if (cli_u64(json, "expired"))
+	if (json_get_u64(json, "expired"))
 		(void)printf("not restored: %s entries that have expired\n",
 		    cli_field(json, "expired"));
-	if (cli_u64(json, "api_keys_not_restored"))
+	if (json_get_u64(json, "api_keys_not_restored"))
 		(void)printf("not restored: %s API keys that are revoked or "
 			     "unknown in this cluster\n",
 		    cli_field(json, "api_keys_not_restored"));

@@ -226,7 +226,7 @@ static int lock_open(struct lock_run *r)
 		 !lock_signal && cli_wait_again(r->c, err, lock_timeout_ms(r)));
 	if (err)
 		return err;
-	r->session = cli_u64(cli_json(r->c), "session");
+	r->session = json_get_u64(cli_json(r->c), "session");
 	lock_renewed(r, began);
 	return r->session ? 0
 			  : tally_fail(&r->c->response.error, TALLY_EIO,
@@ -255,8 +255,8 @@ static int lock_request(struct lock_run *r)
 		 cli_wait_again(c, err, lock_timeout_ms(r)));
 	if (err)
 		return err;
-	r->ino = cli_u64(cli_json(c), "ino");
-	r->fence = cli_u64(cli_json(c), "fence");
+	r->ino = json_get_u64(cli_json(c), "ino");
+	r->fence = json_get_u64(cli_json(c), "fence");
 	return 0;
 }
 
@@ -274,10 +274,10 @@ static int lock_poll(struct lock_run *r, uint64_t *seen, tally_msec ms)
 		.interrupted = on_interrupted});
 	if (err)
 		return err;
-	*seen = cli_u64(cli_json(r->c), "seen");
+	*seen = json_get_u64(cli_json(r->c), "seen");
 	cJSON_ArrayForEach(lock, cJSON_GetObjectItem(cli_json(r->c), "locks"))
 	{
-		r->fence = cli_u64(lock, "fence");
+		r->fence = json_get_u64(lock, "fence");
 	}
 	return 0;
 }

@@ -75,8 +75,7 @@ static void watch_print_event(
 static void watch_notice(
     struct watch_state *w, const struct tally_line *line, const cJSON *event)
 {
-	const char *error =
-	    cJSON_GetStringValue(cJSON_GetObjectItem(event, "error"));
+	const char *error = json_get_str(event, "error");
 	bool is_progress = strcmp(line->op, "progress") == 0;
 
 	if (is_progress)

@@ -102,9 +102,8 @@ void dir_read_id(struct cli_dir *d)
 
 	tally_buf_init(&text, DIR_FILE_MAX);
 	check->err = dir_load(d, "node.json", &text, &check->msg);
-	json = cJSON_ParseWithLength((const char *)text.p, text.len);
-	id = cJSON_GetStringValue(
-	    cJSON_GetObjectItemCaseSensitive(json, "node_id"));
+	json = json_parse(&text);
+	id = json_get_str(json, "node_id");
 	if (!check->err &&
 	    !(id && cli_to_number(id, &d->node_id) && d->node_id))
 		check->err = tally_fail(&check->msg, TALLY_ECORRUPT,

@@ -315,9 +315,7 @@ static cJSON *doctor_fetch(struct doctor *x, const char *target)
 {
 	const struct tally_response *a = &x->c->response;
 	int err = doctor_get(x, target);
-	cJSON *json =
-	    err ? NULL
-		: cJSON_ParseWithLength((const char *)a->body.p, a->body.len);
+	cJSON *json = err ? NULL : json_parse(&a->body);
 
 	if (!json)
 		doctor_report(x, err ? doctor_level_of(x, err) : DOCTOR_UNKNOWN,
@@ -350,7 +348,7 @@ static void doctor_lost_blobs(struct doctor *x)
 
 	if (doctor_get(x, "/db/api/v1/admin/lost-blobs"))
 		return;
-	json = cJSON_ParseWithLength((const char *)a->body.p, a->body.len);
+	json = json_parse(&a->body);
 	cJSON_ArrayForEach(b, cJSON_GetObjectItem(json, "blobs"))
 	{
 		if (n++ < DOCTOR_BLOBS_MAX)

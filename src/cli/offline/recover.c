@@ -70,12 +70,13 @@ static void recover_read_peers(struct recover *r)
 	cJSON_ArrayForEach(
 	    peer, cJSON_GetObjectItemCaseSensitive(json, "peers"))
 	{
-		struct recover_other *o = recover_find(r, cli_u64(peer, "id"));
+		struct recover_other *o =
+		    recover_find(r, json_get_u64(peer, "id"));
 
 		if (!o || o->has_report)
 			continue;
-		o->last_term = cli_u64(peer, "term");
-		o->last_index = cli_u64(peer, "index");
+		o->last_term = json_get_u64(peer, "term");
+		o->last_index = json_get_u64(peer, "index");
 		o->is_seen = o->last_index > 0;
 		(void)snprintf(
 		    o->seen, sizeof(o->seen), "%s", cli_field(peer, "seen"));
@@ -95,12 +96,9 @@ static int recover_read_report(
 	int err = 0;
 
 	tally_buf_init(&text, RECOVER_REPORT_MAX);
-	json = tally_file_get(path, &text, NULL)
-		   ? NULL
-		   : cJSON_ParseWithLength((const char *)text.p, text.len);
-	cluster = cJSON_GetStringValue(
-	    cJSON_GetObjectItemCaseSensitive(json, "cluster_id"));
-	if (!json || !cli_u64(json, "tally_report") || !cluster)
+	json = tally_file_get(path, &text, NULL) ? NULL : json_parse(&text);
+	cluster = json_get_str(json, "cluster_id");
+	if (!json || !json_get_u64(json, "tally_report") || !cluster)
 		err = tally_fail(msg, TALLY_EINVAL,
 		    "%s is not a report: create one with `tally recover -D DIR "
 		    "--report` on the other node",
@@ -110,12 +108,12 @@ static int recover_read_report(
 		    "%s is from another cluster (%s, this one is %s)", path,
 		    cluster, own.s);
 	else
-		o = recover_find(r, cli_u64(json, "node_id"));
+		o = recover_find(r, json_get_u64(json, "node_id"));
 	if (o) {
 		o->has_report = true;
-		o->last_term = cli_u64(json, "last_term");
-		o->last_index = cli_u64(json, "last_index");
-		o->applied_index = cli_u64(json, "applied_index");
+		o->last_term = json_get_u64(json, "last_term");
+		o->last_index = json_get_u64(json, "last_index");
+		o->applied_index = json_get_u64(json, "applied_index");
 	}
 	/* An interrupted recovery may have removed that member already. */
 	if (!err && !r->failed.index && r->c->given[CLI_REFUSE])

@@ -101,7 +101,7 @@ static void record_batch(const struct apply *a, struct apply_batches *out)
 
 	if (!*cli_field(json, "revision"))
 		return;
-	out->removed += cli_u64(json, "removed");
+	out->removed += json_get_u64(json, "removed");
 	out->last = a->cli->response.revision;
 	if (!out->first)
 		out->first = out->last;
