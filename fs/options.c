@@ -16,6 +16,7 @@
 #include "base/duration.h"
 #include "base/mem.h"
 #include "base/redact.h"
+#include "client/client.h"
 #include "fs/lock/lock.h"
 #include "fs/util/tree.h"
 #include "wire/path.h"
@@ -105,7 +106,6 @@ static const char options_help[] =
     "MOUNTPOINT`,\n"
     "or `fusermount3 -u MOUNTPOINT` if you are not root.\n";
 
-/* Handle the operands, and pass unknown options on to libfuse. */
 /* libfuse would quote such an option, since it does not know it. */
 static bool options_names_secret(const char *option)
 {
@@ -122,6 +122,7 @@ static bool options_names_secret(const char *option)
 	return false;
 }
 
+/* Handle the operands, and pass unknown options on to libfuse. */
 static int options_other(
     void *data, const char *arg, int key, struct fuse_args *out)
 {
@@ -166,21 +167,6 @@ static int options_bad(const char *what, const char *text, const char *hint)
 	return TALLY_EINVAL;
 }
 
-/* fuse_daemonize() changes the working directory. */
-static char *options_absolute(const char *path)
-{
-	char cwd[PATH_MAX];
-	struct tally_buf b;
-
-	if (*path == '/' || !getcwd(cwd, sizeof(cwd)))
-		return tally_strdup(path);
-	tally_buf_init(&b, SIZE_MAX);
-	tally_buf_printf(&b, "%s/%s", cwd, path);
-	tally_buf_u8(&b, 0);
-	tally_assert(!b.err);
-	return (char *)b.p;
-}
-
 static void options_replace(char **s, char *with)
 {
 	free(*s);
@@ -209,7 +195,7 @@ static int options_source(struct options *o)
 		else if (after_http && !strchr(s, '/'))
 			is_url = true;
 		if (!is_url && *s)
-			path = options_absolute(s);
+			path = tally_absolute_path(s);
 		tally_buf_printf(&b, "%s%s", b.len ? "," : "", path ? path : s);
 		free(path);
 		after_http = is_url;
@@ -376,15 +362,16 @@ static int options_complete(struct options *o)
 		err = options_choices(o);
 	if (err)
 		return err;
+	/* fuse_daemonize() changes the working directory. */
 	if (o->ca)
-		options_replace(&o->ca, options_absolute(o->ca));
+		options_replace(&o->ca, tally_absolute_path(o->ca));
 	if (o->keyfile)
-		options_replace(&o->keyfile, options_absolute(o->keyfile));
+		options_replace(&o->keyfile, tally_absolute_path(o->keyfile));
 	if (o->log)
-		options_replace(&o->log, options_absolute(o->log));
+		options_replace(&o->log, tally_absolute_path(o->log));
 	real = realpath(o->mountpoint, NULL);
 	options_replace(
-	    &o->mountpoint, real ? real : options_absolute(o->mountpoint));
+	    &o->mountpoint, real ? real : tally_absolute_path(o->mountpoint));
 	return options_for_fuse(o);
 }
 

@@ -424,19 +424,14 @@ static int render_pad(struct tally_buf *out)
 static int render_backup_fetch(struct fs *fs, struct caller *c, struct inode *n,
     unsigned deadline_ms, struct tally_buf *out)
 {
-	struct remote_ask ask = {.deadline_ms = deadline_ms};
 	struct inode *dir = inode_parent(fs->inodes, n);
-	struct tally_buf target;
-	int err;
+	char *target =
+	    tally_format("/db/api/v1/backups/%s/%s", dir->name, n->row->arg);
+	const struct remote_ask ask = {
+	    .target = target, .deadline_ms = deadline_ms};
+	const int err = remote_get(fs->remote, c, &ask, out);
 
-	tally_buf_init(&target, 4096);
-	tally_buf_printf(
-	    &target, "/db/api/v1/backups/%s/%s", dir->name, n->row->arg);
-	tally_buf_u8(&target, 0);
-	ask.target = (const char *)target.p;
-	err = target.err ? TALLY_ENAMETOOLONG
-			 : remote_get(fs->remote, c, &ask, out);
-	tally_buf_fini(&target);
+	free(target);
 	inode_put(fs->inodes, dir);
 	return err;
 }

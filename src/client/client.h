@@ -69,6 +69,9 @@ void tally_observe_revision(struct tally *t, uint64_t revision);
  * a write may have been applied. Later requests use the new data. */
 uint64_t tally_rollbacks(const struct tally *t);
 
+/* Return path such that chdir(2) does not affect it. The caller frees it. */
+char *tally_absolute_path(const char *path);
+
 /* --- generic requests */
 
 struct tally_request {

@@ -270,8 +270,6 @@ struct tally {
 	unsigned idle_count;
 };
 
-/* Return path such that chdir(2) does not affect it. The caller frees it. */
-char *tally_absolute_path(const char *path);
 /* Read the key file again, and return the newest key. The previous one remains
  * if the file is missing or incomplete. */
 const struct tally_key *tally_key_reload(struct tally *t);
