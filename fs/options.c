@@ -179,9 +179,8 @@ static int options_source(struct options *o)
 {
 	char *save = NULL, *list = tally_strdup(o->source);
 	bool after_http = false;
-	struct tally_buf b;
+	struct tally_buf b = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&b, SIZE_MAX);
 	for (char *s = list; s; s = save) {
 		bool is_url =
 		    strncmp(s, "http:", 5) == 0 || strncmp(s, "https:", 6) == 0;
@@ -327,10 +326,9 @@ static int options_choices(struct options *o)
 /* Add the fixed options. libfuse defaults to nosuid and nodev. */
 static int options_for_fuse(struct options *o)
 {
-	struct tally_buf b;
+	struct tally_buf b = tally_buf(SIZE_MAX);
 	int bad;
 
-	tally_buf_init(&b, SIZE_MAX);
 	tally_buf_str(&b, "-odefault_permissions,subtype=tallyfs,fsname=");
 	for (const char *p = o->source; *p; p++) {
 		if (*p == ',' || *p == '\\')

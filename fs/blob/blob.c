@@ -183,9 +183,8 @@ static int set_base_to_list(struct inode *n, const struct blob_list *list,
     const struct tally_attr *attr)
 {
 	struct shared_buf *new;
-	struct tally_buf buf;
+	struct tally_buf buf = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&buf, SIZE_MAX);
 	blob_list_encode(list, &buf);
 	new = shared_buf_new(&buf);
 	if (!new)

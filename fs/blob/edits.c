@@ -66,11 +66,10 @@ void edits_write(struct edits *e, uint64_t offset, size_t len, bool is_append)
 static int copy_range(struct caller *c, struct pending *from,
     struct edit_range r, struct pending *to, uint64_t offset)
 {
-	struct tally_buf part;
+	struct tally_buf part = tally_buf(BLOB_CHUNK);
 	size_t done = 0;
 	int err = 0;
 
-	tally_buf_init(&part, BLOB_CHUNK);
 	for (; !err && r.start < r.end; r.start += done, offset += done) {
 		tally_buf_reset(&part);
 		err = pending_read(from, c, r.start,

@@ -318,7 +318,7 @@ static int on_input(struct tally_bytes part, void *arg)
 
 static int follow(struct invalidator *f, struct tally_errmsg *msg)
 {
-	struct tally_buf target;
+	struct tally_buf target = tally_buf(SIZE_MAX);
 	uint64_t id;
 	int err;
 
@@ -330,7 +330,6 @@ static int follow(struct invalidator *f, struct tally_errmsg *msg)
 	invalidator_check_history(f->fs);
 	f->has_position &= f->rollbacks == f->fs->rollbacks;
 	f->rollbacks = f->fs->rollbacks;
-	tally_buf_init(&target, SIZE_MAX);
 	tally_buf_str(&target, "/db/api/v1/watch");
 	/* Without a final slash, this includes the root's own attributes. */
 	tally_target_add(
@@ -404,9 +403,8 @@ void invalidator_probe(struct remote *r, const char *prefix)
 	const struct remote_feed feed = {
 	    .quiet_ms = QUIET_MS, .on_part = on_probe_input};
 	struct tally_errmsg msg;
-	struct tally_buf target;
+	struct tally_buf target = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&target, SIZE_MAX);
 	tally_buf_printf(
 	    &target, "/db/api/v1/watch?progress=%d", PROGRESS_MAX_MS);
 	tally_target_add(&target, "prefix", tally_bytes_str(prefix));

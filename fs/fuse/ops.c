@@ -173,7 +173,7 @@ struct handle *ops_begin_file(
 void ops_load_groups(struct ops_call *o)
 {
 	gid_t groups[CMD_GROUPS_MAX];
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(SIZE_MAX);
 	size_t len;
 	int count;
 
@@ -181,7 +181,6 @@ void ops_load_groups(struct ops_call *o)
 		return;
 	/* If they are unknown, the caller only has fewer rights. */
 	count = fuse_req_getgroups(o->req, CMD_GROUPS_MAX, groups);
-	tally_buf_init(&text, SIZE_MAX);
 	for (int i = 0; i < count && i < CMD_GROUPS_MAX; i++)
 		tally_buf_printf(&text, "%s%u", i ? "," : "", groups[i]);
 	tally_buf_u8(&text, 0);

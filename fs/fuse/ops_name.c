@@ -436,12 +436,11 @@ static int do_readlink(struct ops_call *o, struct inode *n, void *out)
 
 static void ops_readlink(fuse_req_t req, fuse_ino_t id)
 {
-	struct tally_buf target;
+	struct tally_buf target = tally_buf(PATH_MAX);
 	struct ops_call o;
 	int err;
 
 	ops_begin(&o, req);
-	tally_buf_init(&target, PATH_MAX);
 	err = ops_run(&o, id, OPS_BY_PATH, do_readlink, &target);
 	tally_buf_u8(&target, 0);
 	if (err || target.err) {

@@ -277,10 +277,9 @@ static struct shared_buf *patch(const struct shared_buf *old,
 	       kept =
 		   old && ch->mode != REMOTE_REPLACE ? MIN(old->len, size) : 0;
 	struct shared_buf *new;
-	struct tally_buf b;
+	struct tally_buf b = tally_buf(SIZE_MAX);
 	uint8_t *p;
 
-	tally_buf_init(&b, SIZE_MAX);
 	p = size ? tally_buf_reserve(&b, size) : NULL;
 	if (p) {
 		if (kept)
@@ -611,11 +610,10 @@ static int change(struct fs *fs, struct caller *c, struct inode *n,
 static int fail_partway(struct fs *fs, struct caller *c, const struct handle *h)
 {
 	struct remote_at at;
-	struct tally_buf name;
+	struct tally_buf name = tally_buf(SIZE_MAX);
 
 	if (inode_address(fs->inodes, h->inode, NULL, INODE_BY_PATH, &at))
 		return TALLY_ETOOBIG;
-	tally_buf_init(&name, SIZE_MAX);
 	tally_buf_str(
 	    &name, isdigit((unsigned char)*at.path) /* it is not a revision */
 		       ? "/keys/"

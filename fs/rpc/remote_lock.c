@@ -98,12 +98,11 @@ static int lock_post(struct remote *r, struct caller *c, const char *target,
 int remote_session_open(struct remote *r, struct caller *c, unsigned lease_s,
     const char *name, uint64_t *out)
 {
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(LOCK_BODY_MAX);
 	struct json_writer w;
 	cJSON *json = NULL;
 	int err;
 
-	tally_buf_init(&body, LOCK_BODY_MAX);
 	json_begin(&w, &body);
 	json_u64(&w, "ttl", lease_s);
 	json_bytes(&w, "name", tally_bytes_str(name));
@@ -121,12 +120,11 @@ static int lock_session_call(struct remote *r, struct caller *c,
     const char *target, uint64_t session, uint64_t changes,
     unsigned deadline_ms)
 {
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(LOCK_BODY_MAX);
 	struct json_writer w;
 	cJSON *json = NULL;
 	int err;
 
-	tally_buf_init(&body, LOCK_BODY_MAX);
 	json_begin(&w, &body);
 	json_u64_str(&w, "session", session);
 	if (changes)

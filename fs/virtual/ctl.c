@@ -187,10 +187,9 @@ void ctl_usage(struct fs *fs, const struct tree_row *row, uint32_t uid,
 {
 	const struct op *op = op_find(row->arg);
 	struct ctl *ctl = fs->ctl;
-	struct tally_buf usage;
+	struct tally_buf usage = tally_buf(SIZE_MAX);
 	struct ctl_user *u;
 
-	tally_buf_init(&usage, SIZE_MAX);
 	ctl_command_usage(op, &usage);
 	tally_buf_u8(&usage, 0);
 	if (!usage.err)
@@ -305,14 +304,13 @@ static void ctl_one_line(struct tally_buf *response)
 static int ctl_run(struct fs *fs, struct caller *c, struct ctl_session *s,
     struct tally_bytes line)
 {
-	struct tally_buf response;
+	struct tally_buf response = tally_buf(REMOTE_ANSWER_MAX);
 	int err;
 
 	line = line_trim(line);
 	if (line.len ? *line.p == '#' : !ctl_command_may_be_empty(s->op))
 		return 0;
 	c->msg.text[0] = '\0';
-	tally_buf_init(&response, REMOTE_ANSWER_MAX);
 	if (s->op->returns_secret && !s->readable)
 		err = tally_fail(&c->msg, TALLY_EINVAL,
 		    "the response is a secret that can be read only from the "
@@ -338,9 +336,8 @@ static int ctl_run(struct fs *fs, struct caller *c, struct ctl_session *s,
 static int ctl_refuse(
     struct fs *fs, struct caller *c, struct ctl_session *s, int err)
 {
-	struct tally_buf response;
+	struct tally_buf response = tally_buf(CTL_HISTORY_MAX);
 
-	tally_buf_init(&response, CTL_HISTORY_MAX);
 	ctl_put_error(c, err, &response);
 	ctl_queue_response(s, &response);
 	ctl_record_error(fs, c, s->op->ctl, NULL, err);

@@ -96,10 +96,9 @@ static int ctl_split(struct tally_bytes line, struct tally_buf *text,
 static int ctl_parse_label(struct call *call, const struct tally_bytes *words,
     size_t count, struct tally_errmsg *msg)
 {
-	struct tally_buf label;
+	struct tally_buf label = tally_buf(SIZE_MAX);
 	int err = 0;
 
-	tally_buf_init(&label, SIZE_MAX);
 	for (size_t i = 0; i < count; i++) {
 		if (words[i].len > 1 && *words[i].p == '-' && count > 1)
 			err =

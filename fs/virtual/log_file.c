@@ -73,13 +73,12 @@ static int fetch(struct fs *fs, struct caller *c, const struct inode *n,
 	struct tally_request request = {
 	    .method = "GET", .target = target, .is_read = true, .raw = true};
 	struct tally_bytes text;
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(2 * READ_MAX);
 	int err;
 
 	(void)snprintf(target, sizeof(target),
 	    "/db/api/v1/logs/%s?from=%" PRIu64 "&size=%zu", tree_name(n->row),
 	    from, len);
-	tally_buf_init(&body, 2 * READ_MAX);
 	err = remote_send(fs->remote, c, &request, &body);
 	text = tally_buf_bytes(&body);
 	if (!err && (!log_page_take(&text, page) || text.len > len))

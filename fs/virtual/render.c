@@ -117,11 +117,10 @@ int render_doc(
     struct fs *fs, struct caller *c, enum render_doc which, cJSON **out)
 {
 	uint64_t epoch = remote_epoch(fs->remote);
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(RENDER_MAX);
 	cJSON *root = NULL;
 	int err = 0;
 
-	tally_buf_init(&body, RENDER_MAX);
 	if (!render_cached(fs, c, which, &body)) {
 		err = render_fetch(fs, c, render_routes[which], &body);
 		if (!err)
@@ -303,13 +302,12 @@ static int render_backup_member(struct fs *fs, struct caller *c, const char *op,
     const char *name, const char *member, struct tally_buf *out)
 {
 	struct tally_request request = {.method = NULL};
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(RENDER_MAX);
 	struct call call;
 	const char *text;
 	cJSON *doc;
 	int err;
 
-	tally_buf_init(&body, RENDER_MAX);
 	call_init(&call, op_find(op));
 	call_put_text(&call, "id", name);
 	err = call_encode(&call, &request, &c->msg);
@@ -386,12 +384,11 @@ static int render_health(
 	struct remote_ask ask = {.target = route,
 	    .deadline_ms = REMOTE_QUICK_MS / 2,
 	    .any_status = true};
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(RENDER_MAX);
 	const cJSON *text;
 	cJSON *doc = NULL;
 	int err;
 
-	tally_buf_init(&body, RENDER_MAX);
 	err = remote_get(fs->remote, c, &ask, &body);
 	if (!err)
 		doc = json_parse(&body);
@@ -581,7 +578,7 @@ int render_get(struct fs *fs, struct caller *c, struct inode *n,
 	bool cached_only = render_needs_cached(fs, n, need);
 	uint64_t epoch = remote_epoch(fs->remote);
 	struct shared_buf *last = render_last(fs, n, c);
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(RENDER_MAX);
 	int err;
 
 	if (last && (cached_only || render_is_fresh(fs, n, last, need))) {
@@ -590,7 +587,6 @@ int render_get(struct fs *fs, struct caller *c, struct inode *n,
 	}
 	if (cached_only)
 		return TALLY_EAGAIN;
-	tally_buf_init(&body, RENDER_MAX);
 	err = render_bytes(fs, c, n, &body);
 	if (err) {
 		tally_buf_fini(&body);

@@ -302,10 +302,9 @@ static int virtual_list(
 static int delete_backup(struct fs *fs, struct caller *c, const char *id)
 {
 	char *target = tally_format("/db/api/v1/backups/%s", id);
-	struct tally_buf response;
+	struct tally_buf response = tally_buf(REMOTE_ANSWER_MAX);
 	int err;
 
-	tally_buf_init(&response, REMOTE_ANSWER_MAX);
 	err = remote_send(fs->remote, c,
 	    &(struct tally_request){.method = "DELETE", .target = target},
 	    &response);

@@ -236,10 +236,9 @@ static bool on_is_over(void *arg)
 
 static int follow(struct watch *w, struct caller *c)
 {
-	struct tally_buf target;
+	struct tally_buf target = tally_buf(SIZE_MAX);
 	int err;
 
-	tally_buf_init(&target, SIZE_MAX);
 	tally_buf_printf(&target, "/db/api/v1/watch?progress=%d&from=%" PRIu64,
 	    PROGRESS_MS, w->revision);
 	tally_target_add(&target, "prefix", tally_buf_bytes(&w->prefix));

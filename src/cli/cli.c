@@ -167,9 +167,8 @@ static void put_message(const char *text, struct tally_buf *out)
 int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 {
 	const char *repeat = err == TALLY_EUNKNOWN ? c->id : NULL;
-	struct tally_buf b;
+	struct tally_buf b = tally_buf(65536);
 
-	tally_buf_init(&b, 65536);
 	if (c->given[CLI_JSON]) {
 		struct json_writer w;
 

@@ -52,9 +52,8 @@ void columns_add_members(
     struct columns *t, const cJSON *object, const char *names)
 {
 	struct tally_bytes rest = tally_bytes_str(names);
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&text, SIZE_MAX);
 	while (rest.len) {
 		const struct tally_bytes next = tally_bytes_cut(&rest, '|');
 		char name[MEMBER_NAME_MAX];
@@ -136,14 +135,13 @@ void columns_print(const cJSON *array, const char *headings, const char *names)
 void cli_print_rows(const cJSON *json)
 {
 	const cJSON *rows = json ? json->child : NULL, *item;
-	struct tally_buf names;
+	struct tally_buf names = tally_buf(SIZE_MAX);
 	size_t count = 0;
 
 	while (rows && !cJSON_IsArray(rows))
 		rows = rows->next;
 	if (!rows || !cJSON_IsObject(rows->child) || !rows->child->child)
 		return;
-	tally_buf_init(&names, SIZE_MAX);
 	cJSON_ArrayForEach(item, rows->child)
 	{
 		if (count++ < COLUMNS_MAX && !strpbrk(item->string, "|>"))

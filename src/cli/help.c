@@ -153,9 +153,8 @@ static void help_put_command(struct tally_buf *out, const struct cli_cmd *cmd)
 
 void cli_print_help(const struct cli *c, FILE *f)
 {
-	struct tally_buf out;
+	struct tally_buf out = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&out, SIZE_MAX);
 	if (c->cmd) {
 		help_put_command(&out, c->cmd);
 	} else if (!c->group && !c->lists_all) {

@@ -36,9 +36,8 @@ void cli_escape(struct tally_bytes text, struct tally_buf *out)
 
 void cli_print_name(struct tally_bytes name)
 {
-	struct tally_buf escaped;
+	struct tally_buf escaped = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&escaped, SIZE_MAX);
 	if (isatty(STDOUT_FILENO)) {
 		cli_escape(name, &escaped);
 		name = tally_buf_bytes(&escaped);
@@ -56,13 +55,12 @@ void cli_print_entry(enum tally_space space, struct tally_bytes path)
 
 void cli_escape_json(cJSON *json)
 {
-	struct tally_buf escaped;
+	struct tally_buf escaped = tally_buf(SIZE_MAX);
 	cJSON *item;
 
 	cJSON_ArrayForEach(item, json) cli_escape_json(item);
 	if (!cJSON_IsString(json))
 		return;
-	tally_buf_init(&escaped, SIZE_MAX);
 	cli_escape(tally_bytes_str(json->valuestring), &escaped);
 	tally_buf_u8(&escaped, 0);
 	if (escaped.err || !cJSON_SetValuestring(json, (const char *)escaped.p))
@@ -100,10 +98,9 @@ bool cli_json_name(const cJSON *item, const char *member,
 {
 	const enum tally_space own =
 	    tally_space_find(tally_bytes_str(cli_field(item, "space")));
-	struct tally_buf path;
+	struct tally_buf path = tally_buf(SIZE_MAX);
 	bool found;
 
-	tally_buf_init(&path, SIZE_MAX);
 	found = cli_json_member(item, member, &path);
 	if (found && (path.len || own || space))
 		tally_buf_str(out, tally_name_prefix(own ? own : space,
@@ -297,10 +294,9 @@ void cli_print_flat(const cJSON *json)
 void cli_print_patch(struct tally_bytes patch)
 {
 	const bool is_terminal = isatty(STDOUT_FILENO);
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(SIZE_MAX);
 	size_t start = 0;
 
-	tally_buf_init(&text, SIZE_MAX);
 	for (size_t i = 0; is_terminal && i < patch.len; i++) {
 		if (patch.p[i] != '\n' && patch.p[i] != '\t')
 			continue;

@@ -602,10 +602,9 @@ static int call_parse_list(struct call *call, const struct op_arg *list,
     const struct tally_bytes *words, size_t count, struct tally_errmsg *msg)
 {
 	const struct op_arg *arg = list;
-	struct tally_buf joined;
+	struct tally_buf joined = tally_buf(SIZE_MAX);
 	int err = 0;
 
-	tally_buf_init(&joined, SIZE_MAX);
 	for (size_t at = 0; !err && at < count; at++) {
 		if (call_is_numbers(words[at])) {
 			tally_buf_put(&joined, ",", joined.len > 0);

@@ -38,11 +38,10 @@ struct follow {
 static bool follow_number(
     struct tally_bytes line, const char *name, uint64_t *out)
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(FOLLOW_LINE_MAX);
 	char *end;
 	bool ok;
 
-	tally_buf_init(&text, FOLLOW_LINE_MAX);
 	ok = tally_json_find(line, name, &text) == 0 && text.len < 20 &&
 	     *text.p >= '0' && *text.p <= '9';
 	tally_buf_u8(&text, 0);
@@ -58,10 +57,9 @@ static bool follow_number(
 static const char *follow_op(
     struct tally_bytes line, char buf[FOLLOW_OP_MAX + 2])
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(FOLLOW_LINE_MAX);
 	bool ok;
 
-	tally_buf_init(&text, FOLLOW_LINE_MAX);
 	ok = tally_json_find(line, "op", &text) == 0 && text.len > 2 &&
 	     text.len <= FOLLOW_OP_MAX && *text.p == '"';
 	if (ok) {
@@ -161,10 +159,9 @@ static int follow_once(struct follow *w, struct tally_response *a)
 	    .on_retry = on_retry,
 	    .interrupted = f->interrupted ? interrupted : NULL,
 	    .arg = w};
-	struct tally_buf target;
+	struct tally_buf target = tally_buf(FOLLOW_TARGET_MAX);
 	int err;
 
-	tally_buf_init(&target, FOLLOW_TARGET_MAX);
 	/* Progress lines provide a resume position even on an idle stream. */
 	tally_buf_str(
 	    &target, f->topic ? "/db/api/v1/events/subscribe?progress=10000"
@@ -237,11 +234,10 @@ int tally_publish(struct tally *t, const char *topic, struct tally_bytes lines,
 	    .fence = t->fence,
 	    .type = "application/octet-stream"};
 	struct tally_response a = {0};
-	struct tally_buf target;
+	struct tally_buf target = tally_buf(FOLLOW_TARGET_MAX);
 	uint64_t sequence = 0;
 	int err;
 
-	tally_buf_init(&target, FOLLOW_TARGET_MAX);
 	tally_buf_str(&target, "/db/api/v1/events");
 	tally_target_add(&target, "topic", tally_bytes_str(topic));
 	tally_buf_u8(&target, 0);

@@ -35,10 +35,9 @@ static int values_raw(struct tally *t, struct tally_request *call,
     const char *route, struct tally_bytes key, uint64_t ttl_s,
     struct tally_response *a, struct tally_errmsg *msg)
 {
-	struct tally_buf target;
+	struct tally_buf target = tally_buf(VALUES_TARGET_MAX);
 	int err;
 
-	tally_buf_init(&target, VALUES_TARGET_MAX);
 	tally_buf_printf(
 	    &target, "/db/api/v1/%s%s", t->cache ? "cache/" : "", route);
 	tally_target_add(&target, "key", key);

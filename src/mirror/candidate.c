@@ -214,11 +214,10 @@ static void show_change(struct mirror *m, const struct layout_candidate *c,
 	const struct tree_entry *b =
 	    tree_find(returns ? &t->originals : &c->tree, change->path);
 	char *path = tally_format("%s/%s", t->parent.path, change->path);
-	struct tally_buf old, new, diff;
+	struct tally_buf old = tally_buf(DIFF_MAX);
+	struct tally_buf new = tally_buf(DIFF_MAX);
+	struct tally_buf diff = tally_buf(8 * DIFF_MAX);
 
-	tally_buf_init(&old, DIFF_MAX);
-	tally_buf_init(&new, DIFF_MAX);
-	tally_buf_init(&diff, 8 * DIFF_MAX);
 	if (a && b && a->kind == b->kind && !a->target && a->mode != b->mode)
 		tally_buf_printf(&diff, "mode %o -> %o\n", a->mode, b->mode);
 	if (a && b && (a->uid != b->uid || a->gid != b->gid))

@@ -113,10 +113,9 @@ static int link_copy(struct layout *l, const struct layout_copy *copy,
 static int store_paths(struct layout *l, const char *file,
     const struct tree *paths, struct tally_errmsg *msg)
 {
-	struct tally_buf list;
+	struct tally_buf list = tally_buf(NAMES_MAX);
 	int err;
 
-	tally_buf_init(&list, NAMES_MAX);
 	for (size_t i = 0; i < paths->n; i++)
 		tally_buf_put(
 		    &list, paths->v[i].path, strlen(paths->v[i].path) + 1);
@@ -130,10 +129,9 @@ static int store_paths(struct layout *l, const char *file,
 static int load_paths(struct layout *l, const char *file, struct tree *out,
     struct tally_errmsg *msg)
 {
-	struct tally_buf list;
+	struct tally_buf list = tally_buf(NAMES_MAX);
 	int err;
 
-	tally_buf_init(&list, NAMES_MAX);
 	err = tally_file_load(&l->dir, file, &list, msg);
 	for (struct tally_bytes rest = tally_buf_bytes(&list); rest.len;)
 		(void)tree_add(out, tally_bytes_cut(&rest, '\0'), 0);
@@ -306,10 +304,9 @@ static int lock(struct layout *l, struct tally_errmsg *msg)
 static int check_target(struct layout *l, struct tally_errmsg *msg)
 {
 	const struct tally_bytes own = tally_bytes_str(l->target.path.s);
-	struct tally_buf path;
+	struct tally_buf path = tally_buf(PATH_MAX);
 	int err;
 
-	tally_buf_init(&path, PATH_MAX);
 	err = tally_file_load(&l->dir, TARGET, &path, msg);
 	if (err == TALLY_ENOTFOUND)
 		err = l->is_dry_run ? 0
@@ -327,12 +324,11 @@ static int check_target(struct layout *l, struct tally_errmsg *msg)
 /* The instance remains the same if only the mirror is restarted. */
 static int identify(struct layout *l, struct tally_errmsg *msg)
 {
-	struct tally_buf id;
+	struct tally_buf id = tally_buf(PATH_MAX);
 	struct stat st;
 
 	if (fstat(l->state_fd, &st))
 		return tally_fail_errno(msg, "examine", l->dir.path);
-	tally_buf_init(&id, PATH_MAX);
 	if (tally_file_load(NULL, "/proc/sys/kernel/random/boot_id", &id, NULL))
 		tally_buf_reset(&id);
 	tally_buf_le64(&id, st.st_dev);

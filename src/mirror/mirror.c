@@ -571,10 +571,9 @@ static int loop(struct mirror *m, struct tally_errmsg *msg)
 static int start(struct mirror *m, struct tally_errmsg *msg)
 {
 	struct layout *l = &m->layout;
-	struct tally_buf subject;
+	struct tally_buf subject = tally_buf(PATH_MAX);
 	int err;
 
-	tally_buf_init(&subject, PATH_MAX);
 	fetch_put_subject(m->opts.space, m->opts.prefix, &subject);
 	err = layout_open(l,
 	    &(struct layout_opts){.target = m->opts.directory,

@@ -179,7 +179,7 @@ static int collect(pid_t pid, int fd, const struct object_store_opts *opts,
 int s3_from_process(const char *where, const struct object_store_opts *opts,
     struct s3_credentials *out, struct tally_errmsg *msg)
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(TEXT_MAX);
 	int fds[2], err;
 	pid_t pid = -1;
 	int sys = pipe2(fds, O_CLOEXEC) ? errno : 0;
@@ -189,7 +189,6 @@ int s3_from_process(const char *where, const struct object_store_opts *opts,
 		    "cannot run credential_process: %s", strerror(sys));
 	sys = spawn(where, fds[1], &pid);
 	close(fds[1]);
-	tally_buf_init(&text, TEXT_MAX);
 	err = sys ? tally_fail(msg, TALLY_EPERM, "%s", strerror(sys))
 		  : collect(pid, fds[0], opts, &text, msg);
 	close(fds[0]);
@@ -302,10 +301,9 @@ static int call_send(struct credential_call *c, const char *base,
 /* Read the token in a file, which its issuer replaces from time to time. */
 static int read_token(const char *path, char **out, struct tally_errmsg *msg)
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(TEXT_MAX);
 	int err;
 
-	tally_buf_init(&text, TEXT_MAX);
 	err = tally_file_get(path, &text, msg);
 	*out = first_line(&text);
 	tally_buf_fini(&text);
@@ -334,11 +332,10 @@ int s3_from_web_identity(const char *where,
 	const char *url = s3_setting(NULL, "AWS_ENDPOINT_URL_STS",
 	    s3_setting(NULL, "AWS_ENDPOINT_URL", amazon));
 	struct credential_call c = call_new(opts);
-	struct tally_buf form;
+	struct tally_buf form = tally_buf(4 * TEXT_MAX);
 	char *token;
 	int err = read_token(where, &token, msg);
 
-	tally_buf_init(&form, 4 * TEXT_MAX);
 	tally_buf_str(&form,
 	    "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn=");
 	s3_put_encoded(&form, s3_setting(NULL, "AWS_ROLE_ARN", ""), false);

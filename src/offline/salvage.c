@@ -452,7 +452,7 @@ static int load_topic(struct loader *l, struct store_txn *t,
     struct tally_bytes key, struct entry *e)
 {
 	uint8_t prefix[STORE_KEY_MAX + 1], value[TOPIC_LEN];
-	struct tally_buf record;
+	struct tally_buf record = tally_buf(SIZE_MAX);
 	struct topic topic;
 	int err = topic_decode(e->value, &topic);
 
@@ -466,7 +466,6 @@ static int load_topic(struct loader *l, struct store_txn *t,
 		return err;
 	topic_encode(&topic, value);
 	e->value = tally_bytes(value, sizeof(value));
-	tally_buf_init(&record, SIZE_MAX);
 	entry_encode(e, &record);
 	err = record.err ? record.err
 			 : store_load_put(l->load, STORE_ENTRY, key,
@@ -513,7 +512,7 @@ static int copy_limits(struct store_txn *t, const struct settings *s)
 	struct history_state state = history_state_new(
 	    store_state(s->to)->revision, tally_clock_real_ns());
 	struct history_window old;
-	struct tally_buf record;
+	struct tally_buf record = tally_buf(SIZE_MAX);
 	int err = history_window(t, 0, &old);
 
 	if (err)
@@ -523,7 +522,6 @@ static int copy_limits(struct store_txn *t, const struct settings *s)
 	(void)fprintf(s->report, "  limits: %s, %s\n",
 	    tally_duration_format((double)state.max_age_s).text,
 	    units_bytes((double)state.max_bytes).text);
-	tally_buf_init(&record, SIZE_MAX);
 	history_state_encode(&state, &record);
 	err = record.err ? record.err
 			 : store_put(s->to, STORE_HISTORY, HISTORY_STATE_KEY,
@@ -543,12 +541,11 @@ static int on_copy_exclusions(struct store_txn *t, struct tally_bytes name,
 	struct history_window old;
 	struct history_gap gap;
 	struct tally_reader in;
-	struct tally_buf gaps;
+	struct tally_buf gaps = tally_buf(SIZE_MAX);
 	int err = history_window(t, id, &old);
 
 	if (err)
 		return err;
-	tally_buf_init(&gaps, SIZE_MAX);
 	in = tally_reader(old.gaps.p, old.gaps.len);
 	while (history_gap_take(&in, &gap)) {
 		if (gap.until != HISTORY_EXCLUDED)

@@ -55,13 +55,12 @@ int bucket_attach(struct object_store *s, const char *cluster,
     struct crypt_key *key, struct tally_errmsg *msg)
 {
 	const struct tally_bytes want = tally_bytes_str(DESCRIPTOR);
-	struct tally_buf stored, plain;
+	struct tally_buf stored = tally_buf(BLOB_CHUNK);
+	struct tally_buf plain = tally_buf(BLOB_CHUNK);
 	char name[BUCKET_NAME_LEN];
 	int err;
 
 	(void)snprintf(name, sizeof(name), DESCRIPTORS "%s", cluster);
-	tally_buf_init(&stored, BLOB_CHUNK);
-	tally_buf_init(&plain, BLOB_CHUNK);
 	err = object_get(s, name, &stored, msg);
 	if (err == TALLY_ENOTFOUND) {
 		err = object_probe(s, "probe", msg);

@@ -44,14 +44,13 @@ static int load_secret(const char *path, enum crypt_kdf kdf,
 {
 	const bool is_key = kdf == CRYPT_BLAKE2B;
 	const size_t min = is_key ? KEY_FILE_MIN : PASSPHRASE_MIN;
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(SECRET_MAX + 2);
 	size_t len;
 	int err;
 
 	if (sodium_init() < 0)
 		return tally_fail(
 		    msg, TALLY_EINTERNAL, "cannot initialize libsodium");
-	tally_buf_init(&text, SECRET_MAX + 2);
 	err = tally_file_get(path, &text, msg);
 	if (err && tally_redact_file_name(path) != path)
 		(void)tally_fail(msg, err, "cannot open %s: %s",

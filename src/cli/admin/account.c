@@ -85,13 +85,12 @@ static int limits_parse(const struct cli *c, struct tally_buf *out)
 
 int cli_limits(struct cli *c)
 {
-	struct tally_buf object;
+	struct tally_buf object = tally_buf(SIZE_MAX);
 	int status;
 
 	if (!c->n_args)
 		return cli_execute(c);
 	c->subject = c->tenant;
-	tally_buf_init(&object, SIZE_MAX);
 	status = limits_parse(c, &object);
 	if (!status)
 		status = cli_switch(c, "limits_set");

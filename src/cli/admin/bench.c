@@ -97,9 +97,8 @@ static void *client_main(void *arg)
 	struct bench *b = arg;
 	const bool is_timed = b->phase == PHASE_WRITE || b->phase == PHASE_READ;
 	struct tally_errmsg msg;
-	struct tally_buf value;
+	struct tally_buf value = tally_buf(BENCH_VALUE_BYTES);
 
-	tally_buf_init(&value, BENCH_VALUE_BYTES);
 	while (!b->err) {
 		const tally_nsec start_ns = tally_clock_mono_ns();
 		const uint64_t number = b->next++;

@@ -68,10 +68,9 @@ static void put_record(cJSON *record, struct tally_buf *out)
 static void print_line(struct tally_bytes line)
 {
 	cJSON *record = cli_parse_json(line);
-	struct tally_buf text, escaped;
+	struct tally_buf text = tally_buf(SIZE_MAX);
+	struct tally_buf escaped = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&text, SIZE_MAX);
-	tally_buf_init(&escaped, SIZE_MAX);
 	if (cJSON_IsObject(record))
 		put_record(record, &text);
 	cli_escape(text.len ? tally_buf_bytes(&text) : line, &escaped);

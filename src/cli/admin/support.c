@@ -65,12 +65,11 @@ static int bundle_add(
     struct bundle *b, const char *file, struct tally_bytes text)
 {
 	struct archive_entry *e = libarchive.entry_new();
-	struct tally_buf data;
+	struct tally_buf data = tally_buf(BUNDLE_FILE_MAX);
 	char path[128];
 	bool is_written;
 
 	tally_assert(e && "out of memory");
-	tally_buf_init(&data, BUNDLE_FILE_MAX);
 	tally_buf_put(&data, text.p, text.len);
 	data.len = tally_redact((char *)data.p, data.len);
 	(void)snprintf(path, sizeof(path), "%s/%s", b->name, file);

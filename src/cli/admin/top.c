@@ -118,10 +118,9 @@ static void repaint(struct cli *c, bool has_keyboard, uint64_t seconds)
 	const struct tally_request settings = {
 	    .deadline_ms = c->given[CLI_TIMEOUT] ? 0 : REQUEST_MS,
 	    .interrupted = is_stopping};
-	struct tally_buf last;
+	struct tally_buf last = tally_buf(SCREEN_MAX);
 	int err = 0;
 
-	tally_buf_init(&last, SCREEN_MAX);
 	while (!top_is_stopping) {
 		if (!err) {
 			tally_buf_reset(&last);

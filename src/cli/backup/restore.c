@@ -319,7 +319,7 @@ static int restore_offline(struct restore *r)
 	    .progress = &r->repo.progress};
 	const bool is_dir_ours = mkdir(r->dir, 0700) == 0;
 	struct recovery_result result = {0};
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(SIZE_MAX);
 	int status, err = is_dir_ours || errno == EEXIST
 			      ? build_directory(r, &opts, &result)
 			      : tally_fail_errno(&r->msg, "create", r->dir);
@@ -332,7 +332,6 @@ static int restore_offline(struct restore *r)
 		(void)fprintf(stderr,
 		    "tally: warning: the restore is not audited: %s\n",
 		    r->msg.text);
-	tally_buf_init(&text, SIZE_MAX);
 	put_result(r, &opts, &result, &text);
 	dir_give_to_owner(r->dir);
 	status = print_result(r->cli, &text);

@@ -22,9 +22,8 @@ enum { PIECE_BYTES = 1 << 20 };
 static void print_path(const cJSON *change)
 {
 	const char *tenant = json_get_str(change, "tenant");
-	struct tally_buf key;
+	struct tally_buf key = tally_buf(CLI_NAME_MAX);
 
-	tally_buf_init(&key, CLI_NAME_MAX);
 	if (cli_json_name(change, "key", 0, &key) &&
 	    key.p[key.len - 1] != '/' &&
 	    cli_field_is(change, "type", tally_kind_name(TALLY_KIND_DIR)))
@@ -396,11 +395,10 @@ static int pack_upload(struct cli *c, struct pack *k, const char *name)
 	const bool shows = isatty(STDERR_FILENO);
 	struct tar_export *tar = NULL;
 	struct tally_errmsg msg;
-	struct tally_buf piece;
+	struct tally_buf piece = tally_buf(PIECE_BYTES);
 	int status = CLI_DONE;
 	int err = tar_export_open(k->repo, &k->manifest, &tar, &msg);
 
-	tally_buf_init(&piece, PIECE_BYTES);
 	for (uint64_t at = 0; !err && !status && at < size; at += PIECE_BYTES) {
 		tally_buf_reset(&piece);
 		if ((err = tar_export_read(tar, at, PIECE_BYTES, &piece, &msg)))

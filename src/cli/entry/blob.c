@@ -405,10 +405,9 @@ int cli_blob_verify(struct cli *c)
 static void print_lost_names(const cJSON *blobs)
 {
 	const cJSON *item;
-	struct tally_buf name;
+	struct tally_buf name = tally_buf(SIZE_MAX);
 	struct columns t;
 
-	tally_buf_init(&name, SIZE_MAX);
 	columns_begin(&t, "tenant|key");
 	cJSON_ArrayForEach(item, blobs)
 	{

@@ -205,12 +205,11 @@ int cli_copy(struct cli *c)
 static int run_editor(const struct cli *c, const char *file)
 {
 	const char *editor = getenv("VISUAL");
-	struct tally_buf command;
+	struct tally_buf command = tally_buf(SIZE_MAX);
 	int result;
 
 	if (!editor || !*editor)
 		editor = getenv("EDITOR");
-	tally_buf_init(&command, SIZE_MAX);
 	tally_buf_printf(&command, "%s ", editor && *editor ? editor : "vi");
 	tally_shell_word(&command, tally_bytes_str(file));
 	tally_buf_u8(&command, 0);
@@ -267,13 +266,12 @@ static int check_out(struct cli *c, const char *file, struct check_in *out)
 static int edit(struct cli *c, const char *file, bool *out_is_needed)
 {
 	struct check_in check_in = {0};
-	struct tally_buf before, after;
+	struct tally_buf before = tally_buf(EDIT_MAX);
+	struct tally_buf after = tally_buf(EDIT_MAX);
 	int err, status = check_out(c, file, &check_in);
 
 	if (status)
 		return status;
-	tally_buf_init(&before, EDIT_MAX);
-	tally_buf_init(&after, EDIT_MAX);
 	(void)!tally_file_get(
 	    file, &before, NULL); /* a new entry has no file */
 	status = run_editor(c, file);

@@ -66,9 +66,8 @@ static int print_pages(struct cli *c, const struct pager *p)
 /* Append a path, escaped so that it stays on its line. */
 static void put_path(const cJSON *item, const char *name, struct tally_buf *out)
 {
-	struct tally_buf path;
+	struct tally_buf path = tally_buf(CLI_NAME_MAX);
 
-	tally_buf_init(&path, CLI_NAME_MAX);
 	(void)cli_json_name(item, name, 0, &path);
 	cli_escape(tally_buf_bytes(&path), out);
 	if (path.len && path.p[path.len - 1] != '/' &&
@@ -79,9 +78,8 @@ static void put_path(const cJSON *item, const char *name, struct tally_buf *out)
 
 static void print_path(FILE *f, const cJSON *item, const char *name)
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&text, SIZE_MAX);
 	put_path(item, name, &text);
 	(void)fwrite(text.p, 1, text.len, f);
 	tally_buf_fini(&text);
@@ -90,9 +88,8 @@ static void print_path(FILE *f, const cJSON *item, const char *name)
 /* Print the patch of an item. On a terminal, escape its control characters. */
 static void print_patch(const cJSON *item)
 {
-	struct tally_buf patch;
+	struct tally_buf patch = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&patch, SIZE_MAX);
 	(void)cli_json_member(item, "patch", &patch);
 	cli_print_patch(tally_buf_bytes(&patch));
 	tally_buf_fini(&patch);
@@ -192,9 +189,8 @@ static void print_change(const struct pager *p, const cJSON *item)
 {
 	const bool is_edit = cJSON_HasObjectItem(item, "revisions");
 	const cJSON *change, *changes = cJSON_GetObjectItem(item, "changes");
-	struct tally_buf subject;
+	struct tally_buf subject = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&subject, SIZE_MAX);
 	put_subject(item, &subject);
 	if (p->table) {
 		columns_add_members(p->table, item,
@@ -387,9 +383,8 @@ static void pin_backups(struct cli *c)
 static void advance_backups(struct cli *c)
 {
 	const cJSON *changes = member(c, "changes");
-	struct tally_buf path;
+	struct tally_buf path = tally_buf(TALLY_PATH_MAX);
 
-	tally_buf_init(&path, TALLY_PATH_MAX);
 	(void)cli_json_member(
 	    cJSON_GetArrayItem(changes, cJSON_GetArraySize(changes) - 1),
 	    "path", &path);

@@ -36,9 +36,8 @@ static const char *cause_text(const char *cause)
 static void print_gap(const cJSON *gap)
 {
 	const bool is_excluded = cli_flag(gap, "excluded");
-	struct tally_buf path;
+	struct tally_buf path = tally_buf(CLI_NAME_MAX);
 
-	tally_buf_init(&path, CLI_NAME_MAX);
 	(void)cli_json_name(gap, "path", 0, &path);
 	(void)printf("%-10s ", is_excluded ? "excluded" : "gap");
 	cli_print_name(tally_buf_bytes(&path));

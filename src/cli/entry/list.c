@@ -66,9 +66,8 @@ static void list_print_entry(
 {
 	const struct tally_bytes dir =
 	    tally_path_trim(tally_bytes_str(l->c->path));
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&text, SIZE_MAX);
 	tally_buf_str(
 	    &text, tally_name_prefix(l->c->space, dir.len ? dir : name));
 	tally_buf_put(&text, dir.p, dir.len);
@@ -244,7 +243,7 @@ int cli_topics(struct cli *c)
 static bool take_lock(struct list_state *l, const cJSON *lock)
 {
 	struct columns *t = &l->table;
-	struct tally_buf path;
+	struct tally_buf path = tally_buf(SIZE_MAX);
 
 	call_put_number(&l->c->call, "offset", UINT64_MAX - l->left + 1);
 	if (l->c->given[CLI_JSON])
@@ -257,7 +256,6 @@ static bool take_lock(struct list_state *l, const cJSON *lock)
 	else
 		columns_addf(t, "all");
 	columns_add_members(t, lock, "holder|pid");
-	tally_buf_init(&path, SIZE_MAX);
 	columns_add(t, cli_json_name(lock, "key", 0, &path)
 			   ? tally_buf_bytes(&path)
 			   : tally_bytes_str("(deleted)"));

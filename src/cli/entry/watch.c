@@ -22,9 +22,8 @@ struct watch_state {
 static void watch_print_name(
     const struct cli *c, const cJSON *event, const char *name)
 {
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(2 * TALLY_PATH_MAX);
 
-	tally_buf_init(&text, 2 * TALLY_PATH_MAX);
 	(void)cli_json_name(event, name, c->space, &text);
 	cli_print_name(tally_buf_bytes(&text));
 	tally_buf_fini(&text);
@@ -57,9 +56,8 @@ static void watch_print_event(
 	const struct tally_bytes v = line->text;
 	const uint8_t *at = memmem(v.p, v.len, data, sizeof(data) - 1);
 	const cJSON *item = cJSON_GetObjectItemCaseSensitive(event, "data");
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(WATCH_EVENT_MAX);
 
-	tally_buf_init(&text, WATCH_EVENT_MAX);
 	if (w->c->given[CLI_JSON])
 		(void)fwrite(v.p, 1, v.len, stdout);
 	else if (at && (!event || (item && !cJSON_IsString(item))))

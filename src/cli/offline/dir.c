@@ -73,10 +73,9 @@ static int dir_load(const struct cli_dir *d, const char *name,
 
 char *dir_read_file(const struct cli_dir *d, const char *name)
 {
-	struct tally_buf b;
+	struct tally_buf b = tally_buf(DIR_FILE_MAX);
 	char *text = NULL;
 
-	tally_buf_init(&b, DIR_FILE_MAX);
 	if (dir_load(d, name, &b, NULL) == 0)
 		text = tally_memdup(b.len ? (const char *)b.p : "", b.len);
 	tally_buf_fini(&b);
@@ -96,11 +95,10 @@ int dir_write_file(const struct cli_dir *d, const char *name, const char *text,
 void dir_read_id(struct cli_dir *d)
 {
 	struct dir_check *check = &d->id_check;
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(DIR_FILE_MAX);
 	const char *id;
 	cJSON *json;
 
-	tally_buf_init(&text, DIR_FILE_MAX);
 	check->err = dir_load(d, "node.json", &text, &check->msg);
 	json = json_parse(&text);
 	id = json_get_str(json, "node_id");

@@ -89,13 +89,12 @@ static int recover_read_report(
     struct recover *r, const char *path, struct tally_errmsg *msg)
 {
 	const struct repo_cluster_hex own = repo_cluster_hex(r->old_id);
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(RECOVER_REPORT_MAX);
 	struct recover_other *o = NULL;
 	const char *cluster;
 	cJSON *json;
 	int err = 0;
 
-	tally_buf_init(&text, RECOVER_REPORT_MAX);
 	json = tally_file_get(path, &text, NULL) ? NULL : json_parse(&text);
 	cluster = json_get_str(json, "cluster_id");
 	if (!json || !json_get_u64(json, "tally_report") || !cluster)
@@ -361,10 +360,9 @@ static int recover_record(struct recover *r, struct tally_errmsg *msg)
 {
 	char *before = dir_read_file(&r->d, "RECOVERED");
 	struct json_writer w;
-	struct tally_buf b;
+	struct tally_buf b = tally_buf(2 << 20);
 	int err;
 
-	tally_buf_init(&b, 2 << 20);
 	tally_buf_str(&b, before ? before : "");
 	json_begin(&w, &b);
 	json_i64(&w, "time_ms", tally_clock_real_ns() / NS_PER_MS);

@@ -190,10 +190,9 @@ static int make_patch(
 	    .has_new = n->local.kind,
 	    .old = n->stored,
 	    .new = n->local};
-	struct tally_buf value;
+	struct tally_buf value = tally_buf(TALLY_VALUE_HARD_MAX);
 	int status = CLI_DONE;
 
-	tally_buf_init(&value, TALLY_VALUE_HARD_MAX);
 	if (!n->is_same && !p.new.is_blob)
 		status = apply_load(a, n, &value);
 	if (n->is_same || !p.new.is_blob)
@@ -218,11 +217,10 @@ static int show(struct run *r, const struct apply_node *n)
 	const enum tally_kind kind =
 	    n->local.kind ? n->local.kind : n->stored.kind;
 	const struct cli *c = r->apply.cli;
-	struct tally_buf patch;
+	struct tally_buf patch = tally_buf(SIZE_MAX);
 	int status = CLI_DONE;
 
 	r->counts[action]++;
-	tally_buf_init(&patch, SIZE_MAX);
 	if (!c->given[CLI_NAME_STATUS])
 		status = make_patch(&r->apply, n, &patch);
 	if (c->given[CLI_JSON]) {

@@ -41,10 +41,9 @@ static int send_batch(
     const struct apply *a, size_t start, size_t end, bool is_preview)
 {
 	struct cli *c = a->cli;
-	struct tally_buf body;
+	struct tally_buf body = tally_buf(SIZE_MAX);
 	int err;
 
-	tally_buf_init(&body, SIZE_MAX);
 	for (size_t i = start; i < end; i++)
 		if (apply_differs(a, &a->nodes[i]))
 			dump_encode(

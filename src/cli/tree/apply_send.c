@@ -115,10 +115,9 @@ static int on_chunk(struct tally_bytes chunk, void *arg)
 
 static int enqueue(struct sender *s, const struct dump_record *r)
 {
-	struct tally_buf line;
+	struct tally_buf line = tally_buf(DUMP_RECORD_MAX);
 	int status = CLI_DONE;
 
-	tally_buf_init(&line, DUMP_RECORD_MAX);
 	dump_encode(r, &line);
 	if (!s->is_preview &&
 	    (s->blobs == CMD_TXN_MAX ||
@@ -138,10 +137,9 @@ static int enqueue(struct sender *s, const struct dump_record *r)
 
 static int load_one(struct cli *c, const struct dump_record *r)
 {
-	struct tally_buf line;
+	struct tally_buf line = tally_buf(DUMP_RECORD_MAX);
 	int status;
 
-	tally_buf_init(&line, DUMP_RECORD_MAX);
 	dump_encode(r, &line);
 	cli_begin(c, "load");
 	cli_put_space(c, r->space);
@@ -163,10 +161,9 @@ static int send_node(struct sender *s, const struct apply_node *n)
 	    .key = tally_bytes_str(n->key),
 	    .has = DUMP_HAS_MODE,
 	    .mode = e->mode};
-	struct tally_buf value;
+	struct tally_buf value = tally_buf(TALLY_VALUE_HARD_MAX);
 	int status;
 
-	tally_buf_init(&value, TALLY_VALUE_HARD_MAX);
 	if (e->is_blob) {
 		cli_upload_init(&s->upload);
 		status = s->is_preview ? CLI_DONE

@@ -93,12 +93,11 @@ static int take_xattrs(struct import *im, struct archive_entry *e)
 	(void)libarchive.entry_xattr_reset(e);
 	while (
 	    libarchive.entry_xattr_next(e, &name, &value, &len) == ARCHIVE_OK) {
-		struct tally_buf block;
+		struct tally_buf block = tally_buf(SIZE_MAX);
 		int err;
 
 		if (!dump_has_xattr(tally_bytes_str(name)))
 			continue;
-		tally_buf_init(&block, SIZE_MAX);
 		err = entry_xattr_set(tally_buf_bytes(&im->xattrs),
 		    tally_bytes_str(name), tally_bytes(len ? value : "", len),
 		    &block);

@@ -384,11 +384,10 @@ static void report_failure(struct loader *l)
 {
 	const uint64_t n = l->progress.entries;
 	struct tally_bytes last = tally_bytes_str("");
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(SIZE_MAX);
 
 	if (l->cli->given[CLI_JSON])
 		return;
-	tally_buf_init(&text, SIZE_MAX);
 	if (n)
 		last = decode_line(l, tally_buf_bytes(&l->last_line)).key;
 	if (l->is_replaying)

@@ -76,10 +76,9 @@ static int take_header(struct repo *r, const struct timeline_id *t,
 {
 	const struct repo_name name = segment_name(t, s->level, s->first);
 	const size_t before = in->left;
-	struct tally_buf raw;
+	struct tally_buf raw = tally_buf(HEADER_MAX);
 	int err;
 
-	tally_buf_init(&raw, HEADER_MAX);
 	err = frame_decode(r, t, name.s, in, &raw, msg);
 	if (!err && (err = segment_decode_header(tally_buf_bytes(&raw), s)))
 		(void)tally_fail(msg, err, "cannot decode %s: %s", name.s,
@@ -118,14 +117,13 @@ static int read_frames(struct repo *r, const struct timeline_id *t,
 {
 	struct tally_reader in = tally_reader(object.p, object.len);
 	struct segment s = {.level = known->level, .first = known->first};
-	struct tally_buf raw;
+	struct tally_buf raw = tally_buf(BODY_FRAME_MAX);
 	int err = take_header(r, t, &in, &s, msg);
 
 	/* The name was free again for a while, and has been reused. */
 	if (!err && (s.last != known->last || s.clock_ns != known->clock_ns))
 		err = tally_fail(msg, TALLY_ENOTFOUND, "%s has been replaced",
 		    segment_name(t, s.level, s.first).s);
-	tally_buf_init(&raw, BODY_FRAME_MAX);
 	for (uint32_t i = 0; !err && !*out_stop && i < s.frames; i++) {
 		err = frame_decode(
 		    r, t, frame_context(t, &s, i).s, &in, &raw, msg);
@@ -143,10 +141,9 @@ int segment_read(struct repo *r, const struct timeline_id *t,
     struct tally_errmsg *msg)
 {
 	const struct repo_name name = segment_name(t, s->level, s->first);
-	struct tally_buf object;
+	struct tally_buf object = tally_buf(FRAME_RAW_MAX);
 	int stop = 0, err;
 
-	tally_buf_init(&object, FRAME_RAW_MAX);
 	err = repo_fetch(r, name.s, &object, msg);
 	if (!err)
 		err = read_frames(
@@ -172,11 +169,10 @@ int segment_create(struct repo *r, const struct timeline_id *t,
     const struct segment *s, struct tally_bytes body, struct tally_errmsg *msg)
 {
 	const struct repo_name name = segment_name(t, s->level, s->first);
-	struct tally_buf raw, object;
+	struct tally_buf raw = tally_buf(HEADER_MAX);
+	struct tally_buf object = tally_buf(FRAME_RAW_MAX);
 	int err;
 
-	tally_buf_init(&raw, HEADER_MAX);
-	tally_buf_init(&object, FRAME_RAW_MAX);
 	tally_buf_le64(&raw, s->last);
 	tally_buf_le64(&raw, (uint64_t)s->time_ns);
 	tally_buf_le64(&raw, (uint64_t)s->clock_ns);
@@ -223,12 +219,11 @@ int segment_merge(struct repo *r, const struct timeline_id *t,
 	    .last = parts[n - 1]->last,
 	    .clock_ns = parts[n - 1]->clock_ns,
 	    .time_ns = parts[n - 1]->time_ns};
-	struct tally_buf raw, body;
+	struct tally_buf raw = tally_buf(BODY_FRAME_MAX);
+	struct tally_buf body = tally_buf(FRAME_RAW_MAX);
 	int err = 0;
 
 	tally_buf_init(&s.chunks, SIZE_MAX);
-	tally_buf_init(&raw, BODY_FRAME_MAX);
-	tally_buf_init(&body, FRAME_RAW_MAX);
 	for (size_t i = 0; !err && i < n; i++) {
 		err = segment_read(r, t, parts[i], append_frame, &raw, msg);
 		tally_buf_put(

@@ -199,11 +199,10 @@ static int copy_effects(
 static int flush(struct building *b)
 {
 	struct tally_reader in = tally_reader(b->raw.p, b->raw.len);
-	struct tally_buf effects, frame;
+	struct tally_buf effects = tally_buf(FRAME_RAW_MAX);
+	struct tally_buf frame = tally_buf(FRAME_RAW_MAX);
 	int err = b->raw.err;
 
-	tally_buf_init(&effects, FRAME_RAW_MAX);
-	tally_buf_init(&frame, FRAME_RAW_MAX);
 	b->appended = 0;
 	while (!err && in.left) {
 		struct journal_revision r;
@@ -311,10 +310,9 @@ static int put_chunk(
 /* Store the chunks that the timeline lacks. The caller holds a lock. */
 static int put_chunks(struct building *b)
 {
-	struct tally_buf repaired;
+	struct tally_buf repaired = tally_buf(SIZE_MAX);
 	int err = 0;
 
-	tally_buf_init(&repaired, SIZE_MAX);
 	tally_buf_reset(&b->segment->chunks);
 	for (size_t at = 0; !err && at < b->hashes.len; at += BLOB_HASH_LEN)
 		err = put_chunk(b, b->hashes.p + at, &repaired);

@@ -361,9 +361,8 @@ static void put_command(
     const struct description *d, const struct repo_choice *choice)
 {
 	const struct manifest *m = &choice->manifest;
-	struct tally_buf text;
+	struct tally_buf text = tally_buf(SIZE_MAX);
 
-	tally_buf_init(&text, SIZE_MAX);
 	put_source(d, d->sites[choice->site].repo, m, &text);
 	if (m->is_base)
 		put_option(&text, " --timeline ",

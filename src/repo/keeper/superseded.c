@@ -43,10 +43,9 @@ static int get_record(struct repo *r, const struct timeline_id *own,
     struct superseded_list *l, struct tally_errmsg *msg)
 {
 	struct timeline_id id = *own;
-	struct tally_buf raw;
+	struct tally_buf raw = tally_buf(FRAME_RAW_MAX);
 	int err;
 
-	tally_buf_init(&raw, FRAME_RAW_MAX);
 	err = repo_get(r, own, repo_name(own, RECORD_FILE).s, &raw, msg);
 	for (struct tally_reader in = tally_reader(raw.p, raw.len);
 	     !err && in.left >= RECORD_ITEM_LEN;) {
@@ -73,10 +72,9 @@ static bool is_empty(const struct superseded *s)
 static int put_record(struct repo *r, const struct timeline_id *own,
     const struct superseded_list *l, struct tally_errmsg *msg)
 {
-	struct tally_buf raw;
+	struct tally_buf raw = tally_buf(FRAME_RAW_MAX);
 	int err;
 
-	tally_buf_init(&raw, FRAME_RAW_MAX);
 	for (const struct superseded *s = l->items; s != l->items + l->count;
 	     s++) {
 		if (is_empty(s))

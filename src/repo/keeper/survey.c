@@ -34,13 +34,12 @@ static int reread(struct marking *k, const struct chunk_ref *ref, bool is_blob,
     struct tally_errmsg *why)
 {
 	struct tally_errmsg msg = {""};
-	struct tally_buf raw;
+	struct tally_buf raw = tally_buf(FRAME_RAW_MAX);
 	int err;
 
 	if (!k->repo->corrupt.len ||
 	    !repo_is_corrupt(k->repo, chunk_ref_name(k->id, ref).s))
 		return 0;
-	tally_buf_init(&raw, FRAME_RAW_MAX);
 	err = is_blob ? chunk_ref_get_blob(k->repo, k->id, ref, &raw, &msg)
 		      : chunk_ref_get(k->repo, k->id, ref, &raw, &msg);
 	tally_buf_fini(&raw);
@@ -264,10 +263,9 @@ size_t survey_timelines(const struct catalog *c, struct timeline_id **out)
 static int verify_bases(struct repo *r, const struct catalog *c,
     const struct timeline *t, struct tally_buf *blobs, struct tally_errmsg *msg)
 {
-	struct tally_buf records;
+	struct tally_buf records = tally_buf(SIZE_MAX);
 	int err = 0;
 
-	tally_buf_init(&records, SIZE_MAX);
 	for (size_t i = 0; !err && i < c->count; i++) {
 		const struct manifest *m = &c->items[i];
 
@@ -326,7 +324,8 @@ int survey_verify_archive(struct repo *r, struct catalog *c, struct survey *s,
 {
 	struct timeline *t = &s->timeline;
 	const uint64_t end = timeline_end(t, c);
-	struct tally_buf blobs, raw;
+	struct tally_buf blobs = tally_buf(SIZE_MAX);
+	struct tally_buf raw = tally_buf(FRAME_RAW_MAX);
 	int err;
 
 	if (s->corrupt)
@@ -341,8 +340,6 @@ int survey_verify_archive(struct repo *r, struct catalog *c, struct survey *s,
 		    "the archive reaches revision %" PRIu64
 		    ", but revision %" PRIu64 " is missing",
 		    end, s->ranges[s->range_count - 1].last + 1);
-	tally_buf_init(&blobs, SIZE_MAX);
-	tally_buf_init(&raw, FRAME_RAW_MAX);
 	for (size_t i = 0; i < t->count; i++)
 		tally_buf_put(
 		    &blobs, t->segments[i].chunks.p, t->segments[i].chunks.len);

@@ -319,10 +319,9 @@ int catalog_announce(
     struct repo *r, const struct manifest *m, struct tally_errmsg *msg)
 {
 	const struct repo_name name = manifest_name(m);
-	struct tally_buf names;
+	struct tally_buf names = tally_buf(2 * RECENT_BYTES);
 	int err;
 
-	tally_buf_init(&names, 2 * RECENT_BYTES);
 	err = get_recent(r, m->timeline.cluster, &names, msg);
 	tally_buf_put(&names, name.s, strlen(name.s) + 1);
 	while (names.len > RECENT_BYTES)
@@ -353,10 +352,9 @@ int catalog_complete(struct repo *r, struct catalog *c, const uint8_t *cluster,
     struct tally_errmsg *msg)
 {
 	bool has_read[2] = {false, false};
-	struct tally_buf known;
+	struct tally_buf known = tally_buf(SIZE_MAX);
 	int err;
 
-	tally_buf_init(&known, SIZE_MAX);
 	err = get_recent(r, cluster, &known, msg);
 	if (!err)
 		err = request_all(r, c, &known, msg);

@@ -288,10 +288,9 @@ int manifest_load(struct repo *r, struct manifest *m, struct tally_buf *known,
 	struct tally_errmsg why = {""};
 	struct tally_bytes names = {NULL, 0};
 	struct frame_head head;
-	struct tally_buf raw;
+	struct tally_buf raw = tally_buf(MANIFEST_MAX);
 	int err;
 
-	tally_buf_init(&raw, MANIFEST_MAX);
 	err = repo_get(r, m->is_base ? &m->timeline : NULL, name.s, &raw, &why);
 	m->stored_size = r->stored.len;
 	/* A corrupt head must not assign the backup to another timeline. */
@@ -400,10 +399,9 @@ int manifest_put_digest(
 int manifest_get_digest(
     struct repo *r, struct manifest *m, struct tally_errmsg *msg)
 {
-	struct tally_buf raw;
+	struct tally_buf raw = tally_buf(2 * BACKUP_HASH_LEN);
 	int err;
 
-	tally_buf_init(&raw, 2 * BACKUP_HASH_LEN);
 	err = get_verdict(r, m, DIGEST_FILE, &raw, msg);
 	m->has_digest = raw.len == 2 * BACKUP_HASH_LEN;
 	if (m->has_digest) {

@@ -193,12 +193,11 @@ static int check_listed(struct repo *r, const struct manifest *m,
     struct tally_buf *hashes, struct tally_errmsg *msg)
 {
 	const size_t count = chunk_sort(hashes->p, hashes->len / BLOB_HASH_LEN);
-	struct tally_buf records, blobs;
+	struct tally_buf records = tally_buf(SIZE_MAX);
+	struct tally_buf blobs = tally_buf(SIZE_MAX);
 	uint64_t unlisted = 0;
 	int err = 0;
 
-	tally_buf_init(&records, SIZE_MAX);
-	tally_buf_init(&blobs, SIZE_MAX);
 	for (size_t i = 0; !err && count && i < m->layer_count; i++)
 		err = layer_list_chunks(
 		    r, &m->timeline, &m->layers[i], &records, &blobs, msg);

@@ -468,15 +468,14 @@ static int write_pages(struct writing *w, const struct catalog *catalog)
 static int encode_manifest(
     struct writing *w, const struct catalog *catalog, struct tally_buf *out)
 {
-	struct tally_buf known, raw;
+	struct tally_buf known = tally_buf(SIZE_MAX);
+	struct tally_buf raw = tally_buf(SIZE_MAX);
 	int err = list_pinned(w, &w->m);
 
 	w->m.member_bytes = 0;
 	for (size_t i = 0; i < chunk_refs_count(&w->pinned); i++)
 		w->m.member_bytes +=
 		    tar_member_bytes(chunk_refs_at(&w->pinned, i)->size);
-	tally_buf_init(&known, SIZE_MAX);
-	tally_buf_init(&raw, SIZE_MAX);
 	for (size_t i = 0; i < catalog->count; i++) {
 		const struct repo_name name = manifest_name(&catalog->items[i]);
 
@@ -619,10 +618,9 @@ static char *receipt_path(const char *data_dir, const struct timeline_id *t)
 {
 	char *dir = realpath(data_dir, NULL);
 	uint64_t hash = tally_hash(tally_bytes_str(dir ? dir : data_dir));
-	struct tally_buf ids;
+	struct tally_buf ids = tally_buf(SIZE_MAX);
 	glob_t files = {0};
 
-	tally_buf_init(&ids, SIZE_MAX);
 	(void)!tally_file_get("/etc/machine-id", &ids, NULL);
 	(void)glob("/sys/class/net/*/device/net/*/address", 0, NULL, &files);
 	for (size_t i = 0; i < files.gl_pathc; i++)

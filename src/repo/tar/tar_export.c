@@ -295,11 +295,10 @@ static int digest_file(
 static int digest_members(
     struct tar_export *e, struct digest *d, struct tally_errmsg *msg)
 {
-	struct tally_buf raw;
+	struct tally_buf raw = tally_buf(FRAME_RAW_MAX);
 	bool is_corrupt = false;
 	int err = lay_out(e, msg);
 
-	tally_buf_init(&raw, FRAME_RAW_MAX);
 	for (size_t i = 0; !err && i < e->count; i++) {
 		struct tally_errmsg why = {""};
 

@@ -224,14 +224,13 @@ int tar_store_open(struct object_store *outer, const char *name,
 	    .remove = tar_remove,
 	    .list = tar_list};
 	struct tar_store *s = tally_new(struct tar_store);
-	struct tally_buf block;
+	struct tally_buf block = tally_buf(2 * USTAR_BLOCK);
 	int err;
 
 	*s = (struct tar_store){.base = {&backend},
 	    .outer = outer,
 	    .fd = -1,
 	    .name = tally_strdup(name)};
-	tally_buf_init(&block, 2 * USTAR_BLOCK);
 	err =
 	    outer ? object_stat(outer, name, &s->size, msg) : open_file(s, msg);
 	if (!err)
