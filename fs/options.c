@@ -3,7 +3,6 @@
 
 #include "fs/options.h"
 
-#include <errno.h>
 #include <grp.h>
 #include <limits.h>
 #include <pwd.h>

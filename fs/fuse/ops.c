@@ -4,7 +4,6 @@
 
 #include "fs/fuse/ops_priv.h"
 
-#include <errno.h>
 #include <linux/fuse.h>
 #include <inttypes.h>
 #include <stdlib.h>

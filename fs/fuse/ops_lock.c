@@ -7,7 +7,6 @@
 #include "fs/fuse/ops_priv.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <sys/file.h>
 

@@ -32,7 +32,6 @@
 
 #include "fs/fuse/ops_priv.h"
 
-#include <stdlib.h>
 #include <unistd.h>
 
 #include "fs/core/attr_cache.h"

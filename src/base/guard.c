@@ -14,7 +14,6 @@
 
 #include "base/guard.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
 #include <sched.h>

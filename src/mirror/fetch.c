@@ -5,7 +5,6 @@
 
 #include "mirror/fetch.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>

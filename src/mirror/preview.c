@@ -12,7 +12,6 @@
 
 #include "mirror/preview.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <mntent.h>
 #include <poll.h>

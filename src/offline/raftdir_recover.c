@@ -12,7 +12,6 @@
 #include <unistd.h>
 
 #include "base/file.h"
-#include "base/mem.h"
 #include "wire/cmd.h"
 
 #ifdef CLIENTS_ONLY

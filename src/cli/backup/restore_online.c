@@ -12,7 +12,6 @@
 
 #include "base/duration.h"
 #include "base/file.h"
-#include "base/mem.h"
 #include "cli/columns.h"
 #include "repo/snapshot/snapshot.h"
 #include "repo/tar/tar.h"

@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "wire/path.h"
 #include "wire/units.h"
 
 static void print_size(const char *label, const cJSON *json)

@@ -10,7 +10,6 @@
 
 #include "cli/cli.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdlib.h>

@@ -11,7 +11,6 @@
 #include "cli/offline/dir.h"
 
 #include <dirent.h>
-#include <errno.h>
 #include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>

@@ -9,7 +9,6 @@
 #include <string.h>
 
 #include "base/libc.h"
-#include "base/mem.h"
 #include "mirror/mirror.h"
 
 enum {

@@ -12,9 +12,7 @@
 #include "repo/restore/resolve.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <sys/param.h>
 
 #include "base/file.h"
 #include "base/mem.h"

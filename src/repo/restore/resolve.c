@@ -13,7 +13,6 @@
 #include "base/mem.h"
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/keeper/survey.h"
-#include "wire/op.h"
 
 enum { SHOWN_MAX = 3 }; /* ranges or clusters in a message */
 

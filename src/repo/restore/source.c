@@ -11,7 +11,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/file.h"
 #include "base/mem.h"
 #include "repo/restore/unpack.h"
 #include "repo/snapshot/manifest_priv.h"

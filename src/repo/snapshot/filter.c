@@ -4,8 +4,6 @@
 
 #include "repo/snapshot/filter.h"
 
-#include <string.h>
-
 #include "fsm/tenant/tenant.h"
 #include "wire/api_key.h"
 #include "wire/entry.h"
