@@ -436,6 +436,8 @@ void cli_print_entry(enum tally_space space, struct tally_bytes path);
 void cli_print_patch(struct tally_bytes patch);
 /* Print each string in the array object[name] on a line, after prefix. */
 void cli_print_list(const cJSON *object, const char *name, const char *prefix);
+/* Print that member of a response as a warning, if it is present. */
+void cli_print_warning(const cJSON *json, const char *name);
 /* Print json as one line of JSON. */
 void cli_print_json(const cJSON *json);
 /* Print a scalar, or an array of scalars, as one line. */

@@ -213,6 +213,14 @@ double cli_number(const cJSON *object, const char *name)
 	return cJSON_IsNumber(item) ? item->valuedouble : 0;
 }
 
+void cli_print_warning(const cJSON *json, const char *name)
+{
+	(void)fflush(stdout);
+	if (*cli_field(json, name))
+		(void)fprintf(
+		    stderr, "tally: warning: %s\n", cli_field(json, name));
+}
+
 void cli_print_json(const cJSON *json)
 {
 	char *text = cJSON_PrintUnformatted(json);

@@ -13,13 +13,6 @@
 #include "repo/snapshot/snapshot.h"
 #include "wire/point.h"
 
-static void print_warning(const cJSON *json, const char *member)
-{
-	if (*cli_field(json, member))
-		(void)fprintf(
-		    stderr, "tally: warning: %s\n", cli_field(json, member));
-}
-
 const char *cli_backup_name(const char *word)
 {
 	const size_t len = strlen(POINT_BACKUP_PREFIX);
@@ -112,7 +105,7 @@ int cli_backup_drill(struct cli *c)
 	cli_begin(c, "backup_drill_status");
 	status = cli_poll(c, "done", "total");
 	if (!status)
-		print_warning(cli_json(c), "warning");
+		cli_print_warning(cli_json(c), "warning");
 	if (status || cli_state_is(c, "done"))
 		return status ? status : cli_print_response(c);
 	return cli_fail(c, NULL, TALLY_EIO,
@@ -151,8 +144,8 @@ void cli_print_backups(const cJSON *json)
 		    "it is unreachable\n",
 		    cJSON_IsString(b) ? b->valuestring : "");
 	}
-	print_warning(json, "latest_error");
-	print_warning(json, "warning");
+	cli_print_warning(json, "latest_error");
+	cli_print_warning(json, "warning");
 	columns_begin(&t, "id|state|created|>entries|>bytes|>added|type|tenant|"
 			  "cluster|location|checksum|label");
 	cJSON_ArrayForEach(b, cJSON_GetObjectItem(json, "backups"))
@@ -296,7 +289,7 @@ void cli_print_manifest(const cJSON *json)
 {
 	cJSON *summary = cJSON_Duplicate(json, true);
 
-	print_warning(json, "warning");
+	cli_print_warning(json, "warning");
 	cJSON_DeleteItemFromObject(summary, "warning");
 	cli_print_flat(summary);
 	cJSON_Delete(summary);
@@ -323,7 +316,7 @@ int cli_backup_show(struct cli *c)
 
 void cli_print_verified(const cJSON *json)
 {
-	print_warning(json, "warning");
+	cli_print_warning(json, "warning");
 	(void)puts("ok");
 }
 
@@ -337,7 +330,7 @@ int cli_backup_verify(struct cli *c)
 
 void cli_print_deleted(const cJSON *json)
 {
-	print_warning(json, "warning");
+	cli_print_warning(json, "warning");
 	(void)puts(cli_field(json, "id"));
 }
 

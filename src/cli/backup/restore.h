@@ -28,7 +28,4 @@ void cli_print_undo(const struct cli *c, const char *command);
 /* Entries that one command can change without a noticeable pause. */
 enum { CLI_LARGE_CHANGE = 10000 };
 
-/* Print that member of a response as a warning, if it is present. */
-void cli_print_warning(const cJSON *json, const char *name);
-
 #endif

@@ -86,14 +86,6 @@ void cli_restore_print_keys(const cJSON *json)
 		columns_print(keys, names, names);
 }
 
-void cli_print_warning(const cJSON *json, const char *name)
-{
-	(void)fflush(stdout);
-	if (*cli_field(json, name))
-		(void)fprintf(
-		    stderr, "tally: warning: %s\n", cli_field(json, name));
-}
-
 int cli_restore_conclude(const struct cli *c, const cJSON *json)
 {
 	struct tally_errmsg msg;
