@@ -543,7 +543,8 @@ static int begin(struct layout *l, const struct layout_candidate *c,
 
 	/* The original of a name that is not ours has been returned already. */
 	for (size_t i = 0; l->target.originals.n && i < c->plan.changes.n; i++)
-		if (!tree_find(&l->owned, c->plan.changes.v[i].path))
+		if (c->plan.changes.v[i].change != TREE_CHANGE &&
+		    !tree_find(&l->owned, c->plan.changes.v[i].path))
 			(void)tally_file_remove_tree(&l->target.originals_dir,
 			    c->plan.changes.v[i].path, NULL);
 	if (!(err = make_afresh(&l->dir, UNDO, &undo, msg)) &&

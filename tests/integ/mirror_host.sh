@@ -105,6 +105,20 @@ test_deleting_the_key_of_an_adopted_file_returns_the_original() {
 	not test -e lent/conf
 }
 
+test_a_new_mode_of_the_directory_retains_the_originals() {
+	name=made
+	tally set made/a 1
+	once
+	echo original >made/conf
+	tally set made/conf 1
+	once --adopt
+	tally chmod 750 made
+	once
+	tally delete made/conf
+	once
+	has_content made/conf original
+}
+
 test_a_file_system_without_claims_causes_a_warning() {
 	mkdir ram
 	tally set plain/a 1
