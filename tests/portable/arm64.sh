@@ -5,6 +5,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 [ "$(uname -m)" = x86_64 ] || skip "needs an x86-64 host"
+PATH=$top_srcdir/build-portable/qemu/usr/bin:$PATH
 require aarch64-linux-gnu-gcc qemu-aarch64
 sysroot=$top_srcdir/build-portable/arm64
 [ -d "$sysroot" ] || skip "the arm64 libraries are missing; run contrib/setup --portable"

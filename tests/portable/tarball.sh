@@ -99,7 +99,7 @@ exercise() {
 	kill_daemon
 	use_daemon "$work/n2"
 	wait_for tally set survived yes
-	prints yes cat $root/srv/keys/survived
+	wait_for has_content $root/srv/keys/survived yes
 	umount $root/srv
 	expect_status 0 tally log-info -D "$work/n1/data"
 }

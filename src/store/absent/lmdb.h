@@ -30,6 +30,7 @@ typedef enum {
 	MDB_FIRST, MDB_GET_CURRENT, MDB_LAST, MDB_NEXT, MDB_PREV, MDB_SET_RANGE,
 } MDB_cursor_op;
 
+enum { MDB_INTEGERKEY = 8 }; /* as in the file, which page_reader.c parses */
 enum { /* flags and errors; the values need only differ */
 	MDB_APPEND = 1000, MDB_BAD_DBI, MDB_BAD_TXN, MDB_CORRUPTED,
 	MDB_CP_COMPACT, MDB_CREATE, MDB_CURSOR_FULL, MDB_INCOMPATIBLE,
