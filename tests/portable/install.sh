@@ -29,6 +29,8 @@ on db1 /usr/local/sbin/tallyd-setup init
 on db1 cat /var/lib/tally/secret | on db2 /usr/local/sbin/tallyd-setup join db1
 expect one run db2 'tally get site/conf'
 run db1 'tally backup create first && systemctl start tally-drill.service'
+on db2 sh -c 'echo "misspelled: 1" >>/etc/tally/tally.yaml'
+refused 2 misspelled run db2 'tallyd --check-config'
 
 step "fstab mounts the store"
 documented db1 mount

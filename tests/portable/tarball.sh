@@ -156,13 +156,8 @@ test_a_user_mounts_with_fusermount3() {
 	prints mine cat user/result
 }
 
-# This libcurl also has an OpenSSL of its own, version 1.1.
-test_s3_with_libcurl_7_76() {
-	use_libc el9
+exercise_s3() {
 	. "$top_srcdir/tests/lib/sh/minio.sh"
-	cp "$libc_from"/lib{pthread.so.0,dl.so.2,rt.so.1,resolv.so.2} $root/lib64
-	ldd "$el9/lib/libcurl.so.4" | awk -v dir="$el9" 'index($3, dir) == 1 { print $3 }' |
-		xargs cp -t $root/lib64 "$el9/lib/libcurl.so.4"
 	start_minio
 	use_s3_for_blobs
 	start_configured node 'backup: {s3: "s3://tally/a b+c"}'
@@ -170,13 +165,28 @@ test_s3_with_libcurl_7_76() {
 	tally set /blobs/large - <blob
 	tally set greeting hello
 	tally backup create first
-	grep -aq '7\.76\.1' $root/lib64/libcurl.so.4
-	expect_match libcurl "/proc/$daemon_pid/maps"
 	tally delete greeting
 	tally delete /blobs/large
 	tally restore --from 's3://tally/a b+c' --yes
 	prints hello tally get greeting
 	tally get /blobs/large | cmp - blob
+}
+
+# This libcurl has OpenSSL 1.1.
+test_s3_with_libcurl_7_76() {
+	use_libc el9
+	cp "$libc_from"/lib{pthread.so.0,dl.so.2,rt.so.1,resolv.so.2} $root/lib64
+	ldd "$el9/lib/libcurl.so.4" | awk -v dir="$el9" 'index($3, dir) == 1 { print $3 }' |
+		xargs cp -t $root/lib64 "$el9/lib/libcurl.so.4"
+	grep -aq '7\.76\.1' $root/lib64/libcurl.so.4
+	exercise_s3
+}
+
+# This one brings a second OpenSSL 3, zlib, Zstandard and Nettle into the process.
+test_s3_with_the_hosts_libcurl() {
+	PATH=$tree/bin:$tree/sbin:$PATH
+	exercise_s3
+	expect_match 'libssl\.so\.3' "/proc/$daemon_pid/maps"
 }
 
 run_tests "$@"
