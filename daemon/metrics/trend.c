@@ -12,6 +12,7 @@
 
 #include "base/mem.h"
 #include "daemon/metrics/metrics_priv.h"
+#include "daemon/metrics/usage.h"
 
 #define NS_PER_HOUR (INT64_C(3600) * NS_PER_S)
 
@@ -96,7 +97,7 @@ void trend_tick(struct trend *t, tally_nsec real_ns)
 {
 	struct trend_row *row = trend_row(t, real_ns);
 	uint64_t now[TREND_COUNTERS] = {
-	    [TREND_CLIENT_ERRORS] = metrics_get(METRIC_HTTP_4XX),
+	    [TREND_CLIENT_ERRORS] = usage_client_errors(),
 	    [TREND_SERVER_ERRORS] = metrics_get(METRIC_HTTP_5XX)};
 
 	for (enum metric m = METRIC_HTTP_1XX; m <= METRIC_HTTP_5XX; m++)

@@ -62,6 +62,41 @@ void usage_count_error(int err)
 		usage_errors[i] += usage_codes[i] == err;
 }
 
+/* Correct programs get these results all the time: a mount looks up a name
+ * before it creates it, and a lock or a comparison exists in order to fail.
+ * contrib/grafana/tallyfs.json has the same list. */
+static bool is_ordinary(int err)
+{
+	switch (err) {
+	case TALLY_ENOTFOUND:
+	case TALLY_ENODATA:
+	case TALLY_ESTALE:
+	case TALLY_EEXIST:
+	case TALLY_ECOMPARE:
+	case TALLY_ENOKEY:
+	case TALLY_EPRECOND:
+	case TALLY_ELOCKED:
+	case TALLY_ENOTDIR:
+	case TALLY_EISDIR:
+	case TALLY_ENOTEMPTY:
+	case TALLY_EXDEV:
+		return true;
+	default:
+		return false;
+	}
+}
+
+uint64_t usage_client_errors(void)
+{
+	uint64_t n = 0;
+
+	for (size_t i = 0; i < USAGE_CODES; i++)
+		if (tally_err_http(usage_codes[i]) < 500 &&
+		    !is_ordinary(usage_codes[i]))
+			n += usage_errors[i];
+	return n;
+}
+
 /* --- API keys: a set-associative table. Key IDs are random. */
 
 struct usage_key *usage_key_get(

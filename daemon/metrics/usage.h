@@ -30,6 +30,9 @@ void usage_count_failure(const struct op *op, int err);
 void usage_observe(const struct op *op, uint64_t duration_ns);
 /* Count an error response by its code, whether or not it had an operation. */
 void usage_count_error(int err);
+/* Return the number of responses with a 4xx status, without those that only
+ * report the state of the data, such as a missing key or a held lock. */
+uint64_t usage_client_errors(void);
 
 /* Return a reference to the counters of an API key, or NULL if every slot that
  * could hold them is referenced. */

@@ -11,6 +11,7 @@
 
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
+#include "daemon/metrics/usage.h"
 
 enum {
 	SAMPLES = ACTIVITY_WINDOW_MAX_S + 1,
@@ -127,7 +128,7 @@ static void read_counters(const struct http_stats *http, struct sample *s)
 	(void)clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &cpu);
 	s->mono_ns = tally_clock_mono_ns();
 	s->cpu_ns = (tally_nsec)cpu.tv_sec * NS_PER_S + cpu.tv_nsec;
-	s->client_errors = http->errors_4xx;
+	s->client_errors = usage_client_errors();
 	s->server_errors = http->errors_5xx;
 	metrics_hist_get(METRIC_H_REQUEST_READ, &s->latency);
 	metrics_hist_get(METRIC_H_REQUEST_WRITE, &writes);

@@ -22,7 +22,7 @@ enum {
 struct activity_window {
 	double reads_per_s; /* including listings */
 	double writes_per_s;
-	double client_errors_per_s; /* status 4xx */
+	double client_errors_per_s; /* see usage_client_errors */
 	double server_errors_per_s; /* status 5xx */
 	double timed;               /* requests that the latency covers */
 	double p50_ms, p95_ms, p99_ms;

@@ -32,7 +32,7 @@ returns() {
 }
 
 make_traffic() {
-	on 1 set k v && on 2 get k && ! on 3 get absent
+	on 1 set k v && on 2 get k && ! on 3 get absent && ! on 3 incr k
 }
 
 exposition_passes_promtool() {
