@@ -202,6 +202,9 @@ struct peer_info {
 	uint64_t revision; /* visible there when it last reported; 0 for self */
 	uint64_t lag_entries;
 	int64_t lag_ms;
+	/* Neither the leader nor this node has had contact with it, so
+	 * lag_entries is the whole log. */
+	bool is_lag_unknown;
 	int64_t last_contact_ms; /* 0 for self, -1 = never */
 	int64_t rtt_us;          /* -1 = unknown */
 	bool has_clock;          /* clock_ms is known */

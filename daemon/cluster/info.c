@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "daemon/cluster/cluster_priv.h"
@@ -93,7 +94,23 @@ struct coverage_report cluster_own_chunks(const struct cluster *cl)
 
 /* --- members */
 
-static void info_progress(const struct cluster *cl, const struct info_leader *l,
+/* A new leader knows nothing of a member's log until the member responds, which
+ * a dead one never does. Its last status says what it had, and since when it
+ * has received nothing. */
+static void info_last_known(const struct peer_entry *e, struct peer_info *out)
+{
+	const bool is_lost = out->state == PEER_UNREACHABLE;
+
+	if (!e || !e->has_status) {
+		out->is_lag_unknown = is_lost;
+		return;
+	}
+	out->match_index = e->status.commit_index;
+	if (is_lost && out->lag_ms)
+		out->lag_ms = MAX(out->lag_ms, out->last_contact_ms);
+}
+
+static void info_progress(struct cluster *cl, const struct info_leader *l,
     const struct node_member *m, struct peer_info *out)
 {
 	out->match_index = m->match_index;
@@ -106,6 +123,8 @@ static void info_progress(const struct cluster *cl, const struct info_leader *l,
 	}
 	if (out->lag_ms < 0)
 		out->lag_ms = 0;
+	if (!out->match_index && !out->is_self && m->role != MSG_ROLE_SPARE)
+		info_last_known(cluster_find_peer(cl, m->id), out);
 	out->lag_entries =
 	    l->commit > out->match_index ? l->commit - out->match_index : 0;
 }
@@ -188,11 +207,11 @@ static void info_member(struct cluster *cl, const struct info_leader *l,
 	};
 	memcpy(out->address, m->address, sizeof(out->address));
 	memcpy(out->name, m->name, sizeof(out->name));
-	info_progress(cl, l, m, out);
 	if (m->id == cl->opts.id)
 		info_self(cl, out);
 	else
 		info_other(cl, cluster_find_peer(cl, m->id), out);
+	info_progress(cl, l, m, out);
 	if (out->is_leader) { /* lag is relative to the leader */
 		out->lag_entries = 0;
 		out->lag_ms = 0;

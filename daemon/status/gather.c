@@ -87,7 +87,9 @@ static void derive_redundancy(struct status *s)
 		if (m->role == MSG_ROLE_SPARE)
 			continue;
 		s->max_lag_ms = MAX(s->max_lag_ms, m->lag_ms);
-		s->max_lag_entries = MAX(s->max_lag_entries, m->lag_entries);
+		if (!m->is_lag_unknown)
+			s->max_lag_entries =
+			    MAX(s->max_lag_entries, m->lag_entries);
 		if (m->role != MSG_ROLE_VOTER)
 			continue;
 		voters[s->voters++] =

@@ -12,9 +12,9 @@ static const struct {
     {"tally_peer_match_index", "gauge",
 	"Highest log index replicated to a member."},
     {"tally_peer_lag_entries", "gauge",
-	"Committed entries that a member does not have."},
+	"Committed entries that a member does not have; -1 if unknown."},
     {"tally_peer_lag_seconds", "gauge",
-	"Age of the first entry that a member does not have."},
+	"Age of the first entry that a member does not have; -1 if unknown."},
     {"tally_peer_last_contact_seconds", "gauge",
 	"Time since the last status from a member; -1 if none."},
     {"tally_peer_rtt_seconds", "gauge",
@@ -35,7 +35,8 @@ static double seconds(int64_t duration, double per_s)
 static double member_value(const struct peer_info *m, size_t family)
 {
 	const double values[MEMBER_FAMILIES] = {(double)m->match_index,
-	    (double)m->lag_entries, seconds(m->lag_ms, MS_PER_S),
+	    m->is_lag_unknown ? -1 : (double)m->lag_entries,
+	    seconds(m->is_lag_unknown ? -1 : m->lag_ms, MS_PER_S),
 	    seconds(m->last_contact_ms, MS_PER_S), seconds(m->rtt_us, US_PER_S),
 	    m->state != PEER_UNREACHABLE, (double)m->errors};
 

@@ -125,7 +125,8 @@ static void check_backlog(struct verdict *v, const struct status_member *member)
 	const struct peer_info *m = &member->info;
 
 	/* Only a voter is expected to have caught up. */
-	if (m->lag_entries > BACKLOG_ENTRIES && m->role != MSG_ROLE_SPARE)
+	if (m->lag_entries > BACKLOG_ENTRIES && !m->is_lag_unknown &&
+	    m->role != MSG_ROLE_SPARE)
 		verdict_add(v,
 		    m->role == MSG_ROLE_VOTER ? VERDICT_WARNING
 					      : VERDICT_NOTICE,

@@ -268,6 +268,8 @@ static void member_row(struct panel *p, const struct status_member *m)
 	if (strcmp(m->lag_verdict, "unknown") != 0)
 		(void)snprintf(lag, sizeof(lag), "lag %s (%s)",
 		    MS(m->info.lag_ms), m->lag_verdict);
+	else if (m->info.lag_ms && !m->info.is_lag_unknown)
+		(void)snprintf(lag, sizeof(lag), "lag %s", MS(m->info.lag_ms));
 	row(p, "%-20.20s %-8s %-13s %s", m->label,
 	    is_leader ? "leader" : m->role, m->status, lag);
 }
