@@ -293,6 +293,8 @@ libdaemon_a_SOURCES = \
 	daemon/snapshot/snapshot_priv.h \
 	daemon/status/activity.c \
 	daemon/status/activity.h \
+	daemon/status/copies.c \
+	daemon/status/copies.h \
 	daemon/status/gather.c \
 	daemon/status/json.c \
 	daemon/status/prometheus.c \
@@ -370,6 +372,7 @@ ui_assets = \
 	$(srcdir)/daemon/ui/assets/logs.js \
 	$(srcdir)/daemon/ui/assets/overview.js \
 	$(srcdir)/daemon/ui/assets/rollouts.js \
+	$(srcdir)/daemon/ui/assets/topics.js \
 	$(srcdir)/daemon/ui/assets/undo.js \
 	$(srcdir)/daemon/ui/assets/style.css \
 	$(END)

@@ -98,8 +98,9 @@ SHAPES = {
         activity?: {window_s, reads_per_s: number, writes_per_s: number, client_errors_per_s: number,
             server_errors_per_s: number, cpu_percent: number, memory_percent: number, p50_ms?: number,
             p95_ms?: number, p99_ms?: number, tenants?: [{tenant, requests_per_s: number}]},
-        history?: [{time_ms, reads: number, writes: number, client_errors: number,
-            server_errors: number, bytes, p50_ms: number?, p99_ms: number?}]}""",
+        history?: [SECOND], copies?: [{id, history: [SECOND]}]}""",
+    "SECOND": """{time_ms, reads: number, writes: number, client_errors: number,
+        server_errors: number, bytes, p50_ms: number?, p99_ms: number?}""",
     "TENANT_STATUS": """{tenant, version: string, ready, store: {entries, bytes, max_bytes},
         disk: {free_bytes}, max_value_size, max_blob_size, blobs_grace_s}""",
 }

@@ -16,11 +16,13 @@
 
 #include "daemon/api/read_barrier.h"
 
+#include <string.h>
 #include <sys/param.h>
 
 #include "daemon/api/audit.h"
 #include "daemon/repair/compact.h"
 #include "fsm/fsm.h"
+#include "wire/op_args.h"
 
 enum {
 	WAIT_MAX_MS = 2000,
@@ -174,6 +176,16 @@ static bool has_moved(const struct request *r, uint64_t ino)
 	return ino && is_newer(r, fsm_moved_key(buf, ino));
 }
 
+/* Report whether the response depends on the modes of the target's ancestors.
+ */
+static bool depends_on_ancestors(const struct request *r)
+{
+	const struct fs_read_args *a = r->args.own;
+
+	return r->client.caller.flags & CMD_CALLER_CHECK_MODES ||
+	       (strcmp(r->op->name, "fs_read") == 0 && a->hide_private);
+}
+
 /* Report whether an outdated snapshot can serve the read, because its target
  * has not been modified since. */
 static bool is_current_for_target(struct read *rd)
@@ -186,10 +198,8 @@ static bool is_current_for_target(struct read *rd)
 	struct view *v = &r->view;
 	struct tally_bytes key;
 
-	/* A mode check also depends on the target's ancestors. */
 	if (rd->barrier < OP_BARRIER_PATH || revision < a->min_revision ||
-	    apply_executed(apply) < rd->index ||
-	    r->client.caller.flags & CMD_CALLER_CHECK_MODES)
+	    apply_executed(apply) < rd->index || depends_on_ancestors(r))
 		return false;
 	/* The index does not cover the root or a new tenant. */
 	if (request_open_view(r, 0) || !v->scope.tenant ||

@@ -4,6 +4,8 @@
 
 #include "daemon/handlers/compare.h"
 
+#include <sys/stat.h>
+
 #include "daemon/api/reply.h"
 
 /* --- Reading */
@@ -136,10 +138,44 @@ void pair_put_name(const struct pair *p, struct json_writer *out)
 	    tally_kind_name(p->has_new ? p->new.kind : p->old.kind));
 }
 
-void pair_put_patch(const struct pair *p, struct json_writer *out)
+bool path_is_private(struct store_txn *t, const struct query_scope *scope,
+    struct tally_bytes path)
 {
+	for (size_t len = 0; len <= path.len; len++) {
+		struct tally_attr attr;
+		int err;
+
+		if (len && len < path.len && path.p[len] != '/')
+			continue;
+		err = query_stat(t, scope, tally_bytes(path.p, len), &attr);
+		if (err)
+			return err != TALLY_ENOTFOUND && err != TALLY_ENOTDIR;
+		if (attr.kind != TALLY_KIND_DIR)
+			return !(attr.mode & S_IROTH);
+		/* The top is normally open only to the group of the socket. */
+		if (!(attr.mode & (len ? S_IXOTH : S_IXGRP | S_IXOTH)))
+			return true;
+	}
+	return false;
+}
+
+void pair_put_patch(
+    const struct comparison *c, const struct pair *p, struct json_writer *out)
+{
+	const struct side *sides[] = {&c->old, &c->new, &c->now};
+	const bool has_value = (p->has_old && p->old.kind != TALLY_KIND_DIR) ||
+			       (p->has_new && p->new.kind != TALLY_KIND_DIR);
 	struct tally_buf text = tally_buf(REPLY_MAX);
 
+	for (int i = 0; c->now.txn && has_value && i < 3; i++) {
+		struct query_scope scope = sides[i]->scope;
+
+		scope.space = p->space;
+		if (path_is_private(sides[i]->txn, &scope, p->path)) {
+			json_bool(out, "private", true);
+			return;
+		}
+	}
 	pair_patch(p, &text);
 	json_bytes(out, "patch", tally_buf_bytes(&text));
 	if (!out->buf->err)

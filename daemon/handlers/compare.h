@@ -25,6 +25,7 @@ struct comparison {
 	const struct cmd_caller *caller;
 	struct tally_bytes top; /* that the client named */
 	struct side old, new;
+	struct side now; /* if it has a txn, private patches are omitted */
 };
 
 /* Validate the path argument of r and set the caller and top in out, narrowed
@@ -46,8 +47,15 @@ int pair_get(struct comparison *c, enum tally_space space,
 int pair_get_contents(struct comparison *c, struct pair *p) TALLY_MUST_CHECK;
 /* Append the JSON members "space", "path" and "kind". */
 void pair_put_name(const struct pair *p, struct json_writer *out);
-/* Append the member "patch" with the result of pair_patch. */
-void pair_put_patch(const struct pair *p, struct json_writer *out);
+/* Append the member "patch" with the result of pair_patch. If c->now is set,
+ * and the entry is private then or in either state, append "private" instead.
+ */
+void pair_put_patch(
+    const struct comparison *c, const struct pair *p, struct json_writer *out);
+/* Return whether other users may not read path, or search a directory above it.
+ * If in doubt, it is private. Any thread. */
+bool path_is_private(struct store_txn *t, const struct query_scope *scope,
+    struct tally_bytes path);
 
 /* Append the member "gaps": those of the window that overlap the top, lack
  * changes after a revision, and that the client may know about. */

@@ -33,7 +33,7 @@ struct diff {
 	struct source old, new;
 	struct comparison compare;
 	uint64_t limit;
-	bool has_patches;
+	bool has_patches, hides_private;
 	bool is_of_backups;
 
 	/* The position, and the last namespace to compare. */
@@ -137,7 +137,7 @@ static int diff_path(struct diff *d, struct tally_bytes path)
 	    : !p.has_new ? "deleted"
 			 : "modified");
 	if (d->has_patches)
-		pair_put_patch(&p, out);
+		pair_put_patch(&d->compare, &p, out);
 	json_end(out);
 	d->has_item = true;
 	tally_buf_reset(&d->cursor);
@@ -231,6 +231,9 @@ static int run_diff(struct job *j)
 
 	if (err)
 		return err;
+	if (d->hides_private)
+		d->compare.now =
+		    (struct side){.txn = d->txn, .scope.tenant = d->tenant};
 	err = source_open(d, &d->old, &d->compare.old);
 	if (!err)
 		err = source_open(d, &d->new, &d->compare.new);
@@ -355,6 +358,7 @@ int handle_diff(struct request *r, const struct diff_args *a)
 	d->old.name = a->from;
 	d->new.name = a->to ? a->to : "now";
 	d->has_patches = !a->name_status;
+	d->hides_private = a->hide_private;
 	d->space = r->space;
 	d->last_space = r->args.common.has_space ? r->space : TALLY_SPACE_BLOBS;
 	if (!err && a->cursor)

@@ -48,6 +48,7 @@ struct dump {
 	struct query_scope scope; /* its space is the one being read */
 	bool includes_blobs;
 	bool is_base; /* of an apply */
+	bool omits_values;
 	uint8_t base_digest[STAGE_DIGEST_LEN];
 	struct history_view past; /* if scope.past is set */
 	struct history_iter cursor;
@@ -209,6 +210,8 @@ static int put_base_entry(
 	    (!tally_bytes_starts(d->path, caller->prefix) ||
 		(request_checks_modes(r) && e->uid != caller->uid)))
 		record->has |= DUMP_IS_FIXED;
+	if (d->omits_values)
+		record->value.len = 0;
 	stage_digest_add(d->base_digest, d->path, e);
 	dump_encode(record, &r->out);
 	d->entries++;
@@ -491,7 +494,10 @@ static int dump_begin(struct request *r, const struct dump_args *a,
 		return request_fail(r, TALLY_EINVAL,
 		    "argument \"base\" requires \"only\", and conflicts with "
 		    "\"point\"");
+	if (a->no_values && !a->base)
+		return request_reject(r, "no_values", "\"base\"");
 	d->is_base = a->base;
+	d->omits_values = a->no_values;
 	if (a->has_only && a->only)
 		r->space = TALLY_SPACE_BLOBS;
 	err = transfer_begin(

@@ -175,12 +175,18 @@ static int on_topic(
 
 static int list_topics(struct request *r, const struct events_args *a)
 {
+	const struct conf *conf = r->host->opts.conf;
 	struct event_walk w = {
 	    .request = r, .left = page_size(a->limit, EVENTS_MAX, EVENTS_MAX)};
 
 	if (a->has_from)
 		return request_reject(r, "from", "\"topic\"");
-	json_array(reply_begin(r), "topics");
+	json_object(reply_begin(r), "retention");
+	json_u64(&r->json, "max_count", conf->events.max_count);
+	json_u64(&r->json, "max_bytes", conf->events.max_bytes);
+	json_u64(&r->json, "max_age_s", conf->events.max_age_s);
+	json_end(&r->json);
+	json_array(&r->json, "topics");
 	return query_list(r->view.txn, &r->view.scope, tally_bytes(NULL, 0),
 	    a->after, on_topic, &w);
 }

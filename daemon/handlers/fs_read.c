@@ -6,6 +6,7 @@
 
 #include "daemon/api/past_read.h"
 #include "daemon/handlers/chunk_grant.h"
+#include "daemon/handlers/compare.h"
 
 enum {
 	LIST_MAX = 4096,            /* entries in a page */
@@ -32,9 +33,10 @@ int handle_fs_read(struct request *r, const struct fs_read_args *a)
 	struct entry e = {0};
 	int err = request_stat(r, &attr);
 
-	(void)a;
 	if (!err && attr.kind == TALLY_KIND_DIR)
 		err = TALLY_EISDIR;
+	if (!err && a->hide_private && r->headers.accepts_raw)
+		return request_reject(r, "hide_private", "a response in JSON");
 	if (!err)
 		err =
 		    query_entry(r->view.txn, &r->view.scope, r->view.path, &e);
@@ -52,7 +54,11 @@ int handle_fs_read(struct request *r, const struct fs_read_args *a)
 		json_object(reply_begin(r), "attr");
 		tally_attr_json(&attr, &r->json);
 		json_end(&r->json);
-		json_bytes(&r->json, "data", e.value);
+		if (a->hide_private &&
+		    path_is_private(r->view.txn, &r->view.scope, r->view.path))
+			json_bool(&r->json, "private", true);
+		else
+			json_bytes(&r->json, "data", e.value);
 	}
 	return reply_send(r, 200, content_type(r));
 }

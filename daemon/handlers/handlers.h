@@ -17,8 +17,9 @@
 #define SCHEMA(name, args)
 #include "wire/op_table.h"
 
-/* Append the metrics of the mirrors of all tenants. */
-void rollout_put_metrics(struct store_txn *t, struct tally_buf *out);
+/* Append the metrics of the mirrors of all tenants, or of "default". */
+void rollout_put_metrics(
+    struct store_txn *t, bool has_all_tenants, struct tally_buf *out);
 
 extern const struct service backup_data_service;
 extern const struct service control_service;

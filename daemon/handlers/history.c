@@ -250,11 +250,14 @@ static int put_item(struct listing *l, struct item *i, bool with_patch)
 		json_bytes(out, "from", i->from);
 	if (i->entries)
 		json_u64(out, "entries", i->entries);
+	if (l->args->hide_private)
+		l->compare.now = (struct side){
+		    .txn = l->txn, .scope.tenant = l->search.tenant};
 	/* A rename changes contents only where it replaces an entry. */
 	if (with_patch && (!i->from.len || i->pair.has_old) &&
 	    !(err = pair_get_contents(&l->compare, &i->pair)) &&
 	    pair_differs(&i->pair))
-		pair_put_patch(&i->pair, out);
+		pair_put_patch(&l->compare, &i->pair, out);
 	return err;
 }
 

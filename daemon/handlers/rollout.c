@@ -225,6 +225,7 @@ struct census {
 	struct store_txn *txn;
 	struct tally_buf *out;
 	int64_t now_ms;
+	bool has_all_tenants;
 	struct tally_buf labels;     /* of the present rollout */
 	size_t *bytes_left;          /* the limit that applies to it */
 	uint32_t counts[CONDITIONS]; /* of its mirrors */
@@ -305,6 +306,9 @@ static int on_counted(const struct rollout *rollout,
 	struct tally_attr unused;
 	int err;
 
+	if (!c->has_all_tenants &&
+	    !tally_tenant_is_default(tally_bytes_str(rollout->tenant)))
+		return 0;
 	if (report) {
 		c->counts[condition_of(rollout, report, c->now_ms)]++;
 		return 0;
@@ -321,10 +325,12 @@ static int on_counted(const struct rollout *rollout,
 	return 0;
 }
 
-void rollout_put_metrics(struct store_txn *t, struct tally_buf *out)
+void rollout_put_metrics(
+    struct store_txn *t, bool has_all_tenants, struct tally_buf *out)
 {
 	static const uint8_t tag = ROLLOUT_TAG;
 	struct census c = {.txn = t,
+	    .has_all_tenants = has_all_tenants,
 	    .out = out,
 	    .now_ms = tally_clock_real_ns() / NS_PER_MS,
 	    .bytes_left = &c.existing_bytes,

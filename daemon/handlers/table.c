@@ -12,6 +12,7 @@
 #include "daemon/recovery/restore.h"
 #include "daemon/recovery/upkeep.h"
 #include "daemon/service/subscribers.h"
+#include "daemon/status/copies.h"
 #include "daemon/status/status.h"
 #include "daemon/status/trend_file.h"
 
@@ -59,6 +60,7 @@ static const struct service *const services[] = {
     &tenant_service,
     &status_service,
     &trend_service,
+    &copies_service,
     &metrics_port_service,
     &control_service,
     &voters_service,

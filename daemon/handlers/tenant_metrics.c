@@ -61,12 +61,16 @@ static void put_family(struct store_txn *t, struct family f, const char *help)
 
 void account_put_metrics(struct request *r)
 {
+	const bool sees_tenants = request_sees_tenants(r);
 	struct store_txn *t;
 
-	if (!request_sees_tenants(r))
+	if (sees_tenants)
+		share_put_metrics(&r->out);
+	if (r->client.is_confined || !r->host->parts.node ||
+	    host_snapshot_latest(r->host, &t))
 		return;
-	share_put_metrics(&r->out);
-	if (!r->host->parts.node || host_snapshot_latest(r->host, &t))
+	rollout_put_metrics(t, sees_tenants, &r->out);
+	if (!sees_tenants)
 		return;
 	put_family(t,
 	    (struct family){.out = &r->out, .name = "tally_tenant_usage"},
@@ -75,5 +79,4 @@ void account_put_metrics(struct request *r)
 	    (struct family){
 		.out = &r->out, .name = "tally_tenant_limit", .is_limit = true},
 	    "The limit on tally_tenant_usage, where there is a fixed one.");
-	rollout_put_metrics(t, &r->out);
 }

@@ -5,6 +5,7 @@
 #include "daemon/handlers/handlers.h"
 
 #include "daemon/metrics/metrics.h"
+#include "daemon/status/copies.h"
 #include "daemon/status/relay.h"
 #include "daemon/status/trend_file.h"
 #include "daemon/ui/asset.h"
@@ -53,10 +54,21 @@ static void on_trend(int err, struct tally_bytes text, void *request)
 	finish_relayed(request, err, text, "text/csv");
 }
 
+static bool is_unreachable(struct host *h, uint64_t id)
+{
+	struct peer_info members[MSG_MEMBERS_MAX];
+
+	for (size_t n = host_members(h, members); n--;)
+		if (members[n].id == id)
+			return members[n].state == PEER_UNREACHABLE;
+	return false;
+}
+
 /* The choices of window are in the order of enum metrics_window. */
 int handle_metrics_history(
     struct request *r, const struct metrics_history_args *a)
 {
+	struct tally_bytes copy = {0};
 	uint64_t other = 0;
 	int err;
 
@@ -64,11 +76,15 @@ int handle_metrics_history(
 		return request_reject(r, "node", "window=30d");
 	if (a->has_node && (err = find_other(r, a->node, &other)))
 		return err;
-	if (other) {
+	if (other && is_unreachable(r->host, other))
+		copy = copies_trend(r->host, other);
+	if (other && !copy.len) {
 		relay_fetch(r->host, other, NULL, on_trend, request_ref(r));
 		return 0;
 	}
-	if (a->window > METRICS_1H)
+	if (other)
+		tally_buf_put(&r->out, copy.p, copy.len);
+	else if (a->window > METRICS_1H)
 		trend_file_render(r->host, &r->out);
 	else
 		metrics_render_history(&r->out, (enum metrics_window)a->window);
@@ -79,7 +95,8 @@ int handle_dashboard(struct request *r, const struct dashboard_args *a)
 {
 	const struct status_extras extras = {.has_activity = a->activity,
 	    .has_tenants = request_sees_tenants(r),
-	    .history_s = a->history};
+	    .history_s = a->history,
+	    .copies_of = r->host};
 	struct store_txn *t = NULL;
 	const struct status *s;
 	uint64_t other = 0;

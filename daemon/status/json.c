@@ -8,6 +8,7 @@
 #include <sys/param.h>
 
 #include "base/json_writer.h"
+#include "daemon/status/copies.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
 
@@ -189,8 +190,9 @@ static void put_member(
 	json_str(w, "state", member->state);
 	json_str(w, "status", member->status);
 	json_u64(w, "match_index", m->match_index);
-	json_u64(w, "lag_entries", m->lag_entries);
-	json_i64(w, "lag_ms", m->lag_ms);
+	json_i64(
+	    w, "lag_entries", m->is_lag_unknown ? -1 : (int64_t)m->lag_entries);
+	json_i64(w, "lag_ms", m->is_lag_unknown ? -1 : m->lag_ms);
 	json_i64(w, "last_contact_ms", m->last_contact_ms);
 	json_i64(w, "rtt_us", m->rtt_us);
 	json_u64(w, "copy_percent", m->copy_percent);
@@ -347,5 +349,7 @@ void status_put_dashboard(const struct status *s,
 		put_activity(&w, s, extras->has_tenants);
 	if (extras->history_s)
 		put_history(&w, s->recent, extras->history_s);
+	if (extras->history_s && extras->copies_of)
+		copies_put_samples(extras->copies_of, extras->history_s, &w);
 	(void)json_finish_line(&w);
 }

@@ -110,6 +110,8 @@ struct status_extras {
 	bool has_activity;
 	bool has_tenants; /* in the activity */
 	uint64_t history_s;
+	struct host
+	    *copies_of; /* adds its copies to the history; may be NULL */
 };
 
 /* The views (doc/API.md) append to out, and report errors in out->err. These

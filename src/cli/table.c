@@ -70,14 +70,14 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "get", .run = cli_get,
         .example = "tally get app/color\n"
             "tally get /blobs/images/base.img >base.img"},
-    {.op = "history", .omit = "cursor|limit|blob|min_start|max_start",
+    {.op = "history", .omit = "cursor|limit|blob|min_start|max_start|hide_private",
         .complete = "k",
         .opts = CLI_BIT(CLI_LIMIT), .run = cli_history,
         .details = "Lists the oldest edit first. With -n N or --limit N, "
             "lists only the last N.",
         .example = "tally history app/ --since 2h --patch\n"
             "tally history app/color -n 3"},
-    {.op = "diff", .omit = "cursor|limit", .complete = "bkk", .run = cli_diff,
+    {.op = "diff", .omit = "cursor|limit|hide_private", .complete = "bkk", .run = cli_diff,
         .details = "Prints a unified diff. The second of two operands is the "
             "path, unless it has the form of a revision, a time or a backup's "
             "ID, or is a backup's label that no entry has as its name; end it "
@@ -143,6 +143,7 @@ static const struct cli_cmd table_overrides[] = {
     {ON_FILE("fs_stat", "stat"),
         .example = "tally stat app/color"},
     {ON_FILE("fs_read", "readlink"), .require = "path", .run = cli_readlink,
+        .omit = "hide_private",
         .details = "Fails if the entry is of another type.",
         .help = "print the target of a symbolic link",
         .example = "tally readlink app/current"},
@@ -231,7 +232,7 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "blob_lost", .print = cli_print_lost_blobs,
         .example = "tally blob lost"},
 
-    {.op = "dump", .omit = "base|only", .complete = "k", .run = cli_dump,
+    {.op = "dump", .omit = "base|only|no_values", .complete = "k", .run = cli_dump,
         .example = "tally dump app/ >app.jsonl"},
     {.op = "load", .operands = "[FILE]", .max_args = 1, .complete = "f",
         .run = cli_load, .help = "store a dump, or the JSON output of etcdctl",

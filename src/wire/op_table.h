@@ -243,14 +243,16 @@ OP(fs_stat,
     .result = "ATTRIBUTES")
 
 OP(fs_read,
-    PATH_OR_ROOT_ARG,
+    PATH_OR_ROOT_ARG
+    ARG(hide_private, BOOL, 0, "omit the contents of a private entry"),
     .routes = {V1 "fs/read"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_READ, .barrier = OP_BARRIER_PATH,
     .flags = ON_FILE | OP_IF_CHANGED | OP_POINT,
     .help = "read the attributes and the contents of an entry",
     .details = "The contents are a value, a link target or a blob's chunk "
-        "list.",
-    .result = "{attr: ATTRIBUTES, data}")
+        "list. An entry is private if its mode, or that of a directory above "
+        "it, keeps other users from reading it.",
+    .result = "{attr: ATTRIBUTES, data?, private?}")
 
 OP(fs_list,
     PATH_OR_ROOT_ARG
@@ -709,7 +711,8 @@ OP(events,
     .flags = OP_TENANT,
     .help = "read the events of a topic, or list the topics",
     .result = "{topic, oldest, newest, events: [EVENT], more} or {topics: "
-        "[{topic, events, bytes, oldest, newest, emitted_at}], more}")
+        "[{topic, events, bytes, oldest, newest, emitted_at}], more, "
+        "retention: {max_count: integer, max_bytes, max_age_s}}")
 
 OP(topic_delete,
     TOPIC_ARG,
@@ -762,7 +765,8 @@ OP(dump,
     ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET, "key prefix",
         .max = TALLY_PATH_MAX)
     ARG(only, ENUM, 0, "dump only this namespace", .choices = "keys|blobs")
-    ARG(base, BOOL, 0, "describe the directory PREFIX/ for apply"),
+    ARG(base, BOOL, 0, "describe the directory PREFIX/ for apply")
+    ARG(no_values, BOOL, 0, "with base: leave the values empty"),
     .routes = {V1 "dump"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
     .flags = OP_TENANT | OP_POINT | OP_SPACE | OP_ALL_SPACES, .cli = "dump",
@@ -1122,7 +1126,8 @@ OP(metrics_history,
     .routes = {V1 "metrics/history"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_ANY_TENANT,
     .help = "show operation rates over time",
-    .details = "The window 30d has hourly totals, and survives restarts.",
+    .details = "The window 30d has hourly totals, and survives restarts. "
+        "For a member that is unreachable, it is this node's last copy.",
     .result = "text/csv")
 
 OP(metrics_ops,

@@ -25,6 +25,7 @@ OP(history,
     ARG(author, BYTES, 0, "only changes by [user:|key:]NAME[@NODE], or expiry",
         .min = 1, .max = 1024)
     ARG(patch, BOOL, 0, "show each change as a unified diff")
+    ARG(hide_private, BOOL, 0, "mark the patches of private entries, and omit their text")
     ARG(all, BOOL, 0, "list every revision and path instead of edits")
     ARG(min_start, U64, 0, "only the edits that start at this revision or "
         "later; unlike after, it cuts none", .max = INT64_MAX)
@@ -47,10 +48,10 @@ OP(history,
         "op: put|append|delete|expire|mkdir|rmdir|rename|attr|edit, "
         "author: string, uid?, key_id?, name?: bytes, node?: string, space, "
         "path, kind, from?: bytes, entries?, cause?: string, patch?: bytes, "
-        "inherited?: boolean, revisions?: string, first_revision?, "
+        "private?, inherited?: boolean, revisions?: string, first_revision?, "
         "total?: integer, partial?: boolean, patches_omitted?: boolean, "
         "changes?: [{op: string, space, "
-        "path, kind, from?: bytes, entries?, patch?: bytes}]}], "
+        "path, kind, from?: bytes, entries?, patch?: bytes, private?}]}], "
         "cursor?: string, more}; an edit has revisions, which revert takes, "
         "and the first of its total changes, which is a lower bound if partial "
         "is true; while more is true, repeat the request with "
@@ -66,6 +67,7 @@ OP(diff,
         "a key, blob or directory (default: all)")
     ARG(name_status, BOOL, 0,
         "only list the added, deleted and modified paths")
+    ARG(hide_private, BOOL, 0, "mark the patches of private entries, and omit their text")
     CURSOR_ARGS,
     .routes = {V1 "diff"}, .methods = OP_GET, .role = OP_READONLY,
     .kind = OP_LIST, .barrier = OP_BARRIER_ALL,
@@ -76,7 +78,7 @@ OP(diff,
         "attributes of the entries that the caller may read.",
     .result = "{from: string, to: string, exists: boolean, " GAPS_RESULT ", "
         "changes: [{space, path, kind, change: added|deleted|modified, "
-        "patch?: bytes}], cursor?: string, more}; while more is true, repeat "
+        "patch?: bytes, private?}], cursor?: string, more}; while more is true, repeat "
         "the request with from, to and cursor from the response")
 
 /* --- Undoing changes */

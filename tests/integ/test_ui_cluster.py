@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """The web interface in headless Chromium: access, rollouts, and the state of three nodes."""
+import functools
 import os
+import re
 import subprocess
 import threading
+import time
 
 import pytest
-from tallytest import Client
+from tallytest import Client, wait_for
 from ui_support import HOSTILE, PICTURES, Keys, Site, chromium, page  # noqa: F401 (fixtures)
 
 NODES = ["db1", "db2", "db3"]
@@ -132,6 +135,32 @@ def test_limits_and_disabling(site, page):
     page.choose("#tenant", "default")
 
 
+def test_the_overview_shows_halted_rollouts(site, page):
+    site.tally("tenant", "create", "edge")
+    for tenant in "default", "edge":
+        site.put("proxy/site.conf", "1", tenant)
+        for report in ({"state": "waiting"},
+                       {"state": "failed", "stopped": True, "error": "bad syntax in " + tenant}):
+            site.api("rollout/report", tenant=tenant, body={
+                "prefix": "proxy", "host": "lb1", "directory": "/etc/proxy", "candidate": "2" * 16,
+                "limit": 1, "lease": 300, **report})
+    metrics = site.request("/metrics", site.new_key("--role", "readonly")).text
+    assert 'tenant="default",space="keys",prefix="proxy/",state="halted"' in metrics
+    assert "edge" not in metrics
+    page.visit("overview")
+    page.see("#alarms", "keys/proxy/ is halted", "keys/proxy/ in the tenant edge is halted")
+    page.picture("halted")
+    page.script("[...document.querySelectorAll('#alarms li')]"
+                ".find(e => e.textContent.includes('edge')).querySelector('a').click()")
+    page.see("#rollout", "bad syntax in edge")
+    page.wait("the selector", lambda: page.find("#tenant").get_attribute("value") == "edge")
+    page.choose("#tenant", "default")
+    for tenant in "default", "edge":
+        site.api("rollout/control", tenant=tenant, body={"verb": "resume", "prefix": "proxy"})
+    page.visit("overview")
+    page.see("#alarms", "No alarms")
+
+
 @pytest.mark.full
 def test_a_rollout_is_resumed_and_paused(sandbox, site, page):
     site.put("fleet/site.conf", "1")
@@ -169,6 +198,8 @@ def test_locks_appear_and_disappear(sandbox, site, page):
 def test_logs_are_followed_and_filtered(site, page):
     site.put("logged", "x")
     site.tally("backup", "create")
+    page.go("Overview")
+    page.see(".hero", " ago\nno schedule")
     page.go("Logs")
     page.see("#log", "listening for HTTP")
     site.tally("reload")
@@ -187,6 +218,7 @@ def test_charts_and_themes(sandbox, site, page):
     sandbox.callback(stop.set)
     for node in site.cluster if PICTURES else [site.cluster[2]]:
         threading.Thread(target=site.generate_load, args=(node, stop), daemon=True).start()
+    assert site.request("get?nonsense=1", url=site.cluster[2].url("private")).status == 400
     page.wait("the charts", lambda: all(page.chart_peak(i, "db2") > 0 for i in range(4)) and
               all(page.chart_peak(3, name) > 0 for name in NODES))
     page.click("db2")
@@ -219,9 +251,10 @@ def test_charts_and_themes(sandbox, site, page):
 @pytest.mark.full
 def test_phone_width(sandbox, site, page):
     site.put("phone/a-rather-long-name-" + "x" * 60, "y" * 200)
+    site.tally("publish", "phone", "z" * 200)
     site.tally("mirror", "phone", sandbox.dir / "live", "--once")
     for address, text in (("overview", "db3"), ("keys?dir=phone", "a-rather"),
-                          ("changes", "a-rather"),
+                          ("changes", "a-rather"), ("topics?topic=phone", "zzz"),
                           ("rollouts?prefix=phone", "Pause"), ("backups", "restorable"),
                           ("access", "Revoke"), ("logs", "INFO")):
         page.resize(360, 740)
@@ -304,6 +337,18 @@ def test_failures_of_nodes_are_shown(site, page):
     observer, third = site.cluster.others(leader)
     page.sign_in(observer.url("private"), site.admin)
     page.see(".hero", "3 of 3 voters")
+    dead_id = site.api("/status", url=leader.url("private"))["node_id"]
+    dashboard = functools.partial(site.api, "/dashboard?format=json&history=300",
+                                  url=observer.url("private"))
+    for i in range(50):
+        site.put(f"before/{i}", "x")
+    written = site.api("/status", url=leader.url("private"))["commit_index"]
+    since_ms = time.time() * 1000
+    wait_for(lambda: any(c["id"] == dead_id and c["history"][-1]["time_ms"] > since_ms + 1000
+                         for c in dashboard()["copies"]), "a copy of the samples")
+    for node in observer, third:
+        wait_for(lambda: any(m["id"] == dead_id and m["last_contact_ms"] < 500 for m in
+                             site.api("/cluster", url=node.url("private"))["members"]), "a status")
     leader.kill()
     page.see("#verdict", "Degraded")
     page.see("#alarms", f"{leader.name}: the node is not responding", "Next step")
@@ -311,7 +356,26 @@ def test_failures_of_nodes_are_shown(site, page):
     assert f"leader is {leader.name}" not in page.find(".hero").text
     page.see("#members", "unreachable")
     page.see("#missing", leader.name)
+
+    # The new leader has never had a response from it, but it does not lack the whole log.
+    for node in observer, third:
+        status = site.api("/cluster", url=node.url("private"))
+        (dead,) = (m for m in status["members"] if m["id"] == dead_id)
+        assert dead["match_index"] >= written and dead["lag_entries"] < 50, dead
+    page.wait("the lag", lambda: re.search(r"unreachable for [^–\n]*$",
+                                           page.find("#members").text, re.MULTILINE))
+    page.browser.refresh()
+    page.wait("its curve", lambda: page.chart_peak(3, leader.name) > 0)
     page.picture("degraded")
+    page.choose("[aria-label=Period]", "Last 24 hours")
+    page.see("#missing", "By the hour")
+    page.wait("its hourly curve", lambda: page.chart_peak(3, leader.name) > 0)
+    page.choose("[aria-label=Period]", "Last 5 minutes")
+    page.click(leader.name)
+    page.see("#view", "This member is unreachable")
+    page.wait("its own charts", lambda: page.chart_peak(3, "Store and blobs") > 0)
+    page.picture("dead-member")
+    page.go("Overview")
     third.kill()
     page.see("#verdict", "Unavailable")
     page.picture("unavailable")

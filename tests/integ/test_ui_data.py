@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """The web interface in headless Chromium: keys, changes, backups and restores."""
+import csv
 import os
 import tarfile
 
 import pytest
+from tallytest import wait_for
 from ui_support import HOSTILE, Keys, Site, chromium, page  # noqa: F401 (fixtures)
 
 
@@ -16,7 +18,8 @@ def test_empty_states(sandbox, chromium):
     page, empty = chromium, Site(sandbox, 1)
     page.sign_in(empty.private, empty.admin)
     for section, text in (("Keys", "Nothing is stored here yet"), ("Locks", "No locks are held"),
-                          ("Backups", "No backups yet")):
+                          ("Topics", "There are no topics"), ("Backups", "No backups yet"),
+                          ("Overview", "Last backup\nNever")):
         page.activate(section)
         page.see("#view", text)
         page.picture("empty-" + section.lower())
@@ -47,6 +50,114 @@ def test_history_and_diff(site, page):
     page.see("#entry", "No such entry")
     page.click("Diff")
     page.see(".diff del", "2.14.1")
+
+
+def test_which_entries_are_private(site):
+    site.tally("set", "modes/open", "x")
+    site.tally("set", "modes/own", "x", "--perm", "600")
+    site.tally("set", "modes/group", "x", "--perm", "640")
+    site.tally("set", "modes/closed/deep/file", "x")
+    site.api("fs/setattr", body={"path": "modes/closed", "perm": "700"})
+    for name in "open", "own", "group", "closed/deep/file":
+        entry = site.api(f"fs/read?path=modes/{name}&hide_private=true")
+        assert ("data" in entry, "private" in entry) == (name == "open", name != "open"), name
+
+    # The mode of either state counts, and so does the present one.
+    first = site.put("modes/later", "1")
+    second = site.put("modes/later", "2")
+    site.api("fs/setattr", body={"path": "modes/later", "perm": "600"})
+    site.tally("delete", "modes/own")
+    for query in f"from={first}&to={second}&path=modes/later", f"from={second}&path=modes/own":
+        (change,) = site.api(f"diff?{query}&hide_private=true")["changes"]
+        assert change["private"] and "patch" not in change
+        assert "patch" in site.api(f"diff?{query}")["changes"][0]
+
+
+def test_private_values_are_fetched_only_on_request(site, page):
+    site.put("vault/readme", "harmless")
+    site.put("vault/other", "swordfish")
+    site.tally("set", "vault/token", "hunter1", "--perm", "600")
+    site.api("fs/setattr", body={"path": "vault/other", "perm": "600"})
+    site.tally("set", "vault/token", "hunter2")
+    page.record_responses()
+    page.visit("keys?q=vault")
+    page.click("vault/token")
+    page.see("#entry", "0600", "Hidden")
+    page.click("Diff")
+    page.see("#history", "Show differences")
+    page.picture("private")
+    page.visit("keys?dir=vault")
+    page.click("Delete directory")
+    page.see("dialog", "3 entries")
+    page.click("Cancel", "dialog")
+    page.visit("changes?path=vault")
+    page.see("#changes", "vault/readme")
+    page.script("document.querySelectorAll('.timeline .toolbar > :first-child').forEach(b => b.click())")
+    page.see("#changes", "+harmless", "Show differences")
+    page.wait("the patches", lambda: "Loading" not in page.find("#changes").text)
+    page.picture("private-changes")
+    assert page.has_received("harmless")
+    assert not page.has_received("hunter") and not page.has_received("swordfish")
+
+    page.visit("keys?key=vault/token")
+    page.click("Diff")
+    page.click("Show differences")
+    page.see("#history .diff", "+hunter2")
+    page.click("Show value")
+    page.see("pre.value", "hunter2")
+    page.see("#entry .toolbar", "Edit")
+    page.click("Hide value")
+    page.see("#entry .concealed", "Show value")
+    assert not page.find_all("pre.value") and not page.has_received("swordfish")
+
+
+def test_topics(site, page):
+    site.tally("publish", "deploys", "-", input="".join(f"release {i}\n" for i in range(100, 300)))
+    site.tally("topic", "create", "--perm", "600", "logins")
+    site.tally("publish", "logins", "swordfish")
+    page.record_responses()
+    page.go("Topics")
+    page.see("#topics", "100,000 events, 64.0 MiB, 7d", "Subscribers", "deploys 200 2.3 KiB")
+    page.click("deploys")
+    page.see("#topic tbody", "release 250", "release 299")
+    assert "release 249" not in page.find("#topic").text
+    for event in '{"id":12345678901234567891}', HOSTILE:
+        site.tally("publish", "deploys", event)
+    page.see("#topic tbody tr", HOSTILE)
+    page.see("#topic", '{"id":12345678901234567891}')
+    page.picture("topics")
+    page.click("logins")
+    page.see("#topic", "0600", "Hidden")
+    assert not page.has_received("swordfish")
+    page.click("Show events")
+    page.see("#topic", "swordfish")
+
+
+def test_ordinary_results_are_not_errors(sandbox):
+    site = Site(sandbox, 1)
+    site.put("dir/a", "1")
+    for route, body in (("get?key=absent", None), ("setnx", {"key": "dir/a", "value": "2"}),
+                        ("cas", {"key": "dir/a", "old_value": "0", "new_value": "2"}),
+                        ("fs/read?path=dir", None)):
+        assert site.request(route, body=body).status in (404, 409), route
+    assert site.request("get?key=dir/a&nonsense=1").status == 400
+
+    def errors_this_month():
+        rows = csv.DictReader(site.tally("metrics", "history", "30d").splitlines())
+        return sum(int(row["client_errors"]) for row in rows)
+
+    assert wait_for(errors_this_month, "the sample") == 1
+
+
+@pytest.mark.full
+def test_the_overview_shows_an_overdue_backup(sandbox, chromium):
+    page, site = chromium, Site(sandbox, 1, config={"backup": {"max_age": "1h"}})
+    site.put("a", "1")
+    page.sign_in(site.private, site.admin)
+    page.see(".hero", "Last backup\nNever\noverdue")
+    page.picture("overdue")
+    site.tally("backup", "create")
+    page.see(".hero", " ago\nno schedule")
 
 
 def test_create_edit_delete(site, page):

@@ -27,8 +27,8 @@ class Site:
     """Nodes db1, db2... with an archive. `private` and `public` are the URLs of db1,
     and `admin` is an administrator's API key."""
 
-    def __init__(self, sandbox, size):
-        self.cluster = Cluster(sandbox, size, prefix="db",
+    def __init__(self, sandbox, size, **options):
+        self.cluster = Cluster(sandbox, size, prefix="db", **options,
                                env={"TALLY_ARCHIVE_DIR": sandbox.dir / "archive"}).name_members()
         for node in self.cluster:
             node.options += ["--listen-private", f"127.0.0.1:{sandbox.free_port()}"]
@@ -38,8 +38,8 @@ class Site:
         self.private, self.public = first.url("private"), first.url("public")
         self.admin = self.new_key("--role", "admin")
 
-    def tally(self, *arguments):
-        return self.cluster[1].tally(*arguments).out.strip()
+    def tally(self, *arguments, **options):
+        return self.cluster[1].tally(*arguments, **options).out.strip()
 
     def new_key(self, *options):
         return self.cluster[1].create_key(*options)
@@ -245,6 +245,20 @@ class Page:
             "const chart = Chart.getChart(document.querySelectorAll('canvas')[arguments[0]]);"
             "const line = chart?.data.datasets.find(d => d.label === arguments[1]);"
             "return Math.max(0, ...line?.data.map(p => p.y) ?? [])", index, label)
+
+    def record_responses(self):
+        """Retain the text of every response until the page is loaded anew."""
+        self.script("""
+            window.plainFetch ??= fetch;
+            window.responses = [];
+            window.fetch = async (...args) => {
+                const response = await plainFetch.apply(window, args);
+                responses.push(await response.clone().text());
+                return response;
+            }""")
+
+    def has_received(self, text):
+        return self.script("return responses.some(r => r.includes(arguments[0]))", text)
 
     def check_console(self):
         """Only failed requests are expected, not exceptions or violations of the CSP."""

@@ -17,10 +17,11 @@ import locks from './locks.js';
 import logs from './logs.js';
 import overview, {VERDICTS, member} from './overview.js';
 import rollouts from './rollouts.js';
+import topics from './topics.js';
 
 const POLL_MS = 2000;
 const POLL_TIMEOUT_MS = 5000;
-const views = {overview, member, keys, changes, rollouts, backups, access, locks, logs};
+const views = {overview, member, keys, changes, topics, rollouts, backups, access, locks, logs};
 const $ = id => document.getElementById(id);
 
 let session = null; // {client, tenant, dashboard, seenAt, timer, listing}
@@ -41,10 +42,11 @@ function refusal({needs = []}, client) {
 const isOperator = client => !refusal({needs: ['cluster', 'admin']}, client);
 
 const contextOf = ({client, tenant}) => ({tenant, prefix: pathOf(client, 'prefix'), canWrite: client.entity !== 'readonly',
-  isOperator: isOperator(client), listTenants, selectTenant});
+  isOperator: isOperator(client), isConfined: client.confined, listTenants, selectTenant});
 
 function selectTenant(name) {
   sessionStorage.setItem('tally.tenant', $('tenant').value = session.tenant = name);
+  if ($('tenant').value !== name) refreshTenants();
   closeView();
   history.replaceState(null, '', location.hash.split('?')[0] || '#/');
   route();

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Charts of the members' load. Each member holds its own samples, which the node
 // that serves the page relays: one per second for five minutes, and one per hour
-// for 30 days.
+// for 30 days. That node also has copies of them, which outlast a member's failure.
 
-import {V1, json, request} from './api.js';
+import {V1, json, query, request} from './api.js';
 import {bytes, card, clock, count, h, milliseconds, select, time, update} from './dom.js';
 
 const MINUTE = 60000, HOUR = 60 * MINUTE, DAY = 24 * HOUR;
@@ -16,13 +16,14 @@ export const perSecond = n => `${n > 0 && n < 0.1 ? +n.toPrecision(1) : count(n)
 
 // total gives a member's line among the others. On its own page it has the series
 // in live or hourly, each [field of a sample, label, color variable].
-const ERRORS = [['server_errors', 'Server (5xx)', '--bad'], ['client_errors', 'Client (4xx)', '--warn']];
+const ERRORS = [['server_errors', 'Server (5xx)', '--bad'], ['client_errors', 'Refused (4xx)', '--warn']];
 const CHARTS = [
   {title: 'Request rate', format: perSecond, min: 5, total: p => p.requests ?? p.reads + p.writes,
     live: [['reads', 'Reads', '--blue'], ['writes', 'Writes', '--teal']], hourly: [['requests', 'Average', '--blue'], ['peak', 'Peak', '--violet']]},
   {title: 'Latency', note: ' (99th percentile)', format: milliseconds, min: 1, total: p => p.p99_ms,
     live: [['p50_ms', 'Median', '--blue'], ['p99_ms', '99th percentile', '--violet']], hourly: [['p99_ms', 'Worst 99th percentile', '--violet']]},
-  {title: 'Errors', format: perSecond, min: 1, total: p => p.client_errors + p.server_errors, live: ERRORS, hourly: ERRORS},
+  {title: 'Errors', hint: 'Ordinary results, such as a missing key, a failed comparison or a held lock, are not errors.',
+    format: perSecond, min: 1, total: p => p.client_errors + p.server_errors, live: ERRORS, hourly: ERRORS},
   {title: 'Size on disk', format: bytes, min: 1024, isBinary: true, total: p => p.bytes,
     live: [['bytes', 'Store and blobs', '--teal']], hourly: [['bytes', 'Store', '--teal']]},
 ];
@@ -31,11 +32,14 @@ let range = LIVE; // survives a change of the view
 
 // --- Samples
 
+const fetchSeconds = args => json('dashboard?format=json&' + query({history: LIVE / 1000, ...args}), {isPolled: true});
+
+const merge = (old, recent) => [...old.filter(p => p.time_ms < (recent[0]?.time_ms ?? Infinity)), ...recent].slice(-LIVE / 1000);
+
 // Fetch only the seconds that the source lacks.
 async function fetchLive({id, points, fetchedAt}) {
   const seconds = Math.min(LIVE / 1000, Math.ceil(Math.abs(Date.now() - fetchedAt) / 1000) + 2);
-  const {history} = await json(`dashboard?format=json&history=${seconds}&node=${id}`, {isPolled: true});
-  return [...points.filter(p => p.time_ms < (history[0]?.time_ms ?? Infinity)), ...history].slice(-LIVE / 1000);
+  return merge(points, (await fetchSeconds({history: seconds, node: id})).history);
 }
 
 async function fetchHourly({id}) {
@@ -122,9 +126,10 @@ export function charts({byMember}) {
   const missing = h('span.muted', {id: 'missing'}), chooser = select('Period', RANGES, () => {
     range = +chooser.value;
     sources = [];
+    copies = null;
     poll(members);
   });
-  let members = [], sources = [], frame; // a source is {id, name, points, fetchedAt, isBusy, hasFailed}
+  let members = [], sources = [], copies, frame; // a source is {id, name, points, fetchedAt, isBusy, hasCopy, hasFailed}
 
   function draw() {
     const failed = sources.filter(s => s.hasFailed).map(s => s.name);
@@ -149,8 +154,14 @@ export function charts({byMember}) {
     if (source.isBusy || range !== LIVE && Date.now() - source.fetchedAt < MINUTE) return;
     const now = Date.now();
     source.isBusy = true;
-    const points = isReachable && await (range === LIVE ? fetchLive : fetchHourly)(source).catch(() => null);
-    Object.assign(source, {isBusy: false, hasFailed: !points}, points && {points, fetchedAt: now});
+    const points = await (range !== LIVE ? fetchHourly(source) : isReachable ? fetchLive(source) : Promise.resolve()).catch(() => null);
+    Object.assign(source, {hasFailed: !points || !isReachable}, points && {points}, (points || !isReachable && range !== LIVE) && {fetchedAt: now});
+    // A member that is down or has restarted cannot supply its earlier samples.
+    if (range === LIVE && !source.hasCopy) {
+      const copy = (await (copies ??= fetchSeconds().catch(() => ({})))).copies?.find(({id}) => id === source.id);
+      Object.assign(source, {hasCopy: true, points: merge(copy?.history ?? [], source.points)});
+    }
+    source.isBusy = false;
     drawSoon();
   }
 
@@ -165,7 +176,7 @@ export function charts({byMember}) {
   }
 
   const element = h('div.stack', {}, h('div.card-head.range', {}, h('h2', {}, 'Load'), missing, chooser),
-    h('div.halves', {}, panels.map(({spec, legend, canvas}) => card([spec.title, byMember && spec.note], legend, h('div.chart', {}, canvas)))));
+    h('div.halves', {}, panels.map(({spec, legend, canvas}) => card([spec.title, byMember && spec.note], legend, h('div.chart', {title: spec.hint}, canvas)))));
   chooser.value = range;
   return {element, poll, close, reset() {
     close();

@@ -55,6 +55,13 @@ export const badge = (tone, text) => h(`span.badge.${tone}`, {}, text);
 
 export const empty = (title, ...hint) => h('div.empty', {}, h('strong', {}, title), h('p', {}, hint));
 
+// Stands in for what is private. load() is called only when the user requests it.
+export function concealed(action, load) {
+  const element = h('div', {}, h('p.concealed', {}, badge('info', 'private'), h('span.muted', {}, 'Hidden, because not every user may read it.'),
+    button(action, () => present(element, load), '.small')));
+  return element;
+}
+
 export const failure = error => h('p.error', {role: 'alert'}, error.message);
 
 export const code = text => h('code', {}, text);

@@ -136,7 +136,7 @@ export async function removeDirectory(place, dir) {
   const result = await dialog({
     title: `Delete ${showPath(prefix)} and everything in it?`, action: 'Delete directory', isDestructive: true,
     async preview() {
-      const dump = await request(`${V1}dump?${query({prefix, only: space, base: true})}`, {...SLOW, tenant});
+      const dump = await request(`${V1}dump?${query({prefix, only: space, base: true, no_values: true})}`, {...SLOW, tenant});
       const records = dump.split('\n').filter(Boolean).map(line => JSON.parse(line)), end = records.pop(), entries = records.slice(1);
       if (end.type !== 'end') throw new Error(`The directory cannot be read: ${end.value}.`);
       const body = new Blob(entries.map(({key, key_base64}) => JSON.stringify({type: 'removal', key, key_base64}) + '\n'));

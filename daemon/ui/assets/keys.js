@@ -5,7 +5,7 @@ import {SLOW, V1, decodeText, encodeText, ignoring, joinPath, json, keyLink, mem
   trimPath} from './api.js';
 import {timeline} from './changes.js';
 import {attempt} from './dialog.js';
-import {badge, button, bytes, card, count, empty, facts, failure, fill, form, h, input, present, select, time, toolbar} from './dom.js';
+import {badge, button, bytes, card, concealed, count, empty, facts, failure, fill, form, h, input, present, select, time, toolbar} from './dom.js';
 import {create, edit, isEditable, remove, removeDirectory, routeOf, upload} from './edit.js';
 
 const PAGE = 200;
@@ -37,20 +37,25 @@ function entryActions(place, key, entry) {
     place.canWrite && entry.attr.type !== 'dir' && button('Delete', () => remove(place, key), '.danger'));
 }
 
-async function loadEntry(place, key) {
+async function loadCard(place, key, isRevealed) {
   const {tenant, space} = place, target = `space=${space}&path=${key}`;
   const entry = await (space === 'blobs' ? json(`${V1}fs/stat?${target}`, {tenant}).then(attr => ({attr}))
-    : json(`${V1}fs/read?${target}`, {tenant})).catch(ignoring('TALLY_ENOTFOUND'));
-  const attr = entry?.attr, history = h('div', {id: 'history'});
-  if (space !== 'cache') present(history, () => timeline(place, {path: key, space}, place.refresh));
-  return [
-    card([h('span.name', {}, showPath(key)), ' ', attr && attr.type !== 'file' && badge('plain', attr.type)], entry && entryActions(place, key, entry), attr ? [
+    : json(`${V1}fs/read?${target}&hide_private=${!isRevealed}`, {tenant})).catch(ignoring('TALLY_ENOTFOUND'));
+  const attr = entry?.attr, reload = async reveal => element.replaceWith(await loadCard(place, key, reveal));
+  const element = card([h('span.name', {}, showPath(key)), ' ', attr && attr.type !== 'file' && badge('plain', attr.type)], entry && entryActions(place, key, entry), attr ? [
       h('div.inline', {}, facts([['Size', bytes(attr.size)], ['Modified', time(attr.mtime_ns / 1e6)], ['Version', count(attr.version)],
         ['Revision', count(attr.revision)], ['Owner', `${attr.uid}:${attr.gid}`], ['Mode', attr.mode],
         attr.expires_at_ms && ['Expires', time(attr.expires_at_ms)]])),
-      space !== 'blobs' && showValue(entry),
-    ] : empty('No such entry', 'It may have been deleted or renamed, or it has expired.')),
-    space !== 'cache' && card('History', null, history)];
+      entry.private ? concealed('Show value', () => reload(true)) : space !== 'blobs' && showValue(entry),
+      isRevealed && h('p.quiet', {}, button('Hide value', () => attempt(() => reload(false)), '.small')),
+    ] : empty('No such entry', 'It may have been deleted or renamed, or it has expired.'));
+  return element;
+}
+
+async function loadEntry(place, key) {
+  const {space} = place, history = h('div', {id: 'history'});
+  if (space !== 'cache') present(history, () => timeline(place, {path: key, space}, place.refresh));
+  return [await loadCard(place, key, false), space !== 'cache' && card('History', null, history)];
 }
 
 function showDirectory(place, dir) {

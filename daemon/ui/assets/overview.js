@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // The verdict, alarms and members, for the cluster and for one member.
 
-import {json} from './api.js';
+import {json, showPath} from './api.js';
 import {charts, perSecond} from './charts.js';
 import {badge, bytes, card, code, count, duration, empty, facts, failure, fill, h, loading, milliseconds, oneAtATime, plural, sentence, table,
   update} from './dom.js';
+import {loadRollouts} from './rollouts.js';
 
 export const VERDICTS = {healthy: ['good', 'Healthy'], degraded: ['warn', 'Degraded'], unavailable: ['bad', 'Unavailable']};
 const SEVERITIES = {notice: 'info', warning: 'warn', critical: 'bad'};
 const LAG = {excellent: 'good', good: 'good', acceptable: 'warn', high: 'bad'};
+const ROLLOUTS_MS = 10000; // between requests
 
 const nameOf = m => m.name || m.id;
 
@@ -27,7 +29,14 @@ function tile(name, value, detail, percent) {
     percent !== undefined && h(percent > 80 ? 'progress.high' : 'progress', {max: 100, value: percent.toFixed(1), 'aria-label': name}));
 }
 
-function hero({node, connections}) {
+function backupTile({last_age_s: age, schedule}, {reasons}) {
+  const problem = ['failed', 'overdue'].find(word => reasons.some(r => r.kind === 'backup_' + word));
+  const text = age === undefined ? 'Never' : `${duration(age).split(' ')[0]} ago`;
+  return tile('Last backup', h(problem || age === undefined ? 'a.warn.tinted' : 'a', {href: '#/backups'}, text),
+    problem ? badge('warn', problem) : schedule ? 'scheduled' : 'no schedule');
+}
+
+function hero({node, connections, backups}) {
   const [tone, word] = VERDICTS[node.verdict];
   const {store, disk} = node;
   return [
@@ -38,17 +47,24 @@ function hero({node, connections}) {
       tile('Store', bytes(store.bytes), `of ${bytes(store.max_bytes)}`, store.bytes * 100 / store.max_bytes),
       tile('Disk', `${disk.used_percent.toFixed(0)}%`, `${bytes(disk.free_bytes)} free`, disk.used_percent),
       tile('Connections', count(connections.open), `of ${count(connections.max)}`, connections.open * 100 / connections.max),
+      backupTile(backups, node),
     ],
   ];
 }
 
 const withCode = text => sentence(text).split('`').map((part, i) => i % 2 ? code(part) : part);
 
-function alarms({reasons}) {
-  if (!reasons.length) return h('p.quiet', {}, 'No alarms, and no threshold is exceeded.');
+// A halt concerns the mirrors and not the cluster, so it is no part of the verdict.
+const haltItem = ({owner, space, prefix, n, href}, {tenant, selectTenant}) => h('li', {}, badge('bad', 'halted'), h('div', {},
+  h('strong', {}, 'The rollout of ', h('a.name', {href, onclick: () => owner !== tenant && selectTenant(owner)}, `${space}/${showPath(prefix)}`),
+    owner !== 'default' && ` in the tenant ${owner}`, ` is halted, which holds back ${plural(n, 'mirror')}.`),
+  h('p.muted', {}, 'Next step: Open it to see the error. Then publish a corrected version, revert the change, or resume the rollout.')));
+
+function alarms({reasons}, halts) {
+  if (!reasons.length && !halts.length) return h('p.quiet', {}, 'No alarms, and no threshold is exceeded.');
   return h('ul.reasons', {}, reasons.map(r => h('li', {}, badge(SEVERITIES[r.severity], r.severity),
     h('div', {}, h('strong', {}, r.name && `${r.name}: `, r.name ? r.message + '.' : withCode(r.message)), ' ', h('code.muted', {}, r.kind),
-      h('p.muted', {}, 'Next step: ', withCode(r.action))))));
+      h('p.muted', {}, 'Next step: ', withCode(r.action))))), halts);
 }
 
 const roleOf = m => m.state === 'leader' ? badge('info', 'leader') : m.role;
@@ -56,17 +72,24 @@ const roleOf = m => m.state === 'leader' ? badge('info', 'leader') : m.role;
 const statusOf = m => badge(m.status === 'alive' ? 'good' : ['lagging', 'copying', 'starting'].includes(m.status) ? 'warn' : 'bad',
   m.status.replace('_', ' ') + (m.status === 'copying' ? ` ${m.copy_percent}%` : ''));
 
-const lagOf = m => LAG[m.lag_verdict] ? h('span', {}, milliseconds(m.lag_ms), ' ', h(`span.${LAG[m.lag_verdict]}.tinted`, {}, m.lag_verdict)) : '–';
+const contactOf = m => m.status === 'unreachable' && m.last_contact_ms >= 0 && h('span.muted', {}, ` for ${duration(m.last_contact_ms / 1000)}`);
+
+// Lag is relative to the leader, and a spare does not replicate.
+const hasLag = (m, {leader}) => leader !== '0' && m.role !== 'spare' && m.lag_entries >= 0;
+
+const lagOf = (m, cluster) => !hasLag(m, cluster) ? '–'
+  : [milliseconds(m.lag_ms), ' ', LAG[m.lag_verdict] && h(`span.${LAG[m.lag_verdict]}.tinted`, {}, m.lag_verdict)];
 
 function members(cluster) {
   if (!cluster?.members.length) return empty('No members yet', 'The node is starting or joining a cluster.');
   return table(['Member', 'Role', 'Status', 'Lag', '>Entries behind', 'Address', 'Version'], sorted(cluster).map(m => [
     h('span', {}, h('a', {href: `#/member?id=${m.id}`}, h('strong', {}, nameOf(m))), m.id === cluster.self && h('span.muted', {}, ' (this node)')),
-    roleOf(m), statusOf(m), lagOf(m), LAG[m.lag_verdict] ? count(m.lag_entries) : '–', code(m.address), m.version || '–']));
+    roleOf(m), [statusOf(m), contactOf(m)], lagOf(m, cluster), hasLag(m, cluster) ? count(m.lag_entries) : '–', code(m.address), m.version || '–']));
 }
 
-const memberCard = m => card(nameOf(m), h('a', {href: '#/overview'}, 'All members'), h('div.inline', {}, facts([
-  ['Role', roleOf(m)], ['Status', statusOf(m)], ['Lag', lagOf(m)], m.rtt_us > 0 && ['Round trip', milliseconds(m.rtt_us / 1000)],
+const memberCard = (m, cluster) => card(nameOf(m), h('a', {href: '#/overview'}, 'All members'), h('div.inline', {}, facts([
+  ['Role', roleOf(m)], ['Status', [statusOf(m), contactOf(m)]], ['Lag', lagOf(m, cluster)],
+  hasLag(m, cluster) && ['Entries behind', count(m.lag_entries)], m.status !== 'unreachable' && m.rtt_us > 0 && ['Round trip', milliseconds(m.rtt_us / 1000)],
   m.clock_ms !== null && ['Clock offset', `${count(m.clock_ms)} ms`], ['Address', code(m.address)], ['ID', code(m.id)], ['Version', m.version || '–']])));
 
 function details({activity, authentication: a, transactions: t}) {
@@ -85,18 +108,28 @@ function details({activity, authentication: a, transactions: t}) {
 // The parts that show one node's dashboard.
 function panels() {
   const [top, alarmList, rest] = [h('section.card.hero', {}, loading()), h('div', {id: 'alarms'}), h('div.thirds')];
-  return {above: h('div.stack', {}, top, card('Alarms', null, alarmList)), below: rest, show(dashboard) {
+  return {above: h('div.stack', {}, top, card('Alarms', null, alarmList)), below: rest, show(dashboard, halts = []) {
     update(top, hero(dashboard));
-    update(alarmList, alarms(dashboard.node));
+    update(alarmList, alarms(dashboard.node, halts));
     update(rest, details(dashboard));
   }};
 }
 
-function openCluster(root) {
+function openCluster(root, context) {
   const {above, below, show} = panels(), memberList = h('div', {id: 'members'}), graphs = charts({byMember: true});
+  let latest, halted = [], checkedAt = -Infinity;
+  const draw = () => show(latest, halted.map(rollout => haltItem(rollout, context)));
+  const pollRollouts = oneAtATime(async () => {
+    if (performance.now() - checkedAt < ROLLOUTS_MS) return;
+    checkedAt = performance.now();
+    halted = await loadRollouts().then(all => all.filter(r => r.status === 'halted'), () => halted);
+    draw();
+  });
   root.append(above, card('Members', null, memberList), graphs.element, below);
   return {onClose: graphs.close, onTheme: graphs.reset, onStatus(dashboard) {
-    show(dashboard);
+    latest = dashboard;
+    draw();
+    pollRollouts();
     update(memberList, members(dashboard.cluster));
     graphs.poll(sorted(dashboard.cluster));
   }};
@@ -124,7 +157,7 @@ function openMember(root) {
   root.append(head, problem, body);
   return {onRoute, onClose: () => shown.graphs.close(), onTheme: () => shown.graphs.reset(), onStatus({cluster}) {
     const m = cluster?.members.find(({id}) => id === shown.id);
-    update(head, m ? memberCard(m) : h('section.card', {}, empty('No such member', 'It may have been removed from the cluster.')));
+    update(head, m ? memberCard(m, cluster) : h('section.card', {}, empty('No such member', 'It may have been removed from the cluster.')));
     body.hidden = !m;
     if (!m) return;
     shown.load(m);

@@ -19,14 +19,19 @@ function statusOf({stale, stopped, state, error}) {
   return state !== 'idle' ? state : error ? 'error' : 'installed';
 }
 
-// Only the metrics enumerate the rollouts, and only for the cluster's administrator.
+// Resolve to the number n of mirrors that each rollout has with each status. Only the
+// metrics enumerate the rollouts, and they are closed to a confined API key.
+export const loadRollouts = async () => [...(await request('metrics', {isPolled: true})).matchAll(SAMPLE)].map(([, owner, space, label, status, n]) => {
+  const prefix = label.replace(/(%..)|[^%]+/g, (text, byte) => byte ?? encodeText(text));
+  return {owner, space, prefix, status, n: +n, href: link(space, trimPath(prefix))};
+});
+
 async function loadIndex(tenant) {
   const rows = new Map();
-  for (const [, owner, space, label, status, n] of (await request('metrics')).matchAll(SAMPLE)) {
-    const prefix = label.replace(/(%..)|[^%]+/g, (text, byte) => byte ?? encodeText(text)), href = link(space, trimPath(prefix));
+  for (const {owner, space, prefix, status, n, href} of await loadRollouts()) {
     if (owner !== tenant) continue;
     if (!rows.has(href)) rows.set(href, [h('a.name', {href}, h('strong', {}, showPath(prefix) || '/')), space, []]);
-    rows.get(href)[2].push(badge(tone(status), `${count(+n)} ${status}`), ' ');
+    rows.get(href)[2].push(badge(tone(status), `${count(n)} ${status}`), ' ');
   }
   return rows.size ? table(['Directory', 'Namespace', 'Mirrors'], [...rows].sort(([a], [b]) => a.localeCompare(b)).map(([, row]) => row))
     : empty('No mirrors have reported', 'Hosts that run ', code('tally mirror'), ' appear here.');
@@ -77,7 +82,7 @@ function rolloutCard({tenant, canWrite}, space, prefix) {
 function open(root, context) {
   const chooser = select('Namespace', {keys: 'Keys', blobs: 'Blobs'});
   const directory = input('prefix', {'aria-label': 'Mirrored directory', placeholder: 'Directory'});
-  const detail = h('div'), index = h('div', {id: 'rollouts'}, context.isOperator ? loading() : h('p.quiet', {}, 'Enter the directory that the hosts mirror.'));
+  const detail = h('div'), index = h('div', {id: 'rollouts'}, !context.isConfined ? loading() : h('p.quiet', {}, 'Enter the directory that the hosts mirror.'));
   const pollIndex = oneAtATime(async () => update(index, await loadIndex(context.tenant).catch(failure)));
   let shown;
 
@@ -91,7 +96,7 @@ function open(root, context) {
       fill(detail, shown?.element);
     },
     onStatus() {
-      if (context.isOperator) pollIndex();
+      if (!context.isConfined) pollIndex();
       shown?.poll();
     },
   };

@@ -3,7 +3,7 @@
 
 import {SLOW, V1, decodeText, encodeText, json, member, pathOf, query, showPath, trimPath} from './api.js';
 import {dialog, notify} from './dialog.js';
-import {badge, button, code, count, facts, field, h, input, plural, select, sentence, time} from './dom.js';
+import {badge, button, code, concealed, count, facts, field, h, input, plural, select, sentence, time} from './dom.js';
 
 const PATHS_SHOWN = 200;
 const PATCHES_SHOWN = 20;
@@ -19,32 +19,41 @@ export const pathList = (items, line, total = items.length) => items.length > 0 
 export const showGaps = (gaps = [], name) => gaps.length > 0 &&
   h('p.quiet', {}, 'The history of these paths was purged or is excluded: ', gaps.map(gap => showPath(pathOf(gap, name)) || '/').join(', '));
 
-function showPatch(change) {
+function showPatch(change, reveal) {
   const lines = new TextDecoder().decode(member(change, 'patch')).replace(/\n$/, '').split('\n');
   const start = lines.findIndex(line => line.startsWith('@@'));
   const shown = lines.filter((line, i) => start >= 0 && i >= start || !/^(diff|---|\+\+\+) /.test(line));
   return [h('h3.name', {}, `${change.space}/${showPath(pathOf(change, 'path'))} `, h('span.muted', {}, change.change ?? change.op)),
+    change.private && concealed('Show differences', () => reveal(change)),
     shown.some(Boolean) && h('pre.diff', {tabindex: 0}, shown.slice(0, LINES_SHOWN).map(line => h({'+': 'ins', '-': 'del', ' ': 'span'}[line[0]] ?? 'span.muted', {}, line))),
     shown.length > LINES_SHOWN && h('p.quiet', {}, `Only the first ${count(LINES_SHOWN)} lines are shown.`)];
 }
+
+// Return the function that shows a private patch. load(path) resolves to the changes of that path alone.
+const revealWith = load => async hidden => {
+  const path = pathOf(hidden, 'path'), change = (await load(path)).find(c => c.space === hidden.space && pathOf(c, 'path') === path);
+  return change?.patch ?? change?.patch_base64 ? showPatch(change).slice(1) : h('p.quiet', {}, 'There are no differences.');
+};
 
 // Show how the entries differ between two revisions. to defaults to the present.
 export async function loadDiff(tenant, {from, to, path, space}) {
   let page, changes = [], gaps;
   do {
-    page = await json(`${V1}diff?${query({from, to: page?.to ?? to, path, cursor: page && encodeText(page.cursor), limit: PATCHES_SHOWN})}`, {...SLOW, tenant});
+    page = await json(`${V1}diff?${query({from, to: page?.to ?? to, path, hide_private: true, cursor: page && encodeText(page.cursor), limit: PATCHES_SHOWN})}`, {...SLOW, tenant});
     changes = changes.concat(page.changes.filter(change => !space || change.space === space));
     gaps ??= page.gaps;
   } while (page.more && changes.length < PATCHES_SHOWN);
-  return [changes.length ? changes.map(showPatch) : h('p.quiet', {}, 'There are no differences.'), showGaps(gaps, 'path'),
+  const reveal = revealWith(only => json(`${V1}diff?${query({from, to: page.to, path: only, limit: 2})}`, {...SLOW, tenant}).then(p => p.changes));
+  return [changes.length ? changes.map(c => showPatch(c, reveal)) : h('p.quiet', {}, 'There are no differences.'), showGaps(gaps, 'path'),
     page.more && h('p.quiet', {}, 'More entries differ; ', code('tally diff'), ' shows all.')];
 }
 
 // Show what an edit has changed. A diff of its range would include the work of other authors.
 export async function loadEdit(list, {first_revision: first, revision, author}) {
-  const page = await list({after: first - 1, until: revision, author: encodeText(author), patch: true, limit: 1});
-  const {changes = [], total: all} = page.versions[0] ?? {}, shown = changes.filter(c => c.patch ?? c.patch_base64).slice(0, PATCHES_SHOWN);
-  return [shown.length ? shown.map(showPatch) : h('p.quiet', {}, 'There are no differences.'),
+  const edit = {after: first - 1, until: revision, author: encodeText(author), patch: true, limit: 1};
+  const page = await list({...edit, hide_private: true}), reveal = revealWith(async path => (await list({...edit, path})).versions[0]?.changes ?? []);
+  const {changes = [], total: all} = page.versions[0] ?? {}, shown = changes.filter(c => c.private ?? c.patch ?? c.patch_base64).slice(0, PATCHES_SHOWN);
+  return [shown.length ? shown.map(c => showPatch(c, reveal)) : h('p.quiet', {}, 'There are no differences.'),
     all > PATCHES_SHOWN && h('p.quiet', {}, 'More entries differ; ', code('tally history --patch'), ' shows them.')];
 }
 
