@@ -110,12 +110,11 @@ step "a cluster of 0.10.0"
 install_0_10_0
 use_0_10_0
 before=$(contents db1)
-echo "$before"
+old_cluster=$(on db1 tally --json status | jq -r .cluster_id)
 
 step "the new packages refuse to replace it"
-expect_status 100 host db2 'apt-get install ./new/*.deb'
-cat "$work/out" "$work/err" | tee "$work/refusal"
-grep -q 'cannot read /var/lib/tally, which is from 0.10.0' "$work/refusal"
+expect_status 100 host db2 'apt-get install ./new/*.deb 2>&1'
+grep 'cannot read /var/lib/tally, which is from 0.10.0' "$work/out"
 expect 'tally 0.10.0' on db2 tally --version
 expect 'tallyd 0.10.0' on db2 tallyd --version
 expect 'installed 0.10.0-1' host db2 \
@@ -130,15 +129,15 @@ host db2 'mv /usr/sbin/tallyd tallyd.old
 	dpkg-deb -x new/tallyd_*.deb unpacked
 	cp unpacked/usr/sbin/tallyd /usr/sbin'
 expect_status 1 on db2 systemctl start tallyd
-expect 3 on db2 systemctl show --value -p ExecMainStatus tallyd
-expect failed on db2 systemctl show --value -p ActiveState tallyd
+on db2 systemctl stop tallyd # the unit of 0.10.0 would try again
 eventually host db2 'journalctl -u tallyd | grep "Upgrading from 0.10.0"'
-cat "$work/attempt"
+eventually host db2 'journalctl -u tallyd | grep "status=3/"'
 expect "$files" checksums
 host db2 'mv tallyd.old /usr/sbin/tallyd; systemctl start tallyd'
 eventually is_redundant on db2 tally
 
 step "the procedure"
+check_output=yes
 runbook db1 old-backup
 for node in "${nodes[@]}"; do
 	runbook "$node" old-replace
@@ -159,13 +158,16 @@ for node in "${nodes[@]}"; do
 done
 expect apples on db1 tally -k shop.key get cart
 expect_status 1 on db1 tally get /cache/session
-on db1 tally history status
+expect enabled on db1 systemctl is-enabled tallyd
 
 step "the settings, the old backups, the mirror, the mount and its cron job work"
 host db2 'install -o tally all.yaml /tmp; runuser -u tally -- tallyd --check-config -c /tmp/all.yaml' >/dev/null
-on db1 tally backup list
-on db1 tally backup status || :
-on db1 tally restore --from /var/backups/tally/backups/nightly --data-dir nightly
+old=(--from /var/backups/tally/backups --cluster "$old_cluster")
+on db1 tally backup list | grep ' complete .* nightly$'
+on db1 tally restore backup:nightly "${old[@]}" --data-dir nightly
+on db1 tally restore backup:delta "${old[@]}" --data-dir delta
+on db1 tally backup verify --archive "${old[@]}"
+on db1 tally restore "${old[@]}" --data-dir newest | grep '^restored archive'
 runbook db3 old-mirror
 on db1 tally set web/nginx/nginx.conf two
 eventually on db3 grep two /etc/nginx/live/nginx.conf
@@ -177,7 +179,6 @@ host db3 'cd /mnt/offsite; [ "$(ls | wc -l)" -eq 2 ]
 	for file in *; do tally backup verify --from "$file"; done'
 
 step "the way back"
-on db1 systemctl stop tallyd
 on db3 systemctl stop tally-mirror@nginx tallyfs@srv-tally
 for node in "${nodes[@]}"; do
 	runbook "$node" old-rollback
