@@ -199,7 +199,7 @@ def test_logs_are_followed_and_filtered(site, page):
     site.put("logged", "x")
     site.tally("backup", "create")
     page.go("Overview")
-    page.see(".hero", " ago\nno schedule")
+    page.see(".hero", " ago\narchive running")
     page.go("Logs")
     page.see("#log", "listening for HTTP")
     site.tally("reload")

@@ -17,9 +17,9 @@ def site(module_sandbox):
 def test_empty_states(sandbox, chromium):
     page, empty = chromium, Site(sandbox, 1)
     page.sign_in(empty.private, empty.admin)
-    for section, text in (("Keys", "Nothing is stored here yet"), ("Locks", "No locks are held"),
-                          ("Topics", "There are no topics"), ("Backups", "No backups yet"),
-                          ("Overview", "Last backup\nNever")):
+    page.see(".hero", "Last backup\nNever")
+    for section, text in (("Keys", "Nothing is stored here yet"), ("Topics", "There are no topics"),
+                          ("Backups", "No backups yet"), ("Locks", "No locks are held")):
         page.activate(section)
         page.see("#view", text)
         page.picture("empty-" + section.lower())
@@ -110,6 +110,12 @@ def test_private_values_are_fetched_only_on_request(site, page):
     page.see("#entry .concealed", "Show value")
     assert not page.find_all("pre.value") and not page.has_received("swordfish")
 
+    page.visit("changes?path=vault/other")
+    page.see("#changes", "Diff")
+    page.script("document.querySelector('.timeline > li:last-child button').click()")
+    page.click("Show differences")
+    page.see("#changes .diff", "+swordfish")
+
 
 def test_topics(site, page):
     site.tally("publish", "deploys", "-", input="".join(f"release {i}\n" for i in range(100, 300)))
@@ -157,7 +163,7 @@ def test_the_overview_shows_an_overdue_backup(sandbox, chromium):
     page.see(".hero", "Last backup\nNever\noverdue")
     page.picture("overdue")
     site.tally("backup", "create")
-    page.see(".hero", " ago\nno schedule")
+    page.see(".hero", " ago\narchive running")
 
 
 def test_create_edit_delete(site, page):

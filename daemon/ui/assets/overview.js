@@ -29,11 +29,11 @@ function tile(name, value, detail, percent) {
     percent !== undefined && h(percent > 80 ? 'progress.high' : 'progress', {max: 100, value: percent.toFixed(1), 'aria-label': name}));
 }
 
-function backupTile({last_age_s: age, schedule}, {reasons}) {
+function backupTile({last_age_s: age, schedule, archive}, {reasons}) {
   const problem = ['failed', 'overdue'].find(word => reasons.some(r => r.kind === 'backup_' + word));
   const text = age === undefined ? 'Never' : `${duration(age).split(' ')[0]} ago`;
   return tile('Last backup', h(problem || age === undefined ? 'a.warn.tinted' : 'a', {href: '#/backups'}, text),
-    problem ? badge('warn', problem) : schedule ? 'scheduled' : 'no schedule');
+    problem ? badge('warn', problem) : schedule ? 'scheduled' : archive === 'ok' ? 'archive running' : 'no schedule');
 }
 
 function hero({node, connections, backups}) {
