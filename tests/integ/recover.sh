@@ -60,6 +60,7 @@ test_a_crashed_node_is_examined_offline() {
 		fail "a node that is alone was recovered"
 	fi
 	expect_match 'already the only member' "$work/err"
+	not grep 'will be applied' "$work/out"
 }
 
 test_an_interrupted_recovery_must_be_repeated() {

@@ -459,13 +459,13 @@ static int recover_run(struct recover *r, struct tally_errmsg *msg)
 	err = recover_check_self(r, msg);
 	if (!err && (r->failed.index || r->c->given[CLI_REFUSE]))
 		return recover_refuse(r, msg);
+	if (!err && recover_is_alone(r) && !dir_has(&r->d, DIR_RECOVERING))
+		return tally_fail(msg, TALLY_EEXIST,
+		    "this node is already the only member: start tallyd here");
 	if (!r->c->given[CLI_JSON])
 		recover_print_plan(r);
 	if (!err)
 		err = recover_check_others(r, msg);
-	if (!err && recover_is_alone(r) && !dir_has(&r->d, DIR_RECOVERING))
-		return tally_fail(msg, TALLY_EEXIST,
-		    "this node is already the only member: start tallyd here");
 	if (err || !r->c->given[CLI_YES])
 		return err;
 	err = recover_do(r, msg);
