@@ -123,10 +123,19 @@ static void die_on_hanging_disk(void)
 	die();
 }
 
+/* qemu-user reports the signal on standard error, and would wait for the pipe.
+ */
+static void on_abort(int signum)
+{
+	(void)signum;
+	(void)close(STDERR_FILENO);
+}
+
 static void die_with_full_pipe(void)
 {
 	const int fd = open(err_path, O_WRONLY | O_NONBLOCK);
 
+	(void)signal(SIGABRT, on_abort);
 	while (write(fd, "\n", 1) == 1)
 		;
 	tally_die("the end", "cause", TALLY_EIO);
