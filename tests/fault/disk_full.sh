@@ -68,6 +68,13 @@ drop() {
 	mv "$work/keys.new" "$work/keys"
 }
 
+# make_room N: do as the error says. Once the first deletes have made some room,
+# the history retains the values of the others.
+make_room() {
+	drop "$1"
+	expect_status 0 tally history purge fill --yes
+}
+
 can_write() {
 	tally set healed - <"$work/value"
 }
@@ -104,7 +111,7 @@ fills_up() {
 }
 
 deletes_free_space() {
-	drop 20
+	make_room 20
 	wait_for can_write
 	fill
 	serves_while_full
@@ -141,7 +148,7 @@ can_write_with_little_space() {
 # The reserve has been released and cannot be recreated yet, but there is some
 # free space on the disk and more within the store.
 deletes_free_space_without_reserve() {
-	drop 20
+	make_room 20
 	wait_closely can_write_with_little_space
 	if has_reserve; then
 		fail "the reserve was recreated without enough space"
@@ -166,7 +173,7 @@ restart_while_full
 other_programs_fill_the_disk
 deletes_free_space_without_reserve
 space_returns
-drop 10
+make_room 10
 wait_for can_write
 stop_writers
 verify_keys
