@@ -99,7 +99,7 @@ static void audit_undo(const struct undo *u, int err)
 		    u->cmd.undo.policy == UNDO_FORCE ? "force" : "skip");
 	if (err)
 		add_text(line, "code", tally_err_name(err));
-	else
+	if (!err || u->revision)
 		json_u64(line, "revision", u->revision);
 	audit_event_end(r);
 }
@@ -130,12 +130,12 @@ void undo_finish(struct undo *u, int err)
 {
 	struct request *r = u->request;
 
+	if (!err && !u->is_dry_run)
+		err = check_complete(r);
 	if (!u->is_dry_run)
 		audit_undo(u, err);
 	if (u->revision)
 		request_set_revision(r, u->revision);
-	if (!err && !u->is_dry_run)
-		err = check_complete(r);
 	if (err)
 		tally_buf_reset(&r->out);
 	request_finish(r, err ? err : reply_json(r));
