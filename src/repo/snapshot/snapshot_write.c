@@ -622,6 +622,8 @@ static char *receipt_path(const char *data_dir, const struct timeline_id *t)
 	glob_t files = {0};
 
 	(void)!tally_file_get("/etc/machine-id", &ids, NULL);
+	/* A container has no card, only a virtual interface. */
+	(void)!tally_file_get("/sys/class/net/eth0/address", &ids, NULL);
 	(void)glob("/sys/class/net/*/device/net/*/address", 0, NULL, &files);
 	for (size_t i = 0; i < files.gl_pathc; i++)
 		(void)!tally_file_get(files.gl_pathv[i], &ids, NULL);
