@@ -178,8 +178,8 @@ static int ctl_parse(
 		err = ctl_parse_words(call, words, count, &why);
 	tally_buf_fini(&text);
 	/* As in tally(1), a preview must not pass for the change itself. */
-	if (!err && call->op == op_find("revert") && !call_get(call, "yes") &&
-	    !call_get(call, "dry_run"))
+	if (!err && call->op == op_find("revert") &&
+	    !call_is_true(call, "yes") && !call_is_true(call, "dry_run"))
 		err = tally_fail(&why, TALLY_EINVAL,
 		    "add --yes to confirm, or --dry-run to list the changes");
 	if (err == TALLY_EINVAL)
