@@ -122,6 +122,7 @@ would revert: 0 added, 1 changed, 0 removed"
 	prints a tally get alone
 	tally set alone c
 	not ctl revert alone
+	not ctl revert 'alone --yes=false'
 	grep 'add --yes' "$mnt/ctl/last_error"
 	ctl revert 'alone --dry-run' | jq -e '.changed == 1'
 	ctl revert 'alone --yes'

@@ -159,8 +159,7 @@ test_corruption() {
 
 test_limited_address_space() {
 	require prlimit
-	# The shadow memory of a sanitizer does not fit.
-	prlimit --as=4000000000 tally --version >/dev/null 2>&1 || return 0
+	[ "${enable_sanitizers:?}" = no ] || skip "the shadow memory of a sanitizer does not fit"
 	refused 1 'needs [0-9]* MiB of address space; .*ulimit -v.*max_store_bytes' \
 		timeout 60 prlimit --as=4000000000 tallyd -D "$work/large" -s "$work/sock"
 	(
