@@ -117,9 +117,12 @@ deletes_free_space() {
 	serves_while_full
 }
 
+# A new process measures without the hysteresis, and may find a little room. The
+# next step restarts it on a disk that has none.
 restart_while_full() {
 	kill_daemon
 	start_daemon "$work/a" -c "$work/yaml"
+	fill
 	serves_while_full
 	drop 2
 }
