@@ -112,6 +112,17 @@ test_trees() {
 	undoes "$dir"
 }
 
+# Removing one name of a file changes its other names, but makes no new version.
+test_trees_with_hard_links() {
+	link='ln conf twin && ln conf triplet && state >"$work/before"'
+	for command in 'cd .. && rm -r "$dir"' 'rm conf twin other triplet' \
+		'sed -i s/good/bad/ conf twin other'; do
+		promptly "$link && $command"
+		before=$(cat "$work/before")
+		undoes "$dir"
+	done
+}
+
 test_a_path_alone_selects_its_latest_edit() {
 	for value in a b; do tally set alone $value; done
 	refused 2 'add --yes' tally revert alone

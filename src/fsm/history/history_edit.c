@@ -144,7 +144,8 @@ static bool is_piece(const struct history_change *c)
 
 struct save {
 	struct history_change begin;
-	uint64_t replaced; /* as in struct step */
+	struct history_change replacing; /* begin, or a rename's target */
+	uint64_t replaced;               /* as in struct step */
 	bool is_piecewise;
 };
 
@@ -215,6 +216,7 @@ static int add_install(
 	    (name_matches(c->path, "*tmp*") ||
 		(is_beside &&
 		    (old || memmem(from.p, from.len, to.p, to.len))))) {
+		s->replacing = target;
 		s->replaced = old;
 		s->is_piecewise = true;
 		if (has_backup &&
@@ -291,7 +293,8 @@ static int add_save_from(
 	struct history_change next;
 	int err = 0;
 
-	*out = (struct save){.begin = c, .replaced = replaced_by(&c)};
+	*out = (struct save){
+	    .begin = c, .replacing = c, .replaced = replaced_by(&c)};
 	add_revision(r, c.id.revision);
 	if (!is_file(&c) || stands_alone(&c))
 		return 0;
@@ -497,15 +500,33 @@ static bool is_next_batch(
 		   tally_bytes_cut(&a, '/'), tally_bytes_cut(&b, '/'));
 }
 
+/* Return the revision of the version that a save replaces. Gaining or losing a
+ * hard link gives a file a new revision, so skip those within the edit. */
+static uint64_t replaced_version(struct edit_reader *r, const struct save *s)
+{
+	struct history_change c = s->replacing, earlier;
+
+	if (s->replaced != c.before.revision)
+		return s->replaced;
+	while (c.before.revision >= r->edit.first &&
+	       !change_from(
+		   r, &c, c.path, first_of(c.before.revision), &earlier) &&
+	       earlier.id.revision == c.before.revision &&
+	       earlier.kind == HISTORY_ATTR &&
+	       earlier.before.links != c.before.links)
+		c = earlier;
+	return c.before.revision;
+}
+
 /* Return true if a save replaces a version that the edit has produced. A file
  * that lived only while the edit changed older ones was a temporary file. */
 static bool starts_over(
-    const struct history_edit *e, const struct burst *b, const struct save *s)
+    struct edit_reader *r, const struct burst *b, const struct save *s)
 {
 	const uint64_t created = s->begin.before.create_revision;
 
-	return s->replaced >= e->first &&
-	       !(s->begin.kind == HISTORY_DELETE && created >= e->first &&
+	return replaced_version(r, s) >= r->edit.first &&
+	       !(s->begin.kind == HISTORY_DELETE && created >= r->edit.first &&
 		   created < b->overwrote);
 }
 
@@ -535,7 +556,7 @@ static int offer(struct edit_reader *r, struct burst *b, size_t index)
 		return err;
 	if (!save.is_piecewise)
 		save.replaced = MAX(save.replaced, s.replaced);
-	if (len && !b->awaits_batch && starts_over(e, b, &save)) {
+	if (len && !b->awaits_batch && starts_over(r, b, &save)) {
 		e->revisions.len = len;
 		return TALLY_ENOTFOUND;
 	}
