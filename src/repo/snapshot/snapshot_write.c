@@ -613,11 +613,12 @@ static int begin(struct writing *w, struct catalog *catalog)
 }
 
 /* A clone of a VM often has the same machine ID, but its network cards have
- * other addresses. The caller frees the result. */
+ * other addresses. Returns NULL on a host that has neither. The caller frees
+ * the result. */
 static char *receipt_path(const char *data_dir, const struct timeline_id *t)
 {
-	char *dir = realpath(data_dir, NULL);
-	uint64_t hash = tally_hash(tally_bytes_str(dir ? dir : data_dir));
+	char *dir = realpath(data_dir, NULL), *path = NULL;
+	const uint64_t hash = tally_hash(tally_bytes_str(dir ? dir : data_dir));
 	struct tally_buf ids = tally_buf(SIZE_MAX);
 	glob_t files = {0};
 
@@ -627,12 +628,14 @@ static char *receipt_path(const char *data_dir, const struct timeline_id *t)
 	(void)glob("/sys/class/net/*/device/net/*/address", 0, NULL, &files);
 	for (size_t i = 0; i < files.gl_pathc; i++)
 		(void)!tally_file_get(files.gl_pathv[i], &ids, NULL);
-	hash = tally_hash_add(hash, tally_buf_bytes(&ids));
+	if (ids.len)
+		path = tally_format("%s/timeline-%s-%016" PRIx64, data_dir,
+		    timeline_name(t).s,
+		    tally_hash_add(hash, tally_buf_bytes(&ids)));
 	tally_buf_fini(&ids);
 	globfree(&files);
 	free(dir);
-	return tally_format(
-	    "%s/timeline-%s-%016" PRIx64, data_dir, timeline_name(t).s, hash);
+	return path;
 }
 
 bool snapshot_has_receipt(
@@ -651,7 +654,7 @@ static void put_receipt(const char *data_dir, const struct timeline_id *t)
 {
 	char *path = receipt_path(data_dir, t);
 
-	if (access(path, F_OK))
+	if (path && access(path, F_OK))
 		(void)!tally_file_store(
 		    NULL, path, tally_bytes(NULL, 0), 0, NULL);
 	free(path);
