@@ -131,7 +131,11 @@ static void info_progress(struct cluster *cl, const struct info_leader *l,
 
 static void info_self(struct cluster *cl, struct peer_info *out)
 {
-	memcpy(out->address, cl->advertise, sizeof(out->address));
+	const char *port = strrchr(out->address, ':');
+
+	/* If only a port is advertised, the configuration may have the host. */
+	if (!port || strcmp(port, cl->advertise) != 0)
+		memcpy(out->address, cl->advertise, sizeof(out->address));
 	(void)snprintf(
 	    out->version, sizeof(out->version), "%s", PACKAGE_VERSION);
 	(void)snprintf(out->name, sizeof(out->name), "%s", cl->opts.name);

@@ -415,6 +415,8 @@ START_TEST(addresses_are_learned)
 	pthread_mutex_unlock(&peers[0].node.lock);
 	ck_assert_str_eq(info_of(1, 0).address, right);
 	peers_meet(2);
+	/* It advertises only its port, but its own entry has the host too. */
+	ck_assert_str_eq(info_of(1, 1).address, right);
 }
 END_TEST
 
