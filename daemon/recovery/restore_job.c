@@ -446,6 +446,7 @@ static void report(struct restore_job *j, struct tally_buf *out)
 	restore_facts_put_json(&j->facts, j->host->opts.store, j->commit.tenant,
 	    j->commit.key, cluster_clock_ns(), &w);
 	json_u64(&w, "api_keys_not_restored", j->lost_api_keys);
+	json_u64(&w, "topics_not_restored", j->diff.missing_topics);
 	json_u64(&w, "tenants_created",
 	    j->order->is_dry_run ? j->new_tenants : j->created_tenants);
 	undo_preview_put(

@@ -160,7 +160,8 @@ OP(restore,
     .result = "{source, source_revision, cluster_id, time: string, age_s, "
         "scope: string, entries, repaired_chunks, lost_chunks, warning?: string, "
         "api_keys: [{id, tenant, role, name}], "
-        "api_keys_not_restored, tenants_created?: integer, "
+        "api_keys_not_restored, topics_not_restored?: integer, "
+        "tenants_created?: integer, "
         UNDO_RESULT "}; only a dry run has changes and refusal")
 
 OP_NO_ARGS(restore_status,

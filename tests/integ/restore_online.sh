@@ -372,6 +372,20 @@ test_the_valid_api_keys_are_listed() {
 	expect_no_leftovers
 }
 
+test_missing_topics_are_reported() {
+	for topic in kept lost; do tally -t shop publish "$topic" one; done
+	tally publish lost one
+	tally backup download "$(tally backup new)" topics.tar
+	tally -t shop topic delete lost
+	tally topic delete lost
+	expect_status 0 tally restore topics.tar --dry-run
+	expect_match '^not restored: 2 topics; .* --data-dir'
+	expect_status 0 tally --json restore topics.tar -t shop --yes
+	expect_json '.topics_not_restored == 1'
+	expect_status 0 tally --json restore topics.tar --prefix app --dry-run
+	expect_json '.topics_not_restored == 0'
+}
+
 test_another_tenant_of_the_same_name_is_not_filled() {
 	tally tenant delete shop --yes
 	wait_for tally tenant create shop

@@ -202,6 +202,10 @@ static void print_result(
 		(void)printf("not restored: %s API keys that are revoked or "
 			     "unknown in this cluster\n",
 		    cli_field(json, "api_keys_not_restored"));
+	if (json_get_u64(json, "topics_not_restored"))
+		(void)printf("not restored: %s topics; only a restore with "
+			     "--data-dir recovers events\n",
+		    cli_field(json, "topics_not_restored"));
 	cli_restore_print_keys(json);
 	if (*cli_field(json, "undo"))
 		cli_print_undo(c, cli_field(json, "undo"));

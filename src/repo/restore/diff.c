@@ -133,6 +133,29 @@ static int walk_space(
 	return err ? err : merge(w);
 }
 
+static int count_topics(struct walk *w, struct tally_bytes tenant)
+{
+	struct diff *d = w->diff;
+	struct side *point = &w->point;
+	struct query_scope live;
+	struct query_topic topic;
+	int err = query_scope(d->live, TALLY_SPACE_EVENTS, tenant, &live);
+
+	if (!err)
+		err = query_scope(
+		    d->point, TALLY_SPACE_EVENTS, tenant, &point->scope);
+	if (!err)
+		err = advance(d, point, true);
+	while (!err && point->record.len) {
+		if (point->path.len && point->e.kind == TALLY_KIND_DIR)
+			err = query_topic(d->live, &live, point->path, &topic);
+		d->missing_topics += err == TALLY_ENOTFOUND;
+		if (!err || err == TALLY_ENOTFOUND)
+			err = advance(d, point, false);
+	}
+	return err;
+}
+
 static int walk_tenant(struct walk *w, struct tally_bytes name)
 {
 	int err = 0;
@@ -141,6 +164,9 @@ static int walk_tenant(struct walk *w, struct tally_bytes name)
 		err = walk_space(w, name, TALLY_SPACE_KEYS);
 	if (!err && !w->diff->omits_blobs)
 		err = walk_space(w, name, TALLY_SPACE_BLOBS);
+	if (!err && !w->diff->omits_keys && !w->diff->omits_blobs &&
+	    !w->diff->prefix.len)
+		err = count_topics(w, name);
 	return err;
 }
 
@@ -167,7 +193,7 @@ int diff_collect(struct diff *d, struct tally_buf *out)
 	struct walk w = {.diff = d, .out = out};
 	int err = store_iter_open(d->live, STORE_ENTRY, &w.live.it);
 
-	d->matches = d->entries = d->expired = 0;
+	d->matches = d->entries = d->expired = d->missing_topics = 0;
 	if (!err)
 		err = store_iter_open(d->point, STORE_ENTRY, &w.point.it);
 	if (!err && d->tenant.len)

@@ -25,6 +25,9 @@ struct diff {
 	uint64_t matches; /* result: entries in the scope, in either store */
 	uint64_t entries; /* result: those of the point */
 	uint64_t expired; /* result: those of the point that have expired */
+	/* Result: topics that only the point has, if whole tenants are
+	 * compared. They are not among the targets. */
+	uint64_t missing_topics;
 };
 
 /* Append the targets to out, for stage_keyed_take, grouped by tenant and
