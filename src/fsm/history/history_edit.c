@@ -488,16 +488,25 @@ static int is_batch(
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* The batches go through one directory from its last name to its first. */
-static bool is_next_batch(
+/* Return true if c is a recursive delete in the top directory of a batch. */
+static bool is_like_batch(
     const struct history_change *batch, const struct history_change *c)
 {
 	struct tally_bytes a = batch->path, b = c->path;
 
 	return c->kind == HISTORY_DELETE && c->command == batch->command &&
-	       c->space == batch->space && tally_bytes_cmp(b, a) < 0 &&
+	       c->space == batch->space &&
 	       tally_bytes_eq(
 		   tally_bytes_cut(&a, '/'), tally_bytes_cut(&b, '/'));
+}
+
+/* The batches go from the last name to the first, through the entries that were
+ * listed at the start. Any other belongs to a later command. */
+static bool is_next_batch(const struct history_edit *e,
+    const struct history_change *batch, const struct history_change *c)
+{
+	return tally_bytes_cmp(c->path, batch->path) < 0 &&
+	       c->before.create_revision < e->first;
 }
 
 /* Return the revision of the version that a save replaces. Gaining or losing a
@@ -545,11 +554,12 @@ static int offer(struct edit_reader *r, struct burst *b, size_t index)
 
 	if (err || (err = is_batch(r, &c, &is_full)))
 		return err;
-	if (len && (b->awaits_batch ? !is_next_batch(&b->previous, &c)
+	if (len && (b->awaits_batch ? !is_like_batch(&b->previous, &c)
 				    : is_piece(&c) && s.replaced < e->first))
 		return 0;
-	if (len && !b->awaits_batch &&
-	    (stands_alone(&c) || c.time_ns >= b->deadline_ns))
+	if (len &&
+	    (b->awaits_batch ? !is_next_batch(e, &b->previous, &c)
+			     : stands_alone(&c) || c.time_ns >= b->deadline_ns))
 		return TALLY_ENOTFOUND;
 	err = add_save(r, &c, &save);
 	if (err)

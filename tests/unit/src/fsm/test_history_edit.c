@@ -186,12 +186,13 @@ static void delete_batch(int first, int end)
 	tally_buf_fini(&items);
 }
 
-START_TEST(the_batches_of_a_large_delete_are_one_edit)
+/* Create the keys from first up to end, in one revision for each PER_TXN. */
+static void create_keys(int first, int end)
 {
 	char paths[PER_TXN][16];
 	struct cmd ops[PER_TXN];
 
-	for (int i = 0; i < KEYS; i++) {
+	for (int i = first; i < end; i++) {
 		char *path = paths[i % PER_TXN];
 
 		(void)snprintf(path, sizeof(*paths), "big/%04d", i);
@@ -201,6 +202,11 @@ START_TEST(the_batches_of_a_large_delete_are_one_edit)
 			    (struct tfsm_branch){ops, PER_TXN},
 			    (struct tfsm_branch){0}));
 	}
+}
+
+START_TEST(the_batches_of_a_large_delete_are_one_edit)
+{
+	create_keys(0, KEYS);
 	delete_batch(1100, KEYS);
 	set("beat", "1");
 	set("beat", "2");
@@ -209,6 +215,28 @@ START_TEST(the_batches_of_a_large_delete_are_one_edit)
 	delete_batch(50, 100);
 	delete_batch(0, 50);
 	ck_assert_str_eq(edits(""), "1-21 22-26 23 24 27 ");
+}
+END_TEST
+
+START_TEST(a_delete_that_begins_again_is_another_edit)
+{
+	create_keys(0, KEYS);
+	delete_batch(1100, KEYS);
+	create_keys(1100, KEYS);
+	delete_batch(1100, KEYS);
+	delete_batch(100, 1100);
+	delete_batch(0, 100);
+	ck_assert_str_eq(edits(""), "1-21 22 23-32 33-35 ");
+}
+END_TEST
+
+START_TEST(a_delete_that_ends_with_a_full_batch_omits_newer_keys)
+{
+	create_keys(100, 1100);
+	delete_batch(100, 1100);
+	create_keys(0, 100);
+	delete_batch(0, 100);
+	ck_assert_str_eq(edits(""), "1-10 11 12 13 ");
 }
 END_TEST
 
@@ -260,6 +288,8 @@ int main(void)
 	    another_author_neither_splits_nor_joins,
 	    a_writer_without_pauses_is_cut, the_lines_of_a_log_are_separate,
 	    the_batches_of_a_large_delete_are_one_edit,
+	    a_delete_that_begins_again_is_another_edit,
+	    a_delete_that_ends_with_a_full_batch_omits_newer_keys,
 	    a_revision_leads_to_its_save,
 	    a_save_that_trimming_has_cut_is_refused};
 
