@@ -61,6 +61,18 @@ expect "$pid" on db1 systemctl show --value -p MainPID tallyd
 on db1 grep '^  public:' /etc/tally/tally.yaml
 expect two on db1 cat /srv/tally/keys/site/conf
 
+step "a damaged copy or a full disk replaces nothing"
+inodes() { on db3 find /usr/local -type f -printf '%i %p\n' | sort; }
+installed=$(inodes)
+run db3 'cp -a tallyfs-*/ damaged && truncate -s 1M damaged/sbin/tallyd'
+refused 1 'incomplete or damaged' run db3 damaged/install
+refused 1 'unset DESTDIR' run db3 'DESTDIR=/tmp tallyfs-*/install'
+on db3 mount -t tmpfs -o size=1M none /usr/local/sbin
+refused 1 'nothing was replaced' run db3 'tallyfs-*/install'
+expect '' on db3 ls /usr/local/sbin
+on db3 umount /usr/local/sbin
+expect "$installed" inodes
+
 step "removal stops everything, and retains the data"
 on db1 umount /srv/tally
 for name in db3 db1; do
