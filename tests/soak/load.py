@@ -267,9 +267,14 @@ class Rollouts(Worker):
         else:
             wait_for(lambda: self.is_halted() or time.sleep(1), "the rollout to halt")
         wait_for(lambda: self.is_installed() or time.sleep(0.5), f"version {self.steps}")
+        if self.steps % 40 == 0:  # After 64 halts in a day, the rollout would count as paused.
+            wait_for(lambda: self.rollout("resume").status == 0 or time.sleep(1), "a resumption")
+
+    def rollout(self, *verb):
+        return tally("-s", self.system.cluster.sockets, "rollout", *verb, "site", status=None)
 
     def is_halted(self):
-        result = tally("-s", self.system.cluster.sockets, "rollout", "site", status=None)
+        result = self.rollout()
         return result.status == 1 and "halted" in result.out
 
     def is_installed(self):
