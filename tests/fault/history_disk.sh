@@ -64,8 +64,6 @@ collect_and_put() {
 }
 
 a_purge_frees_the_space_of_a_deleted_blob() {
-	head -c 12000000 /dev/urandom >"$work/blob"
-	tally blob put b "$work/blob"
 	tally blob rm b
 	# Blobs need four times min_free_bytes.
 	fallocate -l "$(($(free_mib) - 64 - 1))M" "$disk/filler"
@@ -92,7 +90,11 @@ is_exhausted() {
 }
 
 make_disk 160M
-start_daemon "$work/a"
+# This upload may take longer than the short grace period.
+wrapper='env TALLY_BLOBS_GRACE=3600' start_daemon "$work/a"
+head -c 12000000 /dev/urandom | tally blob put b -
+stop_daemon
+wrapper='' start_daemon "$work/a"
 a_purge_frees_the_space_of_a_deleted_blob # while the Raft log's size is steady
 tally set small old
 lower_limits_free_the_disk

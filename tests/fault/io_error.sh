@@ -42,10 +42,16 @@ expect_writers_running() {
 	kill -0 "$writers_pid" || fail "the writers exited: $(cat "$work/writers")"
 }
 
+has_died_of_a_write() {
+	expect_writers_running
+	has_exited "$daemon_pid"
+}
+
 # expect_fatal RULE: the rule terminates a running tallyd.
 expect_fatal() {
 	start_faulty
 	inject "$@"
+	wait_for has_died_of_a_write
 	expect_death "$work/a/data/$(dirname "$2.")"
 	end_injection
 	expect_writers_running
