@@ -33,8 +33,10 @@ enum {
 	WRITERS_MAX = 64,
 	WRITERS_SLOTS = 128,
 	WRITERS_VALUE_MAX = 3000,
-	WRITERS_SILENCE_MS =
-	    30000, /* give up after this long without a response */
+	/* Give up after this long without a response. The scripts make outages
+	 * whose length depends on the machine, so this is their deadline too.
+	 */
+	WRITERS_SILENCE_MS = 120000,
 };
 
 /* A counter known to lie within a range. */
