@@ -276,10 +276,17 @@ test_the_check_sees_a_mount_below_the_directory() {
 		tally mirror mounted mounted --once --check "test -e mounted/volume/file && ! rm mounted/volume/file"'
 }
 
+# require_user_namespaces PREFIX...: for the user that this command selects.
+require_user_namespaces() {
+	"$@" unshare --user --mount true || skip "users cannot create namespaces"
+	[ "${enable_sanitizers:?}" != thread ] ||
+		skip "ThreadSanitizer has a thread of its own, which prevents a user namespace"
+}
+
 test_an_ordinary_user_has_a_default_state_and_a_view() {
 	as_user() { env -u TALLY_MIRROR_STATE -u XDG_STATE_HOME HOME="$work/home" \
 		setpriv --reuid 4321 --regid 4321 --clear-groups "$@"; }
-	as_user unshare --user --mount true || skip "users cannot create namespaces"
+	require_user_namespaces as_user
 	mkdir home && cp "$(command -v tally)" home
 	tally key create --role readonly user >home/key
 	chown -R 4321:4321 home
@@ -307,7 +314,7 @@ test_an_ordinary_user_has_a_default_state_and_a_view() {
 test_the_home_directory_can_be_mirrored() {
 	set -- env -u TALLY_MIRROR_STATE -u XDG_STATE_HOME HOME="$work/dot" \
 		setpriv --reuid 4321 --regid 4321 --clear-groups
-	"$@" unshare --user --mount true || skip "users cannot create namespaces"
+	require_user_namespaces "$@"
 	mkdir dot && cp "$(command -v tally)" dot
 	tally key create --role readonly dot >dot/key
 	chown -R 4321:4321 dot
