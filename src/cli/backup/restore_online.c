@@ -353,7 +353,8 @@ static int on_get_chunk(
 static int pack_make(struct pack *k, const char *dir,
     const struct recovery_opts *opts, struct tally_errmsg *msg)
 {
-	struct snapshot_order order = {.origin = {NULL, on_get_chunk, k},
+	struct snapshot_order order = {
+	    .origin = {.get_chunk = on_get_chunk, .arg = k},
 	    .cluster = k->point->ancestry.items[0],
 	    .time_ns = k->point->time_ns};
 	const struct repo_opts plain = {.level = 1, .progress = opts->progress};
