@@ -29,7 +29,7 @@ enum { NODES_MIB = 1 << 20, NODES_PIN_MS = 500, NODES_POOL = 4 };
 struct nodes nodes;
 
 /* Stopped nodes are never freed; these references satisfy leak checkers. */
-static struct node *gone[64];
+static struct node *volatile gone[64];
 static unsigned ngone;
 
 void nodes_wait(bool (*cond)(void *arg), void *arg, const char *what)
