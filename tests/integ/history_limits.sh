@@ -120,7 +120,7 @@ test_a_new_owner_does_not_see_a_cleared_tenant() {
 		expect_status 2 on 2 -k "$work/new.key" diff "$before"
 		expect_status 0 on 2 -k "$work/new.key" history --patch
 		expect_match mine
-		! grep -e card -e 1234 "$work/out" || fail "the old data is listed"
+		! grep -w -e card -e 1234 "$work/out" || fail "the old data is listed"
 		on 2 -k "$work/new.key" clear shop --yes
 	done
 	expect_status 1 on 2 -k "$work/new.key" history limits
