@@ -509,34 +509,44 @@ static bool is_next_batch(const struct history_edit *e,
 	       c->before.create_revision < e->first;
 }
 
-/* Return the revision of the version that a save replaces. Gaining or losing a
+/* Find the revision of the version that a save replaces. Gaining or losing a
  * hard link gives a file a new revision, so skip those within the edit. */
-static uint64_t replaced_version(struct edit_reader *r, const struct save *s)
+static int find_replaced(
+    struct edit_reader *r, const struct save *s, uint64_t *out)
 {
 	struct history_change c = s->replacing, earlier;
+	int err = 0;
 
+	*out = s->replaced;
 	if (s->replaced != c.before.revision)
-		return s->replaced;
+		return 0;
 	while (c.before.revision >= r->edit.first &&
-	       !change_from(
-		   r, &c, c.path, first_of(c.before.revision), &earlier) &&
+	       !(err = change_from(
+		     r, &c, c.path, first_of(c.before.revision), &earlier)) &&
 	       earlier.id.revision == c.before.revision &&
 	       earlier.kind == HISTORY_ATTR &&
 	       earlier.before.links != c.before.links)
 		c = earlier;
-	return c.before.revision;
+	*out = c.before.revision;
+	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* Return true if a save replaces a version that the edit has produced. A file
- * that lived only while the edit changed older ones was a temporary file. */
-static bool starts_over(
+/* Fail with TALLY_ENOTFOUND if a save replaces a version that the edit has
+ * produced, and so starts another edit. A file that lived only while the edit
+ * changed older ones was a temporary file. */
+static int check_same_edit(
     struct edit_reader *r, const struct burst *b, const struct save *s)
 {
 	const uint64_t created = s->begin.before.create_revision;
+	const bool was_temporary = s->begin.kind == HISTORY_DELETE &&
+				   created >= r->edit.first &&
+				   created < b->overwrote;
+	uint64_t replaced;
+	int err = find_replaced(r, s, &replaced);
 
-	return replaced_version(r, s) >= r->edit.first &&
-	       !(s->begin.kind == HISTORY_DELETE && created >= r->edit.first &&
-		   created < b->overwrote);
+	if (!err && replaced >= r->edit.first && !was_temporary)
+		return TALLY_ENOTFOUND;
+	return err;
 }
 
 /* Offer the edit a step of its author. Returns TALLY_ENOTFOUND if that ends the
@@ -566,9 +576,9 @@ static int offer(struct edit_reader *r, struct burst *b, size_t index)
 		return err;
 	if (!save.is_piecewise)
 		save.replaced = MAX(save.replaced, s.replaced);
-	if (len && !b->awaits_batch && starts_over(r, b, &save)) {
+	if (len && !b->awaits_batch && (err = check_same_edit(r, b, &save))) {
 		e->revisions.len = len;
-		return TALLY_ENOTFOUND;
+		return err;
 	}
 	if (save.replaced && save.replaced < e->start &&
 	    c.kind != HISTORY_DELETE)
