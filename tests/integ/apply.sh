@@ -292,9 +292,13 @@ test_recursive_delete() {
 	expect_status 0 tally delete -r implicit --yes
 }
 
-test_a_large_delete_works_in_batches() {
+load_junk() {
 	seq 10500 | awk '{ printf "{\"key\":\"junk/%d/%d\",\"value\":\"%d\"}\n", $1 % 7, $1, $1 }' |
 		tally load
+}
+
+test_a_large_delete_works_in_batches() {
+	load_junk
 	tally set junk2 kept
 	tally export "$work/before" junk
 	expect_status 2 tally delete -r junk
@@ -323,6 +327,29 @@ test_a_large_delete_works_in_batches() {
 	tally export "$work/after" junk
 	diff -r "$work/before" "$work/after"
 	prints changed tally get junk2
+}
+
+# delete_until SIGNAL N OPTION: delete junk, with a signal at the Nth request.
+delete_until() {
+	# LeakSanitizer cannot work in a traced process.
+	strace -o "$work/trace" -e trace=sendmsg -e "inject=sendmsg:signal=$1:when=$2" \
+		env --default-signal="$1" "ASAN_OPTIONS=${ASAN_OPTIONS-}:detect_leaks=0" \
+		tally delete -r junk "$3"
+}
+
+test_an_interrupted_delete_says_how_to_undo_it() {
+	require strace
+	strace -o /dev/null true || skip "strace cannot trace processes here"
+	load_junk
+	tally dump junk/ | jq -c '[.key, .value]' >"$work/before"
+	for signal in INT TERM; do
+		delete_until "$signal" 65535 --dry-run >/dev/null
+		previews=$(grep -c ^sendmsg "$work/trace")
+		expect_status 1 delete_until "$signal" $((previews + 2)) --yes
+		expect_err 'stopped after [1-9]000 entries: interrupted'
+		eval "$(sed -n 's/.*undo it with: //p' "$work/err")" >/dev/null
+		tally dump junk/ | jq -c '[.key, .value]' | cmp - "$work/before"
+	done
 }
 
 test_recursive_delete_points_to_the_other_namespace() {

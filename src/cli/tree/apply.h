@@ -67,6 +67,11 @@ int apply_load(
     struct apply *a, const struct apply_node *n, struct tally_buf *out);
 /* Run --check on the copy. */
 int apply_check(struct apply *a);
+/* From now on, only note SIGHUP, SIGINT, SIGPIPE and SIGTERM, unless they are
+ * ignored. With only_first, a repeated signal ends the process as usual. */
+void apply_defer_signals(bool only_first);
+/* Return true if a deferred signal has arrived. */
+bool apply_is_interrupted(void);
 /* Fail if a signal has arrived since the copy was made. */
 int apply_check_signals(const struct apply *a);
 
@@ -80,7 +85,8 @@ struct apply_batches {
 
 /* Fail if any batch would now be refused. */
 int apply_preview_batches(struct apply *a);
-/* Remove the entries, and add what was done to *out, which starts as zeros. */
+/* Remove the entries, and add what was done to *out, which starts as zeros.
+ * After a signal, finish the current batch, and fail with the undo command. */
 int apply_delete_batches(struct apply *a, struct apply_batches *out);
 
 /* --- apply_send.c */

@@ -130,9 +130,13 @@ int apply_delete_batches(struct apply *a, struct apply_batches *out)
 	int err = 0, status;
 
 	c->is_bulk = true;
+	apply_defer_signals(true);
 	for (size_t end = a->count, start; end && !err; end = start) {
 		start = batch_start(a, end);
-		if (!(err = send_batch(a, start, end, false)))
+		if (apply_is_interrupted())
+			err = tally_fail(
+			    &c->response.error, TALLY_EINTR, "interrupted");
+		else if (!(err = send_batch(a, start, end, false)))
 			record_batch(a, out);
 		progress.entries = out->removed;
 		bulk_progress_show(c, &progress);

@@ -424,6 +424,25 @@ static void on_signal(int number)
 	is_interrupted = 1;
 }
 
+void apply_defer_signals(bool only_first)
+{
+	static const int signals[] = {SIGHUP, SIGINT, SIGPIPE, SIGTERM};
+	struct sigaction old,
+	    action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
+
+	if (only_first)
+		action.sa_flags |= (int)SA_RESETHAND;
+	for (size_t i = 0; i < sizeof(signals) / sizeof(*signals); i++)
+		if (!sigaction(signals[i], NULL, &old) &&
+		    old.sa_handler != SIG_IGN)
+			(void)sigaction(signals[i], &action, NULL);
+}
+
+bool apply_is_interrupted(void)
+{
+	return is_interrupted;
+}
+
 static bool on_poll(void *arg)
 {
 	(void)arg;
@@ -441,14 +460,11 @@ int apply_check_signals(const struct apply *a)
  * are deferred until it has been removed. */
 static int make_scratch(struct apply *a, struct tally_dir *out)
 {
-	static const int signals[] = {SIGHUP, SIGINT, SIGPIPE, SIGTERM};
 	struct tally_errmsg msg;
 	struct tally_path path;
 	int err;
 
-	for (size_t i = 0; i < sizeof(signals) / sizeof(*signals); i++)
-		if (signal(signals[i], on_signal) == SIG_IGN)
-			(void)signal(signals[i], SIG_IGN);
+	apply_defer_signals(false);
 	a->scratch = tally_format("%s/tally-apply-XXXXXX", tally_tmpdir());
 	if (!mkdtemp(a->scratch))
 		return fail_copy(a);
