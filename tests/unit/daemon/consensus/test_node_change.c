@@ -267,9 +267,12 @@ START_TEST(dropped_promotion_is_reported)
 	struct msg_member m = nodes_assign(3, MSG_ROLE_VOTER);
 
 	nodes_start_all(3);
+	/* libraft answers each late acknowledgement, even of a spare, with the
+	 * newer entries, so only a cut makes sure that the spare lacks one. */
+	nodes_cut(2, true);
 	nodes_refused(nodes_assign(3, MSG_ROLE_SPARE), 0, "is now a spare");
-	/* It may have received its own demotion, but not this entry. */
 	nodes_must_set(0, "a", "1");
+	nodes_cut(2, false);
 	nodes_call(0, refuse_entries);
 	m.force = true;
 	ck_assert_int_eq(nodes_change(0, m), TALLY_EFULL);
