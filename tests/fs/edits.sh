@@ -112,6 +112,16 @@ test_trees() {
 	undoes "$dir"
 }
 
+# rm reaches one of the two files only after it has removed the other.
+test_a_tree_that_is_removed_right_after_a_write() {
+	for file in conf other; do
+		promptly "echo 1 >conf && echo 2 >other && echo 3 >$file"' &&
+			state >"$work/before" && cd .. && rm -r "$dir"'
+		before=$(cat "$work/before")
+		undoes "$dir"
+	done
+}
+
 # Removing one name of a file changes its other names, but makes no new version.
 test_trees_with_hard_links() {
 	link='ln conf twin && ln conf triplet && state >"$work/before"'

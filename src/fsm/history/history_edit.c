@@ -454,12 +454,21 @@ static int claim(
 
 /* --- edits */
 
+/* An edit as it was before the deletes with which it ends so far. */
+struct before_deletes {
+	size_t len;    /* of its revisions; 0 if it does not end with deletes */
+	uint64_t last; /* as in struct history_edit */
+	size_t index;  /* of the first delete's step */
+};
+
 /* What decides whether the next save belongs to an edit. */
 struct burst {
 	struct history_change previous; /* the last that began a save */
 	int64_t time_ns;                /* of its last step so far */
 	int64_t deadline_ns;
 	uint64_t overwrote; /* the last revision that replaced an older file */
+	struct before_deletes kept;
+	bool has_written; /* has done more than delete */
 	bool awaits_batch;
 };
 
@@ -531,9 +540,9 @@ static int find_replaced(
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-/* Fail with TALLY_ENOTFOUND if a save replaces a version that the edit has
- * produced, and so starts another edit. A file that lived only while the edit
- * changed older ones was a temporary file. */
+/* Fail with TALLY_ENOTFOUND if a save replaces a version that is newer than the
+ * edit, and so starts another. A file that lived only while the edit changed
+ * older ones was a temporary file. */
 static int check_same_edit(
     struct edit_reader *r, const struct burst *b, const struct save *s)
 {
@@ -549,6 +558,26 @@ static int check_same_edit(
 	return err;
 }
 
+/* As check_same_edit, for a save that only deletes. It may be the middle of an
+ * rm -r, which must not be cut at a file that has just been written. If the
+ * edit ends here, it leaves its final deletes to the next one. */
+static int check_delete(
+    struct edit_reader *r, const struct burst *b, const struct save *s)
+{
+	struct history_edit none = {.revisions = r->edit.revisions};
+	int err;
+
+	if (!b->has_written && s->begin.before.create_revision < r->edit.first)
+		return 0;
+	err = check_same_edit(r, b, s);
+	if (err != TALLY_ENOTFOUND || !b->kept.len)
+		return err;
+	r->edit.revisions.len = b->kept.len;
+	r->edit.last = b->kept.last;
+	err = claim(r, &none, b->kept.len / sizeof(uint64_t), b->kept.index);
+	return err ? err : TALLY_ENOTFOUND;
+}
+
 /* Offer the edit a step of its author. Returns TALLY_ENOTFOUND if that ends the
  * edit. Otherwise the step may still have been left to another edit. */
 static int offer(struct edit_reader *r, struct burst *b, size_t index)
@@ -559,7 +588,7 @@ static int offer(struct edit_reader *r, struct burst *b, size_t index)
 	const size_t len = e->revisions.len;
 	struct history_change c;
 	struct save save;
-	bool is_full;
+	bool is_full, only_deletes;
 	int err = history_change_get(r->txn, r->scope.tenant, s.id, &c);
 
 	if (err || (err = is_batch(r, &c, &is_full)))
@@ -576,10 +605,20 @@ static int offer(struct edit_reader *r, struct burst *b, size_t index)
 		return err;
 	if (!save.is_piecewise)
 		save.replaced = MAX(save.replaced, s.replaced);
-	if (len && !b->awaits_batch && (err = check_same_edit(r, b, &save))) {
-		e->revisions.len = len;
+	only_deletes = (c.command == CMD_DELETE || c.command == CMD_RMDIR) &&
+		       e->revisions.len == len + sizeof(uint64_t);
+	if (len && !b->awaits_batch)
+		err = only_deletes ? check_delete(r, b, &save)
+				   : check_same_edit(r, b, &save);
+	if (err) {
+		e->revisions.len = MIN(e->revisions.len, len);
 		return err;
 	}
+	if (!only_deletes)
+		b->kept.len = 0;
+	else if (b->has_written && !b->kept.len)
+		b->kept = (struct before_deletes){len, e->last, index};
+	b->has_written |= !only_deletes;
 	if (save.replaced && save.replaced < e->start &&
 	    c.kind != HISTORY_DELETE)
 		b->overwrote = c.id.revision;

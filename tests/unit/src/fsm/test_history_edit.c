@@ -105,6 +105,59 @@ START_TEST(an_edit_ends_with_a_pause_or_a_second_version)
 }
 END_TEST
 
+/* The shell's `echo 2 >d/b; rm -r d`, with each file in the place of d/b. */
+START_TEST(a_run_of_deletes_is_not_cut_at_a_fresh_file)
+{
+	static const char *const files[] = {"d/a", "d/b", "d/c"};
+	char expected[256] = "";
+
+	for (int fresh = 0, n = 1; fresh < 3; fresh++, n += 7) {
+		for (int i = 0; i < 3; i++)
+			set(files[i], "1");
+		tfsm_sleep_ms(&f, 1000);
+		set(files[fresh], "2");
+		for (int i = 0; i < 3; i++)
+			run(tfsm_op(CMD_DELETE, files[i]));
+		tfsm_sleep_ms(&f, 1000);
+		(void)snprintf(strchr(expected, '\0'), 64, "%d-%d %d %d-%d ", n,
+		    n + 2, n + 3, n + 4, n + 6);
+		ck_assert_str_eq(edits("d"), expected);
+	}
+}
+END_TEST
+
+START_TEST(a_run_of_deletes_is_not_cut_by_another_writer)
+{
+	set("a", "1");
+	set("b", "1");
+	set("c", "1");
+	tfsm_sleep_ms(&f, 1000);
+	run(tfsm_op(CMD_DELETE, "a"));
+	run(tfsm_op(CMD_DELETE, "b"));
+	for (int i = 0; i < 2; i++) {
+		user = 1;
+		set("c", "2");
+		user = 0;
+		run(tfsm_op(CMD_DELETE, "c"));
+	}
+	ck_assert_str_eq(edits(""), "1-3 4-7 6-8 9 ");
+}
+END_TEST
+
+START_TEST(deletes_of_older_files_stay_with_their_edit)
+{
+	set("a", "1");
+	set("b", "1");
+	tfsm_sleep_ms(&f, 1000);
+	set("c", "1");
+	run(tfsm_op(CMD_DELETE, "a"));
+	set("d", "1");
+	run(tfsm_op(CMD_DELETE, "b"));
+	set("c", "2");
+	ck_assert_str_eq(edits(""), "1-2 3-6 7 ");
+}
+END_TEST
+
 START_TEST(a_save_survives_other_work_of_its_author)
 {
 	set("conf", "good");
@@ -283,6 +336,9 @@ int main(void)
 {
 	const TTest *const tests[] = {
 	    an_edit_ends_with_a_pause_or_a_second_version,
+	    a_run_of_deletes_is_not_cut_at_a_fresh_file,
+	    a_run_of_deletes_is_not_cut_by_another_writer,
+	    deletes_of_older_files_stay_with_their_edit,
 	    a_save_survives_other_work_of_its_author,
 	    an_empty_file_waits_for_a_slow_program,
 	    another_author_neither_splits_nor_joins,
