@@ -68,8 +68,9 @@ int apply_load(
 /* Run --check on the copy. */
 int apply_check(struct apply *a);
 /* From now on, only note SIGHUP, SIGINT, SIGPIPE and SIGTERM, unless they are
- * ignored. With only_first, a repeated signal ends the process as usual. */
-void apply_defer_signals(bool only_first);
+ * ignored. With yields_to_user, a second SIGINT ends the process. A second
+ * SIGTERM never does, because timeout(1) sends two. */
+void apply_defer_signals(bool yields_to_user);
 /* Return true if a deferred signal has arrived. */
 bool apply_is_interrupted(void);
 /* Fail if a signal has arrived since the copy was made. */

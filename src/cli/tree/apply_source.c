@@ -424,18 +424,19 @@ static void on_signal(int number)
 	is_interrupted = 1;
 }
 
-void apply_defer_signals(bool only_first)
+void apply_defer_signals(bool yields_to_user)
 {
 	static const int signals[] = {SIGHUP, SIGINT, SIGPIPE, SIGTERM};
-	struct sigaction old,
-	    action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
+	struct sigaction old, action = {.sa_handler = on_signal};
 
-	if (only_first)
-		action.sa_flags |= (int)SA_RESETHAND;
-	for (size_t i = 0; i < sizeof(signals) / sizeof(*signals); i++)
+	for (size_t i = 0; i < sizeof(signals) / sizeof(*signals); i++) {
+		action.sa_flags = SA_RESTART;
+		if (yields_to_user && signals[i] == SIGINT)
+			action.sa_flags |= (int)SA_RESETHAND;
 		if (!sigaction(signals[i], NULL, &old) &&
 		    old.sa_handler != SIG_IGN)
 			(void)sigaction(signals[i], &action, NULL);
+	}
 }
 
 bool apply_is_interrupted(void)
