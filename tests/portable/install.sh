@@ -83,6 +83,21 @@ done
 documented db1 tarball
 eventually run db1 'tally get site/conf | grep two'
 
+step "a node runs without systemd"
+# hidden COMMAND: run it on db3 where systemd seems to be absent.
+hidden() { on db3 unshare --mount sh -lec "mount -t tmpfs none /run/systemd; $1"; }
+refused 1 'Without systemd' hidden 'tallyfs-*/install --server'
+hidden 'tallyfs-*/install'
+documented db3 no-systemd-once
+on db3 sh -ec "$(doc_block no-systemd-start)" 2>"$work/tallyd.log" &
+eventually run db3 'tally set a 1'
+run db3 'tally backup create first && test -d /var/backups/tally/backups'
+run db3 'tallyd -c /etc/tally/tally.yaml --check-config >/dev/null'
+refused 1 'systemd is not running' hidden 'tallyd-setup init'
+on db3 test ! -e /etc/tally/cluster.env
+expect_status 0 hidden 'tallyfs-*/install --remove'
+expect_match 'nothing was stopped'
+
 step "a package is not shadowed"
 on db3 touch /usr/bin/tallyfs
 refused 1 'a package has installed' run db3 'tallyfs-*/install'
