@@ -406,8 +406,8 @@ START_TEST(nothing_is_lost_at_a_stop)
 	PEERS_UNTIL(peers[0].node.nkept == 10);
 	peers_send(1, 2, 10, CMD_SET); /* no listener */
 	cluster_stop(peers[1].cluster);
-	ck_assert_uint_eq(
-	    atomic_load(&peers[1].failed) + peers[1].node.nagain, 10);
+	/* The transport may report the failed call just after the stop. */
+	PEERS_UNTIL(atomic_load(&peers[1].failed) + peers[1].node.nagain == 10);
 	peers_send(1, 0, 10, CMD_SET);
 	ck_assert_int_eq(atomic_load(&peers[1].failed_err), TALLY_ENOQUORUM);
 	peers_cut(1);
