@@ -17,6 +17,7 @@ dist_check_SCRIPTS += \
 	tests/guides/tutorial.sh \
 	tests/integ/accounts.sh \
 	tests/integ/test_api.py \
+	tests/integ/test_api_fuzz.py \
 	tests/integ/append.sh \
 	tests/integ/apply.sh \
 	tests/integ/archive.sh \
@@ -172,9 +173,12 @@ EXTRA_DIST += \
 	tests/lib/tallytest/__init__.py \
 	tests/lib/tallytest/client.py \
 	tests/lib/tallytest/files.py \
+	tests/lib/tallytest/fuzzer.py \
+	tests/lib/tallytest/generator.py \
 	tests/lib/tallytest/mount.py \
 	tests/lib/tallytest/namespace.py \
 	tests/lib/tallytest/node.py \
+	tests/lib/tallytest/openapi.py \
 	tests/lib/tallytest/process.py \
 	tests/lib/tallytest/slow.py \
 	tests/lib/tallytest/wait.py \

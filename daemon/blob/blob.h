@@ -128,6 +128,11 @@ int blob_get_local(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
  * Fails like blob_put, or with TALLY_ECORRUPT if a chunk exists nowhere. */
 int blob_ensure_quorum(
     struct blob *b, const struct blob_list *l) TALLY_MUST_CHECK;
+/* Fail with TALLY_EINVAL if the lengths of the chunks contradict l->size, or
+ * like blob_get. With a bucket, only the last chunk is compared, since the
+ * others might have to be downloaded. */
+int blob_check_lengths(
+    struct blob *b, const struct blob_list *l) TALLY_MUST_CHECK;
 /* Check that each chunk of l exists or can be rebuilt, without storing it on a
  * majority. Fails like blob_get. */
 int blob_find(struct blob *b, const struct blob_list *l) TALLY_MUST_CHECK;

@@ -539,6 +539,36 @@ int blob_ensure_quorum(struct blob *b, const struct blob_list *l)
 	return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 }
 
+static int check_length(struct blob *b, const uint8_t *hash, uint32_t expected)
+{
+	uint32_t len = 0;
+	uint8_t *buf;
+	int err;
+
+	if (chunk_length(b->chunks, hash) == expected)
+		return 0;
+	/* The file may be absent or corrupt, so the contents decide. */
+	buf = tally_try_alloc(BLOB_CHUNK);
+	if (!buf)
+		return TALLY_ENOMEM;
+	err = blob_get(b, hash, buf, &len);
+	free(buf);
+	if (err)
+		return err;
+	return len == expected ? 0 : TALLY_EINVAL;
+}
+
+int blob_check_lengths(struct blob *b, const struct blob_list *l)
+{
+	const uint32_t first = b->offload && l->n ? l->n - 1 : 0;
+	int err = 0;
+
+	for (uint32_t i = first; !err && i < l->n; i++)
+		err = check_length(b, l->hashes + (size_t)i * BLOB_HASH_LEN,
+		    blob_chunk_len(l->size, i));
+	return err;
+}
+
 /* --- locating chunks */
 
 /* Return the members that are worth waiting for. */

@@ -29,6 +29,9 @@ static const char *failure_text(struct host *h, int err)
 	case TALLY_ENOQUORUM:
 		return "too few nodes could store the blob, so it was not "
 		       "created; try again";
+	case TALLY_EINVAL:
+		return "the lengths of the chunks do not match \"size\": every "
+		       "chunk but the last must have 4 MiB";
 	case TALLY_ECORRUPT:
 		return "a chunk of this blob is corrupt or missing, and no "
 		       "node "
@@ -94,6 +97,8 @@ static void on_done(struct job *j)
 		    "`tally history limits --bytes SIZE`, and run `tally gc`");
 	else if (err == TALLY_EAGAIN && t->is_local)
 		err = revocation_fail_unconfirmed(t->request);
+	else if (err == TALLY_ECORRUPT && t->names_chunks)
+		err = transfer_fail_missing(t->request);
 	else if (err)
 		(void)request_fail(
 		    t->request, err, "%s", failure_text(t->request->host, err));
@@ -128,10 +133,21 @@ int transfer_get_chunk(struct blob *b, const struct transfer *t,
 		     : blob_get(b, hash, buf, out_len);
 }
 
+int transfer_check_lengths(
+    struct blob *b, const struct transfer *t, const struct blob_list *list)
+{
+	/* A claim has compared them with the tenant's index. */
+	if (!t->names_chunks || transfer_checks_chunks(t->request))
+		return 0;
+	return blob_check_lengths(b, list);
+}
+
 int transfer_fail_missing(struct request *r)
 {
-	return request_fail(
-	    r, TALLY_ECORRUPT, "%s", failure_text(r->host, TALLY_ECORRUPT));
+	/* A mount would take TALLY_ENOTFOUND for the removal of its file. */
+	return request_fail(r, TALLY_ENODATA,
+	    "no node has a chunk with this hash: it was never stored, was "
+	    "unused for blobs.grace, or is lost (see `tally blob lost`)");
 }
 
 int transfer_check_indexed(struct request *r, const uint8_t hash[BLOB_HASH_LEN])
@@ -169,10 +185,6 @@ static int fail_claim(
 	if (err == TALLY_ENOTFOUND)
 		return chunk_grant_is_needed(r) ? chunk_grant_fail(r)
 						: transfer_fail_missing(r);
-	if (err == TALLY_EINVAL)
-		return request_fail(r, err,
-		    "the lengths of the chunks do not match \"size\": every "
-		    "chunk but the last must have 4 MiB");
 	if (err != TALLY_EQUOTA)
 		return request_fail(r, err, "%s", failure_text(r->host, err));
 	if (!result->has_number)

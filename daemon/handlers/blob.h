@@ -23,6 +23,7 @@ struct transfer {
 	bool is_over;    /* the request has been answered or abandoned */
 	bool is_sending; /* the response has begun */
 	bool is_local; /* the job may use neither the bucket nor other nodes */
+	bool names_chunks; /* the hashes are the client's, not the store's */
 };
 
 /* Start t, which takes a reference to r. The state of service counts the
@@ -65,7 +66,13 @@ int transfer_claim(struct transfer *t, struct cmd_chunks chunks,
     int (*run)(struct blob *b, struct transfer *t),
     int (*next)(struct transfer *t)) TALLY_MUST_CHECK;
 
-/* Fail with TALLY_ECORRUPT, exactly as if no node had a chunk. */
+/* Check the size that the client has stated for a new blob, which could
+ * otherwise never be read. Runs on a worker; fails like blob_check_lengths. */
+int transfer_check_lengths(struct blob *b, const struct transfer *t,
+    const struct blob_list *list) TALLY_MUST_CHECK;
+
+/* Fail with TALLY_ENODATA for a hash that the client has named. The response
+ * is the same whether or not another tenant has that chunk. */
 int transfer_fail_missing(struct request *r);
 
 /* End the transfer, reporting err to the client if it is nonzero. t may be

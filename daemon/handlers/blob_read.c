@@ -188,10 +188,11 @@ int handle_blob_chunk_get(
 		return err == TALLY_ENOTFOUND ? transfer_fail_missing(r) : err;
 	d->list = (struct blob_list){.n = 1, .hashes = hash};
 	err = download_begin(r, d);
-	if (!err)
-		transfer_submit(
-		    &d->transfer, BLOB_READS, run_load, on_chunk_loaded);
-	return err;
+	if (err)
+		return err;
+	d->transfer.names_chunks = true;
+	transfer_submit(&d->transfer, BLOB_READS, run_load, on_chunk_loaded);
+	return 0;
 }
 
 /* Runs on a worker. */

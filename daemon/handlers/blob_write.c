@@ -79,6 +79,9 @@ static int run_ensure_quorum(struct blob *b, struct transfer *t)
 	struct upload *u = upload_of(t);
 	int err = blob_ensure_quorum(b, &u->list);
 
+	/* blob/retain states no size. */
+	if (!err && t->request->op->flags & OP_GROWS)
+		err = transfer_check_lengths(b, t, &u->list);
 	if (!err && (u->target.at || u->target.path.len))
 		blob_make_patches(b, &u->target, &u->list, &u->patches);
 	return err;
@@ -402,6 +405,7 @@ int handle_blob_retain(struct request *r, const struct blob_retain_args *a)
 	err = upload_begin(r, 0, &u);
 	if (err)
 		return err;
+	u->transfer.names_chunks = true;
 	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);
 	err = transfer_checks_chunks(r) || chunk_grant_is_needed(r)
 		  ? claim_chunks(u, size, false)
@@ -440,6 +444,7 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 		err = propose_expect_revision(r, &u->cmd, a->revision);
 	u->cmd.set.in_place = a->in_place;
 	set_target(u, a->has_revision || r->headers.has_if_match);
+	u->transfer.names_chunks = true;
 	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);
 	if (!err && a->size && transfer_checks_chunks(r))
 		err = claim_chunks(u, a->size, true);

@@ -237,8 +237,11 @@ static int run_ensure_quorum(struct blob *b, struct transfer *t)
 	const struct load *l = list_of(t, struct load, transfer);
 	int err = 0;
 
-	for (unsigned i = 0; !err && i < l->n_lists; i++)
+	for (unsigned i = 0; !err && i < l->n_lists; i++) {
 		err = blob_ensure_quorum(b, &l->lists[i]);
+		if (!err)
+			err = transfer_check_lengths(b, t, &l->lists[i]);
+	}
 	return err;
 }
 
@@ -306,7 +309,10 @@ static int submit(struct request *r, struct load *l, struct tally_bytes rest)
 		return err ? err : l->propose(r);
 	err = transfer_begin(&l->transfer, r, &load_service, SHARE_LOADS,
 	    BLOB_LOADS_MAX, on_transfer_end);
-	return err ? err : secure_chunks(r, l);
+	if (err)
+		return err;
+	l->transfer.names_chunks = true;
+	return secure_chunks(r, l);
 }
 
 int handle_load(struct request *r, const struct load_args *a)

@@ -458,6 +458,13 @@ int remote_chunk_put(struct remote *r, struct caller *c,
 	return err;
 }
 
+/* The mount names only chunks that it has stored or read about, so to its
+ * caller a missing one is an I/O error. */
+static int chunk_error(int err)
+{
+	return err == TALLY_ENODATA ? TALLY_ECORRUPT : err;
+}
+
 int remote_chunk_get(struct remote *r, struct caller *c,
     const uint8_t hash[BLOB_HASH_LEN], struct tally_buf *out)
 {
@@ -471,7 +478,7 @@ int remote_chunk_get(struct remote *r, struct caller *c,
 	k.request.deadline_ms = CHUNK_DEADLINE_MS;
 	out->limit = k.response.body.limit;
 	k.response.body = *out;
-	err = call_run(r, c, &k);
+	err = chunk_error(call_run(r, c, &k));
 	*out = k.response.body;
 	tally_buf_init(&k.response.body, 0);
 	if (!err && (out->len == 0 || out->len > BLOB_CHUNK))
@@ -493,7 +500,7 @@ int remote_chunks_retain(
 
 	call_init(&k, "POST", "blob/retain", NULL);
 	call_chunks(&k, list);
-	return call_fini(&k, call_run(r, c, &k));
+	return call_fini(&k, chunk_error(call_run(r, c, &k)));
 }
 
 int remote_commit(struct remote *r, struct caller *c,
@@ -510,7 +517,7 @@ int remote_commit(struct remote *r, struct caller *c,
 	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", revision);
 	k.request.if_match = revision ? etag : NULL;
 	k.request.idempotency = id;
-	return call_for_attr(r, c, &k, out);
+	return chunk_error(call_for_attr(r, c, &k, out));
 }
 
 int remote_blob_space(

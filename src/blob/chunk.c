@@ -545,6 +545,24 @@ bool chunk_exists(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 	return access(path, F_OK) == 0;
 }
 
+uint64_t chunk_length(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
+{
+	char path[CHUNK_PATH_MAX];
+	struct chunk_files f;
+	uint64_t len = 0;
+	struct stat st;
+
+	chunk_path(c, hash, path);
+	if (chunk_files_open(path, &f))
+		return 0;
+	if (f.base >= 0 && fstat(f.base, &st) == 0)
+		len += (uint64_t)st.st_size;
+	if (fstat(f.tail, &st) == 0)
+		len += (uint64_t)st.st_size;
+	chunk_files_close(&f);
+	return len;
+}
+
 bool chunk_touch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN])
 {
 	bool exists;

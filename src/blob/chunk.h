@@ -60,6 +60,10 @@ int chunk_get_fast(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN],
 /* Start reading a chunk into the page cache. Returns false if it is missing. */
 bool chunk_prefetch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
 bool chunk_exists(const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
+/* Return the length of a chunk's files in bytes without verifying them, or 0 if
+ * they cannot be opened. */
+uint64_t chunk_length(
+    const struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
 /* Return whether the chunk exists, and restart its grace period. */
 bool chunk_touch(struct chunks *c, const uint8_t hash[BLOB_HASH_LEN]);
 

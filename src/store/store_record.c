@@ -407,17 +407,18 @@ int store_iter_seek(struct store_iter *it, struct tally_bytes key,
 	int err =
 	    STORE_CALL(raw_move(it, store_val(key), MDB_SET_RANGE), "seek");
 
-	if (!err)
-		err = iter_found(it, out_key, out_value);
-	/* Any other result than key itself claims that key is absent. */
+	/* Any other result than key itself claims that key is absent. The
+	 * prefix is applied afterwards, because key may exist outside it. */
 	if (err == TALLY_ENOTFOUND ||
-	    (!err && !tally_bytes_eq(key, *out_key))) {
+	    (!err && !tally_bytes_eq(key, it->found_key))) {
 		int miss =
 		    STORE_CALL(raw_confirm_miss(it->txn, it->db, key), "seek");
 
 		if (miss != TALLY_ENOTFOUND)
 			err = miss;
 	}
+	if (!err)
+		err = iter_found(it, out_key, out_value);
 	return record_fail(it->txn, err);
 }
 

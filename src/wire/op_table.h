@@ -337,7 +337,8 @@ OP(fs_rename,
     .kind = OP_WRITE, .flags = ON_FILE | OP_GROWS | OP_IF_MATCH,
     .help = "rename a file or directory atomically",
     .details = "Fails with TALLY_EXDEV for more than 100000 entries.",
-    .result = "ATTRIBUTES")
+    .result = "ATTRIBUTES or {revision}; the latter if nothing has moved, or "
+        "for a directory without a record")
 
 OP(fs_link,
     ARG(from, PATH, ARG_OPERAND | ARG_TARGET,
@@ -583,6 +584,8 @@ OP(blob_chunk_get,
     .routes = {V1 "blob/chunk"}, .methods = OP_GET, .role = OP_READONLY,
     .space = TALLY_SPACE_BLOBS, .flags = OP_TENANT,
     .help = "read one chunk",
+    .details = "Like every request that names chunks, it fails with "
+        "TALLY_ENODATA if no node has one.",
     .result = "application/octet-stream")
 
 OP_NO_ARGS(blob_chunk_set,

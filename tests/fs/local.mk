@@ -43,6 +43,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_close_to_open.py \
 	tests/fs/test_coherence.py \
 	tests/fs/test_ctl_framing.py \
+	tests/fs/test_ctl_fuzz.py \
 	tests/fs/test_directory.py \
 	tests/fs/test_exclusive.py \
 	tests/fs/test_failover.py \

@@ -50,7 +50,7 @@ test_http() {
 	expect_http 409 'blob/set?key=b' -H 'If-None-Match: *' -T file
 	# A blob cannot refer to missing chunks or be written as a value.
 	head -c 32 /dev/zero >digest
-	expect_http 500 'blob/commit?key=c&size=5' --data-binary @digest
+	expect_http 404 'blob/commit?key=c&size=5' --data-binary @digest
 	expect_http 400 'fs/write?path=c&space=blobs' -d x
 }
 

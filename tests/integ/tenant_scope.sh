@@ -148,8 +148,8 @@ test_a_chunk_of_another_tenant_seems_not_to_exist() {
 	expect 200 "$bank" 'blob/set?key=plan' -T "$work/plan"
 	hash=$(b2sum -l 256 <"$work/plan" | cut -c -64)
 	unknown=$(echo | b2sum -l 256 | cut -c -64)
-	probe "$shop" "$hash" 500 >"$work/foreign"
-	probe "$shop" "$unknown" 500 >"$work/unknown"
+	probe "$shop" "$hash" 404 >"$work/foreign"
+	probe "$shop" "$unknown" 404 >"$work/unknown"
 	cmp "$work/foreign" "$work/unknown" || fail "the chunk can be probed: $(cat "$work/foreign")"
 	probe "$bank" "$hash" 200 | grep -q 'the plan' || fail "a tenant cannot read its own chunk"
 	backup=$(tally backup new)
@@ -160,7 +160,7 @@ test_a_chunk_of_another_tenant_seems_not_to_exist() {
 	tally restore -D "$work/copy/data" --from "$work/node/data/backups/$backup" >/dev/null
 	start_daemon "$work/copy" --listen-private "127.0.0.1:$port"
 	expect 200 "$bank" "blob/chunk?hash=$hash"
-	expect 500 "$shop" "blob/chunk?hash=$hash"
+	expect 404 "$shop" "blob/chunk?hash=$hash"
 	stop_daemon
 }
 

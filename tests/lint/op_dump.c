@@ -66,6 +66,7 @@ static void put_args(
 		put_string("aliases", a->aliases);
 		put_string("choices", a->choices);
 		json_bool(&w, "required", a->flags & ARG_REQUIRED);
+		json_bool(&w, "positional", a->flags & ARG_POSITIONAL);
 		json_bool(&w, "target", a->flags & ARG_TARGET);
 		json_bool(&w, "body", a->flags & ARG_BODY);
 		json_bool(&w, "number_ok", a->flags & ARG_NUMBER_OK);

@@ -776,7 +776,8 @@ static int find_boundary(struct edit_reader *r, size_t *count, uint64_t *out)
 int edit_rewind(
     struct store_txn *t, const struct edit_scope *scope, uint64_t *after)
 {
-	const uint64_t until = *after;
+	/* A client may name any revision, and span must not overflow. */
+	const uint64_t until = MIN(*after, store_state(t)->revision);
 	size_t count = 0;
 	int err = TALLY_ENOTFOUND;
 
