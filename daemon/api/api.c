@@ -62,6 +62,7 @@ static const struct op *route(struct http_req *req, struct op_capture *capture)
 
 	if (op)
 		return op;
+	http_req_add_headers(req, HTTP_MALFORMED);
 	for (enum http_method m = HTTP_M_GET; m < HTTP_M_OTHER; m++)
 		if (op_route(path, op_methods[m], capture))
 			len += (size_t)snprintf(allow + len,
@@ -160,6 +161,8 @@ static int decode_arguments(struct request *r, const struct op_capture *capture)
 	    .value_max = r->host->opts.conf->max_value_size};
 	int err = args_decode(&in, &r->arena, &r->args, &r->msg);
 
+	if (err == TALLY_EINVAL && !r->args.has_bad_value)
+		http_req_add_headers(r->http, HTTP_MALFORMED);
 	if (r->args.has_traversal)
 		request_log_security(r, TALLY_LOG_WARN, "path_traversal",
 		    "refused a path that contains \"..\"");

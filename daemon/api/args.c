@@ -98,6 +98,13 @@ static int must_be(struct decoder *d, struct slot s, const char *what)
 	    d->msg, TALLY_EINVAL, "\"%s\" must be %s", s.arg->name, what);
 }
 
+/* Like must_be, for a value that was decoded but is not acceptable. */
+static int refuse_value(struct decoder *d, struct slot s, const char *what)
+{
+	d->out->has_bad_value = true;
+	return must_be(d, s, what);
+}
+
 /* --- Scalars, from their text */
 
 static int check_bounds(
@@ -107,6 +114,7 @@ static int check_bounds(
 
 	if (!is_low && (!s.arg->max || n <= s.arg->max))
 		return 0;
+	d->out->has_bad_value = true;
 	return tally_fail(d->msg, TALLY_EINVAL,
 	    "\"%s\" must %s at %s %" PRIu64 "%s", s.arg->name,
 	    *unit ? "have" : "be", is_low ? "least" : "most",
@@ -127,12 +135,12 @@ static int check_string(struct decoder *d, struct slot s, struct tally_bytes v)
 		return tally_fail(d->msg, TALLY_ENAMETOOLONG,
 		    "\"%s\" is too long", arg->name);
 	if (arg->type == ARG_TENANT && args_check_tenant(v))
-		return must_be(d, s,
+		return refuse_value(d, s,
 		    "a tenant name of up to 64 letters, digits, '.', '_' and "
 		    "'-' that is not reserved and does not begin with '.'");
 	if ((arg->type == ARG_TEXT || arg->type == ARG_STRINGS) &&
 	    !tally_json_can(v))
-		return must_be(d, s, "UTF-8 text");
+		return refuse_value(d, s, "UTF-8 text");
 	return check_bounds(d, s, v.len, " bytes");
 }
 
@@ -266,12 +274,12 @@ static int check_path(struct decoder *d, struct slot s)
 		    "component",
 		    s.arg->name, TALLY_PATH_MAX, TALLY_NAME_MAX);
 	if (err && path->len && *path->p == '/')
-		return must_be(d, s,
+		return refuse_value(d, s,
 		    "a relative path: in JSON, write \"a\" for /keys/a; the "
 		    "cache and blobs have their own routes and control files, "
 		    "such as ctl/cache/cas");
 	if (err)
-		return must_be(d, s,
+		return refuse_value(d, s,
 		    "a relative path without empty, \".\" or \"..\" "
 		    "components");
 	return 0;
@@ -393,7 +401,7 @@ static int decode_strings(
 	while (!err && tally_json_next(&it)) {
 		tally_buf_str(&d->scratch, d->scratch.len ? "," : "");
 		err = tally_bytes_eq(it.value, tally_bytes_str("\"\""))
-			  ? must_be(d, s, "a list of nonempty strings")
+			  ? refuse_value(d, s, "a list of nonempty strings")
 			  : append_string(d, s, it.value);
 	}
 	return err ? err : set_scratch(d, s);

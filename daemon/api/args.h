@@ -26,6 +26,10 @@ struct args {
 	struct tally_bytes path; /* its ARG_TARGET */
 	bool has_path;
 	bool has_traversal; /* a path was refused that has a ".." component */
+	/* The failure is due to the size, range or content of a value that
+	 * could be decoded. Any other TALLY_EINVAL means a malformed request.
+	 */
+	bool has_bad_value;
 	const struct op_arg *target; /* NULL if the operation has none */
 };
 

@@ -142,12 +142,26 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 	return true;
 }
 
+/* Report whether clients pass on the header's value as a user has given it. */
+static bool is_chosen_by_user(enum header id)
+{
+	return id == H_TENANT || id == H_FENCE || id == H_IDEMPOTENCY_KEY;
+}
+
+/* Mark the response as that to a malformed request, and return err. */
+static int malformed(struct request *r, int err)
+{
+	http_req_add_headers(r->http, HTTP_MALFORMED);
+	return err;
+}
+
 static int decode_field(struct request *r, struct tally_bytes name,
     struct tally_bytes value, unsigned *seen)
 {
 	static const char raw[] = "application/octet-stream";
 	enum header id = H_AUTHORIZATION;
 	bool is_valid;
+	int err;
 
 	if (is_named(name, "Accept"))
 		r->headers.accepts_raw = starts_with(value, raw);
@@ -156,24 +170,29 @@ static int decode_field(struct request *r, struct tally_bytes name,
 	while (id < HEADERS && !is_named(name, headers[id].name))
 		id++;
 	if (id == HEADERS && starts_with(name, "X-Tally-"))
-		return request_fail(r, TALLY_EINVAL, "unknown header %.*s",
-		    (int)MIN(name.len, 64), (const char *)name.p);
+		return malformed(
+		    r, request_fail(r, TALLY_EINVAL, "unknown header %.*s",
+			   (int)MIN(name.len, 64), (const char *)name.p));
 	if (id == HEADERS)
 		return 0;
 	if (*seen & 1U << id)
-		return request_fail(r, TALLY_EINVAL,
-		    "header %s is given more than once", headers[id].name);
+		return malformed(r,
+		    request_fail(r, TALLY_EINVAL,
+			"header %s is given more than once", headers[id].name));
 	*seen |= 1U << id;
 	is_valid = set_header(r, id, value);
 	if (headers[id].needs && !(r->op->flags & headers[id].needs))
-		return request_fail(r, TALLY_EINVAL,
-		    "%s does not support the header %s%s", r->op->name,
-		    headers[id].name,
-		    id == H_TENANT ? ", because it affects all tenants" : "");
-	if (!is_valid)
-		return request_fail(r, TALLY_EINVAL, "header %s must be %s",
-		    headers[id].name, headers[id].syntax);
-	return 0;
+		return malformed(
+		    r, request_fail(r, TALLY_EINVAL,
+			   "%s does not support the header %s%s", r->op->name,
+			   headers[id].name,
+			   id == H_TENANT ? ", because it affects all tenants"
+					  : ""));
+	if (is_valid)
+		return 0;
+	err = request_fail(r, TALLY_EINVAL, "header %s must be %s",
+	    headers[id].name, headers[id].syntax);
+	return is_chosen_by_user(id) ? err : malformed(r, err);
 }
 
 int headers_decode(struct request *r)

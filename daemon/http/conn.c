@@ -161,7 +161,9 @@ static void conn_report_refusal(
 		opts->on_refused(&c->peer, req, status, opts->arg);
 }
 
-void http_conn_fail(struct http_conn *c, int err, const char *text)
+/* Like http_conn_fail, with further header lines or NULL. */
+static void conn_fail_with(
+    struct http_conn *c, int err, const char *text, const char *extra)
 {
 	enum http_response_state response =
 	    c->req ? c->req->response : HTTP_RESPONSE_NONE;
@@ -174,11 +176,17 @@ void http_conn_fail(struct http_conn *c, int err, const char *text)
 	if (c->state != HTTP_CONN_BODY)
 		c->is_head = false; /* stale from the previous request */
 	if (response == HTTP_RESPONSE_NONE) {
-		http_out_error(c, err, text, NULL);
+		http_out_error(c, err, text, extra);
 		conn_report_refusal(c, NULL, tally_err_http(err));
 	}
 	conn_end(c);
 	http_req_detach(c);
+}
+
+void http_conn_fail(struct http_conn *c, int err, const char *text)
+{
+	conn_fail_with(
+	    c, err, text, err == TALLY_EINVAL ? HTTP_MALFORMED : NULL);
 }
 
 /* Reject an oversized Content-Length and notify a handler awaiting the body. */
@@ -438,8 +446,10 @@ static void conn_tls_input(struct http_conn *c, const uint8_t *p, size_t len)
 	if (conn_is_plain(c, p)) {
 		tls_free(c->tls);
 		c->tls = NULL;
-		http_conn_fail(c, TALLY_EINVAL,
-		    "this port requires TLS: use https:// instead of http://");
+		/* The address is wrong, not the form of the request. */
+		conn_fail_with(c, TALLY_EINVAL,
+		    "this port requires TLS: use https:// instead of http://",
+		    NULL);
 		return;
 	}
 	err = tls_feed(c->tls, tally_bytes(p, len));

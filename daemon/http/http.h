@@ -207,6 +207,9 @@ bool http_req_was_streamed(const struct http_req *req);
 void http_req_on_gone(struct http_req *req,
     void (*on_gone)(struct http_req *req, void *arg), void *arg);
 
+/* Marks the refusal of a request for its form, as opposed to its values. */
+#define HTTP_MALFORMED "X-Tally-Malformed: 1\r\n"
+
 /* Add CRLF-terminated header lines to the eventual response. Lines beyond
  * HTTP_EXTRA_HEADERS_MAX bytes in total are dropped. */
 enum { HTTP_EXTRA_HEADERS_MAX = 767 };

@@ -32,6 +32,7 @@ enum {
 	FRESH_DEADLINE_MS = 1500,
 	FRESH_PAUSE_MS = 5000, /* local reads after one found no quorum */
 	DEFAULT_GRACE_S = 1200,
+	MALFORMED_PAUSE_MS = 60000, /* between warnings */
 	PARKED_MAX = 4,
 	CHUNK_THREADS = 64,
 	READERS = 16,     /* users whose right to read is remembered */
@@ -66,6 +67,7 @@ struct remote {
 	_Atomic unsigned grace_s;
 	_Atomic tally_msec outage_ms[OUTAGES]; /* its start; 0 = none */
 	_Atomic tally_msec local_until_ms;
+	_Atomic tally_msec next_warning_ms; /* of a malformed request */
 	pthread_t thread;
 	bool is_started;
 
@@ -335,6 +337,26 @@ static void record_outcome(const struct attempt *a, int status, int err)
 	}
 }
 
+/* Like tally_stream, but warn of a malformed request, which a caller with a
+ * fallback would hide. on_part may be NULL. */
+static int exchange(struct remote *r, const struct tally_request *call,
+    int (*on_part)(struct tally_bytes part, void *arg), void *arg,
+    struct tally_response *a)
+{
+	const int err = tally_stream(r->t, call, on_part, arg, a);
+
+	if (!a->is_malformed || tally_clock_mono_ms() < r->next_warning_ms)
+		return err;
+	r->next_warning_ms = tally_clock_mono_ms() + MALFORMED_PAUSE_MS;
+	tally_log(TALLY_LOG_WARN,
+	    "the daemon refused a request as malformed; upgrade it if it is "
+	    "older than tallyfs, or else report a bug",
+	    F_BYTES(
+		"path", tally_bytes(call->target, strcspn(call->target, "?"))),
+	    F_STR("reason", a->error.text), F_END);
+	return err;
+}
+
 static int run_once(struct remote *r, struct caller *c,
     struct tally_request *call, struct tally_response *a)
 {
@@ -369,7 +391,7 @@ static int run_once(struct remote *r, struct caller *c,
 	rq.interrupted = on_is_interrupted;
 	rq.arg = &attempt;
 	channel_pass_turn();
-	err = tally_do(r->t, &rq, a);
+	err = exchange(r, &rq, NULL, NULL, a);
 	free(user);
 	if (attempt.is_slow)
 		remote_set_slow(r, false);
@@ -517,7 +539,7 @@ static int run_stream(struct stream *s, struct caller *c, const char *target,
 	int err;
 
 	remote_answer_init(&s->response);
-	err = tally_stream(s->r->t, &call, on_stream_part, s, &s->response);
+	err = exchange(s->r, &call, on_stream_part, s, &s->response);
 	log_failover(s->r);
 	c->msg = s->response.error;
 	tally_response_fini(&s->response);
@@ -564,7 +586,7 @@ void remote_request_progress(
 	(void)snprintf(target, sizeof(target),
 	    "/db/api/v1/watch/progress?feed=%" PRIu64, feed);
 	remote_answer_init(&a);
-	if (tally_do(r->t, &call, &a))
+	if (exchange(r, &call, NULL, NULL, &a))
 		tally_log(TALLY_LOG_DEBUG, "cannot request the feed's progress",
 		    F_STR("reason", a.error.text), F_END);
 	tally_response_fini(&a);
@@ -620,7 +642,7 @@ static void poll_status(struct remote *r)
 	int err;
 
 	remote_answer_init(&a);
-	err = tally_do(r->t, &call, &a);
+	err = exchange(r, &call, NULL, NULL, &a);
 	log_failover(r);
 	if (err != TALLY_EINTR)
 		set_outage(r, OUTAGE_ALL, a.status ? 0 : began_ms);

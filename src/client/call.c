@@ -31,6 +31,7 @@ struct call_value {
 	const struct op_arg *arg;
 	bool is_common;
 	bool is_set;
+	bool has_user_syntax;  /* see struct tally_request */
 	struct tally_buf text; /* followed by a NUL that len does not count */
 };
 
@@ -377,9 +378,14 @@ static void call_become(struct call *call, const struct op *op)
 	call->relative = old.relative;
 	call->space = old.space;
 	call->offer = old.offer;
-	for (const struct call_value *v = old.values; v->arg; v++)
-		if (v->is_set && call_find(call, v->arg->name))
-			call_put(call, v->arg->name, tally_buf_bytes(&v->text));
+	for (const struct call_value *v = old.values; v->arg; v++) {
+		struct call_value *same = call_find(call, v->arg->name);
+
+		if (!v->is_set || !same)
+			continue;
+		call_put(call, v->arg->name, tally_buf_bytes(&v->text));
+		same->has_user_syntax = v->has_user_syntax;
+	}
 	call_fini(&old);
 }
 
@@ -452,6 +458,18 @@ static int call_take_name(struct call *call, const struct op_arg *arg,
 	return 0;
 }
 
+/* Report whether the daemon may be unable to decode a word that call_take has
+ * accepted. */
+static bool call_may_be_malformed(
+    const struct op_arg *arg, struct tally_bytes word)
+{
+	if (arg->type == ARG_ENUM)
+		return op_choice(arg->choices, word) < 0;
+	if (arg->type == ARG_TEXT || arg->type == ARG_STRINGS)
+		return !tally_json_can(word);
+	return arg->type == ARG_OBJECT || arg->type == ARG_OCTAL;
+}
+
 /* Store one word. Paths, lengths, and the choices and bounds of options are
  * left for the daemon to check. */
 static int call_take(struct call *call, const struct op_arg *arg,
@@ -490,6 +508,8 @@ static int call_take(struct call *call, const struct op_arg *arg,
 		return tally_fail(msg, TALLY_EINVAL,
 		    "invalid %s '%.*s': expected %s", name, QUOTED(word),
 		    expected);
+	call_find(call, arg->name)->has_user_syntax =
+	    call_may_be_malformed(arg, word);
 	return 0;
 }
 
@@ -721,6 +741,14 @@ static const struct call_value *call_raw_body(const struct call *call)
 	return NULL;
 }
 
+static bool call_has_user_syntax(const struct call *call)
+{
+	for (const struct call_value *v = call->values; v->arg; v++)
+		if (v->has_user_syntax)
+			return true;
+	return call->document.p != NULL;
+}
+
 int call_encode(
     struct call *call, struct tally_request *request, struct tally_errmsg *msg)
 {
@@ -759,6 +787,7 @@ int call_encode(
 	request->method = op_method_name(call->op->methods);
 	request->target = (const char *)call->target.p;
 	request->is_read = call->op->methods & OP_GET;
+	request->has_user_syntax = call_has_user_syntax(call);
 	request->type = raw || call->op->flags & OP_RAW_BODY
 			    ? "application/octet-stream"
 			    : NULL;

@@ -6,6 +6,8 @@
 
 #include <inttypes.h>
 #include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/backoff.h"
@@ -457,6 +459,21 @@ static int client_loop(struct client_run *r)
 	}
 }
 
+/* Append a line to the file that tests/run examines after each test, since the
+ * caller may hide the failure behind a fallback. */
+static void client_record_malformed(const struct client_run *r)
+{
+	const char *path = secure_getenv("TEST_TALLY_MALFORMED");
+	const char *target = r->call->target;
+	FILE *file = path && *path ? fopen(path, "ae") : NULL;
+
+	if (!file)
+		return;
+	(void)fprintf(file, "malformed request: %s %.*s: %s\n", r->call->method,
+	    (int)strcspn(target, "?"), target, r->a->error.text);
+	(void)fclose(file);
+}
+
 int tally_stream(struct tally *t, const struct tally_request *call,
     int (*on_part)(struct tally_bytes part, void *arg), void *arg,
     struct tally_response *a)
@@ -493,7 +510,12 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	int err;
 
 	tally_buf_init(&r.head, CLIENT_HEAD_MAX);
+	a->is_malformed = false; /* there may be no attempt */
 	err = client_loop(&r);
+	if (call->has_user_syntax)
+		a->is_malformed = false;
+	if (a->is_malformed)
+		client_record_malformed(&r);
 	tally_buf_fini(&r.head);
 	return err;
 }

@@ -78,6 +78,8 @@ static int on_header_value_complete(llhttp_t *http)
 		ps->a->etag = parse_number(ps->value);
 	else if (ours && strcasecmp(ps->name, "x-tally-more") == 0)
 		ps->a->more = parse_number(ps->value) == 1;
+	else if (ours && strcasecmp(ps->name, "x-tally-malformed") == 0)
+		ps->a->is_malformed = true;
 	else if (ours && strcasecmp(ps->name, "x-tally-gaps") == 0)
 		memcpy(ps->a->gaps, ps->value, sizeof(ps->a->gaps));
 	else if (ours && strcasecmp(ps->name, "x-tally-warning") == 0)
@@ -159,6 +161,7 @@ void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,
 	a->status = 0;
 	a->revision = a->etag = 0;
 	a->more = false;
+	a->is_malformed = false;
 	a->point[0] = a->gaps[0] = a->warning[0] = 0;
 	a->error.text[0] = 0;
 	if (a->body.limit == 0)

@@ -51,6 +51,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_file_locks.py \
 	tests/fs/test_fsx.py \
 	tests/fs/test_interfaces.py \
+	tests/fs/test_malformed.py \
 	tests/fs/test_mappings.py \
 	tests/fs/test_matrix_changes.py \
 	tests/fs/test_matrix_faults.py \

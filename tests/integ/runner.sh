@@ -1,7 +1,8 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# tests/run reports failures, skips, timeouts and sanitizer findings, and the
-# named tests of a script (tests/lib/sh/named.sh) are independent.
+# tests/run reports failures, skips, timeouts, sanitizer findings and malformed
+# requests, and the named tests of a script (tests/lib/sh/named.sh) are
+# independent.
 # shellcheck disable=SC2016 # the generated scripts expand their variables
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
@@ -56,6 +57,19 @@ test_a_sanitizer_finding_fails_the_test() {
 	echo './overflow 2>/dev/null & wait' >hidden.sh
 	expect_status 1 "$run" hidden.sh
 	expect_match '] FAIL: hidden.sh .*signed integer overflow'
+}
+
+test_a_malformed_request_fails_the_test_unless_it_is_expected() {
+	require python3
+	start_daemon "$work/a"
+	PROXY_REPLACE='key= kye=' python3 "$top_srcdir/tests/lib/proxy.py" "$work/proxy" "$TALLY_SOCKET" &
+	track $!
+	wait_for test -S proxy
+	echo "tally -s $work/proxy get a 2>/dev/null || true" >hidden.sh
+	expect_status 1 "$run" hidden.sh
+	expect_match '] FAIL: hidden.sh .*malformed request: GET /db/api/v1/get: unknown argument "kye"'
+	sed 's/^/env -u TEST_TALLY_MALFORMED /' hidden.sh >expected.sh
+	expect_status 0 "$run" expected.sh
 }
 
 test_a_named_test_ends_at_a_failed_command_and_the_next_one_runs() {

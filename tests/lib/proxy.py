@@ -2,7 +2,8 @@
 """A proxy. usage: proxy.py LISTEN TARGET [LISTEN TARGET]..., as HOST:PORT or as
 the absolute path of a Unix socket. PROXY_DELAY_MS delays data to the target, and
 PROXY_FEED_DELAY_MS the change feeds of mounts, whose URLs are printed. Requests
-for chunks wait while the file PROXY_HOLD_CHUNKS exists, and write to it."""
+for chunks wait while the file PROXY_HOLD_CHUNKS exists, and write to it.
+PROXY_REPLACE="OLD NEW" replaces that text in requests."""
 import asyncio
 import contextlib
 import functools
@@ -12,6 +13,7 @@ import sys
 DELAY_S = int(os.environ.get("PROXY_DELAY_MS", 0)) / 1000
 FEED_DELAY_S = int(os.environ.get("PROXY_FEED_DELAY_MS", 0)) / 1000
 HOLD = os.environ.get("PROXY_HOLD_CHUNKS")
+REPLACE = os.environb.get(b"PROXY_REPLACE", b"").split()
 
 
 async def hold():
@@ -21,11 +23,11 @@ async def hold():
         await asyncio.sleep(0.01)
 
 
-async def copy(reader, writer, before_forwarding):
+async def copy(reader, writer, before_forwarding, replace=()):
     try:
         while data := await reader.read(1 << 16):
             await before_forwarding(data)
-            writer.write(data)
+            writer.write(data.replace(*replace) if replace else data)
             await writer.drain()
     except OSError:
         pass
@@ -56,7 +58,7 @@ async def relay(target, reader, writer):
         if is_feed:
             await asyncio.sleep(FEED_DELAY_S)
 
-    await asyncio.gather(copy(reader, far_writer, on_request),
+    await asyncio.gather(copy(reader, far_writer, on_request, REPLACE),
                          copy(far_reader, writer, on_response))
 
 
