@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /* libtally_api VERSION: call each function of the installed libtally against
  * the empty daemon at TALLY_SOCKET. Built and run by libtally_install.sh. */
+#define _POSIX_C_SOURCE 200809L /* for unsetenv */
 #include <tally.h>
 
 #include <errno.h>
@@ -150,6 +151,8 @@ static void test_calls(void)
 	CHECK(!tally_call_run(call));
 	CHECK(equals(tally_call_response(call, &len), "7") && len == 1);
 	CHECK(!tally_call_stream(call, on_data, text) && equals(text, "7"));
+	/* This last request of the program is malformed on purpose. */
+	CHECK(!unsetenv("TEST_TALLY_MALFORMED"));
 	tally_call_arg(call, "colour", "red");
 	CHECK(tally_call_run(call) == TALLY_EINVAL);
 	CHECK(strstr(tally_last_error(), "colour") != NULL);
