@@ -579,6 +579,7 @@ void remote_request_progress(
 	struct tally_request call = {.method = "POST",
 	    .target = target,
 	    .is_read = true,
+	    .linearizable = true, /* it refuses the arguments of local reads */
 	    .once = true,
 	    .deadline_ms = deadline_ms};
 	struct tally_response a;
