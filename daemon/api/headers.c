@@ -181,13 +181,14 @@ static int decode_field(struct request *r, struct tally_bytes name,
 			"header %s is given more than once", headers[id].name));
 	*seen |= 1U << id;
 	is_valid = set_header(r, id, value);
-	if (headers[id].needs && !(r->op->flags & headers[id].needs))
-		return malformed(
-		    r, request_fail(r, TALLY_EINVAL,
-			   "%s does not support the header %s%s", r->op->name,
-			   headers[id].name,
-			   id == H_TENANT ? ", because it affects all tenants"
-					  : ""));
+	if (headers[id].needs && !(r->op->flags & headers[id].needs)) {
+		err = request_fail(r, TALLY_EINVAL,
+		    "%s does not support the header %s%s", r->op->name,
+		    headers[id].name,
+		    id == H_TENANT ? ", because it affects all tenants" : "");
+		/* The user has chosen both the tenant and the operation. */
+		return id == H_TENANT ? err : malformed(r, err);
+	}
 	if (is_valid)
 		return 0;
 	err = request_fail(r, TALLY_EINVAL, "header %s must be %s",
