@@ -87,7 +87,8 @@ static int open_point(struct job *j, const struct restore_order *o,
 		    "--encryption-key-file, or --allow-plaintext");
 	if (err)
 		tally_fail_prefix(&j->msg, "the uploaded file");
-	return err;
+	/* It is the client's input that is invalid, not this node's data. */
+	return err == TALLY_ECORRUPT ? TALLY_EINVAL : err;
 }
 
 struct measure {
