@@ -183,6 +183,39 @@ static struct inode *find_name(
 	return n;
 }
 
+/* Return the next inode of the directory ino, or with NULL the first. */
+static struct inode *next_twin(
+    struct inode_table *t, uint64_t ino, const struct inode *previous)
+{
+	struct inode *n = previous ? previous->next[INODE_BY_INO]
+				   : *slot_of(t, INODE_BY_INO, ino);
+
+	while (n && (n->ino != ino || n->kind != TALLY_KIND_DIR))
+		n = n->next[INODE_BY_INO];
+	return n;
+}
+
+static bool is_same_directory(const struct inode *a, const struct inode *b)
+{
+	return a == b || (a->ino == b->ino && a->space == b->space &&
+			     inode_is_addressable(a->ino));
+}
+
+/* Like find_name, but prefer a pending file in a twin of dir, because the
+ * daemon cannot report it. */
+static struct inode *find_child(
+    struct inode_table *t, const struct inode *dir, const char *name)
+{
+	for (struct inode *twin = next_twin(t, dir->ino, NULL); twin;
+	     twin = next_twin(t, dir->ino, twin)) {
+		struct inode *n = twin == dir ? NULL : find_name(t, twin, name);
+
+		if (n && n->is_pending && !n->is_detached)
+			return n;
+	}
+	return find_name(t, dir, name);
+}
+
 /* --- lifetime */
 
 static void inode_free(struct inode *n)
@@ -371,6 +404,33 @@ void inode_each(
 	free(all);
 }
 
+void inode_each_twin(struct inode_table *t, const struct inode *dir,
+    void (*visit)(struct inode *n, void *arg), void *arg)
+{
+	const uint64_t ino = dir->ino;
+	struct inode **twins = NULL, *n;
+	size_t count = 0;
+
+	table_lock(t);
+	for (n = next_twin(t, ino, NULL); n; n = next_twin(t, ino, n))
+		count += n != dir;
+	if (count)
+		twins = tally_alloc(count * sizeof(*twins));
+	for (size_t i = 0; i < count;) {
+		n = next_twin(t, ino, n);
+		if (n == dir)
+			continue;
+		n->refs++;
+		twins[i++] = n;
+	}
+	table_unlock(t);
+	for (size_t i = 0; i < count; i++) {
+		visit(twins[i], arg);
+		inode_put(t, twins[i]);
+	}
+	free(twins);
+}
+
 struct inode *inode_get(struct inode_table *t, uint64_t id)
 {
 	table_lock(t);
@@ -387,7 +447,7 @@ struct inode *inode_child(
     struct inode_table *t, const struct inode *dir, const char *name)
 {
 	table_lock(t);
-	return table_return(t, find_name(t, dir, name));
+	return table_return(t, find_child(t, dir, name));
 }
 
 struct inode *inode_named(struct inode_table *t, const struct inode *dir,
@@ -398,7 +458,7 @@ struct inode *inode_named(struct inode_table *t, const struct inode *dir,
 	struct inode *n;
 
 	table_lock(t);
-	n = find_name(t, dir, name);
+	n = find_child(t, dir, name);
 	*out_extra = !n && x->key == key && (n = find(t, INODE_BY_ID, x->id));
 	return table_return(t, n);
 }
@@ -516,6 +576,17 @@ static void break_cycle(
 	record(dir);
 }
 
+/* A directory has one name, so any other that n's twins have is outdated. */
+static void detach_twins(struct inode_table *t, const struct inode *n,
+    const struct inode *dir, const char *name)
+{
+	for (struct inode *twin = next_twin(t, n->ino, NULL); twin;
+	     twin = next_twin(t, n->ino, twin))
+		if (twin != n && (!is_same_directory(twin->parent, dir) ||
+				     strcmp(twin->name, name) != 0))
+			detach(twin);
+}
+
 /* Give n, which must be referenced, a name. */
 static void place(struct inode_table *t, struct inode *n, struct inode *dir,
     const char *name, uint64_t revision)
@@ -526,6 +597,7 @@ static void place(struct inode_table *t, struct inode *n, struct inode *dir,
 	if (revision > n->name_revision)
 		n->name_revision = revision;
 	n->is_detached = false;
+	detach_twins(t, n, dir, name);
 	if (old == n) {
 		if (was_detached)
 			record(n);
@@ -542,14 +614,14 @@ static void place(struct inode_table *t, struct inode *n, struct inode *dir,
 	record(n);
 }
 
-/* An inode that is not first in the index is an alias, which is never cached.
- */
+/* A file that is not first in the index is an alias, which is never cached. */
 static void renumber(struct inode_table *t, struct inode *n, uint64_t ino)
 {
 	index_remove(t, n, INODE_BY_INO);
 	n->ino = ino;
 	if (inode_is_addressable(ino) &&
-	    (n->is_superseded || !find(t, INODE_BY_INO, ino)))
+	    (n->kind == TALLY_KIND_DIR || n->is_superseded ||
+		!find(t, INODE_BY_INO, ino)))
 		index_add(t, n, INODE_BY_INO);
 	else if (inode_is_addressable(ino))
 		detach(n);
@@ -595,11 +667,46 @@ static struct inode *enter_row(
 				  : TALLY_KIND_FILE);
 }
 
+/* Return the inode that the directory w has in w->parent, or NULL. "old" has
+ * its name at present. */
+static struct inode *find_directory(
+    struct inode_table *t, const struct inode_where *w, struct inode *old)
+{
+	struct inode *found = NULL;
+
+	for (struct inode *n = next_twin(t, w->ino, NULL); n;
+	     n = next_twin(t, w->ino, n)) {
+		if (n == old)
+			return n;
+		if (n->parent == w->parent &&
+		    (!found || n->name_revision > found->name_revision))
+			found = n;
+	}
+	return found;
+}
+
+/* Return true if n, which may be NULL, is known in a later state than w. */
+static bool is_newer(const struct inode *n, const struct inode_where *w)
+{
+	return n && (n->name_revision > w->revision || n->is_removed);
+}
+
+static bool has_newer_twin(struct inode_table *t, const struct inode_where *w)
+{
+	const struct inode *n = next_twin(t, w->ino, NULL);
+
+	while (n && !is_newer(n, w))
+		n = next_twin(t, w->ino, n);
+	return n != NULL;
+}
+
 static struct inode *enter_entry(
     struct inode_table *t, const struct inode_where *w)
 {
 	struct inode *old = find_name(t, w->parent, w->name);
-	struct inode *n = find(t, INODE_BY_INO, w->ino);
+	const struct inode *twin = next_twin(t, w->ino, NULL);
+	struct inode *n =
+	    twin ? find_directory(t, w, old) : find(t, INODE_BY_INO, w->ino);
 
 	if (old && old->is_pending && !old->is_detached && !w->is_created)
 		return old == n ? old : NULL;
@@ -614,18 +721,19 @@ static struct inode *enter_entry(
 		n = old;
 	if (n && n == old && !n->is_detached)
 		return n;
-	if (!w->is_created &&
-	    ((old && old->name_revision > w->revision) ||
-		(n && (n->name_revision > w->revision || n->is_removed))))
+	if (!w->is_created && ((old && old->name_revision > w->revision) ||
+				  is_newer(n, w) || has_newer_twin(t, w)))
 		return NULL;
-	if (w->is_unrequested && (old || n))
+	if (w->is_unrequested && (old || n || twin))
 		return NULL;
 	if (n)
 		return n;
 	/* Only a private node ID has space for views. */
 	n = inode_new(t, choose_id(t, w->kind == TALLY_KIND_FILE ? 0 : w->ino),
 	    NULL, w->parent->space, w->kind);
-	if (is_ino_in_use(t, w->ino))
+	if (twin)
+		n->st_ino = inode_st_ino(twin);
+	else if (is_ino_in_use(t, w->ino))
 		n->st_ino = generation_ino(w->ino, w->generation);
 	renumber(t, n, w->ino);
 	n->ino_seed = w->ino_seed;
@@ -677,14 +785,21 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 
 	table_lock(t);
 	other = find(t, INODE_BY_INO, n->ino);
-	if (other && other != n &&
+	if (other && other != n && n->kind != TALLY_KIND_DIR &&
 	    !n->is_superseded) { /* from a lookup during the rename */
 		detach(other);
 		index_remove(t, other, INODE_BY_INO);
 	}
 	renumber(t, n, n->ino);
-	if (n->name_revision <= revision)
+	if (n->name_revision <= revision) {
 		place(t, n, dir, name, revision);
+	} else if (n->kind == TALLY_KIND_DIR && n->parent != dir) {
+		/* The name is outdated already, but see invariant 4. */
+		displace(t, n);
+		break_cycle(t, n, dir);
+		reparent(t, n, dir);
+		record(n);
+	}
 	if (n->is_superseded)
 		detach(n);
 	table_unlock(t);
@@ -829,7 +944,7 @@ void inode_each_pending(struct inode_table *t, const struct inode *dir,
 	{
 		const struct inode *n = list_of(p, struct inode, pending);
 
-		if (n->parent == dir && !n->is_detached)
+		if (is_same_directory(n->parent, dir) && !n->is_detached)
 			visit(n, arg);
 	}
 	table_unlock(t);

@@ -27,6 +27,13 @@
  * a file need different sizes, lookups return further node IDs for the same
  * inode, its "views". The kernel caches attributes only for view 0.
  *
+ * The kernel has one name per node ID of a directory. If a lookup finds that ID
+ * in another parent, the kernel must move it, which fails with ESTALE during
+ * any rename between directories, and with ELOOP below its old location
+ * (d_splice_alias() in fs/dcache.c). A directory therefore gets an inode for
+ * each parent inode in which it is found. These "twins" have the same st_ino.
+ * An old one goes on serving working directories and descriptors, by number.
+ *
  * Invariants:
  *
  * 1. The kernel's size and pages describe the inode's generation, unless a
@@ -34,6 +41,7 @@
  * 2. An open superseded inode and the file's current one differ in st_ino.
  * 3. A superseded or removed inode becomes current again only by a rebind, and
  *    only while it is not open (fuse/ops_path.c).
+ * 4. A directory's inode changes its parent only when the kernel renames it.
  *
  * All functions are thread-safe. Those that return an inode add a reference,
  * which the caller releases with inode_put().
@@ -234,6 +242,9 @@ void inode_table_forget_numbers(struct inode_table *t);
 size_t inode_count(struct inode_table *t);
 /* Call visit for every inode, without holding the table's lock. */
 void inode_each(struct inode_table *t,
+    void (*visit)(struct inode *n, void *arg), void *arg);
+/* The same for the other inodes of a directory. A file has none. */
+void inode_each_twin(struct inode_table *t, const struct inode *dir,
     void (*visit)(struct inode *n, void *arg), void *arg);
 
 /* Find an inode by node ID, inode number or name. These return NULL if there

@@ -125,6 +125,16 @@ static void apply_path(
 	inode_put(t, n);
 }
 
+static void detach_removed(struct inode *n, void *arg)
+{
+	struct invalidator *f = arg;
+
+	detach(n, f);
+	/* Without handles, forgetting it could wait for a READ. */
+	if (n->lookups && !f->fs->no_open)
+		f->fs->prune(n->id);
+}
+
 /* Detach the entry that e renames or removes. Returns true for a directory. */
 static bool apply_move(struct invalidator *f, const struct tally_event *e,
     struct tally_bytes old_path)
@@ -138,12 +148,12 @@ static bool apply_move(struct invalidator *f, const struct tally_event *e,
 	if (!n)
 		n = inode_nearest(t, old_path, &exact);
 	if (n && exact) {
+		void (*apply)(struct inode *, void *) =
+		    e->kind == TALLY_EVENT_RENAME ? detach : detach_removed;
+
 		is_dir = n->kind == TALLY_KIND_DIR;
-		detach(n, f);
-		/* Without handles, forgetting it could wait for a READ. */
-		if (e->kind != TALLY_EVENT_RENAME && n->lookups &&
-		    !f->fs->no_open)
-			f->fs->prune(n->id);
+		apply(n, f);
+		inode_each_twin(t, n, apply, f);
 	}
 	inode_put(t, n);
 	return is_dir;
