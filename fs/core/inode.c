@@ -743,9 +743,15 @@ static struct inode *enter_entry(
 	return n;
 }
 
+static _Atomic tally_msec *contended_ms(struct inode_table *t, const char *name)
+{
+	return &t->contended_ms[tally_hash(tally_bytes_str(name)) %
+				CONTENDED_NAMES];
+}
+
 /* Record a lookup that has found n, which keeps its name in the tree. */
 static void enter_extra(
-    struct inode_table *t, const struct inode *n, const struct inode_where *w)
+    struct inode_table *t, struct inode *n, const struct inode_where *w)
 {
 	const uint64_t key = name_key(w->parent, w->name);
 	struct inode *old = find_name(t, w->parent, w->name);
@@ -753,6 +759,7 @@ static void enter_extra(
 	if (old)
 		displace(t, old);
 	t->extra[key % EXTRA_NAMES] = (struct extra_name){key, n->id};
+	n->extra_contended_ms = contended_ms(t, w->name);
 }
 
 struct inode *inode_enter(struct inode_table *t, struct inode_where *w)
@@ -880,12 +887,6 @@ bool inode_is_detached(struct inode_table *t, const struct inode *n)
 	return is_detached;
 }
 
-static _Atomic tally_msec *contended_ms(struct inode_table *t, const char *name)
-{
-	return &t->contended_ms[tally_hash(tally_bytes_str(name)) %
-				CONTENDED_NAMES];
-}
-
 bool inode_is_contended(struct inode_table *t, const char *name)
 {
 	return *contended_ms(t, name) > tally_clock_mono_ms();
@@ -924,12 +925,16 @@ bool inode_is_misnamed(struct inode_table *t, const struct inode *n)
 
 void inode_refuse(struct inode_table *t, struct inode *n)
 {
+	const tally_msec until_ms = tally_clock_mono_ms() + NEXT_REQUEST_MS;
+
 	table_lock(t);
+	/* The call may have used this name, and will then look it up again. */
+	if (n && n->extra_contended_ms)
+		*n->extra_contended_ms = until_ms;
 	for (; n && !n->row; n = n->parent) {
 		if (!n->is_detached)
 			continue;
-		*contended_ms(t, n->name) =
-		    tally_clock_mono_ms() + NEXT_REQUEST_MS;
+		*contended_ms(t, n->name) = until_ms;
 		if (n->lookup == LOOKUP_CACHED)
 			n->lookup = LOOKUP_REFUSED;
 	}

@@ -157,6 +157,8 @@ struct inode {
 	struct inode *parent; /* NULL for the root */
 	char *name;
 	bool is_detached;
+	/* The table's slot for the extra name last looked up, or NULL. */
+	_Atomic tally_msec *extra_contended_ms;
 	bool indexed[INODE_INDEXES];
 	struct inode *next[INODE_INDEXES];
 	unsigned refs; /* other than lookups; includes children */
@@ -322,7 +324,8 @@ void inode_record_lookup(struct inode_table *t, struct inode *n,
  * last looked up, and that lookup was neither confirmed nor refused. */
 bool inode_is_misnamed(struct inode_table *t, const struct inode *n);
 /* Record that a request for n is refused. The names that it and the directories
- * above it have lost become contended for a while. */
+ * above it have lost become contended for a while, as does its latest extra
+ * name. */
 void inode_refuse(struct inode_table *t, struct inode *n);
 bool inode_is_contended(struct inode_table *t, const char *name);
 /* Return true if a system call may still rely on a confirmed lookup of n. */
