@@ -162,10 +162,32 @@ START_TEST(directories_moved_into_each_other_form_no_cycle)
 	table_begin();
 	a = directory(keys, "a", 5);
 	b = directory(a, "b", 6);
-	ck_assert_ptr_eq(enter(b, "a", TALLY_KIND_DIR, 5, 2), a);
+	inode_move(table, a, b, "a", 2);
 	ck_assert(inode_is_detached(table, b));
 	ck_assert_ptr_eq(enter(keys, "b", TALLY_KIND_DIR, 6, 2), b);
 	expect_address(a, INODE_BY_PATH, 0, "b/a");
+	inode_table_free(table);
+}
+END_TEST
+
+START_TEST(a_directory_has_an_inode_in_each_parent)
+{
+	struct inode *a, *b, *twin;
+
+	table_begin();
+	a = directory(keys, "a", 5);
+	b = directory(a, "b", 6);
+	twin = enter(keys, "b", TALLY_KIND_DIR, 6, 3);
+	ck_assert_uint_ne(twin->id, b->id);
+	ck_assert_uint_eq(inode_st_ino(twin), inode_st_ino(b));
+	ck_assert(inode_is_detached(table, b));
+	ck_assert_ptr_null(enter(a, "b", TALLY_KIND_DIR, 6, 2));
+	ck_assert_ptr_eq(enter(a, "c", TALLY_KIND_DIR, 6, 4), b);
+	ck_assert(inode_is_detached(table, twin));
+	/* The kernel has moved it, although newer information exists. */
+	inode_move(table, b, keys, "d", 3);
+	ck_assert_ptr_eq(b->parent, keys);
+	ck_assert(inode_is_detached(table, b));
 	inode_table_free(table);
 }
 END_TEST
@@ -281,6 +303,7 @@ int main(void)
 	    many_inodes_are_found_and_freed, addresses_follow_renames,
 	    paths_have_a_limit, an_outdated_response_changes_no_name,
 	    an_outdated_lookup_is_refused_once,
+	    a_directory_has_an_inode_in_each_parent,
 	    directories_moved_into_each_other_form_no_cycle,
 	    a_directory_that_becomes_explicit_keeps_its_identity,
 	    a_pending_file_keeps_its_name_until_it_is_stored,

@@ -1,0 +1,71 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Directories that another host has moved: cases that test_model.py draws rarely or never."""
+import errno
+import os
+import tempfile
+
+import pytest
+
+from tallytest.files import APPEND, CREATE, fails, get, opened, put
+
+
+@pytest.fixture
+def top(here, space):
+    """A directory with a/b in it, which is the working directory."""
+    path = tempfile.mkdtemp(dir=f"{here}/{space}")
+    os.makedirs(f"{path}/a/b")
+    os.chdir(f"{path}/a/b")
+    return path
+
+
+@pytest.fixture
+def move(here, there, top):
+    """A function that renames on the other host."""
+    def call(old, new):
+        other = top.replace(str(here), str(there))
+        there.catch_up()
+        os.rename(f"{other}/{old}", f"{other}/{new}")
+        here.catch_up()
+
+    return call
+
+
+def test_parent_moves_into_its_child(top, move):
+    move("a/b", "b")
+    move("a", "b/a")
+    assert os.path.samefile("a", f"{top}/b/a")
+    fails(errno.EINVAL, os.rename, f"{top}/b", "a/b")
+    os.rename("a", f"{top}/c")
+    assert sorted(os.listdir(top)) == ["b", "c"]
+
+
+def test_both_routes_lead_to_one_directory(top, move):
+    move("a/b", "b")
+    assert os.path.samefile(".", f"{top}/b")
+    with opened("new", CREATE):  # not stored yet
+        assert os.path.samefile("new", f"{top}/b/new")
+        assert os.listdir(f"{top}/b") == ["new"]
+        fails(errno.ENOTEMPTY, os.rmdir, f"{top}/b")
+    os.mkdir("c")
+    put("c/file", b"x")
+    os.rename("c", f"{top}/b/c")  # onto itself
+    assert get("c/file") == get(f"{top}/b/c/file") == b"x"
+
+
+def test_old_route_does_not_disturb_the_new_one(top, move):
+    os.mkdir("c")
+    with opened(".", os.O_PATH) as old:
+        move("a/b", "b")
+        os.chdir(f"{top}/b/c")
+        assert os.path.samestat(os.stat("c", dir_fd=old), os.stat(f"{top}/b/c"))
+        assert os.getcwd() == f"{top}/b/c"
+
+
+def test_other_name_of_a_hard_link_is_gone(top, move):
+    put("first", b"1")
+    os.link("first", f"{top}/second")
+    move("a/b/first", "third")
+    move("a", "gone")
+    fails(errno.ENOENT, os.stat, f"{top}/a")
+    put(f"{top}/second", b"2", APPEND)
+    assert get(f"{top}/third") == b"12"
