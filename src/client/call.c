@@ -787,6 +787,9 @@ int call_encode(
 	request->method = op_method_name(call->op->methods);
 	request->target = (const char *)call->target.p;
 	request->is_read = call->op->methods & OP_GET;
+	/* The client must not add its own default to the user's choice. */
+	if (call_find(call, "consistency") && call_get(call, "consistency"))
+		request->linearizable = true;
 	request->has_user_syntax = call_has_user_syntax(call);
 	request->type = raw || call->op->flags & OP_RAW_BODY
 			    ? "application/octet-stream"
