@@ -201,19 +201,33 @@ static bool is_same_directory(const struct inode *a, const struct inode *b)
 			     inode_is_addressable(a->ino));
 }
 
+/* Return the file that has this name in another inode of dir, or NULL. A file
+ * has one inode, in the twin where it was created or last looked up. */
+static struct inode *find_in_twins(
+    struct inode_table *t, const struct inode *dir, const char *name)
+{
+	struct inode *found = NULL;
+
+	for (struct inode *twin = next_twin(t, dir->ino, NULL); twin;
+	     twin = next_twin(t, dir->ino, twin)) {
+		struct inode *n = twin == dir ? NULL : find_name(t, twin, name);
+
+		if (!n || n->is_detached || n->kind == TALLY_KIND_DIR)
+			continue;
+		if (!found || n->is_pending)
+			found = n;
+	}
+	return found;
+}
+
 /* Like find_name, but prefer a pending file in a twin of dir, because the
  * daemon cannot report it. */
 static struct inode *find_child(
     struct inode_table *t, const struct inode *dir, const char *name)
 {
-	for (struct inode *twin = next_twin(t, dir->ino, NULL); twin;
-	     twin = next_twin(t, dir->ino, twin)) {
-		struct inode *n = twin == dir ? NULL : find_name(t, twin, name);
+	struct inode *n = find_in_twins(t, dir, name);
 
-		if (n && n->is_pending && !n->is_detached)
-			return n;
-	}
-	return find_name(t, dir, name);
+	return n && n->is_pending ? n : find_name(t, dir, name);
 }
 
 /* --- lifetime */
@@ -459,6 +473,9 @@ struct inode *inode_named(struct inode_table *t, const struct inode *dir,
 
 	table_lock(t);
 	n = find_child(t, dir, name);
+	/* Since the kernel's lookup, another may have moved it to a twin. */
+	if (!n)
+		n = find_in_twins(t, dir, name);
 	*out_extra = !n && x->key == key && (n = find(t, INODE_BY_ID, x->id));
 	return table_return(t, n);
 }

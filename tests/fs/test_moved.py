@@ -3,10 +3,11 @@
 import errno
 import os
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tallytest.files import APPEND, CREATE, fails, get, opened, put
+from tallytest.files import APPEND, CREATE, fails, get, opened, outcome, put
 
 
 @pytest.fixture
@@ -69,3 +70,15 @@ def test_other_name_of_a_hard_link_is_gone(top, move):
     fails(errno.ENOENT, os.stat, f"{top}/a")
     put(f"{top}/second", b"2", APPEND)
     assert get(f"{top}/third") == b"12"
+
+
+def test_unlink_by_one_route_is_local_for_writers_by_the_other(top, move):
+    """The removal of an open blob by another host would make its close fail."""
+    def write_and_unlink(directory):
+        for _ in range(40):
+            put(f"{directory}/file", b"x", APPEND)
+            assert outcome(os.unlink, f"{directory}/file") in (None, "ENOENT")
+
+    move("a/b", "b")
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(write_and_unlink, [".", f"{top}/b"] * 2))

@@ -240,7 +240,7 @@ class Fuzzer:
 
     def check_logs(self):
         for node in self.cluster:
-            alarming = re.findall(r".*(?: CRIT|is corrupt|store operation failed).*", node.log())
+            alarming = re.findall(r".*(?: CRIT| ERROR .*corrupt|store operation failed).*", node.log())
             assert not alarming, f"{node}: {alarming[0]}"
             assert node.process.poll() is None, f"{node} has exited"
             assert len(re.findall("listening for HTTP.* public=", node.log())) == 1, \
