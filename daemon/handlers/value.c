@@ -228,6 +228,9 @@ static int add_command(struct request *r, struct cmd *cmd,
 {
 	propose_set_target(r, cmd);
 	cmd->key = key;
+	/* strict_perm concerns only the entries that receive a value. */
+	if (!cmd_has(cmd->type, CMD_T_CREATES))
+		cmd->flags &= ~(uint32_t)CMD_F_SAME_MODE;
 	cmd_encode(cmd, out);
 	return request_check_prefix(r, key);
 }

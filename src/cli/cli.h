@@ -14,6 +14,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <sys/types.h>
 
 #include <cjson/cJSON.h>
 
@@ -293,8 +294,6 @@ void cli_report_nothing(const struct cli *c, const char *text);
 /* Return true if word names a namespace, or an entry that the daemon confirms
  * within a second. Reports no error. */
 bool cli_is_entry(const struct cli *c, const char *word);
-/* Say that an operand was taken for a local file, and stored as c->name. */
-void cli_report_upload(const struct cli *c, const char *file);
 /* Warn if c names keys, and the command has left out blobs at the same path. */
 void cli_warn_of_blobs(const struct cli *c);
 /* Return the exit status for an invalid command line: CLI_USAGE, unless that
@@ -323,6 +322,10 @@ int cli_send(struct cli *c, const struct tally_request *settings);
  * response has resolved the point, later requests read the same state.
  * cli_request calls this itself. */
 void cli_put_point(struct cli *c);
+/* The modes of new entries, before the umask. */
+enum { CLI_FILE_MODE = 0644, CLI_DIR_MODE = 0755 };
+/* Return the umask. No other thread may create files meanwhile. */
+mode_t cli_umask(void);
 /* Note the point of the last response, and report once what it has left out.
  * cli_request calls this itself. */
 void cli_take_point(struct cli *c);
@@ -367,13 +370,35 @@ struct cli_store_opts {
 	const char
 	    *perm; /* octal mode of a new entry, unless --perm is given */
 	const char *if_match, *if_none_match; /* as in struct tally_request */
+	bool is_perm_strict; /* an existing entry must already have perm */
 };
 
 /* Store the rest of in as the entry that c names, and print nothing. */
 int cli_store(struct cli *c, FILE *in, const struct cli_store_opts *opts);
 /* Stream the response to c->call, a read of c->name, to the file at path or, if
- * that is NULL or "-", to standard output. */
-int cli_download(struct cli *c, const char *path);
+ * that is NULL or "-", to standard output. If is_private, a file that would be
+ * new, or readable by every user, is restricted to its owner. */
+int cli_download(struct cli *c, const char *path, bool is_private);
+
+/* --- copy.c */
+
+/* An open file with the contents of a copy. */
+struct cli_source {
+	int fd;          /* borrowed */
+	mode_t mode;     /* of a new entry, before the umask */
+	bool is_private; /* some user may not read the original */
+};
+
+/* Return true if fd is a regular file whose mode denies some user. */
+bool cli_is_private_file(int fd);
+/* Like cli_store, but a private source gives a new entry a mode for its owner
+ * alone, and is refused for one that all users can read. ttl may be NULL. */
+int cli_store_file(
+    struct cli *c, const struct cli_source *from, const char *ttl);
+/* Download the entry that c names to a file, which is private if that is. */
+int cli_get_file(struct cli *c, const char *file);
+/* Say on standard error why a copy has this mode. */
+void cli_report_narrowed(const struct cli *c, const char *copy, mode_t mode);
 
 /* --- job.c */
 

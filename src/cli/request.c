@@ -8,6 +8,7 @@
 #include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum {
@@ -128,6 +129,33 @@ void cli_take_point(struct cli *c)
 	    c->response.gaps);
 }
 
+mode_t cli_umask(void)
+{
+	const mode_t mask = umask(0777);
+
+	(void)umask(mask);
+	return mask;
+}
+
+/* Set the mode of the entries that c->call may create. */
+static void request_put_mode(struct cli *c)
+{
+	const mode_t usual =
+	    c->call.op == op_find("fs_mkdir") ? CLI_DIR_MODE : CLI_FILE_MODE;
+	const mode_t mode = usual & ~cli_umask();
+	char text[8];
+
+	if (c->given[CLI_PERM]) {
+		call_put_text(&c->call, "perm", c->given[CLI_PERM]);
+		call_put_text(&c->call, "strict_perm", "true");
+		return;
+	}
+	if (mode == usual || call_get(&c->call, "perm"))
+		return;
+	(void)snprintf(text, sizeof(text), "%o", mode);
+	call_put_text(&c->call, "perm", text);
+}
+
 /* Apply the options and the environment to c->call and request. */
 static void request_prepare(struct cli *c, struct tally_request *request)
 {
@@ -139,11 +167,8 @@ static void request_prepare(struct cli *c, struct tally_request *request)
 	cli_put_point(c);
 	if (tenant && c->tenant)
 		call_put_text(&c->call, tenant->name, c->tenant);
-	if (c->given[CLI_PERM] && opts & CLI_BIT(CLI_PERM) &&
-	    !request->is_preparatory) {
-		call_put_text(&c->call, "perm", c->given[CLI_PERM]);
-		call_put_text(&c->call, "strict_perm", "true");
-	}
+	if (opts & CLI_BIT(CLI_PERM) && !request->is_preparatory)
+		request_put_mode(c);
 	/* libtally adds this argument to GET requests only. */
 	if (c->given[CLI_LOCAL] && opts & CLI_BIT(CLI_LOCAL) &&
 	    !(op->methods & OP_GET))
@@ -273,8 +298,10 @@ int cli_get(struct cli *c)
 	bool is_raw = !c->given[CLI_JSON];
 	int status;
 
+	if (c->file && strcmp(c->file, "-") != 0)
+		return cli_get_file(c, c->file);
 	if (c->space == TALLY_SPACE_BLOBS || c->file)
-		return cli_download(c, c->file);
+		return cli_download(c, NULL, false);
 	status = cli_send(c, &(struct tally_request){.raw = is_raw});
 	if (status == CLI_DONE)
 		response_print_body(c, !is_raw || isatty(STDOUT_FILENO));

@@ -113,9 +113,10 @@ static const struct cli_cmd table_overrides[] = {
         .min_args = 2, .max_args = 2, .complete = "kk", .run = cli_copy,
         .opts = CLI_BIT(CLI_AT), .help = "copy an entry or a local file",
         .details = "A local path begins with ./ or ../, or is absolute and "
-            "outside /keys, /blobs and /cache. FROM is also local if only a "
-            "local file has that name. TO may be a directory. A new "
-            "entry receives the mode of FROM. For directories, use export and "
+            "outside /keys, /blobs and /cache. TO may be a directory. A new "
+            "copy receives the mode of FROM, less the umask. If FROM or a "
+            "directory of the store above it is private, only its owner can "
+            "read it. For directories, use export and "
             "import.",
         .example = "tally cp app/config /blobs/saved/\n"
             "tally cp ./base.img /blobs/images/\n"

@@ -170,7 +170,8 @@ OP(txn,
         .schema = txn_step_schema, .max = CMD_TXN_MAX),
     .routes = {V1 "txn", "/v1/atomic"}, .methods = OP_POST,
     .role = OP_READWRITE, .kind = OP_WRITE,
-    .flags = OP_TENANT | OP_GROWS | OP_OWNER, .cli = "txn", .ctl = "ctl/txn",
+    .flags = OP_TENANT | OP_GROWS | OP_OWNER | OP_PERM, .cli = "txn",
+    .ctl = "ctl/txn",
     .help = "run several operations atomically",
     .details = "If a step fails, nothing changes; a get that finds no value "
         "is not a failure. If a condition is false and there is no else "

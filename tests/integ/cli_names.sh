@@ -144,8 +144,7 @@ test_cp_copies_local_files() {
 	tally chmod 600 app/a
 	tally cp app/a .
 	prints 600 stat -c %a a
-	refused 0 'local file a to /blobs/bare' tally cp a /blobs/bare
-	prints 'in keys' tally get /blobs/bare
+	refused 1 'write ./a' tally cp a /blobs/bare
 	refused 0 'local file a to /blobs/put' tally put /blobs/put a
 	prints 'in keys' tally get /blobs/put
 	tally set a entry

@@ -67,6 +67,8 @@ static int store_send(struct cli *c, const struct cli_store_opts *opts)
 		call_put_text(&c->call, "ttl", opts->ttl);
 	if (opts->perm)
 		call_put_text(&c->call, "perm", opts->perm);
+	if (opts->is_perm_strict)
+		call_put_text(&c->call, "strict_perm", "true");
 	return cli_send(c, &(struct tally_request){.if_match = opts->if_match,
 			       .if_none_match = opts->if_none_match,
 			       .deadline_ms = blob_deadline_ms(c)});
@@ -164,52 +166,71 @@ int cli_store(struct cli *c, FILE *in, const struct cli_store_opts *opts)
 	return status;
 }
 
-/* Store in as the blob of c->call, a blob_set. */
-static int blob_put(struct cli *c, FILE *in)
+static int put_descriptor(struct cli *c, int fd, const char *ttl)
 {
-	const char *given = call_get(&c->call, "ttl");
-	char *ttl = given ? tally_strdup(given) : NULL;
-	const int status =
-	    cli_store(c, in, &(struct cli_store_opts){.ttl = ttl});
+	const struct cli_source from = {
+	    fd, CLI_FILE_MODE, cli_is_private_file(fd)};
 
-	free(ttl);
-	return status ? status : cli_print_response(c);
+	return cli_store_file(c, &from, ttl);
 }
 
-void cli_report_upload(const struct cli *c, const char *file)
+static int put_file(struct cli *c, const char *file, const char *ttl)
 {
-	if (!c->given[CLI_JSON])
+	struct tally_errmsg msg;
+	int fd, status;
+
+	/* A script's `set NAME "$value"` must never disclose a local file. */
+	if (strcmp(c->verb, "put") != 0)
+		return cli_misuse(c, file,
+		    "this would store the file's name; to store its contents, "
+		    "use `tally put NAME FILE`");
+	if (tally_file_open(NULL, file, O_RDONLY, &fd, &msg))
+		return cli_fail(c, NULL, TALLY_EIO, msg.text);
+	status = put_descriptor(c, fd, ttl);
+	(void)close(fd);
+	if (!status && !c->given[CLI_JSON])
 		(void)fprintf(stderr, "tally: copied the local file %s to %s\n",
 		    file, c->name);
+	return status;
+}
+
+/* Store the blob of `tally set`, `tally put` or `tally blob put`. */
+static int put_blob(struct cli *c, const char *value, const char *ttl)
+{
+	const struct cli_store_opts opts = {.ttl = ttl};
+	struct stat st;
+	FILE *in;
+	int status;
+
+	/* The file of `tally blob put` has become the standard input. */
+	if (c->file && strcmp(c->file, "-") != 0)
+		return put_descriptor(c, STDIN_FILENO, ttl);
+	if (strcmp(value, "-") == 0)
+		return cli_store(c, stdin, &opts);
+	if (stat(value, &st) == 0 && S_ISREG(st.st_mode))
+		return put_file(c, value, ttl);
+	in = fmemopen((void *)(uintptr_t)value, strlen(value), "r");
+	if (!in)
+		return cli_fail(c, value, TALLY_EIO, strerror(errno));
+	status = cli_store(c, in, &opts);
+	(void)fclose(in);
+	return status;
 }
 
 int cli_set(struct cli *c)
 {
-	const char *value = c->args[1];
-	struct stat st;
-	bool is_file;
-	FILE *in;
+	const char *given;
+	char *ttl;
 	int status;
 
 	if (c->space != TALLY_SPACE_BLOBS)
 		return cli_execute(c);
-	if (strcmp(value, "-") == 0)
-		return blob_put(c, stdin);
-	is_file = stat(value, &st) == 0 && S_ISREG(st.st_mode);
-	/* A script's `set NAME "$value"` must never disclose a local file. */
-	if (is_file && strcmp(c->verb, "put") != 0)
-		return cli_misuse(c, value,
-		    "this would store the file's name; to store its contents, "
-		    "use `tally put NAME FILE`");
-	in = is_file ? fopen(value, "re")
-		     : fmemopen((void *)(uintptr_t)value, strlen(value), "r");
-	if (!in)
-		return cli_fail(c, value, TALLY_EIO, strerror(errno));
-	status = blob_put(c, in);
-	if (!status && is_file)
-		cli_report_upload(c, value);
-	(void)fclose(in);
-	return status;
+	/* The upload replaces c->call. */
+	given = call_get(&c->call, "ttl");
+	ttl = given ? tally_strdup(given) : NULL;
+	status = put_blob(c, c->args[1], ttl);
+	free(ttl);
+	return status ? status : cli_print_response(c);
 }
 
 /* --- get */
@@ -219,17 +240,25 @@ struct blob_out {
 	int fd;           /* -1 until the first write */
 	bool is_new_file; /* fd belongs to file */
 	struct tally_new_file file;
+	bool is_private;      /* see cli_download */
+	mode_t narrowed_mode; /* 0 unless that has changed the mode */
 	uint64_t done;
 	int err; /* of the output, described by msg */
 	struct tally_errmsg msg;
 };
 
-static mode_t out_new_mode(void)
+/* Return the mode of the output. old is the file that it replaces, or NULL. */
+static mode_t out_mode(struct blob_out *o, const struct stat *old)
 {
-	mode_t mask = umask(0);
+	const mode_t usual = old ? old->st_mode & 0777 : 0666 & ~cli_umask();
 
-	(void)umask(mask);
-	return 0666 & ~mask;
+	if (!o->is_private || !(usual & (S_IRGRP | S_IROTH)))
+		return usual;
+	/* The file has been prepared for a secret, and for its group. */
+	if (old && !(usual & S_IROTH))
+		return usual;
+	o->narrowed_mode = usual & S_IRWXU;
+	return o->narrowed_mode;
 }
 
 /* Examine an existing output, and resolve its links into *out_path, which the
@@ -285,7 +314,7 @@ static int out_open(struct blob_out *o)
 	o->is_new_file = true;
 	if (exists) /* only root can preserve the owner */
 		(void)!fchown(o->fd, st.st_uid, st.st_gid);
-	return fchmod(o->fd, exists ? st.st_mode & 0777 : out_new_mode())
+	return fchmod(o->fd, out_mode(o, exists ? &st : NULL))
 		   ? tally_fail_errno(&o->msg, "set the mode of", o->path)
 		   : 0;
 }
@@ -350,13 +379,15 @@ static int get_finish(struct cli *c, struct blob_out *o, int err)
 	out_close(o, !err);
 	if (o->err)
 		return cli_fail(c, c->subject, TALLY_EIO, o->msg.text);
+	if (!err && o->narrowed_mode)
+		cli_report_narrowed(c, o->path, o->narrowed_mode);
 	return err ? cli_fail(c, c->subject, err, c->response.error.text)
 		   : CLI_DONE;
 }
 
-int cli_download(struct cli *c, const char *path)
+int cli_download(struct cli *c, const char *path, bool is_private)
 {
-	struct blob_out o = {.path = path, .fd = -1};
+	struct blob_out o = {.path = path, .fd = -1, .is_private = is_private};
 	struct tally_request request = {
 	    .raw = true, .deadline_ms = blob_deadline_ms(c)};
 

@@ -5,6 +5,7 @@
 #include "cli/cli.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,23 +21,29 @@
 
 enum { EDIT_MAX = 64 << 20 };
 
-/* Read the attributes of the entry that c names. Returns a TALLY_E* code. */
-static int entry_stat(struct cli *c, struct tally_attr *out)
+/* Read the attributes of the first len bytes of the path that c names. Returns
+ * a TALLY_E* code. */
+static int prefix_stat(struct cli *c, size_t len, struct tally_attr *out)
 {
 	struct tally_reader in;
 	int err;
 
 	cli_begin(c, "fs_stat");
 	cli_put_space(c, c->space);
-	call_put_text(&c->call, "path", c->path);
+	call_put(&c->call, "path", tally_bytes(c->path, len));
 	cli_wait_begin(c);
 	err = cli_request(c, &(struct tally_request){.raw = true});
 	in = tally_reader(c->response.body.p, c->response.body.len);
 	return err ? err : tally_attr_take(&in, out);
 }
 
+static int entry_stat(struct cli *c, struct tally_attr *out)
+{
+	return prefix_stat(c, strlen(c->path), out);
+}
+
 /* Download the entry that c names. c->response.etag is then its revision. */
-static int entry_fetch(struct cli *c, const char *file)
+static int entry_fetch(struct cli *c, const char *file, bool is_private)
 {
 	struct tally_errmsg msg;
 
@@ -44,7 +51,7 @@ static int entry_fetch(struct cli *c, const char *file)
 	call_put_text(&c->call, "key", c->path);
 	return call_set_space(&c->call, c->space, &msg)
 		   ? cli_misuse(c, c->name, msg.text)
-		   : cli_download(c, file);
+		   : cli_download(c, file, is_private);
 }
 
 static int entry_store(
@@ -58,6 +65,135 @@ static int entry_store(
 	status = cli_store(c, in, opts);
 	(void)fclose(in);
 	return status || !c->given[CLI_JSON] ? status : cli_print_response(c);
+}
+
+/* --- Private sources
+ *
+ * An entry is private if its mode, or that of a directory above it, denies some
+ * user. Its copy has other directories and perhaps another group, so only a
+ * mode for the owner alone is sure to admit no new reader. */
+
+static bool is_public(const struct tally_attr *a)
+{
+	const mode_t needed =
+	    a->kind == TALLY_KIND_DIR ? S_IXGRP | S_IXOTH : S_IRGRP | S_IROTH;
+
+	return (a->mode & needed) == needed;
+}
+
+/* Set *is_private if the entry that c names is private, and else leave it.
+ * Returns a TALLY_E* code. */
+static int check_path(struct cli *c, bool *is_private)
+{
+	size_t len = strlen(c->path);
+
+	while (!*is_private) {
+		struct tally_attr attr;
+		const int err = prefix_stat(c, len, &attr);
+
+		if (err && err != TALLY_ENOTFOUND && err != TALLY_ENOTDIR)
+			return err;
+		*is_private = !err && !is_public(&attr);
+		if (!len)
+			break;
+		len = tally_path_parent(tally_bytes(c->path, len));
+	}
+	return 0;
+}
+
+/* Determine whether the entry that c names is private. As for reading a past
+ * state, both the modes of that time and the present ones count. */
+static int find_privacy(struct cli *c, bool *out_is_private)
+{
+	const char *at = c->given[CLI_AT];
+	int err;
+
+	*out_is_private = false;
+	err = check_path(c, out_is_private);
+	if (!err && at) {
+		c->given[CLI_AT] = NULL;
+		err = check_path(c, out_is_private);
+		c->given[CLI_AT] = at;
+	}
+	return err ? cli_fail(c, c->name, err, c->response.error.text)
+		   : CLI_DONE;
+}
+
+bool cli_is_private_file(int fd)
+{
+	struct stat st;
+
+	/* The mode of a pipe says nothing about its contents. */
+	return fstat(fd, &st) == 0 && S_ISREG(st.st_mode) &&
+	       !is_public(&(struct tally_attr){.mode = st.st_mode});
+}
+
+void cli_report_narrowed(const struct cli *c, const char *copy, mode_t mode)
+{
+	if (!c->given[CLI_JSON])
+		(void)fprintf(stderr,
+		    "tally: %s has the mode %04o, because its source is "
+		    "private\n",
+		    copy, (unsigned)mode);
+}
+
+int cli_get_file(struct cli *c, const char *file)
+{
+	bool is_private;
+	const int status = find_privacy(c, &is_private);
+
+	return status ? status : entry_fetch(c, file, is_private);
+}
+
+/* Check the entry that c names before it receives private contents. An existing
+ * one keeps its mode, so it must be private already. */
+static int check_destination(struct cli *c, bool *out_is_new)
+{
+	struct tally_attr attr;
+	const int err = entry_stat(c, &attr);
+	bool is_private;
+	int status;
+
+	*out_is_new = err == TALLY_ENOTFOUND;
+	if (*out_is_new)
+		return CLI_DONE;
+	if (err)
+		return cli_fail(c, c->name, err, c->response.error.text);
+	status = find_privacy(c, &is_private);
+	if (status || is_private)
+		return status;
+	return cli_fail(c, c->name, TALLY_EPERM,
+	    "the source is private, but every user can read this entry; "
+	    "restrict it with `tally chmod 600`, or confirm its mode with "
+	    "--perm");
+}
+
+int cli_store_file(
+    struct cli *c, const struct cli_source *from, const char *ttl)
+{
+	const mode_t usual = from->mode & 0777 & ~cli_umask();
+	const mode_t mode = from->is_private ? usual & S_IRWXU : usual;
+	char perm[8];
+	struct cli_store_opts opts = {.perm = perm, .ttl = ttl};
+	int status = CLI_DONE;
+	bool is_new = false;
+	FILE *in;
+
+	if (from->is_private && !c->given[CLI_PERM])
+		status = check_destination(c, &is_new);
+	if (status)
+		return status;
+	(void)snprintf(perm, sizeof(perm), "%o", mode);
+	/* Another user may have created the entry since the check. */
+	opts.is_perm_strict = is_new;
+	in = fdopen(dup(from->fd), "r");
+	if (!in)
+		return cli_fail(c, c->name, TALLY_EIO, strerror(errno));
+	status = cli_store(c, in, &opts);
+	(void)fclose(in);
+	if (!status && is_new && mode != usual)
+		cli_report_narrowed(c, c->name, mode);
+	return status;
 }
 
 /* --- cp */
@@ -74,17 +210,15 @@ static int take_name(struct cli *c, const char *word)
 					    : CLI_DONE;
 }
 
-/* Store file as the entry to. As with cp(1), a new copy of a secret is no more
- * readable than the original, whose mode is given. */
-static int copy_in(struct cli *c, const char *file, mode_t mode, const char *to)
+/* Store a file as the entry to. */
+static int copy_in(struct cli *c, const struct cli_source *from, const char *to)
 {
-	const int status = take_name(c, to);
-	char perm[8];
+	int status = take_name(c, to);
 
-	(void)snprintf(perm, sizeof(perm), "%o", mode & 0777);
-	return status ? status
-		      : entry_store(
-			    c, file, &(struct cli_store_opts){.perm = perm});
+	c->given[CLI_AT] = NULL; /* it applies only to the source */
+	if (!status)
+		status = cli_store_file(c, from, NULL);
+	return status || !c->given[CLI_JSON] ? status : cli_print_response(c);
 }
 
 /* Copy the entry that c names, which has this mode, to a file or an entry. */
@@ -92,36 +226,51 @@ static int copy_out(struct cli *c, mode_t mode, const char *to)
 {
 	struct tally_errmsg msg;
 	char file[32];
-	int fd, status;
+	struct cli_source from = {.mode = mode};
+	int status;
 
 	if (cli_is_local(to)) {
-		(void)umask(umask(0) | (~mode & 077));
-		return entry_fetch(c, to);
+		(void)umask(cli_umask() | (~mode & 077));
+		return cli_get_file(c, to);
 	}
-	if (tally_file_scratch(NULL, tally_tmpdir(), &fd, &msg))
+	status = find_privacy(c, &from.is_private);
+	if (status)
+		return status;
+	if (tally_file_scratch(NULL, tally_tmpdir(), &from.fd, &msg))
 		return cli_fail(c, NULL, TALLY_EIO, msg.text);
-	(void)snprintf(file, sizeof(file), "/proc/self/fd/%d", fd);
-	if (!(status = entry_fetch(c, file)))
-		status = copy_in(c, file, mode, to);
-	(void)close(fd);
+	(void)snprintf(file, sizeof(file), "/proc/self/fd/%d", from.fd);
+	status = entry_fetch(c, file, false);
+	if (!status)
+		status = copy_in(c, &from, to);
+	(void)close(from.fd);
 	return status;
 }
 
 static int copy_local(struct cli *c, const char *from, const char *to)
 {
+	struct tally_errmsg msg;
 	struct stat st;
+	int fd, status;
 
 	if (c->given[CLI_AT] || cli_is_local(to))
 		return cli_misuse(c, from,
 		    c->given[CLI_AT] ? "--at does not apply to a local file"
 				     : "both operands are local; an entry "
 				       "begins with /keys, /blobs or /cache");
-	if (stat(from, &st))
-		return cli_fail(c, from, TALLY_EIO, strerror(errno));
-	return S_ISDIR(st.st_mode)
-		   ? cli_fail(c, from, TALLY_EISDIR,
-			 "this is a directory; use `tally import DIR PREFIX`")
-		   : copy_in(c, from, st.st_mode, to);
+	if (tally_file_open(NULL, from, O_RDONLY, &fd, &msg))
+		return cli_fail(c, NULL, TALLY_EIO, msg.text);
+	if (fstat(fd, &st) < 0)
+		status = cli_fail(c, from, TALLY_EIO, strerror(errno));
+	else if (S_ISDIR(st.st_mode))
+		status = cli_fail(c, from, TALLY_EISDIR,
+		    "this is a directory; use `tally import DIR PREFIX`");
+	else
+		status = copy_in(c,
+		    &(struct cli_source){
+			fd, st.st_mode, cli_is_private_file(fd)},
+		    to);
+	(void)close(fd);
+	return status;
 }
 
 static int copy_entry(struct cli *c, const char *from, const char *to)
@@ -138,11 +287,10 @@ static int copy_entry(struct cli *c, const char *from, const char *to)
 		return cli_misuse(
 		    c, to, "--perm and --id do not apply to a local file");
 	err = entry_stat(c, &attr);
-	if (err == TALLY_ENOTFOUND && !c->given[CLI_AT] && !cli_is_local(to) &&
-	    access(from, F_OK) == 0) {
-		if (!(status = copy_local(c, from, to)))
-			cli_report_upload(c, from);
-		return status;
+	if (err == TALLY_ENOTFOUND && *from != '/' && access(from, F_OK) == 0) {
+		(void)tally_fail(&msg, 0,
+		    "no such entry; to copy the local file, write ./%s", from);
+		return cli_fail(c, c->name, err, msg.text);
 	}
 	if (err)
 		return cli_fail(c, c->name, err, c->response.error.text);
@@ -247,7 +395,7 @@ static int check_out(struct cli *c, const char *file, struct check_in *out)
 		return cli_fail(c, c->name, TALLY_ETOOBIG,
 		    "this is too large to edit; use `tally get` and `tally "
 		    "set`");
-	status = entry_fetch(c, file);
+	status = entry_fetch(c, file, false);
 	(void)snprintf(
 	    out->etag, sizeof(out->etag), "\"%" PRIu64 "\"", c->response.etag);
 	opts->if_match = out->etag;

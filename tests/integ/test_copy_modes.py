@@ -1,0 +1,102 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The CLI applies the umask to new entries, and a copy gains no readers."""
+import itertools
+
+import pytest
+
+CREATORS = [
+    "set NAME v", "setnx NAME v", "bump NAME", "append NAME v", "edit NAME", "mknod NAME fifo",
+    "mkdir NAME", "set /blobs/NAME v", "set /cache/NAME v", "publish /events/NAME 1",
+    "lock NAME -- true", "cp ./file NAME", "put /blobs/NAME file", "blob put /blobs/NAME file",
+    'txn {"then":[{"op":"set","key":"NAME","value":"v"}]}',
+]
+# The modes of top, top/sub and top/sub/source.
+PRIVATE = [("700", "755", "644"), ("755", "750", "644"), ("755", "755", "640"),
+           ("755", "755", "604")]
+numbers = itertools.count()
+
+
+@pytest.fixture
+def tally(sandbox, shared_node):
+    def run(command, umask=0o022, **options):
+        return shared_node.tally(*command.split(), cwd=sandbox.dir, umask=umask,
+                                 env={"VISUAL": "echo v >"}, **options)
+
+    return run
+
+
+@pytest.fixture
+def name():
+    return f"entry{next(numbers)}"
+
+
+@pytest.fixture
+def mode_of(sandbox, shared_node):
+    def get(name):
+        if name.startswith("./"):
+            return (sandbox.dir / name).stat().st_mode & 0o777
+        _, space, path = name.split("/", 2) if name.startswith("/") else (None, "keys", name)
+        return int(shared_node.api.get(f"fs/stat?space={space}&path={path}")["mode"], 8)
+
+    return get
+
+
+def create_source(tally, top, modes):
+    tally(f"set {top}/sub/source secret")
+    for path, mode in zip((top, f"{top}/sub", f"{top}/sub/source"), modes):
+        tally(f"chmod {mode} {path}")
+    return f"{top}/sub/source"
+
+
+@pytest.mark.parametrize("umask", [0o002, 0o027, 0o077], ids=oct)
+@pytest.mark.parametrize("command", CREATORS)
+def test_a_new_entry_obeys_the_umask(sandbox, tally, mode_of, name, command, umask):
+    sandbox.write("file", "v", 0o644)
+    command = command.replace("NAME", name)
+    tally(command.replace("/events/", ""), umask)  # a topic has no such name in the CLI
+    created = next((word for word in command.split() if word.endswith(name)), name)
+    assert mode_of(created) == (0o755 if "mkdir" in command else 0o644) & ~umask
+
+
+def test_the_umask_leaves_an_existing_entry_alone(tally, mode_of, name):
+    tally(f"set {name} 1")
+    tally(f"set {name} 2", 0o077)
+    assert mode_of(name) == 0o644
+
+
+@pytest.mark.parametrize("modes", PRIVATE + [("711", "755", "644")], ids="-".join)
+@pytest.mark.parametrize("command, copy", [
+    ("cp", "NAME-copy"), ("cp", "/blobs/NAME-copy"), ("cp", "/cache/NAME-copy"), ("cp", "./new"),
+    ("cp", "./existing"), ("blob get", "./new"), ("blob get", "./existing")])
+def test_a_copy_is_private_if_its_source_is(sandbox, tally, mode_of, name, modes, command, copy):
+    sandbox.write("existing", "", 0o644)
+    copy = copy.replace("NAME", name)
+    result = tally(f"{command} {create_source(tally, f'/blobs/{name}', modes)} {copy}")
+    assert mode_of(copy) == (0o600 if modes in PRIVATE else 0o644)
+    assert ("has the mode 0600" in result.err) == (modes in PRIVATE)
+
+
+@pytest.mark.parametrize("then, now", [("700", "755"), ("755", "700")])
+def test_a_past_version_is_private_if_it_was_or_is(shared_node, tally, mode_of, name, then, now):
+    source = create_source(tally, name, [then])
+    revision = shared_node.api.expect(200, "GET", "fs/stat").revision
+    tally(f"chmod {now} {name}")
+    tally(f"cp --at {revision} {source} {name}-copy")
+    assert mode_of(f"{name}-copy") == 0o600
+
+
+@pytest.mark.parametrize("command", ["cp SOURCE COPY", "cp ./file COPY", "put COPY file",
+                                     "blob put COPY file"])
+def test_a_public_entry_does_not_receive_a_secret(sandbox, tally, mode_of, name, command):
+    sandbox.write("file", "secret", 0o600)
+    copy = f"/blobs/{name}"
+    command = command.replace("SOURCE", create_source(tally, name, ["700"])).replace("COPY", copy)
+    tally(command)
+    tally(command)
+    assert mode_of(copy) == 0o600
+    tally(f"set {copy} public")
+    tally(f"chmod 644 {copy}")
+    assert "tally chmod 600" in tally(command, status=1).err
+    assert tally(f"get {copy}").out == "public"
+    tally(f"{command} --perm 644")
+    assert tally(f"get {copy}").out == "secret"
