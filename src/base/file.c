@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-/* File operations that follow no symbolic links below a directory.
+/* File operations that another user cannot redirect.
  *
  * Every operation first opens the parent of its name, one component at a time
  * with O_NOFOLLOW, and then makes one *at() call on the last component. A link
  * that is swapped in concurrently therefore fails the call and cannot redirect
  * it. openat2(2) could replace the walk, but older kernels and container
- * filters reject it. */
+ * filters reject it. The links of an ordinary path are expanded here and not by
+ * the kernel, so that each link of a chain is checked. */
 #include <config.h>
 
 #include "base/file.h"
@@ -14,11 +15,14 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <linux/magic.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/fsuid.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -31,8 +35,10 @@ enum { TREE_DEPTH_MAX = 512 };
 
 /* A resolved name. */
 struct place {
-	int parent_fd;    /* O_PATH */
-	const char *leaf; /* in path */
+	int parent_fd;     /* O_PATH */
+	const char *leaf;  /* in path */
+	unsigned links;    /* expanded so far */
+	bool is_proc_link; /* leaf is a trusted link in /proc */
 	struct tally_path path;
 };
 
@@ -45,6 +51,91 @@ int tally_file_join(const char *dir, const char *name, struct tally_path *out,
 	if (n < 0 || (size_t)n >= sizeof(out->s))
 		return tally_fail(
 		    msg, TALLY_ENAMETOOLONG, "path too long: %s/%s", dir, name);
+	return 0;
+}
+
+/* --- Trust */
+
+/* In a user namespace, the host's root is known only as the owner of "/". */
+static bool is_trusted_user(uid_t uid)
+{
+	struct stat top;
+
+	return uid == 0 || uid == geteuid() ||
+	       (stat("/", &top) == 0 && uid == top.st_uid);
+}
+
+/* Whether dir, the status of dir_fd, keeps other users from replacing entry. */
+static bool dir_protects(
+    int dir_fd, const struct stat *dir, const struct stat *entry)
+{
+	struct statvfs fs;
+
+	if (!is_trusted_user(dir->st_uid))
+		return false;
+	/* With an ACL, the group's bits limit every named user and group. */
+	if (!(dir->st_mode & (S_IWGRP | S_IWOTH)))
+		return true;
+	if (!is_trusted_user(entry->st_uid))
+		return false;
+	/* A hard link does not show who made it. */
+	if (!S_ISDIR(entry->st_mode) && entry->st_nlink > 1)
+		return false;
+	if (dir->st_mode & S_ISVTX)
+		return true;
+	/* Kubernetes mounts its volumes read-only with mode 0777. */
+	return fstatvfs(dir_fd, &fs) == 0 && fs.f_flag & ST_RDONLY;
+}
+
+static bool is_same_file(const struct stat *a, const struct stat *b)
+{
+	return a->st_dev == b->st_dev && a->st_ino == b->st_ino;
+}
+
+bool tally_file_is_trusted(int dir_fd, const struct stat *entry)
+{
+	struct stat below = *entry, dir;
+	bool is_at_top = false;
+	int fd;
+
+	/* With umask 002, all of a user's directories are group-writable. */
+	if (geteuid() != 0 && entry->st_uid == geteuid())
+		return true;
+	fd = openat(dir_fd, ".", O_PATH | O_CLOEXEC);
+	while (fd >= 0 && !is_at_top && fstat(fd, &dir) == 0 &&
+	       dir_protects(fd, &dir, &below)) {
+		const int parent_fd = openat(fd, "..", O_PATH | O_CLOEXEC);
+
+		(void)close(fd);
+		fd = parent_fd;
+		is_at_top = is_same_file(&dir, &below);
+		below = dir;
+	}
+	if (fd >= 0)
+		(void)close(fd);
+	return is_at_top;
+}
+
+/* Check a file that is not trusted, before it is used with flags. */
+static int check_untrusted(const struct stat *st, int flags, const char *path,
+    struct tally_errmsg *msg)
+{
+	/* Not the effective user after guard_path. */
+	const uid_t creator = (uid_t)setfsuid((uid_t)-1);
+
+	if (S_ISDIR(st->st_mode))
+		return 0;
+	if (!S_ISREG(st->st_mode))
+		return tally_fail(msg, TALLY_EPERM,
+		    "%s is not a regular file, and another user could have put "
+		    "it there; remove it, or use another name",
+		    path);
+	if ((flags & O_ACCMODE) != O_RDONLY &&
+	    (st->st_uid != creator || st->st_nlink > 1))
+		return tally_fail(msg, TALLY_EPERM,
+		    "%s is a file that another user could have put there; "
+		    "remove it, or use another name",
+		    path);
 	return 0;
 }
 
@@ -95,29 +186,134 @@ static int place_make(
 	return sync_dir_at(p->parent_fd, p->path.s, msg);
 }
 
-/* Return O_NOFOLLOW if p->leaf must not be a link, and otherwise 0. */
-static int place_flags(const struct tally_dir *dir, const struct place *p)
-{
-	struct stat st;
+static int place_walk(const struct tally_dir *dir, struct place *p, char *at,
+    mode_t make_mode, struct tally_errmsg *msg);
 
-	return dir || (geteuid() == 0 &&
-			  (fstat(p->parent_fd, &st) < 0 || st.st_uid))
-		   ? O_NOFOLLOW
-		   : 0;
+/* Move p to the target of its leaf, which is open as link_fd. */
+static int place_expand(struct place *p, int link_fd, struct tally_errmsg *msg)
+{
+	struct tally_path target = {""};
+	size_t kept;
+
+	if (readlinkat(link_fd, "", target.s, sizeof(target.s) - 1) < 0)
+		return tally_fail_errno(msg, "read", p->path.s);
+	kept = *target.s == '/' ? 0 : (size_t)(p->leaf - p->path.s);
+	if (++p->links > TALLY_FILE_LINKS_MAX) {
+		errno = ELOOP;
+		return tally_fail_errno(msg, "open", p->path.s);
+	}
+	if (kept + strlen(target.s) >= sizeof(p->path.s)) {
+		errno = ENAMETOOLONG;
+		return tally_fail_errno(msg, "open", p->path.s);
+	}
+	memcpy(p->path.s + kept, target.s, strlen(target.s) + 1);
+	return place_walk(NULL, p, p->path.s + kept, 0, msg);
 }
 
-/* Make p->leaf the new parent. */
-static int place_descend(
-    const struct tally_dir *dir, struct place *p, struct tally_errmsg *msg)
+static bool is_in_proc(int fd)
 {
-	const int fd = openat(p->parent_fd, p->leaf,
-	    O_PATH | O_DIRECTORY | O_CLOEXEC | place_flags(dir, p));
+	struct statfs fs;
+
+	return fstatfs(fd, &fs) == 0 && fs.f_type == PROC_SUPER_MAGIC;
+}
+
+/* Move p along trusted links until its leaf is missing or is not a link. A link
+ * in /proc is left to the kernel: it leads to an open file and not to a path.
+ */
+static int place_follow(struct place *p, struct tally_errmsg *msg)
+{
+	bool is_link = true;
+	int err = 0;
+
+	while (!err && is_link && !p->is_proc_link) {
+		const int fd = openat(
+		    p->parent_fd, p->leaf, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+		struct stat st;
+
+		if (fd < 0)
+			break;
+		if (fstat(fd, &st) < 0 || !S_ISLNK(st.st_mode))
+			is_link = false;
+		else if (!tally_file_is_trusted(p->parent_fd, &st))
+			err = tally_fail(msg, TALLY_EPERM,
+			    TALLY_FILE_LINK_REFUSAL, p->path.s);
+		else if (is_in_proc(fd))
+			p->is_proc_link = true;
+		else
+			err = place_expand(p, fd, msg);
+		(void)close(fd);
+	}
+	return err;
+}
+
+/* Open p->leaf. Returns a descriptor, or -1 with errno set. */
+static int place_open_leaf(const struct place *p, int flags)
+{
+	if (!p->is_proc_link)
+		flags |= O_NOFOLLOW;
+	return openat(
+	    p->parent_fd, p->leaf, flags | O_NOCTTY | O_CLOEXEC, 0600);
+}
+
+/* Make the directory p->leaf the new parent. */
+static int place_enter(struct place *p, struct tally_errmsg *msg)
+{
+	const int fd = place_open_leaf(p, O_PATH | O_DIRECTORY);
 
 	if (fd < 0)
 		return fail_open(p->parent_fd, p->leaf, p->path.s, msg);
 	(void)close(p->parent_fd);
 	p->parent_fd = fd;
 	return 0;
+}
+
+/* Like place_enter, but in an ordinary path the leaf may be a trusted link. */
+static int place_descend(
+    const struct tally_dir *dir, struct place *p, struct tally_errmsg *msg)
+{
+	struct place target;
+	int err;
+
+	if (dir)
+		return place_enter(p, msg);
+	target = *p; /* p keeps the rest of its path */
+	target.leaf = target.path.s + (p->leaf - p->path.s);
+	err = place_follow(&target, msg);
+	if (!err)
+		err = place_enter(&target, msg);
+	p->parent_fd = target.parent_fd;
+	p->links = target.links;
+	return err;
+}
+
+/* Move p to the last component of at, which is the unresolved end of p->path.
+ */
+static int place_walk(const struct tally_dir *dir, struct place *p, char *at,
+    mode_t make_mode, struct tally_errmsg *msg)
+{
+	int err = 0;
+
+	if (*at == '/') {
+		p->leaf = "/";
+		err = place_enter(p, msg);
+	}
+	p->leaf = at; /* remains so for "/" */
+	at += strspn(at, "/");
+	while (!err && *at) {
+		char *end = at + strcspn(at, "/");
+
+		p->leaf = at;
+		at = end + strspn(end, "/");
+		*end = '\0';
+		if (!*at) /* a trailing slash would follow a link */
+			break;
+		if (make_mode)
+			err = place_make(p, make_mode, msg);
+		if (!err)
+			err = place_descend(dir, p, msg);
+		*end = '/';
+	}
+	return err;
 }
 
 static bool stays_below(const char *name)
@@ -137,10 +333,11 @@ static int place_open(const struct tally_dir *dir, const char *name,
     mode_t make_mode, struct place *p, struct tally_errmsg *msg)
 {
 	int err = tally_file_join(dir ? dir->path : "", name, &p->path, msg);
-	char *at, *slash;
 
 	p->parent_fd = -1;
 	p->leaf = "";
+	p->links = 0;
+	p->is_proc_link = false;
 	if (err)
 		return err;
 	if (dir && !stays_below(name))
@@ -150,20 +347,8 @@ static int place_open(const struct tally_dir *dir, const char *name,
 	    *name == '/' ? "/" : ".", O_PATH | O_DIRECTORY | O_CLOEXEC);
 	if (p->parent_fd < 0)
 		return tally_fail_errno(msg, "open", p->path.s);
-	at = p->path.s + strlen(p->path.s) - strlen(name);
-	p->leaf = at += strspn(at, "/");
-	while (!err && (slash = strchr(at, '/'))) {
-		at = slash + strspn(slash, "/");
-		*slash = '\0';
-		if (!*at) /* a trailing slash would follow a link */
-			break;
-		if (make_mode)
-			err = place_make(p, make_mode, msg);
-		if (!err)
-			err = place_descend(dir, p, msg);
-		*slash = '/';
-		p->leaf = at;
-	}
+	err = place_walk(dir, p, p->path.s + strlen(p->path.s) - strlen(name),
+	    make_mode, msg);
 	if (err)
 		(void)close(p->parent_fd);
 	return err;
@@ -198,47 +383,94 @@ static int open_below(const struct tally_dir *dir, const char *name, int flags,
 	return err;
 }
 
-static int open_as_root(
+/* Examine p->leaf. Returns false, with errno set, if that fails. */
+static bool place_stat(const struct place *p, struct stat *out)
+{
+	return fstatat(p->parent_fd, p->leaf, out,
+		   p->is_proc_link ? 0 : AT_SYMLINK_NOFOLLOW) == 0;
+}
+
+static const char *open_verb(int flags)
+{
+	return flags & O_CREAT ? "create" : "open";
+}
+
+/* Open a leaf that another user may replace at any moment. Nothing waits for
+ * the file or changes it until its descriptor has been checked. */
+static int open_untrusted(
+    const struct place *p, int flags, int *out_fd, struct tally_errmsg *msg)
+{
+	const int fd = place_open_leaf(p, (flags & ~O_TRUNC) | O_NONBLOCK);
+	struct stat st;
+	int err;
+
+	if (fd < 0)
+		return tally_fail_errno(msg, open_verb(flags), p->path.s);
+	if (fstat(fd, &st) < 0)
+		err = tally_fail_errno(msg, "examine", p->path.s);
+	else
+		err = check_untrusted(&st, flags, p->path.s, msg);
+	if (!err && flags & O_TRUNC && ftruncate(fd, 0) < 0)
+		err = tally_fail_errno(msg, "truncate", p->path.s);
+	if (err)
+		(void)close(fd);
+	else
+		*out_fd = fd;
+	return err;
+}
+
+/* Open the leaf at which place_follow has stopped. */
+static int open_followed(
+    const struct place *p, int flags, int *out_fd, struct tally_errmsg *msg)
+{
+	struct stat st;
+
+	if (!place_stat(p, &st)) {
+		if (flags & O_CREAT)
+			*out_fd = place_open_leaf(p, flags | O_EXCL);
+		if (*out_fd < 0 && errno == EEXIST)
+			return open_untrusted(p, flags, out_fd, msg);
+	} else if (flags & O_DIRECTORY ||
+		   tally_file_is_trusted(p->parent_fd, &st)) {
+		*out_fd = place_open_leaf(p, flags);
+	} else {
+		const int err = check_untrusted(&st, flags, p->path.s, msg);
+
+		return err ? err : open_untrusted(p, flags, out_fd, msg);
+	}
+	return *out_fd < 0 ? tally_fail_errno(msg, open_verb(flags), p->path.s)
+			   : 0;
+}
+
+static int open_path(
     const char *path, int flags, int *out_fd, struct tally_errmsg *msg)
 {
-	const char *verb = flags & O_CREAT ? "create" : "open";
 	struct place p;
-	struct stat st;
-	int fd, err = place_open(NULL, path, 0, &p, msg);
+	int err = place_open(NULL, path, 0, &p, msg);
 
 	if (err == TALLY_ENOTFOUND || err == TALLY_ENOTDIR)
-		return tally_fail_errno(msg, verb, path);
+		return tally_fail_errno(msg, open_verb(flags), path);
 	if (err)
 		return err;
-	fd = openat(p.parent_fd, *p.leaf ? p.leaf : path,
-	    flags | O_CLOEXEC | place_flags(NULL, &p), 0600);
-	/* O_PATH opens the link itself. */
-	if (fd >= 0 && fstat(fd, &st) == 0 && S_ISLNK(st.st_mode)) {
-		(void)close(fd);
-		fd = -1;
-		errno = ELOOP;
-	}
-	if (fd < 0 && flags & O_CREAT && errno != ELOOP)
-		err = tally_fail_errno(msg, verb, path);
-	else if (fd < 0)
-		err = fail_open(p.parent_fd, p.leaf, path, msg);
+	if (!(flags & (O_NOFOLLOW | O_EXCL)))
+		err = place_follow(&p, msg);
+	if (!err)
+		err = open_followed(&p, flags, out_fd, msg);
 	(void)close(p.parent_fd);
-	*out_fd = fd;
 	return err;
 }
 
 int tally_file_open(const struct tally_dir *dir, const char *name, int flags,
     int *out_fd, struct tally_errmsg *msg)
 {
-	const char *verb = flags & O_CREAT ? "create" : "open";
-
 	*out_fd = -1;
 	if (dir)
 		return open_below(dir, name, flags, out_fd, msg);
-	if (geteuid() == 0)
-		return open_as_root(name, flags, out_fd, msg);
-	*out_fd = open(name, flags | O_CLOEXEC, 0600);
-	return *out_fd < 0 ? tally_fail_errno(msg, verb, name) : 0;
+	if (geteuid() == 0 || flags != O_RDONLY)
+		return open_path(name, flags, out_fd, msg);
+	/* A service reads what other services keep, such as certificates. */
+	*out_fd = open(name, O_RDONLY | O_CLOEXEC);
+	return *out_fd < 0 ? tally_fail_errno(msg, "open", name) : 0;
 }
 
 int tally_dir_open(const struct tally_dir *dir, const char *name,

@@ -9,8 +9,9 @@
  * ".." and absolute names are refused (TALLY_EINVAL).
  *
  * If the directory is NULL, the name is an ordinary path that the operator
- * chose, and is resolved as the system call would resolve it, except that root
- * follows no link that is in another user's directory.
+ * chose. Each link in it must pass tally_file_is_trusted, and so must a FIFO or
+ * a device that is opened, and another user's file that is opened for writing
+ * (TALLY_EPERM). Only an ordinary user who reads a file is exempt.
  *
  * Errors are translated from errno, and the message names the file. msg may be
  * NULL. Descriptors are close-on-exec and belong to the caller.
@@ -20,6 +21,7 @@
 
 #include <limits.h>
 #include <stdbool.h>
+#include <sys/stat.h>
 #include <sys/types.h>
 
 #include "base/buf.h"
@@ -33,6 +35,18 @@ struct tally_path {
 /* Build dir/name. Returns 0 or TALLY_ENAMETOOLONG. */
 int tally_file_join(const char *dir, const char *name, struct tally_path *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Whether no user but root and the caller could have put entry, the lstat(2) of
+ * a name in dir_fd, at its path. Every directory up to "/" counts, because a
+ * user who can write to one can rename root's entries in it. An ordinary user
+ * also trusts whatever that user owns. False if it cannot be determined. */
+bool tally_file_is_trusted(int dir_fd, const struct stat *entry);
+
+enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
+
+#define TALLY_FILE_LINK_REFUSAL                                                \
+	"%s is a symbolic link that another user could have put there; "       \
+	"remove it, or give the path that it points to"
 
 /* --- Directories */
 

@@ -32,7 +32,6 @@ enum {
 	ATTRIBUTE_NOSYMFOLLOW = 0x200000,
 	FLAG_NOSYMFOLLOW = 0x2000,
 	FLAG_RECURSIVE = 0x8000,
-	LINKS_MAX = 40,
 };
 
 /* The outermost directory of another user on a path. */
@@ -61,6 +60,28 @@ static int expand_link(
 	return 0;
 }
 
+/* Return the directory that contains the absolute path. */
+static struct tally_path parent_of(const struct tally_path *path)
+{
+	struct tally_path parent = *path;
+
+	strrchr(parent.s, '/')[1] = '\0';
+	return parent;
+}
+
+static bool is_trusted(const struct tally_path *path, const struct stat *st)
+{
+	const struct tally_path parent = parent_of(path);
+	const int fd = open(parent.s, O_PATH | O_CLOEXEC);
+	bool result;
+
+	if (fd < 0)
+		return false;
+	result = tally_file_is_trusted(fd, st);
+	(void)close(fd);
+	return result;
+}
+
 /* Follow the absolute path as far as it exists. */
 static int find_territory(
     struct tally_path *path, struct territory *out, struct tally_errmsg *msg)
@@ -81,12 +102,10 @@ static int find_territory(
 			*out = (struct territory){part, st};
 		if (!S_ISLNK(st.st_mode))
 			continue;
-		if (*out->path.s || st.st_uid || ++links > LINKS_MAX)
-			return tally_fail(msg, TALLY_EPERM,
-			    "%s is a symbolic link that another user controls; "
-			    "give the path that it points to, or run this as "
-			    "that user",
-			    part.s);
+		if (*out->path.s || !is_trusted(&part, &st) ||
+		    ++links > TALLY_FILE_LINKS_MAX)
+			return tally_fail(
+			    msg, TALLY_EPERM, TALLY_FILE_LINK_REFUSAL, part.s);
 		err = expand_link(path, len, msg);
 		len = 0;
 	}
