@@ -197,7 +197,7 @@ int preflight_guard(const struct conf *c, struct tally_errmsg *msg)
 	int err = 0;
 
 	for (size_t i = 0; !err && i < sizeof(paths) / sizeof(*paths); i++)
-		err = guard_path(paths[i], msg);
+		err = guard_path(paths[i], GUARD_IF_POSSIBLE, msg);
 	return err;
 }
 

@@ -10,25 +10,29 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/file.h"
+
 int pid_file_write(const char *path, struct tally_errmsg *msg)
 {
+	struct tally_errmsg why;
 	int fd, err = 0;
 
 	if (!*path)
 		return 0;
-	fd = open(path,
-	    O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK,
-	    0644);
-	if (fd < 0 || dprintf(fd, "%d\n", (int)getpid()) < 0)
+	if (tally_file_open_path(path,
+		O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_NONBLOCK, 0644,
+		&fd, &why))
+		return tally_fail(
+		    msg, TALLY_EIO, "cannot write pid_file: %s", why.text);
+	if (dprintf(fd, "%d\n", (int)getpid()) < 0)
 		err = tally_fail(msg, TALLY_EIO, "cannot write pid_file %s: %s",
 		    path, strerror(errno));
-	if (fd >= 0)
-		(void)close(fd);
+	(void)close(fd);
 	return err;
 }
 
 void pid_file_remove(const char *path)
 {
 	if (*path)
-		(void)unlink(path);
+		(void)tally_file_unlink(NULL, path, NULL);
 }

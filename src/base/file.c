@@ -39,6 +39,7 @@ struct place {
 	const char *leaf;  /* in path */
 	unsigned links;    /* expanded so far */
 	bool is_proc_link; /* leaf is a trusted link in /proc */
+	mode_t mode;       /* for O_CREAT */
 	struct tally_path path;
 };
 
@@ -252,7 +253,7 @@ static int place_open_leaf(const struct place *p, int flags)
 	if (!p->is_proc_link)
 		flags |= O_NOFOLLOW;
 	return openat(
-	    p->parent_fd, p->leaf, flags | O_NOCTTY | O_CLOEXEC, 0600);
+	    p->parent_fd, p->leaf, flags | O_NOCTTY | O_CLOEXEC, p->mode);
 }
 
 /* Make the directory p->leaf the new parent. */
@@ -337,6 +338,7 @@ static int place_open(const struct tally_dir *dir, const char *name,
 	p->parent_fd = -1;
 	p->leaf = "";
 	p->links = 0;
+	p->mode = 0600;
 	p->is_proc_link = false;
 	if (err)
 		return err;
@@ -442,12 +444,14 @@ static int open_followed(
 			   : 0;
 }
 
-static int open_path(
-    const char *path, int flags, int *out_fd, struct tally_errmsg *msg)
+int tally_file_open_path(const char *path, int flags, mode_t mode, int *out_fd,
+    struct tally_errmsg *msg)
 {
 	struct place p;
 	int err = place_open(NULL, path, 0, &p, msg);
 
+	*out_fd = -1;
+	p.mode = mode;
 	if (err == TALLY_ENOTFOUND || err == TALLY_ENOTDIR)
 		return tally_fail_errno(msg, open_verb(flags), path);
 	if (err)
@@ -467,7 +471,7 @@ int tally_file_open(const struct tally_dir *dir, const char *name, int flags,
 	if (dir)
 		return open_below(dir, name, flags, out_fd, msg);
 	if (geteuid() == 0 || flags != O_RDONLY)
-		return open_path(name, flags, out_fd, msg);
+		return tally_file_open_path(name, flags, 0600, out_fd, msg);
 	/* A service reads what other services keep, such as certificates. */
 	*out_fd = open(name, O_RDONLY | O_CLOEXEC);
 	return *out_fd < 0 ? tally_fail_errno(msg, "open", name) : 0;
@@ -493,6 +497,24 @@ const char *tally_tmpdir(void)
 	if (dir && *dir)
 		return dir;
 	return access("/var/tmp", W_OK) ? "/tmp" : "/var/tmp";
+}
+
+int tally_tmpdir_check(struct tally_errmsg *msg)
+{
+	const struct stat ours = {.st_mode = S_IFDIR, .st_uid = geteuid()};
+	const char *dir = tally_tmpdir();
+	int fd,
+	    err = tally_file_open(NULL, dir, O_PATH | O_DIRECTORY, &fd, msg);
+
+	if (err)
+		return err;
+	if (!tally_file_is_trusted(fd, &ours))
+		err = tally_fail(msg, TALLY_EPERM,
+		    "another user could replace temporary files in %s; set "
+		    "TMPDIR to a directory of your own",
+		    dir);
+	(void)close(fd);
+	return err;
 }
 
 void tally_dir_close(struct tally_dir *dir)
@@ -754,10 +776,30 @@ int tally_file_scratch(const struct tally_dir *dir, const char *name,
 	return err;
 }
 
+/* Create the temporary file for p. On success, d owns p->parent_fd. */
+static int new_file_create(
+    const struct place *p, struct tally_new_file *d, struct tally_errmsg *msg)
+{
+	const bool is_sole = d->flags & TALLY_FILE_SOLE_WRITER;
+
+	if (snprintf(d->name, sizeof(d->name), "%s", p->leaf) > NAME_MAX ||
+	    (is_sole && snprintf(d->temp, sizeof(d->temp), "%s.tmp", p->leaf) >
+			    NAME_MAX)) {
+		errno = ENAMETOOLONG;
+	} else if (!is_sole || unlinkat(p->parent_fd, d->temp, 0) == 0 ||
+		   errno == ENOENT) {
+		d->fd = create_temp(p->parent_fd, d->temp);
+	}
+	if (d->fd < 0)
+		return tally_fail_errno(msg, "create", p->path.s);
+	d->parent_fd = p->parent_fd;
+	d->path = p->path;
+	return 0;
+}
+
 int tally_new_file_open(const struct tally_dir *dir, const char *name,
     unsigned flags, struct tally_new_file *out, struct tally_errmsg *msg)
 {
-	const bool is_sole = flags & TALLY_FILE_SOLE_WRITER;
 	struct place p;
 	int err = place_open(dir, name, 0, &p, msg);
 
@@ -765,22 +807,60 @@ int tally_new_file_open(const struct tally_dir *dir, const char *name,
 	    (struct tally_new_file){.fd = -1, .parent_fd = -1, .flags = flags};
 	if (err)
 		return err;
-	if (snprintf(out->name, sizeof(out->name), "%s", p.leaf) > NAME_MAX ||
-	    (is_sole && snprintf(out->temp, sizeof(out->temp), "%s.tmp",
-			    p.leaf) > NAME_MAX)) {
-		errno = ENAMETOOLONG;
-	} else if (!is_sole || unlinkat(p.parent_fd, out->temp, 0) == 0 ||
-		   errno == ENOENT) {
-		out->fd = create_temp(p.parent_fd, out->temp);
-	}
-	if (out->fd < 0) {
-		err = tally_fail_errno(msg, "create", p.path.s);
+	err = new_file_create(&p, out, msg);
+	if (err)
 		(void)close(p.parent_fd);
-		return err;
+	return err;
+}
+
+/* Open the output at which place_follow has stopped. */
+static int output_open(
+    const struct place *p, struct tally_new_file *d, struct tally_errmsg *msg)
+{
+	struct stat old;
+	int err;
+
+	if (!place_stat(p, &old))
+		return new_file_create(p, d, msg);
+	if (S_ISDIR(old.st_mode)) {
+		errno = EISDIR;
+		return tally_fail_errno(msg, "open", p->path.s);
 	}
-	out->parent_fd = p.parent_fd;
-	out->path = p.path;
+	d->is_old_trusted = tally_file_is_trusted(p->parent_fd, &old);
+	if (!d->is_old_trusted) {
+		err = check_untrusted(&old, O_WRONLY, p->path.s, msg);
+		if (err)
+			return err;
+	}
+	if (p->is_proc_link || !S_ISREG(old.st_mode)) {
+		d->is_in_place = true;
+		d->flags = TALLY_FILE_NO_SYNC;
+		d->path = p->path;
+		return open_followed(p, O_WRONLY | O_TRUNC, &d->fd, msg);
+	}
+	err = new_file_create(p, d, msg);
+	if (err)
+		return err;
+	(void)!fchown(d->fd, old.st_uid, old.st_gid); /* needs root */
+	d->old_mode = old.st_mode;
 	return 0;
+}
+
+int tally_new_file_open_output(
+    const char *path, struct tally_new_file *out, struct tally_errmsg *msg)
+{
+	struct place p;
+	int err = place_open(NULL, path, 0, &p, msg);
+
+	*out = (struct tally_new_file){.fd = -1, .parent_fd = -1};
+	if (err)
+		return err;
+	err = place_follow(&p, msg);
+	if (!err)
+		err = output_open(&p, out, msg);
+	if (out->parent_fd < 0)
+		(void)close(p.parent_fd);
+	return err;
 }
 
 /* Give the new file its name, and clear d->temp if that name no longer exists.
@@ -810,7 +890,7 @@ int tally_new_file_commit(struct tally_new_file *d, struct tally_errmsg *msg)
 	if (close(d->fd) < 0 && !err)
 		err = tally_fail_errno(msg, "write", d->path.s);
 	d->fd = -1;
-	if (!err && new_file_publish(d) < 0)
+	if (!err && !d->is_in_place && new_file_publish(d) < 0)
 		err = tally_fail_errno(msg, "create", d->path.s);
 	if (!err && is_durable)
 		err = sync_dir_at(d->parent_fd, d->path.s, msg);

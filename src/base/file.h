@@ -53,6 +53,9 @@ enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
 /* Return $TMPDIR, or else /var/tmp if it is writable, since /tmp may be too
  * small for a blob or a backup. The caller does not free it. */
 const char *tally_tmpdir(void);
+/* Fail with TALLY_EPERM unless a new directory in tally_tmpdir() is trusted,
+ * and can therefore be used by its path. */
+int tally_tmpdir_check(struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 struct tally_dir {
 	int fd;              /* -1 if closed */
@@ -83,6 +86,9 @@ int tally_dir_sync(const struct tally_dir *dir, const char *name,
  * that a FIFO cannot block the caller. On error, *out_fd is -1. */
 int tally_file_open(const struct tally_dir *dir, const char *name, int flags,
     int *out_fd, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* tally_file_open for an ordinary path, with the mode for O_CREAT. */
+int tally_file_open_path(const char *path, int flags, mode_t mode, int *out_fd,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Open a new file without a name, for reading and writing, on the file system
  * of the directory name. */
 int tally_file_scratch(const struct tally_dir *dir, const char *name,
@@ -140,6 +146,10 @@ enum {
 /* A file that appears under its name complete or not at all. */
 struct tally_new_file {
 	int fd; /* to write to; mode 0600 */
+	/* Set by tally_new_file_open_output. */
+	bool is_in_place;
+	mode_t old_mode;     /* st_mode of the replaced file, or 0 */
+	bool is_old_trusted; /* see tally_file_is_trusted */
 	/* Private. */
 	int parent_fd;
 	unsigned flags;
@@ -151,6 +161,11 @@ struct tally_new_file {
  * the caller must either commit or discard the new file. */
 int tally_new_file_open(const struct tally_dir *dir, const char *name,
     unsigned flags, struct tally_new_file *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* tally_new_file_open for the destination of a command, which may be a trusted
+ * link. A replaced file passes on its owner, and the caller sets the mode. A
+ * device, a FIFO or /dev/fd/N is opened itself, and out->is_in_place is set. */
+int tally_new_file_open_output(const char *path, struct tally_new_file *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Sync the file, give it its name and sync the directory. Releases d in any
  * case. On error the old contents remain, unless only the last step failed. */

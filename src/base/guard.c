@@ -4,7 +4,7 @@
  * The operations of file.h follow no such links, but LMDB, libraft and bind(2)
  * take paths, and any check before the call would be a race. The kernel must
  * therefore enforce the rule. The process enters a mount namespace of its own,
- * in which the outermost directory of another user is mounted with
+ * in which the outermost directory that another user can change is mounted with
  * "nosymfollow". All directories above that one belong to root, so the user
  * cannot redirect the mount itself.
  *
@@ -34,10 +34,15 @@ enum {
 	FLAG_RECURSIVE = 0x8000,
 };
 
-/* The outermost directory of another user on a path. */
+/* What other users control of a path. Each path is empty if there is none. */
 struct territory {
-	struct tally_path path; /* empty if there is none */
-	struct stat st;
+	struct tally_path
+	    path;       /* the outermost directory that they can change */
+	struct stat st; /* of the outermost directory that root does not own */
+	struct tally_path
+	    shared; /* a directory that not only its owner can change */
+	bool
+	    is_unclaimed; /* the next name is missing from a sticky directory */
 };
 
 /* Replace the first len bytes of path, which name a link, with its target. */
@@ -82,10 +87,27 @@ static bool is_trusted(const struct tally_path *path, const struct stat *st)
 	return result;
 }
 
+static bool is_shared(const struct stat *st)
+{
+	return S_ISDIR(st->st_mode) && st->st_mode & (S_IWGRP | S_IWOTH);
+}
+
+/* Note that another user can replace the entry at path. */
+static void add_parent(struct territory *t, const struct tally_path *path,
+    const struct stat *parent)
+{
+	if (is_shared(parent))
+		t->shared = parent_of(path);
+	if (!*t->path.s)
+		t->path = parent_of(path);
+}
+
 /* Follow the absolute path as far as it exists. */
 static int find_territory(
     struct tally_path *path, struct territory *out, struct tally_errmsg *msg)
 {
+	const struct stat ours = {.st_mode = S_IFDIR};
+	struct stat parent = ours;
 	unsigned links = 0;
 	int err = 0;
 
@@ -96,19 +118,32 @@ static int find_territory(
 		len += strspn(path->s + len, "/");
 		len += strcspn(path->s + len, "/");
 		part.s[len] = '\0';
-		if (lstat(part.s, &st) < 0)
-			break;
-		if (S_ISDIR(st.st_mode) && st.st_uid && !*out->path.s)
-			*out = (struct territory){part, st};
+		if (lstat(part.s, &st) < 0) {
+			if (is_trusted(&part, &ours))
+				out->is_unclaimed = is_shared(&parent);
+			else if (S_ISDIR(parent.st_mode))
+				add_parent(out, &part, &parent);
+			return 0;
+		}
+		if (!is_trusted(&part, &st))
+			add_parent(out, &part, &parent);
+		if (S_ISDIR(st.st_mode) && !out->st.st_uid)
+			out->st = st;
+		parent = st;
 		if (!S_ISLNK(st.st_mode))
 			continue;
-		if (*out->path.s || !is_trusted(&part, &st) ||
-		    ++links > TALLY_FILE_LINKS_MAX)
+		if (*out->path.s || ++links > TALLY_FILE_LINKS_MAX)
 			return tally_fail(
 			    msg, TALLY_EPERM, TALLY_FILE_LINK_REFUSAL, part.s);
 		err = expand_link(path, len, msg);
 		len = 0;
 	}
+	/* In the last directory, every name matters. */
+	if (is_shared(&parent))
+		out->shared = *path;
+	if (!*out->path.s && S_ISDIR(parent.st_mode) &&
+	    (parent.st_uid || is_shared(&parent)))
+		out->path = *path;
 	return err;
 }
 
@@ -149,7 +184,16 @@ static int act_as_owner(const struct territory *t, struct tally_errmsg *msg)
 	return 0;
 }
 
-int guard_path(const char *path, struct tally_errmsg *msg)
+static int fail_shared(const char *dir, struct tally_errmsg *msg)
+{
+	return tally_fail(msg, TALLY_EPERM,
+	    "other users can write to %s, and could substitute their own "
+	    "files; use a directory that only its owner can change",
+	    dir);
+}
+
+int guard_path(
+    const char *path, enum guard_level level, struct tally_errmsg *msg)
 {
 	struct tally_path cwd = {""}, absolute;
 	struct territory t = {0};
@@ -162,7 +206,14 @@ int guard_path(const char *path, struct tally_errmsg *msg)
 	err = tally_file_join(cwd.s, path, &absolute, msg);
 	if (err || (err = find_territory(&absolute, &t, msg)))
 		return err;
-	return !*t.path.s || mount_without_links(t.path.s)
-		   ? 0
-		   : act_as_owner(&t, msg);
+	if (t.is_unclaimed && level != GUARD_IF_POSSIBLE)
+		return tally_fail(
+		    msg, TALLY_ENOTFOUND, "%s does not exist", path);
+	if (*t.shared.s && level == GUARD_UNSHARED)
+		return fail_shared(t.shared.s, msg);
+	if (!*t.path.s || mount_without_links(t.path.s))
+		return 0;
+	if (t.st.st_uid)
+		return act_as_owner(&t, msg);
+	return level == GUARD_IF_POSSIBLE ? 0 : fail_shared(t.path.s, msg);
 }

@@ -18,6 +18,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/mem.h"
 #include "base/thread.h"
 
@@ -200,21 +201,21 @@ void log_output_add(
 /* --- The writer */
 
 /* O_NONBLOCK makes a FIFO without a reader an error instead of a hang. */
-static int open_file(void)
+static int open_file(int *out_fd, struct tally_errmsg *msg)
 {
-	return open(output.path,
-	    O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOCTTY | O_NONBLOCK,
-	    0640);
+	return tally_file_open_path(output.path,
+	    O_WRONLY | O_CREAT | O_APPEND | O_NONBLOCK, 0640, out_fd, msg);
 }
 
 static void reopen(void)
 {
-	const int fd = open_file();
+	struct tally_errmsg why;
+	int fd;
 
-	if (fd < 0) {
+	if (open_file(&fd, &why)) {
 		tally_log(TALLY_LOG_ERROR,
 		    "cannot reopen log.output; writing to the previous file",
-		    F_STR("file", output.path), F_STR("error", strerror(errno)),
+		    F_STR("file", output.path), F_STR("error", why.text),
 		    F_END);
 		return;
 	}
@@ -321,18 +322,17 @@ static void *writer_main(void *arg)
 
 int log_output_start(const char *destination, struct tally_errmsg *msg)
 {
+	struct tally_errmsg why;
 	int fd = STDERR_FILENO;
 
 	if (strcmp(destination, "stdout") == 0) {
 		fd = STDOUT_FILENO;
 	} else if (strcmp(destination, "stderr") != 0) {
 		output.path = tally_strdup(destination);
-		fd = open_file();
+		if (open_file(&fd, &why))
+			return tally_fail(msg, TALLY_EIO,
+			    "cannot open log.output: %s", why.text);
 	}
-	if (fd < 0)
-		return tally_fail(msg, TALLY_EIO,
-		    "cannot open log.output %s: %s", destination,
-		    strerror(errno));
 	output.fd = fd;
 	output.is_journal = is_journal(fd);
 	output.queue = tally_alloc(QUEUE_BYTES);

@@ -1,7 +1,7 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# Root follows no symbolic links in the directories of another user. See also
-# recover.sh.
+# Root's daemon, and commands that read, follow no symbolic links of another
+# user. test_local_files.py covers the commands that write.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 
@@ -30,7 +30,6 @@ ln -s "$ours/file" "$theirs/file"
 chown -hR nobody "$theirs"
 start_daemon "$theirs/node"
 tally set app/a 1
-echo data | tally blob put b
 id=$(tally backup new)
 tally backup download "$id" "$work/backup"
 
@@ -46,21 +45,18 @@ if unshare -m true; then
 	expect_status 1 cat "/proc/$daemon_pid/root$theirs/node/late"
 fi
 
-refuses tally export "$theirs/dir/out" app
-refuses tally export "$theirs/dir/out.tar" app
 refuses tally import "$theirs/dir" stolen
 refuses tally load "$theirs/file"
 refuses tally blob put stolen "$theirs/file"
-refuses tally support-bundle "$theirs/dir/bundle"
-refuses tally backup download "$id" "$theirs/file"
-refuses tally blob get b "$theirs/file"
-refuses tally restore --from "$work/backup" -D "$theirs/dir/new"
 refuses tally log-info -D "$theirs/dir"
-refuses env TALLY_LOG_OUTPUT="$theirs/file" tallyd -c /dev/null -D "$work/other" -s "$work/sock"
 
-# Root's own links are followed.
-ln -s "$theirs" "$work/link"
-tally blob get b "$work/link/blob"
+# Kubernetes mounts a volume of links read-only, with mode 0777.
+if unshare -m true; then
+	mkdir -m 777 "$work/volume"
+	ln -s "$ours/file" "$work/volume/file"
+	refuses tally blob put b "$work/volume/file"
+	unshare -m sh -c "mount -o bind,ro $work/volume $work/volume && tally blob put b $work/volume/file"
+fi
 
 # Without the right to mount, root has only the rights of the owner.
 chmod 711 "$work"

@@ -158,6 +158,7 @@ static int run_verify(struct cli_location *l)
 		return status;
 	l->options.unit = "revisions";
 	cli_repo_show_progress(&l->options, l->cli->cmd->name);
+	err = tally_tmpdir_check(&l->msg);
 	for (size_t i = 0; !err && i < l->surveys.count; i++) {
 		struct survey *s = &l->surveys.items[i];
 

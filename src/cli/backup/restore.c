@@ -317,13 +317,15 @@ static int restore_offline(struct restore *r)
 	    .space = r->cli->space,
 	    .on_chunk = is_dry_run ? recovery_discard_chunk : NULL,
 	    .progress = &r->repo.progress};
-	const bool is_dir_ours = mkdir(r->dir, 0700) == 0;
 	struct recovery_result result = {0};
 	struct tally_buf text = tally_buf(SIZE_MAX);
-	int status, err = is_dir_ours || errno == EEXIST
-			      ? build_directory(r, &opts, &result)
-			      : tally_fail_errno(&r->msg, "create", r->dir);
+	int status, err = tally_dir_create(NULL, r->dir, &r->msg);
+	const bool is_dir_ours = !err;
 
+	if (!err || err == TALLY_EEXIST)
+		err = guard_path(r->dir, GUARD_UNSHARED, &r->msg);
+	if (!err)
+		err = build_directory(r, &opts, &result);
 	if (err && is_dir_ours)
 		(void)rmdir(r->dir);
 	if (err)
@@ -342,9 +344,13 @@ static int restore_offline(struct restore *r)
 /* Run a function with a temporary directory in r->dir. */
 static int run_in_tmpdir(struct restore *r, int (*run)(struct restore *r))
 {
-	char *dir = tally_format("%s/tally-restore-XXXXXX", tally_tmpdir());
+	const int err = tally_tmpdir_check(&r->msg);
+	char *dir;
 	int status;
 
+	if (err)
+		return fail(r, err);
+	dir = tally_format("%s/tally-restore-XXXXXX", tally_tmpdir());
 	r->dir = mkdtemp(dir);
 	status =
 	    r->dir ? run(r) : fail(r, tally_fail_errno(&r->msg, "create", dir));
@@ -510,7 +516,7 @@ int cli_restore(struct cli *c)
 	if (err || check_usage(&r, &r.msg))
 		return cli_misuse(c, "restore", r.msg.text);
 	cli_warn_of_zone(c->given[CLI_AT]);
-	if (r.dir && (err = guard_path(r.dir, &r.msg)))
+	if (r.dir && (err = guard_path(r.dir, GUARD_IF_POSSIBLE, &r.msg)))
 		return cli_fail(c, NULL, err, r.msg.text);
 	/* The operation determines whether a tenant applies. */
 	if (!r.dir && (status = cli_reopen(c, "restore")))

@@ -247,76 +247,38 @@ struct blob_out {
 	struct tally_errmsg msg;
 };
 
-/* Return the mode of the output. old is the file that it replaces, or NULL. */
-static mode_t out_mode(struct blob_out *o, const struct stat *old)
+/* Return the mode of the output. */
+static mode_t out_mode(struct blob_out *o)
 {
-	const mode_t usual = old ? old->st_mode & 0777 : 0666 & ~cli_umask();
+	const mode_t old = o->file.old_mode;
+	const mode_t usual = old ? old & 0777 : 0666 & ~cli_umask();
 
 	if (!o->is_private || !(usual & (S_IRGRP | S_IROTH)))
 		return usual;
 	/* The file has been prepared for a secret, and for its group. */
-	if (old && !(usual & S_IROTH))
+	if (o->file.is_old_trusted && !(usual & S_IROTH))
 		return usual;
 	o->narrowed_mode = usual & S_IRWXU;
 	return o->narrowed_mode;
 }
 
-/* Examine an existing output, and resolve its links into *out_path, which the
- * caller frees. It is NULL unless this is a regular file with a name. */
-static int out_examine(struct blob_out *o, struct stat *out, char **out_path)
-{
-	int fd, err = tally_file_open(NULL, o->path, O_PATH, &fd, &o->msg);
-	char *name;
-
-	if (err)
-		return err;
-	if (fstat(fd, out) < 0)
-		err = tally_fail_errno(&o->msg, "examine", o->path);
-	name = tally_format("/proc/self/fd/%d", fd);
-	*out_path = err || !S_ISREG(out->st_mode) ? NULL : realpath(name, NULL);
-	free(name);
-	(void)close(fd);
-	return err;
-}
-
-/* Open the output. A regular file is replaced atomically, preserving its owner
- * and mode; a device, pipe or unlinked file is written directly. */
+/* Open the output, unless it is open already. */
 static int out_open(struct blob_out *o)
 {
-	struct stat st = {0};
-	bool exists;
-	char *target = NULL;
 	int err;
 
 	if (!o->path)
 		o->fd = STDOUT_FILENO;
 	if (o->fd >= 0)
 		return 0;
-	/* Another download may replace the file while it is examined. Only a
-	 * file named through /dev/fd is unlinked every time. */
-	for (int attempt = 0; attempt < 100; attempt++) {
-		err = out_examine(o, &st, &target);
-		if (err || target || !S_ISREG(st.st_mode))
-			break;
-	}
-	if (err && err != TALLY_ENOTFOUND)
-		return err;
-	exists = !err;
-	if (exists && !target)
-		return tally_file_open(
-		    NULL, o->path, O_WRONLY | O_TRUNC, &o->fd, &o->msg);
-	err = tally_new_file_open(
-	    NULL, target ? target : o->path, 0, &o->file, &o->msg);
-	free(target);
+	err = tally_new_file_open_output(o->path, &o->file, &o->msg);
 	if (err)
 		return err;
 	o->fd = o->file.fd;
 	o->is_new_file = true;
-	if (exists) /* only root can preserve the owner */
-		(void)!fchown(o->fd, st.st_uid, st.st_gid);
-	return fchmod(o->fd, out_mode(o, exists ? &st : NULL))
-		   ? tally_fail_errno(&o->msg, "set the mode of", o->path)
-		   : 0;
+	if (!o->file.is_in_place && fchmod(o->fd, out_mode(o)) < 0)
+		return tally_fail_errno(&o->msg, "set the mode of", o->path);
+	return 0;
 }
 
 static int on_part(struct tally_bytes part, void *arg)
@@ -340,8 +302,6 @@ static void out_close(struct blob_out *o, bool is_complete)
 		o->err = tally_new_file_commit(&o->file, &o->msg);
 	else if (o->is_new_file)
 		tally_new_file_discard(&o->file);
-	else if (o->path && o->fd >= 0)
-		(void)close(o->fd);
 }
 
 /* Download the blob, resuming at the same revision after a lost connection. */
@@ -402,8 +362,9 @@ int cli_download(struct cli *c, const char *path, bool is_private)
 
 int cli_backup_download(struct cli *c)
 {
-	struct blob_out o = {
-	    .path = c->n_args > 1 ? c->args[1] : NULL, .fd = -1};
+	struct blob_out o = {.path = c->n_args > 1 ? c->args[1] : NULL,
+	    .fd = -1,
+	    .is_private = true};
 	struct tally_request request = {.deadline_ms = blob_deadline_ms(c)};
 	int err;
 

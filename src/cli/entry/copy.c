@@ -443,12 +443,15 @@ int cli_edit(struct cli *c)
 	const char *slash = strrchr(c->path, '/');
 	char *dir = tally_format("%s/tally-edit.XXXXXX", tally_tmpdir());
 	char *file = NULL;
+	struct tally_errmsg msg;
 	bool is_needed = false;
 	int status;
 
 	if (tally_path_check(tally_bytes_str(c->path))) {
 		status =
 		    cli_misuse(c, c->name, "this is not the name of a file");
+	} else if (tally_tmpdir_check(&msg)) {
+		status = cli_fail(c, NULL, TALLY_EIO, msg.text);
 	} else if (!mkdtemp(dir)) {
 		status = cli_fail(c, dir, TALLY_EIO, strerror(errno));
 	} else {

@@ -66,7 +66,7 @@ int dir_check_links(const char *path, struct tally_errmsg *msg)
 	    RAFTDIR_MARK_FILE, NULL};
 	struct tally_dir top;
 	struct stat st;
-	int err = guard_path(path, msg);
+	int err = guard_path(path, GUARD_REQUIRED, msg);
 
 	if (err || tally_dir_open(NULL, path, &top, NULL))
 		return err;

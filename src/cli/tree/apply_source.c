@@ -463,8 +463,10 @@ static int make_scratch(struct apply *a, struct tally_dir *out)
 {
 	struct tally_errmsg msg;
 	struct tally_path path;
-	int err;
+	int err = tally_tmpdir_check(&msg);
 
+	if (err)
+		return fail_file(a, err, &msg);
 	apply_defer_signals(false);
 	a->scratch = tally_format("%s/tally-apply-XXXXXX", tally_tmpdir());
 	if (!mkdtemp(a->scratch))

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/file.h"
@@ -24,10 +25,12 @@ struct export_job {
 	char *prefix;
 	struct tally_new_file file; /* the archive file, if file.fd is not -1 */
 	bool is_directory;
-	struct stat top; /* what the directory becomes at the end */
-	bool has_top;    /* the prefix has a record, which top describes */
-	bool is_private; /* the directory has been closed to other users */
-	bool has_failed; /* further output is discarded */
+	struct stat top;  /* what the directory becomes at the end */
+	bool has_top;     /* the prefix has a record, which top describes */
+	bool is_private;  /* the directory has been closed to other users */
+	bool is_enclosed; /* a directory above the prefix keeps users out */
+	uid_t insider;    /* who may pass all such directories */
+	bool has_failed;  /* further output is discarded */
 	struct archive *archive;
 	struct archive_entry *entry;
 	uint64_t entries;
@@ -66,6 +69,80 @@ static int fail_archive(const struct export_job *x, struct tally_bytes name)
 
 	free(why);
 	return status;
+}
+
+/* --- The directories above the prefix */
+
+/* Read the attributes of the first len bytes of the prefix. */
+static int stat_ancestor(
+    const struct export_job *x, size_t len, struct tally_attr *out)
+{
+	struct cli *c = x->cli;
+	struct tally_reader in;
+	int err;
+
+	cli_begin(c, "fs_stat");
+	cli_put_space(c, bulk_space(c));
+	call_put(
+	    &c->call, "path", tally_path_trim(tally_bytes(x->prefix, len)));
+	cli_wait_begin(c);
+	err = cli_request(c, &(struct tally_request){.raw = true});
+	in = tally_reader(c->response.body.p, c->response.body.len);
+	return err ? err : tally_attr_take(&in, out);
+}
+
+static int walk_ancestors(struct export_job *x)
+{
+	for (size_t len = 0; x->prefix[len];
+	     len += strcspn(x->prefix + len, "/") + 1) {
+		struct tally_attr attr;
+		const int err = stat_ancestor(x, len, &attr);
+
+		if (err == TALLY_ENOTFOUND || err == TALLY_ENOTDIR)
+			break; /* the dump reports it */
+		if (err)
+			return cli_fail(x->cli, x->cli->subject, err,
+			    x->cli->response.error.text);
+		if ((attr.mode & 011) == 011)
+			continue;
+		x->insider = x->is_enclosed && x->insider != attr.uid
+				 ? geteuid()
+				 : attr.uid;
+		x->is_enclosed = true;
+	}
+	return CLI_DONE;
+}
+
+/* For a past state, both the modes of that time and the present ones count. */
+static int examine_ancestors(struct export_job *x)
+{
+	const char *at = x->cli->given[CLI_AT];
+	int status = walk_ancestors(x);
+
+	if (status || !at)
+		return status;
+	x->cli->given[CLI_AT] = NULL;
+	status = walk_ancestors(x);
+	x->cli->given[CLI_AT] = at;
+	return status;
+}
+
+/* The copy lacks the directories above the prefix, so its top takes over their
+ * protection. */
+static void enclose_top(struct export_job *x)
+{
+	const uid_t owner =
+	    x->top.st_uid == x->insider ? x->insider : geteuid();
+
+	if (!x->is_enclosed ||
+	    (!(x->top.st_mode & 077) && x->top.st_uid == owner))
+		return;
+	x->top.st_mode &= ~(mode_t)077;
+	x->top.st_uid = owner;
+	(void)fprintf(stderr,
+	    "tally: the copy is closed to other users, because a directory "
+	    "above %s is private\n",
+	    x->prefix);
 }
 
 /* --- Entries */
@@ -137,6 +214,10 @@ static int write_header(struct export_job *x, const struct dump_record *r)
 	if (libarchive.write_finish_entry(x->archive) != ARCHIVE_OK)
 		return fail_archive(x, tally_bytes(NULL, 0));
 	describe(x, r);
+	if (is_top(x, r)) {
+		libarchive.entry_set_perm(x->entry, x->top.st_mode & 07777);
+		libarchive.entry_set_uid(x->entry, x->top.st_uid);
+	}
 	rc = libarchive.write_header(x->archive, x->entry);
 	/* A name that is not UTF-8 is archived unchanged, with a warning. */
 	return rc == ARCHIVE_OK || (rc == ARCHIVE_WARN && !x->is_directory)
@@ -182,12 +263,22 @@ static int make_private(struct export_job *x, bool is_new)
 	if (!x->has_top) {
 		x->top = st;
 		x->top.st_mode |= is_new ? 0777 & ~mask : 0;
+		enclose_top(x);
 	}
 	x->is_private = (geteuid() || !chown(".", 0, (gid_t)-1)) &&
 			!chmod(".", (st.st_mode & S_ISGID) | 0700);
-	/* An ordinary user may fill another's directory. */
-	if (x->is_private ||
-	    (geteuid() && !(st.st_mode & ~x->top.st_mode & 055)))
+	if (x->is_private) {
+		/* An ACL would extend the group's rights to other users. */
+		(void)removexattr(".", "system.posix_acl_default");
+		if (x->has_top)
+			(void)removexattr(".", "system.posix_acl_access");
+		return CLI_DONE;
+	}
+	/* An ordinary user may fill another's directory, if neither its mode
+	 * nor its owner adds a reader. */
+	if (geteuid() && !(st.st_mode & ~x->top.st_mode & 055) &&
+	    (st.st_uid == 0 || st.st_uid == x->top.st_uid ||
+		x->top.st_mode & S_IXOTH))
 		return CLI_DONE;
 	return cli_fail(x->cli, x->path, TALLY_EPERM,
 	    "the directory cannot be made private; export to a new one");
@@ -309,6 +400,7 @@ static int on_record(
 		describe(x, r);
 		x->top = *libarchive.entry_stat(x->entry);
 		x->has_top = true;
+		enclose_top(x);
 	}
 	if (!x->archive && (status = open_output(x)))
 		return status;
@@ -351,9 +443,12 @@ int cli_export(struct cli *c)
 		return CLI_USAGE;
 	x.entry = libarchive.entry_new();
 	tally_assert(x.entry);
+	status = examine_ancestors(&x);
+	cli_begin(c, "dump");
 	call_put_text(&c->call, "prefix", x.prefix);
 	cli_put_space(c, bulk_space(c));
-	status = bulk_fetch(c, on_record, &x);
+	if (!status)
+		status = bulk_fetch(c, on_record, &x);
 	if (!status && !x.entries && *x.prefix)
 		status = cli_fail(c, c->name, TALLY_ENOTFOUND,
 		    "there are no entries below this directory");

@@ -1,0 +1,289 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Root runs every command that writes local files against a hostile local user and a hostile
+publisher ("Threat model" in doc/SECURITY.md)."""
+import contextlib
+import ctypes
+import itertools
+import os
+import shlex
+import shutil
+import signal
+import struct
+import tempfile
+from pathlib import Path
+
+import pytest
+from tallytest import DEADLINE_S, FULL, Node, run
+
+pytestmark = pytest.mark.root
+USER = 4321
+AS_USER = {"user": USER, "group": USER, "extra_groups": []}
+SECRET = b"the-secret-itself"
+RACES = 100 if FULL else 3
+AT_FDCWD, RENAME_EXCHANGE = -100, 2
+
+# The last name of the destination, and the command. Only vault/ keeps the secret private.
+WRITERS = {
+    "export": ("dir", "export {to} {tree}"),
+    "export-tar": ("file.tar", "export {to} {tree}"),
+    "blob-get": ("file", "blob get public {to}"),
+    "cp": ("file", "cp /keys/{tree}/file {to}"),
+    "backup-download": ("file", "backup download {id} {to}"),
+    "support-bundle": ("new", "support-bundle {to}"),
+    "restore": ("dir", "restore --from {backup} -D {to}"),
+    "recover": ("data", "recover --yes --force -D {to}"),
+    "mirror": ("dir", "mirror {tree} {to} --once --adopt"),
+    "mirror-file": ("file", "mirror {tree}/file {to} --once --adopt"),
+    "mirror-prepare": ("dir", "mirror {tree} {to} --once --prepare 'echo >$TALLY_STAGED/link'"),
+    # For these, the destination is TMPDIR.
+    "edit": ("tmp", "edit {tree}/file"),
+    "apply-check": ("tmp", "apply {source} applied --dry-run --check true"),
+    "restore-dry-run": ("tmp", "restore --from {backup} -D {source}/none --dry-run"),
+}
+# The owner, group and mode of a directory that the user can write to.
+PLACES = {"own": (USER, USER, 0o755), "group": (0, USER, 0o775), "sticky": (0, 0, 0o1777)}
+if FULL:
+    PLACES["all"] = 0, 0, 0o777
+
+
+@pytest.fixture(scope="module")
+def store(module_sandbox):
+    """A node with a secret, and the values for the commands in `words`."""
+    box = module_sandbox
+    box.dir.chmod(0o755)
+    node = Node(box, "node", "--listen-private", "127.0.0.1:0").start()
+    node.dir.chmod(0o700)
+    source = box.write("node/source/app/file", SECRET, 0o644).parents[1]
+    source.chmod(0o700)
+    node.tally("import", source, "vault")
+    node.tally("blob", "put", "public", input="public")
+    node.words = {"id": node.tally("backup", "new").out.strip(), "backup": node.dir / "backup",
+                  "source": source, "tree": "vault/app"}
+    node.tally("backup", "download", node.words["id"], node.words["backup"])
+    node.stopped = Node(box, "stopped").start()
+    node.stopped.stop()
+    (node.stopped.data / "RECOVERING").write_text("10" * 16 + "\n")  # gives recover work to do
+    return node
+
+
+class Scene:
+    """The destination place/a/b/LEAF, and a sentinel tree with the same names."""
+
+    def __init__(self, store, writer, place=(0, 0, 0o755)):
+        self.store = store
+        self.leaf, self.command = WRITERS[writer]
+        self.top = Path(tempfile.mkdtemp(dir=store.sandbox.dir))
+        self.top.chmod(0o755)
+        self.place, self.sentinel = self.top / "place", self.top / "sentinel"
+        self.levels = "a", "a/b", f"a/b/{self.leaf}"
+        self.to = self.place / self.levels[-1]
+        for tree in self.place, self.sentinel:
+            (tree / "a/b").mkdir(parents=True)
+            if self.leaf == "data":
+                shutil.copytree(store.stopped.data, tree / "a/b/data")
+            elif self.leaf in ("dir", "tmp"):
+                (tree / "a/b" / self.leaf).mkdir(0o700)
+        for name in "file", "file.tar":
+            (self.sentinel / "a/b" / name).write_text("original")
+        self.sentinel.chmod(0o700)
+        for path in self.place, self.place / "a", self.place / "a/b":
+            os.chown(path, *place[:2])
+            path.chmod(place[2])
+        self.before = self.describe_sentinel()
+
+    def describe_sentinel(self):
+        return {path: (path.lstat().st_ctime_ns, path.lstat().st_size, path.lstat().st_mode)
+                for path in [self.sentinel, *self.sentinel.rglob("*")]}
+
+    def write(self, status=(0, 1), **words):
+        """Run the command, which must end and leave the sentinel unchanged."""
+        command = self.command.format(**{**self.store.words, "to": self.to, **words})
+        env = {"VISUAL": "true", "TALLY_MIRROR_STATE": tempfile.mkdtemp(dir=self.top)}
+        if self.leaf == "tmp":
+            env["TMPDIR"] = self.to
+        result = self.store.tally(*shlex.split(command), env=env, status=status, timeout=DEADLINE_S)
+        assert self.describe_sentinel() == self.before
+        return result
+
+    def plant(self, path, kind, level):
+        if kind == "fifo":
+            os.mkfifo(path)
+        elif kind == "file":
+            path.touch()
+        elif kind == "directory":
+            (path / self.to.relative_to(self.place / level)).mkdir(parents=True)
+        else:
+            path.symlink_to(self.sentinel / level)
+        if kind != "renamed-link":  # one of root's, which the user has moved here
+            os.lchown(path, USER, USER)
+
+    @contextlib.contextmanager
+    def planted(self, kind, level):
+        path, aside = self.place / level, self.top / "aside"
+        if path.exists():
+            path.rename(aside)
+        self.plant(path, kind, level)
+        yield path
+        self.assert_secret()
+        run("rm", "-rf", path)
+        if aside.exists():
+            aside.rename(path)
+
+    def assert_secret(self):
+        assert not run("grep", "-rls", SECRET, self.top, status=None, **AS_USER).out
+        # A backup is compressed, so the user must receive no data at all.
+        assert not run("find", self.top, "-type", "f", "-uid", USER, "-size", "+0").out
+
+    def sees_secret(self):
+        for directory, _, names in os.walk(self.place):
+            for name in names:
+                with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+                    fd = os.open(f"{directory}/{name}", os.O_RDONLY | os.O_NONBLOCK)
+                    stack.callback(os.close, fd)
+                    if SECRET in os.read(fd, 1 << 20):
+                        return True
+        return False
+
+    @contextlib.contextmanager
+    def attacked(self, path, decoys):
+        """The user keeps exchanging path with the decoys, and exits on seeing the secret."""
+        exchange = ctypes.CDLL(None).renameat2
+        pid = os.fork()
+        if pid == 0:
+            try:
+                os.setgroups([])
+                os.setgid(USER)
+                os.setuid(USER)
+                while not self.sees_secret():
+                    for decoy in decoys * 50:
+                        exchange(AT_FDCWD, bytes(path), AT_FDCWD, bytes(decoy), RENAME_EXCHANGE)
+            finally:
+                os._exit(1)
+        try:
+            yield
+        finally:
+            os.kill(pid, signal.SIGKILL)
+            _, status = os.waitpid(pid, 0)
+        assert os.WIFSIGNALED(status), "the user has read the secret"
+
+
+@pytest.mark.parametrize("writer", WRITERS)
+def test_roots_links_are_followed(store, writer):
+    scene = Scene(store, writer)
+    scene.top.chmod(0o1777)
+    (scene.top / "first").symlink_to(scene.top / "second")
+    (scene.top / "second").symlink_to("place/a/../a/")
+    scene.to = scene.top / "first/b" / scene.leaf
+    with scene.attacked(scene.to, []):
+        scene.write(status=0)
+    scene.assert_secret()
+
+
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("writer", WRITERS)
+def test_planted(store, writer, place):
+    scene = Scene(store, writer, PLACES[place])
+    kinds = ["link", "fifo", "file"]
+    if place != "sticky":
+        kinds.append("renamed-link")
+    if (writer, place) != ("restore", "own"):  # that is how a service gets its data
+        kinds.append("directory")
+    for kind, level in itertools.product(kinds, scene.levels):
+        with scene.planted(kind, level) as path:
+            result = scene.write()
+            if "link" in kind and path != scene.to:  # the last name may be replaced instead
+                assert result.status and f"{path} is a symbolic link" in result.err + result.out
+
+
+@pytest.mark.parametrize("writer", WRITERS)
+def test_every_link_and_the_way_to_it_are_checked(store, writer):
+    scene = Scene(store, writer)
+    os.chown(scene.place, USER, USER)
+    (scene.top / "first").symlink_to("place/a/b")
+    scene.to = scene.top / "first" / scene.leaf
+    with scene.planted("renamed-link", "a/b"):
+        assert "place/a/b is a symbolic link" in scene.write(status=1).err
+
+
+@pytest.mark.parametrize("writer", WRITERS)
+def test_exchanged(store, writer):
+    for place, depth in itertools.product(("own", "group"), range(3)):
+        scene = Scene(store, writer, PLACES[place])
+        level = scene.levels[depth]
+        path = scene.place / level
+        if not path.exists():
+            path.touch(0o600)
+        decoys = [path.with_name(kind) for kind in ("link", "fifo")]
+        for decoy in decoys:
+            scene.plant(decoy, decoy.name, level)
+        with scene.attacked(path, decoys):
+            for _ in range(RACES):
+                scene.write()
+
+
+@pytest.mark.parametrize("writer", [w for w in WRITERS if "{tree}" in WRITERS[w][1]])
+def test_hostile_publisher(store, writer):
+    scene = Scene(store, writer)
+    key = store.sandbox.write(
+        "key", store.create_key("--role", "readwrite", "--prefix", f"{writer}/"))
+
+    def publish(*words, status=0):
+        run("tally", "-u", store.url("private"), *words, env={"TALLY_KEY": key}, status=status)
+
+    publish("set", "vault/app/file", "x", status=1)
+    publish("get", "vault/app/file", status=1)
+    publish("set", f"{writer}/file", "x", "--perm", "6777")
+    for name in "-rf", "new\nline", "..\\x", "$(reboot)", "x" * 255, "../../../../sentinel/x":
+        publish("set", f"{writer}/{name}", "x", status=None)
+    scene.write(tree=writer)
+    publish("symlink", f"{writer}/link", scene.sentinel / "a/b/file")
+    publish("symlink", f"{writer}/up", "../../../../sentinel")
+    publish("set", f"{writer}/up/x", "x", status=None)
+    scene.to = scene.to if scene.leaf == "tmp" else scene.to.with_name(f"second-{scene.leaf}")
+    scene.write(tree=writer)
+    publish("rm", f"{writer}/up")
+    publish("set", f"{writer}/up/x", "x")
+    scene.write(tree=writer)
+    assert not run("find", scene.top, "-type", "f", "-uid", 0, "-perm", "/6000").out
+
+
+@pytest.mark.parametrize("kind", ["link", "fifo", "file"])
+@pytest.mark.parametrize("setting", ["TALLY_LOG_OUTPUT", "TALLY_PID_FILE"])
+def test_daemons_files(store, setting, kind):
+    for place in PLACES.values():
+        scene = Scene(store, "blob-get", place)
+        with scene.planted(kind, "a/b/file"):
+            result = run("tallyd", "-c", "/dev/null", "-D", scene.top / "data", "-s",
+                         scene.top / "s", env={setting: scene.to}, status=1, timeout=DEADLINE_S)
+        assert "another user could have put" in result.err
+        assert scene.describe_sentinel() == scene.before
+
+
+def test_export_inherits_no_acl(store):
+    scene = Scene(store, "export", PLACES["own"])
+    owner, named_user, group, mask, others = 1, 2, 4, 16, 32
+    acl = struct.pack("<I", 2) + b"".join(
+        struct.pack("<HHI", tag, 7, USER) for tag in (owner, named_user, group, mask, others))
+    os.setxattr(scene.to, "system.posix_acl_default", acl)
+    store.tally("set", "team/file", SECRET, "--perm", "640")
+    scene.write(status=0, tree="team")
+    scene.assert_secret()
+
+
+@pytest.mark.parametrize("path", ["/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"])
+def test_descriptors_are_destinations(store, path):
+    assert store.tally("blob", "get", "public", path).out == "public"
+
+
+def test_ordinary_user_follows_only_own_links(sandbox, node):
+    node.admit_all_users()
+    node.tally("blob", "put", "public", input="public")
+    program = shutil.copy(shutil.which("tally"), sandbox.dir)
+    link = sandbox.dir / "shared/link"
+    link.parent.mkdir()
+    link.parent.chmod(0o777)
+    link.symlink_to("file")
+    for owner, status in (USER + 1, 1), (USER, 0):
+        os.lchown(link, owner, owner)
+        run(program, "-s", node.socket, "blob", "get", "public", link, status=status, **AS_USER)
+        assert link.exists() == (status == 0)
