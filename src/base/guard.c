@@ -36,13 +36,14 @@ enum {
 
 /* What other users control of a path. Each path is empty if there is none. */
 struct territory {
-	struct tally_path
-	    path;       /* the outermost directory that they can change */
-	struct stat st; /* of the outermost directory that root does not own */
-	struct tally_path
-	    shared; /* a directory that not only its owner can change */
-	bool
-	    is_unclaimed; /* the next name is missing from a sticky directory */
+	/* The outermost directory that they can change. */
+	struct tally_path path;
+	/* Of the outermost directory that root does not own. */
+	struct stat st;
+	/* A directory that not only its owner can change. */
+	struct tally_path shared;
+	/* The next name is missing from a sticky directory. */
+	bool is_unclaimed;
 };
 
 /* Replace the first len bytes of path, which name a link, with its target. */

@@ -382,6 +382,11 @@ int cli_download(struct cli *c, const char *path, bool is_private);
 
 /* --- copy.c */
 
+/* Read the attributes of an entry, at --at if that is given. Replaces c->call.
+ * Returns a TALLY_E* code, and prints nothing. */
+int cli_read_attr(struct cli *c, enum tally_space space,
+    struct tally_bytes path, struct tally_attr *out);
+
 /* An open file with the contents of a copy. */
 struct cli_source {
 	int fd;          /* borrowed */

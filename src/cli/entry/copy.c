@@ -21,25 +21,25 @@
 
 enum { EDIT_MAX = 64 << 20 };
 
-/* Read the attributes of the first len bytes of the path that c names. Returns
- * a TALLY_E* code. */
-static int prefix_stat(struct cli *c, size_t len, struct tally_attr *out)
+int cli_read_attr(struct cli *c, enum tally_space space,
+    struct tally_bytes path, struct tally_attr *out)
 {
 	struct tally_reader in;
 	int err;
 
 	cli_begin(c, "fs_stat");
-	cli_put_space(c, c->space);
-	call_put(&c->call, "path", tally_bytes(c->path, len));
+	cli_put_space(c, space);
+	call_put(&c->call, "path", path);
 	cli_wait_begin(c);
 	err = cli_request(c, &(struct tally_request){.raw = true});
 	in = tally_reader(c->response.body.p, c->response.body.len);
 	return err ? err : tally_attr_take(&in, out);
 }
 
+/* Read the attributes of the entry that c names. Returns a TALLY_E* code. */
 static int entry_stat(struct cli *c, struct tally_attr *out)
 {
-	return prefix_stat(c, strlen(c->path), out);
+	return cli_read_attr(c, c->space, tally_bytes_str(c->path), out);
 }
 
 /* Download the entry that c names. c->response.etag is then its revision. */
@@ -89,7 +89,8 @@ static int check_path(struct cli *c, bool *is_private)
 
 	while (!*is_private) {
 		struct tally_attr attr;
-		const int err = prefix_stat(c, len, &attr);
+		const int err = cli_read_attr(
+		    c, c->space, tally_bytes(c->path, len), &attr);
 
 		if (err && err != TALLY_ENOTFOUND && err != TALLY_ENOTDIR)
 			return err;

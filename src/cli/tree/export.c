@@ -73,30 +73,13 @@ static int fail_archive(const struct export_job *x, struct tally_bytes name)
 
 /* --- The directories above the prefix */
 
-/* Read the attributes of the first len bytes of the prefix. */
-static int stat_ancestor(
-    const struct export_job *x, size_t len, struct tally_attr *out)
-{
-	struct cli *c = x->cli;
-	struct tally_reader in;
-	int err;
-
-	cli_begin(c, "fs_stat");
-	cli_put_space(c, bulk_space(c));
-	call_put(
-	    &c->call, "path", tally_path_trim(tally_bytes(x->prefix, len)));
-	cli_wait_begin(c);
-	err = cli_request(c, &(struct tally_request){.raw = true});
-	in = tally_reader(c->response.body.p, c->response.body.len);
-	return err ? err : tally_attr_take(&in, out);
-}
-
 static int walk_ancestors(struct export_job *x)
 {
 	for (size_t len = 0; x->prefix[len];
 	     len += strcspn(x->prefix + len, "/") + 1) {
 		struct tally_attr attr;
-		const int err = stat_ancestor(x, len, &attr);
+		const int err = cli_read_attr(x->cli, bulk_space(x->cli),
+		    tally_path_trim(tally_bytes(x->prefix, len)), &attr);
 
 		if (err == TALLY_ENOTFOUND || err == TALLY_ENOTDIR)
 			break; /* the dump reports it */
