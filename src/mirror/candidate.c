@@ -5,6 +5,7 @@
 
 #include "mirror/mirror_priv.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,6 +30,64 @@ static int run_staged(struct mirror *m, const char *option, const char *command,
 
 	(void)unsetenv("TALLY_STAGED");
 	free(path);
+	return err;
+}
+
+/* Run a command on the copy. It gets there through our descriptor, because
+ * another user may be able to replace a directory above the state directory. */
+static int run_on_copy(struct mirror *m, const char *option,
+    const char *command, const struct layout_candidate *c,
+    struct tally_errmsg *msg)
+{
+	char pid[16] = {0}, *dir;
+	int err;
+
+	/* getpid() would be wrong if /proc is that of another PID namespace. */
+	if (readlink("/proc/self", pid, sizeof(pid) - 1) < 0)
+		return tally_fail_errno(msg, "read", "/proc/self");
+	dir = tally_format("/proc/%s/fd/%d", pid, c->dir.fd);
+	err = run_staged(m, option, command, dir, trial_tick, msg);
+	free(dir);
+	return err;
+}
+
+static int add_link(const struct mirror *m, const struct layout_candidate *c,
+    const struct tree_entry *e, struct tally_errmsg *msg)
+{
+	const char *name;
+	const int fd = tree_open_parent(&c->dir, e->path, &name);
+	int err = 0;
+
+	/* --prepare has removed its directory. */
+	if (fd < 0 && (errno == ENOENT || errno == ENOTDIR))
+		return 0;
+	if (fd < 0)
+		return tally_fail_errno(msg, "create", e->path);
+	if (symlinkat(e->target, fd, name))
+		err = tally_fail_errno(msg, "create", e->path);
+	(void)close(fd);
+	if (err != TALLY_EEXIST)
+		return err;
+	/* Without --prepare, a copy is opened again after a lost turn. */
+	if (!m->opts.prepare)
+		return 0;
+	return tally_fail(msg, TALLY_EPRECOND,
+	    "--prepare created \"%s\", which is a symbolic link in the store; "
+	    "delete that key",
+	    e->path);
+}
+
+/* Run --prepare, and only then create the published links, through which it
+ * could read or write any file. */
+static int prepare(struct mirror *m, const struct layout_candidate *c,
+    struct tally_errmsg *msg)
+{
+	const struct tree *fetched = &m->fetch.tree;
+	int err = run_on_copy(m, "--prepare", m->opts.prepare, c, msg);
+
+	for (size_t i = 0; !err && i < fetched->n; i++)
+		if (fetched->v[i].kind == TALLY_KIND_SYMLINK)
+			err = add_link(m, c, &fetched->v[i], msg);
 	return err;
 }
 
@@ -86,23 +145,26 @@ int candidate_open(
 	*out = (struct layout_candidate){.copy = m->candidate};
 	if ((err = tally_dir_open(
 		 &m->layout.work, out->copy.name, &out->dir, msg)) ||
-	    (err = run_staged(m, "--prepare", m->opts.prepare, out->dir.path,
-		 trial_tick, msg)) ||
+	    (err = prepare(m, out, msg)) ||
 	    (err = tree_scan(&out->dir, &out->tree, msg)) ||
 	    (err = check_prepared(m, &out->tree, msg)))
 		return err;
+	for (size_t i = 0; i < out->tree.n; i++)
+		tree_localize(&out->tree.v[i], m->opts.uid, m->opts.gid);
+	if (!m->opts.prepare &&
+	    (out->tree.n != m->fetch.tree.n ||
+		tree_difference(&m->fetch.tree, &out->tree)))
+		return tally_fail(msg, TALLY_ECORRUPT,
+		    "%s has changed since it was fetched", out->dir.path);
+	if (m->opts.retains_owners)
+		err = target_retain_owners(&m->layout.target, &out->tree,
+		    &m->layout.tree, m->opts.may_adopt, msg);
 	/* A directory gets its owner after its entries, so that the owner
 	 * cannot interfere. */
 	for (size_t i = out->tree.n; !err && i--;) {
-		tree_localize(&out->tree.v[i], m->opts.uid, m->opts.gid);
 		err = finish_entry(out, &out->tree.v[i], msg);
 		(void)trial_tick(m);
 	}
-	if (!err && !m->opts.prepare &&
-	    (out->tree.n != m->fetch.tree.n ||
-		tree_difference(&m->fetch.tree, &out->tree)))
-		err = tally_fail(msg, TALLY_ECORRUPT,
-		    "%s has changed since it was fetched", out->dir.path);
 	return err ? err : tree_sync_parents(&out->dir, &out->tree, msg);
 }
 
@@ -125,6 +187,60 @@ int candidate_plan(
 			 m->opts.may_adopt, &c->plan, msg);
 }
 
+static bool takes_over_files(const struct tree *changes)
+{
+	for (size_t i = 0; i < changes->n; i++)
+		if (changes->v[i].change == TREE_ADOPT ||
+		    changes->v[i].change == TREE_CLAIM)
+			return true;
+	return false;
+}
+
+static void show_unmanaged(struct mirror *m, const struct layout_candidate *c)
+{
+	const struct layout *l = &m->layout;
+	struct tree others = {0};
+
+	target_list_unmanaged(&l->target, &c->tree, &l->owned, &others);
+	for (size_t i = 0; i < others.n; i++) {
+		char *path = tally_format(
+		    "%s/%s", l->target.parent.path, others.v[i].path);
+
+		m->opts.on_change(
+		    "unmanaged", path, tally_bytes_str(""), m->opts.arg);
+		free(path);
+	}
+	tree_fini(&others);
+}
+
+static void warn_if_narrowed(struct mirror *m, const struct layout_candidate *c)
+{
+	const struct target *t = &m->layout.target;
+	const struct tree_entry *top = c->tree.v;
+	struct tally_errmsg msg;
+
+	if (!(m->fetch.narrowed_from & ~top->mode))
+		return;
+	/* A directory of the host retains its mode. */
+	if (!t->is_created && !tree_find(&c->plan.changes, top->path))
+		return;
+	(void)tally_fail(&msg, TALLY_EPERM,
+	    "warning: the mode of %s is narrowed from %o to %o, because it is "
+	    "below a private directory in the store; to admit other users, add "
+	    "--owner, or run `tally chmod 755` on that directory",
+	    t->path.s, m->fetch.narrowed_from, top->mode);
+	m->opts.on_event(TALLY_EPERM, 0, msg.text, m->opts.arg);
+}
+
+void candidate_explain(
+    struct mirror *m, const struct layout_candidate *c, bool is_first)
+{
+	warn_if_narrowed(m, c);
+	if (m->opts.may_adopt &&
+	    (is_first || takes_over_files(&c->plan.changes)))
+		show_unmanaged(m, c);
+}
+
 /* --- Checking */
 
 /* The parent process renews the turn. */
@@ -142,8 +258,7 @@ static int check_copy(
 {
 	struct tree found = {0};
 	const char *changed;
-	int err = run_staged(
-	    m, "--check", m->opts.check, c->dir.path, trial_tick, msg);
+	int err = run_on_copy(m, "--check", m->opts.check, c, msg);
 
 	if (!err)
 		err = tree_scan(&c->dir, &found, msg);
@@ -206,13 +321,10 @@ static void show_change(struct mirror *m, const struct layout_candidate *c,
 	static const char *const verbs[] = {[TREE_ADD] = "add",
 	    [TREE_CHANGE] = "change",
 	    [TREE_ADOPT] = "adopt",
-	    [TREE_REMOVE] = "remove",
-	    [TREE_RETURN] = "return"};
+	    [TREE_REMOVE] = "remove"};
 	const struct target *t = &m->layout.target;
 	const struct tree_entry *a = tree_find(&t->found, change->path);
-	const bool returns = change->change == TREE_RETURN;
-	const struct tree_entry *b =
-	    tree_find(returns ? &t->originals : &c->tree, change->path);
+	const struct tree_entry *b = tree_find(&c->tree, change->path);
 	char *path = tally_format("%s/%s", t->parent.path, change->path);
 	struct tally_buf old = tally_buf(DIFF_MAX);
 	struct tally_buf new = tally_buf(DIFF_MAX);
@@ -223,8 +335,7 @@ static void show_change(struct mirror *m, const struct layout_candidate *c,
 	if (a && b && (a->uid != b->uid || a->gid != b->gid))
 		tally_buf_printf(&diff, "owner %u:%u -> %u:%u\n", a->uid,
 		    a->gid, b->uid, b->gid);
-	if (load_text(&t->parent, a, &old) &&
-	    load_text(returns ? &t->originals_dir : &c->dir, b, &new) &&
+	if (load_text(&t->parent, a, &old) && load_text(&c->dir, b, &new) &&
 	    !tally_bytes_eq(tally_buf_bytes(&old), tally_buf_bytes(&new)))
 		text_diff(tally_buf_bytes(&old), tally_buf_bytes(&new), &diff);
 	m->opts.on_change(
@@ -245,6 +356,8 @@ int candidate_show(struct mirror *m, struct tally_errmsg *msg)
 	for (size_t i = 0; i < c.plan.changes.n; i++)
 		if (c.plan.changes.v[i].change != TREE_CLAIM)
 			show_change(m, &c, &c.plan.changes.v[i]);
+	if (!err)
+		candidate_explain(m, &c, !*m->layout.current.name);
 	if (!err)
 		err = candidate_check(m, &c, msg);
 	candidate_close(&c);

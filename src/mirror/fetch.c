@@ -9,9 +9,13 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <cjson/cJSON.h>
+
+#include "base/json_reader.h"
 #include "base/mem.h"
 #include "client/call.h"
 #include "mirror/layout.h"
@@ -281,6 +285,68 @@ static int receive(struct reader *r)
 	return err;
 }
 
+/* Get the users that can search a directory of the store. */
+static int read_readers(const struct fetch *f, struct tally_bytes path,
+    enum tree_readers *out, struct tally_errmsg *msg)
+{
+	struct tally_request request = {
+	    .interrupted = f->interrupted, .arg = f->arg};
+	struct tally_response response = {0};
+	struct call call;
+	const char *mode;
+	cJSON *json;
+	int err;
+
+	call_init(&call, op_find("fs_stat"));
+	call_put(&call, "path", path);
+	call_put_text(&call, "space", tally_space_name(f->space));
+	if (f->at)
+		call_put_number(&call, "point", f->at);
+	err = call_encode(&call, &request, &response.error);
+	request.linearizable = true;
+	if (!err)
+		err = tally_do(f->client, &request, &response);
+	json = json_parse(&response.body);
+	mode = json_get_str(json, "mode");
+	if (err || !mode)
+		err = tally_fail(msg, err ? err : TALLY_EIO,
+		    "cannot read the mode of \"%.*s/\": %s", (int)path.len,
+		    (const char *)path.p,
+		    err ? response.error.text : "malformed response");
+	else
+		*out = tree_readers(
+		    TALLY_KIND_DIR, (uint32_t)strtoul(mode, NULL, 8));
+	cJSON_Delete(json);
+	tally_response_fini(&response);
+	call_fini(&call);
+	return err;
+}
+
+/* The directories above the prefix are not copied, so the top entry must
+ * exclude the users that they exclude. */
+static int narrow_top(struct fetch *f, struct tally_errmsg *msg)
+{
+	struct tally_bytes path = tally_path_trim(tally_bytes_str(f->prefix));
+	struct tree_entry *top = f->tree.v;
+	enum tree_readers allowed = TREE_EVERYONE;
+
+	do {
+		enum tree_readers readers = TREE_OWNER;
+		int err;
+
+		path.len = tally_path_parent(path);
+		err = read_readers(f, path, &readers, msg);
+		if (err)
+			return err;
+		allowed = MIN(allowed, readers);
+	} while (path.len);
+	if (tree_readers(top->kind, top->mode) <= allowed)
+		return 0;
+	f->narrowed_from = top->mode;
+	top->mode &= allowed == TREE_GROUP ? ~007U : ~077U;
+	return 0;
+}
+
 int fetch_read(struct fetch *f, struct tally_errmsg *msg)
 {
 	struct reader r = {.f = f, .msg = msg, .staging.fd = -1, .fd = -1};
@@ -309,7 +375,7 @@ int fetch_read(struct fetch *f, struct tally_errmsg *msg)
 	f->version = tree_version(&f->tree, strlen(top_name(f)));
 	for (size_t i = 0; i < f->tree.n; i++)
 		tree_localize(&f->tree.v[i], f->uid, f->gid);
-	return 0;
+	return f->layout ? narrow_top(f, msg) : 0;
 }
 
 void fetch_fini(struct fetch *f)
@@ -367,16 +433,13 @@ static int copy_file(struct builder *b, const struct tree_entry *e)
 	    "the local copy of %s has changed", e->path);
 }
 
-/* Create a link, or set the mode of another entry. */
-static int finish(struct builder *b, const struct tree_entry *e)
+static int set_mode(struct builder *b, const struct tree_entry *e)
 {
 	const char *name;
 	const int fd = tree_open_parent(&b->staging, e->path, &name);
 	int err = 0;
 
-	if (fd < 0 ||
-	    (e->kind == TALLY_KIND_SYMLINK ? symlinkat(e->target, fd, name)
-					   : fchmodat(fd, name, e->mode, 0)))
+	if (fd < 0 || fchmodat(fd, name, e->mode, 0))
 		err = tally_fail_errno(b->msg, "create", e->path);
 	if (fd >= 0)
 		(void)close(fd);
@@ -405,7 +468,8 @@ int fetch_build(
 	if (err == TALLY_ECORRUPT) /* so that all files are read again */
 		tree_fini(&l->tree);
 	for (size_t i = f->tree.n; !err && i--;)
-		err = finish(&b, &f->tree.v[i]);
+		if (f->tree.v[i].kind != TALLY_KIND_SYMLINK)
+			err = set_mode(&b, &f->tree.v[i]);
 	tally_dir_close(&b.current);
 	tally_dir_close(&b.staging);
 	return err ? err : layout_seal(l, f->version, out, msg);

@@ -34,6 +34,10 @@ struct fetch {
 	uint64_t version;
 	struct tree tree; /* as it is to be installed */
 	size_t skipped;   /* special files */
+	/* The top entry's mode in the store, if a private directory above it
+	 * has narrowed that; otherwise 0. The version does not depend on this.
+	 */
+	uint32_t narrowed_from;
 	bool has_staging;
 };
 
@@ -45,7 +49,8 @@ void fetch_put_subject(
  * prefix does not exist, and with TALLY_EPRECOND if the current copy has
  * another origin. Call fetch_fini in any case. */
 int fetch_read(struct fetch *f, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Complete LAYOUT_STAGING, except for the owners, and make it a copy. */
+/* Complete LAYOUT_STAGING, except for the owners and the symbolic links, and
+ * make it a copy. */
 int fetch_build(struct fetch *f, struct layout_copy *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void fetch_fini(struct fetch *f);

@@ -42,7 +42,6 @@
 #define PREVIOUS "previous"
 #define JOURNAL "journal"
 #define UNDO "undo"
-#define ORIGINALS "originals"
 #define STATE "state"
 #define ORIGIN "origin"
 #define TARGET "target"
@@ -244,13 +243,26 @@ static int choose_directory(const struct layout *l,
 	return err;
 }
 
+static int check_ownership(
+    const struct tally_dir *dir, struct tally_errmsg *msg)
+{
+	struct stat st;
+
+	if (fstat(dir->fd, &st) || st.st_uid != geteuid() ||
+	    st.st_mode & (S_IWGRP | S_IWOTH))
+		return tally_fail(msg, TALLY_EPERM,
+		    "%s must belong to this user, and not be writable by "
+		    "others",
+		    dir->path);
+	return 0;
+}
+
 /* In a dry run, l->dir remains closed if it does not exist. */
 static int open_directory(
     struct layout *l, const struct layout_opts *opts, struct tally_errmsg *msg)
 {
 	struct tally_path path;
 	struct target self;
-	struct stat st;
 	bool is_empty;
 	int err = choose_directory(l, opts, &path, msg);
 
@@ -270,17 +282,17 @@ static int open_directory(
 			.uid = geteuid(),
 			.gid = getegid()},
 		    msg);
-	is_empty = target_is_empty(&self);
+	is_empty = !err && target_is_empty(&self);
+	if (!err && !(l->is_dry_run && is_empty)) {
+		err = tally_dir_open(&self.parent, self.leaf, &l->dir, msg);
+		memcpy(l->dir.path, self.path.s, sizeof(l->dir.path));
+	}
 	target_fini(&self);
-	if (err || (l->is_dry_run && is_empty) ||
-	    (err = tally_dir_open(NULL, path.s, &l->dir, msg)))
+	if (err || l->dir.fd < 0)
 		return err;
-	if (fstat(l->dir.fd, &st) || st.st_uid != geteuid() ||
-	    st.st_mode & (S_IWGRP | S_IWOTH))
-		return tally_fail(msg, TALLY_EPERM,
-		    "%s must belong to this user, and not be writable by "
-		    "others",
-		    path.s);
+	err = check_ownership(&l->dir, msg);
+	if (err)
+		return err;
 	if (!is_empty && !exists(l, STATE))
 		return tally_fail(
 		    msg, TALLY_ENOTEMPTY, "%s has other files", path.s);
@@ -338,17 +350,32 @@ static int identify(struct layout *l, struct tally_errmsg *msg)
 	return 0;
 }
 
-static int open_work(struct layout *l, struct tally_errmsg *msg)
+static int open_temporary(struct layout *l, struct tally_errmsg *msg)
 {
 	struct tally_path path;
-	int err;
+	char name[32];
+	int err = target_resolve(tally_tmpdir(), &path, msg);
 
-	if (!l->is_dry_run)
-		return tally_dir_open(NULL, l->dir.path, &l->work, msg);
-	err = tally_file_join(tally_tmpdir(), "tally-XXXXXX", &path, msg);
-	if (!err && !mkdtemp(path.s))
-		err = tally_fail_errno(msg, "create", path.s);
-	return err ? err : tally_dir_open(NULL, path.s, &l->work, msg);
+	if (err)
+		return err;
+	memcpy(l->tmp.path, path.s, strlen(path.s) + 1);
+	(void)snprintf(
+	    name, sizeof(name), "tally-%08" PRIx32, randombytes_random());
+	err = target_open_resolved(path.s, &l->tmp.fd, msg);
+	if (!err)
+		err = tally_dir_create(&l->tmp, name, msg);
+	if (!err)
+		err = tally_dir_open(&l->tmp, name, &l->work, msg);
+	return err ? err : check_ownership(&l->work, msg);
+}
+
+static int open_work(struct layout *l, struct tally_errmsg *msg)
+{
+	if (l->is_dry_run)
+		return open_temporary(l, msg);
+	l->work = l->dir;
+	return tally_file_open(
+	    &l->dir, ".", O_RDONLY | O_DIRECTORY, &l->work.fd, msg);
 }
 
 int layout_open(
@@ -358,6 +385,7 @@ int layout_open(
 
 	*l = (struct layout){.dir.fd = -1,
 	    .work.fd = -1,
+	    .tmp.fd = -1,
 	    .state_fd = -1,
 	    .is_dry_run = opts->is_dry_run};
 	tally_buf_init(&l->origin, PATH_MAX);
@@ -395,7 +423,9 @@ void layout_close(struct layout *l)
 	if (l->state_fd >= 0)
 		(void)close(l->state_fd);
 	if (l->is_dry_run && l->work.fd >= 0)
-		(void)tally_file_remove_tree(NULL, l->work.path, NULL);
+		(void)tally_file_remove_tree(
+		    &l->tmp, strrchr(l->work.path, '/') + 1, NULL);
+	tally_dir_close(&l->tmp);
 	tally_dir_close(&l->work);
 	tally_dir_close(&l->dir);
 	target_fini(&l->target);
@@ -406,7 +436,6 @@ void layout_close(struct layout *l)
 
 int layout_inspect(struct layout *l, struct tally_errmsg *msg)
 {
-	struct target *t = &l->target;
 	struct stat own, named;
 	struct tally_dir copy;
 	char *names;
@@ -421,13 +450,6 @@ int layout_inspect(struct layout *l, struct tally_errmsg *msg)
 		    "%s has been removed or replaced", l->dir.path);
 	read_current(l);
 	tree_fini(&l->owned);
-	tally_dir_close(&t->originals_dir);
-	if (!exists(l, ORIGINALS))
-		tree_fini(&t->originals);
-	else if ((err = tally_dir_open(
-		      &l->dir, ORIGINALS, &t->originals_dir, msg)) ||
-		 (err = tree_scan(&t->originals_dir, &t->originals, msg)))
-		return err;
 	if (!*l->current.name) {
 		tree_fini(&l->tree);
 		return 0;
@@ -449,8 +471,10 @@ void layout_prune(struct layout *l, const struct layout_copy *spared)
 
 	/* If the link could not be read, any copy may be the current one. */
 	if (l->is_dry_run || exists(l, JOURNAL) ||
-	    (!*l->current.name && !faccessat(l->dir.fd, CURRENT, F_OK, 0)) ||
-	    !(d = opendir(l->dir.path)))
+	    (!*l->current.name && !faccessat(l->dir.fd, CURRENT, F_OK, 0)))
+		return;
+	d = tree_open_listing(&l->dir, ".");
+	if (!d)
 		return;
 	for (const struct dirent *e; (e = readdir(d));) {
 		const char *name = e->d_name;
@@ -501,14 +525,12 @@ int layout_seal(struct layout *l, uint64_t version, struct layout_copy *out,
 
 /* --- Switching */
 
-/* Save them in the directory to. If that is NULL, use one for this version,
- * which is never removed. */
+/* Save them in a directory for this version, which is never removed. */
 static int save_replaced(struct layout *l, const struct layout_candidate *c,
-    const char *saved_as, const char *to, struct tally_errmsg *msg)
+    const char *saved_as, struct tally_errmsg *msg)
 {
-	char *name = to ? tally_strdup(to)
-			: tally_format("%s/" ROLLOUT_VERSION_FORMAT, saved_as,
-			      layout_version(&c->copy));
+	char *name = tally_format(
+	    "%s/" ROLLOUT_VERSION_FORMAT, saved_as, layout_version(&c->copy));
 	const struct tree *changes = &c->plan.changes;
 	struct tally_dir dir = {.fd = -1};
 	struct tree paths = {0};
@@ -541,18 +563,11 @@ static int begin(struct layout *l, const struct layout_candidate *c,
 	struct tally_dir undo;
 	int err;
 
-	/* The original of a name that is not ours has been returned already. */
-	for (size_t i = 0; l->target.originals.n && i < c->plan.changes.n; i++)
-		if (c->plan.changes.v[i].change != TREE_CHANGE &&
-		    !tree_find(&l->owned, c->plan.changes.v[i].path))
-			(void)tally_file_remove_tree(&l->target.originals_dir,
-			    c->plan.changes.v[i].path, NULL);
 	if (!(err = make_afresh(&l->dir, UNDO, &undo, msg)) &&
 	    !(err = target_save(
 		  &l->target, &c->plan.changes, &undo, true, msg)) &&
-	    !(err = save_replaced(l, c, TARGET_ADOPTED, NULL, msg)) &&
-	    !(err = save_replaced(l, c, TARGET_ADOPTED, ORIGINALS, msg)) &&
-	    !(err = save_replaced(l, c, TARGET_EDITED, NULL, msg)) &&
+	    !(err = save_replaced(l, c, TARGET_ADOPTED, msg)) &&
+	    !(err = save_replaced(l, c, TARGET_EDITED, msg)) &&
 	    !(err = link_copy(l, &l->current, PREVIOUS, msg)) &&
 	    !(err = link_copy(l, &c->copy, NEXT, msg)) &&
 	    !(err = store_paths(l, names, &c->plan.owned, msg)))

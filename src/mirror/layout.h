@@ -8,7 +8,6 @@
  *   current            a link to VERSION.N/NAME
  *   staging/           a copy that is being fetched
  *   adopted/VERSION/   the files of others that this version has replaced
- *   originals/         the same, to return when a name is no longer mirrored
  *   edited/VERSION/    our files that had local changes, likewise
  *   journal, undo/     a switch that can be undone; see layout.c
  *   previous, next     the old and the new "current" during a switch
@@ -45,6 +44,7 @@ struct layout {
 	struct target target;
 	struct tally_dir dir;  /* closed in a dry run that precedes the first */
 	struct tally_dir work; /* for new copies: dir, or a temporary one */
+	struct tally_dir tmp;  /* the parent of a temporary one */
 	bool is_dry_run;
 	int state_fd;
 	uint32_t instance; /* differs among hosts, even among clones */
@@ -75,7 +75,7 @@ int layout_save_state(struct layout *l, struct tally_errmsg *msg);
 int layout_save_origin(struct layout *l, struct tally_bytes origin,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Update l->current, l->tree, l->owned and the target's originals. Fails with
+/* Update l->current, l->tree and l->owned. Fails with
  * TALLY_ESTALE if the private directory has been removed or replaced. */
 int layout_inspect(struct layout *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Remove all copies but the current one and spared, which may be NULL. Does

@@ -263,19 +263,40 @@ enum rollout_verdict mirror_report(
 
 /* --- Fetching */
 
+/* Report whether the current copy equals the tree that has been read. */
+static bool has_fetched_tree(const struct mirror *m)
+{
+	const struct tree *copy = &m->layout.tree;
+
+	if (m->fetch.tree.n != copy->n)
+		return false;
+	for (size_t i = 0; i < copy->n; i++) {
+		struct tree_entry wanted = m->fetch.tree.v[i];
+		const struct tree_entry *e = tree_find(copy, wanted.path);
+
+		if (!e)
+			return false;
+		if (m->opts.retains_owners && e->kind != TALLY_KIND_DIR) {
+			wanted.uid = e->uid;
+			wanted.gid = e->gid;
+		}
+		if (!tree_is_same(e, &wanted))
+			return false;
+	}
+	return true;
+}
+
 /* Report whether the version that has been read is completely installed. With
  * --prepare, the files differ from those that were fetched. */
 static bool is_installed(struct mirror *m)
 {
 	struct layout *l = &m->layout;
-	const struct tree *fetched = &m->fetch.tree;
 	struct target_plan plan;
 	bool is_intact;
 
-	if (m->fetch.version != layout_version(&l->current) ||
-	    (m->opts.prepare ? !m->is_prepared
-			     : fetched->n != l->tree.n ||
-				   tree_difference(fetched, &l->tree)))
+	if (m->fetch.version != layout_version(&l->current))
+		return false;
+	if (m->opts.prepare ? !m->is_prepared : !has_fetched_tree(m))
 		return false;
 	is_intact = !target_plan(&l->target, &l->tree, &l->tree, &l->owned,
 			false, &plan, NULL) &&
@@ -303,6 +324,10 @@ static int take_version(struct mirror *m, struct tally_errmsg *msg)
 		trial_reject(m, 0, false, NULL);
 	if (m->rejected)
 		return 0;
+	/* A directory above the prefix can change this, but not the version. */
+	if (f->tree.v->mode != m->top_mode)
+		m->is_prepared = false;
+	m->top_mode = f->tree.v->mode;
 	if (!is_installed(m)) {
 		if (f->skipped)
 			m->opts.on_event(TALLY_ENOTSUP, 0,

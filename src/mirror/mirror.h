@@ -16,6 +16,7 @@ struct mirror_opts {
 	const char *directory; /* or a file, for a single key */
 	const char *state_dir; /* NULL for the default */
 	uint32_t uid, gid;     /* of the files */
+	bool retains_owners;   /* those apply only to new files */
 	/* Shell commands, or NULL. */
 	const char *prepare, *check, *reload, *health;
 	tally_msec command_ms; /* time limit of each */
@@ -33,8 +34,8 @@ struct mirror_opts {
 	    int err, uint64_t version, const char *text, void *arg);
 	/* Receives each path that a dry run would change in any way, with the
 	 * hunks of a diff, which may be empty. Otherwise, receives the paths
-	 * that were adopted or edited, each with its saved copy, and those that
-	 * were returned. */
+	 * that were adopted or edited, each with its saved copy. An adoption
+	 * also passes the paths that remain unmanaged. */
 	void (*on_change)(const char *verb, const char *path,
 	    struct tally_bytes detail, void *arg);
 	void *arg;

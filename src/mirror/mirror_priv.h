@@ -42,6 +42,7 @@ struct mirror {
 	struct layout_copy candidate; /* built from it, and not yet current */
 	uint64_t rollbacks;           /* of the cluster, when it began */
 	bool is_prepared;             /* --prepare has run since the start */
+	uint32_t top_mode;            /* of the last fetched tree */
 	bool may_proceed;             /* with the candidate */
 	uint64_t trying;              /* the version whose turn this is, or 0 */
 
@@ -76,8 +77,8 @@ enum rollout_verdict mirror_report(
 /* --- candidate.c. Each returns 0, or a TALLY_E* code with msg, which is
  * TALLY_EPRECOND or TALLY_ETIMEDOUT only if the version is at fault. */
 
-/* Run --prepare on m->candidate, give it its owner, and sync it. Call
- * candidate_close even after a failure. */
+/* Run --prepare on m->candidate, give it its links and owners, and sync it.
+ * Call candidate_close even after a failure. */
 int candidate_open(struct mirror *m, struct layout_candidate *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void candidate_close(struct layout_candidate *c);
@@ -87,6 +88,10 @@ int candidate_plan(struct mirror *m, struct layout_candidate *c,
 /* Run --check on the planned result. */
 int candidate_check(struct mirror *m, struct layout_candidate *c,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Report a mode that the plan narrows and, if it is an adoption, the files that
+ * remain unmanaged. is_first means that no version precedes this one. */
+void candidate_explain(
+    struct mirror *m, const struct layout_candidate *c, bool is_first);
 /* Do all of the above, and pass the differences to opts.on_change. */
 int candidate_show(struct mirror *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

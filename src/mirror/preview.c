@@ -76,27 +76,75 @@ static int enter_namespace(
 	return 0;
 }
 
-static int bind_below(
-    int from_fd, const char *name, const char *to, struct tally_errmsg *msg)
-{
-	char *from = tally_format("/proc/self/fd/%d/%s", from_fd, name);
-	const int err = mount(from, to, NULL, MS_BIND, NULL)
-			    ? tally_fail_errno(msg, "mount", to)
-			    : 0;
+/* A path that leads to a descriptor. mount(2) follows links, so it gets no
+ * path that another user could change. */
+struct fd_path {
+	char s[32];
+};
 
-	free(from);
+static struct fd_path fd_path(int fd)
+{
+	struct fd_path path;
+
+	(void)snprintf(path.s, sizeof(path.s), "/proc/self/fd/%d", fd);
+	return path;
+}
+
+/* Open a name of any type with O_PATH, following no link. Returns -1 with
+ * errno. */
+static int open_point(const struct tally_dir *dir, const char *path)
+{
+	const char *name;
+	const int parent_fd = tree_open_parent(dir, path, &name);
+	int fd;
+
+	if (parent_fd < 0)
+		return -1;
+	fd = openat(parent_fd, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	(void)close(parent_fd);
+	return fd;
+}
+
+/* Call mount(2) on the name in dir. */
+static int mount_below(const char *source, const struct tally_dir *dir,
+    const char *name, const char *type, unsigned long flags,
+    const char *options, struct tally_errmsg *msg)
+{
+	const int fd = open_point(dir, name);
+	const struct fd_path point = fd_path(fd);
+	int err = 0;
+
+	if (fd < 0 || mount(source, point.s, type, flags, options))
+		err = tally_fail_errno(msg, "mount", name);
+	if (fd >= 0)
+		(void)close(fd);
+	return err;
+}
+
+static int bind_below(const struct tally_dir *from, const struct tally_dir *to,
+    const char *name, struct tally_errmsg *msg)
+{
+	const int fd = open_point(from, name);
+	const struct fd_path source = fd_path(fd);
+	int err;
+
+	if (fd < 0)
+		return tally_fail_errno(msg, "open", name);
+	err = mount_below(source.s, to, name, NULL, MS_BIND, NULL, msg);
+	(void)close(fd);
 	return err;
 }
 
 /* An overlay hides the mounts below it, so attach them again. They are not
  * covered themselves, and must therefore be read-only. */
-static int expose_mounts(const char *path, int lower_fd, const char *spared,
-    struct tally_errmsg *msg)
+static int expose_mounts(const char *path, const struct tally_dir *lower,
+    const char *spared, struct tally_errmsg *msg)
 {
 	FILE *table = setmntent("/proc/self/mounts", "re");
 	const size_t len = strlen(path);
 	struct tree points = {0};
-	int err = 0;
+	struct tally_dir view = {.fd = -1};
+	int err;
 
 	if (!table)
 		return tally_fail_errno(msg, "read", "/proc/self/mounts");
@@ -106,14 +154,16 @@ static int expose_mounts(const char *path, int lower_fd, const char *spared,
 			(void)tree_add(&points, tally_bytes_str(e->mnt_dir), 0);
 	(void)endmntent(table);
 	tree_sort(&points);
+	err = target_open_resolved(path, &view.fd, msg);
 	for (size_t i = 0; !err && i < points.n; i++) {
-		const char *point = points.v[i].path;
+		const char *name = points.v[i].path + len + 1;
 
-		err = bind_below(lower_fd, point + len + 1, point, msg);
-		if (!err && mount(NULL, point, NULL,
-				MS_BIND | MS_REMOUNT | MS_RDONLY, NULL))
-			err = tally_fail_errno(msg, "protect", point);
+		err = bind_below(lower, &view, name, msg);
+		if (!err)
+			err = mount_below(NULL, &view, name, NULL,
+			    MS_BIND | MS_REMOUNT | MS_RDONLY, NULL, msg);
 	}
+	tally_dir_close(&view);
 	tree_fini(&points);
 	return err;
 }
@@ -123,25 +173,29 @@ static int expose_mounts(const char *path, int lower_fd, const char *spared,
 static int cover(const char *path, const struct tally_dir *scratch,
     bool is_user, struct tally_errmsg *msg)
 {
-	const int fd = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
-	char *options = tally_format("lowerdir=/proc/self/fd/%d,"
-				     "upperdir=/proc/self/fd/%d/upper,"
-				     "workdir=/proc/self/fd/%d/work%s",
-	    fd, scratch->fd, scratch->fd, is_user ? ",userxattr" : "");
+	struct tally_dir lower = {.fd = -1};
+	struct fd_path point;
 	struct stat st;
-	int err = 0;
+	char *options;
+	int err = target_open_resolved(path, &lower.fd, msg);
 
-	if (fd < 0 || fstat(fd, &st) || mkdirat(scratch->fd, "work", 0700) ||
+	if (err)
+		return err;
+	point = fd_path(lower.fd);
+	options = tally_format("lowerdir=/proc/self/fd/%d,"
+			       "upperdir=/proc/self/fd/%d/upper,"
+			       "workdir=/proc/self/fd/%d/work%s",
+	    lower.fd, scratch->fd, scratch->fd, is_user ? ",userxattr" : "");
+	if (fstat(lower.fd, &st) || mkdirat(scratch->fd, "work", 0700) ||
 	    mkdirat(scratch->fd, "upper", 0700) ||
 	    (!is_user &&
 		fchownat(scratch->fd, "upper", st.st_uid, st.st_gid, 0)) ||
 	    fchmodat(scratch->fd, "upper", st.st_mode & 07777, 0) ||
-	    mount("overlay", path, "overlay", 0, options))
+	    mount("overlay", point.s, "overlay", 0, options))
 		err = tally_fail_errno(msg, "mount an overlay on", path);
 	if (!err)
-		err = expose_mounts(path, fd, scratch->path, msg);
-	if (fd >= 0)
-		(void)close(fd);
+		err = expose_mounts(path, &lower, scratch->path, msg);
+	tally_dir_close(&lower);
 	free(options);
 	return err;
 }
@@ -160,6 +214,42 @@ static int find_existing(
 	return 0;
 }
 
+/* Mount a tmpfs on LAYOUT_STAGING, and open it. Descriptors from the old
+ * namespace do not see the new mounts, so its parent is opened again. */
+static int mount_scratch(
+    const struct layout *l, struct tally_dir *out, struct tally_errmsg *msg)
+{
+	struct tally_dir work = l->work;
+	struct stat before, now;
+	int err = target_open_resolved(work.path, &work.fd, msg);
+
+	if (err)
+		return err;
+	if (fstat(l->work.fd, &before) || fstat(work.fd, &now) ||
+	    before.st_dev != now.st_dev || before.st_ino != now.st_ino)
+		err = tally_fail(
+		    msg, TALLY_ESTALE, "%s has been replaced", work.path);
+	if (!err)
+		err = mount_below("tmpfs", &work, LAYOUT_STAGING, "tmpfs", 0,
+		    "mode=700", msg);
+	if (!err)
+		err = tally_dir_open(&work, LAYOUT_STAGING, out, msg);
+	tally_dir_close(&work);
+	return err;
+}
+
+static int enter_directory(const char *path, struct tally_errmsg *msg)
+{
+	int fd, err = target_open_resolved(path, &fd, msg);
+
+	if (err)
+		return err;
+	if (fchdir(fd))
+		err = tally_fail_errno(msg, "enter", path);
+	(void)close(fd);
+	return err;
+}
+
 static int build_view(
     struct layout *l, struct layout_candidate *c, struct tally_errmsg *msg)
 {
@@ -175,14 +265,15 @@ static int build_view(
 	    (err = enter_namespace(&c->tree, &is_user, msg)))
 		return err;
 	tally_dir_close(&scratch);
-	if (mount("tmpfs", scratch.path, "tmpfs", 0, "mode=700"))
-		return tally_fail_errno(msg, "mount a tmpfs on", scratch.path);
-	/* Descriptors from the old namespace do not see the new mounts. */
-	scratch.fd = open(scratch.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	err = mount_scratch(l, &scratch, msg);
+	if (err)
+		return err;
 	if (!S_ISDIR(st.st_mode)) {
 		err = target_copy(&c->dir, c->tree.v, &scratch, msg);
+		if (!err)
+			err = target_open(t, msg);
 		return err ? err
-			   : bind_below(scratch.fd, t->leaf, t->path.s, msg);
+			   : bind_below(&scratch, &t->parent, t->leaf, msg);
 	}
 	if ((err = cover(covered.s, &scratch, is_user, msg)) ||
 	    (err = target_open(t, msg)) ||
@@ -192,8 +283,8 @@ static int build_view(
 		return err;
 	/* The working directory may be in the target too. */
 	if (getcwd(cwd.s, sizeof(cwd.s)) &&
-	    strncmp(cwd.s, covered.s, strlen(covered.s)) == 0 && chdir(cwd.s))
-		return tally_fail_errno(msg, "enter", cwd.s);
+	    strncmp(cwd.s, covered.s, strlen(covered.s)) == 0)
+		return enter_directory(cwd.s, msg);
 	return 0;
 }
 

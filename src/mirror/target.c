@@ -9,7 +9,11 @@
  *
  * An update first writes all new files under temporary names, so that a lack of
  * space shows before readers see any change. It then removes names, deepest
- * first, and finally renames the new files.
+ * first, and finally renames the new files. A directory's mode is narrowed
+ * before all of this, and widened after it.
+ *
+ * Other users may be able to exchange any name at any time, so owners, modes
+ * and claims are set only through descriptors.
  */
 #include <config.h>
 
@@ -22,6 +26,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -35,7 +40,7 @@
  * wildcards one that begins with a dot, and Traefik one without its suffix. */
 #define TEMP_FORMAT ".tally-%016" PRIx64 "~"
 
-enum { CLAIM_HASH_LEN = 16, XATTR_BYTES = 65536 };
+enum { CLAIM_HASH_LEN = 16, XATTR_BYTES = 65536, UNMANAGED_MANY = 100 };
 
 /* Links, and tmpfs before Linux 6.6, allow only the second, which requires
  * root. */
@@ -43,6 +48,49 @@ static const char *const claim_names[] = {
     "user.tally.mirror", "trusted.tally.mirror"};
 
 /* --- Opening */
+
+/* Get the absolute path of the directory fd, which was opened as path. */
+static int read_name(
+    int fd, const char *path, struct tally_path *out, struct tally_errmsg *msg)
+{
+	char link[32];
+	struct stat st;
+	ssize_t len;
+
+	(void)snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
+	len = readlink(link, out->s, sizeof(out->s) - 1);
+	if (len < 0)
+		return tally_fail(msg, TALLY_EIO,
+		    "cannot resolve %s (%s); a mirror needs /proc", path,
+		    strerror(errno));
+	out->s[len] = '\0';
+	if (fstat(fd, &st) || !st.st_nlink)
+		return tally_fail(
+		    msg, TALLY_ENOTFOUND, "%s has been removed", path);
+	return 0;
+}
+
+int target_open_resolved(
+    const char *path, int *out_fd, struct tally_errmsg *msg)
+{
+	struct tally_path actual;
+	int err =
+	    tally_file_open(NULL, path, O_PATH | O_DIRECTORY, out_fd, msg);
+
+	if (err)
+		return err;
+	err = read_name(*out_fd, path, &actual, msg);
+	if (!err && strcmp(path, actual.s) != 0)
+		err = tally_fail(msg, TALLY_EPERM,
+		    "%s now leads to %s; if that is intended, restart the "
+		    "mirror",
+		    path, actual.s);
+	if (err) {
+		(void)close(*out_fd);
+		*out_fd = -1;
+	}
+	return err;
+}
 
 int target_resolve(
     const char *path, struct tally_path *out, struct tally_errmsg *msg)
@@ -54,10 +102,9 @@ int target_resolve(
 	    err = tally_file_open(NULL, path, O_PATH | O_DIRECTORY, &fd, msg);
 
 	if (!err) {
+		err = read_name(fd, path, out, msg);
 		(void)close(fd);
-		return realpath(path, out->s)
-			   ? 0
-			   : tally_fail_errno(msg, "resolve", path);
+		return err;
 	}
 	if (!len || (err != TALLY_ENOTFOUND && err != TALLY_ENOTDIR))
 		return err;
@@ -93,7 +140,7 @@ int target_init(struct target *t, const char *path, struct tally_errmsg *msg)
 {
 	int err;
 
-	*t = (struct target){.parent.fd = -1, .originals_dir.fd = -1};
+	*t = (struct target){.parent.fd = -1};
 	if ((err = target_resolve(path, &t->path, msg)))
 		return err;
 	t->leaf = strrchr(t->path.s, '/') + 1;
@@ -111,8 +158,6 @@ void target_fini(struct target *t)
 {
 	tally_dir_close(&t->parent);
 	tree_fini(&t->found);
-	tally_dir_close(&t->originals_dir);
-	tree_fini(&t->originals);
 }
 
 int target_open(struct target *t, struct tally_errmsg *msg)
@@ -120,14 +165,14 @@ int target_open(struct target *t, struct tally_errmsg *msg)
 	int err;
 
 	tally_dir_close(&t->parent);
-	err = tally_file_open(NULL, *t->parent.path ? t->parent.path : "/",
-	    O_PATH | O_DIRECTORY, &t->parent.fd, msg);
+	err = target_open_resolved(
+	    *t->parent.path ? t->parent.path : "/", &t->parent.fd, msg);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
 bool target_is_empty(const struct target *t)
 {
-	DIR *d = opendir(t->path.s);
+	DIR *d = tree_open_listing(&t->parent, t->leaf);
 	unsigned names = 0;
 
 	if (!d)
@@ -161,7 +206,10 @@ static char *claim_of(const struct target *t, const char *path)
  * frees it. */
 static char *other_claimant(const struct target *t, const char *path)
 {
-	char *full = full_path(t, path), *own = claim_of(t, path);
+	const char *name;
+	const int fd = tree_open_parent(&t->parent, path, &name);
+	char *full = tally_format("/proc/self/fd/%d/%s", fd, name);
+	char *own = claim_of(t, path);
 	char claim[CLAIM_HASH_LEN + PATH_MAX] = {0};
 	const char *other = claim + CLAIM_HASH_LEN;
 	bool is_claimed;
@@ -171,6 +219,8 @@ static char *other_claimant(const struct target *t, const char *path)
 	is_claimed = strncmp(claim, own, CLAIM_HASH_LEN) == 0 &&
 		     strcmp(claim, own) != 0 &&
 		     (!access(other, F_OK) || errno == EACCES);
+	if (fd >= 0)
+		(void)close(fd);
 	free(full);
 	free(own);
 	return is_claimed ? tally_strdup(other) : NULL;
@@ -178,17 +228,191 @@ static char *other_claimant(const struct target *t, const char *path)
 
 /* Claim a new file or link. Not every file system can record that. Returns 0 or
  * an errno value. */
-static int set_claim(int dir_fd, const char *name, const char *claim)
+static int set_claim(int fd, const char *claim)
 {
-	char *path = tally_format("/proc/self/fd/%d/%s", dir_fd, name);
-	int error = lsetxattr(path, claim_names[0], claim, strlen(claim), 0)
-			? errno
-			: 0;
+	char *path = tally_format("/proc/self/fd/%d", fd);
+	int error =
+	    setxattr(path, claim_names[0], claim, strlen(claim), 0) ? errno : 0;
 
-	if (error && !lsetxattr(path, claim_names[1], claim, strlen(claim), 0))
+	if (error && !setxattr(path, claim_names[1], claim, strlen(claim), 0))
 		error = 0;
 	free(path);
 	return error;
+}
+
+/* --- Owners and readers */
+
+static int stat_parent(const struct target *t, const char *path,
+    struct stat *out, struct tally_errmsg *msg)
+{
+	const char *name;
+	const int fd = tree_open_parent(&t->parent, path, &name);
+	int err = 0;
+
+	if (fd < 0 || fstat(fd, out))
+		err = tally_fail_errno(msg, "examine the directory of", path);
+	if (fd >= 0)
+		(void)close(fd);
+	return err;
+}
+
+static bool can_give_to(uint32_t uid, uint32_t gid)
+{
+	if (geteuid() == 0)
+		return true;
+	return uid == geteuid() && (gid == getegid() || group_member(gid));
+}
+
+/* Give e the owner of the file that was found at its path, if there is one. */
+static int take_found_owner(const struct target *t, struct tree_entry *e,
+    bool is_ours, struct tally_errmsg *msg)
+{
+	const struct tree_entry *found = tree_find(&t->found, e->path);
+	struct stat dir = {0};
+	bool is_shared, may_be_planted;
+	int err;
+
+	if (!found || found->kind != e->kind)
+		return 0;
+	if (found->uid == e->uid && found->gid == e->gid)
+		return 0;
+	err = stat_parent(t, e->path, &dir, msg);
+	if (err)
+		return err;
+	is_shared = dir.st_mode & (S_IWGRP | S_IWOTH);
+	/* A user must not acquire our file by putting another in its place. */
+	if (is_ours && (is_shared || dir.st_uid != geteuid()))
+		return 0;
+	may_be_planted =
+	    is_shared && found->uid != geteuid() && found->uid != dir.st_uid;
+	if (may_be_planted && tree_readers(e->kind, e->mode) != TREE_EVERYONE)
+		return tally_fail(msg, TALLY_EPERM,
+		    "%s/%s is to be private, but belongs to user %u in a "
+		    "directory that several users can write; choose its owner "
+		    "with --owner",
+		    t->parent.path, e->path, found->uid);
+	if (!can_give_to(found->uid, found->gid))
+		return tally_fail(msg, TALLY_EPERM,
+		    "only root can retain the owner %u:%u of %s/%s; run the "
+		    "mirror as root, or move the file elsewhere",
+		    found->uid, found->gid, t->parent.path, e->path);
+	e->uid = found->uid;
+	e->gid = found->gid;
+	return 0;
+}
+
+int target_retain_owners(struct target *t, struct tree *wanted,
+    const struct tree *old, bool may_adopt, struct tally_errmsg *msg)
+{
+	int err = target_open(t, msg);
+
+	if (!err)
+		err = tree_examine(&t->parent, wanted, &t->found, msg);
+	for (size_t i = 0; !err && i < wanted->n; i++) {
+		struct tree_entry *e = &wanted->v[i];
+		const struct tree_entry *installed = tree_find(old, e->path);
+
+		if (e->kind == TALLY_KIND_DIR)
+			continue;
+		if (installed && installed->kind == e->kind) {
+			e->uid = installed->uid;
+			e->gid = installed->gid;
+		}
+		if (installed || may_adopt)
+			err = take_found_owner(t, e, installed != NULL, msg);
+	}
+	return err;
+}
+
+/* Return the most private directory above the file e, if that admits fewer
+ * users than e's own mode. Otherwise e needs no protection; return NULL. */
+static const struct tree_entry *find_protector(
+    const struct tree *wanted, const struct tree_entry *e)
+{
+	const struct tree_entry *best = e;
+
+	if (!e || e->kind != TALLY_KIND_FILE)
+		return NULL;
+	for (const struct tree_entry *dir = tree_parent(wanted, e->path); dir;
+	     dir = tree_parent(wanted, dir->path))
+		if (tree_readers(dir->kind, dir->mode) <
+		    tree_readers(best->kind, best->mode))
+			best = dir;
+	return best == e ? NULL : best;
+}
+
+/* Report whether a local directory with this owner and mode can take the place
+ * of protector. */
+static bool protects(
+    uint32_t uid, uint32_t mode, const struct tree_entry *protector)
+{
+	/* The owner can enter it whatever its mode. */
+	if (uid != 0 && uid != protector->uid)
+		return false;
+	return tree_readers(TALLY_KIND_DIR, mode) <=
+	       tree_readers(TALLY_KIND_DIR, protector->mode);
+}
+
+/* Report whether dir_fd, the directory of path, or one above it in the target
+ * can take the place of protector. */
+static bool is_protected(
+    int dir_fd, const char *path, const struct tree_entry *protector)
+{
+	int fd = fcntl(dir_fd, F_DUPFD_CLOEXEC, 0);
+	bool is_found = false;
+
+	for (const char *slash = strchr(path, '/');
+	     slash && fd >= 0 && !is_found; slash = strchr(slash + 1, '/')) {
+		const int above = openat(fd, "..", O_PATH | O_CLOEXEC);
+		struct stat st;
+
+		is_found = !fstat(fd, &st) &&
+			   protects(st.st_uid, st.st_mode, protector);
+		(void)close(fd);
+		fd = above;
+	}
+	if (fd >= 0)
+		(void)close(fd);
+	return is_found;
+}
+
+/* --- Unmanaged files */
+
+static void list_directory(const struct target *t, const char *dir,
+    const struct tree *wanted, const struct tree *owned, struct tree *out)
+{
+	DIR *listing = tree_open_listing(&t->parent, dir);
+
+	if (!listing)
+		return;
+	for (const struct dirent *e = readdir(listing); e;
+	     e = readdir(listing)) {
+		char *path, *full;
+
+		if (strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0)
+			continue;
+		path = tally_format("%s/%s", dir, e->d_name);
+		full = full_path(t, path);
+		if (!tree_find(wanted, path) && !tree_find(owned, path) &&
+		    !target_is_within(full, t->claimant))
+			(void)tree_add(out, tally_bytes_str(path), 0);
+		free(full);
+		free(path);
+	}
+	(void)closedir(listing);
+}
+
+void target_list_unmanaged(const struct target *t, const struct tree *wanted,
+    const struct tree *owned, struct tree *out)
+{
+	for (size_t i = 0; i < wanted->n; i++)
+		if (wanted->v[i].kind == TALLY_KIND_DIR)
+			list_directory(
+			    t, wanted->v[i].path, wanted, owned, out);
+	/* The target may be as large as a home directory. */
+	for (size_t i = 0; i < out->n && out->n < UNMANAGED_MANY; i++)
+		list_directory(t, out->v[i].path, wanted, owned, out);
+	tree_sort(out);
 }
 
 /* --- Planning */
@@ -226,13 +450,6 @@ static void add_change(
 		added->saved_as = TARGET_EDITED;
 }
 
-static bool has_original(const struct target *t, const char *path)
-{
-	const struct tree_entry *e = tree_find(&t->originals, path);
-
-	return e && e->kind != TALLY_KIND_DIR;
-}
-
 /* A directory can give way to a file only if everything in it is ours. */
 static void check_contents(struct planner *p, const char *path)
 {
@@ -245,7 +462,7 @@ static void check_contents(struct planner *p, const char *path)
 	for (size_t i = 0; i < inside.n; i++) {
 		char *name = tally_format("%s/%s", path, inside.v[i].path);
 
-		if (!tree_find(p->owned, name) || has_original(p->t, name))
+		if (!tree_find(p->owned, name))
 			refuse(p, name,
 			    "was not installed by this mirror, and its "
 			    "directory is to become a file; move it elsewhere");
@@ -328,11 +545,46 @@ static void plan_removal(struct planner *p, const char *path)
 	char *other = other_claimant(p->t, path);
 
 	if (found && !other && (!old || old->kind == found->kind))
-		add_change(p, found,
-		    found->kind != TALLY_KIND_DIR && has_original(p->t, path)
-			? TREE_RETURN
-			: TREE_REMOVE);
+		add_change(p, found, TREE_REMOVE);
 	free(other);
+}
+
+/* A directory of the host retains its mode, and so may expose the file e. To
+ * narrow either of them could lock a service out, so the operator decides. */
+static void check_readers(
+    struct planner *p, const struct tree *wanted, const struct tree_entry *e)
+{
+	const struct tree_entry *protector = find_protector(wanted, e);
+	const struct tree_entry *found;
+	const char *remedy;
+	char *why;
+
+	if (!protector || p->err)
+		return;
+	for (const struct tree_entry *dir = tree_parent(wanted, e->path); dir;
+	     dir = tree_parent(wanted, dir->path)) {
+		const struct tree_entry *result =
+		    tree_find(&p->plan->changes, dir->path)
+			? dir
+			: tree_find(&p->t->found, dir->path);
+
+		if (protects(result->uid, result->mode, protector))
+			return;
+	}
+	found = tree_find(&p->t->found, protector->path);
+	if (!protects(found->uid, 0700, protector))
+		remedy = "name the local one's owner with --owner";
+	else if (protects(found->uid, 0750, protector))
+		remedy = "run `chmod 750` on the local one";
+	else
+		remedy = "run `chmod 700` on the local one";
+	why = tally_format(
+	    "would expose \"%s\", which is below a private directory in the "
+	    "store; %s, or if the files are not secret, run `tally chmod 755` "
+	    "on that directory in the store (and chmod its source)",
+	    e->path + strlen(protector->path) + 1, remedy);
+	refuse(p, protector->path, why);
+	free(why);
 }
 
 int target_plan(struct target *t, const struct tree *wanted,
@@ -358,6 +610,8 @@ int target_plan(struct target *t, const struct tree *wanted,
 		else
 			plan_removal(&p, paths.v[i].path);
 	tree_sort(&out->changes);
+	for (size_t i = 0; !err && i < wanted->n; i++)
+		check_readers(&p, wanted, &wanted->v[i]);
 	tree_fini(&paths);
 	return err ? err : p.err;
 }
@@ -379,7 +633,15 @@ struct place {
 	int *claim_errno;  /* set if a file cannot be claimed */
 	bool may_link;
 	bool is_synced;
+	const struct tree_entry *found; /* what the plan saw there, or NULL */
 };
+
+static int fail_replaced(const struct place *p, struct tally_errmsg *msg)
+{
+	return tally_fail(msg, TALLY_EPERM,
+	    "another process has replaced %s or its directory; try again",
+	    p->path);
+}
 
 /* Access control lists and security labels are among these. */
 static void copy_attributes(int from, int to)
@@ -418,7 +680,7 @@ static int copy_file(const struct tally_dir *source, const struct tree_entry *e,
 		    "%s/%s has changed unexpectedly", source->path, e->path);
 	if (!err && !p->claim)
 		copy_attributes(from, to);
-	else if (!err && (error = set_claim(p->dir_fd, p->name, p->claim)))
+	else if (!err && (error = set_claim(to, p->claim)))
 		*p->claim_errno = error;
 	if (!err)
 		err = tree_set_attributes(to, e, p->path, msg);
@@ -431,6 +693,21 @@ static int copy_file(const struct tally_dir *source, const struct tree_entry *e,
 	return err;
 }
 
+/* Report whether fd can be the directory that was planned for or just made. */
+static bool is_expected(
+    int fd, const struct tree_entry *e, const struct place *p)
+{
+	struct stat st;
+
+	if (fstat(fd, &st))
+		return false;
+	if (st.st_uid == e->uid)
+		return true;
+	if (p->found && p->found->kind == TALLY_KIND_DIR)
+		return st.st_uid == p->found->uid;
+	return st.st_uid == geteuid();
+}
+
 static int make_directory(
     const struct tree_entry *e, const struct place *p, struct tally_errmsg *msg)
 {
@@ -440,9 +717,33 @@ static int make_directory(
 	    (fd = openat(p->dir_fd, p->name,
 		 O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)) < 0)
 		return tally_fail_errno(msg, "create", p->path);
-	err = tree_set_attributes(fd, e, p->path, msg);
+	err = is_expected(fd, e, p) ? tree_set_attributes(fd, e, p->path, msg)
+				    : fail_replaced(p, msg);
 	if (!err && p->is_synced)
 		err = tally_file_sync(fd, p->path, msg);
+	(void)close(fd);
+	return err;
+}
+
+static int make_link(
+    const struct tree_entry *e, const struct place *p, struct tally_errmsg *msg)
+{
+	struct stat st;
+	int fd, err = 0;
+
+	if (symlinkat(e->target, p->dir_fd, p->name))
+		return tally_fail_errno(msg, "create", p->path);
+	fd = openat(p->dir_fd, p->name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	if (fd < 0)
+		return tally_fail_errno(msg, "open", p->path);
+	/* By now the name could be a hard link to any file. */
+	if (fstat(fd, &st) || !S_ISLNK(st.st_mode) || st.st_nlink != 1 ||
+	    st.st_uid != geteuid())
+		err = fail_replaced(p, msg);
+	else if (fchownat(fd, "", e->uid, e->gid, AT_EMPTY_PATH))
+		err = tally_fail_errno(msg, "set the owner of", p->path);
+	else if (p->claim)
+		(void)set_claim(fd, p->claim);
 	(void)close(fd);
 	return err;
 }
@@ -465,12 +766,11 @@ static int create(const struct tally_dir *source, const struct tree_entry *e,
 	}
 	if (e->kind == TALLY_KIND_FILE)
 		return copy_file(source, e, p, msg);
-	if (symlinkat(e->target, p->dir_fd, p->name) ||
-	    fchownat(p->dir_fd, p->name, e->uid, e->gid, AT_SYMLINK_NOFOLLOW))
-		return tally_fail_errno(msg, "create", p->path);
-	if (p->claim)
-		(void)set_claim(p->dir_fd, p->name, p->claim);
-	return 0;
+	if (e->kind != TALLY_KIND_SYMLINK)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "%s/%s is a special file; remove it", source->path,
+		    e->path);
+	return make_link(e, p, msg);
 }
 
 /* Create e at its own path in another directory, with private parents. */
@@ -545,6 +845,7 @@ struct step {
 	const struct tally_dir *source;
 	bool is_restoring;
 	const struct tree_entry *wanted, *found; /* NULL if absent */
+	const struct tree_entry *protector;      /* of wanted, or NULL */
 	struct place place;
 	const char *temp;
 };
@@ -575,11 +876,20 @@ static int write_entry(const struct step *s, struct tally_errmsg *msg)
 	int err;
 
 	if (is_dir(s->wanted)) {
+		struct tree_entry narrow = *s->wanted;
+
+		/* The old files may still depend on the old mode. */
+		if (is_dir(s->found))
+			narrow.mode &= s->found->mode | ~077U;
 		if (s->found && !is_dir(s->found) &&
 		    unlinkat(p.dir_fd, p.name, 0))
 			return tally_fail_errno(msg, "remove", p.path);
-		return create(s->source, s->wanted, &p, msg);
+		return make_directory(&narrow, &p, msg);
 	}
+	/* These need not be the directories that the plan has examined. */
+	if (s->protector &&
+	    !is_protected(p.dir_fd, s->wanted->path, s->protector))
+		return fail_replaced(&p, msg);
 	p.name = s->temp;
 	err = needs_rename(s) ? create(s->source, s->wanted, &p, msg) : 0;
 	if (err)
@@ -614,6 +924,13 @@ static int rename_entry(const struct step *s, struct tally_errmsg *msg)
 	return tally_fail_errno(msg, "replace", p->path);
 }
 
+static int widen_directory(const struct step *s, struct tally_errmsg *msg)
+{
+	if (!is_dir(s->wanted) || !is_dir(s->found))
+		return 0;
+	return make_directory(s->wanted, &s->place, msg);
+}
+
 typedef int step_fn(const struct step *s, struct tally_errmsg *msg);
 
 static int take_step(const struct target *t, const char *path, struct step s,
@@ -628,9 +945,9 @@ static int take_step(const struct target *t, const char *path, struct step s,
 	int err = 0;
 
 	s.temp = temp;
+	s.place.found = s.found;
 	s.place.path = full;
-	s.place.claim =
-	    s.is_restoring || s.source == &t->originals_dir ? NULL : claim;
+	s.place.claim = s.is_restoring ? NULL : claim;
 	s.place.dir_fd = tree_open_parent(&t->parent, path, &s.place.name);
 	if (s.place.dir_fd >= 0) {
 		err = other ? 0 : take(&s, msg);
@@ -650,8 +967,8 @@ int target_update(struct target *t, const struct tree *paths,
     const struct tally_dir *source, const struct tree *wanted,
     enum target_direction direction, struct tally_errmsg *msg)
 {
-	static step_fn *const passes[] = {
-	    remove_temporary, write_entry, remove_entry, rename_entry};
+	static step_fn *const passes[] = {remove_temporary, write_entry,
+	    remove_entry, rename_entry, widen_directory};
 	const bool is_restoring = direction == TARGET_RESTORE;
 	struct step s = {source, is_restoring,
 	    .place = {.claim_errno = &t->claim_errno,
@@ -673,12 +990,12 @@ int target_update(struct target *t, const struct tree *paths,
 		     i++) {
 			const struct tree_entry *e =
 			    &paths->v[is_reversed ? paths->n - 1 - i : i];
-			const bool returns = e->change == TREE_RETURN;
 			int result;
 
-			s.source = returns ? &t->originals_dir : source;
-			s.wanted = tree_find(
-			    returns ? &t->originals : wanted, e->path);
+			s.wanted = tree_find(wanted, e->path);
+			s.protector = is_restoring
+					  ? NULL
+					  : find_protector(wanted, s.wanted);
 			s.found = tree_find(&t->found, e->path);
 			result = take_step(
 			    t, e->path, s, passes[k], err ? NULL : msg);

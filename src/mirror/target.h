@@ -23,10 +23,6 @@ struct target {
 	bool is_created;         /* the directory, by this mirror */
 	int claim_errno; /* of the last file that could not be claimed, or 0 */
 	struct tree found; /* what the last plan found at our names */
-	/* What was at our names before they were adopted. The caller opens
-	 * and scans the directory, if there is one. */
-	struct tally_dir originals_dir;
-	struct tree originals;
 };
 
 /* What it takes to install a version. All zero is an empty plan. */
@@ -36,9 +32,14 @@ struct target_plan {
 };
 
 /* Make a path absolute, and resolve the links in as much of it as is an
- * existing directory. */
+ * existing directory. Refuses another user's links, as tally_file_open does. */
 int target_resolve(const char *path, struct tally_path *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Open the directory at a resolved path with O_PATH. Fails with TALLY_EPERM if
+ * the path now leads elsewhere, even through a link of root's, since another
+ * mirror may have installed that. On error, *out_fd is -1. */
+int target_open_resolved(
+    const char *path, int *out_fd, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Report whether the resolved path is dir or lies below it. dir may be empty,
  * and then contains nothing. */
 bool target_is_within(const char *path, const char *dir);
@@ -56,10 +57,21 @@ bool target_is_empty(const struct target *t);
 int target_create(struct target *t, const struct tree_entry *top,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
+/* Give each file and link of wanted the owner and group of the one that it
+ * replaces. The arguments are those of target_plan. Fails with TALLY_EPERM if
+ * that is impossible, or could give a secret to a user who planted a file. */
+int target_retain_owners(struct target *t, struct tree *wanted,
+    const struct tree *old, bool may_adopt,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Fill the empty tree out with the target's paths that are in neither wanted
+ * nor owned. If there are many, a directory stands for its contents. */
+void target_list_unmanaged(const struct target *t, const struct tree *wanted,
+    const struct tree *owned, struct tree *out);
+
 /* Compare the target with wanted. old is the version that was installed last,
  * and owned those of its paths that are ours. Fails with TALLY_EEXIST if a name
- * may not be replaced; the plan is then complete, but must not be carried out.
- * Call target_plan_fini in any case. */
+ * may not be replaced, or a file would gain readers; the plan is then complete,
+ * but must not be carried out. Call target_plan_fini in any case. */
 int target_plan(struct target *t, const struct tree *wanted,
     const struct tree *old, const struct tree *owned, bool may_adopt,
     struct target_plan *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -128,6 +128,25 @@ void tree_localize(struct tree_entry *e, uint32_t uid, uint32_t gid)
 		e->mode |= e->kind == TALLY_KIND_DIR ? S_IRWXU : S_IRUSR;
 }
 
+enum tree_readers tree_readers(enum tally_kind kind, uint32_t mode)
+{
+	const bool is_dir = kind == TALLY_KIND_DIR;
+
+	if (mode & (is_dir ? S_IXOTH : S_IROTH))
+		return TREE_EVERYONE;
+	return mode & (is_dir ? S_IXGRP : S_IRGRP) ? TREE_GROUP : TREE_OWNER;
+}
+
+const struct tree_entry *tree_parent(const struct tree *t, const char *path)
+{
+	char *parent =
+	    tally_memdup(path, tally_path_parent(tally_bytes_str(path)));
+	const struct tree_entry *e = tree_find(t, parent);
+
+	free(parent);
+	return e;
+}
+
 bool tree_is_same(const struct tree_entry *a, const struct tree_entry *b)
 {
 	if (a->kind != b->kind || a->uid != b->uid || a->gid != b->gid)
@@ -236,6 +255,26 @@ int tree_open_parent(
 	return fd;
 }
 
+DIR *tree_open_listing(const struct tally_dir *dir, const char *path)
+{
+	const char *name;
+	const int parent_fd = tree_open_parent(dir, path, &name);
+	DIR *listing;
+	int fd;
+
+	if (parent_fd < 0)
+		return NULL;
+	fd = openat(
+	    parent_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	(void)close(parent_fd);
+	if (fd < 0)
+		return NULL;
+	listing = fdopendir(fd);
+	if (!listing)
+		(void)close(fd);
+	return listing;
+}
+
 int tree_set_attributes(int fd, const struct tree_entry *e, const char *path,
     struct tally_errmsg *msg)
 {
@@ -287,6 +326,7 @@ struct scan {
 static void scan_file(struct scan *s, struct tree_entry *e)
 {
 	const struct tree_entry *known = tree_find(s->known, e->path);
+	struct stat st;
 	int fd;
 
 	if (known && known->ino == e->ino &&
@@ -295,7 +335,11 @@ static void scan_file(struct scan *s, struct tree_entry *e)
 	    !sodium_is_zero(known->digest, BLOB_HASH_LEN)) {
 		memcpy(e->digest, known->digest, BLOB_HASH_LEN);
 	} else if (!tally_file_open(s->top, e->path, O_RDONLY, &fd, NULL)) {
-		if (tree_read_file(fd, -1, e->path, e->digest, NULL))
+		/* A saved copy must not combine the contents of one file with
+		 * the owner of another. */
+		if (fstat(fd, &st) || st.st_ino != e->ino ||
+		    st.st_uid != e->uid ||
+		    tree_read_file(fd, -1, e->path, e->digest, NULL))
 			memset(e->digest, 0, BLOB_HASH_LEN);
 		(void)close(fd);
 	}

@@ -6,6 +6,7 @@
 #ifndef TALLY_MIRROR_TREE_H
 #define TALLY_MIRROR_TREE_H
 
+#include <dirent.h>
 #include <sodium.h>
 #include <time.h>
 
@@ -20,8 +21,11 @@ enum tree_change {
 	TREE_ADOPT, /* replace a different entry that is not ours */
 	TREE_CLAIM, /* replace an equal one */
 	TREE_REMOVE,
-	TREE_RETURN, /* instead, put back what was adopted */
 };
+
+/* The users that a mode admits, in ascending order. Owners are not mirrored, so
+ * the group on a host stands for the group in the store. */
+enum tree_readers { TREE_OWNER, TREE_GROUP, TREE_EVERYONE };
 
 struct tree_entry {
 	char *path;   /* relative, and never empty */
@@ -59,6 +63,11 @@ uint64_t tree_version(const struct tree *t, size_t skip);
 void tree_add_parents(struct tree *t);
 /* Give e this owner, and reduce its mode to what this process may install. */
 void tree_localize(struct tree_entry *e, uint32_t uid, uint32_t gid);
+/* Return the users that can search a directory, or read a file, of this mode.
+ */
+enum tree_readers tree_readers(enum tally_kind kind, uint32_t mode);
+/* Return the entry of the directory that contains path, or NULL. */
+const struct tree_entry *tree_parent(const struct tree *t, const char *path);
 /* Compare the types, owners, modes and contents. */
 bool tree_is_same(const struct tree_entry *a, const struct tree_entry *b);
 /* Return the path of an entry of wanted that local lacks or has in another
@@ -80,6 +89,9 @@ int tree_examine(const struct tally_dir *dir, const struct tree *paths,
  */
 int tree_open_parent(
     const struct tally_dir *dir, const char *path, const char **out_name);
+/* Open the directory path for readdir, following no link. Returns NULL with
+ * errno. dir may be closed. */
+DIR *tree_open_listing(const struct tally_dir *dir, const char *path);
 /* Give fd the owner and mode of e. path is only used in the message. */
 int tree_set_attributes(int fd, const struct tree_entry *e, const char *path,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

@@ -225,9 +225,6 @@ static void announce_change(struct mirror *m, const struct layout_candidate *c,
 		    e->saved_as, path, tally_bytes_str(saved), m->opts.arg);
 		free(saved);
 	}
-	if (e->change == TREE_RETURN)
-		m->opts.on_change(
-		    "returned", path, tally_bytes_str(""), m->opts.arg);
 	if (e->change == TREE_ADOPT && !old->target &&
 	    !new->target &&new->mode & ~old->mode & 066)
 		m->opts.on_event(tally_fail(&msg, TALLY_EPERM,
@@ -243,6 +240,7 @@ static int install(struct mirror *m, struct layout_candidate *c, bool is_trial,
     struct tally_errmsg *msg)
 {
 	struct layout *l = &m->layout;
+	const bool is_first = !*l->current.name;
 	const bool has_warned = l->target.claim_errno;
 	int err;
 
@@ -252,6 +250,7 @@ static int install(struct mirror *m, struct layout_candidate *c, bool is_trial,
 		 l, tally_buf_bytes(&m->fetch.origin), msg)) ||
 	    (err = layout_switch(l, c, msg)))
 		return err;
+	candidate_explain(m, c, is_first);
 	for (size_t i = 0; i < c->plan.changes.n; i++)
 		announce_change(m, c, &c->plan.changes.v[i]);
 	if (l->target.claim_errno && !has_warned)

@@ -72,51 +72,122 @@ test_a_different_file_is_replaced_only_with_adopt_and_returns_on_failure() {
 	has_content adopt/conf good
 }
 
-test_deleting_the_key_of_an_adopted_file_returns_the_original() {
+test_an_adopted_file_retains_its_owner_until_its_key_is_deleted() {
 	named lent
-	echo original >lent/conf
-	ln -s conf lent/link
-	chown 12:34 lent/conf
+	mkdir lent/sites
+	for file in conf same sites/default; do printf 1 >"lent/$file"; done
+	chown 12:34 lent lent/conf lent/same
 	chmod 600 lent/conf
-	before=$(describe lent)
-	tally mkdir lent
-	for key in conf link; do tally set "lent/$key" 1; done
-	expect_status 0 once --adopt
+	for key in conf same new; do tally set "lent/$key" 1; done
+	for option in --dry-run --check=true; do
+		expect_status 0 once --adopt "$option"
+		expect_equal "$(sed -n "s|^unmanaged $work/lent/||p" "$work/out" | xargs)" 'sites sites/default'
+	done
 	expect_err 'lent/conf had mode 600, .* 644'
+	once --reload 'touch reloaded'
+	not test -e reloaded
+
+	# The directory's owner cannot acquire a file by replacing it.
+	chown 12 lent/new
+	rm lent/same
 	tally set lent/conf 2
 	once
-	tally delete lent/conf
-	tally delete lent/link
-	expect_status 0 once --dry-run --check 'grep original lent/link'
-	expect_match '^\+original'
-	refused 1 rejected once --health 'grep -qx 2 lent/conf'
-	has_content lent/conf 2
-	expect_status 0 once
-	expect_match "^returned $work/lent/conf\$"
-	prints "$before" describe lent
-
-	# It is the host's file again, and does not come back once it is removed.
-	tally set lent/conf 3
-	refused 1 --adopt once
-	rm lent/conf
-	once
+	expect_equal "$(stat -c %u:%g lent/conf lent/same lent/new | xargs)" '12:34 12:34 0:0'
+	once --owner 56:78
+	prints 56:78 stat -c %u:%g lent/conf
 	tally delete lent/conf
 	once
 	not test -e lent/conf
 }
 
-test_a_new_mode_of_the_directory_retains_the_originals() {
-	name=made
-	tally set made/a 1
+test_a_planted_file_does_not_choose_the_owner_of_a_secret() {
+	named drop
+	chmod 1777 drop
+	install -o 12 /dev/null drop/key
+	tally set drop/key secret --perm 600
+	refused 1 --owner once --adopt
+	once --adopt --owner root
+	prints 0 stat -c %u drop/key
+}
+
+test_keys_below_a_private_directory_gain_no_readers() {
+	tally set top/app/sub/key secret
+	tally key create --role readonly --prefix top/app/ reader >reader.key
+	n=0
+	# A directory in the store and its mode, what is mirrored, the mode and
+	# owner of existing local directories, and the status and message.
+	while read -r private mode prefix local_mode owner result message; do
+		n=$((n + 1))
+		[ "$owner" = - ] || install -d -m "$local_mode" -o "$owner" "copy$n" "copy$n/sub"
+		tally chmod "$mode" "$private"
+		expect_status "$result" tally -u "http://$(listener public)" -k reader.key \
+			mirror "$prefix" "copy$n" --once
+		[ -z "$message" ] || expect_err "$message"
+		[ "$result" != 0 ] || grep -rq secret "copy$n"
+		not setpriv --reuid 12 --regid 12 --clear-groups grep -rqs secret "copy$n"
+		tally chmod 755 "$private"
+	done <<-END
+		top         700 top/app         -   -  0 narrowed from 755 to 700
+		top         750 top/app         -   -  0 narrowed from 755 to 750
+		top         700 top/app/sub/key -   -  0 narrowed from 644 to 600
+		top/app/sub 750 top/app/sub/key -   -  0 narrowed from 644 to 640
+		top         700 top/app         755 0  1 chmod 700
+		top/app     700 top/app         750 0  1 chmod 700
+		top/app     750 top/app         755 0  1 chmod 750
+		top/app/sub 700 top/app         755 0  1 sub would expose
+		top/app     700 top/app         700 12 1 with --owner
+		top/app     700 top/app         700 0  0
+		top/app     750 top/app         750 0  0
+	END
+}
+
+test_a_running_mirror_follows_the_mode_above_its_prefix() {
+	tally set above/app/key secret
+	start_mirror above above/app --prepare true
+	wait_for has_content above/live/key secret
+	tally chmod 700 above
+	wait_for sh -c '[ "$(stat -c %a above/live)" = 700 ]'
+	tally rollout above/app --wait
+	end_mirror TERM "$mirror_pid"
+}
+
+test_a_directory_is_opened_only_after_its_secret_is_removed() {
+	name=opened
+	tally set opened/key secret
+	tally chmod 700 opened
 	once
-	echo original >made/conf
-	tally set made/conf 1
-	once --adopt
-	tally chmod 750 made
+	tally set opened/key public
+	tally chmod 755 opened
+	not strace -o /dev/null -P "$work/opened" -e 'inject=?renameat,renameat2:signal=KILL' \
+		tally mirror opened opened --once --state-dir opened.state
+	has_content opened/key secret
+	prints 700 stat -c %a opened
 	once
-	tally delete made/conf
-	once
-	has_content made/conf original
+	prints 755 stat -c %a opened
+}
+
+test_prepare_meets_no_published_link() {
+	named template
+	echo original >victim
+	tally symlink template/conf "$work/victim"
+	tally symlink template/unused/link "$work/victim"
+	for option in --dry-run --adopt; do
+		refused 1 'link in the store' once "$option" --prepare 'echo new >"$TALLY_STAGED/conf"'
+		has_content victim original
+	done
+	once --prepare 'rmdir "$TALLY_STAGED/unused"'
+	prints "$work/victim" readlink template/conf
+}
+
+test_a_path_that_becomes_a_link_redirects_nothing() {
+	mkdir -p moved/live elsewhere/live
+	tally set moved/key 1
+	refused 1 'now leads to' tally mirror moved moved/live --once \
+		--prepare 'mv moved moved.old; ln -s elsewhere moved'
+	prints '' ls -A elsewhere/live
+	refused 1 'removed or replaced' tally mirror moved live --once --state-dir state \
+		--prepare 'mv state state.old; cp -a state.old state; touch "$TALLY_STAGED/made"'
+	prints '' find state -name made
 }
 
 test_a_file_system_without_claims_causes_a_warning() {

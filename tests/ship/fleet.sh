@@ -254,6 +254,43 @@ test_logrotate() {
 	host 'systemctl start logrotate'
 }
 
+resolves() {
+	host 'host -W 1 -t A shop.test 127.0.0.1' | grep "has address $1"
+}
+
+test_bind() {
+	install_services bind9 bind9-host
+	owner=$(host 'stat -c "%U %G %a" /etc/bind/rndc.key')
+	host 'cp -r /etc/bind /home/ci/dns; chown -R ci: /home/ci/dns'
+	ci 'tally apply dns dns --name-status --yes'
+	recipe dns bind
+	good_change 'sed s/127.0.0.1/192.0.2.1/ db.local >db.shop; echo >>rndc.key
+		echo "zone shop.test { type primary; file \"/etc/bind/db.shop\"; };" >>named.conf.local'
+	eventually resolves 192.0.2.1
+	expect "$owner" host 'stat -c "%U %G %a" /etc/bind/rndc.key'
+
+	bad_change --check 'echo nonsense >>db.shop'
+	revert
+	bad_change --health 'sed -i "s/^options {/& allow-query { none; };/" named.conf.options'
+	eventually resolves 192.0.2.1
+	revert
+
+	host 'touch /etc/bind/extra.conf'
+	good_change 'echo "include \"/etc/bind/extra.conf\";" >>named.conf.local'
+	stops named 'rm /etc/bind/extra.conf'
+	revert
+	resolves 192.0.2.1
+}
+
+test_hosts() {
+	install_services
+	ci 'printf "127.0.0.1 localhost\n10.0.0.254 db1 db2 db3\n" | tally set net/hosts -'
+	recipe net/hosts hosts
+	ci 'tally get net/hosts | sed "s/ db2//" | tally set net/hosts -'
+	refused 1 --check ci 'tally rollout net/hosts --wait --timeout 2m'
+	host 'getent hosts db2'
+}
+
 # issue N: as certbot does, add files to archive/, and point live/ at them.
 issue() {
 	host "cd /etc/letsencrypt/archive/shop

@@ -69,6 +69,7 @@ static int take_owner(const struct cli *c, struct mirror_opts *opts)
 	const int status =
 	    owner ? cli_parse_owner(c, owner, &uid, &gid) : CLI_DONE;
 
+	opts->retains_owners = !owner;
 	opts->uid = (uint32_t)uid;
 	opts->gid = (uint32_t)gid;
 	if (status || geteuid() == 0 ||
