@@ -183,7 +183,9 @@ def test_roots_links_are_followed(store, writer):
 @pytest.mark.parametrize("writer", WRITERS)
 def test_planted(store, writer, place):
     scene = Scene(store, writer, PLACES[place])
-    kinds = ["link", "fifo", "file"]
+    kinds = ["link", "fifo"]
+    if (writer, place) != ("mirror-file", "own"):  # that is how a service's file is adopted
+        kinds.append("file")
     if place != "sticky":
         kinds.append("renamed-link")
     if (writer, place) != ("restore", "own"):  # that is how a service gets its data
