@@ -5,7 +5,12 @@
  * An ordinary user on the socket who presents no API key is always subject to
  * file modes, and no header changes who it is. Any other client is exempt from
  * them, and so loses nothing by naming a user or by saying that it has checked
- * the modes itself. */
+ * the modes itself.
+ *
+ * An API key that may write can already read and replace every file in its
+ * scope, so it may also name their owners. That is all that it gains by naming
+ * root: its role, tenant, prefix, lock sessions and authorship are the key's,
+ * and CMD_CALLER_FOREIGN denies it devices and the set-ID files of users. */
 #include <config.h>
 
 #include "daemon/api/auth.h"
@@ -335,7 +340,7 @@ static int identify_caller(struct request *r)
 	if (peer->is_unix && auth_is_administrator(r, peer->uid))
 		c->user = named.uid;
 	c->caller.flags = named.flags |= CMD_CALLER_OWNS_PARENTS;
-	if (c->is_trusted) {
+	if (c->names_owners) {
 		c->uid = named.uid;
 		c->gid = named.gid;
 	}
@@ -383,7 +388,9 @@ static int identify(struct request *r)
 	if (err)
 		return err;
 	c->is_trusted = is_admin || (c->has_key && c->role == CONF_ROLE_ADMIN);
-	if (!c->is_trusted)
+	c->names_owners =
+	    c->is_trusted || (c->has_key && c->role == CONF_ROLE_READWRITE);
+	if (!c->names_owners)
 		c->caller.flags = CMD_CALLER_UNPRIVILEGED;
 	if (!c->is_trusted && peer->is_unix) {
 		c->caller.flags |= CMD_CALLER_OWNS_PARENTS;
@@ -472,7 +479,7 @@ static bool is_group_checked_elsewhere(const struct request *r)
 {
 	return request_checks_modes(r)
 		   ? strcmp(r->op->name, "fs_setattr") == 0
-		   : r->client.is_trusted && r->headers.modes_checked;
+		   : r->client.names_owners && r->headers.modes_checked;
 }
 
 static int check_owner(struct request *r)
@@ -482,7 +489,7 @@ static int check_owner(struct request *r)
 	const bool is_privileged = !(c->caller.flags & CMD_CALLER_UNPRIVILEGED);
 
 	/* The named user is unverified, and so cannot own anything. */
-	if (c->names_caller && !c->is_trusted) {
+	if (c->names_caller && !c->names_owners) {
 		if (a->perm & (S_ISUID | S_ISGID))
 			return request_fail(r, TALLY_EPERM,
 			    "this connection may not set the set-user-ID or "
@@ -490,14 +497,14 @@ static int check_owner(struct request *r)
 		if ((a->has_uid && a->uid != c->uid) ||
 		    (a->has_gid && a->gid != c->gid))
 			return request_fail(r, TALLY_EPERM,
-			    "only root or an admin API key may set \"uid\" or "
+			    "only root or an API key may set \"uid\" or "
 			    "\"gid\" for another user");
 		return 0;
 	}
 	if (a->has_uid && !is_privileged && a->uid != c->uid)
 		return request_fail(r, TALLY_EPERM,
-		    "only root or an admin API key may set \"uid\" to another "
-		    "user");
+		    "only root, or an API key that acts for no other user, "
+		    "may set \"uid\" to another user");
 	if (a->has_gid && !is_privileged && !is_group_checked_elsewhere(r) &&
 	    !cmd_caller_in_group(&c->caller, (uint32_t)a->gid))
 		return request_fail(r, TALLY_EPERM,

@@ -75,6 +75,7 @@ struct client {
 	struct cmd_caller caller;
 	bool names_caller; /* X-Tally-Caller names another user ... */
 	bool is_trusted;   /* ... and the connection may act as any user */
+	bool names_owners; /* it may give entries to any user */
 	uint32_t uid, gid; /* the owner of new entries */
 };
 

@@ -187,10 +187,11 @@ static int add_record(
 		    (record->has & DUMP_HAS_UID && record->uid != c->uid) ||
 		    (record->has & DUMP_HAS_GID && record->gid != c->gid);
 		record->has &= ~(unsigned)DUMP_HAS_OWNER;
-		/* Set-ID bits must not pass to a different owner. */
-		if (record->kind == TALLY_KIND_FILE)
-			record->mode &= 01777;
 	}
+	/* Only an administrator may restore the set-ID bits of files. */
+	if (record->kind == TALLY_KIND_FILE &&
+	    (!c->is_trusted || c->caller.flags & CMD_CALLER_UNPRIVILEGED))
+		record->mode &= 01777;
 	cmd.uid = record->has & DUMP_HAS_UID ? (uint32_t)record->uid : c->uid;
 	cmd.gid = record->has & DUMP_HAS_GID ? (uint32_t)record->gid : c->gid;
 	if (record->has & DUMP_HAS_MODE)
@@ -352,7 +353,7 @@ static int check_item(
 		    "set-ID bits");
 	if (owner && r->client.caller.flags & CMD_CALLER_UNPRIVILEGED)
 		return request_fail(
-		    r, TALLY_EPERM, "only administrators may set owners");
+		    r, TALLY_EPERM, "only root or an API key may set owners");
 	if (dump_is_blob(record) && l->n_lists == CMD_TXN_MAX)
 		return request_fail(r, TALLY_ETOOBIG,
 		    "a request may have at most %d blobs", CMD_TXN_MAX);

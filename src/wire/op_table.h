@@ -789,7 +789,8 @@ OP(load,
     .help = "store a batch of entries atomically",
     .details = "A batch has at most 128 steps: two for a file or directory, "
         "three for another entry, and one for each extended attribute. Only "
-        "administrators can set owners and the set-ID bits of files.",
+        "administrators and API keys can set owners, and only the former the "
+        "set-ID bits of files.",
     .result = "{revision, entries, ignored_owners}")
 
 #include "wire/op_table_apply.h"

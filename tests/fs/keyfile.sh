@@ -148,17 +148,4 @@ test_invalid_key_is_reported_when_mounting() {
 	expect_status 1 tallyfs -o log=/none/x "$TALLY_SOCKET" "$work/m2"
 }
 
-test_over_tcp_an_ordinary_key_acts_as_nobody() {
-	create_key writer
-	TALLY_SOCKET=http://$(listener public) start_shared_mount writer -o "keyfile=$work/writer.key"
-	echo x >"$mnt/keys/mine"
-	[ "$(stat -c %u "$all/mine")" = 65534 ] || fail "$(stat "$all/mine")"
-	! chown 7 "$mnt/keys/mine" 2>/dev/null || fail "a non-admin key changed an owner"
-	# Copying works even though the owner cannot be preserved.
-	cp -a "$0" "$mnt/keys/copy" 2>"$work/err" || :
-	cmp "$0" "$mnt/keys/copy" || fail "$(cat "$work/err")"
-	tar -C "${0%/*}" -c "${0##*/}" | tar -C "$mnt/keys" -x 2>"$work/err" || :
-	cmp "$0" "$mnt/keys/${0##*/}" || fail "$(cat "$work/err")"
-}
-
 run_tests "$@"

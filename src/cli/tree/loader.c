@@ -420,7 +420,7 @@ static void report(struct loader *l, int status)
 	bulk_progress_clear(&l->progress);
 	if (l->ignored_owners)
 		(void)fputs("tally: warning: owners were not restored, because "
-			    "only an administrator can set them\n",
+			    "only root or an API key can set them\n",
 		    stderr);
 	if (status)
 		report_failure(l);

@@ -15,6 +15,7 @@ from urllib.parse import quote
 from . import files
 from .client import RAW
 from .namespace import CLONE_NEWNS, unshare_mounts
+from .node import Cluster
 from .process import SOURCE, Sandbox, run, skip, tail
 from .wait import DEADLINE_S, wait_for
 
@@ -223,6 +224,26 @@ class Mount:
             yield
         finally:
             set_limit(0)
+
+
+def tls_cluster(sandbox, size=3):
+    """Return a Cluster, not yet started, whose public listeners use TLS. `ca` is the certificate."""
+    certificate, key = sandbox.certificate("server")
+    cluster = Cluster(sandbox, size, config={"tls": {"cert": certificate, "key": key}})
+    for node in cluster:
+        node.options += ["--listen-public", f"127.0.0.1:{sandbox.free_port()}"]
+    cluster.ca = certificate
+    return cluster
+
+
+def start_remote(sandbox, cluster, name, *options, node=None, prefix=None):
+    """Mount a tls_cluster() as a host without a node does: with an ordinary API key, which may
+    have a prefix. It begins with `node`, by default a follower, and fails over to the others."""
+    node = node or cluster.followers()[0]
+    key = sandbox.write(f"{name}.key", node.create_key(*["--prefix", prefix] * bool(prefix)))
+    source = ",".join(each.url() for each in [node, *cluster.others(node)])
+    return Mount(sandbox, node, name, "allow_other", f"keyfile={key}", f"ca={cluster.ca}",
+                 *options, source=source).start()
 
 
 def start_proxy(sandbox, node, **settings):
