@@ -83,7 +83,7 @@ static const char *refusal_text(const struct request *r, int err)
 		return r->args.common.strict_perm && !r->headers.has_if_match
 			   ? "nothing was stored, because the entry exists "
 			     "with another mode or owner; delete it, use chmod "
-			     "or chown first, or omit --perm"
+			     "or chown first, or use `tally set` without --perm"
 			   : NULL;
 	case TALLY_EEXIST:
 		return "key already exists";

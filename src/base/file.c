@@ -16,6 +16,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <linux/magic.h>
+#include <poll.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,6 +25,7 @@
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/statvfs.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -32,6 +34,11 @@
 /* More than the longest key can have, and fewer than the usual limit on
  * descriptors. */
 enum { TREE_DEPTH_MAX = 512 };
+
+/* By default, Linux breaks a lease after 45 seconds. */
+enum { LEASE_BREAK_MS = 60000, LEASE_POLL_MS = 10 };
+
+#define ACL_XATTR "system.posix_acl_access"
 
 /* A resolved name. */
 struct place {
@@ -135,7 +142,7 @@ static int check_untrusted(const struct stat *st, int flags, const char *path,
 	    (st->st_uid != creator || st->st_nlink > 1))
 		return tally_fail(msg, TALLY_EPERM,
 		    "%s is a file that another user could have put there; "
-		    "remove it, or use another name",
+		    "remove it, use another name, or run this as its owner",
 		    path);
 	return 0;
 }
@@ -211,6 +218,16 @@ static int place_expand(struct place *p, int link_fd, struct tally_errmsg *msg)
 	return place_walk(NULL, p, p->path.s + kept, 0, msg);
 }
 
+/* A link that root's mirror has installed is root's, but a publisher chose it.
+ */
+static bool is_published_link(int link_fd)
+{
+	char path[32];
+
+	(void)snprintf(path, sizeof(path), "/proc/self/fd/%d", link_fd);
+	return getxattr(path, TALLY_FILE_MIRROR_MARK, NULL, 0) >= 0;
+}
+
 static bool is_in_proc(int fd)
 {
 	struct statfs fs;
@@ -235,7 +252,8 @@ static int place_follow(struct place *p, struct tally_errmsg *msg)
 			break;
 		if (fstat(fd, &st) < 0 || !S_ISLNK(st.st_mode))
 			is_link = false;
-		else if (!tally_file_is_trusted(p->parent_fd, &st))
+		else if (!tally_file_is_trusted(p->parent_fd, &st) ||
+			 is_published_link(fd))
 			err = tally_fail(msg, TALLY_EPERM,
 			    TALLY_FILE_LINK_REFUSAL, p->path.s);
 		else if (is_in_proc(fd))
@@ -358,6 +376,21 @@ static int place_open(const struct tally_dir *dir, const char *name,
 
 /* --- Names */
 
+/* Like place_open_leaf, but wait for no FIFO. A lease (fcntl(2)) is polled,
+ * because its holder could exchange the file before a blocking open. */
+static int open_without_blocking(const struct place *p, int flags)
+{
+	const tally_msec deadline_ms = tally_clock_mono_ms() + LEASE_BREAK_MS;
+	int fd = place_open_leaf(p, flags | O_NONBLOCK);
+
+	while (fd < 0 && errno == EWOULDBLOCK &&
+	       tally_clock_mono_ms() < deadline_ms) {
+		(void)poll(NULL, 0, LEASE_POLL_MS);
+		fd = place_open_leaf(p, flags | O_NONBLOCK);
+	}
+	return fd;
+}
+
 static int open_below(const struct tally_dir *dir, const char *name, int flags,
     int *out_fd, struct tally_errmsg *msg)
 {
@@ -367,11 +400,7 @@ static int open_below(const struct tally_dir *dir, const char *name, int flags,
 
 	if (err)
 		return err;
-	flags |= O_NOFOLLOW | O_NOCTTY | O_CLOEXEC;
-	fd = openat(p.parent_fd, p.leaf, flags | O_NONBLOCK, 0600);
-	/* Only a regular file can have a lease, so this waits for no FIFO. */
-	if (fd < 0 && errno == EWOULDBLOCK)
-		fd = openat(p.parent_fd, p.leaf, flags, 0600);
+	fd = open_without_blocking(&p, flags);
 	if (fd < 0 || fstat(fd, &st) < 0)
 		err = fail_open(p.parent_fd, p.leaf, p.path.s, msg);
 	else if (!(flags & O_DIRECTORY) && !S_ISREG(st.st_mode))
@@ -402,7 +431,7 @@ static const char *open_verb(int flags)
 static int open_untrusted(
     const struct place *p, int flags, int *out_fd, struct tally_errmsg *msg)
 {
-	const int fd = place_open_leaf(p, (flags & ~O_TRUNC) | O_NONBLOCK);
+	const int fd = open_without_blocking(p, flags & ~O_TRUNC);
 	struct stat st;
 	int err;
 
@@ -709,6 +738,12 @@ int tally_file_sync(int fd, const char *path, struct tally_errmsg *msg)
 	return fsync(fd) < 0 ? tally_fail_errno(msg, "fsync", path) : 0;
 }
 
+void tally_file_drop_acls(int fd)
+{
+	(void)fremovexattr(fd, ACL_XATTR);
+	(void)fremovexattr(fd, "system.posix_acl_default");
+}
+
 /* --- Whole files */
 
 int tally_file_load(const struct tally_dir *dir, const char *name,
@@ -813,9 +848,33 @@ int tally_new_file_open(const struct tally_dir *dir, const char *name,
 	return err;
 }
 
+static bool owns_directory(const struct place *p, const struct stat *file)
+{
+	struct stat dir;
+
+	return fstat(p->parent_fd, &dir) == 0 && dir.st_uid == file->st_uid;
+}
+
+/* Give fd the ACL of the file that it replaces. The group bits of that file's
+ * mode are the ACL's mask, and need not apply to its group (acl(5)). */
+static void copy_acl(const struct place *p, int fd)
+{
+	const int old_fd = place_open_leaf(p, O_RDONLY | O_NONBLOCK);
+	char acl[4096];
+	ssize_t len;
+
+	tally_file_drop_acls(fd);
+	if (old_fd < 0)
+		return;
+	len = fgetxattr(old_fd, ACL_XATTR, acl, sizeof(acl));
+	if (len > 0)
+		(void)fsetxattr(fd, ACL_XATTR, acl, (size_t)len, 0);
+	(void)close(old_fd);
+}
+
 /* Open the output at which place_follow has stopped. */
-static int output_open(
-    const struct place *p, struct tally_new_file *d, struct tally_errmsg *msg)
+static int output_open(const struct place *p, bool is_private,
+    struct tally_new_file *d, struct tally_errmsg *msg)
 {
 	struct stat old;
 	int err;
@@ -827,7 +886,9 @@ static int output_open(
 		return tally_fail_errno(msg, "open", p->path.s);
 	}
 	d->is_old_trusted = tally_file_is_trusted(p->parent_fd, &old);
-	if (!d->is_old_trusted) {
+	/* A replacement harms nothing if its owner may see the contents. */
+	if (!d->is_old_trusted &&
+	    (is_private || !S_ISREG(old.st_mode) || !owns_directory(p, &old))) {
 		err = check_untrusted(&old, O_WRONLY, p->path.s, msg);
 		if (err)
 			return err;
@@ -842,12 +903,15 @@ static int output_open(
 	if (err)
 		return err;
 	(void)!fchown(d->fd, old.st_uid, old.st_gid); /* needs root */
+	/* Any other file may yet be narrowed, and must stay closed. */
+	if (d->is_old_trusted && !(old.st_mode & S_IROTH))
+		copy_acl(p, d->fd);
 	d->old_mode = old.st_mode;
 	return 0;
 }
 
-int tally_new_file_open_output(
-    const char *path, struct tally_new_file *out, struct tally_errmsg *msg)
+int tally_new_file_open_output(const char *path, bool is_private,
+    struct tally_new_file *out, struct tally_errmsg *msg)
 {
 	struct place p;
 	int err = place_open(NULL, path, 0, &p, msg);
@@ -857,7 +921,7 @@ int tally_new_file_open_output(
 		return err;
 	err = place_follow(&p, msg);
 	if (!err)
-		err = output_open(&p, out, msg);
+		err = output_open(&p, is_private, out, msg);
 	if (out->parent_fd < 0)
 		(void)close(p.parent_fd);
 	return err;

@@ -44,6 +44,9 @@ bool tally_file_is_trusted(int dir_fd, const struct stat *entry);
 
 enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
 
+/* The extended attribute of a link that a mirror has installed. */
+#define TALLY_FILE_MIRROR_MARK "trusted.tally.mirror"
+
 #define TALLY_FILE_LINK_REFUSAL                                                \
 	"%s is a symbolic link that another user could have put there; "       \
 	"remove it, or give the path that it points to"
@@ -120,6 +123,10 @@ int tally_file_write(int fd, struct tally_bytes data) TALLY_MUST_CHECK;
 int tally_file_sync(
     int fd, const char *path, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
+/* Remove the ACLs that a new file or directory has inherited. They would extend
+ * the group's rights to other users. */
+void tally_file_drop_acls(int fd);
+
 /* --- Whole files */
 
 /* Append the contents of name to out. Returns TALLY_ENOTFOUND if the file is
@@ -164,9 +171,11 @@ int tally_new_file_open(const struct tally_dir *dir, const char *name,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* tally_new_file_open for the destination of a command, which may be a trusted
  * link. A replaced file passes on its owner, and the caller sets the mode. A
- * device, a FIFO or /dev/fd/N is opened itself, and out->is_in_place is set. */
-int tally_new_file_open_output(const char *path, struct tally_new_file *out,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+ * device, a FIFO or /dev/fd/N is opened itself, and out->is_in_place is set.
+ * Another user's file is replaced only in that user's own directory, and only
+ * if the contents are not private. */
+int tally_new_file_open_output(const char *path, bool is_private,
+    struct tally_new_file *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Sync the file, give it its name and sync the directory. Releases d in any
  * case. On error the old contents remain, unless only the last step failed. */
 int tally_new_file_commit(

@@ -23,6 +23,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/file.h"
@@ -133,7 +134,8 @@ static int find_territory(
 		parent = st;
 		if (!S_ISLNK(st.st_mode))
 			continue;
-		if (*out->path.s || ++links > TALLY_FILE_LINKS_MAX)
+		if (*out->path.s || ++links > TALLY_FILE_LINKS_MAX ||
+		    lgetxattr(part.s, TALLY_FILE_MIRROR_MARK, NULL, 0) >= 0)
 			return tally_fail(
 			    msg, TALLY_EPERM, TALLY_FILE_LINK_REFUSAL, part.s);
 		err = expand_link(path, len, msg);

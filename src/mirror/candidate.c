@@ -226,8 +226,9 @@ static void warn_if_narrowed(struct mirror *m, const struct layout_candidate *c)
 		return;
 	(void)tally_fail(&msg, TALLY_EPERM,
 	    "warning: the mode of %s is narrowed from %o to %o, because it is "
-	    "below a private directory in the store; to admit other users, add "
-	    "--owner, or run `tally chmod 755` on that directory",
+	    "below a private directory in the store; to admit a user, name it "
+	    "with --owner; for a group, also run `tally chmod 750` on that "
+	    "directory",
 	    t->path.s, m->fetch.narrowed_from, top->mode);
 	m->opts.on_event(TALLY_EPERM, 0, msg.text, m->opts.arg);
 }

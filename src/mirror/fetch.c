@@ -314,8 +314,8 @@ static int read_readers(const struct fetch *f, struct tally_bytes path,
 		    (const char *)path.p,
 		    err ? response.error.text : "malformed response");
 	else
-		*out = tree_readers(
-		    TALLY_KIND_DIR, (uint32_t)strtoul(mode, NULL, 8));
+		*out = tree_readers(TALLY_KIND_DIR,
+		    tree_portable_mode((uint32_t)strtoul(mode, NULL, 8)));
 	cJSON_Delete(json);
 	tally_response_fini(&response);
 	call_fini(&call);

@@ -45,7 +45,7 @@ enum { CLAIM_HASH_LEN = 16, XATTR_BYTES = 65536, UNMANAGED_MANY = 100 };
 /* Links, and tmpfs before Linux 6.6, allow only the second, which requires
  * root. */
 static const char *const claim_names[] = {
-    "user.tally.mirror", "trusted.tally.mirror"};
+    "user.tally.mirror", TALLY_FILE_MIRROR_MARK};
 
 /* --- Opening */
 
@@ -285,9 +285,10 @@ static int take_found_owner(const struct target *t, struct tree_entry *e,
 		return 0;
 	may_be_planted =
 	    is_shared && found->uid != geteuid() && found->uid != dir.st_uid;
-	if (may_be_planted && tree_readers(e->kind, e->mode) != TREE_EVERYONE)
+	/* Even a public file would pass this owner on to a later secret. */
+	if (may_be_planted)
 		return tally_fail(msg, TALLY_EPERM,
-		    "%s/%s is to be private, but belongs to user %u in a "
+		    "%s/%s belongs to user %u in a "
 		    "directory that several users can write; choose its owner "
 		    "with --owner",
 		    t->parent.path, e->path, found->uid);
@@ -580,8 +581,8 @@ static void check_readers(
 		remedy = "run `chmod 700` on the local one";
 	why = tally_format(
 	    "would expose \"%s\", which is below a private directory in the "
-	    "store; %s, or if the files are not secret, run `tally chmod 755` "
-	    "on that directory in the store (and chmod its source)",
+	    "store; %s, or open the one in the store (and its source) with "
+	    "`tally chmod`: 750 for a group, or 755 if nothing is secret",
 	    e->path + strlen(protector->path) + 1, remedy);
 	refuse(p, protector->path, why);
 	free(why);
@@ -663,6 +664,16 @@ static void copy_attributes(int from, int to)
 	free(names);
 }
 
+/* The operator's default ACL admits a service, as --owner does. One that
+ * another user could have set would admit that user to a secret. */
+static void drop_foreign_acls(const struct place *p, int fd)
+{
+	const struct stat ours = {.st_mode = S_IFDIR, .st_uid = geteuid()};
+
+	if (!tally_file_is_trusted(p->dir_fd, &ours))
+		tally_file_drop_acls(fd);
+}
+
 /* The file is private until it is complete. */
 static int copy_file(const struct tally_dir *source, const struct tree_entry *e,
     const struct place *p, struct tally_errmsg *msg)
@@ -678,6 +689,8 @@ static int copy_file(const struct tally_dir *source, const struct tree_entry *e,
 	    memcmp(digest, e->digest, BLOB_HASH_LEN) != 0)
 		err = tally_fail(msg, TALLY_ECORRUPT,
 		    "%s/%s has changed unexpectedly", source->path, e->path);
+	if (!err)
+		drop_foreign_acls(p, to);
 	if (!err && !p->claim)
 		copy_attributes(from, to);
 	else if (!err && (error = set_claim(to, p->claim)))
@@ -717,8 +730,12 @@ static int make_directory(
 	    (fd = openat(p->dir_fd, p->name,
 		 O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)) < 0)
 		return tally_fail_errno(msg, "create", p->path);
-	err = is_expected(fd, e, p) ? tree_set_attributes(fd, e, p->path, msg)
-				    : fail_replaced(p, msg);
+	if (is_expected(fd, e, p)) {
+		drop_foreign_acls(p, fd);
+		err = tree_set_attributes(fd, e, p->path, msg);
+	} else {
+		err = fail_replaced(p, msg);
+	}
 	if (!err && p->is_synced)
 		err = tally_file_sync(fd, p->path, msg);
 	(void)close(fd);

@@ -118,8 +118,16 @@ void tree_add_parents(struct tree *t)
 	tree_sort(t);
 }
 
+uint32_t tree_portable_mode(uint32_t mode)
+{
+	const uint32_t denied_to_group = (~mode & S_IRWXG) >> 3;
+
+	return mode & ~denied_to_group;
+}
+
 void tree_localize(struct tree_entry *e, uint32_t uid, uint32_t gid)
 {
+	e->mode = tree_portable_mode(e->mode);
 	e->uid = uid;
 	e->gid = gid;
 	e->mode &= ~(uint32_t)(S_ISUID | S_ISGID);

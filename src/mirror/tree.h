@@ -61,6 +61,9 @@ const struct tree_entry *tree_find(const struct tree *t, const char *path);
 uint64_t tree_version(const struct tree *t, size_t skip);
 /* Add the directories that have no entry. */
 void tree_add_parents(struct tree *t);
+/* Deny to others what a mode such as 0705 denies to the group, because a copy
+ * has another group. */
+uint32_t tree_portable_mode(uint32_t mode);
 /* Give e this owner, and reduce its mode to what this process may install. */
 void tree_localize(struct tree_entry *e, uint32_t uid, uint32_t gid);
 /* Return the users that can search a directory, or read a file, of this mode.

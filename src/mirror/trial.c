@@ -225,8 +225,8 @@ static void announce_change(struct mirror *m, const struct layout_candidate *c,
 		    e->saved_as, path, tally_bytes_str(saved), m->opts.arg);
 		free(saved);
 	}
-	if (e->change == TREE_ADOPT && !old->target &&
-	    !new->target &&new->mode & ~old->mode & 066)
+	if (e->change == TREE_ADOPT && !old->target && !new->target &&
+	    ((old->mode ^ new->mode) & 066))
 		m->opts.on_event(tally_fail(&msg, TALLY_EPERM,
 				     "warning: %s had mode %o, and now has the "
 				     "key's mode %o; see `tally help chmod`",

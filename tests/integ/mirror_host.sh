@@ -104,7 +104,7 @@ test_a_planted_file_does_not_choose_the_owner_of_a_secret() {
 	named drop
 	chmod 1777 drop
 	install -o 12 /dev/null drop/key
-	tally set drop/key secret --perm 600
+	tally set drop/key 'not yet secret'
 	refused 1 --owner once --adopt
 	once --adopt --owner root
 	prints 0 stat -c %u drop/key
@@ -128,6 +128,8 @@ test_keys_below_a_private_directory_gain_no_readers() {
 		tally chmod 755 "$private"
 	done <<-END
 		top         700 top/app         -   -  0 narrowed from 755 to 700
+		top         705 top/app         -   -  0 narrowed from 755 to 700
+		top/app/sub 705 top/app         -   -  0
 		top         750 top/app         -   -  0 narrowed from 755 to 750
 		top         700 top/app/sub/key -   -  0 narrowed from 644 to 600
 		top/app/sub 750 top/app/sub/key -   -  0 narrowed from 644 to 640

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The CLI applies the umask to new entries, and a copy gains no readers."""
 import itertools
+import os
 
 import pytest
 
@@ -95,6 +96,9 @@ def test_a_public_entry_does_not_receive_a_secret(sandbox, tally, mode_of, name,
     tally(command)
     assert mode_of(copy) == 0o600
     tally(f"set {copy} public")
+    tally(f"chown 12 {copy}")
+    tally(command, status=1)
+    tally(f"chown {os.geteuid()} {copy}")
     tally(f"chmod 644 {copy}")
     assert "tally chmod 600" in tally(command, status=1).err
     assert tally(f"get {copy}").out == "public"

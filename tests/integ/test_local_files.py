@@ -184,7 +184,8 @@ def test_roots_links_are_followed(store, writer):
 def test_planted(store, writer, place):
     scene = Scene(store, writer, PLACES[place])
     kinds = ["link", "fifo"]
-    if (writer, place) != ("mirror-file", "own"):  # that is how a service's file is adopted
+    # That is how a service's own file is adopted, or receives public contents.
+    if place != "own" or writer not in ("mirror-file", "blob-get"):
         kinds.append("file")
     if place != "sticky":
         kinds.append("renamed-link")
@@ -261,8 +262,33 @@ def test_daemons_files(store, setting, kind):
         assert scene.describe_sentinel() == scene.before
 
 
-def test_export_inherits_no_acl(store):
-    scene = Scene(store, "export", PLACES["own"])
+@pytest.mark.parametrize("writer", WRITERS)
+def test_a_mirrored_link_is_not_roots_own(store, writer):
+    scene = Scene(store, writer)
+    store.tally("symlink", f"links/{writer}/a", scene.sentinel / "a")
+    store.tally("mirror", f"links/{writer}", scene.top / "live", "--once")
+    scene.to = scene.top / "live/a/b" / scene.leaf
+    assert "live/a is a symbolic link" in scene.write(status=1).err
+
+
+def test_only_public_contents_replace_a_file_of_the_directorys_owner(store):
+    for writer, status in ("blob-get", 0), ("cp", 1):
+        scene = Scene(store, writer, PLACES["own"])
+        scene.plant(scene.to, "file", None)
+        scene.write(status=status)
+        assert scene.to.stat().st_uid == USER
+        assert scene.to.read_text() == ("" if status else "public")
+
+
+def test_a_planted_fifo_is_no_backup(store):
+    scene = Scene(store, "restore", PLACES["sticky"])
+    scene.plant(scene.place / "fifo", "fifo", None)
+    assert "not a regular file" in scene.write(status=1, backup=scene.place / "fifo").err
+
+
+@pytest.mark.parametrize("writer", ["export", "mirror"])
+def test_no_acl_of_the_user_is_inherited(store, writer):
+    scene = Scene(store, writer, PLACES["own"])
     owner, named_user, group, mask, others = 1, 2, 4, 16, 32
     acl = struct.pack("<I", 2) + b"".join(
         struct.pack("<HHI", tag, 7, USER) for tag in (owner, named_user, group, mask, others))

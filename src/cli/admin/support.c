@@ -182,7 +182,8 @@ int cli_support_bundle(struct cli *c)
 	    gmtime_r(&b.time, &utc));
 	(void)snprintf(path, sizeof(path), "%s.tar.gz", b.name);
 	b.path = c->n_args ? c->args[0] : path;
-	is_stdout = strcmp(b.path, "-") == 0;
+	is_stdout =
+	    strcmp(b.path, "-") == 0 || strcmp(b.path, "/dev/stdout") == 0;
 	if (c->given[CLI_JSON])
 		return cli_misuse(c, "--json", "the output is an archive");
 	if (is_stdout && isatty(STDOUT_FILENO))

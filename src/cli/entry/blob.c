@@ -267,11 +267,13 @@ static int out_open(struct blob_out *o)
 {
 	int err;
 
-	if (!o->path)
+	/* Opening /dev/stdout again would truncate the file of a ">>". */
+	if (!o->path || strcmp(o->path, "/dev/stdout") == 0)
 		o->fd = STDOUT_FILENO;
 	if (o->fd >= 0)
 		return 0;
-	err = tally_new_file_open_output(o->path, &o->file, &o->msg);
+	err = tally_new_file_open_output(
+	    o->path, o->is_private, &o->file, &o->msg);
 	if (err)
 		return err;
 	o->fd = o->file.fd;

@@ -147,8 +147,9 @@ int cli_get_file(struct cli *c, const char *file)
 }
 
 /* Check the entry that c names before it receives private contents. An existing
- * one keeps its mode, so it must be private already. */
-static int check_destination(struct cli *c, bool *out_is_new)
+ * one keeps its mode, so it must be private already; that mode replaces
+ * *out_mode. */
+static int check_destination(struct cli *c, bool *out_is_new, mode_t *out_mode)
 {
 	struct tally_attr attr;
 	const int err = entry_stat(c, &attr);
@@ -161,8 +162,12 @@ static int check_destination(struct cli *c, bool *out_is_new)
 	if (err)
 		return cli_fail(c, c->name, err, c->response.error.text);
 	status = find_privacy(c, &is_private);
-	if (status || is_private)
+	if (status)
 		return status;
+	if (is_private) {
+		*out_mode = attr.mode;
+		return CLI_DONE;
+	}
 	return cli_fail(c, c->name, TALLY_EPERM,
 	    "the source is private, but every user can read this entry; "
 	    "restrict it with `tally chmod 600`, or confirm its mode with "
@@ -173,7 +178,7 @@ int cli_store_file(
     struct cli *c, const struct cli_source *from, const char *ttl)
 {
 	const mode_t usual = from->mode & 0777 & ~cli_umask();
-	const mode_t mode = from->is_private ? usual & S_IRWXU : usual;
+	mode_t mode = from->is_private ? usual & S_IRWXU : usual;
 	char perm[8];
 	struct cli_store_opts opts = {.perm = perm, .ttl = ttl};
 	int status = CLI_DONE;
@@ -181,12 +186,13 @@ int cli_store_file(
 	FILE *in;
 
 	if (from->is_private && !c->given[CLI_PERM])
-		status = check_destination(c, &is_new);
+		status = check_destination(c, &is_new, &mode);
 	if (status)
 		return status;
 	(void)snprintf(perm, sizeof(perm), "%o", mode);
-	/* Another user may have created the entry since the check. */
-	opts.is_perm_strict = is_new;
+	/* Another user may have created the entry, even since the check. The
+	 * daemon then refuses the write, because of its owner. */
+	opts.is_perm_strict = from->is_private;
 	in = fdopen(dup(from->fd), "r");
 	if (!in)
 		return cli_fail(c, c->name, TALLY_EIO, strerror(errno));

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/mem.h"
 #include "repo/restore/unpack.h"
 #include "repo/snapshot/manifest_priv.h"
@@ -112,13 +113,15 @@ int repo_wrapped_point(const char *path, const struct repo_opts *opts,
 {
 	const bool is_stdin = strcmp(path, "-") == 0;
 	const char *name = is_stdin ? "standard input" : path;
-	int fd =
-	    is_stdin ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
+	int fd = is_stdin ? dup(STDIN_FILENO) : -1;
 	char bare[32];
 	struct stat st;
 	size_t len;
-	int err;
+	int err =
+	    is_stdin ? 0 : tally_file_open(NULL, path, O_RDONLY, &fd, msg);
 
+	if (err)
+		return err;
 	if (fd < 0)
 		return tally_fail_errno(msg, "open", name);
 	err = repo_unpack(&fd, name, scratch, opts->progress, msg);
