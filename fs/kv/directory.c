@@ -383,8 +383,12 @@ static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
 	    (flags & O_ACCMODE) != O_RDONLY && dir->space != SPACE_BLOBS)
 		return make_pending(fs, c, &where, m->perm, out);
 	err = remote_make(fs->remote, c, &at, m, &attr);
-	if (err)
-		return check_change(fs, c, dir, err);
+	if (err) {
+		err = check_change(fs, c, dir, err);
+		/* The daemon verifies the parent only for a free name. Another
+		 * directory may have dir's old path, so repeat it by number. */
+		return err == TALLY_EEXIST && at.parent ? TALLY_ESTALE : err;
+	}
 	attr_cache_record_change(fs, c, dir, name, true);
 	attr_cache_touch_dir(dir, attr.revision, attr.ctime_ns);
 	*out = entry_enter(fs, &where, &attr, &c->seen);

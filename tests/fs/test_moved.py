@@ -82,3 +82,20 @@ def test_unlink_by_one_route_is_local_for_writers_by_the_other(top, move):
     move("a/b", "b")
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(write_and_unlink, [".", f"{top}/b"] * 2))
+
+
+@pytest.mark.parametrize("space", ["keys", "cache", "blobs"])
+@pytest.mark.parametrize("create", [
+    lambda name: put(name, b"ours"), lambda name: put(name, b"ours", APPEND),
+    lambda name: put(name, b"ours", CREATE | os.O_EXCL), os.mkdir,
+    lambda name: os.symlink("ours", name), os.mkfifo,
+], ids=["write", "append", "exclusive", "mkdir", "symlink", "mkfifo"])
+def test_a_new_directory_at_the_old_path_is_left_alone(here, there, top, move, create):
+    successor = f"{top.replace(str(here), str(there))}/a/b"
+    move("a/b", "b")
+    os.mkdir(successor)
+    put(f"{successor}/name", b"theirs")
+    create("name")
+    there.catch_up()
+    assert os.listdir(f"{top}/b") == ["name"]
+    assert get(f"{successor}/name") == b"theirs"
