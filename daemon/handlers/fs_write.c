@@ -8,6 +8,8 @@
 
 enum { SYMLINK_TARGET_MAX = 4095 };
 
+#include "daemon/api/read_barrier.h"
+
 /* The choices of "mode" in OP(fs_write). */
 enum write_mode { WRITE_REPLACE, WRITE_APPEND, WRITE_AT };
 
@@ -32,6 +34,42 @@ static void setattr_command(
 	propose_set_target(r, out);
 }
 
+/* An API key for "app/" may also set the attributes of the directory "app", as
+ * tar and rsync do for the top of a tree. Without waiting for a barrier, return
+ * false if the target is certainly not that directory. */
+static bool may_target_top_of_key(struct request *r)
+{
+	const struct tally_bytes prefix = r->client.caller.prefix;
+	const struct tally_bytes top = tally_path_trim(prefix);
+	const uint64_t at = r->args.common.at;
+	struct tally_attr attr;
+
+	if (!(r->op->flags & OP_ANCESTORS) || !top.len ||
+	    top.len + 1 != prefix.len)
+		return false;
+	if (!at)
+		return tally_bytes_eq(r->args.path, top);
+	if (r->args.path.len)
+		return false;
+	/* Its record may be newer than this view. */
+	if (request_open_view(r, 0) ||
+	    query_stat(r->view.txn, &r->view.scope, top, &attr))
+		return true;
+	return attr.flags & TALLY_ATTR_IMPLICIT || attr.ino == at;
+}
+
+/* After the barrier, extend the key's prefix to its directory, if that is the
+ * target. A file of that name is not the key's. */
+static void admit_top_of_key(struct request *r)
+{
+	const struct tally_bytes top = tally_path_trim(r->client.caller.prefix);
+	struct tally_attr attr;
+
+	if (tally_bytes_eq(r->view.path, top) && !request_stat(r, &attr) &&
+	    attr.kind == TALLY_KIND_DIR)
+		r->client.caller.prefix = top;
+}
+
 int handle_fs_setattr(struct request *r, const struct fs_setattr_args *a)
 {
 	struct cmd cmd;
@@ -41,6 +79,10 @@ int handle_fs_setattr(struct request *r, const struct fs_setattr_args *a)
 		return request_fail(r, TALLY_EINVAL,
 		    "nothing to set: give perm, uid, gid, atime_ns, mtime_ns, "
 		    "size or ttl");
+	if (r->view.barrier)
+		admit_top_of_key(r);
+	else if (may_target_top_of_key(r))
+		return read_barrier_run(r, OP_BARRIER_ALL);
 	return propose(r, &cmd, reply_result_attr);
 }
 

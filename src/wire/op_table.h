@@ -368,7 +368,8 @@ OP(fs_setattr,
     TIME_ARGS,
     .routes = {V1 "fs/setattr"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE,
-    .flags = ON_FILE | OP_GROWS | OP_OWNER | OP_PERM | OP_IF_MATCH,
+    .flags = ON_FILE | OP_GROWS | OP_OWNER | OP_PERM | OP_IF_MATCH |
+        OP_ANCESTORS | OP_METADATA,
     .help = "change the mode, owner, times, size or TTL of an entry",
     .result = "ATTRIBUTES")
 

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from tallytest import files
-from tallytest.mount import NO_FUSE, Mount
+from tallytest.mount import NO_FUSE, Mount, tls_cluster
 
 
 def pytest_runtest_setup():
@@ -23,6 +23,12 @@ def here(module_sandbox, shared_node):
 def there(module_sandbox, shared_node):
     """Another mount of the same daemon, which stands for another host."""
     return Mount(module_sandbox, shared_node, "there").start()
+
+
+@pytest.fixture(scope="module")
+def remote_cluster(module_sandbox):
+    """A leader and a follower with TLS, for start_remote()."""
+    return tls_cluster(module_sandbox, 2).keep_leader().start()
 
 
 @pytest.fixture

@@ -5,6 +5,7 @@ directory. TEST_SEED selects another run, and TEST_STEPS lengthens it.
 A lookup refreshes what a mount and its kernel know of a name, and so hides defects. Only the
 operations and an occasional comparison look up paths in a mount; all choices use the local tree."""
 import collections
+import contextlib
 import fcntl
 import hashlib
 import os
@@ -14,12 +15,14 @@ import stat
 
 import pytest
 
-from tallytest import Cluster, run, seed
+from tallytest import run, seed
+from tallytest.client import acting_as
 from tallytest.files import APPEND, CREATE, RENAME_NOREPLACE, exchange, get, outcome, put, rename2
-from tallytest.mount import CAN_RESEND, Mount
+from tallytest.mount import CAN_RESEND, Mount, start_remote_tree
 
 STEPS = int(os.environ.get("TEST_STEPS") or 600)
 STEPS_PER_COMPARISON = 100
+USER = 1234
 Handle = collections.namedtuple("Handle", "flags fds")  # a descriptor in each tree
 FLAGS = [os.O_RDONLY, os.O_WRONLY, os.O_RDWR, os.O_RDWR | os.O_CREAT, os.O_RDWR | os.O_APPEND,
          CREATE, APPEND, os.O_RDWR | os.O_CREAT | os.O_EXCL]
@@ -92,13 +95,9 @@ class Host:
                 os.close(fd)
 
 
-def whole_mount(sandbox, node, space, key):
-    mount = Mount(sandbox, node, f"on-{node.name}").start().wait_until_caching()
+def local_host(sandbox, node, space, key):
+    mount = Mount(sandbox, node, f"on-{node.name}", "allow_other").start().wait_until_caching()
     return Host(mount, f"{mount}/{space}/{key}", key)
-
-
-# Each kind of mount is a function that returns a Host.
-KINDS = [whole_mount]
 
 
 class Trees:
@@ -108,7 +107,7 @@ class Trees:
         self.local, self.saved = sandbox.dir / "tree", sandbox.dir / "saved"
         self.space, self.hosts, self.host = space, hosts, hosts[0]
         self.handles, self.saved_revision = [], None
-        self.random = random.Random(f"{seed()} {space} {len(hosts)}")
+        self.random = random.Random(f"{seed()} {space} {self.host.key}")
         self.new_names = collections.deque("a", maxlen=3)  # from renames and links
         self.local.mkdir()
 
@@ -305,18 +304,26 @@ class Trees:
         assert max(sizes) > 3
 
 
-@pytest.fixture(scope="module")
-def nodes(module_sandbox):
-    """The leader and a follower."""
-    return list(Cluster(module_sandbox, 2).keep_leader().start())
-
-
 def test_one_mount_agrees_with_a_local_tree(sandbox, shared_node, space):
     """Files stay open for longer than with two."""
-    Trees(sandbox, space, [whole_mount(sandbox, shared_node, space, "one")]).run()
+    Trees(sandbox, space, [local_host(sandbox, shared_node, space, "one")]).run()
 
 
-@pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("space", ["keys", "cache", "blobs"])
-def test_two_mounts_agree_with_a_local_tree(sandbox, nodes, space, kind):
-    Trees(sandbox, space, [kind(sandbox, node, space, kind.__name__) for node in nodes]).run()
+@pytest.mark.parametrize("space, as_user, has_prefix, has_subdir", [
+    ("keys", False, False, False), ("keys", True, True, False),
+    ("cache", True, False, True), ("blobs", False, True, True)])
+def test_two_mounts_agree_with_a_local_tree(sandbox, remote_cluster, space, as_user, has_prefix,
+                                            has_subdir):
+    """One is on the leader's socket. The other has an ordinary key, and uses a follower."""
+    key = "user" if as_user else "root"
+    leader = remote_cluster.leader()
+    remote, top = start_remote_tree(sandbox, remote_cluster, "remote", space, key,
+                                    has_prefix=has_prefix, has_subdir=has_subdir)
+    hosts = [Host(remote, top, key), local_host(sandbox, leader, space, key)]
+    trees = Trees(sandbox, space, hosts)
+    with contextlib.ExitStack() as stack:
+        if as_user and os.geteuid() == 0:
+            for path in sandbox.dir, trees.local, hosts[0].root:
+                os.chown(path, USER, USER)
+            stack.enter_context(acting_as(USER, []))
+        trees.run()

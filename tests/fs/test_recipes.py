@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """The functions of doc/SCRIPTING.md keep their promises when dash, bash and busybox run them
-at once on each of three mounts, and the leader is killed."""
+at once on each of three mounts, as root or as a user, and the leader is killed."""
 import itertools
 import os
 import re
 import signal
 
+import pytest
+
 from tallytest import SOURCE, require, run, wait_for
-from tallytest.mount import Mount
+from tallytest.mount import Mount, start_remote, tls_cluster
 
 STOCK = 100000
 SHELLS = ["dash"], ["bash"], ["busybox", "sh"]
@@ -48,14 +50,14 @@ def kill_group(process):
 
 
 class Hosts:
-    """A mount of each node, which fails over to the others."""
+    """A mount of each node, which fails over to the others. Only that of `local` uses a socket;
+    the others have ordinary API keys. uid is the user of the workers and waiters, or None."""
 
-    def __init__(self, sandbox, cluster):
-        self.sandbox, self.out = sandbox, sandbox.dir / "out"
-        self.mounts = {
-            node: Mount(sandbox, node, f"mnt-{node.name}", source=",".join(
-                str(each.socket) for each in [node, *cluster.others(node)])).start()
-            for node in cluster}
+    def __init__(self, sandbox, cluster, local, uid):
+        self.sandbox, self.out, self.uid = sandbox, sandbox.dir / "out", uid
+        self.mounts = {node: start_remote(sandbox, cluster, f"mnt-{node.name}", node=node)
+                       for node in cluster.others(local)}
+        self.mounts[local] = Mount(sandbox, local, "mnt-local", "allow_other").start()
         self.applets = sandbox.dir / "applets"
         for directory in self.out, self.out / "copies", self.applets:
             directory.mkdir()
@@ -64,10 +66,11 @@ class Hosts:
     def spawn(self, node, shell, script, role):
         name = f"{role}-{node.name}-{shell[0]}"
         path = f"{self.applets}:" * (shell[0] == "busybox") + os.environ["PATH"]
+        uid = self.uid if role in ("worker", "waiter") else None
         process = self.sandbox.spawn(
             *shell, "-ec", f"cd {self.mounts[node]}\n{functions()}{script}", log=name,
             env={"NAME": name, "OUT": self.out, "PATH": path, "TALLY_SOCKET": node.socket},
-            start_new_session=True)
+            start_new_session=True, user=uid, group=uid)
         self.sandbox.callback(kill_group, process)
         return process
 
@@ -90,15 +93,19 @@ class Hosts:
             wait_for(lambda: sum(progress().values()) >= total, "another round")
 
 
-def test_recipes_survive_the_loss_of_the_leader(sandbox, cluster):
+@pytest.mark.parametrize("uid", [None, pytest.param(1234, marks=pytest.mark.root)])
+def test_recipes_survive_the_loss_of_the_leader(sandbox, uid):
     require("busybox", "curl", "jq")
-    hosts = Hosts(sandbox, cluster)
+    cluster = tls_cluster(sandbox).start()
     leader = cluster.leader()
     survivor = cluster.others(leader)[0]
-    everywhere = list(itertools.product(cluster, SHELLS))
+    hosts = Hosts(sandbox, cluster, survivor, uid)
+    everywhere = list(zip(cluster, SHELLS) if uid else itertools.product(cluster, SHELLS))
     for day in range(1, 10):
         (hosts.out / f"copies/tally-2000-01-0{day}.tar.gz").touch()
     leader.tally("set", "stock", "-", input=f"{STOCK}\n")
+    if uid:
+        run("chown", "-R", uid, hosts.out, hosts.mounts[survivor].path / "keys")
     for mount in hosts.mounts.values():
         mount.catch_up()
     for shell in SHELLS:

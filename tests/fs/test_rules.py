@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Check each rule of rules.txt in keys/, in blobs/ and over TCP. With TEST_NATIVE=DIR, check
-them on the local file system of DIR instead, which validates the rules themselves."""
+"""Check each rule of rules.txt in keys/, in blobs/, and on remote mounts with ordinary API keys.
+With TEST_NATIVE=DIR, check them on the local file system of DIR instead, which validates the rules
+themselves."""
 import ctypes
 import errno
 import fcntl
@@ -14,7 +15,7 @@ import pytest
 
 from tallytest import SOURCE, Node
 from tallytest.files import AT_FDCWD, RENAME_EXCHANGE, RENAME_NOREPLACE, libc_call, opened, rename2
-from tallytest.mount import Mount
+from tallytest.mount import Mount, start_remote_tree
 
 TYPES = {"file": stat.S_ISREG, "dir": stat.S_ISDIR, "link": stat.S_ISLNK,
          "fifo": stat.S_ISFIFO, "sock": stat.S_ISSOCK, "char": stat.S_ISCHR,
@@ -222,26 +223,32 @@ def read_rules():
 def cases():
     """Combine each rule with the places in which it applies."""
     exempt = ({"native": ("ours", "keys")} if os.environ.get("TEST_NATIVE")
-              else {"keys": (), "blobs": ("keys",), "tcp": ()})
+              else {"keys": (), "blobs": ("keys",), "remote": (), "confined": ("keys",)})
     for place, tags in exempt.items():
         for name, tag, lines in read_rules():
-            needs_root = place == "tcp" or any(re.match(r"\d|l?chown|mknod", l) for _, l in lines)
+            needs_root = any(re.match(r"\d|l?chown|mknod", l) for _, l in lines)
             if tag not in tags:
                 yield pytest.param(place, name, lines, id=f"{place}-{name}",
                                    marks=[pytest.mark.root] * needs_root)
 
 
 @pytest.fixture(scope="module")
-def places(module_sandbox):
+def places(module_sandbox, remote_cluster):
     if native := os.environ.get("TEST_NATIVE"):
         return {"native": module_sandbox.enter_context(tempfile.TemporaryDirectory(dir=native))}
     local = Mount(module_sandbox, Node(module_sandbox).start(), "local", "allow_other").start()
-    # Over TCP, an admin key acts like root on the socket.
-    remote = Node(module_sandbox, "remote", "--listen-public", "127.0.0.1:0").start()
-    key = module_sandbox.write("key", remote.create_key("--role", "admin"))
-    tcp = Mount(module_sandbox, remote, "tcp", "allow_other", f"keyfile={key}",
-                source=remote.url()).start()
-    return {"keys": f"{local}/keys", "blobs": f"{local}/blobs", "tcp": f"{tcp}/keys"}
+    _, remote = start_remote_tree(module_sandbox, remote_cluster, "remote", "keys", "app",
+                                  has_prefix=False, has_subdir=False)
+    _, confined = start_remote_tree(module_sandbox, remote_cluster, "confined", "blobs", "app",
+                                    has_prefix=True, has_subdir=True)
+    return {"keys": f"{local}/keys", "blobs": f"{local}/blobs", "remote": remote,
+            "confined": confined}
+
+
+def is_denied_to_keys(line):
+    """An ordinary API key creates no device and no set-ID file."""
+    set_id = re.search(r"(?:chmod|create|open|hold) (\S+) .*\b0?[2-7][0-7]{3}$", line)
+    return re.match("mknod (char|block)", line) or (set_id and not os.path.isdir(set_id[1]))
 
 
 @pytest.mark.parametrize("place, name, lines", list(cases()))
@@ -254,6 +261,10 @@ def test_rule(places, place, name, lines):
     os.chdir(name)
     for number, line in lines:
         print(f"rules.txt:{number}: {line}")
+        if place in ("remote", "confined") and is_denied_to_keys(line):
+            if not line[0].isdigit():  # for a user, the kernel may clear the bit instead
+                check_line(f"{line} EPERM")
+            break
         check_line(line)
     for fd in held.values():
         os.close(fd)

@@ -5,7 +5,12 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
+# test_remote_tools.py runs most of these tests in TEST_TREE, on its own mounts.
 setup() {
+	if [ -n "${TEST_TREE-}" ]; then
+		k=$(mktemp -d "$TEST_TREE/XXXXXX")
+		return
+	fi
 	start_daemon "$work/node"
 	start_mount mnt
 	k=$mnt/keys
@@ -13,6 +18,7 @@ setup() {
 
 # Unmount, and require a log without warnings.
 finish() {
+	[ -z "${TEST_TREE-}" ] || return 0
 	stop_mount
 	not grep -v ' INFO ' "$mnt.fs/log"
 }
@@ -161,9 +167,11 @@ test_mv_and_rm() {
 test_owners_modes_and_times() {
 	umask 022
 	touch "$k/m"
-	[ "$(stat -c '%a %U %s' "$k/m")" = "644 $(id -un) 0" ] || fail "touch"
-	chmod 4750 "$k/m"
-	[ "$(stat -c %a "$k/m")" = 4750 ] || fail "chmod"
+	[ "$(stat -c '%a %u %s' "$k/m")" = "644 $(id -u) 0" ] || fail "touch"
+	mode=4750
+	[ -z "${TEST_TREE-}" ] || mode=750 # an API key creates no set-ID file
+	chmod $mode "$k/m"
+	[ "$(stat -c %a "$k/m")" = $mode ] || fail "chmod"
 	touch -d '2001-02-03 04:05:06.123456789 UTC' "$k/m"
 	[ "$(TZ=UTC stat -c %y "$k/m")" = '2001-02-03 04:05:06.123456789 +0000' ] ||
 		fail "touch -d: $(stat -c %y "$k/m")"
@@ -191,7 +199,7 @@ test_extended_attributes() {
 		fail "user.tally.version"
 	setfattr -x user.color "$k/m"
 	refused 1 'No such attribute' getfattr -n user.color "$k/m"
-	expect_errno EOPNOTSUPP setfattr -n security.x -v y "$k/m"
+	[ "$(id -u)" -ne 0 ] || expect_errno EOPNOTSUPP setfattr -n security.x -v y "$k/m"
 	finish
 }
 

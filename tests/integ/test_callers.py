@@ -5,7 +5,7 @@ import json
 import shutil
 
 import pytest
-from tallytest import RAW, V1, Node, run, wait_for
+from tallytest import RAW, V1, Client, Node, run, wait_for
 
 pytestmark = pytest.mark.root
 BACKUP_GROUP = 4000
@@ -365,3 +365,34 @@ def test_a_user_without_a_daemon_finds_the_socket_of_the_system(sandbox, node):
     own = sandbox.write("tally/tally.sock", "", 0o644)
     result = get(None)
     assert result.status != 0 and str(own) in result.err, "the user's own socket was passed over"
+
+
+def test_a_key_that_names_root_gains_only_owners(sandbox):
+    node = Node(sandbox, "node", "--listen-private", "127.0.0.1:0").start()
+    key = node.create_key("--prefix", "up/app/")
+    client = Client(node.url("private"), key=key, X_Tally_Caller="0:0")
+    write(node.api, "up/app", 600)
+    client.post("fs/setattr?path=up/app&perm=666", fails="EPERM")  # a file is not its directory
+    node.api.post("delete?key=up/app")
+    write(node.api, "up/apple", 600)
+
+    write(client, "up/app/f", 600)
+    assert owner(node.api, "up/app/f") == (0, 0)
+    for path in "up/app", "up/app/f":
+        client.post(f"fs/setattr?path={path}&uid=7&gid=8")
+        assert owner(node.api, path) == (7, 8)
+        client.post(f"fs/setattr?path={path}&uid=9", X_Tally_Caller="7:8", fails="EPERM")
+    assert node.api.get("history?key=up/app/f&all=true")["versions"][-1]["name"] == "test"
+
+    for path in "", "up", "up/apple":
+        client.post(f"fs/setattr?path={path}&uid=7", fails="EPERM")
+    client.post(f"fs/setattr?at={node.api.get('fs/stat?path=up/apple')['ino']}&uid=7", fails="EPERM")
+    client.post("fs/write?path=up/app/su&perm=4755", "x", fails="EPERM")
+    client.post("fs/mknod?path=up/app/disk&type=block&rdev=2048", fails="EPERM")
+    client.post("load", '{"type":"char","key":"up/app/memory"}', fails="EPERM")
+    client.get("get?key=up/app/f", X_Tally_Tenant="other", fails="EPERM")
+    session = node.api.post("lock/acquire?key=up/app/f")["session"]
+    assert client.request("POST", f"lock/release?session={session}").status >= 400
+    whole = Client(node.url("private"), key=node.create_key(), X_Tally_Caller="0:0")
+    for route in "backups", "config", "admin/api/list":
+        whole.get(route, fails="EPERM")

@@ -15,11 +15,13 @@ import json
 import os
 import random
 import re
+import stat
 from pathlib import Path
 
 from . import openapi
 from .client import JSON, Client
-from .generator import FILES, ROUTES, Generator, Memory, members
+from .files import NOBODY
+from .generator import FILES, ROUTES, Generator, Memory, Request, members
 from .node import Cluster
 from .process import seed
 from .wait import wait_for
@@ -100,6 +102,17 @@ def parse_response(route, succeeded, kind, body):
         problems = openapi.problems(value, schema)
         assert not problems, f"the response violates its schema: {problems[:8]}"
     return values
+
+
+def check_privileges(request, values):
+    """Whichever user a key names, it creates no device, and no set-ID file but of nobody."""
+    name = request.route.name
+    if name == "fs_mknod":
+        assert values[0]["type"] in ("fifo", "socket"), "a key has created a device"
+    if name in ("fs_write", "fs_setattr") and values[0]["type"] == "file":
+        mode = int(values[0]["mode"], 8)
+        assert not mode & stat.S_ISUID or values[0]["uid"] == NOBODY, "a set-user-ID file"
+        assert not mode & stat.S_ISGID or values[0]["gid"] == NOBODY, "a set-group-ID file"
 
 
 def busy_threads(node):
@@ -235,6 +248,8 @@ class Fuzzer:
         if not succeeded:
             return
         assert has_role(caller, request.route.name), "the caller lacks the role"
+        if caller.key and not caller.is_cluster_admin:
+            check_privileges(request, values)
         self.succeeded[request.route.name] += 1
         caller.generator.learn(request, values)
 
@@ -280,6 +295,8 @@ class Fuzzer:
         entitled = [caller for caller in self.callers if has_role(caller, operation)]
         caller = self.random.choice(entitled if self.random.random() < 0.95 else self.callers)
         for request in caller.generator.requests(operation):
+            if caller.key and self.random.random() < 0.25:  # as root does on a remote mount
+                request = Request(request.route, {**request.arguments, "X-Tally-Caller": "0:0"})
             self.submit(caller, request)
 
     def try_extremes(self):

@@ -229,7 +229,8 @@ class Mount:
 def tls_cluster(sandbox, size=3):
     """Return a Cluster, not yet started, whose public listeners use TLS. `ca` is the certificate."""
     certificate, key = sandbox.certificate("server")
-    cluster = Cluster(sandbox, size, config={"tls": {"cert": certificate, "key": key}})
+    cluster = Cluster(sandbox, size, config={
+        "tls": {"cert": certificate, "key": key, "expiry_warning": 0}})
     for node in cluster:
         node.options += ["--listen-public", f"127.0.0.1:{sandbox.free_port()}"]
     cluster.ca = certificate
@@ -244,6 +245,16 @@ def start_remote(sandbox, cluster, name, *options, node=None, prefix=None):
     source = ",".join(each.url() for each in [node, *cluster.others(node)])
     return Mount(sandbox, node, name, "allow_other", f"keyfile={key}", f"ca={cluster.ca}",
                  *options, source=source).start()
+
+
+def start_remote_tree(sandbox, cluster, name, space, directory, *, has_prefix, has_subdir,
+                      node=None):
+    """Return a remote mount, and the path in it of a directory of the store, which is created.
+    That directory may be the key's prefix, and the root of the mount."""
+    cluster.leader().api.request("POST", "fs/mkdir", {"space": space, "path": directory})
+    mount = start_remote(sandbox, cluster, name, *[f"subdir={space}/{directory}"] * has_subdir,
+                         node=node, prefix=f"{directory}/" * has_prefix)
+    return mount, mount.path if has_subdir else mount.path / space / directory
 
 
 def start_proxy(sandbox, node, **settings):
