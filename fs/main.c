@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <mntent.h>
 #include <poll.h>
+#include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
 #include <string.h>
@@ -340,6 +341,15 @@ static int run_mounted(struct fuse_session *se, struct fs *fs,
 	return err;
 }
 
+/* A signal that killed the worker on its way out would look like a crash.
+ * libfuse restores the default action only where its own handler is set. */
+static void ignore_stop_signals(void)
+{
+	(void)signal(SIGTERM, SIG_IGN);
+	(void)signal(SIGINT, SIG_IGN);
+	(void)signal(SIGHUP, SIG_IGN);
+}
+
 /* inherited_fd is the /dev/fuse descriptor of a mount to continue, or -1.
  * Returns the exit status. */
 static int run(struct fs *fs, struct options *opts, int inherited_fd)
@@ -371,6 +381,7 @@ static int run(struct fs *fs, struct options *opts, int inherited_fd)
 		    fuse_session_mount(
 			se, inherited_fd < 0 ? opts->mountpoint : device) == 0)
 			err = run_mounted(se, fs, opts, inherited_fd, log_fd);
+		ignore_stop_signals();
 		fuse_remove_signal_handlers(se);
 	}
 	ops_set_session(NULL);

@@ -64,6 +64,7 @@ static struct {
 	int fd;                /* backs shared */
 	pid_t parent;          /* the supervisor; 0 in the supervisor itself */
 	bool is_left;          /* the mount was inherited */
+	bool is_stopping;      /* a termination signal was forwarded */
 	bool suspects_request; /* a request may be causing the crashes */
 	_Atomic int clone;     /* this worker's clone of /dev/fuse, or -1 */
 	pthread_mutex_t lock;  /* protects the free lists */
@@ -272,8 +273,10 @@ static int supervisor_wait(pid_t child, const sigset_t *signals)
 
 		if (pid == child)
 			return status;
-		if (sigwait(signals, &sig) == 0 && sig != SIGCHLD)
+		if (sigwait(signals, &sig) == 0 && sig != SIGCHLD) {
+			state.is_stopping = true;
 			(void)kill(child, SIGTERM);
+		}
 	}
 }
 
@@ -291,7 +294,9 @@ static bool supervisor_should_restart(
 	crashes[state.shared->generation % SUPERVISOR_CRASHES_MAX] = now;
 	/* Abort pending requests before the restarts are used up. */
 	state.suspects_request = before + 2 >= SUPERVISOR_CRASHES_MAX;
-	if (!supervisor_can_restart())
+	if (state.is_stopping)
+		why = "a stop was requested";
+	else if (!supervisor_can_restart())
 		why = "this kernel cannot resend or abort pending requests";
 	else if (before == SUPERVISOR_CRASHES_MAX)
 		why = "too many crashes";
