@@ -84,11 +84,21 @@ static int check_subdir(struct fs *fs, struct caller *c, struct inode *dir)
 	return attr.flags & TALLY_ATTR_IMPLICIT ? 0 : TALLY_ENOTFOUND;
 }
 
+/* df(1) opens the mount point, so an outage is left for the listing to report.
+ * A missing root is not, since readdir(3) takes ENOENT for an empty listing. */
 static int directory_open(struct fs *fs, struct caller *c, struct handle *h)
 {
-	int err = c->only_looks ? 0 : check_subdir(fs, c, h->inode);
+	struct caller quick = *c;
+	int err;
 
-	return err ? err : dir_open(fs, c, h);
+	if (c->only_looks || !remote_is_up(fs->remote))
+		return dir_open(fs, c, h);
+	quick.only_looks = true;
+	err = check_subdir(fs, &quick, h->inode);
+	if (!err || err == TALLY_EAGAIN)
+		return dir_open(fs, c, h);
+	c->msg = quick.msg;
+	return err;
 }
 
 /* --- finding entries */
