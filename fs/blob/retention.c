@@ -44,10 +44,8 @@ static bool is_stopping(void *retention)
 /* Send the request for e. r->lock is released meanwhile, so e may be freed. */
 static void renew(struct retention *r, struct retention_entry *e)
 {
-	struct caller c = {.interrupted = is_stopping,
-	    .arg = r,
-	    .at_once = true,
-	    .is_job = true};
+	struct caller c = {
+	    .interrupted = is_stopping, .arg = r, .is_job = true};
 	struct shared_buf *buf = e->get_list(e->handle);
 	struct blob_list list = {0};
 	int err =

@@ -27,7 +27,6 @@ static int on_run(struct job *j)
 	    .uid = t->reader,
 	    .interrupted = is_cancelled,
 	    .arg = &j->progress,
-	    .at_once = true,
 	    .is_job = true};
 
 	return transfer_run(t, &c);

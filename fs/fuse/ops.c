@@ -5,6 +5,7 @@
 #include "fs/fuse/ops_priv.h"
 
 #include <linux/fuse.h>
+#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -106,7 +107,13 @@ static bool is_exiting(void)
 
 static bool on_is_interrupted(void *arg)
 {
-	return fuse_req_interrupted(arg) || is_exiting();
+	(void)arg;
+	return is_exiting();
+}
+
+static bool on_is_signalled(void *arg)
+{
+	return fuse_req_interrupted(arg);
 }
 
 static void begin(struct ops_call *o, fuse_req_t req)
@@ -120,6 +127,7 @@ static void begin(struct ops_call *o, fuse_req_t req)
 		.gid = ctx->gid,
 		.request = supervisor_request(),
 		.interrupted = on_is_interrupted,
+		.signalled = on_is_signalled,
 		.arg = req}};
 	invalidator_wake(o->fs);
 	invalidator_check_history(o->fs);
@@ -180,6 +188,8 @@ void ops_load_groups(struct ops_call *o)
 		return;
 	/* If they are unknown, the caller only has fewer rights. */
 	count = fuse_req_getgroups(o->req, CMD_GROUPS_MAX, groups);
+	if (count < 0)
+		return;
 	for (int i = 0; i < count && i < CMD_GROUPS_MAX; i++)
 		tally_buf_printf(&text, "%s%u", i ? "," : "", groups[i]);
 	tally_buf_u8(&text, 0);
@@ -261,8 +271,8 @@ int ops_check_create(struct ops_call *o, struct inode *dir)
 		return 0;
 	return tally_fail(&o->c.msg, TALLY_EACCES,
 	    "only members of the socket's group (%" PRIu32
-	    ") may create entries in a top directory",
-	    attr.gid);
+	    ") may create entries in a top directory%s",
+	    attr.gid, o->c.groups ? "" : CALLER_GROUPS_UNKNOWN);
 }
 
 int ops_check_top(struct ops_call *o, struct inode *n, const char *name)
@@ -320,6 +330,16 @@ void ops_end(struct ops_call *o)
 	free(o->groups);
 }
 
+/* The kernel resends the request to the service's next process, if there is
+ * one. EINTR would make the caller repeat what may have taken effect. */
+static void reply_while_exiting(fuse_req_t req)
+{
+	if (supervisor_is_kept())
+		fuse_reply_none(req);
+	else
+		(void)fuse_reply_err(req, ENOTCONN);
+}
+
 void ops_done(struct ops_call *o, const char *what, const char *name, int err)
 {
 	bool is_usual = err == TALLY_ENOTFOUND || err == TALLY_ESTALE ||
@@ -334,9 +354,8 @@ void ops_done(struct ops_call *o, const char *what, const char *name, int err)
 	if (err && !o->is_reported && (what || !is_usual))
 		o->fs->record_error(
 		    o->fs, &o->c, what ? what : "read", name, err);
-	/* The kernel resends the request to the service's next process. */
-	if (err == TALLY_EINTR && is_exiting() && supervisor_is_kept())
-		fuse_reply_none(o->req);
+	if (err == TALLY_EINTR && is_exiting())
+		reply_while_exiting(o->req);
 	else
 		(void)fuse_reply_err(o->req, err ? tally_err_errno(err) : 0);
 	ops_end(o);

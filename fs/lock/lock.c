@@ -22,13 +22,7 @@ enum {
 /* The session belongs to the mount, so lock calls never name the local user. */
 static struct caller locks_caller(const struct caller *c)
 {
-	return (struct caller){
-	    .interrupted = c->interrupted, .arg = c->arg, .at_once = true};
-}
-
-static bool locks_is_interrupted(const struct caller *c)
-{
-	return c->interrupted && c->interrupted(c->arg);
+	return (struct caller){.interrupted = c->interrupted, .arg = c->arg};
 }
 
 /* --- fencing */
@@ -200,7 +194,7 @@ static int locks_await_own_release(
 	tally_msec until_ms = tally_clock_mono_ms() + LOCKS_SETTLE_MS;
 
 	while (locks_owner_is_releasing(l, rq)) {
-		if (locks_is_interrupted(c))
+		if (caller_is_interrupted(c))
 			return TALLY_EINTR;
 		if (tally_clock_mono_ms() >= until_ms)
 			return TALLY_ENOQUORUM;
@@ -247,7 +241,7 @@ static bool locks_await_rival(struct locks *l, const struct caller *c,
 	if (!rivals)
 		return false;
 	while (locks_count_rivals(l, rq, &releasing) >= rivals) {
-		if (locks_is_interrupted(c) ||
+		if (caller_is_interrupted(c) ||
 		    tally_clock_mono_ms() - began_ms >=
 			(releasing ? LOCKS_CALL_MS : LOCKS_CONFLICT_GRACE_MS))
 			return false;
@@ -286,8 +280,6 @@ static int locks_try(struct locks *l, struct caller *c,
 	/* A further range would hide from its owner that others were lost. */
 	if (own && own->lost && rq->kind == LOCK_POSIX)
 		return locks_fail_lost(c, own);
-	/* Abandoning the request could cost the owner the lock that it has. */
-	c->at_once = !own;
 	err = session_lock(l, c, rq, wait, out_granted);
 	session = l->session;
 	reclaim_await(l); /* the caller changes the list */
@@ -302,7 +294,7 @@ static int locks_enqueue(struct locks *l, const struct caller *c,
 	/* The daemon releases a flock lock when its conversion has to wait. */
 	if (rq->kind == LOCK_FLOCK)
 		held_remove(&l->held, rq);
-	if (locks_is_interrupted(c)) {
+	if (caller_is_signalled(c) || caller_is_interrupted(c)) {
 		session_cancel(l, rq, waiter->id);
 		return TALLY_EINTR;
 	}

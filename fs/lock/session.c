@@ -173,7 +173,7 @@ int session_ensure(struct locks *l, struct caller *c)
 		is_valid = l->session && l->used_ms < l->until_ms;
 		if (is_valid && !reclaim_is_due(l))
 			return 0;
-		if (c->interrupted && c->interrupted(c->arg))
+		if (caller_is_interrupted(c))
 			return TALLY_EINTR;
 		if (atomic_load(&l->stopping))
 			return TALLY_ESESSION;
@@ -418,8 +418,7 @@ static struct caller session_caller(
     struct locks *l, bool (*interrupted)(void *arg), tally_msec expected_ms)
 {
 	l->call_until_ms = tally_clock_boot_ms() + expected_ms;
-	return (struct caller){
-	    .interrupted = interrupted, .arg = l, .at_once = true};
+	return (struct caller){.interrupted = interrupted, .arg = l};
 }
 
 bool session_is_transient(int err)

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/random.h>
 #include <unistd.h>
 
@@ -23,9 +24,8 @@
 #include "wire/path.h"
 
 enum {
-	PROBE_MS = 300,  /* deadline once REMOTE_AWAY_MS has passed */
-	GRACE_MS = 1000, /* a request outlives an interrupt by this long */
-	DOUBT_MS = 100,  /* a request this slow has the daemon checked */
+	PROBE_MS = 300, /* deadline once REMOTE_AWAY_MS has passed */
+	DOUBT_MS = 100, /* a request this slow has the daemon checked */
 	POLL_DEADLINE_MS = 1000,
 	POLL_AWAY_MS = 250,   /* interval during an outage */
 	POLL_SPACE_MS = 1000, /* maximum age of struct remote_space */
@@ -227,14 +227,26 @@ struct attempt {
 	bool is_read;
 	bool has_polled;
 	bool is_slow;
-	bool gave_up; /* because of caller.only_looks */
+	bool is_open_ended;
+	bool gave_up; /* because of an outage */
 	tally_msec began_ms;
-	tally_msec interrupted_ms;
 };
 
-/* libtally calls this about every 50 ms. Any signal interrupts a FUSE request,
- * so the request continues for a while: few programs expect EINTR from stat(2),
- * and a write that is repeated after EINTR could be applied twice. */
+/* Whether an outage ends the request before its deadline. */
+static bool should_give_up(const struct attempt *a, tally_msec now)
+{
+	const tally_msec since = a->r->outage_ms[OUTAGE_ALL];
+
+	if (a->c->only_looks)
+		return !remote_is_up(a->r);
+	if (!since || a->is_open_ended)
+		return false;
+	/* A chunk's longer deadline is for a slow daemon, not for an absent
+	 * one. Its caller cannot be killed meanwhile, and blocks the file. */
+	return now - MAX(since, a->began_ms) > REMOTE_AWAY_MS + PROBE_MS;
+}
+
+/* libtally calls this about every 50 ms. */
 static bool on_is_interrupted(void *arg)
 {
 	struct attempt *a = arg;
@@ -249,16 +261,13 @@ static bool on_is_interrupted(void *arg)
 		a->is_slow = true;
 		remote_set_slow(a->r, true);
 	}
-	a->gave_up = a->c->only_looks && !remote_is_up(a->r);
-	if (a->gave_up || a->r->is_stopping)
+	a->gave_up = should_give_up(a, now);
+	if (a->gave_up || a->r->is_stopping || caller_is_interrupted(a->c))
 		return true;
-	if (!caller_is_interrupted(a->c))
-		return false;
-	if (a->c->at_once || (a->is_read && a->c->identity == CALLER_MOUNT))
-		return true;
-	if (!a->interrupted_ms)
-		a->interrupted_ms = a->is_read ? a->began_ms : now;
-	return now - a->interrupted_ms >= GRACE_MS;
+	/* Most of these requests, such as a lookup in the past, are as short as
+	 * any other, and must not fail because of a harmless signal. */
+	return a->is_open_ended && now - a->began_ms >= REMOTE_AWAY_MS &&
+	       caller_is_signalled(a->c);
 }
 
 /* The error tells the caller whether anything may have been changed. */
@@ -363,6 +372,7 @@ static int run_once(struct remote *r, struct caller *c,
 	struct attempt attempt = {.r = r,
 	    .c = c,
 	    .is_read = call->is_read,
+	    .is_open_ended = call->deadline_ms == REMOTE_LONG_MS,
 	    .began_ms = tally_clock_mono_ms()};
 	struct tally_request rq = *call;
 	char fence[48], reader[READER_MAX], *user;
@@ -398,7 +408,9 @@ static int run_once(struct remote *r, struct caller *c,
 	if (!rq.is_read)
 		remote_changed(r);
 	if (err == TALLY_EINTR && attempt.gave_up)
-		err = TALLY_ECONN;
+		err = tally_fail(&a->error,
+		    rq.is_read ? TALLY_ECONN : TALLY_EUNKNOWN,
+		    "the daemon is not responding");
 	record_outcome(&attempt, a->status, err);
 	c->seen = (struct caller_seen){a->revision, attempt.began_ms};
 	if (err)

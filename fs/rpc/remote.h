@@ -3,6 +3,9 @@
  * The mount's connection to the daemon, on top of libtally.
  *
  * Every request has a deadline and ends early if its caller is interrupted.
+ * A signal ends only a request with REMOTE_LONG_MS, and only after the default
+ * deadline. Both give TALLY_EINTR, although a write may still be applied.
+ *
  * After the daemon becomes unreachable, requests wait for it for up to
  * REMOTE_AWAY_MS in total and then fail quickly. Every write has an idempotency
  * key, so it can be repeated on another node or after a crash of this process.

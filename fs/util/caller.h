@@ -2,6 +2,11 @@
  *
  * The context of one request: the user it acts for, how to detect that it was
  * interrupted, and the message that describes its failure.
+ *
+ * An interrupt means that the mount or a background job is stopping, and ends
+ * every wait. A signal to the calling process ends only open-ended waits. FUSE
+ * does not tell a fatal signal from a harmless one, few programs expect EINTR
+ * from stat(2), and many repeat a write after it.
  */
 #ifndef TALLY_FS_UTIL_CALLER_H
 #define TALLY_FS_UTIL_CALLER_H
@@ -31,20 +36,25 @@ enum caller_identity {
 	CALLER_USER,    /* the daemon checks the user's rights */
 };
 
+/* The end of the message of a refusal that the groups might have prevented. */
+#define CALLER_GROUPS_UNKNOWN                                                  \
+	"; tallyfs cannot see your supplementary groups, so use sg(1)"
+
 struct handle;
 
 struct caller {
 	enum caller_identity identity;
 	uint32_t uid;
 	uint32_t gid;
-	const char *groups; /* supplementary groups as "G1,G2", or NULL */
+	const char
+	    *groups; /* supplementary groups as "G1,G2"; NULL = unknown */
 	struct caller_fence fence;
 
 	uint64_t request; /* FUSE request number, for idempotency keys */
 	unsigned writes;  /* sent for this request so far */
 	bool (*interrupted)(void *arg); /* NULL = never */
+	bool (*signalled)(void *arg);   /* NULL = never */
 	void *arg;
-	bool at_once;     /* an interrupt aborts even a write without delay */
 	bool is_job;      /* runs on a background thread */
 	bool only_looks;  /* do not wait for an unreachable daemon */
 	bool by_number;   /* do not verify the path; see fuse/ops_path.c */
@@ -61,6 +71,11 @@ struct caller {
 static inline bool caller_is_interrupted(const struct caller *c)
 {
 	return c->interrupted && c->interrupted(c->arg);
+}
+
+static inline bool caller_is_signalled(const struct caller *c)
+{
+	return c->signalled && c->signalled(c->arg);
 }
 
 #endif

@@ -123,6 +123,14 @@ static struct ctl_user *ctl_user(struct ctl *ctl, uint32_t uid, bool add)
 	return oldest;
 }
 
+/* Whether the daemon refused a user whose groups the mount could not name. */
+static bool ctl_lacked_groups(const struct caller *c, int err)
+{
+	if (err != TALLY_EACCES && err != TALLY_EPERM)
+		return false;
+	return c->identity == CALLER_USER && c->uid != 0 && !c->groups;
+}
+
 void ctl_record_error(struct fs *fs, const struct caller *c, const char *what,
     const char *name, int err)
 {
@@ -135,8 +143,10 @@ void ctl_record_error(struct fs *fs, const struct caller *c, const char *what,
 	(void)pthread_mutex_lock(&ctl->lock);
 	u = ctl_user(ctl, c->uid, true);
 	u->error_ns = tally_clock_real_ns();
-	(void)snprintf(u->error, sizeof(u->error), "%s %s%s%s: %s (%s)", when,
-	    what, name ? " " : "", name ? name : "", text, tally_err_name(err));
+	(void)snprintf(u->error, sizeof(u->error), "%s %s%s%s: %s%s (%s)", when,
+	    what, name ? " " : "", name ? name : "", text,
+	    ctl_lacked_groups(c, err) ? CALLER_GROUPS_UNKNOWN : "",
+	    tally_err_name(err));
 	for (char *p = u->error; *p; p++) /* names may contain newlines */
 		if ((unsigned char)*p < 0x20)
 			*p = '?';
@@ -429,6 +439,10 @@ static int ctl_run_all(struct fs *fs, struct caller *c, struct ctl_session *s,
 	if (!err)
 		*out_done = body.len;
 	else if (len < s->held.len || before >= SPLIT_BYTES)
+		s->error = err;
+	/* A buffered writer, such as Python's, sends it again when it closes.
+	 */
+	if (err == TALLY_EUNKNOWN && caller_is_signalled(c))
 		s->error = err;
 	tally_buf_drop(&s->held, err ? s->held.len : end);
 	return err;

@@ -260,6 +260,13 @@ static cJSON *ctl_parse_json(struct tally_bytes text)
 	return cJSON_ParseWithLength((const char *)text.p, text.len);
 }
 
+/* Return the error of a command whose wait has ended early. After a signal it
+ * is not TALLY_EINTR, because the caller would repeat the command. */
+static int ctl_abandoned(const struct caller *c)
+{
+	return caller_is_interrupted(c) ? TALLY_EINTR : TALLY_EUNKNOWN;
+}
+
 /* Send the call and replace the contents of response. */
 static int ctl_send(struct fs *fs, struct caller *c, struct call *call,
     struct tally_buf *response)
@@ -281,6 +288,10 @@ static int ctl_send(struct fs *fs, struct caller *c, struct call *call,
 	tally_buf_reset(response);
 	if (!err)
 		err = remote_send(fs->remote, c, &request, response);
+	if (err == TALLY_EINTR)
+		err = tally_fail(&c->msg, ctl_abandoned(c),
+		    "interrupted; the command may still take effect, so check "
+		    "before you repeat it");
 	cJSON_Delete(document);
 	return err;
 }
@@ -410,12 +421,12 @@ static int ctl_backup_wait(
 
 	while (err == TALLY_EAGAIN) {
 		(void)poll(NULL, 0, (int)tally_backoff_next(&backoff, 0));
-		err = c->interrupted && c->interrupted(c->arg)
+		err = caller_is_signalled(c) || caller_is_interrupted(c)
 			  ? TALLY_EINTR
 			  : ctl_backup_poll(fs, c, id, response);
 	}
 	if (err == TALLY_EINTR)
-		(void)tally_fail(&c->msg, err,
+		err = tally_fail(&c->msg, ctl_abandoned(c),
 		    "interrupted; the backup continues, see backups/%s/status",
 		    id);
 	cJSON_Delete(json);

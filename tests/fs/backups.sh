@@ -118,9 +118,8 @@ pause_process "$daemon_pid"
 (touch "$work/started" && test -s "$b/latest/manifest.json") &
 lookup=$!
 wait_for test -e "$work/started"
-# This lookup begins later, and gives up. Unlike the built-in test, it is not
-# interrupted by a SIGCHLD.
-not env test -s "$mnt/status.json"
+# This lookup begins later, and gives up.
+not test -s "$mnt/status.json"
 kill -CONT "$daemon_pid"
 wait "$lookup" || fail "a lookup did not wait for the daemon"
 

@@ -37,6 +37,17 @@ setup() {
 	mkfifo -m 666 "$work/go"
 }
 
+test_refusal_says_if_the_groups_are_unknown() {
+	local mnt=$work/confined
+	mkdir "$mnt"
+	unshare -pf --kill-child tallyfs -f -o allow_other "$TALLY_SOCKET" "$mnt" &
+	track $!
+	mounts="$mounts $mnt"
+	wait_for mountpoint -q "$mnt"
+	forbidden 1001:1005 'group +1' ctl/bump
+	as 1001 'grep "supplementary groups" ctl/last_error'
+}
+
 test_commands_work_on_exactly_the_files_whose_modes_allow_it() {
 	as 1001 'printf 1 >keys/job/n'
 	as 1001 'echo "job/n +1" >ctl/bump'

@@ -38,7 +38,7 @@ expect_cached() {
 	done
 }
 
-# A call that is not served from a cache waits for the node until it is killed.
+# A call that is not served from a cache waits for the node until its deadline.
 expect_nothing_cached() {
 	local calls=() m call
 	for m in alone noopen; do
@@ -46,7 +46,7 @@ expect_nothing_cached() {
 	done
 	for m in alone noopen; do
 		for call in cat stat; do
-			timeout 1 "$call" "$work/$m/keys/k" &
+			"$call" "$work/$m/keys/k" &
 			calls+=($!)
 		done
 	done

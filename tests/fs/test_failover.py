@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A mount with several sources skips nodes that are absent or hang. When its node is killed
-or stopped, it loses no acknowledged write and still reads its own."""
+or stopped, it loses no acknowledged write, repeats none after a signal, and reads its own."""
 import os
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tallytest import Cluster, Node, wait_for
-from tallytest.files import APPEND, fork, get, join, outcome, put
+from tallytest.files import APPEND, fork, get, join, outcome, put, signal_stream
 from tallytest.mount import Mount, without_waiting
 
 
@@ -112,6 +112,7 @@ def test_no_acknowledged_write_is_lost_when_the_node_dies_or_hangs(sandbox, fast
     put(f"{mount}/keys/held", b"held")
     put(f"{mount}/keys/now", b"0\n")
     held = os.open(f"{mount}/keys/held", os.O_RDONLY)
+    sandbox.enter_context(signal_stream())
     writer, reader = User(sandbox, write), User(sandbox, lambda user: user.attempt(follow))
     writer.wait_for_progress()
     for fault, cure in [(Node.kill, Node.start), (Node.pause, Node.resume)] * 2:

@@ -94,7 +94,7 @@ INTERPRETERS = {
 }
 TRACED = "write,pwrite64,writev,pwritev,sendfile,splice,copy_file_range,close,fsync,fdatasync"
 # After these errors, a write may or may not have been applied.
-IN_DOUBT = {"ETIMEDOUT", "ENOTCONN", "ECONNABORTED", "EINTR"}
+IN_DOUBT = {"ETIMEDOUT", "ENOTCONN", "ECONNABORTED"}
 
 
 def unhex(text):

@@ -6,14 +6,12 @@ import errno
 import os
 import random
 import shutil
-import signal
 import sqlite3
-import time
 
 import pytest
 
 from tallytest import DEADLINE_S, FULL, require, run
-from tallytest.files import APPEND, fails, fork, get, join, put
+from tallytest.files import APPEND, fork, get, join, put
 
 
 @pytest.fixture
@@ -141,16 +139,3 @@ def test_32_processes_get_only_plausible_errors(sandbox, here, kind):
     os.mkdir(top := sandbox.dir / kind if kind == "local" else f"{here}/keys/{kind}")
     join(*[fork(work, number) for number in range(32)])
     shutil.rmtree(top)
-
-
-def test_signal_interrupts_a_lookup_only_after_a_while(mount):
-    def look_up():
-        signal.signal(signal.SIGALRM, lambda *_: None)
-        signal.setitimer(signal.ITIMER_REAL, 0.02, 0.02)
-        began = time.monotonic()
-        fails(errno.EINTR, os.lstat, f"{mount}/keys/unknown")
-        assert time.monotonic() - began > 0.4
-
-    put(f"{mount}/keys/known", b"1")
-    with mount.node.paused():
-        join(fork(look_up))

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The daemon is restarted under open files and running operations. While it is down, every
-call has a deadline, fails with the right errno, and can be killed."""
+call has a deadline and fails with the right errno."""
 import errno
 import json
 import multiprocessing
@@ -12,8 +12,8 @@ import pytest
 
 from tallytest import run, wait_for
 from tallytest.files import (APPEND, CREATE, assert_same, cat, fails, fork, get, is_running, join,
-                             kill, outcome, put, thread_states, wait_for_content)
-from tallytest.mount import without_waiting
+                             outcome, put, wait_for_content)
+from tallytest.mount import CHUNK, Mount, without_waiting
 
 
 def restart(node):
@@ -96,20 +96,31 @@ def test_calls_that_need_no_daemon_do_not_wait(mount):
             assert os.listxattr(name, follow_symlinks=False) == []  # as a newer ls -l does
         assert b"unreachable" in cat("cluster/health")
     assert os.read(fd, 99) == b"old"
+    mount.node.start()  # release the waiting readers
 
 
-def test_waiting_callers_can_be_killed(mount):
-    put(f"{mount}/keys/log", b"old")
-    fd = os.open(f"{mount}/keys/log", APPEND)
-    begin_outage(mount)
-    for call in (get, f"{mount}/keys/value"), (os.write, fd, b"late"):
-        pid = fork(*call)
-        # On a slow machine, it may have failed already.
-        wait_for(lambda: thread_states(pid) & {"S", "D", "Z"}, "the call")
+def test_upload_to_a_hung_daemon_fails_like_any_call_and_does_not_delay_umount(sandbox, node):
+    def upload():
+        os.write(fd, os.urandom(3 * CHUNK))
+        os.fsync(fd)
+
+    node.tally("blob", "put", "app/old", sandbox.write("old", "old"))
+    mount = Mount(sandbox, node, "mount", "subdir=blobs/app").start()
+    fd = os.open(f"{mount}/new", CREATE)
+    with node.paused():
+        began = time.monotonic()
+        assert outcome(upload) in ("EROFS", "ETIMEDOUT")
+        assert time.monotonic() - began < 50  # a chunk's own deadline is 60 s
         with without_waiting():
-            kill(pid)
-    mount.node.start()
-    wait_for_content(f"{mount}/keys/log", b"old")
+            outcome(os.close, fd)
+            mount.stop()
+
+
+def test_df_does_not_wait_on_a_subdirectory(sandbox, node):
+    node.tally("set", "app/key", "1")
+    mount = Mount(sandbox, node, "mount", "subdir=keys/app", "cache=none").start()
+    with node.paused(), without_waiting():
+        run("df", mount)
 
 
 def test_calls_fail_at_their_deadline_and_then_at_once_until_the_daemon_returns(mount):
@@ -149,6 +160,15 @@ def test_sigterm_keeps_the_data_of_open_files_and_unmounts(mount):
     assert mount.wait() == 0 and not mount.is_mounted()
     outcome(os.close, fd)
     wait_for_content(f"{mount.start()}/keys/last", content * 2)
+
+
+def test_sigterm_after_the_unmount_is_no_crash(mount):
+    for _ in range(10):
+        run("fusermount3", "-uz", mount)
+        while mount.process.poll() is None:
+            mount.process.terminate()
+        assert mount.wait() == 0 and "crashed" not in mount.log()
+        mount.start()
 
 
 def test_mounting_over_a_dead_mount_explains_how_to_clean_up(mount):

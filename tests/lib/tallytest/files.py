@@ -11,6 +11,7 @@ import os
 import re
 import signal
 import sys
+import threading
 import traceback
 
 from .process import run
@@ -98,6 +99,24 @@ def wait_for_content(path, data):
         wait_for(lambda: cat(path) == data)
     except AssertionError:
         assert_same(cat(path), data)
+
+
+@contextlib.contextmanager
+def signal_stream():
+    """Send a harmless signal to every thread each 20 ms. Call this in the main thread."""
+    def send():
+        while not has_ended.wait(0.02):
+            for thread in os.listdir("/proc/self/task"):
+                outcome(libc_call, "tgkill", os.getpid(), int(thread), signal.SIGURG)
+
+    has_ended, sender = threading.Event(), threading.Thread(target=send)
+    signal.signal(signal.SIGURG, lambda *_: None)  # as harmless as the default, so it may stay
+    sender.start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        sender.join()
 
 
 def become(uid):
