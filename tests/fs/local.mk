@@ -47,6 +47,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_directory.py \
 	tests/fs/test_exclusive.py \
 	tests/fs/test_failover.py \
+	tests/fs/test_failover_tools.py \
 	tests/fs/test_fast_paths.py \
 	tests/fs/test_fencing.py \
 	tests/fs/test_file_locks.py \
