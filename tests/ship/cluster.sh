@@ -1,12 +1,11 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# The commands of doc/INSTALL.md turn three new machines into a cluster, and
-# replace one of them. tallyd-setup refuses what would lose data.
+# tallyd-setup turns three new machines into a cluster, and refuses what would
+# lose data.
 set -eu
 . "${top_srcdir:?}/tests/ship/lib.sh"
 require systemd-nspawn curl jq
 
-# Stands in for the scp of the guide.
 copy_secret() {
 	on "$1" cat /var/lib/tally/secret >"$work/$2/root/root/secret"
 }
@@ -47,7 +46,7 @@ on db2 sh -c 'kill "$(cat setup.pid)"'
 wait $setup || :
 
 step "the other nodes join"
-documented db2 join
+join_through db1 db2
 on db3 sh -c 'tallyd-setup join --force db1 <secret'
 on db3 sh -c 'grep -rl precious /var/backups/tally/replaced-*/data'
 eventually is_redundant on db1 tally
@@ -67,19 +66,6 @@ before=$(date -u +%FT%T.%NZ)
 on db2 tally delete greeting
 on db2 tally restore --time "$before" --yes
 expect hello on db3 tally get greeting
-
-step "a new machine replaces the first one"
-eventually is_redundant on db2 tally
-power_off db1
-umount -l "$work/db1/root"
-rm -r "$work/db1"
-eventually on db2 tally set outage survived
-create_machine 1
-install_packages db1
-copy_secret db2 db1
-documented db1 join
-eventually is_redundant on db1 tally
-expect survived on db1 tally get outage
 
 step "a member returns after its packages were purged"
 on db3 apt-get purge tallyd

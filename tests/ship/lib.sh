@@ -146,6 +146,21 @@ power_off() {
 	find "$cgroups-$1" -depth -type d -delete
 }
 
+destroy() {
+	power_off "$1"
+	umount -l "$work/$1/root"
+	rm -r "${work:?}/$1"
+}
+
+is_healthy() {
+	on "$1" tally status | grep '^status  *healthy'
+}
+
+# join_through MEMBER MACHINE: join with the machine's own configuration.
+join_through() {
+	on "$1" cat /var/lib/tally/secret | on "$2" tallyd-setup join db1 db2 db3
+}
+
 # documented MACHINE NAME: run a block of the guides.
 documented() {
 	local block

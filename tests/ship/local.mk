@@ -5,6 +5,7 @@ ship_tests = \
 	tests/ship/dm_crypt.sh \
 	tests/ship/kubernetes.sh \
 	tests/ship/lintian.sh \
+	tests/ship/production.sh \
 	tests/ship/runbook.sh \
 	tests/ship/service.sh \
 	$(END)

@@ -15,12 +15,6 @@ new_machine() {
 	eventually reports "db$1" '.ready and .store.entries == 0' status
 }
 
-destroy() {
-	power_off "$1"
-	umount -l "$work/$1/root"
-	rm -r "${work:?}/$1"
-}
-
 # copy FROM PATH TO: stands in for scp.
 copy() {
 	on "$1" cat "$2" >"$work/$3/root/root/${2##*/}"
@@ -42,10 +36,6 @@ series() {
 		jq -e ".data.result | length == $1"
 }
 
-is_healthy() {
-	on "$1" tally status | grep '^status  *healthy'
-}
-
 version_on() {
 	on "$1" dpkg-query -W -f "\${Version}" tallyd
 }
@@ -53,7 +43,8 @@ version_on() {
 step "a monitored cluster loses a machine"
 for n in 1 2 3; do new_machine $n; done
 runbook db1 init
-join_to db1 join db2 db3
+join_through db1 db2
+join_through db1 db3
 first_data
 runbook db3 prometheus
 eventually series 3 'up{job="tally"} == 1'
@@ -65,7 +56,8 @@ outage
 expect_status 1 on db2 /usr/share/tallyfs/daily-check db1:9464 db2:9464 db3:9464
 eventually series 1 'ALERTS{alertname="TallyNodeDown",alertstate="firing",instance="db1:9464"}'
 new_machine 1
-join_to db2 join db1
+join_through db2 db1
+runbook db2 wait
 eventually is_healthy db1
 eventually series 0 'ALERTS{alertname="TallyNodeDown"}'
 undo_mistake

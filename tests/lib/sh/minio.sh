@@ -17,17 +17,18 @@ minio_has_bucket() {
 }
 
 # Start or restart the server with the bucket "tally", and export the AWS_*
-# variables that select it. Its process is $minio_pid.
+# variables that select it. Its process is $minio_pid. It listens on $minio_host,
+# by default 127.0.0.1.
 start_minio() {
-	: "${minio_port:=$(free_ports 1)}"
+	: "${minio_port:=$(free_ports 1)}" "${minio_host:=127.0.0.1}"
 	unset AWS_ENDPOINT_URL_S3 AWS_SESSION_TOKEN AWS_PROFILE AWS_CONFIG_FILE AWS_SHARED_CREDENTIALS_FILE
-	export AWS_ENDPOINT_URL="http://127.0.0.1:$minio_port" AWS_REGION=us-east-1 \
+	export AWS_ENDPOINT_URL="http://$minio_host:$minio_port" AWS_REGION=us-east-1 \
 		AWS_ACCESS_KEY_ID=test-user AWS_SECRET_ACCESS_KEY=test/secret+key \
-		no_proxy=127.0.0.1
+		no_proxy="127.0.0.1,$minio_host"
 	mkdir -p "${work:?}/minio/data"
 	HOME=$work/minio MINIO_UPDATE=off MINIO_BROWSER=off \
 		MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
-		minio server --address "127.0.0.1:$minio_port" "$work/minio/data" \
+		minio server --address "$minio_host:$minio_port" "$work/minio/data" \
 		>>"$work/minio/log" 2>&1 &
 	minio_pid=$!
 	track "$minio_pid"
