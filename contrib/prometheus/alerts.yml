@@ -35,7 +35,7 @@ groups:
           runbook: doc/OPERATIONS.md#tallymemberunreachable
 
       - alert: TallyAlarm
-        expr: max by (job, name, kind) (tally_alarm{kind!~"no_leader|unreachable|peer_unreachable|disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|chunk_lost|blob_dir|store_deleted|backup_lost|backup_corrupt|archive_hole"})
+        expr: max by (job, name, kind) (tally_alarm{kind!~"no_leader|unreachable|peer_unreachable|disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|chunk_lost|blob_dir|blob_disk_full|store_deleted|backup_lost|backup_corrupt|archive_hole"})
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -156,7 +156,7 @@ groups:
   - name: tally-storage
     rules:
       - alert: TallyStorageFailure
-        expr: max by (job, name, kind) (tally_alarm{kind=~"disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|chunk_lost|blob_dir|store_deleted"})
+        expr: max by (job, name, kind) (tally_alarm{kind=~"disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|chunk_lost|blob_dir|blob_disk_full|store_deleted"})
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The chunk maintenance thread, which fetches missing chunks and collects
- * unreferenced ones. */
+/* The chunk maintenance thread, which fetches missing chunks, collects
+ * unreferenced ones, and watches the free space. */
 #include <config.h>
 
 #include <stdlib.h>
@@ -12,6 +12,7 @@
 #include "daemon/blob/blob_priv.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
+#include "wire/units.h"
 
 enum {
 	MAINT_TICK_MS = 1000,
@@ -223,6 +224,23 @@ static void maint_collect(struct maintenance *k)
 		    F_ERR(err), F_END);
 }
 
+/* --- free space */
+
+/* The alarm disk_full does not cover this: uploads are refused well before
+ * other writes, and blobs.dir may be on a volume of its own. */
+static void check_space(const struct blob *b)
+{
+	/* Uploads to a bucket need no local space. */
+	if (b->offload)
+		return;
+	if (chunk_has_space(b->chunks, BLOB_CHUNK))
+		alarm_clear(ALARM_BLOB_DISK_FULL);
+	else
+		alarm_raise(ALARM_BLOB_DISK_FULL,
+		    "the disk for blobs is full: uploads must leave %s free",
+		    units_bytes((double)b->opts.min_free_bytes).text);
+}
+
 /* --- the thread */
 
 void *blob_maintenance_main(void *blob)
@@ -235,6 +253,7 @@ void *blob_maintenance_main(void *blob)
 			continue;
 		if (k.blob->offload && !blob_owns_bucket(k.blob))
 			alarm_clear(ALARM_BUCKET_SHARED);
+		check_space(k.blob);
 		check_missing(&k);
 		maint_collect(&k);
 		blob_scrub_tick(k.blob, &k.scrub, k.buf);

@@ -50,7 +50,7 @@ serves_while_full() {
 	[ "$http_status" = 507 ] || fail "status $http_status, not 507"
 	expect_match '"code":"TALLY_EFULL"'
 	request /status
-	grep -q '"alarms":\["disk_full"\]' "$work/out" ||
+	grep -q '"alarms":\["disk_full"\(,"blob_disk_full"\)\?\]' "$work/out" ||
 		fail "no alarm: $(cat "$work/out")"
 	request /readyz
 	[ "$http_status" = 200 ] || fail "not ready while full"

@@ -54,7 +54,7 @@ a_purge_frees_the_disk() {
 # The history's copy of the tree would not fit.
 a_large_deletion_frees_the_disk() {
 	fill tree/%
-	wait_for reports '.alarms != []' status
+	wait_for reports '.alarms | index("disk_full")' status
 	tally delete -r tree/ --yes >/dev/null
 	expect_writable
 }
