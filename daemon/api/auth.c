@@ -366,6 +366,12 @@ static int identify_caller(struct request *r)
 	return 0;
 }
 
+/* True of "hosts/a/" and "hosts/a", but not of "hosts/". */
+static bool has_foreign_ancestor(struct tally_bytes prefix)
+{
+	return prefix.len && memchr(prefix.p, '/', prefix.len - 1);
+}
+
 static int identify(struct request *r)
 {
 	const struct http_peer *peer = http_req_peer(r->http);
@@ -406,6 +412,10 @@ static int identify(struct request *r)
 		err = identify_caller(r);
 	if (peer->is_unix && c->uid && c->uid == geteuid())
 		c->caller.flags |= CMD_CALLER_OWNS_STORE;
+	/* A missing directory above the prefix is shared with other keys, so
+	 * this one must not choose its owner. */
+	if (has_foreign_ancestor(c->caller.prefix))
+		c->caller.flags &= ~(unsigned)CMD_CALLER_OWNS_PARENTS;
 	return err;
 }
 

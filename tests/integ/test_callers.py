@@ -371,6 +371,9 @@ def test_a_key_that_names_root_gains_only_owners(sandbox):
     node = Node(sandbox, "node", "--listen-private", "127.0.0.1:0").start()
     key = node.create_key("--prefix", "up/app/")
     client = Client(node.url("private"), key=key, X_Tally_Caller="0:0")
+    client.post("fs/write?path=up/app/first&uid=7&gid=8", "x")
+    assert owner(node.api, "up") == (0, 0)
+    client.post("delete?key=up/app/first")
     write(node.api, "up/app", 600)
     client.post("fs/setattr?path=up/app&perm=666", fails="EPERM")  # a file is not its directory
     node.api.post("delete?key=up/app")
