@@ -10,6 +10,7 @@ import fcntl
 import hashlib
 import os
 import random
+import re
 import shutil
 import stat
 
@@ -48,6 +49,11 @@ def creates_in_removed_directory(call, path):
     return call in ("mkdir", "symlink", "link") and os.stat(os.path.dirname(path)).st_nlink == 0
 
 
+def starts_in_removed_directory(path):
+    origin = re.match(r"/proc/self/fd/\d+", str(path))
+    return origin and os.stat(origin[0]).st_nlink == 0
+
+
 def link(old, new):
     os.link(old, new, follow_symlinks=False)
 
@@ -79,6 +85,7 @@ class Host:
         self.mount, self.root, self.key = mount, f"{top}/tree", f"{key}/tree"
         self.lock = os.open(f"{top}/lock", os.O_RDWR | os.O_CREAT)
         self.directories = []  # open ones, as a descriptor in each tree
+        self.has_crashed = False
 
     def finish_closes(self):
         """close(2) does not wait until a truncation is stored, but the next request does."""
@@ -132,13 +139,16 @@ class Trees:
         size = self.random.choice((0, 1, 5, 100, 512, 513, 4096, 5000, 65536, 65537, 100000))
         return self.random.randbytes(1) * size
 
-    @staticmethod
-    def both(name, call, *pairs):
+    def both(self, name, call, *pairs):
         """Make the call in both trees, and require the same result or errno."""
         local, mounted = (brief(outcome(call, *arguments)) for arguments in zip(*pairs))
         print(name, *(pair[1] for pair in pairs), "=", local)
         if mounted == "ESTALE" and creates_in_removed_directory(name, pairs[-1][0]):
             mounted = outcome(call, *(pair[1] for pair in pairs))
+        # A new worker cannot learn the mode of a removed directory, and admits only root.
+        if mounted == "EACCES" and local in ("ENOENT", "ENOTDIR", "ELOOP") and self.host.has_crashed:
+            if any(starts_in_removed_directory(pair[0]) for pair in pairs):
+                return
         assert mounted == local
 
     def open(self, flags, paths):
@@ -276,6 +286,7 @@ class Trees:
         if CAN_RESEND:
             print("crash the worker of", self.host.mount)
             self.host.mount.crash_worker()
+            self.host.has_crashed = True
 
     def step(self):
         weights = {self.use_name: 40, self.use_two_names: 40, self.make_directory: 5,
