@@ -20,6 +20,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "base/libc.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/barrier.h"
@@ -459,6 +460,11 @@ struct xattr_query {
 	struct tally_buf value;
 };
 
+static bool is_store_mark(const char *name)
+{
+	return name && strcmp(name, TALLY_FILE_STORE_MARK) == 0;
+}
+
 static int do_getxattr(struct ops_call *o, struct inode *n, void *arg)
 {
 	struct xattr_query *q = arg;
@@ -468,9 +474,12 @@ static int do_getxattr(struct ops_call *o, struct inode *n, void *arg)
 		err = ops_authorize(o, n, q->name ? R_OK : 0);
 	if (err)
 		return err;
-	if (n->ops->getxattr)
-		return n->ops->getxattr(o->fs, &o->c, n, q->name, &q->value);
-	return q->name ? TALLY_ENODATA : 0;
+	if (!n->ops->getxattr) /* a virtual file */
+		return q->name ? TALLY_ENODATA : 0;
+	/* Any writer may give a link to root, so `tally` must not trust it. */
+	if (is_store_mark(q->name))
+		return 0;
+	return n->ops->getxattr(o->fs, &o->c, n, q->name, &q->value);
 }
 
 /* With size 0, the kernel asks for the length. */
@@ -482,8 +491,9 @@ static void ops_getxattr(
 	int err;
 
 	/* The kernel asks for security.capability before every write. */
-	if (name && (strncmp(name, "security.", 9) == 0 ||
-			strncmp(name, "trusted.", 8) == 0)) {
+	if (name && !is_store_mark(name) &&
+	    (strncmp(name, "security.", 9) == 0 ||
+		strncmp(name, "trusted.", 8) == 0)) {
 		(void)fuse_reply_err(req, ENODATA);
 		return;
 	}

@@ -46,8 +46,8 @@ struct caller {
 	enum caller_identity identity;
 	uint32_t uid;
 	uint32_t gid;
-	const char
-	    *groups; /* supplementary groups as "G1,G2"; NULL = unknown */
+	/* The supplementary groups as "G1,G2", or NULL if they are unknown. */
+	const char *groups;
 	struct caller_fence fence;
 
 	uint64_t request; /* FUSE request number, for idempotency keys */

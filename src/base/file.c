@@ -218,14 +218,14 @@ static int place_expand(struct place *p, int link_fd, struct tally_errmsg *msg)
 	return place_walk(NULL, p, p->path.s + kept, 0, msg);
 }
 
-/* A link that root's mirror has installed is root's, but a publisher chose it.
- */
+/* A link from the store may belong to root, but a publisher chose it. */
 static bool is_published_link(int link_fd)
 {
 	char path[32];
 
 	(void)snprintf(path, sizeof(path), "/proc/self/fd/%d", link_fd);
-	return getxattr(path, TALLY_FILE_MIRROR_MARK, NULL, 0) >= 0;
+	return getxattr(path, TALLY_FILE_MIRROR_MARK, NULL, 0) >= 0 ||
+	       getxattr(path, TALLY_FILE_STORE_MARK, NULL, 0) >= 0;
 }
 
 static bool is_in_proc(int fd)

@@ -47,6 +47,9 @@ enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
 /* The extended attribute of a link that a mirror has installed. */
 #define TALLY_FILE_MIRROR_MARK "trusted.tally.mirror"
 
+/* The extended attribute of a link that has been exported, or is on a mount. */
+#define TALLY_FILE_STORE_MARK "trusted.tally.stored"
+
 #define TALLY_FILE_LINK_REFUSAL                                                \
 	"%s is a symbolic link that another user could have put there; "       \
 	"remove it, or give the path that it points to"

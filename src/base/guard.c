@@ -89,6 +89,12 @@ static bool is_trusted(const struct tally_path *path, const struct stat *st)
 	return result;
 }
 
+static bool is_published_link(const struct tally_path *path)
+{
+	return lgetxattr(path->s, TALLY_FILE_MIRROR_MARK, NULL, 0) >= 0 ||
+	       lgetxattr(path->s, TALLY_FILE_STORE_MARK, NULL, 0) >= 0;
+}
+
 static bool is_shared(const struct stat *st)
 {
 	return S_ISDIR(st->st_mode) && st->st_mode & (S_IWGRP | S_IWOTH);
@@ -135,7 +141,7 @@ static int find_territory(
 		if (!S_ISLNK(st.st_mode))
 			continue;
 		if (*out->path.s || ++links > TALLY_FILE_LINKS_MAX ||
-		    lgetxattr(part.s, TALLY_FILE_MIRROR_MARK, NULL, 0) >= 0)
+		    is_published_link(&part))
 			return tally_fail(
 			    msg, TALLY_EPERM, TALLY_FILE_LINK_REFUSAL, part.s);
 		err = expand_link(path, len, msg);

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 from tallytest import DEADLINE_S, FULL, Node, run
+from tallytest.mount import Mount
 
 pytestmark = pytest.mark.root
 USER = 4321
@@ -262,13 +263,24 @@ def test_daemons_files(store, setting, kind):
         assert scene.describe_sentinel() == scene.before
 
 
+@pytest.fixture(scope="module")
+def mount(store):
+    mount = Mount(store.sandbox, store, "mount").start()
+    os.chmod(f"{mount}/keys", 0o755)
+    return mount
+
+
 @pytest.mark.parametrize("writer", WRITERS)
-def test_a_mirrored_link_is_not_roots_own(store, writer):
+def test_a_published_link_is_not_roots_own(store, mount, writer):
     scene = Scene(store, writer)
-    store.tally("symlink", f"links/{writer}/a", scene.sentinel / "a")
+    mounted = Path(f"{mount}/keys/links/{writer}")
+    mounted.mkdir(parents=True)
+    (mounted / "a").symlink_to(scene.sentinel / "a")
     store.tally("mirror", f"links/{writer}", scene.top / "live", "--once")
-    scene.to = scene.top / "live/a/b" / scene.leaf
-    assert "live/a is a symbolic link" in scene.write(status=1).err
+    store.tally("export", scene.top / "copy", f"links/{writer}")
+    for tree in scene.top / "live", scene.top / "copy", mounted:
+        scene.to = tree / "a/b" / scene.leaf
+        assert f"{tree.name}/a is a symbolic link" in scene.write(status=1).err
 
 
 def test_only_public_contents_replace_a_file_of_the_directorys_owner(store):

@@ -180,6 +180,17 @@ static bool is_top(const struct export_job *x, const struct dump_record *r)
 		   r->key, tally_path_trim(tally_bytes_str(x->prefix)));
 }
 
+/* Keep later commands from taking the link for root's own. Only root can set
+ * the mark, and only on a file system with extended attributes. */
+static void mark_link(const struct export_job *x, const struct dump_record *r)
+{
+	const size_t skip = strlen(x->prefix);
+	char *name = tally_memdup(r->key.p + skip, r->key.len - skip);
+
+	(void)lsetxattr(name, TALLY_FILE_STORE_MARK, "", 0, 0);
+	free(name);
+}
+
 static int write_header(struct export_job *x, const struct dump_record *r)
 {
 	int rc;
@@ -202,6 +213,9 @@ static int write_header(struct export_job *x, const struct dump_record *r)
 		libarchive.entry_set_uid(x->entry, x->top.st_uid);
 	}
 	rc = libarchive.write_header(x->archive, x->entry);
+	if (rc == ARCHIVE_OK && x->is_directory &&
+	    r->kind == TALLY_KIND_SYMLINK)
+		mark_link(x, r);
 	/* A name that is not UTF-8 is archived unchanged, with a warning. */
 	return rc == ARCHIVE_OK || (rc == ARCHIVE_WARN && !x->is_directory)
 		   ? CLI_DONE
