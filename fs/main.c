@@ -128,58 +128,85 @@ static bool has_feed(const struct options *opts)
 	       (!opts->subdir_space || opts->subdir_space->kind == TREE_KEYS);
 }
 
-/* Mounting does not need the daemon, but a mistyped source or key deserves a
- * warning. This uses its own connection, because workers must not share one.
- * Returns false, and says why, if the tenant or -o subdir is known to be
+static void warn_unreachable(
+    const struct options *opts, int err, const char *why)
+{
+	if (err == TALLY_EAUTH || err == TALLY_EINVAL) /* in TLS */
+		(void)fprintf(stderr,
+		    "tallyfs: cannot connect to %s (%s); check the address and "
+		    "-o ca=FILE\n",
+		    opts->source, why);
+	else
+		(void)fprintf(stderr,
+		    "tallyfs: no daemon responds at %s yet (%s); the mount "
+		    "will work as soon as tallyd runs\n",
+		    opts->source, why);
+}
+
+/* Returns false, and says why, if the tenant or -o subdir is known to be
  * missing. The root inode n retains the attributes found for -o subdir, since
  * an implicit directory may lose its last entry before the first request. */
-static bool check_daemon(
-    const struct options *opts, struct inode *n, const struct remote_at *root)
+static bool check_root(const struct options *opts, struct remote *r,
+    struct inode *n, const struct remote_at *root)
+{
+	struct caller c = {.only_looks = true};
+	struct tally_attr attr;
+	int err = remote_stat(r, &c, root, &attr);
+
+	if (!err && attr.kind != TALLY_KIND_DIR)
+		err = TALLY_ENOTDIR;
+	if (*root->path && (err == TALLY_ENOTFOUND || err == TALLY_ENOTDIR)) {
+		(void)fprintf(stderr,
+		    "tallyfs: subdir %s/%s is not a directory; create it with "
+		    "`tally mkdir`\n",
+		    tree_name(opts->subdir_space), root->path);
+		return false;
+	}
+	if (err == TALLY_ENOTENANT) {
+		(void)fprintf(stderr, "tallyfs: %s\n", c.msg.text);
+		return false;
+	}
+	if (!err && *root->path)
+		attr_cache_set_local(n, &attr);
+	if (err == TALLY_EAUTH || err == TALLY_EPERM || err == TALLY_EINVAL)
+		(void)fprintf(stderr,
+		    "tallyfs: %s denies this mount access: %s%s\n",
+		    opts->source, c.msg.text,
+		    err == TALLY_EAUTH ? "; see -o keyfile=FILE" : "");
+	else if (has_feed(opts))
+		invalidator_probe(r, root->path);
+	return true;
+}
+
+/* Mounting does not need the daemon, but a mistyped source or key deserves a
+ * warning. This uses its own connection, because workers must not share one.
+ * Returns false if check_root() does. */
+static bool check_daemon(struct fs *fs, const struct options *opts,
+    struct inode *n, const struct remote_at *root)
 {
 	struct remote_ask ask = {.target = "/healthz",
 	    .deadline_ms = REMOTE_QUICK_MS / 2,
 	    .any_status = true};
-	struct caller c = {0};
-	struct tally_attr attr;
+	struct caller c = {.uid = getuid(), .gid = getgid()};
 	struct tally_buf body;
 	struct remote *r;
-	bool is_missing = false;
+	bool is_usable = true;
 	int err;
 
 	if (connect_remote(opts, &r, &c.msg))
 		return true; /* fs_init() has succeeded with the same options */
 	tally_buf_init(&body, 4096);
-	if (remote_get(r, &c, &ask, &body)) {
-		(void)fprintf(stderr,
-		    "tallyfs: no daemon responds at %s yet (%s); the mount "
-		    "will work as soon as tallyd runs\n",
-		    opts->source, c.msg.text);
+	err = remote_get(r, &c, &ask, &body);
+	if (err) {
+		warn_unreachable(opts, err, c.msg.text);
 	} else {
+		is_usable = check_root(opts, r, n, root);
 		c.only_looks = true;
-		err = remote_stat(r, &c, root, &attr);
-		is_missing = *root->path && (err ? err == TALLY_ENOTFOUND ||
-							err == TALLY_ENOTDIR
-						 : attr.kind != TALLY_KIND_DIR);
-		if (is_missing)
-			(void)fprintf(stderr,
-			    "tallyfs: subdir %s/%s is not a directory; create "
-			    "it first\n",
-			    tree_name(opts->subdir_space), root->path);
-		else if (!err && *root->path)
-			attr_cache_set_local(n, &attr);
-		if (err == TALLY_ENOTENANT)
-			(void)fprintf(stderr, "tallyfs: %s\n", c.msg.text);
-		is_missing |= err == TALLY_ENOTENANT;
-		if (err == TALLY_EAUTH || err == TALLY_EPERM)
-			(void)fprintf(stderr,
-			    "tallyfs: %s denies this mount access: %s\n",
-			    opts->source, c.msg.text);
-		else if (!is_missing && has_feed(opts))
-			invalidator_probe(r, root->path);
+		fs->is_writer = remote_check_writer(r, &c) == 0;
 	}
 	tally_buf_fini(&body);
 	remote_free(r);
-	return !is_missing;
+	return is_usable;
 }
 
 /* A mount that is continued has open files, and so is not refused. */
@@ -189,7 +216,8 @@ static bool check_source(
 	struct inode *n = inode_get(fs->inodes, INODE_ROOT);
 	struct remote_at root;
 	int err = inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &root);
-	bool is_usable = err || check_daemon(opts, n, &root) || is_inherited;
+	bool is_usable =
+	    err || check_daemon(fs, opts, n, &root) || is_inherited;
 
 	inode_put(fs->inodes, n);
 	return is_usable;

@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 #include <sys/param.h>
+#include <sys/stat.h>
 
 #include "daemon/api/audit.h"
 #include "daemon/api/reply.h"
@@ -68,6 +69,10 @@ static const char *refusal_text(const struct request *r, int err)
 		       "Idempotency-Key (\"id\") was used for a different "
 		       "request";
 	case TALLY_EPERM:
+		if (r->client.caller.flags & CMD_CALLER_FOREIGN &&
+		    r->args.common.perm & (S_ISUID | S_ISGID))
+			return "permission denied; this API key may set the "
+			       "set-ID bits of directories, but not of files";
 		return r->client.caller.prefix.len
 			   ? "permission denied, or the path is outside this "
 			     "API key's prefix"

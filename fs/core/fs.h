@@ -58,6 +58,7 @@ struct fs {
 	_Atomic uint64_t feed_id;   /* the number of the open change feed */
 	_Atomic tally_msec used_ms; /* of the last request */
 	_Atomic bool is_dormant;    /* requests wait for the feed */
+	_Atomic bool is_writer;     /* its own role is known to allow writes */
 	_Atomic uint64_t rollbacks; /* see invalidator_check_history() */
 
 	/* Make the kernel drop the cached attributes of a node ID, and with

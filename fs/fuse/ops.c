@@ -230,9 +230,16 @@ int ops_check_reader(struct ops_call *o, const struct inode *n)
 
 int ops_check_writer(struct ops_call *o, const struct inode *n)
 {
-	return needs_role_check(o, n)
-		   ? remote_check_writer(o->fs->remote, &o->c)
-		   : 0;
+	int err;
+
+	if (n->space == SPACE_VIRTUAL)
+		return 0;
+	if (o->fs->is_writer && !needs_role_check(o, n))
+		return 0;
+	err = remote_check_writer(o->fs->remote, &o->c);
+	if (!err)
+		o->fs->is_writer = true;
+	return err;
 }
 
 bool ops_is_in_group(struct ops_call *o, uint32_t gid)

@@ -43,9 +43,10 @@ void ops_load_groups(struct ops_call *o);
  * daemon cannot check this, because all users share the mount's caches. */
 int ops_check_reader(
     struct ops_call *o, const struct inode *n) TALLY_MUST_CHECK;
-/* Check that a user other than the mount's own has a role that may change n.
- * The daemon cannot check this for locks, which belong to the mount's session,
- * or for buffered writes, which share one commit. */
+/* Check that the caller has a role that may change n. The daemon cannot check
+ * this for locks, which belong to the mount's session, or for buffered writes,
+ * which share one commit; and it would refuse a truncation only after close(2).
+ */
 int ops_check_writer(
     struct ops_call *o, const struct inode *n) TALLY_MUST_CHECK;
 bool ops_is_in_group(struct ops_call *o, uint32_t gid);

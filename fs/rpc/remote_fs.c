@@ -558,7 +558,8 @@ int remote_check_writer(struct remote *r, struct caller *c)
 		err = tally_fail(&c->msg, TALLY_EPERM,
 		    "user %" PRIu32
 		    " needs the role readwrite to write or lock "
-		    "a file; see socket_role in tally.yaml(5)",
+		    "a file; see the mount's API key, or socket_role in "
+		    "tally.yaml(5)",
 		    c->uid);
 	cJSON_Delete(json);
 	return err == TALLY_EAGAIN ? TALLY_ENOQUORUM : err;

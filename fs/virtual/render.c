@@ -369,6 +369,12 @@ static int render_status(
 	cJSON *doc = NULL;
 	int err = render_doc(fs, c, RENDER_STATUS, &doc);
 
+	/* A confined key receives only the status of its tenant. */
+	if (!err && !cJSON_HasObjectItem(doc, field) &&
+	    cJSON_HasObjectItem(doc, "tenant"))
+		err = tally_fail(&c->msg, TALLY_EPERM,
+		    "an API key with a prefix or a tenant cannot see the state "
+		    "of the cluster");
 	if (!err)
 		render_scalar(
 		    cJSON_GetObjectItemCaseSensitive(doc, field), out);

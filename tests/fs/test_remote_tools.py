@@ -9,7 +9,7 @@ import shutil
 import pytest
 
 from tallytest import FULL, SOURCE, require, run
-from tallytest.mount import start_remote_tree
+from tallytest.mount import Mount, start_remote, start_remote_tree
 
 pytestmark = pytest.mark.root
 Place = collections.namedtuple("Place", "uid has_prefix has_subdir space")
@@ -83,3 +83,25 @@ def test_git_accepts_its_own_shared_repository(shell):
         git add file
         git -c user.name=a -c user.email=a@example.org commit -qm one
         git fsck --strict""")
+
+
+@pytest.mark.parametrize("space", ["keys", "cache", "blobs"])
+def test_a_read_only_key_is_never_told_of_success(sandbox, remote_cluster, space):
+    node = remote_cluster.leader()
+    node.tally("cp", sandbox.write("value", "x", 0o644), f"/{space}/old")
+    key = sandbox.write("key", node.create_key("--role", "readonly"))
+    mount = Mount(sandbox, node, "mount", f"keyfile={key}", f"ca={remote_cluster.ca}",
+                  source=node.url()).start()
+    for command in ": >", ": >>", "echo x >", "touch ", "truncate -s 0 ":
+        for name in "old", "new":
+            result = run("sh", "-c", command + name, cwd=mount.path / space, status=(1, 2))
+            assert "not permitted" in result.err
+
+
+def test_refusals_of_a_confined_key_are_explained(sandbox, remote_cluster):
+    remote_cluster.leader().tally("set", "confined/file", "x")
+    mount = start_remote(sandbox, remote_cluster, "mount", prefix="confined/")
+    for command, reason in [("cat cluster/verdict", "prefix"),
+                            ("chmod g+s keys/confined/file", "set-ID")]:
+        run("sh", "-c", command, cwd=mount.path, status=1)
+        assert reason in (mount.path / "ctl/last_error").read_text()
