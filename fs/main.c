@@ -84,7 +84,9 @@ static int fs_init(
 		return err;
 	(void)gethostname(host, sizeof(host) - 1);
 	(void)snprintf(holder, sizeof(holder), "%s:%s", host, opts->mountpoint);
-	fs->cache = opts->coherent ? invalidation_map_new() : NULL;
+	for (unsigned space = SPACE_KEYS; opts->coherent && space < SPACES;
+	     space++)
+		fs->cache[space] = invalidation_map_new();
 	fs->inodes = inode_table_new(ops_select);
 	if (opts->subdir_space)
 		inode_table_set_root(
@@ -116,17 +118,14 @@ static void fs_fini(struct fs *fs)
 	writeback_free(fs->writeback);
 	content_cache_free(fs->content);
 	inode_table_free(fs->inodes);
-	invalidation_map_free(fs->cache);
+	for (unsigned space = 0; space < SPACES; space++) {
+		invalidator_free(fs->invalidators[space]);
+		invalidation_map_free(fs->cache[space]);
+	}
 	remote_free(fs->remote);
 }
 
 /* --- checks before mounting */
-
-static bool has_feed(const struct options *opts)
-{
-	return opts->coherent &&
-	       (!opts->subdir_space || opts->subdir_space->kind == TREE_KEYS);
-}
 
 static void warn_unreachable(
     const struct options *opts, int err, const char *why)
@@ -173,8 +172,8 @@ static bool check_root(const struct options *opts, struct remote *r,
 		    "tallyfs: %s denies this mount access: %s%s\n",
 		    opts->source, c.msg.text,
 		    err == TALLY_EAUTH ? "; see -o keyfile=FILE" : "");
-	else if (has_feed(opts))
-		invalidator_probe(r, root->path);
+	else if (opts->coherent)
+		invalidator_probe(r, root);
 	return true;
 }
 
@@ -270,11 +269,20 @@ static bool check_mountpoint(const char *path)
 
 /* --- serving */
 
+/* Return the namespace whose feed is opened before its first use. */
+static enum inode_space first_space(struct fs *fs)
+{
+	struct inode *root = inode_get(fs->inodes, INODE_ROOT);
+	const enum inode_space space = root->space;
+
+	inode_put(fs->inodes, root);
+	return space == SPACE_VIRTUAL ? SPACE_KEYS : space;
+}
+
 static int serve(
     struct fuse_session *se, struct fs *fs, const struct options *opts)
 {
 	struct fuse_loop_config *loop = fuse_loop_cfg_create();
-	struct invalidator *invalidator = NULL;
 	int rc;
 
 	tally_assert(loop);
@@ -284,6 +292,9 @@ static int serve(
 	 */
 	fuse_loop_cfg_set_idle_threads(
 	    loop, (unsigned)MIN(THREADS_SPARE + get_nprocs(), THREADS_MAX));
+	for (unsigned space = 0; space < SPACES; space++)
+		if (fs->cache[space])
+			fs->invalidators[space] = invalidator_new(fs, space);
 	remote_start(fs->remote);
 	locks_start(fs->locks);
 	writeback_start(fs->writeback);
@@ -296,10 +307,7 @@ static int serve(
 		    F_STR("source", opts->source),
 		    F_STR("mountpoint", opts->mountpoint), F_END);
 	}
-	if (has_feed(opts)) {
-		invalidator = invalidator_new(fs);
-		invalidator_start(invalidator);
-	}
+	invalidator_start(fs->invalidators[first_space(fs)]);
 	rc = fuse_session_loop_mt(se, loop);
 	if (rc < 0)
 		tally_log(TALLY_LOG_CRITICAL,
@@ -313,7 +321,8 @@ static int serve(
 	locks_stop(fs->locks);
 	remote_stop(fs->remote);
 	watches_stop(fs->watches);
-	invalidator_free(invalidator);
+	for (unsigned space = 0; space < SPACES; space++)
+		invalidator_join(fs->invalidators[space]);
 	return rc < 0 ? TALLY_EIO : 0;
 }
 

@@ -19,13 +19,18 @@
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
 #include "fs/supervisor/supervisor.h"
+#include "fs/util/invalidation_map.h"
 
 enum {
 	ATTR_MS = 1000,         /* how long the kernel caches attributes */
+	RECENT_MS = 1000,       /* see check_store() */
 	CONFLICTS_MS = 60000,   /* how long a commit competes with others */
 	BACKOFF_STEP_US = 1000, /* random delay per conflict so far ... */
 	BACKOFF_STEPS = 20,     /* ... up to this many */
 };
+
+/* What a request for the chunk list also verifies. */
+enum verify { VERIFY_NOTHING, VERIFY_QUORUM, VERIFY_PATH };
 
 /* inode.data, from the first open or truncation. */
 struct blob {
@@ -45,9 +50,10 @@ struct blob {
 	/* Protected by the I/O lock. */
 	struct pending *pending; /* equals base unless is_dirty; may be NULL */
 	struct edits edits;
-	bool is_checked;     /* a quorum was seen since the last commit ... */
-	uint64_t size_max;   /* ... and the quota allowed this size */
-	bool is_unavailable; /* ... but the bucket was unreachable */
+	tally_msec created_ms; /* with O_EXCL; 0 after the first check */
+	bool is_checked;       /* a quorum was seen since the last commit ... */
+	uint64_t size_max;     /* ... and the quota allowed this size */
+	bool is_unavailable;   /* ... but the bucket was unreachable */
 	bool has_failed;
 	bool is_owed;     /* the edits were made before any removal was known */
 	bool is_in_doubt; /* an attempt to commit them may have succeeded */
@@ -133,11 +139,14 @@ static int check_list(struct caller *c, const struct shared_buf *buf)
 }
 
 static int fetch_list(struct fs *fs, struct caller *c, struct inode *n,
-    bool needs_quorum, struct shared_buf **out)
+    enum verify verify, struct shared_buf **out)
 {
 	struct shared_buf *base = blob_of(n)->base;
-	int err = entry_read(fs, c, n,
-	    base && base->attr.ino == n->ino ? base : NULL, needs_quorum, out);
+	struct shared_buf *known =
+	    base && base->attr.ino == n->ino ? base : NULL;
+	int err = verify == VERIFY_PATH ? entry_read_named(fs, c, n, known, out)
+					: entry_read(fs, c, n, known,
+					      verify == VERIFY_QUORUM, out);
 
 	if (!err && (err = check_list(c, *out))) {
 		shared_buf_unref(*out);
@@ -234,12 +243,12 @@ static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 
 /* Bring a blob without changes up to date. TALLY_ESTALE if it is removed. */
 static int load(
-    struct fs *fs, struct caller *c, struct inode *n, bool needs_quorum)
+    struct fs *fs, struct caller *c, struct inode *n, enum verify verify)
 {
 	struct blob *b = blob_of(n);
 	uint64_t grants = fs->grants;
 	struct shared_buf *new;
-	int err = fetch_list(fs, c, n, needs_quorum, &new);
+	int err = fetch_list(fs, c, n, verify, &new);
 
 	if (err)
 		return err;
@@ -309,7 +318,7 @@ static int rebase(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	struct shared_buf *new;
-	int err = fetch_list(fs, c, n, true, &new);
+	int err = fetch_list(fs, c, n, VERIFY_QUORUM, &new);
 
 	if (err)
 		return err;
@@ -447,6 +456,26 @@ static void blob_retain(struct fs *fs, struct caller *c, struct inode *n)
 	blob_of(n)->is_owed = false;
 }
 
+/* Store batched attributes. If they are the only change since the base, its
+ * chunk list is still current, and the next commit need not conflict. */
+static int commit_batch(struct fs *fs, struct caller *c, struct inode *n)
+{
+	const struct shared_buf *base = blob_of(n)->base;
+	const bool has_batch = entry_has_batch(n);
+	struct tally_attr attr;
+	struct blob_list list;
+	int err = entry_commit_batch(fs, c, n);
+
+	if (err || !has_batch || !base || inode_is_stale(n))
+		return err;
+	attr_cache_last(n, &attr);
+	if (attr.ino != base->attr.ino ||
+	    attr.version != base->attr.version + 1)
+		return 0;
+	list = list_of_buf(base);
+	return set_base_to_list(n, &list, &attr);
+}
+
 static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
@@ -463,6 +492,8 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 	}
 	if (b->is_dirty && n->is_obsolete)
 		return TALLY_ESTALE;
+	if (err)
+		fs->unlimited_ms = 0;
 	b->has_failed = err && !n->is_removed;
 	if (b->has_failed)
 		return b->is_in_doubt && err != TALLY_EINTR ? TALLY_EUNKNOWN
@@ -471,7 +502,7 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 		end_edits(n);
 		(void)fs->invalidate(n->id, false);
 	}
-	return entry_commit_batch(fs, c, n);
+	return commit_batch(fs, c, n);
 }
 
 /* Commit for a system call that tells h's user whether the data is stored. */
@@ -511,15 +542,44 @@ static int blob_check_complete(struct fs *fs, struct caller *c, struct inode *n)
 
 /* --- changes, with the I/O lock held */
 
+static bool is_recent(tally_msec ms)
+{
+	return ms && tally_clock_mono_ms() - ms < RECENT_MS;
+}
+
+/* Return false if the space for blobs is unknown. */
+static bool get_space(struct fs *fs, struct caller *c, bool may_reuse,
+    struct remote_blob_space *out)
+{
+	bool is_unlimited;
+
+	if (may_reuse && is_recent(fs->unlimited_ms)) {
+		*out = (struct remote_blob_space){.left = UINT64_MAX};
+		return true;
+	}
+	if (remote_blob_space(fs->remote, c, out))
+		return false;
+	is_unlimited = out->left == UINT64_MAX && !out->is_unavailable;
+	fs->unlimited_ms = is_unlimited ? tally_clock_mono_ms() : 0;
+	return true;
+}
+
 /* Return the failures that can be foreseen, because shells ignore those of
- * close(2): no quorum, no bucket, or no space in the quota. */
+ * close(2): no quorum, no bucket, or no space in the quota.
+ *
+ * Programs that copy trees create files with O_EXCL, and do check close(2). For
+ * them, the creation has shown a quorum, and a recent answer that there is no
+ * quota suffices. */
 static int check_store(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	struct remote_blob_space space;
-	int err = load(fs, c, n, true);
-	const bool is_known = !err && !remote_blob_space(fs->remote, c, &space);
+	const bool is_new =
+	    is_recent(b->created_ms) && remote_is_writable(fs->remote);
+	int err = is_new ? 0 : load(fs, c, n, VERIFY_QUORUM);
+	const bool is_known = !err && get_space(fs, c, is_new, &space);
 
+	b->created_ms = 0;
 	b->is_unavailable = is_known && space.is_unavailable;
 	b->size_max = is_known && space.left < BLOB_SIZE_MAX
 			  ? list_of_buf(b->base).size + space.left
@@ -724,7 +784,7 @@ static int update(
 	if (!err && b->is_dirty && is_locked)
 		err = update_pending(fs, c, n);
 	else if (!err)
-		err = load(fs, c, n, false);
+		err = load(fs, c, n, VERIFY_NOTHING);
 	if (err && was_locked)
 		b->must_load = true;
 	inode_end_io(n);
@@ -763,7 +823,7 @@ static int show_growth(struct fs *fs, struct caller *c, struct inode *n)
 static int blob_getattr(
     struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
-	bool is_safe = true;
+	bool is_safe = true, may_cache;
 	struct tally_attr attr;
 	struct blob *b;
 	int err = entry_get_attr(fs, c, n, &attr);
@@ -795,11 +855,14 @@ static int blob_getattr(
 		return err;
 	if (b)
 		pages_wait(n, &b->pages);
-	entry_stat(fs, n, &attr, false, out);
-	out->attr_ms =
-	    fs->cache && !count_writers(n) && !n->is_superseded && !n->rebinds
-		? ATTR_MS
-		: 0;
+	may_cache = fs->cache[n->space] && !count_writers(n) &&
+		    !n->is_superseded && !n->rebinds;
+	entry_stat(fs, n, &attr, may_cache, out);
+	/* Without a feed, each read from the page cache would cost a request.
+	 */
+	if (may_cache &&
+	    (out->attr_ms || !invalidation_map_is_on(fs->cache[n->space])))
+		out->attr_ms = attr_lifetime_ms(&attr, ATTR_MS);
 	return 0;
 }
 
@@ -971,6 +1034,14 @@ static int open_stale(struct fs *fs, struct caller *c, struct handle *h)
 	return err;
 }
 
+/* Return true if h may have been found through an outdated name in the cache.
+ * entry_open() has verified that of a writer. */
+static bool has_unverified_path(const struct caller *c, const struct handle *h)
+{
+	return !handle_is_writable(h) && !(h->flags & O_CREAT) &&
+	       entry_must_verify_path(c, h->inode);
+}
+
 /* Find the version that h starts with, with the I/O lock held. */
 static int open_version(struct fs *fs, struct caller *c, struct handle *h)
 {
@@ -982,10 +1053,13 @@ static int open_version(struct fs *fs, struct caller *c, struct handle *h)
 	attr_cache_last(n, &attr);
 	if (!b->base)
 		b->grants = fs->grants;
+	if ((h->flags & O_CREAT) && (h->flags & O_EXCL))
+		b->created_ms = tally_clock_mono_ms();
 	if ((h->flags & O_CREAT) && !b->base && (!attr.size || n->is_removed))
 		return set_base_to_list(n, &(struct blob_list){0}, &attr);
 	if (!b->is_dirty && !((h->flags & O_CREAT) && n->is_removed))
-		err = load(fs, c, n, false);
+		err = load(fs, c, n,
+		    has_unverified_path(c, h) ? VERIFY_PATH : VERIFY_NOTHING);
 	if ((!err || err == TALLY_ESTALE) && inode_is_stale(n) &&
 	    !(h->flags & O_CREAT))
 		err = open_stale(fs, c, h);
@@ -1017,7 +1091,7 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 		f->generation = b->generation;
 		h->ops = &blob_file_ops;
 		inode_lock(n);
-		h->uses_pages = fs->cache && !handle_is_writable(h);
+		h->uses_pages = fs->cache[n->space] && !handle_is_writable(h);
 		inode_unlock(n);
 		h->keeps_pages =
 		    b->paged_generation == b->generation && !h->snapshot;

@@ -11,6 +11,8 @@
 
 /* A directory is being filled after this many changes, until such a pause. */
 enum { FILLING_CHANGES = 16, FILLING_PAUSE_MS = 20 };
+/* The kernel rounds a timeout up by as much as two ticks. */
+enum { EXPIRY_MARGIN_MS = 50 };
 static const uint32_t file_types[] = {
     [TALLY_KIND_FILE] = S_IFREG,
     [TALLY_KIND_DIR] = S_IFDIR,
@@ -69,6 +71,17 @@ bool attr_is_same_version(
 {
 	return a->revision == b->revision && a->ino == b->ino &&
 	       a->mtime_ns == b->mtime_ns;
+}
+
+unsigned attr_lifetime_ms(const struct tally_attr *attr, unsigned max_ms)
+{
+	int64_t left_ms;
+
+	if (!attr->expires_at_ms)
+		return max_ms;
+	left_ms = attr->expires_at_ms - EXPIRY_MARGIN_MS -
+		  tally_clock_real_ns() / NS_PER_MS;
+	return left_ms > 0 ? (unsigned)MIN(left_ms, (int64_t)max_ms) : 0;
 }
 
 uint64_t attr_generation(const struct tally_attr *attr)
@@ -179,7 +192,7 @@ void attr_cache_reset(struct inode *n)
 
 static bool is_watched(const struct fs *fs, const struct inode *n)
 {
-	return n->space == SPACE_KEYS && invalidation_map_is_on(fs->cache);
+	return invalidation_map_is_on(fs->cache[n->space]);
 }
 
 bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out)
@@ -193,6 +206,7 @@ bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out)
 	inode_unlock(n);
 	*out = a.last;
 	if (!is_watched(fs, n) || inode_is_stale(n) ||
+	    !attr_lifetime_ms(out, FS_ATTR_MS) ||
 	    inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at))
 		return false;
 	if (a.own_revision > a.seen.revision && a.own_ns > a.last.ctime_ns &&
@@ -201,7 +215,7 @@ bool attr_cache_get(struct fs *fs, struct inode *n, struct tally_attr *out)
 		known = a.own_revision;
 	}
 	return invalidation_map_is_valid(
-	    fs->cache, tally_bytes_str(at.path), &a.seen, known);
+	    fs->cache[n->space], tally_bytes_str(at.path), &a.seen, known);
 }
 
 bool attr_cache_was_current(struct fs *fs, struct inode *n,
@@ -214,21 +228,22 @@ bool attr_cache_was_current(struct fs *fs, struct inode *n,
 	seen = attr_is_same_version(attr, &n->attr.last) ? n->attr.seen.revision
 							 : 0;
 	inode_unlock(n);
-	return seen && fs->cache && n->space == SPACE_KEYS &&
+	return seen && fs->cache[n->space] &&
 	       !inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at) &&
-	       invalidation_map_was_valid(
-		   fs->cache, tally_bytes_str(at.path), seen, revision);
+	       invalidation_map_was_valid(fs->cache[n->space],
+		   tally_bytes_str(at.path), seen, revision);
 }
 
-bool attr_cache_catch_up(struct fs *fs, const struct caller *c)
+bool attr_cache_catch_up(
+    struct fs *fs, const struct caller *c, enum inode_space space)
 {
 	uint64_t seen = remote_seen_revision(fs->remote);
 
-	if (!invalidation_map_is_on(fs->cache))
+	if (!invalidation_map_is_on(fs->cache[space]))
 		return false;
-	if (invalidator_wait(fs, c, seen))
+	if (invalidator_wait(fs->invalidators[space], c, seen))
 		return true;
-	invalidation_map_raise(fs->cache, seen);
+	invalidation_map_raise(fs->cache[space], seen);
 	return false;
 }
 
@@ -237,12 +252,13 @@ void attr_cache_record_change(struct fs *fs, const struct caller *c,
 {
 	struct remote_at at;
 
-	if (!fs->cache || n->space != SPACE_KEYS)
+	if (!fs->cache[n->space])
 		return;
 	if (inode_address(fs->inodes, n, name, INODE_BY_PATH, &at))
-		(void)attr_cache_catch_up(fs, c); /* the feed knows the path */
+		/* The feed knows the path. */
+		(void)attr_cache_catch_up(fs, c, n->space);
 	else
-		invalidation_map_add(fs->cache, c->seen.revision,
+		invalidation_map_add(fs->cache[n->space], c->seen.revision,
 		    tally_bytes_str(at.path), is_name);
 }
 
@@ -280,7 +296,7 @@ bool attr_cache_is_absent(struct fs *fs, struct inode *dir, const char *name)
 	return is_filling && is_watched(fs, dir) &&
 	       !inode_address(fs->inodes, dir, name, INODE_BY_PATH, &at) &&
 	       invalidation_map_is_valid(
-		   fs->cache, tally_bytes_str(at.path), &empty, 0);
+		   fs->cache[dir->space], tally_bytes_str(at.path), &empty, 0);
 }
 
 uint64_t attr_cache_min_revision(
@@ -293,10 +309,10 @@ uint64_t attr_cache_min_revision(
 		return 0;
 	if (inode_address(fs->inodes, n, name, INODE_BY_PATH, &at)) {
 		own = remote_seen_revision(fs->remote);
-		last = invalidation_map_latest(fs->cache);
+		last = invalidation_map_latest(fs->cache[n->space]);
 	} else {
-		last =
-		    invalidation_map_last(fs->cache, tally_bytes_str(at.path));
+		last = invalidation_map_last(
+		    fs->cache[n->space], tally_bytes_str(at.path));
 	}
 	return MAX(own, last);
 }
@@ -314,7 +330,8 @@ bool attr_cache_lend(
 		a->lent_revision = a->seen.revision;
 	inode_unlock(n);
 	/* In this order, either the feed sees the loan or we see the change. */
-	return attr_cache_get(fs, n, &valid) &&
+	return invalidator_may_lend(fs->invalidators[n->space]) &&
+	       attr_cache_get(fs, n, &valid) &&
 	       attr_is_same_version(&valid, attr);
 }
 

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The attributes of each inode: the last known ones, whether they are still
- * valid, and whether the kernel caches them. Only keys/ has a change feed, so
- * other attributes are never valid. All functions are thread-safe.
+ * valid, and whether the kernel caches them. They are valid only while their
+ * namespace has a change feed, and until they expire. All functions are
+ * thread-safe.
  */
 #ifndef TALLY_FS_CORE_ATTR_CACHE_H
 #define TALLY_FS_CORE_ATTR_CACHE_H
@@ -50,7 +51,8 @@ uint64_t attr_cache_min_revision(
     struct fs *fs, struct inode *n, const char *name);
 /* Wait briefly until the feed has reported every change that this mount has
  * seen. If it does not, everything cached becomes invalid. */
-bool attr_cache_catch_up(struct fs *fs, const struct caller *c);
+bool attr_cache_catch_up(
+    struct fs *fs, const struct caller *c, enum inode_space space);
 
 /* Return true if the kernel may cache attr until the feed recalls it. */
 bool attr_cache_lend(
@@ -60,6 +62,9 @@ void attr_cache_lend_any(struct inode *n);
 /* Return true, once, if the kernel caches something older than revision. */
 bool attr_cache_recall(struct inode *n, uint64_t revision);
 
+/* Return for how many milliseconds attr may be cached: at most max_ms, and 0 if
+ * the entry is about to expire by this host's clock. */
+unsigned attr_lifetime_ms(const struct tally_attr *attr, unsigned max_ms);
 /* Return a number that changes when an entry's content is replaced. */
 uint64_t attr_generation(const struct tally_attr *attr);
 bool attr_is_same_version(

@@ -89,11 +89,12 @@ void barrier_wait_for_closes(struct barrier *b, const struct caller *c)
 	(void)pthread_mutex_unlock(&b->lock);
 }
 
-void barrier_pass(struct fs *fs, uint64_t revision)
+void barrier_pass(struct fs *fs, enum inode_space space, uint64_t revision)
 {
 	struct barrier *b = fs->barrier;
 
-	invalidator_await(fs, revision);
+	invalidator_await(fs->invalidators[space], revision);
+	invalidator_await_others(fs, space, revision);
 	(void)pthread_mutex_lock(&b->lock);
 	if (revision > fs->granted_revision)
 		fs->granted_revision = revision;

@@ -4,10 +4,10 @@
  * fcntl(2) lock, and the exclusive creation of a name. After it, no cache of
  * the mount or the kernel serves a state older than the lock:
  *
- * - keys/: the change feed has been applied up to the lock's revision, or else
- *   everything cached has been dropped.
- * - blobs/ and cache/ have no feed. Lookups always ask the daemon, and an open
- *   file asks when it finds that fs->grants has changed. The kernel is made to
+ * - Each namespace's change feed is applied up to the lock's revision before
+ *   its cache is used again, or else everything cached of it is dropped.
+ * - An open file checks its version when it finds that fs->grants has changed.
+ *   Blobs are read from the page cache even without a feed, so the kernel must
  *   request the attributes of open blobs, and drops their pages if they differ.
  *
  * A close that stores a truncation is a barrier too. The kernel reports the
@@ -35,7 +35,7 @@ void barrier_begin_close(struct barrier *b, struct handle *h);
 void barrier_wait_for_closes(struct barrier *b, const struct caller *c);
 
 /* Make later reads observe every change up to a revision that this mount has
- * seen. Waits for the change feed for up to a second. */
-void barrier_pass(struct fs *fs, uint64_t revision);
+ * seen. space is that of the lock. Waits for each feed for up to a second. */
+void barrier_pass(struct fs *fs, enum inode_space space, uint64_t revision);
 
 #endif

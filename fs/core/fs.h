@@ -30,9 +30,14 @@ struct fs_show {
 	uint32_t umask;
 };
 
+enum inode_space { SPACE_VIRTUAL, SPACE_KEYS, SPACE_CACHE, SPACE_BLOBS };
+enum { SPACES = SPACE_BLOBS + 1 };
+
 struct fs {
 	struct remote *remote;
-	struct invalidation_map *cache; /* NULL if caching is disabled */
+	/* By namespace; NULL for virtual files, or if caching is disabled. */
+	struct invalidation_map *cache[SPACES];
+	struct invalidator *invalidators[SPACES];
 	struct inode_table *inodes;
 	struct content_cache *content;
 	struct writeback *writeback;
@@ -55,9 +60,7 @@ struct fs {
 	bool maps_shared;        /* MAP_SHARED is allowed on direct_io files */
 	_Atomic uint64_t grants; /* number of barriers (barrier.h) */
 	_Atomic uint64_t granted_revision; /* the newest that one required */
-	_Atomic uint64_t feed_id;   /* the number of the open change feed */
-	_Atomic tally_msec used_ms; /* of the last request */
-	_Atomic bool is_dormant;    /* requests wait for the feed */
+	_Atomic tally_msec unlimited_ms;   /* when blobs last had no quota */
 	_Atomic bool is_writer;     /* its own role is known to allow writes */
 	_Atomic uint64_t rollbacks; /* see invalidator_check_history() */
 

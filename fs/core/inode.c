@@ -84,11 +84,11 @@ uint64_t inode_st_ino(const struct inode *n)
 	return inode_is_addressable(ino) && !is_implicit(n->id) ? ino : n->id;
 }
 
-const char *inode_space_name(const struct inode *n)
+const char *inode_space_name(enum inode_space space)
 {
-	if (n->space == SPACE_BLOBS)
+	if (space == SPACE_BLOBS)
 		return REMOTE_BLOBS;
-	return n->space == SPACE_CACHE ? REMOTE_CACHE : NULL;
+	return space == SPACE_CACHE ? REMOTE_CACHE : NULL;
 }
 
 /* --- hash indexes */
@@ -486,9 +486,10 @@ struct inode *inode_parent(struct inode_table *t, const struct inode *n)
 	return table_return(t, n->parent);
 }
 
-struct inode *inode_nearest(
-    struct inode_table *t, struct tally_bytes path, bool *out_exact)
+struct inode *inode_nearest(struct inode_table *t, enum inode_space space,
+    struct tally_bytes path, bool *out_exact)
 {
+	const char *top = inode_space_name(space);
 	char copy[TALLY_PATH_MAX + 1], *rest = NULL, *name;
 	struct inode *n, *next;
 
@@ -498,8 +499,8 @@ struct inode *inode_nearest(
 	(void)snprintf(copy, sizeof(copy), "%.*s", (int)path.len,
 	    path.len ? (const char *)path.p : "");
 	table_lock(t);
-	n = t->root->space == SPACE_KEYS ? t->root
-					 : find_name(t, t->root, "keys");
+	n = t->root->space == space ? t->root
+				    : find_name(t, t->root, top ? top : "keys");
 	name = strtok_r(copy + strlen(t->root_path), "/", &rest);
 	while (n && name && (next = find_name(t, n, name))) {
 		n = next;
@@ -993,7 +994,7 @@ int inode_address(struct inode_table *t, const struct inode *n,
 	size_t start = TALLY_PATH_MAX;
 	int err;
 
-	*out = (struct remote_at){.space = inode_space_name(n)};
+	*out = (struct remote_at){.space = inode_space_name(n->space)};
 	err = name ? prepend(out->path, &start, name) : 0;
 	table_lock(t);
 	for (const struct inode *p = n; !err && !p->row; p = p->parent) {

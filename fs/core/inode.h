@@ -72,7 +72,6 @@ enum inode_lookup {
 	LOOKUP_CONFIRMED, /* it was linearizable, and has cached the content */
 };
 
-enum inode_space { SPACE_VIRTUAL, SPACE_KEYS, SPACE_CACHE, SPACE_BLOBS };
 enum inode_index { INODE_BY_ID, INODE_BY_INO, INODE_BY_NAME, INODE_INDEXES };
 
 /* Owned by attr_cache.c and protected by inode.lock. */
@@ -218,8 +217,8 @@ static inline unsigned inode_view(uint64_t id)
 	return id >= INODE_PRIVATE ? (id >> INODE_VIEW_SHIFT) % INODE_VIEWS : 0;
 }
 
-/* Return the daemon's name for n's namespace; NULL for keys. */
-const char *inode_space_name(const struct inode *n);
+/* Return the daemon's name for a namespace; NULL for keys. */
+const char *inode_space_name(enum inode_space space);
 
 /* --- the table */
 
@@ -260,10 +259,10 @@ struct inode *inode_child(
 struct inode *inode_named(struct inode_table *t, const struct inode *dir,
     const char *name, bool *out_extra);
 struct inode *inode_parent(struct inode_table *t, const struct inode *n);
-/* Return the inode at a path in keys/, or else its deepest known ancestor.
+/* Return the inode at a path, or else its deepest known ancestor.
  * Returns NULL for a path outside the mount. */
-struct inode *inode_nearest(
-    struct inode_table *t, struct tally_bytes path, bool *out_exact);
+struct inode *inode_nearest(struct inode_table *t, enum inode_space space,
+    struct tally_bytes path, bool *out_exact);
 struct inode *inode_ref(struct inode_table *t, struct inode *n);
 void inode_put(struct inode_table *t, struct inode *n); /* accepts NULL */
 

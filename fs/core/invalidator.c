@@ -33,6 +33,8 @@ enum {
 	/* So many changes in a second make an unused mount dormant. */
 	BUSY_CHANGES = 100,
 	UNUSED_MS = 1000,
+	/* A namespace is idle after so many barriers without a request. */
+	IDLE_BARRIERS = 8,
 	WARN_MS = 600000, /* between warnings that there is no feed */
 	BACKOFF_MIN_MS = 50,
 	BACKOFF_MAX_MS = 2000,
@@ -40,8 +42,18 @@ enum {
 
 struct invalidator {
 	struct fs *fs;
+	enum inode_space space;
+	struct invalidation_map *map;
 	pthread_t thread;
-	bool is_started;
+	_Atomic bool is_started;
+	_Atomic uint64_t id;           /* the number of the open feed */
+	_Atomic tally_msec used_ms;    /* of the last request */
+	_Atomic bool is_dormant;       /* requests wait for the feed */
+	pthread_mutex_t deferral_lock; /* serializes defer() */
+	_Atomic uint64_t barriers;     /* since the last request */
+	_Atomic uint64_t deferred;     /* the revision to wait for; 0 = none */
+
+	/* The rest belongs to the thread. */
 	struct tally_buf input;  /* the start of an incomplete event */
 	struct tally_buf missed; /* le64 node IDs to recall again */
 	bool has_position;
@@ -59,6 +71,13 @@ struct invalidator {
 	bool has_begun;
 	uint64_t backlog; /* the revision that caching waits for */
 };
+
+static const char *space_name(const struct invalidator *f)
+{
+	const char *name = inode_space_name(f->space);
+
+	return name ? name : "keys";
+}
 
 /* The kernel may not have received the reply that introduces n yet. */
 static void notify(struct invalidator *f, struct inode *n)
@@ -86,7 +105,7 @@ static void recall(struct inode *n, void *arg)
 {
 	struct invalidator *f = arg;
 
-	if (attr_cache_recall(n, f->revision))
+	if (n->space == f->space && attr_cache_recall(n, f->revision))
 		notify(f, n);
 }
 
@@ -94,7 +113,7 @@ static void detach(struct inode *n, void *arg)
 {
 	struct invalidator *f = arg;
 
-	if (!n->row && n->space == SPACE_KEYS && !n->is_pending &&
+	if (!n->row && n->space == f->space && !n->is_pending &&
 	    inode_detach(f->fs->inodes, n, f->revision) &&
 	    attr_cache_recall(n, UINT64_MAX))
 		notify(f, n);
@@ -109,8 +128,8 @@ static void apply_path(
 	struct inode *n;
 	bool exact;
 
-	invalidation_map_add(f->fs->cache, f->revision, path, is_name);
-	n = inode_nearest(t, path, &exact);
+	invalidation_map_add(f->map, f->revision, path, is_name);
+	n = inode_nearest(t, f->space, path, &exact);
 	while (n && (exact || is_name)) {
 		struct inode *parent = NULL;
 
@@ -143,10 +162,10 @@ static bool apply_move(struct invalidator *f, const struct tally_event *e,
 	bool exact = true, is_dir = false;
 	struct inode *n;
 
-	invalidation_map_add_move(f->fs->cache, e->revision, e->ino);
+	invalidation_map_add_move(f->map, e->revision, e->ino);
 	n = inode_by_ino(t, e->ino);
 	if (!n)
-		n = inode_nearest(t, old_path, &exact);
+		n = inode_nearest(t, f->space, old_path, &exact);
 	if (n && exact) {
 		void (*apply)(struct inode *, void *) =
 		    e->kind == TALLY_EVENT_RENAME ? detach : detach_removed;
@@ -183,7 +202,7 @@ static void apply_change(struct invalidator *f, const struct tally_event *e)
 			inode_each(f->fs->inodes, detach, f);
 		/* All paths below a directory change. */
 		if (apply_move(f, e, e->from) || moves_root(f, e)) {
-			invalidation_map_raise(f->fs->cache, e->revision);
+			invalidation_map_raise(f->map, e->revision);
 			f->revision = UINT64_MAX;
 			inode_each(f->fs->inodes, recall, f);
 		}
@@ -197,9 +216,10 @@ static void apply_change(struct invalidator *f, const struct tally_event *e)
 /* A follower delays the response to a write until it has executed the write,
  * but only while it has a full feed. So make it execute those that it has
  * acknowledged while the mount was dormant. */
-static void catch_up_node(struct fs *fs)
+static void catch_up_node(struct fs *fs, enum inode_space space)
 {
-	struct remote_at at = {.consistency = REMOTE_PREFER_NEWEST};
+	struct remote_at at = {.space = inode_space_name(space),
+	    .consistency = REMOTE_PREFER_NEWEST};
 	struct caller mount = {0};
 	struct tally_attr unused;
 
@@ -225,18 +245,19 @@ static void apply_progress(struct invalidator *f, const struct tally_event *e)
 	f->has_position = true;
 	f->position = f->revision;
 	tally_backoff_reset(&f->backoff);
-	if (invalidation_map_is_on(f->fs->cache)) {
-		invalidation_map_reach(f->fs->cache, f->position);
+	if (invalidation_map_is_on(f->map)) {
+		invalidation_map_reach(f->map, f->position);
 		return;
 	}
 	if (f->dormant_ms || f->position < f->backlog)
 		return;
-	if (f->fs->is_dormant)
-		catch_up_node(f->fs);
-	invalidation_map_begin(f->fs->cache, f->position);
-	f->fs->is_dormant = false;
+	if (f->is_dormant)
+		catch_up_node(f->fs, f->space);
+	invalidation_map_begin(f->map, f->position);
+	f->is_dormant = false;
 	tally_log(TALLY_LOG_INFO, "change feed connected; caching enabled",
-	    F_U64("revision", f->position), F_END);
+	    F_U64("revision", f->position), F_STR("space", space_name(f)),
+	    F_END);
 }
 
 int invalidator_apply(struct invalidator *f, const struct tally_event *e)
@@ -255,16 +276,17 @@ void invalidator_disconnect(struct invalidator *f, int err)
 {
 	if (err == TALLY_ERANGE)
 		f->has_position = false;
-	if (invalidation_map_is_on(f->fs->cache)) {
-		invalidation_map_end(f->fs->cache);
+	if (invalidation_map_is_on(f->map)) {
+		invalidation_map_end(f->map);
 		if (f->dormant_ms)
 			tally_log(TALLY_LOG_INFO,
 			    "caching paused until the mount is used again",
-			    F_END);
+			    F_STR("space", space_name(f)), F_END);
 		else
 			tally_log(TALLY_LOG_WARN,
 			    "change feed lost; caching disabled",
-			    F_U64("revision", f->position), F_END);
+			    F_U64("revision", f->position),
+			    F_STR("space", space_name(f)), F_END);
 	}
 	f->has_begun = false;
 	f->revision = UINT64_MAX;
@@ -281,12 +303,12 @@ static bool is_wasted(struct invalidator *f)
 		f->changes = 0;
 	f->second = now_ms / 1000;
 	return ++f->changes >= BUSY_CHANGES && !f->dormant_ms &&
-	       now_ms - f->fs->used_ms > UNUSED_MS;
+	       now_ms - f->used_ms > UNUSED_MS;
 }
 
 static bool is_awakened(const struct invalidator *f)
 {
-	return f->dormant_ms && f->fs->used_ms > f->dormant_ms - UNUSED_MS;
+	return f->dormant_ms && f->used_ms > f->dormant_ms - UNUSED_MS;
 }
 
 static bool on_is_interrupted(void *arg)
@@ -321,7 +343,7 @@ static int on_input(struct tally_bytes part, void *arg)
 	tally_buf_drop(&f->input, used);
 	if (!err && is_unused) {
 		f->dormant_ms = tally_clock_mono_ms();
-		f->fs->is_dormant = true;
+		f->is_dormant = true;
 	}
 	return !err && (is_unused || is_awakened(f)) ? TALLY_EINTR : err;
 }
@@ -334,7 +356,7 @@ static int follow(struct invalidator *f, struct tally_errmsg *msg)
 
 	if (getentropy(&id, sizeof(id)))
 		return tally_fail(msg, TALLY_EIO, "cannot get random numbers");
-	f->fs->feed_id = id |= 1;
+	f->id = id |= 1;
 	if (is_awakened(f))
 		f->dormant_ms = 0;
 	invalidator_check_history(f->fs);
@@ -344,6 +366,7 @@ static int follow(struct invalidator *f, struct tally_errmsg *msg)
 	/* Without a final slash, this includes the root's own attributes. */
 	tally_target_add(
 	    &target, "prefix", tally_bytes_str(inode_root_path(f->fs->inodes)));
+	tally_target_add(&target, "space", tally_bytes_str(space_name(f)));
 	tally_buf_printf(&target, "&feed=%" PRIu64 "&%s=1&progress=%d", id,
 	    f->dormant_ms ? "departures" : "early",
 	    f->dormant_ms ? PROGRESS_MAX_MS : PROGRESS_MS);
@@ -372,7 +395,8 @@ static void warn(struct invalidator *f, int err, const char *reason)
 	f->warned_ms = now_ms;
 	f->warned_err = err;
 	tally_log(TALLY_LOG_WARN, "cannot get a change feed; caching disabled",
-	    F_STR("reason", *reason ? reason : tally_err_text(err)), F_END);
+	    F_STR("reason", *reason ? reason : tally_err_text(err)),
+	    F_STR("space", space_name(f)), F_END);
 }
 
 static void *invalidator_main(void *arg)
@@ -388,7 +412,7 @@ static void *invalidator_main(void *arg)
 			return NULL;
 		if (err != TALLY_EINTR) { /* let no request wait for a retry */
 			f->dormant_ms = 0;
-			fs->is_dormant = false;
+			f->is_dormant = false;
 		}
 		if (!f->has_begun && err != TALLY_EINTR)
 			warn(f, err, msg.text);
@@ -408,7 +432,7 @@ static int on_probe_input(struct tally_bytes part, void *arg)
 	return TALLY_EINTR;
 }
 
-void invalidator_probe(struct remote *r, const char *prefix)
+void invalidator_probe(struct remote *r, const struct remote_at *root)
 {
 	const struct remote_feed feed = {
 	    .quiet_ms = QUIET_MS, .on_part = on_probe_input};
@@ -417,7 +441,10 @@ void invalidator_probe(struct remote *r, const char *prefix)
 
 	tally_buf_printf(
 	    &target, "/db/api/v1/watch?progress=%d", PROGRESS_MAX_MS);
-	tally_target_add(&target, "prefix", tally_bytes_str(prefix));
+	tally_target_add(&target, "prefix", tally_bytes_str(root->path));
+	if (root->space)
+		tally_target_add(
+		    &target, "space", tally_bytes_str(root->space));
 	tally_buf_u8(&target, 0);
 	if (!target.err && remote_follow(r, (const char *)target.p, &feed,
 			       &msg) == TALLY_EBUSY)
@@ -428,11 +455,14 @@ void invalidator_probe(struct remote *r, const char *prefix)
 	tally_buf_fini(&target);
 }
 
-struct invalidator *invalidator_new(struct fs *fs)
+struct invalidator *invalidator_new(struct fs *fs, enum inode_space space)
 {
 	struct invalidator *f = tally_new(struct invalidator);
 
 	f->fs = fs;
+	f->space = space;
+	f->map = fs->cache[space];
+	(void)pthread_mutex_init(&f->deferral_lock, NULL);
 	f->backoff = (struct tally_backoff){
 	    .first_ms = BACKOFF_MIN_MS, .max_ms = BACKOFF_MAX_MS};
 	tally_buf_init(&f->input, SIZE_MAX);
@@ -442,68 +472,159 @@ struct invalidator *invalidator_new(struct fs *fs)
 
 void invalidator_start(struct invalidator *f)
 {
-	f->is_started =
-	    !tally_thread_start(&f->thread, "invalidator", invalidator_main, f);
-	tally_assert(f->is_started);
+	int err;
+
+	if (!f || atomic_exchange(&f->is_started, true))
+		return;
+	err =
+	    tally_thread_start(&f->thread, "invalidator", invalidator_main, f);
+	tally_assert(!err);
+}
+
+void invalidator_join(struct invalidator *f)
+{
+	if (f && f->is_started)
+		(void)pthread_join(f->thread, NULL);
 }
 
 void invalidator_free(struct invalidator *f)
 {
 	if (!f)
 		return;
-	if (f->is_started)
-		(void)pthread_join(f->thread, NULL);
 	tally_buf_fini(&f->input);
 	tally_buf_fini(&f->missed);
+	(void)pthread_mutex_destroy(&f->deferral_lock);
 	free(f);
+}
+
+static void wait_until_awake(struct invalidator *f)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + QUIET_MS;
+
+	channel_pass_turn();
+	/* Any event makes the thread notice the use. */
+	if (f->id)
+		remote_request_progress(f->fs->remote, f->id, QUIET_MS);
+	while (f->is_dormant && tally_clock_mono_ms() < until_ms)
+		remote_pause(f->fs->remote, 1);
+	f->is_dormant = false;
+	invalidator_check_history(f->fs);
+}
+
+void invalidator_open(struct invalidator *f)
+{
+	if (!f || f->is_started)
+		return;
+	f->is_dormant = remote_is_up(f->fs->remote);
+	invalidator_start(f);
+	if (f->is_dormant)
+		wait_until_awake(f);
+}
+
+void invalidator_wake(struct invalidator *f)
+{
+	uint64_t deferred;
+
+	if (!f)
+		return;
+	f->used_ms = tally_clock_mono_ms();
+	f->barriers = 0;
+	if (f->is_dormant)
+		wait_until_awake(f);
+	deferred = f->deferred;
+	if (!deferred)
+		return;
+	channel_pass_turn();
+	invalidator_await(f, deferred);
+	(void)atomic_compare_exchange_strong(&f->deferred, &deferred, 0);
+}
+
+bool invalidator_may_lend(struct invalidator *f)
+{
+	f->barriers = 0;
+	return !f->deferred;
+}
+
+bool invalidator_wait(
+    struct invalidator *f, const struct caller *c, uint64_t revision)
+{
+	if (invalidation_map_wait(f->map, c, revision, 0))
+		return true;
+	/* A change that the mount knows of will be followed by progress. */
+	if (f->id && invalidation_map_latest(f->map) < revision)
+		remote_request_progress(f->fs->remote, f->id, QUIET_MS);
+	return invalidation_map_wait(f->map, c, revision, QUIET_MS);
 }
 
 static void distrust(struct inode *n, void *arg)
 {
-	struct fs *fs = arg;
+	const struct invalidator *f = arg;
 
-	if (n->space != SPACE_KEYS || n->is_pending)
+	if (n->space != f->space || n->is_pending)
 		return;
 	if (!n->row)
-		(void)inode_detach(fs->inodes, n, 0);
-	(void)fs->invalidate(n->id, false);
+		(void)inode_detach(f->fs->inodes, n, 0);
+	(void)f->fs->invalidate(n->id, false);
 }
 
-void invalidator_wake(struct fs *fs)
-{
-	tally_msec until_ms;
-
-	fs->used_ms = tally_clock_mono_ms();
-	if (!fs->is_dormant)
-		return;
-	channel_pass_turn();
-	until_ms = tally_clock_mono_ms() + QUIET_MS;
-	/* Any event makes the thread notice the use. */
-	remote_request_progress(fs->remote, fs->feed_id, QUIET_MS);
-	while (fs->is_dormant && tally_clock_mono_ms() < until_ms)
-		remote_pause(fs->remote, 1);
-	fs->is_dormant = false;
-}
-
-bool invalidator_wait(struct fs *fs, const struct caller *c, uint64_t revision)
-{
-	if (invalidation_map_wait(fs->cache, c, revision, 0))
-		return true;
-	/* A change that the mount knows of will be followed by progress. */
-	if (fs->feed_id && invalidation_map_latest(fs->cache) < revision)
-		remote_request_progress(fs->remote, fs->feed_id, QUIET_MS);
-	return invalidation_map_wait(fs->cache, c, revision, QUIET_MS);
-}
-
-void invalidator_await(struct fs *fs, uint64_t revision)
+void invalidator_await(struct invalidator *f, uint64_t revision)
 {
 	const struct caller mount = {0};
 
-	if (!invalidation_map_is_on(fs->cache) ||
-	    invalidator_wait(fs, &mount, revision))
+	if (!f || !invalidation_map_is_on(f->map) ||
+	    invalidator_wait(f, &mount, revision))
 		return;
-	invalidation_map_raise(fs->cache, revision);
-	inode_each(fs->inodes, distrust, fs);
+	invalidation_map_raise(f->map, revision);
+	inode_each(f->fs->inodes, distrust, f);
+}
+
+static void end_loan(struct inode *n, void *arg)
+{
+	const struct invalidator *f = arg;
+
+	if (n->space != f->space || !attr_cache_recall(n, UINT64_MAX))
+		return;
+	/* The reply that introduces n may still be on its way. */
+	if (f->fs->invalidate(n->id, false) == -ENOENT && n->lookups)
+		attr_cache_lend_any(n);
+}
+
+/* Return true if the namespace is idle, and its next request will wait. */
+static bool defer(struct invalidator *f, uint64_t revision)
+{
+	uint64_t barriers;
+
+	(void)pthread_mutex_lock(&f->deferral_lock);
+	/* In this order, either a loan is refused or it resets the count. */
+	if (f->barriers >= IDLE_BARRIERS && revision > f->deferred)
+		f->deferred = revision;
+	barriers = f->barriers++;
+	if (barriers == IDLE_BARRIERS)
+		inode_each(f->fs->inodes, end_loan, f);
+	(void)pthread_mutex_unlock(&f->deferral_lock);
+	return barriers >= IDLE_BARRIERS;
+}
+
+void invalidator_await_others(
+    struct fs *fs, enum inode_space except, uint64_t revision)
+{
+	for (unsigned space = 0; space < SPACES; space++) {
+		struct invalidator *f = fs->invalidators[space];
+
+		if (space == except ||
+		    !invalidation_map_is_on(fs->cache[space]))
+			continue;
+		if (!defer(f, revision))
+			invalidator_await(f, revision);
+	}
+}
+
+static void forget_revisions(struct invalidator *f)
+{
+	if (!f)
+		return;
+	invalidation_map_reset(f->map);
+	f->deferred = 0;
 }
 
 static void reset_inode(struct inode *n, void *arg)
@@ -527,8 +648,8 @@ void invalidator_check_history(struct fs *fs)
 		tally_log(TALLY_LOG_WARN,
 		    "the store was rolled back; open files must be reopened",
 		    F_END);
-		if (fs->cache)
-			invalidation_map_reset(fs->cache);
+		for (unsigned space = 0; space < SPACES; space++)
+			forget_revisions(fs->invalidators[space]);
 		inode_table_forget_numbers(fs->inodes);
 		inode_each(fs->inodes, reset_inode, fs);
 		fs->granted_revision = 0;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The thread that follows the daemon's change feed for keys/. It updates the
+ * A thread that follows the change feed of one namespace. It updates the
  * invalidation map, detaches inodes that were renamed or removed, and recalls
  * attributes from the kernel.
  *
@@ -13,7 +13,8 @@
  * The kernel would retain a removed name that is never looked up again, and so
  * its inode here, until memory is short. Removed inodes are therefore pruned.
  *
- * A mount that is not in use must not cost the daemon anything per write. If
+ * A namespace that is not in use must not cost the daemon anything per write.
+ * Only the feed of keys/, or of -o subdir, is opened before its first use. If
  * many changes arrive while it has no requests, it becomes dormant: it stops
  * caching and follows only removals and renames, which keep the names of its
  * inodes right. The next request waits until the full feed is open again.
@@ -26,16 +27,23 @@
 #include "wire/event.h"
 
 struct invalidator;
+struct remote_at;
 
-struct invalidator *invalidator_new(struct fs *fs);
-/* Start the thread, after the last fork. */
+/* fs->cache[space] must exist. */
+struct invalidator *invalidator_new(struct fs *fs, enum inode_space space);
+/* Start the thread unless it runs, after the last fork. Accepts NULL. */
 void invalidator_start(struct invalidator *f);
-/* Call after remote_stop(). Accepts NULL. */
+/* The same, but the first call waits for up to a second until caching begins.
+ */
+void invalidator_open(struct invalidator *f);
+/* After remote_stop(), join all threads before freeing any. Both accept NULL.
+ */
+void invalidator_join(struct invalidator *f);
 void invalidator_free(struct invalidator *f);
 
 /* Print a warning if the daemon would refuse a feed. For use before the fork.
  */
-void invalidator_probe(struct remote *r, const char *prefix);
+void invalidator_probe(struct remote *r, const struct remote_at *root);
 
 /* The thread's steps: apply one event, and handle the end of the stream. The
  * error TALLY_ERANGE means that changes were missed. */
@@ -43,16 +51,26 @@ int invalidator_apply(
     struct invalidator *f, const struct tally_event *e) TALLY_MUST_CHECK;
 void invalidator_disconnect(struct invalidator *f, int err);
 
-/* Record a request. If the mount is dormant, wait for up to a second until it
- * caches again. Any thread that holds no lock. */
-void invalidator_wake(struct fs *fs);
+/* Record a request in f's namespace, and complete a deferred barrier. If it is
+ * dormant, wait for up to a second until it caches again. Accepts NULL. Any
+ * thread that holds no lock. */
+void invalidator_wake(struct invalidator *f);
+/* Announce that the kernel is to cache attributes. Returns false if it must
+ * not, because a barrier has been deferred. */
+bool invalidator_may_lend(struct invalidator *f);
 
 /* Wait until the feed has been applied up to revision. Returns false if it is
  * too slow or disconnects, or if c is interrupted. Any thread. */
-bool invalidator_wait(struct fs *fs, const struct caller *c, uint64_t revision);
+bool invalidator_wait(
+    struct invalidator *f, const struct caller *c, uint64_t revision);
 /* The same, but on failure drop what the mount and the kernel have cached of
- * keys/ instead. */
-void invalidator_await(struct fs *fs, uint64_t revision);
+ * the namespace instead. Accepts NULL. */
+void invalidator_await(struct invalidator *f, uint64_t revision);
+/* The same for all namespaces but one. Each wait can cost a request, so for an
+ * idle namespace it is deferred until invalidator_wake(). The kernel then
+ * caches none of its attributes, and so cannot use it without a request. */
+void invalidator_await_others(
+    struct fs *fs, enum inode_space except, uint64_t revision);
 
 /* If libtally has detected a rollback of the store since the last call, drop
  * all caches, revisions and inode numbers. Any thread. */

@@ -129,7 +129,6 @@ static void begin(struct ops_call *o, fuse_req_t req)
 		.interrupted = on_is_interrupted,
 		.signalled = on_is_signalled,
 		.arg = req}};
-	invalidator_wake(o->fs);
 	invalidator_check_history(o->fs);
 }
 
@@ -156,6 +155,12 @@ void ops_act_as_opener(struct ops_call *o, const struct handle *h)
 	o->c.gid = h->gid;
 }
 
+/* Reads of values wait only for the daemon, which passes the turn itself. */
+static bool holds_values(enum inode_space space)
+{
+	return space == SPACE_KEYS || space == SPACE_CACHE;
+}
+
 struct handle *ops_begin_file(
     struct ops_call *o, fuse_req_t req, const struct fuse_file_info *fi)
 {
@@ -163,9 +168,10 @@ struct handle *ops_begin_file(
 
 	tally_assert(h && "more files were open than could be recovered");
 	(void)atomic_load(&h->is_published);
-	if (h->inode->space != SPACE_KEYS || handle_is_writable(h))
+	if (!holds_values(h->inode->space) || handle_is_writable(h))
 		channel_pass_turn();
 	begin(o, req);
+	invalidator_wake(o->fs->invalidators[h->inode->space]);
 	if (!h->closing_number) /* otherwise it would wait for itself */
 		barrier_wait_for_closes(o->fs->barrier, &o->c);
 	o->c.view = h->view;
@@ -204,8 +210,9 @@ int ops_inode(struct ops_call *o, fuse_ino_t id, struct inode **out)
 	if (!*out)
 		return TALLY_ESTALE;
 	o->c.view = inode_view(id);
-	if ((*out)->space != SPACE_KEYS || (o->open_rights & W_OK))
+	if (!holds_values((*out)->space) || (o->open_rights & W_OK))
 		channel_pass_turn();
+	invalidator_wake(o->fs->invalidators[(*out)->space]);
 	/* The modes of virtual files do not decide what a user may do. */
 	if ((*out)->space == SPACE_VIRTUAL) {
 		o->c.identity = CALLER_USER;

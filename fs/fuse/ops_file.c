@@ -217,7 +217,8 @@ static void ops_create(fuse_req_t req, fuse_ino_t parent, const char *name,
 		return;
 	}
 	describe(&o, rq.handle, fi);
-	if (o.fs->cache && rq.handle->inode->is_pending)
+	if (o.fs->cache[rq.handle->inode->space] &&
+	    rq.handle->inode->is_pending)
 		e.attr_timeout = PENDING_ATTR_MS / 1000.0;
 	if (fuse_reply_create(req, &e, fi) == -ENOENT) {
 		abandon(&o, rq.handle);

@@ -34,7 +34,7 @@ static int ops_lock_describe(struct ops_call *o, struct handle *h,
 		return TALLY_ENOTSUP;
 	*out = (struct lock_request){.file = h,
 	    .record = h->record,
-	    .space = inode_space_name(h->inode),
+	    .space = inode_space_name(h->inode->space),
 	    .ino = h->inode->ino,
 	    .kind = kind,
 	    .owner = owner,
@@ -70,7 +70,7 @@ static void ops_lock_refresh(struct fs *fs, struct handle *h)
 {
 	struct inode *n = h->inode;
 
-	barrier_pass(fs, remote_seen_revision(fs->remote));
+	barrier_pass(fs, h->inode->space, remote_seen_revision(fs->remote));
 	if (n->ops->refresh(fs, h))
 		(void)fs->invalidate(inode_node_id(n, h->view), true);
 }

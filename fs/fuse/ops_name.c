@@ -99,7 +99,7 @@ static void ops_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 void ops_barrier(struct ops_call *o, const struct inode *n)
 {
 	if (n->space != SPACE_VIRTUAL && o->c.seen.revision)
-		barrier_pass(o->fs, o->c.seen.revision - 1);
+		barrier_pass(o->fs, n->space, o->c.seen.revision - 1);
 }
 
 static void make(fuse_req_t req, fuse_ino_t parent, const char *what,

@@ -188,7 +188,9 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 	int attempts = 0, err = 0;
 
 	*out = NULL;
-	if (!old && !confirms && attr_cache_is_absent(fs, dir, name))
+	invalidator_open(fs->invalidators[dir->space]);
+	if (!old && !confirms && !entry_is_close_to_open(dir) &&
+	    attr_cache_is_absent(fs, dir, name))
 		return TALLY_ENOTFOUND;
 	while (!err && !*out && !(*out = find_cached(fs, dir, name, confirms)))
 		err = attempts < LOOKUP_ATTEMPTS
@@ -226,16 +228,32 @@ static bool list_cached(
 		return false;
 	out->seen = (struct caller_seen){list->attr.revision, list->made_ms};
 	/* A lookup may have found a name before the feed reported it. */
-	is_valid = !inode_address(fs->inodes, dir, NULL, INODE_BY_PATH, &at) &&
-		   invalidation_map_wait(
-		       fs->cache, c, remote_seen_revision(fs->remote), 0) &&
-		   invalidation_map_is_valid_list(
-		       fs->cache, tally_bytes_str(at.path), &out->seen) &&
+	is_valid = attr_lifetime_ms(&list->attr, FS_ATTR_MS) &&
+		   !inode_address(fs->inodes, dir, NULL, INODE_BY_PATH, &at) &&
+		   invalidation_map_wait(fs->cache[dir->space], c,
+		       remote_seen_revision(fs->remote), 0) &&
+		   invalidation_map_is_valid_list(fs->cache[dir->space],
+		       tally_bytes_str(at.path), &out->seen) &&
 		   !dir_add_records(out, tally_bytes(list->p, list->len));
 	if (!is_valid)
 		out->seen = (struct caller_seen){0};
 	shared_buf_unref(list);
 	return is_valid;
+}
+
+/* Return when the first entry of d expires, or 0 if none does. */
+static int64_t first_expiry_ms(const struct dir *d)
+{
+	struct dir_entry e;
+	int64_t first = 0;
+
+	for (uint64_t i = 0; dir_get(d, i, &e); i++) {
+		const int64_t expiry = e.attr.expires_at_ms;
+
+		if (expiry && (!first || expiry < first))
+			first = expiry;
+	}
+	return first;
 }
 
 static int list_stored(
@@ -247,10 +265,10 @@ static int list_stored(
 
 	if (!err)
 		err = dir_fetch(fs, c, &at, NULL, out);
-	if (!err && dir->space == SPACE_KEYS &&
-	    invalidation_map_is_on(fs->cache))
+	if (!err && invalidation_map_is_on(fs->cache[dir->space]))
 		list = shared_buf_copy(tally_buf_bytes(&out->records),
-		    &(struct tally_attr){.revision = out->seen.revision});
+		    &(struct tally_attr){.revision = out->seen.revision,
+			.expires_at_ms = first_expiry_ms(out)});
 	if (list) {
 		list->made_ms = out->seen.asked_ms;
 		content_cache_put(fs->content, dir, list);
@@ -281,6 +299,7 @@ static int directory_list(
 	struct dir pending;
 	int err;
 
+	invalidator_open(fs->invalidators[dir->space]);
 	/* Take these first, because they may be stored during the request. */
 	dir_init(&pending);
 	inode_each_pending(fs->inodes, dir, add_pending, &pending);
@@ -340,10 +359,10 @@ static int check_change(
     struct fs *fs, const struct caller *c, struct inode *dir, int err)
 {
 	invalidator_check_history(fs);
-	if (dir->space == SPACE_KEYS &&
-	    (err == TALLY_ESTALE || err == TALLY_ENOTFOUND ||
+	if ((err == TALLY_ESTALE || err == TALLY_ENOTFOUND ||
 		err == TALLY_EEXIST) &&
-	    !attr_cache_catch_up(fs, c) && err == TALLY_ESTALE && !dir->row)
+	    !attr_cache_catch_up(fs, c, dir->space) && err == TALLY_ESTALE &&
+	    !dir->row)
 		(void)inode_detach(fs->inodes, dir, 0);
 	return err;
 }
@@ -594,10 +613,11 @@ static int rename_stored(struct fs *fs, struct caller *c,
 		return check_change(fs, c, r->from_dir, err);
 	attr_cache_record_change(fs, c, r->from_dir, r->from, true);
 	attr_cache_record_change(fs, c, r->to_dir, r->to, true);
-	if (fs->cache && r->to_dir->space == SPACE_KEYS &&
+	if (fs->cache[r->to_dir->space] &&
 	    (!out->ino || out->kind == TALLY_KIND_DIR ||
 		(r->flags & RENAME_EXCHANGE)))
-		invalidation_map_raise(fs->cache, c->seen.revision);
+		invalidation_map_raise(
+		    fs->cache[r->to_dir->space], c->seen.revision);
 	if (out->ino) {
 		attr_cache_touch_dir(r->from_dir, out->revision, out->ctime_ns);
 		attr_cache_touch_dir(r->to_dir, out->revision, out->ctime_ns);

@@ -22,8 +22,7 @@ int entry_address(
 	if (n->is_removed)
 		return TALLY_ESTALE;
 	out->min_revision = attr_cache_min_revision(fs, n, name);
-	/* blobs/ has no change feed, and promises close-to-open consistency. */
-	if (n->space == SPACE_BLOBS)
+	if (entry_is_close_to_open(n))
 		out->consistency = REMOTE_PREFER_NEWEST;
 	return n->is_pending ? TALLY_ENOTFOUND : err;
 }
@@ -49,8 +48,7 @@ int entry_check(struct fs *fs, struct caller *c, struct inode *n,
 	(void)inode_detach(fs->inodes, n, 0);
 	(void)fs->invalidate(n->id, false);
 	/* The lookups that follow must not be served from the cache. */
-	if (n->space == SPACE_KEYS)
-		(void)attr_cache_catch_up(fs, c);
+	(void)attr_cache_catch_up(fs, c, n->space);
 	return TALLY_ESTALE;
 }
 
@@ -85,8 +83,8 @@ struct inode *entry_enter(struct fs *fs, struct inode_where *where,
 	if (!n)
 		return NULL;
 	/* The feed may have reported a rename before the inode existed. */
-	if (fs->cache && n->space == SPACE_KEYS &&
-	    invalidation_map_last_move(fs->cache, attr->ino) >
+	if (fs->cache[n->space] &&
+	    invalidation_map_last_move(fs->cache[n->space], attr->ino) >
 		n->name_revision &&
 	    where->is_new && !where->is_extra)
 		(void)inode_detach(fs->inodes, n, 0);
@@ -216,7 +214,7 @@ void entry_stat(struct fs *fs, struct inode *n, const struct tally_attr *attr,
 	attr_to_stat(fs, attr, &out->st);
 	out->st.st_ino = inode_st_ino(n);
 	if (may_cache && !entry_has_batch(n) && attr_cache_lend(fs, n, attr))
-		out->attr_ms = FS_ATTR_MS;
+		out->attr_ms = attr_lifetime_ms(attr, FS_ATTR_MS);
 }
 
 int entry_getattr(
@@ -327,9 +325,16 @@ static bool can_batch(struct fs *fs, const struct caller *c, struct inode *n,
 	inode_lock(n);
 	is_creator = n->batch.is_open && n->batch.creator == c->uid;
 	inode_unlock(n);
-	return is_creator && ((c->uid == 0 && remote_is_root(fs->remote)) ||
-				 (new.uid == old.uid &&new.gid == old.gid &&
-				     !(new.mode &(S_ISUID | S_ISGID))));
+	if (!is_creator)
+		return false;
+	if (c->uid == 0 && remote_is_root(fs->remote))
+		return true;
+	if (new.mode &(S_ISUID | S_ISGID))
+		return false;
+	/* A key that could give the file to root can give it to anyone. */
+	if (c->uid == 0 && old.uid == 0 && remote_has_key(fs->remote))
+		return true;
+	return new.uid == old.uid &&new.gid == old.gid;
 }
 
 static int add_to_batch(struct fs *fs, struct caller *c, struct inode *n,
@@ -410,15 +415,40 @@ static int fail_no_memory(struct caller *c)
 	    "too much data is open on this mount; close some files");
 }
 
+static int read_at(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_at *at, struct shared_buf *known,
+    struct shared_buf **out)
+{
+	struct tally_attr attr;
+	struct tally_buf body;
+	int err;
+
+	err = remote_read(fs->remote, c, at,
+	    known && known->attr.ino == n->ino ? known->attr.revision : 0,
+	    &attr, &body);
+	if (!err)
+		*out =
+		    attr.kind ? shared_buf_new(&body) : shared_buf_ref(known);
+	tally_buf_fini(&body);
+	if (err)
+		return entry_check(fs, c, n, at, err);
+	if (!*out)
+		return fail_no_memory(c);
+	if (attr.kind)
+		(*out)->attr = attr;
+	entry_update(fs, c, n, &(*out)->attr, false);
+	return 0;
+}
+
 int entry_read(struct fs *fs, struct caller *c, struct inode *n,
     struct shared_buf *known, bool needs_quorum, struct shared_buf **out)
 {
 	struct tally_attr attr;
-	struct tally_buf body;
 	struct remote_at at;
 	int err;
 
-	if (known && !needs_quorum && attr_cache_get(fs, n, &attr) &&
+	if (known && !needs_quorum && !entry_is_close_to_open(n) &&
+	    attr_cache_get(fs, n, &attr) &&
 	    attr_is_same_version(&attr, &known->attr)) {
 		*out = shared_buf_ref(known);
 		return 0;
@@ -428,21 +458,25 @@ int entry_read(struct fs *fs, struct caller *c, struct inode *n,
 		return err;
 	if (needs_quorum)
 		at.consistency = REMOTE_NEWEST;
-	err = remote_read(fs->remote, c, &at,
-	    known && known->attr.ino == n->ino ? known->attr.revision : 0,
-	    &attr, &body);
-	if (!err)
-		*out =
-		    attr.kind ? shared_buf_new(&body) : shared_buf_ref(known);
-	tally_buf_fini(&body);
-	if (err)
-		return entry_check(fs, c, n, &at, err);
-	if (!*out)
-		return fail_no_memory(c);
-	if (attr.kind)
-		(*out)->attr = attr;
-	entry_update(fs, c, n, &(*out)->attr, false);
-	return 0;
+	return read_at(fs, c, n, &at, known, out);
+}
+
+bool entry_must_verify_path(const struct caller *c, const struct inode *n)
+{
+	return entry_is_close_to_open(n) && !c->by_number && !c->only_looks &&
+	       !inode_is_stale(n);
+}
+
+int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,
+    struct shared_buf *known, struct shared_buf **out)
+{
+	struct remote_at at;
+
+	if (inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at))
+		return TALLY_ESTALE;
+	at.ino = n->ino;
+	at.consistency = REMOTE_PREFER_NEWEST;
+	return read_at(fs, c, n, &at, known, out);
 }
 
 int entry_fetch(struct fs *fs, struct caller *c, const struct remote_at *at,
@@ -510,10 +544,14 @@ static int entry_readlink(
 {
 	struct shared_buf *known = content_cache_get(fs->content, n),
 			  *target = NULL;
-	int err = n->kind == TALLY_KIND_SYMLINK
-		      ? entry_read(fs, c, n, known, false, &target)
-		      : TALLY_EINVAL;
+	int err;
 
+	if (n->kind != TALLY_KIND_SYMLINK)
+		err = TALLY_EINVAL;
+	else if (entry_must_verify_path(c, n))
+		err = entry_read_named(fs, c, n, known, &target);
+	else
+		err = entry_read(fs, c, n, known, false, &target);
 	if (!err)
 		content_cache_put(fs->content, n, target);
 	else if (err == TALLY_ESTALE && (target = entry_fallback(fs, n)))

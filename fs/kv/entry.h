@@ -13,6 +13,14 @@ enum { ENTRY_COPY_MAX = 65536 /* bytes copied to keep a value cached */ };
 /* Symbolic links, FIFOs, sockets and devices. */
 extern const struct inode_ops entry_ops;
 
+/* Return true if an open must find what any host has closed. The feed may be
+ * too slow for that, so neither content nor a missing name comes from the
+ * cache. */
+static inline bool entry_is_close_to_open(const struct inode *n)
+{
+	return n->space == SPACE_BLOBS;
+}
+
 /* Address n, or name in it, by inode number. Returns TALLY_ESTALE if n is known
  * to be removed, and TALLY_ENOTFOUND if it is not stored yet. */
 int entry_address(struct fs *fs, struct inode *n, const char *name,
@@ -64,6 +72,13 @@ int entry_fetch(struct fs *fs, struct caller *c, const struct remote_at *at,
 int entry_read(struct fs *fs, struct caller *c, struct inode *n,
     struct shared_buf *known, bool needs_quorum,
     struct shared_buf **out) TALLY_MUST_CHECK;
+
+/* Return true if c must not rely on the cached names that have led to n. */
+bool entry_must_verify_path(const struct caller *c, const struct inode *n);
+/* Like entry_read(), but always ask, and return TALLY_ESTALE unless n still has
+ * the path under which it is cached. */
+int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,
+    struct shared_buf *known, struct shared_buf **out) TALLY_MUST_CHECK;
 
 /* The common start of opening a regular file. For writing, it verifies the name
  * with a quorum, so that nothing is written to a file that was just replaced.

@@ -81,7 +81,7 @@ static void prefetch(struct fs *fs, const struct caller *c, struct inode *dir,
 	struct dir d;
 	bool is_first;
 
-	if (dir->space != SPACE_KEYS || !invalidation_map_is_on(fs->cache) ||
+	if (!invalidation_map_is_on(fs->cache[dir->space]) ||
 	    !is_due(dir, for_values, is_miss, &is_first) ||
 	    entry_address(fs, dir, NULL, &at))
 		return;

@@ -19,8 +19,6 @@
 
 enum {
 	CREATE_ATTEMPTS = 8, /* while other clients create and remove it */
-	UNWATCHED_MS =
-	    10, /* how long a value in cache/ is read without a request */
 };
 
 /* --- reading */
@@ -119,19 +117,6 @@ static bool can_move_on(const struct handle *h, uint64_t offset)
 	return offset == 0 || (h->at_end && offset >= h->snapshot->len);
 }
 
-/* Return true if h's snapshot is at least as new as a read must see, without
- * the help of the change feed. n->lock is held. */
-static bool is_fresh(const struct fs *fs, const struct handle *h)
-{
-	const struct inode *n = h->inode;
-
-	return n->space == SPACE_CACHE && fs->cache && h->snapshot &&
-	       !h->is_outdated && !h->at_end && !handle_is_writable(h) &&
-	       h->grants == fs->grants &&
-	       h->snapshot->attr.revision == n->attr.last.revision &&
-	       tally_clock_mono_ms() - n->attr.seen.asked_ms < UNWATCHED_MS;
-}
-
 /* Return true if a read at offset may use new. n->lock is held. */
 static bool can_advance(
     const struct handle *h, uint64_t offset, const struct shared_buf *new)
@@ -177,9 +162,8 @@ static int update(
 
 	inode_lock(n);
 	generation = h->snapshot ? attr_generation(&h->snapshot->attr) : 0;
-	is_needed = !is_fresh(fs, h) &&
-		    (can_move_on(h, position) ||
-			generation == attr_generation(&n->attr.last));
+	is_needed = can_move_on(h, position) ||
+		    generation == attr_generation(&n->attr.last);
 	/* A running program or a copy in progress outlasts an outage. */
 	is_optional =
 	    h->snapshot && !h->is_outdated && !handle_is_writable(h) &&

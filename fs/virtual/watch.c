@@ -177,6 +177,13 @@ static void enqueue(struct watch *w, const struct tally_buf *line)
 	unlock(w->ws);
 }
 
+/* A key may announce a change in another namespace, such as a new blob. */
+static void await_caches(struct fs *fs, uint64_t revision)
+{
+	invalidator_await(fs->invalidators[SPACE_KEYS], revision);
+	invalidator_await_others(fs, SPACE_KEYS, revision);
+}
+
 static int process_line(struct watch *w)
 {
 	cJSON *event = json_parse(&w->line);
@@ -196,7 +203,7 @@ static int process_line(struct watch *w)
 		/* The reader will examine the key next, and the caches follow
 		 * another stream, which may be later than this one. */
 		if (!is_progress && !w->is_lost)
-			invalidator_await(w->ws->fs, revision);
+			await_caches(w->ws->fs, revision);
 		if (is_progress)
 			enqueue(w, NULL);
 		else if (w->is_lost || !tally_resume_had(&w->resume, revision))
@@ -482,7 +489,7 @@ static int watch_open(struct fs *fs, struct caller *c, struct handle *h)
 		return err;
 	/* A change that the watch will not report must be visible already. */
 	revision = remote_seen_revision(fs->remote);
-	invalidator_await(fs, revision);
+	await_caches(fs, revision);
 	return watch_start(fs, c, h, revision);
 }
 

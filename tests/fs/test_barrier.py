@@ -7,7 +7,7 @@ import select
 
 import pytest
 
-from tallytest import DEADLINE_S
+from tallytest import DEADLINE_S, wait_for
 from tallytest.files import get, opened, put
 from tallytest.mount import Mount, start_proxy
 
@@ -111,3 +111,50 @@ def test_lock_reveals_a_change_that_keeps_size_and_time(here, there, space):
         os.utime(far, (1, 1))
         os.mkdir(f"{path}.lock2")
         assert os.pread(fd, 9, 0) == b"new"
+
+
+# After many barriers elsewhere, a namespace is idle, and catches up only when it is used.
+@pytest.mark.parametrize("barriers", [0, 12])
+@pytest.mark.parametrize("space", ["keys", "blobs", "cache"])
+def test_attributes_are_current_after_a_lock_elsewhere(here, there, space, barriers):
+    name = f"{space}/elsewhere-{barriers}"
+    lock = f"{here}/{'blobs' if space == 'keys' else 'keys'}/lock-{space}-{barriers}"
+    put(f"{here}/{name}", b"")
+    here.catch_up()
+    with opened(f"{here}/{name}", os.O_PATH) as fd:
+        os.fstat(fd)
+        for n in range(barriers):
+            os.mkdir(f"{lock}-{n}")
+        os.utime(f"{there}/{name}", (1, 1))
+        os.mkdir(lock)
+        assert os.fstat(fd).st_mtime == 1
+
+
+@pytest.mark.parametrize("moved", [None, "link", "dir", "dir/file"])
+def test_opening_a_blob_needs_no_lock(here, there, moved):
+    def publish(directory, content):
+        os.makedirs(f"{far}/{directory}", exist_ok=True)
+        put(f"{far}/{directory}/file", content)
+        if not os.path.lexists(f"{far}/link"):
+            os.symlink(directory, f"{far}/link")
+
+    near, far = (f"{m}/blobs/moved-{os.path.basename(str(moved))}" for m in (here, there))
+    publish("dir", b"old")
+    here.catch_up()
+    assert get(f"{near}/link/file") == b"old"
+    if moved:
+        os.rename(f"{far}/{moved}", f"{far}/previous")
+    publish("next" if moved == "link" else "dir", b"newer")
+    assert get(f"{near}/link/file") == b"newer"
+
+
+@pytest.mark.parametrize("space", ["keys", "cache"])
+def test_expiry_needs_no_feed(here, there, space):
+    def is_shown():
+        return [os.path.exists(f"{here}/{space}/brief"), "brief" in os.listdir(f"{here}/{space}")]
+
+    put(f"{there}/{space}/brief", b"1")
+    os.setxattr(f"{there}/{space}/brief", "user.tally.ttl", b"1")
+    here.catch_up()
+    wait_for(lambda: is_shown() and here.stored(space, "brief") is None, "the expiry")
+    assert is_shown() == [False, False]

@@ -35,11 +35,16 @@ def two(module_sandbox, nodes):
     return Mount(module_sandbox, nodes[2], "two").start().wait_until_caching()
 
 
+@pytest.fixture(params=["keys", "blobs", "cache"])
+def space(request):
+    return request.param
+
+
 @pytest.fixture(params=["leader", "follower"])
-def pair(request, one, two):
+def pair(request, one, two, space):
     """A new directory in the mount that makes the changes, and in the other one."""
     name = request.node.originalname + "-" + request.param
-    a, b = (f"{mount}/keys/{name}" for mount in (one, two))
+    a, b = (f"{mount}/{space}/{name}" for mount in (one, two))
     os.mkdir(a)
     soon(True, os.path.isdir, b)
     return (a, b) if request.param == "leader" else (b, a)
@@ -144,6 +149,7 @@ def test_renamed_directory_is_shown(pair):
     soon(False, os.path.exists, b + "/m")
 
 
+@pytest.mark.parametrize("space", ["keys"])
 def test_implicit_directories_appear_and_disappear(nodes, pair):
     top = os.path.basename(pair[0])
     assert not os.path.exists(pair[0] + "/i/j") and not os.path.exists(pair[1] + "/i")
@@ -160,6 +166,7 @@ def test_implicit_directories_appear_and_disappear(nodes, pair):
         soon("a value now", read, d + "/i")
 
 
+@pytest.mark.parametrize("space", ["keys"])
 def test_expiry_is_shown(nodes, pair):
     def is_seen_alive():  # unless the machine pauses for the whole time to live
         set_key(nodes[3], os.path.basename(pair[0]) + "/t", "short", ttl=1)
@@ -169,6 +176,7 @@ def test_expiry_is_shown(nodes, pair):
     soon(False, os.path.exists, pair[1] + "/t")
 
 
+@pytest.mark.parametrize("space", ["keys"])
 def test_change_through_a_control_file_is_shown(pair):
     a, b = pair
     for n in range(1, 6):
@@ -186,9 +194,9 @@ def describe(d):
             for e in os.scandir(d)}
 
 
-def test_warm_caches_agree_with_a_mount_that_caches_nothing(sandbox, one, two):
+def test_warm_caches_agree_with_a_mount_that_caches_nothing(sandbox, one, two, space):
     plain = Mount(sandbox, one.node, "plain", "cache=none", "consistency=linearizable").start()
-    a, b, c = (f"{m}/keys/known/" for m in (one, two, plain))
+    a, b, c = (f"{m}/{space}/known/" for m in (one, two, plain))
     os.mkdir(a)
     for change in [
             lambda: write(a + "f", "1"),

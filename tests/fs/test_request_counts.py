@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """How many requests the everyday shell commands send to the daemon. Each is a round trip, and
 counts show a regression that times would hide."""
+import os
+
 import pytest
 
 from tallytest import Node, run
-from tallytest.mount import Mount
+from tallytest.mount import Mount, start_remote, tls_cluster
 
 RUNS = 20
 
@@ -39,3 +41,61 @@ def test_requests_of_a_command(mount, command, limit):
 
     # While the machine stalls, the mount may suspend its caching.
     assert min(requests_per_run() for _ in range(3)) <= limit
+
+
+FILES = 96
+# Requests per file, for values and for blobs. Each command runs in the state left by the last.
+BUDGETS = [
+    ('cp -r "$0/tree" copied', 2.3, 4.3),
+    ('tar xf "$0/tree.tar"', 3.5, 5.5),
+    ('rsync -a "$0/tree/" synced', 8.4, 10.4),
+    ("ls -lR . && grep -r x synced", None, None),  # fills the caches
+    ("ls -lR synced", 0.1, 0.1),
+    ('rsync -a "$0/tree/" synced', 0.1, 0.1),
+    ("grep -r x synced", 0.1, 1.1),
+    ('tar cf "$0/out.tar" synced', 0.1, 1.1),
+    ("rm -r synced", 1.1, 1.1),
+]
+
+
+@pytest.fixture(scope="module")
+def remote(module_sandbox):
+    cluster = tls_cluster(module_sandbox, 1).start()
+    return start_remote(module_sandbox, cluster, "remote", node=cluster[1]).wait_until_caching()
+
+
+@pytest.mark.parametrize("space", ["blobs", "cache", "keys"])
+@pytest.mark.parametrize("kind", ["mount", "remote"])
+def test_requests_for_a_tree(request, sandbox, kind, space):
+    mount = request.getfixturevalue(kind)
+    (sandbox.dir / "tree").mkdir()
+    for n in range(FILES):
+        os.utime(sandbox.write(f"tree/{n}", f"x{n}\n"), (1, 1))
+    run("tar", "cf", "tree.tar", "--owner=:1234", "tree", cwd=sandbox.dir)
+    # A stall of the machine costs requests, so each budget must be met in one of the rounds.
+    counts = {row: [] for row in BUDGETS}
+    for attempt in range(4):
+        top = mount.path / space / f"round{attempt}/b/c"
+        top.mkdir(parents=True)
+        missed = {}
+        for row in BUDGETS:
+            command, for_values, for_blobs = row
+            budget = for_blobs if space == "blobs" else for_values
+            before = requests(mount.node)
+            run("sh", "-ec", command, sandbox.dir, cwd=top)
+            counts[row].append(round((requests(mount.node) - before) / FILES, 1))
+            if budget and min(counts[row]) > budget:
+                missed[row] = counts[row]
+        if not missed:
+            break
+    print(kind, space, *counts.values())
+    assert not missed
+
+
+def test_an_unused_namespace_has_no_feed(sandbox, node):
+    mount = Mount(sandbox, node, "unused").start().wait_until_caching()
+    run("ls", "-l", mount)
+    assert "space=blobs" not in mount.log()
+    os.listdir(mount.path / "blobs")
+    mount.wait_for_log("caching enabled.*space=blobs")
+    assert "space=cache" not in mount.log()

@@ -88,8 +88,9 @@ START_TEST(addresses_follow_renames)
 	expect_address(implicit, INODE_BY_NUMBER, 5, "i");
 	inode_move(table, d, keys, "e", 2);
 	expect_address(f, INODE_BY_PATH, 0, "e/i/f");
-	ck_assert_ptr_eq(
-	    inode_nearest(table, tally_bytes_str("e/i/x/y"), &exact), implicit);
+	ck_assert_ptr_eq(inode_nearest(table, SPACE_KEYS,
+			     tally_bytes_str("e/i/x/y"), &exact),
+	    implicit);
 	ck_assert(!exact);
 	ck_assert(!inode_detach(table, d, 2));
 	ck_assert(inode_detach(table, d, 3));

@@ -68,10 +68,11 @@ static void begin(void)
 {
 	table_begin();
 	fs = (struct fs){.inodes = table,
-	    .cache = invalidation_map_new(),
+	    .cache[SPACE_KEYS] = invalidation_map_new(),
 	    .invalidate = on_invalidate,
 	    .prune = on_prune};
-	feed = invalidator_new(&fs);
+	feed = invalidator_new(&fs, SPACE_KEYS);
+	fs.invalidators[SPACE_KEYS] = feed;
 	report(TALLY_EVENT_PROGRESS, 10, 0, "", "");
 	dir = lend(keys, "d", TALLY_KIND_DIR, DIR_INO);
 	file = lend(dir, "f", TALLY_KIND_FILE, FILE_INO);
@@ -84,7 +85,7 @@ static void begin(void)
 static void end(void)
 {
 	invalidator_free(feed);
-	invalidation_map_free(fs.cache);
+	invalidation_map_free(fs.cache[SPACE_KEYS]);
 	inode_table_free(table);
 }
 
