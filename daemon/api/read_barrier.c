@@ -28,7 +28,7 @@ enum {
 	WAIT_MAX_MS = 2000,
 	WAIT_TICK_MS = 50,   /* interval of deadline checks */
 	ROUND_RETRY_MS = 20, /* pause after a failed round */
-	BORROW_MS = 20,      /* then a waiting read asks for a commit */
+	BORROW_MS = 5,       /* then the apply thread pauses for a read */
 };
 
 enum consistency { LINEARIZABLE, LOCAL, BOUNDED };
@@ -98,7 +98,7 @@ static bool is_sole_voter(const struct host *h)
 int64_t read_barrier_current_at(const struct host *h)
 {
 	return is_sole_voter(h) ? tally_clock_mono_ms()
-				: cluster_fresh_since(h->parts.cluster);
+				: cluster_current_since(h->parts.cluster);
 }
 
 static bool is_within_bound(const struct host *h, const struct read *rd)
@@ -107,7 +107,9 @@ static bool is_within_bound(const struct host *h, const struct read *rd)
 
 	if (!h->parts.cluster)
 		return node_ready(h->parts.node);
-	since_ms = cluster_fresh_since(h->parts.cluster);
+	/* Other local reads may fall back on a snapshot (accepts_visible). */
+	since_ms = rd->may_borrow ? cluster_current_since(h->parts.cluster)
+				  : cluster_fresh_since(h->parts.cluster);
 	return since_ms > 0 && (uint64_t)(rd->request->start_ns / NS_PER_MS -
 					  since_ms) <= rd->bound_ms;
 }
@@ -117,11 +119,9 @@ static void choose_index(struct barriers *b, struct read *rd)
 	const struct host *h = b->host;
 	struct apply *apply = h->parts.apply;
 
+	rd->may_borrow = rd->barrier >= OP_BARRIER_PATH;
 	if (rd->consistency == BOUNDED && is_within_bound(h, rd))
 		rd->consistency = LOCAL;
-	/* Staleness is measured on snapshots, so only a commit reduces it. */
-	rd->may_borrow =
-	    rd->barrier >= OP_BARRIER_PATH && rd->consistency != BOUNDED;
 	if (rd->consistency == LOCAL) {
 		/* Observe what this node has acknowledged, or reported to a
 		 * watch. */
@@ -229,12 +229,19 @@ static bool accepts_visible(const struct read *rd)
 		   rd->request->args.common.min_revision;
 }
 
+/* Report whether a leader has confirmed rd->index, or none needs to. */
+static bool has_index(const struct read *rd)
+{
+	return !rd->round &&
+	       (!rd->needs_leader || node_ready(rd->request->host->parts.node));
+}
+
 /* If this returns true, run_handler must follow. */
 static bool is_satisfied(struct read *rd)
 {
 	const struct host_parts *parts = &rd->request->host->parts;
 
-	if (rd->round || (rd->needs_leader && !node_ready(parts->node)))
+	if (!has_index(rd))
 		return false;
 	if (accepts_visible(rd) && apply_stalled(parts->apply))
 		return true;
@@ -288,15 +295,23 @@ static int run_handler(const struct read *rd)
 	return err;
 }
 
+/* Report whether a waiting read lacks only a pause of the apply thread. */
+static bool needs_loan(const struct read *rd)
+{
+	const struct host_parts *parts = &rd->request->host->parts;
+
+	return rd->may_borrow && has_index(rd) &&
+	       apply_executed(parts->apply) >= rd->index &&
+	       apply_executed_revision(parts->apply) >=
+		   rd->request->args.common.min_revision;
+}
+
 /* Ask for the commit that a waiting read needs. */
-static void want_commit(const struct read *rd, int64_t waited_ms)
+static void want_commit(const struct read *rd)
 {
 	struct apply *apply = rd->request->host->parts.apply;
 
-	/* A read that a commit has delayed must not cause the next one. */
-	waited_ms =
-	    MIN(waited_ms, tally_clock_mono_ms() - apply_committed_ms(apply));
-	if (rd->round || (rd->may_borrow && waited_ms < BORROW_MS))
+	if (rd->round || rd->may_borrow)
 		return;
 	if (rd->request->args.common.min_revision >
 	    apply_visible_revision(apply))
@@ -333,7 +348,10 @@ static void check_waiting(struct host *h, void *state)
 {
 	struct barriers *b = state;
 	const int64_t now_ns = tally_clock_mono_ns();
+	bool wants_loan = false;
 
+	if (list_empty(&b->waiting))
+		return;
 	list_each_safe(i, next, &b->waiting)
 	{
 		struct read *rd = list_of(i, struct read, node);
@@ -346,7 +364,9 @@ static void check_waiting(struct host *h, void *state)
 			if (is_paused(h) && !rd->round && !accepts_visible(rd))
 				rd->excused_ms = waited_ms;
 			if (waited_ms - rd->excused_ms < WAIT_MAX_MS) {
-				want_commit(rd, waited_ms);
+				want_commit(rd);
+				if (waited_ms >= BORROW_MS && needs_loan(rd))
+					wants_loan = true;
 				continue;
 			}
 			err = accepts_visible(rd) ? 0 : fail_late(rd);
@@ -354,6 +374,7 @@ static void check_waiting(struct host *h, void *state)
 		list_del(i);
 		request_finish(r, err || is_gone ? err : run_handler(rd));
 	}
+	apply_want_loan(h->parts.apply, wants_loan);
 	if (list_empty(&b->waiting))
 		(void)uv_timer_stop(&b->tick);
 }

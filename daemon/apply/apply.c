@@ -169,6 +169,15 @@ int apply_call(
 	return job.err;
 }
 
+void apply_call_later(
+    struct apply *a, int (*fn)(struct store *store, void *arg), void *arg)
+{
+	pthread_mutex_lock(&a->lock);
+	a->later = (struct apply_job){.fn = fn, .arg = arg};
+	pthread_cond_signal(&a->wake);
+	pthread_mutex_unlock(&a->lock);
+}
+
 /* The caller holds a->lock. */
 static int apply_await_flush(struct apply *a, uint64_t index, int64_t until_ns)
 {
@@ -205,11 +214,6 @@ void apply_want(struct apply *a, uint64_t index)
 		pthread_cond_signal(&a->wake);
 	}
 	pthread_mutex_unlock(&a->lock);
-}
-
-int64_t apply_committed_ms(struct apply *a)
-{
-	return atomic_load(&a->committed_ms);
 }
 
 bool apply_is_in_large_entry(struct apply *a)
@@ -281,6 +285,17 @@ void apply_return(struct apply *a)
 		tally_assert(a->loan == LOAN_LENT);
 		apply_move_loan(a, LOAN_AVAILABLE);
 	}
+	pthread_mutex_unlock(&a->lock);
+}
+
+void apply_want_loan(struct apply *a, bool is_wanted)
+{
+	const bool was_wanted = atomic_exchange(&a->is_loan_wanted, is_wanted);
+
+	if (is_wanted || !was_wanted)
+		return;
+	pthread_mutex_lock(&a->lock);
+	pthread_cond_signal(&a->wake);
 	pthread_mutex_unlock(&a->lock);
 }
 
@@ -372,6 +387,14 @@ uint64_t apply_access_index(struct apply *a)
 uint64_t apply_touched(struct apply *a, struct tally_bytes key)
 {
 	return modified_index_last(&a->touched, key);
+}
+
+uint64_t apply_effective(struct apply *a)
+{
+	const uint64_t effective = atomic_load(&a->progress.effective_index);
+	const uint64_t visible = apply_visible(a);
+
+	return apply_stalled(a) || visible > effective ? visible : effective;
 }
 
 uint64_t apply_visible(struct apply *a)

@@ -138,6 +138,11 @@ void apply_swap(struct apply *a, apply_swap_fn cb, void *arg);
  * entries wait for disk space. Blocks, and must return before apply_stop. */
 int apply_call(struct apply *a, int (*fn)(struct store *store, void *arg),
     void *arg) TALLY_MUST_CHECK;
+/* Like apply_call, but return at once, and let fn wait until the open group is
+ * committed for another reason. Replaces a call that has not begun. Errors
+ * other than TALLY_EIO are ignored. arg must be valid until apply_stop. */
+void apply_call_later(
+    struct apply *a, int (*fn)(struct store *store, void *arg), void *arg);
 
 /* Copy up to max recent state hashes to out, oldest first, and return their
  * number. They are taken at multiples of APPLY_HASH_EVERY and at the last
@@ -151,9 +156,6 @@ size_t apply_hashes(struct apply *a, struct apply_hash *out, size_t max);
 struct log_position apply_position(struct apply *a);
 /* Compare the executed entries with at. Any thread. */
 enum lineage_relation apply_relate(struct apply *a, struct log_position at);
-/* Return the monotonic time at which the last commit ended, or INT64_MAX while
- * one is running. Any thread. */
-int64_t apply_committed_ms(struct apply *a);
 /* Return true while an entry is executed that may take seconds, such as a large
  * revert. Any thread. */
 bool apply_is_in_large_entry(struct apply *a);
@@ -173,6 +175,10 @@ void apply_want_locks(struct apply *a, bool has_waiters);
 struct store_txn *apply_borrow(
     struct apply *a, uint64_t index, uint64_t revision);
 void apply_return(struct apply *a);
+/* With true, make a busy thread pause after its current entry, so that
+ * apply_borrow succeeds. The pause ends with a call with false, or after a few
+ * milliseconds. API thread only. */
+void apply_want_loan(struct apply *a, bool is_wanted);
 /* Return the buffer of executed changes that may not be visible yet. While it
  * is enabled, on_visible also announces additions to it. API thread only. */
 struct change_buffer *apply_recent(struct apply *a);
@@ -213,6 +219,11 @@ uint64_t apply_touched(struct apply *a, struct tally_bytes key);
 /* Return the last log index that may have ended the authorization of requests.
  * It is updated before that entry counts as executed. Any thread. */
 uint64_t apply_access_index(struct apply *a);
+/* Return the last log index that is in effect for new requests. Reads reach
+ * executed entries by a loan or a commit, so this is the executed index, unless
+ * a change of access rights awaits its commit or the disk is full. Any thread.
+ */
+uint64_t apply_effective(struct apply *a);
 uint64_t apply_visible(struct apply *a);
 uint64_t apply_visible_revision(struct apply *a);
 uint64_t apply_queue_bytes(struct apply *a);

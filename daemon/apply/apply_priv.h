@@ -64,6 +64,8 @@ struct apply_group {
 	uint64_t ops;       /* proposed by this node */
 	uint64_t keys;      /* modifications of entries */
 	bool has_auth;      /* one of them may be an API key */
+
+	uint64_t lease_starts; /* fsm_lease_starts when txn began */
 };
 
 /* Which thread may use the group's transaction. */
@@ -81,7 +83,8 @@ struct apply_progress {
 	_Atomic uint64_t executed_revision;
 	_Atomic uint64_t visible_index;
 	_Atomic uint64_t visible_revision;
-	_Atomic uint64_t access_index; /* see apply_access_index */
+	_Atomic uint64_t effective_index; /* see apply_effective */
+	_Atomic uint64_t access_index;    /* see apply_access_index */
 	_Atomic uint32_t log_format;
 	_Atomic unsigned voters;
 	_Atomic bool stalled; /* from TALLY_EFULL until the next commit */
@@ -111,6 +114,7 @@ struct apply {
 	struct list marks;
 	struct list swaps;
 	struct list jobs;
+	struct apply_job later; /* of apply_call_later, unless fn is NULL */
 	uint64_t want_index;
 	uint64_t flush_index;
 	uint64_t flush_requested; /* a flush is pending while these differ */
@@ -136,7 +140,7 @@ struct apply {
 	/* These synchronize themselves. */
 	struct apply_progress progress;
 	struct apply_backlog backlog;
-	_Atomic int64_t committed_ms; /* see apply_committed_ms */
+	_Atomic bool is_loan_wanted; /* see apply_want_loan */
 	_Atomic bool is_in_large_entry;
 	_Atomic bool is_awaited; /* see apply_want_soon */
 	struct hash_history hashes;

@@ -67,8 +67,13 @@ enum {
 	APPLY_FEW_TENANTS = 16,
 	APPLY_STALL_MS = 100, /* retry interval on a full disk */
 	/* The age of a group bounds the replay after a crash, and the delay of
-	 * statistics and of the archive, whose lag must stay below a second. */
-	APPLY_AGE_MS = 500,
+	 * statistics and of the archive, whose lag must stay below five
+	 * seconds. It must also be well below the census's CURRENT_MS and the
+	 * archive's WATCH_MS. */
+	APPLY_AGE_MS = 2000,
+	/* The leader times a lease from the first snapshot that shows it. */
+	APPLY_LEASE_AGE_MS = 500,
+	APPLY_OFFER_MS = 10,  /* the longest pause for apply_want_loan */
 	APPLY_QUIET_MS = 100, /* without a change; the writers have paused */
 	/* Scattered writes modify a page each, however small they are. A group
 	 * is committed when those pages may have reached this size. */
@@ -125,6 +130,7 @@ static void apply_begin(struct apply *a, enum group_state to)
 	a->group.since_ns = a->group.changed_ns = tally_clock_mono_ns();
 	a->group.keys = 0;
 	a->group.has_auth = false;
+	a->group.lease_starts = fsm_lease_starts(a->fsm);
 	group_move(&a->group, to);
 }
 
@@ -291,6 +297,9 @@ static void apply_announce(struct apply *a, const struct apply_entry *e)
 	pthread_mutex_unlock(&a->view_lock);
 	/* The leader releases reservations by the index, so it comes last. */
 	atomic_store(&a->progress.executed_index, a->last_index);
+	/* Requests are authorized with snapshots. */
+	if (!a->group.has_auth)
+		atomic_store(&a->progress.effective_index, a->last_index);
 	if (atomic_exchange(&a->backlog.must_notify, false))
 		apply_notify(a);
 	if (has_changes)
@@ -343,6 +352,21 @@ static void apply_idle(struct apply *a, int64_t until_ns)
 	while (a->loan == LOAN_RECALLED)
 		pthread_cond_wait(&a->wake, &a->lock);
 	tally_assert(a->loan == LOAN_WORKING);
+}
+
+/* Pause between two entries for readers that keep finding this thread busy. */
+static void apply_offer_loan(struct apply *a)
+{
+	const int64_t until_ns =
+	    tally_clock_mono_ns() + (int64_t)APPLY_OFFER_MS * NS_PER_MS;
+
+	pthread_mutex_lock(&a->lock);
+	a->has_refused = true;
+	while (
+	    atomic_load(&a->is_loan_wanted) && tally_clock_mono_ns() < until_ns)
+		apply_idle(a, until_ns);
+	atomic_store(&a->is_loan_wanted, false);
+	pthread_mutex_unlock(&a->lock);
 }
 
 /* Report a full disk, and fail the work that cannot wait for space. A shutdown
@@ -583,6 +607,20 @@ static void apply_close(struct apply *a)
 	apply_check_drained(a);
 }
 
+/* Run the job of apply_call_later, if there is one. */
+static void apply_run_later(struct apply *a)
+{
+	struct apply_job job;
+
+	tally_assert(a->group.state == GROUP_NONE);
+	pthread_mutex_lock(&a->lock);
+	job = a->later;
+	a->later.fn = NULL;
+	pthread_mutex_unlock(&a->lock);
+	if (job.fn && job.fn(a->opts.store, job.arg) == TALLY_EIO)
+		apply_die(a, TALLY_EIO);
+}
+
 /* Commit the group, if there is one, however long the disk is full. */
 static void apply_commit(struct apply *a)
 {
@@ -593,7 +631,6 @@ static void apply_commit(struct apply *a)
 	if (a->group.state == GROUP_NONE)
 		return;
 	atomic_store(&a->is_awaited, false);
-	atomic_store(&a->committed_ms, INT64_MAX);
 	for (;;) {
 		tally_assert(a->group.state == GROUP_OPEN);
 		store_state(a->group.txn)->applied_index = a->last_index;
@@ -616,12 +653,12 @@ static void apply_commit(struct apply *a)
 		    F_STR("file", a->opts.store_path), F_END);
 	metrics_add(METRIC_FSM_COMMITS, 1);
 	a->commit_ns = tally_clock_mono_ns();
-	atomic_store(&a->committed_ms, a->commit_ns / NS_PER_MS);
 	metrics_observe(METRIC_H_FSM_COMMIT, (uint64_t)(a->commit_ns - start));
 	metrics_observe(METRIC_H_FSM_COMMIT_OPS, a->group.ops);
 	apply_close(a);
 	apply_publish(a, &stats);
 	a->opts.on_visible(a->opts.arg);
+	apply_run_later(a);
 }
 
 /* An installed snapshot covers this entry, so its result is unknown. */
@@ -647,13 +684,15 @@ static void apply_drop(struct apply *a, struct apply_entry *e)
 static int64_t apply_limit_ns(struct apply *a)
 {
 	const struct apply_group *g = &a->group;
+	const bool has_lease = fsm_lease_starts(a->fsm) != g->lease_starts;
+	const int64_t age_ms = has_lease ? APPLY_LEASE_AGE_MS : APPLY_AGE_MS;
 
 	if (store_dirty_bytes(g->txn) >= g->bytes_max ||
 	    MIN(g->keys * APPLY_PAGE_BYTES, a->view.live_bytes) >=
 		APPLY_PAGES_BYTES)
 		return g->since_ns;
 	return g->since_ns + MAX((int64_t)a->opts.commit_delay_us * NS_PER_US,
-				 (int64_t)APPLY_AGE_MS * NS_PER_MS);
+				 age_ms * NS_PER_MS);
 }
 
 /* Return the monotonic time at which to commit the open group. The caller holds
@@ -697,6 +736,13 @@ struct apply_todo {
 	uint64_t flush_requested;
 };
 
+/* Return true if a job can run now. The caller holds a->lock. */
+static bool apply_has_job(const struct apply *a)
+{
+	return !list_empty(&a->jobs) ||
+	       (a->later.fn && a->group.state == GROUP_NONE);
+}
+
 /* Wait for work or for the commit to be due, and take the work. All of it is
  * taken under one lock, so todo includes every entry that was pushed before one
  * of its marks or before its flush. */
@@ -705,7 +751,7 @@ static void apply_wait(struct apply *a, struct apply_todo *todo)
 	pthread_mutex_lock(&a->lock);
 	while (list_empty(&a->queue) && a->flush_requested == a->flush_done &&
 	       list_empty(&a->marks) && list_empty(&a->swaps) &&
-	       list_empty(&a->jobs) && !a->stop && !apply_is_due(a))
+	       !apply_has_job(a) && !a->stop && !apply_is_due(a))
 		apply_idle(
 		    a, a->group.state == GROUP_OPEN ? apply_due_ns(a) : 0);
 	list_init(&todo->entries);
@@ -923,6 +969,8 @@ static void apply_run_entries(struct apply *a, struct list *entries)
 		if (tally_clock_mono_ns() >= apply_limit_ns(a))
 			apply_commit(a);
 		atomic_store(&a->is_in_large_entry, false);
+		if (atomic_load(&a->is_loan_wanted))
+			apply_offer_loan(a);
 	}
 	apply_check_drained(a);
 }
@@ -975,6 +1023,8 @@ static void *apply_main(void *arg)
 		apply_run_marks(a, &todo);
 		if (todo.has_job)
 			apply_run_job(a);
+		if (a->group.state == GROUP_NONE)
+			apply_run_later(a);
 		pthread_mutex_lock(&a->lock);
 		is_due = apply_is_due(a);
 		stop = a->stop && list_empty(&a->queue);

@@ -228,6 +228,9 @@ const struct peer_info *peer_info_find(
  * visible locally, or 0 if unknown. A read index refreshes it every
  * CLUSTER_STATUS_MS. Any thread. */
 int64_t cluster_fresh_since(struct cluster *cl);
+/* Likewise for writes that are in effect (apply_effective), but perhaps not in
+ * snapshots yet. This measures the node's lag, however rarely it commits. */
+int64_t cluster_current_since(struct cluster *cl);
 /* Copy the alarms that another member last reported to out, and return their
  * number, which is 0 if it is unreachable. Any thread. */
 size_t cluster_alarms(

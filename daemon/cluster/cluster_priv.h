@@ -125,6 +125,13 @@ struct cluster_fresh {
 	int64_t since_ms;
 };
 
+/* How current one of this node's log indexes is. */
+struct cluster_staleness {
+	int64_t since_ms; /* of the newest read index that it has reached */
+	struct cluster_fresh pending[PEER_FRESH];
+	unsigned count;
+};
+
 struct peer_file;
 
 struct cluster {
@@ -146,10 +153,9 @@ struct cluster {
 	struct cluster_state state;
 	int64_t held_ms; /* last response from a held member; 0 = none lately */
 	/* Any thread writes the rest of this group, under the lock. */
-	int64_t fresh_ms;
-	struct cluster_fresh fresh[PEER_FRESH];
-	unsigned nfresh;
-	struct coverage_report chunks; /* see cluster_set_chunks */
+	struct cluster_staleness visible;   /* cluster_fresh_since */
+	struct cluster_staleness effective; /* cluster_current_since */
+	struct coverage_report chunks;      /* see cluster_set_chunks */
 	int64_t chunks_until_ms;
 
 	atomic_bool is_draining;      /* any thread */

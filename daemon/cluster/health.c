@@ -23,7 +23,7 @@ enum {
  * raises no alarm. A node without such contact becomes stale a little later. */
 static void health_check_lag(struct cluster *cl, int64_t now_ms)
 {
-	int64_t fresh_ms = cluster_fresh_since(cl);
+	int64_t fresh_ms = cluster_current_since(cl);
 	int64_t limit_ms = cl->opts.max_lag_ms;
 	int64_t lag_ms =
 	    cl->leader_ms -

@@ -41,7 +41,7 @@ struct cluster_self cluster_self(struct cluster *cl)
 
 	if (!cl)
 		return self;
-	fresh = cluster_fresh_since(cl);
+	fresh = cluster_current_since(cl);
 	is_leader = node_leads(cl->opts.node, &term);
 
 	pthread_mutex_lock(&cl->lock);

@@ -44,32 +44,62 @@ struct cluster_term {
 
 /* --- staleness */
 
-static void read_fresh(struct cluster *cl, uint64_t index, int64_t since_ms)
+/* Add a confirmed index. It replaces the newest one if there is no space, or if
+ * that follows its predecessor by less than spacing_ms. */
+static void staleness_add(
+    struct cluster_staleness *s, struct cluster_fresh fresh, int64_t spacing_ms)
 {
-	unsigned at;
+	const unsigned n = s->count;
+	const bool is_dense =
+	    spacing_ms && n >= 2 &&
+	    s->pending[n - 1].since_ms - s->pending[n - 2].since_ms <
+		spacing_ms;
+
+	if (n < PEER_FRESH && !is_dense)
+		s->count++;
+	s->pending[s->count - 1] = fresh;
+}
+
+/* Note that this node has reached index, and return s->since_ms. */
+static int64_t staleness_advance(
+    struct cluster *cl, struct cluster_staleness *s, uint64_t index)
+{
+	unsigned left = 0;
+	int64_t ms;
 
 	pthread_mutex_lock(&cl->lock);
-	at = cl->nfresh < PEER_FRESH ? cl->nfresh++ : PEER_FRESH - 1;
-	cl->fresh[at] = (struct cluster_fresh){index, since_ms};
+	for (unsigned i = 0; i < s->count; i++)
+		if (s->pending[i].index > index)
+			s->pending[left++] = s->pending[i];
+		else if (s->pending[i].since_ms > s->since_ms)
+			s->since_ms = s->pending[i].since_ms;
+	s->count = left;
+	ms = s->since_ms;
+	pthread_mutex_unlock(&cl->lock);
+	return ms;
+}
+
+static void read_fresh(struct cluster *cl, uint64_t index, int64_t since_ms)
+{
+	const struct cluster_fresh fresh = {index, since_ms};
+
+	pthread_mutex_lock(&cl->lock);
+	staleness_add(&cl->effective, fresh, 0);
+	/* These must span the time between two commits. */
+	staleness_add(&cl->visible, fresh, CLUSTER_STATUS_MS);
 	pthread_mutex_unlock(&cl->lock);
 }
 
 int64_t cluster_fresh_since(struct cluster *cl)
 {
-	uint64_t visible = apply_visible(cl->opts.apply);
-	unsigned left = 0;
-	int64_t ms;
+	return staleness_advance(
+	    cl, &cl->visible, apply_visible(cl->opts.apply));
+}
 
-	pthread_mutex_lock(&cl->lock);
-	for (unsigned i = 0; i < cl->nfresh; i++)
-		if (cl->fresh[i].index > visible)
-			cl->fresh[left++] = cl->fresh[i];
-		else if (cl->fresh[i].since_ms > cl->fresh_ms)
-			cl->fresh_ms = cl->fresh[i].since_ms;
-	cl->nfresh = left;
-	ms = cl->fresh_ms;
-	pthread_mutex_unlock(&cl->lock);
-	return ms;
+int64_t cluster_current_since(struct cluster *cl)
+{
+	return staleness_advance(
+	    cl, &cl->effective, apply_effective(cl->opts.apply));
 }
 
 /* --- rounds */

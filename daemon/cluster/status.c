@@ -40,7 +40,7 @@ struct cluster_status_call {
 
 static bool status_is_ready(struct cluster *cl, const struct node_view *v)
 {
-	int64_t fresh = cluster_fresh_since(cl);
+	int64_t fresh = cluster_current_since(cl);
 
 	if (cluster_is_diverged(&cl->state) ||
 	    cl->state.listing == CLUSTER_REMOVED ||

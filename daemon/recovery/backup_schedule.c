@@ -158,7 +158,7 @@ static bool is_current(struct host *h, const struct node_view *view)
 	if (view->is_leader)
 		return view->ready;
 	return h->parts.cluster &&
-	       tally_clock_mono_ms() - cluster_fresh_since(h->parts.cluster) <
+	       tally_clock_mono_ms() - cluster_current_since(h->parts.cluster) <
 		   LAG_MAX_MS;
 }
 

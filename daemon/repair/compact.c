@@ -145,7 +145,7 @@ static void compact_catch_up(struct compact *c)
 {
 	int64_t since_ms = tally_clock_mono_ms();
 
-	while (cluster_fresh_since(c->opts.cluster) < since_ms &&
+	while (cluster_current_since(c->opts.cluster) < since_ms &&
 	       tally_clock_mono_ms() - since_ms < COMPACT_CATCH_UP_MS &&
 	       compact_sleep(c, CLUSTER_TICK_MS))
 		;

@@ -29,7 +29,9 @@ struct audit_node {
 	struct apply *apply; /* while that thread runs */
 	struct store *store; /* after it has stopped */
 	uint64_t node_id;
-	const struct audit_anchor *anchor; /* being stored */
+
+	pthread_mutex_t anchor_lock; /* never held while waiting */
+	struct audit_anchor anchor;  /* the newest */
 };
 
 struct audit *audit_node_trail(struct host *h)
@@ -50,22 +52,33 @@ static void add(
 
 static int store_anchor(struct store *store, void *arg)
 {
-	const struct audit_node *a = arg;
+	struct audit_node *a = arg;
+	struct audit_anchor anchor;
 
-	return audit_anchor_set(store, a->node_id, a->anchor);
+	(void)pthread_mutex_lock(&a->anchor_lock);
+	anchor = a->anchor;
+	(void)pthread_mutex_unlock(&a->anchor_lock);
+	return audit_anchor_set(store, a->node_id, &anchor);
 }
 
-static int on_anchor(const struct audit_anchor *anchor, void *arg)
+static int on_anchor(
+    const struct audit_anchor *anchor, bool is_urgent, void *arg)
 {
 	struct audit_node *a = arg;
-	int err = TALLY_EAGAIN;
+	int err = 0;
 
+	(void)pthread_mutex_lock(&a->anchor_lock);
+	a->anchor = *anchor;
+	(void)pthread_mutex_unlock(&a->anchor_lock);
 	(void)pthread_mutex_lock(&a->lock);
-	a->anchor = anchor;
-	if (a->apply)
+	if (a->apply && is_urgent)
 		err = apply_call(a->apply, store_anchor, a);
+	else if (a->apply)
+		apply_call_later(a->apply, store_anchor, a);
 	else if (a->store)
 		err = store_anchor(a->store, a);
+	else
+		err = TALLY_EAGAIN;
 	(void)pthread_mutex_unlock(&a->lock);
 	return err;
 }
@@ -194,6 +207,7 @@ static int on_open(struct host *h, void *state, struct tally_errmsg *msg)
 	int err;
 
 	(void)pthread_mutex_init(&a->lock, NULL);
+	(void)pthread_mutex_init(&a->anchor_lock, NULL);
 	if (!conf->audit.max_bytes)
 		return 0;
 	err = audit_anchor_get(h->opts.store, h->opts.node_id, &opts.anchor);
@@ -226,6 +240,7 @@ static void on_close(struct host *h, void *state)
 	for (int i = 0; i < CONF_FIELDS; i++)
 		tally_buf_fini(&a->settings[i]);
 	(void)pthread_mutex_destroy(&a->lock);
+	(void)pthread_mutex_destroy(&a->anchor_lock);
 }
 
 const struct service audit_node_service = {

@@ -26,7 +26,8 @@ enum {
 	AUDIT_BATCH_BYTES = 1 << 16,
 	AUDIT_WAIT_MS = 100, /* maximum delay of a partial batch */
 	AUDIT_SYNC_MS = 1000,
-	/* Repeat an unchanged anchor, since the store may have been replaced.
+	/* Repeat an unchanged anchor, since the store may have been replaced,
+	 * or have been full when a delayed anchor was due.
 	 */
 	AUDIT_REPEAT_MS = 10000,
 };
@@ -51,7 +52,7 @@ struct audit {
 	uint64_t file_first;         /* first line of fd */
 	struct audit_anchor written; /* `first` is unused */
 	struct audit_anchor anchor;  /* what has been synced */
-	bool is_anchored;            /* on_anchor has stored that */
+	bool is_anchored;            /* on_anchor has accepted that */
 	tally_nsec synced_ns;
 	_Atomic tally_nsec discarded_ns; /* see audit_discarded_ns */
 
@@ -78,14 +79,15 @@ static void audit_fail(struct audit *a, const char *what, int sys)
 }
 
 /* Make the written lines durable, and only then anchor them. */
-static void audit_sync(struct audit *a)
+static void audit_sync(struct audit *a, bool is_urgent)
 {
 	if (a->written.last != a->anchor.last && fdatasync(a->fd) == 0) {
 		a->written.first = a->anchor.first;
 		a->anchor = a->written;
 	}
-	a->is_anchored = !a->opts.on_anchor || !a->anchor.last ||
-			 a->opts.on_anchor(&a->anchor, a->opts.arg) == 0;
+	a->is_anchored =
+	    !a->opts.on_anchor || !a->anchor.last ||
+	    a->opts.on_anchor(&a->anchor, is_urgent, a->opts.arg) == 0;
 	a->synced_ns = tally_clock_mono_ns();
 }
 
@@ -110,7 +112,7 @@ static void audit_trim(struct audit *a, uint64_t max_bytes)
 		a->anchor.first = old < n && files[old] != UINT64_MAX
 				      ? files[old]
 				      : a->file_first;
-		audit_sync(a);
+		audit_sync(a, true);
 	}
 	for (size_t i = 0; i < old; i++) {
 		audit_path(a->dir, files[i], path);
@@ -226,7 +228,7 @@ static void *audit_main(void *arg)
 			a->written = tip;
 		tally_buf_fini(&out);
 		if (stop || tally_clock_mono_ns() >= audit_sync_due(a))
-			audit_sync(a);
+			audit_sync(a, stop);
 	}
 	return NULL;
 }

@@ -50,8 +50,10 @@ struct audit_opts {
 	uint64_t min_free_bytes;
 	struct audit_anchor anchor; /* as last stored */
 	/* Optional. Store the anchor, which may be unchanged. Runs on the
-	 * background thread and may block. A failure is retried. */
-	int (*on_anchor)(const struct audit_anchor *anchor, void *arg);
+	 * background thread and may block. A failure is retried. Unless
+	 * is_urgent, it may return first and store a copy later. */
+	int (*on_anchor)(
+	    const struct audit_anchor *anchor, bool is_urgent, void *arg);
 	void *arg;
 };
 

@@ -58,6 +58,11 @@ uint64_t fsm_lock_events(const struct fsm *f)
 	return f->lock_events;
 }
 
+uint64_t fsm_lease_starts(const struct fsm *f)
+{
+	return f->lease_starts;
+}
+
 bool fsm_is_local(int err)
 {
 	return err == TALLY_EIO || err == TALLY_ECORRUPT ||

@@ -92,6 +92,8 @@ uint32_t fsm_log_format(const struct store_state *st);
 /* Return a local counter that increases whenever a wait is granted or a session
  * ends. */
 uint64_t fsm_lock_events(const struct fsm *f);
+/* Likewise whenever a session is opened or renewed. */
+uint64_t fsm_lease_starts(const struct fsm *f);
 
 /* Set in the expiry index keys of cache entries, so that they sort last. */
 static const uint64_t FSM_EXPIRY_CACHE = (uint64_t)1 << 63;

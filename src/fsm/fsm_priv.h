@@ -78,6 +78,7 @@ struct fsm {
 	struct tally_buf chunks; /* scratch for the list of a replaced blob */
 	struct fsm_locks locks;
 	uint64_t lock_events;
+	uint64_t lease_starts;
 	bool has_expired; /* some entry is overdue at this log entry's time */
 	fsm_touch_fn on_touch; /* may be NULL */
 	void *touch_arg;

@@ -7,7 +7,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tallytest import RAW, Node, SlowClient, seed, wait_for
+from tallytest import RAW, Cluster, Node, SlowClient, seed, wait_for
 
 NAMES = ["a", "b", "a/b", "a/c", "b/a", "a/b/a", "a/b/c", "b/a/b", "c"]
 
@@ -129,8 +129,31 @@ def test_reading_a_changed_path_forces_no_commit(sandbox):
         assert api.get(f"get?key=d/{i}")["data"] == "x"
     api.post("fs/rename?from=d&to=e")
     api.expect(404, "GET", f"fs/stat?path=d/{i}")
-    # The daemon commits for a read that has waited for 20 ms (BORROW_MS).
-    assert node.metric("tally_fsm_commit_ops_count") < 30 + (time.monotonic() - began) / 0.02
+    # A pause of 100 ms between two writes causes a commit.
+    assert node.metric("tally_fsm_commit_ops_count") < 10 + (time.monotonic() - began) / 0.1
+
+
+def test_sustained_writes_are_committed_rarely_and_are_no_lag(sandbox):
+    """Neither reads of one path nor the audit trail's anchor add to the periodic commits."""
+    # With this delay, only a pause of a second counts as one.
+    cluster = Cluster(sandbox, config={"commit_delay_us": 1000000}).start()
+    leader, follower = cluster.leader(), cluster.followers()[0]
+
+    def commits():
+        return [node.metric("tally_fsm_commit_ops_count") for node in (leader, follower)]
+
+    def write_and_read(consistency):
+        writer, reader = leader.client(), follower.client()
+        while time.monotonic() < began + 6:
+            revision = writer.post("set?key=k", b"x")["revision"]
+            reader.get(f"get?key=k&consistency={consistency}&min_revision={revision}")
+
+    began, before, logged = time.monotonic(), commits(), len(follower.log())
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(write_and_read, ["linearizable", "local", "bounded:1", "bounded:500"]))
+    for first, last in zip(before, commits()):
+        assert last - first <= 2 + (time.monotonic() - began) / 2
+    assert "lags the leader" not in follower.log()[logged:]
 
 
 def test_watchers_and_lock_waiters_force_no_commit(sandbox):

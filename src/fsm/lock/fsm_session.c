@@ -158,6 +158,7 @@ int fsm_session_new(
 	err = session_write(c, &s);
 	if (!err)
 		err = fsm_counter_add(c->txn, FSM_COUNT_SESSIONS, s.tenant, 1);
+	c->fsm->lease_starts++;
 	return err ? err : fsm_lock_count(c, 1, 0, 0);
 }
 
@@ -213,6 +214,7 @@ static int session_renew(
     struct fsm_ctx *c, struct fsm_session *s, struct cmd_result *r)
 {
 	s->s.renewals++;
+	c->fsm->lease_starts++;
 	r->number = s->s.held;
 	r->has_number = true;
 	return session_write(c, &s->s);

@@ -32,8 +32,9 @@ static void on_close(void)
 	free(dir);
 }
 
-static int on_anchor(const struct audit_anchor *new, void *arg)
+static int on_anchor(const struct audit_anchor *new, bool is_urgent, void *arg)
 {
+	(void)is_urgent;
 	(void)arg;
 	anchor = *new;
 	return 0;
