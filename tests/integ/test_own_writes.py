@@ -145,7 +145,7 @@ def test_sustained_writes_are_committed_rarely_and_are_no_lag(sandbox):
     def write_and_read(consistency):
         writer, reader = leader.client(), follower.client()
         while time.monotonic() < began + 6:
-            revision = writer.post("set?key=k", b"x")["revision"]
+            revision = writer.post("fs/write?path=k", b"x")["revision"]
             reader.get(f"get?key=k&consistency={consistency}&min_revision={revision}")
 
     began, before, logged = time.monotonic(), commits(), len(follower.log())
