@@ -568,14 +568,16 @@ static bool get_space(struct fs *fs, struct caller *c, bool may_reuse,
  * close(2): no quorum, no bucket, or no space in the quota.
  *
  * Programs that copy trees create files with O_EXCL, and do check close(2). For
- * them, the creation has shown a quorum, and a recent answer that there is no
- * quota suffices. */
+ * them, the creation has shown a quorum, the feed shows a removal, and a recent
+ * answer that there is no quota suffices. */
 static int check_store(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	struct remote_blob_space space;
-	const bool is_new =
-	    is_recent(b->created_ms) && remote_is_writable(fs->remote);
+	struct tally_attr attr;
+	const bool is_new = is_recent(b->created_ms) &&
+			    attr_cache_get(fs, n, &attr) &&
+			    remote_is_writable(fs->remote);
 	int err = is_new ? 0 : load(fs, c, n, VERIFY_QUORUM);
 	const bool is_known = !err && get_space(fs, c, is_new, &space);
 

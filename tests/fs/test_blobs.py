@@ -146,6 +146,7 @@ def test_new_blob_is_usable_after_its_removal(here, changer):
     for _ in range(2):
         with opened(f"{here}/{name}", os.O_RDWR | os.O_CREAT | os.O_EXCL) as fd:
             os.unlink(f"{changer}/{name}")
+            here.catch_up()  # or else close() may report that the data is not stored
             os.write(fd, b"only here")
             assert os.pread(fd, 99, 5) == b"here"
 

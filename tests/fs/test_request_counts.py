@@ -2,6 +2,7 @@
 """How many requests the everyday shell commands send to the daemon. Each is a round trip, and
 counts show a regression that times would hide."""
 import os
+import time
 
 import pytest
 
@@ -44,6 +45,7 @@ def test_requests_of_a_command(mount, command, limit):
 
 
 FILES = 96
+PAUSE_S = 0.02  # FILLING_PAUSE_MS in fs/core/attr_cache.c
 # Requests per file, for values and for blobs. Each command runs in the state left by the last.
 BUDGETS = [
     ('cp -r "$0/tree" copied', 2.3, 4.3),
@@ -72,24 +74,25 @@ def test_requests_for_a_tree(request, sandbox, kind, space):
     for n in range(FILES):
         os.utime(sandbox.write(f"tree/{n}", f"x{n}\n"), (1, 1))
     run("tar", "cf", "tree.tar", "--owner=:1234", "tree", cwd=sandbox.dir)
-    # A stall of the machine costs requests, so each budget must be met in one of the rounds.
-    counts = {row: [] for row in BUDGETS}
-    for attempt in range(4):
-        top = mount.path / space / f"round{attempt}/b/c"
+
+    def commands_over_budget(name, allows_pauses):
+        top = mount.path / space / name / "b/c"
         top.mkdir(parents=True)
-        missed = {}
-        for row in BUDGETS:
-            command, for_values, for_blobs = row
+        missed = []
+        for command, for_values, for_blobs in BUDGETS:
             budget = for_blobs if space == "blobs" else for_values
-            before = requests(mount.node)
+            before, began = requests(mount.node), time.monotonic()
             run("sh", "-ec", command, sandbox.dir, cwd=top)
-            counts[row].append(round((requests(mount.node) - before) / FILES, 1))
-            if budget and min(counts[row]) > budget:
-                missed[row] = counts[row]
-        if not missed:
-            break
-    print(kind, space, *counts.values())
-    assert not missed
+            pauses = (time.monotonic() - began) // PAUSE_S if allows_pauses else 0
+            count = round((requests(mount.node) - before - pauses) / FILES, 1)
+            print(name, command, count)
+            if budget and count > budget:
+                missed.append((command, count))
+        return missed
+
+    # On a busy machine, each pause can cost a request.
+    if commands_over_budget("exact", False):
+        assert not commands_over_budget("lenient", True)
 
 
 def test_an_unused_namespace_has_no_feed(sandbox, node):
