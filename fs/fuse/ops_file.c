@@ -47,7 +47,9 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 {
 	struct open_request *rq = arg;
 	int flags = rq->flags, err = flags & O_TRUNC ? ops_fence(o, NULL) : 0;
+	struct tally_attr checked;
 
+	attr_cache_last(n, &checked);
 	if (!err)
 		err = ops_authorize(o, n, o->open_rights);
 	if (!err && !(flags & O_CREAT))
@@ -60,8 +62,17 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 			    &(struct remote_setattr){.set = REMOTE_SET_SIZE});
 		flags &= ~O_TRUNC;
 	}
-	return err ? err
-		   : handle_open(o->fs, &o->c, n, flags, NULL, &rq->handle);
+	if (!err)
+		err = handle_open(o->fs, &o->c, n, flags, NULL, &rq->handle);
+	if (err || flags & (O_CREAT | O_TRUNC))
+		return err;
+	/* The open may have loaded data that is newer than the cached mode. */
+	if (ops_has_lost_rights(o, n, &checked)) {
+		handle_release(o->fs, &o->c, rq->handle);
+		rq->handle = NULL;
+		return TALLY_EACCES;
+	}
+	return 0;
 }
 
 static void describe(

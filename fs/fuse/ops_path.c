@@ -71,6 +71,20 @@ int ops_authorize(struct ops_call *o, struct inode *n, unsigned rights)
 	return rights & ~rights_of(o, &attr) ? TALLY_EACCES : 0;
 }
 
+bool ops_has_lost_rights(
+    struct ops_call *o, struct inode *n, const struct tally_attr *checked)
+{
+	struct tally_attr now;
+
+	attr_cache_last(n, &now);
+	if (o->c.uid == 0 || n->space == SPACE_VIRTUAL)
+		return false;
+	if (now.mode == checked->mode && now.uid == checked->uid &&
+	    now.gid == checked->gid)
+		return false;
+	return o->open_rights & ~rights_of(o, &now);
+}
+
 /* Call fn once more, for a request other than an open that has found n stale.
  */
 static int run_stale(

@@ -43,6 +43,10 @@ void ops_load_groups(struct ops_call *o);
  * daemon cannot check this, because all users share the mount's caches. */
 int ops_check_reader(
     struct ops_call *o, const struct inode *n) TALLY_MUST_CHECK;
+/* Return true if n's mode or owner is no longer the one that the kernel has
+ * checked, and now denies o->open_rights. */
+bool ops_has_lost_rights(
+    struct ops_call *o, struct inode *n, const struct tally_attr *checked);
 /* Check that the caller has a role that may change n. The daemon cannot check
  * this for locks, which belong to the mount's session, or for buffered writes,
  * which share one commit; and it would refuse a truncation only after close(2).

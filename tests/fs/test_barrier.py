@@ -8,7 +8,8 @@ import select
 import pytest
 
 from tallytest import DEADLINE_S, wait_for
-from tallytest.files import get, opened, put
+from tallytest.client import acting_as
+from tallytest.files import APPEND, get, opened, outcome, put
 from tallytest.mount import Mount, start_proxy
 
 
@@ -16,7 +17,9 @@ from tallytest.mount import Mount, start_proxy
 def here(module_sandbox, shared_node):
     """A mount whose change feed is late."""
     proxy = start_proxy(module_sandbox, shared_node, PROXY_FEED_DELAY_MS=100)
-    return Mount(module_sandbox, shared_node, "here", source=proxy).start().wait_until_caching()
+    options = ["allow_other"] if os.geteuid() == 0 else []
+    mount = Mount(module_sandbox, shared_node, "here", *options, source=proxy)
+    return mount.start().wait_until_caching()
 
 
 def ways_to_lock(top):
@@ -158,3 +161,18 @@ def test_expiry_needs_no_feed(here, there, space):
     here.catch_up()
     wait_for(lambda: is_shown() and here.stored(space, "brief") is None, "the expiry")
     assert is_shown() == [False, False]
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("space", ["keys", "blobs", "cache"])
+def test_a_cached_mode_gives_no_access_to_newer_data(module_sandbox, here, there, space):
+    module_sandbox.dir.chmod(0o755)
+    near, far = (f"{mount}/{space}/closed" for mount in (here, there))
+    put(far, b"public")
+    here.catch_up()
+    with acting_as(1234, []):
+        assert get(near) == b"public"
+    os.chmod(far, 0o600)
+    put(far, b"secret", APPEND)
+    with acting_as(1234, []):
+        assert outcome(get, near) in (b"public", "EACCES")
