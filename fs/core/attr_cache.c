@@ -247,6 +247,32 @@ bool attr_cache_catch_up(
 	return false;
 }
 
+/* An implicit parent may appear or disappear with the entry at path. */
+static bool has_explicit_parent(
+    struct fs *fs, enum inode_space space, struct tally_bytes path)
+{
+	struct inode *dir;
+	bool is_exact, is_explicit;
+
+	path.len = tally_path_parent(path);
+	dir = inode_nearest(fs->inodes, space, path, &is_exact);
+	is_explicit = dir && is_exact && !dir->row &&
+		      dir->kind == TALLY_KIND_DIR &&
+		      inode_is_addressable(dir->ino) &&
+		      !inode_is_detached(fs->inodes, dir);
+	inode_put(fs->inodes, dir);
+	return is_explicit;
+}
+
+void attr_cache_record_path(struct fs *fs, enum inode_space space,
+    uint64_t revision, struct tally_bytes path, bool is_name)
+{
+	if (is_name && has_explicit_parent(fs, space, path))
+		invalidation_map_add_child(fs->cache[space], revision, path);
+	else
+		invalidation_map_add(fs->cache[space], revision, path, is_name);
+}
+
 void attr_cache_record_change(struct fs *fs, const struct caller *c,
     struct inode *n, const char *name, bool is_name)
 {
@@ -258,7 +284,7 @@ void attr_cache_record_change(struct fs *fs, const struct caller *c,
 		/* The feed knows the path. */
 		(void)attr_cache_catch_up(fs, c, n->space);
 	else
-		invalidation_map_add(fs->cache[n->space], c->seen.revision,
+		attr_cache_record_path(fs, n->space, c->seen.revision,
 		    tally_bytes_str(at.path), is_name);
 }
 

@@ -49,6 +49,10 @@ bool attr_cache_is_absent(struct fs *fs, struct inode *dir, const char *name);
 /* Return the revision that a read of n, or of name in it, must reflect. */
 uint64_t attr_cache_min_revision(
     struct fs *fs, struct inode *n, const char *name);
+/* Invalidate what a change of path at revision affects. is_name says that the
+ * name was added or removed. The namespace must have a cache. */
+void attr_cache_record_path(struct fs *fs, enum inode_space space,
+    uint64_t revision, struct tally_bytes path, bool is_name);
 /* Wait briefly until the feed has reported every change that this mount has
  * seen. If it does not, everything cached becomes invalid. */
 bool attr_cache_catch_up(

@@ -128,7 +128,7 @@ static void apply_path(
 	struct inode *n;
 	bool exact;
 
-	invalidation_map_add(f->map, f->revision, path, is_name);
+	attr_cache_record_path(f->fs, f->space, f->revision, path, is_name);
 	n = inode_nearest(t, f->space, path, &exact);
 	while (n && (exact || is_name)) {
 		struct inode *parent = NULL;

@@ -35,8 +35,8 @@ enum {
 	MALFORMED_PAUSE_MS = 60000, /* between warnings */
 	PARKED_MAX = 4,
 	CHUNK_THREADS = 64,
-	READERS = 16,     /* users whose right to read is remembered */
-	READER_MS = 1000, /* for this long */
+	ROLE_USERS = 16, /* users whose role is remembered */
+	ROLE_MS = 1000,  /* for this long */
 };
 
 enum outage {
@@ -76,10 +76,10 @@ struct remote {
 	bool wants_poll;
 	tally_msec polled_ms;
 	struct remote_space space;
-	struct reader {
+	struct role_check {
 		uint32_t uid;
 		tally_msec checked_ms; /* 0 = unused */
-	} readers[READERS];
+	} role_checks[REMOTE_ROLES][ROLE_USERS];
 };
 
 int remote_new(const struct remote_opts *opts, struct remote **out,
@@ -768,22 +768,36 @@ uint64_t remote_rollbacks(struct remote *r)
 	return tally_rollbacks(r->t);
 }
 
+bool remote_had_role(struct remote *r, uint32_t uid, enum remote_role role)
+{
+	struct role_check last;
+
+	(void)pthread_mutex_lock(&r->lock);
+	last = r->role_checks[role][uid % ROLE_USERS];
+	(void)pthread_mutex_unlock(&r->lock);
+	return last.checked_ms && last.uid == uid &&
+	       tally_clock_mono_ms() - last.checked_ms < ROLE_MS;
+}
+
+void remote_record_role(
+    struct remote *r, uint32_t uid, enum remote_role role, tally_msec asked_ms)
+{
+	(void)pthread_mutex_lock(&r->lock);
+	r->role_checks[role][uid % ROLE_USERS] =
+	    (struct role_check){.uid = uid, .checked_ms = asked_ms};
+	(void)pthread_mutex_unlock(&r->lock);
+}
+
 int remote_check_reader(struct remote *r, struct caller *c)
 {
 	struct tally_request call = {
 	    .method = "GET", .target = "/db/api/v1/ping", .is_read = true};
-	struct reader *slot = &r->readers[c->uid % READERS];
 	const tally_msec now_ms = tally_clock_mono_ms();
 	struct tally_response a;
 	struct caller user;
-	bool is_recent;
 	int err;
 
-	(void)pthread_mutex_lock(&r->lock);
-	is_recent = slot->checked_ms && slot->uid == c->uid &&
-		    now_ms - slot->checked_ms < READER_MS;
-	(void)pthread_mutex_unlock(&r->lock);
-	if (is_recent)
+	if (remote_had_role(r, c->uid, REMOTE_READER))
 		return 0;
 	user = *c;
 	user.identity = CALLER_USER;
@@ -795,9 +809,7 @@ int remote_check_reader(struct remote *r, struct caller *c)
 		c->msg = user.msg;
 		return err;
 	}
-	(void)pthread_mutex_lock(&r->lock);
-	*slot = (struct reader){.uid = c->uid, .checked_ms = now_ms};
-	(void)pthread_mutex_unlock(&r->lock);
+	remote_record_role(r, c->uid, REMOTE_READER, now_ms);
 	return 0;
 }
 

@@ -542,12 +542,15 @@ int remote_blob_space(
 
 int remote_check_writer(struct remote *r, struct caller *c)
 {
+	const tally_msec now_ms = tally_clock_mono_ms();
 	struct caller user = *c;
 	const char *role;
 	struct remote_call k;
 	cJSON *json;
 	int err;
 
+	if (remote_had_role(r, c->uid, REMOTE_WRITER))
+		return 0;
 	user.identity = CALLER_USER;
 	call_init(&k, "GET", "ping", NULL);
 	err = call_for_json(r, &user, &k, &json);
@@ -562,5 +565,7 @@ int remote_check_writer(struct remote *r, struct caller *c)
 		    "tally.yaml(5)",
 		    c->uid);
 	cJSON_Delete(json);
+	if (!err)
+		remote_record_role(r, c->uid, REMOTE_WRITER, now_ms);
 	return err == TALLY_EAGAIN ? TALLY_ENOQUORUM : err;
 }

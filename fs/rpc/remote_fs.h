@@ -194,7 +194,7 @@ int remote_commit(struct remote *r, struct caller *c,
     bool in_place, const char *id, struct tally_attr *out) TALLY_MUST_CHECK;
 
 /* Ask the daemon for the role of c's user. Returns TALLY_EPERM unless that role
- * permits writes. */
+ * permits writes. A success is reused for a second. */
 int remote_check_writer(struct remote *r, struct caller *c) TALLY_MUST_CHECK;
 
 struct remote_blob_space {

@@ -5,6 +5,7 @@
 #ifndef TALLY_FS_RPC_REMOTE_PRIV_H
 #define TALLY_FS_RPC_REMOTE_PRIV_H
 
+#include "base/clock.h"
 #include "client/client.h"
 #include "fs/rpc/remote.h"
 
@@ -17,5 +18,13 @@ int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
 /* Send a read as linearizable, and again as local if there is no quorum. */
 int remote_run_fresh(struct remote *r, struct caller *c,
     struct tally_request *call, struct tally_response *a) TALLY_MUST_CHECK;
+
+enum remote_role { REMOTE_READER, REMOTE_WRITER, REMOTE_ROLES };
+
+/* Record that the daemon confirmed a user's role in a request sent at asked_ms,
+ * which is monotonic; return true if it did so within the last second. */
+void remote_record_role(
+    struct remote *r, uint32_t uid, enum remote_role role, tally_msec asked_ms);
+bool remote_had_role(struct remote *r, uint32_t uid, enum remote_role role);
 
 #endif

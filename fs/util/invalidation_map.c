@@ -119,6 +119,17 @@ void invalidation_map_add(struct invalidation_map *m, uint64_t revision,
 	}
 }
 
+void invalidation_map_add_child(
+    struct invalidation_map *m, uint64_t revision, struct tally_bytes path)
+{
+	invalidation_map_add(m, revision, path, false);
+	path.len = tally_path_parent(path);
+	advance(&m->below[slot_of(path)], revision);
+	/* The listing above the directory includes its times. */
+	path.len = tally_path_parent(path);
+	advance(&m->child[slot_of(path)], revision);
+}
+
 void invalidation_map_raise(struct invalidation_map *m, uint64_t revision)
 {
 	advance(&m->latest, revision);

@@ -39,6 +39,10 @@ bool invalidation_map_is_on(struct invalidation_map *m);
  * directories above it have changed too. */
 void invalidation_map_add(struct invalidation_map *m, uint64_t revision,
     struct tally_bytes path, bool is_name);
+/* Record that a name was added to or removed from a directory that has a record
+ * of its own. The attributes of the directories above that one remain valid. */
+void invalidation_map_add_child(
+    struct invalidation_map *m, uint64_t revision, struct tally_bytes path);
 /* Record that every path may have changed. */
 void invalidation_map_raise(struct invalidation_map *m, uint64_t revision);
 /* Record that inode ino was renamed or removed; return when it last was. */

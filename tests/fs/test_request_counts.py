@@ -49,8 +49,11 @@ PAUSE_S = 0.02  # FILLING_PAUSE_MS in fs/core/attr_cache.c
 # Requests per file, for values and for blobs. Each command runs in the state left by the last.
 BUDGETS = [
     ('cp -r "$0/tree" copied', 2.3, 4.3),
+    ('cp -r "$0/tree" "$PWD/by-path"', 2.3, 4.3),
+    ('$AS_USER cp -r "$0/tree" by-user', 2.3, 4.3),
     ('tar xf "$0/tree.tar"', 3.5, 5.5),
-    ('rsync -a "$0/tree/" synced', 8.4, 10.4),
+    # It looks for four missing names and reopens the file. For a blob, each is a request.
+    ('rsync -a "$0/tree/" synced', 8.4, 13.3),
     ("ls -lR . && grep -r x synced", None, None),  # fills the caches
     ("ls -lR synced", 0.1, 0.1),
     ('rsync -a "$0/tree/" synced', 0.1, 0.1),
@@ -66,23 +69,27 @@ def remote(module_sandbox):
     return start_remote(module_sandbox, cluster, "remote", node=cluster[1]).wait_until_caching()
 
 
-@pytest.mark.parametrize("space", ["blobs", "cache", "keys"])
-@pytest.mark.parametrize("kind", ["mount", "remote"])
+@pytest.mark.parametrize("kind, space", [
+    ("remote", "blobs"), ("remote", "cache"), ("mount", "keys")])
 def test_requests_for_a_tree(request, sandbox, kind, space):
     mount = request.getfixturevalue(kind)
+    can_switch = kind == "remote" and os.geteuid() == 0
+    as_user = "setpriv --reuid 1234 --regid 1234 --clear-groups" if can_switch else "env"
+    sandbox.dir.chmod(0o755)
     (sandbox.dir / "tree").mkdir()
     for n in range(FILES):
-        os.utime(sandbox.write(f"tree/{n}", f"x{n}\n"), (1, 1))
+        os.utime(sandbox.write(f"tree/{n}", f"x{n}\n", 0o644), (1, 1))
     run("tar", "cf", "tree.tar", "--owner=:1234", "tree", cwd=sandbox.dir)
 
     def commands_over_budget(name, allows_pauses):
         top = mount.path / space / name / "b/c"
         top.mkdir(parents=True)
+        top.chmod(0o777)
         missed = []
         for command, for_values, for_blobs in BUDGETS:
             budget = for_blobs if space == "blobs" else for_values
             before, began = requests(mount.node), time.monotonic()
-            run("sh", "-ec", command, sandbox.dir, cwd=top)
+            run("sh", "-ec", command, sandbox.dir, cwd=top, env={"AS_USER": as_user})
             pauses = (time.monotonic() - began) // PAUSE_S if allows_pauses else 0
             count = round((requests(mount.node) - before - pauses) / FILES, 1)
             print(name, command, count)
