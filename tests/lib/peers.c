@@ -202,6 +202,11 @@ uint64_t apply_visible(struct apply *a)
 	return atomic_load(&a->visible);
 }
 
+uint64_t apply_effective(struct apply *a)
+{
+	return apply_visible(a);
+}
+
 uint64_t apply_visible_revision(struct apply *a)
 {
 	return atomic_load(&a->visible);
