@@ -144,6 +144,13 @@ static int finish_blob(struct upload *u)
 	return ensure_quorum(u, u->size, propose_blob);
 }
 
+/* For blob/commit with is_inline, which has set the target already. */
+static int finish_inline(struct upload *u)
+{
+	chunk_grant(u->transfer.request, u->hash);
+	return ensure_quorum(u, u->size, propose_blob);
+}
+
 static int finish_chunk(struct upload *u)
 {
 	struct request *r = u->transfer.request;
@@ -164,7 +171,7 @@ static int run_store(struct blob *b, struct transfer *t)
 {
 	struct upload *u = upload_of(t);
 
-	if (u->finish == finish_blob)
+	if (u->finish != finish_chunk)
 		return blob_put_deferred(
 		    b, tally_buf_bytes(&u->chunk), u->hash);
 	return blob_put(b, tally_buf_bytes(&u->chunk), u->hash);
@@ -198,7 +205,7 @@ static int on_hashed(struct transfer *t)
 
 	tally_buf_put(&items, u->hash, BLOB_HASH_LEN);
 	tally_buf_le32(&items, (uint32_t)u->chunk.len);
-	if (u->finish == finish_chunk) {
+	if (u->finish != finish_blob) {
 		chunk_grant(t->request, u->hash);
 		chunk_grant_put(t->request, u->hash, &items);
 	}
@@ -413,6 +420,43 @@ int handle_blob_retain(struct request *r, const struct blob_retain_args *a)
 	return err ? transfer_end(&u->transfer, err) : 0;
 }
 
+static int check_commit_body(
+    struct request *r, const struct blob_commit_args *a)
+{
+	if (a->is_inline) {
+		if (a->size && a->size <= BLOB_INLINE_MAX &&
+		    a->size == a->hashes.len)
+			return 0;
+		return request_fail(r, TALLY_EINVAL,
+		    "with \"is_inline\", the body must have \"size\" bytes, "
+		    "from 1 to %d",
+		    BLOB_INLINE_MAX);
+	}
+	if (a->hashes.len != blob_chunks(a->size) * BLOB_HASH_LEN)
+		return request_fail(r, TALLY_EINVAL,
+		    "the body must have one %d-byte hash for each 4 MiB of "
+		    "\"size\"",
+		    BLOB_HASH_LEN);
+	/* Otherwise the claim checks the grants. */
+	return transfer_checks_chunks(r) ? 0 : chunk_grant_check(r, a->hashes);
+}
+
+/* Start the first job of a commit. u may be freed unless this fails. */
+static int begin_commit(struct upload *u, const struct blob_commit_args *a)
+{
+	if (a->is_inline) {
+		u->finish = finish_inline;
+		u->is_received = true;
+		on_data(a->hashes, u);
+		return advance(u);
+	}
+	u->transfer.names_chunks = true;
+	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);
+	if (a->size && transfer_checks_chunks(u->transfer.request))
+		return claim_chunks(u, a->size, true);
+	return ensure_quorum(u, a->size, propose_blob);
+}
+
 int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 {
 	const uint64_t size_max = r->host->opts.conf->max_blob_size;
@@ -422,16 +466,10 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 	if (a->size > size_max)
 		return request_fail(r, TALLY_ETOOBIG,
 		    "\"size\" exceeds max_blob_size (%" PRIu64 ")", size_max);
-	if (a->hashes.len != blob_chunks(a->size) * BLOB_HASH_LEN)
-		return request_fail(r, TALLY_EINVAL,
-		    "the body must have one %d-byte hash for each 4 MiB of "
-		    "\"size\"",
-		    BLOB_HASH_LEN);
 	if (!a->has_key && !r->args.common.at)
 		return request_fail(
 		    r, TALLY_EINVAL, "argument \"key\" is missing");
-	/* Otherwise the claim checks the grants. */
-	err = transfer_checks_chunks(r) ? 0 : chunk_grant_check(r, a->hashes);
+	err = check_commit_body(r, a);
 	if (!err)
 		err = upload_begin(r, a->ttl, &u);
 	if (err)
@@ -444,11 +482,7 @@ int handle_blob_commit(struct request *r, const struct blob_commit_args *a)
 		err = propose_expect_revision(r, &u->cmd, a->revision);
 	u->cmd.set.in_place = a->in_place;
 	set_target(u, a->has_revision || r->headers.has_if_match);
-	u->transfer.names_chunks = true;
-	tally_buf_put(&u->hashes, a->hashes.p, a->hashes.len);
-	if (!err && a->size && transfer_checks_chunks(r))
-		err = claim_chunks(u, a->size, true);
-	else if (!err)
-		err = ensure_quorum(u, a->size, propose_blob);
+	if (!err)
+		err = begin_commit(u, a);
 	return err ? transfer_end(&u->transfer, err) : 0;
 }

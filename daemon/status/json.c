@@ -11,6 +11,7 @@
 #include "daemon/status/copies.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
+#include "wire/blob.h"
 
 /* --- Fields of both /status and /cluster */
 
@@ -118,6 +119,7 @@ static void put_storage(struct json_writer *w, const struct status *s)
 	json_end(w);
 	json_u64(w, "max_value_size", s->conf->max_value_size);
 	json_u64(w, "max_blob_size", s->conf->max_blob_size);
+	json_u64(w, "max_inline_blob_size", BLOB_INLINE_MAX);
 	json_u64(w, "blobs_grace_s", s->conf->blobs.grace_s);
 }
 

@@ -352,15 +352,39 @@ static int renew_grants(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
+static int send_commit(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_at *at, struct remote_commit *m, struct tally_attr *out)
+{
+	int err = remote_commit(fs->remote, c, at, m, out);
+
+	/* A failover has led to a node of 0.11.0. Both forms yield the same
+	 * command, so the idempotency key stays valid. */
+	if (err == TALLY_EINVAL && m->content.len) {
+		m->content.len = 0;
+		err = pending_upload(blob_of(n)->pending, c, &m->list);
+		if (!err)
+			err = remote_commit(fs->remote, c, at, m, out);
+	}
+	if (err == TALLY_EACCES && !renew_grants(fs, c, n))
+		err = remote_commit(fs->remote, c, at, m, out);
+	return err;
+}
+
 static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	bool replaces = b->edits.truncates && !b->edits.truncated_size;
-	struct blob_list list;
+	struct remote_commit m = {
+	    .revision = replaces ? 0 : b->base->attr.revision,
+	    .in_place = !b->is_replacement,
+	    .id = b->commit_id};
 	struct tally_attr attr;
 	struct remote_at at = {0};
-	int err = pending_upload(b->pending, c, &list);
+	int err = 0;
 
+	/* The first content of a small file needs only one round trip. */
+	if (!b->base || b->base->attr.size || !pending_inline(b->pending, &m))
+		err = pending_upload(b->pending, c, &m.list);
 	if (!err)
 		err = entry_address(fs, n, NULL, &at);
 	if (err)
@@ -368,16 +392,10 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 	if (!b->commit_id[0])
 		remote_new_id(fs->remote, b->commit_id);
 	attr_cache_set_replacing(n, b->is_replacement);
-	for (bool is_first = true;; is_first = false) {
-		err = remote_commit(fs->remote, c, &at, &list,
-		    replaces ? 0 : b->base->attr.revision, !b->is_replacement,
-		    b->commit_id, &attr);
-		if (err != TALLY_EACCES || !is_first || renew_grants(fs, c, n))
-			break;
-	}
+	err = send_commit(fs, c, n, &at, &m, &attr);
 	if (!err) {
 		entry_changed(fs, c, n, &attr);
-		err = set_base_to_list(n, &list, &attr);
+		err = set_base_to_list(n, &m.list, &attr);
 		incomplete_update(fs->incomplete, n->ino, b->base);
 	}
 	attr_cache_set_replacing(n, false);
@@ -456,24 +474,22 @@ static void blob_retain(struct fs *fs, struct caller *c, struct inode *n)
 	blob_of(n)->is_owed = false;
 }
 
-/* Store batched attributes. If they are the only change since the base, its
- * chunk list is still current, and the next commit need not conflict. */
-static int commit_batch(struct fs *fs, struct caller *c, struct inode *n)
+/* This mount has changed the attributes of n to attr. If
+ * that is the only change since the base, its chunk list is still current. It
+ * need not be read again, and the next commit need not conflict. */
+static void blob_keep_content(struct inode *n, const struct tally_attr *attr)
 {
 	const struct shared_buf *base = blob_of(n)->base;
-	const bool has_batch = entry_has_batch(n);
-	struct tally_attr attr;
 	struct blob_list list;
-	int err = entry_commit_batch(fs, c, n);
 
-	if (err || !has_batch || !base || inode_is_stale(n))
-		return err;
-	attr_cache_last(n, &attr);
-	if (attr.ino != base->attr.ino ||
-	    attr.version != base->attr.version + 1)
-		return 0;
+	if (!base || inode_is_stale(n) || blob_of(n)->commit_id[0])
+		return;
+	if (attr->ino != base->attr.ino ||
+	    attr->version != base->attr.version + 1)
+		return;
 	list = list_of_buf(base);
-	return set_base_to_list(n, &list, &attr);
+	/* Without memory, the old base remains and is found to be outdated. */
+	(void)set_base_to_list(n, &list, attr);
 }
 
 static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
@@ -502,7 +518,7 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 		end_edits(n);
 		(void)fs->invalidate(n->id, false);
 	}
-	return commit_batch(fs, c, n);
+	return entry_commit_batch(fs, c, n);
 }
 
 /* Commit for a system call that tells h's user whether the data is stored. */
@@ -1121,6 +1137,7 @@ const struct inode_ops blob_ops = {
     .open = blob_open,
     .rebind = entry_rebind,
     .free = blob_free,
+    .keep_content = blob_keep_content,
     .truncate = blob_truncate,
     .commit = blob_commit,
     .discard = blob_discard,

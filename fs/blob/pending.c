@@ -368,3 +368,20 @@ int pending_upload(struct pending *d, struct caller *c, struct blob_list *out)
 	    .hashes = d->hashes.p};
 	return err;
 }
+
+bool pending_inline(struct pending *d, struct remote_commit *out)
+{
+	struct buffer *b = d->current;
+
+	if (blob_chunks(d->size) != 1 ||
+	    d->size > remote_max_inline_blob(d->remote))
+		return false;
+	if (!b->is_dirty || b->index != 0 || d->has_long_tail)
+		return false;
+	/* The buffer stays dirty, since the commit may fail. */
+	out->content = chunk_of(d, b);
+	chunk_hash(out->content, hash_of(d, 0));
+	out->list =
+	    (struct blob_list){.size = d->size, .n = 1, .hashes = d->hashes.p};
+	return true;
+}

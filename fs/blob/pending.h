@@ -29,5 +29,8 @@ int pending_resize(
 /* Upload all changed chunks. *out is valid until d is changed. */
 int pending_upload(struct pending *d, struct caller *c,
     struct blob_list *out) TALLY_MUST_CHECK;
+/* If d is one changed chunk that a commit may carry, set out->list and
+ * out->content, and return true. They are valid until d is changed. */
+bool pending_inline(struct pending *d, struct remote_commit *out);
 
 #endif

@@ -78,10 +78,12 @@ struct inode_ops {
 	int (*rename)(
 	    struct fs *fs, struct caller *c, const struct inode_rename *r);
 
-	/* Regular files in the store; these can also be locked. The first four
+	/* Regular files in the store; these can also be locked. The first five
 	 * are called with the inode's I/O lock held. */
 	int (*truncate)(
 	    struct fs *fs, struct caller *c, struct inode *n, uint64_t size);
+	/* This mount has changed only n's attributes, to attr. May be NULL. */
+	void (*keep_content)(struct inode *n, const struct tally_attr *attr);
 	/* Store all deferred changes; see writeback.h. */
 	int (*commit)(struct fs *fs, struct caller *c, struct inode *n);
 	void (*discard)(struct fs *fs, struct inode *n);

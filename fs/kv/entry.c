@@ -245,19 +245,30 @@ void entry_keep_content(
 
 /* s must not include the size. */
 static int send_changes(struct fs *fs, struct caller *c, struct inode *n,
-    const struct remote_setattr *s)
+    const struct remote_setattr *s, struct tally_attr *out)
 {
-	struct tally_attr attr;
 	struct remote_at at;
 	int err = entry_address(fs, n, NULL, &at);
 
 	if (!err)
-		err = remote_setattr(fs->remote, c, &at, s, &attr);
+		err = remote_setattr(fs->remote, c, &at, s, out);
 	if (!err) {
-		entry_changed(fs, c, n, &attr);
-		entry_keep_content(fs, n, &attr);
+		entry_changed(fs, c, n, out);
+		entry_keep_content(fs, n, out);
 	}
 	return entry_check(fs, c, n, &at, err);
+}
+
+/* Like send_changes, with the I/O lock held. */
+static int store_changes(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setattr *s)
+{
+	struct tally_attr attr;
+	int err = send_changes(fs, c, n, s, &attr);
+
+	if (!err && n->ops->keep_content)
+		n->ops->keep_content(n, &attr);
+	return err;
 }
 
 int entry_drop_setid(struct fs *fs, struct caller *c, struct inode *n)
@@ -270,7 +281,8 @@ int entry_drop_setid(struct fs *fs, struct caller *c, struct inode *n)
 		return 0;
 	return send_changes(fs, c, n,
 	    &(struct remote_setattr){.set = REMOTE_SET_PERM,
-		.perm = attr.mode & ~(uint32_t)(S_ISUID | S_ISGID)});
+		.perm = attr.mode & ~(uint32_t)(S_ISUID | S_ISGID)},
+	    &attr);
 }
 
 bool entry_has_batch(struct inode *n)
@@ -301,7 +313,7 @@ void entry_discard_batch(struct fs *fs, struct inode *n)
 int entry_commit_batch(struct fs *fs, struct caller *c, struct inode *n)
 {
 	int err =
-	    entry_has_batch(n) ? send_changes(fs, c, n, &n->batch.changes) : 0;
+	    entry_has_batch(n) ? store_changes(fs, c, n, &n->batch.changes) : 0;
 
 	if (err == TALLY_ESTALE && !n->is_obsolete)
 		err = 0; /* the file was removed */
@@ -359,6 +371,18 @@ static int add_to_batch(struct fs *fs, struct caller *c, struct inode *n,
 	return 0;
 }
 
+/* After mkstemp(3), programs such as rsync set the mode that the file was
+ * created with. */
+static bool repeats_creation(struct inode *n, const struct remote_setattr *s)
+{
+	struct tally_attr attr;
+
+	attr_cache_last(n, &attr);
+	if (attr.version != 1 || entry_has_batch(n))
+		return false;
+	return s->set == REMOTE_SET_PERM && s->perm == attr.mode;
+}
+
 /* Change anything but the size, with the I/O lock held. */
 static int change_attr(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_setattr *s)
@@ -373,11 +397,11 @@ static int change_attr(struct fs *fs, struct caller *c, struct inode *n,
 		return 0;
 	}
 	if (can_batch(fs, c, n, s))
-		return add_to_batch(fs, c, n, s);
+		return repeats_creation(n, s) ? 0 : add_to_batch(fs, c, n, s);
 	/* A later commit must not overwrite what is set now. */
 	if ((s->set & SET_TIMES) || n->is_pending || entry_has_batch(n))
 		err = writeback_commit(fs, c, n);
-	return err ? err : send_changes(fs, c, n, s);
+	return err ? err : store_changes(fs, c, n, s);
 }
 
 int entry_setattr(struct fs *fs, struct caller *c, struct inode *n,

@@ -63,7 +63,7 @@ struct remote {
 	_Atomic unsigned parked;
 	_Atomic bool is_stopping;
 	_Atomic size_t max_value;
-	_Atomic uint64_t max_blob;
+	_Atomic uint64_t max_blob, max_inline_blob;
 	_Atomic unsigned grace_s;
 	_Atomic tally_msec outage_ms[OUTAGES]; /* its start; 0 = none */
 	_Atomic tally_msec local_until_ms;
@@ -629,6 +629,7 @@ static void apply_status(struct remote *r, const cJSON *status)
 		r->max_value = max;
 	if (max_blob)
 		r->max_blob = max_blob;
+	r->max_inline_blob = json_get_u64(status, "max_inline_blob_size");
 	if (grace && grace <= INT32_MAX)
 		r->grace_s = (unsigned)grace;
 	/* A request cannot be relied on to end an outage, because its shortened
@@ -816,6 +817,11 @@ int remote_check_reader(struct remote *r, struct caller *c)
 size_t remote_max_value(struct remote *r)
 {
 	return r->max_value;
+}
+
+uint64_t remote_max_inline_blob(struct remote *r)
+{
+	return r->max_inline_blob;
 }
 
 uint64_t remote_max_blob(struct remote *r)

@@ -123,6 +123,8 @@ bool remote_has_key(const struct remote *r);
 /* See tally_seen_revision() and tally_rollbacks(). */
 uint64_t remote_seen_revision(struct remote *r);
 uint64_t remote_rollbacks(struct remote *r);
+/* The bytes of content that a commit may carry; 0 for a node of 0.11.0. */
+uint64_t remote_max_inline_blob(struct remote *r);
 /* The settings max_value_size, max_blob_size and blobs.grace. */
 size_t remote_max_value(struct remote *r);
 uint64_t remote_max_blob(struct remote *r);

@@ -504,19 +504,23 @@ int remote_chunks_retain(
 }
 
 int remote_commit(struct remote *r, struct caller *c,
-    const struct remote_at *at, const struct blob_list *list, uint64_t revision,
-    bool in_place, const char *id, struct tally_attr *out)
+    const struct remote_at *at, const struct remote_commit *m,
+    struct tally_attr *out)
 {
 	struct remote_call k;
 	char etag[24];
 
 	call_init(&k, "POST", "blob/commit", at);
-	call_u64(&k, "size", list->size);
-	call_chunks(&k, list);
-	call_option(&k, "in_place", in_place);
-	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", revision);
-	k.request.if_match = revision ? etag : NULL;
-	k.request.idempotency = id;
+	call_u64(&k, "size", m->list.size);
+	call_chunks(&k, &m->list);
+	if (m->content.len) {
+		call_u64(&k, "is_inline", 1);
+		call_body(&k, m->content);
+	}
+	call_option(&k, "in_place", m->in_place);
+	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", m->revision);
+	k.request.if_match = m->revision ? etag : NULL;
+	k.request.idempotency = m->id;
 	return chunk_error(call_for_attr(r, c, &k, out));
 }
 

@@ -186,12 +186,20 @@ int remote_chunk_get(struct remote *r, struct caller *c,
 int remote_chunks_retain(struct remote *r, struct caller *c,
     const struct blob_list *list) TALLY_MUST_CHECK;
 
-/* Replace a blob's chunk list. Returns TALLY_EPRECOND unless revision is 0 or
- * the blob's current revision. id is the idempotency key. With in_place, open
- * readers on other mounts see the change. */
+struct remote_commit {
+	struct blob_list list;
+	struct tally_bytes
+	    content;       /* of the only chunk; empty if it is stored */
+	uint64_t revision; /* the expected one, or 0 */
+	bool in_place;     /* open readers on other mounts see the change */
+	const char *id;    /* the idempotency key */
+};
+
+/* Replace a blob's chunk list. Returns TALLY_EPRECOND if the blob has another
+ * revision, and TALLY_EINVAL if the node accepts no content. */
 int remote_commit(struct remote *r, struct caller *c,
-    const struct remote_at *at, const struct blob_list *list, uint64_t revision,
-    bool in_place, const char *id, struct tally_attr *out) TALLY_MUST_CHECK;
+    const struct remote_at *at, const struct remote_commit *m,
+    struct tally_attr *out) TALLY_MUST_CHECK;
 
 /* Ask the daemon for the role of c's user. Returns TALLY_EPERM unless that role
  * permits writes. A success is reused for a second. */

@@ -23,11 +23,6 @@
 
 #define CHUNK_XATTR "user.tally.xxh3"
 
-void chunk_hash(struct tally_bytes data, uint8_t out[BLOB_HASH_LEN])
-{
-	(void)crypto_generichash(out, BLOB_HASH_LEN, data.p, data.len, NULL, 0);
-}
-
 int chunk_err(const char *what, const char *path)
 {
 	int sys = errno;

@@ -32,7 +32,6 @@ void chunks_close(struct chunks *c);
 /* Return true if dir holds a chunk, or cannot be read. Changes nothing. */
 bool chunks_exist(const char *dir);
 
-void chunk_hash(struct tally_bytes data, uint8_t out[BLOB_HASH_LEN]);
 /* Return whether chunk_put has space for len bytes. */
 bool chunk_has_space(const struct chunks *c, size_t len);
 /* Durably store data (1 to BLOB_CHUNK bytes) under its hash, replacing a

@@ -34,6 +34,11 @@ int blob_list_decode(struct tally_bytes in, struct blob_list *out)
 	return 0;
 }
 
+void chunk_hash(struct tally_bytes data, uint8_t out[BLOB_HASH_LEN])
+{
+	(void)crypto_generichash(out, BLOB_HASH_LEN, data.p, data.len, NULL, 0);
+}
+
 void blob_hex(const uint8_t hash[BLOB_HASH_LEN], char out[BLOB_HEX_LEN + 1])
 {
 	(void)sodium_bin2hex(out, BLOB_HEX_LEN + 1, hash, BLOB_HASH_LEN);

@@ -16,6 +16,7 @@ enum {
 	BLOB_HASH_LEN = 32,   /* BLAKE2b-256 */
 	BLOB_HEX_LEN = 2 * BLOB_HASH_LEN,
 	BLOB_CHUNKS_MAX = 32768, /* 128 GiB: the list is 1 MiB */
+	BLOB_INLINE_MAX = 65536, /* bytes that blob/commit accepts as content */
 };
 
 static const uint64_t BLOB_SIZE_MAX = (uint64_t)BLOB_CHUNKS_MAX * BLOB_CHUNK;
@@ -46,6 +47,8 @@ void blob_list_encode(const struct blob_list *l, struct tally_buf *out);
 int blob_list_decode(
     struct tally_bytes in, struct blob_list *out) TALLY_MUST_CHECK;
 
+/* Compute the name of a chunk from its content (RFC 7693). */
+void chunk_hash(struct tally_bytes data, uint8_t out[BLOB_HASH_LEN]);
 void blob_hex(const uint8_t hash[BLOB_HASH_LEN], char out[BLOB_HEX_LEN + 1]);
 /* Parse a lower-case hexadecimal hash. Returns false if it is malformed. */
 bool blob_unhex(struct tally_bytes hex, uint8_t out[BLOB_HASH_LEN]);

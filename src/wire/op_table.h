@@ -616,6 +616,9 @@ OP(blob_commit,
     ARG(revision, U64, 0, "the expected revision")
     ARG(in_place, BOOL, 0,
         "this edits the blob rather than replacing it, so open files see it")
+    ARG(is_inline, BOOL, 0,
+        "the body is the content itself, of at most max_inline_blob_size "
+        "bytes (see the status)")
     TTL_ARG,
     .routes = {V1 "blob/commit"}, .methods = OP_POST, .role = OP_READWRITE,
     .kind = OP_WRITE, .space = TALLY_SPACE_BLOBS,

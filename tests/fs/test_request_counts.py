@@ -45,15 +45,14 @@ def test_requests_of_a_command(mount, command, limit):
 
 
 FILES = 96
-PAUSE_S = 0.02  # FILLING_PAUSE_MS in fs/core/attr_cache.c
+PAUSE_NS = 20_000_000  # FILLING_PAUSE_MS in fs/core/attr_cache.c
 # Requests per file, for values and for blobs. Each command runs in the state left by the last.
 BUDGETS = [
     ('cp -r "$0/tree" copied', 2.3, 4.3),
     ('cp -r "$0/tree" "$PWD/by-path"', 2.3, 4.3),
     ('$AS_USER cp -r "$0/tree" by-user', 2.3, 4.3),
     ('tar xf "$0/tree.tar"', 3.5, 5.5),
-    # It looks for four missing names and reopens the file. For a blob, each is a request.
-    ('rsync -a "$0/tree/" synced', 8.4, 13.3),
+    ('rsync -a "$0/tree/" synced', 8.4, 10.4),
     ("ls -lR . && grep -r x synced", None, None),  # fills the caches
     ("ls -lR synced", 0.1, 0.1),
     ('rsync -a "$0/tree/" synced', 0.1, 0.1),
@@ -61,6 +60,13 @@ BUDGETS = [
     ('tar cf "$0/out.tar" synced', 0.1, 1.1),
     ("rm -r synced", 1.1, 1.1),
 ]
+
+
+def count_pauses(top, since_ns):
+    """Count the new files that followed a pause, after which the mount must look a name up."""
+    times = sorted(path.stat().st_ctime_ns for path in top.glob("*/*"))
+    times = [ns for ns in times if ns >= since_ns]
+    return sum(later - earlier > PAUSE_NS for earlier, later in zip(times, times[1:]))
 
 
 @pytest.fixture(scope="module")
@@ -81,25 +87,31 @@ def test_requests_for_a_tree(request, sandbox, kind, space):
         os.utime(sandbox.write(f"tree/{n}", f"x{n}\n", 0o644), (1, 1))
     run("tar", "cf", "tree.tar", "--owner=:1234", "tree", cwd=sandbox.dir)
 
-    def commands_over_budget(name, allows_pauses):
+    def commands_over_budget(name):
         top = mount.path / space / name / "b/c"
         top.mkdir(parents=True)
         top.chmod(0o777)
-        missed = []
+        missed = {}
         for command, for_values, for_blobs in BUDGETS:
             budget = for_blobs if space == "blobs" else for_values
-            before, began = requests(mount.node), time.monotonic()
+            before, began_ns = requests(mount.node), time.time_ns()
             run("sh", "-ec", command, sandbox.dir, cwd=top, env={"AS_USER": as_user})
-            pauses = (time.monotonic() - began) // PAUSE_S if allows_pauses else 0
-            count = round((requests(mount.node) - before - pauses) / FILES, 1)
+            total = requests(mount.node) - before
+            if budget and round(total / FILES, 1) > budget and space != "blobs":
+                total -= count_pauses(top, began_ns)
+            count = round(total / FILES, 1)
             print(name, command, count)
             if budget and count > budget:
-                missed.append((command, count))
+                missed[command] = count
         return missed
 
-    # On a busy machine, each pause can cost a request.
-    if commands_over_budget("exact", False):
-        assert not commands_over_budget("lenient", True)
+    # While the machine stalls, the mount may suspend its caching.
+    missed = commands_over_budget("first")
+    for name in "second", "third":
+        if missed:
+            missed = {command: count for command, count in commands_over_budget(name).items()
+                      if command in missed}
+    assert not missed
 
 
 def test_an_unused_namespace_has_no_feed(sandbox, node):

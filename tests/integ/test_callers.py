@@ -225,6 +225,18 @@ def test_a_hash_grants_nothing(node, root):
     node.client(uid=1002).get(f"blob/chunk?hash={guess}", fails="EACCES")
 
 
+def test_a_commit_with_inline_content_equals_one_with_its_hash(node, root):
+    client = node.client(key=node.create_key("--prefix", "inline/", "--role", "readwrite"))
+    target = "blob/commit?key=inline/a&size=6&id=once"
+    first = client.post(f"{target}&is_inline=1", '"text"')
+    assert client.get("blob/get?key=inline/a") == "text"
+    digest = root.post("blob/chunk", '"text"')["hash"]
+    assert client.post(target, bytes.fromhex(digest)) == first
+    client.post("blob/commit?key=outside&size=1&is_inline=1", "x", fails="EPERM")
+    for size, body in (0, ""), (1, "xx"), (2, "x"), (65537, "x" * 65537):
+        client.post(f"blob/commit?key=inline/b&size={size}&is_inline=1", body, fails="EINVAL")
+
+
 @pytest.mark.parametrize("kind", ["user", "key"])
 def test_only_a_retained_chunk_is_granted_after_a_restart(sandbox, kind):
     node = Node(sandbox).start().admit_all_users()

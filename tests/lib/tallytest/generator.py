@@ -319,7 +319,8 @@ class Generator:
     def string(self, name):
         composed = self.look_up({
             "cursor": self.cursor, "load.body": self.records, "apply.body": self.records,
-            "blob_commit.body": self.hashes, "blob_retain.body": self.hashes, "have": self.hashes,
+            "blob_commit.body": lambda: self.random.choice((self.hashes(), "x")),  # is_inline
+            "blob_retain.body": self.hashes, "have": self.hashes,
             "revisions": lambda: self.numbers("-", "revision", "revision"),
             "X-Tally-Fence": lambda: self.numbers(":", "session", "ino", "fence"),
             "If-Match": lambda: str(self.number("revision")),
