@@ -640,6 +640,16 @@ static void apply_status(struct remote *r, const cJSON *status)
 		tally_log(TALLY_LOG_INFO, "cluster is available again", F_END);
 }
 
+static int on_status_part(struct tally_bytes part, void *arg)
+{
+	struct tally_buf *body = arg;
+
+	tally_buf_put(body, part.p, part.len);
+	return body->err;
+}
+
+/* This is a stream, so that the deadline limits the daemon's silence and not
+ * the sum of the round trips of a new connection. */
 static void poll_status(struct remote *r)
 {
 	struct tally_request call = {.method = "GET",
@@ -656,7 +666,7 @@ static void poll_status(struct remote *r)
 	int err;
 
 	remote_answer_init(&a);
-	err = exchange(r, &call, NULL, NULL, &a);
+	err = exchange(r, &call, on_status_part, &a.body, &a);
 	log_failover(r);
 	if (err != TALLY_EINTR)
 		set_outage(r, OUTAGE_ALL, a.status ? 0 : began_ms);

@@ -39,6 +39,7 @@ struct client_run {
 	struct tally_errmsg refusal; /* of the last transient failure, or "" */
 	tally_nsec reserve_ns;       /* time that another attempt may need */
 	bool maybe_done;             /* an earlier attempt may have committed */
+	bool has_handshake;          /* an attempt has completed one of TLS */
 	bool reused;    /* the last attempt used a pooled connection */
 	bool sent;      /* the last attempt may have reached the server */
 	bool delivered; /* part of the body was passed to on_part */
@@ -237,6 +238,17 @@ static void on_head(const struct tally_parse *ps, void *arg)
 	tally_cluster_observe(r->t, r->source, ps, r->call->is_read, &r->epoch);
 }
 
+/* Unlike a TCP handshake, that of TLS is a response of the daemon itself. */
+static void client_record_handshake(struct client_run *r)
+{
+	tally_probe_reset(&r->probe);
+	/* Only once, or a stream that keeps reconnecting would never end. */
+	if (r->wait.quiet_ms && !r->has_handshake)
+		r->wait.deadline_ns = tally_clock_mono_ns() +
+				      (tally_nsec)*r->wait.quiet_ms * NS_PER_MS;
+	r->has_handshake = true;
+}
+
 /* Send the request once on one connection and store the response in r->a. */
 static int client_attempt(struct client_run *r)
 {
@@ -254,6 +266,8 @@ static int client_attempt(struct client_run *r)
 	err = client_connect(r, &c);
 	if (err)
 		return err;
+	if (c->tls && !c->reused)
+		client_record_handshake(r);
 	if (r->t->n_sources > 1)
 		r->wait.probe = &r->probe;
 	r->reused = c->reused;

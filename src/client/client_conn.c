@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -81,6 +82,7 @@ static struct tally_wait conn_wait_begin(const struct tally_wait *w, bool hurry)
 int tally_conn_open(struct tally_source *s, const struct tally_wait *w,
     bool hurry, struct tally_conn **out, struct tally_errmsg *msg)
 {
+	const tally_msec began_ms = tally_clock_mono_ms();
 	struct tally_wait wait = conn_wait_begin(w, hurry);
 	struct tally_conn *c;
 	int fd = -1, err = tally_source_connect(s, &wait, &fd, msg);
@@ -102,11 +104,14 @@ int tally_conn_open(struct tally_source *s, const struct tally_wait *w,
 	if (err == TALLY_ETIMEDOUT && tally_clock_mono_ns() < w->deadline_ns)
 		err = tally_fail(msg, TALLY_ECONN,
 		    "TLS handshake with %s timed out", s->text);
-	if (err)
+	if (err) {
 		tally_conn_close(c);
-	else
-		*out = c;
-	return err;
+		return err;
+	}
+	s->open_ms = (unsigned)MIN(
+	    tally_clock_mono_ms() - began_ms, CLIENT_CONNECT_MAX_MS);
+	*out = c;
+	return 0;
 }
 
 void tally_conn_close(struct tally_conn *c)

@@ -137,6 +137,7 @@ struct tally_source {
 	bool is_tls;
 	struct tally_tls *tls; /* owned by the client; NULL unless is_tls */
 	_Atomic tally_nsec dead_ns; /* time of the last failed probe */
+	_Atomic unsigned open_ms;   /* how long the last connection took */
 	/* client_cluster.c; protected by tally.lock */
 	char cluster[CLIENT_VALUE_MAX];  /* in the last response */
 	char instance[CLIENT_VALUE_MAX]; /* the server process */

@@ -89,14 +89,22 @@ static int probe_fail(struct tally_probe *p, tally_nsec now)
 	return probe_dead(p);
 }
 
+/* Wait for the connection or the response. Each has its own timeout, so that a
+ * delay of this process does not count against the node. A distant or busy node
+ * needs about as long again as it did to accept a connection. */
+static void probe_await(struct tally_probe *p, short events, tally_nsec now)
+{
+	p->events = events;
+	p->due_ns = now + probe_ms(p->health_ms) + probe_ms(p->source->open_ms);
+}
+
 static int probe_start(struct tally_probe *p, tally_nsec now)
 {
 	if (tally_source_begin(p->source, &p->fd)) {
 		p->fd = -1;
 		return probe_fail(p, now);
 	}
-	p->events = POLLOUT;
-	p->due_ns = now + probe_ms(p->health_ms);
+	probe_await(p, POLLOUT, now);
 	return 0;
 }
 
@@ -110,7 +118,7 @@ static int probe_step(struct tally_probe *p, tally_nsec now)
 		n = send(p->fd, probe_request, sizeof(probe_request) - 1,
 		    MSG_NOSIGNAL);
 		if (n == sizeof(probe_request) - 1)
-			p->events = POLLIN;
+			probe_await(p, POLLIN, now);
 	} else {
 		n = recv(p->fd, response, sizeof(response), 0);
 		if (n > 0)

@@ -2,14 +2,15 @@
 """A mount with several sources skips nodes that are absent or hang. When its node is killed
 or stopped, it loses no acknowledged write, repeats none after a signal, and reads its own."""
 import os
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tallytest import Cluster, Node, wait_for
+from tallytest import SOURCE, Cluster, Node, run, wait_for
 from tallytest.files import APPEND, fork, get, join, outcome, put, signal_stream
-from tallytest.mount import Mount, without_waiting
+from tallytest.mount import Mount, tls_cluster, without_waiting
 
 
 @pytest.fixture
@@ -51,6 +52,22 @@ def test_tcp_source_without_a_key_allows_no_write(sandbox):
     with pytest.raises(OSError):
         put(f"{mount}/keys/c", b"x")
     assert mount.stored("keys", "c") is None
+
+
+def test_slow_tls_source_is_not_taken_for_a_hung_one(sandbox):
+    """A round trip takes longer than the basic timeout of a health probe."""
+    cluster = tls_cluster(sandbox).start()
+    node, far = cluster[1], f"127.0.0.1:{sandbox.free_port()}"
+    node.tally("set", "a", "1")
+    sandbox.spawn(sys.executable, SOURCE / "tests/lib/proxy.py", far,
+                  node.url().removeprefix("https://"), log="proxy", env={"PROXY_DELAY_MS": 550})
+    wait_for(lambda: run("curl", "-s", far, status=None).out, "the proxy")
+    key = sandbox.write("key", node.create_key())
+    mount = Mount(sandbox, node, "mount", f"keyfile={key}", f"ca={cluster.ca}",
+                  source=f"https://{far},{far}").start()
+    assert get(f"{mount}/keys/a") == b"1"
+    log = mount.wait_until_caching().log().split("INFO mounted")[1]
+    assert "switched to another node" not in log and "unreachable" not in log
 
 
 class User:

@@ -34,6 +34,15 @@ async def copy(reader, writer, before_forwarding, replace=()):
     writer.close()
 
 
+async def delay(reader, late):
+    """Pass data on to the reader `late`. As on a long link, the delays of packets overlap."""
+    call_later = asyncio.get_running_loop().call_later
+    with contextlib.suppress(OSError):
+        while data := await reader.read(1 << 16):
+            call_later(DELAY_S, late.feed_data, data)
+    call_later(DELAY_S, late.feed_eof)
+
+
 async def relay(target, reader, writer):
     try:
         far_reader, far_writer = await (asyncio.open_unix_connection(target) if target[0] == "/"
@@ -45,8 +54,6 @@ async def relay(target, reader, writer):
 
     async def on_request(data):
         nonlocal is_feed
-        if DELAY_S:
-            await asyncio.sleep(DELAY_S)
         if HOLD and data.startswith(b"GET /db/api/v1/blob/chunk?"):
             await hold()
         # A watch may use a connection that has served other requests.
@@ -58,8 +65,11 @@ async def relay(target, reader, writer):
         if is_feed:
             await asyncio.sleep(FEED_DELAY_S)
 
-    await asyncio.gather(copy(reader, far_writer, on_request, REPLACE),
-                         copy(far_reader, writer, on_response))
+    tasks, requests = [copy(far_reader, writer, on_response)], reader
+    if DELAY_S:
+        requests = asyncio.StreamReader()
+        tasks.append(delay(reader, requests))
+    await asyncio.gather(copy(requests, far_writer, on_request, REPLACE), *tasks)
 
 
 def serve(listen, handler):
