@@ -366,6 +366,31 @@ static int identify_caller(struct request *r)
 	return 0;
 }
 
+/* Choose the default owner of an API key's new entries, which grants no rights.
+ * It must not be nobody, since untrusted services run as that user. */
+static int identify_owner(struct request *r)
+{
+	struct tally_bytes v = http_req_header(r->http, "tally-owner");
+	struct client *c = &r->client;
+
+	if (c->has_key && !c->has_user)
+		c->uid = c->gid = 0;
+	if (!v.p)
+		return 0;
+	if (!c->has_key)
+		return request_fail(
+		    r, TALLY_EPERM, "header Tally-Owner requires an API key");
+	if (r->headers.caller.p)
+		return request_fail(r, TALLY_EINVAL,
+		    "header Tally-Owner conflicts with X-Tally-Caller; give "
+		    "only one");
+	if (!parse_id(tally_bytes_cut(&v, ':'), &c->uid) ||
+	    !parse_id(v, &c->gid))
+		return request_fail(
+		    r, TALLY_EINVAL, "header Tally-Owner must be UID:GID");
+	return 0;
+}
+
 /* True of "hosts/a/" and "hosts/a", but not of "hosts/". */
 static bool has_foreign_ancestor(struct tally_bytes prefix)
 {
@@ -391,6 +416,8 @@ static int identify(struct request *r)
 				  : conf->public_role;
 	if (!err && r->headers.authorization.p)
 		err = identify_key(r);
+	if (!err)
+		err = identify_owner(r);
 	if (err)
 		return err;
 	c->is_trusted = is_admin || (c->has_key && c->role == CONF_ROLE_ADMIN);

@@ -14,6 +14,7 @@ enum header {
 	H_MODES,
 	H_TENANT,
 	H_KEY_TENANT, /* read by auth.c */
+	H_OWNER,      /* likewise */
 	H_FENCE,
 	H_IDEMPOTENCY_KEY,
 	H_IF_MATCH,
@@ -42,6 +43,8 @@ static const struct {
     [H_TENANT] = {"X-Tally-Tenant", OP_TENANT | OP_ANY_TENANT,
 	"a name of letters, digits, '.', '_' and '-'"},
     [H_KEY_TENANT] = {"X-Tally-Key-Tenant", 0, NULL},
+    /* Release 0.11.0 refuses unknown names that begin with X-Tally-. */
+    [H_OWNER] = {"Tally-Owner", 0, NULL},
     [H_FENCE] = {"X-Tally-Fence", 0, "SESSION[:INO[:NUMBER]]"},
     [H_IDEMPOTENCY_KEY] = {"Idempotency-Key", 0, "1 to 128 bytes long"},
     [H_IF_MATCH] = {"If-Match", OP_IF_MATCH, "one revision"},
@@ -133,6 +136,7 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 		return true;
 	case H_IF_UNMODIFIED_SINCE:
 	case H_KEY_TENANT:
+	case H_OWNER:
 	case H_CLUSTER:
 	case H_FAILOVER:
 	case H_SEEN:

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/backoff.h"
 
@@ -173,6 +174,10 @@ static int client_put_head(struct client_run *r)
 		return tally_fail(&r->a->error, err,
 		    "invalid request: bad method or target, or a control "
 		    "character in a header");
+	/* On the socket, the kernel tells the daemon who we are. */
+	if (r->key && !r->source->path && !call->caller)
+		tally_buf_printf(b, "Tally-Owner: %u:%u\r\n",
+		    (unsigned)geteuid(), (unsigned)getegid());
 	if (call->headers)
 		tally_buf_str(b, call->headers);
 	if (has_body || strcmp(call->method, "GET") != 0)

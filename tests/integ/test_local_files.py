@@ -236,7 +236,10 @@ def test_hostile_publisher(store, writer):
 
     publish("set", "vault/app/file", "x", status=1)
     publish("get", "vault/app/file", status=1)
-    publish("set", f"{writer}/file", "x", "--perm", "6777")
+    publish("set", f"{writer}/file", "x", "--perm", "6777", status=1)
+    publish("set", f"{writer}/file", "x")
+    publish("chown", "65534:65534", f"{writer}/file")
+    publish("chmod", "6777", f"{writer}/file")
     for name in "-rf", "new\nline", "..\\x", "$(reboot)", "x" * 255, "../../../../sentinel/x":
         publish("set", f"{writer}/{name}", "x", status=None)
     scene.write(tree=writer)

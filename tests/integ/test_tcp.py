@@ -2,6 +2,7 @@
 """HTTP over TCP is off by default. Anonymous clients have the role public_role and the
 user nobody, and share the connection limit with the socket."""
 import errno
+import shutil
 import socket
 import struct
 
@@ -50,6 +51,32 @@ def test_no_header_makes_an_anonymous_client_root(sandbox):
     anonymous.post("fs/write?path=mine&mode=replace", "x", X_Tally_Caller="0:0")
     assert node.api.get("fs/stat?path=mine")["uid"] == 65534
     anonymous.post("fs/setattr?path=mine&uid=0", fails=403)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("role", ["readwrite", "admin"])
+def test_no_entry_of_an_api_key_belongs_to_nobody(sandbox, role):
+    def owner(path, space="keys"):
+        entry = node.api.get(f"fs/stat?path={path}&space={space}")
+        return entry["uid"], entry["gid"]
+
+    node, client = start(sandbox, public_role="readwrite")
+    key = node.create_key("--role", role)
+    bearer = {"Authorization": f"Bearer {key}"}
+    client.post("fs/mkdir?path=unnamed", **bearer)
+    client.post("fs/mkdir?path=named&uid=7", Tally_Owner="5:6", **bearer)
+    client.post("fs/mkdir?path=bad", Tally_Owner="5", fails=400, **bearer)
+    client.post("fs/mkdir?path=anonymous", Tally_Owner="0:0", fails=403)
+    assert (owner("unnamed"), owner("named")) == ((0, 0), (7, 6))
+
+    sandbox.dir.chmod(0o755)
+    source = sandbox.write("source/f", "x", 0o644)
+    tally = [shutil.copy(shutil.which("tally"), sandbox.dir),
+             "-u", node.url(), "-k", sandbox.write("key", key, 0o644)]
+    for command in [("set", "--perm", "600", "value", "x"), ("mkdir", "dir"),
+                    ("blob", "put", "blob", source), ("apply", "--yes", source.parent, "tree")]:
+        run(*tally, *command, user=4321, group=4322, extra_groups=[])
+    assert {owner("value"), owner("dir"), owner("blob", "blobs"), owner("tree/f")} == {(4321, 4322)}
 
 
 def test_a_client_skips_an_address_without_a_listener(sandbox):
