@@ -738,10 +738,19 @@ int tally_file_sync(int fd, const char *path, struct tally_errmsg *msg)
 	return fsync(fd) < 0 ? tally_fail_errno(msg, "fsync", path) : 0;
 }
 
-void tally_file_drop_acls(int fd)
+static bool means_no_acl(int error)
 {
-	(void)fremovexattr(fd, ACL_XATTR);
-	(void)fremovexattr(fd, "system.posix_acl_default");
+	return error == ENODATA || error == ENOTSUP;
+}
+
+int tally_file_drop_acls(int fd, const char *path, struct tally_errmsg *msg)
+{
+	if (fremovexattr(fd, ACL_XATTR) < 0 && !means_no_acl(errno))
+		return tally_fail_errno(msg, "remove the ACL of", path);
+	if (fremovexattr(fd, "system.posix_acl_default") < 0 &&
+	    !means_no_acl(errno))
+		return tally_fail_errno(msg, "remove the default ACL of", path);
+	return 0;
 }
 
 /* --- Whole files */
@@ -857,19 +866,24 @@ static bool owns_directory(const struct place *p, const struct stat *file)
 
 /* Give fd the ACL of the file that it replaces. The group bits of that file's
  * mode are the ACL's mask, and need not apply to its group (acl(5)). */
-static void copy_acl(const struct place *p, int fd)
+static int copy_acl(const struct place *p, int fd, struct tally_errmsg *msg)
 {
-	const int old_fd = place_open_leaf(p, O_RDONLY | O_NONBLOCK);
 	char acl[4096];
 	ssize_t len;
+	int old_fd, err = tally_file_drop_acls(fd, p->path.s, msg);
 
-	tally_file_drop_acls(fd);
+	if (err)
+		return err;
+	old_fd = place_open_leaf(p, O_RDONLY | O_NONBLOCK);
 	if (old_fd < 0)
-		return;
+		return tally_fail_errno(msg, "read the ACL of", p->path.s);
 	len = fgetxattr(old_fd, ACL_XATTR, acl, sizeof(acl));
-	if (len > 0)
-		(void)fsetxattr(fd, ACL_XATTR, acl, (size_t)len, 0);
+	if (len < 0 && !means_no_acl(errno))
+		err = tally_fail_errno(msg, "read the ACL of", p->path.s);
+	if (len > 0 && fsetxattr(fd, ACL_XATTR, acl, (size_t)len, 0) < 0)
+		err = tally_fail_errno(msg, "retain the ACL of", p->path.s);
 	(void)close(old_fd);
+	return err;
 }
 
 /* Open the output at which place_follow has stopped. */
@@ -905,9 +919,9 @@ static int output_open(const struct place *p, bool is_private,
 	(void)!fchown(d->fd, old.st_uid, old.st_gid); /* needs root */
 	/* Any other file may yet be narrowed, and must stay closed. */
 	if (d->is_old_trusted && !(old.st_mode & S_IROTH))
-		copy_acl(p, d->fd);
+		err = copy_acl(p, d->fd, msg);
 	d->old_mode = old.st_mode;
-	return 0;
+	return err;
 }
 
 int tally_new_file_open_output(const char *path, bool is_private,
@@ -924,6 +938,8 @@ int tally_new_file_open_output(const char *path, bool is_private,
 		err = output_open(&p, is_private, out, msg);
 	if (out->parent_fd < 0)
 		(void)close(p.parent_fd);
+	else if (err)
+		tally_new_file_discard(out);
 	return err;
 }
 

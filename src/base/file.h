@@ -127,8 +127,10 @@ int tally_file_sync(
     int fd, const char *path, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Remove the ACLs that a new file or directory has inherited. They would extend
- * the group's rights to other users. */
-void tally_file_drop_acls(int fd);
+ * the group's rights to other users. Succeeds if there are none, or if the file
+ * system has no ACLs. path is for the message. */
+int tally_file_drop_acls(
+    int fd, const char *path, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* --- Whole files */
 

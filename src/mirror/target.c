@@ -666,12 +666,14 @@ static void copy_attributes(int from, int to)
 
 /* The operator's default ACL admits a service, as --owner does. One that
  * another user could have set would admit that user to a secret. */
-static void drop_foreign_acls(const struct place *p, int fd)
+static int drop_foreign_acls(
+    const struct place *p, int fd, struct tally_errmsg *msg)
 {
 	const struct stat ours = {.st_mode = S_IFDIR, .st_uid = geteuid()};
 
-	if (!tally_file_is_trusted(p->dir_fd, &ours))
-		tally_file_drop_acls(fd);
+	if (tally_file_is_trusted(p->dir_fd, &ours))
+		return 0;
+	return tally_file_drop_acls(fd, p->path, msg);
 }
 
 /* The file is private until it is complete. */
@@ -690,7 +692,7 @@ static int copy_file(const struct tally_dir *source, const struct tree_entry *e,
 		err = tally_fail(msg, TALLY_ECORRUPT,
 		    "%s/%s has changed unexpectedly", source->path, e->path);
 	if (!err)
-		drop_foreign_acls(p, to);
+		err = drop_foreign_acls(p, to, msg);
 	if (!err && !p->claim)
 		copy_attributes(from, to);
 	else if (!err && (error = set_claim(to, p->claim)))
@@ -730,12 +732,12 @@ static int make_directory(
 	    (fd = openat(p->dir_fd, p->name,
 		 O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)) < 0)
 		return tally_fail_errno(msg, "create", p->path);
-	if (is_expected(fd, e, p)) {
-		drop_foreign_acls(p, fd);
-		err = tree_set_attributes(fd, e, p->path, msg);
-	} else {
+	if (is_expected(fd, e, p))
+		err = drop_foreign_acls(p, fd, msg);
+	else
 		err = fail_replaced(p, msg);
-	}
+	if (!err)
+		err = tree_set_attributes(fd, e, p->path, msg);
 	if (!err && p->is_synced)
 		err = tally_file_sync(fd, p->path, msg);
 	(void)close(fd);

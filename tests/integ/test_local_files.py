@@ -301,16 +301,58 @@ def test_a_planted_fifo_is_no_backup(store):
     assert "not a regular file" in scene.write(status=1, backup=scene.place / "fifo").err
 
 
+def acl_for_user():
+    owner, named_user, group, mask, others = 1, 2, 4, 16, 32
+    return struct.pack("<I", 2) + b"".join(
+        struct.pack("<HHI", tag, 7, USER) for tag in (owner, named_user, group, mask, others))
+
+
 @pytest.mark.parametrize("writer", ["export", "mirror"])
 def test_no_acl_of_the_user_is_inherited(store, writer):
     scene = Scene(store, writer, PLACES["own"])
-    owner, named_user, group, mask, others = 1, 2, 4, 16, 32
-    acl = struct.pack("<I", 2) + b"".join(
-        struct.pack("<HHI", tag, 7, USER) for tag in (owner, named_user, group, mask, others))
-    os.setxattr(scene.to, "system.posix_acl_default", acl)
+    os.setxattr(scene.to, "system.posix_acl_default", acl_for_user())
     store.tally("set", "team/file", SECRET, "--perm", "640")
     scene.write(status=0, tree="team")
     scene.assert_secret()
+
+
+def run_with_fault(store, call, error, *command, status):
+    """Run tally, whose system call `call` always fails with the errno name `error`."""
+    return run("strace", "-f", "-o", "/dev/null", "-e", f"inject={call}:error={error}",
+               "-E", "LSAN_OPTIONS=detect_leaks=0", "tally", "-s", store.socket, *command,
+               env={"TALLY_MIRROR_STATE": tempfile.mkdtemp(dir=store.sandbox.dir)}, status=status)
+
+
+@pytest.mark.parametrize("call, error, status", [
+    ("fremovexattr", "EIO", 1), ("fgetxattr", "EIO", 1), ("fsetxattr", "ENOSPC", 1),
+    ("fremovexattr,fgetxattr", "EOPNOTSUPP", 0), ("fremovexattr,fgetxattr", "ENODATA", 0)])
+def test_file_is_not_replaced_without_its_acl(store, call, error, status):
+    to = Scene(store, "cp").to
+    to.write_text("old")
+    os.setxattr(to, "system.posix_acl_access", acl_for_user())
+    to.chmod(0o640)
+    run_with_fault(store, call, error, "blob", "get", "public", to, status=status)
+    assert to.read_text() == ("old" if status else "public")
+    assert os.listdir(to.parent) == [to.name]
+
+
+@pytest.mark.parametrize("writer", ["export", "mirror"])
+def test_failure_to_remove_an_acl_is_an_error(store, writer):
+    to = Scene(store, writer, PLACES["own"]).to
+    command = WRITERS[writer][1].format(to=to, **store.words).split()
+    result = run_with_fault(store, "removexattr,fremovexattr", "EIO", *command, status=1)
+    assert "ACL" in result.err and not (to / "file").exists()
+
+
+@pytest.mark.parametrize("error, status", [("ENOSPC", 1), ("EOPNOTSUPP", 0), ("EPERM", 0)])
+def test_export_reports_a_link_that_it_cannot_mark(store, error, status):
+    scene = Scene(store, "export")
+    (scene.top / "links").mkdir()
+    (scene.top / "links/link").symlink_to("/etc")
+    store.tally("import", scene.top / "links", error)
+    result = run_with_fault(store, "lsetxattr", error, "export", scene.to, error, status=status)
+    assert "cannot mark" in result.err
+    assert (scene.to / "link").is_symlink() == (status == 0)
 
 
 @pytest.mark.parametrize("path", ["/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"])

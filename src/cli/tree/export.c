@@ -31,6 +31,7 @@ struct export_job {
 	bool is_enclosed; /* a directory above the prefix keeps users out */
 	uid_t insider;    /* who may pass all such directories */
 	bool has_failed;  /* further output is discarded */
+	bool has_warned;  /* that links cannot be marked */
 	struct archive *archive;
 	struct archive_entry *entry;
 	uint64_t entries;
@@ -180,15 +181,42 @@ static bool is_top(const struct export_job *x, const struct dump_record *r)
 		   r->key, tally_path_trim(tally_bytes_str(x->prefix)));
 }
 
+/* Returns false, with errno, on failure. A mount marks its links itself. */
+static bool set_mark(const char *name)
+{
+	return lgetxattr(name, TALLY_FILE_STORE_MARK, NULL, 0) >= 0 ||
+	       lsetxattr(name, TALLY_FILE_STORE_MARK, "", 0, 0) == 0;
+}
+
+static void warn_of_unmarked_links(struct export_job *x, int error)
+{
+	if (x->has_warned)
+		return;
+	x->has_warned = true;
+	(void)fprintf(stderr,
+	    "tally: warning: cannot mark the symbolic links in %s as exported "
+	    "(%s); check them before you write there as root\n",
+	    x->path, strerror(error));
+}
+
 /* Keep later commands from taking the link for root's own. Only root can set
  * the mark, and only on a file system with extended attributes. */
-static void mark_link(const struct export_job *x, const struct dump_record *r)
+static int mark_link(struct export_job *x, const struct dump_record *r)
 {
 	const size_t skip = strlen(x->prefix);
 	char *name = tally_memdup(r->key.p + skip, r->key.len - skip);
+	const int error = set_mark(name) ? 0 : errno;
+	struct tally_errmsg msg;
+	int err = 0;
 
-	(void)lsetxattr(name, TALLY_FILE_STORE_MARK, "", 0, 0);
+	if (error == ENOTSUP || error == EPERM) { /* EPERM: in a container */
+		warn_of_unmarked_links(x, error);
+	} else if (error) {
+		err = tally_fail_errno(&msg, "mark", "the link as exported");
+		(void)unlink(name);
+	}
 	free(name);
+	return err ? bulk_fail(x->cli, r->key, err, msg.text) : CLI_DONE;
 }
 
 static int write_header(struct export_job *x, const struct dump_record *r)
@@ -214,8 +242,8 @@ static int write_header(struct export_job *x, const struct dump_record *r)
 	}
 	rc = libarchive.write_header(x->archive, x->entry);
 	if (rc == ARCHIVE_OK && x->is_directory &&
-	    r->kind == TALLY_KIND_SYMLINK)
-		mark_link(x, r);
+	    r->kind == TALLY_KIND_SYMLINK && geteuid() == 0)
+		return mark_link(x, r);
 	/* A name that is not UTF-8 is archived unchanged, with a warning. */
 	return rc == ARCHIVE_OK || (rc == ARCHIVE_WARN && !x->is_directory)
 		   ? CLI_DONE
@@ -247,6 +275,27 @@ static int check_empty(const struct export_job *x)
 		     : CLI_DONE;
 }
 
+/* Remove an ACL of the working directory. Returns false, with errno, if it may
+ * remain. */
+static bool remove_acl(const char *name)
+{
+	return removexattr(".", name) == 0 || errno == ENODATA ||
+	       errno == ENOTSUP;
+}
+
+/* An ACL would extend the group's rights to other users. */
+static int drop_acls(const struct export_job *x)
+{
+	struct tally_errmsg msg;
+	int err;
+
+	if (remove_acl("system.posix_acl_default") &&
+	    (!x->has_top || remove_acl("system.posix_acl_access")))
+		return CLI_DONE;
+	err = tally_fail_errno(&msg, "remove the ACL of", x->path);
+	return cli_fail(x->cli, NULL, err, msg.text);
+}
+
 /* Close the working directory to other users until the export ends, so that
  * they can neither read it early nor plant a link. */
 static int make_private(struct export_job *x, bool is_new)
@@ -264,13 +313,8 @@ static int make_private(struct export_job *x, bool is_new)
 	}
 	x->is_private = (geteuid() || !chown(".", 0, (gid_t)-1)) &&
 			!chmod(".", (st.st_mode & S_ISGID) | 0700);
-	if (x->is_private) {
-		/* An ACL would extend the group's rights to other users. */
-		(void)removexattr(".", "system.posix_acl_default");
-		if (x->has_top)
-			(void)removexattr(".", "system.posix_acl_access");
-		return CLI_DONE;
-	}
+	if (x->is_private)
+		return drop_acls(x);
 	/* An ordinary user may fill another's directory, if neither its mode
 	 * nor its owner adds a reader. */
 	if (geteuid() && !(st.st_mode & ~x->top.st_mode & 055) &&
