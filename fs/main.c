@@ -157,7 +157,8 @@ static bool check_root(const struct options *opts, struct remote *r,
 	if (*root->path && (err == TALLY_ENOTFOUND || err == TALLY_ENOTDIR)) {
 		(void)fprintf(stderr,
 		    "tallyfs: subdir %s/%s is not a directory; create it with "
-		    "`tally mkdir`\n",
+		    "`tally mkdir /%s/%s`\n",
+		    tree_name(opts->subdir_space), root->path,
 		    tree_name(opts->subdir_space), root->path);
 		return false;
 	}

@@ -67,6 +67,19 @@ test_key_can_create_the_directory_that_its_prefix_names() {
 	! mkdir "$mnt/keys/newer" 2>/dev/null || fail "another directory was made"
 }
 
+test_advice_for_a_missing_subdir_works_without_the_parent_of_the_prefix() {
+	create_key nested --prefix a/b/
+	for subdir in keys/a/b blobs/a/b cache/a/b/c/d; do
+		options=keyfile=$work/nested.key,subdir=$subdir
+		expect_status 1 tallyfs -o "$options" "$TALLY_SOCKET" "$(mktemp -d -p "$work")"
+		expect_err "tally mkdir /$subdir"
+		tally -k "$work/nested.key" mkdir "/$subdir"
+		start_mount "nested-${subdir%%/*}" -o "$options"
+		echo x >"$mnt/f"
+		has_content "$all/../$subdir/f" x
+	done
+}
+
 test_watch_outside_the_prefix_ends_with_an_error() {
 	mount_with_key app --prefix app/
 	timeout 30 cat "$mnt/watch/other" >"$work/out" || fail "cat watch/other: $?"
