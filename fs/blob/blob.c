@@ -455,7 +455,6 @@ static int fail_removed(struct caller *c)
 /* On a disk, the other client would have seen the data before removing it. */
 static void report_removal(struct fs *fs, struct caller *c, struct inode *n)
 {
-	blob_of(n)->is_owed = false;
 	inode_lock(n);
 	handle_each(h, n)
 	{
@@ -472,6 +471,8 @@ static void blob_retain(struct fs *fs, struct caller *c, struct inode *n)
 	(void)fs;
 	(void)c;
 	blob_of(n)->is_owed = false;
+	/* The response to a rename does not show that the blob is gone. */
+	blob_of(n)->is_checked = false;
 }
 
 /* This mount has changed the attributes of n to attr. If
@@ -498,8 +499,9 @@ static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 	int err = b->is_dirty && !n->is_removed ? commit_pending(fs, c, n) : 0;
 
 	if (b->is_dirty && n->is_removed && !n->is_obsolete && n->opens) {
-		if (b->is_owed)
+		if (b->is_owed && !inode_is_own_removal(fs->inodes, n->ino))
 			report_removal(fs, c, n);
+		b->is_owed = false;
 		if (c->is_job && b->size > BLOB_CHUNK)
 			retain_chunks(fs, c, b);
 		b->has_failed = false;

@@ -18,6 +18,7 @@ enum {
 	SLOTS_MIN = 256,  /* a power of two */
 	FIXED_IDS = 4096, /* private node IDs reserved for tree_id() */
 	EXTRA_NAMES = 1024,
+	OWN_REMOVALS = 4096, /* older ones count as another client's */
 	INTERRUPT_POLL_MS = 50,
 	CONTENDED_NAMES = 1024, /* slots; a collision only costs requests */
 	/* Ample time for the kernel to get from one request of a system call to
@@ -42,6 +43,9 @@ struct inode_table {
 	uint64_t next_id;
 	struct list pending;
 	struct extra_name extra[EXTRA_NAMES];
+	pthread_cond_t names_unlocked;
+	uint64_t removals[OWN_REMOVALS]; /* a ring of inode numbers */
+	size_t next_removal;
 	struct inode *dead; /* to be freed once the lock is released */
 	_Atomic tally_msec contended_ms[CONTENDED_NAMES]; /* until when */
 };
@@ -340,6 +344,7 @@ struct inode_table *inode_table_new(inode_select_fn *select)
 	struct inode_table *t = tally_new(struct inode_table);
 
 	(void)pthread_mutex_init(&t->lock, NULL);
+	tally_cond_init(&t->names_unlocked);
 	t->select = select;
 	t->root_path = "";
 	t->next_id = INODE_PRIVATE + FIXED_IDS;
@@ -382,6 +387,7 @@ void inode_table_free(struct inode_table *t)
 		}
 	for (enum inode_index by = 0; by < INODE_INDEXES; by++)
 		free(t->slots[by]);
+	(void)pthread_cond_destroy(&t->names_unlocked);
 	(void)pthread_mutex_destroy(&t->lock);
 	free(t);
 }
@@ -1016,6 +1022,95 @@ int inode_address(struct inode_table *t, const struct inode *n,
 	return err;
 }
 
+/* --- changes of names by this mount */
+
+static bool are_names_locked(struct inode_table *t, const struct inode *dir)
+{
+	const struct inode *n = next_twin(t, dir->ino, NULL);
+
+	while (n && !n->has_locked_names)
+		n = next_twin(t, dir->ino, n);
+	return n != NULL;
+}
+
+int inode_lock_names(struct inode_table *t, const struct caller *c,
+    struct inode *a, struct inode *b)
+{
+	table_lock(t);
+	while (are_names_locked(t, a) || are_names_locked(t, b)) {
+		if (tally_cond_wait_ms(
+			&t->names_unlocked, &t->lock, INTERRUPT_POLL_MS))
+			continue;
+		table_unlock(t);
+		if (caller_is_interrupted(c))
+			return TALLY_EINTR;
+		table_lock(t);
+	}
+	a->has_locked_names = b->has_locked_names = true;
+	table_unlock(t);
+	return 0;
+}
+
+void inode_unlock_names(struct inode_table *t, struct inode *a, struct inode *b)
+{
+	table_lock(t);
+	a->has_locked_names = b->has_locked_names = false;
+	(void)pthread_cond_broadcast(&t->names_unlocked);
+	table_unlock(t);
+}
+
+bool inode_has_twin(struct inode_table *t, const struct inode *dir)
+{
+	const struct inode *n;
+
+	table_lock(t);
+	n = next_twin(t, dir->ino, NULL);
+	if (n == dir)
+		n = next_twin(t, dir->ino, n);
+	table_unlock(t);
+	return n != NULL;
+}
+
+static uint64_t *find_removal(struct inode_table *t, uint64_t ino)
+{
+	if (!ino)
+		return NULL;
+	for (size_t i = 0; i < OWN_REMOVALS; i++)
+		if (t->removals[i] == ino)
+			return &t->removals[i];
+	return NULL;
+}
+
+void inode_record_removal(struct inode_table *t, uint64_t ino)
+{
+	if (!ino)
+		return;
+	table_lock(t);
+	t->removals[t->next_removal++ % OWN_REMOVALS] = ino;
+	table_unlock(t);
+}
+
+void inode_cancel_removal(struct inode_table *t, uint64_t ino)
+{
+	uint64_t *slot;
+
+	table_lock(t);
+	slot = find_removal(t, ino);
+	if (slot)
+		*slot = 0;
+	table_unlock(t);
+}
+
+bool inode_is_own_removal(struct inode_table *t, uint64_t ino)
+{
+	bool is_own;
+
+	table_lock(t);
+	is_own = find_removal(t, ino) != NULL;
+	table_unlock(t);
+	return is_own;
+}
+
 /* --- recovery */
 
 void inode_table_restore(struct inode_table *t)
@@ -1055,6 +1150,7 @@ void inode_table_restore(struct inode_table *t)
 void inode_table_forget_numbers(struct inode_table *t)
 {
 	table_lock(t);
+	memset(t->removals, 0, sizeof(t->removals));
 	for (size_t i = 0; i < t->nslots; i++)
 		for (struct inode *n = t->slots[INODE_BY_ID][i]; n;
 		     n = n->next[INODE_BY_ID]) {

@@ -54,6 +54,7 @@
 #include "base/list.h"
 #include "fs/core/ops_table.h"
 
+struct inode_table;
 struct supervisor_inode;
 struct tree_row;
 
@@ -156,6 +157,7 @@ struct inode {
 	struct inode *parent; /* NULL for the root */
 	char *name;
 	bool is_detached;
+	bool has_locked_names; /* see inode_lock_names() */
 	/* The table's slot for the extra name last looked up, or NULL. */
 	_Atomic tally_msec *extra_contended_ms;
 	bool indexed[INODE_INDEXES];
@@ -190,6 +192,25 @@ static inline void inode_unlock(struct inode *n)
  * requests. Returns TALLY_EINTR if c is interrupted while waiting. */
 int inode_begin_io(const struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 void inode_end_io(struct inode *n);
+
+/* Serialize changes of names in the directories a and b, which may be equal,
+ * with those in their twins, which the kernel takes for other directories. Call
+ * it without an I/O lock. Returns TALLY_EINTR if c is interrupted. */
+int inode_lock_names(struct inode_table *t, const struct caller *c,
+    struct inode *a, struct inode *b) TALLY_MUST_CHECK;
+void inode_unlock_names(
+    struct inode_table *t, struct inode *a, struct inode *b);
+
+/* Return true if the directory has another inode. */
+bool inode_has_twin(struct inode_table *t, const struct inode *dir);
+
+/* The files that this mount has removed most recently. They are recorded by
+ * number, because a file can have superseded and rebound inodes. Record a
+ * removal before its request, since a writer may notice it before the response
+ * arrives, and cancel it if the file remains. An ino of 0 is never recorded. */
+void inode_record_removal(struct inode_table *t, uint64_t ino);
+void inode_cancel_removal(struct inode_table *t, uint64_t ino);
+bool inode_is_own_removal(struct inode_table *t, uint64_t ino);
 
 /* Return true if the daemon can find an entry by this number. */
 static inline bool inode_is_addressable(uint64_t ino)

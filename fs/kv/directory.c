@@ -395,7 +395,7 @@ static int make_pending(struct fs *fs, struct caller *c,
 	return 0;
 }
 
-static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
+static int make_entry(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, const struct remote_make *m, int flags,
     struct inode **out)
 {
@@ -471,7 +471,7 @@ static int link_stored(struct fs *fs, struct caller *c, struct inode *n,
 	return 0;
 }
 
-static int directory_link(struct fs *fs, struct caller *c, struct inode *dir,
+static int link_entry(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, struct inode *n, struct inode **out)
 {
 	struct inode_where where = {
@@ -506,6 +506,29 @@ static struct named find_named(
 
 	f.n = inode_named(fs->inodes, dir, name, &f.is_extra);
 	return f;
+}
+
+/* Return the number of the blob whose only name this is, or 0. n is from
+ * find_named(), which can be wrong if the name was used through a twin. */
+static uint64_t find_blob_to_remove(struct fs *fs, const struct caller *c,
+    struct inode *dir, const char *name, struct inode *n)
+{
+	struct caller probe = *c;
+	struct tally_attr attr = {0};
+	struct remote_at at;
+
+	if (dir->space != SPACE_BLOBS)
+		return 0;
+	if (inode_has_twin(fs->inodes, dir)) {
+		if (entry_address(fs, dir, name, &at))
+			return 0;
+		at.consistency = REMOTE_PREFER_NEWEST;
+		if (remote_stat(fs->remote, &probe, &at, &attr))
+			return 0;
+	} else if (n) {
+		attr_cache_last(n, &attr);
+	}
+	return attr.kind == TALLY_KIND_FILE && attr.nlink <= 1 ? attr.ino : 0;
 }
 
 static void count_pending(const struct inode *n, void *arg)
@@ -557,6 +580,7 @@ static int remove_stored(struct fs *fs, struct caller *c, struct inode *dir,
 {
 	struct tally_attr parent;
 	struct remote_at at;
+	uint64_t blob;
 	int err = address_change(fs, c, dir, name, &at);
 
 	if (err)
@@ -568,7 +592,11 @@ static int remove_stored(struct fs *fs, struct caller *c, struct inode *dir,
 			return TALLY_ESTALE;
 		at.ino = n->ino;
 	}
+	blob = find_blob_to_remove(fs, c, dir, name, n);
+	inode_record_removal(fs->inodes, blob);
 	err = remote_remove(fs->remote, c, &at, is_dir, out);
+	if (err || out->ino != blob || out->nlink)
+		inode_cancel_removal(fs->inodes, blob);
 	if (err == TALLY_ESTALE && at.ino)
 		(void)inode_detach(fs->inodes, n, 0);
 	if (err)
@@ -579,7 +607,7 @@ static int remove_stored(struct fs *fs, struct caller *c, struct inode *dir,
 	return 0;
 }
 
-static int directory_remove(struct fs *fs, struct caller *c, struct inode *dir,
+static int remove_entry(struct fs *fs, struct caller *c, struct inode *dir,
     const char *name, bool is_dir)
 {
 	const struct named f = find_named(fs, dir, name);
@@ -692,7 +720,7 @@ static int exchange(struct fs *fs, struct caller *c,
 	return 0;
 }
 
-static int directory_rename(
+static int rename_entry(
     struct fs *fs, struct caller *c, const struct inode_rename *r)
 {
 	const struct named from = find_named(fs, r->from_dir, r->from);
@@ -704,13 +732,70 @@ static int directory_rename(
 	if (!err && (r->flags & RENAME_EXCHANGE)) {
 		err = exchange(fs, c, r, from, to);
 	} else if (!err && !(err = unlink_begin(fs, c, old))) {
+		const uint64_t blob =
+		    find_blob_to_remove(fs, c, r->to_dir, r->to, old);
+
+		inode_record_removal(fs->inodes, blob);
 		err = rename_complete(fs, c, r, n, &attr);
+		if (err || attr.ino == blob) /* or renamed onto itself */
+			inode_cancel_removal(fs->inodes, blob);
 		unlink_end(fs, c, to, !err, 0);
 		if (!err)
 			rename_inode(fs, c, from, r->to_dir, r->to, &attr);
 	}
 	inode_put(fs->inodes, n);
 	inode_put(fs->inodes, old);
+	return err;
+}
+
+/* --- one change at a time in a directory, by whichever route */
+
+static int directory_make(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, const struct remote_make *m, int flags,
+    struct inode **out)
+{
+	int err = inode_lock_names(fs->inodes, c, dir, dir);
+
+	if (err)
+		return err;
+	err = make_entry(fs, c, dir, name, m, flags, out);
+	inode_unlock_names(fs->inodes, dir, dir);
+	return err;
+}
+
+static int directory_link(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, struct inode *n, struct inode **out)
+{
+	int err = inode_lock_names(fs->inodes, c, dir, dir);
+
+	if (err)
+		return err;
+	err = link_entry(fs, c, dir, name, n, out);
+	inode_unlock_names(fs->inodes, dir, dir);
+	return err;
+}
+
+static int directory_remove(struct fs *fs, struct caller *c, struct inode *dir,
+    const char *name, bool is_dir)
+{
+	int err = inode_lock_names(fs->inodes, c, dir, dir);
+
+	if (err)
+		return err;
+	err = remove_entry(fs, c, dir, name, is_dir);
+	inode_unlock_names(fs->inodes, dir, dir);
+	return err;
+}
+
+static int directory_rename(
+    struct fs *fs, struct caller *c, const struct inode_rename *r)
+{
+	int err = inode_lock_names(fs->inodes, c, r->from_dir, r->to_dir);
+
+	if (err)
+		return err;
+	err = rename_entry(fs, c, r);
+	inode_unlock_names(fs->inodes, r->from_dir, r->to_dir);
 	return err;
 }
 

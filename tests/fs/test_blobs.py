@@ -151,6 +151,23 @@ def test_new_blob_is_usable_after_its_removal(here, changer):
             assert os.pread(fd, 99, 5) == b"here"
 
 
+@pytest.mark.parametrize("is_replaced", [False, True], ids=["current", "superseded"])
+@pytest.mark.parametrize("call", ["unlink", "rename"])
+def test_removal_through_the_same_mount_fails_no_writer(here, there, call, is_replaced):
+    name = f"blobs/own.{call}.{is_replaced}"
+    put(other := f"{here}/{name}.new", b"other")
+    with opened(f"{here}/{name}", APPEND) as fd:
+        if is_replaced:
+            put(f"{there}/{name}", b"theirs")
+            here.catch_up()
+        os.write(fd, b"before")
+        if call == "unlink":
+            os.unlink(f"{here}/{name}")
+        else:
+            os.rename(other, f"{here}/{name}")
+        os.write(fd, b"after")
+
+
 def test_existing_blob_is_usable_after_its_removal(here, changer):
     name = f"blobs/existing.{changer.name}"
     put(f"{here}/{name}", b"0123456789")
