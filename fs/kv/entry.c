@@ -496,8 +496,11 @@ int entry_read_named(struct fs *fs, struct caller *c, struct inode *n,
 {
 	struct remote_at at;
 
-	if (inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at))
+	if (inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at)) {
+		/* The repeated call may need a GETATTR, to rebind n. */
+		(void)fs->invalidate(n->id, false);
 		return TALLY_ESTALE;
+	}
 	at.ino = n->ino;
 	at.consistency = REMOTE_PREFER_NEWEST;
 	return read_at(fs, c, n, &at, known, out);

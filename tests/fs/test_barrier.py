@@ -151,6 +151,17 @@ def test_opening_a_blob_needs_no_lock(here, there, moved):
     assert get(f"{near}/link/file") == b"newer"
 
 
+@pytest.mark.parametrize("is_own", [True, False], ids=["own", "remote"])
+def test_path_descriptor_follows_a_replaced_blob_without_the_feed(here, there, is_own):
+    name, changer = f"blobs/place-{is_own}", here if is_own else there
+    put(f"{here}/{name}", b"old")
+    put(f"{changer}/{name}.new", b"newer")
+    here.catch_up()
+    with opened(f"{here}/{name}", os.O_PATH) as fd:
+        os.rename(f"{changer}/{name}.new", f"{changer}/{name}")
+        assert get(f"/proc/self/fd/{fd}") == b"newer"
+
+
 @pytest.mark.parametrize("space", ["keys", "cache"])
 def test_expiry_needs_no_feed(here, there, space):
     def is_shown():
