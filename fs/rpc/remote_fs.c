@@ -509,6 +509,7 @@ int remote_commit(struct remote *r, struct caller *c,
 {
 	struct remote_call k;
 	char etag[24];
+	int err;
 
 	call_init(&k, "POST", "blob/commit", at);
 	call_u64(&k, "size", m->list.size);
@@ -521,7 +522,13 @@ int remote_commit(struct remote *r, struct caller *c,
 	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", m->revision);
 	k.request.if_match = m->revision ? etag : NULL;
 	k.request.idempotency = m->id;
-	return chunk_error(call_for_attr(r, c, &k, out));
+	err = call_run(r, c, &k);
+	if (!err)
+		err = call_take_attr(c, &k, out);
+	/* Also if an earlier attempt has left the outcome unknown. */
+	if (m->content.len && k.response.status == 400)
+		err = TALLY_EINVAL;
+	return call_fini(&k, chunk_error(err));
 }
 
 int remote_blob_space(

@@ -434,6 +434,18 @@ static int client_prepare(struct client_run *r)
 	return r->maybe_done ? client_unknown(r) : TALLY_ESTALE;
 }
 
+/* Return true if a refusal says nothing about an earlier attempt. */
+static bool leaves_doubt(int code)
+{
+	/* A node of another release may lack an argument, or derive another
+	 * command from the request and so refuse its idempotency key. */
+	if (code == TALLY_EINVAL)
+		return true;
+	/* These precede the lookup of the idempotency key. */
+	return code == TALLY_ERATE || code == TALLY_ENOMEM ||
+	       code == TALLY_EAUTH;
+}
+
 static int client_loop(struct client_run *r)
 {
 	for (;;) {
@@ -456,10 +468,7 @@ static int client_loop(struct client_run *r)
 			    client_fail_over(r))
 				continue;
 			if (!client_is_transient(r, code))
-				return r->maybe_done &&
-					       (code == TALLY_ERATE ||
-						   code == TALLY_ENOMEM ||
-						   code == TALLY_EAUTH)
+				return r->maybe_done && leaves_doubt(code)
 					   ? client_unknown(r)
 					   : code;
 			r->maybe_done |= code == TALLY_EUNKNOWN;

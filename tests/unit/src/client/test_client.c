@@ -277,6 +277,25 @@ START_TEST(lost_in_the_body)
 }
 END_TEST
 
+static void on_doubt(struct fake *f)
+{
+	ck_assert_int_eq(fix_write(0, "id"), TALLY_EUNKNOWN);
+	(void)f;
+}
+
+START_TEST(invalid_repetition_leaves_the_outcome_unknown)
+{
+	fix_script(
+	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
+		{FAKE_READ, NULL}, {FAKE_CLOSE, NULL}, {FAKE_ACCEPT, NULL},
+		{FAKE_READ, NULL},
+		{FAKE_RESPOND,
+		    "400 {\"error\":\"x\",\"code\":\"TALLY_EINVAL\"}"},
+		{FAKE_END, NULL}},
+	    on_doubt);
+}
+END_TEST
+
 static void on_write_once(struct fake *f)
 {
 	ck_assert_int_eq(fix_write(0, NULL), 0);
@@ -695,6 +714,7 @@ int main(void)
 	    connect_ms_ends_a_call_early, silence_ends_at_the_deadline,
 	    lost_write_stays_unknown, no_quorum_is_reported_at_the_deadline,
 	    no_attempt_that_would_be_cut_off,
+	    invalid_repetition_leaves_the_outcome_unknown,
 	    no_write_is_repeated_just_before_the_deadline,
 	    a_preparatory_write_fails_definitely_and_names_the_cause,
 	    a_response_that_has_arrived_counts_after_the_deadline,
