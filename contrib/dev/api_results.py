@@ -83,7 +83,8 @@ SHAPES = {
         copy_percent, store: {NAME: integer}, history: {changes: integer, bytes, max_bytes,
         max_age_s, oldest_s, changes_since?: string, blobs_since?: string},
         disk: {NAME: number}, blobs: {bytes, total_bytes: integer, backend: local|s3},
-        max_value_size, max_blob_size, blobs_grace_s, limiting_factor, failures_tolerated, max_lag_ms,
+        max_value_size, max_blob_size, max_inline_blob_size,
+        blobs_grace_s, limiting_factor, failures_tolerated, max_lag_ms,
         max_lag_entries, timestamp, verdict: healthy|degraded|unavailable,
         reasons: [{severity, kind, name, message, action}], alarms: [string],
         alarm_details: [ALARM]}""",
@@ -102,7 +103,8 @@ SHAPES = {
     "SECOND": """{time_ms, reads: number, writes: number, client_errors: number,
         server_errors: number, bytes, p50_ms: number?, p99_ms: number?}""",
     "TENANT_STATUS": """{tenant, version: string, ready, store: {entries, bytes, max_bytes},
-        disk: {free_bytes}, max_value_size, max_blob_size, blobs_grace_s}""",
+        disk: {free_bytes}, max_value_size, max_blob_size, max_inline_blob_size,
+        blobs_grace_s}""",
 }
 SHAPES = {name: " ".join(text.split()) for name, text in SHAPES.items()}
 SCALARS = ("string", "integer", "number", "boolean")

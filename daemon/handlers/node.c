@@ -85,6 +85,7 @@ static int reply_tenant_status(struct request *r, struct store_txn *t)
 	json_end(&r->json);
 	json_u64(&r->json, "max_value_size", s->conf->max_value_size);
 	json_u64(&r->json, "max_blob_size", s->conf->max_blob_size);
+	json_u64(&r->json, "max_inline_blob_size", BLOB_INLINE_MAX);
 	json_u64(&r->json, "blobs_grace_s", s->conf->blobs.grace_s);
 	return reply_json_line(r);
 }
