@@ -70,7 +70,7 @@ enum {
 	 * statistics and of the archive, whose lag must stay below five
 	 * seconds. It must also be well below the census's CURRENT_MS and the
 	 * archive's WATCH_MS. */
-	APPLY_AGE_MS = 2000,
+	APPLY_AGE_MS = 3000,
 	/* The leader times a lease from the first snapshot that shows it. */
 	APPLY_LEASE_AGE_MS = 500,
 	APPLY_OFFER_MS = 10,  /* the longest pause for apply_want_loan */

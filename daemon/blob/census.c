@@ -24,7 +24,7 @@
 enum {
 	TICK_MS = 500,
 	FIRST_TICK_MS = 50, /* for the first CURRENT_MS */
-	CURRENT_MS = 5000,  /* age up to which a count is current */
+	CURRENT_MS = 6000,  /* age up to which a count is current */
 	AUDIT_MS = 5000,    /* between the starts of audit passes, at least */
 	BUCKET_AUDIT_MS = 600000,
 	RETRY_MS = 5000,

@@ -18,7 +18,7 @@ enum {
 	SEGMENT_MS = 400,  /* between the segments of the writer */
 	TAKEOVER_MS = 600, /* for which another node waits for the writer */
 	SKIP_MS = 5000,    /* for another node to supply a missing revision */
-	WATCH_MS = 3000,   /* before a timeline is left */
+	WATCH_MS = 4000,   /* before a timeline is left */
 };
 
 /* The object that the next segment continues. */
