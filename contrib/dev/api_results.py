@@ -61,7 +61,7 @@ SHAPES = {
     "LOCATION": """{location, path?: string, problems: [{kind: corrupt|lost|unreadable|unreachable, message, cluster_id?,
         backup?: string, base?: string}], clusters: [{cluster_id, parent_cluster_id?: string, fork_revision?,
         backups: integer, bytes, newest_backups: [{MANIFEST..., age_s}], timelines: [{timeline_id,
-        state: live|superseded|rival, readable: boolean, backups: integer, bases: integer, time}],
+        state: live|superseded|rival, readable: boolean, backups: integer, bases: integer, time, bytes?}],
         ranges: [{timeline, timeline_id, from: string,
         to: string, first_revision, last_revision, after_gap: boolean, bases: integer, segments: integer,
         bytes}]}]}""",

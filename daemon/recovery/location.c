@@ -76,8 +76,7 @@ static int get_chunk(
 
 struct repo_origin location_origin(struct host *h)
 {
-	return (struct repo_origin){
-	    h->opts.store, get_chunk, h->parts.blob, h->opts.conf->data_dir};
+	return (struct repo_origin){h->opts.store, get_chunk, h->parts.blob};
 }
 
 /* Several file systems may share a pool, so the free space counts as well as

@@ -133,8 +133,7 @@ class Life:
                  "the nightly backup")
 
     def pass_months(self, months):
-        """Let enough time and enough backups pass for everything superseded to expire."""
-        self.tally("scrub")  # every node has seen what is superseded
+        """Outlast the retention, and then prune what is superseded as the status says."""
         self.skip(30 * months - KEEP * FULL)
         for _ in range(KEEP):
             if FULL:
@@ -142,7 +141,13 @@ class Life:
                 self.skip(1)
             else:
                 self.tally("backup", "create", "--incremental")
-        wait_for(lambda: not self.timelines("superseded"), "superseded timelines to expire")
+        self.tally("scrub")
+        (old,) = self.timelines("superseded")
+        assert old["backups"] and old["bytes"]
+        for words in re.findall(r"^ +tally (backup prune .*)", self.tally("backup", "status").out,
+                                re.MULTILINE):
+            tally(*words.split(), *self.keys, "--yes", env=self.aws)
+        wait_for(lambda: not self.timelines("superseded"), "the timeline to be pruned")
 
     def start_s3(self):
         port = self.sandbox.free_port()
@@ -223,7 +228,7 @@ def roll_back_all_nodes(life):
     life.check("the rollback")
     assert life.restore("--timeline", timeline["timeline_id"]) == abandoned
     life.pass_months(12)
-    life.check("the expiry of the abandoned timeline")
+    life.check("the deletion of the abandoned timeline")
 
 
 def replace_all_machines(life):

@@ -99,23 +99,6 @@ test_a_copy_does_not_replace_a_cluster_that_was_idle() {
 	restores real
 }
 
-# Nothing would distinguish such a host from a copy that uses the same path.
-test_a_host_without_an_identity_gets_no_receipt() {
-	unshare --mount true || skip "cannot create a mount namespace"
-	cat >anonymous <<-'EOF'
-		[ ! -e /etc/machine-id ] || mount --bind /dev/null /etc/machine-id
-		mount -t tmpfs none /sys/class/net
-		exec "$@"
-	EOF
-	wrapper="unshare --mount sh -e anonymous" start node
-	tally backup create
-	not ls node/data/timeline-*
-	stop_daemon
-	wrapper='' start node
-	tally backup create
-	ls node/data/timeline-*
-}
-
 is_ahead() {
 	tally set k second && archive_is '.covered[:4] > (now | todate[:4])'
 }

@@ -94,7 +94,7 @@ void fix_reconnect(struct replica *r)
 	observed.put = counting_put;
 	observed.list = hiding_list;
 	r->repo->objects->backend = &observed;
-	r->origin = (struct repo_origin){r->f.store, get_chunk, NULL, fix.dir};
+	r->origin = (struct repo_origin){r->f.store, get_chunk, NULL};
 	r->writer = journal_writer_new(r->repo, &r->origin);
 	r->keeper = keeper_new(r->repo, &r->origin);
 }

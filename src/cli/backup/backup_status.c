@@ -8,6 +8,7 @@
 
 #include "base/duration.h"
 #include "base/mem.h"
+#include "base/text.h"
 #include "cli/backup/location.h"
 
 /* --- printing */
@@ -26,7 +27,21 @@ static void print_backup(const cJSON *b)
 	    cli_field(b, "entries"));
 }
 
-static void print_timeline(const cJSON *t)
+static void print_prune(const cJSON *t, const cJSON *location)
+{
+	const char *path = cli_field(location, "path");
+	struct tally_buf word = tally_buf(SIZE_MAX);
+
+	tally_shell_word(&word,
+	    tally_bytes_str(*path ? path : cli_field(location, "location")));
+	(void)printf("      its %s bytes never expire; to delete them:\n"
+		     "      tally backup prune --from %.*s --timeline %s\n",
+	    cli_field(t, "bytes"), (int)word.len, (const char *)word.p,
+	    cli_field(t, "timeline_id"));
+	tally_buf_fini(&word);
+}
+
+static void print_timeline(const cJSON *t, const cJSON *location)
 {
 	(void)printf(
 	    "    timeline %s: %s%s, %s backups and %s bases up to %s\n",
@@ -34,9 +49,12 @@ static void print_timeline(const cJSON *t)
 	    cli_flag(t, "readable") ? "" : ", unreadable",
 	    cli_field(t, "backups"), cli_field(t, "bases"),
 	    cli_field(t, "time"));
+	if (cJSON_HasObjectItem(t, "bytes"))
+		print_prune(t, location);
 }
 
-static void print_cluster(const cJSON *cluster, const char *own)
+static void print_cluster(
+    const cJSON *cluster, const cJSON *location, const char *own)
 {
 	const cJSON *b, *ranges = cJSON_GetObjectItem(cluster, "ranges");
 	const cJSON *timelines = cJSON_GetObjectItem(cluster, "timelines");
@@ -54,7 +72,7 @@ static void print_cluster(const cJSON *cluster, const char *own)
 		print_backup(b);
 	}
 	if (cJSON_GetArraySize(timelines) > 1)
-		cJSON_ArrayForEach(b, timelines) print_timeline(b);
+		cJSON_ArrayForEach(b, timelines) print_timeline(b, location);
 	if (cJSON_GetArraySize(ranges))
 		(void)puts("    archive:");
 	cli_print_ranges(ranges, "    ");
@@ -70,7 +88,7 @@ static void print_location(const cJSON *location, const char *own)
 	if (*cli_field(location, "path"))
 		(void)printf(" (%s)", cli_field(location, "path"));
 	(void)putchar('\n');
-	cJSON_ArrayForEach(item, clusters) print_cluster(item, own);
+	cJSON_ArrayForEach(item, clusters) print_cluster(item, location, own);
 	cJSON_ArrayForEach(item, problems)
 	{
 		const char *backup = cli_field(item, "backup");

@@ -150,6 +150,7 @@ static void put_timelines(
 	json_array(d->w, "timelines");
 	for (const struct timeline_summary *s = list; s < list + n; s++) {
 		bool is_rival = false;
+		uint64_t bytes;
 
 		for (size_t k = 0; k < l->count; k++)
 			is_rival |=
@@ -166,6 +167,11 @@ static void put_timelines(
 		json_u64(d->w, "backups", s->backups);
 		json_u64(d->w, "bases", s->bases);
 		json_time(d->w, "time", s->newest_ns);
+		/* What a prune would free. The size is left out if the listing
+		 * fails. */
+		if (!timeline_id_eq(&s->id, &live) &&
+		    !repo_purge_timeline(r, c, &s->id, true, &bytes, NULL))
+			json_u64(d->w, "bytes", bytes);
 		json_end(d->w);
 	}
 	json_end(d->w);

@@ -198,7 +198,7 @@ static void report_archive(struct keeper *k, const struct keeper_facts *f,
 	report_window(k, f);
 }
 
-static void report_others(struct keeper *k, const struct keeper_facts *f)
+static void report_others(struct keeper *k)
 {
 	struct keeper_report *r = &k->report;
 	uint64_t largest = 0;
@@ -211,13 +211,7 @@ static void report_others(struct keeper *k, const struct keeper_facts *f)
 		if (s->is_rival)
 			r->rival_ns = MAX(r->rival_ns,
 			    (tally_nsec)s->summary.branch * NS_PER_S);
-		/* A member that wrote it would have deleted its bases long ago.
-		 */
-		if (s->is_rival || (!s->was_ours && s->summary.bases &&
-				       policy_is_older(s->since_ns,
-					   2 * MIN(f->limits.archive_max_age_ns,
-						   INT64_MAX / 2),
-					   f->time)))
+		if (s->is_rival)
 			(void)tally_fail(&r->blocked, 0,
 			    "another copy of this cluster has written timeline "
 			    "%s; if this is the real cluster, stop that copy "
@@ -304,11 +298,9 @@ static int observe(struct keeper *k, const struct keeper_facts *f,
 	if (!err)
 		err = survey_run(k->repo, &k->catalog, own, msg);
 	if (!err && begins_pass)
-		err = superseded_load(k->repo, &k->catalog, &own->timeline.id,
-		    f->time.ns, &k->others, msg);
+		superseded_load(&k->catalog, &own->timeline.id, &k->others);
 	if (!err)
-		err = superseded_survey(
-		    k->repo, &k->catalog, &k->origin, &k->others, msg);
+		err = superseded_survey(k->repo, &k->catalog, &k->others, msg);
 	if (err) { /* the next survey is compared with the last good one */
 		free(own->ranges);
 		own->ranges = old;
@@ -322,7 +314,7 @@ static int observe(struct keeper *k, const struct keeper_facts *f,
 	    .hole = r->hole,
 	    .lost = lost};
 	report_backups(k);
-	report_others(k, f);
+	report_others(k);
 	if (f->has_archive)
 		report_archive(k, f, old, old_count);
 	r->is_valid = true;
@@ -501,12 +493,9 @@ static int expire(
 	/* The timeline may be that of another copy of the cluster. */
 	if (f->is_diverged)
 		return 0;
-	if (k->report.is_sound || k->report.has_backup)
-		err =
-		    superseded_expire(k->repo, &k->catalog, &k->own.timeline.id,
-			&f->limits, f->time, &k->others, &k->has_changed, msg);
 	for (size_t i = 0; !err && i < k->catalog.count; i++) {
-		if (k->catalog.items[i].branch != k->repo->opts.branch ||
+		if (!timeline_id_eq(
+			&k->catalog.items[i].timeline, &k->own.timeline.id) ||
 		    !policy_backup_is_expired(
 			&k->catalog, i, cluster(k), &f->limits, f->time))
 			continue;

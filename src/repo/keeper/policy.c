@@ -23,7 +23,8 @@ enum {
 	MARK_IDLE_S = 360,
 };
 
-bool policy_is_older(
+/* Report whether something has reached max_age_ns, unless that is 0. */
+static bool policy_is_older(
     tally_nsec created_ns, tally_nsec max_age_ns, struct repo_time now)
 {
 	return max_age_ns && now.is_confirmed &&
@@ -58,27 +59,6 @@ bool policy_backup_is_expired(const struct catalog *c, size_t i,
 			 c->items[i].branch == m->branch &&
 			 strcmp(c->items[i].tenant, m->tenant) == 0;
 	return is_expired(m->created_ns, newer, limits, now);
-}
-
-bool policy_backups_are_replaced(const struct catalog *c,
-    const struct timeline_id *t, const struct timeline_id *live,
-    const struct repo_limits *limits, struct repo_time now)
-{
-	size_t newer = 0;
-
-	for (size_t i = c->count; i-- > 0;) {
-		const struct manifest *m = &c->items[i];
-
-		if (m->is_base || m->is_file)
-			continue;
-		if (timeline_id_eq(&m->timeline, t))
-			return is_expired(m->is_trusted ? m->created_ns
-							: backup_id_time(m->id),
-			    newer, limits, now);
-		newer += timeline_id_eq(&m->timeline, live) &&
-			 m->status == BACKUP_COMPLETE && !*m->tenant;
-	}
-	return true;
 }
 
 const struct manifest *policy_oldest_base(const struct catalog *c,

@@ -25,23 +25,12 @@ struct repo_time {
 	tally_nsec lag_ns;
 };
 
-/* Report whether something has reached max_age_ns, unless that is 0. */
-bool policy_is_older(
-    tally_nsec created_ns, tally_nsec max_age_ns, struct repo_time now);
-
 /* Report whether item i of a surveyed catalog is a backup of cluster that has
  * expired. Each scope and branch counts separately, and only complete backups
  * count. The newest complete one never expires, nor does a copied data file. */
 bool policy_backup_is_expired(const struct catalog *c, size_t i,
     const uint8_t *cluster, const struct repo_limits *limits,
     struct repo_time now);
-
-/* Report whether the backups of timeline t, readable or not, have expired as a
- * whole: the complete backups of all tenants in `live` would make its newest
- * one expire. */
-bool policy_backups_are_replaced(const struct catalog *c,
-    const struct timeline_id *t, const struct timeline_id *live,
-    const struct repo_limits *limits, struct repo_time now);
 
 /* Return the base before which everything has expired, or NULL: the newest
  * intact one that precedes the window, or a later one that satisfies the size

@@ -536,13 +536,6 @@ static int on_purged(const char *name, uint64_t size, void *arg)
 	return p->is_dry_run ? 0 : repo_delete(p->repo, &t, name, p->msg);
 }
 
-int repo_purge_journal(
-    struct repo *r, const struct timeline_id *t, struct tally_errmsg *msg)
-{
-	return object_list(r->objects, repo_name(t, "journal/").s, NULL,
-	    on_purged, &(struct purge){r, false, &(uint64_t){0}, msg}, msg);
-}
-
 int repo_purge_timeline(struct repo *r, const struct catalog *c,
     const struct timeline_id *t, bool is_dry_run, uint64_t *out_bytes,
     struct tally_errmsg *msg)

@@ -25,7 +25,6 @@ struct repo_origin {
 	int (*get_chunk)(
 	    const uint8_t *hash, uint8_t *buf, uint32_t *out_len, void *arg);
 	void *arg;
-	const char *data_dir; /* for receipts (snapshot.h); may be NULL */
 };
 
 struct chunk_ref {
@@ -174,9 +173,6 @@ int repo_purge_cluster(struct repo *r, const uint8_t *cluster, bool is_dry_run,
  * writes nothing. */
 int repo_purge_timeline(struct repo *r, const struct catalog *c,
     const struct timeline_id *t, bool is_dry_run, uint64_t *out_bytes,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Delete only its segments. */
-int repo_purge_journal(struct repo *r, const struct timeline_id *t,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Form the ID of a backup that starts at now_ns. It exceeds `after`, which is

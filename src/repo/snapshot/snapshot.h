@@ -42,11 +42,6 @@ struct snapshot_order {
 int snapshot_take(struct repo *r, struct catalog *catalog,
     const struct snapshot_order *order, struct manifest *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Report whether snapshot_take has left a receipt for timeline t in the
- * origin's data directory. A receipt is valid only on the machine and at the
- * path where it was made, so it survives a rollback but not a copy. */
-bool snapshot_has_receipt(
-    const struct repo_origin *origin, const struct timeline_id *t);
 
 /* Read every byte of a backup or base and check its state
  * hash. This updates m's status and digest, and stores them if the handle may

@@ -8,16 +8,12 @@
 
 #include "repo/snapshot/snapshot.h"
 
-#include <glob.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 #include <sodium.h>
 #include <xxhash.h>
 
-#include "base/file.h"
-#include "base/hash.h"
 #include "base/mem.h"
 #include "blob/chunk.h"
 #include "repo/snapshot/changes.h"
@@ -612,54 +608,6 @@ static int begin(struct writing *w, struct catalog *catalog)
 	return err ? err : chunk_refs_list(r, t, &w->listed, w->msg);
 }
 
-/* A clone of a VM often has the same machine ID, but its network cards have
- * other addresses. Returns NULL on a host that has neither. The caller frees
- * the result. */
-static char *receipt_path(const char *data_dir, const struct timeline_id *t)
-{
-	char *dir = realpath(data_dir, NULL), *path = NULL;
-	const uint64_t hash = tally_hash(tally_bytes_str(dir ? dir : data_dir));
-	struct tally_buf ids = tally_buf(SIZE_MAX);
-	glob_t files = {0};
-
-	(void)!tally_file_get("/etc/machine-id", &ids, NULL);
-	/* A container has no card, only a virtual interface. */
-	(void)!tally_file_get("/sys/class/net/eth0/address", &ids, NULL);
-	(void)glob("/sys/class/net/*/device/net/*/address", 0, NULL, &files);
-	for (size_t i = 0; i < files.gl_pathc; i++)
-		(void)!tally_file_get(files.gl_pathv[i], &ids, NULL);
-	if (ids.len)
-		path = tally_format("%s/timeline-%s-%016" PRIx64, data_dir,
-		    timeline_name(t).s,
-		    tally_hash_add(hash, tally_buf_bytes(&ids)));
-	tally_buf_fini(&ids);
-	globfree(&files);
-	free(dir);
-	return path;
-}
-
-bool snapshot_has_receipt(
-    const struct repo_origin *origin, const struct timeline_id *t)
-{
-	char *path =
-	    origin->data_dir ? receipt_path(origin->data_dir, t) : NULL;
-	const bool exists = path && !access(path, F_OK);
-
-	free(path);
-	return exists;
-}
-
-/* A missing receipt only prevents an expiry, so errors are ignored. */
-static void put_receipt(const char *data_dir, const struct timeline_id *t)
-{
-	char *path = receipt_path(data_dir, t);
-
-	if (path && access(path, F_OK))
-		(void)!tally_file_store(
-		    NULL, path, tally_bytes(NULL, 0), 0, NULL);
-	free(path);
-}
-
 int snapshot_take(struct repo *r, struct catalog *catalog,
     const struct snapshot_order *order, struct manifest *out,
     struct tally_errmsg *msg)
@@ -698,8 +646,6 @@ int snapshot_take(struct repo *r, struct catalog *catalog,
 		(void)!object_sync(r->objects, NULL);
 	else
 		*out = w.m;
-	if (!err && order->origin.data_dir)
-		put_receipt(order->origin.data_dir, &w.m.timeline);
 	repo_unlock(&w.lock);
 	r->is_writing = false;
 	for (size_t i = 0; i < count; i++)

@@ -246,7 +246,21 @@ static void begin_branch(void)
 	ck_assert(fix_keep(two)->is_sound);
 }
 
-START_TEST(a_rollback_begins_a_timeline_and_the_old_one_expires)
+static void assert_is_retained(
+    struct replica *keeper, const struct manifest *old)
+{
+	const size_t objects = count_objects(&old->timeline);
+
+	for (int i = 0; i < 3; i++) {
+		pass_time(RETENTION_MS);
+		fix_backup(keeper);
+		ck_assert_str_eq(fix_keep(keeper)->blocked.text, "");
+	}
+	ck_assert_uint_eq(count_objects(&old->timeline), objects);
+	ck_assert_uint_ne(fix_count(old->id, NULL), 0);
+}
+
+START_TEST(a_rollback_begins_a_timeline_and_the_old_one_remains)
 {
 	struct manifest old;
 
@@ -259,35 +273,13 @@ START_TEST(a_rollback_begins_a_timeline_and_the_old_one_expires)
 	SAYS("--timeline");
 	fix_assert_state(AT_TIME(old.state.clock_ns), old.state);
 
-	pass_time(RETENTION_MS - 1000);
-	fix_keep(two);
+	assert_is_retained(two, &old);
 	fix_assert_state(NAMED(old.id), old.state);
-	pass_time(1000);
-	fix_keep(two);
-	ck_assert_uint_eq(count_objects(&old.timeline), 0);
-	FAILS(fix_resolve(NAMED(old.id)), TALLY_ENOTFOUND);
 	OK(fix_verify());
 
 	/* A second rollback to before the branch does not revive it. */
 	fix_reconnect(one);
 	FAILS(fix_try_flush(one), TALLY_ESTALE);
-}
-END_TEST
-
-START_TEST(a_copy_retains_the_timeline_of_an_original_that_is_off)
-{
-	const struct manifest old = diverge();
-
-	two->origin.data_dir = two->f.dir;
-	keeper_free(two->keeper);
-	two->keeper = keeper_new(two->repo, &two->origin);
-	begin_branch();
-	pass_time(RETENTION_MS);
-	ck_assert_str_eq(fix_keep(two)->blocked.text, "");
-	pass_time(RETENTION_MS);
-	ck_assert(strstr(fix_keep(two)->blocked.text, "tally backup prune"));
-	fix_assert_state(NAMED(old.id), old.state);
-	ck_assert_uint_eq(fix_count("bases/", NULL), 2);
 }
 END_TEST
 
@@ -347,31 +339,13 @@ START_TEST(a_rollback_to_before_a_new_key_begins_a_timeline)
 }
 END_TEST
 
-START_TEST(an_unreadable_timeline_expires_once_it_stands_still)
+START_TEST(an_unreadable_timeline_remains)
 {
 	const struct manifest old = diverge();
 
 	fix_use_key(FIX_SECRET, NULL);
 	fix_flush(one);
-	fix_backup(one);
-	fix_keep(one);
-	pass_time(RETENTION_MS);
-	fix_overwrite(repo_name(&old.timeline, "mark").s, tally_bytes_str("1"));
-	fix_keep(one);
-	ck_assert_uint_eq(fix_count("bases/", NULL), 2);
-
-	/* The record outlives the process, and backups outlive the archive. */
-	pass_time(RETENTION_MS);
-	fix_restart(one);
-	fix_flush(one);
-	fix.limits.keep = 2;
-	fix_keep(one);
-	ck_assert_uint_eq(fix_count("bases/", NULL), 1);
-	ck_assert_uint_eq(fix_count("/manifest", NULL), 2);
-	fix_backup(one);
-	fix_keep(one);
-	ck_assert_uint_eq(count_objects(&old.timeline), 0);
-	ck_assert_uint_eq(fix_count(old.id, NULL), 0);
+	assert_is_retained(one, &old);
 }
 END_TEST
 
@@ -476,12 +450,11 @@ int main(void)
 	    a_lost_segment_is_reported_and_followed_by_a_base,
 	    small_segments_are_merged_under_a_reader,
 	    the_size_limit_counts_only_what_deletion_would_free,
-	    a_rollback_begins_a_timeline_and_the_old_one_expires,
+	    a_rollback_begins_a_timeline_and_the_old_one_remains,
 	    a_copy_leaves_a_timeline_that_advances_alone,
 	    rival_timelines_never_expire,
-	    a_copy_retains_the_timeline_of_an_original_that_is_off,
 	    a_rollback_to_before_a_new_key_begins_a_timeline,
-	    an_unreadable_timeline_expires_once_it_stands_still,
+	    an_unreadable_timeline_remains,
 	    the_collector_waits_for_a_writer_until_its_lock_is_stale,
 	    a_writer_waits_for_the_collector_until_its_lock_is_stale,
 	    a_restarted_node_removes_its_own_lock,
