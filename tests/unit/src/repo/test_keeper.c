@@ -262,6 +262,7 @@ static void assert_is_retained(
 
 START_TEST(a_rollback_begins_a_timeline_and_the_old_one_remains)
 {
+	struct catalog catalog = {0};
 	struct manifest old;
 
 	fix_use_key(FIX_SECRET, NULL);
@@ -278,6 +279,10 @@ START_TEST(a_rollback_begins_a_timeline_and_the_old_one_remains)
 	OK(fix_verify());
 
 	/* A second rollback to before the branch does not revive it. */
+	OK(catalog_load(two->repo, &catalog, &fix.msg));
+	OK(repo_purge_timeline(two->repo, &catalog, &old.timeline, false,
+	    &(uint64_t){0}, &fix.msg));
+	catalog_fini(&catalog);
 	fix_reconnect(one);
 	FAILS(fix_try_flush(one), TALLY_ESTALE);
 }
