@@ -11,8 +11,11 @@
 
 #include "wire/point.h"
 
+#include "base/mem.h"
+
 struct args {
 	struct cli *c;
+	char **argv;
 	char **next, **end; /* the remaining words */
 	struct tally_errmsg *msg;
 	bool has_argument;   /* an option has been stored in c->call */
@@ -254,7 +257,7 @@ static int args_command(struct args *a, const char *word)
 {
 	struct cli *c = a->c;
 
-	if (c->lists_all)
+	if (c->lists_all || c->given[CLI_VERSION])
 		return tally_fail(
 		    a->msg, TALLY_EINVAL, "unexpected operand '%s'", word);
 	if (op_choice("apikey|api-key", tally_bytes_str(word)) >= 0)
@@ -275,6 +278,8 @@ static int args_command(struct args *a, const char *word)
 		c->group = word;
 	} else if (!c->given[CLI_HELP] && strcmp(word, "help") == 0) {
 		c->given[CLI_HELP] = "";
+	} else if (strcmp(word, "version") == 0) {
+		c->given[CLI_VERSION] = "";
 	} else if (c->given[CLI_HELP] && strcmp(word, "all") == 0) {
 		c->lists_all = true;
 	} else if (args_is_group(word)) {
@@ -325,6 +330,15 @@ static bool args_expects_value(const struct cli *c)
 	return false;
 }
 
+/* Return true if the command takes any number of names, as rm(1) and cat(1) do.
+ */
+static bool args_repeats(const struct cli *c)
+{
+	if (c->cmd->run == cli_get)
+		return strcmp(c->verb, "cat") == 0;
+	return c->cmd->run == cli_delete;
+}
+
 static int args_word(struct args *a, const char *word, bool may_be_option)
 {
 	struct cli *c = a->c;
@@ -346,6 +360,14 @@ static int args_word(struct args *a, const char *word, bool may_be_option)
 		c->tail = a->next - 1;
 		return 0;
 	}
+	if (args_repeats(c)) {
+		if (!c->repeated)
+			c->repeated = tally_alloc(
+			    (size_t)(a->end - a->argv) * sizeof(*c->repeated));
+		c->repeated[c->n_repeated++] = (int)(a->next - 1 - a->argv);
+		if (c->n_args)
+			return 0;
+	}
 	if (!c->cmd->operands && c->n_args == CLI_ARGS_MAX)
 		return tally_fail(a->msg, TALLY_EINVAL,
 		    "more than %d operands; separate the items of a list by "
@@ -360,7 +382,7 @@ static int args_word(struct args *a, const char *word, bool may_be_option)
 
 int cli_scan(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 {
-	struct args a = {c, argv + 1, argv + argc, msg, false, NULL};
+	struct args a = {c, argv, argv + 1, argv + argc, msg, false, NULL};
 	bool has_options = true;
 	const char *word;
 	int err = 0;
@@ -578,6 +600,9 @@ int cli_parse(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
 	err = cli_check_options(c, cli_options(c->cmd) | c->former, msg);
 	if (err)
 		return err;
+	if (c->n_repeated > 1 && (c->given[CLI_ID] || c->given[CLI_EXPECT]))
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--id and --expect apply to a single operand");
 	if (c->shorthand && !c->group && !args_takes_name(c))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "'%s' takes no name of an entry, so it cannot follow blob "

@@ -490,5 +490,6 @@ void cli_fini(struct cli *c)
 	tally_response_fini(&c->response);
 	cJSON_Delete(c->json);
 	tally_buf_fini(&c->input);
+	free(c->repeated);
 	*c = (struct cli){0};
 }

@@ -162,6 +162,10 @@ struct cli {
 	uint64_t former; /* CLI_BITs of the options given by a former name */
 	const char *args[CLI_ARGS_MAX];
 	unsigned n_args;
+	/* For a command that runs once for each operand: their indexes in argv,
+	 * ascending. Only the first operand is in args. */
+	int *repeated;
+	size_t n_repeated;
 	char **tail; /* for has_tail; NULL-terminated */
 	/* The namespace of relative names after `tally blob` or `tally cache`,
 	 * else 0. */

@@ -97,7 +97,6 @@ static const char *const foreign[][3] = {
     {NULL, "check|fsck|verify", "doctor' or 'scrub"},
     {NULL, "whoami", "ping"},
     {NULL, "stop", "shutdown"},
-    {NULL, "version", "--version"},
     {"backup", "now|save|make|run", "backup create"},
     {"backup", "get|cat|export", "backup download"},
     {"backup", "check|test", "backup verify"},

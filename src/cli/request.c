@@ -4,6 +4,7 @@
 
 #include "cli/cli.h"
 
+#include <inttypes.h>
 #include <poll.h>
 #include <sodium.h>
 #include <stdlib.h>
@@ -293,6 +294,22 @@ int cli_execute(struct cli *c)
 	return status ? status : cli_print_response(c);
 }
 
+/* Print a JSON object with one more member, the revision from its ETag. It is
+ * not parsed, because cJSON would cut a value at its first NUL. */
+static int response_print_with_revision(const struct cli *c)
+{
+	const struct tally_buf *body = &c->response.body;
+	const uint8_t *end =
+	    body->len ? memrchr(body->p, '}', body->len) : NULL;
+
+	if (!end)
+		return cli_fail(
+		    c, NULL, TALLY_EIO, "the response is not valid JSON");
+	(void)fwrite(body->p, 1, (size_t)(end - body->p), stdout);
+	(void)printf(",\"revision\":%" PRIu64 "}\n", c->response.etag);
+	return CLI_DONE;
+}
+
 int cli_get(struct cli *c)
 {
 	bool is_raw = !c->given[CLI_JSON];
@@ -303,7 +320,10 @@ int cli_get(struct cli *c)
 	if (c->space == TALLY_SPACE_BLOBS || c->file)
 		return cli_download(c, NULL, false);
 	status = cli_send(c, &(struct tally_request){.raw = is_raw});
-	if (status == CLI_DONE)
-		response_print_body(c, !is_raw || isatty(STDOUT_FILENO));
-	return status;
+	if (status)
+		return status;
+	if (!is_raw)
+		return response_print_with_revision(c);
+	response_print_body(c, isatty(STDOUT_FILENO));
+	return CLI_DONE;
 }

@@ -68,6 +68,8 @@ static int run_topic_disconnect(struct cli *c)
 // clang-format off
 static const struct cli_cmd table_overrides[] = {
     {.op = "get", .run = cli_get,
+        .details = "With --json, also prints the revision, as `tally cas "
+            "--revision` takes it. `tally cat KEY...` prints several values.",
         .example = "tally get app/color\n"
             "tally get /blobs/images/base.img >base.img"},
     {.op = "history", .omit = "cursor|limit|blob|min_start|max_start|hide_private",
@@ -96,7 +98,8 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "delete", .run = cli_delete,
         .opts = CLI_BIT(CLI_RECURSIVE) | CLI_BIT(CLI_YES) |
             CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_EXPECT),
-        .details = "A missing key is reported, but only a missing blob is an "
+        .details = "Several entries are deleted one after another. "
+            "A missing key is reported, but only a missing blob is an "
             "error. With -r, lists a directory and its contents; with --yes "
             "too, deletes them in one revision, or in batches if there are "
             "more than 10,000.",

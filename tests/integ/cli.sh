@@ -11,10 +11,27 @@ setup() {
 	tally set a/b hello
 }
 
+test_several_operands() {
+	names="$(seq 20) /blobs/x /cache/y"
+	for name in $names -z; do tally set -- "$name" "$name"; done
+	prints 12/blobs/x-z tally cat 1 2 /blobs/x -- -z
+	prints /blobs/x/blobs/x tally blob cat x x
+	refused 2 'single operand' tally rm 1 2 --id once
+	expect_status 2 tally rm 1 /nowhere/2
+	prints 1 tally get 1
+	# shellcheck disable=SC2086 # several words
+	refused 1 directory tally rm a $names -- -z
+	for name in $names -z; do expect_status 1 tally get -- "$name"; done
+	tally set c/d 1
+	tally rm -r a c --yes
+	prints '' tally list
+}
+
 test_values() {
 	prints '' tally set a/b hello
 	prints hello tally get a/b
-	prints '{"data":"hello"}' tally --json get a/b
+	prints '{"data":"hello","revision":2}' tally --json get a/b
+	prints "$(tally --version)" tally version
 	refused 1 '^tally: nope: no such entry$' tally get nope
 	create_tenants other
 	refused 1 '"code":"TALLY_ENOTFOUND"' tally get a/b --json --tenant=other
