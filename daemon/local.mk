@@ -274,6 +274,8 @@ libdaemon_a_SOURCES = \
 	daemon/recovery/restore_source.c \
 	daemon/recovery/job_command.c \
 	daemon/recovery/job_command.h \
+	daemon/recovery/undo_guard.c \
+	daemon/recovery/undo_guard.h \
 	daemon/recovery/undo_preview.c \
 	daemon/recovery/undo_preview.h \
 	daemon/recovery/undo_report.c \

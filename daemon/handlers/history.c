@@ -33,9 +33,8 @@
 
 enum { FIND_BATCH = 2048, AUTHOR_TEXT_MAX = 2048 };
 enum {
-	EDIT_ITEMS_MAX = 1000, /* that are counted */
-	EDIT_ITEMS_SHOWN = 8,  /* unless patches are requested */
-	EDIT_PATCH_BYTES = 1 << 20,
+	EDIT_ITEMS_MAX = 1000, /* that are listed */
+	EDIT_ROW_BYTES = 1 << 20,
 	OPEN_EDITS_MAX = 40, /* in a cursor; the rest of others gets new rows */
 };
 
@@ -423,9 +422,7 @@ static int put_edit(struct listing *l, const struct history_edit *e)
 	if (is_partial)
 		json_bool(out, "partial", true);
 	json_array(out, "changes");
-	for (i = 0; !err && i < count &&
-		    (l->args->patch ? out->buf->len - len < EDIT_PATCH_BYTES
-				    : i < EDIT_ITEMS_SHOWN);
+	for (i = 0; !err && i < count && out->buf->len - len < EDIT_ROW_BYTES;
 	     i++) {
 		json_object(out, NULL);
 		json_str(out, "op", all[i].op);

@@ -4,19 +4,23 @@
 
 #include "daemon/handlers/undo.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/param.h>
 
 #include "base/log.h"
+#include "base/text.h"
 #include "daemon/api/point.h"
 #include "daemon/recovery/job_command.h"
 #include "daemon/recovery/restore.h"
+#include "daemon/recovery/undo_guard.h"
 #include "daemon/recovery/undo_preview.h"
 #include "daemon/util/cluster_clock.h"
 #include "daemon/util/user_name.h"
 #include "fsm/effect.h"
 #include "fsm/history/history_edit.h"
+#include "wire/name.h"
 
 struct run {
 	struct undo *undo;
@@ -27,6 +31,8 @@ struct run {
 	/* Of a revert: what replaces the members of the command. */
 	struct tally_buf ranges, author;
 	struct tally_buf edits; /* struct edit_name, of those in the ranges */
+	struct undo_doubt doubt;
+	struct tally_bytes given_author;
 
 	char tenant[TALLY_TENANT_MAX + 1]; /* that the client has named */
 
@@ -205,8 +211,11 @@ static int resolve_edits(struct run *r, uint32_t tenant)
 	int err = 0;
 
 	if (!in.left) {
-		err = add_edit(
-		    r, &found, edit_find_latest(r->txn, &scope, &found), 0, 0);
+		err = edit_find_latest(r->txn, &scope, &found);
+		if (!err)
+			err =
+			    undo_guard(r->txn, &scope, &found.edit, &r->doubt);
+		err = add_edit(r, &found, err, 0, 0);
 		if (err == TALLY_ENOTFOUND)
 			return undo_explain(r->cmd,
 			    &(struct undo_summary){
@@ -247,6 +256,9 @@ static int resolve_revert(struct run *r)
 	r->cmd->undo.last = UINT64_MAX;
 	if (!err && u->until)
 		err = resolve_bound(r, u->until, &r->cmd->undo.last);
+	/* Its confirmation must not select what is written afterwards. */
+	if (u->is_dry_run && !u->until && !u->revisions && !u->selects_edits)
+		r->cmd->undo.last = store_state(r->txn)->revision;
 	if (!err && !(err = history_window(r->txn, tenant.id, &w)))
 		r->first = w.first;
 	return err || !u->selects_edits ? err : resolve_edits(r, tenant.id);
@@ -288,6 +300,7 @@ static int resolve_restore(struct run *r)
 {
 	struct undo *u = r->undo;
 	struct resolved_point p = {0};
+	struct point_spec spec;
 	int err;
 
 	err = resolve(r, u->point, &p);
@@ -299,9 +312,8 @@ static int resolve_restore(struct run *r)
 	}
 	u->query.kind = p.time_ns ? REPO_TIME : REPO_REVISION;
 	u->query.time_ns = p.time_ns;
-	if (!p.time_ns)
-		(void)args_parse_u64(
-		    tally_bytes_str(u->point), 10, &u->query.revision);
+	if (!p.time_ns && point_parse(u->point, &spec))
+		u->query.revision = spec.revision;
 	u->is_outside = err == TALLY_ERANGE && p.is_too_old;
 	return err ? err : check_deletions(r, &p);
 }
@@ -448,6 +460,116 @@ static int explain(struct run *r)
 	    r->msg);
 }
 
+/* --- the commands that a revert offers */
+
+/* A command line cannot name one path in both namespaces. */
+static bool has_command(const struct cmd *cmd)
+{
+	return !cmd->key.len || cmd->undo.omits_keys || cmd->undo.omits_blobs;
+}
+
+/* Append `tally revert` with the path and the tenant. */
+static void put_scope(const struct cmd *cmd, struct tally_buf *out)
+{
+	const enum tally_space space =
+	    cmd->undo.omits_keys ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
+
+	tally_buf_str(out, "tally revert");
+	if (cmd->undo.omits_keys || cmd->undo.omits_blobs)
+		tally_buf_printf(
+		    out, " %s", tally_name_prefix(space, cmd->key));
+	else /* so that no revision can be taken for the path */
+		tally_buf_str(out, " /");
+	if (cmd->key.len) {
+		tally_shell_word(out, cmd->key);
+		if (isdigit(*cmd->key.p)) /* it is not a revision */
+			tally_buf_str(out, "/");
+	}
+	if (!cmd->tenant.len)
+		tally_buf_str(out, " --all-tenants");
+	else if (!tally_tenant_is_default(cmd->tenant))
+		tally_buf_printf(out, " -t %.*s", (int)cmd->tenant.len,
+		    (const char *)cmd->tenant.p);
+}
+
+/* Add the command that selects what this preview has selected. */
+static void put_confirmation(const struct run *r, struct json_writer *out)
+{
+	const struct undo *u = r->undo;
+	const struct cmd_undo *selection = &r->cmd->undo;
+	struct tally_buf text = tally_buf(SIZE_MAX);
+
+	put_scope(r->cmd, &text);
+	if (u->revisions)
+		tally_buf_printf(&text, " %s%s", u->revisions,
+		    u->selects_edits ? "" : " --exact");
+	else if (u->selects_edits)
+		tally_buf_printf(&text, " %s", (const char *)r->edits.p);
+	if (u->since)
+		tally_buf_printf(
+		    &text, " --since %" PRIu64, selection->first - 1);
+	if (selection->last != UINT64_MAX)
+		tally_buf_printf(&text, " --until %" PRIu64, selection->last);
+	if (r->given_author.len) {
+		tally_buf_str(&text, " --author=");
+		tally_shell_word(&text, r->given_author);
+	}
+	if (selection->policy != UNDO_REFUSE)
+		tally_buf_str(&text, selection->policy == UNDO_FORCE
+					 ? " --force"
+					 : " --skip-conflicts");
+	tally_buf_str(&text, " --yes");
+	json_bytes(out, "command", tally_buf_bytes(&text));
+	tally_buf_fini(&text);
+}
+
+/* Append the command that returns to a recent point, without --since and --yes.
+ * An entry that keeps changing, such as a heartbeat, must not refuse it. */
+static void put_return(const struct run *r, struct tally_buf *out)
+{
+	put_scope(r->cmd, out);
+	tally_buf_printf(out, " %s --until %" PRIu64,
+	    r->cmd->undo.policy == UNDO_SKIP ? "--skip-conflicts" : "--force",
+	    r->doubt.last);
+}
+
+static void put_doubt(const struct run *r, struct json_writer *out)
+{
+	struct tally_buf text = tally_buf(SIZE_MAX);
+
+	put_return(r, &text);
+	json_object(out, "recent");
+	json_u64(out, "since_revision", r->doubt.since);
+	json_u64(out, "until_revision", r->doubt.last);
+	if (has_command(r->cmd))
+		json_bytes(out, "command", tally_buf_bytes(&text));
+	json_end(out);
+	tally_buf_fini(&text);
+}
+
+static int explain_doubt(struct run *r)
+{
+	enum { COMMAND_MAX = 110 }; /* so that two fit in a message */
+	struct tally_buf command = tally_buf(SIZE_MAX);
+
+	put_return(r, &command);
+	if (!has_command(r->cmd) || command.len > COMMAND_MAX) {
+		tally_buf_reset(&command);
+		tally_buf_printf(&command, "--until %" PRIu64, r->doubt.last);
+	}
+	(void)tally_fail(r->msg, TALLY_ECOMPARE,
+	    "the latest edit may be only part of a command, since it followed "
+	    "others within %d seconds (see `tally history`); undo them all "
+	    "with "
+	    "`%.*s --since %" PRIu64 " --yes`, or the latest with "
+	    "`%.*s --since %" PRIu64 " --yes`",
+	    UNDO_QUIET_S, (int)command.len, (const char *)command.p,
+	    r->doubt.since, (int)command.len, (const char *)command.p,
+	    r->doubt.first - 1);
+	tally_buf_fini(&command);
+	return TALLY_ECOMPARE;
+}
+
 /* --- the description of a restore */
 
 static int on_counted(enum store_db db, struct tally_bytes key,
@@ -559,6 +681,12 @@ static int prepare(struct run *r)
 								     : refusal;
 		r->refusal = refusal;
 	}
+	/* This follows the preview, which fails if the client may not see the
+	 * edit. */
+	if (!err && r->doubt.last) {
+		r->preview.summary.n[UNDO_F_PROBLEM] = UNDO_INVALID;
+		r->refusal = explain_doubt(r);
+	}
 	store_abort(r->txn);
 	return err;
 }
@@ -622,6 +750,24 @@ static int claim_rebuilt(struct run *r)
 	return err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err;
 }
 
+/* Refuse a doubtful edit, unless this is the retry of a revert that succeeded.
+ * A command that selects nothing obtains the saved result of that. */
+static int refuse_unless_retry(struct run *r)
+{
+	struct undo *u = r->undo;
+	int err;
+
+	if (!r->cmd->idem.len)
+		return r->refusal;
+	r->cmd->undo.last = 0;
+	tally_buf_reset(&r->edits);
+	err = job_undo(
+	    &u->job, r->cmd, false, &r->preview.summary, &u->revision, r->msg);
+	if (err == TALLY_ENOTFOUND)
+		return explain_doubt(r);
+	return err;
+}
+
 static int execute(struct run *r)
 {
 	struct undo *u = r->undo;
@@ -629,6 +775,8 @@ static int execute(struct run *r)
 	const uint64_t problem = s->n[UNDO_F_PROBLEM];
 	int err = 0;
 
+	if (r->doubt.last)
+		return refuse_unless_retry(r);
 	/* With the client's idempotency key, this may be a retry whose first
 	 * attempt has made the plan empty, or given it conflicts. */
 	if (problem && !(r->cmd->idem.len && problem == UNDO_HAS_CONFLICTS))
@@ -667,6 +815,8 @@ static int check_expired(struct run *r)
 static void report(struct run *r, struct tally_buf *out)
 {
 	const struct undo *u = r->undo;
+	const bool is_revert_preview =
+	    u->is_dry_run && r->cmd->type == CMD_REVERT;
 	struct json_writer w;
 
 	json_begin(&w, out);
@@ -692,8 +842,12 @@ static void report(struct run *r, struct tally_buf *out)
 	if (u->since || (r->first && !r->cmd->undo.ranges.len))
 		json_u64(&w, "since_revision",
 		    u->since ? r->cmd->undo.first - 1 : r->first);
-	if (u->until)
+	if (u->until || (is_revert_preview && r->cmd->undo.last != UINT64_MAX))
 		json_u64(&w, "until_revision", r->cmd->undo.last);
+	if (is_revert_preview && r->doubt.last)
+		put_doubt(r, &w);
+	if (is_revert_preview && !r->refusal && has_command(r->cmd))
+		put_confirmation(r, &w);
 	undo_preview_put(&r->preview, u->revision,
 	    *u->saved.manifest.id ? u->saved.manifest.id : NULL, r->msg->text,
 	    &w);
@@ -778,6 +932,7 @@ static int run_undo(struct undo *u)
 	if (!err && !(err = r.points.err))
 		err = user_name_widen(u->cmd.undo.author, &r.author, r.msg);
 	u->cmd.undo.points = tally_buf_bytes(&r.points);
+	r.given_author = u->cmd.undo.author;
 	u->cmd.undo.author = tally_buf_bytes(&r.author);
 	undo_preview_init(&r.preview, &u->cmd, u->is_dry_run);
 	tally_buf_init(&r.blobs, SIZE_MAX);

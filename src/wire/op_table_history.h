@@ -119,13 +119,18 @@ OP(revert,
     .help = "undo the selected changes",
     .details = "Returns each key or blob to its state before the first "
         "selected change, under one revision. A path alone selects the latest "
-        "edit there, and a range from history selects that edit. Without yes, it only lists the "
-        "changes. An entry that was changed again later is a conflict, which "
+        "edit there, if it followed ten quiet seconds or replaced the path as "
+        "a whole. A range from history selects that edit. Without yes, it only "
+        "lists the changes. An entry that was changed again later is a conflict, which "
         "refuses the revert. A word that is a number or a range is a "
         "revision; write 4710/ for a path of that name.",
     .result = "{since_revision?, until_revision?, edits?: [string], "
+        "command?: bytes, "
+        "recent?: {since_revision, until_revision, command?: bytes}, "
         UNDO_RESULT
-        "}; only a preview has changes and refusal")
+        "}; only a preview has changes, refusal and the command that confirms "
+        "it; if the latest edit is refused, recent bounds the edits to choose "
+        "from, and its command lacks --since and --yes")
 
 /* --- Limits, exclusions and purging */
 

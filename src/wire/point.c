@@ -51,6 +51,21 @@ static bool parse_words(const char *text, uint64_t *out_s)
 	return false;
 }
 
+/* Return LAST if text is a range as the history prints it, or else 0. A month
+ * such as 2026-01 is none. */
+static uint64_t parse_range(const char *text)
+{
+	char first[20], last[20];
+	uint64_t revision;
+	int len = 0;
+
+	(void)sscanf(text, "%19[0-9]-%19[0-9]%n", first, last, &len);
+	if (!len || text[len] || *first == '0' || *last == '0')
+		return 0;
+	revision = strtoull(last, NULL, 10);
+	return strtoull(first, NULL, 10) < revision ? revision : 0;
+}
+
 bool point_parse(const char *text, struct point_spec *out)
 {
 	const struct tally_bytes all = tally_bytes_str(text);
@@ -61,6 +76,9 @@ bool point_parse(const char *text, struct point_spec *out)
 	if (strspn(text, "0123456789") == all.len)
 		return tally_duration_parse(
 		    all, TALLY_DURATION_S, &out->revision);
+	out->revision = parse_range(text);
+	if (out->revision)
+		return true;
 	if (tally_clock_parse(text, &out->time_ns)) {
 		out->kind = POINT_TIME;
 	} else if (parse_ago(all, &out->ago_s) ||

@@ -107,6 +107,8 @@ test_trees() {
 		rows "$dir" --after "$start" | grep -F "$dir/sub/added" | grep -F "$dir/conf"
 		undoes "$(ranges "$dir" --after "$start")"
 	done
+	promptly 'tally rm -r "$dir" --yes'
+	undoes "$dir"
 	promptly 'cd .. && rm -r "$dir"'
 	expect_equal "$(rows "$dir" | tail -n 1)" "delete $dir/conf, $dir/other, $dir/"
 	undoes "$dir"
@@ -129,18 +131,50 @@ test_trees_with_hard_links() {
 		'sed -i s/good/bad/ conf twin other'; do
 		promptly "$link && $command"
 		before=$(cat "$work/before")
-		undoes "$dir"
+		undoes "$dir" "$(ranges "$dir" -n 1)"
 	done
+}
+
+# After a stall among the writes before COMMAND, it would continue their edit.
+begins_an_edit() { attempt "$1" && ranges "$dir" | grep -E "^$((start + 1))(-|$)"; }
+
+test_half_a_command_is_not_undone() {
+	for mistake in '/conf:echo h >conf; echo a >>conf' '/conf:echo h >conf; echo a >>conf; truncate -s 1 conf' \
+		':echo 1 >conf; echo 1 >other; echo 2 >conf' \
+		':echo 1 >conf; mkdir sub; echo 1 >sub/file; tally rm -r "$dir/sub" --yes'; do
+		wait_for begins_an_edit "${mistake#*:}"
+		path=$dir${mistake%%:*} last=$(revision)
+		not ctl revert "$path --yes"
+		grep "tally revert $path .*--since" "$mnt/ctl/last_error"
+		refused 1 'part of a command' tally revert "$path"
+		refused 1 'part of a command' tally revert "$path" --yes
+		expect_equal "$(ranges --after "$last")" ""
+		sh -c "$(grep -o "tally revert .* --since $start --yes" "$work/out")"
+		wait_for has_state "$before"
+	done
+}
+
+test_a_blob_is_replaced_by_a_put_but_not_by_an_append() {
+	for value in good bad; do echo $value | tally blob put whole; done
+	tally revert /blobs/whole --yes
+	prints good tally blob get whole
+	promptly 'echo h >"$mnt/blobs/$dir"; echo a >>"$mnt/blobs/$dir"'
+	refused 1 'part of a command' tally revert "/blobs/$dir" --yes
 }
 
 test_a_path_alone_selects_its_latest_edit() {
 	for value in a b; do tally set alone $value; done
-	refused 2 'add --yes' tally revert alone
+	refused 2 'was a preview' tally revert alone
 	expect_out "edit $(revision)
 change  alone
-would revert: 0 added, 1 changed, 0 removed"
+would revert: 0 added, 1 changed, 0 removed
+to do this: tally revert alone $(revision) --yes"
 	for _ in 1 2; do tally revert alone --id once --yes; done
 	prints a tally get alone
+	tally append alone b
+	tally revert alone --id once --yes
+	prints ab tally get alone
+	tally set alone a
 	tally set alone c
 	not ctl revert alone
 	not ctl revert 'alone --yes=false'

@@ -85,12 +85,13 @@ add     app/b
 remove  app/c
 add     /blobs/app/big
 would restore $full: 2 added, 1 changed, 1 removed
-API keys that are valid after the restore: 0"
+API keys that are valid after the restore: 0
+to do this: tally restore $full --prefix app/ --yes"
 	[ "$(revision)" = "$was" ] || fail "a dry run changed the store"
 }
 
 test_refusals_change_nothing() {
-	refuses 2 'add --yes' --from "$full"
+	refuses 2 'was a preview' --from "$full"
 	refuses 2 'is required' --yes
 	refuses 1 'not found' --from 20000101T000000Z-000001 --yes
 	refuses 1 "$(date -u +%Y-)" --time 2001-01-01T00:00:00Z --yes
@@ -190,7 +191,7 @@ test_scopes() {
 }
 
 test_repeating_a_restore_changes_nothing() {
-	refuses 2 'add --yes' --from latest
+	refuses 2 'was a preview' --from latest
 	latest=$(tally backup new)
 	for source in latest node/data/backups; do
 		tally set other mistake

@@ -4,7 +4,7 @@
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/common.sh"
 . "$top_srcdir/tests/lib/sh/cluster.sh"
-require jq curl
+require jq curl script
 
 as_user() { http_as 4321 "$@"; }
 
@@ -57,7 +57,9 @@ test_only_the_changes_of_the_author_are_undone() {
 	tally set app/hostname better
 	tally set other better
 	refuses 2 'select changes' revert --yes
-	refuses 2 'add --yes' revert app/ --since "$start" --author deploy
+	refuses 2 'was a preview' revert app/ --since "$start" --author deploy
+	expect_match "^to do this: tally revert app --since $start --until [0-9]* --author=deploy --yes"
+	sed -i '$d' out
 	expect_out "changes after revision $start
 change  app/host
 remove  app/junk
@@ -71,6 +73,61 @@ would revert: 1 added, 1 changed, 1 removed"
 	tally history --all app/host | tail -n 1 | grep '@two app/host (revert)'
 	undo
 	has app/host=bad app/port=- app/junk=bad
+}
+
+printed() { sed -n 's/^to do this: //p' "$work/out"; }
+
+test_a_preview_prints_a_command_that_leaves_later_writes() {
+	local dir selection socket=$TALLY_SOCKET
+	mkdir tree
+	for dir in "it's -t \$(x)" 2026 /keys/-x; do
+		for selection in --force=false --since; do
+			tally -t shop set "$dir/conf" good
+			[ $selection != --since ] || selection=--since=$(last_change)
+			echo bad >tree/conf
+			tally -t shop apply tree "$dir" --yes
+			refuses 2 'was a preview' -s "$socket" -t shop revert "$dir/" "$selection"
+			tally -t shop set "$dir/job" later
+			TALLY_SOCKET=$work/elsewhere sh -c "$(printed)"
+			prints good tally -t shop get "$dir/conf"
+			tally -t shop delete "$dir/job"
+		done
+	done
+}
+
+test_the_preview_of_a_restore_fixes_its_point() {
+	local source
+	tally backup create
+	tally backup download latest saved.tar
+	for source in now latest saved.tar; do
+		expect_status 0 tally restore $source app/host --dry-run
+		tally set app/host bad
+		tally set other "$source"
+		[ $source != latest ] || tally backup create
+		sh -c "$(printed)"
+		has app/host=good other=$source
+	done
+}
+
+test_a_terminal_is_asked() {
+	local command
+	for command in 'revert app/host' "restore $(last_change) app/host"; do
+		tally set app/host bad
+		expect_status 2 script -qec "tally $command" /dev/null <<<n
+		has app/host=bad
+		expect_status 0 script -qec "tally $command" /dev/null <<<y
+		has app/host=good
+	done
+}
+
+test_a_pipe_gets_every_path_of_an_edit() {
+	local count
+	mkdir many
+	for count in 20 1100; do
+		seq -f many/file%g $count | xargs touch
+		tally apply many "many$count" --yes >/dev/null
+		expect_equal "$(tally history "many$count" | grep -o /file | wc -l)" $count
+	done
 }
 
 test_no_listed_revision_is_ignored() {
@@ -185,7 +242,7 @@ test_a_restore_of_all_tenants_and_its_undo() {
 	tally -t shop set cart new
 	tally -t late set key new
 	tally set app/host new
-	refuses 2 'add --yes' restore "$start"
+	refuses 2 'was a preview' restore "$start"
 	refuses 1 'nothing at or below /keys/app/typo' restore "$start" app/typo --yes
 	expect_status 0 tally restore "$start" --yes
 	[ "$(tally -t shop get cart)$(tally -t late ls)" = old ] || fail "$(cat out)"

@@ -286,7 +286,7 @@ def test_timeline_and_revert(site, page):
     page.see(".diff", "-80", "+8080")
     page.picture("changes")
     page.click("Revert", f'[data-revision="{second}"]')
-    page.confirm("Revert", "1 changed", "keys/web/port")
+    page.confirm("Revert", "1 changed", "/keys/web/port")
     assert (site.get("web/port"), site.get("web/host")) == ("80\n", "a\n")
     page.wait("the revert", lambda: len(page.revisions_shown()) == 4)
 
@@ -435,8 +435,8 @@ def test_restore_to_a_point(site, page):
     page.click("Restore to a point")
     page.enter("dialog [name=from]", str(point))
     page.choose("dialog select", "All tenants")
-    page.confirm("Restore", "in all tenants", "default: keys/outside")
+    page.confirm("Restore", "in all tenants", "default: /keys/outside")
     assert site.get("outside") == "old"
     page.click("Undo", "#notice")
-    page.confirm("Revert", "default: keys/outside")
+    page.confirm("Revert", "default: /keys/outside")
     assert site.get("outside") == "new"

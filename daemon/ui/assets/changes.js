@@ -32,11 +32,17 @@ async function* readBackwards(list, {since_revision: after, until_revision: unti
   }
 }
 
+// A name as the CLI prints and accepts it; see src/wire/name.h.
+function showName(space, path) {
+  const name = showPath(path);
+  return space === 'keys' && !/^([-{#]|(keys|blobs|cache)(\/|$))/.test(name) ? name : `/${space}/${name}`;
+}
+
 function showChange(change, cause) {
   const path = pathOf(change, 'path'), from = pathOf(change, 'from'), isDir = change.kind === 'dir';
-  return pathLine(change.op, from && `${showPath(from)} → `,
-    h('a', {href: isDir ? keyLink(change.space, path) : keyLink(change.space, parentOf(path), path)}, showPath(path) + (isDir ? '/' : '')),
-    change.space === 'blobs' && h('span.muted', {}, ' blob'), cause && h('span.muted', {}, ` (${cause})`));
+  return pathLine(change.op, from && `${showName(change.space, from)} → `,
+    h('a', {href: isDir ? keyLink(change.space, path) : keyLink(change.space, parentOf(path), path)}, showName(change.space, path) + (isDir ? '/' : '')),
+    cause && h('span.muted', {}, ` (${cause})`));
 }
 
 // Only the page of an entry has a space. There, each row but the newest is a version to return to.
@@ -50,8 +56,8 @@ function showRow({tenant, canWrite}, {path, space}, list, group, isNewest, onCha
   }, '.small');
   return h('li', {'data-revision': revision},
     h('div', {}, h('strong', {}, String(revisions)), ' ', h('span.name', {}, visible(group.author)), h('p.muted', {}, time(group.time))),
-    h('ul', {}, changes.map(c => showChange(c, group.cause)),
-      total > changes.length && h('li.muted', {}, `and ${group.partial ? 'over ' : ''}${count(total - changes.length)} more`)),
+    h('ul', {}, changes.slice(0, PATHS_SHOWN).map(c => showChange(c, group.cause)),
+      total > PATHS_SHOWN && h('li.muted', {}, `and ${group.partial ? 'over ' : ''}${count(total - PATHS_SHOWN)} more`)),
     toolbar(toggle('Diff', () => group.first_revision < revision ? loadEdit(list, group) : loadDiff(tenant, {from: revision - 1, to: revision, path, space})),
       space && toggle('Compare with now', () => loadDiff(tenant, {from: revision, path, space})),
       canWrite && isVersion && button('Restore this version', () => revert(tenant, {path, space, since: revision}, onChange,

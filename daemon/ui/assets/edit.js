@@ -23,7 +23,7 @@ function explainChange(error) {
   throw new Error('Another client has changed this since the preview, so nothing was done. Check the effect above, and confirm again.');
 }
 
-const describe = ({tenant, space}, key, attr) => facts([['Entry', `${space}/${showPath(key)}`], ['Tenant', tenant], ['Size', bytes(attr.size)],
+const describe = ({tenant, space}, key, attr) => facts([['Entry', `/${space}/${showPath(key)}`], ['Tenant', tenant], ['Size', bytes(attr.size)],
   ['Modified', time(attr.mtime_ns / 1e6)]]);
 
 // Replace the entry that has these attributes, or create it if there are none.

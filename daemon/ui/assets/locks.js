@@ -8,7 +8,7 @@ const LIMIT = 500;
 
 function showLocks({locks, more}) {
   if (!locks.length) return empty('No locks are held', 'Locks taken with ', code('flock'), ' in a mount or with ', code('tally lock'), ' appear here.');
-  const rows = locks.map(l => ({...l, name: l.space ? `${l.space}/${showPath(pathOf(l, 'key'))}` : `deleted inode ${l.ino}`}))
+  const rows = locks.map(l => ({...l, name: l.space ? `/${l.space}/${showPath(pathOf(l, 'key'))}` : `deleted inode ${l.ino}`}))
     .sort((a, b) => a.name.localeCompare(b.name) || b.granted - a.granted);
   return [
     table(['File', 'State', 'Mode', 'Holder', '>Process', '>Session', '>Fence'], rows.map(l => [

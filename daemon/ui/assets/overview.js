@@ -56,7 +56,7 @@ const withCode = text => sentence(text).split('`').map((part, i) => i % 2 ? code
 
 // A halt concerns the mirrors and not the cluster, so it is no part of the verdict.
 const haltItem = ({owner, space, prefix, n, href}, {tenant, selectTenant}) => h('li', {}, badge('bad', 'halted'), h('div', {},
-  h('strong', {}, 'The rollout of ', h('a.name', {href, onclick: () => owner !== tenant && selectTenant(owner)}, `${space}/${showPath(prefix)}`),
+  h('strong', {}, 'The rollout of ', h('a.name', {href, onclick: () => owner !== tenant && selectTenant(owner)}, `/${space}/${showPath(prefix)}`),
     owner !== 'default' && ` in the tenant ${owner}`, ` is halted, which holds back ${plural(n, 'mirror')}.`),
   h('p.muted', {}, 'Next step: Open it to see the error. Then publish a corrected version, revert the change, or resume the rollout.')));
 

@@ -64,7 +64,7 @@ const VERBS = {
 };
 
 function rolloutCard({tenant, canWrite}, space, prefix) {
-  const target = query({space, prefix}), body = h('div', {id: 'rollout'}, loading()), name = `${space}/${showPath(prefix)}`;
+  const target = query({space, prefix}), body = h('div', {id: 'rollout'}, loading()), name = `/${space}/${showPath(prefix)}`;
   const read = () => json(`${V1}rollout?${target}`, {tenant});
   const poll = oneAtATime(async () => update(body, await read().then(showRollout, failure)));
   const control = (verb, action) => button(action, () => dialog({

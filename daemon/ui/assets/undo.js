@@ -23,7 +23,7 @@ function showPatch(change, reveal) {
   const lines = new TextDecoder().decode(member(change, 'patch')).replace(/\n$/, '').split('\n');
   const start = lines.findIndex(line => line.startsWith('@@'));
   const shown = lines.filter((line, i) => start >= 0 && i >= start || !/^(diff|---|\+\+\+) /.test(line));
-  return [h('h3.name', {}, `${change.space}/${showPath(pathOf(change, 'path'))} `, h('span.muted', {}, change.change ?? change.op)),
+  return [h('h3.name', {}, `/${change.space}/${showPath(pathOf(change, 'path'))} `, h('span.muted', {}, change.change ?? change.op)),
     change.private && concealed('Show differences', () => reveal(change)),
     shown.some(Boolean) && h('pre.diff', {tabindex: 0}, shown.slice(0, LINES_SHOWN).map(line => h({'+': 'ins', '-': 'del', ' ': 'span'}[line[0]] ?? 'span.muted', {}, line))),
     shown.length > LINES_SHOWN && h('p.quiet', {}, `Only the first ${count(LINES_SHOWN)} lines are shown.`)];
@@ -65,7 +65,7 @@ const tally = result => `${count(result.added)} added, ${count(result.changed)} 
 // Turn the dry run of a revert or restore into the preview of a dialog.
 function planOf(result, tenant, source) {
   const {changes = [], conflicts = [], refusal, warning, pause_warning: pause} = result;
-  const name = c => `${tenant ? '' : c.tenant + ': '}${c.space}/${showPath(pathOf(c, 'key'))}`;
+  const name = c => `${tenant ? '' : c.tenant + ': '}/${c.space}/${showPath(pathOf(c, 'key'))}`;
   const isEmpty = !total(result) && !result.tenants_created && !result.repaired_chunks;
   return {result, isRefused: !!refusal || isEmpty, effect: [
     source, h('p', {}, h('strong', {}, isEmpty ? 'Nothing would change' : tally(result)), tenant ? [' in the tenant ', code(tenant)] : ' in all tenants', '.',
@@ -87,17 +87,18 @@ const conflictChooser = extra => select('Conflicts', {'': 'Change nothing', skip
 // replace the title and the action.
 export async function revert(tenant, selection, onChange, wording) {
   const onConflict = conflictChooser({force: 'Overwrite later changes'}), fields = field('If there are conflicts', onConflict);
-  const call = mode => json(`${V1}revert?${query({...selection, [onConflict.value]: !!onConflict.value, [mode]: true})}`, {...SLOW, tenant, method: 'POST'});
+  const call = args => json(`${V1}revert?${query({...selection, [onConflict.value]: !!onConflict.value, ...args})}`, {...SLOW, tenant, method: 'POST'});
   fields.hidden = true;
   const result = await dialog({
     title: selection.revisions ? `Revert revision${/-/.test(selection.revisions) ? 's' : ''} ${selection.revisions}?` : 'Revert these changes?',
     action: 'Revert', ...wording, isDestructive: true, fields,
     async preview() {
-      const dryRun = await call('dry_run');
+      const dryRun = await call({dry_run: true});
       fields.hidden &&= !dryRun.conflicts?.length;
       return planOf(dryRun, tenant);
     },
-    run: () => call('yes'),
+    // What was written after the preview must not be selected.
+    run: plan => call({until: plan.result.until_revision, yes: true}),
   });
   if (!result) return;
   offerUndo(`Reverted: ${tally(result)}.`, tenant, result.undo && result.revision, onChange);

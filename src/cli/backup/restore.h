@@ -24,6 +24,12 @@ int cli_restore_conclude(const struct cli *c, const cJSON *json);
 /* Print the command that undoes a change, with the options without which it
  * would reach another cluster or tenant. */
 void cli_print_undo(const struct cli *c, const char *command);
+/* Print a label, and a command from the preview of a revert, likewise. */
+void cli_print_revert(
+    const struct cli *c, const char *label, struct tally_bytes command);
+/* List the edits that the member "recent" of a refused revert bounds, each with
+ * the command that returns the path to the moment before it. */
+int cli_print_recent_edits(const struct cli *c, const cJSON *recent);
 
 /* Entries that one command can change without a noticeable pause. */
 enum { CLI_LARGE_CHANGE = 10000 };

@@ -12,11 +12,26 @@
 
 #include "base/duration.h"
 #include "base/file.h"
+#include "base/mem.h"
+#include "base/text.h"
 #include "cli/columns.h"
+#include "repo/restore/source.h"
 #include "repo/snapshot/snapshot.h"
 #include "repo/tar/tar.h"
 
 enum { PIECE_BYTES = 1 << 20 };
+
+/* How the confirmation of a restore names what the preview has read. */
+enum origin {
+	ORIGIN_DAEMON,   /* by a point */
+	ORIGIN_LOCATION, /* by a point and --from */
+	ORIGIN_BACKUP,   /* by the file or URL of one backup */
+};
+
+struct command_line {
+	char *words[2 * CLI_OPTS + 8]; /* owned; ends with NULL */
+	int count;
+};
 
 static void print_path(const cJSON *change)
 {
@@ -139,6 +154,18 @@ void cli_print_undo(const struct cli *c, const char *command)
 	(void)putchar('\n');
 }
 
+void cli_print_revert(
+    const struct cli *c, const char *label, struct tally_bytes command)
+{
+	(void)printf(
+	    "%s: %.*s", label, (int)command.len, (const char *)command.p);
+	/* The command names any other tenant. */
+	if (c->tenant && strcmp(c->tenant, "default") == 0)
+		print_option(c, 't', CLI_TENANT);
+	print_connection(c);
+	(void)putchar('\n');
+}
+
 /* Print the revision that an argument of a revert selects, and its instant. */
 static void print_bound(const struct cli *c, const cJSON *json,
     const char *relation, const char *arg, const char *member)
@@ -167,7 +194,8 @@ static void print_result(
 	cJSON_ArrayForEach(edit, cJSON_GetObjectItem(json, "edits"))(void)
 	    printf("edit %s\n", cJSON_GetStringValue(edit));
 	print_bound(c, json, "after", "since", "since_revision");
-	print_bound(c, json, "up to", "until", "until_revision");
+	if (c->call.op == op_find("revert") && call_get(&c->call, "until"))
+		print_bound(c, json, "up to", "until", "until_revision");
 	print_entries(json);
 	if (*cli_field(json, "refusal")) {
 		if (*cli_field(json, "scope"))
@@ -211,9 +239,8 @@ static void print_result(
 		cli_print_undo(c, cli_field(json, "undo"));
 }
 
-/* Print the last response. A preview fails if the real command would, or if it
- * stands in for a confirmation. */
-static int conclude(struct cli *c, const char *source, bool lacks_confirmation)
+/* Print the last response. A preview fails if the real command would. */
+static int conclude(struct cli *c, const char *source)
 {
 	const cJSON *json = cli_json(c);
 	int status = c->given[CLI_JSON] ? cli_print_response(c) : CLI_DONE;
@@ -226,13 +253,157 @@ static int conclude(struct cli *c, const char *source, bool lacks_confirmation)
 	if (!status && *cli_field(json, "refusal"))
 		return cli_fail(c, c->cmd->name, TALLY_ECOMPARE,
 		    cli_field(json, "refusal"));
-	if (status || !lacks_confirmation)
-		return status;
-	(void)cli_fail(c, c->cmd->name, TALLY_EINVAL,
-	    "this was a preview, and nothing has changed; add --yes to "
-	    "confirm");
+	return status;
+}
+
+/* --- Confirming a preview */
+
+/* Ask on a terminal. Returns CLI_DONE only if the user agrees. */
+static int ask(const struct cli *c, bool has_command)
+{
+	struct tally_errmsg msg;
+	char answer[16];
+
+	(void)fflush(stdout);
+	if (has_command && isatty(STDIN_FILENO) && isatty(STDOUT_FILENO)) {
+		(void)fputs("Do this now? [y/N] ", stdout);
+		(void)fflush(stdout);
+		if (fgets(answer, sizeof(answer), stdin) &&
+		    (!strcasecmp(answer, "y\n") ||
+			!strcasecmp(answer, "yes\n")))
+			return CLI_DONE;
+	}
+	(void)tally_fail(&msg, 0,
+	    "this was a preview, and nothing has changed; %s to confirm",
+	    has_command ? "run the command above" : "add --yes");
+	(void)cli_fail(c, c->cmd->name, TALLY_EINVAL, msg.text);
 	return CLI_USAGE;
 }
+
+/* Make c->call perform the revert that the last response has previewed. */
+static void pin_revert(struct cli *c)
+{
+	const cJSON *json = cli_json(c);
+	const char *edit = cJSON_GetStringValue(
+	    cJSON_GetArrayItem(cJSON_GetObjectItem(json, "edits"), 0));
+
+	if (edit && !call_get(&c->call, "revisions"))
+		call_put_text(&c->call, "revisions", edit);
+	if (call_get(&c->call, "since"))
+		call_put_text(
+		    &c->call, "since", cli_field(json, "since_revision"));
+	if (*cli_field(json, "until_revision"))
+		call_put_text(
+		    &c->call, "until", cli_field(json, "until_revision"));
+	call_put_text(&c->call, "dry_run", "false");
+	call_put_text(&c->call, "yes", "true");
+}
+
+/* Return false if there is none to print, as from a node of release 0.11.0. */
+static bool print_revert_command(struct cli *c)
+{
+	struct tally_buf command = tally_buf(SIZE_MAX);
+	const bool has_command =
+	    !c->given[CLI_JSON] &&
+	    cli_json_member(cli_json(c), "command", &command);
+
+	if (has_command)
+		cli_print_revert(c, "to do this", tally_buf_bytes(&command));
+	tally_buf_fini(&command);
+	return has_command;
+}
+
+static void add_word(struct command_line *line, char *word)
+{
+	line->words[line->count++] = word;
+}
+
+/* Repeat the command line of a restore, with the point that it has resolved to.
+ */
+static void pin_restore(struct cli *c, const char *source, enum origin origin,
+    struct command_line *out)
+{
+	const char *from = c->given[CLI_FROM_FILE];
+	uint64_t omitted =
+	    CLI_BIT(CLI_AT) | CLI_BIT(CLI_DRY_RUN) | CLI_BIT(CLI_YES);
+
+	add_word(out, tally_strdup("tally"));
+	add_word(out, tally_strdup("restore"));
+	if (origin == ORIGIN_BACKUP)
+		add_word(out,
+		    tally_format("%s%s",
+			strchr(from, '/') || !strcmp(from, "-") ? "" : "./",
+			from));
+	else if (backup_id_valid(source))
+		add_word(out, tally_strdup(source));
+	else
+		add_word(out, tally_format("--revision=%s",
+				  cli_field(cli_json(c), "source_revision")));
+	if (origin != ORIGIN_LOCATION)
+		omitted |= CLI_BIT(CLI_FROM_FILE);
+	if (c->path) {
+		/* Unlike a relative name, this cannot be taken for a point. */
+		add_word(out, c->space
+				  ? tally_format("/%s/%s",
+					tally_space_name(c->space), c->path)
+				  : tally_strdup("/"));
+		omitted |= CLI_BIT(CLI_PREFIX);
+	}
+	for (int id = 0; id < CLI_OPTS; id++) {
+		if (!c->given[id] || omitted & CLI_BIT(id))
+			continue;
+		add_word(out, tally_format("--%s", cli_opts[id].name));
+		if (cli_opts[id].kind != CLI_FLAG)
+			add_word(out, tally_strdup(c->given[id]));
+	}
+	add_word(out, tally_strdup("--yes"));
+}
+
+static void print_command_line(const struct command_line *line)
+{
+	struct tally_buf text = tally_buf(SIZE_MAX);
+
+	for (int i = 0; i < line->count; i++) {
+		tally_buf_str(&text, " ");
+		tally_shell_word(&text, tally_bytes_str(line->words[i]));
+	}
+	(void)printf("to do this:%.*s\n", (int)text.len, (const char *)text.p);
+	tally_buf_fini(&text);
+}
+
+static int run_command_line(struct command_line *line)
+{
+	struct tally_errmsg msg;
+	struct cli c;
+	const int status = cli_parse(&c, line->count, line->words, &msg)
+			       ? cli_misuse(&c, "restore", msg.text)
+			       : cli_run(&c);
+
+	cli_fini(&c);
+	return status;
+}
+
+/* A confirmed restore starts over, because its preview consumes an upload. */
+static int offer_restore(struct cli *c, const char *source, enum origin origin)
+{
+	struct command_line line = {0};
+	int status = CLI_DONE;
+
+	pin_restore(c, source ? source : cli_field(cli_json(c), "source"),
+	    origin, &line);
+	if (!c->given[CLI_JSON])
+		print_command_line(&line);
+	if (!c->given[CLI_DRY_RUN]) {
+		status = ask(c, !c->given[CLI_JSON]);
+		if (!status)
+			status = run_command_line(&line);
+	}
+	for (int i = 0; i < line.count; i++)
+		free(line.words[i]);
+	return status;
+}
+
+/* --- Requests */
 
 /* The error names only the first conflict, so list them all. */
 static void list_conflicts(struct cli *c)
@@ -250,6 +421,34 @@ static void list_conflicts(struct cli *c)
 	}
 }
 
+/* Like cli_send, but if the daemon refuses to choose the latest edit, list the
+ * choices. The commands in its own message lack this connection's options. */
+static int send_selection(struct cli *c)
+{
+	struct tally_errmsg refusal;
+	const cJSON *recent;
+	int err;
+
+	cli_wait_begin(c);
+	err = cli_request(c, NULL);
+	refusal = c->response.error;
+	if (err == TALLY_ECOMPARE) {
+		call_put_text(&c->call, "dry_run", "true");
+		if (cli_request(c, NULL))
+			return cli_fail(c, c->subject, err, refusal.text);
+		c->response.error = refusal;
+	}
+	recent = cJSON_GetObjectItem(cli_json(c), "recent");
+	if (!recent || c->given[CLI_JSON])
+		return err ? cli_fail(c, c->subject, err, refusal.text)
+			   : CLI_DONE;
+	(void)cli_print_recent_edits(c, recent);
+	(void)fflush(stdout);
+	return cli_fail(c, c->subject, TALLY_ECOMPARE,
+	    "nothing was reverted: the latest edit may be only part of a "
+	    "command; run one of the commands above");
+}
+
 /* Send c->call. source overrides the name in the result. */
 static int send_undo(struct cli *c, const char *source)
 {
@@ -261,14 +460,32 @@ static int send_undo(struct cli *c, const char *source)
 	c->subject = c->cmd->name;
 	if (!is_confirmed)
 		call_put_text(&c->call, "dry_run", "true");
-	status = is_restore ? cli_send_with_progress(c) : cli_send(c, NULL);
+	status = is_restore ? cli_send_with_progress(c) : send_selection(c);
 	if (status == CLI_REFUSED)
 		cli_warn_of_blobs(c);
 	if (status == CLI_REFUSED &&
 	    !(is_restore && call_get(&c->call, "upload")) &&
 	    strstr(c->response.error.text, " conflicts, "))
 		list_conflicts(c);
-	return status ? status : conclude(c, source, !is_confirmed);
+	return status ? status : conclude(c, source);
+}
+
+static int send_revert(struct cli *c)
+{
+	const bool is_dry_run = call_is_true(&c->call, "dry_run");
+	int status = send_undo(c, NULL);
+	bool has_command;
+
+	if (status || !cli_flag(cli_json(c), "dry_run"))
+		return status;
+	has_command = print_revert_command(c);
+	if (is_dry_run)
+		return CLI_DONE;
+	status = ask(c, has_command);
+	if (status)
+		return status;
+	pin_revert(c);
+	return send_undo(c, NULL);
 }
 
 int cli_revert(struct cli *c)
@@ -290,7 +507,7 @@ int cli_revert(struct cli *c)
 		return cli_misuse(c, "revert",
 		    "select changes by revision, path, --since, --until or "
 		    "--author");
-	return send_undo(c, NULL);
+	return send_revert(c);
 }
 
 static void put_given(struct cli *c, const char *name, enum cli_opt_id id)
@@ -300,8 +517,10 @@ static void put_given(struct cli *c, const char *name, enum cli_opt_id id)
 		    &c->call, name, *c->given[id] ? c->given[id] : "true");
 }
 
-static int send_restore(struct cli *c, const char *source)
+static int send_restore(struct cli *c, const char *source, enum origin origin)
 {
+	int status;
+
 	put_given(c, "prefix", CLI_PREFIX);
 	cli_put_space(c, c->space);
 	put_given(c, "saved", CLI_SAVED);
@@ -309,7 +528,10 @@ static int send_restore(struct cli *c, const char *source)
 	put_given(c, "force", CLI_FORCE);
 	put_given(c, "dry_run", CLI_DRY_RUN);
 	put_given(c, "yes", CLI_YES);
-	return send_undo(c, source);
+	status = send_undo(c, source);
+	if (status || !cli_flag(cli_json(c), "dry_run"))
+		return status;
+	return offer_restore(c, source, origin);
 }
 
 int cli_restore_remote(struct cli *c, const char *point)
@@ -322,7 +544,7 @@ int cli_restore_remote(struct cli *c, const char *point)
 	cli_begin(c, "restore");
 	call_put_text(&c->call, "from", point);
 	put_given(c, "allow_plaintext", CLI_ALLOW_PLAINTEXT);
-	return send_restore(c, *time ? time : NULL);
+	return send_restore(c, *time ? time : NULL, ORIGIN_DAEMON);
 }
 
 /* --- Sources that only this process can read */
@@ -419,6 +641,25 @@ static int pack_upload(struct cli *c, struct pack *k, const char *name)
 	return err ? cli_repo_fail(c, err, &msg) : status;
 }
 
+static enum origin origin_of(const struct cli *c, const struct cli_repo *repo)
+{
+	const char *from = c->given[CLI_FROM_FILE];
+	struct repo_source source = {0};
+	struct tally_errmsg ignored;
+	bool is_location;
+
+	if (!from)
+		return ORIGIN_DAEMON;
+	if (strcmp(from, "-") == 0)
+		return ORIGIN_BACKUP;
+	if (!strchr(from, '/') && access(from, F_OK) != 0)
+		return ORIGIN_DAEMON; /* an ID or a label */
+	is_location = !repo_source_open(from, &repo->opts, &source, &ignored) &&
+		      source.site.catalog.count && !*source.name;
+	repo_source_fini(&source);
+	return is_location ? ORIGIN_LOCATION : ORIGIN_BACKUP;
+}
+
 int cli_restore_upload(struct cli *c, struct cli_repo *repo,
     struct recovery_point *p, const char *scratch_dir)
 {
@@ -451,5 +692,5 @@ int cli_restore_upload(struct cli *c, struct cli_repo *repo,
 		call_put_text(&c->call, "allow_plaintext", "true");
 	if (*p->warning.text)
 		call_put_text(&c->call, "warning", p->warning.text);
-	return send_restore(c, p->name);
+	return send_restore(c, p->name, origin_of(c, repo));
 }

@@ -6,20 +6,24 @@
 #include "cli/columns.h"
 
 #include <ctype.h>
+#include <inttypes.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "cli/backup/restore.h"
 #include "wire/path.h"
 #include "wire/point.h"
 
 /* The exit statuses of diff(1). */
 enum { DIFF_DIFFERENT = 1, DIFF_TROUBLE = 2 };
-enum { PATHS_SHOWN = 5 }; /* of one edit */
+enum { PATHS_SHOWN = 5 };   /* of one edit, in a table */
+enum { RECENT_SHOWN = 40 }; /* edits, besides the first */
 
 struct pager {
 	const char *list; /* the member that holds the items */
 	void (*print_notices)(struct cli *c); /* of the first page; optional */
-	void (*print_item)(const struct pager *p, const cJSON *item);
+	int (*print_item)(
+	    struct cli *c, const struct pager *p, const cJSON *item);
 	void (*advance)(struct cli *c); /* make c->call get the next page */
 	struct columns *table;          /* that print_item fills; optional */
 };
@@ -48,10 +52,12 @@ static int print_pages(struct cli *c, const struct pager *p)
 		if (!cli_json(c))
 			return cli_fail(c, NULL, TALLY_EIO,
 			    "the response is not valid JSON");
-		if (is_text)
-			cJSON_ArrayForEach(item, member(c, p->list))
-			    p->print_item(p, item);
-		else
+		cJSON_ArrayForEach(item, member(c, p->list))
+		{
+			if (is_text && !status)
+				status = p->print_item(c, p, item);
+		}
+		if (!is_text)
 			status = cli_print_response(c);
 		if (p->table)
 			columns_flush(p->table);
@@ -157,7 +163,7 @@ static void put_change(const cJSON *item, struct tally_buf *out)
 }
 
 /* The changes of an edit name their operations if these differ. */
-static void put_subject(const cJSON *item, struct tally_buf *out)
+static void put_subject(const cJSON *item, bool is_brief, struct tally_buf *out)
 {
 	const char *op = cli_field(item, "op");
 	double rest = cli_number(item, "total");
@@ -167,7 +173,7 @@ static void put_subject(const cJSON *item, struct tally_buf *out)
 
 	cJSON_ArrayForEach(change, cJSON_GetObjectItem(item, "changes"))
 	{
-		if (shown == PATHS_SHOWN)
+		if (is_brief && shown == PATHS_SHOWN)
 			break;
 		tally_buf_str(out, shown++ ? ", " : "");
 		if (is_mixed && !cli_field_is(change, "op", op))
@@ -185,13 +191,83 @@ static void put_subject(const cJSON *item, struct tally_buf *out)
 		tally_buf_printf(out, " (%s)", cli_field(item, "cause"));
 }
 
-static void print_change(const struct pager *p, const cJSON *item)
+static void advance_history(struct cli *c)
+{
+	copy_member(c, "cursor", "cursor");
+	copy_member(c, "until", "until_revision");
+}
+
+/* Prepare sub to list a part of the history at c's path, on c's connection, so
+ * that the response in c stays valid. The caller calls end_listing. */
+static void begin_listing(
+    const struct cli *c, uint64_t after, uint64_t until, struct cli *sub)
+{
+	*sub = (struct cli){.cmd = c->cmd, .t = c->t, .subject = c->subject};
+	sub->given[CLI_TIMEOUT] = c->given[CLI_TIMEOUT];
+	cli_begin(sub, "history");
+	cli_put_space(sub, c->call.space ? c->call.space : c->shorthand);
+	if (c->path && *c->path)
+		call_put_text(&sub->call, "key", c->path);
+	call_put_number(&sub->call, "after", after);
+	call_put_number(&sub->call, "until", until);
+}
+
+static void end_listing(struct cli *sub)
+{
+	sub->t = NULL;
+	cli_fini(sub);
+}
+
+static bool lacks_changes(const cJSON *edit)
+{
+	return cJSON_HasObjectItem(edit, "partial") ||
+	       cJSON_GetArraySize(cJSON_GetObjectItem(edit, "changes")) <
+		   cli_number(edit, "total");
+}
+
+/* Like put_subject, for an edit that is too large for one response. */
+static int put_large_subject(
+    const struct cli *c, const cJSON *edit, struct tally_buf *out)
+{
+	const cJSON *change;
+	struct cli sub;
+	int status;
+
+	begin_listing(c, json_get_u64(edit, "first_revision") - 1,
+	    json_get_u64(edit, "revision"), &sub);
+	call_put_text(&sub.call, "all", "true");
+	if (json_get_str(edit, "author"))
+		call_put_text(
+		    &sub.call, "author", json_get_str(edit, "author"));
+	for (;;) {
+		status = cli_send(&sub, NULL);
+		cJSON_ArrayForEach(change, member(&sub, "versions"))
+		{
+			tally_buf_printf(out, "%s%s ", out->len ? ", " : "",
+			    cli_field(change, "op"));
+			put_change(change, out);
+		}
+		if (status || !cJSON_IsTrue(member(&sub, "more")))
+			break;
+		advance_history(&sub);
+	}
+	if (!cli_field_is(edit, "cause", ""))
+		tally_buf_printf(out, " (%s)", cli_field(edit, "cause"));
+	end_listing(&sub);
+	return status;
+}
+
+static int print_change(struct cli *c, const struct pager *p, const cJSON *item)
 {
 	const bool is_edit = cJSON_HasObjectItem(item, "revisions");
 	const cJSON *change, *changes = cJSON_GetObjectItem(item, "changes");
 	struct tally_buf subject = tally_buf(SIZE_MAX);
+	int status = CLI_DONE;
 
-	put_subject(item, &subject);
+	if (!p->table && is_edit && lacks_changes(item))
+		status = put_large_subject(c, item, &subject);
+	else
+		put_subject(item, p->table != NULL, &subject);
 	if (p->table) {
 		columns_add_members(p->table, item,
 		    is_edit ? "revisions|time|op|author"
@@ -212,12 +288,7 @@ static void print_change(const struct pager *p, const cJSON *item)
 		    "--all or `tally diff`\n",
 		    cli_field(item, "revisions"));
 	tally_buf_fini(&subject);
-}
-
-static void advance_history(struct cli *c)
-{
-	copy_member(c, "cursor", "cursor");
-	copy_member(c, "until", "until_revision");
+	return status;
 }
 
 /* Read the remaining pages, and replace cli_json with a single page that has
@@ -284,6 +355,52 @@ int cli_history(struct cli *c)
 	return status;
 }
 
+static void print_choice(
+    const struct cli *c, const cJSON *recent, const cJSON *edit)
+{
+	struct tally_buf text = tally_buf(SIZE_MAX);
+
+	put_subject(edit, true, &text);
+	(void)printf("%s %s %s %s %.*s\n", cli_field(edit, "revisions"),
+	    cli_field(edit, "time"), cli_field(edit, "op"),
+	    cli_field(edit, "author"), (int)text.len, (const char *)text.p);
+	tally_buf_reset(&text);
+	(void)cli_json_member(recent, "command", &text);
+	tally_buf_printf(&text, " --since %" PRIu64 " --yes",
+	    json_get_u64(edit, "first_revision") - 1);
+	cli_print_revert(c, "  to return to before it", tally_buf_bytes(&text));
+	tally_buf_fini(&text);
+}
+
+int cli_print_recent_edits(const struct cli *c, const cJSON *recent)
+{
+	const cJSON *edit;
+	struct cli sub;
+	uint64_t first = 0;
+	int status;
+
+	begin_listing(c, json_get_u64(recent, "since_revision"),
+	    json_get_u64(recent, "until_revision"), &sub);
+	sub.number[CLI_LIMIT] = RECENT_SHOWN;
+	status = cli_send(&sub, NULL);
+	edit = cJSON_GetArrayItem(member(&sub, "versions"), 0);
+	if (edit) {
+		first = json_get_u64(edit, "revision");
+		print_choice(c, recent, edit);
+	}
+	if (!status)
+		status = keep_last_changes(&sub);
+	edit = cJSON_GetArrayItem(member(&sub, "versions"), 0);
+	if (edit && json_get_u64(edit, "revision") == first)
+		edit = edit->next;
+	else if (edit)
+		(void)puts("(`tally history` lists any edits in between)");
+	for (; edit; edit = edit->next)
+		print_choice(c, recent, edit);
+	end_listing(&sub);
+	return status;
+}
+
 /* --- diff */
 
 static void print_diff_notices(struct cli *c)
@@ -295,18 +412,24 @@ static void print_diff_notices(struct cli *c)
 	print_gaps(c);
 }
 
-static void print_difference(const struct pager *p, const cJSON *item)
+static int print_difference(
+    struct cli *c, const struct pager *p, const cJSON *item)
 {
+	(void)c;
 	(void)p;
 	print_patch(item);
+	return CLI_DONE;
 }
 
-static void print_name_status(const struct pager *p, const cJSON *item)
+static int print_name_status(
+    struct cli *c, const struct pager *p, const cJSON *item)
 {
+	(void)c;
 	(void)p;
 	(void)printf("%c ", toupper(*cli_field(item, "change")));
 	print_path(stdout, item, "path");
 	(void)putchar('\n');
+	return CLI_DONE;
 }
 
 static void advance_diff(struct cli *c)

@@ -16,6 +16,7 @@ static struct point_spec parse(const char *text, enum point_kind kind)
 START_TEST(numbers_and_times_are_recognized)
 {
 	ck_assert_uint_eq(parse("4710", POINT_REVISION).revision, 4710);
+	ck_assert_uint_eq(parse("2-15", POINT_REVISION).revision, 15);
 	ck_assert_int_eq(
 	    parse("1970-01-01T01:00:02+01:00", POINT_TIME).time_ns, 2000000000);
 	ck_assert_uint_eq(parse("now", POINT_AGO).ago_s, 0);
@@ -30,8 +31,8 @@ END_TEST
 START_TEST(any_other_text_names_a_backup)
 {
 	static const char *const names[] = {"latest", "-ago", "10-ago", "1h30",
-	    "1m1h-ago", "1h1h", "1 month ago", "1 day ago x",
-	    "99999999999999999d", "2026-13-01T00:00:00Z"};
+	    "2026-12", "01-31", "2-5x", "2-", "1m1h-ago", "1h1h", "1 month ago",
+	    "1 day ago x", "99999999999999999d", "2026-13-01T00:00:00Z"};
 
 	for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++)
 		ck_assert_str_eq(
