@@ -4,13 +4,15 @@
 
 #include "cli/cli.h"
 
-#include <inttypes.h>
 #include <poll.h>
 #include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+#include "base/json_writer.h"
+#include "wire/json.h"
 
 enum {
 	WAIT_QUIET_MS = 2500, /* longer than the connect timeout */
@@ -294,19 +296,27 @@ int cli_execute(struct cli *c)
 	return status ? status : cli_print_response(c);
 }
 
-/* Print a JSON object with one more member, the revision from its ETag. It is
- * not parsed, because cJSON would cut a value at its first NUL. */
-static int response_print_with_revision(const struct cli *c)
+/* Print a JSON object with one more member, the revision from its ETag. */
+static int response_print_with_revision(struct cli *c)
 {
-	const struct tally_buf *body = &c->response.body;
-	const uint8_t *end =
-	    body->len ? memrchr(body->p, '}', body->len) : NULL;
+	struct tally_bytes body = tally_buf_bytes(&c->response.body);
+	struct tally_buf object = tally_buf(SIZE_MAX);
+	struct json_writer w;
+	int err = TALLY_EIO;
 
-	if (!end)
+	if (tally_json_take(&body, &object) && !object.err &&
+	    *object.p == '{') {
+		tally_buf_reset(&c->response.body);
+		json_begin(&w, &c->response.body);
+		json_splice(&w, tally_buf_bytes(&object));
+		json_u64(&w, "revision", c->response.etag);
+		err = json_finish(&w);
+	}
+	tally_buf_fini(&object);
+	if (err)
 		return cli_fail(
-		    c, NULL, TALLY_EIO, "the response is not valid JSON");
-	(void)fwrite(body->p, 1, (size_t)(end - body->p), stdout);
-	(void)printf(",\"revision\":%" PRIu64 "}\n", c->response.etag);
+		    c, NULL, err, "cannot read the response as JSON");
+	response_print_body(c, true);
 	return CLI_DONE;
 }
 
