@@ -104,6 +104,7 @@ dist_check_SCRIPTS += \
 	tests/integ/rollout_rules.sh \
 	tests/integ/object_store.sh \
 	tests/integ/test_openapi.py \
+	tests/integ/test_operands.py \
 	tests/integ/test_own_writes.py \
 	tests/integ/rate.sh \
 	tests/integ/recover.sh \

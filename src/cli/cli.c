@@ -85,7 +85,8 @@ static bool exists_in(
     const struct cli *c, enum tally_space space, const char *path)
 {
 	const bool is_past =
-	    c->cmd->run == cli_history && space != TALLY_SPACE_CACHE;
+	    (c->cmd->run == cli_history || c->cmd->run == cli_revert) &&
+	    space != TALLY_SPACE_CACHE;
 	struct tally_request request = {
 	    .once = true, .deadline_ms = CLI_PROBE_MS};
 	struct tally_response response = {0};

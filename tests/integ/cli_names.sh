@@ -83,7 +83,7 @@ test_undoing_is_confined_to_the_namespace() {
 		prints 'in blobs' tally get /blobs/app/a
 		tally set /blobs/app/a changed
 		# shellcheck disable=SC2086
-		tally $undo app --yes
+		tally $undo app/ --yes
 		prints 'in keys' tally get app/a
 		prints changed tally get /blobs/app/a
 	done

@@ -97,7 +97,7 @@ test_refusals_change_nothing() {
 	refuses 1 "$(date -u +%Y-)" --time 2001-01-01T00:00:00Z --yes
 	refuses 1 'no keys or blobs at or below' --from "$full" --prefix app/bi --yes
 	refuses 1 'no keys or blobs at or below' --from "$work/saved/$full" --prefix typo --yes
-	refuses 1 'for blobs, write /blobs/app/big' --from full.tar app/big --yes
+	refuses 1 'for blobs, write /blobs/app/big' --from full.tar app/big/ --yes
 	refuses 1 'only tenant "shop"' --from "$shop" -t default --yes
 	cp full.tar damaged.tar
 	printf 'damage' | dd of=damaged.tar bs=1 seek=2000000 conv=notrunc

@@ -214,11 +214,12 @@ test_a_wrapped_backup_is_read() {
 	done
 	expect_status 0 tally backup show --from - <inside.tgz
 	expect_match '^state +complete'
-	expect_status 0 tally restore --from inside.tgz app --dry-run
+	expect_status 0 tally restore --from inside.tgz app/ --dry-run
 	expect_match '1 changed'
 	tar -cz latest | tally restore --from - --yes
 	prints good tally get app/host
 	expect_status 0 tally restore data.gzip app --dry-run
+	expect_status 1 tally restore app --from inside.tgz --dry-run
 	refused 2 'absent.tar: No such file' tally restore absent.tar
 	cp data.gzip nightly
 	refused 2 './nightly for the file, or backup:nightly' tally restore nightly

@@ -157,9 +157,23 @@ static int open_point(struct restore *r)
 	return err ? err : cli_repo_check_cluster(&r->repo, r->point, &r->msg);
 }
 
+/* Report whether the only operand is a label that --from has not yielded. */
+static bool may_have_meant_path(const struct restore *r)
+{
+	const struct cli *c = r->cli;
+
+	return !r->point && c->given[CLI_FROM_FILE] && c->n_args == 1 &&
+	       r->query.kind == REPO_NAME && r->query.name == c->args[0];
+}
+
 static int fail(struct restore *r, int err)
 {
 	cli_repo_hide_progress(&r->repo);
+	if (may_have_meant_path(r) &&
+	    (err == TALLY_EINVAL || err == TALLY_ENOTFOUND))
+		tally_fail_prefix(&r->msg,
+		    "'%s' is the POINT (for a PATH, write %s/)", r->query.name,
+		    r->query.name);
 	/* Any other name is more likely a mistyped file than a label. */
 	if (err == TALLY_ECONN &&
 	    (r->from == r->name || backup_id_valid(r->from) ||
@@ -372,11 +386,41 @@ static int preview_offline(struct restore *r)
 
 /* ---- The online restore ---- */
 
+enum { PROBE_MS = 5000 };
+
+static int fail_file_or_label(const char *word, struct tally_errmsg *msg)
+{
+	return tally_fail(msg, TALLY_EINVAL,
+	    "write ./%s for the file, or " POINT_BACKUP_PREFIX "%s for a label",
+	    word, word);
+}
+
+static bool daemon_has_backup(struct cli *c, const char *name)
+{
+	cli_begin(c, "backup_show");
+	call_put_text(&c->call, "id", name);
+	/* An unavailable location must not delay a restore from elsewhere. */
+	return cli_request(c, &(struct tally_request){
+				  .once = true, .deadline_ms = PROBE_MS}) == 0;
+}
+
+/* Report whether from names a local file, and also a backup of the daemon. */
+static bool is_also_backup(struct cli *c, const char *from)
+{
+	return !cli_is_local(from) && access(from, F_OK) == 0 &&
+	       daemon_has_backup(c, from);
+}
+
 /* Open the source here, with the user's files, key and credentials. */
 static int restore_online(struct restore *r)
 {
-	const int err = open_point(r);
+	int err;
 
+	if (is_also_backup(r->cli, r->from)) {
+		(void)fail_file_or_label(r->from, &r->msg);
+		return cli_misuse(r->cli, "restore", r->msg.text);
+	}
+	err = open_point(r);
 	return err ? fail(r, err)
 		   : cli_restore_upload(r->cli, &r->repo, r->point, r->dir);
 }
@@ -392,6 +436,26 @@ static int restore_by_name(struct cli *c, const char *name)
 	return status;
 }
 
+/* Have the daemon find the point. A label such as a build number or a date may
+ * have the form of a revision or a time. */
+static int restore_by_point(struct restore *r)
+{
+	struct cli *c = r->cli;
+	const char *point = c->given[CLI_AT];
+	const bool is_operand = point == c->args[0];
+
+	if (is_operand && !r->query.name && daemon_has_backup(c, point)) {
+		(void)tally_fail(&r->msg, 0,
+		    "a backup has this label; write '" POINT_BACKUP_PREFIX
+		    "%s' for it, or else --%s '%s'",
+		    point, r->query.kind == REPO_REVISION ? "revision" : "time",
+		    point);
+		return cli_misuse(c, point, r->msg.text);
+	}
+	cli_begin(c, "restore");
+	return cli_restore_remote(c, point);
+}
+
 /* ---- The command ---- */
 
 /* Report whether an option requires this process to read the source. */
@@ -402,12 +466,20 @@ static bool reads_source(const struct cli *c)
 	       c->given[CLI_TIMELINE];
 }
 
+/* Any word may be a label, unless a slash at either end marks it as a path. */
+static bool may_be_point(const char *word)
+{
+	return !*word || (*word != '/' && word[strlen(word) - 1] != '/');
+}
+
 /* If the first operand is a file or a URL, store it as the option --from. */
 static int take_source(struct cli *c, struct tally_errmsg *msg)
 {
 	const char *word = c->args[0], *suffix = strrchr(word, '.');
 	struct stat st;
 	const bool exists = stat(word, &st) == 0;
+	const bool is_location =
+	    object_store_is_s3(word) || (exists && S_ISDIR(st.st_mode));
 
 	if (call_is_point(tally_bytes_str(word)))
 		return 0;
@@ -419,15 +491,18 @@ static int take_source(struct cli *c, struct tally_errmsg *msg)
 		    "%s: %s; for a label, write " POINT_BACKUP_PREFIX "%s",
 		    word, strerror(errno), word);
 	if (exists && S_ISREG(st.st_mode) && !strpbrk(word, "./"))
+		return fail_file_or_label(word, msg);
+	if (!object_store_is_s3(word) && strcmp(word, "-") != 0 &&
+	    !(exists && strpbrk(word, "./")))
+		return 0;
+	/* A single backup is itself the point, so a path follows it. */
+	if (c->n_args > 1 && is_location && may_be_point(c->args[1]))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "write ./%s for the file, or " POINT_BACKUP_PREFIX
-		    "%s for a label",
-		    word, word);
-	if (object_store_is_s3(word) || strcmp(word, "-") == 0 ||
-	    (exists && strpbrk(word, "./"))) {
-		c->given[CLI_FROM_FILE] = word;
-		memmove(c->args, c->args + 1, c->n_args-- * sizeof(*c->args));
-	}
+		    "'%s' may be a point or a path; write `tally restore %s "
+		    "--from %s` or `tally restore %s %s/`",
+		    c->args[1], c->args[1], word, word, c->args[1]);
+	c->given[CLI_FROM_FILE] = word;
+	memmove(c->args, c->args + 1, c->n_args-- * sizeof(*c->args));
 	return 0;
 }
 
@@ -436,16 +511,17 @@ static int take_operands(struct cli *c, struct tally_errmsg *msg)
 {
 	const char **point = &c->given[CLI_AT], **path = &c->given[CLI_PREFIX];
 	const char *from;
+	const bool has_from_option = c->given[CLI_FROM_FILE];
 	unsigned next = 0;
 
-	if (c->n_args && !*point && !c->given[CLI_FROM_FILE] &&
-	    take_source(c, msg))
+	if (c->n_args && !*point && !has_from_option && take_source(c, msg))
 		return TALLY_EINVAL;
 	from = c->given[CLI_FROM_FILE];
-	/* A source has a default point, so a single operand may be the path. */
+	/* A source has a default point, which applies if no operand can be one.
+	 */
 	if (!*point && c->n_args &&
 	    (!from || c->n_args > 1 ||
-		call_is_point(tally_bytes_str(c->args[0]))))
+		(has_from_option && may_be_point(c->args[0]))))
 		*point = c->args[next++];
 	if (next < c->n_args && !*path && *c->args[next]) {
 		if (cli_take_name(c, c->args[next++], msg))
@@ -475,7 +551,7 @@ static int check_usage(struct restore *r, struct tally_errmsg *msg)
 	if (r->from && point && (backup_name(r->from) || is_stream(r->from)))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "--from names one backup, so POINT does not apply; end a "
-		    "PATH of that form with a slash");
+		    "PATH with a slash");
 	/* This process can read a backup that the daemon serves. */
 	if (!r->from && (is_offline || reads_source(c))) {
 		if (!r->query.name)
@@ -522,7 +598,7 @@ int cli_restore(struct cli *c)
 	if (!r.dir && (status = cli_reopen(c, "restore")))
 		return status;
 	if (!r.from)
-		return cli_restore_remote(c, c->given[CLI_AT]);
+		return restore_by_point(&r);
 	if (!r.dir && backup_name(r.from) && !reads_source(c))
 		return restore_by_name(c, backup_name(r.from));
 	r.query.tenant = r.dir ? c->given[CLI_TENANT] : c->tenant;

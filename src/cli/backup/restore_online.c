@@ -488,6 +488,27 @@ static int send_revert(struct cli *c)
 	return send_undo(c, NULL);
 }
 
+/* Refuse an operand that was taken for revisions, but may be meant as a path.
+ */
+static int check_revision_operands(struct cli *c)
+{
+	if (call_get(&c->call, "path") || call_is_true(&c->call, "exact"))
+		return CLI_DONE;
+	for (unsigned i = 0; i < c->n_args; i++) {
+		const char *word = c->args[i];
+		struct tally_errmsg msg;
+
+		if (!cli_is_entry(c, word))
+			continue;
+		(void)tally_fail(&msg, 0,
+		    "this is both a revision and a path; write `%s /` for the "
+		    "revision, or `%s/` for the path",
+		    word, word);
+		return cli_misuse(c, word, msg.text);
+	}
+	return CLI_DONE;
+}
+
 int cli_revert(struct cli *c)
 {
 	static const char *const filters[] = {
@@ -503,6 +524,8 @@ int cli_revert(struct cli *c)
 			    "must not be empty; omit it to select all");
 		count += value != NULL;
 	}
+	if (check_revision_operands(c))
+		return CLI_USAGE;
 	if (!count)
 		return cli_misuse(c, "revert",
 		    "select changes by revision, path, --since, --until or "

@@ -439,22 +439,41 @@ static void advance_diff(struct cli *c)
 	copy_member(c, "to", "to");
 }
 
-/* In `diff POINT WORD`, a word that names no entry may be a backup's label. */
-static int try_label(struct cli *c)
+static int refuse_point_or_path(const struct cli *c)
+{
+	struct tally_errmsg msg;
+
+	(void)tally_fail(&msg, 0,
+	    "this is both a point and a path; write `%s /` for the point, or "
+	    "`%s/` for the path",
+	    c->args[1], c->args[1]);
+	return cli_misuse(c, c->args[1], msg.text);
+}
+
+/* In `diff POINT WORD`, the word may be a point, a path or both. The last
+ * response is for the reading that its form suggests. */
+static int resolve_second_operand(struct cli *c)
 {
 	const bool is_brief = call_is_true(&c->call, "name_status");
+	const bool is_path = !cJSON_IsFalse(member(c, "exists"));
 	const char *word = c->args[1];
+	int err;
 
-	if (c->n_args != 2 || strchr(word, '/') ||
-	    !cJSON_IsFalse(member(c, "exists")))
+	if (c->n_args != 2 || strchr(word, '/'))
 		return CLI_DONE;
+	if (call_is_point(tally_bytes_str(word)))
+		return cli_is_entry(c, word) ? refuse_point_or_path(c)
+					     : CLI_DONE;
 	cli_begin(c, "diff");
 	cli_put_space(c, c->shorthand);
 	call_put_text(&c->call, "from", c->args[0]);
 	call_put_text(&c->call, "name_status", is_brief ? "true" : "false");
 	call_put_text(&c->call, "to", word);
-	if (cli_request(c, NULL) == TALLY_EINVAL &&
-	    strstr(c->response.error.text, POINT_SYNTAX)) {
+	err = cli_request(c, NULL);
+	if (is_path && !err)
+		return refuse_point_or_path(c);
+	if (is_path || (err == TALLY_EINVAL &&
+			   strstr(c->response.error.text, POINT_SYNTAX))) {
 		cli_put_space(c, c->space);
 		call_put_text(&c->call, "to", "now");
 		call_put_text(&c->call, "path", word);
@@ -476,7 +495,7 @@ int cli_diff(struct cli *c)
 	c->subject = "diff";
 	status = cli_send(c, NULL);
 	if (!status)
-		status = try_label(c);
+		status = resolve_second_operand(c);
 	if (!status && cJSON_IsFalse(member(c, "exists")) &&
 	    !cJSON_GetArraySize(member(c, "changes"))) {
 		if (!c->given[CLI_JSON])

@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: Apache-2.0
+"""An operand that may be a point, a path or a file is never guessed."""
+import pytest
+from tallytest import Node, run
+
+
+@pytest.fixture
+def node(sandbox):
+    node = Node(sandbox, "node").start()
+    node.tally("set", "deploy/version", "good")
+    node.tally("set", "1", "good")
+    node.tally("backup", "create", "deploy")
+    node.tally("set", "deploy/version", "bad")
+    node.tally("set", "1", "bad")
+    node.tally("backup", "create", "2")
+    return node
+
+
+def test_a_label_is_the_point_of_a_restore(sandbox, node):
+    backups = f"{node.data}/backups"
+    assert "a point or a path" in node.tally("restore", backups, "deploy", status=2).err
+    assert "backup:2" in node.tally("restore", "2", "--yes", status=2).err
+    node.tally("restore", "--revision", "2", "--dry-run")
+    sandbox.write("deploy", "")
+    assert "backup:deploy" in run("tally", "-s", node.socket, "restore", "--from", "deploy",
+                                  cwd=sandbox.dir, status=2).err
+    node.tally("restore", "deploy", "--from", backups, "--yes")
+    assert [node.tally("get", key).out for key in ("deploy/version", "1")] == ["good", "good"]
+
+
+def test_both_readings_are_printed_and_work(node):
+    for word in "1", "deploy":
+        error = node.tally("diff", "0", word, status=2).err
+        assert f"`{word} /`" in error and f"`{word}/`" in error
+        assert "+good" in node.tally("diff", "0", word, "/", status=1).out
+        assert "+bad" in node.tally("diff", "0", f"{word}/", status=1).out
+    node.tally("delete", "1")
+    assert "`1/`" in node.tally("revert", "1", "--yes", status=2).err
+    node.tally("revert", "1/", "--yes")
+    assert node.tally("get", "1").out == "bad"
+    assert "deploy/version" in node.tally("revert", "1", "/", "--force", "--dry-run").out
