@@ -37,6 +37,7 @@
 #include "daemon/repair/repair.h"
 #include "daemon/repair/scrub.h"
 #include "daemon/recovery/backups.h"
+#include "daemon/recovery/upkeep.h"
 #include "daemon/service/preflight.h"
 #include "daemon/service/startup.h"
 #include "daemon/signals.h"
@@ -587,6 +588,8 @@ static void main_raise_format(struct daemon *d)
 	    .space = TALLY_SPACE_KEYS,
 	    .format.version = cmd_version_max()};
 	struct proposal *p = tally_new(struct proposal);
+
+	upkeep_expect_format(d->host, op.format.version);
 	p->direct = true;
 	p->on_done = on_format_raised;
 	if (host_propose(d->host, &op, p))

@@ -359,6 +359,7 @@ libcli_a_SOURCES = \
 	src/cli/entry/history_limits.c \
 	src/cli/entry/list.c \
 	src/cli/entry/lock.c \
+	src/cli/entry/lock_release.c \
 	src/cli/entry/watch.c \
 	src/cli/help.c \
 	src/cli/job.c \

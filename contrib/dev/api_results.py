@@ -26,7 +26,7 @@ TYPES = {name: kind for kind, names in {
         entries_done entries_total errors events expired failures failures_tolerated first format
         format_max gid held index length newest nlink offset oldest percent pid rdev records
         refusals removed repaired requests revision sequence size subscriptions successes term
-        tid total uid version writes api_keys_not_restored bytes_after bytes_before bytes_written
+        tid total ttl uid version writes api_keys_not_restored bytes_after bytes_before bytes_written
         log_bytes_after log_bytes_before changes_kept healthy_voters raw_length voters""",
     "string": """action address alias allow client cluster_id code compression counters created
         data_hash emitted_at end entity error expires fence hash holder id key_id key_name kind
@@ -51,7 +51,7 @@ SHAPES = {
         value?, target?, size?, mode?, uid?, gid?, rdev?, mtime_ns?, atime_ns?, expires_at_ms?,
         xattrs?: [{name: bytes, value}], revision?, version?, entries?, digest?: bytes, origin?: string, chunks?: bytes, fixed?: boolean}""",
     "LOCK": """{kind: flock|posix, type: shared|exclusive, granted, session, owner, pid, wait, fence?,
-        start?, end?, holder?: bytes, space?, key?, ino?: string}""",
+        start?, end?, holder?: bytes, revoked?: boolean, space?, key?, ino?: string}""",
     "MANIFEST": """{id, label, state: complete|corrupt|unreadable, error?: string, incremental?, parent?, tenant?,
         encrypted?, timeline_id, created?, revision?, index?, term?, entries?, bytes?, size?, added_bytes?, data_hash?,
         sha256?: string, state_hash?, cluster_id?, parent_cluster_id?: string, fork_revision?, format?,

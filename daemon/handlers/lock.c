@@ -141,6 +141,25 @@ int handle_lock_release(struct request *r, const struct lock_release_args *a)
 	    r, a->has_key ? &unlock : &close, on_released);
 }
 
+static int on_revoked(struct request *r, const struct cmd_result *result)
+{
+	json_i64(reply_begin(r), "ttl", result->number / MS_PER_S);
+	return reply_json(r);
+}
+
+int handle_lock_revoke(struct request *r, const struct lock_revoke_args *a)
+{
+	struct cmd cmd = {
+	    .type = CMD_LOCK_REVOKE, .lock.session.id = a->session};
+
+	if (apply_log_format(r->host->parts.apply) < CMD_VERSION_LOCK_LOSS)
+		return request_fail(r, TALLY_ENOTSUP,
+		    "releasing another client's lock needs log format %d; "
+		    "upgrade every node, and run `tally upgrade finalize`",
+		    CMD_VERSION_LOCK_LOSS);
+	return propose_on_target(r, &cmd, on_revoked);
+}
+
 /* Translate the arguments that the operations on fs/lock share. In the state
  * machine 0 to 0 is the whole file, so byte 0 becomes positions 0 and 1, and
  * byte N becomes N + 1. */
@@ -242,6 +261,13 @@ static void put_lock_with_ino(struct json_writer *out, enum lock_kind kind,
 	json_end(out);
 }
 
+static void put_holder(struct json_writer *out, const struct lock_session *s)
+{
+	json_bytes(out, "holder", s->name);
+	if (s->is_revoked)
+		json_bool(out, "revoked", true);
+}
+
 static int on_file_lock(
     enum lock_kind kind, uint64_t ino, const struct lock_entry *e, void *arg)
 {
@@ -251,7 +277,7 @@ static int on_file_lock(
 	(void)ino;
 	put_lock(&r->json, kind, e);
 	if (query_session(r->view.txn, e->session, &session) == 0)
-		json_bytes(&r->json, "holder", session.name);
+		put_holder(&r->json, &session);
 	json_end(&r->json);
 	return r->out.err;
 }
@@ -275,7 +301,7 @@ int handle_lock_show(struct request *r, const struct lock_show_args *a)
 
 struct lock_listing {
 	struct request *request;
-	struct tally_bytes holder; /* of the session being listed */
+	const struct lock_session *session; /* the one being listed */
 	uint64_t skip;
 	uint64_t left;
 };
@@ -330,7 +356,7 @@ static int on_listed_lock(
 	if (!l->left--)
 		return TALLY_EINTR;
 	put_lock(&r->json, kind, e);
-	json_bytes(&r->json, "holder", l->holder);
+	put_holder(&r->json, l->session);
 	if (space) {
 		json_str(&r->json, "space", space);
 		json_bytes(&r->json, "key", path);
@@ -347,7 +373,7 @@ static int on_listed_session(const struct lock_session *s, void *arg)
 
 	if (!s->held || s->tenant != v->scope.tenant)
 		return 0;
-	l->holder = s->name;
+	l->session = s;
 	return query_session_locks(v->txn, s->id, on_listed_lock, l);
 }
 
@@ -441,7 +467,7 @@ static int reply_waits(struct request *r, struct store_txn *t, uint64_t id)
 	int err;
 
 	request_set_revision(r, store_state(t)->revision);
-	if (query_session(t, id, &session))
+	if (query_session(t, id, &session) || session.is_revoked)
 		return fail_session(r);
 	json_u64_str(reply_begin(r), "seen", session.grants);
 	json_array(&r->json, "locks");
@@ -453,7 +479,7 @@ static bool has_news(struct store_txn *t, const struct lock_wait_args *a)
 {
 	struct lock_session session;
 
-	return query_session(t, a->session, &session) ||
+	return query_session(t, a->session, &session) || session.is_revoked ||
 	       session.grants != a->seen;
 }
 

@@ -181,6 +181,8 @@ static void keeper_start_if_due(struct upkeep *u, struct place *p)
 	    .time = {time.earliest_ns, time.is_confirmed,
 		MAX(time.earliest_ns - aged_ns, 0)},
 	    .limits = limits_of(u->host->opts.conf),
+	    .log_format =
+		MAX(u->expected_format, apply_log_format(u->host->parts.apply)),
 	    .is_leader = u->node.is_leader,
 	    .has_archive = p == a->place};
 
@@ -316,6 +318,14 @@ uint64_t upkeep_request_pass(struct upkeep *u, struct place *p)
 	p->is_woken = true;
 	(void)uv_async_send(&u->wake);
 	return p->passes_begun + 1;
+}
+
+void upkeep_expect_format(struct host *h, uint32_t log_format)
+{
+	struct upkeep *u = upkeep_lock(h);
+
+	u->expected_format = log_format;
+	upkeep_unlock(u);
 }
 
 void upkeep_wake(struct host *h)

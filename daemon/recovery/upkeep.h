@@ -40,6 +40,10 @@ void upkeep_explain_full(struct host *h, int err, struct tally_errmsg *msg);
  * that is replicated, or briefly if there is no quorum. */
 void upkeep_record_backup(struct host *h, const struct manifest *m);
 
+/* Announce the log format that the first command of a new cluster selects, so
+ * that its first base already has it. */
+void upkeep_expect_format(struct host *h, uint32_t log_format);
+
 /* Have the keepers run a pass soon. Does not block. */
 void upkeep_wake(struct host *h);
 /* Have a location's keeper run a pass that begins after this call, and wait for

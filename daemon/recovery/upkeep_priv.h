@@ -129,6 +129,7 @@ struct upkeep {
 	/* As of the current tick. */
 	tally_msec now_ms;
 	struct node_view node;
+	uint32_t expected_format; /* see upkeep_expect_format; or 0 */
 	bool is_active; /* the node has a valid copy of its cluster's state */
 
 	enum {

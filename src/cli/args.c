@@ -339,6 +339,31 @@ static bool args_repeats(const struct cli *c)
 	return c->cmd->run == cli_delete;
 }
 
+/* Begin the program to run at the last word, which no "--" precedes. Someone
+ * who writes `tally lock break deploy` does not want deploy to be run. */
+static int args_begin_tail(struct args *a)
+{
+	static const char verbs[] =
+	    "abort|acquire|add|break|cancel|check|clean|cleanup|clear|close|"
+	    "create|del|delete|describe|destroy|drop|end|evict|exec|expire|"
+	    "extend|force|force-release|force-unlock|free|get|help|hold|holder|"
+	    "holders|info|inspect|kill|list|lock|ls|open|owner|prune|purge|"
+	    "query|refresh|release|remove|renew|reset|revoke|rm|run|set|show|"
+	    "stat|state|status|steal|stop|take|test|try|unlock|unset|view|wait|"
+	    "waiters|watch|who";
+	const char *name = a->c->args[0];
+	char **tail = a->next - 1;
+
+	if (op_choice(verbs, tally_bytes_str(name)) >= 0)
+		return tally_fail(a->msg, TALLY_EINVAL,
+		    "'%s' looks like a subcommand; use `tally lock list %s` or "
+		    "`tally lock release %s`, or to run a program under a lock "
+		    "of that name, `tally lock %s -- %s`",
+		    name, *tail, *tail, name, *tail);
+	a->c->tail = tail;
+	return 0;
+}
+
 static int args_word(struct args *a, const char *word, bool may_be_option)
 {
 	struct cli *c = a->c;
@@ -356,10 +381,8 @@ static int args_word(struct args *a, const char *word, bool may_be_option)
 		return args_command(a, word);
 	if (may_be_option && args_subcommand(a, word))
 		return 0;
-	if (c->cmd->has_tail && c->n_args == c->cmd->max_args) {
-		c->tail = a->next - 1;
-		return 0;
-	}
+	if (c->cmd->has_tail && c->n_args == c->cmd->max_args)
+		return args_begin_tail(a);
 	if (args_repeats(c)) {
 		if (!c->repeated)
 			c->repeated = tally_alloc(

@@ -567,6 +567,7 @@ int cli_key_list(struct cli *c);
 int cli_limits(struct cli *c);
 int cli_load(struct cli *c);
 int cli_lock(struct cli *c);
+int cli_lock_release(struct cli *c);
 int cli_locks(struct cli *c);
 int cli_loginfo(struct cli *c);
 int cli_logs(struct cli *c);

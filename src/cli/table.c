@@ -82,7 +82,7 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "diff", .omit = "cursor|limit|hide_private", .complete = "bkk", .run = cli_diff,
         .details = "Prints a unified diff. The second of two operands is the "
             "path, unless it has the form of a revision, a time or a backup's "
-            "ID, or is a backup's label that no entry has as its name; end it "
+            "ID, or is a backup's label. If it may be both, it is refused; end it "
             "with a slash to make it a path. The exit status is 0 if nothing "
             "differs, 1 if something does, and greater after an error.",
         .example = "tally diff 1h-ago app/"},
@@ -219,6 +219,14 @@ static const struct cli_cmd table_overrides[] = {
         .details = "A lock that is named list can be taken as usual, since "
             "'--' then follows.",
         .example = "tally lock list jobs/"},
+    {.op = "lock_revoke", .name = "lock release", .operands = "NAME [SESSION]",
+        .min_args = 1, .max_args = 2, .complete = "n", .run = cli_lock_release,
+        .opts = CLI_BIT(CLI_YES),
+        .details = "Shows the holder and its other locks, which it loses too. "
+            "With --yes, fences it at once. The lock becomes free when the "
+            "holder has stopped, or when its lease ends. SESSION selects one "
+            "holder.",
+        .example = "tally lock release jobs/migrate"},
     {.op = "lock_open", .name = "lock",
         .operands = "NAME [--] COMMAND [ARGUMENT...]", .min_args = 1,
         .max_args = 1, .has_tail = true, .complete = "n", .run = cli_lock,
@@ -228,7 +236,8 @@ static const struct cli_cmd table_overrides[] = {
         .details = "This is the same lock as flock(1) on keys/NAME in a mount. "
             "Writes that COMMAND makes with tally are refused once the lock is "
             "lost. The exit status is that of COMMAND, or 4 if the lock was "
-            "lost and COMMAND was terminated.",
+            "lost and COMMAND was terminated. A NAME that resembles a "
+            "subcommand, such as unlock or status, needs the '--'.",
         .example = "tally lock --wait 5m jobs/migrate -- ./migrate.sh"},
 
     {.op = "blob_verify", .print = cli_print_flat, .run = cli_blob_verify,
@@ -551,7 +560,8 @@ static const struct cli_cmd table_overrides[] = {
             "atomically, and prints the command that undoes it. Without --yes, "
             "only lists the changes. POINT is " POINT_SYNTAX ". A file "
             "or URL in its place stands for --from. With --from, "
-            "it defaults to the newest state of SOURCE. With --data-dir, "
+            "it defaults to the newest state of SOURCE, and a PATH without a "
+            "POINT must end with a slash. With --data-dir, "
             "creates a new data directory instead; DIR must be empty or "
             "absent. A corrupt source is refused before anything changes. "
             "--force restores into a different tenant of the same name.",

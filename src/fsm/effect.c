@@ -133,6 +133,7 @@ static struct cmd_effect estimate_type(const struct cmd *op)
 			    EFFECT_COMMAND_MAX - 2 * EFFECT_PUT_BYTES)};
 	case CMD_SESSION_OPEN:
 	case CMD_SESSION_RENEW:
+	case CMD_LOCK_REVOKE:
 	case CMD_SESSION_CLOSE:
 	case CMD_SESSION_EXPIRE:
 	case CMD_UNLOCK:

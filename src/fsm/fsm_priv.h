@@ -384,6 +384,14 @@ int fsm_session_new(
 int fsm_session_adjust(
     struct fsm_ctx *c, uint64_t id, int64_t held, uint64_t grants);
 int fsm_session_count_change(struct fsm_ctx *c, uint64_t id);
+/* Set lock_session.is_revoked, and store the lease in ms as r->number. */
+int fsm_session_revoke(struct fsm_ctx *c, uint64_t id, struct cmd_result *r);
+/* End a session if it still exists, and has neither grants nor waits. */
+int fsm_session_end_if_empty(struct fsm_ctx *c, uint64_t id);
+/* Remove the grants and waits that were requested by a path which no longer
+ * names the file ino. Preserves fsm->record. */
+int fsm_lock_drop_name(
+    struct fsm_ctx *c, struct tally_bytes path, uint64_t ino);
 int fsm_lock_count(
     struct fsm_ctx *c, int64_t sessions, int64_t locks, int64_t waits);
 /* Remove a session's grants and waits on one file. Up to *reclaimable grants

@@ -160,10 +160,27 @@ static int lease_open_fenced(struct tally_lease *l)
 	return libtally_open(&opts, &l->fenced);
 }
 
+/* Acquire the lock in a new session. */
+static int lease_get(struct tally_lease *l, const char *key, bool wait)
+{
+	uint64_t seen = UINT64_MAX;
+	int err = lease_open(l);
+
+	while (!err && !l->number) {
+		err = lease_request(l, key, wait);
+		if (!err && !l->number)
+			lease_wait(l, &seen);
+		/* This also gives a late grant its whole lease. */
+		if (!err)
+			err = tally_lease_renew(l);
+	}
+	return err;
+}
+
 int tally_lease_acquire(struct tally_client *client, const char *key,
     unsigned ttl_s, unsigned flags, struct tally_lease **out)
 {
-	uint64_t seen = UINT64_MAX;
+	const bool wait = flags & TALLY_LEASE_WAIT;
 	struct tally_errmsg reason;
 	struct tally_lease *l;
 	int err;
@@ -176,15 +193,11 @@ int tally_lease_acquire(struct tally_client *client, const char *key,
 	l = tally_new(struct tally_lease);
 	l->client = client;
 	l->ttl_ms = ttl_s * MS_PER_S;
-	err = lease_open(l);
-	while (!err && !l->number) {
-		err = lease_request(l, key, flags & TALLY_LEASE_WAIT);
-		if (!err && !l->number)
-			lease_wait(l, &seen);
-		/* This also gives a late grant its whole lease. */
-		if (!err)
-			err = tally_lease_renew(l);
-	}
+	/* Removing the key ends the sessions that wait for it. */
+	do
+		err = lease_get(l, key, wait);
+	while (wait && err == TALLY_ESESSION && l->session && !l->number &&
+	       !lease_check_history(l));
 	if (!err)
 		err = lease_open_fenced(l);
 	if (!err) {

@@ -115,6 +115,7 @@ static const struct field cmd_payloads[CMD_TYPES][PAYLOAD_FIELDS_MAX] = {
 	[CMD_LOCK] = {LOCK, F(lock.is_shared), F(lock.pid), F(lock.reclaim),
 	    F(lock.session.lease_ms), F16(lock.session.holder)},
 	[CMD_UNLOCK] = {LOCK},
+	[CMD_LOCK_REVOKE] = {F(lock.session.id)},
 	[CMD_LIMITS] = {LIMITS, F(limits.revokes)},
 	[CMD_TENANT_CREATE] = {LIMITS, F(limits.origin)},
 	[CMD_SLOTS] = {F(slots.count), F(slots.limit)},

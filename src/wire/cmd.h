@@ -18,6 +18,9 @@ enum {
 	/* The oldest supported log format, in which every log begins. See also
 	 * cmd_version_max. */
 	CMD_VERSION = 11,
+	/* Since 0.12.0: CMD_LOCK_REVOKE, and locks that end with their name. */
+	CMD_VERSION_LOCK_LOSS = 12,
+	CMD_VERSION_NEWEST = CMD_VERSION_LOCK_LOSS, /* use cmd_version_max */
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
 	CMD_ENTRY_HEAD_LEN = 40,
@@ -207,7 +210,7 @@ struct cmd {
 		struct cmd_chunks chunks;
 		struct cmd_expire expire;
 		struct cmd_session session; /* CMD_SESSION_* */
-		struct cmd_lock lock;       /* CMD_LOCK, CMD_UNLOCK */
+		struct cmd_lock lock;       /* CMD_LOCK*, CMD_UNLOCK */
 		struct cmd_limits limits;   /* CMD_LIMITS, CMD_TENANT_CREATE */
 		struct cmd_slots slots;
 		struct cmd_clear clear;

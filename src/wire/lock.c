@@ -31,23 +31,24 @@ struct tally_bytes lock_key(
 }
 
 /* Every record starts with a version byte and three zeros. */
-static void lock_put_head(struct tally_buf *out)
+static void lock_put_head(struct tally_buf *out, bool is_extended)
 {
-	tally_buf_le32(out, LOCK_VERSION);
+	tally_buf_le32(out, is_extended ? LOCK_VERSION_EXTENDED : LOCK_VERSION);
 }
 
-static int lock_check_head(struct tally_reader *r)
+static int lock_check_head(struct tally_reader *r, bool *out_is_extended)
 {
 	uint32_t head = rd_le32(r);
 
+	*out_is_extended = head == LOCK_VERSION_EXTENDED;
 	if (r->bad || (head & 0xff) < LOCK_VERSION)
 		return TALLY_ECORRUPT;
-	return head == LOCK_VERSION ? 0 : TALLY_EVERSION;
+	return head <= LOCK_VERSION_EXTENDED ? 0 : TALLY_EVERSION;
 }
 
 void lock_session_encode(const struct lock_session *s, struct tally_buf *out)
 {
-	lock_put_head(out);
+	lock_put_head(out, s->is_revoked);
 	tally_buf_le32(out, s->ttl_ms);
 	tally_buf_le32(out, s->uid);
 	tally_buf_le32(out, s->tenant);
@@ -63,7 +64,7 @@ int lock_session_decode(
     struct tally_bytes key, struct tally_bytes in, struct lock_session *out)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
-	int err = lock_check_head(&r);
+	int err = lock_check_head(&r, &out->is_revoked);
 
 	if (err)
 		return err;
@@ -86,7 +87,11 @@ int lock_session_decode(
 void lock_entries_encode(
     const struct lock_entry *e, uint32_t n, struct tally_buf *out)
 {
-	lock_put_head(out);
+	bool has_names = false;
+
+	for (uint32_t i = 0; i < n; i++)
+		has_names |= e[i].name_hash != 0;
+	lock_put_head(out, has_names);
 	tally_buf_le32(out, n);
 	for (uint32_t i = 0; i < n; i++) {
 		tally_buf_le64(out, e[i].session);
@@ -97,6 +102,8 @@ void lock_entries_encode(
 		tally_buf_le64(out, e[i].wait);
 		tally_buf_le32(out, e[i].pid);
 		tally_buf_le32(out, e[i].type);
+		if (has_names)
+			tally_buf_le64(out, e[i].name_hash);
 	}
 }
 
@@ -127,17 +134,21 @@ int lock_entries_decode(struct tally_bytes in, struct lock_entry *out,
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
 	bool is_after_wait = false;
-	int err = lock_check_head(&r);
+	bool has_names;
+	int err = lock_check_head(&r, &has_names);
+	const size_t entry_len =
+	    has_names ? LOCK_ENTRY_EXTENDED_LEN : LOCK_ENTRY_LEN;
 	uint32_t n = rd_le32(&r);
 
 	if (err)
 		return err;
-	if (n == 0 || n > max || r.left != (size_t)n * LOCK_ENTRY_LEN)
+	if (n == 0 || n > max || r.left != n * entry_len)
 		return TALLY_ECORRUPT;
 	for (uint32_t i = 0; i < n; i++) {
 		err = lock_entry_decode(&r, is_after_wait, &out[i]);
 		if (err)
 			return err;
+		out[i].name_hash = has_names ? rd_le64(&r) : 0;
 		is_after_wait = !out[i].fence;
 	}
 	*out_n = n;
@@ -146,7 +157,7 @@ int lock_entries_decode(struct tally_bytes in, struct lock_entry *out,
 
 void lock_counts_encode(const struct lock_counts *c, struct tally_buf *out)
 {
-	lock_put_head(out);
+	lock_put_head(out, false);
 	tally_buf_le64(out, c->sessions);
 	tally_buf_le64(out, c->locks);
 	tally_buf_le64(out, c->waits);
@@ -155,10 +166,13 @@ void lock_counts_encode(const struct lock_counts *c, struct tally_buf *out)
 int lock_counts_decode(struct tally_bytes in, struct lock_counts *out)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
-	int err = lock_check_head(&r);
+	bool is_extended;
+	int err = lock_check_head(&r, &is_extended);
 
 	if (err)
 		return err;
+	if (is_extended)
+		return TALLY_EVERSION;
 	if (in.len != LOCK_COUNTS_LEN)
 		return TALLY_ECORRUPT;
 	out->sessions = rd_le64(&r);

@@ -15,6 +15,8 @@
 
 enum {
 	LOCK_VERSION = 1,
+	/* Only for a revoked session, and for locks of which one has a name. */
+	LOCK_VERSION_EXTENDED = 2,
 	LOCK_NAME_MAX = 64, /* of a session */
 	LOCK_SESSION_KEY_LEN = 8,
 	LOCK_HELD_KEY_LEN = 17,
@@ -22,6 +24,7 @@ enum {
 	LOCK_EXPIRED_TAG = 'x', /* first byte of such keys in STORE_USAGE */
 	LOCK_HEAD_LEN = 8,
 	LOCK_ENTRY_LEN = 56,
+	LOCK_ENTRY_EXTENDED_LEN = 64,
 };
 
 static const uint64_t LOCK_END = INT64_MAX; /* largest byte offset */
@@ -39,6 +42,9 @@ struct lock_session {
 	uint64_t grants;  /* number of waits granted so far */
 	uint64_t changes; /* number of successful lock and unlock commands */
 	struct tally_bytes name; /* a label for display */
+	/* It can neither be renewed nor pass a fence. Its locks block others
+	 * until it is closed or expires, so the holder has time to stop. */
+	bool is_revoked;
 };
 
 struct lock_entry {
@@ -50,6 +56,7 @@ struct lock_entry {
 	uint64_t wait;  /* request number, chosen by the client */
 	uint32_t pid;
 	enum lock_type type;
+	uint64_t name_hash; /* of the path, if it was taken by name; else 0 */
 };
 
 struct lock_counts {

@@ -497,6 +497,17 @@ OP(lock_release,
     .help = "unlock a key, or close a session",
     .result = STATUS_RESULT)
 
+OP(lock_revoke,
+    KEY_ARG
+    SESSION_ARG,
+    .routes = {V1 "lock/revoke"}, .methods = OP_POST, .role = OP_ADMIN,
+    .kind = OP_WRITE, .flags = OP_TENANT | OP_SPACE, .for_tenants = true,
+    .help = "take a lock away from its holder",
+    .details = "The session, which must hold the lock, is fenced at once and "
+        "cannot be renewed. All its locks are freed when the holder closes it, "
+        "or when its lease of ttl seconds ends. They cannot be reclaimed.",
+    .result = "{ttl}")
+
 OP(lock_wait,
     SESSION_ARG
     ARG(seen, U64, 0, "the value of seen in the previous response")

@@ -7,5 +7,5 @@
 
 uint32_t cmd_version_max(void)
 {
-	return CMD_VERSION + 1;
+	return CMD_VERSION_NEWEST + 1;
 }

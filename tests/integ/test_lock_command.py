@@ -24,6 +24,12 @@ CASES = {
                      '"code":"TALLY_ELOCKED"'),
     "shared_twice": ("--shared x -- tally lock -n --shared x -- true".split(), 0, ""),
     "shared_and_exclusive": ("--shared x -- tally lock -n x -- true".split(), 1, ""),
+    **{verb: ([verb, "true"], 2, f"`tally lock {verb} -- true`")
+       for verb in ("break", "unlock", "rm", "status", "force-unlock")},
+    "named_like_a_verb": ("release -- true".split(), 0, ""),
+    "late_separator": ("release true -- x".split(), 2, "looks like a subcommand"),
+    "release_of_no_lock": ("release true".split(), 1, ""),
+    "release_with_a_command": ("release echo x".split(), 2, "number of a session"),
     "no_daemon": ("-s /nonexistent/sock --timeout 1 x -- true".split(), 3, ""),
 }
 
@@ -172,3 +178,70 @@ def test_the_command_and_then_its_caller_can_use_the_terminal(sandbox, shared_no
                           stderr=terminal, env={"TALLY_SOCKET": shared_node.socket})
     os.write(master, b"3\n4\n")
     assert shell.wait(DEADLINE_S) == 7
+
+
+def acquire(node, key, **arguments):
+    lease = {} if "session" in arguments else {"ttl": 300}
+    return node.api.post("lock/acquire", {"key": key, **lease, **arguments})
+
+
+def fenced_write(node, grant, status):
+    run("tally", "-s", node.socket, "set", "fenced", "x", status=status,
+        env={"TALLY_FENCE": "{session}:{ino}:{fence}".format(**grant)})
+
+
+def test_release_fences_the_holder_that_it_has_shown(shared_node):
+    node = shared_node
+    grant = acquire(node, "stuck", name="cron", shared=True)
+    other = acquire(node, "another", session=grant["session"])
+    preview = node.tally("lock", "release", "stuck", status=2).out
+    assert "held by cron" in preview and "  another\n" in preview
+    command = preview.split("to release it: tally ")[1].split()
+    later = acquire(node, "stuck", shared=True)
+    assert "several holders" in node.tally("lock", "release", "stuck", "--yes", status=2).err
+    fenced_write(node, grant, 0)
+    node.tally(*command)
+    for lock, status in (grant, 1), (other, 1), (later, 0):
+        fenced_write(node, lock, status)
+    assert "revoked" in node.tally("lock", "list", "another").out
+    node.tally("lock", "-n", "another", "true", status=1)  # the holder may still be running
+    node.api.post("lock/release", {"session": grant["session"]})
+    node.tally("lock", "-n", "another", "true")
+    node.tally(*command, status=1)
+    node.api.post("lock/release", {"session": later["session"]})
+
+
+def test_a_lost_lock_ends_the_command_and_passes_on(sandbox, shared_node):
+    holders = [hold(sandbox, shared_node, name) for name in ("released", "removed")]
+    waiters = [enqueue(sandbox, shared_node, name) for name in ("released", "removed")]
+    shared_node.tally("lock", "release", "released", "--yes")
+    shared_node.tally("delete", "removed")
+    for holder, waiter in zip(holders, waiters):
+        assert holder.wait(DEADLINE_S) == 4
+        finish(holder)
+        assert finish(waiter) == (0, "ran\n")
+
+
+# Commands, and whether the lock on D/k survives them.
+CHANGES = {
+    "deleted": ("delete D/k", False),
+    "deleted_with_a_link": ("link D/k D/l; delete D/k", False),
+    "moved_and_back": ("mv D/k D/l; mv D/l D/k", False),
+    "moved_parent": ("mv D D.old", False),
+    "replaced": ("set D/l x; mv D/l D/k", False),
+    "written": ("set D/k x; chmod 600 D/k", True),
+    "other_link_deleted": ("link D/k D/l; delete D/l", True),
+}
+
+
+@pytest.mark.parametrize("case", CHANGES)
+def test_a_lock_ends_with_its_name(shared_node, case):
+    commands, survives = CHANGES[case]
+    grant = acquire(shared_node, f"{case}/k")
+    other = acquire(shared_node, f"{case}.other", session=grant["session"])
+    for command in commands.replace("D", case).split(";"):
+        shared_node.tally(*command.split())
+    fenced_write(shared_node, grant, 0 if survives else 1)
+    fenced_write(shared_node, other, 0)
+    shared_node.tally("lock", "-n", f"{case}/k", "true", status=1 if survives else 0)
+    shared_node.api.post("lock/release", {"session": grant["session"]})

@@ -176,6 +176,8 @@ def locks(call):
     call("fs_lock_test", session=waiter, **place)
     call("lock_list")
     call("fs_unlock", session=session, **place)
+    call("lock_revoke", key="lock", session=session)
+    call("lock_list")
     call("lock_release", session=session)
 
 

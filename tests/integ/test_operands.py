@@ -24,6 +24,7 @@ def test_a_label_is_the_point_of_a_restore(sandbox, node):
     sandbox.write("deploy", "")
     assert "backup:deploy" in run("tally", "-s", node.socket, "restore", "--from", "deploy",
                                   cwd=sandbox.dir, status=2).err
+    node.tally("restore", "1/", "--from", backups, "--dry-run")
     node.tally("restore", "deploy", "--from", backups, "--yes")
     assert [node.tally("get", key).out for key in ("deploy/version", "1")] == ["good", "good"]
 
@@ -38,4 +39,4 @@ def test_both_readings_are_printed_and_work(node):
     assert "`1/`" in node.tally("revert", "1", "--yes", status=2).err
     node.tally("revert", "1/", "--yes")
     assert node.tally("get", "1").out == "bad"
-    assert "deploy/version" in node.tally("revert", "1", "/", "--force", "--dry-run").out
+    assert "deploy/version" in node.tally("revert", "1", "/", "--force", "--exact", "--dry-run").out

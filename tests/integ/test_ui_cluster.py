@@ -195,6 +195,17 @@ def test_locks_appear_and_disappear(sandbox, site, page):
     page.see("#locks", "No locks are held")
 
 
+def test_a_lock_is_released(site, page):
+    api = site.cluster[2].api
+    session = api.post("lock/acquire", {"key": "jobs/stuck", "ttl": 300, "name": "cron"})["session"]
+    page.go("Locks")
+    page.see("#locks", "jobs/stuck", "held")
+    page.click("Release")
+    page.confirm("Release", "no other locks")
+    page.see("#locks", "revoked")
+    api.post("lock/release", {"session": session})
+
+
 def test_logs_are_followed_and_filtered(site, page):
     site.put("logged", "x")
     site.tally("backup", "create")

@@ -20,12 +20,13 @@ state_is() {
 	[ "$(on "$1" --json upgrade status | jq -r '"\(.state) \(.format)"')" = "$2 $3" ]
 }
 
-# Print the formats of the entries in the Raft logs.
+# Print the formats of the entries in the Raft logs, except for 11, in which
+# every log begins.
 logged_formats() {
 	python3 -c '
 import glob, re, sys
 print(*sorted({version[0] for name in glob.glob(sys.argv[1] + "/n?/data/raft/*")
-               for version in re.findall(rb"TLE1(.)\0\0\0", open(name, "rb").read(), re.S)}))' "$work"
+               for version in re.findall(rb"TLE1(.)\0\0\0", open(name, "rb").read(), re.S)} - {11}))' "$work"
 }
 
 # Increment a counter until $work/stop exists. No request may fail.
@@ -40,6 +41,7 @@ write_on() {
 }
 
 start_cluster
+on 1 set before upgrade
 old=$(on 1 --json upgrade status | jq .format)
 new=$((old + 1))
 prints "the cluster already writes format $old" on 1 upgrade finalize

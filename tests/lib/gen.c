@@ -183,6 +183,7 @@ static void gen_details(struct gen *g, struct cmd *op)
 	case CMD_SESSION_CLOSE:
 	case CMD_SESSION_EXPIRE:
 	case CMD_LOCK:
+	case CMD_LOCK_REVOKE:
 	case CMD_UNLOCK:
 	case CMD_PUBLISH: /* covered by test_fsm_event.c */
 	case CMD_SLOTS:

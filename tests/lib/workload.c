@@ -374,6 +374,24 @@ static int run_lock(struct cmd op)
 	return err ? err : run(op);
 }
 
+/* Take a lock in a session of its own, revoke that, and remove the name. */
+static int run_revoke(struct cmd op)
+{
+	struct cmd lock = cmd_as(&op, CMD_LOCK);
+	struct cmd close = cmd_as(&op, CMD_SESSION_CLOSE);
+	int err;
+
+	lock.lock.session.lease_ms = FSM_LEASE_MAX_MS;
+	err = run(lock);
+	if (err)
+		return err;
+	op.lock.session.id = close.session.id = get_le64(one->f.r.data.p);
+	err = run(op);
+	(void)run(cmd_as(&op, CMD_DELETE));
+	(void)run(close);
+	return err;
+}
+
 /* --- tenants and the cluster */
 
 static int run_limits(struct cmd op)
@@ -696,6 +714,7 @@ static const struct row {
     [CMD_SESSION_CLOSE] = {run_session, 1, NULL},
     [CMD_SESSION_EXPIRE] = {run_session, 1, NULL},
     [CMD_LOCK] = {run_lock, 1, NULL},
+    [CMD_LOCK_REVOKE] = {run_revoke, 1, NULL},
     [CMD_UNLOCK] = {run_lock, 1, NULL},
     [CMD_LIMITS] = {run_limits, 1, NULL},
     [CMD_CLEAR] = {run_clear, 1, NULL},
@@ -714,13 +733,15 @@ static const struct row {
     [CMD_ROLLOUT_CONTROL] = {run_control, 1, NULL},
     [CMD_HEADS] = {run_heads, 1, NULL},
     [CMD_VOTERS] = {run_voters, 1, NULL},
-    [CMD_FORMAT] = {.exemption =
-			"with a single log format, it can change nothing; see "
-			"tests/integ/upgrade.sh"},
+    [CMD_FORMAT] = {.exemption = "workload_open selects the newest format; see "
+				 "tests/integ/upgrade.sh"},
 };
 
 void workload_open(uint64_t seed)
 {
+	struct cmd format = {.type = CMD_FORMAT,
+	    .space = TALLY_SPACE_KEYS,
+	    .format.version = cmd_version_max()};
 	uint8_t *zeros = tally_alloc(BLOB_CHUNK);
 
 	for (size_t i = 0; i < sizeof(types) / sizeof(*types); i++)
@@ -733,6 +754,7 @@ void workload_open(uint64_t seed)
 	tally_buf_init(&w.items, SIZE_MAX);
 	w.whole_chunk = fix_add_chunk(tally_bytes(zeros, BLOB_CHUNK));
 	free(zeros);
+	OK(tfsm_run(&one->f, &format));
 	record_state();
 }
 

@@ -55,9 +55,6 @@ static void on_entry(struct tfsm *f, struct tally_bytes entry)
 
 static void run_workload(void)
 {
-	struct cmd format = {.type = CMD_FORMAT,
-	    .space = TALLY_SPACE_KEYS,
-	    .format.version = cmd_version_max()};
 	/* The workload may end with an age that would empty the history. */
 	struct cmd age = {.type = CMD_HISTORY_LIMITS,
 	    .space = TALLY_SPACE_KEYS,
@@ -65,7 +62,6 @@ static void run_workload(void)
 
 	workload_open(run_choose_seed(1));
 	fix_base(one);
-	OK(tfsm_run(&one->f, &format));
 	for (int step = 0; step < STEPS_MIN || workload_missing(); step++)
 		workload_step();
 	OK(tfsm_run(&one->f, &age));

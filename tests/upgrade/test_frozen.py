@@ -57,6 +57,16 @@ def test_the_data_directories_reach_the_state_and_its_history(sandbox, expected)
     assert restore(sandbox).tally("get", "app/later").out == "yes"
 
 
+@pytest.mark.parametrize("expected", ["0.11.0"], indirect=True)
+def test_releasing_a_lock_needs_finalization(sandbox, expected):
+    node = restore(sandbox)
+    node.api.post("lock/acquire", {"key": "stuck", "ttl": 300})
+    release = "lock", "release", "stuck", "--yes"
+    assert "tally upgrade finalize" in node.tally(*release, status=1).err
+    node.wait_for_tally("upgrade", "finalize")
+    node.tally(*release)
+
+
 def test_the_backups_restore(sandbox, expected):
     for label, digest in expected["backups"].items():
         tally("backup", "verify", label, *source(sandbox))

@@ -42,7 +42,7 @@ function refusal({needs = []}, client) {
 const isOperator = client => !refusal({needs: ['cluster', 'admin']}, client);
 
 const contextOf = ({client, tenant}) => ({tenant, prefix: pathOf(client, 'prefix'), canWrite: client.entity !== 'readonly',
-  isOperator: isOperator(client), isConfined: client.confined, listTenants, selectTenant});
+  isAdmin: !refusal({needs: ['admin']}, client), isOperator: isOperator(client), isConfined: client.confined, listTenants, selectTenant});
 
 function selectTenant(name) {
   sessionStorage.setItem('tally.tenant', $('tenant').value = session.tenant = name);

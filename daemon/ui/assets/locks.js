@@ -1,31 +1,59 @@
 // SPDX-License-Identifier: Apache-2.0
 // The holders of the tenant's locks, and their waiters.
 
-import {json, pathOf, showPath} from './api.js';
-import {badge, card, code, count, empty, failure, h, table, update} from './dom.js';
+import {V1, json, pathOf, showPath} from './api.js';
+import {dialog, notify} from './dialog.js';
+import {badge, button, card, code, count, empty, failure, h, table, update} from './dom.js';
 
 const LIMIT = 500;
 
-function showLocks({locks, more}) {
+const nameOf = l => l.space ? `/${l.space}/${showPath(pathOf(l, 'key'))}` : `deleted inode ${l.ino}`;
+
+const stateOf = l => l.revoked ? badge('bad', 'revoked') : l.granted ? badge('good', 'held') : badge('warn', 'waiting');
+
+// Resolve to the names of the other files that the holder of lock has locked.
+async function otherLocks(tenant, lock) {
+  const all = [];
+  for (let page = {more: true}; page.more; all.push(...page.locks))
+    page = await json(`v1/locks?offset=${all.length}`, {tenant});
+  return [...new Set(all.filter(l => l.granted && l.session === lock.session && l.ino !== lock.ino).map(nameOf))];
+}
+
+async function release(tenant, lock) {
+  const result = await dialog({
+    title: `Release ${nameOf(lock)}`, action: 'Release', isDestructive: true,
+    async preview() {
+      const others = await otherLocks(tenant, lock);
+      return {effect: [
+        h('p.name', {}, 'The holder ', code(showPath(pathOf(lock, 'holder')) || lock.session), ' is fenced at once, and cannot reclaim the lock.'),
+        h('p.name', {}, others.length ? `It also loses its other locks: ${others.join(', ')}.` : 'It has no other locks.')]};
+    },
+    run: () => json(`${V1}lock/revoke?space=${lock.space}&key=${pathOf(lock, 'key')}`, {tenant, body: {session: lock.session}}),
+  });
+  if (result) notify(`The lock becomes free when its holder has stopped, or when its lease of ${result.ttl} s ends.`);
+}
+
+function showLocks({tenant, isAdmin}, {locks, more}) {
   if (!locks.length) return empty('No locks are held', 'Locks taken with ', code('flock'), ' in a mount or with ', code('tally lock'), ' appear here.');
-  const rows = locks.map(l => ({...l, name: l.space ? `/${l.space}/${showPath(pathOf(l, 'key'))}` : `deleted inode ${l.ino}`}))
+  const rows = locks.map(l => ({...l, name: nameOf(l)}))
     .sort((a, b) => a.name.localeCompare(b.name) || b.granted - a.granted);
   return [
-    table(['File', 'State', 'Mode', 'Holder', '>Process', '>Session', '>Fence'], rows.map(l => [
-      h('strong.name', {}, l.name), l.granted ? badge('good', 'held') : badge('warn', 'waiting'),
+    table(['File', 'State', 'Mode', 'Holder', '>Process', '>Session', '>Fence', ''], rows.map(l => [
+      h('strong.name', {}, l.name), stateOf(l),
       l.type + (l.kind === 'posix' ? `, bytes ${l.start} to ${l.end.length > 18 ? 'end' : l.end}` : ''),
-      h('span.name', {}, showPath(pathOf(l, 'holder'))), l.pid || '–', code(l.session), l.fence ? code(l.fence) : '–'])),
+      h('span.name', {}, showPath(pathOf(l, 'holder'))), l.pid || '–', code(l.session), l.fence ? code(l.fence) : '–',
+      isAdmin && l.granted && !l.revoked && l.space && button('Release', () => release(tenant, l), '.small')])),
     more && h('p.quiet', {}, `Only the first ${count(LIMIT)} are shown; `, code('tally lock list'), ' lists more.')];
 }
 
-function open(root, {tenant}) {
+function open(root, context) {
   const list = h('div', {id: 'locks'}, h('p.quiet', {}, 'Loading…'));
   let isBusy = false;
   root.append(card('Locks', null, list));
   return {async onStatus() {
     if (isBusy) return;
     isBusy = true;
-    update(list, await json(`v1/locks?limit=${LIMIT}`, {tenant, isPolled: true}).then(showLocks, failure));
+    update(list, await json(`v1/locks?limit=${LIMIT}`, {tenant: context.tenant, isPolled: true}).then(page => showLocks(context, page), failure));
     isBusy = false;
   }};
 }

@@ -24,8 +24,8 @@ int cli_restore_conclude(const struct cli *c, const cJSON *json);
 /* Print the command that undoes a change, with the options without which it
  * would reach another cluster or tenant. */
 void cli_print_undo(const struct cli *c, const char *command);
-/* Print a label, and a command from the preview of a revert, likewise. */
-void cli_print_revert(
+/* Print a label, and a command that a preview offers, likewise. */
+void cli_print_command(
     const struct cli *c, const char *label, struct tally_bytes command);
 /* List the edits that the member "recent" of a refused revert bounds, each with
  * the command that returns the path to the moment before it. */

@@ -154,7 +154,7 @@ void cli_print_undo(const struct cli *c, const char *command)
 	(void)putchar('\n');
 }
 
-void cli_print_revert(
+void cli_print_command(
     const struct cli *c, const char *label, struct tally_bytes command)
 {
 	(void)printf(
@@ -308,7 +308,7 @@ static bool print_revert_command(struct cli *c)
 	    cli_json_member(cli_json(c), "command", &command);
 
 	if (has_command)
-		cli_print_revert(c, "to do this", tally_buf_bytes(&command));
+		cli_print_command(c, "to do this", tally_buf_bytes(&command));
 	tally_buf_fini(&command);
 	return has_command;
 }

@@ -368,7 +368,8 @@ static void print_choice(
 	(void)cli_json_member(recent, "command", &text);
 	tally_buf_printf(&text, " --since %" PRIu64 " --yes",
 	    json_get_u64(edit, "first_revision") - 1);
-	cli_print_revert(c, "  to return to before it", tally_buf_bytes(&text));
+	cli_print_command(
+	    c, "  to return to before it", tally_buf_bytes(&text));
 	tally_buf_fini(&text);
 }
 

@@ -240,6 +240,13 @@ int cli_topics(struct cli *c)
 	    .take = take_topic});
 }
 
+static const char *lock_state(const cJSON *lock)
+{
+	if (cli_flag(lock, "revoked"))
+		return "revoked";
+	return cli_flag(lock, "granted") ? "held" : "waiting";
+}
+
 static bool take_lock(struct list_state *l, const cJSON *lock)
 {
 	struct columns *t = &l->table;
@@ -248,7 +255,7 @@ static bool take_lock(struct list_state *l, const cJSON *lock)
 	call_put_number(&l->c->call, "offset", UINT64_MAX - l->left + 1);
 	if (l->c->given[CLI_JSON])
 		return true;
-	columns_addf(t, cli_flag(lock, "granted") ? "held" : "waiting");
+	columns_addf(t, "%s", lock_state(lock));
 	columns_add_members(t, lock, "type");
 	if (cJSON_HasObjectItem(lock, "start"))
 		columns_addf(t, "%s-%s", cli_field(lock, "start"),

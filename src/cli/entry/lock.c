@@ -176,11 +176,15 @@ static void lock_renew(struct lock_run *r)
 	if (err == TALLY_ESESSION || err == TALLY_ENOTENANT ||
 	    tally_clock_mono_ms() >= r->until) {
 		r->lost = true;
+		/* A revoked session blocks others until it is closed. */
+		r->must_close = err == TALLY_ESESSION;
 		if (!r->has_started) /* lock_get() requests it again */
 			return;
 		(void)cli_fail(r->c, r->name, TALLY_ESESSION,
 		    err == TALLY_ESESSION
-			? "the lock was lost: its lease expired"
+			? "the lock was lost: its lease expired, it was "
+			  "released by an administrator, or its name was "
+			  "removed"
 		    : err == TALLY_ENOTENANT
 			? "the lock was lost: its tenant has been deleted"
 			: "the lock was lost: its lease could not be renewed");

@@ -8,6 +8,9 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <xxhash.h>
+
+#include "base/mem.h"
 
 /* --- the list in memory */
 
@@ -261,18 +264,13 @@ int fsm_lock_drop(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
 	return err ? err : lock_save(c, l);
 }
 
-int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)
+/* Return TALLY_ESESSION unless the file has the grant that fence names. */
+static int lock_check_grant(struct fsm_ctx *c, const struct cmd_fence *fence)
 {
-	struct lock_session s;
-	struct fsm_locks *l;
-	int err = query_session(c->txn, fence->session, &s);
-
-	if (!err && s.tenant != c->tenant.id)
-		err = TALLY_ESESSION;
-	if (err || !fence->ino)
-		return err;
 	for (enum lock_kind kind = LOCK_FLOCK; kind <= LOCK_POSIX; kind++) {
-		err = lock_load(c, kind, fence->ino, &l);
+		struct fsm_locks *l;
+		const int err = lock_load(c, kind, fence->ino, &l);
+
 		if (err)
 			return err;
 		for (uint32_t i = 0; i < l->n && l->v[i].fence; i++)
@@ -281,6 +279,80 @@ int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)
 				return 0;
 	}
 	return TALLY_ESESSION;
+}
+
+int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)
+{
+	struct lock_session s;
+	const int err = query_session(c->txn, fence->session, &s);
+
+	if (err)
+		return err;
+	if (s.tenant != c->tenant.id || s.is_revoked)
+		return TALLY_ESESSION;
+	return fence->ino ? lock_check_grant(c, fence) : 0;
+}
+
+/* --- locks that were taken by name */
+
+static bool lock_loss_is_enabled(struct fsm_ctx *c)
+{
+	return fsm_log_format(store_state(c->txn)) >= CMD_VERSION_LOCK_LOSS;
+}
+
+/* The lock of an open file requires that file to exist, and follows it. */
+static bool lock_is_by_name(const struct cmd *op)
+{
+	return op->key.len && !(op->flags & CMD_F_MUST_EXIST) &&
+	       !op->lock.is_posix;
+}
+
+/* The hash only has to tell the hard links of one file apart. It is never 0. */
+static uint64_t lock_name_hash(struct tally_bytes path)
+{
+	return XXH3_64bits(path.p, path.len) | 1;
+}
+
+/* A session that is left with nothing ends, so that its client notices even if
+ * it only renews or waits. */
+static int lock_drop_named(
+    struct fsm_ctx *c, struct fsm_locks *l, uint64_t name_hash)
+{
+	uint64_t *sessions = tally_alloc(l->n * sizeof(*sessions));
+	uint32_t dropped = 0, kept = 0;
+	int err = 0;
+
+	for (uint32_t i = 0; i < l->n; i++) {
+		if (l->v[i].name_hash == name_hash)
+			sessions[dropped++] = l->v[i].session;
+		else
+			l->v[kept++] = l->v[i];
+	}
+	l->n = kept;
+	if (dropped) {
+		err = lock_serve(c, l);
+		if (!err)
+			err = lock_save(c, l);
+	}
+	for (uint32_t i = 0; !err && i < dropped; i++)
+		err = fsm_session_end_if_empty(c, sessions[i]);
+	free(sessions);
+	return err;
+}
+
+int fsm_lock_drop_name(struct fsm_ctx *c, struct tally_bytes path, uint64_t ino)
+{
+	const struct tally_buf record = c->fsm->record;
+	struct fsm_locks *l;
+	int err = lock_load(c, LOCK_FLOCK, ino, &l);
+
+	if (err || !l->n)
+		return err;
+	c->fsm->record = tally_buf(SIZE_MAX);
+	err = lock_drop_named(c, l, lock_name_hash(path));
+	tally_buf_fini(&c->fsm->record);
+	c->fsm->record = record;
+	return err;
 }
 
 /* --- operations */
@@ -306,7 +378,7 @@ static int lock_find(struct fsm_ctx *c, const struct cmd *op, uint64_t *out_ino)
 		return TALLY_ESTALE;
 	*out_ino = node.exists ? node.e.ino : 0;
 	if (!node.exists)
-		return op->flags & CMD_F_MUST_EXIST || op->type == CMD_UNLOCK
+		return op->flags & CMD_F_MUST_EXIST || op->type != CMD_LOCK
 			   ? TALLY_ENOTFOUND
 			   : 0;
 	if (node.e.kind != TALLY_KIND_FILE)
@@ -447,10 +519,14 @@ static int lock_acquire(
 		      ? fsm_session_load(c, &op->lock.session, &s)
 		      : fsm_session_check_new(c, &op->lock.session);
 
+	if (!err && s.s.is_revoked)
+		err = TALLY_ESESSION;
 	if (!err)
 		err = lock_begin(c, op, &e, &ino, &l);
 	if (err)
 		return err;
+	if (lock_is_by_name(op) && lock_loss_is_enabled(c))
+		e.name_hash = lock_name_hash(op->key);
 	known = op->lock.session.id ? lock_find_existing(l, &e) : NULL;
 	if (known) {
 		lock_set_result(r, known, op->lock.session.id, ino);
@@ -524,4 +600,18 @@ int fsm_op_unlock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 
 	(void)r;
 	return err ? err : fsm_session_count_change(c, op->lock.session.id);
+}
+
+int fsm_op_lock_revoke(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	struct cmd_fence grant = {.session = op->lock.session.id};
+	int err;
+
+	if (!lock_loss_is_enabled(c))
+		return TALLY_ENOTSUP;
+	err = lock_find(c, op, &grant.ino);
+	if (!err)
+		err = lock_check_grant(c, &grant);
+	return err ? err : fsm_session_revoke(c, grant.session, r);
 }

@@ -210,9 +210,35 @@ static int session_end(
 	return err ? err : fsm_lock_count(c, -1, 0, 0);
 }
 
+int fsm_session_end_if_empty(struct fsm_ctx *c, uint64_t id)
+{
+	struct lock_session s;
+	const int err = query_session(c->txn, id, &s);
+
+	if (err)
+		return err == TALLY_ESESSION ? 0 : err;
+	return s.held ? 0 : session_end(c, id, s.tenant, 0);
+}
+
+int fsm_session_revoke(struct fsm_ctx *c, uint64_t id, struct cmd_result *r)
+{
+	struct fsm_session s;
+	const int err = session_read(c, id, &s);
+
+	if (err)
+		return err;
+	s.s.is_revoked = true;
+	c->fsm->lock_events++;
+	r->number = s.s.ttl_ms;
+	r->has_number = true;
+	return session_write(c, &s.s);
+}
+
 static int session_renew(
     struct fsm_ctx *c, struct fsm_session *s, struct cmd_result *r)
 {
+	if (s->s.is_revoked)
+		return TALLY_ESESSION;
 	s->s.renewals++;
 	c->fsm->lease_starts++;
 	r->number = s->s.held;
@@ -254,7 +280,7 @@ int fsm_op_session(
 		return TALLY_ECOMPARE;
 	r->number = s.s.held;
 	r->has_number = true;
-	if (op->type == CMD_SESSION_EXPIRE && s.s.held)
+	if (op->type == CMD_SESSION_EXPIRE && s.s.held && !s.s.is_revoked)
 		err = fsm_reclaim_trim(c, &reclaimable);
 	return err ? err
 		   : session_end(c, op->session.id, s.s.tenant, reclaimable);

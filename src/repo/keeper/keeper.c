@@ -20,6 +20,7 @@
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/journal/segment_priv.h"
 #include "repo/snapshot/snapshot.h"
+#include "wire/cmd.h"
 
 enum {
 	PASS_MS = 60000, /* between passes, unless the limits are tighter */
@@ -443,6 +444,9 @@ static int write_base(
 	k->is_waiting = true;
 	if (order.yields && f->now_ms - k->waiting_ms < PATIENCE_MS)
 		return 0;
+	/* Otherwise, every new cluster would soon need a second base. */
+	if (f->log_format > MAX(store_state(k->cut)->log_format, CMD_VERSION))
+		store_state(k->cut)->log_format = f->log_format;
 	order.txn = k->cut;
 	order.time_ns = k->cut_ns;
 	k->cut = NULL;

@@ -17,6 +17,7 @@ struct keeper_facts {
 	tally_msec now_ms; /* monotonic */
 	struct repo_time time;
 	struct repo_limits limits;
+	uint32_t log_format; /* of the cluster; the store may lag behind */
 	/* The leader and the journal's writer act at once. Another node waits
 	 * a moment, and yields to any node that is writing. */
 	bool is_leader;

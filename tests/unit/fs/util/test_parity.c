@@ -100,6 +100,7 @@ static const struct row mount_exceptions[] = {
         "they list whole locations, which `ls -l` must not trigger"},
     {"dump_missing|rollout|rollout_report|rollout_control",
         "they serve mirrors, which are for hosts without a mount"},
+    {"lock_revoke", "it could fence the mount itself; use `tally lock release`"},
     {"restore_upload",
         "ctl/restore names a source that the daemon reads for itself"},
     {"ui", "these files are for browsers"},

@@ -507,6 +507,29 @@ START_TEST(only_an_expired_grant_can_be_reclaimed)
 }
 END_TEST
 
+START_TEST(a_revoked_grant_lasts_its_lease_and_cannot_be_reclaimed)
+{
+	struct cmd format = tfsm_op(CMD_FORMAT, "");
+	struct cmd lock = tfsm_op(CMD_LOCK, "job");
+	struct cmd revoke = tfsm_op(CMD_LOCK_REVOKE, "job");
+	const uint64_t old = session(), next = session();
+
+	format.format.version = CMD_VERSION_LOCK_LOSS;
+	lock.lock.session.id = revoke.lock.session.id = old;
+	ck_assert_int_eq(tfsm_run(&f, &lock), 0);
+	ck_assert_int_eq(do_range(old, 0, 1, 9), 0);
+	ck_assert_int_eq(tfsm_run(&f, &revoke), TALLY_ENOTSUP);
+	ck_assert_int_eq(tfsm_run(&f, &format), 0);
+	ck_assert_int_eq(tfsm_run(&f, &revoke), 0);
+	ck_assert_int_eq(end(CMD_SESSION_RENEW, old), TALLY_ESESSION);
+	ck_assert_int_eq(do_range(old, 0, 21, 29), TALLY_ESESSION);
+	ck_assert_int_eq(do_range(next, 0, 1, 9), TALLY_ELOCKED);
+	ck_assert_int_eq(end(CMD_SESSION_EXPIRE, old), 0);
+	ck_assert_int_eq(reclaim(next, old, 1, 9), TALLY_ELOCKED);
+	ck_assert_int_eq(do_range(next, 0, 1, 9), 0);
+}
+END_TEST
+
 START_TEST(a_grant_to_a_waiter_prevents_the_reclaim)
 {
 	uint64_t old = session(), waiter = session();
@@ -980,6 +1003,7 @@ int main(void)
 	    late_cancellation_keeps_earlier_ranges,
 	    the_end_of_a_session_frees_all,
 	    only_an_expired_grant_can_be_reclaimed,
+	    a_revoked_grant_lasts_its_lease_and_cannot_be_reclaimed,
 	    a_grant_to_a_waiter_prevents_the_reclaim,
 	    a_renewal_that_came_first_wins,
 	    session_is_bound_to_tenant_and_user,

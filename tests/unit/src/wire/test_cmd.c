@@ -179,6 +179,9 @@ static void fill_other_payload(struct cmd *c)
 		c->lock.session.lease_ms = 59;
 		c->lock.session.holder = S("holder");
 		break;
+	case CMD_LOCK_REVOKE:
+		c->lock.session.id = 51;
+		break;
 	case CMD_UNLOCK:
 		c->lock = lock;
 		break;
@@ -422,16 +425,22 @@ START_TEST(newer_types_and_flags_are_refused)
 }
 END_TEST
 
-static void encode_samples(void)
+/* Encode an entry with the first count types of command. */
+static void encode_first(uint32_t count)
 {
 	cmd_entry_begin(
 	    &b, 0x0102030405060708, 0x1112131415161718, 1795260720123456789);
-	for (size_t i = 0; i < TYPES; i++) {
+	for (size_t i = 0; i < count; i++) {
 		const struct cmd c = full(types[i]);
 
 		cmd_encode(&c, &b);
 	}
-	cmd_entry_end(&b, TYPES);
+	cmd_entry_end(&b, count);
+}
+
+static void encode_samples(void)
+{
+	encode_first(TYPES);
 }
 
 START_TEST(a_log_entry_is_as_documented)
@@ -439,9 +448,13 @@ START_TEST(a_log_entry_is_as_documented)
 	struct cmd_entry e;
 	struct cmd d;
 
-	encode_samples();
-	ck_assert_uint_eq(b.len % 8, 0);
+	encode_first(TYPES - 1); /* without CMD_LOCK_REVOKE */
 	run_golden("log-11.bin", b.p, b.len);
+	tally_buf_reset(&b);
+	encode_samples();
+	cmd_entry_set_version(&b, CMD_VERSION_LOCK_LOSS);
+	ck_assert_uint_eq(b.len % 8, 0);
+	run_golden("log-12.bin", b.p, b.len);
 	ck_assert_int_eq(cmd_entry_decode(tally_buf_bytes(&b), &e), 0);
 	ck_assert_uint_eq(e.origin, 0x0102030405060708);
 	ck_assert_uint_eq(e.seq, 0x1112131415161718);
