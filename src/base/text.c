@@ -87,6 +87,13 @@ int tally_base64_decode(struct tally_bytes in, struct tally_buf *out)
 	return 0;
 }
 
+/* These could redraw a command that the user is about to paste. A newline
+ * cannot, and a command substitution would remove it. */
+static bool is_terminal_control(uint8_t c)
+{
+	return c == 0x7f || (c < ' ' && c != '\n');
+}
+
 void tally_shell_word(struct tally_buf *out, struct tally_bytes word)
 {
 	bool is_plain = word.len > 0;
@@ -98,6 +105,9 @@ void tally_shell_word(struct tally_buf *out, struct tally_bytes word)
 	for (size_t i = 0; i < word.len; i++)
 		if (word.p[i] == '\'')
 			tally_buf_str(out, "'\\''");
+		else if (is_terminal_control(word.p[i]))
+			tally_buf_printf(
+			    out, "'\"$(printf '\\%03o')\"'", word.p[i]);
 		else
 			tally_buf_u8(out, word.p[i]);
 	tally_buf_str(out, is_plain ? "" : "'");

@@ -354,7 +354,14 @@ static int args_begin_tail(struct args *a)
 	const char *name = a->c->args[0];
 	char **tail = a->next - 1;
 
-	if (op_choice(verbs, tally_bytes_str(name)) >= 0)
+	if (op_choice("release|unlock|break", tally_bytes_str(*tail)) >= 0)
+		return tally_fail(a->msg, TALLY_EINVAL,
+		    "'%s' looks like a subcommand; use `tally lock release "
+		    "%s`, or to run that program, `tally lock %s -- %s`",
+		    *tail, name, name, *tail);
+	if (op_choice(verbs, tally_bytes_str(name)) >= 0 ||
+	    tally_bytes_eq(cli_nearest_command("lock", name),
+		tally_bytes_str("lock release")))
 		return tally_fail(a->msg, TALLY_EINVAL,
 		    "'%s' looks like a subcommand; use `tally lock list %s` or "
 		    "`tally lock release %s`, or to run a program under a lock "

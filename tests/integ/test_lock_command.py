@@ -25,7 +25,8 @@ CASES = {
     "shared_twice": ("--shared x -- tally lock -n --shared x -- true".split(), 0, ""),
     "shared_and_exclusive": ("--shared x -- tally lock -n x -- true".split(), 1, ""),
     **{verb: ([verb, "true"], 2, f"`tally lock {verb} -- true`")
-       for verb in ("break", "unlock", "rm", "status", "force-unlock")},
+       for verb in ("break", "unlock", "rm", "status", "force-unlock", "relase", "Release")},
+    "verb_after_the_name": ("x release".split(), 2, "`tally lock release x`"),
     "named_like_a_verb": ("release -- true".split(), 0, ""),
     "late_separator": ("release true -- x".split(), 2, "looks like a subcommand"),
     "release_of_no_lock": ("release true".split(), 1, ""),

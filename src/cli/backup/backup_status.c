@@ -34,7 +34,8 @@ static void print_prune(const cJSON *t, const cJSON *location)
 
 	tally_shell_word(&word,
 	    tally_bytes_str(*path ? path : cli_field(location, "location")));
-	(void)printf("      its %s bytes never expire; to delete them:\n"
+	(void)printf("      its %s bytes never expire; to delete them, run "
+		     "this and add --yes:\n"
 		     "      tally backup prune --from %.*s --timeline %s\n",
 	    cli_field(t, "bytes"), (int)word.len, (const char *)word.p,
 	    cli_field(t, "timeline_id"));

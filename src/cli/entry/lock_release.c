@@ -102,6 +102,9 @@ static void print_holder(const cJSON *holder)
 	if (json_get_u64(holder, "pid"))
 		(void)printf(", process %s", cli_field(holder, "pid"));
 	(void)printf(", session %" PRIu64 "\n", session_of(holder));
+	if (json_get_u64(holder, "pid"))
+		(void)puts("if that process has locked through a mount, its "
+			   "user cannot write there until it is killed");
 	(void)puts(others->child ? "the holder also loses its other locks:"
 				 : "the holder has no other locks");
 	for (const cJSON *lock = others->child; lock; lock = lock->next) {

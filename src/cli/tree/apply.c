@@ -479,7 +479,7 @@ static int delete_entry(struct cli *c)
 	const int status = cli_execute(c);
 
 	if (!status && cli_field_is(cli_json(c), "version", "0"))
-		cli_report_nothing(c, "not found, so nothing was deleted");
+		cli_report_nothing(c, "not found, so it was not deleted");
 	return status;
 }
 
