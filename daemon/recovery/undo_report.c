@@ -24,7 +24,8 @@ static const struct {
     [UNDO_LOCKED] = {"locked", "is locked, and would leave its path",
 	"wait for the holder (`tally lock list`)"},
     [UNDO_DENIED] = {"denied", "cannot be changed back: permission denied",
-	"get write access to it and its directory, or run this as root"},
+	"get write access to it and its directory, and join its group, or "
+	"run this as root"},
     [UNDO_UNRETAINED] = {"not_retained",
 	"has an earlier version that the history does not retain",
 	"restore it from a backup"},

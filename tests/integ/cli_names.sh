@@ -107,7 +107,7 @@ test_finding_nothing_points_to_another_namespace() {
 	done
 	tally delete /blobs/big/a
 	refused 0 "$hint" tally history big/a
-	refused 0 'nothing was deleted$' tally delete big/a
+	refused 0 'it was not deleted$' tally delete big/a
 	refused 0 '/blobs/app/ is not included' tally dump app/
 }
 

@@ -80,7 +80,7 @@ printed() { sed -n 's/^to do this: //p' "$work/out"; }
 test_a_preview_prints_a_command_that_leaves_later_writes() {
 	local dir selection socket=$TALLY_SOCKET
 	mkdir tree
-	for dir in "it's -t \$(x)" 2026 /keys/-x; do
+	for dir in "it's -t \$(x)" 2026 /keys/-x "$(printf 'a\033b')"; do
 		for selection in --force=false --since; do
 			tally -t shop set "$dir/conf" good
 			[ $selection != --since ] || selection=--since=$(last_change)
