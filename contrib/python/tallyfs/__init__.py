@@ -1,0 +1,1004 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A client of TallyFS that survives the failure of a node.
+
+    with tallyfs.Client() as db:
+        db.bump("builds")
+        with db.lock("deploy") as held:
+            held.set("app/version", "42")
+        for change in db.watch("app/"):
+            print(change.op, change.name)
+
+Names are those of tally(1): "app/x" or "/keys/app/x", "/cache/x" and "/blobs/x". Bytes that are
+not UTF-8 appear in them as surrogates, as in file names. Values are read as bytes. Times are in
+seconds. Reads are linearizable. A write is repeated with one idempotency key until a node reports
+its result, so it is applied at most once. API.md has recipes, and specifies the protocol.
+"""
+from __future__ import annotations
+
+import base64
+import contextlib
+import json
+import math
+import os
+import re
+import select
+import socket
+import ssl
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import IO, Any, NamedTuple, TypeVar
+from urllib.parse import quote, urlsplit
+
+__all__ = ["Change", "Client", "Conflict", "Denied", "Error", "Event", "Gap", "Lock", "LockLost",
+           "Locked", "NotFound", "OutcomeUnknown", "Refused", "RolledBack", "Stream",
+           "Transaction", "Unavailable"]
+
+_T = TypeVar("_T")
+_API = "/db/api/v1/"
+_SYSTEM_SOCKET = "/run/tally/tally.sock"
+_ROUTE_PREFIXES = {"keys": "", "cache": "cache/", "blobs": "blob/"}
+_CHUNK_BYTES = 4 << 20
+_PROBE_S = 1.0  # the silence after which a node's health is checked, and the time to respond
+_STREAM_SILENCE_S = 30  # a node sends a progress line every 10 seconds
+_RETAIN_S = 30  # between requests to retain the chunks of an unfinished upload
+# The writes that honor Idempotency-Key, and those that may create an entry.
+_DEDUPLICATED = re.compile(
+    r"(cache/)?(set|setnx|delete|cas|cad|bump)|txn|/v1/atomic|events|load|apply|revert"
+    r"|(fs|lock|rollout|alias|admin/api)/\w+|blob/(set|delete|chunk|retain|commit)"
+    r"|admin/limits/set|admin/tenant/create")
+_CREATING = re.compile(r"(cache/)?(set|setnx|bump)|txn|/v1/atomic|events|lock/acquire"
+                       r"|fs/(write|mkdir|mknod)|blob/(set|commit)")
+_TRANSIENT = {"TALLY_ENOQUORUM", "TALLY_EAGAIN", "TALLY_EBUSY", "TALLY_ETIMEDOUT", "TALLY_ERATE",
+              "TALLY_EUNKNOWN"}
+# These can precede the lookup of the idempotency key, so they say nothing of an earlier attempt.
+_INCONCLUSIVE = {"TALLY_EINVAL", "TALLY_ENOMEM", "TALLY_EAUTH", "TALLY_EPERM", "TALLY_EFULL",
+                 "TALLY_ENOTENANT", "TALLY_ECLOCK"}
+
+
+class Error(Exception):
+    """A failed request. `code` is a name such as "TALLY_EQUOTA"; see "Errors" in API.md."""
+
+    def __init__(self, message: str, code: str = "") -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class OutcomeUnknown(Error):
+    """The write may have been applied, or may still be. If `id` is not None, it is safe to
+    repeat the same call with the argument id=error.id."""
+
+    id: str | None = None
+
+
+class Refused(Error):
+    """The request has changed nothing."""
+
+
+class Unavailable(Refused):
+    """No node could serve the request in time."""
+
+
+class Denied(Refused):
+    """The client lacks the right, or cannot verify the certificate of any node."""
+
+
+class NotFound(Refused):
+    """The entry does not exist."""
+
+
+class Conflict(Refused):
+    """The entry exists already, or a comparison has failed."""
+
+
+class Locked(Refused):
+    """Another client holds the lock."""
+
+
+class LockLost(Refused):
+    """The lock has expired, was revoked, or was removed with its key."""
+
+
+class RolledBack(Refused):
+    """The cluster's data was restored or replaced. Discard what you have read from it."""
+
+
+class Gap(Error):
+    """A stream cannot continue without missing something. Read the state again."""
+
+
+_REFUSALS: dict[str, type[Refused]] = {
+    "TALLY_EAUTH": Denied, "TALLY_EPERM": Denied, "TALLY_EACCES": Denied,
+    "TALLY_EEXIST": Conflict, "TALLY_ECOMPARE": Conflict, "TALLY_ENOKEY": Conflict,
+    "TALLY_EPRECOND": Conflict, "TALLY_ENOTFOUND": NotFound, "TALLY_ELOCKED": Locked,
+    "TALLY_ESESSION": LockLost}
+
+
+class Change(NamedTuple):
+    """A change to an entry. A "rename" has `old_name`, and covers everything below it."""
+
+    revision: int
+    op: str
+    name: str
+    old_name: str | None
+
+
+class Event(NamedTuple):
+    """An event of a topic. `data` is decoded JSON, or bytes if it is not text."""
+
+    sequence: int
+    data: Any
+
+
+class Transaction(NamedTuple):
+    """Whether the conditions held, and for each step that ran, its value or None."""
+
+    succeeded: bool
+    revision: int
+    values: list[bytes | None]
+
+
+# --- Names and arguments
+
+def _bytes(value: str | bytes) -> bytes:
+    if isinstance(value, str):
+        return value.encode("utf-8", "surrogateescape")
+    if not isinstance(value, bytes):
+        raise TypeError(f"expected str or bytes, not {type(value).__name__}")
+    return value
+
+
+def _split(name: str, *spaces: str) -> tuple[str, str]:
+    """Return the namespace and the path. The first of the permitted spaces is the default."""
+    spaces = spaces or tuple(_ROUTE_PREFIXES)
+    first, _, rest = name.removeprefix("/").partition("/")
+    if name.startswith("/"):
+        if first not in spaces:
+            raise ValueError(f"{name!r} must be in /{' or /'.join(spaces)}")
+        return first, rest
+    if first in _ROUTE_PREFIXES:
+        raise ValueError(f"{name!r} is ambiguous; write /{name} or /{spaces[0]}/{name}")
+    return spaces[0], name
+
+
+def _split_prefix(prefix: str) -> tuple[str, str]:
+    space, path = _split(prefix)
+    if {"", ".", ".."}.intersection(path.split("/")[:-1]):
+        raise ValueError(f"no name can start with {prefix!r}")
+    return space, path
+
+
+def _join(space: str, path: bytes) -> str:
+    text = path.decode("utf-8", "surrogateescape")
+    if space == "keys" and text.partition("/")[0] not in _ROUTE_PREFIXES:
+        return text
+    return f"/{space}/{text}"
+
+
+def _member(document: Mapping[str, Any], name: str) -> bytes | None:
+    if name + "_base64" in document:
+        return base64.b64decode(document[name + "_base64"])
+    return _bytes(str(document[name])) if name in document else None
+
+
+def _document(arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Return arguments in the form for a JSON body."""
+    document = {}
+    for name, value in arguments.items():
+        if isinstance(value, str) and not value.isprintable():
+            value = _bytes(value)
+        if isinstance(value, bytes):
+            document[name + "_base64"] = base64.b64encode(value).decode()
+        elif value is not None:
+            document[name] = value
+    return document
+
+
+def _query(arguments: Mapping[str, Any]) -> str:
+    words = []
+    for name, value in arguments.items():
+        if value is not None:
+            text = value if isinstance(value, (str, bytes)) else json.dumps(value)
+            words.append(f"{quote(name)}={quote(_bytes(text))}")
+    return "?" + "&".join(words) if words else ""
+
+
+def _header(name: str, value: str | None) -> str:
+    if value and not value.isprintable():
+        raise ValueError(f"{name} must not contain control characters")
+    return f"{name}: {value}\r\n" if value else ""
+
+
+def _umask() -> int:
+    try:
+        with open("/proc/self/status", "rb", buffering=0) as file:
+            return int(file.read(256).partition(b"\nUmask:")[2][:5], 8)
+    except (OSError, ValueError):
+        mask = os.umask(0o077)  # other threads can only get a stricter mode from this
+        os.umask(mask)
+        return mask
+
+
+def _read_key(path: str) -> str:
+    if re.fullmatch(r"tally_[\w-]{20,}", path):
+        raise ValueError("store the API key in a file, and name that file")
+    with open(path, "rb") as file:
+        match = re.match(rb"tally_[!-~]+", file.read(4096))
+    if not match:
+        raise ValueError(f"{path} does not contain an API key")
+    return match[0].decode()
+
+
+# --- Connections
+
+@dataclass(eq=False)
+class _Node:
+    """An address, and what the node there has last reported about itself."""
+
+    address: str | tuple[str, int]
+    scheme: str = ""
+    cluster: str = ""
+    instance: str = ""
+    revision: int = 0
+
+
+def _default_nodes() -> str:
+    named = os.environ.get("TALLY_URL") or os.environ.get("TALLY_SOCKET")
+    directory = os.environ.get("XDG_RUNTIME_DIR")
+    if named or not directory or os.geteuid() == 0:
+        return named or _SYSTEM_SOCKET
+    own = f"{directory}/tally/tally.sock"
+    return own if os.path.exists(own) or not os.path.exists(_SYSTEM_SOCKET) else _SYSTEM_SOCKET
+
+
+def _parse_nodes(text: str) -> list[_Node]:
+    nodes: list[_Node] = []
+    for word in text.split(","):
+        if not word:
+            raise ValueError("the list of nodes has an empty entry")
+        if nodes and nodes[-1].scheme and "/" not in word:
+            word = f"{nodes[-1].scheme}://{word}"
+        if not word.startswith(("http:", "https:")):
+            nodes.append(_Node(word.removeprefix("unix:")))
+            continue
+        url = urlsplit(word)
+        if not url.hostname or not re.fullmatch(r"https?://[^/@?#]+/?", word):
+            raise ValueError("expected http://HOST:PORT or https://HOST:PORT")
+        nodes.append(_Node((url.hostname, url.port or 8080), url.scheme))
+    return nodes
+
+
+class _Connection:
+    """HTTP/1.1 to one node. Every failure is an OSError.
+
+    Unlike http.client, it can continue to wait after a timeout. With `probes`, it uses that to
+    distinguish a slow request from a node that hangs."""
+
+    def __init__(self, node: _Node, tls: ssl.SSLContext | None, deadline: float,
+                 probes: bool) -> None:
+        self.node, self.tls, self.deadline, self.probes = node, tls, deadline, probes
+        self.pid = os.getpid()
+        self.buffer = bytearray()
+        self.status = 0
+        self.headers: dict[str, str] = {}
+        timeout = _PROBE_S if probes else max(_PROBE_S, deadline - time.monotonic())
+        with contextlib.ExitStack() as cleanup:
+            if isinstance(node.address, str):
+                self.socket = cleanup.enter_context(socket.socket(socket.AF_UNIX))
+                self.socket.settimeout(timeout)
+                self.socket.connect(node.address)
+            else:
+                self.socket = cleanup.enter_context(socket.create_connection(node.address, timeout))
+                self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if node.scheme == "https":
+                assert tls
+                self.socket = tls.wrap_socket(self.socket, server_hostname=node.address[0])
+            self.socket.settimeout(_PROBE_S)
+            cleanup.pop_all()
+
+    def close(self) -> None:
+        self.socket.close()
+
+    def is_reusable(self) -> bool:
+        """An idle connection is readable only if the node has closed it."""
+        poll = select.poll()
+        poll.register(self.socket, select.POLLIN)
+        return self.pid == os.getpid() and not poll.poll(0)
+
+    def _wait(self, operation: Callable[[Any], _T], argument: object) -> _T:
+        pause, probe_at = _PROBE_S, 0.0
+        while True:
+            try:
+                return operation(argument)
+            except socket.timeout:
+                if time.monotonic() >= self.deadline:
+                    raise
+            if self.probes and time.monotonic() >= probe_at:
+                with contextlib.closing(_Connection(self.node, self.tls, 0, False)) as probe:
+                    probe.exchange(b"GET /healthz HTTP/1.1\r\nHost: tally\r\n\r\n")
+                pause = min(2 * pause, 5)
+                probe_at = time.monotonic() + pause
+
+    def _receive(self) -> None:
+        data = self._wait(self.socket.recv, 65536)
+        if not data:
+            raise ConnectionError("the node closed the connection")
+        self.buffer += data
+
+    def _take(self, size: int) -> bytes:
+        while len(self.buffer) < size:
+            self._receive()
+        data = bytes(self.buffer[:size])
+        del self.buffer[:size]
+        return data
+
+    def _take_until(self, end: bytes) -> str:
+        while end not in self.buffer:
+            if len(self.buffer) > 65536:
+                raise ConnectionError("the response is not valid HTTP")
+            self._receive()
+        return self._take(self.buffer.index(end) + len(end)).decode("latin-1").rstrip()
+
+    @staticmethod
+    def _number(text: str, base: int = 10) -> int:
+        try:
+            return int(text, base)
+        except ValueError:
+            raise ConnectionError("the response is not valid HTTP") from None
+
+    def exchange(self, request: bytes) -> None:
+        """Send a request, and receive the status and headers of its response."""
+        rest = memoryview(request)
+        # A node may refuse a large body, and close the connection without reading it.
+        with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
+            while rest:
+                rest = rest[self._wait(self.socket.send, rest[:65536]):]
+        first, *lines = self._take_until(b"\r\n\r\n").split("\r\n")
+        self.status = self._number(first[9:12])
+        self.headers = {}
+        for line in lines:
+            name, _, value = line.partition(":")
+            self.headers[name.lower()] = value.strip()
+
+    def parts(self) -> Iterator[bytes]:
+        """Yield the body of the response."""
+        if self.headers.get("transfer-encoding") != "chunked":
+            yield self._take(self._number(self.headers.get("content-length", "")))
+            return
+        while True:
+            size = self._number(self._take_until(b"\r\n"), 16)
+            yield self._take(size + 2)[:size]
+            if not size:
+                return
+
+    def lines(self) -> Iterator[Any]:
+        """Yield the complete JSON lines of an endless body."""
+        rest = b""
+        for part in self.parts():
+            *lines, rest = (rest + part).split(b"\n")
+            yield from map(json.loads, filter(None, lines))
+            self.deadline = time.monotonic() + _STREAM_SILENCE_S
+
+
+@dataclass
+class _Request:
+    head: str  # the request line, and the headers that are the same in every attempt
+    body: bytes = b""
+    is_write: bool = False  # it matters whether, and how often, it was applied
+    id: str | None = None  # the idempotency key
+    is_stream: bool = False
+    may_be_applied: bool = False
+
+
+class _Response(NamedTuple):
+    status: int
+    headers: dict[str, str]
+    body: bytes
+    stream: _Connection | None = None
+
+    def error(self) -> Refused:
+        try:
+            failure = json.loads(self.body)
+            message, code = failure["error"], failure["code"]
+        except (ValueError, KeyError, TypeError):  # from a load balancer
+            message = f"HTTP status {self.status}"
+            code = "TALLY_EUNKNOWN" if self.status >= 500 else "TALLY_EINVAL"
+        kind = Unavailable if code in _TRANSIENT else _REFUSALS.get(code, Refused)
+        return kind(message, code)
+
+
+class _Cluster:
+    """The retry loop and the connection pool; see "Failover" in API.md.
+
+    One node is used until it fails. The first response pins the cluster, so that nodes of other
+    clusters refuse our requests, unless they become the majority of the list."""
+
+    def __init__(self, nodes: str, key_file: str | None, ca_file: str | None, tenant: str | None,
+                 timeout: float) -> None:
+        self.nodes = _parse_nodes(nodes)
+        self.timeout = timeout
+        self.key = _read_key(key_file) if key_file else ""
+        self.key_file = os.path.abspath(key_file) if key_file else ""
+        self.tenant_header = _header("X-Tally-Tenant", None if tenant == "default" else tenant)
+        uses_tls = any(node.scheme == "https" for node in self.nodes)
+        self.tls = ssl.create_default_context(cafile=ca_file or None) if uses_tls else None
+        self.mutex = threading.Lock()  # for the rest, and for the nodes
+        self.current = self.nodes[0]
+        self.idle: list[_Connection] = []
+        self.id = self.key_tenant = ""
+        self.rollbacks = 0
+        self.is_closed = False
+
+    def close(self) -> None:
+        with self.mutex:
+            self.is_closed = True
+            while self.idle:
+                self.idle.pop().close()
+
+    def fail_over(self, node: _Node) -> None:
+        with self.mutex:
+            if self.current is node:
+                self.current = self.nodes[(self.nodes.index(node) + 1) % len(self.nodes)]
+
+    def _connect(self, node: _Node, deadline: float) -> _Connection:
+        with self.mutex:
+            while self.idle:
+                connection = self.idle.pop()
+                if connection.node is node and connection.is_reusable():
+                    connection.deadline = deadline
+                    return connection
+                connection.close()
+        return _Connection(node, self.tls, deadline, len(self.nodes) > 1)
+
+    def _encode(self, request: _Request, node: _Node, key: str, has_tried_all: bool) -> bytes:
+        head = request.head + self.tenant_header + _header("X-Tally-Cluster", self.id)
+        if key:
+            head += _header("Authorization", "Bearer " + key)
+            head += _header("X-Tally-Key-Tenant", self.key_tenant)
+        if key and node.scheme:
+            head += f"Tally-Owner: {os.geteuid()}:{os.getegid()}\r\n"
+        with self.mutex:
+            if node.instance:
+                head += f"X-Tally-Seen: {node.instance} {node.revision}\r\n"
+        if len(self.nodes) > 1:
+            head += _header("X-Tally-Failover", "serve" if has_tried_all else "refuse")
+        head += f"Host: tally\r\nContent-Length: {len(request.body)}\r\n\r\n"
+        return head.encode() + request.body
+
+    def _observe(self, connection: _Connection, rollbacks: int, instance: str) -> None:
+        """Record the identity in a response. The other arguments date from its request."""
+        node, headers = connection.node, connection.headers
+        with self.mutex:
+            if rollbacks != self.rollbacks or "x-tally-cluster" not in headers:
+                return
+            self.key_tenant = self.key_tenant or headers.get("x-tally-key-tenant", "")
+            node.cluster = headers["x-tally-cluster"]
+            if not self.id and connection.status != 503:
+                self.id = node.cluster
+            if "x-tally-rollback" in headers or self._is_replaced_by(node.cluster):
+                self.id = node.cluster
+                self.rollbacks += 1
+                for other in self.nodes:
+                    other.instance, other.revision = "", 0
+            elif node.cluster == self.id and "x-tally-instance" in headers:
+                # A late response of an earlier process must not replace the name of its successor.
+                if node.instance in (instance, headers["x-tally-instance"]):
+                    node.instance = headers["x-tally-instance"]
+                    node.revision = max(node.revision, int(headers.get("x-tally-revision", 0)))
+
+    def observe_stream(self, connection: _Connection, revision: int) -> None:
+        with self.mutex:
+            if connection.node.instance == connection.headers.get("x-tally-instance"):
+                connection.node.revision = max(connection.node.revision, revision)
+
+    def _is_replaced_by(self, cluster: str) -> bool:
+        if self.id in ("", cluster):
+            return False
+        return 2 * sum(node.cluster == cluster for node in self.nodes) > len(self.nodes)
+
+    def _attempt(self, request: _Request, node: _Node, data: bytes, deadline: float) -> _Response:
+        rollbacks, instance = self.rollbacks, node.instance
+        connection = self._connect(node, deadline)
+        try:
+            connection.exchange(data)
+            status, headers = connection.status, connection.headers
+            self._observe(connection, rollbacks, instance)
+            if request.is_stream and status == 200:
+                return _Response(status, headers, b"", connection)
+            body = b"".join(connection.parts())
+        except BaseException:
+            request.may_be_applied = request.is_write
+            connection.close()
+            raise
+        if status >= 500 and status not in (503, 507):
+            request.may_be_applied = request.is_write
+        with self.mutex:
+            if self.is_closed or headers.get("connection") == "close":
+                connection.close()
+            else:
+                self.idle.append(connection)
+        return _Response(status, headers, body)
+
+    def _reload_key(self) -> str:
+        if os.path.isfile(self.key_file):  # a pipe can be read only once
+            with contextlib.suppress(OSError, ValueError):
+                self.key = _read_key(self.key_file)
+        return self.key
+
+    def send(self, request: _Request, timeout: float | None = None) -> _Response:
+        """Repeat a request until it has succeeded, or raise Refused or OutcomeUnknown."""
+        deadline = time.monotonic() + (self.timeout if timeout is None else timeout)
+        key, rollbacks = self.key, self.rollbacks
+        untrusted = set()
+        failures = 0
+        error: Refused
+        while True:
+            if self.is_closed:
+                error = Refused("the client is closed", "TALLY_EINVAL")
+                break
+            node = self.current
+            data = self._encode(request, node, key, failures >= len(self.nodes))
+            if rollbacks != self.rollbacks:
+                error = RolledBack("the data was rolled back or replaced", "TALLY_ESTALE")
+                break
+            pause = 0.0
+            try:
+                response = self._attempt(request, node, data, deadline)
+            except ssl.SSLCertVerificationError as cause:
+                untrusted.add(node)
+                kind = Denied if len(untrusted) == len(self.nodes) else Unavailable
+                error = kind(f"{node.address}: {cause}; check TALLY_CA", "TALLY_EAUTH")
+            except OSError as cause:
+                error = Unavailable(f"no response from {node.address}: {cause}", "TALLY_ECONN")
+            else:
+                if response.status < 300:
+                    return response
+                error = response.error()
+                if response.status < 500 and error.code not in _TRANSIENT | _INCONCLUSIVE:
+                    raise error  # this is also the result of any earlier attempt
+                # A repetition is recognized only if it has the same API key.
+                if response.status == 401 and not request.may_be_applied:
+                    if self._reload_key() != key:
+                        key = self.key
+                        continue
+                if error.code == "TALLY_ERATE":
+                    pause = float(response.headers.get("retry-after", 1))
+            if not isinstance(error, Unavailable):
+                break
+            if not pause:
+                self.fail_over(node)
+                failures += 1
+                if failures % len(self.nodes) == 0:
+                    pause = min(0.01 * failures, 0.2)
+            if request.may_be_applied and not request.id:
+                break
+            if time.monotonic() + pause >= deadline and rollbacks == self.rollbacks:
+                break
+            time.sleep(pause)
+        if not request.may_be_applied:
+            raise error
+        unknown = OutcomeUnknown(f"the write may have been applied: {error}", "TALLY_EUNKNOWN")
+        unknown.id = request.id
+        raise unknown
+
+
+# --- Streams
+
+class Stream(Iterator[_T]):
+    """An endless iterator for one thread, which reconnects for as long as it takes.
+
+    It begins when it is created, and misses and repeats nothing, or else raises Gap. Everything
+    up to `position` has been returned: pass it as `after` to continue in another process."""
+
+    def __init__(self, cluster: _Cluster, target: str, unit: str, after: int | None,
+                 decode: Callable[[Any], _T | None]) -> None:
+        self._unit, self._decode = unit, decode
+        self._batches = _follow(cluster, target, unit, after)
+        self._complete, lines = next(self._batches)
+        self._lines = deque(lines)
+        self._failure: Error | None = None
+
+    @property
+    def position(self) -> int:
+        """A revision for a watch, and a sequence number for events."""
+        return int(self._lines[0][self._unit]) - 1 if self._lines else self._complete
+
+    def __next__(self) -> _T:
+        while not self._failure:
+            if self._lines:
+                item = self._decode(self._lines.popleft())
+                if item is not None:
+                    return item
+                continue
+            try:
+                self._complete, lines = next(self._batches)
+                self._lines.extend(lines)
+            except Error as error:
+                self._failure = error
+        raise self._failure
+
+    def close(self) -> None:
+        """Close the connection, as dropping the last reference also does."""
+        self._batches.close()
+
+
+def _batches(lines: Iterable[Any], unit: str) -> Iterator[tuple[int, list[Any]]]:
+    """Yield each position at which a stream can resume, with the lines that lead to it.
+
+    A watch cannot resume within a revision, so its changes are held until it is complete."""
+    held: list[Any] = []
+    for line in lines:
+        op = line.get("op")
+        if op == "lost":
+            raise Gap(line["error"], "TALLY_ERANGE")
+        if op == "ended":  # the next request is refused with the reason, if that lasts
+            return
+        position = int(line[unit])
+        if op is None:  # an event
+            yield position, [line]
+            continue
+        complete = position if op == "progress" else position - 1
+        if held and int(held[0][unit]) <= complete:
+            yield complete, held
+            held = []
+        elif op == "progress":
+            yield complete, []
+        if op != "progress":
+            held.append(line)
+
+
+def _follow(cluster: _Cluster, target: str, unit: str,
+            after: int | None) -> Generator[tuple[int, list[Any]], None, None]:
+    """Yield the batches of a stream across connections."""
+    rollbacks, has_begun = cluster.rollbacks, False
+    while rollbacks == cluster.rollbacks:
+        start = "" if after is None else f"&from={after:d}"
+        head = f"GET {_API}{target}&progress=10000{start} HTTP/1.1\r\n"
+        try:
+            connection = cluster.send(_Request(head, is_stream=True)).stream
+        except RolledBack:
+            break
+        except Refused as error:
+            if error.code == "TALLY_ERANGE":
+                raise Gap(str(error), error.code) from None
+            if not has_begun or not isinstance(error, Unavailable):
+                raise
+        else:
+            assert connection
+            with contextlib.closing(connection), contextlib.suppress(OSError):
+                for after, lines in _batches(connection.lines(), unit):
+                    if rollbacks != cluster.rollbacks or cluster.is_closed:
+                        break
+                    if unit == "revision":
+                        cluster.observe_stream(connection, after)
+                    has_begun = True
+                    yield after, lines
+            cluster.fail_over(connection.node)
+        time.sleep(0.1)
+    raise Gap("the data was rolled back or replaced", "TALLY_ERANGE")
+
+
+# --- Operations
+
+class _Operations:
+    """What a Client and a Lock have in common.
+
+    Each write takes further arguments of its operation as options, such as ttl=60, perm=0o600,
+    or id="order-17" for an idempotency key of your own."""
+
+    def __init__(self, cluster: _Cluster, fence: str | None) -> None:
+        self._cluster, self._fence = cluster, fence
+
+    def _read(self, route: str, arguments: Mapping[str, Any], headers: str = "") -> _Response:
+        path = route if route.startswith("/") else _API + route
+        return self._cluster.send(_Request(f"GET {path}{_query(arguments)} HTTP/1.1\r\n{headers}"))
+
+    def _write(self, method: str, route: str, body: bytes | None,
+               arguments: dict[str, Any]) -> _Response:
+        if isinstance(arguments.get("perm"), int):
+            arguments["perm"] = f"{arguments['perm']:o}"
+        if method != "DELETE" and _CREATING.fullmatch(route) and not arguments.get("setattr"):
+            usual = 0o755 if route == "fs/mkdir" else 0o644
+            mode = usual & ~_umask()
+            if arguments.get("perm") is not None:  # or an existing entry would ignore it
+                arguments.setdefault("strict_perm", True)
+            elif mode != usual:
+                arguments["perm"] = f"{mode:o}"
+        key = None
+        if _DEDUPLICATED.fullmatch(route):
+            key = arguments.pop("id", None) or os.urandom(16).hex()
+        target = route if route.startswith("/") else _API + route
+        headers = _header("Idempotency-Key", key) + _header("X-Tally-Fence", self._fence)
+        if body is not None:
+            headers += "Content-Type: application/octet-stream\r\n"
+        if body is None and any(isinstance(v, (list, dict, bytes)) for v in arguments.values()):
+            body = json.dumps(_document(arguments)).encode()
+        else:
+            target += _query(arguments)
+        head = f"{method} {target} HTTP/1.1\r\n{headers}"
+        return self._cluster.send(_Request(head, body or b"", is_write=True, id=key))
+
+    def call(self, method: str, route: str, body: bytes | None = None, /, **arguments: Any) -> Any:
+        """Perform any operation that ends, as in call("GET", "fs/stat", path="app").
+
+        The arguments are those of the HTTP API; write from_ for from. Return the decoded
+        response if it is JSON, and otherwise bytes."""
+        if method not in ("GET", "POST", "PUT", "DELETE") or (method == "GET" and body):
+            raise ValueError("expected POST, PUT, DELETE, or GET without a body")
+        route = quote(route.removeprefix(_API))
+        if route in ("watch", "events/subscribe"):
+            raise ValueError("use watch() or events() for a stream")
+        arguments = {name.removesuffix("_"): value for name, value in arguments.items()}
+        if method == "GET":
+            response = self._read(route, arguments)
+        else:
+            response = self._write(method, route, body, arguments)
+        is_json = response.headers.get("content-type", "").startswith("application/json")
+        return json.loads(response.body) if is_json else response.body
+
+    def _change(self, verb: str, name: str, body: bytes | None = None, /, **options: Any) -> Any:
+        space, path = _split(name) if verb in ("set", "delete") else _split(name, "keys", "cache")
+        route = _ROUTE_PREFIXES[space] + verb
+        return json.loads(self._write("POST", route, body, dict(key=path, **options)).body)
+
+    def get(self, name: str, **options: Any) -> bytes | None:
+        """Return a value, or None if it does not exist. An option is point="10m-ago"."""
+        space, path = _split(name)
+        try:
+            return self._read(_ROUTE_PREFIXES[space] + "get", dict(key=path, **options),
+                              "Accept: application/octet-stream\r\n").body
+        except NotFound:
+            return None
+
+    def set(self, name: str, value: str | bytes, **options: Any) -> int:
+        """Store a value, and return its revision."""
+        return int(self._change("set", name, _bytes(value), **options)["revision"])
+
+    def setnx(self, name: str, value: str | bytes, **options: Any) -> int:
+        """Like set, but raise Conflict if the entry exists."""
+        return int(self._change("setnx", name, _bytes(value), **options)["revision"])
+
+    def cas(self, name: str, old: str | bytes, new: str | bytes, **options: Any) -> int:
+        """Like set, but raise Conflict unless the value is exactly `old`."""
+        result = self._change("cas", name, old_value=_bytes(old), new_value=_bytes(new), **options)
+        return int(result["revision"])
+
+    def delete(self, name: str, **options: Any) -> None:
+        """Delete an entry if it exists."""
+        with contextlib.suppress(NotFound):
+            self._change("delete", name, **options)
+
+    def bump(self, name: str, amount: int = 1, **options: Any) -> int:
+        """Add to a counter, and return the result, which is never negative."""
+        return int(self._change("bump", name, value=amount, **options)["data"])
+
+    def txn(self, compare: Iterable[Mapping[str, Any]] = (), then: Iterable[Mapping[str, Any]] = (),
+            otherwise: Iterable[Mapping[str, Any]] | None = None, **options: Any) -> Transaction:
+        """Run steps such as {"op": "set", "key": "a", "value": "2"} atomically, if conditions
+        such as {"key": "a", "value": "1"} hold. If not, run `otherwise` or raise Conflict."""
+        def encode(steps: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
+            return [_document({**step, "key": _split(step["key"], "keys")[1]}) for step in steps]
+
+        result = self.call("POST", "txn", compare=encode(compare), then=encode(then),
+                           else_=None if otherwise is None else encode(otherwise), **options)
+        return Transaction(result["succeeded"], int(result["revision"]),
+                           [_member(step, "data") for step in result["results"]])
+
+    def _list(self, space: str, path: str, values: bool) -> Iterator[tuple[str, bytes]]:
+        after = None
+        while True:
+            # The node drops one final asterisk, which must not be the caller's.
+            page = self.call("GET", _ROUTE_PREFIXES[space] + "iterate/prefix", prefix=path + "*",
+                             after=after, limit=1000, values=values)
+            for entry in page["data"]:
+                if isinstance(entry, str):
+                    entry = {"key": entry}
+                after = _member(entry, "key") or base64.b64decode(entry["base64"])
+                yield _join(space, after), _member(entry, "value") or b""
+            if not page.get("more"):
+                return
+
+    def names(self, prefix: str = "") -> Iterator[str]:
+        """Yield all names that start with prefix. They are read in pages, not as a snapshot."""
+        return (name for name, _ in self._list(*_split_prefix(prefix), values=False))
+
+    def items(self, prefix: str = "") -> Iterator[tuple[str, bytes]]:
+        """Like names, but yield (name, value), for keys or the cache."""
+        space, path = _split_prefix(prefix)
+        if space == "blobs":
+            raise ValueError("use names() and download() for blobs")
+        return self._list(space, path, values=True)
+
+    def upload(self, name: str, file: IO[bytes], **options: Any) -> int:
+        """Store the rest of a file or pipe as a blob, atomically. Return its revision."""
+        def read() -> bytes:
+            chunk = bytearray()
+            for part in iter(lambda: file.read(_CHUNK_BYTES - len(chunk)), b""):
+                chunk += part
+            return bytes(chunk)
+
+        def prepare(route: str, body: bytes) -> Any:
+            head = f"POST {_API}{route} HTTP/1.1\r\nContent-Type: application/octet-stream\r\n"
+            return json.loads(self._cluster.send(_Request(head, body)).body)
+
+        _, path = _split(name, "blobs")
+        chunk = read()
+        if len(chunk) < _CHUNK_BYTES:
+            return self.set("/blobs/" + path, chunk, **options)
+        hashes, size, retained = b"", 0, time.monotonic()
+        while chunk:
+            hashes += bytes.fromhex(prepare("blob/chunk", chunk)["hash"])
+            size += len(chunk)
+            if time.monotonic() - retained > _RETAIN_S:
+                prepare("blob/retain", hashes)
+                retained = time.monotonic()
+            chunk = read()
+        result = self.call("POST", "blob/commit", hashes, key=path, size=size, **options)
+        return int(result["revision"])
+
+    def download(self, name: str) -> Iterator[bytes]:
+        """Yield a blob in pieces. Raise NotFound, or Conflict if it is replaced meanwhile."""
+        _, path = _split(name, "blobs")
+        entry = self.call("GET", "fs/stat", space="blobs", path=path)
+        if entry["type"] != "file":
+            raise Refused(f"{name!r} is not a regular file", "TALLY_ENOTREG")
+        for start in range(0, int(entry["size"]), _CHUNK_BYTES):
+            headers = _header("If-Match", f'"{entry["revision"]}"')
+            headers += _header("Range", f"bytes={start}-{start + _CHUNK_BYTES - 1}")
+            yield self._read("blob/get", {"key": path}, headers).body
+
+    def publish(self, topic: str, data: Any, **options: Any) -> int:
+        """Publish data as one JSON event, and return its sequence number."""
+        line = json.dumps(data, allow_nan=False).encode() + b"\n"
+        return int(self.call("POST", "events", line, topic=topic, **options)["sequence"])
+
+    def events(self, topic: str, after: int | None = None) -> Stream[Event]:
+        """Follow a topic from now, or after a sequence number; 0 selects all retained events."""
+        def decode(line: Any) -> Event:
+            data = line["data"] if "data" in line else _member(line, "data")
+            return Event(int(line["sequence"]), data)
+
+        target = "events/subscribe" + _query({"topic": topic})
+        return Stream(self._cluster, target, "sequence", after, decode)
+
+    def watch(self, prefix: str = "", after: int | None = None) -> Stream[Change]:
+        """Follow the names that start with prefix, from now or after a revision. The rename of
+        a directory above them is reported too."""
+        def decode(line: Any) -> Change | None:
+            key, old = _member(line, "key") or b"", _member(line, "from")
+            if not old and not key.startswith(_bytes(path)):
+                return None
+            return Change(int(line["revision"]), line["op"], _join(space, key),
+                          _join(space, old) if old else None)
+
+        space, path = _split_prefix(prefix)
+        target = "watch" + _query({"space": space, "prefix": path, "ancestors": True})
+        return Stream(self._cluster, target, "revision", after, decode)
+
+
+def _session_request(verb: str, session: str, fence: str | None = None) -> _Request:
+    """Return a request that is harmless to repeat, and so needs no idempotency record."""
+    line = f"POST {_API}lock/{verb}?session={session} HTTP/1.1\r\n"
+    return _Request(line + _header("X-Tally-Fence", fence))
+
+
+class Lock(_Operations):
+    """A lock from Client.lock. The cluster applies its writes only while it is held; afterwards
+    they raise LockLost. `fence` is a number that exceeds those of all earlier holders."""
+
+    def __init__(self, cluster: _Cluster, grant: Mapping[str, Any], ttl: int) -> None:
+        super().__init__(cluster, f"{grant['session']}:{grant['ino']}:{grant['fence']}")
+        self.fence = int(grant["fence"])
+        self._session, self._ttl = str(grant["session"]), ttl
+        self._ended = threading.Event()
+        self._renew(cluster.timeout)
+        while self._remaining() < ttl / 3:  # a failover has used up most of that lease
+            self._renew(cluster.timeout)
+        threading.Thread(target=self._keep, name="tallyfs lock", daemon=True).start()
+
+    def _renew(self, timeout: float) -> None:
+        sent = time.monotonic()
+        self._cluster.send(_session_request("renew", self._session, self._fence), timeout)
+        self._expiry = sent + self._ttl
+
+    def _remaining(self) -> float:
+        return self._expiry - time.monotonic()
+
+    def _keep(self) -> None:
+        with contextlib.suppress(Error):
+            while not self._ended.wait(self._remaining() - self._ttl * 2 / 3):
+                self._renew(self._remaining())
+        self._ended.set()
+
+    def check(self) -> None:
+        """Raise LockLost if a renewal has failed or is overdue. This sends no request."""
+        if self._remaining() <= 0:
+            self._ended.set()
+        if self._ended.is_set():
+            raise LockLost("the lock is no longer held", "TALLY_ESESSION")
+
+    def sleep(self, seconds: float) -> None:
+        """Like time.sleep, but raise LockLost as soon as check would."""
+        end = time.monotonic() + seconds
+        self.check()
+        while time.monotonic() < end:
+            self._ended.wait(min(end, self._expiry) - time.monotonic())
+            self.check()
+
+
+class Client(_Operations):
+    """Connections to a cluster, which threads may share.
+
+    nodes is a comma-separated list of sockets or URLs. The defaults come from TALLY_URL or
+    TALLY_SOCKET, TALLY_KEY, TALLY_CA and TALLY_TENANT. Writes obey the umask and TALLY_FENCE.
+    A request is repeated for about `timeout` seconds."""
+
+    def __init__(self, nodes: str | None = None, *, key_file: str | None = None,
+                 ca_file: str | None = None, tenant: str | None = None,
+                 timeout: float = 60) -> None:
+        get = os.environ.get
+        cluster = _Cluster(_default_nodes() if nodes is None else nodes,
+                           key_file or get("TALLY_KEY"), ca_file or get("TALLY_CA"),
+                           tenant or get("TALLY_TENANT"), timeout)
+        super().__init__(cluster, get("TALLY_FENCE"))
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the idle connections, and refuse further requests."""
+        self._cluster.close()
+
+    @contextlib.contextmanager
+    def lock(self, name: str, *, ttl: int = 15, wait: float = math.inf,
+             shared: bool = False) -> Iterator[Lock]:
+        """Hold the lock of a key during a with statement, and renew its lease of ttl seconds.
+
+        Raise Locked after waiting in line for `wait` seconds. The end of the statement raises
+        LockLost if Lock.check would."""
+        held = self._acquire(_split(name, "keys")[1], ttl, time.monotonic() + wait, shared)
+        try:
+            yield held
+            held.check()
+        finally:
+            held._ended.set()
+            self._close_session(held._session, ttl)
+
+    def _close_session(self, session: str, ttl: int) -> None:
+        with contextlib.suppress(Error):  # it has ended already, or will with its lease
+            self._cluster.send(_session_request("release", session),
+                               min(ttl, self._cluster.timeout))
+
+    def _acquire(self, path: str, ttl: int, deadline: float, shared: bool) -> Lock:
+        call = _Operations(self._cluster, None).call  # TALLY_FENCE is for data only
+        holder = f"{socket.gethostname()[:48]}:{os.getpid()}"
+        session, seen = "", 0
+        has_begun = False
+        while True:
+            try:
+                if not session:
+                    session, seen = call("POST", "lock/open", ttl=ttl, name=holder)["session"], 0
+                has_begun = True
+                left = deadline - time.monotonic()
+                # Repeating this retains the place in the queue.
+                grant = call("POST", "lock/acquire", key=path, session=session, shared=shared,
+                             wait=left > 0)
+                if grant["granted"]:
+                    return Lock(self._cluster, grant, ttl)
+                seen = call("GET", "lock/wait", session=session, seen=seen, timeout_ms=math.ceil(
+                    1000 * min(left, ttl / 3, self._cluster.timeout / 2)))["seen"]
+                self._cluster.send(_session_request("renew", session))
+            except BaseException as error:
+                is_outage = isinstance(error, (Unavailable, OutcomeUnknown))
+                if is_outage and has_begun and time.monotonic() < deadline:
+                    continue
+                if session:
+                    self._close_session(session, ttl)
+                if not isinstance(error, LockLost):
+                    raise
+                session = ""  # a waiter has nothing to lose, and queues again
