@@ -112,6 +112,7 @@ dist_check_SCRIPTS += \
 	tests/integ/reload.sh \
 	tests/integ/last_copy.sh \
 	tests/integ/repair.sh \
+	tests/integ/test_python.py \
 	tests/integ/test_routes.py \
 	tests/integ/test_socket.py \
 	tests/integ/test_watch.py \
@@ -150,6 +151,7 @@ dist_check_SCRIPTS += \
 	tests/lint/libraft.sh \
 	tests/lint/man.sh \
 	tests/lint/routes.sh \
+	tests/lint/python.sh \
 	tests/lint/shell.sh \
 	tests/lint/source.sh \
 	tests/lint/words.sh \

@@ -283,7 +283,7 @@ class _Connection:
         self.buffer = bytearray()
         self.status = 0
         self.headers: dict[str, str] = {}
-        timeout = _PROBE_S if probes else max(_PROBE_S, deadline - time.monotonic())
+        timeout = _PROBE_S if probes else min(max(_PROBE_S, deadline - time.monotonic()), 10)
         with contextlib.ExitStack() as cleanup:
             if isinstance(node.address, str):
                 self.socket = cleanup.enter_context(socket.socket(socket.AF_UNIX))
@@ -405,8 +405,9 @@ class _Response(NamedTuple):
         except (ValueError, KeyError, TypeError):  # from a load balancer
             message = f"HTTP status {self.status}"
             code = "TALLY_EUNKNOWN" if self.status >= 500 else "TALLY_EINVAL"
-        kind = Unavailable if code in _TRANSIENT else _REFUSALS.get(code, Refused)
-        return kind(message, code)
+        if code in _TRANSIENT:
+            return Unavailable(message, code)
+        return _REFUSALS.get(code, Refused)(message, code)
 
 
 class _Cluster:
@@ -556,6 +557,8 @@ class _Cluster:
                 if response.status < 300:
                     return response
                 error = response.error()
+                if error.code == "TALLY_ERANGE" and request.is_stream:
+                    raise Gap(str(error), error.code)
                 if response.status < 500 and error.code not in _TRANSIENT | _INCONCLUSIVE:
                     raise error  # this is also the result of any earlier attempt
                 # A repetition is recognized only if it has the same API key.
@@ -615,6 +618,8 @@ class Stream(Iterator[_T]):
             try:
                 self._complete, lines = next(self._batches)
                 self._lines.extend(lines)
+            except StopIteration:
+                self._failure = Gap("the stream was closed or interrupted", "TALLY_ERANGE")
             except Error as error:
                 self._failure = error
         raise self._failure
@@ -660,10 +665,8 @@ def _follow(cluster: _Cluster, target: str, unit: str,
             connection = cluster.send(_Request(head, is_stream=True)).stream
         except RolledBack:
             break
-        except Refused as error:
-            if error.code == "TALLY_ERANGE":
-                raise Gap(str(error), error.code) from None
-            if not has_begun or not isinstance(error, Unavailable):
+        except Unavailable:
+            if not has_begun:
                 raise
         else:
             assert connection

@@ -3,6 +3,7 @@
 """counter.py KEY: add one to a counter and print the result."""
 import sys
 
-import tally
+sys.path.append(sys.path[0] + "/../../../contrib/python")  # unless it is installed
+import tallyfs
 
-print(tally.post("bump", key=sys.argv[1], value=1)["data"])
+print(tallyfs.Client().bump(sys.argv[1]))

@@ -6,11 +6,14 @@ import os
 import socket
 import sys
 
-import tally
+sys.path.append(sys.path[0] + "/../../../contrib/python")  # unless it is installed
+import tallyfs
 
 key, *command = sys.argv[1:]
 try:
-    tally.post("setnx", key=key, value=socket.gethostname(), ttl=7 * 24 * 3600)
-except tally.Error as error:
-    sys.exit(0 if error.code == "TALLY_EEXIST" else f"cron-once: {error}")
+    tallyfs.Client().setnx(key, socket.gethostname(), ttl=7 * 24 * 3600)
+except tallyfs.Conflict:
+    sys.exit(0)
+except tallyfs.Error as error:
+    sys.exit(f"cron-once: {error}")
 os.execvp(command[0], command)

@@ -4,13 +4,10 @@
 lock was lost in the meantime."""
 import sys
 
-import tally
+sys.path.append(sys.path[0] + "/../../../contrib/python")  # unless it is installed
+import tallyfs
 
 name, key = sys.argv[1:]
-session, fence = tally.acquire(name, ttl=60)
-print("fencing number", fence.split(":")[-1], flush=True)
-try:
-    line = input()  # may outlast the lease
-    tally.post("set", fence=fence, key=key, value=line)
-finally:
-    tally.post("lock/release", session=session)
+with tallyfs.Client() as db, db.lock(name, ttl=60) as held:
+    print("fencing number", held.fence, flush=True)
+    held.set(key, input())  # raises LockLost
