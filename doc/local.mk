@@ -4,6 +4,7 @@ dist_man_MANS += %D%/man/tally.yaml.5 %D%/man/tallyd.8 %D%/man/tallyd-setup.8
 endif
 
 EXTRA_DIST += \
+	%D%/API-REFERENCE.md \
 	%D%/API.md \
 	%D%/APPENDIX.md \
 	%D%/ARCHITECTURE.md \
@@ -32,7 +33,7 @@ EXTRA_DIST += \
 	%D%/openapi.json \
 	%D%/ui.png
 
-# Regenerate openapi.json and the reference in API.md from the operation table.
+# Regenerate openapi.json and API-REFERENCE.md from the operation table.
 api-docs: tests/lint/op_dump
 	tests/lint/op_dump | $(top_srcdir)/contrib/dev/api-docs $(srcdir)/%D%
 .PHONY: api-docs

@@ -39,12 +39,12 @@ TYPES = {name: kind for kind, names in {
 UNITS = ("_bytes", "_chunks", "_entries", "_index", "_ms", "_ns", "_revision", "_s", "_size", "_us")
 
 SHAPES = {
-    "ATTRIBUTES": """{type: file|dir|symlink|fifo|socket|char|block, ino: integer, size, mode, uid,
-        gid, nlink, revision, create_revision, version, mtime_ns, ctime_ns, atime_ns?, rdev?,
-        expires_at_ms, implicit}""",
+    "ATTRIBUTES": """{type: file|dir|symlink|fifo|socket|char|block, ino: string, size, mode, uid,
+        gid, nlink, revision, create_revision, version, mtime_ns: string, ctime_ns: string,
+        atime_ns?: string, rdev?, expires_at_ms, implicit}""",
     "KEY": "string or {base64: string} or {key, value, revision} or {key, size, revision}",
     "CHANGE": """{revision, op: set|delete|expire|mkdir|rmdir|rename|symlink|attr, key, from?: bytes,
-        version, ino: integer}""",
+        version, ino: string}""",
     "EVENT": "{topic, sequence, emitted_at, data: any}",
     "NOTICE": "{op: progress|lost|ended, revision?, sequence?, oldest?, error?}",
     "RECORD": """{type: header|file|data|dir|fifo|socket|symlink|char|block|end|error, space?, key?,
@@ -108,6 +108,7 @@ SHAPES = {
 }
 SHAPES = {name: " ".join(text.split()) for name, text in SHAPES.items()}
 SCALARS = ("string", "integer", "number", "boolean")
+INTEGER = {"type": "integer", "format": "int64"}
 
 
 class Parser:
@@ -144,7 +145,8 @@ class Parser:
         if token in SHAPES:
             return {"$ref": "#/components/schemas/" + token}
         if token in SCALARS:
-            return {"type": token, **({"nullable": True} if self.accept("?") else {})}
+            schema = INTEGER if token == "integer" else {"type": token}
+            return {**schema, **({"nullable": True} if self.accept("?") else {})}
         if token == "any":
             return {}
         if "|" in token:

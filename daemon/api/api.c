@@ -70,7 +70,7 @@ static const struct op *route(struct http_req *req, struct op_capture *capture)
 			    len ? "," : "Allow:", http_method_name(m));
 	if (!len) {
 		http_reply_err(req, TALLY_ENOTFOUND,
-		    "no such route; see doc/API.md", NULL);
+		    "no such route; see doc/API-REFERENCE.md", NULL);
 		return NULL;
 	}
 	(void)snprintf(allow + len, sizeof(allow) - len, "\r\n");

@@ -258,6 +258,13 @@ static bool is_relative(const struct decoder *d, const struct op_arg *arg)
 	return arg->flags & ARG_TARGET && d->out->common.at;
 }
 
+static int refuse_long_path(struct decoder *d, struct slot s)
+{
+	return tally_fail(d->msg, TALLY_ENAMETOOLONG,
+	    "path too long: \"%s\" may have %d bytes, and %d in each component",
+	    s.arg->name, TALLY_PATH_MAX, TALLY_NAME_MAX);
+}
+
 static int check_path(struct decoder *d, struct slot s)
 {
 	const struct tally_bytes *path = slot_value(s);
@@ -269,10 +276,7 @@ static int check_path(struct decoder *d, struct slot s)
 	if (err && args_has_parent_component(*path))
 		d->out->has_traversal = true;
 	if (err == TALLY_ENAMETOOLONG)
-		return tally_fail(d->msg, err,
-		    "path too long: \"%s\" may have %d bytes, and %d in each "
-		    "component",
-		    s.arg->name, TALLY_PATH_MAX, TALLY_NAME_MAX);
+		return refuse_long_path(d, s);
 	if (err && path->len && *path->p == '/')
 		return refuse_value(d, s,
 		    "a relative path: in JSON, write \"a\" for /keys/a; the "
@@ -283,6 +287,42 @@ static int check_path(struct decoder *d, struct slot s)
 		    "a relative path without empty, \".\" or \"..\" "
 		    "components");
 	return 0;
+}
+
+/* Like tally_path_check, for the first bytes of a path. */
+static int check_path_beginning(struct tally_bytes prefix)
+{
+	size_t name_start;
+
+	/* A listing drops a final "*", so it does not add to the length. */
+	if (prefix.len && prefix.p[prefix.len - 1] == '*')
+		prefix.len--;
+	name_start = prefix.len;
+	while (name_start && prefix.p[name_start - 1] != '/')
+		name_start--;
+	/* "", "." and ".." are not names, but a name can begin with them. */
+	if (!tally_bytes_starts(tally_bytes_str(".."),
+		tally_bytes(prefix.p + name_start, prefix.len - name_start)))
+		return tally_path_check(prefix);
+	if (!name_start)
+		return 0;
+	return tally_path_check(tally_bytes(prefix.p, name_start - 1));
+}
+
+static int check_prefix(struct decoder *d, struct slot s)
+{
+	const struct tally_bytes *prefix = slot_value(s);
+	const int err = prefix->len ? check_path_beginning(*prefix) : 0;
+
+	if (!err)
+		return 0;
+	if (args_has_parent_component(*prefix))
+		d->out->has_traversal = true;
+	if (err == TALLY_ENAMETOOLONG)
+		return refuse_long_path(d, s);
+	return refuse_value(d, s,
+	    "the beginning of a relative path without empty, \".\" or \"..\" "
+	    "components, such as \"app/\" for /keys/app/");
 }
 
 /* Return another given member of the argument's group, or NULL. */
@@ -329,6 +369,8 @@ static int check_object(struct decoder *d, const struct object *o)
 			    s.arg->name, rival->name);
 		else if (*slot_has(s) && s.arg->type == ARG_PATH)
 			err = check_path(d, s);
+		else if (*slot_has(s) && s.arg->flags & ARG_PREFIX)
+			err = check_prefix(d, s);
 		else if (!*slot_has(s) && !rival &&
 			 s.arg->flags & ARG_REQUIRED && !is_relative(d, s.arg))
 			err = report_missing(d, o, s.arg);
@@ -515,7 +557,8 @@ static int decode_members(
 /* --- The parts of a request */
 
 static int decode_parameter(struct decoder *d, const struct object *o,
-    struct tally_bytes name, struct tally_bytes escaped)
+    struct tally_bytes name, struct tally_bytes escaped,
+    int (*unescape)(struct tally_bytes, struct tally_buf *))
 {
 	const struct slot s = slot_find(d, o, name);
 	int err = slot_claim(d, o, s, name);
@@ -523,7 +566,7 @@ static int decode_parameter(struct decoder *d, const struct object *o,
 	if (err)
 		return err;
 	tally_buf_reset(&d->scratch);
-	if (http_unescape(escaped, &d->scratch) == TALLY_EINVAL)
+	if (unescape(escaped, &d->scratch) == TALLY_EINVAL)
 		return must_be(d, s, "correctly percent-encoded");
 	return set_scratch(d, s);
 }
@@ -539,7 +582,8 @@ static int decode_query(struct decoder *d, const struct object *o)
 		if (value.len) {
 			struct tally_bytes name = tally_bytes_cut(&value, '=');
 
-			err = decode_parameter(d, o, name, value);
+			err = decode_parameter(
+			    d, o, name, value, http_unescape_query);
 		}
 	}
 	return err;
@@ -593,7 +637,7 @@ int args_decode(const struct args_input *in, struct arena *arena,
 	out->target = find_flagged(schema, ARG_TARGET);
 	if (in->capture.name.len)
 		err = decode_parameter(
-		    &d, &o, in->capture.name, in->capture.value);
+		    &d, &o, in->capture.name, in->capture.value, http_unescape);
 	if (!err)
 		err = decode_query(&d, &o);
 	if (!err)

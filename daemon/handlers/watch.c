@@ -189,7 +189,7 @@ static void put_event(struct stream *s, const struct tally_event *e)
 		if (e->from.len)
 			json_bytes(w, "from", e->from);
 		json_u64(w, "version", e->version);
-		json_u64(w, "ino", e->ino);
+		json_u64_str(w, "ino", e->ino);
 	}
 	(void)json_finish_line(w);
 }

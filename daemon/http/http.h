@@ -305,6 +305,9 @@ const char *http_method_name(enum http_method method);
 /* Percent-decode in and append it to out; TALLY_EINVAL for an invalid escape.
  */
 int http_unescape(struct tally_bytes in, struct tally_buf *out);
+/* Likewise for a value in a query, where "+" is a space (WHATWG URL Standard,
+ * application/x-www-form-urlencoded). */
+int http_unescape_query(struct tally_bytes in, struct tally_buf *out);
 /* Resolve a single byte range (RFC 9110, section 14.1.2) against size. Returns
  * TALLY_ENOTFOUND if the header is absent or unusable and TALLY_ERANGE if the
  * range is unsatisfiable. */

@@ -43,7 +43,9 @@ const char *http_method_name(enum http_method method)
 	return names[method];
 }
 
-int http_unescape(struct tally_bytes in, struct tally_buf *out)
+/* `plus` is the byte that "+" stands for. */
+static int text_unescape(
+    struct tally_bytes in, uint8_t plus, struct tally_buf *out)
 {
 	size_t len = 0, need = 0;
 	int err = text_plain_len(in, &need);
@@ -54,7 +56,7 @@ int http_unescape(struct tally_bytes in, struct tally_buf *out)
 	for (size_t i = 0; i < in.len; i++, len++) {
 		int hi, lo;
 
-		q[len] = in.p[i];
+		q[len] = in.p[i] == '+' ? plus : in.p[i];
 		if (in.p[i] != '%')
 			continue;
 		hi = text_hex(in.p[i + 1]);
@@ -66,6 +68,16 @@ int http_unescape(struct tally_bytes in, struct tally_buf *out)
 	}
 	out->len += len;
 	return 0;
+}
+
+int http_unescape(struct tally_bytes in, struct tally_buf *out)
+{
+	return text_unescape(in, '+', out);
+}
+
+int http_unescape_query(struct tally_bytes in, struct tally_buf *out)
+{
+	return text_unescape(in, ' ', out);
 }
 
 /* Parse a decimal number at *at, saturating on overflow. */

@@ -19,7 +19,7 @@
 struct status_member {
 	struct peer_info info;
 	char label[MSG_NAME_MAX + 1]; /* its name, or else its id */
-	/* As MEMBER in doc/API.md describes them. */
+	/* As MEMBER in doc/API-REFERENCE.md describes them. */
 	const char *role, *state, *status, *lag_verdict;
 };
 

@@ -166,7 +166,7 @@ struct tally_client *tally_lease_client(struct tally_lease *lease);
 /* Unlock the key, and free the lease even if that fails. */
 int tally_lease_release(struct tally_lease *lease);
 
-/* --- calls: any operation of API.md */
+/* --- calls: any operation of API-REFERENCE.md */
 
 struct tally_call;
 

@@ -137,7 +137,7 @@ int tally_attr_take(struct tally_reader *r, struct tally_attr *out)
 void tally_attr_json(const struct tally_attr *a, struct json_writer *w)
 {
 	json_str(w, "type", tally_kind_name(a->kind));
-	json_u64(w, "ino", a->ino);
+	json_u64_str(w, "ino", a->ino);
 	json_u64(w, "size", a->size);
 	json_strf(w, "mode", "%04" PRIo32, a->mode);
 	json_u64(w, "uid", a->uid);
@@ -146,12 +146,12 @@ void tally_attr_json(const struct tally_attr *a, struct json_writer *w)
 	json_u64(w, "revision", a->revision);
 	json_u64(w, "create_revision", a->create_revision);
 	json_u64(w, "version", a->version);
-	json_i64(w, "mtime_ns", a->mtime_ns);
-	json_i64(w, "ctime_ns", a->ctime_ns);
+	json_i64_str(w, "mtime_ns", a->mtime_ns);
+	json_i64_str(w, "ctime_ns", a->ctime_ns);
 	json_i64(w, "expires_at_ms", a->expires_at_ms);
 	json_bool(w, "implicit", a->flags & TALLY_ATTR_IMPLICIT);
 	if (tally_kind_is_device(a->kind))
 		json_u64(w, "rdev", a->rdev);
 	if (a->has_atime)
-		json_i64(w, "atime_ns", a->atime_ns);
+		json_i64_str(w, "atime_ns", a->atime_ns);
 }

@@ -40,6 +40,7 @@ enum op_arg_flags {
 	ARG_SECRET = 1 << 5,     /* must not appear in logs */
 	ARG_NUMBER_OK = 1 << 6,  /* a string that may be a JSON integer */
 	ARG_POINT = 1 << 7,      /* a TEXT in the syntax of point.h */
+	ARG_PREFIX = 1 << 8,     /* BYTES with which a path can begin */
 	ARG_SECONDS = 1 << 15,   /* a U64 that may be written as "30d" */
 	ARG_OPERAND = ARG_REQUIRED | ARG_POSITIONAL,
 };

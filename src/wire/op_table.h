@@ -180,7 +180,7 @@ OP(txn,
         "{error, code}]}")
 
 OP(iterate,
-    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET,
+    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET | ARG_PREFIX,
         "key prefix; one trailing * is dropped")
     ARG(after, BYTES, 0, "start after this key")
     ARG(offset, U64, 0, "keys to skip; at most 100000 with an API key")
@@ -197,7 +197,7 @@ OP(iterate,
         .max = 10000)
 
 OP(watch,
-    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET, "key prefix")
+    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET | ARG_PREFIX, "key prefix")
     ARG(from, U64, 0, "start after this revision (default: now)")
     PROGRESS_ARG
     ARG(early, BOOL, 0, "report a change before its writer gets a response")
@@ -525,7 +525,7 @@ OP(lock_show,
     .result = "{ino: string, locks: [LOCK]}")
 
 OP(lock_list,
-    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET, "key prefix")
+    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET | ARG_PREFIX, "key prefix")
     ARG(offset, U64, 0, "locks to skip")
     ARG(limit, U64, 0, "page size (default 1000, capped at 10000)"),
     .routes = {"/v1/locks", V1 "locks"}, .methods = OP_GET, .role = OP_READONLY,
@@ -781,7 +781,7 @@ OP(fs_topic,
 #define SECTION "Bulk data"
 
 OP(dump,
-    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET, "key prefix",
+    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET | ARG_PREFIX, "key prefix",
         .max = TALLY_PATH_MAX)
     ARG(only, ENUM, 0, "dump only this namespace", .choices = "keys|blobs")
     ARG(base, BOOL, 0, "describe the directory PREFIX/ for apply")

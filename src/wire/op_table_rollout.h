@@ -9,8 +9,8 @@
 #define SECTION "Mirrors"
 
 #define MIRRORED_ARG \
-    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET, "the mirrored directory", \
-        .max = TALLY_PATH_MAX)
+    ARG(prefix, BYTES, ARG_POSITIONAL | ARG_TARGET | ARG_PREFIX, \
+        "the mirrored directory", .max = TALLY_PATH_MAX)
 
 OP(dump_missing,
     MIRRORED_ARG

@@ -128,7 +128,7 @@ static void fuzz_look(struct http_req *req)
 
 	tally_buf_init(&b, SIZE_MAX);
 	(void)http_unescape(http_req_path(req), &b);
-	(void)http_unescape(http_req_query(req), &b);
+	(void)http_unescape_query(http_req_query(req), &b);
 	if (http_range(http_req_header(req, "range"), 1000, &first, &count) ==
 	    0)
 		tally_assert(count && first < 1000 && count <= 1000 - first);

@@ -33,7 +33,7 @@ check_metadata() {
 	prints '0640 56 78 14 11 3' query \
 		.mode,.uid,.gid,.revision,.create_revision,.version \
 		http 'fs/stat?path=etc/hosts'
-	prints 1700000000 query '.mtime_ns / 1e9' http 'fs/stat?path=etc/hosts'
+	prints 1700000000 query '.mtime_ns | tonumber / 1e9' http 'fs/stat?path=etc/hosts'
 	prints golden http 'fs/xattr?path=etc/hosts&name=user.origin'
 	prints 'symlink hosts' query .attr.type,.data http 'fs/read?path=etc/link'
 	prints 4798202996109 query .expires_at_ms http 'fs/stat?path=ttl/long'

@@ -160,7 +160,7 @@ test_logs_are_text_unless_json_is_requested() {
 
 test_stat_prints_large_numbers_exactly() {
 	tally set dir/k v
-	exact=$(tally --json stat dir | sed 's/.*"ino":\([0-9]*\).*/\1/')
+	exact=$(tally --json stat dir | jq -r .ino)
 	expect_status 0 tally stat dir
 	expect_match "^ino +$exact\$"
 }

@@ -96,7 +96,7 @@ test_a_prefix_limits_writes_and_watches() {
 	[ "$(tally get other/k)" = 2 ] || fail "a value was changed"
 	# The API key cannot locate an entry that was moved out of its prefix.
 	with_key "$app" expect_http 200 "$api/fs/stat?path=app/new"
-	by_inode="fs/stat?at=$(jq .ino "$work/out")"
+	by_inode="fs/stat?at=$(jq -r .ino "$work/out")"
 	with_key "$app" expect_http 200 "$api/$by_inode"
 	http 'fs/rename?from=app/new&to=other/new' -X POST
 	with_key "$app" expect_http 403 "$api/$by_inode"

@@ -167,3 +167,28 @@ def test_another_user_does_not_administer(nobody):
     refused(nobody.request("GET", "backups/latest/data"), 403, "TALLY_EPERM")
     refused(nobody.request("POST", "backups", b"{}"), 403, "TALLY_EPERM")
     refused(nobody.request("POST", "admin/limits/set", b"{}"), 403, "TALLY_EPERM")
+
+
+@pytest.mark.parametrize("spelling, key", [("b+c", "b c"), ("b%20c", "b c"), ("b%2Bc", "b+c"),
+                                           ("b++%2b+", "b  + ")])
+def test_a_plus_in_a_query_is_a_space(api, spelling, key):
+    api.expect(200, "POST", f"set?key={spelling}", b"1")
+    api.expect(200, "GET", "iterate/prefix?prefix=b", has=f'["{key}"]')
+
+
+@pytest.mark.parametrize("route", ["iterate/prefix", "cache/iterate/prefix", "blob/iterate/prefix",
+                                   "watch", "locks", "dump", "rollout"])
+def test_a_prefix_that_cannot_match_is_refused(node, route):
+    for prefix in "/keys/a/", "/a", "a//b", "./a", "a/../", "a/./b", "a%00", "a/" + 257 * "x":
+        with node.client() as client:
+            client.send("GET", f"/db/api/v1/{route}?prefix={prefix}", None)
+            with client.connection.getresponse() as response:  # a watch would not end
+                assert response.status == 400, prefix
+
+
+@pytest.mark.parametrize("key", ["..b/..c", 255 * "x" + "/" + 224 * "y"], ids=["dots", "longest"])
+def test_every_beginning_of_a_key_is_a_prefix(api, key):
+    api.expect(200, "POST", f"set?key={key}", b"1")
+    for length in range(len(key) + 1):
+        for star in "", "*":
+            api.expect(200, "GET", f"iterate/prefix?prefix={key[:length]}{star}", has=key)

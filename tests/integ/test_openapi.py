@@ -45,6 +45,15 @@ def test_wrong_responses_would_be_detected():
         assert problems(wrong, schema)
 
 
+def large_numbers(value, name=None):
+    """Yield the names of the members that a double would round."""
+    if isinstance(value, (dict, list)):
+        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from large_numbers(item, key)
+    elif isinstance(value, int) and abs(value) > 2**53:
+        yield name
+
+
 class Caller:
     """Calls the operations of a node, and collects the differences from the document."""
 
@@ -53,6 +62,9 @@ class Caller:
 
     def validate(self, what, instance, schema):
         self.failures += (f"{what}: {text}" for text in problems(instance, strict(schema)))
+        # Dumps and logs are also files, with formats of their own.
+        if "/RECORD" not in str(schema) and not what.startswith("logs"):
+            self.failures += (f"{what}: {name} exceeds 2^53" for name in large_numbers(instance))
 
     def encode(self, operation, body, args):
         """Put each argument where the document says. Return the target and body."""
@@ -75,7 +87,7 @@ class Caller:
             body = json.dumps(args)
         else:
             assert not args, f"{operation} has no arguments {list(args)}"
-        query = urllib.parse.urlencode(query, quote_via=urllib.parse.quote)
+        query = urllib.parse.urlencode(query)
         return route + "?" * bool(query) + query, body
 
     def exchange(self, method, target, data, headers, lines):
@@ -85,6 +97,9 @@ class Caller:
             with client.connection.getresponse() as r:
                 if r.status == 503:
                     return None
+                self.failures += (f"{target}: header {name} is not declared" for name in r.headers
+                                  if name.startswith("X-Tally-") and
+                                  name not in document["components"]["headers"])
                 data = b"".join(r.readline() for _ in range(lines)) if lines else r.read()
                 return r.status, r.headers.get("Content-Type", "").split(";")[0], data
 

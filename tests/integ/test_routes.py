@@ -287,7 +287,7 @@ def test_files_are_written_and_read(api):
     assert (r["data"], r["attr"]["ino"]) == ("Jello", a["ino"])
     raw = api.expect(200, "GET", "fs/read?path=f/d/x", Accept=RAW).body
     assert (len(raw), raw[88:]) == (93, b"Jello")
-    api.expect(404, "GET", f"fs/stat?path=f/d/x&ino={a['ino'] + 1}", has="TALLY_ESTALE")
+    api.expect(404, "GET", f"fs/stat?path=f/d/x&ino={int(a['ino']) + 1}", has="TALLY_ESTALE")
 
 
 def test_operations_check_the_type(api, tree):
@@ -318,7 +318,7 @@ def test_a_listing_with_values_is_bounded(api):
 
 def test_attributes_are_set(api, tree):
     assert api.post("fs/setattr?path=f/d/x&perm=644&uid=1&mtime_ns=5&size=2")["size"] == 2
-    assert api.get("fs/stat?path=f/d/x")["mtime_ns"] == 5
+    assert api.get("fs/stat?path=f/d/x")["mtime_ns"] == "5"
     api.expect(400, "POST", "fs/setattr?path=f/d/x")
     assert value(api, "f/d/x") == "Je"
 

@@ -1,16 +1,15 @@
 #!/bin/sh
 # SPDX-License-Identifier: Apache-2.0
-# doc/API.md and doc/openapi.json match the operation table, no two operations
-# share a route, and the request core names no handler.
+# doc/API-REFERENCE.md and doc/openapi.json match the operation table, no two
+# operations share a route, and the request core names no handler.
 set -eu
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 "${top_builddir:?}/tests/lint/op_dump" >"$dir/table.json"
 cd "${top_srcdir:?}"
 
-cat doc/API.md >"$dir/API.md"
 python3 contrib/dev/api-docs "$dir" <"$dir/table.json"
-for file in API.md openapi.json; do
+for file in API-REFERENCE.md openapi.json; do
 	diff "doc/$file" "$dir/$file" || {
 		echo "doc/$file is out of date; run 'make api-docs'"
 		exit 1

@@ -354,6 +354,8 @@ class Generator:
             return self.number(name, schema["minimum"], schema.get("maximum", 2**64 - 1))
         if schema.get("pattern") == "^[0-9]+$":
             return str(self.number(name))
+        if schema.get("pattern") == "^-?[0-9]+$":
+            return str(self.number(name, -2**63, 2**63 - 1))
         if kind == "array":
             return [self.value(name, schema["items"]) for _ in range(self.random.randint(1, 3))]
         if kind == "object":

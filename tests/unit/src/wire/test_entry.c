@@ -264,10 +264,10 @@ START_TEST(attributes_encode_as_json)
 	tally_buf_u8(&b, 0);
 	ck_assert_int_eq(b.err, 0);
 	ck_assert_str_eq((char *)b.p,
-	    "{\"type\":\"file\",\"ino\":7,\"size\":8,\"mode\":\"4751\","
+	    "{\"type\":\"file\",\"ino\":\"7\",\"size\":8,\"mode\":\"4751\","
 	    "\"uid\":286397204,\"gid\":555885348,\"nlink\":1,"
 	    "\"revision\":7,\"create_revision\":7,\"version\":7,"
-	    "\"mtime_ns\":8,\"ctime_ns\":-2,\"expires_at_ms\":8,"
+	    "\"mtime_ns\":\"8\",\"ctime_ns\":\"-2\",\"expires_at_ms\":8,"
 	    "\"implicit\":true}");
 	ck_assert_str_eq(tally_kind_name(TALLY_KIND_DIR), "dir");
 	ck_assert_str_eq(tally_kind_name(TALLY_KIND_SYMLINK), "symlink");
