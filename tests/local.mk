@@ -103,6 +103,7 @@ dist_check_SCRIPTS += \
 	tests/integ/rollout.sh \
 	tests/integ/rollout_rules.sh \
 	tests/integ/object_store.sh \
+	tests/integ/test_javascript.py \
 	tests/integ/test_openapi.py \
 	tests/integ/test_operands.py \
 	tests/integ/test_own_writes.py \

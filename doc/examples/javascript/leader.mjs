@@ -5,13 +5,15 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { acquire, post } from "./tally.mjs";
 
-const LEASE_S = 9;
+const LEASE_S = 15;
 const [name, id] = process.argv.slice(2);
 const { session, fence } = await acquire(name, LEASE_S);
-const watchdog = setTimeout(() => process.exit(1), (LEASE_S - 1) * 1000); // if a renewal hangs
 await post("set", { key: name, value: id }, fence);
-for (;;) {
-  await sleep((LEASE_S / 3) * 1000); // the leader's work goes here
-  await post("lock/renew", { session }); // throws if the lease is lost
-  watchdog.refresh();
+for (let watchdog; ; ) {
+  // The lease counts from the first attempt to renew it, however long that takes.
+  const expires = performance.now() + LEASE_S * 1000;
+  await post("lock/renew", { session }, fence); // throws if the lock is lost
+  clearTimeout(watchdog);
+  watchdog = setTimeout(() => process.exit(1), expires - performance.now());
+  await sleep(2000); // the leader's work goes here
 }

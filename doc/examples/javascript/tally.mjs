@@ -1,45 +1,88 @@
 // SPDX-License-Identifier: Apache-2.0
 // A minimal client of the HTTP API for Node.js, shared by the recipes. It
-// connects to the one address in TALLY_URL, or else to TALLY_SOCKET. TALLY_KEY
-// names a file with an API key.
+// connects to the comma-separated addresses in TALLY_URL, or else to
+// TALLY_SOCKET. TALLY_KEY names a file with an API key.
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import { createInterface } from "node:readline";
 import { json } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
 
 const { TALLY_URL, TALLY_SOCKET = "/run/tally/tally.sock", TALLY_KEY } = process.env;
+const RETRY_MS = 30000;
+const addresses = (TALLY_URL || TALLY_SOCKET).split(",");
+let current = 0; // the index of the address to try first
+let cluster; // its id, so that a node of another cluster refuses our requests
 
-// Return the response to a request, or throw an Error with the API's `code`.
-async function request(method, route, body, fence) {
-  const url = `${TALLY_URL || "http://tally"}/db/api/v1/${route}`;
+// Return the response of one node, or throw an Error with the API's `code`.
+async function send(address, route, body, options) {
+  const socketPath = address.includes("://") ? undefined : address;
+  const url = `${socketPath ? "http://tally" : address}/db/api/v1/${route}`;
+  const pending = (url.startsWith("https:") ? https : http).request(url, { ...options, socketPath });
+  pending.on("timeout", () => pending.destroy()).on("error", () => {});
+  const [response] = await once(pending.end(body), "response");
+  if (response.statusCode < 300) {
+    cluster ??= response.headers["x-tally-cluster"];
+    return response;
+  }
+  const { error, code } = await json(response).catch(() => ({ error: response.statusMessage }));
+  throw Object.assign(new Error(error), { code, status: response.statusCode });
+}
+
+const isUnreachable = (error) => ["connect", "getaddrinfo"].includes(error.syscall);
+const isUnavailable = (error) => isUnreachable(error) || [429, 503].includes(error.status);
+const isUnanswered = (error) =>
+  ["ECONNRESET", "EPIPE", "ETIMEDOUT"].includes(error.code) || [502, 504].includes(error.status);
+
+// Try the nodes in turn for RETRY_MS, and return what `read` makes of the
+// response. `waitMs` is how long a healthy node may remain silent. All attempts
+// of a write have the same idempotency key, so it is applied at most once. If
+// it may have been applied, the error's code is TALLY_EUNKNOWN.
+async function request(method, route, { body, fence, waitMs = 0, read = json }) {
   const headers = fence ? { "X-Tally-Fence": fence } : {};
   if (TALLY_KEY) headers.Authorization = `Bearer ${readFileSync(TALLY_KEY, "utf8").trim()}`;
-  const options = { method, headers, timeout: 30000, socketPath: TALLY_URL ? undefined : TALLY_SOCKET };
-  const pending = (url.startsWith("https:") ? https : http).request(url, options).end(body);
-  pending.on("timeout", () => pending.destroy()).on("error", () => {});
-  const [response] = await once(pending, "response");
-  if (response.statusCode < 300) return response;
-  const { error, code } = await json(response);
-  throw Object.assign(new Error(error), { code });
+  if (cluster) headers["X-Tally-Cluster"] = cluster;
+  if (method === "POST") headers["Idempotency-Key"] = randomUUID();
+  const deadline = performance.now() + waitMs + RETRY_MS;
+  let mayBeApplied = false;
+  for (let attempt = 1; ; attempt++) {
+    const index = current;
+    // Leave a hung node quickly, but give a slow cluster more time in each round.
+    const timeout = waitMs + Math.min(2000 * Math.ceil(attempt / addresses.length), 10000);
+    try {
+      return await read(await send(addresses[index], route, body, { method, headers, timeout }));
+    } catch (error) {
+      mayBeApplied ||= method === "POST" && isUnanswered(error);
+      const isTemporary = isUnavailable(error) || isUnanswered(error);
+      if (!isTemporary || performance.now() > deadline) {
+        // These statuses are results of the write itself, so they settle the matter.
+        if (!mayBeApplied || [404, 409, 410, 412].includes(error.status)) throw error;
+        throw Object.assign(new Error("outcome unknown", { cause: error }), { code: "TALLY_EUNKNOWN" });
+      }
+    }
+    current = (index + 1) % addresses.length;
+    await sleep(Math.random() * Math.min(50 * attempt, 500));
+  }
 }
 
 function query(route, args) {
-  return `${route}?${Object.entries(args).map(([k, v]) => `${k}=${encodeURIComponent(v)}`).join("&")}`;
+  return `${route}?${new URLSearchParams(args)}`;
 }
 
 export async function post(route, args, fence) {
-  return json(await request("POST", route, JSON.stringify(args), fence));
+  return request("POST", route, { body: JSON.stringify(args), fence });
 }
 
 export async function get(route, args) {
-  return json(await request("GET", query(route, args)));
+  return request("GET", query(route, args), { waitMs: args?.timeout_ms });
 }
 
 // Yield the JSON objects of a stream.
 export async function* lines(route, args) {
-  const input = await request("GET", query(route, args));
+  const input = await request("GET", query(route, args), { waitMs: 20000, read: (response) => response });
   try {
     for await (const line of createInterface({ input })) yield JSON.parse(line);
   } finally {

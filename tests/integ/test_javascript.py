@@ -1,0 +1,30 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The retry loop of the JavaScript example."""
+import os
+import shutil
+import socket
+import subprocess
+
+import pytest
+from tallytest.process import SOURCE
+
+
+@pytest.mark.skipif(not shutil.which("node"), reason="Node.js is not installed")
+def test_a_write_whose_response_is_lost_is_applied_once(node):
+    """The first address is dead, the second loses the response, and the third works."""
+    with socket.create_server(("127.0.0.1", 0)) as relay, socket.socket(socket.AF_UNIX) as upstream:
+        relay.settimeout(120)
+        addresses = f"/nonexistent,http://127.0.0.1:{relay.getsockname()[1]},{node.socket}"
+        with subprocess.Popen(["node", SOURCE / "doc/examples/javascript/counter.mjs", "n"],
+                              env={**os.environ, "TALLY_URL": addresses},
+                              stdout=subprocess.PIPE) as counter:
+            with relay.accept()[0] as client:
+                upstream.connect(str(node.socket))
+                for data in iter(lambda: client.recv(4096), b""):
+                    upstream.sendall(data)
+                    if b"}" in data:  # the end of the body
+                        assert upstream.recv(4096)
+                        break
+            assert counter.stdout.read() == b"1\n"
+    with node.client() as api:
+        assert api.get("get?key=n")["data"] == "1"
