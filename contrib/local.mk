@@ -7,6 +7,7 @@ EXTRA_DIST += %D%/dev/coverage %D%/dev/coverage.ld %D%/dev/coverage_counters.c
 EXTRA_DIST += %D%/daily-check %D%/grafana/tallyfs.json
 EXTRA_DIST += %D%/prometheus/prometheus.yml %D%/prometheus/alerts.yml %D%/prometheus/alerts_test.yml
 EXTRA_DIST += %D%/nginx/tally.conf
+EXTRA_DIST += %D%/python/pyproject.toml %D%/python/tallyfs/__init__.py %D%/python/tallyfs/py.typed
 EXTRA_DIST += %D%/cron %D%/debian %D%/logrotate
 # Users create secrets in these two directories, so list their files.
 EXTRA_DIST += %D%/container/Containerfile %D%/container/compose.yaml .dockerignore

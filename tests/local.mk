@@ -80,6 +80,7 @@ dist_check_SCRIPTS += \
 	tests/integ/gray.sh \
 	tests/integ/identity.sh \
 	tests/integ/pinning.sh \
+	tests/integ/python_install.sh \
 	tests/integ/key_states.sh \
 	tests/integ/keys.sh \
 	tests/integ/test_tenant_limits.py \

@@ -22,7 +22,7 @@ tests_bench_unobserved_LDFLAGS = $(AM_LDFLAGS) \
 	-Wl,--wrap=metrics_add,--wrap=metrics_sub,--wrap=metrics_observe \
 	-Wl,--wrap=request_count,--wrap=request_observe,--wrap=request_log_end \
 	-Wl,--wrap=request_trace_begin,--wrap=request_trace_end
-EXTRA_DIST += %D%/run %D%/summary %D%/exhaust.py %D%/parts
+EXTRA_DIST += %D%/run %D%/summary %D%/exhaust.py %D%/sequential.py %D%/parts
 CLEANFILES += $(bench_tools)
 if ENABLE_FS
 bench_fs = tallyfs

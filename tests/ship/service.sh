@@ -134,9 +134,14 @@ expect "$version+1" db dpkg-query -W -f "\${Version}" tallyd
 expect $'before\nafter' db tally get open
 db grep '^  output:' /etc/tally/tally.yaml
 
+step "the Python module finds the node"
+db python3 -c 'import tallyfs; tallyfs.Client().set("language", "python")'
+expect python db tally get language
+
 step "removal stops everything, and even purging retains the data"
 db umount /srv/tally
-db apt-get remove tallyd tallyfs libtally0 libtally-dev
+db apt-get remove tallyd tallyfs libtally0 libtally-dev python3-tallyfs
+db test ! -e /usr/lib/python3/dist-packages/tallyfs
 expect '' db systemctl list-units --no-legend --state=active 'tally*.service' 'tally*.timer'
 expect_status 1 db grep fuse.tallyfs /proc/self/mounts
 db logrotate /etc/logrotate.conf
