@@ -49,7 +49,7 @@
 #include "daemon/util/node_id.h"
 #include "daemon/util/pid_file.h"
 #include "daemon/util/reserve.h"
-#include "wire/history.h"
+#include "wire/record/history.h"
 
 enum {
 	EXIT_CANNOT = 1,

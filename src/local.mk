@@ -65,10 +65,10 @@ libbase_a_SOURCES = \
 	src/base/text_diff.h \
 	src/base/thread.c \
 	src/base/thread.h \
-	src/wire/json.c \
-	src/wire/json.h \
-	src/wire/pair.c \
-	src/wire/pair.h \
+	src/wire/api/json.c \
+	src/wire/api/json.h \
+	src/diff/pair.c \
+	src/diff/pair.h \
 	src/wire/path.c \
 	src/wire/path.h \
 	$(END)
@@ -260,69 +260,69 @@ libcore_a_SOURCES = \
 	src/store/store_swap.c \
 	src/store/store_txn.c \
 	src/store/store_verify.c \
-	src/wire/api_key.c \
-	src/wire/api_key.h \
+	src/wire/record/api_key.c \
+	src/wire/record/api_key.h \
 	src/wire/attr.c \
 	src/wire/attr.h \
-	src/wire/blob.c \
-	src/wire/blob.h \
-	src/wire/chunk_patch.c \
-	src/wire/chunk_patch.h \
-	src/wire/cmd.c \
-	src/wire/cmd.h \
-	src/wire/cmd_payload.h \
-	src/wire/cmd_table.h \
-	src/wire/cmd_version.c \
-	src/wire/dump.c \
-	src/wire/dump.h \
-	src/wire/entry.c \
-	src/wire/entry.h \
-	src/wire/event.c \
-	src/wire/event.h \
-	src/wire/head.c \
-	src/wire/head.h \
-	src/wire/history.c \
-	src/wire/history.h \
-	src/wire/history_author.c \
-	src/wire/history_author.h \
-	src/wire/lineage.c \
-	src/wire/lineage.h \
-	src/wire/lock.c \
-	src/wire/lock.h \
-	src/wire/log_page.h \
-	src/wire/msg.c \
-	src/wire/msg.h \
-	src/wire/name.c \
-	src/wire/name.h \
-	src/wire/op.c \
-	src/wire/op.h \
-	src/wire/op_args.h \
-	src/wire/op_table.h \
-	src/wire/op_table_apply.h \
-	src/wire/op_table_backup.h \
-	src/wire/op_table_cluster.h \
-	src/wire/op_table_control.h \
-	src/wire/op_table_history.h \
-	src/wire/op_table_logs.h \
-	src/wire/op_table_rollout.h \
-	src/wire/op_table_secret.h \
-	src/wire/op_table_tenant.h \
-	src/wire/op_table_ui.h \
-	src/wire/op_table_upgrade.h \
-	src/wire/peer_stream.c \
-	src/wire/peer_stream.h \
-	src/wire/point.c \
-	src/wire/point.h \
+	src/wire/record/blob.c \
+	src/wire/record/blob.h \
+	src/wire/record/chunk_patch.c \
+	src/wire/record/chunk_patch.h \
+	src/wire/replication/cmd.c \
+	src/wire/replication/cmd.h \
+	src/wire/replication/cmd_payload.h \
+	src/wire/replication/cmd_table.h \
+	src/wire/replication/cmd_version.c \
+	src/wire/api/dump.c \
+	src/wire/api/dump.h \
+	src/wire/record/entry.c \
+	src/wire/record/entry.h \
+	src/wire/api/event.c \
+	src/wire/api/event.h \
+	src/wire/record/head.c \
+	src/wire/record/head.h \
+	src/wire/record/history.c \
+	src/wire/record/history.h \
+	src/wire/api/history_author.c \
+	src/wire/api/history_author.h \
+	src/wire/record/lineage.c \
+	src/wire/record/lineage.h \
+	src/wire/record/lock.c \
+	src/wire/record/lock.h \
+	src/wire/api/log_page.h \
+	src/wire/replication/msg.c \
+	src/wire/replication/msg.h \
+	src/wire/api/name.c \
+	src/wire/api/name.h \
+	src/wire/api/op.c \
+	src/wire/api/op.h \
+	src/wire/api/op_args.h \
+	src/wire/api/op_table.h \
+	src/wire/api/op_table_apply.h \
+	src/wire/api/op_table_backup.h \
+	src/wire/api/op_table_cluster.h \
+	src/wire/api/op_table_control.h \
+	src/wire/api/op_table_history.h \
+	src/wire/api/op_table_logs.h \
+	src/wire/api/op_table_rollout.h \
+	src/wire/api/op_table_secret.h \
+	src/wire/api/op_table_tenant.h \
+	src/wire/api/op_table_ui.h \
+	src/wire/api/op_table_upgrade.h \
+	src/wire/replication/peer_stream.c \
+	src/wire/replication/peer_stream.h \
+	src/wire/api/point.c \
+	src/wire/api/point.h \
 	src/wire/quota.h \
-	src/wire/resume.h \
-	src/wire/rollout.c \
-	src/wire/rollout.h \
-	src/wire/stage.c \
-	src/wire/stage.h \
-	src/wire/topic.c \
-	src/wire/topic.h \
-	src/wire/units.c \
-	src/wire/units.h \
+	src/wire/api/resume.h \
+	src/wire/record/rollout.c \
+	src/wire/record/rollout.h \
+	src/wire/record/stage.c \
+	src/wire/record/stage.h \
+	src/wire/record/topic.c \
+	src/wire/record/topic.h \
+	src/wire/api/units.c \
+	src/wire/api/units.h \
 	$(END)
 storage_ldadd = libcore.a libbase.a $(RAFT_LIBS) $(UV_LIBS) $(LMDB_LIBS) $(XXHASH_LIBS) \
 	$(ZSTD_LIBS) $(SODIUM_LIBS) $(CJSON_LIBS) $(EXPAT_LIBS) $(SSL_LIBS) -lm

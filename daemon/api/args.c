@@ -12,7 +12,7 @@
 #include "base/text.h"
 #include "daemon/http/http.h"
 #include "fsm/tenant/tenant.h"
-#include "wire/json.h"
+#include "wire/api/json.h"
 
 enum {
 	BYTES_DEFAULT_MAX = 512, /* of an ARG_BYTES without a bound */

@@ -8,8 +8,8 @@
 
 #include "base/err.h"
 #include "daemon/util/arena.h"
-#include "wire/name.h"
-#include "wire/op_args.h"
+#include "wire/api/name.h"
+#include "wire/api/op_args.h"
 
 struct args_input {
 	const struct op *op;

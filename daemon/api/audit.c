@@ -10,7 +10,7 @@
 #include "daemon/api/auth.h"
 #include "daemon/api/request_log.h"
 #include "daemon/service/audit_node.h"
-#include "wire/name.h"
+#include "wire/api/name.h"
 
 enum {
 	SEEN_MAX = 4096, /* remembered uses of keys, and downloads */

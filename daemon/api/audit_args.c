@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <sys/param.h>
 
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 enum {
 	TEXT_BUDGET = 4096, /* strings are truncated to fit in these bytes */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Resolves points in time (wire/point.h) to revisions in a tenant's history.
+ * Resolves points in time (wire/api/point.h) to revisions in a tenant's
+ * history.
  *
  * Finding a backup takes I/O, so it is not done here. Before a handler runs,
  * the core replaces a backup's name in each ARG_POINT argument by its revision,
@@ -11,7 +12,7 @@
 #define TALLY_DAEMON_API_POINT_H
 
 #include "daemon/api/request.h"
-#include "wire/point.h"
+#include "wire/api/point.h"
 
 struct resolved_point {
 	uint64_t revision;

@@ -22,7 +22,7 @@
 #include "daemon/api/audit.h"
 #include "daemon/repair/compact.h"
 #include "fsm/fsm.h"
-#include "wire/op_args.h"
+#include "wire/api/op_args.h"
 
 enum {
 	WAIT_MAX_MS = 2000,

@@ -25,8 +25,8 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "store/store.h"
-#include "wire/cmd.h"
-#include "wire/history.h"
+#include "wire/replication/cmd.h"
+#include "wire/record/history.h"
 
 enum {
 	APPLY_HASH_EVERY = 256, /* entries between retained state hashes */

@@ -15,7 +15,7 @@
 #include "daemon/util/restart.h"
 #include "fsm/fsm.h"
 #include "store/store.h"
-#include "wire/history_author.h"
+#include "wire/api/history_author.h"
 
 #define FAILURE_FILE "FAILED_COMMAND"
 

@@ -11,8 +11,8 @@
 
 #include "daemon/blob/census.h"
 #include "daemon/blob/offload.h"
-#include "wire/entry.h"
-#include "wire/msg.h"
+#include "wire/record/entry.h"
+#include "wire/replication/msg.h"
 
 /* The pools after those of enum blob_kind. */
 enum { BLOB_PEERS = BLOB_READS + 1, BLOB_SURVEYS, BLOB_POOLS };

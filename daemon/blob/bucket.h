@@ -17,7 +17,7 @@
 
 #include "blob/chunk.h"
 #include "object/object_store.h"
-#include "wire/lineage.h"
+#include "wire/record/lineage.h"
 
 struct bucket;
 

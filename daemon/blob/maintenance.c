@@ -12,7 +12,7 @@
 #include "daemon/blob/blob_priv.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
-#include "wire/units.h"
+#include "wire/api/units.h"
 
 enum {
 	MAINT_TICK_MS = 1000,

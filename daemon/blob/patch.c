@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "fsm/history/history.h"
 #include "fsm/query.h"
-#include "wire/chunk_patch.h"
+#include "wire/record/chunk_patch.h"
 
 enum {
 	/* Chunks without a patch, after which a blob is regarded as rewritten.

@@ -6,7 +6,7 @@
 
 #include "daemon/metrics/metrics.h"
 #include "fsm/history/history.h"
-#include "wire/stage.h"
+#include "wire/record/stage.h"
 
 void blob_sort(struct tally_buf *hashes)
 {

@@ -20,7 +20,7 @@
 
 #include <stddef.h>
 
-#include "wire/msg.h"
+#include "wire/replication/msg.h"
 
 enum admission_liveness {
 	ADMISSION_DEAD,    /* refuses connections, and has long been silent */

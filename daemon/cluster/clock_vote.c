@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#include "wire/msg.h"
+#include "wire/replication/msg.h"
 
 static int reading_compare(const void *a, const void *b)
 {

@@ -18,7 +18,7 @@
 #include "daemon/transport/transport.h"
 #include "daemon/consensus/node.h"
 #include "daemon/util/restart.h"
-#include "wire/msg.h"
+#include "wire/replication/msg.h"
 
 enum {
 	CLUSTER_TICK_MS = 50,

@@ -7,7 +7,7 @@
 #define TALLY_DAEMON_CLUSTER_DISCOVERY_H
 
 #include "daemon/transport/transport.h"
-#include "wire/msg.h"
+#include "wire/replication/msg.h"
 
 struct discovery;
 struct peer_saved;

@@ -3,9 +3,10 @@
  * What a node does when its data differs from that of other members, as a pure
  * function. There are two causes.
  *
- * If the nodes have applied different entries (wire/lineage.h), a majority has
- * lost data, and each side may have the only copy of some writes. The node is
- * held if the other side is a majority or is the leader that it follows.
+ * If the nodes have applied different entries (wire/record/lineage.h), a
+ * majority has lost data, and each side may have the only copy of some writes.
+ * The node is held if the other side is a majority or is the leader that it
+ * follows.
  *
  * If they have applied the same entries but have different state hashes, one of
  * them is corrupt. Each first recomputes its hash from its records, which finds

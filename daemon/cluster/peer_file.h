@@ -7,7 +7,7 @@
 #define TALLY_DAEMON_CLUSTER_PEER_FILE_H
 
 #include "base/buf.h"
-#include "wire/msg.h"
+#include "wire/replication/msg.h"
 #include "base/err.h"
 
 enum { PEER_FILE_FORMAT = 1 };

@@ -20,7 +20,7 @@
 #include "daemon/util/net.h"
 #include "daemon/util/tls.h"
 #include "object/object_store.h"
-#include "wire/msg.h"
+#include "wire/replication/msg.h"
 
 enum {
 	CONF_PATH_MAX = 1024,

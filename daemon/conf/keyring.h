@@ -12,7 +12,7 @@
 
 #include "base/buf.h"
 #include "daemon/conf/secret.h"
-#include "wire/msg.h"
+#include "wire/replication/msg.h"
 
 enum {
 	KEYRING_OLD_MAX = 3,

@@ -16,7 +16,7 @@
 #include "base/mem.h"
 #include "base/text.h"
 #include "daemon/util/net.h"
-#include "wire/units.h"
+#include "wire/api/units.h"
 
 enum {
 	CONF_SHOWN = 64, /* bytes of an invalid value to quote */

@@ -12,7 +12,7 @@
 
 #include "daemon/apply/apply.h"
 #include "base/err.h"
-#include "wire/msg.h"
+#include "wire/replication/msg.h"
 
 enum {
 	NODE_QUEUE_OPS_MAX = 65536, /* waiting proposals; more: TALLY_EBUSY */

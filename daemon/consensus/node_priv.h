@@ -205,7 +205,7 @@ struct node {
 	struct list inflight; /* batches not yet committed */
 	struct pipeline pipeline;
 	uv_timer_t pace_timer;
-	uint64_t seq;        /* of the last entry; see wire/lineage.h */
+	uint64_t seq;        /* of the last entry; see wire/record/lineage.h */
 	int64_t submit_ms;   /* of the last entry */
 	int64_t no_space_ms; /* first RAFT_NOSPACE in a row; 0 = none */
 	struct node_ledger ledger;

@@ -37,7 +37,7 @@
 #include "daemon/consensus/budget.h"
 #include "daemon/metrics/metrics.h"
 #include "fsm/effect.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 #include "daemon/util/cluster_clock.h"
 
 enum {

@@ -14,7 +14,7 @@
 #define TALLY_DAEMON_HANDLERS_CHUNK_GRANT_H
 
 #include "daemon/api/request.h"
-#include "wire/blob.h"
+#include "wire/record/blob.h"
 
 extern const struct service chunk_grant_service;
 

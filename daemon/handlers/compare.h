@@ -12,7 +12,7 @@
 #define TALLY_DAEMON_HANDLERS_COMPARE_H
 
 #include "daemon/api/request.h"
-#include "wire/pair.h"
+#include "diff/pair.h"
 
 /* One state. */
 struct side {

@@ -15,8 +15,8 @@
 #include "daemon/api/past_read.h"
 #include "daemon/api/point.h"
 #include "daemon/recovery/past.h"
-#include "wire/dump.h"
-#include "wire/stage.h"
+#include "wire/api/dump.h"
+#include "wire/record/stage.h"
 
 enum {
 	DUMPS_MAX = 8,

@@ -9,7 +9,7 @@
 #include <sys/param.h>
 
 #include "base/text.h"
-#include "wire/json.h"
+#include "wire/api/json.h"
 
 enum {
 	EVENTS_DEFAULT = 1000,

@@ -15,7 +15,7 @@
 #define OP_NO_ARGS(name, ...) int handle_##name(struct request *r);
 #define OP_LIKE(name, base, ...)
 #define SCHEMA(name, args)
-#include "wire/op_table.h"
+#include "wire/api/op_table.h"
 
 /* Append the metrics of the mirrors of all tenants, or of "default". */
 void rollout_put_metrics(

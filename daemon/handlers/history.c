@@ -29,7 +29,7 @@
 #include "daemon/util/user_name.h"
 #include "fsm/history/history_edit.h"
 #include "fsm/history/history_paths.h"
-#include "wire/history_author.h"
+#include "wire/api/history_author.h"
 
 enum { FIND_BATCH = 2048, AUTHOR_TEXT_MAX = 2048 };
 enum {

@@ -11,7 +11,7 @@
 #include "daemon/api/point.h"
 #include "daemon/util/cluster_clock.h"
 #include "fsm/history/history.h"
-#include "wire/units.h"
+#include "wire/api/units.h"
 
 enum {
 	PREVIEW_CHANGES_MAX = 10000,

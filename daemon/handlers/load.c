@@ -11,7 +11,7 @@
 
 #include "daemon/handlers/undo.h"
 #include "daemon/recovery/undo_report.h"
-#include "wire/dump.h"
+#include "wire/api/dump.h"
 
 enum { BLOB_LOADS_MAX = 16, PREVIEW_BYTES_MAX = 32 << 20 };
 

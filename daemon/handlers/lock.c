@@ -8,7 +8,7 @@
 #include <sys/param.h>
 
 #include "daemon/metrics/metrics.h"
-#include "wire/name.h"
+#include "wire/api/name.h"
 
 enum {
 	LEASE_DEFAULT_S = 15,

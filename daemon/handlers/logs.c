@@ -12,7 +12,7 @@
 #include "audit/audit_read.h"
 #include "base/job.h"
 #include "daemon/util/data_dir.h"
-#include "wire/log_page.h"
+#include "wire/api/log_page.h"
 
 enum {
 	LOG_AUDIT = TALLY_LOG_NAMES, /* the last choice of the argument */

@@ -9,7 +9,7 @@
 
 #include "daemon/handlers/undo.h"
 #include "daemon/recovery/restore.h"
-#include "wire/point.h"
+#include "wire/api/point.h"
 
 struct restoration {
 	struct undo undo;

@@ -28,14 +28,14 @@
 	}
 #define OP_LIKE(name, base, ...)
 #define SCHEMA(name, args)
-#include "wire/op_table.h"
+#include "wire/api/op_table.h"
 
 #define OP(name, ...) call_##name,
 #define OP_NO_ARGS(name, ...) call_##name,
 #define OP_LIKE(name, base, ...) call_##base,
 #define SCHEMA(name, args)
 static int (*const handlers[])(struct request *r) = {
-#include "wire/op_table.h"
+#include "wire/api/op_table.h"
 };
 
 static const struct service *const services[] = {

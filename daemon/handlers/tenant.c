@@ -13,7 +13,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "wire/units.h"
+#include "wire/api/units.h"
 
 enum {
 	DELETE_BATCH = 2000, /* records per command */

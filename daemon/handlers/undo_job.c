@@ -20,7 +20,7 @@
 #include "daemon/util/user_name.h"
 #include "fsm/effect.h"
 #include "fsm/history/history_edit.h"
-#include "wire/name.h"
+#include "wire/api/name.h"
 
 struct run {
 	struct undo *undo;

@@ -10,7 +10,7 @@
 #include "daemon/api/revocation.h"
 #include "daemon/apply/change_buffer.h"
 #include "daemon/metrics/metrics.h"
-#include "wire/event.h"
+#include "wire/api/event.h"
 
 _Static_assert(TALLY_EVENT_SET == (int)FSM_CHANGE_SET &&
 		   TALLY_EVENT_ATTR == (int)FSM_CHANGE_ATTR,

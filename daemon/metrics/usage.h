@@ -8,8 +8,8 @@
 #define TALLY_DAEMON_METRICS_USAGE_H
 
 #include "base/buf.h"
-#include "wire/api_key.h"
-#include "wire/op.h"
+#include "wire/record/api_key.h"
+#include "wire/api/op.h"
 #include "wire/path.h"
 
 enum { USAGE_KEY_SETS = 256, USAGE_KEY_WAYS = 8 };

@@ -10,7 +10,7 @@
 
 #include "base/job.h"
 #include "daemon/recovery/location.h"
-#include "wire/point.h"
+#include "wire/api/point.h"
 
 #define PAST_BACKUP POINT_BACKUP_PREFIX
 

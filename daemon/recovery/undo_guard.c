@@ -6,7 +6,7 @@
 
 #include "daemon/util/cluster_clock.h"
 #include "fsm/query.h"
-#include "wire/cmd.h"
+#include "wire/replication/cmd.h"
 
 enum {
 	LOOKBACK_STEPS = 100, /* each of up to UNDO_QUIET_S */

@@ -8,7 +8,7 @@
 #include <sys/param.h>
 
 #include "base/text.h"
-#include "wire/name.h"
+#include "wire/api/name.h"
 
 enum { LIST_BYTES_MAX = 16 << 20, SHOWN_PATH_MAX = 200 };
 

@@ -14,7 +14,7 @@
 
 #include "daemon/recovery/upkeep.h"
 #include "daemon/util/cluster_clock.h"
-#include "wire/head.h"
+#include "wire/record/head.h"
 
 enum { TICK_MS = 100, KEEPER_RETRY_MS = 5000, LAG_SAMPLES = 64 };
 

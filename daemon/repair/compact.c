@@ -21,7 +21,7 @@
 #include "daemon/util/data_dir.h"
 #include "daemon/util/disk_space.h"
 #include "daemon/util/reserve.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 enum {
 	COMPACT_CALL_MS = 3600000,

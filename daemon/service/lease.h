@@ -14,7 +14,7 @@
 #define TALLY_DAEMON_SERVICE_LEASE_H
 
 #include "base/clock.h"
-#include "wire/lock.h"
+#include "wire/record/lock.h"
 
 enum {
 	LEASE_TICK_MS = 1000, /* expected interval between scans */

@@ -19,7 +19,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "wire/op.h"
+#include "wire/api/op.h"
 #include "daemon/util/disk_watch.h"
 
 enum {

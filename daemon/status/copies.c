@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "daemon/metrics/trend.h"
 #include "daemon/status/relay.h"
-#include "wire/json.h"
+#include "wire/api/json.h"
 
 enum { SAMPLES_EVERY_S = 4, TREND_EVERY_S = 300, SAMPLE_TEXT_MAX = 256 };
 

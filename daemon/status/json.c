@@ -11,7 +11,7 @@
 #include "daemon/status/copies.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
-#include "wire/blob.h"
+#include "wire/record/blob.h"
 
 /* --- Fields of both /status and /cluster */
 

@@ -10,7 +10,7 @@
 
 #include "daemon/status/status.h"
 #include "daemon/util/alarm.h"
-#include "wire/units.h"
+#include "wire/api/units.h"
 
 enum {
 	HIGH_PERCENT = 80, /* of connections, disk, store and memory */

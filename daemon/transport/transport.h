@@ -26,7 +26,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/err.h"
-#include "wire/peer_stream.h"
+#include "wire/replication/peer_stream.h"
 
 enum {
 	TRANSPORT_SECRET_LEN = 32,

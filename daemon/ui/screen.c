@@ -11,7 +11,7 @@
 
 #include "base/duration.h"
 #include "base/text.h"
-#include "wire/units.h"
+#include "wire/api/units.h"
 
 enum {
 	WIDTH = 79,

@@ -15,10 +15,10 @@ enum { USER_NAME_MAX = 64 }; /* bytes, with the NUL */
  */
 void user_name(uint32_t uid, char out[USER_NAME_MAX]);
 
-/* Append a pattern of wire/history_author.h to out. If it names a user of this
- * host, extend it to that user's number, under which changes are recorded until
- * the name is known. Blocks on the name service, and fails with TALLY_EIO and
- * msg if that does. */
+/* Append a pattern of wire/api/history_author.h to out. If it names a user of
+ * this host, extend it to that user's number, under which changes are recorded
+ * until the name is known. Blocks on the name service, and fails with TALLY_EIO
+ * and msg if that does. */
 int user_name_widen(struct tally_bytes pattern, struct tally_buf *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

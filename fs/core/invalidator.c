@@ -20,7 +20,7 @@
 #include "fs/rpc/remote_fs.h"
 #include "fs/supervisor/channel.h"
 #include "fs/util/invalidation_map.h"
-#include "wire/event.h"
+#include "wire/api/event.h"
 
 enum {
 	/* The interval of progress events. A node with many feeds announces a

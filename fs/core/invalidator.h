@@ -24,7 +24,7 @@
 #define TALLY_FS_CORE_INVALIDATOR_H
 
 #include "fs/core/fs.h"
-#include "wire/event.h"
+#include "wire/api/event.h"
 
 struct invalidator;
 struct remote_at;

@@ -29,7 +29,7 @@
 #include "fs/virtual/topic.h"
 #include "fs/virtual/virtual.h"
 #include "fs/virtual/watch.h"
-#include "wire/cmd.h"
+#include "wire/replication/cmd.h"
 
 enum { READAHEADS_MAX = 9 /* the kernel's default */ };
 

@@ -15,7 +15,7 @@
 #include "fs/kv/entry.h"
 #include "fs/kv/prefetch.h"
 #include "fs/supervisor/supervisor.h"
-#include "wire/name.h"
+#include "wire/api/name.h"
 
 enum {
 	CREATE_ATTEMPTS = 8, /* while other clients create and remove it */

@@ -22,7 +22,7 @@
 #define TALLY_FS_LOCK_LOCK_H
 
 #include "fs/util/caller.h"
-#include "wire/lock.h"
+#include "wire/record/lock.h"
 
 enum {
 	LOCKS_LEASE_S = 15,

@@ -13,7 +13,7 @@
 #include "client/client.h"
 #include "fs/rpc/remote.h"
 #include "wire/attr.h"
-#include "wire/blob.h"
+#include "wire/record/blob.h"
 #include "wire/path.h"
 
 #define REMOTE_BLOBS "blobs"
@@ -156,7 +156,7 @@ int remote_setxattr(struct remote *r, struct caller *c,
     const struct remote_at *at,
     const struct remote_setxattr *x) TALLY_MUST_CHECK;
 
-/* --- topics; positions are described in wire/topic.h */
+/* --- topics; positions are described in wire/record/topic.h */
 
 struct remote_topic {
 	uint64_t from; /* in and out: advanced past events that were dropped */

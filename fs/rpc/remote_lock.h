@@ -8,7 +8,7 @@
 #define TALLY_FS_RPC_REMOTE_LOCK_H
 
 #include "fs/rpc/remote.h"
-#include "wire/lock.h"
+#include "wire/record/lock.h"
 
 int remote_session_open(struct remote *r, struct caller *c, unsigned lease_s,
     const char *name, uint64_t *out) TALLY_MUST_CHECK;

@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "wire/op.h"
-#include "wire/point.h"
+#include "wire/api/op.h"
+#include "wire/api/point.h"
 
 #define API "/db/api/v1/"
 

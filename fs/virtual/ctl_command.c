@@ -17,9 +17,9 @@
 #include "fs/rpc/remote.h"
 #include "fs/util/line.h"
 #include "fs/virtual/render.h"
-#include "wire/api_key.h"
-#include "wire/cmd.h"
-#include "wire/json.h"
+#include "wire/record/api_key.h"
+#include "wire/replication/cmd.h"
+#include "wire/api/json.h"
 
 enum { CTL_WORDS_MAX = 64, CTL_POLL_MS = 20, CTL_POLL_MAX_MS = 500 };
 enum { CTL_KEYS_PAGE = 1000, KEY_ID_DIGITS = 2 * APIKEY_ID_LEN };

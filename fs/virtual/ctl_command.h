@@ -8,7 +8,7 @@
 #define TALLY_FS_VIRTUAL_CTL_COMMAND_H
 
 #include "fs/virtual/ctl.h"
-#include "wire/op.h"
+#include "wire/api/op.h"
 
 /* Return true if an empty line is a command for op rather than a blank. */
 bool ctl_command_may_be_empty(const struct op *op);

@@ -15,7 +15,7 @@
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
 #include "fs/virtual/virtual.h"
-#include "wire/log_page.h"
+#include "wire/api/log_page.h"
 
 enum {
 	READ_MAX = 1 << 20, /* the daemon's limit */

@@ -12,7 +12,7 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/dir.h"
 #include "fs/util/tree.h"
-#include "wire/point.h"
+#include "wire/api/point.h"
 
 struct address {
 	struct remote_at at;

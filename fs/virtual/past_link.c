@@ -8,7 +8,7 @@
 #include "fs/virtual/past.h"
 
 #include "fs/virtual/virtual.h"
-#include "wire/point.h"
+#include "wire/api/point.h"
 
 static int link_readlink(
     struct fs *fs, struct caller *c, struct inode *n, struct tally_buf *out)

@@ -19,7 +19,7 @@
 #include "fs/virtual/ctl.h"
 #include "fs/rpc/remote.h"
 #include "fs/util/tree.h"
-#include "wire/op.h"
+#include "wire/api/op.h"
 #include "wire/path.h"
 
 enum { RENDER_MAX = 64 << 20, RENDER_DOC_MS = 200 };

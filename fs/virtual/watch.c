@@ -19,7 +19,7 @@
 #include "fs/core/invalidator.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/virtual/virtual.h"
-#include "wire/resume.h"
+#include "wire/api/resume.h"
 
 enum {
 	WATCHES_PER_USER = 64,

@@ -21,7 +21,7 @@
 #include "base/bytes.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "wire/blob.h"
+#include "wire/record/blob.h"
 
 struct chunks;
 

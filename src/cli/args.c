@@ -9,7 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "wire/point.h"
+#include "wire/api/point.h"
 
 #include "base/mem.h"
 

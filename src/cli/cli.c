@@ -14,7 +14,7 @@
 #include "base/file.h"
 #include "base/redact.h"
 #include "wire/path.h"
-#include "wire/point.h"
+#include "wire/api/point.h"
 
 enum {
 	CLI_STDIN_MAX = 64 << 20,

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The `tally` command. Every operation with a `.cli` name in wire/op_table.h is
- * a command: client/call.h derives its syntax and builds its request, and
- * cli_print_default prints its response. table.c overrides this for commands
- * that need their own output or code.
+ * The `tally` command. Every operation with a `.cli` name in
+ * wire/api/op_table.h is a command: client/call.h derives its syntax and builds
+ * its request, and cli_print_default prints its response. table.c overrides
+ * this for commands that need their own output or code.
  *
  * Only `bench` starts threads. Unless noted otherwise, a function that
  * returns int reports its own errors and returns an exit status.

@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "base/json_writer.h"
-#include "wire/json.h"
+#include "wire/api/json.h"
 
 enum {
 	WAIT_QUIET_MS = 2500, /* longer than the connect timeout */

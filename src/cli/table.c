@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "cli/backup/repo.h"
-#include "wire/point.h"
+#include "wire/api/point.h"
 
 static void print_nothing(const cJSON *json)
 {

@@ -14,8 +14,8 @@
 #include "base/json_writer.h"
 #include "base/mem.h"
 #include "base/text.h"
-#include "wire/json.h"
-#include "wire/point.h"
+#include "wire/api/json.h"
+#include "wire/api/point.h"
 
 enum {
 	CALL_TARGET_MAX = 65536,

@@ -7,8 +7,8 @@
  *   - Positional arguments are operands, in table order.
  *   - Every other argument is an option: --name VALUE, --name=VALUE, or --name
  *     for a boolean. Underscores in its name become hyphens.
- *   - An operand that is the path of an entry is a name, as in wire/name.h. Its
- *     namespace may replace the operation, as "get" with "cache_get".
+ *   - An operand that is the path of an entry is a name, as in wire/api/name.h.
+ * Its namespace may replace the operation, as "get" with "cache_get".
  *
  * Functions that take msg return 0, or TALLY_EINVAL with a message that names
  * the argument. A struct call belongs to one thread.
@@ -17,8 +17,8 @@
 #define TALLY_CLIENT_CALL_H
 
 #include "client/client.h"
-#include "wire/name.h"
-#include "wire/op.h"
+#include "wire/api/name.h"
+#include "wire/api/op.h"
 
 struct call_value;
 

@@ -10,8 +10,8 @@
 #include <string.h>
 #include <time.h>
 
-#include "wire/json.h"
-#include "wire/resume.h"
+#include "wire/api/json.h"
+#include "wire/api/resume.h"
 
 enum {
 	FOLLOW_TARGET_MAX = 8192,
@@ -34,7 +34,7 @@ struct follow {
 };
 
 /* Extract an unsigned member. Events embed arbitrary user JSON, which cJSON may
- * reject, so use the scanner in wire/json.h. */
+ * reject, so use the scanner in wire/api/json.h. */
 static bool follow_number(
     struct tally_bytes line, const char *name, uint64_t *out)
 {

@@ -7,7 +7,7 @@
 #include <sys/param.h>
 
 #include "fsm/fsm_priv.h"
-#include "wire/head.h"
+#include "wire/record/head.h"
 
 enum { TYPICAL_KEY_LEN = 64 }; /* of an entry that the command does not name */
 

@@ -30,7 +30,7 @@
 #ifndef TALLY_FSM_EFFECT_H
 #define TALLY_FSM_EFFECT_H
 
-#include "wire/cmd.h"
+#include "wire/replication/cmd.h"
 
 /* These affect the replicated state and must be equal on all nodes. */
 enum {

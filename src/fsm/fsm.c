@@ -161,7 +161,7 @@ static int fsm_execute(
 {
 	static fsm_op_fn *const functions[] = {
 #define X(type, number, name, function, traits) [type] = fsm_op_##function,
-#include "wire/cmd_table.h"
+#include "wire/replication/cmd_table.h"
 #undef X
 	};
 	int err = fsm_check_key(op);

@@ -14,8 +14,8 @@
 
 #include "base/bytes.h"
 #include "store/store.h"
-#include "wire/cmd.h"
-#include "wire/stage.h"
+#include "wire/replication/cmd.h"
+#include "wire/record/stage.h"
 
 /* These limits affect the replicated state and must be equal on all nodes. */
 enum {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Commands for event topics. Publishing appends a block and discards the oldest
- * blocks beyond the retention limits. See wire/topic.h. */
+ * blocks beyond the retention limits. See wire/record/topic.h. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
@@ -8,7 +8,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "wire/topic.h"
+#include "wire/record/topic.h"
 
 enum { EVENT_NS_PER_POSITION = 1000 };
 

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The table of heads (wire/head.h). A change takes no revision, because that
- * would have to be archived, and would move the head again. */
+/* The table of heads (wire/record/head.h). A change takes no revision, because
+ * that would have to be archived, and would move the head again. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
 
 #include <string.h>
 
-#include "wire/head.h"
+#include "wire/record/head.h"
 
 #define HEADS_KEY "h"
 

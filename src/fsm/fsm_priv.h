@@ -11,8 +11,8 @@
 #include "fsm/fsm.h"
 #include "fsm/history/history.h"
 #include "fsm/query.h"
-#include "wire/entry.h"
-#include "wire/lock.h"
+#include "wire/record/entry.h"
+#include "wire/record/lock.h"
 
 struct fsm_usage {
 	uint64_t used[QUOTA_CACHE + 1];
@@ -353,7 +353,7 @@ typedef int fsm_op_fn(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r);
 fsm_op_fn fsm_op;
 #define X(type, number, name, function, traits) fsm_op_fn fsm_op_##function;
-#include "wire/cmd_table.h"
+#include "wire/replication/cmd_table.h"
 #undef X
 
 /* Delete the parts of one apply or restore, if any has expired. */

@@ -36,7 +36,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 enum {
 	SWEEP_RECORDS = 2, /* examined per command, which adds at most two */

@@ -15,10 +15,10 @@
 #include "fsm/tenant/tenant.h"
 #include "store/store.h"
 #include "wire/attr.h"
-#include "wire/entry.h"
-#include "wire/lock.h"
+#include "wire/record/entry.h"
+#include "wire/record/lock.h"
 #include "wire/quota.h"
-#include "wire/rollout.h"
+#include "wire/record/rollout.h"
 
 /* The namespace and tenant of a query. A tenant that is not active has ID 0
  * and is empty. */
@@ -198,7 +198,8 @@ int query_rollout_access(struct store_txn *t, const struct query_scope *s,
     const struct cmd_caller *caller, struct tally_bytes path,
     unsigned want) TALLY_MUST_CHECK;
 
-/* Get the rows of the table of heads (wire/head.h), which may be empty. */
+/* Get the rows of the table of heads (wire/record/head.h), which may be empty.
+ */
 int query_heads(struct store_txn *t, struct tally_bytes *out) TALLY_MUST_CHECK;
 
 #endif

@@ -6,7 +6,7 @@
 
 #include <string.h>
 
-#include "wire/topic.h"
+#include "wire/record/topic.h"
 
 /* A cursor over the blocks of one topic. */
 struct event_walk {

@@ -9,7 +9,7 @@
 #include <strings.h>
 
 #include "base/mem.h"
-#include "wire/json.h"
+#include "wire/api/json.h"
 
 enum { REQUEST_HEAD_MAX = 32768, REQUEST_BODY_MAX = 256 << 20 };
 

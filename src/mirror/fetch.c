@@ -19,7 +19,7 @@
 #include "base/mem.h"
 #include "client/call.h"
 #include "mirror/layout.h"
-#include "wire/dump.h"
+#include "wire/api/dump.h"
 
 enum { HAVE_MAX = 65536 }; /* digests; further files are fetched again */
 

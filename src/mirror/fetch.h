@@ -8,7 +8,7 @@
 
 #include "client/client.h"
 #include "mirror/tree.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 struct layout;
 struct layout_copy;

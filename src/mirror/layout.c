@@ -35,7 +35,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
-#include "wire/rollout.h"
+#include "wire/record/rollout.h"
 
 #define CURRENT "current"
 #define NEXT "next"

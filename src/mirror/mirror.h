@@ -7,7 +7,7 @@
 
 #include "base/clock.h"
 #include "client/client.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 struct mirror_opts {
 	struct tally *client;

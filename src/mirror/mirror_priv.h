@@ -9,7 +9,7 @@
 #include "mirror/fetch.h"
 #include "mirror/layout.h"
 #include "mirror/mirror.h"
-#include "wire/rollout.h"
+#include "wire/record/rollout.h"
 
 /* Why a mirror is not up to date, in the order in which they are reported. */
 enum mirror_problem_id {

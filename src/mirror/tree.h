@@ -12,7 +12,7 @@
 
 #include "base/file.h"
 #include "wire/attr.h"
-#include "wire/blob.h"
+#include "wire/record/blob.h"
 
 /* What an installation does to a path. */
 enum tree_change {

@@ -14,7 +14,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
-#include "wire/lineage.h"
+#include "wire/record/lineage.h"
 
 enum {
 	RAFTDIR_MEMBERS_MAX = 64,

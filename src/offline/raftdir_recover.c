@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
-#include "wire/cmd.h"
+#include "wire/replication/cmd.h"
 
 #ifdef CLIENTS_ONLY
 int raftdir_recover(

@@ -14,13 +14,13 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "base/duration.h"
-#include "wire/units.h"
+#include "wire/api/units.h"
 #include "fsm/fsm.h"
 #include "fsm/history/history.h"
 #include "fsm/tenant/tenant.h"
 #include "store/salvage.h"
-#include "wire/entry.h"
-#include "wire/topic.h"
+#include "wire/record/entry.h"
+#include "wire/record/topic.h"
 
 enum {
 	SALVAGE_MAP_MIN = 256 << 20,

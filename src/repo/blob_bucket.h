@@ -10,7 +10,7 @@
 
 #include "object/object_store.h"
 #include "repo/envelope.h"
-#include "wire/blob.h"
+#include "wire/record/blob.h"
 
 enum {
 	BUCKET_NONCE_LEN = 16, /* be64 time in ms, and 8 random bytes */

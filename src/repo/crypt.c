@@ -13,7 +13,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "base/redact.h"
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 enum {
 	SECRET_MAX = 1024,

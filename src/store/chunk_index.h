@@ -9,7 +9,7 @@
 #define TALLY_STORE_CHUNK_INDEX_H
 
 #include "store/store.h"
-#include "wire/blob.h"
+#include "wire/record/blob.h"
 
 struct chunk_record {
 	uint32_t refs;    /* occurrences in the tenant's blobs */

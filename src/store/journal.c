@@ -6,8 +6,8 @@
 
 #include <xxhash.h>
 
-#include "wire/cmd.h"
-#include "wire/entry.h"
+#include "wire/replication/cmd.h"
+#include "wire/record/entry.h"
 
 enum {
 	REVISION_FIXED_LEN = 43, /* after the length field */

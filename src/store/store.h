@@ -23,7 +23,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "store/state_hash.h"
-#include "wire/lineage.h"
+#include "wire/record/lineage.h"
 
 enum {
 	STORE_FORMAT = 9,
@@ -41,16 +41,17 @@ enum {
 };
 
 enum store_db {
-	STORE_ENTRY,   /* space, tenant, path -> entry; in the state hash */
-	STORE_TENANT,  /* name -> id and limits; in the state hash */
-	STORE_USAGE,   /* usage, counters, chunk indexes */
-	STORE_EXPIRY,  /* expiry time, entry key -> empty */
-	STORE_CHANGE,  /* revision, number -> change */
-	STORE_IDEM,    /* idempotency records and their time index */
-	STORE_LEASE,   /* sessions and their locks; in the state hash */
-	STORE_LOCK,    /* kind, ino -> locks and waits; in the state hash */
-	STORE_INODE,   /* inode number -> entry keys, except for events */
-	STORE_STAGE,   /* what a restore or an apply will set; wire/stage.h */
+	STORE_ENTRY,  /* space, tenant, path -> entry; in the state hash */
+	STORE_TENANT, /* name -> id and limits; in the state hash */
+	STORE_USAGE,  /* usage, counters, chunk indexes */
+	STORE_EXPIRY, /* expiry time, entry key -> empty */
+	STORE_CHANGE, /* revision, number -> change */
+	STORE_IDEM,   /* idempotency records and their time index */
+	STORE_LEASE,  /* sessions and their locks; in the state hash */
+	STORE_LOCK,   /* kind, ino -> locks and waits; in the state hash */
+	STORE_INODE,  /* inode number -> entry keys, except for events */
+	STORE_STAGE, /* what a restore or an apply will set; wire/record/stage.h
+		      */
 	STORE_HISTORY, /* tenant, revision -> change; see fsm/history/history.h
 			*/
 	STORE_VERSION, /* entry key -> its changes; see history_index.h */
@@ -246,7 +247,8 @@ static inline uint64_t store_ancestor_last(
 	return get_le64(a->items[i] + STORE_CLUSTER_ID_LEN);
 }
 
-/* --- the lineage (wire/lineage.h). A loaded store begins with an empty one. */
+/* --- the lineage (wire/record/lineage.h). A loaded store begins with an empty
+ * one. */
 
 /* Record that the write transaction t has executed the entry at. */
 int store_lineage_add(

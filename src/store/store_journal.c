@@ -13,7 +13,7 @@
 #include <sys/mman.h>
 
 #include "store/journal.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 enum {
 	JOURNAL_TAG = 'J',

@@ -9,7 +9,7 @@
 
 #include "base/mem.h"
 #include "store/chunk_index.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 #include "wire/path.h"
 
 /* For one transaction, with partly filled pages and derived databases. */

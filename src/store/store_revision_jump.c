@@ -9,10 +9,10 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "wire/cmd.h"
-#include "wire/entry.h"
-#include "wire/history.h"
-#include "wire/topic.h"
+#include "wire/replication/cmd.h"
+#include "wire/record/entry.h"
+#include "wire/record/history.h"
+#include "wire/record/topic.h"
 
 /* The jump is a fixed minimum plus, for each microsecond since the last
  * surviving operation, more than a cluster can consume in that time. The time

@@ -12,7 +12,7 @@
 #include "store/salvage.h"
 
 #include "store/store_priv.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 struct copier {
 	struct store_salvage *result;

@@ -7,7 +7,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "wire/cmd.h"
+#include "wire/replication/cmd.h"
 
 /* Recomputed totals. */
 struct totals {

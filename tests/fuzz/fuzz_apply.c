@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "lib/audit.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -2,7 +2,7 @@
 /* Log entries, commands and results must be rejected or round-trip exactly. */
 #include <config.h>
 
-#include "wire/cmd.h"
+#include "wire/replication/cmd.h"
 
 #include <stdlib.h>
 #include <string.h>

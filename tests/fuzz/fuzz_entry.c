@@ -3,8 +3,8 @@
  * exactly. Extended attributes must stay sorted. */
 #include <config.h>
 
-#include "wire/entry.h"
-#include "wire/lock.h"
+#include "wire/record/entry.h"
+#include "wire/record/lock.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -12,10 +12,10 @@
 #include "fsm/fsm.h"
 #include "fsm/tenant/tenant.h"
 #include "fsm/undo/undo.h"
-#include "wire/chunk_patch.h"
-#include "wire/event.h"
-#include "wire/head.h"
-#include "wire/history.h"
+#include "wire/record/chunk_patch.h"
+#include "wire/api/event.h"
+#include "wire/record/head.h"
+#include "wire/record/history.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -5,7 +5,7 @@
 
 #include "daemon/api/args.h"
 
-#include "wire/json.h"
+#include "wire/api/json.h"
 #include "wire/path.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

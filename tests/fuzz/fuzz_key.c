@@ -2,7 +2,7 @@
 /* API keys and their records must be rejected or round-trip. */
 #include <config.h>
 
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 #include <string.h>
 

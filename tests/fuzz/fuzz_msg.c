@@ -5,7 +5,7 @@
  */
 #include <config.h>
 
-#include "wire/msg.h"
+#include "wire/replication/msg.h"
 
 #include <string.h>
 

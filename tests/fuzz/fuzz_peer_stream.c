@@ -2,7 +2,7 @@
 /* Hellos and message headers from an authenticated peer. */
 #include <config.h>
 
-#include "wire/peer_stream.h"
+#include "wire/replication/peer_stream.h"
 
 #include <string.h>
 

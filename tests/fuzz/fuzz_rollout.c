@@ -2,7 +2,7 @@
 /* The records of rollouts and reports must be rejected or round-trip. */
 #include <config.h>
 
-#include "wire/rollout.h"
+#include "wire/record/rollout.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -12,7 +12,7 @@
 
 #include "base/mem.h"
 #include "lib/run.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 enum {
 	APPLIER_KEYS = 1000,

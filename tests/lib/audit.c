@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "fsm/fsm.h"
 #include "fsm/query.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 #include "wire/path.h"
 
 enum {

@@ -10,8 +10,8 @@
 #include "fsm/fsm.h"
 #include "fsm/query.h"
 #include "store/store.h"
-#include "wire/cmd.h"
-#include "wire/entry.h"
+#include "wire/replication/cmd.h"
+#include "wire/record/entry.h"
 
 struct tfsm {
 	char *dir;

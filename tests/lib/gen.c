@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "lib/run.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 void gen_init(struct gen *g, uint64_t seed)
 {

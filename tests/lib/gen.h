@@ -7,7 +7,7 @@
 #ifndef TALLY_TESTS_GEN_H
 #define TALLY_TESTS_GEN_H
 
-#include "wire/cmd.h"
+#include "wire/replication/cmd.h"
 
 enum { GEN_VALUE_MAX = 40, GEN_PATH_MAX = 16 };
 

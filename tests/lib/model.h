@@ -7,8 +7,8 @@
 #define TALLY_TESTS_MODEL_H
 
 #include "lib/gen.h"
-#include "wire/cmd.h"
-#include "wire/entry.h"
+#include "wire/replication/cmd.h"
+#include "wire/record/entry.h"
 #include "wire/path.h"
 
 enum {

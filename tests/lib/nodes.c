@@ -22,7 +22,7 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/reserve.h"
 #include "lib/test_clock.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 enum { NODES_MIB = 1 << 20, NODES_PIN_MS = 500, NODES_POOL = 4 };
 

@@ -10,7 +10,7 @@
 
 #include "base/file.h"
 #include "lib/run.h"
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 static void run(struct tfsm *f, enum tally_space space, struct cmd op)
 {

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The traits of a command in wire/cmd_table.h determine its shared members, and
- * a function in the table below adds its payload. There are few names, so that
- * commands interact, but every blob has new contents, so that a chunk which one
- * copy overlooks is not supplied by another blob. */
+/* The traits of a command in wire/replication/cmd_table.h determine its shared
+ * members, and a function in the table below adds its payload. There are few
+ * names, so that commands interact, but every blob has new contents, so that a
+ * chunk which one copy overlooks is not supplied by another blob. */
 #include <config.h>
 
 #include "lib/workload.h"
@@ -11,8 +11,8 @@
 
 #include "fsm/undo/undo.h"
 #include "repo/restore/diff.h"
-#include "wire/api_key.h"
-#include "wire/head.h"
+#include "wire/record/api_key.h"
+#include "wire/record/head.h"
 
 enum {
 	TYPES_MAX = 256,
@@ -24,7 +24,7 @@ enum {
 
 static const enum cmd_type types[] = {
 #define X(type, number, name, function, traits) type,
-#include "wire/cmd_table.h"
+#include "wire/replication/cmd_table.h"
 #undef X
 };
 

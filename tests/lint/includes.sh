@@ -27,7 +27,7 @@ awk '
 			reject("allowed only in " users)
 	}
 	BEGIN {
-		order("src", "base wire store fsm blob object repo audit offline client libtally mirror cli")
+		order("src", "base wire diff store fsm blob object repo audit offline client libtally mirror cli")
 		order("daemon", "util metrics conf http transport apply consensus " \
 		    "snapshot cluster blob repair service recovery status api ui handlers")
 		order("fs", "util supervisor rpc core kv blob lock virtual fuse")
@@ -36,6 +36,10 @@ awk '
 	{
 		split($0, part, /[<">]/)
 		header = part[2]
+		if (FILENAME ~ /^src\/wire\//) {
+			restrict("wire/api/", "src/wire/api/")
+			restrict("wire/replication/", "src/wire/(replication|api)/")
+		}
 		restrict("lmdb[.]h", "src/store/")
 		restrict("raft[./]", "daemon/consensus/|src/offline/")
 		restrict("uv[.]h", "daemon/")

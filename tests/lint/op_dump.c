@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "base/json_writer.h"
-#include "wire/op.h"
+#include "wire/api/op.h"
 
 static struct json_writer w;
 

@@ -9,7 +9,7 @@
 
 #include "base/mem.h"
 #include "fsm/query.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 /* Each client sequentially increments its counter or creates a new key. Without
  * a response it retries at the current leader with the same idempotency key. */

@@ -161,15 +161,15 @@ check_PROGRAMS += \
 	tests/unit/src/store/test_store_records \
 	tests/unit/src/store/test_store_salvage \
 	tests/unit/src/store/test_store_swap \
-	tests/unit/src/wire/test_cmd \
-	tests/unit/src/wire/test_entry \
-	tests/unit/src/wire/test_peer_stream \
-	tests/unit/src/wire/test_point \
-	tests/unit/src/wire/test_history_author \
-	tests/unit/src/wire/test_json \
-	tests/unit/src/wire/test_lineage \
-	tests/unit/src/wire/test_lock \
-	tests/unit/src/wire/test_msg \
+	tests/unit/src/wire/replication/test_cmd \
+	tests/unit/src/wire/record/test_entry \
+	tests/unit/src/wire/replication/test_peer_stream \
+	tests/unit/src/wire/api/test_point \
+	tests/unit/src/wire/api/test_history_author \
+	tests/unit/src/wire/api/test_json \
+	tests/unit/src/wire/record/test_lineage \
+	tests/unit/src/wire/record/test_lock \
+	tests/unit/src/wire/replication/test_msg \
 	tests/unit/src/wire/test_path \
 	$(END)
 

@@ -32,7 +32,7 @@ async function* readBackwards(list, {since_revision: after, until_revision: unti
   }
 }
 
-// A name as the CLI prints and accepts it; see src/wire/name.h.
+// A name as the CLI prints and accepts it; see src/wire/api/name.h.
 function showName(space, path) {
   const name = showPath(path);
   return space === 'keys' && !/^([-{#]|(keys|blobs|cache)(\/|$))/.test(name) ? name : `/${space}/${name}`;

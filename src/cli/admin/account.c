@@ -11,8 +11,8 @@
 #include "base/mem.h"
 #include "base/redact.h"
 #include "cli/backup/restore.h"
-#include "wire/api_key.h"
-#include "wire/units.h"
+#include "wire/record/api_key.h"
+#include "wire/api/units.h"
 
 enum { KEY_ID_DIGITS = 2 * APIKEY_ID_LEN, KEYS_PAGE = 10000 };
 

@@ -13,7 +13,7 @@
 
 #include "base/mem.h"
 #include "base/thread.h"
-#include "wire/units.h"
+#include "wire/api/units.h"
 
 enum {
 	BENCH_KEYS = 1000,

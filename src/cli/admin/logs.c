@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "wire/log_page.h"
+#include "wire/api/log_page.h"
 
 enum { POLL_MS = 250 };
 

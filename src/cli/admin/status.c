@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "wire/units.h"
+#include "wire/api/units.h"
 
 enum { LABEL_COLUMNS = 10, LINE_COLUMNS = 79 };
 

@@ -9,9 +9,9 @@
 #include "base/file.h"
 #include "cli/tree/bulk.h"
 #include "cli/backup/location.h"
-#include "wire/api_key.h"
-#include "wire/cmd.h"
-#include "wire/entry.h"
+#include "wire/record/api_key.h"
+#include "wire/replication/cmd.h"
+#include "wire/record/entry.h"
 
 int cli_archive_status(struct cli *c)
 {
@@ -197,7 +197,7 @@ static const char *command_name(uint8_t command)
 #define X(type, number, name, function, traits)                                \
 	case type:                                                             \
 		return name;
-#include "wire/cmd_table.h"
+#include "wire/replication/cmd_table.h"
 #undef X
 	default:
 		return "unknown";

@@ -11,7 +11,7 @@
 #include "cli/columns.h"
 #include "cli/backup/location.h"
 #include "repo/snapshot/snapshot.h"
-#include "wire/point.h"
+#include "wire/api/point.h"
 
 const char *cli_backup_name(const char *word)
 {

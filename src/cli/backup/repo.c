@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "base/thread.h"
-#include "wire/point.h"
+#include "wire/api/point.h"
 
 enum { PROGRESS_MS = 500, CLUSTER_DIGITS_MIN = 8 };
 

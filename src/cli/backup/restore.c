@@ -19,7 +19,7 @@
 #include "cli/backup/restore.h"
 #include "object/backend.h"
 #include "repo/restore/restore.h"
-#include "wire/point.h"
+#include "wire/api/point.h"
 
 /* A read-only object store whose objects are named ID/data. */
 struct daemon_store {

@@ -15,7 +15,7 @@
 
 #include "base/file.h"
 #include "base/mem.h"
-#include "wire/blob.h"
+#include "wire/record/blob.h"
 #include "wire/path.h"
 
 enum {

@@ -12,7 +12,7 @@
 
 #include "cli/backup/restore.h"
 #include "wire/path.h"
-#include "wire/point.h"
+#include "wire/api/point.h"
 
 /* The exit statuses of diff(1). */
 enum { DIFF_DIFFERENT = 1, DIFF_TROUBLE = 2 };

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "wire/units.h"
+#include "wire/api/units.h"
 
 static void print_size(const char *label, const cJSON *json)
 {

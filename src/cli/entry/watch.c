@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "wire/json.h"
+#include "wire/api/json.h"
 #include "wire/path.h"
 
 enum { WATCH_EVENT_MAX = 16 << 20, WATCH_PAGE = 1000 };

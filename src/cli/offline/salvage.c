@@ -22,7 +22,7 @@
 #include "base/file.h"
 #include "offline/salvage.h"
 #include "base/mem.h"
-#include "wire/cmd.h"
+#include "wire/replication/cmd.h"
 
 enum { SALVAGE_PRINT_MAX = 100, SALVAGE_DIR_NAME_MAX = 48 };
 

@@ -16,8 +16,8 @@
 
 #include "base/mem.h"
 #include "cli/backup/restore.h"
-#include "wire/pair.h"
-#include "wire/stage.h"
+#include "diff/pair.h"
+#include "wire/record/stage.h"
 
 enum { DIGEST_DIGITS = 2 * STAGE_DIGEST_LEN };
 

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/text.h"
-#include "wire/json.h"
+#include "wire/api/json.h"
 
 int dump_sequence_add(struct dump_sequence *s, const struct dump_record *r,
     struct tally_errmsg *msg)

@@ -7,7 +7,7 @@
 
 #include <stdio.h>
 
-#include "wire/dump.h"
+#include "wire/api/dump.h"
 
 /* Checks the order of records. Zero it before the first one. */
 struct dump_sequence {

@@ -11,7 +11,7 @@
 
 #include "base/duration.h"
 #include "mirror/fetch.h"
-#include "wire/rollout.h"
+#include "wire/record/rollout.h"
 
 enum {
 	WAIT_DEFAULT_S = 600,

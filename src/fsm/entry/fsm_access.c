@@ -14,7 +14,7 @@
 #include "fsm/fsm_priv.h"
 #include "fsm/query.h"
 #include "base/clock.h"
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 int query_check_mode(
     const struct cmd_caller *caller, const struct tally_attr *a, unsigned want)

@@ -25,7 +25,7 @@
 #include <sys/param.h>
 
 #include "store/chunk_index.h"
-#include "wire/chunk_patch.h"
+#include "wire/record/chunk_patch.h"
 
 enum { PATCH_WEIGHT = 256 }; /* of the lookup, in bytes */
 

@@ -32,7 +32,7 @@
 
 #include "fsm/history/history_index.h"
 #include "store/store.h"
-#include "wire/history.h"
+#include "wire/record/history.h"
 
 /* --- the window */
 

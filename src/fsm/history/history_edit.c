@@ -11,8 +11,8 @@
 #include <string.h>
 #include <sys/param.h>
 
-#include "wire/cmd.h"
-#include "wire/history_author.h"
+#include "wire/replication/cmd.h"
+#include "wire/api/history_author.h"
 
 /* The longest intervals between two changes that belong together. */
 enum {

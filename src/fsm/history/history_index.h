@@ -20,7 +20,7 @@
 #define TALLY_FSM_HISTORY_INDEX_H
 
 #include "store/store.h"
-#include "wire/history.h"
+#include "wire/record/history.h"
 
 /* A cursor over paths, and over the versions of the path at which it is. Any
  * modification of the store invalidates that position. */

@@ -8,7 +8,7 @@
 #include <sys/param.h>
 
 #include "fsm/fsm_priv.h"
-#include "wire/chunk_patch.h"
+#include "wire/record/chunk_patch.h"
 
 int history_state_get(struct store_txn *t, struct history_state *out)
 {

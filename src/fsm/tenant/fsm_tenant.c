@@ -3,7 +3,7 @@
 
 #include "fsm/fsm_priv.h"
 
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 #include "wire/path.h"
 
 /* Tenant records (see doc/dev/FORMAT.md), their creation and their limits. */

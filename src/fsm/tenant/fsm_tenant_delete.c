@@ -11,7 +11,7 @@
 #include <sodium.h>
 #include <string.h>
 
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 static const struct tally_bytes none = {NULL, 0};
 

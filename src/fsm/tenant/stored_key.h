@@ -7,7 +7,7 @@
 #define TALLY_FSM_STORED_KEY_H
 
 #include "fsm/query.h"
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 enum key_state { KEY_ACTIVE, KEY_DISABLED, KEY_REVOKED };
 

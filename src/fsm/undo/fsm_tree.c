@@ -3,8 +3,8 @@
  * the archive replace a tree under one revision.
  *
  * The proposer reads the tree with its digest, and sends the differences as the
- * items of wire/stage.h. They precede the commit as numbered *parts*, which are
- * stored in STORE_STAGE under a header:
+ * items of wire/record/stage.h. They precede the commit as numbered *parts*,
+ * which are stored in STORE_STAGE under a header:
  *
  *     absent -> staged (part 0, 1, ...) -> committed, discarded or expired
  *

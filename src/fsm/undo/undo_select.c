@@ -9,7 +9,7 @@
 #include <sys/param.h>
 
 #include "base/mem.h"
-#include "wire/history_author.h"
+#include "wire/api/history_author.h"
 
 /* Beyond this many changes, a restore reads each path's index instead. */
 enum { RESTORE_FIND_MAX = 65536 };

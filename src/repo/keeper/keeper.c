@@ -20,7 +20,7 @@
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/journal/segment_priv.h"
 #include "repo/snapshot/snapshot.h"
-#include "wire/cmd.h"
+#include "wire/replication/cmd.h"
 
 enum {
 	PASS_MS = 60000, /* between passes, unless the limits are tighter */

@@ -7,7 +7,7 @@
 #define TALLY_REPO_DIFF_H
 
 #include "store/store.h"
-#include "wire/stage.h"
+#include "wire/record/stage.h"
 
 /* Added to the point's ID of a tenant that the live store does not have yet, so
  * that its entries can be planned before it is created. */

@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "blob/chunk.h"
 #include "repo/repo.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 struct build {
 	struct recovery_point *point;

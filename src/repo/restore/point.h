@@ -11,7 +11,7 @@
 #include "base/clock.h"
 #include "base/job_progress.h"
 #include "store/store.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 /* The subdirectory of a materialized point that holds its chunks. */
 #define RECOVERY_BLOBS "blobs"

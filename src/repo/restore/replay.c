@@ -20,7 +20,7 @@
 #include "repo/object_priv.h"
 #include "repo/snapshot/snapshot.h"
 #include "repo/restore/sorter.h"
-#include "wire/cmd.h"
+#include "wire/replication/cmd.h"
 
 enum {
 	REPLAY_RUN_BYTES = 16 << 20,

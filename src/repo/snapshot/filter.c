@@ -5,8 +5,8 @@
 #include "repo/snapshot/filter.h"
 
 #include "fsm/tenant/tenant.h"
-#include "wire/api_key.h"
-#include "wire/entry.h"
+#include "wire/record/api_key.h"
+#include "wire/record/entry.h"
 
 static bool accepts_tenant(
     struct record_filter *f, struct tally_bytes name, struct tally_bytes value)

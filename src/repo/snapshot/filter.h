@@ -7,7 +7,7 @@
 #define TALLY_REPO_FILTER_H
 
 #include "store/store.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 /* Initialize tenant and prefix, and zero the rest. */
 struct record_filter {

@@ -21,7 +21,7 @@
 #include "repo/lock.h"
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/tar/tar.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 enum {
 	PAGE_BYTES_MIN = 256 << 10,

@@ -13,7 +13,7 @@
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/apply/change_buffer.h"
-#include "wire/entry.h"
+#include "wire/record/entry.h"
 
 /* Tests of the apply thread: hashes, flushes and snapshot installation. */
 

@@ -3,7 +3,7 @@
 
 #include "lib/run.h"
 #include "daemon/metrics/metrics.h"
-#include "wire/op.h"
+#include "wire/api/op.h"
 
 #include <cjson/cJSON.h>
 

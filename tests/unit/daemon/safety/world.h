@@ -11,7 +11,7 @@
 #define TALLY_TESTS_SAFETY_WORLD_H
 
 #include "daemon/util/restart.h"
-#include "wire/msg.h"
+#include "wire/replication/msg.h"
 
 enum { NODES = 3, LOG_MAX = 48, MEMBERS_MAX = 6, CONFIGS_MAX = 48 };
 

@@ -6,7 +6,7 @@
 #include "base/duration.h"
 #include "daemon/status/status.h"
 #include "daemon/util/alarm.h"
-#include "wire/units.h"
+#include "wire/api/units.h"
 
 /* Every figure is at its threshold, but not above. */
 static const struct verdict_load limit = {.name = "n1",

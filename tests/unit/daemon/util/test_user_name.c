@@ -5,7 +5,7 @@
 #include "lib/run.h"
 
 #include "daemon/util/user_name.h"
-#include "wire/history_author.h"
+#include "wire/api/history_author.h"
 
 static bool finds(const char *pattern, uint32_t uid, const char *name)
 {

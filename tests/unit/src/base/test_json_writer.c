@@ -7,7 +7,7 @@
 #include <math.h>
 
 #include "base/text.h"
-#include "wire/json.h"
+#include "wire/api/json.h"
 
 static struct tally_buf buf;
 static struct json_writer w;

@@ -5,7 +5,7 @@
 #include "lib/fsm.h"
 #include "lib/run.h"
 #include "lib/trial.h"
-#include "wire/lock.h"
+#include "wire/record/lock.h"
 
 static struct tfsm f;
 static const struct cmd_caller user = {.flags = CMD_CALLER_UNPRIVILEGED |

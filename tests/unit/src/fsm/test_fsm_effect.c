@@ -256,7 +256,7 @@ START_TEST(every_command_that_writes_reserves_something)
 {
 	static const enum cmd_type types[] = {
 #define X(type, number, name, function, traits) type,
-#include "wire/cmd_table.h"
+#include "wire/replication/cmd_table.h"
 #undef X
 	};
 

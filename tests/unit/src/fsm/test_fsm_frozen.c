@@ -22,7 +22,7 @@ enum { NODES = 3, TYPES_MAX = 256, MAP_BYTES = 1 << 28 };
 
 static const enum cmd_type types[] = {
 #define X(type, number, name, function, traits) type,
-#include "wire/cmd_table.h"
+#include "wire/replication/cmd_table.h"
 #undef X
 };
 

@@ -5,7 +5,7 @@
 #include "lib/fsm.h"
 #include "lib/run.h"
 #include "lib/trial.h"
-#include "wire/head.h"
+#include "wire/record/head.h"
 
 static struct tfsm f;
 

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 #include "wire/path.h"
 
 static struct tfsm f;

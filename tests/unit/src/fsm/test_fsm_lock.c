@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "wire/lock.h"
+#include "wire/record/lock.h"
 
 enum { SHARED = 1 }; /* a flag of the helpers; 0 = exclusive */
 

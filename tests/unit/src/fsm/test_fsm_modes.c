@@ -7,7 +7,7 @@
 #include "lib/trial.h"
 
 #include "base/clock.h"
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 enum { USER = 1000, OTHER = 1001, GROUP = 100, FOREIGN_GROUP = 7 };
 

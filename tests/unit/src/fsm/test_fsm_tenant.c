@@ -8,7 +8,7 @@
 
 #include <stdio.h>
 
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 static struct tfsm f;
 

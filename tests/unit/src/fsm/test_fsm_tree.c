@@ -7,7 +7,7 @@
 #include "lib/trial.h"
 
 #include "fsm/undo/undo.h"
-#include "wire/stage.h"
+#include "wire/record/stage.h"
 
 enum { ID = 7, USER = 1000, GROUP = 100, EXPIRY_MS = 15 * 60 * 1000 };
 

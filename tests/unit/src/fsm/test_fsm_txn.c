@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "lib/audit.h"
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 static struct tfsm f;
 

@@ -16,7 +16,7 @@
 #include "base/clock.h"
 #include "fsm/undo/undo.h"
 #include "lib/audit.h"
-#include "wire/stage.h"
+#include "wire/record/stage.h"
 
 enum {
 	HISTORIES = 60,

@@ -3,7 +3,7 @@
  * reproduce them. */
 #include <config.h>
 
-#include "wire/chunk_patch.h"
+#include "wire/record/chunk_patch.h"
 
 #include <string.h>
 #include <sys/param.h>

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "fsm/history/history_edit.h"
-#include "wire/stage.h"
+#include "wire/record/stage.h"
 
 static struct tfsm f;
 static struct store_txn *t;

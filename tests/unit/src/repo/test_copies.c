@@ -22,8 +22,8 @@
 #include "lib/workload.h"
 #include "repo/snapshot/filter.h"
 #include "repo/tar/tar.h"
-#include "wire/dump.h"
-#include "wire/stage.h"
+#include "wire/api/dump.h"
+#include "wire/record/stage.h"
 
 enum { STEPS_MIN = 500, STEPS_MAX = 20000, BACKUPS_MAX = 12, SAMPLES = 25 };
 

@@ -8,7 +8,7 @@
 
 #include "repo/journal/segment_priv.h"
 #include "repo/restore/sorter.h"
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 enum { POINTS = 60 };
 

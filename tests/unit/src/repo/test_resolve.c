@@ -8,7 +8,7 @@
 
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/journal/segment_priv.h"
-#include "wire/op.h"
+#include "wire/api/op.h"
 
 static const uint8_t other_cluster[STORE_CLUSTER_ID_LEN] = {0xcd};
 

@@ -13,7 +13,7 @@
 #include "repo/blob_bucket.h"
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/restore/restore.h"
-#include "wire/api_key.h"
+#include "wire/record/api_key.h"
 
 enum { ROUNDS_MAX = 1000 };
 

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Encoding of API keys and their records; see doc/dev/FORMAT.md. A key is
+ * "tally_" followed by an ID and a secret in base64. The record holds the key's
+ * rights and only a hash of the secret.
+ */
+#ifndef TALLY_WIRE_RECORD_API_KEY_H
+#define TALLY_WIRE_RECORD_API_KEY_H
+
+#include <stdbool.h>
+
+#include "base/buf.h"
+#include "base/bytes.h"
+#include "base/err.h"
+
+/* The internal tenant that holds the records. */
+#define KEY_STORE_TENANT "_keys"
+
+#define KEY_REVOKED_SUFFIX ".revoked"
+#define KEY_XATTR_DISABLED "user.disabled" /* empty */
+#define KEY_XATTR_USED "user.used"         /* le64 seconds since 1970 */
+
+enum {
+	APIKEY_VERSION = 2,
+	APIKEY_ID_LEN = 8,
+	APIKEY_SECRET_LEN = 24,
+	APIKEY_HASH_LEN = 32, /* BLAKE2b-256 of the secret */
+	APIKEY_RAW_LEN = APIKEY_ID_LEN + APIKEY_SECRET_LEN,
+	APIKEY_TEXT_MAX = 64,
+	APIKEY_NAME_MAX = 128,
+	APIKEY_ALLOW_MAX = 1024,
+};
+
+enum apikey_role {
+	APIKEY_READONLY = 1,
+	APIKEY_READWRITE = 2,
+	APIKEY_ADMIN = 3
+};
+
+struct apikey_record {
+	enum apikey_role role;
+	uint8_t hash[APIKEY_HASH_LEN];
+	struct tally_bytes tenant;
+	struct tally_bytes prefix; /* paths must start with this */
+	struct tally_bytes name;   /* a label for display */
+	uint8_t
+	    parent[APIKEY_ID_LEN]; /* key that this is an alias of, or zeros */
+	struct tally_bytes allow;  /* client addresses (net.h); empty = any */
+};
+
+/* Parse a key into its ID and secret, ignoring surrounding white space and a
+ * leading "Bearer". Returns false if it is malformed. */
+bool apikey_parse(struct tally_bytes text, uint8_t raw[APIKEY_RAW_LEN]);
+void apikey_text(const uint8_t raw[APIKEY_RAW_LEN], char out[APIKEY_TEXT_MAX]);
+
+void apikey_record_encode(const struct apikey_record *k, struct tally_buf *out);
+/* Decode a record; strings in out point into in. Returns 0, TALLY_EVERSION or
+ * TALLY_ECORRUPT. */
+int apikey_record_decode(
+    struct tally_bytes in, struct apikey_record *out) TALLY_MUST_CHECK;
+
+#endif

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Computation and encoding of patches between blob chunks. */
+#include <config.h>
+
+#include "wire/record/chunk_patch.h"
+
+#include <string.h>
+#include <sys/param.h>
+
+enum {
+	EXTENT_HEAD_LEN = 8,
+	BLOCK = 32, /* the unit of comparison */
+	STRIDE = 4096,
+};
+
+/* Compare up to len bytes of data at an offset within it. */
+static bool is_same(
+    struct tally_bytes data, struct tally_bytes base, size_t at, size_t len)
+{
+	len = MIN(len, data.len - at);
+	return at + len <= base.len && !memcmp(data.p + at, base.p + at, len);
+}
+
+bool chunk_patch_make(struct tally_bytes data, struct tally_bytes base,
+    size_t max, struct tally_buf *out)
+{
+	const size_t start = out->len;
+
+	for (size_t at = 0, end; at < data.len; at = end) {
+		const size_t used = out->len - start + EXTENT_HEAD_LEN;
+
+		end = at + STRIDE;
+		if (at % STRIDE == 0 && is_same(data, base, at, STRIDE))
+			continue;
+		end = at + BLOCK;
+		if (is_same(data, base, at, BLOCK))
+			continue;
+		while (end < data.len && used + end - at <= max &&
+		       !is_same(data, base, end, BLOCK))
+			end += BLOCK;
+		end = MIN(end, data.len);
+		if (used + end - at > max) {
+			out->len = start;
+			return false;
+		}
+		tally_buf_le32(out, (uint32_t)at);
+		tally_buf_le32(out, (uint32_t)(end - at));
+		tally_buf_put(out, data.p + at, end - at);
+	}
+	return true;
+}
+
+int chunk_patch_apply(struct tally_bytes extents, uint8_t *chunk)
+{
+	struct tally_reader r = tally_reader(extents.p, extents.len);
+
+	while (r.left) {
+		const uint64_t at = rd_le32(&r);
+		const struct tally_bytes data = rd_bytes(&r, rd_le32(&r));
+
+		if (r.bad || !data.len || at + data.len > BLOB_CHUNK)
+			return TALLY_ECORRUPT;
+		memcpy(chunk + at, data.p, data.len);
+	}
+	return 0;
+}
+
+void chunk_patch_chain(struct tally_bytes extents, struct tally_buf *chain)
+{
+	tally_buf_put(chain, extents.p, extents.len);
+	tally_buf_le32(chain, (uint32_t)extents.len);
+}
+
+int chunk_patch_apply_chain(struct tally_bytes chain, uint8_t *chunk)
+{
+	int err = 0;
+
+	while (!err && chain.len) {
+		const size_t len = get_le32(chain.p + chain.len - 4);
+
+		chain.len -= 4 + len;
+		err = chunk_patch_apply(
+		    tally_bytes(chain.p + chain.len, len), chunk);
+	}
+	return err;
+}
+
+void chunk_patch_put(const struct chunk_patch *p, struct tally_buf *out)
+{
+	tally_buf_put(out, p->hash, BLOB_HASH_LEN);
+	tally_buf_put(out, p->base, BLOB_HASH_LEN);
+	tally_buf_le32(out, (uint32_t)p->extents.len);
+	tally_buf_put(out, p->extents.p, p->extents.len);
+}
+
+bool chunk_patch_take(struct tally_reader *in, struct chunk_patch *out)
+{
+	if (!in->left)
+		return false;
+	out->hash = rd_bytes(in, BLOB_HASH_LEN).p;
+	out->base = rd_bytes(in, BLOB_HASH_LEN).p;
+	out->extents = rd_bytes(in, rd_le32(in));
+	return !in->bad;
+}

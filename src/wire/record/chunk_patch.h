@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * A patch turns one blob chunk, its base, into another; see doc/dev/FORMAT.md.
+ * It is a sequence of extents, each a le32 offset, a le32 length and the bytes
+ * to write there. Bytes never move, so the patch for undoing an append is
+ * empty.
+ *
+ * The functions are pure. Encoders record failures in out->err.
+ */
+#ifndef TALLY_WIRE_RECORD_CHUNK_PATCH_H
+#define TALLY_WIRE_RECORD_CHUNK_PATCH_H
+
+#include "wire/record/blob.h"
+
+enum {
+	/* Limits for one command. */
+	CHUNK_PATCHES_MAX = 64,
+	CHUNK_PATCH_BYTES_MAX = 512 << 10,
+};
+
+/* Append the extents in which data differs from base. Returns false, and
+ * appends nothing, if they would take more than max bytes. */
+bool chunk_patch_make(struct tally_bytes data, struct tally_bytes base,
+    size_t max, struct tally_buf *out);
+/* Write the extents to chunk, which has BLOB_CHUNK bytes. Returns 0 or
+ * TALLY_ECORRUPT. The caller knows the length, and verifies the hash. */
+int chunk_patch_apply(
+    struct tally_bytes extents, uint8_t *chunk) TALLY_MUST_CHECK;
+/* Add extents to a chain in memory, which is then applied in reverse order. */
+void chunk_patch_chain(struct tally_bytes extents, struct tally_buf *chain);
+int chunk_patch_apply_chain(
+    struct tally_bytes chain, uint8_t *chunk) TALLY_MUST_CHECK;
+
+/* An item of cmd_set.patches. */
+struct chunk_patch {
+	const uint8_t *hash; /* of the result */
+	const uint8_t *base;
+	struct tally_bytes extents;
+};
+
+void chunk_patch_put(const struct chunk_patch *p, struct tally_buf *out);
+/* Consume an item. Returns false at the end of the input, or if it is cut. */
+bool chunk_patch_take(struct tally_reader *in, struct chunk_patch *out);
+
+#endif

@@ -1,0 +1,111 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Encoding of session and lock records; see doc/dev/FORMAT.md.
+ *
+ * A session owns the locks of one client and lasts as long as its lease is
+ * renewed. A grant is a held lock and has a fencing number. A wait is a queued
+ * request; waits follow the grants in a file's record.
+ */
+#ifndef TALLY_WIRE_RECORD_LOCK_H
+#define TALLY_WIRE_RECORD_LOCK_H
+
+#include "base/buf.h"
+#include "base/bytes.h"
+#include "base/err.h"
+
+enum {
+	LOCK_VERSION = 1,
+	/* Only for a revoked session, and for locks of which one has a name. */
+	LOCK_VERSION_EXTENDED = 2,
+	LOCK_NAME_MAX = 64, /* of a session */
+	LOCK_SESSION_KEY_LEN = 8,
+	LOCK_HELD_KEY_LEN = 17,
+	LOCK_KEY_LEN = 9,
+	LOCK_EXPIRED_TAG = 'x', /* first byte of such keys in STORE_USAGE */
+	LOCK_HEAD_LEN = 8,
+	LOCK_ENTRY_LEN = 56,
+	LOCK_ENTRY_EXTENDED_LEN = 64,
+};
+
+static const uint64_t LOCK_END = INT64_MAX; /* largest byte offset */
+
+enum lock_kind { LOCK_FLOCK = 1, LOCK_POSIX = 2 };
+enum lock_type { LOCK_SHARED = 1, LOCK_EXCLUSIVE = 2 };
+
+struct lock_session {
+	uint64_t id;
+	uint32_t ttl_ms;
+	uint32_t uid;    /* owner */
+	uint32_t tenant; /* tenant ID */
+	uint32_t held;   /* grants and waits */
+	uint64_t renewals;
+	uint64_t grants;  /* number of waits granted so far */
+	uint64_t changes; /* number of successful lock and unlock commands */
+	struct tally_bytes name; /* a label for display */
+	/* It can neither be renewed nor pass a fence. Its locks block others
+	 * until it is closed or expires, so the holder has time to stop. */
+	bool is_revoked;
+};
+
+struct lock_entry {
+	uint64_t session;
+	uint64_t owner;
+	uint64_t start;
+	uint64_t end;   /* inclusive */
+	uint64_t fence; /* 0 = waiting */
+	uint64_t wait;  /* request number, chosen by the client */
+	uint32_t pid;
+	enum lock_type type;
+	uint64_t name_hash; /* of the path, if it was taken by name; else 0 */
+};
+
+struct lock_counts {
+	uint64_t sessions;
+	uint64_t locks;
+	uint64_t waits;
+};
+
+/* Build database keys in buf. STORE_LEASE holds sessions (with the global
+ * counts under session 0) and a le32 lock count per session and file.
+ * STORE_LOCK holds the locks of each file. */
+struct tally_bytes lock_session_key(
+    uint8_t buf[LOCK_SESSION_KEY_LEN], uint64_t session);
+struct tally_bytes lock_held_key(uint8_t buf[LOCK_HELD_KEY_LEN],
+    uint64_t session, enum lock_kind kind, uint64_t ino);
+struct tally_bytes lock_key(
+    uint8_t buf[LOCK_KEY_LEN], enum lock_kind kind, uint64_t ino);
+
+/* Encoders append to out. Decoders return 0, TALLY_EVERSION or TALLY_ECORRUPT;
+ * decoded strings point into in. */
+void lock_session_encode(const struct lock_session *s, struct tally_buf *out);
+int lock_session_decode(struct tally_bytes key, struct tally_bytes in,
+    struct lock_session *out) TALLY_MUST_CHECK;
+void lock_entries_encode(
+    const struct lock_entry *e, uint32_t n, struct tally_buf *out);
+/* Decode at most max entries into out. */
+int lock_entries_decode(struct tally_bytes in, struct lock_entry *out,
+    uint32_t max, uint32_t *out_n) TALLY_MUST_CHECK;
+void lock_counts_encode(const struct lock_counts *c, struct tally_buf *out);
+int lock_counts_decode(
+    struct tally_bytes in, struct lock_counts *out) TALLY_MUST_CHECK;
+
+static inline bool lock_same_owner(
+    const struct lock_entry *a, const struct lock_entry *b)
+{
+	return a->session == b->session && a->owner == b->owner;
+}
+
+static inline bool lock_overlaps(
+    const struct lock_entry *a, const struct lock_entry *b)
+{
+	return a->start <= b->end && b->start <= a->end;
+}
+
+static inline bool lock_conflicts(
+    const struct lock_entry *a, const struct lock_entry *b)
+{
+	return !lock_same_owner(a, b) && lock_overlaps(a, b) &&
+	       (a->type == LOCK_EXCLUSIVE || b->type == LOCK_EXCLUSIVE);
+}
+
+#endif

@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Records of sessions and locks. */
+#include <config.h>
+
+#include "wire/record/lock.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/run.h"
+
+static struct tally_buf b;
+
+static void on_open(void)
+{
+	tally_buf_init(&b, 1 << 20);
+}
+
+static void on_close(void)
+{
+	tally_buf_fini(&b);
+}
+
+START_TEST(a_session_is_as_documented)
+{
+	struct lock_session s = {.id = 0x0102030405060708,
+	    .ttl_ms = 0x11121314,
+	    .uid = 0x21222324,
+	    .tenant = 0x31323334,
+	    .held = 0x41424344,
+	    .renewals = 0x5152535455565758,
+	    .grants = 0x6162636465666768,
+	    .changes = 0x7172737475767778,
+	    .name = tally_bytes_str("host /mnt")};
+	uint8_t key[LOCK_SESSION_KEY_LEN];
+	struct tally_bytes k = lock_session_key(key, s.id);
+	struct lock_session d;
+
+	lock_session_encode(&s, &b);
+	run_golden("session-1.bin", b.p, b.len);
+	ck_assert_int_eq(lock_session_decode(k, tally_buf_bytes(&b), &d), 0);
+	ck_assert_uint_eq(d.id, s.id);
+	ck_assert_uint_eq(d.ttl_ms, s.ttl_ms);
+	ck_assert_uint_eq(d.uid, s.uid);
+	ck_assert_uint_eq(d.tenant, s.tenant);
+	ck_assert_uint_eq(d.held, s.held);
+	ck_assert_uint_eq(d.renewals, s.renewals);
+	ck_assert_uint_eq(d.grants, s.grants);
+	ck_assert_uint_eq(d.changes, s.changes);
+	ck_assert(tally_bytes_eq(d.name, s.name));
+	for (size_t n = 0; n < b.len; n++)
+		ck_assert_int_eq(
+		    lock_session_decode(k, tally_bytes(b.p, n), &d),
+		    TALLY_ECORRUPT);
+	k.len--;
+	ck_assert_int_eq(
+	    lock_session_decode(k, tally_buf_bytes(&b), &d), TALLY_ECORRUPT);
+	k.len++;
+	ck_assert(!d.is_revoked);
+	s.is_revoked = true;
+	tally_buf_reset(&b);
+	lock_session_encode(&s, &b);
+	run_golden("session-2.bin", b.p, b.len);
+	ck_assert_int_eq(lock_session_decode(k, tally_buf_bytes(&b), &d), 0);
+	ck_assert(d.is_revoked);
+	b.p[0] = LOCK_VERSION_EXTENDED + 1;
+	ck_assert_int_eq(
+	    lock_session_decode(k, tally_buf_bytes(&b), &d), TALLY_EVERSION);
+}
+END_TEST
+
+static int entries_with(size_t at, uint8_t byte)
+{
+	struct lock_entry d[4];
+	uint8_t was = b.p[at];
+	uint32_t n;
+	int err;
+
+	b.p[at] = byte;
+	err = lock_entries_decode(tally_buf_bytes(&b), d, 4, &n);
+	b.p[at] = was;
+	return err;
+}
+
+START_TEST(locks_are_as_documented)
+{
+	struct lock_entry e[2] = {{.session = 1,
+				      .owner = 0x1112131415161718,
+				      .end = LOCK_END,
+				      .fence = 0x2122232425262728,
+				      .pid = 0x31323334,
+				      .type = LOCK_SHARED},
+	    {.session = 2,
+		.owner = 3,
+		.start = 4,
+		.end = 5,
+		.wait = 0x4142434445464748,
+		.type = LOCK_EXCLUSIVE}};
+	struct lock_entry d[2];
+	uint32_t n = 0;
+
+	lock_entries_encode(e, 2, &b);
+	ck_assert_uint_eq(b.len, LOCK_HEAD_LEN + 2 * LOCK_ENTRY_LEN);
+	run_golden("locks-1.bin", b.p, b.len);
+	ck_assert_int_eq(lock_entries_decode(tally_buf_bytes(&b), d, 2, &n), 0);
+	ck_assert_uint_eq(n, 2);
+	ck_assert_int_eq(memcmp(e, d, sizeof(e)), 0);
+	for (size_t len = 0; len < b.len; len++)
+		ck_assert_int_eq(
+		    lock_entries_decode(tally_bytes(b.p, len), d, 2, &n),
+		    TALLY_ECORRUPT);
+	ck_assert_int_eq(
+	    lock_entries_decode(tally_buf_bytes(&b), d, 1, &n), TALLY_ECORRUPT);
+	ck_assert_int_eq(
+	    entries_with(0, LOCK_VERSION_EXTENDED + 1), TALLY_EVERSION);
+	ck_assert_int_eq(entries_with(1, 1), TALLY_EVERSION);
+	/* A bad type, an inverted range, and a grant after a wait. */
+	ck_assert_int_eq(entries_with(LOCK_HEAD_LEN + 52, 3), TALLY_ECORRUPT);
+	ck_assert_int_eq(entries_with(LOCK_HEAD_LEN + LOCK_ENTRY_LEN + 16, 6),
+	    TALLY_ECORRUPT);
+	memset(b.p + LOCK_HEAD_LEN + 32, 0, 8);
+	ck_assert_int_eq(entries_with(0, LOCK_VERSION), 0);
+	ck_assert_int_eq(entries_with(LOCK_HEAD_LEN + LOCK_ENTRY_LEN + 32, 1),
+	    TALLY_ECORRUPT);
+	e[1].name_hash = 0x5152535455565759;
+	tally_buf_reset(&b);
+	lock_entries_encode(e, 2, &b);
+	run_golden("locks-2.bin", b.p, b.len);
+	ck_assert_int_eq(lock_entries_decode(tally_buf_bytes(&b), d, 2, &n), 0);
+	ck_assert_int_eq(memcmp(e, d, sizeof(e)), 0);
+}
+END_TEST
+
+START_TEST(counts_read_back)
+{
+	struct lock_counts c = {1, 2, 3}, d;
+
+	lock_counts_encode(&c, &b);
+	run_golden("lock-counts-1.bin", b.p, b.len);
+	ck_assert_int_eq(lock_counts_decode(tally_buf_bytes(&b), &d), 0);
+	ck_assert_int_eq(memcmp(&c, &d, sizeof(c)), 0);
+	for (size_t n = 0; n < b.len; n++)
+		ck_assert_int_eq(lock_counts_decode(tally_bytes(b.p, n), &d),
+		    TALLY_ECORRUPT);
+}
+END_TEST
+
+static struct lock_entry held(
+    uint64_t session, uint64_t start, uint64_t end, enum lock_type type)
+{
+	return (struct lock_entry){
+	    .session = session, .start = start, .end = end, .type = type};
+}
+
+START_TEST(overlapping_locks_conflict)
+{
+	struct lock_entry a = held(1, 10, 19, LOCK_EXCLUSIVE);
+	struct lock_entry s = held(1, 10, 19, LOCK_SHARED);
+	struct lock_entry o;
+
+	o = held(2, 0, 9, LOCK_EXCLUSIVE);
+	ck_assert(!lock_conflicts(&a, &o));
+	o = held(2, 20, LOCK_END, LOCK_EXCLUSIVE);
+	ck_assert(!lock_conflicts(&a, &o));
+	o = held(2, 19, 19, LOCK_SHARED);
+	ck_assert(lock_conflicts(&a, &o) && lock_conflicts(&o, &a));
+	ck_assert(!lock_conflicts(&s, &o));
+	o = held(1, 0, LOCK_END, LOCK_EXCLUSIVE);
+	ck_assert(!lock_conflicts(&a, &o));
+	o.owner = 1;
+	ck_assert(lock_conflicts(&a, &o));
+}
+END_TEST
+
+int main(void)
+{
+	const TTest *tests[] = {a_session_is_as_documented,
+	    locks_are_as_documented, counts_read_back,
+	    overlapping_locks_conflict};
+
+	return RUN_TESTS_WITHIN("lock", on_open, on_close, tests);
+}
