@@ -4,7 +4,7 @@
 
 #include "daemon/handlers/handlers.h"
 
-#include "daemon/handlers/chunk_grant.h"
+#include "daemon/handlers/blob/chunk_grant.h"
 #include "daemon/recovery/backups.h"
 #include "daemon/service/key_use.h"
 #include "daemon/service/lease_expiry.h"

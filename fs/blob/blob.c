@@ -342,7 +342,7 @@ static int rebase(struct fs *fs, struct caller *c, struct inode *n)
 
 /* Read the chunk list, which entitles a restricted client to its chunks. A node
  * forgets that when it restarts, and other nodes learn it only later
- * (daemon/handlers/chunk_grant.h). */
+ * (daemon/handlers/blob/chunk_grant.h). */
 static int renew_grants(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct shared_buf *list = NULL;

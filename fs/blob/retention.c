@@ -13,7 +13,7 @@
 
 enum {
 	/* The first request also makes the right to read the chunks durable
-	 * (daemon/handlers/chunk_grant.h), so it is sent early. */
+	 * (daemon/handlers/blob/chunk_grant.h), so it is sent early. */
 	FIRST_MS = 1000,
 	RETRY_MS = 10000,
 	WARNING_MS = 60000, /* between warnings */

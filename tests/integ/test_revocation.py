@@ -216,7 +216,7 @@ def test_every_long_operation_is_covered():
     missing = [name for name, op in table.items() if op["long"] and name not in covered]
     assert not missing, f"add {missing} to the lists above"
     # A new kind of stream needs a row too, even if the table does not reveal it.
-    files = {path.name for path in SOURCE.glob("daemon/handlers/*.c")
+    files = {path.name for path in SOURCE.glob("daemon/handlers/**/*.c")
              if re.search(r"\b(http_stream_begin|ws_accept)\(", path.read_text())}
     assert files == {"backup_data.c", "blob_read.c", "dump.c", "stream.c"}
 

@@ -1,0 +1,232 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Blob downloads. Each chunk is verified before any of it is sent, and the next
+ * one is read only when the client has consumed it. */
+#include <config.h>
+
+#include "daemon/handlers/blob/blob.h"
+
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "base/mem.h"
+#include "daemon/api/read_barrier.h"
+
+enum {
+	DOWNLOADS_MAX = 64, /* each holds one chunk */
+	SEND_MAX = 256 << 10,
+};
+
+const struct service download_service = {.size = sizeof(unsigned)};
+
+struct download {
+	struct transfer transfer;
+	struct blob_list list; /* size 0 for a single chunk of unknown length */
+	int status;
+	bool is_past;    /* trimming may release its chunks at any time */
+	uint64_t offset; /* of the next byte to send */
+	uint64_t end;
+	uint8_t *chunk;
+	uint32_t chunk_len;
+	uint64_t chunk_end; /* offset at which the next chunk must be read */
+	struct blob_check check;
+};
+
+static struct download *download_of(struct transfer *t)
+{
+	return list_of(t, struct download, transfer);
+}
+
+static void download_fini(struct transfer *t)
+{
+	free(download_of(t)->chunk);
+}
+
+static int download_begin(struct request *r, struct download *d)
+{
+	return transfer_begin(&d->transfer, r, &download_service,
+	    SHARE_DOWNLOADS, DOWNLOADS_MAX, download_fini);
+}
+
+/* Look up the target and copy its chunk list. */
+static int find_blob(
+    struct request *r, struct tally_attr *attr, struct blob_list *out)
+{
+	struct entry e;
+	int err = request_stat(r, attr);
+
+	if (!err && attr->kind != TALLY_KIND_FILE)
+		err =
+		    attr->kind == TALLY_KIND_DIR ? TALLY_EISDIR : TALLY_ENOTREG;
+	if (!err)
+		err =
+		    query_entry(r->view.txn, &r->view.scope, r->view.path, &e);
+	return err ? err
+		   : blob_list_decode(arena_copy(&r->arena, e.value), out);
+}
+
+/* Runs on a worker. */
+static int run_load(struct blob *b, struct transfer *t)
+{
+	struct download *d = download_of(t);
+	const uint64_t i = d->offset / BLOB_CHUNK;
+	const uint8_t *hash = d->list.hashes + i * BLOB_HASH_LEN;
+	const bool reads_ahead = !t->request->view.point && !t->is_local;
+	int err;
+
+	if (!d->chunk && d->is_past && d->end - d->offset > BLOB_CHUNK)
+		blob_touch(b, &d->list);
+	if (!d->chunk && !(d->chunk = tally_try_alloc(BLOB_CHUNK)))
+		return TALLY_ENOMEM;
+	for (uint64_t k = i + 1;
+	     reads_ahead && k <= i + BLOB_READ_AHEAD && k * BLOB_CHUNK < d->end;
+	     k++)
+		blob_prefetch(b, d->list.hashes + k * BLOB_HASH_LEN);
+	err = transfer_get_chunk(b, t, hash, d->chunk, &d->chunk_len);
+	if (!err && d->list.size &&
+	    d->chunk_len != blob_chunk_len(d->list.size, i))
+		err = TALLY_ECORRUPT;
+	d->chunk_end = i * BLOB_CHUNK + d->chunk_len;
+	return err;
+}
+
+static void on_writable(struct http_req *req, void *arg);
+
+static int send_more(struct transfer *t)
+{
+	struct download *d = download_of(t);
+	struct request *r = t->request;
+	const bool is_done = d->offset == d->end || request_is_head(r);
+	size_t n;
+
+	if (!is_done && d->offset >= d->chunk_end) {
+		transfer_submit(t, BLOB_READS, run_load, send_more);
+		return 0;
+	}
+	if (!t->is_sending) {
+		t->is_sending = true;
+		http_stream_begin(r->http, d->status, REPLY_RAW,
+		    reply_headers(r), (int64_t)(d->end - d->offset));
+		http_stream_on_writable(r->http, on_writable, t);
+	}
+	if (is_done) {
+		http_stream_end(r->http);
+		return transfer_end(t, 0);
+	}
+	if (http_stream_queued(r->http) > SEND_MAX)
+		return 0;
+	n = (size_t)MIN(MIN(d->chunk_end, d->end) - d->offset, SEND_MAX);
+	http_stream_send(
+	    r->http, tally_bytes(d->chunk + d->offset % BLOB_CHUNK, n));
+	d->offset += n;
+	return 0;
+}
+
+static void on_writable(struct http_req *req, void *arg)
+{
+	struct transfer *t = arg;
+
+	(void)req;
+	if (!t->is_busy)
+		(void)send_more(t);
+}
+
+int handle_blob_get(struct request *r, const struct blob_get_args *a)
+{
+	struct download *d = arena_alloc(&r->arena, sizeof(*d));
+	struct reply_range range;
+	struct tally_attr attr;
+	int err = find_blob(r, &attr, &d->list);
+
+	(void)a;
+	if (err)
+		return err;
+	if (r->headers.has_if_match && r->headers.if_match != attr.revision)
+		return TALLY_EPRECOND;
+	reply_entry_headers(r, &attr);
+	if (reply_if_unmodified(r, &attr))
+		return 0;
+	err = reply_range(r, d->list.size, &range);
+	if (!err)
+		err = download_begin(r, d);
+	if (err)
+		return err;
+	d->status = range.status;
+	d->is_past = r->view.scope.past != NULL;
+	d->offset = range.first;
+	d->end = range.first + range.count;
+	return send_more(&d->transfer);
+}
+
+static int on_chunk_loaded(struct transfer *t)
+{
+	const struct download *d = download_of(t);
+
+	return transfer_end(
+	    t, reply_bytes(t->request, tally_bytes(d->chunk, d->chunk_len)));
+}
+
+int handle_blob_chunk_get(
+    struct request *r, const struct blob_chunk_get_args *a)
+{
+	struct download *d = arena_alloc(&r->arena, sizeof(*d));
+	uint8_t *hash = arena_alloc(&r->arena, BLOB_HASH_LEN);
+	int err;
+
+	if (!blob_unhex(tally_bytes_str(a->hash), hash))
+		return request_fail(r, TALLY_EINVAL,
+		    "\"hash\" must be %d hexadecimal digits", BLOB_HEX_LEN);
+	err = chunk_grant_check(r, tally_bytes(hash, BLOB_HASH_LEN));
+	if (!err && transfer_checks_chunks(r))
+		err = transfer_check_indexed(r, hash);
+	/* Only a miss needs a quorum: the tenant may just have stored it. */
+	if ((err == TALLY_ENOTFOUND || err == TALLY_EACCES) &&
+	    !r->view.barrier) {
+		r->msg.text[0] = '\0';
+		return read_barrier_run(r, OP_BARRIER_ALL);
+	}
+	if (err)
+		return err == TALLY_ENOTFOUND ? transfer_fail_missing(r) : err;
+	d->list = (struct blob_list){.n = 1, .hashes = hash};
+	err = download_begin(r, d);
+	if (err)
+		return err;
+	d->transfer.names_chunks = true;
+	transfer_submit(&d->transfer, BLOB_READS, run_load, on_chunk_loaded);
+	return 0;
+}
+
+/* Runs on a worker. */
+static int run_verify(struct blob *b, struct transfer *t)
+{
+	return blob_verify(b, &download_of(t)->list, &download_of(t)->check);
+}
+
+static int on_verified(struct transfer *t)
+{
+	const struct download *d = download_of(t);
+	struct json_writer *w = reply_begin(t->request);
+
+	json_u64(w, "size", d->list.size);
+	json_u64(w, "chunks", d->check.chunks);
+	json_u64(w, "damaged", d->check.corrupt);
+	json_u64(w, "repaired", d->check.repaired);
+	return transfer_end(t, reply_json(t->request));
+}
+
+int handle_blob_verify(struct request *r, const struct blob_verify_args *a)
+{
+	struct download *d = arena_alloc(&r->arena, sizeof(*d));
+	struct tally_attr attr;
+	int err = find_blob(r, &attr, &d->list);
+
+	(void)a;
+	/* It occupies a worker for the whole blob. */
+	if (!err)
+		err = request_hold(r, SHARE_VERIFICATIONS, 1, BLOB_WORKERS - 1);
+	if (!err)
+		err = download_begin(r, d);
+	if (!err)
+		transfer_submit(
+		    &d->transfer, BLOB_READS, run_verify, on_verified);
+	return err;
+}

@@ -1,0 +1,974 @@
+// SPDX-License-Identifier: Apache-2.0
+/* The steps of a revert or restore that run on a job thread; see undo.h. */
+#include <config.h>
+
+#include "daemon/handlers/history/undo.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/param.h>
+
+#include "base/log.h"
+#include "base/text.h"
+#include "daemon/api/point.h"
+#include "daemon/recovery/job_command.h"
+#include "daemon/recovery/restore.h"
+#include "daemon/recovery/undo_guard.h"
+#include "daemon/recovery/undo_preview.h"
+#include "daemon/util/cluster_clock.h"
+#include "daemon/util/user_name.h"
+#include "fsm/effect.h"
+#include "fsm/history/history_edit.h"
+#include "wire/api/name.h"
+
+struct run {
+	struct undo *undo;
+	struct cmd *cmd;
+	struct tally_errmsg *msg;
+	struct store_txn *txn;
+	struct tally_buf points; /* as the client has given them */
+	/* Of a revert: what replaces the members of the command. */
+	struct tally_buf ranges, author;
+	struct tally_buf edits; /* struct edit_name, of those in the ranges */
+	struct undo_doubt doubt;
+	struct tally_bytes given_author;
+
+	char tenant[TALLY_TENANT_MAX + 1]; /* that the client has named */
+
+	struct restore_facts facts;
+	struct undo_preview preview;
+	int refusal; /* of the preview */
+	bool has_items;
+	uint64_t first;         /* revision of the tenant's window */
+	struct tally_buf blobs; /* each a stage item: its path and chunks */
+	struct tally_buf
+	    rebuilt; /* each a tenant's name and an item of CMD_CHUNKS */
+};
+
+/* --- backups */
+
+static int find_backup(struct run *r, const char *name, struct past_backup *out)
+{
+	struct undo *u = r->undo;
+	int err = past_find_backup(u->host, name, *r->tenant ? r->tenant : NULL,
+	    &u->job.progress, out, r->msg);
+
+	if (err == TALLY_ENOTFOUND && name == u->point &&
+	    !backup_id_valid(name) && strcmp(name, "latest") != 0)
+		tally_fail_prefix(
+		    r->msg, "\"%.100s\" is not " POINT_SYNTAX, name);
+	/* Clients would repeat the request after a 503. */
+	return err == TALLY_EAGAIN || err == TALLY_ECONN ? TALLY_EIO : err;
+}
+
+static bool holds_scope(const struct run *r, const struct past_backup *b)
+{
+	const char *tenant = b->manifest.tenant;
+
+	return !*tenant ||
+	       tally_bytes_eq(tally_bytes_str(tenant), r->cmd->tenant);
+}
+
+static int find_saved(struct run *r)
+{
+	struct past_backup *b = &r->undo->saved;
+	int err = find_backup(r, r->undo->saved_name, b);
+
+	if (!err &&
+	    (b->relation != PAST_OWN || b->manifest.status != BACKUP_COMPLETE))
+		return tally_fail(r->msg, TALLY_EINVAL,
+		    "the --saved backup %s is corrupt or not from this "
+		    "cluster",
+		    b->manifest.id);
+	r->cmd->undo.saved_revision = b->manifest.state.revision;
+	return err;
+}
+
+/* --- points */
+
+/* A time resolves to a tenant's last change until then, so the state of all
+ * tenants is at the highest of these revisions. */
+struct resolution {
+	struct run *run;
+	const char *text;
+	struct resolved_point *out;
+	bool has_tenants;
+};
+
+static int on_tenant(
+    struct tally_bytes name, const struct query_holdings *h, void *arg)
+{
+	struct resolution *e = arg;
+	const struct manifest *backup = &e->run->undo->backup.manifest;
+	struct resolved_point p = {0};
+	struct query_scope s;
+	int err = query_scope(e->run->txn, TALLY_SPACE_KEYS, name, &s);
+
+	(void)h;
+	if (!err && *backup->id)
+		return point_check_backup(
+		    e->run->txn, s.tenant, &backup->state);
+	if (!err)
+		err = point_resolve(
+		    e->run->txn, s.tenant, e->text, &p, e->run->msg);
+	if (err || !e->has_tenants || p.revision > e->out->revision)
+		*e->out = p;
+	e->has_tenants = true;
+	return err;
+}
+
+static int resolve(struct run *r, const char *text, struct resolved_point *out)
+{
+	struct resolution e = {r, text, out, false};
+	int err = r->cmd->tenant.len ? on_tenant(r->cmd->tenant, NULL, &e)
+				     : query_holdings(r->txn, on_tenant, &e);
+
+	if (err || e.has_tenants || *r->undo->backup.manifest.id)
+		return err;
+	return point_resolve(r->txn, 0, text, out, r->msg);
+}
+
+/* Like resolve, but a time before a complete history selects its beginning, and
+ * one whose state was lost selects the revision before the loss. */
+static int resolve_bound(struct run *r, const char *text, uint64_t *out)
+{
+	struct resolved_point p = {0};
+	int err = resolve(r, text, &p);
+
+	*out = p.revision;
+	return err == TALLY_ERANGE &&
+		       (p.is_lost || (p.is_too_old && !p.revision))
+		   ? 0
+		   : err;
+}
+
+/* --- edits */
+
+static void add_range(struct run *r, uint64_t first, uint64_t last)
+{
+	tally_buf_le64(&r->ranges, first);
+	tally_buf_le64(&r->ranges, last);
+}
+
+/* Select the edit that a search with the result err has found, unless the range
+ * from first to last contains it, and finish the reader. Returns err. */
+static int add_edit(struct run *r, struct edit_reader *found, int err,
+    uint64_t first, uint64_t last)
+{
+	const struct history_edit *e = &found->edit;
+	const struct edit_name name = edit_name(e);
+	size_t count;
+	const uint64_t *all = edit_revisions(e, &count);
+
+	if (!err && (e->first < first || e->last > last)) {
+		for (size_t i = 0, run = 0; i < count; i++)
+			if (i + 1 == count || all[i + 1] != all[i] + 1) {
+				add_range(r, all[run], all[i]);
+				run = i + 1;
+			}
+		if (!r->edits.len ||
+		    strcmp((char *)r->edits.p + r->edits.len - sizeof(name),
+			name.text) != 0)
+			tally_buf_put(&r->edits, &name, sizeof(name));
+	}
+	edit_reader_fini(found);
+	return err;
+}
+
+/* Select a range: if it is that of an edit, then only that edit. Either end may
+ * lie within a save, of which a part must not be undone. */
+static int resolve_range(
+    struct run *r, uint32_t tenant, uint64_t first, uint64_t last)
+{
+	struct edit_reader found;
+	int err = TALLY_ENOTFOUND;
+
+	if (first < last)
+		err = add_edit(r, &found,
+		    edit_find_range(r->txn, tenant, first, last, &found), 0, 0);
+	if (err == TALLY_ENOTFOUND)
+		add_range(r, first, last);
+	for (int i = 0;
+	     i < 1 + (first < last) && (!err || err == TALLY_ENOTFOUND); i++)
+		err = add_edit(r, &found,
+		    edit_find_save(r->txn, tenant, i ? last : first, &found),
+		    first, last);
+	return err == TALLY_ENOTFOUND ? 0 : err;
+}
+
+/* Replace the ranges of the command with the revisions of whole edits. */
+static int resolve_edits(struct run *r, uint32_t tenant)
+{
+	struct cmd_undo *u = &r->cmd->undo;
+	const struct edit_scope scope = {.tenant = tenant,
+	    .path = r->cmd->key,
+	    .space = u->omits_keys    ? TALLY_SPACE_BLOBS
+		     : u->omits_blobs ? TALLY_SPACE_KEYS
+				      : 0};
+	struct tally_reader in = tally_reader(u->ranges.p, u->ranges.len);
+	struct edit_reader found;
+	int err = 0;
+
+	if (!in.left) {
+		err = edit_find_latest(r->txn, &scope, &found);
+		if (!err)
+			err =
+			    undo_guard(r->txn, &scope, &found.edit, &r->doubt);
+		err = add_edit(r, &found, err, 0, 0);
+		if (err == TALLY_ENOTFOUND)
+			return undo_explain(r->cmd,
+			    &(struct undo_summary){
+				.n[UNDO_F_PROBLEM] = UNDO_NO_MATCH},
+			    r->msg);
+	}
+	while (!err && in.left) {
+		const uint64_t first = rd_le64(&in), last = rd_le64(&in);
+
+		err = resolve_range(r, tenant, first, last);
+	}
+	if (err == TALLY_ERANGE)
+		return tally_fail(r->msg, err,
+		    "the history no longer has the beginning of that edit, so "
+		    "the file would be left incomplete; restore it from a "
+		    "backup");
+	if (err || (err = r->ranges.err) || (err = r->edits.err))
+		return err;
+	u->ranges = tally_bytes(r->ranges.p,
+	    undo_merge_ranges(r->ranges.p, r->ranges.len / UNDO_RANGE_LEN));
+	return 0;
+}
+
+/* --- the selection */
+
+static int resolve_revert(struct run *r)
+{
+	const struct undo *u = r->undo;
+	struct fsm_tenant tenant = {0};
+	struct history_window w;
+	int err = r->cmd->tenant.len
+		      ? tenant_get_active(r->txn, r->cmd->tenant, &tenant)
+		      : 0;
+
+	if (!err && u->since)
+		err = resolve_bound(r, u->since, &r->cmd->undo.first);
+	r->cmd->undo.first += u->since != NULL;
+	r->cmd->undo.last = UINT64_MAX;
+	if (!err && u->until)
+		err = resolve_bound(r, u->until, &r->cmd->undo.last);
+	/* Its confirmation must not select what is written afterwards. */
+	if (u->is_dry_run && !u->until && !u->revisions && !u->selects_edits)
+		r->cmd->undo.last = store_state(r->txn)->revision;
+	if (!err && !(err = history_window(r->txn, tenant.id, &w)))
+		r->first = w.first;
+	return err || !u->selects_edits ? err : resolve_edits(r, tenant.id);
+}
+
+/* The history of a deleted tenant went with it. Fail if the restore may need
+ * that: it covers all tenants, or one that did not exist at the point. */
+static int check_deletions(struct run *r, const struct resolved_point *p)
+{
+	const struct tally_bytes name = r->cmd->tenant;
+	struct fsm_tenant tenant = {0};
+	uint64_t revision;
+	int64_t time_ns;
+	int err = tenant_last_deletion(r->txn, &revision, &time_ns);
+
+	if (!err && name.len)
+		err = tenant_get_active(r->txn, name, &tenant);
+	if (err == TALLY_ENOTENANT) {
+		r->undo->is_outside = true;
+		return tally_fail(r->msg, TALLY_ERANGE,
+		    "there is no tenant \"%.*s\" (see `tally tenant create`), "
+		    "so it has no history",
+		    (int)name.len, (const char *)name.p);
+	}
+	if (name.len) {
+		revision = MIN(revision, tenant.created);
+		time_ns = MIN(time_ns, tenant.created_ns);
+	}
+	if (err || (p->time_ns ? p->time_ns >= time_ns
+			       : r->cmd->undo.revision >= revision))
+		return err;
+	r->undo->is_outside = true;
+	return tally_fail(r->msg, TALLY_ERANGE,
+	    "a tenant was deleted with its history after that point, so the "
+	    "history can restore only a tenant that existed then (-t NAME)");
+}
+
+static int resolve_restore(struct run *r)
+{
+	struct undo *u = r->undo;
+	struct resolved_point p = {0};
+	struct point_spec spec;
+	int err;
+
+	err = resolve(r, u->point, &p);
+	r->cmd->undo.revision = p.revision;
+	if (*u->backup.manifest.id) {
+		r->cmd->undo.revision = u->backup.manifest.state.revision;
+		u->is_outside = err == TALLY_ERANGE;
+		return err ? err : check_deletions(r, &p);
+	}
+	u->query.kind = p.time_ns ? REPO_TIME : REPO_REVISION;
+	u->query.time_ns = p.time_ns;
+	if (!p.time_ns && point_parse(u->point, &spec))
+		u->query.revision = spec.revision;
+	u->is_outside = err == TALLY_ERANGE && p.is_too_old;
+	return err ? err : check_deletions(r, &p);
+}
+
+/* Refuse a time that is also a label, as after `date +%F >backups/new`. A time
+ * that ends in Z is never taken for one, so that it can be named. */
+static int check_unambiguous(struct run *r, tally_nsec time_ns)
+{
+	struct undo *u = r->undo;
+	struct past_backup backup;
+	struct tally_errmsg ignored;
+	char time[32];
+
+	if (strchr(u->point, 'Z') ||
+	    past_find_backup(u->host, u->point, *r->tenant ? r->tenant : NULL,
+		&u->job.progress, &backup, &ignored))
+		return 0;
+	tally_clock_rfc3339(time_ns, time);
+	return tally_fail(r->msg, TALLY_EINVAL,
+	    "\"%s\" is both a time and the label of a backup; write %s or "
+	    "'" POINT_BACKUP_PREFIX "%s'",
+	    u->point, time, u->point);
+}
+
+/* Find the backups that a restore names, and decide whether it can use the
+ * history at all. */
+static int find_sources(struct run *r)
+{
+	struct undo *u = r->undo;
+	struct point_spec spec = {0};
+	int err = u->saved_name ? find_saved(r) : 0;
+
+	if (!err && u->point && point_parse(u->point, &spec) &&
+	    spec.kind == POINT_BACKUP)
+		err = find_backup(r, spec.backup, &u->backup);
+	if (!err && spec.kind == POINT_TIME)
+		err = check_unambiguous(r, spec.time_ns);
+	if (err)
+		return err;
+	if (*u->backup.manifest.id)
+		u->query = location_query(u->backup.manifest.id, NULL);
+	if (!r->cmd->tenant.len)
+		r->cmd->tenant = tally_bytes_str(u->backup.manifest.tenant);
+	u->is_outside = !u->point || (*u->backup.manifest.id &&
+					 (u->backup.relation != PAST_OWN ||
+					     !holds_scope(r, &u->backup)));
+	if (!u->is_outside && !holds_scope(r, &u->saved))
+		return tally_fail(r->msg, TALLY_EINVAL,
+		    "the --saved backup holds only tenant \"%s\"",
+		    u->saved.manifest.tenant);
+	return 0;
+}
+
+/* --- the preview */
+
+/* Note the chunks of a blob that the history retains as patches. */
+static int list_patched(struct run *r, uint32_t tenant, const struct entry *e)
+{
+	struct blob_list l;
+	int err = blob_list_decode(e->value, &l);
+
+	for (size_t i = 0; !err && i < l.n; i++) {
+		const uint8_t *hash = l.hashes + i * BLOB_HASH_LEN;
+		struct history_chunk c;
+
+		err = history_chunk_get(r->txn, tenant, hash, &c);
+		if (err || !c.is_patched)
+			continue;
+		tally_buf_u8(&r->rebuilt, (uint8_t)r->preview.name.len);
+		tally_buf_put(
+		    &r->rebuilt, r->preview.name.p, r->preview.name.len);
+		tally_buf_put(&r->rebuilt, hash, BLOB_HASH_LEN);
+		tally_buf_le32(&r->rebuilt, c.len);
+	}
+	return err ? err : r->rebuilt.err;
+}
+
+/* Note the blob that an item brings back, even if it has a conflict, which may
+ * have ended by the time of the command. */
+static int list_blob(
+    struct run *r, struct undo_plan *p, const struct undo_item *i)
+{
+	struct entry e;
+	int err;
+
+	if (!i->action || i->key.p[0] != TALLY_SPACE_BLOBS ||
+	    i->kind_wanted != TALLY_KIND_FILE)
+		return 0;
+	err = undo_target(p, i, &e);
+	if (err || !e.is_blob ||
+	    (err = undo_preview_name(&r->preview, r->txn, undo_tenant(i))))
+		return err;
+	stage_item_put(&r->blobs, entry_key_path(i->key), e.value);
+	return r->blobs.err ? r->blobs.err
+			    : list_patched(r, undo_tenant(i), &e);
+}
+
+/* Whether the history has every version that the plan needs. */
+static bool is_covered_by_history(const struct undo_plan *p)
+{
+	const uint64_t problem = p->summary.n[UNDO_F_PROBLEM];
+
+	if (problem == UNDO_OUT_OF_RANGE || problem == UNDO_IN_GAP ||
+	    p->gaps.len)
+		return false;
+	for (size_t i = 0; i < p->count; i++)
+		if (p->items[i].conflict == UNDO_UNRETAINED)
+			return false;
+	return true;
+}
+
+static int preview(struct run *r)
+{
+	struct undo_plan p;
+	int err = undo_preview_make(&r->preview, r->undo->host, r->txn, &p);
+
+	r->has_items = p.count > 0;
+	for (size_t i = 0; !err && i < p.count; i++)
+		err = list_blob(r, &p, &p.items[i]);
+	/* A backup has what the history lacks. */
+	if (!err && *r->undo->backup.manifest.id && !is_covered_by_history(&p))
+		r->undo->is_outside = true;
+	/* A restore promises the whole scope, unlike a revert. */
+	if (r->cmd->type == CMD_RESTORE && r->cmd->undo.policy != UNDO_SKIP &&
+	    p.gaps.len && !r->preview.summary.n[UNDO_F_PROBLEM])
+		r->preview.summary.n[UNDO_F_PROBLEM] = UNDO_PARTLY_IN_GAP;
+	undo_plan_fini(&p);
+	return err;
+}
+
+static int explain(struct run *r)
+{
+	const uint64_t problem = r->preview.summary.n[UNDO_F_PROBLEM];
+	struct query_scope s = {0};
+
+	if (problem != UNDO_OUT_OF_RANGE ||
+	    (r->cmd->tenant.len &&
+		query_scope(r->txn, TALLY_SPACE_KEYS, r->cmd->tenant, &s)))
+		return undo_explain(r->cmd, &r->preview.summary, r->msg);
+	return point_fail_range(r->txn, s.tenant,
+	    r->cmd->type == CMD_REVERT ? "the state before or after a selected "
+					 "revision"
+				       : r->undo->point,
+	    r->msg);
+}
+
+/* --- the commands that a revert offers */
+
+/* A command line cannot name one path in both namespaces. */
+static bool has_command(const struct cmd *cmd)
+{
+	return !cmd->key.len || cmd->undo.omits_keys || cmd->undo.omits_blobs;
+}
+
+/* Append `tally revert` with the path and the tenant. */
+static void put_scope(const struct cmd *cmd, struct tally_buf *out)
+{
+	const enum tally_space space =
+	    cmd->undo.omits_keys ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
+
+	tally_buf_str(out, "tally revert");
+	if (cmd->undo.omits_keys || cmd->undo.omits_blobs)
+		tally_buf_printf(
+		    out, " %s", tally_name_prefix(space, cmd->key));
+	else /* so that no revision can be taken for the path */
+		tally_buf_str(out, " /");
+	if (cmd->key.len) {
+		tally_shell_word(out, cmd->key);
+		if (isdigit(*cmd->key.p)) /* it is not a revision */
+			tally_buf_str(out, "/");
+	}
+	if (!cmd->tenant.len)
+		tally_buf_str(out, " --all-tenants");
+	else if (!tally_tenant_is_default(cmd->tenant))
+		tally_buf_printf(out, " -t %.*s", (int)cmd->tenant.len,
+		    (const char *)cmd->tenant.p);
+}
+
+/* Add the command that selects what this preview has selected. */
+static void put_confirmation(const struct run *r, struct json_writer *out)
+{
+	const struct undo *u = r->undo;
+	const struct cmd_undo *selection = &r->cmd->undo;
+	struct tally_buf text = tally_buf(SIZE_MAX);
+
+	put_scope(r->cmd, &text);
+	if (u->revisions)
+		tally_buf_printf(&text, " %s%s", u->revisions,
+		    u->selects_edits ? "" : " --exact");
+	else if (u->selects_edits)
+		tally_buf_printf(&text, " %s", (const char *)r->edits.p);
+	if (u->since)
+		tally_buf_printf(
+		    &text, " --since %" PRIu64, selection->first - 1);
+	if (selection->last != UINT64_MAX)
+		tally_buf_printf(&text, " --until %" PRIu64, selection->last);
+	if (r->given_author.len) {
+		tally_buf_str(&text, " --author=");
+		tally_shell_word(&text, r->given_author);
+	}
+	if (selection->policy != UNDO_REFUSE)
+		tally_buf_str(&text, selection->policy == UNDO_FORCE
+					 ? " --force"
+					 : " --skip-conflicts");
+	tally_buf_str(&text, " --yes");
+	json_bytes(out, "command", tally_buf_bytes(&text));
+	tally_buf_fini(&text);
+}
+
+/* Append the command that returns to a recent point, without --since and --yes.
+ * An entry that keeps changing, such as a heartbeat, must not refuse it. */
+static void put_return(const struct run *r, struct tally_buf *out)
+{
+	put_scope(r->cmd, out);
+	tally_buf_printf(out, " %s --until %" PRIu64,
+	    r->cmd->undo.policy == UNDO_SKIP ? "--skip-conflicts" : "--force",
+	    r->doubt.last);
+}
+
+static void put_doubt(const struct run *r, struct json_writer *out)
+{
+	struct tally_buf text = tally_buf(SIZE_MAX);
+
+	put_return(r, &text);
+	json_object(out, "recent");
+	json_u64(out, "since_revision", r->doubt.since);
+	json_u64(out, "until_revision", r->doubt.last);
+	if (has_command(r->cmd))
+		json_bytes(out, "command", tally_buf_bytes(&text));
+	json_end(out);
+	tally_buf_fini(&text);
+}
+
+static int explain_doubt(struct run *r)
+{
+	enum { COMMAND_MAX = 110 }; /* so that two fit in a message */
+	struct tally_buf command = tally_buf(SIZE_MAX);
+
+	put_return(r, &command);
+	if (!has_command(r->cmd) || command.len > COMMAND_MAX) {
+		tally_buf_reset(&command);
+		tally_buf_printf(&command, "--until %" PRIu64, r->doubt.last);
+	}
+	(void)tally_fail(r->msg, TALLY_ECOMPARE,
+	    "the latest edit may be only part of a command, since it followed "
+	    "others within %d seconds (see `tally history`); undo them all "
+	    "with "
+	    "`%.*s --since %" PRIu64 " --yes`, or the latest with "
+	    "`%.*s --since %" PRIu64 " --yes`",
+	    UNDO_QUIET_S, (int)command.len, (const char *)command.p,
+	    r->doubt.since, (int)command.len, (const char *)command.p,
+	    r->doubt.first - 1);
+	tally_buf_fini(&command);
+	return TALLY_ECOMPARE;
+}
+
+/* --- the description of a restore */
+
+static int on_counted(enum store_db db, struct tally_bytes key,
+    struct tally_bytes value, void *arg)
+{
+	(void)db;
+	(void)key;
+	(void)value;
+	++*(uint64_t *)arg;
+	return 0;
+}
+
+/* Count a tenant's live keys and blobs in the scope. For a whole tenant, count
+ * its other entries instead, so that the cost does not follow its size. */
+static int count_entries(struct run *r, struct tally_bytes tenant)
+{
+	const struct restore_scope scope = {
+	    .tenant = tenant, .path = r->cmd->key};
+	const bool is_whole = !scope.path.len;
+	struct query_limits limits;
+	uint64_t n = 0;
+	int err = query_limits(r->txn, tenant, &limits);
+
+	if (!err)
+		err = restore_scan_scope(r->txn,
+		    is_whole ? TALLY_SPACE_CACHE : TALLY_SPACE_KEYS, &scope,
+		    on_counted, &n);
+	if (!err)
+		err = restore_scan_scope(r->txn,
+		    is_whole ? TALLY_SPACE_EVENTS : TALLY_SPACE_BLOBS, &scope,
+		    on_counted, &n);
+	r->facts.entries +=
+	    is_whole ? MAX(limits.used[QUOTA_ENTRIES], n) - n : n;
+	return err;
+}
+
+static int on_described(
+    struct tally_bytes name, const struct query_holdings *h, void *arg)
+{
+	struct history_view view = {0};
+	struct run *r = arg;
+	struct query_scope s;
+	int err = query_scope(r->txn, TALLY_SPACE_KEYS, name, &s);
+
+	(void)h;
+	if (!err &&
+	    !history_view_open(r->txn, s.tenant, r->cmd->undo.revision, &view))
+		r->facts.time_ns = MAX(r->facts.time_ns, view.time_ns);
+	history_view_close(&view);
+	return err ? err : count_entries(r, name);
+}
+
+/* The entries of the point are the live ones, adjusted by the plan. */
+static int describe(struct run *r)
+{
+	const struct undo *u = r->undo;
+	const struct manifest *backup = &u->backup.manifest;
+	struct restore_facts *f = &r->facts;
+	int err = r->cmd->tenant.len ? on_described(r->cmd->tenant, NULL, r)
+				     : query_holdings(r->txn, on_described, r);
+
+	f->entries += r->preview.summary.n[UNDO_F_ADDED];
+	f->entries -= MIN(f->entries, r->preview.summary.n[UNDO_F_REMOVED]);
+	memcpy(f->cluster,
+	    *backup->id ? backup->timeline.cluster
+			: store_cluster_id(u->host->opts.store),
+	    sizeof(f->cluster));
+	if (*backup->id || u->query.time_ns)
+		f->time_ns =
+		    *backup->id ? backup->created_ns : u->query.time_ns;
+	if (!f->time_ns)
+		f->time_ns = cluster_clock_ns();
+	restore_facts_warn(f, u->backup.warning.text);
+	return err;
+}
+
+static void repair(struct run *r)
+{
+	struct undo *u = r->undo;
+	const struct restore_scope scope = {
+	    r->cmd->tenant, r->cmd->key, u->is_dry_run};
+	const struct repo_query revision = {.kind = REPO_REVISION,
+	    .revision = r->cmd->undo.revision,
+	    .tenant = *r->tenant ? r->tenant : NULL};
+
+	restore_repair_query(&u->job, &scope,
+	    *u->backup.manifest.id ? &u->query : &revision, &r->facts);
+}
+
+/* Fails if the selection is refused. If only the plan is, r->msg says why. */
+static int prepare(struct run *r)
+{
+	const uint64_t *problem = &r->preview.summary.n[UNDO_F_PROBLEM];
+	int err = store_begin_read(r->undo->host->opts.store, &r->txn);
+
+	if (!err)
+		err = r->cmd->type == CMD_REVERT ? resolve_revert(r)
+						 : resolve_restore(r);
+	if (!err) {
+		r->msg->text[0] = '\0';
+		err = preview(r);
+	}
+	if (!err && r->cmd->type == CMD_RESTORE)
+		err = describe(r);
+	if (!err && *problem) {
+		const int refusal = explain(r);
+
+		err = r->has_items || *problem == UNDO_PARTLY_IN_GAP ? 0
+								     : refusal;
+		r->refusal = refusal;
+	}
+	/* This follows the preview, which fails if the client may not see the
+	 * edit. */
+	if (!err && r->doubt.last) {
+		r->preview.summary.n[UNDO_F_PROBLEM] = UNDO_INVALID;
+		r->refusal = explain_doubt(r);
+	}
+	store_abort(r->txn);
+	return err;
+}
+
+/* --- the command */
+
+/* A majority must store the chunks of a blob before it becomes current. A dry
+ * run only checks that they exist. */
+static int ensure_chunks(struct run *r)
+{
+	struct tally_reader in = tally_reader(r->blobs.p, r->blobs.len);
+	int (*const ensure)(struct blob * b, const struct blob_list *l) =
+	    r->undo->is_dry_run ? blob_find : blob_ensure_quorum;
+	int err = 0;
+
+	while (!err && in.left) {
+		const tally_msec deadline_ms =
+		    tally_clock_mono_ms() + JOB_PATIENCE_MS;
+		const struct tally_bytes path = rd_bytes(&in, rd_le16(&in));
+		struct blob_list list;
+
+		err = blob_list_decode(rd_bytes(&in, rd_le32(&in)), &list);
+		while (!err &&
+		       (err = ensure(r->undo->host->parts.blob, &list)) ==
+			   TALLY_ENOQUORUM &&
+		       job_pause(&r->undo->job, deadline_ms))
+			err = 0;
+		if (err)
+			(void)tally_fail(r->msg, err,
+			    "cannot bring back the blob \"%.*s\": %s",
+			    (int)MIN(path.len, 200), (const char *)path.p,
+			    err == TALLY_ECORRUPT
+				? "a chunk of that version is lost; narrow the "
+				  "scope, or restore it from a backup"
+				: tally_err_text(err));
+	}
+	/* The backup has its own copy. */
+	r->undo->is_outside =
+	    err == TALLY_ECORRUPT && *r->undo->backup.manifest.id;
+	return err;
+}
+
+/* Tell the state machine which chunks ensure_chunks has rebuilt. */
+static int claim_rebuilt(struct run *r)
+{
+	struct tally_reader in = tally_reader(r->rebuilt.p, r->rebuilt.len);
+	struct cmd cmd = {.type = CMD_CHUNKS,
+	    .space = TALLY_SPACE_BLOBS,
+	    .chunks.is_rebuilt = true,
+	    .chunks.grace_ms =
+		ttl_to_ms(r->undo->host->opts.conf->blobs.grace_s)};
+	struct cmd_result result;
+	int err = 0;
+
+	while (!err && in.left) {
+		cmd.tenant = rd_bytes(&in, rd_u8(&in));
+		cmd.chunks.items = rd_bytes(&in, CMD_CHUNK_LEN);
+		err = job_execute(&r->undo->job, &cmd, false, &result, r->msg);
+		cmd_result_fini(&result);
+	}
+	return err == TALLY_EUNKNOWN ? TALLY_ENOQUORUM : err;
+}
+
+/* Refuse a doubtful edit, unless this is the retry of a revert that succeeded.
+ * A command that selects nothing obtains the saved result of that. */
+static int refuse_unless_retry(struct run *r)
+{
+	struct undo *u = r->undo;
+	int err;
+
+	if (!r->cmd->idem.len)
+		return r->refusal;
+	r->cmd->undo.last = 0;
+	tally_buf_reset(&r->edits);
+	err = job_undo(
+	    &u->job, r->cmd, false, &r->preview.summary, &u->revision, r->msg);
+	if (err == TALLY_ENOTFOUND)
+		return explain_doubt(r);
+	return err;
+}
+
+static int execute(struct run *r)
+{
+	struct undo *u = r->undo;
+	const struct undo_summary *s = &r->preview.summary;
+	const uint64_t problem = s->n[UNDO_F_PROBLEM];
+	int err = 0;
+
+	if (r->doubt.last)
+		return refuse_unless_retry(r);
+	/* With the client's idempotency key, this may be a retry whose first
+	 * attempt has made the plan empty, or given it conflicts. */
+	if (problem && !(r->cmd->idem.len && problem == UNDO_HAS_CONFLICTS))
+		return r->refusal;
+	if (r->cmd->idem.len || undo_changes(s)) {
+		r->cmd->undo.planned_writes = r->preview.writes;
+		err = ensure_chunks(r);
+		if (!err)
+			err = claim_rebuilt(r);
+		if (!err)
+			err = job_undo(&u->job, r->cmd, r->preview.needs_space,
+			    &r->preview.summary, &u->revision, r->msg);
+	}
+	if (u->revision)
+		tally_log(TALLY_LOG_INFO,
+		    r->cmd->type == CMD_REVERT ? "revert completed"
+					       : "restore completed",
+		    F_U64("changes", undo_changes(s)),
+		    F_U64("revision", u->revision), F_END);
+	return err;
+}
+
+/* A revert that has nothing left to bring back must not appear to succeed. */
+static int check_expired(struct run *r)
+{
+	const struct undo_summary *s = &r->preview.summary;
+
+	if (r->cmd->type != CMD_REVERT || s->n[UNDO_F_PROBLEM] ||
+	    undo_changes(s) || !s->n[UNDO_F_EXPIRED])
+		return 0;
+	return tally_fail(r->msg, TALLY_ENOTFOUND,
+	    "the earlier versions have expired; to bring one back "
+	    "without its expiry time, name the revision of its expiry");
+}
+
+static void report(struct run *r, struct tally_buf *out)
+{
+	const struct undo *u = r->undo;
+	const bool is_revert_preview =
+	    u->is_dry_run && r->cmd->type == CMD_REVERT;
+	struct json_writer w;
+
+	json_begin(&w, out);
+	if (*u->backup.manifest.id)
+		json_str(&w, "source", u->backup.manifest.id);
+	else if (r->cmd->type == CMD_RESTORE)
+		json_strf(
+		    &w, "source", "revision %" PRIu64, r->cmd->undo.revision);
+	if (r->cmd->type == CMD_RESTORE) {
+		json_u64(&w, "source_revision", r->cmd->undo.revision);
+		json_u64(&w, "api_keys_not_restored", 0);
+		restore_facts_put_json(&r->facts, u->host->opts.store,
+		    r->cmd->tenant, r->cmd->key, cluster_clock_ns(), &w);
+	}
+	if (r->edits.len) {
+		json_array(&w, "edits");
+		for (size_t at = 0; at < r->edits.len;
+		     at += sizeof(struct edit_name))
+			json_str(&w, NULL, (const char *)r->edits.p + at);
+		json_end(&w);
+	}
+	/* Say where the selection begins, unless revisions do. */
+	if (u->since || (r->first && !r->cmd->undo.ranges.len))
+		json_u64(&w, "since_revision",
+		    u->since ? r->cmd->undo.first - 1 : r->first);
+	if (u->until || (is_revert_preview && r->cmd->undo.last != UINT64_MAX))
+		json_u64(&w, "until_revision", r->cmd->undo.last);
+	if (is_revert_preview && r->doubt.last)
+		put_doubt(r, &w);
+	if (is_revert_preview && !r->refusal && has_command(r->cmd))
+		put_confirmation(r, &w);
+	undo_preview_put(&r->preview, u->revision,
+	    *u->saved.manifest.id ? u->saved.manifest.id : NULL, r->msg->text,
+	    &w);
+	(void)json_finish_line(&w);
+}
+
+/* --- the preview of an apply */
+
+static int plan_tree(
+    struct undo *u, struct undo_preview *v, struct store_txn *t)
+{
+	enum undo_problem problem;
+	struct tally_buf targets = tally_buf(EFFECT_COMMAND_MAX);
+	struct undo_plan plan;
+	int err;
+
+	err = undo_tree_preview(
+	    t, &u->cmd, cluster_clock_ns() / NS_PER_MS, &targets, &problem);
+	v->summary.n[UNDO_F_PROBLEM] = problem;
+	if (!err && !problem) {
+		err = undo_preview_make(v, u->host, t, &plan);
+		undo_plan_fini(&plan);
+	}
+	tally_buf_fini(&targets);
+	return err;
+}
+
+static int run_tree(struct undo *u)
+{
+	const tally_msec deadline_ms = tally_clock_mono_ms() + JOB_PATIENCE_MS;
+	struct apply *apply = u->host->parts.apply;
+	const uint64_t index = apply_executed(apply);
+	struct tally_errmsg refusal = {""};
+	struct store_txn *t = NULL;
+	struct undo_preview v;
+	struct json_writer w;
+	int err = 0;
+
+	/* The client's comparison may not have had to wait for a recent lock.
+	 */
+	apply_want(apply, index);
+	while (!err && apply_visible(apply) < index)
+		err = job_pause(&u->job, deadline_ms) ? 0 : TALLY_EAGAIN;
+	undo_preview_init(&v, &u->cmd, true);
+	if (!err && !(err = store_begin_read(u->host->opts.store, &t)))
+		err = plan_tree(u, &v, t);
+	store_abort(t);
+	if (!err) {
+		json_begin(&w, u->out);
+		undo_put_result(&u->cmd, &v.summary, 0, NULL, &w);
+		if (v.summary.n[UNDO_F_PROBLEM] &&
+		    undo_explain_tree(&v.summary, &refusal))
+			json_bytes(
+			    &w, "refusal", tally_bytes_str(refusal.text));
+		(void)json_finish_line(&w);
+	}
+	undo_preview_fini(&v);
+	return err ? tally_fail(&u->job.msg, err, "%s", tally_err_text(err))
+		   : 0;
+}
+
+/* --- the job */
+
+static int run_undo(struct undo *u)
+{
+	struct job *j = &u->job;
+	struct run r = {.undo = u, .cmd = &u->cmd, .msg = &j->msg};
+	const char *first = u->point ? u->point : u->since;
+	int err;
+
+	if (u->cmd.tenant.len)
+		memcpy(r.tenant, u->cmd.tenant.p,
+		    MIN(u->cmd.tenant.len, TALLY_TENANT_MAX));
+	err = u->cmd.type == CMD_RESTORE ? find_sources(&r) : 0;
+	tally_buf_init(&r.points, SIZE_MAX);
+	tally_buf_init(&r.ranges, SIZE_MAX);
+	tally_buf_init(&r.author, SIZE_MAX);
+	tally_buf_init(&r.edits, SIZE_MAX);
+	tally_buf_printf(&r.points, "%s\n%s\n%s\n%d", first ? first : "",
+	    u->until ? u->until : "", u->revisions ? u->revisions : "",
+	    u->selects_edits);
+	if (!err && !(err = r.points.err))
+		err = user_name_widen(u->cmd.undo.author, &r.author, r.msg);
+	u->cmd.undo.points = tally_buf_bytes(&r.points);
+	r.given_author = u->cmd.undo.author;
+	u->cmd.undo.author = tally_buf_bytes(&r.author);
+	undo_preview_init(&r.preview, &u->cmd, u->is_dry_run);
+	tally_buf_init(&r.blobs, SIZE_MAX);
+	tally_buf_init(&r.rebuilt, SIZE_MAX);
+	if (!err && !u->is_outside)
+		err = prepare(&r);
+	if (!err && !u->is_outside && !u->is_dry_run)
+		err = execute(&r);
+	else if (!err && !u->is_outside && !r.refusal)
+		err = ensure_chunks(&r);
+	if (!err)
+		err = check_expired(&r);
+	if (!err && !u->is_outside && u->cmd.type == CMD_RESTORE)
+		repair(&r);
+	if (!err && !u->is_outside)
+		report(&r, u->out);
+	if (err && !*j->msg.text)
+		(void)tally_fail(&j->msg, err, "%s", tally_err_text(err));
+	if (err && err != TALLY_EUNKNOWN && !u->is_outside && !u->is_dry_run)
+		tally_fail_prefix(&j->msg, "nothing was %s",
+		    u->cmd.type == CMD_REVERT ? "reverted" : "restored");
+	u->cmd.undo.points.len = u->cmd.undo.author.len = 0;
+	u->cmd.undo.ranges.len = 0;
+	tally_buf_fini(&r.points);
+	tally_buf_fini(&r.ranges);
+	tally_buf_fini(&r.author);
+	tally_buf_fini(&r.edits);
+	undo_preview_fini(&r.preview);
+	tally_buf_fini(&r.blobs);
+	tally_buf_fini(&r.rebuilt);
+	return err == TALLY_EAUTH ? TALLY_EIO : err; /* of a bucket */
+}
+
+int undo_run(struct job *j)
+{
+	struct undo *u = list_of(j, struct undo, job);
+
+	return u->cmd.type == CMD_TREE_COMMIT ? run_tree(u) : run_undo(u);
+}

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * Reading a topic, for listings and subscriptions.
+ */
+#ifndef TALLY_DAEMON_HANDLERS_STREAM_EVENT_H
+#define TALLY_DAEMON_HANDLERS_STREAM_EVENT_H
+
+#include "daemon/handlers/handlers.h"
+
+/* Look up the request's topic in r->view, and check that sequence number `from`
+ * is not in its future (TALLY_ERANGE). For a missing topic, *out is zeroed and
+ * TALLY_ENOTFOUND is returned. */
+int event_find_topic(
+    struct request *r, uint64_t from, struct query_topic *out) TALLY_MUST_CHECK;
+/* Write up to max events after *sequence to r->json, and advance *sequence.
+ * They become elements if an array is open, and otherwise lines. Returns
+ * TALLY_EINTR if there are more. */
+int event_put(
+    struct request *r, uint64_t *sequence, uint64_t max) TALLY_MUST_CHECK;
+
+#endif
