@@ -59,8 +59,8 @@ libdaemon_a_SOURCES = \
 	daemon/blob/bucket_io.c \
 	daemon/blob/bucket_io.h \
 	daemon/blob/bucket_priv.h \
-	daemon/blob/census.c \
-	daemon/blob/census.h \
+	daemon/blob/tracker.c \
+	daemon/blob/tracker.h \
 	daemon/blob/directory.c \
 	daemon/blob/directory.h \
 	daemon/blob/maintenance.c \
@@ -227,11 +227,11 @@ libdaemon_a_SOURCES = \
 	daemon/repair/repair.h \
 	daemon/repair/scrub.c \
 	daemon/repair/scrub.h \
-	daemon/recovery/upkeep.c \
-	daemon/recovery/upkeep_archive.c \
-	daemon/recovery/upkeep_head.c \
-	daemon/recovery/upkeep_health.c \
-	daemon/recovery/upkeep_priv.h \
+	daemon/recovery/scheduler.c \
+	daemon/recovery/scheduler_archive.c \
+	daemon/recovery/scheduler_head.c \
+	daemon/recovery/scheduler_health.c \
+	daemon/recovery/scheduler_priv.h \
 	daemon/service/audit_node.c \
 	daemon/service/audit_node.h \
 	daemon/recovery/backup_catalog.c \
@@ -261,7 +261,7 @@ libdaemon_a_SOURCES = \
 	daemon/recovery/past.h \
 	daemon/recovery/past_journal.c \
 	daemon/recovery/location.h \
-	daemon/recovery/upkeep.h \
+	daemon/recovery/scheduler.h \
 	daemon/recovery/remote.c \
 	daemon/recovery/remote.h \
 	daemon/service/preflight.c \

@@ -37,7 +37,7 @@
 #include "daemon/repair/repair.h"
 #include "daemon/repair/scrub.h"
 #include "daemon/recovery/backups.h"
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 #include "daemon/service/preflight.h"
 #include "daemon/service/startup.h"
 #include "daemon/signals.h"
@@ -382,11 +382,11 @@ static void on_snapshot_full(const void *data_dir)
 	quarantine_shrink(data_dir);
 }
 
-static bool on_survey(struct cluster_survey *s)
+static bool on_inventory(struct chunk_inventory *s)
 {
 	struct blob *blob = atomic_load(&tallyd.blob);
 
-	return blob && blob_start_survey(blob, s);
+	return blob && blob_start_inventory(blob, s);
 }
 
 static int main_peers(struct daemon *d, struct tally_errmsg *msg)
@@ -413,7 +413,7 @@ static int main_peers(struct daemon *d, struct tally_errmsg *msg)
 	    .on_clone = on_clone,
 	    .restart = restart_now,
 	    .is_replacing = node_id_pending(d->conf.data_dir) != 0,
-	    .survey = on_survey,
+	    .inventory = on_inventory,
 	    .rehash = scrub_rehash,
 	    .rehash_arg = d->scrub,
 	    .contacts = (const char *const *)d->join,
@@ -589,7 +589,7 @@ static void main_raise_format(struct daemon *d)
 	    .format.version = cmd_version_max()};
 	struct proposal *p = tally_new(struct proposal);
 
-	upkeep_expect_format(d->host, op.format.version);
+	scheduler_expect_format(d->host, op.format.version);
 	p->direct = true;
 	p->on_done = on_format_raised;
 	if (host_propose(d->host, &op, p))

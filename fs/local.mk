@@ -13,8 +13,8 @@ libfs_a_SOURCES = \
 	fs/blob/pending.h \
 	fs/blob/reader.c \
 	fs/blob/reader.h \
-	fs/blob/retention.c \
-	fs/blob/retention.h \
+	fs/blob/chunk_keepalive.c \
+	fs/blob/chunk_keepalive.h \
 	fs/blob/transfer.c \
 	fs/blob/transfer.h \
 	fs/core/attr_cache.c \

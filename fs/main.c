@@ -24,7 +24,7 @@
 #include "base/mem.h"
 #include "base/notify.h"
 #include "fs/blob/incomplete.h"
-#include "fs/blob/retention.h"
+#include "fs/blob/chunk_keepalive.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/barrier.h"
 #include "fs/core/content_cache.h"
@@ -96,7 +96,7 @@ static int fs_init(
 	fs->barrier = barrier_new();
 	fs->locks = locks_new(fs->remote, opts->lease_s, holder);
 	fs->incomplete = incomplete_new();
-	fs->retention = retention_new(fs->remote);
+	fs->keepalive = chunk_keepalive_new(fs->remote);
 	fs->ctl = ctl_new();
 	fs->render = render_new();
 	fs->hidden = virtual_hidden_new();
@@ -112,7 +112,7 @@ static void fs_fini(struct fs *fs)
 	virtual_hidden_free(fs->hidden);
 	render_free(fs->render);
 	ctl_free(fs->ctl);
-	retention_free(fs->retention);
+	chunk_keepalive_free(fs->keepalive);
 	incomplete_free(fs->incomplete);
 	barrier_free(fs->barrier);
 	writeback_free(fs->writeback);

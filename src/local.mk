@@ -183,18 +183,18 @@ libcore_a_SOURCES = \
 	src/repo/journal/segment_priv.h \
 	src/repo/journal/timeline.c \
 	src/repo/journal/timeline.h \
-	src/repo/keeper/describe.c \
-	src/repo/keeper/describe.h \
-	src/repo/keeper/keeper.c \
-	src/repo/keeper/keeper.h \
-	src/repo/keeper/policy.c \
-	src/repo/keeper/policy.h \
-	src/repo/keeper/schedule.c \
-	src/repo/keeper/schedule.h \
-	src/repo/keeper/superseded.c \
-	src/repo/keeper/superseded.h \
-	src/repo/keeper/survey.c \
-	src/repo/keeper/survey.h \
+	src/repo/retention/describe.c \
+	src/repo/retention/describe.h \
+	src/repo/retention/retention.c \
+	src/repo/retention/retention.h \
+	src/repo/retention/policy.c \
+	src/repo/retention/policy.h \
+	src/repo/retention/schedule.c \
+	src/repo/retention/schedule.h \
+	src/repo/retention/superseded.c \
+	src/repo/retention/superseded.h \
+	src/repo/retention/inventory.c \
+	src/repo/retention/inventory.h \
 	src/repo/lock.c \
 	src/repo/lock.h \
 	src/repo/object.c \

@@ -326,7 +326,7 @@ static int check_prefix(struct decoder *d, struct slot s)
 }
 
 /* Return another given member of the argument's group, or NULL. */
-static const struct op_arg *find_rival(
+static const struct op_arg *find_alternative(
     const struct object *o, const struct op_arg *arg)
 {
 	for (size_t i = 0; arg->group && i < o->schema->count; i++) {
@@ -360,18 +360,18 @@ static int check_object(struct decoder *d, const struct object *o)
 
 	for (size_t i = 0; !err && i < o->schema->count; i++) {
 		const struct slot s = {&o->schema->args[i], o->base};
-		const struct op_arg *rival = find_rival(o, s.arg);
+		const struct op_arg *alternative = find_alternative(o, s.arg);
 
-		if (*slot_has(s) && rival)
+		if (*slot_has(s) && alternative)
 			err = tally_fail(d->msg, TALLY_EINVAL,
 			    "arguments \"%s\" and \"%s\" conflict; give only "
 			    "one",
-			    s.arg->name, rival->name);
+			    s.arg->name, alternative->name);
 		else if (*slot_has(s) && s.arg->type == ARG_PATH)
 			err = check_path(d, s);
 		else if (*slot_has(s) && s.arg->flags & ARG_PREFIX)
 			err = check_prefix(d, s);
-		else if (!*slot_has(s) && !rival &&
+		else if (!*slot_has(s) && !alternative &&
 			 s.arg->flags & ARG_REQUIRED && !is_relative(d, s.arg))
 			err = report_missing(d, o, s.arg);
 	}

@@ -68,8 +68,8 @@ enum {
 	APPLY_STALL_MS = 100, /* retry interval on a full disk */
 	/* The age of a group bounds the replay after a crash, and the delay of
 	 * statistics and of the archive, whose lag must stay below five
-	 * seconds. It must also be well below the census's CURRENT_MS and the
-	 * archive's WATCH_MS. */
+	 * seconds. It must also be well below the chunk tracker's CURRENT_MS
+	 * and the archive's WATCH_MS. */
 	APPLY_AGE_MS = 3000,
 	/* The leader times a lease from the first snapshot that shows it. */
 	APPLY_LEASE_AGE_MS = 500,

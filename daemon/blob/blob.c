@@ -107,7 +107,7 @@ int blob_put_local(
 	int err = chunk_put_shared(b->chunks, hash, data);
 
 	if (!err)
-		census_mark(b->census, hash, CENSUS_STORED);
+		tracker_mark(b->tracker, hash, TRACKER_STORED);
 	return err;
 }
 
@@ -117,7 +117,7 @@ int blob_missing(
 	if (b->offload)
 		return offload_missing(b->offload, hashes, n, out);
 	for (uint32_t i = 0; i < n; i++)
-		if (!census_has(b->census, hashes + i * BLOB_HASH_LEN))
+		if (!tracker_has(b->tracker, hashes + i * BLOB_HASH_LEN))
 			tally_buf_le32(out, i);
 	return out->err;
 }
@@ -171,7 +171,7 @@ static int serve_get(
 	/* Only this tells the other members that the bucket has lost it. */
 	if (err == TALLY_ECORRUPT || err == TALLY_EIO ||
 	    (err == TALLY_ENOTFOUND && b->offload))
-		census_mark_bad(b->census, m->hashes);
+		tracker_mark_bad(b->tracker, m->hashes);
 	out->len = len;
 	return err;
 }
@@ -230,17 +230,18 @@ void blob_on_request(struct blob *b, struct transport_req *r)
 	free(a);
 }
 
-/* --- surveys for membership changes */
+/* --- inventories for membership changes */
 
-struct survey_job {
+struct inventory_job {
 	struct job job;
-	struct cluster_survey *survey;
+	struct chunk_inventory *inventory;
 };
 
 /* Drop the chunks that no member has reported and that only the history
  * retains, so that they cannot block a change. Returns how many remain. */
-static size_t survey_filter(coverage_set *holders, const struct tally_buf *used,
-    const struct tally_buf *current, coverage_set responded)
+static size_t inventory_filter(coverage_set *holders,
+    const struct tally_buf *used, const struct tally_buf *current,
+    coverage_set responded)
 {
 	size_t left = 0;
 
@@ -251,7 +252,7 @@ static size_t survey_filter(coverage_set *holders, const struct tally_buf *used,
 	return left;
 }
 
-static void survey_chunks(struct blob *b, struct cluster_survey *s,
+static void inventory_chunks(struct blob *b, struct chunk_inventory *s,
     const struct tally_buf *used, const struct tally_buf *current)
 {
 	const tally_msec until_ms = tally_clock_mono_ms() + s->retry_ms;
@@ -261,10 +262,10 @@ static void survey_chunks(struct blob *b, struct cluster_survey *s,
 		const struct blob_placement p = blob_locate(
 		    b, s->ids, s->n, used->p, used->len / BLOB_HASH_LEN);
 		const size_t n =
-		    survey_filter(p.holders, used, current, p.responded);
+		    inventory_filter(p.holders, used, current, p.responded);
 
 		is_accepted = s->on_result(
-		    s, &(struct coverage_survey){.voters = s->voters,
+		    s, &(struct coverage_inventory){.voters = s->voters,
 			   .responded = p.responded,
 			   .nchunks = n,
 			   .holders = p.holders});
@@ -273,38 +274,38 @@ static void survey_chunks(struct blob *b, struct cluster_survey *s,
 		 blob_sleep(b, CLUSTER_STATUS_MS));
 }
 
-static int run_survey(struct job *j)
+static int run_inventory(struct job *j)
 {
 	struct blob *b = j->arg;
-	struct survey_job *a = list_of(j, struct survey_job, job);
+	struct inventory_job *a = list_of(j, struct inventory_job, job);
 	struct tally_buf used = tally_buf(BLOB_USED_MAX);
 	struct tally_buf current = tally_buf(BLOB_USED_MAX);
 	int err;
 
 	err = blob_used(b, &used, &current);
 	if (!err)
-		survey_chunks(b, a->survey, &used, &current);
+		inventory_chunks(b, a->inventory, &used, &current);
 	tally_buf_fini(&current);
 	tally_buf_fini(&used);
 	return err;
 }
 
-static void on_survey_done(struct job *j)
+static void on_inventory_done(struct job *j)
 {
-	struct survey_job *a = list_of(j, struct survey_job, job);
+	struct inventory_job *a = list_of(j, struct inventory_job, job);
 
-	a->survey->on_done(a->survey, j->err);
+	a->inventory->on_done(a->inventory, j->err);
 	free(a);
 }
 
-bool blob_start_survey(struct blob *b, struct cluster_survey *s)
+bool blob_start_inventory(struct blob *b, struct chunk_inventory *s)
 {
-	struct survey_job *a = tally_new(struct survey_job);
+	struct inventory_job *a = tally_new(struct inventory_job);
 
-	a->job =
-	    (struct job){.run = run_survey, .done = on_survey_done, .arg = b};
-	a->survey = s;
-	if (job_submit(b->pools[BLOB_SURVEYS], &a->job) == 0)
+	a->job = (struct job){
+	    .run = run_inventory, .done = on_inventory_done, .arg = b};
+	a->inventory = s;
+	if (job_submit(b->pools[BLOB_INVENTORIES], &a->job) == 0)
 		return true;
 	free(a);
 	return false;
@@ -318,7 +319,7 @@ static void blob_pools(struct blob *b)
 	    [BLOB_WRITES] = "blob-write",
 	    [BLOB_READS] = "blob-read",
 	    [BLOB_PEERS] = "blob-peer",
-	    [BLOB_SURVEYS] = "blob-survey"};
+	    [BLOB_INVENTORIES] = "blob-inventory"};
 
 	for (int k = 0; k < BLOB_POOLS; k++) {
 		const bool is_api = k < BLOB_PEERS;
@@ -340,7 +341,7 @@ static void blob_threads(struct blob *b)
 	rc |= tally_thread_start(
 	    &b->maintenance, "blob-maintain", blob_maintenance_main, b);
 	rc |= tally_thread_start(
-	    &b->census_thread, "blob-census", census_main, b->census);
+	    &b->tracker_thread, "blob-tracker", tracker_main, b->tracker);
 	if (rc)
 		tally_die("cannot start a thread", "blobs", TALLY_ENOMEM);
 	b->is_started = true;
@@ -359,7 +360,7 @@ int blob_start(
 	(void)pthread_mutex_init(&b->collecting, NULL);
 	tally_cond_init(&b->replied);
 	blob_pools(b);
-	b->census = census_new(b);
+	b->tracker = tracker_new(b);
 	err = chunks_open(
 	    opts->directory.path, opts->min_free_bytes, &b->chunks, msg);
 	if (!err && *opts->bucket.location)
@@ -385,7 +386,7 @@ void blob_stop(struct blob *b)
 	pthread_mutex_unlock(&b->lock);
 	offload_stop(b->offload);
 	(void)pthread_join(b->maintenance, NULL);
-	(void)pthread_join(b->census_thread, NULL);
+	(void)pthread_join(b->tracker_thread, NULL);
 	for (int k = 0; k < BLOB_POOLS; k++)
 		job_pool_stop(b->pools[k]);
 	b->is_started = false;
@@ -396,7 +397,7 @@ void blob_free(struct blob *b)
 	if (!b)
 		return;
 	offload_free(b->offload);
-	census_free(b->census);
+	tracker_free(b->tracker);
 	chunks_close(b->chunks);
 	for (int k = 0; k < BLOB_POOLS; k++)
 		job_pool_free(b->pools[k]);

@@ -8,8 +8,9 @@
  * of that majority, and calls fail with TALLY_EAGAIN while it is unavailable.
  *
  * Blocking work runs in job pools, one each for writes, reads, peer requests
- * and surveys. Maintenance and the census have a thread each. Workers for peer
- * requests never wait for another node, which rules out distributed deadlock.
+ * and inventories. Maintenance and the chunk tracker have a thread each.
+ * Workers for peer requests never wait for another node, which rules out
+ * distributed deadlock.
  */
 #ifndef TALLY_DAEMON_BLOB_BLOB_H
 #define TALLY_DAEMON_BLOB_BLOB_H
@@ -72,9 +73,9 @@ void blob_stop(struct blob *b);
 void blob_free(struct blob *b); /* after transport_stop */
 /* Handle a MSG_BLOB_* request. Peer thread only. */
 void blob_on_request(struct blob *b, struct transport_req *r);
-/* Take a survey on a worker. Any thread. Returns false, without calling back,
- * if the service is stopping or busy. */
-bool blob_start_survey(struct blob *b, struct cluster_survey *s);
+/* Take an inventory on a worker. Any thread. Returns false, without calling
+ * back, if the service is stopping or busy. */
+bool blob_start_inventory(struct blob *b, struct chunk_inventory *s);
 /* Add members to the open object: "blobs", the first 1,000 of the "total" that
  * have a chunk that no reachable member has, and "history_chunks", the number
  * of such chunks that only the history retains. Fails with TALLY_EAGAIN instead

@@ -9,18 +9,18 @@
 
 #include <pthread.h>
 
-#include "daemon/blob/census.h"
+#include "daemon/blob/tracker.h"
 #include "daemon/blob/offload.h"
 #include "wire/record/entry.h"
 #include "wire/replication/msg.h"
 
 /* The pools after those of enum blob_kind. */
-enum { BLOB_PEERS = BLOB_READS + 1, BLOB_SURVEYS, BLOB_POOLS };
+enum { BLOB_PEERS = BLOB_READS + 1, BLOB_INVENTORIES, BLOB_POOLS };
 
 struct blob {
 	struct blob_opts opts;
 	struct chunks *chunks;
-	struct census *census;
+	struct chunk_tracker *tracker;
 	struct offload *offload; /* NULL for the local backend */
 	_Atomic enum blob_directory_state directory; /* as last observed */
 	struct job_pool *pools[BLOB_POOLS];
@@ -29,7 +29,7 @@ struct blob {
 	pthread_cond_t replied; /* a peer has replied */
 	unsigned holds;
 	bool is_started; /* the threads are running */
-	pthread_t maintenance, census_thread;
+	pthread_t maintenance, tracker_thread;
 	pthread_mutex_t marking; /* one blob_collect at a time */
 	pthread_mutex_t collecting;
 	pthread_mutex_t

@@ -496,9 +496,9 @@ int bucket_get(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN],
 	return err;
 }
 
-/* --- surveys */
+/* --- inventories */
 
-struct survey {
+struct bucket_scan {
 	struct bucket *bucket;
 	const uint8_t *hashes;
 	size_t n;
@@ -507,7 +507,7 @@ struct survey {
 	bool has_listed;
 };
 
-static const uint8_t *survey_hash(const struct survey *s, size_t i)
+static const uint8_t *scan_hash(const struct bucket_scan *s, size_t i)
 {
 	return s->hashes + i * BLOB_HASH_LEN;
 }
@@ -518,7 +518,7 @@ static int hash_cmp(const void *a, const void *b)
 }
 
 /* Record the copies that share that many digits with hash i. */
-static int survey_list(struct survey *s, size_t i, int digits)
+static int scan_list(struct bucket_scan *s, size_t i, int digits)
 {
 	const struct bucket_object *o;
 	char prefix[BUCKET_NAME_LEN];
@@ -526,8 +526,7 @@ static int survey_list(struct survey *s, size_t i, int digits)
 	int err;
 
 	s->has_listed = true;
-	bucket_copy_prefix(
-	    s->bucket->cluster, survey_hash(s, i), digits, prefix);
+	bucket_copy_prefix(s->bucket->cluster, scan_hash(s, i), digits, prefix);
 	err = list_copies(s->bucket, prefix, &found);
 	o = (const void *)found.p;
 	for (size_t k = 0; !err && k < found.len / sizeof(*o); k++) {
@@ -549,37 +548,38 @@ static int survey_list(struct survey *s, size_t i, int digits)
 	return err;
 }
 
-/* Survey the hashes from first to end, which are in one directory. */
-static int survey_directory(struct survey *s, size_t first, size_t end)
+/* Scan the hashes from first to end, which are in one directory. */
+static int scan_directory(struct bucket_scan *s, size_t first, size_t end)
 {
 	size_t unknown = 0;
 	int err = 0;
 
 	for (size_t i = first; i < end; i++) {
 		bool is_known =
-		    known_get(s->bucket, survey_hash(s, i)).generation ==
+		    known_get(s->bucket, scan_hash(s, i)).generation ==
 		    s->generation;
 
 		s->states[i] = is_known ? BUCKET_PRESENT : BUCKET_ABSENT;
 		unknown += !is_known;
 	}
 	if (unknown > LOOKUPS_MAX)
-		return survey_list(s, first, 0);
+		return scan_list(s, first, 0);
 	for (size_t i = first; !err && i < end; i++)
 		if (s->states[i] == BUCKET_ABSENT)
-			err = survey_list(s, i, BLOB_HEX_LEN);
+			err = scan_list(s, i, BLOB_HEX_LEN);
 	return err;
 }
 
-int bucket_survey(
+int bucket_inventory(
     struct bucket *b, const uint8_t *hashes, size_t n, uint8_t *out)
 {
-	struct survey s = {
+	struct bucket_scan s = {
 	    .bucket = b, .hashes = hashes, .n = n, .states = out};
 	uint64_t now;
 	int err = refresh(b, &now);
 
-	/* The result holds only if nothing was condemned during the survey. */
+	/* The result holds only if nothing was condemned during the inventory.
+	 */
 	for (int i = 0; !err && s.generation != now; i++) {
 		if (i == ATTEMPTS)
 			return TALLY_EAGAIN;
@@ -587,9 +587,9 @@ int bucket_survey(
 		s.has_listed = false;
 		for (size_t first = 0, end = 0; !err && end < n; first = end) {
 			while (end < n &&
-			       *survey_hash(&s, end) == *survey_hash(&s, first))
+			       *scan_hash(&s, end) == *scan_hash(&s, first))
 				end++;
-			err = survey_directory(&s, first, end);
+			err = scan_directory(&s, first, end);
 		}
 		if (!err && s.has_listed)
 			err = refresh(b, &now);

@@ -57,7 +57,7 @@ int bucket_get(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN],
 enum bucket_state { BUCKET_ABSENT, BUCKET_CONDEMNED, BUCKET_PRESENT };
 /* Store the enum bucket_state of each of n sorted, distinct hashes in out. A
  * chunk that is BUCKET_PRESENT remains for at least the grace period. */
-int bucket_survey(struct bucket *b, const uint8_t *hashes, size_t n,
+int bucket_inventory(struct bucket *b, const uint8_t *hashes, size_t n,
     uint8_t *out) TALLY_MUST_CHECK;
 
 /* Append the positions that users of this cluster id have recorded to out, as

@@ -44,16 +44,17 @@ static size_t find_lost(struct blob *b, uint8_t *hashes, size_t n)
 		ids[i] = m[i].id;
 	p = blob_locate(b, ids, nids, hashes, n);
 	/* An old state refers to chunks that have rightly been collected. */
-	is_conclusive = p.responded == p.asked && census_is_current(b->census);
+	is_conclusive =
+	    p.responded == p.asked && tracker_is_current(b->tracker);
 	for (size_t i = 0; i < n; i++) {
 		const uint8_t *hash = hashes + i * BLOB_HASH_LEN;
 
 		if (p.holders[i]) {
-			census_mark(b->census, hash, CENSUS_MISSING);
+			tracker_mark(b->tracker, hash, TRACKER_MISSING);
 			memmove(hashes + left++ * BLOB_HASH_LEN, hash,
 			    BLOB_HASH_LEN);
 		} else if (is_conclusive) {
-			census_mark(b->census, hash, CENSUS_LOST);
+			tracker_mark(b->tracker, hash, TRACKER_LOST);
 		}
 	}
 	free(p.holders);
@@ -71,9 +72,9 @@ static void fetch_missing(struct maintenance *k, uint8_t *hashes, size_t n)
 	for (size_t i = 0; i < n && !blob_is_stopping(b); i++) {
 		const uint8_t *hash = hashes + i * BLOB_HASH_LEN;
 
-		if (census_is_bad(b->census, hash) &&
+		if (tracker_is_bad(b->tracker, hash) &&
 		    chunk_get(b->chunks, hash, k->buf, &len) == 0)
-			census_mark(b->census, hash, CENSUS_STORED);
+			tracker_mark(b->tracker, hash, TRACKER_STORED);
 	}
 	n = find_lost(b, hashes, n);
 	/* On a full disk, the others would fail too. */
@@ -82,8 +83,8 @@ static void fetch_missing(struct maintenance *k, uint8_t *hashes, size_t n)
 		const uint8_t *hash = hashes + i * BLOB_HASH_LEN;
 
 		err = 0;
-		if (census_has(b->census, hash))
-			census_mark(b->census, hash, CENSUS_STORED);
+		if (tracker_has(b->tracker, hash))
+			tracker_mark(b->tracker, hash, TRACKER_STORED);
 		else if (!chunk_has_space(b->chunks, 1)) /* it may be short */
 			err = TALLY_EFULL;
 		else
@@ -121,9 +122,9 @@ static void check_missing(struct maintenance *k)
 	struct tally_buf list = tally_buf(BLOB_USED_MAX);
 	bool is_all;
 
-	if (census_wants_recount(b->census))
+	if (tracker_wants_recount(b->tracker))
 		chunk_recount(b->chunks);
-	is_all = census_take(b->census, &list);
+	is_all = tracker_take(b->tracker, &list);
 	if (b->offload)
 		migrate(k, list.p, list.len / BLOB_HASH_LEN, is_all);
 	else if (list.len)

@@ -200,20 +200,21 @@ int offload_verify(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
 /* --- lists of chunks */
 
 /* Distinct hashes in ascending order, and the enum bucket_state of each. */
-struct inventory {
+struct chunk_states {
 	uint8_t *hashes;
 	uint8_t *states;
 	size_t n;
 };
 
-static void inventory_init(struct inventory *v, const uint8_t *hashes, size_t n)
+static void chunk_states_init(
+    struct chunk_states *v, const uint8_t *hashes, size_t n)
 {
 	v->hashes = (uint8_t *)tally_memdup(hashes, n * BLOB_HASH_LEN);
 	v->n = chunk_sort(v->hashes, n);
 	v->states = tally_alloc(n);
 }
 
-static void inventory_fini(struct inventory *v)
+static void chunk_states_fini(struct chunk_states *v)
 {
 	free(v->hashes);
 	free(v->states);
@@ -223,15 +224,15 @@ int offload_ensure(struct offload *o, const uint8_t *hashes, size_t n)
 {
 	bool is_complete = false;
 	uint8_t *buf = tally_try_alloc(BLOB_CHUNK);
-	struct inventory v;
+	struct chunk_states v;
 	int err = buf ? 0 : TALLY_ENOMEM;
 
-	inventory_init(&v, hashes, n);
+	chunk_states_init(&v, hashes, n);
 	lanes_wait(o, v.hashes, v.n);
-	/* The grace period starts with a survey that finds all chunks. */
+	/* The grace period starts with an inventory that finds all chunks. */
 	for (int round = 0; !err && !is_complete; round++) {
 		err = round < OFFLOAD_ROUNDS
-			  ? bucket_survey(o->bucket, v.hashes, v.n, v.states)
+			  ? bucket_inventory(o->bucket, v.hashes, v.n, v.states)
 			  : TALLY_EAGAIN;
 		is_complete = true;
 		for (size_t i = 0; !err && i < v.n; i++) {
@@ -243,7 +244,7 @@ int offload_ensure(struct offload *o, const uint8_t *hashes, size_t n)
 	}
 	if (!err)
 		o->ensured_ms = tally_clock_mono_ms();
-	inventory_fini(&v);
+	chunk_states_fini(&v);
 	free(buf);
 	return err;
 }
@@ -251,14 +252,14 @@ int offload_ensure(struct offload *o, const uint8_t *hashes, size_t n)
 int offload_missing(
     struct offload *o, const uint8_t *hashes, size_t n, struct tally_buf *out)
 {
-	struct inventory v;
+	struct chunk_states v;
 	size_t absent = 0;
 	int err;
 
 	if (n == 0)
 		return 0;
-	inventory_init(&v, hashes, n);
-	err = bucket_survey(o->bucket, v.hashes, v.n, v.states);
+	chunk_states_init(&v, hashes, n);
+	err = bucket_inventory(o->bucket, v.hashes, v.n, v.states);
 	for (size_t i = 0; !err && i < v.n; i++)
 		if (v.states[i] != BUCKET_PRESENT)
 			memmove(v.hashes + absent++ * BLOB_HASH_LEN,
@@ -270,7 +271,7 @@ int offload_missing(
 		    !chunk_touch(o->blob->chunks, hash))
 			tally_buf_le32(out, i);
 	}
-	inventory_fini(&v);
+	chunk_states_fini(&v);
 	return err ? err : out->err;
 }
 
@@ -292,9 +293,9 @@ static int migrate_chunk(struct offload *o, const uint8_t *hash, uint8_t *buf)
 	    blob_check_directory(o->blob) == 0)
 		chunk_remove(o->blob->chunks, hash);
 	if (!err)
-		census_mark(o->blob->census, hash, CENSUS_STORED);
-	else if (err == TALLY_ECORRUPT && census_is_current(o->blob->census))
-		census_mark(o->blob->census, hash, CENSUS_LOST);
+		tracker_mark(o->blob->tracker, hash, TRACKER_STORED);
+	else if (err == TALLY_ECORRUPT && tracker_is_current(o->blob->tracker))
+		tracker_mark(o->blob->tracker, hash, TRACKER_LOST);
 	return err;
 }
 
@@ -310,24 +311,24 @@ int offload_migrate(
 		return 0;
 	}
 	states = tally_alloc(n);
-	err = bucket_survey(o->bucket, hashes, n, states);
+	err = bucket_inventory(o->bucket, hashes, n, states);
 	if (err) {
 		free(states);
 		return err;
 	}
 	for (size_t i = 0; i < n; i++) {
 		const uint8_t *hash = hashes + i * BLOB_HASH_LEN;
-		struct census *census = o->blob->census;
+		struct chunk_tracker *tracker = o->blob->tracker;
 
 		if (chunk_touch(o->blob->chunks, hash)) {
 			states[i] = BUCKET_ABSENT;
-			census_mark(census, hash, CENSUS_UNMIGRATED);
+			tracker_mark(tracker, hash, TRACKER_UNMIGRATED);
 		} else if (states[i] == BUCKET_ABSENT ||
-			   census_is_bad(census, hash)) {
+			   tracker_is_bad(tracker, hash)) {
 			states[i] = BUCKET_ABSENT;
-			census_mark(census, hash, CENSUS_MISSING);
+			tracker_mark(tracker, hash, TRACKER_MISSING);
 		} else {
-			census_mark(census, hash, CENSUS_STORED);
+			tracker_mark(tracker, hash, TRACKER_STORED);
 		}
 		left += states[i] == BUCKET_ABSENT;
 	}

@@ -45,7 +45,7 @@ int offload_missing(struct offload *o, const uint8_t *hashes, size_t n,
     struct tally_buf *out) TALLY_MUST_CHECK;
 /* Put n sorted, referenced chunks in the bucket and remove their local
  * replicas. Continues after a chunk that cannot be found, and notes the state
- * of each in the census. */
+ * of each in the chunk tracker. */
 int offload_migrate(struct offload *o, const uint8_t *hashes, size_t n,
     uint8_t *buf) TALLY_MUST_CHECK;
 /* Verify a chunk in the bucket, repair it if possible, and count it in *out.

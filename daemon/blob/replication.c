@@ -349,7 +349,7 @@ static int fetch_chunk(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 		  ? chunk_get(b->chunks, hash, buf, out_len)
 		  : TALLY_ENOTFOUND;
 	if (!err && !b->offload)
-		census_mark(b->census, hash, CENSUS_STORED);
+		tracker_mark(b->tracker, hash, TRACKER_STORED);
 	if (err) {
 		tally_buf_init(&got, TRANSPORT_MESSAGE_MAX);
 		err = fetch_any(b, hash, &got, &is_lost);
@@ -413,7 +413,7 @@ int blob_get_whole(struct blob *b, const uint8_t hash[BLOB_HASH_LEN],
 	if (!err || err == TALLY_EAGAIN)
 		return err;
 	if (was_corrupt || b->offload)
-		census_mark_bad(b->census, hash);
+		tracker_mark_bad(b->tracker, hash);
 	/* The read succeeds even if the chunk cannot be stored. */
 	err = fetch_chunk(b, hash, buf, out_len, &put);
 	if (was_corrupt)
@@ -495,7 +495,7 @@ static int quorum_fetch_local(
 		const uint8_t *hash = l->hashes + (size_t)i * BLOB_HASH_LEN;
 		uint32_t len;
 
-		if (census_has(b->census, hash))
+		if (tracker_has(b->tracker, hash))
 			continue;
 		err = blob_rebuild(b, hash, buf, &len) == 0
 			  ? blob_put_local(b, hash, tally_bytes(buf, len))

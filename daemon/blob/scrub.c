@@ -217,9 +217,9 @@ void blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf)
 			s->next--;
 			return;
 		}
-		/* The census knows whether its blob still exists. */
+		/* The chunk tracker knows whether its blob still exists. */
 		if (err == TALLY_ENOTFOUND && b->offload)
-			census_mark_bad(b->census, hash);
+			tracker_mark_bad(b->tracker, hash);
 		metrics_add(METRIC_BLOB_SCRUBBED, check.chunks);
 		cursor_save(b, hash);
 	}

@@ -45,17 +45,17 @@ struct cluster;
 
 /* A request to find out which members have which of the referenced chunks. The
  * callbacks run on any thread. */
-struct cluster_survey {
+struct chunk_inventory {
 	uint64_t ids[MSG_MEMBERS_MAX]; /* in the order of a coverage_set */
 	size_t n;
 	coverage_set voters;
-	/* Until on_result returns true, the same chunks are surveyed again for
+	/* Until on_result returns true, the same chunks are scanned again for
 	 * this long. */
 	unsigned retry_ms;
 	bool (*on_result)(
-	    struct cluster_survey *s, const struct coverage_survey *result);
+	    struct chunk_inventory *s, const struct coverage_inventory *result);
 	/* Called last. err is nonzero if the chunks could not be listed. */
-	void (*on_done)(struct cluster_survey *s, int err);
+	void (*on_done)(struct chunk_inventory *s, int err);
 };
 
 struct cluster_opts {
@@ -90,9 +90,9 @@ struct cluster_opts {
 	 * verified since is_wanted last became true. NULL skips that step. */
 	bool (*rehash)(bool is_wanted, void *arg);
 	void *rehash_arg;
-	/* Peer thread: start a survey, or return false if that is not possible
-	 * now. NULL if there are no blobs. */
-	bool (*survey)(struct cluster_survey *s);
+	/* Peer thread: start an inventory, or return false if that is not
+	 * possible now. NULL if there are no blobs. */
+	bool (*inventory)(struct chunk_inventory *s);
 	/* Peer thread: state that affects readiness or reads has changed. */
 	void (*on_state)(void *arg);
 	void *arg;

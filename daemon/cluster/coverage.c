@@ -17,7 +17,7 @@ static struct coverage_decision refuse_if(
 }
 
 struct coverage_decision coverage_may_vote(
-    const struct coverage_survey *s, unsigned member)
+    const struct coverage_inventory *s, unsigned member)
 {
 	const coverage_set candidate = (coverage_set)1 << member;
 	uint64_t missing = 0;
@@ -33,7 +33,7 @@ struct coverage_decision coverage_may_vote(
 }
 
 struct coverage_decision coverage_may_leave(
-    const struct coverage_survey *s, unsigned member, bool has_heir)
+    const struct coverage_inventory *s, unsigned member, bool has_heir)
 {
 	const coverage_set leaver = (coverage_set)1 << member;
 	const bool is_voter = s->voters & leaver;

@@ -23,8 +23,8 @@
  * member has them. Beyond that they neither block a change nor count as
  * missing.
  *
- * Changes are decided on a survey that the leader takes for that change, of the
- * chunks that were referenced when it was requested. Later uploads reach a
+ * Changes are decided on an inventory that the leader takes for that change, of
+ * the chunks that were referenced when it was requested. Later uploads reach a
  * majority by themselves, so they cannot starve a change. The count of failures
  * uses the reports that members send with their status.
  */
@@ -38,7 +38,7 @@
 /* A set of members. Bit i is the i-th member of the configuration. */
 typedef uint64_t coverage_set;
 
-struct coverage_survey {
+struct coverage_inventory {
 	coverage_set voters;
 	coverage_set responded;
 	size_t nchunks; /* referenced */
@@ -60,12 +60,12 @@ struct coverage_decision {
 
 /* Decide whether the member at this position may become a voter. */
 struct coverage_decision coverage_may_vote(
-    const struct coverage_survey *s, unsigned member);
+    const struct coverage_inventory *s, unsigned member);
 /* Decide whether the member at this position may be removed or, if it is a
  * voter, demoted. Whether a quorum remains is not considered. has_heir means
  * that the same node is rejoining under a new id, with its blob directory. */
 struct coverage_decision coverage_may_leave(
-    const struct coverage_survey *s, unsigned member, bool has_heir);
+    const struct coverage_inventory *s, unsigned member, bool has_heir);
 
 /* A member's own count of its chunks. Zero-initialized, it is unknown. */
 struct coverage_report {

@@ -187,7 +187,7 @@ static int discovery_explain(struct discovery *d, const char *address, int err)
 
 /* Count the listed nodes that wait to form this cluster, and find out whether
  * this is the first of them. Returns the reason why it is not. */
-static int discovery_survey(struct discovery *d, struct bootstrap_facts *f)
+static int discovery_poll_peers(struct discovery *d, struct bootstrap_facts *f)
 {
 	uint64_t instances[MSG_MEMBERS_MAX];
 
@@ -233,7 +233,7 @@ static bool discovery_should_bootstrap(struct discovery *d)
 	pthread_mutex_unlock(&d->lock);
 	if (!bootstrap_is_willing(&f))
 		return false;
-	(void)discovery_survey(d, &f);
+	(void)discovery_poll_peers(d, &f);
 	f.listened_ms = tally_clock_mono_ms() - d->start_ms;
 	pthread_mutex_lock(&d->lock);
 	f.has_sign = d->facts.has_sign; /* one may have arrived meanwhile */

@@ -3,13 +3,13 @@
  * placement of the blob chunks (coverage.h). Every change passes through here:
  * an operator's, a joining node's and the replacement of a dead member.
  *
- *     requested -> sent to the leader -> surveyed -> submitted to Raft -> ended
+ *     requested -> sent to the leader -> scanned -> submitted to Raft -> ended
  *
- * Raft protects only the log. The survey keeps the chunks on a majority of the
- * voters too, and is skipped if the change cannot affect that. A change moves
- * between the peer thread, a blob worker and the Raft thread, has one owner at
- * a time, and ends exactly once, in change_end. A node that has lost leadership
- * does not pass a request on, so requests cannot circulate. */
+ * Raft protects only the log. The inventory keeps the chunks on a majority of
+ * the voters too, and is skipped if the change cannot affect that. A change
+ * moves between the peer thread, a blob worker and the Raft thread, has one
+ * owner at a time, and ends exactly once, in change_end. A node that has lost
+ * leadership does not pass a request on, so requests cannot circulate. */
 #include <config.h>
 
 #include <inttypes.h>
@@ -37,8 +37,8 @@ struct cluster_change {
 	struct transport_req *req;
 	int err;
 	char text[MSG_TEXT_MAX + 1];
-	struct cluster_survey survey;
-	unsigned position; /* of m.id in the survey */
+	struct chunk_inventory inventory;
+	unsigned position; /* of m.id in the inventory */
 	struct coverage_decision decision;
 };
 
@@ -121,7 +121,7 @@ static void change_refuse(struct cluster_change *c)
 	change_end(c);
 }
 
-static void survey_set_members(struct cluster *cl, struct cluster_survey *s)
+static void inventory_set_members(struct cluster *cl, struct chunk_inventory *s)
 {
 	struct node_member m[MSG_MEMBERS_MAX];
 
@@ -133,17 +133,17 @@ static void survey_set_members(struct cluster *cl, struct cluster_survey *s)
 }
 
 /* A departure relies on the other members, so they must not have changed. */
-static bool survey_is_obsolete(const struct cluster_change *c)
+static bool inventory_is_obsolete(const struct cluster_change *c)
 {
-	struct cluster_survey now = {0};
+	struct chunk_inventory now = {0};
 
-	survey_set_members(c->cluster, &now);
+	inventory_set_members(c->cluster, &now);
 	return !change_is_promotion(c) &&
-	       (now.voters != c->survey.voters ||
-		   memcmp(now.ids, c->survey.ids, sizeof(now.ids)) != 0);
+	       (now.voters != c->inventory.voters ||
+		   memcmp(now.ids, c->inventory.ids, sizeof(now.ids)) != 0);
 }
 
-static void on_surveyed(void *arg)
+static void on_scanned(void *arg)
 {
 	struct cluster_change *c = arg;
 
@@ -159,7 +159,7 @@ static void on_surveyed(void *arg)
 	} else if (c->decision.result != COVERAGE_OK) {
 		change_refuse(c);
 		return;
-	} else if (survey_is_obsolete(c)) {
+	} else if (inventory_is_obsolete(c)) {
 		change_set(c, TALLY_EBUSY,
 		    "another membership change is in progress; try again");
 	} else {
@@ -170,10 +170,10 @@ static void on_surveyed(void *arg)
 }
 
 /* These two run on a blob worker. */
-static bool on_survey_result(
-    struct cluster_survey *s, const struct coverage_survey *result)
+static bool on_inventory_result(
+    struct chunk_inventory *s, const struct coverage_inventory *result)
 {
-	struct cluster_change *c = list_of(s, struct cluster_change, survey);
+	struct cluster_change *c = list_of(s, struct cluster_change, inventory);
 
 	c->decision =
 	    change_is_promotion(c)
@@ -182,27 +182,27 @@ static bool on_survey_result(
 	return c->decision.result != COVERAGE_MISSING;
 }
 
-static void on_survey_done(struct cluster_survey *s, int err)
+static void on_inventory_done(struct chunk_inventory *s, int err)
 {
-	struct cluster_change *c = list_of(s, struct cluster_change, survey);
+	struct cluster_change *c = list_of(s, struct cluster_change, inventory);
 
 	c->err = err;
-	if (cluster_post(c->cluster, on_surveyed, c))
+	if (cluster_post(c->cluster, on_scanned, c))
 		return;
 	change_set(c, TALLY_ENOQUORUM, "the node is stopping");
 	change_end(c);
 }
 
 /* node_change rejects the changes of a stranger or of the last voter. */
-static bool change_needs_survey(struct cluster_change *c)
+static bool change_needs_inventory(struct cluster_change *c)
 {
-	struct cluster_survey *s = &c->survey;
+	struct chunk_inventory *s = &c->inventory;
 	coverage_set member;
 
-	if (c->m.force || !c->cluster->opts.survey ||
+	if (c->m.force || !c->cluster->opts.inventory ||
 	    (c->m.verb != MSG_ASSIGN && c->m.verb != MSG_REMOVE))
 		return false;
-	survey_set_members(c->cluster, s);
+	inventory_set_members(c->cluster, s);
 	while (c->position < s->n && s->ids[c->position] != c->m.id)
 		c->position++;
 	if (c->position == s->n)
@@ -214,7 +214,8 @@ static bool change_needs_survey(struct cluster_change *c)
 }
 
 /* Return the number of chunks that the member says it is still fetching. A
- * candidate asks twice per second, which must not cause a survey each time. */
+ * candidate asks twice per second, which must not cause an inventory each time.
+ */
 static uint64_t change_backlog(const struct cluster_change *c)
 {
 	const struct peer_entry *e = cluster_find_peer(c->cluster, c->m.id);
@@ -227,7 +228,7 @@ static uint64_t change_backlog(const struct cluster_change *c)
 
 static void change_at_leader(struct cluster_change *c)
 {
-	if (!change_needs_survey(c)) {
+	if (!change_needs_inventory(c)) {
 		change_submit(c);
 		return;
 	}
@@ -237,12 +238,12 @@ static void change_at_leader(struct cluster_change *c)
 		change_refuse(c);
 		return;
 	}
-	tally_assert(c->position < c->survey.n);
-	c->survey.retry_ms =
+	tally_assert(c->position < c->inventory.n);
+	c->inventory.retry_ms =
 	    change_is_promotion(c) ? MEMBER_VOTE_WAIT_MS : MEMBER_LEAVE_WAIT_MS;
-	c->survey.on_result = on_survey_result;
-	c->survey.on_done = on_survey_done;
-	if (c->cluster->opts.survey(&c->survey))
+	c->inventory.on_result = on_inventory_result;
+	c->inventory.on_done = on_inventory_done;
+	if (c->cluster->opts.inventory(&c->inventory))
 		return;
 	change_set(
 	    c, TALLY_EBUSY, "the leader is starting or stopping; try again");

@@ -15,7 +15,7 @@
 #include <unistd.h>
 
 #include "repo/crypt.h"
-#include "repo/keeper/schedule.h"
+#include "repo/retention/schedule.h"
 #include "base/mem.h"
 #include "daemon/util/net.h"
 #include "daemon/util/tls.h"

@@ -94,11 +94,11 @@ struct conf {
 	char *pid_file; /* "" = none */
 	struct {
 		char *dir;
-		unsigned keep;       /* complete backups; 0 = all */
-		char *group;         /* name or number; "" = none */
-		gid_t gid;           /* resolved; (gid_t)-1 = none */
-		unsigned max_age_s;  /* 0 = unlimited */
-		char *schedule;      /* see repo/keeper/schedule.h; "" = none */
+		unsigned keep;      /* complete backups; 0 = all */
+		char *group;        /* name or number; "" = none */
+		gid_t gid;          /* resolved; (gid_t)-1 = none */
+		unsigned max_age_s; /* 0 = unlimited */
+		char *schedule; /* see repo/retention/schedule.h; "" = none */
 		unsigned full_every; /* scheduled backups per chain */
 		char *s3; /* s3://BUCKET[/PREFIX]; "" = store in dir */
 		unsigned compression; /* zstd level; 0 = none */

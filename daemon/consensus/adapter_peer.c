@@ -414,7 +414,7 @@ void adapter_recv(struct raft_io *io, struct raft_message *m)
 	struct adapter *s = list_of(io, struct adapter, io);
 	struct adapter_peer *p = adapter_peer(s, m->server_id);
 
-	if (adapter_is_late(p, m) || workarounds_is_rival(s, m)) {
+	if (adapter_is_late(p, m) || workarounds_is_second_leader(s, m)) {
 		adapter_drop(m);
 		return;
 	}

@@ -207,7 +207,8 @@ bool workarounds_is_early(const struct raft *r, const struct raft_message *m)
 /* A rolled-back majority can elect a second leader for a term, which corrupts
  * libraft's memory (recv_append_entries.c treats a leader as a follower).
  * Ignore it; the status exchange exposes the conflict. */
-bool workarounds_is_rival(struct adapter *s, const struct raft_message *m)
+bool workarounds_is_second_leader(
+    struct adapter *s, const struct raft_message *m)
 {
 	raft_term term;
 

@@ -39,7 +39,8 @@ bool workarounds_is_early(const struct raft *r, const struct raft_message *m);
 
 /* Return true if m comes from a second leader of a term, and must be dropped.
  * Records the first leader, so it must see every message. */
-bool workarounds_is_rival(struct adapter *s, const struct raft_message *m);
+bool workarounds_is_second_leader(
+    struct adapter *s, const struct raft_message *m);
 /* Return true if a has other terms than entries that libraft has committed. */
 bool workarounds_contradicts(
     const struct raft *r, const struct raft_append_entries *a);

@@ -10,7 +10,7 @@
 #include "daemon/service/lease_expiry.h"
 #include "daemon/recovery/past.h"
 #include "daemon/recovery/restore.h"
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 #include "daemon/service/subscribers.h"
 #include "daemon/status/copies.h"
 #include "daemon/status/status.h"
@@ -47,7 +47,7 @@ static const struct service *const services[] = {
     &dump_service,
     &load_service,
     &location_service,
-    &upkeep_service,
+    &scheduler_service,
     &backup_service,
     &backup_data_service,
     &past_service,

@@ -12,13 +12,13 @@
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/recovery/backup_peer.h"
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 #include "daemon/util/cluster_clock.h"
-#include "repo/keeper/describe.h"
+#include "repo/retention/describe.h"
 #include "daemon/util/alarm.h"
 #include "repo/snapshot/snapshot.h"
 
-enum { SURVEY_FLUSH_MS = 2000 };
+enum { INVENTORY_FLUSH_MS = 2000 };
 
 /* What all reachable members have. */
 struct view {
@@ -228,13 +228,13 @@ int backups_list(const struct backup_request *r, struct json_writer *w)
 	return err;
 }
 
-int backups_survey(const struct backup_request *r, struct json_writer *w)
+int backups_inventory(const struct backup_request *r, struct json_writer *w)
 {
 	struct host *h = r->backups->host;
 	const struct conf *conf = h->opts.conf;
 	/* An archive that has fallen behind is described as it is. */
 	const bool is_current =
-	    !upkeep_flush_archive(h, SURVEY_FLUSH_MS, r->msg) &&
+	    !scheduler_flush_archive(h, INVENTORY_FLUSH_MS, r->msg) &&
 	    !host_check_following(h, r->msg);
 	struct site_list sites;
 	int err = sites_open(h, true, r->progress, &sites, r->msg);
@@ -308,8 +308,8 @@ int backups_status(const struct backup_request *r, struct json_writer *w)
 	return err;
 }
 
-/* Raise the alarm for a failed verification that no keeper reports. If reason
- * is NULL, clear it, provided that it concerns this backup. */
+/* Raise the alarm for a failed verification that no inventory reports. If
+ * reason is NULL, clear it, provided that it concerns this backup. */
 static void set_unverified(
     struct backups *b, const struct manifest *m, const char *reason)
 {
@@ -393,7 +393,7 @@ int backups_delete(const struct backup_request *r, struct json_writer *w)
 		if (!err)
 			set_unverified(r->backups, &c.manifest, NULL);
 		attempts_forget(r->backups, c.manifest.id);
-		upkeep_wake(r->backups->host);
+		scheduler_wake(r->backups->host);
 		json_str(w, "id", c.manifest.id);
 		put_warning(&c, w);
 	}
@@ -432,7 +432,8 @@ static void count_verification(struct backups *b, int err, const char *reason)
 	metrics_add(
 	    err ? METRIC_BACKUP_VERIFY_FAILED : METRIC_BACKUP_VERIFY_OK, 1);
 	backups_save_metrics(b);
-	upkeep_wake(b->host); /* the keeper raises or clears the alarm */
+	scheduler_wake(
+	    b->host); /* the retention worker raises or clears the alarm */
 }
 
 int backups_verify(const struct backup_request *r, struct json_writer *w)
@@ -442,7 +443,8 @@ int backups_verify(const struct backup_request *r, struct json_writer *w)
 	struct manifest *m = &c.manifest;
 	struct repo *repo;
 	int err = backups_find(r, &c, &repo);
-	/* Keepers watch this cluster's backups, where new ones are stored. */
+	/* Retention workers watch this cluster's backups, where new ones are
+	 * stored. */
 	const bool is_watched =
 	    !err && manifest_is_of(m, store_cluster_id(b->host->opts.store)) &&
 	    (!*b->conf->backup.s3 || c.site == 0);

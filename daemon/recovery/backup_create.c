@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 #include "daemon/util/cluster_clock.h"
 #include "repo/snapshot/snapshot.h"
 
@@ -243,7 +243,7 @@ static int take(struct creation *c)
 	struct host *h = job_backups(&c->job)->host;
 	int err = take_once(c);
 
-	if (err == TALLY_EFULL && upkeep_run(h, LOCATION_BACKUPS,
+	if (err == TALLY_EFULL && scheduler_run(h, LOCATION_BACKUPS,
 				      &c->job.progress, NULL) != TALLY_EINTR)
 		err = take_once(c);
 	for (int i = 0; err == TALLY_EEXIST && i < ID_ATTEMPTS; i++) {
@@ -258,7 +258,7 @@ static int store_backup(struct creation *c)
 {
 	struct host *h = job_backups(&c->job)->host;
 	struct tally_errmsg *msg = &c->job.msg;
-	int err = upkeep_check_volume(h, LOCATION_BACKUPS, msg);
+	int err = scheduler_check_volume(h, LOCATION_BACKUPS, msg);
 
 	if (!err)
 		err = location_open(
@@ -268,10 +268,10 @@ static int store_backup(struct creation *c)
 	if (!err)
 		err = choose_id(c);
 	if (!err)
-		err = upkeep_wait_for_branch(h, &c->job.progress, msg);
+		err = scheduler_wait_for_branch(h, &c->job.progress, msg);
 	if (err)
 		return err;
-	c->repo->opts.branch = upkeep_branch(h);
+	c->repo->opts.branch = scheduler_branch(h);
 	return take(c);
 }
 
@@ -298,8 +298,8 @@ static void report(struct creation *c, int err, tally_nsec duration_ns)
 		    F_I64("duration_ms", duration_ns / NS_PER_MS), F_END);
 }
 
-/* A pass of the keeper surveys the whole location, so wait for one only if it
- * has something to delete. */
+/* A pass of the retention worker scans the whole location, so wait for one only
+ * if it has something to delete. */
 static void retain(struct creation *c)
 {
 	struct backups *b = job_backups(&c->job);
@@ -320,10 +320,10 @@ static void retain(struct creation *c)
 		    (struct repo_time){t.earliest_ns, t.is_confirmed, 0});
 	catalog_fini(&all);
 	if (is_due)
-		err = upkeep_run(
+		err = scheduler_run(
 		    b->host, LOCATION_BACKUPS, &c->job.progress, &msg);
 	else
-		upkeep_wake(b->host);
+		scheduler_wake(b->host);
 	if (err && err != TALLY_EINTR)
 		tally_log(TALLY_LOG_WARN, "cannot delete old backups",
 		    F_STR("reason", msg.text), F_END);
@@ -341,14 +341,14 @@ static int create(struct job *j)
 	struct backups *b = job_backups(j);
 	int err = store_backup(c);
 
-	upkeep_explain_full(b->host, err, &j->msg);
+	scheduler_explain_full(b->host, err, &j->msg);
 	if (!is_withdrawn(c, err))
 		report(c, err, tally_clock_mono_ns() - start_ns);
 	if (!err) {
 		(void)pthread_mutex_lock(&b->lock);
 		c->phase = CREATION_STORED;
 		(void)pthread_mutex_unlock(&b->lock);
-		upkeep_record_backup(b->host, &c->manifest);
+		scheduler_record_backup(b->host, &c->manifest);
 		retain(c);
 	}
 	if (!is_withdrawn(c, err))

@@ -14,7 +14,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 #include "daemon/util/alarm.h"
 #include "repo/snapshot/snapshot.h"
 
@@ -168,7 +168,7 @@ static int run_drill(struct job *j)
 		alarm_raise(ALARM_DRILL_FAILED, "%s", j->msg.text);
 	}
 	if (err)
-		upkeep_wake(b->host);
+		scheduler_wake(b->host);
 	backups_save_metrics(b);
 	return err;
 }

@@ -11,7 +11,7 @@
 
 #include "base/mem.h"
 #include "daemon/recovery/backups_priv.h"
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 #include "object/backend.h"
 
 /* A member gets the longer timeout once it has responded. */
@@ -257,7 +257,7 @@ static int serve_change(struct serving *s, struct object_store *store)
 		      ? object_put(store, r->name, r->data, msg)
 		      : object_create(store, r->name, r->data, msg);
 
-	upkeep_wake(s->host);
+	scheduler_wake(s->host);
 	return err;
 }
 

@@ -15,17 +15,18 @@
 #include <string.h>
 #include <sys/param.h>
 
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
-#include "repo/keeper/schedule.h"
+#include "repo/retention/schedule.h"
 
 #define SCHEDULE_LABEL "scheduled"
 
 enum {
 	FOLLOWER_DELAY_S = 3,
-	RECHECK_MS = 60000,      /* also the delay after a failure */
-	RECHECK_EMPTY_MS = 5000, /* while the keeper knows of no backup */
+	RECHECK_MS = 60000, /* also the delay after a failure */
+	RECHECK_EMPTY_MS =
+	    5000, /* while the retention worker knows of no backup */
 	/* A node that lags by more would store an old state as the newest. */
 	LAG_MAX_MS = 5000,
 	FUTURE_S = 2, /* a later backup is due to a wrong clock */
@@ -165,10 +166,10 @@ static bool is_current(struct host *h, const struct node_view *view)
 static bool should_check(struct scheduler *s, bool has_data, bool is_leader)
 {
 	const tally_msec age_ms = tally_clock_mono_ms() - s->checked_ms;
-	struct keeper_report report;
+	struct retention_report report;
 	bool has_space;
 
-	upkeep_report(s->backups->host, LOCATION_BACKUPS, &report);
+	scheduler_report(s->backups->host, LOCATION_BACKUPS, &report);
 	has_space = *s->superseded.s &&
 		    strcmp(s->superseded.s, report.superseded.s) != 0;
 	s->superseded = report.superseded;

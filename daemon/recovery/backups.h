@@ -9,7 +9,7 @@
 
 #include "daemon/recovery/location.h"
 
-/* Must be added after upkeep_service. */
+/* Must be added after scheduler_service. */
 extern const struct service backup_service;
 /* Runs backup.schedule; must be added after backup_service. */
 extern const struct service backup_schedule_service;
@@ -85,7 +85,7 @@ struct backup_request {
  * doc/API.md. The caller translates errors with location_error. */
 int backups_list(
     const struct backup_request *r, struct json_writer *w) TALLY_MUST_CHECK;
-int backups_survey(
+int backups_inventory(
     const struct backup_request *r, struct json_writer *w) TALLY_MUST_CHECK;
 int backups_show(
     const struct backup_request *r, struct json_writer *w) TALLY_MUST_CHECK;

@@ -17,7 +17,7 @@
 #include "base/file.h"
 #include "base/mem.h"
 #include "daemon/recovery/backup_peer.h"
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 
 enum {
 	IMPATIENT_ATTEMPTS = 2,
@@ -62,7 +62,7 @@ struct repo_opts location_opts(struct host *h, struct job_progress *progress)
 	    .may_record_corruption = true,
 	    .level = (int)conf->backup.compression,
 	    .rate_limit = conf->backup.rate_limit,
-	    .branch = upkeep_branch(h),
+	    .branch = scheduler_branch(h),
 	    .node_id = h->opts.node_id,
 	    .run_id = locations_of(h)->run_id,
 	    .progress = progress};
@@ -178,7 +178,7 @@ static void add_site(struct host *h, struct site_list *sites, size_t slot,
 		repo_close(r);
 	s->is_retired = slot >= SLOT_DIRECTORY && *h->opts.conf->backup.s3;
 	if (!s->is_retired && slot != LOCATION_ARCHIVE)
-		s->has_head = upkeep_backup_head(h, node_id, s->head);
+		s->has_head = scheduler_backup_head(h, node_id, s->head);
 }
 
 static void add_members(
@@ -222,7 +222,7 @@ static int open_sites(struct host *h, bool with_archive, bool is_patient,
 		    (i == SLOT_DIRECTORY && path == archive))
 			continue;
 		if (i == SLOT_DIRECTORY ||
-		    !upkeep_check_volume(h, (enum location_kind)i, &absent))
+		    !scheduler_check_volume(h, (enum location_kind)i, &absent))
 			err = repo_open(path, &opts, &r, msg);
 		if (err)
 			return err;
@@ -311,7 +311,7 @@ int location_resolve(struct host *h, const struct repo_query *query,
 	*out_repo = NULL;
 	/* Older states are usable even if the archive has fallen behind. */
 	if (uses_archive && has_archive &&
-	    upkeep_flush_archive(h, FLUSH_MS, NULL) == TALLY_ESTALE &&
+	    scheduler_flush_archive(h, FLUSH_MS, NULL) == TALLY_ESTALE &&
 	    query->kind == REPO_REVISION)
 		return tally_fail(msg, TALLY_ERANGE,
 		    "the data directory was rolled back, so a revision in the "

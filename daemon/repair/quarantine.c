@@ -206,16 +206,16 @@ void quarantine_shrink(const char *data_dir)
 }
 
 /* The newest quarantine that remains. */
-struct survey {
+struct quarantine_summary {
 	bool is_replaced;
 	bool has_unique;     /* one of them is not redundant */
 	char path[PATH_MAX]; /* "" = none */
 	struct timespec mtime;
 };
 
-static void survey_one(const char *path, void *arg)
+static void on_quarantine_found(const char *path, void *arg)
 {
-	struct survey *s = arg;
+	struct quarantine_summary *s = arg;
 	struct stat st;
 	time_t since;
 
@@ -234,10 +234,10 @@ static void survey_one(const char *path, void *arg)
 
 bool quarantine_tick(const char *data_dir, bool is_replaced)
 {
-	struct survey s = {.is_replaced = is_replaced};
+	struct quarantine_summary s = {.is_replaced = is_replaced};
 	struct tally_buf reason = tally_buf(QUARANTINE_REASON_MAX);
 
-	for_each_quarantine(data_dir, survey_one, &s);
+	for_each_quarantine(data_dir, on_quarantine_found, &s);
 	if (!*s.path) {
 		alarm_clear(ALARM_REPAIRED);
 		return false;

@@ -20,7 +20,7 @@ struct lease_list {
 	size_t cap;
 };
 
-struct lease_keeper {
+struct lease_timers {
 	uint64_t term; /* 0 = not the leader */
 	tally_msec now;
 	tally_msec shift;       /* length of a suspension before this scan */
@@ -29,12 +29,12 @@ struct lease_keeper {
 	size_t at;              /* position in was */
 };
 
-struct lease_keeper *lease_new(void)
+struct lease_timers *lease_new(void)
 {
-	return tally_new(struct lease_keeper);
+	return tally_new(struct lease_timers);
 }
 
-void lease_free(struct lease_keeper *k)
+void lease_free(struct lease_timers *k)
 {
 	if (!k)
 		return;
@@ -43,13 +43,13 @@ void lease_free(struct lease_keeper *k)
 	free(k);
 }
 
-void lease_forget(struct lease_keeper *k)
+void lease_forget(struct lease_timers *k)
 {
 	k->term = 0;
 	k->was.n = 0;
 }
 
-void lease_begin(struct lease_keeper *k, uint64_t term, tally_msec now)
+void lease_begin(struct lease_timers *k, uint64_t term, tally_msec now)
 {
 	tally_msec passed = now - k->now;
 
@@ -71,7 +71,7 @@ static void lease_add(struct lease_list *l, const struct lease *e)
 	l->v[l->n++] = *e;
 }
 
-bool lease_is_due(struct lease_keeper *k, const struct lock_session *s)
+bool lease_is_due(struct lease_timers *k, const struct lock_session *s)
 {
 	struct lease e = {s->id, s->renewals, k->now + s->ttl_ms};
 	const struct lease *old;
@@ -85,7 +85,7 @@ bool lease_is_due(struct lease_keeper *k, const struct lock_session *s)
 	return e.until <= k->now;
 }
 
-void lease_end(struct lease_keeper *k)
+void lease_end(struct lease_timers *k)
 {
 	struct lease_list was = k->was;
 

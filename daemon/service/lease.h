@@ -21,17 +21,17 @@ enum {
 	LEASE_LATE_MS = 2500, /* a longer interval counts as a suspension */
 };
 
-struct lease_keeper;
+struct lease_timers;
 
-struct lease_keeper *lease_new(void);
-void lease_free(struct lease_keeper *k);
+struct lease_timers *lease_new(void);
+void lease_free(struct lease_timers *k);
 
 /* Discard all deadlines, because this node is not the leader. */
-void lease_forget(struct lease_keeper *k);
+void lease_forget(struct lease_timers *k);
 /* A scan is lease_begin, then lease_is_due for every session in ascending order
  * of ID, then lease_end. lease_is_due returns true if the lease has expired. */
-void lease_begin(struct lease_keeper *k, uint64_t term, tally_msec now);
-bool lease_is_due(struct lease_keeper *k, const struct lock_session *s);
-void lease_end(struct lease_keeper *k);
+void lease_begin(struct lease_timers *k, uint64_t term, tally_msec now);
+bool lease_is_due(struct lease_timers *k, const struct lock_session *s);
+void lease_end(struct lease_timers *k);
 
 #endif

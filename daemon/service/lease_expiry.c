@@ -16,7 +16,7 @@ enum { EXPIRIES_PER_SCAN = 256 };
 
 struct lease_expiry {
 	struct host *host;
-	struct lease_keeper *leases;
+	struct lease_timers *leases;
 	unsigned proposed; /* in the current scan */
 };
 

@@ -10,7 +10,7 @@
 #include <sys/param.h>
 
 #include "daemon/metrics/metrics.h"
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 #include "daemon/service/key_store.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/fd_limit.h"
@@ -383,7 +383,7 @@ static void gather_backups(struct host *h, struct status *s)
 	s->backups.has_last = last_ns != 0;
 	s->backups.last_age_s = (now_ns - MIN(last_ns, now_ns)) / NS_PER_S;
 	s->backups.failed = metrics_get(METRIC_BACKUP_FAILED);
-	s->backups.archive = upkeep_archive_state(h);
+	s->backups.archive = scheduler_archive_state(h);
 }
 
 static void gather_dashboard(

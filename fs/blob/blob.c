@@ -14,7 +14,7 @@
 #include "fs/blob/incomplete.h"
 #include "fs/blob/pages.h"
 #include "fs/blob/reader.h"
-#include "fs/blob/retention.h"
+#include "fs/blob/chunk_keepalive.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
@@ -64,7 +64,7 @@ struct blob {
 /* handle.data */
 struct blob_file {
 	struct reader *reader;
-	struct retention_entry retained;
+	struct chunk_keepalive_entry retained;
 	uint64_t generation; /* when it was opened */
 	bool has_lost; /* writes, to a removal; protected by the I/O lock */
 };
@@ -1018,7 +1018,7 @@ static void blob_free_file(struct handle *h)
 {
 	struct blob_file *f = h->data;
 
-	retention_remove(&f->retained);
+	chunk_keepalive_remove(&f->retained);
 	reader_free(f->reader);
 	free(f);
 }
@@ -1107,7 +1107,8 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 	if (!err) {
 		f = h->data = tally_new(struct blob_file);
 		f->reader = reader_new(fs->remote);
-		retention_add(fs->retention, &f->retained, h, list_of_handle);
+		chunk_keepalive_add(
+		    fs->keepalive, &f->retained, h, list_of_handle);
 		f->generation = b->generation;
 		h->ops = &blob_file_ops;
 		inode_lock(n);

@@ -44,7 +44,7 @@ struct fs {
 	struct barrier *barrier;
 	/* Features, which are opaque to the core. */
 	struct incomplete *incomplete;
-	struct retention *retention;
+	struct chunk_keepalive *keepalive;
 	struct locks *locks;
 	struct ctl *ctl;
 	struct render *render;

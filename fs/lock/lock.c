@@ -203,7 +203,7 @@ static int locks_await_own_release(
 	return 0;
 }
 
-static bool locks_is_rival(
+static bool locks_is_contender(
     const struct lock_request *a, const struct lock_request *b)
 {
 	return a->ino == b->ino && a->kind == b->kind && a->owner != b->owner;
@@ -211,36 +211,36 @@ static bool locks_is_rival(
 
 /* Count this mount's locks on rq's file that belong to other owners.
  * *out_releasing reports whether one of them is being released. */
-static unsigned locks_count_rivals(
+static unsigned locks_count_contenders(
     const struct locks *l, const struct lock_request *rq, bool *out_releasing)
 {
 	unsigned held = 0, releasing = 0;
 
 	list_each(p, &l->held)
 	{
-		if (locks_is_rival(&held_of(p)->rq, rq))
+		if (locks_is_contender(&held_of(p)->rq, rq))
 			*(held_of(p)->closing ? &releasing : &held) += 1;
 	}
 	list_each(p, &l->undos)
 	{
-		releasing +=
-		    locks_is_rival(&list_of(p, struct lock_undo, link)->rq, rq);
+		releasing += locks_is_contender(
+		    &list_of(p, struct lock_undo, link)->rq, rq);
 	}
 	*out_releasing = releasing > 0;
 	return held + releasing;
 }
 
-/* After a conflict, return true if one of the rivals that were counted before
- * the request is released soon enough to make a retry worthwhile. */
-static bool locks_await_rival(struct locks *l, const struct caller *c,
-    const struct lock_request *rq, unsigned rivals)
+/* After a conflict, return true if one of the contenders that were counted
+ * before the request is released soon enough to make a retry worthwhile. */
+static bool locks_await_contender(struct locks *l, const struct caller *c,
+    const struct lock_request *rq, unsigned contenders)
 {
 	tally_msec began_ms = tally_clock_mono_ms();
 	bool releasing;
 
-	if (!rivals)
+	if (!contenders)
 		return false;
-	while (locks_count_rivals(l, rq, &releasing) >= rivals) {
+	while (locks_count_contenders(l, rq, &releasing) >= contenders) {
 		if (caller_is_interrupted(c) ||
 		    tally_clock_mono_ms() - began_ms >=
 			(releasing ? LOCKS_CALL_MS : LOCKS_CONFLICT_GRACE_MS))
@@ -314,17 +314,17 @@ int locks_set(struct locks *l, struct caller *c, const struct lock_request *rq,
 	struct caller mount = locks_caller(c);
 	uint64_t wait = waiter ? waiter->id : 0;
 	bool granted = false, releasing;
-	unsigned rivals;
+	unsigned contenders;
 	int err;
 
 	(void)pthread_mutex_lock(&l->mutex);
 	do {
-		rivals = locks_count_rivals(l, rq, &releasing);
+		contenders = locks_count_contenders(l, rq, &releasing);
 		err = locks_try(l, &mount, rq, wait, &granted);
 		if (err == TALLY_ESESSION) /* retry with a new session */
 			err = locks_try(l, &mount, rq, wait, &granted);
 	} while ((err == TALLY_ELOCKED || err == TALLY_EDEADLOCK) &&
-		 locks_await_rival(l, c, rq, rivals));
+		 locks_await_contender(l, c, rq, contenders));
 	if (err)
 		c->msg = mount.msg;
 	else if (granted)
@@ -362,7 +362,7 @@ int locks_test(struct locks *l, struct caller *c, const struct lock_request *rq,
     struct lock_entry *out)
 {
 	struct caller mount = locks_caller(c);
-	unsigned rivals;
+	unsigned contenders;
 	bool releasing;
 	int err;
 
@@ -370,11 +370,11 @@ int locks_test(struct locks *l, struct caller *c, const struct lock_request *rq,
 	do {
 		struct remote_lock call = session_call(l, rq, 0);
 
-		rivals = locks_count_rivals(l, rq, &releasing);
+		contenders = locks_count_contenders(l, rq, &releasing);
 		(void)pthread_mutex_unlock(&l->mutex);
 		err = remote_lock_test(l->remote, &mount, &call, out);
 		(void)pthread_mutex_lock(&l->mutex);
-	} while (!err && locks_await_rival(l, c, rq, rivals));
+	} while (!err && locks_await_contender(l, c, rq, contenders));
 	(void)pthread_mutex_unlock(&l->mutex);
 	c->msg = mount.msg;
 	return err;

@@ -41,7 +41,7 @@ static const struct {
     [TALLY_LOG_SLOW] = {"slow", {NULL}},
     [TALLY_LOG_SECURITY] = {"security", {NULL}},
     {"api", {"daemon/api/", "daemon/handlers/"}},
-    {"archive", {"src/repo/journal", "daemon/recovery/upkeep"}},
+    {"archive", {"src/repo/journal", "daemon/recovery/scheduler"}},
     {"backup",
 	{"src/repo/", "daemon/recovery/backup", "daemon/recovery/restore"}},
     {"blob", {"src/blob/", "daemon/blob/"}},

@@ -139,7 +139,7 @@ bool call_is_name(const struct op *op, const struct op_arg *arg)
 }
 
 /* Return the argument that has a value and excludes arg, or NULL. */
-static const struct op_arg *call_rival(
+static const struct op_arg *call_alternative(
     const struct call *call, const struct op_arg *arg)
 {
 	for (const struct call_value *v = call->values; v->arg; v++)
@@ -175,7 +175,7 @@ static const struct op_arg *call_next(
 
 		if (!!(arg->flags & ARG_POSITIONAL) == positional &&
 		    call_is_offered(call, arg) && !call->values[i].is_set &&
-		    !call_rival(call, arg))
+		    !call_alternative(call, arg))
 			return arg;
 	}
 	return NULL;
@@ -478,7 +478,7 @@ static int call_take(struct call *call, const struct op_arg *arg,
 	const char *choices = arg->type == ARG_BOOL         ? "true|false"
 			      : arg->flags & ARG_POSITIONAL ? arg->choices
 							    : NULL;
-	const struct op_arg *rival = call_rival(call, arg);
+	const struct op_arg *alternative = call_alternative(call, arg);
 	char name[CALL_NAME_MAX], buf[CALL_NAME_MAX];
 	const char *expected = NULL;
 
@@ -486,9 +486,9 @@ static int call_take(struct call *call, const struct op_arg *arg,
 	if (call_get(call, arg->name))
 		return tally_fail(
 		    msg, TALLY_EINVAL, "%s is given more than once", name);
-	if (rival)
+	if (alternative)
 		return tally_fail(msg, TALLY_EINVAL, "%s conflicts with %s",
-		    name, call_arg_name(rival, buf));
+		    name, call_arg_name(alternative, buf));
 	/* Otherwise the mode would be ignored for an existing entry. */
 	if (strcmp(arg->name, "perm") == 0)
 		call_put_text(call, "strict_perm", "true");
@@ -576,7 +576,7 @@ static int call_complete(struct call *call, struct tally_errmsg *msg)
 	char name[CALL_NAME_MAX];
 
 	for (struct call_value *v = call->values; v->arg; v++) {
-		if (v->is_set || v->is_common || call_rival(call, v->arg))
+		if (v->is_set || v->is_common || call_alternative(call, v->arg))
 			continue;
 		if (v->arg->preset)
 			call_put_text(call, v->arg->name, v->arg->preset);

@@ -336,17 +336,17 @@ static void take_outcome(struct work *w, struct rollout_report *report)
 }
 
 /* What the other reports mean for a mirror that has a candidate. */
-struct survey {
+struct other_reports {
 	const struct work *work;
 	const struct rollout_report *asker;
 	bool awaits_canary;
 	uint64_t good, good_at; /* the newest version that works */
 };
 
-static int on_surveyed(
+static int on_other_report(
     const struct rollout *stored, const struct rollout_report *r, void *arg)
 {
-	struct survey *s = arg;
+	struct other_reports *s = arg;
 	const struct work *w = s->work;
 
 	(void)stored;
@@ -366,12 +366,12 @@ static int on_surveyed(
 	return 0;
 }
 
-static int survey(
-    struct work *w, const struct rollout_report *asker, struct survey *out)
+static int read_other_reports(struct work *w,
+    const struct rollout_report *asker, struct other_reports *out)
 {
-	*out = (struct survey){.work = w, .asker = asker};
+	*out = (struct other_reports){.work = w, .asker = asker};
 	return query_rollouts(w->c->txn, tally_bytes(w->key, ROLLOUT_KEY_LEN),
-	    w->now_ms, on_surveyed, out);
+	    w->now_ms, on_other_report, out);
 }
 
 /* Determine what stops a mirror from starting, or else ROLLOUT_WAIT. */
@@ -380,14 +380,14 @@ static int find_obstacle(struct work *w, const struct rollout_report *report,
 {
 	struct rollout *r = &w->rollout;
 	const struct rollout_halt *h = rollout_find_halt(r, report->candidate);
-	struct survey s = {0};
+	struct other_reports s = {0};
 	int err = 0;
 
 	if (h)
 		r->halts[h - r->halts].seen_ms = w->now_ms;
 	else if (report->state == ROLLOUT_WAITING && !report->is_canary &&
 		 w->now_ms < r->canary_ms)
-		err = survey(w, report, &s);
+		err = read_other_reports(w, report, &s);
 	*out = h                                 ? ROLLOUT_HALTED
 	       : rollout_is_paused(r, w->now_ms) ? ROLLOUT_PAUSED
 	       : s.awaits_canary                 ? ROLLOUT_CANARY
@@ -670,7 +670,7 @@ int fsm_op_rollout_report(
     struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 {
 	enum rollout_verdict obstacle = ROLLOUT_NONE, verdict = ROLLOUT_NONE;
-	struct survey s = {0};
+	struct other_reports s = {0};
 	int64_t previous_ms = 0;
 	struct work *w = work_new(c);
 	struct rollout_report report;
@@ -685,7 +685,7 @@ int fsm_op_rollout_report(
 	if (!err)
 		err = find_obstacle(w, &report, &obstacle);
 	if (!err && obstacle == ROLLOUT_HALTED && !report.version)
-		err = survey(w, &report, &s);
+		err = read_other_reports(w, &report, &s);
 	if (!err) {
 		err = decide(w, op, &report, obstacle, &verdict);
 		if (verdict == ROLLOUT_PROCEED)

@@ -19,7 +19,7 @@ enum {
 };
 
 /* The locks of others that are not stale. */
-struct census {
+struct live_locks {
 	struct repo *repo;
 	const char *own; /* a name to ignore */
 	size_t shared, exclusive, of_other_nodes;
@@ -28,7 +28,7 @@ struct census {
 };
 
 /* Return for how long this handle has seen a name. */
-static tally_msec observe(struct census *c, const char *name)
+static tally_msec observe(struct live_locks *c, const char *name)
 {
 	const struct repo *r = c->repo;
 	struct repo_lock_sighting s = {
@@ -44,7 +44,7 @@ static tally_msec observe(struct census *c, const char *name)
 
 static int on_lock(const char *name, uint64_t size, void *arg)
 {
-	struct census *c = arg;
+	struct live_locks *c = arg;
 	const struct repo_opts *own = &c->repo->opts;
 	uint64_t node_id, run_id;
 	char mode;
@@ -65,12 +65,12 @@ static int on_lock(const char *name, uint64_t size, void *arg)
 	return 0;
 }
 
-static int take_census(struct repo *r, const struct timeline_id *t,
-    const char *own, struct census *out, struct tally_errmsg *msg)
+static int count_locks(struct repo *r, const struct timeline_id *t,
+    const char *own, struct live_locks *out, struct tally_errmsg *msg)
 {
 	int err;
 
-	*out = (struct census){.repo = r, .own = own};
+	*out = (struct live_locks){.repo = r, .own = own};
 	err = object_list(
 	    r->objects, repo_name(t, LOCK_PREFIX).s, NULL, on_lock, out, msg);
 	if (!err) {
@@ -114,14 +114,14 @@ static int create(struct repo_lock *l, struct tally_errmsg *msg)
  * collector. */
 static int acquire_shared(struct repo_lock *l, struct tally_errmsg *msg)
 {
-	struct census c = {.exclusive = 0};
+	struct live_locks c = {.exclusive = 0};
 	int err = 0;
 
 	while (!err) {
 		if (!c.exclusive)
 			err = create(l, msg);
 		if (!err)
-			err = take_census(
+			err = count_locks(
 			    l->repo, &l->timeline, l->name.s, &c, msg);
 		if (err || (!c.exclusive && *l->name.s))
 			break;
@@ -134,7 +134,7 @@ static int acquire_shared(struct repo_lock *l, struct tally_errmsg *msg)
 
 static int acquire_exclusive(struct repo_lock *l, struct tally_errmsg *msg)
 {
-	struct census c;
+	struct live_locks c;
 	int err = create(l, msg);
 
 	/* A full disk must not prevent the deletions that free it. Meanwhile,
@@ -145,7 +145,7 @@ static int acquire_exclusive(struct repo_lock *l, struct tally_errmsg *msg)
 	}
 	while (
 	    !err &&
-	    !(err = take_census(l->repo, &l->timeline, l->name.s, &c, msg)) &&
+	    !(err = count_locks(l->repo, &l->timeline, l->name.s, &c, msg)) &&
 	    (c.shared || c.exclusive))
 		err = c.exclusive || repo_now_ms(l->repo) - l->renewed_ms >=
 					 EXCLUSIVE_WAIT_MS
@@ -226,8 +226,8 @@ void repo_unlock(struct repo_lock *l)
 int repo_check_idle(
     struct repo *r, const struct timeline_id *t, struct tally_errmsg *msg)
 {
-	struct census c;
-	int err = take_census(r, t, "", &c, msg);
+	struct live_locks c;
+	int err = count_locks(r, t, "", &c, msg);
 
 	return !err && c.of_other_nodes ? busy(msg) : err;
 }

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /* Objects of one frame, and the records of those found to be corrupt.
  *
- * A survey sees only names and sizes. The record lets it report every state
+ * An inventory sees only names and sizes. The record lets it report every state
  * that shares a corrupt object, and makes the next writer store that object
- * again. The fault may have been in the response, so each survey reads the
+ * again. The fault may have been in the response, so each inventory reads the
  * recorded objects again, and a successful read withdraws the record. */
 #include <config.h>
 

@@ -135,7 +135,7 @@ def test_tools_work_while_the_leader_fails(sandbox, group, fault, cure):
     assert next(pushers[0])  # create the branch
     b.mount.catch_up()
     run_during(lambda: fault(leader), users)
-    for host, pusher in zip(hosts, pushers):  # without a rival, one pull is enough
+    for host, pusher in zip(hosts, pushers):  # without a contender, one pull is enough
         host.mount.catch_up()
         assert next(pusher) or next(pusher)
     for writer, reader in (a, b), (b, a):

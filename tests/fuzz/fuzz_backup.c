@@ -7,7 +7,7 @@
 
 #include "base/mem.h"
 #include "daemon/recovery/remote.h"
-#include "repo/keeper/schedule.h"
+#include "repo/retention/schedule.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

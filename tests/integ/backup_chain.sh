@@ -162,7 +162,7 @@ test_a_corrupt_backup_is_no_parent_and_expires() {
 	make_chain
 	rm "$dir/$(added_chunk "$middle" "$full")"
 	expect_status 1 tally backup verify "$last"
-	# Until the keeper has marked $middle too, the next backup is a full one.
+	# Until the retention worker has marked $middle too, the next backup is a full one.
 	wait_for is_listed .state complete,corrupt,corrupt
 	fresh=$(tally backup new --incremental fresh)
 	expect_equal "$(manifest "$fresh" .parent)" "$full"

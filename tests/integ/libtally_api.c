@@ -103,20 +103,20 @@ static void test_streams(void)
 
 static void test_leases(void)
 {
-	struct tally_lease *lease, *rival;
+	struct tally_lease *lease, *contender;
 	uint64_t number;
 
 	CHECK(tally_lease_acquire(client, "l", 0, 0, &lease) == TALLY_EINVAL);
 	CHECK(!tally_lease_acquire(client, "l", 300, 0, &lease));
-	CHECK(
-	    tally_lease_acquire(client, "l", 300, 0, &rival) == TALLY_ELOCKED);
+	CHECK(tally_lease_acquire(client, "l", 300, 0, &contender) ==
+	      TALLY_ELOCKED);
 	CHECK(!tally_lease_renew(lease));
 	CHECK(!tally_client_bump(tally_lease_client(lease), "m", 1, NULL));
 	number = tally_lease_number(lease);
 	CHECK(!tally_lease_release(lease));
-	CHECK(!tally_lease_acquire(client, "l", 300, 0, &rival));
-	CHECK(tally_lease_number(rival) > number);
-	CHECK(!tally_lease_release(rival));
+	CHECK(!tally_lease_acquire(client, "l", 300, 0, &contender));
+	CHECK(tally_lease_number(contender) > number);
+	CHECK(!tally_lease_release(contender));
 }
 
 static int on_data(const void *data, size_t len, void *arg)

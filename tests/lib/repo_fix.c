@@ -71,10 +71,10 @@ static int hiding_list(
 
 static void stop(struct replica *r)
 {
-	keeper_free(r->keeper);
+	retention_free(r->retention);
 	journal_writer_free(r->writer);
 	repo_close(r->repo);
-	r->keeper = NULL;
+	r->retention = NULL;
 	r->writer = NULL;
 	r->repo = NULL;
 }
@@ -96,7 +96,7 @@ void fix_reconnect(struct replica *r)
 	r->repo->objects->backend = &observed;
 	r->origin = (struct repo_origin){r->f.store, get_chunk, NULL};
 	r->writer = journal_writer_new(r->repo, &r->origin);
-	r->keeper = keeper_new(r->repo, &r->origin);
+	r->retention = retention_new(r->repo, &r->origin);
 }
 
 void fix_restart(struct replica *r)
@@ -345,7 +345,7 @@ int fix_try_keep(struct replica *r)
 
 	for (int passes = 0; !err && !wait_ms; passes++) {
 		const struct writer_view *view = journal_writer_view(r->writer);
-		const struct keeper_facts facts = {.now_ms = fix.now_ms,
+		const struct retention_facts facts = {.now_ms = fix.now_ms,
 		    .time = {r->f.now_ns, true, 0},
 		    .limits = fix.limits,
 		    .is_leader = true,
@@ -353,17 +353,18 @@ int fix_try_keep(struct replica *r)
 		    .writer = *view};
 
 		RUN_MUST(passes < 10);
-		err = keeper_check(r->keeper, &facts, &fix.msg);
+		err = retention_check(r->retention, &facts, &fix.msg);
 		if (!err)
-			err = keeper_act(r->keeper, &facts, &wait_ms, &fix.msg);
+			err = retention_act(
+			    r->retention, &facts, &wait_ms, &fix.msg);
 	}
 	return err;
 }
 
-const struct keeper_report *fix_keep(struct replica *r)
+const struct retention_report *fix_keep(struct replica *r)
 {
 	OK(fix_try_keep(r));
-	return keeper_report(r->keeper);
+	return retention_report(r->retention);
 }
 
 /* --- reading */
@@ -467,14 +468,14 @@ void fix_assert_model(struct repo_query query, const struct model_state *s)
 static int verify_timeline(
     struct repo *r, struct catalog *c, const struct timeline_id *id)
 {
-	struct survey s = {.timeline.id = *id};
+	struct timeline_inventory s = {.timeline.id = *id};
 	struct archive_totals totals = {0};
-	int err = survey_run(r, c, &s, &fix.msg);
+	int err = inventory_run(r, c, &s, &fix.msg);
 
 	if (!err && (s.range_count || s.timeline.count))
-		err = survey_verify_archive(
+		err = inventory_verify_archive(
 		    r, c, &s, &fix.scratch, &totals, &fix.msg);
-	survey_fini(&s);
+	inventory_fini(&s);
 	return err;
 }
 
@@ -490,7 +491,7 @@ int fix_verify(void)
 	OK(catalog_load(r, &c, &fix.msg));
 	for (size_t i = 0; !err && i < c.count; i++)
 		err = snapshot_verify(r, &c.items[i], &fix.msg);
-	count = survey_timelines(&c, &ids);
+	count = inventory_timelines(&c, &ids);
 	for (size_t i = 0; !err && i < count; i++)
 		err = verify_timeline(r, &c, &ids[i]);
 	free(ids);
@@ -501,14 +502,14 @@ int fix_verify(void)
 
 void fix_assert_ranges(const char *expected)
 {
-	struct survey s = {.timeline.id = own_timeline()};
+	struct timeline_inventory s = {.timeline.id = own_timeline()};
 	struct catalog c = {NULL, 0};
 	struct tally_buf text;
 	struct repo *r;
 
 	OK(repo_open(fix.location, &fix.opts, &r, &fix.msg));
 	OK(catalog_load(r, &c, &fix.msg));
-	OK(survey_run(r, &c, &s, &fix.msg));
+	OK(inventory_run(r, &c, &s, &fix.msg));
 	tally_buf_init(&text, 4096);
 	for (size_t i = 0; i < s.range_count; i++)
 		tally_buf_printf(&text, "%" PRIu64 "-%" PRIu64 " ",
@@ -516,7 +517,7 @@ void fix_assert_ranges(const char *expected)
 	tally_buf_u8(&text, 0);
 	ck_assert_str_eq((char *)text.p, expected);
 	tally_buf_fini(&text);
-	survey_fini(&s);
+	inventory_fini(&s);
 	catalog_fini(&c);
 	repo_close(r);
 }

@@ -17,7 +17,7 @@
 #include "lib/fsm.h"
 #include "lib/model.h"
 #include "lib/run.h"
-#include "repo/keeper/keeper.h"
+#include "repo/retention/retention.h"
 #include "repo/object_priv.h"
 #include "repo/snapshot/snapshot.h"
 #include "repo/restore/source.h"
@@ -47,7 +47,7 @@ struct replica {
 	struct repo *repo;
 	struct repo_origin origin;
 	struct journal_writer *writer;
-	struct keeper *keeper;
+	struct retention_worker *retention;
 	uint64_t runs;
 	bool is_current; /* it is known not to lag, and writes marks */
 };
@@ -80,7 +80,7 @@ void fix_close(void);
 
 /* Reopen the store and the handle, as a new process would. */
 void fix_restart(struct replica *r);
-/* Reopen only the handle, with its writer and keeper. */
+/* Reopen only the handle, with its writer and retention worker. */
 void fix_reconnect(struct replica *r);
 /* Restart both replicas with this key file and an old one. Each may be NULL. */
 void fix_use_key(const char *secret, const char *old_secret);
@@ -114,9 +114,9 @@ struct manifest fix_base(struct replica *r);
 /* Archive the whole journal at once, without a mark. */
 int fix_try_flush(struct replica *r);
 void fix_flush(struct replica *r);
-/* Run the keeper until it changes nothing more. */
+/* Run the retention worker until it changes nothing more. */
 int fix_try_keep(struct replica *r);
-const struct keeper_report *fix_keep(struct replica *r);
+const struct retention_report *fix_keep(struct replica *r);
 
 /* --- reading, each time with a new handle */
 

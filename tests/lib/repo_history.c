@@ -4,7 +4,7 @@
 #include "lib/repo_history.h"
 
 #include "base/file.h"
-#include "repo/keeper/describe.h"
+#include "repo/retention/describe.h"
 #include "repo/snapshot/manifest_priv.h"
 
 struct history history;
@@ -155,7 +155,7 @@ int history_verify(void)
 {
 	struct repo_site site = {.repo = one->repo};
 	struct catalog *c = &site.catalog;
-	struct survey_list l = {NULL, 0};
+	struct inventory_list l = {NULL, 0};
 	struct archive_totals totals = {0};
 	int err = catalog_load(site.repo, c, &fix.msg);
 
@@ -164,11 +164,11 @@ int history_verify(void)
 			err =
 			    snapshot_verify(site.repo, &c->items[i], &fix.msg);
 	if (!err)
-		err = survey_list_run(&site, NULL, &l, &fix.msg);
+		err = inventory_list_run(&site, NULL, &l, &fix.msg);
 	for (size_t i = 0; !err && i < l.count; i++)
-		err = survey_verify_archive(
+		err = inventory_verify_archive(
 		    site.repo, c, &l.items[i], &fix.scratch, &totals, &fix.msg);
-	survey_list_fini(&l);
+	inventory_list_fini(&l);
 	catalog_fini(c);
 	return err;
 }

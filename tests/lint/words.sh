@@ -4,7 +4,7 @@
 # identifiers. Only words with no legitimate use in this project are listed.
 set -eu
 cd "${top_srcdir:?}"
-words='whoever|somebody|anybody|everybody|folders?|doors?|mend(s|ed)?|shims?|untell|in vain'
+words='whoever|somebody|anybody|everybody|folders?|doors?|mend(s|ed)?|shims?|untell|in vain|keepers?|upkeep|census'
 
 status=0
 grep -rnIiE "(^|[^a-z])($words)([^a-z]|\$)" --exclude-dir=data \

@@ -2,7 +2,7 @@
 /* Two nodes archive, back up and collect in one faulty object store, and crash.
  *
  * Invariants: what a node's status calls restorable does restore, unless the
- * store has lost an object since that node last checked; what a fresh survey
+ * store has lost an object since that node last checked; what a fresh inventory
  * calls restorable always does; whatever restores is exact; and once the faults
  * end, the archive becomes current and the garbage is collected.
  *
@@ -20,7 +20,7 @@
 #include "blob/chunk.h"
 #include "lib/fsm.h"
 #include "lib/run.h"
-#include "repo/keeper/keeper.h"
+#include "repo/retention/retention.h"
 #include "repo/restore/resolve.h"
 #include "repo/snapshot/snapshot.h"
 #include "sim/bucket.h"
@@ -43,7 +43,7 @@ struct node {
 	bool is_dead;
 	unsigned tasks; /* that have begun in this run */
 	struct writer_view writer;
-	struct keeper_report report;
+	struct retention_report report;
 	tally_msec checked_ms; /* when the check of that report began */
 };
 
@@ -147,9 +147,10 @@ static void run_writer(struct task *t, void *arg)
 	}
 }
 
-static void pass(struct node *n, struct keeper *k, tally_msec *out_wait_ms)
+static void pass(
+    struct node *n, struct retention_worker *k, tally_msec *out_wait_ms)
 {
-	struct keeper_facts facts = {.now_ms = bucket_now_ms,
+	struct retention_facts facts = {.now_ms = bucket_now_ms,
 	    .time = {now_ns(), true, 0},
 	    .limits = sim.limits,
 	    .is_leader = sim.leader == n,
@@ -159,20 +160,20 @@ static void pass(struct node *n, struct keeper *k, tally_msec *out_wait_ms)
 
 	memcpy(facts.head, sim.backup_head, sizeof(facts.head));
 	*out_wait_ms = MS_PER_S;
-	if (keeper_check(k, &facts, &msg))
+	if (retention_check(k, &facts, &msg))
 		return;
-	n->report = *keeper_report(k);
+	n->report = *retention_report(k);
 	n->checked_ms = facts.now_ms;
-	(void)!keeper_act(k, &facts, out_wait_ms, &msg);
-	n->report = *keeper_report(k);
+	(void)!retention_act(k, &facts, out_wait_ms, &msg);
+	n->report = *retention_report(k);
 }
 
-static void run_keeper(struct task *t, void *arg)
+static void run_retention(struct task *t, void *arg)
 {
 	struct node *n = arg;
 
 	for (struct repo *r; (r = begin_run(t, n)); end_run(n, r)) {
-		struct keeper *k = keeper_new(r, &sim.origin);
+		struct retention_worker *k = retention_new(r, &sim.origin);
 		tally_msec wait_ms = 0;
 
 		for (; !n->is_dead; wait_ms -= TICK_MS) {
@@ -183,7 +184,7 @@ static void run_keeper(struct task *t, void *arg)
 			task_sleep(t, TICK_MS);
 		}
 		totals.holes += n->report.holes + n->writer.holes;
-		keeper_free(k);
+		retention_free(k);
 	}
 }
 
@@ -285,8 +286,8 @@ static void require(
 		    q.revision, msg.text);
 }
 
-static void check_node(
-    struct repo_site *site, const struct survey *s, const struct node *n)
+static void check_node(struct repo_site *site,
+    const struct timeline_inventory *s, const struct node *n)
 {
 	const struct manifest *newest =
 	    catalog_newest(&site->catalog, cluster(), "");
@@ -295,7 +296,7 @@ static void check_node(
 		return;
 	/* Another node may have let either expire in favour of a newer state.
 	 */
-	if (keeper_vouches_for(&n->report, &n->writer) &&
+	if (retention_vouches_for(&n->report, &n->writer) &&
 	    (!s->range_count || n->writer.archived >= s->ranges[0].first))
 		require(site,
 		    (struct repo_query){
@@ -314,14 +315,14 @@ static size_t check(void)
 {
 	struct repo_site site = {
 	    .name = "the bucket", .repo = open_repo(NULL, NULL)};
-	struct survey s = {.range_count = 0};
+	struct timeline_inventory s = {.range_count = 0};
 	struct tally_errmsg msg;
 	size_t garbage;
 
 	RUN_MUST(
 	    !repo_own_timeline(site.repo, cluster(), &s.timeline.id, &msg));
 	RUN_MUST(!catalog_load(site.repo, &site.catalog, &msg) &&
-		 !survey_run(site.repo, &site.catalog, &s, &msg));
+		 !inventory_run(site.repo, &site.catalog, &s, &msg));
 	if (!bucket_loss_ms && s.corrupt && !bucket_faults.stall)
 		tally_fail(&sim.violation, 0,
 		    "at %" PRId64 " ms, the collector has caused damage: %s",
@@ -337,7 +338,7 @@ static size_t check(void)
 			.revision =
 			    r->first +
 			    bucket_rand((unsigned)(r->last - r->first + 1))},
-		    "a survey");
+		    "an inventory");
 	}
 	if (site.catalog.count) {
 		const struct manifest m =
@@ -348,10 +349,10 @@ static size_t check(void)
 			require(&site,
 			    (struct repo_query){
 				.kind = REPO_NAME, .name = m.id},
-			    "a survey");
+			    "an inventory");
 	}
 	garbage = s.has_opaque_pin ? 0 : s.unpinned.len;
-	survey_fini(&s);
+	inventory_fini(&s);
 	catalog_fini(&site.catalog);
 	repo_close(site.repo);
 	return garbage;
@@ -409,7 +410,8 @@ static void supervise(bool may_crash)
 		}
 		if (!n->is_dead && sim.leader->is_dead)
 			sim.leader = n;
-		if (!n->is_dead && keeper_vouches_for(&n->report, &n->writer)) {
+		if (!n->is_dead &&
+		    retention_vouches_for(&n->report, &n->writer)) {
 			sim.head = n->writer.archived;
 			store_journal_release(sim.f.store, sim.head);
 		}
@@ -431,7 +433,8 @@ static void disturb(bool loses)
 static bool has_converged(void)
 {
 	for (const struct node *n = sim.nodes; n < sim.nodes + NODES; n++)
-		if (n->is_dead || !keeper_vouches_for(&n->report, &n->writer) ||
+		if (n->is_dead ||
+		    !retention_vouches_for(&n->report, &n->writer) ||
 		    n->writer.archived != sim.revision ||
 		    n->checked_ms <= bucket_loss_ms)
 			return false;
@@ -486,7 +489,7 @@ static void begin(uint64_t seed)
 	for (struct node *n = sim.nodes; n < sim.nodes + NODES; n++) {
 		n->id = (uint64_t)(n - sim.nodes) + 1;
 		task_start(run_writer, n, &n->is_dead);
-		task_start(run_keeper, n, &n->is_dead);
+		task_start(run_retention, n, &n->is_dead);
 		task_start(run_backups, n, &n->is_dead);
 	}
 }

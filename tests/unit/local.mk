@@ -145,7 +145,7 @@ check_PROGRAMS += \
 	tests/unit/src/repo/test_faults \
 	tests/unit/src/repo/test_integrity \
 	tests/unit/src/repo/test_journal \
-	tests/unit/src/repo/test_keeper \
+	tests/unit/src/repo/test_retention \
 	tests/unit/src/repo/test_diff \
 	tests/unit/src/repo/test_policy \
 	tests/unit/src/repo/test_resolve \

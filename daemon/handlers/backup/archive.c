@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "daemon/handlers/history/scan.h"
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 #include "repo/restore/resolve.h"
 
 enum { FLUSH_MS = 3000 };
@@ -16,7 +16,7 @@ int handle_archive_status(struct request *r)
 {
 	if (!r->host->parts.node)
 		return request_fail(r, TALLY_EAGAIN, "the node is starting");
-	upkeep_put_archive_status(r->host, reply_begin(r));
+	scheduler_put_archive_status(r->host, reply_begin(r));
 	return reply_json_line(r);
 }
 
@@ -28,7 +28,7 @@ int handle_backup_accept(struct request *r)
 		return err;
 	json_str(reply_begin(r), "status", "ok");
 	json_str(&r->json, "message",
-	    upkeep_accept(r->host)
+	    scheduler_accept(r->host)
 		? "accepted the loss; now take a backup with `tally backup "
 		  "create`"
 		: "this node misses neither a volume nor a backup");
@@ -49,11 +49,11 @@ static int put_timeline(struct scan *s, struct repo *repo, struct catalog *c,
 	const struct repo_scratch scratch = {
 	    conf->data_dir, conf->min_free_bytes};
 	struct json_writer *w = &s->request->json;
-	struct survey survey = {.timeline.id = *id};
-	int err = survey_run(repo, c, &survey, &s->job.msg);
+	struct timeline_inventory inventory = {.timeline.id = *id};
+	int err = inventory_run(repo, c, &inventory, &s->job.msg);
 
-	for (size_t i = 0; !err && i < survey.range_count; i++) {
-		const struct timeline_range *range = &survey.ranges[i];
+	for (size_t i = 0; !err && i < inventory.range_count; i++) {
+		const struct timeline_range *range = &inventory.ranges[i];
 
 		json_object(w, NULL);
 		/* Round inwards, so that a restore accepts both times. */
@@ -64,15 +64,15 @@ static int put_timeline(struct scan *s, struct repo *repo, struct catalog *c,
 		json_end(w);
 	}
 	if (!err && list_of(s, struct ranges, scan)->verifies &&
-	    survey.range_count) {
-		err = survey_verify_archive(repo, c, &survey, &scratch,
+	    inventory.range_count) {
+		err = inventory_verify_archive(repo, c, &inventory, &scratch,
 		    &(struct archive_totals){0}, &s->job.msg);
-		if (err ==
-		    TALLY_ECORRUPT) /* the keeper reports and repairs it */
-			(void)!upkeep_run(s->request->host, LOCATION_ARCHIVE,
+		if (err == TALLY_ECORRUPT) /* the retention worker reports and
+					      repairs it */
+			(void)!scheduler_run(s->request->host, LOCATION_ARCHIVE,
 			    &s->job.progress, NULL);
 	}
-	survey_fini(&survey);
+	inventory_fini(&inventory);
 	return err;
 }
 
@@ -87,7 +87,7 @@ static int run_ranges(struct job *j)
 	int err;
 
 	/* The older ranges are valid even if the archive has fallen behind. */
-	if (upkeep_flush_archive(h, FLUSH_MS, &j->msg) == TALLY_ENOTSUP)
+	if (scheduler_flush_archive(h, FLUSH_MS, &j->msg) == TALLY_ENOTSUP)
 		return TALLY_ENOTSUP;
 	err = location_open(
 	    h, LOCATION_ARCHIVE, false, &j->progress, &repo, &j->msg);

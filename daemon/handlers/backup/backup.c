@@ -96,7 +96,7 @@ int handle_backup_list(struct request *r)
 
 int handle_backup_survey(struct request *r)
 {
-	return backup_submit(r, &new_call(r, "latest", backups_survey)->job);
+	return backup_submit(r, &new_call(r, "latest", backups_inventory)->job);
 }
 
 int handle_backup_show(struct request *r, const struct backup_show_args *a)

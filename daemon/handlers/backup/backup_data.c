@@ -12,7 +12,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "daemon/recovery/backups.h"
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 #include "repo/tar/tar.h"
 
 enum {
@@ -164,7 +164,7 @@ static void end_download(struct download *d, int err)
 	struct request *r = d->request;
 
 	if (err == TALLY_ECORRUPT)
-		upkeep_wake(r->host);
+		scheduler_wake(r->host);
 	if (!d->has_begun) {
 		r->msg = d->job.msg;
 		request_finish(r, location_error(err, &r->msg));

@@ -278,7 +278,7 @@ static int follow_rename(
 }
 
 /* Count the changes that the gap covers, and find what still exists. */
-static int survey(struct request *r, struct gap_request *g)
+static int inventory(struct request *r, struct gap_request *g)
 {
 	const struct history_search search = {.tenant = r->view.scope.tenant,
 	    .path = g->path,
@@ -450,7 +450,7 @@ static int handle_gap(struct request *r, enum history_action action,
 		  : request_check_prefix(r, path);
 	if (err || (err = check_gap(r, g)))
 		return err;
-	if (action != HISTORY_INCLUDE && (err = survey(r, g)))
+	if (action != HISTORY_INCLUDE && (err = inventory(r, g)))
 		return err;
 	if (action == HISTORY_PURGE && path.len && !g->changes && !g->is_known)
 		return request_fail(r, TALLY_ENOTFOUND,

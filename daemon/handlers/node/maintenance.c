@@ -8,7 +8,7 @@
 #include <inttypes.h>
 #include <sys/param.h>
 
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 #include "daemon/repair/compact.h"
 #include "daemon/repair/scrub.h"
 #include "daemon/util/alarm.h"
@@ -41,7 +41,7 @@ struct maintenance {
 static void describe_scrub(
     struct host *h, struct progress *p, struct json_writer *out)
 {
-	const char *finding = upkeep_scrub_finding(h);
+	const char *finding = scheduler_scrub_finding(h);
 	char reason[ALARM_MESSAGE_MAX + 1];
 	struct scrub_status s;
 	uint64_t lost;
@@ -303,7 +303,7 @@ int handle_scrub(struct request *r, const struct scrub_args *a)
 	if (err)
 		return err;
 	scrub_request(r->host->parts.scrub);
-	upkeep_scrub(r->host);
+	scheduler_scrub(r->host);
 	return reply_job(r, describe_scrub, !a->has_wait || a->wait);
 }
 

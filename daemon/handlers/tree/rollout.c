@@ -221,7 +221,7 @@ int handle_rollout(struct request *r, const struct rollout_args *a)
 
 enum { CURRENT, UPDATING, HALTED, FAILING, STALE, STOPPED, CONDITIONS };
 
-struct census {
+struct mirror_metrics {
 	struct store_txn *txn;
 	struct tally_buf *out;
 	int64_t now_ms;
@@ -284,7 +284,7 @@ static void put_samples(struct tally_buf *out, struct tally_bytes labels,
 			    counts[i]);
 }
 
-static void end_rollout(struct census *c)
+static void end_rollout(struct mirror_metrics *c)
 {
 	const size_t start = c->out->len;
 
@@ -301,7 +301,7 @@ static void end_rollout(struct census *c)
 static int on_counted(const struct rollout *rollout,
     const struct rollout_report *report, void *arg)
 {
-	struct census *c = arg;
+	struct mirror_metrics *c = arg;
 	struct query_scope scope;
 	struct tally_attr unused;
 	int err;
@@ -329,7 +329,7 @@ void rollout_put_metrics(
     struct store_txn *t, bool has_all_tenants, struct tally_buf *out)
 {
 	static const uint8_t tag = ROLLOUT_TAG;
-	struct census c = {.txn = t,
+	struct mirror_metrics c = {.txn = t,
 	    .has_all_tenants = has_all_tenants,
 	    .out = out,
 	    .now_ms = tally_clock_real_ns() / NS_PER_MS,

@@ -64,9 +64,9 @@ static int check_bases(struct cli_location *l, bool is_strict)
 	    &l->msg, TALLY_ENOTFOUND, "there is no archive in %s", site->name);
 }
 
-/* Survey the archive given with --from, or else the daemon's. Returns an exit
+/* Scan the archive given with --from, or else the daemon's. Returns an exit
  * status. */
-static int survey_archive(struct cli_location *l, bool is_strict)
+static int inventory_archive(struct cli_location *l, bool is_strict)
 {
 	struct cli *c = l->cli;
 	const char *from = c->given[CLI_FROM_FILE];
@@ -89,7 +89,7 @@ static int survey_archive(struct cli_location *l, bool is_strict)
 		return cli_fail(c, NULL, TALLY_ENOTSUP,
 		    "the daemon has no archive; set archive.enabled, or give "
 		    "--from");
-	err = cli_location_survey(l, from);
+	err = cli_location_inventory(l, from);
 	return cli_location_status(l, err ? err : check_bases(l, is_strict));
 }
 
@@ -102,15 +102,15 @@ static void print_archive(const cJSON *json)
 
 static int run_list(struct cli_location *l)
 {
-	const int status = survey_archive(l, false);
+	const int status = inventory_archive(l, false);
 	struct json_writer w;
 
 	if (status)
 		return status;
 	cli_document_begin(&w);
 	json_array(&w, "ranges");
-	for (size_t i = 0; i < l->surveys.count; i++) {
-		const struct survey *s = &l->surveys.items[i];
+	for (size_t i = 0; i < l->inventories.count; i++) {
+		const struct timeline_inventory *s = &l->inventories.items[i];
 
 		describe_ranges(s, &w);
 		if (s->corrupt)
@@ -148,7 +148,7 @@ static void alert_daemon(struct cli *c)
 static int run_verify(struct cli_location *l)
 {
 	struct repo_site *site = &l->source.site;
-	const int status = survey_archive(l, true);
+	const int status = inventory_archive(l, true);
 	const struct repo_scratch scratch = {.dir = tally_tmpdir()};
 	struct archive_totals t = {0};
 	struct json_writer w;
@@ -159,13 +159,13 @@ static int run_verify(struct cli_location *l)
 	l->options.unit = "revisions";
 	cli_repo_show_progress(&l->options, l->cli->cmd->name);
 	err = tally_tmpdir_check(&l->msg);
-	for (size_t i = 0; !err && i < l->surveys.count; i++) {
-		struct survey *s = &l->surveys.items[i];
+	for (size_t i = 0; !err && i < l->inventories.count; i++) {
+		struct timeline_inventory *s = &l->inventories.items[i];
 
 		/* A timeline may have only backups. */
 		if (s->range_count || s->corrupt || s->timeline.count)
-			err = survey_verify_archive(site->repo, &site->catalog,
-			    s, &scratch, &t, &l->msg);
+			err = inventory_verify_archive(site->repo,
+			    &site->catalog, s, &scratch, &t, &l->msg);
 	}
 	if (err == TALLY_ECORRUPT && !l->cli->given[CLI_FROM_FILE])
 		alert_daemon(l->cli);
@@ -342,7 +342,7 @@ static bool is_abandoned(const struct catalog *c, const struct timeline *t)
  * branch has a timeline for each of its keys. */
 static const struct segment *next_segment(struct cat *s, struct timeline **out)
 {
-	const struct survey_list *l = &s->location->surveys;
+	const struct inventory_list *l = &s->location->inventories;
 	const struct segment *best = NULL;
 
 	for (size_t i = 0; i < l->count; i++) {
@@ -395,8 +395,8 @@ static int check_one_cluster(struct cli_location *l)
 {
 	const uint8_t *cluster = NULL;
 
-	for (size_t i = 0; i < l->surveys.count; i++) {
-		const struct timeline *t = &l->surveys.items[i].timeline;
+	for (size_t i = 0; i < l->inventories.count; i++) {
+		const struct timeline *t = &l->inventories.items[i].timeline;
 
 		if (!t->count)
 			continue;
@@ -433,7 +433,7 @@ static int run_cat(struct cli_location *l)
 	if (!parse_span(l->cli, &s))
 		return cli_misuse(l->cli, l->cli->cmd->name,
 		    "FIRST and LAST must be revisions, in ascending order");
-	status = survey_archive(l, false);
+	status = inventory_archive(l, false);
 	if (status)
 		return status;
 	tally_buf_init(&s.line, SIZE_MAX);

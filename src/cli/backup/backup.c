@@ -158,7 +158,7 @@ void cli_print_backups(const cJSON *json)
 static int list_offline(struct cli_location *l)
 {
 	const struct repo_site *site = &l->source.site;
-	const int err = cli_location_survey(l, l->cli->given[CLI_FROM_FILE]);
+	const int err = cli_location_inventory(l, l->cli->given[CLI_FROM_FILE]);
 	struct json_writer w;
 
 	cli_document_begin(&w);
@@ -225,7 +225,8 @@ static int examine_location(
 	int err = cli_location_open(l, l->cli->given[CLI_FROM_FILE], true);
 
 	if (!err && !verifies)
-		err = survey_list_run(site, l->cluster, &l->surveys, &l->msg);
+		err = inventory_list_run(
+		    site, l->cluster, &l->inventories, &l->msg);
 	if (!err)
 		err = choose(l, &choice);
 	if (!err && verifies)

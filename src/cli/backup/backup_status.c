@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* `tally backup status`, which prints the document of repo/keeper/describe.h,
- * and `tally backup prune`. */
+/* `tally backup status`, which prints the document of
+ * repo/retention/describe.h, and `tally backup prune`. */
 #include <config.h>
 
 #include <stdlib.h>
@@ -339,10 +339,10 @@ static struct holdings count_holdings(const struct cli_location *l)
 		    m->is_base && !m->is_trusted && m->status != BACKUP_CORRUPT;
 		h.newest_ns = MAX(h.newest_ns, m->created_ns);
 	}
-	for (size_t i = 0; i < l->surveys.count; i++)
-		for (size_t k = 0; k < l->surveys.items[i].range_count; k++)
-			h.newest_ns = MAX(
-			    h.newest_ns, l->surveys.items[i].ranges[k].last_ns);
+	for (size_t i = 0; i < l->inventories.count; i++)
+		for (size_t k = 0; k < l->inventories.items[i].range_count; k++)
+			h.newest_ns = MAX(h.newest_ns,
+			    l->inventories.items[i].ranges[k].last_ns);
 	h.age_s = (tally_clock_real_ns() - h.newest_ns) / NS_PER_S;
 	return h;
 }
@@ -383,7 +383,8 @@ static int prune(struct cli_location *l)
 	struct json_writer w;
 	struct holdings h;
 	uint64_t bytes = 0;
-	int status, err = cli_location_survey(l, l->cli->given[CLI_FROM_FILE]);
+	int status,
+	    err = cli_location_inventory(l, l->cli->given[CLI_FROM_FILE]);
 
 	/* An interrupted run may have left chunks, but no manifest. */
 	if (err == TALLY_ENOTFOUND && l->source.site.repo &&

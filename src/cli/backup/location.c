@@ -25,7 +25,7 @@ int cli_location_run(struct cli *c, cli_location_fn fn)
 	const int err = cli_repo_init(&l.options, c, &l.msg);
 	const int status = err ? cli_location_status(&l, err) : fn(&l);
 
-	survey_list_fini(&l.surveys);
+	inventory_list_fini(&l.inventories);
 	repo_source_fini(&l.source);
 	cli_repo_fini(&l.options);
 	return status;
@@ -68,13 +68,13 @@ int cli_location_open(
 	return 0;
 }
 
-int cli_location_survey(struct cli_location *l, const char *from)
+int cli_location_inventory(struct cli_location *l, const char *from)
 {
 	int err = cli_location_open(l, from, false);
 
 	return err ? err
-		   : survey_list_run(
-			 &l->source.site, l->cluster, &l->surveys, &l->msg);
+		   : inventory_list_run(
+			 &l->source.site, l->cluster, &l->inventories, &l->msg);
 }
 
 int cli_location_status(struct cli_location *l, int err)

@@ -6,14 +6,14 @@
 #define TALLY_CLI_LOCATION_H
 
 #include "cli/backup/repo.h"
-#include "repo/keeper/describe.h"
+#include "repo/retention/describe.h"
 
 struct cli_location {
 	struct cli *cli;
 	struct cli_repo options;
 	struct repo_source source;
 	const uint8_t *cluster; /* from --cluster or the path; or NULL */
-	struct survey_list surveys;
+	struct inventory_list inventories;
 	struct tally_errmsg msg;
 };
 
@@ -33,8 +33,8 @@ bool cli_location_is_file(const char *from);
  * allows_backup. */
 int cli_location_open(struct cli_location *l, const char *from,
     bool allows_backup) TALLY_MUST_CHECK;
-/* Open a whole location, and survey the timelines of l->cluster. */
-int cli_location_survey(
+/* Open a whole location, and scan the timelines of l->cluster. */
+int cli_location_inventory(
     struct cli_location *l, const char *from) TALLY_MUST_CHECK;
 
 /* Report err, unless it is 0, with l->msg. Returns an exit status. */

@@ -26,8 +26,8 @@ struct target {
 };
 
 /* The state of a rollout with respect to the prefix's present version. */
-struct survey {
-	cJSON *json; /* the response, extended by survey_hosts */
+struct rollout_progress {
+	cJSON *json; /* the response, extended by classify_hosts */
 	char version[17];
 	int err; /* the version is unknown or halted, or a host has an error */
 	struct tally_errmsg msg;
@@ -35,7 +35,7 @@ struct survey {
 	bool is_settled; /* --wait has its result */
 };
 
-static bool is_current(const struct survey *s, const cJSON *host)
+static bool is_current(const struct rollout_progress *s, const cJSON *host)
 {
 	return cli_field_is(host, "version", s->version) &&
 	       cli_field_is(host, "state", "idle") &&
@@ -43,7 +43,7 @@ static bool is_current(const struct survey *s, const cJSON *host)
 }
 
 static const char *host_status(
-    const struct survey *s, const cJSON *host, const char *state)
+    const struct rollout_progress *s, const cJSON *host, const char *state)
 {
 	if (cli_flag(host, "stale"))
 		return "stale";
@@ -59,7 +59,7 @@ static const char *host_status(
 /* With --wait, an error is final if the host has rejected this version or has
  * exited. Others may be about to end, as after a revert, so they count as
  * pending while is_early is set. */
-static void survey_hosts(struct survey *s, bool is_early)
+static void classify_hosts(struct rollout_progress *s, bool is_early)
 {
 	const cJSON *failed = NULL;
 	bool is_rejected = false;
@@ -101,7 +101,7 @@ static void survey_hosts(struct survey *s, bool is_early)
 			: "");
 }
 
-static void survey_halts(struct survey *s, const struct target *t)
+static void find_halts(struct rollout_progress *s, const struct target *t)
 {
 	bool is_halted = false;
 	const cJSON *item;
@@ -125,7 +125,7 @@ static void survey_halts(struct survey *s, const struct target *t)
 }
 
 static void read_version(
-    struct cli *c, const struct target *t, struct survey *s)
+    struct cli *c, const struct target *t, struct rollout_progress *s)
 {
 	struct fetch f = {
 	    .client = c->t, .space = t->space, .prefix = t->prefix};
@@ -147,8 +147,8 @@ static int request_state(struct cli *c, const struct target *t)
 }
 
 /* Replace *s. The version is read again only if the store has changed. */
-static int survey(
-    struct cli *c, const struct target *t, bool is_early, struct survey *s)
+static int read_progress(struct cli *c, const struct target *t, bool is_early,
+    struct rollout_progress *s)
 {
 	const uint64_t revision = c->response.revision;
 	const int status = request_state(c, t);
@@ -163,8 +163,8 @@ static int survey(
 	if (!s->json)
 		return cli_fail(c, c->name, TALLY_EIO, "invalid response");
 	s->hosts = s->current = s->pending = s->stale = 0;
-	survey_halts(s, t);
-	survey_hosts(s, is_early);
+	find_halts(s, t);
+	classify_hosts(s, is_early);
 	return CLI_DONE;
 }
 
@@ -174,7 +174,7 @@ static void add_age(struct columns *t, const cJSON *host, const char *name)
 	    t, "%s", tally_duration_format(cli_number(host, name)).text);
 }
 
-static void print_table(const struct survey *s)
+static void print_table(const struct rollout_progress *s)
 {
 	const cJSON *host;
 	struct columns t;
@@ -197,7 +197,7 @@ static void print_table(const struct survey *s)
 	    cli_flag(s->json, "paused") ? ", paused" : "");
 }
 
-static int print_survey(const struct cli *c, const struct survey *s)
+static int print_progress(const struct cli *c, const struct rollout_progress *s)
 {
 	if (c->given[CLI_JSON])
 		cli_print_json(s->json);
@@ -220,11 +220,12 @@ static int show(struct cli *c, const struct target *t)
 				   ? (int64_t)c->number[CLI_TIMEOUT]
 				   : WAIT_DEFAULT_S;
 	tally_msec waited_ms = 0;
-	struct survey s = {0};
+	struct rollout_progress s = {0};
 	int status;
 
-	while (!(status = survey(c, t, waited_ms < FIRST_REPORT_MS, &s)) &&
-	       c->given[CLI_WAIT_FLAG] && !s.is_settled) {
+	while (
+	    !(status = read_progress(c, t, waited_ms < FIRST_REPORT_MS, &s)) &&
+	    c->given[CLI_WAIT_FLAG] && !s.is_settled) {
 		waited_ms = tally_clock_mono_ms() - start_ms;
 		if (waited_ms >= wait_s * MS_PER_S ||
 		    (!s.hosts && waited_ms >= FIRST_REPORT_MS)) {
@@ -236,7 +237,7 @@ static int show(struct cli *c, const struct target *t)
 		(void)poll(NULL, 0, POLL_MS + POLL_PER_HOST_MS * (int)s.hosts);
 	}
 	if (!status)
-		status = print_survey(c, &s);
+		status = print_progress(c, &s);
 	cJSON_Delete(s.json);
 	return status;
 }
@@ -244,7 +245,7 @@ static int show(struct cli *c, const struct target *t)
 /* A pause of a misspelt prefix would leave the real rollout running. */
 static int check_known(struct cli *c, const struct target *t)
 {
-	struct survey s = {0};
+	struct rollout_progress s = {0};
 	const int status = request_state(c, t);
 
 	if (status ||

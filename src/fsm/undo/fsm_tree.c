@@ -55,7 +55,7 @@ static int refuse_for(struct cmd_result *r, enum undo_problem problem)
 /* --- the staging area */
 
 /* What is staged in one tenant, and in all of them. */
-struct census {
+struct staging_usage {
 	uint32_t tenant;
 	uint64_t trees, bytes, charge;
 	uint64_t all_trees, all_bytes;
@@ -63,7 +63,7 @@ struct census {
 	struct stage_tree own;    /* any of the tenant's */
 };
 
-static void census_add(struct census *n, const struct stage_tree *tree)
+static void staged_add(struct staging_usage *n, const struct stage_tree *tree)
 {
 	if (!n->all_trees++ || tree->expires_at_ms < n->oldest.expires_at_ms)
 		n->oldest = *tree;
@@ -76,7 +76,8 @@ static void census_add(struct census *n, const struct stage_tree *tree)
 	n->charge += tree->charge;
 }
 
-static int census_take(struct store_txn *t, uint32_t tenant, struct census *out)
+static int staged_take(
+    struct store_txn *t, uint32_t tenant, struct staging_usage *out)
 {
 	const uint8_t tag = STAGE_TAG_TREE;
 	struct tally_bytes key, raw;
@@ -85,10 +86,10 @@ static int census_take(struct store_txn *t, uint32_t tenant, struct census *out)
 	int err = store_iter_start(
 	    t, STORE_STAGE, tally_bytes(&tag, 1), &it, &key, &raw);
 
-	*out = (struct census){.tenant = tenant};
+	*out = (struct staging_usage){.tenant = tenant};
 	for (; !err && !(err = stage_tree_decode(raw, &tree));
 	     err = store_iter_next(it, &key, &raw))
-		census_add(out, &tree);
+		staged_add(out, &tree);
 	store_iter_close(it);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
@@ -162,8 +163,8 @@ static int tree_drop(struct store_txn *t, const struct stage_tree *tree)
 
 int fsm_tree_expire(struct store_txn *t, int64_t now_ms)
 {
-	struct census n;
-	int err = census_take(t, 0, &n);
+	struct staging_usage n;
+	int err = staged_take(t, 0, &n);
 
 	return err || n.oldest.expires_at_ms > now_ms ? err
 						      : tree_drop(t, &n.oldest);
@@ -171,8 +172,8 @@ int fsm_tree_expire(struct store_txn *t, int64_t now_ms)
 
 int fsm_tree_purge(struct fsm_ctx *c)
 {
-	struct census n;
-	const int err = census_take(c->txn, c->tenant.id, &n);
+	struct staging_usage n;
+	const int err = staged_take(c->txn, c->tenant.id, &n);
 
 	return err       ? err
 	       : n.trees ? tree_drop(c->txn, &n.own)
@@ -222,8 +223,8 @@ static int check_limits(struct fsm_ctx *c, const struct cmd *op,
 {
 	const uint64_t len = op->undo.tree.items.len,
 		       quota = c->tenant.max[QUOTA_BYTES];
-	struct census n;
-	int err = census_take(c->txn, c->tenant.id, &n);
+	struct staging_usage n;
+	int err = staged_take(c->txn, c->tenant.id, &n);
 
 	if (err)
 		return err;
@@ -250,7 +251,7 @@ static int check_limits(struct fsm_ctx *c, const struct cmd *op,
 static int admit_restore(struct fsm_ctx *c, const struct cmd *op,
     const struct stage_tree *tree, struct cmd_result *r)
 {
-	struct census n;
+	struct staging_usage n;
 	int err;
 
 	if (tree->bytes + op->undo.tree.items.len > EFFECT_COMMAND_MAX ||
@@ -258,7 +259,7 @@ static int admit_restore(struct fsm_ctx *c, const struct cmd *op,
 		return refuse_for(r, UNDO_TOO_LARGE);
 	if (tree->parts)
 		return 0;
-	err = census_take(c->txn, 0, &n);
+	err = staged_take(c->txn, 0, &n);
 	return err ? err : tree_drop(c->txn, &n.own);
 }
 

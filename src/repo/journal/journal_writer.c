@@ -11,7 +11,7 @@
 
 #include "base/mem.h"
 #include "repo/snapshot/manifest_priv.h"
-#include "repo/keeper/policy.h"
+#include "repo/retention/policy.h"
 #include "repo/journal/segment_priv.h"
 
 enum {

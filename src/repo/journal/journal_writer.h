@@ -11,8 +11,8 @@
  * The writer is *closed* at first and after every failure. Opening it finds the
  * end of the timeline. Before each write, it confirms that this end still
  * exists. If no node supplies the next revision, it skips ahead. Whenever the
- * end may not be restorable, `generation` increases, and the keeper then has to
- * vouch for it.
+ * end may not be restorable, `generation` increases, and the retention worker
+ * then has to vouch for it.
  *
  * If the location holds revisions of another history, the store was rolled back
  * or is a copy. The writer watches the timeline for a moment. If that stands
@@ -42,7 +42,8 @@ struct writer_facts {
 	tally_msec barrier_ms;
 };
 
-/* The writer's state, for the keeper and for status. A plain value. */
+/* The writer's state, for the retention worker and for status. A plain value.
+ */
 struct writer_view {
 	bool is_open;
 	bool is_writer;

@@ -298,7 +298,7 @@ tally_nsec timeline_written_ns(
 	return ns;
 }
 
-bool timeline_is_rival(const struct timeline *t, const struct catalog *c,
+bool timeline_is_divergent(const struct timeline *t, const struct catalog *c,
     uint32_t branch, uint32_t live)
 {
 	return branch > live ||

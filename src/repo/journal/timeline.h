@@ -65,7 +65,7 @@ tally_nsec timeline_written_ns(
     const struct timeline *t, const struct catalog *c);
 /* Report whether t, which is of this branch, has failed to give way to the
  * branch `live`: it began later, or was written after that one began. */
-bool timeline_is_rival(const struct timeline *t, const struct catalog *c,
+bool timeline_is_divergent(const struct timeline *t, const struct catalog *c,
     uint32_t branch, uint32_t live);
 
 /* A span in which every revision and instant can be restored. */

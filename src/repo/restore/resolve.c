@@ -12,7 +12,7 @@
 
 #include "base/mem.h"
 #include "repo/snapshot/manifest_priv.h"
-#include "repo/keeper/survey.h"
+#include "repo/retention/inventory.h"
 
 enum { SHOWN_MAX = 3 }; /* ranges or clusters in a message */
 
@@ -160,7 +160,7 @@ static bool is_candidate(const struct search *s, const struct manifest *m)
 	return m->is_trusted || timeline_is_sealed(&m->timeline);
 }
 
-/* A cluster that has used the sites. A survey changes the catalogs, so this
+/* A cluster that has used the sites. An inventory changes the catalogs, so this
  * holds copies. */
 struct candidate {
 	struct manifest manifest; /* its newest, a trusted one if possible */
@@ -476,7 +476,7 @@ static int search_timeline(
     struct search *s, size_t site, const struct timeline_id *id)
 {
 	struct repo_site *at = &s->sites[site];
-	struct survey survey = {.timeline.id = *id};
+	struct timeline_inventory inventory = {.timeline.id = *id};
 	bool has_base = false;
 	int err;
 
@@ -484,18 +484,18 @@ static int search_timeline(
 		has_base |= at->catalog.items[i].is_base &&
 			    timeline_id_eq(&at->catalog.items[i].timeline, id);
 	err = has_base
-		  ? survey_run(at->repo, &at->catalog, &survey, s->msg)
-		  : timeline_load(at->repo, NULL, &survey.timeline, s->msg);
-	s->end = MAX(s->end, timeline_end(&survey.timeline, &at->catalog));
-	if (survey.corrupt)
-		s->corruption = survey.corruption;
-	for (size_t i = 0; !err && i < survey.range_count; i++) {
-		s->shown[s->range_count++ % SHOWN_MAX] = survey.ranges[i];
-		if (range_serves(s, &survey.ranges[i]))
+		  ? inventory_run(at->repo, &at->catalog, &inventory, s->msg)
+		  : timeline_load(at->repo, NULL, &inventory.timeline, s->msg);
+	s->end = MAX(s->end, timeline_end(&inventory.timeline, &at->catalog));
+	if (inventory.corrupt)
+		s->corruption = inventory.corruption;
+	for (size_t i = 0; !err && i < inventory.range_count; i++) {
+		s->shown[s->range_count++ % SHOWN_MAX] = inventory.ranges[i];
+		if (range_serves(s, &inventory.ranges[i]))
 			choose_base(
-			    s, site, &survey.timeline, &survey.ranges[i]);
+			    s, site, &inventory.timeline, &inventory.ranges[i]);
 	}
-	survey_fini(&survey);
+	inventory_fini(&inventory);
 	return err;
 }
 
@@ -529,7 +529,7 @@ static int find_branch(struct search *s)
 }
 
 /* Refuse to choose if an earlier branch has gone on beside the last one. */
-static int check_rivals(const struct search *s, const struct repo_site *at)
+static int check_divergence(const struct search *s, const struct repo_site *at)
 {
 	const struct manifest *live = catalog_live(&at->catalog, s->cluster);
 	struct timeline_summary *list;
@@ -542,7 +542,7 @@ static int check_rivals(const struct search *s, const struct repo_site *at)
 		if (!list[i].is_readable || list[i].branch == s->branch)
 			continue;
 		err = timeline_load(at->repo, &at->catalog, &t, s->msg);
-		if (!err && timeline_is_rival(
+		if (!err && timeline_is_divergent(
 				&t, &at->catalog, list[i].branch, s->branch))
 			err = tally_fail(s->msg, TALLY_EINVAL,
 			    "two copies of this cluster have written here; see "
@@ -859,7 +859,7 @@ static int search_cluster(struct search *s, const uint8_t *cluster)
 	err = find_branch(s);
 	for (size_t i = 0; !err && !knows_branch(s) && i < s->count; i++)
 		if (s->sites[i].repo && kind != REPO_NAME)
-			err = check_rivals(s, &s->sites[i]);
+			err = check_divergence(s, &s->sites[i]);
 	if (err)
 		return err;
 	return kind == REPO_NAME || kind == REPO_TIME || kind == REPO_REVISION

@@ -246,7 +246,7 @@ static int load_verdict(struct loading *l, const char *name)
 	return 0;
 }
 
-/* No survey covers a copied data file, so check that it is still there. */
+/* No inventory covers a copied data file, so check that it is still there. */
 static int check_file(struct loading *l, struct manifest *m)
 {
 	uint64_t size = 0;

@@ -70,13 +70,13 @@ struct manifest {
 	bool is_file;
 	enum backup_state status;
 	struct tally_errmsg error; /* unless it is complete */
-	/* The repository has a record of that error, and whether a survey could
-	 * notice that it has been repaired. */
+	/* The repository has a record of that error, and whether an inventory
+	 * could notice that it has been repaired. */
 	bool is_error_stored, is_error_of_object;
 	uint64_t stored_size; /* of the manifest's object */
 	uint64_t size;        /* of its data file */
-	/* Set for a base by a survey: the bytes that deleting the archive from
-	 * here up to its newest base would free. */
+	/* Set for a base by an inventory: the bytes that deleting the archive
+	 * from here up to its newest base would free. */
 	uint64_t archive_bytes;
 	/* Of the data file; known once all of it has been read. */
 	bool has_digest;
@@ -159,8 +159,8 @@ int catalog_check_downgrade(const struct repo *r, const struct catalog *c,
 int catalog_deleted_id(struct repo *r, const uint8_t *cluster,
     char out[BACKUP_ID_LEN + 1], struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-/* Delete a backup of c on request. Its chunks remain until a keeper of its
- * cluster runs. */
+/* Delete a backup of c on request. Its chunks remain until a retention worker
+ * of its cluster runs. */
 int backup_delete(struct repo *r, const struct catalog *c,
     const struct manifest *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

@@ -29,7 +29,7 @@ struct head {
 	uint64_t revision;                /* archived under key_id */
 	uint8_t key_id[HEAD_KEY_ID_LEN];  /* zero without encryption */
 	char backup[HEAD_BACKUP_LEN + 1]; /* an ID, or "" */
-	bool is_surveyed;                 /* so "" means that there is none */
+	bool is_scanned;                  /* so "" means that there is none */
 	uint16_t mount_len; /* the prefix of the path that is a mount point */
 	uint32_t branch;    /* in the cluster's own row; see repo/repo.h */
 };

@@ -14,7 +14,7 @@ struct world {
 	coverage_set disks; /* the members that really have the chunk */
 	unsigned member;
 	coverage_set bit; /* of member */
-	struct coverage_survey survey;
+	struct coverage_inventory inventory;
 };
 
 static int size(coverage_set set)
@@ -32,7 +32,7 @@ static void each_world(bool (*holds)(const struct world *w))
 		const coverage_set reported = w.disks & w.responded;
 
 		w.bit = (coverage_set)1 << w.member;
-		w.survey = (struct coverage_survey){
+		w.inventory = (struct coverage_inventory){
 		    w.voters, w.responded, 1, &reported};
 		if (!holds(&w))
 			ck_abort_msg("member %u: voters %#x, responded %#x, "
@@ -44,7 +44,7 @@ static void each_world(bool (*holds)(const struct world *w))
 
 static bool may_leave(const struct world *w)
 {
-	return coverage_may_leave(&w->survey, w->member, false).result ==
+	return coverage_may_leave(&w->inventory, w->member, false).result ==
 	       COVERAGE_OK;
 }
 
@@ -78,7 +78,7 @@ static bool lost_chunk_permits_changes(const struct world *w)
 {
 	return w->disks || !(w->responded & w->bit) ||
 	       (may_leave(w) &&
-		   coverage_may_vote(&w->survey, w->member).result ==
+		   coverage_may_vote(&w->inventory, w->member).result ==
 		       COVERAGE_OK);
 }
 
@@ -92,7 +92,7 @@ static bool votes_with_chunk(const struct world *w)
 {
 	const coverage_set seen = w->disks & w->responded;
 	const bool may =
-	    coverage_may_vote(&w->survey, w->member).result == COVERAGE_OK;
+	    coverage_may_vote(&w->inventory, w->member).result == COVERAGE_OK;
 
 	if (!(w->responded & w->bit))
 		return !may;
@@ -108,14 +108,14 @@ END_TEST
 START_TEST(refusals_count_their_chunks)
 {
 	const coverage_set holders[] = {3, 1, 0, 2, 0, 0};
-	struct coverage_survey s = {7, 3, 6, holders};
+	struct coverage_inventory s = {7, 3, 6, holders};
 	struct coverage_decision d = coverage_may_leave(&s, 2, false);
 
 	ck_assert(d.result == COVERAGE_LAST_COPY && d.chunks == 3);
 	s.responded = 7;
 	d = coverage_may_leave(&s, 2, false);
 	ck_assert(d.result == COVERAGE_MISSING && d.chunks == 2);
-	s = (struct coverage_survey){.voters = 3};
+	s = (struct coverage_inventory){.voters = 3};
 	ck_assert(coverage_may_leave(&s, 1, false).result == COVERAGE_OK);
 	ck_assert(coverage_may_vote(&s, 2).result == COVERAGE_OK);
 }

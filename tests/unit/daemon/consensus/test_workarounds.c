@@ -639,7 +639,7 @@ START_TEST(follower_votes_after_the_minimum_timeout)
 }
 END_TEST
 
-START_TEST(leader_ignores_a_rival)
+START_TEST(leader_ignores_a_second_leader)
 {
 	start_as_leader("vvv .");
 	recv_entries(2, 2, ". .", 4);
@@ -868,7 +868,7 @@ int main(void)
 	    late_pre_vote_result_leaves_the_term_alone,
 	    node_unaware_of_its_promotion_votes,
 	    follower_votes_after_the_minimum_timeout,
-	    leader_ignores_a_rival,
+	    leader_ignores_a_second_leader,
 	    loaded_entries_are_freed_once,
 	    compacted_entries_are_skipped,
 	    commit_index_does_not_decrease,

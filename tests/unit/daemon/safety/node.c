@@ -184,7 +184,7 @@ static bool is_covered(struct world *w, struct node *l, const struct member *m,
 	const struct config *c = raft_config(w, l);
 	const unsigned position = (unsigned)(m - c->m);
 	coverage_set holders[32] = {0};
-	struct coverage_survey s = {.holders = holders};
+	struct coverage_inventory s = {.holders = holders};
 
 	for (unsigned i = 0; i < c->n; i++) {
 		const struct node *n = raft_reach(w, l, &c->m[i]);

@@ -11,7 +11,7 @@
 /* Lease measurement by the leader, and a simulation with leader changes, clock
  * drift and unresponsive holders. */
 
-static struct lease_keeper *k;
+static struct lease_timers *k;
 
 static void on_open(void)
 {

@@ -4,7 +4,7 @@
 
 #include "lib/repo_history.h"
 
-#include "repo/keeper/describe.h"
+#include "repo/retention/describe.h"
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/journal/segment_priv.h"
 #include "repo/tar/tar.h"

@@ -80,7 +80,8 @@ START_TEST(maintenance_after_any_damage_loses_nothing_more)
 
 			memory_rewind();
 			inflict(damage, i);
-			/* A survey sees only sizes. Readers report the rest. */
+			/* An inventory sees only sizes. Readers report the
+			 * rest. */
 			fix.opts.may_record_corruption = damage == SWAPPED;
 			before = kept_promises();
 			OK(history_archive());
@@ -514,7 +515,7 @@ static size_t records(void)
 	return table_count(&memory.objects, "damaged/");
 }
 
-/* Flip the last bit of an object, which a survey does not notice. */
+/* Flip the last bit of an object, which an inventory does not notice. */
 static void flip(struct repo_name name)
 {
 	struct object *o = object(name);

@@ -12,7 +12,7 @@
 #include <errno.h>
 
 #include "lib/fail.h"
-#include "repo/keeper/describe.h"
+#include "repo/retention/describe.h"
 #include "repo/lock.h"
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/tar/tar.h"

@@ -344,11 +344,11 @@ START_TEST(a_journal_overflow_becomes_a_hole)
 	ck_assert_uint_le(journal_bytes(one), 2000);
 	fix_flush(one);
 	ck_assert_uint_eq(journal_writer_view(one->writer)->holes, 1);
-	ck_assert(!keeper_vouches_for(
-	    keeper_report(one->keeper), journal_writer_view(one->writer)));
+	ck_assert(!retention_vouches_for(retention_report(one->retention),
+	    journal_writer_view(one->writer)));
 	FAILS(fix_resolve(NEWEST), TALLY_ERANGE);
 
-	ck_assert(keeper_vouches_for(
+	ck_assert(retention_vouches_for(
 	    fix_keep(one), journal_writer_view(one->writer)));
 	fix_set(one, "c", "3");
 	fix_flush(one);

@@ -9,8 +9,8 @@
 #include <string.h>
 #include <time.h>
 
-#include "repo/keeper/policy.h"
-#include "repo/keeper/schedule.h"
+#include "repo/retention/policy.h"
+#include "repo/retention/schedule.h"
 
 static int64_t parse_time(const char *text)
 {
@@ -212,7 +212,7 @@ START_TEST(the_archive_retains_a_base_before_its_window)
 	    {"bbBB", 0, 1, 1, true, true},
 	    {"BBff", 1, 1, -1, true, false},
 	};
-	const struct survey s = {.range_count = 0};
+	const struct timeline_inventory s = {.range_count = 0};
 
 	for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
 		const struct catalog c = catalog_of(cases[i].letters);

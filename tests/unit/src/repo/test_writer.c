@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Tests of how the journal writers and keepers of two nodes take turns, and of
- * what they report. */
+/* Tests of how the journal writers and retention workers of two nodes take
+ * turns, and of what they report. */
 #include <config.h>
 
 #include "lib/repo_memory.h"
@@ -29,7 +29,7 @@ static const struct writer_view *step(struct replica *r, tally_msec after_ms)
 }
 
 /* Take one pass, and return the time until the next. */
-static tally_msec pass(struct replica *r, struct keeper_facts facts)
+static tally_msec pass(struct replica *r, struct retention_facts facts)
 {
 	tally_msec wait_ms;
 
@@ -38,8 +38,8 @@ static tally_msec pass(struct replica *r, struct keeper_facts facts)
 	facts.limits = fix.limits;
 	facts.has_archive = true;
 	facts.writer = *journal_writer_view(r->writer);
-	OK(keeper_check(r->keeper, &facts, &fix.msg));
-	OK(keeper_act(r->keeper, &facts, &wait_ms, &fix.msg));
+	OK(retention_check(r->retention, &facts, &fix.msg));
+	OK(retention_act(r->retention, &facts, &wait_ms, &fix.msg));
 	return wait_ms;
 }
 
@@ -106,12 +106,12 @@ END_TEST
 
 START_TEST(a_follower_leaves_the_base_to_others_for_a_while)
 {
-	ck_assert_int_le(pass(two, (struct keeper_facts){0}), 1000);
+	ck_assert_int_le(pass(two, (struct retention_facts){0}), 1000);
 	fix.now_ms += 2999;
-	pass(two, (struct keeper_facts){0});
+	pass(two, (struct retention_facts){0});
 	ck_assert_uint_eq(bases(), 0);
 	fix.now_ms += 1;
-	pass(two, (struct keeper_facts){0});
+	pass(two, (struct retention_facts){0});
 	ck_assert_uint_eq(bases(), 1);
 }
 END_TEST
@@ -122,11 +122,11 @@ START_TEST(a_node_that_lags_or_has_diverged_writes_no_base)
 	fix_set(one, "a", "1");
 	fix_flush(one);
 	fix.limits.base_every_ns = 1;
-	pass(two, (struct keeper_facts){.is_leader = true});
-	pass(
-	    one, (struct keeper_facts){.is_leader = true, .is_diverged = true});
+	pass(two, (struct retention_facts){.is_leader = true});
+	pass(one,
+	    (struct retention_facts){.is_leader = true, .is_diverged = true});
 	ck_assert_uint_eq(bases(), 1);
-	pass(one, (struct keeper_facts){.is_leader = true});
+	pass(one, (struct retention_facts){.is_leader = true});
 	ck_assert_uint_eq(bases(), 2);
 }
 END_TEST
@@ -185,10 +185,10 @@ START_TEST(nothing_expires_by_a_clock_that_is_not_confirmed)
 	fix_base(one);
 	fix_flush(one);
 	fix.limits.archive_max_age_ns = 1;
-	pass(one, (struct keeper_facts){.time.is_confirmed = false});
+	pass(one, (struct retention_facts){.time.is_confirmed = false});
 	ck_assert_uint_eq(bases(), 3);
 	tfsm_sleep_ms(&one->f, 1);
-	pass(one, (struct keeper_facts){.time.is_confirmed = true});
+	pass(one, (struct retention_facts){.time.is_confirmed = true});
 	ck_assert_uint_eq(bases(), 1);
 }
 END_TEST

@@ -1,27 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The state of the upkeep service. upkeep.c runs the workers, with
- * upkeep_archive.c for the journal writer. upkeep_head.c maintains the heads,
- * and upkeep_health.c draws conclusions from all of them.
+ * The state of the scheduler service. scheduler.c runs the workers, with
+ * scheduler_archive.c for the journal writer. scheduler_head.c maintains the
+ * heads, and scheduler_health.c draws conclusions from all of them.
  *
  * Times in milliseconds are monotonic. The functions declared here require
- * upkeep.lock, which is never held across I/O.
+ * scheduler.lock, which is never held across I/O.
  */
-#ifndef TALLY_DAEMON_RECOVERY_UPKEEP_PRIV_H
-#define TALLY_DAEMON_RECOVERY_UPKEEP_PRIV_H
+#ifndef TALLY_DAEMON_RECOVERY_SCHEDULER_PRIV_H
+#define TALLY_DAEMON_RECOVERY_SCHEDULER_PRIV_H
 
 #include <pthread.h>
 
-#include "daemon/recovery/upkeep.h"
+#include "daemon/recovery/scheduler.h"
 #include "daemon/util/cluster_clock.h"
 #include "wire/record/head.h"
 
-enum { TICK_MS = 100, KEEPER_RETRY_MS = 5000, LAG_SAMPLES = 64 };
+enum { TICK_MS = 100, RETENTION_RETRY_MS = 5000, LAG_SAMPLES = 64 };
 
 /* A thread that does one job at a time in one location. */
 struct worker {
-	struct upkeep *upkeep;
-	struct place *place;
+	struct repo_scheduler *scheduler;
+	struct scheduled_location *place;
 	struct job_pool *pool;
 	struct job job;
 	atomic_bool is_finished;
@@ -42,8 +42,8 @@ struct head_copy {
 	struct head stored, known;
 };
 
-/* One distinct location, and its keeper. */
-struct place {
+/* One distinct location, and its retention worker. */
+struct scheduled_location {
 	enum location_kind kind;
 	const char *path;
 	struct head_copy head;
@@ -51,21 +51,22 @@ struct place {
 	bool is_unmounted;
 
 	struct worker worker;
-	struct keeper *keeper; /* these three belong to the job while it runs */
-	struct keeper_facts facts;
+	struct retention_worker
+	    *retention; /* these three belong to the job while it runs */
+	struct retention_facts facts;
 	tally_msec wait_ms;
 
 	struct age_clock clock;
 	bool is_woken;
 	bool is_checked; /* the pass has to act, or is acting */
 	uint64_t passes_begun, passes_ended;
-	struct keeper_report report;
+	struct retention_report report;
 	char report_head[BACKUP_ID_LEN + 1]; /* that it was checked against */
 };
 
 /* The journal writer. */
 struct archiver {
-	struct place *place; /* NULL if the archive is disabled */
+	struct scheduled_location *place; /* NULL if the archive is disabled */
 	struct worker worker;
 	/* These belong to the job while it runs. */
 	struct journal_writer *writer;
@@ -73,10 +74,10 @@ struct archiver {
 	bool must_close, is_disk_low, has_more;
 
 	struct writer_view view;
-	uint64_t keeper_holes; /* for which the writer has been closed */
+	uint64_t retention_holes; /* for which the writer has been closed */
 	uint64_t released;
 	bool holds_chunks;
-	/* What the callers of upkeep_flush_archive are waiting for. */
+	/* What the callers of scheduler_flush_archive are waiting for. */
 	unsigned flushes;
 	uint64_t flush_revision;
 	tally_nsec flush_ns;
@@ -109,7 +110,7 @@ struct health {
 	tally_msec unvouched_ms; /* since when, or 0 */
 	tally_msec overdue_ms;   /* likewise */
 
-	uint64_t writer_holes, keeper_holes;
+	uint64_t writer_holes, retention_holes;
 	tally_msec hole_ms; /* when the alarm was raised, or 0 */
 	struct tally_errmsg hole;
 	struct tally_errmsg failure; /* of the archive, or "" */
@@ -119,7 +120,7 @@ struct health {
 	struct tally_errmsg scrub_finding;
 };
 
-struct upkeep {
+struct repo_scheduler {
 	struct host *host;
 	uv_timer_t timer;
 	uv_async_t wake;
@@ -129,21 +130,21 @@ struct upkeep {
 	/* As of the current tick. */
 	tally_msec now_ms;
 	struct node_view node;
-	uint32_t expected_format; /* see upkeep_expect_format; or 0 */
+	uint32_t expected_format; /* see scheduler_expect_format; or 0 */
 	bool is_active; /* the node has a valid copy of its cluster's state */
 
 	enum {
-		UPKEEP_NEW,
-		UPKEEP_RUNNING,
-		UPKEEP_FLUSHING,
-		UPKEEP_CANCELLED,
-		UPKEEP_STOPPED
+		SCHEDULER_NEW,
+		SCHEDULER_RUNNING,
+		SCHEDULER_FLUSHING,
+		SCHEDULER_CANCELLED,
+		SCHEDULER_STOPPED
 	} phase;
 	tally_msec phase_end_ms;
 
 	bool has_key_id;
 	uint8_t key_id[CRYPT_ID_LEN];
-	struct place places[LOCATION_KINDS];
+	struct scheduled_location places[LOCATION_KINDS];
 	size_t place_count;
 	struct archiver archiver;
 	struct heads heads;
@@ -151,12 +152,14 @@ struct upkeep {
 };
 
 /* Return the service's state, locked. Any thread. */
-struct upkeep *upkeep_lock(struct host *h);
-void upkeep_unlock(struct upkeep *u);
+struct repo_scheduler *scheduler_lock(struct host *h);
+void scheduler_unlock(struct repo_scheduler *sched);
 /* Return NULL for the archive if it is disabled. */
-struct place *upkeep_place(struct upkeep *u, enum location_kind kind);
+struct scheduled_location *scheduler_place(
+    struct repo_scheduler *sched, enum location_kind kind);
 /* Request a pass that begins after this call, and return its number. */
-uint64_t upkeep_request_pass(struct upkeep *u, struct place *p);
+uint64_t scheduler_request_pass(
+    struct repo_scheduler *sched, struct scheduled_location *p);
 
 void worker_start(struct worker *w, int (*run)(struct job *j));
 /* Make the result of the finished job that of the step or pass. */
@@ -166,38 +169,40 @@ void worker_take_result(struct worker *w);
  * because this also determines whether it is the data disk. */
 int worker_open(struct worker *w, bool is_patient) TALLY_MUST_CHECK;
 
-void archiver_start_if_due(struct upkeep *u);
-void archiver_finish_job(struct upkeep *u);
+void archiver_start_if_due(struct repo_scheduler *sched);
+void archiver_finish_job(struct repo_scheduler *sched);
 /* Retain the journal and the chunks that the writer or a base may need. */
-void archiver_retain(struct upkeep *u);
+void archiver_retain(struct repo_scheduler *sched);
 /* Make the writer hurry until it has reached the present, or until the caller
  * decrements archiver.flushes. */
-void archiver_request_flush(struct upkeep *u);
+void archiver_request_flush(struct repo_scheduler *sched);
 /* Report whether the state of that revision and time can be restored. */
 bool archiver_is_flushed(
-    const struct upkeep *u, uint64_t revision, tally_nsec ns);
+    const struct repo_scheduler *sched, uint64_t revision, tally_nsec ns);
 
 static inline bool archiver_is_vouched_for(const struct archiver *a)
 {
-	return keeper_vouches_for(&a->place->report, &a->view);
+	return retention_vouches_for(&a->place->report, &a->view);
 }
 
 /* Name the rows, once the cluster's ID is known. */
-void heads_init(struct upkeep *u);
+void heads_init(struct repo_scheduler *sched);
 /* Read the table, apply this node's evidence, and propose what has changed. */
-void heads_update(struct upkeep *u);
+void heads_update(struct repo_scheduler *sched);
 /* Report whether this node has nothing to record, or cannot record it. */
-bool heads_are_settled(const struct upkeep *u);
+bool heads_are_settled(const struct repo_scheduler *sched);
 /* Return a revision that the archive once held under this node's key, or 0. */
-uint64_t heads_revision(const struct upkeep *u);
+uint64_t heads_revision(const struct repo_scheduler *sched);
 /* Return another member that has recorded another key than this node, or 0. */
-uint64_t heads_other_key(const struct upkeep *u);
+uint64_t heads_other_key(const struct repo_scheduler *sched);
 
 /* Update the lag, the alarms and the metrics. */
-void health_update(struct upkeep *u);
+void health_update(struct repo_scheduler *sched);
 /* Return how long the oldest unarchived revision has waited. */
-tally_msec health_lag_ms(const struct upkeep *u);
-/* Return the error of a keeper that fails or hangs, and describe it. */
-int health_check_keeper(const struct place *p, struct tally_errmsg *msg);
+tally_msec health_lag_ms(const struct repo_scheduler *sched);
+/* Return the error of a retention worker that fails or hangs, and describe it.
+ */
+int health_check_retention(
+    const struct scheduled_location *p, struct tally_errmsg *msg);
 
 #endif

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Runs the journal writer and the keepers of this node's locations, and watches
- * them from the API thread, which never waits for a destination.
+ * Runs the journal writer and the retention workers of this node's locations,
+ * and watches them from the API thread, which never waits for a destination.
  *
  * It also maintains the *head* of each location in the replicated state: what
  * the location is known to have held, and on which volume. A bucket has one
@@ -10,71 +10,72 @@
  * Any thread may call these functions after host_connect, unless noted. Those
  * that take a message block.
  */
-#ifndef TALLY_DAEMON_RECOVERY_UPKEEP_H
-#define TALLY_DAEMON_RECOVERY_UPKEEP_H
+#ifndef TALLY_DAEMON_RECOVERY_SCHEDULER_H
+#define TALLY_DAEMON_RECOVERY_SCHEDULER_H
 
 #include "daemon/recovery/location.h"
-#include "repo/keeper/keeper.h"
+#include "repo/retention/retention.h"
 
 /* Must be added after location_service. */
-extern const struct service upkeep_service;
+extern const struct service scheduler_service;
 
 /* Get the newest backup of all tenants that a member's backup location is known
  * to have held, or "". Returns false if that member has recorded no head. */
-bool upkeep_backup_head(
+bool scheduler_backup_head(
     struct host *h, uint64_t node_id, char out[BACKUP_ID_LEN + 1]);
 /* Fail with TALLY_EIO if the location's volume is not mounted. Call this
  * before writing to it. */
-int upkeep_check_volume(struct host *h, enum location_kind kind,
+int scheduler_check_volume(struct host *h, enum location_kind kind,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Return the branch on which the cluster has agreed; see repo/repo.h. */
-uint32_t upkeep_branch(struct host *h);
+uint32_t scheduler_branch(struct host *h);
 /* Wait, for some seconds at most, while a rollback may be about to change that
  * branch. Fails with TALLY_EIO if another copy of the cluster writes it. */
-int upkeep_wait_for_branch(struct host *h, struct job_progress *progress,
+int scheduler_wait_for_branch(struct host *h, struct job_progress *progress,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* If a backup has failed with err for lack of space, and a superseded timeline
  * could be dropped, replace msg with that advice. */
-void upkeep_explain_full(struct host *h, int err, struct tally_errmsg *msg);
+void scheduler_explain_full(struct host *h, int err, struct tally_errmsg *msg);
 /* Record a backup that this node has just published in the head. Blocks until
  * that is replicated, or briefly if there is no quorum. */
-void upkeep_record_backup(struct host *h, const struct manifest *m);
+void scheduler_record_backup(struct host *h, const struct manifest *m);
 
 /* Announce the log format that the first command of a new cluster selects, so
  * that its first base already has it. */
-void upkeep_expect_format(struct host *h, uint32_t log_format);
+void scheduler_expect_format(struct host *h, uint32_t log_format);
 
-/* Have the keepers run a pass soon. Does not block. */
-void upkeep_wake(struct host *h);
-/* Have a location's keeper run a pass that begins after this call, and wait for
- * it. Returns its error, or TALLY_EINTR once progress is cancelled. */
-int upkeep_run(struct host *h, enum location_kind kind,
+/* Have the retention workers run a pass soon. Does not block. */
+void scheduler_wake(struct host *h);
+/* Have a location's retention worker run a pass that begins after this call,
+ * and wait for it. Returns its error, or TALLY_EINTR once progress is
+ * cancelled. */
+int scheduler_run(struct host *h, enum location_kind kind,
     struct job_progress *progress, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Copy the last report of a location's keeper. Does not block. */
-void upkeep_report(
-    struct host *h, enum location_kind kind, struct keeper_report *out);
+/* Copy the last report of a location's retention worker. Does not block. */
+void scheduler_report(
+    struct host *h, enum location_kind kind, struct retention_report *out);
 
 /* Wait until the archive includes the present moment and every write that this
  * node has executed. Fails with TALLY_EAGAIN after timeout_ms, with
  * TALLY_ESTALE if the archive holds revisions that this store has rolled back,
  * and with TALLY_ENOTSUP if it is disabled. */
-int upkeep_flush_archive(struct host *h, unsigned timeout_ms,
+int scheduler_flush_archive(struct host *h, unsigned timeout_ms,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* The rest is for the API thread, and does not block. */
 
 /* Forget the volumes and backups that are missing from this node's locations.
  * Returns false if there are none. */
-bool upkeep_accept(struct host *h);
-/* Have all keepers run a pass, as upkeep_run does. */
-void upkeep_scrub(struct host *h);
+bool scheduler_accept(struct host *h);
+/* Have all retention workers run a pass, as scheduler_run does. */
+void scheduler_scrub(struct host *h);
 /* Return NULL until those passes have ended and the alarms reflect them, and
  * then the first defect that they have found, or "". */
-const char *upkeep_scrub_finding(struct host *h);
+const char *scheduler_scrub_finding(struct host *h);
 /* Return "disabled", "starting", "ok" or "failing". */
-const char *upkeep_archive_state(struct host *h);
+const char *scheduler_archive_state(struct host *h);
 /* Add the members of the archive's status to the open object; see doc/API.md.
  * These two also work before host_connect. */
-void upkeep_put_archive_status(struct host *h, struct json_writer *w);
+void scheduler_put_archive_status(struct host *h, struct json_writer *w);
 
 #endif

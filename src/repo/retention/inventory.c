@@ -5,7 +5,7 @@
  * opposite order, so the chunks of every known pin must be there. */
 #include <config.h>
 
-#include "repo/keeper/survey.h"
+#include "repo/retention/inventory.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -19,7 +19,7 @@
 
 struct marking {
 	struct repo *repo;
-	struct survey *survey;
+	struct timeline_inventory *inventory;
 	const struct timeline_id *id;
 	struct tally_buf listed;
 	bool *is_pinned; /* per listed chunk */
@@ -92,31 +92,32 @@ static int confirm_corruption(struct marking *k, const char *name, int err,
 	return err ? err : TALLY_ECORRUPT;
 }
 
-static void count_corruption(struct survey *s, const struct tally_errmsg *why)
+static void count_corruption(
+    struct timeline_inventory *s, const struct tally_errmsg *why)
 {
 	s->corrupt++;
 	s->corruption = *why;
 }
 
-static int survey_segment(struct marking *k, struct segment *s)
+static int inventory_segment(struct marking *k, struct segment *s)
 {
 	const struct repo_name name = segment_name(k->id, s->level, s->first);
 	struct tally_errmsg why = {""};
 	int err = pin(k, &s->chunks, 0, &why);
 
 	k->bytes += s->size;
-	k->survey->bytes += s->size;
+	k->inventory->bytes += s->size;
 	if (!err && s->is_corrupt)
 		err = tally_fail(&why, TALLY_ECORRUPT, "%s is corrupt", name.s);
 	err = confirm_corruption(k, name.s, err, &why);
 	s->is_corrupt = err != 0;
 	if (err == TALLY_ECORRUPT)
-		count_corruption(k->survey, &why);
+		count_corruption(k->inventory, &why);
 	return err == TALLY_ECORRUPT || err == TALLY_ENOTFOUND ? 0 : err;
 }
 
 /* Returns TALLY_ENOTFOUND if the manifest has been deleted. */
-static int survey_manifest(struct marking *k, struct manifest *m)
+static int inventory_manifest(struct marking *k, struct manifest *m)
 {
 	struct tally_errmsg why = m->error;
 	bool is_opaque = !m->is_trusted;
@@ -138,9 +139,9 @@ static int survey_manifest(struct marking *k, struct manifest *m)
 	err = confirm_corruption(k, manifest_name(m).s, err, &why);
 	if (err && err != TALLY_ECORRUPT)
 		return err;
-	k->survey->has_opaque_pin |= is_opaque;
+	k->inventory->has_opaque_pin |= is_opaque;
 	if (err && m->is_base)
-		count_corruption(k->survey, &why);
+		count_corruption(k->inventory, &why);
 	if (m->is_trusted &&
 	    (m->status == BACKUP_COMPLETE || m->is_error_of_object)) {
 		m->status = err ? BACKUP_CORRUPT : BACKUP_COMPLETE;
@@ -159,12 +160,12 @@ static bool may_pin(const struct manifest *m, const struct timeline_id *id)
 					  &(struct timeline_id){{0}, {0}})));
 }
 
-/* Survey the bases or the backups, from the newest to the oldest. Each base
+/* Scan the bases or the backups, from the newest to the oldest. Each base
  * comes after the segments that follow it. Retention of the archive cannot free
  * what the backups pin, nor its newest intact base and the journal after it. */
-static int survey_pins(struct marking *k, struct catalog *c, bool is_base)
+static int inventory_pins(struct marking *k, struct catalog *c, bool is_base)
 {
-	struct survey *s = k->survey;
+	struct timeline_inventory *s = k->inventory;
 	size_t segments = is_base ? s->timeline.count : 0;
 	bool has_base = false;
 	int err = 0;
@@ -177,10 +178,10 @@ static int survey_pins(struct marking *k, struct catalog *c, bool is_base)
 		while (!err && segments && m->is_trusted &&
 		       s->timeline.segments[segments - 1].reach >
 			   m->state.revision)
-			err = survey_segment(
+			err = inventory_segment(
 			    k, &s->timeline.segments[--segments]);
 		if (!err)
-			err = survey_manifest(k, m);
+			err = inventory_manifest(k, m);
 		if (!has_base)
 			k->bytes = 0;
 		has_base |= !err && timeline_has_base(&s->timeline, m);
@@ -191,20 +192,20 @@ static int survey_pins(struct marking *k, struct catalog *c, bool is_base)
 		}
 	}
 	while (!err && segments)
-		err = survey_segment(k, &s->timeline.segments[--segments]);
+		err = inventory_segment(k, &s->timeline.segments[--segments]);
 	return err;
 }
 
-int survey_run(struct repo *r, struct catalog *c, struct survey *s,
-    struct tally_errmsg *msg)
+int inventory_run(struct repo *r, struct catalog *c,
+    struct timeline_inventory *s, struct tally_errmsg *msg)
 {
 	struct marking k = {
-	    .repo = r, .survey = s, .id = &s->timeline.id, .msg = msg};
+	    .repo = r, .inventory = s, .id = &s->timeline.id, .msg = msg};
 	int err;
 
 	free(s->ranges);
 	tally_buf_fini(&s->unpinned);
-	*s = (struct survey){.timeline = s->timeline};
+	*s = (struct timeline_inventory){.timeline = s->timeline};
 	tally_buf_init(&s->unpinned, SIZE_MAX);
 	tally_buf_init(&k.refs, SIZE_MAX);
 	tally_buf_init(&k.blobs, SIZE_MAX);
@@ -213,9 +214,9 @@ int survey_run(struct repo *r, struct catalog *c, struct survey *s,
 		err = chunk_refs_list(r, k.id, &k.listed, msg);
 	k.is_pinned = tally_alloc(chunk_refs_count(&k.listed) + 1);
 	if (!err)
-		err = survey_pins(&k, c, false);
+		err = inventory_pins(&k, c, false);
 	if (!err)
-		err = survey_pins(&k, c, true);
+		err = inventory_pins(&k, c, true);
 	for (size_t i = 0; !err && i < chunk_refs_count(&k.listed); i++) {
 		const struct chunk_ref *ref = chunk_refs_at(&k.listed, i);
 
@@ -232,15 +233,15 @@ int survey_run(struct repo *r, struct catalog *c, struct survey *s,
 	return err;
 }
 
-void survey_fini(struct survey *s)
+void inventory_fini(struct timeline_inventory *s)
 {
 	timeline_fini(&s->timeline);
 	free(s->ranges);
 	tally_buf_fini(&s->unpinned);
-	*s = (struct survey){.timeline = s->timeline};
+	*s = (struct timeline_inventory){.timeline = s->timeline};
 }
 
-size_t survey_timelines(const struct catalog *c, struct timeline_id **out)
+size_t inventory_timelines(const struct catalog *c, struct timeline_id **out)
 {
 	size_t n = 0;
 
@@ -318,9 +319,9 @@ static int verify_range(struct repo *r, const struct catalog *c,
 	return err;
 }
 
-int survey_verify_archive(struct repo *r, struct catalog *c, struct survey *s,
-    const struct repo_scratch *scratch, struct archive_totals *totals,
-    struct tally_errmsg *msg)
+int inventory_verify_archive(struct repo *r, struct catalog *c,
+    struct timeline_inventory *s, const struct repo_scratch *scratch,
+    struct archive_totals *totals, struct tally_errmsg *msg)
 {
 	struct timeline *t = &s->timeline;
 	const uint64_t end = timeline_end(t, c);

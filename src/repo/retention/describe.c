@@ -3,7 +3,7 @@
  * left to repo_resolve. */
 #include <config.h>
 
-#include "repo/keeper/describe.h"
+#include "repo/retention/describe.h"
 
 #include <stdlib.h>
 
@@ -17,11 +17,11 @@ static bool is_cluster(const struct timeline_id *t, const uint8_t *cluster)
 	return !cluster || memcmp(t->cluster, cluster, sizeof(t->cluster)) == 0;
 }
 
-int survey_list_run(struct repo_site *site, const uint8_t *cluster,
-    struct survey_list *out, struct tally_errmsg *msg)
+int inventory_list_run(struct repo_site *site, const uint8_t *cluster,
+    struct inventory_list *out, struct tally_errmsg *msg)
 {
 	struct timeline_id *ids;
-	size_t count = survey_timelines(&site->catalog, &ids);
+	size_t count = inventory_timelines(&site->catalog, &ids);
 	int err = 0;
 
 	for (size_t i = 0; !err && i < count; i++)
@@ -29,31 +29,31 @@ int survey_list_run(struct repo_site *site, const uint8_t *cluster,
 			err = catalog_complete(
 			    site->repo, &site->catalog, ids[i].cluster, msg);
 	free(ids);
-	count = survey_timelines(&site->catalog, &ids);
-	*out = (struct survey_list){
+	count = inventory_timelines(&site->catalog, &ids);
+	*out = (struct inventory_list){
 	    .items = tally_alloc((count + 1) * sizeof(*out->items))};
 	for (size_t i = 0; !err && i < count; i++) {
-		struct survey *s = &out->items[out->count];
+		struct timeline_inventory *s = &out->items[out->count];
 
 		if (!is_cluster(&ids[i], cluster))
 			continue;
 		out->count++;
 		s->timeline.id = ids[i];
-		err = survey_run(site->repo, &site->catalog, s, msg);
+		err = inventory_run(site->repo, &site->catalog, s, msg);
 	}
 	free(ids);
 	return err;
 }
 
-void survey_list_fini(struct survey_list *l)
+void inventory_list_fini(struct inventory_list *l)
 {
 	for (size_t i = 0; i < l->count; i++)
-		survey_fini(&l->items[i]);
+		inventory_fini(&l->items[i]);
 	free(l->items);
-	*l = (struct survey_list){NULL, 0};
+	*l = (struct inventory_list){NULL, 0};
 }
 
-void describe_ranges(const struct survey *s, struct json_writer *w)
+void describe_ranges(const struct timeline_inventory *s, struct json_writer *w)
 {
 	for (size_t i = 0; i < s->range_count; i++) {
 		const struct timeline_range *r = &s->ranges[i];
@@ -79,7 +79,7 @@ struct description {
 	const struct describe_opts *opts;
 	struct json_writer *w;
 	struct repo_site *sites;
-	struct survey_list *surveys; /* of each site */
+	struct inventory_list *inventories; /* of each site */
 	size_t site_count;
 	struct tally_buf clusters; /* their IDs, in the order of the document */
 	bool is_corrupt, is_restorable;
@@ -137,7 +137,7 @@ static void put_timelines(
     const struct description *d, size_t i, const uint8_t *cluster)
 {
 	const struct catalog *c = &d->sites[i].catalog;
-	const struct survey_list *l = &d->surveys[i];
+	const struct inventory_list *l = &d->inventories[i];
 	struct repo *r = d->sites[i].repo;
 	struct timeline_id live = catalog_live(c, cluster)->timeline;
 	uint32_t branch = catalog_last_branch(c, cluster);
@@ -149,19 +149,19 @@ static void put_timelines(
 		branch = r->opts.branch;
 	json_array(d->w, "timelines");
 	for (const struct timeline_summary *s = list; s < list + n; s++) {
-		bool is_rival = false;
+		bool is_divergent = false;
 		uint64_t bytes;
 
 		for (size_t k = 0; k < l->count; k++)
-			is_rival |=
+			is_divergent |=
 			    timeline_id_eq(&l->items[k].timeline.id, &s->id) &&
-			    timeline_is_rival(
+			    timeline_is_divergent(
 				&l->items[k].timeline, c, s->branch, branch);
 		json_object(d->w, NULL);
 		json_str(d->w, "timeline_id", timeline_name(&s->id).s);
 		json_str(d->w, "state",
 		    timeline_id_eq(&s->id, &live) ? "live"
-		    : is_rival                    ? "rival"
+		    : is_divergent                ? "rival"
 						  : "superseded");
 		json_bool(d->w, "readable", s->is_readable);
 		json_u64(d->w, "backups", s->backups);
@@ -183,7 +183,7 @@ static void put_cluster(
     const struct description *d, size_t i, const uint8_t *cluster)
 {
 	const struct catalog *c = &d->sites[i].catalog;
-	const struct survey_list *l = &d->surveys[i];
+	const struct inventory_list *l = &d->inventories[i];
 	const struct manifest *newest = NULL;
 	uint64_t bytes = 0;
 
@@ -244,12 +244,12 @@ static void put_problem(struct description *d, const char *kind,
 static void put_corruption(struct description *d, size_t i)
 {
 	const struct catalog *c = &d->sites[i].catalog;
-	const struct survey_list *l = &d->surveys[i];
+	const struct inventory_list *l = &d->inventories[i];
 
 	for (size_t k = 0; k < c->count; k++) {
 		const struct manifest *m = &c->items[k];
 
-		/* The surveys report their bases. */
+		/* The inventories report their bases. */
 		if (m->status == BACKUP_COMPLETE ||
 		    (m->is_trusted &&
 			(m->is_base || !is_cluster(&m->timeline, only(d)))))
@@ -265,7 +265,7 @@ static void put_corruption(struct description *d, size_t i)
 			    l->items[k].corruption.text);
 }
 
-/* Survey site i, and add its problems to the open array. */
+/* Scan site i, and add its problems to the open array. */
 static int check_site(struct description *d, size_t i, struct tally_errmsg *msg)
 {
 	struct repo_site *site = &d->sites[i];
@@ -279,7 +279,7 @@ static int check_site(struct description *d, size_t i, struct tally_errmsg *msg)
 		put_problem(d, "lost", NULL, msg->text);
 	else if (err)
 		return err;
-	err = survey_list_run(site, only(d), &d->surveys[i], msg);
+	err = inventory_list_run(site, only(d), &d->inventories[i], msg);
 	if (err)
 		return err;
 	put_corruption(d, i);
@@ -301,7 +301,7 @@ static int put_site(struct description *d, size_t i, struct tally_errmsg *msg)
 	if (err) {
 		put_problem(d, "unreachable", NULL,
 		    site->repo ? msg->text : site->error.text);
-		survey_list_fini(&d->surveys[i]);
+		inventory_list_fini(&d->inventories[i]);
 	}
 	json_end(d->w);
 	for (size_t k = 0; !err && k < site->catalog.count; k++) {
@@ -437,7 +437,7 @@ int describe_sites(struct repo_site *sites, size_t count,
 	struct description d = {.opts = opts,
 	    .w = w,
 	    .sites = sites,
-	    .surveys = tally_alloc((count + 1) * sizeof(*d.surveys)),
+	    .inventories = tally_alloc((count + 1) * sizeof(*d.inventories)),
 	    .site_count = count};
 	int err = 0;
 
@@ -462,8 +462,8 @@ int describe_sites(struct repo_site *sites, size_t count,
 	json_bool(w, "restorable", d.is_restorable);
 	json_bool(w, "damaged", d.is_corrupt);
 	for (size_t i = 0; i < count; i++)
-		survey_list_fini(&d.surveys[i]);
-	free(d.surveys);
+		inventory_list_fini(&d.inventories[i]);
+	free(d.inventories);
 	tally_buf_fini(&d.clusters);
 	return err;
 }

@@ -7,8 +7,8 @@
  * with its `known` copy of a row, so a head is useful without a quorum. A
  * proposal replaces a row only if it is still as this node last saw it.
  *
- * The revision only rises. The backup falls only to what a keeper has found
- * after checking that very head without a finding, or on the operator's
+ * The revision only rises. The backup falls only to what a retention worker has
+ * found after checking that very head without a finding, or on the operator's
  * request.
  *
  * The cluster's own row has its branch. Any node may propose the next one, but
@@ -17,7 +17,7 @@
  */
 #include <config.h>
 
-#include "daemon/recovery/upkeep_priv.h"
+#include "daemon/recovery/scheduler_priv.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -88,26 +88,26 @@ static bool holds_cluster(const char *path, const uint8_t *cluster)
 	return is_found;
 }
 
-int upkeep_check_volume(
+int scheduler_check_volume(
     struct host *h, enum location_kind kind, struct tally_errmsg *msg)
 {
-	struct upkeep *u = upkeep_lock(h);
-	struct place *p = upkeep_place(u, kind);
+	struct repo_scheduler *sched = scheduler_lock(h);
+	struct scheduled_location *p = scheduler_place(sched, kind);
 	const uint16_t expected = p ? p->head.known.mount_len : 0;
 	bool is_unmounted;
 	uint16_t len;
 
-	upkeep_unlock(u);
+	scheduler_unlock(sched);
 	if (!p || object_store_is_s3(p->path))
 		return 0;
 	len = mount_len_of(p->path);
 	is_unmounted = len < expected &&
 		       !holds_cluster(p->path, store_cluster_id(h->opts.store));
-	(void)upkeep_lock(h);
+	(void)scheduler_lock(h);
 	p->is_woken |= p->is_unmounted != is_unmounted;
 	p->is_unmounted = is_unmounted;
 	p->mount_len = len;
-	upkeep_unlock(u);
+	scheduler_unlock(sched);
 	return is_unmounted
 		   ? tally_fail(msg, TALLY_EIO,
 			 "the volume %.*s is not mounted; mount it, or run "
@@ -119,28 +119,29 @@ int upkeep_check_volume(
 
 /* --- Reading the table */
 
-static void name_row(
-    const struct upkeep *u, uint64_t node, const char *path, struct head *out)
+static void name_row(const struct repo_scheduler *sched, uint64_t node,
+    const char *path, struct head *out)
 {
 	*out = (struct head){.node = node};
 	/* A recovered store has the rows of its former cluster. */
 	(void)crypto_generichash(out->location, sizeof(out->location),
 	    (const uint8_t *)path, strlen(path),
-	    store_cluster_id(u->host->opts.store), STORE_CLUSTER_ID_LEN);
+	    store_cluster_id(sched->host->opts.store), STORE_CLUSTER_ID_LEN);
 }
 
-void heads_init(struct upkeep *u)
+void heads_init(struct repo_scheduler *sched)
 {
-	const uint64_t self = u->host->opts.node_id;
+	const uint64_t self = sched->host->opts.node_id;
 
-	for (struct place *p = u->places; p < u->places + u->place_count; p++) {
-		name_row(u, object_store_is_s3(p->path) ? 0 : self, p->path,
+	for (struct scheduled_location *p = sched->places;
+	     p < sched->places + sched->place_count; p++) {
+		name_row(sched, object_store_is_s3(p->path) ? 0 : self, p->path,
 		    &p->head.stored);
 		p->head.known = p->head.stored;
 	}
-	name_row(u, self, "", &u->heads.member.stored);
-	u->heads.member.known = u->heads.member.stored;
-	name_row(u, 0, "cluster", &u->heads.cluster.stored);
+	name_row(sched, self, "", &sched->heads.member.stored);
+	sched->heads.member.known = sched->heads.member.stored;
+	name_row(sched, 0, "cluster", &sched->heads.cluster.stored);
 }
 
 /* Adopt what has changed in the stored row, unless this node knows better. */
@@ -162,7 +163,7 @@ static void merge_row(struct tally_bytes rows, struct head_copy *c)
 		strcpy(known->backup, row.backup);
 	if (known->mount_len == c->stored.mount_len)
 		known->mount_len = row.mount_len;
-	known->is_surveyed |= row.is_surveyed;
+	known->is_scanned |= row.is_scanned;
 	c->stored = row;
 }
 
@@ -181,10 +182,10 @@ static bool is_member_row(const struct heads *s, const struct head *row)
 		   HEAD_LOCATION_LEN) == 0;
 }
 
-static void load_table(struct upkeep *u)
+static void load_table(struct repo_scheduler *sched)
 {
-	const uint64_t index = apply_visible(u->host->parts.apply);
-	struct heads *s = &u->heads;
+	const uint64_t index = apply_visible(sched->host->parts.apply);
+	struct heads *s = &sched->heads;
 	struct tally_bytes rows;
 	struct store_txn *txn;
 	struct head row;
@@ -192,14 +193,14 @@ static void load_table(struct upkeep *u)
 	if (s->is_loaded && index == s->loaded_index)
 		return;
 	s->loaded_index = index;
-	s->is_loaded =
-	    !host_snapshot_latest(u->host, &txn) && !query_heads(txn, &rows);
+	s->is_loaded = !host_snapshot_latest(sched->host, &txn) &&
+		       !query_heads(txn, &rows);
 	if (!s->is_loaded)
 		return;
 	tally_buf_reset(&s->rows);
 	tally_buf_put(&s->rows, rows.p, rows.len);
-	for (size_t i = 0; i < u->place_count; i++)
-		merge_row(rows, &u->places[i].head);
+	for (size_t i = 0; i < sched->place_count; i++)
+		merge_row(rows, &sched->places[i].head);
 	merge_row(rows, &s->member);
 	(void)heads_find(rows, &s->cluster.stored);
 	/* The directory may be shared with the member that took a backup. */
@@ -207,65 +208,68 @@ static void load_table(struct upkeep *u)
 		if (is_member_row(s, &row) &&
 		    strcmp(row.backup, s->newest) > 0) {
 			strcpy(s->newest, row.backup);
-			u->places->is_woken |=
-			    strcmp(row.backup, u->places->head.known.backup) >
-			    0;
+			sched->places->is_woken |=
+			    strcmp(row.backup,
+				sched->places->head.known.backup) > 0;
 		}
 	}
 }
 
-uint64_t heads_revision(const struct upkeep *u)
+uint64_t heads_revision(const struct repo_scheduler *sched)
 {
-	const struct head *head = &u->archiver.place->head.known;
+	const struct head *head = &sched->archiver.place->head.known;
 
-	return memcmp(head->key_id, u->key_id, CRYPT_ID_LEN) == 0
+	return memcmp(head->key_id, sched->key_id, CRYPT_ID_LEN) == 0
 		   ? head->revision
 		   : 0;
 }
 
-uint32_t upkeep_branch(struct host *h)
+uint32_t scheduler_branch(struct host *h)
 {
-	struct upkeep *u = upkeep_lock(h);
-	const uint32_t branch = u->heads.cluster.stored.branch;
+	struct repo_scheduler *sched = scheduler_lock(h);
+	const uint32_t branch = sched->heads.cluster.stored.branch;
 
-	upkeep_unlock(u);
+	scheduler_unlock(sched);
 	return branch;
 }
 
-uint64_t heads_other_key(const struct upkeep *u)
+uint64_t heads_other_key(const struct repo_scheduler *sched)
 {
 	struct head row;
 
-	for (size_t i = 0; u->has_key_id && row_at(&u->heads, i, &row); i++)
-		if (is_member_row(&u->heads, &row) && row.node != u->node.id &&
-		    memcmp(row.key_id, u->key_id, CRYPT_ID_LEN) != 0)
+	for (size_t i = 0; sched->has_key_id && row_at(&sched->heads, i, &row);
+	     i++)
+		if (is_member_row(&sched->heads, &row) &&
+		    row.node != sched->node.id &&
+		    memcmp(row.key_id, sched->key_id, CRYPT_ID_LEN) != 0)
 			return row.node;
 	return 0;
 }
 
-bool upkeep_backup_head(
+bool scheduler_backup_head(
     struct host *h, uint64_t node_id, char out[BACKUP_ID_LEN + 1])
 {
-	struct upkeep *u = upkeep_lock(h);
-	struct head row = u->heads.member.known;
+	struct repo_scheduler *sched = scheduler_lock(h);
+	struct head row = sched->heads.member.known;
 
 	if (node_id == h->opts.node_id) {
-		strcpy(row.backup, u->places->head.known.backup);
+		strcpy(row.backup, sched->places->head.known.backup);
 	} else {
 		row.node = node_id;
-		(void)heads_find(tally_buf_bytes(&u->heads.rows), &row);
+		(void)heads_find(tally_buf_bytes(&sched->heads.rows), &row);
 	}
-	upkeep_unlock(u);
+	scheduler_unlock(sched);
 	strcpy(out, row.backup);
-	return row.is_surveyed || *row.backup;
+	return row.is_scanned || *row.backup;
 }
 
 /* --- This node's evidence */
 
-static void follow_place(struct upkeep *u, struct place *p)
+static void follow_place(
+    struct repo_scheduler *sched, struct scheduled_location *p)
 {
-	const struct keeper_report *r = &p->report;
-	const struct archiver *a = &u->archiver;
+	const struct retention_report *r = &p->report;
+	const struct archiver *a = &sched->archiver;
 	const char *newest = r->has_backup ? r->backup.id : "";
 	struct head *known = &p->head.known;
 
@@ -276,10 +280,10 @@ static void follow_place(struct upkeep *u, struct place *p)
 		strcpy(known->backup, newest);
 	/* In a bucket, the other nodes would only repeat the writer. */
 	if (p == a->place && archiver_is_vouched_for(a) &&
-	    (known->node || a->view.is_writer || u->node.is_leader) &&
+	    (known->node || a->view.is_writer || sched->node.is_leader) &&
 	    MIN(a->view.archived, a->released) > known->revision) {
 		known->revision = MIN(a->view.archived, a->released);
-		memcpy(known->key_id, u->key_id, CRYPT_ID_LEN);
+		memcpy(known->key_id, sched->key_id, CRYPT_ID_LEN);
 	}
 	if (r->is_valid && !p->is_unmounted)
 		known->mount_len = *known->backup || r->bytes || p == a->place
@@ -287,23 +291,23 @@ static void follow_place(struct upkeep *u, struct place *p)
 				       : 0;
 }
 
-static void follow_member(struct upkeep *u)
+static void follow_member(struct repo_scheduler *sched)
 {
-	struct head *known = &u->heads.member.known;
-	const struct place *p = u->places;
+	struct head *known = &sched->heads.member.known;
+	const struct scheduled_location *p = sched->places;
 
-	if (u->has_key_id)
-		memcpy(known->key_id, u->key_id, CRYPT_ID_LEN);
+	if (sched->has_key_id)
+		memcpy(known->key_id, sched->key_id, CRYPT_ID_LEN);
 	if (p->report.is_valid || *p->head.known.backup) {
 		strcpy(known->backup, p->head.known.backup);
-		known->is_surveyed = true;
+		known->is_scanned = true;
 	}
 }
 
-static void follow_cluster(struct upkeep *u)
+static void follow_cluster(struct repo_scheduler *sched)
 {
-	const struct writer_view *v = &u->archiver.view;
-	struct head_copy *c = &u->heads.cluster;
+	const struct writer_view *v = &sched->archiver.view;
+	struct head_copy *c = &sched->heads.cluster;
 
 	c->known = c->stored;
 	if (v->next_branch && v->branch == c->stored.branch)
@@ -313,14 +317,14 @@ static void follow_cluster(struct upkeep *u)
 /* --- Proposing */
 
 /* Return a node that has rows but is no member, or 0. */
-static uint64_t find_removed(const struct upkeep *u)
+static uint64_t find_removed(const struct repo_scheduler *sched)
 {
 	struct node_member members[MSG_MEMBERS_MAX];
 	const size_t count =
-	    node_members(u->host->parts.node, members, MSG_MEMBERS_MAX);
+	    node_members(sched->host->parts.node, members, MSG_MEMBERS_MAX);
 	struct head row;
 
-	for (size_t i = 0; row_at(&u->heads, i, &row); i++) {
+	for (size_t i = 0; row_at(&sched->heads, i, &row); i++) {
 		size_t m = 0;
 
 		while (m < count && members[m].id != row.node)
@@ -331,66 +335,71 @@ static uint64_t find_removed(const struct upkeep *u)
 	return 0;
 }
 
-static bool needs_barrier(const struct upkeep *u)
+static bool needs_barrier(const struct repo_scheduler *sched)
 {
-	return u->archiver.view.is_behind && u->node.is_leader &&
-	       u->archiver.facts.is_current && u->phase == UPKEEP_RUNNING;
+	return sched->archiver.view.is_behind && sched->node.is_leader &&
+	       sched->archiver.facts.is_current &&
+	       sched->phase == SCHEDULER_RUNNING;
 }
 
 static size_t changed_rows(
-    const struct upkeep *u, const struct head_copy *out[ROWS_MAX])
+    const struct repo_scheduler *sched, const struct head_copy *out[ROWS_MAX])
 {
-	const struct head_copy *member = &u->heads.member;
+	const struct head_copy *member = &sched->heads.member;
 	size_t count = 0;
 
-	for (const struct place *p = u->places; p < u->places + u->place_count;
-	     p++)
+	for (const struct scheduled_location *p = sched->places;
+	     p < sched->places + sched->place_count; p++)
 		if (!head_eq(&p->head.known, &p->head.stored))
 			out[count++] = &p->head;
-	if (u->node.members > 1 && !head_eq(&member->known, &member->stored))
+	if (sched->node.members > 1 &&
+	    !head_eq(&member->known, &member->stored))
 		out[count++] = member;
 	/* Even without a change, the proposal serves as a barrier. */
-	if (!head_eq(&u->heads.cluster.known, &u->heads.cluster.stored) ||
-	    needs_barrier(u))
-		out[count++] = &u->heads.cluster;
+	if (!head_eq(
+		&sched->heads.cluster.known, &sched->heads.cluster.stored) ||
+	    needs_barrier(sched))
+		out[count++] = &sched->heads.cluster;
 	return count;
 }
 
-static bool can_propose(const struct upkeep *u)
+static bool can_propose(const struct repo_scheduler *sched)
 {
-	return u->is_active && u->heads.is_loaded && u->node.leader_id;
+	return sched->is_active && sched->heads.is_loaded &&
+	       sched->node.leader_id;
 }
 
-bool heads_are_settled(const struct upkeep *u)
+bool heads_are_settled(const struct repo_scheduler *sched)
 {
 	const struct head_copy *rows[ROWS_MAX];
 
-	return !can_propose(u) || !changed_rows(u, rows);
+	return !can_propose(sched) || !changed_rows(sched, rows);
 }
 
 /* After a failure, the rows still differ, and are proposed again. */
 static void on_proposed(struct proposal *p)
 {
-	struct upkeep *u = list_of(p, struct upkeep, heads.proposal);
-	struct apply *apply = u->host->parts.apply;
+	struct repo_scheduler *sched =
+	    list_of(p, struct repo_scheduler, heads.proposal);
+	struct apply *apply = sched->host->parts.apply;
 
-	u->heads.is_proposing = false;
+	sched->heads.is_proposing = false;
 	if (!p->err)
-		u->heads.barrier_ms = u->heads.pending_barrier_ms;
+		sched->heads.barrier_ms = sched->heads.pending_barrier_ms;
 	host_proposal_fini(p);
 	/* Otherwise the next proposal is much later than the next commit. */
-	if (apply && u->heads.is_urgent)
+	if (apply && sched->heads.is_urgent)
 		apply_want(apply, apply_executed(apply));
 }
 
-static void propose(struct upkeep *u)
+static void propose(struct repo_scheduler *sched)
 {
 	const struct head_copy *rows[ROWS_MAX];
-	const size_t count = changed_rows(u, rows);
+	const size_t count = changed_rows(sched, rows);
 	struct cmd cmd = {.type = CMD_HEADS,
 	    .space = TALLY_SPACE_KEYS,
-	    .heads.removed_node = u->node.ready ? find_removed(u) : 0};
-	struct heads *s = &u->heads;
+	    .heads.removed_node = sched->node.ready ? find_removed(sched) : 0};
+	struct heads *s = &sched->heads;
 	struct tally_buf known = tally_buf(CMD_ENTRY_MAX);
 	struct tally_buf stored = tally_buf(CMD_ENTRY_MAX);
 
@@ -404,63 +413,65 @@ static void propose(struct upkeep *u)
 	cmd.heads.expected = tally_buf_bytes(&stored);
 	s->proposal =
 	    (struct proposal){.on_done = on_proposed, .is_awaited = true};
-	s->proposed_ms = u->now_ms;
-	s->pending_barrier_ms = u->node.is_leader ? u->now_ms : 0;
-	s->is_proposing = host_propose(u->host, &cmd, &s->proposal) == 0;
+	s->proposed_ms = sched->now_ms;
+	s->pending_barrier_ms = sched->node.is_leader ? sched->now_ms : 0;
+	s->is_proposing = host_propose(sched->host, &cmd, &s->proposal) == 0;
 	tally_buf_fini(&known);
 	tally_buf_fini(&stored);
 }
 
-void heads_update(struct upkeep *u)
+void heads_update(struct repo_scheduler *sched)
 {
-	struct heads *s = &u->heads;
+	struct heads *s = &sched->heads;
 
-	load_table(u);
-	for (size_t i = 0; i < u->place_count; i++)
-		follow_place(u, &u->places[i]);
-	follow_member(u);
-	follow_cluster(u);
-	s->is_urgent |= needs_barrier(u) ||
+	load_table(sched);
+	for (size_t i = 0; i < sched->place_count; i++)
+		follow_place(sched, &sched->places[i]);
+	follow_member(sched);
+	follow_cluster(sched);
+	s->is_urgent |= needs_barrier(sched) ||
 			s->cluster.known.branch != s->cluster.stored.branch;
-	if (heads_are_settled(u))
+	if (heads_are_settled(sched))
 		s->is_urgent = false;
-	if (can_propose(u) && !s->is_proposing &&
-	    u->now_ms - s->proposed_ms >=
+	if (can_propose(sched) && !s->is_proposing &&
+	    sched->now_ms - s->proposed_ms >=
 		(s->is_urgent ? PROPOSE_URGENT_MS : PROPOSE_MS))
-		propose(u);
+		propose(sched);
 }
 
 /* Have the next tick propose. */
-static void hurry(struct upkeep *u)
+static void hurry(struct repo_scheduler *sched)
 {
-	u->heads.is_urgent = true;
-	u->heads.proposed_ms = 0;
-	(void)uv_async_send(&u->wake);
+	sched->heads.is_urgent = true;
+	sched->heads.proposed_ms = 0;
+	(void)uv_async_send(&sched->wake);
 }
 
-void upkeep_record_backup(struct host *h, const struct manifest *m)
+void scheduler_record_backup(struct host *h, const struct manifest *m)
 {
 	const tally_msec until_ms = tally_clock_mono_ms() + RECORD_MS;
-	struct upkeep *u = upkeep_lock(h);
-	struct head_copy *c = &u->places->head;
+	struct repo_scheduler *sched = scheduler_lock(h);
+	struct head_copy *c = &sched->places->head;
 
-	u->places->is_woken = true;
+	sched->places->is_woken = true;
 	if (!*m->tenant && strcmp(m->id, c->known.backup) > 0)
 		strcpy(c->known.backup, m->id);
-	follow_member(u);
-	hurry(u);
+	follow_member(sched);
+	hurry(sched);
 	while (!*m->tenant && strcmp(c->stored.backup, m->id) < 0 &&
-	       !heads_are_settled(u) && tally_clock_mono_ms() < until_ms)
-		(void)tally_cond_wait_ms(&u->changed, &u->lock, RECORD_MS);
-	upkeep_unlock(u);
+	       !heads_are_settled(sched) && tally_clock_mono_ms() < until_ms)
+		(void)tally_cond_wait_ms(
+		    &sched->changed, &sched->lock, RECORD_MS);
+	scheduler_unlock(sched);
 }
 
-bool upkeep_accept(struct host *h)
+bool scheduler_accept(struct host *h)
 {
-	struct upkeep *u = upkeep_lock(h);
+	struct repo_scheduler *sched = scheduler_lock(h);
 	bool has_accepted = false;
 
-	for (struct place *p = u->places; p < u->places + u->place_count; p++) {
+	for (struct scheduled_location *p = sched->places;
+	     p < sched->places + sched->place_count; p++) {
 		if (!p->is_unmounted && !*p->report.lost.text)
 			continue;
 		tally_log(TALLY_LOG_WARN,
@@ -472,7 +483,7 @@ bool upkeep_accept(struct host *h)
 		p->report.is_valid = p->is_unmounted = false;
 		p->is_woken = has_accepted = true;
 	}
-	hurry(u);
-	upkeep_unlock(u);
+	hurry(sched);
+	scheduler_unlock(sched);
 	return has_accepted;
 }

@@ -1,19 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Looks after this cluster's objects in one location: it surveys them, writes
+ * Looks after this cluster's objects in one location: it scans them, writes
  * the archive's bases, applies retention, merges segments and collects chunks.
  *
- * A pass is keeper_check, which only reads and records verdicts, followed by
- * keeper_act. Any number of nodes may run keepers for the same location.
+ * A pass is retention_check, which only reads and records verdicts, followed by
+ * retention_act. Any number of nodes may run retention workers for the same
+ * location.
  */
-#ifndef TALLY_REPO_KEEPER_H
-#define TALLY_REPO_KEEPER_H
+#ifndef TALLY_REPO_RETENTION_RETENTION_H
+#define TALLY_REPO_RETENTION_RETENTION_H
 
 #include "repo/journal/journal_writer.h"
-#include "repo/keeper/policy.h"
+#include "repo/retention/policy.h"
 
 /* What the node knows at the start of a pass. */
-struct keeper_facts {
+struct retention_facts {
 	tally_msec now_ms; /* monotonic */
 	struct repo_time time;
 	struct repo_limits limits;
@@ -31,14 +32,15 @@ struct keeper_facts {
 
 /* The evidence of the last successful check. A plain value. Texts are "" if
  * there is nothing to report. */
-struct keeper_report {
+struct retention_report {
 	bool is_valid;
 	uint64_t bytes; /* of this cluster's chunks and segments */
 
 	/* The oldest base, or else backup: a time that has certainly come. */
 	tally_nsec oldest_ns;
 	struct timeline_name superseded; /* the largest such timeline, or "" */
-	tally_nsec rival_ns;             /* when the latest rival began, or 0 */
+	tally_nsec
+	    divergence_ns; /* when the latest divergent timeline began, or 0 */
 
 	/* The timeline's newest complete backup of all tenants, if has_backup.
 	 */
@@ -61,27 +63,31 @@ struct keeper_report {
 	struct tally_errmsg short_window; /* than archive_max_age_ns */
 };
 
-struct keeper;
+struct retention_worker;
 
-/* r and the pointers in origin must outlive the keeper. */
-struct keeper *keeper_new(struct repo *r, const struct repo_origin *origin);
-/* k may be NULL. */
-void keeper_free(struct keeper *k);
+/* r and the pointers in origin must outlive the retention worker. */
+struct retention_worker *retention_new(
+    struct repo *r, const struct repo_origin *origin);
+/* worker may be NULL. */
+void retention_free(struct retention_worker *worker);
 
-/* Survey the location and update the report. After a success, call keeper_act
+/* Scan the location and update the report. After a success, call retention_act
  * without delay, because the first check holds a snapshot of the store. */
-int keeper_check(struct keeper *k, const struct keeper_facts *facts,
+int retention_check(struct retention_worker *worker,
+    const struct retention_facts *facts,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Act on that check. Retention runs even if a base cannot be written. The
  * origin must not collect chunks meanwhile. *out_wait_ms is the time until the
  * next pass is due, also after an error; it is 0 if something has changed. */
-int keeper_act(struct keeper *k, const struct keeper_facts *facts,
-    tally_msec *out_wait_ms, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-const struct keeper_report *keeper_report(const struct keeper *k);
+int retention_act(struct retention_worker *worker,
+    const struct retention_facts *facts, tally_msec *out_wait_ms,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+const struct retention_report *retention_report(
+    const struct retention_worker *worker);
 
 /* Report whether the writer's last revision is known to be restorable. */
-static inline bool keeper_vouches_for(
-    const struct keeper_report *report, const struct writer_view *writer)
+static inline bool retention_vouches_for(
+    const struct retention_report *report, const struct writer_view *writer)
 {
 	return writer->is_open && report->is_sound &&
 	       report->generation == writer->generation &&

@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The survey of a timeline: which objects its pins need, and whether they
+ * The inventory of a timeline: which objects its pins need, and whether they
  * exist. It reads manifests, indexes and the headers of segments, but no pages
  * or blobs unless they have the wrong size or are recorded as corrupt.
  */
-#ifndef TALLY_REPO_SURVEY_H
-#define TALLY_REPO_SURVEY_H
+#ifndef TALLY_REPO_RETENTION_INVENTORY_H
+#define TALLY_REPO_RETENTION_INVENTORY_H
 
 #include "repo/journal/timeline.h"
 
 /* Zeroed before its first use, except for timeline.id. */
-struct survey {
+struct timeline_inventory {
 	struct timeline timeline;
 	struct timeline_range *ranges;
 	size_t range_count;
@@ -23,16 +23,16 @@ struct survey {
 	struct tally_buf unpinned; /* a set of struct chunk_ref */
 };
 
-/* Survey a timeline whose manifests are in c. This sets their status in memory,
+/* Scan a timeline whose manifests are in c. This sets their status in memory,
  * and removes those that have been deleted meanwhile. What s held serves as a
  * cache. The caller finalizes s, even after an error. */
-int survey_run(struct repo *r, struct catalog *c, struct survey *s,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
-void survey_fini(struct survey *s);
+int inventory_run(struct repo *r, struct catalog *c,
+    struct timeline_inventory *s, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+void inventory_fini(struct timeline_inventory *s);
 
 /* Return the number of distinct timelines of c's trusted manifests, oldest
  * first. The caller frees *out. */
-size_t survey_timelines(const struct catalog *c, struct timeline_id **out);
+size_t inventory_timelines(const struct catalog *c, struct timeline_id **out);
 
 struct archive_totals {
 	uint64_t bases, segments, revisions, chunks;
@@ -41,11 +41,11 @@ struct archive_totals {
 
 struct repo_scratch;
 
-/* Read every byte of the surveyed bases, segments and their chunks, replay
- * every range, and add to *totals. Fails also if the survey found corruption,
- * or if the newest revision cannot be restored. */
-int survey_verify_archive(struct repo *r, struct catalog *c, struct survey *s,
-    const struct repo_scratch *scratch, struct archive_totals *totals,
-    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Read every byte of the scanned bases, segments and their chunks, replay
+ * every range, and add to *totals. Fails also if the inventory found
+ * corruption, or if the newest revision cannot be restored. */
+int inventory_verify_archive(struct repo *r, struct catalog *c,
+    struct timeline_inventory *s, const struct repo_scratch *scratch,
+    struct archive_totals *totals, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 #endif

@@ -247,14 +247,14 @@ static void begin_branch(void)
 }
 
 static void assert_is_retained(
-    struct replica *keeper, const struct manifest *old)
+    struct replica *retention, const struct manifest *old)
 {
 	const size_t objects = count_objects(&old->timeline);
 
 	for (int i = 0; i < 3; i++) {
 		pass_time(RETENTION_MS);
-		fix_backup(keeper);
-		ck_assert_str_eq(fix_keep(keeper)->blocked.text, "");
+		fix_backup(retention);
+		ck_assert_str_eq(fix_keep(retention)->blocked.text, "");
 	}
 	ck_assert_uint_eq(count_objects(&old->timeline), objects);
 	ck_assert_uint_ne(fix_count(old->id, NULL), 0);
@@ -303,7 +303,7 @@ START_TEST(a_copy_leaves_a_timeline_that_advances_alone)
 }
 END_TEST
 
-START_TEST(rival_timelines_never_expire)
+START_TEST(divergent_timelines_never_expire)
 {
 	const struct manifest old = diverge();
 
@@ -457,7 +457,7 @@ int main(void)
 	    the_size_limit_counts_only_what_deletion_would_free,
 	    a_rollback_begins_a_timeline_and_the_old_one_remains,
 	    a_copy_leaves_a_timeline_that_advances_alone,
-	    rival_timelines_never_expire,
+	    divergent_timelines_never_expire,
 	    a_rollback_to_before_a_new_key_begins_a_timeline,
 	    an_unreadable_timeline_remains,
 	    the_collector_waits_for_a_writer_until_its_lock_is_stale,
@@ -466,5 +466,5 @@ int main(void)
 	    failed_renewals_do_not_release_a_lock,
 	    a_full_location_can_be_freed};
 
-	return RUN_TESTS_WITHIN("repo_keeper", fix_open, fix_close, tests);
+	return RUN_TESTS_WITHIN("repo_retention", fix_open, fix_close, tests);
 }

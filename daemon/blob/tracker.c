@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The thread that counts missing chunks and names lost blobs; see census.h. */
+/* The thread that counts missing chunks and names lost blobs; see tracker.h. */
 #include <config.h>
 
-#include "daemon/blob/census.h"
+#include "daemon/blob/tracker.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -41,13 +41,13 @@ enum {
 struct wanted {
 	uint8_t hash[BLOB_HASH_LEN];
 	tally_msec due_ms;   /* from when it counts; 0 = at once */
-	tally_msec retry_ms; /* when census_take returns it again */
-	enum census_state state;
+	tally_msec retry_ms; /* when tracker_take returns it again */
+	enum tracker_state state;
 	bool is_bad;
 	bool is_used; /* known to be referenced */
 };
 
-struct census {
+struct chunk_tracker {
 	struct blob *blob;
 
 	pthread_mutex_t lock;  /* protects the members up to the next comment */
@@ -60,7 +60,7 @@ struct census {
 	uint64_t lost_blobs;
 	uint64_t lost_past; /* chunks that only the history retains */
 
-	/* Census thread only. */
+	/* Tracker thread only. */
 	struct tally_buf all; /* sorted hashes of the last listing of blobs */
 	struct tally_buf retained; /* likewise, of the history */
 	bool has_list;
@@ -84,7 +84,7 @@ static size_t count_of(const struct tally_buf *hashes)
 	return hashes->len / BLOB_HASH_LEN;
 }
 
-static bool is_listed(const struct census *c, const uint8_t *hash)
+static bool is_listed(const struct chunk_tracker *c, const uint8_t *hash)
 {
 	return blob_is_among(&c->all, hash) ||
 	       blob_is_among(&c->retained, hash);
@@ -97,7 +97,7 @@ static int wanted_cmp(const void *a, const void *b)
 	return memcmp(a, b, BLOB_HASH_LEN);
 }
 
-static struct wanted *wanted_find(struct census *c, const uint8_t *hash)
+static struct wanted *wanted_find(struct chunk_tracker *c, const uint8_t *hash)
 {
 	return c->nwanted ? bsearch(hash, c->wanted, c->nwanted,
 				sizeof(*c->wanted), wanted_cmp)
@@ -105,8 +105,8 @@ static struct wanted *wanted_find(struct census *c, const uint8_t *hash)
 }
 
 /* Add n sorted hashes as copies of like, or update their entries. */
-static void wanted_add(
-    struct census *c, const uint8_t *hashes, size_t n, struct wanted like)
+static void wanted_add(struct chunk_tracker *c, const uint8_t *hashes, size_t n,
+    struct wanted like)
 {
 	struct wanted *merged;
 	size_t old = 0, len = 0;
@@ -120,15 +120,15 @@ static void wanted_add(
 		while (old < c->nwanted && wanted_cmp(&c->wanted[old], h) <= 0)
 			merged[len++] = c->wanted[old++];
 		if (!len || wanted_cmp(&merged[len - 1], h) != 0)
-			merged[len++].state = CENSUS_STORED;
+			merged[len++].state = TRACKER_STORED;
 		w = &merged[len - 1];
-		if (w->state == CENSUS_STORED) {
+		if (w->state == TRACKER_STORED) {
 			*w = like;
 			memcpy(w->hash, h, BLOB_HASH_LEN);
 		}
 		w->is_bad |= like.is_bad;
 		w->is_used |= like.is_used;
-		if (like.state == CENSUS_UNCHECKED) /* it was uploaded again */
+		if (like.state == TRACKER_UNCHECKED) /* it was uploaded again */
 			w->retry_ms = 0;
 	}
 	while (old < c->nwanted)
@@ -140,7 +140,7 @@ static void wanted_add(
 
 /* Drop the stored chunks and, after a listing, the unreferenced ones. An old
  * state is no reason to forget that a chunk is bad. */
-static void wanted_trim(struct census *c, bool has_listed)
+static void wanted_trim(struct chunk_tracker *c, bool has_listed)
 {
 	const bool is_old = tally_clock_mono_ms() >= c->current_until_ms;
 	size_t left = 0;
@@ -150,14 +150,14 @@ static void wanted_trim(struct census *c, bool has_listed)
 
 		if (has_listed || !w.is_used)
 			w.is_used = is_listed(c, w.hash);
-		if (w.state != CENSUS_STORED &&
+		if (w.state != TRACKER_STORED &&
 		    (w.is_used || !has_listed || (w.is_bad && is_old)))
 			c->wanted[left++] = w;
 	}
 	c->nwanted = left;
 }
 
-bool census_take(struct census *c, struct tally_buf *out)
+bool tracker_take(struct chunk_tracker *c, struct tally_buf *out)
 {
 	const tally_msec now_ms = tally_clock_mono_ms();
 	bool is_all;
@@ -168,7 +168,7 @@ bool census_take(struct census *c, struct tally_buf *out)
 	for (size_t i = 0; i < c->nwanted; i++) {
 		struct wanted *w = &c->wanted[i];
 
-		if (w->state == CENSUS_STORED || !w->is_used)
+		if (w->state == TRACKER_STORED || !w->is_used)
 			continue;
 		if (now_ms < w->retry_ms || c->is_foreign) {
 			is_all = false;
@@ -181,53 +181,55 @@ bool census_take(struct census *c, struct tally_buf *out)
 	return is_all && !out->err;
 }
 
-void census_mark(struct census *c, const uint8_t hash[BLOB_HASH_LEN],
-    enum census_state state)
+void tracker_mark(struct chunk_tracker *c, const uint8_t hash[BLOB_HASH_LEN],
+    enum tracker_state state)
 {
 	struct wanted *w;
 
 	pthread_mutex_lock(&c->lock);
 	w = wanted_find(c, hash);
 	/* The bucket's listing says nothing about the other members. */
-	if (w && w->state == CENSUS_LOST && state == CENSUS_MISSING &&
+	if (w && w->state == TRACKER_LOST && state == TRACKER_MISSING &&
 	    c->blob->offload)
-		state = CENSUS_LOST;
-	if (w && w->state != CENSUS_STORED) {
+		state = TRACKER_LOST;
+	if (w && w->state != TRACKER_STORED) {
 		w->state = state;
-		if (state == CENSUS_LOST && c->blob->offload)
+		if (state == TRACKER_LOST && c->blob->offload)
 			w->retry_ms = tally_clock_mono_ms() + BUCKET_RETRY_MS;
 	}
 	pthread_mutex_unlock(&c->lock);
 }
 
-void census_mark_bad(struct census *c, const uint8_t hash[BLOB_HASH_LEN])
+void tracker_mark_bad(
+    struct chunk_tracker *c, const uint8_t hash[BLOB_HASH_LEN])
 {
 	pthread_mutex_lock(&c->lock);
 	wanted_add(c, hash, 1,
-	    (struct wanted){.state = CENSUS_MISSING,
-		.due_ms = tally_clock_mono_ms() + CENSUS_TRANSIT_MS,
+	    (struct wanted){.state = TRACKER_MISSING,
+		.due_ms = tally_clock_mono_ms() + TRACKER_TRANSIT_MS,
 		.is_bad = true});
 	pthread_mutex_unlock(&c->lock);
 }
 
-bool census_is_bad(struct census *c, const uint8_t hash[BLOB_HASH_LEN])
+bool tracker_is_bad(struct chunk_tracker *c, const uint8_t hash[BLOB_HASH_LEN])
 {
 	const struct wanted *w;
 	bool is_bad;
 
 	pthread_mutex_lock(&c->lock);
 	w = wanted_find(c, hash);
-	is_bad = c->is_foreign || (w && w->is_bad && w->state != CENSUS_STORED);
+	is_bad =
+	    c->is_foreign || (w && w->is_bad && w->state != TRACKER_STORED);
 	pthread_mutex_unlock(&c->lock);
 	return is_bad;
 }
 
-bool census_has(struct census *c, const uint8_t hash[BLOB_HASH_LEN])
+bool tracker_has(struct chunk_tracker *c, const uint8_t hash[BLOB_HASH_LEN])
 {
-	return chunk_touch(c->blob->chunks, hash) && !census_is_bad(c, hash);
+	return chunk_touch(c->blob->chunks, hash) && !tracker_is_bad(c, hash);
 }
 
-bool census_is_current(struct census *c)
+bool tracker_is_current(struct chunk_tracker *c)
 {
 	bool is_current;
 
@@ -237,7 +239,7 @@ bool census_is_current(struct census *c)
 	return is_current;
 }
 
-bool census_wants_recount(struct census *c)
+bool tracker_wants_recount(struct chunk_tracker *c)
 {
 	bool wants;
 
@@ -251,24 +253,24 @@ bool census_wants_recount(struct census *c)
 /* --- the file of bad chunks */
 
 /* Any content is harmless, because each chunk is verified again. */
-static void bad_load(struct census *c)
+static void bad_load(struct chunk_tracker *c)
 {
 	if (tally_file_get(c->bad_path, &c->saved, NULL))
 		tally_buf_reset(&c->saved);
 	blob_sort(&c->saved);
 	wanted_add(c, c->saved.p, count_of(&c->saved),
-	    (struct wanted){.state = CENSUS_MISSING, .is_bad = true});
+	    (struct wanted){.state = TRACKER_MISSING, .is_bad = true});
 }
 
 /* The next tick repeats a failed write. */
-static void bad_save(struct census *c)
+static void bad_save(struct chunk_tracker *c)
 {
 	struct tally_buf bad = tally_buf(BLOB_USED_MAX);
 	int err;
 
 	pthread_mutex_lock(&c->lock);
 	for (size_t i = 0; i < c->nwanted; i++)
-		if (c->wanted[i].is_bad && c->wanted[i].state != CENSUS_STORED)
+		if (c->wanted[i].is_bad && c->wanted[i].state != TRACKER_STORED)
 			tally_buf_put(&bad, c->wanted[i].hash, BLOB_HASH_LEN);
 	pthread_mutex_unlock(&c->lock);
 	err = bad.err;
@@ -276,7 +278,7 @@ static void bad_save(struct census *c)
 			tally_buf_bytes(&bad), tally_buf_bytes(&c->saved))) {
 		if (bad.len)
 			err = tally_file_put(c->blob->opts.directory.data_dir,
-			    CENSUS_BAD_FILE, tally_buf_bytes(&bad));
+			    TRACKER_BAD_FILE, tally_buf_bytes(&bad));
 		else
 			(void)unlink(c->bad_path);
 	}
@@ -289,7 +291,7 @@ static void bad_save(struct census *c)
 
 /* What one tick has read from the store. */
 struct scan {
-	struct census *census;
+	struct chunk_tracker *tracker;
 	struct store_txn *txn;
 	struct tally_buf fresh; /* hashes to look up */
 	bool has_listed;
@@ -308,7 +310,7 @@ static int on_change(const struct fsm_change *c, void *arg)
 
 	if (c->space != TALLY_SPACE_BLOBS)
 		return 0;
-	s->census->has_changed = true;
+	s->tracker->has_changed = true;
 	if (c->kind != FSM_CHANGE_SET && !is_moved)
 		return 0;
 	err = query_entry(s->txn, &scope, c->path, &e);
@@ -320,7 +322,7 @@ static int on_change(const struct fsm_change *c, void *arg)
 	return blob_list_entry(&e, &s->fresh);
 }
 
-static bool has_paused(const struct census *c, int factor)
+static bool has_paused(const struct chunk_tracker *c, int factor)
 {
 	return tally_clock_mono_ms() - c->listed_ms >=
 	       factor * c->list_duration_ms;
@@ -339,7 +341,7 @@ static int scan_replace(struct scan *s, struct tally_buf *old,
 		blob_sort(&new);
 	for (size_t at = 0; !err && finds_fresh && at < new.len;
 	     at += BLOB_HASH_LEN)
-		if (!is_listed(s->census, new.p + at))
+		if (!is_listed(s->tracker, new.p + at))
 			tally_buf_put(&s->fresh, new.p + at, BLOB_HASH_LEN);
 	err = err ? err : s->fresh.err;
 	tally_buf_fini(err ? &new : old);
@@ -349,13 +351,13 @@ static int scan_replace(struct scan *s, struct tally_buf *old,
 }
 
 /* Return whether the fate of a wanted chunk depends on the history. */
-static bool wants_past(struct census *c)
+static bool wants_past(struct chunk_tracker *c)
 {
 	bool wants = false;
 
 	pthread_mutex_lock(&c->lock);
 	for (size_t i = 0; !wants && i < c->nwanted; i++)
-		wants = c->wanted[i].state != CENSUS_STORED &&
+		wants = c->wanted[i].state != TRACKER_STORED &&
 			!blob_is_among(&c->all, c->wanted[i].hash);
 	pthread_mutex_unlock(&c->lock);
 	return wants;
@@ -363,13 +365,13 @@ static bool wants_past(struct census *c)
 
 /* Replace the listings. The feed does not show the chunks of a blob that has
  * been replaced since, so the history's new chunks are always fresh. */
-static int scan_list(struct census *c, struct scan *s, bool has_gap)
+static int scan_list(struct chunk_tracker *c, struct scan *s, bool has_gap)
 {
 	const tally_msec start_ms = tally_clock_mono_ms();
 	int err = scan_replace(s, &c->all, blob_list_current, has_gap);
 	const tally_msec between_ms = tally_clock_mono_ms();
 
-	if (!err && (!c->has_list || !census_is_current(c) || wants_past(c) ||
+	if (!err && (!c->has_list || !tracker_is_current(c) || wants_past(c) ||
 			between_ms - c->retained_ms >=
 			    PAUSE_OTHERWISE * c->retained_duration_ms)) {
 		err = scan_replace(s, &c->retained, history_chunks, true);
@@ -390,7 +392,7 @@ static int scan_list(struct census *c, struct scan *s, bool has_gap)
 }
 
 /* Fails with TALLY_ERANGE if a listing is needed, but not due yet. */
-static int scan_store(struct census *c, struct scan *s)
+static int scan_store(struct chunk_tracker *c, struct scan *s)
 {
 	const struct store_state *st;
 	uint64_t oldest;
@@ -417,22 +419,23 @@ static int scan_store(struct census *c, struct scan *s)
 
 /* --- lookups */
 
-/* Unlike census_has, this lets the grace period of the history's chunks end. */
-static bool is_stored(struct census *c, const uint8_t *hash)
+/* Unlike tracker_has, this lets the grace period of the history's chunks end.
+ */
+static bool is_stored(struct chunk_tracker *c, const uint8_t *hash)
 {
-	return chunk_exists(c->blob->chunks, hash) && !census_is_bad(c, hash);
+	return chunk_exists(c->blob->chunks, hash) && !tracker_is_bad(c, hash);
 }
 
 /* Look up n sorted, referenced chunks. */
 static void look_up(
-    struct census *c, const uint8_t *hashes, size_t n, tally_msec due_ms)
+    struct chunk_tracker *c, const uint8_t *hashes, size_t n, tally_msec due_ms)
 {
 	const bool is_local = !c->blob->offload;
 	struct tally_buf absent = tally_buf(SIZE_MAX);
 
 	for (const uint8_t *h = hashes; n--; h += BLOB_HASH_LEN) {
 		if (is_local && is_stored(c, h))
-			census_mark(c, h, CENSUS_STORED);
+			tracker_mark(c, h, TRACKER_STORED);
 		else
 			tally_buf_put(&absent, h, BLOB_HASH_LEN);
 	}
@@ -442,7 +445,7 @@ static void look_up(
 	pthread_mutex_lock(&c->lock);
 	wanted_add(c, absent.p, count_of(&absent),
 	    (struct wanted){
-		.state = is_local ? CENSUS_MISSING : CENSUS_UNCHECKED,
+		.state = is_local ? TRACKER_MISSING : TRACKER_UNCHECKED,
 		.due_ms = due_ms,
 		.is_used = true});
 	pthread_mutex_unlock(&c->lock);
@@ -450,9 +453,9 @@ static void look_up(
 }
 
 /* A chunk may have arrived between its lookup and its entry in c->wanted. */
-static void look_up_in_transit(struct census *c, tally_msec now_ms)
+static void look_up_in_transit(struct chunk_tracker *c, tally_msec now_ms)
 {
-	struct tally_buf hashes = tally_buf(CENSUS_AUDIT_STEP * BLOB_HASH_LEN);
+	struct tally_buf hashes = tally_buf(TRACKER_AUDIT_STEP * BLOB_HASH_LEN);
 
 	pthread_mutex_lock(&c->lock);
 	for (size_t i = 0; i < c->nwanted; i++)
@@ -462,12 +465,12 @@ static void look_up_in_transit(struct census *c, tally_msec now_ms)
 	pthread_mutex_unlock(&c->lock);
 	for (size_t at = 0; at < hashes.len; at += BLOB_HASH_LEN)
 		if (is_stored(c, hashes.p + at))
-			census_mark(c, hashes.p + at, CENSUS_STORED);
+			tracker_mark(c, hashes.p + at, TRACKER_STORED);
 	tally_buf_fini(&hashes);
 }
 
 /* Listing a bucket has a price, so only its collector audits it. */
-static void audit(struct census *c, tally_msec now_ms)
+static void audit(struct chunk_tracker *c, tally_msec now_ms)
 {
 	struct blob *b = c->blob;
 	const size_t current = count_of(&c->all);
@@ -488,16 +491,16 @@ static void audit(struct census *c, tally_msec now_ms)
 	at = c->audited - (c->audited < current ? 0 : current);
 	n = count_of(list) - at;
 	if (!b->offload)
-		n = MIN(n, CENSUS_AUDIT_STEP);
+		n = MIN(n, TRACKER_AUDIT_STEP);
 	if (n && (!b->offload || blob_owns_bucket(b)))
 		look_up(c, list->p + at * BLOB_HASH_LEN, n,
-		    now_ms + CENSUS_TRANSIT_MS);
+		    now_ms + TRACKER_TRANSIT_MS);
 	c->audited += n;
 }
 
 /* Return true if the path now leads to another directory, or it has become or
  * ceased to be another cluster's. */
-static bool watch_directory(struct census *c)
+static bool watch_directory(struct chunk_tracker *c)
 {
 	const struct blob_directory *d = &c->blob->opts.directory;
 	const enum blob_directory_state state = blob_directory_watch(d);
@@ -572,7 +575,7 @@ static int on_tenant(
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-static void name_blobs(struct census *c, const struct tally_buf *lost)
+static void name_blobs(struct chunk_tracker *c, const struct tally_buf *lost)
 {
 	struct naming n = {
 	    .lost = lost, .is_logged = count_of(lost) > c->named};
@@ -601,7 +604,7 @@ static void name_blobs(struct census *c, const struct tally_buf *lost)
 
 int blob_put_lost(struct blob *b, struct json_writer *out)
 {
-	struct census *c = b->census;
+	struct chunk_tracker *c = b->tracker;
 	uint64_t total;
 
 	pthread_mutex_lock(&c->lock);
@@ -612,14 +615,14 @@ int blob_put_lost(struct blob *b, struct json_writer *out)
 	json_u64(out, "total", total);
 	json_u64(out, "history_chunks", c->lost_past);
 	pthread_mutex_unlock(&c->lock);
-	return total || census_is_current(c) ? 0 : TALLY_EAGAIN;
+	return total || tracker_is_current(c) ? 0 : TALLY_EAGAIN;
 }
 
 /* --- the report */
 
 /* Also append the lost chunks to lost. */
 static struct coverage_report count(
-    struct census *c, bool has_listed, struct tally_buf *lost)
+    struct chunk_tracker *c, bool has_listed, struct tally_buf *lost)
 {
 	const tally_msec now_ms = tally_clock_mono_ms();
 	struct coverage_report r = {.is_current = true};
@@ -632,7 +635,7 @@ static struct coverage_report count(
 	for (size_t i = 0; i < c->nwanted; i++) {
 		const struct wanted *w = &c->wanted[i];
 
-		if (w->state == CENSUS_LOST &&
+		if (w->state == TRACKER_LOST &&
 		    !blob_is_among(&c->all, w->hash) &&
 		    blob_is_among(&c->retained, w->hash)) {
 			c->lost_past++;
@@ -641,11 +644,11 @@ static struct coverage_report count(
 		absent += w->is_used;
 		if (!w->is_used || now_ms < w->due_ms)
 			continue;
-		if (w->state == CENSUS_UNCHECKED && !w->due_ms)
+		if (w->state == TRACKER_UNCHECKED && !w->due_ms)
 			r.is_current = false;
 		r.missing +=
-		    w->state == CENSUS_MISSING || w->state == CENSUS_LOST;
-		if (w->state == CENSUS_LOST)
+		    w->state == TRACKER_MISSING || w->state == TRACKER_LOST;
+		if (w->state == TRACKER_LOST)
 			tally_buf_put(lost, w->hash, BLOB_HASH_LEN);
 	}
 	pthread_mutex_unlock(&c->lock);
@@ -662,7 +665,8 @@ static struct coverage_report count(
 }
 
 /* Alarms are visible to clients that may not read the names of blobs. */
-static void set_alarms(const struct census *c, const struct coverage_report *r)
+static void set_alarms(
+    const struct chunk_tracker *c, const struct coverage_report *r)
 {
 	const uint64_t missing = r->missing - r->lost;
 
@@ -687,7 +691,8 @@ static void set_alarms(const struct census *c, const struct coverage_report *r)
 }
 
 /* fresh_ms is as for cluster_fresh_since, for the state that was scanned. */
-static void report(struct census *c, tally_msec fresh_ms, bool has_listed)
+static void report(
+    struct chunk_tracker *c, tally_msec fresh_ms, bool has_listed)
 {
 	struct blob *b = c->blob;
 	/* The time that listings take must not make a large store flap. */
@@ -726,12 +731,12 @@ static tally_msec fresh_since(const struct blob *b)
 	return node_ready(b->opts.node) ? tally_clock_mono_ms() : 0;
 }
 
-static void tick(struct census *c)
+static void tick(struct chunk_tracker *c)
 {
 	const tally_msec fresh_ms = fresh_since(c->blob);
 	const tally_msec now_ms = tally_clock_mono_ms();
 	const bool is_local = !c->blob->offload;
-	struct scan s = {.census = c};
+	struct scan s = {.tracker = c};
 
 	if (watch_directory(c) && is_local) {
 		look_up(c, c->all.p, count_of(&c->all), 0);
@@ -741,7 +746,7 @@ static void tick(struct census *c)
 	if (scan_store(c, &s) == 0) {
 		blob_sort(&s.fresh);
 		look_up(c, s.fresh.p, count_of(&s.fresh),
-		    census_is_current(c) ? now_ms + CENSUS_TRANSIT_MS : 0);
+		    tracker_is_current(c) ? now_ms + TRACKER_TRANSIT_MS : 0);
 		audit(c, now_ms);
 		if (is_local)
 			look_up_in_transit(c, now_ms);
@@ -752,9 +757,9 @@ static void tick(struct census *c)
 	blob_set_usage(c->blob);
 }
 
-void *census_main(void *census)
+void *tracker_main(void *tracker)
 {
-	struct census *c = census;
+	struct chunk_tracker *c = tracker;
 	const tally_msec start_ms = tally_clock_mono_ms();
 	bool is_starting;
 
@@ -762,16 +767,16 @@ void *census_main(void *census)
 	c->audited = SIZE_MAX; /* the first scan looks up everything */
 	do {
 		tick(c);
-		is_starting = !census_is_current(c) &&
+		is_starting = !tracker_is_current(c) &&
 			      tally_clock_mono_ms() - start_ms < CURRENT_MS;
 	} while (blob_sleep(c->blob, is_starting ? FIRST_TICK_MS : TICK_MS));
 	bad_save(c);
 	return NULL;
 }
 
-struct census *census_new(struct blob *b)
+struct chunk_tracker *tracker_new(struct blob *b)
 {
-	struct census *c = tally_new(struct census);
+	struct chunk_tracker *c = tally_new(struct chunk_tracker);
 
 	c->blob = b;
 	(void)pthread_mutex_init(&c->lock, NULL);
@@ -780,12 +785,12 @@ struct census *census_new(struct blob *b)
 	tally_buf_init(&c->retained, BLOB_USED_MAX);
 	tally_buf_init(&c->saved, BLOB_USED_MAX);
 	c->bad_path =
-	    tally_format("%s/" CENSUS_BAD_FILE, b->opts.directory.data_dir);
+	    tally_format("%s/" TRACKER_BAD_FILE, b->opts.directory.data_dir);
 	bad_load(c);
 	return c;
 }
 
-void census_free(struct census *c)
+void tracker_free(struct chunk_tracker *c)
 {
 	tally_buf_fini(&c->all);
 	tally_buf_fini(&c->retained);

@@ -7,31 +7,32 @@
  * four times per period. It does not need to know whether the blob has changed,
  * and the cluster does not need to know when a mount has crashed. Thread-safe.
  */
-#ifndef TALLY_FS_BLOB_RETENTION_H
-#define TALLY_FS_BLOB_RETENTION_H
+#ifndef TALLY_FS_BLOB_CHUNK_KEEPALIVE_H
+#define TALLY_FS_BLOB_CHUNK_KEEPALIVE_H
 
 #include "fs/core/handle.h"
 
 /* Return a reference to the encoded chunk list that h reads, or NULL. */
-typedef struct shared_buf *retention_list_fn(struct handle *h);
+typedef struct shared_buf *chunk_keepalive_list_fn(struct handle *h);
 
 /* An open file. The members are private. */
-struct retention_entry {
-	struct retention *owner;
+struct chunk_keepalive_entry {
+	struct chunk_keepalive *owner;
 	struct handle *handle;
-	retention_list_fn *get_list;
+	chunk_keepalive_list_fn *get_list;
 	struct list link;
 	tally_msec due_ms;
 };
 
-struct retention *retention_new(struct remote *remote);
+struct chunk_keepalive *chunk_keepalive_new(struct remote *remote);
 /* Stop the thread. All entries must have been removed. */
-void retention_free(struct retention *r);
+void chunk_keepalive_free(struct chunk_keepalive *r);
 
 /* Retain h's chunks until e is removed. get_list runs on the thread, and may
  * take the inode's lock, which the callers of these two must not hold. */
-void retention_add(struct retention *r, struct retention_entry *e,
-    struct handle *h, retention_list_fn *get_list);
-void retention_remove(struct retention_entry *e);
+void chunk_keepalive_add(struct chunk_keepalive *r,
+    struct chunk_keepalive_entry *e, struct handle *h,
+    chunk_keepalive_list_fn *get_list);
+void chunk_keepalive_remove(struct chunk_keepalive_entry *e);
 
 #endif

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Surveys a cluster's other timelines. */
+/* Scans a cluster's other timelines. */
 #include <config.h>
 
-#include "repo/keeper/superseded.h"
+#include "repo/retention/superseded.h"
 
 #include <stdlib.h>
 
@@ -11,7 +11,7 @@
 void superseded_fini(struct superseded_list *l)
 {
 	for (size_t i = 0; i < l->count; i++)
-		survey_fini(&l->items[i].survey);
+		inventory_fini(&l->items[i].inventory);
 	free(l->items);
 	*l = (struct superseded_list){.count = 0};
 }
@@ -24,8 +24,8 @@ static struct superseded *add(
 		if (timeline_id_eq(&l->items[i].summary.id, id))
 			return &l->items[i];
 	l->items = tally_realloc(l->items, (l->count + 1) * sizeof(*l->items));
-	l->items[l->count] =
-	    (struct superseded){.summary.id = *id, .survey.timeline.id = *id};
+	l->items[l->count] = (struct superseded){
+	    .summary.id = *id, .inventory.timeline.id = *id};
 	return &l->items[l->count++];
 }
 
@@ -42,15 +42,16 @@ void superseded_load(const struct catalog *c, const struct timeline_id *own,
 			add(l, &found[i].id)->summary = found[i];
 	free(found);
 	for (struct superseded *s = l->items; s != l->items + l->count; s++) {
-		struct survey *cache = &add(&old, &s->summary.id)->survey;
+		struct timeline_inventory *cache =
+		    &add(&old, &s->summary.id)->inventory;
 
-		s->survey = *cache;
-		*cache = (struct survey){.range_count = 0};
+		s->inventory = *cache;
+		*cache = (struct timeline_inventory){.range_count = 0};
 	}
 	superseded_fini(&old);
 }
 
-int superseded_survey(struct repo *r, struct catalog *c,
+int superseded_inventory(struct repo *r, struct catalog *c,
     struct superseded_list *l, struct tally_errmsg *msg)
 {
 	int err = 0;
@@ -58,13 +59,14 @@ int superseded_survey(struct repo *r, struct catalog *c,
 	for (struct superseded *s = l->items; !err && s != l->items + l->count;
 	     s++) {
 		if (s->summary.is_readable) {
-			err = survey_run(r, c, &s->survey, msg);
-			s->is_rival = timeline_is_rival(&s->survey.timeline, c,
-			    s->summary.branch, r->opts.branch);
+			err = inventory_run(r, c, &s->inventory, msg);
+			s->is_divergent =
+			    timeline_is_divergent(&s->inventory.timeline, c,
+				s->summary.branch, r->opts.branch);
 		} else {
-			survey_fini(&s->survey);
-			err = repo_purge_timeline(
-			    r, c, &s->summary.id, true, &s->survey.bytes, msg);
+			inventory_fini(&s->inventory);
+			err = repo_purge_timeline(r, c, &s->summary.id, true,
+			    &s->inventory.bytes, msg);
 		}
 	}
 	return err;

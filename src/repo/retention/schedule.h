@@ -2,8 +2,8 @@
  *
  * Backup schedules: a fixed interval, or the five fields of crontab(5) in UTC.
  */
-#ifndef TALLY_REPO_SCHEDULE_H
-#define TALLY_REPO_SCHEDULE_H
+#ifndef TALLY_REPO_RETENTION_SCHEDULE_H
+#define TALLY_REPO_RETENTION_SCHEDULE_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -2,7 +2,7 @@
 /* Parses and evaluates backup schedules. */
 #include <config.h>
 
-#include "repo/keeper/schedule.h"
+#include "repo/retention/schedule.h"
 
 #include <string.h>
 #include <time.h>

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
-#include "fs/blob/retention.h"
+#include "fs/blob/chunk_keepalive.h"
 
 #include <stdlib.h>
 #include <sys/param.h>
@@ -19,7 +19,7 @@ enum {
 	WARNING_MS = 60000, /* between warnings */
 };
 
-struct retention {
+struct chunk_keepalive {
 	struct remote *remote;
 	pthread_t thread;
 	pthread_mutex_t lock; /* taken before an inode's */
@@ -31,18 +31,18 @@ struct retention {
 	atomic_bool is_stopping;
 };
 
-static tally_msec interval_ms(const struct retention *r)
+static tally_msec interval_ms(const struct chunk_keepalive *r)
 {
 	return (tally_msec)remote_grace_s(r->remote) * MS_PER_S / 4;
 }
 
-static bool is_stopping(void *retention)
+static bool is_stopping(void *keepalive)
 {
-	return ((struct retention *)retention)->is_stopping;
+	return ((struct chunk_keepalive *)keepalive)->is_stopping;
 }
 
 /* Send the request for e. r->lock is released meanwhile, so e may be freed. */
-static void renew(struct retention *r, struct retention_entry *e)
+static void renew(struct chunk_keepalive *r, struct chunk_keepalive_entry *e)
 {
 	struct caller c = {
 	    .interrupted = is_stopping, .arg = r, .is_job = true};
@@ -76,19 +76,19 @@ static void renew(struct retention *r, struct retention_entry *e)
 	}
 }
 
-static void *retention_main(void *arg)
+static void *chunk_keepalive_main(void *arg)
 {
-	struct retention *r = arg;
+	struct chunk_keepalive *r = arg;
 
 	(void)pthread_mutex_lock(&r->lock);
 	while (!r->is_stopping) {
 		const tally_msec now_ms = tally_clock_mono_ms();
-		struct retention_entry *e = NULL;
+		struct chunk_keepalive_entry *e = NULL;
 
 		r->wake_ms = now_ms + interval_ms(r);
 		for (struct list *p = r->entries.next;
 		     p != &r->entries && r->wake_ms > now_ms; p = p->next) {
-			e = list_of(p, struct retention_entry, link);
+			e = list_of(p, struct chunk_keepalive_entry, link);
 			r->wake_ms = MIN(r->wake_ms, e->due_ms);
 		}
 		if (e && r->wake_ms <= now_ms)
@@ -101,9 +101,9 @@ static void *retention_main(void *arg)
 	return NULL;
 }
 
-struct retention *retention_new(struct remote *remote)
+struct chunk_keepalive *chunk_keepalive_new(struct remote *remote)
 {
-	struct retention *r = tally_new(struct retention);
+	struct chunk_keepalive *r = tally_new(struct chunk_keepalive);
 
 	r->remote = remote;
 	(void)pthread_mutex_init(&r->lock, NULL);
@@ -112,7 +112,7 @@ struct retention *retention_new(struct remote *remote)
 	return r;
 }
 
-void retention_free(struct retention *r)
+void chunk_keepalive_free(struct chunk_keepalive *r)
 {
 	(void)pthread_mutex_lock(&r->lock);
 	r->is_stopping = true;
@@ -125,10 +125,11 @@ void retention_free(struct retention *r)
 	free(r);
 }
 
-void retention_add(struct retention *r, struct retention_entry *e,
-    struct handle *h, retention_list_fn *get_list)
+void chunk_keepalive_add(struct chunk_keepalive *r,
+    struct chunk_keepalive_entry *e, struct handle *h,
+    chunk_keepalive_list_fn *get_list)
 {
-	*e = (struct retention_entry){.owner = r,
+	*e = (struct chunk_keepalive_entry){.owner = r,
 	    .handle = h,
 	    .get_list = get_list,
 	    .due_ms = tally_clock_mono_ms() + MIN(interval_ms(r), FIRST_MS)};
@@ -136,7 +137,7 @@ void retention_add(struct retention *r, struct retention_entry *e,
 	list_add_tail(&r->entries, &e->link);
 	if (!r->is_started)
 		r->is_started = !tally_thread_start(
-		    &r->thread, "retain", retention_main, r);
+		    &r->thread, "retain", chunk_keepalive_main, r);
 	if (e->due_ms < r->wake_ms) {
 		r->wake_ms = e->due_ms;
 		(void)pthread_cond_signal(&r->wake);
@@ -144,7 +145,7 @@ void retention_add(struct retention *r, struct retention_entry *e,
 	(void)pthread_mutex_unlock(&r->lock);
 }
 
-void retention_remove(struct retention_entry *e)
+void chunk_keepalive_remove(struct chunk_keepalive_entry *e)
 {
 	(void)pthread_mutex_lock(&e->owner->lock);
 	list_del(&e->link);

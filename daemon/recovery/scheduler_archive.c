@@ -8,7 +8,7 @@
  */
 #include <config.h>
 
-#include "daemon/recovery/upkeep_priv.h"
+#include "daemon/recovery/scheduler_priv.h"
 
 #include <sys/param.h>
 #include <sys/stat.h>
@@ -27,19 +27,19 @@ enum {
 	DISK_FREE_FACTOR = 6,
 };
 
-static bool disk_is_low(const struct upkeep *u)
+static bool disk_is_low(const struct repo_scheduler *sched)
 {
 	const uint64_t low =
-	    DISK_FREE_FACTOR * u->host->opts.conf->min_free_bytes;
+	    DISK_FREE_FACTOR * sched->host->opts.conf->min_free_bytes;
 
-	return u->node.disk_full ||
-	       (u->node.disk_free && u->node.disk_free < low);
+	return sched->node.disk_full ||
+	       (sched->node.disk_free && sched->node.disk_free < low);
 }
 
 /* An archive on the data disk must leave its last space to the store. */
 static int check_shared_disk(const struct archiver *a, struct tally_errmsg *msg)
 {
-	const struct conf *conf = a->worker.upkeep->host->opts.conf;
+	const struct conf *conf = a->worker.scheduler->host->opts.conf;
 	struct stat data, archive;
 
 	if (a->is_disk_low && stat(a->place->path, &archive) == 0 &&
@@ -52,9 +52,9 @@ static int check_shared_disk(const struct archiver *a, struct tally_errmsg *msg)
 static int run_step(struct job *j)
 {
 	struct archiver *a = list_of(j, struct archiver, worker.job);
-	struct host *h = a->worker.upkeep->host;
+	struct host *h = a->worker.scheduler->host;
 	const tally_nsec start_ns = tally_clock_mono_ns();
-	int err = upkeep_check_volume(h, a->place->kind, &j->msg);
+	int err = scheduler_check_volume(h, a->place->kind, &j->msg);
 	const struct writer_view *view;
 	uint64_t before;
 
@@ -85,63 +85,65 @@ static int run_step(struct job *j)
 
 /* Without a leader, no node can tell until when a revision was current. */
 bool archiver_is_flushed(
-    const struct upkeep *u, uint64_t revision, tally_nsec ns)
+    const struct repo_scheduler *sched, uint64_t revision, tally_nsec ns)
 {
-	const struct archiver *a = &u->archiver;
+	const struct archiver *a = &sched->archiver;
 
 	return !a->worker.err && archiver_is_vouched_for(a) &&
 	       a->view.archived >= revision &&
-	       (a->view.covered_ns >= ns || !u->node.leader_id);
+	       (a->view.covered_ns >= ns || !sched->node.leader_id);
 }
 
-static bool follows_leader(const struct upkeep *u)
+static bool follows_leader(const struct repo_scheduler *sched)
 {
-	const struct cluster_self self = cluster_self(u->host->parts.cluster);
+	const struct cluster_self self =
+	    cluster_self(sched->host->parts.cluster);
 
-	return u->node.is_leader ? u->node.ready
-				 : u->node.leader_id && !self.is_stale;
+	return sched->node.is_leader ? sched->node.ready
+				     : sched->node.leader_id && !self.is_stale;
 }
 
-void archiver_start_if_due(struct upkeep *u)
+void archiver_start_if_due(struct repo_scheduler *sched)
 {
-	struct archiver *a = &u->archiver;
-	struct apply *apply = u->host->parts.apply;
+	struct archiver *a = &sched->archiver;
+	struct apply *apply = sched->host->parts.apply;
 	const tally_nsec time_ns = cluster_clock_ns();
 	const uint64_t executed = apply_executed_revision(apply);
 	const uint64_t visible = apply_visible_revision(apply);
-	const tally_nsec rival_ns = a->place->report.rival_ns;
-	/* A mark after the start of a rival shows that this timeline lives. */
+	const tally_nsec divergence_ns = a->place->report.divergence_ns;
+	/* A mark after the start of a divergent timeline shows that this
+	 * timeline lives. */
 	const bool is_urgent =
-	    (a->view.covered_ns < rival_ns && rival_ns <= time_ns) ||
+	    (a->view.covered_ns < divergence_ns && divergence_ns <= time_ns) ||
 	    (a->flushes &&
-		!archiver_is_flushed(u, a->flush_revision, a->flush_ns));
+		!archiver_is_flushed(sched, a->flush_revision, a->flush_ns));
 
 	if (is_urgent && visible < executed)
 		apply_want(apply, apply_executed(apply));
-	if (a->worker.is_busy || u->now_ms < a->worker.due_ms)
+	if (a->worker.is_busy || sched->now_ms < a->worker.due_ms)
 		return;
-	a->facts = (struct writer_facts){.now_ms = u->now_ms,
+	a->facts = (struct writer_facts){.now_ms = sched->now_ms,
 	    .time_ns = time_ns,
 	    .revision = visible,
-	    .is_current = visible >= executed && follows_leader(u),
-	    .is_leader = u->node.is_leader,
-	    .is_alone = u->node.members == 1,
+	    .is_current = visible >= executed && follows_leader(sched),
+	    .is_leader = sched->node.is_leader,
+	    .is_alone = sched->node.members == 1,
 	    .is_urgent = is_urgent,
-	    .head = heads_revision(u),
-	    .barrier_ms = u->node.is_leader && visible >= executed
-			      ? u->heads.barrier_ms
+	    .head = heads_revision(sched),
+	    .barrier_ms = sched->node.is_leader && visible >= executed
+			      ? sched->heads.barrier_ms
 			      : 0};
-	a->must_close = a->keeper_holes != a->place->report.holes;
-	a->keeper_holes = a->place->report.holes;
-	a->is_disk_low = disk_is_low(u);
+	a->must_close = a->retention_holes != a->place->report.holes;
+	a->retention_holes = a->place->report.holes;
+	a->is_disk_low = disk_is_low(sched);
 	a->has_more = false;
 	worker_start(&a->worker, run_step);
 }
 
-void archiver_finish_job(struct upkeep *u)
+void archiver_finish_job(struct repo_scheduler *sched)
 {
-	struct archiver *a = &u->archiver;
-	struct worker *w = &a->worker, *keeper = &a->place->worker;
+	struct archiver *a = &sched->archiver;
+	struct worker *w = &a->worker, *retention = &a->place->worker;
 
 	if (w->err && !w->job.err) /* the destination is back */
 		a->place->is_woken = true;
@@ -151,110 +153,115 @@ void archiver_finish_job(struct upkeep *u)
 	if (!w->err && a->view.is_open)
 		a->released = MIN(a->view.archived, a->facts.revision);
 	if (w->err == TALLY_EFULL) /* retention may help */
-		keeper->due_ms =
-		    MIN(keeper->due_ms, u->now_ms + KEEPER_RETRY_MS);
-	w->due_ms = u->now_ms + (w->err           ? WRITER_RETRY_MS
-				    : a->has_more ? 0
-						  : TICK_MS / 2);
+		retention->due_ms =
+		    MIN(retention->due_ms, sched->now_ms + RETENTION_RETRY_MS);
+	w->due_ms = sched->now_ms + (w->err           ? WRITER_RETRY_MS
+					: a->has_more ? 0
+						      : TICK_MS / 2);
 }
 
-void archiver_retain(struct upkeep *u)
+void archiver_retain(struct repo_scheduler *sched)
 {
-	struct archiver *a = &u->archiver;
+	struct archiver *a = &sched->archiver;
 	const bool is_acting = a->place->is_checked;
-	const bool is_behind = a->worker.err || health_lag_ms(u) >= HOLD_LAG_MS;
-	const bool is_failing = *u->health.failure.text;
-	const bool holds_chunks = u->phase < UPKEEP_CANCELLED && u->is_active &&
-				  (disk_is_low(u) ? is_acting && !is_failing
-						  : is_acting || is_behind);
+	const bool is_behind =
+	    a->worker.err || health_lag_ms(sched) >= HOLD_LAG_MS;
+	const bool is_failing = *sched->health.failure.text;
+	const bool holds_chunks = sched->phase < SCHEDULER_CANCELLED &&
+				  sched->is_active &&
+				  (disk_is_low(sched) ? is_acting && !is_failing
+						      : is_acting || is_behind);
 
 	if (holds_chunks != a->holds_chunks)
-		blob_hold_later(u->host->parts.blob, holds_chunks);
+		blob_hold_later(sched->host->parts.blob, holds_chunks);
 	a->holds_chunks = holds_chunks;
-	store_journal_release(u->host->opts.store,
-	    is_failing && u->node.disk_full ? host_revision(u->host)
-					    : a->released);
+	store_journal_release(sched->host->opts.store,
+	    is_failing && sched->node.disk_full ? host_revision(sched->host)
+						: a->released);
 }
 
 /* --- Branches */
 
-static bool may_change_branch(const struct upkeep *u)
+static bool may_change_branch(const struct repo_scheduler *sched)
 {
-	const struct archiver *a = &u->archiver;
+	const struct archiver *a = &sched->archiver;
 
-	if (!a->place || !u->is_active || !u->node.leader_id || a->view.is_copy)
+	if (!a->place || !sched->is_active || !sched->node.leader_id ||
+	    a->view.is_copy)
 		return false;
 	return a->worker.err ? a->worker.err == TALLY_ESTALE
 			     : a->view.is_behind || !a->view.generation;
 }
 
-int upkeep_wait_for_branch(
+int scheduler_wait_for_branch(
     struct host *h, struct job_progress *progress, struct tally_errmsg *msg)
 {
 	const tally_msec until_ms = tally_clock_mono_ms() + BRANCH_WAIT_MS;
-	struct upkeep *u = upkeep_lock(h);
+	struct repo_scheduler *sched = scheduler_lock(h);
 	int err = 0;
 
-	while (may_change_branch(u) && !job_is_cancelled(progress) &&
+	while (may_change_branch(sched) && !job_is_cancelled(progress) &&
 	       tally_clock_mono_ms() < until_ms)
-		(void)tally_cond_wait_ms(&u->changed, &u->lock, TICK_MS);
-	if (u->archiver.view.is_copy)
+		(void)tally_cond_wait_ms(
+		    &sched->changed, &sched->lock, TICK_MS);
+	if (sched->archiver.view.is_copy)
 		err = tally_fail(msg, TALLY_EIO,
 		    "another copy of this cluster writes to %s; see `tally "
 		    "status`",
-		    u->archiver.place->path);
-	upkeep_unlock(u);
+		    sched->archiver.place->path);
+	scheduler_unlock(sched);
 	return err;
 }
 
 /* --- Flushing */
 
-void archiver_request_flush(struct upkeep *u)
+void archiver_request_flush(struct repo_scheduler *sched)
 {
-	struct archiver *a = &u->archiver;
+	struct archiver *a = &sched->archiver;
 
 	a->flushes++;
 	a->flush_ns = cluster_clock_ns();
-	a->flush_revision = apply_executed_revision(u->host->parts.apply);
+	a->flush_revision = apply_executed_revision(sched->host->parts.apply);
 	if (!a->worker.err)
 		a->worker.due_ms = 0;
 }
 
 static int wait_for_flush(
-    struct upkeep *u, tally_nsec until_ns, struct tally_errmsg *msg)
+    struct repo_scheduler *sched, tally_nsec until_ns, struct tally_errmsg *msg)
 {
-	const struct archiver *a = &u->archiver;
+	const struct archiver *a = &sched->archiver;
 	const uint64_t revision = a->flush_revision;
 	const tally_nsec ns = a->flush_ns;
 
-	while (!archiver_is_flushed(u, revision, ns)) {
+	while (!archiver_is_flushed(sched, revision, ns)) {
 		if (a->worker.err == TALLY_ESTALE)
 			return tally_fail(
 			    msg, TALLY_ESTALE, "%s", a->worker.msg.text);
-		if (u->phase >= UPKEEP_CANCELLED ||
-		    !tally_cond_wait_until(&u->changed, &u->lock, until_ns))
+		if (sched->phase >= SCHEDULER_CANCELLED ||
+		    !tally_cond_wait_until(
+			&sched->changed, &sched->lock, until_ns))
 			return tally_fail(msg, TALLY_EAGAIN,
 			    "the archive in %s is behind%s%s", a->place->path,
-			    *u->health.failure.text ? ": " : "",
-			    u->health.failure.text);
+			    *sched->health.failure.text ? ": " : "",
+			    sched->health.failure.text);
 	}
 	return 0;
 }
 
-int upkeep_flush_archive(
+int scheduler_flush_archive(
     struct host *h, unsigned timeout_ms, struct tally_errmsg *msg)
 {
-	struct upkeep *u;
+	struct repo_scheduler *sched;
 	int err;
 
 	if (!location_path(h, LOCATION_ARCHIVE))
 		return location_no_archive(msg);
-	u = upkeep_lock(h);
-	archiver_request_flush(u);
-	(void)uv_async_send(&u->wake);
-	err = wait_for_flush(
-	    u, tally_clock_mono_ns() + (tally_nsec)timeout_ms * NS_PER_MS, msg);
-	u->archiver.flushes--;
-	upkeep_unlock(u);
+	sched = scheduler_lock(h);
+	archiver_request_flush(sched);
+	(void)uv_async_send(&sched->wake);
+	err = wait_for_flush(sched,
+	    tally_clock_mono_ns() + (tally_nsec)timeout_ms * NS_PER_MS, msg);
+	sched->archiver.flushes--;
+	scheduler_unlock(sched);
 	return err;
 }

@@ -3,25 +3,25 @@
  * The answer to "what could I restore now, and from where?", as one JSON
  * document for the daemon and the CLI. See "Restorable states" in doc/API.md.
  */
-#ifndef TALLY_REPO_DESCRIBE_H
-#define TALLY_REPO_DESCRIBE_H
+#ifndef TALLY_REPO_RETENTION_DESCRIBE_H
+#define TALLY_REPO_RETENTION_DESCRIBE_H
 
 #include "repo/restore/resolve.h"
-#include "repo/keeper/survey.h"
+#include "repo/retention/inventory.h"
 
-struct survey_list {
-	struct survey *items; /* oldest first */
+struct inventory_list {
+	struct timeline_inventory *items; /* oldest first */
 	size_t count;
 };
 
-/* Survey the timelines of a cluster in a site, or all if cluster is NULL. The
+/* Scan the timelines of a cluster in a site, or all if cluster is NULL. The
  * caller finalizes *out, even after an error. */
-int survey_list_run(struct repo_site *site, const uint8_t *cluster,
-    struct survey_list *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-void survey_list_fini(struct survey_list *l);
+int inventory_list_run(struct repo_site *site, const uint8_t *cluster,
+    struct inventory_list *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+void inventory_list_fini(struct inventory_list *l);
 
-/* Add the ranges of a survey to the open array. */
-void describe_ranges(const struct survey *s, struct json_writer *w);
+/* Add the ranges of an inventory to the open array. */
+void describe_ranges(const struct timeline_inventory *s, struct json_writer *w);
 
 struct describe_opts {
 	tally_nsec now_ns;
@@ -34,7 +34,7 @@ struct describe_opts {
 	const char *key_file, *passphrase_file, *old_key_files;
 };
 
-/* Survey the sites, and add the document's members to the open object. A site
+/* Scan the sites, and add the document's members to the open object. A site
  * that fails is reported there, so the only errors are TALLY_EINTR and
  * TALLY_ENOMEM. This clears the heads of the sites. */
 int describe_sites(struct repo_site *sites, size_t count,

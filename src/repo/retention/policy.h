@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The decisions of the journal writer and the keeper. These functions perform
- * no I/O and read no clock.
+ * The decisions of the journal writer and the retention worker. These functions
+ * perform no I/O and read no clock.
  */
-#ifndef TALLY_REPO_POLICY_H
-#define TALLY_REPO_POLICY_H
+#ifndef TALLY_REPO_RETENTION_POLICY_H
+#define TALLY_REPO_RETENTION_POLICY_H
 
-#include "repo/keeper/survey.h"
+#include "repo/retention/inventory.h"
 
 /* A limit of 0 is no limit. */
 struct repo_limits {
@@ -25,7 +25,7 @@ struct repo_time {
 	tally_nsec lag_ns;
 };
 
-/* Report whether item i of a surveyed catalog is a backup of cluster that has
+/* Report whether item i of a scanned catalog is a backup of cluster that has
  * expired. Each scope and branch counts separately, and only complete backups
  * count. The newest complete one never expires, nor does a copied data file. */
 bool policy_backup_is_expired(const struct catalog *c, size_t i,
@@ -36,7 +36,7 @@ bool policy_backup_is_expired(const struct catalog *c, size_t i,
  * intact one that precedes the window, or a later one that satisfies the size
  * limit. *out_is_cut reports that this limit shortens the window. */
 const struct manifest *policy_oldest_base(const struct catalog *c,
-    const struct survey *s, const struct repo_limits *limits,
+    const struct timeline_inventory *s, const struct repo_limits *limits,
     struct repo_time now, bool *out_is_cut);
 
 /* Return the intact base with the highest revision, or NULL. */
@@ -44,8 +44,9 @@ const struct manifest *policy_newest_base(
     const struct catalog *c, const struct timeline *t);
 /* Report whether the age of the newest base, or the amount of journal after it,
  * calls for a new one. revision is the store's. */
-bool policy_base_is_due(const struct catalog *c, const struct survey *s,
-    const struct repo_limits *limits, uint64_t revision, tally_nsec now_ns);
+bool policy_base_is_due(const struct catalog *c,
+    const struct timeline_inventory *s, const struct repo_limits *limits,
+    uint64_t revision, tally_nsec now_ns);
 
 enum { MERGE_SEGMENTS = 32 };
 

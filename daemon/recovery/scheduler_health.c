@@ -6,7 +6,7 @@
  */
 #include <config.h>
 
-#include "daemon/recovery/upkeep_priv.h"
+#include "daemon/recovery/scheduler_priv.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -16,14 +16,14 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
-#include "repo/keeper/schedule.h"
+#include "repo/retention/schedule.h"
 #include "store/journal.h"
 
 enum {
 	LAG_SAMPLE_MS = 250,
-	/* Without any progress. A keeper's listings may take long. */
+	/* Without any progress. A retention worker's listings may take long. */
 	WRITER_STALL_MS = 15000,
-	KEEPER_STALL_MS = 120000,
+	RETENTION_STALL_MS = 120000,
 	HOLE_ALARM_MS = 30000,    /* at least, so that monitoring sees it */
 	OVERDUE_GRACE_MS = 10000, /* for a backup that has just become due */
 	OVERDUE_AGE_MIN_S = 3600, /* a shorter max_age is only for retention */
@@ -45,15 +45,16 @@ static struct tally_duration_text ms_text(tally_msec ms)
 static tally_msec stalled_ms(const struct worker *w)
 {
 	return w->is_busy
-		   ? w->upkeep->now_ms - MAX(w->started_ms, w->counted_ms)
+		   ? w->scheduler->now_ms - MAX(w->started_ms, w->counted_ms)
 		   : 0;
 }
 
-int health_check_keeper(const struct place *p, struct tally_errmsg *msg)
+int health_check_retention(
+    const struct scheduled_location *p, struct tally_errmsg *msg)
 {
 	const struct worker *w = &p->worker;
 
-	if (stalled_ms(w) >= KEEPER_STALL_MS)
+	if (stalled_ms(w) >= RETENTION_STALL_MS)
 		return tally_fail(msg, TALLY_EAGAIN,
 		    "the location has not responded for %s",
 		    ms_text(stalled_ms(w)).text);
@@ -61,7 +62,8 @@ int health_check_keeper(const struct place *p, struct tally_errmsg *msg)
 }
 
 /* If the location is full, name what the operator can drop. */
-static void add_remedy(const struct place *p, int err, struct tally_errmsg *msg)
+static void add_remedy(
+    const struct scheduled_location *p, int err, struct tally_errmsg *msg)
 {
 	if (err == TALLY_EFULL && *p->report.superseded.s)
 		(void)tally_fail(msg, 0,
@@ -71,56 +73,58 @@ static void add_remedy(const struct place *p, int err, struct tally_errmsg *msg)
 		    p->path, p->report.superseded.s);
 }
 
-void upkeep_explain_full(struct host *h, int err, struct tally_errmsg *msg)
+void scheduler_explain_full(struct host *h, int err, struct tally_errmsg *msg)
 {
-	struct upkeep *u = upkeep_lock(h);
+	struct repo_scheduler *sched = scheduler_lock(h);
 
-	add_remedy(u->places, err, msg);
-	upkeep_unlock(u);
+	add_remedy(sched->places, err, msg);
+	scheduler_unlock(sched);
 }
 
 /* --- The archive */
 
-static void sample_lag(struct upkeep *u)
+static void sample_lag(struct repo_scheduler *sched)
 {
-	const uint64_t revision = apply_executed_revision(u->host->parts.apply);
-	struct health *s = &u->health;
+	const uint64_t revision =
+	    apply_executed_revision(sched->host->parts.apply);
+	struct health *s = &sched->health;
 	size_t n = 0;
 
-	if (u->archiver.released != s->archived)
-		s->advanced_ms = u->now_ms;
-	s->archived = u->archiver.released;
-	for (size_t i = 0; u->is_active && i < s->sample_count; i++)
+	if (sched->archiver.released != s->archived)
+		s->advanced_ms = sched->now_ms;
+	s->archived = sched->archiver.released;
+	for (size_t i = 0; sched->is_active && i < s->sample_count; i++)
 		if (s->samples[i].revision > s->archived)
 			s->samples[n++] = s->samples[i];
-	if (u->is_active &&
+	if (sched->is_active &&
 	    revision > (n ? s->samples[n - 1].revision : s->archived)) {
 		if (!n || (n < LAG_SAMPLES &&
-			      u->now_ms - s->samples[n - 1].since_ms >=
+			      sched->now_ms - s->samples[n - 1].since_ms >=
 				  LAG_SAMPLE_MS))
-			s->samples[n++].since_ms = u->now_ms;
+			s->samples[n++].since_ms = sched->now_ms;
 		s->samples[n - 1].revision = revision;
 	}
 	s->sample_count = n;
 }
 
-tally_msec health_lag_ms(const struct upkeep *u)
+tally_msec health_lag_ms(const struct repo_scheduler *sched)
 {
-	const struct health *s = &u->health;
+	const struct health *s = &sched->health;
 
-	return s->sample_count ? u->now_ms - s->samples[0].since_ms : 0;
+	return s->sample_count ? sched->now_ms - s->samples[0].since_ms : 0;
 }
 
 /* Describe why the archive is failing, or leave msg empty. */
-static void judge_archive(const struct upkeep *u, struct tally_errmsg *msg)
+static void judge_archive(
+    const struct repo_scheduler *sched, struct tally_errmsg *msg)
 {
-	const struct archiver *a = &u->archiver;
-	const struct health *s = &u->health;
+	const struct archiver *a = &sched->archiver;
+	const struct health *s = &sched->health;
 	const struct worker *w = &a->worker;
 	const tally_msec idle_ms =
-	    u->now_ms - MAX(s->advanced_ms, w->counted_ms);
+	    sched->now_ms - MAX(s->advanced_ms, w->counted_ms);
 	const tally_msec stall_ms =
-	    MAX(stalled_ms(w), MIN(health_lag_ms(u), idle_ms));
+	    MAX(stalled_ms(w), MIN(health_lag_ms(sched), idle_ms));
 
 	if (w->err)
 		*msg = w->msg;
@@ -128,30 +132,32 @@ static void judge_archive(const struct upkeep *u, struct tally_errmsg *msg)
 		(void)tally_fail(msg, 0,
 		    "no progress for %s; the destination may be hung",
 		    ms_text(stall_ms).text);
-	else if (!health_check_keeper(a->place, msg) && s->unvouched_ms &&
-		 u->now_ms -
+	else if (!health_check_retention(a->place, msg) && s->unvouched_ms &&
+		 sched->now_ms -
 			 MAX(s->unvouched_ms, a->place->worker.counted_ms) >=
-		     KEEPER_STALL_MS)
+		     RETENTION_STALL_MS)
 		(void)tally_fail(msg, 0,
 		    "no base has made the latest revision restorable for %s",
-		    ms_text(u->now_ms - s->unvouched_ms).text);
+		    ms_text(sched->now_ms - s->unvouched_ms).text);
 }
 
-static void watch_holes(struct upkeep *u)
+static void watch_holes(struct repo_scheduler *sched)
 {
-	const struct archiver *a = &u->archiver;
-	const struct keeper_report *r = &a->place->report;
-	struct health *s = &u->health;
+	const struct archiver *a = &sched->archiver;
+	const struct retention_report *r = &a->place->report;
+	struct health *s = &sched->health;
 
-	if (a->view.holes != s->writer_holes || r->holes != s->keeper_holes) {
-		s->hole = r->holes != s->keeper_holes ? r->hole : a->view.hole;
+	if (a->view.holes != s->writer_holes ||
+	    r->holes != s->retention_holes) {
+		s->hole =
+		    r->holes != s->retention_holes ? r->hole : a->view.hole;
 		tally_fail_prefix(&s->hole, "the archive has a hole");
 		s->writer_holes = a->view.holes;
-		s->keeper_holes = r->holes;
-		s->hole_ms = u->now_ms;
+		s->retention_holes = r->holes;
+		s->hole_ms = sched->now_ms;
 		metrics_add(METRIC_ARCHIVE_GAPS, 1);
 	} else if (archiver_is_vouched_for(a) &&
-		   u->now_ms - s->hole_ms >= HOLE_ALARM_MS) {
+		   sched->now_ms - s->hole_ms >= HOLE_ALARM_MS) {
 		s->hole.text[0] = '\0';
 	}
 	set_alarm(ALARM_ARCHIVE_HOLE, s->hole.text);
@@ -167,18 +173,18 @@ static uint64_t spool_bytes(struct host *h)
 	return bytes;
 }
 
-static void watch_archive(struct upkeep *u)
+static void watch_archive(struct repo_scheduler *sched)
 {
-	const struct archiver *a = &u->archiver;
-	struct health *s = &u->health;
+	const struct archiver *a = &sched->archiver;
+	struct health *s = &sched->health;
 
-	sample_lag(u);
-	if (!u->is_active || archiver_is_vouched_for(a))
+	sample_lag(sched);
+	if (!sched->is_active || archiver_is_vouched_for(a))
 		s->unvouched_ms = 0;
 	else if (!s->unvouched_ms)
-		s->unvouched_ms = u->now_ms;
+		s->unvouched_ms = sched->now_ms;
 	s->failure.text[0] = '\0';
-	judge_archive(u, &s->failure);
+	judge_archive(sched, &s->failure);
 	add_remedy(a->place,
 	    a->worker.err ? a->worker.err : a->place->worker.err, &s->failure);
 	if (*s->failure.text)
@@ -186,22 +192,23 @@ static void watch_archive(struct upkeep *u)
 		    a->place->path, s->failure.text);
 	else
 		alarm_clear(ALARM_ARCHIVE);
-	watch_holes(u);
+	watch_holes(sched);
 	set_alarm(ALARM_ARCHIVE_WINDOW, a->place->report.short_window.text);
 	metrics_set(METRIC_ARCHIVE_REVISION, a->view.archived);
-	metrics_set(METRIC_ARCHIVE_SPOOL, spool_bytes(u->host));
-	metrics_set(METRIC_ARCHIVE_LAG, (uint64_t)health_lag_ms(u) * NS_PER_MS);
+	metrics_set(METRIC_ARCHIVE_SPOOL, spool_bytes(sched->host));
+	metrics_set(
+	    METRIC_ARCHIVE_LAG, (uint64_t)health_lag_ms(sched) * NS_PER_MS);
 }
 
-const char *upkeep_archive_state(struct host *h)
+const char *scheduler_archive_state(struct host *h)
 {
-	const struct upkeep *u = host_state(h, &upkeep_service);
+	const struct repo_scheduler *sched = host_state(h, &scheduler_service);
 
-	if (!u->archiver.place)
+	if (!sched->archiver.place)
 		return "disabled";
-	if (*u->health.failure.text)
+	if (*sched->health.failure.text)
 		return "failing";
-	return u->is_active && archiver_is_vouched_for(&u->archiver)
+	return sched->is_active && archiver_is_vouched_for(&sched->archiver)
 		   ? "ok"
 		   : "starting";
 }
@@ -212,13 +219,13 @@ static void put_text(struct json_writer *w, const char *key, const char *text)
 		json_str(w, key, text);
 }
 
-void upkeep_put_archive_status(struct host *h, struct json_writer *w)
+void scheduler_put_archive_status(struct host *h, struct json_writer *w)
 {
-	const struct upkeep *u = host_state(h, &upkeep_service);
-	const struct archiver *a = &u->archiver;
+	const struct repo_scheduler *sched = host_state(h, &scheduler_service);
+	const struct archiver *a = &sched->archiver;
 	const struct conf *conf = h->opts.conf;
 
-	json_str(w, "state", upkeep_archive_state(h));
+	json_str(w, "state", scheduler_archive_state(h));
 	if (!a->place)
 		return;
 	json_str(w, "location", a->place->path);
@@ -231,7 +238,7 @@ void upkeep_put_archive_status(struct host *h, struct json_writer *w)
 	json_u64(w, "revision",
 	    h->parts.apply ? apply_executed_revision(h->parts.apply) : 0);
 	json_u64(w, "archived_revision", a->view.archived);
-	json_i64(w, "lag_ms", health_lag_ms(u));
+	json_i64(w, "lag_ms", health_lag_ms(sched));
 	json_u64(w, "spool_bytes", spool_bytes(h));
 	if (a->view.covered_ns)
 		json_time(w, "covered", a->view.covered_ns);
@@ -239,30 +246,31 @@ void upkeep_put_archive_status(struct host *h, struct json_writer *w)
 		json_u64(w, "base_revision", a->place->report.base_revision);
 		json_time(w, "base_time", a->place->report.base_ns);
 	}
-	put_text(w, "hole", u->health.hole.text);
-	put_text(w, "error", u->health.failure.text);
+	put_text(w, "hole", sched->health.hole.text);
+	put_text(w, "error", sched->health.failure.text);
 }
 
 /* --- Backups */
 
 /* Describe why the newest backup is too old, or leave msg empty. */
-static void judge_age(const struct upkeep *u, struct tally_errmsg *msg)
+static void judge_age(
+    const struct repo_scheduler *sched, struct tally_errmsg *msg)
 {
-	const struct conf *conf = u->host->opts.conf;
-	const struct keeper_report *r = &u->places->report;
+	const struct conf *conf = sched->host->opts.conf;
+	const struct retention_report *r = &sched->places->report;
 	const int64_t now_s = cluster_clock_ns() / NS_PER_S;
 	const int64_t created_s = r->backup.created_ns / NS_PER_S;
 	int64_t limit_s;
 	struct schedule schedule;
 
 	if (*conf->backup.schedule) {
-		if (!u->node.is_voter || !host_revision(u->host) ||
+		if (!sched->node.is_voter || !host_revision(sched->host) ||
 		    schedule_parse(conf->backup.schedule, &schedule, NULL))
 			return;
 		if ((limit_s = schedule_next(&schedule, created_s)) < now_s)
 			limit_s = schedule_next(&schedule, limit_s);
 	} else if (conf->backup.max_age_s >= OVERDUE_AGE_MIN_S &&
-		   host_revision(u->host)) {
+		   host_revision(sched->host)) {
 		limit_s = created_s + conf->backup.max_age_s;
 	} else {
 		return;
@@ -270,43 +278,43 @@ static void judge_age(const struct upkeep *u, struct tally_errmsg *msg)
 	if (!r->has_backup)
 		(void)tally_fail(msg, 0,
 		    "%s holds no restorable backup of all tenants",
-		    u->places->path);
+		    sched->places->path);
 	else if (now_s > limit_s)
 		(void)tally_fail(msg, 0,
 		    "the newest restorable backup of all tenants in %s, %s, is "
 		    "%s old",
-		    u->places->path, r->backup.id,
+		    sched->places->path, r->backup.id,
 		    tally_duration_format((double)(now_s - created_s)).text);
 }
 
 /* With directories, the backup of any member satisfies backup.max_age. */
-static bool has_newer_elsewhere(const struct upkeep *u)
+static bool has_newer_elsewhere(const struct repo_scheduler *sched)
 {
-	return !*u->host->opts.conf->backup.schedule &&
-	       strcmp(u->heads.newest, u->places->report.backup.id) > 0;
+	return !*sched->host->opts.conf->backup.schedule &&
+	       strcmp(sched->heads.newest, sched->places->report.backup.id) > 0;
 }
 
-static void watch_age(struct upkeep *u)
+static void watch_age(struct repo_scheduler *sched)
 {
-	struct health *s = &u->health;
+	struct health *s = &sched->health;
 	struct tally_errmsg msg = {""};
 
-	if (u->is_active && u->places->report.is_valid &&
-	    cluster_clock_is_confirmed() && !has_newer_elsewhere(u))
-		judge_age(u, &msg);
+	if (sched->is_active && sched->places->report.is_valid &&
+	    cluster_clock_is_confirmed() && !has_newer_elsewhere(sched))
+		judge_age(sched, &msg);
 	if (!*msg.text) {
 		s->overdue_ms = 0;
 	} else if (!s->overdue_ms) {
-		s->overdue_ms = u->now_ms;
-		u->places->is_woken = true; /* the report may be old */
+		s->overdue_ms = sched->now_ms;
+		sched->places->is_woken = true; /* the report may be old */
 	}
 	set_alarm(ALARM_BACKUP_OVERDUE,
-	    u->now_ms - s->overdue_ms >= OVERDUE_GRACE_MS ? msg.text : "");
+	    sched->now_ms - s->overdue_ms >= OVERDUE_GRACE_MS ? msg.text : "");
 }
 
-static void watch_keys(const struct upkeep *u)
+static void watch_keys(const struct repo_scheduler *sched)
 {
-	const uint64_t other = u->is_active ? heads_other_key(u) : 0;
+	const uint64_t other = sched->is_active ? heads_other_key(sched) : 0;
 
 	if (other)
 		alarm_raise(ALARM_BACKUP_KEY,
@@ -317,23 +325,24 @@ static void watch_keys(const struct upkeep *u)
 		alarm_clear(ALARM_BACKUP_KEY);
 }
 
-static void watch_backups(struct upkeep *u)
+static void watch_backups(struct repo_scheduler *sched)
 {
-	const struct place *p = u->places, *last = p + u->place_count - 1;
-	const struct keeper_report *r = &p->report;
+	const struct scheduled_location *p = sched->places,
+					*last = p + sched->place_count - 1;
+	const struct retention_report *r = &p->report;
 	struct tally_errmsg msg = {""};
 
-	if (health_check_keeper(p, &msg))
+	if (health_check_retention(p, &msg))
 		tally_fail_prefix(&msg, "cannot maintain %s", p->path);
 	/* A shared location needs only one alarm. */
 	set_alarm(
-	    ALARM_BACKUP_LOCATION, p == u->archiver.place ? "" : msg.text);
+	    ALARM_BACKUP_LOCATION, p == sched->archiver.place ? "" : msg.text);
 	set_alarm(ALARM_BACKUP_CORRUPT, r->corrupt.text);
 	set_alarm(ALARM_BACKUP_LOST, r->lost.text);
 	set_alarm(ALARM_BACKUP_COLLECTION,
 	    *r->blocked.text ? r->blocked.text : last->report.blocked.text);
-	watch_age(u);
-	watch_keys(u);
+	watch_age(sched);
+	watch_keys(sched);
 	metrics_set(METRIC_BACKUP_RESTORABLE,
 	    r->has_backup ? (uint64_t)r->backup.created_ns : 0);
 	metrics_set(METRIC_BACKUP_STORED,
@@ -342,19 +351,19 @@ static void watch_backups(struct upkeep *u)
 
 /* --- Scrubbing */
 
-static void find_defect(
-    const struct upkeep *u, const struct place *p, struct tally_errmsg *msg)
+static void find_defect(const struct repo_scheduler *sched,
+    const struct scheduled_location *p, struct tally_errmsg *msg)
 {
-	const struct keeper_report *r = &p->report;
-	const struct health *s = &u->health;
+	const struct retention_report *r = &p->report;
+	const struct health *s = &sched->health;
 
-	if (health_check_keeper(p, msg))
+	if (health_check_retention(p, msg))
 		tally_fail_prefix(msg, "cannot check %s", p->path);
 	else if (*r->corrupt.text)
 		*msg = r->corrupt;
 	else if (*r->lost.text)
 		*msg = r->lost;
-	else if (p == u->archiver.place && s->hole_ms >= s->scrub_ms)
+	else if (p == sched->archiver.place && s->hole_ms >= s->scrub_ms)
 		*msg = s->hole;
 	else if (*r->short_window.text && !p->facts.limits.archive_max_bytes)
 		*msg =
@@ -363,44 +372,46 @@ static void find_defect(
 		*msg = r->blocked;
 }
 
-static void watch_scrub(struct upkeep *u)
+static void watch_scrub(struct repo_scheduler *sched)
 {
-	struct health *s = &u->health;
+	struct health *s = &sched->health;
 
-	for (size_t i = 0; u->is_active && i < u->place_count; i++)
-		if (u->places[i].passes_ended < s->scrub_passes[i] &&
-		    stalled_ms(&u->places[i].worker) < KEEPER_STALL_MS)
+	for (size_t i = 0; sched->is_active && i < sched->place_count; i++)
+		if (sched->places[i].passes_ended < s->scrub_passes[i] &&
+		    stalled_ms(&sched->places[i].worker) < RETENTION_STALL_MS)
 			return;
-	for (size_t i = 0; i < u->place_count && !*s->scrub_finding.text; i++)
-		find_defect(u, &u->places[i], &s->scrub_finding);
+	for (size_t i = 0; i < sched->place_count && !*s->scrub_finding.text;
+	     i++)
+		find_defect(sched, &sched->places[i], &s->scrub_finding);
 	s->scrub_ms = 0;
 }
 
-void upkeep_scrub(struct host *h)
+void scheduler_scrub(struct host *h)
 {
-	struct upkeep *u = upkeep_lock(h);
-	struct health *s = &u->health;
+	struct repo_scheduler *sched = scheduler_lock(h);
+	struct health *s = &sched->health;
 
-	for (size_t i = 0; i < u->place_count; i++)
-		s->scrub_passes[i] = upkeep_request_pass(u, &u->places[i]);
+	for (size_t i = 0; i < sched->place_count; i++)
+		s->scrub_passes[i] =
+		    scheduler_request_pass(sched, &sched->places[i]);
 	s->scrub_finding.text[0] = '\0';
 	if (!s->scrub_ms)
 		s->scrub_ms = tally_clock_mono_ms();
-	upkeep_unlock(u);
+	scheduler_unlock(sched);
 }
 
-const char *upkeep_scrub_finding(struct host *h)
+const char *scheduler_scrub_finding(struct host *h)
 {
-	const struct upkeep *u = host_state(h, &upkeep_service);
+	const struct repo_scheduler *sched = host_state(h, &scheduler_service);
 
-	return u->health.scrub_ms ? NULL : u->health.scrub_finding.text;
+	return sched->health.scrub_ms ? NULL : sched->health.scrub_finding.text;
 }
 
-void health_update(struct upkeep *u)
+void health_update(struct repo_scheduler *sched)
 {
-	if (u->archiver.place)
-		watch_archive(u);
-	watch_backups(u);
-	if (u->health.scrub_ms)
-		watch_scrub(u);
+	if (sched->archiver.place)
+		watch_archive(sched);
+	watch_backups(sched);
+	if (sched->health.scrub_ms)
+		watch_scrub(sched);
 }

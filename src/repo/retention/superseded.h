@@ -1,25 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The timelines of a cluster other than the one that a keeper writes.
+ * The timelines of a cluster other than the one that a retention worker writes.
  *
  * Such a timeline never expires, because a clone cannot tell a rollback from an
  * original that is switched off. Only `tally backup prune` deletes it.
  *
- * A *rival* is a timeline of another branch that has not given way to ours: it
- * began later, or was written after ours began. Two copies of the cluster have
- * then run, and only the operator knows which one is real. A restore does
- * not choose between the two.
+ * A *divergent* timeline ("rival" in the API) is one of another branch that has
+ * not given way to ours: it began later, or was written after ours began. Two
+ * copies of the cluster have then run, and only the operator knows which one is
+ * real. A restore does not choose between the two.
  */
-#ifndef TALLY_REPO_SUPERSEDED_H
-#define TALLY_REPO_SUPERSEDED_H
+#ifndef TALLY_REPO_RETENTION_SUPERSEDED_H
+#define TALLY_REPO_RETENTION_SUPERSEDED_H
 
-#include "repo/keeper/policy.h"
+#include "repo/retention/policy.h"
 
 struct superseded {
 	struct timeline_summary summary;
 	/* Unless the timeline is readable, only its id and bytes are set. */
-	struct survey survey;
-	bool is_rival;
+	struct timeline_inventory inventory;
+	bool is_divergent;
 };
 
 /* Zeroed before its first use. */
@@ -32,8 +32,8 @@ struct superseded_list {
  * own. This invalidates pointers into l. */
 void superseded_load(const struct catalog *c, const struct timeline_id *own,
     struct superseded_list *l);
-/* Survey those timelines, and find the rivals of r's branch. */
-int superseded_survey(struct repo *r, struct catalog *c,
+/* Scan those timelines, and find those that diverge from r's branch. */
+int superseded_inventory(struct repo *r, struct catalog *c,
     struct superseded_list *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void superseded_fini(struct superseded_list *l);
 

@@ -3,7 +3,7 @@
  */
 #include <config.h>
 
-#include "repo/keeper/policy.h"
+#include "repo/retention/policy.h"
 
 #include <inttypes.h>
 #include <sys/param.h>
@@ -62,7 +62,7 @@ bool policy_backup_is_expired(const struct catalog *c, size_t i,
 }
 
 const struct manifest *policy_oldest_base(const struct catalog *c,
-    const struct survey *s, const struct repo_limits *limits,
+    const struct timeline_inventory *s, const struct repo_limits *limits,
     struct repo_time now, bool *out_is_cut)
 {
 	const uint64_t max_bytes = limits->archive_max_bytes;
@@ -103,8 +103,9 @@ const struct manifest *policy_newest_base(
 	return newest;
 }
 
-bool policy_base_is_due(const struct catalog *c, const struct survey *s,
-    const struct repo_limits *limits, uint64_t revision, tally_nsec now_ns)
+bool policy_base_is_due(const struct catalog *c,
+    const struct timeline_inventory *s, const struct repo_limits *limits,
+    uint64_t revision, tally_nsec now_ns)
 {
 	const struct timeline *t = &s->timeline;
 	const struct manifest *base = policy_newest_base(c, t);

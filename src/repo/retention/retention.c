@@ -1,0 +1,695 @@
+// SPDX-License-Identifier: Apache-2.0
+/* Scans a location, and acts on what the policy derives from that.
+ *
+ * Chunks are deleted only if two inventories, the second under the exclusive
+ * lock, have found them unpinned. One inventory could have read the manifests
+ * while the volume was absent, and the chunks after it returned. */
+#include <config.h>
+
+#include "repo/retention/retention.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <sys/param.h>
+#include <xxhash.h>
+
+#include "base/log.h"
+#include "base/mem.h"
+#include "repo/retention/superseded.h"
+#include "repo/lock.h"
+#include "repo/snapshot/manifest_priv.h"
+#include "repo/journal/segment_priv.h"
+#include "repo/snapshot/snapshot.h"
+#include "wire/replication/cmd.h"
+
+enum {
+	PASS_MS = 60000, /* between passes, unless the limits are tighter */
+	PASS_MIN_MS = 1000,
+	PASS_MAX_MS = 3600000,
+	PASS_COST_FACTOR = 20, /* times the duration of an inventory */
+	RETRY_MS = 5000,
+	PATIENCE_MS = 3000, /* of a node that is neither leader nor writer */
+	WAITING_MS = 250,
+	SWEEP_MS = 5000,     /* for which writers may have to wait */
+	BYTES_PER_MS = 1024, /* at which a size limit is assumed to fill */
+};
+
+struct retention_worker {
+	struct repo *repo;
+	struct repo_origin origin;
+	struct catalog catalog;
+	struct timeline_inventory own;
+	struct superseded_list others;
+	struct retention_report report;
+	size_t corrupt; /* in the previous inventory */
+
+	/* The first base should precede the first write, so its state is taken
+	 * before the location has responded. */
+	bool has_begun;
+	struct store_txn *cut;
+	tally_nsec cut_ns;
+
+	tally_msec checked_ms, inventory_ms; /* on the handle's clock */
+	bool is_waiting;
+	tally_msec waiting_ms; /* since when a base has been needed */
+	bool is_cut;           /* a size limit has shortened the window */
+	bool has_changed;
+};
+
+struct retention_worker *retention_new(
+    struct repo *r, const struct repo_origin *origin)
+{
+	struct retention_worker *worker = tally_new(struct retention_worker);
+
+	worker->repo = r;
+	worker->origin = *origin;
+	return worker;
+}
+
+static void end_cut(struct retention_worker *worker)
+{
+	store_abort(worker->cut);
+	worker->cut = NULL;
+}
+
+void retention_free(struct retention_worker *worker)
+{
+	if (!worker)
+		return;
+	end_cut(worker);
+	inventory_fini(&worker->own);
+	superseded_fini(&worker->others);
+	catalog_fini(&worker->catalog);
+	free(worker);
+}
+
+const struct retention_report *retention_report(
+    const struct retention_worker *worker)
+{
+	return &worker->report;
+}
+
+static const uint8_t *cluster(const struct retention_worker *worker)
+{
+	return store_cluster_id(worker->origin.store);
+}
+
+/* --- the report */
+
+static uint64_t limits_id(const struct repo_limits *limits)
+{
+	const uint64_t values[] = {
+	    (uint64_t)limits->archive_max_age_ns, limits->archive_max_bytes};
+
+	return XXH3_64bits(values, sizeof(values)) | 1;
+}
+
+/* Retention deletes a base only once its successor precedes the window. If the
+ * oldest one had a predecessor under these limits, but is too recent, then the
+ * size limit or something else has deleted that. */
+static void report_window(
+    struct retention_worker *worker, const struct retention_facts *f)
+{
+	const struct repo_limits *limits = &f->limits;
+	const struct timeline_inventory *s = &worker->own;
+	const struct manifest *oldest = NULL;
+	char since[32];
+	bool is_cut;
+
+	for (size_t i = worker->catalog.count; i-- > 0;)
+		if (timeline_has_base(&s->timeline, &worker->catalog.items[i]))
+			oldest = &worker->catalog.items[i];
+	if (!oldest || !f->time.is_confirmed ||
+	    oldest->created_ns <= f->time.ns - limits->archive_max_age_ns)
+		worker->is_cut = false;
+	(void)policy_oldest_base(&worker->catalog, s, limits, f->time, &is_cut);
+	if (!oldest)
+		return;
+	tally_clock_rfc3339(oldest->created_ns, since);
+	if (is_cut && limits->archive_max_age_ns)
+		(void)tally_fail(&worker->report.short_window, 0,
+		    "the archive needs %" PRIu64
+		    " bytes to reach back to %s, but archive.max_bytes is "
+		    "%" PRIu64,
+		    oldest->archive_bytes, since, limits->archive_max_bytes);
+	else if (worker->is_cut ||
+		 (oldest->limits == limits_id(limits) && f->time.is_confirmed &&
+		     oldest->created_ns >
+			 f->time.ns - limits->archive_max_age_ns &&
+		     limits->archive_max_age_ns))
+		(void)tally_fail(&worker->report.short_window, 0,
+		    "the archive reaches back only to %s, which is less than "
+		    "archive.max_age, because %s",
+		    since,
+		    limits->archive_max_bytes
+			? "of archive.max_bytes"
+			: "older objects have disappeared");
+}
+
+/* Report whether a revision of the old ranges is no longer restorable, although
+ * it has not expired. */
+static bool find_loss(const struct timeline_inventory *s,
+    const struct timeline_range *old, size_t count, struct tally_errmsg *out)
+{
+	for (size_t i = 0; i < count; i++) {
+		const uint64_t first =
+		    MAX(old[i].first, s->range_count ? s->ranges[0].first : 0);
+		bool is_kept = first > old[i].last;
+
+		for (size_t j = 0; j < s->range_count; j++)
+			is_kept |= s->ranges[j].first <= first &&
+				   old[i].last <= s->ranges[j].last;
+		if (!is_kept)
+			return tally_fail(out, 1,
+			    "objects have disappeared, so some revisions from "
+			    "%" PRIu64 " to %" PRIu64
+			    " can no longer be restored",
+			    first, old[i].last);
+	}
+	return false;
+}
+
+static void report_archive(struct retention_worker *worker,
+    const struct retention_facts *f, const struct timeline_range *old,
+    size_t old_count)
+{
+	struct retention_report *r = &worker->report;
+	const struct timeline_inventory *s = &worker->own;
+	const struct manifest *base =
+	    policy_newest_base(&worker->catalog, &s->timeline);
+	const uint64_t end = timeline_end(&s->timeline, &worker->catalog);
+
+	if (base) {
+		r->range = s->ranges[s->range_count - 1];
+		r->base_revision = base->state.revision;
+		r->base_ns = base->created_ns;
+	}
+	for (size_t i = s->range_count;
+	     i-- > 0 && s->ranges[i].last >= f->writer.archived;)
+		r->sound_from = s->ranges[i].first;
+	r->generation = f->writer.generation;
+	r->is_sound = base && r->range.last >= MAX(end, f->writer.archived);
+	if (s->corrupt > worker->corrupt) {
+		r->holes++;
+		r->hole = s->corruption;
+	} else if (r->is_valid) {
+		r->holes += find_loss(s, old, old_count, &r->hole);
+	} else if (base && r->range.last < end) {
+		r->holes++;
+		(void)tally_fail(&r->hole, 0, "revision %" PRIu64 " is missing",
+		    r->range.last + 1);
+	}
+	worker->corrupt = s->corrupt;
+	report_window(worker, f);
+}
+
+static void report_others(struct retention_worker *worker)
+{
+	struct retention_report *r = &worker->report;
+	uint64_t largest = 0;
+
+	for (size_t i = 0; i < worker->others.count; i++) {
+		const struct superseded *s = &worker->others.items[i];
+		const struct timeline_name name = timeline_name(&s->summary.id);
+
+		r->bytes += s->inventory.bytes;
+		if (s->is_divergent)
+			r->divergence_ns = MAX(r->divergence_ns,
+			    (tally_nsec)s->summary.branch * NS_PER_S);
+		if (s->is_divergent)
+			(void)tally_fail(&r->blocked, 0,
+			    "another copy of this cluster has written timeline "
+			    "%s; if this is the real cluster, stop that copy "
+			    "and run `tally backup prune --from %s --timeline "
+			    "%s`",
+			    name.s, worker->repo->location, name.s);
+		if (!s->is_divergent && s->inventory.bytes > largest) {
+			largest = s->inventory.bytes;
+			r->superseded = name;
+		}
+	}
+}
+
+static tally_nsec find_oldest(const struct retention_worker *worker)
+{
+	const struct manifest *oldest = NULL;
+
+	for (size_t i = worker->catalog.count; i-- > 0;) {
+		const struct manifest *m = &worker->catalog.items[i];
+
+		if (manifest_is_of(m, cluster(worker)) &&
+		    (!oldest || m->is_base ||
+			(!oldest->is_base && !*m->tenant)))
+			oldest = m;
+	}
+	return oldest ? oldest->created_ns : 0;
+}
+
+/* Also store the verdicts, so that every listing shows them. */
+static void report_backups(struct retention_worker *worker)
+{
+	const struct timeline_id unknown = {{0}, {0}};
+	const struct manifest *newest =
+	    catalog_newest_in(&worker->catalog, &worker->own.timeline.id);
+	const bool is_blocked =
+	    worker->own.has_opaque_pin && worker->own.unpinned.len;
+	struct retention_report *r = &worker->report;
+
+	if ((r->has_backup = newest != NULL))
+		r->backup = *newest;
+	for (size_t i = 0; i < worker->catalog.count; i++) {
+		struct manifest *m = &worker->catalog.items[i];
+		const bool is_unknown =
+		    !m->is_trusted && timeline_id_eq(&m->timeline, &unknown);
+
+		if (m->is_base ||
+		    (!is_unknown && !manifest_is_of(m, cluster(worker))))
+			continue;
+		if (m->status == BACKUP_CORRUPT)
+			(void)tally_fail(&r->corrupt, 0,
+			    "backup %s is corrupt: %s", m->id, m->error.text);
+		if (is_blocked && is_unknown && !m->is_file)
+			(void)tally_fail(&r->blocked, 0,
+			    "no space is freed while a backup cannot be read; "
+			    "run `tally backup delete %s`",
+			    m->id);
+		if (m->is_trusted &&
+		    (m->status == BACKUP_CORRUPT) != m->is_error_stored)
+			(void)!manifest_put_error(worker->repo, m, NULL);
+	}
+}
+
+/* Scan all timelines and renew the report. Within a pass, they remain the
+ * same ones. */
+static int observe(struct retention_worker *worker,
+    const struct retention_facts *f, bool begins_pass, struct tally_errmsg *msg)
+{
+	struct retention_report *r = &worker->report;
+	struct timeline_inventory *own = &worker->own;
+	struct timeline_range *old = own->ranges;
+	const size_t old_count = own->range_count;
+	struct tally_errmsg lost = {""};
+	int err = catalog_load(worker->repo, &worker->catalog, msg);
+
+	own->ranges = NULL;
+	own->range_count = 0;
+	if (!err && (err = catalog_check_head(worker->repo, &worker->catalog,
+			 cluster(worker), f->head, &lost)) != TALLY_ESTALE) {
+		if (err)
+			(void)tally_fail(msg, err, "%s", lost.text);
+		*lost.text = '\0';
+	}
+	if (!err || err == TALLY_ESTALE)
+		err = catalog_complete(
+		    worker->repo, &worker->catalog, cluster(worker), msg);
+	if (!err)
+		err = inventory_run(worker->repo, &worker->catalog, own, msg);
+	if (!err && begins_pass)
+		superseded_load(
+		    &worker->catalog, &own->timeline.id, &worker->others);
+	if (!err)
+		err = superseded_inventory(
+		    worker->repo, &worker->catalog, &worker->others, msg);
+	if (err) { /* the next inventory is compared with the last good one */
+		free(own->ranges);
+		own->ranges = old;
+		own->range_count = old_count;
+		return err;
+	}
+	*r = (struct retention_report){.is_valid = r->is_valid,
+	    .bytes = own->bytes,
+	    .oldest_ns = find_oldest(worker),
+	    .holes = r->holes,
+	    .hole = r->hole,
+	    .lost = lost};
+	report_backups(worker);
+	report_others(worker);
+	if (f->has_archive)
+		report_archive(worker, f, old, old_count);
+	r->is_valid = true;
+	free(old);
+	return 0;
+}
+
+/* Nothing that is known of one timeline applies to the next. */
+static int find_timeline(
+    struct retention_worker *worker, struct tally_errmsg *msg)
+{
+	struct timeline_id id;
+	const int err =
+	    repo_own_timeline(worker->repo, cluster(worker), &id, msg);
+
+	if (err || timeline_id_eq(&id, &worker->own.timeline.id))
+		return err;
+	inventory_fini(&worker->own);
+	worker->own.timeline.id = id;
+	worker->report.is_valid = worker->is_cut = false;
+	worker->corrupt = 0;
+	return 0;
+}
+
+int retention_check(struct retention_worker *worker,
+    const struct retention_facts *f, struct tally_errmsg *msg)
+{
+	int err;
+
+	worker->checked_ms = repo_now_ms(worker->repo);
+	if (!worker->has_begun && f->has_archive &&
+	    !store_begin_read(worker->origin.store, &worker->cut))
+		worker->cut_ns = f->time.ns;
+	worker->has_begun = true;
+	/* Read the manifests again, instead of relying on their cached copies.
+	 */
+	for (size_t i = 0; i < worker->catalog.count; i++)
+		if (!worker->catalog.items[i].is_file)
+			worker->catalog.items[i].stored_size = UINT64_MAX;
+	err = find_timeline(worker, msg);
+	if (!err)
+		err = observe(worker, f, true, msg);
+	worker->inventory_ms = repo_now_ms(worker->repo) - worker->checked_ms;
+	if (err)
+		end_cut(worker);
+	return err;
+}
+
+/* --- bases */
+
+static void next_base_id(const struct retention_worker *worker,
+    tally_nsec now_ns, char out[BACKUP_ID_LEN + 1])
+{
+	char after[BACKUP_ID_LEN + 1] = "", limit[BACKUP_ID_LEN + 1];
+
+	backup_id_next("", now_ns + NS_PER_S, 0, 0, limit);
+	for (const struct manifest *m = worker->catalog.items;
+	     m != worker->catalog.items + worker->catalog.count; m++)
+		if (manifest_is_of(m, cluster(worker)) ||
+		    strcmp(m->id, limit) < 0)
+			memcpy(after, m->id, sizeof(after));
+	backup_id_next(after, now_ns, 0, 0, out);
+}
+
+static bool needs_base(struct retention_worker *worker,
+    const struct retention_facts *f, const struct store_state *st)
+{
+	const struct timeline_inventory *s = &worker->own;
+	const struct manifest *base =
+	    policy_newest_base(&worker->catalog, &s->timeline);
+
+	/* The store lags behind the archive, or was rolled back. */
+	if (st->revision < MAX(f->writer.archived,
+			       timeline_end(&s->timeline, &worker->catalog)))
+		return false;
+	/* The journal does not record a change of the log format. */
+	return !worker->report.is_sound ||
+	       (f->writer.is_open &&
+		   (base->state.log_format < st->log_format ||
+		       policy_base_is_due(&worker->catalog, s, &f->limits,
+			   st->revision, f->time.ns)));
+}
+
+/* Report whether the state from the start can still begin the timeline. */
+static bool cut_is_usable(struct retention_worker *worker)
+{
+	const struct timeline *t = &worker->own.timeline;
+	const uint64_t revision =
+	    worker->cut ? store_state(worker->cut)->revision : 0;
+
+	return worker->cut && !worker->own.range_count &&
+	       (timeline_find(t, revision + 1, 0) ||
+		   revision >= timeline_end(t, &worker->catalog));
+}
+
+static int renew_cut(struct retention_worker *worker,
+    const struct retention_facts *f, struct tally_errmsg *msg)
+{
+	int err;
+
+	end_cut(worker);
+	worker->cut_ns =
+	    f->time.ns +
+	    (repo_now_ms(worker->repo) - worker->checked_ms) * NS_PER_MS;
+	err = store_begin_read(worker->origin.store, &worker->cut);
+	return err ? tally_fail(msg, err, "cannot read the store: %s",
+			 tally_err_text(err))
+		   : 0;
+}
+
+static int write_base(struct retention_worker *worker,
+    const struct retention_facts *f, struct tally_errmsg *msg)
+{
+	struct snapshot_order order = {.origin = worker->origin,
+	    .yields = !f->is_leader && !f->writer.is_writer,
+	    .is_base = true,
+	    .limits = worker->own.range_count ? limits_id(&f->limits) : 0};
+	const bool is_first = cut_is_usable(worker);
+	struct manifest m;
+	int err = is_first ? 0 : renew_cut(worker, f, msg);
+
+	/* The writer will not revive a timeline that a later one has left. */
+	if (err || f->is_diverged ||
+	    (worker->report.divergence_ns && !worker->own.bytes) ||
+	    (!is_first && !needs_base(worker, f, store_state(worker->cut)))) {
+		worker->is_waiting = false;
+		end_cut(worker);
+		return err;
+	}
+	if (!worker->is_waiting)
+		worker->waiting_ms = f->now_ms;
+	worker->is_waiting = true;
+	if (order.yields && f->now_ms - worker->waiting_ms < PATIENCE_MS)
+		return 0;
+	/* Otherwise, every new cluster would soon need a second base. */
+	if (f->log_format >
+	    MAX(store_state(worker->cut)->log_format, CMD_VERSION))
+		store_state(worker->cut)->log_format = f->log_format;
+	order.txn = worker->cut;
+	order.time_ns = worker->cut_ns;
+	worker->cut = NULL;
+	worker->is_waiting = false;
+	next_base_id(worker, order.time_ns, order.id);
+	err = snapshot_take(worker->repo, &worker->catalog, &order, &m, msg);
+	worker->has_changed |= !err || err == TALLY_EEXIST;
+	return err == TALLY_EBUSY || err == TALLY_EEXIST ? 0 : err;
+}
+
+/* --- retention */
+
+/* Delete the bases and segments that precede oldest. */
+static int expire_archive(struct retention_worker *worker,
+    const struct manifest *oldest, struct tally_errmsg *msg)
+{
+	const struct timeline *t = &worker->own.timeline;
+	const uint64_t revision = oldest->state.revision;
+	int err = 0;
+
+	for (const struct manifest *m = worker->catalog.items;
+	     !err && m != oldest; m++) {
+		if (!m->is_base || !timeline_id_eq(&m->timeline, &t->id) ||
+		    m->state.revision > revision)
+			continue;
+		err = manifest_delete(worker->repo, m, msg);
+		worker->has_changed |= !err;
+	}
+	for (size_t i = 0; !err && i < t->count; i++) {
+		const struct segment *s = &t->segments[i];
+
+		if (MAX(s->first, s->last) > revision)
+			continue;
+		err = repo_delete(worker->repo, &t->id,
+		    segment_name(&t->id, s->level, s->first).s, msg);
+		worker->has_changed |= !err;
+	}
+	return err;
+}
+
+static int expire(struct retention_worker *worker,
+    const struct retention_facts *f, struct tally_errmsg *msg)
+{
+	const struct manifest *oldest;
+	bool is_cut;
+	int err = 0;
+
+	/* The timeline may be that of another copy of the cluster. */
+	if (f->is_diverged)
+		return 0;
+	for (size_t i = 0; !err && i < worker->catalog.count; i++) {
+		if (!timeline_id_eq(&worker->catalog.items[i].timeline,
+			&worker->own.timeline.id) ||
+		    !policy_backup_is_expired(&worker->catalog, i,
+			cluster(worker), &f->limits, f->time))
+			continue;
+		err = manifest_delete(
+		    worker->repo, &worker->catalog.items[i], msg);
+		worker->has_changed |= !err;
+		if (!err)
+			tally_log(TALLY_LOG_INFO, "deleted an expired backup",
+			    F_STR("id", worker->catalog.items[i].id), F_END);
+	}
+	if (err || !f->has_archive)
+		return err;
+	oldest = policy_oldest_base(
+	    &worker->catalog, &worker->own, &f->limits, f->time, &is_cut);
+	worker->is_cut |= is_cut;
+	return oldest ? expire_archive(worker, oldest, msg) : 0;
+}
+
+static int merge(struct retention_worker *worker,
+    const struct retention_facts *f, struct tally_errmsg *msg)
+{
+	const struct timeline *t = &worker->own.timeline;
+	const struct segment *parts[MERGE_SEGMENTS];
+	struct repo_lock lock = {.repo = NULL};
+	size_t from = 0;
+	int err = 0;
+
+	while (!err && f->has_archive && f->writer.is_writer &&
+	       policy_find_merge(&worker->catalog, t, &from, parts)) {
+		if (!lock.repo)
+			err =
+			    repo_lock(worker->repo, &t->id, false, &lock, msg);
+		if (!err)
+			err = segment_merge(
+			    worker->repo, &t->id, parts, MERGE_SEGMENTS, msg);
+		worker->has_changed |= !err;
+		/* Another node was first, or the next inventory reports the
+		 * part.
+		 */
+		if (err == TALLY_EEXIST || err == TALLY_ENOTFOUND ||
+		    err == TALLY_ECORRUPT)
+			err = 0;
+	}
+	repo_unlock(&lock);
+	return err == TALLY_EFULL ? 0 : err;
+}
+
+/* --- collection */
+
+static bool may_sweep(
+    const struct retention_worker *worker, const struct timeline_inventory *s)
+{
+	return s->unpinned.len && !s->has_opaque_pin &&
+	       !*worker->report.lost.text;
+}
+
+static int sweep(struct retention_worker *worker,
+    const struct retention_facts *f, struct timeline_inventory *s,
+    struct tally_errmsg *msg)
+{
+	const struct timeline_id *t = &s->timeline.id;
+	struct tally_buf before = s->unpinned;
+	struct repo_lock lock;
+	tally_msec until_ms;
+	int err = repo_lock(worker->repo, t, true, &lock, msg);
+
+	tally_buf_init(&s->unpinned, SIZE_MAX);
+	if (!err)
+		err = observe(worker, f, false, msg);
+	until_ms =
+	    repo_now_ms(worker->repo) + MAX(SWEEP_MS, worker->inventory_ms);
+	for (size_t i = 0;
+	     !err && may_sweep(worker, s) && i < chunk_refs_count(&before) &&
+	     repo_now_ms(worker->repo) < until_ms;
+	     i++) {
+		const struct chunk_ref *ref = chunk_refs_at(&before, i);
+
+		if (!chunk_refs_find(&s->unpinned, ref))
+			continue;
+		err = repo_lock_confirm(&lock, msg);
+		if (!err)
+			err = repo_delete(
+			    worker->repo, t, chunk_ref_name(t, ref).s, msg);
+		worker->has_changed |= !err;
+	}
+	repo_unlock(&lock);
+	tally_buf_fini(&before);
+	return err;
+}
+
+/* --- a pass */
+
+static tally_msec period_ms(
+    const struct retention_worker *worker, const struct retention_facts *f)
+{
+	const struct repo_limits *l = &f->limits;
+	const tally_msec bounds[] = {l->backup_max_age_ns / NS_PER_MS / 4,
+	    f->has_archive ? l->archive_max_age_ns / NS_PER_MS / 4 : 0,
+	    f->has_archive ? l->base_every_ns / NS_PER_MS : 0,
+	    f->has_archive ? (tally_msec)(l->archive_max_bytes / BYTES_PER_MS)
+			   : 0};
+	tally_msec ms =
+	    f->has_archive && !worker->report.is_sound ? PASS_MIN_MS : PASS_MS;
+
+	for (size_t i = 0; i < sizeof(bounds) / sizeof(*bounds); i++)
+		if (bounds[i])
+			ms = MIN(ms, bounds[i]);
+	return MAX(MAX(ms, PASS_MIN_MS),
+	    MIN(PASS_COST_FACTOR * worker->inventory_ms, PASS_MAX_MS));
+}
+
+/* Scan again if the last step has changed something. */
+static int settle(struct retention_worker *worker,
+    const struct retention_facts *f, bool *has_changed,
+    struct tally_errmsg *msg)
+{
+	const bool is_outdated = worker->has_changed;
+
+	*has_changed |= is_outdated;
+	worker->has_changed = false;
+	return is_outdated ? observe(worker, f, false, msg) : 0;
+}
+
+static int tidy(struct retention_worker *worker,
+    const struct retention_facts *f, bool *has_changed,
+    struct tally_errmsg *msg)
+{
+	int err = expire(worker, f, msg);
+
+	if (!err)
+		err = settle(worker, f, has_changed, msg);
+	if (!err)
+		err = merge(worker, f, msg);
+	/* Only a lasting handle can see a lock become stale, and remove it. */
+	if (!err)
+		(void)!repo_check_idle(
+		    worker->repo, &worker->own.timeline.id, NULL);
+	if (!err && may_sweep(worker, &worker->own))
+		err = sweep(worker, f, &worker->own, msg);
+	for (struct superseded *s = worker->others.items;
+	     !err && s != worker->others.items + worker->others.count; s++)
+		if (!s->is_divergent && may_sweep(worker, &s->inventory))
+			err = sweep(worker, f, &s->inventory, msg);
+	*has_changed |= worker->has_changed;
+	worker->has_changed = false;
+	return err;
+}
+
+int retention_act(struct retention_worker *worker,
+    const struct retention_facts *f, tally_msec *out_wait_ms,
+    struct tally_errmsg *msg)
+{
+	struct tally_errmsg why = {""};
+	const int base_err = f->has_archive ? write_base(worker, f, &why) : 0;
+	bool has_changed = false;
+	int err;
+
+	if (worker->own.range_count)
+		end_cut(worker);
+	worker->has_changed |= base_err != 0; /* it has reloaded the catalog */
+	err = settle(worker, f, &has_changed, msg);
+	if (!err)
+		err = tidy(worker, f, &has_changed, msg);
+	if (base_err)
+		err = tally_fail(msg, base_err,
+		    "cannot write a base snapshot: %s", why.text);
+	*out_wait_ms = period_ms(worker, f);
+	if (worker->is_waiting)
+		*out_wait_ms = MIN(*out_wait_ms, WAITING_MS);
+	if (err == TALLY_EBUSY) /* another writer holds a lock */
+		err = 0;
+	if (err)
+		*out_wait_ms = MIN(*out_wait_ms,
+		    MAX(RETRY_MS, PASS_COST_FACTOR * worker->inventory_ms));
+	if (has_changed && !err)
+		*out_wait_ms = 0;
+	return err;
+}
