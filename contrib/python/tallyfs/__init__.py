@@ -12,6 +12,10 @@ Names are those of tally(1): "app/x" or "/keys/app/x", "/cache/x" and "/blobs/x"
 not UTF-8 appear in them as surrogates, as in file names. Values are read as bytes. Times are in
 seconds. Reads are linearizable. A write is repeated with one idempotency key until a node reports
 its result, so it is applied at most once. API.md has recipes, and specifies the protocol.
+
+Each write takes further arguments of its operation as options, such as ttl=60, perm=0o600, or
+id="order-17" for an idempotency key of your own. A forked process may use its parent's Client, but
+not its locks and streams.
 """
 from __future__ import annotations
 
@@ -29,6 +33,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from decimal import Decimal
 from typing import IO, Any, NamedTuple, TypeVar
 from urllib.parse import quote, urlsplit
 
@@ -68,13 +73,14 @@ class Error(Exception):
 
 class OutcomeUnknown(Error):
     """The write may have been applied, or may still be. If `id` is not None, it is safe to
-    repeat the same call with the argument id=error.id."""
+    repeat the same call with the argument id=error.id, on the same Client or Lock, even if that
+    lock has ended."""
 
     id: str | None = None
 
 
 class Refused(Error):
-    """The request has changed nothing."""
+    """This call has changed nothing. An earlier one with the same id may have."""
 
 
 class Unavailable(Refused):
@@ -151,7 +157,7 @@ def _bytes(value: str | bytes) -> bytes:
 
 
 def _split(name: str, *spaces: str) -> tuple[str, str]:
-    """Return the namespace and the path. The first of the permitted spaces is the default."""
+    """Return the namespace and the path. spaces are those that are permitted."""
     spaces = spaces or tuple(_ROUTE_PREFIXES)
     first, _, rest = name.removeprefix("/").partition("/")
     if name.startswith("/"):
@@ -160,7 +166,9 @@ def _split(name: str, *spaces: str) -> tuple[str, str]:
         return first, rest
     if first in _ROUTE_PREFIXES:
         raise ValueError(f"{name!r} is ambiguous; write /{name} or /{spaces[0]}/{name}")
-    return spaces[0], name
+    if "keys" not in spaces:
+        raise ValueError(f"{name!r} names a key; write /{spaces[0]}/{name}")
+    return "keys", name
 
 
 def _split_prefix(prefix: str) -> tuple[str, str]:
@@ -183,6 +191,14 @@ def _member(document: Mapping[str, Any], name: str) -> bytes | None:
     return _bytes(str(document[name])) if name in document else None
 
 
+def _integer(text: str) -> int | Decimal:
+    """int() refuses thousands of digits, and a publisher must not stop its subscribers."""
+    try:
+        return int(text)
+    except ValueError:
+        return Decimal(text)
+
+
 def _document(arguments: Mapping[str, Any]) -> dict[str, Any]:
     """Return arguments in the form for a JSON body."""
     document = {}
@@ -199,6 +215,8 @@ def _document(arguments: Mapping[str, Any]) -> dict[str, Any]:
 def _query(arguments: Mapping[str, Any]) -> str:
     words = []
     for name, value in arguments.items():
+        if isinstance(value, float) and value.is_integer():  # as from timedelta.total_seconds()
+            value = int(value)
         if value is not None:
             text = value if isinstance(value, (str, bytes)) else json.dumps(value)
             words.append(f"{quote(name)}={quote(_bytes(text))}")
@@ -378,7 +396,8 @@ class _Connection:
         rest = b""
         for part in self.parts():
             *lines, rest = (rest + part).split(b"\n")
-            yield from map(json.loads, filter(None, lines))
+            for line in filter(None, lines):
+                yield json.loads(line, parse_int=_integer)
             self.deadline = time.monotonic() + _STREAM_SILENCE_S
 
 
@@ -425,7 +444,7 @@ class _Cluster:
         self.tenant_header = _header("X-Tally-Tenant", None if tenant == "default" else tenant)
         uses_tls = any(node.scheme == "https" for node in self.nodes)
         self.tls = ssl.create_default_context(cafile=ca_file or None) if uses_tls else None
-        self.mutex = threading.Lock()  # for the rest, and for the nodes
+        self.mutex = threading.RLock()  # for the rest and the nodes; signal handlers reenter it
         self.current = self.nodes[0]
         self.idle: list[_Connection] = []
         self.id = self.key_tenant = ""
@@ -532,7 +551,7 @@ class _Cluster:
         """Repeat a request until it has succeeded, or raise Refused or OutcomeUnknown."""
         deadline = time.monotonic() + (self.timeout if timeout is None else timeout)
         key, rollbacks = self.key, self.rollbacks
-        untrusted = set()
+        denying = set()
         failures = 0
         error: Refused
         while True:
@@ -548,9 +567,14 @@ class _Cluster:
             try:
                 response = self._attempt(request, node, data, deadline)
             except ssl.SSLCertVerificationError as cause:
-                untrusted.add(node)
-                kind = Denied if len(untrusted) == len(self.nodes) else Unavailable
+                denying.add(node)
+                kind = Denied if len(denying) == len(self.nodes) else Unavailable
                 error = kind(f"{node.address}: {cause}; check TALLY_CA", "TALLY_EAUTH")
+            except PermissionError as cause:
+                denying.add(node)
+                kind = Denied if len(denying) == len(self.nodes) else Unavailable
+                error = kind(f"{node.address}: {cause}; use sudo, or join the socket's group",
+                             "TALLY_EACCES")
             except OSError as cause:
                 error = Unavailable(f"no response from {node.address}: {cause}", "TALLY_ECONN")
             else:
@@ -602,6 +626,7 @@ class Stream(Iterator[_T]):
         self._complete, lines = next(self._batches)
         self._lines = deque(lines)
         self._failure: Error | None = None
+        self._pid = os.getpid()
 
     @property
     def position(self) -> int:
@@ -609,6 +634,8 @@ class Stream(Iterator[_T]):
         return int(self._lines[0][self._unit]) - 1 if self._lines else self._complete
 
     def __next__(self) -> _T:
+        if self._pid != os.getpid():  # it would take the changes away from its parent
+            raise Gap("a forked process must open its own stream", "TALLY_ERANGE")
         while not self._failure:
             if self._lines:
                 item = self._decode(self._lines.popleft())
@@ -686,10 +713,7 @@ def _follow(cluster: _Cluster, target: str, unit: str,
 # --- Operations
 
 class _Operations:
-    """What a Client and a Lock have in common.
-
-    Each write takes further arguments of its operation as options, such as ttl=60, perm=0o600,
-    or id="order-17" for an idempotency key of your own."""
+    """What a Client and a Lock have in common."""
 
     def __init__(self, cluster: _Cluster, fence: str | None) -> None:
         self._cluster, self._fence = cluster, fence
@@ -711,7 +735,11 @@ class _Operations:
                 arguments["perm"] = f"{mode:o}"
         key = None
         if _DEDUPLICATED.fullmatch(route):
-            key = arguments.pop("id", None) or os.urandom(16).hex()
+            key = arguments.pop("id", None)
+            if key is None:
+                key = os.urandom(16).hex()
+            elif not isinstance(key, str) or not key.strip():
+                raise ValueError("id must be a string that is not empty")
         target = route if route.startswith("/") else _API + route
         headers = _header("Idempotency-Key", key) + _header("X-Tally-Fence", self._fence)
         if body is not None:
@@ -877,6 +905,8 @@ class _Operations:
                           _join(space, old) if old else None)
 
         space, path = _split_prefix(prefix)
+        if path.endswith("*"):
+            raise ValueError("a prefix is not a pattern; omit the asterisk")
         target = "watch" + _query({"space": space, "prefix": path, "ancestors": True})
         return Stream(self._cluster, target, "revision", after, decode)
 
@@ -896,6 +926,7 @@ class Lock(_Operations):
         self.fence = int(grant["fence"])
         self._session, self._ttl = str(grant["session"]), ttl
         self._ended = threading.Event()
+        self._pid = os.getpid()
         self._renew(cluster.timeout)
         while self._remaining() < ttl / 3:  # a failover has used up most of that lease
             self._renew(cluster.timeout)
@@ -963,14 +994,16 @@ class Client(_Operations):
         """Hold the lock of a key during a with statement, and renew its lease of ttl seconds.
 
         Raise Locked after waiting in line for `wait` seconds. The end of the statement raises
-        LockLost if Lock.check would."""
+        LockLost if Lock.check would. A missing key is created empty, so give the lock another
+        name than the data that it protects."""
         held = self._acquire(_split(name, "keys")[1], ttl, time.monotonic() + wait, shared)
         try:
             yield held
             held.check()
         finally:
             held._ended.set()
-            self._close_session(held._session, ttl)
+            if held._pid == os.getpid():  # not by a forked process that exits
+                self._close_session(held._session, ttl)
 
     def _close_session(self, session: str, ttl: int) -> None:
         with contextlib.suppress(Error):  # it has ended already, or will with its lease
