@@ -162,9 +162,9 @@ def test_blobs_survive_broken_connections(node, db):
     for size in 0, 5, 4 << 20, (4 << 20) + 1:
         data = os.urandom(size)
         with cutting(node, 1, 2000) as client:
-            client.upload("b", io.BytesIO(data))
+            client.upload("/blobs/b", io.BytesIO(data))
             assert b"".join(client.download("/blobs/b")) == data
-    pieces = db.download("b")
+    pieces = db.download("/blobs/b")
     next(pieces)
     db.set("/blobs/b", bytes(len(data)))
     raises(tallyfs.Conflict, next, pieces)
@@ -338,3 +338,34 @@ def test_an_applied_write_is_not_refused_after_the_lock_has_ended(db):
     with db.lock("l", ttl=LEASE_S) as held:
         held.bump("n", id="once")
     assert held.bump("n", id="once") == 1
+
+
+@pytest.mark.parametrize("call", [
+    lambda db: db.bump("n", id=0), lambda db: db.bump("n", id=""), lambda db: db.watch("app/*"),
+    lambda db: db.upload("key", io.BytesIO(b"x"))])
+def test_a_doubtful_argument_is_refused(db, call):
+    with raises(ValueError):
+        call(db)
+
+
+def test_a_huge_number_stops_no_subscriber(db):
+    events = db.events("t")
+    db.call("POST", "events", b"1" + b"0" * 5000 + b"\n", topic="t")
+    assert next(events).data == 10 ** 5000
+
+
+def test_a_forked_process_leaves_locks_and_streams_to_its_parent(db):
+    with contextlib.ExitStack() as stack:
+        held = stack.enter_context(db.lock("l", ttl=float(LEASE_S)))
+        changes = db.watch("k")
+        db.set("k1", "")
+        pid = os.fork()
+        if not pid:
+            try:
+                stack.close()
+                next(changes)
+            finally:
+                os._exit(0)
+        os.waitpid(pid, 0)
+        held.set("k2", "")
+        assert next(changes).name == "k1"

@@ -189,7 +189,7 @@ START_TEST(nothing_expires_by_a_clock_that_is_not_confirmed)
 	ck_assert_uint_eq(bases(), 3);
 	tfsm_sleep_ms(&one->f, 1);
 	pass(one, (struct retention_facts){.time.is_confirmed = true});
-	ck_assert_uint_eq(bases(), 1);
+	ck_assert_uint_eq(bases(), 2); /* one is of the first key's timeline */
 }
 END_TEST
 
