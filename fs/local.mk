@@ -69,6 +69,8 @@ libfs_a_SOURCES = \
 	fs/rpc/remote_lock.c \
 	fs/rpc/remote_lock.h \
 	fs/rpc/remote_priv.h \
+	fs/rpc/target.c \
+	fs/rpc/target.h \
 	fs/supervisor/channel.c \
 	fs/supervisor/channel.h \
 	fs/supervisor/dropper.c \

@@ -21,6 +21,7 @@
 #include "fs/supervisor/channel.h"
 #include "fs/util/invalidation_map.h"
 #include "wire/api/event.h"
+#include "fs/rpc/target.h"
 
 enum {
 	/* The interval of progress events. A node with many feeds announces a
@@ -350,7 +351,7 @@ static int on_input(struct tally_bytes part, void *arg)
 
 static int follow(struct invalidator *f, struct tally_errmsg *msg)
 {
-	struct tally_buf target = tally_buf(SIZE_MAX);
+	struct remote_target target;
 	uint64_t id;
 	int err;
 
@@ -362,26 +363,24 @@ static int follow(struct invalidator *f, struct tally_errmsg *msg)
 	invalidator_check_history(f->fs);
 	f->has_position &= f->rollbacks == f->fs->rollbacks;
 	f->rollbacks = f->fs->rollbacks;
-	tally_buf_str(&target, "/db/api/v1/watch");
+	remote_target_init(&target, "watch", NULL);
 	/* Without a final slash, this includes the root's own attributes. */
-	tally_target_add(
-	    &target, "prefix", tally_bytes_str(inode_root_path(f->fs->inodes)));
-	tally_target_add(&target, "space", tally_bytes_str(space_name(f)));
-	tally_buf_printf(&target, "&feed=%" PRIu64 "&%s=1&progress=%d", id,
-	    f->dormant_ms ? "departures" : "early",
-	    f->dormant_ms ? PROGRESS_MAX_MS : PROGRESS_MS);
+	remote_target_text(&target, "prefix", inode_root_path(f->fs->inodes));
+	remote_target_text(&target, "space", space_name(f));
+	remote_target_u64(&target, "feed", id);
+	remote_target_u64(&target, f->dormant_ms ? "departures" : "early", 1);
+	remote_target_u64(
+	    &target, "progress", f->dormant_ms ? PROGRESS_MAX_MS : PROGRESS_MS);
 	if (f->has_position)
-		tally_buf_printf(&target, "&from=%" PRIu64, f->position);
-	tally_buf_u8(&target, 0);
+		remote_target_u64(&target, "from", f->position);
 	tally_buf_reset(&f->input);
 	f->feed = (struct remote_feed){.quiet_ms = QUIET_MS,
 	    .on_part = on_input,
 	    .interrupted = on_is_interrupted,
 	    .arg = f};
-	err = target.err ? target.err
-			 : remote_follow(f->fs->remote, (const char *)target.p,
-			       &f->feed, msg);
-	tally_buf_fini(&target);
+	err = remote_follow(
+	    f->fs->remote, remote_target_finish(&target), &f->feed, msg);
+	remote_target_fini(&target);
 	return err;
 }
 
@@ -437,22 +436,20 @@ void invalidator_probe(struct remote *r, const struct remote_at *root)
 	const struct remote_feed feed = {
 	    .quiet_ms = QUIET_MS, .on_part = on_probe_input};
 	struct tally_errmsg msg;
-	struct tally_buf target = tally_buf(SIZE_MAX);
+	struct remote_target target;
 
-	tally_buf_printf(
-	    &target, "/db/api/v1/watch?progress=%d", PROGRESS_MAX_MS);
-	tally_target_add(&target, "prefix", tally_bytes_str(root->path));
+	remote_target_init(&target, "watch", NULL);
+	remote_target_u64(&target, "progress", PROGRESS_MAX_MS);
+	remote_target_text(&target, "prefix", root->path);
 	if (root->space)
-		tally_target_add(
-		    &target, "space", tally_bytes_str(root->space));
-	tally_buf_u8(&target, 0);
-	if (!target.err && remote_follow(r, (const char *)target.p, &feed,
-			       &msg) == TALLY_EBUSY)
+		remote_target_text(&target, "space", root->space);
+	if (remote_follow(r, remote_target_finish(&target), &feed, &msg) ==
+	    TALLY_EBUSY)
 		(void)fprintf(stderr,
 		    "tallyfs: cannot get a change feed, so this mount is slow "
 		    "and caches nothing until that succeeds: %s\n",
 		    msg.text);
-	tally_buf_fini(&target);
+	remote_target_fini(&target);
 }
 
 struct invalidator *invalidator_new(struct fs *fs, enum inode_space space)

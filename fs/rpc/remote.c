@@ -22,6 +22,7 @@
 #include "fs/supervisor/channel.h"
 #include "fs/supervisor/supervisor.h"
 #include "wire/path.h"
+#include "fs/rpc/target.h"
 
 enum {
 	PROBE_MS = 300, /* deadline once REMOTE_AWAY_MS has passed */
@@ -587,22 +588,20 @@ int remote_follow(struct remote *r, const char *target,
 void remote_request_progress(
     struct remote *r, uint64_t feed, unsigned deadline_ms)
 {
-	char target[64];
-	struct tally_request call = {.method = "POST",
-	    .target = target,
-	    .is_read = true,
-	    .linearizable = true, /* it refuses the arguments of local reads */
-	    .once = true,
-	    .deadline_ms = deadline_ms};
+	struct tally_request call = {
+	    .is_read = true, .once = true, .deadline_ms = deadline_ms};
+	struct remote_target target;
 	struct tally_response a;
 
-	(void)snprintf(target, sizeof(target),
-	    "/db/api/v1/watch/progress?feed=%" PRIu64, feed);
+	remote_target_init(&target, "watch_progress", NULL);
+	remote_target_u64(&target, "feed", feed);
+	remote_target_apply(&target, &call);
 	remote_answer_init(&a);
 	if (exchange(r, &call, NULL, NULL, &a))
 		tally_log(TALLY_LOG_DEBUG, "cannot request the feed's progress",
 		    F_STR("reason", a.error.text), F_END);
 	tally_response_fini(&a);
+	remote_target_fini(&target);
 }
 
 /* --- the monitor thread */
@@ -653,7 +652,7 @@ static int on_status_part(struct tally_bytes part, void *arg)
 static void poll_status(struct remote *r)
 {
 	struct tally_request call = {.method = "GET",
-	    .target = "/status",
+	    .target = remote_route("status"),
 	    .is_read = true,
 	    .once = true,
 	    .deadline_ms = POLL_DEADLINE_MS,
@@ -802,7 +801,7 @@ void remote_record_role(
 int remote_check_reader(struct remote *r, struct caller *c)
 {
 	struct tally_request call = {
-	    .method = "GET", .target = "/db/api/v1/ping", .is_read = true};
+	    .method = "GET", .target = remote_route("ping"), .is_read = true};
 	const tally_msec now_ms = tally_clock_mono_ms();
 	struct tally_response a;
 	struct caller user;

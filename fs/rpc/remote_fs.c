@@ -12,6 +12,7 @@
 #include "base/json_reader.h"
 #include "base/libc.h"
 #include "fs/rpc/remote_priv.h"
+#include "fs/rpc/target.h"
 
 enum {
 	TARGET_MAX = 16384,
@@ -23,39 +24,20 @@ struct remote_call {
 	struct remote_past *past;
 	struct tally_request request;
 	struct tally_response response;
-	struct tally_buf target;
+	struct remote_target target;
 	enum remote_consistency consistency;
 };
 
-static void call_text(
-    struct remote_call *k, const char *name, const char *value)
-{
-	tally_target_add(&k->target, name, tally_bytes_str(value));
-}
-
-static void call_u64(struct remote_call *k, const char *name, uint64_t value)
-{
-	call_text(k, name, "");
-	tally_buf_printf(&k->target, "%" PRIu64, value);
-}
-
-/* Add an argument unless it is 0. */
-static void call_option(struct remote_call *k, const char *name, uint64_t value)
-{
-	if (value)
-		call_u64(k, name, value);
-}
-
 static void call_time(struct remote_call *k, const char *name, int64_t ns)
 {
-	call_text(k, name, "");
-	tally_buf_printf(&k->target, "%" PRId64, ns);
+	remote_target_text(&k->target, name, "");
+	tally_buf_printf(&k->target.text, "%" PRId64, ns);
 }
 
 static void call_perm(struct remote_call *k, uint32_t perm)
 {
-	call_text(k, "perm", "");
-	tally_buf_printf(&k->target, "%04" PRIo32, perm & 07777);
+	remote_target_text(&k->target, "perm", "");
+	tally_buf_printf(&k->target.text, "%04" PRIo32, perm & 07777);
 }
 
 static void call_body(struct remote_call *k, struct tally_bytes body)
@@ -65,61 +47,59 @@ static void call_body(struct remote_call *k, struct tally_bytes body)
 }
 
 /* at may be NULL. */
-static void call_init(struct remote_call *k, const char *method,
-    const char *route, const struct remote_at *at)
+static void call_init(
+    struct remote_call *k, const char *op_name, const struct remote_at *at)
 {
-	bool is_fs = strncmp(route, "fs/", 3) == 0;
+	const bool is_fs = strncmp(op_name, "fs_", 3) == 0;
 
-	*k = (struct remote_call){.request = {.method = method,
-				      .raw = true,
-				      .is_read = strcmp(method, "GET") == 0}};
+	*k = (struct remote_call){.request.raw = true};
 	remote_answer_init(&k->response);
-	tally_buf_init(&k->target, TARGET_MAX);
-	tally_buf_printf(&k->target, "/db/api/v1/%s", route);
+	remote_target_init(&k->target, op_name, NULL);
+	k->request.is_read = k->target.op->methods & OP_GET;
 	if (!at)
 		return;
 	if (at->space && is_fs)
-		call_text(k, "space", at->space);
-	call_option(k, "at", at->at);
+		remote_target_text(&k->target, "space", at->space);
+	remote_target_option(&k->target, "at", at->at);
 	if (*at->path || !at->at)
-		call_text(k, is_fs ? "path" : "key", at->path);
-	call_option(k, "ino", at->ino);
-	call_option(k, "parent", at->parent);
+		remote_target_text(
+		    &k->target, is_fs ? "path" : "key", at->path);
+	remote_target_option(&k->target, "ino", at->ino);
+	remote_target_option(&k->target, "parent", at->parent);
 	k->consistency = at->consistency;
 	k->request.min_revision = at->min_revision;
 	if (at->point) { /* the daemon may have to rebuild it */
-		call_text(k, "point", at->point);
+		remote_target_text(&k->target, "point", at->point);
 		if (at->rebuild)
-			call_text(k, "rebuild", "true");
+			remote_target_text(&k->target, "rebuild", "true");
 		k->past = at->past;
 		k->request.deadline_ms = REMOTE_LONG_MS;
 	}
 }
 
 /* Begin a request that gives the entry "from" the name "to". */
-static void call_init_pair(struct remote_call *k, const char *route,
+static void call_init_pair(struct remote_call *k, const char *op_name,
     const struct remote_at *from, const struct remote_at *to)
 {
-	call_init(k, "POST", route, NULL);
+	call_init(k, op_name, NULL);
 	if (from->space)
-		call_text(k, "space", from->space);
-	call_option(k, "at", from->at);
+		remote_target_text(&k->target, "space", from->space);
+	remote_target_option(&k->target, "at", from->at);
 	if (*from->path || !from->at)
-		call_text(k, "from", from->path);
-	call_option(k, "ino", from->ino);
-	call_option(k, "to_at", to->at);
-	call_text(k, "to", to->path);
-	call_option(k, "parent", to->parent);
+		remote_target_text(&k->target, "from", from->path);
+	remote_target_option(&k->target, "ino", from->ino);
+	remote_target_option(&k->target, "to_at", to->at);
+	remote_target_text(&k->target, "to", to->path);
+	remote_target_option(&k->target, "parent", to->parent);
 }
 
 static int call_run(struct remote *r, struct caller *c, struct remote_call *k)
 {
 	int err;
 
-	tally_buf_u8(&k->target, 0);
-	if (k->target.err)
+	remote_target_apply(&k->target, &k->request);
+	if (k->target.text.len > TARGET_MAX)
 		return TALLY_ENAMETOOLONG;
-	k->request.target = (const char *)k->target.p;
 	if (k->consistency == REMOTE_PREFER_NEWEST && k->request.is_read)
 		return remote_run_fresh(r, c, &k->request, &k->response);
 	k->request.linearizable = k->consistency == REMOTE_NEWEST;
@@ -135,7 +115,7 @@ static int call_fini(struct remote_call *k, int err)
 		    k->past->point, k->response.point, sizeof(k->past->point));
 		memcpy(k->past->gaps, k->response.gaps, sizeof(k->past->gaps));
 	}
-	tally_buf_fini(&k->target);
+	remote_target_fini(&k->target);
 	tally_response_fini(&k->response);
 	return err;
 }
@@ -212,7 +192,7 @@ int remote_stat(struct remote *r, struct caller *c, const struct remote_at *at,
 {
 	struct remote_call k;
 
-	call_init(&k, "GET", "fs/stat", at);
+	call_init(&k, "fs_stat", at);
 	return call_for_attr(r, c, &k, out);
 }
 
@@ -223,7 +203,7 @@ int remote_read(struct remote *r, struct caller *c, const struct remote_at *at,
 	char etag[24];
 	int err;
 
-	call_init(&k, "GET", "fs/read", at);
+	call_init(&k, "fs_read", at);
 	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", have);
 	k.request.if_none_match = have ? etag : NULL;
 	*out_attr = (struct tally_attr){0};
@@ -244,7 +224,7 @@ int remote_blob_range(struct remote *r, struct caller *c,
 
 	(void)snprintf(range, sizeof(range), "bytes=%" PRIu64 "-%" PRIu64,
 	    offset, offset + len - 1);
-	call_init(&k, "GET", "blob/get", at);
+	call_init(&k, "blob_get", at);
 	k.request.range = range;
 	return call_for_bytes(r, c, &k, out);
 }
@@ -255,11 +235,11 @@ int remote_list(struct remote *r, struct caller *c, const struct remote_at *at,
 	struct remote_call k;
 	int err;
 
-	call_init(&k, "GET", "fs/list", at);
+	call_init(&k, "fs_list", at);
 	if (*page->after)
-		call_text(&k, "after", page->after);
-	call_option(&k, "limit", page->limit);
-	call_option(&k, "values_max", page->values_max);
+		remote_target_text(&k.target, "after", page->after);
+	remote_target_option(&k.target, "limit", page->limit);
+	remote_target_option(&k.target, "values_max", page->values_max);
 	err = call_run(r, c, &k);
 	if (!err)
 		tally_buf_put(out, k.response.body.p, k.response.body.len);
@@ -274,21 +254,21 @@ int remote_setattr(struct remote *r, struct caller *c,
 	struct remote_call k;
 	char etag[24];
 
-	call_init(&k, "POST", "fs/setattr", at);
+	call_init(&k, "fs_setattr", at);
 	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", s->revision);
 	k.request.if_match = s->revision ? etag : NULL;
 	if (s->set & REMOTE_SET_PERM)
 		call_perm(&k, s->perm);
 	if (s->set & REMOTE_SET_UID)
-		call_u64(&k, "uid", s->uid);
+		remote_target_u64(&k.target, "uid", s->uid);
 	if (s->set & REMOTE_SET_GID)
-		call_u64(&k, "gid", s->gid);
+		remote_target_u64(&k.target, "gid", s->gid);
 	if (s->set & REMOTE_SET_MTIME)
 		call_time(&k, "mtime_ns", s->mtime_ns);
 	if (s->set & REMOTE_SET_ATIME)
 		call_time(&k, "atime_ns", s->atime_ns);
 	if (s->set & REMOTE_SET_SIZE)
-		call_u64(&k, "size", s->size);
+		remote_target_u64(&k.target, "size", s->size);
 	return call_for_attr(r, c, &k, out);
 }
 
@@ -298,15 +278,15 @@ int remote_write(struct remote *r, struct caller *c, const struct remote_at *at,
 	static const char *const modes[] = {"replace", "append", "at"};
 	struct remote_call k;
 
-	call_init(&k, "POST", "fs/write", at);
+	call_init(&k, "fs_write", at);
 	call_body(&k, w->body);
-	call_text(&k, "mode", modes[w->mode]);
+	remote_target_text(&k.target, "mode", modes[w->mode]);
 	if (w->mode == REMOTE_AT)
-		call_u64(&k, "offset", w->offset);
+		remote_target_u64(&k.target, "offset", w->offset);
 	if (w->creates) {
-		call_u64(&k, "excl", 1);
+		remote_target_u64(&k.target, "excl", 1);
 		call_perm(&k, w->perm);
-		call_option(&k, "ino_seed", w->ino_seed);
+		remote_target_option(&k.target, "ino_seed", w->ino_seed);
 	}
 	return call_for_attr(r, c, &k, out);
 }
@@ -317,20 +297,22 @@ int remote_make(struct remote *r, struct caller *c, const struct remote_at *at,
 	struct remote_call k;
 
 	if (m->kind == TALLY_KIND_DIR) {
-		call_init(&k, "POST", "fs/mkdir", at);
+		call_init(&k, "fs_mkdir", at);
 	} else if (m->kind == TALLY_KIND_SYMLINK) {
-		call_init(&k, "POST", "fs/symlink", at);
-		call_text(&k, "target", m->target);
+		call_init(&k, "fs_symlink", at);
+		remote_target_text(&k.target, "target", m->target);
 	} else if (m->kind != TALLY_KIND_FILE) {
-		call_init(&k, "POST", "fs/mknod", at);
-		call_text(&k, "type", tally_kind_name(m->kind));
+		call_init(&k, "fs_mknod", at);
+		remote_target_text(&k.target, "type", tally_kind_name(m->kind));
 		if (tally_kind_is_device(m->kind))
-			call_u64(&k, "rdev", m->rdev);
+			remote_target_u64(&k.target, "rdev", m->rdev);
 	} else if (at->space && strcmp(at->space, REMOTE_BLOBS) == 0) {
-		call_init(&k, "POST", "blob/commit?size=0", at);
+		call_init(&k, "blob_commit", at);
+		remote_target_u64(&k.target, "size", 0);
 		k.request.if_none_match = "*";
 	} else {
-		call_init(&k, "POST", "fs/write?excl=1", at);
+		call_init(&k, "fs_write", at);
+		remote_target_u64(&k.target, "excl", 1);
 	}
 	if (m->kind == TALLY_KIND_FILE)
 		call_body(&k, tally_bytes(NULL, 0));
@@ -344,7 +326,7 @@ int remote_remove(struct remote *r, struct caller *c,
 {
 	struct remote_call k;
 
-	call_init(&k, "POST", is_dir ? "fs/rmdir" : "fs/unlink", at);
+	call_init(&k, is_dir ? "fs_rmdir" : "fs_unlink", at);
 	return call_for_any_attr(r, c, &k, out);
 }
 
@@ -354,7 +336,7 @@ int remote_link(struct remote *r, struct caller *c,
 {
 	struct remote_call k;
 
-	call_init_pair(&k, "fs/link", from, to);
+	call_init_pair(&k, "fs_link", from, to);
 	return call_for_attr(r, c, &k, out);
 }
 
@@ -364,10 +346,12 @@ int remote_rename(struct remote *r, struct caller *c,
 {
 	struct remote_call k;
 
-	call_init_pair(&k, "fs/rename", from, to);
-	call_option(&k, "from_parent", from->parent);
-	call_option(&k, "noreplace", (flags & RENAME_NOREPLACE) != 0);
-	call_option(&k, "exchange", (flags & RENAME_EXCHANGE) != 0);
+	call_init_pair(&k, "fs_rename", from, to);
+	remote_target_option(&k.target, "from_parent", from->parent);
+	remote_target_option(
+	    &k.target, "noreplace", (flags & RENAME_NOREPLACE) != 0);
+	remote_target_option(
+	    &k.target, "exchange", (flags & RENAME_EXCHANGE) != 0);
 	return call_for_any_attr(r, c, &k, out);
 }
 
@@ -376,9 +360,9 @@ int remote_getxattr(struct remote *r, struct caller *c,
 {
 	struct remote_call k;
 
-	call_init(&k, "GET", "fs/xattr", at);
+	call_init(&k, "fs_xattr_get", at);
 	if (name)
-		call_text(&k, "name", name);
+		remote_target_text(&k.target, "name", name);
 	return call_for_bytes(r, c, &k, out);
 }
 
@@ -387,12 +371,14 @@ int remote_setxattr(struct remote *r, struct caller *c,
 {
 	struct remote_call k;
 
-	call_init(&k, x->removes ? "DELETE" : "POST", "fs/xattr", at);
-	call_text(&k, "name", x->name);
+	call_init(&k, x->removes ? "fs_xattr_delete" : "fs_xattr_set", at);
+	remote_target_text(&k.target, "name", x->name);
 	if (!x->removes)
 		call_body(&k, x->value);
-	call_option(&k, "create", (x->flags & XATTR_CREATE) != 0);
-	call_option(&k, "replace", (x->flags & XATTR_REPLACE) != 0);
+	remote_target_option(
+	    &k.target, "create", (x->flags & XATTR_CREATE) != 0);
+	remote_target_option(
+	    &k.target, "replace", (x->flags & XATTR_REPLACE) != 0);
 	return call_fini(&k, call_run(r, c, &k));
 }
 
@@ -403,10 +389,10 @@ int remote_topic(struct remote *r, struct caller *c, const struct remote_at *at,
 	struct remote_call k;
 	int err;
 
-	call_init(&k, "GET", "fs/topic", NULL);
-	call_text(&k, "path", at->path);
-	call_u64(&k, "offset", t->from);
-	call_u64(&k, "size", t->len);
+	call_init(&k, "fs_topic", NULL);
+	remote_target_text(&k.target, "path", at->path);
+	remote_target_u64(&k.target, "offset", t->from);
+	remote_target_u64(&k.target, "size", t->len);
 	err = call_run(r, c, &k);
 	if (!err)
 		err = call_take_attr(c, &k, &t->attr);
@@ -430,12 +416,12 @@ int remote_publish(struct remote *r, struct caller *c, const char *topic,
 {
 	struct remote_call k;
 
-	call_init(&k, "POST", "events", NULL);
+	call_init(&k, "publish", NULL);
 	call_body(&k, lines);
-	call_text(&k, "topic", topic);
+	remote_target_text(&k.target, "topic", topic);
 	call_perm(&k, perm);
-	call_option(&k, "create", lines.len == 0);
-	call_option(&k, "excl", excl);
+	remote_target_option(&k.target, "create", lines.len == 0);
+	remote_target_option(&k.target, "excl", excl);
 	return call_fini(&k, call_run(r, c, &k));
 }
 
@@ -447,7 +433,7 @@ int remote_chunk_put(struct remote *r, struct caller *c,
 	cJSON *json;
 	int err;
 
-	call_init(&k, "POST", "blob/chunk", NULL);
+	call_init(&k, "blob_chunk_set", NULL);
 	call_body(&k, data);
 	k.request.deadline_ms = CHUNK_DEADLINE_MS;
 	err = call_for_json(r, c, &k, &json);
@@ -473,8 +459,8 @@ int remote_chunk_get(struct remote *r, struct caller *c,
 	int err;
 
 	blob_hex(hash, hex);
-	call_init(&k, "GET", "blob/chunk", NULL);
-	call_text(&k, "hash", hex);
+	call_init(&k, "blob_chunk_get", NULL);
+	remote_target_text(&k.target, "hash", hex);
 	k.request.deadline_ms = CHUNK_DEADLINE_MS;
 	out->limit = k.response.body.limit;
 	k.response.body = *out;
@@ -498,7 +484,7 @@ int remote_chunks_retain(
 {
 	struct remote_call k;
 
-	call_init(&k, "POST", "blob/retain", NULL);
+	call_init(&k, "blob_retain", NULL);
 	call_chunks(&k, list);
 	return call_fini(&k, chunk_error(call_run(r, c, &k)));
 }
@@ -511,14 +497,14 @@ int remote_commit(struct remote *r, struct caller *c,
 	char etag[24];
 	int err;
 
-	call_init(&k, "POST", "blob/commit", at);
-	call_u64(&k, "size", m->list.size);
+	call_init(&k, "blob_commit", at);
+	remote_target_u64(&k.target, "size", m->list.size);
 	call_chunks(&k, &m->list);
 	if (m->content.len) {
-		call_u64(&k, "is_inline", 1);
+		remote_target_u64(&k.target, "is_inline", 1);
 		call_body(&k, m->content);
 	}
-	call_option(&k, "in_place", m->in_place);
+	remote_target_option(&k.target, "in_place", m->in_place);
 	(void)snprintf(etag, sizeof(etag), "\"%" PRIu64 "\"", m->revision);
 	k.request.if_match = m->revision ? etag : NULL;
 	k.request.idempotency = m->id;
@@ -539,7 +525,7 @@ int remote_blob_space(
 	cJSON *json;
 	int err;
 
-	call_init(&k, "GET", "limits", NULL);
+	call_init(&k, "limits", NULL);
 	err = call_for_json(r, c, &k, &json);
 	used =
 	    json_get_u64(cJSON_GetObjectItem(json, "usage"), "bytes_on_disk");
@@ -563,7 +549,7 @@ int remote_check_writer(struct remote *r, struct caller *c)
 	if (remote_had_role(r, c->uid, REMOTE_WRITER))
 		return 0;
 	user.identity = CALLER_USER;
-	call_init(&k, "GET", "ping", NULL);
+	call_init(&k, "ping", NULL);
 	err = call_for_json(r, &user, &k, &json);
 	c->msg = user.msg;
 	role = json_get_str(json, "entity");

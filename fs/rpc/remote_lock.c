@@ -5,62 +5,50 @@
 #include "fs/rpc/remote_priv.h"
 
 #include <cjson/cJSON.h>
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/json_reader.h"
-#include "base/json_writer.h"
+#include "fs/rpc/target.h"
 
-enum { LOCK_TARGET_MAX = 2048, LOCK_BODY_MAX = 1024, LOCK_GRACE_MS = 2000 };
-
-static void lock_add(struct tally_buf *t, const char *name, uint64_t v)
-{
-	char text[24];
-
-	if (!v)
-		return;
-	(void)snprintf(text, sizeof(text), "%" PRIu64, v);
-	tally_target_add(t, name, tally_bytes_str(text));
-}
+enum { LOCK_GRACE_MS = 2000 };
 
 /* With by_path, the daemon resolves the inode to its path, which it needs to
  * check an API key's prefix. Without, an unlinked file can be named too. */
-static void lock_target(
-    struct tally_buf *t, const struct remote_lock *l, bool by_path)
+static void lock_target(struct remote_target *t, const char *op_name,
+    const struct remote_lock *l, bool by_path)
 {
-	tally_buf_init(t, LOCK_TARGET_MAX);
-	tally_buf_str(t, "/db/api/v1/fs/lock");
-	lock_add(t, "session", l->session);
-	lock_add(t, "ino", l->ino);
-	lock_add(t, "at", by_path ? l->ino : 0);
+	remote_target_init(t, op_name, NULL);
+	remote_target_option(t, "session", l->session);
+	remote_target_option(t, "ino", l->ino);
+	remote_target_option(t, "at", by_path ? l->ino : 0);
 	if (by_path && l->space)
-		tally_target_add(t, "space", tally_bytes_str(l->space));
-	lock_add(t, "owner", l->owner);
-	lock_add(t, "posix", l->kind == LOCK_POSIX);
-	lock_add(t, "shared", l->shared);
+		remote_target_text(t, "space", l->space);
+	remote_target_option(t, "owner", l->owner);
+	remote_target_option(t, "posix", l->kind == LOCK_POSIX);
+	remote_target_option(t, "shared", l->shared);
 	if (l->kind == LOCK_POSIX) {
-		lock_add(t, "start", l->start);
-		lock_add(t, "end", l->end);
-		if (!l->end) /* omitting it would mean the whole file */
-			tally_target_add(t, "end", tally_bytes_str("0"));
+		remote_target_option(t, "start", l->start);
+		/* Omitting a 0 would mean the whole file. */
+		remote_target_u64(t, "end", l->end);
 	}
-	lock_add(t, "wait", l->wait);
-	lock_add(t, "reclaim", l->reclaim);
-	lock_add(t, "pid", l->pid);
-	tally_buf_u8(t, 0);
+	remote_target_option(t, "wait", l->wait);
+	remote_target_option(t, "reclaim", l->reclaim);
+	remote_target_option(t, "pid", l->pid);
 }
 
-/* Send a request. On success, the caller deletes the JSON object *out. */
-static int lock_run(
-    struct remote *r, struct caller *c, struct tally_request *call, cJSON **out)
+/* Send a request, and finalize t. On success, the caller deletes the JSON
+ * object *out. */
+static int lock_run(struct remote *r, struct caller *c, struct remote_target *t,
+    struct tally_request *call, cJSON **out)
 {
 	struct tally_response a;
 	cJSON *json = NULL;
 	int err;
 
 	remote_answer_init(&a);
+	remote_target_apply(t, call);
 	err = remote_run(r, c, call, &a);
+	remote_target_fini(t);
 	if (!err) {
 		json = json_parse(&a.body);
 		if (!cJSON_IsObject(json))
@@ -82,55 +70,40 @@ static int lock_session_error(int err)
 	return err == TALLY_ENOTENANT ? TALLY_ESESSION : err;
 }
 
-static int lock_post(struct remote *r, struct caller *c, const char *target,
-    struct json_writer *body, unsigned deadline_ms, cJSON **out)
-{
-	struct tally_request call = {
-	    .method = "POST", .target = target, .deadline_ms = deadline_ms};
-
-	if (json_finish(body))
-		return TALLY_EINVAL;
-	call.body = tally_buf_bytes(body->buf);
-	return lock_run(r, c, &call, out);
-}
-
 int remote_session_open(struct remote *r, struct caller *c, unsigned lease_s,
     const char *name, uint64_t *out)
 {
-	struct tally_buf body = tally_buf(LOCK_BODY_MAX);
-	struct json_writer w;
+	struct tally_request call = {0};
+	struct remote_target t;
 	cJSON *json = NULL;
 	int err;
 
-	json_begin(&w, &body);
-	json_u64(&w, "ttl", lease_s);
-	json_bytes(&w, "name", tally_bytes_str(name));
-	err = lock_post(r, c, "/db/api/v1/lock/open", &w, 0, &json);
+	remote_target_init(&t, "lock_open", NULL);
+	remote_target_u64(&t, "ttl", lease_s);
+	remote_target_text(&t, "name", name);
+	err = lock_run(r, c, &t, &call, &json);
 	if (!err) {
 		*out = json_get_u64(json, "session");
 		err = *out ? 0 : TALLY_EIO;
 	}
 	cJSON_Delete(json);
-	tally_buf_fini(&body);
 	return err;
 }
 
 static int lock_session_call(struct remote *r, struct caller *c,
-    const char *target, uint64_t session, uint64_t changes,
+    const char *op_name, uint64_t session, uint64_t changes,
     unsigned deadline_ms)
 {
-	struct tally_buf body = tally_buf(LOCK_BODY_MAX);
-	struct json_writer w;
+	struct tally_request call = {.deadline_ms = deadline_ms};
+	struct remote_target t;
 	cJSON *json = NULL;
 	int err;
 
-	json_begin(&w, &body);
-	json_u64_str(&w, "session", session);
-	if (changes)
-		json_u64_str(&w, "changes", changes);
-	err = lock_post(r, c, target, &w, deadline_ms, &json);
+	remote_target_init(&t, op_name, NULL);
+	remote_target_u64(&t, "session", session);
+	remote_target_option(&t, "changes", changes);
+	err = lock_run(r, c, &t, &call, &json);
 	cJSON_Delete(json);
-	tally_buf_fini(&body);
 	return lock_session_error(err);
 }
 
@@ -138,33 +111,30 @@ int remote_session_renew(struct remote *r, struct caller *c, uint64_t session,
     uint64_t changes, unsigned deadline_ms)
 {
 	return lock_session_call(
-	    r, c, "/db/api/v1/lock/renew", session, changes, deadline_ms);
+	    r, c, "lock_renew", session, changes, deadline_ms);
 }
 
 int remote_session_close(
     struct remote *r, struct caller *c, uint64_t session, unsigned deadline_ms)
 {
-	return lock_session_call(
-	    r, c, "/db/api/v1/lock/release", session, 0, deadline_ms);
+	return lock_session_call(r, c, "lock_release", session, 0, deadline_ms);
 }
 
 static int lock_send(struct remote *r, struct caller *c,
     const struct remote_lock *l, bool is_unlock, bool *out_granted)
 {
-	struct tally_request call = {.method = is_unlock ? "DELETE" : "POST",
-	    .idempotency = l->idempotency,
-	    .deadline_ms = l->deadline_ms};
-	struct tally_buf t;
+	struct tally_request call = {
+	    .idempotency = l->idempotency, .deadline_ms = l->deadline_ms};
+	struct remote_target t;
 	cJSON *json = NULL;
 	int err;
 
-	lock_target(&t, l, !is_unlock && remote_has_key(r));
-	call.target = (const char *)t.p;
-	err = lock_run(r, c, &call, &json);
+	lock_target(&t, is_unlock ? "fs_unlock" : "fs_lock", l,
+	    !is_unlock && remote_has_key(r));
+	err = lock_run(r, c, &t, &call, &json);
 	if (!err && !is_unlock)
 		*out_granted = json_get_u64(json, "fence") != 0;
 	cJSON_Delete(json);
-	tally_buf_fini(&t);
 	return lock_session_error(err);
 }
 
@@ -196,15 +166,14 @@ static void lock_entry(const cJSON *o, struct lock_entry *out)
 int remote_lock_test(struct remote *r, struct caller *c,
     const struct remote_lock *l, struct lock_entry *out)
 {
-	struct tally_request call = {.method = "GET", .is_read = true};
+	struct tally_request call = {.is_read = true};
 	const cJSON *first;
-	struct tally_buf t;
+	struct remote_target t;
 	cJSON *json = NULL;
 	int err;
 
-	lock_target(&t, l, remote_has_key(r));
-	call.target = (const char *)t.p;
-	err = lock_run(r, c, &call, &json);
+	lock_target(&t, "fs_lock_test", l, remote_has_key(r));
+	err = lock_run(r, c, &t, &call, &json);
 	if (!err) {
 		first = cJSON_GetArrayItem(
 		    cJSON_GetObjectItemCaseSensitive(json, "locks"), 0);
@@ -214,26 +183,23 @@ int remote_lock_test(struct remote *r, struct caller *c,
 			err = TALLY_ENOTFOUND;
 	}
 	cJSON_Delete(json);
-	tally_buf_fini(&t);
 	return err;
 }
 
 int remote_lock_poll(struct remote *r, struct caller *c, struct remote_poll *p)
 {
-	struct tally_request call = {.method = "GET",
-	    .is_read = true,
-	    .deadline_ms = p->timeout_ms + LOCK_GRACE_MS};
+	struct tally_request call = {
+	    .is_read = true, .deadline_ms = p->timeout_ms + LOCK_GRACE_MS};
 	cJSON *json = NULL;
 	const cJSON *i;
-	char target[160];
+	struct remote_target t;
 	int err;
 
-	(void)snprintf(target, sizeof(target),
-	    "/db/api/v1/lock/wait?session=%" PRIu64 "&seen=%" PRIu64
-	    "&timeout_ms=%u",
-	    p->session, p->seen, p->timeout_ms);
-	call.target = target;
-	err = lock_run(r, c, &call, &json);
+	remote_target_init(&t, "lock_wait", NULL);
+	remote_target_u64(&t, "session", p->session);
+	remote_target_u64(&t, "seen", p->seen);
+	remote_target_u64(&t, "timeout_ms", p->timeout_ms);
+	err = lock_run(r, c, &t, &call, &json);
 	if (err)
 		return lock_session_error(err);
 	p->seen = json_get_u64(json, "seen");

@@ -16,6 +16,7 @@
 #include "fs/util/tree.h"
 #include "fs/virtual/virtual.h"
 #include "wire/api/log_page.h"
+#include "fs/rpc/target.h"
 
 enum {
 	READ_MAX = 1 << 20, /* the daemon's limit */
@@ -69,21 +70,22 @@ static void free_view(struct inode *n)
 static int fetch(struct fs *fs, struct caller *c, const struct inode *n,
     uint64_t from, size_t len, struct log_page *page, struct tally_buf *out)
 {
-	char target[128];
-	struct tally_request request = {
-	    .method = "GET", .target = target, .is_read = true, .raw = true};
+	struct remote_target target;
+	struct tally_request request = {.is_read = true, .raw = true};
 	struct tally_bytes text;
 	struct tally_buf body = tally_buf(2 * READ_MAX);
 	int err;
 
-	(void)snprintf(target, sizeof(target),
-	    "/db/api/v1/logs/%s?from=%" PRIu64 "&size=%zu", tree_name(n->row),
-	    from, len);
+	remote_target_init(&target, "logs", tree_name(n->row));
+	remote_target_u64(&target, "from", from);
+	remote_target_u64(&target, "size", len);
+	remote_target_apply(&target, &request);
 	err = remote_send(fs->remote, c, &request, &body);
 	text = tally_buf_bytes(&body);
 	if (!err && (!log_page_take(&text, page) || text.len > len))
 		err = tally_fail(&c->msg, TALLY_EIO,
-		    "the response from %s is malformed", target);
+		    "the response from %s is malformed", request.target);
+	remote_target_fini(&target);
 	if (!err && out) {
 		tally_buf_put(out, text.p, text.len);
 		err = out->err;

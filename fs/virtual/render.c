@@ -21,6 +21,7 @@
 #include "fs/util/tree.h"
 #include "wire/api/op.h"
 #include "wire/path.h"
+#include "fs/rpc/target.h"
 
 enum { RENDER_MAX = 64 << 20, RENDER_DOC_MS = 200 };
 
@@ -35,8 +36,8 @@ struct render {
 	} docs[RENDER_DOCS];
 };
 
-static const char *const render_routes[RENDER_DOCS] = {
-    "/cluster", "/db/api/v1/backups", "/status", "/db/api/v1/admin/api/list"};
+static const char *const render_ops[RENDER_DOCS] = {
+    "cluster", "backup_list", "status", "key_list"};
 
 struct render *render_new(void)
 {
@@ -122,7 +123,8 @@ int render_doc(
 	int err = 0;
 
 	if (!render_cached(fs, c, which, &body)) {
-		err = render_fetch(fs, c, render_routes[which], &body);
+		err =
+		    render_fetch(fs, c, remote_route(render_ops[which]), &body);
 		if (!err)
 			render_cache(fs, c, which, &body, epoch);
 	}
@@ -131,7 +133,7 @@ int render_doc(
 	if (!err && !root)
 		err = tally_fail(&c->msg, TALLY_EIO,
 		    "the response from %s is not valid JSON",
-		    render_routes[which]);
+		    remote_route(render_ops[which]));
 	tally_buf_fini(&body);
 	if (!err)
 		*out = root;
@@ -428,13 +430,16 @@ static int render_backup_fetch(struct fs *fs, struct caller *c, struct inode *n,
     unsigned deadline_ms, struct tally_buf *out)
 {
 	struct inode *dir = inode_parent(fs->inodes, n);
-	char *target =
-	    tally_format("/db/api/v1/backups/%s/%s", dir->name, n->row->arg);
-	const struct remote_ask ask = {
-	    .target = target, .deadline_ms = deadline_ms};
-	const int err = remote_get(fs->remote, c, &ask, out);
+	struct remote_ask ask = {.deadline_ms = deadline_ms};
+	struct remote_target target;
+	int err;
 
-	free(target);
+	/* The other files of a backup have routes below this one. */
+	remote_target_init(&target, "backup_show", dir->name);
+	tally_buf_printf(&target.text, "/%s", n->row->arg);
+	ask.target = remote_target_finish(&target);
+	err = remote_get(fs->remote, c, &ask, out);
+	remote_target_fini(&target);
 	inode_put(fs->inodes, dir);
 	return err;
 }

@@ -18,6 +18,7 @@
 #include "fs/util/tree.h"
 #include "fs/virtual/past.h"
 #include "fs/virtual/render.h"
+#include "fs/rpc/target.h"
 
 enum { HIDDEN_MS = 60000, HIDDEN_MAX = 1024 };
 enum { CHECKSUM_SIZE = 64 + sizeof("  data\n") - 1 };
@@ -301,15 +302,16 @@ static int virtual_list(
 
 static int delete_backup(struct fs *fs, struct caller *c, const char *id)
 {
-	char *target = tally_format("/db/api/v1/backups/%s", id);
+	struct tally_request request = {0};
+	struct remote_target target;
 	struct tally_buf response = tally_buf(REMOTE_ANSWER_MAX);
 	int err;
 
-	err = remote_send(fs->remote, c,
-	    &(struct tally_request){.method = "DELETE", .target = target},
-	    &response);
+	remote_target_init(&target, "backup_delete", id);
+	remote_target_apply(&target, &request);
+	err = remote_send(fs->remote, c, &request, &response);
 	tally_buf_fini(&response);
-	free(target);
+	remote_target_fini(&target);
 	return err;
 }
 
@@ -443,16 +445,18 @@ static int archive_getattr(
 static int read_range(struct fs *fs, struct caller *c, const struct inode *n,
     uint64_t offset, size_t len, struct tally_buf *out)
 {
-	char *target =
-	    tally_format("/db/api/v1/backups/%s/data", n->parent->name);
+	struct remote_target target;
 	char range[64];
 	int err;
 
 	(void)snprintf(range, sizeof(range), "bytes=%" PRIu64 "-%" PRIu64,
 	    offset, offset + len - 1);
+	remote_target_init(&target, "backup_data", n->parent->name);
 	err = remote_get(fs->remote, c,
-	    &(struct remote_ask){.target = target, .range = range}, out);
-	free(target);
+	    &(struct remote_ask){
+		.target = remote_target_finish(&target), .range = range},
+	    out);
+	remote_target_fini(&target);
 	if (err != TALLY_ERANGE)
 		return err;
 	tally_buf_reset(out); /* past the end */

@@ -20,6 +20,7 @@
 #include "fs/supervisor/supervisor.h"
 #include "fs/virtual/virtual.h"
 #include "wire/api/resume.h"
+#include "fs/rpc/target.h"
 
 enum {
 	WATCHES_PER_USER = 64,
@@ -243,19 +244,18 @@ static bool on_is_over(void *arg)
 
 static int follow(struct watch *w, struct caller *c)
 {
-	struct tally_buf target = tally_buf(SIZE_MAX);
+	struct remote_target target;
 	int err;
 
-	tally_buf_printf(&target, "/db/api/v1/watch?progress=%d&from=%" PRIu64,
-	    PROGRESS_MS, w->revision);
-	tally_target_add(&target, "prefix", tally_buf_bytes(&w->prefix));
-	tally_buf_u8(&target, 0);
+	remote_target_init(&target, "watch", NULL);
+	remote_target_u64(&target, "progress", PROGRESS_MS);
+	remote_target_u64(&target, "from", w->revision);
+	remote_target_bytes(&target, "prefix", tally_buf_bytes(&w->prefix));
 	tally_buf_reset(&w->line);
 	tally_resume_begin(&w->resume, w->revision);
-	err = target.err ? target.err
-			 : remote_stream(w->ws->fs->remote, c,
-			       (const char *)target.p, QUIET_MS, on_part, w);
-	tally_buf_fini(&target);
+	err = remote_stream(w->ws->fs->remote, c, remote_target_finish(&target),
+	    QUIET_MS, on_part, w);
+	remote_target_fini(&target);
 	return err;
 }
 
@@ -482,7 +482,7 @@ static int watch_open(struct fs *fs, struct caller *c, struct handle *h)
 	/* Learn the current revision. */
 	tally_buf_init(&body, EVENT_MAX);
 	err = remote_get(fs->remote, c,
-	    &(struct remote_ask){.target = "/db/api/v1/ping"}, &body);
+	    &(struct remote_ask){.target = remote_route("ping")}, &body);
 	tally_buf_fini(&body);
 	h->ops = &ops;
 	if (err)

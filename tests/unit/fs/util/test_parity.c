@@ -150,6 +150,32 @@ static bool has_file(const struct op *op)
 	return false;
 }
 
+START_TEST(the_routes_of_status_files_are_in_the_operation_table)
+{
+	const struct tree_row *row;
+	struct op_capture unused;
+
+	for (unsigned i = 1; (row = tree_numbered(i)); i++) {
+		struct tally_bytes query;
+		const struct op *op;
+
+		if (row->kind == TREE_CTL || !row->route)
+			continue;
+		query = tally_bytes_str(row->route);
+		op = op_route(tally_bytes_cut(&query, '?'), OP_GET, &unused);
+		ck_assert_msg(op, "%s", row->route);
+		while (query.len) {
+			struct tally_bytes argument =
+			    tally_bytes_cut(&query, '&');
+
+			ck_assert_msg(op_arg_find(op->schema(),
+					  tally_bytes_cut(&argument, '=')),
+			    "%s", row->route);
+		}
+	}
+}
+END_TEST
+
 static bool is_path(const char *path)
 {
 	const struct tree_row *row;
