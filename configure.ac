@@ -15,7 +15,7 @@ AC_PROG_SED
 PKG_PROG_PKG_CONFIG([0.29])
 AC_ARG_VAR([CHARTJS], [the file chart.min.js of Chart.js 3, which tallyd embeds])
 AC_ARG_ENABLE([server], [AS_HELP_STRING([--disable-server],
-  [build only the clients, without libraft, LMDB and Chart.js])], [], [enable_server=yes])
+  [build only the clients, without libraft and Chart.js])], [], [enable_server=yes])
 AM_CONDITIONAL([ENABLE_SERVER], [test "x$enable_server" != xno])
 AS_IF([test "x$enable_server" != xno], [
   PKG_CHECK_MODULES([UV], [libuv >= 1.44])
@@ -36,7 +36,6 @@ With --disable-server, the clients are built without it.])])
     [AC_MSG_ERROR([cannot link the static library libraft.a; see config.log.
 On Debian, run contrib/setup. Elsewhere, build libraft with --enable-static.])])
   LIBS=$tally_save_LIBS
-  PKG_CHECK_MODULES([LMDB], [lmdb >= 0.9.24])
   PKG_CHECK_MODULES([YAML], [yaml-0.1])
   dnl wslay has no pkg-config file.
   AC_CHECK_HEADER([wslay/wslay.h], [], [AC_MSG_ERROR([wslay is missing (libwslay-dev)])])
@@ -44,7 +43,8 @@ On Debian, run contrib/setup. Elsewhere, build libraft with --enable-static.])])
   : "${CHARTJS:=/usr/share/javascript/chart.js/chart.min.js}"
   AS_IF([test ! -r "$CHARTJS"],
     [AC_MSG_ERROR([$CHARTJS is missing; install libjs-chart.js or set CHARTJS])])],
-  [LMDB_CFLAGS='-DCLIENTS_ONLY -I$(top_srcdir)/src/store/absent'])
+  [AC_DEFINE([CLIENTS_ONLY], [1], [Define to build without libraft.])])
+PKG_CHECK_MODULES([LMDB], [lmdb >= 0.9.24])
 PKG_CHECK_MODULES([XXHASH], [libxxhash >= 0.8])
 PKG_CHECK_MODULES([CJSON], [libcjson >= 1.7])
 PKG_CHECK_MODULES([SODIUM], [libsodium >= 1.0.18])

@@ -234,7 +234,6 @@ libcore_a_SOURCES = \
 	src/repo/tar/tar_store.c \
 	src/repo/tar/ustar.c \
 	src/repo/tar/ustar.h \
-	src/store/absent/lmdb.h \
 	src/store/chunk_index.c \
 	src/store/chunk_index.h \
 	src/store/journal.c \

@@ -451,7 +451,7 @@ static int cli_run_command(struct cli *c)
 #ifdef CLIENTS_ONLY
 	if (c->given[CLI_DATA_DIR])
 		return cli_fail(c, NULL, TALLY_ENOTSUP,
-		    "--data-dir needs LMDB and libraft, which this build lacks "
+		    "--data-dir needs libraft, which this build lacks "
 		    "(--disable-server); use the program that comes with "
 		    "tallyd");
 #endif

@@ -408,11 +408,6 @@ static int store_attach(struct store *s, struct tally_errmsg *msg)
 	struct store_info info;
 	int err = store_verify(s->path, false, &info, msg);
 
-#ifdef CLIENTS_ONLY
-	return tally_fail(msg, TALLY_ENOTSUP,
-	    "this needs LMDB, but tally was built with --disable-server; run "
-	    "the command on a node, or with the tally of the binary tarball");
-#endif
 	if (err && (err != TALLY_ENOTFOUND || !s->opts.create))
 		return err;
 	store_swap_clean(s->dir, STORE_NEW_DIR);

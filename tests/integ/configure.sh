@@ -25,9 +25,3 @@ for version in 0.15.0 0.21.9 0.22.2 1.0.0; do
 	expect_status 1 "$top_srcdir/contrib/setup" --check
 	expect_err 'libraft-dev .* 0.22.1'
 done
-
-# The stand-in for LMDB declares all that the store uses. tests/portable/clients.sh
-# does the whole build.
-$CC -fsyntax-only -Werror=implicit-function-declaration -DCLIENTS_ONLY -I"$top_builddir" \
-	-I"$top_srcdir/src" -I"$top_srcdir/src/store/absent" "$top_srcdir"/src/store/*.c ||
-	fail "add what is missing to src/store/absent/lmdb.h"

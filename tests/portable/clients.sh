@@ -8,8 +8,8 @@ require dpkg
 cd "$work"
 
 copy_host
-inside dpkg --remove --force-depends libjs-chart.js lib{raft,lmdb,uv1,lz4,yaml,wslay}-dev \
-	liblmdb0 libuv1 libwslay1 >/dev/null 2>&1
+inside dpkg --remove --force-depends libjs-chart.js lib{raft,uv1,lz4,yaml,wslay}-dev \
+	libuv1 libwslay1 >/dev/null 2>&1
 expect_status 1 inside "$top_srcdir/contrib/setup" --check
 inside "$top_srcdir/contrib/setup" --check --clients
 mkdir build
@@ -37,15 +37,16 @@ prints one client get site/conf
 expect_status 0 client backup list --from "$work/backups"
 expect_match first
 
-# Nothing is touched by the commands that need the missing libraries.
 client set site/conf three
-refused 1 'needs LMDB.*--disable-server' client restore --from "$work/backups" --yes
-prints three client get site/conf
+client restore first --from "$work/backups" --yes
+prints one client get site/conf
+
+# Nothing is touched by the commands that need the missing library.
 stop_daemon
 cp -a node/data before
 for command in doctor log-info 'recover --yes' "restore --from $work/backups"; do
 	# shellcheck disable=SC2086 # a command with options
 	not client $command -D "$work/node/data" 2>"$work/err"
-	expect_err 'needs LMDB and libraft.*--disable-server'
+	expect_err 'needs libraft.*--disable-server'
 done
 diff -r before node/data
