@@ -271,6 +271,7 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {every_operation_has_a_route_that_leads_to_it,
+	    the_routes_of_status_files_are_in_the_operation_table,
 	    every_operation_is_available_in_the_cli,
 	    every_operation_is_available_in_the_mount};
 
