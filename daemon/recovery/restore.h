@@ -34,8 +34,9 @@ struct restore_order {
 	bool accepts_namesakes; /* different tenants of the source's names */
 	bool is_dry_run;
 	struct cmd_caller caller;
-	struct tally_bytes idem; /* idempotency key; may be empty */
-	struct tally_buf *out;   /* receives the JSON result */
+	struct tally_bytes idem;         /* idempotency key; may be empty */
+	struct tally_buf *out;           /* receives the JSON result */
+	struct tally_errmsg *incomplete; /* see undo_explain_incomplete */
 	/* revision is that of the restore, or 0 if nothing has changed. */
 	void (*on_done)(struct restore_order *o, int err, uint64_t revision,
 	    const char *reason);

@@ -452,6 +452,9 @@ static void report(struct restore_job *j, struct tally_buf *out)
 	undo_preview_put(
 	    &j->preview, j->run->revision, j->order->saved, j->msg->text, &w);
 	(void)json_finish_line(&w);
+	undo_explain_incomplete(j->preview.cmd, &j->preview.summary,
+	    j->run->revision, j->order->saved, j->facts.lost_chunks,
+	    j->order->incomplete);
 }
 
 /* Complete the message, which must say whether anything has changed. */

@@ -312,38 +312,64 @@ static const char *path_separator(struct tally_bytes path)
 		   : " ";
 }
 
-static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
-    uint64_t revision, const char *saved, struct json_writer *out)
+static void format_undo(const struct cmd *cmd, const struct undo_summary *s,
+    uint64_t revision, const char *saved, struct tally_buf *text)
 {
 	const bool is_partial = cmd->undo.omits_keys || cmd->undo.omits_blobs;
-	struct tally_buf text = tally_buf(8 * TALLY_PATH_MAX);
 
 	if (s->n[UNDO_F_IS_RECORDED])
-		tally_buf_printf(&text, "tally revert %" PRIu64 "%s", revision,
+		tally_buf_printf(text, "tally revert %" PRIu64 "%s", revision,
 		    !cmd->tenant.len && s->n[UNDO_F_OTHER_TENANTS]
 			? " --all-tenants"
 			: "");
 	else if (saved)
-		tally_buf_printf(&text,
+		tally_buf_printf(text,
 		    "tally restore %s --saved \"$(tally backup "
 		    "create)\"",
 		    saved);
-	if (text.len && cmd->tenant.len &&
+	if (text->len && cmd->tenant.len &&
 	    !(s->n[UNDO_F_IS_RECORDED] && tally_tenant_is_default(cmd->tenant)))
-		tally_buf_printf(&text, " -t %.*s", (int)cmd->tenant.len,
+		tally_buf_printf(text, " -t %.*s", (int)cmd->tenant.len,
 		    (const char *)cmd->tenant.p);
-	if (text.len && !s->n[UNDO_F_IS_RECORDED] &&
+	if (text->len && !s->n[UNDO_F_IS_RECORDED] &&
 	    (cmd->key.len || is_partial)) {
-		tally_buf_str(&text, !is_partial ? path_separator(cmd->key)
-				     : cmd->undo.omits_keys ? " /blobs/"
-							    : " /keys/");
-		tally_shell_word(&text, cmd->key);
+		tally_buf_str(text, !is_partial ? path_separator(cmd->key)
+				    : cmd->undo.omits_keys ? " /blobs/"
+							   : " /keys/");
+		tally_shell_word(text, cmd->key);
 	}
-	if (text.len) {
-		tally_buf_str(&text, " --yes");
+	if (text->len)
+		tally_buf_str(text, " --yes");
+}
+
+static void put_undo(const struct cmd *cmd, const struct undo_summary *s,
+    uint64_t revision, const char *saved, struct json_writer *out)
+{
+	struct tally_buf text = tally_buf(SIZE_MAX);
+
+	format_undo(cmd, s, revision, saved, &text);
+	if (text.len)
 		json_bytes(out, "undo", tally_buf_bytes(&text));
-	}
 	tally_buf_fini(&text);
+}
+
+void undo_explain_incomplete(const struct cmd *cmd,
+    const struct undo_summary *s, uint64_t revision, const char *saved,
+    uint64_t lost_chunks, struct tally_errmsg *out)
+{
+	struct tally_buf undo = tally_buf(SIZE_MAX);
+
+	if (!lost_chunks)
+		return;
+	if (revision)
+		format_undo(cmd, s, revision, saved, &undo);
+	(void)tally_fail(out, TALLY_ECORRUPT,
+	    "%" PRIu64 " lost blob chunks cannot be restored from this "
+	    "source, but everything else was restored; `tally blob lost` "
+	    "lists the blobs, which an earlier backup may repair%s%.*s",
+	    lost_chunks, undo.len ? "; to undo this: " : "", (int)undo.len,
+	    undo.len ? (const char *)undo.p : "");
+	tally_buf_fini(&undo);
 }
 
 void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,

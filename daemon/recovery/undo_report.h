@@ -40,5 +40,10 @@ int undo_explain_tree(const struct undo_summary *s, struct tally_errmsg *msg);
  */
 void undo_put_result(const struct cmd *cmd, const struct undo_summary *s,
     uint64_t revision, const char *saved, struct json_writer *out);
+/* Describe a restore that has left lost_chunks unreadable, with the command
+ * that undoes it. out is unchanged if there are none. */
+void undo_explain_incomplete(const struct cmd *cmd,
+    const struct undo_summary *s, uint64_t revision, const char *saved,
+    uint64_t lost_chunks, struct tally_errmsg *out);
 
 #endif

@@ -60,6 +60,7 @@ static int stage(struct undo *u)
 	o->caller = u->cmd.caller;
 	o->idem = u->cmd.idem;
 	o->out = &r->out;
+	o->incomplete = &c->undo.incomplete;
 	o->on_done = on_staged;
 	return restore_submit(r->host, o, &r->msg);
 }

@@ -4,7 +4,6 @@
 
 #include "daemon/handlers/history/undo.h"
 
-#include <cjson/cJSON.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
@@ -104,34 +103,14 @@ static void audit_undo(const struct undo *u, int err)
 	audit_event_end(r);
 }
 
-/* A restore that leaves a blob unreadable fails, although the rest is done. */
-static int check_complete(struct request *r)
-{
-	cJSON *json = cJSON_ParseWithLength((const char *)r->out.p, r->out.len);
-	const double lost =
-	    cJSON_GetNumberValue(cJSON_GetObjectItem(json, "lost_chunks"));
-	const char *undo =
-	    cJSON_GetStringValue(cJSON_GetObjectItem(json, "undo"));
-	const int err =
-	    lost > 0
-		? request_fail(r, TALLY_ECORRUPT,
-		      "%.0f lost blob chunks cannot be restored from this "
-		      "source, but everything else was restored; "
-		      "`tally blob lost` lists the blobs, which an earlier "
-		      "backup may repair%s%s",
-		      lost, undo ? "; to undo this: " : "", undo ? undo : "")
-		: 0;
-
-	cJSON_Delete(json);
-	return err;
-}
-
 void undo_finish(struct undo *u, int err)
 {
 	struct request *r = u->request;
 
-	if (!err && !u->is_dry_run)
-		err = check_complete(r);
+	/* A restore that leaves a blob unreadable fails, although the rest is
+	 * done. */
+	if (!err && !u->is_dry_run && *u->incomplete.text)
+		err = request_fail(r, TALLY_ECORRUPT, "%s", u->incomplete.text);
 	if (!u->is_dry_run)
 		audit_undo(u, err);
 	if (u->revision)

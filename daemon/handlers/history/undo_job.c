@@ -815,6 +815,7 @@ static int check_expired(struct run *r)
 static void report(struct run *r, struct tally_buf *out)
 {
 	const struct undo *u = r->undo;
+	const char *saved = *u->saved.manifest.id ? u->saved.manifest.id : NULL;
 	const bool is_revert_preview =
 	    u->is_dry_run && r->cmd->type == CMD_REVERT;
 	struct json_writer w;
@@ -848,10 +849,10 @@ static void report(struct run *r, struct tally_buf *out)
 		put_doubt(r, &w);
 	if (is_revert_preview && !r->refusal && has_command(r->cmd))
 		put_confirmation(r, &w);
-	undo_preview_put(&r->preview, u->revision,
-	    *u->saved.manifest.id ? u->saved.manifest.id : NULL, r->msg->text,
-	    &w);
+	undo_preview_put(&r->preview, u->revision, saved, r->msg->text, &w);
 	(void)json_finish_line(&w);
+	undo_explain_incomplete(r->cmd, &r->preview.summary, u->revision, saved,
+	    r->facts.lost_chunks, &r->undo->incomplete);
 }
 
 /* --- the preview of an apply */
