@@ -288,6 +288,8 @@ libdaemon_a_SOURCES = \
 	daemon/service/startup_policy.h \
 	daemon/service/subscribers.c \
 	daemon/service/subscribers.h \
+	daemon/service/voters.c \
+	daemon/service/voters.h \
 	daemon/snapshot/client.c \
 	daemon/snapshot/server.c \
 	daemon/snapshot/snapshot.c \

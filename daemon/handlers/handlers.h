@@ -35,7 +35,6 @@ extern const struct service stream_service;
 extern const struct service tenant_service;
 extern const struct service undo_service;
 extern const struct service upload_service;
-extern const struct service voters_service;
 
 /* Start j in the backup service and take a reference to r, which j->done must
  * drop. API thread. */

@@ -7,6 +7,7 @@
 #include "daemon/handlers/blob/chunk_grant.h"
 #include "daemon/recovery/backups.h"
 #include "daemon/service/key_use.h"
+#include "daemon/service/voters.h"
 #include "daemon/service/lease_expiry.h"
 #include "daemon/recovery/past.h"
 #include "daemon/recovery/restore.h"
