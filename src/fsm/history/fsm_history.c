@@ -551,10 +551,13 @@ int fsm_history_trim(struct fsm_ctx *c)
 	int64_t work = TRIM_STEP + 2 * (int64_t)c->fsm->meter.history_changes;
 	uint64_t second;
 
-	while (!err && h->has_state && h->state.bytes > limit && work-- > 0 &&
-	       !(err = select_largest(c, &second))) {
-		const uint64_t most = account_bytes(&h->account);
+	while (!err && h->has_state && h->state.bytes > limit && work-- > 0) {
+		uint64_t most;
 
+		err = select_largest(c, &second);
+		if (err)
+			break;
+		most = account_bytes(&h->account);
 		err = free_bytes(c,
 		    slack +
 			MIN(h->state.bytes - limit, most - MIN(most, second)),

@@ -68,10 +68,10 @@ static int64_t deadline_of(int64_t begin_ns)
 static bool is_same_author(
     const struct history_author *a, const struct history_author *b)
 {
-	return a->uid == b->uid && tally_bytes_eq(a->key_id, b->key_id) &&
-	       tally_bytes_eq(a->node, b->node) &&
-	       (!a->name.len || !b->name.len ||
-		   tally_bytes_eq(a->name, b->name));
+	if (a->uid != b->uid || !tally_bytes_eq(a->key_id, b->key_id) ||
+	    !tally_bytes_eq(a->node, b->node))
+		return false;
+	return !a->name.len || !b->name.len || tally_bytes_eq(a->name, b->name);
 }
 
 static struct tally_bytes name_of(struct tally_bytes path)
@@ -134,10 +134,13 @@ static bool is_fill(const struct history_change *c)
 /* Return true if c adds to a file that has just been left incomplete. */
 static bool is_piece(const struct history_change *c)
 {
-	return c->kind == HISTORY_PUT && replaced_by(c) && !stands_alone(c) &&
-	       (c->command == CMD_WRITE_AT || !c->size) &&
-	       is_within(c->before.ctime_ns, c->time_ns,
-		   is_fill(c) ? FILL_MS : WRITE_MS);
+	if (c->kind != HISTORY_PUT || !replaced_by(c) || stands_alone(c))
+		return false;
+	/* Only a write at an offset continues a file that has contents. */
+	if (c->size && c->command != CMD_WRITE_AT)
+		return false;
+	return is_within(
+	    c->before.ctime_ns, c->time_ns, is_fill(c) ? FILL_MS : WRITE_MS);
 }
 
 /* --- saves */
@@ -166,12 +169,14 @@ static int change_from(struct edit_reader *r, const struct history_change *c,
 		return err ? err : TALLY_ENOTFOUND;
 	memcpy(&id, r->ids.p, sizeof(id));
 	err = history_change_get(r->txn, r->scope.tenant, id, out);
-	if (!err &&
-	    (out->space != c->space || !tally_bytes_eq(out->path, path) ||
-		!is_same_author(&out->author, &c->author) || !is_file(out) ||
-		stands_alone(out)))
-		err = TALLY_ENOTFOUND;
-	return err;
+	if (err)
+		return err;
+	/* The search also finds the other namespace, and the paths below. */
+	if (out->space != c->space || !tally_bytes_eq(out->path, path))
+		return TALLY_ENOTFOUND;
+	if (!is_same_author(&out->author, &c->author))
+		return TALLY_ENOTFOUND;
+	return is_file(out) && !stands_alone(out) ? 0 : TALLY_ENOTFOUND;
 }
 
 static struct history_id first_of(uint64_t revision)
@@ -189,16 +194,29 @@ static bool has_revision(const struct history_edit *e, size_t from, uint64_t n)
 	return from < count;
 }
 
+/* Return true if the new file that c renames appears to be a temporary one. */
+static bool renames_temporary(
+    const struct history_change *c, bool replaces_file)
+{
+	const struct tally_bytes from = name_of(c->path);
+	const struct tally_bytes to = name_of(c->other);
+	const size_t dir = tally_path_parent(c->path);
+
+	if (name_matches(c->path, "*tmp*"))
+		return true;
+	/* With any other name, it must be in the directory of its target. */
+	if (dir != tally_path_parent(c->other) ||
+	    memcmp(c->path.p, c->other.p, dir) != 0)
+		return false;
+	/* rsync, for example, derives its name from the target's. */
+	return replaces_file || memmem(from.p, from.len, to.p, to.len);
+}
+
 /* End a save with a rename, if that puts its temporary file in place. The file
  * there may first have been renamed or linked to a backup, as by sed -i.bak. */
 static int add_install(
     struct edit_reader *r, struct save *s, const struct history_change *c)
 {
-	const struct tally_bytes from = name_of(c->path),
-				 to = name_of(c->other);
-	const size_t dir = tally_path_parent(c->path);
-	const bool is_beside = dir == tally_path_parent(c->other) &&
-			       !memcmp(c->path.p, c->other.p, dir);
 	struct history_change target; /* its backup or deletion, if any */
 	int err = change_from(r, c, c->other, s->begin.id, &target);
 	const bool has_backup = !err && (target.kind == HISTORY_MOVE_OUT ||
@@ -212,18 +230,17 @@ static int add_install(
 	    name_matches(c->other, "*~"))
 		return err;
 	old = target.image == HISTORY_ABSENT ? 0 : target.before.revision;
-	if (old <= s->begin.id.revision &&
-	    (name_matches(c->path, "*tmp*") ||
-		(is_beside &&
-		    (old || memmem(from.p, from.len, to.p, to.len))))) {
-		s->replacing = target;
-		s->replaced = old;
-		s->is_piecewise = true;
-		if (has_backup &&
-		    !has_revision(&r->edit, 0, target.id.revision))
-			add_revision(r, target.id.revision);
-		add_revision(r, c->id.revision);
-	}
+	/* The version that it replaces was written after this save began. */
+	if (old > s->begin.id.revision)
+		return 0;
+	if (!renames_temporary(c, old != 0))
+		return 0;
+	s->replacing = target;
+	s->replaced = old;
+	s->is_piecewise = true;
+	if (has_backup && !has_revision(&r->edit, 0, target.id.revision))
+		add_revision(r, target.id.revision);
+	add_revision(r, c->id.revision);
 	return 0;
 }
 
@@ -242,6 +259,16 @@ static bool has_left_contents(
 	       entry_size(&e);
 }
 
+/* Return true if the delete c removes a file that s created only as an aid. */
+static bool deletes_scratch_file(
+    const struct save *s, const struct history_change *c)
+{
+	if (s->begin.image != HISTORY_ABSENT || c->command == CMD_RENAME)
+		return false;
+	/* vim tests a directory with an empty file, and may copy a backup. */
+	return !c->size || name_matches(c->path, "*~");
+}
+
 /* Return true if next, which follows c at its path, completes it. */
 static bool continues(struct edit_reader *r, const struct save *s,
     const struct history_change *c, const struct history_change *next)
@@ -256,11 +283,8 @@ static bool continues(struct edit_reader *r, const struct save *s,
 		return true;
 	if (next->kind == HISTORY_MOVE_OUT)
 		return is_within(c->time_ns, next->time_ns, WRITE_MS);
-	/* vim tests a directory with an empty file, and may copy a backup. */
 	if (next->kind == HISTORY_DELETE)
-		return is_prompt && s->begin.image == HISTORY_ABSENT &&
-		       next->command != CMD_RENAME &&
-		       (!next->size || name_matches(next->path, "*~"));
+		return is_prompt && deletes_scratch_file(s, next);
 	if (next->image == HISTORY_ABSENT)
 		return is_prompt && next->kind == HISTORY_PUT;
 	if (next->command == CMD_APPEND)
@@ -298,10 +322,11 @@ static int add_save_from(
 	add_revision(r, c.id.revision);
 	if (!is_file(&c) || stands_alone(&c))
 		return 0;
-	while (!err &&
-	       !(err = change_from(
-		     r, &c, c.path, first_of(c.id.revision + 1), &next)) &&
-	       continues(r, out, &c, &next)) {
+	while (!err) {
+		err = change_from(
+		    r, &c, c.path, first_of(c.id.revision + 1), &next);
+		if (err || !continues(r, out, &c, &next))
+			break;
 		if (next.kind == HISTORY_MOVE_OUT) {
 			err = add_install(r, out, &next);
 			break;
@@ -348,7 +373,9 @@ static int add_save(
 		return err == TALLY_ENOTFOUND ? add_save_from(r, *c, out) : err;
 	err = change_from(
 	    r, c, from.path, first_of(from.before.create_revision), &created);
-	if (!err && !(err = add_save_from(r, created, out)) &&
+	if (!err)
+		err = add_save_from(r, created, out);
+	if (!err &&
 	    has_revision(&r->edit, len / sizeof(uint64_t), c->id.revision))
 		return 0;
 	r->edit.revisions.len = len;
@@ -364,6 +391,18 @@ static struct step *steps_of(const struct edit_reader *r, size_t *out_count)
 	return (void *)r->steps.p;
 }
 
+static bool is_ignored(
+    const struct edit_scope *scope, const struct history_change *c)
+{
+	if (scope->space && c->space != scope->space)
+		return true;
+	if (!history_author_matches(c, scope->author))
+		return true;
+	/* A swap file appears only in its own history. */
+	return is_swap_file(c->path) && is_file(c) &&
+	       !tally_bytes_eq(c->path, scope->path);
+}
+
 static int load_change(struct edit_reader *r, struct history_id id)
 {
 	struct history_change c;
@@ -376,18 +415,17 @@ static int load_change(struct edit_reader *r, struct history_id id)
 	if (!count || s[count - 1].id.revision != id.revision)
 		tally_buf_put(&r->steps,
 		    &(struct step){.id = id, .owner = IGNORED}, sizeof(*s));
-	if ((err = r->steps.err) ||
-	    (err = history_change_get(r->txn, r->scope.tenant, id, &c)))
+	err = r->steps.err;
+	if (!err)
+		err = history_change_get(r->txn, r->scope.tenant, id, &c);
+	if (err)
 		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
 	s = steps_of(r, &count);
 	s += count - 1;
 	s->time_ns = c.time_ns;
 	s->author = c.author;
 	r->search.from = (struct history_id){id.revision, id.number + 1};
-	if ((r->scope.space && c.space != r->scope.space) ||
-	    !history_author_matches(&c, r->scope.author) ||
-	    (is_swap_file(c.path) && is_file(&c) &&
-		!tally_bytes_eq(c.path, r->scope.path)))
+	if (is_ignored(&r->scope, &c))
 		return 0;
 	if (!s->changes || (!s->has_file && is_file(&c)))
 		s->id = id;
@@ -399,6 +437,22 @@ static int load_change(struct edit_reader *r, struct history_id id)
 	return 0;
 }
 
+static int load_more(struct edit_reader *r)
+{
+	const struct history_id *ids;
+	size_t count;
+	int err = history_find(r->txn, &r->search, &r->ids);
+
+	if (err)
+		return err;
+	ids = (const void *)r->ids.p;
+	count = r->ids.len / sizeof(*ids);
+	r->is_loaded = count < r->search.limit;
+	for (size_t i = 0; !err && i < count; i++)
+		err = load_change(r, ids[i]);
+	return err;
+}
+
 /* Get a step, which is valid until the next call, or return TALLY_ENOTFOUND. */
 static int step_at(struct edit_reader *r, size_t index, struct step **out)
 {
@@ -406,16 +460,9 @@ static int step_at(struct edit_reader *r, size_t index, struct step **out)
 	int err = 0;
 
 	/* The last step that is loaded may lack changes. */
-	while (!err && !r->is_loaded &&
-	       r->steps.len / sizeof(**out) <= index + 1 &&
-	       !(err = history_find(r->txn, &r->search, &r->ids))) {
-		const struct history_id *ids = (const void *)r->ids.p;
-
-		count = r->ids.len / sizeof(*ids);
-		r->is_loaded = count < r->search.limit;
-		for (size_t i = 0; !err && i < count; i++)
-			err = load_change(r, ids[i]);
-	}
+	while (
+	    !err && !r->is_loaded && r->steps.len / sizeof(**out) <= index + 1)
+		err = load_more(r);
 	if (err || index >= r->steps.len / sizeof(**out))
 		return err ? err : TALLY_ENOTFOUND;
 	*out = steps_of(r, &count) + index;
@@ -444,11 +491,18 @@ static int claim(
 	qsort(all + from, count - from, sizeof(*all), on_compare_revisions);
 	e->first = e->first ? MIN(e->first, all[from]) : all[from];
 	e->last = MAX(e->last, all[count - 1]);
-	while (from < count && !(err = step_at(r, index, &s)))
-		if (s->id.revision < all[from])
+	while (from < count) {
+		err = step_at(r, index, &s);
+		if (err)
+			break;
+		if (s->id.revision < all[from]) {
 			index++;
-		else if (s->id.revision == all[from++])
+			continue;
+		}
+		if (s->id.revision == all[from])
 			s->owner = e->start;
+		from++;
+	}
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
@@ -489,10 +543,13 @@ static int is_batch(
 		*out = !err && other.kind != HISTORY_PUT;
 		return err;
 	}
-	for (id.number = 0;
-	     !(err = history_change_get(r->txn, r->scope.tenant, id, &other));
-	     id.number++)
-		bytes += other.kind == HISTORY_DELETE ? other.size : 0;
+	for (id.number = 0;; id.number++) {
+		err = history_change_get(r->txn, r->scope.tenant, id, &other);
+		if (err)
+			break;
+		if (other.kind == HISTORY_DELETE)
+			bytes += other.size;
+	}
 	*out = c->space == TALLY_SPACE_KEYS && bytes >= BATCH_BYTES;
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
@@ -518,6 +575,15 @@ static bool is_next_batch(const struct history_edit *e,
 	       c->before.create_revision < e->first;
 }
 
+/* Return true if earlier made the version before c by changing a link count. */
+static bool has_only_relinked(
+    const struct history_change *earlier, const struct history_change *c)
+{
+	return earlier->id.revision == c->before.revision &&
+	       earlier->kind == HISTORY_ATTR &&
+	       earlier->before.links != c->before.links;
+}
+
 /* Find the revision of the version that a save replaces. Gaining or losing a
  * hard link gives a file a new revision, so skip those within the edit. */
 static int find_replaced(
@@ -529,13 +595,13 @@ static int find_replaced(
 	*out = s->replaced;
 	if (s->replaced != c.before.revision)
 		return 0;
-	while (c.before.revision >= r->edit.first &&
-	       !(err = change_from(
-		     r, &c, c.path, first_of(c.before.revision), &earlier)) &&
-	       earlier.id.revision == c.before.revision &&
-	       earlier.kind == HISTORY_ATTR &&
-	       earlier.before.links != c.before.links)
+	while (c.before.revision >= r->edit.first) {
+		err = change_from(
+		    r, &c, c.path, first_of(c.before.revision), &earlier);
+		if (err || !has_only_relinked(&earlier, &c))
+			break;
 		c = earlier;
+	}
 	*out = c.before.revision;
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
@@ -578,6 +644,29 @@ static int check_delete(
 	return err ? err : TALLY_ENOTFOUND;
 }
 
+/* Return true if c, the change of step s, neither joins nor ends the edit. */
+static bool is_unrelated(const struct history_edit *e, const struct burst *b,
+    const struct step *s, const struct history_change *c)
+{
+	/* The author may do other work during a long recursive delete. */
+	if (b->awaits_batch)
+		return !is_like_batch(&b->previous, c);
+	/* It completes a save that began before this edit. */
+	return is_piece(c) && s->replaced < e->first;
+}
+
+static bool begins_new_edit(const struct history_edit *e, const struct burst *b,
+    const struct history_change *c)
+{
+	/* Only its next batch continues a recursive delete. */
+	if (b->awaits_batch)
+		return !is_next_batch(e, &b->previous, c);
+	if (stands_alone(c))
+		return true;
+	/* Otherwise a writer that never pauses would be one endless edit. */
+	return c->time_ns >= b->deadline_ns;
+}
+
 /* Offer the edit a step of its author. Returns TALLY_ENOTFOUND if that ends the
  * edit. Otherwise the step may still have been left to another edit. */
 static int offer(struct edit_reader *r, struct burst *b, size_t index)
@@ -591,14 +680,13 @@ static int offer(struct edit_reader *r, struct burst *b, size_t index)
 	bool is_full, only_deletes;
 	int err = history_change_get(r->txn, r->scope.tenant, s.id, &c);
 
-	if (err || (err = is_batch(r, &c, &is_full)))
+	if (!err)
+		err = is_batch(r, &c, &is_full);
+	if (err)
 		return err;
-	if (len && (b->awaits_batch ? !is_like_batch(&b->previous, &c)
-				    : is_piece(&c) && s.replaced < e->first))
+	if (len && is_unrelated(e, b, &s, &c))
 		return 0;
-	if (len &&
-	    (b->awaits_batch ? !is_next_batch(e, &b->previous, &c)
-			     : stands_alone(&c) || c.time_ns >= b->deadline_ns))
+	if (len && begins_new_edit(e, b, &c))
 		return TALLY_ENOTFOUND;
 	err = add_save(r, &c, &save);
 	if (err)
@@ -638,10 +726,14 @@ static int gather(struct edit_reader *r, size_t index, struct step start)
 	struct step *s;
 	int err = offer(r, &b, index);
 
-	while (!err && !(err = step_at(r, ++index, &s))) {
-		const bool is_prompt = is_within(b.time_ns, s->time_ns,
-		    b.awaits_batch ? BATCH_MS : PAUSE_MS);
+	while (!err) {
+		bool is_prompt;
 
+		err = step_at(r, ++index, &s);
+		if (err)
+			break;
+		is_prompt = is_within(b.time_ns, s->time_ns,
+		    b.awaits_batch ? BATCH_MS : PAUSE_MS);
 		if (s->owner == e->start)
 			b.time_ns = s->time_ns;
 		else if (!is_prompt && s->id.revision > e->last)
@@ -725,6 +817,23 @@ struct edit_name edit_name(const struct history_edit *e)
 
 /* --- searching backwards */
 
+/* Return true if c, the change of step s, cannot continue the step before. */
+static bool is_fresh_start(const struct edit_reader *r,
+    const struct step *before, const struct step *s,
+    const struct history_change *c)
+{
+	const int64_t longest_pause_ms =
+	    c->command == CMD_TREE_COMMIT ? BATCH_MS : WRITE_MS;
+
+	if (is_piece(c))
+		return false;
+	if (!is_within(before->time_ns, s->time_ns, longest_pause_ms))
+		return true;
+	/* In the history of one file, each new value starts over. */
+	return c->command == CMD_SET && c->size &&
+	       tally_bytes_eq(c->path, r->scope.path);
+}
+
 /* Check whether no edit has both a step and the one before it. */
 static int is_boundary(struct edit_reader *r, const struct step *before,
     const struct step *s, bool *out)
@@ -734,12 +843,7 @@ static int is_boundary(struct edit_reader *r, const struct step *before,
 
 	if (err)
 		return err;
-	/* In the history of one file, each new value starts over. */
-	*out = !is_piece(&c) &&
-	       (!is_within(before->time_ns, s->time_ns,
-		    c.command == CMD_TREE_COMMIT ? BATCH_MS : WRITE_MS) ||
-		   (c.command == CMD_SET && c.size &&
-		       tally_bytes_eq(c.path, r->scope.path)));
+	*out = is_fresh_start(r, before, s, &c);
 	return 0;
 }
 
@@ -758,7 +862,8 @@ static int find_boundary(struct edit_reader *r, size_t *count, uint64_t *out)
 	for (size_t i = *count; i-- > 0;) {
 		if (all[i].owner == IGNORED)
 			continue;
-		if (later && (err = is_boundary(r, &all[i], later, &is_found)))
+		err = later ? is_boundary(r, &all[i], later, &is_found) : 0;
+		if (err)
 			return err;
 		if (is_found) {
 			*out = later->id.revision - 1;
@@ -820,8 +925,9 @@ static int check_whole(const struct edit_reader *r)
 	struct history_window w;
 	int err = history_window(r->txn, r->scope.tenant, &w);
 
-	if (err ||
-	    (err = first_file(r->txn, r->scope.tenant, r->edit.first, &c)))
+	if (!err)
+		err = first_file(r->txn, r->scope.tenant, r->edit.first, &c);
+	if (err)
 		return err;
 	return is_piece(&c) && c.before.revision <= w.first ? TALLY_ERANGE : 0;
 }
@@ -835,12 +941,14 @@ int edit_find_latest(struct store_txn *t, const struct edit_scope *scope,
 
 	tally_buf_init(&latest.revisions, SIZE_MAX);
 	edit_reader_init(out, t, scope, after, UINT64_MAX);
-	while (!err && !(err = edit_reader_next(out)))
-		if (out->edit.last > latest.last) {
+	while (!err) {
+		err = edit_reader_next(out);
+		if (!err && out->edit.last > latest.last) {
 			other = latest;
 			latest = out->edit;
 			out->edit = other;
 		}
+	}
 	tally_buf_fini(&out->edit.revisions);
 	out->edit = latest;
 	return err == TALLY_ENOTFOUND && latest.last ? check_whole(out) : err;
@@ -886,7 +994,9 @@ int edit_find_save(struct store_txn *t, uint32_t tenant, uint64_t revision,
 	while (!err && !has_revision(&out->edit, 0, revision))
 		err = out->edit.start < revision ? edit_reader_next(out)
 						 : TALLY_ENOTFOUND;
-	if (err || (err = check_whole(out)))
+	if (!err)
+		err = check_whole(out);
+	if (err)
 		return err;
 	return out->edit.is_piecewise ? 0 : TALLY_ENOTFOUND;
 }

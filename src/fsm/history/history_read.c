@@ -166,10 +166,12 @@ int history_get(struct store_txn *t, struct history_view *v,
 		err = TALLY_ERANGE;
 	if (!err)
 		err = past_get(t, v, key, detail, out);
-	if (!err && detail == HISTORY_CONTENTS && out->is_blob &&
-	    (w.account.omitted_revision > v->revision || w.gaps.len))
-		err = check_chunks(t, v->tenant, out);
-	return err;
+	if (err || detail != HISTORY_CONTENTS || !out->is_blob)
+		return err;
+	/* Only an omission or a gap can have released its chunks. */
+	if (w.account.omitted_revision > v->revision || w.gaps.len)
+		return check_chunks(t, v->tenant, out);
+	return 0;
 }
 
 /* Get the first change from id on, if it replaced the entry with this inode. */
