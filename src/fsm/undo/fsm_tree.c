@@ -231,9 +231,11 @@ static int check_limits(struct fsm_ctx *c, const struct cmd *op,
 	if (tree->bytes + len > UNDO_TREE_BYTES_MAX || tree->parts >= PARTS_MAX)
 		return refuse_for(r, UNDO_TOO_LARGE);
 	if (n.bytes + len > TENANT_BYTES_MAX ||
-	    n.all_bytes + len > TOTAL_BYTES_MAX ||
-	    (!tree->parts &&
-		(n.trees >= TREES_PER_TENANT_MAX || n.all_trees >= TREES_MAX)))
+	    n.all_bytes + len > TOTAL_BYTES_MAX)
+		return refuse_for(r, UNDO_STAGING_FULL);
+	/* Only the first part adds a tree. */
+	if (!tree->parts &&
+	    (n.trees >= TREES_PER_TENANT_MAX || n.all_trees >= TREES_MAX))
 		return refuse_for(r, UNDO_STAGING_FULL);
 	if (charge && quota && n.charge + charge > quota)
 		return refuse(r,

@@ -164,6 +164,11 @@ static int apply(
 	uint32_t named = p->scope.tenant;
 	int err = 0;
 
+	/* Invariant 10 of undo_plan.c. Otherwise, half of a rename could be
+	 * undone, or an entry overwritten that nothing retains. */
+	tally_assert(!undo_is_refused(p));
+	tally_assert(
+	    p->op.undo.policy == UNDO_SKIP || !p->summary.n[UNDO_F_CONFLICTS]);
 	c->tenant_name = p->op.tenant;
 	c->defers_links = true;
 	for (const struct undo_item *i = end; !err && i-- > p->items;)
@@ -178,6 +183,8 @@ static int apply(
 		if (!err)
 			err = store_wanted(c, p, i, &targets);
 	}
+	/* Invariant 11: a copy that remains would belong to a stored entry. */
+	tally_assert(err || !targets.left);
 	c->defers_links = false;
 	if (!err)
 		err = undo_link_each(p, on_recount, c);

@@ -155,11 +155,15 @@ static int first_change(struct undo_plan *p, uint32_t tenant,
 static bool is_one_edit(
     const struct history_change *a, const struct history_change *b)
 {
-	return a->space == b->space && tally_bytes_eq(a->path, b->path) &&
-	       a->author.uid == b->author.uid &&
-	       tally_bytes_eq(a->author.key_id, b->author.key_id) &&
-	       a->image == HISTORY_ABSENT && b->before.kind != TALLY_KIND_DIR &&
-	       b->time_ns - a->time_ns <= (int64_t)TEMPORARY_MAX_S * NS_PER_S;
+	if (a->space != b->space || !tally_bytes_eq(a->path, b->path))
+		return false;
+	if (a->author.uid != b->author.uid ||
+	    !tally_bytes_eq(a->author.key_id, b->author.key_id))
+		return false;
+	/* The first change must have created the name, and for a file. */
+	if (a->image != HISTORY_ABSENT || b->before.kind == TALLY_KIND_DIR)
+		return false;
+	return b->time_ns - a->time_ns <= (int64_t)TEMPORARY_MAX_S * NS_PER_S;
 }
 
 static bool is_listed(const struct undo_plan *p, uint64_t revision)
@@ -176,10 +180,36 @@ static bool is_listed(const struct undo_plan *p, uint64_t revision)
 	return false;
 }
 
+/* Judge the half c of a rename by its two paths alone. */
+static bool may_be_temporary(
+    const struct undo_plan *p, const struct history_change *c)
+{
+	const size_t dir_len = tally_path_parent(c->path);
+
+	if (p->op.undo.ranges.len)
+		return !tally_path_within(c->path, p->op.key);
+	/* Without a list of revisions, it must be beside the named file. */
+	return tally_bytes_eq(c->other, p->op.key) &&
+	       dir_len == tally_path_parent(c->other) &&
+	       memcmp(c->path.p, c->other.p, dir_len) == 0;
+}
+
+/* Return true if end has created the source, or deleted the destination, that
+ * is the path of the rename c. */
+static bool bounds_lifetime(
+    const struct history_change *end, const struct history_change *c)
+{
+	if (end->id.revision == c->id.revision ||
+	    !tally_bytes_eq(end->path, c->path))
+		return false;
+	if (c->kind == HISTORY_MOVE_OUT)
+		return end->kind == HISTORY_PUT && end->image == HISTORY_ABSENT;
+	return end->kind == HISTORY_DELETE;
+}
+
 int undo_is_temporary(struct undo_plan *p, uint32_t tenant,
     const struct history_change *c, bool *out)
 {
-	const size_t dir_len = tally_path_parent(c->path);
 	const bool is_source = c->kind == HISTORY_MOVE_OUT;
 	const bool has_list = p->op.undo.ranges.len;
 	uint8_t buf[ENTRY_KEY_MAX];
@@ -190,19 +220,13 @@ int undo_is_temporary(struct undo_plan *p, uint32_t tenant,
 	int err;
 
 	*out = false;
-	if (has_list ? tally_path_within(c->path, p->op.key)
-		     : !tally_bytes_eq(c->other, p->op.key) ||
-			   dir_len != tally_path_parent(c->other) ||
-			   memcmp(c->path.p, c->other.p, dir_len) != 0)
+	if (!may_be_temporary(p, c))
 		return 0;
 	err = first_change(p, tenant, c,
 	    is_source ? c->before.create_revision : c->id.revision + 1, &end);
 	/* Listed revisions say themselves whether its whole life is undone. */
 	if (!err && has_list) {
-		*out = end.id.revision != c->id.revision &&
-		       tally_bytes_eq(end.path, c->path) &&
-		       end.kind == (is_source ? HISTORY_PUT : HISTORY_DELETE) &&
-		       (!is_source || end.image == HISTORY_ABSENT) &&
+		*out = bounds_lifetime(&end, c) &&
 		       tally_path_within(c->other, p->op.key) &&
 		       c->before.kind != TALLY_KIND_DIR &&
 		       is_listed(p, end.id.revision);
@@ -240,6 +264,17 @@ static int is_moved_back(
 	return err;
 }
 
+static bool is_move(const struct undo_item *from, const struct undo_item *to)
+{
+	return from->action == UNDO_REMOVE && to->action == UNDO_ADD;
+}
+
+static struct tally_bytes name_in(
+    const struct undo_item *dir, const struct undo_item *i)
+{
+	return tally_bytes(i->key.p + dir->key.len, i->key.len - dir->key.len);
+}
+
 /* Check whether the entry of i moves back along with its directory, which needs
  * no rights of its own. They are in one group, and so are skipped together. */
 static int is_carried(struct undo_plan *p, struct undo_item *i, bool *out)
@@ -249,20 +284,19 @@ static int is_carried(struct undo_plan *p, struct undo_item *i, bool *out)
 	struct undo_item *old_dir = dir ? undo_at(p, dir->from) : NULL;
 
 	*out = false;
-	if (!from || !old_dir || old_dir != undo_at(p, from->parent) ||
-	    i->action != UNDO_ADD || dir->action != UNDO_ADD ||
-	    from->action != UNDO_REMOVE || old_dir->action != UNDO_REMOVE ||
-	    old_dir->flags & UNDO_STAYS ||
-	    undo_group(p, from) != undo_group(p, i) ||
+	if (!from || !old_dir || old_dir != undo_at(p, from->parent))
+		return 0;
+	if (!is_move(from, i) || !is_move(old_dir, dir) ||
+	    old_dir->flags & UNDO_STAYS)
+		return 0;
+	if (undo_group(p, from) != undo_group(p, i) ||
 	    undo_group(p, dir) != undo_group(p, i) ||
 	    undo_group(p, old_dir) != undo_group(p, i))
 		return 0;
-	return tally_bytes_eq(tally_bytes(i->key.p + dir->key.len,
-				  i->key.len - dir->key.len),
-		   tally_bytes(from->key.p + old_dir->key.len,
-		       from->key.len - old_dir->key.len))
-		   ? is_moved_back(p, i, out)
-		   : 0;
+	/* It has also been renamed within the directory. */
+	if (!tally_bytes_eq(name_in(dir, i), name_in(old_dir, from)))
+		return 0;
+	return is_moved_back(p, i, out);
 }
 
 /* Check that the caller may write in a directory that is moved back to i. Its
@@ -335,11 +369,13 @@ static int check_in_place(struct undo_plan *p, const struct undo_item *i,
 			    cur->expires_at_ms != wanted->expires_at_ms;
 	int err;
 
-	if (cur->uid != wanted->uid ||
-	    (!is_owner &&
-		(cur->mode != wanted->mode || cur->gid != wanted->gid)) ||
-	    (cur->gid != wanted->gid &&
-		!cmd_caller_in_group(caller, wanted->gid)))
+	/* The rules of chown(2) and chmod(2). */
+	if (cur->uid != wanted->uid)
+		return TALLY_EPERM;
+	if (!is_owner && (cur->mode != wanted->mode || cur->gid != wanted->gid))
+		return TALLY_EPERM;
+	if (cur->gid != wanted->gid &&
+	    !cmd_caller_in_group(caller, wanted->gid))
 		return TALLY_EPERM;
 	err = query_access(p->txn, &s, caller, path,
 	    is_owner && (!writes || wanted->mode & S_IWUSR) ? 0 : QUERY_WRITE);
@@ -347,6 +383,19 @@ static int check_in_place(struct undo_plan *p, const struct undo_item *i,
 	    wanted->expires_at_ms != cur->expires_at_ms)
 		err = query_access_name(p->txn, &s, caller, path);
 	return err;
+}
+
+/* Return true if the right to remove and create the name can suffice for i. */
+static bool is_replaceable(const struct undo_item *i,
+    const struct fsm_entry *cur, const struct entry *wanted)
+{
+	/* A new directory would not have the entries of the old one. */
+	if (i->kind_now == TALLY_KIND_DIR && i->kind_wanted == TALLY_KIND_DIR)
+		return false;
+	if (!wanted || !undo_is_in_place(i))
+		return true;
+	/* A file that was modified in place needs the right to do that. */
+	return cur->e.ino != wanted->ino;
 }
 
 /* wanted is NULL if the entry is removed. */
@@ -361,23 +410,28 @@ static int check_modes(struct undo_plan *p, const struct undo_item *i,
 	if (undo_is_in_place(i))
 		err = check_in_place(p, i, &cur->e, wanted);
 	/* The caller may also be able to replace a file. */
-	if (!err || fsm_is_local(err) ||
-	    (i->kind_now == TALLY_KIND_DIR &&
-		i->kind_wanted == TALLY_KIND_DIR) ||
-	    (wanted && undo_is_in_place(i) && cur->e.ino == wanted->ino))
+	if (!err || fsm_is_local(err) || !is_replaceable(i, cur, wanted))
 		return err;
 	if (!(i->flags & UNDO_SELECTED) && !wanted)
 		return 0; /* an automatic directory */
 	/* A directory without a record belongs to root. */
 	if (i->flags & UNDO_IMPLIED)
 		return TALLY_EPERM;
-	if (!cur->exists && i->kind_wanted == TALLY_KIND_DIR &&
-	    (err = query_stat(p->txn, &s, path, &a)) != TALLY_ENOTFOUND)
-		return err ? err : TALLY_EPERM;
+	if (!cur->exists && i->kind_wanted == TALLY_KIND_DIR) {
+		err = query_stat(p->txn, &s, path, &a);
+		if (err != TALLY_ENOTFOUND)
+			return err ? err : TALLY_EPERM;
+	}
 	err = query_access_name(p->txn, &s, &p->op.caller, path);
 	if (!err && wanted)
 		err = check_moved_dirs(p, i);
 	return err || !wanted ? err : check_owner(p, i, wanted);
+}
+
+static bool is_chown(const struct fsm_entry *cur, const struct entry *wanted)
+{
+	return cur->exists && cur->e.ino == wanted->ino &&
+	       cur->e.uid != wanted->uid;
 }
 
 static int check_rights(
@@ -393,15 +447,21 @@ static int check_rights(
 	if (!(flags & (CMD_CALLER_UNPRIVILEGED | CMD_CALLER_FOREIGN |
 			  CMD_CALLER_CHECK_MODES)))
 		return 0;
-	if (added && ((err = is_carried(p, added, &is_free)) || is_free))
+	if (added)
+		err = is_carried(p, added, &is_free);
+	if (err || is_free)
 		return err;
-	if (i->kind_wanted && !(err = undo_target(p, i, &wanted)))
-		err = fsm_check_privilege(&as_caller, &wanted);
-	if (!err && flags & CMD_CALLER_UNPRIVILEGED && i->kind_wanted &&
-	    cur->exists && cur->e.ino == wanted.ino && cur->e.uid != wanted.uid)
-		err = TALLY_EPERM;
-	if (err || !(flags & CMD_CALLER_CHECK_MODES))
-		return err;
+	if (i->kind_wanted) {
+		err = undo_target(p, i, &wanted);
+		if (!err)
+			err = fsm_check_privilege(&as_caller, &wanted);
+		if (err)
+			return err;
+		if (flags & CMD_CALLER_UNPRIVILEGED && is_chown(cur, &wanted))
+			return TALLY_EPERM;
+	}
+	if (!(flags & CMD_CALLER_CHECK_MODES))
+		return 0;
 	return check_modes(p, i, cur, i->kind_wanted ? &wanted : NULL);
 }
 

@@ -95,9 +95,12 @@ static bool has_member(struct family f, const struct undo_item *i)
  * A selected path without links has no family, and retains or frees its own. */
 static bool is_taken(const struct undo_item *i)
 {
-	return i && (i->flags & UNDO_HOSTS ||
-			(i->flags & UNDO_SELECTED &&
-			    !(i->flags & UNDO_LINKED) && !is_left_alone(i)));
+	if (!i)
+		return false;
+	if (i->flags & UNDO_HOSTS)
+		return true;
+	return i->flags & UNDO_SELECTED && !(i->flags & UNDO_LINKED) &&
+	       !is_left_alone(i);
 }
 
 /* Advance f, which is initially zero. Returns false at the end. */

@@ -1,5 +1,36 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Decides what becomes of each selected path; see undo.h. */
+/* Decides what becomes of each selected path; undo.h has the guarantees.
+ *
+ * A plan passes through these states. A problem in any step refuses it, and a
+ * preview ends at CHECKED:
+ *
+ *   SELECTED  the items exist, with targets and rename groups (undo_select.c)
+ *      |
+ *   COMPARED  each selected item has an action, from its own two states alone
+ *      |  <--+
+ *      |     | another round, if UNDO_SKIP has found a new conflict
+ *      |  ---+
+ *   SETTLED   the actions agree with the tree, hard links, rights and locks
+ *      |
+ *   CHECKED   the totals fit the quota and the history (undo_check.c)
+ *      |
+ *   APPLIED   by fsm_undo.c, which alone writes
+ *
+ * Invariants, numbered after those of undo.h:
+ *
+ * 8.  The items are sorted by key, so a directory precedes its contents. A
+ *     backward pass therefore decides or removes a directory after its entries,
+ *     and a forward pass creates it before them.
+ * 9.  A conflict is never withdrawn, so the skipped items only increase. No
+ *     ancestor is added or removed for an item that is now skipped, because
+ *     begin_round resets those actions and the PER_ROUND flags.
+ * 10. The last round has seen exactly the items that are applied. With
+ *     UNDO_SKIP, it has found no new conflict, or else ROUNDS_MAX refuses the
+ *     plan. With another policy, any conflict refuses it.
+ * 11. Each entry receives its own target. Writing can destroy what the history
+ *     derives a target from, so those targets are copied first. They are taken
+ *     in the same order, and no action or conflict changes in between.
+ */
 #include <config.h>
 
 #include "fsm/undo/undo_priv.h"
@@ -112,8 +143,9 @@ int undo_target(
 static bool is_only_ancestor(const struct undo_item *i,
     const struct fsm_entry *cur, const struct entry *wanted)
 {
-	return i->flags & UNDO_OVERTAKEN && !(i->flags & UNDO_MOVED) &&
-	       (!cur->exists || cur->e.is_automatic) &&
+	if (!(i->flags & UNDO_OVERTAKEN) || i->flags & UNDO_MOVED)
+		return false;
+	return (!cur->exists || cur->e.is_automatic) &&
 	       (!wanted || wanted->is_automatic);
 }
 
@@ -188,6 +220,31 @@ static int link_source(struct undo_plan *p, struct undo_item *i, uint64_t ino)
 	return err;
 }
 
+/* cur is zero, or wanted NULL, if that state has no entry. */
+static int choose_action(struct undo_plan *p, struct undo_item *i,
+    const struct entry *cur, const struct entry *wanted)
+{
+	int err;
+
+	i->kind_wanted = wanted ? (uint8_t)wanted->kind : 0;
+	if (!wanted) {
+		if (i->kind_now)
+			i->action = UNDO_REMOVE;
+		return undo_link_add(p, i, cur, NULL);
+	}
+	if (!i->kind_now)
+		i->action = UNDO_ADD;
+	else if (!stage_entry_eq(cur, wanted))
+		i->action = UNDO_CHANGE;
+	err = undo_link_add(p, i, cur, wanted);
+	if (err)
+		return err;
+	/* The inode numbers of a backup may be those of another cluster. */
+	if (undo_is_staged(p) || cur->ino == wanted->ino)
+		return 0;
+	return link_source(p, i, wanted->ino);
+}
+
 /* Set the action of an item from its two states alone. */
 static int compare(struct undo_plan *p, struct undo_item *i)
 {
@@ -219,18 +276,7 @@ static int compare(struct undo_plan *p, struct undo_item *i)
 		i->flags &= (uint16_t) ~(UNDO_SELECTED | UNDO_OVERTAKEN);
 		return 0;
 	}
-	i->kind_wanted = err ? 0 : (uint8_t)wanted.kind;
-	if (!i->kind_now != !i->kind_wanted)
-		i->action = i->kind_now ? UNDO_REMOVE : UNDO_ADD;
-	else if (i->kind_now && !stage_entry_eq(&cur.e, &wanted))
-		i->action = UNDO_CHANGE;
-	err = undo_link_add(p, i, &cur.e, err ? NULL : &wanted);
-	if (err)
-		return err;
-	/* The inode numbers of a backup may be those of another cluster. */
-	return i->kind_wanted && !undo_is_staged(p) && cur.e.ino != wanted.ino
-		   ? link_source(p, i, wanted.ino)
-		   : 0;
+	return choose_action(p, i, &cur.e, err ? NULL : &wanted);
 }
 
 /* --- renames */
@@ -560,7 +606,6 @@ static int summarize(struct undo_plan *p)
 	return err;
 }
 
-/* Only an administrator of the cluster restores, or spans tenants. */
 static bool is_valid(const struct cmd *op)
 {
 	const bool is_restricted =
@@ -568,12 +613,18 @@ static bool is_valid(const struct cmd *op)
 	    op->caller.flags & (CMD_CALLER_UNPRIVILEGED | CMD_CALLER_FOREIGN |
 				   CMD_CALLER_CHECK_MODES);
 
-	return op->undo.policy <= UNDO_SKIP &&
-	       (!op->key.len || !tally_path_check(op->key)) &&
-	       (!op->tenant.len || !tally_path_check_tenant(op->tenant)) &&
-	       (!is_restricted || op->type == CMD_TREE_COMMIT ||
-		   (op->type == CMD_REVERT && op->tenant.len &&
-		       !op->undo.saved_revision));
+	if (op->undo.policy > UNDO_SKIP)
+		return false;
+	if (op->key.len && tally_path_check(op->key))
+		return false;
+	if (op->tenant.len && tally_path_check_tenant(op->tenant))
+		return false;
+	if (!is_restricted || op->type == CMD_TREE_COMMIT)
+		return true;
+	/* Only an administrator of the cluster restores, spans tenants, or
+	 * relies on a backup. */
+	return op->type == CMD_REVERT && op->tenant.len &&
+	       !op->undo.saved_revision;
 }
 
 static int plan(struct undo_plan *p)

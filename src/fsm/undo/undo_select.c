@@ -258,6 +258,26 @@ static int check_foreign(
 	return 0;
 }
 
+/* Refuse a revert from the revision lowest on, if it would omit changes. */
+static int check_complete(
+    struct selection *s, uint64_t lowest, bool has_foreign)
+{
+	const struct cmd *op = &s->plan->op;
+	const int err = record_gaps(s, lowest);
+
+	if (err)
+		return err;
+	/* The first change that is listed would not be the first one. */
+	if ((op->undo.first || !s->marks.len) &&
+	    history_gaps_until(s->window.gaps, op->key) >= lowest &&
+	    s->plan->gaps.len)
+		return undo_refuse(s->plan, UNDO_IN_GAP);
+	/* The others would be undone, and this one would remain in effect. */
+	if (has_foreign && s->marks.len && !undo_is_refused(s->plan))
+		return undo_refuse(s->plan, UNDO_FOREIGN);
+	return 0;
+}
+
 static int revert_tenant(struct selection *s)
 {
 	const struct cmd *op = &s->plan->op;
@@ -282,18 +302,9 @@ static int revert_tenant(struct selection *s)
 		if (!err && op->tenant.len)
 			err = check_foreign(s, first, last, &has_foreign);
 	}
-	lowest = MAX(lowest, s->window.first + 1);
-	if (!err)
-		err = record_gaps(s, lowest);
-	/* The first change that is listed would not be the first one. */
-	if (!err && (op->undo.first || !s->marks.len) &&
-	    history_gaps_until(s->window.gaps, op->key) >= lowest &&
-	    s->plan->gaps.len)
-		return undo_refuse(s->plan, UNDO_IN_GAP);
-	/* The others would be undone, and this one would remain in effect. */
-	if (!err && has_foreign && s->marks.len && !undo_is_refused(s->plan))
-		return undo_refuse(s->plan, UNDO_FOREIGN);
-	return err;
+	if (err)
+		return err;
+	return check_complete(s, MAX(lowest, s->window.first + 1), has_foreign);
 }
 
 /* --- restores */
@@ -449,12 +460,18 @@ static int select_all_tenants(struct selection *s)
 		return err;
 	err = store_iter_first(it, &name, &raw);
 	/* Without tenants, the window must still be checked. */
-	if (err == TALLY_ENOTFOUND && !(err = select_tenant(s, 0)))
-		err = TALLY_ENOTFOUND;
-	while (!err && !undo_is_refused(s->plan) &&
-	       !(err = fsm_tenant_decode(raw, &tenant)) &&
-	       (tenant.is_deleting || !(err = select_tenant(s, tenant.id))))
-		err = store_iter_next(it, &name, &raw);
+	if (err == TALLY_ENOTFOUND) {
+		err = select_tenant(s, 0);
+		if (!err)
+			err = TALLY_ENOTFOUND;
+	}
+	while (!err && !undo_is_refused(s->plan)) {
+		err = fsm_tenant_decode(raw, &tenant);
+		if (!err && !tenant.is_deleting)
+			err = select_tenant(s, tenant.id);
+		if (!err)
+			err = store_iter_next(it, &name, &raw);
+	}
 	store_iter_close(it);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
