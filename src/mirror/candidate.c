@@ -316,6 +316,16 @@ static bool load_text(const struct tally_dir *dir, const struct tree_entry *e,
 	return !out->len || !memchr(out->p, '\0', out->len);
 }
 
+static void diff_attributes(const struct tree_entry *a,
+    const struct tree_entry *b, struct tally_buf *out)
+{
+	if (a->kind == b->kind && !a->target && a->mode != b->mode)
+		tally_buf_printf(out, "mode %o -> %o\n", a->mode, b->mode);
+	if (a->uid != b->uid || a->gid != b->gid)
+		tally_buf_printf(out, "owner %u:%u -> %u:%u\n", a->uid, a->gid,
+		    b->uid, b->gid);
+}
+
 static void show_change(struct mirror *m, const struct layout_candidate *c,
     const struct tree_entry *change)
 {
@@ -331,11 +341,8 @@ static void show_change(struct mirror *m, const struct layout_candidate *c,
 	struct tally_buf new = tally_buf(DIFF_MAX);
 	struct tally_buf diff = tally_buf(8 * DIFF_MAX);
 
-	if (a && b && a->kind == b->kind && !a->target && a->mode != b->mode)
-		tally_buf_printf(&diff, "mode %o -> %o\n", a->mode, b->mode);
-	if (a && b && (a->uid != b->uid || a->gid != b->gid))
-		tally_buf_printf(&diff, "owner %u:%u -> %u:%u\n", a->uid,
-		    a->gid, b->uid, b->gid);
+	if (a && b)
+		diff_attributes(a, b, &diff);
 	if (load_text(&t->parent, a, &old) && load_text(&c->dir, b, &new) &&
 	    !tally_bytes_eq(tally_buf_bytes(&old), tally_buf_bytes(&new)))
 		text_diff(tally_buf_bytes(&old), tally_buf_bytes(&new), &diff);

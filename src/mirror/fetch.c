@@ -84,9 +84,12 @@ static int take_header(struct reader *r, const struct dump_record *record)
 	tally_buf_put(&f->origin, record->origin.p, record->origin.len);
 	if (f->origin.err || !record->origin.len)
 		return malformed(r);
-	if (!l || f->accepts_any_origin || !*l->current.name ||
-	    !l->origin.len ||
-	    tally_bytes_eq(
+	if (!l || f->accepts_any_origin)
+		return 0;
+	/* There are no files of a known origin to protect. */
+	if (!*l->current.name || !l->origin.len)
+		return 0;
+	if (tally_bytes_eq(
 		tally_buf_bytes(&l->origin), tally_buf_bytes(&f->origin)))
 		return 0;
 	/* The remedy comes first, because a report has only the start of this.
@@ -415,14 +418,19 @@ static int copy_file(struct builder *b, const struct tree_entry *e)
 	int from = -1, to = -1, err = 0;
 	struct stat st;
 
-	if (source &&
-	    !(err = tally_file_open(
-		  &b->current, source->path, O_RDONLY, &from, b->msg)) &&
-	    !(err = tally_file_open(&b->staging, e->path,
-		  O_WRONLY | O_CREAT | O_EXCL, &to, b->msg)) &&
-	    !(err = tree_read_file(from, to, e->path, digest, b->msg)) &&
-	    strcmp(source->path, e->path) == 0 && !fstat(from, &st))
-		(void)futimens(to, (struct timespec[]){st.st_atim, st.st_mtim});
+	if (source) {
+		err = tally_file_open(
+		    &b->current, source->path, O_RDONLY, &from, b->msg);
+		if (!err)
+			err = tally_file_open(&b->staging, e->path,
+			    O_WRONLY | O_CREAT | O_EXCL, &to, b->msg);
+		if (!err)
+			err = tree_read_file(from, to, e->path, digest, b->msg);
+		if (!err && strcmp(source->path, e->path) == 0 &&
+		    !fstat(from, &st))
+			(void)futimens(
+			    to, (struct timespec[]){st.st_atim, st.st_mtim});
+	}
 	if (from >= 0)
 		(void)close(from);
 	if (to >= 0)

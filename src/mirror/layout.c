@@ -9,11 +9,31 @@
  * 3. The target is updated, and then "current".
  * 4. The journal is removed once the version is accepted. This is the commit.
  *
- * Each step is synced before the next. Without a journal, the target has the
- * current version, and undo/ and "previous" mean nothing. With one, each of its
- * paths gets what undo/ has for it, or is removed if undo/ has nothing, and
- * "previous" becomes "current". That can be repeated after another crash, and
- * serves alike for a failed update, a failed trial and a killed mirror.
+ * Each step is synced before the next. Only the journal's existence tells a
+ * restarted mirror what to do, so UPDATING and ON TRIAL both end in a rollback:
+ *
+ *          step 1            step 2             step 3
+ *   IDLE ---------> SAVED ---------> UPDATING ---------> ON TRIAL
+ *    ^ ^                                |                  |   |
+ *    | +---------- RESTORING <----------+------------------+   | step 4
+ *    |                          an error, failure or crash     |
+ *    +---------------------------------------------------------+
+ *
+ * Invariants:
+ *
+ * 1. Without a journal, no switch has left the target partly changed, and undo/
+ *    and "previous" mean nothing. The journal is stored before the first change
+ *    and removed after the last one is synced, so SAVED needs no recovery.
+ * 2. With a journal, undo/ has whatever the plan found at its paths, because
+ *    step 1 is complete, and layout_prune does nothing. A rollback thus gives
+ *    each path what undo/ has for it, or removes it if undo/ has nothing.
+ * 3. A rollback can be repeated after a crash. It links or copies from undo/
+ *    instead of moving, and "previous" becomes "current" in one rename.
+ * 4. A plan removes only names that are ours, and replaces another's differing
+ *    file only with --adopt (target.c). Step 1 copies such a file to adopted/,
+ *    and one that was changed locally to edited/, which outlast the commit.
+ * 5. Only the holder of the lock switches, commits or rolls back. A dry run has
+ *    no lock, and the journal that it sees may be that of a running mirror.
  */
 #include <config.h>
 
@@ -378,6 +398,20 @@ static int open_work(struct layout *l, struct tally_errmsg *msg)
 	    &l->dir, ".", O_RDONLY | O_DIRECTORY, &l->work.fd, msg);
 }
 
+static int open_state(struct layout *l, struct tally_errmsg *msg)
+{
+	const int flags = l->is_dry_run ? O_RDONLY : O_RDWR | O_CREAT;
+	int err = tally_file_open(&l->dir, STATE, flags, &l->state_fd, msg);
+
+	if (!err && !l->is_dry_run)
+		err = lock(l, msg);
+	if (!err)
+		err = check_target(l, msg);
+	if (!err)
+		err = identify(l, msg);
+	return err ? err : load_state(l, msg);
+}
+
 int layout_open(
     struct layout *l, const struct layout_opts *opts, struct tally_errmsg *msg)
 {
@@ -389,22 +423,22 @@ int layout_open(
 	    .state_fd = -1,
 	    .is_dry_run = opts->is_dry_run};
 	tally_buf_init(&l->origin, PATH_MAX);
-	if ((err = target_init(&l->target, opts->target, msg)))
+	err = target_init(&l->target, opts->target, msg);
+	if (err)
 		return err;
 	l->target.claimant = l->dir.path;
-	if ((err = open_directory(l, opts, msg))) {
+	err = open_directory(l, opts, msg);
+	if (err) {
 		const struct tally_errmsg why = *msg;
 
 		return tally_fail(
 		    msg, err, "%s; choose another --state-dir", why.text);
 	}
-	if ((err = open_work(l, msg)) || l->dir.fd < 0 ||
-	    (err = tally_file_open(&l->dir, STATE,
-		 l->is_dry_run ? O_RDONLY : O_RDWR | O_CREAT, &l->state_fd,
-		 msg)) ||
-	    (!l->is_dry_run && (err = lock(l, msg))) ||
-	    (err = check_target(l, msg)) || (err = identify(l, msg)) ||
-	    (err = load_state(l, msg)) || l->is_dry_run)
+	err = open_work(l, msg);
+	if (err || l->dir.fd < 0)
+		return err;
+	err = open_state(l, msg);
+	if (err || l->is_dry_run)
 		return err;
 	/* A failure of either is retried and reported before each fetch. */
 	if (layout_roll_back(l, NULL) || layout_inspect(l, NULL))
@@ -434,18 +468,24 @@ void layout_close(struct layout *l)
 	tree_fini(&l->owned);
 }
 
-int layout_inspect(struct layout *l, struct tally_errmsg *msg)
+static bool is_at_its_path(const struct tally_dir *dir)
 {
 	struct stat own, named;
+
+	if (fstat(dir->fd, &own) || stat(dir->path, &named))
+		return false;
+	return own.st_ino == named.st_ino && own.st_dev == named.st_dev;
+}
+
+int layout_inspect(struct layout *l, struct tally_errmsg *msg)
+{
 	struct tally_dir copy;
 	char *names;
 	int err;
 
 	if (l->dir.fd < 0)
 		return 0;
-	if (fstat(l->dir.fd, &own) || stat(l->dir.path, &named) ||
-	    own.st_ino != named.st_ino || own.st_dev != named.st_dev ||
-	    !exists(l, STATE))
+	if (!is_at_its_path(&l->dir) || !exists(l, STATE))
 		return tally_fail(msg, TALLY_ESTALE,
 		    "%s has been removed or replaced", l->dir.path);
 	read_current(l);
@@ -455,8 +495,10 @@ int layout_inspect(struct layout *l, struct tally_errmsg *msg)
 		return 0;
 	}
 	names = tally_format("%s" NAMES, l->current.name);
-	if (!(err = tally_dir_open(&l->dir, l->current.name, &copy, msg)) &&
-	    !(err = tree_scan(&copy, &l->tree, msg)))
+	err = tally_dir_open(&l->dir, l->current.name, &copy, msg);
+	if (!err)
+		err = tree_scan(&copy, &l->tree, msg);
+	if (!err)
 		err = load_paths(l, names, &l->owned, msg);
 	tally_dir_close(&copy);
 	free(names);
@@ -464,6 +506,19 @@ int layout_inspect(struct layout *l, struct tally_errmsg *msg)
 }
 
 /* --- Copies */
+
+/* A copy's list of names begins with the copy's name, and is retained with it.
+ */
+static bool is_obsolete(
+    const struct layout *l, const char *name, const struct layout_copy *spared)
+{
+	if (strncmp(name, l->current.name, COPY_NAME_LEN) == 0)
+		return false;
+	if (spared && strncmp(name, spared->name, COPY_NAME_LEN) == 0)
+		return false;
+	return is_copy(name) || strcmp(name, LAYOUT_STAGING) == 0 ||
+	       strcmp(name, UNDO) == 0;
+}
 
 void layout_prune(struct layout *l, const struct layout_copy *spared)
 {
@@ -476,16 +531,9 @@ void layout_prune(struct layout *l, const struct layout_copy *spared)
 	d = tree_open_listing(&l->dir, ".");
 	if (!d)
 		return;
-	for (const struct dirent *e; (e = readdir(d));) {
-		const char *name = e->d_name;
-
-		if ((is_copy(name) || strcmp(name, LAYOUT_STAGING) == 0 ||
-			strcmp(name, UNDO) == 0) &&
-		    strncmp(name, l->current.name, COPY_NAME_LEN) != 0 &&
-		    !(spared &&
-			strncmp(name, spared->name, COPY_NAME_LEN) == 0))
-			(void)tally_file_remove_tree(&l->dir, name, NULL);
-	}
+	for (const struct dirent *e = readdir(d); e; e = readdir(d))
+		if (is_obsolete(l, e->d_name, spared))
+			(void)tally_file_remove_tree(&l->dir, e->d_name, NULL);
 	(void)closedir(d);
 }
 
@@ -561,16 +609,22 @@ static int begin(struct layout *l, const struct layout_candidate *c,
 {
 	char *names = tally_format("%s" NAMES, c->copy.name);
 	struct tally_dir undo;
-	int err;
+	int err = make_afresh(&l->dir, UNDO, &undo, msg);
 
-	if (!(err = make_afresh(&l->dir, UNDO, &undo, msg)) &&
-	    !(err = target_save(
-		  &l->target, &c->plan.changes, &undo, true, msg)) &&
-	    !(err = save_replaced(l, c, TARGET_ADOPTED, msg)) &&
-	    !(err = save_replaced(l, c, TARGET_EDITED, msg)) &&
-	    !(err = link_copy(l, &l->current, PREVIOUS, msg)) &&
-	    !(err = link_copy(l, &c->copy, NEXT, msg)) &&
-	    !(err = store_paths(l, names, &c->plan.owned, msg)))
+	if (!err)
+		err =
+		    target_save(&l->target, &c->plan.changes, &undo, true, msg);
+	if (!err)
+		err = save_replaced(l, c, TARGET_ADOPTED, msg);
+	if (!err)
+		err = save_replaced(l, c, TARGET_EDITED, msg);
+	if (!err)
+		err = link_copy(l, &l->current, PREVIOUS, msg);
+	if (!err)
+		err = link_copy(l, &c->copy, NEXT, msg);
+	if (!err)
+		err = store_paths(l, names, &c->plan.owned, msg);
+	if (!err)
 		err = store_paths(l, JOURNAL, &c->plan.changes, msg);
 	tally_dir_close(&undo);
 	free(names);
@@ -582,14 +636,18 @@ int layout_switch(struct layout *l, const struct layout_candidate *c,
 {
 	int err;
 
-	if ((err = begin(l, c, msg)) ||
-	    (err = target_update(&l->target, &c->plan.changes, &c->dir,
-		 &c->tree, TARGET_INSTALL, msg)))
+	tally_assert(!l->is_dry_run); /* invariant 5 */
+	err = begin(l, c, msg);
+	if (!err)
+		err = target_update(&l->target, &c->plan.changes, &c->dir,
+		    &c->tree, TARGET_INSTALL, msg);
+	if (err)
 		return err;
 	/* The mode of l->dir alone decides which users can follow the link. */
 	if (fchmod(c->dir.fd, 0711))
 		return tally_fail_errno(msg, "set the mode of", c->dir.path);
-	if ((err = tally_file_rename(&l->dir, NEXT, CURRENT, msg)))
+	err = tally_file_rename(&l->dir, NEXT, CURRENT, msg);
+	if (err)
 		return err;
 	l->current = c->copy;
 	return sync_directory(l, msg);
@@ -599,8 +657,11 @@ int layout_commit(struct layout *l, struct tally_errmsg *msg)
 {
 	int err;
 
-	if ((err = tally_file_unlink(&l->dir, JOURNAL, msg)) ||
-	    (err = sync_directory(l, msg)))
+	tally_assert(!l->is_dry_run); /* invariant 5 */
+	err = tally_file_unlink(&l->dir, JOURNAL, msg);
+	if (!err)
+		err = sync_directory(l, msg);
+	if (err)
 		return err;
 	/* cron refuses a file that has another link. */
 	(void)tally_file_remove_tree(&l->dir, UNDO, NULL);
@@ -608,31 +669,52 @@ int layout_commit(struct layout *l, struct tally_errmsg *msg)
 	return 0;
 }
 
-int layout_roll_back(struct layout *l, struct tally_errmsg *msg)
+static int restore_files(struct layout *l, struct tally_errmsg *msg)
 {
 	struct tree paths = {0}, saved = {0};
 	struct tally_dir undo = {.fd = -1};
+	int err = load_paths(l, JOURNAL, &paths, msg);
+
+	if (!err)
+		err = tally_dir_open(&l->dir, UNDO, &undo, msg);
+	if (!err)
+		err = tree_scan(&undo, &saved, msg);
+	if (!err)
+		err = target_update(
+		    &l->target, &paths, &undo, &saved, TARGET_RESTORE, msg);
+	tally_dir_close(&undo);
+	tree_fini(&paths);
+	tree_fini(&saved);
+	return err;
+}
+
+static int restore_link(struct layout *l, struct tally_errmsg *msg)
+{
+	int err;
+
+	/* An interrupted rollback has already renamed it. */
+	if (!exists(l, PREVIOUS))
+		return 0;
+	err = tally_file_rename(&l->dir, PREVIOUS, CURRENT, msg);
+	return err ? err : sync_directory(l, msg);
+}
+
+int layout_roll_back(struct layout *l, struct tally_errmsg *msg)
+{
 	int err = 0;
 
+	tally_assert(!l->is_dry_run); /* invariant 5 */
 	if (exists(l, JOURNAL)) {
 		/* A failure of this must not prevent the rest. */
 		l->state.owes_reload = true;
 		(void)layout_save_state(l, NULL);
-		if (!(err = load_paths(l, JOURNAL, &paths, msg)) &&
-		    !(err = tally_dir_open(&l->dir, UNDO, &undo, msg)) &&
-		    !(err = tree_scan(&undo, &saved, msg)))
-			err = target_update(&l->target, &paths, &undo, &saved,
-			    TARGET_RESTORE, msg);
-		if (!err && exists(l, PREVIOUS) &&
-		    !(err = tally_file_rename(&l->dir, PREVIOUS, CURRENT, msg)))
-			err = sync_directory(l, msg);
+		err = restore_files(l, msg);
+		if (!err)
+			err = restore_link(l, msg);
 		if (err)
 			tally_fail_prefix(msg, "cannot restore the old files");
 	}
 	read_current(l);
-	tally_dir_close(&undo);
-	tree_fini(&paths);
-	tree_fini(&saved);
 	return err ? err : layout_commit(l, msg);
 }
 

@@ -148,6 +148,12 @@ static void put_clipped(
 	call_put(call, name, tally_bytes(text + (is_path ? len - n : 0), n));
 }
 
+static bool is_fetched_version_proven(const struct mirror *m)
+{
+	return !m->layout.state.is_unproven && m->fetch.version &&
+	       m->fetch.version == layout_version(&m->layout.current);
+}
+
 static void describe(const struct mirror *m, bool is_last, struct call *call)
 {
 	const struct mirror_problem *p = first_problem(m, PROBLEM_WAITING);
@@ -171,9 +177,7 @@ static void describe(const struct mirror *m, bool is_last, struct call *call)
 	put_version(call, "candidate", candidate);
 	if (m->opts.is_canary)
 		call_put_text(call, "canary", "true");
-	if (!p && !candidate && !m->layout.state.is_unproven &&
-	    m->fetch.version &&
-	    m->fetch.version == layout_version(&m->layout.current))
+	if (!p && !candidate && is_fetched_version_proven(m))
 		call_put_number(call, "good_at", m->fetch.revision);
 	if (p)
 		put_clipped(call, "error", p->msg.text, false);
@@ -495,8 +499,9 @@ static bool is_due(void *arg)
 
 	/* Collect the daemons that a command has started, once they exit. */
 	(void)waitid(P_ALL, 0, &(siginfo_t){0}, WEXITED | WNOHANG);
-	if (is_stopping || m->may_proceed || needs_good(m) ||
-	    now_ms >= m->sync_ms ||
+	if (is_stopping || m->may_proceed || needs_good(m))
+		return true;
+	if (now_ms >= m->sync_ms ||
 	    (now_ms >= m->service_ms && owes_service(m)))
 		return true;
 	if (m->opts.is_once)
@@ -561,35 +566,52 @@ static bool is_finished(const struct mirror *m, tally_msec start_ms)
 		   m->problems[PROBLEM_REPORT].err);
 }
 
+/* Returns only the errors that end the mirror. */
+static int do_due_work(struct mirror *m, struct tally_errmsg *msg)
+{
+	if (owes_service(m) && tally_clock_mono_ms() >= m->service_ms)
+		trial_settle(m);
+	if (tally_clock_mono_ms() >= m->sync_ms) {
+		const int err = sync_now(m, msg);
+
+		if (err)
+			return err;
+	}
+	if (!m->may_proceed && !(m->opts.is_once && is_cut_off(m)))
+		report_if_due(m);
+	/* A service that has just started can judge the version. */
+	if (m->may_proceed && owes_service(m) && !m->opts.is_once)
+		trial_settle(m);
+	if (m->may_proceed)
+		trial_run(m);
+	/* The next fetch may forget the outcome of the trial. */
+	if (m->rejected)
+		report_if_due(m);
+	if (!is_stopping && needs_good(m))
+		fall_back(m);
+	return 0;
+}
+
 static int loop(struct mirror *m, struct tally_errmsg *msg)
 {
 	const tally_msec start_ms = tally_clock_mono_ms();
-	int err = 0;
 
-	while (!err) {
-		if (owes_service(m) && tally_clock_mono_ms() >= m->service_ms)
-			trial_settle(m);
-		if (tally_clock_mono_ms() >= m->sync_ms)
-			err = sync_now(m, msg);
-		if (!err && !m->may_proceed &&
-		    !(m->opts.is_once && is_cut_off(m)))
-			report_if_due(m);
-		/* A service that has just started can judge the version. */
-		if (!err && m->may_proceed && owes_service(m) &&
-		    !m->opts.is_once)
-			trial_settle(m);
-		if (!err && m->may_proceed)
-			trial_run(m);
-		/* The next fetch may forget the outcome of the trial. */
-		if (!err && m->rejected)
-			report_if_due(m);
-		if (!err && !is_stopping && needs_good(m))
-			fall_back(m);
+	for (;;) {
+		const int err = do_due_work(m, msg);
+
 		if (err || is_finished(m, start_ms))
-			break;
+			return err;
 		wait_for_work(m);
 	}
-	return err;
+}
+
+/* Report whether the installed files are known to be of another prefix or
+ * namespace. */
+static bool has_other_subject(
+    const struct layout *l, struct tally_bytes subject)
+{
+	return *l->current.name && l->origin.len &&
+	       !tally_bytes_starts(tally_buf_bytes(&l->origin), subject);
 }
 
 /* Check what can be checked without the cluster. */
@@ -606,9 +628,8 @@ static int start(struct mirror *m, struct tally_errmsg *msg)
 		.subject = tally_buf_bytes(&subject),
 		.is_dry_run = m->opts.is_dry_run},
 	    msg);
-	if (!err && *l->current.name && l->origin.len && !m->opts.is_forced &&
-	    !tally_bytes_starts(
-		tally_buf_bytes(&l->origin), tally_buf_bytes(&subject)))
+	if (!err && !m->opts.is_forced &&
+	    has_other_subject(l, tally_buf_bytes(&subject)))
 		err = tally_fail(msg, TALLY_EPRECOND,
 		    "%s mirrors %.*s; to replace them, add --force",
 		    l->target.path.s, (int)l->origin.len,

@@ -55,6 +55,15 @@ static bool map_id(const char *path, unsigned id)
 	return write_proc(path, line);
 }
 
+/* Returns false with errno set. */
+static bool enter_user_namespace(uid_t uid, gid_t gid)
+{
+	return unshare(CLONE_NEWUSER | CLONE_NEWNS) == 0 &&
+	       write_proc("/proc/self/setgroups", "deny") &&
+	       map_id("/proc/self/uid_map", uid) &&
+	       map_id("/proc/self/gid_map", gid);
+}
+
 /* A user namespace has only our own IDs, so the new files get those. */
 static int enter_namespace(
     struct tree *tree, bool *out_is_user, struct tally_errmsg *msg)
@@ -63,10 +72,7 @@ static int enter_namespace(
 	const gid_t gid = getegid();
 
 	*out_is_user = unshare(CLONE_NEWNS);
-	if ((*out_is_user && (unshare(CLONE_NEWUSER | CLONE_NEWNS) ||
-				 !write_proc("/proc/self/setgroups", "deny") ||
-				 !map_id("/proc/self/uid_map", uid) ||
-				 !map_id("/proc/self/gid_map", gid))) ||
+	if ((*out_is_user && !enter_user_namespace(uid, gid)) ||
 	    mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL))
 		return tally_fail_errno(msg, "create", "a mount namespace");
 	for (size_t i = 0; *out_is_user && i < tree->n; i++) {
@@ -168,6 +174,18 @@ static int expose_mounts(const char *path, const struct tally_dir *lower,
 	return err;
 }
 
+/* Create the directories of an overlay. Returns false with errno set. */
+static bool make_layers(int dir_fd, const struct stat *lower, bool is_user)
+{
+	if (mkdirat(dir_fd, "work", 0700) || mkdirat(dir_fd, "upper", 0700))
+		return false;
+	/* A user namespace has no other owner to give it to. */
+	if (!is_user &&
+	    fchownat(dir_fd, "upper", lower->st_uid, lower->st_gid, 0))
+		return false;
+	return fchmodat(dir_fd, "upper", lower->st_mode & 07777, 0) == 0;
+}
+
 /* Mount an overlay on the directory path. Its top has the attributes of the
  * upper layer. */
 static int cover(const char *path, const struct tally_dir *scratch,
@@ -186,11 +204,7 @@ static int cover(const char *path, const struct tally_dir *scratch,
 			       "upperdir=/proc/self/fd/%d/upper,"
 			       "workdir=/proc/self/fd/%d/work%s",
 	    lower.fd, scratch->fd, scratch->fd, is_user ? ",userxattr" : "");
-	if (fstat(lower.fd, &st) || mkdirat(scratch->fd, "work", 0700) ||
-	    mkdirat(scratch->fd, "upper", 0700) ||
-	    (!is_user &&
-		fchownat(scratch->fd, "upper", st.st_uid, st.st_gid, 0)) ||
-	    fchmodat(scratch->fd, "upper", st.st_mode & 07777, 0) ||
+	if (fstat(lower.fd, &st) || !make_layers(scratch->fd, &st, is_user) ||
 	    mount("overlay", point.s, "overlay", 0, options))
 		err = tally_fail_errno(msg, "mount an overlay on", path);
 	if (!err)

@@ -434,6 +434,14 @@ static void refuse(struct planner *p, const char *path, const char *why)
 		    p->t->parent.path, path, why);
 }
 
+/* Report whether a local file has other contents than were installed. */
+static bool is_edited(
+    const struct tree_entry *found, const struct tree_entry *old)
+{
+	return found->kind == TALLY_KIND_FILE && old->kind != TALLY_KIND_DIR &&
+	       memcmp(found->digest, old->digest, BLOB_HASH_LEN) != 0;
+}
+
 static void add_change(
     struct planner *p, const struct tree_entry *e, enum tree_change change)
 {
@@ -442,12 +450,14 @@ static void add_change(
 	struct tree_entry *added =
 	    tree_add(&p->plan->changes, tally_bytes_str(e->path), e->kind);
 
+	/* Invariant 4 of layout.c. A refused plan is never carried out. */
+	tally_assert(change != TREE_ADD || !found);
+	tally_assert(change != TREE_ADOPT || p->may_adopt || p->err);
+	tally_assert(change != TREE_REMOVE || tree_find(p->owned, e->path));
 	added->change = change;
 	if (change == TREE_ADOPT)
 		added->saved_as = TARGET_ADOPTED;
-	else if (found && found->kind == TALLY_KIND_FILE && old &&
-		 old->kind != TALLY_KIND_DIR &&
-		 memcmp(found->digest, old->digest, BLOB_HASH_LEN) != 0)
+	else if (found && old && is_edited(found, old))
 		added->saved_as = TARGET_EDITED;
 }
 
@@ -874,12 +884,15 @@ static bool is_dir(const struct tree_entry *e)
 	return e && e->kind == TALLY_KIND_DIR;
 }
 
-/* A restoration leaves alone what the interrupted update did not reach. */
 static bool needs_rename(const struct step *s)
 {
-	return s->wanted && !is_dir(s->wanted) &&
-	       !(s->is_restoring && s->found &&
-		   tree_is_same(s->wanted, s->found));
+	if (!s->wanted || is_dir(s->wanted))
+		return false;
+	/* A restoration leaves alone what the interrupted update did not reach.
+	 */
+	if (s->is_restoring && s->found)
+		return !tree_is_same(s->wanted, s->found);
+	return true;
 }
 
 static int remove_temporary(const struct step *s, struct tally_errmsg *msg)
@@ -961,6 +974,8 @@ static int take_step(const struct target *t, const char *path, struct step s,
 	char *other = s.is_restoring && take != remove_temporary
 			  ? other_claimant(t, path)
 			  : NULL;
+	const bool needs_directory =
+	    s.wanted && !s.is_restoring && take != remove_temporary;
 	int err = 0;
 
 	s.temp = temp;
@@ -971,14 +986,38 @@ static int take_step(const struct target *t, const char *path, struct step s,
 	if (s.place.dir_fd >= 0) {
 		err = other ? 0 : take(&s, msg);
 		(void)close(s.place.dir_fd);
-	} else if ((errno != ENOENT && errno != ENOTDIR) ||
-		   (s.wanted && !s.is_restoring && take != remove_temporary)) {
+	} else if ((errno != ENOENT && errno != ENOTDIR) || needs_directory) {
 		err = tally_fail_errno(msg, "open the directory of", full);
 	}
 	free(other);
 	free(temp);
 	free(claim);
 	free(full);
+	return err;
+}
+
+/* Take one step for each path, and return the first error. Only a restoration
+ * continues after that. */
+static int run_pass(const struct target *t, const struct tree *paths,
+    const struct tree *wanted, struct step s, step_fn *take,
+    struct tally_errmsg *msg)
+{
+	const bool is_reversed = take == remove_entry;
+	int err = 0;
+
+	for (size_t i = 0; (!err || s.is_restoring) && i < paths->n; i++) {
+		const char *path =
+		    paths->v[is_reversed ? paths->n - 1 - i : i].path;
+
+		s.wanted = tree_find(wanted, path);
+		s.protector =
+		    s.is_restoring ? NULL : find_protector(wanted, s.wanted);
+		s.found = tree_find(&t->found, path);
+		if (err)
+			(void)take_step(t, path, s, take, NULL);
+		else
+			err = take_step(t, path, s, take, msg);
+	}
 	return err;
 }
 
@@ -996,30 +1035,21 @@ int target_update(struct target *t, const struct tree *paths,
 	int err = 0;
 
 	/* An installation acts on what its plan has found, and saved. */
-	if (is_restoring &&
-	    ((err = target_open(t, msg)) ||
-		(err = tree_examine(&t->parent, paths, &t->found, msg))))
-		return err;
+	if (is_restoring) {
+		err = target_open(t, msg);
+		if (!err)
+			err = tree_examine(&t->parent, paths, &t->found, msg);
+		if (err)
+			return err;
+	}
 	for (size_t k = 0; k < sizeof(passes) / sizeof(*passes); k++) {
-		const bool is_reversed = passes[k] == remove_entry;
-
-		if (!err && is_reversed && !s.place.is_synced)
+		/* The new files must be durable before the old ones go. */
+		if (!err && passes[k] == remove_entry && !s.place.is_synced)
 			err = tree_sync_parents(&t->parent, paths, msg);
-		for (size_t i = 0; (!err || is_restoring) && i < paths->n;
-		     i++) {
-			const struct tree_entry *e =
-			    &paths->v[is_reversed ? paths->n - 1 - i : i];
-			int result;
-
-			s.wanted = tree_find(wanted, e->path);
-			s.protector = is_restoring
-					  ? NULL
-					  : find_protector(wanted, s.wanted);
-			s.found = tree_find(&t->found, e->path);
-			result = take_step(
-			    t, e->path, s, passes[k], err ? NULL : msg);
-			err = err ? err : result;
-		}
+		if (!err)
+			err = run_pass(t, paths, wanted, s, passes[k], msg);
+		else if (is_restoring)
+			(void)run_pass(t, paths, wanted, s, passes[k], NULL);
 	}
 	return err ? err : tree_sync_parents(&t->parent, paths, msg);
 }

@@ -291,6 +291,18 @@ int tree_set_attributes(int fd, const struct tree_entry *e, const char *path,
 		   : 0;
 }
 
+/* Sync the directory fd, or with is_large its file system, unless that was just
+ * done for last. Returns as fsync does. */
+static int sync_once(
+    int fd, const struct stat *st, const struct stat *last, bool is_large)
+{
+	const bool is_same_device = st->st_dev == last->st_dev;
+
+	if (is_large)
+		return is_same_device ? 0 : syncfs(fd);
+	return is_same_device && st->st_ino == last->st_ino ? 0 : fsync(fd);
+}
+
 int tree_sync_parents(const struct tally_dir *dir, const struct tree *paths,
     struct tally_errmsg *msg)
 {
@@ -309,10 +321,7 @@ int tree_sync_parents(const struct tally_dir *dir, const struct tree *paths,
 		(void)close(at);
 		if (fd < 0)
 			continue;
-		if (fstat(fd, &st) ||
-		    ((st.st_dev != last.st_dev ||
-			 (!is_large && st.st_ino != last.st_ino)) &&
-			(is_large ? syncfs(fd) : fsync(fd))))
+		if (fstat(fd, &st) || sync_once(fd, &st, &last, is_large))
 			err = tally_fail_errno(
 			    msg, "sync the directory of", paths->v[i].path);
 		last = st;
@@ -330,6 +339,13 @@ struct scan {
 	struct tally_errmsg *msg;
 };
 
+static bool is_untouched(
+    const struct tree_entry *was, const struct tree_entry *now)
+{
+	return was->ino == now->ino && was->ctime.tv_sec == now->ctime.tv_sec &&
+	       was->ctime.tv_nsec == now->ctime.tv_nsec;
+}
+
 /* A file that cannot be read has no digest, and so is replaced. */
 static void scan_file(struct scan *s, struct tree_entry *e)
 {
@@ -337,9 +353,7 @@ static void scan_file(struct scan *s, struct tree_entry *e)
 	struct stat st;
 	int fd;
 
-	if (known && known->ino == e->ino &&
-	    known->ctime.tv_sec == e->ctime.tv_sec &&
-	    known->ctime.tv_nsec == e->ctime.tv_nsec &&
+	if (known && is_untouched(known, e) &&
 	    !sodium_is_zero(known->digest, BLOB_HASH_LEN)) {
 		memcpy(e->digest, known->digest, BLOB_HASH_LEN);
 	} else if (!tally_file_open(s->top, e->path, O_RDONLY, &fd, NULL)) {

@@ -186,6 +186,14 @@ static void roll_back(struct mirror *m)
 	m->service_ms = 0;
 }
 
+static bool has_its_files(const struct layout *l)
+{
+	if (!target_is_empty(&l->target))
+		return true;
+	/* The current version is itself empty. */
+	return *l->current.name && !l->owned.n;
+}
+
 /* Report whether a failure after the switch could be blamed on the version. */
 static bool is_healthy(struct mirror *m)
 {
@@ -195,8 +203,7 @@ static bool is_healthy(struct mirror *m)
 	/* A service cannot be running without its files. */
 	if (!m->opts.health)
 		return m->opts.reload && !l->state.owes_reload &&
-		       (!target_is_empty(&l->target) ||
-			   (*l->current.name && !l->owned.n));
+		       has_its_files(l);
 	for (unsigned i = 1;; i++) {
 		const int err = trial_command(
 		    m, "--health", m->opts.health, trial_tick, &msg);
@@ -322,6 +329,32 @@ static void discard_candidate(struct mirror *m)
 	layout_prune(&m->layout, NULL);
 }
 
+static bool changes_nothing(
+    const struct layout *l, const struct layout_candidate *c)
+{
+	return !c->plan.changes.n && c->tree.n == l->tree.n &&
+	       !tree_difference(&c->tree, &l->tree);
+}
+
+/* A directory that was made for the check has this version's mode. */
+static void remove_new_target(struct target *t, const struct tree *changes)
+{
+	if (!changes->n || changes->v->change != TREE_ADD ||
+	    strcmp(changes->v->path, t->leaf) != 0)
+		return;
+	if (unlinkat(t->parent.fd, t->leaf, AT_REMOVEDIR) == 0)
+		t->is_created = false;
+}
+
+/* The turn may have been lost, or the version halted, during the check. */
+static bool confirm_turn(struct mirror *m)
+{
+	/* No turn is needed without a limit, or for the last good version. */
+	if (!m->opts.limit || m->fetch.at)
+		return true;
+	return mirror_report(m, REPORT_NORMAL) == ROLLOUT_PROCEED;
+}
+
 static void try_candidate(struct mirror *m, struct layout_candidate *c)
 {
 	struct layout *l = &m->layout;
@@ -333,31 +366,30 @@ static void try_candidate(struct mirror *m, struct layout_candidate *c)
 	if (!err)
 		err = candidate_plan(m, c, &msg);
 	/* --prepare has had the same result as before. */
-	if (!err && !is_new && !c->plan.changes.n && c->tree.n == l->tree.n &&
-	    !tree_difference(&c->tree, &l->tree)) {
+	if (!err && !is_new && changes_nothing(l, c)) {
 		m->is_prepared = true;
 		discard_candidate(m);
 		return;
 	}
-	if (!err && !(err = target_create(&l->target, c->tree.v, &msg)))
+	if (!err)
+		err = target_create(&l->target, c->tree.v, &msg);
+	if (!err)
 		err = candidate_check(m, c, &msg);
-	/* A directory that was made for the check has this version's mode. */
-	if (err && c->plan.changes.n && c->plan.changes.v->change == TREE_ADD &&
-	    strcmp(c->plan.changes.v->path, l->target.leaf) == 0)
-		l->target.is_created &= unlinkat(l->target.parent.fd,
-					    l->target.leaf, AT_REMOVEDIR) != 0;
+	if (err)
+		remove_new_target(&l->target, &c->plan.changes);
 	if (err == TALLY_EPRECOND || err == TALLY_ETIMEDOUT) {
 		trial_reject(m, m->trying, false, msg.text);
 		discard_candidate(m);
 		return;
 	}
 	is_trial = !err && is_healthy(m);
-	/* The turn may have been lost, or the version halted, meanwhile. */
-	if (mirror_is_stopping(NULL) ||
-	    (!err && is_new && m->opts.limit && !m->fetch.at &&
-		mirror_report(m, REPORT_NORMAL) != ROLLOUT_PROCEED))
+	if (mirror_is_stopping(NULL))
 		return;
-	if (err || (err = install(m, c, is_trial, &msg))) {
+	if (!err && is_new && !confirm_turn(m))
+		return;
+	if (!err)
+		err = install(m, c, is_trial, &msg);
+	if (err) {
 		roll_back(m);
 		if (!layout_is_switching(l))
 			mirror_retry(m, err, msg.text);
