@@ -331,11 +331,11 @@ static bool fsm_ttl_is_too_short(const struct fsm_ctx *c, const struct cmd *op)
 
 	if (margin_ms <= FSM_MARGIN_HARMLESS_MS)
 		return false;
+	if (c->space == TALLY_SPACE_AUTH && op->type == CMD_SETATTR)
+		return false;
 	if (op->type != CMD_TXN)
 		return op->ttl_ms && op->ttl_ms < (uint64_t)margin_ms &&
-		       cmd_has(op->type, CMD_T_IN_TXN) &&
-		       !(c->space == TALLY_SPACE_AUTH &&
-			   op->type == CMD_SETATTR);
+		       cmd_has(op->type, CMD_T_IN_TXN);
 	if (cmd_txn_decode(op->txn.steps, &txn))
 		return false;
 	while (txn.ops.left && !cmd_txn_next(&txn.ops, &step))

@@ -144,6 +144,15 @@ static int event_drop(struct fsm_ctx *c, struct tally_bytes path,
 	return fsm_remove(c, path, &cur, kind);
 }
 
+/* A limit of 0 means none. */
+static bool event_exceeds_limits(
+    const struct cmd *op, uint64_t events, uint64_t bytes)
+{
+	if (op->publish.max_events && events > op->publish.max_events)
+		return true;
+	return op->publish.max_bytes && bytes > op->publish.max_bytes;
+}
+
 /* Enforce the retention limits, but never drop the newest block. */
 static int event_trim(
     struct fsm_ctx *c, const struct cmd *op, uint64_t newest, struct topic *t)
@@ -160,10 +169,7 @@ static int event_trim(
 		if (err)
 			return err;
 		if (begin >= newest ||
-		    ((!op->publish.max_events ||
-			 t->events <= op->publish.max_events) &&
-			(!op->publish.max_bytes ||
-			    t->end - begin <= op->publish.max_bytes)))
+		    !event_exceeds_limits(op, t->events, t->end - begin))
 			return 0;
 		err = event_drop(c, path, FSM_CHANGE_DELETE, t);
 		if (err)

@@ -479,12 +479,30 @@ static bool has_ended(int err)
 	return err == TALLY_ESTALE || err == TALLY_EAUTH;
 }
 
+static int expire_report(
+    struct fsm_ctx *c, struct work *w, const uint8_t *id, bool is_forced)
+{
+	struct rollout_report report;
+	int err = report_load(w, id, &report);
+
+	if (err)
+		return err;
+	if (!is_forced) {
+		err = check_report(c->txn, &report, w->now_ms);
+		if (!has_ended(err))
+			return err;
+	}
+	err = work_load(w);
+	if (!err)
+		err = report_remove(w, &report);
+	return err ? err : work_save(w);
+}
+
 /* Remove the record with this key if it has ended, or is_forced is set. */
 static int expire(
     struct fsm_ctx *c, const uint8_t *key, size_t len, bool is_forced)
 {
 	struct work *w = work_new(c);
-	struct rollout_report report;
 	int err;
 
 	memcpy(w->key, key, len);
@@ -494,12 +512,8 @@ static int expire(
 			w->rollout.n_halts = w->rollout.is_paused = 0;
 		if (!err && !w->rollout.reports)
 			err = work_save(w);
-	} else if (!(err = report_load(w, key + ROLLOUT_KEY_LEN, &report)) &&
-		   (is_forced || has_ended(err = check_report(
-					       c->txn, &report, w->now_ms))) &&
-		   !(err = work_load(w)) &&
-		   !(err = report_remove(w, &report))) {
-		err = work_save(w);
+	} else {
+		err = expire_report(c, w, key + ROLLOUT_KEY_LEN, is_forced);
 	}
 	free(w);
 	return err;
@@ -579,10 +593,11 @@ static int check_access(struct fsm_ctx *c, const struct cmd *op)
 	const struct query_scope s = fsm_query_scope(c);
 	int err;
 
-	if (op->key.len > TALLY_PATH_MAX ||
-	    (op->key.len &&
-		(path.len + 1 != op->key.len || tally_path_check(path))) ||
-	    c->space > TALLY_SPACE_BLOBS)
+	if (op->key.len > TALLY_PATH_MAX || c->space > TALLY_SPACE_BLOBS)
+		return TALLY_EINVAL;
+	/* A prefix is empty, or a path and one slash. */
+	if (op->key.len &&
+	    (path.len + 1 != op->key.len || tally_path_check(path)))
 		return TALLY_EINVAL;
 	if (!tally_bytes_starts(op->key, c->caller.prefix))
 		return TALLY_EPERM;

@@ -323,6 +323,21 @@ void page_reader_walk_orphans(
 
 /* --- meta pages */
 
+static bool has_meta_format(const struct page_meta *m)
+{
+	return m->head.type == TYPE_META && m->magic == META_MAGIC &&
+	       m->version == 1 &&
+	       (m->free_list.flags & TYPE_MASK) == MDB_INTEGERKEY;
+}
+
+static bool is_page_size(size_t size)
+{
+	const bool is_power_of_two = !(size & (size - 1));
+
+	return is_power_of_two && size >= PAGE_SIZE_MIN &&
+	       size <= PAGE_SIZE_MAX;
+}
+
 static bool read_meta(
     struct page_reader *r, size_t number, struct page_meta *out)
 {
@@ -331,11 +346,8 @@ static bool read_meta(
 	if (!read_at(r, page_offset(r, number), out, sizeof(*out)))
 		return false;
 	size = out->free_list.page_size;
-	if (out->head.type != TYPE_META || out->magic != META_MAGIC ||
-	    out->version != 1 ||
-	    (out->free_list.flags & TYPE_MASK) != MDB_INTEGERKEY ||
-	    size < PAGE_SIZE_MIN || size > PAGE_SIZE_MAX ||
-	    (size & (size - 1)) || (number && size != r->page_size))
+	if (!has_meta_format(out) || !is_page_size(size) ||
+	    (number && size != r->page_size))
 		return page_fail(r, number, "invalid meta page");
 	r->page_size = size;
 	return true;

@@ -131,6 +131,17 @@ static int journal_write(struct store_txn *t, struct tally_buf *b)
 	return err;
 }
 
+/* Report whether the pieces from p to the offset end are within the limit. */
+static bool journal_fits(
+    const struct store *s, const struct piece *p, uint64_t end)
+{
+	const struct store_journal *j = &s->journal;
+	const uint64_t exempt =
+	    p->revision <= j->large_revision ? j->large_bytes : 0;
+
+	return end - p->offset <= s->opts.journal_bytes + exempt;
+}
+
 /* Delete whole groups that were released or exceed the size limit. The last
  * restore that takes more than half of the limit is not counted. It would
  * otherwise displace the writes that it has overwritten before the archiver
@@ -149,13 +160,14 @@ static int journal_trim(struct store_txn *t)
 	err = journal_end_offset(cursor, &end);
 	if (j->large_revision < keep)
 		j->large_revision = j->large_bytes = 0;
-	while (!err &&
-	       !(err = piece_move(cursor, MDB_SET_RANGE, first_piece, &p)) &&
-	       (p.revision == deleted || p.revision < keep ||
-		   end - p.offset > t->store->opts.journal_bytes +
-					(p.revision <= j->large_revision
-						? j->large_bytes
-						: 0))) {
+	while (!err) {
+		err = piece_move(cursor, MDB_SET_RANGE, first_piece, &p);
+		if (err)
+			break;
+		/* A group that has lost one piece loses the others too. */
+		if (p.revision != deleted && p.revision >= keep &&
+		    journal_fits(t->store, &p, end))
+			break;
 		deleted = p.revision;
 		err = STORE_CALL(mdb_cursor_del(cursor, 0), "journal");
 	}

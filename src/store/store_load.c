@@ -86,6 +86,12 @@ static int load_count(struct store_load *l)
 	return err;
 }
 
+static bool is_stored_space(uint8_t space)
+{
+	return space >= TALLY_SPACE_KEYS && space <= TALLY_SPACE_AUTH &&
+	       space != TALLY_SPACE_CACHE;
+}
+
 /* Decode an entry, rejecting any that the state machine cannot produce. */
 static int load_decode(
     struct tally_bytes key, struct tally_bytes value, struct entry *e)
@@ -93,9 +99,10 @@ static int load_decode(
 	struct tally_bytes path = entry_key_path(key);
 	int err;
 
-	if (key.len < ENTRY_KEY_HEAD_LEN || key.p[0] < TALLY_SPACE_KEYS ||
-	    key.p[0] > TALLY_SPACE_AUTH || key.p[0] == TALLY_SPACE_CACHE ||
-	    get_be32(key.p + 1) == 0 || (path.len && tally_path_check(path)))
+	if (key.len < ENTRY_KEY_HEAD_LEN || !is_stored_space(key.p[0]) ||
+	    get_be32(key.p + 1) == 0)
+		return TALLY_ECORRUPT;
+	if (path.len && tally_path_check(path))
 		return TALLY_ECORRUPT;
 	err = entry_decode(value, e);
 	if (!err && path.len == 0 && e->kind != TALLY_KIND_DIR)

@@ -192,10 +192,12 @@ static int access_check_name(
 	if (!(l->dir.flags & TALLY_ATTR_COMMON &&
 		caller->flags & CMD_CALLER_SHARES_TOP))
 		err = query_check_mode(caller, &l->dir, QUERY_WRITE);
-	if (!err && l->exists && is_sticky(&l->dir) &&
-	    l->dir.uid != caller->uid && l->entry.uid != caller->uid)
-		err = TALLY_EPERM;
-	return err;
+	if (err || !l->exists || !is_sticky(&l->dir))
+		return err;
+	/* A sticky directory reserves a name for these two owners. */
+	if (l->dir.uid != caller->uid && l->entry.uid != caller->uid)
+		return TALLY_EPERM;
+	return 0;
 }
 
 int query_access_name(struct store_txn *t, const struct query_scope *s,
@@ -235,13 +237,20 @@ static int access_check_rename(
 	return err;
 }
 
+static bool is_ordinary_file(const struct tally_attr *a)
+{
+	const uint32_t setgid = S_ISGID | S_IXGRP;
+
+	return a->kind == TALLY_KIND_FILE && !(a->mode & S_ISUID) &&
+	       (a->mode & setgid) != setgid;
+}
+
 /* As with fs.protected_hardlinks (proc(5)), a user may link another's file only
  * if it is an ordinary one that the user can read and write. */
 static int access_check_link(
     struct fsm_ctx *c, const struct cmd *op, const struct tally_attr *from)
 {
 	const struct query_scope s = fsm_query_scope(c);
-	const uint32_t setgid = S_ISGID | S_IXGRP;
 	struct lookup to = {0};
 	int err = tally_path_check(op->to.key);
 
@@ -250,8 +259,7 @@ static int access_check_link(
 	if (err || to.exists)
 		return err ? err : TALLY_EEXIST;
 	if (from->uid != c->caller.uid &&
-	    (from->kind != TALLY_KIND_FILE || from->mode & S_ISUID ||
-		(from->mode & setgid) == setgid ||
+	    (!is_ordinary_file(from) ||
 		query_check_mode(&c->caller, from, QUERY_READ | QUERY_WRITE)))
 		return TALLY_EPERM;
 	return access_check_name(&c->caller, &to);
@@ -267,17 +275,22 @@ static bool is_now(const struct fsm_ctx *c, int64_t time_ns)
 	       time_ns < c->file_time_ns + margin_ns;
 }
 
+static bool only_drops_setid(const struct tally_attr *a, uint32_t mode)
+{
+	const uint32_t setid = a->mode & (S_ISUID | S_ISGID);
+
+	return setid && a->kind == TALLY_KIND_FILE && (mode | setid) == a->mode;
+}
+
 /* Report whether the right to write suffices for a SETATTR. Before a write, the
  * kernel removes the set-ID bits in the writer's name. */
 static bool access_suits_writer(
     const struct fsm_ctx *c, const struct cmd *op, const struct tally_attr *a)
 {
 	const uint32_t mask = op->setattr.mask;
-	const uint32_t setid = a->mode & (S_ISUID | S_ISGID);
+	const bool has_open = c->caller.flags & CMD_CALLER_HAS_OPEN;
 
-	if (mask & CMD_M_MODE &&
-	    (!(c->caller.flags & CMD_CALLER_HAS_OPEN) || !setid ||
-		a->kind != TALLY_KIND_FILE || (op->mode | setid) != a->mode))
+	if (mask & CMD_M_MODE && !(has_open && only_drops_setid(a, op->mode)))
 		return false;
 	if (mask & CMD_M_ATIME && !is_now(c, op->setattr.atime_ns))
 		return false;
@@ -292,18 +305,17 @@ static int access_check_setattr(
 	const uint32_t mask = op->setattr.mask;
 	const struct cmd_caller *caller = &c->caller;
 	const bool is_owner = a->uid == caller->uid;
+	const bool changes_group = mask & CMD_M_GID && op->gid != a->gid;
 
 	if (!is_owner && !access_suits_writer(c, op, a))
 		return TALLY_EPERM;
 	if ((mask & CMD_M_UID) && op->uid != a->uid)
 		return TALLY_EPERM;
-	if ((mask & CMD_M_GID) && op->gid != a->gid &&
-	    !cmd_caller_in_group(caller, op->gid))
+	if (changes_group && !cmd_caller_in_group(caller, op->gid))
 		return TALLY_EPERM;
 	/* New entries of a set-group-ID directory would get that group. */
 	if ((mask & CMD_M_MODE) && (op->mode & ~a->mode & S_ISGID) &&
-	    !(mask & CMD_M_GID && op->gid != a->gid) &&
-	    !cmd_caller_in_group(caller, a->gid))
+	    !changes_group && !cmd_caller_in_group(caller, a->gid))
 		return TALLY_EPERM;
 	if (is_owner && !(mask & (CMD_M_SIZE | CMD_M_TTL)))
 		return 0;
@@ -343,6 +355,21 @@ static int access_check_lock(
 	return query_access_ino(c->txn, &s, &c->caller, ino, want);
 }
 
+/* Apply the rules that only one type of command has. */
+static int access_check_specific(
+    struct fsm_ctx *c, const struct cmd *op, const struct lookup *l)
+{
+	if (op->type == CMD_RENAME)
+		return access_check_rename(c, op, l);
+	if (op->type == CMD_LINK)
+		return access_check_link(c, op, &l->entry);
+	if (op->type == CMD_SETATTR)
+		return access_check_setattr(c, op, &l->entry);
+	if (op->type == CMD_SETXATTR)
+		return access_check_xattr(&c->caller, &l->entry);
+	return 0;
+}
+
 static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
 {
 	const struct query_scope s = fsm_query_scope(c);
@@ -373,15 +400,7 @@ static int access_check_modes(struct fsm_ctx *c, const struct cmd *op)
 	if (!err &&
 	    (cmd_has(op->type, CMD_T_REMOVES) || access_sets_expiry(c, op)))
 		err = access_check_name(&c->caller, &l);
-	if (!err && op->type == CMD_RENAME)
-		err = access_check_rename(c, op, &l);
-	if (!err && op->type == CMD_LINK)
-		err = access_check_link(c, op, &l.entry);
-	if (!err && op->type == CMD_SETATTR)
-		err = access_check_setattr(c, op, &l.entry);
-	if (!err && op->type == CMD_SETXATTR)
-		err = access_check_xattr(&c->caller, &l.entry);
-	return err;
+	return err ? err : access_check_specific(c, op, &l);
 }
 
 static bool access_in_scope(const struct cmd *op, struct tally_bytes prefix)
@@ -449,9 +468,12 @@ static int access_check_key(
 	err = fsm_load(keys, tally_bytes_str(name), &key);
 	if (err)
 		return err;
-	if (!key.exists || key.e.create_revision <= keys->tenant.ended ||
-	    (revision && key.e.create_revision != revision) ||
-	    entry_is_expired(&key.e, keys->entry_ns / NS_PER_MS) ||
+	if (!key.exists || key.e.create_revision <= keys->tenant.ended)
+		return TALLY_EAUTH;
+	/* The alias has been removed and created again. */
+	if (revision && key.e.create_revision != revision)
+		return TALLY_EAUTH;
+	if (entry_is_expired(&key.e, keys->entry_ns / NS_PER_MS) ||
 	    !entry_xattr_get(
 		key.e.xattrs, tally_bytes_str(KEY_XATTR_DISABLED), &unused))
 		return TALLY_EAUTH;

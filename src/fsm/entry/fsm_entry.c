@@ -367,6 +367,28 @@ int fsm_store_name(struct fsm_ctx *c, struct tally_bytes path,
 			 c, kind, path, tally_bytes(NULL, 0), &shown);
 }
 
+/* Give e its revision, version and identity. spreads means that it has other
+ * names. */
+static void stamp(struct fsm_ctx *c, const struct fsm_entry *cur,
+    struct entry *e, bool spreads)
+{
+	e->revision = c->revision;
+	e->ctime_ns = c->file_time_ns;
+	if (cur->exists) {
+		e->version = cur->e.version + 1;
+		return;
+	}
+	/* A new name of an existing file continues that file's versions. */
+	if (spreads) {
+		e->version++;
+		return;
+	}
+	e->version = 1;
+	e->create_revision = c->revision;
+	if (!e->ino)
+		e->ino = store_state(c->txn)->next_ino++;
+}
+
 int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
     const struct fsm_entry *cur, struct entry *e, enum fsm_change_kind kind,
     struct cmd_result *r)
@@ -387,16 +409,7 @@ int fsm_store(struct fsm_ctx *c, struct tally_bytes path,
 		    store_journal_repeat(c->txn, STORE_TENANT, c->tenant_name);
 	if (err)
 		return err;
-	e->revision = c->revision;
-	e->ctime_ns = c->file_time_ns;
-	e->version = cur->exists ? cur->e.version + 1
-		     : spreads   ? e->version + 1
-				 : 1;
-	if (!cur->exists && !spreads) {
-		e->create_revision = c->revision;
-		if (!e->ino)
-			e->ino = store_state(c->txn)->next_ino++;
-	}
+	stamp(c, cur, e, spreads);
 	tally_buf_reset(&c->fsm->record);
 	entry_encode(e, &c->fsm->record);
 	fsm_result_entry(r, e);

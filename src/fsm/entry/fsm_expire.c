@@ -196,6 +196,13 @@ int fsm_op_expire(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	return 0;
 }
 
+static bool refers_to_directory(const struct cmd *op)
+{
+	if (cmd_is_relative(op) || op->parent || op->type == CMD_RMDIR)
+		return true;
+	return cmd_has(op->type, CMD_T_TARGET) && op->to.parent;
+}
+
 /* Remove the entry at path if it has expired, or return TALLY_ENOTFOUND. */
 static int expire_one(
     struct fsm_ctx *c, const struct cmd *op, struct tally_bytes path)
@@ -210,8 +217,7 @@ static int expire_one(
 	if (fsm_is_spent(c->fsm))
 		return TALLY_EBUSY;
 	/* Do not prune a directory that the command refers to. */
-	if (cmd_is_relative(op) || op->parent || op->type == CMD_RMDIR ||
-	    (cmd_has(op->type, CMD_T_TARGET) && op->to.parent))
+	if (refers_to_directory(op))
 		return fsm_remove(c, path, &cur, FSM_CHANGE_EXPIRE);
 	return fsm_remove_and_prune(c, path, &cur, FSM_CHANGE_EXPIRE);
 }

@@ -30,6 +30,14 @@ static int txn_compare(
 	return err;
 }
 
+/* A read that finds no value does not abort the transaction, but one that is
+ * refused does. */
+static bool txn_read_aborts(int err)
+{
+	return fsm_is_local(err) || err == TALLY_ETOOBIG ||
+	       err == TALLY_EACCES || err == TALLY_EPERM;
+}
+
 static int txn_branch(struct fsm_ctx *c, struct cmd_txn *t, uint32_t skip,
     uint32_t count, struct cmd_result *r)
 {
@@ -57,11 +65,7 @@ static int txn_branch(struct fsm_ctx *c, struct cmd_txn *t, uint32_t skip,
 			r->limit = one.limit;
 			r->limited = one.limited;
 		}
-		/* A read that finds no value does not abort the transaction,
-		 * but one that is refused does. */
-		if (op.type == CMD_GET && !fsm_is_local(err) &&
-		    err != TALLY_ETOOBIG && err != TALLY_EACCES &&
-		    err != TALLY_EPERM)
+		if (op.type == CMD_GET && !txn_read_aborts(err))
 			err = 0;
 		cmd_result_encode(&one, &r->data);
 		cmd_result_fini(&one);

@@ -224,6 +224,7 @@ int fsm_op_delete(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 static int value_parse(struct tally_bytes v, int64_t *out)
 {
 	char text[24];
+	bool has_sign;
 
 	if (value_has_newline(v))
 		v.len--;
@@ -231,10 +232,9 @@ static int value_parse(struct tally_bytes v, int64_t *out)
 		return TALLY_ENOTINT;
 	memcpy(text, v.p, v.len);
 	text[v.len] = '\0';
-	for (size_t i = 0; i < v.len; i++)
-		if (!(text[i] >= '0' && text[i] <= '9') &&
-		    !(i == 0 && v.len > 1 &&
-			(text[i] == '-' || text[i] == '+')))
+	has_sign = v.len > 1 && (text[0] == '-' || text[0] == '+');
+	for (size_t i = has_sign ? 1 : 0; i < v.len; i++)
+		if (text[i] < '0' || text[i] > '9')
 			return TALLY_ENOTINT;
 	errno = 0;
 	*out = strtoimax(text, NULL, 10);

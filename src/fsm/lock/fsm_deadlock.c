@@ -80,10 +80,13 @@ static int deadlock_owner(struct deadlock *d, const struct lock_entry *owner)
 		return err;
 	err = store_iter_seek(it,
 	    lock_held_key(low, owner->session, LOCK_POSIX, 0), &key, &value);
-	while (!err && !d->found && d->nsteps < DEADLOCK_STEPS &&
-	       key.len == LOCK_HELD_KEY_LEN &&
-	       memcmp(key.p, low, LOCK_SESSION_KEY_LEN + 1) == 0 &&
-	       d->nfiles++ < DEADLOCK_FILES) {
+	while (!err && !d->found && d->nsteps < DEADLOCK_STEPS) {
+		/* The session's POSIX locks end here. */
+		if (key.len != LOCK_HELD_KEY_LEN ||
+		    memcmp(key.p, low, LOCK_SESSION_KEY_LEN + 1) != 0)
+			break;
+		if (d->nfiles++ >= DEADLOCK_FILES)
+			break;
 		err = deadlock_file(
 		    d, get_be64(key.p + LOCK_SESSION_KEY_LEN + 1), owner);
 		if (!err)

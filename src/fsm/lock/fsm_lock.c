@@ -73,6 +73,14 @@ static void lock_carve(
 	}
 }
 
+/* Ranges of one type become one if they overlap or are adjacent. */
+static bool lock_can_merge(
+    const struct lock_entry *a, const struct lock_entry *b)
+{
+	return a->type == b->type && a->start <= b->end + 1 &&
+	       b->start <= a->end + 1;
+}
+
 static void lock_grant(struct fsm_ctx *c, struct fsm_locks *l,
     const struct lock_entry *request, struct lock_entry *out)
 {
@@ -84,9 +92,7 @@ static void lock_grant(struct fsm_ctx *c, struct fsm_locks *l,
 		const struct lock_entry *g = &l->v[i];
 
 		if (l->kind == LOCK_POSIX && lock_same_owner(g, out) &&
-		    (lock_overlaps(g, out) ||
-			(g->type == out->type && g->start <= out->end + 1 &&
-			    out->start <= g->end + 1)))
+		    (lock_overlaps(g, out) || lock_can_merge(g, out)))
 			out->wait = 0;
 	}
 	lock_carve(l, out, false);
@@ -434,10 +440,12 @@ static const struct lock_entry *lock_find_existing(
 	for (uint32_t i = 0; i < l->n; i++) {
 		const struct lock_entry *g = &l->v[i];
 
-		if (g->fence && lock_same_owner(g, e) && g->type == e->type &&
-		    g->start <= e->start && g->end >= e->end)
+		if (!lock_same_owner(g, e))
+			continue;
+		if (g->fence && g->type == e->type && g->start <= e->start &&
+		    g->end >= e->end)
 			return g;
-		if (!g->fence && lock_same_owner(g, e) && g->wait == e->wait)
+		if (!g->fence && g->wait == e->wait)
 			return g;
 	}
 	return NULL;

@@ -96,12 +96,14 @@ int entry_decode(struct tally_bytes in, struct entry *out)
 
 bool entry_attr_is_within(struct tally_bytes in, size_t len)
 {
+	if (in.len <= len)
+		return true;
 	/* The size of a blob is in its list of chunks. */
-	return in.len <= len ||
-	       ((in.p[0] == ENTRY_VERSION ||
-		    in.p[0] == ENTRY_VERSION + ENTRY_VERSION_LINKED) &&
-		   in.p[1] == TALLY_KIND_FILE &&
-		   (size_t)ENTRY_HEAD_LEN + get_le16(in.p + 12) <= len);
+	if (in.p[0] != ENTRY_VERSION &&
+	    in.p[0] != ENTRY_VERSION + ENTRY_VERSION_LINKED)
+		return false;
+	return in.p[1] == TALLY_KIND_FILE &&
+	       (size_t)ENTRY_HEAD_LEN + get_le16(in.p + 12) <= len;
 }
 
 struct blob_list entry_chunks(struct tally_bytes record)

@@ -235,7 +235,10 @@ int history_pack_decode(struct tally_bytes in, struct history_pack *out)
 		    (uint32_t)leb128_take(&r, UINT32_MAX - 1);
 
 		if (kind < HISTORY_PUT || kind > HISTORY_TOUCH ||
-		    image > HISTORY_OMITTED || (!step && number <= id.number))
+		    image > HISTORY_OMITTED)
+			return TALLY_ECORRUPT;
+		/* The IDs must ascend. */
+		if (!step && number <= id.number)
 			return TALLY_ECORRUPT;
 		id = (struct history_id){id.revision + step, number};
 		out->versions[out->count++] = (struct history_version){

@@ -121,9 +121,11 @@ static int lock_entry_decode(
 	e->wait = rd_le64(r);
 	e->pid = rd_le32(r);
 	type = rd_le32(r);
-	if (r->bad || e->start > e->end || e->end > LOCK_END ||
-	    (type != LOCK_SHARED && type != LOCK_EXCLUSIVE) ||
-	    (e->fence && is_after_wait))
+	if (r->bad || e->start > e->end || e->end > LOCK_END)
+		return TALLY_ECORRUPT;
+	if (type != LOCK_SHARED && type != LOCK_EXCLUSIVE)
+		return TALLY_ECORRUPT;
+	if (e->fence && is_after_wait)
 		return TALLY_ECORRUPT;
 	e->type = (enum lock_type)type;
 	return 0;

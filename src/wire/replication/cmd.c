@@ -492,10 +492,13 @@ int cmd_entry_decode(struct tally_bytes in, struct cmd_entry *out)
 		e.budget.writes = get_le64(r.p + r.left);
 		e.budget.max_store_bytes = get_le64(r.p + r.left + 8);
 	}
-	if (r.bad || !version || !e.budget.writes ||
-	    e.nops > CMD_ENTRY_OPS_MAX || e.time_ns < 0 ||
-	    e.time_ns > CMD_TIME_MAX_NS || in.len % 8 ||
-	    r.left >= sizeof(pad) || memcmp(r.p, pad, r.left) != 0)
+	if (r.bad || !version || !e.budget.writes || e.nops > CMD_ENTRY_OPS_MAX)
+		return TALLY_ECORRUPT;
+	if (e.time_ns < 0 || e.time_ns > CMD_TIME_MAX_NS)
+		return TALLY_ECORRUPT;
+	/* Only the zeros that pad it to a multiple of 8 bytes may remain. */
+	if (in.len % 8 || r.left >= sizeof(pad) ||
+	    memcmp(r.p, pad, r.left) != 0)
 		return TALLY_ECORRUPT;
 	*out = e;
 	return 0;

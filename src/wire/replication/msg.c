@@ -689,8 +689,9 @@ int msg_op_decode(struct tally_reader *in, struct msg_op *out)
 	err = cmd_decode(&r, &c);
 	if (err)
 		return err;
-	if (r.left || c.type == CMD_COMPARE || c.type == CMD_GET ||
-	    (c.type == CMD_TXN && cmd_txn_check(c.txn.steps)))
+	if (r.left || c.type == CMD_COMPARE || c.type == CMD_GET)
+		return TALLY_ECORRUPT;
+	if (c.type == CMD_TXN && cmd_txn_check(c.txn.steps))
 		return TALLY_ECORRUPT;
 	*out = (struct msg_op){.grows = flags & MSG_OP_GROWS,
 	    .op = op,
