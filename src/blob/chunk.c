@@ -403,8 +403,10 @@ static size_t chunk_link_base(
 
 	chunk_part_path(from, CHUNK_BASE, old);
 	chunk_part_path(tmp, CHUNK_BASE, base);
-	if ((link(old, base) && link(from, base)) || stat(base, &st) ||
-	    (size_t)st.st_size >= data.len ||
+	/* A chunk that is not split is its own base. */
+	if (link(old, base) && link(from, base))
+		return 0;
+	if (stat(base, &st) || (size_t)st.st_size >= data.len ||
 	    !chunk_equals(base, tally_bytes(data.p, (size_t)st.st_size)))
 		return 0;
 	return (size_t)st.st_size;

@@ -62,17 +62,25 @@ static int bucket_stat(struct object_store *s, const char *name,
 	return err;
 }
 
+static bool starts_at(const struct s3_request *r, uint64_t offset)
+{
+	const bool has_start = !strncmp(r->content_range, "bytes ", 6);
+
+	/* Any other status comes with the whole object. */
+	if (r->status != 206 && offset > 0)
+		return false;
+	return !has_start || strtoull(r->content_range + 6, NULL, 10) == offset;
+}
+
 /* Check that the `received` bytes of r are all those that were requested. */
 static int check_extent(struct object_store *s, const struct s3_request *r,
     uint64_t offset, size_t len, size_t received, struct tally_errmsg *msg)
 {
 	const char *slash = strchr(r->content_range, '/');
-	const bool has_start = !strncmp(r->content_range, "bytes ", 6);
 	uint64_t size = S3_UNKNOWN;
 	int err = 0;
 
-	if (received > len || (r->status != 206 && offset > 0) ||
-	    (has_start && strtoull(r->content_range + 6, NULL, 10) != offset))
+	if (received > len || !starts_at(r, offset))
 		return tally_fail(msg, TALLY_EIO,
 		    "the S3 server ignored a range request for %s", r->name);
 	if (received == len)

@@ -133,6 +133,18 @@ static int spawn(const char *command, int output, pid_t *out_pid)
 	return sys;
 }
 
+/* At the end of the output, p is no longer polled. */
+static void read_output(struct pollfd *p, struct tally_buf *out)
+{
+	char block[4096];
+	const ssize_t n = read(p->fd, block, sizeof(block));
+
+	if (n > 0)
+		tally_buf_put(out, block, (size_t)n);
+	else
+		p->fd = -1;
+}
+
 /* Append the output of the process to out, and reap it. */
 static int collect(pid_t pid, int fd, const struct object_store_opts *opts,
     struct tally_buf *out, struct tally_errmsg *msg)
@@ -143,25 +155,18 @@ static int collect(pid_t pid, int fd, const struct object_store_opts *opts,
 	bool has_exited = false;
 
 	while (!err) {
-		char block[4096];
-		ssize_t n;
-
-		if (poll(&p, 1, has_exited ? 0 : PROCESS_POLL_MS) > 0) {
-			n = read(fd, block, sizeof(block));
-			if (n > 0)
-				tally_buf_put(out, block, (size_t)n);
-			else
-				p.fd = -1;
-		} else if (has_exited) {
+		if (poll(&p, 1, has_exited ? 0 : PROCESS_POLL_MS) > 0)
+			read_output(&p, out);
+		else if (has_exited)
 			break;
-		}
 		has_exited = has_exited || waitpid(pid, &status, WNOHANG) != 0;
 		if (is_cancelled(opts))
 			err = tally_fail(msg, TALLY_EINTR, "cancelled");
-		else if (out->err || tally_clock_mono_ms() > end_ms)
-			err = tally_fail(msg, TALLY_EPERM,
-			    out->err ? "its output is too long"
-				     : "it timed out");
+		else if (out->err)
+			err = tally_fail(
+			    msg, TALLY_EPERM, "its output is too long");
+		else if (tally_clock_mono_ms() > end_ms)
+			err = tally_fail(msg, TALLY_EPERM, "it timed out");
 	}
 	if (!has_exited) {
 		kill(-pid, SIGKILL);

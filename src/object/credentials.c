@@ -113,8 +113,9 @@ static char *file_value(const struct profile *p, int file, const char *key)
 		struct tally_bytes raw = tally_bytes_cut(&rest, '\n');
 		struct tally_bytes value = trim(raw), name;
 
-		if (!value.len || value.p[0] == '#' || value.p[0] == ';' ||
-		    (is_nested && isspace(raw.p[0])))
+		if (!value.len || value.p[0] == '#' || value.p[0] == ';')
+			continue;
+		if (is_nested && isspace(raw.p[0]))
 			continue;
 		if (value.p[0] == '[') {
 			is_inside = is_section(value, p->name);
@@ -285,10 +286,13 @@ static tally_msec refresh_delay(
  * be used in place of `rejected`, which may be NULL. */
 static bool cache_has(const char *where, const struct s3_credentials *rejected)
 {
-	return cache.keys.id[0] &&
-	       (where && cache.where ? !strcmp(where, cache.where)
-				     : where == cache.where) &&
-	       !(rejected && s3_credentials_equal(rejected, &cache.keys));
+	const bool is_same_source = where && cache.where
+					? !strcmp(where, cache.where)
+					: where == cache.where;
+
+	if (!cache.keys.id[0] || !is_same_source)
+		return false;
+	return !rejected || !s3_credentials_equal(rejected, &cache.keys);
 }
 
 static void cache_store(const char *where, const struct s3_credentials *keys)

@@ -438,6 +438,14 @@ static bool is_among(const char *code, const char *const *list)
 	return *list != NULL;
 }
 
+/* Status 404 may also mean that the bucket is missing. */
+static bool is_object_missing(const struct s3_request *r, const char *code)
+{
+	if (!r->name || !strcmp(r->method, "PUT"))
+		return false;
+	return !code[0] || !strcmp(code, "NoSuchKey");
+}
+
 /* Translate an error response. TALLY_ECONN marks transient errors. */
 static int classify(
     const struct s3_request *r, const char *code, struct outcome *out)
@@ -461,8 +469,7 @@ static int classify(
 			    (status == 400 && !strcmp(r->method, "HEAD"));
 	if (out->has_bad_keys)
 		return TALLY_EPERM;
-	if (status == 404 && r->name && strcmp(r->method, "PUT") &&
-	    (!code[0] || !strcmp(code, "NoSuchKey")))
+	if (status == 404 && is_object_missing(r, code))
 		return TALLY_ENOTFOUND;
 	if (status == 412)
 		return TALLY_EEXIST;
@@ -497,6 +504,14 @@ static int status_error(
 	    text);
 }
 
+static bool is_error_document(struct tally_bytes body)
+{
+	char text[S3_XML_TEXT_MAX];
+
+	return body.len && memmem(body.p, body.len, "<Error", 6) &&
+	       s3_xml_find(body, "Error", text);
+}
+
 /* A server can fail after it has sent status 200. Only an object's contents may
  * look like an error document without being one. */
 static int check_response(struct s3_client *c, struct tally_errmsg *msg)
@@ -508,11 +523,8 @@ static int check_response(struct s3_client *c, struct tally_errmsg *msg)
 			   (r->status == 201 && !is_object);
 	const struct tally_bytes body = tally_buf_bytes(
 	    is_ok && r->response ? r->response : &c->error_body);
-	char text[S3_XML_TEXT_MAX];
 
-	if (!is_ok ||
-	    (!is_object && body.len && memmem(body.p, body.len, "<Error", 6) &&
-		s3_xml_find(body, "Error", text)))
+	if (!is_ok || (!is_object && is_error_document(body)))
 		return status_error(c, body, msg);
 	if (!s3_parse_size(
 		response_header(c, "Content-Length"), &r->content_length))

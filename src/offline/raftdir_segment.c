@@ -292,6 +292,27 @@ static int segment_format(struct segment *s, bool is_open, bool *out_empty)
 	return err == TALLY_ECORRUPT ? segment_bad(s, "truncated") : err;
 }
 
+static int segment_read_batches(struct segment *s, uint64_t last)
+{
+	while (s->at < s->f->len) {
+		int err;
+
+		/* A closed segment ends with the entry in its name. */
+		if (last && s->c->next > last)
+			break;
+		/* An open one is allocated in advance. */
+		if (!last && segment_is_zero(s->f, s->at))
+			break;
+		err = segment_batch(s);
+		if (!err)
+			err = segment_entries(s);
+		if (err)
+			return err;
+		s->at = s->data + s->len;
+	}
+	return 0;
+}
+
 int raftdir_segment(struct raftdir_ctx *c, const struct raftdir_file *f,
     const char *name, uint64_t last)
 {
@@ -303,15 +324,8 @@ int raftdir_segment(struct raftdir_ctx *c, const struct raftdir_file *f,
 	if (!err && is_empty)
 		return 0;
 	s.at = err ? 0 : 8;
-	while (!err && s.at < f->len && !(last && c->next > last)) {
-		if (!last && segment_is_zero(f, s.at))
-			break;
-		err = segment_batch(&s);
-		if (!err)
-			err = segment_entries(&s);
-		if (!err)
-			s.at = s.data + s.len;
-	}
+	if (!err)
+		err = segment_read_batches(&s, last);
 	free(s.head);
 	c->out->n_open += !last && c->next > before;
 	if (err == TALLY_ECORRUPT) {

@@ -342,11 +342,12 @@ static int on_missing(struct journal_writer *w, const struct writer_facts *f,
 		w->stuck_ms = f->now_ms;
 	}
 	err = open_timeline(w, f, msg);
-	if (!err && w->end.revision + 1 == first &&
-	    (f->is_alone || !*w->end.name.s ||
-		f->now_ms - w->stuck_ms >= SKIP_MS))
+	if (err || w->end.revision + 1 != first)
+		return err;
+	if (f->is_alone || !*w->end.name.s ||
+	    f->now_ms - w->stuck_ms >= SKIP_MS)
 		skip(w, f, next - 1, why->text);
-	return err;
+	return 0;
 }
 
 static int write_segment(struct journal_writer *w, const struct writer_facts *f,

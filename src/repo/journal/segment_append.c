@@ -264,10 +264,13 @@ static int fill(struct building *b, uint64_t *out_next)
 	int err = 0;
 
 	s->last = s->first - 1;
-	while (!err && b->raw.len < SEGMENT_BYTES &&
-	       !(err = window_seek(&b->window, s->last + 1, &h)) &&
-	       h.r.revision == s->last + 1 &&
-	       (h.effects_len <= PART_BYTES || s->last < s->first)) {
+	while (!err && b->raw.len < SEGMENT_BYTES) {
+		err = window_seek(&b->window, s->last + 1, &h);
+		if (err || h.r.revision != s->last + 1)
+			break;
+		/* A large revision needs a segment of its own. */
+		if (h.effects_len > PART_BYTES && s->last >= s->first)
+			break;
 		s->last++;
 		s->time_ns = h.r.time_ns;
 		s->clock_ns = h.r.clock_ns;

@@ -87,9 +87,11 @@ const struct segment *timeline_find(
 	     i-- > 0 && t->segments[i].reach >= revision;) {
 		const struct segment *s = &t->segments[i];
 
-		if (s->is_corrupt || s->last < revision ||
-		    (s->first == revision && clock_ns && s->previous_clock_ns &&
-			s->previous_clock_ns != clock_ns))
+		if (s->is_corrupt || s->last < revision)
+			continue;
+		/* It continues another history. A clock of 0 is unknown. */
+		if (s->first == revision && clock_ns && s->previous_clock_ns &&
+		    s->previous_clock_ns != clock_ns)
 			continue;
 		if (!best || s->last > best->last)
 			best = s;

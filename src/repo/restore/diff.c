@@ -94,6 +94,16 @@ static int compare(
 	return emit(w, point->path, point->record);
 }
 
+/* A side that has ended sorts last. */
+static int order_of(const struct side *live, const struct side *point)
+{
+	if (!point->record.len)
+		return -1;
+	if (!live->record.len)
+		return 1;
+	return tally_bytes_cmp(live->path, point->path);
+}
+
 static int merge(struct walk *w)
 {
 	const struct diff *d = w->diff;
@@ -106,11 +116,7 @@ static int merge(struct walk *w)
 		if (d->prefix.p[n] == '/')
 			err = emit_parent(w, tally_bytes(d->prefix.p, n));
 	while (!err && (live->record.len || point->record.len)) {
-		const int order =
-		    !point->record.len ? -1
-		    : !live->record.len
-			? 1
-			: tally_bytes_cmp(live->path, point->path);
+		const int order = order_of(live, point);
 
 		err = compare(
 		    w, order <= 0 ? live : NULL, order >= 0 ? point : NULL);

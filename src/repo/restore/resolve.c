@@ -315,13 +315,16 @@ static bool is_eligible(
 {
 	const struct repo_query *q = s->query;
 
-	if (m->is_base || !manifest_is_of(m, s->cluster) ||
-	    (*m->tenant && (!tenant || strcmp(m->tenant, tenant) != 0)))
+	if (m->is_base || !manifest_is_of(m, s->cluster))
 		return false;
-	return q->kind == REPO_NAME ? is_label(s, m)
-				    : m->branch == s->branch &&
-					  (q->kind != REPO_REVISION ||
-					      m->state.revision == q->revision);
+	/* The backup of one tenant serves only that tenant. */
+	if (*m->tenant && (!tenant || strcmp(m->tenant, tenant) != 0))
+		return false;
+	if (q->kind == REPO_NAME)
+		return is_label(s, m);
+	if (m->branch != s->branch)
+		return false;
+	return q->kind != REPO_REVISION || m->state.revision == q->revision;
 }
 
 /* Return the newest backup that is complete, or that is not. */
@@ -456,12 +459,17 @@ static void choose_base(struct search *s, size_t site, const struct timeline *t,
 	const uint64_t last = q->kind == REPO_REVISION ? q->revision : r->last;
 	const struct manifest *best = NULL;
 
-	for (const struct manifest *m = c->items; m != c->items + c->count; m++)
-		if (timeline_has_base(t, m) && m->state.revision >= r->first &&
-		    m->state.revision <= last &&
-		    (q->kind != REPO_TIME || m->created_ns <= q->time_ns) &&
-		    (!best || m->state.revision >= best->state.revision))
+	for (const struct manifest *m = c->items; m != c->items + c->count;
+	     m++) {
+		if (!timeline_has_base(t, m) || m->state.revision < r->first ||
+		    m->state.revision > last)
+			continue;
+		if (q->kind == REPO_TIME && m->created_ns > q->time_ns)
+			continue;
+		/* The latest base leaves the least to replay. */
+		if (!best || m->state.revision >= best->state.revision)
 			best = m;
+	}
 	tally_assert(best);
 	choose(s, site, best);
 	s->newest = *r;
@@ -651,41 +659,61 @@ static bool is_shared(const struct search *s, const struct repo_site *down)
 	return false;
 }
 
-static int check_sites(const struct search *s)
+static bool has_chosen_backup(const struct search *s)
+{
+	return s->is_found && !s->choice->manifest.is_base;
+}
+
+static int fail_unreachable(
+    const struct search *s, const struct repo_site *at, bool is_ahead)
+{
+	const bool is_backup = has_chosen_backup(s);
+
+	return tally_fail(s->msg, TALLY_EAGAIN,
+	    "%s is unreachable, and may hold a newer "
+	    "backup%s%s; bring it back, or name an ID%s%s%s",
+	    at->name, is_ahead ? ", such as " : "", is_ahead ? at->head : "",
+	    is_backup ? " (the newest reachable one is " : "",
+	    is_backup ? s->choice->manifest.id : "", is_backup ? ")" : "");
+}
+
+/* Check that a site neither hides nor has lost a better choice. */
+static int check_site(const struct search *s, struct repo_site *at)
 {
 	const struct manifest *m = &s->choice->manifest;
-	const bool is_backup = s->is_found && !m->is_base;
+	const bool is_ahead = at->has_head && strcmp(at->head, m->id) > 0;
+	const bool is_cluster_backup =
+	    has_chosen_backup(s) && !s->query->tenant && !*m->tenant;
+	struct tally_errmsg lost;
+	int err;
 
-	for (size_t i = 0; i < s->count; i++) {
-		struct repo_site *at = &s->sites[i];
-		const bool is_ahead =
-		    at->has_head && strcmp(at->head, m->id) > 0;
-		struct tally_errmsg lost;
-		int err;
-
-		if (at->is_retired || (!at->repo && is_shared(s, at)))
-			continue;
-		if (is_backup && at->has_head && !s->query->tenant &&
-		    !*m->tenant && !is_ahead)
-			continue;
-		if (!at->repo)
-			return tally_fail(s->msg, TALLY_EAGAIN,
-			    "%s is unreachable, and may hold a newer "
-			    "backup%s%s; bring it back, or name an ID%s%s%s",
-			    at->name, is_ahead ? ", such as " : "",
-			    is_ahead ? at->head : "",
-			    is_backup ? " (the newest reachable one is " : "",
-			    is_backup ? m->id : "", is_backup ? ")" : "");
-		if (!is_ahead || m->is_base ||
-		    !(err = catalog_check_head(
-			  at->repo, &at->catalog, s->cluster, at->head, &lost)))
-			continue;
-		if (s->query->kind != REPO_NAME)
-			return tally_fail(s->msg, err, "%s", lost.text);
-		(void)tally_fail(&s->choice->warning, 0,
-		    "a newer backup may have had this label: %s", lost.text);
-	}
+	if (at->is_retired || (!at->repo && is_shared(s, at)))
+		return 0;
+	/* Its head shows that it has nothing newer. */
+	if (is_cluster_backup && at->has_head && !is_ahead)
+		return 0;
+	if (!at->repo)
+		return fail_unreachable(s, at, is_ahead);
+	if (!is_ahead || m->is_base)
+		return 0;
+	err = catalog_check_head(
+	    at->repo, &at->catalog, s->cluster, at->head, &lost);
+	if (!err)
+		return 0;
+	if (s->query->kind != REPO_NAME)
+		return tally_fail(s->msg, err, "%s", lost.text);
+	(void)tally_fail(&s->choice->warning, 0,
+	    "a newer backup may have had this label: %s", lost.text);
 	return 0;
+}
+
+static int check_sites(const struct search *s)
+{
+	int err = 0;
+
+	for (size_t i = 0; !err && i < s->count; i++)
+		err = check_site(s, &s->sites[i]);
+	return err;
 }
 
 /* The journal of another key goes on after its bases. The names of its segments
@@ -716,47 +744,72 @@ static int check_other_journals(const struct search *s)
 	return err;
 }
 
-/* IDs increase, so the name of an unreadable manifest tells its age. The chosen
- * archive includes the backups from before its end. The journal of another key
- * goes on for an unknown time, so only a later base supersedes its base. */
-static int check_unreadable(const struct search *s)
+static bool uses_archive(const struct repo_query *q)
 {
-	const bool has_archive =
-	    s->query->kind != REPO_NEWEST_BACKUP && s->query->kind != REPO_NAME;
-	const char *chosen = s->choice->manifest.id, *newest = chosen;
-	char end[BACKUP_ID_LEN + 1];
+	return q->kind != REPO_NEWEST_BACKUP && q->kind != REPO_NAME;
+}
+
+/* Return the highest ID that the choice includes, which may be stored in end.
+ * The chosen archive includes the backups from before its end. */
+static const char *newest_included(
+    const struct search *s, char end[BACKUP_ID_LEN + 1])
+{
+	const char *newest = s->choice->manifest.id;
 	struct position at = {0, 0};
-	const struct manifest *m;
 
 	backup_id_next("", s->choice->time_ns - NS_PER_S, 0, 1, end);
-	if (s->choice->manifest.is_base && strcmp(end, newest) > 0)
+	if (!s->choice->manifest.is_base)
+		return newest;
+	if (strcmp(end, newest) > 0)
 		newest = end;
-	while (has_archive && s->choice->manifest.is_base &&
-	       (m = next_manifest(s, &at)))
+	if (!uses_archive(s->query))
+		return newest;
+	for (const struct manifest *m = next_manifest(s, &at); m;
+	     m = next_manifest(s, &at))
 		if (manifest_is_of(m, s->cluster) &&
 		    m->state.revision <= s->choice->revision &&
 		    strcmp(m->id, newest) > 0)
 			newest = m->id;
-	at = (struct position){0, 0};
-	while ((m = next_manifest(s, &at))) {
-		if (m->is_trusted ||
-		    strcmp(m->id, m->is_base ? chosen : newest) <= 0 ||
-		    (m->is_base &&
-			(!has_archive || m->status == BACKUP_CORRUPT)))
+	return newest;
+}
+
+static bool may_be_newer(
+    const struct search *s, const struct manifest *m, const char *newest)
+{
+	if (!m->is_base)
+		return strcmp(m->id, newest) > 0;
+	if (!uses_archive(s->query) || m->status == BACKUP_CORRUPT)
+		return false;
+	/* The journal of another key goes on for an unknown time, so only a
+	 * later base supersedes its base. */
+	return strcmp(m->id, s->choice->manifest.id) > 0;
+}
+
+static int fail_unreadable(const struct search *s, const struct manifest *m)
+{
+	const bool is_backup = has_chosen_backup(s);
+
+	return tally_fail(s->msg,
+	    m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT : TALLY_EAUTH,
+	    "%s %s may be the newest state, but cannot be read: %s%s%s",
+	    m->is_base ? "the base" : "backup", m->id, m->error.text,
+	    is_backup ? "; the newest readable backup is " : "",
+	    is_backup ? s->choice->manifest.id : "");
+}
+
+/* IDs increase, so the name of an unreadable manifest tells its age. */
+static int check_unreadable(const struct search *s)
+{
+	char end[BACKUP_ID_LEN + 1];
+	const char *newest = newest_included(s, end);
+	struct position at = {0, 0};
+
+	for (const struct manifest *m = next_manifest(s, &at); m;
+	     m = next_manifest(s, &at)) {
+		if (m->is_trusted || !may_be_newer(s, m, newest))
 			continue;
-		if (!is_cluster(m, s->cluster) && !has_no_cluster(m))
-			continue;
-		(void)tally_fail(s->msg, 0,
-		    "%s %s may be the newest state, but cannot be read: %s%s%s",
-		    m->is_base ? "the base" : "backup", m->id, m->error.text,
-		    s->is_found && !s->choice->manifest.is_base
-			? "; the newest readable backup is "
-			: "",
-		    s->is_found && !s->choice->manifest.is_base
-			? s->choice->manifest.id
-			: "");
-		return m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT
-						   : TALLY_EAUTH;
+		if (is_cluster(m, s->cluster) || has_no_cluster(m))
+			return fail_unreadable(s, m);
 	}
 	return 0;
 }
@@ -804,13 +857,22 @@ static int search_newest(struct search *s)
 
 /* --- a label, a time or a revision */
 
+static bool may_use_backup(const struct search *s)
+{
+	const struct repo_query *q = s->query;
+
+	/* Only the archive can stop at a given time. */
+	if (q->kind == REPO_TIME)
+		return false;
+	return q->kind == REPO_NAME || q->revision <= s->choice->revision_max;
+}
+
 static int search_one(struct search *s)
 {
 	const struct repo_query *q = s->query;
 	int err = q->kind == REPO_NAME ? 0 : search_archive(s);
 
-	if (!err && !s->is_found && q->kind != REPO_TIME &&
-	    (q->kind == REPO_NAME || q->revision <= s->choice->revision_max))
+	if (!err && !s->is_found && may_use_backup(s))
 		err = search_backups(s);
 	/* A revision may mean another state there, but a time is unique. */
 	if (err || s->is_found || q->kind != REPO_TIME || !s->branch)

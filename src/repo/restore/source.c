@@ -180,9 +180,12 @@ static bool take_suffix(char *path, struct repo_source *s)
 			      ? last
 			      : last + strlen("cluster-");
 
-	if (s->has_cluster || !*last || !strcmp(last, ".") ||
-	    !strcmp(last, "..") || strlen(last) >= sizeof(s->name) ||
-	    (object_store_is_s3(path) && slash < path + strlen("s3://")))
+	if (s->has_cluster || strlen(last) >= sizeof(s->name))
+		return false;
+	if (!*last || !strcmp(last, ".") || !strcmp(last, ".."))
+		return false;
+	/* Only the bucket is left. */
+	if (object_store_is_s3(path) && slash < path + strlen("s3://"))
 		return false;
 	if (repo_parse_hex(hex, s->cluster, sizeof(s->cluster)) &&
 	    strchr("-", hex[2 * sizeof(s->cluster)]))

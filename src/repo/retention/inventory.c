@@ -282,6 +282,14 @@ static int verify_bases(struct repo *r, const struct catalog *c,
 	return err;
 }
 
+/* Of two bases at one revision, a restore takes the later in the catalog. */
+static bool is_later_base(const struct manifest *a, const struct manifest *b)
+{
+	if (a->state.revision != b->state.revision)
+		return a->state.revision > b->state.revision;
+	return a > b;
+}
+
 /* Return the last revision of a range that a restore takes from this base. */
 static uint64_t last_of_base(const struct catalog *c, const struct timeline *t,
     const struct timeline_range *range, const struct manifest *base)
@@ -290,9 +298,7 @@ static uint64_t last_of_base(const struct catalog *c, const struct timeline *t,
 
 	for (const struct manifest *m = c->items; m < c->items + c->count; m++)
 		if (timeline_has_base(t, m) && m->state.revision < last &&
-		    (m->state.revision > base->state.revision ||
-			(m->state.revision == base->state.revision &&
-			    m > base)))
+		    is_later_base(m, base))
 			last = m->state.revision;
 	return last;
 }

@@ -145,6 +145,15 @@ static bool has_base_between(const struct catalog *c, const struct timeline *t,
 	return false;
 }
 
+static bool is_successor(const struct segment *s, const struct segment *before)
+{
+	if (s->first != before->last + 1)
+		return false;
+	/* The clock, if it is known, distinguishes two histories. */
+	return !s->previous_clock_ns ||
+	       s->previous_clock_ns == before->clock_ns;
+}
+
 bool policy_find_merge(const struct catalog *c, const struct timeline *t,
     size_t *from, const struct segment *out[MERGE_SEGMENTS])
 {
@@ -155,9 +164,7 @@ bool policy_find_merge(const struct catalog *c, const struct timeline *t,
 
 		if (n &&
 		    (s->level != out[0]->level ||
-			s->first != out[n - 1]->last + 1 ||
-			(s->previous_clock_ns &&
-			    s->previous_clock_ns != out[n - 1]->clock_ns) ||
+			!is_successor(s, out[n - 1]) ||
 			has_base_between(c, t, out[0]->first - 1, s->last)))
 			n = 0;
 		if (s->is_corrupt || s->frames != 1 ||

@@ -104,6 +104,14 @@ static uint64_t limits_id(const struct repo_limits *limits)
 	return XXH3_64bits(values, sizeof(values)) | 1;
 }
 
+/* Report whether a base is known to be younger than archive.max_age. */
+static bool is_within_window(
+    const struct manifest *base, const struct retention_facts *f)
+{
+	return f->time.is_confirmed &&
+	       base->created_ns > f->time.ns - f->limits.archive_max_age_ns;
+}
+
 /* Retention deletes a base only once its successor precedes the window. If the
  * oldest one had a predecessor under these limits, but is too recent, then the
  * size limit or something else has deleted that. */
@@ -119,8 +127,7 @@ static void report_window(
 	for (size_t i = worker->catalog.count; i-- > 0;)
 		if (timeline_has_base(&s->timeline, &worker->catalog.items[i]))
 			oldest = &worker->catalog.items[i];
-	if (!oldest || !f->time.is_confirmed ||
-	    oldest->created_ns <= f->time.ns - limits->archive_max_age_ns)
+	if (!oldest || !is_within_window(oldest, f))
 		worker->is_cut = false;
 	(void)policy_oldest_base(&worker->catalog, s, limits, f->time, &is_cut);
 	if (!oldest)
@@ -133,10 +140,8 @@ static void report_window(
 		    "%" PRIu64,
 		    oldest->archive_bytes, since, limits->archive_max_bytes);
 	else if (worker->is_cut ||
-		 (oldest->limits == limits_id(limits) && f->time.is_confirmed &&
-		     oldest->created_ns >
-			 f->time.ns - limits->archive_max_age_ns &&
-		     limits->archive_max_age_ns))
+		 (oldest->limits == limits_id(limits) &&
+		     is_within_window(oldest, f) && limits->archive_max_age_ns))
 		(void)tally_fail(&worker->report.short_window, 0,
 		    "the archive reaches back only to %s, which is less than "
 		    "archive.max_age, because %s",
@@ -237,9 +242,10 @@ static tally_nsec find_oldest(const struct retention_worker *worker)
 	for (size_t i = worker->catalog.count; i-- > 0;) {
 		const struct manifest *m = &worker->catalog.items[i];
 
-		if (manifest_is_of(m, cluster(worker)) &&
-		    (!oldest || m->is_base ||
-			(!oldest->is_base && !*m->tenant)))
+		if (!manifest_is_of(m, cluster(worker)))
+			continue;
+		/* Prefer a base, and then a backup of all tenants. */
+		if (!oldest || m->is_base || (!oldest->is_base && !*m->tenant))
 			oldest = m;
 	}
 	return oldest ? oldest->created_ns : 0;
@@ -434,6 +440,14 @@ static int renew_cut(struct retention_worker *worker,
 		   : 0;
 }
 
+/* The writer will not revive a timeline that a later one has left. */
+static bool is_abandoned(
+    const struct retention_worker *worker, const struct retention_facts *f)
+{
+	return f->is_diverged ||
+	       (worker->report.divergence_ns && !worker->own.bytes);
+}
+
 static int write_base(struct retention_worker *worker,
     const struct retention_facts *f, struct tally_errmsg *msg)
 {
@@ -445,9 +459,7 @@ static int write_base(struct retention_worker *worker,
 	struct manifest m;
 	int err = is_first ? 0 : renew_cut(worker, f, msg);
 
-	/* The writer will not revive a timeline that a later one has left. */
-	if (err || f->is_diverged ||
-	    (worker->report.divergence_ns && !worker->own.bytes) ||
+	if (err || is_abandoned(worker, f) ||
 	    (!is_first && !needs_base(worker, f, store_state(worker->cut)))) {
 		worker->is_waiting = false;
 		end_cut(worker);

@@ -36,30 +36,37 @@ static bool skip(const char **p, char c)
 	return true;
 }
 
-static bool parse_field(const char **p, enum field field, uint64_t *out)
+/* Add a number to the set, or else a range or "*" with an optional step. */
+static bool parse_item(const char **p, enum field field, uint64_t *out)
 {
 	static const unsigned min[] = {0, 0, 1, 1, 0};
 	static const unsigned max[] = {59, 23, 31, 12, 7};
+	unsigned first = min[field], last = max[field], step = 1;
+	bool is_range = skip(p, '*');
 
+	if (!is_range) {
+		if (!parse_number(p, &first))
+			return false;
+		last = first;
+		is_range = skip(p, '-');
+		if (is_range && !parse_number(p, &last))
+			return false;
+	}
+	if (is_range && skip(p, '/') && !parse_number(p, &step))
+		return false;
+	if (first < min[field] || first > last || last > max[field] ||
+	    step == 0)
+		return false;
+	for (unsigned i = first; i <= last; i += step)
+		*out |= UINT64_C(1) << (field == WEEKDAY ? i % 7 : i);
+	return true;
+}
+
+static bool parse_field(const char **p, enum field field, uint64_t *out)
+{
 	do {
-		unsigned first = min[field], last = max[field], step = 1;
-		bool is_range = skip(p, '*');
-
-		if (!is_range) {
-			if (!parse_number(p, &first))
-				return false;
-			last = first;
-			is_range = skip(p, '-');
-			if (is_range && !parse_number(p, &last))
-				return false;
-		}
-		if (is_range && skip(p, '/') && !parse_number(p, &step))
+		if (!parse_item(p, field, out))
 			return false;
-		if (first < min[field] || first > last || last > max[field] ||
-		    step == 0)
-			return false;
-		for (unsigned i = first; i <= last; i += step)
-			*out |= UINT64_C(1) << (field == WEEKDAY ? i % 7 : i);
 	} while (skip(p, ','));
 	return **p == ' ' || **p == '\0';
 }

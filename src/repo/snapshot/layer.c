@@ -156,6 +156,25 @@ void layer_cursor_close(struct layer_cursor *c)
 	free(c);
 }
 
+/* Check the current key against the previous one and the index. */
+static bool is_in_order(
+    const struct reader *l, struct tally_bytes previous, bool is_first)
+{
+	const struct layer_index *x = &l->index;
+	const struct tally_bytes key = l->record.key;
+
+	if (is_first &&
+	    !tally_bytes_eq(key, x->pages[l->next_page - 1].first_key))
+		return false;
+	if (!is_first && tally_bytes_cmp(previous, key) >= 0)
+		return false;
+	/* The keys ascend, so only a page's last is compared with the next
+	 * page. */
+	if (l->rest.left || l->next_page == x->page_count)
+		return true;
+	return tally_bytes_cmp(key, x->pages[l->next_page].first_key) < 0;
+}
+
 /* Move to the next record. Its key must lie within the bounds of its page. */
 static int reader_next(
     struct layer_cursor *c, struct reader *l, struct tally_errmsg *msg)
@@ -183,12 +202,7 @@ static int reader_next(
 	l->record.key = rd_bytes(&l->rest, key_len);
 	l->record.value = rd_bytes(&l->rest, value_len);
 	if (!l->rest.bad && is_valid_key(l->record.key) &&
-	    (is_first ? tally_bytes_eq(
-			    l->record.key, x->pages[l->next_page - 1].first_key)
-		      : tally_bytes_cmp(previous, l->record.key) < 0) &&
-	    (l->rest.left || l->next_page == x->page_count ||
-		tally_bytes_cmp(
-		    l->record.key, x->pages[l->next_page].first_key) < 0))
+	    is_in_order(l, previous, is_first))
 		return 0;
 	return tally_fail(msg, TALLY_ECORRUPT,
 	    "%s is corrupt: it has an invalid record",

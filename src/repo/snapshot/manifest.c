@@ -231,6 +231,16 @@ void manifest_encode(
 		chunk_ref_encode(&m->layers[i], out);
 }
 
+static bool has_valid_names(const struct manifest *m)
+{
+	if (backup_label_check(m->label, NULL))
+		return false;
+	if (*m->parent && !backup_id_valid(m->parent))
+		return false;
+	return !*m->tenant ||
+	       !tally_path_check_tenant(tally_bytes_str(m->tenant));
+}
+
 int manifest_decode(
     struct tally_bytes bytes, struct manifest *m, struct tally_bytes *out_known)
 {
@@ -252,13 +262,12 @@ int manifest_decode(
 	for (m->layer_count = 0;
 	     !in.bad && in.left && m->layer_count < MANIFEST_LAYERS_MAX;)
 		chunk_ref_decode(&in, &m->layers[m->layer_count++]);
-	if (in.bad || in.left || !m->layer_count || m->created_ns < 0 ||
-	    (out_known->len && out_known->p[out_known->len - 1]) ||
-	    backup_label_check(m->label, NULL) ||
-	    (*m->parent && !backup_id_valid(m->parent)) ||
-	    (*m->tenant &&
-		tally_path_check_tenant(tally_bytes_str(m->tenant))) ||
-	    store_state_decode(state, &m->state))
+	if (in.bad || in.left || !m->layer_count || m->created_ns < 0)
+		return TALLY_ECORRUPT;
+	/* The last string must be terminated. */
+	if (out_known->len && out_known->p[out_known->len - 1])
+		return TALLY_ECORRUPT;
+	if (!has_valid_names(m) || store_state_decode(state, &m->state))
 		return TALLY_ECORRUPT;
 	store_ancestry_decode(ancestry, &m->ancestry);
 	return 0;

@@ -249,6 +249,15 @@ static int verify_objects(
 	return err ? err : tar_verify(r, m, tally_buf_bytes(&r->stored), msg);
 }
 
+/* The result stands even if the location cannot take it. */
+static void record_verdict(struct repo *r, struct manifest *m, bool is_corrupt)
+{
+	if (is_corrupt || m->is_error_stored)
+		(void)!manifest_put_error(r, m, NULL);
+	if (!is_corrupt)
+		(void)!manifest_put_digest(r, m, NULL);
+}
+
 int snapshot_verify(
     struct repo *r, struct manifest *m, struct tally_errmsg *msg)
 {
@@ -276,12 +285,7 @@ int snapshot_verify(
 	m->status = err ? BACKUP_CORRUPT : BACKUP_COMPLETE;
 	m->error = err ? why : (struct tally_errmsg){""};
 	m->is_error_of_object = r->faults != faults;
-	/* The result stands even if the location cannot take it. */
-	if (r->opts.may_record_corruption && !m->is_base) {
-		if (err || m->is_error_stored)
-			(void)!manifest_put_error(r, m, NULL);
-		if (!err)
-			(void)!manifest_put_digest(r, m, NULL);
-	}
+	if (r->opts.may_record_corruption && !m->is_base)
+		record_verdict(r, m, err != 0);
 	return err ? tally_fail(msg, err, "%s", why.text) : 0;
 }

@@ -427,8 +427,21 @@ static int check_pinned(struct writing *w)
 	return err;
 }
 
-/* Write the pages of a delta if the parent allows it, or else of a snapshot. A
- * delta includes its parent's layers, and with them what was purged since. */
+static bool allows_delta(const struct writing *w, const struct manifest *parent,
+    tally_nsec purged_ns)
+{
+	if (parent->is_file ||
+	    !timeline_id_eq(&parent->timeline, &w->m.timeline))
+		return false;
+	/* A delta includes its parent's layers, and with them what was purged
+	 * since. */
+	if (parent->state.clock_ns < purged_ns)
+		return false;
+	return parent->layer_count < w->order->layers_max &&
+	       parent->layer_count != MANIFEST_LAYERS_MAX;
+}
+
+/* Write the pages of a delta if the parent allows it, or else of a snapshot. */
 static int write_pages(struct writing *w, const struct catalog *catalog)
 {
 	const struct manifest *parent =
@@ -439,10 +452,7 @@ static int write_pages(struct writing *w, const struct catalog *catalog)
 	if (err)
 		return store_failed(w, err);
 	w->m.layer_count = 1;
-	if (!parent || parent->is_file || parent->state.clock_ns < purged_ns ||
-	    !timeline_id_eq(&parent->timeline, &w->m.timeline) ||
-	    parent->layer_count >= w->order->layers_max ||
-	    parent->layer_count == MANIFEST_LAYERS_MAX)
+	if (!parent || !allows_delta(w, parent, purged_ns))
 		return diff_all(w, NULL);
 	err = list_pinned(w, parent);
 	if (!err)
