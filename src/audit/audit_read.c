@@ -74,12 +74,26 @@ static int trail_add(
 	return err;
 }
 
+static bool has_same_files(
+    const char *dir, const uint64_t *before, size_t count)
+{
+	uint64_t *after = NULL;
+	size_t count_after = 0;
+	bool is_same =
+	    !audit_files(dir, &after, &count_after) && count == count_after;
+
+	if (is_same && count)
+		is_same = memcmp(before, after, count * sizeof(*after)) == 0;
+	free(after);
+	return is_same;
+}
+
 /* Returns TALLY_EAGAIN if the files were rotated meanwhile. */
 static int trail_open(
     struct trail *t, const char *dir, struct tally_errmsg *msg)
 {
-	uint64_t *before = NULL, *after = NULL;
-	size_t count = 0, count_after = 0;
+	uint64_t *before = NULL;
+	size_t count = 0;
 	char path[AUDIT_PATH_MAX];
 	int err = 0;
 
@@ -91,13 +105,10 @@ static int trail_open(
 		audit_path(dir, before[i], path);
 		err = trail_add(t, path, msg);
 	}
-	if (!err &&
-	    (audit_files(dir, &after, &count_after) || count != count_after ||
-		(count && memcmp(before, after, count * sizeof(*after)) != 0)))
+	if (!err && !has_same_files(dir, before, count))
 		err = tally_fail(msg, TALLY_EAGAIN,
 		    "the audit trail is being rotated; try again");
 	free(before);
-	free(after);
 	if (err)
 		trail_close(t);
 	return err;

@@ -110,6 +110,18 @@ static void add_parent(struct territory *t, const struct tally_path *path,
 		t->path = parent_of(path);
 }
 
+/* In the last directory, every name matters. */
+static void add_last(
+    struct territory *t, const struct tally_path *path, const struct stat *st)
+{
+	if (is_shared(st))
+		t->shared = *path;
+	if (*t->path.s || !S_ISDIR(st->st_mode))
+		return;
+	if (st->st_uid || is_shared(st))
+		t->path = *path;
+}
+
 /* Follow the absolute path as far as it exists. */
 static int find_territory(
     struct tally_path *path, struct territory *out, struct tally_errmsg *msg)
@@ -147,12 +159,7 @@ static int find_territory(
 		err = expand_link(path, len, msg);
 		len = 0;
 	}
-	/* In the last directory, every name matters. */
-	if (is_shared(&parent))
-		out->shared = *path;
-	if (!*out->path.s && S_ISDIR(parent.st_mode) &&
-	    (parent.st_uid || is_shared(&parent)))
-		out->path = *path;
+	add_last(out, path, &parent);
 	return err;
 }
 

@@ -233,6 +233,19 @@ static bool is_plain(uint64_t w)
 		 0x80 * ones);
 }
 
+/* Write the character at *at, which is not printable ASCII, and pass it. */
+static char *put_special(char *q, struct tally_bytes text, size_t *at)
+{
+	const uint8_t *p = text.p + *at;
+	uint32_t c = *p;
+	const size_t len = c >= 0x80 ? decode_utf8(p, text.len - *at, &c) : 1;
+
+	*at += len ? len : 1;
+	if (!len || is_unprintable(c))
+		return q + sprintf(q, "\\u%04x", len ? c : 0xfffd);
+	return mempcpy(q, p, len);
+}
+
 /* Write a JSON string (RFC 8259, section 7). Invalid bytes become U+FFFD. */
 static char *put_quoted(char *q, struct tally_bytes text)
 {
@@ -241,8 +254,7 @@ static char *put_quoted(char *q, struct tally_bytes text)
 
 	*q++ = '"';
 	while (i < text.len && q < limit) {
-		uint32_t c = text.p[i];
-		size_t len = 1;
+		const uint8_t c = text.p[i];
 
 		if (text.len - i >= 8 && limit - q >= 8 &&
 		    is_plain(get_le64(text.p + i))) {
@@ -257,13 +269,7 @@ static char *put_quoted(char *q, struct tally_bytes text)
 			i++;
 			continue;
 		}
-		if (c >= 0x80)
-			len = decode_utf8(text.p + i, text.len - i, &c);
-		if (!len || is_unprintable(c))
-			q += sprintf(q, "\\u%04x", len ? c : 0xfffd);
-		else
-			q = mempcpy(q, text.p + i, len);
-		i += len ? len : 1;
+		q = put_special(q, text, &i);
 	}
 	return stpcpy(q, i < text.len ? "...\"" : "\"");
 }

@@ -71,8 +71,10 @@ static bool is_journal(int fd)
 	struct stat st;
 	char *end;
 
-	return stream && !fstat(fd, &st) &&
-	       strtoull(stream, &end, 10) == st.st_dev && *end == ':' &&
+	if (!stream || fstat(fd, &st))
+		return false;
+	/* systemd.exec(5) specifies DEVICE:INODE. */
+	return strtoull(stream, &end, 10) == st.st_dev && *end == ':' &&
 	       strtoull(end + 1, &end, 10) == st.st_ino && !*end;
 }
 
@@ -135,8 +137,11 @@ static bool is_same_file(int a, int b)
 {
 	struct stat x, y;
 
-	return a == b || (!fstat(a, &x) && !fstat(b, &y) &&
-			     x.st_dev == y.st_dev && x.st_ino == y.st_ino);
+	if (a == b)
+		return true;
+	if (fstat(a, &x) || fstat(b, &y))
+		return false;
+	return x.st_dev == y.st_dev && x.st_ino == y.st_ino;
 }
 
 void log_output_fatal(struct tally_bytes line)
@@ -229,10 +234,13 @@ static bool reserve(size_t len)
 {
 	struct stat st;
 
-	return !output.path || fstat(output.fd, &st) || !S_ISREG(st.st_mode) ||
-	       !fallocate(output.fd, FALLOC_FL_KEEP_SIZE, st.st_size,
-		   (off_t)len + FATAL_RESERVE) ||
-	       (errno != ENOSPC && errno != EDQUOT);
+	if (!output.path || fstat(output.fd, &st) || !S_ISREG(st.st_mode))
+		return true;
+	if (!fallocate(output.fd, FALLOC_FL_KEEP_SIZE, st.st_size,
+		(off_t)len + FATAL_RESERVE))
+		return true;
+	/* Not every file system can allocate in advance. */
+	return errno != ENOSPC && errno != EDQUOT;
 }
 
 /* Return the number of bytes written; errno is set if that is less than len. */

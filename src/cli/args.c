@@ -371,6 +371,30 @@ static int args_begin_tail(struct args *a)
 	return 0;
 }
 
+static int args_add_operand(struct args *a, const char *word)
+{
+	struct cli *c = a->c;
+
+	if (args_repeats(c)) {
+		if (!c->repeated)
+			c->repeated = tally_alloc(
+			    (size_t)(a->end - a->argv) * sizeof(*c->repeated));
+		c->repeated[c->n_repeated++] = (int)(a->next - 1 - a->argv);
+		if (c->n_args)
+			return 0;
+	}
+	if (!c->cmd->operands && c->n_args == CLI_ARGS_MAX)
+		return tally_fail(a->msg, TALLY_EINVAL,
+		    "more than %d operands; separate the items of a list by "
+		    "commas",
+		    CLI_ARGS_MAX);
+	if (c->cmd->operands && c->n_args == c->cmd->max_args)
+		return tally_fail(
+		    a->msg, TALLY_EINVAL, "unexpected operand '%s'", word);
+	c->args[c->n_args++] = word;
+	return 0;
+}
+
 static int args_word(struct args *a, const char *word, bool may_be_option)
 {
 	struct cli *c = a->c;
@@ -390,24 +414,7 @@ static int args_word(struct args *a, const char *word, bool may_be_option)
 		return 0;
 	if (c->cmd->has_tail && c->n_args == c->cmd->max_args)
 		return args_begin_tail(a);
-	if (args_repeats(c)) {
-		if (!c->repeated)
-			c->repeated = tally_alloc(
-			    (size_t)(a->end - a->argv) * sizeof(*c->repeated));
-		c->repeated[c->n_repeated++] = (int)(a->next - 1 - a->argv);
-		if (c->n_args)
-			return 0;
-	}
-	if (!c->cmd->operands && c->n_args == CLI_ARGS_MAX)
-		return tally_fail(a->msg, TALLY_EINVAL,
-		    "more than %d operands; separate the items of a list by "
-		    "commas",
-		    CLI_ARGS_MAX);
-	if (c->cmd->operands && c->n_args == c->cmd->max_args)
-		return tally_fail(
-		    a->msg, TALLY_EINVAL, "unexpected operand '%s'", word);
-	c->args[c->n_args++] = word;
-	return 0;
+	return args_add_operand(a, word);
 }
 
 int cli_scan(struct cli *c, int argc, char **argv, struct tally_errmsg *msg)
@@ -503,8 +510,9 @@ static void args_take_file(struct cli *c)
 {
 	const bool is_set = c->cmd->run == cli_set;
 
-	if (c->shorthand != TALLY_SPACE_BLOBS || !c->n_args || c->n_args > 2 ||
-	    (!is_set && c->cmd->run != cli_get))
+	if (c->shorthand != TALLY_SPACE_BLOBS || !c->n_args || c->n_args > 2)
+		return;
+	if (!is_set && c->cmd->run != cli_get)
 		return;
 	c->file = c->n_args == 2 ? c->args[1] : "-";
 	c->args[1] = "-";

@@ -54,6 +54,13 @@ enum cli_nagios cli_nagios_status(int err, const char *text)
 		   : NAGIOS_CRITICAL;
 }
 
+static bool may_have_meant_file(const struct cli *c)
+{
+	if (!(c->cmd->opts & CLI_BIT(CLI_FROM_FILE)) || c->given[CLI_FROM_FILE])
+		return false;
+	return c->n_args && !access(c->args[0], F_OK);
+}
+
 /* Return advice that the daemon's message cannot contain. */
 static const char *cli_hint(const struct cli *c, int err, const char *text)
 {
@@ -68,8 +75,7 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 		return "; use list to see its entries";
 	if (err == TALLY_ENOTFOUND && c->path && strchr(c->path, '*'))
 		return "; wildcards are not expanded, so name the directory";
-	if (err == TALLY_ENOTFOUND && c->cmd->opts & CLI_BIT(CLI_FROM_FILE) &&
-	    c->n_args && !c->given[CLI_FROM_FILE] && !access(c->args[0], F_OK))
+	if (err == TALLY_ENOTFOUND && may_have_meant_file(c))
 		return "; for a file, use --from FILE";
 	if (strstr(text, "consistency=local"))
 		return " (--local)";
@@ -165,6 +171,11 @@ static void put_message(const char *text, struct tally_buf *out)
 	cli_escape(tally_bytes_str(text), out);
 }
 
+static bool is_own_name(const struct cli *c, const char *what)
+{
+	return strcmp(what, c->name) == 0 || strcmp(what, c->cmd->name) == 0;
+}
+
 int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 {
 	const char *repeat = err == TALLY_EUNKNOWN ? c->id : NULL;
@@ -186,8 +197,7 @@ int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 		put_message(text, &b);
 		tally_buf_str(&b, cli_hint(c, err, text));
 		if ((err == TALLY_ENOTFOUND || err == TALLY_ENOKEY) && what &&
-		    (strcmp(what, c->name) == 0 ||
-			strcmp(what, c->cmd->name) == 0))
+		    is_own_name(c, what))
 			put_other_name(c, &b);
 		if (repeat)
 			tally_buf_printf(&b,
@@ -261,6 +271,12 @@ static int cli_redirect_input(struct cli *c)
 	return err ? cli_fail(c, NULL, err, msg.text) : CLI_DONE;
 }
 
+static bool accepts_input(const struct op_arg *arg)
+{
+	return arg->type == ARG_VALUE || arg->type == ARG_JSON ||
+	       arg->flags & ARG_SECRET;
+}
+
 /* Replace a value, a secret or a JSON document that is "-" with standard input.
  */
 static int cli_substitute_input(struct cli *c)
@@ -273,9 +289,7 @@ static int cli_substitute_input(struct cli *c)
 		const struct op_arg *arg = &schema->args[i];
 		const char *value = call_get(&c->call, arg->name);
 
-		if ((arg->type != ARG_VALUE && arg->type != ARG_JSON &&
-			!(arg->flags & ARG_SECRET)) ||
-		    !value || strcmp(value, "-") != 0)
+		if (!accepts_input(arg) || !value || strcmp(value, "-") != 0)
 			continue;
 		if (name)
 			return cli_misuse(c, "-",

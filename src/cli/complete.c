@@ -139,6 +139,13 @@ static void complete_keys(struct cli *c, const char *partial)
 	}
 }
 
+/* After `tally blob`, the second operand of get and set is a local file. */
+static bool expects_blob_file(const struct cli *c)
+{
+	return c->shorthand == TALLY_SPACE_BLOBS && c->n_args == 1 &&
+	       (c->cmd->run == cli_get || c->cmd->run == cli_set);
+}
+
 static void complete_operand(struct cli *c, const char *partial)
 {
 	const char *kinds = c->cmd->complete ? c->cmd->complete : "";
@@ -151,8 +158,7 @@ static void complete_operand(struct cli *c, const char *partial)
 	if (kind == 'n' ||
 	    (arg && (arg->flags & ARG_TARGET || call_is_name(c->call.op, arg))))
 		kind = 'k';
-	if (c->tail || (c->shorthand == TALLY_SPACE_BLOBS && c->n_args == 1 &&
-			   (c->cmd->run == cli_get || c->cmd->run == cli_set)))
+	if (c->tail || expects_blob_file(c))
 		kind = 'f';
 	(void)puts(kind == 'k' ? "keys" : kind == 'f' ? "files" : "words");
 	if (kind == 'k') {

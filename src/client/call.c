@@ -133,9 +133,10 @@ bool call_accepts_document(const struct op *op)
 
 bool call_is_name(const struct op *op, const struct op_arg *arg)
 {
-	return op->space != TALLY_SPACE_EVENTS && arg->flags & ARG_POSITIONAL &&
-	       (arg->flags & ARG_TARGET || arg->type == ARG_PATH ||
-		   strcmp(arg->name, "path") == 0);
+	if (op->space == TALLY_SPACE_EVENTS || !(arg->flags & ARG_POSITIONAL))
+		return false;
+	return arg->flags & ARG_TARGET || arg->type == ARG_PATH ||
+	       strcmp(arg->name, "path") == 0;
 }
 
 /* Return the argument that has a value and excludes arg, or NULL. */
@@ -588,9 +589,17 @@ static int call_complete(struct call *call, struct tally_errmsg *msg)
 	    call, call->space ? call->space : call->relative, msg);
 }
 
-bool call_is_point(struct tally_bytes word)
+/* An ID begins with YYYYMMDDTHHMMSS. */
+static bool call_is_backup_id(const char *text)
 {
 	static const char digits[] = "0123456789";
+
+	return strspn(text, digits) == 8 && text[8] == 'T' &&
+	       strspn(text + 9, digits) == 6 && !strchr(text, '/');
+}
+
+bool call_is_point(struct tally_bytes word)
+{
 	char text[POINT_TEXT_MAX + 1] = "";
 	struct point_spec p;
 
@@ -598,21 +607,27 @@ bool call_is_point(struct tally_bytes word)
 		memcpy(text, word.p, word.len);
 	if (!point_parse(text, &p))
 		return false;
-	return p.kind != POINT_BACKUP || p.backup != text ||
-	       strcmp(text, "latest") == 0 ||
-	       (strspn(text, digits) == 8 && text[8] == 'T' &&
-		   strspn(text + 9, digits) == 6 && !strchr(text, '/'));
+	if (p.kind != POINT_BACKUP || p.backup != text)
+		return true;
+	/* Any other bare label could as well be a path. */
+	return strcmp(text, "latest") == 0 || call_is_backup_id(text);
+}
+
+/* Return true if byte i is part of a ",", "-" or ".." inside the word. */
+static bool call_is_separator(struct tally_bytes word, size_t i)
+{
+	if (i == 0 || i + 1 == word.len)
+		return false;
+	if (word.p[i] == '.')
+		return word.p[i - 1] == '.' || word.p[i + 1] == '.';
+	return word.p[i] == ',' || word.p[i] == '-';
 }
 
 /* Return true for a number, a range of numbers, or a list of these. */
 static bool call_is_numbers(struct tally_bytes word)
 {
 	for (size_t i = 0; i < word.len; i++)
-		if (!isdigit(word.p[i]) &&
-		    (!i || i + 1 == word.len ||
-			!(word.p[i] == ',' || word.p[i] == '-' ||
-			    (word.p[i] == '.' && (word.p[i - 1] == '.' ||
-						     word.p[i + 1] == '.')))))
+		if (!isdigit(word.p[i]) && !call_is_separator(word, i))
 			return false;
 	return word.len;
 }
@@ -644,28 +659,36 @@ static int call_parse_list(struct call *call, const struct op_arg *list,
 	return err ? err : call_complete(call, msg);
 }
 
+/* Return true if word is meant for an operand after arg. */
+static bool call_skips_operand(struct call *call, const struct op_arg *arg,
+    struct tally_bytes word, bool is_last)
+{
+	if (call_is_required(call, arg) || !call_next_operand(call, arg))
+		return false;
+	/* In "[CATEGORY] NUMBER", a number skips the keyword. */
+	if (arg->type == ARG_ENUM && word.len && isdigit(*word.p) &&
+	    op_choice(arg->choices, word) < 0)
+		return true;
+	/* In "[POINT] [PATH]", a last word may be either. */
+	return arg->flags & ARG_POINT && is_last && !call_is_point(word);
+}
+
 int call_parse_operands(struct call *call, const struct tally_bytes *words,
     size_t count, struct tally_errmsg *msg)
 {
 	const struct op_arg *arg = NULL;
 	size_t at = 0;
 
-	while (at < count && (arg = call_next_operand(call, arg))) {
+	while (at < count) {
 		int err;
 
+		arg = call_next_operand(call, arg);
+		if (!arg)
+			break;
 		if (arg->type == ARG_STRINGS)
 			return call_parse_list(
 			    call, arg, words + at, count - at, msg);
-		/* In "[CATEGORY] NUMBER", a number skips the keyword. */
-		if (arg->type == ARG_ENUM && !call_is_required(call, arg) &&
-		    call_next_operand(call, arg) && words[at].len &&
-		    isdigit(*words[at].p) &&
-		    op_choice(arg->choices, words[at]) < 0)
-			continue;
-		/* In "[POINT] [PATH]", a last word may be either. */
-		if (arg->flags & ARG_POINT && !call_is_required(call, arg) &&
-		    call_next_operand(call, arg) && at + 1 == count &&
-		    !call_is_point(words[at]))
+		if (call_skips_operand(call, arg, words[at], at + 1 == count))
 			continue;
 		err = call_take(call, arg, words[at++], msg);
 		if (err)
@@ -749,6 +772,27 @@ static bool call_has_user_syntax(const struct call *call)
 	return call->document.p != NULL;
 }
 
+/* Point request at the encoded call. raw is the value that is its body, if any.
+ */
+static void call_fill_request(struct call *call, const struct call_value *raw,
+    struct tally_request *request)
+{
+	request->method = op_method_name(call->op->methods);
+	request->target = (const char *)call->target.p;
+	request->is_read = call->op->methods & OP_GET;
+	/* The client must not add its own default to the user's choice. */
+	if (call_find(call, "consistency") && call_get(call, "consistency"))
+		request->linearizable = true;
+	request->has_user_syntax = call_has_user_syntax(call);
+	request->type = raw || call->op->flags & OP_RAW_BODY
+			    ? "application/octet-stream"
+			    : NULL;
+	if (call->document.p)
+		request->body = call->document;
+	else
+		request->body = tally_buf_bytes(raw ? &raw->text : &call->body);
+}
+
 int call_encode(
     struct call *call, struct tally_request *request, struct tally_errmsg *msg)
 {
@@ -784,18 +828,6 @@ int call_encode(
 	if (err)
 		return tally_fail(msg, err, "cannot encode the arguments: %s",
 		    tally_err_text(err));
-	request->method = op_method_name(call->op->methods);
-	request->target = (const char *)call->target.p;
-	request->is_read = call->op->methods & OP_GET;
-	/* The client must not add its own default to the user's choice. */
-	if (call_find(call, "consistency") && call_get(call, "consistency"))
-		request->linearizable = true;
-	request->has_user_syntax = call_has_user_syntax(call);
-	request->type = raw || call->op->flags & OP_RAW_BODY
-			    ? "application/octet-stream"
-			    : NULL;
-	request->body = call->document.p
-			    ? call->document
-			    : tally_buf_bytes(raw ? &raw->text : &call->body);
+	call_fill_request(call, raw, request);
 	return 0;
 }

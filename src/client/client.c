@@ -446,6 +446,31 @@ static bool leaves_doubt(int code)
 	       code == TALLY_EAUTH;
 }
 
+static void client_note_response(struct client_run *r, tally_nsec begin_ns)
+{
+	r->reached_ns = tally_clock_mono_ns();
+	if (r->reserve_ns < r->reached_ns - begin_ns)
+		r->reserve_ns = r->reached_ns - begin_ns;
+}
+
+/* Change to another key or node, if that may help. Returns true if it has
+ * changed. */
+static bool client_avoid_refusal(struct client_run *r, int code)
+{
+	if (code == TALLY_EAUTH)
+		return client_renew_key(r);
+	/* A removed node refuses streams; another may not. */
+	if (code != TALLY_EMEMBER || !r->on_part)
+		return false;
+	return r->call->is_read && !r->call->once && client_fail_over(r);
+}
+
+/* The last response need not tell whether an earlier attempt took effect. */
+static int client_conclude(struct client_run *r, int code)
+{
+	return r->maybe_done && leaves_doubt(code) ? client_unknown(r) : code;
+}
+
 static int client_loop(struct client_run *r)
 {
 	for (;;) {
@@ -456,21 +481,12 @@ static int client_loop(struct client_run *r)
 			return err;
 		err = client_attempt(r);
 		if (!err) {
-			r->reached_ns = tally_clock_mono_ns();
-			if (r->reserve_ns < r->reached_ns - begin)
-				r->reserve_ns = r->reached_ns - begin;
+			client_note_response(r, begin);
 			code = tally_parse_code(r->a);
-			if (code == TALLY_EAUTH && client_renew_key(r))
-				continue;
-			/* A removed node refuses streams; another may not. */
-			if (code == TALLY_EMEMBER && r->on_part &&
-			    r->call->is_read && !r->call->once &&
-			    client_fail_over(r))
+			if (client_avoid_refusal(r, code))
 				continue;
 			if (!client_is_transient(r, code))
-				return r->maybe_done && leaves_doubt(code)
-					   ? client_unknown(r)
-					   : code;
+				return client_conclude(r, code);
 			r->maybe_done |= code == TALLY_EUNKNOWN;
 			r->refusal = r->a->error;
 		} else {

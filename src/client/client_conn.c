@@ -32,6 +32,14 @@ static int conn_sleep_ms(const struct tally_wait *w, tally_nsec end_ns)
 	return w->interrupted && ms > CLIENT_POLL_MS ? CLIENT_POLL_MS : ms;
 }
 
+/* Fail if the caller or the probe ends the wait. */
+static int conn_check_wait(const struct tally_wait *w, bool is_probe_ready)
+{
+	if (w->interrupted && w->interrupted(w->arg))
+		return TALLY_EINTR;
+	return w->probe ? tally_probe_poll(w->probe, is_probe_ready) : 0;
+}
+
 int tally_wait_fd(
     const struct tally_wait *w, int fd, short events, tally_nsec at_most_ns)
 {
@@ -41,7 +49,7 @@ int tally_wait_fd(
 		struct pollfd pfd[2] = {{.fd = fd, .events = events},
 		    {.fd = w->probe ? w->probe->fd : -1,
 			.events = w->probe ? w->probe->events : 0}};
-		int ms = conn_sleep_ms(w, end), n;
+		int ms = conn_sleep_ms(w, end), n, err;
 
 		/* If it is this process that was slow, the response may have
 		 * arrived meanwhile, and the outcome is known. */
@@ -54,15 +62,9 @@ int tally_wait_fd(
 			return 0;
 		if (n < 0 && errno != EINTR)
 			return tally_err_from_errno(errno);
-		if (w->interrupted && w->interrupted(w->arg))
-			return TALLY_EINTR;
-		if (w->probe) {
-			int err =
-			    tally_probe_poll(w->probe, n > 0 && pfd[1].revents);
-
-			if (err)
-				return err;
-		}
+		err = conn_check_wait(w, n > 0 && pfd[1].revents);
+		if (err)
+			return err;
 	}
 }
 

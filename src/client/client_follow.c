@@ -85,6 +85,7 @@ static int follow_line(struct follow *w)
 			 : is_lost ? "oldest"
 				   : "sequence";
 	bool has_ended = op && strcmp(op, "ended") == 0, is_old = false;
+	const bool is_notice = is_lost || is_progress || has_ended;
 	uint64_t n = f->from;
 	int err = 0;
 
@@ -94,7 +95,7 @@ static int follow_line(struct follow *w)
 		tally_observe_revision(w->t, n);
 	if (!err)
 		f->from = n;
-	if (!err && !f->topic && !is_lost && !is_progress && !has_ended) {
+	if (!err && !f->topic && !is_notice) {
 		f->from = n - 1; /* this revision may have more changes */
 		is_old = tally_resume_had(&w->resume, n);
 	}

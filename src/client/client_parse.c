@@ -66,34 +66,40 @@ static void parse_copy(char *out, size_t size, const struct tally_parse *ps)
 		memcpy(out, ps->value, size);
 }
 
+static void parse_header(struct tally_parse *ps)
+{
+	if (strcasecmp(ps->name, "x-tally-revision") == 0)
+		ps->a->revision = parse_number(ps->value);
+	else if (strcasecmp(ps->name, "etag") == 0)
+		ps->a->etag = parse_number(ps->value);
+	else if (strcasecmp(ps->name, "x-tally-more") == 0)
+		ps->a->more = parse_number(ps->value) == 1;
+	else if (strcasecmp(ps->name, "x-tally-malformed") == 0)
+		ps->a->is_malformed = true;
+	else if (strcasecmp(ps->name, "x-tally-gaps") == 0)
+		memcpy(ps->a->gaps, ps->value, sizeof(ps->a->gaps));
+	else if (strcasecmp(ps->name, "x-tally-warning") == 0)
+		parse_copy(ps->a->warning, sizeof(ps->a->warning), ps);
+	else if (strcasecmp(ps->name, "x-tally-point") == 0)
+		parse_copy(ps->a->point, sizeof(ps->a->point), ps);
+	else if (strcasecmp(ps->name, "x-tally-cluster") == 0)
+		parse_copy(ps->cluster, sizeof(ps->cluster), ps);
+	else if (strcasecmp(ps->name, "x-tally-instance") == 0)
+		parse_copy(ps->instance, sizeof(ps->instance), ps);
+	else if (strcasecmp(ps->name, "x-tally-key-tenant") == 0)
+		parse_copy(ps->key_tenant, sizeof(ps->key_tenant), ps);
+	else if (strcasecmp(ps->name, "x-tally-rollback") == 0)
+		ps->is_rollback = true;
+}
+
 static int on_header_value_complete(llhttp_t *http)
 {
 	struct tally_parse *ps = parse_of(http);
 	bool ours = ps->name_len < sizeof(ps->name) &&
 		    ps->value_len < sizeof(ps->value);
 
-	if (ours && strcasecmp(ps->name, "x-tally-revision") == 0)
-		ps->a->revision = parse_number(ps->value);
-	else if (ours && strcasecmp(ps->name, "etag") == 0)
-		ps->a->etag = parse_number(ps->value);
-	else if (ours && strcasecmp(ps->name, "x-tally-more") == 0)
-		ps->a->more = parse_number(ps->value) == 1;
-	else if (ours && strcasecmp(ps->name, "x-tally-malformed") == 0)
-		ps->a->is_malformed = true;
-	else if (ours && strcasecmp(ps->name, "x-tally-gaps") == 0)
-		memcpy(ps->a->gaps, ps->value, sizeof(ps->a->gaps));
-	else if (ours && strcasecmp(ps->name, "x-tally-warning") == 0)
-		parse_copy(ps->a->warning, sizeof(ps->a->warning), ps);
-	else if (ours && strcasecmp(ps->name, "x-tally-point") == 0)
-		parse_copy(ps->a->point, sizeof(ps->a->point), ps);
-	else if (ours && strcasecmp(ps->name, "x-tally-cluster") == 0)
-		parse_copy(ps->cluster, sizeof(ps->cluster), ps);
-	else if (ours && strcasecmp(ps->name, "x-tally-instance") == 0)
-		parse_copy(ps->instance, sizeof(ps->instance), ps);
-	else if (ours && strcasecmp(ps->name, "x-tally-key-tenant") == 0)
-		parse_copy(ps->key_tenant, sizeof(ps->key_tenant), ps);
-	else if (ours && strcasecmp(ps->name, "x-tally-rollback") == 0)
-		ps->is_rollback = true;
+	if (ours)
+		parse_header(ps);
 	ps->name_len = ps->value_len = 0;
 	ps->name[0] = ps->value[0] = 0;
 	return 0;

@@ -130,17 +130,21 @@ static int tls_load(struct tally_tls *tls, struct tally_errmsg *msg)
 	return 0;
 }
 
+static bool tls_has_changed(const struct stat *st, const struct stat *old)
+{
+	return st->st_ino != old->st_ino || st->st_size != old->st_size ||
+	       st->st_ctim.tv_sec != old->st_ctim.tv_sec ||
+	       st->st_ctim.tv_nsec != old->st_ctim.tv_nsec;
+}
+
 /* Loading takes milliseconds, so it is done only if the file has changed. */
 static SSL *tls_new_session(struct tally_tls *tls)
 {
-	const struct stat st = tls_stat(tls), *old = &tls->loaded;
+	const struct stat st = tls_stat(tls);
 	SSL *ssl;
 
 	(void)pthread_mutex_lock(&tls->lock);
-	if (S_ISREG(st.st_mode) &&
-	    (st.st_ino != old->st_ino || st.st_size != old->st_size ||
-		st.st_ctim.tv_sec != old->st_ctim.tv_sec ||
-		st.st_ctim.tv_nsec != old->st_ctim.tv_nsec))
+	if (S_ISREG(st.st_mode) && tls_has_changed(&st, &tls->loaded))
 		(void)tls_load(tls, NULL);
 	ssl = openssl.SSL_new(tls->context);
 	(void)pthread_mutex_unlock(&tls->lock);

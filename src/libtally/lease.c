@@ -177,6 +177,11 @@ static int lease_get(struct tally_lease *l, const char *key, bool wait)
 	return err;
 }
 
+static bool lease_ended_waiting(const struct tally_lease *l, int err)
+{
+	return err == TALLY_ESESSION && l->session && !l->number;
+}
+
 int tally_lease_acquire(struct tally_client *client, const char *key,
     unsigned ttl_s, unsigned flags, struct tally_lease **out)
 {
@@ -196,8 +201,7 @@ int tally_lease_acquire(struct tally_client *client, const char *key,
 	/* Removing the key ends the sessions that wait for it. */
 	do
 		err = lease_get(l, key, wait);
-	while (wait && err == TALLY_ESESSION && l->session && !l->number &&
-	       !lease_check_history(l));
+	while (wait && lease_ended_waiting(l, err) && !lease_check_history(l));
 	if (!err)
 		err = lease_open_fenced(l);
 	if (!err) {

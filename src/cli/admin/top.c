@@ -106,9 +106,10 @@ static void wait_for_refresh(bool has_keyboard, uint64_t seconds)
 	struct pollfd in = {.fd = STDIN_FILENO, .events = POLLIN};
 	char key;
 
-	if (!top_is_stopping &&
-	    poll(&in, has_keyboard, (int)seconds * MS_PER_S) > 0 &&
-	    (read(STDIN_FILENO, &key, 1) != 1 || key == 'q' || key == 'Q'))
+	if (top_is_stopping ||
+	    poll(&in, has_keyboard, (int)seconds * MS_PER_S) <= 0)
+		return;
+	if (read(STDIN_FILENO, &key, 1) != 1 || key == 'q' || key == 'Q')
 		top_is_stopping = 1;
 }
 

@@ -472,10 +472,20 @@ static bool may_be_point(const char *word)
 	return !*word || (*word != '/' && word[strlen(word) - 1] != '/');
 }
 
+static bool looks_like_file(const char *word)
+{
+	const char *suffix = strrchr(word, '.');
+
+	if (cli_is_local(word))
+		return true;
+	return suffix && op_choice(".tar|.tgz|.gz|.bz2|.xz|.zst|.zip",
+			     tally_bytes_str(suffix)) >= 0;
+}
+
 /* If the first operand is a file or a URL, store it as the option --from. */
 static int take_source(struct cli *c, struct tally_errmsg *msg)
 {
-	const char *word = c->args[0], *suffix = strrchr(word, '.');
+	const char *word = c->args[0];
 	struct stat st;
 	const bool exists = stat(word, &st) == 0;
 	const bool is_location =
@@ -483,10 +493,7 @@ static int take_source(struct cli *c, struct tally_errmsg *msg)
 
 	if (call_is_point(tally_bytes_str(word)))
 		return 0;
-	if (!exists && !object_store_is_s3(word) &&
-	    (cli_is_local(word) ||
-		(suffix && op_choice(".tar|.tgz|.gz|.bz2|.xz|.zst|.zip",
-			       tally_bytes_str(suffix)) >= 0)))
+	if (!exists && !object_store_is_s3(word) && looks_like_file(word))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "%s: %s; for a label, write " POINT_BACKUP_PREFIX "%s",
 		    word, strerror(errno), word);
@@ -506,6 +513,15 @@ static int take_source(struct cli *c, struct tally_errmsg *msg)
 	return 0;
 }
 
+static bool begins_with_point(const struct cli *c, bool has_from_option)
+{
+	if (!c->given[CLI_FROM_FILE] || c->n_args > 1)
+		return true;
+	/* A source has a default point, which applies if no operand can be one.
+	 */
+	return has_from_option && may_be_point(c->args[0]);
+}
+
 /* Store POINT and PATH as the options --at and --prefix, which they were. */
 static int take_operands(struct cli *c, struct tally_errmsg *msg)
 {
@@ -517,11 +533,7 @@ static int take_operands(struct cli *c, struct tally_errmsg *msg)
 	if (c->n_args && !*point && !has_from_option && take_source(c, msg))
 		return TALLY_EINVAL;
 	from = c->given[CLI_FROM_FILE];
-	/* A source has a default point, which applies if no operand can be one.
-	 */
-	if (!*point && c->n_args &&
-	    (!from || c->n_args > 1 ||
-		(has_from_option && may_be_point(c->args[0]))))
+	if (!*point && c->n_args && begins_with_point(c, has_from_option))
 		*point = c->args[next++];
 	if (next < c->n_args && !*path && *c->args[next]) {
 		if (cli_take_name(c, c->args[next++], msg))
@@ -583,6 +595,36 @@ static int check_usage(struct restore *r, struct tally_errmsg *msg)
 	return 0;
 }
 
+/* Read the source in this process. */
+static int restore_from_source(struct restore *r, struct cli *c)
+{
+	int status, err;
+
+	r->query.tenant = r->dir ? c->given[CLI_TENANT] : c->tenant;
+	if (r->dir && c->given[CLI_PREFIX] && !r->query.tenant)
+		r->query.tenant = "default";
+	/* The daemon chooses by the connection's tenant. */
+	if (r->dir && backup_name(r->from)) {
+		(void)unsetenv("TALLY_TENANT");
+		c->given[CLI_TENANT] = r->query.tenant;
+		status = cli_reopen(c, "restore");
+		if (status)
+			return status;
+	}
+	err = cli_repo_init(&r->repo, c, &r->msg);
+	if (err)
+		status = fail(r, err);
+	else if (!r->dir)
+		status = run_in_tmpdir(r, restore_online);
+	else if (c->given[CLI_DRY_RUN])
+		status = preview_offline(r);
+	else
+		status = restore_offline(r);
+	recovery_close(r->point);
+	cli_repo_fini(&r->repo);
+	return status;
+}
+
 int cli_restore(struct cli *c)
 {
 	struct restore r = {.cli = c, .dir = c->given[CLI_DATA_DIR]};
@@ -592,31 +634,16 @@ int cli_restore(struct cli *c)
 	if (err || check_usage(&r, &r.msg))
 		return cli_misuse(c, "restore", r.msg.text);
 	cli_warn_of_zone(c->given[CLI_AT]);
-	if (r.dir && (err = guard_path(r.dir, GUARD_IF_POSSIBLE, &r.msg)))
+	err = r.dir ? guard_path(r.dir, GUARD_IF_POSSIBLE, &r.msg) : 0;
+	if (err)
 		return cli_fail(c, NULL, err, r.msg.text);
 	/* The operation determines whether a tenant applies. */
-	if (!r.dir && (status = cli_reopen(c, "restore")))
+	status = r.dir ? CLI_DONE : cli_reopen(c, "restore");
+	if (status)
 		return status;
 	if (!r.from)
 		return restore_by_point(&r);
 	if (!r.dir && backup_name(r.from) && !reads_source(c))
 		return restore_by_name(c, backup_name(r.from));
-	r.query.tenant = r.dir ? c->given[CLI_TENANT] : c->tenant;
-	if (r.dir && c->given[CLI_PREFIX] && !r.query.tenant)
-		r.query.tenant = "default";
-	/* The daemon chooses by the connection's tenant. */
-	if (r.dir && backup_name(r.from)) {
-		(void)unsetenv("TALLY_TENANT");
-		c->given[CLI_TENANT] = r.query.tenant;
-		if ((status = cli_reopen(c, "restore")))
-			return status;
-	}
-	err = cli_repo_init(&r.repo, c, &r.msg);
-	status = err                     ? fail(&r, err)
-		 : !r.dir                ? run_in_tmpdir(&r, restore_online)
-		 : c->given[CLI_DRY_RUN] ? preview_offline(&r)
-					 : restore_offline(&r);
-	recovery_close(r.point);
-	cli_repo_fini(&r.repo);
-	return status;
+	return restore_from_source(&r, c);
 }

@@ -154,6 +154,16 @@ static int run_begin(
 	    r->work.s, r->dir->raft.bytes, &r->salvage, msg);
 }
 
+/* Report whether the log alone can rebuild the store up to the index needed. */
+static bool is_log_complete(
+    const struct run *r, const struct salvage_info *last, uint64_t needed)
+{
+	if (last->was_restored || !needed || log_reach(r->dir, 0) < needed)
+		return false;
+	/* An entry that is older than the log came from a backup. */
+	return last->has_index || last->oldest_ns >= log_begin_ns(r->dir);
+}
+
 /* Start from the last commit. If that is not intact, prefer an intact earlier
  * state from which the log leads at least as far. */
 static int run_choose_source(struct run *r, struct tally_errmsg *msg)
@@ -168,9 +178,7 @@ static int run_choose_source(struct run *r, struct tally_errmsg *msg)
 	last = *salvage_info(r->salvage);
 	needed = last.has_index ? log_reach(r->dir, last.index)
 				: known_index(r->dir);
-	/* An entry that is older than the log came from a backup. */
-	if (!last.was_restored && needed && log_reach(r->dir, 0) >= needed &&
-	    (last.has_index || last.oldest_ns >= log_begin_ns(r->dir))) {
+	if (is_log_complete(r, &last, needed)) {
 		r->is_log_only = !last.has_index;
 		return run_begin(r, SALVAGE_EMPTY, msg);
 	}

@@ -106,16 +106,30 @@ static int syntax_error(struct reader *r)
 	    feof(r->in) ? "the input is truncated" : "not a valid JSON object");
 }
 
+static bool is_closing(int c)
+{
+	return c == '}' || c == ']';
+}
+
+static bool follows_value(int c)
+{
+	return c == ',' || is_closing(c);
+}
+
 /* Append input to r->text until a value ends, given that depth brackets are
  * already open. The value is only delimited; the caller validates it. */
 static int read_value(struct reader *r, size_t depth)
 {
 	bool in_string = false, is_escaped = false;
-	int c;
 
 	(void)peek(r);
-	while (!r->text.err && (c = getc_unlocked(r->in)) != EOF) {
-		if (!depth && !in_string && (c == ',' || c == '}' || c == ']'))
+	while (!r->text.err) {
+		const int c = getc_unlocked(r->in);
+
+		if (c == EOF)
+			break;
+		/* A number or literal ends only with what follows it. */
+		if (!depth && !in_string && follows_value(c))
 			return ungetc(c, r->in) == c ? 0 : syntax_error(r);
 		if (in_string && c == '\n')
 			return syntax_error(r);
@@ -130,7 +144,7 @@ static int read_value(struct reader *r, size_t depth)
 			in_string = true;
 		} else if (c == '{' || c == '[') {
 			depth++;
-		} else if ((c == '}' || c == ']') && !--depth) {
+		} else if (is_closing(c) && !--depth) {
 			break;
 		}
 	}

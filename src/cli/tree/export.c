@@ -296,6 +296,15 @@ static int drop_acls(const struct export_job *x)
 	return cli_fail(x->cli, NULL, err, msg.text);
 }
 
+static bool adds_reader(const struct stat *dir, const struct stat *wanted)
+{
+	if (dir->st_mode & ~wanted->st_mode & 055)
+		return true;
+	/* Its owner can enter it whatever its mode. */
+	return dir->st_uid != 0 && dir->st_uid != wanted->st_uid &&
+	       !(wanted->st_mode & S_IXOTH);
+}
+
 /* Close the working directory to other users until the export ends, so that
  * they can neither read it early nor plant a link. */
 static int make_private(struct export_job *x, bool is_new)
@@ -317,9 +326,7 @@ static int make_private(struct export_job *x, bool is_new)
 		return drop_acls(x);
 	/* An ordinary user may fill another's directory, if neither its mode
 	 * nor its owner adds a reader. */
-	if (geteuid() && !(st.st_mode & ~x->top.st_mode & 055) &&
-	    (st.st_uid == 0 || st.st_uid == x->top.st_uid ||
-		x->top.st_mode & S_IXOTH))
+	if (geteuid() && !adds_reader(&st, &x->top))
 		return CLI_DONE;
 	return cli_fail(x->cli, x->path, TALLY_EPERM,
 	    "the directory cannot be made private; export to a new one");
@@ -329,9 +336,11 @@ static int finish_directory(const struct export_job *x)
 {
 	const struct timespec times[] = {{0, UTIME_OMIT}, x->top.st_mtim};
 
-	if ((x->has_top && utimensat(AT_FDCWD, ".", times, 0)) ||
-	    (!geteuid() && chown(".", x->top.st_uid, x->top.st_gid)) ||
-	    chmod(".", x->top.st_mode & 07777))
+	if (x->has_top && utimensat(AT_FDCWD, ".", times, 0))
+		return fail_system(x);
+	if (!geteuid() && chown(".", x->top.st_uid, x->top.st_gid))
+		return fail_system(x);
+	if (chmod(".", x->top.st_mode & 07777))
 		return fail_system(x);
 	return CLI_DONE;
 }

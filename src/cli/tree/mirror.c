@@ -72,9 +72,10 @@ static int take_owner(const struct cli *c, struct mirror_opts *opts)
 	opts->retains_owners = !owner;
 	opts->uid = (uint32_t)uid;
 	opts->gid = (uint32_t)gid;
-	if (status || geteuid() == 0 ||
-	    (uid == geteuid() && (gid == getegid() || group_member(opts->gid))))
+	if (status || geteuid() == 0)
 		return status;
+	if (uid == geteuid() && (gid == getegid() || group_member(opts->gid)))
+		return CLI_DONE;
 	return cli_misuse(c, owner,
 	    "only root can give files to another user, or to a group of which "
 	    "it is not a member");

@@ -75,13 +75,14 @@ static void classify_hosts(struct rollout_progress *s, bool is_early)
 		const bool rejects =
 		    !is_stale && !strcmp(state, "failed") &&
 		    cli_field_is(item, "candidate", s->version);
+		const bool may_still_succeed =
+		    !has_error || is_busy || is_early;
 
 		s->hosts++;
 		s->stale += is_stale;
 		s->current += !is_stale && is_current(s, item);
 		s->pending += !is_stale && !cli_flag(item, "stopped") &&
-			      !is_current(s, item) &&
-			      (!has_error || is_busy || is_early);
+			      !is_current(s, item) && may_still_succeed;
 		if (rejects || (has_error && !is_rejected))
 			failed = item;
 		is_rejected |= rejects;
