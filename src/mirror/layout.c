@@ -637,6 +637,10 @@ int layout_switch(struct layout *l, const struct layout_candidate *c,
 	int err;
 
 	tally_assert(!l->is_dry_run); /* invariant 5 */
+	/* Invariant 2: a rollback that has failed still needs undo/. */
+	if (layout_is_switching(l))
+		return tally_fail(msg, TALLY_EBUSY,
+		    "the previous installation has not been rolled back");
 	err = begin(l, c, msg);
 	if (!err)
 		err = target_update(&l->target, &c->plan.changes, &c->dir,
