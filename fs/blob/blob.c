@@ -148,7 +148,10 @@ static int fetch_list(struct fs *fs, struct caller *c, struct inode *n,
 					: entry_read(fs, c, n, known,
 					      verify == VERIFY_QUORUM, out);
 
-	if (!err && (err = check_list(c, *out))) {
+	if (err)
+		return err;
+	err = check_list(c, *out);
+	if (err) {
 		shared_buf_unref(*out);
 		*out = NULL;
 	}
@@ -370,6 +373,23 @@ static int send_commit(struct fs *fs, struct caller *c, struct inode *n,
 	return err;
 }
 
+/* Return true if err does not show whether this attempt to commit, or an
+ * earlier one, has taken effect. */
+static bool leaves_outcome_open(int err)
+{
+	switch (err) {
+	case TALLY_EUNKNOWN:
+	case TALLY_EINTR:
+	case TALLY_ENOQUORUM:
+	case TALLY_EBUSY:
+	case TALLY_ERATE:
+	case TALLY_ENOMEM:
+		return true;
+	default:
+		return false;
+	}
+}
+
 static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
@@ -402,9 +422,7 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 	b->is_in_doubt |= err == TALLY_EUNKNOWN || err == TALLY_EINTR;
 	/* Until the outcome is known, a retry needs the same idempotency key,
 	 * or it could append the same bytes again. */
-	if (err != TALLY_EUNKNOWN && err != TALLY_EINTR &&
-	    err != TALLY_ENOQUORUM && err != TALLY_EBUSY &&
-	    err != TALLY_ERATE && err != TALLY_ENOMEM)
+	if (!leaves_outcome_open(err))
 		b->commit_id[0] = '\0';
 	b->is_in_doubt &= b->commit_id[0] != '\0';
 	return entry_check(fs, c, n, &at, err);
@@ -493,19 +511,27 @@ static void blob_keep_content(struct inode *n, const struct tally_attr *attr)
 	(void)set_base_to_list(n, &list, attr);
 }
 
+/* Keep the changes of a removed blob for its handles, instead of committing
+ * them. */
+static void keep_removed(
+    struct fs *fs, struct caller *c, struct inode *n, struct blob *b)
+{
+	if (b->is_owed && !inode_is_own_removal(fs->inodes, n->ino))
+		report_removal(fs, c, n);
+	b->is_owed = false;
+	if (c->is_job && b->size > BLOB_CHUNK)
+		retain_chunks(fs, c, b);
+	b->has_failed = false;
+	entry_discard_batch(fs, n);
+}
+
 static int blob_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	int err = b->is_dirty && !n->is_removed ? commit_pending(fs, c, n) : 0;
 
 	if (b->is_dirty && n->is_removed && !n->is_obsolete && n->opens) {
-		if (b->is_owed && !inode_is_own_removal(fs->inodes, n->ino))
-			report_removal(fs, c, n);
-		b->is_owed = false;
-		if (c->is_job && b->size > BLOB_CHUNK)
-			retain_chunks(fs, c, b);
-		b->has_failed = false;
-		entry_discard_batch(fs, n);
+		keep_removed(fs, c, n, b);
 		return 0;
 	}
 	if (b->is_dirty && n->is_obsolete)
@@ -630,8 +656,10 @@ static int begin_change(struct fs *fs, struct caller *c, struct inode *n)
 
 static bool has_only_truncation(const struct blob *b)
 {
-	return b->is_dirty && b->edits.truncates && !b->edits.count &&
-	       !b->edits.appends && !b->edits.min_size;
+	if (!b->is_dirty || !b->edits.truncates)
+		return false;
+	/* Nothing has been written since, and the file has not grown. */
+	return !b->edits.count && !b->edits.appends && !b->edits.min_size;
 }
 
 static int write_pending(
@@ -779,6 +807,15 @@ static int update_pending(struct fs *fs, struct caller *c, struct inode *n)
 	return err;
 }
 
+/* Return true if the attributes of an open blob without changes show a newer
+ * version than its base. n->lock is held. */
+static bool has_outdated_base(const struct inode *n, const struct blob *b)
+{
+	if (!n->opens || !b->base || b->is_dirty)
+		return false;
+	return b->base->attr.revision < n->attr.last.revision;
+}
+
 /* Load a newer version if a lock demands it, or if the attributes show one. A
  * lock on any file can protect this one. */
 static int update(
@@ -790,8 +827,7 @@ static int update(
 	int err;
 
 	inode_lock(n);
-	is_outdated = compares_attr && n->opens && b->base && !b->is_dirty &&
-		      b->base->attr.revision < n->attr.last.revision;
+	is_outdated = compares_attr && has_outdated_base(n, b);
 	is_locked |= b->base && n->opens && b->grants != fs->grants;
 	inode_unlock(n);
 	if ((!is_locked && !is_outdated) || n->is_removed)
@@ -840,6 +876,21 @@ static int show_growth(struct fs *fs, struct caller *c, struct inode *n)
 	return 0;
 }
 
+/* Give attr the size and times of the content that reads return. n->lock is
+ * held. */
+static void describe_content(
+    const struct inode *n, struct blob *b, struct tally_attr *attr)
+{
+	attr->size =
+	    pages_limit(&b->pages, b->is_dirty ? b->size : b->base->attr.size);
+	/* A time that the user has set takes precedence. */
+	if (!(n->batch.changes.set & REMOTE_SET_MTIME))
+		attr->mtime_ns =
+		    b->is_dirty ? b->mtime_ns : b->base->attr.mtime_ns;
+	if (b->is_dirty)
+		attr->ctime_ns = MAX(attr->ctime_ns, b->mtime_ns);
+}
+
 static int blob_getattr(
     struct fs *fs, struct caller *c, struct inode *n, struct inode_stat *out)
 {
@@ -860,19 +911,16 @@ static int blob_getattr(
 	inode_lock(n);
 	b = n->data;
 	if (b && (b->is_dirty || (n->opens && b->base))) {
-		attr.size = pages_limit(
-		    &b->pages, b->is_dirty ? b->size : b->base->attr.size);
-		if (!(n->batch.changes.set & REMOTE_SET_MTIME))
-			attr.mtime_ns =
-			    b->is_dirty ? b->mtime_ns : b->base->attr.mtime_ns;
-		if (b->is_dirty)
-			attr.ctime_ns = MAX(attr.ctime_ns, b->mtime_ns);
-		else if (!n->is_superseded)
+		describe_content(n, b, &attr);
+		if (!b->is_dirty && !n->is_superseded)
 			is_safe = pages_admit(n, &b->pages, attr.size);
 	}
 	inode_unlock(n);
-	if (!is_safe && (err = show_growth(fs, c, n)))
-		return err;
+	if (!is_safe) {
+		err = show_growth(fs, c, n);
+		if (err)
+			return err;
+	}
 	if (b)
 		pages_wait(n, &b->pages);
 	may_cache = fs->cache[n->space] && !count_writers(n) &&
@@ -920,7 +968,12 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 	inode_lock(n);
 	uses_pending = (b->is_dirty && !h->snapshot) || handle_is_writable(h);
 	inode_unlock(n);
-	if (!err && uses_pending && !(err = inode_begin_io(c, n))) {
+	if (err)
+		return err;
+	if (uses_pending) {
+		err = inode_begin_io(c, n);
+		if (err)
+			return err;
 		uses_pending = b->pending != NULL;
 		if (uses_pending)
 			err =
@@ -1032,6 +1085,30 @@ static const struct file_ops blob_file_ops = {
     .free = blob_free_file,
 };
 
+/* Give the reader h the old generation. kept is its chunk list, or NULL. */
+static int open_superseded(struct handle *h, struct shared_buf *kept)
+{
+	if (!kept)
+		return h->inode->opens ? 0 : TALLY_ESTALE;
+	h->snapshot = shared_buf_ref(kept);
+	return 0;
+}
+
+/* Find the content of a removed blob. kept is its last chunk list, or NULL. */
+static int open_removed(struct fs *fs, const struct caller *c, struct inode *n,
+    const struct blob *b, struct shared_buf *kept)
+{
+	/* The base must not change under other handles. */
+	if (kept && (!n->opens || !b->base)) {
+		install(fs, n, shared_buf_ref(kept));
+		return 0;
+	}
+	/* The caller may have meant the name, which can have a new file. */
+	if (!c->by_number)
+		return TALLY_ESTALE;
+	return n->opens && b->base && !n->is_obsolete ? 0 : TALLY_ESTALE;
+}
+
 /* Open a stale inode with the version that the kernel's lookup found. */
 static int open_stale(struct fs *fs, struct caller *c, struct handle *h)
 {
@@ -1040,16 +1117,10 @@ static int open_stale(struct fs *fs, struct caller *c, struct handle *h)
 	struct shared_buf *kept = entry_fallback(fs, n);
 	int err = kept ? check_list(c, kept) : 0;
 
-	if (!err && kept && n->is_superseded && !handle_is_writable(h))
-		h->snapshot = shared_buf_ref(kept);
-	else if (!err && n->is_superseded && !handle_is_writable(h) &&
-		 !n->opens)
-		err = TALLY_ESTALE;
-	if (!err && kept && n->is_removed && (!n->opens || !b->base))
-		install(fs, n, shared_buf_ref(kept));
-	else if (!err && n->is_removed &&
-		 !(c->by_number && n->opens && b->base && !n->is_obsolete))
-		err = TALLY_ESTALE;
+	if (!err && n->is_superseded && !handle_is_writable(h))
+		err = open_superseded(h, kept);
+	if (!err && n->is_removed)
+		err = open_removed(fs, c, n, b, kept);
 	shared_buf_unref(kept);
 	return err;
 }

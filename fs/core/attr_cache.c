@@ -96,9 +96,12 @@ static bool track_generation(
 {
 	struct inode_attr *a = &n->attr;
 
-	if (n->kind != TALLY_KIND_FILE || n->is_superseded ||
-	    attr->ino != n->ino || n->generation == attr_generation(attr) ||
-	    (n->generation && attr->revision < a->last.revision))
+	if (n->kind != TALLY_KIND_FILE || n->is_superseded)
+		return false;
+	if (attr->ino != n->ino || n->generation == attr_generation(attr))
+		return false;
+	/* A late response describes an earlier generation. */
+	if (n->generation && attr->revision < a->last.revision)
 		return false;
 	if (!n->generation || a->is_replacing || fs->no_open) {
 		n->generation = attr_generation(attr);
@@ -247,6 +250,12 @@ bool attr_cache_catch_up(
 	return false;
 }
 
+static bool is_stored_directory(const struct inode *n)
+{
+	return !n->row && n->kind == TALLY_KIND_DIR &&
+	       inode_is_addressable(n->ino);
+}
+
 /* An implicit parent may appear or disappear with the entry at path. */
 static bool has_explicit_parent(
     struct fs *fs, enum inode_space space, struct tally_bytes path)
@@ -256,9 +265,7 @@ static bool has_explicit_parent(
 
 	path.len = tally_path_parent(path);
 	dir = inode_nearest(fs->inodes, space, path, &is_exact);
-	is_explicit = dir && is_exact && !dir->row &&
-		      dir->kind == TALLY_KIND_DIR &&
-		      inode_is_addressable(dir->ino) &&
+	is_explicit = dir && is_exact && is_stored_directory(dir) &&
 		      !inode_is_detached(fs->inodes, dir);
 	inode_put(fs->inodes, dir);
 	return is_explicit;

@@ -482,7 +482,11 @@ struct inode *inode_named(struct inode_table *t, const struct inode *dir,
 	/* Since the kernel's lookup, another may have moved it to a twin. */
 	if (!n)
 		n = find_in_twins(t, dir, name);
-	*out_extra = !n && x->key == key && (n = find(t, INODE_BY_ID, x->id));
+	*out_extra = false;
+	if (!n && x->key == key) {
+		n = find(t, INODE_BY_ID, x->id);
+		*out_extra = n != NULL;
+	}
 	return table_return(t, n);
 }
 
@@ -508,7 +512,10 @@ struct inode *inode_nearest(struct inode_table *t, enum inode_space space,
 	n = t->root->space == space ? t->root
 				    : find_name(t, t->root, top ? top : "keys");
 	name = strtok_r(copy + strlen(t->root_path), "/", &rest);
-	while (n && name && (next = find_name(t, n, name))) {
+	while (n && name) {
+		next = find_name(t, n, name);
+		if (!next)
+			break;
 		n = next;
 		name = strtok_r(NULL, "/", &rest);
 	}
@@ -724,37 +731,42 @@ static bool has_newer_twin(struct inode_table *t, const struct inode_where *w)
 	return n != NULL;
 }
 
-static struct inode *enter_entry(
-    struct inode_table *t, const struct inode_where *w)
+/* Return true if old, which has w's name or is NULL, is a directory without a
+ * record. Only its name identifies such a directory. */
+static bool is_same_by_name(
+    const struct inode *old, const struct inode_where *w)
 {
-	struct inode *old = find_name(t, w->parent, w->name);
-	const struct inode *twin = next_twin(t, w->ino, NULL);
-	struct inode *n =
-	    twin ? find_directory(t, w, old) : find(t, INODE_BY_INO, w->ino);
+	if (!old || w->kind != TALLY_KIND_DIR || old->kind != TALLY_KIND_DIR)
+		return false;
+	return !inode_is_addressable(old->ino) &&
+	       old->name_revision <= w->revision;
+}
 
-	if (old && old->is_pending && !old->is_detached && !w->is_created)
-		return old == n ? old : NULL;
-	/* A directory without a record is identified by its name. */
-	if (!n && old && w->kind == TALLY_KIND_DIR &&
-	    old->kind == TALLY_KIND_DIR && !inode_is_addressable(old->ino) &&
-	    old->name_revision <= w->revision) {
-		renumber(t, old, w->ino);
-		return old;
-	}
-	if (!n && old && old->ino == w->ino && is_implicit(w->ino))
-		n = old;
-	if (n && n == old && !n->is_detached)
-		return n;
-	if (!w->is_created && ((old && old->name_revision > w->revision) ||
-				  is_newer(n, w) || has_newer_twin(t, w)))
-		return NULL;
-	if (w->is_unrequested && (old || n || twin))
-		return NULL;
-	if (n)
-		return n;
+/* Return true if the table has newer information than w. old has w's name, and
+ * n its number; either may be NULL. */
+static bool is_contradicted(struct inode_table *t, const struct inode_where *w,
+    const struct inode *old, const struct inode *n)
+{
+	/* A creation has succeeded, and must return an inode. */
+	if (w->is_created)
+		return false;
+	/* The name has been verified since. */
+	if (old && old->name_revision > w->revision)
+		return true;
+	/* The entry may have been moved or removed since. */
+	return is_newer(n, w) || has_newer_twin(t, w);
+}
+
+/* Create the inode of an entry. twin is another of the same directory, or NULL.
+ */
+static struct inode *new_entry(struct inode_table *t,
+    const struct inode_where *w, const struct inode *twin)
+{
 	/* Only a private node ID has space for views. */
-	n = inode_new(t, choose_id(t, w->kind == TALLY_KIND_FILE ? 0 : w->ino),
-	    NULL, w->parent->space, w->kind);
+	const uint64_t id =
+	    choose_id(t, w->kind == TALLY_KIND_FILE ? 0 : w->ino);
+	struct inode *n = inode_new(t, id, NULL, w->parent->space, w->kind);
+
 	if (twin)
 		n->st_ino = inode_st_ino(twin);
 	else if (is_ino_in_use(t, w->ino))
@@ -765,6 +777,31 @@ static struct inode *enter_entry(
 	if (n->is_pending)
 		list_add_tail(&t->pending, &n->pending);
 	return n;
+}
+
+static struct inode *enter_entry(
+    struct inode_table *t, const struct inode_where *w)
+{
+	struct inode *old = find_name(t, w->parent, w->name);
+	const struct inode *twin = next_twin(t, w->ino, NULL);
+	struct inode *n =
+	    twin ? find_directory(t, w, old) : find(t, INODE_BY_INO, w->ino);
+
+	if (old && old->is_pending && !old->is_detached && !w->is_created)
+		return old == n ? old : NULL;
+	if (!n && is_same_by_name(old, w)) {
+		renumber(t, old, w->ino);
+		return old;
+	}
+	if (!n && old && old->ino == w->ino && is_implicit(w->ino))
+		n = old;
+	if (n && n == old && !n->is_detached)
+		return n;
+	if (is_contradicted(t, w, old, n))
+		return NULL;
+	if (w->is_unrequested && (old || n || twin))
+		return NULL;
+	return n ? n : new_entry(t, w, twin);
 }
 
 static _Atomic tally_msec *contended_ms(struct inode_table *t, const char *name)
@@ -994,6 +1031,18 @@ static int prepend(
 	return 0;
 }
 
+/* Return true if an address has n's name instead of starting at its number. */
+static bool needs_name(
+    const struct inode *n, enum inode_route route, bool is_last)
+{
+	if (route == INODE_BY_PATH)
+		return true;
+	/* The daemon does not know its number. */
+	if (n->is_pending || !inode_is_addressable(n->ino))
+		return true;
+	return route == INODE_BY_LAST_NAME && is_last;
+}
+
 int inode_address(struct inode_table *t, const struct inode *n,
     const char *name, enum inode_route route, struct remote_at *out)
 {
@@ -1006,9 +1055,7 @@ int inode_address(struct inode_table *t, const struct inode *n,
 	for (const struct inode *p = n; !err && !p->row; p = p->parent) {
 		if (route == INODE_BY_PATH && p->is_detached) {
 			err = TALLY_ESTALE;
-		} else if (route == INODE_BY_PATH || p->is_pending ||
-			   !inode_is_addressable(p->ino) ||
-			   (route == INODE_BY_LAST_NAME && p == n)) {
+		} else if (needs_name(p, route, p == n)) {
 			err = prepend(out->path, &start, p->name);
 		} else {
 			out->at = p->ino;

@@ -114,8 +114,10 @@ static void detach(struct inode *n, void *arg)
 {
 	struct invalidator *f = arg;
 
-	if (!n->row && n->space == f->space && !n->is_pending &&
-	    inode_detach(f->fs->inodes, n, f->revision) &&
+	/* The feed covers only the stored entries of its namespace. */
+	if (n->row || n->space != f->space || n->is_pending)
+		return;
+	if (inode_detach(f->fs->inodes, n, f->revision) &&
 	    attr_cache_recall(n, UINT64_MAX))
 		notify(f, n);
 }

@@ -33,6 +33,14 @@ static double seconds(unsigned ms)
 	return ms / 1000.0;
 }
 
+/* Return true if n is a cacheable entry with one name, which is not contended.
+ */
+static bool may_keep_name(const struct inode *n, const struct inode_stat *s)
+{
+	return !n->row && s->attr_ms && s->st.st_nlink == 1 &&
+	       n->lookup == LOOKUP_CACHED;
+}
+
 int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 {
 	struct inode_stat s = {0};
@@ -45,8 +53,7 @@ int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 		inode_forget(o->fs->inodes, n->id, 1);
 		return err;
 	}
-	if (o->fs->no_open && !n->row && s.attr_ms && s.st.st_nlink == 1 &&
-	    n->lookup == LOOKUP_CACHED)
+	if (o->fs->no_open && may_keep_name(n, &s))
 		s.name_ms = NOOPEN_NAME_MS;
 	*out = (struct fuse_entry_param){.ino = inode_node_id(n, o->c.view),
 	    .attr = s.st,
@@ -370,14 +377,22 @@ static bool suits_writer(struct inode *n, const struct setattr_request *rq)
 	struct tally_attr attr;
 
 	attr_cache_last(n, &attr);
-	return !(rq->set & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)) &&
-	       (!(rq->set & FUSE_SET_ATTR_MODE) ||
-		   (!(perm & ~attr.mode) && !(attr.mode & ~perm & ~setid))) &&
-	       (!(rq->set & FUSE_SET_ATTR_MTIME) ||
-		   (rq->set &
-		       (FUSE_SET_ATTR_MTIME_NOW | FUSE_SET_ATTR_SIZE))) &&
-	       (!(rq->set & FUSE_SET_ATTR_ATIME) ||
-		   (rq->set & FUSE_SET_ATTR_ATIME_NOW));
+	if (rq->set & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID))
+		return false;
+	if (rq->set & FUSE_SET_ATTR_MODE) {
+		const uint32_t added = perm & ~attr.mode;
+		const uint32_t dropped = attr.mode & ~perm;
+
+		if (added || (dropped & ~setid))
+			return false;
+	}
+	/* A writer may set the times only to the present, as a truncation does.
+	 */
+	if ((rq->set & FUSE_SET_ATTR_MTIME) &&
+	    !(rq->set & (FUSE_SET_ATTR_MTIME_NOW | FUSE_SET_ATTR_SIZE)))
+		return false;
+	return !(rq->set & FUSE_SET_ATTR_ATIME) ||
+	       (rq->set & FUSE_SET_ATTR_ATIME_NOW);
 }
 
 static int do_setattr(struct ops_call *o, struct inode *n, void *arg)

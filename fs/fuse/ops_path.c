@@ -106,11 +106,19 @@ static int run_stale(
 		o->c.has_attr = true;
 		err = fn(o, n, arg);
 	}
+	if (err != TALLY_ESTALE || !o->is_change)
+		return err;
 	/* It was removed during this call, as if after the change. */
-	if (err == TALLY_ESTALE && o->is_change && o->c.has_attr &&
-	    n->is_removed && !n->is_obsolete)
+	if (o->c.has_attr && n->is_removed && !n->is_obsolete)
 		return 0;
 	return err;
+}
+
+/* Return true if an outdated name must be refused before the request runs. A
+ * change to the wrong file could not be taken back. */
+static bool checks_name_first(const struct ops_call *o)
+{
+	return o->is_change || (o->open_rights & W_OK) || o->fs->no_open;
 }
 
 int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
@@ -124,9 +132,7 @@ int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
 		return err;
 	may_refuse =
 	    access == OPS_BY_PATH || (access == OPS_BY_ANY && !n->opens);
-	if (may_refuse &&
-	    (o->is_change || (o->open_rights & W_OK) || o->fs->no_open) &&
-	    is_misnamed(o))
+	if (may_refuse && checks_name_first(o) && is_misnamed(o))
 		return ops_refuse(o);
 	err = fn(o, n, arg);
 	if (err != TALLY_ESTALE)

@@ -216,24 +216,34 @@ static int directory_lookup(struct fs *fs, struct caller *c, struct inode *dir,
 	return err;
 }
 
+/* Return true if the feed shows no change in dir since a listing was seen. */
+static bool is_list_current(struct fs *fs, const struct caller *c,
+    const struct inode *dir, const struct caller_seen *seen)
+{
+	struct invalidation_map *map = fs->cache[dir->space];
+	struct remote_at at;
+
+	if (inode_address(fs->inodes, dir, NULL, INODE_BY_PATH, &at))
+		return false;
+	/* A lookup may have found a name before the feed reported it. */
+	if (!invalidation_map_wait(map, c, remote_seen_revision(fs->remote), 0))
+		return false;
+	return invalidation_map_is_valid_list(
+	    map, tally_bytes_str(at.path), seen);
+}
+
 /* Append dir's cached listing if it is valid. */
 static bool list_cached(
     struct fs *fs, const struct caller *c, struct inode *dir, struct dir *out)
 {
 	struct shared_buf *list = content_cache_get(fs->content, dir);
-	struct remote_at at;
 	bool is_valid;
 
 	if (!list)
 		return false;
 	out->seen = (struct caller_seen){list->attr.revision, list->made_ms};
-	/* A lookup may have found a name before the feed reported it. */
 	is_valid = attr_lifetime_ms(&list->attr, FS_ATTR_MS) &&
-		   !inode_address(fs->inodes, dir, NULL, INODE_BY_PATH, &at) &&
-		   invalidation_map_wait(fs->cache[dir->space], c,
-		       remote_seen_revision(fs->remote), 0) &&
-		   invalidation_map_is_valid_list(fs->cache[dir->space],
-		       tally_bytes_str(at.path), &out->seen) &&
+		   is_list_current(fs, c, dir, &out->seen) &&
 		   !dir_add_records(out, tally_bytes(list->p, list->len));
 	if (!is_valid)
 		out->seen = (struct caller_seen){0};
@@ -359,10 +369,12 @@ static int check_change(
     struct fs *fs, const struct caller *c, struct inode *dir, int err)
 {
 	invalidator_check_history(fs);
-	if ((err == TALLY_ESTALE || err == TALLY_ENOTFOUND ||
-		err == TALLY_EEXIST) &&
-	    !attr_cache_catch_up(fs, c, dir->space) && err == TALLY_ESTALE &&
-	    !dir->row)
+	if (err != TALLY_ESTALE && err != TALLY_ENOTFOUND &&
+	    err != TALLY_EEXIST)
+		return err;
+	if (attr_cache_catch_up(fs, c, dir->space))
+		return err;
+	if (err == TALLY_ESTALE && !dir->row)
 		(void)inode_detach(fs->inodes, dir, 0);
 	return err;
 }

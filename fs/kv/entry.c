@@ -183,13 +183,24 @@ bool entry_get_kept(
 	return is_kept;
 }
 
+/* Get the last known attributes, and return true if they need no request. */
+static bool get_local_attr(
+    struct fs *fs, struct caller *c, struct inode *n, struct tally_attr *out)
+{
+	if (attr_cache_get(fs, n, out) || c->has_attr)
+		return true;
+	/* The daemon does not have this file. */
+	if (n->is_pending || n->is_removed)
+		return true;
+	return entry_get_kept(c, n, out);
+}
+
 int entry_get_attr(
     struct fs *fs, struct caller *c, struct inode *n, struct tally_attr *out)
 {
 	if (inode_is_stale(n) && !n->opens && !c->has_attr)
 		return TALLY_ESTALE;
-	if (!attr_cache_get(fs, n, out) && !c->has_attr && !n->is_pending &&
-	    !n->is_removed && !entry_get_kept(c, n, out)) {
+	if (!get_local_attr(fs, c, n, out)) {
 		int err = fetch_attr(fs, c, n);
 
 		if (err)
@@ -228,14 +239,19 @@ int entry_getattr(
 	return err;
 }
 
+static bool is_next_version(
+    const struct tally_attr *old, const struct tally_attr *attr)
+{
+	return old->ino == attr->ino && old->version + 1 == attr->version;
+}
+
 void entry_keep_content(
     struct fs *fs, struct inode *n, const struct tally_attr *attr)
 {
 	struct shared_buf *old = content_cache_get(fs->content, n), *new = NULL;
 
-	if (old && n->kind != TALLY_KIND_DIR && old->attr.ino == attr->ino &&
-	    old->attr.version + 1 == attr->version &&
-	    old->len <= ENTRY_COPY_MAX)
+	if (old && n->kind != TALLY_KIND_DIR &&
+	    is_next_version(&old->attr, attr) && old->len <= ENTRY_COPY_MAX)
 		new = shared_buf_copy(tally_bytes(old->p, old->len), attr);
 	if (new)
 		content_cache_put(fs->content, n, new);
@@ -464,16 +480,25 @@ static int read_at(struct fs *fs, struct caller *c, struct inode *n,
 	return 0;
 }
 
+/* Return true if the cache shows that known is n's present content. */
+static bool is_known_current(
+    struct fs *fs, struct inode *n, const struct shared_buf *known)
+{
+	struct tally_attr attr;
+
+	if (entry_is_close_to_open(n))
+		return false;
+	return attr_cache_get(fs, n, &attr) &&
+	       attr_is_same_version(&attr, &known->attr);
+}
+
 int entry_read(struct fs *fs, struct caller *c, struct inode *n,
     struct shared_buf *known, bool needs_quorum, struct shared_buf **out)
 {
-	struct tally_attr attr;
 	struct remote_at at;
 	int err;
 
-	if (known && !needs_quorum && !entry_is_close_to_open(n) &&
-	    attr_cache_get(fs, n, &attr) &&
-	    attr_is_same_version(&attr, &known->attr)) {
+	if (known && !needs_quorum && is_known_current(fs, n, known)) {
 		*out = shared_buf_ref(known);
 		return 0;
 	}
@@ -527,8 +552,11 @@ int entry_fetch(struct fs *fs, struct caller *c, const struct remote_at *at,
 static bool is_better(const struct shared_buf *a, const struct shared_buf *best,
     uint64_t generation)
 {
-	return a && (!generation || attr_generation(&a->attr) == generation) &&
-	       (!best || a->attr.revision > best->attr.revision);
+	if (!a)
+		return false;
+	if (generation && attr_generation(&a->attr) != generation)
+		return false;
+	return !best || a->attr.revision > best->attr.revision;
 }
 
 struct shared_buf *entry_newest_known(
@@ -737,19 +765,27 @@ static bool has_prefix(const char *s, const char *prefix)
 	return strncmp(s, prefix, strlen(prefix)) == 0;
 }
 
+/* Return true if n is known, without a request, to store no extended
+ * attributes. */
+static bool lacks_xattrs(struct fs *fs, const struct caller *c, struct inode *n)
+{
+	struct tally_attr attr;
+	const bool is_known = attr_cache_get(fs, n, &attr) ||
+			      (n->is_removed && n->opens) || c->has_attr;
+
+	return is_known && !attr.xattr_bytes;
+}
+
 int entry_getxattr(struct fs *fs, struct caller *c, struct inode *n,
     const char *name, struct tally_buf *out)
 {
 	bool is_computed = name && has_prefix(name, "user.tally.");
-	struct tally_attr attr;
 	struct remote_at at;
 	int err = 0;
 
 	if (name && !has_prefix(name, "user."))
 		return TALLY_ENOTSUP;
-	if (n->is_pending || ((attr_cache_get(fs, n, &attr) ||
-				  (n->is_removed && n->opens) || c->has_attr) &&
-				 !attr.xattr_bytes && !is_computed))
+	if (n->is_pending || (lacks_xattrs(fs, c, n) && !is_computed))
 		return name ? TALLY_ENODATA : 0;
 	err = entry_address(fs, n, NULL, &at);
 	if (!err && entry_check_binding(c, n))

@@ -1,4 +1,46 @@
 // SPDX-License-Identifier: Apache-2.0
+/* Values: which version each descriptor reads, and which the kernel shows.
+ *
+ * value.h has the rules as a user sees them, and core/inode.h the states of an
+ * inode. The kernel has one size and one page cache per node ID, so descriptors
+ * that need different contents need different node IDs. A replacement by
+ * another client supersedes the inode, and the new *generation* gets a new one.
+ * A replacement through this inode keeps it, and uses its *views*:
+ *
+ *         open with O_TRUNC          it succeeds
+ *   FREE -------------------> CLAIMED ----------> TRUNCATED ---> FREE
+ *                                                    first write, or commit
+ *
+ *         replacement through another view
+ *   FREE ----------------------------------> HELD -------------> FREE
+ *                                     its readers finish, or a writer joins
+ *
+ * CLAIMED is a bit in inode.claimed_views. The other states follow from the
+ * view's handles: TRUNC_PENDING, and holds_view().
+ *
+ * Invariants:
+ *
+ * 1. An inode changes its generation only during a replacement of its own,
+ *    which change() brackets with attr_cache_set_replacing(). A new generation
+ *    seen at any other time supersedes it. The exceptions are a rebind, and a
+ *    mount without open requests, which has no handles to protect.
+ * 2. A read never moves its handle to an older revision, because can_advance()
+ *    refuses a response that a newer one has overtaken.
+ * 3. A reader in the middle of a stored value stays in its generation until it
+ *    is marked as outdated, as by a lock. Both can_move_on() and publish() pass
+ *    over it. A truncation without a write is not a new value, and a read that
+ *    fills pages counts as starting again unless its view is HELD.
+ * 4. Readers in other views do not see an O_TRUNC until it is stored. The open
+ *    sends no change, and value_getattr() reports size 0 only in its view.
+ * 5. A lookup gets a view that can show the stored value: not a HELD one, nor,
+ *    unless the value is empty, a CLAIMED or TRUNCATED one. Only if all 64 are
+ *    taken does value_choose_view() fall back to view 0.
+ * 6. A HELD view has no writer, which would need the present size. publish()
+ *    does not hold a view that has one, and join_view() releases it.
+ * 7. The size of a HELD or TRUNCATED view does not outlast that state in the
+ *    kernel. value_getattr() permits caching only for view 0, and only while
+ *    that is not HELD and no view is TRUNCATED.
+ */
 #include <config.h>
 
 #include "base/text.h"
@@ -146,6 +188,20 @@ static void advance(struct handle *h, uint64_t offset, struct shared_buf *new)
 	shared_buf_unref(new);
 }
 
+/* Return true if a read at offset can use h's snapshot when the daemon is
+ * unavailable, so that a running program or a copy in progress outlasts an
+ * outage. n->lock is held. */
+static bool can_skip_update(const struct handle *h, uint64_t offset)
+{
+	if (!h->snapshot || h->is_outdated || handle_is_writable(h))
+		return false;
+	/* A reader that starts again is asking for the present value. */
+	if (offset == 0)
+		return !h->was_read;
+	/* So is one that has seen the end, and reads on. */
+	return !h->at_end || offset < h->snapshot->len;
+}
+
 /* Bring h's snapshot up to date for a read at offset. */
 static int update(
     struct fs *fs, struct caller *c, struct handle *h, uint64_t offset)
@@ -164,10 +220,7 @@ static int update(
 	generation = h->snapshot ? attr_generation(&h->snapshot->attr) : 0;
 	is_needed = can_move_on(h, position) ||
 		    generation == attr_generation(&n->attr.last);
-	/* A running program or a copy in progress outlasts an outage. */
-	is_optional =
-	    h->snapshot && !h->is_outdated && !handle_is_writable(h) &&
-	    (offset ? !h->at_end || offset < h->snapshot->len : !h->was_read);
+	is_optional = can_skip_update(h, offset);
 	follows_barrier = is_optional && h->grants != grants;
 	if (follows_barrier)
 		held = h->snapshot->attr;
@@ -191,6 +244,14 @@ static int update(
 	return 0;
 }
 
+/* Return true if h has finished an old value, but shares its pages with readers
+ * that have not. n->lock is held. */
+static bool shares_old_pages(const struct handle *h)
+{
+	return h->keeps_old && h->is_finished && !h->is_outdated &&
+	       is_view_held(h);
+}
+
 static int value_read(struct fs *fs, struct caller *c, struct handle *h,
     uint64_t offset, size_t len, struct file_data *out)
 {
@@ -199,9 +260,7 @@ static int value_read(struct fs *fs, struct caller *c, struct handle *h,
 
 	inode_lock(h->inode);
 	is_truncated = handle_is_writable(h) && has_truncation(h->inode);
-	/* Even a reader that has finished shares the pages of the others. */
-	fills_old_pages = c->fills_pages && h->keeps_old && h->is_finished &&
-			  !h->is_outdated && is_view_held(h);
+	fills_old_pages = c->fills_pages && shares_old_pages(h);
 	inode_unlock(h->inode);
 	if (is_truncated)
 		return 0;
@@ -307,6 +366,22 @@ static bool shares_view(const struct handle *h)
 	return false;
 }
 
+/* Return true if the reader h stays with the value that ch replaces. n->lock is
+ * held. */
+static bool finishes_old_value(const struct handle *h, const struct change *ch)
+{
+	if (ch->mode != REMOTE_REPLACE)
+		return false;
+	/* An O_TRUNC without a write is a truncation, which followers see. */
+	if (!ch->body.p && !ch->offset)
+		return false;
+	/* It cannot fetch a removed file later, so only a read in progress is
+	 * worth missing the new value. */
+	if (h->inode->is_removed)
+		return h->was_read && !h->at_end;
+	return true;
+}
+
 /* Show a new version, or NULL if it is not in memory, to n's handles. Readers
  * of a replaced value finish the old one. The others take that of a removed
  * file now, because it exists only in the snapshots. */
@@ -320,13 +395,12 @@ static void publish(
 
 		if (is_reader && (n->is_superseded || holds_view(h)))
 			continue;
-		if (is_reader && ch->mode == REMOTE_REPLACE &&
-		    (ch->body.p || ch->offset) &&
-		    (!n->is_removed || (h->was_read && !h->at_end))) {
+		if (is_reader && finishes_old_value(h, ch)) {
 			h->keeps_old =
 			    h->snapshot && h->snapshot->len && !shares_view(h);
 			continue;
 		}
+		/* A change of a later generation does not concern it. */
 		if (is_reader && !n->is_removed && h->snapshot &&
 		    attr_generation(&h->snapshot->attr) != n->generation)
 			continue;
@@ -493,18 +567,48 @@ static int send_truncation(struct fs *fs, struct caller *c, struct inode *n,
 	return remote_setattr(fs->remote, c, at, &s, out);
 }
 
+static bool is_worth_copying(struct inode *n, const struct tally_attr *attr)
+{
+	return attr->size <= ENTRY_COPY_MAX || has_reader(n);
+}
+
+/* Return true if applying ch to old, which may be NULL, gives the version that
+ * attr describes. */
+static bool can_patch(const struct shared_buf *old, const struct change *ch,
+    const struct tally_attr *attr)
+{
+	if (ch->mode == REMOTE_REPLACE)
+		return true;
+	/* Another change may have come between them. */
+	return old && old->attr.version + 1 == attr->version;
+}
+
+/* Cache and publish the version that ch has stored, without reading it back. */
+static void publish_stored(struct fs *fs, struct inode *n,
+    const struct change *ch, const struct tally_attr *attr)
+{
+	struct shared_buf *old = entry_newest_known(fs, n, 0), *new = NULL;
+
+	if (is_worth_copying(n, attr) && can_patch(old, ch, attr))
+		new = patch(old, ch, attr);
+	content_cache_put(fs->content, n, new);
+	publish(n, ch, new);
+	shared_buf_unref(new);
+	shared_buf_unref(old);
+}
+
 /* Returns TALLY_ESTALE if n turns out to be removed. */
 static int change_stored(
     struct fs *fs, struct caller *c, struct inode *n, const struct change *ch)
 {
 	struct tally_attr attr = {0};
-	struct shared_buf *old, *new = NULL;
 	struct remote_at at;
 	int err = 0;
 
 	for (int i = 0; !err && n->is_pending; i++)
 		err = i < CREATE_ATTEMPTS ? create(fs, c, n, ch, &attr)
 					  : TALLY_EBUSY;
+	/* Unless the creation has stored ch already. */
 	if (!err && !(attr.revision && attr.ino == n->ino)) {
 		err = entry_address(fs, n, NULL, &at);
 		if (!err)
@@ -518,15 +622,7 @@ static int change_stored(
 	if (err)
 		return err == TALLY_ETOOBIG ? fail_too_large(fs, c) : err;
 	entry_changed(fs, c, n, &attr);
-	old = entry_newest_known(fs, n, 0);
-	if ((attr.size <= ENTRY_COPY_MAX || has_reader(n)) &&
-	    (ch->mode == REMOTE_REPLACE ||
-		(old && old->attr.version + 1 == attr.version)))
-		new = patch(old, ch, &attr);
-	content_cache_put(fs->content, n, new);
-	publish(n, ch, new);
-	shared_buf_unref(new);
-	shared_buf_unref(old);
+	publish_stored(fs, n, ch, &attr);
 	return 0;
 }
 
@@ -558,18 +654,35 @@ static void settle_truncations(struct fs *fs, struct inode *n,
 		(void)inode_detach(fs->inodes, n, 0);
 }
 
+/* Return true if ch must replace the whole value. writer may be NULL. n->lock
+ * is held. */
+static bool becomes_replacement(
+    struct inode *n, const struct handle *writer, const struct change *ch)
+{
+	const enum handle_truncation own =
+	    writer ? writer->truncation : TRUNC_NONE;
+
+	/* A creation or an O_TRUNC is merged with the first change. */
+	if (n->is_pending || has_truncation(n))
+		return true;
+	/* The first write failed, so the old value is still there. */
+	if (own == TRUNC_REFUSED)
+		return true;
+	/* Of two concurrent replacements, the later must not keep the end of
+	 * the earlier. */
+	return own == TRUNC_SUPERSEDED && ch->mode == REMOTE_AT &&
+	       ch->offset == 0;
+}
+
 /* Apply a change, merged with any truncation that is waiting for it. Unless
  * may_be_removed, a removed file gives TALLY_ESTALE. */
 static int change(struct fs *fs, struct caller *c, struct inode *n,
     struct handle *writer, struct change ch, bool may_be_removed)
 {
-	enum handle_truncation own;
 	int err = entry_commit_batch(fs, c, n);
 
 	inode_lock(n);
-	own = writer ? writer->truncation : TRUNC_NONE;
-	if (n->is_pending || has_truncation(n) || own == TRUNC_REFUSED ||
-	    (own == TRUNC_SUPERSEDED && ch.mode == REMOTE_AT && ch.offset == 0))
+	if (becomes_replacement(n, writer, &ch))
 		ch.mode = REMOTE_REPLACE;
 	inode_unlock(n);
 	if (!err && ch.offset + ch.body.len > TALLY_VALUE_HARD_MAX)
@@ -752,6 +865,16 @@ static const struct file_ops value_file_ops = {
     .release = value_release,
 };
 
+/* Return true if an open means the removed file itself, as through
+ * /proc/PID/fd, and not whatever has its name now. */
+static bool may_open_removed(
+    const struct caller *c, const struct inode *n, bool was_removed)
+{
+	const bool is_reopened = was_removed || (c->by_number && n->opens);
+
+	return is_reopened && !n->is_obsolete;
+}
+
 /* Fetch the version that h starts with, so that it survives a removal. */
 static int get_first(
     struct fs *fs, struct caller *c, struct handle *h, struct shared_buf **out)
@@ -774,11 +897,34 @@ static int get_first(
 	/* Only writers have it open, or else its own content is lost. */
 	if (!err && n->is_superseded && !handle_is_writable(h) && !n->opens)
 		return TALLY_ESTALE;
-	if (err == TALLY_ESTALE &&
-	    (was_removed || (c->by_number && n->opens)) && !n->is_obsolete)
+	if (err == TALLY_ESTALE && may_open_removed(c, n, was_removed))
 		err = get_open(fs, c, n, out);
 	/* Its content is gone, but the name may have a replacement. */
 	return err && n->is_removed ? TALLY_ESTALE : err;
+}
+
+static bool defers_truncation(const struct handle *h)
+{
+	if (h->inode->is_pending)
+		return handle_is_writable(h) && (h->flags & O_TRUNC);
+	return (h->flags & (O_TRUNC | O_CREAT)) == O_TRUNC;
+}
+
+/* A reader joins a view that shows an old value; a writer ends that. n->lock is
+ * held. */
+static void join_view(struct handle *h)
+{
+	handle_each(other, h->inode)
+	{
+		if (other == h || other->view != h->view || !holds_view(other))
+			continue;
+		if (handle_is_writable(h)) {
+			other->keeps_old = false;
+		} else {
+			handle_set_snapshot(h, other->snapshot);
+			h->keeps_old = true;
+		}
+	}
 }
 
 static int open_view(struct fs *fs, struct caller *c, struct handle *h)
@@ -793,8 +939,7 @@ static int open_view(struct fs *fs, struct caller *c, struct handle *h)
 		return err;
 	h->ops = &value_file_ops;
 	h->grants = fs->grants;
-	if (n->is_pending ? handle_is_writable(h) && (h->flags & O_TRUNC)
-			  : (h->flags & (O_TRUNC | O_CREAT)) == O_TRUNC) {
+	if (defers_truncation(h)) {
 		truncates = true;
 	} else if ((h->flags & O_CREAT) && !n->is_pending) {
 		attr_cache_last(n, &attr);
@@ -819,18 +964,7 @@ static int open_view(struct fs *fs, struct caller *c, struct handle *h)
 		    .revision = n->is_pending ? 0 : n->attr.last.revision,
 		    .generation = attr_generation(&n->attr.last),
 		    .was_empty = !n->attr.last.size};
-	/* A reader joins a view that shows an old value; a writer ends that. */
-	handle_each(other, n)
-	{
-		if (other == h || other->view != h->view || !holds_view(other))
-			continue;
-		if (handle_is_writable(h)) {
-			other->keeps_old = false;
-		} else {
-			handle_set_snapshot(h, other->snapshot);
-			h->keeps_old = true;
-		}
-	}
+	join_view(h);
 	inode_unlock(n);
 	return 0;
 }

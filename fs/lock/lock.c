@@ -48,6 +48,17 @@ static int locks_check_held(
 	return 0;
 }
 
+static bool locks_may_have_expired(
+    const struct locks *l, const struct held *h, const void *file)
+{
+	if (h->expired)
+		return true;
+	/* The daemon decides whether a change by a user is still covered. */
+	if (!file)
+		return false;
+	return !h->lost && tally_clock_boot_ms() >= l->until_ms;
+}
+
 /* Return a range locked through file, or without one a range that covers c. */
 static const struct held *locks_covering(
     struct locks *l, const struct caller *c, const void *file)
@@ -57,9 +68,7 @@ static const struct held *locks_covering(
 	session_check_history(l);
 	h = file ? held_by_file(&l->held, file)
 		 : held_by_user(&l->held, c->uid);
-	/* The daemon decides whether a change by a user is still covered. */
-	if (!h || !(h->expired || (file && !h->lost &&
-				      tally_clock_boot_ms() >= l->until_ms)))
+	if (!h || !locks_may_have_expired(l, h, file))
 		return h;
 	channel_pass_turn();
 	reclaim_settle(l, c);

@@ -165,9 +165,12 @@ bool invalidation_map_is_valid(struct invalidation_map *m,
 {
 	size_t slot = slot_of(path);
 
-	return seen->revision && invalidation_map_is_on(m) &&
-	       seen->asked_ms > m->since_ms &&
-	       seen->revision >= newer(m->floor, m->self[slot]) &&
+	if (!seen->revision || !invalidation_map_is_on(m))
+		return false;
+	/* The map does not cover the time of the request. */
+	if (seen->asked_ms <= m->since_ms)
+		return false;
+	return seen->revision >= newer(m->floor, m->self[slot]) &&
 	       newer(seen->revision, known) >= m->below[slot];
 }
 

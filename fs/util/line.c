@@ -102,6 +102,12 @@ size_t line_command_len(struct tally_bytes text)
 	return is_json && !depth ? text.len : 0;
 }
 
+/* Return true if a backslash escapes the first byte of rest. */
+static bool line_is_escapable(struct tally_bytes rest)
+{
+	return rest.len && (*rest.p == '"' || *rest.p == '\\');
+}
+
 /* Parse a quoted string; *rest starts after the opening quote. */
 static int line_quoted(
     struct tally_bytes *rest, uint8_t quote, struct tally_buf *out)
@@ -112,8 +118,7 @@ static int line_quoted(
 		rest->len--;
 		if (c == quote)
 			return 0;
-		if (c == '\\' && quote == '"' && rest->len &&
-		    (*rest->p == '"' || *rest->p == '\\')) {
+		if (c == '\\' && quote == '"' && line_is_escapable(*rest)) {
 			c = *rest->p++;
 			rest->len--;
 		}

@@ -377,21 +377,46 @@ static bool ctl_is_full_buffer(size_t len, bool is_alone)
 					2 * PAGE_SLACK_BYTES);
 }
 
+/* Return what follows the last complete command in text. */
+static struct tally_bytes ctl_skip_commands(struct tally_bytes text)
+{
+	for (;;) {
+		const size_t len = line_command_len(text);
+
+		if (!len)
+			return text;
+		text = tally_bytes(text.p + len, text.len - len);
+	}
+}
+
+/* Return true if a write without a final newline may end within a command. */
+static bool ctl_may_be_cut(struct tally_bytes body, bool has_complete_command)
+{
+	/* This writer does terminate its commands. */
+	if (has_complete_command)
+		return true;
+	/* Its buffer may have been full. */
+	if (body.len >= PAGE_BYTES || body.len % BLOCK_BYTES == 0)
+		return true;
+	/* dash writes the words that precede a long one separately. */
+	return isblank(body.p[body.len - 1]);
+}
+
 /* Classify the end of s->held, to which body has just been added. *out_len
  * receives the length of the commands to run; the rest is a fragment. */
 static int ctl_frame(const struct ctl_session *s, struct tally_bytes body,
     size_t *out_len, struct tally_errmsg *msg)
 {
-	struct tally_bytes tail = tally_buf_bytes(&s->held);
-	size_t len;
+	const struct tally_bytes tail =
+	    ctl_skip_commands(tally_buf_bytes(&s->held));
+	bool is_alone;
 
-	while ((len = line_command_len(tail)))
-		tail = tally_bytes(tail.p + len, tail.len - len);
 	*out_len = s->held.len - tail.len;
-	if (!tail.len ||
-	    (!s->lacks_newline &&
-		ctl_is_full_buffer(body.len,
-		    !*out_len && tail.len == body.len && !ctl_is_json(tail))))
+	if (!tail.len)
+		return 0;
+	is_alone = !*out_len && tail.len == body.len && !ctl_is_json(tail);
+	/* A writer that omits newlines would never complete a fragment. */
+	if (!s->lacks_newline && ctl_is_full_buffer(body.len, is_alone))
 		return 0;
 	if (ctl_is_json(tail))
 		return tally_fail(msg, TALLY_EINVAL,
@@ -399,9 +424,7 @@ static int ctl_frame(const struct ctl_session *s, struct tally_bytes body,
 		    "has split it, use: printf '%%s\\n' \"$json\" | jq -c . "
 		    ">%s",
 		    s->op->ctl);
-	/* dash writes the words that precede a long one separately. */
-	if (*out_len || body.len >= PAGE_BYTES || body.len % BLOCK_BYTES == 0 ||
-	    isblank(body.p[body.len - 1]))
+	if (ctl_may_be_cut(body, *out_len > 0))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "the write may end in the middle of a command; end each "
 		    "command with a newline, and give echo one argument: echo "

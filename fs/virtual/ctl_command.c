@@ -113,6 +113,31 @@ static int ctl_parse_label(struct call *call, const struct tally_bytes *words,
 	return err;
 }
 
+/* As in sysfs, "1" triggers an operation that has no operands. So does the name
+ * of its file. */
+static bool ctl_is_trigger(struct call *call, struct tally_bytes word)
+{
+	if (call_next_operand(call, NULL))
+		return false;
+	return ctl_word_is(word, "1") ||
+	       ctl_word_is(word, ctl_file_name(call->op));
+}
+
+/* Translate or drop a final confirmation, and return the new count. */
+static size_t ctl_adapt_last_word(
+    struct call *call, struct tally_bytes *words, size_t count)
+{
+	/* ctl/member also accepts a final "force" without the hyphens. */
+	if (count > 2 && ctl_word_is(words[count - 1], "force") &&
+	    call_find_option(call, tally_bytes_str("--force")))
+		words[count - 1] = tally_bytes_str("--force");
+	/* tally clear requires a confirmation that its operation does not. */
+	if (count > 1 && ctl_word_is(words[count - 1], "--yes") &&
+	    strcmp(ctl_file_name(call->op), "clear") == 0)
+		return count - 1;
+	return count;
+}
+
 static int ctl_parse_words(struct call *call, struct tally_bytes *words,
     size_t count, struct tally_errmsg *msg)
 {
@@ -125,19 +150,9 @@ static int ctl_parse_words(struct call *call, struct tally_bytes *words,
 	if (keyword && (!count || !ctl_word_is(words[0], keyword)))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "a command must begin with '%s'", keyword);
-	/* As in sysfs, "1" triggers an operation that has no operands. */
-	if (!keyword && count == 1 && !call_next_operand(call, NULL) &&
-	    (ctl_word_is(words[0], "1") ||
-		ctl_word_is(words[0], ctl_file_name(call->op))))
+	if (!keyword && count == 1 && ctl_is_trigger(call, words[0]))
 		count = 0;
-	/* ctl/member also accepts a final "force" without the hyphens. */
-	if (count > 2 && ctl_word_is(words[count - 1], "force") &&
-	    call_find_option(call, tally_bytes_str("--force")))
-		words[count - 1] = tally_bytes_str("--force");
-	/* tally clear requires a confirmation that its operation does not. */
-	if (count > 1 && ctl_word_is(words[count - 1], "--yes") &&
-	    strcmp(ctl_file_name(call->op), "clear") == 0)
-		count--;
+	count = ctl_adapt_last_word(call, words, count);
 	while (!err && at < count) {
 		if (has_options && call_is_option(words[at])) {
 			if (ctl_word_is(words[at], "--local") &&

@@ -329,6 +329,19 @@ static int publish_lines(
 	return err;
 }
 
+/* Return true if body is an event that lacks only its newline. */
+static bool is_whole_event(struct tally_bytes body)
+{
+	/* The writer's buffer may have been full. */
+	if (body.len >= PAGE_BYTES || body.len % BLOCK_BYTES == 0)
+		return false;
+	/* This writer does terminate its lines. */
+	if (memchr(body.p, '\n', body.len))
+		return false;
+	/* dash writes the words that precede a long one separately. */
+	return !isblank(body.p[body.len - 1]);
+}
+
 /* Shells ignore errors at close, so a short write without a newline is a whole
  * event, as it is a whole command in a control file. */
 static int publish_write(
@@ -342,9 +355,7 @@ static int publish_write(
 		return tally_fail(&c->msg, TALLY_EINVAL,
 		    "the previous write was published as a whole event; write "
 		    "each line at once, with its newline");
-	is_whole = !line_began(&f->line) && body.len < PAGE_BYTES &&
-		   body.len % BLOCK_BYTES && !memchr(body.p, '\n', body.len) &&
-		   !isblank(body.p[body.len - 1]);
+	is_whole = !line_began(&f->line) && is_whole_event(body);
 	err = publish_lines(fs, c, h, body);
 	if (!err && is_whole)
 		err = publish_lines(fs, c, h, tally_bytes_str("\n"));
