@@ -137,8 +137,10 @@ static int drill_all(struct drill *d)
 		memcpy(d->id, choice.manifest.id, sizeof(d->id));
 		err = drill_state(d, repo, &choice);
 	}
-	if (*d->name || !b->conf->archive.enabled ||
-	    (err && (*d->id || err != TALLY_ENOTFOUND)))
+	if (*d->name || !b->conf->archive.enabled)
+		return err;
+	/* The archive can be tested even if there is no backup. */
+	if (err && (*d->id || err != TALLY_ENOTFOUND))
 		return err;
 	d->has_archive = true;
 	err = location_resolve(b->host,

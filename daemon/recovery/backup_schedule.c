@@ -54,6 +54,11 @@ static int64_t now_s(void)
 	return cluster_clock_ns() / NS_PER_S;
 }
 
+static bool is_full_backup(const struct manifest *m)
+{
+	return !m->is_base && !*m->tenant && m->status == BACKUP_COMPLETE;
+}
+
 /* Return the time of the last scheduled backup. Without one, the schedule
  * begins at the oldest backup. Returns 0 if there is none at all. */
 static int64_t find_last_run(
@@ -65,9 +70,10 @@ static int64_t find_last_run(
 		const struct manifest *m = &c->items[i];
 		const int64_t time_s = m->created_ns / NS_PER_S;
 
-		if (!timeline_id_eq(&m->timeline, t) || m->is_base ||
-		    *m->tenant || m->status != BACKUP_COMPLETE ||
-		    time_s > now + FUTURE_S)
+		if (!timeline_id_eq(&m->timeline, t) || !is_full_backup(m))
+			continue;
+		/* A wrong clock must not postpone the schedule. */
+		if (time_s > now + FUTURE_S)
 			continue;
 		if (strcmp(m->label, SCHEDULE_LABEL) == 0)
 			last_s = MAX(last_s, time_s);
@@ -177,8 +183,10 @@ static bool should_check(struct scheduler *s, bool has_data, bool is_leader)
 		return true;
 	if (s->has_failed)
 		return false;
-	return has_data != s->has_data || is_leader != s->is_leader ||
-	       (has_data && !report.has_backup && age_ms >= RECHECK_EMPTY_MS);
+	if (has_data != s->has_data || is_leader != s->is_leader)
+		return true;
+	/* Data without any backup is checked more often. */
+	return has_data && !report.has_backup && age_ms >= RECHECK_EMPTY_MS;
 }
 
 static void on_second(struct host *h, void *state)

@@ -218,7 +218,10 @@ static int open_sites(struct host *h, bool with_archive, bool is_patient,
 		struct repo *r = NULL;
 		int err = 0;
 
-		if (!path || (i != LOCATION_BACKUPS && path == paths[0]) ||
+		if (!path)
+			continue;
+		/* A location with several purposes is opened once. */
+		if ((i != LOCATION_BACKUPS && path == paths[0]) ||
 		    (i == SLOT_DIRECTORY && path == archive))
 			continue;
 		if (i == SLOT_DIRECTORY ||
@@ -324,8 +327,10 @@ int location_resolve(struct host *h, const struct repo_query *query,
 		sites.items[out->site].repo = NULL;
 	}
 	sites_close(&sites);
-	if ((err == TALLY_ENOTFOUND || err == TALLY_ERANGE) && uses_archive &&
-	    !has_archive && query->kind != REPO_NEWEST)
+	if (err != TALLY_ENOTFOUND && err != TALLY_ERANGE)
+		return err;
+	/* An archive might have had that state. */
+	if (uses_archive && !has_archive && query->kind != REPO_NEWEST)
 		return location_no_archive(msg);
 	return err;
 }

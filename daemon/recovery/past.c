@@ -244,9 +244,11 @@ static void trim(struct past *past, unsigned max)
 	{
 		struct point *p = list_of(i, struct point, node);
 
-		if (p->refs || p->is_loading ||
-		    (!p->is_gone && past->cached <= max &&
-			now - p->used_ms < IDLE_MS))
+		if (p->refs || p->is_loading)
+			continue;
+		/* It may be read again, and there is room for it. */
+		if (!p->is_gone && past->cached <= max &&
+		    now - p->used_ms < IDLE_MS)
 			continue;
 		past->cached--;
 		discard(p);

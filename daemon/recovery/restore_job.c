@@ -5,9 +5,25 @@
  *        ^                                               |
  *        +------------- the scope has changed -----------+
  *
- * The comparison, the preview and the digest that the commit expects all come
- * from one snapshot (see fsm/undo/fsm_tree.c). A dry run takes the same steps
- * up to the commit, and reads the same chunks, but stores nothing. */
+ * A dry run takes the same steps up to the commit, and reads the same chunks,
+ * but stores nothing. fsm/undo/fsm_tree.c has the state machine's side.
+ *
+ * Invariants:
+ *
+ * 1. Only the commit changes entries, all under one revision. An earlier
+ *    failure leaves at most empty tenants, chunks, and parts, which expire.
+ * 2. No write is overwritten unseen. The comparison, the preview and the digest
+ *    come from one snapshot, and the commit is refused unless the scope still
+ *    has that digest.
+ * 3. The commit follows the last item. stage() ends by sending the open part,
+ *    and the commit states the number of parts. Each attempt has a random ID,
+ *    so the parts of another do not count.
+ * 4. A blob's record is staged only after a majority has its chunks, unless the
+ *    live blob has the same ones. The staged record then retains them.
+ * 5. A dry run or a refused plan never commits, because neither sends a part.
+ * 6. Only the commit can have an unknown outcome. Earlier commands report that
+ *    as TALLY_ENOQUORUM, since by 1 they have restored nothing either way.
+ */
 #include <config.h>
 
 #include "daemon/recovery/restore_priv.h"
@@ -188,6 +204,15 @@ static int on_api_key(const struct stored_key *key, void *arg)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+/* Report whether the order names a tenant or path that matches nothing. */
+static bool is_scope_absent(const struct restore_job *j)
+{
+	if (j->diff.matches || !j->order->query.tenant)
+		return false;
+	/* A whole tenant can be restored even if it was empty. */
+	return j->diff.prefix.len || !j->new_tenants;
+}
+
 /* Collect the targets, and the digest of the scope that they differ from. */
 static int compare(struct restore_job *j)
 {
@@ -206,12 +231,11 @@ static int compare(struct restore_job *j)
 		return undo_explain(&j->commit,
 		    &(struct undo_summary){.n[UNDO_F_PROBLEM] = UNDO_TOO_LARGE},
 		    j->msg);
-	if (!err && !d->matches && j->order->query.tenant &&
-	    (d->prefix.len || !j->new_tenants))
+	if (err)
+		return err;
+	if (is_scope_absent(j))
 		return undo_explain_empty(&j->commit, j->source.name, j->msg);
-	return err ? err
-		   : undo_scope_digest(
-			 d->live, &j->commit, d->now_ms, j->digest);
+	return undo_scope_digest(d->live, &j->commit, d->now_ms, j->digest);
 }
 
 /* A dry run reports a refused plan with its items, and so does not fail. */
@@ -328,6 +352,18 @@ static bool is_live(
 	       tally_bytes_eq(live.value, e->value);
 }
 
+/* Report whether an item of the tenant j->preview.name can join the open part.
+ */
+static bool fits_part(const struct restore_job *j, struct tally_bytes key,
+    struct tally_bytes record)
+{
+	/* A command has one namespace and one tenant. */
+	if (key.p[0] != j->part_space ||
+	    !tally_bytes_eq(j->preview.name, tally_buf_bytes(&j->part_tenant)))
+		return false;
+	return j->part.len + record.len <= PART_BYTES;
+}
+
 static int stage_item(
     struct restore_job *j, struct tally_bytes key, struct tally_bytes record)
 {
@@ -336,12 +372,11 @@ static int stage_item(
 	int err =
 	    undo_preview_name(&j->preview, j->diff.live, get_be32(key.p + 1));
 
-	if (!err && j->part.len &&
-	    (key.p[0] != j->part_space ||
-		!tally_bytes_eq(*tenant, tally_buf_bytes(&j->part_tenant)) ||
-		j->part.len + record.len > PART_BYTES))
+	if (!err && j->part.len && !fits_part(j, key, record))
 		err = send_part(j);
-	if (err || (record.len && (err = entry_decode(record, &e))))
+	if (!err && record.len)
+		err = entry_decode(record, &e);
+	if (err)
 		return err;
 	j->part_space = (enum tally_space)key.p[0];
 	tally_buf_reset(&j->part_tenant);
@@ -426,6 +461,11 @@ static int attempt(struct restore_job *j, uint64_t revision)
 	j->diff.live = NULL;
 	if (err || !j->commit.undo.tree.parts)
 		return err;
+	/* Invariants 2, 3 and 5. */
+	tally_assert(j->commit.undo.tree.digest.len == sizeof(j->digest));
+	tally_assert(!j->part.len);
+	tally_assert(!j->order->is_dry_run);
+	tally_assert(!v->summary.n[UNDO_F_PROBLEM]);
 	j->run->step = RESTORE_COMMITTING;
 	j->commit.undo.planned_writes = v->writes;
 	return job_undo(j->job, &j->commit, v->needs_space, &v->summary,

@@ -13,6 +13,32 @@
  * At a shutdown, FLUSHING archives the last writes, and CANCELLED records the
  * heads; both have time limits. A worker that never returns is left to the
  * host's deadline for draining.
+ *
+ * A retention pass is two jobs. Its state is in worker.is_busy and is_checked:
+ *
+ *          due               succeeds           same or later tick
+ *   IDLE ------> CHECKING -----------> CHECKED -------------------> ACTING
+ *     ^              | fails                                          |
+ *     +--------------+------------------------------------------------+
+ *
+ * Invariants:
+ *
+ * 1. A worker has one job at a time, which owns its repository and its facts.
+ *    The tick changes the facts and copies the results only between jobs.
+ * 2. A pass acts only after its own check has succeeded, and on the same facts.
+ *    No other pass begins while is_checked is set.
+ * 3. No job starts unless the node has a valid copy of its cluster's state, and
+ *    each checks first that its volume is mounted. An empty store or mount
+ *    point is therefore not mistaken for the real one.
+ * 4. The journal is released only up to a revision that a successful step found
+ *    in both the archive and this store. The exception is a failing archive on
+ *    a node whose disk is full: writes then take precedence.
+ * 5. Chunks are not collected under a base that is being written. The tick
+ *    calls archiver_retain before it starts ACTING, which waits for a running
+ *    collection. This yields only to a shutdown, to the loss of the node's
+ *    state, or to a failing archive when the disk is low.
+ *
+ * scheduler_head.c has the rules for heads, and restore_job.c for restores.
  */
 #include <config.h>
 
@@ -73,6 +99,7 @@ static void worker_init(struct worker *w, struct repo_scheduler *sched,
 
 void worker_start(struct worker *w, int (*run)(struct job *j))
 {
+	tally_assert(!w->is_busy); /* invariant 1 */
 	w->job.run = run;
 	w->is_busy = true;
 	w->branch = w->scheduler->heads.cluster.stored.branch;
@@ -172,7 +199,26 @@ static struct repo_limits limits_of(const struct conf *c)
 	    .base_every_ns = (tally_nsec)c->archive.base_every_s * NS_PER_S};
 }
 
-/* Start a pass if it is time, or if the facts of the last one are outdated. */
+/* Report whether it is time for a pass, or the facts of the last one are
+ * outdated by f. */
+static bool retention_is_due(const struct repo_scheduler *sched,
+    const struct scheduled_location *p, const struct retention_facts *f)
+{
+	const struct retention_facts *last = &p->facts;
+
+	if (p->is_woken || sched->now_ms >= p->worker.due_ms)
+		return true;
+	/* The last pass may have examined another timeline or journal. */
+	if (p->worker.branch != sched->heads.cluster.stored.branch ||
+	    f->is_diverged != last->is_diverged ||
+	    f->writer.generation != last->writer.generation)
+		return true;
+	/* These decide what must exist, and what may be deleted. */
+	return f->time.is_confirmed != last->time.is_confirmed ||
+	       strcmp(f->head, last->head) != 0 ||
+	       memcmp(&f->limits, &last->limits, sizeof(f->limits)) != 0;
+}
+
 static void retention_start_if_due(
     struct repo_scheduler *sched, struct scheduled_location *p)
 {
@@ -200,14 +246,9 @@ static void retention_start_if_due(
 		f.writer = a->view;
 		f.is_diverged = a->worker.err == TALLY_ESTALE;
 	}
-	if (!p->is_woken && sched->now_ms < p->worker.due_ms &&
-	    p->worker.branch == sched->heads.cluster.stored.branch &&
-	    f.is_diverged == p->facts.is_diverged &&
-	    f.writer.generation == p->facts.writer.generation &&
-	    f.time.is_confirmed == p->facts.time.is_confirmed &&
-	    strcmp(f.head, p->facts.head) == 0 &&
-	    memcmp(&f.limits, &p->facts.limits, sizeof(f.limits)) == 0)
+	if (!retention_is_due(sched, p, &f))
 		return;
+	tally_assert(!p->is_checked); /* invariant 2 */
 	p->facts = f;
 	p->is_woken = false;
 	p->wait_ms = RETENTION_RETRY_MS;

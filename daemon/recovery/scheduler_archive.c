@@ -83,15 +83,18 @@ static int run_step(struct job *j)
 	return err;
 }
 
-/* Without a leader, no node can tell until when a revision was current. */
 bool archiver_is_flushed(
     const struct repo_scheduler *sched, uint64_t revision, tally_nsec ns)
 {
 	const struct archiver *a = &sched->archiver;
 
-	return !a->worker.err && archiver_is_vouched_for(a) &&
-	       a->view.archived >= revision &&
-	       (a->view.covered_ns >= ns || !sched->node.leader_id);
+	if (a->worker.err || !archiver_is_vouched_for(a))
+		return false;
+	if (a->view.archived < revision)
+		return false;
+	/* Without a leader, no node can tell until when a revision was current.
+	 */
+	return a->view.covered_ns >= ns || !sched->node.leader_id;
 }
 
 static bool follows_leader(const struct repo_scheduler *sched)
@@ -160,17 +163,28 @@ void archiver_finish_job(struct repo_scheduler *sched)
 						      : TICK_MS / 2);
 }
 
-void archiver_retain(struct repo_scheduler *sched)
+static bool must_hold_chunks(
+    const struct repo_scheduler *sched, bool is_failing)
 {
-	struct archiver *a = &sched->archiver;
+	const struct archiver *a = &sched->archiver;
 	const bool is_acting = a->place->is_checked;
 	const bool is_behind =
 	    a->worker.err || health_lag_ms(sched) >= HOLD_LAG_MS;
+
+	/* No job will start that could read them. */
+	if (sched->phase >= SCHEDULER_CANCELLED || !sched->is_active)
+		return false;
+	/* Scarce space is spent only on a base that is likely to succeed. */
+	if (disk_is_low(sched))
+		return is_acting && !is_failing;
+	return is_acting || is_behind;
+}
+
+void archiver_retain(struct repo_scheduler *sched)
+{
+	struct archiver *a = &sched->archiver;
 	const bool is_failing = *sched->health.failure.text;
-	const bool holds_chunks = sched->phase < SCHEDULER_CANCELLED &&
-				  sched->is_active &&
-				  (disk_is_low(sched) ? is_acting && !is_failing
-						      : is_acting || is_behind);
+	const bool holds_chunks = must_hold_chunks(sched, is_failing);
 
 	if (holds_chunks != a->holds_chunks)
 		blob_hold_later(sched->host->parts.blob, holds_chunks);

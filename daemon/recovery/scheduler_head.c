@@ -265,24 +265,49 @@ bool scheduler_backup_head(
 
 /* --- This node's evidence */
 
+/* Report whether the newest backup in p's report may become its head. */
+static bool may_adopt_backup(
+    const struct scheduled_location *p, const char *newest)
+{
+	const struct retention_report *r = &p->report;
+	const char *head = p->head.known.backup;
+
+	if (p->kind != LOCATION_BACKUPS || !r->is_valid)
+		return false;
+	/* The head has changed since the check began. */
+	if (strcmp(p->report_head, head) != 0)
+		return false;
+	if (strcmp(newest, head) > 0)
+		return true;
+	/* Lowering the head would erase the evidence of a loss. */
+	return !*r->lost.text && !*r->corrupt.text;
+}
+
+/* Report whether this node records how far the archive in p reaches. */
+static bool records_revision(
+    const struct repo_scheduler *sched, const struct scheduled_location *p)
+{
+	const struct archiver *a = &sched->archiver;
+
+	if (p != a->place || !archiver_is_vouched_for(a))
+		return false;
+	/* In a bucket, the other nodes would only repeat the writer. */
+	return p->head.known.node || a->view.is_writer || sched->node.is_leader;
+}
+
 static void follow_place(
     struct repo_scheduler *sched, struct scheduled_location *p)
 {
 	const struct retention_report *r = &p->report;
 	const struct archiver *a = &sched->archiver;
 	const char *newest = r->has_backup ? r->backup.id : "";
+	const uint64_t archived = MIN(a->view.archived, a->released);
 	struct head *known = &p->head.known;
 
-	if (p->kind == LOCATION_BACKUPS && r->is_valid &&
-	    strcmp(p->report_head, known->backup) == 0 &&
-	    (strcmp(newest, known->backup) > 0 ||
-		!(*r->lost.text || *r->corrupt.text)))
+	if (may_adopt_backup(p, newest))
 		strcpy(known->backup, newest);
-	/* In a bucket, the other nodes would only repeat the writer. */
-	if (p == a->place && archiver_is_vouched_for(a) &&
-	    (known->node || a->view.is_writer || sched->node.is_leader) &&
-	    MIN(a->view.archived, a->released) > known->revision) {
-		known->revision = MIN(a->view.archived, a->released);
+	if (records_revision(sched, p) && archived > known->revision) {
+		known->revision = archived;
 		memcpy(known->key_id, sched->key_id, CRYPT_ID_LEN);
 	}
 	if (r->is_valid && !p->is_unmounted)
