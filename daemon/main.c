@@ -263,6 +263,32 @@ static int main_raft(struct daemon *d, struct tally_errmsg *msg)
 
 /* --- peer transport */
 
+static bool is_blob_request(const struct transport_req *r)
+{
+	return (r->type >= MSG_BLOB_PUT && r->type <= MSG_BLOB_HAVE) ||
+	       r->type == MSG_BLOB_IDLE;
+}
+
+static bool is_snapshot_request(const struct transport_req *r)
+{
+	return r->type >= MSG_SNAPSHOT_OPEN && r->type <= MSG_SNAPSHOT_CLOSE;
+}
+
+/* Tell a peer why nothing is running that could serve its request. */
+static void refuse_peer_request(const struct daemon *d, struct transport_req *r)
+{
+	if (r->type == MSG_LINEAGE &&
+	    d->inspection.verdict == INSPECT_BAD_STORE)
+		transport_reply(r, TALLY_ECORRUPT,
+		    tally_bytes_str("this node's store is corrupt"));
+	else if (r->type == MSG_STATUS && d->inspection.verdict == INSPECT_HELD)
+		transport_reply(
+		    r, TALLY_EPRECOND, tally_bytes_str("this node is held"));
+	else
+		transport_reply(r, TALLY_EAGAIN,
+		    tally_bytes_str("this node is starting or stopping"));
+}
+
 static void on_peer_request(struct transport_req *r, void *arg)
 {
 	struct daemon *d = arg;
@@ -272,12 +298,9 @@ static void on_peer_request(struct transport_req *r, void *arg)
 	struct compact *compact = atomic_load(&d->compact);
 	struct rotation *rotation = atomic_load(&d->rotation);
 
-	if (((r->type >= MSG_BLOB_PUT && r->type <= MSG_BLOB_HAVE) ||
-		r->type == MSG_BLOB_IDLE) &&
-	    blob)
+	if (is_blob_request(r) && blob)
 		blob_on_request(blob, r);
-	else if (r->type >= MSG_SNAPSHOT_OPEN &&
-		 r->type <= MSG_SNAPSHOT_CLOSE && snapshot)
+	else if (is_snapshot_request(r) && snapshot)
 		snapshot_on_request(snapshot, r);
 	else if (r->type == MSG_COMPACT && compact)
 		compact_on_request(compact, r);
@@ -291,16 +314,8 @@ static void on_peer_request(struct transport_req *r, void *arg)
 		cluster_on_request(r, cluster);
 	else if (d->discovery)
 		discovery_on_request(d->discovery, r);
-	else if (r->type == MSG_LINEAGE &&
-		 d->inspection.verdict == INSPECT_BAD_STORE)
-		transport_reply(r, TALLY_ECORRUPT,
-		    tally_bytes_str("this node's store is corrupt"));
-	else if (r->type == MSG_STATUS && d->inspection.verdict == INSPECT_HELD)
-		transport_reply(
-		    r, TALLY_EPRECOND, tally_bytes_str("this node is held"));
 	else
-		transport_reply(r, TALLY_EAGAIN,
-		    tally_bytes_str("this node is starting or stopping"));
+		refuse_peer_request(d, r);
 }
 
 static void on_peer_raft(uint64_t peer_id, int fd, void *arg)

@@ -189,15 +189,21 @@ static enum metrics_category category(const struct request *r)
 	return r->space == TALLY_SPACE_CACHE ? METRICS_CACHE : METRICS_VALUES;
 }
 
+static bool needs_tenant(const struct op *op)
+{
+	return op->kind != OP_WRITE && op->role != OP_ANYONE &&
+	       !op->may_lack_tenant;
+}
+
 /* A read is checked in its view, and a write when it is applied. */
 static bool lacks_tenant(struct request *r)
 {
 	struct fsm_tenant unused;
 	struct store_txn *t;
 
-	if (tally_tenant_is_default(r->client.tenant) ||
-	    r->op->kind == OP_WRITE || r->op->role == OP_ANYONE ||
-	    r->op->may_lack_tenant || !r->host->parts.node)
+	if (tally_tenant_is_default(r->client.tenant) || !needs_tenant(r->op))
+		return false;
+	if (!r->host->parts.node)
 		return false;
 	return host_snapshot_latest(r->host, &t) ||
 	       tenant_get_active(t, r->client.tenant, &unused);

@@ -166,13 +166,14 @@ static void record_read(
 	audit_event_end(r);
 }
 
-/* Chunks are data too, although they count as system requests. */
 static bool is_read(const struct request *r)
 {
-	return r->op->kind != OP_WRITE && !r->op->is_download &&
-	       (r->op->kind != OP_SYSTEM ||
-		   r->op->space == TALLY_SPACE_BLOBS) &&
-	       audits_reads(r);
+	if (r->op->kind == OP_WRITE || r->op->is_download)
+		return false;
+	/* Chunks are data too, although they count as system requests. */
+	if (r->op->kind == OP_SYSTEM && r->op->space != TALLY_SPACE_BLOBS)
+		return false;
+	return audits_reads(r);
 }
 
 /* Report whether only the view of the read can tell its path. */
@@ -242,6 +243,16 @@ void audit_summarize(struct request *r, const struct cmd *cmd, struct cmd *out)
 		out->txn.steps = arena_copy(&r->arena, cmd->txn.steps);
 }
 
+static bool is_audited_change(const struct cmd *cmd)
+{
+	if (cmd_has(cmd->type, CMD_T_IN_TXN))
+		return true;
+	if (cmd->type == CMD_TENANT_CREATE || cmd->type == CMD_TENANT_DELETE)
+		return true;
+	return cmd->type == CMD_CLEAR || cmd->type == CMD_LOCK ||
+	       cmd->type == CMD_TREE_COMMIT;
+}
+
 /* Record cmd, which is top or one step of it. In "from" and "to", revision 0
  * means that the entry did not exist. */
 static void record_change(const struct request *r, const struct cmd *top,
@@ -253,11 +264,7 @@ static void record_change(const struct request *r, const struct cmd *top,
 	struct tally_bytes path = cmd->key, to = {NULL, 0};
 	struct json_writer *line;
 
-	if (!result->changed ||
-	    !(cmd_has(cmd->type, CMD_T_IN_TXN) || cmd->type == CMD_CLEAR ||
-		cmd->type == CMD_LOCK || cmd->type == CMD_TREE_COMMIT ||
-		cmd->type == CMD_TENANT_CREATE ||
-		cmd->type == CMD_TENANT_DELETE))
+	if (!result->changed || !is_audited_change(cmd))
 		return;
 	/* The result has the resolved paths. */
 	if (cmd_is_relative(cmd) && cmd->type != CMD_LOCK) {

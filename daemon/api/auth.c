@@ -397,6 +397,28 @@ static bool has_foreign_ancestor(struct tally_bytes prefix)
 	return prefix.len && memchr(prefix.p, '/', prefix.len - 1);
 }
 
+static enum conf_role listener_role(
+    const struct conf *conf, const struct http_peer *peer)
+{
+	return peer->is_unix ? conf->socket_role : conf->public_role;
+}
+
+/* Set the rights of an ordinary user on the socket. An API key takes the place
+ * of file modes and of the backup group. */
+static int identify_local_user(struct request *r)
+{
+	struct client *c = &r->client;
+	int err;
+
+	c->caller.flags |= CMD_CALLER_OWNS_PARENTS;
+	if (!c->has_key)
+		c->caller.flags |=
+		    CMD_CALLER_CHECK_MODES | CMD_CALLER_SHARES_TOP;
+	err = load_peer_groups(r);
+	c->may_back_up = !c->has_key && in_backup_group(r, &c->caller);
+	return err;
+}
+
 static int identify(struct request *r)
 {
 	const struct http_peer *peer = http_req_peer(r->http);
@@ -411,9 +433,7 @@ static int identify(struct request *r)
 	c->gid = c->caller.gid = peer->gid;
 	c->tenant = r->headers.tenant.p ? r->headers.tenant
 					: tally_bytes_str("default");
-	c->role = is_admin        ? CONF_ROLE_ADMIN
-		  : peer->is_unix ? conf->socket_role
-				  : conf->public_role;
+	c->role = is_admin ? CONF_ROLE_ADMIN : listener_role(conf, peer);
 	if (!err && r->headers.authorization.p)
 		err = identify_key(r);
 	if (!err)
@@ -425,14 +445,8 @@ static int identify(struct request *r)
 	    c->is_trusted || (c->has_key && c->role == CONF_ROLE_READWRITE);
 	if (!c->names_owners)
 		c->caller.flags = CMD_CALLER_UNPRIVILEGED;
-	if (!c->is_trusted && peer->is_unix) {
-		c->caller.flags |= CMD_CALLER_OWNS_PARENTS;
-		if (!c->has_key)
-			c->caller.flags |=
-			    CMD_CALLER_CHECK_MODES | CMD_CALLER_SHARES_TOP;
-		err = load_peer_groups(r);
-		c->may_back_up = !c->has_key && in_backup_group(r, &c->caller);
-	}
+	if (!c->is_trusted && peer->is_unix)
+		err = identify_local_user(r);
 	if (!request_sees_tenants(r))
 		c->caller.flags |= CMD_CALLER_FOREIGN;
 	if (!err && r->headers.caller.p)
@@ -519,25 +533,32 @@ static bool is_group_checked_elsewhere(const struct request *r)
 		   : r->client.names_owners && r->headers.modes_checked;
 }
 
+/* The named user is unverified, and so cannot own anything. */
+static int check_unverified_owner(struct request *r)
+{
+	const struct common_args *a = &r->args.common;
+	const struct client *c = &r->client;
+
+	if (a->perm & (S_ISUID | S_ISGID))
+		return request_fail(r, TALLY_EPERM,
+		    "this connection may not set the set-user-ID or "
+		    "set-group-ID bit for another user");
+	if ((a->has_uid && a->uid != c->uid) ||
+	    (a->has_gid && a->gid != c->gid))
+		return request_fail(r, TALLY_EPERM,
+		    "only root or an API key may set \"uid\" or "
+		    "\"gid\" for another user");
+	return 0;
+}
+
 static int check_owner(struct request *r)
 {
 	const struct common_args *a = &r->args.common;
 	struct client *c = &r->client;
 	const bool is_privileged = !(c->caller.flags & CMD_CALLER_UNPRIVILEGED);
 
-	/* The named user is unverified, and so cannot own anything. */
-	if (c->names_caller && !c->names_owners) {
-		if (a->perm & (S_ISUID | S_ISGID))
-			return request_fail(r, TALLY_EPERM,
-			    "this connection may not set the set-user-ID or "
-			    "set-group-ID bit for another user");
-		if ((a->has_uid && a->uid != c->uid) ||
-		    (a->has_gid && a->gid != c->gid))
-			return request_fail(r, TALLY_EPERM,
-			    "only root or an API key may set \"uid\" or "
-			    "\"gid\" for another user");
-		return 0;
-	}
+	if (c->names_caller && !c->names_owners)
+		return check_unverified_owner(r);
 	if (a->has_uid && !is_privileged && a->uid != c->uid)
 		return request_fail(r, TALLY_EPERM,
 		    "only root, or an API key that acts for no other user, "
@@ -553,18 +574,38 @@ static int check_owner(struct request *r)
 	return 0;
 }
 
+/* Report whether an ordinary user addresses a file by its number alone, as its
+ * own mount does for a descriptor. */
+static bool acts_on_open_file(const struct request *r)
+{
+	const struct args *a = &r->args;
+
+	if (!request_checks_modes(r) || r->client.is_trusted)
+		return false;
+	return !a->path.len && (a->common.at || a->common.ino);
+}
+
+static bool needs_target_check(const struct request *r)
+{
+	const struct args *a = &r->args;
+
+	if (!a->target)
+		return false;
+	/* A relative target is checked once it has been resolved. */
+	if (a->common.at)
+		return false;
+	/* The state machine checks the paths of every command again. */
+	return a->has_path || r->op->kind != OP_WRITE;
+}
+
 int auth_arguments(struct request *r)
 {
 	const struct args *a = &r->args;
 	int err = check_owner(r);
 
-	if (request_checks_modes(r) && !a->path.len &&
-	    (a->common.at || a->common.ino) && !r->client.is_trusted)
+	if (acts_on_open_file(r))
 		r->client.caller.flags |= CMD_CALLER_HAS_OPEN;
-	/* A relative target is checked once it has been resolved, and the state
-	 * machine checks the paths of every command again. */
-	if (err || !a->target || a->common.at ||
-	    (!a->has_path && r->op->kind == OP_WRITE))
+	if (err || !needs_target_check(r))
 		return err;
 	return request_check_target(r, a->path);
 }

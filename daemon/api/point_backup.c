@@ -160,6 +160,16 @@ static void on_searched(struct job *j)
 	request_finish(r, err);
 }
 
+/* Parse a point into *out, and report whether it is a backup to be found. */
+static bool needs_lookup(
+    const struct request *r, const char *text, struct point_spec *out)
+{
+	if (!point_parse(text, out) || out->kind != POINT_BACKUP)
+		return false;
+	/* A rebuild takes a backup's ID as it is. */
+	return !(r->args.common.rebuild && backup_id_valid(out->backup));
+}
+
 /* Find the next argument from *position on that names a backup to be found. */
 static const char **next_backup(
     struct request *r, size_t *position, struct point_spec *out)
@@ -175,9 +185,7 @@ static const char **next_backup(
 		if (i < schema->count)
 			arg = (void *)((char *)r->args.own +
 				       schema->args[i].offset);
-		if (*arg && point_parse(*arg, out) &&
-		    out->kind == POINT_BACKUP &&
-		    !(r->args.common.rebuild && backup_id_valid(out->backup)))
+		if (*arg && needs_lookup(r, *arg, out))
 			return arg;
 	}
 	return NULL;

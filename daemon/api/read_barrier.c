@@ -206,10 +206,11 @@ static bool is_current_for_target(struct read *rd)
 	    resolve_target(r, path) || !v->path.len)
 		return false;
 	key = entry_key(buf, v->scope.space, v->scope.tenant, v->path);
-	if (is_newer(r, key) || has_moved(r, a->at) ||
-	    has_moved(r, a->parent) ||
-	    (!tally_tenant_is_default(r->client.tenant) &&
-		is_newer(r, fsm_tenant_key(buf, v->scope.tenant))))
+	if (is_newer(r, key) || has_moved(r, a->at) || has_moved(r, a->parent))
+		return false;
+	/* The tenant itself may have been deleted. */
+	if (!tally_tenant_is_default(r->client.tenant) &&
+	    is_newer(r, fsm_tenant_key(buf, v->scope.tenant)))
 		return false;
 	rd->index = 0;
 	/* The client will demand the reported revision from now on, and a node
@@ -344,6 +345,19 @@ static bool is_paused(const struct host *h)
 		   !apply_stalled(h->parts.apply));
 }
 
+/* A pause of this node does not count toward the time limit of a read that
+ * waits only for it, and cannot do with the visible state. */
+static void excuse_pause(struct host *h, struct read *rd, int64_t waited_ms)
+{
+	if (is_paused(h) && !rd->round && !accepts_visible(rd))
+		rd->excused_ms = waited_ms;
+}
+
+static bool should_borrow(struct read *rd, int64_t waited_ms)
+{
+	return waited_ms >= BORROW_MS && needs_loan(rd);
+}
+
 static void check_waiting(struct host *h, void *state)
 {
 	struct barriers *b = state;
@@ -361,12 +375,10 @@ static void check_waiting(struct host *h, void *state)
 		int err = check_node(r);
 
 		if (!err && !is_gone && !is_satisfied(rd)) {
-			if (is_paused(h) && !rd->round && !accepts_visible(rd))
-				rd->excused_ms = waited_ms;
+			excuse_pause(h, rd, waited_ms);
 			if (waited_ms - rd->excused_ms < WAIT_MAX_MS) {
 				want_commit(rd);
-				if (waited_ms >= BORROW_MS && needs_loan(rd))
-					wants_loan = true;
+				wants_loan |= should_borrow(rd, waited_ms);
 				continue;
 			}
 			err = accepts_visible(rd) ? 0 : fail_late(rd);

@@ -196,15 +196,23 @@ int request_check_prefix(struct request *r, struct tally_bytes path)
 	    (int)prefix.len, (const char *)prefix.p);
 }
 
+/* Report whether path, which may end with a slash, is a directory above prefix.
+ */
+static bool is_ancestor(struct tally_bytes path, struct tally_bytes prefix)
+{
+	if (path.len >= prefix.len || !tally_bytes_starts(prefix, path))
+		return false;
+	if (!path.len) /* the root */
+		return true;
+	return prefix.p[path.len] == '/' || path.p[path.len - 1] == '/';
+}
+
 int request_check_target(struct request *r, struct tally_bytes path)
 {
 	const struct tally_bytes prefix = r->client.caller.prefix;
 
 	/* A mount must be able to walk down to the prefix. */
-	if (r->op->flags & OP_ANCESTORS && path.len < prefix.len &&
-	    tally_bytes_starts(prefix, path) &&
-	    (!path.len || prefix.p[path.len] == '/' ||
-		path.p[path.len - 1] == '/'))
+	if (r->op->flags & OP_ANCESTORS && is_ancestor(path, prefix))
 		return 0;
 	return request_check_prefix(r, path);
 }

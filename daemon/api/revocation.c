@@ -108,8 +108,10 @@ static bool is_local_read(const struct request *r)
 {
 	const struct op *op = r->op;
 
-	return op->role >= OP_READONLY && op->methods & OP_GET && !op->slow &&
-	       !(op->flags & OP_BACKUP_GROUP) && !r->args.common.point;
+	if (op->role < OP_READONLY || !(op->methods & OP_GET) || op->slow)
+		return false;
+	/* Backups and earlier points are not the present state. */
+	return !(op->flags & OP_BACKUP_GROUP) && !r->args.common.point;
 }
 
 static bool needs_majority(const struct request *r)
@@ -243,13 +245,25 @@ static int check_view(struct request *r)
 	return 0;
 }
 
+static bool needs_recheck(struct request *r, struct store_txn *t)
+{
+	const struct access *a = &r->access;
+
+	/* A refusal would hide the result of a change that was proposed. */
+	if (!a->op || r->has_proposed)
+		return false;
+	if (!is_outdated(r) && !has_expired(a))
+		return false;
+	/* An older state cannot overrule the last check. */
+	return store_state(t)->applied_index >= a->index;
+}
+
 int revocation_check(struct request *r, struct store_txn *t)
 {
 	struct access *a = &r->access;
 	int err = 0;
 
-	if (a->op && !r->has_proposed && (is_outdated(r) || has_expired(a)) &&
-	    store_state(t)->applied_index >= a->index)
+	if (needs_recheck(r, t))
 		err = check(a, t, &r->msg);
 	return err ? err : check_view(r);
 }
@@ -261,16 +275,22 @@ struct sweep {
 	enum key_trust trust;
 };
 
+/* Report whether a request with an API key may continue at this trust. */
+static bool may_continue(const struct access *a, enum key_trust trust)
+{
+	/* A change that has begun is not interrupted by a mere election. */
+	if (trust == KEYS_IN_GRACE)
+		return !a->is_repeatable || a->is_local_read;
+	return trust != KEYS_REFUSED;
+}
+
 static int judge(
     const struct sweep *w, struct access *a, struct tally_errmsg *msg)
 {
 	struct store_txn *t;
 	int err;
 
-	/* A change that has begun is not interrupted by a mere election. */
-	if (a->has_key && (w->trust == KEYS_REFUSED ||
-			      (w->trust == KEYS_IN_GRACE && a->is_repeatable &&
-				  !a->is_local_read)))
+	if (a->has_key && !may_continue(a, w->trust))
 		return explain_trust(supervisor_of(w->host),
 		    a->is_repeatable ? TALLY_EAGAIN : TALLY_EUNKNOWN, msg);
 	/* Handlers that were ended may have renewed the shared snapshot. */

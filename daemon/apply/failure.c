@@ -101,13 +101,20 @@ void failure_begin(uint64_t index, struct tally_bytes entry)
 	restart_on_crash = on_crash;
 }
 
+/* Report whether err is due to this node's resources or release, and not to a
+ * defect. */
+static bool failure_is_local(int err)
+{
+	return err == TALLY_EIO || err == TALLY_EFULL || err == TALLY_ENOMEM ||
+	       err == TALLY_EVERSION;
+}
+
 void failure_end(int err)
 {
 	const bool has_begun = restart_on_crash != NULL;
 
 	restart_on_crash = NULL;
-	if (!has_begun || !err || err == TALLY_EIO || err == TALLY_EFULL ||
-	    err == TALLY_ENOMEM || err == TALLY_EVERSION)
+	if (!has_begun || !err || failure_is_local(err))
 		return;
 	failure_report(err == TALLY_ECORRUPT ? "failed consistency check"
 					     : tally_err_text(err),

@@ -743,15 +743,22 @@ static bool apply_has_job(const struct apply *a)
 	       (a->later.fn && a->group.state == GROUP_NONE);
 }
 
+/* a->lock is held. */
+static bool apply_has_work(struct apply *a)
+{
+	if (!list_empty(&a->queue) || a->flush_requested != a->flush_done)
+		return true;
+	return !list_empty(&a->marks) || !list_empty(&a->swaps) ||
+	       apply_has_job(a);
+}
+
 /* Wait for work or for the commit to be due, and take the work. All of it is
  * taken under one lock, so todo includes every entry that was pushed before one
  * of its marks or before its flush. */
 static void apply_wait(struct apply *a, struct apply_todo *todo)
 {
 	pthread_mutex_lock(&a->lock);
-	while (list_empty(&a->queue) && a->flush_requested == a->flush_done &&
-	       list_empty(&a->marks) && list_empty(&a->swaps) &&
-	       !apply_has_job(a) && !a->stop && !apply_is_due(a))
+	while (!apply_has_work(a) && !a->stop && !apply_is_due(a))
 		apply_idle(
 		    a, a->group.state == GROUP_OPEN ? apply_due_ns(a) : 0);
 	list_init(&todo->entries);

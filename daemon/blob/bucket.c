@@ -383,6 +383,15 @@ int bucket_delete_copy(struct bucket *b, const struct bucket_copy *copy)
 
 /* --- reading */
 
+static bool is_intact(struct tally_bytes chunk, const uint8_t *hash)
+{
+	uint8_t actual[BLOB_HASH_LEN];
+
+	chunk_hash(chunk, actual);
+	return chunk.len && chunk.len <= BLOB_CHUNK &&
+	       memcmp(actual, hash, sizeof(actual)) == 0;
+}
+
 static int read_copy(struct bucket *b, const char *cluster,
     const struct bucket_copy *copy, uint8_t *buf, uint32_t *out_len)
 {
@@ -390,7 +399,6 @@ static int read_copy(struct bucket *b, const char *cluster,
 	struct tally_buf stored = {0}, plain = {0};
 	const struct tally_buf *data = b->key ? &plain : &stored;
 	struct tally_errmsg msg;
-	uint8_t is[BLOB_HASH_LEN];
 	int err;
 
 	bucket_copy_name(cluster, copy, name);
@@ -401,11 +409,10 @@ static int read_copy(struct bucket *b, const char *cluster,
 	if (!err && b->key)
 		err = crypt_open(
 		    b->key, hex, tally_buf_bytes(&stored), &plain, &msg);
-	if (!err)
-		chunk_hash(tally_buf_bytes(data), is);
-	if (err == TALLY_EAUTH || err == TALLY_EVERSION ||
-	    (!err && (!data->len || data->len > BLOB_CHUNK ||
-			 memcmp(is, copy->hash, sizeof(is)) != 0)))
+	/* An altered envelope looks like another key or format. */
+	if (err == TALLY_EAUTH || err == TALLY_EVERSION)
+		err = TALLY_ECORRUPT;
+	if (!err && !is_intact(tally_buf_bytes(data), copy->hash))
 		err = TALLY_ECORRUPT;
 	if (!err) {
 		memcpy(buf, data->p, data->len);

@@ -76,6 +76,31 @@ static int rescue(struct pass *p, const struct bucket_object *o, size_t n)
 	return TALLY_ECORRUPT;
 }
 
+/* Condemn a copy that is not needed, or delete it if it is condemned already.
+ */
+static int sweep_spare(
+    struct pass *p, const struct bucket_object *o, bool is_lost)
+{
+	const struct bucket_copy *copy = &o->copy;
+	int err;
+
+	if (!bucket_view_condemns(&p->view, copy)) {
+		if (!is_recent(p, copy) &&
+		    p->next.len < BUCKET_CONDEMN_MAX * sizeof(*copy))
+			tally_buf_put(&p->next, copy, sizeof(*copy));
+		return 0;
+	}
+	/* The remains of a lost chunk are kept, and stay condemned. */
+	if (is_lost) {
+		tally_buf_put(&p->next, copy, sizeof(*copy));
+		return 0;
+	}
+	err = bucket_delete_copy(p->bucket, copy);
+	p->stats.removed++;
+	p->stats.removed_bytes += o->size;
+	return err;
+}
+
 /* Process the n copies of one chunk, which are sorted by age. */
 static int sweep_chunk(struct pass *p, const struct bucket_object *o, size_t n)
 {
@@ -96,25 +121,13 @@ static int sweep_chunk(struct pass *p, const struct bucket_object *o, size_t n)
 	is_lost = err == TALLY_ECORRUPT; /* retain what is left of it */
 	err = is_lost ? 0 : err;
 	for (size_t i = 0; !err && i < n; i++) {
-		const struct bucket_copy *copy = &o[i].copy;
 		const bool is_spare = !is_used || i != newest_live;
 
 		p->stats.chunks++;
 		p->stats.bytes += o[i].size;
 		p->stats.unused += is_spare;
-		if (!p->is_round || !is_spare)
-			continue;
-		if (!bucket_view_condemns(&p->view, copy)) {
-			if (!is_recent(p, copy) &&
-			    p->next.len < BUCKET_CONDEMN_MAX * sizeof(*copy))
-				tally_buf_put(&p->next, copy, sizeof(*copy));
-		} else if (is_lost) {
-			tally_buf_put(&p->next, copy, sizeof(*copy));
-		} else {
-			err = bucket_delete_copy(p->bucket, copy);
-			p->stats.removed++;
-			p->stats.removed_bytes += o[i].size;
-		}
+		if (p->is_round && is_spare)
+			err = sweep_spare(p, &o[i], is_lost);
 	}
 	return err ? err : p->next.err;
 }

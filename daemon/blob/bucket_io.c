@@ -143,9 +143,11 @@ bool bucket_io_probe(struct bucket_io *b)
 {
 	struct connection *c;
 
-	return (b->is_attached && !b->is_failing &&
-		   tally_clock_mono_ms() - b->responded_ms < QUIET_MS) ||
-	       (request_begin(b, true, &c) == 0 && request_end(c, 0) == 0);
+	/* A recent response saves the request. */
+	if (b->is_attached && !b->is_failing &&
+	    tally_clock_mono_ms() - b->responded_ms < QUIET_MS)
+		return true;
+	return request_begin(b, true, &c) == 0 && request_end(c, 0) == 0;
 }
 
 bool bucket_io_is_failing(struct bucket_io *b)

@@ -150,8 +150,9 @@ static void wanted_trim(struct chunk_tracker *c, bool has_listed)
 
 		if (has_listed || !w.is_used)
 			w.is_used = is_listed(c, w.hash);
-		if (w.state != TRACKER_STORED &&
-		    (w.is_used || !has_listed || (w.is_bad && is_old)))
+		if (w.state == TRACKER_STORED)
+			continue;
+		if (w.is_used || !has_listed || (w.is_bad && is_old))
 			c->wanted[left++] = w;
 	}
 	c->nwanted = left;
@@ -363,6 +364,15 @@ static bool wants_past(struct chunk_tracker *c)
 	return wants;
 }
 
+static bool should_list_history(struct chunk_tracker *c, tally_msec now_ms)
+{
+	if (!c->has_list || !tracker_is_current(c) || wants_past(c))
+		return true;
+	/* Nothing waits for it, so it gets only a fraction of the time. */
+	return now_ms - c->retained_ms >=
+	       PAUSE_OTHERWISE * c->retained_duration_ms;
+}
+
 /* Replace the listings. The feed does not show the chunks of a blob that has
  * been replaced since, so the history's new chunks are always fresh. */
 static int scan_list(struct chunk_tracker *c, struct scan *s, bool has_gap)
@@ -371,9 +381,7 @@ static int scan_list(struct chunk_tracker *c, struct scan *s, bool has_gap)
 	int err = scan_replace(s, &c->all, blob_list_current, has_gap);
 	const tally_msec between_ms = tally_clock_mono_ms();
 
-	if (!err && (!c->has_list || !tracker_is_current(c) || wants_past(c) ||
-			between_ms - c->retained_ms >=
-			    PAUSE_OTHERWISE * c->retained_duration_ms)) {
+	if (!err && should_list_history(c, between_ms)) {
 		err = scan_replace(s, &c->retained, history_chunks, true);
 		c->retained_ms = tally_clock_mono_ms();
 		c->retained_duration_ms = c->retained_ms - between_ms;
@@ -690,6 +698,16 @@ static void set_alarms(
 		    c->lost_blobs == 1 ? "" : "s");
 }
 
+/* Report whether the chunk directory can replace the one that was lost. */
+static bool is_refilled(
+    const struct chunk_tracker *c, const struct coverage_report *r)
+{
+	if (!coverage_is_complete(r) || metrics_get(METRIC_BLOB_MISSING))
+		return false;
+	/* An empty mount point also has every chunk if there are none. */
+	return c->all.len || c->blob->offload;
+}
+
 /* fresh_ms is as for cluster_fresh_since, for the state that was scanned. */
 static void report(
     struct chunk_tracker *c, tally_msec fresh_ms, bool has_listed)
@@ -715,10 +733,7 @@ static void report(
 	metrics_set(METRIC_BLOB_LOST, c->lost_blobs);
 	if (b->opts.cluster)
 		cluster_set_chunks(b->opts.cluster, &r, until_ms);
-	/* An empty mount point also has every chunk if there are none. */
-	if (c->directory == BLOB_DIRECTORY_DETACHED &&
-	    coverage_is_complete(&r) && !metrics_get(METRIC_BLOB_MISSING) &&
-	    (c->all.len || b->offload))
+	if (c->directory == BLOB_DIRECTORY_DETACHED && is_refilled(c, &r))
 		blob_directory_replace(&b->opts.directory);
 }
 

@@ -240,6 +240,13 @@ static void on_cancelled(int err, const char *text, void *arg)
 	cl->cancelled_id = 0;
 }
 
+/* e may be NULL. */
+static bool is_running_member(const struct peer_entry *e)
+{
+	return e && e->is_member && !e->is_disconnected &&
+	       cluster_is_concurrent(e, PEER_LOST_MS);
+}
+
 /* Otherwise the node could use that spare to return after its removal. */
 void cluster_admission_tick(struct cluster *cl)
 {
@@ -254,10 +261,8 @@ void cluster_admission_tick(struct cluster *cl)
 		    cluster_find_peer(cl, members[i].replaces);
 		const struct msg_member m = {
 		    .verb = MSG_REMOVE, .id = members[i].id};
-		const bool has_returned =
-		    members[i].replaces == cl->opts.id ||
-		    (old && old->is_member && !old->is_disconnected &&
-			cluster_is_concurrent(old, PEER_LOST_MS));
+		const bool has_returned = members[i].replaces == cl->opts.id ||
+					  is_running_member(old);
 
 		if (members[i].role != MSG_ROLE_SPARE || !has_returned)
 			continue;

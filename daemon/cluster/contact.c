@@ -38,14 +38,17 @@ static bool contact_is_local(const char *address)
 void cluster_contact_report(
     struct cluster *cl, const struct peer_entry *to, struct msg_status *m)
 {
+	if (!to)
+		return;
 	list_each(i, &cl->entries)
 	{
 		const struct peer_entry *e =
 		    list_of(i, struct peer_entry, node);
 		struct msg_place *out = &m->places[m->nplaces];
 
-		if (!to || e == to || !e->is_member || e->stamp == 0 ||
-		    m->nplaces == MSG_MEMBERS_MAX)
+		if (m->nplaces == MSG_MEMBERS_MAX)
+			return;
+		if (e == to || !e->is_member || e->stamp == 0)
 			continue;
 		if (contact_is_local(e->address) &&
 		    !contact_is_local(to->address))

@@ -19,6 +19,14 @@ enum {
 	HEALTH_CUT_OFF_MS = 3000,
 };
 
+/* Report whether a serving leader replicates to this node. A spare receives no
+ * entries. */
+static bool health_expects_entries(const struct cluster *cl)
+{
+	return cl->leader.id && cl->leader.is_ready && cl->leader.has_you &&
+	       cl->leader.your_role != MSG_ROLE_SPARE;
+}
+
 /* Lag counts only while a serving leader is in contact, so that an election
  * raises no alarm. A node without such contact becomes stale a little later. */
 static void health_check_lag(struct cluster *cl, int64_t now_ms)
@@ -32,10 +40,8 @@ static void health_check_lag(struct cluster *cl, int64_t now_ms)
 
 	if (cluster_is_joining(&cl->state))
 		return;
-	is_lagging = cl->leader.id && cl->leader.is_ready &&
-		     cl->leader.has_you &&
-		     cl->leader.your_role != MSG_ROLE_SPARE &&
-		     lag_ms > limit_ms + HEALTH_SLACK_MS;
+	is_lagging =
+	    health_expects_entries(cl) && lag_ms > limit_ms + HEALTH_SLACK_MS;
 	is_unconfirmed = now_ms - (fresh_ms ? fresh_ms : cl->start_ms) >
 			 limit_ms + PEER_LOST_MS;
 	if (is_lagging)

@@ -50,9 +50,12 @@ bool cluster_identity_check(struct cluster *cl, struct transport_req *r,
 	const struct peer_entry *e = cluster_find_peer(cl, r->peer_id);
 	struct tally_errmsg msg;
 
-	/* There is nothing to protect if no process is known to respond under
-	 * this id, or if the sender is that process. */
-	if (!e || !*e->address || e->is_disconnected || e->stamp == m->stamp ||
+	/* No process is known to respond under this id, so there is nothing to
+	 * protect. */
+	if (!e || !*e->address || e->is_disconnected)
+		return true;
+	/* The sender is that process. */
+	if (e->stamp == m->stamp ||
 	    (!e->confirmed_ms && strcmp(e->address, address) == 0))
 		return true;
 	if (!cluster_is_concurrent(e, m->uptime_ms)) {
@@ -207,11 +210,12 @@ static void identity_superseded_tick(
 	struct peer_saved saved;
 
 	alarm_raise(ALARM_SUPERSEDED, "%s", reason);
+	if (!cl->opts.restart || !v->ready ||
+	    now_ms - cl->invited_ms < IDENTITY_SETTLE_MS)
+		return;
 	/* Rejoining discards the store. That is harmless only if every entry
 	 * has been applied, and none of them has created a revision. */
-	if (!cl->opts.restart || !v->ready ||
-	    now_ms - cl->invited_ms < IDENTITY_SETTLE_MS ||
-	    apply_visible(cl->opts.apply) < v->last_index ||
+	if (apply_visible(cl->opts.apply) < v->last_index ||
 	    apply_visible_revision(cl->opts.apply))
 		return;
 	/* The next start depends on the file. */

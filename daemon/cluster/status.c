@@ -181,10 +181,13 @@ static void status_check_rollback(
 {
 	const struct node_view v = node_view(cl->opts.node);
 
+	if (!cl->opts.restart || !m->is_ready)
+		return;
+	/* Only this node's leader knows what it has acknowledged. */
+	if (v.leader_id && v.leader_id != m->id)
+		return;
 	/* Read the term last: a later leader may have truncated the log. */
-	if (!cl->opts.restart || !m->is_ready ||
-	    (v.leader_id && v.leader_id != m->id) ||
-	    node_term(cl->opts.node) > m->term)
+	if (node_term(cl->opts.node) > m->term)
 		return;
 	for (uint32_t i = 0; i < m->nlags; i++)
 		if (m->lags[i].id == cl->opts.id &&

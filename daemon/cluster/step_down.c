@@ -37,8 +37,22 @@ static void step_down_to(struct cluster *cl, uint64_t id, int64_t now_ms)
 	cluster_change_member(cl, &m, on_step_down, cl);
 }
 
-/* Return the healthy voter with the longest log, or 0. Followers cannot be
- * ready while their leader is not, so readiness is then ignored. */
+static bool step_down_can_lead(
+    const struct peer_entry *e, const struct node_view *v, int64_t now_ms)
+{
+	if (!e->is_member || e->role != MSG_ROLE_VOTER)
+		return false;
+	/* It may be down. */
+	if (!e->has_status || now_ms - e->seen_ms > PEER_LOST_MS)
+		return false;
+	/* It would have to step down in turn. */
+	if (e->status.is_full || e->status.is_diverged || e->status.is_draining)
+		return false;
+	/* Followers cannot be ready while their leader is not. */
+	return !v->ready || e->status.is_ready;
+}
+
+/* Return the healthy voter with the longest log, or 0. */
 static uint64_t step_down_target(
     struct cluster *cl, const struct node_view *v, int64_t now_ms)
 {
@@ -49,11 +63,7 @@ static uint64_t step_down_target(
 		const struct peer_entry *e =
 		    list_of(i, struct peer_entry, node);
 
-		if (!e->is_member || e->role != MSG_ROLE_VOTER ||
-		    e->id == cl->opts.id || !e->has_status ||
-		    now_ms - e->seen_ms > PEER_LOST_MS || e->status.is_full ||
-		    e->status.is_diverged || e->status.is_draining ||
-		    (v->ready && !e->status.is_ready))
+		if (e->id == cl->opts.id || !step_down_can_lead(e, v, now_ms))
 			continue;
 		if (!best || e->status.last_index > best->status.last_index)
 			best = e;

@@ -351,7 +351,10 @@ static int conf_find_group(const char *name, gid_t *out_gid)
 	}
 	errno = 0;
 	n = strtoul(name, &end, 10);
-	if (*name < '0' || *name > '9' || *end || errno || n >= UINT32_MAX)
+	/* strtoul also accepts a sign and leading spaces. */
+	if (*name < '0' || *name > '9')
+		return TALLY_ENOTFOUND;
+	if (*end || errno || n >= UINT32_MAX)
 		return TALLY_ENOTFOUND;
 	*out_gid = (gid_t)n;
 	return 0;

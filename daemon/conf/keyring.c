@@ -197,6 +197,12 @@ static void remember(struct keyring *k, const uint8_t *key)
 
 /* --- Secret files */
 
+static bool is_own_writable_file(const struct stat *st)
+{
+	return S_ISREG(st->st_mode) && (st->st_mode & S_IWUSR) &&
+	       st->st_uid == geteuid();
+}
+
 /* Replace a regular, writable file, preserving its group and mode. Several
  * nodes may share it. */
 static bool replace_file(const char *path, struct tally_bytes data)
@@ -205,9 +211,9 @@ static bool replace_file(const char *path, struct tally_bytes data)
 	struct stat st;
 	bool ok;
 
-	if (lstat(path, &st) < 0 || !S_ISREG(st.st_mode) ||
-	    !(st.st_mode & S_IWUSR) || st.st_uid != geteuid() ||
-	    tally_new_file_open(NULL, path, 0, &d, NULL))
+	if (lstat(path, &st) < 0 || !is_own_writable_file(&st))
+		return false;
+	if (tally_new_file_open(NULL, path, 0, &d, NULL))
 		return false;
 	ok = fchown(d.fd, (uid_t)-1, st.st_gid) == 0 &&
 	     fchmod(d.fd, st.st_mode & 0777) == 0 &&

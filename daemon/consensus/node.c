@@ -245,14 +245,24 @@ static uint64_t node_map_free(const struct node *n, uint64_t live_bytes)
 
 /* Return true if this node has no room to apply the leader's entries, including
  * those that would shrink its store, but would have room without that store. */
+static bool node_needs_store_space(
+    struct node *n, const struct disk_space_now *now, bool is_stalled)
+{
+	if (!is_stalled && now->free >= DISK_SPACE_SEGMENT_BYTES)
+		return false;
+	/* Only a follower can get its store back from another node. */
+	if (atomic_load(&n->is_leader) || !node_has_other_voters(n))
+		return false;
+	return now->live + now->reusable > n->opts.min_free_bytes;
+}
+
+/* Return true if the node has needed its store's space for NODE_NO_ROOM_MS. */
 static bool node_is_stuck(
     struct node *n, const struct disk_space_now *now, bool is_stalled)
 {
 	const int64_t now_ms = tally_clock_mono_ms();
 
-	if (!(is_stalled || now->free < DISK_SPACE_SEGMENT_BYTES) ||
-	    atomic_load(&n->is_leader) || !node_has_other_voters(n) ||
-	    now->live + now->reusable <= n->opts.min_free_bytes)
+	if (!node_needs_store_space(n, now, is_stalled))
 		n->no_room_ms = 0;
 	else if (!n->no_room_ms)
 		n->no_room_ms = now_ms;

@@ -507,6 +507,19 @@ static bool node_may_submit(struct node *n)
 	return pause_ms == 0;
 }
 
+/* An entry needs a leader that remains one, and a time that can be trusted. */
+static bool node_accepts_entries(struct node *n)
+{
+	return node_ready(n) && cluster_clock_is_confirmed() &&
+	       !raft_transferee(&n->raft);
+}
+
+static bool node_has_capacity(struct node *n)
+{
+	return node_may_submit(n) && !node_is_throttled(n) &&
+	       apply_queue_bytes(n->opts.apply) < NODE_BACKLOG_BYTES_MAX;
+}
+
 void node_pump(struct node *n)
 {
 	if (list_empty(&n->waiting))
@@ -515,10 +528,8 @@ void node_pump(struct node *n)
 		node_forward(n);
 		return;
 	}
-	while (node_ready(n) && cluster_clock_is_confirmed() &&
-	       !raft_transferee(&n->raft) && !list_empty(&n->waiting) &&
-	       node_may_submit(n) && !node_is_throttled(n) &&
-	       apply_queue_bytes(n->opts.apply) < NODE_BACKLOG_BYTES_MAX)
+	while (node_accepts_entries(n) && !list_empty(&n->waiting) &&
+	       node_has_capacity(n))
 		if (!node_submit_next(n))
 			return;
 }
@@ -533,6 +544,20 @@ void node_retry(struct node *n)
 	pthread_mutex_unlock(&n->lock);
 	list_splice_tail(&again, &n->waiting); /* retries go first */
 	list_splice_tail(&n->waiting, &again);
+}
+
+/* Report whether p has waited because the cluster is unavailable, and not just
+ * busy. */
+static bool node_is_unavailable(
+    struct node *n, const struct proposal *p, bool is_full)
+{
+	/* No limit held it back, yet nothing was submitted meanwhile. */
+	if (!p->limit && n->submit_ms <= p->since_ms)
+		return true;
+	if (!node_ready(n))
+		return true;
+	/* There is no space for it. */
+	return (is_full && p->grows) || node_log_is_full(n);
 }
 
 /* Fail proposals that found no leader or no budget in time. The API thread
@@ -550,11 +575,9 @@ void node_time_out(struct node *n)
 
 		if (now - p->since_ms < NODE_WAIT_MS)
 			continue;
-		/* If the leader has submitted nothing meanwhile, or cannot, the
-		 * cluster is unavailable. Otherwise it is only busy, and a
-		 * proposal that adds no data gets more time. */
-		if ((!p->limit && n->submit_ms <= p->since_ms) ||
-		    !node_ready(n) || (full && p->grows) || node_log_is_full(n))
+		/* If the cluster is only busy, a proposal that adds no data
+		 * gets more time. */
+		if (node_is_unavailable(n, p, full))
 			node_refuse(n, p, full ? TALLY_EFULL : TALLY_ENOQUORUM,
 			    full ? WRITE_LIMIT_DISK : WRITE_LIMIT_NONE);
 		else if (p->grows || now - p->since_ms >= 2 * NODE_WAIT_MS)

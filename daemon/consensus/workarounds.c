@@ -373,9 +373,11 @@ static void workaround_end_probe(struct raft *r, const struct raft_message *m)
 	struct workaround_progress *p;
 	raft_index match;
 
-	if (result->rejected || result->term != raft_current_term(r) ||
-	    raft_match_index(r, m->server_id, &match) || !match ||
-	    result->last_log_index != match ||
+	if (result->rejected || result->term != raft_current_term(r))
+		return;
+	if (raft_match_index(r, m->server_id, &match) || !match)
+		return;
+	if (result->last_log_index != match ||
 	    raft_transferee(r) == m->server_id)
 		return;
 	p = (void *)r->leader_state.progress;

@@ -580,15 +580,28 @@ void http_req_pause(struct http_req *req, bool is_paused)
 	http_conn_dirty(c);
 }
 
+/* Report whether no request can begin without more input. */
+static bool conn_awaits_request(struct http_conn *c)
+{
+	if (c->state != HTTP_CONN_IDLE && c->state != HTTP_CONN_HEAD)
+		return false;
+	return conn_buffered(c) == 0 || c->is_stuck;
+}
+
+/* TCP does not distinguish a client that has left from one that has only
+ * finished sending, so the request decides. */
+static bool conn_ends_on_eof(const struct http_conn *c)
+{
+	return c->is_tcp && c->state == HTTP_CONN_WAIT && c->req &&
+	       c->req->ends_on_eof;
+}
+
 /* Advance the shutdown sequence once all output is written. */
 static void conn_finish(struct http_conn *c)
 {
-	if (c->is_eof &&
-	    (c->state == HTTP_CONN_IDLE || c->state == HTTP_CONN_HEAD) &&
-	    (conn_buffered(c) == 0 || c->is_stuck))
+	if (c->is_eof && conn_awaits_request(c))
 		conn_end(c);
-	if (c->is_eof && c->is_tcp && c->state == HTTP_CONN_WAIT && c->req &&
-	    c->req->ends_on_eof)
+	if (c->is_eof && conn_ends_on_eof(c))
 		http_conn_close(c);
 	if (c->state != HTTP_CONN_LAST || http_out_queued(c))
 		return;
@@ -608,8 +621,9 @@ static void conn_notify_writable(struct http_conn *c)
 {
 	struct http_req *req = c->req;
 
-	if (!req || req->response != HTTP_RESPONSE_STREAM ||
-	    !req->on_writable || !req->wants_writable || http_out_queued(c))
+	if (!req || req->response != HTTP_RESPONSE_STREAM)
+		return;
+	if (!req->on_writable || !req->wants_writable || http_out_queued(c))
 		return;
 	req->wants_writable = false;
 	(void)http_req_ref(req);

@@ -256,17 +256,22 @@ void http_server_set_headers(struct http_server *s, const char *lines)
 	(void)snprintf(s->headers, sizeof(s->headers), "%s", lines);
 }
 
+static bool may_evict(const struct http_req *req)
+{
+	if (!req->is_evictable)
+		return false;
+	if (req->response == HTTP_RESPONSE_STREAM)
+		return req->is_chunked;
+	return req->response == HTTP_RESPONSE_NONE;
+}
+
 void http_server_evict(struct http_server *s)
 {
 	list_each_safe(pos, tmp, &s->conns)
 	{
 		struct http_conn *c = list_of(pos, struct http_conn, node);
-		const struct http_req *req = c->req;
 
-		if (c->state == HTTP_CONN_WAIT && req && req->is_evictable &&
-		    (req->response == HTTP_RESPONSE_NONE ||
-			(req->response == HTTP_RESPONSE_STREAM &&
-			    req->is_chunked)))
+		if (c->state == HTTP_CONN_WAIT && c->req && may_evict(c->req))
 			http_conn_close(c);
 	}
 }

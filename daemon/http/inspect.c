@@ -121,8 +121,10 @@ bool http_conn_is_backlogged(struct http_conn *c)
 	int unsent = 0;
 
 	http_out_flush(c);
-	return c->state == HTTP_CONN_CLOSED || http_out_queued(c) ||
-	       (c->is_tcp && ioctl(c->fd, SIOCOUTQNSD, &unsent) == 0 && unsent);
+	if (c->state == HTTP_CONN_CLOSED || http_out_queued(c))
+		return true;
+	/* The kernel has a queue of its own. */
+	return c->is_tcp && ioctl(c->fd, SIOCOUTQNSD, &unsent) == 0 && unsent;
 }
 
 void http_conn_cut(struct http_conn *c)

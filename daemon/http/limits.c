@@ -206,10 +206,12 @@ void http_limits_enforce(struct http_conn *c)
 	const bool can_refuse =
 	    c->state == HTTP_CONN_BODY && !http_out_queued(c);
 
+	if (!c->share || !buffers_recount(c))
+		return;
 	/* The operator's streams and results are never cut off. */
-	if (!c->share || !buffers_recount(c) ||
-	    (!can_refuse && share_is_exempt(c->share)) ||
-	    share_admits(c->share, SHARE_BUFFER_BYTES, 0, BUFFER_BYTES_MAX))
+	if (!can_refuse && share_is_exempt(c->share))
+		return;
+	if (share_admits(c->share, SHARE_BUFFER_BYTES, 0, BUFFER_BYTES_MAX))
 		return;
 	if (!can_refuse) {
 		http_conn_close(c);

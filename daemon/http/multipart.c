@@ -86,52 +86,73 @@ static int begin_part(struct multipart *f, struct tally_bytes head)
 	    (int)MIN(name.len, 64), (const char *)name.p, problem);
 }
 
-/* Parse a prefix of the input. *out_used stays 0 if more input is needed. */
-static int parse_step(struct multipart *f, size_t *out_used,
+static int parse_content(struct multipart *f, size_t *out_used,
     void (*on_file)(struct tally_bytes part, void *arg), void *arg)
 {
 	const uint8_t *p = f->input.p, *end;
 	size_t len = f->input.len;
 
+	/* Hold back a tail that could be the start of a delimiter. */
+	end = memmem(p, len, f->delimiter, f->delimiter_len);
+	len = end ? (size_t)(end - p) : len - MIN(len, f->delimiter_len - 1);
+	if (f->state == MULTIPART_FILE && len)
+		on_file(tally_bytes(p, len), arg);
+	if (f->state == MULTIPART_KEY)
+		tally_buf_put(&f->key, p, len);
+	if (f->key.err)
+		return tally_fail(
+		    &f->error, TALLY_EINVAL, "form field \"key\" is too long");
+	if (end)
+		f->state = MULTIPART_BOUNDARY;
+	*out_used = end ? len + f->delimiter_len : len;
+	return 0;
+}
+
+/* The two bytes after a delimiter say whether another part follows. */
+static int parse_boundary(struct multipart *f, size_t *out_used)
+{
+	const uint8_t *p = f->input.p;
+
+	if (f->input.len < 2)
+		return 0;
+	if (memcmp(p, "--", 2) != 0 && memcmp(p, "\r\n", 2) != 0)
+		return tally_fail(
+		    &f->error, TALLY_EINVAL, "malformed multipart boundary");
+	f->state = *p == '-' ? MULTIPART_END : MULTIPART_HEAD;
+	*out_used = 2;
+	return 0;
+}
+
+static int parse_head(struct multipart *f, size_t *out_used)
+{
+	const uint8_t *p = f->input.p, *end;
+	size_t len = f->input.len;
+
+	end = memmem(p, MIN(len, MULTIPART_HEAD_MAX), "\r\n\r\n", 4);
+	if (!end && len >= MULTIPART_HEAD_MAX)
+		return tally_fail(
+		    &f->error, TALLY_EINVAL, "multipart headers are too large");
+	if (!end)
+		return 0;
+	*out_used = (size_t)(end - p) + 4;
+	return begin_part(f, tally_bytes(p, *out_used));
+}
+
+/* Parse a prefix of the input. *out_used stays 0 if more input is needed. */
+static int parse_step(struct multipart *f, size_t *out_used,
+    void (*on_file)(struct tally_bytes part, void *arg), void *arg)
+{
 	switch (f->state) {
 	case MULTIPART_PREAMBLE:
 	case MULTIPART_KEY:
 	case MULTIPART_FILE:
-		/* Hold back a tail that could be the start of a delimiter. */
-		end = memmem(p, len, f->delimiter, f->delimiter_len);
-		len = end ? (size_t)(end - p)
-			  : len - MIN(len, f->delimiter_len - 1);
-		if (f->state == MULTIPART_FILE && len)
-			on_file(tally_bytes(p, len), arg);
-		if (f->state == MULTIPART_KEY)
-			tally_buf_put(&f->key, p, len);
-		if (f->key.err)
-			return tally_fail(&f->error, TALLY_EINVAL,
-			    "form field \"key\" is too long");
-		if (end)
-			f->state = MULTIPART_BOUNDARY;
-		*out_used = end ? len + f->delimiter_len : len;
-		break;
+		return parse_content(f, out_used, on_file, arg);
 	case MULTIPART_BOUNDARY:
-		if (len < 2)
-			break;
-		if (memcmp(p, "--", 2) != 0 && memcmp(p, "\r\n", 2) != 0)
-			return tally_fail(&f->error, TALLY_EINVAL,
-			    "malformed multipart boundary");
-		f->state = *p == '-' ? MULTIPART_END : MULTIPART_HEAD;
-		*out_used = 2;
-		break;
+		return parse_boundary(f, out_used);
 	case MULTIPART_HEAD:
-		end = memmem(p, MIN(len, MULTIPART_HEAD_MAX), "\r\n\r\n", 4);
-		if (!end && len >= MULTIPART_HEAD_MAX)
-			return tally_fail(&f->error, TALLY_EINVAL,
-			    "multipart headers are too large");
-		if (!end)
-			break;
-		*out_used = (size_t)(end - p) + 4;
-		return begin_part(f, tally_bytes(p, *out_used));
+		return parse_head(f, out_used);
 	case MULTIPART_END: /* discard the epilogue (RFC 2046, section 5.1.1) */
-		*out_used = len;
+		*out_used = f->input.len;
 		break;
 	}
 	return 0;

@@ -111,8 +111,9 @@ int http_range(struct tally_bytes header, uint64_t size, uint64_t *out_first,
 		return TALLY_ENOTFOUND;
 	has_last = text_number(header, &at, &last);
 	/* A server may ignore multiple or malformed ranges. */
-	if (at != header.len || (!has_first && !has_last) ||
-	    (has_first && has_last && last < first))
+	if (at != header.len || (!has_first && !has_last))
+		return TALLY_ENOTFOUND;
+	if (has_first && has_last && last < first)
 		return TALLY_ENOTFOUND;
 	if (!has_first) { /* suffix range */
 		if (last == 0 || size == 0)

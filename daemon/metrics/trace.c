@@ -37,10 +37,13 @@ bool trace_parse_parent(struct tally_bytes header, struct trace_context *out)
 	    !take_hex(&rest, c.span_id, TRACE_SPAN_ID_LEN) ||
 	    !take_hex(&rest, &flags, 1))
 		return false;
+	if (version == INVALID_VERSION)
+		return false;
 	/* Later versions may append fields. */
-	if (version == INVALID_VERSION ||
-	    (!version && header.len != VERSION_0_LEN) ||
-	    sodium_is_zero(c.trace_id, TRACE_ID_LEN) ||
+	if (!version && header.len != VERSION_0_LEN)
+		return false;
+	/* The standard reserves IDs of all zeros as invalid. */
+	if (sodium_is_zero(c.trace_id, TRACE_ID_LEN) ||
 	    sodium_is_zero(c.span_id, TRACE_SPAN_ID_LEN))
 		return false;
 	c.is_sampled = flags & SAMPLED;

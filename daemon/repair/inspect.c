@@ -131,6 +131,16 @@ static int inspect_owner(
 		   : 0;
 }
 
+/* The peer file and the mark have checksums, so together they outvote
+ * node.json, which has none. */
+static bool inspect_id_is_outvoted(
+    const struct findings *f, const struct peer_saved *m)
+{
+	if (!m->npeers || !m->self)
+		return false;
+	return m->self == f->mark.node_id && m->self != f->node_id;
+}
+
 /* Prefer the sources that have checksums. */
 static void inspect_membership(
     struct findings *f, const uint8_t *cluster, struct peer_saved *m)
@@ -139,9 +149,7 @@ static void inspect_membership(
 	    memcmp(f->mark.cluster_id, cluster, MSG_CLUSTER_LEN) != 0)
 		f->mark =
 		    (struct raftdir_mark){.last_index = f->mark.last_index};
-	/* Two files with checksums outvote one without. */
-	if (!f->id_err && f->log.last_index && m->npeers && m->self &&
-	    m->self == f->mark.node_id && m->self != f->node_id)
+	if (!f->id_err && f->log.last_index && inspect_id_is_outvoted(f, m))
 		f->id_err = tally_fail(&f->id_msg, TALLY_ECORRUPT,
 		    "%s/node.json names node %" PRIu64
 		    ", but the log belongs to "

@@ -29,14 +29,18 @@ static const char *const places[] = {"", "/state", "/raft"};
 
 enum { PLACE_TOP, PLACE_STATE, PLACE_RAFT, PLACES };
 
+static bool is_number(const char *text)
+{
+	return *text && !text[strspn(text, "0123456789")];
+}
+
 static bool is_quarantine(const char *name)
 {
 	const size_t len = strlen(QUARANTINE);
 
-	return strncmp(name, QUARANTINE, len) == 0 &&
-	       (!name[len] ||
-		   (name[len] == '-' && name[len + 1] &&
-		       !name[len + 1 + strspn(name + len + 1, "0123456789")]));
+	if (strncmp(name, QUARANTINE, len) != 0)
+		return false;
+	return !name[len] || (name[len] == '-' && is_number(name + len + 1));
 }
 
 /* Return true if the files in path may be deleted, and since when. */
@@ -213,6 +217,13 @@ struct quarantine_summary {
 	struct timespec mtime;
 };
 
+static bool is_earlier(struct timespec a, struct timespec b)
+{
+	if (a.tv_sec != b.tv_sec)
+		return a.tv_sec < b.tv_sec;
+	return a.tv_nsec < b.tv_nsec;
+}
+
 static void on_quarantine_found(const char *path, void *arg)
 {
 	struct quarantine_summary *s = arg;
@@ -223,10 +234,10 @@ static void on_quarantine_found(const char *path, void *arg)
 		s->has_unique = true;
 	else if (s->is_replaced && time(NULL) - since > QUARANTINE_KEEP_S)
 		(void)tally_file_remove_tree(NULL, path, NULL);
-	if (stat(path, &st) < 0 ||
-	    (*s->path && (st.st_mtim.tv_sec < s->mtime.tv_sec ||
-			     (st.st_mtim.tv_sec == s->mtime.tv_sec &&
-				 st.st_mtim.tv_nsec < s->mtime.tv_nsec))))
+	if (stat(path, &st) < 0)
+		return;
+	/* The summary names the newest. */
+	if (*s->path && is_earlier(st.st_mtim, s->mtime))
 		return;
 	s->mtime = st.st_mtim;
 	(void)snprintf(s->path, sizeof(s->path), "%s", path);

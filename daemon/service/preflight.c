@@ -90,13 +90,24 @@ static int check_file(
 	return tally_fail_errno(msg, action, file);
 }
 
+/* Report whether this process can give that group to a new file in dir. */
+static bool can_assign_group(const char *dir, gid_t gid)
+{
+	struct stat st;
+
+	if (geteuid() == 0 || gid == getegid() || group_member(gid))
+		return true;
+	/* A set-group-ID directory supplies the group without membership. */
+	return stat(dir, &st) == 0 && (st.st_mode & S_ISGID) &&
+	       st.st_gid == gid;
+}
+
 static int check_socket(
     const struct conf *c, bool allow_in_use, struct tally_errmsg *msg)
 {
 	char path[PATH_MAX];
 	const char *dir;
 	gid_t gid = c->socket_gid;
-	struct stat st;
 	int err;
 
 	(void)snprintf(path, sizeof(path), "%s", c->socket);
@@ -106,11 +117,7 @@ static int check_socket(
 	if (leads_to_data_dir(c, c->socket))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "socket %s conflicts with data_dir", c->socket);
-	/* A set-group-ID directory supplies the group without membership. */
-	if (gid != (gid_t)-1 && geteuid() != 0 && gid != getegid() &&
-	    !group_member(gid) &&
-	    !(stat(dir, &st) == 0 && (st.st_mode & S_ISGID) &&
-		st.st_gid == gid))
+	if (gid != (gid_t)-1 && !can_assign_group(dir, gid))
 		return tally_fail(msg, TALLY_EPERM,
 		    "socket_group: this user is not a member of group '%s'",
 		    c->socket_group);
@@ -126,21 +133,30 @@ static int check_socket(
 	return err;
 }
 
+/* Sets errno if it returns false. */
+static bool try_bind(int fd, const struct addrinfo *ai, bool allow_in_use)
+{
+	const int one = 1;
+
+	if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)) < 0)
+		return false;
+	if (bind(fd, ai->ai_addr, ai->ai_addrlen) < 0)
+		return allow_in_use && errno == EADDRINUSE;
+	return true;
+}
+
 /* Bind to address without listening, and report its numeric host and port. */
 static int probe_address(const char *address, bool allow_in_use,
     char host[NI_MAXHOST], char port[NI_MAXSERV], struct tally_errmsg *msg)
 {
 	struct addrinfo *ai;
-	int fd, one = 1;
+	int fd;
 	int err = http_resolve(address, &ai, msg);
 
 	if (err)
 		return err;
 	fd = socket(ai->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-	if (fd < 0 ||
-	    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)) < 0 ||
-	    (bind(fd, ai->ai_addr, ai->ai_addrlen) < 0 &&
-		!(allow_in_use && errno == EADDRINUSE)))
+	if (fd < 0 || !try_bind(fd, ai, allow_in_use))
 		err = tally_fail_errno(msg, "listen on", address);
 	if (fd >= 0)
 		(void)close(fd);

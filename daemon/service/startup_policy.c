@@ -17,9 +17,10 @@ static enum startup_plan plan_with_log(const struct startup_facts *f)
 static enum startup_plan plan_without_log(const struct startup_facts *f)
 {
 	bool knows_cluster = f->has_saved_peers || f->has_join_option;
+	bool was_member = f->has_joined || f->has_saved_peers;
+	bool can_rejoin = !f->has_state && f->has_peer_port && knows_cluster;
 
-	if ((f->has_joined || f->has_saved_peers) &&
-	    (f->has_state || !f->has_peer_port || !knows_cluster))
+	if (was_member && !can_rejoin)
 		return STARTUP_REFUSE_LOST_LOG;
 	/* A restore is a deliberate request for a new cluster. */
 	if (f->has_state)

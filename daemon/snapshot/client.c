@@ -488,20 +488,28 @@ static bool part_id_read(
 	       0;
 }
 
+/* Report whether the partial file is of the same snapshot, from the same node.
+ */
+static bool part_matches_offer(const struct client_prepare *p)
+{
+	struct msg_snapshot old;
+	uint64_t source;
+
+	if (!part_id_read(p->job.arg, &source, &old) || source != p->source)
+		return false;
+	return old.id == p->offer.id && old.size == p->offer.size &&
+	       memcmp(old.hash, p->offer.hash, sizeof(old.hash)) == 0;
+}
+
 /* Find the resume offset. A partial file of another snapshot is truncated. */
 static int prepare_have(struct client_prepare *p)
 {
 	struct snapshot *c = p->job.arg;
-	struct msg_snapshot old;
-	uint64_t source;
 	struct tally_buf id;
 	struct stat st;
 	int err = 0;
 
-	if (part_id_read(c, &source, &old) && source == p->source &&
-	    old.id == p->offer.id && old.size == p->offer.size &&
-	    memcmp(old.hash, p->offer.hash, sizeof(old.hash)) == 0 &&
-	    fstat(p->part->fd, &st) == 0 &&
+	if (part_matches_offer(p) && fstat(p->part->fd, &st) == 0 &&
 	    (uint64_t)st.st_size <= p->offer.size) {
 		p->have = (uint64_t)st.st_size;
 		return 0;

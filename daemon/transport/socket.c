@@ -33,6 +33,13 @@ static const struct addrinfo sock_hints = {
     .ai_flags = AI_NUMERICSERV,
 };
 
+static bool sock_is_port(const char *text)
+{
+	const size_t len = strlen(text);
+
+	return len >= 1 && len <= 5 && strspn(text, "0123456789") == len;
+}
+
 /* Split "HOST:PORT", "[ADDR]:PORT" or ":PORT". */
 static int sock_split(
     const char *address, char host[TRANSPORT_ADDRESS_MAX], char port[8])
@@ -40,9 +47,7 @@ static int sock_split(
 	const char *colon = strrchr(address, ':');
 	size_t len = colon ? (size_t)(colon - address) : 0;
 
-	if (!colon || len >= TRANSPORT_ADDRESS_MAX || strlen(colon + 1) >= 6 ||
-	    colon[1] == '\0' ||
-	    strspn(colon + 1, "0123456789") != strlen(colon + 1))
+	if (!colon || len >= TRANSPORT_ADDRESS_MAX || !sock_is_port(colon + 1))
 		return TALLY_EINVAL;
 	if (address[0] == '[') {
 		if (len < 3 || address[len - 1] != ']')

@@ -75,6 +75,14 @@ struct listing {
 	bool has_more;
 };
 
+static bool wants_value(const struct listing *l, const struct tally_attr *attr)
+{
+	if (!l->values_max || attr->size > l->values_max)
+		return false;
+	return attr->kind != TALLY_KIND_DIR &&
+	       l->request->space == TALLY_SPACE_KEYS;
+}
+
 /* Get a child's value, or TALLY_ENODATA if the listing is not to include it. */
 static int child_value(const struct listing *l, struct tally_bytes name,
     const struct tally_attr *attr, struct entry *out)
@@ -85,9 +93,7 @@ static int child_value(const struct listing *l, struct tally_bytes name,
 	const struct tally_bytes path = {
 	    buf, dir.len + (dir.len > 0) + name.len};
 
-	if (!l->values_max || attr->size > l->values_max ||
-	    attr->kind == TALLY_KIND_DIR || r->space != TALLY_SPACE_KEYS ||
-	    path.len > sizeof(buf))
+	if (!wants_value(l, attr) || path.len > sizeof(buf))
 		return TALLY_ENODATA;
 	memcpy(buf, dir.p, dir.len);
 	buf[dir.len] = '/';
@@ -96,6 +102,16 @@ static int child_value(const struct listing *l, struct tally_bytes name,
 	    request_access(r, path, QUERY_READ))
 		return TALLY_ENODATA;
 	return query_entry(r->view.txn, &r->view.scope, path, out);
+}
+
+static bool is_page_full(const struct listing *l)
+{
+	if (!l->left)
+		return true;
+	if (l->values_max && l->request->out.len >= LIST_VALUE_BYTES)
+		return true;
+	/* An empty page would not advance the client. */
+	return l->has_entries && past_read_ends_page(l->request);
 }
 
 static int on_child(
@@ -114,9 +130,7 @@ static int on_child(
 	if (!tally_bytes_starts(name, l->name_prefix))
 		return tally_bytes_cmp(name, l->name_prefix) < 0 ? 0
 								 : TALLY_EINTR;
-	l->has_more = !l->left ||
-		      (l->values_max && out->len >= LIST_VALUE_BYTES) ||
-		      (l->has_entries && past_read_ends_page(l->request));
+	l->has_more = is_page_full(l);
 	if (l->has_more)
 		return TALLY_EINTR;
 	l->left--;

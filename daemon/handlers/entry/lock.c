@@ -330,6 +330,18 @@ static int find_locked_file(struct request *r, uint64_t ino,
 	return 0;
 }
 
+/* path and space are the results of find_locked_file. */
+static bool is_in_listing(
+    const struct request *r, struct tally_bytes path, const char *space)
+{
+	if (!tally_bytes_starts(path, r->args.path) ||
+	    !tally_bytes_starts(path, r->client.caller.prefix))
+		return false;
+	if (!r->args.common.has_space)
+		return true;
+	return space && r->view.scope.space == r->space;
+}
+
 /* A client sees the locks of the files whose names it could list. */
 static int on_listed_lock(
     enum lock_kind kind, uint64_t ino, const struct lock_entry *e, void *arg)
@@ -344,11 +356,10 @@ static int on_listed_lock(
 	if (!err && space)
 		err = query_access_listed(r->view.txn, &r->view.scope,
 		    &r->client.caller, path, r->args.path.len);
-	if (err || !tally_bytes_starts(path, r->args.path) ||
-	    !tally_bytes_starts(path, r->client.caller.prefix) ||
-	    (r->args.common.has_space &&
-		(!space || r->view.scope.space != r->space)))
+	if (err)
 		return err == TALLY_EACCES ? 0 : err;
+	if (!is_in_listing(r, path, space))
+		return 0;
 	if (l->skip) {
 		l->skip--;
 		return 0;
@@ -563,21 +574,32 @@ const struct service lock_wait_service = {
 	[SERVICE_DETACHED] = on_detached},
 };
 
+/* API keys and ordinary users may wait only for their own sessions. */
+static bool may_await_session(struct request *r, uint64_t id)
+{
+	const bool is_restricted =
+	    r->client.has_key ||
+	    (request_checks_modes(r) && !r->client.is_trusted);
+	struct lock_session session;
+
+	if (!is_restricted)
+		return true;
+	if (query_session(r->view.txn, id, &session))
+		return false;
+	return session.tenant == r->view.scope.tenant &&
+	       session.uid == session_uid(r);
+}
+
 int handle_lock_wait(struct request *r, const struct lock_wait_args *a)
 {
 	struct lock_waiters *s = host_state(r->host, &lock_wait_service);
-	struct lock_session session;
 	struct lock_waiter *w;
 	/* An older snapshot could miss a grant that was already announced. */
 	int err = request_open_view(r, apply_visible(r->host->parts.apply));
 
 	if (err)
 		return err;
-	if ((r->client.has_key ||
-		(request_checks_modes(r) && !r->client.is_trusted)) &&
-	    (query_session(r->view.txn, a->session, &session) ||
-		session.tenant != r->view.scope.tenant ||
-		session.uid != session_uid(r)))
+	if (!may_await_session(r, a->session))
 		return fail_session(r);
 	if (!a->timeout_ms || has_news(r->view.txn, a) || request_is_head(r))
 		return reply_waits(r, r->view.txn, a->session);

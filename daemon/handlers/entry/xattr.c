@@ -55,6 +55,14 @@ static void put_hash(struct tally_buf *out, struct tally_bytes value)
 	    out, sodium_bin2hex(hex, sizeof(hex), hash, sizeof(hash)));
 }
 
+static bool has_computed(const struct tally_attr *attr, int which)
+{
+	/* A directory has no content. */
+	if (which == XATTR_HASH && attr->kind == TALLY_KIND_DIR)
+		return false;
+	return which < XATTR_EXPIRES_AT || attr->expires_at_ms;
+}
+
 static int put_computed(struct request *r, int which,
     const struct tally_attr *attr, const struct entry *e)
 {
@@ -63,9 +71,7 @@ static int put_computed(struct request *r, int which,
 	char time[32];
 	int err = 0;
 
-	if (which < 0 ||
-	    (which == XATTR_HASH && attr->kind == TALLY_KIND_DIR) ||
-	    (which >= XATTR_EXPIRES_AT && !expires_ms))
+	if (which < 0 || !has_computed(attr, which))
 		return TALLY_ENODATA;
 	switch ((enum computed)which) {
 	case XATTR_REVISION:

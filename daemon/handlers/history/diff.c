@@ -332,6 +332,16 @@ static struct diff *diff_new(struct request *r, uint64_t limit)
 	return d;
 }
 
+/* Report whether the comparison can continue in d->space, which a cursor gives
+ * as name. */
+static bool is_cursor_space(const struct diff *d, struct tally_bytes name)
+{
+	if (d->space > d->last_space)
+		return false;
+	return d->space != TALLY_SPACE_KEYS ||
+	       tally_bytes_eq(name, tally_bytes_str(KEYS));
+}
+
 static int set_cursor(struct diff *d, const char *text)
 {
 	const int err = tally_base64_decode(tally_bytes_str(text), &d->cursor);
@@ -340,9 +350,7 @@ static int set_cursor(struct diff *d, const char *text)
 
 	if (tally_bytes_eq(space, tally_bytes_str(BLOBS)))
 		d->space = TALLY_SPACE_BLOBS;
-	if (err || path.len > TALLY_PATH_MAX || d->space > d->last_space ||
-	    (d->space == TALLY_SPACE_KEYS &&
-		!tally_bytes_eq(space, tally_bytes_str(KEYS))))
+	if (err || path.len > TALLY_PATH_MAX || !is_cursor_space(d, space))
 		return request_fail(d->request, TALLY_EINVAL,
 		    "argument \"cursor\" must be that of the previous page");
 	set_after(d, path);

@@ -159,14 +159,27 @@ static struct tally_bytes tail(struct tally_bytes path, size_t len)
 	return tally_bytes(path.p + len, path.len - len);
 }
 
+/* Report whether renaming the directory "from" to "to" explains i's move. */
+static bool has_moved_with(
+    const struct item *i, struct tally_bytes from, struct tally_bytes to)
+{
+	if (!tally_path_under(i->from, from) ||
+	    !tally_path_under(i->pair.path, to))
+		return false;
+	return tally_bytes_eq(
+	    tail(i->from, from.len), tail(i->pair.path, to.len));
+}
+
 /* Add next to the rename of a tree, if it is part of that. A directory without
  * a record is inferred from the entries that moved. */
 static bool item_absorb(struct item *tree, const struct item *next)
 {
 	struct tally_bytes from = tree->from, to = tree->pair.path;
 
-	if (!tree->op || !from.len || !next->is_child ||
-	    tree->change.id.revision != next->change.id.revision ||
+	if (!tree->op || !from.len || !next->is_child)
+		return false;
+	/* A rename has one revision and one namespace. */
+	if (tree->change.id.revision != next->change.id.revision ||
 	    tree->pair.space != next->pair.space)
 		return false;
 	while (tree->is_child && from.len && to.len &&
@@ -174,10 +187,7 @@ static bool item_absorb(struct item *tree, const struct item *next)
 		from.len = tally_path_parent(from);
 		to.len = tally_path_parent(to);
 	}
-	if (!from.len || !to.len || !tally_path_under(next->from, from) ||
-	    !tally_path_under(next->pair.path, to) ||
-	    !tally_bytes_eq(
-		tail(next->from, from.len), tail(next->pair.path, to.len)))
+	if (!from.len || !to.len || !has_moved_with(next, from, to))
 		return false;
 	tree->entries += from.len < tree->from.len ? 2 : 1;
 	tree->from = from;
@@ -242,7 +252,7 @@ static void begin_row(
 static int put_item(struct listing *l, struct item *i, bool with_patch)
 {
 	struct json_writer *out = &l->scan.request->json;
-	int err = 0;
+	int err;
 
 	pair_put_name(&i->pair, out);
 	if (i->from.len)
@@ -252,10 +262,13 @@ static int put_item(struct listing *l, struct item *i, bool with_patch)
 	if (l->args->hide_private)
 		l->compare.now = (struct side){
 		    .txn = l->txn, .scope.tenant = l->search.tenant};
+	if (!with_patch)
+		return 0;
 	/* A rename changes contents only where it replaces an entry. */
-	if (with_patch && (!i->from.len || i->pair.has_old) &&
-	    !(err = pair_get_contents(&l->compare, &i->pair)) &&
-	    pair_differs(&i->pair))
+	if (i->from.len && !i->pair.has_old)
+		return 0;
+	err = pair_get_contents(&l->compare, &i->pair);
+	if (!err && pair_differs(&i->pair))
 		pair_put_patch(&l->compare, &i->pair, out);
 	return err;
 }
@@ -279,9 +292,11 @@ static bool is_selected(const struct listing *l, const struct history_change *c)
 	const struct history_args *a = l->args;
 	const struct request *r = l->scan.request;
 
-	return (!r->args.common.has_space || c->space == r->space) &&
-	       (!a->has_blob || a->blob == (c->space == TALLY_SPACE_BLOBS)) &&
-	       history_author_matches(c, tally_buf_bytes(&l->author));
+	if (r->args.common.has_space && c->space != r->space)
+		return false;
+	if (a->has_blob && a->blob != (c->space == TALLY_SPACE_BLOBS))
+		return false;
+	return history_author_matches(c, tally_buf_bytes(&l->author));
 }
 
 /* --- Edits */
@@ -444,6 +459,45 @@ static void close_edits(struct listing *l, uint64_t revision)
 			l->open[i] = l->open[--l->open_count];
 }
 
+/* Read the next edit, or return TALLY_ENOTFOUND after the last that is wanted.
+ */
+static int next_edit(struct listing *l, struct edit_reader *reader)
+{
+	int err = scan_check(&l->scan);
+
+	if (!err)
+		err = edit_reader_next(reader);
+	if (err)
+		return err;
+	if (l->args->has_max_start && reader->edit.start > l->args->max_start)
+		return TALLY_ENOTFOUND;
+	return 0;
+}
+
+/* Fill the page. Returns TALLY_ENOTFOUND if the edits end first. */
+static int put_edits(struct listing *l, struct edit_reader *reader)
+{
+	const struct history_edit *e = &reader->edit;
+	int err = 0;
+
+	for (bool is_first = !l->inherited; !err; is_first = false) {
+		err = next_edit(l, reader);
+		if (err)
+			break;
+		close_edits(l, e->start);
+		l->search.from = (struct history_id){e->start, 0};
+		l->scan.has_more = !is_first && scan_is_full(&l->scan);
+		if (l->scan.has_more)
+			break;
+		if (e->first && e->start >= l->args->min_start)
+			err = put_edit(l, e);
+		if (e->last > e->start && l->open_count < OPEN_EDITS_MAX)
+			l->open[l->open_count++] =
+			    (struct open_edit){e->start, e->last};
+	}
+	return err;
+}
+
 /* Advance l->search.from to the end of the page. */
 static int list_edits(struct listing *l)
 {
@@ -454,36 +508,20 @@ static int list_edits(struct listing *l)
 	    tally_buf_bytes(&l->author)};
 	uint64_t after = l->search.from.revision - 1, earlier = a->min_start;
 	struct edit_reader reader;
-	const struct history_edit *e = &reader.edit;
 	int err = 0;
 
 	if (a->has_blob)
 		scope.space = a->blob ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS;
-	if (!a->cursor && earlier > after + 1)
+	if (!a->cursor && earlier > after + 1) {
 		err = edit_rewind(l->txn, &scope, &earlier);
-	edit_reader_init(&reader, l->txn, &scope,
-	    a->cursor || a->min_start <= after + 1 ? after
-						   : MAX(after, earlier),
-	    l->search.until);
+		after = MAX(after, earlier);
+	}
+	edit_reader_init(&reader, l->txn, &scope, after, l->search.until);
 	for (size_t i = 0; !err && i < l->open_count; i++)
 		err = edit_reader_omit(
 		    &reader, l->open[i].start, &l->open[i].last);
-	for (bool is_first = !l->inherited;
-	     !err && !(err = scan_check(&l->scan)) &&
-	     !(err = edit_reader_next(&reader)) &&
-	     (!a->has_max_start || e->start <= a->max_start);
-	     is_first = false) {
-		close_edits(l, e->start);
-		l->search.from = (struct history_id){e->start, 0};
-		l->scan.has_more = !is_first && scan_is_full(&l->scan);
-		if (l->scan.has_more)
-			break;
-		if (e->first && e->start >= a->min_start)
-			err = put_edit(l, e);
-		if (e->last > e->start && l->open_count < OPEN_EDITS_MAX)
-			l->open[l->open_count++] =
-			    (struct open_edit){e->start, e->last};
-	}
+	if (!err)
+		err = put_edits(l, &reader);
 	edit_reader_fini(&reader);
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
@@ -550,10 +588,13 @@ static void put_inherited(struct listing *l, const struct journal_revision *r,
 	struct pair p = {.space = c.space, .path = c.path, .has_new = true};
 	const char *op = r->command == CMD_APPEND ? "append" : "put";
 
-	if ((c.space != TALLY_SPACE_KEYS && c.space != TALLY_SPACE_BLOBS) ||
-	    get_be32(e->key.p + 1) != l->search.tenant ||
-	    !tally_path_within(c.path, l->compare.top) || !is_selected(l, &c) ||
-	    history_gaps_until(l->gaps, c.path) > r->revision)
+	if (c.space != TALLY_SPACE_KEYS && c.space != TALLY_SPACE_BLOBS)
+		return;
+	if (get_be32(e->key.p + 1) != l->search.tenant ||
+	    !tally_path_within(c.path, l->compare.top) || !is_selected(l, &c))
+		return;
+	/* The archive must not show what the history withholds. */
+	if (history_gaps_until(l->gaps, c.path) > r->revision)
 		return;
 	if (entry_decode(e->kind == JOURNAL_PUT ? e->data : e->head, &p.new))
 		p.new.kind = TALLY_KIND_FILE;
@@ -593,14 +634,23 @@ static int on_inherited(const struct journal_revision *r, void *arg)
 	return err;
 }
 
+/* Report whether the listing begins with changes from the archive of the
+ * cluster that this one was restored from. If so, *out is set. */
 static bool inherits(const struct listing *l, const struct history_window *w,
     struct store_ancestry *out)
 {
-	return l->is_admin && !l->args->patch && history_is_on(&w->state) &&
-	       w->first == w->state.begin_revision &&
-	       location_path(l->scan.request->host, LOCATION_ARCHIVE) &&
-	       store_get_ancestry(l->txn, out) == 0 && out->count &&
-	       l->since < store_ancestor_last(out, 0) &&
+	/* Those changes are listed without checks of access, and without
+	 * contents. */
+	if (!l->is_admin || l->args->patch)
+		return false;
+	/* Once the history has been trimmed, they no longer adjoin it. */
+	if (!history_is_on(&w->state) || w->first != w->state.begin_revision)
+		return false;
+	if (!location_path(l->scan.request->host, LOCATION_ARCHIVE))
+		return false;
+	if (store_get_ancestry(l->txn, out) != 0 || !out->count)
+		return false;
+	return l->since < store_ancestor_last(out, 0) &&
 	       w->first > store_ancestor_last(out, 0);
 }
 

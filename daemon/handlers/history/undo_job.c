@@ -912,6 +912,44 @@ static int run_tree(struct undo *u)
 
 /* --- the job */
 
+/* Take the steps for as long as the point is not found to be outside the
+ * history. */
+static int run_steps(struct run *r)
+{
+	struct undo *u = r->undo;
+	int err = u->is_outside ? 0 : prepare(r);
+
+	if (err)
+		return err;
+	if (!u->is_outside) {
+		if (!u->is_dry_run)
+			err = execute(r);
+		else if (!r->refusal)
+			err = ensure_chunks(r);
+	}
+	if (!err)
+		err = check_expired(r);
+	if (err || u->is_outside)
+		return err;
+	if (u->cmd.type == CMD_RESTORE)
+		repair(r);
+	report(r, u->out);
+	return 0;
+}
+
+/* Complete the message, and say that nothing has changed if that is certain. */
+static void explain_failure(struct undo *u, int err)
+{
+	struct tally_errmsg *msg = &u->job.msg;
+
+	if (!*msg->text)
+		(void)tally_fail(msg, err, "%s", tally_err_text(err));
+	if (err == TALLY_EUNKNOWN || u->is_outside || u->is_dry_run)
+		return;
+	tally_fail_prefix(msg, "nothing was %s",
+	    u->cmd.type == CMD_REVERT ? "reverted" : "restored");
+}
+
 static int run_undo(struct undo *u)
 {
 	struct job *j = &u->job;
@@ -930,7 +968,9 @@ static int run_undo(struct undo *u)
 	tally_buf_printf(&r.points, "%s\n%s\n%s\n%d", first ? first : "",
 	    u->until ? u->until : "", u->revisions ? u->revisions : "",
 	    u->selects_edits);
-	if (!err && !(err = r.points.err))
+	if (!err)
+		err = r.points.err;
+	if (!err)
 		err = user_name_widen(u->cmd.undo.author, &r.author, r.msg);
 	u->cmd.undo.points = tally_buf_bytes(&r.points);
 	r.given_author = u->cmd.undo.author;
@@ -938,23 +978,10 @@ static int run_undo(struct undo *u)
 	undo_preview_init(&r.preview, &u->cmd, u->is_dry_run);
 	tally_buf_init(&r.blobs, SIZE_MAX);
 	tally_buf_init(&r.rebuilt, SIZE_MAX);
-	if (!err && !u->is_outside)
-		err = prepare(&r);
-	if (!err && !u->is_outside && !u->is_dry_run)
-		err = execute(&r);
-	else if (!err && !u->is_outside && !r.refusal)
-		err = ensure_chunks(&r);
 	if (!err)
-		err = check_expired(&r);
-	if (!err && !u->is_outside && u->cmd.type == CMD_RESTORE)
-		repair(&r);
-	if (!err && !u->is_outside)
-		report(&r, u->out);
-	if (err && !*j->msg.text)
-		(void)tally_fail(&j->msg, err, "%s", tally_err_text(err));
-	if (err && err != TALLY_EUNKNOWN && !u->is_outside && !u->is_dry_run)
-		tally_fail_prefix(&j->msg, "nothing was %s",
-		    u->cmd.type == CMD_REVERT ? "reverted" : "restored");
+		err = run_steps(&r);
+	if (err)
+		explain_failure(u, err);
 	u->cmd.undo.points.len = u->cmd.undo.author.len = 0;
 	u->cmd.undo.ranges.len = 0;
 	tally_buf_fini(&r.points);

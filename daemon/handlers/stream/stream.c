@@ -229,6 +229,16 @@ static void put_progress(struct stream *s)
 	arm(s, s->sent_ms, s->sent_ms); /* the interval may have shrunk */
 }
 
+static bool needs_progress(const struct stream *s)
+{
+	if (s->is_progress_due)
+		return true;
+	/* A client that wants progress lines gets one after each batch. */
+	if (s->request->out.len && s->progress_ms)
+		return true;
+	return s->awaited && s->feed.sent >= s->awaited;
+}
+
 /* Send what is new, and a progress line if one is due. s may be freed. */
 static void run(struct stream *s)
 {
@@ -237,8 +247,7 @@ static void run(struct stream *s)
 	if (http_stream_queued(r->http) > QUEUED_MAX ||
 	    (feed_skip(&s->feed) && !refill(s)))
 		return;
-	if (s->is_progress_due || (r->out.len && s->progress_ms) ||
-	    (s->awaited && s->feed.sent >= s->awaited))
+	if (needs_progress(s))
 		put_progress(s);
 	flush(s);
 }

@@ -94,13 +94,15 @@ static void dump_fini(struct transfer *t)
 }
 
 /* Report whether a prefix with a final slash includes e, the entry that it
- * names. A mirror can have a single file, if its API key covers that. */
+ * names. */
 static bool includes_top(const struct dump *d, const struct entry *e)
 {
-	return e->kind == TALLY_KIND_DIR || d->is_base ||
-	       (d->is_fetch && e->kind == TALLY_KIND_FILE &&
-		   tally_bytes_starts(
-		       d->path, d->transfer.request->client.caller.prefix));
+	if (e->kind == TALLY_KIND_DIR || d->is_base)
+		return true;
+	/* A mirror can have a single file, if its API key covers that. */
+	return d->is_fetch && e->kind == TALLY_KIND_FILE &&
+	       tally_bytes_starts(
+		   d->path, d->transfer.request->client.caller.prefix);
 }
 
 /* Get the entry that a prefix with a final slash names. */
@@ -474,16 +476,9 @@ static void end_stalled_fetches(struct dumps *s)
 	}
 }
 
-/* missing is NULL for an ordinary dump. */
-static int dump_begin(struct request *r, const struct dump_args *a,
-    const struct dump_missing_args *missing)
+static int check_arguments(struct request *r, const struct dump_args *a)
 {
-	struct dumps *s = host_state(r->host, &dump_service);
 	const bool has_space = r->args.common.has_space;
-	struct dump *d = arena_alloc(&r->arena, sizeof(*d));
-	struct transfer *t = &d->transfer;
-	uint64_t revision = 0;
-	int err;
 
 	if (r->space == TALLY_SPACE_EVENTS || (a->has_only && has_space))
 		return request_fail(r, TALLY_EINVAL,
@@ -496,6 +491,22 @@ static int dump_begin(struct request *r, const struct dump_args *a,
 		    "\"point\"");
 	if (a->no_values && !a->base)
 		return request_reject(r, "no_values", "\"base\"");
+	return 0;
+}
+
+/* missing is NULL for an ordinary dump. */
+static int dump_begin(struct request *r, const struct dump_args *a,
+    const struct dump_missing_args *missing)
+{
+	struct dumps *s = host_state(r->host, &dump_service);
+	const bool has_space = r->args.common.has_space;
+	struct dump *d = arena_alloc(&r->arena, sizeof(*d));
+	struct transfer *t = &d->transfer;
+	uint64_t revision = 0;
+	int err = check_arguments(r, a);
+
+	if (err)
+		return err;
 	d->is_base = a->base;
 	d->omits_values = a->no_values;
 	if (a->has_only && a->only)

@@ -329,6 +329,23 @@ int handle_load(struct request *r, const struct load_args *a)
 
 /* --- apply */
 
+static bool can_apply(const struct dump_record *record)
+{
+	const unsigned owner = record->has & DUMP_HAS_OWNER;
+
+	if (record->kind > TALLY_KIND_SYMLINK)
+		return false;
+	/* An apply sets only contents, modes and owners. */
+	if (record->xattrs.len || record->ttl_ms ||
+	    record->has & (DUMP_HAS_MTIME | DUMP_HAS_ATIME))
+		return false;
+	/* An owner is both a user and a group. */
+	if (owner && owner != DUMP_HAS_OWNER)
+		return false;
+	return record->kind != TALLY_KIND_FILE ||
+	       !(record->mode & (S_ISUID | S_ISGID));
+}
+
 static int check_item(
     struct request *r, const struct load *l, const struct dump_record *record)
 {
@@ -342,11 +359,7 @@ static int check_item(
 	if (!l->cmd.undo.tree.digest.len)
 		return request_fail(
 		    r, TALLY_EINVAL, "this step takes only removals");
-	if (record->kind > TALLY_KIND_SYMLINK || record->xattrs.len ||
-	    record->ttl_ms || record->has & (DUMP_HAS_MTIME | DUMP_HAS_ATIME) ||
-	    (owner && owner != DUMP_HAS_OWNER) ||
-	    (record->kind == TALLY_KIND_FILE &&
-		record->mode & (S_ISUID | S_ISGID)))
+	if (!can_apply(record))
 		return request_fail(r, TALLY_EINVAL,
 		    "an entry must be a file, directory or symbolic link, with "
 		    "at most a mode, and both uid and gid; a file cannot have "
@@ -464,13 +477,25 @@ static uint64_t tree_id(const struct request *r, const char *name)
 	return get_le64(bytes) | 1;
 }
 
+/* Set l->digest. Returns false if the argument is missing or malformed. */
+static bool parse_expect(struct load *l, const struct apply_args *a)
+{
+	size_t len = 0;
+
+	if (!a->has_expect)
+		return false;
+	if (sodium_hex2bin(l->digest, sizeof(l->digest), a->expect,
+		strlen(a->expect), NULL, &len, NULL))
+		return false;
+	return len == sizeof(l->digest);
+}
+
 int handle_apply(struct request *r, const struct apply_args *a)
 {
 	static const enum cmd_type steps[] = {
 	    CMD_TREE_COMMIT, CMD_TREE_STAGE, CMD_TREE_DISCARD, CMD_TREE_COMMIT};
 	const bool is_unconditional = a->step == 3; /* remove */
 	struct load *l = arena_alloc(&r->arena, sizeof(*l));
-	size_t len = 0;
 
 	l->add = add_item;
 	l->is_preview = a->dry_run;
@@ -501,10 +526,7 @@ int handle_apply(struct request *r, const struct apply_args *a)
 		return request_fail(r, TALLY_EINVAL,
 		    "this step takes no \"expect\", \"stage\" or \"parts\"");
 	if (l->cmd.type == CMD_TREE_COMMIT && !is_unconditional &&
-	    (!a->has_expect ||
-		sodium_hex2bin(l->digest, sizeof(l->digest), a->expect,
-		    strlen(a->expect), NULL, &len, NULL) ||
-		len != sizeof(l->digest)))
+	    !parse_expect(l, a))
 		return request_fail(r, TALLY_EINVAL,
 		    "argument \"expect\" must be the digest from the end of a "
 		    "base");
