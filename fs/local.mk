@@ -15,6 +15,8 @@ libfs_a_SOURCES = \
 	fs/blob/reader.h \
 	fs/blob/chunk_keepalive.c \
 	fs/blob/chunk_keepalive.h \
+	fs/blob/chunk_list.c \
+	fs/blob/chunk_list.h \
 	fs/blob/transfer.c \
 	fs/blob/transfer.h \
 	fs/core/attr_cache.c \

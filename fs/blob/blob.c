@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "fs/blob/chunk_list.h"
 #include "fs/blob/edits.h"
 #include "fs/blob/incomplete.h"
 #include "fs/blob/pages.h"
@@ -96,23 +97,6 @@ static void blob_free(struct inode *n)
 	free(b);
 }
 
-/* buf must be NULL or have been validated by check_list(). */
-static struct blob_list list_of_buf(const struct shared_buf *buf)
-{
-	struct blob_list list = {0};
-	int err =
-	    buf ? blob_list_decode(tally_bytes(buf->p, buf->len), &list) : 0;
-
-	tally_assert(!err);
-	return list;
-}
-
-static bool is_same_list(const struct shared_buf *a, const struct shared_buf *b)
-{
-	return a && tally_bytes_eq(
-			tally_bytes(a->p, a->len), tally_bytes(b->p, b->len));
-}
-
 static unsigned count_writers(struct inode *n)
 {
 	unsigned count = 0;
@@ -128,16 +112,6 @@ static unsigned count_writers(struct inode *n)
 
 /* --- versions, with the I/O lock held */
 
-static int check_list(struct caller *c, const struct shared_buf *buf)
-{
-	struct blob_list list;
-
-	return blob_list_decode(tally_bytes(buf->p, buf->len), &list)
-		   ? tally_fail(&c->msg, TALLY_EIO,
-			 "the chunk list of this blob is malformed")
-		   : 0;
-}
-
 static int fetch_list(struct fs *fs, struct caller *c, struct inode *n,
     enum verify verify, struct shared_buf **out)
 {
@@ -150,7 +124,7 @@ static int fetch_list(struct fs *fs, struct caller *c, struct inode *n,
 
 	if (err)
 		return err;
-	err = check_list(c, *out);
+	err = chunk_list_check(c, *out);
 	if (err) {
 		shared_buf_unref(*out);
 		*out = NULL;
@@ -214,7 +188,7 @@ static void drop_pending(struct blob *b)
 
 static struct pending *pending_of_base(struct fs *fs, const struct blob *b)
 {
-	struct blob_list list = list_of_buf(b->base);
+	struct blob_list list = chunk_list_of(b->base);
 
 	return pending_new(fs->remote, &list);
 }
@@ -224,7 +198,7 @@ static struct pending *pending_of_base(struct fs *fs, const struct blob *b)
 static void install(struct fs *fs, struct inode *n, struct shared_buf *new)
 {
 	struct blob *b = blob_of(n);
-	const bool differs = !is_same_list(b->base, new);
+	const bool differs = !chunk_list_eq(b->base, new);
 	const bool looks_same = b->base &&
 				b->base->attr.size == new->attr.size &&
 				b->base->attr.mtime_ns == new->attr.mtime_ns;
@@ -325,8 +299,8 @@ static int rebase(struct fs *fs, struct caller *c, struct inode *n)
 
 	if (err)
 		return err;
-	if (!is_same_list(b->base, new)) {
-		struct blob_list list = list_of_buf(new);
+	if (!chunk_list_eq(b->base, new)) {
+		struct blob_list list = chunk_list_of(new);
 		struct pending *d = pending_new(fs->remote, &list);
 
 		err = edits_rebase(&b->edits, c, b->pending, d);
@@ -506,7 +480,7 @@ static void blob_keep_content(struct inode *n, const struct tally_attr *attr)
 	if (attr->ino != base->attr.ino ||
 	    attr->version != base->attr.version + 1)
 		return;
-	list = list_of_buf(base);
+	list = chunk_list_of(base);
 	/* Without memory, the old base remains and is found to be outdated. */
 	(void)set_base_to_list(n, &list, attr);
 }
@@ -628,7 +602,7 @@ static int check_store(struct fs *fs, struct caller *c, struct inode *n)
 	b->created_ms = 0;
 	b->is_unavailable = is_known && space.is_unavailable;
 	b->size_max = is_known && space.left < BLOB_SIZE_MAX
-			  ? list_of_buf(b->base).size + space.left
+			  ? chunk_list_of(b->base).size + space.left
 			  : UINT64_MAX;
 	if (err == TALLY_ESTALE && !n->is_obsolete && n->opens)
 		err = 0;
@@ -869,7 +843,7 @@ static int show_growth(struct fs *fs, struct caller *c, struct inode *n)
 
 	if (err)
 		return err;
-	list = list_of_buf(b->base);
+	list = chunk_list_of(b->base);
 	if (!b->is_dirty && !n->is_superseded)
 		pages_grow(fs, c, n, &b->pages, &list);
 	inode_end_io(n);
@@ -949,7 +923,7 @@ static int read_base(struct caller *c, struct handle *h, uint64_t offset,
 	if (h->uses_pages && !h->snapshot && f->generation == b->generation)
 		b->paged_generation = b->generation;
 	inode_unlock(h->inode);
-	list = list_of_buf(base);
+	list = chunk_list_of(base);
 	err = reader_read(f->reader, c, &list, offset, len, out);
 	shared_buf_unref(base);
 	return err;
@@ -1115,7 +1089,7 @@ static int open_stale(struct fs *fs, struct caller *c, struct handle *h)
 	struct inode *n = h->inode;
 	struct blob *b = blob_of(n);
 	struct shared_buf *kept = entry_fallback(fs, n);
-	int err = kept ? check_list(c, kept) : 0;
+	int err = kept ? chunk_list_check(c, kept) : 0;
 
 	if (!err && n->is_superseded && !handle_is_writable(h))
 		err = open_superseded(h, kept);
