@@ -32,6 +32,7 @@ libfs_a_SOURCES = \
 	fs/core/handle.h \
 	fs/core/inode.c \
 	fs/core/inode.h \
+	fs/core/inode_io.c \
 	fs/core/invalidator.c \
 	fs/core/invalidator.h \
 	fs/core/ops_table.h \

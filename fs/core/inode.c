@@ -18,8 +18,7 @@ enum {
 	SLOTS_MIN = 256,  /* a power of two */
 	FIXED_IDS = 4096, /* private node IDs reserved for tree_id() */
 	EXTRA_NAMES = 1024,
-	OWN_REMOVALS = 4096, /* older ones count as another client's */
-	INTERRUPT_POLL_MS = 50,
+	OWN_REMOVALS = 4096,    /* older ones count as another client's */
 	CONTENDED_NAMES = 1024, /* slots; a collision only costs requests */
 	/* Ample time for the kernel to get from one request of a system call to
 	 * the next. */
@@ -49,30 +48,6 @@ struct inode_table {
 	struct inode *dead; /* to be freed once the lock is released */
 	_Atomic tally_msec contended_ms[CONTENDED_NAMES]; /* until when */
 };
-
-int inode_begin_io(const struct caller *c, struct inode *n)
-{
-	int err = 0;
-
-	inode_lock(n);
-	while (!err && n->io_busy)
-		if (!tally_cond_wait_ms(
-			&n->io_done, &n->lock, INTERRUPT_POLL_MS) &&
-		    caller_is_interrupted(c))
-			err = TALLY_EINTR;
-	if (!err)
-		n->io_busy = true;
-	inode_unlock(n);
-	return err;
-}
-
-void inode_end_io(struct inode *n)
-{
-	inode_lock(n);
-	n->io_busy = false;
-	(void)pthread_cond_signal(&n->io_done);
-	inode_unlock(n);
-}
 
 static bool is_implicit(uint64_t ino)
 {
@@ -1086,7 +1061,7 @@ int inode_lock_names(struct inode_table *t, const struct caller *c,
 	table_lock(t);
 	while (are_names_locked(t, a) || are_names_locked(t, b)) {
 		if (tally_cond_wait_ms(
-			&t->names_unlocked, &t->lock, INTERRUPT_POLL_MS))
+			&t->names_unlocked, &t->lock, INODE_POLL_MS))
 			continue;
 		table_unlock(t);
 		if (caller_is_interrupted(c))

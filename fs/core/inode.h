@@ -188,6 +188,9 @@ static inline void inode_unlock(struct inode *n)
 	(void)pthread_mutex_unlock(&n->lock);
 }
 
+/* How often a wait for the locks below checks for an interruption. */
+enum { INODE_POLL_MS = 50 };
+
 /* Take the I/O lock, which serializes changes to a file and may be held during
  * requests. Returns TALLY_EINTR if c is interrupted while waiting. */
 int inode_begin_io(const struct caller *c, struct inode *n) TALLY_MUST_CHECK;
