@@ -449,6 +449,7 @@ static int attempt(struct restore_job *j, uint64_t revision)
 	    &j->commit.undo.tree.id, sizeof(j->commit.undo.tree.id));
 	j->commit.undo.tree.id |= 1;
 	j->commit.undo.tree.parts = 0;
+	tally_buf_reset(&j->part);
 	if (!err)
 		err = compare(j);
 	if (!err)
