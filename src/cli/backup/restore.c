@@ -436,20 +436,20 @@ static int restore_by_name(struct cli *c, const char *name)
 	return status;
 }
 
-/* Have the daemon find the point. A label such as a build number or a date may
- * have the form of a revision or a time. */
+/* Have the daemon find the point. A label such as a build number may have the
+ * form of a revision. The daemon itself refuses one that is also a time. */
 static int restore_by_point(struct restore *r)
 {
 	struct cli *c = r->cli;
 	const char *point = c->given[CLI_AT];
 	const bool is_operand = point == c->args[0];
 
-	if (is_operand && !r->query.name && daemon_has_backup(c, point)) {
+	if (is_operand && r->query.kind == REPO_REVISION &&
+	    daemon_has_backup(c, point)) {
 		(void)tally_fail(&r->msg, 0,
 		    "a backup has this label; write '" POINT_BACKUP_PREFIX
-		    "%s' for it, or else --%s '%s'",
-		    point, r->query.kind == REPO_REVISION ? "revision" : "time",
-		    point);
+		    "%s' for it, or else --revision %s",
+		    point, point);
 		return cli_misuse(c, point, r->msg.text);
 	}
 	cli_begin(c, "restore");
