@@ -1,17 +1,15 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Run the examples of the README as an ordinary user, in the directory of a node
-# like the one that contrib/quickstart leaves running.
+# Run the examples of the README as an ordinary user, in a tree that has been built.
 set -eu
 # shellcheck source=tests/guides/newcomer
 . "${top_srcdir:?}/tests/guides/newcomer"
 
+cp -R "$top_srcdir/contrib/python" contrib
+chmod -R a+rX contrib
 {
-	cat <<-END
-		trap '"$work/contrib/dev/node" stop "\$HOME"' EXIT
-		"$work/contrib/dev/node" mount "\$HOME"
-		export TALLY_SOCKET=\$HOME/sock
-		cd
+	cat <<-'END'
+		trap 'fusermount3 -quz ~/demo/mnt || true; kill $! || true; wait' EXIT
 	END
 	python3 "$top_srcdir/tests/guides/transcript.py" "$top_srcdir/README"
 } >script

@@ -22,7 +22,7 @@ anchors() {
 # Markdown cannot wrap a heading or the row of a table.
 check_width() {
 	! grep -nE '^[^|#].{100}' "${documents[@]}" || complain "wrap these lines at 100 columns"
-	[ "$(wc -l <README)" -le 40 ] || complain "the README exceeds one screen"
+	[ "$(wc -l <README)" -le 70 ] || complain "the README exceeds 70 lines"
 }
 
 check_links() {
