@@ -448,7 +448,7 @@ START_TEST(a_log_entry_is_as_documented)
 	struct cmd_entry e;
 	struct cmd d;
 
-	encode_first(TYPES - 1); /* without CMD_LOCK_REVOKE */
+	encode_first(45); /* the commands of format 11 */
 	run_golden("log-11.bin", b.p, b.len);
 	tally_buf_reset(&b);
 	encode_samples();
