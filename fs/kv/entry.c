@@ -389,11 +389,14 @@ static int add_to_batch(struct fs *fs, struct caller *c, struct inode *n,
 
 /* After mkstemp(3), programs such as rsync set the mode that the file was
  * created with. */
-static bool repeats_creation(struct inode *n, const struct remote_setattr *s)
+static bool repeats_creation(
+    struct fs *fs, struct inode *n, const struct remote_setattr *s)
 {
 	struct tally_attr attr;
 
-	attr_cache_last(n, &attr);
+	/* Another host may have changed the mode since. */
+	if (!attr_cache_get(fs, n, &attr))
+		return false;
 	if (attr.version != 1 || entry_has_batch(n))
 		return false;
 	return s->set == REMOTE_SET_PERM && s->perm == attr.mode;
@@ -413,7 +416,8 @@ static int change_attr(struct fs *fs, struct caller *c, struct inode *n,
 		return 0;
 	}
 	if (can_batch(fs, c, n, s))
-		return repeats_creation(n, s) ? 0 : add_to_batch(fs, c, n, s);
+		return repeats_creation(fs, n, s) ? 0
+						  : add_to_batch(fs, c, n, s);
 	/* A later commit must not overwrite what is set now. */
 	if ((s->set & SET_TIMES) || n->is_pending || entry_has_batch(n))
 		err = writeback_commit(fs, c, n);

@@ -187,3 +187,15 @@ def test_a_cached_mode_gives_no_access_to_newer_data(module_sandbox, here, there
     put(far, b"secret", APPEND)
     with acting_as(1234, []):
         assert outcome(get, near) in (b"public", "EACCES")
+
+
+@pytest.mark.parametrize("space", ["keys", "blobs"])
+def test_a_creator_can_restore_a_mode_that_another_host_has_changed(here, there, space):
+    name = f"{space}/restored-mode"
+    with opened(f"{here}/{name}", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600) as fd:
+        there.catch_up()
+        os.chmod(f"{there}/{name}", 0o666)
+        here.catch_up()
+        os.fchmod(fd, 0o600)
+    there.catch_up()
+    assert os.stat(f"{there}/{name}").st_mode & 0o777 == 0o600
