@@ -61,6 +61,9 @@ static int repeat(
 		cli_fini(&one);
 		if (result)
 			status = result;
+		/* A preview ends in this way, and must show every operand. */
+		if (result == CLI_USAGE && !only_parses)
+			continue;
 		if (result && result != CLI_REFUSED)
 			break;
 	}

@@ -40,3 +40,24 @@ def test_both_readings_are_printed_and_work(node):
     node.tally("revert", "1/", "--yes")
     assert node.tally("get", "1").out == "bad"
     assert "deploy/version" in node.tally("revert", "1", "/", "--force", "--exact", "--dry-run").out
+
+
+@pytest.mark.parametrize("tenant", ["default", "x"])
+def test_an_offered_restore_keeps_the_tenant_of_the_environment(node, tenant):
+    other = "y"
+    for name in "x", other:
+        node.tally("tenant", "create", name)
+    node.tally("-t", tenant, "set", "k", "old")
+    node.tally("backup", "create", "nightly")
+    for name in tenant, other:
+        node.tally("-t", name, "set", "k", "new")
+    preview = node.tally("restore", "nightly", "--dry-run", env={"TALLY_TENANT": tenant}).out
+    run("sh", "-c", preview.split("to do this: ")[1], env={"TALLY_SOCKET": node.socket})
+    assert [node.tally("-t", name, "get", "k").out for name in (tenant, other)] == ["old", "new"]
+
+
+def test_a_preview_of_rm_shows_every_operand(node):
+    for name in "a/1", "b/2":
+        node.tally("set", name, "x")
+    preview = node.tally("rm", "-r", "a", "b", status=2).out
+    assert "a/1" in preview and "b/2" in preview

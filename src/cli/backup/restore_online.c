@@ -349,6 +349,10 @@ static void pin_restore(struct cli *c, const char *source, enum origin origin,
 				  : tally_strdup("/"));
 		omitted |= CLI_BIT(CLI_PREFIX);
 	}
+	/* TALLY_TENANT may not be set where the command is pasted, and without
+	 * a tenant it would restore all. */
+	if (c->tenant && !c->given[CLI_TENANT])
+		add_word(out, tally_format("--tenant=%s", c->tenant));
 	for (int id = 0; id < CLI_OPTS; id++) {
 		if (!c->given[id] || omitted & CLI_BIT(id))
 			continue;
