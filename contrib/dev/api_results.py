@@ -20,7 +20,7 @@ import re
 TYPES = {name: kind for kind, names in {
     "boolean": """confined copying dry_run encrypted granted ignored_owners implicit incremental
         is_leader joining more ok private ready succeeded success truncated""",
-    "bytes": "data key path target value",
+    "bytes": "data key path prefix target value",
     "integer": """added burst bytes changed chunks consecutive_failures copy_percent
         corrupt_chunks create_revision damaged deleted disconnected_sessions done entries
         entries_done entries_total errors events expired failures failures_tolerated first format
@@ -31,7 +31,7 @@ TYPES = {name: kind for kind, names in {
     "string": """action address alias allow client cluster_id code compression counters created
         data_hash emitted_at end entity error expires fence hash holder id key_id key_name kind
         label last_used leader leader_name limiting_factor listener location message mode name
-        node-badge-id node_id operation owner parent prefix reason revoked role
+        node-badge-id node_id operation owner parent reason revoked role
         seen self service session severity source space start state state_hash status step tenant
         time timeline timeline_id timestamp topic type unit uptime wait wait_channel""",
 }.items() for name in names.split()}

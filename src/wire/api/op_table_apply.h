@@ -28,5 +28,5 @@ OP(apply,
         "and expire 15 minutes after the last request. A dry run takes all "
         "records in one request, and needs no chunks.",
     .result = "{added?: integer, changed?: integer, removed?: integer, "
-        "expired?: integer, skipped?: integer, revision?, undo?: string, "
-        "refusal?: string, pause_warning?: string}")
+        "expired?: integer, skipped?: integer, revision?, undo?: bytes, "
+        "refusal?: bytes, pause_warning?: string}")

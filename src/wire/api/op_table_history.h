@@ -86,7 +86,7 @@ OP(diff,
 /* The members that the results of restore and revert share. */
 #define UNDO_RESULT \
     "dry_run, added, changed, removed, expired, skipped: integer, " \
-    "revision?, undo?: string, truncated?, changes?: [{op: string, tenant, " \
+    "revision?, undo?: bytes, truncated?, changes?: [{op: string, tenant, " \
     "space, type, key}], conflicts?: [{op: string, tenant, space, type, " \
     "reason, message, key}], gaps?: [{tenant, key}], refusal?: string, " \
     "pause_warning?: string"
