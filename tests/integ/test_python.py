@@ -75,12 +75,15 @@ def test_any_name_and_value_round_trips(db):
     for space, path, value in itertools.product(
             ["", "/cache/", "/blobs/", "/keys/cache/"], ["a b+c%20&=?#", "é\n", "\udcff", "x*"],
             [b"", b"text\n", bytes(range(256))]):
-        name, changes = space + path, db.watch(space + path)
+        name = space + path
+        # watch() refuses a final asterisk, which is nearly always meant as a pattern.
+        changes = None if name.endswith("*") else db.watch(name)
         db.set(space + "xy", "a neighbor")
         revision = db.set(name, value)
         assert db.get(name) == value
         assert list(db.names(name)) == [name]
-        assert next(changes) == (revision, "set", name, None)
+        if changes is not None:
+            assert next(changes) == (revision, "set", name, None)
         if space != "/blobs/":
             assert list(db.items(name)) == [(name, value)]
             db.cas(name, value, value + b"\0")
@@ -96,6 +99,7 @@ def test_mistakes_are_refused(db):
     for nodes in "", "/a,", "http://user@host", "https://host/path", "http://host:port":
         raises(ValueError, tallyfs.Client, nodes)
     raises(ValueError, db.watch, "./app/")
+    raises(ValueError, db.watch, "app/*")
     raises(ValueError, db.bump, "/blobs/a")
     raises(ValueError, db.set, "a", "1", id="x\r\nRange: 1")
     raises(TypeError, db.set, "a", 1)
@@ -315,7 +319,7 @@ def test_a_lost_lock_is_fenced_and_passed_on(node, db, monkeypatch, cause):
         for client in held, connect(node):
             raises(tallyfs.LockLost, client.set, "a", "")
             raises(tallyfs.LockLost, client.publish, "t", 1)
-            raises(tallyfs.LockLost, client.upload, "b", io.BytesIO(bytes(4 << 20)))
+            raises(tallyfs.LockLost, client.upload, "/blobs/b", io.BytesIO(bytes(4 << 20)))
     assert waiter.result() > held.fence
     assert db.get("a") is None
 

@@ -177,8 +177,8 @@ OP(history_limits,
     .for_tenants = true, \
     .slow = true, .cli = "history " name, .ctl = "ctl/history-" name, \
     .result = "{dry_run, changes: integer, more, revision, current: [{path}], " \
-        "message}; more means that changes is a lower bound, and current " \
-        "has paths that still exist"
+        "message: bytes}; more means that changes is a lower bound, and " \
+        "current has paths that still exist"
 
 OP(history_exclude,
     GAP_PATH_ARG
