@@ -177,14 +177,12 @@ START_TEST(a_key_accepts_plaintext_only_on_request)
 }
 END_TEST
 
-START_TEST(a_new_key_begins_a_timeline_and_the_old_one_expires)
+START_TEST(a_new_key_begins_a_timeline_and_the_old_one_remains)
 {
-	struct repo_name old_prefix;
 	struct manifest old;
 
 	fix_use_key(FIX_SECRET, NULL);
 	old = populate();
-	old_prefix = repo_name(&old.timeline, "chunks/");
 	fix_use_key(FIX_OTHER_SECRET, FIX_SECRET);
 	fix_set(one, "d", "1");
 	fix_flush(one);
@@ -204,7 +202,7 @@ START_TEST(a_new_key_begins_a_timeline_and_the_old_one_expires)
 	tfsm_sleep_ms(&one->f, 2000);
 	fix_flush(one);
 	fix_keep(one);
-	ck_assert_uint_eq(fix_count(old_prefix.s, NULL), 0);
+	fix_assert_state(NAMED(old.id), old.state);
 	OK(fix_verify());
 }
 END_TEST
@@ -341,7 +339,7 @@ int main(void)
 	    a_renamed_backup_does_not_become_the_newest,
 	    a_wrong_key_differs_from_corruption,
 	    a_key_accepts_plaintext_only_on_request,
-	    a_new_key_begins_a_timeline_and_the_old_one_expires,
+	    a_new_key_begins_a_timeline_and_the_old_one_remains,
 	    the_data_file_of_a_delta_is_a_complete_repository,
 	    the_golden_repositories_can_be_restored};
 
