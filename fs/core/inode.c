@@ -45,6 +45,7 @@ struct inode_table {
 	pthread_cond_t names_unlocked;
 	uint64_t removals[OWN_REMOVALS]; /* a ring of inode numbers */
 	size_t next_removal;
+	_Atomic uint64_t corrections;
 	struct inode *dead; /* to be freed once the lock is released */
 	_Atomic tally_msec contended_ms[CONTENDED_NAMES]; /* until when */
 };
@@ -785,6 +786,50 @@ static _Atomic tally_msec *contended_ms(struct inode_table *t, const char *name)
 				CONTENDED_NAMES];
 }
 
+static bool is_misnamed(const struct inode *n)
+{
+	for (; n && !n->row; n = n->parent)
+		if (n->is_detached && n->lookup == LOOKUP_CACHED)
+			return true;
+	return false;
+}
+
+static void refuse(struct inode_table *t, struct inode *n)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + NEXT_REQUEST_MS;
+
+	/* The call may have used this name, and will then look it up again. */
+	if (n && n->extra_contended_ms)
+		*n->extra_contended_ms = until_ms;
+	for (; n && !n->row; n = n->parent) {
+		if (!n->is_detached)
+			continue;
+		*contended_ms(t, n->name) = until_ms;
+		if (n->lookup == LOOKUP_CACHED) {
+			n->lookup = LOOKUP_REFUSED;
+			n->correction = ++t->corrections;
+		}
+	}
+}
+
+/* n is about to get w's name. Requests that came by a path which n has lost
+ * must still be refused, although the tree will no longer show why. */
+static void leave_old_path(
+    struct inode_table *t, struct inode *n, const struct inode_where *w)
+{
+	const bool keeps_name = strcmp(n->name, w->name) == 0;
+
+	if (!n->lookups || (keeps_name && n->parent == w->parent))
+		return;
+	/* A move between twins is no rename. */
+	if (!keeps_name || !is_same_directory(n->parent, w->parent))
+		detach(n);
+	if (is_misnamed(n))
+		refuse(t, n);
+	for (const struct inode *p = n->parent; p; p = p->parent)
+		n->correction = MAX(n->correction, p->correction);
+}
+
 /* Record a lookup that has found n, which keeps its name in the tree. */
 static void enter_extra(
     struct inode_table *t, struct inode *n, const struct inode_where *w)
@@ -812,10 +857,12 @@ struct inode *inode_enter(struct inode_table *t, struct inode_where *w)
 		    n->is_detached || n != find_name(t, w->parent, w->name);
 		w->is_extra = w->is_linked && w->is_new && !n->is_detached &&
 			      n->indexed[INODE_BY_NAME];
-		if (w->is_extra)
+		if (w->is_extra) {
 			enter_extra(t, n, w);
-		else
+		} else {
+			leave_old_path(t, n, w);
 			place(t, n, w->parent, w->name, w->revision);
+		}
 	}
 	table_unlock(t);
 	return n;
@@ -950,31 +997,36 @@ bool inode_is_reserved(const struct inode *n)
 
 bool inode_is_misnamed(struct inode_table *t, const struct inode *n)
 {
-	bool is_misnamed = false;
+	bool result;
 
 	table_lock(t);
-	for (; n && !n->row; n = n->parent)
-		is_misnamed |= n->is_detached && n->lookup == LOOKUP_CACHED;
+	result = is_misnamed(n);
 	table_unlock(t);
-	return is_misnamed;
+	return result;
 }
 
 void inode_refuse(struct inode_table *t, struct inode *n)
 {
-	const tally_msec until_ms = tally_clock_mono_ms() + NEXT_REQUEST_MS;
+	table_lock(t);
+	refuse(t, n);
+	table_unlock(t);
+}
+
+uint64_t inode_corrections(const struct inode_table *t)
+{
+	return t->corrections;
+}
+
+bool inode_was_corrected(
+    struct inode_table *t, const struct inode *n, uint64_t since)
+{
+	bool was_corrected = false;
 
 	table_lock(t);
-	/* The call may have used this name, and will then look it up again. */
-	if (n && n->extra_contended_ms)
-		*n->extra_contended_ms = until_ms;
-	for (; n && !n->row; n = n->parent) {
-		if (!n->is_detached)
-			continue;
-		*contended_ms(t, n->name) = until_ms;
-		if (n->lookup == LOOKUP_CACHED)
-			n->lookup = LOOKUP_REFUSED;
-	}
+	for (; n && !n->row; n = n->parent)
+		was_corrected |= n->correction > since;
 	table_unlock(t);
+	return was_corrected;
 }
 
 void inode_each_pending(struct inode_table *t, const struct inode *dir,

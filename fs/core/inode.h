@@ -157,6 +157,7 @@ struct inode {
 	struct inode *parent; /* NULL for the root */
 	char *name;
 	bool is_detached;
+	uint64_t correction;   /* the latest; see inode_corrections() */
 	bool has_locked_names; /* see inode_lock_names() */
 	/* The table's slot for the extra name last looked up, or NULL. */
 	_Atomic tally_msec *extra_contended_ms;
@@ -350,6 +351,13 @@ bool inode_is_misnamed(struct inode_table *t, const struct inode *n);
  * above it have lost become contended for a while, as does its latest extra
  * name. */
 void inode_refuse(struct inode_table *t, struct inode *n);
+/* Return the number of corrections so far. One occurs when an inode ceases to
+ * be misnamed, because a request is refused or a lookup finds its new path. */
+uint64_t inode_corrections(const struct inode_table *t);
+/* Return true if n, which may be NULL, or a directory above it was corrected
+ * after inode_corrections() had returned "since". */
+bool inode_was_corrected(
+    struct inode_table *t, const struct inode *n, uint64_t since);
 bool inode_is_contended(struct inode_table *t, const char *name);
 /* Return true if a system call may still rely on a confirmed lookup of n. */
 bool inode_is_reserved(const struct inode *n);

@@ -129,6 +129,7 @@ static void begin(struct ops_call *o, fuse_req_t req)
 		.interrupted = on_is_interrupted,
 		.signalled = on_is_signalled,
 		.arg = req}};
+	o->corrections = inode_corrections(o->fs->inodes);
 	invalidator_check_history(o->fs);
 }
 

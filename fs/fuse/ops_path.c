@@ -14,9 +14,9 @@
  * of then, however often the file is replaced.
  *
  * A working directory, a bind mount or /proc/PID/fd leads to the same inode
- * again. Each lookup therefore causes at most one refusal, after which the
- * inode is addressed by its number. If it is stale (core/inode.h) and not open,
- * it is first rebound to what has its name now.
+ * again. A refusal therefore extends only to the requests in progress, and
+ * later ones address the inode by its number. If it is stale (core/inode.h) and
+ * not open, it is first rebound to what has its name now.
  *
  * Invariants:
  *
@@ -43,10 +43,20 @@ int ops_refuse(struct ops_call *o)
 	return TALLY_ESTALE;
 }
 
+/* Return true if the call may have reached an inode by a path that it has lost.
+ */
 static bool is_misnamed(const struct ops_call *o)
 {
-	return inode_is_misnamed(o->fs->inodes, o->inodes[0]) ||
-	       inode_is_misnamed(o->fs->inodes, o->inodes[1]);
+	struct inode_table *t = o->fs->inodes;
+
+	for (size_t i = 0; i < 2; i++) {
+		if (inode_is_misnamed(t, o->inodes[i]))
+			return true;
+		/* Another request has noticed it first. */
+		if (inode_was_corrected(t, o->inodes[i], o->corrections))
+			return true;
+	}
+	return false;
 }
 
 /* Return the rights of a caller other than root, as the kernel derives them. */

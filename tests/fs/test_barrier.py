@@ -4,6 +4,7 @@ change feed is late."""
 import fcntl
 import os
 import select
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -199,3 +200,27 @@ def test_a_creator_can_restore_a_mode_that_another_host_has_changed(here, there,
         os.fchmod(fd, 0o600)
     there.catch_up()
     assert os.stat(f"{there}/{name}").st_mode & 0o777 == 0o600
+
+
+# While the mount checks the writer's path, another program may be the first to meet the move.
+@pytest.mark.parametrize("writers", [1, 4])
+@pytest.mark.parametrize("old, new", [("d/f", "d/g"), ("d", "e"), ("d", "attic/d")])
+def test_a_write_to_the_old_path_spares_a_moved_file(here, there, space, old, new, writers):
+    top = f"rotated-{writers}-{new.replace('/', '-')}"
+    near, far = (f"{mount}/{space}/{top}" for mount in (here, there))
+    moved = "d/f".replace(old, new)
+    os.makedirs(f"{far}/d")
+    os.mkdir(f"{far}/attic")
+    put(f"{far}/d/f", b"old")
+    here.catch_up()
+    assert get(f"{near}/d/f") == b"old"
+    os.rename(f"{far}/{old}", f"{far}/{new}")
+    os.makedirs(f"{far}/d", exist_ok=True)
+    with ThreadPoolExecutor(writers) as pool:
+        writes = [pool.submit(put, f"{near}/d/f", b"newer") for _ in range(writers)]
+        wait_for(lambda: outcome(os.path.getsize, f"{near}/d/f") != len(b"old"), "the check")
+        outcome(os.stat, f"{near}/{moved}")
+        for write in writes:
+            write.result()
+    assert here.stored(space, f"{top}/{moved}") == b"old"
+    assert here.stored(space, f"{top}/d/f") == b"newer"
