@@ -364,6 +364,11 @@ static bool leaves_outcome_open(int err)
 	}
 }
 
+static bool is_stored_empty(const struct blob *b)
+{
+	return b->base && !b->base->attr.size;
+}
+
 static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
@@ -377,7 +382,7 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 	int err = 0;
 
 	/* The first content of a small file needs only one round trip. */
-	if (!b->base || b->base->attr.size || !pending_inline(b->pending, &m))
+	if (!is_stored_empty(b) || !pending_inline(b->pending, &m))
 		err = pending_upload(b->pending, c, &m.list);
 	if (!err)
 		err = entry_address(fs, n, NULL, &at);

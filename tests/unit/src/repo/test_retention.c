@@ -262,6 +262,7 @@ static void assert_is_retained(
 
 START_TEST(a_rollback_begins_a_timeline_and_the_old_one_remains)
 {
+	uint64_t freed = 0;
 	struct catalog catalog = {0};
 	struct manifest old;
 
@@ -280,8 +281,8 @@ START_TEST(a_rollback_begins_a_timeline_and_the_old_one_remains)
 
 	/* A second rollback to before the branch does not revive it. */
 	OK(catalog_load(two->repo, &catalog, &fix.msg));
-	OK(repo_purge_timeline(two->repo, &catalog, &old.timeline, false,
-	    &(uint64_t){0}, &fix.msg));
+	OK(repo_purge_timeline(
+	    two->repo, &catalog, &old.timeline, false, &freed, &fix.msg));
 	catalog_fini(&catalog);
 	fix_reconnect(one);
 	FAILS(fix_try_flush(one), TALLY_ESTALE);
