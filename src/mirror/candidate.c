@@ -9,6 +9,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -51,6 +52,20 @@ static int run_on_copy(struct mirror *m, const char *option,
 	return err;
 }
 
+/* Keep later commands from taking a published link for root's own. Only root
+ * can set the mark, and only on a file system with extended attributes. */
+static int mark_link(int dir_fd, const char *name, struct tally_errmsg *msg)
+{
+	char *path = tally_format("/proc/self/fd/%d/%s", dir_fd, name);
+	int err = 0;
+
+	if (lsetxattr(path, TALLY_FILE_STORE_MARK, "", 0, 0) &&
+	    errno != EPERM && errno != ENOTSUP)
+		err = tally_fail_errno(msg, "mark the link", name);
+	free(path);
+	return err;
+}
+
 static int add_link(const struct mirror *m, const struct layout_candidate *c,
     const struct tree_entry *e, struct tally_errmsg *msg)
 {
@@ -65,6 +80,8 @@ static int add_link(const struct mirror *m, const struct layout_candidate *c,
 		return tally_fail_errno(msg, "create", e->path);
 	if (symlinkat(e->target, fd, name))
 		err = tally_fail_errno(msg, "create", e->path);
+	else
+		err = mark_link(fd, name, msg);
 	(void)close(fd);
 	if (err != TALLY_EEXIST)
 		return err;

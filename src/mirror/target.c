@@ -754,8 +754,35 @@ static int make_directory(
 	return err;
 }
 
-static int make_link(
-    const struct tree_entry *e, const struct place *p, struct tally_errmsg *msg)
+/* A link that is saved or restored must not come to look like root's own. */
+static int copy_marks(const struct tally_dir *source,
+    const struct tree_entry *e, int to_fd, struct tally_errmsg *msg)
+{
+	static const char *const marks[] = {
+	    TALLY_FILE_MIRROR_MARK, TALLY_FILE_STORE_MARK};
+	char *from = tally_format("/proc/self/fd/%d/%s", source->fd, e->path);
+	char *to = tally_format("/proc/self/fd/%d", to_fd);
+	char value[CLAIM_HASH_LEN + PATH_MAX];
+	int err = 0;
+
+	for (size_t i = 0; !err && i < sizeof(marks) / sizeof(*marks); i++) {
+		const ssize_t len =
+		    lgetxattr(from, marks[i], value, sizeof(value));
+
+		if (len < 0)
+			continue;
+		/* Without extended attributes, no link there has a mark. */
+		if (setxattr(to, marks[i], value, (size_t)len, 0) &&
+		    errno != ENOTSUP)
+			err = tally_fail_errno(msg, "mark the link", e->path);
+	}
+	free(from);
+	free(to);
+	return err;
+}
+
+static int make_link(const struct tally_dir *source, const struct tree_entry *e,
+    const struct place *p, struct tally_errmsg *msg)
 {
 	struct stat st;
 	int fd, err = 0;
@@ -773,6 +800,8 @@ static int make_link(
 		err = tally_fail_errno(msg, "set the owner of", p->path);
 	else if (p->claim)
 		(void)set_claim(fd, p->claim);
+	else
+		err = copy_marks(source, e, fd, msg);
 	(void)close(fd);
 	return err;
 }
@@ -799,7 +828,7 @@ static int create(const struct tally_dir *source, const struct tree_entry *e,
 		return tally_fail(msg, TALLY_EINVAL,
 		    "%s/%s is a special file; remove it", source->path,
 		    e->path);
-	return make_link(e, p, msg);
+	return make_link(source, e, p, msg);
 }
 
 /* Create e at its own path in another directory, with private parents. */

@@ -286,6 +286,25 @@ def test_a_published_link_is_not_roots_own(store, mount, writer):
         assert f"{tree.name}/a is a symbolic link" in scene.write(status=1).err
 
 
+def test_a_published_link_stays_marked_in_a_mirrors_state_and_rollback(store, mount):
+    scene = Scene(store, "cp")
+    live, state = scene.top / "live", scene.top / "state"
+    mirror = "mirror", "rolled", live, "--once", "--state-dir", state
+    link = Path(f"{mount}/keys/rolled/a")
+    store.tally("set", "rolled/conf", "1")
+    mount.catch_up()
+    link.symlink_to(scene.sentinel / "a")
+    store.tally(*mirror)
+    link.unlink()
+    # As if the state were on another file system.
+    result = run_with_fault(
+        store, "linkat", "EXDEV", *mirror, "--reload", f"test -L {live}/a", status=None)
+    assert result.status and (live / "a").is_symlink()
+    for tree in live, state / "current":
+        scene.to = tree / "a/b" / scene.leaf
+        assert "/a is a symbolic link" in scene.write(status=1).err
+
+
 def test_only_public_contents_replace_a_file_of_the_directorys_owner(store):
     for writer, status in ("blob-get", 0), ("cp", 1):
         scene = Scene(store, writer, PLACES["own"])
