@@ -19,6 +19,9 @@ struct effect {
 	bool replaces_path;
 	bool ends_with_removal; /* of an entry below the path */
 	enum tally_space space; /* of the last change */
+	uint64_t revision;      /* likewise */
+	struct tally_bytes
+	    directory; /* the deepest with all of that revision */
 };
 
 static int time_of(
@@ -62,22 +65,9 @@ static int step_back(
 	return err;
 }
 
-/* Every write to a blob is stored as a new value. One that only modifies the
- * blob keeps some of its chunks, or has them retained as patches. */
-static bool keeps_chunks(
-    struct store_txn *t, uint32_t tenant, const struct history_change *c)
-{
-	struct history_chunk chunk;
-
-	if (c->chunks.len / HISTORY_CHUNK_LEN * BLOB_CHUNK < c->size)
-		return true;
-	if (!c->chunks.len)
-		return false;
-	return history_chunk_get(t, tenant, c->chunks.p, &chunk) ||
-	       chunk.is_patched;
-}
-
-static bool has_emptied(
+/* Return true if c has emptied its file, or has begun a new generation of it.
+ */
+static bool discards_content(
     struct store_txn *t, uint32_t tenant, const struct history_change *c)
 {
 	struct history_view view = {
@@ -87,7 +77,9 @@ static bool has_emptied(
 	const int err = history_get(t, &view,
 	    entry_key(key, c->space, tenant, c->path), HISTORY_ATTRIBUTES, &e);
 
-	return !err && !entry_size(&e);
+	if (err)
+		return false;
+	return !entry_size(&e) || e.generation != c->before.generation;
 }
 
 /* Return true if c has left nothing of an entry that was at its path. */
@@ -100,9 +92,10 @@ static bool discards_entry(
 		return false;
 	if (c->command == CMD_APPEND || c->command == CMD_WRITE_AT)
 		return false;
-	if (c->command == CMD_SETATTR)
-		return has_emptied(t, tenant, c);
-	return c->space != TALLY_SPACE_BLOBS || !keeps_chunks(t, tenant, c);
+	/* Even a small change of a blob is stored as a new value. */
+	if (c->command == CMD_SETATTR || c->space == TALLY_SPACE_BLOBS)
+		return discards_content(t, tenant, c);
+	return true;
 }
 
 static bool is_publication(const struct history_change *c)
@@ -114,6 +107,18 @@ static bool is_publication(const struct history_change *c)
 	       c->command == CMD_RESTORE_COMMIT;
 }
 
+static void widen_directory(struct effect *e, const struct history_change *c)
+{
+	if (e->revision != c->id.revision) {
+		e->revision = c->id.revision;
+		e->directory = c->path;
+		if (c->kind != HISTORY_MKDIR)
+			e->directory.len = tally_path_parent(c->path);
+	}
+	while (!tally_path_within(c->path, e->directory))
+		e->directory.len = tally_path_parent(e->directory);
+}
+
 static int add_change(struct store_txn *t, const struct edit_scope *scope,
     struct history_id id, struct effect *e)
 {
@@ -123,6 +128,8 @@ static int add_change(struct store_txn *t, const struct edit_scope *scope,
 	if (err || (scope->space && c.space != scope->space))
 		return err;
 	e->space = c.space;
+	if (c.kind != HISTORY_TOUCH)
+		widen_directory(e, &c);
 	e->is_publication |= is_publication(&c);
 	if (tally_bytes_eq(c.path, scope->path))
 		e->replaces_path |= discards_entry(t, scope->tenant, &c);
@@ -164,8 +171,11 @@ static bool is_whole(struct store_txn *t, const struct edit_scope *scope,
 	    .space = edit->space, .tenant = scope->tenant};
 	struct tally_attr attr;
 
+	/* The history does not record which directory was published. After a
+	 * change in an unrelated one, it may be only a part of the scope. */
 	if (edit->is_publication)
-		return true;
+		return tally_path_within(edit->directory, before->directory) ||
+		       tally_path_within(before->directory, edit->directory);
 	/* The edit may be the end of a slow removal of the directory. */
 	if (before->ends_with_removal)
 		return false;

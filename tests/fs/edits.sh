@@ -158,8 +158,23 @@ test_a_blob_is_replaced_by_a_put_but_not_by_an_append() {
 	for value in good bad; do echo $value | tally blob put whole; done
 	tally revert /blobs/whole --yes
 	prints good tally blob get whole
-	promptly 'echo h >"$mnt/blobs/$dir"; echo a >>"$mnt/blobs/$dir"'
-	refused 1 'part of a command' tally revert "/blobs/$dir" --yes
+	# The history stores content that is shared, or much changed, without a patch.
+	for first in 'echo h' 'echo good' 'seq 50000'; do
+		for second in 'echo a >>' 'head -c 200000 /dev/zero 1<>'; do
+			promptly "$first >\$mnt/blobs/\$dir; $second\$mnt/blobs/\$dir"
+			refused 1 'part of a command' tally revert "/blobs/$dir" --yes
+		done
+	done
+}
+
+test_an_apply_replaces_only_its_own_directory() {
+	promptly 'for site in a b c; do tally apply "$work/new" "$dir/$site" --yes; done'
+	refused 1 'part of a command' tally revert "$dir" --yes
+	tally apply "$work/new" whole --yes
+	echo changed >"$work/new/sub/added"
+	tally apply "$work/new" whole --yes
+	tally revert whole --yes
+	prints added tally get whole/sub/added
 }
 
 test_a_path_alone_selects_its_latest_edit() {
