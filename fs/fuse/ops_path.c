@@ -144,6 +144,8 @@ int ops_run(struct ops_call *o, fuse_ino_t id, enum ops_access access,
 	    access == OPS_BY_PATH || (access == OPS_BY_ANY && !n->opens);
 	if (may_refuse && checks_name_first(o) && is_misnamed(o))
 		return ops_refuse(o);
+	/* Without open requests, any call could be one on a descriptor. */
+	o->c.by_path = may_refuse && !o->fs->no_open;
 	err = fn(o, n, arg);
 	if (err != TALLY_ESTALE)
 		return err;

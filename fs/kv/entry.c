@@ -259,12 +259,59 @@ void entry_keep_content(
 	shared_buf_unref(old);
 }
 
+/* Check with a quorum that n exists and, unless c->by_number, that it still has
+ * its name. */
+static int verify_name(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct tally_attr attr;
+	struct remote_at at;
+	int err = 0;
+
+	if (c->by_number)
+		err = inode_address(fs->inodes, n, NULL, INODE_BY_NUMBER, &at);
+	else if (inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at))
+		err =
+		    inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);
+	at.ino = n->ino;
+	at.consistency = REMOTE_NEWEST;
+	if (!err)
+		err = remote_stat(fs->remote, c, &at, &attr);
+	if (!err)
+		entry_update(fs, c, n, &attr, false);
+	return entry_check(fs, c, n, &at, err);
+}
+
+/* Return true if the kernel may have found n by a cached path that it has lost.
+ * Of a detached inode, ops_run() has refused such a request already. */
+static bool has_unverified_path(
+    struct fs *fs, const struct caller *c, const struct inode *n)
+{
+	if (!c->by_path || c->by_number)
+		return false;
+	if (n->row || n->is_pending || !inode_is_addressable(n->ino))
+		return false;
+	return n->lookup == LOOKUP_CACHED && !inode_is_detached(fs->inodes, n);
+}
+
+/* Address n for a change of attributes, so that the daemon verifies its path.
+ */
+static int address_change(struct fs *fs, const struct caller *c,
+    struct inode *n, struct remote_at *out)
+{
+	/* The changes in a batch were made through a descriptor. */
+	if (entry_has_batch(n) || !has_unverified_path(fs, c, n) ||
+	    inode_address(fs->inodes, n, NULL, INODE_BY_PATH, out))
+		return entry_address(fs, n, NULL, out);
+	out->ino = n->ino;
+	return 0;
+}
+
 /* s must not include the size. */
 static int send_changes(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_setattr *s, struct tally_attr *out)
 {
 	struct remote_at at;
-	int err = entry_address(fs, n, NULL, &at);
+	int err = address_change(fs, c, n, &at);
 
 	if (!err)
 		err = remote_setattr(fs->remote, c, &at, s, out);
@@ -437,6 +484,8 @@ int entry_setattr(struct fs *fs, struct caller *c, struct inode *n,
 		return err;
 	rest.set &= ~(unsigned)REMOTE_SET_SIZE;
 	err = entry_check_binding(c, n);
+	if (!err && (s->set & REMOTE_SET_SIZE) && has_unverified_path(fs, c, n))
+		err = verify_name(fs, c, n);
 	if (!err && (s->set & REMOTE_SET_SIZE))
 		err = n->ops->truncate ? n->ops->truncate(fs, c, n, s->size)
 				       : TALLY_EINVAL;
@@ -622,28 +671,6 @@ static int entry_readlink(
 	return err;
 }
 
-/* Check with a quorum that n exists and, unless c->by_number, that it still has
- * its name. */
-static int verify_name(struct fs *fs, struct caller *c, struct inode *n)
-{
-	struct tally_attr attr;
-	struct remote_at at;
-	int err = 0;
-
-	if (c->by_number)
-		err = inode_address(fs->inodes, n, NULL, INODE_BY_NUMBER, &at);
-	else if (inode_address(fs->inodes, n, NULL, INODE_BY_PATH, &at))
-		err =
-		    inode_address(fs->inodes, n, NULL, INODE_BY_LAST_NAME, &at);
-	at.ino = n->ino;
-	at.consistency = REMOTE_NEWEST;
-	if (!err)
-		err = remote_stat(fs->remote, c, &at, &attr);
-	if (!err)
-		entry_update(fs, c, n, &attr, false);
-	return entry_check(fs, c, n, &at, err);
-}
-
 int entry_open(struct fs *fs, struct caller *c, struct handle *h)
 {
 	struct inode *n = h->inode;
@@ -809,7 +836,7 @@ int entry_setxattr(struct fs *fs, struct caller *c, struct inode *n,
 		return TALLY_ENOTSUP;
 	err = n->is_pending ? writeback_sync(fs, c, n) : 0;
 	if (!err)
-		err = entry_address(fs, n, NULL, &at);
+		err = address_change(fs, c, n, &at);
 	if (!err && entry_check_binding(c, n))
 		return TALLY_ESTALE;
 	if (!err)

@@ -58,6 +58,7 @@ struct caller {
 	bool is_job;      /* runs on a background thread */
 	bool only_looks;  /* do not wait for an unreachable daemon */
 	bool by_number;   /* do not verify the path; see fuse/ops_path.c */
+	bool by_path;     /* the kernel would repeat the call after ESTALE */
 	bool has_attr;    /* the inode's attributes were just received */
 	bool fills_pages; /* a read for the kernel's page cache */
 	const struct handle *handle; /* that a GETATTR names, or NULL */

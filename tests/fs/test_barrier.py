@@ -4,6 +4,7 @@ change feed is late."""
 import fcntl
 import os
 import select
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -202,25 +203,58 @@ def test_a_creator_can_restore_a_mode_that_another_host_has_changed(here, there,
     assert os.stat(f"{there}/{name}").st_mode & 0o777 == 0o600
 
 
-# While the mount checks the writer's path, another program may be the first to meet the move.
-@pytest.mark.parametrize("writers", [1, 4])
-@pytest.mark.parametrize("old, new", [("d/f", "d/g"), ("d", "e"), ("d", "attic/d")])
-def test_a_write_to_the_old_path_spares_a_moved_file(here, there, space, old, new, writers):
-    top = f"rotated-{writers}-{new.replace('/', '-')}"
-    near, far = (f"{mount}/{space}/{top}" for mount in (here, there))
-    moved = "d/f".replace(old, new)
-    os.makedirs(f"{far}/d")
-    os.mkdir(f"{far}/attic")
-    put(f"{far}/d/f", b"old")
+@pytest.fixture(params=["file", "directory", "directory elsewhere"])
+def rotated(request, here, there, space):
+    """The old and new path of a file whose move has yet to reach `here`, with content "old"."""
+    # A refusal has its name verified for a while in every directory, so use new names.
+    unique = uuid.uuid4().hex
+    directory, attic = f"{space}/dir-{unique}", f"{space}/attic-{unique}"
+    path = f"{directory}/{unique}"
+    old, new = {"file": (path, f"{path}.1"), "directory": (directory, f"{directory}.1"),
+                "directory elsewhere": (directory, f"{attic}/dir")}[request.param]
+    os.mkdir(f"{there}/{directory}")
+    os.mkdir(f"{there}/{attic}")
+    put(f"{there}/{path}", b"old")
     here.catch_up()
-    assert get(f"{near}/d/f") == b"old"
-    os.rename(f"{far}/{old}", f"{far}/{new}")
-    os.makedirs(f"{far}/d", exist_ok=True)
+    os.stat(f"{here}/{path}")
+    os.rename(f"{there}/{old}", f"{there}/{new}")
+    os.makedirs(f"{there}/{directory}", exist_ok=True)
+    return path, path.replace(old, new)
+
+
+# While the mount checks a writer's path, another program may be the first to meet the move.
+@pytest.mark.parametrize("writers", [1, 4])
+def test_a_write_to_the_old_path_spares_a_moved_file(here, rotated, writers):
+    path, moved = rotated
     with ThreadPoolExecutor(writers) as pool:
-        writes = [pool.submit(put, f"{near}/d/f", b"newer") for _ in range(writers)]
-        wait_for(lambda: outcome(os.path.getsize, f"{near}/d/f") != len(b"old"), "the check")
-        outcome(os.stat, f"{near}/{moved}")
+        writes = [pool.submit(put, f"{here}/{path}", b"newer") for _ in range(writers)]
+        wait_for(lambda: outcome(os.path.getsize, f"{here}/{path}") != len(b"old"), "the check")
+        outcome(os.stat, f"{here}/{moved}")
         for write in writes:
             write.result()
-    assert here.stored(space, f"{top}/{moved}") == b"old"
-    assert here.stored(space, f"{top}/d/f") == b"newer"
+    assert here.stored(*moved.split("/", 1)) == b"old"
+    assert here.stored(*path.split("/", 1)) == b"newer"
+
+
+CHANGES_BY_PATH = {
+    "chmod": lambda path: os.chmod(path, 0o700),
+    "utime": lambda path: os.utime(path, (1, 1)),
+    "setxattr": lambda path: os.setxattr(path, "user.new", b"1"),
+    "truncate": lambda path: os.truncate(path, 1),
+    "open": lambda path: os.close(os.open(path, os.O_RDONLY | os.O_TRUNC)),
+}
+
+
+@pytest.mark.parametrize("change", CHANGES_BY_PATH)
+def test_a_change_by_path_reaches_what_has_that_path_now(here, there, rotated, change):
+    def state(name):
+        status = os.stat(f"{there}/{name}")
+        return status.st_mode, status.st_size, status.st_mtime_ns, os.listxattr(f"{there}/{name}")
+
+    path, moved = rotated
+    put(f"{there}/{path}", b"new")
+    bystander, target = state(moved), state(path)
+    CHANGES_BY_PATH[change](f"{here}/{path}")
+    there.catch_up()
+    assert state(moved) == bystander
+    assert state(path) != target
