@@ -391,12 +391,6 @@ static int identify_owner(struct request *r)
 	return 0;
 }
 
-/* True of "hosts/a/" and "hosts/a", but not of "hosts/". */
-static bool has_foreign_ancestor(struct tally_bytes prefix)
-{
-	return prefix.len && memchr(prefix.p, '/', prefix.len - 1);
-}
-
 static enum conf_role listener_role(
     const struct conf *conf, const struct http_peer *peer)
 {
@@ -447,16 +441,15 @@ static int identify(struct request *r)
 		c->caller.flags = CMD_CALLER_UNPRIVILEGED;
 	if (!c->is_trusted && peer->is_unix)
 		err = identify_local_user(r);
+	/* An ordinary user's key creates entries as that user does locally. */
+	if (c->has_key && !peer->is_unix && c->uid != 0)
+		c->caller.flags |= CMD_CALLER_OWNS_PARENTS;
 	if (!request_sees_tenants(r))
 		c->caller.flags |= CMD_CALLER_FOREIGN;
 	if (!err && r->headers.caller.p)
 		err = identify_caller(r);
 	if (peer->is_unix && c->uid && c->uid == geteuid())
 		c->caller.flags |= CMD_CALLER_OWNS_STORE;
-	/* A missing directory above the prefix is shared with other keys, so
-	 * this one must not choose its owner. */
-	if (has_foreign_ancestor(c->caller.prefix))
-		c->caller.flags &= ~(unsigned)CMD_CALLER_OWNS_PARENTS;
 	return err;
 }
 
@@ -598,6 +591,24 @@ static bool needs_target_check(const struct request *r)
 	return a->has_path || r->op->kind != OP_WRITE;
 }
 
+/* Return true if the request could get a directory above its key's prefix as
+ * its own. Later log formats prevent that themselves; see fsm_owns_parent(). */
+static bool could_own_shared_parent(const struct request *r)
+{
+	const struct tally_bytes prefix = r->client.caller.prefix;
+
+	/* "hosts/a/" and "hosts/a" have such a directory, but not "hosts/". */
+	if (!prefix.len || !memchr(prefix.p, '/', prefix.len - 1))
+		return false;
+	/* A mount creates entries in a directory that exists. */
+	if (r->args.common.parent)
+		return false;
+	if (r->args.common.at && !tally_path_parent(r->args.path))
+		return false;
+	return apply_log_format(r->host->parts.apply) <
+	       CMD_VERSION_SHARED_PARENTS;
+}
+
 int auth_arguments(struct request *r)
 {
 	const struct args *a = &r->args;
@@ -605,6 +616,8 @@ int auth_arguments(struct request *r)
 
 	if (acts_on_open_file(r))
 		r->client.caller.flags |= CMD_CALLER_HAS_OPEN;
+	if (could_own_shared_parent(r))
+		r->client.caller.flags &= ~(unsigned)CMD_CALLER_OWNS_PARENTS;
 	if (err || !needs_target_check(r))
 		return err;
 	return request_check_target(r, a->path);

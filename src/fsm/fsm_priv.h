@@ -465,8 +465,12 @@ void fsm_drop_setid(const struct fsm_ctx *c, struct entry *e);
 
 /* Check that op->key is unused, and that its ancestors are directories. */
 int fsm_check_new_name(struct fsm_ctx *c, const struct cmd *op);
-/* Store e as a new entry at op->key, with its missing parents if the caller
- * has CMD_CALLER_OWNS_PARENTS. A refusal changes nothing. */
+/* Return true if dir, a missing ancestor of a path that the caller may create,
+ * is stored with the owner of the new entry. */
+bool fsm_owns_parent(struct store_txn *t, const struct cmd_caller *caller,
+    struct tally_bytes dir);
+/* Store e as a new entry at op->key, with the missing parents that the caller
+ * owns. A refusal changes nothing. */
 int fsm_create(struct fsm_ctx *c, const struct cmd *op, struct entry *e,
     enum fsm_change_kind kind, struct cmd_result *r);
 /* Likewise store the parents of a rename's target, if the quota also allows

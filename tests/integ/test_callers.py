@@ -379,6 +379,19 @@ def test_a_user_without_a_daemon_finds_the_socket_of_the_system(sandbox, node):
     assert result.status != 0 and str(own) in result.err, "the user's own socket was passed over"
 
 
+@pytest.mark.parametrize("header", ["X_Tally_Caller", "Tally_Owner"])
+@pytest.mark.parametrize("prefix", ["up/", "up/app/", "up/app"])
+def test_a_keys_user_owns_new_parents_and_inherits_the_group(sandbox, prefix, header):
+    node = Node(sandbox, "node", "--listen-private", "127.0.0.1:0").start()
+    client = Client(node.url("private"), key=node.create_key("--prefix", prefix), **{header: "7:8"})
+    write(node.api, "up/app/first", 600)
+    node.api.post("fs/setattr?path=up/app&uid=7&gid=42&perm=2775")
+    for path in "up/app/f", "up/app/sub/f":
+        write(client, path, 660)
+        assert owner(node.api, path) == (7, 42)
+    assert owner(node.api, "up/app/sub") == (7, 42)
+
+
 def test_a_key_that_names_root_gains_only_owners(sandbox):
     node = Node(sandbox, "node", "--listen-private", "127.0.0.1:0").start()
     key = node.create_key("--prefix", "up/app/")

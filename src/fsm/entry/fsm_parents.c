@@ -19,6 +19,17 @@ struct parents {
 	uint64_t bytes; /* what they would add to the tenant's usage */
 };
 
+bool fsm_owns_parent(struct store_txn *t, const struct cmd_caller *caller,
+    struct tally_bytes dir)
+{
+	if (!(caller->flags & CMD_CALLER_OWNS_PARENTS))
+		return false;
+	if (fsm_log_format(store_state(t)) < CMD_VERSION_SHARED_PARENTS)
+		return true;
+	/* Unless "DIR/" is within the prefix, other API keys share it. */
+	return dir.len + 1 >= caller->prefix.len;
+}
+
 static int parents_find(
     struct fsm_ctx *c, struct tally_bytes path, struct parents *out)
 {
@@ -34,6 +45,8 @@ static int parents_find(
 		err = query_stat(c->txn, &s, path, &out->base);
 		if (err != TALLY_ENOTFOUND)
 			return err;
+		if (!fsm_owns_parent(c->txn, &c->caller, path))
+			continue;
 		out->count++;
 		out->bytes += path.len;
 	}
@@ -67,18 +80,19 @@ static int parents_store(struct fsm_ctx *c, const struct cmd *op,
 	int err = 0;
 
 	for (size_t len = p->base_len + 1; !err && len < path.len; len++) {
+		const struct tally_bytes dir = tally_bytes(path.p, len);
 		struct cmd_result unused;
 		struct entry e;
 
-		if (path.p[len] != '/')
+		if (path.p[len] != '/' ||
+		    !fsm_owns_parent(c->txn, &c->caller, dir))
 			continue;
 		fsm_entry_init(c, op, TALLY_KIND_DIR, &e);
 		e.mode = FSM_IMPLICIT_MODE;
 		e.expires_at_ms = 0;
 		e.is_automatic = true;
 		parents_inherit(p, &e);
-		err = fsm_store(c, tally_bytes(path.p, len), &none, &e,
-		    FSM_CHANGE_MKDIR, &unused);
+		err = fsm_store(c, dir, &none, &e, FSM_CHANGE_MKDIR, &unused);
 	}
 	return err;
 }

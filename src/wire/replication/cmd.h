@@ -20,6 +20,8 @@ enum {
 	CMD_VERSION = 11,
 	/* Since 0.12.0: CMD_LOCK_REVOKE, and locks that end with their name. */
 	CMD_VERSION_LOCK_LOSS = 12,
+	/* Likewise: an API key owns no directory above its prefix. */
+	CMD_VERSION_SHARED_PARENTS = 12,
 	CMD_VERSION_NEWEST = CMD_VERSION_LOCK_LOSS, /* use cmd_version_max */
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
