@@ -38,6 +38,10 @@
 
 int ops_refuse(struct ops_call *o)
 {
+	/* Only the feed tells which part of the path has moved, and the second
+	 * attempt must not take that part from the cache again. */
+	if (o->inodes[0] && o->inodes[0]->space != SPACE_VIRTUAL)
+		(void)attr_cache_catch_up(o->fs, &o->c, o->inodes[0]->space);
 	inode_refuse(o->fs->inodes, o->inodes[0]);
 	inode_refuse(o->fs->inodes, o->inodes[1]);
 	return TALLY_ESTALE;

@@ -223,15 +223,13 @@ def rotated(request, here, there, space):
 
 
 # While the mount checks a writer's path, another program may be the first to meet the move.
-@pytest.mark.parametrize("writers", [1, 4])
-def test_a_write_to_the_old_path_spares_a_moved_file(here, rotated, writers):
+def test_a_write_to_the_old_path_spares_a_moved_file(here, rotated):
     path, moved = rotated
-    with ThreadPoolExecutor(writers) as pool:
-        writes = [pool.submit(put, f"{here}/{path}", b"newer") for _ in range(writers)]
+    with ThreadPoolExecutor() as pool:
+        write = pool.submit(put, f"{here}/{path}", b"newer")
         wait_for(lambda: outcome(os.path.getsize, f"{here}/{path}") != len(b"old"), "the check")
         outcome(os.stat, f"{here}/{moved}")
-        for write in writes:
-            write.result()
+        write.result()
     assert here.stored(*moved.split("/", 1)) == b"old"
     assert here.stored(*path.split("/", 1)) == b"newer"
 

@@ -156,6 +156,28 @@ START_TEST(an_outdated_lookup_is_refused_once)
 }
 END_TEST
 
+START_TEST(a_refusal_extends_to_the_requests_in_progress)
+{
+	struct inode *d, *f, *twin;
+	uint64_t start;
+
+	table_begin();
+	d = directory(keys, "d", 5);
+	f = file(d, "f", 6);
+	inode_looked_up(table, f);
+	start = inode_corrections(table);
+	ck_assert(inode_detach(table, d, 0));
+	inode_refuse(table, f);
+	ck_assert(inode_was_corrected(table, f, start));
+
+	twin = directory(directory(keys, "attic", 7), "d", 5);
+	ck_assert_ptr_eq(file(twin, "f", 6), f);
+	ck_assert(inode_was_corrected(table, f, start));
+	ck_assert(!inode_was_corrected(table, f, inode_corrections(table)));
+	inode_table_free(table);
+}
+END_TEST
+
 START_TEST(directories_moved_into_each_other_form_no_cycle)
 {
 	struct inode *a, *b;
@@ -304,6 +326,7 @@ int main(void)
 	    many_inodes_are_found_and_freed, addresses_follow_renames,
 	    paths_have_a_limit, an_outdated_response_changes_no_name,
 	    an_outdated_lookup_is_refused_once,
+	    a_refusal_extends_to_the_requests_in_progress,
 	    a_directory_has_an_inode_in_each_parent,
 	    directories_moved_into_each_other_form_no_cycle,
 	    a_directory_that_becomes_explicit_keeps_its_identity,
