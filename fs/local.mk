@@ -36,6 +36,8 @@ libfs_a_SOURCES = \
 	fs/core/invalidator.c \
 	fs/core/invalidator.h \
 	fs/core/ops_table.h \
+	fs/core/removals.c \
+	fs/core/removals.h \
 	fs/core/writeback.c \
 	fs/core/writeback.h \
 	fs/fuse/ops.c \

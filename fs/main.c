@@ -29,6 +29,7 @@
 #include "fs/core/barrier.h"
 #include "fs/core/content_cache.h"
 #include "fs/core/invalidator.h"
+#include "fs/core/removals.h"
 #include "fs/core/writeback.h"
 #include "fs/lock/lock.h"
 #include "fs/options.h"
@@ -94,6 +95,7 @@ static int fs_init(
 	fs->content = content_cache_new(fs->inodes, CONTENT_CACHE_BYTES);
 	fs->writeback = writeback_new(fs);
 	fs->barrier = barrier_new();
+	fs->removals = removals_new();
 	fs->locks = locks_new(fs->remote, opts->lease_s, holder);
 	fs->incomplete = incomplete_new();
 	fs->keepalive = chunk_keepalive_new(fs->remote);
@@ -116,6 +118,7 @@ static void fs_fini(struct fs *fs)
 	incomplete_free(fs->incomplete);
 	barrier_free(fs->barrier);
 	writeback_free(fs->writeback);
+	removals_free(fs->removals);
 	content_cache_free(fs->content);
 	inode_table_free(fs->inodes);
 	for (unsigned space = 0; space < SPACES; space++) {

@@ -17,6 +17,7 @@
 #include "fs/blob/reader.h"
 #include "fs/blob/chunk_keepalive.h"
 #include "fs/core/attr_cache.h"
+#include "fs/core/removals.h"
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
 #include "fs/supervisor/supervisor.h"
@@ -495,7 +496,7 @@ static void blob_keep_content(struct inode *n, const struct tally_attr *attr)
 static void keep_removed(
     struct fs *fs, struct caller *c, struct inode *n, struct blob *b)
 {
-	if (b->is_owed && !inode_is_own_removal(fs->inodes, n->ino))
+	if (b->is_owed && !removals_contain(fs->removals, n->ino))
 		report_removal(fs, c, n);
 	b->is_owed = false;
 	if (c->is_job && b->size > BLOB_CHUNK)

@@ -42,6 +42,7 @@ struct fs {
 	struct content_cache *content;
 	struct writeback *writeback;
 	struct barrier *barrier;
+	struct removals *removals;
 	/* Features, which are opaque to the core. */
 	struct incomplete *incomplete;
 	struct chunk_keepalive *keepalive;

@@ -18,7 +18,6 @@ enum {
 	SLOTS_MIN = 256,  /* a power of two */
 	FIXED_IDS = 4096, /* private node IDs reserved for tree_id() */
 	EXTRA_NAMES = 1024,
-	OWN_REMOVALS = 4096,    /* older ones count as another client's */
 	CONTENDED_NAMES = 1024, /* slots; a collision only costs requests */
 	/* Ample time for the kernel to get from one request of a system call to
 	 * the next. */
@@ -43,8 +42,6 @@ struct inode_table {
 	struct list pending;
 	struct extra_name extra[EXTRA_NAMES];
 	pthread_cond_t names_unlocked;
-	uint64_t removals[OWN_REMOVALS]; /* a ring of inode numbers */
-	size_t next_removal;
 	_Atomic uint64_t corrections;
 	struct inode *dead; /* to be freed once the lock is released */
 	_Atomic tally_msec contended_ms[CONTENDED_NAMES]; /* until when */
@@ -1145,46 +1142,6 @@ bool inode_has_twin(struct inode_table *t, const struct inode *dir)
 	return n != NULL;
 }
 
-static uint64_t *find_removal(struct inode_table *t, uint64_t ino)
-{
-	if (!ino)
-		return NULL;
-	for (size_t i = 0; i < OWN_REMOVALS; i++)
-		if (t->removals[i] == ino)
-			return &t->removals[i];
-	return NULL;
-}
-
-void inode_record_removal(struct inode_table *t, uint64_t ino)
-{
-	if (!ino)
-		return;
-	table_lock(t);
-	t->removals[t->next_removal++ % OWN_REMOVALS] = ino;
-	table_unlock(t);
-}
-
-void inode_cancel_removal(struct inode_table *t, uint64_t ino)
-{
-	uint64_t *slot;
-
-	table_lock(t);
-	slot = find_removal(t, ino);
-	if (slot)
-		*slot = 0;
-	table_unlock(t);
-}
-
-bool inode_is_own_removal(struct inode_table *t, uint64_t ino)
-{
-	bool is_own;
-
-	table_lock(t);
-	is_own = find_removal(t, ino) != NULL;
-	table_unlock(t);
-	return is_own;
-}
-
 /* --- recovery */
 
 void inode_table_restore(struct inode_table *t)
@@ -1224,7 +1181,6 @@ void inode_table_restore(struct inode_table *t)
 void inode_table_forget_numbers(struct inode_table *t)
 {
 	table_lock(t);
-	memset(t->removals, 0, sizeof(t->removals));
 	for (size_t i = 0; i < t->nslots; i++)
 		for (struct inode *n = t->slots[INODE_BY_ID][i]; n;
 		     n = n->next[INODE_BY_ID]) {

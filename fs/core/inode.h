@@ -208,14 +208,6 @@ void inode_unlock_names(
 /* Return true if the directory has another inode. */
 bool inode_has_twin(struct inode_table *t, const struct inode *dir);
 
-/* The files that this mount has removed most recently. They are recorded by
- * number, because a file can have superseded and rebound inodes. Record a
- * removal before its request, since a writer may notice it before the response
- * arrives, and cancel it if the file remains. An ino of 0 is never recorded. */
-void inode_record_removal(struct inode_table *t, uint64_t ino);
-void inode_cancel_removal(struct inode_table *t, uint64_t ino);
-bool inode_is_own_removal(struct inode_table *t, uint64_t ino);
-
 /* Return true if the daemon can find an entry by this number. */
 static inline bool inode_is_addressable(uint64_t ino)
 {

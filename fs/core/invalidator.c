@@ -17,6 +17,7 @@
 #include "base/thread.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/content_cache.h"
+#include "fs/core/removals.h"
 #include "fs/rpc/remote_fs.h"
 #include "fs/supervisor/channel.h"
 #include "fs/util/invalidation_map.h"
@@ -649,6 +650,7 @@ void invalidator_check_history(struct fs *fs)
 		    F_END);
 		for (unsigned space = 0; space < SPACES; space++)
 			forget_revisions(fs->invalidators[space]);
+		removals_clear(fs->removals);
 		inode_table_forget_numbers(fs->inodes);
 		inode_each(fs->inodes, reset_inode, fs);
 		fs->granted_revision = 0;

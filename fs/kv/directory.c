@@ -13,6 +13,7 @@
 #include "fs/core/content_cache.h"
 #include "fs/core/dir.h"
 #include "fs/core/invalidator.h"
+#include "fs/core/removals.h"
 #include "fs/core/writeback.h"
 #include "fs/kv/entry.h"
 #include "fs/kv/prefetch.h"
@@ -605,10 +606,10 @@ static int remove_stored(struct fs *fs, struct caller *c, struct inode *dir,
 		at.ino = n->ino;
 	}
 	blob = find_blob_to_remove(fs, c, dir, name, n);
-	inode_record_removal(fs->inodes, blob);
+	removals_record(fs->removals, blob);
 	err = remote_remove(fs->remote, c, &at, is_dir, out);
 	if (err || out->ino != blob || out->nlink)
-		inode_cancel_removal(fs->inodes, blob);
+		removals_cancel(fs->removals, blob);
 	if (err == TALLY_ESTALE && at.ino)
 		(void)inode_detach(fs->inodes, n, 0);
 	if (err)
@@ -747,10 +748,10 @@ static int rename_entry(
 		const uint64_t blob =
 		    find_blob_to_remove(fs, c, r->to_dir, r->to, old);
 
-		inode_record_removal(fs->inodes, blob);
+		removals_record(fs->removals, blob);
 		err = rename_complete(fs, c, r, n, &attr);
 		if (err || attr.ino == blob) /* or renamed onto itself */
-			inode_cancel_removal(fs->inodes, blob);
+			removals_cancel(fs->removals, blob);
 		unlink_end(fs, c, to, !err, 0);
 		if (!err)
 			rename_inode(fs, c, from, r->to_dir, r->to, &attr);
