@@ -852,3 +852,18 @@ void remote_changed(struct remote *r)
 {
 	r->epoch++;
 }
+
+bool remote_leaves_outcome_open(int err)
+{
+	switch (err) {
+	case TALLY_EUNKNOWN:
+	case TALLY_EINTR:
+	case TALLY_ENOQUORUM:
+	case TALLY_EBUSY:
+	case TALLY_ERATE:
+	case TALLY_ENOMEM:
+		return true;
+	default:
+		return false;
+	}
+}
