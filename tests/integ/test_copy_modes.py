@@ -77,6 +77,18 @@ def test_a_copy_is_private_if_its_source_is(sandbox, tally, mode_of, name, modes
     assert ("has the mode 0600" in result.err) == (modes in PRIVATE)
 
 
+@pytest.mark.parametrize("has_record", [False, True])
+@pytest.mark.parametrize("above, expected", [("700", 0o700), ("750", 0o700), ("755", 0o755)])
+@pytest.mark.parametrize("via", ["./tree", "./tree.tar"])
+def test_an_exported_directory_is_private_if_one_above_is(
+        tally, mode_of, name, via, above, expected, has_record):
+    create_source(tally, name, [above, "755"] if has_record else [above])
+    tally(f"export {via} {name}/sub")
+    tally(f"import {via} {name}-copy")
+    assert tally(f"get {name}-copy/source").out == "secret"
+    assert mode_of(f"{name}-copy") == expected
+
+
 @pytest.mark.parametrize("then, now", [("700", "755"), ("755", "700")])
 def test_a_past_version_is_private_if_it_was_or_is(shared_node, tally, mode_of, name, then, now):
     source = create_source(tally, name, [then])

@@ -15,6 +15,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/file.h"
 #include "base/libarchive.h"
 #include "base/mem.h"
@@ -250,6 +251,23 @@ static int write_header(struct export_job *x, const struct dump_record *r)
 		   : fail_archive(x, r->key);
 }
 
+/* An archive has no top if the prefix has no record. Add one if it must keep
+ * other users out. */
+static int write_missing_top(struct export_job *x)
+{
+	const struct dump_record top = {.type = DUMP_ENTRY,
+	    .kind = TALLY_KIND_DIR,
+	    .key = tally_path_trim(tally_bytes_str(x->prefix)),
+	    .gid = getegid(),
+	    .mtime_ns = tally_clock_real_ns()};
+
+	if (x->has_top || !x->is_enclosed)
+		return CLI_DONE;
+	x->top = (struct stat){.st_mode = 0755, .st_uid = x->insider};
+	enclose_top(x);
+	return write_header(x, &top);
+}
+
 /* --- Destinations */
 
 static bool ends_with(const char *text, const char *suffix)
@@ -405,7 +423,7 @@ static int open_output(struct export_job *x)
 	    libarchive.write_set_bytes_in_last_block(x->archive, 1) ||
 	    libarchive.write_open(x->archive, x, NULL, on_write, NULL))
 		return fail_archive(x, tally_bytes(NULL, 0));
-	return CLI_DONE;
+	return write_missing_top(x);
 }
 
 /* Complete the output. After a failure, an archive file is removed. */
