@@ -864,6 +864,15 @@ static bool owns_directory(const struct place *p, const struct stat *file)
 	return fstat(p->parent_fd, &dir) == 0 && dir.st_uid == file->st_uid;
 }
 
+/* Another user can rename a trusted user's file into a sticky directory, after
+ * it has inherited an ACL or a group from that user's own. */
+static bool is_in_sticky_directory(const struct place *p)
+{
+	struct stat dir;
+
+	return fstat(p->parent_fd, &dir) < 0 || dir.st_mode & S_ISVTX;
+}
+
 /* Give fd the ACL of the file that it replaces. The group bits of that file's
  * mode are the ACL's mask, and need not apply to its group (acl(5)). */
 static int copy_acl(const struct place *p, int fd, struct tally_errmsg *msg)
@@ -891,6 +900,7 @@ static int output_open(const struct place *p, bool is_private,
     struct tally_new_file *d, struct tally_errmsg *msg)
 {
 	struct stat old;
+	bool is_trusted;
 	int err;
 
 	if (!place_stat(p, &old))
@@ -899,9 +909,10 @@ static int output_open(const struct place *p, bool is_private,
 		errno = EISDIR;
 		return tally_fail_errno(msg, "open", p->path.s);
 	}
-	d->is_old_trusted = tally_file_is_trusted(p->parent_fd, &old);
+	is_trusted = tally_file_is_trusted(p->parent_fd, &old);
+	d->is_old_trusted = is_trusted && !is_in_sticky_directory(p);
 	/* A replacement harms nothing if its owner may see the contents. */
-	if (!d->is_old_trusted &&
+	if (!is_trusted &&
 	    (is_private || !S_ISREG(old.st_mode) || !owns_directory(p, &old))) {
 		err = check_untrusted(&old, O_WRONLY, p->path.s, msg);
 		if (err)

@@ -335,6 +335,18 @@ def test_no_acl_of_the_user_is_inherited(store, writer):
     scene.assert_secret()
 
 
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("writer", [w for w in WRITERS if WRITERS[w][0].startswith("file")])
+def test_no_acl_of_a_moved_file_is_retained(store, writer, place):
+    """Root once wrote the file in the user's directory, where it inherited that ACL."""
+    scene = Scene(store, writer, PLACES[place])
+    scene.to.write_text("report")
+    os.setxattr(scene.to, "system.posix_acl_access", acl_for_user())
+    scene.to.chmod(0o640)
+    scene.write()
+    scene.assert_secret()
+
+
 def run_with_fault(store, call, error, *command, status):
     """Run tally, whose system call `call` always fails with the errno name `error`."""
     return run("strace", "-f", "-o", "/dev/null", "-e", f"inject={call}:error={error}",
