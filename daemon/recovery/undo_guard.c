@@ -16,12 +16,16 @@ enum {
 /* What the changes in a range of revisions have done to a scope. */
 struct effect {
 	bool is_publication; /* an apply, revert or restore */
+	bool is_apply;
 	bool replaces_path;
 	bool ends_with_removal; /* of an entry below the path */
 	enum tally_space space; /* of the last change */
 	uint64_t revision;      /* likewise */
-	struct tally_bytes
-	    directory; /* the deepest with all of that revision */
+	/* The deepest directory with all changes of that revision. */
+	struct tally_bytes directory;
+	/* Likewise with all changes of the range that are no publications. */
+	struct tally_bytes edited;
+	bool has_edited;
 };
 
 static int time_of(
@@ -107,16 +111,28 @@ static bool is_publication(const struct history_change *c)
 	       c->command == CMD_RESTORE_COMMIT;
 }
 
-static void widen_directory(struct effect *e, const struct history_change *c)
+/* Make dir contain the path of c, or with is_first nothing else. */
+static void widen(
+    struct tally_bytes *dir, const struct history_change *c, bool is_first)
 {
-	if (e->revision != c->id.revision) {
-		e->revision = c->id.revision;
-		e->directory = c->path;
+	if (is_first) {
+		*dir = c->path;
 		if (c->kind != HISTORY_MKDIR)
-			e->directory.len = tally_path_parent(c->path);
+			dir->len = tally_path_parent(c->path);
 	}
-	while (!tally_path_within(c->path, e->directory))
-		e->directory.len = tally_path_parent(e->directory);
+	while (!tally_path_within(c->path, *dir))
+		dir->len = tally_path_parent(*dir);
+}
+
+static void add_location(struct effect *e, const struct history_change *c)
+{
+	widen(&e->directory, c, e->revision != c->id.revision);
+	e->revision = c->id.revision;
+	/* Making a directory for an apply is no part of what it replaces. */
+	if (is_publication(c) || c->kind == HISTORY_MKDIR)
+		return;
+	widen(&e->edited, c, !e->has_edited);
+	e->has_edited = true;
 }
 
 static int add_change(struct store_txn *t, const struct edit_scope *scope,
@@ -129,8 +145,9 @@ static int add_change(struct store_txn *t, const struct edit_scope *scope,
 		return err;
 	e->space = c.space;
 	if (c.kind != HISTORY_TOUCH)
-		widen_directory(e, &c);
+		add_location(e, &c);
 	e->is_publication |= is_publication(&c);
+	e->is_apply |= is_publication(&c) && c.command == CMD_TREE_COMMIT;
 	if (tally_bytes_eq(c.path, scope->path))
 		e->replaces_path |= discards_entry(t, scope->tenant, &c);
 	else
@@ -164,6 +181,20 @@ static int read_effect(struct store_txn *t, const struct edit_scope *scope,
 	return err;
 }
 
+/* The history does not record which directory was published, so it may be only
+ * a part of the scope. */
+static bool publishes_whole(
+    const struct effect *before, const struct effect *edit)
+{
+	/* An apply to all of the scope would have undone those changes. */
+	if (edit->is_apply && before->has_edited &&
+	    !tally_path_within(before->edited, edit->directory))
+		return false;
+	/* A script may publish one directory after another. */
+	return tally_path_within(edit->directory, before->directory) ||
+	       tally_path_within(before->directory, edit->directory);
+}
+
 static bool is_whole(struct store_txn *t, const struct edit_scope *scope,
     const struct effect *before, const struct effect *edit)
 {
@@ -171,11 +202,8 @@ static bool is_whole(struct store_txn *t, const struct edit_scope *scope,
 	    .space = edit->space, .tenant = scope->tenant};
 	struct tally_attr attr;
 
-	/* The history does not record which directory was published. After a
-	 * change in an unrelated one, it may be only a part of the scope. */
 	if (edit->is_publication)
-		return tally_path_within(edit->directory, before->directory) ||
-		       tally_path_within(before->directory, edit->directory);
+		return publishes_whole(before, edit);
 	/* The edit may be the end of a slow removal of the directory. */
 	if (before->ends_with_removal)
 		return false;

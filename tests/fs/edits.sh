@@ -170,6 +170,8 @@ test_a_blob_is_replaced_by_a_put_but_not_by_an_append() {
 test_an_apply_replaces_only_its_own_directory() {
 	promptly 'for site in a b c; do tally apply "$work/new" "$dir/$site" --yes; done'
 	refused 1 'part of a command' tally revert "$dir" --yes
+	promptly 'tally set "$dir/conf" bad; tally apply "$work/new" "$dir/site" --yes'
+	refused 1 'part of a command' tally revert "$dir" --yes
 	tally apply "$work/new" whole --yes
 	echo changed >"$work/new/sub/added"
 	tally apply "$work/new" whole --yes
