@@ -113,6 +113,18 @@ void session_check_history(struct locks *l)
 	}
 }
 
+/* Whether closing the session would take nothing from any process. */
+static bool session_is_unused(const struct locks *l)
+{
+	list_each(p, &l->held)
+	{
+		if ((!held_of(p)->lost || held_of(p)->expired) &&
+		    !held_of(p)->closing)
+			return false;
+	}
+	return list_empty(&l->waits);
+}
+
 static int session_renew(struct locks *l, struct caller *c)
 {
 	tally_msec sent_ms = tally_clock_boot_ms();
@@ -131,6 +143,11 @@ static int session_renew(struct locks *l, struct caller *c)
 	} else if (err == TALLY_ESESSION) {
 		l->abandoned = session; /* it may only have lost changes */
 		session_lost(l, session);
+	} else if (err == TALLY_EPERM && session_is_unused(l)) {
+		/* It belongs to an API key that has been replaced. One that is
+		 * in use must expire before its locks can be reclaimed. */
+		session_lost(l, session);
+		err = TALLY_ESESSION;
 	} else {
 		l->renew_ms = tally_clock_boot_ms() + SESSION_RETRY_MS;
 	}
@@ -232,18 +249,6 @@ static void session_close_abandoned(struct locks *l)
 	session_send_close(l, session);
 }
 
-/* Whether closing the session would take nothing from any process. */
-static bool session_is_unused(const struct locks *l)
-{
-	list_each(p, &l->held)
-	{
-		if ((!held_of(p)->lost || held_of(p)->expired) &&
-		    !held_of(p)->closing)
-			return false;
-	}
-	return list_empty(&l->waits);
-}
-
 /* --- locking and unlocking */
 
 struct remote_lock session_call(
@@ -332,6 +337,10 @@ int session_lock(struct locks *l, struct caller *c,
 	l->changes += !err;
 	if (err == TALLY_ESESSION) {
 		session_lost(l, call.session);
+	} else if (err == TALLY_EPERM) {
+		/* Only a renewal shows whether the session was refused. */
+		if (session_renew(l, c) == TALLY_ESESSION)
+			err = TALLY_ESESSION;
 	} else if (err && !session_is_refusal(err)) {
 		session_undo(l, rq, wait, key);
 		if (!wait)

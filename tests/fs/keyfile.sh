@@ -140,6 +140,32 @@ test_key_cannot_end_or_renew_the_session_of_another_key() {
 	exec 5>&-
 }
 
+test_locks_work_at_once_after_a_rotation() {
+	mount_with_key old
+	flock -n "$mnt/keys/dot" true
+	create_key new
+	mv "$work/new.key" "$work/old.key"
+	tally key revoke old
+	flock -n "$mnt/keys/dot" true || fail "$(cat "$mnt/ctl/last_error")"
+}
+
+test_a_lock_outlasts_the_rotation_of_an_alias() {
+	create_key host
+	for alias in old new; do
+		(umask 077 && tally -k "$work/host.key" alias create >"$work/$alias.key")
+	done
+	old=$(cat "$work/old.key")
+	start_mount aliased -o "keyfile=$work/old.key"
+	exec 5<>"$mnt/keys/dot"
+	flock 5
+	mv "$work/new.key" "$work/old.key"
+	tally -k "$work/host.key" alias revoke "$old"
+	flock -n "$mnt/keys/app/f" true || fail "$(cat "$mnt/ctl/last_error")"
+	echo fenced >&5
+	expect_status 1 flock -n "$all/dot" true
+	exec 5>&-
+}
+
 test_mount_of_a_tenant_writes_blobs_within_its_quota() {
 	tally -t shop limits bytes=200000000 >/dev/null
 	mount_with_key shop -t shop
