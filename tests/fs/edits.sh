@@ -179,6 +179,35 @@ test_an_apply_replaces_only_its_own_directory() {
 	prints added tally get whole/sub/added
 }
 
+test_a_heartbeat_does_not_hide_a_mistake_among_the_choices() {
+	tally set app/conf good
+	tally set app/heartbeat 0
+	tally rm app/conf
+	# Two authors in turn keep the beats from being joined into one edit.
+	for author in 0 1; do (umask 077 && tally key create "beat$author" >"$author.key"); done
+	for beat in $(seq 50); do
+		tally -k "$((beat % 2)).key" set app/heartbeat "$beat"
+	done
+	refused 1 'part of a command' tally revert app --yes
+	eval "$(grep -A 1 ' delete .* app/conf' out | grep -o 'tally revert .*')"
+	prints good tally get app/conf
+}
+
+test_a_purge_of_one_namespace_spares_the_other() {
+	for value in good bad; do tally set app/conf "$value"; done
+	tally set /blobs/app/release 1
+	tally set /blobs/alone 1
+	for command in purge exclude; do
+		refused 2 'also has a history' tally history "$command" /blobs/app --yes
+		refused 2 'also has a history' tally blob history "$command" app --yes
+		refused 2 'also has a history' tally history "$command" /keys/app --yes
+		tally history "$command" /blobs/alone --yes
+	done
+	tally revert app/conf --yes
+	prints good tally get app/conf
+	tally history purge app --yes
+}
+
 test_a_path_alone_selects_its_latest_edit() {
 	for value in a b; do tally set alone $value; done
 	refused 2 'was a preview' tally revert alone

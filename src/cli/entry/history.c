@@ -291,9 +291,18 @@ static int print_change(struct cli *c, const struct pager *p, const cJSON *item)
 	return status;
 }
 
+/* Returns the index of the item to drop from a list that is too long. */
+typedef int drop_fn(const cJSON *list);
+
+static int oldest_item(const cJSON *list)
+{
+	(void)list;
+	return 0;
+}
+
 /* Read the remaining pages, and replace cli_json with a single page that has
- * the notices of the first and the last --limit changes of all. */
-static int keep_last_changes(struct cli *c)
+ * the notices of the first and --limit changes of all. */
+static int limit_changes(struct cli *c, drop_fn *choose)
 {
 	cJSON *page = cJSON_Duplicate(cli_json(c), true);
 	cJSON *kept = cJSON_GetObjectItem(page, "versions");
@@ -308,7 +317,7 @@ static int keep_last_changes(struct cli *c)
 		}
 		for (uint64_t n = (uint64_t)cJSON_GetArraySize(kept);
 		     n > c->number[CLI_LIMIT]; n--)
-			cJSON_DeleteItemFromArray(kept, 0);
+			cJSON_DeleteItemFromArray(kept, choose(kept));
 		if (!cJSON_IsTrue(member(c, "more")))
 			break;
 		advance_history(c);
@@ -344,7 +353,7 @@ int cli_history(struct cli *c)
 	    !call_is_true(&c->call, "patch"))
 		pager.table = &table;
 	if (!status && c->given[CLI_LIMIT])
-		status = keep_last_changes(c);
+		status = limit_changes(c, oldest_item);
 	if (!status && c->given[CLI_LIMIT] && c->given[CLI_JSON])
 		cli_print_json(cli_json(c));
 	else if (!status)
@@ -373,6 +382,34 @@ static void print_choice(
 	tally_buf_fini(&text);
 }
 
+static bool is_same_action(const cJSON *a, const cJSON *b)
+{
+	struct tally_buf first = tally_buf(SIZE_MAX);
+	struct tally_buf second = tally_buf(SIZE_MAX);
+	bool is_same;
+
+	put_subject(a, true, &first);
+	put_subject(b, true, &second);
+	is_same =
+	    cli_field_is(a, "op", cli_field(b, "op")) &&
+	    tally_bytes_eq(tally_buf_bytes(&first), tally_buf_bytes(&second));
+	tally_buf_fini(&first);
+	tally_buf_fini(&second);
+	return is_same;
+}
+
+/* Drop an edit that repeats the one before it, so that a heartbeat does not
+ * displace the mistake. Without one, drop the oldest. */
+static int oldest_repetition(const cJSON *list)
+{
+	int index = 1;
+
+	for (const cJSON *e = list->child; e && e->next; e = e->next, index++)
+		if (is_same_action(e, e->next))
+			return index;
+	return 0;
+}
+
 int cli_print_recent_edits(const struct cli *c, const cJSON *recent)
 {
 	const cJSON *edit;
@@ -390,14 +427,35 @@ int cli_print_recent_edits(const struct cli *c, const cJSON *recent)
 		print_choice(c, recent, edit);
 	}
 	if (!status)
-		status = keep_last_changes(&sub);
+		status = limit_changes(&sub, oldest_repetition);
 	edit = cJSON_GetArrayItem(member(&sub, "versions"), 0);
 	if (edit && json_get_u64(edit, "revision") == first)
 		edit = edit->next;
-	else if (edit)
-		(void)puts("(`tally history` lists any edits in between)");
 	for (; edit; edit = edit->next)
 		print_choice(c, recent, edit);
+	if (cJSON_GetArraySize(member(&sub, "versions")) == RECENT_SHOWN)
+		(void)puts("(`tally history` lists any edits in between)");
+	end_listing(&sub);
+	return status;
+}
+
+int cli_find_history(const struct cli *c, enum tally_space space, bool *out)
+{
+	struct cli sub = {.cmd = c->cmd, .t = c->t, .subject = c->subject};
+	int status;
+
+	sub.given[CLI_TIMEOUT] = c->given[CLI_TIMEOUT];
+	cli_begin(&sub, "history");
+	cli_put_space(&sub, space);
+	call_put_text(&sub.call, "key", c->path);
+	call_put_text(&sub.call, "all", "true");
+	for (;;) {
+		status = cli_send(&sub, NULL);
+		*out = cJSON_GetArraySize(member(&sub, "versions")) > 0;
+		if (status || *out || !cJSON_IsTrue(member(&sub, "more")))
+			break;
+		advance_history(&sub);
+	}
 	end_listing(&sub);
 	return status;
 }
