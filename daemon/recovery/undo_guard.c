@@ -217,6 +217,7 @@ int undo_guard(struct store_txn *t, const struct edit_scope *scope,
 {
 	struct effect before, own;
 	uint64_t first = edit->first;
+	int64_t first_ns, last_ns;
 	int err = step_back(t, scope, &first);
 
 	*out = (struct undo_doubt){0};
@@ -229,6 +230,13 @@ int undo_guard(struct store_txn *t, const struct edit_scope *scope,
 		return err;
 	for (int i = 0; !err && i < LOOKBACK_STEPS; i++)
 		err = step_back(t, scope, &first);
-	*out = (struct undo_doubt){first - 1, edit->first, edit->last};
-	return err == TALLY_ENOTFOUND ? 0 : err;
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	err = time_of(t, scope->tenant, first, &first_ns);
+	if (!err)
+		err = time_of(t, scope->tenant, edit->last, &last_ns);
+	if (!err)
+		*out = (struct undo_doubt){
+		    first - 1, edit->first, edit->last, last_ns - first_ns};
+	return err;
 }

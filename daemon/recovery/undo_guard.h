@@ -17,6 +17,7 @@ struct undo_doubt {
 	 * If there never was one, this is some minutes before the edit. */
 	uint64_t since;
 	uint64_t first, last; /* of the edit; 0 if there is no doubt */
+	int64_t span_ns; /* from the first change after "since" to the last */
 };
 
 /* Examine the latest edit in a scope. There is no doubt if the scope was quiet

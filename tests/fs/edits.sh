@@ -145,7 +145,7 @@ test_half_a_command_is_not_undone() {
 		wait_for begins_an_edit "${mistake#*:}"
 		path=$dir${mistake%%:*} last=$(revision)
 		not ctl revert "$path --yes"
-		grep "tally revert $path .*--since" "$mnt/ctl/last_error"
+		grep "ends [0-9]* s of changes.*tally revert $path .*--since" "$mnt/ctl/last_error"
 		refused 1 'part of a command' tally revert "$path"
 		refused 1 'part of a command' tally revert "$path" --yes
 		expect_equal "$(ranges --after "$last")" ""

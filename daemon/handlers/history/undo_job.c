@@ -557,15 +557,16 @@ static int explain_doubt(struct run *r)
 		tally_buf_reset(&command);
 		tally_buf_printf(&command, "--until %" PRIu64, r->doubt.last);
 	}
+	/* Beside a heartbeat, the first command goes back far. */
 	(void)tally_fail(r->msg, TALLY_ECOMPARE,
-	    "the latest edit may be only part of a command, since it followed "
-	    "others within %d seconds (see `tally history`); undo them all "
-	    "with "
+	    "the latest edit may be only part of a command, since it ends "
+	    "%" PRId64 " s of changes; `tally revert PATH` lists points in "
+	    "between; undo all of that time with "
 	    "`%.*s --since %" PRIu64 " --yes`, or the latest with "
 	    "`%.*s --since %" PRIu64 " --yes`",
-	    UNDO_QUIET_S, (int)command.len, (const char *)command.p,
-	    r->doubt.since, (int)command.len, (const char *)command.p,
-	    r->doubt.first - 1);
+	    r->doubt.span_ns / NS_PER_S + 1, (int)command.len,
+	    (const char *)command.p, r->doubt.since, (int)command.len,
+	    (const char *)command.p, r->doubt.first - 1);
 	tally_buf_fini(&command);
 	return TALLY_ECOMPARE;
 }
