@@ -560,7 +560,6 @@ int cli_get(struct cli *c);
 int cli_health(struct cli *c);
 int cli_history(struct cli *c);
 int cli_history_bound(struct cli *c);
-int cli_history_remove(struct cli *c);
 int cli_import(struct cli *c);
 int cli_key_command(struct cli *c);
 int cli_key_create(struct cli *c);

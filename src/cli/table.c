@@ -382,11 +382,11 @@ static const struct cli_cmd table_overrides[] = {
         .example = "tally history status"},
     {.op = "history_limits", .run = cli_history_bound,
         .example = "tally history limits --age 30d --bytes 4G"},
-    {.op = "history_exclude", .complete = "k", .run = cli_history_remove,
+    {.op = "history_exclude", .complete = "k", .run = cli_history_bound,
         .example = "tally history exclude --yes sessions/"},
     {.op = "history_include", .complete = "k", .run = cli_history_bound,
         .example = "tally history include sessions/"},
-    {.op = "history_purge", .complete = "k", .run = cli_history_remove,
+    {.op = "history_purge", .complete = "k", .run = cli_history_bound,
         .example = "tally history purge --yes app/password"},
 
     {.op = "revert", .complete = "kk", .run = cli_revert,

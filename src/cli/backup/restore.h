@@ -30,9 +30,6 @@ void cli_print_command(
 /* List the edits that the member "recent" of a refused revert bounds, each with
  * the command that returns the path to the moment before it. */
 int cli_print_recent_edits(const struct cli *c, const cJSON *recent);
-/* Set *out to whether the history has a change at or below c->path in space.
- * Returns an exit status, and has reported any failure. */
-int cli_find_history(const struct cli *c, enum tally_space space, bool *out);
 
 /* Entries that one command can change without a noticeable pause. */
 enum { CLI_LARGE_CHANGE = 10000 };

@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "cli/backup/restore.h"
 #include "wire/api/units.h"
 
 static void print_size(const char *label, const cJSON *json)
@@ -109,29 +108,4 @@ int cli_history_bound(struct cli *c)
 	if (!status && cli_flag(cli_json(c), "dry_run"))
 		status = CLI_USAGE;
 	return status;
-}
-
-/* A purge or an exclusion covers a path in both namespaces, so a name in one
- * must not destroy the history of the other. */
-int cli_history_remove(struct cli *c)
-{
-	const enum tally_space other = c->space == TALLY_SPACE_BLOBS
-					   ? TALLY_SPACE_KEYS
-					   : TALLY_SPACE_BLOBS;
-	const bool names_space = c->shorthand || *c->args[0] == '/';
-	struct tally_errmsg msg;
-	bool is_shared = false;
-	int status = CLI_DONE;
-
-	if (names_space && c->space && *c->path)
-		status = cli_find_history(c, other, &is_shared);
-	if (status)
-		return status;
-	if (!is_shared)
-		return cli_history_bound(c);
-	(void)tally_fail(&msg, 0,
-	    "/%s/%s also has a history, which this would remove; name a path "
-	    "further down, or omit the namespace to remove both",
-	    tally_space_name(other), c->path);
-	return cli_misuse(c, c->args[0], msg.text);
 }
