@@ -910,7 +910,8 @@ static int output_open(const struct place *p, bool is_private,
 		return tally_fail_errno(msg, "open", p->path.s);
 	}
 	is_trusted = tally_file_is_trusted(p->parent_fd, &old);
-	d->is_old_trusted = is_trusted && !is_in_sticky_directory(p);
+	d->is_old_trusted =
+	    is_trusted && !(is_private && is_in_sticky_directory(p));
 	/* A replacement harms nothing if its owner may see the contents. */
 	if (!is_trusted &&
 	    (is_private || !S_ISREG(old.st_mode) || !owns_directory(p, &old))) {

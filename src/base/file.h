@@ -161,7 +161,7 @@ struct tally_new_file {
 	/* Set by tally_new_file_open_output. */
 	bool is_in_place;
 	mode_t old_mode;     /* st_mode of the replaced file, or 0 */
-	bool is_old_trusted; /* no other user chose its group or ACL */
+	bool is_old_trusted; /* its group and ACL may be retained */
 	/* Private. */
 	int parent_fd;
 	unsigned flags;

@@ -347,6 +347,16 @@ def test_no_acl_of_a_moved_file_is_retained(store, writer, place):
     scene.assert_secret()
 
 
+def test_public_contents_retain_the_acl_in_a_sticky_directory(store):
+    scene = Scene(store, "blob-get", PLACES["sticky"])
+    scene.to.write_text("old")
+    os.setxattr(scene.to, "system.posix_acl_access", acl_for_user())
+    scene.to.chmod(0o660)
+    acl = os.getxattr(scene.to, "system.posix_acl_access")
+    scene.write(status=0)
+    assert os.getxattr(scene.to, "system.posix_acl_access") == acl
+
+
 def run_with_fault(store, call, error, *command, status):
     """Run tally, whose system call `call` always fails with the errno name `error`."""
     return run("strace", "-f", "-o", "/dev/null", "-e", f"inject={call}:error={error}",
