@@ -21,11 +21,14 @@ struct effect {
 	bool ends_with_removal; /* of an entry below the path */
 	enum tally_space space; /* of the last change */
 	uint64_t revision;      /* likewise */
-	/* The deepest directory with all changes of that revision. */
+	/* The deepest directory with all changes of that revision, and whether
+	 * that revision only published or made it. */
 	struct tally_bytes directory;
-	/* Likewise with all changes of the range that are no publications. */
-	struct tally_bytes edited;
-	bool has_edited;
+	bool is_preparation;
+	/* If the range precedes the latest edit, the effect of that edit, and
+	 * whether a revision of the range has changed something elsewhere. */
+	const struct effect *latest;
+	bool is_elsewhere;
 };
 
 static int time_of(
@@ -111,28 +114,34 @@ static bool is_publication(const struct history_change *c)
 	       c->command == CMD_RESTORE_COMMIT;
 }
 
-/* Make dir contain the path of c, or with is_first nothing else. */
-static void widen(
-    struct tally_bytes *dir, const struct history_change *c, bool is_first)
+/* The history does not record which directory was published. Return true if
+ * e->revision shows that the latest edit may cover only a part of the scope. */
+static bool is_outside_latest(const struct effect *e)
 {
-	if (is_first) {
-		*dir = c->path;
-		if (c->kind != HISTORY_MKDIR)
-			dir->len = tally_path_parent(c->path);
-	}
-	while (!tally_path_within(c->path, *dir))
-		dir->len = tally_path_parent(*dir);
+	if (!e->latest || !e->revision)
+		return false;
+	if (tally_path_within(e->directory, e->latest->directory))
+		return false;
+	/* A script may publish one directory after another. */
+	if (!tally_path_within(e->latest->directory, e->directory))
+		return true;
+	/* An apply to the directory above would have undone an edit there. */
+	return e->latest->is_apply && !e->is_preparation;
 }
 
 static void add_location(struct effect *e, const struct history_change *c)
 {
-	widen(&e->directory, c, e->revision != c->id.revision);
-	e->revision = c->id.revision;
-	/* Making a directory for an apply is no part of what it replaces. */
-	if (is_publication(c) || c->kind == HISTORY_MKDIR)
-		return;
-	widen(&e->edited, c, !e->has_edited);
-	e->has_edited = true;
+	if (e->revision != c->id.revision) {
+		e->is_elsewhere |= is_outside_latest(e);
+		e->revision = c->id.revision;
+		e->directory = c->path;
+		if (c->kind != HISTORY_MKDIR)
+			e->directory.len = tally_path_parent(c->path);
+		e->is_preparation = c->command == CMD_MKDIR;
+	}
+	e->is_preparation |= is_publication(c);
+	while (!tally_path_within(c->path, e->directory))
+		e->directory.len = tally_path_parent(e->directory);
 }
 
 static int add_change(struct store_txn *t, const struct edit_scope *scope,
@@ -156,7 +165,8 @@ static int add_change(struct store_txn *t, const struct edit_scope *scope,
 }
 
 static int read_effect(struct store_txn *t, const struct edit_scope *scope,
-    uint64_t first, uint64_t last, struct effect *out)
+    uint64_t first, uint64_t last, const struct effect *latest,
+    struct effect *out)
 {
 	struct history_search search = {
 	    scope->tenant, scope->path, {first, 0}, last, FIND_BATCH};
@@ -164,7 +174,7 @@ static int read_effect(struct store_txn *t, const struct edit_scope *scope,
 	size_t count = FIND_BATCH;
 	int err = 0;
 
-	*out = (struct effect){0};
+	*out = (struct effect){.latest = latest};
 	while (!err && count == FIND_BATCH) {
 		const struct history_id *ids;
 
@@ -177,22 +187,9 @@ static int read_effect(struct store_txn *t, const struct edit_scope *scope,
 			search.from.number++;
 		}
 	}
+	out->is_elsewhere |= is_outside_latest(out);
 	tally_buf_fini(&found);
 	return err;
-}
-
-/* The history does not record which directory was published, so it may be only
- * a part of the scope. */
-static bool publishes_whole(
-    const struct effect *before, const struct effect *edit)
-{
-	/* An apply to all of the scope would have undone those changes. */
-	if (edit->is_apply && before->has_edited &&
-	    !tally_path_within(before->edited, edit->directory))
-		return false;
-	/* A script may publish one directory after another. */
-	return tally_path_within(edit->directory, before->directory) ||
-	       tally_path_within(before->directory, edit->directory);
 }
 
 static bool is_whole(struct store_txn *t, const struct edit_scope *scope,
@@ -203,7 +200,7 @@ static bool is_whole(struct store_txn *t, const struct edit_scope *scope,
 	struct tally_attr attr;
 
 	if (edit->is_publication)
-		return publishes_whole(before, edit);
+		return !before->is_elsewhere;
 	/* The edit may be the end of a slow removal of the directory. */
 	if (before->ends_with_removal)
 		return false;
@@ -223,9 +220,10 @@ int undo_guard(struct store_txn *t, const struct edit_scope *scope,
 	*out = (struct undo_doubt){0};
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
-	err = read_effect(t, scope, first, edit->first - 1, &before);
+	err = read_effect(t, scope, edit->first, edit->last, NULL, &own);
 	if (!err)
-		err = read_effect(t, scope, edit->first, edit->last, &own);
+		err = read_effect(
+		    t, scope, first, edit->first - 1, &own, &before);
 	if (err || is_whole(t, scope, &before, &own))
 		return err;
 	for (int i = 0; !err && i < LOOKBACK_STEPS; i++)

@@ -426,6 +426,19 @@ int call_set_space(
 	return 0;
 }
 
+/* Return true if word, the name of path in space, appears to exclude the same
+ * path in another namespace. */
+static bool call_singles_out_space(
+    struct tally_bytes word, enum tally_space space, struct tally_bytes path)
+{
+	if (space != TALLY_SPACE_KEYS)
+		return space == TALLY_SPACE_BLOBS;
+	if (!path.len)
+		return true;
+	/* Some paths cannot be written without "/keys/". */
+	return *word.p == '/' && !*tally_name_prefix(space, path);
+}
+
 static int call_take_name(struct call *call, const struct op_arg *arg,
     struct tally_bytes word, struct tally_errmsg *msg)
 {
@@ -446,10 +459,13 @@ static int call_take_name(struct call *call, const struct op_arg *arg,
 	    !(arg->flags & ARG_ROOT_OK))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "'%.*s' is a directory; name an entry in it", QUOTED(word));
-	if (space && !path.len && flags & OP_ALL_SPACES && !(flags & OP_SPACE))
+	if (flags & OP_ALL_SPACES && !(flags & OP_SPACE) &&
+	    call_singles_out_space(word, space, path))
 		return tally_fail(msg, TALLY_EINVAL,
-		    "this command applies to keys and blobs alike; write / for "
-		    "all of both");
+		    "this command applies to keys and blobs alike; write "
+		    "`%s%.*s` for both",
+		    path.len ? tally_name_prefix(TALLY_SPACE_KEYS, path) : "/",
+		    QUOTED(path));
 	/* These operations refuse an empty path, as from an unset variable. */
 	if (word.len && !path.len && arg->type == ARG_BYTES &&
 	    strcmp(arg->name, "path") == 0)

@@ -168,8 +168,10 @@ test_a_blob_is_replaced_by_a_put_but_not_by_an_append() {
 }
 
 test_an_apply_replaces_only_its_own_directory() {
-	promptly 'for site in a b c; do tally apply "$work/new" "$dir/$site" --yes; done'
-	refused 1 'part of a command' tally revert "$dir" --yes
+	for step in : 'tally mkdir "$dir/$site"' 'tally set "$dir/$site/x" 1'; do
+		promptly "for site in a b c; do $step"'; tally apply "$work/new" "$dir/$site" --yes; done'
+		refused 1 'part of a command' tally revert "$dir" --yes
+	done
 	promptly 'tally set "$dir/conf" bad; tally apply "$work/new" "$dir/site" --yes'
 	refused 1 'part of a command' tally revert "$dir" --yes
 	tally apply "$work/new" whole --yes
@@ -186,7 +188,7 @@ test_a_heartbeat_does_not_hide_a_mistake_among_the_choices() {
 	# Two authors in turn keep the beats from being joined into one edit.
 	for author in 0 1; do (umask 077 && tally key create "beat$author" >"$author.key"); done
 	for beat in $(seq 50); do
-		tally -k "$((beat % 2)).key" set app/heartbeat "$beat"
+		tally -k "$((beat % 2)).key" set "app/heartbeat$((beat % 2))" "$beat"
 	done
 	refused 1 'part of a command' tally revert app --yes
 	eval "$(grep -A 1 ' delete .* app/conf' out | grep -o 'tally revert .*')"
@@ -196,16 +198,18 @@ test_a_heartbeat_does_not_hide_a_mistake_among_the_choices() {
 test_a_purge_of_one_namespace_spares_the_other() {
 	for value in good bad; do tally set app/conf "$value"; done
 	tally set /blobs/app/release 1
-	tally set /blobs/alone 1
 	for command in purge exclude; do
-		refused 2 'also has a history' tally history "$command" /blobs/app --yes
-		refused 2 'also has a history' tally blob history "$command" app --yes
-		refused 2 'also has a history' tally history "$command" /keys/app --yes
-		tally history "$command" /blobs/alone --yes
+		for name in /blobs/app /keys/app; do
+			refused 2 'write `app` for both' tally history "$command" "$name" --yes
+			not ctl "history-$command" "$name --yes"
+		done
+		refused 2 'write `app` for both' tally blob history "$command" app --yes
 	done
 	tally revert app/conf --yes
 	prints good tally get app/conf
 	tally history purge app --yes
+	tally set /keys/blobs/secret 1
+	tally history purge /keys/blobs/secret --yes
 }
 
 test_a_path_alone_selects_its_latest_edit() {

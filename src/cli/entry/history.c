@@ -10,6 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/hash.h"
 #include "cli/backup/restore.h"
 #include "wire/path.h"
 #include "wire/api/point.h"
@@ -382,32 +383,40 @@ static void print_choice(
 	tally_buf_fini(&text);
 }
 
-static bool is_same_action(const cJSON *a, const cJSON *b)
+/* Return a hash of an edit's operation and paths. */
+static uint64_t hash_action(const cJSON *edit)
 {
-	struct tally_buf first = tally_buf(SIZE_MAX);
-	struct tally_buf second = tally_buf(SIZE_MAX);
-	bool is_same;
+	struct tally_buf text = tally_buf(SIZE_MAX);
+	uint64_t hash;
 
-	put_subject(a, true, &first);
-	put_subject(b, true, &second);
-	is_same =
-	    cli_field_is(a, "op", cli_field(b, "op")) &&
-	    tally_bytes_eq(tally_buf_bytes(&first), tally_buf_bytes(&second));
-	tally_buf_fini(&first);
-	tally_buf_fini(&second);
-	return is_same;
+	tally_buf_printf(&text, "%s ", cli_field(edit, "op"));
+	put_subject(edit, true, &text);
+	hash = tally_hash(tally_buf_bytes(&text));
+	tally_buf_fini(&text);
+	return hash;
 }
 
-/* Drop an edit that repeats the one before it, so that a heartbeat does not
- * displace the mistake. Without one, drop the oldest. */
-static int oldest_repetition(const cJSON *list)
+/* Drop the oldest edit of the most frequent action, so that heartbeats do not
+ * displace the mistake. */
+static int most_repeated_edit(const cJSON *list)
 {
-	int index = 1;
+	uint64_t actions[RECENT_SHOWN + 1];
+	int count = 0, chosen = 0, most = 0;
 
-	for (const cJSON *e = list->child; e && e->next; e = e->next, index++)
-		if (is_same_action(e, e->next))
-			return index;
-	return 0;
+	for (const cJSON *e = list->child; e && count <= RECENT_SHOWN;
+	     e = e->next)
+		actions[count++] = hash_action(e);
+	for (int i = 0; i < count; i++) {
+		int repeats = 0;
+
+		for (int j = i + 1; j < count; j++)
+			repeats += actions[j] == actions[i];
+		if (repeats > most) {
+			most = repeats;
+			chosen = i;
+		}
+	}
+	return chosen;
 }
 
 int cli_print_recent_edits(const struct cli *c, const cJSON *recent)
@@ -427,7 +436,7 @@ int cli_print_recent_edits(const struct cli *c, const cJSON *recent)
 		print_choice(c, recent, edit);
 	}
 	if (!status)
-		status = limit_changes(&sub, oldest_repetition);
+		status = limit_changes(&sub, most_repeated_edit);
 	edit = cJSON_GetArrayItem(member(&sub, "versions"), 0);
 	if (edit && json_get_u64(edit, "revision") == first)
 		edit = edit->next;
@@ -435,27 +444,6 @@ int cli_print_recent_edits(const struct cli *c, const cJSON *recent)
 		print_choice(c, recent, edit);
 	if (cJSON_GetArraySize(member(&sub, "versions")) == RECENT_SHOWN)
 		(void)puts("(`tally history` lists any edits in between)");
-	end_listing(&sub);
-	return status;
-}
-
-int cli_find_history(const struct cli *c, enum tally_space space, bool *out)
-{
-	struct cli sub = {.cmd = c->cmd, .t = c->t, .subject = c->subject};
-	int status;
-
-	sub.given[CLI_TIMEOUT] = c->given[CLI_TIMEOUT];
-	cli_begin(&sub, "history");
-	cli_put_space(&sub, space);
-	call_put_text(&sub.call, "key", c->path);
-	call_put_text(&sub.call, "all", "true");
-	for (;;) {
-		status = cli_send(&sub, NULL);
-		*out = cJSON_GetArraySize(member(&sub, "versions")) > 0;
-		if (status || *out || !cJSON_IsTrue(member(&sub, "more")))
-			break;
-		advance_history(&sub);
-	}
 	end_listing(&sub);
 	return status;
 }
