@@ -82,5 +82,5 @@ machine = Machine("second")
 machine.run(f"unset HISTFILE; test $(tally get after) = {MARKER}")
 machine.run(f"test $(tally blob get after) = {MARKER} && test $(tally get during) = 2")
 machine.power_off()
-assert not contains_marker("sdb"), "the volume contains plaintext"
+assert not any(map(contains_marker, ("sda", "sdb"))), "the volume contains plaintext"
 assert not contains_marker("system"), "the system disk contains plaintext"

@@ -22,9 +22,9 @@ mkdir "$root/etc/systemd/system/serial-getty@.service.d"
 printf '%s\n' '[Service]' ExecStart= 'ExecStart=/sbin/agetty --autologin root %I dumb' \
 	>"$root/etc/systemd/system/serial-getty@.service.d/login.conf"
 mkfs.ext4 -q -d "$root" "$work/system.img" 3G
-# The documented partition is on the second SCSI disk.
-truncate -s 1M "$work/sda.img"
-truncate -s 512M "$work/sdb.img"
+# The documented partition is on the second SCSI disk. Linux probes disks
+# concurrently, so either image may get that name.
+truncate -s 512M "$work/sda.img" "$work/sdb.img"
 
 step "run the procedure"
 /usr/bin/python3 "$top_srcdir/tests/ship/dm_crypt.py" "$work" \
