@@ -122,10 +122,13 @@ static int run_stale(
 	}
 	if (err != TALLY_ESTALE || !o->is_change)
 		return err;
-	/* It was removed during this call, as if after the change. */
-	if (o->c.has_attr && n->is_removed && !n->is_obsolete)
-		return 0;
-	return err;
+	if (!o->c.has_attr || !n->is_removed || n->is_obsolete)
+		return err;
+	/* It was removed during this call, as if after the change. While it is
+	 * open, a descriptor would show that the change was not made. */
+	if (n->opens)
+		err = fn(o, n, arg);
+	return err == TALLY_ESTALE && !n->opens ? 0 : err;
 }
 
 /* Return true if an outdated name must be refused before the request runs. A
