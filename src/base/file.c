@@ -895,10 +895,19 @@ static int copy_acl(const struct place *p, int fd, struct tally_errmsg *msg)
 	return err;
 }
 
+/* Return true if the replacement of old, which is not in a sticky directory,
+ * takes over its ACL. A secret does so only if old was prepared for one;
+ * otherwise its mode is narrowed, and it must stay closed until then. */
+static bool retains_acl(const struct stat *old, bool is_private)
+{
+	return !is_private || !(old->st_mode & S_IROTH);
+}
+
 /* Open the output at which place_follow has stopped. */
 static int output_open(const struct place *p, bool is_private,
     struct tally_new_file *d, struct tally_errmsg *msg)
 {
+	const bool is_sticky = is_in_sticky_directory(p);
 	struct stat old;
 	bool is_trusted;
 	int err;
@@ -910,8 +919,7 @@ static int output_open(const struct place *p, bool is_private,
 		return tally_fail_errno(msg, "open", p->path.s);
 	}
 	is_trusted = tally_file_is_trusted(p->parent_fd, &old);
-	d->is_old_trusted =
-	    is_trusted && !(is_private && is_in_sticky_directory(p));
+	d->is_old_trusted = is_trusted && !is_sticky;
 	/* A replacement harms nothing if its owner may see the contents. */
 	if (!is_trusted &&
 	    (is_private || !S_ISREG(old.st_mode) || !owns_directory(p, &old))) {
@@ -929,10 +937,11 @@ static int output_open(const struct place *p, bool is_private,
 	if (err)
 		return err;
 	(void)!fchown(d->fd, old.st_uid, old.st_gid); /* needs root */
-	/* Any other file may yet be narrowed, and must stay closed. */
-	if (d->is_old_trusted && !(old.st_mode & S_IROTH))
-		err = copy_acl(p, d->fd, msg);
 	d->old_mode = old.st_mode;
+	if (is_sticky)
+		d->old_mode &= ~(mode_t)(S_IWGRP | S_IWOTH);
+	else if (retains_acl(&old, is_private))
+		err = copy_acl(p, d->fd, msg);
 	return err;
 }
 

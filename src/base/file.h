@@ -160,8 +160,8 @@ struct tally_new_file {
 	int fd; /* to write to; mode 0600 */
 	/* Set by tally_new_file_open_output. */
 	bool is_in_place;
-	mode_t old_mode;     /* st_mode of the replaced file, or 0 */
-	bool is_old_trusted; /* its group and ACL may be retained */
+	mode_t old_mode;     /* st_mode to pass on from a replaced file, or 0 */
+	bool is_old_trusted; /* its group and ACL may read a secret */
 	/* Private. */
 	int parent_fd;
 	unsigned flags;
@@ -178,7 +178,8 @@ int tally_new_file_open(const struct tally_dir *dir, const char *name,
  * link. A replaced file passes on its owner, and the caller sets the mode. A
  * device, a FIFO or /dev/fd/N is opened itself, and out->is_in_place is set.
  * Another user's file is replaced only in that user's own directory, and only
- * if the contents are not private. */
+ * if the contents are not private. In a sticky directory, neither the ACL nor
+ * anyone else's right to write is passed on. */
 int tally_new_file_open_output(const char *path, bool is_private,
     struct tally_new_file *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Sync the file, give it its name and sync the directory. Releases d in any

@@ -320,10 +320,11 @@ def test_a_planted_fifo_is_no_backup(store):
     assert "not a regular file" in scene.write(status=1, backup=scene.place / "fifo").err
 
 
-def acl_for_user():
+def acl_for_user(group_rights=7):
     owner, named_user, group, mask, others = 1, 2, 4, 16, 32
     return struct.pack("<I", 2) + b"".join(
-        struct.pack("<HHI", tag, 7, USER) for tag in (owner, named_user, group, mask, others))
+        struct.pack("<HHI", tag, group_rights if tag == group else 7, USER)
+        for tag in (owner, named_user, group, mask, others))
 
 
 @pytest.mark.parametrize("writer", ["export", "mirror"])
@@ -347,14 +348,30 @@ def test_no_acl_of_a_moved_file_is_retained(store, writer, place):
     scene.assert_secret()
 
 
-def test_public_contents_retain_the_acl_in_a_sticky_directory(store):
-    scene = Scene(store, "blob-get", PLACES["sticky"])
+@pytest.mark.parametrize("mode", [0o620, 0o660, 0o664, 0o666])
+@pytest.mark.parametrize("owner", [0, USER + 2])
+@pytest.mark.parametrize("is_sticky", [False, True])
+@pytest.mark.parametrize("writer", ["blob-get", "cp"])
+def test_replacement_gains_no_writer(store, writer, is_sticky, owner, mode):
+    """The ACL lets the user write, but not the group, although its mask appears in the mode."""
+    member = {"user": USER + 1, "group": USER + 1, "extra_groups": []}
+    scene = Scene(store, writer, (owner, 0, 0o1777 if is_sticky else 0o755))
     scene.to.write_text("old")
-    os.setxattr(scene.to, "system.posix_acl_access", acl_for_user())
-    scene.to.chmod(0o660)
-    acl = os.getxattr(scene.to, "system.posix_acl_access")
-    scene.write(status=0)
-    assert os.getxattr(scene.to, "system.posix_acl_access") == acl
+    os.chown(scene.to, owner, member["group"])
+    os.setxattr(scene.to, "system.posix_acl_access", acl_for_user(group_rights=0))
+    scene.to.chmod(mode)
+
+    def may_write(who):
+        return run("test", "-w", scene.to, status=None, **who).status == 0
+
+    assert may_write(AS_USER) and not may_write(member)
+    is_replaced = scene.write().status == 0
+    assert is_replaced == (writer == "blob-get" or owner == 0)
+    assert not may_write(member)
+    if is_sticky and is_replaced:  # the user may have moved the file there
+        assert not may_write(AS_USER)
+    elif writer == "blob-get":
+        assert may_write(AS_USER)
 
 
 def run_with_fault(store, call, error, *command, status):
