@@ -25,6 +25,7 @@ struct effect {
 	 * that revision only published or made it. */
 	struct tally_bytes directory;
 	bool is_preparation;
+	bool is_new_directory; /* that revision has made it */
 	/* If the range precedes the latest edit, the effect of that edit, and
 	 * whether a revision of the range has changed something elsewhere. */
 	const struct effect *latest;
@@ -125,8 +126,17 @@ static bool is_outside_latest(const struct effect *e)
 	/* A script may publish one directory after another. */
 	if (!tally_path_within(e->latest->directory, e->directory))
 		return true;
-	/* An apply to the directory above would have undone an edit there. */
-	return e->latest->is_apply && !e->is_preparation;
+	if (!e->latest->is_apply)
+		return false;
+	/* An apply to the directory above would have undone an edit there. One
+	 * that only adds a directory may be the second of a loop. */
+	return !e->is_preparation || e->latest->is_new_directory;
+}
+
+static bool is_of_directory(const struct history_change *c)
+{
+	return c->kind == HISTORY_MKDIR ||
+	       (c->kind == HISTORY_ATTR && c->before.kind == TALLY_KIND_DIR);
 }
 
 static void add_location(struct effect *e, const struct history_change *c)
@@ -135,13 +145,16 @@ static void add_location(struct effect *e, const struct history_change *c)
 		e->is_elsewhere |= is_outside_latest(e);
 		e->revision = c->id.revision;
 		e->directory = c->path;
-		if (c->kind != HISTORY_MKDIR)
+		if (!is_of_directory(c))
 			e->directory.len = tally_path_parent(c->path);
 		e->is_preparation = c->command == CMD_MKDIR;
+		e->is_new_directory = c->kind == HISTORY_MKDIR;
 	}
 	e->is_preparation |= is_publication(c);
-	while (!tally_path_within(c->path, e->directory))
+	while (!tally_path_within(c->path, e->directory)) {
 		e->directory.len = tally_path_parent(e->directory);
+		e->is_new_directory = false;
+	}
 }
 
 static int add_change(struct store_txn *t, const struct edit_scope *scope,

@@ -174,6 +174,11 @@ test_an_apply_replaces_only_its_own_directory() {
 	done
 	promptly 'tally set "$dir/conf" bad; tally apply "$work/new" "$dir/site" --yes'
 	refused 1 'part of a command' tally revert "$dir" --yes
+	promptly 'for to in "$dir" "$dir/site"; do tally apply "$work/new" "$to" --yes; done'
+	refused 1 'part of a command' tally revert "$dir" --yes
+	promptly 'for mode in 750 755; do chmod $mode "$work/new"
+		for site in a b; do tally apply "$work/new" "$dir/$site" --yes; done; done'
+	refused 1 'part of a command' tally revert "$dir" --yes
 	tally apply "$work/new" whole --yes
 	echo changed >"$work/new/sub/added"
 	tally apply "$work/new" whole --yes
