@@ -118,7 +118,7 @@ grep 'cannot read /var/lib/tally, which is from 0.10.0' "$work/out"
 expect 'tally 0.10.0' on db2 tally --version
 expect 'tallyd 0.10.0' on db2 tallyd --version
 expect 'installed 0.10.0-1' host db2 \
-	'dpkg-query -W -f "\${db:Status-Status} \${Version}\n" "*tally*" | sort -u'
+	'dpkg-query -W -f "\${db:Status-Status} \${Version}\n" tallyd tallyfs "libtally*" | sort -u'
 eventually is_redundant on db2 tally
 
 step "so does the new daemon if it is installed by hand, and it changes nothing"
