@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The retry loop of the JavaScript example."""
+"""The retry loop and the environment of the JavaScript example."""
 import os
 import shutil
 import socket
 import subprocess
 
 import pytest
+from tallytest import run
 from tallytest.process import SOURCE
 
 
@@ -28,3 +29,14 @@ def test_a_write_whose_response_is_lost_is_applied_once(node):
             assert counter.stdout.read() == b"1\n"
     with node.client() as api:
         assert api.get("get?key=n")["data"] == "1"
+
+
+@pytest.mark.skipif(not shutil.which("node"), reason="Node.js is not installed")
+def test_the_tenant_and_the_fence_of_the_environment_apply(node):
+    node.tally("tenant", "create", "shop")
+    counter = "node", SOURCE / "doc/examples/javascript/counter.mjs", "n"
+    env = {"TALLY_SOCKET": node.socket, "TALLY_TENANT": "shop"}
+    run(*counter, env=env)
+    fence = node.tally("-t", "shop", "lock", "job", "sh", "-c", "echo $TALLY_FENCE").out.strip()
+    run(*counter, env={**env, "TALLY_FENCE": fence}, status=1)
+    assert node.tally("-t", "shop", "get", "n").out.strip() == "1"

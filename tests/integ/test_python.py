@@ -86,7 +86,7 @@ def test_any_name_and_value_round_trips(db):
             assert next(changes) == (revision, "set", name, None)
         if space != "/blobs/":
             assert list(db.items(name)) == [(name, value)]
-            db.cas(name, value, value + b"\0")
+            db.cas(name, value, value + b"\0", ttl=3600.0)  # as from total_seconds()
             assert db.get(name) == value + b"\0"
         db.delete(name)
         db.delete(name)

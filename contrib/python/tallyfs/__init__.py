@@ -199,6 +199,11 @@ def _integer(text: str) -> int | Decimal:
         return Decimal(text)
 
 
+def _whole(value: Any) -> Any:
+    """Return a whole float, as from timedelta.total_seconds(), as an int."""
+    return int(value) if isinstance(value, float) and value.is_integer() else value
+
+
 def _document(arguments: Mapping[str, Any]) -> dict[str, Any]:
     """Return arguments in the form for a JSON body."""
     document = {}
@@ -208,17 +213,15 @@ def _document(arguments: Mapping[str, Any]) -> dict[str, Any]:
         if isinstance(value, bytes):
             document[name + "_base64"] = base64.b64encode(value).decode()
         elif value is not None:
-            document[name] = value
+            document[name] = _whole(value)
     return document
 
 
 def _query(arguments: Mapping[str, Any]) -> str:
     words = []
     for name, value in arguments.items():
-        if isinstance(value, float) and value.is_integer():  # as from timedelta.total_seconds()
-            value = int(value)
         if value is not None:
-            text = value if isinstance(value, (str, bytes)) else json.dumps(value)
+            text = value if isinstance(value, (str, bytes)) else json.dumps(_whole(value))
             words.append(f"{quote(name)}={quote(_bytes(text))}")
     return "?" + "&".join(words) if words else ""
 

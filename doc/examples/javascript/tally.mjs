@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // A minimal client of the HTTP API for Node.js, shared by the recipes. It
 // connects to the comma-separated addresses in TALLY_URL, or else to
-// TALLY_SOCKET. TALLY_KEY names a file with an API key.
+// TALLY_SOCKET. TALLY_KEY, TALLY_CA, TALLY_TENANT and TALLY_FENCE are as in tally(1).
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -11,7 +11,9 @@ import { createInterface } from "node:readline";
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 
-const { TALLY_URL, TALLY_SOCKET = "/run/tally/tally.sock", TALLY_KEY } = process.env;
+const { TALLY_URL, TALLY_SOCKET = "/run/tally/tally.sock", TALLY_KEY, TALLY_CA } = process.env;
+const { TALLY_TENANT, TALLY_FENCE } = process.env;
+const ca = TALLY_CA ? readFileSync(TALLY_CA) : undefined;
 const RETRY_MS = 30000;
 const addresses = (TALLY_URL || TALLY_SOCKET).split(",");
 let current = 0; // the index of the address to try first
@@ -44,6 +46,7 @@ const isUnanswered = (error) =>
 async function request(method, route, { body, fence, waitMs = 0, read = json }) {
   const headers = fence ? { "X-Tally-Fence": fence } : {};
   if (TALLY_KEY) headers.Authorization = `Bearer ${readFileSync(TALLY_KEY, "utf8").trim()}`;
+  if (TALLY_TENANT) headers["X-Tally-Tenant"] = TALLY_TENANT;
   if (cluster) headers["X-Tally-Cluster"] = cluster;
   if (method === "POST") headers["Idempotency-Key"] = randomUUID();
   const deadline = performance.now() + waitMs + RETRY_MS;
@@ -53,7 +56,7 @@ async function request(method, route, { body, fence, waitMs = 0, read = json }) 
     // Leave a hung node quickly, but give a slow cluster more time in each round.
     const timeout = waitMs + Math.min(2000 * Math.ceil(attempt / addresses.length), 10000);
     try {
-      return await read(await send(addresses[index], route, body, { method, headers, timeout }));
+      return await read(await send(addresses[index], route, body, { method, headers, timeout, ca }));
     } catch (error) {
       mayBeApplied ||= method === "POST" && isUnanswered(error);
       const isTemporary = isUnavailable(error) || isUnanswered(error);
@@ -73,6 +76,7 @@ function query(route, args) {
 }
 
 export async function post(route, args, fence) {
+  if (!route.startsWith("lock/")) fence ??= TALLY_FENCE;
   return request("POST", route, { body: JSON.stringify(args), fence });
 }
 
