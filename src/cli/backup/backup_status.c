@@ -27,11 +27,25 @@ static void print_backup(const cJSON *b)
 	    cli_field(b, "entries"));
 }
 
-static void print_prune(const cJSON *t, const cJSON *location)
+/* A daemon knows another member's directory only by the name of that member.
+ * own is the daemon's cluster, or "" without a daemon. */
+static bool is_on_another_member(const cJSON *location, const char *own)
+{
+	return *own && !*cli_field(location, "path") &&
+	       !strchr(cli_field(location, "location"), '/');
+}
+
+static void print_prune(const cJSON *t, const cJSON *location, const char *own)
 {
 	const char *path = cli_field(location, "path");
 	struct tally_buf word = tally_buf(SIZE_MAX);
 
+	if (is_on_another_member(location, own)) {
+		(void)printf("      its %s bytes never expire; `tally backup "
+			     "status` on %s shows how to delete them\n",
+		    cli_field(t, "bytes"), cli_field(location, "location"));
+		return;
+	}
 	tally_shell_word(&word,
 	    tally_bytes_str(*path ? path : cli_field(location, "location")));
 	(void)printf("      its %s bytes never expire; to delete them, run "
@@ -42,7 +56,8 @@ static void print_prune(const cJSON *t, const cJSON *location)
 	tally_buf_fini(&word);
 }
 
-static void print_timeline(const cJSON *t, const cJSON *location)
+static void print_timeline(
+    const cJSON *t, const cJSON *location, const char *own)
 {
 	(void)printf(
 	    "    timeline %s: %s%s, %s backups and %s bases up to %s\n",
@@ -51,7 +66,7 @@ static void print_timeline(const cJSON *t, const cJSON *location)
 	    cli_field(t, "backups"), cli_field(t, "bases"),
 	    cli_field(t, "time"));
 	if (cJSON_HasObjectItem(t, "bytes"))
-		print_prune(t, location);
+		print_prune(t, location, own);
 }
 
 static void print_cluster(
@@ -73,7 +88,8 @@ static void print_cluster(
 		print_backup(b);
 	}
 	if (cJSON_GetArraySize(timelines) > 1)
-		cJSON_ArrayForEach(b, timelines) print_timeline(b, location);
+		cJSON_ArrayForEach(b, timelines)
+		    print_timeline(b, location, own);
 	if (cJSON_GetArraySize(ranges))
 		(void)puts("    archive:");
 	cli_print_ranges(ranges, "    ");
