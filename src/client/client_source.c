@@ -230,6 +230,21 @@ static int source_begin_unix(
 	return 0;
 }
 
+/* A firewall or NAT may forget an idle connection without telling either side.
+ * Health probes cannot detect that, because they use new connections. TCP's
+ * keepalive prevents it, or else ends the connection before it is reused. */
+static void source_keep_alive(int fd)
+{
+	const int on = 1, idle_s = 10, interval_s = 3, count = 3;
+
+	(void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
+	(void)setsockopt(
+	    fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle_s, sizeof(idle_s));
+	(void)setsockopt(
+	    fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof(interval_s));
+	(void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &count, sizeof(count));
+}
+
 static int source_begin_tcp(
     const struct addrinfo *ai, int *out_fd, int *out_sys)
 {
@@ -241,7 +256,7 @@ static int source_begin_tcp(
 		return tally_err_from_errno(errno);
 	}
 	(void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
-	(void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
+	source_keep_alive(fd);
 	if (connect(fd, ai->ai_addr, ai->ai_addrlen) != 0 &&
 	    errno != EINPROGRESS) {
 		*out_sys = errno;

@@ -2,6 +2,8 @@
 """A mount with several sources skips nodes that are absent or hang. When its node is killed
 or stopped, it loses no acknowledged write, repeats none after a signal, and reads its own."""
 import os
+import re
+import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -11,6 +13,7 @@ import pytest
 from tallytest import SOURCE, Cluster, Node, run, wait_for
 from tallytest.files import APPEND, fork, get, join, outcome, put, signal_stream
 from tallytest.mount import Mount, tls_cluster, without_waiting
+from tallytest.namespace import Network
 
 
 @pytest.fixture
@@ -44,6 +47,55 @@ def test_hung_source_is_skipped_and_not_used_when_it_resumes(sandbox, node):
     put(f"{mount}/keys/b", b"2")
     assert mount.stored("keys", "b") == b"2"
     other.tally("get", "b", status=1)
+
+
+def test_hung_source_does_not_suppress_the_checks_before_mounting(sandbox):
+    cluster = tls_cluster(sandbox).keep_leader().start()
+    hung = cluster.followers()[0]
+    source = ",".join(each.url() for each in [hung, *cluster.others(hung)])
+    options = f"keyfile={sandbox.write('key', hung.create_key())},ca={cluster.ca},subdir=keys/typo"
+    mount = Mount(sandbox, hung, "mount")
+
+    def is_refused():  # on a stalled machine, the other nodes can miss the deadline too
+        result = run("tallyfs", "-o", options, source, mount.path, status=(0, 1))
+        if result.status == 0:
+            run("fusermount3", "-uz", mount.path)
+        return "is not a directory" in result.err
+
+    with hung.paused():
+        wait_for(is_refused)
+
+
+@pytest.mark.root
+def test_idle_connections_that_a_firewall_forgot_are_replaced(sandbox):
+    network = Network(sandbox, 2, 1)
+    server, host = network.wrapper(1), network.wrapper(2)
+    node = Node(sandbox, "node", "--listen-private", f"{network.address(1)}:8080", wrapper=server)
+    key = sandbox.write("key", node.start().create_key())
+    url = node.url("private")
+    mount = Mount(sandbox, node, "mount", f"keyfile={key}", source=url, wrapper=host).start()
+    program = sandbox.spawn(
+        *host, sys.executable, "-uc",
+        "import sys, tallyfs\ndb = tallyfs.Client()\nfor _ in sys.stdin: print(db.bump('n'))",
+        env={"PYTHONPATH": SOURCE / "contrib/python", "TALLY_URL": url, "TALLY_KEY": key},
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+
+    def write(count):
+        put(f"{mount}/keys/a", count)
+        program.stdin.write(b"\n")
+        assert program.stdout.readline() == count
+
+    def ports():
+        listing = run(*host, "ss", "-Htn", "state", "established").out
+        return set(re.findall(rf"{network.address(2)}:(\d+)", listing))
+
+    write(b"1\n")
+    forgotten = ports()
+    assert len(forgotten) >= 2
+    for port in forgotten:
+        run(*server, "ip", "rule", "add", "ipproto", "tcp", "dport", port, "blackhole")
+    wait_for(lambda: not forgotten & ports(), "the clients to close those connections")
+    write(b"2\n")
 
 
 def test_tcp_source_without_a_key_allows_no_write(sandbox):

@@ -232,6 +232,14 @@ def _header(name: str, value: str | None) -> str:
     return f"{name}: {value}\r\n" if value else ""
 
 
+def _keep_alive(connection: socket.socket) -> None:
+    """Keep a firewall from forgetting an idle connection, or else end it before it is reused."""
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in ("TCP_KEEPIDLE", 10), ("TCP_KEEPINTVL", 3), ("TCP_KEEPCNT", 3):
+        if hasattr(socket, name):
+            connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
+
 def _umask() -> int:
     try:
         with open("/proc/self/status", "rb", buffering=0) as file:
@@ -313,6 +321,7 @@ class _Connection:
             else:
                 self.socket = cleanup.enter_context(socket.create_connection(node.address, timeout))
                 self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                _keep_alive(self.socket)
             if node.scheme == "https":
                 assert tls
                 self.socket = tls.wrap_socket(self.socket, server_hostname=node.address[0])
