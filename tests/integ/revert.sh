@@ -304,4 +304,22 @@ test_gaps_are_left_and_reported() {
 	has app/secret=leaked app/host=good
 }
 
+test_a_restore_spares_what_was_renamed_out_of_a_gap() {
+	tally set app/state/counter 42
+	start=$(last_change)
+	tally history exclude app/state --yes
+	tally mv app app.old
+	for mode in --dry-run --yes; do
+		refuses 1 'app.old/state/counter.*move it back' restore "$start" / --skip-conflicts $mode
+	done
+	tally mv app.old app
+	# An entry that is newer than the point is removed, wherever it comes from.
+	tally set app/state/spooled 1
+	tally mv app/state/spooled app/delivered
+	tally mv app/host app/moved
+	tally restore "$start" / --skip-conflicts --yes
+	has app/state/counter=42 app/host=good
+	not tally get app/delivered
+}
+
 run_tests "$@"

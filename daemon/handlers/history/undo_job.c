@@ -425,6 +425,24 @@ static bool is_covered_by_history(const struct undo_plan *p)
 	return true;
 }
 
+/* A restore that leaves its gaps as they are cannot move a file back into one,
+ * so it would only remove the file's new name. */
+static int check_moved_from_gap(struct run *r, struct undo_plan *p)
+{
+	const struct undo_item *i;
+	struct tally_bytes path;
+	const int err = undo_find_discarded(p, &i);
+
+	if (err || !i)
+		return err;
+	path = entry_key_path(i->key);
+	return tally_fail(r->msg, TALLY_ECOMPARE,
+	    "\"%.*s\" would be lost, because the restore does not cover the "
+	    "path that it had then; move it back or delete it first, or "
+	    "restore from a backup",
+	    (int)MIN(path.len, 200), (const char *)path.p);
+}
+
 static int preview(struct run *r)
 {
 	struct undo_plan p;
@@ -437,9 +455,14 @@ static int preview(struct run *r)
 	if (!err && *r->undo->backup.manifest.id && !is_covered_by_history(&p))
 		r->undo->is_outside = true;
 	/* A restore promises the whole scope, unlike a revert. */
-	if (r->cmd->type == CMD_RESTORE && r->cmd->undo.policy != UNDO_SKIP &&
-	    p.gaps.len && !r->preview.summary.n[UNDO_F_PROBLEM])
-		r->preview.summary.n[UNDO_F_PROBLEM] = UNDO_PARTLY_IN_GAP;
+	if (r->cmd->type == CMD_RESTORE && p.gaps.len &&
+	    !r->preview.summary.n[UNDO_F_PROBLEM]) {
+		if (r->cmd->undo.policy != UNDO_SKIP)
+			r->preview.summary.n[UNDO_F_PROBLEM] =
+			    UNDO_PARTLY_IN_GAP;
+		else if (!err && !r->undo->is_outside)
+			err = check_moved_from_gap(r, &p);
+	}
 	undo_plan_fini(&p);
 	return err;
 }

@@ -200,6 +200,12 @@ static inline uint32_t undo_tenant(const struct undo_item *i)
 int undo_target(struct undo_plan *p, const struct undo_item *i,
     struct entry *out) TALLY_MUST_CHECK;
 
+/* Find a file that the plan of a CMD_RESTORE discards although it existed at
+ * the restored revision: it then had a name outside the scope, or in a gap.
+ * *out is NULL if there is none. Returns 0 or a store error. */
+int undo_find_discarded(
+    struct undo_plan *p, const struct undo_item **out) TALLY_MUST_CHECK;
+
 /* Report whether the command leaves a namespace alone. */
 static inline bool undo_omits(const struct cmd_undo *u, enum tally_space space)
 {
