@@ -903,13 +903,31 @@ static bool retains_acl(const struct stat *old, bool is_private)
 	return !is_private || !(old->st_mode & S_IROTH);
 }
 
+/* Give fd the owner of old, which needs root, and its group, which needs a
+ * member. Returns false if fd has another group. */
+static bool copy_owner(int fd, const struct stat *old)
+{
+	struct stat st;
+
+	if (fchown(fd, old->st_uid, old->st_gid) == 0 ||
+	    fchown(fd, (uid_t)-1, old->st_gid) == 0)
+		return true;
+	return fstat(fd, &st) == 0 && st.st_gid == old->st_gid;
+}
+
+/* Return the mode in which the group has the rights of everyone else. */
+static mode_t without_group_rights(mode_t mode)
+{
+	return (mode & ~(mode_t)S_IRWXG) | (mode & S_IRWXO) << 3;
+}
+
 /* Open the output at which place_follow has stopped. */
 static int output_open(const struct place *p, bool is_private,
     struct tally_new_file *d, struct tally_errmsg *msg)
 {
 	const bool is_sticky = is_in_sticky_directory(p);
 	struct stat old;
-	bool is_trusted;
+	bool is_trusted, has_group;
 	int err;
 
 	if (!place_stat(p, &old))
@@ -936,11 +954,12 @@ static int output_open(const struct place *p, bool is_private,
 	err = new_file_create(p, d, msg);
 	if (err)
 		return err;
-	(void)!fchown(d->fd, old.st_uid, old.st_gid); /* needs root */
-	d->old_mode = old.st_mode;
+	has_group = copy_owner(d->fd, &old);
+	d->old_mode =
+	    has_group ? old.st_mode : without_group_rights(old.st_mode);
 	if (is_sticky)
 		d->old_mode &= ~(mode_t)(S_IWGRP | S_IWOTH);
-	else if (retains_acl(&old, is_private))
+	else if (has_group && retains_acl(&old, is_private))
 		err = copy_acl(p, d->fd, msg);
 	return err;
 }

@@ -374,6 +374,29 @@ def test_replacement_gains_no_writer(store, writer, is_sticky, owner, mode):
         assert may_write(AS_USER)
 
 
+@pytest.mark.parametrize("mode", [0o640, 0o660, 0o664])
+@pytest.mark.parametrize("owner", [0, USER])
+@pytest.mark.parametrize("is_member", [False, True])
+def test_rights_of_a_group_pass_to_no_other(store, is_member, owner, mode):
+    """An ordinary user cannot give the replacement every owner and group."""
+    group = USER + 1
+    scene = Scene(store, "blob-get", PLACES["own"])
+    scene.to.write_text("old")
+    os.chown(scene.to, owner, group)
+    scene.to.chmod(mode)
+    program = shutil.copy(shutil.which("tally"), scene.top)
+    key = scene.top / "key"
+    key.write_text(store.create_key())
+    key.chmod(0o600)
+    os.chown(key, USER, USER)
+    run(program, "blob", "get", "public", scene.to,
+        env={"TALLY_URL": store.url("private"), "TALLY_KEY": key},
+        **{**AS_USER, "extra_groups": [group] * is_member})
+    now = scene.to.stat()
+    wanted = (group, mode) if is_member else (USER, 0o644 if mode & 0o004 else 0o600)
+    assert (now.st_gid, now.st_mode & 0o777) == wanted
+
+
 def run_with_fault(store, call, error, *command, status):
     """Run tally, whose system call `call` always fails with the errno name `error`."""
     return run("strace", "-f", "-o", "/dev/null", "-e", f"inject={call}:error={error}",
