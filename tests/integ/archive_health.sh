@@ -60,6 +60,21 @@ tally archive verify
 tally backup new
 stop_daemon
 
+echo "a scrub notices a segment that was written and lost since the last one"
+start_configured recent 'backup: {dir: recent-repo}
+archive: {enabled: true}'
+wait_for is_archived
+tally scrub
+for value in 1 2 3; do
+	tally set k $value
+	wait_for is_archived
+done
+rm "$(find recent-repo -path '*/journal/*' -type f | sort | tail -n 2 | head -n 1)"
+refused 1 'the archive has a hole' tally scrub
+is_degraded_by archive_hole
+restores_the_present recent-repo
+stop_daemon
+
 echo "a rollback is noticed after a restart"
 cp -a repo replica
 start_configured a "$(cat a.yaml)"

@@ -174,9 +174,10 @@ static bool find_loss(const struct timeline_inventory *s,
 	return false;
 }
 
+/* stored is the last revision that is known to have been restorable, or 0. */
 static void report_archive(struct retention_worker *worker,
     const struct retention_facts *f, const struct timeline_range *old,
-    size_t old_count)
+    size_t old_count, uint64_t stored)
 {
 	struct retention_report *r = &worker->report;
 	const struct timeline_inventory *s = &worker->own;
@@ -197,9 +198,9 @@ static void report_archive(struct retention_worker *worker,
 	if (s->corrupt > worker->corrupt) {
 		r->holes++;
 		r->hole = s->corruption;
-	} else if (r->is_valid) {
-		r->holes += find_loss(s, old, old_count, &r->hole);
-	} else if (base && r->range.last < end) {
+	} else if (r->is_valid && find_loss(s, old, old_count, &r->hole)) {
+		r->holes++;
+	} else if (base && r->range.last < (r->is_valid ? stored : end)) {
 		r->holes++;
 		(void)tally_fail(&r->hole, 0, "revision %" PRIu64 " is missing",
 		    r->range.last + 1);
@@ -294,6 +295,9 @@ static int observe(struct retention_worker *worker,
 	struct timeline_inventory *own = &worker->own;
 	struct timeline_range *old = own->ranges;
 	const size_t old_count = own->range_count;
+	/* The last scan has not seen the segments that were written since. */
+	const uint64_t stored =
+	    retention_vouches_for(r, &f->writer) ? f->writer.archived : 0;
 	struct tally_errmsg lost = {""};
 	int err = catalog_load(worker->repo, &worker->catalog, msg);
 
@@ -331,7 +335,7 @@ static int observe(struct retention_worker *worker,
 	report_backups(worker);
 	report_others(worker);
 	if (f->has_archive)
-		report_archive(worker, f, old, old_count);
+		report_archive(worker, f, old, old_count, stored);
 	r->is_valid = true;
 	free(old);
 	return 0;
