@@ -67,6 +67,7 @@ static const struct fuse_opt options_table[] = {
     DISCARD("users"),
     DISCARD("owner"),
     DISCARD("group"),
+    DISCARD("relatime"), /* the kernel's default, which libfuse refuses */
     FUSE_OPT_END,
 };
 

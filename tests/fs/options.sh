@@ -75,7 +75,7 @@ if [ "$(id -u)" -eq 0 ]; then
 	mkdir "$work/bin"
 	ln -s "$(command -v tallyfs)" "$work/bin/mount.tallyfs"
 	"$work/bin/mount.tallyfs" "$TALLY_SOCKET" "$work/m" -n -v \
-		-o rw,_netdev,nofail,x-systemd.requires=tallyd.service,nosuid,noatime,allow_other
+		-o rw,_netdev,nofail,x-systemd.requires=tallyd.service,nosuid,relatime,noatime,allow_other
 	[ "$(cat "$work/m/keys/k")" = v ] || fail "mount.tallyfs"
 	grep -q " $work/m fuse.tallyfs rw,nosuid,.*noatime,.*allow_other" /proc/mounts ||
 		fail "$(grep "$work" /proc/mounts)"
