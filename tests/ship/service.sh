@@ -79,7 +79,7 @@ db systemctl start tally-drill.service
 db grep -E '^tally_backup_drill_last_success_timestamp_seconds [1-9]' /srv/tally/metrics/prometheus
 
 step "cron gets the example job"
-sh_db 'mkdir /mnt/offsite && touch -d "40 days ago" /mnt/offsite/tally-old.backup'
+sh_db 'mkdir -p /mnt/offsite/tally && touch -d "40 days ago" /mnt/offsite/tally/tally-old.backup'
 sh_db 'sed "s/^0 2 /* * /" /usr/share/tallyfs/cron/crontab >/etc/cron.d/tally'
 
 step "an instance has its own configuration, data and socket"
@@ -107,9 +107,9 @@ eventually db tally health
 expect hello db cat /srv/tally/keys/greeting
 
 step "the cron job has stored a restorable copy and deleted the old one"
-eventually db test ! -e /mnt/offsite/tally-old.backup
+eventually db test ! -e /mnt/offsite/tally/tally-old.backup
 db rm /etc/cron.d/tally
-copies=("$root"/mnt/offsite/*.backup)
+copies=("$root"/mnt/offsite/tally/*.backup)
 db tally restore --from "${copies[0]#"$root"}" --data-dir /root/restored
 
 step "everything returns after a reboot"
