@@ -138,6 +138,7 @@ libcore_a_SOURCES = \
 	src/fsm/undo/fsm_undo.c \
 	src/fsm/undo/undo.h \
 	src/fsm/undo/undo_check.c \
+	src/fsm/undo/undo_gap.c \
 	src/fsm/undo/undo_link.c \
 	src/fsm/undo/undo_plan.c \
 	src/fsm/undo/undo_priv.h \

@@ -306,20 +306,30 @@ test_gaps_are_left_and_reported() {
 
 test_a_restore_spares_what_was_renamed_out_of_a_gap() {
 	tally set app/state/counter 42
+	tally set inbox/letter 1
 	start=$(last_change)
 	tally history exclude app/state --yes
-	tally mv app app.old
-	for mode in --dry-run --yes; do
-		refuses 1 'app.old/state/counter.*move it back' restore "$start" / --skip-conflicts $mode
+	for save in : 'tally delete app/state/counter'; do
+		$save
+		tally set app/state/counter 43
+		from=app
+		for to in app.old app.older; do
+			tally mv $from $to
+			from=$to
+			for mode in --dry-run --yes; do
+				refuses 1 "$to/state/counter.*move it back" \
+					restore "$start" / --skip-conflicts $mode
+			done
+		done
+		tally mv $from app
 	done
-	tally mv app.old app
-	# An entry that is newer than the point is removed, wherever it comes from.
-	tally set app/state/spooled 1
-	tally mv app/state/spooled app/delivered
-	tally mv app/host app/moved
-	tally restore "$start" / --skip-conflicts --yes
-	has app/state/counter=42 app/host=good
-	not tally get app/delivered
+	# The history has these, whatever their earlier names.
+	tally mv inbox/letter app/letter
+	tally set app/state/temporary bad
+	tally mv app/state/temporary app/host
+	tally restore "$start" app --skip-conflicts --yes
+	has app/state/counter=43 app/host=good
+	not tally get app/letter
 }
 
 run_tests "$@"

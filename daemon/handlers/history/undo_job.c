@@ -437,8 +437,9 @@ static int check_moved_from_gap(struct run *r, struct undo_plan *p)
 		return err;
 	path = entry_key_path(i->key);
 	return tally_fail(r->msg, TALLY_ECOMPARE,
-	    "\"%.*s\" would be lost, because the restore does not cover the "
-	    "path that it had then; move it back or delete it first, or "
+	    "\"%.*s\" would be lost, because it comes from a path whose "
+	    "history was purged or is excluded; move it back or delete it "
+	    "first, or "
 	    "restore from a backup",
 	    (int)MIN(path.len, 200), (const char *)path.p);
 }

@@ -137,41 +137,6 @@ int undo_target(
 			     : entry_decode(tally_buf_bytes(&p->record), out);
 }
 
-static int check_discarded(
-    struct undo_plan *p, const struct undo_item *i, bool *out)
-{
-	struct fsm_entry cur;
-	struct entry wanted;
-	int err;
-
-	*out = false;
-	if (!undo_applies(i) || !i->kind_now || i->kind_now == TALLY_KIND_DIR)
-		return 0;
-	if (i->to != UNDO_NO_ITEM) /* it returns to an earlier name */
-		return 0;
-	err = undo_current(p, i->key, &cur);
-	if (err || cur.e.links || cur.e.create_revision > p->op.undo.revision)
-		return err;
-	err = undo_target(p, i, &wanted);
-	*out = err == TALLY_ENOTFOUND || (!err && wanted.ino != cur.e.ino);
-	return fsm_is_local(err) ? err : 0;
-}
-
-int undo_find_discarded(struct undo_plan *p, const struct undo_item **out)
-{
-	*out = NULL;
-	for (size_t n = 0; n < p->count && !*out; n++) {
-		bool is_discarded;
-		const int err = check_discarded(p, &p->items[n], &is_discarded);
-
-		if (err)
-			return err;
-		if (is_discarded)
-			*out = &p->items[n];
-	}
-	return 0;
-}
-
 /* An automatic directory comes and goes with its entries. That other entries
  * have done this to it later is no conflict: it is then treated like any
  * ancestor. wanted is NULL if there is to be no entry. */
