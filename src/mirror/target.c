@@ -733,7 +733,27 @@ static bool is_expected(
 	return st.st_uid == geteuid();
 }
 
-static int make_directory(
+static void copy_directory_attributes(
+    const struct tally_dir *source, const char *path, int to)
+{
+	const char *name;
+	const int parent = tree_open_parent(source, path, &name);
+	int from;
+
+	if (parent < 0)
+		return;
+	from = openat(
+	    parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	(void)close(parent);
+	if (from < 0)
+		return;
+	copy_attributes(from, to);
+	(void)close(from);
+}
+
+/* A directory that is saved or restored takes the ACLs that it has in source,
+ * which may be NULL. */
+static int make_directory(const struct tally_dir *source,
     const struct tree_entry *e, const struct place *p, struct tally_errmsg *msg)
 {
 	int fd, err;
@@ -746,6 +766,8 @@ static int make_directory(
 		err = drop_foreign_acls(p, fd, msg);
 	else
 		err = fail_replaced(p, msg);
+	if (!err && source && !p->claim)
+		copy_directory_attributes(source, e->path, fd);
 	if (!err)
 		err = tree_set_attributes(fd, e, p->path, msg);
 	if (!err && p->is_synced)
@@ -811,7 +833,7 @@ static int create(const struct tally_dir *source, const struct tree_entry *e,
     const struct place *p, struct tally_errmsg *msg)
 {
 	if (e->kind == TALLY_KIND_DIR)
-		return make_directory(e, p, msg);
+		return make_directory(source, e, p, msg);
 	if (p->may_link) {
 		const char *name;
 		const int fd = tree_open_parent(source, e->path, &name);
@@ -873,7 +895,7 @@ int target_create(
 	err = tally_dir_make(&t->parent, t->leaf, 0700, msg);
 	t->is_created = !err;
 	return err ? err
-		   : make_directory(top,
+		   : make_directory(NULL, top,
 			 &(struct place){t->parent.fd, t->leaf, t->path.s,
 			     .is_synced = true},
 			 msg);
@@ -945,7 +967,7 @@ static int write_entry(const struct step *s, struct tally_errmsg *msg)
 		if (s->found && !is_dir(s->found) &&
 		    unlinkat(p.dir_fd, p.name, 0))
 			return tally_fail_errno(msg, "remove", p.path);
-		return make_directory(&narrow, &p, msg);
+		return make_directory(s->source, &narrow, &p, msg);
 	}
 	/* These need not be the directories that the plan has examined. */
 	if (s->protector &&
@@ -989,7 +1011,7 @@ static int widen_directory(const struct step *s, struct tally_errmsg *msg)
 {
 	if (!is_dir(s->wanted) || !is_dir(s->found))
 		return 0;
-	return make_directory(s->wanted, &s->place, msg);
+	return make_directory(s->source, s->wanted, &s->place, msg);
 }
 
 typedef int step_fn(const struct step *s, struct tally_errmsg *msg);

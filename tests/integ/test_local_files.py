@@ -397,6 +397,23 @@ def test_rights_of_a_group_pass_to_no_other(store, is_member, owner, mode):
     assert (now.st_gid, now.st_mode & 0o777) == wanted
 
 
+def test_rollback_returns_a_directory_with_its_acl(store):
+    scene = Scene(store, "mirror")
+    env = {"TALLY_MIRROR_STATE": tempfile.mkdtemp(dir=scene.top)}
+    for name in "rolled/conf", "rolled/tls/key":
+        store.tally("set", name, "1")
+    store.tally("mirror", "rolled", scene.to, "--once", env=env)
+    directory = scene.to / "tls"
+    mode = directory.stat().st_mode
+    os.setxattr(directory, "system.posix_acl_access", acl_for_user(group_rights=0))
+    directory.chmod(mode)
+    acl = os.getxattr(directory, "system.posix_acl_access")
+    store.tally("rm", "-r", "rolled/tls", "--yes")
+    store.tally("mirror", "rolled", scene.to, "--once", "--health", f"test -e {directory}",
+                env=env, status=1)
+    assert os.getxattr(directory, "system.posix_acl_access") == acl
+
+
 def run_with_fault(store, call, error, *command, status):
     """Run tally, whose system call `call` always fails with the errno name `error`."""
     return run("strace", "-f", "-o", "/dev/null", "-e", f"inject={call}:error={error}",
