@@ -557,6 +557,7 @@ START_TEST(partly_sent_call_is_retryable)
 	enum { BODY = 4 << 20, TAKEN = TRANSPORT_QUEUE_MAX / BODY, N = 24 };
 	uint8_t *body = calloc(1, BODY);
 	unsigned again = 0, unknown = 0, n = 0;
+	bool is_rejected;
 	struct fix_wait w[N];
 
 	ck_assert_ptr_nonnull(body);
@@ -571,7 +572,10 @@ START_TEST(partly_sent_call_is_retryable)
 		fix_settle(&a); /* a rejection is reported after the first */
 		if (n < TAKEN)
 			fix_await_held(&b, n + 1);
-	} while (!w[n++].done);
+		fix_lock();
+		is_rejected = w[n++].done;
+		fix_unlock();
+	} while (!is_rejected);
 	fix_stop(&b);
 	for (unsigned i = 0; i < n; i++) {
 		fix_await(&w[i]);
