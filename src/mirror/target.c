@@ -733,22 +733,26 @@ static bool is_expected(
 	return st.st_uid == geteuid();
 }
 
-static void copy_directory_attributes(
-    const struct tally_dir *source, const char *path, int to)
+/* The ACLs that "to" has inherited give way to those of the original. */
+static int copy_directory_attributes(const struct tally_dir *source,
+    const char *path, int to, struct tally_errmsg *msg)
 {
 	const char *name;
 	const int parent = tree_open_parent(source, path, &name);
-	int from;
+	int from, err;
 
 	if (parent < 0)
-		return;
+		return 0;
 	from = openat(
 	    parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 	(void)close(parent);
-	if (from < 0)
-		return;
-	copy_attributes(from, to);
+	if (from < 0) /* its mode may deny an ordinary user's mirror */
+		return 0;
+	err = tally_file_drop_acls(to, path, msg);
+	if (!err)
+		copy_attributes(from, to);
 	(void)close(from);
+	return err;
 }
 
 /* A directory that is saved or restored takes the ACLs that it has in source,
@@ -767,7 +771,7 @@ static int make_directory(const struct tally_dir *source,
 	else
 		err = fail_replaced(p, msg);
 	if (!err && source && !p->claim)
-		copy_directory_attributes(source, e->path, fd);
+		err = copy_directory_attributes(source, e->path, fd, msg);
 	if (!err)
 		err = tree_set_attributes(fd, e, p->path, msg);
 	if (!err && p->is_synced)

@@ -400,18 +400,21 @@ def test_rights_of_a_group_pass_to_no_other(store, is_member, owner, mode):
 def test_rollback_returns_a_directory_with_its_acl(store):
     scene = Scene(store, "mirror")
     env = {"TALLY_MIRROR_STATE": tempfile.mkdtemp(dir=scene.top)}
-    for name in "rolled/conf", "rolled/tls/key":
+    for name in "rolled/conf", "rolled/tls/key", "rolled/tls/plain/key":
         store.tally("set", name, "1")
     store.tally("mirror", "rolled", scene.to, "--once", env=env)
     directory = scene.to / "tls"
     mode = directory.stat().st_mode
     os.setxattr(directory, "system.posix_acl_access", acl_for_user(group_rights=0))
+    os.setxattr(directory, "system.posix_acl_default", acl_for_user())
     directory.chmod(mode)
     acl = os.getxattr(directory, "system.posix_acl_access")
     store.tally("rm", "-r", "rolled/tls", "--yes")
     store.tally("mirror", "rolled", scene.to, "--once", "--health", f"test -e {directory}",
                 env=env, status=1)
     assert os.getxattr(directory, "system.posix_acl_access") == acl
+    for path in directory / "plain", directory / "plain/key":  # older than the default ACL
+        assert "system.posix_acl_access" not in os.listxattr(path)
 
 
 def run_with_fault(store, call, error, *command, status):

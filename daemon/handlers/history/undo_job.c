@@ -439,8 +439,7 @@ static int check_moved_from_gap(struct run *r, struct undo_plan *p)
 	return tally_fail(r->msg, TALLY_ECOMPARE,
 	    "\"%.*s\" would be lost, because it comes from a path whose "
 	    "history was purged or is excluded; move it back or delete it "
-	    "first, or "
-	    "restore from a backup",
+	    "first, or restore from a backup",
 	    (int)MIN(path.len, 200), (const char *)path.p);
 }
 
