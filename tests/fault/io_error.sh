@@ -47,11 +47,17 @@ has_died_of_a_write() {
 	has_exited "$daemon_pid"
 }
 
+# The writers alone would need over 10,000 writes to fill a segment of the log.
+has_died_of_a_large_write() {
+	head -c 900000 /dev/urandom | tally --timeout 2s set filler - 2>/dev/null || :
+	has_died_of_a_write
+}
+
 # expect_fatal RULE: the rule terminates a running tallyd.
 expect_fatal() {
 	start_faulty
 	inject "$@"
-	wait_for has_died_of_a_write
+	wait_for "${has_died:-has_died_of_a_write}"
 	expect_death "$work/a/data/$(dirname "$2.")"
 	end_injection
 	expect_writers_running
@@ -69,7 +75,7 @@ test_a_failed_write_or_sync_is_fatal_and_loses_nothing() {
 		expect_fatal sync state/data.mdb eio "$skip"
 	done
 	expect_fatal write raft/open- short 3
-	# each snapshot finishes a segment
+	has_died=has_died_of_a_large_write # only a finished segment is synced
 	expect_fatal sync raft eio
 	expect_no_lost_write
 }

@@ -73,6 +73,8 @@ class Scene:
     def __init__(self, store, writer, place=(0, 0, 0o755)):
         self.store = store
         self.leaf, self.command = WRITERS[writer]
+        if self.leaf == "tmp" and os.environ.get("enable_sanitizers") == "thread":
+            pytest.skip("ThreadSanitizer writes to TMPDIR before main()")
         self.top = Path(tempfile.mkdtemp(dir=store.sandbox.dir))
         self.top.chmod(0o755)
         self.place, self.sentinel = self.top / "place", self.top / "sentinel"
