@@ -200,9 +200,9 @@ static inline uint32_t undo_tenant(const struct undo_item *i)
 int undo_target(struct undo_plan *p, const struct undo_item *i,
     struct entry *out) TALLY_MUST_CHECK;
 
-/* Find a file that the plan of a CMD_RESTORE discards, and that came to its path
- * from one of the plan's gaps, to which it cannot return. *out is NULL if there
- * is none. Returns 0 or a store error. */
+/* Find a file that the plan of a CMD_RESTORE discards, and that came to its
+ * path from one of the plan's gaps, to which it cannot return. *out is NULL if
+ * there is none. Returns 0 or a store error. */
 int undo_find_discarded(
     struct undo_plan *p, const struct undo_item **out) TALLY_MUST_CHECK;
 
