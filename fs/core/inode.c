@@ -215,6 +215,7 @@ static void inode_free(struct inode *n)
 		n->ops->free(n);
 	(void)pthread_cond_destroy(&n->io_done);
 	(void)pthread_mutex_destroy(&n->lock);
+	tally_buf_fini(&n->local_xattrs);
 	free(n->name);
 	free(n);
 }

@@ -176,7 +176,8 @@ struct inode {
 	struct inode_deferred deferred;
 	struct inode_batch batch;
 	struct inode_truncated truncated;
-	void *data; /* private to ops */
+	struct tally_buf local_xattrs; /* set after its removal (kv/entry.c) */
+	void *data;                    /* private to ops */
 };
 
 static inline void inode_lock(struct inode *n)

@@ -126,8 +126,9 @@ static int run_stale(
 		return err;
 	/* It was removed during this call, as if after the change. While it is
 	 * open, a descriptor would show that the change was not made. */
-	if (n->opens)
-		err = fn(o, n, arg);
+	if (!n->opens)
+		return 0;
+	err = fn(o, n, arg);
 	return err == TALLY_ESTALE && !n->opens ? 0 : err;
 }
 

@@ -5,12 +5,14 @@
 
 #include <string.h>
 #include <sys/param.h>
+#include <sys/xattr.h>
 
 #include "fs/core/attr_cache.h"
 #include "fs/core/content_cache.h"
 #include "fs/core/invalidator.h"
 #include "fs/core/writeback.h"
 #include "fs/util/invalidation_map.h"
+#include "wire/record/entry.h"
 
 enum { SET_TIMES = REMOTE_SET_MTIME | REMOTE_SET_ATIME };
 
@@ -775,6 +777,9 @@ int entry_rebind(struct fs *fs, struct caller *c, struct inode *n)
 			if (n->ops->discard)
 				n->ops->discard(fs, n);
 			writeback_remove(fs, n);
+			inode_lock(n);
+			tally_buf_reset(&n->local_xattrs);
+			inode_unlock(n);
 			inode_set_ino(fs->inodes, n, next->attr.ino);
 			inode_retire(fs->inodes, n);
 			attr_cache_forget_generation(n);
@@ -807,6 +812,78 @@ static bool lacks_xattrs(struct fs *fs, const struct caller *c, struct inode *n)
 	return is_known && !attr.xattr_bytes;
 }
 
+/* Append the value of an attribute that was set after n's removal, or return
+ * false. */
+static bool get_local_xattr(
+    struct inode *n, const char *name, struct tally_buf *out)
+{
+	struct tally_bytes value;
+	bool is_found;
+
+	inode_lock(n);
+	is_found = !entry_xattr_get(
+	    tally_buf_bytes(&n->local_xattrs), tally_bytes_str(name), &value);
+	if (is_found)
+		tally_buf_put(out, value.p, value.len);
+	inode_unlock(n);
+	return is_found;
+}
+
+static int list_local_xattrs(struct inode *n, struct tally_buf *out)
+{
+	struct tally_bytes name, value;
+	size_t pos = 0;
+
+	inode_lock(n);
+	while (
+	    n->is_removed && entry_xattr_next(tally_buf_bytes(&n->local_xattrs),
+				 &pos, &name, &value)) {
+		tally_buf_put(out, name.p, name.len);
+		tally_buf_u8(out, 0);
+	}
+	inode_unlock(n);
+	return out->err;
+}
+
+/* Append n's local attributes to out, as x changes them. n->lock is held. */
+static int edit_local_xattrs(const struct inode *n,
+    const struct remote_setxattr *x, struct tally_buf *out)
+{
+	const struct tally_bytes block = tally_buf_bytes(&n->local_xattrs);
+	const struct tally_bytes name = tally_bytes_str(x->name);
+	struct tally_bytes old, new = {0};
+	const bool exists = !entry_xattr_get(block, name, &old);
+
+	/* The result depends on stored attributes, which went with the file. */
+	if (!exists && (x->flags || x->removes) && n->attr.last.xattr_bytes)
+		return TALLY_ESTALE;
+	if (exists && (x->flags & XATTR_CREATE))
+		return TALLY_EEXIST;
+	if (!exists && (x->flags & XATTR_REPLACE))
+		return TALLY_ENODATA;
+	if (!x->removes)
+		new = x->value.len ? x->value : tally_bytes_str("");
+	return entry_xattr_set(block, name, new, out);
+}
+
+/* Like its mode, the attributes of a removed file change only in memory. */
+static int set_local_xattr(struct inode *n, const struct remote_setxattr *x)
+{
+	struct tally_buf block = tally_buf(TALLY_XATTRS_MAX);
+	int err;
+
+	inode_lock(n);
+	err = edit_local_xattrs(n, x, &block);
+	if (err) {
+		tally_buf_fini(&block);
+	} else {
+		tally_buf_fini(&n->local_xattrs);
+		n->local_xattrs = block;
+	}
+	inode_unlock(n);
+	return err;
+}
+
 int entry_getxattr(struct fs *fs, struct caller *c, struct inode *n,
     const char *name, struct tally_buf *out)
 {
@@ -816,8 +893,10 @@ int entry_getxattr(struct fs *fs, struct caller *c, struct inode *n,
 
 	if (name && !has_prefix(name, "user."))
 		return TALLY_ENOTSUP;
+	if (name && n->is_removed && n->opens && get_local_xattr(n, name, out))
+		return out->err;
 	if (n->is_pending || (lacks_xattrs(fs, c, n) && !is_computed))
-		return name ? TALLY_ENODATA : 0;
+		return name ? TALLY_ENODATA : list_local_xattrs(n, out);
 	err = entry_address(fs, n, NULL, &at);
 	if (!err && entry_check_binding(c, n))
 		return TALLY_ESTALE;
@@ -826,15 +905,12 @@ int entry_getxattr(struct fs *fs, struct caller *c, struct inode *n,
 	return entry_check(fs, c, n, &at, err);
 }
 
-int entry_setxattr(struct fs *fs, struct caller *c, struct inode *n,
+static int store_xattr(struct fs *fs, struct caller *c, struct inode *n,
     const struct remote_setxattr *x)
 {
 	struct remote_at at = {0};
-	int err;
+	int err = n->is_pending ? writeback_sync(fs, c, n) : 0;
 
-	if (!has_prefix(x->name, "user."))
-		return TALLY_ENOTSUP;
-	err = n->is_pending ? writeback_sync(fs, c, n) : 0;
 	if (!err)
 		err = address_change(fs, c, n, &at);
 	if (!err && entry_check_binding(c, n))
@@ -844,12 +920,29 @@ int entry_setxattr(struct fs *fs, struct caller *c, struct inode *n,
 	if (!err)
 		attr_cache_record_change(
 		    fs, c, n, NULL, n->kind == TALLY_KIND_DIR);
+	return entry_check(fs, c, n, &at, err);
+}
+
+int entry_setxattr(struct fs *fs, struct caller *c, struct inode *n,
+    const struct remote_setxattr *x)
+{
+	int err;
+
+	if (!has_prefix(x->name, "user."))
+		return TALLY_ENOTSUP;
+	/* After a confirmed lookup, the call means this very file. After any
+	 * other, it may mean the replacement, and ESTALE leads it there. */
+	if (c->has_attr && n->is_removed && !n->is_obsolete)
+		err = entry_check_binding(c, n) ? TALLY_ESTALE
+						: set_local_xattr(n, x);
+	else
+		err = store_xattr(fs, c, n, x);
 	if (err == TALLY_ETOOBIG) /* setxattr(2) specifies ENOSPC */
 		return tally_fail(&c->msg, TALLY_EFULL,
 		    "the extended attributes of an entry are limited to %d "
 		    "bytes",
 		    TALLY_XATTRS_MAX);
-	return entry_check(fs, c, n, &at, err);
+	return err;
 }
 
 const struct inode_ops entry_ops = {

@@ -280,7 +280,8 @@ def test_mode_of_a_new_file_is_enforced_before_it_is_closed(here, there, space):
     wait_for_content(f"{there}/{space}/private", b"secret" * 20000)
 
 
-def test_file_that_is_constantly_replaced_exists_for_every_call(here, space):
+@pytest.mark.parametrize("versions_open", [0, 8])
+def test_file_that_is_constantly_replaced_exists_for_every_call(here, space, versions_open):
     def repeat(call, *arguments):
         while time.monotonic() < until:
             call(*arguments)
@@ -291,7 +292,9 @@ def test_file_that_is_constantly_replaced_exists_for_every_call(here, space):
 
     def look():
         os.stat(f)
-        os.close(os.open(f, os.O_RDONLY))
+        readers.append(os.open(f, os.O_RDONLY))
+        if len(readers) > versions_open:
+            os.close(readers.pop(0))
 
     def change():
         os.chmod(f, 0o600)
@@ -301,9 +304,39 @@ def test_file_that_is_constantly_replaced_exists_for_every_call(here, space):
 
     f = f"{here}/{space}/current"
     put(f, b"")
+    readers = []
     until = time.monotonic() + 1.5
     join(fork(repeat, replace, f"{f}.0"), fork(repeat, replace, f"{f}.1"),
          fork(repeat, look), fork(repeat, change))
+
+
+# The mount cannot tell this call from the second attempt of one by path, which must not fail.
+def test_attribute_of_an_unlinked_file_is_refused_or_can_be_read(here, space):
+    def is_accepted():
+        put(f, b"")
+        with open(f) as file:
+            fd = file.fileno()
+            os.unlink(f)
+            try:
+                os.setxattr(fd, "user.a", b"1")
+                os.setxattr(fd, "user.empty", b"")
+                os.setxattr(fd, "user.removed", b"2")
+                os.removexattr(fd, "user.removed")
+            except OSError as error:
+                assert error.errno == errno.ESTALE
+                return False
+            found = {name: os.getxattr(fd, name) for name in os.listxattr(fd)}
+            assert found == {"user.a": b"1", "user.empty": b""}
+            fails(errno.ENODATA, os.getxattr, fd, "user.removed")
+            fails(errno.EEXIST, os.setxattr, fd, "user.a", b"3", os.XATTR_CREATE)
+            fails(errno.ENODATA, os.setxattr, fd, "user.b", b"3", os.XATTR_REPLACE)
+            fails(errno.ENOSPC, os.setxattr, fd, "user.b", b"3" * 4096)
+        return True
+
+    f = f"{here}/{space}/unlinked-with-attribute"
+    wait_for(is_accepted)
+    put(f, b"")
+    assert os.listxattr(f) == []
 
 
 # A reference without an open file, such as a bind mount, follows the name.

@@ -101,6 +101,16 @@ def is_time(path, which, wanted):
     check("%d.%09d" % (sec, ns), wanted)
 
 
+def try_xattr(handle, name, value):
+    """The attribute is either refused with ESTALE, or can be read afterwards."""
+    try:
+        os.setxattr(held[handle], name, value.encode())
+    except OSError as error:
+        check(error.errno, errno.ESTALE)
+    else:
+        check(os.getxattr(held[handle], name).decode(), value)
+
+
 def xattrs(path, *names):
     got = [n for n in os.listxattr(path) if not n.startswith("user.tally.")]
     check(sorted(got), sorted(names))
@@ -143,7 +153,7 @@ OPS = {
     "hsync": lambda h: os.fsync(held[h]),
     "hchmod": lambda h, m: os.fchmod(held[h], int(m, 8)),
     "hchown": lambda h, u, g: os.fchown(held[h], int(u), int(g)),
-    "hsetx": lambda h, n, v: os.setxattr(held[h], n, v.encode()),
+    "htryx": try_xattr,
     "hsize": lambda h, n: check(os.fstat(held[h]).st_size, int(n)),
     "hlinks": lambda h, n: check(os.fstat(held[h]).st_nlink, int(n)),
     "hmode": lambda h, m: check(stat.S_IMODE(os.fstat(held[h]).st_mode), int(m, 8)),
