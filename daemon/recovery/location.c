@@ -52,11 +52,29 @@ const char *location_path(struct host *h, enum location_kind kind)
 	return locations_of(h)->paths[kind];
 }
 
+/* A volume can go away in the middle of a job. A directory that was then
+ * created below its mount point would pass for the location from then on. */
+static int check_root(const char *root, void *arg, struct tally_errmsg *msg)
+{
+	struct host *h = arg;
+
+	for (enum location_kind kind = 0; kind < LOCATION_KINDS; kind++) {
+		const char *path = location_path(h, kind);
+
+		if (path && strcmp(path, root) == 0)
+			return scheduler_check_volume(h, kind, msg);
+	}
+	return 0;
+}
+
 struct repo_opts location_opts(struct host *h, struct job_progress *progress)
 {
 	const struct conf *conf = h->opts.conf;
+	struct object_store_opts store = conf_s3_opts(conf);
 
-	return (struct repo_opts){.store = conf_s3_opts(conf),
+	store.check_root = check_root;
+	store.check_root_arg = h;
+	return (struct repo_opts){.store = store,
 	    .key = locations_of(h)->key,
 	    .allows_plaintext = conf->backup.allow_plaintext,
 	    .may_record_corruption = true,

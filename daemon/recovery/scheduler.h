@@ -27,6 +27,9 @@ bool scheduler_backup_head(
  * before writing to it. */
 int scheduler_check_volume(struct host *h, enum location_kind kind,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Forget the volumes and backups that are missing from this node's locations.
+ * Returns false if there are none. Blocks. */
+bool scheduler_accept(struct host *h);
 /* Return the branch on which the cluster has agreed; see repo/repo.h. */
 uint32_t scheduler_branch(struct host *h);
 /* Wait, for some seconds at most, while a rollback may be about to change that
@@ -64,9 +67,6 @@ int scheduler_flush_archive(struct host *h, unsigned timeout_ms,
 
 /* The rest is for the API thread, and does not block. */
 
-/* Forget the volumes and backups that are missing from this node's locations.
- * Returns false if there are none. */
-bool scheduler_accept(struct host *h);
 /* Have all retention workers run a pass, as scheduler_run does. */
 void scheduler_scrub(struct host *h);
 /* Return NULL until those passes have ended and the alarms reflect them, and

@@ -492,9 +492,14 @@ void scheduler_record_backup(struct host *h, const struct manifest *m)
 
 bool scheduler_accept(struct host *h)
 {
-	struct repo_scheduler *sched = scheduler_lock(h);
+	struct repo_scheduler *sched;
 	bool has_accepted = false;
 
+	/* No job need have examined a volume since it went away or returned. */
+	for (enum location_kind kind = 0; kind < LOCATION_KINDS; kind++)
+		if (scheduler_check_volume(h, kind, NULL))
+			has_accepted = true;
+	sched = scheduler_lock(h);
 	for (struct scheduled_location *p = sched->places;
 	     p < sched->places + sched->place_count; p++) {
 		if (!p->is_unmounted && !*p->report.lost.text)

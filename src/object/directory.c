@@ -46,6 +46,9 @@ struct directory {
 	struct object_store base;
 	char *root;
 	bool root_must_exist;
+	int (*check_root)(
+	    const char *root, void *arg, struct tally_errmsg *msg);
+	void *check_root_arg;
 	bool is_clean; /* staging_clean() has been called */
 	uint64_t min_free_bytes;
 	struct batch deferred;
@@ -74,7 +77,11 @@ static int open_root(const struct directory *d, bool for_writing,
 	int err = tally_dir_open(NULL, d->root, out, msg);
 
 	if (err == TALLY_ENOTFOUND && for_writing && !d->root_must_exist) {
-		err = tally_dir_make(NULL, d->root, 0700, msg);
+		err = d->check_root
+			  ? d->check_root(d->root, d->check_root_arg, msg)
+			  : 0;
+		if (!err)
+			err = tally_dir_make(NULL, d->root, 0700, msg);
 		return err ? err : tally_dir_open(NULL, d->root, out, msg);
 	}
 	if (err == TALLY_ENOTFOUND)
@@ -520,6 +527,8 @@ struct object_store *object_directory_open(
 	d->base.backend = &backend;
 	d->root = tally_strdup(path);
 	d->root_must_exist = opts->root_must_exist;
+	d->check_root = opts->check_root;
+	d->check_root_arg = opts->check_root_arg;
 	d->min_free_bytes = opts->min_free_bytes;
 	return &d->base;
 }

@@ -26,6 +26,11 @@ struct object_store_opts {
 	 * is missing, as with an unmounted volume, every call fails with
 	 * TALLY_ENOTFOUND, including listings and deletions. */
 	bool root_must_exist;
+	/* Optional; called before a write creates that directory, on the same
+	 * thread. An error, with msg, fails the write instead. */
+	int (*check_root)(
+	    const char *root, void *arg, struct tally_errmsg *msg);
+	void *check_root_arg;
 	/* Writes fail with TALLY_EFULL rather than leave less free space. */
 	uint64_t min_free_bytes;
 

@@ -45,3 +45,37 @@ wait_for is_archived
 tally backup new
 tally restore --from "$disk/repo" -D "$work/copy"
 stop_daemon
+
+# Without an archive, nothing examines the volume until it is used.
+rm -r "$disk/repo"
+truncate -s 16M "$work/second"
+mkfs.ext4 -q "$work/second"
+mount -o loop "$work/second" "$disk"
+printf '%s\n' 'min_free_bytes: 1M' "backup: {dir: $disk/repo}" >"$work/yaml"
+start_daemon "$work/idle" -c "$work/yaml"
+tally backup new
+tally scrub
+umount --lazy "$disk"
+tally backup accept | grep 'accepted the loss'
+tally backup new
+stop_daemon
+
+# The volume goes away in the middle of a backup.
+rm -r "$disk/repo"
+truncate -s 64M "$work/third"
+mkfs.ext4 -q "$work/third"
+mount -o loop "$work/third" "$disk"
+printf '%s\n' 'min_free_bytes: 1M' "backup: {dir: $disk/repo, rate_limit: 2M}" >"$work/yaml"
+start_daemon "$work/busy" -c "$work/yaml"
+tally backup new
+tally scrub
+head -c 40M /dev/urandom | tally blob put large
+has_chunk() { find "$disk/repo" -type f -size +100k | grep -q .; }
+tally backup new 2>"$work/interrupted" &
+backup_pid=$!
+wait_for has_chunk
+umount --lazy "$disk"
+expect_status 1 wait "$backup_pid"
+[ -z "$(ls "$disk")" ] || fail "wrote below the mount point: $(ls "$disk")"
+grep mounted "$work/interrupted"
+stop_daemon

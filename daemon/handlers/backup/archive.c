@@ -20,19 +20,51 @@ int handle_archive_status(struct request *r)
 	return reply_json_line(r);
 }
 
+/* --- Accepting a loss. This is a job, because examining a volume can block. */
+
+struct accept_call {
+	struct job job;
+	struct request *request;
+	bool has_accepted;
+};
+
+static int run_accept(struct job *j)
+{
+	struct accept_call *call = list_of(j, struct accept_call, job);
+
+	call->has_accepted = scheduler_accept(call->request->host);
+	return 0;
+}
+
+static void on_accepted(struct job *j)
+{
+	struct accept_call *call = list_of(j, struct accept_call, job);
+	struct request *r = call->request;
+
+	if (j->err) {
+		r->msg = j->msg;
+		request_finish(r, j->err);
+		return;
+	}
+	json_str(reply_begin(r), "status", "ok");
+	json_str(&r->json, "message",
+	    call->has_accepted
+		? "accepted the loss; now take a backup with `tally backup "
+		  "create`"
+		: "this node misses neither a volume nor a backup");
+	request_finish(r, reply_json_line(r));
+}
+
 int handle_backup_accept(struct request *r)
 {
+	struct accept_call *call = arena_alloc(&r->arena, sizeof(*call));
 	int err = host_check_readable(r->host, &r->msg);
 
 	if (err)
 		return err;
-	json_str(reply_begin(r), "status", "ok");
-	json_str(&r->json, "message",
-	    scheduler_accept(r->host)
-		? "accepted the loss; now take a backup with `tally backup "
-		  "create`"
-		: "this node misses neither a volume nor a backup");
-	return reply_json_line(r);
+	*call = (struct accept_call){
+	    .job = {.run = run_accept, .done = on_accepted}, .request = r};
+	return backup_submit(r, &call->job);
 }
 
 /* --- Ranges */
