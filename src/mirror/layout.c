@@ -32,6 +32,7 @@
  * 4. A plan removes only names that are ours, and replaces another's differing
  *    file only with --adopt (target.c). Step 1 copies such a file to adopted/,
  *    and one that was changed locally to edited/, which outlast the commit.
+ *    A rollback first saves in edited/ whatever was changed during the switch.
  * 5. Only the holder of the lock switches, commits or rolls back. A dry run has
  *    no lock, and the journal that it sees may be that of a running mirror.
  */
@@ -104,15 +105,20 @@ uint64_t layout_version(const struct layout_copy *copy)
 	return strtoull(copy->name, NULL, 16);
 }
 
-/* Set l->current to the existing copy that the link selects, if any. */
-static void read_current(struct layout *l)
+/* Return the existing copy that a link selects, if any. */
+static struct layout_copy read_link(const struct layout *l, const char *link)
 {
 	struct layout_copy c = {{0}};
 
-	if (readlinkat(l->dir.fd, CURRENT, c.name, COPY_NAME_LEN) < 0 ||
+	if (readlinkat(l->dir.fd, link, c.name, COPY_NAME_LEN) < 0 ||
 	    !is_copy(c.name) || !exists(l, c.name))
 		*c.name = '\0';
-	l->current = c;
+	return c;
+}
+
+static void read_current(struct layout *l)
+{
+	l->current = read_link(l, CURRENT);
 }
 
 /* The link dangles if there is no copy. */
@@ -421,7 +427,9 @@ int layout_open(
 	    .work.fd = -1,
 	    .tmp.fd = -1,
 	    .state_fd = -1,
-	    .is_dry_run = opts->is_dry_run};
+	    .is_dry_run = opts->is_dry_run,
+	    .on_saved = opts->on_saved,
+	    .arg = opts->arg};
 	tally_buf_init(&l->origin, PATH_MAX);
 	err = target_init(&l->target, opts->target, msg);
 	if (err)
@@ -573,6 +581,28 @@ int layout_seal(struct layout *l, uint64_t version, struct layout_copy *out,
 
 /* --- Switching */
 
+/* Save what was last found at these paths in the directory name. */
+static int save_paths(struct layout *l, const struct tree *paths,
+    const char *name, bool may_link, struct tally_errmsg *msg)
+{
+	struct tally_dir dir = {.fd = -1};
+	int err;
+
+	if (!paths->n)
+		return 0;
+	err = tally_dir_make(&l->dir, name, 0700, msg);
+	if (!err)
+		err = tally_dir_open(&l->dir, name, &dir, msg);
+	/* An earlier attempt at this version has put its originals back. Of
+	 * repeated local changes, only the last is retained. */
+	for (size_t i = 0; !err && i < paths->n; i++)
+		err = tally_file_remove_tree(&dir, paths->v[i].path, msg);
+	if (!err)
+		err = target_save(&l->target, paths, &dir, may_link, msg);
+	tally_dir_close(&dir);
+	return err;
+}
+
 /* Save them in a directory for this version, which is never removed. */
 static int save_replaced(struct layout *l, const struct layout_candidate *c,
     const char *saved_as, struct tally_errmsg *msg)
@@ -580,24 +610,15 @@ static int save_replaced(struct layout *l, const struct layout_candidate *c,
 	char *name = tally_format(
 	    "%s/" ROLLOUT_VERSION_FORMAT, saved_as, layout_version(&c->copy));
 	const struct tree *changes = &c->plan.changes;
-	struct tally_dir dir = {.fd = -1};
 	struct tree paths = {0};
-	int err = 0;
+	int err;
 
 	for (size_t i = 0; i < changes->n; i++)
 		if (changes->v[i].saved_as &&
 		    strcmp(changes->v[i].saved_as, saved_as) == 0)
 			(void)tree_add(
 			    &paths, tally_bytes_str(changes->v[i].path), 0);
-	if (paths.n && !(err = tally_dir_make(&l->dir, name, 0700, msg)))
-		err = tally_dir_open(&l->dir, name, &dir, msg);
-	/* An earlier attempt at this version has put its originals back. Of
-	 * repeated local changes, only the last is retained. */
-	for (size_t i = 0; !err && i < paths.n; i++)
-		err = tally_file_remove_tree(&dir, paths.v[i].path, msg);
-	if (!err)
-		err = target_save(&l->target, &paths, &dir, false, msg);
-	tally_dir_close(&dir);
+	err = save_paths(l, &paths, name, false, msg);
 	tree_fini(&paths);
 	free(name);
 	return err;
@@ -673,6 +694,48 @@ int layout_commit(struct layout *l, struct tally_errmsg *msg)
 	return 0;
 }
 
+static void report_edit(
+    const struct layout *l, const char *dir, const char *path)
+{
+	char *original = tally_format("%s/%s", l->target.parent.path, path);
+	char *saved = tally_format("%s/%s/%s", l->dir.path, dir, path);
+
+	l->on_saved(TARGET_EDITED, original, tally_bytes_str(saved), l->arg);
+	free(saved);
+	free(original);
+}
+
+/* Save the files at the journal's paths that the host has changed since the
+ * switch began. old describes undo/. */
+static int save_edits(struct layout *l, const struct tree *paths,
+    const struct tree *old, struct tally_errmsg *msg)
+{
+	/* Step 3 ends by renaming the one link to the other. */
+	const struct layout_copy tried =
+	    read_link(l, exists(l, NEXT) ? NEXT : CURRENT);
+	char *name = tally_format(
+	    TARGET_EDITED "/%s", *tried.name ? tried.name : "none");
+	struct tree new = {0}, edits = {0};
+	struct tally_dir copy = {.fd = -1};
+	int err;
+
+	/* Without the copy, each file that differs from the old one is saved.
+	 */
+	if (!*tried.name || tally_dir_open(&l->dir, tried.name, &copy, NULL) ||
+	    tree_examine(&copy, paths, &new, NULL))
+		tree_fini(&new);
+	err = target_find_edits(&l->target, paths, old, &new, &edits, msg);
+	if (!err)
+		err = save_paths(l, &edits, name, true, msg);
+	for (size_t i = 0; !err && i < edits.n; i++)
+		report_edit(l, name, edits.v[i].path);
+	tally_dir_close(&copy);
+	tree_fini(&edits);
+	tree_fini(&new);
+	free(name);
+	return err;
+}
+
 static int restore_files(struct layout *l, struct tally_errmsg *msg)
 {
 	struct tree paths = {0}, saved = {0};
@@ -683,6 +746,8 @@ static int restore_files(struct layout *l, struct tally_errmsg *msg)
 		err = tally_dir_open(&l->dir, UNDO, &undo, msg);
 	if (!err)
 		err = tree_scan(&undo, &saved, msg);
+	if (!err)
+		err = save_edits(l, &paths, &saved, msg);
 	if (!err)
 		err = target_update(
 		    &l->target, &paths, &undo, &saved, TARGET_RESTORE, msg);

@@ -9,6 +9,7 @@
  *   staging/           a copy that is being fetched
  *   adopted/VERSION/   the files of others that this version has replaced
  *   edited/VERSION/    our files that had local changes, likewise
+ *   edited/VERSION.N/  files that were changed before this copy's rollback
  *   journal, undo/     a switch that can be undone; see layout.c
  *   previous, next     the old and the new "current" during a switch
  *   state, origin      see the structures below
@@ -40,12 +41,18 @@ struct layout_state {
 	bool is_unproven; /* the current version has not been healthy yet */
 };
 
+/* Receives each file that a rollback has saved; see mirror_opts.on_change. */
+typedef void layout_saved_fn(const char *verb, const char *path,
+    struct tally_bytes saved_path, void *arg);
+
 struct layout {
 	struct target target;
 	struct tally_dir dir;  /* closed in a dry run that precedes the first */
 	struct tally_dir work; /* for new copies: dir, or a temporary one */
 	struct tally_dir tmp;  /* the parent of a temporary one */
 	bool is_dry_run;
+	layout_saved_fn *on_saved;
+	void *arg;
 	int state_fd;
 	uint32_t instance; /* differs among hosts, even among clones */
 	struct layout_state state;
@@ -60,6 +67,8 @@ struct layout_opts {
 	const char *state_dir; /* NULL: derive it from target and subject */
 	struct tally_bytes subject; /* what is mirrored */
 	bool is_dry_run;            /* lock and change nothing */
+	layout_saved_fn *on_saved;
+	void *arg;
 };
 
 /* Create or open the private directory and lock it. Fails with TALLY_ELOCKED,
@@ -102,8 +111,8 @@ struct layout_candidate {
  * layout_roll_back. */
 int layout_switch(struct layout *l, const struct layout_candidate *c,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* End a switch, if there is one. Only a rollback of a target on another file
- * system needs free space. */
+/* End a switch, if there is one. A rollback needs free space only for a target
+ * on another file system, or to save a file that was edited meanwhile. */
 int layout_commit(struct layout *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 int layout_roll_back(
     struct layout *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;

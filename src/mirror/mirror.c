@@ -626,7 +626,9 @@ static int start(struct mirror *m, struct tally_errmsg *msg)
 	    &(struct layout_opts){.target = m->opts.directory,
 		.state_dir = m->opts.state_dir,
 		.subject = tally_buf_bytes(&subject),
-		.is_dry_run = m->opts.is_dry_run},
+		.is_dry_run = m->opts.is_dry_run,
+		.on_saved = m->opts.on_change,
+		.arg = m->opts.arg},
 	    msg);
 	if (!err && !m->opts.is_forced &&
 	    has_other_subject(l, tally_buf_bytes(&subject)))
@@ -652,8 +654,13 @@ static int finish(struct mirror *m, struct tally_errmsg *msg)
 {
 	const struct mirror_problem *p =
 	    first_problem(m, *m->candidate.name ? PROBLEMS : PROBLEM_REPORT);
+	const struct mirror_problem *sync = &m->problems[PROBLEM_SYNC];
 	int err = 0;
 
+	/* A rejection alone would suggest that the old files are back. */
+	if (m->opts.is_once && sync->err && sync != p &&
+	    layout_is_switching(&m->layout))
+		m->opts.on_event(sync->err, 0, sync->msg.text, m->opts.arg);
 	if (m->opts.is_once && p)
 		err = tally_fail(msg, p->err, "%s", p->msg.text);
 	else if (m->opts.is_once && (is_stopping || *m->candidate.name))

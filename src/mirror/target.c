@@ -40,6 +40,8 @@
  * wildcards one that begins with a dot, and Traefik one without its suffix. */
 #define TEMP_FORMAT ".tally-%016" PRIx64 "~"
 
+#define ACL_PREFIX "system.posix_acl_"
+
 enum { CLAIM_HASH_LEN = 16, XATTR_BYTES = 65536, UNMANAGED_MANY = 100 };
 
 /* Links, and tmpfs before Linux 6.6, allow only the second, which requires
@@ -654,24 +656,73 @@ static int fail_replaced(const struct place *p, struct tally_errmsg *msg)
 	    p->path);
 }
 
-/* Access control lists and security labels are among these. */
-static void copy_attributes(int from, int to)
+static bool is_absent_attribute(int error)
 {
-	char *names = tally_alloc(2 * XATTR_BYTES),
-	     *value = names + XATTR_BYTES;
+	return error == ENODATA || error == ENOTSUP;
+}
+
+/* Make an extended attribute of "to" equal to that of "from", or absent like
+ * it. Returns 0 or an errno value. */
+static int copy_attribute(int from, int to, const char *name)
+{
+	char *value = tally_alloc(XATTR_BYTES);
+	const ssize_t len = fgetxattr(from, name, value, XATTR_BYTES);
+	int error = 0;
+
+	if (len >= 0)
+		error = fsetxattr(to, name, value, (size_t)len, 0) ? errno : 0;
+	else if (!is_absent_attribute(errno))
+		error = errno;
+	else if (fremovexattr(to, name))
+		error = is_absent_attribute(errno) ? 0 : errno;
+	free(value);
+	return error;
+}
+
+/* Security labels are among these. Not every user can set them all, and not
+ * every file system stores them. Returns 0 or an errno value. */
+static int copy_optional_attributes(int from, int to)
+{
+	char *names = tally_alloc(XATTR_BYTES);
 	const ssize_t len = flistxattr(from, names, XATTR_BYTES);
-	struct stat st;
+	int error = len < 0 && errno != ENOTSUP ? errno : 0;
 
-	for (ssize_t i = 0; i < len; i += (ssize_t)strlen(names + i) + 1) {
-		const ssize_t n =
-		    fgetxattr(from, names + i, value, XATTR_BYTES);
-
-		if (n >= 0)
-			(void)fsetxattr(to, names + i, value, (size_t)n, 0);
+	for (ssize_t i = 0; !error && i < len;
+	     i += (ssize_t)strlen(names + i) + 1) {
+		if (strncmp(names + i, ACL_PREFIX, strlen(ACL_PREFIX)) == 0)
+			continue;
+		error = copy_attribute(from, to, names + i);
+		if (error == ENOTSUP || error == EPERM || error == EACCES)
+			error = 0;
 	}
+	free(names);
+	return error;
+}
+
+/* Copy the times and extended attributes. The ACLs are essential: the mode of a
+ * copy without them would give their mask to the group. */
+static int copy_attributes(
+    int from, int to, const char *path, struct tally_errmsg *msg)
+{
+	struct stat st;
+	int error = copy_attribute(from, to, ACL_PREFIX "access");
+
+	if (!error)
+		error = copy_attribute(from, to, ACL_PREFIX "default");
+	if (error == ENOTSUP)
+		return tally_fail(msg, TALLY_ENOTSUP,
+		    "%s cannot have the ACL of its original; choose a "
+		    "--state-dir on a file system with ACLs",
+		    path);
+	if (!error)
+		error = copy_optional_attributes(from, to);
+	if (error)
+		return tally_fail(msg, tally_err_from_errno(error),
+		    "cannot copy an ACL or extended attribute to %s: %s", path,
+		    strerror(error));
 	if (!fstat(from, &st))
 		(void)futimens(to, (struct timespec[]){st.st_atim, st.st_mtim});
-	free(names);
+	return 0;
 }
 
 /* The operator's default ACL admits a service, as --owner does. One that
@@ -704,7 +755,7 @@ static int copy_file(const struct tally_dir *source, const struct tree_entry *e,
 	if (!err)
 		err = drop_foreign_acls(p, to, msg);
 	if (!err && !p->claim)
-		copy_attributes(from, to);
+		err = copy_attributes(from, to, p->path, msg);
 	else if (!err && (error = set_claim(to, p->claim)))
 		*p->claim_errno = error;
 	if (!err)
@@ -733,25 +784,17 @@ static bool is_expected(
 	return st.st_uid == geteuid();
 }
 
-/* The ACLs that "to" has inherited give way to those of the original. */
 static int copy_directory_attributes(const struct tally_dir *source,
-    const char *path, int to, struct tally_errmsg *msg)
+    const struct tree_entry *e, const struct place *p, int to,
+    struct tally_errmsg *msg)
 {
-	const char *name;
-	const int parent = tree_open_parent(source, path, &name);
-	int from, err;
+	DIR *from = tree_open_listing(source, e->path);
+	int err;
 
-	if (parent < 0)
-		return 0;
-	from = openat(
-	    parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-	(void)close(parent);
-	if (from < 0) /* its mode may deny an ordinary user's mirror */
-		return 0;
-	err = tally_file_drop_acls(to, path, msg);
-	if (!err)
-		copy_attributes(from, to);
-	(void)close(from);
+	if (!from)
+		return tally_fail_errno(msg, "open the original of", p->path);
+	err = copy_attributes(dirfd(from), to, p->path, msg);
+	(void)closedir(from);
 	return err;
 }
 
@@ -766,12 +809,12 @@ static int make_directory(const struct tally_dir *source,
 	    (fd = openat(p->dir_fd, p->name,
 		 O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)) < 0)
 		return tally_fail_errno(msg, "create", p->path);
-	if (is_expected(fd, e, p))
-		err = drop_foreign_acls(p, fd, msg);
-	else
+	if (!is_expected(fd, e, p))
 		err = fail_replaced(p, msg);
-	if (!err && source && !p->claim)
-		err = copy_directory_attributes(source, e->path, fd, msg);
+	else if (source && !p->claim)
+		err = copy_directory_attributes(source, e, p, fd, msg);
+	else
+		err = drop_foreign_acls(p, fd, msg);
 	if (!err)
 		err = tree_set_attributes(fd, e, p->path, msg);
 	if (!err && p->is_synced)
@@ -920,6 +963,37 @@ int target_save(const struct target *t, const struct tree *paths,
 			err = copy_to(&t->parent, e, to, p, msg);
 	}
 	return err ? err : tree_sync_parents(to, paths, msg);
+}
+
+static bool has_contents(const struct tree *t, const struct tree_entry *file)
+{
+	const struct tree_entry *e = tree_find(t, file->path);
+
+	return e && e->kind == TALLY_KIND_FILE && !is_edited(file, e);
+}
+
+int target_find_edits(struct target *t, const struct tree *paths,
+    const struct tree *old, const struct tree *new, struct tree *out,
+    struct tally_errmsg *msg)
+{
+	int err = target_open(t, msg);
+
+	if (!err)
+		err = tree_examine(&t->parent, paths, &t->found, msg);
+	for (size_t i = 0; !err && i < t->found.n; i++) {
+		const struct tree_entry *e = &t->found.v[i];
+		char *other;
+
+		if (e->kind != TALLY_KIND_FILE || has_contents(old, e) ||
+		    has_contents(new, e))
+			continue;
+		/* A restoration leaves the files of another mirror alone. */
+		other = other_claimant(t, e->path);
+		if (!other)
+			(void)tree_add(out, tally_bytes_str(e->path), e->kind);
+		free(other);
+	}
+	return err;
 }
 
 /* --- Updating */

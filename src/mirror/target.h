@@ -83,6 +83,12 @@ int target_save(const struct target *t, const struct tree *paths,
     const struct tally_dir *to, bool may_link,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
+/* Examine these paths again, for target_save, and fill the empty tree out with
+ * the files whose contents are those of neither old nor new. */
+int target_find_edits(struct target *t, const struct tree *paths,
+    const struct tree *old, const struct tree *new, struct tree *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
 enum target_direction { TARGET_INSTALL, TARGET_RESTORE };
 
 /* Durably make these paths equal to those in source, which wanted describes,

@@ -200,8 +200,10 @@ test_a_file_system_without_claims_causes_a_warning() {
 	expect_err 'cannot mark the files'
 }
 
+# saved VERB NAME: print where the last command has saved that file.
+saved() { sed -n "s|^$1 .*/$2 (saved as \(.*\))\$|\1|p" "$work/out"; }
+
 test_a_local_change_is_saved_before_it_is_undone() {
-	saved() { sed -n "s|^$1 .*/$2 (saved as \(.*\))\$|\1|p" "$work/out"; }
 	named hotfix
 	echo original >hotfix/conf
 	for key in conf removed untouched; do tally set "hotfix/$key" 1; done
@@ -218,6 +220,30 @@ test_a_local_change_is_saved_before_it_is_undone() {
 	expect_status 0 once
 	has_content "$(saved edited removed)" notes
 	prints '' saved edited untouched
+}
+
+test_a_local_change_during_a_trial_is_saved_before_the_rollback() {
+	for ending in failure crash; do
+		named "trial-$ending"
+		for key in changed removed untouched; do tally set "$name/$key" 1; done
+		once
+		before=$(describe "$name")
+		tally delete "$name/removed"
+		for key in changed added new/added untouched; do tally set "$name/$key" 2; done
+		edit="cd '$work/$name' && test -e added || exit 0
+			for f in changed removed added new/added; do echo \"my \$f\" >\$f; done"
+		if [ $ending = failure ]; then
+			expect_status 1 once --reload "$edit; false"
+		else
+			expect_status 137 once --reload "$edit; kill -KILL \$PPID"
+			expect_status 1 once --check false
+		fi
+		for file in changed removed added new/added; do
+			has_content "$(saved edited "$name/$file")" "my $file" || fail "$file is lost"
+		done
+		prints '' saved edited untouched
+		prints "$before" describe "$name"
+	done
 }
 
 test_a_dry_run_shows_the_differences_and_changes_nothing() {

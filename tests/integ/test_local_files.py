@@ -419,11 +419,40 @@ def test_rollback_returns_a_directory_with_its_acl(store):
         assert "system.posix_acl_access" not in os.listxattr(path)
 
 
-def run_with_fault(store, call, error, *command, status):
+def run_with_fault(store, call, error, *command, status, state=None):
     """Run tally, whose system call `call` always fails with the errno name `error`."""
+    state = state or tempfile.mkdtemp(dir=store.sandbox.dir)
     return run("strace", "-f", "-o", "/dev/null", "-e", f"inject={call}:error={error}",
                "-E", "LSAN_OPTIONS=detect_leaks=0", "tally", "-s", store.socket, *command,
-               env={"TALLY_MIRROR_STATE": tempfile.mkdtemp(dir=store.sandbox.dir)}, status=status)
+               env={"TALLY_MIRROR_STATE": state}, status=status)
+
+
+# The first calls save the directory, and later ones restore it.
+@pytest.mark.parametrize("first", [1, 2, 3])
+@pytest.mark.parametrize("call, error", [
+    ("fsetxattr", "ENOSPC"), ("fsetxattr", "EOPNOTSUPP"), ("fgetxattr", "EIO"),
+    ("flistxattr", "EIO")])
+def test_rollback_admits_no_group_if_an_acl_cannot_be_copied(store, call, error, first):
+    scene = Scene(store, "mirror")
+    state = tempfile.mkdtemp(dir=scene.top)
+    mirror = "mirror", "faulty", scene.to, "--once"
+    for name in "faulty/conf", "faulty/tls/key":
+        store.tally("set", name, "1")
+    store.tally(*mirror, env={"TALLY_MIRROR_STATE": state})
+    directory, name = scene.to / "tls", "system.posix_acl_access"
+    os.setxattr(directory, name, acl_for_user(group_rights=0))
+    directory.chmod(0o750)
+    acl = os.getxattr(directory, name)
+    store.tally("rm", "-r", "faulty/tls", "--yes")
+    result = run_with_fault(store, call, f"{error}:when={first}+", *mirror,
+                            "--reload", f"test -e {directory}", "--command-timeout", "1s",
+                            status=1, state=state)
+    if name not in os.listxattr(directory):
+        assert directory.stat().st_mode & 0o077 == 0
+        assert "cannot restore" in result.err and "restored" not in result.out
+    store.tally(*mirror, "--check", "false", env={"TALLY_MIRROR_STATE": state}, status=1)
+    assert os.getxattr(directory, name) == acl
+    assert (directory / "key").read_text() == "1"
 
 
 @pytest.mark.parametrize("call, error, status", [
