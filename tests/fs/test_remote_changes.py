@@ -312,6 +312,12 @@ def test_file_that_is_constantly_replaced_exists_for_every_call(here, space, ver
 
 # The mount cannot tell this call from the second attempt of one by path, which must not fail.
 def test_attribute_of_an_unlinked_file_is_refused_or_can_be_read(here, space):
+    def set_fails(wanted, *arguments):
+        with pytest.raises(OSError) as raised:
+            os.setxattr(*arguments)
+        if raised.value.errno != wanted:
+            raise raised.value
+
     def is_accepted():
         put(f, b"")
         with open(f) as file:
@@ -322,15 +328,15 @@ def test_attribute_of_an_unlinked_file_is_refused_or_can_be_read(here, space):
                 os.setxattr(fd, "user.empty", b"")
                 os.setxattr(fd, "user.removed", b"2")
                 os.removexattr(fd, "user.removed")
+                set_fails(errno.EEXIST, fd, "user.a", b"3", os.XATTR_CREATE)
+                set_fails(errno.ENODATA, fd, "user.b", b"3", os.XATTR_REPLACE)
+                set_fails(errno.ENOSPC, fd, "user.b", b"3" * 4096)
             except OSError as error:
                 assert error.errno == errno.ESTALE
                 return False
             found = {name: os.getxattr(fd, name) for name in os.listxattr(fd)}
             assert found == {"user.a": b"1", "user.empty": b""}
             fails(errno.ENODATA, os.getxattr, fd, "user.removed")
-            fails(errno.EEXIST, os.setxattr, fd, "user.a", b"3", os.XATTR_CREATE)
-            fails(errno.ENODATA, os.setxattr, fd, "user.b", b"3", os.XATTR_REPLACE)
-            fails(errno.ENOSPC, os.setxattr, fd, "user.b", b"3" * 4096)
         return True
 
     f = f"{here}/{space}/unlinked-with-attribute"
