@@ -33,6 +33,7 @@
  *    file only with --adopt (target.c). Step 1 copies such a file to adopted/,
  *    and one that was changed locally to edited/, which outlast the commit.
  *    A rollback first saves in edited/ whatever was changed during the switch.
+ *    A file that cannot be saved stays, and so does the journal.
  * 5. Only the holder of the lock switches, commits or rolls back. A dry run has
  *    no lock, and the journal that it sees may be that of a running mirror.
  */
@@ -694,46 +695,94 @@ int layout_commit(struct layout *l, struct tally_errmsg *msg)
 	return 0;
 }
 
-static void report_edit(
-    const struct layout *l, const char *dir, const char *path)
+/* Save and report one file that was edited during the switch to tried. */
+static int save_edit(struct layout *l, const struct layout_copy *tried,
+    const char *path, struct tally_errmsg *msg)
 {
+	char *dir = tally_format(
+	    TARGET_EDITED "/%s", *tried->name ? tried->name : "none");
 	char *original = tally_format("%s/%s", l->target.parent.path, path);
-	char *saved = tally_format("%s/%s/%s", l->dir.path, dir, path);
+	char *name = tally_format("%s/%s", dir, path);
+	char *saved = tally_format("%s/%s", l->dir.path, name);
+	struct tree paths = {0};
+	int err;
 
-	l->on_saved(TARGET_EDITED, original, tally_bytes_str(saved), l->arg);
+	(void)tree_add(&paths, tally_bytes_str(path), 0);
+	err = save_paths(l, &paths, dir, true, msg);
+	if (err) {
+		/* A partial copy may have filled the disk. */
+		(void)tally_file_unlink(&l->dir, name, NULL);
+		tally_fail_prefix(msg,
+		    "move %s elsewhere, because it was edited and cannot be "
+		    "saved",
+		    original);
+	} else {
+		l->on_saved(
+		    TARGET_EDITED, original, tally_bytes_str(saved), l->arg);
+	}
+	tree_fini(&paths);
 	free(saved);
+	free(name);
 	free(original);
+	free(dir);
+	return err;
 }
 
-/* Save the files at the journal's paths that the host has changed since the
- * switch began. old describes undo/. */
-static int save_edits(struct layout *l, const struct tree *paths,
-    const struct tree *old, struct tally_errmsg *msg)
+/* Fill out with the files at the journal's paths that the host has changed
+ * since the switch to tried began. old describes undo/. */
+static int find_edits(struct layout *l, const struct layout_copy *tried,
+    const struct tree *paths, const struct tree *old, struct tree *out,
+    struct tally_errmsg *msg)
+{
+	struct tally_dir copy = {.fd = -1};
+	struct tree new = {0};
+	int err;
+
+	/* Without the copy, any difference from the old file is an edit. */
+	if (!*tried->name ||
+	    tally_dir_open(&l->dir, tried->name, &copy, NULL) ||
+	    tree_examine(&copy, paths, &new, NULL))
+		tree_fini(&new);
+	err = target_find_edits(&l->target, paths, old, &new, out, msg);
+	tally_dir_close(&copy);
+	tree_fini(&new);
+	return err;
+}
+
+/* Restore these paths from undo, which old describes. An edit that cannot be
+ * saved is an error, but holds up no other path. */
+static int restore_paths(struct layout *l, const struct tree *paths,
+    const struct tally_dir *undo, const struct tree *old,
+    struct tally_errmsg *msg)
 {
 	/* Step 3 ends by renaming the one link to the other. */
 	const struct layout_copy tried =
 	    read_link(l, exists(l, NEXT) ? NEXT : CURRENT);
-	char *name = tally_format(
-	    TARGET_EDITED "/%s", *tried.name ? tried.name : "none");
-	struct tree new = {0}, edits = {0};
-	struct tally_dir copy = {.fd = -1};
-	int err;
+	struct tree edits = {0}, ready = {0};
+	int err = find_edits(l, &tried, paths, old, &edits, msg);
+	int save_err = 0;
 
-	/* Without the copy, each file that differs from the old one is saved.
-	 */
-	if (!*tried.name || tally_dir_open(&l->dir, tried.name, &copy, NULL) ||
-	    tree_examine(&copy, paths, &new, NULL))
-		tree_fini(&new);
-	err = target_find_edits(&l->target, paths, old, &new, &edits, msg);
-	if (!err)
-		err = save_paths(l, &edits, name, true, msg);
-	for (size_t i = 0; !err && i < edits.n; i++)
-		report_edit(l, name, edits.v[i].path);
-	tally_dir_close(&copy);
+	for (size_t i = 0; !err && i < paths->n; i++) {
+		const char *path = paths->v[i].path;
+		struct tally_errmsg why;
+		const int rc = tree_find(&edits, path)
+				   ? save_edit(l, &tried, path, &why)
+				   : 0;
+
+		if (rc)
+			save_err = tally_fail(msg, rc, "%s", why.text);
+		else
+			(void)tree_add(&ready, tally_bytes_str(path), 0);
+	}
+	if (save_err)
+		err = target_update(
+		    &l->target, &ready, undo, old, TARGET_RESTORE_PART, NULL);
+	else if (!err)
+		err = target_update(
+		    &l->target, paths, undo, old, TARGET_RESTORE, msg);
+	tree_fini(&ready);
 	tree_fini(&edits);
-	tree_fini(&new);
-	free(name);
-	return err;
+	return save_err ? save_err : err;
 }
 
 static int restore_files(struct layout *l, struct tally_errmsg *msg)
@@ -747,10 +796,7 @@ static int restore_files(struct layout *l, struct tally_errmsg *msg)
 	if (!err)
 		err = tree_scan(&undo, &saved, msg);
 	if (!err)
-		err = save_edits(l, &paths, &saved, msg);
-	if (!err)
-		err = target_update(
-		    &l->target, &paths, &undo, &saved, TARGET_RESTORE, msg);
+		err = restore_paths(l, &paths, &undo, &saved, msg);
 	tally_dir_close(&undo);
 	tree_fini(&paths);
 	tree_fini(&saved);

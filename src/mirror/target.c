@@ -679,24 +679,18 @@ static int copy_attribute(int from, int to, const char *name)
 	return error;
 }
 
-/* Security labels are among these. Not every user can set them all, and not
- * every file system stores them. Returns 0 or an errno value. */
-static int copy_optional_attributes(int from, int to)
+/* Copy what can be copied of the other attributes, such as security labels.
+ * File systems differ in what they store, and any writer of a file can add
+ * attributes, so a failure must not hold up an update or its rollback. */
+static void copy_optional_attributes(int from, int to)
 {
 	char *names = tally_alloc(XATTR_BYTES);
 	const ssize_t len = flistxattr(from, names, XATTR_BYTES);
-	int error = len < 0 && errno != ENOTSUP ? errno : 0;
 
-	for (ssize_t i = 0; !error && i < len;
-	     i += (ssize_t)strlen(names + i) + 1) {
-		if (strncmp(names + i, ACL_PREFIX, strlen(ACL_PREFIX)) == 0)
-			continue;
-		error = copy_attribute(from, to, names + i);
-		if (error == ENOTSUP || error == EPERM || error == EACCES)
-			error = 0;
-	}
+	for (ssize_t i = 0; i < len; i += (ssize_t)strlen(names + i) + 1)
+		if (strncmp(names + i, ACL_PREFIX, strlen(ACL_PREFIX)) != 0)
+			(void)copy_attribute(from, to, names + i);
 	free(names);
-	return error;
 }
 
 /* Copy the times and extended attributes. The ACLs are essential: the mode of a
@@ -714,12 +708,10 @@ static int copy_attributes(
 		    "%s cannot have the ACL of its original; choose a "
 		    "--state-dir on a file system with ACLs",
 		    path);
-	if (!error)
-		error = copy_optional_attributes(from, to);
 	if (error)
 		return tally_fail(msg, tally_err_from_errno(error),
-		    "cannot copy an ACL or extended attribute to %s: %s", path,
-		    strerror(error));
+		    "cannot copy an ACL to %s: %s", path, strerror(error));
+	copy_optional_attributes(from, to);
 	if (!fstat(from, &st))
 		(void)futimens(to, (struct timespec[]){st.st_atim, st.st_mtim});
 	return 0;
@@ -1156,7 +1148,7 @@ int target_update(struct target *t, const struct tree *paths,
 {
 	static step_fn *const passes[] = {remove_temporary, write_entry,
 	    remove_entry, rename_entry, widen_directory};
-	const bool is_restoring = direction == TARGET_RESTORE;
+	const bool is_restoring = direction != TARGET_INSTALL;
 	struct step s = {source, is_restoring,
 	    .place = {.claim_errno = &t->claim_errno,
 		.may_link = is_restoring,
@@ -1172,6 +1164,10 @@ int target_update(struct target *t, const struct tree *paths,
 			return err;
 	}
 	for (size_t k = 0; k < sizeof(passes) / sizeof(*passes); k++) {
+		/* A file that stays may depend on its directory's mode. */
+		if (passes[k] == widen_directory &&
+		    direction == TARGET_RESTORE_PART)
+			continue;
 		/* The new files must be durable before the old ones go. */
 		if (!err && passes[k] == remove_entry && !s.place.is_synced)
 			err = tree_sync_parents(&t->parent, paths, msg);

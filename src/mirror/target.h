@@ -89,7 +89,11 @@ int target_find_edits(struct target *t, const struct tree *paths,
     const struct tree *old, const struct tree *new, struct tree *out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
-enum target_direction { TARGET_INSTALL, TARGET_RESTORE };
+enum target_direction {
+	TARGET_INSTALL,
+	TARGET_RESTORE,
+	TARGET_RESTORE_PART, /* likewise, while some new files must stay */
+};
 
 /* Durably make these paths equal to those in source, which wanted describes,
  * and remove those that it lacks. TARGET_RESTORE takes the result of

@@ -246,6 +246,24 @@ test_a_local_change_during_a_trial_is_saved_before_the_rollback() {
 	done
 }
 
+test_an_edit_that_cannot_be_saved_holds_up_no_other_file() {
+	named unsaved
+	tally mkdir unsaved/dir
+	for key in a dir/secret z; do tally set "unsaved/$key" 1; done
+	once
+	before=$(describe unsaved)
+	for key in a dir/secret z; do tally set "unsaved/$key" 2; done
+	tally chmod 700 unsaved/dir
+	touch unsaved.state/edited # in the way
+	refused 1 'move .*/dir/secret elsewhere' once \
+		--reload "cd '$work/unsaved'; grep 1 a || { echo mine >dir/secret; false; }"
+	prints 11mine cat unsaved/a unsaved/z unsaved/dir/secret
+	prints 700 stat -c %a unsaved/dir
+	mv unsaved/dir/secret unsaved.mine
+	refused 1 rejected once --check false
+	prints "$before" describe unsaved
+}
+
 test_a_dry_run_shows_the_differences_and_changes_nothing() {
 	named dry
 	refused 2 'missing; expected PREFIX DIR' tally mirror dry

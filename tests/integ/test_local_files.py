@@ -427,6 +427,19 @@ def run_with_fault(store, call, error, *command, status, state=None):
                env={"TALLY_MIRROR_STATE": state}, status=status)
 
 
+def test_attribute_that_cannot_be_saved_holds_up_no_update(store):
+    scene = Scene(store, "mirror")
+    state = tempfile.mkdtemp(dir=scene.top)
+    mirror = "mirror", "marked", scene.to, "--once"
+    for name in "marked/conf", "marked/old/conf":
+        store.tally("set", name, "1")
+    store.tally(*mirror, env={"TALLY_MIRROR_STATE": state})
+    os.setxattr(scene.to / "old", "user.note", b"1")
+    store.tally("rm", "-r", "marked/old", "--yes")
+    run_with_fault(store, "fsetxattr", "ENOSPC", *mirror, status=0, state=state)
+    assert os.listdir(scene.to) == ["conf"]
+
+
 # The first calls save the directory, and later ones restore it.
 @pytest.mark.parametrize("first", [1, 2, 3])
 @pytest.mark.parametrize("call, error", [
