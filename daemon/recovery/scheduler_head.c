@@ -27,6 +27,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/libc.h"
 #include "base/log.h"
@@ -88,12 +89,24 @@ static bool holds_cluster(const char *path, const uint8_t *cluster)
 	return is_found;
 }
 
+/* Report whether a location has been moved off its volume. What an earlier
+ * outage has left below the mount point lacks the newest backup. */
+static bool was_moved(struct host *h, const char *path, const struct head *head)
+{
+	char backup[PATH_MAX];
+
+	if (!holds_cluster(path, store_cluster_id(h->opts.store)))
+		return false;
+	(void)snprintf(backup, sizeof(backup), "%s/%s", path, head->backup);
+	return !*head->backup || access(backup, F_OK) == 0;
+}
+
 int scheduler_check_volume(
     struct host *h, enum location_kind kind, struct tally_errmsg *msg)
 {
 	struct repo_scheduler *sched = scheduler_lock(h);
 	struct scheduled_location *p = scheduler_place(sched, kind);
-	const uint16_t expected = p ? p->head.known.mount_len : 0;
+	const struct head head = p ? p->head.known : (struct head){0};
 	bool is_unmounted;
 	uint16_t len;
 
@@ -101,8 +114,7 @@ int scheduler_check_volume(
 	if (!p || object_store_is_s3(p->path))
 		return 0;
 	len = mount_len_of(p->path);
-	is_unmounted = len < expected &&
-		       !holds_cluster(p->path, store_cluster_id(h->opts.store));
+	is_unmounted = len < head.mount_len && !was_moved(h, p->path, &head);
 	(void)scheduler_lock(h);
 	p->is_woken |= p->is_unmounted != is_unmounted;
 	p->is_unmounted = is_unmounted;
@@ -113,7 +125,7 @@ int scheduler_check_volume(
 			 "the volume %.*s is not mounted; mount it, or run "
 			 "`tally backup accept` on this node to continue "
 			 "without it",
-			 (int)expected, p->path)
+			 (int)head.mount_len, p->path)
 		   : 0;
 }
 

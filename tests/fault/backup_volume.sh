@@ -58,6 +58,18 @@ tally scrub
 umount --lazy "$disk"
 tally backup accept | grep 'accepted the loss'
 tally backup new
+
+# That backup, below the mount point, does not hide the next absence.
+mount -t tmpfs none "$disk"
+tally backup new
+wait_for tally scrub
+cp -a "$disk/repo" "$work/moved"
+umount --lazy "$disk"
+refused 1 'not mounted' tally backup new
+# A complete copy takes the volume's place.
+rm -r "$disk/repo"
+mv "$work/moved" "$disk/repo"
+tally backup new
 stop_daemon
 
 # The volume goes away in the middle of a backup.
