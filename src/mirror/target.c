@@ -699,8 +699,11 @@ static int copy_attributes(
     int from, int to, const char *path, struct tally_errmsg *msg)
 {
 	struct stat st;
-	int error = copy_attribute(from, to, ACL_PREFIX "access");
+	int error;
 
+	/* First, because the ACL may take away the owner's right to write. */
+	copy_optional_attributes(from, to);
+	error = copy_attribute(from, to, ACL_PREFIX "access");
 	if (!error)
 		error = copy_attribute(from, to, ACL_PREFIX "default");
 	if (error == ENOTSUP)
@@ -711,7 +714,6 @@ static int copy_attributes(
 	if (error)
 		return tally_fail(msg, tally_err_from_errno(error),
 		    "cannot copy an ACL to %s: %s", path, strerror(error));
-	copy_optional_attributes(from, to);
 	if (!fstat(from, &st))
 		(void)futimens(to, (struct timespec[]){st.st_atim, st.st_mtim});
 	return 0;

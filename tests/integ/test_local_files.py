@@ -399,6 +399,21 @@ def test_rights_of_a_group_pass_to_no_other(store, is_member, owner, mode):
     assert (now.st_gid, now.st_mode & 0o777) == wanted
 
 
+@pytest.mark.parametrize("is_inherited", [False, True])
+def test_mirror_warns_of_an_acl_that_it_drops(store, is_inherited):
+    scene = Scene(store, "mirror")
+    env = {"TALLY_MIRROR_STATE": tempfile.mkdtemp(dir=scene.top)}
+    if is_inherited:
+        os.setxattr(scene.to, "system.posix_acl_default", acl_for_user(group_rights=0))
+    (scene.to / "conf").write_text("old")
+    for version in "adopted", "updated":
+        if not is_inherited:
+            os.setxattr(scene.to / "conf", "system.posix_acl_access", acl_for_user())
+        store.tally("set", "warned/conf", version)
+        result = store.tally("mirror", "warned", scene.to, "--once", "--adopt", env=env)
+        assert ("lost its ACL" in result.err) != is_inherited
+
+
 def test_rollback_returns_a_directory_with_its_acl(store):
     scene = Scene(store, "mirror")
     env = {"TALLY_MIRROR_STATE": tempfile.mkdtemp(dir=scene.top)}
