@@ -67,7 +67,9 @@ class Driver:
             nonlocal node
             status, data, revision = self.attempt(node, method, target, body, headers)
             nodes.append(f"n{node}")
-            if status not in (503, 504):
+            # A point before the history may be in a backup on the node that was just killed.
+            awaits_node = b"nothing was restored" in data and b"does not respond" in data
+            if status not in (503, 504) and not awaits_node:
                 return Reply(status, data, revision, set(nodes), len(nodes) > 1)
             if method != "GET":
                 self.retried += status == 504
