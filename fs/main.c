@@ -23,6 +23,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/notify.h"
+#include "fs/background.h"
 #include "fs/blob/incomplete.h"
 #include "fs/blob/chunk_keepalive.h"
 #include "fs/core/attr_cache.h"
@@ -368,6 +369,8 @@ static int run_mounted(struct fuse_session *se, struct fs *fs,
 		if (log_fd >= 0) {
 			(void)dup2(log_fd, STDERR_FILENO);
 			(void)close(log_fd);
+		} else if (!opts->foreground) {
+			background_use_syslog();
 		}
 		dropper_start(se);
 		notify_manager(fuse_session_fd(se));
@@ -393,6 +396,19 @@ static void ignore_stop_signals(void)
 	(void)signal(SIGHUP, SIG_IGN);
 }
 
+static bool mount_session(
+    struct fuse_session *se, const struct options *opts, int inherited_fd)
+{
+	char device[32];
+
+	if (!opts->foreground)
+		background_release_descriptors();
+	if (inherited_fd < 0)
+		return fuse_session_mount(se, opts->mountpoint) == 0;
+	(void)snprintf(device, sizeof(device), "/dev/fd/%d", inherited_fd);
+	return fuse_session_mount(se, device) == 0;
+}
+
 /* inherited_fd is the /dev/fuse descriptor of a mount to continue, or -1.
  * Returns the exit status. */
 static int run(struct fs *fs, struct options *opts, int inherited_fd)
@@ -402,7 +418,6 @@ static int run(struct fs *fs, struct options *opts, int inherited_fd)
 	struct fuse_lowlevel_ops ops;
 	struct fuse_session *se;
 	int err = TALLY_EIO;
-	char device[32];
 
 	if (opts->log && tally_file_open(NULL, opts->log,
 			     O_WRONLY | O_CREAT | O_APPEND, &log_fd, &msg)) {
@@ -418,11 +433,8 @@ static int run(struct fs *fs, struct options *opts, int inherited_fd)
 		return opts->usage_status;
 	ops_set_session(se);
 	if (fuse_set_signal_handlers(se) == 0) {
-		(void)snprintf(
-		    device, sizeof(device), "/dev/fd/%d", inherited_fd);
 		if (check_source(fs, opts, inherited_fd >= 0) &&
-		    fuse_session_mount(
-			se, inherited_fd < 0 ? opts->mountpoint : device) == 0)
+		    mount_session(se, opts, inherited_fd))
 			err = run_mounted(se, fs, opts, inherited_fd, log_fd);
 		ignore_stop_signals();
 		fuse_remove_signal_handlers(se);

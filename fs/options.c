@@ -99,7 +99,7 @@ static const char options_help[] =
     "  -o uid=U,gid=G        show this owner and group for every file\n"
     "  -o umask=MODE         hide these permission bits\n"
     "  -o lease=SECONDS      time until a dead mount's locks are freed (15)\n"
-    "  -o log=FILE           write messages to FILE\n"
+    "  -o log=FILE           write messages to FILE instead of syslog\n"
     "  -o suid,dev           honor set-ID bits and device nodes (default: "
     "off)\n"
     "The general options of mount(8) also apply. Unmount with `umount "

@@ -143,6 +143,7 @@ dist_check_SCRIPTS += \
 	tests/integ/scratch_cluster.sh \
 	tests/integ/verdict.sh \
 	tests/integ/voters.sh \
+	tests/lint/boot_order.sh \
 	tests/lint/commands.sh \
 	tests/lint/conf.sh \
 	tests/lint/docs.sh \

@@ -10,11 +10,15 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
+#include <sys/un.h>
+#include <syslog.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -44,6 +48,7 @@ static struct {
 	bool is_journal;
 	pthread_t thread;
 	int fd;
+	const char *syslog_name; /* set if fd is a socket for syslog */
 
 	/* Owned by the writer. */
 	uint8_t *batch;
@@ -87,6 +92,40 @@ static void drop(uint64_t lines, const char *reason)
 		tally_log_event(TALLY_LOG_ERROR, "log_output_failed",
 		    "cannot write to log.output; dropping lines",
 		    F_STR("reason", reason), F_END);
+}
+
+/* --- Syslog */
+
+/* syslog(3) would wait for a stuck server, and takes a lock. Each datagram is
+ * addressed by path, so that it reaches a server that has restarted. */
+static void send_to_syslog(enum tally_log_level level, struct tally_bytes line)
+{
+	static const int priorities[TALLY_LOG_LEVELS] = {
+	    LOG_DEBUG, LOG_INFO, LOG_WARNING, LOG_ERR, LOG_CRIT};
+	struct sockaddr_un to = {.sun_family = AF_UNIX, .sun_path = "/dev/log"};
+	char head[64];
+	const int head_len = snprintf(head, sizeof(head),
+	    "<%d>%.32s[%d]: ", LOG_DAEMON | priorities[level],
+	    output.syslog_name, (int)getpid());
+	struct iovec parts[] = {{head, (size_t)head_len},
+	    {(void *)(uintptr_t)line.p, line.len - strlen("\n")}};
+	const struct msghdr datagram = {.msg_name = &to,
+	    .msg_namelen = sizeof(to),
+	    .msg_iov = parts,
+	    .msg_iovlen = 2};
+
+	if (sendmsg(output.fd, &datagram, MSG_DONTWAIT | MSG_NOSIGNAL) < 0)
+		output.dropped++;
+}
+
+void log_output_use_syslog(const char *name)
+{
+	const int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+
+	if (fd < 0)
+		return;
+	output.fd = fd;
+	output.syslog_name = name;
 }
 
 /* --- Fatal messages. No locks and no allocation. */
@@ -149,6 +188,10 @@ void log_output_fatal(struct tally_bytes line)
 	const char *const priority = prefixes[TALLY_LOG_CRITICAL];
 	char prefix[1 + PREFIX_LEN + 1] = "";
 
+	if (output.syslog_name) {
+		send_to_syslog(TALLY_LOG_CRITICAL, line);
+		return;
+	}
 	if (!is_same_file(output.fd, STDERR_FILENO))
 		write_now(STDERR_FILENO,
 		    is_journal(STDERR_FILENO) ? priority : "", line);
@@ -174,6 +217,10 @@ void log_output_add(
 	const size_t len = prefix + line.len;
 	bool fits, must_wake = false;
 
+	if (output.syslog_name) {
+		send_to_syslog(level, line);
+		return;
+	}
 	if (!output
 		 .is_started) { /* one system call, so that lines stay whole */
 		const struct iovec parts[] = {

@@ -24,6 +24,11 @@
  * Call once, before other threads start. */
 int log_output_start(
     const char *destination, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Instead of log_output_start(): send each line to syslog, with the facility
+ * "daemon" and this name, which must remain valid. There is no writer, so this
+ * survives fork(2). A line that syslog does not accept at once is dropped. Call
+ * once, before other threads start. */
+void log_output_use_syslog(const char *name);
 /* Have the writer open the file again before it writes further lines. If that
  * fails, it logs an error and continues with the old file. Does not block. */
 void log_output_reopen(void);

@@ -1,5 +1,6 @@
 # Tests that use a mount. They are skipped (status 77) without FUSE.
 dist_check_SCRIPTS += \
+	tests/fs/background.sh \
 	tests/fs/backups.sh \
 	tests/fs/blobs_s3.sh \
 	tests/fs/cache.sh \
@@ -33,6 +34,7 @@ dist_check_SCRIPTS += \
 	tests/fs/rollback_locks.sh \
 	tests/fs/special_files.sh \
 	tests/fs/subdir.sh \
+	tests/fs/syslog.sh \
 	tests/fs/tools.sh \
 	tests/fs/unprivileged.sh \
 	tests/fs/watch.sh \

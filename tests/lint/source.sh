@@ -72,7 +72,7 @@ awk '
 # shellcheck disable=SC2046 # file names contain no spaces
 awk '
 	/^[ \t]*(\/\*|\*( |\/|$))/ { next }
-	FILENAME ~ /^fs\/(main|supervisor\/(supervisor|dropper))\.c$/ &&
+	FILENAME ~ /^fs\/(main|background|supervisor\/(supervisor|dropper))\.c$/ &&
 	    !/(->|\.)pid/ { next }
 	FILENAME ~ /^fs\/(lock\/|rpc\/remote_lock|fuse\/ops_lock|supervisor\/supervisor\.h)/ &&
 	    !/pid\)? *(==|!=|<|> )|(==|!=|<| >) *[a-z_.>-]*pid|"\/proc/ { next }

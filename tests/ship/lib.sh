@@ -161,6 +161,18 @@ join_through() {
 	on "$1" cat /var/lib/tally/secret | on "$2" tallyd-setup join db1 db2 db3
 }
 
+# Let root log in to and from the machine. All machines share one key.
+allow_ssh() {
+	local home=$work/$1/root/root
+	if [ ! -d "$work/ssh" ]; then
+		on "$1" ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
+		mv "$home/.ssh" "$work/ssh"
+		cp "$work"/ssh/{id_ed25519.pub,authorized_keys}
+		printf '%s\n' 'StrictHostKeyChecking accept-new' 'LogLevel ERROR' >"$work/ssh/config"
+	fi
+	cp -aT "$work/ssh" "$home/.ssh"
+}
+
 # documented MACHINE NAME: run a block of the guides.
 documented() {
 	local block

@@ -6,6 +6,7 @@ ship_tests = \
 	tests/ship/kubernetes.sh \
 	tests/ship/lintian.sh \
 	tests/ship/production.sh \
+	tests/ship/reboot.sh \
 	tests/ship/runbook.sh \
 	tests/ship/service.sh \
 	$(END)

@@ -10,18 +10,6 @@ set -eu
 require systemd-nspawn jq python3
 check_output=yes
 
-# Let root log in to and from the machine. All machines share one key.
-allow_ssh() {
-	local home=$work/$1/root/root
-	if [ ! -d "$work/ssh" ]; then
-		on "$1" ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
-		mv "$home/.ssh" "$work/ssh"
-		cp "$work"/ssh/{id_ed25519.pub,authorized_keys}
-		printf '%s\n' 'StrictHostKeyChecking accept-new' 'LogLevel ERROR' >"$work/ssh/config"
-	fi
-	cp -aT "$work/ssh" "$home/.ssh"
-}
-
 # new_node N [UID]: UID is that of the user tally, which differs between machines.
 new_node() {
 	create_machine "$1"

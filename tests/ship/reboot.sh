@@ -1,0 +1,152 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# A service can read each documented kind of mount when it starts at boot, and
+# write to it when it stops at shutdown: on the node db3, and on db4, which has no
+# node. Both also boot while the cluster is down.
+set -eu
+. "${top_srcdir:?}/tests/ship/lib.sh"
+require systemd-nspawn jq
+
+# The directories in /srv: from fstab and from tallyfs@.service.
+kinds=(tally unit)
+
+# put MACHINE FILE: write standard input to the file.
+put() { cat >"$work/$1/root$2"; }
+
+# As on a real host, the network works only while its service is active.
+add_network_service() {
+	on "$1" apt-get install iproute2
+	put "$1" /etc/systemd/system/lan.service <<-END
+		[Unit]
+		Wants=network.target
+		Before=network.target
+		[Service]
+		Type=oneshot
+		RemainAfterExit=yes
+		ExecStart=ip link set eth0 up
+		ExecStop=ip link set eth0 down
+		[Install]
+		WantedBy=multi-user.target
+	END
+	on "$1" systemctl enable --now lan
+}
+
+add_applications() {
+	local kind
+	put "$1" /etc/systemd/system/app@.service <<-END
+		$(doc_block mount-user)
+		[Service]
+		Type=oneshot
+		RemainAfterExit=yes
+		ExecStart=cp /srv/%i/keys/app/greeting /run/greeting-%i
+		ExecStop=sh -c 'cat /run/farewell >>/srv/%i/keys/app/%H-%i'
+		[Install]
+		WantedBy=multi-user.target
+	END
+	for kind in "${kinds[@]}"; do on "$1" systemctl enable --now "app@$kind"; done
+}
+
+# A reboot alone could pass by winning a race, or because another mount is slow.
+check_order() {
+	local unit
+	# systemd now derives the order from the mount table as well.
+	on "$1" systemctl daemon-reload
+	for unit in srv-tally.mount tallyfs@srv-unit; do
+		on "$1" systemctl show -p Before "$unit" | grep -qw remote-fs.target ||
+			fail "$unit is not ordered before remote-fs.target on $1"
+		on "$1" systemctl show -p After "$unit" | grep -qw "$2" ||
+			fail "$unit is not ordered after $2 on $1"
+	done
+}
+
+# restart MACHINE WORD: the applications append WORD to their keys as they stop.
+restart() {
+	on "$1" sh -c "echo $2 >/run/farewell"
+	power_off "$1" RTMIN+4
+	boot "$1"
+	expect active on "$1" systemctl is-active remote-fs.target
+	! on "$1" journalctl -q -t systemd | grep -E 'ordering cycle|timed out' ||
+		fail "$1 did not reboot cleanly"
+}
+
+# check_applications MACHINE WORDS
+check_applications() {
+	local kind
+	for kind in "${kinds[@]}"; do
+		expect hello on "$1" cat "/run/greeting-$kind"
+		expect "$2" on db2 tally get "app/$1-$kind"
+	done
+}
+
+step "three nodes form a cluster"
+for n in 1 2 3; do
+	create_machine $n
+	install_packages db$n
+done
+documented db1 keys
+put db1 /etc/tally/tally.yaml <<END
+listen: {public: "0.0.0.0:8080"}
+tls: {cert: /etc/tally/cert.pem, key: /etc/tally/key.pem}
+END
+documented db1 init
+on db1 tally set app/greeting hello
+for node in db2 db3; do
+	on db1 tar -C /etc -c tally | on $node tar -C /etc -x
+	join_through db1 $node
+done
+eventually is_redundant on db1 tally
+
+step "a node and another host mount it"
+create_machine 4
+configure_apt db4
+on db4 sh -c 'apt-get install ./tallyfs_*.deb openssh-client'
+on db1 apt-get install openssh-server
+allow_ssh db1
+allow_ssh db4
+# Every mount must begin with the node that will hang.
+echo DefaultEnvironment=TEST_TALLY_IN_ORDER=1 >>"$work/db4/root/etc/systemd/system.conf"
+on db4 systemctl daemon-reexec
+documented db3 mount
+documented db4 remote-mount
+doc_block remote-unit | put db4 /etc/tally/tallyfs.conf
+for machine in db3 db4; do
+	add_network_service $machine
+	on $machine mkdir /srv/unit
+	on $machine systemctl enable --now tallyfs@srv-unit
+	add_applications $machine
+done
+
+step "services read at boot, and write at shutdown"
+for machine in db3 db4; do
+	restart $machine first
+	check_applications $machine first
+done
+check_order db3 tallyd.service
+check_order db4 network-online.target
+
+step "a mount from fstab logs to the journal"
+on db4 journalctl -q -b -t tallyfs -p info..info --facility daemon | grep 'mounted.*/srv/tally'
+pid=$(on db4 head -n 1 /sys/fs/cgroup/system.slice/srv-tally.mount/cgroup.procs)
+on db4 grep -q TEST_TALLY_IN_ORDER=1 "/proc/$pid/environ"
+
+step "the host reboots while its first node hangs"
+eventually is_redundant on db1 tally
+# The watchdog would end the hang.
+on db1 systemctl service-watchdogs no
+on db1 systemctl kill -s STOP tallyd
+restart db4 second
+check_applications db4 $'first\nsecond'
+
+step "both machines boot while the cluster is down"
+power_off db2
+restart db3 lost
+restart db4 lost
+on db1 grep '^State:.T' "/proc/$(on db1 systemctl show --value -p MainPID tallyd)/status"
+
+step "their mounts work when it returns"
+boot db2
+for machine in db3 db4; do
+	for kind in "${kinds[@]}"; do
+		eventually on $machine grep hello "/srv/$kind/keys/app/greeting"
+	done
+done
