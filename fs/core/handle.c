@@ -18,6 +18,7 @@ static struct handle *handle_new(
 	h->inode = inode_ref(fs->inodes, n);
 	h->record = record;
 	h->flags = record->flags;
+	h->appends = record->flags & O_APPEND;
 	h->view = record->view;
 	h->uid = record->uid;
 	h->gid = record->gid;
@@ -179,15 +180,36 @@ int handle_check(struct caller *c, struct handle *h, bool clear)
 		   : 0;
 }
 
-int handle_check_write(struct caller *c, struct handle *h, bool appends)
+void handle_record_result(struct handle *h, const struct file_write *w, int err)
 {
-	bool is_reported;
+	inode_lock(h->inode);
+	if (w)
+		h->appends = w->appends;
+	if (w && !err)
+		h->writer = w->owner;
+	if (h->appends && err == h->error)
+		h->error = 0;
+	inode_unlock(h->inode);
+}
+
+int handle_check_close(
+    struct caller *c, struct handle *h, uint64_t owner, int err)
+{
+	bool must_report;
 
 	inode_lock(h->inode);
-	is_reported = h->has_refused_write && !h->inode->is_obsolete;
-	h->has_refused_write = h->error != 0;
+	must_report = !h->appends;
+	/* A process that has merely inherited a log has lost nothing, and must
+	 * not consume the report that is due to the writer. */
+	if (!h->writer || h->writer == owner) {
+		must_report |= !h->has_failed_close;
+		h->has_failed_close = h->error != 0;
+		h->writer = 0;
+	}
 	inode_unlock(h->inode);
-	return appends && is_reported ? 0 : handle_check(c, h, false);
+	if (err || !must_report || h->inode->is_obsolete)
+		return err;
+	return handle_check(c, h, false);
 }
 
 void handle_set_snapshot(struct handle *h, struct shared_buf *buf)

@@ -51,8 +51,10 @@ struct handle {
 	/* Protected by inode->lock. */
 	struct list link;
 	enum handle_truncation truncation;
-	int error; /* buffered writes were discarded for this reason */
-	bool has_refused_write;      /* write(2) has returned that error */
+	int error;       /* buffered writes were discarded for this reason */
+	bool appends;    /* O_APPEND, as of the last write */
+	uint64_t writer; /* the last one's lock owner, until it closes; or 0 */
+	bool has_failed_close;       /* that process has received the error */
 	struct shared_buf *snapshot; /* the version being read, or NULL */
 	uint64_t grants; /* fs->grants when it was last brought up to date */
 	bool was_read;
@@ -94,10 +96,17 @@ void handle_free(struct fs *fs, struct handle *h);
 int handle_check(
     struct caller *c, struct handle *h, bool clear) TALLY_MUST_CHECK;
 
-/* The same for write(2). An append leaves no hole, so it fails only once, and a
- * log continues after an outage. */
-int handle_check_write(
-    struct caller *c, struct handle *h, bool appends) TALLY_MUST_CHECK;
+/* A lost append leaves no hole, so a log continues after an outage. The first
+ * write(2) or fsync(2) that returns the error clears it. close(2) does not,
+ * because shells ignore its result. */
+
+/* Record the result of a write(2), or of an fsync(2) if w is NULL. */
+void handle_record_result(
+    struct handle *h, const struct file_write *w, int err);
+/* Return the result of a close(2) by the process with this lock owner, whose
+ * commit has returned err. */
+int handle_check_close(struct caller *c, struct handle *h, uint64_t owner,
+    int err) TALLY_MUST_CHECK;
 
 /* Make a new reference to buf h's snapshot, with inode->lock held. */
 void handle_set_snapshot(struct handle *h, struct shared_buf *buf);

@@ -128,7 +128,7 @@ void writeback_discard(struct fs *fs, struct inode *n, int err)
 	{
 		if (handle_is_writable(h)) {
 			h->error = err;
-			h->has_refused_write = false;
+			h->has_failed_close = false;
 		}
 	}
 	inode_unlock(n);

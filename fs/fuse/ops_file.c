@@ -351,9 +351,9 @@ static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 	free_data(&data);
 }
 
-int ops_write_file(struct ops_call *o, struct handle *h, struct file_write *w)
+static int do_write(struct ops_call *o, struct handle *h, struct file_write *w)
 {
-	int err = handle_check_write(&o->c, h, w->appends);
+	int err = handle_check(&o->c, h, false);
 
 	w->done = w->bytes.len;
 	if (!err)
@@ -366,6 +366,14 @@ int ops_write_file(struct ops_call *o, struct handle *h, struct file_write *w)
 	 */
 	if (!err && h->ops->fsync && locks_fence_in_doubt(o->fs->locks, &o->c))
 		err = h->ops->fsync(o->fs, &o->c, h);
+	return err;
+}
+
+int ops_write_file(struct ops_call *o, struct handle *h, struct file_write *w)
+{
+	const int err = do_write(o, h, w);
+
+	handle_record_result(h, w, err);
 	return err;
 }
 
@@ -443,8 +451,8 @@ static void ops_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 	unlock_err = ops_lock_flush(&o, h, fi->lock_owner);
 	if (!err)
 		err = unlock_err;
-	if (!err && handle_is_writable(h) && !h->inode->is_obsolete)
-		err = handle_check(&o.c, h, false);
+	if (handle_is_writable(h))
+		err = handle_check_close(&o.c, h, fi->lock_owner, err);
 	ops_done(&o, "close", NULL, err);
 }
 
@@ -462,6 +470,7 @@ static void ops_fsync(
 		err = h->ops->fsync(o.fs, &o.c, h);
 	if (!err)
 		err = handle_check(&o.c, h, true);
+	handle_record_result(h, NULL, err);
 	ops_done(&o, "fsync", NULL, err);
 }
 

@@ -74,10 +74,23 @@ def test_log_continues_after_a_failure(here):
     os.write(fd, b"lost\n")
     with here.quota_reached():
         fails(errno.EDQUOT, os.fsync, fd)
-    fails(errno.EDQUOT, os.write, fd, b"refused\n")
     os.write(fd, b"stored\n")
-    fails(errno.EDQUOT, os.close, fd)
+    os.close(fd)
     assert here.stored("blobs", "continued") == b"stored\n"
+
+
+def test_lost_append_is_reported_to_its_writer_and_by_one_write(here):
+    fd = os.open("inherited", APPEND)
+    os.write(fd, b"lost\n")
+    with here.quota_reached():
+        join(fork(fails, errno.EDQUOT, os.close, fd))
+    join(fork(os.close, fd))
+    fails(errno.EDQUOT, os.close, os.dup(fd))
+    join(fork(os.close, fd))
+    fails(errno.EDQUOT, os.write, fd, b"refused\n")  # a shell would have ignored the close
+    os.write(fd, b"stored\n")
+    os.close(fd)
+    assert here.stored("blobs", "inherited") == b"stored\n"
 
 
 def test_removal_of_buffered_data_is_reported(here, there):
