@@ -48,6 +48,9 @@ enum {
 	THREADS_MAX = 64,
 	THREADS_SLOW_MAX = 48, /* may wait for an unreachable daemon */
 	THREADS_SPARE = 2,     /* idle workers in addition to one per CPU */
+	/* Each call that waits out an outage has a worker, and so has each that
+	 * is queued after it. Workers are started on demand. */
+	THREADS_PATIENT_MAX = 4 * REMOTE_WAITING_MAX,
 	MOUNTS_LINE_MAX = 16384,
 };
 
@@ -61,6 +64,7 @@ static int connect_remote(
 			      .key_file = opts->keyfile,
 			      .ca_file = opts->ca,
 			      .linearizable = opts->linearizable,
+			      .timeout_ms = opts->timeout_ms,
 			      .slow_max = THREADS_SLOW_MAX},
 	    out, msg);
 }
@@ -294,7 +298,8 @@ static int serve(
 
 	tally_assert(loop);
 	tally_mem_keep();
-	fuse_loop_cfg_set_max_threads(loop, THREADS_MAX);
+	fuse_loop_cfg_set_max_threads(loop,
+	    remote_patience_ms(fs->remote) ? THREADS_PATIENT_MAX : THREADS_MAX);
 	/* The kernel wakes workers in turn, so a few stay in the CPU's cache.
 	 */
 	fuse_loop_cfg_set_idle_threads(

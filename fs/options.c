@@ -44,6 +44,7 @@ static const struct fuse_opt options_table[] = {
     OPT("gid=%s", gid),
     OPT("umask=%s", umask),
     OPT("lease=%s", lease),
+    OPT("timeout=%s", timeout),
     OPT("subdir=%s", subdir),
     OPT("noopen", no_open),
     OPT("shared_mmap", shared_mmap),
@@ -99,6 +100,7 @@ static const char options_help[] =
     "  -o uid=U,gid=G        show this owner and group for every file\n"
     "  -o umask=MODE         hide these permission bits\n"
     "  -o lease=SECONDS      time until a dead mount's locks are freed (15)\n"
+    "  -o timeout=DURATION   how long calls wait in an outage, up to 1h (10s)\n"
     "  -o log=FILE           write messages to FILE instead of syslog\n"
     "  -o suid,dev           honor set-ID bits and device nodes (default: "
     "off)\n"
@@ -272,6 +274,23 @@ static int options_lease(struct options *o)
 	return 0;
 }
 
+static int options_timeout(struct options *o)
+{
+	uint64_t s;
+
+	o->timeout_ms = REMOTE_AWAY_MS;
+	if (!o->timeout)
+		return 0;
+	if (!tally_duration_parse(
+		tally_bytes_str(o->timeout), TALLY_DURATION_S, &s) ||
+	    s < 1 || s > REMOTE_TIMEOUT_MAX_S)
+		return options_bad(
+		    "timeout is a duration from 1 second to 1 hour, not ",
+		    o->timeout, "");
+	o->timeout_ms = (unsigned)s * MS_PER_S;
+	return 0;
+}
+
 /* Split o->subdir into its namespace and the path. */
 static int options_subdir(struct options *o)
 {
@@ -355,6 +374,8 @@ static int options_complete(struct options *o)
 	if (!err)
 		err = options_lease(o);
 	if (!err)
+		err = options_timeout(o);
+	if (!err)
 		err = options_subdir(o);
 	if (!err)
 		err = options_choices(o);
@@ -422,7 +443,7 @@ void options_fini(struct options *o)
 {
 	char **all[] = {&o->source, &o->mountpoint, &o->tenant, &o->keyfile,
 	    &o->ca, &o->consistency, &o->cache, &o->log, &o->uid, &o->gid,
-	    &o->umask, &o->lease, &o->subdir};
+	    &o->umask, &o->lease, &o->timeout, &o->subdir};
 
 	for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
 		options_replace(all[i], NULL);

@@ -21,6 +21,7 @@ struct options {
 	char *gid;
 	char *umask;
 	char *lease;
+	char *timeout;
 	char *subdir;
 	int foreground;
 	int no_open;
@@ -30,6 +31,7 @@ struct options {
 	bool linearizable;
 	bool coherent; /* caching is enabled */
 	unsigned lease_s;
+	unsigned timeout_ms;
 	const struct tree_row *subdir_space; /* NULL without -o subdir */
 	const char *subdir_path; /* within that namespace; may be empty */
 	struct fs_show show;

@@ -61,6 +61,7 @@ struct blob {
 	bool is_in_doubt; /* an attempt to commit them may have succeeded */
 	bool is_replacement;           /* the edits began with O_TRUNC */
 	char commit_id[REMOTE_ID_LEN]; /* of a commit with unknown outcome */
+	tally_msec sent_ms;            /* its first attempt */
 };
 
 /* handle.data */
@@ -368,10 +369,14 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 	/* The first content of a small file needs only one round trip. */
 	if (!is_stored_empty(b) || !pending_inline(b->pending, &m))
 		err = pending_upload(b->pending, c, &m.list);
+	if (!err && b->is_in_doubt && remote_patience_ms(fs->remote))
+		err = writeback_check_repeatable(fs, c, n, b->sent_ms);
 	if (!err)
 		err = entry_address(fs, n, NULL, &at);
 	if (err)
 		return err;
+	if (!b->is_in_doubt)
+		b->sent_ms = tally_clock_mono_ms();
 	if (!b->commit_id[0])
 		remote_new_id(fs->remote, b->commit_id);
 	attr_cache_set_replacing(n, b->is_replacement);
@@ -393,7 +398,8 @@ static int try_commit(struct fs *fs, struct caller *c, struct inode *n)
 
 static int commit_pending(struct fs *fs, struct caller *c, struct inode *n)
 {
-	tally_msec until = tally_clock_mono_ms() + CONFLICTS_MS;
+	tally_msec until = tally_clock_mono_ms() + CONFLICTS_MS +
+			   remote_patience_ms(fs->remote);
 	int err = try_commit(fs, c, n);
 
 	for (unsigned conflicts = 0; err == TALLY_EPRECOND; conflicts++) {
@@ -523,7 +529,7 @@ static int settle(struct fs *fs, struct caller *c, struct handle *h)
 
 static int blob_fsync(struct fs *fs, struct caller *c, struct handle *h)
 {
-	int err = inode_begin_io(c, h->inode);
+	int err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
 
 	if (err)
 		return err;
@@ -795,7 +801,7 @@ static int update(
 	inode_unlock(n);
 	if ((!is_locked && !is_outdated) || n->is_removed)
 		return 0;
-	err = inode_begin_io(c, n);
+	err = inode_begin_io_or(c, n, TALLY_EAGAIN);
 	if (err)
 		return err;
 	if (atomic_exchange(&b->must_load, false))
@@ -828,7 +834,7 @@ static int show_growth(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
 	struct blob_list list;
-	int err = inode_begin_io(c, n);
+	int err = inode_begin_io_or(c, n, TALLY_EAGAIN);
 
 	if (err)
 		return err;
@@ -934,7 +940,7 @@ static int read_once(struct fs *fs, struct caller *c, struct handle *h,
 	if (err)
 		return err;
 	if (uses_pending) {
-		err = inode_begin_io(c, n);
+		err = inode_begin_io_or(c, n, TALLY_EAGAIN);
 		if (err)
 			return err;
 		uses_pending = b->pending != NULL;
@@ -983,7 +989,7 @@ static int commit_on_close(
 static int blob_flush(
     struct fs *fs, struct caller *c, struct handle *h, uint64_t owner)
 {
-	int err = inode_begin_io(c, h->inode);
+	int err = inode_begin_io_or(c, h->inode, TALLY_EUNKNOWN);
 
 	(void)owner;
 	if (err)
@@ -1134,7 +1140,8 @@ static int blob_open(struct fs *fs, struct caller *c, struct handle *h)
 	int err = entry_open(fs, c, h);
 
 	if (!err)
-		err = inode_begin_io(c, n);
+		err = inode_begin_io_or(c, n,
+		    handle_is_writable(h) ? TALLY_ENOQUORUM : TALLY_EAGAIN);
 	if (err)
 		return err;
 	err = open_version(fs, c, h);

@@ -82,10 +82,12 @@ void barrier_wait_for_closes(struct barrier *b, const struct caller *c)
 		channel_pass_turn();
 	while (!list_empty(&b->closing) &&
 	       list_of(b->closing.next, struct handle, closing_link)
-		       ->closing_number <= last &&
-	       (tally_cond_wait_ms(&b->closed, &b->lock, INTERRUPT_POLL_MS) ||
-		   !caller_is_interrupted(c)))
-		;
+		       ->closing_number <= last) {
+		if (tally_cond_wait_ms(&b->closed, &b->lock, INTERRUPT_POLL_MS))
+			continue;
+		if (caller_is_interrupted(c) || remote_must_leave_queue(c))
+			break;
+	}
 	(void)pthread_mutex_unlock(&b->lock);
 }
 

@@ -11,6 +11,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "fs/rpc/remote.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
 
@@ -1110,12 +1111,13 @@ int inode_lock_names(struct inode_table *t, const struct caller *c,
 {
 	table_lock(t);
 	while (are_names_locked(t, a) || are_names_locked(t, b)) {
-		if (tally_cond_wait_ms(
-			&t->names_unlocked, &t->lock, INODE_POLL_MS))
-			continue;
+		(void)tally_cond_wait_ms(
+		    &t->names_unlocked, &t->lock, INODE_POLL_MS);
 		table_unlock(t);
 		if (caller_is_interrupted(c))
 			return TALLY_EINTR;
+		if (remote_must_leave_queue(c))
+			return TALLY_ENOQUORUM;
 		table_lock(t);
 	}
 	a->has_locked_names = b->has_locked_names = true;

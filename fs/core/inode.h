@@ -194,13 +194,18 @@ static inline void inode_unlock(struct inode *n)
 enum { INODE_POLL_MS = 50 };
 
 /* Take the I/O lock, which serializes changes to a file and may be held during
- * requests. Returns TALLY_EINTR if c is interrupted while waiting. */
+ * requests. Returns TALLY_EINTR if c is interrupted while waiting, and
+ * TALLY_ENOQUORUM if it stops waiting out an outage. */
 int inode_begin_io(const struct caller *c, struct inode *n) TALLY_MUST_CHECK;
+/* The same with another error for an outage: TALLY_EAGAIN for a read, and
+ * TALLY_EUNKNOWN for a commit, which the lock's holder may still complete. */
+int inode_begin_io_or(
+    const struct caller *c, struct inode *n, int outage_err) TALLY_MUST_CHECK;
 void inode_end_io(struct inode *n);
 
 /* Serialize changes of names in the directories a and b, which may be equal,
  * with those in their twins, which the kernel takes for other directories. Call
- * it without an I/O lock. Returns TALLY_EINTR if c is interrupted. */
+ * it without an I/O lock. Fails like inode_begin_io(). */
 int inode_lock_names(struct inode_table *t, const struct caller *c,
     struct inode *a, struct inode *b) TALLY_MUST_CHECK;
 void inode_unlock_names(

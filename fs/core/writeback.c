@@ -137,6 +137,17 @@ void writeback_discard(struct fs *fs, struct inode *n, int err)
 	(void)fs->invalidate(n->id, false);
 }
 
+int writeback_check_repeatable(
+    struct fs *fs, struct caller *c, struct inode *n, tally_msec sent_ms)
+{
+	int err = remote_check_repeatable(fs->remote, c, sent_ms);
+
+	if (err != TALLY_ENODATA)
+		return err;
+	writeback_discard(fs, n, TALLY_EUNKNOWN);
+	return TALLY_EUNKNOWN;
+}
+
 int writeback_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	const struct inode_deferred *d = &n->deferred;
@@ -163,7 +174,7 @@ int writeback_commit(struct fs *fs, struct caller *c, struct inode *n)
 
 int writeback_sync(struct fs *fs, struct caller *c, struct inode *n)
 {
-	int err = inode_begin_io(c, n);
+	int err = inode_begin_io_or(c, n, TALLY_EUNKNOWN);
 
 	if (err)
 		return err;
@@ -205,7 +216,7 @@ int writeback_settle(struct fs *fs, struct caller *c, struct inode *n)
 
 static int commit_or_discard(struct fs *fs, struct caller *c, struct inode *n)
 {
-	int err = inode_begin_io(c, n);
+	int err = inode_begin_io_or(c, n, TALLY_EUNKNOWN);
 
 	if (err)
 		return err;

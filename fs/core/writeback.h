@@ -43,6 +43,11 @@ int writeback_settle(
     struct fs *fs, struct caller *c, struct inode *n) TALLY_MUST_CHECK;
 /* Drop n's deferred changes, and have its writable handles report err. */
 void writeback_discard(struct fs *fs, struct inode *n, int err);
+/* Call with the I/O lock before repeating a commit of unknown outcome that was
+ * first sent at sent_ms. If it could be applied twice, discard the changes and
+ * return TALLY_EUNKNOWN. */
+int writeback_check_repeatable(struct fs *fs, struct caller *c, struct inode *n,
+    tally_msec sent_ms) TALLY_MUST_CHECK;
 
 /* Take the I/O lock and commit n. */
 int writeback_sync(

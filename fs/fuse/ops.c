@@ -111,9 +111,10 @@ static bool on_is_interrupted(void *arg)
 	return is_exiting();
 }
 
+/* A request that ignores interrupts must not delay the exit for long either. */
 static bool on_is_signalled(void *arg)
 {
-	return fuse_req_interrupted(arg);
+	return fuse_req_interrupted(arg) || is_exiting();
 }
 
 static void begin(struct ops_call *o, fuse_req_t req)
@@ -129,6 +130,7 @@ static void begin(struct ops_call *o, fuse_req_t req)
 		.interrupted = on_is_interrupted,
 		.signalled = on_is_signalled,
 		.arg = req}};
+	remote_make_patient(o->fs->remote, &o->c);
 	o->corrections = inode_corrections(o->fs->inodes);
 	invalidator_check_history(o->fs);
 }

@@ -104,6 +104,7 @@ static int reply_open(
 static void abandon(struct ops_call *o, struct handle *h)
 {
 	o->c.interrupted = NULL;
+	o->c.waits_for = NULL;
 	handle_release(o->fs, &o->c, h);
 }
 

@@ -759,7 +759,7 @@ static int fetch_replacement(
 int entry_rebind(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct shared_buf *next = NULL;
-	int err = inode_begin_io(c, n);
+	int err = inode_begin_io_or(c, n, TALLY_EAGAIN);
 
 	if (err)
 		return err;

@@ -25,6 +25,18 @@ static struct caller locks_caller(const struct caller *c)
 	return (struct caller){.interrupted = c->interrupted, .arg = c->arg};
 }
 
+bool locks_await_retry(struct locks *l, const struct caller *c, int err)
+{
+	bool retries;
+
+	if (!c->waits_for || !session_is_transient(err))
+		return false;
+	(void)pthread_mutex_unlock(&l->mutex);
+	retries = remote_await_retry(c, err);
+	(void)pthread_mutex_lock(&l->mutex);
+	return retries;
+}
+
 /* --- fencing */
 
 static int locks_fail_lost(struct caller *c, const struct held *h)
@@ -317,6 +329,20 @@ static int locks_enqueue(struct locks *l, const struct caller *c,
 	return LOCKS_QUEUED;
 }
 
+static bool locks_should_repeat(struct locks *l, const struct caller *c,
+    const struct lock_request *rq, unsigned contenders, int err)
+{
+	const struct held *own;
+
+	if (err == TALLY_ELOCKED || err == TALLY_EDEADLOCK)
+		return locks_await_contender(l, c, rq, contenders);
+	/* A new grant would hide that the attempt has cost the old lock. */
+	own = err == TALLY_EUNKNOWN ? held_by_owner(&l->held, rq) : NULL;
+	if (own && own->lost)
+		return false;
+	return locks_await_retry(l, c, err);
+}
+
 int locks_set(struct locks *l, struct caller *c, const struct lock_request *rq,
     const struct lock_waiter *waiter)
 {
@@ -332,8 +358,7 @@ int locks_set(struct locks *l, struct caller *c, const struct lock_request *rq,
 		err = locks_try(l, &mount, rq, wait, &granted);
 		if (err == TALLY_ESESSION) /* retry with a new session */
 			err = locks_try(l, &mount, rq, wait, &granted);
-	} while ((err == TALLY_ELOCKED || err == TALLY_EDEADLOCK) &&
-		 locks_await_contender(l, c, rq, contenders));
+	} while (locks_should_repeat(l, c, rq, contenders, err));
 	if (err)
 		c->msg = mount.msg;
 	else if (granted)
@@ -383,7 +408,8 @@ int locks_test(struct locks *l, struct caller *c, const struct lock_request *rq,
 		(void)pthread_mutex_unlock(&l->mutex);
 		err = remote_lock_test(l->remote, &mount, &call, out);
 		(void)pthread_mutex_lock(&l->mutex);
-	} while (!err && locks_await_contender(l, c, rq, contenders));
+	} while (err ? locks_await_retry(l, c, err)
+		     : locks_await_contender(l, c, rq, contenders));
 	(void)pthread_mutex_unlock(&l->mutex);
 	c->msg = mount.msg;
 	return err;

@@ -62,12 +62,13 @@ struct locks {
 	uint64_t rollbacks; /* remote_rollbacks() when the session was opened */
 	uint64_t changes;   /* its acknowledged lock and unlock requests */
 	uint64_t abandoned; /* lost but perhaps still open, or 0 */
-	tally_msec until_ms; /* the lease certainly lasts until then */
-	tally_msec renew_ms; /* time of the next renewal */
-	tally_msec used_ms;  /* time of the last lock or unlock */
-	bool lapsed;         /* the passing of until_ms has been handled */
-	bool write_in_doubt; /* a fenced write has an unknown outcome */
-	bool is_reclaiming;  /* no range may be added or removed meanwhile */
+	tally_msec until_ms;  /* the lease certainly lasts until then */
+	tally_msec renew_ms;  /* time of the next renewal */
+	tally_msec used_ms;   /* time of the last lock or unlock */
+	bool lapsed;          /* the passing of until_ms has been handled */
+	tally_msec lapsed_ms; /* at this time */
+	bool write_in_doubt;  /* a fenced write has an unknown outcome */
+	bool is_reclaiming;   /* no range may be added or removed meanwhile */
 	/* No lock was lost from this session up to the current one; 0 = none.
 	 */
 	uint64_t intact_since;
@@ -79,6 +80,10 @@ struct locks {
 
 /* The following functions are called with the mutex held. Those that contact
  * the daemon or complete requests release it temporarily. */
+
+/* Like remote_await_retry(). The requests of a lock are never patient
+ * themselves, because a saved grant may have expired when it is received. */
+bool locks_await_retry(struct locks *l, const struct caller *c, int err);
 
 /* Ensure that there is a session whose lease is known to be valid, and that
  * no lock is waiting to be reclaimed. */

@@ -94,7 +94,7 @@ int reclaim_next(struct locks *l, struct caller *c)
 	return err;
 }
 
-void reclaim_settle(struct locks *l, const struct caller *c)
+static int try_to_settle(struct locks *l, const struct caller *c)
 {
 	struct caller mount = {.interrupted = c->interrupted, .arg = c->arg};
 	int err = TALLY_ESESSION;
@@ -104,6 +104,13 @@ void reclaim_settle(struct locks *l, const struct caller *c)
 		if (reclaim_is_due(l) ||
 		    (l->session && tally_clock_boot_ms() >= l->until_ms))
 			err = session_ensure(l, &mount);
+	return err;
+}
+
+void reclaim_settle(struct locks *l, const struct caller *c)
+{
+	while (locks_await_retry(l, c, try_to_settle(l, c)))
+		;
 }
 
 uint64_t locks_next_session(void *locks, const struct caller *c)

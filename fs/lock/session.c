@@ -555,10 +555,22 @@ static bool session_poll(struct locks *l, tally_msec timeout_ms)
 static void session_lapse(struct locks *l)
 {
 	l->lapsed = true;
+	l->lapsed_ms = tally_clock_boot_ms();
 	tally_log(TALLY_LOG_WARN,
 	    "cannot renew the lock lease; this mount's locks may be lost",
 	    F_U64("session", l->session), F_END);
-	session_fail_waits(l, l->session);
+}
+
+/* Whether queued requests have waited long enough for a lapsed lease. */
+static bool session_has_overdue_waits(const struct locks *l, tally_msec now_ms)
+{
+	if (!l->lapsed || list_empty(&l->waits))
+		return false;
+	/* Another thread is failing those of an earlier session. */
+	if (list_of(l->waits.next, struct lock_wait, link)->session !=
+	    l->session)
+		return false;
+	return now_ms >= l->lapsed_ms + remote_patience_ms(l->remote);
 }
 
 /* Do the most urgent task. Returns how long to sleep afterwards. */
@@ -574,6 +586,10 @@ static tally_msec session_step(struct locks *l)
 	}
 	if (l->session && !l->lapsed && now_ms >= l->until_ms) {
 		session_lapse(l);
+		return 0;
+	}
+	if (session_has_overdue_waits(l, now_ms)) {
+		session_fail_waits(l, l->session);
 		return 0;
 	}
 	if (l->session && now_ms - l->used_ms >= SESSION_IDLE_MS &&
@@ -598,7 +614,8 @@ static tally_msec session_step(struct locks *l)
 		return session_send_undo(l) ? 0 : SESSION_RETRY_MS;
 	if (!l->session)
 		return SESSION_IDLE_MS;
-	if (!list_empty(&l->waits))
+	/* Without a valid lease, a grant may already have been withdrawn. */
+	if (!list_empty(&l->waits) && !l->lapsed)
 		return session_poll(l, left_ms) ? 0 : SESSION_RETRY_MS;
 	return left_ms < SESSION_SLEEP_MS ? left_ms : SESSION_SLEEP_MS;
 }

@@ -5,6 +5,7 @@
 
 #include <cjson/cJSON.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -34,6 +35,8 @@ enum {
 	FRESH_PAUSE_MS = 5000, /* local reads after one found no quorum */
 	DEFAULT_GRACE_S = 1200,
 	MALFORMED_PAUSE_MS = 60000, /* between warnings */
+	WAIT_TICK_MS = 200,         /* between a patient caller's checks */
+	WAIT_RETRY_MS = 2000,       /* between its attempts without a quorum */
 	PARKED_MAX = 4,
 	CHUNK_THREADS = 64,
 	ROLE_USERS = 16, /* users whose role is remembered */
@@ -53,6 +56,8 @@ struct remote {
 	char *source;
 	char id[24]; /* prefix of idempotency keys; survives a crash */
 	unsigned slow_max;
+	unsigned timeout_ms;
+	unsigned away_ms; /* the same, but at most REMOTE_AWAY_MS */
 	bool has_key;
 	bool is_root;
 	uint64_t (*find_next_session)(void *arg, const struct caller *c);
@@ -62,6 +67,7 @@ struct remote {
 	_Atomic uint64_t epoch;
 	_Atomic unsigned slow;
 	_Atomic unsigned parked;
+	_Atomic unsigned waiting;
 	_Atomic bool is_stopping;
 	_Atomic size_t max_value;
 	_Atomic uint64_t max_blob, max_inline_blob;
@@ -109,6 +115,8 @@ int remote_new(const struct remote_opts *opts, struct remote **out,
 	r->node = tally_source(t);
 	r->source = tally_strdup(opts->source);
 	r->slow_max = opts->slow_max;
+	r->timeout_ms = opts->timeout_ms ? opts->timeout_ms : REMOTE_AWAY_MS;
+	r->away_ms = MIN(r->timeout_ms, (unsigned)REMOTE_AWAY_MS);
 	r->has_key = opts->key_file;
 	r->is_root =
 	    geteuid() == 0 && !r->has_key && !strstr(opts->source, "://");
@@ -215,7 +223,7 @@ static unsigned limit_deadline(
 		since = other;
 	if (!since)
 		return wanted_ms;
-	left = since + REMOTE_AWAY_MS - tally_clock_mono_ms();
+	left = since + r->away_ms - tally_clock_mono_ms();
 	left = PROBE_MS + (left > 0 ? left : 0);
 	return left < wanted_ms ? (unsigned)left : wanted_ms;
 }
@@ -244,7 +252,7 @@ static bool should_give_up(const struct attempt *a, tally_msec now)
 		return false;
 	/* A chunk's longer deadline is for a slow daemon, not for an absent
 	 * one. Its caller cannot be killed meanwhile, and blocks the file. */
-	return now - MAX(since, a->began_ms) > REMOTE_AWAY_MS + PROBE_MS;
+	return now - MAX(since, a->began_ms) > a->r->away_ms + PROBE_MS;
 }
 
 /* libtally calls this about every 50 ms. */
@@ -397,7 +405,7 @@ static int run_once(struct remote *r, struct caller *c,
 	rq.deadline_ms = limit_deadline(r,
 	    c->only_looks    ? REMOTE_QUICK_MS
 	    : rq.deadline_ms ? rq.deadline_ms
-			     : REMOTE_AWAY_MS,
+			     : r->away_ms,
 	    rq.is_read ? OUTAGE_READ : OUTAGE_WRITE);
 	rq.interrupted = on_is_interrupted;
 	rq.arg = &attempt;
@@ -418,6 +426,189 @@ static int run_once(struct remote *r, struct caller *c,
 		c->msg = a->error;
 	return translate(err, rq.is_read);
 }
+
+/* --- waiting out an outage
+ *
+ * A patient request is a series of ordinary ones. Between them it has no
+ * connection, and leaves it to the monitor to find a node that responds.
+ *
+ * A write is applied once, because all its attempts have the same idempotency
+ * key, API key and history (struct tally_attempts), and because it is repeated
+ * only while the cluster retains its result. Other hosts can evict that result
+ * while this one is cut off. */
+
+unsigned remote_patience_ms(const struct remote *r)
+{
+	return r->timeout_ms - r->away_ms;
+}
+
+void remote_make_patient(struct remote *r, struct caller *c)
+{
+	if (!remote_patience_ms(r))
+		return;
+	c->waits_for = r;
+	c->began_ms = tally_clock_mono_ms();
+}
+
+static bool has_waited_enough(const struct caller *c)
+{
+	const struct remote *r = c->waits_for;
+	tally_msec since_ms = c->began_ms, waited_ms;
+
+	if (r->is_stopping || caller_is_interrupted(c))
+		return true;
+	/* Otherwise each call of a script would wait for the whole timeout. */
+	for (unsigned kind = 0; kind < OUTAGES; kind++) {
+		const tally_msec outage_ms = r->outage_ms[kind];
+
+		if (outage_ms)
+			since_ms = MIN(since_ms, outage_ms);
+	}
+	waited_ms = tally_clock_mono_ms() - since_ms;
+	if (waited_ms >= r->timeout_ms)
+		return true;
+	return waited_ms >= REMOTE_AWAY_MS && caller_is_signalled(c);
+}
+
+bool remote_must_leave_queue(const struct caller *c)
+{
+	/* An unlock or a release must not overtake a commit. */
+	if (!c->waits_for || !c->interrupted)
+		return false;
+	return !remote_is_writable(c->waits_for) && has_waited_enough(c);
+}
+
+static bool await_daemon(struct remote *r, const struct caller *c)
+{
+	const tally_msec retry_ms = tally_clock_mono_ms() + WAIT_RETRY_MS;
+
+	channel_pass_turn();
+	while (!has_waited_enough(c)) {
+		(void)poll(NULL, 0, WAIT_TICK_MS);
+		if (remote_is_writable(r))
+			return true;
+		/* The monitor stays with a node that responds, although another
+		 * may have a quorum. */
+		if (!r->outage_ms[OUTAGE_ALL] &&
+		    tally_clock_mono_ms() >= retry_ms)
+			return true;
+	}
+	return false;
+}
+
+bool remote_await_retry(const struct caller *c, int err)
+{
+	struct remote *r = c->waits_for;
+	bool retries;
+
+	if (!r || c->only_looks)
+		return false;
+	if (err != TALLY_EAGAIN && err != TALLY_ENOQUORUM &&
+	    err != TALLY_EUNKNOWN)
+		return false;
+	/* Leave some workers for interrupts and for requests that are local. */
+	retries = r->waiting++ < REMOTE_WAITING_MAX && await_daemon(r, c);
+	r->waiting--;
+	return retries;
+}
+
+int remote_check_repeatable(struct remote *r, struct caller *c, int64_t sent_ms)
+{
+	struct tally_request call = {.method = "GET",
+	    .target = remote_route("limits"),
+	    .is_read = true,
+	    .linearizable = true};
+	struct tally_response a;
+	uint64_t window_s;
+	tally_msec age_ms;
+	cJSON *json;
+	int err;
+
+	remote_answer_init(&a);
+	err = remote_run(r, c, &call, &a);
+	json = err ? NULL : json_parse(&a.body);
+	window_s = json_get_u64(json, "idempotency_s"); /* 0 up to 0.12.0 */
+	cJSON_Delete(json);
+	tally_response_fini(&a);
+	if (err)
+		return err;
+	set_outage(r, OUTAGE_WRITE, 0); /* give the write its full deadline */
+	/* The result must also outlast the next attempt. */
+	age_ms = tally_clock_mono_ms() + REMOTE_AWAY_MS - sent_ms;
+	if (window_s > (uint64_t)age_ms / MS_PER_S)
+		return 0;
+	return tally_fail(&c->msg, TALLY_ENODATA,
+	    "the write may have been applied before the outage, and the "
+	    "cluster may no longer have its result; check before you repeat "
+	    "it");
+}
+
+static int read_patiently(struct remote *r, struct caller *c,
+    struct tally_request *call, struct tally_response *a)
+{
+	int err = run_once(r, c, call, a);
+
+	while (remote_await_retry(c, err)) {
+		c->msg.text[0] = '\0';
+		err = run_once(r, c, call, a);
+	}
+	return err;
+}
+
+static int write_patiently(struct remote *r, struct caller *c,
+    const struct tally_request *call, struct tally_response *a)
+{
+	struct tally_attempts attempts = {.rollbacks = remote_rollbacks(r)};
+	tally_msec sent_ms = tally_clock_mono_ms();
+	struct tally_request rq = *call;
+	bool is_in_doubt = false;
+	int err = 0;
+
+	rq.attempts = &attempts;
+	do {
+		/* Probe with a read, which cannot leave an outcome unknown. */
+		if (err || !remote_is_writable(r))
+			err = remote_check_repeatable(r, c, sent_ms);
+		if (err && is_in_doubt)
+			return TALLY_EUNKNOWN;
+		if (err == TALLY_EAGAIN)
+			return TALLY_ENOQUORUM;
+		if (!is_in_doubt)
+			sent_ms = tally_clock_mono_ms();
+		c->msg.text[0] = '\0';
+		err = run_once(r, c, &rq, a);
+		is_in_doubt = attempts.maybe_done && !rq.is_preparatory;
+		/* No further attempt can succeed after a rollback, or after a
+		 * refusal such as that of a revoked key. */
+		if (attempts.rollbacks != remote_rollbacks(r) ||
+		    a->status / 100 == 4)
+			break;
+	} while (remote_await_retry(c, err));
+	return is_in_doubt && err == TALLY_ENOQUORUM ? TALLY_EUNKNOWN : err;
+}
+
+static bool is_patient(const struct caller *c, const struct tally_request *call)
+{
+	if (!c->waits_for || c->only_looks || call->once)
+		return false;
+	/* A request with a short deadline has a fallback, or reports health. */
+	return !call->deadline_ms || call->deadline_ms >= REMOTE_AWAY_MS;
+}
+
+static int run(struct remote *r, struct caller *c, struct tally_request *call,
+    struct tally_response *a)
+{
+	int err;
+
+	if (!is_patient(c, call))
+		return run_once(r, c, call, a);
+	err = call->is_read ? read_patiently(r, c, call, a)
+			    : write_patiently(r, c, call, a);
+	/* The service's next process may continue the call. */
+	return err && caller_is_interrupted(c) ? TALLY_EINTR : err;
+}
+
+/* --- the entry points for requests */
 
 void remote_on_fence_refused(struct remote *r,
     uint64_t (*fn)(void *arg, const struct caller *c), void *arg)
@@ -440,7 +631,7 @@ int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
 		make_id(r, c, &rq, id);
 		rq.idempotency = id;
 	}
-	err = run_once(r, c, &rq, a);
+	err = run(r, c, &rq, a);
 	if (err != TALLY_ESESSION || rq.is_read || !c->fence.session ||
 	    !r->find_next_session)
 		return err;
@@ -452,7 +643,7 @@ int remote_run(struct remote *r, struct caller *c, struct tally_request *call,
 	(void)snprintf(next_id, sizeof(next_id), "%s-again", rq.idempotency);
 	rq.idempotency = next_id;
 	tally_buf_reset(&a->body);
-	err = run_once(r, &again, &rq, a);
+	err = run(r, &again, &rq, a);
 	c->seen = again.seen;
 	c->msg = again.msg;
 	return err;

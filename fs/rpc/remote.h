@@ -10,6 +10,10 @@
  * REMOTE_AWAY_MS in total and then fail quickly. Every write has an idempotency
  * key, so it can be repeated on another node or after a crash of this process.
  *
+ * With a longer -o timeout, system calls are "patient": their requests are
+ * repeated until that timeout, or until a signal after REMOTE_AWAY_MS, and then
+ * fail with the same errors. Background jobs have their own retries.
+ *
  * Without a response, a read fails with TALLY_EAGAIN. A write fails with
  * TALLY_ENOQUORUM if it was not applied, or with TALLY_EUNKNOWN if it may have
  * been. All functions are thread-safe.
@@ -28,6 +32,8 @@ enum {
 	REMOTE_QUICK_MS = 2000,   /* the deadline with caller.only_looks */
 	REMOTE_LONG_MS = 3600000, /* for operations such as backups */
 	REMOTE_SLOW_MS = 1000,    /* after this, a request counts as slow */
+	REMOTE_TIMEOUT_MAX_S = 3600,
+	REMOTE_WAITING_MAX = 500, /* patient callers; further ones fail */
 	REMOTE_ANSWER_MAX = 64 << 20,
 	REMOTE_ID_LEN = 80,
 };
@@ -42,7 +48,8 @@ struct remote_opts {
 	const char *key_file;
 	const char *ca_file;
 	bool linearizable;
-	unsigned slow_max; /* with this many slow requests, others fail */
+	unsigned timeout_ms; /* -o timeout; 0 = REMOTE_AWAY_MS */
+	unsigned slow_max;   /* with this many slow requests, others fail */
 };
 
 int remote_new(const struct remote_opts *opts, struct remote **out,
@@ -111,6 +118,23 @@ void remote_set_slow(struct remote *r, bool is_slow);
  * too many are running, so that they cannot occupy every worker. */
 bool remote_park(struct remote *r, struct caller *c) TALLY_MUST_CHECK;
 void remote_unpark(struct remote *r);
+
+/* --- waiting out an outage */
+
+/* Return the time by which -o timeout exceeds REMOTE_AWAY_MS, or 0. */
+unsigned remote_patience_ms(const struct remote *r);
+/* If it does, make c patient from now on. */
+void remote_make_patient(struct remote *r, struct caller *c);
+/* If err stems from an outage and c is patient, wait until another attempt is
+ * worthwhile. Returns false if c is to fail with err instead. */
+bool remote_await_retry(const struct caller *c, int err);
+/* Whether a patient caller that is queued after another must stop waiting. */
+bool remote_must_leave_queue(const struct caller *c);
+/* Check that the cluster has a quorum, and would recognize the repetition of a
+ * write that was first sent at sent_ms. Returns TALLY_ENODATA if it might not,
+ * or the error of a read. */
+int remote_check_repeatable(
+    struct remote *r, struct caller *c, int64_t sent_ms) TALLY_MUST_CHECK;
 
 /* --- what is known without a request */
 

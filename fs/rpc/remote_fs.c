@@ -434,6 +434,8 @@ int remote_chunk_put(struct remote *r, struct caller *c,
 	int err;
 
 	call_init(&k, "blob_chunk_set", NULL);
+	/* It can be repeated after an outage of any length. */
+	k.request.is_preparatory = c->waits_for != NULL;
 	call_body(&k, data);
 	k.request.deadline_ms = CHUNK_DEADLINE_MS;
 	err = call_for_json(r, c, &k, &json);

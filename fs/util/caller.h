@@ -41,6 +41,7 @@ enum caller_identity {
 	"; tallyfs cannot see your supplementary groups, so use sg(1)"
 
 struct handle;
+struct remote;
 
 struct caller {
 	enum caller_identity identity;
@@ -55,6 +56,9 @@ struct caller {
 	bool (*interrupted)(void *arg); /* NULL = never */
 	bool (*signalled)(void *arg);   /* NULL = never */
 	void *arg;
+	/* The connection whose outages it waits out (rpc/remote.h), or NULL. */
+	struct remote *waits_for;
+	int64_t began_ms; /* monotonic; set with waits_for */
 	bool is_job;      /* runs on a background thread */
 	bool only_looks;  /* do not wait for an unreachable daemon */
 	bool by_number;   /* do not verify the path; see fuse/ops_path.c */

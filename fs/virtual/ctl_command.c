@@ -282,6 +282,13 @@ static int ctl_abandoned(const struct caller *c)
 	return caller_is_interrupted(c) ? TALLY_EINTR : TALLY_EUNKNOWN;
 }
 
+/* Administration must reach a node that has no quorum, and is not safe to
+ * repeat after a long time. */
+static bool ctl_waits_out_outages(const struct op *op)
+{
+	return op->kind != OP_SYSTEM && op->role != OP_ADMIN;
+}
+
 /* Send the call and replace the contents of response. */
 static int ctl_send(struct fs *fs, struct caller *c, struct call *call,
     struct tally_buf *response)
@@ -298,11 +305,15 @@ static int ctl_send(struct fs *fs, struct caller *c, struct call *call,
 	    .idempotency = id && *id && strlen(id) <= CMD_IDEM_MAX ? id : NULL,
 	    .deadline_ms = call->op->slow ? REMOTE_LONG_MS : 0,
 	};
+	struct remote *waits_for = c->waits_for;
 	int err = call_encode(call, &request, &c->msg);
 
 	tally_buf_reset(response);
+	if (!ctl_waits_out_outages(call->op))
+		c->waits_for = NULL;
 	if (!err)
 		err = remote_send(fs->remote, c, &request, response);
+	c->waits_for = waits_for;
 	if (err == TALLY_EINTR)
 		err = tally_fail(&c->msg, ctl_abandoned(c),
 		    "interrupted; the command may still take effect, so check "

@@ -518,6 +518,23 @@ static void client_record_malformed(const struct client_run *r)
 	(void)fclose(file);
 }
 
+/* Like client_loop, but continue the attempts of earlier calls. */
+static int client_resume(struct client_run *r, struct tally_attempts *earlier)
+{
+	int err;
+
+	r->epoch.rollbacks = earlier->rollbacks;
+	r->maybe_done = earlier->maybe_done;
+	if (r->maybe_done)
+		r->key = earlier->key;
+	err = client_loop(r);
+	earlier->maybe_done = r->maybe_done;
+	if (err == TALLY_EINTR && r->sent && !r->call->is_read)
+		earlier->maybe_done = true;
+	earlier->key = r->key;
+	return err;
+}
+
 int tally_stream(struct tally *t, const struct tally_request *call,
     int (*on_part)(struct tally_bytes part, void *arg), void *arg,
     struct tally_response *a)
@@ -555,7 +572,8 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 
 	tally_buf_init(&r.head, CLIENT_HEAD_MAX);
 	a->is_malformed = false; /* there may be no attempt */
-	err = client_loop(&r);
+	err = call->attempts ? client_resume(&r, call->attempts)
+			     : client_loop(&r);
 	if (call->has_user_syntax)
 		a->is_malformed = false;
 	if (a->is_malformed)

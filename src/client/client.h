@@ -117,6 +117,16 @@ struct tally_request {
 	/* Optional; called before each retry with the last attempt's error. */
 	void (*on_retry)(int err, const char *why, void *arg);
 	void *arg; /* passed to both callbacks */
+	/* Optional; makes several calls act as the attempts of one request. */
+	struct tally_attempts *attempts;
+};
+
+/* What a request must remember between calls. Before the first, set rollbacks
+ * to tally_rollbacks() and the rest to zero. */
+struct tally_attempts {
+	uint64_t rollbacks;
+	bool maybe_done;             /* a write may have been applied ... */
+	const struct tally_key *key; /* ... with this API key */
 };
 
 struct tally_response {

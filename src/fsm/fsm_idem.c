@@ -24,6 +24,9 @@ enum {
 	TRIM_STEP = 4, /* aged records removed per queue and command */
 	/* Bytes evicted per command. A lowered limit is reached gradually. */
 	EVICT_BYTES = 2 * CMD_RESULT_DATA_MAX,
+	/* An eviction leaves more than this: the smallest limit, less the
+	 * largest record and a margin for its other fields. */
+	UNEVICTED_BYTES = FSM_IDEM_BYTES_MIN - CMD_RESULT_DATA_MAX - (1 << 20),
 };
 
 /* Hash n byte strings, each preceded by its length. */
@@ -205,18 +208,18 @@ int fsm_idem_find(struct fsm_ctx *c, const struct cmd *op,
 
 /* Get the oldest record of the first queue whose owner is not below from. */
 static int queue_first(
-    struct fsm_ctx *c, uint64_t from, uint8_t out[QUEUE_KEY_LEN])
+    struct store_txn *t, uint64_t from, uint8_t out[QUEUE_KEY_LEN])
 {
 	uint8_t head[QUEUE_HEAD_LEN] = {'t'};
 	struct tally_bytes key, value;
 	int err;
 
 	put_be64(head + 1, from);
-	err = store_seek(c->txn, STORE_IDEM, tally_bytes(head, sizeof(head)), 0,
-	    &key, &value);
+	err = store_seek(
+	    t, STORE_IDEM, tally_bytes(head, sizeof(head)), 0, &key, &value);
 	if (err == TALLY_ENOTFOUND) /* wrap around */
 		err = store_seek(
-		    c->txn, STORE_IDEM, tally_bytes(head, 1), 0, &key, &value);
+		    t, STORE_IDEM, tally_bytes(head, 1), 0, &key, &value);
 	if (!err && key.len != QUEUE_KEY_LEN)
 		err = TALLY_ENOTFOUND;
 	if (!err)
@@ -230,7 +233,7 @@ static int queue_pop(struct fsm_ctx *c, uint64_t from, bool is_forced)
 {
 	uint8_t first[QUEUE_KEY_LEN], key[KEY_LEN] = {'k'};
 	uint64_t time_ns;
-	const int err = queue_first(c, from, first);
+	const int err = queue_first(c->txn, from, first);
 
 	if (err)
 		return err;
@@ -318,4 +321,24 @@ int fsm_idem_save(struct fsm_ctx *c, const struct cmd *op,
 	if (!err)
 		err = record_count(c, owner, rec->len, 1);
 	return err ? err : trim(c, owner, limit, get_be64(key + 1));
+}
+
+int query_idem_window(struct store_txn *t, struct tally_bytes tenant,
+    int64_t now_ns, uint64_t *out_s)
+{
+	const uint64_t owner = fsm_idem_owner(tenant, tally_bytes(NULL, 0));
+	uint8_t first[QUEUE_KEY_LEN];
+	uint64_t bytes, oldest_ns;
+	int err = fsm_counter_get(t, FSM_COUNT_IDEM, owner, &bytes);
+
+	*out_s = FSM_IDEM_AGE_MAX_S;
+	if (err || bytes <= UNEVICTED_BYTES)
+		return err;
+	/* Records are evicted in order, so all after the oldest one remain. */
+	err = queue_first(t, owner, first);
+	if (err)
+		return err == TALLY_ENOTFOUND ? TALLY_ECORRUPT : err;
+	oldest_ns = MIN(get_be64(first + QUEUE_HEAD_LEN), (uint64_t)now_ns);
+	*out_s = MIN(*out_s, ((uint64_t)now_ns - oldest_ns) / NS_PER_S);
+	return 0;
 }

@@ -152,6 +152,10 @@ int query_fence(
     struct store_txn *t, uint64_t ino, uint64_t *out) TALLY_MUST_CHECK;
 int query_limits(struct store_txn *t, struct tally_bytes tenant,
     struct query_limits *out) TALLY_MUST_CHECK;
+/* Get the number of seconds before now_ns for which the tenant's writes still
+ * have all their idempotency records. */
+int query_idem_window(struct store_txn *t, struct tally_bytes tenant,
+    int64_t now_ns, uint64_t *out_s) TALLY_MUST_CHECK;
 /* Everything that a tenant holds in the replicated state. */
 struct query_holdings {
 	struct query_limits quotas;

@@ -78,6 +78,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_service.py \
 	tests/fs/test_signals.py \
 	tests/fs/test_survive.py \
+	tests/fs/test_timeout.py \
 	tests/fs/test_unlink_open.py \
 	tests/fs/test_values.py \
 	tests/fs/test_write_through.py \

@@ -26,6 +26,10 @@ expect_err 'noopen needs cache=coherent'
 expect_status 2 tallyfs -o cache=some "$TALLY_SOCKET" "$work/m"
 expect_status 2 tallyfs -o consistency=strong "$TALLY_SOCKET" "$work/m"
 expect_status 2 tallyfs -o umask=9 "$TALLY_SOCKET" "$work/m"
+for timeout in 0 61m soon; do
+	expect_status 2 tallyfs -o "timeout=$timeout" "$TALLY_SOCKET" "$work/m"
+	expect_err 'from 1 second to 1 hour'
+done
 expect_status 2 tallyfs -o uid=no_such_user "$TALLY_SOCKET" "$work/m"
 expect_err 'no such user'
 expect_status 2 tallyfs -o ca=/dev/null https://localhost:1 "$work/m"

@@ -33,13 +33,18 @@ static void put_quotas(struct json_writer *w, const char *name,
 int account_put_usage(struct request *r, struct tally_bytes tenant)
 {
 	struct query_limits limits;
+	uint64_t window_s = 0;
 	int err = query_limits(r->view.txn, tenant, &limits);
 
 	if (!err)
 		err = subscribers_total(
 		    r->view.txn, tenant, &limits.used[QUOTA_SUBSCRIBERS]);
+	if (!err)
+		err = query_idem_window(
+		    r->view.txn, tenant, tally_clock_real_ns(), &window_s);
 	if (err)
 		return err;
+	json_u64(&r->json, "idempotency_s", window_s);
 	put_quotas(&r->json, "usage", limits.used, QUOTA_SUBSCRIBERS + 1);
 	put_quotas(&r->json, "max_limits", limits.max, QUOTAS);
 	if (blob_outage(r->host->parts.blob) == BLOB_BUCKET_FAILING)
