@@ -188,6 +188,7 @@ libdaemon_a_SOURCES = \
 	daemon/handlers/stream/watch.c \
 	daemon/handlers/entry/xattr.c \
 	daemon/http/conn.c \
+	daemon/http/handshake.c \
 	daemon/http/http.c \
 	daemon/http/http.h \
 	daemon/http/http_priv.h \

@@ -87,6 +87,7 @@ struct http_conn *http_conn_new(struct http_server *s, bool is_tcp)
 	list_add_tail(&s->conns, &c->node);
 	list_init(&c->dirty);
 	list_init(&c->anonymous);
+	list_init(&c->handshake);
 	tally_buf_init(&c->input, SIZE_MAX);
 	tally_buf_init(&c->out, SIZE_MAX);
 	tally_buf_init(&c->wire, SIZE_MAX);
@@ -127,6 +128,7 @@ void http_conn_close(struct http_conn *c)
 		return;
 	http_conn_move(c, HTTP_CONN_CLOSED);
 	c->write_due_ms = 0;
+	list_del(&c->handshake);
 	c->server->n_closing++;
 	uv_close(&c->h.handle, on_closed);
 	http_req_detach(c);
@@ -437,11 +439,24 @@ static bool conn_is_plain(const struct http_conn *c, const uint8_t *p)
 	       *p <= 'Z';
 }
 
-static void conn_tls_input(struct http_conn *c, const uint8_t *p, size_t len)
+void http_conn_decrypt(struct http_conn *c)
 {
 	uint8_t *buf = c->server->plain_buf;
 	size_t n = 1;
-	int err;
+	int err = 0;
+
+	while (!err && n && c->state != HTTP_CONN_CLOSED) {
+		err = tls_open(c->tls, buf, HTTP_READ_BUF, &n);
+		if (n)
+			conn_input(c, buf, n);
+	}
+	if (err)
+		http_conn_close(c);
+}
+
+static void conn_tls_input(struct http_conn *c, const uint8_t *p, size_t len)
+{
+	const bool is_first = tls_is_new(c->tls);
 
 	if (conn_is_plain(c, p)) {
 		tls_free(c->tls);
@@ -452,14 +467,12 @@ static void conn_tls_input(struct http_conn *c, const uint8_t *p, size_t len)
 		    NULL);
 		return;
 	}
-	err = tls_feed(c->tls, tally_bytes(p, len));
-	while (!err && n && c->state != HTTP_CONN_CLOSED) {
-		err = tls_open(c->tls, buf, HTTP_READ_BUF, &n);
-		if (n)
-			conn_input(c, buf, n);
-	}
-	if (err)
+	if (tls_feed(c->tls, tally_bytes(p, len)))
 		http_conn_close(c);
+	else if (tls_is_ready(c->tls))
+		http_conn_decrypt(c);
+	else
+		http_handshake_queue(c, is_first);
 }
 
 static void on_alloc(uv_handle_t *h, size_t size, uv_buf_t *out)
@@ -472,8 +485,7 @@ static void on_alloc(uv_handle_t *h, size_t size, uv_buf_t *out)
 		out->len = HTTP_PIPELINE_MAX - conn_buffered(c);
 }
 
-/* Return the socket's pending poll(2) events without waiting. */
-static int conn_poll(const struct http_conn *c, short events)
+int http_conn_poll(const struct http_conn *c, short events)
 {
 	struct pollfd p = {.fd = c->fd, .events = events};
 
@@ -488,7 +500,7 @@ static void conn_eof(struct http_conn *c)
 	case HTTP_CONN_LAST:
 		/* A half-closed client can still read the response. */
 		if (conn_is_upgraded(c) ||
-		    (conn_poll(c, 0) & (POLLHUP | POLLERR)))
+		    (http_conn_poll(c, 0) & (POLLHUP | POLLERR)))
 			http_conn_close(c);
 		break;
 	case HTTP_CONN_IDLE: /* flush queued output first */
@@ -509,7 +521,7 @@ static void conn_eof(struct http_conn *c)
 
 static bool conn_wants_input(const struct http_conn *c)
 {
-	if (c->is_eof)
+	if (c->is_eof || !list_empty(&c->handshake))
 		return false;
 	switch (c->state) {
 	case HTTP_CONN_IDLE:
@@ -692,7 +704,7 @@ void http_conn_on_deadline(struct http_conn *c)
 	case HTTP_CONN_IDLE:
 		/* Let this loop iteration read pending input, but only once,
 		 * since it may not be a request. */
-		if (!was_extended && (conn_poll(c, POLLIN) & POLLIN))
+		if (!was_extended && (http_conn_poll(c, POLLIN) & POLLIN))
 			c->due_ms = c->extended_ms = now + 1;
 		else
 			http_conn_close(c);
@@ -712,8 +724,10 @@ void http_conn_on_drain(struct http_conn *c)
 	switch (c->state) {
 	case HTTP_CONN_IDLE:
 		/* Close unless a request is already arriving. */
+		if (!list_empty(&c->handshake))
+			break;
 		if (conn_buffered(c) == 0 && http_out_queued(c) == 0 &&
-		    !(conn_poll(c, POLLIN) & POLLIN))
+		    !(http_conn_poll(c, POLLIN) & POLLIN))
 			http_conn_close(c);
 		break;
 	case HTTP_CONN_WAIT:

@@ -20,7 +20,7 @@ static void on_idle(uv_idle_t *h)
 	struct http_server *s = h->data;
 	uint64_t spin_ns = (uint64_t)s->opts.spin_us * NS_PER_US;
 
-	if (!list_empty(&s->dirty))
+	if (!list_empty(&s->dirty) || http_handshakes_are_queued(s))
 		return;
 	if (spin_ns && uv_hrtime() - s->active_ns < spin_ns)
 		return;
@@ -55,6 +55,7 @@ static void on_check(uv_check_t *h)
 	list_splice_tail(&now, &s->dirty);
 	while ((node = list_pop(&now)))
 		http_conn_settle(list_of(node, struct http_conn, dirty));
+	http_handshakes_run(s);
 }
 
 static void on_tick(uv_timer_t *t)
@@ -204,6 +205,8 @@ struct http_server *http_server_new(const struct http_opts *opts)
 	list_init(&s->listeners);
 	list_init(&s->conns);
 	list_init(&s->dirty);
+	list_init(&s->new_handshakes);
+	list_init(&s->begun_handshakes);
 	list_init(&s->anonymous[0]);
 	list_init(&s->anonymous[1]);
 	http_parse_setup(&s->parser_settings);

@@ -127,6 +127,8 @@ struct http_conn {
 	struct share *share;   /* NULL without has_shares */
 	size_t charged;        /* buffer bytes counted in it */
 	struct list anonymous; /* server->anonymous, or unlinked */
+	uint64_t anonymous_ms; /* loop time at which it joined that list */
+	struct list handshake; /* a queue of handshake.c, or unlinked */
 	struct http_peer peer;
 	enum http_conn_state state;
 	uint64_t due_ms;       /* read deadline; 0 = none */
@@ -180,6 +182,7 @@ struct http_server {
 	struct list listeners;
 	struct list conns;
 	struct list dirty; /* connections to settle in the check phase */
+	struct list new_handshakes, begun_handshakes; /* oldest first */
 	/* TCP connections that have not authenticated, oldest first. The index
 	 * is is_private. */
 	struct list anonymous[2];
@@ -253,12 +256,25 @@ void http_conn_fail(struct http_conn *c, int err, const char *text);
 void http_conn_close(struct http_conn *c);
 void http_conn_on_deadline(struct http_conn *c);
 void http_conn_on_drain(struct http_conn *c);
+/* Process the input that was fed to c->tls. */
+void http_conn_decrypt(struct http_conn *c);
+/* Return the socket's pending poll(2) events without waiting. */
+int http_conn_poll(const struct http_conn *c, short events);
+
+/* handshake.c */
+/* Defer the input that was fed to c->tls; is_first if it had none before. */
+void http_handshake_queue(struct http_conn *c, bool is_first);
+bool http_handshakes_are_queued(const struct http_server *s);
+/* Advance some of the queued handshakes. Call once per loop iteration. */
+void http_handshakes_run(struct http_server *s);
 
 /* limits.c */
 /* Admit a new connection, or refuse it if there are too many. */
 void http_limits_admit(struct http_conn *c);
 /* Close the anonymous connections that exceed their share. */
 void http_limits_trim(struct http_server *s);
+/* If c is anonymous, make it the last to be closed. */
+void http_limits_refresh(struct http_conn *c);
 /* Report whether c's share has space for a response of len bytes. */
 bool http_limits_fit(struct http_conn *c, size_t len);
 /* Charge c's buffers to its share, and end c if they have outgrown it. */

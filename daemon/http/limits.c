@@ -42,6 +42,15 @@ static struct http_conn *anonymous_oldest(struct http_server *s, int listener)
 	    s->anonymous[listener].next, struct http_conn, anonymous);
 }
 
+static void anonymous_add(struct http_conn *c)
+{
+	struct http_server *s = c->server;
+
+	c->anonymous_ms = uv_now(s->opts.loop);
+	list_add_tail(&s->anonymous[c->is_private], &c->anonymous);
+	s->n_anonymous[c->is_private]++;
+}
+
 static void anonymous_remove(struct http_conn *c)
 {
 	if (list_empty(&c->anonymous))
@@ -50,17 +59,19 @@ static void anonymous_remove(struct http_conn *c)
 	c->server->n_anonymous[c->is_private]--;
 }
 
-/* Close excess anonymous connections that are at least min_age_ms old. */
+/* Close up to max anonymous connections that exceed limit and are at least
+ * min_age_ms old. */
 static void anonymous_trim(
-    struct http_server *s, uint64_t min_age_ms, unsigned max)
+    struct http_server *s, unsigned limit, uint64_t min_age_ms, unsigned max)
 {
 	for (int i = 0; i < 2; i++) {
-		while (max && s->n_anonymous[i] > anonymous_limit(s)) {
+		while (max && s->n_anonymous[i] > limit) {
 			struct http_conn *c = anonymous_oldest(s, i);
 
-			if (c->opened_ms + min_age_ms > uv_now(s->opts.loop)) {
+			if (c->anonymous_ms + min_age_ms >
+			    uv_now(s->opts.loop)) {
 				http_server_tick_by(
-				    s, c->opened_ms + min_age_ms);
+				    s, c->anonymous_ms + min_age_ms);
 				break;
 			}
 			s->stats.refused++;
@@ -72,7 +83,19 @@ static void anonymous_trim(
 
 void http_limits_trim(struct http_server *s)
 {
-	anonymous_trim(s, ANONYMOUS_BURST_MS, UINT_MAX);
+	/* A fleet's handshakes take many seconds, and closing them would only
+	 * make its clients begin again. */
+	const unsigned limit = anonymous_limit(s) * (s->tls ? 4 : 1);
+
+	anonymous_trim(s, limit, ANONYMOUS_BURST_MS, UINT_MAX);
+}
+
+void http_limits_refresh(struct http_conn *c)
+{
+	if (list_empty(&c->anonymous))
+		return;
+	anonymous_remove(c);
+	anonymous_add(c);
 }
 
 static void charge_to(struct http_conn *c, struct share *share)
@@ -118,7 +141,7 @@ void http_limits_admit(struct http_conn *c)
 {
 	struct http_server *s = c->server;
 
-	anonymous_trim(s, 0, conns_excess(c));
+	anonymous_trim(s, anonymous_limit(s), 0, conns_excess(c));
 	if (conns_excess(c)) {
 		refuse(c, conns_excess(c));
 		return;
@@ -129,8 +152,7 @@ void http_limits_admit(struct http_conn *c)
 			 c->is_tcp ? SHARE_ANONYMOUS : SHARE_LOCAL)));
 	if (!c->is_tcp)
 		return;
-	list_add_tail(&s->anonymous[c->is_private], &c->anonymous);
-	s->n_anonymous[c->is_private]++;
+	anonymous_add(c);
 	http_limits_trim(s);
 }
 

@@ -113,6 +113,9 @@ static void out_head(struct http_conn *c, int status, const char *type,
 	} else if (length < 0 && !c->is_http10) {
 		q = OUT_LIT(q, "Transfer-Encoding: chunked\r\n");
 	}
+	/* Or nginx would hold back the events of a stream. */
+	if (length < 0)
+		q = OUT_LIT(q, "X-Accel-Buffering: no\r\n");
 	if (c->close)
 		q = OUT_LIT(q, "Connection: close\r\n");
 	else if (c->is_http10)

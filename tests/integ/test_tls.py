@@ -4,6 +4,7 @@ import contextlib
 import os
 import re
 import shutil
+import socket
 import ssl
 from pathlib import Path
 
@@ -68,6 +69,37 @@ def test_curl_connects_only_if_it_trusts_the_certificate(sandbox, node):
 def test_tally_verifies_the_certificate(sandbox, node):
     sandbox.certificate("other", 8)
     assert "certificate verification failed" in remote(node, "get", "a", ca="other.pem", status=1).err
+
+
+def send_hello(node):
+    """Return a socket on which a handshake has begun."""
+    hello = ssl.MemoryBIO()
+    with pytest.raises(ssl.SSLWantReadError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(
+            ssl.MemoryBIO(), hello, server_hostname="localhost").do_handshake()
+    connection = socket.create_connection(("127.0.0.1", int(node.url().rpartition(":")[2])))
+    connection.sendall(hello.read())
+    return node.sandbox.enter_context(connection)
+
+
+def test_an_abandoned_handshake_is_skipped(node):
+    with node.paused():
+        abandoned, awaited = send_hello(node), send_hello(node)
+        abandoned.shutdown(socket.SHUT_WR)
+    assert awaited.recv(1) and not abandoned.recv(1)
+
+
+def test_requests_precede_handshakes(node):
+    """The node's own count of the bytes that it has sent shows the order."""
+    with socket.socket(socket.AF_UNIX) as local:
+        with node.paused():
+            hellos = [send_hello(node) for _ in range(200)]
+            local.connect(str(node.socket))
+            local.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
+        metrics = local.makefile().read()
+    handshake_bytes = sum(len(hello.recv(65536)) for hello in hellos)
+    sent = re.search(r"^tally_http_bytes_sent_total (\S+)", metrics, re.M)[1]
+    assert float(sent) < handshake_bytes / 2
 
 
 def test_plain_http_gets_an_explanation(node):
