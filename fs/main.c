@@ -192,7 +192,7 @@ static bool check_root(const struct options *opts, struct remote *r,
 static bool check_daemon(struct fs *fs, const struct options *opts,
     struct inode *n, const struct remote_at *root)
 {
-	/* In a list, allow for a hung node's TLS handshake, of up to 3 s. */
+	/* In a list, allow for skipping nodes that hang. */
 	const unsigned skip_ms = strchr(opts->source, ',') ? 3500 : 0;
 	struct remote_ask ask = {.target = "/healthz",
 	    .deadline_ms = skip_ms + REMOTE_QUICK_MS / 2,

@@ -37,7 +37,8 @@ enum {
 	UNUSED_MS = 1000,
 	/* A namespace is idle after so many barriers without a request. */
 	IDLE_BARRIERS = 8,
-	WARN_MS = 600000, /* between warnings that there is no feed */
+	WARN_MS = 600000,     /* between warnings that there is no feed */
+	RECONNECT_MS = 10000, /* for the first event after a failure */
 	BACKOFF_MIN_MS = 50,
 	BACKOFF_MAX_MS = 2000,
 };
@@ -377,7 +378,9 @@ static int follow(struct invalidator *f, struct tally_errmsg *msg)
 	if (f->has_position)
 		remote_target_u64(&target, "from", f->position);
 	tally_buf_reset(&f->input);
-	f->feed = (struct remote_feed){.quiet_ms = QUIET_MS,
+	/* Nothing is cached before the first event, so it is safe to wait. */
+	f->feed = (struct remote_feed){
+	    .quiet_ms = f->backoff.failures ? RECONNECT_MS : QUIET_MS,
 	    .on_part = on_input,
 	    .interrupted = on_is_interrupted,
 	    .arg = f};

@@ -14,6 +14,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "base/backoff.h"
 #include "base/hash.h"
 #include "base/job.h"
 #include "base/json_reader.h"
@@ -29,7 +30,8 @@ enum {
 	PROBE_MS = 300, /* deadline once REMOTE_AWAY_MS has passed */
 	DOUBT_MS = 100, /* a request this slow has the daemon checked */
 	POLL_DEADLINE_MS = 1000,
-	POLL_AWAY_MS = 250,   /* interval during an outage */
+	POLL_SLOW_MS = 8000,  /* the deadline for a node that may be slow */
+	POLL_AWAY_MS = 250,   /* interval early in an outage */
 	POLL_SPACE_MS = 1000, /* maximum age of struct remote_space */
 	FRESH_DEADLINE_MS = 1500,
 	FRESH_PAUSE_MS = 5000, /* local reads after one found no quorum */
@@ -182,8 +184,9 @@ struct job_pool *remote_pool(struct remote *r)
 
 /* --- outages */
 
-/* since_ms is the start of the outage, or 0 to end it. */
-static void set_outage(struct remote *r, enum outage which, tally_msec since_ms)
+/* since_ms is the start of the outage, or 0 to end it. reason may be NULL. */
+static void set_outage(struct remote *r, enum outage which, tally_msec since_ms,
+    const char *reason)
 {
 	tally_msec old = r->outage_ms[which];
 
@@ -194,7 +197,7 @@ static void set_outage(struct remote *r, enum outage which, tally_msec since_ms)
 		return;
 	if (since_ms) {
 		tally_log(TALLY_LOG_WARN, "daemon is unreachable",
-		    F_STR("source", r->source), F_END);
+		    F_STR("source", r->source), F_STR("reason", reason), F_END);
 		request_poll(r);
 	} else {
 		tally_log(TALLY_LOG_INFO, "daemon is reachable again",
@@ -219,6 +222,12 @@ static unsigned limit_deadline(
 	tally_msec since = r->outage_ms[OUTAGE_ALL], other = r->outage_ms[kind],
 		   left;
 
+	/* A node that has returned may need seconds for a fleet's handshakes.
+	 */
+	if (since &&
+	    tally_is_alive_since(r->t,
+		MAX(since + r->away_ms, tally_clock_mono_ms() - POLL_SLOW_MS)))
+		since = 0;
 	if (!since || (other && other < since))
 		since = other;
 	if (!since)
@@ -344,14 +353,14 @@ static void record_outcome(const struct attempt *a, int status, int err)
 
 	log_failover(a->r);
 	if (status && err != TALLY_EINTR) {
-		set_outage(a->r, OUTAGE_ALL, 0);
+		set_outage(a->r, OUTAGE_ALL, 0, NULL);
 		set_outage(a->r, a->is_read ? OUTAGE_READ : OUTAGE_WRITE,
-		    is_refused ? a->began_ms : 0);
+		    is_refused ? a->began_ms : 0, NULL);
 		if (is_refused)
 			request_poll(a->r);
 	} else if (!a->c->only_looks &&
 		   (err == TALLY_ECONN || err == TALLY_EUNKNOWN)) {
-		set_outage(a->r, OUTAGE_ALL, a->began_ms);
+		set_outage(a->r, OUTAGE_ALL, a->began_ms, NULL);
 	}
 }
 
@@ -480,7 +489,11 @@ bool remote_must_leave_queue(const struct caller *c)
 
 static bool await_daemon(struct remote *r, const struct caller *c)
 {
-	const tally_msec retry_ms = tally_clock_mono_ms() + WAIT_RETRY_MS;
+	struct tally_backoff pause = {
+	    .first_ms = WAIT_RETRY_MS, .max_ms = WAIT_RETRY_MS};
+	const tally_msec retry_ms =
+	    tally_clock_mono_ms() +
+	    tally_backoff_next(&pause, tally_clock_mono_ns());
 
 	channel_pass_turn();
 	while (!has_waited_enough(c)) {
@@ -532,7 +545,8 @@ int remote_check_repeatable(struct remote *r, struct caller *c, int64_t sent_ms)
 	tally_response_fini(&a);
 	if (err)
 		return err;
-	set_outage(r, OUTAGE_WRITE, 0); /* give the write its full deadline */
+	/* Give the write its full deadline. */
+	set_outage(r, OUTAGE_WRITE, 0, NULL);
 	/* The result must also outlast the next attempt. */
 	age_ms = tally_clock_mono_ms() + REMOTE_AWAY_MS - sent_ms;
 	if (window_s > (uint64_t)age_ms / MS_PER_S)
@@ -839,14 +853,16 @@ static int on_status_part(struct tally_bytes part, void *arg)
 }
 
 /* This is a stream, so that the deadline limits the daemon's silence and not
- * the sum of the round trips of a new connection. */
+ * the sum of the round trips of a new connection. An outage is noticed
+ * quickly, but a node that is busy after one has more time to end it. */
 static void poll_status(struct remote *r)
 {
 	struct tally_request call = {.method = "GET",
 	    .target = remote_route("status"),
 	    .is_read = true,
 	    .once = true,
-	    .deadline_ms = POLL_DEADLINE_MS,
+	    .deadline_ms =
+		r->outage_ms[OUTAGE_ALL] ? POLL_SLOW_MS : POLL_DEADLINE_MS,
 	    .connect_ms = DOUBT_MS,
 	    .interrupted = on_is_stopping,
 	    .arg = r};
@@ -857,9 +873,15 @@ static void poll_status(struct remote *r)
 
 	remote_answer_init(&a);
 	err = exchange(r, &call, on_status_part, &a.body, &a);
+	/* The node or the link is only slow. */
+	if (err == TALLY_ECONN && tally_is_alive_since(r->t, began_ms)) {
+		call.deadline_ms = POLL_SLOW_MS;
+		err = exchange(r, &call, on_status_part, &a.body, &a);
+	}
 	log_failover(r);
 	if (err != TALLY_EINTR)
-		set_outage(r, OUTAGE_ALL, a.status ? 0 : began_ms);
+		set_outage(
+		    r, OUTAGE_ALL, a.status ? 0 : began_ms, a.error.text);
 	status = err ? NULL : json_parse(&a.body);
 	if (status)
 		apply_status(r, status);
@@ -871,6 +893,25 @@ static bool has_outage(const struct remote *r)
 {
 	return r->outage_ms[OUTAGE_ALL] || r->outage_ms[OUTAGE_READ] ||
 	       r->outage_ms[OUTAGE_WRITE];
+}
+
+/* Pause during an outage. A caller's request
+ * for a poll ends the pause. */
+static void monitor_pause(struct remote *r)
+{
+	struct tally_backoff backoff = {
+	    .first_ms = POLL_AWAY_MS, .max_ms = POLL_AWAY_MS};
+	tally_msec since_ms = r->polled_ms;
+
+	for (unsigned i = 0; i < OUTAGES; i++) {
+		const tally_msec began_ms = r->outage_ms[i];
+
+		if (began_ms && began_ms < since_ms)
+			since_ms = began_ms;
+	}
+	(void)tally_cond_wait_ms(&r->wake, &r->lock,
+	    tally_backoff_outage(
+		&backoff, r->polled_ms - since_ms, tally_clock_mono_ns()));
 }
 
 static void *monitor_main(void *arg)
@@ -889,8 +930,7 @@ static void *monitor_main(void *arg)
 		(void)pthread_mutex_lock(&r->lock);
 		r->polled_ms = tally_clock_mono_ms();
 		if (!r->is_stopping && has_outage(r))
-			(void)tally_cond_wait_ms(
-			    &r->wake, &r->lock, POLL_AWAY_MS);
+			monitor_pause(r);
 	}
 	(void)pthread_mutex_unlock(&r->lock);
 	return NULL;

@@ -10,6 +10,7 @@
 #include <strings.h>
 #include <sys/param.h>
 
+#include "base/backoff.h"
 #include "base/json_reader.h"
 #include "base/json_writer.h"
 #include "base/mem.h"
@@ -293,14 +294,17 @@ static void *watch_main(void *arg)
 	    .groups = w->groups,
 	    .interrupted = on_is_over,
 	    .arg = w};
+	/* Only for jitter, since follow() backs off during an outage. */
+	struct tally_backoff pause = {
+	    .first_ms = RECONNECT_MS, .max_ms = RECONNECT_MS};
 	bool is_closed;
 	int err = 0;
 
 	while (!on_is_over(w) && !is_permanent(err = follow(w, &c))) {
 		lock(ws);
 		if (err && !is_over(w))
-			(void)tally_cond_wait_ms(
-			    &ws->wake, &ws->lock, RECONNECT_MS);
+			(void)tally_cond_wait_ms(&ws->wake, &ws->lock,
+			    tally_backoff_next(&pause, tally_clock_mono_ns()));
 		unlock(ws);
 		if (rollbacks != remote_rollbacks(ws->fs->remote)) {
 			err = tally_fail(&c.msg, TALLY_ESTALE,

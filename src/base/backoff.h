@@ -26,6 +26,12 @@ struct tally_backoff {
  * nanoseconds. A seed of 0 selects the ceiling itself. */
 unsigned tally_backoff_next(struct tally_backoff *b, int64_t seed);
 
+/* Like tally_backoff_next, during an outage that has lasted elapsed_ms. The
+ * ceiling is at least a sixteenth of that time, up to two seconds. A fleet thus
+ * adds little to an election, and spares a cluster that returns after hours. */
+unsigned tally_backoff_outage(
+    struct tally_backoff *b, int64_t elapsed_ms, int64_t seed);
+
 /* Start again from first_ms, after a success. */
 static inline void tally_backoff_reset(struct tally_backoff *b)
 {

@@ -9,6 +9,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
+#include <sys/random.h>
 #include <unistd.h>
 
 #include "base/backoff.h"
@@ -33,17 +35,22 @@ struct client_run {
 	bool has_tried_all;          /* so an unhealthy node is acceptable */
 	unsigned untrusted;          /* bit set of sources that failed in TLS */
 	struct tally_errmsg tls_error; /* the last of those failures */
+	struct tally_errmsg
+	    foreign; /* the last response if not tallyd's, or "" */
 	struct tally_epoch epoch;
+	tally_nsec began_ns;   /* of the request */
+	tally_nsec attempt_ns; /* when the last attempt began */
+	unsigned restarts;     /* attempts that have restarted the deadline */
 	tally_nsec connect_ns; /* give up after this long without contact */
 	tally_nsec reached_ns; /* last contact, or start of the request */
 	struct tally_backoff backoff;
 	struct tally_errmsg refusal; /* of the last transient failure, or "" */
 	tally_nsec reserve_ns;       /* time that another attempt may need */
 	bool maybe_done;             /* an earlier attempt may have committed */
-	bool has_handshake;          /* an attempt has completed one of TLS */
-	bool reused;    /* the last attempt used a pooled connection */
-	bool sent;      /* the last attempt may have reached the server */
-	bool delivered; /* part of the body was passed to on_part */
+	bool reused;     /* the last attempt used a pooled connection */
+	bool sent;       /* the last attempt may have reached the server */
+	bool is_foreign; /* its response was not tallyd's */
+	bool delivered;  /* part of the body was passed to on_part */
 };
 
 void tally_response_fini(struct tally_response *a)
@@ -132,7 +139,7 @@ static int client_put_line(struct client_run *r)
 			tally_buf_printf(
 			    b, "&min_revision=%" PRIu64, min_revision);
 	}
-	tally_buf_str(b, " HTTP/1.1\r\nHost: tally\r\n");
+	tally_buf_printf(b, " HTTP/1.1\r\nHost: %s\r\n", r->source->authority);
 	return 0;
 }
 
@@ -221,37 +228,85 @@ static int client_record_tls(struct client_run *r, int err)
 	return r->untrusted == (1U << r->t->n_sources) - 1 ? err : TALLY_ECONN;
 }
 
+/* A handshake that this request cannot wait for is left to the next one. If
+ * each short request began its own, a busy node might never complete any. */
+static int client_handshake(struct client_run *r, struct tally_conn *c)
+{
+	int err = 0;
+
+	/* The nodes of a paused cluster would each resume to a handshake from
+	 * every client, of which only one is needed. */
+	if (c->handshake_ns && !c->tls && r->wait.probe && r->t->failed)
+		err = tally_probe_first(&r->probe, c, &r->wait);
+	if (err) {
+		tally_conn_close(c);
+		return err;
+	}
+	err = tally_conn_handshake(c, &r->wait, &r->a->error);
+	if (err == TALLY_ETIMEDOUT || err == TALLY_EINTR)
+		tally_pool_put(r->t, c);
+	else if (err)
+		tally_conn_close(c);
+	return err;
+}
+
 static int client_connect(struct client_run *r, struct tally_conn **out)
 {
-	struct tally_conn *c = tally_pool_take(r->t, r->source);
-	int err = !c && client_renew_key(r) ? client_put_head(r) : 0;
+	int err;
 
-	if (!err && !c)
-		err = client_record_tls(
-		    r, tally_conn_open(r->source, &r->wait, r->t->n_sources > 1,
-			   &c, &r->a->error));
-	if (err)
+	*out = tally_pool_take(r->t, r->source);
+	if (*out && (*out)->reused)
+		return 0;
+	err = *out ? 0
+		   : tally_conn_open(
+			 r->t, r->source, &r->wait, out, &r->a->error);
+	if (!err)
+		err = client_handshake(r, *out);
+	if (err == TALLY_ETIMEDOUT &&
+	    tally_clock_mono_ns() < r->wait.deadline_ns) {
+		r->reached_ns =
+		    tally_clock_mono_ns(); /* slow, but not absent */
+		err = TALLY_ECONN;
+	}
+	err = client_record_tls(r, err);
+	if (err || !client_renew_key(r))
 		return err;
-	*out = c;
-	return 0;
+	err = client_put_head(r);
+	if (err)
+		tally_conn_close(*out);
+	return err;
 }
 
 static void on_head(const struct tally_parse *ps, void *arg)
 {
 	struct client_run *r = arg;
 
+	r->foreign.text[0] = 0;
+	tally_health_responded(r->t, tally_clock_mono_ns() - r->attempt_ns);
 	tally_cluster_observe(r->t, r->source, ps, r->call->is_read, &r->epoch);
 }
 
-/* Unlike a TCP handshake, that of TLS is a response of the daemon itself. */
-static void client_record_handshake(struct client_run *r)
+/* Progress restarts the deadline of an attempt. The next attempts inherit that,
+ * so that a long transfer can fail over, but only once for each source, or one
+ * that always fails near its end would be repeated for ever. */
+static int client_call(
+    struct client_run *r, struct tally_conn *c, struct tally_parse *ps)
 {
-	tally_probe_reset(&r->probe);
-	/* Only once, or a stream that keeps reconnecting would never end. */
-	if (r->wait.quiet_ms && !r->has_handshake)
-		r->wait.deadline_ns = tally_clock_mono_ns() +
-				      (tally_nsec)*r->wait.quiet_ms * NS_PER_MS;
-	r->has_handshake = true;
+	struct tally_wait wait = r->wait;
+	int err;
+
+	if (c->tls && !c->reused) {
+		tally_probe_reset(&r->probe);
+		/* The deadline of a stream limits each silence. */
+		if (r->on_part && !r->restarts)
+			tally_wait_restart(&wait);
+	}
+	err = tally_conn_call(
+	    c, tally_buf_bytes(&r->head), r->call->body, &wait, ps);
+	if (wait.deadline_ns > r->wait.deadline_ns &&
+	    r->restarts++ < r->t->n_sources)
+		r->wait.deadline_ns = wait.deadline_ns;
+	return err;
 }
 
 /* Send the request once on one connection and store the response in r->a. */
@@ -262,24 +317,20 @@ static int client_attempt(struct client_run *r)
 	int err;
 
 	tally_parse_begin(&ps, r->a, r->on_part, r->arg);
-	r->sent = r->reused = false;
+	r->sent = r->reused = r->is_foreign = false;
 	ps.on_head = on_head;
 	ps.head_arg = r;
 	r->a->source = r->source->text;
-	r->wait.probe = NULL;
-	tally_probe_begin(&r->probe, r->source, r->t->health_ms);
+	r->attempt_ns = tally_clock_mono_ns();
+	tally_probe_begin(&r->probe, r->t, r->source);
 	err = client_connect(r, &c);
 	if (err)
 		return err;
-	if (c->tls && !c->reused)
-		client_record_handshake(r);
-	if (r->t->n_sources > 1)
-		r->wait.probe = &r->probe;
 	r->reused = c->reused;
-	err = tally_conn_call(
-	    c, tally_buf_bytes(&r->head), r->call->body, &r->wait, &ps);
-	tally_probe_end(&r->probe);
-	r->wait.probe = NULL;
+	err = client_call(r, c, &ps);
+	r->is_foreign = ps.is_foreign;
+	if (ps.is_foreign)
+		tally_parse_describe_foreign(&ps, r->source->text, &r->foreign);
 	r->sent = c->sent;
 	r->delivered = ps.delivered;
 	if (!err && ps.keep_alive) {
@@ -323,6 +374,10 @@ static int client_unknown(struct client_run *r)
 /* Set an error message if the failed attempt left none. */
 static void client_explain(struct client_run *r, int err)
 {
+	/* That says more than the silence of the other sources. */
+	if (r->foreign.text[0] &&
+	    (err == TALLY_ECONN || err == TALLY_ETIMEDOUT))
+		r->a->error = r->foreign;
 	if (r->a->error.text[0])
 		return;
 	if (err == TALLY_ETIMEDOUT)
@@ -355,6 +410,13 @@ static bool client_may_reconnect(const struct client_run *r)
 	       tally_clock_mono_ns() - r->reached_ns < r->connect_ns;
 }
 
+/* Return true if the last attempt may have failed only because the server had
+ * closed its idle connection. */
+static bool client_was_stale(const struct client_run *r)
+{
+	return r->reused && !r->probe.is_dead && !r->is_foreign;
+}
+
 /* Classify an attempt that got no complete response. Return 0 to retry, or the
  * final error. */
 static int client_failed(struct client_run *r, int err)
@@ -365,16 +427,23 @@ static int client_failed(struct client_run *r, int err)
 	if (err == TALLY_EINTR)
 		return tally_fail(&r->a->error, err, "interrupted");
 	client_explain(r, err);
-	if (late && !r->probe.is_alive)
+	if (late && tally_health_is_silent(r->t, r->source, r->attempt_ns)) {
+		tally_health_failed(r->t, r->source);
 		tally_source_fail_over(r->t, r->source);
+	}
 	if (r->delivered) { /* a retry would deliver duplicate data */
+		if (late || r->probe.is_dead)
+			tally_health_failed(r->t, r->source);
 		if (err == TALLY_ECONN)
 			tally_source_fail_over(r->t, r->source);
 		return late ? TALLY_ECONN : err;
 	}
 	r->maybe_done |= write_sent;
 	if (err == TALLY_ECONN) {
-		if (r->sent && !r->probe.is_dead)
+		if (!client_was_stale(r))
+			tally_health_failed(r->t, r->source);
+		/* A node that accepts connections may only be slow. */
+		if (r->probe.is_dead || (r->sent && !r->is_foreign))
 			r->reached_ns = tally_clock_mono_ns();
 		if (client_may_reconnect(r) &&
 		    (!write_sent || r->call->idempotency))
@@ -394,25 +463,40 @@ static bool client_is_too_late(const struct client_run *r, int code)
 	       r->wait.deadline_ns - tally_clock_mono_ns() < r->reserve_ns;
 }
 
-/* Back off exponentially before the next attempt; return code if no time is
+/* Return the pause after every source has been tried. An outage counts from its
+ * start, so that a series of short requests backs off like a long one. */
+static unsigned client_backoff_ms(struct client_run *r)
+{
+	const tally_nsec now = tally_clock_mono_ns();
+	const tally_msec outage_ms = r->t->outage_ms;
+	tally_msec since_ms = r->began_ns / NS_PER_MS;
+
+	if (outage_ms && outage_ms < since_ms)
+		since_ms = outage_ms;
+	return tally_backoff_outage(
+	    &r->backoff, now / NS_PER_MS - since_ms, now);
+}
+
+/* Back off before the next attempt; return code if no time is
  * left. There is no delay after a stale pooled connection or before the first
  * attempt on another source. */
 static int client_pause(struct client_run *r, int code)
 {
+	struct tally_wait wait = r->wait;
 	tally_nsec pause;
 	int err;
 
-	if (code == TALLY_ECONN && r->reused && !r->probe.is_dead) {
+	if (code == TALLY_ECONN && client_was_stale(r)) {
 		pause = 1;
 	} else if (code != TALLY_ETIMEDOUT && client_fail_over(r)) {
 		pause = 1;
 	} else {
 		r->tried = 0;
 		r->has_tried_all = true;
-		pause =
-		    (tally_nsec)tally_backoff_next(&r->backoff, 0) * NS_PER_MS;
+		pause = (tally_nsec)client_backoff_ms(r) * NS_PER_MS;
 	}
-	err = tally_wait_fd(&r->wait, -1, 0, pause);
+	wait.probe = NULL;
+	err = tally_wait_fd(&wait, -1, 0, pause);
 	if (err == TALLY_EINTR)
 		return tally_fail(&r->a->error, err, "interrupted");
 	if (err || client_is_too_late(r, code))
@@ -446,11 +530,11 @@ static bool leaves_doubt(int code)
 	       code == TALLY_EAUTH;
 }
 
-static void client_note_response(struct client_run *r, tally_nsec begin_ns)
+static void client_note_response(struct client_run *r)
 {
 	r->reached_ns = tally_clock_mono_ns();
-	if (r->reserve_ns < r->reached_ns - begin_ns)
-		r->reserve_ns = r->reached_ns - begin_ns;
+	if (r->reserve_ns < r->reached_ns - r->attempt_ns)
+		r->reserve_ns = r->reached_ns - r->attempt_ns;
 }
 
 /* Change to another key or node, if that may help. Returns true if it has
@@ -471,17 +555,38 @@ static int client_conclude(struct client_run *r, int code)
 	return r->maybe_done && leaves_doubt(code) ? client_unknown(r) : code;
 }
 
+/* A dead name server delays a lookup by five seconds for each search domain.
+ * Only the first is waited for, so it need not fit into the request's own
+ * deadline, as long as the client's is observed. */
+static int client_resolve(struct client_run *r)
+{
+	struct tally_wait wait = r->wait;
+	const tally_nsec limit_ns =
+	    r->began_ns + (tally_nsec)r->t->resolve_ms * NS_PER_MS;
+	int err;
+
+	wait.deadline_ns = MAX(wait.deadline_ns, limit_ns);
+	err = tally_lookup_first(r->t, &wait);
+	if (err == TALLY_EINTR)
+		return tally_fail(&r->a->error, err, "interrupted");
+	r->t->is_resolved = !err; /* otherwise the attempt reports it */
+	r->reached_ns = tally_clock_mono_ns();
+	r->wait.deadline_ns =
+	    MIN(r->wait.deadline_ns + r->reached_ns - r->began_ns,
+		wait.deadline_ns);
+	return 0;
+}
+
 static int client_loop(struct client_run *r)
 {
 	for (;;) {
-		tally_nsec begin = tally_clock_mono_ns();
 		int err = client_prepare(r), code;
 
 		if (err)
 			return err;
 		err = client_attempt(r);
 		if (!err) {
-			client_note_response(r, begin);
+			client_note_response(r);
 			code = tally_parse_code(r->a);
 			if (client_avoid_refusal(r, code))
 				continue;
@@ -556,13 +661,15 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 	    .wait =
 		{
 		    .deadline_ns = now + (tally_nsec)ms * 1000000,
-		    .quiet_ms = on_part ? quiet_ms : NULL,
+		    .quiet_ms = quiet_ms,
+		    .probe = t->n_sources > 1 ? &r.probe : NULL,
 		    .interrupted = call->interrupted,
 		    .arg = call->arg,
 		},
 	    .connect_ns =
 		connect_ms ? (tally_nsec)connect_ms * 1000000 : INT64_MAX,
 	    .epoch.rollbacks = tally_rollbacks(t),
+	    .began_ns = now,
 	    .reached_ns = now,
 	    .reserve_ns =
 		call->is_read ? 0 : (tally_nsec)reserve_ms * NS_PER_MS,
@@ -572,8 +679,11 @@ int tally_stream(struct tally *t, const struct tally_request *call,
 
 	tally_buf_init(&r.head, CLIENT_HEAD_MAX);
 	a->is_malformed = false; /* there may be no attempt */
-	err = call->attempts ? client_resume(&r, call->attempts)
-			     : client_loop(&r);
+	a->status = 0;
+	err = t->is_resolved ? 0 : client_resolve(&r);
+	if (!err)
+		err = call->attempts ? client_resume(&r, call->attempts)
+				     : client_loop(&r);
 	if (call->has_user_syntax)
 		a->is_malformed = false;
 	if (a->is_malformed)
@@ -586,4 +696,23 @@ int tally_do(
     struct tally *t, const struct tally_request *call, struct tally_response *a)
 {
 	return tally_stream(t, call, NULL, NULL, a);
+}
+
+int tally_do_idempotent(
+    struct tally *t, const struct tally_request *call, struct tally_response *a)
+{
+	struct tally_request keyed = *call;
+	uint64_t random[2];
+	char key[2 * sizeof(random) + 1];
+
+	/* Each key is stored, and a socket loses a response only in a crash. */
+	if (call->is_read || (t->n_sources == 1 && t->sources[0].path))
+		return tally_do(t, call, a);
+	if (getentropy(random, sizeof(random)) != 0)
+		return tally_fail(
+		    &a->error, TALLY_EIO, "cannot get random numbers");
+	(void)snprintf(key, sizeof(key), "%016" PRIx64 "%016" PRIx64, random[0],
+	    random[1]);
+	keyed.idempotency = key;
+	return tally_do(t, &keyed, a);
 }

@@ -8,11 +8,12 @@
  * deadline. They then fail with TALLY_ECONN, or with TALLY_EUNKNOWN if a write
  * may have been applied. A write is retried only if it cannot have been
  * executed or has an idempotency key.
+ * A response that does not come from tallyd counts as a connection failure.
  * With several sources, the client fails over when the current one is
  * unreachable, responds with 503, or fails a health probe (within 700 ms).
  * It also leaves a node that lags or whose disk hangs, and never uses nodes of
  * different clusters. Reads remain monotonic and see the client's own writes
- * across failover.
+ * across failover. A forked process may use its parent's client.
  */
 #ifndef TALLY_CLIENT_CLIENT_H
 #define TALLY_CLIENT_CLIENT_H
@@ -40,7 +41,8 @@ struct tally_opts {
 				 system trust store */
 	const char *fence;    /* tally_request.fence for the value functions and
 				 tally_publish; NULL = none */
-	unsigned deadline_ms; /* per request; 0 = 10,000 */
+	unsigned deadline_ms; /* per request; 0 = 10,000. It restarts while a
+				 body is being transferred. */
 	unsigned connect_ms;  /* fail after this long without reaching any
 				 server; 0 = at the deadline */
 	bool linearizable;    /* false = local reads with read-your-writes */
@@ -59,6 +61,9 @@ uint64_t tally_seen_revision(const struct tally *t);
 /* Return the current source as it was given. The string is valid until
  * tally_close. */
 const char *tally_source(const struct tally *t);
+/* Return true if the current source has shown a sign of life after since_ms,
+ * which is a result of tally_clock_mono_ms. */
+bool tally_is_alive_since(struct tally *t, int64_t since_ms);
 /* Make later reads reflect a revision that the caller learned elsewhere, for
  * example from a watch. */
 void tally_observe_revision(struct tally *t, uint64_t revision);
@@ -130,7 +135,7 @@ struct tally_attempts {
 };
 
 struct tally_response {
-	int status;         /* HTTP status; 0 if there was no response */
+	int status;         /* HTTP status; 0 if tallyd did not respond */
 	uint64_t revision;  /* X-Tally-Revision */
 	uint64_t etag;      /* ETag as a number, 0 if none */
 	bool more;          /* X-Tally-More */

@@ -37,7 +37,7 @@ static uint64_t source_revision(
 void tally_observe_reported(struct tally *t, const struct tally_response *a,
     uint64_t rollbacks, uint64_t revision)
 {
-	(void)pthread_mutex_lock(&t->lock);
+	tally_shared_lock();
 	for (unsigned i = 0; i < t->n_sources; i++) {
 		struct tally_source *s = &t->sources[i];
 
@@ -45,13 +45,13 @@ void tally_observe_reported(struct tally *t, const struct tally_response *a,
 		    rollbacks == tally_rollbacks(t))
 			s->revision = MAX(s->revision, revision);
 	}
-	(void)pthread_mutex_unlock(&t->lock);
+	tally_shared_unlock();
 }
 
 void tally_cluster_put_headers(struct tally *t, const struct tally_source *s,
     struct tally_buf *head, struct tally_epoch *epoch)
 {
-	(void)pthread_mutex_lock(&t->lock);
+	tally_shared_lock();
 	epoch->changes = s->changes;
 	if (*t->cluster)
 		tally_buf_printf(head, "X-Tally-Cluster: %s\r\n", t->cluster);
@@ -61,7 +61,7 @@ void tally_cluster_put_headers(struct tally *t, const struct tally_source *s,
 	if (*s->instance)
 		tally_buf_printf(head, "X-Tally-Seen: %s %" PRIu64 "\r\n",
 		    s->instance, source_revision(t, s));
-	(void)pthread_mutex_unlock(&t->lock);
+	tally_shared_unlock();
 }
 
 /* A node names no instance until it has caught up after a restart. Until then,
@@ -108,8 +108,7 @@ static void cluster_roll_back(struct tally *t, const char *cluster)
 static void cluster_observe(struct tally *t, struct tally_source *s,
     const struct tally_parse *ps, bool is_read, const struct tally_epoch *epoch)
 {
-	bool is_foreign =
-	    *t->cluster && *ps->cluster && strcmp(t->cluster, ps->cluster) != 0;
+	bool is_foreign = *t->cluster && strcmp(t->cluster, ps->cluster) != 0;
 	uint64_t revision = ps->a->revision;
 
 	memcpy(s->cluster, ps->cluster, sizeof(s->cluster));
@@ -121,8 +120,7 @@ static void cluster_observe(struct tally *t, struct tally_source *s,
 	/* A node that is unavailable may not even know its cluster yet. */
 	if (is_foreign || (!*t->cluster && ps->a->status == 503))
 		return;
-	if (*ps->cluster)
-		memcpy(t->cluster, ps->cluster, sizeof(t->cluster));
+	memcpy(t->cluster, ps->cluster, sizeof(t->cluster));
 	if (epoch->changes == s->changes) /* otherwise it may be outdated */
 		source_observe(t, s, ps);
 	tally_raise(&t->seen, revision);
@@ -133,10 +131,10 @@ static void cluster_observe(struct tally *t, struct tally_source *s,
 void tally_cluster_observe(struct tally *t, struct tally_source *s,
     const struct tally_parse *ps, bool is_read, const struct tally_epoch *epoch)
 {
-	(void)pthread_mutex_lock(&t->lock);
+	tally_shared_lock();
 	if (!*t->key_tenant)
 		memcpy(t->key_tenant, ps->key_tenant, sizeof(t->key_tenant));
 	if (epoch->rollbacks == tally_rollbacks(t))
 		cluster_observe(t, s, ps, is_read, epoch);
-	(void)pthread_mutex_unlock(&t->lock);
+	tally_shared_unlock();
 }

@@ -8,7 +8,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "wire/api/json.h"
 #include "wire/api/resume.h"
@@ -18,7 +17,8 @@ enum {
 	FOLLOW_LINE_MAX = 16 << 20,
 	FOLLOW_OP_MAX = 32,
 	FOLLOW_IDLE_MS = 30000, /* the server sends progress every 10 s */
-	FOLLOW_RETRY_NS = 200000000,
+	FOLLOW_RETRY_MS = 200,
+	FOLLOW_RETRY_MAX_MS = 2000,
 	FOLLOW_OUTAGE_MS = 3000, /* longer than a restart or an election */
 };
 
@@ -31,6 +31,7 @@ struct follow {
 	tally_msec outage_ms;       /* first refusal since data arrived, or 0 */
 	bool has_reported;          /* that outage */
 	struct tally_resume resume; /* deduplicates key changes */
+	struct tally_backoff backoff;
 };
 
 /* Extract an unsigned member. Events embed arbitrary user JSON, which cJSON may
@@ -116,6 +117,7 @@ static int on_part(struct tally_bytes part, void *arg)
 
 	w->outage_ms = 0;
 	w->has_reported = false;
+	tally_backoff_reset(&w->backoff);
 	while (!err && part.len > 0) {
 		bool is_whole = tally_buf_line(&w->line, &part);
 
@@ -197,31 +199,49 @@ static bool follow_is_transient(int err)
 	       err == TALLY_EAGAIN || err == TALLY_EBUSY;
 }
 
+/* Back off before the next connection. Return 0 or TALLY_EINTR. */
+static int follow_pause(struct follow *w)
+{
+	const struct tally_wait wait = {.deadline_ns = INT64_MAX,
+	    .interrupted = w->f->interrupted,
+	    .arg = w->f->arg};
+	const unsigned ms =
+	    tally_backoff_next(&w->backoff, tally_clock_mono_ns());
+
+	return tally_wait_fd(&wait, -1, 0, (tally_nsec)ms * NS_PER_MS);
+}
+
 int tally_follow(
     struct tally *t, struct tally_follow *f, struct tally_response *a)
 {
-	const struct timespec pause = {.tv_nsec = FOLLOW_RETRY_NS};
-	struct follow w = {.t = t, .f = f};
+	struct follow w = {.t = t,
+	    .f = f,
+	    .backoff = {
+		.first_ms = FOLLOW_RETRY_MS, .max_ms = FOLLOW_RETRY_MAX_MS}};
 	uint64_t rollbacks = tally_rollbacks(t);
 	int err = 0;
 
 	tally_buf_init(&w.line, FOLLOW_LINE_MAX);
 	/* Reconnect only if the stream was established at least once. */
 	while (!w.stop && (!err || (w.has_begun && follow_is_transient(err)))) {
+		if (err && follow_pause(&w)) {
+			err = tally_fail(&a->error, TALLY_EINTR, "interrupted");
+			break;
+		}
 		err = follow_once(&w, a);
 		if (rollbacks != tally_rollbacks(t))
 			err = tally_fail(&a->error, TALLY_ERANGE,
 			    "the data at %s was rolled back or replaced",
 			    tally_source(t));
-		/* A refused certificate is an outage, since either side's file
-		 * may be replaced soon. A refused API key has a status. */
-		if (w.has_begun && err == TALLY_EAUTH && !a->status) {
+		/* A failure of TLS is an outage, since a certificate or the
+		 * server may be replaced soon. A refusal by tallyd has a
+		 * status. */
+		if (w.has_begun && !a->status &&
+		    (err == TALLY_EAUTH || err == TALLY_EINVAL)) {
 			on_retry(err, a->error.text, &w);
 			err = TALLY_ECONN;
 		}
 		w.has_begun |= !err || a->status / 100 == 2;
-		if (err && err != TALLY_EINTR && !w.stop)
-			(void)nanosleep(&pause, NULL);
 	}
 	tally_buf_fini(&w.line);
 	return w.stop ? w.stop : err;
@@ -243,7 +263,8 @@ int tally_publish(struct tally *t, const char *topic, struct tally_bytes lines,
 	tally_target_add(&target, "topic", tally_bytes_str(topic));
 	tally_buf_u8(&target, 0);
 	call.target = (const char *)target.p;
-	err = target.err ? TALLY_ENAMETOOLONG : tally_do(t, &call, &a);
+	err =
+	    target.err ? TALLY_ENAMETOOLONG : tally_do_idempotent(t, &call, &a);
 	if (!err &&
 	    !follow_number(tally_buf_bytes(&a.body), "sequence", &sequence))
 		err = TALLY_EUNKNOWN;

@@ -1,210 +1,240 @@
 // SPDX-License-Identifier: Apache-2.0
-/* Host name resolution with a deadline. getaddrinfo(3) cannot be cancelled, so
- * it runs in a detached thread. Concurrent requests for one source share that
- * thread, which may outlive them. */
+/*
+ * Host name resolution that tolerates slow and dead name servers.
+ *
+ * getaddrinfo(3) cannot be cancelled, so it runs in a detached thread, and its
+ * result is saved however late it arrives. A new connection starts a lookup,
+ * but uses the previous addresses if that is slow or fails (as in RFC 8767).
+ * The results belong to the process, because programs open several clients.
+ */
 #include <config.h>
 
 #include "client/client_priv.h"
 
 #include <netdb.h>
 #include <signal.h>
-#include <stdlib.h>
 #include <string.h>
-#include <time.h>
+#include <sys/param.h>
 
 #include "base/mem.h"
 
-enum { LOOKUP_NS_PER_S = 1000000000, LOOKUP_NS_PER_MS = 1000000 };
-
-struct tally_lookup {
-	unsigned refs; /* lookup_lock protects refs, is_done and done */
-	bool is_done;
-	pthread_cond_t done;
-	int rc;
-	char *host;
-	char *port;
-	struct addrinfo *all;
+enum {
+	LOOKUP_SLOW_MS = 100,   /* after this, it waits for a name server */
+	LOOKUP_FRESH_MS = 1000, /* so recent a result is not looked up again */
 };
 
-/* Also protects the lookup fields of struct tally_source. */
-static pthread_mutex_t lookup_lock = PTHREAD_MUTEX_INITIALIZER;
+/* These are never freed. tally_shared_lock() protects them. */
+struct tally_lookup {
+	struct tally_lookup *next;
+	char *host, *port; /* constant */
+	bool is_numeric;
+	bool is_pending;
+	tally_msec began_ms;            /* of the pending lookup */
+	tally_msec ended_ms;            /* of the last one; 0 = none */
+	int rc;                         /* its result */
+	struct tally_addresses found;   /* by the last one that succeeded */
+	struct tally_address preferred; /* the last that worked */
+};
 
-static struct tally_lookup *lookup_new(const struct tally_source *s)
+static struct tally_lookup *lookups;
+
+static int lookup_resolve(
+    const char *host, const char *port, int flags, struct tally_addresses *out)
 {
-	struct tally_lookup *l = tally_new(struct tally_lookup);
-	pthread_condattr_t attr;
-
-	(void)pthread_condattr_init(&attr);
-	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&l->done, &attr);
-	(void)pthread_condattr_destroy(&attr);
-	l->host = tally_strdup(s->host);
-	l->port = tally_strdup(s->port);
-	l->refs = 1;
-	return l;
-}
-
-void tally_lookup_unref(struct tally_lookup *l)
-{
-	bool is_last;
-
-	if (!l)
-		return;
-	(void)pthread_mutex_lock(&lookup_lock);
-	is_last = --l->refs == 0;
-	(void)pthread_mutex_unlock(&lookup_lock);
-	if (!is_last)
-		return;
-	if (l->all)
-		freeaddrinfo(l->all);
-	(void)pthread_cond_destroy(&l->done);
-	free(l->host);
-	free(l->port);
-	free(l);
-}
-
-const struct addrinfo *tally_lookup_all(const struct tally_lookup *l)
-{
-	return l->all;
-}
-
-static int lookup_resolve(struct tally_lookup *l, int flags)
-{
-	struct addrinfo hints = {.ai_family = AF_UNSPEC,
+	const struct addrinfo hints = {.ai_family = AF_UNSPEC,
 	    .ai_socktype = SOCK_STREAM,
 	    .ai_flags = flags | AI_NUMERICSERV};
+	struct addrinfo *all;
+	const int rc = getaddrinfo(host, port, &hints, &all);
 
-	return getaddrinfo(l->host, l->port, &hints, &l->all);
+	memset(out, 0, sizeof(*out));
+	if (rc)
+		return rc;
+	for (const struct addrinfo *ai = all;
+	     ai && out->count < CLIENT_ADDRESSES_MAX; ai = ai->ai_next) {
+		struct tally_address *a = &out->all[out->count++];
+
+		a->len = ai->ai_addrlen;
+		memcpy(&a->storage, ai->ai_addr, a->len);
+	}
+	freeaddrinfo(all);
+	return 0;
+}
+
+static void lookup_end(struct tally_lookup *l, int rc)
+{
+	l->rc = rc;
+	l->is_pending = false;
+	l->ended_ms = tally_clock_mono_ms();
+	tally_shared_notify();
 }
 
 static void *lookup_main(void *arg)
 {
 	struct tally_lookup *l = arg;
-	int rc = lookup_resolve(l, AI_ADDRCONFIG);
+	struct tally_addresses found;
+	const int rc = lookup_resolve(l->host, l->port, AI_ADDRCONFIG, &found);
 
-	(void)pthread_mutex_lock(&lookup_lock);
-	l->rc = rc;
-	l->is_done = true;
-	(void)pthread_cond_broadcast(&l->done);
-	(void)pthread_mutex_unlock(&lookup_lock);
-	tally_lookup_unref(l);
+	tally_shared_lock();
+	/* Even EAI_NONAME may be an outage, depending on nsswitch.conf(5). */
+	if (rc == 0)
+		l->found = found;
+	lookup_end(l, rc);
+	tally_shared_unlock();
 	return NULL;
 }
 
-/* Start the resolver thread with all signals blocked. */
+/* Start a lookup if one is due, in a thread with all signals blocked. */
 static void lookup_start(struct tally_lookup *l)
 {
-	pthread_attr_t attr;
+	const tally_msec now_ms = tally_clock_mono_ms();
 	pthread_t thread;
 	sigset_t all, old;
 
+	if (l->is_numeric || l->is_pending)
+		return;
+	if (l->ended_ms && now_ms - l->ended_ms < LOOKUP_FRESH_MS)
+		return;
+	l->is_pending = true;
+	l->began_ms = now_ms;
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_SETMASK, &all, &old);
-	(void)pthread_attr_init(&attr);
-	(void)pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
-	if (pthread_create(&thread, &attr, lookup_main, l)) {
-		l->rc = EAI_MEMORY;
-		l->is_done = true;
-		l->refs--;
-	}
-	(void)pthread_attr_destroy(&attr);
+	if (pthread_create(&thread, NULL, lookup_main, l) == 0)
+		(void)pthread_detach(thread);
+	else
+		lookup_end(l, EAI_MEMORY);
 	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
 }
 
-/* Return a reference to the pending lookup for s, starting one if necessary. */
-static struct tally_lookup *lookup_join(struct tally_source *s)
+/* Return the record for a TCP source, and create it if necessary. */
+static struct tally_lookup *lookup_of(const struct tally_source *s)
 {
-	struct tally_lookup *l, *old = NULL;
+	struct tally_lookup *l;
 
-	(void)pthread_mutex_lock(&lookup_lock);
-	if (!s->lookup || s->lookup->is_done) {
-		old = s->lookup;
-		s->lookup = lookup_new(s);
-		s->lookup->refs++; /* owned by the thread */
-		lookup_start(s->lookup);
-	}
-	l = s->lookup;
-	l->refs++;
-	(void)pthread_mutex_unlock(&lookup_lock);
-	tally_lookup_unref(old);
+	for (l = lookups; l; l = l->next)
+		if (strcmp(l->host, s->host) == 0 &&
+		    strcmp(l->port, s->port) == 0)
+			return l;
+	l = tally_new(struct tally_lookup);
+	l->host = tally_strdup(s->host);
+	l->port = tally_strdup(s->port);
+	l->is_numeric =
+	    lookup_resolve(l->host, l->port, AI_NUMERICHOST, &l->found) == 0;
+	l->next = lookups;
+	lookups = l;
 	return l;
 }
 
-static int lookup_wait(struct tally_lookup *l, const struct tally_wait *w)
+/* Wait briefly for any lookup to end, with the mutex released. */
+static int lookup_wait(const struct tally_wait *w)
+{
+	const tally_nsec left_ns = w->deadline_ns - tally_clock_mono_ns();
+	bool is_interrupted;
+
+	if (left_ns <= 0)
+		return TALLY_ETIMEDOUT;
+	tally_shared_wait(MIN(left_ns / NS_PER_MS + 1, CLIENT_POLL_MS));
+	tally_shared_unlock();
+	is_interrupted = w->interrupted && w->interrupted(w->arg);
+	tally_shared_lock();
+	return is_interrupted ? TALLY_EINTR : 0;
+}
+
+static bool lookup_is_slow(const struct tally_lookup *l)
+{
+	return tally_clock_mono_ms() - l->began_ms >= LOOKUP_SLOW_MS;
+}
+
+/* Return true while no source has an address, but a first lookup may yet find
+ * one. */
+static bool lookup_awaits_first(const struct tally *t)
+{
+	bool is_pending = false;
+
+	for (unsigned i = 0; i < t->n_sources; i++) {
+		const struct tally_source *s = &t->sources[i];
+
+		if (s->path || lookup_of(s)->found.count)
+			return false;
+		is_pending |= !lookup_of(s)->ended_ms;
+	}
+	return is_pending;
+}
+
+int tally_lookup_first(const struct tally *t, const struct tally_wait *w)
 {
 	int err = 0;
 
-	(void)pthread_mutex_lock(&lookup_lock);
-	while (!l->is_done && !err) {
-		tally_nsec now = tally_clock_mono_ns(), end = w->deadline_ns;
-		tally_nsec poll_ns = now + CLIENT_POLL_MS * LOOKUP_NS_PER_MS;
-		struct timespec t;
-
-		if (w->interrupted && end > poll_ns)
-			end = poll_ns;
-		t.tv_sec = end / LOOKUP_NS_PER_S;
-		t.tv_nsec = end % LOOKUP_NS_PER_S;
-		if (now >= w->deadline_ns)
-			err = TALLY_ETIMEDOUT;
-		else
-			(void)pthread_cond_timedwait(
-			    &l->done, &lookup_lock, &t);
-		if (!l->is_done && w->interrupted) {
-			(void)pthread_mutex_unlock(&lookup_lock);
-			if (w->interrupted(w->arg))
-				err = TALLY_EINTR;
-			(void)pthread_mutex_lock(&lookup_lock);
-		}
-	}
-	(void)pthread_mutex_unlock(&lookup_lock);
+	tally_shared_lock();
+	for (unsigned i = 0; i < t->n_sources; i++)
+		if (t->sources[i].host)
+			lookup_start(lookup_of(&t->sources[i]));
+	while (!err && lookup_awaits_first(t))
+		err = lookup_wait(w);
+	tally_shared_unlock();
 	return err;
 }
 
-int tally_lookup(struct tally_source *s, const struct tally_wait *w,
-    struct tally_lookup **out, struct tally_errmsg *msg)
+static void lookup_copy(
+    const struct tally_lookup *l, struct tally_addresses *out)
 {
-	struct tally_lookup *l = lookup_new(s);
-	int err = 0;
+	*out = l->found;
+	for (unsigned i = 1; i < out->count; i++) {
+		struct tally_address *a = &out->all[i];
 
-	l->rc = lookup_resolve(l, AI_NUMERICHOST);
-	if (l->rc == EAI_NONAME) {
-		tally_lookup_unref(l);
-		l = lookup_join(s);
-		err = lookup_wait(l, w);
+		if (memcmp(&a->storage, &l->preferred.storage, a->len) != 0)
+			continue;
+		*a = out->all[0];
+		out->all[0] = l->preferred;
 	}
-	if (err == TALLY_ETIMEDOUT)
-		err = tally_fail(
-		    msg, TALLY_ECONN, "cannot resolve %s: timed out", s->text);
-	else if (!err && l->rc)
-		err = tally_fail(msg, TALLY_ECONN, "cannot resolve %s: %s",
-		    s->text, gai_strerror(l->rc));
-	if (err)
-		tally_lookup_unref(l);
-	else
-		*out = l;
-	return err;
 }
 
-/* --- last working address */
-
-void tally_lookup_save(struct tally_source *s, const struct addrinfo *ai)
+int tally_lookup(const struct tally_source *s, const struct tally_wait *w,
+    struct tally_addresses *out, struct tally_errmsg *msg)
 {
-	(void)pthread_mutex_lock(&lookup_lock);
-	if (ai->ai_addrlen <= sizeof(s->last)) {
-		memcpy(&s->last, ai->ai_addr, ai->ai_addrlen);
-		s->last_len = ai->ai_addrlen;
+	struct tally_lookup *l;
+	int err = 0, rc;
+
+	tally_shared_lock();
+	l = lookup_of(s);
+	lookup_start(l);
+	while (!err && l->is_pending) {
+		if (l->found.count && lookup_is_slow(l))
+			break;
+		err = lookup_wait(w);
 	}
-	(void)pthread_mutex_unlock(&lookup_lock);
+	lookup_copy(l, out);
+	rc = l->rc;
+	tally_shared_unlock();
+	if (err == TALLY_EINTR)
+		return err;
+	if (out->count)
+		return 0;
+	if (rc)
+		return tally_fail(msg, TALLY_ECONN, "cannot resolve %s: %s",
+		    s->text, gai_strerror(rc));
+	return tally_fail(
+	    msg, TALLY_ETIMEDOUT, "cannot resolve %s: timed out", s->text);
 }
 
-socklen_t tally_lookup_last(
-    struct tally_source *s, struct sockaddr_storage *out)
+void tally_lookup_prefer(
+    const struct tally_source *s, const struct tally_address *address)
 {
-	socklen_t len;
+	tally_shared_lock();
+	lookup_of(s)->preferred = *address;
+	tally_shared_unlock();
+}
 
-	(void)pthread_mutex_lock(&lookup_lock);
-	*out = s->last;
-	len = s->last_len;
-	(void)pthread_mutex_unlock(&lookup_lock);
-	return len;
+bool tally_lookups_are_busy(void)
+{
+	for (const struct tally_lookup *l = lookups; l; l = l->next)
+		if (l->is_pending && !lookup_is_slow(l))
+			return true;
+	return false;
+}
+
+void tally_lookups_disown(void)
+{
+	for (struct tally_lookup *l = lookups; l; l = l->next)
+		l->is_pending = false;
 }

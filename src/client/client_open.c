@@ -50,6 +50,9 @@ static int open_sources(
 	list = source && *source ? tally_strdup(source) : open_default_source();
 	err = tally_sources_parse(list, &t->sources, &t->n_sources, msg);
 	free(list);
+	/* Most tests need to know which node a client uses. */
+	if (!err && !secure_getenv("TEST_TALLY_IN_ORDER"))
+		tally_sources_shuffle(t->sources, t->n_sources);
 	return err;
 }
 
@@ -149,12 +152,12 @@ const struct tally_key *tally_key_reload(struct tally *t)
 	if (!t->key_file || stat(t->key_file, &st) < 0 ||
 	    !S_ISREG(st.st_mode) || open_key(t->key_file, &text, NULL))
 		return t->key;
-	(void)pthread_mutex_lock(&t->lock);
+	tally_shared_lock();
 	if (strcmp(text, t->key->text) != 0 && tally_has_secret(text))
 		open_add_key(t, text);
 	else
 		open_free_secret(text);
-	(void)pthread_mutex_unlock(&t->lock);
+	tally_shared_unlock();
 	return t->key;
 }
 
@@ -168,13 +171,15 @@ int tally_open(
 	err = tally_path_check_tenant(tally_bytes_str(tenant));
 	if (err)
 		return tally_fail(msg, err, "invalid tenant name '%s'", tenant);
+	tally_shared_init();
 	t = tally_new(struct tally);
-	(void)pthread_mutex_init(&t->lock, NULL);
 	t->tenant = tally_strdup(tenant);
 	t->fence = opts->fence ? tally_strdup(opts->fence) : NULL;
 	t->deadline_ms =
 	    opts->deadline_ms ? opts->deadline_ms : CLIENT_DEADLINE_MS;
 	t->connect_ms = opts->connect_ms;
+	t->resolve_ms =
+	    opts->deadline_ms ? opts->deadline_ms : CLIENT_RESOLVE_MS;
 	t->health_ms = CLIENT_HEALTH_MS;
 	t->linearizable = opts->linearizable;
 	t->cache = opts->cache;
@@ -197,7 +202,6 @@ void tally_close(struct tally *t)
 	if (!t)
 		return;
 	tally_pool_flush(t, NULL);
-	(void)pthread_mutex_destroy(&t->lock);
 	for (struct tally_key *key = t->key, *older; key; key = older) {
 		older = key->older;
 		open_free_secret(key->text);
@@ -237,7 +241,7 @@ static struct tally_conn *open_pool_find(
 {
 	struct tally_conn *c = NULL;
 
-	(void)pthread_mutex_lock(&t->lock);
+	tally_shared_lock();
 	for (struct tally_conn **at = &t->idle; *at; at = &(*at)->next) {
 		if (s && (*at)->source != s)
 			continue;
@@ -246,7 +250,7 @@ static struct tally_conn *open_pool_find(
 		t->idle_count--;
 		break;
 	}
-	(void)pthread_mutex_unlock(&t->lock);
+	tally_shared_unlock();
 	return c;
 }
 
@@ -260,18 +264,35 @@ struct tally_conn *tally_pool_take(
 	return c;
 }
 
+/* A client goes from node to node during an election. It retains one connection
+ * to each, or a fleet would add thousands of handshakes to their work. */
+static bool open_pool_accepts(struct tally *t, const struct tally_source *s)
+{
+	if (t->idle_count >= CLIENT_IDLE_MAX)
+		return false;
+	if (s == tally_source_current(t))
+		return true;
+	for (const struct tally_conn *c = t->idle; c; c = c->next)
+		if (c->source == s)
+			return false;
+	return true;
+}
+
 void tally_pool_put(struct tally *t, struct tally_conn *c)
 {
-	c->reused = true;
-	(void)pthread_mutex_lock(&t->lock);
-	if (t->idle_count < CLIENT_IDLE_MAX &&
-	    c->source == tally_source_current(t)) {
-		c->next = t->idle;
-		t->idle = c;
+	struct tally_conn **at = &t->idle;
+
+	c->reused = !c->handshake_ns;
+	tally_shared_lock();
+	if (open_pool_accepts(t, c->source)) {
+		while (c->handshake_ns && *at) /* prefer those that are ready */
+			at = &(*at)->next;
+		c->next = *at;
+		*at = c;
 		t->idle_count++;
 		c = NULL;
 	}
-	(void)pthread_mutex_unlock(&t->lock);
+	tally_shared_unlock();
 	tally_conn_close(c);
 }
 

@@ -90,6 +90,8 @@ static void parse_header(struct tally_parse *ps)
 		parse_copy(ps->key_tenant, sizeof(ps->key_tenant), ps);
 	else if (strcasecmp(ps->name, "x-tally-rollback") == 0)
 		ps->is_rollback = true;
+	else if (strcasecmp(ps->name, "server") == 0)
+		parse_copy(ps->server, sizeof(ps->server), ps);
 }
 
 static int on_header_value_complete(llhttp_t *http)
@@ -111,6 +113,9 @@ static int on_headers_complete(llhttp_t *http)
 
 	if (http->status_code < 200) /* skip interim responses */
 		return 0;
+	/* Unlike X-Tally-Instance, this is in every response of tallyd. */
+	if (!*ps->cluster)
+		return -1;
 	ps->head_done = true;
 	ps->a->status = http->status_code;
 	/* Without framing, a truncated response would appear complete. */
@@ -152,6 +157,15 @@ static int on_message_complete(llhttp_t *http)
 	return HPE_PAUSED;
 }
 
+static void parse_clear_head(struct tally_response *a)
+{
+	a->status = 0;
+	a->revision = a->etag = 0;
+	a->more = false;
+	a->is_malformed = false;
+	a->point[0] = a->gaps[0] = a->warning[0] = 0;
+}
+
 void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,
     tally_part_fn on_part, void *arg)
 {
@@ -164,11 +178,7 @@ void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,
 	    .on_message_complete = on_message_complete,
 	};
 
-	a->status = 0;
-	a->revision = a->etag = 0;
-	a->more = false;
-	a->is_malformed = false;
-	a->point[0] = a->gaps[0] = a->warning[0] = 0;
+	parse_clear_head(a);
 	a->error.text[0] = 0;
 	if (a->body.limit == 0)
 		tally_buf_init(&a->body, CLIENT_RESPONSE_MAX);
@@ -178,6 +188,36 @@ void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,
 	ps->http.data = ps;
 }
 
+static int parse_fail(struct tally_parse *ps)
+{
+	if (*ps->cluster)
+		return TALLY_EIO;
+	ps->is_foreign = true;
+	parse_clear_head(ps->a);
+	return TALLY_ECONN;
+}
+
+void tally_parse_describe_foreign(
+    const struct tally_parse *ps, const char *source, struct tally_errmsg *msg)
+{
+	char server[sizeof(ps->server)] = "";
+
+	if (!ps->http.status_code) {
+		(void)tally_fail(msg, TALLY_ECONN,
+		    "%s: the response is not from tallyd, and is not HTTP; "
+		    "check the address",
+		    source);
+		return;
+	}
+	/* The name may reach a terminal. */
+	for (size_t i = 0; ps->server[i] >= ' ' && ps->server[i] <= '~'; i++)
+		server[i] = ps->server[i];
+	(void)tally_fail(msg, TALLY_ECONN,
+	    "%s: HTTP status %d from %s, not from tallyd; check the address, "
+	    "the node and any proxy",
+	    source, ps->http.status_code, *server ? server : "another server");
+}
+
 int tally_parse_feed(struct tally_parse *ps, const void *p, size_t len)
 {
 	llhttp_errno_t e;
@@ -185,7 +225,7 @@ int tally_parse_feed(struct tally_parse *ps, const void *p, size_t len)
 	if (!ps->head_done) {
 		ps->head_len += len;
 		if (ps->head_len > CLIENT_RESPONSE_HEAD_MAX + CLIENT_RECV)
-			return TALLY_EIO;
+			return parse_fail(ps);
 	}
 	e = llhttp_execute(&ps->http, p, len);
 	if (ps->err)
@@ -196,7 +236,7 @@ int tally_parse_feed(struct tally_parse *ps, const void *p, size_t len)
 			ps->keep_alive = false;
 		return 0;
 	}
-	return e == HPE_OK ? 0 : TALLY_EIO;
+	return e == HPE_OK ? 0 : parse_fail(ps);
 }
 
 /* Return the first error code that maps to this HTTP status. */
@@ -211,7 +251,7 @@ static int parse_code_by_status(int status)
 #undef X
 	};
 
-	/* The table's 503 codes make promises that a proxy's 503 does not. */
+	/* The table's 503 codes make promises that an unknown one may not. */
 	if (status == 503)
 		return TALLY_ECONN;
 	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)

@@ -8,6 +8,7 @@
 #include <llhttp.h>
 #include <openssl/types.h>
 
+#include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <sys/socket.h>
@@ -15,6 +16,7 @@
 
 #include "base/backoff.h"
 #include "base/clock.h"
+#include "base/list.h"
 #include "client/client.h"
 #include "wire/path.h"
 
@@ -28,8 +30,15 @@ enum {
 	CLIENT_RESPONSE_MAX = 256 << 20,  /* response body */
 	CLIENT_RECV = 65536,              /* receive buffer */
 	CLIENT_SOURCES_MAX = 16,
-	CLIENT_VALUE_MAX = 48,        /* size of a response header's value */
-	CLIENT_CONNECT_MAX_MS = 3000, /* connect timeout with a single source */
+	CLIENT_VALUE_MAX = 48,     /* size of a response header's value */
+	CLIENT_ADDRESSES_MAX = 16, /* of one host name */
+	CLIENT_RESOLVE_MS = 30000, /* for the first lookup of a name */
+	/* With a single source: the timeout of connecting and of a handshake.
+	 */
+	CLIENT_CONNECT_MAX_MS = 3000,
+	CLIENT_HANDSHAKE_MS =
+	    30000,              /* with several, which are probed meanwhile */
+	CLIENT_SLACK_MS = 4000, /* see client_probe.c */
 	/* With several sources: the connect timeout, the silence after which a
 	 * health probe starts, the probe timeout, and the longest interval
 	 * between probes. */
@@ -40,6 +49,21 @@ enum {
 };
 
 #define CLIENT_PORT "8080" /* default for http://HOST */
+
+/* --- client_fork.c: the state of the process, and fork(2) */
+
+/* Call this before the others. */
+void tally_shared_init(void);
+/* One mutex protects the mutable state of all clients. Its holder must not
+ * block, except in tally_shared_wait, which tally_shared_notify ends. */
+void tally_shared_lock(void);
+void tally_shared_unlock(void);
+void tally_shared_wait(tally_msec at_most_ms);
+void tally_shared_notify(void);
+/* Bracket calls of OpenSSL, during which fork(2) waits. These do not nest, and
+ * the caller must not hold the mutex. */
+void tally_fork_block(void);
+void tally_fork_unblock(void);
 
 /* --- client_parse.c: response parser */
 
@@ -59,10 +83,12 @@ struct tally_parse {
 	char instance[CLIENT_VALUE_MAX];       /* X-Tally-Instance, or "" */
 	char key_tenant[TALLY_TENANT_MAX + 1]; /* X-Tally-Key-Tenant, or "" */
 	bool is_rollback;                      /* X-Tally-Rollback */
+	char server[CLIENT_VALUE_MAX];         /* Server, or "" */
+	bool is_foreign; /* the response does not come from tallyd */
 	/* Optional; called with head_arg once the headers are complete. */
 	void (*on_head)(const struct tally_parse *ps, void *arg);
 	void *head_arg;
-	bool head_done;
+	bool head_done; /* and it is tallyd's */
 	bool complete;
 	bool keep_alive; /* the connection may be reused */
 	bool delivered;  /* on_part was called */
@@ -73,31 +99,48 @@ struct tally_parse {
 void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,
     tally_part_fn on_part, void *arg);
 /* Parse len bytes and set ps->complete at the end of the response. Return 0,
- * TALLY_EIO for invalid HTTP, TALLY_ETOOBIG, TALLY_ENOMEM, or the result of
- * on_part. */
+ * TALLY_ECONN with ps->is_foreign, TALLY_EIO for invalid HTTP from tallyd,
+ * TALLY_ETOOBIG, TALLY_ENOMEM, or the result of on_part. */
 int tally_parse_feed(
     struct tally_parse *ps, const void *p, size_t len) TALLY_MUST_CHECK;
+/* Describe the foreign response that came from source. */
+void tally_parse_describe_foreign(
+    const struct tally_parse *ps, const char *source, struct tally_errmsg *msg);
 /* Return 0 for a successful response. Otherwise set a->error and return the
  * code named in the body or implied by the status. */
 int tally_parse_code(struct tally_response *a);
 
 /* --- client_conn.c: connections and deadlines */
 
+struct tally_address {
+	struct sockaddr_storage storage;
+	socklen_t len;
+};
+
 struct tally_wait {
 	tally_nsec deadline_ns;
-	const unsigned *quiet_ms;  /* the idle timeout of a stream, or NULL */
-	struct tally_probe *probe; /* NULL disables health probes */
+	/* Progress of a body moves the deadline this far ahead; may be NULL. */
+	const unsigned *quiet_ms;
+	struct tally_probe *probe;       /* NULL disables health probes */
+	struct tally_conn *conn;         /* whose server they address */
+	const struct pollfd *preempting; /* interrupts if ready; may be NULL */
 	bool (*interrupted)(void *arg);
 	void *arg;
 };
 
 struct tally_conn {
 	struct tally_conn *next; /* pool list */
+	struct list link;        /* among all connections of the process */
 	struct tally_source *source;
-	int fd;
+	struct tally_address address;
+	int fd;      /* -1 if it belongs to the parent process */
 	SSL *tls;    /* NULL for plain HTTP */
 	bool reused; /* taken from the pool */
 	bool sent;   /* the server may have received the whole request */
+	tally_nsec handshake_ns; /* the deadline of an unfinished one, or 0 */
+	bool is_upload;    /* the request is large enough to be slow to send */
+	uint32_t segments; /* the last sample of its progress, or 0 */
+	tally_nsec sample_ns; /* when the next one is due */
 	uint8_t buf[CLIENT_RECV];
 };
 
@@ -106,13 +149,29 @@ struct tally_conn {
  * TALLY_ECONN if a health probe failed. */
 int tally_wait_fd(const struct tally_wait *w, int fd, short events,
     tally_nsec at_most_ns) TALLY_MUST_CHECK;
+/* Record progress; see w->quiet_ms. */
+void tally_wait_restart(struct tally_wait *w);
+/* Return a copy of w without probes, which ends within ms milliseconds. */
+struct tally_wait tally_wait_within(const struct tally_wait *w, unsigned ms);
 
-/* Connect to s; hurry selects the short connect timeout. Every connect failure
- * is the retryable TALLY_ECONN, because a starting daemon causes ENOENT,
- * ECONNREFUSED and EACCES in turn. */
-int tally_conn_open(struct tally_source *s, const struct tally_wait *w,
-    bool hurry, struct tally_conn **out,
+/* Connect to s. Every connect failure is the retryable TALLY_ECONN, because a
+ * starting daemon causes ENOENT, ECONNREFUSED and EACCES in turn.
+ * TALLY_ETIMEDOUT means that the lookup is still pending. */
+int tally_conn_open(struct tally *t, struct tally_source *s,
+    const struct tally_wait *w, struct tally_conn **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Continue any unfinished handshake, with the errors of tally_tls_begin. This
+ * can be repeated after TALLY_ETIMEDOUT and TALLY_EINTR. */
+int tally_conn_handshake(struct tally_conn *c, const struct tally_wait *w,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Open another connection to the address of c, without TLS. */
+int tally_conn_open_beside(const struct tally_conn *c,
+    const struct tally_wait *w, struct tally_conn **out) TALLY_MUST_CHECK;
+/* Return a count that changes when TCP has received data, even out of order, or
+ * has delivered more of an upload. It is 0 on a Unix socket. */
+uint32_t tally_conn_segments(const struct tally_conn *c);
+/* In a forked child, close the descriptors of all connections. */
+void tally_conns_disown(void);
 void tally_conn_close(struct tally_conn *c);
 /* Return false if an idle connection is known to be closed. */
 bool tally_conn_is_usable(const struct tally_conn *c);
@@ -125,8 +184,6 @@ int tally_conn_call(struct tally_conn *c, struct tally_bytes head,
 
 /* --- client_source.c: server addresses and failover */
 
-struct addrinfo;
-struct tally_lookup;
 struct tally_tls;
 
 struct tally_source {
@@ -134,20 +191,17 @@ struct tally_source {
 	char *path; /* Unix socket, or NULL to use host and port */
 	char *host;
 	char *port;
+	char *authority; /* the value of the header Host */
 	bool is_tls;
 	struct tally_tls *tls; /* owned by the client; NULL unless is_tls */
-	_Atomic tally_nsec dead_ns; /* time of the last failed probe */
-	_Atomic unsigned open_ms;   /* how long the last connection took */
-	/* client_cluster.c; protected by tally.lock */
+	_Atomic tally_nsec dead_ns;  /* time of the last failed probe */
+	_Atomic tally_nsec alive_ns; /* and of the last sign of life */
+	/* client_cluster.c; protected by tally_shared_lock() */
 	char cluster[CLIENT_VALUE_MAX];  /* in the last response */
 	char instance[CLIENT_VALUE_MAX]; /* the server process */
 	uint64_t revision;               /* the highest that it reported */
 	bool is_restarting; /* the last response named no instance */
 	uint64_t changes;   /* of instance or is_restarting */
-	/* client_lookup.c */
-	struct tally_lookup *lookup; /* latest lookup, or NULL */
-	struct sockaddr_storage last;
-	socklen_t last_len;
 };
 
 /* Parse a nonempty comma-separated list. The caller frees *out with
@@ -155,16 +209,23 @@ struct tally_source {
 int tally_sources_parse(const char *list, struct tally_source **out,
     unsigned *out_n, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void tally_sources_free(struct tally_source *all, unsigned n);
+/* Put the URLs in a random order. Sockets retain their places. */
+void tally_sources_shuffle(struct tally_source *all, unsigned n);
 /* Return the source that new requests use. */
 struct tally_source *tally_source_current(struct tally *t);
 /* If s is still the current source, advance to the next one. */
 void tally_source_fail_over(struct tally *t, const struct tally_source *s);
-/* Connect to s and return a nonblocking socket. */
-int tally_source_connect(struct tally_source *s, const struct tally_wait *w,
-    int *out_fd, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Start connecting to the last working address of s. The socket becomes
- * writable once connected. */
-int tally_source_begin(struct tally_source *s, int *out_fd) TALLY_MUST_CHECK;
+/* Connect to s, allowing timeout_ms for each of its addresses. Return a
+ * nonblocking socket and its address, or fail like tally_conn_open. */
+int tally_source_connect(const struct tally_source *s,
+    const struct tally_wait *w, unsigned timeout_ms, int *out_fd,
+    struct tally_address *out_address,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Likewise, for one address that is known. */
+int tally_source_connect_to(const struct tally_source *s,
+    const struct tally_address *address, const struct tally_wait *w,
+    unsigned timeout_ms, int *out_fd,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* --- client_cluster.c: cluster identity and rollbacks */
 
@@ -185,40 +246,62 @@ void tally_cluster_observe(struct tally *t, struct tally_source *s,
 
 /* --- client_lookup.c: host name resolution */
 
-/* Resolve a TCP source. The caller releases *out with tally_lookup_unref.
- * Return 0, TALLY_ECONN on failure or timeout, or TALLY_EINTR. */
-int tally_lookup(struct tally_source *s, const struct tally_wait *w,
-    struct tally_lookup **out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-const struct addrinfo *tally_lookup_all(const struct tally_lookup *l);
-void tally_lookup_unref(struct tally_lookup *l);
-/* Save and fetch the last working address. Its length is 0 if there is none. */
-void tally_lookup_save(struct tally_source *s, const struct addrinfo *ai);
-socklen_t tally_lookup_last(
-    struct tally_source *s, struct sockaddr_storage *out);
+struct tally_addresses {
+	unsigned count;
+	struct tally_address all[CLIENT_ADDRESSES_MAX];
+};
 
-/* --- client_probe.c: health probes during slow requests */
+/* Look up all sources at once, so that a later failover needs no name server.
+ * Wait until one has an address, or each has been looked up once. Return 0,
+ * TALLY_ETIMEDOUT or TALLY_EINTR. */
+int tally_lookup_first(
+    const struct tally *t, const struct tally_wait *w) TALLY_MUST_CHECK;
+/* Get the addresses of a TCP source. Return 0, TALLY_ECONN if it has none,
+ * TALLY_ETIMEDOUT if its first lookup is still pending, or TALLY_EINTR. */
+int tally_lookup(const struct tally_source *s, const struct tally_wait *w,
+    struct tally_addresses *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Make an address that has worked the first of later results. */
+void tally_lookup_prefer(
+    const struct tally_source *s, const struct tally_address *address);
+/* For fork(2), with the mutex held: report whether a lookup has just begun, and
+ * so may hold a lock of the C library; forget the parent's pending lookups. */
+bool tally_lookups_are_busy(void);
+void tally_lookups_disown(void);
+
+/* --- client_probe.c: the health of the sources */
+
+/* Record that tallyd has responded, that a connection has been opened, or that
+ * an attempt on s has got no response. */
+void tally_health_responded(struct tally *t, tally_nsec took_ns);
+void tally_health_connected(struct tally *t, tally_nsec took_ns);
+void tally_health_failed(struct tally *t, const struct tally_source *s);
+/* Return true if s has shown no sign of life since began_ns, nor within the
+ * time that a slow node is allowed. */
+bool tally_health_is_silent(
+    const struct tally *t, const struct tally_source *s, tally_nsec began_ns);
 
 struct tally_probe {
+	struct tally *t;
 	struct tally_source *source;
-	int fd;              /* socket of the pending probe, or -1 */
-	short events;        /* poll events for fd */
-	bool is_alive;       /* the node sent data during this request */
-	bool is_dead;        /* a probe failed */
-	tally_nsec alive_ns; /* last data received, or start of the request */
-	tally_nsec data_ns;  /* when the request last received data */
-	tally_nsec due_ns;   /* next probe, or timeout of the pending one */
+	bool is_streaming;  /* on_part has received data */
+	bool is_dead;       /* a probe failed */
+	tally_nsec data_ns; /* when the attempt began or last received data */
+	tally_nsec due_ns;  /* the next probe */
 	struct tally_backoff backoff;
-	unsigned health_ms; /* probe timeout */
 };
 
 void tally_probe_begin(
-    struct tally_probe *p, struct tally_source *s, unsigned health_ms);
-void tally_probe_end(struct tally_probe *p);
+    struct tally_probe *p, struct tally *t, struct tally_source *s);
 /* Record that data arrived on the request's own connection. */
 void tally_probe_reset(struct tally_probe *p);
-/* Advance the probe after each poll(2); ready is true if p->fd has events.
- * Return TALLY_ECONN if the node is considered dead. */
-int tally_probe_poll(struct tally_probe *p, bool ready) TALLY_MUST_CHECK;
+/* Wait until the server of the new connection c responds to a probe. Return 0,
+ * or fail like tally_wait_fd. */
+int tally_probe_first(struct tally_probe *p, struct tally_conn *c,
+    const struct tally_wait *w) TALLY_MUST_CHECK;
+/* Run w->probe if it is due, but return as soon as awaited is ready. Return 0,
+ * TALLY_EINTR, or TALLY_ECONN if the node is considered dead. */
+int tally_probe_poll(
+    const struct tally_wait *w, const struct pollfd *awaited) TALLY_MUST_CHECK;
 
 /* --- client_tls.c */
 
@@ -250,7 +333,8 @@ struct tally_key {
 struct tally {
 	struct tally_source *sources;
 	unsigned n_sources;
-	_Atomic unsigned current; /* index of the current source */
+	_Atomic unsigned current;       /* index of the current source */
+	_Atomic tally_nsec switched_ns; /* when that last changed */
 	char *tenant;
 	struct tally_key *_Atomic key; /* the newest, or NULL */
 	char *key_file;
@@ -258,13 +342,20 @@ struct tally {
 	struct tally_tls *tls;
 	unsigned deadline_ms;
 	unsigned connect_ms;
-	unsigned health_ms; /* CLIENT_HEALTH_MS except in tests */
+	unsigned resolve_ms; /* the limit for tally_lookup_first */
+	unsigned health_ms;  /* CLIENT_HEALTH_MS except in tests */
 	bool linearizable;
 	bool cache;
 	_Atomic uint64_t seen; /* highest revision seen by any means */
 	_Atomic uint64_t read; /* highest revision returned by a read */
 	_Atomic uint64_t rollbacks;
-	pthread_mutex_t lock;           /* protects the remaining fields */
+	_Atomic bool is_resolved; /* tally_lookup_first has succeeded */
+	/* client_probe.c */
+	_Atomic unsigned
+	    failed; /* bit set of sources, since the last response */
+	_Atomic tally_msec outage_ms; /* when it became complete, or 0 */
+	_Atomic unsigned slack_ms; /* added to timeouts other than deadlines */
+	/* tally_shared_lock() protects the remaining fields. */
 	char cluster[CLIENT_VALUE_MAX]; /* the pinned cluster id, or "" */
 	char key_tenant[TALLY_TENANT_MAX + 1]; /* of the first key, or "" */
 	struct tally_conn *idle;
@@ -281,5 +372,12 @@ struct tally_conn *tally_pool_take(
 void tally_pool_put(struct tally *t, struct tally_conn *c);
 /* Close the idle connections to s, or all of them if s is NULL. */
 void tally_pool_flush(struct tally *t, const struct tally_source *s);
+
+/* --- client.c */
+
+/* Like tally_do, for an operation that honors Idempotency-Key. A write gets a
+ * random one, unless the only source is a socket. */
+int tally_do_idempotent(struct tally *t, const struct tally_request *request,
+    struct tally_response *response) TALLY_MUST_CHECK;
 
 #endif

@@ -12,6 +12,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -46,6 +47,7 @@ static int source_parse_path(
 		    "socket path %.*s is longer than %zu bytes", (int)len, p,
 		    sizeof(addr.sun_path) - 1);
 	s->path = tally_memdup(p, len);
+	s->authority = tally_strdup("tally");
 	return 0;
 }
 
@@ -59,6 +61,25 @@ static bool source_is_port(const char *p, size_t len)
 		v = v * 10 + (unsigned)(p[i] - '0');
 	}
 	return v > 0 && v <= 65535;
+}
+
+/* Return the value of Host (RFC 9110, section 7.2). As in curl, it omits the
+ * scheme's own port and the zone of an address, since proxies compare it. */
+static char *source_authority(const struct tally_source *s)
+{
+	const bool has_port = strcmp(s->port, s->is_tls ? "443" : "80") != 0;
+
+	return tally_format(strchr(s->host, ':') ? "[%.*s]%s%s" : "%.*s%s%s",
+	    (int)strcspn(s->host, "%"), s->host, has_port ? ":" : "",
+	    has_port ? s->port : "");
+}
+
+static bool source_is_word(const char *p, size_t len)
+{
+	for (size_t i = 0; i < len; i++)
+		if (p[i] <= ' ' || p[i] > '~')
+			return false;
+	return true;
 }
 
 /* Parse HOST[:PORT] with an optional scheme. An IPv6 address is in brackets. */
@@ -85,6 +106,8 @@ static int source_parse_host(
 	host = colon ? (size_t)(colon - p) : len;
 	if (colon && !source_is_port(colon + 1, len - host - 1))
 		host = 0;
+	if (!source_is_word(p, host))
+		host = 0;
 	if (host > 2 && p[0] == '[' && p[host - 1] == ']') {
 		s->host = tally_memdup(p + 1, host - 2);
 	} else if (host > 0 && host < NI_MAXHOST && !memchr(p, ':', host) &&
@@ -97,6 +120,7 @@ static int source_parse_host(
 	}
 	s->port = colon ? tally_memdup(colon + 1, len - host - 1)
 			: tally_strdup(CLIENT_PORT);
+	s->authority = source_authority(s);
 	return 0;
 }
 
@@ -171,12 +195,33 @@ void tally_sources_free(struct tally_source *all, unsigned n)
 		free(all[i].path);
 		free(all[i].host);
 		free(all[i].port);
-		tally_lookup_unref(all[i].lookup);
+		free(all[i].authority);
 	}
 	free(all);
 }
 
 /* --- failover */
+
+/* With a whole random order, the clients of a failed node spread too. */
+void tally_sources_shuffle(struct tally_source *all, unsigned n)
+{
+	struct tally_source *urls[CLIENT_SOURCES_MAX];
+	uint32_t random[CLIENT_SOURCES_MAX];
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < n; i++)
+		if (all[i].host)
+			urls[count++] = &all[i];
+	if (count < 2 || getentropy(random, sizeof(random)) != 0)
+		return;
+	for (unsigned i = 1; i < count; i++) {
+		struct tally_source *other = urls[random[i] % (i + 1)];
+		const struct tally_source saved = *other;
+
+		*other = *urls[i];
+		*urls[i] = saved;
+	}
+}
 
 struct tally_source *tally_source_current(struct tally *t)
 {
@@ -186,13 +231,19 @@ struct tally_source *tally_source_current(struct tally *t)
 void tally_source_fail_over(struct tally *t, const struct tally_source *s)
 {
 	unsigned at = (unsigned)(s - t->sources);
+	struct tally_conn *retained;
 
 	if (t->n_sources == 1)
 		return;
 	/* Advance only once when several requests fail concurrently. */
-	if (atomic_compare_exchange_strong(
+	if (!atomic_compare_exchange_strong(
 		&t->current, &at, (at + 1) % t->n_sources))
-		tally_pool_flush(t, s);
+		return;
+	t->switched_ns = tally_clock_mono_ns();
+	retained = tally_pool_take(t, s);
+	tally_pool_flush(t, s);
+	if (retained)
+		tally_pool_put(t, retained);
 }
 
 const char *tally_source(const struct tally *t)
@@ -207,27 +258,6 @@ static int source_fail(
 {
 	return tally_fail(msg, TALLY_ECONN, "cannot connect to %s: %s", s->text,
 	    strerror(sys));
-}
-
-static int source_begin_unix(
-    const struct tally_source *s, int *out_fd, int *out_sys)
-{
-	struct sockaddr_un addr = {.sun_family = AF_UNIX};
-	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-
-	if (fd < 0) {
-		*out_sys = errno;
-		return tally_err_from_errno(errno);
-	}
-	/* tally_sources_parse has checked that it fits. */
-	memcpy(addr.sun_path, s->path, strlen(s->path) + 1);
-	if (connect(fd, (struct sockaddr *)&addr, sizeof(addr)) != 0) {
-		*out_sys = errno;
-		(void)close(fd);
-		return TALLY_ECONN;
-	}
-	*out_fd = fd;
-	return 0;
 }
 
 /* A firewall or NAT may forget an idle connection without telling either side.
@@ -245,95 +275,93 @@ static void source_keep_alive(int fd)
 	(void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &count, sizeof(count));
 }
 
-static int source_begin_tcp(
-    const struct addrinfo *ai, int *out_fd, int *out_sys)
+/* Wait for connect(2) to complete. */
+static int source_await(const struct tally_source *s, int fd,
+    const struct tally_wait *w, unsigned timeout_ms, struct tally_errmsg *msg)
 {
-	int on = 1, fd = socket(ai->ai_family,
-			SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+	int sys = ETIMEDOUT, err;
+	socklen_t len = sizeof(sys);
+	tally_nsec began_ns;
 
-	if (fd < 0) {
-		*out_sys = errno;
-		return tally_err_from_errno(errno);
-	}
-	(void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
-	source_keep_alive(fd);
-	if (connect(fd, ai->ai_addr, ai->ai_addrlen) != 0 &&
-	    errno != EINPROGRESS) {
-		*out_sys = errno;
-		(void)close(fd);
-		return TALLY_ECONN;
-	}
-	*out_fd = fd;
-	return 0;
-}
+	/* Our own transfers to this source may be filling the link. */
+	do {
+		const struct tally_wait step = tally_wait_within(w, timeout_ms);
 
-/* Wait for connect(2) to complete. Close fd on failure. */
-static int source_finish_tcp(int fd, const struct tally_wait *w, int *out_sys)
-{
-	socklen_t len = sizeof(*out_sys);
-	int err = tally_wait_fd(w, fd, POLLOUT, 0);
-
-	if (err) {
-		*out_sys = ETIMEDOUT;
-	} else {
-		if (getsockopt(fd, SOL_SOCKET, SO_ERROR, out_sys, &len) != 0)
-			*out_sys = errno;
-		err = *out_sys ? TALLY_ECONN : 0;
-	}
-	if (err)
-		(void)close(fd);
-	return err == TALLY_ETIMEDOUT ? TALLY_ECONN : err;
-}
-
-static int source_connect_tcp(struct tally_source *s,
-    const struct tally_wait *w, int *out_fd, struct tally_errmsg *msg)
-{
-	struct tally_lookup *found;
-	int err = tally_lookup(s, w, &found, msg), sys = 0;
-
-	if (err)
+		began_ns = tally_clock_mono_ns();
+		err = tally_wait_fd(&step, fd, POLLOUT, 0);
+	} while (err == TALLY_ETIMEDOUT && s->alive_ns > began_ns);
+	if (err == TALLY_EINTR)
 		return err;
-	for (const struct addrinfo *ai = tally_lookup_all(found); ai;
-	     ai = ai->ai_next) {
-		err = source_begin_tcp(ai, out_fd, &sys);
-		if (!err)
-			err = source_finish_tcp(*out_fd, w, &sys);
-		if (!err)
-			tally_lookup_save(s, ai);
-		if (!err || err == TALLY_EINTR)
-			break;
-		(void)source_fail(s, sys, msg);
+	if (!err && getsockopt(fd, SOL_SOCKET, SO_ERROR, &sys, &len) != 0)
+		sys = errno;
+	return sys ? source_fail(s, sys, msg) : 0;
+}
+
+int tally_source_connect_to(const struct tally_source *s,
+    const struct tally_address *address, const struct tally_wait *w,
+    unsigned timeout_ms, int *out_fd, struct tally_errmsg *msg)
+{
+	const int fd = socket(address->storage.ss_family,
+	    SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+	const int on = 1;
+	int err = 0;
+
+	if (fd < 0)
+		return tally_fail(msg, tally_err_from_errno(errno),
+		    "cannot create a socket: %s", strerror(errno));
+	if (s->host) {
+		(void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
+		source_keep_alive(fd);
 	}
-	tally_lookup_unref(found);
+	if (connect(fd, (const struct sockaddr *)&address->storage,
+		address->len) != 0)
+		err = errno == EINPROGRESS
+			  ? source_await(s, fd, w, timeout_ms, msg)
+			  : source_fail(s, errno, msg);
+	if (err)
+		(void)close(fd);
+	else
+		*out_fd = fd;
 	return err;
 }
 
-int tally_source_connect(struct tally_source *s, const struct tally_wait *w,
-    int *out_fd, struct tally_errmsg *msg)
+static struct tally_address source_unix_address(const char *path)
 {
-	int sys = 0, err;
+	struct sockaddr_un un = {.sun_family = AF_UNIX};
+	struct tally_address address = {.len = sizeof(un)};
 
-	if (!s->path)
-		return source_connect_tcp(s, w, out_fd, msg);
-	err = source_begin_unix(s, out_fd, &sys);
-	if (err == TALLY_ECONN)
-		return source_fail(s, sys, msg);
-	return err ? tally_fail(
-			 msg, err, "cannot create a socket: %s", strerror(sys))
-		   : 0;
+	/* tally_sources_parse has checked that it fits. */
+	memcpy(un.sun_path, path, strlen(path) + 1);
+	memcpy(&address.storage, &un, sizeof(un));
+	return address;
 }
 
-int tally_source_begin(struct tally_source *s, int *out_fd)
+int tally_source_connect(const struct tally_source *s,
+    const struct tally_wait *w, unsigned timeout_ms, int *out_fd,
+    struct tally_address *out_address, struct tally_errmsg *msg)
 {
-	struct sockaddr_storage last;
-	struct addrinfo ai = {0};
-	int sys;
+	const struct tally_wait lookup = tally_wait_within(w, timeout_ms);
+	struct tally_errmsg reason = {""};
+	struct tally_addresses found;
+	int err;
 
-	if (s->path)
-		return source_begin_unix(s, out_fd, &sys);
-	ai.ai_addrlen = tally_lookup_last(s, &last);
-	ai.ai_addr = (struct sockaddr *)&last;
-	ai.ai_family = last.ss_family;
-	return ai.ai_addrlen ? source_begin_tcp(&ai, out_fd, &sys)
-			     : TALLY_ECONN;
+	if (s->path) {
+		*out_address = source_unix_address(s->path);
+		return tally_source_connect_to(
+		    s, out_address, w, timeout_ms, out_fd, msg);
+	}
+	err = tally_lookup(s, &lookup, &found, msg);
+	if (err)
+		return err;
+	for (unsigned i = 0; i < found.count; i++) {
+		*out_address = found.all[i];
+		err = tally_source_connect_to(
+		    s, out_address, w, timeout_ms, out_fd, &reason);
+		if (!err || err == TALLY_EINTR)
+			break;
+	}
+	if (err)
+		return tally_fail(msg, err, "%s", reason.text);
+	tally_lookup_prefer(s, out_address);
+	return 0;
 }

@@ -151,16 +151,10 @@ static SSL *tls_new_session(struct tally_tls *tls)
 	return ssl;
 }
 
-int tally_tls_setup(struct tally *t, const char *ca, struct tally_errmsg *msg)
+static int tls_setup(struct tally *t, const char *ca, struct tally_errmsg *msg)
 {
-	bool wanted = false;
-	int err;
+	const int err = openssl_load(msg);
 
-	for (unsigned i = 0; i < t->n_sources; i++)
-		wanted |= t->sources[i].is_tls;
-	if (!wanted)
-		return 0;
-	err = openssl_load(msg);
 	if (err)
 		return err;
 	(void)pthread_once(&tls_once, tls_make_method);
@@ -174,11 +168,28 @@ int tally_tls_setup(struct tally *t, const char *ca, struct tally_errmsg *msg)
 	return tls_load(t->tls, msg);
 }
 
+int tally_tls_setup(struct tally *t, const char *ca, struct tally_errmsg *msg)
+{
+	bool wanted = false;
+	int err;
+
+	for (unsigned i = 0; i < t->n_sources; i++)
+		wanted |= t->sources[i].is_tls;
+	if (!wanted)
+		return 0;
+	tally_fork_block();
+	err = tls_setup(t, ca, msg);
+	tally_fork_unblock();
+	return err;
+}
+
 void tally_tls_free(struct tally_tls *tls)
 {
 	if (!tls)
 		return;
+	tally_fork_block();
 	openssl.SSL_CTX_free(tls->context);
+	tally_fork_unblock();
 	(void)pthread_mutex_destroy(&tls->lock);
 	free(tls->ca);
 	free(tls);
@@ -232,6 +243,32 @@ static int tls_fail(struct tally_conn *c, int why, struct tally_errmsg *msg)
 	    c->source->text);
 }
 
+/* Advance the handshake. *out_events is what it waits for, or 0 at its end. */
+static int tls_step(
+    struct tally_conn *c, short *out_events, struct tally_errmsg *msg)
+{
+	int rc, why;
+
+	if (!c->tls) {
+		c->tls = tls_new_session(c->source->tls);
+		if (!c->tls || !tls_attach(c) ||
+		    !tls_expect(c->tls, c->source->host))
+			return tally_fail(msg, TALLY_ENOMEM, "out of memory");
+	}
+	openssl.ERR_clear_error();
+	rc = openssl.SSL_connect(c->tls);
+	why = rc == 1 ? SSL_ERROR_NONE : openssl.SSL_get_error(c->tls, rc);
+	if (why == SSL_ERROR_NONE)
+		*out_events = 0;
+	else if (why == SSL_ERROR_WANT_READ)
+		*out_events = POLLIN;
+	else if (why == SSL_ERROR_WANT_WRITE)
+		*out_events = POLLOUT;
+	else
+		return tls_fail(c, why, msg);
+	return 0;
+}
+
 int tally_tls_begin(
     struct tally_conn *c, const struct tally_wait *w, struct tally_errmsg *msg)
 {
@@ -239,41 +276,49 @@ int tally_tls_begin(
 
 	if (!c->source->tls)
 		return 0;
-	c->tls = tls_new_session(c->source->tls);
-	if (!c->tls || !tls_attach(c) || !tls_expect(c->tls, c->source->host))
-		return tally_fail(msg, TALLY_ENOMEM, "out of memory");
 	while (!err) {
-		int rc, why;
+		short events = 0;
 
-		openssl.ERR_clear_error();
-		rc = openssl.SSL_connect(c->tls);
-		if (rc == 1)
-			return 0;
-		why = openssl.SSL_get_error(c->tls, rc);
-		if (why != SSL_ERROR_WANT_READ && why != SSL_ERROR_WANT_WRITE)
-			return tls_fail(c, why, msg);
-		err = tally_wait_fd(
-		    w, c->fd, why == SSL_ERROR_WANT_READ ? POLLIN : POLLOUT, 0);
+		tally_fork_block();
+		err = tls_step(c, &events, msg);
+		tally_fork_unblock();
+		if (err || !events)
+			break;
+		err = tally_wait_fd(w, c->fd, events, 0);
 	}
 	return err;
+}
+
+/* Begin a call of OpenSSL on an established session. */
+static void tls_enter(void)
+{
+	tally_fork_block();
+	openssl.ERR_clear_error();
+}
+
+static void tls_leave(void)
+{
+	openssl.ERR_clear_error();
+	tally_fork_unblock();
 }
 
 void tally_tls_end(struct tally_conn *c)
 {
 	if (!c->tls)
 		return;
-	openssl.ERR_clear_error();
-	(void)openssl.SSL_shutdown(c->tls);
+	tls_enter();
+	if (c->fd >= 0)
+		(void)openssl.SSL_shutdown(c->tls);
 	openssl.SSL_free(c->tls);
-	openssl.ERR_clear_error();
+	tls_leave();
 }
 
-/* Convert an OpenSSL result to the socket convention of -1 and errno. */
-static ssize_t tls_result(struct tally_conn *c, int rc, size_t n)
+/* End a call, and convert its result to the convention of -1 and errno. */
+static ssize_t tls_leave_with(struct tally_conn *c, int rc, size_t n)
 {
 	int why = rc == 1 ? SSL_ERROR_NONE : openssl.SSL_get_error(c->tls, rc);
 
-	openssl.ERR_clear_error();
+	tls_leave();
 	if (why == SSL_ERROR_NONE)
 		return (ssize_t)n;
 	if (why == SSL_ERROR_ZERO_RETURN)
@@ -299,9 +344,9 @@ ssize_t tally_tls_send(struct tally_conn *c, const struct iovec *iov)
 		    c->buf + iov[0].iov_len, iov[1].iov_base, iov[1].iov_len);
 		v = &both;
 	}
-	openssl.ERR_clear_error();
+	tls_enter();
 	rc = openssl.SSL_write_ex(c->tls, v->iov_base, v->iov_len, &n);
-	return tls_result(c, rc, n);
+	return tls_leave_with(c, rc, n);
 }
 
 bool tally_tls_has_data(struct tally_conn *c)
@@ -312,9 +357,9 @@ bool tally_tls_has_data(struct tally_conn *c)
 
 	if (!c->tls)
 		return true;
-	openssl.ERR_clear_error();
+	tls_enter();
 	rc = openssl.SSL_peek_ex(c->tls, &byte, 1, &n);
-	return tls_result(c, rc, n) >= 0 || errno != EAGAIN;
+	return tls_leave_with(c, rc, n) >= 0 || errno != EAGAIN;
 }
 
 ssize_t tally_tls_recv(struct tally_conn *c)
@@ -322,7 +367,7 @@ ssize_t tally_tls_recv(struct tally_conn *c)
 	size_t n = 0;
 	int rc;
 
-	openssl.ERR_clear_error();
+	tls_enter();
 	rc = openssl.SSL_read_ex(c->tls, c->buf, sizeof(c->buf), &n);
-	return tls_result(c, rc, n);
+	return tls_leave_with(c, rc, n);
 }

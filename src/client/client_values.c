@@ -21,7 +21,7 @@ enum { VALUES_TARGET_MAX = 8192, VALUES_JSON_MAX = 256 << 20 };
 static int values_do(struct tally *t, const struct tally_request *call,
     struct tally_response *a, uint64_t *out_revision, struct tally_errmsg *msg)
 {
-	int err = tally_do(t, call, a);
+	int err = tally_do_idempotent(t, call, a);
 
 	if (err)
 		return tally_fail(msg, err, "%s", a->error.text);

@@ -7,6 +7,7 @@ libclient_a_SOURCES = \
 	%D%/client_cluster.c \
 	%D%/client_conn.c \
 	%D%/client_follow.c \
+	%D%/client_fork.c \
 	%D%/client_lookup.c \
 	%D%/client_open.c \
 	%D%/client_parse.c \

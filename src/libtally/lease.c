@@ -24,6 +24,7 @@ enum {
 struct tally_lease {
 	struct tally_client *client; /* borrowed */
 	struct tally_client *fenced; /* NULL until the lock is granted */
+	_Atomic pid_t owner; /* the process that acquired or last renewed it */
 	unsigned ttl_ms;
 	uint64_t session, ino;
 	uint64_t rollbacks; /* of client, when the session was opened */
@@ -197,6 +198,7 @@ int tally_lease_acquire(struct tally_client *client, const char *key,
 		    LEASE_TTL_MAX_S);
 	l = tally_new(struct tally_lease);
 	l->client = client;
+	l->owner = getpid();
 	l->ttl_ms = ttl_s * MS_PER_S;
 	/* Removing the key ends the sessions that wait for it. */
 	do
@@ -222,6 +224,7 @@ int tally_lease_renew(struct tally_lease *lease)
 
 	if (err)
 		return err;
+	lease->owner = getpid();
 	call = lease_call(lease, "POST", "/db/api/v1/lock/renew");
 	/* The session may have survived a rollback that erased the grant. */
 	if (lease->number)
@@ -247,7 +250,8 @@ int tally_lease_release(struct tally_lease *lease)
 
 	if (!lease)
 		return 0;
-	if (lease->session)
+	/* A forked child that cleans up must not unlock for its parent. */
+	if (lease->session && lease->owner == getpid())
 		err = lease_close(lease);
 	tally_client_close(lease->fenced);
 	free(lease);

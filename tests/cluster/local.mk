@@ -1,10 +1,13 @@
 # Cluster tests, with each node in its own network namespace.
 dist_check_SCRIPTS += %D%/chaos.sh %D%/intruder.sh %D%/ipv6.sh %D%/restart_all.sh \
 	%D%/locked_counter.sh %D%/replace_all.sh %D%/slow_joiner.sh %D%/slow_link.sh \
-	%D%/stale.sh %D%/test_recipes.py %D%/test_undo.py
-EXTRA_DIST += %D%/undo_checks.py %D%/undo_client.py \
+	%D%/stale.sh %D%/test_network.py %D%/test_recipes.py %D%/test_undo.py
+EXTRA_DIST += %D%/network_client.py %D%/network_site.py %D%/undo_checks.py %D%/undo_client.py \
 	%D%/undo_model.py %D%/undo_writes.py
-check_tools += %D%/history %D%/lincheck %D%/wire
+check_tools += %D%/history %D%/lincheck %D%/network_client %D%/wire
+tests_cluster_network_client_SOURCES = %D%/network_client.c \
+	src/libtally/handle.c src/libtally/lease.c src/libtally/request.c
+tests_cluster_network_client_LDADD = $(LIBTALLY)
 tests_cluster_history_SOURCES = %D%/history.c %D%/history.h %D%/history_call.c %D%/history_ops.c \
 	%D%/history_session.c %D%/talk.c %D%/talk.h
 tests_cluster_history_LDADD = libbase.a

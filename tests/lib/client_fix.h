@@ -9,7 +9,7 @@
 #include "client/client.h"
 #include "lib/fake.h"
 
-#define OK_EMPTY "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
+#define OK_EMPTY FAKE_OK "Content-Length: 0\r\n\r\n"
 #define BUSY "503 {\"code\":\"TALLY_EBUSY\"}"
 
 extern char *fix_dir;      /* temporary directory */

@@ -146,8 +146,8 @@ static bool fake_answer(struct fake *f, const char *text)
 	int n;
 
 	n = snprintf(answer, sizeof(answer),
-	    "HTTP/1.1 %.3s Fake\r\nContent-Length: %zu\r\n\r\n%s", text,
-	    strlen(body), body);
+	    "HTTP/1.1 %.3s Fake\r\n" FAKE_ID "Content-Length: %zu\r\n\r\n%s",
+	    text, strlen(body), body);
 	return n > 0 && (size_t)n < sizeof(answer) && fake_send(f, answer);
 }
 

@@ -6,6 +6,10 @@
 #ifndef TALLY_TESTS_FAKE_H
 #define TALLY_TESTS_FAKE_H
 
+/* The header by which a client recognizes tallyd. */
+#define FAKE_ID "X-Tally-Cluster: aa\r\n"
+#define FAKE_OK "HTTP/1.1 200 OK\r\n" FAKE_ID
+
 enum fake_do {
 	FAKE_END,
 	FAKE_LISTEN,

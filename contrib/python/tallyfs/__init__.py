@@ -21,15 +21,18 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import encodings.idna  # noqa: F401; a fork during its implicit import would block the child
 import json
 import math
 import os
+import random
 import re
 import select
 import socket
 import ssl
 import threading
 import time
+import weakref
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -47,6 +50,11 @@ _SYSTEM_SOCKET = "/run/tally/tally.sock"
 _ROUTE_PREFIXES = {"keys": "", "cache": "cache/", "blobs": "blob/"}
 _CHUNK_BYTES = 4 << 20
 _PROBE_S = 1.0  # the silence after which a node's health is checked, and the time to respond
+_CONNECT_S = 3.0  # for connecting to the only node, and for its TLS handshake
+_HANDSHAKE_S = 30.0  # with one of several nodes, which is probed meanwhile
+_SLACK_S = 4.0  # added to these timeouts once every node has failed
+_SLOW_LOOKUP_S = 0.1  # after this, a lookup is waiting for a name server
+_UPLOAD_BYTES = 16384  # a request of this size may be slow to send
 _STREAM_SILENCE_S = 30  # a node sends a progress line every 10 seconds
 _RETAIN_S = 30  # between requests to retain the chunks of an unfinished upload
 # The writes that honor Idempotency-Key, and those that may create an entry.
@@ -260,6 +268,94 @@ def _read_key(path: str) -> str:
     return match[0].decode()
 
 
+# --- The state of the process, and fork
+
+# This protects the state of all clients. It is also held during each call of OpenSSL, which has
+# locks of its own, and during a fork. Signal handlers reenter it.
+_mutex = threading.RLock()
+_connections: weakref.WeakSet[_Connection] = weakref.WeakSet()
+_lookups: dict[tuple[str, int], _Lookup] = {}
+_random = random.SystemRandom()  # the same seed on every host would defeat the jitter
+
+
+def _before_fork() -> None:
+    _mutex.acquire()
+    for lookup in _lookups.values():  # one that has just begun may hold a lock of the C library
+        lookup.wait_briefly()
+
+
+def _after_fork_in_child() -> None:
+    for connection in list(_connections):
+        connection.close()
+    for lookup in _lookups.values():
+        lookup.done = None
+    _mutex.release()
+
+
+os.register_at_fork(before=_before_fork, after_in_parent=_mutex.release,
+                    after_in_child=_after_fork_in_child)
+
+
+class _Lookup:
+    """The addresses of a host. The previous ones are used if a lookup is slow or fails."""
+
+    def __init__(self, host: str, port: int) -> None:
+        self.host, self.port = host, port
+        self.found: list[Any] = []  # as from getaddrinfo
+        self.preferred: Any = None  # the last that worked
+        self.error = "timed out"
+        self.began = -math.inf
+        self.done: threading.Event | None = None  # of the last lookup
+        self._resolve(socket.AI_NUMERICHOST)
+        self.is_numeric = bool(self.found)
+
+    def _resolve(self, flags: int) -> str:
+        try:
+            self.found = socket.getaddrinfo(self.host, self.port, 0, socket.SOCK_STREAM, 0, flags)
+        except OSError as cause:
+            return str(cause)
+        return ""
+
+    def _run(self, done: threading.Event) -> None:
+        self.error = self._resolve(0)
+        done.set()
+
+    def start(self) -> None:
+        """Begin a lookup, unless one is pending or has begun within the last second."""
+        with _mutex:
+            if self.is_numeric:
+                return
+            if self.done and (not self.done.is_set() or time.monotonic() < self.began + 1):
+                return
+            done = threading.Event()
+            try:
+                threading.Thread(target=self._run, args=[done], name="tallyfs lookup",
+                                 daemon=True).start()
+            except RuntimeError:  # as while the interpreter exits
+                self._run(done)
+            self.began, self.done = time.monotonic(), done
+
+    def wait_briefly(self) -> None:
+        if self.done:
+            self.done.wait(self.began + _SLOW_LOOKUP_S - time.monotonic())
+
+    def addresses(self, timeout: float) -> list[Any]:
+        self.start()
+        self.wait_briefly()
+        if self.done and not self.found:
+            self.done.wait(timeout)
+        if not self.found:
+            raise ConnectionError(f"cannot resolve {self.host}: {self.error}")
+        return sorted(self.found, key=lambda address: bool(address != self.preferred))
+
+
+def _lookup(address: tuple[str, int]) -> _Lookup:
+    with _mutex:
+        if address not in _lookups:
+            _lookups[address] = _Lookup(*address)
+        return _lookups[address]
+
+
 # --- Connections
 
 @dataclass(eq=False)
@@ -271,6 +367,19 @@ class _Node:
     cluster: str = ""
     instance: str = ""
     revision: int = 0
+
+    def host_header(self) -> str:
+        """As in curl, this omits the scheme's own port, and the zone of an address."""
+        if isinstance(self.address, str):
+            return "Host: tally\r\n"
+        host, port = self.address
+        if ":" in host:
+            host = f"[{host.partition('%')[0]}]"
+        elif not host.isascii():
+            host = host.encode("idna").decode()
+        if port != (443 if self.scheme == "https" else 80):
+            host += f":{port}"
+        return _header("Host", host)
 
 
 def _default_nodes() -> str:
@@ -299,63 +408,166 @@ def _parse_nodes(text: str) -> list[_Node]:
     return nodes
 
 
+def _shuffle(nodes: list[_Node]) -> list[_Node]:
+    """Put the URLs in a random order. Sockets retain their places."""
+    if "TEST_TALLY_IN_ORDER" in os.environ:  # most tests need to know which node is used
+        return nodes
+    urls = [node for node in nodes if node.scheme]
+    _random.shuffle(urls)
+    return [urls.pop() if node.scheme else node for node in nodes]
+
+
+def _open_socket(family: int, address: Any, timeout: float) -> socket.socket:
+    with contextlib.ExitStack() as cleanup:
+        opened = cleanup.enter_context(socket.socket(family))
+        opened.settimeout(timeout)
+        opened.connect(address)
+        opened.setblocking(False)
+        if family != socket.AF_UNIX:
+            opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            _keep_alive(opened)
+        cleanup.pop_all()
+    return opened
+
+
+def _open_node(node: _Node, timeout: float) -> socket.socket:
+    if isinstance(node.address, str):
+        return _open_socket(socket.AF_UNIX, node.address, timeout)
+    lookup = _lookup(node.address)
+    for address in lookup.addresses(timeout):
+        try:
+            opened = _open_socket(address[0], address[4], timeout)
+        except OSError as cause:
+            failure = cause
+        else:
+            lookup.preferred = address
+            return opened
+    raise failure
+
+
+def _limit(timeout: float, deadline: float) -> float:
+    """Shorten the timeout of a step to the deadline, but leave it a chance."""
+    return max(_PROBE_S, min(timeout, deadline - time.monotonic()))
+
+
+class _Foreign(ConnectionError):
+    """A response that does not come from tallyd."""
+
+
 class _Connection:
     """HTTP/1.1 to one node. Every failure is an OSError.
 
     Unlike http.client, it can continue to wait after a timeout. With `probes`, it uses that to
-    distinguish a slow request from a node that hangs."""
+    distinguish a slow request from a node that hangs. The progress of a body moves `deadline`
+    to `silence` seconds ahead."""
 
-    def __init__(self, node: _Node, tls: ssl.SSLContext | None, deadline: float,
+    def __init__(self, node: _Node, tls: ssl.SSLContext | None, timeout: float,
                  probes: bool) -> None:
-        self.node, self.tls, self.deadline, self.probes = node, tls, deadline, probes
+        self.node, self.tls, self.probes = node, tls, probes
+        self.slack = 0.0  # added to the timeout of a probe
         self.pid = os.getpid()
         self.buffer = bytearray()
         self.status = 0
         self.headers: dict[str, str] = {}
-        timeout = _PROBE_S if probes else min(max(_PROBE_S, deadline - time.monotonic()), 10)
-        with contextlib.ExitStack() as cleanup:
-            if isinstance(node.address, str):
-                self.socket = cleanup.enter_context(socket.socket(socket.AF_UNIX))
-                self.socket.settimeout(timeout)
-                self.socket.connect(node.address)
-            else:
-                self.socket = cleanup.enter_context(socket.create_connection(node.address, timeout))
-                self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                _keep_alive(self.socket)
-            if node.scheme == "https":
-                assert tls
-                self.socket = tls.wrap_socket(self.socket, server_hostname=node.address[0])
-            self.socket.settimeout(_PROBE_S)
-            cleanup.pop_all()
+        self.is_upload = False
+        self.socket = _open_node(node, timeout)
+        self.deadline, self.silence = time.monotonic() + timeout, 0.0
+        with _mutex:
+            _connections.add(self)
+
+    def start_tls(self, timeout: float) -> None:
+        assert self.tls
+        with _mutex:
+            self.socket = secure = self.tls.wrap_socket(
+                self.socket, server_hostname=self.node.address[0], do_handshake_on_connect=False)
+        self.deadline = time.monotonic() + timeout
+        self._perform(secure.do_handshake, False, select.POLLIN)
 
     def close(self) -> None:
         self.socket.close()
 
+    def _poll(self, events: int, timeout: float) -> bool:
+        poll = select.poll()
+        poll.register(self.socket, events)
+        return bool(poll.poll(1000 * timeout))
+
     def is_reusable(self) -> bool:
         """An idle connection is readable only if the node has closed it."""
-        poll = select.poll()
-        poll.register(self.socket, select.POLLIN)
-        return self.pid == os.getpid() and not poll.poll(0)
+        return self.pid == os.getpid() and not self._poll(select.POLLIN, 0)
 
-    def _wait(self, operation: Callable[[Any], _T], argument: object) -> _T:
-        pause, probe_at = _PROBE_S, 0.0
-        while True:
-            try:
-                return operation(argument)
-            except socket.timeout:
-                if time.monotonic() >= self.deadline:
-                    raise
-            if self.probes and time.monotonic() >= probe_at:
-                with contextlib.closing(_Connection(self.node, self.tls, 0, False)) as probe:
-                    probe.exchange(b"GET /healthz HTTP/1.1\r\nHost: tally\r\n\r\n")
+    def _segments(self) -> bytes:
+        """Return a value that changes while TCP transfers a body, which the kernel's buffers
+        hide: tcpi_data_segs_in and tcpi_delivered of Linux's struct tcp_info."""
+        if not self.node.scheme or not hasattr(socket, "TCP_INFO"):
+            return b""
+        info = self.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 196)
+        received = info[152:156] if self.status else b""
+        return received + (info[192:196] if self.is_upload else b"")
+
+    def _record_progress(self) -> None:
+        self.deadline = max(self.deadline, time.monotonic() + self.silence)
+
+    def responds_to_probe(self, uses_tls: bool = False, via_proxy: bool = True) -> bool:
+        """tallyd responds to plain HTTP even on a TLS port, which spares it the handshake.
+        With via_proxy, use TLS to reach it through a proxy that terminates TLS."""
+        timeout = _limit(_PROBE_S + self.slack, self.deadline)
+        try:
+            probe = _Connection(self.node, self.tls, timeout, probes=False)
+        except OSError:
+            return False
+        try:
+            if uses_tls:
+                probe.start_tls(timeout)
+            probe.exchange(f"GET /healthz HTTP/1.1\r\n{self.node.host_header()}\r\n".encode())
+        except socket.timeout:
+            return False
+        except OSError:  # a proxy that does not forward this may forward the request
+            if self.node.scheme == "https" and via_proxy and not uses_tls:
+                return self.responds_to_probe(uses_tls=True)
+        finally:
+            probe.close()
+        return True
+
+    def _wait(self, events: int) -> None:
+        if self._poll(events, _PROBE_S / 4):
+            return
+        segments, pause, probe_at = self._segments(), _PROBE_S, 0.0
+        is_dead = False
+        while not self._poll(events, 0 if is_dead else _PROBE_S * 3 / 4):
+            previous, segments = segments, self._segments()
+            if segments != previous:
+                is_dead = False
+                self._record_progress()
+            elif is_dead or time.monotonic() >= self.deadline:
+                raise socket.timeout("timed out")
+            elif self.probes and time.monotonic() >= probe_at:
+                is_dead = not self.responds_to_probe()
                 pause = min(2 * pause, 5)
                 probe_at = time.monotonic() + pause
 
+    def _perform(self, operation: Callable[[Any], _T], argument: object, events: int) -> _T:
+        """Repeat a call on the socket until it need not block."""
+        while True:
+            try:
+                if self.node.scheme != "https":
+                    return operation(argument)
+                with _mutex:
+                    return operation(argument)
+            except ssl.SSLWantReadError:
+                awaited = select.POLLIN
+            except ssl.SSLWantWriteError:
+                awaited = select.POLLOUT
+            except BlockingIOError:
+                awaited = events
+            self._wait(awaited)
+
     def _receive(self) -> None:
-        data = self._wait(self.socket.recv, 65536)
+        data = self._perform(self.socket.recv, 65536, select.POLLIN)
         if not data:
             raise ConnectionError("the node closed the connection")
         self.buffer += data
+        if self.status // 100 == 2:
+            self._record_progress()
 
     def _take(self, size: int) -> bytes:
         while len(self.buffer) < size:
@@ -381,16 +593,26 @@ class _Connection:
     def exchange(self, request: bytes) -> None:
         """Send a request, and receive the status and headers of its response."""
         rest = memoryview(request)
+        self.status, self.is_upload = 0, len(request) >= _UPLOAD_BYTES
         # A node may refuse a large body, and close the connection without reading it.
         with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
             while rest:
-                rest = rest[self._wait(self.socket.send, rest[:65536]):]
+                rest = rest[self._perform(self.socket.send, rest[:65536], select.POLLOUT):]
+                if self.is_upload:
+                    self._record_progress()
+        if self._take(5) != b"HTTP/":
+            raise _Foreign("the response is not from tallyd, and is not HTTP; check the address")
         first, *lines = self._take_until(b"\r\n\r\n").split("\r\n")
-        self.status = self._number(first[9:12])
+        status = self._number(first[4:7])
         self.headers = {}
         for line in lines:
             name, _, value = line.partition(":")
             self.headers[name.lower()] = value.strip()
+        if not self.headers.get("x-tally-cluster"):
+            server = re.sub(r"[^ -~]", "?", self.headers.get("server", "another server")[:48])
+            raise _Foreign(f"HTTP status {status} from {server}, not from tallyd; "
+                           "check the address, the node and any proxy")
+        self.status = status
 
     def parts(self) -> Iterator[bytes]:
         """Yield the body of the response."""
@@ -406,6 +628,8 @@ class _Connection:
     def lines(self) -> Iterator[Any]:
         """Yield the complete JSON lines of an endless body."""
         rest = b""
+        # If all streams left a node that stalls briefly, their handshakes would stall the next.
+        self.silence, self.slack = _STREAM_SILENCE_S, _SLACK_S
         for part in self.parts():
             *lines, rest = (rest + part).split(b"\n")
             for line in filter(None, lines):
@@ -421,6 +645,9 @@ class _Request:
     id: str | None = None  # the idempotency key
     is_stream: bool = False
     may_be_applied: bool = False
+    timeout: float = 0
+    deadline: float = 0
+    restarts: int = 0  # attempts whose progress has moved the deadline
 
 
 class _Response(NamedTuple):
@@ -433,7 +660,7 @@ class _Response(NamedTuple):
         try:
             failure = json.loads(self.body)
             message, code = failure["error"], failure["code"]
-        except (ValueError, KeyError, TypeError):  # from a load balancer
+        except (ValueError, KeyError, TypeError):
             message = f"HTTP status {self.status}"
             code = "TALLY_EUNKNOWN" if self.status >= 500 else "TALLY_EINVAL"
         if code in _TRANSIENT:
@@ -449,14 +676,18 @@ class _Cluster:
 
     def __init__(self, nodes: str, key_file: str | None, ca_file: str | None, tenant: str | None,
                  timeout: float) -> None:
-        self.nodes = _parse_nodes(nodes)
+        self.nodes = _shuffle(_parse_nodes(nodes))
         self.timeout = timeout
         self.key = _read_key(key_file) if key_file else ""
         self.key_file = os.path.abspath(key_file) if key_file else ""
         self.tenant_header = _header("X-Tally-Tenant", None if tenant == "default" else tenant)
         uses_tls = any(node.scheme == "https" for node in self.nodes)
-        self.tls = ssl.create_default_context(cafile=ca_file or None) if uses_tls else None
-        self.mutex = threading.RLock()  # for the rest and the nodes; signal handlers reenter it
+        with _mutex:  # which also protects the nodes and the rest
+            self.tls = ssl.create_default_context(cafile=ca_file or None) if uses_tls else None
+        self.has_looked_up = False
+        self.failed: set[_Node] = set()  # since the last response
+        self.outage = math.inf  # the time at which all had failed
+        self.slack = 0.0
         self.current = self.nodes[0]
         self.idle: list[_Connection] = []
         self.id = self.key_tenant = ""
@@ -464,25 +695,69 @@ class _Cluster:
         self.is_closed = False
 
     def close(self) -> None:
-        with self.mutex:
+        with _mutex:
             self.is_closed = True
             while self.idle:
                 self.idle.pop().close()
 
     def fail_over(self, node: _Node) -> None:
-        with self.mutex:
+        with _mutex:
             if self.current is node:
                 self.current = self.nodes[(self.nodes.index(node) + 1) % len(self.nodes)]
 
-    def _connect(self, node: _Node, deadline: float) -> _Connection:
-        with self.mutex:
-            while self.idle:
+    def _take_idle(self, node: _Node) -> _Connection | None:
+        """One connection to each other node is retained, since an election causes failovers."""
+        with _mutex:
+            others: dict[_Node, _Connection] = {}
+            found = None
+            while self.idle and not found:
                 connection = self.idle.pop()
                 if connection.node is node and connection.is_reusable():
-                    connection.deadline = deadline
-                    return connection
-                connection.close()
-        return _Connection(node, self.tls, deadline, len(self.nodes) > 1)
+                    found = connection
+                elif connection.node is node or connection.node in others:
+                    connection.close()
+                else:
+                    others[connection.node] = connection
+            self.idle[:0] = others.values()
+            return found
+
+    def _connect(self, node: _Node, deadline: float) -> _Connection:
+        if not self.has_looked_up:  # so that a later failover needs no name server
+            self.has_looked_up = True
+            for other in self.nodes:
+                if not isinstance(other.address, str):
+                    _lookup(other.address).start()
+        probes = len(self.nodes) > 1
+        timeout = (_PROBE_S if probes else _CONNECT_S) + self.slack
+        connection = _Connection(node, self.tls, _limit(timeout, deadline), probes)
+        connection.slack = self.slack
+        try:
+            if node.scheme == "https":
+                # Spare paused nodes a handshake from every client when they resume.
+                if probes and self.failed and not connection.responds_to_probe(via_proxy=False):
+                    raise socket.timeout("timed out")
+                connection.start_tls(_limit(_HANDSHAKE_S if probes else timeout, deadline))
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+    def _record_failure(self, node: _Node) -> None:
+        """Short timeouts help only while some other node is faster."""
+        with _mutex:
+            self.failed.add(node)
+            if len(self.failed) == len(self.nodes):
+                self.slack, self.outage = _SLACK_S, min(self.outage, time.monotonic())
+
+    def _record_response(self, duration: float) -> None:
+        with _mutex:
+            self.failed.clear()
+            self.slack, self.outage = min(self.slack, 2 * duration), math.inf
+
+    def backoff(self, usual: float, began: float) -> float:
+        """Return a pause that stays short during an election, and grows with an outage."""
+        elapsed = time.monotonic() - min(began, self.outage)
+        return max(usual, min(elapsed / 16, 2)) * _random.uniform(0.5, 1)
 
     def _encode(self, request: _Request, node: _Node, key: str, has_tried_all: bool) -> bytes:
         head = request.head + self.tenant_header + _header("X-Tally-Cluster", self.id)
@@ -491,19 +766,19 @@ class _Cluster:
             head += _header("X-Tally-Key-Tenant", self.key_tenant)
         if key and node.scheme:
             head += f"Tally-Owner: {os.geteuid()}:{os.getegid()}\r\n"
-        with self.mutex:
+        with _mutex:
             if node.instance:
                 head += f"X-Tally-Seen: {node.instance} {node.revision}\r\n"
         if len(self.nodes) > 1:
             head += _header("X-Tally-Failover", "serve" if has_tried_all else "refuse")
-        head += f"Host: tally\r\nContent-Length: {len(request.body)}\r\n\r\n"
+        head += f"{node.host_header()}Content-Length: {len(request.body)}\r\n\r\n"
         return head.encode() + request.body
 
     def _observe(self, connection: _Connection, rollbacks: int, instance: str) -> None:
         """Record the identity in a response. The other arguments date from its request."""
         node, headers = connection.node, connection.headers
-        with self.mutex:
-            if rollbacks != self.rollbacks or "x-tally-cluster" not in headers:
+        with _mutex:
+            if rollbacks != self.rollbacks:
                 return
             self.key_tenant = self.key_tenant or headers.get("x-tally-key-tenant", "")
             node.cluster = headers["x-tally-cluster"]
@@ -521,7 +796,7 @@ class _Cluster:
                     node.revision = max(node.revision, int(headers.get("x-tally-revision", 0)))
 
     def observe_stream(self, connection: _Connection, revision: int) -> None:
-        with self.mutex:
+        with _mutex:
             if connection.node.instance == connection.headers.get("x-tally-instance"):
                 connection.node.revision = max(connection.node.revision, revision)
 
@@ -530,12 +805,17 @@ class _Cluster:
             return False
         return 2 * sum(node.cluster == cluster for node in self.nodes) > len(self.nodes)
 
-    def _attempt(self, request: _Request, node: _Node, data: bytes, deadline: float) -> _Response:
+    def _attempt(self, request: _Request, node: _Node, data: bytes) -> _Response:
         rollbacks, instance = self.rollbacks, node.instance
-        connection = self._connect(node, deadline)
+        began = time.monotonic()
+        connection = self._take_idle(node) or self._connect(node, request.deadline)
+        connection.deadline, connection.silence = request.deadline, request.timeout
+        connection.slack = self.slack
         try:
             connection.exchange(data)
             status, headers = connection.status, connection.headers
+            self._record_response(time.monotonic() - began)
+            connection.slack = self.slack
             self._observe(connection, rollbacks, instance)
             if request.is_stream and status == 200:
                 return _Response(status, headers, b"", connection)
@@ -544,9 +824,14 @@ class _Cluster:
             request.may_be_applied = request.is_write
             connection.close()
             raise
+        finally:
+            # A long transfer may fail over, but one that always fails late must end.
+            if connection.deadline > request.deadline and request.restarts < len(self.nodes):
+                request.deadline = connection.deadline
+                request.restarts += 1
         if status >= 500 and status not in (503, 507):
             request.may_be_applied = request.is_write
-        with self.mutex:
+        with _mutex:
             if self.is_closed or headers.get("connection") == "close":
                 connection.close()
             else:
@@ -561,10 +846,13 @@ class _Cluster:
 
     def send(self, request: _Request, timeout: float | None = None) -> _Response:
         """Repeat a request until it has succeeded, or raise Refused or OutcomeUnknown."""
-        deadline = time.monotonic() + (self.timeout if timeout is None else timeout)
+        began = time.monotonic()
+        request.timeout = self.timeout if timeout is None else timeout
+        request.deadline = began + request.timeout
         key, rollbacks = self.key, self.rollbacks
         denying = set()
         failures = 0
+        foreign = ""  # that says more than the silence of the other nodes
         error: Refused
         while True:
             if self.is_closed:
@@ -577,7 +865,7 @@ class _Cluster:
                 break
             pause = 0.0
             try:
-                response = self._attempt(request, node, data, deadline)
+                response = self._attempt(request, node, data)
             except ssl.SSLCertVerificationError as cause:
                 denying.add(node)
                 kind = Denied if len(denying) == len(self.nodes) else Unavailable
@@ -588,8 +876,13 @@ class _Cluster:
                 error = kind(f"{node.address}: {cause}; use sudo, or join the socket's group",
                              "TALLY_EACCES")
             except OSError as cause:
-                error = Unavailable(f"no response from {node.address}: {cause}", "TALLY_ECONN")
+                self._record_failure(node)
+                if isinstance(cause, _Foreign):
+                    foreign = f"{node.address}: {cause}"
+                error = Unavailable(foreign or f"no response from {node.address}: {cause}",
+                                    "TALLY_ECONN")
             else:
+                foreign = ""
                 if response.status < 300:
                     return response
                 error = response.error()
@@ -610,10 +903,10 @@ class _Cluster:
                 self.fail_over(node)
                 failures += 1
                 if failures % len(self.nodes) == 0:
-                    pause = min(0.01 * failures, 0.2)
+                    pause = self.backoff(min(0.01 * failures, 0.2), began)
             if request.may_be_applied and not request.id:
                 break
-            if time.monotonic() + pause >= deadline and rollbacks == self.rollbacks:
+            if time.monotonic() + pause >= request.deadline and rollbacks == self.rollbacks:
                 break
             time.sleep(pause)
         if not request.may_be_applied:
@@ -718,7 +1011,7 @@ def _follow(cluster: _Cluster, target: str, unit: str,
                     has_begun = True
                     yield after, lines
             cluster.fail_over(connection.node)
-        time.sleep(0.1)
+        time.sleep(cluster.backoff(0.1, time.monotonic()))
     raise Gap("the data was rolled back or replaced", "TALLY_ERANGE")
 
 
@@ -979,7 +1272,8 @@ class Client(_Operations):
 
     nodes is a comma-separated list of sockets or URLs. The defaults come from TALLY_URL or
     TALLY_SOCKET, TALLY_KEY, TALLY_CA and TALLY_TENANT. Writes obey the umask and TALLY_FENCE.
-    A request is repeated for about `timeout` seconds."""
+    A request is repeated for about `timeout` seconds, which restart while a body is transferred.
+    """
 
     def __init__(self, nodes: str | None = None, *, key_file: str | None = None,
                  ca_file: str | None = None, tenant: str | None = None,
@@ -1013,8 +1307,8 @@ class Client(_Operations):
             yield held
             held.check()
         finally:
-            held._ended.set()
             if held._pid == os.getpid():  # not by a forked process that exits
+                held._ended.set()
                 self._close_session(held._session, ttl)
 
     def _close_session(self, session: str, ttl: int) -> None:
@@ -1044,6 +1338,7 @@ class Client(_Operations):
             except BaseException as error:
                 is_outage = isinstance(error, (Unavailable, OutcomeUnknown))
                 if is_outage and has_begun and time.monotonic() < deadline:
+                    time.sleep(self._cluster.backoff(0.1, time.monotonic()))
                     continue
                 if session:
                     self._close_session(session, ttl)

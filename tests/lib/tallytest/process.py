@@ -113,13 +113,14 @@ class Sandbox(contextlib.ExitStack):
         path.chmod(mode)
         return path
 
-    def certificate(self, name, serial=1):
+    def certificate(self, name, serial=1, hosts=("localhost",)):
         """Create a self-signed certificate for this host that is valid for two days.
         Return the paths of NAME.pem and NAME.key."""
         require("openssl")
         pem, key = self.dir / f"{name}.pem", self.dir / f"{name}.key"
+        names = ",".join(f"DNS:{host}" for host in hosts)
         run(*"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2".split(),
-            "-subj", "/CN=tally", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1",
+            "-subj", "/CN=tally", "-addext", f"subjectAltName={names},IP:127.0.0.1",
             "-set_serial", serial, "-keyout", key, "-out", pem)
         return pem, key
 

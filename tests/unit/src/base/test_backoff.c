@@ -30,11 +30,22 @@ START_TEST(jitter_covers_the_upper_half_even_with_a_coarse_clock)
 }
 END_TEST
 
+START_TEST(the_ceiling_grows_with_an_outage)
+{
+	struct tally_backoff b = {.first_ms = 100, .max_ms = 100};
+
+	ck_assert_uint_eq(tally_backoff_outage(&b, 1000, 0), 100);
+	ck_assert_uint_eq(tally_backoff_outage(&b, 16000, 0), 1000);
+	ck_assert_uint_eq(tally_backoff_outage(&b, INT64_MAX, 0), 2000);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {
 	    backoff_doubles_up_to_its_cap_and_resets,
 	    jitter_covers_the_upper_half_even_with_a_coarse_clock,
+	    the_ceiling_grows_with_an_outage,
 	};
 
 	return RUN_TESTS("backoff", tests);

@@ -35,18 +35,17 @@ START_TEST(responses_are_read_whole_on_one_connection)
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_READ, NULL}, {FAKE_SEND, "HTTP/1.1 2"},
-		{FAKE_SEND, "00 OK\r\nX-Tally-Rev"},
+		{FAKE_SEND, "00 OK\r\n" FAKE_ID "X-Tally-Rev"},
 		{FAKE_SEND, "ision: 77\r\nETag: \"1"},
 		{FAKE_SEND, "2\"\r\nX-Other: long long long long long long "
 			    "long long long long long long long long\r\n"
 			    "x-tally-more: 1\r\nContent-Length: 5\r\n\r\nhe"},
 		{FAKE_SEND, "llo"}, {FAKE_READ, NULL},
-		{FAKE_SEND, "HTTP/1.1 100 Continue\r\n\r\n"
-			    "HTTP/1.1 200 OK\r\n"
+		{FAKE_SEND, "HTTP/1.1 100 Continue\r\n\r\n" FAKE_OK
 			    "Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n"},
 		{FAKE_SEND, "2\r\nde\r\n0\r\n\r\n"}, {FAKE_READ, NULL},
-		{FAKE_SEND,
-		    "HTTP/1.1 304 Not Modified\r\nETag: \"12\"\r\n\r\n"},
+		{FAKE_SEND, "HTTP/1.1 304 Not Modified\r\n" FAKE_ID
+			    "ETag: \"12\"\r\n\r\n"},
 		{FAKE_END, NULL}},
 	    on_responses);
 }
@@ -65,12 +64,12 @@ START_TEST(connection_close_and_stray_bytes_end_a_connection)
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_READ, NULL},
-		{FAKE_SEND, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n"
-			    "Connection: close\r\n\r\n"},
+		{FAKE_SEND, FAKE_OK "Content-Length: 0\r\n"
+				    "Connection: close\r\n\r\n"},
 		{FAKE_WAIT_CLOSE, NULL}, {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
-		{FAKE_SEND, OK_EMPTY "HTTP/1.1 200 OK\r\n"},
-		{FAKE_WAIT_CLOSE, NULL}, {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
-		{FAKE_SEND, OK_EMPTY}, {FAKE_END, NULL}},
+		{FAKE_SEND, OK_EMPTY FAKE_OK}, {FAKE_WAIT_CLOSE, NULL},
+		{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY},
+		{FAKE_END, NULL}},
 	    on_closing);
 }
 END_TEST
@@ -127,18 +126,17 @@ static void garbage(const char *text)
 
 START_TEST(garbage_is_refused)
 {
-	garbage("SSH-2.0-OpenSSH_9.2\r\n");
-	garbage("HTTP/1.1 200 OK\r\nContent-Length: 1\r\n"
-		"Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n");
-	garbage("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n");
-	garbage("HTTP/1.1 101 Up\r\nConnection: upgrade\r\n"
+	garbage(FAKE_OK "Content-Length: 1\r\n"
+			"Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n");
+	garbage(FAKE_OK "Transfer-Encoding: chunked\r\n\r\nxyz\r\n");
+	garbage("HTTP/1.1 101 Up\r\n" FAKE_ID "Connection: upgrade\r\n"
 		"Upgrade: websocket\r\n\r\n");
 }
 END_TEST
 
 START_TEST(response_without_a_length_is_refused)
 {
-	garbage("HTTP/1.1 200 OK\r\n\r\nmay be cut");
+	garbage(FAKE_OK "\r\nmay be cut");
 }
 END_TEST
 
@@ -151,7 +149,7 @@ static void on_endless_head(struct fake *f)
 START_TEST(endless_head_is_refused)
 {
 	struct fake_step steps[8] = {{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
-	    {FAKE_READ, NULL}, {FAKE_SEND, "HTTP/1.1 200 OK\r\nX: "}};
+	    {FAKE_READ, NULL}, {FAKE_SEND, FAKE_OK "X: "}};
 	size_t len = 150000;
 	char *text = tally_alloc(len + 1);
 
@@ -207,7 +205,7 @@ START_TEST(write_finds_a_timeout_on_its_idle_connection)
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},
 		{FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY},
-		{FAKE_SEND, "HTTP/1.1 408 T\r\nContent-Length: 0\r\n"
+		{FAKE_SEND, "HTTP/1.1 408 T\r\n" FAKE_ID "Content-Length: 0\r\n"
 			    "Connection: close\r\n\r\n"},
 		{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY},
 		{FAKE_END, NULL}},
@@ -273,7 +271,7 @@ END_TEST
 
 START_TEST(lost_in_the_body)
 {
-	lost("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc");
+	lost(FAKE_OK "Content-Length: 9\r\n\r\nabc");
 }
 END_TEST
 

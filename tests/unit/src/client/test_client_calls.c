@@ -73,8 +73,8 @@ START_TEST(request_has_the_given_headers)
 {
 	const struct fake_step steps[] = {{FAKE_LISTEN, NULL},
 	    {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
-	    {FAKE_SEND, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n"
-			"X-Tally-Revision: 41\r\n\r\n"},
+	    {FAKE_SEND, FAKE_OK "Content-Length: 0\r\n"
+				"X-Tally-Revision: 41\r\n\r\n"},
 	    {FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY}, {FAKE_READ, NULL},
 	    {FAKE_SEND, OK_EMPTY}, {FAKE_END, NULL}};
 	char key_file[160];
@@ -115,7 +115,7 @@ START_TEST(request_has_the_given_headers)
 	    "Host: tally\r\nX-Tally-Tenant: shop\r\n"
 	    "Authorization: Bearer tally_abc\r\n"
 	    "Accept: application/octet-stream\r\nIf-None-Match: \"5\"\r\n"
-	    "Range: bytes=0-1\r\n\r\n");
+	    "Range: bytes=0-1\r\n" FAKE_ID "\r\n");
 	tally_observe_revision(client, 40);
 	tally_observe_revision(client, 50);
 	ck_assert_int_eq(fix_read(0), 0);
@@ -127,8 +127,7 @@ START_TEST(request_has_the_given_headers)
 END_TEST
 
 #define READ_AT(r)                                                             \
-	"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nX-Tally-Revision: " r         \
-	"\r\n\r\n"
+	FAKE_OK "Content-Length: 0\r\nX-Tally-Revision: " r "\r\n\r\n"
 
 static const char *read_from(struct fake *f, unsigned n, uint64_t least)
 {
@@ -244,7 +243,7 @@ static int do_stream(struct parts *p, unsigned deadline_ms)
 	    on_part, p, &ans);
 }
 
-#define CHUNKED "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+#define CHUNKED FAKE_OK "Transfer-Encoding: chunked\r\n\r\n"
 
 static void on_stream(struct fake *f)
 {
@@ -324,8 +323,8 @@ static void on_typed(struct fake *f)
 START_TEST(typed_calls_take_any_bytes)
 {
 	static const char ok[] =
-	    "HTTP/1.1 200 OK\r\nX-Tally-Revision: 41\r\n"
-	    "ETag: \"40\"\r\nContent-Length: 1\r\n\r\n\xff";
+	    FAKE_OK "X-Tally-Revision: 41\r\n"
+		    "ETag: \"40\"\r\nContent-Length: 1\r\n\r\n\xff";
 
 	fix_script(
 	    (const struct fake_step[]){{FAKE_LISTEN, NULL}, {FAKE_ACCEPT, NULL},

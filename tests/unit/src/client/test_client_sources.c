@@ -24,8 +24,7 @@ enum { SOON_MS = 4000, HUNG_MS = 600, HUNG_MAX_MS = 8000 };
 
 #define LATER(code) "503 {\"code\":\"" code "\"}"
 #define SEEN(text)                                                             \
-	"HTTP/1.1 200 OK\r\nX-Tally-Revision: " text                           \
-	"\r\nContent-Length: 0\r\n\r\n"
+	FAKE_OK "X-Tally-Revision: " text "\r\nContent-Length: 0\r\n\r\n"
 
 static char first_path[100];
 static char second_path[100];
@@ -117,11 +116,10 @@ START_TEST(unavailable_node_causes_failover)
 
 	for (size_t i = 0; i < sizeof(codes) / sizeof(codes[0]); i++) {
 		sources_open((struct tally_opts){0});
-		f = fake_start(
-		    first_path, (const struct fake_step[]){{FAKE_LISTEN, NULL},
-				    {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
-				    {FAKE_RESPOND, codes[i]},
-				    {FAKE_WAIT_CLOSE, NULL}, {FAKE_END, NULL}});
+		f = fake_start(first_path,
+		    (const struct fake_step[]){{FAKE_LISTEN, NULL},
+			{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
+			{FAKE_RESPOND, codes[i]}, {FAKE_END, NULL}});
 		g = fake_start(second_path,
 		    (const struct fake_step[]){{FAKE_LISTEN, NULL},
 			{FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
@@ -130,6 +128,56 @@ START_TEST(unavailable_node_causes_failover)
 		ck_assert(sources_at_second());
 		fake_finish(f);
 		fake_finish(g);
+		fix_close();
+	}
+}
+END_TEST
+
+START_TEST(a_refusing_node_keeps_its_connection)
+{
+	const struct fake_step steps[] = {{FAKE_LISTEN, NULL},
+	    {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL}, {FAKE_RESPOND, BUSY},
+	    {FAKE_SERVE, "200 x"}, {FAKE_END, NULL}};
+	struct fake *f;
+
+	sources_open((struct tally_opts){0});
+	f = fake_start(first_path, steps);
+	ck_assert_int_eq(fix_write(0, NULL), 0);
+	fix_close();
+	fake_finish(f);
+}
+END_TEST
+
+START_TEST(a_foreign_response_is_a_failed_connection)
+{
+	static const struct {
+		const char *response, *message;
+	} rows[] = {
+	    {"SSH-2.0-OpenSSH_9.2\r\n", "is not HTTP"},
+	    {"HTTP/1.0 200 OK\r\n\r\nno length", "200 from another server"},
+	    {"HTTP/1.1 304 Same\r\nX-Tally-Revision: 9\r\n\r\n", "status 304"},
+	    {"HTTP/1.1 404 No\r\nServer: web\x9b\r\nContent-Length: 26\r\n\r\n"
+	     "{\"code\":\"TALLY_ENOTFOUND\"}",
+		"404 from web, not from tallyd"},
+	};
+
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+		const struct fake_step steps[] = {{FAKE_LISTEN, NULL},
+		    {FAKE_ACCEPT, NULL}, {FAKE_READ, NULL},
+		    {FAKE_SEND, rows[i].response}, {FAKE_WAIT_CLOSE, NULL},
+		    {FAKE_END, NULL}};
+		struct fake *f;
+
+		sources_open((struct tally_opts){0});
+		f = fake_start(first_path, steps);
+		/* A proxy may have forwarded it. */
+		ck_assert_int_eq(fix_write(0, NULL), TALLY_EUNKNOWN);
+		ck_assert_msg(strstr(ans.error.text, rows[i].message), "%s",
+		    ans.error.text);
+		ck_assert_int_eq(ans.status, 0);
+		ck_assert_uint_eq(ans.revision, 0);
+		ck_assert(sources_at_second());
+		fake_finish(f);
 		fix_close();
 	}
 }
@@ -402,7 +450,8 @@ static int name_call(unsigned ms, bool (*interrupted)(void *arg), char *why)
 
 START_TEST(slow_name_server_respects_the_deadline)
 {
-	struct tally_opts opts = {.source = "http://slow.test:1"};
+	struct tally_opts opts = {
+	    .source = "http://slow.test:1", .deadline_ms = 200};
 	char why[sizeof(struct tally_errmsg)];
 	tally_msec began = tally_clock_mono_ms();
 
@@ -458,13 +507,32 @@ START_TEST(lists_are_read_as_they_are_documented)
 }
 END_TEST
 
+START_TEST(host_header_is_that_of_the_url)
+{
+	static const char *const rows[][2] = {{"/a", "tally"},
+	    {"http://h", "h:8080"}, {"http://h:80", "h"},
+	    {"https://h:443", "h"}, {"http://h:443", "h:443"},
+	    {"http://[fe80::1%eth0]:1", "[fe80::1]:1"}};
+
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+		struct tally_source *s = NULL;
+		unsigned n = 0;
+
+		ck_assert_int_eq(
+		    tally_sources_parse(rows[i][0], &s, &n, NULL), 0);
+		ck_assert_str_eq(s->authority, rows[i][1]);
+		tally_sources_free(s, n);
+	}
+}
+END_TEST
+
 START_TEST(invalid_lists_are_refused)
 {
 	static const char *const bad[] = {"/a,", ",/a", "/a,,/b",
 	    "unix:", "http://", "http://:1", "http://h:", "http://h:0",
 	    "http://h:65536", "http://h:1x", "http://h:-1", "http://h/x",
 	    "http://a:b:1", "http://[::1", "http://[]", "http://::1",
-	    "http:h:1", "http://h:000001",
+	    "http:h:1", "http://h:000001", "http://h\r\nx",
 	    "/a,/b,/c,/d,/e,/f,/g,/h,/i,/j,/k,/l,/m,/n,/o,/p,/q"};
 
 	for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
@@ -480,9 +548,7 @@ START_TEST(invalid_lists_are_refused)
 }
 END_TEST
 
-#define OK_WITH(headers)                                                       \
-	"HTTP/1.1 200 OK\r\nX-Tally-Cluster: aa\r\n" headers                   \
-	"Content-Length: 0\r\n\r\n"
+#define OK_WITH(headers) FAKE_OK headers "Content-Length: 0\r\n\r\n"
 
 static void write_across_a_restart(struct fake *f)
 {
@@ -526,7 +592,9 @@ int main(void)
 	const TTest *tests[] = {unreachable_source_is_skipped,
 	    reads_stay_monotonic_after_failover,
 	    unavailable_node_causes_failover,
-	    a_read_is_retried_when_a_node_hangs,
+	    a_refusing_node_keeps_its_connection,
+	    a_foreign_response_is_a_failed_connection,
+	    host_header_is_that_of_the_url, a_read_is_retried_when_a_node_hangs,
 	    a_write_with_a_key_is_retried_when_a_node_hangs,
 	    a_write_without_is_unknown_when_a_node_hangs,
 	    a_slow_node_that_is_alive_is_waited_for,

@@ -1,0 +1,239 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Each kind of client against each condition of the network between a host and its cluster.
+
+The clients increment a counter and list a directory, which must be exact or fail. To add a
+condition, add a row to PATHS, or a test if it changes over time."""
+import contextlib
+import os
+import signal
+import time
+
+import pytest
+
+from network_site import (LARGE, NAMES, Cli, Clients, Failure, Libtally, Mirror, Mounted, Python,
+                          Site)
+from tallytest import run, wait_for
+from tallytest.mount import NO_FUSE
+
+pytestmark = [pytest.mark.root, pytest.mark.skipif(bool(NO_FUSE), reason=str(NO_FUSE))]
+NODES = "https://db1:8080,https://db2:8080,https://db3:8080"
+PROXY = "https://proxy:443"
+OTHERS = "https://db2:8080,https://db3:8080"
+
+
+@pytest.fixture(scope="module")
+def site(module_sandbox):
+    return Site(module_sandbox)
+
+
+@pytest.fixture(autouse=True)
+def healthy_cluster(site):
+    site.cluster.start()
+
+
+def counts(client):
+    client.bump()
+    client.count += 1
+    assert client.stored_count() == client.count
+
+
+def works(client):
+    counts(client)
+    assert client.list() == NAMES
+    counts(client)
+
+
+@contextlib.contextmanager
+def stopped(*processes):
+    for process in processes:
+        process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for process in processes:
+            process.send_signal(signal.SIGCONT)
+
+
+# --- Proxies and other servers
+
+def nginx(body):
+    return lambda site, sandbox: site.nginx(sandbox, f"server {{ listen 443 ssl; {body} }}")
+
+
+def haproxy(*lines):
+    return lambda site, sandbox: site.haproxy(sandbox, "\n".join(
+        ["listen proxy", f"bind :443 ssl crt {site.identity}", *lines]))
+
+
+def tcp_proxy(*lines):
+    return lambda site, sandbox: site.haproxy(sandbox, "\n".join(
+        ["listen proxy", "mode tcp", "bind :443", *lines]))
+
+
+def hung(start_proxy):
+    def start(site, sandbox):
+        start_proxy(site, sandbox)
+        sandbox.enter_context(site.cluster[1].paused())
+    return start
+
+
+TO_DB1 = "proxy_pass https://10.9.0.1:8080;"
+DB1 = "server db1 10.9.0.1:8080 ssl verify none"
+DELAY = "tcp-request inspect-delay 1500ms", "tcp-request content accept if WAIT_END"
+LIES = """return 200 '{"data":[],"revision":7}';"""
+# What runs at the first address, and the further addresses that a client needs.
+PATHS = {
+    "404": (nginx("return 404;"), OTHERS),
+    "200": (nginx(LIES), OTHERS),
+    "redirect": (nginx("return 302 https://login.example/;"), OTHERS),
+    "401": (nginx("return 401;"), OTHERS),
+    "no response": (nginx("return 444;"), OTHERS),
+    "nginx without its node": (nginx("location / { proxy_pass https://10.9.0.1:1; }"), OTHERS),
+    "HAProxy without its node": (haproxy(), OTHERS),
+    "404 after an applied write": (
+        haproxy(DB1, "http-request set-var(txn.method) method",
+                "http-response return status 404 if { var(txn.method) -m str POST }"), OTHERS),
+    "nginx with a hung node": (hung(nginx(f"location / {{ {TO_DB1} }}")), OTHERS),
+    "HAProxy with a hung node": (hung(haproxy(DB1)), OTHERS),
+    "TCP proxy with a hung node": (hung(tcp_proxy("server db1 10.9.0.1:8080")), OTHERS),
+    "stock nginx": (nginx(f"location / {{ {TO_DB1} }}"), ""),
+    "shared HAProxy": (
+        haproxy(DB1, "http-request return status 404 unless { hdr(host) -i proxy }"), ""),
+    "slow TLS proxy": (haproxy("mode tcp", DB1, *DELAY), PROXY),
+    "slow TCP proxy": (tcp_proxy("server db1 10.9.0.1:8080", *DELAY), PROXY),
+}
+
+
+@pytest.mark.parametrize("path", PATHS)
+def test_path(site, sandbox, path):
+    start, others = PATHS[path]
+    start(site, sandbox)
+    Clients(site, sandbox, f"{PROXY},{others}".rstrip(",")).each(works)
+
+
+def test_the_other_site_of_a_proxy_gets_no_key(site, sandbox):
+    log = sandbox.dir / "other.log"
+    site.nginx(sandbox, f"""
+        server {{ listen 443 ssl default_server; access_log {log} keys; return 404; }}
+        server {{ listen 443 ssl; server_name proxy; location / {{ {TO_DB1} }} }}""")
+    Clients(site, sandbox, PROXY).each(works)
+    assert "tally_" not in log.read_text()
+
+
+@pytest.mark.parametrize("status, body", [(404, "return 404;"), (200, LIES)], ids=["404", "200"])
+def test_another_server_replaces_the_only_node(site, sandbox, status, body):
+    def fails(client):
+        for action in [client.list] if type(client) is Mirror else [client.bump, client.list]:
+            with pytest.raises(Failure, match=f"status {status} from nginx.*not from tallyd"):
+                action()
+        if type(client) is Mirror:
+            assert (client.copy / "counter").exists()
+
+    proxy = nginx(f"location / {{ {TO_DB1} }}")(site, sandbox)
+    clients = Clients(site, sandbox, PROXY, timeout=5)
+    clients.each(works)
+    proxy.kill()
+    proxy.wait()
+    nginx(body)(site, sandbox)
+    clients.each(fails)
+
+
+# --- Name servers
+
+def test_the_first_name_server_and_the_first_node_are_dead(site, sandbox):
+    site.cluster[1].stop()
+    with stopped(site.name_servers[0]):
+        Clients(site, sandbox, NODES).each(works)
+
+
+def test_failover_without_a_name_server(site, sandbox):
+    clients = Clients(site, sandbox, NODES, kinds=[Mirror, Mounted, Libtally, Python])
+    clients.each(works)
+    with stopped(*site.name_servers):
+        site.cluster[1].kill()
+        clients.each(counts)
+
+
+def test_a_name_moves_while_lookups_are_slow(site, sandbox):
+    def move_to(address):
+        site.hosts.write_text(f"{others}{address} moving\n")
+        for server in site.name_servers:
+            server.send_signal(signal.SIGHUP)
+        wait_for(lambda: address in run("getent", "ahosts", "moving", status=None).out, "the name")
+
+    others = site.hosts.read_text()
+    move_to("10.9.0.1")
+    clients = Clients(site, sandbox, "https://moving:8080")
+    clients.each(works)
+    move_to("10.9.0.2")
+    with stopped(site.name_servers[0]):
+        site.cluster[1].kill()
+        clients.each(counts)
+
+
+# --- Slow links and outages
+
+def test_a_transfer_may_outlast_the_timeout(site, sandbox):
+    def transfers(client):
+        assert client.transfer() == LARGE
+        works(client)
+
+    clients = Clients(site, sandbox, NODES, timeout=6)
+    site.limit_link(sandbox, "3mbit")
+    clients.each(transfers)
+
+
+@pytest.mark.full
+def test_a_mount_copies_24_mb_at_2_mbit(site, sandbox):
+    mount, = Clients(site, sandbox, NODES, timeout=10, kinds=[Mounted]).all
+    site.limit_link(sandbox, "2mbit")
+    assert mount.transfer(24 * LARGE) == 24 * LARGE
+
+
+def test_a_write_waits_for_a_paused_cluster(site, sandbox):
+    clients = Clients(site, sandbox, NODES, timeout=90)
+    clients.each(works)
+    for node in site.cluster:
+        node.pause()
+        sandbox.callback(node.resume)
+    with clients.meanwhile(works):
+        with pytest.raises(Failure):  # after more than the default timeout
+            clients.all[0].run("tally", "--timeout", 12, "get", "dir/a")
+        for node in site.cluster:
+            node.resume()
+
+
+def test_clients_back_off(site, sandbox):
+    def fails(client):
+        with pytest.raises(Failure):
+            client.list()
+
+    clients = Clients(site, sandbox, "https://db1:1", timeout=8, kinds=[Mounted, Libtally, Python])
+    clients.each(fails)
+    before, began = site.connections_opened(), time.monotonic()
+    clients.each(fails)
+    assert (site.connections_opened() - before) / (time.monotonic() - began) < 12
+
+
+@pytest.mark.parametrize("kind", [Cli, Mounted, Libtally, Python])
+def test_clients_spread_over_the_nodes(site, sandbox, monkeypatch, kind):
+    def both_are_used():
+        Clients(site, sandbox, f"{PROXY},https://proxy:444", kinds=[kind]).each(counts)
+        return all("POST" in (sandbox.dir / f"{port}.log").read_text() for port in (443, 444))
+
+    monkeypatch.delenv("TEST_TALLY_IN_ORDER")
+    site.nginx(sandbox, "".join(f"""server {{
+        listen {port} ssl; access_log {sandbox.dir}/{port}.log; location / {{ {TO_DB1} }} }}"""
+                                for port in (444, 443)))
+    assert any(both_are_used() for _ in range(30))
+
+
+def test_fork_beside_threads(site, sandbox):
+    def forks(client):
+        works(client)
+        client.count += client.call("fork", client.counter)
+        works(client)
+
+    # The sanitizers' own locks are not safe across a fork.
+    kinds = [Python] if os.environ.get("SAN_FLAGS") else [Libtally, Python]
+    Clients(site, sandbox, NODES, kinds=kinds).each(forks)
