@@ -1,6 +1,6 @@
 # Benchmarks; see doc/dev/BENCHMARKS.md. They are not part of `make check`.
 bench_tools = %D%/load %D%/fsops %D%/disk %D%/gap %D%/lag %D%/paced %D%/fan %D%/probe \
-	%D%/unobserved
+	%D%/unobserved %D%/watchers
 EXTRA_PROGRAMS += $(bench_tools)
 tests_bench_load_SOURCES = %D%/load.c %D%/proto.c %D%/proto.h %D%/proto_etcd.c
 tests_bench_load_LDADD = libbase.a $(SSL_LIBS)
@@ -15,6 +15,7 @@ tests_bench_probe_LDADD = libbase.a $(SSL_LIBS)
 tests_bench_paced_SOURCES = %D%/paced.c %D%/proto.c %D%/proto.h %D%/proto_etcd.c
 tests_bench_paced_LDADD = libbase.a $(SSL_LIBS) -lm
 tests_bench_fsops_LDADD = libbase.a
+tests_bench_watchers_LDADD = $(LIBTALLY)
 tests_bench_disk_LDADD = libbase.a
 tests_bench_unobserved_SOURCES = %D%/unobserved.c $(tallyd_SOURCES)
 tests_bench_unobserved_LDADD = $(tallyd_LDADD)
