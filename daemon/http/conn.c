@@ -456,8 +456,6 @@ void http_conn_decrypt(struct http_conn *c)
 
 static void conn_tls_input(struct http_conn *c, const uint8_t *p, size_t len)
 {
-	const bool is_first = tls_is_new(c->tls);
-
 	if (conn_is_plain(c, p)) {
 		tls_free(c->tls);
 		c->tls = NULL;
@@ -472,7 +470,7 @@ static void conn_tls_input(struct http_conn *c, const uint8_t *p, size_t len)
 	else if (tls_is_ready(c->tls))
 		http_conn_decrypt(c);
 	else
-		http_handshake_queue(c, is_first);
+		http_handshake_queue(c);
 }
 
 static void on_alloc(uv_handle_t *h, size_t size, uv_buf_t *out)

@@ -22,15 +22,18 @@
 /* Of each queue. At least one handshake advances, however long it takes. */
 enum { HANDSHAKE_TURN_NS = 2000000 };
 
-void http_handshake_queue(struct http_conn *c, bool is_first)
+void http_handshake_queue(struct http_conn *c)
 {
 	struct http_server *s = c->server;
+	const uint64_t now_ms = uv_now(s->opts.loop);
 
 	tally_assert(list_empty(&c->handshake));
-	list_add_tail(is_first ? &s->new_handshakes : &s->begun_handshakes,
+	list_add_tail(tls_has_presented(c->tls) ? &s->begun_handshakes
+						: &s->new_handshakes,
 	    &c->handshake);
-	if (is_first)
-		c->due_ms = 0; /* until its turn */
+	/* The time in the queue is not the client's fault. */
+	c->remaining_ms = c->due_ms > now_ms ? c->due_ms - now_ms : 0;
+	c->due_ms = 0;
 	http_server_wake(s);
 }
 
@@ -43,6 +46,8 @@ bool http_handshakes_are_queued(const struct http_server *s)
 static void handshake_advance(struct http_conn *c)
 {
 	list_del(&c->handshake);
+	c->due_ms = uv_now(c->server->opts.loop) + c->remaining_ms;
+	http_server_tick_by(c->server, c->due_ms);
 	http_conn_decrypt(c);
 	http_conn_settle(c);
 }
@@ -54,11 +59,9 @@ static void handshake_begin(struct http_conn *c)
 		http_conn_close(c);
 		return;
 	}
-	/* The time in the queue was not the client's fault. */
-	c->due_ms = uv_now(c->server->opts.loop) + c->server->opts.header_ms;
-	http_server_tick_by(c->server, c->due_ms);
-	http_limits_refresh(c);
 	handshake_advance(c);
+	if (tls_has_presented(c->tls))
+		http_limits_refresh(c);
 }
 
 void http_handshakes_run(struct http_server *s)

@@ -128,6 +128,8 @@ struct http_conn {
 	size_t charged;        /* buffer bytes counted in it */
 	struct list anonymous; /* server->anonymous, or unlinked */
 	uint64_t anonymous_ms; /* loop time at which it joined that list */
+	uint64_t
+	    remaining_ms; /* of due_ms, which is suspended in this queue: */
 	struct list handshake; /* a queue of handshake.c, or unlinked */
 	struct http_peer peer;
 	enum http_conn_state state;
@@ -262,8 +264,8 @@ void http_conn_decrypt(struct http_conn *c);
 int http_conn_poll(const struct http_conn *c, short events);
 
 /* handshake.c */
-/* Defer the input that was fed to c->tls; is_first if it had none before. */
-void http_handshake_queue(struct http_conn *c, bool is_first);
+/* Defer the input that was fed to c->tls. */
+void http_handshake_queue(struct http_conn *c);
 bool http_handshakes_are_queued(const struct http_server *s);
 /* Advance some of the queued handshakes. Call once per loop iteration. */
 void http_handshakes_run(struct http_server *s);

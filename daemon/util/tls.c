@@ -23,6 +23,8 @@ struct tls {
 };
 
 enum { TLS_SLICE = 1 << 16 }; /* memory BIOs never shrink */
+/* More bytes than a HelloRetryRequest has, and fewer than a certificate. */
+enum { TLS_RETRY_MAX = 256 };
 
 static int tls_fail(struct tally_errmsg *msg, const char *path)
 {
@@ -133,6 +135,11 @@ bool tls_is_ready(const struct tls *t)
 bool tls_is_new(const struct tls *t)
 {
 	return !t->is_fed;
+}
+
+bool tls_has_presented(const struct tls *t)
+{
+	return BIO_number_written(t->out) > TLS_RETRY_MAX;
 }
 
 int tls_feed(struct tls *t, struct tally_bytes wire)

@@ -32,6 +32,9 @@ struct tls *tls_new(struct tls_keys *k);
 void tls_free(struct tls *t); /* t may be NULL */
 /* Return true if no input has been received yet. */
 bool tls_is_new(const struct tls *t);
+/* Return true once the costly part of the handshake is done, in which the
+ * server presents its certificate. */
+bool tls_has_presented(const struct tls *t);
 /* Return true once the handshake is complete. */
 bool tls_is_ready(const struct tls *t);
 

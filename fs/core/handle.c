@@ -171,8 +171,10 @@ int handle_check(struct caller *c, struct handle *h, bool clear)
 		    "reopen it");
 	inode_lock(h->inode);
 	err = h->error;
+	if (clear && !err)
+		err = h->sync_error;
 	if (clear)
-		h->error = 0;
+		h->error = h->sync_error = 0;
 	inode_unlock(h->inode);
 	return err ? tally_fail(&c->msg, err,
 			 "earlier writes to this file could not be stored: %s",
@@ -187,8 +189,11 @@ void handle_record_result(struct handle *h, const struct file_write *w, int err)
 		h->appends = w->appends;
 	if (w && !err)
 		h->writer = w->owner;
-	if (h->appends && err == h->error)
+	if (h->appends && err && err == h->error) {
+		if (w && h->writer && h->writer != w->owner)
+			h->sync_error = err;
 		h->error = 0;
+	}
 	inode_unlock(h->inode);
 }
 

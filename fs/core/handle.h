@@ -52,6 +52,8 @@ struct handle {
 	struct list link;
 	enum handle_truncation truncation;
 	int error;       /* buffered writes were discarded for this reason */
+	int sync_error;  /* was reported, but not to the process that lost data
+			  */
 	bool appends;    /* O_APPEND, as of the last write */
 	uint64_t writer; /* the last one's lock owner, until it closes; or 0 */
 	bool has_failed_close;       /* that process has received the error */
@@ -98,7 +100,8 @@ int handle_check(
 
 /* A lost append leaves no hole, so a log continues after an outage. The first
  * write(2) or fsync(2) that returns the error clears it. close(2) does not,
- * because shells ignore its result. */
+ * because shells ignore its result. If another process's write has cleared
+ * it, the next fsync(2) still fails. */
 
 /* Record the result of a write(2), or of an fsync(2) if w is NULL. */
 void handle_record_result(

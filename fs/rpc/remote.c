@@ -99,6 +99,7 @@ int remote_new(const struct remote_opts *opts, struct remote **out,
 	    .key_file = opts->key_file,
 	    .ca_file = opts->ca_file,
 	    .deadline_ms = REMOTE_AWAY_MS,
+	    .outlasts_distrust = opts->outlasts_distrust,
 	    .linearizable = opts->linearizable};
 	uint64_t id = supervisor_id();
 	struct remote *r;
@@ -347,12 +348,13 @@ static const char *format_reader(const struct caller *c, char buf[READER_MAX])
 	return buf;
 }
 
-static void record_outcome(const struct attempt *a, int status, int err)
+static void record_outcome(
+    const struct attempt *a, const struct tally_response *response, int err)
 {
 	bool is_refused = err == TALLY_ENOQUORUM || err == TALLY_EAGAIN;
 
 	log_failover(a->r);
-	if (status && err != TALLY_EINTR) {
+	if (response->status && err != TALLY_EINTR) {
 		set_outage(a->r, OUTAGE_ALL, 0, NULL);
 		set_outage(a->r, a->is_read ? OUTAGE_READ : OUTAGE_WRITE,
 		    is_refused ? a->began_ms : 0, NULL);
@@ -360,7 +362,7 @@ static void record_outcome(const struct attempt *a, int status, int err)
 			request_poll(a->r);
 	} else if (!a->c->only_looks &&
 		   (err == TALLY_ECONN || err == TALLY_EUNKNOWN)) {
-		set_outage(a->r, OUTAGE_ALL, a->began_ms, NULL);
+		set_outage(a->r, OUTAGE_ALL, a->began_ms, response->error.text);
 	}
 }
 
@@ -429,7 +431,7 @@ static int run_once(struct remote *r, struct caller *c,
 		err = tally_fail(&a->error,
 		    rq.is_read ? TALLY_ECONN : TALLY_EUNKNOWN,
 		    "the daemon is not responding");
-	record_outcome(&attempt, a->status, err);
+	record_outcome(&attempt, a, err);
 	c->seen = (struct caller_seen){a->revision, attempt.began_ms};
 	if (err)
 		c->msg = a->error;

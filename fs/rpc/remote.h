@@ -48,8 +48,9 @@ struct remote_opts {
 	const char *key_file;
 	const char *ca_file;
 	bool linearizable;
-	unsigned timeout_ms; /* -o timeout; 0 = REMOTE_AWAY_MS */
-	unsigned slow_max;   /* with this many slow requests, others fail */
+	bool outlasts_distrust; /* see struct tally_opts */
+	unsigned timeout_ms;    /* -o timeout; 0 = REMOTE_AWAY_MS */
+	unsigned slow_max;      /* with this many slow requests, others fail */
 };
 
 int remote_new(const struct remote_opts *opts, struct remote **out,

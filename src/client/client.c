@@ -29,11 +29,12 @@ struct client_run {
 	const struct tally_key *key; /* may be NULL */
 	struct tally_buf head;
 	struct tally_wait wait;
-	struct tally_source *source; /* used by the last attempt */
-	struct tally_probe probe;    /* active only with several sources */
-	unsigned tried;              /* sources tried since the last backoff */
-	bool has_tried_all;          /* so an unhealthy node is acceptable */
-	unsigned untrusted;          /* bit set of sources that failed in TLS */
+	struct tally_source *source;  /* used by the last attempt */
+	struct tally_address address; /* likewise; len 0 = it did not connect */
+	struct tally_probe probe;     /* active only with several sources */
+	unsigned tried;               /* sources tried since the last backoff */
+	bool has_tried_all;           /* so an unhealthy node is acceptable */
+	unsigned untrusted; /* bit set of sources that failed in TLS */
 	struct tally_errmsg tls_error; /* the last of those failures */
 	struct tally_errmsg
 	    foreign; /* the last response if not tallyd's, or "" */
@@ -47,10 +48,11 @@ struct client_run {
 	struct tally_errmsg refusal; /* of the last transient failure, or "" */
 	tally_nsec reserve_ns;       /* time that another attempt may need */
 	bool maybe_done;             /* an earlier attempt may have committed */
-	bool reused;     /* the last attempt used a pooled connection */
-	bool sent;       /* the last attempt may have reached the server */
-	bool is_foreign; /* its response was not tallyd's */
-	bool delivered;  /* part of the body was passed to on_part */
+	bool reused;       /* the last attempt used a pooled connection */
+	bool sent;         /* the last attempt may have reached the server */
+	bool is_foreign;   /* its response was not tallyd's */
+	bool is_too_large; /* and refused the size of the request */
+	bool delivered;    /* part of the body was passed to on_part */
 };
 
 void tally_response_fini(struct tally_response *a)
@@ -212,8 +214,9 @@ static bool client_renew_key(struct client_run *r)
 	return true;
 }
 
-/* A failure of TLS makes a source unreachable. It is final only if it affects
- * all of them, since waiting then helps no more than with a wrong API key. */
+/* A failure of TLS makes a source unreachable. A refused certificate is final
+ * if no source is left, since waiting then helps no more than with a wrong API
+ * key. */
 static int client_record_tls(struct client_run *r, int err)
 {
 	const unsigned bit = 1U << (r->source - r->t->sources);
@@ -225,6 +228,8 @@ static int client_record_tls(struct client_run *r, int err)
 		return err;
 	r->tls_error = r->a->error;
 	r->untrusted |= bit;
+	if (err == TALLY_EINVAL || r->t->outlasts_distrust)
+		return TALLY_ECONN;
 	return r->untrusted == (1U << r->t->n_sources) - 1 ? err : TALLY_ECONN;
 }
 
@@ -234,6 +239,7 @@ static int client_handshake(struct client_run *r, struct tally_conn *c)
 {
 	int err = 0;
 
+	r->address = c->address;
 	/* The nodes of a paused cluster would each resume to a handshake from
 	 * every client, of which only one is needed. */
 	if (c->handshake_ns && !c->tls && r->wait.probe && r->t->failed)
@@ -317,7 +323,8 @@ static int client_attempt(struct client_run *r)
 	int err;
 
 	tally_parse_begin(&ps, r->a, r->on_part, r->arg);
-	r->sent = r->reused = r->is_foreign = false;
+	r->sent = r->reused = r->is_foreign = r->is_too_large = false;
+	r->address.len = 0;
 	ps.on_head = on_head;
 	ps.head_arg = r;
 	r->a->source = r->source->text;
@@ -327,11 +334,14 @@ static int client_attempt(struct client_run *r)
 	if (err)
 		return err;
 	r->reused = c->reused;
+	r->address = c->address;
 	err = client_call(r, c, &ps);
 	r->is_foreign = ps.is_foreign;
 	if (ps.is_foreign)
 		tally_parse_describe_foreign(&ps, r->source->text, &r->foreign);
-	r->sent = c->sent;
+	r->is_too_large =
+	    ps.is_foreign && c->is_upload && ps.http.status_code == 413;
+	r->sent = c->sent && !r->is_too_large;
 	r->delivered = ps.delivered;
 	if (!err && ps.keep_alive) {
 		tally_pool_put(r->t, c);
@@ -417,6 +427,23 @@ static bool client_was_stale(const struct client_run *r)
 	return r->reused && !r->probe.is_dead && !r->is_foreign;
 }
 
+/* Record the last attempt's failure against its source and its address. */
+static void client_blame(const struct client_run *r)
+{
+	tally_health_failed(r->t, r->source);
+	if (r->source->host && r->address.len)
+		tally_lookup_avoid(r->source, &r->address);
+}
+
+/* Return true if only a proxy responds, and its limit refuses this request.
+ * Waiting would not help, and each attempt sends the body again. */
+static bool client_exceeds_proxy(const struct client_run *r)
+{
+	if (!r->is_too_large || r->refusal.text[0])
+		return false;
+	return r->has_tried_all || r->t->n_sources == 1;
+}
+
 /* Classify an attempt that got no complete response. Return 0 to retry, or the
  * final error. */
 static int client_failed(struct client_run *r, int err)
@@ -428,20 +455,22 @@ static int client_failed(struct client_run *r, int err)
 		return tally_fail(&r->a->error, err, "interrupted");
 	client_explain(r, err);
 	if (late && tally_health_is_silent(r->t, r->source, r->attempt_ns)) {
-		tally_health_failed(r->t, r->source);
+		client_blame(r);
 		tally_source_fail_over(r->t, r->source);
 	}
 	if (r->delivered) { /* a retry would deliver duplicate data */
 		if (late || r->probe.is_dead)
-			tally_health_failed(r->t, r->source);
+			client_blame(r);
 		if (err == TALLY_ECONN)
 			tally_source_fail_over(r->t, r->source);
 		return late ? TALLY_ECONN : err;
 	}
 	r->maybe_done |= write_sent;
+	if (client_exceeds_proxy(r))
+		err = TALLY_ETOOBIG;
 	if (err == TALLY_ECONN) {
 		if (!client_was_stale(r))
-			tally_health_failed(r->t, r->source);
+			client_blame(r);
 		/* A node that accepts connections may only be slow. */
 		if (r->probe.is_dead || (r->sent && !r->is_foreign))
 			r->reached_ns = tally_clock_mono_ns();

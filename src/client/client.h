@@ -45,7 +45,8 @@ struct tally_opts {
 				 body is being transferred. */
 	unsigned connect_ms;  /* fail after this long without reaching any
 				 server; 0 = at the deadline */
-	bool linearizable;    /* false = local reads with read-your-writes */
+	bool outlasts_distrust; /* treat refused certificates as an outage */
+	bool linearizable;      /* false = local reads with read-your-writes */
 	bool cache; /* value functions use the cache, whose entries expire and
 		       may be evicted */
 };

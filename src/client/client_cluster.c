@@ -108,7 +108,8 @@ static void cluster_roll_back(struct tally *t, const char *cluster)
 static void cluster_observe(struct tally *t, struct tally_source *s,
     const struct tally_parse *ps, bool is_read, const struct tally_epoch *epoch)
 {
-	bool is_foreign = *t->cluster && strcmp(t->cluster, ps->cluster) != 0;
+	bool is_foreign =
+	    *t->cluster && *ps->cluster && strcmp(t->cluster, ps->cluster) != 0;
 	uint64_t revision = ps->a->revision;
 
 	memcpy(s->cluster, ps->cluster, sizeof(s->cluster));
@@ -120,7 +121,8 @@ static void cluster_observe(struct tally *t, struct tally_source *s,
 	/* A node that is unavailable may not even know its cluster yet. */
 	if (is_foreign || (!*t->cluster && ps->a->status == 503))
 		return;
-	memcpy(t->cluster, ps->cluster, sizeof(t->cluster));
+	if (*ps->cluster)
+		memcpy(t->cluster, ps->cluster, sizeof(t->cluster));
 	if (epoch->changes == s->changes) /* otherwise it may be outdated */
 		source_observe(t, s, ps);
 	tally_raise(&t->seen, revision);

@@ -233,11 +233,9 @@ int tally_follow(
 			err = tally_fail(&a->error, TALLY_ERANGE,
 			    "the data at %s was rolled back or replaced",
 			    tally_source(t));
-		/* A failure of TLS is an outage, since a certificate or the
-		 * server may be replaced soon. A refusal by tallyd has a
-		 * status. */
-		if (w.has_begun && !a->status &&
-		    (err == TALLY_EAUTH || err == TALLY_EINVAL)) {
+		/* A refused certificate is an outage, since either side's file
+		 * may be replaced soon. A refused API key has a status. */
+		if (w.has_begun && err == TALLY_EAUTH && !a->status) {
 			on_retry(err, a->error.text, &w);
 			err = TALLY_ECONN;
 		}

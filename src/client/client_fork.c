@@ -14,6 +14,8 @@
 
 #include "client/client_priv.h"
 
+#include <signal.h>
+
 #include "base/thread.h"
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -21,14 +23,35 @@ static pthread_cond_t changed;
 static unsigned forks;    /* threads that wait to fork */
 static unsigned blockers; /* threads within tally_fork_block() */
 
+/* How many of these critical sections the thread is in. It cannot be cancelled
+ * meanwhile, or the section would never end. */
+static _Thread_local volatile sig_atomic_t depth;
+static _Thread_local int cancel_state;
+
+static void enter(void)
+{
+	if (depth++ == 0)
+		(void)pthread_setcancelstate(
+		    PTHREAD_CANCEL_DISABLE, &cancel_state);
+}
+
+static void leave(void)
+{
+	if (depth == 1)
+		(void)pthread_setcancelstate(cancel_state, NULL);
+	depth--;
+}
+
 void tally_shared_lock(void)
 {
+	enter();
 	(void)pthread_mutex_lock(&mutex);
 }
 
 void tally_shared_unlock(void)
 {
 	(void)pthread_mutex_unlock(&mutex);
+	leave();
 }
 
 void tally_shared_wait(tally_msec at_most_ms)
@@ -43,6 +66,7 @@ void tally_shared_notify(void)
 
 void tally_fork_block(void)
 {
+	enter();
 	tally_shared_lock();
 	while (forks) /* or busy threads could delay a fork for ever */
 		(void)pthread_cond_wait(&changed, &mutex);
@@ -56,11 +80,23 @@ void tally_fork_unblock(void)
 	if (--blockers == 0 && forks)
 		tally_shared_notify();
 	tally_shared_unlock();
+	leave();
+}
+
+/* Whether a signal handler forks within a critical section of its thread, which
+ * cannot wait for itself. As POSIX says, that child must not use the library.
+ */
+static bool is_nested(void)
+{
+	return depth > 1;
 }
 
 static void before_fork(void)
 {
-	tally_shared_lock();
+	enter();
+	if (is_nested())
+		return;
+	(void)pthread_mutex_lock(&mutex);
 	forks++;
 	while (blockers || tally_lookups_are_busy())
 		tally_shared_wait(CLIENT_POLL_MS);
@@ -68,6 +104,10 @@ static void before_fork(void)
 
 static void in_parent(void)
 {
+	if (is_nested()) {
+		leave();
+		return;
+	}
 	forks--;
 	tally_shared_notify();
 	tally_shared_unlock();
@@ -75,9 +115,13 @@ static void in_parent(void)
 
 static void in_child(void)
 {
+	tally_conns_disown();
+	if (is_nested()) {
+		leave();
+		return;
+	}
 	forks = 0;
 	tally_cond_init(&changed); /* its waiters do not exist here */
-	tally_conns_disown();
 	tally_lookups_disown();
 	tally_shared_unlock();
 }

@@ -29,11 +29,11 @@ struct tally_lookup {
 	char *host, *port; /* constant */
 	bool is_numeric;
 	bool is_pending;
-	tally_msec began_ms;            /* of the pending lookup */
-	tally_msec ended_ms;            /* of the last one; 0 = none */
-	int rc;                         /* its result */
-	struct tally_addresses found;   /* by the last one that succeeded */
-	struct tally_address preferred; /* the last that worked */
+	tally_msec began_ms;          /* of the pending lookup */
+	tally_msec ended_ms;          /* of the last one; 0 = none */
+	int rc;                       /* its result */
+	struct tally_addresses found; /* by the last one that succeeded */
+	struct tally_address avoided; /* the last that failed */
 };
 
 static struct tally_lookup *lookups;
@@ -178,15 +178,16 @@ int tally_lookup_first(const struct tally *t, const struct tally_wait *w)
 static void lookup_copy(
     const struct tally_lookup *l, struct tally_addresses *out)
 {
-	*out = l->found;
-	for (unsigned i = 1; i < out->count; i++) {
-		struct tally_address *a = &out->all[i];
+	const struct tally_address *all = l->found.all;
+	unsigned first = 0;
 
-		if (memcmp(&a->storage, &l->preferred.storage, a->len) != 0)
-			continue;
-		*a = out->all[0];
-		out->all[0] = l->preferred;
-	}
+	out->count = l->found.count;
+	for (unsigned i = 0; i < out->count; i++)
+		if (memcmp(&all[i].storage, &l->avoided.storage, all[i].len) ==
+		    0)
+			first = i + 1;
+	for (unsigned i = 0; i < out->count; i++)
+		out->all[i] = all[(first + i) % out->count];
 }
 
 int tally_lookup(const struct tally_source *s, const struct tally_wait *w,
@@ -217,11 +218,11 @@ int tally_lookup(const struct tally_source *s, const struct tally_wait *w,
 	    msg, TALLY_ETIMEDOUT, "cannot resolve %s: timed out", s->text);
 }
 
-void tally_lookup_prefer(
+void tally_lookup_avoid(
     const struct tally_source *s, const struct tally_address *address)
 {
 	tally_shared_lock();
-	lookup_of(s)->preferred = *address;
+	lookup_of(s)->avoided = *address;
 	tally_shared_unlock();
 }
 

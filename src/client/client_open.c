@@ -182,6 +182,7 @@ int tally_open(
 	    opts->deadline_ms ? opts->deadline_ms : CLIENT_RESOLVE_MS;
 	t->health_ms = CLIENT_HEALTH_MS;
 	t->linearizable = opts->linearizable;
+	t->outlasts_distrust = opts->outlasts_distrust;
 	t->cache = opts->cache;
 	err = open_sources(t, opts->source, msg);
 	if (!err && opts->key_file)

@@ -68,6 +68,10 @@ static void parse_copy(char *out, size_t size, const struct tally_parse *ps)
 
 static void parse_header(struct tally_parse *ps)
 {
+	/* A node that does not know its cluster yet sends only the second. */
+	if (strcasecmp(ps->name, "x-tally-cluster") == 0 ||
+	    strcasecmp(ps->name, "x-tally-revision") == 0)
+		ps->is_tallyd = true;
 	if (strcasecmp(ps->name, "x-tally-revision") == 0)
 		ps->a->revision = parse_number(ps->value);
 	else if (strcasecmp(ps->name, "etag") == 0)
@@ -113,8 +117,7 @@ static int on_headers_complete(llhttp_t *http)
 
 	if (http->status_code < 200) /* skip interim responses */
 		return 0;
-	/* Unlike X-Tally-Instance, this is in every response of tallyd. */
-	if (!*ps->cluster)
+	if (!ps->is_tallyd)
 		return -1;
 	ps->head_done = true;
 	ps->a->status = http->status_code;
@@ -190,7 +193,7 @@ void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,
 
 static int parse_fail(struct tally_parse *ps)
 {
-	if (*ps->cluster)
+	if (ps->is_tallyd)
 		return TALLY_EIO;
 	ps->is_foreign = true;
 	parse_clear_head(ps->a);

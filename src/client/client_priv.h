@@ -84,6 +84,7 @@ struct tally_parse {
 	char key_tenant[TALLY_TENANT_MAX + 1]; /* X-Tally-Key-Tenant, or "" */
 	bool is_rollback;                      /* X-Tally-Rollback */
 	char server[CLIENT_VALUE_MAX];         /* Server, or "" */
+	bool is_tallyd;                        /* a header has identified it */
 	bool is_foreign; /* the response does not come from tallyd */
 	/* Optional; called with head_arg once the headers are complete. */
 	void (*on_head)(const struct tally_parse *ps, void *arg);
@@ -260,8 +261,8 @@ int tally_lookup_first(
  * TALLY_ETIMEDOUT if its first lookup is still pending, or TALLY_EINTR. */
 int tally_lookup(const struct tally_source *s, const struct tally_wait *w,
     struct tally_addresses *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Make an address that has worked the first of later results. */
-void tally_lookup_prefer(
+/* Make an address that has failed the last of later results. */
+void tally_lookup_avoid(
     const struct tally_source *s, const struct tally_address *address);
 /* For fork(2), with the mutex held: report whether a lookup has just begun, and
  * so may hold a lock of the C library; forget the parent's pending lookups. */
@@ -344,6 +345,7 @@ struct tally {
 	unsigned connect_ms;
 	unsigned resolve_ms; /* the limit for tally_lookup_first */
 	unsigned health_ms;  /* CLIENT_HEALTH_MS except in tests */
+	bool outlasts_distrust;
 	bool linearizable;
 	bool cache;
 	_Atomic uint64_t seen; /* highest revision seen by any means */

@@ -129,6 +129,7 @@ struct probe_run {
 	tally_nsec began_ns;
 	uint32_t segments;     /* of conn, at that time */
 	tally_nsec timeout_ns; /* of each step */
+	bool is_intercepted;   /* something other than tallyd ended the probe */
 	bool is_interrupted;
 };
 
@@ -169,8 +170,7 @@ static struct tally_wait *probe_next_step(struct probe_run *r)
 	return &r->wait;
 }
 
-/* Return 0 if tallyd has responded, TALLY_EIO if another server has responded
- * or closed the connection, or another error if none has. */
+/* Return 0 if the node is alive, or may be. */
 static int probe_send(struct probe_run *r, bool uses_tls)
 {
 	char *head = tally_format("GET /healthz HTTP/1.1\r\nHost: %s\r\n\r\n",
@@ -186,8 +186,12 @@ static int probe_send(struct probe_run *r, bool uses_tls)
 	if (!err)
 		err = tally_conn_call(c, tally_bytes_str(head),
 		    tally_bytes(NULL, 0), probe_next_step(r), &ps);
-	if (c && err && err != TALLY_ETIMEDOUT && err != TALLY_EINTR)
-		err = TALLY_EIO;
+	r->is_intercepted =
+	    c && err && err != TALLY_ETIMEDOUT && err != TALLY_EINTR;
+	/* A proxy that does not forward this path may forward the request. One
+	 * that has given up on the node responds with 5xx, or closes. */
+	if (ps.is_foreign && ps.http.status_code < 500)
+		err = 0;
 	tally_conn_close(c);
 	tally_response_fini(&response);
 	free(head);
@@ -201,7 +205,7 @@ static int probe_run(struct probe_run *r)
 	struct tally_source *s = r->p->source;
 	const int err = probe_send(r, false);
 
-	return err == TALLY_EIO && s->is_tls ? probe_send(r, true) : err;
+	return r->is_intercepted && s->is_tls ? probe_send(r, true) : err;
 }
 
 static int probe_fail(struct tally_probe *p)
@@ -220,7 +224,7 @@ int tally_probe_first(
 	    .wait = {.interrupted = w->interrupted, .arg = w->arg}};
 	const int err = probe_send(&r, false);
 
-	if (!err || err == TALLY_EIO)
+	if (!err || r.is_intercepted)
 		return 0;
 	if (err == TALLY_EINTR)
 		return err;
@@ -258,8 +262,7 @@ int tally_probe_poll(const struct tally_wait *w, const struct pollfd *awaited)
 		return TALLY_EINTR;
 	if (probe_has_failed(p))
 		return probe_fail(p);
-	/* A proxy that does not forward the probe may forward the request. */
-	if (!err || err == TALLY_EIO)
+	if (!err)
 		return 0;
 	if (err == TALLY_EINTR || now >= w->deadline_ns) /* it was cut short */
 		return 0;

@@ -359,9 +359,7 @@ int tally_source_connect(const struct tally_source *s,
 		    s, out_address, w, timeout_ms, out_fd, &reason);
 		if (!err || err == TALLY_EINTR)
 			break;
+		tally_lookup_avoid(s, out_address);
 	}
-	if (err)
-		return tally_fail(msg, err, "%s", reason.text);
-	tally_lookup_prefer(s, out_address);
-	return 0;
+	return err ? tally_fail(msg, err, "%s", reason.text) : 0;
 }

@@ -163,8 +163,8 @@ uint64_t tally_lease_number(const struct tally_lease *lease);
 /* Return a client whose writes fail with TALLY_ESESSION once the lock is lost.
  * It belongs to the lease, and must not be closed. */
 struct tally_client *tally_lease_client(struct tally_lease *lease);
-/* Unlock the key, and free the lease even if that fails. After fork(2), only
- * the process that acquired or last renewed the lease unlocks. */
+/* Unlock the key, and free the lease even if that fails. A forked child
+ * unlocks only if it has renewed the lease itself. */
 int tally_lease_release(struct tally_lease *lease);
 
 /* --- calls: any operation of API-REFERENCE.md */

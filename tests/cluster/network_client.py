@@ -35,7 +35,21 @@ def run_child(key):
         os._exit(1)
 
 
+def wait_in_signal_handlers():
+    """As at a shutdown, a handler waits for a thread that has its own client."""
+    with ThreadPoolExecutor(1) as pool, tallyfs.Client() as own:
+        results = []
+        previous = signal.signal(signal.SIGALRM, lambda *_: results.append(
+            pool.submit(own.get, "dir/b").result(CHILD_LIMIT_S)))
+        for count in range(100):
+            signal.setitimer(signal.ITIMER_REAL, 0.002)
+            while len(results) == count:
+                db.get("dir/a")
+        signal.signal(signal.SIGALRM, previous)
+
+
 def bump_in_children(key):
+    wait_in_signal_handlers()
     done = threading.Event()
     with db.lock(key, ttl=300), ThreadPoolExecutor(THREADS) as pool:
         readers = [pool.submit(read_until, done) for _ in range(THREADS)]

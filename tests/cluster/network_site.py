@@ -57,7 +57,7 @@ class Site:
 
     def _start_name_servers(self):
         self.name_servers = []
-        self.hosts = self.sandbox.write("hosts", "".join(f"{a} {n}\n" for n, a in ADDRESSES.items()))
+        self.hosts = self.sandbox.write("zone", "".join(f"{a} {n}\n" for n, a in ADDRESSES.items()))
         for address in "10.9.0.1", "10.9.0.2":
             self.name_servers.append(self.sandbox.spawn(
                 "dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
@@ -65,11 +65,12 @@ class Site:
                 f"--addn-hosts={self.hosts}", log="dnsmasq"))
             wait_for(lambda: is_listening(address, 53), "a name server")
         for name, text in [("resolv.conf", "nameserver 10.9.0.1\nnameserver 10.9.0.2\nsearch .\n"),
-                           ("nsswitch.conf", "hosts: dns\n")]:
+                           ("hosts", "10.9.0.1 both\n10.9.0.2 both\n"), ("host.conf", "multi on\n"),
+                           ("nsswitch.conf", "hosts: files dns\n")]:
             run("mount", "--bind", self.sandbox.write(name, text), f"/etc/{name}")
 
     def _start_cluster(self):
-        self.ca, key = self.sandbox.certificate("site", hosts=[*ADDRESSES, "moving"])
+        self.ca, key = self.sandbox.certificate("site", hosts=[*ADDRESSES, "both", "moving"])
         self.identity = self.sandbox.write("identity.pem", self.ca.read_text() + key.read_text())
         self.cluster = Cluster(self.sandbox, config={
             "tls": {"cert": self.ca, "key": key, "expiry_warning": 0}})

@@ -120,25 +120,72 @@ def test_the_other_site_of_a_proxy_gets_no_key(site, sandbox):
     assert "tally_" not in log.read_text()
 
 
-@pytest.mark.parametrize("status, body", [(404, "return 404;"), (200, LIES)], ids=["404", "200"])
-def test_another_server_replaces_the_only_node(site, sandbox, status, body):
+def other_certificate(site, sandbox):
+    certificate, key = sandbox.certificate("other")
+    nginx(f"ssl_certificate {certificate}; ssl_certificate_key {key};")(site, sandbox)
+
+
+# What replaces the node, and what the clients must report.
+REPLACEMENTS = {
+    "404": (nginx("return 404;"), "status 404 from nginx.*not from tallyd"),
+    "200": (nginx(LIES), "status 200 from nginx.*not from tallyd"),
+    "no TLS": (lambda site, sandbox: site.nginx(sandbox, "server { listen 443; }"),
+               "wrong version number|record layer failure"),
+    "another certificate": (other_certificate, "certificate verif"),
+}
+
+
+@pytest.mark.parametrize("replacement", REPLACEMENTS)
+def test_another_server_replaces_the_only_node(site, sandbox, replacement):
+    start, message = REPLACEMENTS[replacement]
+
     def fails(client):
         for action in [client.list] if type(client) is Mirror else [client.bump, client.list]:
-            with pytest.raises(Failure, match=f"status {status} from nginx.*not from tallyd"):
+            with pytest.raises(Failure, match=message):
                 action()
         if type(client) is Mirror:
             assert (client.copy / "counter").exists()
+        if type(client) is Mounted:  # rm -f would take several other errors for absence
+            with pytest.raises(Failure, match="rm: .*temporarily unavailable"):
+                client.shell("LC_ALL=C rm -f $0/keys/dir/a")
 
     proxy = nginx(f"location / {{ {TO_DB1} }}")(site, sandbox)
     clients = Clients(site, sandbox, PROXY, timeout=5)
     clients.each(works)
     proxy.kill()
     proxy.wait()
-    nginx(body)(site, sandbox)
+    start(site, sandbox)
     clients.each(fails)
 
 
+def test_a_proxy_refuses_large_bodies(site, sandbox):
+    def fails(client):
+        with pytest.raises(Failure, match="status 413|too large") as failure:
+            client.transfer()
+        assert "may have been applied" not in str(failure.value)
+        works(client)
+
+    nginx(f"client_max_body_size 100k; location / {{ {TO_DB1} }}")(site, sandbox)
+    Clients(site, sandbox, PROXY, kinds=[Cli, Mounted, Libtally, Python]).each(fails)
+
+
+def test_a_proxy_gives_up_on_a_hung_node(site, sandbox):
+    """It closes new connections, while the established ones still hang."""
+    tcp_proxy("option httpchk GET /healthz",
+              "server db1 10.9.0.1:8080 check check-ssl verify none inter 1s")(site, sandbox)
+    clients = Clients(site, sandbox, f"{PROXY},{OTHERS}")
+    clients.each(works)
+    with site.cluster[1].paused():
+        wait_for(lambda: "is DOWN" in (sandbox.dir / "haproxy/log").read_text(), "the check")
+        clients.each(works)
+
+
 # --- Name servers
+
+def test_one_address_of_a_name_hangs(site, sandbox):
+    with site.cluster[1].paused():
+        Clients(site, sandbox, "https://both:8080").each(works)
+
 
 def test_the_first_name_server_and_the_first_node_are_dead(site, sandbox):
     site.cluster[1].stop()

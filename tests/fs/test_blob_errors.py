@@ -93,6 +93,16 @@ def test_lost_append_is_reported_to_its_writer_and_by_one_write(here):
     assert here.stored("blobs", "inherited") == b"stored\n"
 
 
+def test_fsync_reports_a_lost_append_although_a_child_has_seen_it(here):
+    fd = os.open("synced", APPEND)
+    os.write(fd, b"lost\n")
+    with here.quota_reached():
+        join(fork(fails, errno.EDQUOT, os.close, fd))
+    join(fork(fails, errno.EDQUOT, os.write, fd, b"refused\n"))
+    fails(errno.EDQUOT, os.fsync, fd)
+    os.fsync(fd)
+
+
 def test_removal_of_buffered_data_is_reported(here, there):
     def replace(path):
         put(f"{path}.new", b"new")

@@ -71,22 +71,30 @@ def test_tally_verifies_the_certificate(sandbox, node):
     assert "certificate verification failed" in remote(node, "get", "a", ca="other.pem", status=1).err
 
 
-def send_hello(node):
+def send_hello(node, before_rest=lambda: None):
     """Return a socket on which a handshake has begun."""
     hello = ssl.MemoryBIO()
     with pytest.raises(ssl.SSLWantReadError):
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(
             ssl.MemoryBIO(), hello, server_hostname="localhost").do_handshake()
     connection = socket.create_connection(("127.0.0.1", int(node.url().rpartition(":")[2])))
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    connection.sendall(hello.read(1))
+    before_rest()
     connection.sendall(hello.read())
     return node.sandbox.enter_context(connection)
 
 
 def test_an_abandoned_handshake_is_skipped(node):
-    with node.paused():
-        abandoned, awaited = send_hello(node), send_hello(node)
+    def pause_after_reading():
+        connect(node).get("get?key=a")
+        node.pause()
+
+    split, whole, awaited = send_hello(node, pause_after_reading), send_hello(node), send_hello(node)
+    for abandoned in split, whole:
         abandoned.shutdown(socket.SHUT_WR)
-    assert awaited.recv(1) and not abandoned.recv(1)
+    node.resume()
+    assert awaited.recv(1) and not split.recv(1) and not whole.recv(1)
 
 
 def test_requests_precede_handshakes(node):

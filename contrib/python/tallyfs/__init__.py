@@ -270,29 +270,53 @@ def _read_key(path: str) -> str:
 
 # --- The state of the process, and fork
 
-# This protects the state of all clients. It is also held during each call of OpenSSL, which has
-# locks of its own, and during a fork. Signal handlers reenter it.
-_mutex = threading.RLock()
+# OpenSSL and the resolver have locks that a child must not inherit, so a fork waits until no other
+# thread calls them. A lock of ours would be held in signal handlers, which may wait for threads.
+_calling_threads: set[int] = set()
+_forking_threads: set[int] = set()
+_clusters: weakref.WeakSet[_Cluster] = weakref.WeakSet()
 _connections: weakref.WeakSet[_Connection] = weakref.WeakSet()
 _lookups: dict[tuple[str, int], _Lookup] = {}
 _random = random.SystemRandom()  # the same seed on every host would defeat the jitter
 
 
+def _between_forks(function: Callable[..., _T], *arguments: Any, **options: Any) -> _T:
+    thread = threading.get_ident()
+    while True:
+        try:
+            _calling_threads.add(thread)
+            if not _forking_threads or thread in _forking_threads:
+                return function(*arguments, **options)
+        finally:
+            _calling_threads.discard(thread)
+        time.sleep(0.001)
+
+
 def _before_fork() -> None:
-    _mutex.acquire()
-    for lookup in _lookups.values():  # one that has just begun may hold a lock of the C library
+    _forking_threads.add(threading.get_ident())
+    deadline = time.monotonic() + 5  # a thread that takes longer is in a signal handler
+    while _calling_threads - _forking_threads and time.monotonic() < deadline:
+        time.sleep(0.001)
+    for lookup in list(_lookups.values()):  # a new one may hold a lock of the C library
         lookup.wait_briefly()
 
 
+def _after_fork_in_parent() -> None:
+    _forking_threads.discard(threading.get_ident())
+
+
 def _after_fork_in_child() -> None:
-    for connection in list(_connections):
+    _calling_threads.clear()
+    _forking_threads.clear()
+    for cluster in _clusters:
+        cluster.mutex = threading.RLock()
+    for connection in _connections:
         connection.close()
     for lookup in _lookups.values():
         lookup.done = None
-    _mutex.release()
 
 
-os.register_at_fork(before=_before_fork, after_in_parent=_mutex.release,
+os.register_at_fork(before=_before_fork, after_in_parent=_after_fork_in_parent,
                     after_in_child=_after_fork_in_child)
 
 
@@ -302,7 +326,7 @@ class _Lookup:
     def __init__(self, host: str, port: int) -> None:
         self.host, self.port = host, port
         self.found: list[Any] = []  # as from getaddrinfo
-        self.preferred: Any = None  # the last that worked
+        self.avoided: Any = None  # the last socket address that failed
         self.error = "timed out"
         self.began = -math.inf
         self.done: threading.Event | None = None  # of the last lookup
@@ -322,38 +346,38 @@ class _Lookup:
 
     def start(self) -> None:
         """Begin a lookup, unless one is pending or has begun within the last second."""
-        with _mutex:
-            if self.is_numeric:
-                return
-            if self.done and (not self.done.is_set() or time.monotonic() < self.began + 1):
-                return
-            done = threading.Event()
-            try:
-                threading.Thread(target=self._run, args=[done], name="tallyfs lookup",
-                                 daemon=True).start()
-            except RuntimeError:  # as while the interpreter exits
-                self._run(done)
-            self.began, self.done = time.monotonic(), done
+        if self.is_numeric:
+            return
+        if self.done and (not self.done.is_set() or time.monotonic() < self.began + 1):
+            return
+        done = threading.Event()
+        thread = threading.Thread(target=self._run, args=[done], name="tallyfs lookup", daemon=True)
+        try:
+            thread.start()
+        except RuntimeError:  # as while the interpreter exits
+            self._run(done)
+        self.began, self.done = time.monotonic(), done
 
     def wait_briefly(self) -> None:
         if self.done:
             self.done.wait(self.began + _SLOW_LOOKUP_S - time.monotonic())
 
     def addresses(self, timeout: float) -> list[Any]:
-        self.start()
+        _between_forks(self.start)
         self.wait_briefly()
         if self.done and not self.found:
             self.done.wait(timeout)
         if not self.found:
             raise ConnectionError(f"cannot resolve {self.host}: {self.error}")
-        return sorted(self.found, key=lambda address: bool(address != self.preferred))
+        found = self.found
+        first = next((n for n, entry in enumerate(found, 1) if entry[4] == self.avoided), 0)
+        return found[first:] + found[:first]
 
 
 def _lookup(address: tuple[str, int]) -> _Lookup:
-    with _mutex:
-        if address not in _lookups:
-            _lookups[address] = _Lookup(*address)
-        return _lookups[address]
+    if address not in _lookups:
+        _lookups[address] = _between_forks(_Lookup, *address)
+    return _lookups[address]
 
 
 # --- Connections
@@ -430,18 +454,16 @@ def _open_socket(family: int, address: Any, timeout: float) -> socket.socket:
     return opened
 
 
-def _open_node(node: _Node, timeout: float) -> socket.socket:
+def _open_node(node: _Node, timeout: float) -> tuple[socket.socket, Any]:
+    """Return a connected socket and its address."""
     if isinstance(node.address, str):
-        return _open_socket(socket.AF_UNIX, node.address, timeout)
+        return _open_socket(socket.AF_UNIX, node.address, timeout), node.address
     lookup = _lookup(node.address)
-    for address in lookup.addresses(timeout):
+    for family, _, _, _, address in lookup.addresses(timeout):
         try:
-            opened = _open_socket(address[0], address[4], timeout)
+            return _open_socket(family, address, timeout), address
         except OSError as cause:
-            failure = cause
-        else:
-            lookup.preferred = address
-            return opened
+            failure, lookup.avoided = cause, address
     raise failure
 
 
@@ -453,6 +475,10 @@ def _limit(timeout: float, deadline: float) -> float:
 class _Foreign(ConnectionError):
     """A response that does not come from tallyd."""
 
+    def __init__(self, message: str, status: int = 0) -> None:
+        super().__init__(message)
+        self.status = status
+
 
 class _Connection:
     """HTTP/1.1 to one node. Every failure is an OSError.
@@ -462,7 +488,7 @@ class _Connection:
     to `silence` seconds ahead."""
 
     def __init__(self, node: _Node, tls: ssl.SSLContext | None, timeout: float,
-                 probes: bool) -> None:
+                 probes: bool, beside: _Connection | None = None) -> None:
         self.node, self.tls, self.probes = node, tls, probes
         self.slack = 0.0  # added to the timeout of a probe
         self.pid = os.getpid()
@@ -470,21 +496,31 @@ class _Connection:
         self.status = 0
         self.headers: dict[str, str] = {}
         self.is_upload = False
-        self.socket = _open_node(node, timeout)
+        self.socket: socket.socket
+        self.address: Any
+        if beside:
+            self.socket = _open_socket(beside.socket.family, beside.address, timeout)
+        else:
+            self.socket, self.address = _open_node(node, timeout)
         self.deadline, self.silence = time.monotonic() + timeout, 0.0
-        with _mutex:
-            _connections.add(self)
+        _connections.add(self)
 
     def start_tls(self, timeout: float) -> None:
         assert self.tls
-        with _mutex:
-            self.socket = secure = self.tls.wrap_socket(
-                self.socket, server_hostname=self.node.address[0], do_handshake_on_connect=False)
+        self.socket = secure = _between_forks(
+            self.tls.wrap_socket, self.socket, server_hostname=self.node.address[0],
+            do_handshake_on_connect=False)
         self.deadline = time.monotonic() + timeout
         self._perform(secure.do_handshake, False, select.POLLIN)
 
     def close(self) -> None:
         self.socket.close()
+
+    def abandon(self) -> None:
+        """Close it after a failure, and prefer any other address of its name."""
+        self.close()
+        if not isinstance(self.node.address, str):
+            _lookup(self.node.address).avoided = self.address
 
     def _poll(self, events: int, timeout: float) -> bool:
         poll = select.poll()
@@ -512,7 +548,7 @@ class _Connection:
         With via_proxy, use TLS to reach it through a proxy that terminates TLS."""
         timeout = _limit(_PROBE_S + self.slack, self.deadline)
         try:
-            probe = _Connection(self.node, self.tls, timeout, probes=False)
+            probe = _Connection(self.node, self.tls, timeout, probes=False, beside=self)
         except OSError:
             return False
         try:
@@ -521,9 +557,11 @@ class _Connection:
             probe.exchange(f"GET /healthz HTTP/1.1\r\n{self.node.host_header()}\r\n".encode())
         except socket.timeout:
             return False
-        except OSError:  # a proxy that does not forward this may forward the request
-            if self.node.scheme == "https" and via_proxy and not uses_tls:
-                return self.responds_to_probe(uses_tls=True)
+        except OSError as cause:
+            if self.node.scheme == "https" and not uses_tls:
+                return not via_proxy or self.responds_to_probe(uses_tls=True)
+            # A proxy that does not forward this path may forward the request.
+            return isinstance(cause, _Foreign) and cause.status < 500
         finally:
             probe.close()
         return True
@@ -551,8 +589,7 @@ class _Connection:
             try:
                 if self.node.scheme != "https":
                     return operation(argument)
-                with _mutex:
-                    return operation(argument)
+                return _between_forks(operation, argument)
             except ssl.SSLWantReadError:
                 awaited = select.POLLIN
             except ssl.SSLWantWriteError:
@@ -608,10 +645,10 @@ class _Connection:
         for line in lines:
             name, _, value = line.partition(":")
             self.headers[name.lower()] = value.strip()
-        if not self.headers.get("x-tally-cluster"):
+        if "x-tally-cluster" not in self.headers and "x-tally-revision" not in self.headers:
             server = re.sub(r"[^ -~]", "?", self.headers.get("server", "another server")[:48])
             raise _Foreign(f"HTTP status {status} from {server}, not from tallyd; "
-                           "check the address, the node and any proxy")
+                           "check the address, the node and any proxy", status)
         self.status = status
 
     def parts(self) -> Iterator[bytes]:
@@ -649,6 +686,11 @@ class _Request:
     deadline: float = 0
     restarts: int = 0  # attempts whose progress has moved the deadline
 
+    def is_too_large(self, cause: BaseException) -> bool:
+        """Whether a proxy has refused it for its size."""
+        is_upload = len(self.body) >= _UPLOAD_BYTES
+        return is_upload and isinstance(cause, _Foreign) and cause.status == 413
+
 
 class _Response(NamedTuple):
     status: int
@@ -682,8 +724,11 @@ class _Cluster:
         self.key_file = os.path.abspath(key_file) if key_file else ""
         self.tenant_header = _header("X-Tally-Tenant", None if tenant == "default" else tenant)
         uses_tls = any(node.scheme == "https" for node in self.nodes)
-        with _mutex:  # which also protects the nodes and the rest
-            self.tls = ssl.create_default_context(cafile=ca_file or None) if uses_tls else None
+        self.tls = None
+        if uses_tls:
+            self.tls = _between_forks(ssl.create_default_context, cafile=ca_file or None)
+        self.mutex = threading.RLock()  # for the rest and the nodes; signal handlers reenter it
+        _clusters.add(self)
         self.has_looked_up = False
         self.failed: set[_Node] = set()  # since the last response
         self.outage = math.inf  # the time at which all had failed
@@ -695,19 +740,19 @@ class _Cluster:
         self.is_closed = False
 
     def close(self) -> None:
-        with _mutex:
+        with self.mutex:
             self.is_closed = True
             while self.idle:
                 self.idle.pop().close()
 
     def fail_over(self, node: _Node) -> None:
-        with _mutex:
+        with self.mutex:
             if self.current is node:
                 self.current = self.nodes[(self.nodes.index(node) + 1) % len(self.nodes)]
 
     def _take_idle(self, node: _Node) -> _Connection | None:
         """One connection to each other node is retained, since an election causes failovers."""
-        with _mutex:
+        with self.mutex:
             others: dict[_Node, _Connection] = {}
             found = None
             while self.idle and not found:
@@ -726,7 +771,7 @@ class _Cluster:
             self.has_looked_up = True
             for other in self.nodes:
                 if not isinstance(other.address, str):
-                    _lookup(other.address).start()
+                    _between_forks(_lookup(other.address).start)
         probes = len(self.nodes) > 1
         timeout = (_PROBE_S if probes else _CONNECT_S) + self.slack
         connection = _Connection(node, self.tls, _limit(timeout, deadline), probes)
@@ -738,19 +783,19 @@ class _Cluster:
                     raise socket.timeout("timed out")
                 connection.start_tls(_limit(_HANDSHAKE_S if probes else timeout, deadline))
         except BaseException:
-            connection.close()
+            connection.abandon()
             raise
         return connection
 
     def _record_failure(self, node: _Node) -> None:
         """Short timeouts help only while some other node is faster."""
-        with _mutex:
+        with self.mutex:
             self.failed.add(node)
             if len(self.failed) == len(self.nodes):
                 self.slack, self.outage = _SLACK_S, min(self.outage, time.monotonic())
 
     def _record_response(self, duration: float) -> None:
-        with _mutex:
+        with self.mutex:
             self.failed.clear()
             self.slack, self.outage = min(self.slack, 2 * duration), math.inf
 
@@ -766,7 +811,7 @@ class _Cluster:
             head += _header("X-Tally-Key-Tenant", self.key_tenant)
         if key and node.scheme:
             head += f"Tally-Owner: {os.geteuid()}:{os.getegid()}\r\n"
-        with _mutex:
+        with self.mutex:
             if node.instance:
                 head += f"X-Tally-Seen: {node.instance} {node.revision}\r\n"
         if len(self.nodes) > 1:
@@ -777,8 +822,8 @@ class _Cluster:
     def _observe(self, connection: _Connection, rollbacks: int, instance: str) -> None:
         """Record the identity in a response. The other arguments date from its request."""
         node, headers = connection.node, connection.headers
-        with _mutex:
-            if rollbacks != self.rollbacks:
+        with self.mutex:
+            if rollbacks != self.rollbacks or "x-tally-cluster" not in headers:
                 return
             self.key_tenant = self.key_tenant or headers.get("x-tally-key-tenant", "")
             node.cluster = headers["x-tally-cluster"]
@@ -796,7 +841,7 @@ class _Cluster:
                     node.revision = max(node.revision, int(headers.get("x-tally-revision", 0)))
 
     def observe_stream(self, connection: _Connection, revision: int) -> None:
-        with _mutex:
+        with self.mutex:
             if connection.node.instance == connection.headers.get("x-tally-instance"):
                 connection.node.revision = max(connection.node.revision, revision)
 
@@ -820,9 +865,10 @@ class _Cluster:
             if request.is_stream and status == 200:
                 return _Response(status, headers, b"", connection)
             body = b"".join(connection.parts())
-        except BaseException:
-            request.may_be_applied = request.is_write
-            connection.close()
+        except BaseException as cause:
+            if not request.is_too_large(cause):
+                request.may_be_applied = request.is_write
+            connection.abandon()
             raise
         finally:
             # A long transfer may fail over, but one that always fails late must end.
@@ -831,7 +877,7 @@ class _Cluster:
                 request.restarts += 1
         if status >= 500 and status not in (503, 507):
             request.may_be_applied = request.is_write
-        with _mutex:
+        with self.mutex:
             if self.is_closed or headers.get("connection") == "close":
                 connection.close()
             else:
@@ -851,7 +897,7 @@ class _Cluster:
         request.deadline = began + request.timeout
         key, rollbacks = self.key, self.rollbacks
         denying = set()
-        failures = 0
+        failures, has_response = 0, False
         foreign = ""  # that says more than the silence of the other nodes
         error: Refused
         while True:
@@ -881,8 +927,11 @@ class _Cluster:
                     foreign = f"{node.address}: {cause}"
                 error = Unavailable(foreign or f"no response from {node.address}: {cause}",
                                     "TALLY_ECONN")
+                # Waiting would not help, unless a node can be reached in another way.
+                if request.is_too_large(cause) and not has_response and failures >= len(self.nodes):
+                    error = Refused(foreign, "TALLY_ETOOBIG")
             else:
-                foreign = ""
+                foreign, has_response = "", True
                 if response.status < 300:
                     return response
                 error = response.error()

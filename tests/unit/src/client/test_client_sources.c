@@ -155,7 +155,7 @@ START_TEST(a_foreign_response_is_a_failed_connection)
 	} rows[] = {
 	    {"SSH-2.0-OpenSSH_9.2\r\n", "is not HTTP"},
 	    {"HTTP/1.0 200 OK\r\n\r\nno length", "200 from another server"},
-	    {"HTTP/1.1 304 Same\r\nX-Tally-Revision: 9\r\n\r\n", "status 304"},
+	    {"HTTP/1.1 304 Same\r\nETag: 9\r\n\r\n", "status 304"},
 	    {"HTTP/1.1 404 No\r\nServer: web\x9b\r\nContent-Length: 26\r\n\r\n"
 	     "{\"code\":\"TALLY_ENOTFOUND\"}",
 		"404 from web, not from tallyd"},
@@ -175,7 +175,7 @@ START_TEST(a_foreign_response_is_a_failed_connection)
 		ck_assert_msg(strstr(ans.error.text, rows[i].message), "%s",
 		    ans.error.text);
 		ck_assert_int_eq(ans.status, 0);
-		ck_assert_uint_eq(ans.revision, 0);
+		ck_assert_uint_eq(ans.etag, 0);
 		ck_assert(sources_at_second());
 		fake_finish(f);
 		fix_close();
@@ -306,7 +306,9 @@ START_TEST(an_unknown_outcome_is_retried_with_a_key)
 		{FAKE_END, NULL}});
 	ck_assert_int_eq(fix_write(0, "k"), 0);
 	ck_assert_int_eq(fix_write(0, NULL), TALLY_EUNKNOWN);
-	ck_assert_str_eq(fake_request(f, 0), fake_request(f, 1));
+	for (unsigned i = 0; i < 2; i++)
+		ck_assert_ptr_nonnull(
+		    strstr(fake_request(f, i), "Idempotency-Key: k\r\n"));
 	fake_finish(f);
 	fix_close();
 }
