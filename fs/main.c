@@ -56,17 +56,14 @@ enum {
 
 /* --- the mount's state */
 
-/* Only a check reports a refused certificate at once. For a mount it is an
- * outage, as when a proxy shows its default site. */
-static int connect_remote(const struct options *opts, bool is_check,
-    struct remote **out, struct tally_errmsg *msg)
+static int connect_remote(
+    const struct options *opts, struct remote **out, struct tally_errmsg *msg)
 {
 	return remote_new(&(struct remote_opts){.source = opts->source,
 			      .tenant = opts->tenant,
 			      .key_file = opts->keyfile,
 			      .ca_file = opts->ca,
 			      .linearizable = opts->linearizable,
-			      .outlasts_distrust = !is_check,
 			      .timeout_ms = opts->timeout_ms,
 			      .slow_max = THREADS_SLOW_MAX},
 	    out, msg);
@@ -88,7 +85,7 @@ static int fs_init(
 	    .invalidate = ops_invalidate,
 	    .prune = ops_prune,
 	    .record_error = ctl_record_error};
-	err = connect_remote(opts, false, &fs->remote, msg);
+	err = connect_remote(opts, &fs->remote, msg);
 	if (err)
 		return err;
 	(void)gethostname(host, sizeof(host) - 1);
@@ -206,7 +203,7 @@ static bool check_daemon(struct fs *fs, const struct options *opts,
 	bool is_usable = true;
 	int err;
 
-	if (connect_remote(opts, true, &r, &c.msg))
+	if (connect_remote(opts, &r, &c.msg))
 		return true; /* fs_init() has succeeded with the same options */
 	tally_buf_init(&body, 4096);
 	err = remote_get(r, &c, &ask, &body);

@@ -99,7 +99,8 @@ int remote_new(const struct remote_opts *opts, struct remote **out,
 	    .key_file = opts->key_file,
 	    .ca_file = opts->ca_file,
 	    .deadline_ms = REMOTE_AWAY_MS,
-	    .outlasts_distrust = opts->outlasts_distrust,
+	    /* During an outage, a proxy may present its default site. */
+	    .outlasts_distrust = opts->timeout_ms > REMOTE_AWAY_MS,
 	    .linearizable = opts->linearizable};
 	uint64_t id = supervisor_id();
 	struct remote *r;

@@ -48,9 +48,8 @@ struct remote_opts {
 	const char *key_file;
 	const char *ca_file;
 	bool linearizable;
-	bool outlasts_distrust; /* see struct tally_opts */
-	unsigned timeout_ms;    /* -o timeout; 0 = REMOTE_AWAY_MS */
-	unsigned slow_max;      /* with this many slow requests, others fail */
+	unsigned timeout_ms; /* -o timeout; 0 = REMOTE_AWAY_MS */
+	unsigned slow_max;   /* with this many slow requests, others fail */
 };
 
 int remote_new(const struct remote_opts *opts, struct remote **out,

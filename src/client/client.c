@@ -337,6 +337,9 @@ static int client_attempt(struct client_run *r)
 	r->address = c->address;
 	err = client_call(r, c, &ps);
 	r->is_foreign = ps.is_foreign;
+	if (ps.is_foreign &&
+	    ps.http.status_code >= 500) /* it may find a node */
+		r->reached_ns = tally_clock_mono_ns();
 	if (ps.is_foreign)
 		tally_parse_describe_foreign(&ps, r->source->text, &r->foreign);
 	r->is_too_large =

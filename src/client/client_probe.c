@@ -18,6 +18,7 @@
 
 #include <stdlib.h>
 #include <sys/param.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 
@@ -130,6 +131,7 @@ struct probe_run {
 	uint32_t segments;     /* of conn, at that time */
 	tally_nsec timeout_ns; /* of each step */
 	bool is_intercepted;   /* something other than tallyd ended the probe */
+	bool is_unreached;     /* even connecting timed out */
 	bool is_interrupted;
 };
 
@@ -177,9 +179,15 @@ static int probe_send(struct probe_run *r, bool uses_tls)
 	    r->p->source->authority);
 	struct tally_response response = {.body = tally_buf(PROBE_BODY_MAX)};
 	struct tally_conn *c = NULL;
+	const tally_nsec began_ns = tally_clock_mono_ns();
 	struct tally_parse ps;
 	int err = tally_conn_open_beside(r->conn, probe_next_step(r), &c);
 
+	r->is_unreached = !c && tally_clock_mono_ns() >= r->wait.deadline_ns;
+	/* The response needs a round trip too, and the queues may be growing.
+	 */
+	if (c)
+		r->timeout_ns += 2 * (tally_clock_mono_ns() - began_ns);
 	tally_parse_begin(&ps, &response, NULL, NULL);
 	if (!err && uses_tls)
 		err = tally_tls_begin(c, probe_next_step(r), NULL);
@@ -206,6 +214,34 @@ static int probe_run(struct probe_run *r)
 	const int err = probe_send(r, false);
 
 	return r->is_intercepted && s->is_tls ? probe_send(r, true) : err;
+}
+
+/* Return true if the host of another source accepts or refuses a connection in
+ * the time that the probe had. Otherwise it is our own link that is slow,
+ * and failing over would only discard a connection. */
+static bool probe_finds_alternative(struct probe_run *r)
+{
+	const struct tally *t = r->p->t;
+
+	for (unsigned i = 0; i < t->n_sources; i++) {
+		const struct tally_source *s = &t->sources[i];
+		struct tally_address address;
+		int fd = -1, err;
+
+		if (s == r->p->source)
+			continue;
+		if (s->path)
+			return true;
+		err = tally_source_connect(s, probe_next_step(r),
+		    CLIENT_DEADLINE_MS, &fd, &address, NULL);
+		if (!err)
+			(void)close(fd);
+		if (err == TALLY_EINTR)
+			return false;
+		if (!err || tally_clock_mono_ns() < r->wait.deadline_ns)
+			return true;
+	}
+	return false;
 }
 
 static int probe_fail(struct tally_probe *p)
@@ -256,6 +292,9 @@ int tally_probe_poll(const struct tally_wait *w, const struct pollfd *awaited)
 		return 0;
 	r.segments = tally_conn_segments(r.conn);
 	err = probe_run(&r);
+	if (err && err != TALLY_EINTR && r.is_unreached &&
+	    !probe_finds_alternative(&r))
+		err = 0;
 	now = tally_clock_mono_ns();
 	probe_postpone(p, now);
 	if (r.is_interrupted)

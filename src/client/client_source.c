@@ -256,6 +256,11 @@ const char *tally_source(const struct tally *t)
 static int source_fail(
     const struct tally_source *s, int sys, struct tally_errmsg *msg)
 {
+	/* The default is not that of the scheme, and may come as a surprise. */
+	if (s->port && !strstr(s->text, s->port))
+		return tally_fail(msg, TALLY_ECONN,
+		    "cannot connect to %s (port %s): %s", s->text, s->port,
+		    strerror(sys));
 	return tally_fail(msg, TALLY_ECONN, "cannot connect to %s: %s", s->text,
 	    strerror(sys));
 }

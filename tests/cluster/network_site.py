@@ -112,9 +112,9 @@ class Site:
         sandbox.spawn("haproxy", "-db", "-f", config, log="haproxy")
         wait_for(lambda: is_listening(ADDRESSES["proxy"], 443), "HAProxy")
 
-    def limit_link(self, sandbox, rate):
+    def limit_link(self, sandbox, rate, queue="400ms"):
         for side in [], self.on_host:
-            run(*side, *f"tc qdisc add dev lan root tbf rate {rate} burst 16kb latency 400ms".split())
+            run(*side, *f"tc qdisc add dev lan root tbf rate {rate} burst 16kb latency {queue}".split())
             sandbox.callback(run, *side, *"tc qdisc del dev lan root".split())
 
     def connections_opened(self):
@@ -197,7 +197,7 @@ class Mirror(Client):
 class Mounted(Client):
     def start(self):
         self.mount = Mount(self.sandbox, self.site.admin, self.name, f"keyfile={self.site.key}",
-                           f"ca={self.site.ca}", f"timeout={max(self.timeout, 10)}",
+                           f"ca={self.site.ca}", f"timeout={max(self.timeout, 11)}",
                            source=self.urls, wrapper=self.site.on_host).start()
 
     def shell(self, script):
@@ -212,8 +212,8 @@ class Mounted(Client):
     def list(self):
         return [f"dir/{name}" for name in self.shell("ls $0/keys/dir").split()]
 
-    def transfer(self, size=LARGE):
-        self.shell(f"head -c {size} /dev/urandom >$0/blobs/{self.name}")
+    def transfer(self):
+        self.shell(f"head -c {LARGE} /dev/urandom >$0/blobs/{self.name}")
         return int(self.shell(f"cat $0/blobs/{self.name} | wc -c"))
 
 

@@ -231,10 +231,12 @@ def test_a_transfer_may_outlast_the_timeout(site, sandbox):
 
 
 @pytest.mark.full
-def test_a_mount_copies_24_mb_at_2_mbit(site, sandbox):
+def test_a_mount_copies_24_mb_at_2_mbit_under_a_lock(site, sandbox):
     mount, = Clients(site, sandbox, NODES, timeout=10, kinds=[Mounted]).all
-    site.limit_link(sandbox, "2mbit")
-    assert mount.transfer(24 * LARGE) == 24 * LARGE
+    site.limit_link(sandbox, "2mbit", queue="2s")
+    mount.tally("lock", "copy", "--", "sh", "-c", f"head -c {24 * LARGE} /dev/urandom >$0/blobs/copy",
+                mount.mount)
+    assert len(mount.mount.stored("blobs", "copy")) == 24 * LARGE
 
 
 def test_a_write_waits_for_a_paused_cluster(site, sandbox):
@@ -248,6 +250,14 @@ def test_a_write_waits_for_a_paused_cluster(site, sandbox):
             clients.all[0].run("tally", "--timeout", 12, "get", "dir/a")
         for node in site.cluster:
             node.resume()
+
+
+def test_the_host_of_a_node_vanishes(site, sandbox):
+    clients = Clients(site, sandbox, f"https://db3:8080,{NODES}")
+    clients.each(works)
+    run(*site.on_host, *"ip neighbour replace 10.9.0.3 lladdr 02:00:00:00:00:01 dev lan".split())
+    sandbox.callback(run, *site.on_host, *"ip neighbour del 10.9.0.3 dev lan".split())
+    clients.each(works)
 
 
 def test_clients_back_off(site, sandbox):

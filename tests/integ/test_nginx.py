@@ -81,6 +81,17 @@ def test_a_watch_is_not_buffered(site):
         assert next(x for x in map(json.loads, watch) if x["op"] != "progress")["key"] == "watched"
 
 
+def test_a_hung_node_is_avoided_before_clients_give_up(sandbox, site):
+    def remote(*arguments):
+        return run("tally", "-u", site.url, "-k", sandbox.dir / "client.key", "--timeout", 30,
+                   *arguments, env={"TALLY_CA": site.ca})
+
+    with site.cluster.followers()[0].paused():
+        revisions = [remote("--json", "bump", "hung").json["revision"] for _ in range(6)]
+    assert remote("get", "hung").out.strip() == "6"
+    assert remote("get", "hung", "--at", revisions[0]).out.strip() == "1"
+
+
 def test_a_websocket_from_the_same_origin(site):
     client = site.client()
     with client.connect() as s, http.client.HTTPResponse(s) as response:

@@ -98,16 +98,17 @@ def test_an_abandoned_handshake_is_skipped(node):
 
 
 def test_requests_precede_handshakes(node):
-    """The node's own count of the bytes that it has sent shows the order."""
+    """The processor time in the node's own response shows how many it had performed."""
+    cpu = "process_cpu_seconds_total"
+    before = node.metric(cpu)
     with socket.socket(socket.AF_UNIX) as local:
         with node.paused():
-            hellos = [send_hello(node) for _ in range(200)]
+            hellos = [send_hello(node) for _ in range(500)]
             local.connect(str(node.socket))
             local.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
-        metrics = local.makefile().read()
-    handshake_bytes = sum(len(hello.recv(65536)) for hello in hellos)
-    sent = re.search(r"^tally_http_bytes_sent_total (\S+)", metrics, re.M)[1]
-    assert float(sent) < handshake_bytes / 2
+        between = float(re.search(rf"^{cpu} (\S+)", local.makefile().read(), re.M)[1])
+    assert all(hello.recv(1) for hello in hellos)
+    assert between - before < node.metric(cpu) - between
 
 
 def test_plain_http_gets_an_explanation(node):

@@ -467,6 +467,15 @@ def _open_node(node: _Node, timeout: float) -> tuple[socket.socket, Any]:
     raise failure
 
 
+def _is_reachable(node: _Node, timeout: float) -> bool:
+    """Whether its host accepts or refuses a connection in time."""
+    try:
+        _open_node(node, timeout)[0].close()
+    except OSError as cause:
+        return not isinstance(cause, socket.timeout)
+    return True
+
+
 def _limit(timeout: float, deadline: float) -> float:
     """Shorten the timeout of a step to the deadline, but leave it a chance."""
     return max(_PROBE_S, min(timeout, deadline - time.monotonic()))
@@ -490,6 +499,7 @@ class _Connection:
     def __init__(self, node: _Node, tls: ssl.SSLContext | None, timeout: float,
                  probes: bool, beside: _Connection | None = None) -> None:
         self.node, self.tls, self.probes = node, tls, probes
+        self.others: list[_Node] = []  # the alternatives to its node
         self.slack = 0.0  # added to the timeout of a probe
         self.pid = os.getpid()
         self.buffer = bytearray()
@@ -549,6 +559,8 @@ class _Connection:
         timeout = _limit(_PROBE_S + self.slack, self.deadline)
         try:
             probe = _Connection(self.node, self.tls, timeout, probes=False, beside=self)
+        except socket.timeout:  # unless another node is reachable, our own link is slow
+            return not any(_is_reachable(node, timeout) for node in self.others)
         except OSError:
             return False
         try:
@@ -775,6 +787,7 @@ class _Cluster:
         probes = len(self.nodes) > 1
         timeout = (_PROBE_S if probes else _CONNECT_S) + self.slack
         connection = _Connection(node, self.tls, _limit(timeout, deadline), probes)
+        connection.others = [other for other in self.nodes if other is not node]
         connection.slack = self.slack
         try:
             if node.scheme == "https":

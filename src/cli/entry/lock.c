@@ -27,6 +27,7 @@ enum {
 	LOCK_LEASE_MAX_S = 300,
 	LOCK_NAME_LEN = 64, /* descriptive session name */
 	LOCK_FENCE_LEN = 64,
+	LOCK_RENEW_MAX_MS = 10000, /* for one renewal of a held lock */
 	LOCK_CALL_MS = 2000,
 	LOCK_TIMEOUT_S = 10, /* without --timeout */
 	LOCK_RETRY_MS = 200,
@@ -103,6 +104,10 @@ static int lock_send(struct lock_run *r, const char *fence)
 	    .fence = fence,
 	    .interrupted = on_interrupted};
 
+	/* On a slow link, a new attempt would take longer than waiting. */
+	if (fence && left / 2 > LOCK_CALL_MS)
+		settings.deadline_ms =
+		    (unsigned)MIN(left / 2, LOCK_RENEW_MAX_MS);
 	/* Do not wait beyond the end of the lease. */
 	if (r->session && left < LOCK_CALL_MS)
 		settings.deadline_ms = left > 0 ? (unsigned)left : 1;
