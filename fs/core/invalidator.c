@@ -307,6 +307,9 @@ static bool is_wasted(struct invalidator *f)
 	if (f->second != now_ms / 1000)
 		f->changes = 0;
 	f->second = now_ms / 1000;
+	/* Becoming dormant and waking each need a new connection. */
+	if (remote_congestion_ms(f->fs->remote) > LATE_MS)
+		return false;
 	return ++f->changes >= BUSY_CHANGES && !f->dormant_ms &&
 	       now_ms - f->used_ms > UNUSED_MS;
 }
@@ -320,6 +323,8 @@ static bool on_is_interrupted(void *arg)
 {
 	struct invalidator *f = arg;
 
+	if (!f->has_begun && !remote_is_reachable(f->fs->remote))
+		return true;
 	return is_awakened(f) || remote_is_stopping(f->fs->remote);
 }
 
@@ -404,6 +409,22 @@ static void warn(struct invalidator *f, int err, const char *reason)
 	    F_STR("space", space_name(f)), F_END);
 }
 
+/* The mount works without a feed, so it leaves a busy cluster's handshakes to
+ * the requests of its callers. */
+static void pause_after_failure(struct invalidator *f)
+{
+	struct remote *r = f->fs->remote;
+	tally_msec now_ms, until_ms;
+
+	remote_pause(r, tally_backoff_next(&f->backoff, tally_clock_mono_ns()));
+	while (!remote_is_reachable(r) && !remote_is_stopping(r))
+		remote_pause(r, PROGRESS_MS);
+	until_ms = tally_clock_mono_ms() + 2 * remote_congestion_ms(r);
+	while ((now_ms = tally_clock_mono_ms()) < until_ms &&
+	       !remote_is_stopping(r))
+		remote_pause(r, (unsigned)(until_ms - now_ms));
+}
+
 static void *invalidator_main(void *arg)
 {
 	struct invalidator *f = arg;
@@ -415,6 +436,9 @@ static void *invalidator_main(void *arg)
 
 		if (remote_is_stopping(fs->remote))
 			return NULL;
+		if (err == TALLY_EINTR && !remote_is_reachable(fs->remote))
+			err = tally_fail(
+			    &msg, TALLY_ECONN, "the daemon is unreachable");
 		if (err != TALLY_EINTR) { /* let no request wait for a retry */
 			f->dormant_ms = 0;
 			f->is_dormant = false;
@@ -425,8 +449,7 @@ static void *invalidator_main(void *arg)
 		if (err == TALLY_ENOTSUP) /* this user may never have a feed */
 			return NULL;
 		if (err != TALLY_EINTR)
-			remote_pause(fs->remote, tally_backoff_next(&f->backoff,
-						     tally_clock_mono_ns()));
+			pause_after_failure(f);
 	}
 }
 

@@ -272,7 +272,8 @@ static bool on_is_interrupted(void *arg)
 	struct attempt *a = arg;
 	tally_msec now = tally_clock_mono_ms();
 
-	if (!a->has_polled && now - a->began_ms >= DOUBT_MS) {
+	if (!a->has_polled &&
+	    now - a->began_ms >= DOUBT_MS + remote_congestion_ms(a->r)) {
 		a->has_polled = true;
 		request_poll(a->r);
 	}
@@ -864,8 +865,9 @@ static void poll_status(struct remote *r)
 	    .target = remote_route("status"),
 	    .is_read = true,
 	    .once = true,
-	    .deadline_ms =
-		r->outage_ms[OUTAGE_ALL] ? POLL_SLOW_MS : POLL_DEADLINE_MS,
+	    .deadline_ms = r->outage_ms[OUTAGE_ALL]
+			       ? POLL_SLOW_MS
+			       : POLL_DEADLINE_MS + remote_congestion_ms(r),
 	    .connect_ms = DOUBT_MS,
 	    .interrupted = on_is_stopping,
 	    .arg = r};
@@ -982,6 +984,11 @@ void remote_unpark(struct remote *r)
 	r->parked--;
 }
 
+bool remote_is_reachable(struct remote *r)
+{
+	return !r->outage_ms[OUTAGE_ALL];
+}
+
 bool remote_is_up(struct remote *r)
 {
 	return !r->outage_ms[OUTAGE_ALL] && !r->outage_ms[OUTAGE_READ];
@@ -1000,6 +1007,11 @@ bool remote_is_root(const struct remote *r)
 bool remote_has_key(const struct remote *r)
 {
 	return r->has_key;
+}
+
+unsigned remote_congestion_ms(struct remote *r)
+{
+	return tally_congestion_ms(r->t);
 }
 
 uint64_t remote_seen_revision(struct remote *r)

@@ -141,10 +141,13 @@ int remote_check_repeatable(
 /* Whether the last attempt to read, or to write, reached a working daemon. */
 bool remote_is_up(struct remote *r);
 bool remote_is_writable(struct remote *r);
+/* Whether any node responds, even if only with refusals. */
+bool remote_is_reachable(struct remote *r);
 /* Whether the mount connects as root over a Unix socket. */
 bool remote_is_root(const struct remote *r);
 bool remote_has_key(const struct remote *r);
-/* See tally_seen_revision() and tally_rollbacks(). */
+/* See tally_congestion_ms(), tally_seen_revision() and tally_rollbacks(). */
+unsigned remote_congestion_ms(struct remote *r);
 uint64_t remote_seen_revision(struct remote *r);
 uint64_t remote_rollbacks(struct remote *r);
 /* The bytes of content that a commit may carry; 0 for a node of 0.11.0. */

@@ -47,6 +47,7 @@ struct client_run {
 	struct tally_backoff backoff;
 	struct tally_errmsg refusal; /* of the last transient failure, or "" */
 	tally_nsec reserve_ns;       /* time that another attempt may need */
+	bool is_interrupted;         /* while it waited for a connection */
 	bool maybe_done;             /* an earlier attempt may have committed */
 	bool reused;       /* the last attempt used a pooled connection */
 	bool sent;         /* the last attempt may have reached the server */
@@ -249,6 +250,9 @@ static int client_handshake(struct client_run *r, struct tally_conn *c)
 		return err;
 	}
 	err = tally_conn_handshake(c, &r->wait, &r->a->error);
+	if (!err && c->tls)
+		tally_health_connected(
+		    r->t, tally_clock_mono_ns() - c->opened_ns);
 	if (err == TALLY_ETIMEDOUT || err == TALLY_EINTR)
 		tally_pool_put(r->t, c);
 	else if (err)
@@ -280,6 +284,65 @@ static int client_connect(struct client_run *r, struct tally_conn **out)
 	err = client_put_head(r);
 	if (err)
 		tally_conn_close(*out);
+	return err;
+}
+
+/* Whether a request can stop waiting for a connection of its own. */
+static bool client_ends_turn(void *arg)
+{
+	struct client_run *r = arg;
+
+	if (r->call->interrupted && r->call->interrupted(r->call->arg))
+		r->is_interrupted = true;
+	return r->is_interrupted || tally_pool_has_ready(r->t, r->source);
+}
+
+/* Return TALLY_EINTR if the caller is to try again. */
+static int client_try_turn(struct client_run *r, struct tally_conn **out)
+{
+	const struct tally_wait pause =
+	    tally_wait_within(&r->wait, CLIENT_DEADLINE_MS);
+	const pid_t self = getpid();
+	int err;
+
+	if (tally_pool_has_ready(r->t, r->source))
+		return client_connect(r, out);
+	if (atomic_exchange(&r->source->opener, self) != self) {
+		int cancel_state; /* a cancelled thread would retain the turn */
+
+		(void)pthread_setcancelstate(
+		    PTHREAD_CANCEL_DISABLE, &cancel_state);
+		err = client_connect(r, out);
+		r->source->opener = 0;
+		(void)pthread_setcancelstate(cancel_state, NULL);
+		return err;
+	}
+	err = tally_wait_fd(&pause, -1, 0, CLIENT_POLL_MS * NS_PER_MS);
+	if (err)
+		return err;
+	if (r->source != tally_source_current(r->t))
+		return tally_fail(&r->a->error, TALLY_ECONN,
+		    "%s is not responding", r->source->text);
+	return TALLY_EINTR;
+}
+
+/* While the nodes are slow, a client performs one handshake at a time, and its
+ * requests use whichever connection is ready first. Each host of a fleet then
+ * works again after one handshake, rather than one for each of its threads. */
+static int client_connect_in_turn(struct client_run *r, struct tally_conn **out)
+{
+	const struct tally_wait usual = r->wait;
+	int err;
+
+	if (!r->source->is_tls || r->t->slack_ms < CLIENT_HEALTH_MS)
+		return client_connect(r, out);
+	r->wait.interrupted = client_ends_turn;
+	r->wait.arg = r;
+	do {
+		r->a->error.text[0] = 0;
+		err = client_try_turn(r, out);
+	} while (err == TALLY_EINTR && !r->is_interrupted);
+	r->wait = usual;
 	return err;
 }
 
@@ -330,7 +393,7 @@ static int client_attempt(struct client_run *r)
 	r->a->source = r->source->text;
 	r->attempt_ns = tally_clock_mono_ns();
 	tally_probe_begin(&r->probe, r->t, r->source);
-	err = client_connect(r, &c);
+	err = client_connect_in_turn(r, &c);
 	if (err)
 		return err;
 	r->reused = c->reused;

@@ -65,6 +65,9 @@ const char *tally_source(const struct tally *t);
 /* Return true if the current source has shown a sign of life after since_ms,
  * which is a result of tally_clock_mono_ms. */
 bool tally_is_alive_since(struct tally *t, int64_t since_ms);
+/* Return how long connections have recently taken to open, in milliseconds and
+ * at most a few seconds. It is a measure of the cluster's load. */
+unsigned tally_congestion_ms(const struct tally *t);
 /* Make later reads reflect a revision that the caller learned elsewhere, for
  * example from a watch. */
 void tally_observe_revision(struct tally *t, uint64_t revision);

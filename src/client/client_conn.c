@@ -150,6 +150,8 @@ int tally_conn_handshake(
 		return 0;
 	wait.deadline_ns = MIN(w->deadline_ns, c->handshake_ns);
 	wait.conn = c;
+	if (!c->tls)
+		c->opened_ns = tally_clock_mono_ns();
 	err = tally_tls_begin(c, &wait, msg);
 	if (err == TALLY_ETIMEDOUT)
 		return tally_fail(msg, err, "TLS handshake with %s timed out",

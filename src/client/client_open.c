@@ -265,6 +265,17 @@ struct tally_conn *tally_pool_take(
 	return c;
 }
 
+bool tally_pool_has_ready(struct tally *t, const struct tally_source *s)
+{
+	bool has_ready = false;
+
+	tally_shared_lock();
+	for (const struct tally_conn *c = t->idle; c; c = c->next)
+		has_ready |= c->source == s && c->reused;
+	tally_shared_unlock();
+	return has_ready;
+}
+
 /* A client goes from node to node during an election. It retains one connection
  * to each, or a fleet would add thousands of handshakes to their work. */
 static bool open_pool_accepts(struct tally *t, const struct tally_source *s)

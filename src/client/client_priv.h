@@ -138,6 +138,7 @@ struct tally_conn {
 	SSL *tls;    /* NULL for plain HTTP */
 	bool reused; /* taken from the pool */
 	bool sent;   /* the server may have received the whole request */
+	tally_nsec opened_ns;    /* when its handshake began */
 	tally_nsec handshake_ns; /* the deadline of an unfinished one, or 0 */
 	bool is_upload;    /* the request is large enough to be slow to send */
 	uint32_t segments; /* the last sample of its progress, or 0 */
@@ -197,6 +198,8 @@ struct tally_source {
 	struct tally_tls *tls; /* owned by the client; NULL unless is_tls */
 	_Atomic tally_nsec dead_ns;  /* time of the last failed probe */
 	_Atomic tally_nsec alive_ns; /* and of the last sign of life */
+	/* The process in which a request has the turn to connect, or 0. */
+	_Atomic pid_t opener;
 	/* client_cluster.c; protected by tally_shared_lock() */
 	char cluster[CLIENT_VALUE_MAX];  /* in the last response */
 	char instance[CLIENT_VALUE_MAX]; /* the server process */
@@ -357,6 +360,8 @@ struct tally {
 	    failed; /* bit set of sources, since the last response */
 	_Atomic tally_msec outage_ms; /* when it became complete, or 0 */
 	_Atomic unsigned slack_ms; /* added to timeouts other than deadlines */
+	_Atomic unsigned congestion_ms;
+	_Atomic tally_msec congested_ms; /* when that was measured */
 	/* tally_shared_lock() protects the remaining fields. */
 	char cluster[CLIENT_VALUE_MAX]; /* the pinned cluster id, or "" */
 	char key_tenant[TALLY_TENANT_MAX + 1]; /* of the first key, or "" */
@@ -371,6 +376,8 @@ void tally_raise(_Atomic uint64_t *at, uint64_t revision);
 /* Return the most recently used idle connection to s, or NULL. */
 struct tally_conn *tally_pool_take(
     struct tally *t, const struct tally_source *s);
+/* Return true if one has completed its handshake. */
+bool tally_pool_has_ready(struct tally *t, const struct tally_source *s);
 void tally_pool_put(struct tally *t, struct tally_conn *c);
 /* Close the idle connections to s, or all of them if s is NULL. */
 void tally_pool_flush(struct tally *t, const struct tally_source *s);

@@ -10,7 +10,8 @@
  * Short timeouts help only while some other node is faster. Once every source
  * has failed, they would make a fleet abandon all the work that its nodes do
  * for it. The client then adds CLIENT_SLACK_MS to each, until a response shows
- * that less is enough.
+ * that less is enough. A slow handshake lengthens them for a while too: it
+ * shows that the nodes are busy, even if some of their responses are quick.
  */
 #include <config.h>
 
@@ -22,13 +23,26 @@
 
 #include "base/mem.h"
 
-enum { PROBE_BODY_MAX = 65536 };
+enum {
+	PROBE_BODY_MAX = 65536,
+	CONGESTION_MS = 20000, /* for which a slow connection is remembered */
+};
 
 /* --- what all requests of a client have observed */
 
+unsigned tally_congestion_ms(const struct tally *t)
+{
+	const bool is_recent =
+	    tally_clock_mono_ms() - t->congested_ms < CONGESTION_MS;
+
+	return is_recent ? t->congestion_ms : 0;
+}
+
 void tally_health_responded(struct tally *t, tally_nsec took_ns)
 {
-	const tally_msec enough_ms = 2 * took_ns / NS_PER_MS;
+	const tally_msec congestion_ms = tally_congestion_ms(t);
+	const tally_msec enough_ms =
+	    MAX(2 * took_ns / NS_PER_MS, congestion_ms);
 
 	t->failed = 0;
 	t->outage_ms = 0;
@@ -40,6 +54,10 @@ void tally_health_connected(struct tally *t, tally_nsec took_ns)
 {
 	const tally_msec took_ms = MIN(took_ns / NS_PER_MS, CLIENT_SLACK_MS);
 
+	if (took_ms >= tally_congestion_ms(t)) {
+		t->congestion_ms = (unsigned)took_ms;
+		t->congested_ms = tally_clock_mono_ms();
+	}
 	if (t->slack_ms < took_ms)
 		t->slack_ms = (unsigned)took_ms;
 }
