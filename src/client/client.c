@@ -292,7 +292,7 @@ static bool client_ends_turn(void *arg)
 {
 	struct client_run *r = arg;
 
-	if (r->call->interrupted && r->call->interrupted(r->call->arg))
+	if (r->call->interrupted(r->call->arg))
 		r->is_interrupted = true;
 	return r->is_interrupted || tally_pool_has_ready(r->t, r->source);
 }
@@ -335,6 +335,9 @@ static int client_connect_in_turn(struct client_run *r, struct tally_conn **out)
 	int err;
 
 	if (!r->source->is_tls || r->t->slack_ms < CLIENT_HEALTH_MS)
+		return client_connect(r, out);
+	/* This needs polling, so it is only for requests that poll anyway. */
+	if (!r->call->interrupted)
 		return client_connect(r, out);
 	r->wait.interrupted = client_ends_turn;
 	r->wait.arg = r;
