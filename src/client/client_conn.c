@@ -40,7 +40,7 @@ static int conn_sleep_ms(const struct tally_wait *w, tally_nsec end_ns)
 		left = w->probe->due_ns - now;
 	left = left < 0 ? 0 : (left + 999999) / 1000000;
 	ms = left > 60000 ? 60000 : (int)left;
-	return w->interrupted && ms > CLIENT_POLL_MS ? CLIENT_POLL_MS : ms;
+	return w->interrupted && !w->checks_late ? MIN(ms, CLIENT_POLL_MS) : ms;
 }
 
 /* Fail if the caller or the probe ends the wait. */
@@ -86,6 +86,7 @@ struct tally_wait tally_wait_within(const struct tally_wait *w, unsigned ms)
 
 	return (struct tally_wait){.deadline_ns = MIN(w->deadline_ns, end_ns),
 	    .preempting = w->preempting,
+	    .checks_late = w->checks_late,
 	    .interrupted = w->interrupted,
 	    .arg = w->arg};
 }

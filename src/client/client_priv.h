@@ -125,6 +125,7 @@ struct tally_wait {
 	struct tally_probe *probe;       /* NULL disables health probes */
 	struct tally_conn *conn;         /* whose server they address */
 	const struct pollfd *preempting; /* interrupts if ready; may be NULL */
+	bool checks_late; /* call interrupted() only before timing out */
 	bool (*interrupted)(void *arg);
 	void *arg;
 };

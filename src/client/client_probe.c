@@ -308,6 +308,8 @@ int tally_probe_poll(const struct tally_wait *w, const struct pollfd *awaited)
 	p->due_ns = MAX(p->due_ns, silent_ns);
 	if (r.began_ns < p->due_ns)
 		return 0;
+	/* Thousands of watches in one machine cannot all afford to poll. */
+	r.wait.checks_late = !w->interrupted && !r.conn->is_upload;
 	r.segments = tally_conn_segments(r.conn);
 	err = probe_run(&r);
 	if (err && err != TALLY_EINTR && r.is_unreached &&
