@@ -56,7 +56,7 @@ struct locks {
 	pthread_cond_t changed;
 	pthread_t thread;
 	bool started;
-	bool opening;
+	bool is_changing;      /* a session is being opened or closed */
 	uint64_t session;      /* 0 = none */
 	uint64_t lost_session; /* the last one that was lost, or 0 */
 	uint64_t rollbacks; /* remote_rollbacks() when the session was opened */

@@ -113,18 +113,28 @@ void reclaim_settle(struct locks *l, const struct caller *c)
 		;
 }
 
+static bool is_intact(const struct locks *l, uint64_t session)
+{
+	return l->intact_since && session >= l->intact_since;
+}
+
 uint64_t locks_next_session(void *locks, const struct caller *c)
 {
 	const uint64_t refused = c->fence.session;
 	struct locks *l = locks;
+	struct caller mount = {.interrupted = c->interrupted, .arg = c->arg};
 	uint64_t next = 0;
 
 	(void)pthread_mutex_lock(&l->mutex);
 	if (refused == l->session) /* have it renewed now */
 		l->until_ms = 0;
 	reclaim_settle(l, c);
-	if (l->intact_since && refused >= l->intact_since &&
-	    refused < l->session && !reclaim_is_due(l))
+	/* The mount has closed the session itself; see session_close(). */
+	while (!l->session && is_intact(l, refused)) {
+		if (!locks_await_retry(l, c, session_ensure(l, &mount)))
+			break;
+	}
+	if (is_intact(l, refused) && refused < l->session && !reclaim_is_due(l))
 		next = l->session;
 	(void)pthread_mutex_unlock(&l->mutex);
 	return next;

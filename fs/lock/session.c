@@ -30,9 +30,7 @@ enum {
 	SESSION_MARGIN = 10,     /* 1/10 of the lease allows for clock drift */
 	SESSION_RETRY_MS = 250,  /* after a failed call */
 	SESSION_SLEEP_MS = 1000, /* longest sleep: the host may be suspended */
-	/* An unused session is closed after this time, which exceeds the time
-	 * for which a fenced write can be buffered or in flight. */
-	SESSION_IDLE_MS = 60000,
+	SESSION_IDLE_MS = 60000, /* before an unused session is closed */
 };
 
 void session_wake(struct locks *l)
@@ -80,9 +78,6 @@ void session_lost(struct locks *l, uint64_t session)
 {
 	if (!session || session != l->session)
 		return;
-	/* A lock that was released meanwhile may have covered a change. */
-	if (!list_empty(&l->undos) || list_empty(&l->held))
-		l->intact_since = 0;
 	l->lost_session = session;
 	session_forget(l);
 	list_each(p, &l->held)
@@ -93,6 +88,9 @@ void session_lost(struct locks *l, uint64_t session)
 			h->expired = session;
 		h->lost = true;
 	}
+	/* A lock that was released meanwhile may have covered a change. */
+	if (!list_empty(&l->undos) || !reclaim_is_due(l))
+		l->intact_since = 0;
 	session_fail_waits(l, session);
 }
 
@@ -161,16 +159,16 @@ static int session_open(struct locks *l, struct caller *c)
 	uint64_t id = 0;
 	int err;
 
-	l->opening = true;
+	l->is_changing = true;
 	(void)pthread_mutex_unlock(&l->mutex);
 	err = remote_session_open(l->remote, c, l->lease_s, l->name, &id);
 	(void)pthread_mutex_lock(&l->mutex);
-	l->opening = false;
+	l->is_changing = false;
 	if (!err) {
 		l->session = *supervisor_session() = id;
 		l->rollbacks = rollbacks;
 		l->changes = 0;
-		if (!reclaim_is_due(l))
+		if (!l->intact_since && !reclaim_is_due(l))
 			l->intact_since = id;
 		session_extend(l, sent_ms);
 	}
@@ -194,7 +192,7 @@ int session_ensure(struct locks *l, struct caller *c)
 			return TALLY_EINTR;
 		if (atomic_load(&l->stopping))
 			return TALLY_ESESSION;
-		if (l->opening || l->is_reclaiming)
+		if (l->is_changing || l->is_reclaiming)
 			(void)tally_cond_wait_ms(
 			    &l->changed, &l->mutex, LOCKS_TICK_MS);
 		else if (is_valid)
@@ -206,7 +204,7 @@ int session_ensure(struct locks *l, struct caller *c)
 	return err;
 }
 
-static void session_send_close(struct locks *l, uint64_t session)
+static int session_send_close(struct locks *l, uint64_t session)
 {
 	struct caller c = {0};
 	int err;
@@ -218,17 +216,27 @@ static void session_send_close(struct locks *l, uint64_t session)
 		    "cannot close the lock session; it will end with its lease",
 		    F_U64("session", session), F_ERR(err), F_END);
 	(void)pthread_mutex_lock(&l->mutex);
+	return err;
 }
 
+/* Close an unused session. That takes no lock from any process, so the changes
+ * that callers still await under it may continue in the next session. */
 static void session_close(struct locks *l)
 {
 	const uint64_t session = l->session;
+	const bool has_lapsed = tally_clock_boot_ms() >= l->until_ms;
+	int err;
 
 	if (!session)
 		return;
-	l->intact_since = 0;
 	session_forget(l);
-	session_send_close(l, session);
+	l->is_changing = true;
+	err = session_send_close(l, session);
+	l->is_changing = false;
+	/* It has ended before its last lock was released, or may have. */
+	if (err == TALLY_ESESSION || (err && has_lapsed))
+		l->intact_since = 0;
+	session_wake(l);
 }
 
 /* Fail the waiters of the abandoned session, and release what the rollback has
@@ -246,7 +254,7 @@ static void session_close_abandoned(struct locks *l)
 			break;
 		session_complete(l, w, TALLY_ESESSION);
 	}
-	session_send_close(l, session);
+	(void)session_send_close(l, session);
 }
 
 /* --- locking and unlocking */
@@ -427,7 +435,8 @@ static struct caller session_caller(
     struct locks *l, bool (*interrupted)(void *arg), tally_msec expected_ms)
 {
 	l->call_until_ms = tally_clock_boot_ms() + expected_ms;
-	return (struct caller){.interrupted = interrupted, .arg = l};
+	return (struct caller){
+	    .interrupted = interrupted, .arg = l, .is_job = true};
 }
 
 bool session_is_transient(int err)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A holder that has lost its lock cannot change anything, and is told so. The session is
 ended behind the mount's back, so only the state machine can know."""
+import concurrent.futures
 import contextlib
 import errno
 import fcntl
@@ -11,7 +12,7 @@ import pytest
 
 from tallytest import wait_for
 from tallytest.files import APPEND, cat, fails, fork, join, opened, outcome, put
-from tallytest.mount import Mount
+from tallytest.mount import Mount, start_proxy
 
 
 @pytest.fixture(scope="module")
@@ -192,6 +193,51 @@ def test_waiter_fails_when_the_session_ends(here):
         end_session(here)
         join(pid)
     here.node.tally("lock", "-n", "lock", "--", "true")
+
+
+@pytest.mark.parametrize("session", ["intact", "ended"])
+def test_unlock_after_a_write_in_doubt_stops_only_that_write(sandbox, node, session):
+    hold = sandbox.dir / "hold"
+    proxy = start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT="delayed")
+    mount = Mount(sandbox, node, "proxied", "lease=300", "timeout=4", source=proxy).start()
+
+    def append(name):
+        with opened(f"{mount}/keys/{name}", APPEND) as fd:
+            os.write(fd, b"delayed")
+
+    for name in "abandoned", "awaited":
+        put(f"{mount}/keys/{name}", b"old ")
+    hold.touch()
+    with holding_lock(mount):
+        fails(errno.ETIMEDOUT, append, "abandoned")
+        put(f"{mount}/keys/other", b"this ends the apparent outage")
+        hold.write_text("")
+        if session == "ended":
+            end_session(mount)
+            writer = fork(fails, errno.ENOLCK, append, "awaited")
+        else:
+            writer = fork(append, "awaited")
+        wait_for(hold.read_text, "the second write")
+    hold.unlink()
+    join(writer)
+    assert mount.stored("keys", "awaited") == (b"old " if session == "ended" else b"old delayed")
+    assert mount.stored("keys", "abandoned") == b"old "
+
+
+def test_slow_requests_do_not_prevent_renewals(sandbox, node):
+    hold = sandbox.dir / "hold"
+    proxy = start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT="delayed")
+    mount = Mount(sandbox, node, "crowded", "lease=3", source=proxy).start()
+    with holding_lock(mount), contextlib.ExitStack() as files:
+        fds = [files.enter_context(opened(f"{mount}/keys/{n}", APPEND)) for n in range(50)]
+        for fd in fds:
+            os.fsync(fd)
+        hold.touch()
+        with concurrent.futures.ThreadPoolExecutor(len(fds)) as pool:
+            for fd in fds:
+                pool.submit(os.write, fd, b"delayed")
+            node.tally("lock", "--wait", "7", "lock", "--", "true", status=1)
+            hold.unlink()
 
 
 def test_outage_longer_than_the_lease_loses_no_lock(sandbox, node):

@@ -51,7 +51,8 @@ class Drop:
         self.content = os.urandom(CHUNK)  # a whole chunk, so that an append reads nothing
         put(f"{there}/blobs/large", self.content)
         self.hold = sandbox.dir / "hold"
-        proxy = start_proxy(sandbox, there.node, PROXY_HOLD_CHUNKS=self.hold)
+        proxy = start_proxy(sandbox, there.node, PROXY_HOLD=self.hold,
+                            PROXY_HOLD_TEXT="GET /db/api/v1/blob/chunk?")
         self.mount = Mount(sandbox, there.node, "mount", source=proxy).start()
         self.path = f"{self.mount}/blobs/large"
         self.users = [fork(outcome, caller)]

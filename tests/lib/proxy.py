@@ -2,7 +2,7 @@
 """A proxy. usage: proxy.py LISTEN TARGET [LISTEN TARGET]..., as HOST:PORT or as
 the absolute path of a Unix socket. PROXY_DELAY_MS delays data to the target, and
 PROXY_FEED_DELAY_MS the change feeds of mounts, whose URLs are printed. Requests
-for chunks wait while the file PROXY_HOLD_CHUNKS exists, and write to it.
+that contain PROXY_HOLD_TEXT wait while the file PROXY_HOLD exists, and add a line to it.
 PROXY_REPLACE="OLD NEW" replaces that text in requests."""
 import asyncio
 import contextlib
@@ -12,12 +12,14 @@ import sys
 
 DELAY_S = int(os.environ.get("PROXY_DELAY_MS", 0)) / 1000
 FEED_DELAY_S = int(os.environ.get("PROXY_FEED_DELAY_MS", 0)) / 1000
-HOLD = os.environ.get("PROXY_HOLD_CHUNKS")
+HOLD = os.environ.get("PROXY_HOLD")
+HOLD_TEXT = os.environb.get(b"PROXY_HOLD_TEXT")
 REPLACE = os.environb.get(b"PROXY_REPLACE", b"").split()
 
 
 async def hold():
     with contextlib.suppress(FileNotFoundError), open(HOLD, "r+") as f:
+        f.seek(0, os.SEEK_END)
         f.write("held\n")
     while os.path.exists(HOLD):
         await asyncio.sleep(0.01)
@@ -54,7 +56,7 @@ async def relay(target, reader, writer):
 
     async def on_request(data):
         nonlocal is_feed
-        if HOLD and data.startswith(b"GET /db/api/v1/blob/chunk?"):
+        if HOLD and HOLD_TEXT in data:
             await hold()
         # A watch may use a connection that has served other requests.
         if FEED_DELAY_S and data.startswith(b"GET /db/api/v1/watch?") and b"&feed=" in data:
