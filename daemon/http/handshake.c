@@ -12,6 +12,11 @@
  * about to give up, and serving them in order would complete none (Maurer,
  * "Fail at Scale", ACM Queue 13(8)). A handshake that has begun continues in a
  * queue of its own, so that new ones cannot waste what it has cost.
+ *
+ * A host that floods the node always has the newest handshake. New ones are
+ * therefore hashed by address into queues that take turns (McKenney,
+ * "Stochastic Fairness Queueing", 1990). Each node has its own key, so a client
+ * that shares that host's queue on one node can use another.
  */
 #include <config.h>
 
@@ -19,8 +24,43 @@
 
 #include <poll.h>
 
-/* Of each queue. At least one handshake advances, however long it takes. */
+/* For begun and for new handshakes. At least one of each kind advances. */
 enum { HANDSHAKE_TURN_NS = 2000000 };
+
+void http_handshakes_init(struct http_server *s)
+{
+	struct http_handshakes *h = &s->handshakes;
+
+	list_init(&h->begun);
+	for (unsigned i = 0; i < HTTP_HANDSHAKE_QUEUES; i++)
+		list_init(&h->by_address[i]);
+	crypto_shorthash_keygen(h->hash_key);
+}
+
+static struct list *queue_of(const struct http_conn *c)
+{
+	struct http_handshakes *h = &c->server->handshakes;
+	uint8_t hash[crypto_shorthash_BYTES];
+
+	if (tls_has_presented(c->tls))
+		return &h->begun;
+	(void)crypto_shorthash(
+	    hash, c->peer.address, sizeof(c->peer.address), h->hash_key);
+	return &h->by_address[hash[0] % HTTP_HANDSHAKE_QUEUES];
+}
+
+/* Return the index of the queue of new handshakes whose turn is next, or -1 if
+ * all are empty. */
+static int next_queue(const struct http_handshakes *h)
+{
+	for (unsigned i = 1; i <= HTTP_HANDSHAKE_QUEUES; i++) {
+		const unsigned at = (h->last + i) % HTTP_HANDSHAKE_QUEUES;
+
+		if (!list_empty(&h->by_address[at]))
+			return (int)at;
+	}
+	return -1;
+}
 
 void http_handshake_queue(struct http_conn *c)
 {
@@ -28,9 +68,7 @@ void http_handshake_queue(struct http_conn *c)
 	const uint64_t now_ms = uv_now(s->opts.loop);
 
 	tally_assert(list_empty(&c->handshake));
-	list_add_tail(tls_has_presented(c->tls) ? &s->begun_handshakes
-						: &s->new_handshakes,
-	    &c->handshake);
+	list_add_tail(queue_of(c), &c->handshake);
 	/* The time in the queue is not the client's fault. */
 	c->remaining_ms = c->due_ms > now_ms ? c->due_ms - now_ms : 0;
 	c->due_ms = 0;
@@ -39,8 +77,8 @@ void http_handshake_queue(struct http_conn *c)
 
 bool http_handshakes_are_queued(const struct http_server *s)
 {
-	return !list_empty(&s->new_handshakes) ||
-	       !list_empty(&s->begun_handshakes);
+	return !list_empty(&s->handshakes.begun) ||
+	       next_queue(&s->handshakes) >= 0;
 }
 
 static void handshake_advance(struct http_conn *c)
@@ -66,21 +104,24 @@ static void handshake_begin(struct http_conn *c)
 
 void http_handshakes_run(struct http_server *s)
 {
+	struct http_handshakes *h = &s->handshakes;
 	uint64_t end_ns;
+	int next;
 
 	if (!http_handshakes_are_queued(s))
 		return;
 	end_ns = uv_hrtime() + HANDSHAKE_TURN_NS;
-	while (!list_empty(&s->begun_handshakes)) {
-		handshake_advance(list_of(
-		    s->begun_handshakes.next, struct http_conn, handshake));
+	while (!list_empty(&h->begun)) {
+		handshake_advance(
+		    list_of(h->begun.next, struct http_conn, handshake));
 		if (uv_hrtime() >= end_ns)
 			break;
 	}
 	end_ns = uv_hrtime() + HANDSHAKE_TURN_NS;
-	while (!list_empty(&s->new_handshakes)) {
+	while ((next = next_queue(h)) >= 0) {
+		h->last = (unsigned)next;
 		handshake_begin(list_of(
-		    s->new_handshakes.prev, struct http_conn, handshake));
+		    h->by_address[next].prev, struct http_conn, handshake));
 		if (uv_hrtime() >= end_ns)
 			break;
 	}

@@ -205,8 +205,7 @@ struct http_server *http_server_new(const struct http_opts *opts)
 	list_init(&s->listeners);
 	list_init(&s->conns);
 	list_init(&s->dirty);
-	list_init(&s->new_handshakes);
-	list_init(&s->begun_handshakes);
+	http_handshakes_init(s);
 	list_init(&s->anonymous[0]);
 	list_init(&s->anonymous[1]);
 	http_parse_setup(&s->parser_settings);

@@ -16,6 +16,7 @@
 #include "daemon/http/http.h"
 
 #include <llhttp.h>
+#include <sodium.h>
 
 #include "base/list.h"
 #include "daemon/util/share.h"
@@ -128,9 +129,8 @@ struct http_conn {
 	size_t charged;        /* buffer bytes counted in it */
 	struct list anonymous; /* server->anonymous, or unlinked */
 	uint64_t anonymous_ms; /* loop time at which it joined that list */
-	uint64_t
-	    remaining_ms; /* of due_ms, which is suspended in this queue: */
 	struct list handshake; /* a queue of handshake.c, or unlinked */
+	uint64_t remaining_ms; /* until due_ms, which is suspended there */
 	struct http_peer peer;
 	enum http_conn_state state;
 	uint64_t due_ms;       /* read deadline; 0 = none */
@@ -177,6 +177,16 @@ struct http_conn {
 	bool in_settle;  /* settling is already under way */
 };
 
+enum { HTTP_HANDSHAKE_QUEUES = 64 };
+
+/* The state of handshake.c. Each list has its oldest connection first. */
+struct http_handshakes {
+	struct list begun;
+	struct list by_address[HTTP_HANDSHAKE_QUEUES]; /* new ones */
+	unsigned last; /* the index of the queue that was served last */
+	uint8_t hash_key[crypto_shorthash_KEYBYTES];
+};
+
 struct http_server {
 	struct http_opts opts;
 	struct http_stats stats;
@@ -184,7 +194,7 @@ struct http_server {
 	struct list listeners;
 	struct list conns;
 	struct list dirty; /* connections to settle in the check phase */
-	struct list new_handshakes, begun_handshakes; /* oldest first */
+	struct http_handshakes handshakes;
 	/* TCP connections that have not authenticated, oldest first. The index
 	 * is is_private. */
 	struct list anonymous[2];
@@ -264,6 +274,7 @@ void http_conn_decrypt(struct http_conn *c);
 int http_conn_poll(const struct http_conn *c, short events);
 
 /* handshake.c */
+void http_handshakes_init(struct http_server *s);
 /* Defer the input that was fed to c->tls. */
 void http_handshake_queue(struct http_conn *c);
 bool http_handshakes_are_queued(const struct http_server *s);

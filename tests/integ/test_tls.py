@@ -6,6 +6,8 @@ import re
 import shutil
 import socket
 import ssl
+import statistics
+import struct
 from pathlib import Path
 
 import pytest
@@ -71,13 +73,14 @@ def test_tally_verifies_the_certificate(sandbox, node):
     assert "certificate verification failed" in remote(node, "get", "a", ca="other.pem", status=1).err
 
 
-def send_hello(node, before_rest=lambda: None):
+def send_hello(node, before_rest=lambda: None, source="127.0.0.1"):
     """Return a socket on which a handshake has begun."""
     hello = ssl.MemoryBIO()
     with pytest.raises(ssl.SSLWantReadError):
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(
             ssl.MemoryBIO(), hello, server_hostname="localhost").do_handshake()
-    connection = socket.create_connection(("127.0.0.1", int(node.url().rpartition(":")[2])))
+    connection = socket.create_connection(("127.0.0.1", int(node.url().rpartition(":")[2])),
+                                          source_address=(source, 0))
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     connection.sendall(hello.read(1))
     before_rest()
@@ -109,6 +112,19 @@ def test_requests_precede_handshakes(node):
         between = float(re.search(rf"^{cpu} (\S+)", local.makefile().read(), re.M)[1])
     assert all(hello.recv(1) for hello in hellos)
     assert between - before < node.metric(cpu) - between
+
+
+def test_a_flood_from_one_host_does_not_starve_others(node):
+    def age_of_response_ms(connection):  # tcpi_last_data_recv
+        return struct.unpack("52xI", connection.getsockopt(socket.SOL_TCP, socket.TCP_INFO, 56))[0]
+
+    with node.paused():
+        flood = [send_hello(node) for _ in range(50)]
+        # Any one of them may share the flood's queue.
+        others = [send_hello(node, source=f"127.0.0.{n}") for n in range(2, 7)]
+        flood += [send_hello(node) for _ in range(300)]
+    assert all(hello.recv(1) for hello in flood + others)
+    assert statistics.median(map(age_of_response_ms, flood)) < max(map(age_of_response_ms, others))
 
 
 def test_plain_http_gets_an_explanation(node):
