@@ -3,6 +3,7 @@
 contrib/rolling-restart over TCP. The clients never retry, and send no idempotency keys."""
 import concurrent.futures
 import contextlib
+import copy
 import http.client
 import itertools
 import json
@@ -30,16 +31,16 @@ class Site:
             node.public, node.private = (f"127.0.0.1:{sandbox.free_port()}" for _ in range(2))
             node.options += ["--listen-public", node.public, "--listen-private", node.private]
         self.private_urls = [f"http://{node.private}" for node in self.cluster]
-        self.ca, key = sandbox.certificate("nginx")
-        address = f"127.0.0.1:{sandbox.free_port()}"
-        self.url = f"https://{address}"
-        self.start_nginx(sandbox, address, key)
+        self.start_nginx(sandbox)
         self.cluster.start()
         self.key = self.cluster[1].create_key()
         self.admin_key = self.cluster[1].create_key("--role", "admin")
 
-    def start_nginx(self, sandbox, address, key):
+    def start_nginx(self, sandbox):
         """Change only what the file tells its users to change."""
+        self.ca, key = sandbox.certificate("nginx")
+        address = f"127.0.0.1:{sandbox.free_port()}"
+        self.url = f"https://{address}"
         text = (SOURCE / "contrib/nginx/tally.conf").read_text()
         for pattern, value in (("listen 443", f"listen {address}"),
                                ("/etc/ssl/certs/[^;]*", self.ca), ("/etc/ssl/private/[^;]*", key),
@@ -54,6 +55,13 @@ class Site:
             http {{ access_log off; {temporary} include {included}; }}""")
         self.error_log = home / "log"
         sandbox.spawn("nginx", "-e", self.error_log, "-c", config, log="nginx")
+
+    def with_new_nginx(self, sandbox):
+        """Return a copy whose nginx has seen no failure, and so tries all nodes in order."""
+        fresh = copy.copy(self)
+        fresh.start_nginx(sandbox)
+        wait_for((sandbox.dir / "nginx/pid").exists, "nginx")
+        return fresh
 
     def client(self):
         return Client(self.url, key=self.key, ca=self.ca)
@@ -90,6 +98,14 @@ def test_a_hung_node_is_avoided_before_clients_give_up(sandbox, site):
         revisions = [remote("--json", "bump", "hung").json["revision"] for _ in range(6)]
     assert remote("get", "hung").out.strip() == "6"
     assert remote("get", "hung", "--at", revisions[0]).out.strip() == "1"
+
+
+def test_a_hung_node_is_avoided_by_requests_that_may_be_slow(sandbox, site):
+    fresh = site.with_new_nginx(sandbox)
+    with site.cluster.followers()[0].paused():
+        for _ in range(3):
+            run("tally", "-u", fresh.url, "-k", sandbox.dir / "client.key", "--timeout", 30,
+                "history", "through", env={"TALLY_CA": fresh.ca})
 
 
 def test_a_websocket_from_the_same_origin(site):
@@ -292,6 +308,20 @@ def test_a_crash_of_each_node_fails_no_request(site):
             # A node that reports readiness must serve the very next request.
             assert direct.get("get?key=through")["data"] == "nginx"
             site.cluster.wait_for_voters()
+
+
+@pytest.mark.parametrize("size", [1, 2 * MIB])
+@pytest.mark.parametrize("has_failed_attempt", [False, True])
+def test_a_refusal_does_not_hide_an_attempt_in_doubt(sandbox, site, size, has_failed_attempt):
+    fresh = site.with_new_nginx(sandbox)
+    if has_failed_attempt:
+        site.cluster[1].kill()
+    response = fresh.client().request("POST", "set", {"key": "doubt", "value": "x" * size},
+                                      X_Tally_Cluster="1" * 32)
+    if has_failed_attempt:
+        assert response.status in (502, 504)
+    else:
+        assert response.status == 503 and response.headers["X-Tally-Cluster"]
 
 
 def test_nodes_that_failed_recently_are_still_tried_twice(site):
