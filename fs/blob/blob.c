@@ -668,6 +668,17 @@ static int write_pending(
 	return w->done && !w->is_mapping ? 0 : err;
 }
 
+static void blob_refuse(struct fs *fs, struct handle *h, int err)
+{
+	struct inode *n = h->inode;
+	const struct blob *b = blob_of(n);
+
+	incomplete_add(fs->incomplete, n->ino, INCOMPLETE_REFUSED, b->base);
+	/* As in keys/, a refused first write leaves the old content. */
+	if (has_only_truncation(b))
+		writeback_discard(fs, n, err);
+}
+
 static int blob_write(
     struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
 {
@@ -689,11 +700,7 @@ static int blob_write(
 	if (!err)
 		incomplete_remove(fs->incomplete, n->ino, INCOMPLETE_REFUSED);
 	else if (err != TALLY_EINTR)
-		incomplete_add(
-		    fs->incomplete, n->ino, INCOMPLETE_REFUSED, b->base);
-	/* As in keys/, a refused first write leaves the old content. */
-	if (err && err != TALLY_EINTR && has_only_truncation(b))
-		writeback_discard(fs, n, err);
+		blob_refuse(fs, h, err);
 	if (!err && (h->flags & (O_SYNC | O_DSYNC)))
 		err = settle(fs, c, h);
 	inode_end_io(n);
@@ -1048,6 +1055,7 @@ static void blob_free_file(struct handle *h)
 static const struct file_ops blob_file_ops = {
     .read = blob_read,
     .write = blob_write,
+    .refuse = blob_refuse,
     .flush = blob_flush,
     .fsync = blob_fsync,
     .release = blob_release,

@@ -336,7 +336,8 @@ void ops_fence_close(struct ops_call *o, const struct handle *h)
 		return;
 	}
 	/* No session has this number, so the daemon refuses any write. */
-	o->c.fence = (struct caller_fence){.session = INT64_MAX};
+	o->c.fence =
+	    (struct caller_fence){.session = INT64_MAX, .is_deferred = true};
 	o->c.msg.text[0] = '\0';
 }
 

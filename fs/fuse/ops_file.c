@@ -352,13 +352,24 @@ static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 	free_data(&data);
 }
 
+static int fence_write(struct ops_call *o, struct handle *h)
+{
+	const int err = ops_fence(o, h);
+
+	if (err && h->ops->refuse && !inode_begin_io(&o->c, h->inode)) {
+		h->ops->refuse(o->fs, h, err);
+		inode_end_io(h->inode);
+	}
+	return err;
+}
+
 static int do_write(struct ops_call *o, struct handle *h, struct file_write *w)
 {
 	int err = handle_check(&o->c, h, false);
 
 	w->done = w->bytes.len;
 	if (!err)
-		err = ops_fence(o, h);
+		err = fence_write(o, h);
 	if (err || !h->ops->write)
 		return err ? err : TALLY_EPERM;
 	o->is_reported = h->ops->reports_errors;

@@ -734,6 +734,11 @@ static int fail_partway(struct fs *fs, struct caller *c, const struct handle *h)
 	return TALLY_ETOOBIG;
 }
 
+static void value_refuse(struct fs *fs, struct handle *h, int err)
+{
+	settle_truncations(fs, h->inode, h, false, err);
+}
+
 static int value_write(
     struct fs *fs, struct caller *c, struct handle *h, struct file_write *w)
 {
@@ -860,6 +865,7 @@ static int value_release(struct fs *fs, struct caller *c, struct handle *h)
 static const struct file_ops value_file_ops = {
     .read = value_read,
     .write = value_write,
+    .refuse = value_refuse,
     .flush = value_flush,
     .fsync = entry_fsync,
     .release = value_release,

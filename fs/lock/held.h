@@ -16,6 +16,7 @@ struct held {
 	bool lost;
 	uint64_t expired; /* the session to reclaim it from, or 0 */
 	bool closing;     /* the file is closed, and the release is under way */
+	bool is_done; /* and has committed or discarded the buffered writes */
 };
 
 #define held_of(node) list_of(node, struct held, link)

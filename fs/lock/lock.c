@@ -125,7 +125,8 @@ int locks_fence(struct locks *l, struct caller *c, const void *file)
 	h = file ? locks_covering(l, c, file) : NULL;
 	err = h ? locks_check_held(l, c, h) : locks_fence_user(l, c);
 	if (h && !err)
-		c->fence = (struct caller_fence){l->session, h->rq.ino};
+		c->fence = (struct caller_fence){
+		    .session = l->session, .ino = h->rq.ino};
 	(void)pthread_mutex_unlock(&l->mutex);
 	return err;
 }
@@ -150,6 +151,8 @@ void locks_fence_earlier(struct locks *l, struct caller *c, uint64_t session)
 	if (session && session != c->fence.session &&
 	    (session == l->session || session == l->lost_session))
 		c->fence = (struct caller_fence){.session = session};
+	if (session)
+		c->fence.is_deferred = true;
 	(void)pthread_mutex_unlock(&l->mutex);
 }
 
@@ -287,7 +290,8 @@ static void locks_forget(struct locks *l, const struct lock_request *rq)
 }
 
 static int locks_try(struct locks *l, struct caller *c,
-    const struct lock_request *rq, uint64_t wait, bool *out_granted)
+    const struct caller *user, const struct lock_request *rq, uint64_t wait,
+    bool *out_granted)
 {
 	int err = locks_await_own_release(l, c, rq);
 	const struct held *own;
@@ -301,7 +305,7 @@ static int locks_try(struct locks *l, struct caller *c,
 	/* A further range would hide from its owner that others were lost. */
 	if (own && own->lost && rq->kind == LOCK_POSIX)
 		return locks_fail_lost(c, own);
-	err = session_lock(l, c, rq, wait, out_granted);
+	err = session_lock(l, c, user, rq, wait, out_granted);
 	session = l->session;
 	reclaim_await(l); /* the caller changes the list */
 	return !err && session != l->session ? TALLY_ESESSION : err;
@@ -355,9 +359,9 @@ int locks_set(struct locks *l, struct caller *c, const struct lock_request *rq,
 	(void)pthread_mutex_lock(&l->mutex);
 	do {
 		contenders = locks_count_contenders(l, rq, &releasing);
-		err = locks_try(l, &mount, rq, wait, &granted);
+		err = locks_try(l, &mount, c, rq, wait, &granted);
 		if (err == TALLY_ESESSION) /* retry with a new session */
-			err = locks_try(l, &mount, rq, wait, &granted);
+			err = locks_try(l, &mount, c, rq, wait, &granted);
 	} while (locks_should_repeat(l, c, rq, contenders, err));
 	if (err)
 		c->msg = mount.msg;
@@ -466,6 +470,11 @@ void locks_release(struct locks *l, const void *file)
 
 	(void)pthread_mutex_lock(&l->mutex);
 	reclaim_await(l);
+	list_each(p, &l->held)
+	{
+		if (held_of(p)->rq.file == file)
+			held_of(p)->is_done = true;
+	}
 	while ((h = held_by_file(&l->held, file))) {
 		struct lock_request all = h->rq;
 		struct caller mount = {0};

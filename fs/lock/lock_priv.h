@@ -56,7 +56,7 @@ struct locks {
 	pthread_cond_t changed;
 	pthread_t thread;
 	bool started;
-	bool is_changing;      /* a session is being opened or closed */
+	bool opening;
 	uint64_t session;      /* 0 = none */
 	uint64_t lost_session; /* the last one that was lost, or 0 */
 	uint64_t rollbacks; /* remote_rollbacks() when the session was opened */
@@ -97,8 +97,9 @@ void session_check_history(struct locks *l);
 /* Wake the thread and any request that waits for a change. */
 void session_wake(struct locks *l);
 /* Send a lock request, and record it if *out_granted. wait is the waiter's ID,
- * or 0 not to block. A request with an unknown outcome is undone. */
-int session_lock(struct locks *l, struct caller *c,
+ * or 0 not to block. A request with an unknown outcome is repeated for as long
+ * as user waits out an outage, and then undone. */
+int session_lock(struct locks *l, struct caller *c, const struct caller *user,
     const struct lock_request *rq, uint64_t wait,
     bool *out_granted) TALLY_MUST_CHECK;
 /* Unlock rq's range in the daemon, now or later. */

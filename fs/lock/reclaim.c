@@ -6,9 +6,14 @@
  * conflicting lock was granted in between (src/fsm/lock/fsm_reclaim.c). A
  * refusal makes the loss final.
  *
- * A change may be buffered or in flight under the old session. It is sent again
- * under the new one only if no lock at all has been lost since, because the
- * mount does not know which of them covered it. */
+ * A change may be buffered or in flight under a session that has ended. It is
+ * sent again under the new one if no lock at all has been lost since; the mount
+ * does not know which of them covered it.
+ *
+ * It is also sent again once every lost lock has been unlocked. An unlock first
+ * commits or discards what is buffered, so this change comes from a call that
+ * had not returned by then, and that could as well have been made afterwards.
+ * That does not hold for a deferred change, such as a pending truncation. */
 #include <config.h>
 
 #include "fs/lock/lock_priv.h"
@@ -113,9 +118,18 @@ void reclaim_settle(struct locks *l, const struct caller *c)
 		;
 }
 
-static bool is_intact(const struct locks *l, uint64_t session)
+static bool may_repeat(const struct locks *l, const struct caller_fence *fence)
 {
-	return l->intact_since && session >= l->intact_since;
+	if (reclaim_is_due(l))
+		return false;
+	if (l->intact_since && fence->session >= l->intact_since)
+		return true;
+	list_each(p, &l->held)
+	{
+		if (held_of(p)->lost && !held_of(p)->is_done)
+			return false;
+	}
+	return !fence->is_deferred;
 }
 
 uint64_t locks_next_session(void *locks, const struct caller *c)
@@ -129,12 +143,12 @@ uint64_t locks_next_session(void *locks, const struct caller *c)
 	if (refused == l->session) /* have it renewed now */
 		l->until_ms = 0;
 	reclaim_settle(l, c);
-	/* The mount has closed the session itself; see session_close(). */
-	while (!l->session && is_intact(l, refused)) {
+	/* Without a lock to reclaim, that has opened no session. */
+	while (!l->session && may_repeat(l, &c->fence)) {
 		if (!locks_await_retry(l, c, session_ensure(l, &mount)))
 			break;
 	}
-	if (is_intact(l, refused) && refused < l->session && !reclaim_is_due(l))
+	if (refused < l->session && may_repeat(l, &c->fence))
 		next = l->session;
 	(void)pthread_mutex_unlock(&l->mutex);
 	return next;

@@ -78,6 +78,9 @@ void session_lost(struct locks *l, uint64_t session)
 {
 	if (!session || session != l->session)
 		return;
+	/* A lock that was released meanwhile may have covered a change. */
+	if (!list_empty(&l->undos) || list_empty(&l->held))
+		l->intact_since = 0;
 	l->lost_session = session;
 	session_forget(l);
 	list_each(p, &l->held)
@@ -88,9 +91,6 @@ void session_lost(struct locks *l, uint64_t session)
 			h->expired = session;
 		h->lost = true;
 	}
-	/* A lock that was released meanwhile may have covered a change. */
-	if (!list_empty(&l->undos) || !reclaim_is_due(l))
-		l->intact_since = 0;
 	session_fail_waits(l, session);
 }
 
@@ -121,6 +121,17 @@ static bool session_is_unused(const struct locks *l)
 			return false;
 	}
 	return list_empty(&l->waits);
+}
+
+/* The lock of a closed file must last until its writes are committed. */
+static bool session_may_close(const struct locks *l)
+{
+	list_each(p, &l->held)
+	{
+		if (held_of(p)->closing && !held_of(p)->is_done)
+			return false;
+	}
+	return session_is_unused(l);
 }
 
 static int session_renew(struct locks *l, struct caller *c)
@@ -159,16 +170,16 @@ static int session_open(struct locks *l, struct caller *c)
 	uint64_t id = 0;
 	int err;
 
-	l->is_changing = true;
+	l->opening = true;
 	(void)pthread_mutex_unlock(&l->mutex);
 	err = remote_session_open(l->remote, c, l->lease_s, l->name, &id);
 	(void)pthread_mutex_lock(&l->mutex);
-	l->is_changing = false;
+	l->opening = false;
 	if (!err) {
 		l->session = *supervisor_session() = id;
 		l->rollbacks = rollbacks;
 		l->changes = 0;
-		if (!l->intact_since && !reclaim_is_due(l))
+		if (!reclaim_is_due(l))
 			l->intact_since = id;
 		session_extend(l, sent_ms);
 	}
@@ -192,7 +203,7 @@ int session_ensure(struct locks *l, struct caller *c)
 			return TALLY_EINTR;
 		if (atomic_load(&l->stopping))
 			return TALLY_ESESSION;
-		if (l->is_changing || l->is_reclaiming)
+		if (l->opening || l->is_reclaiming)
 			(void)tally_cond_wait_ms(
 			    &l->changed, &l->mutex, LOCKS_TICK_MS);
 		else if (is_valid)
@@ -204,7 +215,7 @@ int session_ensure(struct locks *l, struct caller *c)
 	return err;
 }
 
-static int session_send_close(struct locks *l, uint64_t session)
+static void session_send_close(struct locks *l, uint64_t session)
 {
 	struct caller c = {0};
 	int err;
@@ -216,27 +227,17 @@ static int session_send_close(struct locks *l, uint64_t session)
 		    "cannot close the lock session; it will end with its lease",
 		    F_U64("session", session), F_ERR(err), F_END);
 	(void)pthread_mutex_lock(&l->mutex);
-	return err;
 }
 
-/* Close an unused session. That takes no lock from any process, so the changes
- * that callers still await under it may continue in the next session. */
 static void session_close(struct locks *l)
 {
 	const uint64_t session = l->session;
-	const bool has_lapsed = tally_clock_boot_ms() >= l->until_ms;
-	int err;
 
 	if (!session)
 		return;
+	l->intact_since = 0;
 	session_forget(l);
-	l->is_changing = true;
-	err = session_send_close(l, session);
-	l->is_changing = false;
-	/* It has ended before its last lock was released, or may have. */
-	if (err == TALLY_ESESSION || (err && has_lapsed))
-		l->intact_since = 0;
-	session_wake(l);
+	session_send_close(l, session);
 }
 
 /* Fail the waiters of the abandoned session, and release what the rollback has
@@ -254,7 +255,7 @@ static void session_close_abandoned(struct locks *l)
 			break;
 		session_complete(l, w, TALLY_ESESSION);
 	}
-	(void)session_send_close(l, session);
+	session_send_close(l, session);
 }
 
 /* --- locking and unlocking */
@@ -326,7 +327,40 @@ static void session_lose_range(struct locks *l, const struct lock_request *rq)
 	}
 }
 
-int session_lock(struct locks *l, struct caller *c,
+static int session_send_lock(struct locks *l, struct caller *c,
+    const struct remote_lock *call, bool *out_granted)
+{
+	int err;
+
+	(void)pthread_mutex_unlock(&l->mutex);
+	err = remote_lock(l->remote, c, call, out_granted);
+	(void)pthread_mutex_lock(&l->mutex);
+	return err;
+}
+
+/* Find the outcome of a request once the outage is over, because undoing a
+ * conversion would cost its owner the lock. */
+static int session_repeat_lock(struct locks *l, struct caller *c,
+    const struct caller *user, const struct remote_lock *call,
+    bool *out_granted)
+{
+	int err = TALLY_EUNKNOWN;
+
+	while (locks_await_retry(l, user, err)) {
+		/* A saved grant counts only while the lease is valid. */
+		err = session_ensure(l, c);
+		if (call->session != l->session)
+			return TALLY_ESESSION;
+		if (!err)
+			err = session_send_lock(l, c, call, out_granted);
+	}
+	/* Only the state machine's results apply to the first attempt too. */
+	if (!err || err == TALLY_ELOCKED || err == TALLY_ESESSION)
+		return err;
+	return TALLY_EUNKNOWN;
+}
+
+int session_lock(struct locks *l, struct caller *c, const struct caller *user,
     const struct lock_request *rq, uint64_t wait, bool *out_granted)
 {
 	struct remote_lock call = session_call(l, rq, wait);
@@ -336,9 +370,9 @@ int session_lock(struct locks *l, struct caller *c,
 	(void)snprintf(key, sizeof(key), "lock-%016" PRIx64 "-%" PRIx64,
 	    l->random, locks_next_id(l));
 	call.idempotency = key;
-	(void)pthread_mutex_unlock(&l->mutex);
-	err = remote_lock(l->remote, c, &call, out_granted);
-	(void)pthread_mutex_lock(&l->mutex);
+	err = session_send_lock(l, c, &call, out_granted);
+	if (err == TALLY_EUNKNOWN)
+		err = session_repeat_lock(l, c, user, &call, out_granted);
 	session_check_history(l);
 	if (call.session != l->session)
 		return TALLY_ESESSION;
@@ -368,7 +402,7 @@ void session_unlock(
 		return;
 	/* A delayed write must not be applied after the next holder's. Ending
 	 * the session guarantees that; a plain unlock does not. */
-	if (l->write_in_doubt && session_is_unused(l)) {
+	if (l->write_in_doubt && session_may_close(l)) {
 		session_close(l);
 		return;
 	}
@@ -492,7 +526,7 @@ static void session_resend(struct locks *l, struct lock_wait *w)
 	int err;
 
 	w->state = WAIT_NEW;
-	err = session_lock(l, &c, &rq, id, &granted);
+	err = session_lock(l, &c, &c, &rq, id, &granted);
 	w = session_find_wait(l, id); /* it may have been interrupted */
 	if (w && (err || granted))
 		session_complete(
@@ -602,7 +636,7 @@ static tally_msec session_step(struct locks *l)
 		return 0;
 	}
 	if (l->session && now_ms - l->used_ms >= SESSION_IDLE_MS &&
-	    session_is_unused(l)) {
+	    session_may_close(l)) {
 		session_close(l);
 		return 0;
 	}

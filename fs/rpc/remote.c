@@ -186,6 +186,13 @@ struct job_pool *remote_pool(struct remote *r)
 
 /* --- outages */
 
+/* Whether the nodes that respond have no quorum. Requests then go from node to
+ * node, and logging each step would flood the log. */
+static bool is_refusing(const struct remote *r)
+{
+	return r->outage_ms[OUTAGE_READ] || r->outage_ms[OUTAGE_WRITE];
+}
+
 /* since_ms is the start of the outage, or 0 to end it. reason may be NULL. */
 static void set_outage(struct remote *r, enum outage which, tally_msec since_ms,
     const char *reason)
@@ -197,21 +204,25 @@ static void set_outage(struct remote *r, enum outage which, tally_msec since_ms,
 		&r->outage_ms[which], &old, since_ms) ||
 	    which != OUTAGE_ALL)
 		return;
-	if (since_ms) {
+	if (since_ms)
+		request_poll(r);
+	if (is_refusing(r))
+		return;
+	if (since_ms)
 		tally_log(TALLY_LOG_WARN, "daemon is unreachable",
 		    F_STR("source", r->source), F_STR("reason", reason), F_END);
-		request_poll(r);
-	} else {
+	else
 		tally_log(TALLY_LOG_INFO, "daemon is reachable again",
 		    F_STR("source", r->source), F_END);
-	}
 }
 
 static void log_failover(struct remote *r)
 {
-	const char *to = tally_source(r->t),
-		   *from = atomic_exchange(&r->node, to);
+	const char *from, *to = tally_source(r->t);
 
+	if (r->outage_ms[OUTAGE_ALL] || is_refusing(r))
+		return;
+	from = atomic_exchange(&r->node, to);
 	if (from != to)
 		tally_log(TALLY_LOG_WARN, "switched to another node",
 		    F_STR("source", to), F_STR("before", from), F_END);
@@ -355,7 +366,6 @@ static void record_outcome(
 {
 	bool is_refused = err == TALLY_ENOQUORUM || err == TALLY_EAGAIN;
 
-	log_failover(a->r);
 	if (response->status && err != TALLY_EINTR) {
 		set_outage(a->r, OUTAGE_ALL, 0, NULL);
 		set_outage(a->r, a->is_read ? OUTAGE_READ : OUTAGE_WRITE,
@@ -366,6 +376,7 @@ static void record_outcome(
 		   (err == TALLY_ECONN || err == TALLY_EUNKNOWN)) {
 		set_outage(a->r, OUTAGE_ALL, a->began_ms, response->error.text);
 	}
+	log_failover(a->r);
 }
 
 /* Like tally_stream, but warn of a malformed request, which a caller with a
@@ -883,21 +894,20 @@ static void poll_status(struct remote *r)
 		call.deadline_ms = POLL_SLOW_MS;
 		err = exchange(r, &call, on_status_part, &a.body, &a);
 	}
-	log_failover(r);
 	if (err != TALLY_EINTR)
 		set_outage(
 		    r, OUTAGE_ALL, a.status ? 0 : began_ms, a.error.text);
 	status = err ? NULL : json_parse(&a.body);
 	if (status)
 		apply_status(r, status);
+	log_failover(r);
 	cJSON_Delete(status);
 	tally_response_fini(&a);
 }
 
 static bool has_outage(const struct remote *r)
 {
-	return r->outage_ms[OUTAGE_ALL] || r->outage_ms[OUTAGE_READ] ||
-	       r->outage_ms[OUTAGE_WRITE];
+	return r->outage_ms[OUTAGE_ALL] || is_refusing(r);
 }
 
 /* Pause during an outage. A caller's request

@@ -27,6 +27,7 @@ struct caller_seen {
 struct caller_fence {
 	uint64_t session; /* 0 = not fenced */
 	uint64_t ino;     /* 0 = only the session is checked */
+	bool is_deferred; /* the call that requested it has returned */
 };
 
 /* How the daemon is to treat the user; see X-Tally-Caller in doc/API.md. */

@@ -117,6 +117,18 @@ def test_pending_truncation_does_not_outlive_the_lost_lock(here, space):
     assert cat(f"{here}/{space}/late") == here.stored(space, "late") == b""
 
 
+def test_refused_write_leaves_the_old_content(here, space):
+    """The lock does not cover the open or the close, as if it belonged to another job."""
+    put(f"{here}/{space}/refused", b"old")
+    fd = os.open(f"{here}/{space}/refused", os.O_WRONLY | os.O_TRUNC)
+    with holding_lock(here):
+        end_session(here)
+        fails(errno.ENOLCK, os.mkdir, f"{here}/keys/notices-the-loss")
+        fails(errno.ENOLCK, os.write, fd, b"new")
+    outcome(os.close, fd)
+    assert cat(f"{here}/{space}/refused") == here.stored(space, "refused") == b"old"
+
+
 def test_unterminated_line_does_not_outlive_the_lost_lock(here):
     here.node.tally("publish", "--create", "half", "")
     for path, line, endings in [("ctl/bump", b"half 1".rjust(4096), [True]),
@@ -195,11 +207,17 @@ def test_waiter_fails_when_the_session_ends(here):
     here.node.tally("lock", "-n", "lock", "--", "true")
 
 
-@pytest.mark.parametrize("session", ["intact", "ended"])
-def test_unlock_after_a_write_in_doubt_stops_only_that_write(sandbox, node, session):
+def start_holding_back(sandbox, node, text, *options):
+    """Return a mount, and a file that holds back its requests with this text while it exists."""
     hold = sandbox.dir / "hold"
-    proxy = start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT="delayed")
-    mount = Mount(sandbox, node, "proxied", "lease=300", "timeout=4", source=proxy).start()
+    proxy = start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT=text)
+    return Mount(sandbox, node, "proxied", *options, source=proxy).start(), hold
+
+
+@pytest.mark.parametrize("cause, unlocks", [("doubt", True), ("expiry", True), ("expiry", False),
+                                            ("revocation", False)])
+def test_waiting_write_fails_only_while_a_lost_lock_covers_it(sandbox, node, cause, unlocks):
+    mount, hold = start_holding_back(sandbox, node, "delayed", "lease=300", "timeout=4")
 
     def append(name):
         with opened(f"{mount}/keys/{name}", APPEND) as fd:
@@ -208,26 +226,27 @@ def test_unlock_after_a_write_in_doubt_stops_only_that_write(sandbox, node, sess
     for name in "abandoned", "awaited":
         put(f"{mount}/keys/{name}", b"old ")
     hold.touch()
-    with holding_lock(mount):
-        fails(errno.ETIMEDOUT, append, "abandoned")
-        put(f"{mount}/keys/other", b"this ends the apparent outage")
-        hold.write_text("")
-        if session == "ended":
+    with holding_lock(mount) as lock:
+        if cause == "doubt":  # the unlock then closes the session
+            fails(errno.ETIMEDOUT, append, "abandoned")
+            put(f"{mount}/keys/other", b"this ends the apparent outage")
+            hold.write_text("")
+        elif cause == "expiry":
             end_session(mount)
-            writer = fork(fails, errno.ENOLCK, append, "awaited")
         else:
-            writer = fork(append, "awaited")
-        wait_for(hold.read_text, "the second write")
-    hold.unlink()
-    join(writer)
-    assert mount.stored("keys", "awaited") == (b"old " if session == "ended" else b"old delayed")
+            node.tally("lock", "release", "lock", "--yes")
+        writer = fork(append, "awaited") if unlocks else fork(fails, errno.ENOLCK, append, "awaited")
+        wait_for(hold.read_text, "the write")
+        if unlocks:
+            fcntl.flock(lock, fcntl.LOCK_UN)
+        hold.unlink()
+        join(writer)
+    assert mount.stored("keys", "awaited") == (b"old delayed" if unlocks else b"old ")
     assert mount.stored("keys", "abandoned") == b"old "
 
 
 def test_slow_requests_do_not_prevent_renewals(sandbox, node):
-    hold = sandbox.dir / "hold"
-    proxy = start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT="delayed")
-    mount = Mount(sandbox, node, "crowded", "lease=3", source=proxy).start()
+    mount, hold = start_holding_back(sandbox, node, "delayed", "lease=3")
     with holding_lock(mount), contextlib.ExitStack() as files:
         fds = [files.enter_context(opened(f"{mount}/keys/{n}", APPEND)) for n in range(50)]
         for fd in fds:

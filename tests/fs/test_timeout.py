@@ -59,6 +59,10 @@ def lock(fd):
     libc_call("flock", fd, fcntl.LOCK_EX)
 
 
+def lock_range(mode):
+    return lambda fd: fcntl.lockf(fd, mode | fcntl.LOCK_NB, 1)
+
+
 def signalled(code, name, *arguments):
     def call(fd):
         with signal_stream():  # the os module would hide EINTR
@@ -141,6 +145,7 @@ def test_calls_wait_out_an_outage(sandbox, kind):
         assert stopped.wait() == 0
         join(orphan)
     join(*early.pids, *late.pids)
+    assert mount.log().count("switched to another node") < 50
     for path, content in expected.items():
         assert_same(get(f"{mount}/{path}"), content)
     assert (int(get("keys/count")), get("keys/refused")) == (CROWD + 2, b"")
@@ -150,9 +155,12 @@ def test_write_is_not_repeated_after_its_result_was_evicted(sandbox, node):
     node.api.post("admin/limits/set", {"tenant": "default", "limits": {"bytes_on_disk": 4 << 20}})
     node.api.post("set", {"key": "large", "value": "x" * 1000000})
     node.api.post("set", {"key": "log", "value": ""})
-    mount = Mount(sandbox, node, "mount", "timeout=1h").start()
+    mount = Mount(sandbox, node, "mount", "timeout=1h", "lease=300").start()
     callers, later = Callers(sandbox), Callers(sandbox)
     callers.add(f"{mount}/keys/log", APPEND, lambda fd: fails(errno.ETIMEDOUT, line, fd))
+    # The conversion of a lock, as by SQLite, is safe to repeat even then.
+    callers.add(f"{mount}/keys/database", os.O_RDWR | os.O_CREAT,
+                lock_range(fcntl.LOCK_EX), lock_range(fcntl.LOCK_SH))
     clock = Mount(sandbox, node, "clock", "timeout=14", "cache=none").start()
     # The timer commits this one during the outage.
     later.add(f"{mount}/blobs/log", APPEND, lambda fd: fails(errno.ETIMEDOUT, os.close, fd), line)
