@@ -126,9 +126,8 @@ struct file_ops {
 	    uint64_t offset, size_t len, struct file_data *out);
 	int (*write)(struct fs *fs, struct caller *c, struct handle *h,
 	    struct file_write *w);
-	/* Called instead of write, with the I/O lock held, if a lost lock
-	 * refuses it. A truncation that awaited that write must not be stored.
-	 */
+	/* Cancel h's pending truncation, because a lost lock has refused the
+	 * write that it awaited. Called with the I/O lock held. */
 	void (*refuse)(struct fs *fs, struct handle *h, int err);
 	/* Called at each close(2) of a writable descriptor. */
 	int (*flush)(

@@ -355,8 +355,14 @@ static void ops_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 static int fence_write(struct ops_call *o, struct handle *h)
 {
 	const int err = ops_fence(o, h);
+	bool truncates;
 
-	if (err && h->ops->refuse && !inode_begin_io(&o->c, h->inode)) {
+	if (!err || !h->ops->refuse)
+		return err;
+	inode_lock(h->inode);
+	truncates = h->truncation == TRUNC_PENDING;
+	inode_unlock(h->inode);
+	if (truncates && !inode_begin_io(&o->c, h->inode)) {
 		h->ops->refuse(o->fs, h, err);
 		inode_end_io(h->inode);
 	}

@@ -289,9 +289,22 @@ static void locks_forget(struct locks *l, const struct lock_request *rq)
 	held_remove(&l->held, rq);
 }
 
+/* Whether a grant of rq may take the place of a lost lock of its owner. */
+static bool locks_may_replace_lost(
+    const struct locks *l, const struct lock_request *rq)
+{
+	const struct held *own = held_by_owner(&l->held, rq);
+
+	/* A further range would hide from its owner that others were lost. */
+	if (rq->kind == LOCK_POSIX)
+		return false;
+	/* Nor may a conversion hide a loss that it discovers. */
+	return !own || (own->lost && !own->expired);
+}
+
 static int locks_try(struct locks *l, struct caller *c,
-    const struct caller *user, const struct lock_request *rq, uint64_t wait,
-    bool *out_granted)
+    const struct caller *user, const struct lock_request *rq,
+    bool may_replace_lost, uint64_t wait, bool *out_granted)
 {
 	int err = locks_await_own_release(l, c, rq);
 	const struct held *own;
@@ -302,8 +315,7 @@ static int locks_try(struct locks *l, struct caller *c,
 	if (err)
 		return err;
 	own = held_by_owner(&l->held, rq);
-	/* A further range would hide from its owner that others were lost. */
-	if (own && own->lost && rq->kind == LOCK_POSIX)
+	if (own && own->lost && !may_replace_lost)
 		return locks_fail_lost(c, own);
 	err = session_lock(l, c, user, rq, wait, out_granted);
 	session = l->session;
@@ -336,14 +348,8 @@ static int locks_enqueue(struct locks *l, const struct caller *c,
 static bool locks_should_repeat(struct locks *l, const struct caller *c,
     const struct lock_request *rq, unsigned contenders, int err)
 {
-	const struct held *own;
-
 	if (err == TALLY_ELOCKED || err == TALLY_EDEADLOCK)
 		return locks_await_contender(l, c, rq, contenders);
-	/* A new grant would hide that the attempt has cost the old lock. */
-	own = err == TALLY_EUNKNOWN ? held_by_owner(&l->held, rq) : NULL;
-	if (own && own->lost)
-		return false;
 	return locks_await_retry(l, c, err);
 }
 
@@ -352,16 +358,19 @@ int locks_set(struct locks *l, struct caller *c, const struct lock_request *rq,
 {
 	struct caller mount = locks_caller(c);
 	uint64_t wait = waiter ? waiter->id : 0;
-	bool granted = false, releasing;
+	bool granted = false, releasing, may_replace_lost;
 	unsigned contenders;
 	int err;
 
 	(void)pthread_mutex_lock(&l->mutex);
+	may_replace_lost = locks_may_replace_lost(l, rq);
 	do {
 		contenders = locks_count_contenders(l, rq, &releasing);
-		err = locks_try(l, &mount, c, rq, wait, &granted);
+		err = locks_try(
+		    l, &mount, c, rq, may_replace_lost, wait, &granted);
 		if (err == TALLY_ESESSION) /* retry with a new session */
-			err = locks_try(l, &mount, c, rq, wait, &granted);
+			err = locks_try(
+			    l, &mount, c, rq, may_replace_lost, wait, &granted);
 	} while (locks_should_repeat(l, c, rq, contenders, err));
 	if (err)
 		c->msg = mount.msg;

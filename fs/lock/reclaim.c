@@ -12,7 +12,7 @@
  *
  * It is also sent again once every lost lock has been unlocked. An unlock first
  * commits or discards what is buffered, so this change comes from a call that
- * had not returned by then, and that could as well have been made afterwards.
+ * overlapped the unlock, and that could as well have been made after it.
  * That does not hold for a deferred change, such as a pending truncation. */
 #include <config.h>
 

@@ -129,6 +129,26 @@ def test_refused_write_leaves_the_old_content(here, space):
     assert cat(f"{here}/{space}/refused") == here.stored(space, "refused") == b"old"
 
 
+def test_refused_write_leaves_other_descriptors_alone(here, space):
+    path = f"{here}/{space}/shared"
+    put(path, b"old")
+    with opened(path, APPEND) as refused, opened(path, os.O_WRONLY | os.O_TRUNC) as other:
+        with holding_lock(here):
+            end_session(here)
+            fails(errno.ENOLCK, os.mkdir, f"{here}/keys/notices-the-loss")
+            fails(errno.ENOLCK, os.write, refused, b"refused")
+        os.write(other, b"new")
+    assert here.stored(space, "shared") == b"new"
+
+
+def test_conversion_reports_a_loss_that_it_discovers(here):
+    with holding_lock(here) as fd:
+        fcntl.flock(fd, fcntl.LOCK_SH)
+        end_session(here)
+        fails(errno.ENOLCK, fcntl.flock, fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
 def test_unterminated_line_does_not_outlive_the_lost_lock(here):
     here.node.tally("publish", "--create", "half", "")
     for path, line, endings in [("ctl/bump", b"half 1".rjust(4096), [True]),

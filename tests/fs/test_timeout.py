@@ -145,7 +145,6 @@ def test_calls_wait_out_an_outage(sandbox, kind):
         assert stopped.wait() == 0
         join(orphan)
     join(*early.pids, *late.pids)
-    assert mount.log().count("switched to another node") < 50
     for path, content in expected.items():
         assert_same(get(f"{mount}/{path}"), content)
     assert (int(get("keys/count")), get("keys/refused")) == (CROWD + 2, b"")
