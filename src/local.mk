@@ -360,6 +360,8 @@ libcli_a_SOURCES = \
 	src/cli/entry/list.c \
 	src/cli/entry/lock.c \
 	src/cli/entry/lock_release.c \
+	src/cli/entry/mounts.c \
+	src/cli/entry/mounts.h \
 	src/cli/entry/watch.c \
 	src/cli/help.c \
 	src/cli/job.c \

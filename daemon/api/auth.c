@@ -587,6 +587,9 @@ static bool needs_target_check(const struct request *r)
 	/* A relative target is checked once it has been resolved. */
 	if (a->common.at)
 		return false;
+	/* This handler finds the path that a removed file had. */
+	if (!a->has_path && strcmp(r->op->name, "fs_lock_test") == 0)
+		return false;
 	/* The state machine checks the paths of every command again. */
 	return a->has_path || r->op->kind != OP_WRITE;
 }

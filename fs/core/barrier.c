@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/thread.h"
 #include "fs/core/invalidator.h"
+#include "fs/rpc/remote_fs.h"
 #include "fs/supervisor/channel.h"
 
 enum { INTERRUPT_POLL_MS = 50 };
@@ -107,4 +108,21 @@ void barrier_pass(struct fs *fs, enum inode_space space, uint64_t revision)
 		    list_of(p, struct handle, barrier_link)->inode->id, false);
 	}
 	(void)pthread_mutex_unlock(&b->lock);
+}
+
+int barrier_sync(struct fs *fs, struct caller *c)
+{
+	/* Any linearizable read will do. Every API key may make this one. */
+	const struct remote_at root = {.consistency = REMOTE_NEWEST};
+	struct tally_attr unused;
+	int err;
+
+	channel_pass_turn();
+	err = remote_stat(fs->remote, c, &root, &unused);
+	/* To fsync(2), EROFS means that there was nothing to do. */
+	if (err)
+		return err == TALLY_ENOQUORUM ? TALLY_EAGAIN : err;
+	barrier_pass(fs, SPACE_KEYS, remote_seen_revision(fs->remote));
+	remote_changed(fs->remote); /* for the generated files */
+	return 0;
 }

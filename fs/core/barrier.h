@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
  * The barrier that follows every way of taking a lock: a granted flock(2) or
- * fcntl(2) lock, and the exclusive creation of a name. After it, no cache of
- * the mount or the kernel serves a state older than the lock:
+ * fcntl(2) lock, and the exclusive creation of a name. For other locks, it can
+ * be requested explicitly. After it, no cache of the mount or the kernel serves
+ * a state older than the lock:
  *
  * - Each namespace's change feed is applied up to the lock's revision before
  *   its cache is used again, or else everything cached of it is dropped.
@@ -37,5 +38,8 @@ void barrier_wait_for_closes(struct barrier *b, const struct caller *c);
 /* Make later reads observe every change up to a revision that this mount has
  * seen. space is that of the lock. Waits for each feed for up to a second. */
 void barrier_pass(struct fs *fs, enum inode_space space, uint64_t revision);
+/* The same for every change that the cluster has acknowledged to any client.
+ * Returns TALLY_EAGAIN without a quorum, or another error of remote.h. */
+int barrier_sync(struct fs *fs, struct caller *c) TALLY_MUST_CHECK;
 
 #endif

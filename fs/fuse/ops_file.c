@@ -23,6 +23,7 @@
 
 #include "base/mem.h"
 #include "fs/core/attr_cache.h"
+#include "fs/core/barrier.h"
 #include "fs/core/dir.h"
 #include "fs/lock/lock.h"
 #include "fs/supervisor/supervisor.h"
@@ -492,6 +493,19 @@ static void ops_fsync(
 	ops_done(&o, "fsync", NULL, err);
 }
 
+/* Changes to a directory are durable already. This is `sync MOUNTPOINT`. */
+static void ops_fsyncdir(
+    fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_file_info *fi)
+{
+	struct ops_call o;
+
+	(void)id;
+	(void)datasync;
+	(void)fi;
+	ops_begin(&o, req);
+	ops_done(&o, "sync", NULL, barrier_sync(o.fs, &o.c));
+}
+
 static void ops_release(
     fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 {
@@ -606,7 +620,8 @@ void ops_add_file(struct fuse_lowlevel_ops *t)
 	t->copy_file_range = ops_copy_file_range;
 	t->poll = ops_poll;
 	t->flush = ops_flush;
-	t->fsync = t->fsyncdir = ops_fsync;
+	t->fsync = ops_fsync;
+	t->fsyncdir = ops_fsyncdir;
 	t->release = t->releasedir = ops_release;
 	t->readdir = ops_readdir;
 	t->readdirplus = ops_readdirplus;

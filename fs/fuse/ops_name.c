@@ -497,6 +497,17 @@ static int do_getxattr(struct ops_call *o, struct inode *n, void *arg)
 	return n->ops->getxattr(o->fs, &o->c, n, q->name, &q->value);
 }
 
+static int query_xattr(struct ops_call *o, fuse_ino_t id, struct xattr_query *q)
+{
+	if (q->name && strcmp(q->name, TALLY_MOUNT_BARRIER) == 0)
+		return barrier_sync(o->fs, &o->c);
+	if (q->name && strcmp(q->name, TALLY_MOUNT_CLUSTER) == 0) {
+		remote_cluster_id(o->fs->remote, &q->value);
+		return q->value.err;
+	}
+	return ops_run(o, id, OPS_BY_ANY, do_getxattr, q);
+}
+
 /* With size 0, the kernel asks for the length. */
 static void ops_getxattr(
     fuse_req_t req, fuse_ino_t id, const char *name, size_t size)
@@ -514,7 +525,7 @@ static void ops_getxattr(
 	}
 	ops_begin(&o, req);
 	tally_buf_init(&q.value, XATTR_SIZE_MAX);
-	err = ops_run(&o, id, OPS_BY_ANY, do_getxattr, &q);
+	err = query_xattr(&o, id, &q);
 	if (err)
 		ops_done(&o, NULL, "xattr", err);
 	else if (size == 0)

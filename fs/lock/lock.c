@@ -339,6 +339,7 @@ static int locks_enqueue(struct locks *l, const struct caller *c,
 	w->rq = *rq;
 	w->waiter = *waiter;
 	w->session = l->session;
+	w->rollbacks = l->rollbacks;
 	list_add_tail(&l->waits, &w->link);
 	l->seen = UINT64_MAX; /* it may have been granted already */
 	session_wake(l);
@@ -419,7 +420,9 @@ int locks_test(struct locks *l, struct caller *c, const struct lock_request *rq,
 
 		contenders = locks_count_contenders(l, rq, &releasing);
 		(void)pthread_mutex_unlock(&l->mutex);
-		err = remote_lock_test(l->remote, &mount, &call, out);
+		do
+			err = remote_lock_test(l->remote, &mount, &call, out);
+		while (remote_lock_fall_back(l->remote, &call, err));
 		(void)pthread_mutex_lock(&l->mutex);
 	} while (err ? locks_await_retry(l, c, err)
 		     : locks_await_contender(l, c, rq, contenders));

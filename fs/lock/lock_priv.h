@@ -24,7 +24,8 @@ struct lock_wait {
 	struct list link;
 	struct lock_request rq;
 	struct lock_waiter waiter;
-	uint64_t session;
+	uint64_t session;   /* if it ends, the request is queued in the next */
+	uint64_t rollbacks; /* those of its first session */
 	enum {
 		WAIT_NEW,     /* queued after the current poll was sent */
 		WAIT_MISSING, /* not listed in the poll's response (yet) */
@@ -66,7 +67,7 @@ struct locks {
 	tally_msec renew_ms;  /* time of the next renewal */
 	tally_msec used_ms;   /* time of the last lock or unlock */
 	bool lapsed;          /* the passing of until_ms has been handled */
-	tally_msec lapsed_ms; /* at this time */
+	tally_msec lapsed_ms; /* time of that, or of the session's loss */
 	bool write_in_doubt;  /* a fenced write has an unknown outcome */
 	bool is_reclaiming;   /* no range may be added or removed meanwhile */
 	/* No lock was lost from this session up to the current one; 0 = none.
@@ -89,7 +90,7 @@ bool locks_await_retry(struct locks *l, const struct caller *c, int err);
  * no lock is waiting to be reclaimed. */
 int session_ensure(struct locks *l, struct caller *c) TALLY_MUST_CHECK;
 /* The daemon has reported that session has ended: have its locks reclaimed and
- * fail its queued requests. */
+ * its waiting requests queued again. */
 void session_lost(struct locks *l, uint64_t session);
 /* If the store was rolled back since the session was opened, mark its locks as
  * lost and have the thread close it. Does not release the mutex. */

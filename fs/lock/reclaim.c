@@ -62,7 +62,9 @@ static int reclaim_one(struct locks *l, struct caller *c, struct held *h)
 	call.reclaim = h->expired;
 	call.deadline_ms = LOCKS_CALL_MS;
 	(void)pthread_mutex_unlock(&l->mutex);
-	err = remote_lock(l->remote, c, &call, &is_granted);
+	do
+		err = remote_lock(l->remote, c, &call, &is_granted);
+	while (remote_lock_fall_back(l->remote, &call, err));
 	(void)pthread_mutex_lock(&l->mutex);
 	session_check_history(l);
 	if (err == TALLY_ESESSION)

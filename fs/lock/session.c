@@ -55,16 +55,9 @@ static void session_extend(struct locks *l, tally_msec sent_ms)
 	l->renew_ms = sent_ms + lease_ms / SESSION_RENEWALS;
 }
 
-static void session_fail_waits(struct locks *l, uint64_t session)
+static struct lock_wait *session_oldest_wait(const struct locks *l)
 {
-	while (!list_empty(&l->waits)) {
-		struct lock_wait *w =
-		    list_of(l->waits.next, struct lock_wait, link);
-
-		if (w->session != session)
-			break; /* queued while the mutex was released */
-		session_complete(l, w, TALLY_ESESSION);
-	}
+	return list_of(l->waits.next, struct lock_wait, link);
 }
 
 static void session_forget(struct locks *l)
@@ -82,6 +75,7 @@ void session_lost(struct locks *l, uint64_t session)
 	if (!list_empty(&l->undos) || list_empty(&l->held))
 		l->intact_since = 0;
 	l->lost_session = session;
+	l->lapsed_ms = tally_clock_boot_ms();
 	session_forget(l);
 	list_each(p, &l->held)
 	{
@@ -91,7 +85,6 @@ void session_lost(struct locks *l, uint64_t session)
 			h->expired = session;
 		h->lost = true;
 	}
-	session_fail_waits(l, session);
 }
 
 void session_check_history(struct locks *l)
@@ -240,21 +233,12 @@ static void session_close(struct locks *l)
 	session_send_close(l, session);
 }
 
-/* Fail the waiters of the abandoned session, and release what the rollback has
- * brought back. */
+/* Release what the rollback has brought back. */
 static void session_close_abandoned(struct locks *l)
 {
 	const uint64_t session = l->abandoned;
 
 	l->abandoned = 0;
-	while (!list_empty(&l->waits)) {
-		struct lock_wait *w =
-		    list_of(l->waits.next, struct lock_wait, link);
-
-		if (w->session == l->session)
-			break;
-		session_complete(l, w, TALLY_ESESSION);
-	}
 	session_send_close(l, session);
 }
 
@@ -367,13 +351,17 @@ int session_lock(struct locks *l, struct caller *c, const struct caller *user,
 	char key[LOCKS_KEY_LEN];
 	int err;
 
-	(void)snprintf(key, sizeof(key), "lock-%016" PRIx64 "-%" PRIx64,
-	    l->random, locks_next_id(l));
 	call.idempotency = key;
-	err = session_send_lock(l, c, &call, out_granted);
-	if (err == TALLY_EUNKNOWN)
-		err = session_repeat_lock(l, c, user, &call, out_granted);
-	session_check_history(l);
+	do {
+		(void)snprintf(key, sizeof(key), "lock-%016" PRIx64 "-%" PRIx64,
+		    l->random, locks_next_id(l));
+		err = session_send_lock(l, c, &call, out_granted);
+		if (err == TALLY_EUNKNOWN)
+			err =
+			    session_repeat_lock(l, c, user, &call, out_granted);
+		session_check_history(l);
+	} while (call.session == l->session &&
+		 remote_lock_fall_back(l->remote, &call, err));
 	if (call.session != l->session)
 		return TALLY_ESESSION;
 	l->changes += !err;
@@ -436,7 +424,7 @@ void session_complete(struct locks *l, struct lock_wait *w, int err)
 		reclaim_await(l);
 	session_check_history(l);
 	if (w->session != l->session)
-		err = TALLY_ESESSION;
+		err = err ? err : TALLY_ESESSION;
 	else if (err)
 		session_cancel(l, &w->rq, w->waiter.id);
 	else
@@ -516,8 +504,9 @@ static bool session_send_undo(struct locks *l)
 
 /* A request disappears from the daemon's list when its grant is merged with
  * another range of the same owner, or is unlocked by another of the owner's
- * threads. Send it again, which either confirms the lock or queues it. */
-static void session_resend(struct locks *l, struct lock_wait *w)
+ * threads. Send it again, which either confirms the lock or queues it. After a
+ * transient failure, the next poll misses it again. Returns false then. */
+static bool session_resend(struct locks *l, struct lock_wait *w)
 {
 	struct caller c = session_caller(l, on_call_check, LOCKS_CALL_MS);
 	const struct lock_request rq = w->rq;
@@ -528,10 +517,51 @@ static void session_resend(struct locks *l, struct lock_wait *w)
 	w->state = WAIT_NEW;
 	err = session_lock(l, &c, &c, &rq, id, &granted);
 	w = session_find_wait(l, id); /* it may have been interrupted */
-	if (w && (err || granted))
-		session_complete(
-		    l, w, err == TALLY_EINTR ? TALLY_EUNKNOWN : err);
 	l->seen = UINT64_MAX;
+	/* Its cancellation may have overtaken it. */
+	if (!w && !err)
+		session_cancel(l, &rq, id);
+	if (err == TALLY_ESESSION || session_is_transient(err))
+		return false;
+	if (w && (err || granted))
+		session_complete(l, w, err);
+	return true;
+}
+
+/* Return a request that was queued in a session which has ended, or NULL. */
+static struct lock_wait *session_orphaned_wait(const struct locks *l)
+{
+	list_each(p, &l->waits)
+	{
+		struct lock_wait *w = list_of(p, struct lock_wait, link);
+
+		if (w->session != l->session)
+			return w;
+	}
+	return NULL;
+}
+
+/* A waiter has lost nothing with its session, so move it to a new one. The next
+ * poll misses it there, and sends it again. Returns false on failure. */
+static bool session_adopt_wait(struct locks *l)
+{
+	struct caller c = session_caller(l, on_call_check, LOCKS_CALL_MS);
+	const int err = session_ensure(l, &c);
+	struct lock_wait *w = session_orphaned_wait(l);
+	const struct held *own;
+
+	if (!w || err == TALLY_ESESSION || session_is_transient(err))
+		return !err;
+	own = held_by_owner(&l->held, &w->rq);
+	/* After a rollback, its inode number may be that of another file. A
+	 * further range would hide from its owner that others were lost. */
+	if (err || w->rollbacks != l->rollbacks || (own && own->lost)) {
+		session_complete(l, w, TALLY_ESESSION);
+		return true;
+	}
+	w->session = l->session;
+	l->seen = UINT64_MAX;
+	return true;
 }
 
 static void on_listed(uint64_t id, bool granted, void *arg)
@@ -552,7 +582,7 @@ static struct lock_wait *session_first_wait(struct locks *l, unsigned state)
 	{
 		struct lock_wait *w = list_of(p, struct lock_wait, link);
 
-		if (w->state == state)
+		if (w->state == state && w->session == l->session)
 			return w;
 	}
 	return NULL;
@@ -589,8 +619,8 @@ static bool session_poll(struct locks *l, tally_msec timeout_ms)
 	/* One at a time, so that renewals and undos are not delayed. */
 	w = session_first_wait(l, WAIT_MISSING);
 	if (w && list_empty(&l->undos))
-		session_resend(l, w);
-	else if (w)
+		return session_resend(l, w);
+	if (w)
 		l->seen = UINT64_MAX;
 	return true;
 }
@@ -604,16 +634,18 @@ static void session_lapse(struct locks *l)
 	    F_U64("session", l->session), F_END);
 }
 
-/* Whether queued requests have waited long enough for a lapsed lease. */
+/* Whether queued requests have waited long enough for a lapsed lease, or for a
+ * new session. */
 static bool session_has_overdue_waits(const struct locks *l, tally_msec now_ms)
 {
-	if (!l->lapsed || list_empty(&l->waits))
+	const tally_msec until_ms =
+	    l->lapsed_ms + remote_patience_ms(l->remote);
+
+	if (list_empty(&l->waits))
 		return false;
-	/* Another thread is failing those of an earlier session. */
-	if (list_of(l->waits.next, struct lock_wait, link)->session !=
-	    l->session)
-		return false;
-	return now_ms >= l->lapsed_ms + remote_patience_ms(l->remote);
+	if (!l->session)
+		return now_ms >= until_ms + REMOTE_AWAY_MS;
+	return l->lapsed && now_ms >= until_ms;
 }
 
 /* Do the most urgent task. Returns how long to sleep afterwards. */
@@ -632,7 +664,7 @@ static tally_msec session_step(struct locks *l)
 		return 0;
 	}
 	if (session_has_overdue_waits(l, now_ms)) {
-		session_fail_waits(l, l->session);
+		session_complete(l, session_oldest_wait(l), TALLY_ESESSION);
 		return 0;
 	}
 	if (l->session && now_ms - l->used_ms >= SESSION_IDLE_MS &&
@@ -655,6 +687,8 @@ static tally_msec session_step(struct locks *l)
 	}
 	if (!list_empty(&l->undos))
 		return session_send_undo(l) ? 0 : SESSION_RETRY_MS;
+	if (session_orphaned_wait(l))
+		return session_adopt_wait(l) ? 0 : SESSION_RETRY_MS;
 	if (!l->session)
 		return SESSION_IDLE_MS;
 	/* Without a valid lease, a grant may already have been withdrawn. */
@@ -727,7 +761,8 @@ void locks_stop(struct locks *l)
 	(void)pthread_mutex_lock(&l->mutex);
 	if (l->abandoned)
 		session_close_abandoned(l);
-	session_fail_waits(l, l->session);
+	while (!list_empty(&l->waits))
+		session_complete(l, session_oldest_wait(l), TALLY_ESESSION);
 	session_close(l);
 	(void)pthread_mutex_unlock(&l->mutex);
 }

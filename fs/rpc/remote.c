@@ -1029,6 +1029,14 @@ uint64_t remote_seen_revision(struct remote *r)
 	return tally_seen_revision(r->t);
 }
 
+void remote_cluster_id(struct remote *r, struct tally_buf *out)
+{
+	char id[TALLY_CLUSTER_ID_MAX];
+
+	tally_cluster_id(r->t, id);
+	tally_buf_str(out, id);
+}
+
 uint64_t remote_rollbacks(struct remote *r)
 {
 	return tally_rollbacks(r->t);

@@ -150,6 +150,8 @@ bool remote_has_key(const struct remote *r);
 unsigned remote_congestion_ms(struct remote *r);
 uint64_t remote_seen_revision(struct remote *r);
 uint64_t remote_rollbacks(struct remote *r);
+/* Append the result of tally_cluster_id() to out. */
+void remote_cluster_id(struct remote *r, struct tally_buf *out);
 /* The bytes of content that a commit may carry; 0 for a node of 0.11.0. */
 uint64_t remote_max_inline_blob(struct remote *r);
 /* The settings max_value_size, max_blob_size and blobs.grace. */

@@ -12,15 +12,15 @@
 
 enum { LOCK_GRACE_MS = 2000 };
 
-/* With by_path, the daemon resolves the inode to its path, which it needs to
- * check an API key's prefix. Without, an unlinked file can be named too. */
+/* For an API key, the daemon needs the file's path to check the tenant and the
+ * prefix. "at" yields the present one; otherwise it searches for the last. */
 static void lock_target(struct remote_target *t, const char *op_name,
     const struct remote_lock *l, bool by_path)
 {
 	remote_target_init(t, op_name, NULL);
 	remote_target_option(t, "session", l->session);
 	remote_target_option(t, "ino", l->ino);
-	remote_target_option(t, "at", by_path ? l->ino : 0);
+	remote_target_option(t, "at", by_path && !l->is_removed ? l->ino : 0);
 	if (by_path && l->space)
 		remote_target_text(t, "space", l->space);
 	remote_target_option(t, "owner", l->owner);
@@ -120,6 +120,20 @@ int remote_session_close(
 	return lock_session_call(r, c, "lock_release", session, 0, deadline_ms);
 }
 
+bool remote_lock_fall_back(struct remote *r, struct remote_lock *l, int err)
+{
+	if (err != TALLY_ESTALE || !remote_has_key(r) || l->is_removed)
+		return false;
+	l->is_removed = true;
+	return true;
+}
+
+/* The daemon refuses a removed file once it has forgotten the path. */
+static int lock_file_error(const struct remote_lock *l, int err)
+{
+	return l->is_removed && err == TALLY_EPERM ? TALLY_ESTALE : err;
+}
+
 static int lock_send(struct remote *r, struct caller *c,
     const struct remote_lock *l, bool is_unlock, bool *out_granted)
 {
@@ -141,7 +155,7 @@ static int lock_send(struct remote *r, struct caller *c,
 int remote_lock(struct remote *r, struct caller *c, const struct remote_lock *l,
     bool *out_granted)
 {
-	return lock_send(r, c, l, false, out_granted);
+	return lock_file_error(l, lock_send(r, c, l, false, out_granted));
 }
 
 int remote_unlock(
@@ -183,7 +197,7 @@ int remote_lock_test(struct remote *r, struct caller *c,
 			err = TALLY_ENOTFOUND;
 	}
 	cJSON_Delete(json);
-	return err;
+	return lock_file_error(l, err);
 }
 
 int remote_lock_poll(struct remote *r, struct caller *c, struct remote_poll *p)

@@ -31,9 +31,15 @@ struct remote_lock {
 	uint64_t reclaim; /* the expired session that held the lock, or 0 */
 	uint32_t pid;
 	bool shared;
+	bool is_removed;         /* see remote_lock_fall_back() */
 	const char *idempotency; /* NULL = generate a key */
 	unsigned deadline_ms;    /* 0 = the default */
 };
+
+/* With an API key, the request for a file that has been removed takes another
+ * form. If err calls for that, change l and return true. The caller then sends
+ * it again, with a new idempotency key. */
+bool remote_lock_fall_back(struct remote *r, struct remote_lock *l, int err);
 
 /* On success, *out_granted is false if the request was queued. */
 int remote_lock(struct remote *r, struct caller *c, const struct remote_lock *l,

@@ -50,6 +50,12 @@ enum { TALLY_FILE_LINKS_MAX = 40 }; /* in one path, as in Linux */
 /* The extended attribute of a link that has been exported, or is on a mount. */
 #define TALLY_FILE_STORE_MARK "trusted.tally.stored"
 
+/* Attributes that every file of a mount has, for `tally lock`. Unlike fsync(2),
+ * reading them needs no permission on the file. The first is the cluster's ID,
+ * or empty before the first connection. The second passes the barrier. */
+#define TALLY_MOUNT_CLUSTER "system.tally.cluster"
+#define TALLY_MOUNT_BARRIER "system.tally.barrier"
+
 #define TALLY_FILE_LINK_REFUSAL                                                \
 	"%s is a symbolic link that another user could have put there; "       \
 	"remove it, or give the path that it points to"

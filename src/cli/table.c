@@ -233,10 +233,12 @@ static const struct cli_cmd table_overrides[] = {
         .opts = CLI_BIT(CLI_SHARED) | CLI_BIT(CLI_NO_WAIT) | CLI_BIT(CLI_WAIT) |
             CLI_BIT(CLI_LEASE),
         .help = "run a command while holding a cluster-wide lock",
-        .details = "This is the same lock as flock(1) on keys/NAME in a mount. "
-            "Writes that COMMAND makes with tally are refused once the lock is "
-            "lost. The exit status is that of COMMAND, or 4 if the lock was "
-            "lost and COMMAND was terminated. A NAME that resembles a "
+        .details = "The lock stays with NAME even if the key is replaced, and "
+            "excludes flock(1) on its present file. This host's mounts show "
+            "what earlier holders wrote. Writes that COMMAND makes with tally "
+            "are refused once the lock is lost. The exit status is that of "
+            "COMMAND, 3 if it was not started because the cluster or a mount "
+            "is unavailable, or 4 if the lock was lost. A NAME that resembles a "
             "subcommand, such as unlock or status, needs the '--'.",
         .example = "tally lock --wait 5m jobs/migrate -- ./migrate.sh"},
 

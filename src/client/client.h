@@ -27,6 +27,8 @@
 #include "base/err.h"
 #include "wire/attr.h"
 
+enum { TALLY_CLUSTER_ID_MAX = 48 }; /* including the NUL */
+
 struct tally;
 
 struct tally_opts {
@@ -77,6 +79,8 @@ void tally_observe_revision(struct tally *t, uint64_t revision);
  * that began before its detection fail with TALLY_ESTALE, or TALLY_EUNKNOWN if
  * a write may have been applied. Later requests use the new data. */
 uint64_t tally_rollbacks(const struct tally *t);
+/* Get the ID of the client's cluster, or "" before its first response. */
+void tally_cluster_id(const struct tally *t, char out[TALLY_CLUSTER_ID_MAX]);
 
 /* Return path such that chdir(2) does not affect it. The caller frees it. */
 char *tally_absolute_path(const char *path);

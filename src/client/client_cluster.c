@@ -16,12 +16,20 @@
 #include "client/client_priv.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
 
 uint64_t tally_rollbacks(const struct tally *t)
 {
 	return atomic_load(&t->rollbacks);
+}
+
+void tally_cluster_id(const struct tally *t, char out[TALLY_CLUSTER_ID_MAX])
+{
+	tally_shared_lock();
+	(void)snprintf(out, TALLY_CLUSTER_ID_MAX, "%s", t->cluster);
+	tally_shared_unlock();
 }
 
 /* Return the highest revision that the process s->instance has reported. */

@@ -21,7 +21,9 @@ struct fsm_usage {
 /* Working copy of one file's locks. */
 struct fsm_locks {
 	enum lock_kind kind;
-	uint64_t ino;
+	uint64_t ino; /* or the lock_name_id() */
+	uint8_t name[TALLY_PATH_MAX];
+	size_t name_len; /* 0 for a file */
 	uint32_t n;
 	struct lock_entry v[FSM_LOCKS_CAP];
 	uint32_t old_n; /* n when loaded */
@@ -76,6 +78,7 @@ struct fsm {
 	struct tally_buf record; /* scratch for the record being written */
 	struct tally_buf value;  /* scratch for a new value */
 	struct tally_buf chunks; /* scratch for the list of a replaced blob */
+	struct fsm_locks name_locks;
 	struct fsm_locks locks;
 	uint64_t lock_events;
 	uint64_t lease_starts;
@@ -388,8 +391,8 @@ int fsm_session_count_change(struct fsm_ctx *c, uint64_t id);
 int fsm_session_revoke(struct fsm_ctx *c, uint64_t id, struct cmd_result *r);
 /* End a session if it still exists, and has neither grants nor waits. */
 int fsm_session_end_if_empty(struct fsm_ctx *c, uint64_t id);
-/* Remove the grants and waits that were requested by a path which no longer
- * names the file ino. Preserves fsm->record. */
+/* Remove the grants and waits that were requested in log format 12 by a path
+ * which no longer names the file ino. Preserves fsm->record. */
 int fsm_lock_drop_name(
     struct fsm_ctx *c, struct tally_bytes path, uint64_t ino);
 int fsm_lock_count(

@@ -443,6 +443,23 @@ static int query_changes_walk(
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+int query_last_change(struct store_txn *t, uint64_t ino, struct fsm_change *out)
+{
+	struct tally_bytes key, value;
+	struct store_iter *it;
+	int err = store_iter_open(t, STORE_CHANGE, &it);
+
+	if (err)
+		return err;
+	do {
+		err = store_iter_prev(it, &key, &value);
+		if (!err)
+			err = fsm_change_decode(key, value, out);
+	} while (!err && out->ino != ino);
+	store_iter_close(it);
+	return err;
+}
+
 int query_changes(struct store_txn *t, uint64_t from, uint64_t *out_oldest,
     query_change_fn on_change, void *arg)
 {

@@ -112,6 +112,9 @@ typedef int (*query_change_fn)(const struct fsm_change *c, void *arg);
  * discarded; *out_oldest is the oldest retained revision. */
 int query_changes(struct store_txn *t, uint64_t from, uint64_t *out_oldest,
     query_change_fn on_change, void *arg) TALLY_MUST_CHECK;
+/* Find the newest retained change of an inode, or return TALLY_ENOTFOUND. */
+int query_last_change(
+    struct store_txn *t, uint64_t ino, struct fsm_change *out) TALLY_MUST_CHECK;
 /* A topic of events, positions as in topic.h. */
 struct query_topic {
 	uint64_t begin;  /* start of the oldest retained event */
@@ -138,6 +141,9 @@ int query_sessions(struct store_txn *t,
     void *arg) TALLY_MUST_CHECK;
 typedef int (*query_lock_fn)(
     enum lock_kind kind, uint64_t ino, const struct lock_entry *e, void *arg);
+/* Open the record of a file or a name. Without one, *out has no entries. */
+int query_lock_record(struct store_txn *t, enum lock_kind kind, uint64_t ino,
+    struct lock_reader *out) TALLY_MUST_CHECK;
 int query_locks(struct store_txn *t, enum lock_kind kind, uint64_t ino,
     query_lock_fn on_lock, void *arg) TALLY_MUST_CHECK;
 int query_session_locks(struct store_txn *t, uint64_t id, query_lock_fn on_lock,

@@ -200,7 +200,7 @@ int tally_lease_acquire(struct tally_client *client, const char *key,
 	l->client = client;
 	l->owner = getpid();
 	l->ttl_ms = ttl_s * MS_PER_S;
-	/* Removing the key ends the sessions that wait for it. */
+	/* A waiter whose session ends has lost nothing, and queues again. */
 	do
 		err = lease_get(l, key, wait);
 	while (wait && lease_ended_waiting(l, err) && !lease_check_history(l));
@@ -244,6 +244,19 @@ struct tally_client *tally_lease_client(struct tally_lease *lease)
 	return lease->fenced;
 }
 
+/* Confirm that the lock has been held throughout, and unlock. */
+static int lease_end(struct tally_lease *l)
+{
+	const int unconfirmed = l->fenced ? tally_lease_renew(l) : 0;
+	const struct tally_errmsg reason = *libtally_msg();
+	const int err = lease_close(l);
+
+	if (!unconfirmed)
+		return err == TALLY_ESESSION ? 0 : err; /* a repeated request */
+	*libtally_msg() = reason;
+	return unconfirmed;
+}
+
 int tally_lease_release(struct tally_lease *lease)
 {
 	int err = 0;
@@ -252,8 +265,8 @@ int tally_lease_release(struct tally_lease *lease)
 		return 0;
 	/* A forked child that cleans up must not unlock for its parent. */
 	if (lease->session && lease->owner == getpid())
-		err = lease_close(lease);
+		err = lease_end(lease);
 	tally_client_close(lease->fenced);
 	free(lease);
-	return err == TALLY_ESESSION ? 0 : err; /* already unlocked */
+	return err;
 }

@@ -151,7 +151,8 @@ struct tally_lease;
 
 /* Lock a key for ttl_s seconds (1 to 300). If it is locked, wait in line with
  * the flag TALLY_LEASE_WAIT, and otherwise fail with TALLY_ELOCKED. The caller
- * frees *out with tally_lease_release. */
+ * frees *out with tally_lease_release. To read through a mount under the lock,
+ * first call fsync(2) on one of its directories. */
 int tally_lease_acquire(struct tally_client *client, const char *key,
     unsigned ttl_s, unsigned flags, struct tally_lease **out);
 /* Extend the lease. Call this every ttl_s / 3 seconds, and stop working if it
@@ -163,7 +164,8 @@ uint64_t tally_lease_number(const struct tally_lease *lease);
 /* Return a client whose writes fail with TALLY_ESESSION once the lock is lost.
  * It belongs to the lease, and must not be closed. */
 struct tally_client *tally_lease_client(struct tally_lease *lease);
-/* Unlock the key, and free the lease even if that fails. A forked child
+/* Unlock the key, and free the lease even if that fails. Success means that the
+ * lock was held throughout, and TALLY_ESESSION that it was lost. A forked child
  * unlocks only if it has renewed the lease itself. */
 int tally_lease_release(struct tally_lease *lease);
 

@@ -53,6 +53,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_fast_paths.py \
 	tests/fs/test_fencing.py \
 	tests/fs/test_file_locks.py \
+	tests/fs/test_lock_contract.py \
 	tests/fs/test_fsx.py \
 	tests/fs/test_interfaces.py \
 	tests/fs/test_malformed.py \

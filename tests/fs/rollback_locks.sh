@@ -124,7 +124,7 @@ int main(void)
 	while (tally_lease_renew(lease) != TALLY_ESESSION)
 		poll(NULL, 0, 100);
 	fprintf(stderr, "%s\n", tally_last_error());
-	if (!tally_lease_release(lease))
+	if (tally_lease_release(lease) == TALLY_ESESSION)
 		tally_client_close(client);
 	return 1;
 }

@@ -214,10 +214,11 @@ def test_lost_lock_of_a_user_does_not_affect_other_users(here):
     assert here.stored("keys", "users") == b"0"
 
 
-def test_waiter_fails_when_the_session_ends(here):
+def test_waiter_outlasts_the_session(here):
     def waiter():
         with opened(f"{here}/keys/lock", os.O_RDWR) as fd:
-            fails(errno.ENOLCK, fcntl.flock, fd, fcntl.LOCK_EX)
+            fcntl.flock(fd, fcntl.LOCK_EX)
+            fcntl.flock(fd, fcntl.LOCK_UN)
 
     with holding_lock(here):
         pid = fork(waiter)

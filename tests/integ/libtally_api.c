@@ -101,6 +101,24 @@ static void test_streams(void)
 	      1);
 }
 
+static void end_only_session(void)
+{
+	struct tally_call *list =
+	    tally_call_new(client, "GET", "/db/api/v1/locks");
+	struct tally_call *end =
+	    tally_call_new(client, "POST", "/db/api/v1/lock/release");
+	const char *member;
+	char session[21];
+
+	CHECK(!tally_call_run(list));
+	member = strstr(tally_call_field(list, "locks"), "session");
+	CHECK(member && sscanf(member, "session\":\"%20[0-9]", session) == 1);
+	tally_call_arg(end, "session", session);
+	CHECK(!tally_call_run(end));
+	tally_call_free(end);
+	tally_call_free(list);
+}
+
 static void test_leases(void)
 {
 	struct tally_lease *lease, *contender;
@@ -116,7 +134,8 @@ static void test_leases(void)
 	CHECK(!tally_lease_release(lease));
 	CHECK(!tally_lease_acquire(client, "l", 300, 0, &contender));
 	CHECK(tally_lease_number(contender) > number);
-	CHECK(!tally_lease_release(contender));
+	end_only_session();
+	CHECK(tally_lease_release(contender) == TALLY_ESESSION);
 }
 
 static int on_data(const void *data, size_t len, void *arg)

@@ -22,6 +22,7 @@ CASES = {
     "held": ("x -- tally lock -n x -- true".split(), 1, "x: the lock is held by another client"),
     "held_in_json": ("--json x -- tally --json lock --wait 0 x -- true".split(), 1,
                      '"code":"TALLY_ELOCKED"'),
+    "lost_at_the_end": ("--lease 300 x -- tally lock release x --yes".split(), 4, "lock was lost"),
     "shared_twice": ("--shared x -- tally lock -n --shared x -- true".split(), 0, ""),
     "shared_and_exclusive": ("--shared x -- tally lock -n x -- true".split(), 1, ""),
     **{verb: ([verb, "true"], 2, f"`tally lock {verb} -- true`")
@@ -213,36 +214,42 @@ def test_release_fences_the_holder_that_it_has_shown(shared_node):
 
 
 def test_a_lost_lock_ends_the_command_and_passes_on(sandbox, shared_node):
-    holders = [hold(sandbox, shared_node, name) for name in ("released", "removed")]
-    waiters = [enqueue(sandbox, shared_node, name) for name in ("released", "removed")]
+    holder = hold(sandbox, shared_node, "released")
+    waiter = enqueue(sandbox, shared_node, "released")
     shared_node.tally("lock", "release", "released", "--yes")
-    shared_node.tally("delete", "removed")
-    for holder, waiter in zip(holders, waiters):
-        assert holder.wait(DEADLINE_S) == 4
-        finish(holder)
-        assert finish(waiter) == (0, "ran\n")
+    assert holder.wait(DEADLINE_S) == 4
+    finish(holder)
+    assert finish(waiter) == (0, "ran\n")
 
 
-# Commands, and whether the lock on D/k survives them.
 CHANGES = {
-    "deleted": ("delete D/k", False),
-    "deleted_with_a_link": ("link D/k D/l; delete D/k", False),
-    "moved_and_back": ("mv D/k D/l; mv D/l D/k", False),
-    "moved_parent": ("mv D D.old", False),
-    "replaced": ("set D/l x; mv D/l D/k", False),
-    "written": ("set D/k x; chmod 600 D/k", True),
-    "other_link_deleted": ("link D/k D/l; delete D/l", True),
+    "deleted": "delete D/k",
+    "deleted_with_a_link": "link D/k D/l; delete D/k",
+    "moved_and_back": "mv D/k D/l; mv D/l D/k",
+    "moved_parent": "mv D D.old",
+    "parent_is_a_file": "mv D D.old; set D x",
+    "replaced": "set D/l x; mv D/l D/k",
+    "replaced_by_a_directory": "delete D/k; set D/k/l x",
+    "written": "set D/k x; chmod 600 D/k",
+    "other_link_deleted": "link D/k D/l; delete D/l",
 }
 
 
 @pytest.mark.parametrize("case", CHANGES)
-def test_a_lock_ends_with_its_name(shared_node, case):
-    commands, survives = CHANGES[case]
-    grant = acquire(shared_node, f"{case}/k")
-    other = acquire(shared_node, f"{case}.other", session=grant["session"])
-    for command in commands.replace("D", case).split(";"):
-        shared_node.tally(*command.split())
-    fenced_write(shared_node, grant, 0 if survives else 1)
-    fenced_write(shared_node, other, 0)
-    shared_node.tally("lock", "-n", f"{case}/k", "true", status=1 if survives else 0)
-    shared_node.api.post("lock/release", {"session": grant["session"]})
+def test_a_lock_stays_with_its_name(shared_node, case):
+    node, name = shared_node, f"{case}/k"
+    grant = acquire(node, name)
+    for command in CHANGES[case].replace("D", case).split(";"):
+        node.tally(*command.split())
+    fenced_write(node, grant, 0)
+    assert acquire(node, name, session=grant["session"]) == grant
+    assert "is held" in node.tally("lock", "-n", name, "true", status=1).err
+    assert name in node.tally("lock", "list", name).out
+    before = node.tally("dump", case).out
+    waiter = node.api.expect(202, "POST", "lock/acquire", {"key": name, "wait": True}).json
+    assert node.tally("dump", case).out == before, "a waiter creates nothing"
+    assert "no other locks" in node.tally("lock", "release", name, "--yes").out
+    node.api.post("lock/release", {"session": grant["session"], "key": name})
+    assert [(x["session"], x["granted"]) for x in node.api.get(f"lock?key={name}")["locks"]] == [
+        (waiter["session"], True)]
+    node.api.post("lock/release", {"session": waiter["session"]})

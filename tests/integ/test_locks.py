@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The lock routes respond as doc/API.md specifies."""
 import pytest
-from tallytest import Node, wait_for
+from tallytest import Client, Node, wait_for
 
 
 @pytest.fixture(scope="module", params=[0, 200000], ids=["prompt", "delayed"])
@@ -127,3 +127,27 @@ def test_byte_ranges(api):
     for s in (a, b):
         api.post("lock/release", {"session": s})
     assert api.get("lock?key=l/r")["locks"] == []
+
+
+def test_an_api_key_reaches_only_its_own_removed_files(sandbox):
+    node = Node(sandbox, "keyed", "--listen-public", f"127.0.0.1:{sandbox.free_port()}").start()
+    node.api.post("admin/tenant/create", {"tenant": "other"})
+    cases = [  # the tenant, the first name, what happens to the file, and the status
+        ("default", "app/a", "delete app/a", 200),
+        ("default", "b", "mv b app/b; delete app/b", 200),
+        ("default", "app2", "delete app2", 403),
+        ("other", "app/d", "delete app/d", 403),
+        ("default", "app/e", "mv app/e e", 403),
+        ("default", "app/f", "mv app/f f; delete f", 403),
+        ("default", "app/g", "link app/g g; delete app/g", 403),
+        ("default", "app/h/i", "mv app/h h; delete h/i", 403),
+    ]
+    with Client(node.url(), key=node.create_key("--prefix", "app/")) as client:
+        session = client.post("lock/open", {"ttl": 300})["session"]
+        for tenant, name, commands, status in cases:
+            node.tally("-t", tenant, "set", name, "x")
+            ino = node.api.get(f"lock?key={name}", X_Tally_Tenant=tenant)["ino"]
+            for command in commands.split(";"):
+                node.tally("-t", tenant, *command.split())
+            for method in "GET", "POST":
+                client.expect(status, method, f"fs/lock?session={session}&ino={ino}")

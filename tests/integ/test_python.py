@@ -305,9 +305,9 @@ def test_a_lock_excludes_and_queues(db):
     raises(tallyfs.LockLost, held.set, "a", "")
 
 
-@pytest.mark.parametrize("cause", ["revoked", "deleted"])
+@pytest.mark.parametrize("cause", ["revoked", "ended"])
 def test_a_lost_lock_is_fenced_and_passed_on(node, db, monkeypatch, cause):
-    with ThreadPoolExecutor() as pool, db.lock("l", ttl=LEASE_S) as held:
+    with ThreadPoolExecutor() as pool, raises(tallyfs.LockLost), db.lock("l", ttl=LEASE_S) as held:
         session = locks(db)[0]["session"]
         monkeypatch.setenv("TALLY_FENCE", session)
         waiter = pool.submit(take, db)
@@ -315,7 +315,7 @@ def test_a_lost_lock_is_fenced_and_passed_on(node, db, monkeypatch, cause):
         if cause == "revoked":
             db.call("POST", "lock/revoke", key="l", session=session)
         else:
-            db.delete("l")
+            db.call("POST", "lock/release", session=session)
         for client in held, connect(node):
             raises(tallyfs.LockLost, client.set, "a", "")
             raises(tallyfs.LockLost, client.publish, "t", 1)

@@ -372,6 +372,34 @@ static const char *audit_lease(
 	return NULL;
 }
 
+/* Whether the other entry of e's pair exists, and agrees with it. */
+static bool audit_has_partner(
+    struct audit *a, struct tally_bytes key, const struct lock_entry *e)
+{
+	const enum lock_kind kind =
+	    key.p[0] == LOCK_BY_NAME ? LOCK_FLOCK : LOCK_BY_NAME;
+	struct lock_reader record;
+	struct lock_entry other;
+
+	if (query_lock_record(a->txn, kind, e->partner, &record))
+		return false;
+	while (record.left && !lock_reader_next(&record, &other))
+		if (lock_same_owner(e, &other) &&
+		    other.partner == get_be64(key.p + 1))
+			return other.fence == e->fence && other.type == e->type;
+	return false;
+}
+
+/* Whether a grant on the file ino, or on its name, blocks the wait e. */
+static bool audit_is_blocked(
+    struct audit *a, uint64_t ino, const struct lock_entry *e)
+{
+	struct lock_entry holder;
+
+	return !query_lock_test(a->txn, LOCK_FLOCK, ino, e, &holder) ||
+	       !query_lock_test(a->txn, LOCK_BY_NAME, e->partner, e, &holder);
+}
+
 /* Check that no grants conflict and that per-session counts are correct. */
 static const char *audit_grants(struct audit *a, struct tally_bytes key,
     const struct lock_entry *e, uint32_t n)
@@ -388,6 +416,14 @@ static const char *audit_grants(struct audit *a, struct tally_bytes key,
 			    lock_conflicts(&e[i], &e[k]))
 				return "two locks conflict";
 		}
+		if ((e[i].partner || key.p[0] == LOCK_BY_NAME) &&
+		    !audit_has_partner(a, key, &e[i]))
+			return "a lock by name lacks one of its entries";
+		if (key.p[0] == LOCK_BY_NAME)
+			continue;
+		if (key.p[0] == LOCK_FLOCK && !e[i].fence &&
+		    !audit_is_blocked(a, get_be64(key.p + 1), &e[i]))
+			return "a request waits for a lock that is free";
 		if (store_get(a->txn, STORE_LEASE,
 			lock_held_key(buf, e[i].session,
 			    (enum lock_kind)key.p[0], get_be64(key.p + 1)),
@@ -408,8 +444,8 @@ static const char *audit_lock(
 	uint32_t n;
 
 	state_hash_add(&a->is.hash, STORE_LOCK, key, value);
-	if (key.len != LOCK_KEY_LEN ||
-	    (key.p[0] != LOCK_FLOCK && key.p[0] != LOCK_POSIX) ||
+	if (key.len != LOCK_KEY_LEN || key.p[0] < LOCK_FLOCK ||
+	    key.p[0] > LOCK_BY_NAME ||
 	    lock_entries_decode(value, e, FSM_LOCKS_CAP, &n))
 		return "a record of locks is malformed";
 	return audit_grants(a, key, e, n);

@@ -67,6 +67,26 @@ def test_releasing_a_lock_needs_finalization(sandbox, expected):
     node.tally(*release)
 
 
+@pytest.mark.parametrize("expected", ["0.12.0"], indirect=True)
+def test_a_lock_stays_with_its_name_after_finalization(sandbox, expected):
+    def acquire(**arguments):
+        body = {"key": "job", "wait": True, **arguments}
+        return node.api.request("POST", "lock/acquire", body).json
+
+    node = restore(sandbox)
+    acquire(ttl=300)
+    node.tally("delete", "job")
+    queue = [acquire(ttl=300), acquire(ttl=300)]
+    node.wait_for_tally("upgrade", "finalize")
+    queue.append(acquire(ttl=300))
+    while len(queue) > 1:
+        granted = [acquire(session=each["session"])["granted"] for each in queue]
+        assert granted[0] and not any(granted[1:])
+        node.api.post("lock/release", {"session": queue.pop(0)["session"]})
+    node.tally("delete", "job")
+    assert not acquire(ttl=300)["granted"]
+
+
 def test_the_backups_restore(sandbox, expected):
     for label, digest in expected["backups"].items():
         tally("backup", "verify", label, *source(sandbox))

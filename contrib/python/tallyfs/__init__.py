@@ -1313,6 +1313,16 @@ class Lock(_Operations):
                 self._renew(self._remaining())
         self._ended.set()
 
+    def _confirm(self) -> None:
+        self.check()
+        if self._pid != os.getpid():  # the process that took the lock does this
+            return
+        try:
+            self._renew(self._cluster.timeout)
+        except (Unavailable, OutcomeUnknown) as error:
+            # Those would suggest that the statement's body has had no effect.
+            raise LockLost(f"the lock may have been lost: {error}", "TALLY_ESESSION") from error
+
     def check(self) -> None:
         """Raise LockLost if a renewal has failed or is overdue. This sends no request."""
         if self._remaining() <= 0:
@@ -1362,12 +1372,13 @@ class Client(_Operations):
         """Hold the lock of a key during a with statement, and renew its lease of ttl seconds.
 
         Raise Locked after waiting in line for `wait` seconds. The end of the statement raises
-        LockLost if Lock.check would. A missing key is created empty, so give the lock another
-        name than the data that it protects."""
+        LockLost unless the cluster confirms that the lock was held throughout. A missing key is
+        created empty, so give the lock another name than the data that it protects. To read
+        through a mount, first run `sync MOUNTPOINT` inside the statement."""
         held = self._acquire(_split(name, "keys")[1], ttl, time.monotonic() + wait, shared)
         try:
             yield held
-            held.check()
+            held._confirm()
         finally:
             if held._pid == os.getpid():  # not by a forked process that exits
                 held._ended.set()

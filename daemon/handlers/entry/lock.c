@@ -7,6 +7,7 @@
 
 #include <sys/param.h>
 
+#include "daemon/api/read_barrier.h"
 #include "daemon/metrics/metrics.h"
 #include "wire/api/name.h"
 
@@ -192,12 +193,32 @@ static int range_command(
 }
 
 /* A bare inode number could belong to any tenant or path. */
-static int check_addressing(struct request *r)
+static bool needs_last_path(const struct request *r)
 {
-	if (!r->client.has_key || r->args.has_path || r->args.common.at)
+	return r->client.has_key && !r->args.path.len && !r->args.common.at;
+}
+
+/* Check that the file has no name, and that its last one was within the API
+ * key's reach. Only the change feed still knows that. */
+static int check_last_path(struct request *r)
+{
+	const uint64_t ino = r->args.common.ino;
+	struct tally_bytes names;
+	struct fsm_change last;
+	int err = query_names(r->view.txn, ino, &names);
+
+	if (!err)
+		err = names.len ? TALLY_ENOTFOUND
+				: query_last_change(r->view.txn, ino, &last);
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	if (!err && last.tenant == r->view.scope.tenant &&
+	    last.space == r->space &&
+	    tally_bytes_starts(last.path, r->client.caller.prefix))
 		return 0;
 	return request_fail(r, TALLY_EPERM,
-	    "an API key must name the file with \"path\" or \"at\"");
+	    "an API key must name the file with \"path\" or \"at\", unless it "
+	    "was removed recently; open the file again");
 }
 
 static int need_session(struct request *r, const struct fs_lock_args *a)
@@ -214,8 +235,14 @@ static int lock_range(struct request *r, const struct fs_lock_args *a)
 
 	if (!err)
 		err = need_session(r, a);
-	if (!err)
-		err = check_addressing(r);
+	if (!err && needs_last_path(r)) {
+		/* This runs the handler again, with a current view. */
+		if (r->view.barrier != OP_BARRIER_LOCKS)
+			return read_barrier_run(r, OP_BARRIER_LOCKS);
+		err = check_last_path(r);
+		/* The state machine has no path to compare with it. */
+		r->client.caller.prefix.len = 0;
+	}
 	cmd.flags |= CMD_F_MUST_EXIST;
 	return err ? err : propose_lock(r, &cmd, a->shared);
 }
@@ -238,7 +265,7 @@ static void put_lock(
     struct json_writer *out, enum lock_kind kind, const struct lock_entry *e)
 {
 	json_object(out, NULL);
-	json_str(out, "kind", kind == LOCK_FLOCK ? "flock" : "posix");
+	json_str(out, "kind", kind == LOCK_POSIX ? "posix" : "flock");
 	json_str(out, "type", e->type == LOCK_SHARED ? "shared" : "exclusive");
 	json_bool(out, "granted", e->fence != 0);
 	json_u64_str(out, "session", e->session);
@@ -282,20 +309,42 @@ static int on_file_lock(
 	return r->out.err;
 }
 
+/* r->context points to the number of the file whose locks are listed anyway. */
+static int on_name_lock(
+    enum lock_kind kind, uint64_t id, const struct lock_entry *e, void *arg)
+{
+	struct request *r = arg;
+	const uint64_t *ino = r->context;
+
+	return e->partner == *ino ? 0 : on_file_lock(kind, id, e, r);
+}
+
 int handle_lock_show(struct request *r, const struct lock_show_args *a)
 {
+	const uint64_t name = lock_name_id(r->view.scope.tenant, r->view.path);
+	uint64_t *ino = r->context = arena_alloc(&r->arena, sizeof(*ino));
 	struct store_txn *t = r->view.txn;
+	struct lock_reader by_name = {0};
 	struct tally_attr attr;
-	int err = request_stat(r, &attr);
+	int err = 0;
 
 	(void)a;
-	if (err)
-		return err;
-	json_u64_str(reply_begin(r), "ino", attr.ino);
-	json_array(&r->json, "locks");
-	err = query_locks(t, LOCK_FLOCK, attr.ino, on_file_lock, r);
+	if (r->space == TALLY_SPACE_KEYS)
+		err = query_lock_record(t, LOCK_BY_NAME, name, &by_name);
 	if (!err)
-		err = query_locks(t, LOCK_POSIX, attr.ino, on_file_lock, r);
+		err = request_stat(r, &attr);
+	*ino = err ? 0 : attr.ino;
+	/* A name can be locked while no file has it. */
+	if (err && !(err == TALLY_ENOTFOUND && by_name.left))
+		return err;
+	json_u64_str(reply_begin(r), "ino", *ino);
+	json_array(&r->json, "locks");
+	err = by_name.left ? query_locks(t, LOCK_BY_NAME, name, on_name_lock, r)
+			   : 0;
+	if (!err)
+		err = query_locks(t, LOCK_FLOCK, *ino, on_file_lock, r);
+	if (!err)
+		err = query_locks(t, LOCK_POSIX, *ino, on_file_lock, r);
 	return err ? err : reply_json(r);
 }
 
@@ -330,6 +379,20 @@ static int find_locked_file(struct request *r, uint64_t ino,
 	return 0;
 }
 
+/* The same for the lock_name_id() of a lock that was taken by name. */
+static int find_locked_name(struct request *r, uint64_t id,
+    struct tally_bytes *out_path, const char **out_space)
+{
+	struct lock_reader record;
+	const int err =
+	    query_lock_record(r->view.txn, LOCK_BY_NAME, id, &record);
+
+	r->view.scope.space = TALLY_SPACE_KEYS;
+	*out_space = tally_space_name(TALLY_SPACE_KEYS);
+	*out_path = record.name;
+	return err;
+}
+
 /* path and space are the results of find_locked_file. */
 static bool is_in_listing(
     const struct request *r, struct tally_bytes path, const char *space)
@@ -351,7 +414,8 @@ static int on_listed_lock(
 	uint8_t buf[TALLY_PATH_MAX];
 	struct tally_bytes path;
 	const char *space;
-	int err = find_locked_file(r, ino, buf, &path, &space);
+	int err = e->partner ? find_locked_name(r, e->partner, &path, &space)
+			     : find_locked_file(r, ino, buf, &path, &space);
 
 	if (!err && space)
 		err = query_access_listed(r->view.txn, &r->view.scope,
@@ -408,8 +472,8 @@ static int test_range(struct request *r, const struct fs_lock_args *a)
 	struct cmd range;
 	int err = range_command(r, a, &range);
 
-	if (!err)
-		err = check_addressing(r);
+	if (!err && needs_last_path(r))
+		err = check_last_path(r);
 	if (!err && (a->has_path || r->args.common.at))
 		err = request_stat(r, &attr);
 	if (!err)

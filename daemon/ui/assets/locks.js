@@ -26,6 +26,7 @@ async function release(tenant, lock) {
       const others = await otherLocks(tenant, lock);
       return {effect: [
         h('p.name', {}, 'The holder ', code(showPath(pathOf(lock, 'holder')) || lock.session), ' is fenced at once, and cannot reclaim the lock.'),
+        lock.pid > 0 && h('p', {}, 'Until each process that loses a lock is killed, writes through that mount fail for its user. If one runs as root, they fail for every user.'),
         h('p.name', {}, others.length ? `It also loses its other locks: ${others.join(', ')}.` : 'It has no other locks.')]};
     },
     run: () => json(`${V1}lock/revoke?space=${lock.space}&key=${pathOf(lock, 'key')}`, {tenant, body: {session: lock.session}}),

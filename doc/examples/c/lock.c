@@ -35,6 +35,10 @@ int main(int argc, char **argv)
 		    client, argv[1], 60, TALLY_LEASE_WAIT, &lease);
 	if (!err)
 		err = work(lease, argv[2]);
+	if (!err) { /* this confirms that the lock was held throughout */
+		err = tally_lease_release(lease);
+		lease = NULL;
+	}
 	if (err)
 		(void)fprintf(stderr, "lock: %s\n", tally_last_error());
 	(void)tally_lease_release(lease);

@@ -11,6 +11,7 @@
 #include "cli/cli.h"
 
 #include <inttypes.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,6 +21,7 @@
 #include <unistd.h>
 
 #include "base/process_group.h"
+#include "cli/entry/mounts.h"
 
 enum {
 	LOCK_LEASE_S = 15,
@@ -51,6 +53,7 @@ struct lock_run {
 	tally_msec give_up;
 	sigset_t signals;
 	struct process_group group;
+	struct mounts mounts;
 	bool has_started; /* the command; until then, a loss is harmless */
 	bool lost;
 	bool must_close;    /* the session is lost, but may still exist */
@@ -160,8 +163,9 @@ static void lock_abandon(struct lock_run *r)
 }
 
 /* Renew the lease, and set r->lost if it has expired. The fence makes this fail
- * if the session has survived a rollback but the grant has not. */
-static void lock_renew(struct lock_run *r)
+ * if the session has survived a rollback but the grant has not. Returns true
+ * on success. */
+static bool lock_renew(struct lock_run *r)
 {
 	tally_msec began = tally_clock_mono_ms();
 	char fence[LOCK_FENCE_LEN];
@@ -171,11 +175,11 @@ static void lock_renew(struct lock_run *r)
 	err = lock_send(r, r->fence ? lock_fence(r, fence) : NULL);
 	if (lock_was_rolled_back(r)) {
 		lock_abandon(r);
-		return;
+		return false;
 	}
 	if (!err) {
 		lock_renewed(r, began);
-		return;
+		return true;
 	}
 	r->renew = MIN(tally_clock_mono_ms() + LOCK_RETRY_MS, r->until);
 	if (err == TALLY_ESESSION || err == TALLY_ENOTENANT ||
@@ -184,16 +188,26 @@ static void lock_renew(struct lock_run *r)
 		/* A revoked session blocks others until it is closed. */
 		r->must_close = err == TALLY_ESESSION;
 		if (!r->has_started) /* lock_get() requests it again */
-			return;
+			return false;
 		(void)cli_fail(r->c, r->name, TALLY_ESESSION,
 		    err == TALLY_ESESSION
-			? "the lock was lost: its lease expired, it was "
-			  "released by an administrator, or its name was "
-			  "removed"
+			? "the lock was lost: its lease expired, or it was "
+			  "released by an administrator"
 		    : err == TALLY_ENOTENANT
 			? "the lock was lost: its tenant has been deleted"
 			: "the lock was lost: its lease could not be renewed");
 	}
+	return false;
+}
+
+/* Keep the lock while waiting for a mount. */
+static bool on_mount_wait(void *arg)
+{
+	struct lock_run *r = arg;
+
+	if (!r->lost && tally_clock_mono_ms() >= r->renew)
+		(void)lock_renew(r);
+	return r->lost || lock_signal;
 }
 
 static void lock_release(struct lock_run *r)
@@ -251,7 +265,7 @@ static int lock_request(struct lock_run *r)
 		struct call *call;
 
 		if (tally_clock_mono_ms() >= r->renew)
-			lock_renew(r);
+			(void)lock_renew(r);
 		call = lock_begin(r, "lock_acquire");
 		call_put_text(call, "key", r->name);
 		call_put_text(
@@ -272,6 +286,7 @@ static int lock_request(struct lock_run *r)
 static int lock_poll(struct lock_run *r, uint64_t *seen, tally_msec ms)
 {
 	struct call *call = lock_begin(r, "lock_wait");
+	bool is_granted = false;
 	const cJSON *lock;
 	int err;
 
@@ -285,9 +300,13 @@ static int lock_poll(struct lock_run *r, uint64_t *seen, tally_msec ms)
 	*seen = json_get_u64(cli_json(r->c), "seen");
 	cJSON_ArrayForEach(lock, cJSON_GetObjectItem(cli_json(r->c), "locks"))
 	{
-		r->fence = json_get_u64(lock, "fence");
+		is_granted |= cli_flag(lock, "granted");
 	}
-	return 0;
+	if (!is_granted)
+		return 0;
+	/* This locks the file that has the name by now, and may queue again. */
+	*seen = UINT64_MAX;
+	return lock_request(r);
 }
 
 static int lock_wait(struct lock_run *r)
@@ -302,7 +321,7 @@ static int lock_wait(struct lock_run *r)
 		if (r->give_up && now >= r->give_up)
 			return TALLY_ELOCKED;
 		if (now >= r->renew) {
-			lock_renew(r);
+			(void)lock_renew(r);
 			continue;
 		}
 		now = r->renew - now;
@@ -315,10 +334,25 @@ static int lock_wait(struct lock_run *r)
 	if (lock_was_rolled_back(r))
 		lock_abandon(r);
 	else if (!err && r->fence && tally_clock_mono_ms() >= r->renew)
-		lock_renew(r); /* confirm a late grant */
+		(void)lock_renew(r); /* confirm a late grant */
 	if (r->lost)
 		return TALLY_ESESSION;
 	return lock_signal ? TALLY_EINTR : err;
+}
+
+/* Let the command see what earlier holders wrote. */
+static int lock_sync_mounts(struct lock_run *r)
+{
+	char cluster[TALLY_CLUSTER_ID_MAX];
+	struct tally_errmsg msg = {""};
+	int err;
+
+	tally_cluster_id(r->c->t, cluster);
+	err = mounts_sync(&r->mounts, cluster, &msg);
+	if (on_mount_wait(r))
+		return r->lost ? TALLY_ESESSION : TALLY_EINTR;
+	r->c->response.error = msg;
+	return err;
 }
 
 /* Acquire the lock, opening a new session if the current one expires before
@@ -338,6 +372,8 @@ static int lock_get(struct lock_run *r)
 		err = lock_open(r);
 		if (!err)
 			err = lock_wait(r);
+		if (!err)
+			err = lock_sync_mounts(r);
 	} while (err == TALLY_ESESSION && !lock_signal &&
 		 (!r->give_up || tally_clock_mono_ms() < r->give_up));
 	return err;
@@ -387,7 +423,7 @@ static void lock_supervise(struct lock_run *r)
 	}
 	if (now < r->renew)
 		return;
-	lock_renew(r);
+	(void)lock_renew(r);
 	if (r->lost) {
 		process_group_signal(&r->group, SIGTERM);
 		r->kill_at =
@@ -395,9 +431,38 @@ static void lock_supervise(struct lock_run *r)
 	}
 }
 
+/* Check that the lock is still held, and so has been throughout. Returns false
+ * after printing the reason. */
+static bool lock_confirm(struct lock_run *r)
+{
+	/* No command has to be stopped in time any more. */
+	r->until = tally_clock_mono_ms() + lock_timeout_ms(r);
+	while (!r->lost && !lock_renew(r))
+		(void)poll(NULL, 0, LOCK_RETRY_MS);
+	return !r->lost;
+}
+
+/* Return the exit status for a command that has ended by itself. */
+static int lock_finish(struct lock_run *r)
+{
+	const int status = r->group.status;
+	struct tally_errmsg msg = {""};
+	const int err = mounts_await_closes(&r->mounts, &msg);
+
+	if (r->lost)
+		return CLI_UNKNOWN;
+	if (!WIFEXITED(status))
+		return LOCK_BY_SIGNAL + WTERMSIG(status);
+	if (WEXITSTATUS(status))
+		return WEXITSTATUS(status);
+	if (err)
+		return cli_fail(r->c, r->name, err, msg.text);
+	return lock_confirm(r) ? CLI_DONE : CLI_UNKNOWN;
+}
+
 static int lock_command(struct lock_run *r)
 {
-	int status, error;
+	int error;
 
 	(void)fflush(stdout);
 	lock_signal = 0;
@@ -418,9 +483,7 @@ static int lock_command(struct lock_run *r)
 		process_group_kill(&r->group);
 		return CLI_UNKNOWN;
 	}
-	status = r->group.status;
-	return WIFEXITED(status) ? WEXITSTATUS(status)
-				 : LOCK_BY_SIGNAL + WTERMSIG(status);
+	return lock_finish(r);
 }
 
 static void lock_catch(struct lock_run *r)
@@ -477,6 +540,10 @@ int cli_lock(struct cli *c)
 	if (c->given[CLI_WAIT] && c->number[CLI_WAIT] < UINT32_MAX)
 		r.give_up = tally_clock_mono_ms() +
 			    (tally_msec)c->number[CLI_WAIT] * MS_PER_S;
+	r.mounts = (struct mounts){.timeout_ms = lock_timeout_ms(&r),
+	    .interrupted = on_mount_wait,
+	    .arg = &r,
+	    .paths = tally_buf(SIZE_MAX)};
 	lock_catch(&r);
 	err = lock_get(&r);
 	if (!err)
@@ -488,5 +555,6 @@ int cli_lock(struct cli *c)
 		    err == TALLY_ELOCKED ? "the lock is held by another client"
 					 : c->response.error.text);
 	lock_release(&r);
+	tally_buf_fini(&r.mounts.paths);
 	return status;
 }

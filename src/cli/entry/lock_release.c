@@ -48,8 +48,7 @@ static bool has_session(const cJSON *locks, uint64_t session)
 
 /* Append one grant of each session that holds the named lock to the array out.
  * A session other than 0 selects that holder alone. */
-static int fetch_holders(
-    struct cli *c, uint64_t session, cJSON *out, uint64_t *out_ino)
+static int fetch_holders(struct cli *c, uint64_t session, cJSON *out)
 {
 	const cJSON *lock;
 	int status;
@@ -60,7 +59,6 @@ static int fetch_holders(
 	status = cli_send(c, NULL);
 	if (status)
 		return status;
-	*out_ino = json_get_u64(cli_json(c), "ino");
 	cJSON_ArrayForEach(lock, cJSON_GetObjectItem(cli_json(c), "locks"))
 	{
 		if (!cli_flag(lock, "granted") ||
@@ -77,15 +75,16 @@ static int fetch_holders(
 		: "the lock is not held; see `tally lock list`");
 }
 
-/* Add to holder the array "other_locks": its grants on files other than ino. */
-static void add_other_locks(cJSON *holder, const cJSON *locks, uint64_t ino)
+/* Add to holder the array "other_locks": the other grants of its session. */
+static void add_other_locks(cJSON *holder, const cJSON *locks)
 {
 	cJSON *others = cJSON_AddArrayToObject(holder, "other_locks");
 
 	for (const cJSON *lock = locks->child; lock; lock = lock->next)
 		if (session_of(lock) == session_of(holder) &&
 		    cli_flag(lock, "granted") &&
-		    json_get_u64(lock, "ino") != ino)
+		    json_get_u64(lock, "fence") !=
+			json_get_u64(holder, "fence"))
 			cJSON_AddItemToArray(
 			    others, cJSON_Duplicate(lock, true));
 }
@@ -103,8 +102,10 @@ static void print_holder(const cJSON *holder)
 		(void)printf(", process %s", cli_field(holder, "pid"));
 	(void)printf(", session %" PRIu64 "\n", session_of(holder));
 	if (json_get_u64(holder, "pid"))
-		(void)puts("if that process has locked through a mount, its "
-			   "user cannot write there until it is killed");
+		(void)puts("until that process is killed, writes through its "
+			   "mount fail for its user;\n"
+			   "if it runs as root, they fail for every user of "
+			   "that mount");
 	(void)puts(others->child ? "the holder also loses its other locks:"
 				 : "the holder has no other locks");
 	for (const cJSON *lock = others->child; lock; lock = lock->next) {
@@ -113,6 +114,9 @@ static void print_holder(const cJSON *holder)
 		cli_print_name(cli_json_name(lock, "key", 0, &name)
 				   ? tally_buf_bytes(&name)
 				   : tally_bytes_str("(deleted)"));
+		if (json_get_u64(lock, "pid"))
+			(void)printf(" (process %s; writes fail likewise)",
+			    cli_field(lock, "pid"));
 		(void)putchar('\n');
 	}
 	tally_buf_fini(&name);
@@ -164,8 +168,7 @@ static int print_json(const struct cli *c, const cJSON *holders)
 static int release(
     struct cli *c, uint64_t session, cJSON *holders, cJSON *locks)
 {
-	uint64_t ino = 0;
-	int status = fetch_holders(c, session, holders, &ino);
+	int status = fetch_holders(c, session, holders);
 	const bool is_single = cJSON_GetArraySize(holders) == 1;
 	const bool acts = is_single && c->given[CLI_YES];
 
@@ -174,7 +177,7 @@ static int release(
 	if (status)
 		return status;
 	for (cJSON *holder = holders->child; holder; holder = holder->next) {
-		add_other_locks(holder, locks, ino);
+		add_other_locks(holder, locks);
 		if (c->given[CLI_JSON])
 			continue;
 		print_holder(holder);

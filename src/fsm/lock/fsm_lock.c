@@ -1,7 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /* File locks. A file's record lists its grants, followed by waiting requests in
  * arrival order. A wait is granted by the command that unblocks it, so all
- * nodes agree on the order. */
+ * nodes agree on the order.
+ *
+ * A lock by name is a pair of entries (wire/record/lock.h). It is granted when
+ * neither record blocks it, and holds nothing until then. Only the entry of the
+ * file is counted, and listed by its session. One record of a file and one of a
+ * name can be in memory at a time. */
 #include <config.h>
 
 #include "fsm/fsm_priv.h"
@@ -11,6 +16,7 @@
 #include <xxhash.h>
 
 #include "base/mem.h"
+#include "fsm/query.h"
 
 /* --- the list in memory */
 
@@ -39,6 +45,18 @@ static uint32_t lock_grants(const struct fsm_locks *l)
 	return n;
 }
 
+/* One owner can lock a file directly and by several names, independently. */
+static bool lock_is_own(const struct lock_entry *a, const struct lock_entry *b)
+{
+	return lock_same_owner(a, b) && a->partner == b->partner;
+}
+
+/* Add a grant after the others, or a wait at the end. */
+static void lock_append(struct fsm_locks *l, const struct lock_entry *e)
+{
+	lock_insert(l, e->fence ? lock_grants(l) : l->n, e);
+}
+
 /* Remove e's range from its owner's grants. Unless unlocking, merge adjacent
  * and overlapping grants of the same type into e. */
 static void lock_carve(
@@ -48,7 +66,7 @@ static void lock_carve(
 		struct lock_entry *g = &l->v[i];
 		struct lock_entry right = *g;
 
-		if (!lock_same_owner(g, e) || g->start > e->end + 1 ||
+		if (!lock_is_own(g, e) || g->start > e->end + 1 ||
 		    e->start > g->end + 1) {
 			i++;
 		} else if (!is_unlock && g->type == e->type) {
@@ -96,7 +114,7 @@ static void lock_grant(struct fsm_ctx *c, struct fsm_locks *l,
 			out->wait = 0;
 	}
 	lock_carve(l, out, false);
-	lock_insert(l, lock_grants(l), out);
+	lock_append(l, out);
 }
 
 /* As on Linux, only grants block a request. If waiters did too, a nested shared
@@ -110,52 +128,34 @@ static bool lock_is_blocked(
 	return false;
 }
 
-/* Grant every unblocked wait. Restart after each grant, because a downgrade to
- * a shared lock can unblock an earlier wait. */
-static int lock_serve(struct fsm_ctx *c, struct fsm_locks *l)
-{
-	struct lock_entry granted;
-	bool again = true;
-	int err = 0;
-
-	while (!err && again) {
-		again = false;
-		for (uint32_t i = lock_grants(l); !err && i < l->n; i++) {
-			struct lock_entry e = l->v[i];
-
-			if (lock_is_blocked(l, &e))
-				continue;
-			lock_remove(l, i);
-			lock_grant(c, l, &e, &granted);
-			err = fsm_reclaim_revoke(c, l, &e, 0);
-			if (!err)
-				err = fsm_session_adjust(c, e.session, 0, 1);
-			c->fsm->lock_events++;
-			again = true;
-			break;
-		}
-	}
-	return err;
-}
-
 /* --- the record */
+
+static void lock_set_name(struct fsm_locks *l, struct tally_bytes name)
+{
+	l->name_len = name.len;
+	if (name.len)
+		memcpy(l->name, name.p, name.len);
+}
 
 static int lock_load(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
     struct fsm_locks **out)
 {
-	struct fsm_locks *l = &c->fsm->locks;
-	uint8_t key[LOCK_KEY_LEN];
-	struct tally_bytes raw;
-	int err;
+	struct fsm_locks *l =
+	    kind == LOCK_BY_NAME ? &c->fsm->name_locks : &c->fsm->locks;
+	struct lock_reader record;
+	int err = query_lock_record(c->txn, kind, ino, &record);
 
 	l->kind = kind;
 	l->ino = ino;
 	l->n = l->old_n = l->old_waits = 0;
 	*out = l;
-	err = store_get(c->txn, STORE_LOCK, lock_key(key, kind, ino), &raw);
+	if (!err && record.left > FSM_LOCKS_CAP)
+		err = TALLY_ECORRUPT;
 	if (err)
-		return err == TALLY_ENOTFOUND ? 0 : err;
-	err = lock_entries_decode(raw, l->v, FSM_LOCKS_CAP, &l->n);
+		return err;
+	lock_set_name(l, record.name);
+	while (!err && record.left)
+		err = lock_reader_next(&record, &l->v[l->n++]);
 	for (uint32_t i = 0; !err && i < l->n; i++)
 		l->was[l->old_n++] = l->v[i].session;
 	l->old_waits = l->n - lock_grants(l);
@@ -220,29 +220,246 @@ static int lock_update_sessions(struct fsm_ctx *c, struct fsm_locks *l)
 	return err;
 }
 
+static int lock_update_counts(struct fsm_ctx *c, struct fsm_locks *l)
+{
+	const int64_t waits = (int64_t)l->n - lock_grants(l);
+	const int64_t old_waits = l->old_waits;
+	const int err = lock_update_sessions(c, l);
+
+	if (err)
+		return err;
+	return fsm_lock_count(c, 0,
+	    ((int64_t)l->n - waits) - ((int64_t)l->old_n - old_waits),
+	    waits - old_waits);
+}
+
+/* l must be loaded again before it is changed further. */
 static int lock_save(struct fsm_ctx *c, struct fsm_locks *l)
 {
 	struct tally_buf *rec = &c->fsm->record;
-	int64_t waits = (int64_t)l->n - lock_grants(l);
-	int64_t old_waits = l->old_waits;
 	uint8_t buf[LOCK_KEY_LEN];
 	struct tally_bytes key = lock_key(buf, l->kind, l->ino);
-	int err = lock_update_sessions(c, l);
+	const int err = l->kind == LOCK_BY_NAME ? 0 : lock_update_counts(c, l);
 
-	if (!err)
-		err = fsm_lock_count(c, 0,
-		    ((int64_t)l->n - waits) - ((int64_t)l->old_n - old_waits),
-		    waits - old_waits);
 	if (err)
 		return err;
 	if (l->n == 0)
 		return l->old_n ? fsm_record_del(c, STORE_LOCK, key) : 0;
 	tally_buf_reset(rec);
-	lock_entries_encode(l->v, l->n, rec);
+	lock_entries_encode_named(
+	    tally_bytes(l->name, l->name_len), l->v, l->n, rec);
 	return rec->err
 		   ? TALLY_ENOMEM
 		   : fsm_record_put(c, STORE_LOCK, key, tally_buf_bytes(rec));
 }
+
+/* --- granting waits */
+
+static enum lock_kind lock_partner_kind(const struct fsm_locks *l)
+{
+	return l->kind == LOCK_BY_NAME ? LOCK_FLOCK : LOCK_BY_NAME;
+}
+
+/* Return TALLY_ELOCKED if a grant blocks the wait e of l, or its partner. */
+static int lock_check_wait(
+    struct fsm_ctx *c, const struct fsm_locks *l, const struct lock_entry *e)
+{
+	struct lock_reader record;
+	int err;
+
+	if (lock_is_blocked(l, e))
+		return TALLY_ELOCKED;
+	if (!e->partner)
+		return 0;
+	err = query_lock_record(
+	    c->txn, lock_partner_kind(l), e->partner, &record);
+	while (!err && record.left) {
+		struct lock_entry other;
+
+		err = lock_reader_next(&record, &other);
+		if (err || !other.fence)
+			break;
+		if (lock_conflicts(&other, e))
+			return TALLY_ELOCKED;
+	}
+	return err;
+}
+
+static int lock_grant_partner(struct fsm_ctx *c, const struct fsm_locks *l,
+    const struct lock_entry *grant)
+{
+	struct lock_entry e = *grant;
+	struct fsm_locks *other;
+	uint32_t at = 0;
+	int err = lock_load(c, lock_partner_kind(l), grant->partner, &other);
+
+	if (err)
+		return err;
+	e.partner = l->ino;
+	while (at < other->n && !lock_is_own(&other->v[at], &e))
+		at++;
+	if (at == other->n)
+		return TALLY_ECORRUPT;
+	lock_remove(other, at);
+	lock_append(other, &e);
+	err = fsm_reclaim_revoke(c, other, &e, 0);
+	return err ? err : lock_save(c, other);
+}
+
+static int lock_grant_wait(struct fsm_ctx *c, struct fsm_locks *l, uint32_t at)
+{
+	const struct lock_entry e = l->v[at];
+	struct lock_entry granted;
+	int err;
+
+	lock_remove(l, at);
+	lock_grant(c, l, &e, &granted);
+	err = fsm_reclaim_revoke(c, l, &e, 0);
+	if (!err && e.partner)
+		err = lock_grant_partner(c, l, &granted);
+	c->fsm->lock_events++;
+	return err ? err : fsm_session_adjust(c, e.session, 0, 1);
+}
+
+/* Grant every unblocked wait. Restart after each grant, because a downgrade to
+ * a shared lock can unblock an earlier wait. This uses the stored records of
+ * the partners, and replaces the one that is in memory. */
+static int lock_serve(struct fsm_ctx *c, struct fsm_locks *l)
+{
+	for (uint32_t i = lock_grants(l); i < l->n;) {
+		int err = lock_check_wait(c, l, &l->v[i]);
+
+		if (err == TALLY_ELOCKED) {
+			i++;
+			continue;
+		}
+		if (!err)
+			err = lock_grant_wait(c, l, i);
+		if (err)
+			return err;
+		i = lock_grants(l);
+	}
+	return 0;
+}
+
+static int lock_serve_stored(
+    struct fsm_ctx *c, enum lock_kind kind, uint64_t ino)
+{
+	struct fsm_locks *l;
+	int err = lock_load(c, kind, ino, &l);
+
+	if (!err)
+		err = lock_serve(c, l);
+	if (err || l->n - lock_grants(l) == l->old_waits)
+		return err;
+	return lock_save(c, l);
+}
+
+/* --- removing pairs */
+
+struct lock_pair {
+	uint64_t name; /* lock_name_id() */
+	uint64_t ino;
+};
+
+/* Selects entries of one session. */
+struct lock_filter {
+	uint64_t session;
+	const struct lock_entry *request; /* as for an unlock; NULL = all */
+};
+
+static bool lock_matches(
+    const struct lock_entry *e, const struct lock_filter *f)
+{
+	if (e->session != f->session)
+		return false;
+	if (!f->request)
+		return true;
+	if (f->request->wait)
+		return e->wait == f->request->wait;
+	return e->owner == f->request->owner;
+}
+
+static int lock_remove_half(struct fsm_ctx *c, enum lock_kind kind,
+    uint64_t ino, uint64_t partner, const struct lock_filter *f)
+{
+	struct fsm_locks *l;
+	uint32_t kept = 0;
+	const int err = lock_load(c, kind, ino, &l);
+
+	if (err)
+		return err;
+	for (uint32_t i = 0; i < l->n; i++)
+		if (l->v[i].partner != partner || !lock_matches(&l->v[i], f))
+			l->v[kept++] = l->v[i];
+	l->n = kept;
+	return lock_save(c, l);
+}
+
+static int lock_remove_pair(
+    struct fsm_ctx *c, struct lock_pair p, const struct lock_filter *f)
+{
+	const int err = lock_remove_half(c, LOCK_BY_NAME, p.name, p.ino, f);
+
+	return err ? err : lock_remove_half(c, LOCK_FLOCK, p.ino, p.name, f);
+}
+
+/* Grant what the removal of a pair has unblocked, in order of arrival. The
+ * file's queue has that order for both kinds of request, unless the name's
+ * first waiter arrived while another file had the name. */
+static int lock_serve_pair(struct fsm_ctx *c, struct lock_pair p)
+{
+	struct fsm_locks *l;
+	int err = lock_load(c, LOCK_BY_NAME, p.name, &l);
+
+	if (err)
+		return err;
+	if (l->old_waits && l->v[lock_grants(l)].partner != p.ino) {
+		err = lock_serve_stored(c, LOCK_BY_NAME, p.name);
+		return err ? err : lock_serve_stored(c, LOCK_FLOCK, p.ino);
+	}
+	err = lock_serve_stored(c, LOCK_FLOCK, p.ino);
+	return err ? err : lock_serve_stored(c, LOCK_BY_NAME, p.name);
+}
+
+/* Find the first pair in l that f selects. */
+static bool lock_find_pair(const struct fsm_locks *l,
+    const struct lock_filter *f, struct lock_pair *out)
+{
+	for (uint32_t i = 0; i < l->n; i++) {
+		const uint64_t partner = l->v[i].partner;
+
+		if (!partner || !lock_matches(&l->v[i], f))
+			continue;
+		if (l->kind == LOCK_BY_NAME)
+			*out = (struct lock_pair){l->ino, partner};
+		else
+			*out = (struct lock_pair){partner, l->ino};
+		return true;
+	}
+	return false;
+}
+
+/* Release the pairs that f selects in the unchanged record l, and reload it. */
+static int lock_release_pairs(
+    struct fsm_ctx *c, struct fsm_locks *l, const struct lock_filter *f)
+{
+	const enum lock_kind kind = l->kind;
+	const uint64_t ino = l->ino;
+	struct lock_pair p;
+	int err = 0;
+
+	while (!err && lock_find_pair(l, f, &p)) {
+		err = lock_remove_pair(c, p, f);
+		if (!err)
+			err = lock_serve_pair(c, p);
+		if (!err)
+			err = lock_load(c, kind, ino, &l);
+	}
+	return err;
+}
+
+/* --- sessions and fences */
 
 int fsm_lock_drop(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
     uint64_t session, uint32_t *reclaimable)
@@ -254,6 +471,8 @@ int fsm_lock_drop(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
 		return err;
 	if (!l->n)
 		return TALLY_ECORRUPT; /* the session lists this file */
+	err =
+	    lock_release_pairs(c, l, &(struct lock_filter){.session = session});
 	for (uint32_t i = 0; !err && i < l->n;) {
 		if (l->v[i].session != session) {
 			i++;
@@ -270,10 +489,10 @@ int fsm_lock_drop(struct fsm_ctx *c, enum lock_kind kind, uint64_t ino,
 	return err ? err : lock_save(c, l);
 }
 
-/* Return TALLY_ESESSION unless the file has the grant that fence names. */
+/* Return TALLY_ESESSION unless the file or name has the grant of fence. */
 static int lock_check_grant(struct fsm_ctx *c, const struct cmd_fence *fence)
 {
-	for (enum lock_kind kind = LOCK_FLOCK; kind <= LOCK_POSIX; kind++) {
+	for (enum lock_kind kind = LOCK_FLOCK; kind <= LOCK_BY_NAME; kind++) {
 		struct fsm_locks *l;
 		const int err = lock_load(c, kind, fence->ino, &l);
 
@@ -299,18 +518,11 @@ int fsm_check_fence(struct fsm_ctx *c, const struct cmd_fence *fence)
 	return fence->ino ? lock_check_grant(c, fence) : 0;
 }
 
-/* --- locks that were taken by name */
+/* --- log format 12, in which a lock by name ends with its name */
 
 static bool lock_loss_is_enabled(struct fsm_ctx *c)
 {
 	return fsm_log_format(store_state(c->txn)) >= CMD_VERSION_LOCK_LOSS;
-}
-
-/* The lock of an open file requires that file to exist, and follows it. */
-static bool lock_is_by_name(const struct cmd *op)
-{
-	return op->key.len && !(op->flags & CMD_F_MUST_EXIST) &&
-	       !op->lock.is_posix;
 }
 
 /* The hash only has to tell the hard links of one file apart. It is never 0. */
@@ -362,6 +574,26 @@ int fsm_lock_drop_name(struct fsm_ctx *c, struct tally_bytes path, uint64_t ino)
 }
 
 /* --- operations */
+
+/* The lock of an open file requires that file to exist, and follows it. */
+static bool lock_is_by_name(const struct cmd *op)
+{
+	return op->key.len && !(op->flags & CMD_F_MUST_EXIST) &&
+	       !op->lock.is_posix;
+}
+
+static bool lock_is_paired(struct fsm_ctx *c, const struct cmd *op)
+{
+	return fsm_log_format(store_state(c->txn)) >= CMD_VERSION_NAME_LOCKS &&
+	       c->space == TALLY_SPACE_KEYS && lock_is_by_name(op);
+}
+
+static int lock_load_name(
+    struct fsm_ctx *c, const struct cmd *op, struct fsm_locks **out)
+{
+	return lock_load(
+	    c, LOCK_BY_NAME, lock_name_id(c->tenant.id, op->key), out);
+}
 
 /* Find the file by path or inode number. *out_ino is 0 if it has to be
  * created. */
@@ -440,7 +672,7 @@ static const struct lock_entry *lock_find_existing(
 	for (uint32_t i = 0; i < l->n; i++) {
 		const struct lock_entry *g = &l->v[i];
 
-		if (!lock_same_owner(g, e))
+		if (!lock_is_own(g, e))
 			continue;
 		if (g->fence && g->type == e->type && g->start <= e->start &&
 		    g->end >= e->end)
@@ -457,7 +689,6 @@ static int lock_check(struct fsm_ctx *c, const struct fsm_locks *l,
     const struct lock_entry *e, const struct cmd *op, uint32_t held,
     bool *out_now)
 {
-
 	uint64_t of_tenant = 0;
 	int err = 0;
 
@@ -495,7 +726,8 @@ static int lock_put(struct fsm_ctx *c, const struct cmd *op,
 	if (!err)
 		err = lock_serve(c, l);
 	for (uint32_t i = 0; !err && !now && i < l->n; i++)
-		if (l->v[i].session == e->session && l->v[i].wait == e->wait)
+		if (l->v[i].session == e->session && l->v[i].wait == e->wait &&
+		    !l->v[i].partner)
 			*e = l->v[i];
 	return err ? err : lock_save(c, l);
 }
@@ -514,23 +746,17 @@ static int lock_begin(struct fsm_ctx *c, const struct cmd *op,
 	return err;
 }
 
-static int lock_acquire(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+/* held is the number of the session's grants and waits. */
+static int lock_acquire_file(struct fsm_ctx *c, const struct cmd *op,
+    uint32_t held, struct cmd_result *r)
 {
 	const struct lock_entry *known;
-	struct fsm_session s = {0};
 	struct lock_entry e;
 	struct fsm_locks *l;
 	uint64_t ino;
 	bool now;
-	int err = op->lock.session.id
-		      ? fsm_session_load(c, &op->lock.session, &s)
-		      : fsm_session_check_new(c, &op->lock.session);
+	int err = lock_begin(c, op, &e, &ino, &l);
 
-	if (!err && s.s.is_revoked)
-		err = TALLY_ESESSION;
-	if (!err)
-		err = lock_begin(c, op, &e, &ino, &l);
 	if (err)
 		return err;
 	if (lock_is_by_name(op) && lock_loss_is_enabled(c))
@@ -540,7 +766,7 @@ static int lock_acquire(
 		lock_set_result(r, known, op->lock.session.id, ino);
 		return 0;
 	}
-	err = lock_check(c, l, &e, op, s.s.held, &now);
+	err = lock_check(c, l, &e, op, held, &now);
 	if (!err && op->lock.reclaim)
 		err = fsm_reclaim_check(c, l, &e, op->lock.reclaim);
 	if (!err && !ino)
@@ -554,6 +780,153 @@ static int lock_acquire(
 	return err;
 }
 
+static int lock_add_pair(
+    struct fsm_ctx *c, const struct cmd *op, uint64_t ino, struct lock_entry e)
+{
+	struct fsm_locks *name, *file;
+	int err = lock_load_name(c, op, &name);
+
+	if (!err)
+		err = lock_load(c, LOCK_FLOCK, ino, &file);
+	if (!err && e.fence)
+		err = fsm_reclaim_revoke(c, file, &e, 0);
+	if (err)
+		return err;
+	e.partner = name->ino;
+	lock_append(file, &e);
+	e.partner = ino;
+	e.is_confirmed = e.fence != 0;
+	lock_append(name, &e);
+	lock_set_name(name, op->key);
+	err = lock_save(c, file);
+	return err ? err : lock_save(c, name);
+}
+
+/* Add e, in place of the owner's pair old unless old.ino is 0. No waiter comes
+ * between the two. */
+static int lock_replace_pair(struct fsm_ctx *c, const struct cmd *op,
+    struct lock_pair old, uint64_t ino, const struct lock_entry *e)
+{
+	const struct lock_entry owner = {.owner = e->owner};
+	const struct lock_filter own = {e->session, &owner};
+	int err = old.ino ? lock_remove_pair(c, old, &own) : 0;
+
+	if (!err)
+		err = lock_add_pair(c, op, ino, *e);
+	return err || !old.ino ? err : lock_serve_pair(c, old);
+}
+
+/* Load the file that a request by name is to lock. Its number is 0 if it has to
+ * be created. A waiter creates nothing, because the holder may be in the middle
+ * of replacing the file; the name's number then stands in for it. */
+static int lock_load_named_file(struct fsm_ctx *c, const struct cmd *op,
+    const struct fsm_locks *name, const struct lock_entry *e,
+    struct fsm_locks **out)
+{
+	uint64_t ino;
+	const int err = lock_find(c, op, &ino);
+	const bool has_no_file =
+	    err == TALLY_EISDIR || err == TALLY_ENOTREG || (!err && !ino);
+
+	if (has_no_file && lock_is_blocked(name, e))
+		return lock_load(c, LOCK_FLOCK, name->ino, out);
+	return err ? err : lock_load(c, LOCK_FLOCK, ino, out);
+}
+
+/* An owner has at most one entry in the record of a name. */
+static struct lock_entry *lock_find_owner(
+    struct fsm_locks *name, const struct lock_entry *e)
+{
+	for (uint32_t i = 0; i < name->n; i++)
+		if (lock_same_owner(&name->v[i], e))
+			return &name->v[i];
+	return NULL;
+}
+
+/* Whether e merely repeats own, whichever file has the name by now. */
+static bool lock_repeats(
+    const struct lock_entry *own, const struct lock_entry *e)
+{
+	if (own->type != e->type)
+		return false;
+	return own->fence ? own->is_confirmed : own->wait == e->wait;
+}
+
+/* Request the name and the file that are in memory, as a new pair. */
+static int lock_request_pair(struct fsm_ctx *c, const struct cmd *op,
+    uint32_t held, struct lock_entry *e, struct cmd_result *r)
+{
+	struct fsm_locks *name = &c->fsm->name_locks, *file = &c->fsm->locks;
+	const struct lock_entry *own = lock_find_owner(name, e);
+	const struct lock_pair old = {name->ino, own ? own->partner : 0};
+	bool is_name_free = false, is_file_free = false;
+	uint64_t ino = file->ino;
+	int err = lock_check(c, name, e, op, held, &is_name_free);
+
+	if (!err)
+		err = lock_check(c, file, e, op, held, &is_file_free);
+	if (!err && !ino)
+		err = lock_create(c, op, r, &ino);
+	if (!err && !e->session)
+		err = fsm_session_new(c, &op->lock.session, &e->session);
+	if (err)
+		return err;
+	if (is_name_free && is_file_free)
+		e->fence = fsm_fence(c);
+	lock_set_result(r, e, e->session, ino);
+	return lock_replace_pair(c, op, old, ino, e);
+}
+
+/* A wait is granted with the file that had the name when it was queued, since
+ * only a request has the right to create or lock another. Its client therefore
+ * repeats the request, which confirms the grant or moves it. */
+static int lock_acquire_name(struct fsm_ctx *c, const struct cmd *op,
+    uint32_t held, struct cmd_result *r)
+{
+	struct fsm_locks *name, *file;
+	struct lock_entry e, *own;
+	int err = op->lock.reclaim ? TALLY_EINVAL : lock_request(op, &e);
+
+	if (!err)
+		err = lock_load_name(c, op, &name);
+	if (err)
+		return err;
+	own = lock_find_owner(name, &e);
+	if (own && lock_repeats(own, &e)) {
+		lock_set_result(r, own, e.session, own->partner);
+		return 0;
+	}
+	err = lock_load_named_file(c, op, name, &e, &file);
+	if (err)
+		return err;
+	/* It repeats a request of an earlier log format. */
+	if (!own && lock_find_existing(file, &e))
+		return lock_acquire_file(c, op, held, r);
+	if (!own || !own->fence || own->type != e.type ||
+	    own->partner != file->ino)
+		return lock_request_pair(c, op, held, &e, r);
+	own->is_confirmed = true;
+	lock_set_result(r, own, e.session, file->ino);
+	return lock_save(c, name);
+}
+
+static int lock_acquire(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	struct fsm_session s = {0};
+	const int err = op->lock.session.id
+			    ? fsm_session_load(c, &op->lock.session, &s)
+			    : fsm_session_check_new(c, &op->lock.session);
+
+	if (err)
+		return err;
+	if (s.s.is_revoked)
+		return TALLY_ESESSION;
+	if (lock_is_paired(c, op))
+		return lock_acquire_name(c, op, s.s.held, r);
+	return lock_acquire_file(c, op, s.s.held, r);
+}
+
 /* Cancel a request. If it has been granted meanwhile, release it.
  * Returns true if l changed. */
 static bool lock_cancel(struct fsm_locks *l, const struct cmd *op)
@@ -562,7 +935,7 @@ static bool lock_cancel(struct fsm_locks *l, const struct cmd *op)
 		const struct lock_entry *e = &l->v[i];
 
 		if (e->session != op->lock.session.id ||
-		    e->wait != op->lock.wait)
+		    e->wait != op->lock.wait || e->partner)
 			continue;
 		lock_remove(l, i);
 		return true;
@@ -570,16 +943,35 @@ static bool lock_cancel(struct fsm_locks *l, const struct cmd *op)
 	return false;
 }
 
-static int lock_release(struct fsm_ctx *c, const struct cmd *op)
+/* Returns TALLY_ENOTFOUND if op selects no lock on its name. */
+static int lock_release_name(struct fsm_ctx *c, const struct cmd *op)
 {
-	struct fsm_session s;
 	struct lock_entry e;
-	struct fsm_locks *l;
-	uint64_t ino;
-	int err = fsm_session_load(c, &op->lock.session, &s);
+	const struct lock_filter own = {op->lock.session.id, &e};
+	struct lock_pair unused;
+	struct fsm_locks *name;
+	int err = lock_request(op, &e);
 
 	if (!err)
-		err = lock_begin(c, op, &e, &ino, &l);
+		err = lock_load_name(c, op, &name);
+	if (err)
+		return err;
+	if (!lock_find_pair(name, &own, &unused))
+		return TALLY_ENOTFOUND;
+	return lock_release_pairs(c, name, &own);
+}
+
+static int lock_release_file(struct fsm_ctx *c, const struct cmd *op)
+{
+	struct lock_entry e;
+	const struct lock_filter own = {op->lock.session.id, &e};
+	struct fsm_locks *l;
+	uint64_t ino;
+	int err = lock_begin(c, op, &e, &ino, &l);
+
+	/* Unlocking one name must not release the file's other names. */
+	if (!err && !op->key.len)
+		err = lock_release_pairs(c, l, &own);
 	if (err)
 		return err;
 	if (op->lock.wait && !lock_cancel(l, op))
@@ -591,6 +983,18 @@ static int lock_release(struct fsm_ctx *c, const struct cmd *op)
 		lock_carve(l, &e, true);
 	err = lock_serve(c, l);
 	return err ? err : lock_save(c, l);
+}
+
+static int lock_release(struct fsm_ctx *c, const struct cmd *op)
+{
+	struct fsm_session s;
+	int err = fsm_session_load(c, &op->lock.session, &s);
+
+	if (err)
+		return err;
+	err =
+	    lock_is_paired(c, op) ? lock_release_name(c, op) : TALLY_ENOTFOUND;
+	return err == TALLY_ENOTFOUND ? lock_release_file(c, op) : err;
 }
 
 int fsm_op_lock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
@@ -610,16 +1014,29 @@ int fsm_op_unlock(struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
 	return err ? err : fsm_session_count_change(c, op->lock.session.id);
 }
 
-int fsm_op_lock_revoke(
-    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+/* Check that op's session holds a lock on the name, or else on its file. */
+static int lock_check_holder(struct fsm_ctx *c, const struct cmd *op)
 {
 	struct cmd_fence grant = {.session = op->lock.session.id};
 	int err;
 
+	if (lock_is_paired(c, op)) {
+		grant.ino = lock_name_id(c->tenant.id, op->key);
+		err = lock_check_grant(c, &grant);
+		if (err != TALLY_ESESSION)
+			return err;
+	}
+	err = lock_find(c, op, &grant.ino);
+	return err ? err : lock_check_grant(c, &grant);
+}
+
+int fsm_op_lock_revoke(
+    struct fsm_ctx *c, const struct cmd *op, struct cmd_result *r)
+{
+	int err;
+
 	if (!lock_loss_is_enabled(c))
 		return TALLY_ENOTSUP;
-	err = lock_find(c, op, &grant.ino);
-	if (!err)
-		err = lock_check_grant(c, &grant);
-	return err ? err : fsm_session_revoke(c, grant.session, r);
+	err = lock_check_holder(c, op);
+	return err ? err : fsm_session_revoke(c, op->lock.session.id, r);
 }

@@ -4,10 +4,8 @@
 
 #include "fsm/query.h"
 
-#include <stdlib.h>
 #include <string.h>
 
-#include "base/mem.h"
 #include "fsm/fsm.h"
 
 int query_lock_counts(struct store_txn *t, struct lock_counts *out)
@@ -61,22 +59,32 @@ int query_sessions(struct store_txn *t,
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+int query_lock_record(struct store_txn *t, enum lock_kind kind, uint64_t ino,
+    struct lock_reader *out)
+{
+	uint8_t key[LOCK_KEY_LEN];
+	struct tally_bytes raw;
+	int err = store_get(t, STORE_LOCK, lock_key(key, kind, ino), &raw);
+
+	*out = (struct lock_reader){0};
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	return lock_reader_open(raw, out);
+}
+
 int query_locks(struct store_txn *t, enum lock_kind kind, uint64_t ino,
     query_lock_fn on_lock, void *arg)
 {
-	struct lock_entry *all;
-	uint8_t key[LOCK_KEY_LEN];
-	struct tally_bytes raw;
-	uint32_t n = 0;
-	int err = store_get(t, STORE_LOCK, lock_key(key, kind, ino), &raw);
+	struct lock_reader record;
+	int err = query_lock_record(t, kind, ino, &record);
 
-	if (err)
-		return err == TALLY_ENOTFOUND ? 0 : err;
-	all = tally_alloc(FSM_LOCKS_CAP * sizeof(*all));
-	err = lock_entries_decode(raw, all, FSM_LOCKS_CAP, &n);
-	for (uint32_t i = 0; !err && i < n; i++)
-		err = on_lock(kind, ino, &all[i], arg);
-	free(all);
+	while (!err && record.left) {
+		struct lock_entry e;
+
+		err = lock_reader_next(&record, &e);
+		if (!err)
+			err = on_lock(kind, ino, &e, arg);
+	}
 	return err;
 }
 

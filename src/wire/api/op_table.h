@@ -420,7 +420,8 @@ OP(fs_xattr_delete,
 #define SECTION "Locks"
 
 OP(fs_lock,
-    ARG(path, PATH, ARG_TARGET, "the file; an API key needs this or at")
+    ARG(path, PATH, ARG_TARGET,
+        "the file; an API key needs this or at, unless it has been removed")
     ARG(session, U64, 0, "the session")
     ARG(owner, U64, 0, "the lock owner within the session")
     ARG(shared, BOOL, 0, "a shared lock instead of an exclusive one")

@@ -4,6 +4,12 @@
 
 #include "wire/record/lock.h"
 
+#include <sodium.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "wire/path.h"
+
 enum { LOCK_COUNTS_LEN = 28 };
 
 struct tally_bytes lock_session_key(
@@ -30,25 +36,35 @@ struct tally_bytes lock_key(
 	return tally_bytes(buf, LOCK_KEY_LEN);
 }
 
-/* Every record starts with a version byte and three zeros. */
-static void lock_put_head(struct tally_buf *out, bool is_extended)
+/* The hash is cryptographic, so that no client can choose a path that shares
+ * its lock with a path of another tenant or prefix. */
+uint64_t lock_name_id(uint32_t tenant, struct tally_bytes path)
 {
-	tally_buf_le32(out, is_extended ? LOCK_VERSION_EXTENDED : LOCK_VERSION);
+	uint8_t id[4], hash[crypto_generichash_BYTES_MIN];
+	crypto_generichash_state state;
+
+	put_be32(id, tenant);
+	(void)crypto_generichash_init(&state, NULL, 0, sizeof(hash));
+	(void)crypto_generichash_update(&state, id, sizeof(id));
+	(void)crypto_generichash_update(&state, path.p, path.len);
+	(void)crypto_generichash_final(&state, hash, sizeof(hash));
+	return get_le64(hash) | UINT64_C(1) << 63;
 }
 
-static int lock_check_head(struct tally_reader *r, bool *out_is_extended)
+/* Every record starts with a version byte and three zeros. */
+static int lock_read_version(
+    struct tally_reader *r, uint32_t newest, uint32_t *out)
 {
-	uint32_t head = rd_le32(r);
-
-	*out_is_extended = head == LOCK_VERSION_EXTENDED;
-	if (r->bad || (head & 0xff) < LOCK_VERSION)
+	*out = rd_le32(r);
+	if (r->bad || (*out & 0xff) < LOCK_VERSION)
 		return TALLY_ECORRUPT;
-	return head <= LOCK_VERSION_EXTENDED ? 0 : TALLY_EVERSION;
+	return *out <= newest ? 0 : TALLY_EVERSION;
 }
 
 void lock_session_encode(const struct lock_session *s, struct tally_buf *out)
 {
-	lock_put_head(out, s->is_revoked);
+	tally_buf_le32(
+	    out, s->is_revoked ? LOCK_VERSION_EXTENDED : LOCK_VERSION);
 	tally_buf_le32(out, s->ttl_ms);
 	tally_buf_le32(out, s->uid);
 	tally_buf_le32(out, s->tenant);
@@ -64,12 +80,14 @@ int lock_session_decode(
     struct tally_bytes key, struct tally_bytes in, struct lock_session *out)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
-	int err = lock_check_head(&r, &out->is_revoked);
+	uint32_t version;
+	int err = lock_read_version(&r, LOCK_VERSION_EXTENDED, &version);
 
 	if (err)
 		return err;
 	if (key.len != LOCK_SESSION_KEY_LEN)
 		return TALLY_ECORRUPT;
+	out->is_revoked = version == LOCK_VERSION_EXTENDED;
 	out->id = get_be64(key.p);
 	out->ttl_ms = rd_le32(&r);
 	out->uid = rd_le32(&r);
@@ -84,15 +102,31 @@ int lock_session_decode(
 	return 0;
 }
 
-void lock_entries_encode(
+/* Return the oldest version that can hold the entries. */
+static uint32_t lock_entries_version(const struct lock_entry *e, uint32_t n)
+{
+	uint32_t version = LOCK_VERSION;
+
+	for (uint32_t i = 0; i < n; i++) {
+		if (e[i].partner)
+			return LOCK_VERSION_PAIRED;
+		if (e[i].name_hash)
+			version = LOCK_VERSION_EXTENDED;
+	}
+	return version;
+}
+
+void lock_entries_encode_named(struct tally_bytes name,
     const struct lock_entry *e, uint32_t n, struct tally_buf *out)
 {
-	bool has_names = false;
+	const uint32_t version = lock_entries_version(e, n);
 
-	for (uint32_t i = 0; i < n; i++)
-		has_names |= e[i].name_hash != 0;
-	lock_put_head(out, has_names);
+	tally_buf_le32(out, version);
 	tally_buf_le32(out, n);
+	if (version >= LOCK_VERSION_PAIRED) {
+		tally_buf_le16(out, (uint16_t)name.len);
+		tally_buf_put(out, name.p, name.len);
+	}
 	for (uint32_t i = 0; i < n; i++) {
 		tally_buf_le64(out, e[i].session);
 		tally_buf_le64(out, e[i].owner);
@@ -102,9 +136,19 @@ void lock_entries_encode(
 		tally_buf_le64(out, e[i].wait);
 		tally_buf_le32(out, e[i].pid);
 		tally_buf_le32(out, e[i].type);
-		if (has_names)
+		if (version >= LOCK_VERSION_EXTENDED)
 			tally_buf_le64(out, e[i].name_hash);
+		if (version >= LOCK_VERSION_PAIRED) {
+			tally_buf_le64(out, e[i].partner);
+			tally_buf_u8(out, e[i].is_confirmed);
+		}
 	}
+}
+
+void lock_entries_encode(
+    const struct lock_entry *e, uint32_t n, struct tally_buf *out)
+{
+	lock_entries_encode_named(tally_bytes("", 0), e, n, out);
 }
 
 /* A grant that follows a waiter is corrupt. */
@@ -131,35 +175,67 @@ static int lock_entry_decode(
 	return 0;
 }
 
+int lock_reader_open(struct tally_bytes in, struct lock_reader *out)
+{
+	static const uint64_t entry_len[] = {[LOCK_VERSION] = LOCK_ENTRY_LEN,
+	    [LOCK_VERSION_EXTENDED] = LOCK_ENTRY_EXTENDED_LEN,
+	    [LOCK_VERSION_PAIRED] = LOCK_ENTRY_PAIRED_LEN};
+	struct tally_reader *r = &out->in;
+	int err;
+
+	*out = (struct lock_reader){.in = tally_reader(in.p, in.len)};
+	err = lock_read_version(r, LOCK_VERSION_PAIRED, &out->version);
+	if (err)
+		return err;
+	out->left = rd_le32(r);
+	if (out->version >= LOCK_VERSION_PAIRED)
+		out->name = rd_bytes(r, rd_le16(r));
+	if (r->bad || out->name.len > TALLY_PATH_MAX)
+		return TALLY_ECORRUPT;
+	if (out->left == 0 || r->left != out->left * entry_len[out->version])
+		return TALLY_ECORRUPT;
+	return 0;
+}
+
+int lock_reader_next(struct lock_reader *r, struct lock_entry *out)
+{
+	int err;
+
+	tally_assert(r->left);
+	r->left--;
+	memset(out, 0, sizeof(*out));
+	err = lock_entry_decode(&r->in, r->is_after_wait, out);
+	if (err)
+		return err;
+	r->is_after_wait = !out->fence;
+	if (r->version >= LOCK_VERSION_EXTENDED)
+		out->name_hash = rd_le64(&r->in);
+	if (r->version >= LOCK_VERSION_PAIRED) {
+		out->partner = rd_le64(&r->in);
+		out->is_confirmed = rd_u8(&r->in);
+	}
+	return 0;
+}
+
 int lock_entries_decode(struct tally_bytes in, struct lock_entry *out,
     uint32_t max, uint32_t *out_n)
 {
-	struct tally_reader r = tally_reader(in.p, in.len);
-	bool is_after_wait = false;
-	bool has_names;
-	int err = lock_check_head(&r, &has_names);
-	const size_t entry_len =
-	    has_names ? LOCK_ENTRY_EXTENDED_LEN : LOCK_ENTRY_LEN;
-	uint32_t n = rd_le32(&r);
+	struct lock_reader r;
+	uint32_t n = 0;
+	int err = lock_reader_open(in, &r);
 
-	if (err)
-		return err;
-	if (n == 0 || n > max || r.left != n * entry_len)
-		return TALLY_ECORRUPT;
-	for (uint32_t i = 0; i < n; i++) {
-		err = lock_entry_decode(&r, is_after_wait, &out[i]);
-		if (err)
-			return err;
-		out[i].name_hash = has_names ? rd_le64(&r) : 0;
-		is_after_wait = !out[i].fence;
-	}
-	*out_n = n;
-	return 0;
+	if (!err && r.left > max)
+		err = TALLY_ECORRUPT;
+	while (!err && r.left)
+		err = lock_reader_next(&r, &out[n++]);
+	if (!err)
+		*out_n = n;
+	return err;
 }
 
 void lock_counts_encode(const struct lock_counts *c, struct tally_buf *out)
 {
-	lock_put_head(out, false);
+	tally_buf_le32(out, LOCK_VERSION);
 	tally_buf_le64(out, c->sessions);
 	tally_buf_le64(out, c->locks);
 	tally_buf_le64(out, c->waits);
@@ -168,13 +244,11 @@ void lock_counts_encode(const struct lock_counts *c, struct tally_buf *out)
 int lock_counts_decode(struct tally_bytes in, struct lock_counts *out)
 {
 	struct tally_reader r = tally_reader(in.p, in.len);
-	bool is_extended;
-	int err = lock_check_head(&r, &is_extended);
+	uint32_t version;
+	int err = lock_read_version(&r, LOCK_VERSION, &version);
 
 	if (err)
 		return err;
-	if (is_extended)
-		return TALLY_EVERSION;
 	if (in.len != LOCK_COUNTS_LEN)
 		return TALLY_ECORRUPT;
 	out->sessions = rd_le64(&r);

@@ -5,6 +5,9 @@
  * A session owns the locks of one client and lasts as long as its lease is
  * renewed. A grant is a held lock and has a fencing number. A wait is a queued
  * request; waits follow the grants in a file's record.
+ *
+ * A lock that is taken by name is a pair of entries, one in the record of the
+ * name and one in the flock record of a file. Both are granted together.
  */
 #ifndef TALLY_WIRE_RECORD_LOCK_H
 #define TALLY_WIRE_RECORD_LOCK_H
@@ -15,9 +18,10 @@
 
 enum {
 	LOCK_VERSION = 1,
-	/* Only for a revoked session, and for locks of which one has a name. */
+	/* Only for a revoked session, and for locks with a name_hash. */
 	LOCK_VERSION_EXTENDED = 2,
-	LOCK_NAME_MAX = 64, /* of a session */
+	LOCK_VERSION_PAIRED = 3, /* only for locks with a partner */
+	LOCK_NAME_MAX = 64,      /* of a session */
 	LOCK_SESSION_KEY_LEN = 8,
 	LOCK_HELD_KEY_LEN = 17,
 	LOCK_KEY_LEN = 9,
@@ -25,11 +29,12 @@ enum {
 	LOCK_HEAD_LEN = 8,
 	LOCK_ENTRY_LEN = 56,
 	LOCK_ENTRY_EXTENDED_LEN = 64,
+	LOCK_ENTRY_PAIRED_LEN = 73,
 };
 
 static const uint64_t LOCK_END = INT64_MAX; /* largest byte offset */
 
-enum lock_kind { LOCK_FLOCK = 1, LOCK_POSIX = 2 };
+enum lock_kind { LOCK_FLOCK = 1, LOCK_POSIX = 2, LOCK_BY_NAME = 3 };
 enum lock_type { LOCK_SHARED = 1, LOCK_EXCLUSIVE = 2 };
 
 struct lock_session {
@@ -56,7 +61,22 @@ struct lock_entry {
 	uint64_t wait;  /* request number, chosen by the client */
 	uint32_t pid;
 	enum lock_type type;
-	uint64_t name_hash; /* of the path, if it was taken by name; else 0 */
+	/* Of the path, if it was taken by name in log format 12; else 0. */
+	uint64_t name_hash;
+	/* The lock_name_id() or inode number of a pair's other entry, or 0. */
+	uint64_t partner;
+	/* In a name's record: a request has returned this grant, so repeating
+	 * the request no longer moves it to another file. */
+	bool is_confirmed;
+};
+
+/* A cursor over the record of a file or a name. */
+struct lock_reader {
+	struct tally_bytes name; /* the locked path; empty for a file */
+	uint32_t left;           /* entries */
+	uint32_t version;
+	bool is_after_wait;
+	struct tally_reader in;
 };
 
 struct lock_counts {
@@ -67,13 +87,17 @@ struct lock_counts {
 
 /* Build database keys in buf. STORE_LEASE holds sessions (with the global
  * counts under session 0) and a le32 lock count per session and file.
- * STORE_LOCK holds the locks of each file. */
+ * STORE_LOCK holds the locks of each file and name. */
 struct tally_bytes lock_session_key(
     uint8_t buf[LOCK_SESSION_KEY_LEN], uint64_t session);
 struct tally_bytes lock_held_key(uint8_t buf[LOCK_HELD_KEY_LEN],
     uint64_t session, enum lock_kind kind, uint64_t ino);
 struct tally_bytes lock_key(
     uint8_t buf[LOCK_KEY_LEN], enum lock_kind kind, uint64_t ino);
+
+/* Return the number that stands for a path of keys/ where a file's lock has an
+ * inode number. No file has such a number. */
+uint64_t lock_name_id(uint32_t tenant, struct tally_bytes path);
 
 /* Encoders append to out. Decoders return 0, TALLY_EVERSION or TALLY_ECORRUPT;
  * decoded strings point into in. */
@@ -82,6 +106,14 @@ int lock_session_decode(struct tally_bytes key, struct tally_bytes in,
     struct lock_session *out) TALLY_MUST_CHECK;
 void lock_entries_encode(
     const struct lock_entry *e, uint32_t n, struct tally_buf *out);
+/* The same for the record of a name, all of whose entries have a partner. */
+void lock_entries_encode_named(struct tally_bytes name,
+    const struct lock_entry *e, uint32_t n, struct tally_buf *out);
+int lock_reader_open(
+    struct tally_bytes in, struct lock_reader *out) TALLY_MUST_CHECK;
+/* Decode the next entry. r->left must not be 0. */
+int lock_reader_next(
+    struct lock_reader *r, struct lock_entry *out) TALLY_MUST_CHECK;
 /* Decode at most max entries into out. */
 int lock_entries_decode(struct tally_bytes in, struct lock_entry *out,
     uint32_t max, uint32_t *out_n) TALLY_MUST_CHECK;

@@ -22,7 +22,9 @@ enum {
 	CMD_VERSION_LOCK_LOSS = 12,
 	/* Likewise: an API key owns no directory above its prefix. */
 	CMD_VERSION_SHARED_PARENTS = 12,
-	CMD_VERSION_NEWEST = CMD_VERSION_LOCK_LOSS, /* use cmd_version_max */
+	/* Since 0.13.0: a lock that is taken by name stays with the name. */
+	CMD_VERSION_NAME_LOCKS = 13,
+	CMD_VERSION_NEWEST = CMD_VERSION_NAME_LOCKS, /* use cmd_version_max */
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
 	CMD_ENTRY_HEAD_LEN = 40,

@@ -983,6 +983,111 @@ START_RANDOM_TEST(random_requests_preserve_invariants, 1)
 }
 END_TEST
 
+static void set_format(uint32_t version)
+{
+	struct cmd op = tfsm_op(CMD_FORMAT, "");
+
+	op.format.version = version;
+	ck_assert_int_eq(tfsm_run(&f, &op), 0);
+}
+
+/* Request the name "f", and return whether it is granted. */
+static bool request_name(uint64_t s, uint32_t flags)
+{
+	struct cmd op = tfsm_op(CMD_LOCK, "f");
+
+	op.lock.session.id = s;
+	op.lock.is_shared = flags & SHARED;
+	op.lock.wait = 1;
+	ck_assert_int_eq(run_lock(&op), 0);
+	return f.r.succeeded;
+}
+
+START_TEST(waiters_for_a_name_are_served_in_order)
+{
+	const uint64_t s[] = {session(), session(), session(), session()};
+	const uint64_t by_file = session();
+
+	set_format(CMD_VERSION_NAME_LOCKS);
+	ck_assert(request_name(s[0], SHARED));
+	ck_assert_int_eq(do_flock(by_file, 0, 0, 1), 0);
+	ck_assert(!request_name(s[1], 0) && !request_name(s[2], 0));
+	ck_assert_int_eq(end(CMD_SESSION_CLOSE, s[0]), 0);
+	ck_assert_str_eq(show(LOCK_FLOCK, by_file), "x0- wait:?x0- wait:?x0- ");
+	ck_assert_int_eq(unflock(by_file, 0), 0);
+	/* The last one queues for another file than its predecessors. */
+	ck_assert_int_eq(tfsm_set(&f, "new", ""), 0);
+	ck_assert_int_eq(tfsm_rename(&f, "new", "f"), 0);
+	for (int holder = 1; holder <= 3; holder++) {
+		for (int i = 3; i >= holder; i--)
+			ck_assert(request_name(s[i], 0) == (i == holder));
+		ck_assert_int_eq(end(CMD_SESSION_CLOSE, s[holder]), 0);
+	}
+}
+END_TEST
+
+START_TEST(a_waiter_for_the_file_does_not_hold_the_name)
+{
+	set_format(CMD_VERSION_NAME_LOCKS);
+	ck_assert_int_eq(do_flock(session(), 0, SHARED, 0), 0);
+	ck_assert(!request_name(session(), 0));
+	ck_assert(request_name(session(), SHARED));
+}
+END_TEST
+
+/* Draw a lock or an unlock, by name or by file, or a change of the names. */
+static struct cmd draw_on_names(uint64_t r, uint64_t s)
+{
+	static const char *const names[] = {"f", "g", "d/f", "d"};
+	static const enum cmd_type types[] = {CMD_LOCK, CMD_LOCK, CMD_LOCK,
+	    CMD_UNLOCK, CMD_UNLOCK, CMD_DELETE, CMD_RENAME, CMD_LINK};
+	const char *name = names[r >> 8 & 3];
+	struct cmd op = tfsm_op(types[r & 7], name);
+	struct tally_attr attr;
+
+	if (cmd_has(op.type, CMD_T_TARGET))
+		op.to.key = tally_bytes_str(names[r >> 10 & 3]);
+	if (op.type != CMD_LOCK && op.type != CMD_UNLOCK)
+		return op;
+	op.lock.session.id = s;
+	op.lock.owner = r >> 12 & 1;
+	op.lock.is_shared = r >> 13 & 1;
+	op.lock.wait = r >> 14 & 1;
+	if (!(r >> 16 & 3) && !tfsm_stat(&f, name, &attr)) {
+		op.key.len = 0;
+		op.ino = attr.ino;
+	}
+	return op;
+}
+
+/* The audit checks that pairs are complete, and that no wait is overlooked. */
+START_RANDOM_TEST(random_names_preserve_invariants, 1)
+{
+	uint64_t seed = trial_seed(&f), s[4];
+
+	for (int i = 0; i < 4; i++)
+		s[i] = session();
+	set_format(CMD_VERSION_LOCK_LOSS);
+	for (int i = 0; i < 2000; i++) {
+		const uint64_t r = run_rand(&seed);
+		uint64_t *own = &s[r >> 32 & 3];
+		const struct cmd op = draw_on_names(r, *own);
+
+		if (i == 40)
+			set_format(CMD_VERSION_NAME_LOCKS);
+		if (run_lock(&op) == TALLY_ESESSION || (r >> 40) % 16 == 0) {
+			(void)end(r >> 50 & 1 ? CMD_SESSION_CLOSE
+					      : CMD_SESSION_EXPIRE,
+			    *own);
+			*own = session();
+		}
+	}
+	for (int i = 0; i < 4; i++)
+		(void)end(CMD_SESSION_CLOSE, s[i]);
+	ck_assert_uint_eq(counts().locks + counts().waits, 0);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *const tests[] = {
@@ -1018,6 +1123,9 @@ int main(void)
 	    deadlock_is_refused,
 	    deadlock_search_is_bounded,
 	    random_requests_preserve_invariants,
+	    waiters_for_a_name_are_served_in_order,
+	    a_waiter_for_the_file_does_not_hold_the_name,
+	    random_names_preserve_invariants,
 	};
 
 	return RUN_TESTS_WITHIN("fsm_lock", on_open, on_close, tests);

@@ -112,7 +112,7 @@ START_TEST(locks_are_as_documented)
 	ck_assert_int_eq(
 	    lock_entries_decode(tally_buf_bytes(&b), d, 1, &n), TALLY_ECORRUPT);
 	ck_assert_int_eq(
-	    entries_with(0, LOCK_VERSION_EXTENDED + 1), TALLY_EVERSION);
+	    entries_with(0, LOCK_VERSION_PAIRED + 1), TALLY_EVERSION);
 	ck_assert_int_eq(entries_with(1, 1), TALLY_EVERSION);
 	/* A bad type, an inverted range, and a grant after a wait. */
 	ck_assert_int_eq(entries_with(LOCK_HEAD_LEN + 52, 3), TALLY_ECORRUPT);
@@ -128,6 +128,30 @@ START_TEST(locks_are_as_documented)
 	run_golden("locks-2.bin", b.p, b.len);
 	ck_assert_int_eq(lock_entries_decode(tally_buf_bytes(&b), d, 2, &n), 0);
 	ck_assert_int_eq(memcmp(e, d, sizeof(e)), 0);
+}
+END_TEST
+
+START_TEST(the_record_of_a_name_reads_back)
+{
+	const struct tally_bytes name = tally_bytes_str("cron/job");
+	const struct lock_entry e = {.session = 1,
+	    .end = LOCK_END,
+	    .fence = 2,
+	    .type = LOCK_SHARED,
+	    .partner = lock_name_id(7, name),
+	    .is_confirmed = true};
+	struct lock_reader r;
+	struct lock_entry d;
+
+	lock_entries_encode_named(name, &e, 1, &b);
+	run_golden("locks-3.bin", b.p, b.len);
+	ck_assert_int_eq(lock_reader_open(tally_buf_bytes(&b), &r), 0);
+	ck_assert(tally_bytes_eq(r.name, name));
+	ck_assert_int_eq(lock_reader_next(&r, &d), 0);
+	ck_assert(d.partner == e.partner && d.is_confirmed && !r.left);
+	for (size_t len = 0; len < b.len; len++)
+		ck_assert_int_eq(lock_reader_open(tally_bytes(b.p, len), &r),
+		    TALLY_ECORRUPT);
 }
 END_TEST
 
@@ -175,8 +199,8 @@ END_TEST
 int main(void)
 {
 	const TTest *tests[] = {a_session_is_as_documented,
-	    locks_are_as_documented, counts_read_back,
-	    overlapping_locks_conflict};
+	    locks_are_as_documented, the_record_of_a_name_reads_back,
+	    counts_read_back, overlapping_locks_conflict};
 
 	return RUN_TESTS_WITHIN("lock", on_open, on_close, tests);
 }

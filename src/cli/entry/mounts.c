@@ -1,0 +1,354 @@
+// SPDX-License-Identifier: Apache-2.0
+/* A call that a hung FUSE server has received cannot be ended, even by SIGKILL,
+ * and would keep this process from exiting. Each query is therefore made by a
+ * child process, which can be left behind. */
+#include <config.h>
+
+#include "cli/entry/mounts.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "base/file.h"
+#include "base/libc.h"
+#include "base/mem.h"
+#include "client/client.h"
+
+enum {
+	MOUNTS_POLL_MS = 50,
+	MOUNTS_IDENTIFY_MS = 1000, /* for each attempt to learn a cluster */
+	MOUNTS_RESULT_FD = STDERR_FILENO + 1,
+};
+
+/* --- queries */
+
+struct query_result {
+	int error; /* an errno value */
+	char text[TALLY_CLUSTER_ID_MAX];
+};
+
+typedef void query_fn(const char *subject, struct query_result *out);
+
+static void query_attribute(
+    const char *path, const char *name, struct query_result *out)
+{
+	if (getxattr(path, name, out->text, sizeof(out->text) - 1) < 0)
+		out->error = errno;
+}
+
+static void query_cluster(const char *path, struct query_result *out)
+{
+	query_attribute(path, TALLY_MOUNT_CLUSTER, out);
+}
+
+static void query_barrier(const char *path, struct query_result *out)
+{
+	char *inside = tally_format("%s/.", path);
+
+	if (access(inside, F_OK) && errno == EACCES)
+		out->error = EACCES;
+	else
+		query_attribute(path, TALLY_MOUNT_BARRIER, out);
+	free(inside);
+}
+
+/* No API key is sent, since whoever has mounted chose the source. */
+static void query_source(const char *source, struct query_result *out)
+{
+	const struct tally_request request = {
+	    .method = "GET", .target = "/livez", .is_read = true};
+	struct tally_response response = {0};
+	struct tally *t = NULL;
+
+	if (!tally_open(
+		&(struct tally_opts){.source = source}, &t, &response.error) &&
+	    !tally_do(t, &request, &response))
+		tally_cluster_id(t, out->text);
+	tally_response_fini(&response);
+	tally_close(t);
+}
+
+static _Noreturn void query_main(query_fn *fn, const char *subject, int fd)
+{
+	struct query_result result = {0};
+
+	(void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+	/* Whoever reads the output of tally must not wait for this process. */
+	(void)dup2(fd, MOUNTS_RESULT_FD);
+	closefrom(MOUNTS_RESULT_FD + 1);
+	for (int i = 0; i < MOUNTS_RESULT_FD; i++)
+		(void)close(i);
+	fn(subject, &result);
+	_exit(write(MOUNTS_RESULT_FD, &result, sizeof(result)) < 0);
+}
+
+/* Returns 0 once fd is readable, or else EINTR or ETIMEDOUT. */
+static int query_wait(const struct mounts *m, int fd, tally_msec until_ms)
+{
+	struct pollfd ready = {.fd = fd, .events = POLLIN};
+
+	while (poll(&ready, 1, MOUNTS_POLL_MS) <= 0) {
+		if (tally_clock_mono_ms() >= until_ms)
+			return ETIMEDOUT;
+		if (m->interrupted(m->arg))
+			return EINTR;
+	}
+	return 0;
+}
+
+static struct query_result query_run(const struct mounts *m, query_fn *fn,
+    const char *subject, tally_msec timeout_ms)
+{
+	struct query_result result = {0};
+	int fds[2];
+	pid_t pid;
+
+	if (pipe2(fds, O_CLOEXEC))
+		return (struct query_result){.error = errno};
+	pid = fork();
+	if (pid == 0)
+		query_main(fn, subject, fds[1]);
+	if (pid < 0)
+		result.error = errno;
+	(void)close(fds[1]);
+	if (!result.error)
+		result.error =
+		    query_wait(m, fds[0], tally_clock_mono_ms() + timeout_ms);
+	if (!result.error) {
+		if (read(fds[0], &result, sizeof(result)) != sizeof(result))
+			result.error = EIO;
+		(void)waitpid(pid, NULL, 0);
+	} else if (pid > 0) {
+		(void)kill(pid, SIGKILL);
+	}
+	(void)close(fds[0]);
+	return result;
+}
+
+/* --- the mount table */
+
+struct mount_entry {
+	const char *device; /* the same for all bind mounts of one tallyfs */
+	const char *path;
+	const char *source;
+};
+
+/* Remove the first field from *line, and decode its octal escapes in place. */
+static const char *take_field(char **line)
+{
+	char *field = strsep(line, " \n"), *to = field;
+
+	if (!field)
+		return "";
+	for (const char *from = field; *from; to++) {
+		if (*from == '\\' && strspn(from + 1, "01234567") >= 3) {
+			const char digits[] = {from[1], from[2], from[3], '\0'};
+
+			*to = (char)strtol(digits, NULL, 8);
+			from += 4;
+		} else {
+			*to = *from++;
+		}
+	}
+	*to = '\0';
+	return field;
+}
+
+/* Parse a line of mountinfo (proc(5)). Returns false for other file systems. */
+static bool parse_entry(char *line, struct mount_entry *out)
+{
+	static const char type[] = " - fuse.tallyfs ";
+	char *rest = strstr(line, type);
+
+	if (!rest)
+		return false;
+	rest += strlen(type);
+	out->source = take_field(&rest);
+	(void)take_field(&line); /* ID */
+	(void)take_field(&line); /* parent */
+	out->device = take_field(&line);
+	(void)take_field(&line); /* root */
+	out->path = take_field(&line);
+	return true;
+}
+
+static void strings_add(struct tally_buf *list, const char *text)
+{
+	tally_buf_put(list, text, strlen(text) + 1);
+	tally_assert(!list->err);
+}
+
+/* Return the string at *offset and advance that, or return NULL at the end. */
+static const char *strings_next(const struct tally_buf *list, size_t *offset)
+{
+	const char *text;
+
+	if (*offset == list->len)
+		return NULL;
+	text = (const char *)list->p + *offset;
+	*offset += strlen(text) + 1;
+	return text;
+}
+
+static bool strings_have(const struct tally_buf *list, const char *wanted)
+{
+	size_t offset = 0;
+
+	for (const char *text; (text = strings_next(list, &offset));)
+		if (strcmp(text, wanted) == 0)
+			return true;
+	return false;
+}
+
+/* --- the barrier */
+
+/* Whether the command could not read through this mount point either. */
+static bool is_unusable(int error)
+{
+	switch (error) {
+	case EACCES:   /* it is another user's, or its key is revoked */
+	case ENXIO:    /* its tenant has been deleted */
+	case ENOTCONN: /* its process has ended */
+	case ECONNABORTED:
+	case ENOENT: /* it is unmounted, or hidden by another mount */
+	case ENOTDIR:
+	case EOPNOTSUPP:
+		return true;
+	default:
+		return false;
+	}
+}
+
+/* Find the cluster of a mount; the text is empty if it remains unknown. One
+ * that is hung, or has not connected yet, is judged by its source. */
+static struct query_result identify(
+    const struct mounts *m, const struct mount_entry *e)
+{
+	struct query_result result =
+	    query_run(m, query_cluster, e->path, MOUNTS_IDENTIFY_MS);
+
+	if (*result.text || is_unusable(result.error))
+		return result;
+	result = query_run(m, query_source, e->source, MOUNTS_IDENTIFY_MS);
+	if (*result.text)
+		return result;
+	/* It may only have been slow. */
+	return query_run(m, query_cluster, e->path, MOUNTS_IDENTIFY_MS);
+}
+
+/* Returns an errno value. A mount fails promptly until it has noticed the end
+ * of an outage, so this tries again. */
+static int pass_barrier(const struct mounts *m, const char *path)
+{
+	const tally_msec until_ms = tally_clock_mono_ms() + m->timeout_ms;
+
+	for (;;) {
+		const tally_msec left_ms = until_ms - tally_clock_mono_ms();
+		const int error =
+		    query_run(m, query_barrier, path, left_ms).error;
+
+		if (error != EAGAIN || left_ms <= 0 || m->interrupted(m->arg))
+			return error;
+		(void)poll(NULL, 0, MOUNTS_POLL_MS);
+	}
+}
+
+static int warn_of_stale_data(const char *path, const char *reason)
+{
+	(void)fprintf(stderr,
+	    "tally: warning: the mount %s may show outdated data: %s\n", path,
+	    reason);
+	return 0;
+}
+
+/* Returns TALLY_ENOTFOUND if the mount cannot be used by this path. */
+static int sync_mount(struct mounts *m, const struct mount_entry *e,
+    const char *cluster, struct tally_errmsg *msg)
+{
+	const struct query_result id = identify(m, e);
+	int error = id.error;
+
+	if (*id.text && strcmp(id.text, cluster) != 0)
+		return 0;
+	if (*id.text)
+		error = pass_barrier(m, e->path);
+	if (m->interrupted(m->arg))
+		return TALLY_EINTR;
+	if (is_unusable(error))
+		return TALLY_ENOTFOUND;
+	if (error == ENODATA)
+		return warn_of_stale_data(
+		    e->path, "it runs 0.12.0 or earlier; mount it again");
+	if (!*id.text && (!error || error == ETIMEDOUT))
+		return warn_of_stale_data(e->path,
+		    "neither it nor its source says which cluster it "
+		    "belongs to");
+	if (error)
+		return tally_fail(msg, TALLY_EAGAIN,
+		    "the command was not started, because the mount %s cannot "
+		    "catch up with the cluster (%s); check it and its node, or "
+		    "unmount it",
+		    e->path, strerror(error));
+	strings_add(&m->paths, e->path);
+	return 0;
+}
+
+int mounts_sync(struct mounts *m, const char *cluster, struct tally_errmsg *msg)
+{
+	static const char table_path[] = "/proc/self/mountinfo";
+	FILE *table = fopen(table_path, "re");
+	struct tally_buf devices = tally_buf(SIZE_MAX);
+	char *line = NULL;
+	size_t size = 0;
+	int err = 0;
+
+	if (!table)
+		return tally_fail_errno(msg, "find the mounts in", table_path);
+	tally_buf_reset(&m->paths);
+	while (!err && getline(&line, &size, table) > 0) {
+		struct mount_entry e;
+
+		if (!parse_entry(line, &e) || strings_have(&devices, e.device))
+			continue;
+		err = sync_mount(m, &e, cluster, msg);
+		if (err == TALLY_ENOTFOUND)
+			err = 0;
+		else
+			strings_add(&devices, e.device);
+	}
+	if (!err && ferror(table))
+		err = tally_fail_errno(msg, "find the mounts in", table_path);
+	free(line);
+	tally_buf_fini(&devices);
+	(void)fclose(table);
+	return err;
+}
+
+int mounts_await_closes(const struct mounts *m, struct tally_errmsg *msg)
+{
+	size_t offset = 0;
+
+	for (const char *path; (path = strings_next(&m->paths, &offset));) {
+		/* A mount handles any request only after earlier closes. */
+		const int error =
+		    query_run(m, query_cluster, path, m->timeout_ms).error;
+
+		if (error == EINTR)
+			return TALLY_EINTR;
+		if (error && !is_unusable(error))
+			return tally_fail(msg, TALLY_EUNKNOWN,
+			    "the mount %s may not have stored the command's "
+			    "last changes: %s",
+			    path, strerror(error));
+	}
+	return 0;
+}

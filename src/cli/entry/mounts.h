@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *
+ * The mounts through which a command under `tally lock` may reach its data.
+ * No function here hangs with a mount.
+ */
+#ifndef TALLY_CLI_ENTRY_MOUNTS_H
+#define TALLY_CLI_ENTRY_MOUNTS_H
+
+#include <stdbool.h>
+
+#include "base/buf.h"
+#include "base/clock.h"
+#include "base/err.h"
+
+struct mounts {
+	tally_msec timeout_ms; /* for each mount of the cluster */
+	/* Called about every 50 ms of a wait. Returning true ends it, with
+	 * TALLY_EINTR. */
+	bool (*interrupted)(void *arg);
+	void *arg;
+	/* The mount points that mounts_sync has synchronized, each ending in a
+	 * NUL. The caller initializes and finalizes it. */
+	struct tally_buf paths;
+};
+
+/* Pass the barrier of each mount that this process can use and that belongs to
+ * the cluster with this ID. Returns TALLY_EAGAIN if one fails. Prints a warning
+ * for a mount whose cluster cannot be determined, or that has no barrier. */
+int mounts_sync(struct mounts *m, const char *cluster,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+/* Wait until those mounts have stored the files that were closed so far, which
+ * close(2) does not do for an emptied file. Returns TALLY_EUNKNOWN after the
+ * timeout. */
+int mounts_await_closes(
+    const struct mounts *m, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+
+#endif

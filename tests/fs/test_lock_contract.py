@@ -1,0 +1,121 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Where a mount meets `tally lock` or an API key, the promises of doc/SEMANTICS.md hold."""
+import contextlib
+import errno
+import fcntl
+import os
+import struct
+import subprocess
+
+import pytest
+
+from tallytest import DEADLINE_S, run, wait_for
+from tallytest.files import cat, fails, opened, put
+from tallytest.mount import Mount, start_proxy, start_remote_tree
+
+
+def store(node, name, value):
+    command = ["blob", "put"] if name.startswith("blobs/") else ["set"]
+    node.tally(*command, f"/{name}", "-", input=value)
+
+
+@pytest.mark.parametrize("option, space", [
+    ("rw", "keys"), ("rw", "cache"), ("rw", "blobs"), ("subdir=keys/d", "keys"),
+    ("subdir=blobs/d", "blobs"), ("noopen", "keys")])
+def test_a_barrier_overtakes_a_slow_feed(sandbox, shared_node, option, space):
+    node = shared_node
+    store(node, f"{space}/d/f", b"x")
+    mount = Mount(sandbox, node, "late", option,
+                  source=start_proxy(sandbox, node, PROXY_FEED_DELAY_MS=200)).start()
+    path = f"{mount}/f" if "subdir" in option else f"{mount}/{space}/d/f"
+    show = "sh", "-c", 'stat -c %s "$0"; cat "$0"', path
+    barriers = [("sh", "-c", 'sync "$0" && exec "$@"', mount),
+                ("tally", "-s", node.socket, "lock", "barrier", "--")]
+    cat(path)
+    mount.wait_until_caching()
+    for size, barrier in enumerate(barriers, 2):
+        run(*show)
+        store(node, f"{space}/d/f", b"y" * size)
+        assert run(*barrier, *show).out == f"{size}\n" + "y" * size
+
+
+@pytest.mark.parametrize("stopped", ["mount", "node", "both"])
+def test_a_hung_mount_of_another_cluster_stops_no_job(mount, shared_node, stopped):
+    with contextlib.ExitStack() as stack:
+        if stopped != "node":
+            stack.enter_context(mount.paused())
+        if stopped != "mount":
+            stack.enter_context(mount.node.paused())
+        result = shared_node.tally("lock", "foreign", "--", "echo", "ran")
+    assert result.out == "ran\n"
+    assert stopped != "both" or f"{mount} may show outdated data" in result.err
+
+
+@pytest.mark.parametrize("stopped", ["mount", "link"])
+def test_no_job_starts_beside_a_mount_that_cannot_catch_up(sandbox, node, stopped):
+    hold = sandbox.dir / "hold"
+    proxy = start_proxy(sandbox, node, PROXY_HOLD=hold, PROXY_HOLD_TEXT="fs/stat")
+    mount = Mount(sandbox, node, "mount", source=proxy).start()
+    hold.touch()
+    with mount.paused() if stopped == "mount" else contextlib.nullcontext():
+        result = node.tally("--timeout", 2, "lock", "own", "--", "echo", "ran", status=3)
+    hold.unlink()
+    assert result.out == "" and str(mount) in result.err
+    node.tally("lock", "-n", "own", "--", "true")
+    mount.kill()  # nothing can be read through it any more
+    node.tally("lock", "-n", "own", "--", "true")
+
+
+def test_an_emptied_file_is_stored_before_the_unlock(sandbox, node):
+    mount = Mount(sandbox, node, "far", source=start_proxy(sandbox, node, PROXY_DELAY_MS=100))
+    mount.start()
+    store(node, "keys/queue", b"work")
+    node.tally("lock", "drain", "--", "sh", "-c", f": >{mount}/keys/queue")
+    assert mount.stored("keys", "queue") == b""
+
+
+@pytest.mark.parametrize("holder", ["flock", "tally lock"])
+@pytest.mark.parametrize("change", ["sed -i s/a/b/ conf", "rm conf"])
+def test_a_waiter_locks_the_file_that_has_the_name_by_then(sandbox, here, holder, change):
+    def start(script):
+        return sandbox.spawn("sh", "-c", f"cd {here}/keys; {script}", stdin=subprocess.PIPE,
+                             env={"TALLY_SOCKET": here.node.socket})
+
+    put(f"{here}/keys/conf", b"a")
+    first = start(f"{holder} conf sh -c 'cat; {change}'")
+    wait_for(lambda: here.locks("conf", granted=True), "the holder")
+    second = start("tally lock conf -- flock -n -E 9 conf true")
+    wait_for(lambda: here.locks("conf", granted=False), "the waiter")
+    for job, status in (first, 0), (second, 9):
+        job.communicate(timeout=DEADLINE_S)
+        assert job.returncode == status
+
+
+def test_a_waiter_on_the_mount_of_a_released_holder_gets_the_lock(sandbox, node):
+    mount = Mount(sandbox, node, "mount", "lease=3").start()
+    with opened(f"{mount}/keys/job", os.O_RDWR | os.O_CREAT) as fd:
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        waiter = sandbox.spawn("flock", f"{mount}/keys/job", "true")
+        wait_for(lambda: mount.locks("job", granted=False), "the waiter")
+        assert "every user" in node.tally("lock", "release", "job", "--yes").out
+        assert waiter.wait(DEADLINE_S) == 0
+
+
+@pytest.mark.parametrize("has_prefix", [False, True])
+@pytest.mark.parametrize("space", ["keys", "cache", "blobs"])
+def test_an_api_key_locks_a_file_that_has_lost_its_name(sandbox, remote_cluster, space, has_prefix):
+    _, top = start_remote_tree(sandbox, remote_cluster, "remote", space, "app",
+                               has_prefix=has_prefix, has_subdir=False)
+    run("sync", top)
+    whole = struct.pack("hhqqi", fcntl.F_WRLCK, 0, 0, 0, 0)
+    for remove in lambda: os.unlink(top / "f"), lambda: os.rename(top / "new", top / "f"):
+        put(top / "f", b"old")
+        put(top / "new", b"new")
+        with opened(top / "f", os.O_RDWR) as a, opened(top / "f", os.O_RDWR) as b:
+            fcntl.flock(a, fcntl.LOCK_EX)
+            remove()
+            fails(errno.EAGAIN, fcntl.flock, b, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(a, fcntl.LOCK_UN)
+            fcntl.flock(b, fcntl.LOCK_EX)
+            fcntl.lockf(a, fcntl.LOCK_EX)
+            assert fcntl.fcntl(b, fcntl.F_OFD_GETLK, whole)[0] == fcntl.F_WRLCK
