@@ -7,7 +7,8 @@ import sys
 import tallyfs
 from tallytest import DEADLINE_S, FULL, SOURCE, Cluster, wait_for
 
-RECIPES = dict(zip(["counter", "watcher", "leader", "consumer", "service"], re.findall(
+# The recipe for a mount is run by tests/fs/test_lock_contract.py.
+RECIPES = dict(zip(["counter", "watcher", "leader", "mount", "consumer", "service"], re.findall(
     r"^```python\n(.*?)^```", (SOURCE / "doc/API.md").read_text(), re.M | re.S), strict=True))
 BATCH = 20
 # Runs the counter recipe and feeds the others, until the key "stop" exists.

@@ -4,12 +4,14 @@ import contextlib
 import errno
 import fcntl
 import os
+import re
 import struct
 import subprocess
+import sys
 
 import pytest
 
-from tallytest import DEADLINE_S, run, wait_for
+from tallytest import DEADLINE_S, SOURCE, run, wait_for
 from tallytest.files import cat, fails, opened, put
 from tallytest.mount import Mount, start_proxy, start_remote_tree
 
@@ -37,6 +39,19 @@ def test_a_barrier_overtakes_a_slow_feed(sandbox, shared_node, option, space):
         run(*show)
         store(node, f"{space}/d/f", b"y" * size)
         assert run(*barrier, *show).out == f"{size}\n" + "y" * size
+
+
+def test_the_python_recipe_sees_the_previous_write(sandbox, shared_node):
+    recipe = re.search(r"### A job that uses a mount.*?```python\n(.*?)```",
+                       (SOURCE / "doc/API.md").read_text(), re.S)[1]
+    store(shared_node, "keys/serial", b"1")
+    proxy = start_proxy(sandbox, shared_node, PROXY_FEED_DELAY_MS=600)
+    mount = Mount(sandbox, shared_node, "late", source=proxy).start().wait_until_caching()
+    cat(f"{mount}/keys/serial")
+    store(shared_node, "keys/serial", b"2")
+    run(sys.executable, "-Bc", recipe, mount,
+        env={"TALLY_SOCKET": shared_node.socket, "PYTHONPATH": SOURCE / "contrib/python"})
+    assert mount.stored("keys", "serial") == b"3"
 
 
 @pytest.mark.parametrize("stopped", ["mount", "node", "both"])
