@@ -22,7 +22,8 @@ static const struct {
     [UNDO_BLOCKED] = {"blocked", "has a file or a directory in its way",
 	"remove that first"},
     [UNDO_LOCKED] = {"locked", "is locked, and would leave its path",
-	"wait for the holder (`tally lock list`)"},
+	"wait for the holder (`tally lock list`), or have the job lock a name "
+	"elsewhere"},
     [UNDO_DENIED] = {"denied", "cannot be changed back: permission denied",
 	"get write access to it and its directory, and join its group, or "
 	"run this as root"},

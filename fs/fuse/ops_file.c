@@ -490,6 +490,9 @@ static void ops_fsync(
 	if (!err)
 		err = handle_check(&o.c, h, true);
 	handle_record_result(h, NULL, err);
+	/* This is `sync FILE`. A writer's fsync(2) is spared the request. */
+	if (!err && !handle_is_writable(h))
+		err = ops_lock_barrier(&o, h);
 	ops_done(&o, "fsync", NULL, err);
 }
 

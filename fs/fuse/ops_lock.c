@@ -65,14 +65,29 @@ static int ops_lock_commit(struct ops_call *o, struct handle *h)
 	return err ? err : handle_check(&o->c, h, false);
 }
 
-/* After a grant, make later reads observe the newest revision. */
-static void ops_lock_refresh(struct fs *fs, struct handle *h)
+/* Move a reader on to the content that has replaced its own. */
+static void ops_lock_refresh_file(struct fs *fs, struct handle *h)
 {
 	struct inode *n = h->inode;
 
-	barrier_pass(fs, h->inode->space, remote_seen_revision(fs->remote));
-	if (n->ops->refresh(fs, h))
+	if (n->ops->refresh && n->ops->refresh(fs, h))
 		(void)fs->invalidate(inode_node_id(n, h->view), true);
+}
+
+/* After a grant, make later reads observe the newest revision. */
+static void ops_lock_refresh(struct fs *fs, struct handle *h)
+{
+	barrier_pass(fs, h->inode->space, remote_seen_revision(fs->remote));
+	ops_lock_refresh_file(fs, h);
+}
+
+int ops_lock_barrier(struct ops_call *o, struct handle *h)
+{
+	const int err = barrier_sync(o->fs, &o->c);
+
+	if (!err)
+		ops_lock_refresh_file(o->fs, h);
+	return err;
 }
 
 /* --- replies */

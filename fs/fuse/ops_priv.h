@@ -122,5 +122,7 @@ void ops_use_noopen(struct fuse_lowlevel_ops *t);
 int ops_lock_flush(struct ops_call *o, struct handle *h, uint64_t owner);
 /* On RELEASE, before h is freed: commit, then release h's locks. */
 void ops_lock_release(struct ops_call *o, struct handle *h);
+/* Show every earlier change, also through h, as locking it would. */
+int ops_lock_barrier(struct ops_call *o, struct handle *h) TALLY_MUST_CHECK;
 
 #endif

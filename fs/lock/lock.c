@@ -277,16 +277,32 @@ static bool locks_await_contender(struct locks *l, const struct caller *c,
 
 /* --- requests */
 
+/* A revoked session blocks others until its holders have let go. */
+static void locks_close_lost_session(struct locks *l)
+{
+	list_each(p, &l->held)
+	{
+		if (held_of(p)->lost)
+			return;
+	}
+	l->abandoned = l->lost_session;
+	session_wake(l);
+}
+
 /* Remove rq's range from the list. May release the mutex before that. */
 static void locks_forget(struct locks *l, const struct lock_request *rq)
 {
 	const struct held *own;
+	bool was_lost;
 
 	reclaim_await(l);
 	own = held_by_owner(&l->held, rq);
-	if (own && own->lost)
-		l->intact_since = 0;
+	was_lost = own && own->lost;
 	held_remove(&l->held, rq);
+	if (was_lost) {
+		l->intact_since = 0;
+		locks_close_lost_session(l);
+	}
 }
 
 /* Whether a grant of rq may take the place of a lost lock of its owner. */

@@ -233,7 +233,7 @@ static void session_close(struct locks *l)
 	session_send_close(l, session);
 }
 
-/* Release what the rollback has brought back. */
+/* Release what was revoked, or what a rollback has brought back. */
 static void session_close_abandoned(struct locks *l)
 {
 	const uint64_t session = l->abandoned;

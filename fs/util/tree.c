@@ -254,6 +254,7 @@ static const char tree_readme_text[] =
     "  $ ls | sort >keys/demo/new && mv keys/demo/new keys/demo/list  # all or none\n"
     "  $ setfattr -n user.tally.ttl -v 60 keys/demo/log      # expire in 60 s\n"
     "  $ flock keys/demo/lock echo locked        # on one host at a time\n"
+    "  $ sync .                                  # see all writes of other hosts\n"
     "\n"
     "Each line written to a file in ctl/ is a command, in the words of tally(1) or\n"
     "as JSON. If the command fails, the write fails. Commands name keys/a as a, and\n"

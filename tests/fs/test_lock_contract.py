@@ -41,6 +41,16 @@ def test_a_barrier_overtakes_a_slow_feed(sandbox, shared_node, option, space):
         assert run(*barrier, *show).out == f"{size}\n" + "y" * size
 
 
+@pytest.mark.parametrize("offset, expected", [(0, b"newer"), (1, b"ld")])
+def test_unread_input_shows_what_was_written_during_the_wait(here, space, offset, expected):
+    put(f"{here}/{space}/input", b"old")
+    with opened(f"{here}/{space}/input", os.O_RDONLY) as fd:
+        os.read(fd, offset)
+        store(here.node, f"{space}/input", b"newer")
+        job = "tally", "-s", here.node.socket, "lock", "reader", "cat"
+        assert subprocess.check_output(job, stdin=fd, timeout=DEADLINE_S) == expected
+
+
 def test_the_python_recipe_sees_the_previous_write(sandbox, shared_node):
     recipe = re.search(r"### A job that uses a mount.*?```python\n(.*?)```",
                        (SOURCE / "doc/API.md").read_text(), re.S)[1]
@@ -106,13 +116,18 @@ def test_a_waiter_locks_the_file_that_has_the_name_by_then(sandbox, here, holder
         assert job.returncode == status
 
 
-def test_a_waiter_on_the_mount_of_a_released_holder_gets_the_lock(sandbox, node):
-    mount = Mount(sandbox, node, "mount", "lease=3").start()
+@pytest.mark.parametrize("lease, unlocks", [(5, False), (300, True)])
+def test_a_waiter_on_the_mount_of_a_released_holder_gets_the_lock(sandbox, node, lease, unlocks):
+    mount = Mount(sandbox, node, "mount", f"lease={lease}").start()
     with opened(f"{mount}/keys/job", os.O_RDWR | os.O_CREAT) as fd:
         fcntl.flock(fd, fcntl.LOCK_EX)
         waiter = sandbox.spawn("flock", f"{mount}/keys/job", "true")
         wait_for(lambda: mount.locks("job", granted=False), "the waiter")
         assert "every user" in node.tally("lock", "release", "job", "--yes").out
+        if unlocks:
+            mount.wait_for_log("lock lost")
+            with contextlib.suppress(OSError):
+                fcntl.flock(fd, fcntl.LOCK_UN)
         assert waiter.wait(DEADLINE_S) == 0
 
 

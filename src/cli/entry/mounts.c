@@ -61,7 +61,20 @@ static void query_barrier(const char *path, struct query_result *out)
 	free(inside);
 }
 
-/* No API key is sent, since whoever has mounted chose the source. */
+/* The shell has opened standard input before the wait for the lock. If that is
+ * a file of the cluster, have it show its present content. */
+static void query_input(const char *cluster, struct query_result *out)
+{
+	const int fd = STDIN_FILENO;
+
+	if (fgetxattr(
+		fd, TALLY_MOUNT_CLUSTER, out->text, sizeof(out->text) - 1) < 0)
+		return;
+	if (strcmp(out->text, cluster) == 0 && fsync(fd))
+		out->error = errno;
+}
+
+/* No API key is sent, since another user may have chosen the source. */
 static void query_source(const char *source, struct query_result *out)
 {
 	const struct tally_request request = {
@@ -82,11 +95,11 @@ static _Noreturn void query_main(query_fn *fn, const char *subject, int fd)
 	struct query_result result = {0};
 
 	(void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-	/* Whoever reads the output of tally must not wait for this process. */
+	/* A reader of the output of tally must not wait for this process. */
 	(void)dup2(fd, MOUNTS_RESULT_FD);
 	closefrom(MOUNTS_RESULT_FD + 1);
-	for (int i = 0; i < MOUNTS_RESULT_FD; i++)
-		(void)close(i);
+	(void)close(STDOUT_FILENO);
+	(void)close(STDERR_FILENO);
 	fn(subject, &result);
 	_exit(write(MOUNTS_RESULT_FD, &result, sizeof(result)) < 0);
 }
@@ -302,6 +315,23 @@ static int sync_mount(struct mounts *m, const struct mount_entry *e,
 	return 0;
 }
 
+static int sync_input(
+    const struct mounts *m, const char *cluster, struct tally_errmsg *msg)
+{
+	int error;
+
+	/* A file that is partly read, as by a loop, keeps its version. */
+	if (!m->paths.len || lseek(STDIN_FILENO, 0, SEEK_CUR) != 0)
+		return 0;
+	error = query_run(m, query_input, cluster, m->timeout_ms).error;
+	if (!error)
+		return 0;
+	return tally_fail(msg, TALLY_EAGAIN,
+	    "the command was not started, because its standard input cannot "
+	    "catch up with the cluster: %s",
+	    strerror(error));
+}
+
 int mounts_sync(struct mounts *m, const char *cluster, struct tally_errmsg *msg)
 {
 	static const char table_path[] = "/proc/self/mountinfo";
@@ -330,7 +360,7 @@ int mounts_sync(struct mounts *m, const char *cluster, struct tally_errmsg *msg)
 	free(line);
 	tally_buf_fini(&devices);
 	(void)fclose(table);
-	return err;
+	return err ? err : sync_input(m, cluster, msg);
 }
 
 int mounts_await_closes(const struct mounts *m, struct tally_errmsg *msg)
