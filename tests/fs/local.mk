@@ -56,6 +56,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_lock_contract.py \
 	tests/fs/test_fsx.py \
 	tests/fs/test_interfaces.py \
+	tests/fs/test_lock_workload.py \
 	tests/fs/test_malformed.py \
 	tests/fs/test_mappings.py \
 	tests/fs/test_matrix_changes.py \
@@ -86,6 +87,7 @@ dist_check_SCRIPTS += \
 	$(END)
 EXTRA_DIST += \
 	tests/fs/conftest.py \
+	tests/fs/lock_clients.py \
 	tests/fs/permissions_cases.py \
 	tests/fs/rules.txt \
 	$(END)
