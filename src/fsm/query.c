@@ -443,7 +443,8 @@ static int query_changes_walk(
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
-int query_last_change(struct store_txn *t, uint64_t ino, struct fsm_change *out)
+int query_last_change(
+    struct store_txn *t, uint64_t ino, uint64_t max, struct fsm_change *out)
 {
 	struct tally_bytes key, value;
 	struct store_iter *it;
@@ -453,6 +454,8 @@ int query_last_change(struct store_txn *t, uint64_t ino, struct fsm_change *out)
 		return err;
 	do {
 		err = store_iter_prev(it, &key, &value);
+		if (!err && max-- == 0)
+			err = TALLY_ERANGE;
 		if (!err)
 			err = fsm_change_decode(key, value, out);
 	} while (!err && out->ino != ino);

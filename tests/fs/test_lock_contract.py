@@ -13,7 +13,7 @@ import pytest
 
 from tallytest import DEADLINE_S, SOURCE, run, wait_for
 from tallytest.files import cat, fails, opened, put
-from tallytest.mount import Mount, start_proxy, start_remote_tree
+from tallytest.mount import Mount, start_proxy, start_remote, start_remote_tree
 
 
 def store(node, name, value):
@@ -89,6 +89,32 @@ def test_no_job_starts_beside_a_mount_that_cannot_catch_up(sandbox, node, stoppe
     node.tally("lock", "-n", "own", "--", "true")
     mount.kill()  # nothing can be read through it any more
     node.tally("lock", "-n", "own", "--", "true")
+
+
+def test_a_host_with_a_broken_mount_leaves_the_job_to_others(mount):
+    with mount.paused():
+        mount.node.tally("--timeout", 1, "lock", "-n", "nightly", "--", "true", status=3)
+    assert mount.stored("keys", "nightly") is None, "it has taken the lock"
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_a_private_mount_of_another_user_is_not_consulted(sandbox, shared_node):
+    (sandbox.dir / "silent").mkdir()
+    result = run("unshare", "--mount", "sh", "-ec", """
+        exec 5<>/dev/fuse
+        mount -i -t fuse.tallyfs -o fd=5,rootmode=40000,user_id=1234,group_id=1234 none silent
+        tally lock private -- echo ran""", cwd=sandbox.dir, env={"TALLY_SOCKET": shared_node.socket})
+    assert (result.out, result.err) == ("ran\n", "")
+
+
+def test_a_file_that_was_removed_long_ago_can_be_locked(sandbox, remote_cluster):
+    mount = start_remote(sandbox, remote_cluster, "remote")
+    with opened(f"{mount}/keys/gone", os.O_RDWR | os.O_CREAT | os.O_EXCL) as fd:
+        os.unlink(f"{mount}/keys/gone")
+        mount.node.tally("load", input="".join(
+            f'{{"key":"later/{n}","value":""}}\n' for n in range(2500)))
+        for kind in fcntl.LOCK_SH, fcntl.LOCK_EX:  # the second waits for its turn to search
+            fcntl.flock(fd, kind)
 
 
 def test_an_emptied_file_is_stored_before_the_unlock(sandbox, node):

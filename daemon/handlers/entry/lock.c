@@ -17,6 +17,15 @@ enum {
 	WAIT_MAX_MS = 30000,
 	LIST_DEFAULT = 1000,
 	LIST_MAX = 10000,
+	SEARCH_SHORT_MAX = 2000, /* changes that any request may examine */
+	SEARCH_PAUSE_MS = 200,   /* between searches of the whole feed */
+};
+
+struct lock_state {
+	struct list all; /* struct lock_waiter */
+	unsigned count;
+	uint64_t lock_events; /* apply_view's counter at the last examination */
+	tally_msec next_search_ms;
 };
 
 /* Return the identity that owns the client's sessions. It is that of the
@@ -198,6 +207,23 @@ static bool needs_last_path(const struct request *r)
 	return r->client.has_key && !r->args.path.len && !r->args.common.at;
 }
 
+/* A long search delays all other requests, so the node pauses between them. */
+static int find_last_change(
+    struct request *r, uint64_t ino, struct fsm_change *out)
+{
+	struct lock_state *s = host_state(r->host, &lock_wait_service);
+	int err = query_last_change(r->view.txn, ino, SEARCH_SHORT_MAX, out);
+
+	if (err != TALLY_ERANGE)
+		return err;
+	if (tally_clock_mono_ms() < s->next_search_ms)
+		return request_fail(r, TALLY_EBUSY,
+		    "too many requests for locks on removed files; try again");
+	err = query_last_change(r->view.txn, ino, UINT64_MAX, out);
+	s->next_search_ms = tally_clock_mono_ms() + SEARCH_PAUSE_MS;
+	return err;
+}
+
 /* Check that the file has no name, and that its last one was within the API
  * key's reach. Only the change feed still knows that. */
 static int check_last_path(struct request *r)
@@ -209,7 +235,7 @@ static int check_last_path(struct request *r)
 
 	if (!err)
 		err = names.len ? TALLY_ENOTFOUND
-				: query_last_change(r->view.txn, ino, &last);
+				: find_last_change(r, ino, &last);
 	if (err && err != TALLY_ENOTFOUND)
 		return err;
 	if (!err && last.tenant == r->view.scope.tenant &&
@@ -505,12 +531,6 @@ int handle_fs_lock(struct request *r, const struct fs_lock_args *a)
 /* --- Waiting for a grant. Waiters are examined once per second, and whenever
  * a queued request has been granted or a session has ended. */
 
-struct lock_waiters {
-	struct list all;
-	unsigned count;
-	uint64_t lock_events; /* apply_view's counter at the last examination */
-};
-
 struct lock_waiter {
 	struct list node;
 	struct request *request;
@@ -560,7 +580,7 @@ static bool has_news(struct store_txn *t, const struct lock_wait_args *a)
 
 static void count_waiters(struct host *h, int delta)
 {
-	struct lock_waiters *s = host_state(h, &lock_wait_service);
+	struct lock_state *s = host_state(h, &lock_wait_service);
 
 	s->count += (unsigned)delta;
 	metrics_set(METRIC_LOCK_POLLS, s->count);
@@ -583,7 +603,7 @@ static void on_gone(struct http_req *req, void *arg)
 }
 
 /* Respond to the waiters that have news or whose deadline is before now_ms. */
-static void examine(struct host *h, struct lock_waiters *s, tally_msec now_ms)
+static void examine(struct host *h, struct lock_state *s, tally_msec now_ms)
 {
 	struct store_txn *t;
 
@@ -606,7 +626,7 @@ static void on_second(struct host *h, void *state)
 
 static void on_visible(struct host *h, void *state)
 {
-	struct lock_waiters *s = state;
+	struct lock_state *s = state;
 	struct apply_view view;
 
 	if (!s->count)
@@ -624,14 +644,14 @@ static void on_detached(struct host *h, void *state)
 
 static void on_init(struct host *h, void *state)
 {
-	struct lock_waiters *s = state;
+	struct lock_state *s = state;
 
 	(void)h;
 	list_init(&s->all);
 }
 
 const struct service lock_wait_service = {
-    .size = sizeof(struct lock_waiters),
+    .size = sizeof(struct lock_state),
     .init = on_init,
     .on = {[SERVICE_VISIBLE] = on_visible,
 	[SERVICE_SECOND] = on_second,
@@ -656,7 +676,7 @@ static bool may_await_session(struct request *r, uint64_t id)
 
 int handle_lock_wait(struct request *r, const struct lock_wait_args *a)
 {
-	struct lock_waiters *s = host_state(r->host, &lock_wait_service);
+	struct lock_state *s = host_state(r->host, &lock_wait_service);
 	struct lock_waiter *w;
 	/* An older snapshot could miss a grant that was already announced. */
 	int err = request_open_view(r, apply_visible(r->host->parts.apply));

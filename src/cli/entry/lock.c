@@ -341,14 +341,17 @@ static int lock_wait(struct lock_run *r)
 }
 
 /* Let the command see what earlier holders wrote. */
-static int lock_sync_mounts(struct lock_run *r)
+static int lock_sync_mounts(struct lock_run *r, bool are_known)
 {
 	char cluster[TALLY_CLUSTER_ID_MAX];
 	struct tally_errmsg msg = {""};
 	int err;
 
 	tally_cluster_id(r->c->t, cluster);
-	err = mounts_sync(&r->mounts, cluster, &msg);
+	if (are_known)
+		err = mounts_sync_again(&r->mounts, cluster, &msg);
+	else
+		err = mounts_sync(&r->mounts, cluster, &msg);
 	if (on_mount_wait(r))
 		return r->lost ? TALLY_ESESSION : TALLY_EINTR;
 	r->c->response.error = msg;
@@ -359,6 +362,9 @@ static int lock_sync_mounts(struct lock_run *r)
  * the command has started. */
 static int lock_get(struct lock_run *r)
 {
+	/* When all hosts try for a job, one whose mount is broken must not win.
+	 */
+	const bool checks_first = r->c->given[CLI_NO_WAIT];
 	int err;
 
 	do {
@@ -370,10 +376,12 @@ static int lock_get(struct lock_run *r)
 		r->session = 0;
 		r->fence = 0;
 		err = lock_open(r);
+		if (!err && checks_first)
+			err = lock_sync_mounts(r, false);
 		if (!err)
 			err = lock_wait(r);
 		if (!err)
-			err = lock_sync_mounts(r);
+			err = lock_sync_mounts(r, checks_first);
 	} while (err == TALLY_ESESSION && !lock_signal &&
 		 (!r->give_up || tally_clock_mono_ms() < r->give_up));
 	return err;

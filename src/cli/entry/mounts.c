@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/statvfs.h>
 #include <sys/wait.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -41,7 +42,13 @@ typedef void query_fn(const char *subject, struct query_result *out);
 static void query_attribute(
     const char *path, const char *name, struct query_result *out)
 {
-	if (getxattr(path, name, out->text, sizeof(out->text) - 1) < 0)
+	struct statvfs st;
+
+	/* FUSE protects us from another user's private mount in most calls, but
+	 * not in getxattr(2). For such a mount, statvfs(3) reports zeros. */
+	if (statvfs(path, &st) == 0 && st.f_namemax == 0)
+		out->error = EACCES;
+	else if (getxattr(path, name, out->text, sizeof(out->text) - 1) < 0)
 		out->error = errno;
 }
 
@@ -234,6 +241,7 @@ static bool is_unusable(int error)
 	case ECONNABORTED:
 	case ENOENT: /* it is unmounted, or hidden by another mount */
 	case ENOTDIR:
+	case ENAMETOOLONG:
 	case EOPNOTSUPP:
 		return true;
 	default:
@@ -275,11 +283,18 @@ static int pass_barrier(const struct mounts *m, const char *path)
 	}
 }
 
+static int fail_barrier(const char *path, int error, struct tally_errmsg *msg)
+{
+	return tally_fail(msg, TALLY_EAGAIN,
+	    "the command was not started, because the mount %s cannot catch up "
+	    "with the cluster (%s); check it and its node, or unmount it",
+	    path, strerror(error));
+}
+
 static int warn_of_stale_data(const char *path, const char *reason)
 {
-	(void)fprintf(stderr,
-	    "tally: warning: the mount %s may show outdated data: %s\n", path,
-	    reason);
+	(void)fprintf(stderr, "tally: warning: %s may show outdated data: %s\n",
+	    path, reason);
 	return 0;
 }
 
@@ -301,16 +316,12 @@ static int sync_mount(struct mounts *m, const struct mount_entry *e,
 	if (error == ENODATA)
 		return warn_of_stale_data(
 		    e->path, "it runs 0.12.0 or earlier; mount it again");
-	if (!*id.text && (!error || error == ETIMEDOUT))
+	if (!*id.text)
 		return warn_of_stale_data(e->path,
 		    "neither it nor its source says which cluster it "
 		    "belongs to");
 	if (error)
-		return tally_fail(msg, TALLY_EAGAIN,
-		    "the command was not started, because the mount %s cannot "
-		    "catch up with the cluster (%s); check it and its node, or "
-		    "unmount it",
-		    e->path, strerror(error));
+		return fail_barrier(e->path, error, msg);
 	strings_add(&m->paths, e->path);
 	return 0;
 }
@@ -341,6 +352,9 @@ int mounts_sync(struct mounts *m, const char *cluster, struct tally_errmsg *msg)
 	size_t size = 0;
 	int err = 0;
 
+	if (!table && errno == ENOENT)
+		return warn_of_stale_data(
+		    "a mount", "without /proc, none can be found");
 	if (!table)
 		return tally_fail_errno(msg, "find the mounts in", table_path);
 	tally_buf_reset(&m->paths);
@@ -361,6 +375,20 @@ int mounts_sync(struct mounts *m, const char *cluster, struct tally_errmsg *msg)
 	tally_buf_fini(&devices);
 	(void)fclose(table);
 	return err ? err : sync_input(m, cluster, msg);
+}
+
+int mounts_sync_again(
+    const struct mounts *m, const char *cluster, struct tally_errmsg *msg)
+{
+	size_t offset = 0;
+
+	for (const char *path; (path = strings_next(&m->paths, &offset));) {
+		const int error = pass_barrier(m, path);
+
+		if (error && !is_unusable(error))
+			return fail_barrier(path, error, msg);
+	}
+	return sync_input(m, cluster, msg);
 }
 
 int mounts_await_closes(const struct mounts *m, struct tally_errmsg *msg)

@@ -28,6 +28,9 @@ struct mounts {
  * for a mount whose cluster cannot be determined, or that has no barrier. */
 int mounts_sync(struct mounts *m, const char *cluster,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* The same for those mounts alone, without a wait for any other. */
+int mounts_sync_again(const struct mounts *m, const char *cluster,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* Wait until those mounts have stored the files that were closed so far, which
  * close(2) does not do for an emptied file. Returns TALLY_EUNKNOWN after the

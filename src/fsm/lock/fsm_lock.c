@@ -285,40 +285,55 @@ static int lock_check_wait(
 	return err;
 }
 
-static int lock_grant_partner(struct fsm_ctx *c, const struct fsm_locks *l,
-    const struct lock_entry *grant)
-{
-	struct lock_entry e = *grant;
-	struct fsm_locks *other;
-	uint32_t at = 0;
-	int err = lock_load(c, lock_partner_kind(l), grant->partner, &other);
-
-	if (err)
-		return err;
-	e.partner = l->ino;
-	while (at < other->n && !lock_is_own(&other->v[at], &e))
-		at++;
-	if (at == other->n)
-		return TALLY_ECORRUPT;
-	lock_remove(other, at);
-	lock_append(other, &e);
-	err = fsm_reclaim_revoke(c, other, &e, 0);
-	return err ? err : lock_save(c, other);
-}
-
-static int lock_grant_wait(struct fsm_ctx *c, struct fsm_locks *l, uint32_t at)
+static int lock_grant_wait(
+    struct fsm_ctx *c, struct fsm_locks *l, uint32_t at, struct lock_entry *out)
 {
 	const struct lock_entry e = l->v[at];
-	struct lock_entry granted;
 	int err;
 
 	lock_remove(l, at);
-	lock_grant(c, l, &e, &granted);
+	lock_grant(c, l, &e, out);
 	err = fsm_reclaim_revoke(c, l, &e, 0);
-	if (!err && e.partner)
-		err = lock_grant_partner(c, l, &granted);
 	c->fsm->lock_events++;
 	return err ? err : fsm_session_adjust(c, e.session, 0, 1);
+}
+
+/* Replace the wait of a pair's other entry with its grant. */
+static int lock_grant_partner(
+    struct fsm_ctx *c, struct fsm_locks *l, const struct lock_entry *grant)
+{
+	uint32_t at = 0;
+
+	while (at < l->n && !lock_is_own(&l->v[at], grant))
+		at++;
+	if (at == l->n)
+		return TALLY_ECORRUPT;
+	lock_remove(l, at);
+	lock_append(l, grant);
+	return fsm_reclaim_revoke(c, l, grant, 0);
+}
+
+/* Grant the pair at index first, and the later unblocked ones with the same
+ * partner, so that many shared locks cost one write of its record. */
+static int lock_grant_pairs(
+    struct fsm_ctx *c, struct fsm_locks *l, uint32_t first)
+{
+	struct fsm_locks *other;
+	int err =
+	    lock_load(c, lock_partner_kind(l), l->v[first].partner, &other);
+
+	for (uint32_t i = first; !err && i < l->n; i++) {
+		struct lock_entry e = l->v[i];
+
+		if (e.partner != other->ino || lock_is_blocked(l, &e) ||
+		    lock_is_blocked(other, &e))
+			continue;
+		err = lock_grant_wait(c, l, i, &e);
+		e.partner = l->ino;
+		if (!err)
+			err = lock_grant_partner(c, other, &e);
+	}
+	return err ? err : lock_save(c, other);
 }
 
 /* Grant every unblocked wait. Restart after each grant, because a downgrade to
@@ -327,14 +342,17 @@ static int lock_grant_wait(struct fsm_ctx *c, struct fsm_locks *l, uint32_t at)
 static int lock_serve(struct fsm_ctx *c, struct fsm_locks *l)
 {
 	for (uint32_t i = lock_grants(l); i < l->n;) {
+		struct lock_entry granted;
 		int err = lock_check_wait(c, l, &l->v[i]);
 
 		if (err == TALLY_ELOCKED) {
 			i++;
 			continue;
 		}
-		if (!err)
-			err = lock_grant_wait(c, l, i);
+		if (!err && l->v[i].partner)
+			err = lock_grant_pairs(c, l, i);
+		else if (!err)
+			err = lock_grant_wait(c, l, i, &granted);
 		if (err)
 			return err;
 		i = lock_grants(l);
