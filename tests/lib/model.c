@@ -1091,10 +1091,13 @@ static struct model_idem *model_idem_slot(
     struct model *m, const struct cmd *op, uint8_t request[32])
 {
 	struct model_idem *unused = NULL;
+	struct cmd same = *op;
 	struct tally_buf b;
 
+	/* Another node may put the same user in other groups. */
+	same.caller = (struct cmd_caller){.uid = op->caller.uid};
 	tally_buf_init(&b, 1 << 20);
-	cmd_encode(op, &b);
+	cmd_encode(&same, &b);
 	(void)crypto_generichash(request, 32, b.p, b.len, NULL, 0);
 	tally_buf_fini(&b);
 	for (int i = 0; i < MODEL_IDEM_MAX; i++) {
