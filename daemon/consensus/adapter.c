@@ -51,7 +51,7 @@ int adapter_err(int raft)
 	}
 }
 
-static _Noreturn void adapter_die(struct adapter *s, const char *what)
+_Noreturn void adapter_die(struct adapter *s, const char *what)
 {
 	/* libraft reports the cause only as text. */
 	if (strcasestr(what, "no such file"))
@@ -115,6 +115,7 @@ static int adapter_append(struct raft_io *io, struct raft_io_append *req,
 		s->append_bytes += entries[i].buf.len;
 	}
 	s->append_entries += n;
+	s->appends++;
 	s->on_append(s->arg);
 	metrics_add(METRIC_RAFT_APPENDS, 1);
 	disk_watch_begin(DISK_OP_LOG);

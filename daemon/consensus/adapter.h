@@ -89,6 +89,7 @@ struct adapter {
 
 	/* adapter.c */
 	raft_term disk_term;
+	uint64_t appends; /* begun so far */
 	struct raft_tracer tracer;
 
 	/* adapter_peer.c */
@@ -130,6 +131,8 @@ int adapter_init(struct adapter *s, struct uv_loop_s *loop, struct raft *raft,
 
 /* Finish a step of libraft, and call on_step. */
 void adapter_step(struct adapter *s);
+/* End the process, because the operation `what` on the log has failed. */
+_Noreturn void adapter_die(struct adapter *s, const char *what);
 /* Expire the election timer, so that a voter starts a pre-vote now. Not for the
  * leader. */
 void adapter_campaign(struct adapter *s);

@@ -415,6 +415,9 @@ static int node_submit(
 	reservation->index = raft_last_index(&n->raft) + 1;
 	rc = raft_apply(&n->raft, &r->req, &buf, 1, on_applied);
 	if (rc) {
+		/* libraft does not take back an entry that it cannot store. */
+		if (raft_last_index(&n->raft) >= reservation->index)
+			adapter_die(&n->adapter, "store a new entry");
 		pipeline_remove(&n->pipeline, entry.len);
 		list_del(&b->node);
 		/* The entries of an epoch are numbered without gaps. */

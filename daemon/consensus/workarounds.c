@@ -228,7 +228,7 @@ bool workarounds_is_second_leader(
 	return term == s->led_term && m->server_id != s->led_by;
 }
 
-/* Return the term of a committed entry, or 0 if it was compacted. Each record
+/* Return the term of an entry, or 0 if it was compacted. Each record
  * of the trail holds the last index of a term. */
 static raft_term workaround_term_at(
     const struct raft_trail *t, raft_index index)
@@ -288,6 +288,25 @@ unsigned workarounds_skip_compacted(
 	return 0;
 }
 
+/* libraft cannot store an entry again that it has truncated while a write or a
+ * message still references it (log.c, refsTryInsert). It ignores this and any
+ * other failure to store entries (legacy.c, recvCb), although its trail already
+ * lists them, and would later acknowledge them. The disk is intact, so the next
+ * process receives them again. */
+static void workaround_store_or_die(struct adapter *s, struct raft_message *m)
+{
+	const raft_index last = raft_last_index(s->raft);
+	const raft_term term = workaround_term_at(&s->raft->trail, last);
+	const uint64_t appends = s->appends;
+
+	s->recv(&s->io, m);
+	if (s->appends != appends)
+		return;
+	if (raft_last_index(s->raft) != last ||
+	    workaround_term_at(&s->raft->trail, last) != term)
+		adapter_die(s, "store the leader's entries");
+}
+
 /* A follower sets its commit index to the end of the message if the leader's is
  * higher, even if that lowers it (replication.c, replicationAppend). Its next
  * snapshot would then be older than the last, and have the configuration of a
@@ -298,7 +317,7 @@ void workarounds_recv_entries(struct adapter *s, struct raft_message *m)
 
 	if (a->prev_log_index + a->n_entries < raft_commit_index(s->raft))
 		a->leader_commit = 0;
-	s->recv(&s->io, m);
+	workaround_store_or_die(s, m);
 }
 
 /* A node unaware of its promotion refuses to vote, which can prevent any

@@ -695,6 +695,30 @@ START_TEST(conflict_with_a_committed_entry_ends_the_process)
 }
 END_TEST
 
+/* The leader of term 4 has entry 2 of term 2. */
+static void recv_truncated_entry(void)
+{
+	struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
+	    .append_entries = {
+		.term = 4, .prev_log_index = 1, .prev_log_term = 1}};
+
+	m.append_entries.entries = entries(".", 2, &m.append_entries.n_entries);
+	deliver(3, m);
+}
+
+START_TEST(entry_that_is_not_stored_ends_the_process)
+{
+	start("vvv");
+	recv_entries(2, 1, ".", 1);
+	recv_entries(3, 1, ".", 1);
+	must_end_process(recv_truncated_entry);
+	/* It is stored once its first write has ended. */
+	finish_appends(0);
+	recv_truncated_entry();
+	ck_assert_uint_eq(io.nappends, 1);
+}
+END_TEST
+
 START_TEST(failed_response_does_not_abandon_the_step)
 {
 	start("vvv .");
@@ -873,6 +897,7 @@ int main(void)
 	    compacted_entries_are_skipped,
 	    commit_index_does_not_decrease,
 	    conflict_with_a_committed_entry_ends_the_process,
+	    entry_that_is_not_stored_ends_the_process,
 	    failed_response_does_not_abandon_the_step,
 	    configuration_after_a_command_is_committed,
 	    rollback_returns_to_the_previous_configuration,
