@@ -65,6 +65,7 @@ dist_check_SCRIPTS += \
 	tests/integ/hardening.sh \
 	tests/integ/events.sh \
 	tests/integ/test_copy_modes.py \
+	tests/integ/test_current_reads.py \
 	tests/integ/test_feeds.py \
 	tests/integ/examples.sh \
 	tests/integ/elections.sh \

@@ -2,11 +2,12 @@
 /*
  * Read barriers.
  *
- * A linearizable read must observe every write that was acknowledged before it
- * arrived. A sole voter has executed all of those. Any other node obtains a
- * ReadIndex (Ongaro's dissertation, section 6.4). One ReadIndex round runs at a
- * time and serves the reads that arrived before it began. Rounds begin when the
- * event loop is about to sleep, so that concurrent reads share one.
+ * A linearizable read must observe every write that was acknowledged or read,
+ * on any node, before it arrived. A sole voter knows their index. Any other
+ * node obtains a ReadIndex (Ongaro's dissertation, section 6.4). One ReadIndex
+ * round runs at a time and serves the reads that arrived before it began.
+ * Rounds begin when the event loop is about to sleep, so that concurrent reads
+ * share one.
  *
  * A read of one path needs no commit of the store. It uses the last snapshot if
  * the path has not changed since, and otherwise borrows the apply thread's open
@@ -95,6 +96,18 @@ static bool is_sole_voter(const struct host *h)
 	return v.ready && v.is_voter && v.voters == 1;
 }
 
+/* A sole voter has executed every write that was acknowledged. But a standby
+ * may be faster, and serve whatever it knows to be committed. The current
+ * members do not tell whether one has, since it may have been removed
+ * meanwhile. */
+static uint64_t sole_voter_index(const struct host *h)
+{
+	const uint64_t announced = node_view(h->parts.node).announced_index;
+	const uint64_t executed = apply_executed(h->parts.apply);
+
+	return MAX(announced, executed);
+}
+
 int64_t read_barrier_current_at(const struct host *h)
 {
 	return is_sole_voter(h) ? tally_clock_mono_ms()
@@ -128,7 +141,7 @@ static void choose_index(struct barriers *b, struct read *rd)
 		rd->index = apply_executed(apply);
 	} else if (is_sole_voter(h)) {
 		rd->needs_leader = true;
-		rd->index = apply_executed(apply);
+		rd->index = sole_voter_index(h);
 	} else {
 		rd->round = b->round + 1;
 		b->round_wanted = true;

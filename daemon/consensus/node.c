@@ -212,6 +212,8 @@ static void node_on_announce(uint64_t commit_index, void *arg)
 
 	if (commit_index > atomic_load(&n->commit_index))
 		atomic_store(&n->commit_index, commit_index);
+	if (commit_index > atomic_load(&n->announced_index))
+		atomic_store(&n->announced_index, commit_index);
 }
 
 /* --- the tick */
@@ -657,6 +659,7 @@ struct node_view node_view(struct node *n)
 	    .leader_id = atomic_load(&n->leader_id),
 	    .term = atomic_load(&n->term),
 	    .commit_index = atomic_load(&n->commit_index),
+	    .announced_index = atomic_load(&n->announced_index),
 	    .last_index = atomic_load(&n->last_index),
 	    .log_bytes = metrics_get(METRIC_RAFT_LOG_BYTES),
 	    .disk_free = atomic_load(&n->disk_free),

@@ -118,6 +118,7 @@ struct node_view {
 	uint64_t leader_id; /* 0 = none known */
 	uint64_t term;
 	uint64_t commit_index;
+	uint64_t announced_index; /* highest commit index sent to any node */
 	uint64_t last_index;
 	uint64_t log_bytes; /* since the last snapshot */
 	uint64_t disk_free;

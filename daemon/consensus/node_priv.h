@@ -270,6 +270,7 @@ struct node {
 	_Atomic uint64_t waiting_bytes;
 	_Atomic uint64_t leader_id;
 	_Atomic uint64_t commit_index;
+	_Atomic uint64_t announced_index;
 	_Atomic uint64_t last_index;
 	_Atomic uint64_t leaving;
 	_Atomic uint64_t disk_free;

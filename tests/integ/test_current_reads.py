@@ -1,0 +1,45 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A node whose apply thread is behind does not present its state as the current one."""
+import contextlib
+import os
+
+import pytest
+from tallytest import BUILD, Cluster, wait_for
+
+
+@pytest.fixture
+def pair(sandbox):
+    """A sole voter and its standby."""
+    if os.environ["enable_sanitizers"] != "no":
+        pytest.skip("the preloaded library conflicts with sanitizers")
+    voter, standby = Cluster(sandbox, 2).name_members().keep_leader()
+    for node in voter, standby:
+        node.env["LD_PRELOAD"] = BUILD / "tests/fault/inject.so"
+        node.env["INJECT_FILE"] = sandbox.dir / f"{node.name}.inject"
+    return voter.start(), standby.start("--role", "standby")
+
+
+@contextlib.contextmanager
+def stuck(node):
+    """Block the apply thread in a compaction."""
+    rule = node.env["INJECT_FILE"]
+    rule.write_text("sync compact/data.mdb hang 0\n")
+    with node.client() as client:
+        client.send("POST", "admin/compact")
+        wait_for((node.data / "state/compact/data.mdb").exists, "the compaction")
+        yield
+        rule.unlink()
+
+
+def test_sole_voter_reads_what_even_a_removed_standby_has_served(pair):
+    voter, standby = pair
+    voter.api.post("set", {"key": "k", "value": "old"})
+    with voter.client() as writer, voter.client() as reader:
+        with stuck(voter):
+            writer.send("POST", "set?key=k&value=new")
+            wait_for(lambda: standby.api.request("GET", "get?key=k").json.get("data") == "new")
+            voter.wait_for_tally("member", "remove", standby.name, "--force")
+            reader.get("/healthz")
+            reader.send("GET", "get?key=k")
+            voter.api.get("/healthz")  # the node has now received the read
+        assert b'"new"' in reader.connection.getresponse().read()
