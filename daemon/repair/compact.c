@@ -140,12 +140,19 @@ static int compact_prepare(struct compact *c)
 	return 0;
 }
 
+/* A spare receives no entries, so it must not wait for any. */
+static bool compact_is_spare(struct compact *c)
+{
+	return cluster_self(c->opts.cluster).is_spare;
+}
+
 /* The next member may pause only when this one is up to date again. */
 static void compact_catch_up(struct compact *c)
 {
 	int64_t since_ms = tally_clock_mono_ms();
 
-	while (cluster_current_since(c->opts.cluster) < since_ms &&
+	while (!compact_is_spare(c) &&
+	       cluster_current_since(c->opts.cluster) < since_ms &&
 	       tally_clock_mono_ms() - since_ms < COMPACT_CATCH_UP_MS &&
 	       compact_sleep(c, CLUSTER_TICK_MS))
 		;
@@ -214,7 +221,8 @@ static int compact_log(struct compact *c)
 {
 	if (apply_stalled(c->opts.apply))
 		return TALLY_EFULL;
-	compact_mark_log(c);
+	if (!compact_is_spare(c))
+		compact_mark_log(c);
 	if (!compact_sleep(c, 0))
 		return TALLY_EINTR;
 	node_compact_log(c->opts.node, on_log_compacted, c);
