@@ -14,7 +14,8 @@
 #
 # usage: chaos.sh [ROUNDS] [SEED] (or TEST_ROUNDS and TEST_SEED). The seed
 # determines the fault sequence; each kind occurs once in the default 20 rounds.
-# CHAOS_FAULTS="kill_all ..." restricts the kinds.
+# CHAOS_FAULTS="kill_all ..." restricts the kinds. A tenth as many rounds
+# follow in which the followers change between voter, standby and spare.
 set -eu
 rounds=${1:-${TEST_ROUNDS:-20}}
 seed=${2:-${TEST_SEED:-4711}} # this seed has failed before
@@ -26,13 +27,14 @@ faults=${CHAOS_FAULTS:-kill_leader kill_follower kill_two kill_all stop_leader \
 stop_follower isolate_leader isolate_follower mute_leader deafen_leader \
 one_way_follower cut_pair bad_network clock_jump full_disk full_disk_leader \
 transfer join_remove damage restart_leader}
+shapes="voter,standby voter,spare standby,standby standby,spare spare,standby"
 rounds_of_lap=5
 pause_us=6000 # between the operations of a client
 [ "${TEST_FULL-}" != 1 ] || pause_us=1500
 
-# Print one line per round: a fault and three random numbers below 1000.
+# schedule ROUNDS KINDS: print a kind and three numbers below 1000 for each round.
 schedule() {
-	awk -v seed="$seed" -v n="$rounds" -v faults="$faults" 'BEGIN {
+	awk -v seed="$seed" -v n="$1" -v faults="$2" 'BEGIN {
 		srand(seed)
 		kinds = split(faults, fault, " ")
 		for (i = 0; i < n; i++) {
@@ -285,6 +287,45 @@ fault_damage() {
 	wait_for are_healthy 1 2 3
 }
 
+# --- Other shapes than three voters
+
+# assign N ROLE: succeed if the node has the role, or else take a step toward it.
+assign() {
+	wait_leader
+	case $(on "$leader" --json member list |
+		jq -r ".members[] | select(.id == \"$(node_id "$1")\") | .role"),$2 in
+	"$2,$2") return ;;
+	spare,* | *,voter) verb=promote ;;
+	*) verb=demote ;;
+	esac
+	on "$leader" --timeout 10 member $verb "$(node_id "$1")" --force && assign "$@"
+}
+
+# reshape ROLE,ROLE: give these roles to the followers.
+reshape() {
+	choose
+	b=$((6 - leader - a))
+	wait_for assign "$a" "${1%,*}"
+	wait_for assign "$b" "${1#*,}"
+}
+
+# Block the leader's apply thread in a commit, so that the others overtake it. A
+# client forces frequent commits, which leaves most keys readable meanwhile.
+stall_leader() {
+	curl -s --unix-socket "$(sock "$leader")" \
+		'http://tally/db/api/v1/history/status#[1-99999]' >/dev/null 7>&- &
+	committer=$!
+	track $committer
+	for _ in 1 2 3; do
+		pause 100
+		echo 'sync state/data.mdb hang 0' >"$work/n$leader/inject"
+		pause $((100 + r1 / 10))
+		rm "$work/n$leader/inject"
+	done
+	kill $committer
+	reap $committer || :
+}
+
 # --- rounds
 
 all_alive() {
@@ -295,7 +336,7 @@ $(tail -n 5 "$work/n$n/log")"
 }
 
 lap_begin() {
-	clients_begin "$lap" -c 8 -u "$pause_us" -b 500 -s "$seed" -- 1 2 3 4
+	clients_begin "$lap" -c 8 -u "$pause_us" -b 500 -s "$seed" "$@" -- 1 2 3 4
 }
 
 lap_end() {
@@ -316,7 +357,7 @@ cluster_begin 4 '  snapshot_entries: 1000' '  snapshot_log_bytes: 1M' \
 	'min_free_bytes: 8M'
 mount_small_disk
 cluster_start 1 2 3
-schedule >"$work/schedule"
+schedule "$rounds" "$faults" >"$work/schedule"
 while read -r fault r1 r2 r3; do
 	[ $((round % rounds_of_lap)) -ne 0 ] || lap_begin
 	round=$((round + 1))
@@ -330,4 +371,19 @@ while read -r fault r1 r2 r3; do
 done <"$work/schedule"
 [ $((round % rounds_of_lap)) -eq 0 ] || lap_end
 [ "$round" -eq "$rounds" ] || fail "only $round rounds"
+
+schedule $((rounds / 10)) "$shapes" >"$work/schedule"
+lap_begin -c 14 -r 6
+while read -r shape r1 r2 r3; do
+	echo "shape $shape $r1 $r2 $r3"
+	reshape "$shape"
+	stall_leader
+	if [ "$r3" -lt 400 ]; then
+		crash $((r3 % 3 + 1))
+		launch_joining $((r3 % 3 + 1))
+	fi
+	all_alive
+done <"$work/schedule"
+reshape voter,voter
+lap_end
 echo "$rounds rounds, seed $seed"

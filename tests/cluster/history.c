@@ -11,6 +11,7 @@
  *
  *     -p PREFIX   key prefix; use a new one for each run on a store
  *     -c CLIENTS  default 12
+ *     -r READERS  how many of them only read, and so go on while writes hang
  *     -t SECONDS  default 0: run until SIGTERM
  *     -d MS       request timeout; default 3000
  *     -b MS       also issue reads with this staleness bound
@@ -115,7 +116,7 @@ static bool history_options(int argc, char **argv, struct history *h)
 {
 	int opt;
 
-	while ((opt = getopt(argc, argv, "p:c:t:d:b:u:s:l")) != -1) {
+	while ((opt = getopt(argc, argv, "p:c:r:t:d:b:u:s:l")) != -1) {
 		unsigned long n = optarg ? strtoul(optarg, NULL, 10) : 0;
 
 		switch (opt) {
@@ -124,6 +125,9 @@ static bool history_options(int argc, char **argv, struct history *h)
 			break;
 		case 'c':
 			h->nclients = (unsigned)n;
+			break;
+		case 'r':
+			h->readers = (unsigned)n;
 			break;
 		case 't':
 			h->seconds = (unsigned)n;
@@ -173,8 +177,9 @@ int main(int argc, char **argv)
 	if (!history_options(argc, argv, &h) || argc - optind < 3 ||
 	    !history_sockets(&h, argv + optind + 2, argc - optind - 2)) {
 		(void)fprintf(stderr,
-		    "usage: history [-l] [-p PREFIX] [-c CLIENTS] [-t SECONDS] "
-		    "[-d MS] [-b MS] [-u US] [-s SEED] HISTORY ACKED "
+		    "usage: history [-l] [-p PREFIX] [-c CLIENTS] [-r READERS] "
+		    "[-t SECONDS] [-d MS] [-b MS] [-u US] [-s SEED] HISTORY "
+		    "ACKED "
 		    "SOCKET...\n       history --verify ACKED SOCKET...\n");
 		return 2;
 	}

@@ -20,6 +20,7 @@ enum {
 	HISTORY_KEYS = 3,        /* keys per group */
 	HISTORY_ERA_MS = 2000,   /* interval for switching to new keys */
 	HISTORY_ACKS = 512,      /* retained per client, for bounded reads */
+	HISTORY_READER_MS = 25,  /* then a reader tries the next node */
 	HISTORY_PAUSE_US = 5000, /* after a failure */
 };
 
@@ -65,6 +66,7 @@ struct history {
 	unsigned deadline_ms;
 	unsigned retry_ms;   /* retry period with an idempotency key */
 	unsigned bounded_ms; /* 0 = no such reads */
+	unsigned readers;    /* clients that never write */
 	unsigned pause_us;
 	uint64_t seed;
 	bool is_read_local;

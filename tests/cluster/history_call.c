@@ -92,7 +92,8 @@ enum history_fate history_call(
 	    .target = call->target,
 	    .headers = headers,
 	    .body = call->body,
-	    .deadline_ms = c->h->deadline_ms};
+	    .deadline_ms =
+		c->id < c->h->readers ? HISTORY_READER_MS : c->h->deadline_ms};
 	int64_t give_up;
 	bool was_lost = false;
 	enum history_fate fate;
@@ -110,7 +111,8 @@ enum history_fate history_call(
 		call->end_ns = tally_clock_mono_ns();
 		fate = history_fate(c, call);
 		was_lost = was_lost || fate == HISTORY_LOST;
-		if (fate != HISTORY_DONE)
+		/* A reader compares the nodes. */
+		if (fate != HISTORY_DONE || c->id < c->h->readers)
 			history_next_node(c);
 	} while (fate != HISTORY_DONE && was_lost && call->may_repeat &&
 		 call->end_ns < give_up);

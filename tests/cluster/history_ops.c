@@ -272,7 +272,7 @@ void history_op(struct history_client *c)
 	if (age_ms / HISTORY_ERA_MS != c->era)
 		history_next_era(c, age_ms / HISTORY_ERA_MS);
 	c->ops++;
-	if (dice < 30)
+	if (dice < 30 || c->id < c->h->readers)
 		history_get(c, group);
 	else if (dice < 45)
 		history_set(c, group, dice < 35);

@@ -50,6 +50,17 @@ class ApiFuzzer(Fuzzer):
         super().__init__(sandbox, all_callers(), ROUTES)
         self.open = []
 
+    def prepare_round(self):
+        super().prepare_round()
+        self.spares = []
+        # Node 1 serves the test's own requests, which a spare would refuse.
+        for node in self.cluster.followers():
+            roles = ["voter", "standby", "standby"] + ["spare"] * (node is not self.cluster[1])
+            role = self.random.choice(roles)
+            print(f"{node.name} becomes a {role}")
+            self.cluster.assign(node, role)
+            self.spares += [node] * (role == "spare")
+
     def check(self, exchange):
         status, request = exchange.response.status, exchange.request
         self.recent[-1] += f"\n    {status} {exchange.body[:400]}"
@@ -70,7 +81,9 @@ class ApiFuzzer(Fuzzer):
             self.check(exchange)
 
     def send(self, caller, request):
-        node = self.random.choice(self.cluster.nodes)
+        # A write through a spare takes seconds.
+        node = self.random.choice([node for node in self.cluster
+                                   if request.route.method == "GET" or node not in self.spares])
         method, target, body, headers = request.encode()
         if request.route.has_tenant and caller.uid:
             headers["X-Tally-Tenant"] = caller.tenant
@@ -94,6 +107,10 @@ class ApiFuzzer(Fuzzer):
         self.check(exchange)
 
     def finish_round(self):
+        for node in self.cluster:
+            self.administer("POST", "/admin/undrain", node=node)
+        for node in self.cluster:
+            self.cluster.assign(node, "voter")
         while self.open:
             self.close_oldest()
         super().finish_round()

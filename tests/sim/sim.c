@@ -126,11 +126,17 @@ static void on_append(void *arg)
 	(void)arg;
 }
 
-/* The daemon publishes these numbers to its other threads. */
-static void on_number(uint64_t term_or_index, void *arg)
+static void on_term(uint64_t term, void *arg)
 {
-	(void)term_or_index;
+	(void)term;
 	(void)arg;
+}
+
+static void on_announce(uint64_t commit_index, void *arg)
+{
+	struct sim_node *n = arg;
+
+	n->announced = MAX(n->announced, commit_index);
 }
 
 static void on_stream(unsigned to, unsigned from, char out[SIMIO_ADDRESS_LEN])
@@ -198,8 +204,8 @@ static void sim_boot(unsigned i)
 	    .on_tick = on_tick,
 	    .on_step = on_step,
 	    .on_append = on_append,
-	    .on_term = on_number,
-	    .on_announce = on_number,
+	    .on_term = on_term,
+	    .on_announce = on_announce,
 	    .can_accept = node_may_accept,
 	    .arg = n};
 	simio_attach(&sim->io, i, &n->adapter.io);
@@ -287,7 +293,7 @@ static void on_change(struct raft_change *req, int status)
 	free(req);
 }
 
-static unsigned sim_voters(const struct raft_configuration *c)
+unsigned sim_voters(const struct raft_configuration *c)
 {
 	unsigned n = 0;
 
@@ -314,13 +320,19 @@ static bool sim_may_change(struct raft *r)
 	return true;
 }
 
-static void sim_change(unsigned leader, unsigned j)
+static int sim_draw_role(void)
 {
 	static const int roles[] = {
 	    RAFT_VOTER, RAFT_VOTER, RAFT_STANDBY, RAFT_SPARE};
+
+	return roles[gen_below(&sim->gen, 4)];
+}
+
+static void sim_change(unsigned leader, unsigned j)
+{
 	struct raft *r = sim_raft(leader);
 	const struct raft_server *s = NULL;
-	int role = roles[gen_below(&sim->gen, 4)];
+	int role = sim_draw_role();
 	struct raft_change *req;
 	char address[8];
 	int rc;
@@ -476,6 +488,7 @@ static void sim_event(void)
 static void sim_found(uint64_t seed, enum sim_flaw flaw)
 {
 	struct raft_configuration conf;
+	unsigned voters; /* at least */
 
 	sim = tally_new(struct sim);
 	sim->flaw = flaw;
@@ -483,7 +496,8 @@ static void sim_found(uint64_t seed, enum sim_flaw flaw)
 	sim->gen.peek = sim_peek;
 	sim->gen.has_foreign_keys = true;
 	sim->trouble = 3 + gen_below(&sim->gen, 25);
-	sim->founders = gen_below(&sim->gen, 3) ? SIM_FOUNDERS_MAX : 1;
+	sim->founders = 1 + gen_below(&sim->gen, SIM_NODES);
+	voters = gen_below(&sim->gen, 2) ? 3 : 1;
 	simio_init(&sim->io, &sim->gen);
 	sim->io.on_stream = on_stream;
 	for (unsigned i = 0; i < SIM_CLIENTS; i++)
@@ -493,9 +507,10 @@ static void sim_found(uint64_t seed, enum sim_flaw flaw)
 		node_init(&sim->nodes[i], i);
 		sim_boot(i);
 		if (i < sim->founders)
-			tally_assert(
-			    raft_configuration_add(&conf, i + 1,
-				sim_raft(i)->address, RAFT_VOTER) == 0);
+			tally_assert(raft_configuration_add(&conf, i + 1,
+					 sim_raft(i)->address,
+					 i < voters ? RAFT_VOTER
+						    : sim_draw_role()) == 0);
 	}
 	for (unsigned i = 0; i < sim->founders; i++)
 		tally_assert(raft_bootstrap(sim_raft(i), &conf) == 0);

@@ -9,7 +9,8 @@
  * - A node's snapshot is never replaced by an older one.
  * - All nodes have the same entry, results and state hash at each index.
  * - An acknowledged operation is applied exactly once, a rejected one never.
- * - A read confirmed by a majority sees all earlier acknowledged writes.
+ * - A read confirmed by a majority sees all earlier acknowledged writes, and
+ *   all that another node may have served.
  * - Finally, all stores equal a replay of the log, and all results match
  * tests/lib/model.
  */
@@ -21,9 +22,10 @@
 /* Deliberate defects that the invariants must detect. */
 enum sim_flaw {
 	SIM_SOUND,
-	SIM_SKIPS_ENTRY,  /* a node leaves out one entry */
-	SIM_FORGETS_IDEM, /* idempotency keys get lost */
-	SIM_READS_ALONE,  /* a leader reads without a quorum check */
+	SIM_SKIPS_ENTRY,     /* a node leaves out one entry */
+	SIM_FORGETS_IDEM,    /* idempotency keys get lost */
+	SIM_READS_ALONE,     /* a leader reads without a quorum check */
+	SIM_IGNORES_STANDBY, /* a sole voter reads what it has executed */
 	SIM_FLAWS,
 };
 

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/mem.h"
 #include "fsm/query.h"
@@ -247,6 +248,19 @@ static bool read_has_majority(const struct sim_read *rd)
 	return yes > voters / 2;
 }
 
+/* As in the daemon, whose apply thread may have executed no more than the
+ * barrier and what was acknowledged. */
+static uint64_t read_index(const struct sim_node *n)
+{
+	const uint64_t executed =
+	    MAX(n->barrier_index, MIN(sim->acked, n->applied));
+
+	if (sim_voters(&n->raft.configuration) > 1)
+		return n->applied;
+	return sim->flaw == SIM_IGNORES_STANDBY ? executed
+						: MAX(executed, n->announced);
+}
+
 static void read_begin(unsigned i)
 {
 	struct sim_node *n = &sim->nodes[i];
@@ -258,8 +272,8 @@ static void read_begin(unsigned i)
 	sim->read = (struct sim_read){.is_open = true,
 	    .node = i,
 	    .term = n->ready_term,
-	    .index = n->applied,
-	    .need = sim->acked};
+	    .index = read_index(n),
+	    .need = MAX(sim->acked, sim->followed)};
 	sim->read.confirmed[i] = true;
 }
 
@@ -285,7 +299,7 @@ void read_event(void)
 	if (sim->flaw != SIM_READS_ALONE && !read_has_majority(rd))
 		return;
 	SIM_CHECK(rd->index >= rd->need,
-	    "a read in term %llu sees %llu, but %llu was already acknowledged",
+	    "a read in term %llu sees %llu, but %llu was already served",
 	    rd->term, (unsigned long long)rd->index,
 	    (unsigned long long)rd->need);
 	rd->is_open = false;

@@ -104,7 +104,7 @@ void node_crash(struct sim_node *n, bool is_cut)
 	n->is_fetching = false;
 	n->ready_term = n->barrier_term = 0;
 	n->pinned_until = n->busy_until = 0;
-	n->seq = 0;
+	n->seq = n->announced = 0;
 }
 
 /* --- Snapshot transfer */
@@ -305,6 +305,8 @@ static int on_apply(
 	if (run.batch)
 		list_del(&run.batch->node);
 	node_execute(n, index, &run);
+	if (raft_state(&n->raft) != RAFT_LEADER && index > sim->followed)
+		sim->followed = index;
 	if (gen_below(&sim->gen, 4) == 0)
 		node_commit(n);
 	return 0;

@@ -19,7 +19,6 @@
 
 enum {
 	SIM_NODES = SIMIO_SERVERS_MAX,
-	SIM_FOUNDERS_MAX = 3, /* initial members, unless starting with one */
 	SIM_CLIENTS = 4,
 	SIM_CLIENT_OPS_MAX = 60,
 	SIM_STEPS = 600,
@@ -72,6 +71,7 @@ struct sim_node {
 	raft_term barrier_term;
 	raft_index barrier_index;
 	raft_term ready_term;
+	uint64_t announced;         /* highest commit index that it has sent */
 	struct raft_change *change; /* in progress, or NULL */
 	raft_time gone_until;       /* ends adapter.is_leader_gone */
 	raft_time busy_until;       /* its apply queue is full */
@@ -107,13 +107,14 @@ struct sim {
 	struct simio io;
 	struct gen gen;
 	uint32_t trouble;  /* of 100 events */
-	unsigned founders; /* the first nodes are the initial voters */
+	unsigned founders; /* the first nodes are the initial members */
 	struct sim_node nodes[SIM_NODES];
 	raft_id leaders[SIM_TERMS_MAX]; /* by term */
 	struct sim_client clients[SIM_CLIENTS];
 	struct sim_entry log[SIM_ENTRIES_MAX];
 	uint64_t last;     /* highest index executed anywhere */
 	uint64_t acked;    /* highest acknowledged index */
+	uint64_t followed; /* highest index executed by a follower */
 	unsigned proposer; /* node read by the generator */
 	struct sim_read read;
 	struct sim_stats stats;
@@ -132,6 +133,7 @@ void sim_violation(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
 struct raft *sim_raft(unsigned i);
 raft_time sim_now(void);
+unsigned sim_voters(const struct raft_configuration *c);
 bool sim_is_running(unsigned i);
 
 /* sim_node.c */

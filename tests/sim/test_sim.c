@@ -151,10 +151,20 @@ START_TEST(deposed_leader_read_is_found)
 }
 END_TEST
 
+START_TEST(read_behind_a_standby_is_found)
+{
+	find(SIM_IGNORES_STANDBY);
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {invariants_hold, a_skipped_entry_is_found,
-	    an_operation_done_twice_is_found, deposed_leader_read_is_found};
+	    an_operation_done_twice_is_found, deposed_leader_read_is_found,
+	    read_behind_a_standby_is_found};
 
+	/* Any number of seeds may be requested, and each has its own limit. */
+	if (getenv("TEST_SIM_SEEDS"))
+		(void)setenv("CK_TIMEOUT_MULTIPLIER", "0", 1);
 	return RUN_TESTS_WITHIN("sim", open_stats, close_stats, tests);
 }

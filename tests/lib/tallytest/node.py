@@ -234,6 +234,20 @@ class Cluster:
             wait_for(lambda: sees_all(node), f"{node} to see all voters")
         return self
 
+    def assign(self, node, role):
+        """Promote or demote a node until it has this role."""
+        roles, node_id = ["spare", "standby", "voter"], node.api.get("/status")["node_id"]
+
+        def step():
+            api = self.leader().api
+            now, = (m["role"] for m in api.get("/cluster")["members"] if m["id"] == node_id)
+            if now != role:
+                verb = "promote" if roles.index(now) < roles.index(role) else "demote"
+                api.request("POST", "member", {"verb": verb, "id": node_id, "force": True})
+            return now == role
+
+        wait_for(step, f"{node} to be a {role}")
+
     def converge(self):
         """Wait until all nodes are live voters with the same state."""
         def state(node):
