@@ -27,6 +27,7 @@
 
 enum {
 	WAIT_MAX_MS = 2000,
+	REPORT_WAIT_MS = 500,
 	WAIT_TICK_MS = 50,   /* interval of deadline checks */
 	ROUND_RETRY_MS = 20, /* pause after a failed round */
 	BORROW_MS = 5,       /* then the apply thread pauses for a read */
@@ -59,6 +60,7 @@ struct read {
 	int64_t excused_ms; /* of its wait, while is_paused */
 	bool may_borrow;
 	struct store_txn *borrowed; /* by is_satisfied, until run_handler */
+	read_report_fn *report;     /* only with read_barrier_try */
 };
 
 static int parse_consistency(struct request *r, struct read *out)
@@ -371,6 +373,36 @@ static bool should_borrow(struct read *rd, int64_t waited_ms)
 	return waited_ms >= BORROW_MS && needs_loan(rd);
 }
 
+static bool has_executed(const struct read *rd)
+{
+	return has_index(rd) &&
+	       apply_executed(rd->request->host->parts.apply) >= rd->index;
+}
+
+static bool may_become_current(struct host *h)
+{
+	struct tally_errmsg unused;
+
+	if (h->is_stopping || !h->parts.node || host_check_readable(h, &unused))
+		return false;
+	return node_view(h->parts.node).leader_id != 0;
+}
+
+static void check_report(struct read *rd, int64_t waited_ms)
+{
+	struct request *r = rd->request;
+	const bool is_possible = may_become_current(r->host);
+	const bool is_current = is_possible && has_executed(rd);
+
+	if (is_possible && !is_current && waited_ms < REPORT_WAIT_MS) {
+		want_commit(rd); /* only for its notification */
+		return;
+	}
+	list_del(&rd->node);
+	request_finish(
+	    r, http_req_is_over(r->http) ? 0 : rd->report(r, is_current));
+}
+
 static void check_waiting(struct host *h, void *state)
 {
 	struct barriers *b = state;
@@ -385,8 +417,13 @@ static void check_waiting(struct host *h, void *state)
 		struct request *r = rd->request;
 		const bool is_gone = http_req_is_over(r->http);
 		const int64_t waited_ms = (now_ns - r->start_ns) / NS_PER_MS;
-		int err = check_node(r);
+		int err;
 
+		if (rd->report) {
+			check_report(rd, waited_ms);
+			continue;
+		}
+		err = check_node(r);
 		if (!err && !is_gone && !is_satisfied(rd)) {
 			excuse_pause(h, rd, waited_ms);
 			if (waited_ms - rd->excused_ms < WAIT_MAX_MS) {
@@ -411,10 +448,22 @@ static void on_tick(uv_timer_t *timer)
 	check_waiting(b->host, b);
 }
 
+static void begin_wait(struct barriers *b, const struct read *first)
+{
+	struct read *rd =
+	    arena_alloc(&request_ref(first->request)->arena, sizeof(*rd));
+
+	*rd = *first;
+	if (list_empty(&b->waiting))
+		(void)uv_timer_start(
+		    &b->tick, on_tick, WAIT_TICK_MS, WAIT_TICK_MS);
+	list_add_tail(&b->waiting, &rd->node);
+}
+
 int read_barrier_run(struct request *r, enum op_barrier barrier)
 {
 	struct barriers *b = host_state(r->host, &read_barrier_service);
-	struct read first = {.request = r, .barrier = barrier}, *rd;
+	struct read first = {.request = r, .barrier = barrier};
 	struct apply *apply = r->host->parts.apply;
 	int err = parse_consistency(r, &first);
 
@@ -428,14 +477,27 @@ int read_barrier_run(struct request *r, enum op_barrier barrier)
 	choose_index(b, &first);
 	if (is_satisfied(&first))
 		return run_handler(&first);
-	rd = arena_alloc(&request_ref(r)->arena, sizeof(*rd));
-	*rd = first;
-	if (list_empty(&b->waiting))
-		(void)uv_timer_start(
-		    &b->tick, on_tick, WAIT_TICK_MS, WAIT_TICK_MS);
-	list_add_tail(&b->waiting, &rd->node);
-	if (!rd->may_borrow)
+	begin_wait(b, &first);
+	if (!first.may_borrow)
 		apply_want(apply, apply_executed(apply));
+	return 0;
+}
+
+int read_barrier_try(struct request *r, read_report_fn *fn)
+{
+	struct barriers *b = host_state(r->host, &read_barrier_service);
+	struct read first = {.request = r, .report = fn};
+	const int err = parse_consistency(r, &first);
+
+	if (err)
+		return err;
+	if (first.consistency != LINEARIZABLE || !may_become_current(r->host))
+		return fn(r, false);
+	choose_index(b, &first);
+	if (has_executed(&first))
+		return fn(r, true);
+	begin_wait(b, &first);
+	want_commit(&first);
 	return 0;
 }
 

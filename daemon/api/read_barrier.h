@@ -15,6 +15,12 @@ extern const struct service read_barrier_service;
  * for 2 s gets TALLY_EAGAIN. Returns an error for the caller to send, or 0. */
 int read_barrier_run(
     struct request *r, enum op_barrier barrier) TALLY_MUST_CHECK;
+/* For reports, which must be available whatever has failed: call fn as a
+ * handler, without a view, as soon as this node has executed every write that
+ * was acknowledged before r. If that is not established within half a second,
+ * or r does not ask for a linearizable read, is_current is false. */
+typedef int read_report_fn(struct request *r, bool is_current);
+int read_barrier_try(struct request *r, read_report_fn *fn) TALLY_MUST_CHECK;
 /* Validate the `consistency` argument of a request that has no barrier. */
 int read_barrier_check(struct request *r) TALLY_MUST_CHECK;
 /* Return the latest time, in monotonic milliseconds, such that all writes

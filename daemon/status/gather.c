@@ -319,6 +319,7 @@ static void gather_figures(
 	s->apply = apply_view(h->parts.apply);
 	if (t)
 		s->store = *store_state(t);
+	s->revision = apply_executed_revision(h->parts.apply);
 	s->history = apply_history(h->parts.apply);
 	s->history_oldest_s = metrics_get(METRIC_HISTORY_OLDEST);
 	s->file_bytes = metrics_get(METRIC_STORE_USED_BYTES);
@@ -408,7 +409,7 @@ static void gather_dashboard(
 	activity_recent(status_activity(h), s->recent);
 }
 
-const struct status *status_gather(struct host *h, enum status_depth depth,
+struct status *status_gather(struct host *h, enum status_depth depth,
     struct store_txn *t, struct arena *arena)
 {
 	struct status *s = arena_alloc(arena, sizeof(*s));

@@ -72,7 +72,10 @@ static void put_progress(struct json_writer *w, const struct status *s)
 	json_u64(w, "voters", s->voters);
 	json_u64(w, "healthy_voters", s->healthy_voters);
 	put_cluster_id(w, s);
-	json_u64(w, "revision", s->store.revision);
+	/* A restore to an outdated one would undo acknowledged writes. */
+	if (s->is_current)
+		json_u64(w, "revision", s->revision);
+	json_u64(w, "visible_revision", s->store.revision);
 	json_u64(w, "applied_index", s->apply.executed_index);
 	json_u64(w, "visible_index", s->store.applied_index);
 	json_u64(w, "commit_index", s->node.commit_index);

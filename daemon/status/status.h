@@ -61,6 +61,10 @@ struct status {
 	uint64_t max_lag_entries;
 	struct apply_view apply;
 	struct store_state store; /* zero without a transaction */
+	uint64_t revision; /* executed, so it may be ahead of the store's */
+	/* It includes all acknowledged writes. Set by the caller of
+	 * status_gather; see read_barrier_try. */
+	bool is_current;
 	struct history_state history;
 	uint64_t history_oldest_s, file_bytes, blob_bytes, blob_total_bytes;
 	struct verdict_load load;
@@ -100,7 +104,7 @@ struct activity *status_activity(struct host *h);
  * in this turn of the event loop. Its cost does not depend on the number of
  * entries. Without the read transaction t, it omits the store's state and the
  * API keys. */
-const struct status *status_gather(struct host *h, enum status_depth depth,
+struct status *status_gather(struct host *h, enum status_depth depth,
     struct store_txn *t, struct arena *arena);
 /* Copy the figures that other modules maintain to the metrics. */
 void status_update_metrics(struct host *h);

@@ -281,13 +281,13 @@ static void put_replication(struct screen *s, const struct status *d)
 
 	if (d->is_standalone) {
 		row(&p, "Revision %s on a standalone node",
-		    COUNT(d->store.revision));
+		    d->is_current ? COUNT(d->revision) : "unknown");
 		put_band(s, &p, 1);
 		return;
 	}
 	row(&p, "Revision %s, log %s, max lag %s, tolerates %u failure%s",
-	    COUNT(d->store.revision), BYTES(d->node.log_bytes),
-	    MS(d->max_lag_ms), d->failures_tolerated,
+	    d->is_current ? COUNT(d->revision) : "unknown",
+	    BYTES(d->node.log_bytes), MS(d->max_lag_ms), d->failures_tolerated,
 	    d->failures_tolerated == 1 ? "" : "s");
 	for (size_t i = 0; i < shown; i++)
 		member_row(&p, &d->members[i]);

@@ -717,6 +717,7 @@ int remote_get(struct remote *r, struct caller *c, const struct remote_ask *ask,
 	struct tally_request call = {.method = "GET",
 	    .target = ask->target,
 	    .is_read = true,
+	    .linearizable = ask->linearizable,
 	    .once = ask->any_status,
 	    .range = ask->range,
 	    .deadline_ms = ask->deadline_ms};

@@ -76,6 +76,7 @@ struct remote_ask {
 	const char *target;
 	unsigned deadline_ms; /* 0 = the default */
 	bool any_status;      /* accept a 503, as from /readyz */
+	bool linearizable;    /* whatever the mount's options */
 	const char *range;    /* "bytes=0-9", or NULL */
 };
 

@@ -106,9 +106,10 @@ static const struct tree_row tree_fixed[] = {
     STATE("cluster/upgrade.json", TREE_ROUTE, "/db/api/v1/admin/upgrade", NULL),
     STATE("cluster/verdict", TREE_STATUS, "/status", "verdict"),
     STATE("cluster/max_lag_ms", TREE_STATUS, "/status", "max_lag_ms"),
+    STATE("cluster/dashboard.ascii", TREE_REPORT, "/dashboard?format=ascii",
+	NULL),
     STATE(
-	"cluster/dashboard.ascii", TREE_ROUTE, "/dashboard?format=ascii", NULL),
-    STATE("cluster/dashboard.json", TREE_ROUTE, "/dashboard?format=json", NULL),
+	"cluster/dashboard.json", TREE_REPORT, "/dashboard?format=json", NULL),
     DIR("cluster/members", TREE_MEMBERS),
     DIR("cluster/members/*", TREE_DIR),
     MEMBER("name"),
@@ -148,8 +149,8 @@ static const struct tree_row tree_fixed[] = {
     METRIC("debug/usage", "/admin/usage"),
     STATE("limits.json", TREE_ROUTE, API "limits", NULL),
     STATE("locks.json", TREE_ROUTE, "/v1/locks?limit=10000", NULL),
-    STATE("dashboard", TREE_ROUTE, "/dashboard", NULL),
-    STATE("status.json", TREE_ROUTE, "/status", NULL),
+    STATE("dashboard", TREE_REPORT, "/dashboard", NULL),
+    STATE("status.json", TREE_REPORT, "/status", NULL),
     STATE("config", TREE_ROUTE, API "config", NULL),
 };
 

@@ -44,6 +44,7 @@ enum tree_render {
 	TREE_NOTHING,
 	TREE_README,
 	TREE_ROUTE,  /* response body of route */
+	TREE_REPORT, /* likewise, with the current revision if it is known */
 	TREE_HEALTH, /* status or error reported by route */
 	TREE_ALARMS,
 	TREE_STATUS,       /* field arg of /status */

@@ -477,6 +477,13 @@ static int render_bytes(
 	case TREE_ROUTE:
 		err = render_fetch(fs, c, row->route, out);
 		break;
+	case TREE_REPORT:
+		err = remote_get(fs->remote, c,
+		    &(struct remote_ask){.target = row->route,
+			.deadline_ms = REMOTE_QUICK_MS,
+			.linearizable = true},
+		    out);
+		break;
 	case TREE_HEALTH:
 		err = render_health(fs, c, row->route, out);
 		break;

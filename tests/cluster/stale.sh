@@ -9,7 +9,8 @@ cluster_require
 
 # is_stale N: succeed if N lags well behind the leader.
 is_stale() {
-	there=$(at "$leader" status_of .revision) && here=$(at "$1" status_of .revision) &&
+	there=$(at "$leader" status_of .visible_revision) &&
+		here=$(at "$1" status_of .visible_revision) &&
 		[ "$there" -gt $((here + 100)) ]
 }
 

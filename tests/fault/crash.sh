@@ -64,13 +64,13 @@ replay() {
 		tally set "brief/$writer" x
 	done
 	tally dump >/dev/null
-	before=$(status_of '[.revision, .state_hash] | @text')
+	before=$(status_of '[.visible_revision, .state_hash] | @text')
 	kill_daemon
 	mkdir "$work/replay"
 	cp -r "$work/node/data" "$work/replay/data"
 	cp "$work/initial.mdb" "$work/replay/data/state/data.mdb"
 	start_daemon "$work/replay"
-	after=$(status_of '[.revision, .state_hash] | @text')
+	after=$(status_of '[.visible_revision, .state_hash] | @text')
 	echo "revision and state hash $before, replayed $after"
 	[ "$before" = "$after" ] || fail "a replay of the log produced a different state"
 	stop_daemon
@@ -81,7 +81,7 @@ test_crashes_lose_nothing_and_the_log_replays() {
 	start_daemon "$work/node"
 	stop_daemon
 	cp "$work/node/data/state/data.mdb" "$work/initial.mdb"
-	crash_repeatedly $((2 * rounds)) status_is '.revision > 0'
+	crash_repeatedly $((2 * rounds)) status_is '.visible_revision > 0'
 	replay
 }
 

@@ -250,7 +250,7 @@ test_a_full_disk_is_not_fatal() {
 test_a_write_to_a_hung_disk_times_out() {
 	start_faulty
 	start_writers 1 4
-	wait_for status_is '.revision > 100'
+	wait_for status_is '.visible_revision > 100'
 	# The writers must not occupy the in-flight slots, or this write would
 	# be refused instead.
 	pause_process "$writers_pid"

@@ -35,7 +35,7 @@ fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack("I", 2))
 }
 
 has_passed() {
-	[ "$(at 1 status_of .revision)" -gt "$1" ] || ! kill -0 "$writers_pid"
+	[ "$(at 1 status_of .visible_revision)" -gt "$1" ] || ! kill -0 "$writers_pid"
 }
 
 power_on() {
@@ -61,7 +61,7 @@ run() {
 	power_on
 	start_writers "$seed" 4
 	for round in $(seq "$rounds"); do
-		wait_for has_passed $(($(at 1 status_of .revision) + 20))
+		wait_for has_passed $(($(at 1 status_of .visible_revision) + 20))
 		kill -0 "$writers_pid" || fail "$(cat "$work/writers")"
 		cut_power "$round"
 		for n in $nodes; do # it may already have exited on an I/O error

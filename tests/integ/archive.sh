@@ -179,7 +179,7 @@ test_crashes_under_load_leave_no_gap() {
 	tally --json status >live
 	stop_daemon
 	tally --json archive verify --from busy/archive | jq -e '.gaps == 0'
-	tally --json restore --from busy/archive --revision "$(jq .revision live)" -D replayed >result
+	tally --json restore --from busy/archive --revision "$(jq .visible_revision live)" -D replayed >result
 	[ "$(jq .state_hash result)" = "$(jq .state_hash live)" ] || fail "the replayed state differs"
 }
 

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """A node whose apply thread is behind does not present its state as the current one."""
 import contextlib
+import json
 import os
 
 import pytest
 from tallytest import BUILD, Cluster, wait_for
+from tallytest.mount import Mount
 
 
 @pytest.fixture
@@ -43,3 +45,34 @@ def test_sole_voter_reads_what_even_a_removed_standby_has_served(pair):
             reader.send("GET", "get?key=k")
             voter.api.get("/healthz")  # the node has now received the read
         assert b'"new"' in reader.connection.getresponse().read()
+
+
+def revision_of(node):
+    """A stall of the machine may leave it unconfirmed."""
+    return wait_for(lambda: node.api.get("/status").get("revision"), "a revision")
+
+
+def test_status_has_every_acknowledged_write(pair, sandbox):
+    voter, standby = pair
+    for writer, reader in (voter, voter), (voter, standby), (standby, voter):
+        for _ in range(5):
+            revision = writer.api.post("set", {"key": "k", "value": "good"})["revision"]
+            assert revision_of(reader) == revision
+        writer.api.post("set", {"key": "k", "value": "bad"})
+        reader.tally("restore", revision, "k", "--yes")
+        assert reader.api.get("get?key=k")["data"] == "good"
+    path = Mount(sandbox, standby, "mount").start().path / "status.json"
+    revision = voter.api.post("set", {"key": "k", "value": "last"})["revision"]
+    assert wait_for(lambda: json.loads(path.read_text()).get("revision")) == revision
+
+
+def test_status_has_no_revision_that_may_be_outdated(pair):
+    voter, standby = pair
+    with stuck(standby):
+        revision = voter.api.post("set", {"key": "k", "value": "new"})["revision"]
+        assert "revision" not in standby.api.get("/status")
+        assert "revision unknown" in str(standby.tally("status").stdout)
+    assert revision_of(standby) == revision
+    assert "revision" not in standby.api.get("/status?consistency=local")
+    with voter.paused():
+        assert "revision" not in standby.api.get("/dashboard?format=json")["node"]

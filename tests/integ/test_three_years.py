@@ -104,7 +104,7 @@ class Life:
     def state(self):
         self.cluster.converge()
         status = self.cluster[1].api.get("/status")
-        return status["revision"], status["state_hash"]
+        return status["visible_revision"], status["state_hash"]
 
     def restore(self, *options, into=None):
         """Restore the location, and return the revision and hash of the result."""

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "base/breaker.h"
+#include "daemon/api/read_barrier.h"
 #include "daemon/handlers/tenant/account.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
@@ -90,8 +91,9 @@ static int reply_tenant_status(struct request *r, struct store_txn *t)
 	return reply_json_line(r);
 }
 
-int handle_status(struct request *r)
+static int reply_status(struct request *r, bool is_current)
 {
+	struct status *s;
 	struct store_txn *t = NULL;
 	int err = r->host->parts.node ? host_snapshot(r->host, 0, 0, &t) : 0;
 
@@ -99,9 +101,17 @@ int handle_status(struct request *r)
 		return err;
 	if (r->client.is_confined)
 		return reply_tenant_status(r, t);
-	status_put_node(
-	    status_gather(r->host, STATUS_VERDICT, t, &r->arena), &r->out);
+	s = status_gather(r->host, STATUS_VERDICT, t, &r->arena);
+	s->is_current = is_current;
+	status_put_node(s, &r->out);
 	return reply_json(r);
+}
+
+int handle_status(struct request *r)
+{
+	/* A tenant's status has no revision. */
+	return r->client.is_confined ? reply_status(r, false)
+				     : read_barrier_try(r, reply_status);
 }
 
 /* --- Configuration */

@@ -5,6 +5,7 @@
 #include "daemon/handlers/handlers.h"
 
 #include "daemon/metrics/metrics.h"
+#include "daemon/api/read_barrier.h"
 #include "daemon/status/copies.h"
 #include "daemon/status/relay.h"
 #include "daemon/status/trend_file.h"
@@ -91,14 +92,15 @@ int handle_metrics_history(
 	return reply_send(r, 200, "text/csv");
 }
 
-int handle_dashboard(struct request *r, const struct dashboard_args *a)
+static int reply_dashboard(struct request *r, bool is_current)
 {
+	const struct dashboard_args *a = r->args.own;
 	const struct status_extras extras = {.has_activity = a->activity,
 	    .has_tenants = request_sees_tenants(r),
 	    .history_s = a->history,
 	    .copies_of = r->host};
 	struct store_txn *t = NULL;
-	const struct status *s;
+	struct status *s;
 	uint64_t other = 0;
 	int err;
 
@@ -117,12 +119,19 @@ int handle_dashboard(struct request *r, const struct dashboard_args *a)
 	if (err)
 		return err;
 	s = status_gather(r->host, STATUS_DASHBOARD, t, &r->arena);
+	s->is_current = is_current;
 	if (a->format == FORMAT_JSON) {
 		status_put_dashboard(s, &extras, &r->out);
 		return reply_json(r);
 	}
 	screen_draw(s, &extras, a->format == FORMAT_ASCII, &r->out);
 	return reply_send(r, 200, "text/plain; charset=utf-8");
+}
+
+int handle_dashboard(struct request *r, const struct dashboard_args *a)
+{
+	(void)a;
+	return read_barrier_try(r, reply_dashboard);
 }
 
 /* The page may load only its own files, connect only to this node, and never

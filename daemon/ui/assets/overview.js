@@ -43,7 +43,8 @@ function hero({node, connections, backups}) {
     h(`div.verdict.${tone}`, {}, h('h2', {}, word), h('p', {}, summary(node)),
       h('p.muted', {}, `Seen from ${node.name || node.node_id} (${node.role}), up ${duration(node.uptime_s)}, version ${node.version}`)),
     store && [
-      tile('Entries', count(store.entries), `revision ${count(node.revision)}`),
+      tile('Entries', count(store.entries),
+        'revision' in node ? `revision ${count(node.revision)}` : `revision ${count(node.visible_revision)} or later`),
       tile('Store', bytes(store.bytes), `of ${bytes(store.max_bytes)}`, store.bytes * 100 / store.max_bytes),
       tile('Disk', `${disk.used_percent.toFixed(0)}%`, `${bytes(disk.free_bytes)} free`, disk.used_percent),
       tile('Connections', count(connections.open), `of ${count(connections.max)}`, connections.open * 100 / connections.max),

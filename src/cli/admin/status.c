@@ -102,7 +102,9 @@ static void print_figures(const cJSON *json)
 	    cli_number(store, "entries") == 1 ? "entry" : "entries",
 	    units_bytes(cli_number(store, "bytes")).text,
 	    units_bytes(cli_number(store, "max_bytes")).text,
-	    units_count(cli_number(json, "revision")).text);
+	    cJSON_HasObjectItem(json, "revision")
+		? units_count(cli_number(json, "revision")).text
+		: "unknown");
 	print_blobs(json);
 	print_history(cJSON_GetObjectItem(json, "history"));
 	(void)printf("disk      %s free, %.0f%% used\n",

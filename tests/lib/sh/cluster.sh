@@ -160,7 +160,7 @@ find_leader() {
 are_identical() {
 	local n
 	for n; do at "$n" http /status; done |
-		jq -es "length == $# and (map([.visible_index, .revision, .state_hash]) | unique | length == 1)"
+		jq -es "length == $# and (map([.visible_index, .visible_revision, .state_hash]) | unique | length == 1)"
 }
 
 # logged N PATTERN: wait for a line in the node's log (a basic regular expression).

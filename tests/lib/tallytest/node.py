@@ -252,7 +252,7 @@ class Cluster:
         """Wait until all nodes are live voters with the same state."""
         def state(node):
             status = node.api.get("/status")
-            return status["visible_index"], status["revision"], status["state_hash"]
+            return status["visible_index"], status["state_hash"]
 
         self.wait_for_voters()
         wait_for(lambda: len(set(map(state, self))) == 1, "the same state on all nodes")
