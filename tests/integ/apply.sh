@@ -257,7 +257,8 @@ test_a_dry_run_reports_a_refusal() {
 	before=$(revision)
 	for command in "apply $src" 'delete -r'; do
 		# shellcheck disable=SC2086 # several words
-		refused 1 'app/job is locked' tally lock app/job -- tally $command app --dry-run
+		refused 1 'app/job is locked' tally lock app/job -- \
+			env -u TALLY_FENCE tally $command app --dry-run
 	done
 	expect_status 0 tally apply "$src" app --dry-run
 	[ "$(count_revisions)" -eq 0 ] || fail "a dry run has changed something"

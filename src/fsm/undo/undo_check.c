@@ -481,11 +481,32 @@ static int is_unrecorded(struct undo_plan *p, const struct undo_item *i,
 	return err;
 }
 
+/* A job may remove the file of its own lock, if that stays with the name. arg
+ * is the command's fence. */
+static int on_lock(
+    enum lock_kind kind, uint64_t ino, const struct lock_entry *e, void *arg)
+{
+	const struct cmd_fence *fence = arg;
+	const bool is_own = e->partner && e->session == fence->session;
+
+	(void)kind;
+	(void)ino;
+	return e->fence && !is_own ? TALLY_ELOCKED : 0;
+}
+
+static int check_unlocked(const struct undo_plan *p, uint64_t ino)
+{
+	struct cmd_fence fence = p->op.fence;
+	const int err = query_locks(p->txn, LOCK_FLOCK, ino, on_lock, &fence);
+
+	return err ? err
+		   : query_locks(p->txn, LOCK_POSIX, ino, on_lock, &fence);
+}
+
 int undo_check_item(struct undo_plan *p, struct undo_item *i)
 {
 	bool is_allowed, is_lost = false;
 	struct fsm_entry cur;
-	uint64_t fence;
 	int err = undo_current(p, i->key, &cur);
 
 	if (err || (err = granted(check_rights(p, i, &cur), &is_allowed)))
@@ -500,10 +521,11 @@ int undo_check_item(struct undo_plan *p, struct undo_item *i)
 		i->conflict = UNDO_UNRECORDED;
 	if (err || is_lost || !cur.exists || undo_is_in_place(i))
 		return err;
-	err = query_fence(p->txn, cur.e.ino, &fence);
-	if (!err)
-		i->conflict = UNDO_LOCKED;
-	return err == TALLY_ENODATA ? 0 : err;
+	err = check_unlocked(p, cur.e.ino);
+	if (err != TALLY_ELOCKED)
+		return err;
+	i->conflict = UNDO_LOCKED;
+	return 0;
 }
 
 /* --- totals */
