@@ -222,9 +222,9 @@ def test_a_lost_lock_ends_the_command_and_passes_on(sandbox, shared_node):
     assert finish(waiter) == (0, "ran\n")
 
 
-@pytest.mark.parametrize("command", ["delete -r own", "apply . own", "revert own/lock"])
+@pytest.mark.parametrize("command", ["delete -r own", "apply tree own", "revert own/lock"])
 def test_a_job_may_remove_its_own_file_but_not_that_of_another(sandbox, node, command):
-    sandbox.write("file", "x")
+    sandbox.write("tree/file", "x")
     lock, job = ("lock", "own/lock", "--"), ("tally", *command.split())
     node.tally("set", "own/file", "y")
     refusal = node.tally(*lock, "tally", "lock", "other", "--", *job, "--yes",
