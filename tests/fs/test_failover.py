@@ -115,16 +115,11 @@ def test_slow_tls_source_is_not_taken_for_a_hung_one(sandbox):
                   node.url().removeprefix("https://"), log="proxy", env={"PROXY_DELAY_MS": 550})
     wait_for(lambda: run("curl", "-s", far, status=None).out, "the proxy")
     key = sandbox.write("key", node.create_key())
-    # The first handshake ends only 150 ms before its probe does, so a stall of the machine is a
-    # true reason to fail over. A client that ignores the link's delay does so every time.
-    for attempt in range(5):
-        mount = Mount(sandbox, node, f"mount{attempt}", f"keyfile={key}", f"ca={cluster.ca}",
-                      source=f"https://{far},{far}").start()
-        assert get(f"{mount}/keys/a") == b"1"
-        log = mount.wait_until_caching().log().split("INFO mounted")[1]
-        if "switched to another node" not in log and "unreachable" not in log:
-            return
-    raise AssertionError(log)
+    mount = Mount(sandbox, node, "mount", f"keyfile={key}", f"ca={cluster.ca}",
+                  source=f"https://{far},{far}").start()
+    assert get(f"{mount}/keys/a") == b"1"
+    log = mount.wait_until_caching().log().split("INFO mounted")[1]
+    assert "switched to another node" not in log and "unreachable" not in log
 
 
 class User:
