@@ -21,14 +21,16 @@ dist_pkgdata_DATA = %D%/tally.yaml
 endif
 if INSTALL_UNITS
 systemdsystemunit_DATA = %D%/systemd/tally-mirror@.service
+dist_sbin_SCRIPTS =
 if ENABLE_FS
 systemdsystemunit_DATA += %D%/systemd/tallyfs@.service
+dist_sbin_SCRIPTS += %D%/tallyfs-setup
 endif
 if ENABLE_SERVER
 systemdsystemunit_DATA += %D%/systemd/tallyd.service %D%/systemd/tallyd@.service
 systemdsystemunit_DATA += %D%/systemd/tally-drill.service
 dist_systemdsystemunit_DATA = %D%/systemd/tally-drill.timer
-dist_sbin_SCRIPTS = %D%/tallyd-setup
+dist_sbin_SCRIPTS += %D%/tallyd-setup
 sysusersdir = $(prefix)/lib/sysusers.d
 dist_sysusers_DATA = %D%/sysusers.d/tally.conf
 tmpfilesdir = $(prefix)/lib/tmpfiles.d

@@ -2,6 +2,9 @@ dist_man_MANS = %D%/man/libtally.3 %D%/man/tally.1 %D%/man/tallyfs.8
 if ENABLE_SERVER
 dist_man_MANS += %D%/man/tally.yaml.5 %D%/man/tallyd.8 %D%/man/tallyd-setup.8
 endif
+if ENABLE_FS
+dist_man_MANS += %D%/man/tallyfs-setup.8
+endif
 
 EXTRA_DIST += \
 	%D%/API-REFERENCE.md \

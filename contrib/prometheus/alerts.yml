@@ -270,7 +270,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The certificate of {{ $labels.instance }} expires within 14 days
-          description: Renew it, then run tally reload.
+          description: Run tallyd-setup renew. Clients must trust a certificate of your own first.
           runbook: doc/OPERATIONS.md#tallycertificateexpiring
 
   - name: tally-backups

@@ -20,7 +20,7 @@ X(CLONE, "clone", "stop the copy; a new node needs a new data directory and --jo
 X(OTHER_CLUSTER, "other_cluster", "stop the cluster that is obsolete, or run `tally member remove` there")
 X(OTHER_SECRET, "other_secret", "compare the secret on all members; copy DATA_DIR/secret from the majority to the node that differs, and restart it")
 X(KEYS_REFUSED, "keys_refused", "restore this node's contact with a majority; its other alarms show the cause", .impact = ALARM_HARMLESS)
-X(CERTIFICATE, "certificate", "replace tls.cert and tls.key, then run `tally reload` on this node")
+X(CERTIFICATE, "certificate", "run `tallyd-setup renew` on this node; or, with a certificate of your own, first make every client trust the new one, then replace tls.cert and tls.key, and run `tally reload`")
 X(SUPERSEDED, "superseded", "back up what was written to this node, then start it with a new data directory to join the older cluster")
 X(CLOCK_SKEW, "clock_skew", "synchronize the clocks with NTP")
 X(DIVERGED, "diverged", "check the node's log and hardware")

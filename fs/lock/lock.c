@@ -380,6 +380,9 @@ int locks_set(struct locks *l, struct caller *c, const struct lock_request *rq,
 	int err;
 
 	(void)pthread_mutex_lock(&l->mutex);
+	/* A new API key needs a new session, which now costs no lock. */
+	if (list_empty(&l->held) && list_empty(&l->waits))
+		remote_refresh_key(l->remote);
 	may_replace_lost = locks_may_replace_lost(l, rq);
 	do {
 		contenders = locks_count_contenders(l, rq, &releasing);

@@ -1043,6 +1043,11 @@ uint64_t remote_rollbacks(struct remote *r)
 	return tally_rollbacks(r->t);
 }
 
+void remote_refresh_key(struct remote *r)
+{
+	tally_refresh_key(r->t);
+}
+
 bool remote_had_role(struct remote *r, uint32_t uid, enum remote_role role)
 {
 	struct role_check last;

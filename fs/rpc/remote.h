@@ -151,6 +151,8 @@ bool remote_has_key(const struct remote *r);
 unsigned remote_congestion_ms(struct remote *r);
 uint64_t remote_seen_revision(struct remote *r);
 uint64_t remote_rollbacks(struct remote *r);
+/* See tally_refresh_key(). */
+void remote_refresh_key(struct remote *r);
 /* Append the result of tally_cluster_id() to out. */
 void remote_cluster_id(struct remote *r, struct tally_buf *out);
 /* The bytes of content that a commit may carry; 0 for a node of 0.11.0. */

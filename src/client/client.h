@@ -79,6 +79,10 @@ void tally_observe_revision(struct tally *t, uint64_t revision);
  * that began before its detection fail with TALLY_ESTALE, or TALLY_EUNKNOWN if
  * a write may have been applied. Later requests use the new data. */
 uint64_t tally_rollbacks(const struct tally *t);
+/* Read the key file again, if there is one. Any thread. A lock belongs to its
+ * API key, so call this before taking the first: a key that has been replaced
+ * is about to be revoked. */
+void tally_refresh_key(struct tally *t);
 /* Get the ID of the client's cluster, or "" before its first response. */
 void tally_cluster_id(const struct tally *t, char out[TALLY_CLUSTER_ID_MAX]);
 

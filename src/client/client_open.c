@@ -161,6 +161,11 @@ const struct tally_key *tally_key_reload(struct tally *t)
 	return t->key;
 }
 
+void tally_refresh_key(struct tally *t)
+{
+	(void)tally_key_reload(t);
+}
+
 int tally_open(
     const struct tally_opts *opts, struct tally **out, struct tally_errmsg *msg)
 {

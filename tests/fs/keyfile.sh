@@ -149,6 +149,20 @@ test_locks_work_at_once_after_a_rotation() {
 	flock -n "$mnt/keys/dot" true || fail "$(cat "$mnt/ctl/last_error")"
 }
 
+test_a_lock_that_is_taken_after_a_rotation_outlasts_the_old_key() {
+	mount_with_key before
+	# Fill the pool, since a new connection would read the key file anyway.
+	seq 20 | xargs -P 10 -I N flock -n "$mnt/keys/lockN" true
+	create_key after
+	mv "$work/after.key" "$work/before.key"
+	exec 5<>"$mnt/keys/dot"
+	flock 5
+	tally key revoke before
+	echo fenced >&5
+	exec 5>&-
+	flock -w 5 "$all/dot" true || fail "the mount could not release its lock"
+}
+
 test_a_lock_outlasts_the_rotation_of_an_alias() {
 	create_key host
 	for alias in old new; do

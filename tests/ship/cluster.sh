@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# tallyd-setup turns three new machines into a cluster, and refuses what would
-# lose data.
+# tallyd-setup turns three machines that have their own settings into a cluster,
+# and refuses what would lose data.
 set -eu
 . "${top_srcdir:?}/tests/ship/lib.sh"
 require systemd-nspawn curl jq
@@ -18,7 +18,7 @@ done
 
 step "the first node retains its data"
 on db1 tally set greeting hello
-documented db1 init
+on db1 tallyd-setup init
 copy_secret db1 db2
 copy_secret db1 db3
 
@@ -32,7 +32,7 @@ expect_status 1 on db3 sh -c 'tallyd-setup join --force db1 </dev/null'
 expect_err 'standard input is empty'
 expect_status 1 on db3 sh -c 'tallyd-setup join --force db1:99999 <secret'
 expect_err 'nothing was changed'
-expect_status 1 on db3 sh -c 'tallyd-setup join db1 --force <secret'
+expect_status 1 on db3 sh -c 'tallyd-setup join --force db1,db2 <secret'
 expect_err 'not a host name'
 expect data on db3 tally get precious
 
@@ -46,7 +46,7 @@ on db2 sh -c 'kill "$(cat setup.pid)"'
 wait $setup || :
 
 step "the other nodes join"
-join_through db1 db2
+on db2 sh -c 'tallyd-setup join db1 db2 db3 <secret'
 on db3 sh -c 'tallyd-setup join --force db1 <secret'
 on db3 sh -c 'grep -rl precious /var/backups/tally/replaced-*/data'
 eventually is_redundant on db1 tally

@@ -97,9 +97,11 @@ mount_cgroups() {
 	cgroups=/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)/${work##*/}
 }
 
-# create_machine N: boot the machine dbN, which has the packages in /root.
+# create_machine N [NAME]: boot the machine NAME, by default dbN, which has the
+# packages in /root.
 create_machine() {
-	local name=db$1 dir=$work/db$1
+	local name=${2:-db$1}
+	local dir=$work/$name
 	[ "${#machines[@]}" -gt 0 ] || mount_cgroups
 	[ -e "/run/netns/$name" ] || add_host "$name" "$1"
 	mkdir -p "$dir"/{root,upper,overlay}
@@ -107,7 +109,8 @@ create_machine() {
 		overlay "$dir/root"
 	[[ " ${machines[*]} " == *" $name "* ]] || machines+=("$name")
 	echo "$name" >"$dir/root/etc/hostname"
-	printf '%s\n' '127.0.0.1 localhost' 10.0.0.{'1 db1','2 db2','3 db3','4 db4'} >"$dir/root/etc/hosts"
+	printf '%s\n' '127.0.0.1 localhost' 10.0.0.{'1 db1','2 db2','3 db3','4 db4','9 ops'} \
+		>"$dir/root/etc/hosts"
 	[ -n "${uses_build-}" ] || cp "$cache"/packages/*.deb "$dir/root/root"
 	boot "$name"
 }
@@ -156,9 +159,9 @@ is_healthy() {
 	on "$1" tally status | grep '^status  *healthy'
 }
 
-# join_through MEMBER MACHINE: join with the machine's own configuration.
+# join_through MEMBER MACHINE [OPTION...]
 join_through() {
-	on "$1" cat /var/lib/tally/secret | on "$2" tallyd-setup join db1 db2 db3
+	on "$1" tallyd-setup invite | on "$2" tallyd-setup join "${@:3}"
 }
 
 # Let root log in to and from the machine. All machines share one key.
@@ -168,7 +171,8 @@ allow_ssh() {
 		on "$1" ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
 		mv "$home/.ssh" "$work/ssh"
 		cp "$work"/ssh/{id_ed25519.pub,authorized_keys}
-		printf '%s\n' 'StrictHostKeyChecking accept-new' 'LogLevel ERROR' >"$work/ssh/config"
+		printf '%s\n' 'StrictHostKeyChecking accept-new' 'UserKnownHostsFile /dev/null' \
+			'LogLevel ERROR' >"$work/ssh/config"
 	fi
 	cp -aT "$work/ssh" "$home/.ssh"
 }
@@ -192,6 +196,21 @@ install_packages() {
 	configure_apt "$1"
 	documented "$1" install
 	eventually on "$1" tally health
+}
+
+# Boot the machine ops, with the client's package.
+create_client() {
+	create_machine 9 ops
+	configure_apt ops
+	documented ops install-client
+	on ops apt-get install openssh-client
+	allow_ssh ops
+}
+
+# Let the other machines log in to this one.
+serve_ssh() {
+	on "$1" apt-get install openssh-server
+	allow_ssh "$1"
 }
 
 # repackage DIR: write copies of the packages whose version ends in "+1".

@@ -1,5 +1,6 @@
 # Run by `contrib/check ship`, after tests/ship/prepare.
 ship_tests = \
+	tests/ship/certificates.sh \
 	tests/ship/cluster.sh \
 	tests/ship/compose.sh \
 	tests/ship/dm_crypt.sh \
@@ -9,6 +10,7 @@ ship_tests = \
 	tests/ship/reboot.sh \
 	tests/ship/runbook.sh \
 	tests/ship/service.sh \
+	tests/ship/setup.sh \
 	$(END)
 EXTRA_DIST += $(ship_tests) tests/ship/dm_crypt.py tests/ship/fleet.sh \
 	tests/ship/lib.sh tests/ship/pod.py tests/ship/prepare

@@ -1,14 +1,14 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # A service can read each documented kind of mount when it starts at boot, and
-# write to it when it stops at shutdown: on the node db3, and on db4, which has no
+# write to it when it stops at shutdown: on the node db3, and on ops, which has no
 # node. Both also boot while the cluster is down.
 set -eu
 . "${top_srcdir:?}/tests/ship/lib.sh"
 require systemd-nspawn jq
 
-# The directories in /srv: from fstab and from tallyfs@.service.
-kinds=(tally unit)
+# The directories in /srv. One is from fstab, and the other from tallyfs@.service.
+kinds=(tally other)
 
 # put MACHINE FILE: write standard input to the file.
 put() { cat >"$work/$1/root$2"; }
@@ -46,12 +46,13 @@ add_applications() {
 	for kind in "${kinds[@]}"; do on "$1" systemctl enable --now "app@$kind"; done
 }
 
+# check_order MACHINE EARLIER UNIT...
 # A reboot alone could pass by winning a race, or because another mount is slow.
 check_order() {
 	local unit
 	# systemd now derives the order from the mount table as well.
 	on "$1" systemctl daemon-reload
-	for unit in srv-tally.mount tallyfs@srv-unit; do
+	for unit in "${@:3}"; do
 		on "$1" systemctl show -p Before "$unit" | grep -qw remote-fs.target ||
 			fail "$unit is not ordered before remote-fs.target on $1"
 		on "$1" systemctl show -p After "$unit" | grep -qw "$2" ||
@@ -83,69 +84,57 @@ for n in 1 2 3; do
 	create_machine $n
 	install_packages db$n
 done
-documented db1 keys
-put db1 /etc/tally/tally.yaml <<END
-listen: {public: "0.0.0.0:8080"}
-tls: {cert: /etc/tally/cert.pem, key: /etc/tally/key.pem}
-END
-documented db1 init
+on db1 tallyd-setup init db1 db2 db3
 on db1 tally set app/greeting hello
-for node in db2 db3; do
-	on db1 tar -C /etc -c tally | on $node tar -C /etc -x
-	join_through db1 $node
-done
+for node in db2 db3; do join_through db1 $node; done
 eventually is_redundant on db1 tally
 
 step "a node and another host mount it"
-create_machine 4
-configure_apt db4
-on db4 sh -c 'apt-get install ./tallyfs_*.deb openssh-client'
-on db1 apt-get install openssh-server
-allow_ssh db1
-allow_ssh db4
+create_client
+serve_ssh db1
 # Every mount must begin with the node that will hang.
-echo DefaultEnvironment=TEST_TALLY_IN_ORDER=1 >>"$work/db4/root/etc/systemd/system.conf"
-on db4 systemctl daemon-reexec
+echo DefaultEnvironment=TEST_TALLY_IN_ORDER=1 >>"$work/ops/root/etc/systemd/system.conf"
+on ops systemctl daemon-reexec
 documented db3 mount
-documented db4 remote-mount
-doc_block remote-unit | put db4 /etc/tally/tallyfs.conf
-for machine in db3 db4; do
+on db3 mkdir /srv/other
+on db3 systemctl enable --now tallyfs@srv-other
+documented ops client
+documented ops remote-mount
+for machine in db3 ops; do
 	add_network_service $machine
-	on $machine mkdir /srv/unit
-	on $machine systemctl enable --now tallyfs@srv-unit
 	add_applications $machine
 done
 
 step "services read at boot, and write at shutdown"
-for machine in db3 db4; do
+for machine in db3 ops; do
 	restart $machine first
 	check_applications $machine first
 done
-check_order db3 tallyd.service
-check_order db4 network-online.target
+check_order db3 tallyd.service srv-tally.mount tallyfs@srv-other
+check_order ops network-online.target srv-other.mount tallyfs@srv-tally
 
 step "a mount from fstab logs to the journal"
-on db4 journalctl -q -b -t tallyfs -p info..info --facility daemon | grep 'mounted.*/srv/tally'
-pid=$(on db4 head -n 1 /sys/fs/cgroup/system.slice/srv-tally.mount/cgroup.procs)
-on db4 grep -q TEST_TALLY_IN_ORDER=1 "/proc/$pid/environ"
+on ops journalctl -q -b -t tallyfs -p info..info --facility daemon | grep 'mounted.*/srv/other'
+pid=$(on ops head -n 1 /sys/fs/cgroup/system.slice/srv-other.mount/cgroup.procs)
+on ops grep -q TEST_TALLY_IN_ORDER=1 "/proc/$pid/environ"
 
 step "the host reboots while its first node hangs"
 eventually is_redundant on db1 tally
 # The watchdog would end the hang.
 on db1 systemctl service-watchdogs no
 on db1 systemctl kill -s STOP tallyd
-restart db4 second
-check_applications db4 $'first\nsecond'
+restart ops second
+check_applications ops $'first\nsecond'
 
 step "both machines boot while the cluster is down"
 power_off db2
 restart db3 lost
-restart db4 lost
+restart ops lost
 on db1 grep '^State:.T' "/proc/$(on db1 systemctl show --value -p MainPID tallyd)/status"
 
 step "their mounts work when it returns"
 boot db2
-for machine in db3 db4; do
+for machine in db3 ops; do
 	for kind in "${kinds[@]}"; do
 		eventually on $machine grep hello "/srv/$kind/keys/app/greeting"
 	done

@@ -11,6 +11,7 @@ new_machine() {
 	create_machine "$1"
 	configure_apt "db$1"
 	runbook "db$1" install
+	serve_ssh "db$1"
 	runbook "db$1" metrics
 	eventually reports "db$1" '.ready and .store.entries == 0' status
 }
@@ -24,8 +25,7 @@ copy() {
 join_to() {
 	local node
 	for node in "${@:3}"; do
-		copy "$1" /var/lib/tally/secret "$node"
-		runbook "$node" "$2"
+		runbook "$node" "$2" first="$1"
 	done
 	runbook "$1" wait
 }
@@ -42,7 +42,7 @@ version_on() {
 
 step "a monitored cluster loses a machine"
 for n in 1 2 3; do new_machine $n; done
-runbook db1 init
+on db1 tallyd-setup init db1 db2 db3
 join_through db1 db2
 join_through db1 db3
 first_data
@@ -74,7 +74,7 @@ on db3 apt-get install etcd-server etcd-client
 migration http://127.0.0.1:2379
 on db3 systemctl stop etcd prometheus
 
-on db2 sed -i 's/#public:/public:/' /etc/tally/tally.yaml
+on db2 sed -i '/^tls:/,/^$/d' /etc/tally/tally.yaml
 runbook db2 restart
 eventually is_healthy db2
 compromise /var/lib/tally/secret http://127.0.0.1:8080
@@ -99,7 +99,7 @@ new_machine 4
 join_to db1 add-standby db4
 eventually reports db4 '.role == "standby" and .members == 4' status
 expect hello on db4 tally --local get app/greeting
-runbook db1 remove member=db4-8082
+runbook db1 remove member=db4
 eventually is_redundant on db1 tally
 power_off db4
 

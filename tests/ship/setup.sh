@@ -1,0 +1,142 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# The setup commands refuse each misstep before they change anything, and can be
+# repeated.
+# shellcheck disable=SC2016 # the commands are expanded on the machines
+set -eu
+. "${top_srcdir:?}/tests/ship/lib.sh"
+. "$top_srcdir/tests/lib/sh/minio.sh"
+require systemd-nspawn jq
+
+run() { on "$1" sh -ec "$2" </dev/null; }
+
+state() {
+	run "$1" 'find /etc/tally /etc/fstab /etc/systemd/system /run/tally*-setup.??????/ \
+			-type f -exec sha256sum {} + 2>/dev/null | sort
+		systemctl show -p MainPID tallyd tallyfs@srv-tally'
+}
+
+# refusals MACHINE: each line of standard input is MESSAGE|COMMAND.
+refusals() {
+	local before message command
+	before=$(state "$1")
+	while IFS='|' read -r message command; do
+		refused 1 "$message" run "$1" "$command"
+		! grep -F "$AWS_SECRET_ACCESS_KEY" "$work/out" "$work/err" || fail "a secret was printed"
+		[ "$(state "$1")" = "$before" ] || fail "this has changed $1: $command"
+	done
+}
+
+# invite MACHINE FILE ARGUMENT...
+invite() { on db1 tallyd-setup invite "${@:3}" >"$work/$1/root/root/$2"; }
+
+for n in 1 2; do
+	create_machine $n
+	install_packages db$n
+done
+create_client
+minio_host=10.0.0.254
+start_minio
+env | grep ^AWS_ | tee "$work"/db{1,2}/root/root/credentials >/dev/null
+init='tallyd-setup init db1 db2 --s3 s3://tally/site'
+
+step "init"
+on db1 tally set greeting hello
+on db1 sed -i 's/keep: 14/keep: 30/' /etc/tally/tally.yaml
+refusals db1 <<END
+first run.* init|tallyd-setup invite
+need listen.public|tallyd-setup invite --client ops
+no CA|tallyd-setup renew
+must include this one|tallyd-setup init db2 db3
+not a host name|tallyd-setup init db1,db2
+without a port|tallyd-setup init db1:8082
+openssl failed|tallyd-setup init db1 10.0.0.300
+needs the hosts|tallyd-setup init --s3 s3://tally/site <credentials
+s3://BUCKET|tallyd-setup init db1 --s3 tally <credentials
+NoSuchBucket|tallyd-setup init db1 --s3 s3://absent/site <credentials
+SignatureDoesNotMatch|sed s/secret/typo/ credentials | $init
+each line|cut -d = -f 2 credentials | $init
+must be run as root|runuser -u tally tallyd-setup init db1
+END
+on db1 systemd-run --unit other --socket-property ListenStream=8080 true
+refusals db1 <<<'already in use|tallyd-setup init db1'
+on db1 systemctl stop other.socket
+run db1 'tallyd-setup init db1 db2'
+eventually is_healthy db1
+keys=$(on db1 sha256sum /etc/tally/{backup.key,ca.key,ca.pem})
+run db1 "sed 's/=\(.*\)/=\"\1\"\r/; s/^/export /' credentials | $init"
+run db1 "$init"
+expect "$keys" on db1 sha256sum /etc/tally/{backup.key,ca.key,ca.pem}
+on db1 tally config | grep '^backup.keep  *30 '
+on db1 openssl verify -x509_strict -purpose sslserver -attime $((EPOCHSECONDS - 3600)) \
+	-CAfile /etc/tally/ca.pem /etc/tally/cert.pem
+eventually is_healthy db1
+
+step "join"
+for machine in db2 ops; do invite $machine node; done
+for machine in db2 ops; do invite $machine client --client ops --backups; done
+refusals db2 <<END
+already has backups|$init <credentials
+input is empty|tallyd-setup join
+not a complete invitation|head -n -1 node | tallyd-setup join
+not a complete invitation|tallyd-setup join <credentials
+is for tallyfs-setup|tallyd-setup join <client
+already has the hosts|tallyd-setup join db1 <node
+host is a node|tallyfs-setup /srv/tally <client
+END
+run db2 'tallyd-setup init db1 db2; tally set precious data; cp /etc/tally/backup.key own.key'
+refusals db2 <<<'has data.*--force|tallyd-setup join <node'
+run db2 '(echo Welcome; sed "s/$/\r/" node) | tallyd-setup join --force'
+run db2 'cmp own.key /etc/tally/replaced-*/backup.key'
+expect "$keys" on db2 sha256sum /etc/tally/{backup.key,ca.key,ca.pem}
+expect hello on db2 tally get greeting
+for node in db1 db2; do
+	before=$(state $node)
+	join_through db1 $node --force | grep 'already a member'
+	expect "$before" state $node
+done
+
+step "init moves the backups of a cluster"
+for node in db1 db2; do run $node "$init-2"; done
+expect "$keys" on db2 sha256sum /etc/tally/{backup.key,ca.key,ca.pem}
+
+step "a client"
+refusals ops <<'END'
+not a complete invitation|tallyfs-setup /srv/tally
+not a complete invitation|head -n -1 client | tallyfs-setup /srv/tally
+not a complete invitation|sed 's/^url .*/&$(reboot)/' client | tallyfs-setup /srv/tally
+not a complete invitation|sed s/https/http/ client | tallyfs-setup /srv/tally
+is for a node|tallyfs-setup /srv/tally <node
+not an empty directory|tallyfs-setup /root <client
+no node accepts|sed 's/^key tally_..../key tally_0000/' client | tallyfs-setup /srv/tally
+no node accepts|sed /BEGIN/,/-END/d client | tallyfs-setup /srv/tally
+END
+run ops 'umask 077; tallyfs-setup /srv/tally/ <client'
+before=$(state ops)
+run ops 'tallyfs-setup /srv/tally <client'
+expect "$before" state ops
+expect hello on ops runuser -u daemon cat /srv/tally/keys/greeting
+
+step "its key is replaced"
+invite ops weaker --client ops
+invite ops next --client ops --backups
+refusals ops <<'END'
+cannot take backups|tallyfs-setup /srv/tally <weaker
+would lose these locks|flock /srv/tally/keys/job tallyfs-setup /srv/tally <next
+would lose these locks|flock /srv/tally/blobs/job tallyfs-setup /srv/tally <next
+would lose these locks|tally lock job -- tallyfs-setup /srv/tally <next
+END
+run ops 'chgrp daemon /etc/tally/key; chmod 640 /etc/tally/key'
+run ops 'tallyfs-setup /srv/tally <next' | grep 'key revoke' | on db1 sh -e
+on db1 tally --json key list | jq -e '[.keys[] | select(.state == "active")] | length == 1'
+expect hello on ops runuser -u daemon tally get greeting
+run ops 'echo after >/srv/tally/backups/new'
+
+step "each kind of key mounts, also with new addresses"
+on ops install -d -o daemon /srv/tally/keys/app
+for options in '--owner daemon db1' '--prefix app/ db2' --read-only; do
+	# shellcheck disable=SC2086
+	invite ops limited --client app $options
+	run ops 'tallyfs-setup --force /srv/tally <limited; ls /srv/tally/keys/app'
+	! run ops 'echo changed >/srv/tally/keys/greeting' || fail "$options had no effect"
+done
