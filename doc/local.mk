@@ -1,4 +1,4 @@
-dist_man_MANS = %D%/man/libtally.3 %D%/man/tally.1 %D%/man/tallyfs.8
+dist_man_MANS = %D%/man/libtally.3 %D%/man/tally.1 %D%/man/tally-client.conf.5 %D%/man/tallyfs.8
 if ENABLE_SERVER
 dist_man_MANS += %D%/man/tally.yaml.5 %D%/man/tallyd.8 %D%/man/tallyd-setup.8
 endif

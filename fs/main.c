@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* tallyfs [-f] [-o OPTIONS] SOURCE MOUNTPOINT mounts the store and serves it.
+/* tallyfs [-f] [-o OPTIONS] [SOURCE] MOUNTPOINT mounts and serves the store.
  * It also runs as mount.tallyfs, the helper of mount(8). */
 #include <config.h>
 

@@ -3,19 +3,21 @@
 
 #include "fs/options.h"
 
+#include <fcntl.h>
 #include <grp.h>
 #include <limits.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/buf.h"
 #include "base/duration.h"
 #include "base/mem.h"
 #include "base/redact.h"
-#include "client/client.h"
+#include "client/settings.h"
 #include "fs/lock/lock.h"
 #include "fs/util/tree.h"
 #include "wire/path.h"
@@ -74,9 +76,11 @@ static const struct fuse_opt options_table[] = {
 
 static const char options_help[] =
     "usage: tallyfs [-f] [-o OPTION[,OPTION...]] SOURCE MOUNTPOINT\n"
+    "       tallyfs [-f] [-o OPTION[,OPTION...]] MOUNTPOINT\n"
     "Mount a TallyFS store. SOURCE is the socket of a tallyd, "
     "http://HOST:PORT,\n"
-    "or a comma-separated list of the nodes of a cluster.\n"
+    "or a comma-separated list of the nodes of a cluster. Without it, tallyfs\n"
+    "finds the cluster as tally does; see tally-client.conf(5).\n"
     "\n"
     "  -f                    stay in the foreground\n"
     "  -h, --help            show this help\n"
@@ -360,15 +364,65 @@ static int options_for_fuse(struct options *o)
 	return bad ? TALLY_ENOMEM : 0;
 }
 
+/* Whether a single operand shows that it is MOUNTPOINT that is missing. */
+static bool options_is_source(const char *word)
+{
+	struct stat st;
+	int fd;
+
+	if (strstr(word, "://"))
+		return true;
+	/* stat(2) of an inherited mount would wait for this process. */
+	fd = open(word, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	if (fd >= 0) {
+		(void)close(fd);
+		return false;
+	}
+	return stat(word, &st) == 0 && S_ISSOCK(st.st_mode);
+}
+
+static void options_default(char **option, const char *value)
+{
+	if (!*option && value)
+		*option = tally_strdup(value);
+}
+
+/* Take what the command line omits from the environment and client.conf. */
+static int options_settings(struct options *o)
+{
+	const struct tally_opts given = {.source = o->source,
+	    .tenant = o->tenant,
+	    .key_file = o->keyfile,
+	    .ca_file = o->ca};
+	struct tally_settings s;
+	struct tally_errmsg msg;
+
+	if (tally_settings_init(&s, &given, TALLY_SETTINGS_MOUNT, &msg))
+		return options_bad(msg.text, NULL, "");
+	options_default(&o->source, s.source);
+	options_default(&o->tenant, s.tenant);
+	options_default(&o->keyfile, s.key_file);
+	options_default(&o->ca, s.ca_file);
+	tally_settings_fini(&s);
+	return 0;
+}
+
 static int options_complete(struct options *o)
 {
 	char *real;
 	int err;
 
-	if (o->words != 2)
-		return options_bad("expected SOURCE and MOUNTPOINT", NULL,
+	if (o->words == 1 && !options_is_source(o->source)) {
+		o->mountpoint = o->source;
+		o->source = NULL;
+	} else if (o->words != 2) {
+		return options_bad(
+		    "expected MOUNTPOINT, or SOURCE and MOUNTPOINT", NULL,
 		    "; see tallyfs --help");
-	err = options_source(o);
+	}
+	err = options_settings(o);
+	if (!err)
+		err = options_source(o);
 	if (!err)
 		err = options_show(o);
 	if (!err)

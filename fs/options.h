@@ -10,7 +10,7 @@
 struct options {
 	char *source;     /* with absolute socket paths */
 	char *mountpoint; /* absolute */
-	/* The -o options as given, or NULL. */
+	/* The -o options as given or from client.conf, or NULL. */
 	char *tenant;
 	char *keyfile;
 	char *ca;

@@ -68,7 +68,10 @@ static const char *cli_hint(const struct cli *c, int err, const char *text)
 		return "; use sudo, or join the group that owns the socket";
 	if (err == TALLY_ECONN && !c->given[CLI_SOCKET] && !c->given[CLI_URL] &&
 	    strncmp(text, "cannot connect", strlen("cannot connect")) == 0)
-		return "; is tallyd running? Use -s to specify its socket";
+		return c->settings.file ? "; check the nodes, and their "
+					  "addresses in client.conf"
+					: "; is tallyd running? Use -s to "
+					  "specify its socket";
 	if (err == TALLY_EISDIR && c->cmd->run == cli_delete)
 		return "; add -r to delete its contents";
 	if (err == TALLY_EISDIR && c->cmd->run == cli_get)
@@ -317,7 +320,8 @@ const char *cli_getenv(const char *name)
  * so where it does not apply it gives a warning rather than an error. */
 static const char *cli_tenant(struct cli *c)
 {
-	const char *tenant = cli_getenv("TALLY_TENANT");
+	const char *tenant =
+	    c->ignores_default_tenant ? NULL : c->settings.default_tenant;
 	const struct op *op = c->call.op;
 
 	if (!op)
@@ -332,6 +336,27 @@ static const char *cli_tenant(struct cli *c)
 	return NULL;
 }
 
+/* Read c->settings once, so that all connections of a command agree. */
+static int load_settings(
+    struct cli *c, const struct tally_opts *given, struct tally_errmsg *msg)
+{
+	int err;
+
+	if (c->settings.source)
+		return 0;
+	err = tally_settings_init(&c->settings, given, 0, msg);
+	/* Any user may monitor the nodes, since that needs no API key. */
+	if (err == TALLY_EACCES && c->cmd->run == cli_health)
+		err = tally_settings_init(
+		    &c->settings, given, TALLY_SETTINGS_NO_KEY, msg);
+	return err;
+}
+
+static bool may_work_offline(const struct cli *c)
+{
+	return c->cmd->opts & (CLI_BIT(CLI_FROM_FILE) | CLI_BIT(CLI_DATA_DIR));
+}
+
 int cli_open(struct cli *c)
 {
 	const char *socket = c->given[CLI_SOCKET], *url = c->given[CLI_URL];
@@ -339,6 +364,7 @@ int cli_open(struct cli *c)
 	struct tally_opts opts = {
 	    .key_file =
 		c->given[CLI_KEY] ? c->given[CLI_KEY] : getenv("TALLY_KEY"),
+	    .tenant = c->given[CLI_TENANT],
 	    .checks_key = true,
 	    .linearizable = !c->given[CLI_LOCAL],
 	    .connect_ms = CLI_CONNECT_MS,
@@ -360,9 +386,18 @@ int cli_open(struct cli *c)
 	if (timeout_s && opts.deadline_ms < opts.connect_ms)
 		opts.connect_ms = opts.deadline_ms;
 	opts.source = url ? url : socket;
-	opts.tenant = c->tenant = cli_tenant(c);
 	tally_close(c->t);
 	c->t = NULL;
+	err = load_settings(c, &opts, &msg);
+	if (err && !may_work_offline(c))
+		return cli_misuse(c, NULL, msg.text);
+	/* Reading a backup or a data directory must not need client.conf. */
+	if (err) {
+		c->t = tally_open_failing(err, &msg);
+		return CLI_DONE;
+	}
+	tally_settings_apply(&c->settings, &opts);
+	opts.tenant = c->tenant = cli_tenant(c);
 	err = tally_open(&opts, &c->t, &msg);
 	if (err == TALLY_EAUTH)
 		return cli_fail(c,
@@ -501,6 +536,7 @@ int cli_run(struct cli *c)
 void cli_fini(struct cli *c)
 {
 	tally_close(c->t);
+	tally_settings_fini(&c->settings);
 	call_fini(&c->call);
 	tally_response_fini(&c->response);
 	cJSON_Delete(c->json);

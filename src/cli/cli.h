@@ -22,6 +22,7 @@
 #include "base/json_reader.h"
 #include "base/json_writer.h"
 #include "client/call.h"
+#include "client/settings.h"
 
 /* Exit statuses, as documented in tally(1). */
 enum cli_exit {
@@ -178,6 +179,9 @@ struct cli {
 	const char *file;        /* FILE of `tally blob get|put`; may be NULL */
 	const char *subject; /* what error messages are about; may be NULL */
 
+	struct tally_settings settings; /* set by cli_open */
+	bool ignores_default_tenant;    /* that of settings */
+
 	struct tally *t;    /* NULL in offline commands */
 	const char *tenant; /* from -t or TALLY_TENANT; may be NULL */
 	bool has_warned;    /* that TALLY_TENANT does not apply */
@@ -270,7 +274,7 @@ int cli_run(struct cli *c);
 void cli_fini(struct cli *c);
 /* Return the value of an environment variable, or NULL if it is empty. */
 const char *cli_getenv(const char *name);
-/* Create c->t for c->call from the options and the environment. */
+/* Create c->t for c->call from the options and c->settings. */
 int cli_open(struct cli *c);
 /* Start c->call for an operation, and create c->t anew for it. */
 int cli_reopen(struct cli *c, const char *op_name);

@@ -607,6 +607,10 @@ static int client_prepare(struct client_run *r)
 {
 	int err;
 
+	if (r->t->failure) {
+		r->a->error = r->t->failure_msg;
+		return r->t->failure;
+	}
 	r->source = tally_source_current(r->t);
 	err = client_put_head(r);
 	if (err || r->epoch.rollbacks == tally_rollbacks(r->t))

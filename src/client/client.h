@@ -31,16 +31,16 @@ enum { TALLY_CLUSTER_ID_MAX = 48 }; /* including the NUL */
 
 struct tally;
 
+/* settings.h completes these from the environment and client.conf. */
 struct tally_opts {
 	const char *source;   /* Comma-separated list of PATH, unix:PATH,
 				 http://HOST:PORT or https://HOST:PORT. A bare
 				 HOST:PORT inherits the preceding scheme. NULL =
-				 TALLY_SOCKET, else the user's default socket. */
+				 the user's default socket. */
 	const char *tenant;   /* NULL = default */
 	const char *key_file; /* file containing an API key; NULL = none */
 	bool checks_key; /* fail with TALLY_EAUTH if it contains another key */
-	const char *ca_file;  /* PEM CA certificates; NULL = TALLY_CA, else the
-				 system trust store */
+	const char *ca_file;  /* PEM CA certificates; NULL = the system's */
 	const char *fence;    /* tally_request.fence for the value functions and
 				 tally_publish; NULL = none */
 	unsigned deadline_ms; /* per request; 0 = 10,000. It restarts while a
@@ -57,6 +57,9 @@ struct tally_opts {
  * with tally_close. */
 int tally_open(const struct tally_opts *opts, struct tally **out,
     struct tally_errmsg *msg);
+/* Return a client whose requests all fail with err and a copy of msg, without
+ * connecting. The caller frees it with tally_close. */
+struct tally *tally_open_failing(int err, const struct tally_errmsg *msg);
 void tally_close(struct tally *t);
 /* Return the highest revision seen so far. Local reads send it as
  * min_revision. */

@@ -16,23 +16,21 @@
 #include "base/redact.h"
 #include "wire/path.h"
 
-#define SYSTEM_SOCKET "/run/tally/tally.sock"
+#define SYSTEM_SOCKET "/run" CLIENT_SOCKET
 
 static bool open_is_absent(const char *path)
 {
 	return access(path, F_OK) != 0 && errno == ENOENT;
 }
 
-/* Return the socket of the user's own daemon, or that of the system's if only
- * the latter exists. The caller frees it. */
-static char *open_default_source(void)
+char *tally_default_source(void)
 {
-	const char *dir = getenv("XDG_RUNTIME_DIR");
+	const char *dir = secure_getenv("XDG_RUNTIME_DIR");
 	char *own;
 
 	if (geteuid() == 0 || !dir || !*dir)
 		return tally_strdup(SYSTEM_SOCKET);
-	own = tally_format("%s/tally/tally.sock", dir);
+	own = tally_format("%s" CLIENT_SOCKET, dir);
 	if (!open_is_absent(own) || open_is_absent(SYSTEM_SOCKET))
 		return own;
 	free(own);
@@ -45,9 +43,8 @@ static int open_sources(
 	char *list;
 	int err;
 
-	if (!source)
-		source = getenv("TALLY_SOCKET");
-	list = source && *source ? tally_strdup(source) : open_default_source();
+	list =
+	    source && *source ? tally_strdup(source) : tally_default_source();
 	err = tally_sources_parse(list, &t->sources, &t->n_sources, msg);
 	free(list);
 	/* Most tests need to know which node a client uses. */
@@ -193,14 +190,25 @@ int tally_open(
 	if (!err && opts->key_file)
 		err = open_first_key(t, opts, msg);
 	if (!err)
-		err = tally_tls_setup(
-		    t, opts->ca_file ? opts->ca_file : getenv("TALLY_CA"), msg);
+		err = tally_tls_setup(t, opts->ca_file, msg);
 	if (err) {
 		tally_close(t);
 		return err;
 	}
 	*out = t;
 	return 0;
+}
+
+struct tally *tally_open_failing(int err, const struct tally_errmsg *msg)
+{
+	struct tally *t = NULL;
+
+	(void)tally_open(
+	    &(struct tally_opts){.source = SYSTEM_SOCKET}, &t, NULL);
+	tally_assert(t);
+	t->failure = err;
+	t->failure_msg = *msg;
+	return t;
 }
 
 void tally_close(struct tally *t)

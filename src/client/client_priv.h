@@ -48,7 +48,8 @@ enum {
 	CLIENT_PROBE_MAX_MS = 5000,
 };
 
-#define CLIENT_PORT "8080" /* default for http://HOST */
+#define CLIENT_PORT "8080"                /* default for http://HOST */
+#define CLIENT_SOCKET "/tally/tally.sock" /* within a runtime directory */
 
 /* --- client_fork.c: the state of the process, and fork(2) */
 
@@ -352,6 +353,8 @@ struct tally {
 	bool outlasts_distrust;
 	bool linearizable;
 	bool cache;
+	int failure; /* see tally_open_failing; otherwise 0 */
+	struct tally_errmsg failure_msg;
 	_Atomic uint64_t seen; /* highest revision seen by any means */
 	_Atomic uint64_t read; /* highest revision returned by a read */
 	_Atomic uint64_t rollbacks;
@@ -370,6 +373,9 @@ struct tally {
 	unsigned idle_count;
 };
 
+/* Return the socket of the user's own daemon, or that of the system's if only
+ * the latter exists. The caller frees it. */
+char *tally_default_source(void);
 /* Read the key file again, and return the newest key. The previous one remains
  * if the file is missing or incomplete. */
 const struct tally_key *tally_key_reload(struct tally *t);

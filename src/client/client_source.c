@@ -256,6 +256,11 @@ const char *tally_source(const struct tally *t)
 static int source_fail(
     const struct tally_source *s, int sys, struct tally_errmsg *msg)
 {
+	if (sys == ENOENT && strstr(s->text, CLIENT_SOCKET))
+		return tally_fail(msg, TALLY_ECONN,
+		    "cannot connect to %s: %s (to set up a host that runs no "
+		    "node, use tallyfs-setup)",
+		    s->text, strerror(sys));
 	/* The default is not that of the scheme, and may come as a surprise. */
 	if (s->port && !strstr(s->text, s->port))
 		return tally_fail(msg, TALLY_ECONN,

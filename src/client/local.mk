@@ -16,6 +16,8 @@ libclient_a_SOURCES = \
 	%D%/client_tls.c \
 	%D%/client_priv.h \
 	%D%/client_values.c \
+	%D%/settings.c \
+	%D%/settings.h \
 	$(END)
 # The request builder is internal to tally and tallyfs.
 noinst_LIBRARIES += libcall.a

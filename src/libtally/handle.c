@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "client/settings.h"
 
 enum { HANDLE_DATA_MAX = 256 << 20, HANDLE_TIMEOUT_MAX_MS = 86400000 };
 
@@ -133,18 +134,24 @@ int tally_client_open(
     const char *source, const char *const *options, struct tally_client **out)
 {
 	struct tally_opts opts = {
-	    .source = source ? source : handle_getenv("TALLY_URL"),
-	    .tenant = handle_getenv("TALLY_TENANT"),
-	    .key_file = handle_getenv("TALLY_KEY"),
+	    .source = source,
 	    .fence = handle_getenv("TALLY_FENCE"),
 	    .linearizable = true,
 	};
+	struct tally_settings settings;
+	int err;
 
 	for (; options && *options; options++)
 		if (!option_apply(*options, &opts))
 			return tally_fail(libtally_msg(), TALLY_EINVAL,
 			    "invalid option \"%s\"; see libtally(3)", *options);
-	return libtally_open(&opts, out);
+	err = tally_settings_init(&settings, &opts, 0, libtally_msg());
+	if (err)
+		return err;
+	tally_settings_apply(&settings, &opts);
+	err = libtally_open(&opts, out);
+	tally_settings_fini(&settings);
+	return err;
 }
 
 const char *tally_client_source(const struct tally_client *client)

@@ -55,6 +55,7 @@ int main(int argc, char **argv)
 {
 	const struct tally_opts opts = {.source = getenv("TALLY_URL"),
 	    .key_file = getenv("TALLY_KEY"),
+	    .ca_file = getenv("TALLY_CA"),
 	    .linearizable = true};
 	const size_t count = argc == 2 ? strtoul(argv[1], NULL, 10) : 0;
 	struct tally_errmsg msg;

@@ -406,11 +406,10 @@ class _Node:
         return _header("Host", host)
 
 
-def _default_nodes() -> str:
-    named = os.environ.get("TALLY_URL") or os.environ.get("TALLY_SOCKET")
+def _default_socket() -> str:
     directory = os.environ.get("XDG_RUNTIME_DIR")
-    if named or not directory or os.geteuid() == 0:
-        return named or _SYSTEM_SOCKET
+    if not directory or os.geteuid() == 0:
+        return _SYSTEM_SOCKET
     own = f"{directory}/tally/tally.sock"
     return own if os.path.exists(own) or not os.path.exists(_SYSTEM_SOCKET) else _SYSTEM_SOCKET
 
@@ -938,7 +937,10 @@ class _Cluster:
                 self._record_failure(node)
                 if isinstance(cause, _Foreign):
                     foreign = f"{node.address}: {cause}"
-                error = Unavailable(foreign or f"no response from {node.address}: {cause}",
+                advice = ""
+                if isinstance(cause, FileNotFoundError) and "/tally/tally.sock" in node.address:
+                    advice = " (to set up a host that runs no node, use tallyfs-setup)"
+                error = Unavailable(foreign or f"no response from {node.address}: {cause}{advice}",
                                     "TALLY_ECONN")
                 # Waiting would not help, unless a node can be reached in another way.
                 if request.is_too_large(cause) and not has_response and failures >= len(self.nodes):
@@ -976,6 +978,149 @@ class _Cluster:
         unknown = OutcomeUnknown(f"the write may have been applied: {error}", "TALLY_EUNKNOWN")
         unknown.id = request.id
         raise unknown
+
+
+# --- Settings; see tally-client.conf(5), and src/client/settings.c for the reasons
+
+_HOST_FILE = "/etc/tally/client.conf"
+_FILE_BYTES = 65536
+_VARIABLES = "TALLY_URL", "TALLY_SOCKET", "TALLY_KEY", "TALLY_CA", "TALLY_TENANT"
+
+
+def _may_exist(path: str) -> bool:
+    with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
+        return bool(os.lstat(path))
+    return False
+
+
+def _has_trusted_owner(file: str | int) -> bool:
+    return os.stat(file).st_uid in (0, os.geteuid())
+
+
+def _find_conf() -> str:
+    if os.environ.get("TEST_TALLY_NO_CONF"):
+        return ""
+    directory, below = os.environ.get("XDG_CONFIG_HOME", ""), ""
+    if not os.path.isabs(directory):
+        directory, below = os.environ.get("HOME", ""), "/.config"
+    if os.path.isabs(directory) and os.path.exists(directory) and _has_trusted_owner(directory):
+        own = f"{directory}{below}/tally/client.conf"
+        if _may_exist(own):
+            return own
+    return _HOST_FILE if _may_exist(_HOST_FILE) else ""
+
+
+def _parse_value(text: str) -> str:
+    if re.match(r"[ \t]+#", text):
+        return ""
+    text = text.lstrip(" \t")
+    mark = text[0] if text.startswith(("'", '"')) else ""
+    if mark:
+        value, closing, rest = text[1:].partition(mark)
+        if not closing:
+            raise ValueError("the closing quote is missing")
+    else:
+        value = re.split("[ \t\r\"']", text)[0]
+        rest = text[len(value):]
+    if rest.lstrip(" \t\r")[:1] not in ("", "#"):
+        raise ValueError("unexpected text after the value; write a list without spaces, and quote "
+                         "a path that has any")
+    if mark != "'" and re.search(r"[$`\\]", value):
+        raise ValueError("variables, commands and escapes are not expanded; "
+                         "write the value in full")
+    return value
+
+
+def _check_value(name: str, value: str) -> None:
+    if name == "TALLY_TENANT":
+        if not re.fullmatch(r"(?!\.)[A-Za-z0-9._-]{1,64}", value):
+            raise ValueError("invalid tenant name")
+        return
+    if name == "TALLY_URL" and not value.startswith("http"):
+        raise ValueError("expected http://HOST:PORT or https://HOST:PORT")
+    paths = [value]
+    if name in ("TALLY_URL", "TALLY_SOCKET"):
+        paths = [node.address for node in _parse_nodes(value) if isinstance(node.address, str)]
+    if not all(map(os.path.isabs, paths)):
+        raise ValueError("expected the absolute path of a file")
+
+
+def _parse_line(line: str) -> tuple[str, str]:
+    match = re.fullmatch(r"(?:export[ \t]+)?([^ \t=]*)[ \t]*=(.*)", line)
+    if not match:
+        raise ValueError("expected NAME=VALUE")
+    if match[1] not in _VARIABLES:
+        raise ValueError("unknown variable; expected one of " + ", ".join(_VARIABLES))
+    value = _parse_value(match[2])
+    if value:
+        _check_value(match[1], value)
+    return match[1], value
+
+
+def _read_conf(path: str) -> dict[str, str]:
+    with open(path, "rb") as file:
+        if path != _HOST_FILE and not _has_trusted_owner(file.fileno()):
+            raise ValueError(f"{path} belongs to another user; change its owner, or remove it")
+        data = file.read(_FILE_BYTES + 1)
+    if len(data) > _FILE_BYTES or b"\0" in data:
+        raise ValueError(f"{path} is not a text file of at most {_FILE_BYTES} bytes")
+    conf = {}
+    for number, line in enumerate(os.fsdecode(data).split("\n"), 1):
+        line = line.strip(" \t\r")
+        if not line or line[0] in "#;":
+            continue
+        try:
+            name, value = _parse_line(line)
+        except ValueError as cause:
+            raise ValueError(f"{path}:{number}: {cause}") from None
+        conf[name] = value
+    if any(conf.values()) and not _address_lists(conf):
+        raise ValueError(f"{path} needs TALLY_URL or TALLY_SOCKET, because its settings apply only "
+                         "to its own addresses")
+    return conf
+
+
+def _address_lists(variables: Mapping[str, str]) -> list[str]:
+    return [variables[name] for name in ("TALLY_URL", "TALLY_SOCKET") if variables.get(name)]
+
+
+def _addresses(*lists: str) -> set[object]:
+    return {(node.scheme, node.address) for text in lists for node in _parse_nodes(text)}
+
+
+def _check_key(key_file: str, path: str) -> None:
+    try:
+        os.close(os.open(key_file, os.O_RDONLY | os.O_NONBLOCK))
+    except PermissionError:
+        raise Denied(
+            f"this user may not read {key_file}, the API key in {path}; use sudo, or the files in "
+            "the mount's ctl/ directory, or get your own key from an administrator (`tally key "
+            "create NAME --owner USER`) and name its file in TALLY_KEY; see tally-client.conf(5)",
+            "TALLY_EACCES") from None
+
+
+def _settings(nodes: str | None, key_file: str | None, ca_file: str | None,
+              tenant: str | None) -> tuple[str, str | None, str | None, str | None]:
+    """Complete the arguments from the environment and client.conf."""
+    path = _find_conf()
+    conf = _read_conf(path) if path else {}
+    if nodes is None:
+        nodes = (_address_lists(os.environ) or _address_lists(conf) or [_default_socket()])[0]
+    key_file = key_file or os.environ.get("TALLY_KEY")
+    ca_file = ca_file or os.environ.get("TALLY_CA")
+    tenant = tenant or os.environ.get("TALLY_TENANT")
+    taken_key = None if key_file else conf.get("TALLY_KEY")
+    taken_tenant = None if tenant else conf.get("TALLY_TENANT")
+    used, known = _addresses(nodes), _addresses(*_address_lists(conf))
+    if used <= known:
+        if taken_key:
+            _check_key(taken_key, path)
+        return nodes, key_file or taken_key, ca_file or conf.get("TALLY_CA"), tenant or taken_tenant
+    if used & known and (taken_key or taken_tenant):
+        raise ValueError(f"only some of the addresses are in {path}, so its "
+                         f"{'API key' if taken_key else 'tenant'} does not apply; add the others "
+                         "there, or give your own")
+    return nodes, key_file, ca_file, tenant
 
 
 # --- Streams
@@ -1343,18 +1488,16 @@ class Client(_Operations):
     """Connections to a cluster, which threads may share.
 
     nodes is a comma-separated list of sockets or URLs. The defaults come from TALLY_URL or
-    TALLY_SOCKET, TALLY_KEY, TALLY_CA and TALLY_TENANT. Writes obey the umask and TALLY_FENCE.
+    TALLY_SOCKET, TALLY_KEY, TALLY_CA and TALLY_TENANT, in the environment or else in client.conf;
+    see tally-client.conf(5). Writes obey the umask and TALLY_FENCE.
     A request is repeated for about `timeout` seconds, which restart while a body is transferred.
     """
 
     def __init__(self, nodes: str | None = None, *, key_file: str | None = None,
                  ca_file: str | None = None, tenant: str | None = None,
                  timeout: float = 60) -> None:
-        get = os.environ.get
-        cluster = _Cluster(_default_nodes() if nodes is None else nodes,
-                           key_file or get("TALLY_KEY"), ca_file or get("TALLY_CA"),
-                           tenant or get("TALLY_TENANT"), timeout)
-        super().__init__(cluster, get("TALLY_FENCE"))
+        cluster = _Cluster(*_settings(nodes, key_file, ca_file, tenant), timeout)
+        super().__init__(cluster, os.environ.get("TALLY_FENCE"))
 
     def __enter__(self) -> Client:
         return self

@@ -605,7 +605,7 @@ static int restore_from_source(struct restore *r, struct cli *c)
 		r->query.tenant = "default";
 	/* The daemon chooses by the connection's tenant. */
 	if (r->dir && backup_name(r->from)) {
-		(void)unsetenv("TALLY_TENANT");
+		c->ignores_default_tenant = true;
 		c->given[CLI_TENANT] = r->query.tenant;
 		status = cli_reopen(c, "restore");
 		if (status)

@@ -148,7 +148,7 @@ void cli_print_undo(const struct cli *c, const char *command)
 	if (nested_end)
 		print_connection(c);
 	(void)fputs(command + len, stdout);
-	if (getenv("TALLY_TENANT") && !strstr(command, " -t "))
+	if (c->settings.default_tenant && !strstr(command, " -t "))
 		print_option(c, 't', CLI_TENANT);
 	print_connection(c);
 	(void)putchar('\n');

@@ -22,7 +22,7 @@
 #include "base/file.h"
 #include "base/libc.h"
 #include "base/mem.h"
-#include "client/client.h"
+#include "client/settings.h"
 
 enum {
 	MOUNTS_POLL_MS = 50,
@@ -87,14 +87,19 @@ static void query_source(const char *source, struct query_result *out)
 	const struct tally_request request = {
 	    .method = "GET", .target = "/livez", .is_read = true};
 	struct tally_response response = {0};
+	struct tally_opts opts = {.source = source, .tenant = "default"};
+	struct tally_settings settings;
 	struct tally *t = NULL;
 
-	if (!tally_open(
-		&(struct tally_opts){.source = source}, &t, &response.error) &&
+	if (tally_settings_init(&settings, &opts, TALLY_SETTINGS_NO_KEY, NULL))
+		return;
+	opts.ca_file = settings.ca_file;
+	if (!tally_open(&opts, &t, &response.error) &&
 	    !tally_do(t, &request, &response))
 		tally_cluster_id(t, out->text);
 	tally_response_fini(&response);
 	tally_close(t);
+	tally_settings_fini(&settings);
 }
 
 static _Noreturn void query_main(query_fn *fn, const char *subject, int fd)

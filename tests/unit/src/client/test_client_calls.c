@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 #include <config.h>
 
+#include "client/settings.h"
 #include "lib/run.h"
 
 #include <fcntl.h>
@@ -380,13 +381,18 @@ END_TEST
 START_TEST(open_finds_the_socket_of_the_environment)
 {
 	struct tally_opts opts = {.deadline_ms = 1};
+	struct tally_settings settings;
 	char source[160];
 
 	fix_open(opts);
 	(void)snprintf(source, sizeof(source), "unix:%s", fix_path);
 	ck_assert_int_eq(setenv("TALLY_SOCKET", source, 1), 0);
 	tally_close(client);
+	ck_assert_int_eq(unsetenv("TALLY_URL"), 0);
+	ck_assert_int_eq(tally_settings_init(&settings, &opts, 0, NULL), 0);
+	opts.source = settings.source;
 	ck_assert_int_eq(tally_open(&opts, &client, NULL), 0);
+	tally_settings_fini(&settings);
 	ck_assert_int_eq(fix_read(0), TALLY_ECONN);
 	ck_assert_ptr_nonnull(strstr(ans.error.text, fix_path));
 	ck_assert_int_eq(unsetenv("TALLY_SOCKET"), 0);
