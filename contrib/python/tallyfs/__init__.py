@@ -735,9 +735,11 @@ class _Cluster:
         self.key_file = os.path.abspath(key_file) if key_file else ""
         self.tenant_header = _header("X-Tally-Tenant", None if tenant == "default" else tenant)
         uses_tls = any(node.scheme == "https" for node in self.nodes)
-        self.tls = None
+        self.ca_file = os.path.abspath(ca_file) if ca_file else None
+        self.ca_version: tuple[int, ...] = ()
+        self.tls: ssl.SSLContext | None = None
         if uses_tls:
-            self.tls = _between_forks(ssl.create_default_context, cafile=ca_file or None)
+            self._load_ca()
         self.mutex = threading.RLock()  # for the rest and the nodes; signal handlers reenter it
         _clusters.add(self)
         self.has_looked_up = False
@@ -755,6 +757,16 @@ class _Cluster:
             self.is_closed = True
             while self.idle:
                 self.idle.pop().close()
+
+    def _load_ca(self) -> None:
+        """Loading takes milliseconds, so it is repeated only if the file has changed."""
+        version = self.ca_version
+        if self.ca_file and os.path.isfile(self.ca_file):  # a pipe can be read only once
+            status = os.stat(self.ca_file)
+            version = status.st_ino, status.st_size, status.st_ctime_ns
+        if not self.tls or version != self.ca_version:
+            self.tls = _between_forks(ssl.create_default_context, cafile=self.ca_file)
+            self.ca_version = version
 
     def fail_over(self, node: _Node) -> None:
         with self.mutex:
@@ -783,6 +795,9 @@ class _Cluster:
             for other in self.nodes:
                 if not isinstance(other.address, str):
                     _between_forks(_lookup(other.address).start)
+        if node.scheme == "https":
+            with contextlib.suppress(OSError):  # the previous certificates remain
+                self._load_ca()
         probes = len(self.nodes) > 1
         timeout = (_PROBE_S if probes else _CONNECT_S) + self.slack
         connection = _Connection(node, self.tls, _limit(timeout, deadline), probes)
