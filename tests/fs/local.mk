@@ -42,6 +42,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_barrier.py \
 	tests/fs/test_blob_errors.py \
 	tests/fs/test_blobs.py \
+	tests/fs/test_client_conf.py \
 	tests/fs/test_close_to_open.py \
 	tests/fs/test_coherence.py \
 	tests/fs/test_ctl_framing.py \
@@ -87,6 +88,7 @@ dist_check_SCRIPTS += \
 	$(END)
 EXTRA_DIST += \
 	tests/fs/conftest.py \
+	tests/fs/conf_client.py \
 	tests/fs/lock_clients.py \
 	tests/fs/permissions_cases.py \
 	tests/fs/rules.txt \

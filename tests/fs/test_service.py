@@ -44,10 +44,12 @@ class Manager:
 
     def start(self):
         moves = " ".join(f"{3 + i}<&{fd}" for i, fd in enumerate(self.store.values()))
+        # Like tallyfs@.service, pass the mount point as the only operand.
+        command = 'TALLY_SOCKET=${@: -2:1} exec "${@:1:$#-2}" "${@: -1}"'
         self.mount.wrapper = [
             "env", f"NOTIFY_SOCKET={self.address}", f"LISTEN_FDS={len(self.store)}",
             f"LISTEN_FDNAMES={':'.join(self.store)}", "FDSTORE=2",
-            "bash", "-c", f'LISTEN_PID=$$ exec "$@" {moves}', "bash"]
+            "bash", "-c", f"LISTEN_PID=$$ {command} {moves}", "bash"]
         self.mount.launch(pass_fds=list(self.store.values()))
         self.receive("READY")
         assert list(self.store) == STORED

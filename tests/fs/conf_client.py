@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: Apache-2.0
+"""usage: conf_client.py LIBTALLY|python [OPTION=VALUE...]
+
+For each line of standard input, print the value of the key that it names, through one client."""
+import ctypes
+import os
+import sys
+
+
+def with_python(source, options):
+    import tallyfs
+    try:
+        client = tallyfs.Client(source, timeout=int(options.pop("timeout_ms")) / 1000, **options)
+        for line in sys.stdin:
+            print(client.get(line.strip()).decode(), flush=True)
+    except (tallyfs.Error, ValueError, OSError) as error:
+        sys.exit(str(error))
+
+
+def with_libtally(source, options):
+    lib, client, value = ctypes.CDLL(sys.argv[1]), ctypes.c_void_p(), ctypes.c_char_p()
+    lib.tally_last_error.restype = ctypes.c_char_p
+    words = (ctypes.c_char_p * (len(options) + 1))(*("=".join(o).encode() for o in options.items()))
+
+    def check(err):
+        if err:
+            sys.exit(lib.tally_last_error().decode())
+
+    check(lib.tally_client_open(source and os.fsencode(source), words, ctypes.byref(client)))
+    for line in sys.stdin.buffer:
+        check(lib.tally_client_get(client, line.strip(), ctypes.byref(value), None, None))
+        print(value.value.decode(), flush=True)
+
+
+given = dict(word.split("=", 1) for word in sys.argv[2:])
+(with_python if sys.argv[1] == "python" else with_libtally)(given.pop("source", None), given)
