@@ -115,6 +115,7 @@ static int lease_open(struct tally_lease *l)
 	    program_invocation_short_name);
 	tally_call_arg(call, "name", name);
 	put_number(call, "ttl", l->ttl_ms / MS_PER_S);
+	tally_refresh_key(l->client->t);
 	l->rollbacks = tally_client_rollbacks(l->client);
 	err = lease_run(l, call);
 	l->session = get_number(call, "session");

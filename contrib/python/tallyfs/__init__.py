@@ -911,7 +911,7 @@ class _Cluster:
                 self.idle.append(connection)
         return _Response(status, headers, body)
 
-    def _reload_key(self) -> str:
+    def reload_key(self) -> str:
         if os.path.isfile(self.key_file):  # a pipe can be read only once
             with contextlib.suppress(OSError, ValueError):
                 self.key = _read_key(self.key_file)
@@ -971,7 +971,7 @@ class _Cluster:
                     raise error  # this is also the result of any earlier attempt
                 # A repetition is recognized only if it has the same API key.
                 if response.status == 401 and not request.may_be_applied:
-                    if self._reload_key() != key:
+                    if self.reload_key() != key:
                         key = self.key
                         continue
                 if error.code == "TALLY_ERATE":
@@ -1555,6 +1555,7 @@ class Client(_Operations):
         while True:
             try:
                 if not session:
+                    self._cluster.reload_key()  # one that was replaced is about to be revoked
                     session, seen = call("POST", "lock/open", ttl=ttl, name=holder)["session"], 0
                 has_begun = True
                 left = deadline - time.monotonic()
