@@ -138,10 +138,12 @@ on db1 test ! -e /var/backups/tally/backups
 restore=(tally restore --from s3://my-bucket/production/replaced --data-dir restored)
 mapfile -t environment < <(credentials)
 refused 1 encrypted on ops env "${environment[@]}" "${restore[@]}"
-on db2 env "${environment[@]}" "${restore[@]}" --encryption-key-file /etc/tally/backup.key
+on db2 "${restore[@]}"
+on db1 tally backup list --archive
+on db1 tally backup verify --archive
 on db1 systemctl start tally-drill.service
 documented db1 offsite
-on db1 sh -ec "$(doc_block rehearse) --encryption-key-file /etc/tally/backup.key"
+documented db1 rehearse
 extract keys/replaced
 job_continues
 
