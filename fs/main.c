@@ -214,6 +214,8 @@ static bool check_daemon(struct fs *fs, const struct options *opts,
 		c.only_looks = true;
 		fs->is_writer = remote_check_writer(r, &c) == 0;
 	}
+	/* Otherwise the worker takes a slow first handshake for a hung node. */
+	remote_inherit_congestion(fs->remote, r);
 	tally_buf_fini(&body);
 	remote_free(r);
 	return is_usable;

@@ -314,6 +314,16 @@ static bool is_wasted(struct invalidator *f)
 	       now_ms - f->used_ms > UNUSED_MS;
 }
 
+/* Nothing is cached before the first event, so it is safe to wait for it. */
+static unsigned first_event_ms(const struct invalidator *f)
+{
+	if (f->backoff.failures)
+		return RECONNECT_MS;
+	/* On a slow link, the handshakes of a few other requests come first. */
+	return MIN(QUIET_MS + 4 * remote_congestion_ms(f->fs->remote),
+	    (unsigned)RECONNECT_MS);
+}
+
 static bool is_awakened(const struct invalidator *f)
 {
 	return f->dormant_ms && f->used_ms > f->dormant_ms - UNUSED_MS;
@@ -383,9 +393,7 @@ static int follow(struct invalidator *f, struct tally_errmsg *msg)
 	if (f->has_position)
 		remote_target_u64(&target, "from", f->position);
 	tally_buf_reset(&f->input);
-	/* Nothing is cached before the first event, so it is safe to wait. */
-	f->feed = (struct remote_feed){
-	    .quiet_ms = f->backoff.failures ? RECONNECT_MS : QUIET_MS,
+	f->feed = (struct remote_feed){.quiet_ms = first_event_ms(f),
 	    .on_part = on_input,
 	    .interrupted = on_is_interrupted,
 	    .arg = f};

@@ -1020,6 +1020,11 @@ bool remote_has_key(const struct remote *r)
 	return r->has_key;
 }
 
+void remote_inherit_congestion(struct remote *r, const struct remote *from)
+{
+	tally_observe_congestion(r->t, tally_congestion_ms(from->t));
+}
+
 unsigned remote_congestion_ms(struct remote *r)
 {
 	return tally_congestion_ms(r->t);

@@ -55,6 +55,8 @@ struct remote_opts {
 int remote_new(const struct remote_opts *opts, struct remote **out,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void remote_free(struct remote *r);
+/* Let r begin with what another remote has measured of the same link. */
+void remote_inherit_congestion(struct remote *r, const struct remote *from);
 /* When a write is refused because c's lock session has ended, fn may return
  * another one under which to repeat it, or else 0. Call before remote_start().
  */

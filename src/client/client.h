@@ -73,6 +73,9 @@ bool tally_is_alive_since(struct tally *t, int64_t since_ms);
 /* Return how long connections have recently taken to open, in milliseconds and
  * at most a few seconds. It is a measure of the cluster's load. */
 unsigned tally_congestion_ms(const struct tally *t);
+/* Allow for a result of tally_congestion_ms from another client with the same
+ * sources, as if this one had just measured it. */
+void tally_observe_congestion(struct tally *t, unsigned congestion_ms);
 /* Make later reads reflect a revision that the caller learned elsewhere, for
  * example from a watch. */
 void tally_observe_revision(struct tally *t, uint64_t revision);

@@ -62,6 +62,11 @@ void tally_health_connected(struct tally *t, tally_nsec took_ns)
 		t->slack_ms = (unsigned)took_ms;
 }
 
+void tally_observe_congestion(struct tally *t, unsigned congestion_ms)
+{
+	tally_health_connected(t, (tally_nsec)congestion_ms * NS_PER_MS);
+}
+
 void tally_health_failed(struct tally *t, const struct tally_source *s)
 {
 	t->failed |= 1U << (s - t->sources);

@@ -107,12 +107,12 @@ def test_tcp_source_without_a_key_allows_no_write(sandbox):
 
 
 def test_slow_tls_source_is_not_taken_for_a_hung_one(sandbox):
-    """A round trip takes longer than the basic timeout of a health probe."""
+    """A round trip takes longer than the delay and the basic timeout of a health probe."""
     cluster = tls_cluster(sandbox).start()
     node, far = cluster[1], f"127.0.0.1:{sandbox.free_port()}"
     node.tally("set", "a", "1")
     sandbox.spawn(sys.executable, SOURCE / "tests/lib/proxy.py", far,
-                  node.url().removeprefix("https://"), log="proxy", env={"PROXY_DELAY_MS": 550})
+                  node.url().removeprefix("https://"), log="proxy", env={"PROXY_DELAY_MS": 740})
     wait_for(lambda: run("curl", "-s", far, status=None).out, "the proxy")
     key = sandbox.write("key", node.create_key())
     mount = Mount(sandbox, node, "mount", f"keyfile={key}", f"ca={cluster.ca}",
