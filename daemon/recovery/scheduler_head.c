@@ -333,8 +333,11 @@ static void follow_member(struct repo_scheduler *sched)
 	struct head *known = &sched->heads.member.known;
 	const struct scheduled_location *p = sched->places;
 
-	if (sched->has_key_id)
-		memcpy(known->key_id, sched->key_id, CRYPT_ID_LEN);
+	/* A new member learns a bucket's head before a worker has derived the
+	 * ID of its key. A row without that ID would mean "no encryption". */
+	if (!sched->has_key_id)
+		return;
+	memcpy(known->key_id, sched->key_id, CRYPT_ID_LEN);
 	if (p->report.is_valid || *p->head.known.backup) {
 		strcpy(known->backup, p->head.known.backup);
 		known->is_scanned = true;
