@@ -317,7 +317,7 @@ static const struct cli_cmd table_overrides[] = {
             "every acknowledged write, or with --local whatever this node "
             "has. Interrupting the command does not stop the backup.",
         .example = "tally backup create nightly"},
-    {.op = "backup_list", .opts = LOCATION | ARCHIVE,
+    {.op = "backup_list", .opts = LOCATION | ARCHIVE | CLI_BIT(CLI_LONG),
         .print = cli_print_backups, .run = cli_backup_list,
         .details = "Covers all reachable members and the S3 location, or with "
             "--from one location, without a daemon. With --archive, lists the "

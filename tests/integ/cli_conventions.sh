@@ -132,7 +132,8 @@ test_tables_have_headings() {
 	has_heading 'events bytes last_event topic' topic list
 	has_heading 'state type range holder pid path' lock job -- tally lock list
 	has_heading 'id role state .* name address' member list
-	has_heading 'id state created .* label' backup list
+	has_heading 'id state created .* label' backup list --long
+	has_heading 'id state entries .* label' backup list
 	has_heading 'name used limit' limits
 }
 

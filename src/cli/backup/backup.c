@@ -115,24 +115,40 @@ int cli_backup_drill(struct cli *c)
 
 /* --- list */
 
-static void add_row(struct columns *t, const cJSON *b, const char *own_cluster)
+/* Return the member that has the backup, or else the kind of its location. */
+static const char *short_location(const char *location, bool is_offline)
+{
+	if (object_store_is_s3(location))
+		return "s3";
+	return is_offline || strchr(location, '/') ? "local" : location;
+}
+
+static void add_row(
+    struct columns *t, const cJSON *b, const char *own_cluster, bool is_long)
 {
 	const char *type = *cli_field(b, "parent") ? "incremental" : "full";
 	const char *tenant = cli_field(b, "tenant");
 	const char *cluster = cli_field(b, "cluster_id");
 	const bool is_known = cJSON_HasObjectItem(b, "size");
 
-	columns_add_members(t, b, "id|state|created|entries|size|added_bytes");
+	columns_add_members(t, b,
+	    is_long ? "id|state|created|entries|size|added_bytes"
+		    : "id|state|entries|size");
 	columns_addf(t, "%s", is_known ? type : "");
 	columns_addf(t, "%s", *tenant || !is_known ? tenant : "(all)");
 	columns_addf(t, "%.8s",
 	    *cluster && strcmp(cluster, own_cluster) == 0 ? "(this)" : cluster);
-	columns_add_members(t, b, "location");
-	columns_addf(t, "%.16s", cli_field(b, "data_hash"));
+	if (is_long) {
+		columns_add_members(t, b, "location");
+		columns_addf(t, "%.16s", cli_field(b, "data_hash"));
+	} else {
+		columns_addf(t, "%s",
+		    short_location(cli_field(b, "location"), !*own_cluster));
+	}
 	columns_add_members(t, b, "label");
 }
 
-void cli_print_backups(const cJSON *json)
+static void print_backups(const cJSON *json, bool is_long)
 {
 	struct columns t;
 	const cJSON *b;
@@ -146,13 +162,26 @@ void cli_print_backups(const cJSON *json)
 	}
 	cli_print_warning(json, "latest_error");
 	cli_print_warning(json, "warning");
-	columns_begin(&t, "id|state|created|>entries|>bytes|>added|type|tenant|"
-			  "cluster|location|checksum|label");
+	columns_begin(
+	    &t, is_long ? "id|state|created|>entries|>bytes|>added|type|tenant|"
+			  "cluster|location|checksum|label"
+			: "id|state|>entries|>bytes|type|tenant|"
+			  "cluster|location|label");
 	cJSON_ArrayForEach(b, cJSON_GetObjectItem(json, "backups"))
 	{
-		add_row(&t, b, cli_field(json, "cluster_id"));
+		add_row(&t, b, cli_field(json, "cluster_id"), is_long);
 	}
 	columns_end(&t);
+}
+
+void cli_print_backups(const cJSON *json)
+{
+	print_backups(json, false);
+}
+
+static void print_backups_long(const cJSON *json)
+{
+	print_backups(json, true);
 }
 
 static int list_offline(struct cli_location *l)
@@ -182,6 +211,11 @@ int cli_backup_list(struct cli *c)
 	const bool is_offline = c->given[CLI_FROM_FILE];
 	int status;
 
+	if (c->given[CLI_ARCHIVE] && c->given[CLI_LONG])
+		return cli_misuse(
+		    c, "--long", "cannot be combined with --archive");
+	if (c->given[CLI_LONG])
+		c->print = print_backups_long;
 	if (c->given[CLI_ARCHIVE])
 		return cli_archive_list(c);
 	status = cli_location_check_options(c, is_offline);
