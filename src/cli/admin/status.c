@@ -32,20 +32,60 @@ static void print_filled(const char *label, const char *first, const char *rest)
 	(void)putchar('\n');
 }
 
+/* Report whether a and b are the same alarm about a location. Every member
+ * raises it when a bucket fails, with the details of its own last request. */
+static bool is_same_failure(const cJSON *a, const cJSON *b)
+{
+	const char *kind = cli_field(a, "kind");
+
+	return cli_field_is(b, "kind", kind) &&
+	       op_choice("archive|backup_failed|backup_location|bucket",
+		   tally_bytes_str(kind)) >= 0;
+}
+
+static bool repeats_earlier(const cJSON *reasons, const cJSON *reason)
+{
+	for (const cJSON *r = reasons->child; r != reason; r = r->next)
+		if (is_same_failure(r, reason))
+			return true;
+	return false;
+}
+
+/* Name the members of the later reasons that repeat this one. */
+static void print_repeats(const cJSON *reason)
+{
+	struct tally_buf text = tally_buf(SIZE_MAX);
+
+	for (const cJSON *r = reason->next; r; r = r->next)
+		if (is_same_failure(r, reason))
+			tally_buf_printf(&text, "%s%s", text.len ? ", " : "",
+			    cli_field(r, "name"));
+	if (!text.len)
+		return;
+	tally_buf_str(&text, "; `tally doctor` shows each message");
+	tally_buf_u8(&text, 0);
+	if (!text.err)
+		print_filled("", "Also on", (const char *)text.p);
+	tally_buf_fini(&text);
+}
+
 static void print_reasons(const cJSON *json)
 {
-	const cJSON *r;
+	const cJSON *r, *reasons = cJSON_GetObjectItem(json, "reasons");
 
-	cJSON_ArrayForEach(r, cJSON_GetObjectItem(json, "reasons"))
+	cJSON_ArrayForEach(r, reasons)
 	{
 		const char *name = cli_field(r, "name");
 		char subject[128];
 
+		if (repeats_earlier(reasons, r))
+			continue;
 		(void)snprintf(subject, sizeof(subject),
 		    "%s%s%s:", cli_field(r, "kind"), *name ? " on " : "", name);
 		(void)putchar('\n');
 		print_filled(
 		    cli_field(r, "severity"), subject, cli_field(r, "message"));
+		print_repeats(r);
 		print_filled("", "Next step:", cli_field(r, "action"));
 	}
 }
