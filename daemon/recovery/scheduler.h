@@ -23,6 +23,9 @@ extern const struct service scheduler_service;
  * to have held, or "". Returns false if that member has recorded no head. */
 bool scheduler_backup_head(
     struct host *h, uint64_t node_id, char out[BACKUP_ID_LEN + 1]);
+/* Get the ID of the cluster's newest backup of all tenants according to the
+ * heads, or "". Returns false until this node has them. Does not block. */
+bool scheduler_last_backup(struct host *h, char out[BACKUP_ID_LEN + 1]);
 /* Fail with TALLY_EIO if the location's volume is not mounted. Call this
  * before writing to it. */
 int scheduler_check_volume(struct host *h, enum location_kind kind,

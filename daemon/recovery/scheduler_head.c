@@ -275,6 +275,26 @@ bool scheduler_backup_head(
 	return row.is_scanned || *row.backup;
 }
 
+bool scheduler_last_backup(struct host *h, char out[BACKUP_ID_LEN + 1])
+{
+	struct repo_scheduler *sched = scheduler_lock(h);
+	const struct heads *s = &sched->heads;
+	const bool is_known = sched->is_active && s->is_loaded;
+	/* A bucket has one head, of which a member's row may be an old copy. */
+	const bool is_bucket = object_store_is_s3(sched->places->path);
+	struct head row;
+
+	strcpy(out, sched->places->head.known.backup);
+	for (size_t i = 0; !is_bucket && row_at(s, i, &row); i++) {
+		if (!is_member_row(s, &row) || row.node == h->opts.node_id)
+			continue;
+		if (strcmp(row.backup, out) > 0)
+			strcpy(out, row.backup);
+	}
+	scheduler_unlock(sched);
+	return is_known;
+}
+
 /* --- This node's evidence */
 
 /* Report whether the newest backup in p's report may become its head. */

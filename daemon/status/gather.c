@@ -13,6 +13,7 @@
 #include "daemon/recovery/scheduler.h"
 #include "daemon/service/key_store.h"
 #include "daemon/util/alarm.h"
+#include "daemon/util/cluster_clock.h"
 #include "daemon/util/fd_limit.h"
 #include "daemon/util/disk_watch.h"
 
@@ -308,6 +309,15 @@ static void gather_keys(struct status *s, struct store_txn *t)
 	s->load.api_keys = s->keys.total;
 }
 
+static void gather_last_backup(struct host *h, struct status *s)
+{
+	tally_nsec age_ns;
+
+	s->last_backup.is_known = scheduler_last_backup(h, s->last_backup.id);
+	age_ns = cluster_clock_ns() - backup_id_time(s->last_backup.id);
+	s->last_backup.age_s = MAX(age_ns, 0) / NS_PER_S;
+}
+
 static void gather_figures(
     struct host *h, struct status *s, struct store_txn *t)
 {
@@ -338,6 +348,7 @@ static void gather_figures(
 	    .max_connections = fd_limit_clients(s->conf->max_conns),
 	    .active_writes = metrics_get(METRIC_TXN_ACTIVE),
 	    .sessions = t ? metrics_get(METRIC_LOCK_SESSIONS) : 0};
+	gather_last_backup(h, s);
 	s->expected_voters = apply_expected_voters(h->parts.apply);
 	derive_redundancy(s);
 }

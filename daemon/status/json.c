@@ -126,6 +126,15 @@ static void put_storage(struct json_writer *w, const struct status *s)
 	json_u64(w, "blobs_grace_s", s->conf->blobs.grace_s);
 }
 
+static void put_last_backup(struct json_writer *w, const struct status *s)
+{
+	if (!s->last_backup.is_known)
+		return;
+	json_str(w, "last_backup", s->last_backup.id);
+	if (*s->last_backup.id)
+		json_i64(w, "last_backup_age_s", s->last_backup.age_s);
+}
+
 static void put_verdict(struct json_writer *w, const struct verdict *v)
 {
 	json_str(w, "verdict", verdict_name(v));
@@ -160,6 +169,7 @@ static void put_node(
 	if (s->is_started) {
 		put_progress(w, s);
 		put_storage(w, s);
+		put_last_backup(w, s);
 	}
 	json_str(w, "limiting_factor", s->limiting_factor);
 	json_u64(w, "failures_tolerated", s->failures_tolerated);

@@ -15,6 +15,7 @@
 #include "daemon/service/host.h"
 #include "daemon/status/verdict.h"
 #include "daemon/util/arena.h"
+#include "repo/snapshot/manifest.h"
 
 struct status_member {
 	struct peer_info info;
@@ -67,6 +68,11 @@ struct status {
 	bool is_current;
 	struct history_state history;
 	uint64_t history_oldest_s, file_bytes, blob_bytes, blob_total_bytes;
+	struct { /* see scheduler_last_backup */
+		bool is_known;
+		char id[BACKUP_ID_LEN + 1];
+		int64_t age_s;
+	} last_backup;
 	struct verdict_load load;
 	struct status_alarm *alarms; /* this node's come first */
 	size_t n_alarms;

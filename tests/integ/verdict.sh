@@ -51,7 +51,8 @@ wait_for_three_voters
 wait_for status_has 1 '.verdict == "healthy" or all(.reasons[]; .kind == "disk_high")'
 shows 1 '^cluster +3 of 3 voters healthy, tolerates 1 failure,'
 shows 1 '^store +[0-9,]+ entr(y|ies), [0-9.]+ [KM]?i?B of 8.0 GiB'
-[ "$(sed '/^$/q' "$work/out" | wc -l)" -le 8 ] || fail "the summary is too long"
+shows 1 '^backup +none$'
+[ "$(sed '/^backup /d; /^$/q' "$work/out" | wc -l)" -le 8 ] || fail "the summary is too long"
 
 # --- a threshold
 python3 -c '

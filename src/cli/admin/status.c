@@ -122,6 +122,20 @@ static void print_history(const cJSON *history)
 	cli_print_history_shortfall(history, "          ");
 }
 
+static void print_backup(const cJSON *json)
+{
+	const char *id = json_get_str(json, "last_backup");
+
+	if (!id) /* the node is starting, or older than 0.13.0 */
+		(void)puts("backup    unknown");
+	else if (!*id)
+		(void)puts("backup    none");
+	else
+		(void)printf("backup    %s, %s ago\n", id,
+		    tally_duration_format(cli_number(json, "last_backup_age_s"))
+			.text);
+}
+
 static void print_figures(const cJSON *json)
 {
 	const cJSON *store = cJSON_GetObjectItem(json, "store");
@@ -150,6 +164,7 @@ static void print_figures(const cJSON *json)
 	(void)printf("disk      %s free, %.0f%% used\n",
 	    units_bytes(cli_number(disk, "free_bytes")).text,
 	    cli_number(disk, "used_percent"));
+	print_backup(json);
 }
 
 static void print_summary(const cJSON *json)
