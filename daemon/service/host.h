@@ -149,9 +149,9 @@ int host_check_serving(
 
 /* Copy the members to out and return their number, 0 before host_connect. */
 size_t host_members(struct host *h, struct peer_info out[MSG_MEMBERS_MAX]);
-/* Resolve a member's name or decimal id. An id is returned even if it is not a
- * member. Fails with TALLY_ENOTFOUND for an unknown name, and with TALLY_EINVAL
- * for an ambiguous one. */
+/* Resolve a member's decimal id, its name, or else its host. An id is returned
+ * even if it is not a member. Fails with TALLY_ENOTFOUND for an unknown name,
+ * and with TALLY_EINVAL for an ambiguous one; msg then lists the candidates. */
 int host_find_member(struct host *h, const char *name, uint64_t *out_id,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 

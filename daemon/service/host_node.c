@@ -124,24 +124,43 @@ size_t host_members(struct host *h, struct peer_info out[MSG_MEMBERS_MAX])
 	return 1;
 }
 
-static int refuse_ambiguous_name(const struct peer_info *members, size_t n,
-    const char *name, struct tally_errmsg *msg)
+typedef bool member_test(const struct peer_info *m, const char *name);
+
+static bool has_name(const struct peer_info *m, const char *name)
+{
+	return strcmp(m->name, name) == 0;
+}
+
+/* Report whether m has the address HOST:PORT, or the default name HOST-PORT. */
+static bool is_on_host(const struct peer_info *m, const char *host)
+{
+	const char *colon = strrchr(m->address, ':');
+	const size_t len = strlen(host);
+
+	if (!colon)
+		return false;
+	if (strncmp(m->address, host, len) == 0 && m->address + len == colon)
+		return true;
+	return strncmp(m->name, host, len) == 0 && m->name[len] == '-' &&
+	       strcmp(m->name + len + 1, colon + 1) == 0;
+}
+
+/* Append the members that pass the test to msg, or all if test is NULL. */
+static void list_members(const struct peer_info *members, size_t n,
+    member_test *test, const char *name, struct tally_errmsg *msg)
 {
 	const char *separator = ": ";
 
-	(void)tally_fail(msg, 0,
-	    "several members are named \"%s\"; use the id instead", name);
-	for (size_t i = 0; msg && i < n; i++) {
+	for (const struct peer_info *m = members; msg && m < members + n; m++) {
 		const size_t len = strlen(msg->text);
 
-		if (strcmp(members[i].name, name) != 0)
+		if (test && !test(m, name))
 			continue;
 		(void)snprintf(msg->text + len, sizeof(msg->text) - len,
-		    "%s%" PRIu64 " at %s", separator, members[i].id,
-		    members[i].address);
+		    "%s%s (%" PRIu64 "%s%s)", separator, m->name, m->id,
+		    *m->address ? " at " : "", m->address);
 		separator = ", ";
 	}
-	return TALLY_EINVAL;
 }
 
 int host_find_member(struct host *h, const char *name, uint64_t *out_id,
@@ -149,6 +168,7 @@ int host_find_member(struct host *h, const char *name, uint64_t *out_id,
 {
 	struct peer_info members[MSG_MEMBERS_MAX];
 	size_t n = host_members(h, members), matches = 0;
+	member_test *test = is_on_host;
 
 	if (!name[strspn(name, "0123456789")]) {
 		errno = 0;
@@ -158,17 +178,26 @@ int host_find_member(struct host *h, const char *name, uint64_t *out_id,
 			   : tally_fail(msg, TALLY_EINVAL,
 				 "\"%s\" is not a node id or name", name);
 	}
+	/* A member's own name selects it, whichever others share its host. */
+	for (size_t i = 0; i < n; i++)
+		if (has_name(&members[i], name))
+			test = has_name;
 	for (size_t i = 0; i < n; i++) {
-		if (strcmp(members[i].name, name) != 0)
+		if (!test(&members[i], name))
 			continue;
 		*out_id = members[i].id;
 		matches++;
 	}
-	if (matches > 1)
-		return refuse_ambiguous_name(members, n, name, msg);
-	return matches ? 0
-		       : tally_fail(msg, TALLY_ENOTFOUND,
-			     "there is no member named \"%s\"; see `tally "
-			     "cluster members`",
-			     name);
+	if (matches == 1)
+		return 0;
+	if (matches) {
+		(void)tally_fail(msg, 0,
+		    "several members match \"%s\"; use the id instead", name);
+		list_members(members, n, test, name, msg);
+		return TALLY_EINVAL;
+	}
+	(void)tally_fail(msg, 0, "there is no member named \"%s\"; %s", name,
+	    n ? "the members are" : "this node knows no members yet");
+	list_members(members, n, NULL, name, msg);
+	return TALLY_ENOTFOUND;
 }

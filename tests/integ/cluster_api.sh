@@ -211,6 +211,20 @@ test_leader() {
 	expect 400 transfer
 }
 
+test_a_host_selects_its_only_member() {
+	start_node 1 --name "db1-$(peer 1 | cut -d : -f 2)"
+	launch 2 --join "$(peer 1)" --name "db2-$(peer 2 | cut -d : -f 2)"
+	launch 3 --join "$(peer 1)" --name db-3
+	wait_until_formed
+	expect_status 0 on 3 leader transfer db2
+	wait_for field_is 2 role leader
+	refused 1 'no member named "db"; the members are: .*db-3' on 2 member remove db
+	refused 1 "several members .*db1-[0-9]+ .$(node_id 1) at " on 2 member remove 127.0.0.1
+	refused 1 'this node is db2-' on 2 shutdown --node db1
+	expect_status 0 on 2 member remove db1
+	wait_for is_gone 2 "$(node_id 1)"
+}
+
 test_members() {
 	form
 	refused 1 'is already a voter' on $f member promote "$(node_id $f)"
