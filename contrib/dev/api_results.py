@@ -86,7 +86,7 @@ SHAPES = {
         max_age_s, oldest_s, changes_since?: string, blobs_since?: string},
         disk: {NAME: number}, blobs: {bytes, total_bytes: integer, backend: local|s3},
         max_value_size, max_blob_size, max_inline_blob_size,
-        blobs_grace_s, last_backup?: string, last_backup_age_s?,
+        blobs_grace_s, last_backup?: string, last_backup_age_s?, certificate_omits_node?: boolean,
         limiting_factor, failures_tolerated, max_lag_ms,
         max_lag_entries, timestamp, verdict: healthy|degraded|unavailable,
         reasons: [{severity, kind, name, message, action}], alarms: [string],

@@ -4,10 +4,14 @@
 
 #include "daemon/api/certificate.h"
 
+#include <stdio.h>
+#include <unistd.h>
+
 #include "base/clock.h"
 #include "daemon/http/http.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/util/alarm.h"
+#include "daemon/util/net.h"
 #include "daemon/util/tls.h"
 
 static void raise_alarm(const char *what, int64_t at_s)
@@ -37,6 +41,32 @@ static void check(struct host *h, void *state)
 		alarm_clear(ALARM_CERTIFICATE);
 }
 
+/* Report whether other hosts can connect, but the certificate has none of the
+ * names by which this node knows itself. That raises no alarm, because its
+ * clients may use yet another name, such as that of a load balancer. */
+static bool omits_node(const struct conf *c, struct tls_keys *keys)
+{
+	const struct tally_bytes public = net_external_host(c->listen.public);
+	const struct tally_bytes private = net_external_host(c->listen.private);
+	const struct tally_bytes names[] = {public, private,
+	    net_external_host(c->listen.peer), net_external_host(c->advertise),
+	    tally_bytes_str(c->name)};
+	char host[256] = "";
+
+	if (!public.len && !private.len)
+		return false;
+	(void)gethostname(host, sizeof(host) - 1);
+	if (tls_keys_name_host(keys, host))
+		return false;
+	for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++) {
+		(void)snprintf(host, sizeof(host), "%.*s", (int)names[i].len,
+		    (const char *)names[i].p);
+		if (tls_keys_name_host(keys, host))
+			return false;
+	}
+	return !tls_keys_name_local_address(keys);
+}
+
 int certificate_load(struct host *h, struct tally_errmsg *msg)
 {
 	struct tls_validity *v = host_state(h, &certificate_service);
@@ -50,6 +80,7 @@ int certificate_load(struct host *h, struct tally_errmsg *msg)
 		return err;
 	*v = keys ? tls_keys_validity(keys) : (struct tls_validity){0};
 	metrics_set(METRIC_TLS_EXPIRY, (uint64_t)v->end_s);
+	h->certificate_omits_node = keys && omits_node(c, keys);
 	http_server_set_tls(h->http, keys);
 	check(h, v);
 	return 0;

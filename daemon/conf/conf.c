@@ -674,18 +674,7 @@ static void conf_warn_if(bool is_set, enum conf_id id, const char *reason)
 /* Warn unless address, HOST:PORT or "", is known to be local. */
 static void conf_warn_clear_text(const char *address, enum conf_id id)
 {
-	const char *colon = strrchr(address, ':');
-	struct tally_bytes host;
-	uint8_t ip[NET_LEN];
-
-	if (!colon)
-		return;
-	host = *address == '['
-		   ? tally_bytes(address + 1, (size_t)(colon - address) - 2)
-		   : tally_bytes(address, (size_t)(colon - address));
-	if (net_parse(host, ip)
-		? net_list_has("127.0.0.0/8,::1", ip)
-		: tally_bytes_eq(host, tally_bytes_str("localhost")))
+	if (!net_external_host(address).len)
 		return;
 	tally_log(TALLY_LOG_WARN,
 	    "API keys are accepted in clear text on a non-loopback address; "

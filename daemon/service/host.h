@@ -64,6 +64,7 @@ struct host {
 	struct host_opts opts;
 	struct host_parts parts; /* all NULL until host_connect */
 	struct http_server *http;
+	bool certificate_omits_node; /* set by certificate_load */
 	bool is_stopping;
 	bool is_draining;    /* see host_set_draining */
 	bool has_stuck_jobs; /* see host_drain */

@@ -436,6 +436,7 @@ struct status *status_gather(struct host *h, enum status_depth depth,
 		     s->load.sessions > VERDICT_SESSIONS_MIN))
 		gather_keys(s, t);
 	gather_alarms(h, s, arena);
+	s->certificate_omits_node = h->certificate_omits_node;
 	s->limiting_factor = limiting_factor(s);
 	verdict_judge(&s->verdict, s);
 	if (depth == STATUS_DASHBOARD)

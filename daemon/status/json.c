@@ -171,6 +171,8 @@ static void put_node(
 		put_storage(w, s);
 		put_last_backup(w, s);
 	}
+	if (s->certificate_omits_node)
+		json_bool(w, "certificate_omits_node", true);
 	json_str(w, "limiting_factor", s->limiting_factor);
 	json_u64(w, "failures_tolerated", s->failures_tolerated);
 	if (s->is_started)

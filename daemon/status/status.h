@@ -76,6 +76,7 @@ struct status {
 	struct verdict_load load;
 	struct status_alarm *alarms; /* this node's come first */
 	size_t n_alarms;
+	bool certificate_omits_node;
 	const char *limiting_factor;
 	struct verdict verdict;
 

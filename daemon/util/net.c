@@ -103,6 +103,23 @@ bool net_list_has(const char *list, const uint8_t address[NET_LEN])
 	return false;
 }
 
+struct tally_bytes net_external_host(const char *address)
+{
+	const struct tally_bytes none = tally_bytes_str("");
+	const char *colon = strrchr(address, ':');
+	struct tally_bytes host;
+	uint8_t ip[NET_LEN];
+
+	if (!colon)
+		return none;
+	host = *address == '['
+		   ? tally_bytes(address + 1, (size_t)(colon - address) - 2)
+		   : tally_bytes(address, (size_t)(colon - address));
+	if (net_parse(host, ip))
+		return net_list_has("127.0.0.0/8,::1", ip) ? none : host;
+	return tally_bytes_eq(host, tally_bytes_str("localhost")) ? none : host;
+}
+
 void net_text(const uint8_t address[NET_LEN], char out[NET_TEXT_MAX])
 {
 	bool is_v4 = memcmp(address, net_v4_prefix, sizeof(net_v4_prefix)) == 0;

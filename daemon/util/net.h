@@ -19,6 +19,9 @@ bool net_parse(struct tally_bytes text, uint8_t out[NET_LEN]);
 bool net_list_ok(const char *list);
 /* Return true if any range in list contains address. */
 bool net_list_has(const char *list, const uint8_t address[NET_LEN]);
+/* Return the host within address, which is HOST:PORT, [HOST]:PORT or "". It is
+ * empty if there is none, or if it is localhost or a loopback address. */
+struct tally_bytes net_external_host(const char *address);
 /* Format as "192.0.2.7" or "2001:db8::1". */
 void net_text(const uint8_t address[NET_LEN], char out[NET_TEXT_MAX]);
 

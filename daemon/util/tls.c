@@ -5,11 +5,15 @@
 #include "daemon/util/tls.h"
 
 #include <limits.h>
+#include <netinet/in.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <openssl/x509v3.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/socket.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "base/redact.h"
@@ -98,6 +102,91 @@ struct tls_validity tls_keys_validity(struct tls_keys *k)
 		v.end_s = MIN(v.end_s, end_s);
 	}
 	return v;
+}
+
+static struct tally_bytes tls_bytes(const ASN1_STRING *s)
+{
+	return tally_bytes(
+	    ASN1_STRING_get0_data(s), (size_t)ASN1_STRING_length(s));
+}
+
+static bool has_first_label(struct tally_bytes name, const char *host)
+{
+	const struct tally_bytes label = tally_bytes_cut(&name, '.');
+
+	if (tally_bytes_eq(label, tally_bytes_str("*")))
+		return true;
+	return label.len && label.len == strcspn(host, ".") &&
+	       strncasecmp((const char *)label.p, host, label.len) == 0;
+}
+
+bool tls_keys_name_host(struct tls_keys *k, const char *host)
+{
+	X509 *cert = SSL_CTX_get0_certificate(tls_ctx(k));
+	GENERAL_NAMES *names =
+	    X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+	bool is_named = X509_check_ip_asc(cert, host, 0) == 1, has_dns = false;
+	char common[256] = "";
+
+	for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
+		const GENERAL_NAME *n = sk_GENERAL_NAME_value(names, i);
+
+		if (n->type != GEN_DNS)
+			continue;
+		has_dns = true;
+		is_named |= has_first_label(tls_bytes(n->d.dNSName), host);
+	}
+	GENERAL_NAMES_free(names);
+	/* Clients then use the common name (RFC 6125, section 6.4.4). */
+	if (!has_dns)
+		(void)X509_NAME_get_text_by_NID(X509_get_subject_name(cert),
+		    NID_commonName, common, sizeof(common));
+	return is_named || has_first_label(tally_bytes_str(common), host);
+}
+
+static bool can_bind(int family, const void *address, socklen_t len)
+{
+	const int fd = socket(family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	const bool is_bound = fd >= 0 && bind(fd, address, len) == 0;
+
+	if (fd >= 0)
+		(void)close(fd);
+	return is_bound;
+}
+
+/* The service may not open the netlink socket that getifaddrs(3) needs. */
+static bool is_local_address(struct tally_bytes ip)
+{
+	struct sockaddr_in v4 = {.sin_family = AF_INET};
+	struct sockaddr_in6 v6 = {.sin6_family = AF_INET6};
+
+	if (ip.len == sizeof(v4.sin_addr)) {
+		memcpy(&v4.sin_addr, ip.p, ip.len);
+		return ip.p[0] != IN_LOOPBACKNET &&
+		       can_bind(AF_INET, &v4, sizeof(v4));
+	}
+	if (ip.len != sizeof(v6.sin6_addr))
+		return false;
+	memcpy(&v6.sin6_addr, ip.p, ip.len);
+	return !IN6_IS_ADDR_LOOPBACK(&v6.sin6_addr) &&
+	       can_bind(AF_INET6, &v6, sizeof(v6));
+}
+
+bool tls_keys_name_local_address(struct tls_keys *k)
+{
+	GENERAL_NAMES *names =
+	    X509_get_ext_d2i(SSL_CTX_get0_certificate(tls_ctx(k)),
+		NID_subject_alt_name, NULL, NULL);
+	bool is_named = false;
+
+	for (int i = 0; !is_named && i < sk_GENERAL_NAME_num(names); i++) {
+		const GENERAL_NAME *n = sk_GENERAL_NAME_value(names, i);
+
+		if (n->type == GEN_IPADD)
+			is_named = is_local_address(tls_bytes(n->d.iPAddress));
+	}
+	GENERAL_NAMES_free(names);
+	return is_named;
 }
 
 struct tls *tls_new(struct tls_keys *k)

@@ -26,6 +26,12 @@ struct tls_validity {
 	int64_t start_s, end_s;
 };
 struct tls_validity tls_keys_validity(struct tls_keys *k);
+/* Report whether the certificate has a name that may be that of host, which is
+ * a DNS name or an IP address. Only first labels are compared, because a node
+ * does not know which domain its clients use. */
+bool tls_keys_name_host(struct tls_keys *k, const char *host);
+/* Report whether it has an IP address of this machine, other than loopback. */
+bool tls_keys_name_local_address(struct tls_keys *k);
 
 /* Create a connection; returns NULL if out of memory. */
 struct tls *tls_new(struct tls_keys *k);

@@ -61,6 +61,21 @@ def test_tally_transfers_values_and_blobs(sandbox, node):
     assert remote(node, "-u", f"https://[::1]:1,{node.url()}", "get", "a").out == "1"
 
 
+@pytest.mark.parametrize("address", ["0.0.0.0:0", "127.0.0.1:0"])
+def test_doctor_warns_of_a_certificate_for_other_hosts(sandbox, address):
+    sandbox.certificate("cert")
+    config = {**settings(sandbox), "name": "node4", "listen": {"public": address}}
+    node = Node(sandbox, config=config).start()
+    for host, is_named in [("node1", False), ("node4", True), ("node40", False),
+                           ("NODE4.example.org", True), ("*.example.org", True),
+                           (socket.gethostname(), True), ("node1,IP:203.0.113.9", False)]:
+        sandbox.certificate("cert", hosts=["localhost", host])
+        node.tally("reload")
+        warns = "does not name its host" in node.tally("doctor", status=None).out
+        assert warns == (not is_named and address == "0.0.0.0:0"), host
+        assert "does not name" not in node.tally("status").out
+
+
 def test_curl_connects_only_if_it_trusts_the_certificate(sandbox, node):
     require("curl")
     curl = "curl", "-sSf", "--noproxy", "*", node.url() + "/healthz"

@@ -338,6 +338,17 @@ static void doctor_version(struct doctor *x, const cJSON *status)
 		    x, DOCTOR_OK, "the daemon is version %s", version);
 }
 
+static void doctor_certificate(struct doctor *x, const cJSON *status)
+{
+	if (cli_flag(status, "certificate_omits_node"))
+		doctor_report(x, DOCTOR_WARN,
+		    "the TLS certificate of node %s does not name its host, so "
+		    "clients that connect by that name refuse it; with the "
+		    "cluster's private CA, run `tallyd-setup renew` there; "
+		    "otherwise replace tls.cert and run `tally reload`",
+		    cli_field(status, "name"));
+}
+
 /* Only an administrator may list them; the alarm informs other clients. */
 static void doctor_lost_blobs(struct doctor *x)
 {
@@ -482,6 +493,7 @@ static void doctor_cluster(struct doctor *x)
 	doctor_version(x, status);
 	doctor_verdict(x, status);
 	doctor_alarms(x, status);
+	doctor_certificate(x, status);
 	doctor_voters(x, status);
 	if (cli_number(status, "members") > 1)
 		cluster = doctor_fetch(x, "/cluster");
