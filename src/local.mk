@@ -342,6 +342,8 @@ libcli_a_SOURCES = \
 	src/cli/backup/backup_status.c \
 	src/cli/backup/location.c \
 	src/cli/backup/location.h \
+	src/cli/backup/node_settings.c \
+	src/cli/backup/node_settings.h \
 	src/cli/backup/repo.c \
 	src/cli/backup/repo.h \
 	src/cli/backup/restore.c \

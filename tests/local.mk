@@ -99,6 +99,7 @@ dist_check_SCRIPTS += \
 	tests/integ/logs.sh \
 	tests/integ/test_matrix.py \
 	tests/integ/moved.sh \
+	tests/integ/node_settings.sh \
 	tests/integ/mirror.sh \
 	tests/integ/mirror_host.sh \
 	tests/integ/test_mirror_fleet.py \

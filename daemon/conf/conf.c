@@ -27,6 +27,7 @@ enum {
 	CONF_SPIN_DEFAULT = 20,
 	/* getopt_long() codes; CONF_OPT_FIELD + id sets that field. */
 	CONF_OPT_CHECK = 256,
+	CONF_OPT_PRINT,
 	CONF_OPT_VERSION,
 	CONF_OPT_FIELD,
 };
@@ -54,6 +55,7 @@ static const char conf_usage[] =
     "      --role ROLE                 join as voter (default) or standby\n"
     "      --secret-file FILE          read the cluster secret from FILE\n"
     "      --check-config              validate and print the configuration\n"
+    "      --print-config              print the settings as JSON and exit\n"
     "      --version                   print the version and exit\n"
     "  -h, --help                      print this help and exit\n";
 
@@ -78,6 +80,7 @@ static const struct option conf_options[] = {
     {"secret-file", required_argument, NULL,
 	CONF_OPT_FIELD + CONF_INSTANCE_SECRET_FILE},
     {"check-config", no_argument, NULL, CONF_OPT_CHECK},
+    {"print-config", no_argument, NULL, CONF_OPT_PRINT},
     {"version", no_argument, NULL, CONF_OPT_VERSION},
     {"help", no_argument, NULL, 'h'},
     {NULL, 0, NULL, 0},
@@ -87,7 +90,7 @@ static const struct option conf_options[] = {
 struct conf_flags {
 	const char *file;
 	const char *value[CONF_FIELDS];
-	int action; /* CONF_OPT_CHECK, CONF_OPT_VERSION, 'h', or 0 to run */
+	int action; /* CONF_OPT_CHECK, _PRINT or _VERSION, 'h', or 0 to run */
 };
 
 struct conf_input {
@@ -120,7 +123,8 @@ static int conf_parse_flag(
 {
 	const char **value;
 
-	if (opt == 'h' || opt == CONF_OPT_CHECK || opt == CONF_OPT_VERSION) {
+	if (opt == 'h' || opt == CONF_OPT_CHECK || opt == CONF_OPT_PRINT ||
+	    opt == CONF_OPT_VERSION) {
 		if (f->action && f->action != opt)
 			return tally_fail(msg, TALLY_EINVAL,
 			    "--%s conflicts with --%s", conf_option_name(opt),
@@ -365,6 +369,8 @@ static int conf_resolve_group(const struct conf *c, const struct conf_input *in,
     enum conf_id id, const char *name, gid_t *out, struct tally_errmsg *msg)
 {
 	*out = (gid_t)-1;
+	if (in->flags.action == CONF_OPT_PRINT)
+		return 0;
 	if (!*name || conf_find_group(name, out) == 0)
 		return 0;
 	(void)tally_fail(msg, TALLY_EINVAL, "unknown group '%s'", name);
@@ -656,7 +662,8 @@ static int conf_load(
 		err = conf_apply(c, in, (enum conf_source)i, msg);
 	if (!err)
 		err = conf_fill(c, in, msg);
-	if (!err)
+	/* A machine that is being rebuilt may still lack files and groups. */
+	if (!err && in->flags.action != CONF_OPT_PRINT)
 		err = conf_check(c, in, msg);
 	if (!err && *in->path)
 		c->file = tally_strdup(in->path);
@@ -720,6 +727,15 @@ void conf_print(const struct conf *c)
 	tally_buf_fini(&b);
 }
 
+static void conf_print_json(const struct conf *c)
+{
+	struct tally_buf b = tally_buf(CONF_FILE_MAX);
+
+	conf_render_json(c, &b);
+	(void)fwrite(b.p, 1, b.len, stdout);
+	tally_buf_fini(&b);
+}
+
 enum conf_action conf_from_args(
     int argc, char **argv, struct conf *out, struct tally_errmsg *msg)
 {
@@ -737,6 +753,8 @@ enum conf_action conf_from_args(
 		action = CONF_EXIT_USAGE;
 	else if (in.flags.action == CONF_OPT_CHECK)
 		action = CONF_CHECK;
+	else if (in.flags.action == CONF_OPT_PRINT)
+		conf_print_json(out);
 	else
 		action = CONF_RUN;
 	conf_file_fini(&in.file);

@@ -350,6 +350,11 @@ int s3_credentials_find(const struct object_store_opts *opts, bool was_rejected,
 		err = profile_keys(&p, &own, msg);
 	if (err == TALLY_ENOTFOUND)
 		err = choose_source(&p, &fetch, &where, msg);
+	if (fetch == s3_from_process && opts->refuses_process)
+		err = tally_fail(msg, TALLY_EPERM,
+		    "no S3 credentials: the node's credential_process is not "
+		    "run with your rights; if you trust it, export the AWS_* "
+		    "variables of tallyd.env yourself");
 	profile_fini(&p);
 	pthread_mutex_lock(&cache.lock);
 	if (!err && fetch)

@@ -39,6 +39,9 @@ struct object_store_opts {
 	 * doc/S3.md. */
 	const char *endpoint; /* AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL */
 	const char *region;   /* AWS_REGION, AWS_DEFAULT_REGION */
+	/* The profile is that of a less privileged user, so fail rather than
+	 * run its credential_process. */
+	bool refuses_process;
 	/* Attempts per request, with exponential backoff. 0 selects
 	 * AWS_MAX_ATTEMPTS, or 8 (about 10 s). A throttled request always gets
 	 * at least that many. */

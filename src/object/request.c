@@ -230,6 +230,7 @@ int s3_client_new(const char *url, const struct object_store_opts *opts,
 	c = tally_new(struct s3_client);
 	c->opts.is_cancelled = opts->is_cancelled;
 	c->opts.arg = opts->arg;
+	c->opts.refuses_process = opts->refuses_process;
 	c->opts.stall_s = opts->stall_s ? opts->stall_s : STALL_TIMEOUT_S;
 	tally_buf_init(&c->url, TEXT_MAX);
 	tally_buf_init(&c->headers, TEXT_MAX);

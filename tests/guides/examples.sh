@@ -129,8 +129,9 @@ test_bucket() {
 	env | grep ^AWS_ >tallyd.env
 	unset "${!AWS_@}"
 	mkdir restored
-	local_form+=([/etc/tally]=$work [/var/lib/tally]=$work/restored/data ['runuser -u tally -- ']='')
-	runbook . bucket-restore
+	cp db1.yaml tally.yaml
+	local_form+=([/var/lib/tally]=$work/restored/data)
+	runbook . bucket-restore CONFIGURATION_DIRECTORY="$work"
 	start_daemon "$work/restored"
 	prints write tally get last
 }

@@ -64,6 +64,56 @@ static int check_bases(struct cli_location *l, bool is_strict)
 	    &l->msg, TALLY_ENOTFOUND, "there is no archive in %s", site->name);
 }
 
+/* Select the S3 server in the daemon's response. Returns an exit status. */
+static int use_daemon_server(struct cli_location *l)
+{
+	const char *endpoint = json_get_str(cli_json(l->cli), "endpoint");
+	const char *region = json_get_str(cli_json(l->cli), "region");
+	const struct node_settings *node = node_settings();
+
+	if (region)
+		l->options.opts.store.region = region;
+	if (!endpoint)
+		return CLI_DONE;
+	if (node->lends_credentials &&
+	    strcmp(endpoint, node->endpoint ? node->endpoint : "") != 0)
+		return cli_fail(l->cli, NULL, TALLY_EPERM,
+		    "the daemon uses another S3 server than this host's "
+		    "settings; set AWS_ACCESS_KEY_ID and "
+		    "AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, for that server");
+	l->options.opts.store.endpoint = endpoint;
+	return CLI_DONE;
+}
+
+/* Get the location of the daemon's archive, or NULL if it has none. Returns an
+ * exit status. */
+static int find_archive(struct cli_location *l, const char **out)
+{
+	struct cli *c = l->cli;
+	const int status = cli_open(c);
+	int err;
+
+	if (status)
+		return status;
+	cli_wait_begin(c);
+	err = cli_request(c, NULL);
+	*out = node_settings_of_daemon(c)->archive;
+	if (err == TALLY_ECONN && *out) {
+		(void)fprintf(stderr,
+		    "tally: warning: %s; using this node's archive, %s\n",
+		    c->response.error.text, *out);
+		return CLI_DONE;
+	}
+	if (err)
+		return cli_fail(c,
+		    err == TALLY_ECONN ? "without a daemon, use --from LOCATION"
+				       : NULL,
+		    err, c->response.error.text);
+	*out = json_get_str(cli_json(c), "location");
+	return *out && object_store_is_s3(*out) ? use_daemon_server(l)
+						: CLI_DONE;
+}
+
 /* Scan the archive given with --from, or else the daemon's. Returns an exit
  * status. */
 static int inventory_archive(struct cli_location *l, bool is_strict)
@@ -73,18 +123,10 @@ static int inventory_archive(struct cli_location *l, bool is_strict)
 	int err, status;
 
 	cli_begin(c, "archive_status");
-	status = from ? cli_location_check_options(c, true) : cli_open(c);
-	if (!status && !from)
-		status = cli_send(c, NULL);
+	status =
+	    from ? cli_location_check_options(c, true) : find_archive(l, &from);
 	if (status)
 		return status;
-	if (!from) {
-		from = json_get_str(cli_json(c), "location");
-		l->options.opts.store.endpoint =
-		    json_get_str(cli_json(c), "endpoint");
-		l->options.opts.store.region =
-		    json_get_str(cli_json(c), "region");
-	}
 	if (!from)
 		return cli_fail(c, NULL, TALLY_ENOTSUP,
 		    "the daemon has no archive; set archive.enabled, or give "

@@ -179,8 +179,8 @@ static const char *setting(const char *name, const char *otherwise)
 	return cli_getenv(name) ? cli_getenv(name) : otherwise;
 }
 
-/* Take the arguments from the daemon's variables. Returns false if they name no
- * location. */
+/* Take the arguments from the daemon's variables, or else from its files.
+ * Returns false if they name no location. */
 static bool use_settings(struct cli *c)
 {
 	const char *backups = setting("TALLY_BACKUP_S3",
@@ -188,6 +188,10 @@ static bool use_settings(struct cli *c)
 	const char *archive =
 	    setting("TALLY_ARCHIVE_S3", cli_getenv("TALLY_ARCHIVE_DIR"));
 
+	if (!backups && !archive) {
+		backups = node_settings_of_daemon(c)->backups;
+		archive = node_settings_of_daemon(c)->archive;
+	}
 	if (backups)
 		c->args[c->n_args++] = backups;
 	if (archive && (!backups || strcmp(archive, backups) != 0))
@@ -230,14 +234,12 @@ static int describe(struct cli_location *l)
 	struct repo_site *sites = tally_alloc(c->n_args * sizeof(*sites));
 	uint8_t cluster[STORE_CLUSTER_ID_LEN];
 	struct describe_opts opts = {.now_ns = tally_clock_real_ns(),
-	    .key_file = c->given[CLI_KEY_FILE],
-	    .passphrase_file = c->given[CLI_PASSPHRASE_FILE],
-	    .old_key_files = c->given[CLI_OLD_KEY_FILES]};
+	    .key_file = l->options.key_file,
+	    .passphrase_file = l->options.passphrase_file,
+	    .old_key_files = l->options.old_key_files};
 	struct json_writer w;
 	int err, status;
 
-	l->options.opts.store.endpoint = getenv("TALLY_S3_ENDPOINT");
-	l->options.opts.store.region = getenv("TALLY_S3_REGION");
 	err = open_sites(l, sites, &opts, cluster);
 	cli_document_begin(&w);
 	if (!err)
@@ -266,8 +268,8 @@ int cli_backup_status(struct cli *c)
 	err = cli_request(c, NULL);
 	if (err == TALLY_ECONN && use_settings(c)) {
 		(void)fprintf(stderr,
-		    "tally: warning: %s; using the locations in the "
-		    "environment\n",
+		    "tally: warning: %s; using the locations in its "
+		    "settings\n",
 		    c->response.error.text);
 		return cli_location_run(c, describe);
 	}

@@ -9,20 +9,69 @@
 #include <unistd.h>
 
 #include "base/thread.h"
+#include "object/credentials.h"
 #include "wire/api/point.h"
 
 enum { PROGRESS_MS = 500, CLUSTER_DIGITS_MIN = 8 };
 
+static int load_keys(struct cli_repo *r, struct tally_errmsg *msg)
+{
+	const int err =
+	    crypt_key_load(r->key_file, r->passphrase_file, &r->opts.key, msg);
+
+	if (err || !r->old_key_files)
+		return err;
+	if (!r->opts.key)
+		return tally_fail(msg, TALLY_EINVAL,
+		    "--old-encryption-key-files requires --encryption-key-file "
+		    "or --passphrase-file");
+	return crypt_key_add_old(r->opts.key, r->old_key_files, msg);
+}
+
+static int load_node_keys(struct cli_repo *r, const struct node_settings *node,
+    struct tally_errmsg *msg)
+{
+	const bool needs_key = !r->opts.allows_plaintext || r->old_key_files;
+	int err;
+
+	r->key_file = node->key_file;
+	r->passphrase_file = node->passphrase_file;
+	if (!r->old_key_files)
+		r->old_key_files = node->old_key_files;
+	r->opts.allows_plaintext |= node->allows_plaintext;
+	err = load_keys(r, msg);
+	if (!err)
+		return 0;
+	if (needs_key) {
+		tally_fail_prefix(msg,
+		    "cannot load this node's backup key; put it back, or "
+		    "use --encryption-key-file, or --allow-plaintext if "
+		    "no key is needed");
+		return err;
+	}
+	(void)fprintf(stderr, "tally: warning: %s\n", msg->text);
+	*msg->text = '\0';
+	return 0;
+}
+
 int cli_repo_init(
     struct cli_repo *r, const struct cli *c, struct tally_errmsg *msg)
 {
-	const char *old = c->given[CLI_OLD_KEY_FILES];
+	const struct node_settings *node = node_settings();
+	const bool is_key_given =
+	    c->given[CLI_KEY_FILE] || c->given[CLI_PASSPHRASE_FILE];
 	const char *cluster = c->given[CLI_CLUSTER];
 	const size_t len = cluster ? strlen(cluster) : 0;
-	int err;
 
 	*r = (struct cli_repo){.cluster_prefix = cluster,
+	    .key_file = c->given[CLI_KEY_FILE],
+	    .passphrase_file = c->given[CLI_PASSPHRASE_FILE],
+	    .old_key_files = c->given[CLI_OLD_KEY_FILES],
 	    .opts = {.allows_plaintext = c->given[CLI_ALLOW_PLAINTEXT],
+		.store = {.endpoint = s3_setting(
+			      NULL, "TALLY_S3_ENDPOINT", node->endpoint),
+		    .region = s3_setting(NULL, "TALLY_S3_REGION", node->region),
+		    .refuses_process = node->lends_credentials},
 		.timeline = c->given[CLI_TIMELINE],
 		.progress = &r->progress}};
 	if (cluster &&
@@ -32,15 +81,9 @@ int cli_repo_init(
 		    "--cluster must be a cluster ID, or at least its first %d "
 		    "hexadecimal digits",
 		    CLUSTER_DIGITS_MIN);
-	err = crypt_key_load(c->given[CLI_KEY_FILE],
-	    c->given[CLI_PASSPHRASE_FILE], &r->opts.key, msg);
-	if (err || !old)
-		return err;
-	if (!r->opts.key)
-		return tally_fail(msg, TALLY_EINVAL,
-		    "--old-encryption-key-files requires --encryption-key-file "
-		    "or --passphrase-file");
-	return crypt_key_add_old(r->opts.key, old, msg);
+	if (!is_key_given && (node->key_file || node->passphrase_file))
+		return load_node_keys(r, node, msg);
+	return load_keys(r, msg);
 }
 
 void cli_repo_fini(struct cli_repo *r)
@@ -188,7 +231,8 @@ int cli_repo_fail(const struct cli *c, int err, struct tally_errmsg *msg)
 {
 	if (err == TALLY_EAUTH && !c->given[CLI_KEY_FILE] &&
 	    !c->given[CLI_PASSPHRASE_FILE] &&
-	    !strstr(msg->text, "--encryption-key-file"))
+	    !strstr(msg->text, "--encryption-key-file") &&
+	    !strstr(msg->text, "--allow-plaintext"))
 		tally_fail_prefix(
 		    msg, "use --encryption-key-file or --passphrase-file");
 	if (c->given[CLI_TIMELINE] && *msg->text &&

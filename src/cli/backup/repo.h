@@ -8,6 +8,7 @@
 
 #include <pthread.h>
 
+#include "cli/backup/node_settings.h"
 #include "cli/cli.h"
 #include "repo/restore/source.h"
 
@@ -23,6 +24,8 @@ struct cli_repo {
 	struct repo_opts opts;
 	struct job_progress progress; /* that opts refers to */
 	const char *unit;             /* what it counts; NULL means "entries" */
+	/* The sources of opts.key; each may be NULL. */
+	const char *key_file, *passphrase_file, *old_key_files;
 
 	/* Private. */
 	const char *cluster_prefix;
@@ -32,7 +35,8 @@ struct cli_repo {
 	struct completion ended;
 };
 
-/* Load the keys. The caller finalizes r, even after an error. */
+/* Load the keys and choose the S3 server, by default those of node_settings.
+ * The caller finalizes r, even after an error. */
 int cli_repo_init(struct cli_repo *r, const struct cli *c,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* This also ends the progress display. */

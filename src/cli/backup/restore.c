@@ -213,8 +213,8 @@ static int open_bucket(struct restore *r, struct restore_bucket *out)
 	    blobs_setting(c, CLI_BLOBS_KEY_FILE, "TALLY_BLOBS_KEY_FILE"), NULL,
 	    &out->key, &r->msg);
 	return err ? err
-		   : object_store_open(
-			 blobs_url(c), NULL, &out->objects, &r->msg);
+		   : object_store_open(blobs_url(c), &r->repo.opts.store,
+			 &out->objects, &r->msg);
 }
 
 static void put_result(const struct restore *r,
@@ -634,6 +634,9 @@ int cli_restore(struct cli *c)
 	if (err || check_usage(&r, &r.msg))
 		return cli_misuse(c, "restore", r.msg.text);
 	cli_warn_of_zone(c->given[CLI_AT]);
+	/* The guard may give up the right to read root's files. */
+	if (r.dir)
+		(void)node_settings();
 	err = r.dir ? guard_path(r.dir, GUARD_IF_POSSIBLE, &r.msg) : 0;
 	if (err)
 		return cli_fail(c, NULL, err, r.msg.text);

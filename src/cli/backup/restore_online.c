@@ -715,8 +715,9 @@ int cli_restore_upload(struct cli *c, struct cli_repo *repo,
 	if (opts.tenant)
 		call_put_text(&c->call, "tenant", opts.tenant);
 	/* The upload is plaintext, so vouch for what a key has authenticated.
-	 */
-	if (repo->opts.key || repo->opts.allows_plaintext)
+	 * This node's backup.allow_plaintext does not bind another cluster. */
+	if (c->given[CLI_ALLOW_PLAINTEXT] ||
+	    (repo->opts.key && !repo->opts.allows_plaintext))
 		call_put_text(&c->call, "allow_plaintext", "true");
 	if (*p->warning.text)
 		call_put_text(&c->call, "warning", p->warning.text);
