@@ -608,9 +608,10 @@ static int check_store(struct fs *fs, struct caller *c, struct inode *n)
 static int begin_change(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct blob *b = blob_of(n);
-	int err = b->has_failed || entry_has_batch(n)
-		      ? writeback_commit(fs, c, n)
-		      : 0;
+	int err =
+	    b->has_failed || entry_has_batch(n) || writeback_is_foreign(c, n)
+		? writeback_commit(fs, c, n)
+		: 0;
 
 	if (!err && (!b->is_checked || !remote_is_writable(fs->remote)))
 		err = check_store(fs, c, n);

@@ -105,6 +105,7 @@ struct inode_deferred {
 	tally_msec since_ms;
 	uint32_t uid; /* of the last writer */
 	uint32_t gid;
+	uint32_t opener;  /* of that writer's descriptor */
 	uint64_t session; /* fence */
 };
 

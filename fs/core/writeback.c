@@ -77,6 +77,13 @@ static void mark_handles(struct inode *n, bool has_changes)
 	inode_unlock(n);
 }
 
+bool writeback_is_foreign(const struct caller *c, const struct inode *n)
+{
+	const struct inode_deferred *d = &n->deferred;
+
+	return d->since_ms && d->uid != c->uid && d->opener != c->opener;
+}
+
 int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
 {
 	struct writeback *w = fs->writeback;
@@ -99,6 +106,7 @@ int writeback_add(struct fs *fs, struct caller *c, struct inode *n)
 	schedule(fs, d);
 	d->uid = c->uid;
 	d->gid = c->gid;
+	d->opener = c->opener;
 	if (c->fence.session)
 		d->session = c->fence.session;
 	(void)pthread_mutex_unlock(&w->lock);
@@ -151,20 +159,13 @@ int writeback_check_repeatable(
 int writeback_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
 	const struct inode_deferred *d = &n->deferred;
-	struct caller writer = *c;
+	struct caller writer = caller_begin_deferred(c, d->uid, d->gid);
 	int err;
 
 	if (!d->since_ms)
 		return n->ops->commit ? n->ops->commit(fs, c, n) : 0;
-	writer.identity = CALLER_CHECKED;
-	writer.uid = d->uid;
-	writer.gid = d->gid;
-	writer.groups = NULL;
 	writer.fence = (struct caller_fence){.session = d->session};
-	err = n->ops->commit(fs, &writer, n);
-	c->writes = writer.writes;
-	if (err)
-		c->msg = writer.msg;
+	err = caller_end_deferred(c, &writer, n->ops->commit(fs, &writer, n));
 	if (err && err != TALLY_EINTR)
 		writeback_report(fs, &writer, n, err);
 	if (err == TALLY_ESESSION || n->is_obsolete)

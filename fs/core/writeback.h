@@ -28,8 +28,12 @@ void writeback_start(struct writeback *w);
 void writeback_stop(struct writeback *w);
 void writeback_free(struct writeback *w);
 
-/* The following five need n's I/O lock. */
+/* The following need n's I/O lock. */
 
+/* Return true if n has deferred changes of another user, which c's must not
+ * join. Users who share a descriptor, as in `sudo COMMAND >FILE`, produce one
+ * version together, of which no part may be stored early. */
+bool writeback_is_foreign(const struct caller *c, const struct inode *n);
 /* Prepare for a deferred change by c, first committing any that were made under
  * another lock session. */
 int writeback_add(

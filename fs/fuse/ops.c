@@ -126,6 +126,7 @@ static void begin(struct ops_call *o, fuse_req_t req)
 	    .c = {.identity = CALLER_CHECKED,
 		.uid = ctx->uid,
 		.gid = ctx->gid,
+		.opener = ctx->uid,
 		.request = supervisor_request(),
 		.interrupted = on_is_interrupted,
 		.signalled = on_is_signalled,

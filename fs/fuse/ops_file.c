@@ -390,8 +390,10 @@ static int do_write(struct ops_call *o, struct handle *h, struct file_write *w)
 
 int ops_write_file(struct ops_call *o, struct handle *h, struct file_write *w)
 {
-	const int err = do_write(o, h, w);
+	int err;
 
+	o->c.opener = h->uid;
+	err = do_write(o, h, w);
 	handle_record_result(h, w, err);
 	return err;
 }

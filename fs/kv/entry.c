@@ -375,10 +375,21 @@ void entry_discard_batch(struct fs *fs, struct inode *n)
 	inode_unlock(n);
 }
 
+/* Store the batch in the name of the user who made its changes. */
+static int store_batch(struct fs *fs, struct caller *c, struct inode *n)
+{
+	struct caller writer =
+	    caller_begin_deferred(c, n->deferred.uid, n->deferred.gid);
+
+	if (writer.uid == c->uid)
+		return store_changes(fs, c, n, &n->batch.changes);
+	return caller_end_deferred(
+	    c, &writer, store_changes(fs, &writer, n, &n->batch.changes));
+}
+
 int entry_commit_batch(struct fs *fs, struct caller *c, struct inode *n)
 {
-	int err =
-	    entry_has_batch(n) ? store_changes(fs, c, n, &n->batch.changes) : 0;
+	int err = entry_has_batch(n) ? store_batch(fs, c, n) : 0;
 
 	if (err == TALLY_ESTALE && !n->is_obsolete)
 		err = 0; /* the file was removed */
@@ -402,7 +413,7 @@ static bool can_batch(struct fs *fs, const struct caller *c, struct inode *n,
 	inode_lock(n);
 	is_creator = n->batch.is_open && n->batch.creator == c->uid;
 	inode_unlock(n);
-	if (!is_creator)
+	if (!is_creator || writeback_is_foreign(c, n))
 		return false;
 	if (c->uid == 0 && remote_is_root(fs->remote))
 		return true;

@@ -773,18 +773,26 @@ static int value_truncate(
 
 static int value_commit(struct fs *fs, struct caller *c, struct inode *n)
 {
+	struct caller writer = *c;
 	bool truncates;
 	int err;
 
 	inode_lock(n);
 	truncates = has_truncation(n);
+	/* The change is the opener's, even if another user's call stores it. */
+	handle_each(h, n)
+	{
+		if (h->truncation == TRUNC_PENDING && h->uid != c->uid)
+			writer = caller_begin_deferred(c, h->uid, h->gid);
+	}
 	inode_unlock(n);
 	if (!truncates)
 		return entry_commit_batch(fs, c, n);
-	err = change(fs, c, n, NULL,
+	err = change(fs, &writer, n, NULL,
 	    (struct change){.mode = REMOTE_REPLACE, .is_deferred = true}, true);
 	(void)fs->invalidate(n->id, false);
-	return err;
+	c->seen = writer.seen;
+	return caller_end_deferred(c, &writer, err);
 }
 
 static void value_retain(struct fs *fs, struct caller *c, struct inode *n)

@@ -12,6 +12,7 @@
 #define TALLY_FS_UTIL_CALLER_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #include "base/err.h"
@@ -48,6 +49,7 @@ struct caller {
 	enum caller_identity identity;
 	uint32_t uid;
 	uint32_t gid;
+	uint32_t opener; /* of the descriptor that it writes to; else uid */
 	/* The supplementary groups as "G1,G2", or NULL if they are unknown. */
 	const char *groups;
 	struct caller_fence fence;
@@ -73,6 +75,30 @@ struct caller {
 	struct caller_seen seen; /* out: the last response */
 	struct tally_errmsg msg; /* out: may be empty */
 };
+
+/* Return a copy of c for sending a change that another user has deferred. Pass
+ * it to caller_end_deferred() afterwards. */
+static inline struct caller caller_begin_deferred(
+    const struct caller *c, uint32_t uid, uint32_t gid)
+{
+	struct caller writer = *c;
+
+	writer.identity = CALLER_CHECKED;
+	writer.uid = uid;
+	writer.gid = gid;
+	writer.groups = NULL;
+	return writer;
+}
+
+/* Update c after writer's requests, and return their result err. */
+static inline int caller_end_deferred(
+    struct caller *c, const struct caller *writer, int err)
+{
+	c->writes = writer->writes;
+	if (err)
+		c->msg = writer->msg;
+	return err;
+}
 
 static inline bool caller_is_interrupted(const struct caller *c)
 {
