@@ -67,6 +67,7 @@ static void add_users(const struct request *r, struct json_writer *line)
 {
 	const struct client *c = &r->client;
 	const uint32_t peer = http_req_peer(r->http)->uid;
+	const struct history_claim *claim = &r->headers.user;
 	const uint32_t user = audit_user(r);
 	uint64_t named;
 	const bool is_named = get_named_user(r, &named);
@@ -80,6 +81,9 @@ static void add_users(const struct request *r, struct json_writer *line)
 		json_u64(line, "via_uid", peer);
 	if (is_named && (!c->has_user || named != user))
 		json_u64(line, "claimed_uid", named);
+	else if (claim->is_set && (!c->has_user || claim->uid != user))
+		json_u64(line, "claimed_uid", claim->uid);
+	add_nonempty(line, "claimed_user", claim->name);
 }
 
 /* Begin a line with the identity of the client. */

@@ -15,6 +15,7 @@ enum header {
 	H_TENANT,
 	H_KEY_TENANT, /* read by auth.c */
 	H_OWNER,      /* likewise */
+	H_USER,
 	H_FENCE,
 	H_IDEMPOTENCY_KEY,
 	H_IF_MATCH,
@@ -45,6 +46,9 @@ static const struct {
     [H_KEY_TENANT] = {"X-Tally-Key-Tenant", 0, NULL},
     /* Release 0.11.0 refuses unknown names that begin with X-Tally-. */
     [H_OWNER] = {"Tally-Owner", 0, NULL},
+    [H_USER] = {"Tally-User", 0,
+	"UID[:NAME], with at most 63 bytes and no ':' or '/' in the name, and "
+	"accompanied by an API key"},
     [H_FENCE] = {"X-Tally-Fence", 0, "SESSION[:INO[:NUMBER]]"},
     [H_IDEMPOTENCY_KEY] = {"Idempotency-Key", 0, "1 to 128 bytes long"},
     [H_IF_MATCH] = {"If-Match", OP_IF_MATCH, "one revision"},
@@ -93,6 +97,22 @@ static bool parse_fence(struct tally_bytes v, struct cmd_fence *f)
 	return !v.len && f->session && (f->ino || !f->number);
 }
 
+/* Without ':' and '/', a name cannot imitate another author's text. */
+static bool parse_user(struct tally_bytes v, struct history_claim *out)
+{
+	uint64_t uid;
+
+	if (!args_parse_u64(tally_bytes_cut(&v, ':'), 10, &uid))
+		return false;
+	if (uid > UINT32_MAX || v.len > HISTORY_CLAIM_NAME_MAX)
+		return false;
+	if (v.len && (memchr(v.p, ':', v.len) || memchr(v.p, '/', v.len)))
+		return false;
+	*out = (struct history_claim){
+	    .is_set = true, .uid = (uint32_t)uid, .name = v};
+	return true;
+}
+
 /* Store the value of a header. Returns false if it is malformed. */
 static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 {
@@ -115,6 +135,9 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 			return false;
 		h->tenant = arena_copy(&r->arena, v);
 		return true;
+	case H_USER:
+		return http_req_header(r->http, "authorization").p &&
+		       parse_user(arena_copy(&r->arena, v), &h->user);
 	case H_FENCE:
 		return parse_fence(v, &h->fence);
 	case H_IDEMPOTENCY_KEY:

@@ -5,6 +5,7 @@
 #include "daemon/api/propose.h"
 
 #include <inttypes.h>
+#include <sodium.h>
 #include <sys/param.h>
 #include <sys/stat.h>
 
@@ -490,6 +491,66 @@ int propose_expect_revision(
 	return 0;
 }
 
+/* Until the upgrade is finalized, every node must build the same commands as
+ * release 0.12.0, and be able to read what they store. */
+static bool distinguishes_users(const struct request *r)
+{
+	struct apply *apply = r->host->parts.apply;
+
+	if (!r->client.has_key || !apply)
+		return false;
+	return apply_log_format(apply) >= CMD_VERSION_KEY_USERS;
+}
+
+/* Return the user in X-Tally-Caller, for whom a mount acts. */
+static struct history_claim mount_user(const struct request *r)
+{
+	struct tally_bytes text = r->headers.caller;
+	uint64_t uid;
+
+	if (!text.len || !args_parse_u64(tally_bytes_cut(&text, ':'), 10, &uid))
+		return (struct history_claim){0};
+	return (struct history_claim){.is_set = true, .uid = (uint32_t)uid};
+}
+
+static void add_claim(struct request *r, struct cmd_caller *caller)
+{
+	/* A mount of release 0.12.0 sends no Tally-User. */
+	const struct history_claim claim =
+	    r->headers.user.is_set ? r->headers.user : mount_user(r);
+	struct tally_buf node = tally_buf(UINT8_MAX);
+
+	if (!claim.is_set)
+		return;
+	tally_buf_put(&node, caller->node.p, caller->node.len);
+	history_claim_encode(&claim, &node);
+	if (!node.err)
+		caller->node = arena_copy(&r->arena, tally_buf_bytes(&node));
+	tally_buf_fini(&node);
+}
+
+struct tally_bytes propose_idempotency_key(struct request *r)
+{
+	const struct common_args *a = &r->args.common;
+	const uint32_t uid = mount_user(r).uid;
+	uint8_t salt[crypto_generichash_KEYBYTES_MIN] = {0}, hash[CMD_HASH_LEN];
+
+	/* A mount's own keys are unique, and must remain valid for its retries
+	 * while an upgrade is finalized. */
+	if (!a->has_id)
+		return r->headers.idempotency_key;
+	/* Root holds the API key, and may repeat the write without the mount.
+	 */
+	if (uid == 0)
+		return a->id;
+	if (!a->id.len || !distinguishes_users(r))
+		return a->id;
+	put_le32(salt, uid);
+	(void)crypto_generichash(
+	    hash, sizeof(hash), a->id.p, a->id.len, salt, sizeof(salt));
+	return arena_copy(&r->arena, tally_bytes(hash, sizeof(hash)));
+}
+
 void propose_set_author(struct request *r, struct cmd_caller *caller)
 {
 	const struct http_peer *cluster = http_req_peer(r->http);
@@ -502,6 +563,8 @@ void propose_set_author(struct request *r, struct cmd_caller *caller)
 	caller->node = tally_bytes_str(
 	    node && *node_name(node) ? node_name(node) : "unnamed");
 	caller->name = c->key_name;
+	if (distinguishes_users(r))
+		add_claim(r, caller);
 	if (c->has_key)
 		return;
 	if (cluster->is_unix)
@@ -514,7 +577,6 @@ void propose_set_author(struct request *r, struct cmd_caller *caller)
 int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 {
 	struct writes *s = host_state(r->host, &propose_service);
-	const struct common_args *a = &r->args.common;
 	struct write *w;
 	int err = host_check_serving(r->host, TALLY_ENOQUORUM, &r->msg);
 
@@ -540,7 +602,7 @@ int propose(struct request *r, struct cmd *cmd, propose_done_fn on_done)
 	if (cmd->space != TALLY_SPACE_CACHE && cmd->space != TALLY_SPACE_EVENTS)
 		propose_set_author(r, &cmd->caller);
 	if (r->op->kind == OP_WRITE) {
-		cmd->idem = a->has_id ? a->id : r->headers.idempotency_key;
+		cmd->idem = propose_idempotency_key(r);
 		cmd->fence = r->headers.fence;
 	}
 	w = arena_alloc(&r->arena, sizeof(*w));

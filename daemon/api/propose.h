@@ -24,6 +24,11 @@ void propose_set_target(const struct request *r, struct cmd *cmd);
  * as long as the request. propose does this itself. */
 void propose_set_author(struct request *r, struct cmd_caller *caller);
 
+/* Return the value for cmd.idem, which may be empty and lives as long as r. The
+ * state machine scopes it to the API key, so the "id" of a user who shares that
+ * key through a mount is hashed with the user's number. */
+struct tally_bytes propose_idempotency_key(struct request *r);
+
 /* Propose cmd, which is copied. For an operation of kind OP_WRITE, it gets the
  * request's idempotency key and fence. Unless cmd names a tenant, it runs in
  * the request's tenant and namespace and with the client's rights.

@@ -18,6 +18,7 @@
 #include "daemon/service/key_store.h"
 #include "daemon/util/net.h"
 #include "daemon/util/share.h"
+#include "wire/api/history_author.h"
 
 struct past_point;
 struct past_read;
@@ -32,6 +33,7 @@ struct request_headers {
 	struct tally_bytes reader; /* a uid, only for the audit trail */
 	struct tally_bytes tenant;
 	struct tally_bytes idempotency_key;
+	struct history_claim user; /* Tally-User */
 	struct tally_bytes range;
 	struct tally_bytes if_range;
 	struct cmd_fence fence;

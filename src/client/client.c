@@ -146,6 +146,22 @@ static int client_put_line(struct client_run *r)
 	return 0;
 }
 
+/* Name the user for the history, since the nodes may not have its account. */
+static void client_put_user(
+    const struct tally_request *call, struct tally_buf *b)
+{
+	const uint32_t uid = call->caller
+				 ? (uint32_t)strtoul(call->caller, NULL, 10)
+				 : geteuid();
+	char name[CLIENT_USER_MAX];
+
+	/* The program has named one with tally_call_header. */
+	if (call->headers && strcasestr(call->headers, "Tally-User:"))
+		return;
+	tally_lookup_user(uid, name);
+	tally_buf_printf(b, "Tally-User: %" PRIu32 ":%s\r\n", uid, name);
+}
+
 static int client_put_head(struct client_run *r)
 {
 	const struct tally_request *call = r->call;
@@ -188,6 +204,8 @@ static int client_put_head(struct client_run *r)
 	if (r->key && !r->source->path && !call->caller)
 		tally_buf_printf(b, "Tally-Owner: %u:%u\r\n",
 		    (unsigned)geteuid(), (unsigned)getegid());
+	if (r->key && !call->is_read)
+		client_put_user(call, b);
 	if (call->headers)
 		tally_buf_str(b, call->headers);
 	if (has_body || strcmp(call->method, "GET") != 0)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /*
- * Host name resolution that tolerates slow and dead name servers.
+ * Lookups of hosts and users that tolerate slow and dead name servers.
  *
  * getaddrinfo(3) cannot be cancelled, so it runs in a detached thread, and its
  * result is saved however late it arrives. A new connection starts a lookup,
@@ -12,6 +12,7 @@
 #include "client/client_priv.h"
 
 #include <netdb.h>
+#include <pwd.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/param.h>
@@ -19,14 +20,19 @@
 #include "base/mem.h"
 
 enum {
-	LOOKUP_SLOW_MS = 100,   /* after this, it waits for a name server */
-	LOOKUP_FRESH_MS = 1000, /* so recent a result is not looked up again */
+	LOOKUP_SLOW_MS = 100,    /* after this, it waits for a name server */
+	LOOKUP_FRESH_MS = 1000,  /* so recent a result is not looked up again */
+	USER_FRESH_MS = 60000,   /* the same for a user */
+	USER_WAIT_MS = 1000,     /* for the first lookup of a user */
+	USER_RECORD_MAX = 16384, /* bytes of one user's strings */
 };
 
 /* These are never freed. tally_shared_lock() protects them. */
 struct tally_lookup {
 	struct tally_lookup *next;
-	char *host, *port; /* constant */
+	char *host, *port;          /* constant; NULL in the lookup of a user */
+	uint32_t uid;               /* constant */
+	char user[CLIENT_USER_MAX]; /* its last known name, or "" */
 	bool is_numeric;
 	bool is_pending;
 	tally_msec began_ms;          /* of the pending lookup */
@@ -84,22 +90,48 @@ static void *lookup_main(void *arg)
 	return NULL;
 }
 
+/* Report whether the header Tally-User can carry a name. */
+static bool is_valid_user(const char *name)
+{
+	for (const char *p = name; *p; p++)
+		if ((unsigned char)*p < ' ' || strchr(":/\x7f", *p))
+			return false;
+	return strlen(name) < CLIENT_USER_MAX;
+}
+
+static void *lookup_user_main(void *arg)
+{
+	struct tally_lookup *l = arg;
+	char strings[USER_RECORD_MAX];
+	struct passwd record, *pw = NULL;
+
+	(void)getpwuid_r(l->uid, &record, strings, sizeof(strings), &pw);
+	tally_shared_lock();
+	if (pw && is_valid_user(pw->pw_name))
+		memcpy(l->user, pw->pw_name, strlen(pw->pw_name) + 1);
+	lookup_end(l, 0);
+	tally_shared_unlock();
+	return NULL;
+}
+
 /* Start a lookup if one is due, in a thread with all signals blocked. */
 static void lookup_start(struct tally_lookup *l)
 {
 	const tally_msec now_ms = tally_clock_mono_ms();
+	const tally_msec fresh_ms = l->host ? LOOKUP_FRESH_MS : USER_FRESH_MS;
 	pthread_t thread;
 	sigset_t all, old;
 
 	if (l->is_numeric || l->is_pending)
 		return;
-	if (l->ended_ms && now_ms - l->ended_ms < LOOKUP_FRESH_MS)
+	if (l->ended_ms && now_ms - l->ended_ms < fresh_ms)
 		return;
 	l->is_pending = true;
 	l->began_ms = now_ms;
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_SETMASK, &all, &old);
-	if (pthread_create(&thread, NULL, lookup_main, l) == 0)
+	if (pthread_create(&thread, NULL,
+		l->host ? lookup_main : lookup_user_main, l) == 0)
 		(void)pthread_detach(thread);
 	else
 		lookup_end(l, EAI_MEMORY);
@@ -112,7 +144,7 @@ static struct tally_lookup *lookup_of(const struct tally_source *s)
 	struct tally_lookup *l;
 
 	for (l = lookups; l; l = l->next)
-		if (strcmp(l->host, s->host) == 0 &&
+		if (l->host && strcmp(l->host, s->host) == 0 &&
 		    strcmp(l->port, s->port) == 0)
 			return l;
 	l = tally_new(struct tally_lookup);
@@ -123,6 +155,34 @@ static struct tally_lookup *lookup_of(const struct tally_source *s)
 	l->next = lookups;
 	lookups = l;
 	return l;
+}
+
+static struct tally_lookup *lookup_of_user(uint32_t uid)
+{
+	struct tally_lookup *l;
+
+	for (l = lookups; l; l = l->next)
+		if (!l->host && l->uid == uid)
+			return l;
+	l = tally_new(struct tally_lookup);
+	l->uid = uid;
+	l->next = lookups;
+	lookups = l;
+	return l;
+}
+
+void tally_lookup_user(uint32_t uid, char out[CLIENT_USER_MAX])
+{
+	struct tally_lookup *l;
+
+	tally_shared_lock();
+	l = lookup_of_user(uid);
+	lookup_start(l);
+	while (
+	    !l->ended_ms && tally_clock_mono_ms() - l->began_ms < USER_WAIT_MS)
+		tally_shared_wait(CLIENT_POLL_MS);
+	memcpy(out, l->user, CLIENT_USER_MAX);
+	tally_shared_unlock();
 }
 
 /* Wait briefly for any lookup to end, with the mutex released. */

@@ -262,6 +262,12 @@ struct tally_addresses {
  * TALLY_ETIMEDOUT or TALLY_EINTR. */
 int tally_lookup_first(
     const struct tally *t, const struct tally_wait *w) TALLY_MUST_CHECK;
+
+enum { CLIENT_USER_MAX = 64 }; /* bytes, with the NUL */
+/* Get the name of a user of this host, or "" if it is unknown or unfit for
+ * Tally-User. Waits only during the first second of the user's first lookup. */
+void tally_lookup_user(uint32_t uid, char out[CLIENT_USER_MAX]);
+
 /* Get the addresses of a TCP source. Return 0, TALLY_ECONN if it has none,
  * TALLY_ETIMEDOUT if its first lookup is still pending, or TALLY_EINTR. */
 int tally_lookup(const struct tally_source *s, const struct tally_wait *w,

@@ -46,7 +46,7 @@ test_operations_and_authors() {
 	tally blob put app/host binary
 	wait_for has_expired
 	is "$(tally history --all app/host | cut -d ' ' -f 3-)" "put $me@one app/host" \
-		"put key:deploy@two app/host" "append $me@two app/host"
+		"put key:deploy@two/$me app/host" "append $me@two app/host"
 	is "$(changes app/hostname/)" {put,attr,delete}" app/hostname"
 	is "$(changes --author expiry app/brief)" "expire app/brief"
 	is "$(changes --author "$me" app/brief)" "put app/brief"

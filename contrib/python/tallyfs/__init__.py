@@ -22,9 +22,11 @@ from __future__ import annotations
 import base64
 import contextlib
 import encodings.idna  # noqa: F401; a fork during its implicit import would block the child
+import functools
 import json
 import math
 import os
+import pwd
 import random
 import re
 import select
@@ -238,6 +240,16 @@ def _header(name: str, value: str | None) -> str:
     if value and not value.isprintable():
         raise ValueError(f"{name} must not contain control characters")
     return f"{name}: {value}\r\n" if value else ""
+
+
+@functools.lru_cache(maxsize=None)
+def _user_header(uid: int) -> str:
+    """Name a user for the history, since the nodes may not have its account."""
+    with contextlib.suppress(KeyError):
+        name = pwd.getpwuid(uid).pw_name
+        if name.isprintable() and re.fullmatch(b"[^:/]{1,63}", name.encode()):
+            return f"Tally-User: {uid}:{name}\r\n"
+    return f"Tally-User: {uid}\r\n"
 
 
 def _keep_alive(connection: socket.socket) -> None:
@@ -836,6 +848,8 @@ class _Cluster:
         if key:
             head += _header("Authorization", "Bearer " + key)
             head += _header("X-Tally-Key-Tenant", self.key_tenant)
+        if key and request.is_write:
+            head += _user_header(os.geteuid())
         if key and node.scheme:
             head += f"Tally-Owner: {os.geteuid()}:{os.getegid()}\r\n"
         with self.mutex:

@@ -199,6 +199,7 @@ static bool item_absorb(struct item *tree, const struct item *next)
 
 static void put_author(const struct history_change *c, struct json_writer *out)
 {
+	const struct history_claim claim = history_author_claim(&c->author);
 	struct tally_buf text = tally_buf(AUTHOR_TEXT_MAX);
 
 	history_author_format(c, &text);
@@ -212,7 +213,11 @@ static void put_author(const struct history_change *c, struct json_writer *out)
 	if (c->author.name.len)
 		json_bytes(out, "name", c->author.name);
 	if (c->author.node.len)
-		json_bytes(out, "node", c->author.node);
+		json_bytes(out, "node", history_author_node(&c->author));
+	if (claim.is_set)
+		json_u64(out, "claimed_uid", claim.uid);
+	if (claim.name.len)
+		json_bytes(out, "claimed_user", claim.name);
 }
 
 /* Round up, so that the state at this time includes the change. */

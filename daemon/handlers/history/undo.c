@@ -26,8 +26,6 @@ struct undos {
 
 void undo_init(struct undo *u, struct request *r, enum cmd_type type)
 {
-	const struct common_args *a = &r->args.common;
-
 	*u = (struct undo){.request = r,
 	    .host = r->host,
 	    .out = &r->out,
@@ -35,8 +33,7 @@ void undo_init(struct undo *u, struct request *r, enum cmd_type type)
 		.space = TALLY_SPACE_KEYS,
 		.tenant = arena_copy(&r->arena, r->client.tenant),
 		.caller = r->client.caller,
-		.idem = arena_copy(&r->arena,
-		    a->has_id ? a->id : r->headers.idempotency_key)}};
+		.idem = arena_copy(&r->arena, propose_idempotency_key(r))}};
 	propose_set_author(r, &u->cmd.caller);
 	/* A mount has checked the modes of its control file, not of these. */
 	if (r->headers.modes_checked && r->headers.caller.p &&

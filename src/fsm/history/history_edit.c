@@ -69,7 +69,9 @@ static bool is_same_author(
     const struct history_author *a, const struct history_author *b)
 {
 	if (a->uid != b->uid || !tally_bytes_eq(a->key_id, b->key_id) ||
-	    !tally_bytes_eq(a->node, b->node))
+	    !tally_bytes_eq(history_author_node(a), history_author_node(b)))
+		return false;
+	if (!history_claims_agree(a, b))
 		return false;
 	return !a->name.len || !b->name.len || tally_bytes_eq(a->name, b->name);
 }

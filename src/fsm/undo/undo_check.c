@@ -12,6 +12,7 @@
 
 #include "base/clock.h"
 #include "store/chunk_index.h"
+#include "wire/api/history_author.h"
 
 /* Bytes of a change in the history besides its strings, rounded up. */
 enum { CHANGE_BYTES = 256 };
@@ -159,6 +160,8 @@ static bool is_one_edit(
 		return false;
 	if (a->author.uid != b->author.uid ||
 	    !tally_bytes_eq(a->author.key_id, b->author.key_id))
+		return false;
+	if (!history_claims_agree(&a->author, &b->author))
 		return false;
 	/* The first change must have created the name, and for a file. */
 	if (a->image != HISTORY_ABSENT || b->before.kind == TALLY_KIND_DIR)

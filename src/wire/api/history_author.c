@@ -20,6 +20,48 @@ bool history_is_expiry(const struct history_change *c)
 	return c->kind == HISTORY_EXPIRE || c->command == CMD_EXPIRE;
 }
 
+void history_claim_encode(
+    const struct history_claim *claim, struct tally_buf *out)
+{
+	tally_buf_u8(out, 0); /* which no node's name contains */
+	tally_buf_le32(out, claim->uid);
+	tally_buf_put(out, claim->name.p, claim->name.len);
+}
+
+struct tally_bytes history_author_node(const struct history_author *a)
+{
+	struct tally_bytes rest = a->node;
+
+	return rest.len ? tally_bytes_cut(&rest, '\0') : rest;
+}
+
+struct history_claim history_author_claim(const struct history_author *a)
+{
+	const size_t uid_at = history_author_node(a).len + 1;
+	const size_t name_at = uid_at + sizeof(uint32_t);
+
+	if (a->node.len < name_at)
+		return (struct history_claim){0};
+	return (struct history_claim){.is_set = true,
+	    .uid = get_le32(a->node.p + uid_at),
+	    .name = tally_bytes(a->node.p + name_at, a->node.len - name_at)};
+}
+
+bool history_claims_agree(
+    const struct history_author *a, const struct history_author *b)
+{
+	const struct history_claim x = history_author_claim(a);
+	const struct history_claim y = history_author_claim(b);
+
+	if (x.is_set != y.is_set || x.uid != y.uid)
+		return false;
+	/* A client omits the name while its name service is slow. */
+	if (!x.name.len || !y.name.len)
+		return true;
+	/* Two hosts may share the key, and number their users differently. */
+	return tally_bytes_eq(x.name, y.name);
+}
+
 /* Format the ID of the API key, or else the number of the user. */
 static struct tally_bytes number(
     const struct history_author *a, char buf[NUMBER_MAX])
@@ -56,6 +98,7 @@ void history_author_format(
     const struct history_change *c, struct tally_buf *out)
 {
 	const struct history_author *a = &c->author;
+	const struct history_claim claim = history_author_claim(a);
 	uint8_t buf[ESCAPED_MAX];
 	char digits[NUMBER_MAX];
 	struct tally_bytes text;
@@ -71,8 +114,15 @@ void history_author_format(
 	if (!a->node.len)
 		return;
 	tally_buf_str(out, "@");
-	text = escape(a->node, buf);
+	text = escape(history_author_node(a), buf);
 	tally_buf_put(out, text.p, text.len);
+	if (!claim.is_set)
+		return;
+	tally_buf_str(out, "/");
+	text = escape(claim.name, buf);
+	tally_buf_put(out, text.p, text.len);
+	if (!text.len)
+		tally_buf_printf(out, "%" PRIu32, claim.uid);
 }
 
 static bool name_matches(struct tally_bytes name, struct tally_bytes pattern)
@@ -101,31 +151,59 @@ static bool take_prefix(struct tally_bytes *text, const char *prefix)
 	return true;
 }
 
+/* Match ID[@NODE]. */
+static bool id_matches(
+    const struct history_author *a, struct tally_bytes pattern)
+{
+	const uint8_t *at = memrchr(pattern.p, '@', pattern.len);
+	size_t len;
+
+	if (who_matches(a, pattern)) /* a name may contain "@" */
+		return true;
+	if (!at)
+		return false;
+	len = (size_t)(at - pattern.p);
+	return who_matches(a, tally_bytes(pattern.p, len)) &&
+	       name_matches(history_author_node(a),
+		   tally_bytes(at + 1, pattern.len - len - 1));
+}
+
+/* Match ID[@NODE]/USER or, if may_omit_key, USER[@NODE]. */
+static bool claim_matches(const struct history_author *a,
+    struct tally_bytes pattern, bool may_omit_key)
+{
+	const struct history_claim claim = history_author_claim(a);
+	const struct history_author user = {
+	    .uid = claim.uid, .name = claim.name, .node = a->node};
+	const uint8_t *slash = memrchr(pattern.p, '/', pattern.len);
+	size_t len;
+
+	if (!claim.is_set)
+		return false;
+	if (!slash)
+		return may_omit_key && id_matches(&user, pattern);
+	len = (size_t)(slash - pattern.p);
+	return id_matches(a, tally_bytes(pattern.p, len)) &&
+	       who_matches(
+		   &user, tally_bytes(slash + 1, pattern.len - len - 1));
+}
+
 static bool matches(const struct history_change *c, struct tally_bytes pattern)
 {
 	const struct history_author *a = &c->author;
 	const bool wants_expiry =
 	    tally_bytes_eq(pattern, tally_bytes_str(EXPIRY));
-	const uint8_t *at;
-	size_t len;
+	const bool wants_key = take_prefix(&pattern, KEY);
 
 	if (wants_expiry || history_is_expiry(c))
 		return wants_expiry && history_is_expiry(c);
-	if (take_prefix(&pattern, KEY)) {
+	if (wants_key) {
 		if (!a->key_id.len)
 			return false;
 	} else if (take_prefix(&pattern, USER) && a->key_id.len) {
 		return false;
 	}
-	if (who_matches(a, pattern)) /* a name may contain "@" */
-		return true;
-	at = memrchr(pattern.p, '@', pattern.len);
-	if (!at)
-		return false;
-	len = (size_t)(at - pattern.p);
-	return who_matches(a, tally_bytes(pattern.p, len)) &&
-	       name_matches(
-		   a->node, tally_bytes(at + 1, pattern.len - len - 1));
+	return id_matches(a, pattern) || claim_matches(a, pattern, !wants_key);
 }
 
 bool history_author_matches(

@@ -22,7 +22,8 @@ OP(history,
         .placeholder = "POINT")
     ARG(until, TEXT, ARG_POINT, "only changes up to and including this point",
         .placeholder = "POINT")
-    ARG(author, BYTES, 0, "only changes by [user:|key:]NAME[@NODE], or expiry",
+    ARG(author, BYTES, 0,
+        "only changes by [user:|key:]NAME[@NODE][/USER], or expiry",
         .min = 1, .max = 1024)
     ARG(patch, BOOL, 0, "show each change as a unified diff")
     ARG(hide_private, BOOL, 0, "mark the patches of private entries, and omit their text")
@@ -46,7 +47,8 @@ OP(history,
     .result = "{truncated, since_revision, until_revision, oldest_revision, "
         "oldest_time: string, " GAPS_RESULT ", versions: [{revision, time, "
         "op: put|append|delete|expire|mkdir|rmdir|rename|attr|edit, "
-        "author: string, uid?, key_id?, name?: bytes, node?: string, space, "
+        "author: string, uid?, key_id?, name?: bytes, node?: string, "
+        "claimed_uid?: integer, claimed_user?: bytes, space, "
         "path, kind, from?: bytes, entries?, cause?: string, patch?: bytes, "
         "private?, inherited?: boolean, revisions?: string, first_revision?, "
         "total?: integer, partial?: boolean, patches_omitted?: boolean, "

@@ -93,7 +93,9 @@ struct history_author {
 	uint32_t uid;
 	struct tally_bytes key_id; /* of the API key, or empty */
 	struct tally_bytes name;   /* of the user or key; may be empty */
-	struct tally_bytes node;   /* that received the request; may be empty */
+	/* The node that received the request, and any claimed user; may be
+	 * empty. Read it with the functions of wire/api/history_author.h. */
+	struct tally_bytes node;
 };
 
 struct history_change {

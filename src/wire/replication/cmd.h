@@ -24,6 +24,8 @@ enum {
 	CMD_VERSION_SHARED_PARENTS = 12,
 	/* Since 0.13.0: a lock that is taken by name stays with the name. */
 	CMD_VERSION_NAME_LOCKS = 13,
+	/* Likewise: the users who share an API key are distinguished. */
+	CMD_VERSION_KEY_USERS = 13,
 	CMD_VERSION_NEWEST = CMD_VERSION_NAME_LOCKS, /* use cmd_version_max */
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */
@@ -136,7 +138,7 @@ struct cmd_caller {
 	 */
 	uint32_t author_uid;     /* unlike uid, never an unverified claim */
 	struct tally_bytes name; /* of the user or API key */
-	struct tally_bytes node; /* that received the request */
+	struct tally_bytes node; /* as in struct history_author */
 };
 
 /* Return true if gid is the primary or a supplementary group of caller. */

@@ -65,6 +65,26 @@ START_TEST(a_key_is_not_the_user_who_presents_it)
 }
 END_TEST
 
+START_TEST(a_claimed_user_does_not_replace_the_key)
+{
+	struct history_change c = by(0, "ops", true), unnamed = c, other = c;
+
+	c.author.node = tally_bytes("n1\0\7\0\0\0a@b", 10);
+	other.author.node = tally_bytes("n1\0\7\0\0\0bob", 10);
+	unnamed.author.node = tally_bytes(c.author.node.p, 7);
+	check_text(c, "key:ops@n1/a@b");
+	check_text(unnamed, "key:ops@n1/7");
+	ck_assert(matches(c, "ops") && matches(c, "key:ops@n1"));
+	ck_assert(matches(c, "ops/a@b") && matches(c, "key:ops/7"));
+	ck_assert(matches(c, "a@b") && matches(c, "a@b@n1") && matches(c, "7"));
+	ck_assert(!matches(c, "key:a@b") && !matches(c, "user:a@b"));
+	ck_assert(!matches(c, "ops/bob") && !matches(c, "ci/a@b"));
+	ck_assert(!matches(by(0, "ops", true), "ops/0"));
+	ck_assert(history_claims_agree(&c.author, &unnamed.author));
+	ck_assert(!history_claims_agree(&c.author, &other.author));
+}
+END_TEST
+
 START_TEST(expiry_is_not_a_user)
 {
 	const struct history_change c = {
@@ -81,7 +101,8 @@ int main(void)
 {
 	const TTest *tests[] = {the_text_is_one_word_that_matches,
 	    a_user_matches_by_name_number_and_node,
-	    a_key_is_not_the_user_who_presents_it, expiry_is_not_a_user};
+	    a_key_is_not_the_user_who_presents_it,
+	    a_claimed_user_does_not_replace_the_key, expiry_is_not_a_user};
 
 	return RUN_TESTS("history_author", tests);
 }
