@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The table of virtual paths, and the README. */
+/* The table of virtual paths, and the README files. */
 #include <config.h>
 
 #include "fs/util/tree.h"
@@ -31,6 +31,11 @@ enum { TREE_METRICS_MS = 1000, TREE_STATE_MS = 200, TREE_FOREVER = 0x7fffffff };
 	{                                                                      \
 		p, TREE_LINK, 0777, how, NULL, a, TREE_STATE_MS                \
 	}
+#define README(dir, text)                                                      \
+	{                                                                      \
+		dir "README", TREE_FILE, 0444, TREE_README, NULL, text,        \
+		    TREE_FOREVER                                               \
+	}
 #define MEMBER(field)                                                          \
 	STATE("cluster/members/*/" field, TREE_MEMBER, NULL, field)
 #define API_KEY(field) STATE("auth/keys/*/" field, TREE_API_KEY, NULL, field)
@@ -43,10 +48,111 @@ enum { TREE_METRICS_MS = 1000, TREE_STATE_MS = 200, TREE_FOREVER = 0x7fffffff };
 #define OPS(category)                                                          \
 	METRIC("metrics/ops/" category, API "metrics/ops?category=" category)
 
+/* tests/fs/readme.sh executes the lines that start with "$". */
+// clang-format off
+static const char tree_readme_text[] =
+    "This is a TallyFS mount: a replicated key-value, blob and event store.\n"
+    "Run these examples here. tallyfs(8) describes every file.\n"
+    "\n"
+    "Each file in keys/ is one key. A write is atomic, and durable when it returns.\n"
+    "\n"
+    "  $ mkdir -p keys/demo\n"
+    "  $ echo blue >keys/demo/color              # set a value\n"
+    "  $ cat keys/demo/color\n"
+    "  $ echo started >>keys/demo/log            # append atomically\n"
+    "  $ ls | sort >keys/demo/new && mv keys/demo/new keys/demo/list  # all or none\n"
+    "  $ setfattr -n user.tally.ttl -v 60 keys/demo/log      # expire in 60 s\n"
+    "  $ getfattr -n user.tally.revision keys/demo/log       # also .version, .hash\n"
+    "  $ flock keys/demo/lock echo locked        # on one host at a time\n"
+    "  $ sync .                                  # see all writes of other hosts\n"
+    "\n"
+    "Each line written to a file in ctl/ is a command, in the words of tally(1) or\n"
+    "as JSON. If the command fails, the write fails. Commands name keys/a as a, and\n"
+    "the other entries as /blobs/a and /cache/a.\n"
+    "\n"
+    "  $ echo 'demo/color blue green' >ctl/cas && echo swapped   # compare and swap\n"
+    "  $ echo 'demo/n +2' >ctl/bump              # add to a counter\n"
+    "  $ exec 3<>ctl/bump; echo 'demo/n +5' >&3; cat <&3; exec 3>&-  # read result\n"
+    "  $ cat ctl/txn                             # each file shows its usage\n"
+    "  $ cat ctl/last_error                      # why your last operation failed\n"
+    "\n"
+    "  $ cp README blobs/demo                    # large files; durable when closed\n"
+    "  $ echo deployed >>events/demo             # publish; subscribe with tail -f\n"
+    "  $ cat cluster/verdict                     # healthy, degraded or unavailable\n"
+    "  $ cat cluster/leader/name                 # which node leads\n"
+    "  $ rm -r keys/demo blobs/demo events/demo\n"
+    "\n"
+    "Root can take a backup, copy backups/latest/data, and browse backups/ID/tree:\n"
+    "  $ echo nightly >backups/new && ls backups\n"
+    "\n"
+    "Errors:\n"
+    "  ECANCELED  a comparison failed     EROFS      no quorum; nothing was written\n"
+    "  EFBIG      too large; use blobs/   ETIMEDOUT  it may have been written or not\n"
+    "  ENOLCK     a lock was lost         EDQUOT     the quota is exceeded\n"
+    "\n"
+    "Files:\n"
+    "  keys/ blobs/ events/ ctl/ backups/   see above\n"
+    "  cache/                               values that expire and may be evicted\n"
+    "  watch/                               wait for changes: cat watch/app%2Fhost\n"
+    "  history/                             the past: ls history/10m-ago/keys/\n"
+    "  cluster/                             health, leader/, members/NAME/\n"
+    "  dashboard status.json metrics/       the state of this node\n"
+    "  config limits.json locks.json        settings, quotas and lock holders\n"
+    "  logs/ auth/ debug/                   for administrators\n";
+
+static const char tree_history_text[] =
+    "history/POINT/keys/ and history/POINT/blobs/ show the store as it was, and are\n"
+    "read-only. Every point can be opened by name. None is listed, so that a copy or\n"
+    "a search of the mount does not read the store again for each one.\n"
+    "\n"
+    "  10m-ago  1h30m-ago  2d-ago  now      links that move with the clock\n"
+    "  2026-01-31  2026-01-31T14:30         times, in UTC unless one ends like +01:00\n"
+    "  4710                                 a revision, as `tally history` lists them\n"
+    "  latest  LABEL  ID  backup:LABEL      links to ../backups/ID/tree\n"
+    "\n"
+    "Run these examples here. To bring a file back, copy it to ../keys or ../blobs.\n"
+    "\n"
+    "  $ ls now/keys\n"
+    "  $ (cd now && ls -R keys blobs)        # enter a link to stay in one state\n"
+    "  $ exec 3<>../ctl/history; echo --since 1h >&3; cat <&3; exec 3>&-  # the edits\n"
+    "\n"
+    "If a point does not exist, ../ctl/last_error says what the history covers.\n";
+
+static const char tree_watch_text[] =
+    "Reading watch/PREFIX waits, and prints one line of JSON for each later change of\n"
+    "a key that starts with PREFIX. Every prefix can be opened by name. None is\n"
+    "listed, because a copy or a search of the mount would wait in it for ever.\n"
+    "\n"
+    "Write / as %2F, and % as %25. A final * is ignored. Quote it, or the shell may\n"
+    "replace it with the name of this file.\n"
+    "\n"
+    "  cat app%2F                  follow everything below keys/app/\n"
+    "  head -n 1 app%2Fhost        wait for one change of keys/app/host\n"
+    "  cat '*'                     follow every key\n"
+    "  cat 'README*'               follow the keys that start with README\n"
+    "\n"
+    "A reader that is too slow gets a final line with \"op\":\"lost\".\n";
+
+static const char tree_backup_text[] =
+    "This directory is one backup. `rm -r` of it deletes the backup.\n"
+    "\n"
+    "  status  manifest.json   its state; its label, time and contents\n"
+    "  data  sha256sum         the file to copy elsewhere, and its checksum\n"
+    "  verify                  reading this checks the whole backup again\n"
+    "  tree/keys/ tree/blobs/  its files, for administrators and backup.group\n"
+    "\n"
+    "tree/ can be opened by name. It is not listed, so that a copy or a search of the\n"
+    "mount does not unpack every backup. Nor is backups/LABEL, which links to the\n"
+    "newest backup with that label. Run these examples here:\n"
+    "\n"
+    "  $ cat status\n"
+    "  $ ls tree/keys\n";
+// clang-format on
+
 /* tree_build adds the control files that the operation table declares. */
 static const struct tree_row tree_fixed[] = {
     DIR("", TREE_DIR),
-    {"README", TREE_FILE, 0444, TREE_README, NULL, NULL, TREE_FOREVER},
+    README("", tree_readme_text),
     DIR("keys", TREE_KEYS),
     DIR("cache", TREE_CACHE),
     DIR("blobs", TREE_BLOBS),
@@ -55,11 +161,13 @@ static const struct tree_row tree_fixed[] = {
     DIR("ctl", TREE_DIR),
     {"ctl/last_error", TREE_FILE, 0444, TREE_LAST_ERROR, NULL, NULL, 0},
     DIR("watch", TREE_WATCHES),
+    README("watch/", tree_watch_text),
     {"watch/*", TREE_WATCH, 0444, TREE_NOTHING, NULL, NULL, 0},
     DIR("backups", TREE_BACKUPS),
     LINK("backups/latest", TREE_LATEST, NULL),
     LINK("backups/*-label", TREE_LABEL, NULL),
     DIR("backups/*", TREE_BACKUP),
+    README("backups/*/", tree_backup_text),
     {"backups/*/manifest.json", TREE_FILE, 0444, TREE_BACKUP_ROUTE, NULL,
 	"manifest.json", TREE_STATE_MS},
     STATE("backups/*/sha256sum", TREE_CHECKSUM, NULL, "sha256"),
@@ -72,6 +180,7 @@ static const struct tree_row tree_fixed[] = {
     PAST("backups/*/tree/keys"),
     PAST("backups/*/tree/blobs"),
     DIR("history", TREE_HISTORY),
+    README("history/", tree_history_text),
     DIR("history/*", TREE_POINT),
     {"history/*-ago", TREE_POINT_LINK, 0777, TREE_NOTHING, NULL, NULL, 0},
     PAST("history/*/keys"),
@@ -112,6 +221,7 @@ static const struct tree_row tree_fixed[] = {
 	"cluster/dashboard.json", TREE_REPORT, "/dashboard?format=json", NULL),
     DIR("cluster/members", TREE_MEMBERS),
     DIR("cluster/members/*", TREE_DIR),
+    MEMBER("id"),
     MEMBER("name"),
     MEMBER("address"),
     MEMBER("role"),
@@ -239,59 +349,6 @@ __attribute__((constructor)) static void tree_build(void)
 			tree_add_controls(tree_fixed[i].path);
 	}
 }
-
-/* tests/fs/readme.sh executes the lines that start with "$". */
-// clang-format off
-static const char tree_readme_text[] =
-    "This is a TallyFS mount: a replicated key-value, blob and event store.\n"
-    "Run these examples here. tallyfs(8) describes every file.\n"
-    "\n"
-    "Each file in keys/ is one key. A write is atomic, and durable when it returns.\n"
-    "\n"
-    "  $ mkdir -p keys/demo\n"
-    "  $ echo blue >keys/demo/color              # set a value\n"
-    "  $ cat keys/demo/color\n"
-    "  $ echo started >>keys/demo/log            # append atomically\n"
-    "  $ ls | sort >keys/demo/new && mv keys/demo/new keys/demo/list  # all or none\n"
-    "  $ setfattr -n user.tally.ttl -v 60 keys/demo/log      # expire in 60 s\n"
-    "  $ flock keys/demo/lock echo locked        # on one host at a time\n"
-    "  $ sync .                                  # see all writes of other hosts\n"
-    "\n"
-    "Each line written to a file in ctl/ is a command, in the words of tally(1) or\n"
-    "as JSON. If the command fails, the write fails. Commands name keys/a as a, and\n"
-    "the other entries as /blobs/a and /cache/a.\n"
-    "\n"
-    "  $ echo 'demo/color blue green' >ctl/cas && echo swapped   # compare and swap\n"
-    "  $ echo 'demo/n +2' >ctl/bump              # add to a counter\n"
-    "  $ exec 3<>ctl/bump; echo 'demo/n +5' >&3; cat <&3; exec 3>&-  # read result\n"
-    "  $ cat ctl/txn                             # each file shows its usage\n"
-    "  $ cat ctl/last_error                      # why your last operation failed\n"
-    "\n"
-    "  $ cp README blobs/demo                    # large files; durable when closed\n"
-    "  $ echo deployed >>events/demo             # publish; subscribe with tail -f\n"
-    "  $ cat cluster/verdict                     # healthy, degraded or unavailable\n"
-    "  $ cat cluster/leader/name                 # which node leads\n"
-    "  $ rm -r keys/demo blobs/demo events/demo\n"
-    "\n"
-    "Root can take a backup, and copy it from backups/latest/data:\n"
-    "\n"
-    "  $ echo nightly >backups/new && ls backups\n"
-    "\n"
-    "Errors:\n"
-    "  ECANCELED  a comparison failed     EROFS      no quorum; nothing was written\n"
-    "  EFBIG      too large; use blobs/   ETIMEDOUT  it may have been written or not\n"
-    "  ENOLCK     a lock was lost         EDQUOT     the quota is exceeded\n"
-    "\n"
-    "Files:\n"
-    "  keys/ blobs/ events/ ctl/ backups/   see above\n"
-    "  cache/                               values that expire and may be evicted\n"
-    "  watch/                               wait for changes: cat watch/app%2Fhost\n"
-    "  history/                             the past: ls history/10m-ago/keys/\n"
-    "  cluster/                             health, leader/, members/NAME/\n"
-    "  dashboard status.json metrics/       the state of this node\n"
-    "  config limits.json locks.json        settings, quotas and lock holders\n"
-    "  logs/ auth/ debug/                   for administrators\n";
-// clang-format on
 
 const struct tree_row *tree_root(void)
 {
@@ -458,9 +515,4 @@ const char *tree_hint(const struct tree_row *row)
 	    tally_bytes_str(row->path), tally_bytes_str(tree_hints[i].prefix)))
 		i++;
 	return tree_hints[i].text;
-}
-
-void tree_readme(struct tally_buf *out)
-{
-	tally_buf_str(out, tree_readme_text);
 }

@@ -22,7 +22,7 @@ enum tree_kind {
 	TREE_TOPIC,
 	TREE_BACKUPS,  /* directory of backup IDs and fixed rows */
 	TREE_BACKUP,   /* one backup; its files can be unlinked */
-	TREE_MEMBERS,  /* directory of member IDs */
+	TREE_MEMBERS,  /* directory of members, by name or ID */
 	TREE_API_KEYS, /* directory of API key IDs */
 	TREE_FILE,
 	TREE_LINK,
@@ -42,7 +42,7 @@ enum tree_kind {
 /* Source of a file's content. route and arg are fields of its row. */
 enum tree_render {
 	TREE_NOTHING,
-	TREE_README,
+	TREE_README, /* the text arg */
 	TREE_ROUTE,  /* response body of route */
 	TREE_REPORT, /* likewise, with the current revision if it is known */
 	TREE_HEALTH, /* status or error reported by route */
@@ -98,7 +98,5 @@ bool tree_spans_tenants(const struct tree_row *row);
 
 /* Return advice for a user who has tried to change the row, or a name in it. */
 const char *tree_hint(const struct tree_row *row);
-/* Append the content of README. */
-void tree_readme(struct tally_buf *out);
 
 #endif

@@ -168,6 +168,17 @@ const cJSON *render_find(const cJSON *doc, const char *list, const char *id)
 	return matches == 1 ? named : NULL;
 }
 
+const char *render_name(const cJSON *doc, const char *list, const cJSON *object)
+{
+	const char *name = json_get_str(object, "name");
+
+	if (!name || tally_path_check_name(tally_bytes_str(name)))
+		return render_id(object);
+	/* Another element may have the same name, or have it as its ID. */
+	return render_find(doc, list, name) == object ? name
+						      : render_id(object);
+}
+
 /* Parse the object's "created" member, written by tally_clock_rfc3339. */
 static int render_created(const cJSON *object, struct timespec *out)
 {
@@ -260,6 +271,7 @@ static int render_field(struct fs *fs, struct caller *c, struct inode *n,
 static int render_member_link(
     struct fs *fs, struct caller *c, const char *field, struct tally_buf *out)
 {
+	const char *name = NULL;
 	const cJSON *id;
 	cJSON *doc = NULL;
 	int err = render_doc(fs, c, RENDER_CLUSTER, &doc);
@@ -268,8 +280,13 @@ static int render_member_link(
 		return err;
 	id = cJSON_GetObjectItemCaseSensitive(doc, field);
 	tally_buf_str(out, "members/");
-	if (cJSON_IsString(id) &&
-	    !tally_path_check_name(tally_bytes_str(id->valuestring)))
+	if (cJSON_IsString(id))
+		name = render_name(doc, "members",
+		    render_find(doc, "members", id->valuestring));
+	if (name)
+		tally_buf_str(out, name);
+	else if (cJSON_IsString(id) &&
+		 !tally_path_check_name(tally_bytes_str(id->valuestring)))
 		tally_buf_str(out, id->valuestring);
 	else if (cJSON_IsNumber(id) && id->valuedouble > 0)
 		tally_buf_printf(out, "%.0f", id->valuedouble);
@@ -472,7 +489,7 @@ static int render_bytes(
 	case TREE_NOTHING:
 		break;
 	case TREE_README:
-		tree_readme(out);
+		tally_buf_str(out, row->arg);
 		break;
 	case TREE_ROUTE:
 		err = render_fetch(fs, c, row->route, out);

@@ -53,5 +53,10 @@ void render_forget(struct fs *fs, enum render_doc which);
 const cJSON *render_find(const cJSON *doc, const char *list, const char *id);
 /* Return the object's "id" if it is a valid file name, otherwise NULL. */
 const char *render_id(const cJSON *object);
+/* Return the file name under which an element of doc[list] is listed: its
+ * "name" if render_find resolves that to it, and otherwise render_id. It lives
+ * as long as doc. object may be NULL. */
+const char *render_name(
+    const cJSON *doc, const char *list, const cJSON *object);
 
 #endif

@@ -265,7 +265,7 @@ static int list_ids(struct fs *fs, struct caller *c, struct inode *dir,
 
 	cJSON_ArrayForEach(item, cJSON_GetObjectItem(doc, list))
 	{
-		const char *id = render_id(item);
+		const char *id = render_name(doc, list, item);
 
 		if (id)
 			dir_add(out, id, ino_of(dir, row, id), TALLY_KIND_DIR);
@@ -285,7 +285,8 @@ static int virtual_list(
 		const char *name = tree_name(row);
 
 		/* A program that reads every listed file would hang in a watch,
-		 * and copy the store again for each point. */
+		 * and copy the store again for each point. A README describes
+		 * these names instead. */
 		if (row->kind == TREE_WATCH || row->kind == TREE_POINT ||
 		    row->kind == TREE_POINT_LINK || row->render == TREE_LABEL)
 			continue;

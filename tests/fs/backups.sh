@@ -31,7 +31,7 @@ touch "$work/stop"
 wait "$churn"
 id=$(readlink "$b/latest")
 [ "$(ls "$b" | tr '\n' ' ')" = "$id latest new " ] || fail "$(ls "$b")"
-[ "$(ls "$b/$id" | tr '\n' ' ')" = 'data manifest.json sha256sum status verify ' ] ||
+[ "$(LC_ALL=C ls "$b/$id" | tr '\n' ' ')" = 'README data manifest.json sha256sum status verify ' ] ||
 	fail "$(ls "$b/$id")"
 m=$b/$id/manifest.json
 [ "$(jq -r .label "$m")" = nightly ] || fail "$(cat "$m")"

@@ -13,7 +13,7 @@ is() {
 }
 
 links_to() {
-	[ "$(readlink "$mnt/$1")" = "$2" ]
+	[ "$(readlink "$mnt/$1")" = "members/$(cat "$mnt/$1/name")" ] && is "$1/id" "$(node_id "$2")"
 }
 
 # expect_refusal LINE FILE PATTERN: the write fails, and ctl/last_error says why
@@ -31,8 +31,8 @@ setup() {
 }
 
 test_status_files_describe_the_members() {
-	wait_for links_to cluster/self "members/$(node_id 3)"
-	wait_for links_to cluster/leader "members/$(node_id 1)"
+	wait_for links_to cluster/self 3
+	wait_for links_to cluster/leader 1
 	for n in 1 2 3; do
 		m=cluster/members/$(node_id $n)
 		wait_for is "$m/role" voter
@@ -53,6 +53,10 @@ test_status_files_describe_the_members() {
 		fail "$(cat "$mnt/cluster/status.json")"
 }
 
+lists_member() {
+	find "$mnt/cluster/members" -maxdepth 1 -name "$1" | grep -q .
+}
+
 test_member_is_found_by_its_name() {
 	stop_mount
 	crash 3
@@ -62,6 +66,14 @@ test_member_is_found_by_its_name() {
 	wait_for is cluster/members/db3/address "$(peer 3)"
 	is cluster/self/name db3 || fail "name: $(cat "$mnt/cluster/self/name")"
 	[ ! -e "$mnt/cluster/members/db4" ] || fail "an unknown name was found"
+	wait_for lists_member db3
+	crash 2
+	start_node 2 --name db3 # neither may be listed under an ambiguous name
+	wait_for lists_member "$(node_id 2)"
+	wait_for lists_member "$(node_id 3)"
+	crash 2
+	start_node 2 --name db2
+	wait_for lists_member db2
 }
 
 test_writes_pass_between_the_mount_and_other_nodes() {
@@ -75,12 +87,12 @@ test_writes_pass_between_the_mount_and_other_nodes() {
 test_leadership_is_transferred() {
 	grep -qF 'transfer [ID]' "$mnt/ctl/leader" || fail "no usage"
 	echo "transfer $(node_id 2)" >"$mnt/ctl/leader"
-	wait_for links_to cluster/leader "members/$(node_id 2)"
+	wait_for links_to cluster/leader 2
 	exec 3<>"$mnt/ctl/leader"
 	echo "{\"transfer\":\"$(node_id 1)\"}" >&3
 	grep -q '"status":"ok"' <&3 || fail "no response"
 	exec 3>&-
-	wait_for links_to cluster/leader "members/$(node_id 1)"
+	wait_for links_to cluster/leader 1
 	expect_refusal 'transfer 12345' ctl/leader 'no member'
 	expect_refusal 'give 1' ctl/leader "must begin with 'transfer'"
 }

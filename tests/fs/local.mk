@@ -54,6 +54,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_fast_paths.py \
 	tests/fs/test_fencing.py \
 	tests/fs/test_file_locks.py \
+	tests/fs/test_key_users.py \
 	tests/fs/test_lock_contract.py \
 	tests/fs/test_fsx.py \
 	tests/fs/test_interfaces.py \
@@ -84,6 +85,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_timeout.py \
 	tests/fs/test_unlink_open.py \
 	tests/fs/test_values.py \
+	tests/fs/test_whole_mount.py \
 	tests/fs/test_write_through.py \
 	$(END)
 EXTRA_DIST += \

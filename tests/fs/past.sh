@@ -100,7 +100,7 @@ test_every_name_of_a_state_shows_the_same_read_only_tree() {
 		not setpriv --reuid 1002 --regid 1002 --clear-groups cat "$mnt/backups/$old/verify"
 	fi
 	expect_value "$h/$second/keys/app/link" two
-	[ -z "$(ls "$h")$(find "$mnt/backups" -name tree)" ] || fail "a point is listed"
+	[ "$(ls "$h")$(find "$mnt/backups" -name tree)" = README ] || fail "a point is listed"
 	for name in .git 99999999 99999999999999999999999 2001-01-01T00:00:00Z 2200-01-01T00:00:00Z; do
 		expect_errno ENOENT ls "$h/$name"
 	done

@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# The examples in the mount's README work when pasted into a shell.
+# The examples in the mount's README files work when pasted into a shell.
 set -eu
 . "${top_srcdir:?}/tests/lib/sh/mount.sh"
 
@@ -15,4 +15,9 @@ for text in blue locked swapped healthy '"data":"7"'; do
 done
 grep -q '"nightly"' "$mnt/backups/latest/manifest.json" || fail "no backup"
 [ -z "$(tally ls)" ] || fail "the examples left keys: $(tally ls)"
+for dir in "$mnt"/{history,watch,backups/nightly}; do
+	[ "$(wc -L <"$dir/README")" -le 80 ] || fail "$dir/README is wider than a screen"
+	sed -n 's/^  \$ //p' "$dir/README" >"$work/examples"
+	(cd "$dir" && sh -ex "$work/examples") || fail "an example in $dir failed"
+done
 stop_mount

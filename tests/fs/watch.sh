@@ -71,7 +71,7 @@ exec 3<&-
 expect_errno EINVAL python3 -c 'import os; os.sendfile(1, 0, None, 4096)' <"$w/app"
 
 # --- watches are not listed, so tree walks do not block on them
-[ -z "$(ls -A "$w")" ] || fail "watch/ lists $(ls -A "$w")"
+[ "$(ls -A "$w")" = README ] || fail "watch/ lists $(ls -A "$w")"
 refusal=EPERM
 [ "$(id -u)" -eq 0 ] || refusal=EACCES # the mode forbids writing
 expect_errno $refusal touch "$w/x"
