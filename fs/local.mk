@@ -112,7 +112,8 @@ libfs_a_SOURCES = \
 	fs/virtual/watch.h \
 	$(END)
 bin_PROGRAMS += tallyfs
-tallyfs_SOURCES = %D%/background.c %D%/background.h %D%/main.c
+tallyfs_SOURCES = %D%/background.c %D%/background.h %D%/main.c \
+	%D%/nosymfollow.c %D%/nosymfollow.h
 tallyfs_LDADD = libfs.a $(LIBTALLY) $(FUSE_LIBS) -lm
 # mount -t tallyfs
 install-exec-hook:

@@ -33,6 +33,7 @@
 #include "fs/core/removals.h"
 #include "fs/core/writeback.h"
 #include "fs/lock/lock.h"
+#include "fs/nosymfollow.h"
 #include "fs/options.h"
 #include "fs/supervisor/channel.h"
 #include "fs/supervisor/dropper.h"
@@ -403,6 +404,16 @@ static void ignore_stop_signals(void)
 	(void)signal(SIGHUP, SIG_IGN);
 }
 
+static bool mount_anew(struct fuse_session *se, const struct options *opts)
+{
+	if (fuse_session_mount(se, opts->mountpoint) != 0)
+		return false;
+	if (!opts->no_symfollow || nosymfollow_apply(opts->mountpoint, true))
+		return true;
+	fuse_session_unmount(se);
+	return false;
+}
+
 static bool mount_session(
     struct fuse_session *se, const struct options *opts, int inherited_fd)
 {
@@ -411,7 +422,10 @@ static bool mount_session(
 	if (!opts->foreground)
 		background_release_descriptors();
 	if (inherited_fd < 0)
-		return fuse_session_mount(se, opts->mountpoint) == 0;
+		return mount_anew(se, opts);
+	/* Files are open on this mount, so a failure is only reported. */
+	if (opts->no_symfollow)
+		(void)nosymfollow_apply(opts->mountpoint, false);
 	(void)snprintf(device, sizeof(device), "/dev/fd/%d", inherited_fd);
 	return fuse_session_mount(se, device) == 0;
 }

@@ -49,6 +49,7 @@ static const struct fuse_opt options_table[] = {
     OPT("timeout=%s", timeout),
     OPT("subdir=%s", subdir),
     OPT("noopen", no_open),
+    OPT("nosymfollow", no_symfollow),
     OPT("shared_mmap", shared_mmap),
     OPT("ro", read_only),
     {"rw", offsetof(struct options, read_only), 0},
@@ -106,6 +107,7 @@ static const char options_help[] =
     "  -o lease=SECONDS      time until a dead mount's locks are freed (15)\n"
     "  -o timeout=DURATION   how long calls wait in an outage, up to 1h (10s)\n"
     "  -o log=FILE           write messages to FILE instead of syslog\n"
+    "  -o nosymfollow        do not follow symbolic links (needs root)\n"
     "  -o suid,dev           honor set-ID bits and device nodes (default: "
     "off)\n"
     "The general options of mount(8) also apply. Unmount with `umount "

@@ -25,6 +25,7 @@ struct options {
 	char *subdir;
 	int foreground;
 	int no_open;
+	int no_symfollow;
 	int shared_mmap;
 	int read_only;
 

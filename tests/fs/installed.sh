@@ -20,12 +20,14 @@ grep -qx ExecStart=/usr/local/sbin/tallyd "$root/usr/local/lib/systemd/system/ta
 start_daemon "$work/node"
 tally set k v
 mkdir -p "$work/mnt" "$root/sbin"
-echo "$TALLY_SOCKET $work/mnt tallyfs allow_other,_netdev,x-systemd.automount 0 0" >"$work/fstab"
+echo "$TALLY_SOCKET $work/mnt tallyfs allow_other,nosymfollow,_netdev,x-systemd.automount 0 0" >"$work/fstab"
 unshare -mpf --kill-child --mount-proc bash -eus "$root" "$work" <<'END' || fail "mount(8) cannot mount it"
 mount -n --bind "$1/usr/local/bin" /usr/local/bin
 mount -n --bind "$1/sbin" /sbin
 mount -n -a -T "$2/fstab"
 trap 'umount -n "$2/mnt"' EXIT
 [ "$(cat "$2/mnt/keys/k")" = v ]
+ln -s k "$2/mnt/keys/link"
+cat "$2/mnt/keys/link" 2>&1 | grep 'Too many levels'
 END
 stop_daemon
