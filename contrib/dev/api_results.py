@@ -68,7 +68,7 @@ SHAPES = {
     "NEWEST": """{cluster_id, location, source, revision?, time?, age_s?, warning?: string, command: string} or
         {cluster_id, error: string}""",
     "API_KEY": """{id, key_name, tenant, prefix, role: readonly|readwrite|admin, state, created, allow?,
-        expires?, last_used?, revoked?}""",
+        backups: boolean, owner?: string, expires?, last_used?, revoked?}""",
     "ENTITY": """{API_KEY..., key_uuid: string, root_api_key: string, data_scope_uuid: string,
         aliases: [string], usage: USAGE}""",
     "USAGE": "{usage: {LIMIT: integer}, max_limits: {LIMIT: integer}, idempotency_s?: integer, "

@@ -10,7 +10,11 @@
  * An API key that may write can already read and replace every file in its
  * scope, so it may also name their owners. That is all that it gains by naming
  * root: its role, tenant, prefix, lock sessions and authorship are the key's,
- * and CMD_CALLER_FOREIGN denies it devices and the set-ID files of users. */
+ * and CMD_CALLER_FOREIGN denies it devices and the set-ID files of users.
+ *
+ * An API key with an owner is the exception to both. Whatever its connection
+ * and headers say, it has the credentials of that user, and passes the same
+ * checks as that user on the socket. */
 #include <config.h>
 
 #include "daemon/api/auth.h"
@@ -204,6 +208,9 @@ static int identify_key(struct request *r)
 	r->access.has_seen_tenant = !tally_tenant_is_default(key.record.tenant);
 	r->access.tenant_created = tenant.created;
 	c->role = roles[key.record.role];
+	c->key_backs_up = key.record.backs_up;
+	c->key_uid = key.record.owner_uid;
+	c->key_gid = key.record.owner_gid;
 	c->tenant = arena_copy(&r->arena, key.record.tenant);
 	c->caller.prefix = arena_copy(&r->arena, key.record.prefix);
 	c->key_revision =
@@ -413,6 +420,65 @@ static int identify_local_user(struct request *r)
 	return err;
 }
 
+/* Report whether a mount acts for a user who does not have its API key: one
+ * who is neither root nor the user that runs it. */
+static bool acts_for_guest(const struct request *r)
+{
+	uint32_t holder;
+
+	if (!r->client.names_caller)
+		return false;
+	/* An older mount does not say which user runs it. */
+	if (!r->headers.holder.p || !parse_id(r->headers.holder, &holder))
+		return true;
+	return holder != r->client.caller.uid;
+}
+
+/* Report whether the request would give a guest the rights of the key's owner.
+ * The daemon checks the modes for one user only, so the mount's kernel must
+ * have checked them for the guest. */
+static bool lends_owner(const struct request *r)
+{
+	if (!acts_for_guest(r) || r->client.caller.uid == r->client.key_uid)
+		return false;
+	return !r->headers.modes_checked && r->op->kind != OP_SYSTEM;
+}
+
+/* Replace the client's credentials with those of its API key's owner. */
+static int become_key_owner(struct request *r)
+{
+	struct client *c = &r->client;
+	char line[64];
+
+	(void)snprintf(line, sizeof(line),
+	    "X-Tally-Key-Owner: %" PRIu32 ":%" PRIu32 "\r\n", c->key_uid,
+	    c->key_gid);
+	http_req_add_headers(r->http, line);
+	if (lends_owner(r))
+		return request_fail(r, TALLY_EPERM,
+		    "this mount's API key acts as user %" PRIu32
+		    "; run the command as that user or as root",
+		    c->key_uid);
+	c->is_trusted = c->names_owners = false;
+	c->uid = c->caller.uid = c->key_uid;
+	c->gid = c->caller.gid = c->key_gid;
+	c->caller.groups = tally_bytes(NULL, 0);
+	c->caller.flags = CMD_CALLER_UNPRIVILEGED | CMD_CALLER_CHECK_MODES |
+			  CMD_CALLER_OWNS_PARENTS | CMD_CALLER_FOREIGN |
+			  CMD_CALLER_SHARES_TOP;
+	return 0;
+}
+
+/* Apply the "backups" and "owner" of the API key to an identified client. */
+static int apply_key_rights(struct request *r)
+{
+	struct client *c = &r->client;
+
+	if (acts_for_guest(r) && !in_backup_group(r, &c->caller))
+		c->key_backs_up = false;
+	return c->key_uid ? become_key_owner(r) : 0;
+}
+
 static int identify(struct request *r)
 {
 	const struct http_peer *peer = http_req_peer(r->http);
@@ -455,6 +521,17 @@ static int identify(struct request *r)
 
 /* --- Roles */
 
+int auth_refuse_backups(struct request *r)
+{
+	return request_fail(r, TALLY_EPERM,
+	    "%s requires the role admin, or an API key from `tally key create "
+	    "--backups`%s",
+	    r->op->name,
+	    acts_for_guest(r) ? "; on a mount, you must also be root or a "
+				"member of backup.group"
+			      : "");
+}
+
 static int refuse_role(struct request *r, enum conf_role needed)
 {
 	const struct client *c = &r->client;
@@ -465,6 +542,8 @@ static int refuse_role(struct request *r, enum conf_role needed)
 		    "an API key is required: create one with `tally key "
 		    "create` "
 		    "and send it as \"Authorization: Bearer KEY\"");
+	if (c->has_key && r->op->flags & OP_BACKUP_KEY)
+		return auth_refuse_backups(r);
 	if (c->has_key && !c->names_caller)
 		return request_fail(r, TALLY_EPERM,
 		    "%s requires the role %s, and this API key has the role %s",
@@ -492,8 +571,14 @@ int auth_client(struct request *r)
 	const struct op *op = r->op;
 	int err = identify(r);
 
+	if (!err)
+		err = apply_key_rights(r);
 	if (err)
 		return err;
+	/* Such a key is never confined, and is meant for the public listener.
+	 */
+	if (c->key_backs_up && op->flags & OP_BACKUP_KEY)
+		return 0;
 	if (c->role < roles[op->role] &&
 	    !(op->flags & OP_BACKUP_GROUP && c->may_back_up))
 		return refuse_role(r, roles[op->role]);
@@ -550,7 +635,13 @@ static int check_owner(struct request *r)
 	struct client *c = &r->client;
 	const bool is_privileged = !(c->caller.flags & CMD_CALLER_UNPRIVILEGED);
 
-	if (c->names_caller && !c->names_owners)
+	if (c->key_uid && a->has_uid && a->uid != c->key_uid)
+		return request_fail(r, TALLY_EPERM,
+		    "this API key acts as user %" PRIu32
+		    ", and cannot give an entry to user %" PRIu64
+		    "; do not set or preserve owners",
+		    c->key_uid, a->uid);
+	if (c->names_caller && !c->names_owners && !c->key_uid)
 		return check_unverified_owner(r);
 	if (a->has_uid && !is_privileged && a->uid != c->uid)
 		return request_fail(r, TALLY_EPERM,

@@ -16,6 +16,8 @@ int auth_client(struct request *r) TALLY_MUST_CHECK;
 /* Check the target, mode and owner in r->args against the client's rights, and
  * make that owner the one of new entries. Fails with TALLY_EPERM. */
 int auth_arguments(struct request *r) TALLY_MUST_CHECK;
+/* Fail with TALLY_EPERM, and say what an API key needs to use backups. */
+int auth_refuse_backups(struct request *r);
 
 /* Report whether listen.allow admits the address. */
 bool auth_allows_address(

@@ -9,6 +9,7 @@
 
 enum header {
 	H_AUTHORIZATION,
+	H_HOLDER,
 	H_CALLER,
 	H_READER,
 	H_MODES,
@@ -38,6 +39,7 @@ static const struct {
 	const char *syntax;
 } headers[HEADERS] = {
     [H_AUTHORIZATION] = {"Authorization", 0, NULL},
+    [H_HOLDER] = {"Tally-Key-Holder", 0, "a numeric user ID"},
     [H_CALLER] = {"X-Tally-Caller", 0, NULL},
     [H_READER] = {"X-Tally-Reader", 0, "a numeric user ID"},
     [H_MODES] = {"X-Tally-Modes", 0, "\"checked\""},
@@ -122,6 +124,9 @@ static bool set_header(struct request *r, enum header id, struct tally_bytes v)
 	case H_AUTHORIZATION:
 		h->authorization = arena_copy(&r->arena, v);
 		return true;
+	case H_HOLDER:
+		h->holder = arena_copy(&r->arena, v);
+		return args_parse_u64(v, 10, &(uint64_t){0});
 	case H_CALLER:
 		h->caller = arena_copy(&r->arena, v);
 		return true;

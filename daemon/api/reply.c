@@ -100,7 +100,14 @@ static void show_common(const struct request *r, struct tally_attr *top)
 {
 	struct tally_attr socket;
 
-	if (r->args.common.point || !auth_describe_socket(r, &socket))
+	if (r->args.common.point)
+		return;
+	/* The owner of an API key shares it as the socket's users do. */
+	if (r->client.key_uid) {
+		top->mode |= S_IWGRP | S_ISVTX;
+		top->gid = r->client.key_gid;
+	}
+	if (!auth_describe_socket(r, &socket))
 		return;
 	top->mode |= socket.mode & (S_IWGRP | S_IWOTH);
 	top->gid = socket.gid;

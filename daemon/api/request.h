@@ -29,6 +29,7 @@ enum { REQUEST_ID_MAX = 64, REQUEST_URL_PATH_MAX = 128 };
 /* The request headers; see headers.c. Absent strings have a NULL pointer. */
 struct request_headers {
 	struct tally_bytes authorization;
+	struct tally_bytes holder; /* the uid that presents the API key */
 	struct tally_bytes caller;
 	struct tally_bytes reader; /* a uid, only for the audit trail */
 	struct tally_bytes tenant;
@@ -59,6 +60,9 @@ struct client {
 	/* The API key belongs to a tenant other than the operator's, or has a
 	 * prefix. It has no access to the cluster as a whole. */
 	bool is_confined;
+	/* The API key has "backups", and so has the user that it acts for. */
+	bool key_backs_up;
+	uint32_t key_uid, key_gid;   /* the API key's owner; uid 0 = none */
 	bool key_may_be_revoked;     /* KEY_LEASE_MS has run out on this node */
 	struct key_id key;           /* the key or alias that was presented */
 	struct key_id root_key;      /* the same, unless that is an alias */

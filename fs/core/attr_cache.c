@@ -66,6 +66,20 @@ void attr_to_stat(
 	    &out->st_atim, attr->has_atime ? attr->atime_ns : attr->mtime_ns);
 }
 
+bool attr_key_may_write(const struct fs *fs, struct inode *n)
+{
+	struct tally_attr attr;
+	uint32_t uid, gid;
+
+	if (n->space == SPACE_VIRTUAL ||
+	    !remote_key_owner(fs->remote, &uid, &gid))
+		return true;
+	attr_cache_last(n, &attr);
+	if (attr.uid == uid)
+		return attr.mode & S_IWUSR;
+	return attr.mode & (attr.gid == gid ? S_IWGRP : S_IWOTH);
+}
+
 bool attr_is_same_version(
     const struct tally_attr *a, const struct tally_attr *b)
 {

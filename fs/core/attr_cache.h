@@ -80,4 +80,9 @@ enum tally_kind attr_kind(uint32_t mode);
 void attr_to_stat(
     const struct fs *fs, const struct tally_attr *attr, struct stat *out);
 
+/* Return false if the mount's API key has an owner, and n's last known mode
+ * does not let that user write. The kernel checks only the calling user, and
+ * the daemon's refusal of a deferred change would come too late for a shell. */
+bool attr_key_may_write(const struct fs *fs, struct inode *n);
+
 #endif

@@ -288,9 +288,10 @@ int ops_check_create(struct ops_call *o, struct inode *dir)
 	    attr.mode & S_IWOTH || ops_is_in_group(o, attr.gid))
 		return 0;
 	return tally_fail(&o->c.msg, TALLY_EACCES,
-	    "only members of the socket's group (%" PRIu32
+	    "only members of the %s's group (%" PRIu32
 	    ") may create entries in a top directory%s",
-	    attr.gid, o->c.groups ? "" : CALLER_GROUPS_UNKNOWN);
+	    remote_has_key(o->fs->remote) ? "API key" : "socket", attr.gid,
+	    o->c.groups ? "" : CALLER_GROUPS_UNKNOWN);
 }
 
 int ops_check_top(struct ops_call *o, struct inode *n, const char *name)

@@ -56,6 +56,12 @@ static int do_open(struct ops_call *o, struct inode *n, void *arg)
 	if (!err && !(flags & O_CREAT))
 		err = (flags & O_ACCMODE) == O_RDONLY ? ops_check_reader(o, n)
 						      : ops_check_writer(o, n);
+	if (!err && o->open_rights & W_OK && !(flags & O_CREAT) &&
+	    !attr_key_may_write(o->fs, n))
+		err = tally_fail(&o->c.msg, TALLY_EACCES,
+		    "the owner of this mount's API key may not write this "
+		    "file; "
+		    "see `tally key list`");
 	/* Linux truncates even a file that is opened read-only. */
 	if ((flags & (O_ACCMODE | O_TRUNC)) == (O_RDONLY | O_TRUNC)) {
 		if (!err && n->ops->truncate && !(flags & O_CREAT))

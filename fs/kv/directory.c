@@ -387,8 +387,10 @@ static int make_pending(struct fs *fs, struct caller *c,
 {
 	struct inode_where where = *name;
 	tally_nsec now = tally_clock_real_ns();
+	uint32_t uid = c->uid, gid = c->gid;
 	struct tally_attr dir;
 
+	(void)remote_key_owner(fs->remote, &uid, &gid);
 	if (getentropy(&where.ino_seed, sizeof(where.ino_seed)))
 		return tally_fail(
 		    &c->msg, TALLY_EIO, "cannot get random numbers");
@@ -401,8 +403,8 @@ static int make_pending(struct fs *fs, struct caller *c,
 	    *out, &(struct tally_attr){.kind = TALLY_KIND_FILE,
 		      .ino = where.ino,
 		      .mode = perm,
-		      .uid = c->uid,
-		      .gid = dir.mode & S_ISGID ? dir.gid : c->gid,
+		      .uid = uid,
+		      .gid = dir.mode & S_ISGID ? dir.gid : gid,
 		      .mtime_ns = now,
 		      .ctime_ns = now});
 	return 0;
@@ -422,7 +424,8 @@ static int make_entry(struct fs *fs, struct caller *c, struct inode *dir,
 		return err;
 	c->has_attr = true;
 	if ((flags & (O_TRUNC | O_EXCL)) == O_TRUNC &&
-	    (flags & O_ACCMODE) != O_RDONLY && dir->space != SPACE_BLOBS)
+	    (flags & O_ACCMODE) != O_RDONLY && dir->space != SPACE_BLOBS &&
+	    attr_key_may_write(fs, dir))
 		return make_pending(fs, c, &where, m->perm, out);
 	err = remote_make(fs->remote, c, &at, m, &attr);
 	if (err) {

@@ -65,6 +65,7 @@ struct remote {
 	uint64_t (*find_next_session)(void *arg, const struct caller *c);
 	void *next_session_arg;
 	_Atomic(const char *) node; /* the source that was used last */
+	_Atomic uint64_t key_owner; /* uid << 32 | gid; 0 = none */
 	_Atomic uint64_t sequence;
 	_Atomic uint64_t epoch;
 	_Atomic unsigned slow;
@@ -361,11 +362,23 @@ static const char *format_reader(const struct caller *c, char buf[READER_MAX])
 	return buf;
 }
 
+/* Every response counts, because the key file may be replaced at any time. */
+static void record_key_owner(struct remote *r, const char *text)
+{
+	char *colon;
+	const uint64_t uid = strtoull(text, &colon, 10);
+
+	r->key_owner =
+	    *colon ? uid << 32 | (uint32_t)strtoull(colon + 1, NULL, 10) : 0;
+}
+
 static void record_outcome(
     const struct attempt *a, const struct tally_response *response, int err)
 {
 	bool is_refused = err == TALLY_ENOQUORUM || err == TALLY_EAGAIN;
 
+	if (!err && a->r->has_key)
+		record_key_owner(a->r, response->key_owner);
 	if (response->status && err != TALLY_EINTR) {
 		set_outage(a->r, OUTAGE_ALL, 0, NULL);
 		set_outage(a->r, a->is_read ? OUTAGE_READ : OUTAGE_WRITE,
@@ -1023,6 +1036,17 @@ bool remote_has_key(const struct remote *r)
 void remote_inherit_congestion(struct remote *r, const struct remote *from)
 {
 	tally_observe_congestion(r->t, tally_congestion_ms(from->t));
+}
+
+bool remote_key_owner(const struct remote *r, uint32_t *uid, uint32_t *gid)
+{
+	const uint64_t owner = r->key_owner;
+
+	if (!owner)
+		return false;
+	*uid = (uint32_t)(owner >> 32);
+	*gid = (uint32_t)owner;
+	return true;
 }
 
 unsigned remote_congestion_ms(struct remote *r)

@@ -149,6 +149,9 @@ bool remote_is_reachable(struct remote *r);
 /* Whether the mount connects as root over a Unix socket. */
 bool remote_is_root(const struct remote *r);
 bool remote_has_key(const struct remote *r);
+/* Get the user and group that the API key acts as, according to the last
+ * response. Returns false, and sets neither, unless it has an owner. */
+bool remote_key_owner(const struct remote *r, uint32_t *uid, uint32_t *gid);
 /* See tally_congestion_ms(), tally_seen_revision() and tally_rollbacks(). */
 unsigned remote_congestion_ms(struct remote *r);
 uint64_t remote_seen_revision(struct remote *r);

@@ -247,6 +247,8 @@ static const struct tree_row tree_fixed[] = {
     API_KEY("last_used"),
     API_KEY("tenant"),
     API_KEY("prefix"),
+    API_KEY("owner"),
+    API_KEY("backups"),
     API_KEY("created"),
     API_KEY("expires"),
     {"auth/tenants.json", TREE_FILE, 0440, TREE_ROUTE, API "admin/tenant/list",

@@ -399,8 +399,10 @@ static const struct cli_cmd table_overrides[] = {
     {.op = "key_create", .omit = "tenant", .print = cli_print_secret,
         .run = cli_key_create,
         .details = "The API key is shown only once. --read-only stands for "
-            "--role readonly.",
-        .example = "tally key create --prefix app/ web >web.key"},
+            "--role readonly. The names in --owner are those of this host, and "
+            "the group defaults to the user's own.",
+        .example = "tally key create --prefix app/ --owner www-data web >web.key\n"
+            "tally key create --backups ops >ops.key"},
     {.op = "key_revoke", .complete = "a", .run = cli_key_command,
         .opts = CLI_BIT(CLI_TENANT),
         .details = "The operand may also be the name of the API key, unless "

@@ -206,6 +206,9 @@ static int client_put_head(struct client_run *r)
 		    (unsigned)geteuid(), (unsigned)getegid());
 	if (r->key && !call->is_read)
 		client_put_user(call, b);
+	if (r->key && call->caller)
+		tally_buf_printf(
+		    b, "Tally-Key-Holder: %u\r\n", (unsigned)geteuid());
 	if (call->headers)
 		tally_buf_str(b, call->headers);
 	if (has_body || strcmp(call->method, "GET") != 0)

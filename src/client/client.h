@@ -158,6 +158,7 @@ struct tally_response {
 	uint64_t etag;      /* ETag as a number, 0 if none */
 	bool more;          /* X-Tally-More */
 	char point[32];     /* X-Tally-Point, or "" */
+	char key_owner[24]; /* X-Tally-Key-Owner, or "" */
 	char gaps[208];     /* X-Tally-Gaps, or "" */
 	char warning[208];  /* X-Tally-Warning, or "" */
 	const char *source; /* source of the last attempt */

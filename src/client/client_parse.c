@@ -92,6 +92,8 @@ static void parse_header(struct tally_parse *ps)
 		parse_copy(ps->instance, sizeof(ps->instance), ps);
 	else if (strcasecmp(ps->name, "x-tally-key-tenant") == 0)
 		parse_copy(ps->key_tenant, sizeof(ps->key_tenant), ps);
+	else if (strcasecmp(ps->name, "x-tally-key-owner") == 0)
+		parse_copy(ps->a->key_owner, sizeof(ps->a->key_owner), ps);
 	else if (strcasecmp(ps->name, "x-tally-rollback") == 0)
 		ps->is_rollback = true;
 	else if (strcasecmp(ps->name, "server") == 0)
@@ -166,7 +168,7 @@ static void parse_clear_head(struct tally_response *a)
 	a->revision = a->etag = 0;
 	a->more = false;
 	a->is_malformed = false;
-	a->point[0] = a->gaps[0] = a->warning[0] = 0;
+	a->point[0] = a->gaps[0] = a->warning[0] = a->key_owner[0] = 0;
 }
 
 void tally_parse_begin(struct tally_parse *ps, struct tally_response *a,

@@ -75,6 +75,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_request_counts.py \
 	tests/fs/test_reclaim.py \
 	tests/fs/test_remote_changes.py \
+	tests/fs/test_key_rights.py \
 	tests/fs/test_remote_tools.py \
 	tests/fs/test_replaced.py \
 	tests/fs/test_restart.py \

@@ -83,7 +83,21 @@ check_commands() {
 		sort -u)
 }
 
+# Each "cannot" of the threat model has a test.
+check_threats() {
+	local map claim name
+	map=$(sed -n '/^### The threat model/,/^## /p' doc/dev/TESTING.md)
+	while read -r claim; do
+		grep -qiF "$claim" <<<"$map" || complain "TESTING.md names no test for: cannot $claim"
+	done < <(sed -n '/^| Who | Can | Cannot |/,/^$/p' doc/SECURITY.md | cut -d '|' -f 4 | tr ';' '\n' |
+		tail -n +3)
+	while read -r name; do
+		grep -qF "${name#*::}(" "tests/${name%::*}" || complain "there is no test $name"
+	done < <(grep -oP '[\w/.]+::\w+' <<<"$map")
+}
+
 check_width
+check_threats
 check_links
 check_alerts
 check_blocks

@@ -110,6 +110,7 @@ static void put_op(const struct op *op)
 	json_bool(&w, "if_changed", op->flags & OP_IF_CHANGED);
 	json_bool(&w, "range", op->flags & OP_RANGE);
 	json_bool(&w, "backup_group", op->flags & OP_BACKUP_GROUP);
+	json_bool(&w, "backup_key", op->flags & OP_BACKUP_KEY);
 	put_args("args", op->schema(), NULL);
 	put_args("common", op_common(), op);
 	json_end(&w);

@@ -87,6 +87,15 @@ def test_a_lock_stays_with_its_name_after_finalization(sandbox, expected):
     assert not acquire(ttl=300)["granted"]
 
 
+@pytest.mark.parametrize("expected", ["0.12.0"], indirect=True)
+def test_limited_api_keys_need_finalization(sandbox, expected):
+    node = restore(sandbox)
+    for option in "--backups", "--owner=7":
+        assert "tally upgrade finalize" in node.tally("key", "create", "k", option, status=1).err
+    node.wait_for_tally("upgrade", "finalize")
+    node.create_key("--backups", "--owner=7")
+
+
 def test_the_backups_restore(sandbox, expected):
     for label, digest in expected["backups"].items():
         tally("backup", "verify", label, *source(sandbox))

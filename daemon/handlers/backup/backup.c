@@ -6,6 +6,7 @@
 
 #include <string.h>
 
+#include "daemon/api/auth.h"
 #include "daemon/recovery/backups.h"
 
 enum { VERIFICATIONS_MAX = 2 }; /* bounds their memory */
@@ -87,10 +88,11 @@ static struct backup_call *new_call(
 
 int handle_backup_list(struct request *r)
 {
-	if (r->client.has_key && !r->client.is_trusted)
-		return request_fail(r, TALLY_EPERM,
-		    "backups cover all tenants, so listing them requires an "
-		    "API key with the role admin");
+	const struct client *c = &r->client;
+
+	/* Backups cover all tenants. */
+	if (c->has_key && !c->is_trusted && !c->key_backs_up)
+		return auth_refuse_backups(r);
 	return backup_submit(r, &new_call(r, "latest", backups_list)->job);
 }
 

@@ -246,11 +246,28 @@ static int apply_range(struct download *d)
 	return reply_range(r, m->size, &d->range);
 }
 
+/* A backup holds the data of all tenants, whatever their modes. The manifest
+ * has been authenticated, and all objects of its timeline have the same key. */
+static int check_encrypted(struct download *d)
+{
+	const struct manifest *m = &d->export->choice.manifest;
+
+	if (request_is_cluster_admin(d->request) ||
+	    timeline_is_sealed(&m->timeline))
+		return 0;
+	return tally_fail(&d->job.msg, TALLY_EPERM,
+	    "backup %s is not encrypted, so only an administrator can download "
+	    "it; set backup.key_file on the nodes, and take a new one",
+	    m->id);
+}
+
 static void on_opened(struct job *j)
 {
 	struct download *d = list_of(j, struct download, job);
-	int err = j->err ? j->err : apply_range(d);
+	int err = j->err ? j->err : check_encrypted(d);
 
+	if (!err)
+		err = apply_range(d);
 	if (err) {
 		end_download(d, err);
 		return;

@@ -4,6 +4,7 @@
 
 #include "daemon/handlers/tenant/account.h"
 
+#include <inttypes.h>
 #include <sodium.h>
 
 enum {
@@ -126,12 +127,65 @@ static int check_key_count(struct request *r)
 	    TENANT_KEYS_MAX);
 }
 
+/* Parse UID[:GID]. Names are left to the client, whose host knows them. */
+static int parse_owner(
+    struct request *r, const char *text, struct apikey_record *k)
+{
+	struct tally_bytes rest = tally_bytes_str(text);
+	const struct tally_bytes user = tally_bytes_cut(&rest, ':');
+	const struct tally_bytes group = strchr(text, ':') ? rest : user;
+	uint64_t uid, gid;
+
+	if (!args_parse_u64(user, 10, &uid) || uid >= UINT32_MAX ||
+	    !args_parse_u64(group, 10, &gid) || gid >= UINT32_MAX)
+		return request_fail(r, TALLY_EINVAL,
+		    "\"owner\" must be UID or UID:GID, in numbers; `tally key "
+		    "create` also accepts names");
+	if (uid == 0)
+		return request_fail(r, TALLY_EINVAL,
+		    "root as the \"owner\" would not limit the API key; name "
+		    "another user, or omit it");
+	k->owner_uid = (uint32_t)uid;
+	k->owner_gid = (uint32_t)gid;
+	return 0;
+}
+
+/* Check "backups" and "owner" against the key's other properties. */
+static int check_rights(struct request *r, const struct apikey_record *k)
+{
+	const char *name = k->backs_up ? "backups" : "owner";
+	const bool is_confined =
+	    k->prefix.len || !tally_tenant_is_default(k->tenant);
+	int err;
+
+	if (k->role == APIKEY_ADMIN)
+		return request_fail(r, TALLY_EINVAL,
+		    "the limits of \"%s\" cannot hold for an administrator, "
+		    "who "
+		    "can create other API keys; choose another role",
+		    name);
+	if (k->backs_up && is_confined)
+		return request_fail(r, TALLY_EINVAL,
+		    "backups cover all tenants and paths, so \"backups\" needs "
+		    "an API key of the tenant \"default\" without a prefix");
+	err = host_check_serving(r->host, TALLY_ENOQUORUM, &r->msg);
+	if (err)
+		return err;
+	if (apply_log_format(r->host->parts.apply) < CMD_VERSION_KEY_RIGHTS)
+		return request_fail(r, TALLY_ENOTSUP,
+		    "an API key with \"%s\" needs log format %d; upgrade every "
+		    "node, and run `tally upgrade finalize`",
+		    name, CMD_VERSION_KEY_RIGHTS);
+	return 0;
+}
+
 int handle_key_create(struct request *r, const struct key_create_args *a)
 {
 	struct apikey_record record = {.name = a->key_name,
 	    .role = a->has_role ? APIKEY_READONLY + a->role : APIKEY_READWRITE,
 	    .tenant = a->has_tenant ? a->tenant : r->client.tenant,
 	    .prefix = a->prefix,
+	    .backs_up = a->backups,
 	    .allow = tally_bytes_str(a->has_allow ? a->allow : "")};
 	int err;
 
@@ -143,6 +197,10 @@ int handle_key_create(struct request *r, const struct key_create_args *a)
 		return request_fail(r, TALLY_EINVAL,
 		    "\"prefix\" must be the beginning of a relative path");
 	err = account_check_tenant(r, record.tenant);
+	if (!err && a->has_owner)
+		err = parse_owner(r, a->owner, &record);
+	if (!err && apikey_has_rights(&record))
+		err = check_rights(r, &record);
 	if (!err && r->client.is_confined)
 		err = check_key_count(r);
 	return err ? err : create(r, &record, NULL, a->ttl);
@@ -367,6 +425,10 @@ static int put_key(struct request *r, const char *member,
 	json_str(out, "role", role_names[k->role]);
 	json_str(out, "state", state_names[key->state]);
 	json_time(out, "created", key->entry.mtime_ns);
+	json_bool(out, "backups", k->backs_up);
+	if (k->owner_uid)
+		json_strf(out, "owner", "%" PRIu32 ":%" PRIu32, k->owner_uid,
+		    k->owner_gid);
 	if (k->allow.len)
 		json_bytes(out, "allow", k->allow);
 	if (key->used_s)

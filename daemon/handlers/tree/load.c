@@ -365,8 +365,8 @@ static int check_item(
 		    "at most a mode, and both uid and gid; a file cannot have "
 		    "set-ID bits");
 	if (owner && r->client.caller.flags & CMD_CALLER_UNPRIVILEGED)
-		return request_fail(
-		    r, TALLY_EPERM, "only root or an API key may set owners");
+		return request_fail(r, TALLY_EPERM,
+		    "only root or an API key without an owner may set owners");
 	if (dump_is_blob(record) && l->n_lists == CMD_TXN_MAX)
 		return request_fail(r, TALLY_ETOOBIG,
 		    "a request may have at most %d blobs", CMD_TXN_MAX);

@@ -56,7 +56,8 @@ async function loadKeys(tenant, act) {
   const keys = all.filter(key => key.tenant === tenant).sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
   if (!keys.length) return empty('This tenant has no API keys', 'Clients on the network need one.');
   return table(['Name', 'Role', 'Prefix', 'State', 'Last used', 'Expires', '>'], keys.map(key => [
-    [h('strong.name', {}, nameOf(key)), h('p.muted', {}, code(key.id))], key.role,
+    [h('strong.name', {}, nameOf(key)), h('p.muted', {}, code(key.id))],
+    [key.role, key.owner && h('p.muted', {}, `as ${key.owner}`), key.backups && h('p.muted', {}, 'with backups')],
     [h('span.name', {}, showPath(pathOf(key, 'prefix')) || '–'), key.allow && h('p.name.muted', {}, `from ${key.allow}`)], stateOf(key),
     time(key.last_used) || 'never', time(key.expires) || 'never',
     toolbar(key.state === 'disabled' ? button('Enable', act(() => attempt(() => json(V1 + 'admin/api/enable', {body: {key: key.id}}))), '.small')

@@ -4,6 +4,8 @@
 
 #include "cli/columns.h"
 
+#include <inttypes.h>
+#include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -152,11 +154,35 @@ int cli_clear(struct cli *c)
 
 /* --- API keys */
 
+/* Replace the names in --owner with this host's numbers. */
+static int resolve_owner(struct cli *c, const char *owner)
+{
+	uint64_t uid = UINT64_MAX, gid = UINT64_MAX;
+	const int status = cli_parse_owner(c, owner, &uid, &gid);
+	char text[48];
+
+	if (status)
+		return status;
+	if (uid == UINT64_MAX)
+		return cli_misuse(c, owner, "expected USER or USER:GROUP");
+	if (gid == UINT64_MAX) {
+		const struct passwd *user = getpwuid((uid_t)uid);
+
+		gid = user ? user->pw_gid : uid;
+	}
+	(void)snprintf(text, sizeof(text), "%" PRIu64 ":%" PRIu64, uid, gid);
+	call_put_text(&c->call, "owner", text);
+	return CLI_DONE;
+}
+
 int cli_key_create(struct cli *c)
 {
+	const char *owner = call_get(&c->call, "owner");
+	int status = owner ? resolve_owner(c, owner) : CLI_DONE;
 	const char *prefix = call_get(&c->call, "prefix");
-	const int status = cli_execute(c);
 
+	if (!status)
+		status = cli_execute(c);
 	if (!status && prefix && *prefix && prefix[strlen(prefix) - 1] != '/')
 		(void)fprintf(stderr,
 		    "tally: warning: the prefix does not end in a slash, so "
@@ -213,8 +239,10 @@ void cli_print_secret(const cJSON *json)
 void cli_print_keys(const cJSON *json)
 {
 	columns_print(cJSON_GetObjectItem(json, "keys"),
-	    "id|role|state|tenant|prefix|created|expires|last_used|name",
-	    "id|role|state|tenant|prefix|created|expires|last_used|key_name");
+	    "id|role|state|tenant|prefix|owner|backups|created|expires|last_"
+	    "used|name",
+	    "id|role|state|tenant|prefix|owner|backups|created|expires|last_"
+	    "used|key_name");
 }
 
 void cli_print_key_usage(const cJSON *json)
@@ -236,8 +264,8 @@ void cli_print_tenants(const cJSON *json)
 void cli_print_key(const cJSON *json)
 {
 	static const char *const fields[] = {"id", "key_name", "role", "state",
-	    "tenant", "prefix", "allow", "created", "expires", "last_used",
-	    "revoked"};
+	    "tenant", "prefix", "owner", "backups", "allow", "created",
+	    "expires", "last_used", "revoked"};
 	const cJSON *key = cJSON_GetObjectItem(json, "entity");
 
 	for (size_t i = 0; i < COUNT(fields); i++)

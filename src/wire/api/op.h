@@ -123,6 +123,7 @@ enum op_flags {
 	OP_BACKUP_GROUP = 1 << 20, /* open to members of backup.group */
 	OP_ACCEPTED = 1 << 21,     /* success has status 202 */
 	OP_POINT = 1 << 22,        /* can read a past state */
+	OP_BACKUP_KEY = 1 << 23,   /* open to API keys with "backups" */
 	/* Its path selects entries of several namespaces, unless it has
 	 * OP_SPACE and the argument "space" is given. */
 	OP_ALL_SPACES = 1 << 24,

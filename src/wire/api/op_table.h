@@ -828,12 +828,19 @@ OP(key_create,
     ARG(allow, STRINGS, 0, "addresses or ranges that may use the key over TCP",
         .max = APIKEY_ALLOW_MAX - 1)
     ARG(ttl, U64, ARG_SECONDS, "seconds until the key expires",
-        .max = 315360000),
+        .max = 315360000)
+    ARG(backups, BOOL, 0, "also create, list and verify backups, and download "
+        "encrypted ones")
+    ARG(owner, TEXT, ARG_NUMBER_OK, "act only as this user and group, "
+        "within the file modes", .min = 1, .max = 256,
+        .placeholder = "USER[:GROUP]"),
     .routes = {V1 "admin/api/create"}, .methods = OP_POST, .role = OP_ADMIN,
     .kind = OP_WRITE, .flags = OP_TENANT | OP_GROWS, .cli = "key create",
     .ctl = "ctl/key/create", .returns_secret = true,
     .help = "create an API key",
-    .details = "The key is shown only once.",
+    .details = "The key is shown only once. owner is UID[:GID] in numbers; the "
+        "GID defaults to the UID. Neither owner nor backups suits the role "
+        "admin, and backups needs the tenant default and no prefix.",
     .for_tenants = true,
     .result = "{key: string, id}")
 

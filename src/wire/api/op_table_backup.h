@@ -7,6 +7,9 @@
 #undef SECTION
 #define SECTION "Backups"
 
+/* For the operations that neither reveal nor destroy what a backup holds. */
+#define BACKUP_USERS (OP_BACKUP_GROUP | OP_BACKUP_KEY)
+
 #define BACKUP_ARG \
     ARG(id, TEXT, ARG_OPERAND, "a backup ID, a label, or latest")
 
@@ -16,7 +19,7 @@ OP(backup_new,
     ARG(tenant, TENANT, 0, "back up only this tenant and its API keys")
     ARG(async, BOOL, 0, "return the ID without waiting for completion"),
     .routes = {V1 "backups", "/admin/snapshot"}, .methods = OP_POST,
-    .role = OP_ADMIN, .barrier = OP_BARRIER_ALL, .flags = OP_BACKUP_GROUP,
+    .role = OP_ADMIN, .barrier = OP_BARRIER_ALL, .flags = BACKUP_USERS,
     .cli = "backup create", .ctl = "backups/new",
     .help = "create and verify a backup",
     .details = "The backup includes every acknowledged write, unless "
@@ -27,11 +30,12 @@ OP(backup_new,
 
 OP_NO_ARGS(backup_list,
     .routes = {V1 "backups"}, .methods = OP_GET, .role = OP_READONLY,
-    .flags = OP_NO_PREFIX | OP_ANY_TENANT | OP_BACKUP_GROUP,
+    .flags = OP_NO_PREFIX | OP_ANY_TENANT | BACKUP_USERS,
     .cli = "backup list",
     .help = "list backups, oldest first",
     .details = "Covers all reachable members and the S3 location. An API key "
-        "needs the admin role. latest is this cluster's newest complete "
+        "needs the admin role or backups. "
+        "latest is this cluster's newest complete "
         "backup of all tenants; latest_error says why it cannot be determined.",
     .result = "{backups: [{MANIFEST..., location} or {PROGRESS..., "
         "location}], cluster_id, unreachable?: [string], latest?: string, "
@@ -39,7 +43,7 @@ OP_NO_ARGS(backup_list,
 
 OP_NO_ARGS(backup_survey,
     .routes = {V1 "admin/restorable"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup status",
+    .flags = BACKUP_USERS, .slow = true, .cli = "backup status",
     .help = "show what could be restored now, and from where",
     .details = "Checks that every needed object exists in the locations of "
         "all members. See \"Restorable states\".",
@@ -50,21 +54,21 @@ OP(backup_show,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}", V1 "backups/{id}/manifest.json"},
     .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .cli = "backup show",
+    .flags = OP_ANY_TENANT | BACKUP_USERS, .cli = "backup show",
     .help = "show the manifest of a backup",
     .result = "MANIFEST")
 
 OP(backup_status,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}/status"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP,
+    .flags = OP_ANY_TENANT | BACKUP_USERS,
     .help = "show the progress of a backup",
     .result = "PROGRESS")
 
 OP(backup_verify,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}/verify"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup verify",
+    .flags = BACKUP_USERS, .slow = true, .cli = "backup verify",
     .help = "verify every byte of a backup",
     .details = "Fails with TALLY_ECORRUPT, names the corrupt object and marks "
         "every backup that needs it.",
@@ -78,18 +82,19 @@ OP(backup_verify,
 OP(backup_verify_status,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}/verification"}, .methods = OP_GET,
-    .role = OP_ADMIN, .flags = OP_BACKUP_GROUP,
+    .role = OP_ADMIN, .flags = BACKUP_USERS,
     .help = "show the progress of a verification on this node",
     .result = PROGRESS_RESULT)
 
 OP(backup_data,
     BACKUP_ARG,
     .routes = {V1 "backups/{id}/data"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_RANGE | OP_IF_RANGE,
+    .flags = OP_RANGE | OP_IF_RANGE | OP_BACKUP_KEY,
     .is_download = true,
     .help = "download a backup",
     .details = "The ETag is the backup's ID. To resume the download of latest "
-        "or of a label, send it in If-Range.",
+        "or of a label, send it in If-Range. Only an administrator can "
+        "download a backup that is not encrypted.",
     .result = "application/x-tar; a self-contained tar file, also for an "
         "incremental backup")
 
@@ -190,7 +195,7 @@ OP(backup_drill,
         "backup, and then the archive)")
     ARG(wait, BOOL, 0, "respond when the drill has finished (default true)"),
     .routes = {V1 "admin/drill"}, .methods = OP_POST, .role = OP_ADMIN,
-    .flags = OP_BACKUP_GROUP, .slow = true, .cli = "backup drill",
+    .flags = BACKUP_USERS, .slow = true, .cli = "backup drill",
     .ctl = "ctl/drill",
     .help = "restore a backup into a scratch directory and verify the result",
     .result = "{state: idle|running|done|failed, id, done, total, message, "
@@ -198,7 +203,7 @@ OP(backup_drill,
 
 OP_NO_ARGS(backup_drill_status,
     .routes = {V1 "admin/drill"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_BACKUP_GROUP,
+    .flags = BACKUP_USERS,
     .help = "show the progress of the current or last drill",
     .result = "{state: idle|running|done|failed, id, done, total, message, "
         "archive_revision?, warning?: string}")
@@ -217,7 +222,7 @@ OP(archive_ranges,
     ARG(verify, BOOL, 0, "also read every object; a corrupt one fails the "
         "request and raises the alarm archive_hole"),
     .routes = {V1 "archive/ranges"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP, .slow = true,
+    .flags = OP_ANY_TENANT | BACKUP_USERS, .slow = true,
     .help = "list the times and revisions that can be restored",
     .details = "Covers this cluster's timeline, oldest first. There is a gap "
         "between consecutive ranges.",
@@ -226,7 +231,7 @@ OP(archive_ranges,
 
 OP_NO_ARGS(archive_status,
     .routes = {V1 "archive"}, .methods = OP_GET, .role = OP_ADMIN,
-    .flags = OP_ANY_TENANT | OP_BACKUP_GROUP,
+    .flags = OP_ANY_TENANT | BACKUP_USERS,
     .help = "show how far the continuous archive has progressed",
     .details = "The state is disabled, starting (the latest revision is not "
         "yet known to be restorable), ok or failing. lag_ms is how long the "

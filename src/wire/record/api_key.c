@@ -60,7 +60,8 @@ static void key_put(struct tally_bytes v, struct tally_buf *out)
 
 void apikey_record_encode(const struct apikey_record *k, struct tally_buf *out)
 {
-	tally_buf_u8(out, APIKEY_VERSION);
+	tally_buf_u8(
+	    out, apikey_has_rights(k) ? APIKEY_VERSION_RIGHTS : APIKEY_VERSION);
 	tally_buf_u8(out, (uint8_t)k->role);
 	tally_buf_put(out, k->hash, sizeof(k->hash));
 	key_put(k->tenant, out);
@@ -68,6 +69,22 @@ void apikey_record_encode(const struct apikey_record *k, struct tally_buf *out)
 	key_put(k->name, out);
 	tally_buf_put(out, k->parent, sizeof(k->parent));
 	key_put(k->allow, out);
+	if (!apikey_has_rights(k))
+		return;
+	tally_buf_u8(out, k->backs_up);
+	tally_buf_le32(out, k->owner_uid);
+	tally_buf_le32(out, k->owner_gid);
+}
+
+/* Consume the fields of version 3. Returns false if they are invalid. */
+static bool key_take_rights(struct tally_reader *r, struct apikey_record *out)
+{
+	const uint8_t backs_up = rd_u8(r);
+
+	out->backs_up = backs_up;
+	out->owner_uid = rd_le32(r);
+	out->owner_gid = rd_le32(r);
+	return backs_up <= 1 && apikey_has_rights(out);
 }
 
 int apikey_record_decode(struct tally_bytes in, struct apikey_record *out)
@@ -77,16 +94,18 @@ int apikey_record_decode(struct tally_bytes in, struct apikey_record *out)
 	struct tally_bytes hash = rd_bytes(&r, APIKEY_HASH_LEN);
 	struct tally_bytes parent = {NULL, 0};
 
-	if (version > APIKEY_VERSION)
+	if (version > APIKEY_VERSION_RIGHTS)
 		return TALLY_EVERSION;
 	*out = (struct apikey_record){.role = (enum apikey_role)role};
 	out->tenant = rd_bytes(&r, rd_le16(&r));
 	out->prefix = rd_bytes(&r, rd_le16(&r));
 	out->name = rd_bytes(&r, rd_le16(&r));
-	if (version == APIKEY_VERSION) { /* old backups have version 1 */
+	if (version >= APIKEY_VERSION) { /* old backups have version 1 */
 		parent = rd_bytes(&r, APIKEY_ID_LEN);
 		out->allow = rd_bytes(&r, rd_le16(&r));
 	}
+	if (version == APIKEY_VERSION_RIGHTS && !key_take_rights(&r, out))
+		return TALLY_ECORRUPT;
 	if (version == 0 || r.bad || r.left || role < APIKEY_READONLY ||
 	    role > APIKEY_ADMIN)
 		return TALLY_ECORRUPT;

@@ -22,6 +22,7 @@
 
 enum {
 	APIKEY_VERSION = 2,
+	APIKEY_VERSION_RIGHTS = 3, /* only with backs_up or an owner */
 	APIKEY_ID_LEN = 8,
 	APIKEY_SECRET_LEN = 24,
 	APIKEY_HASH_LEN = 32, /* BLAKE2b-256 of the secret */
@@ -46,7 +47,17 @@ struct apikey_record {
 	uint8_t
 	    parent[APIKEY_ID_LEN]; /* key that this is an alias of, or zeros */
 	struct tally_bytes allow;  /* client addresses (net.h); empty = any */
+	bool backs_up; /* may use the operations with OP_BACKUP_KEY */
+	/* The user and group that it acts as. Both are 0 if it has no owner. */
+	uint32_t owner_uid, owner_gid;
 };
+
+/* Report whether k is encoded in APIKEY_VERSION_RIGHTS. Releases before 0.13.0
+ * cannot decode that, and so never accept the key without its limits. */
+static inline bool apikey_has_rights(const struct apikey_record *k)
+{
+	return k->backs_up || k->owner_uid;
+}
 
 /* Parse a key into its ID and secret, ignoring surrounding white space and a
  * leading "Bearer". Returns false if it is malformed. */

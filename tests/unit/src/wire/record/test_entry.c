@@ -516,6 +516,18 @@ START_TEST(an_alias_is_as_documented)
 	for (size_t n = 0; n < b.len; n++)
 		ck_assert_int_ne(
 		    apikey_record_decode(tally_bytes(b.p, n), &d), 0);
+
+	k.backs_up = true;
+	k.owner_uid = 1000;
+	k.owner_gid = 100;
+	tally_buf_reset(&b);
+	apikey_record_encode(&k, &b);
+	run_golden("key-3.bin", b.p, b.len);
+	ck_assert_int_eq(apikey_record_decode(tally_buf_bytes(&b), &d), 0);
+	ck_assert(d.backs_up && d.owner_uid == 1000 && d.owner_gid == 100);
+	for (size_t n = 0; n < b.len; n++)
+		ck_assert_int_ne(
+		    apikey_record_decode(tally_bytes(b.p, n), &d), 0);
 }
 END_TEST
 
