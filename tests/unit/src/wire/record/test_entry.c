@@ -493,7 +493,7 @@ START_TEST(a_key_from_an_old_backup_is_readable)
 	for (size_t n = 0; n < b.len; n++)
 		ck_assert_int_ne(
 		    apikey_record_decode(tally_bytes(b.p, n), &d), 0);
-	b.p[0] = APIKEY_VERSION + 1;
+	b.p[0] = APIKEY_VERSION_RIGHTS + 1;
 	ck_assert_int_eq(
 	    apikey_record_decode(tally_buf_bytes(&b), &d), TALLY_EVERSION);
 }
