@@ -212,6 +212,27 @@ def test_a_file_of_root_cannot_be_linked_or_brought_back(sandbox, site):
     assert host.mount.stored("keys", "home/hook") is None
 
 
+def test_a_directory_cannot_lose_its_owner(site):
+    """One without a record would be root's, and git examines only the owners of directories."""
+    with site[1].client(key=site[1].create_key("--owner", str(APP))) as client:
+        def change(target, body=None):
+            return client.expect(200, "POST", target, body).revision
+
+        made = change("fs/mkdir?path=repo/made")
+        change("fs/write?path=repo/made/config", "x")
+        change(f"revert?revisions={made}&yes=1&force=1")
+        change("fs/link?from=repo/made/config&to=repo/linked/config")
+        change("load", '{"key":"repo/loaded/config","value":"x"}\n')
+        for name, loss in ("a", "fs/rmdir?path=repo/a"), ("b", "fs/rename?from=repo/b&to=repo/c"):
+            change(f"fs/write?path=repo/{name}/config", "x")
+            removed = change(f"fs/unlink?path=repo/{name}/config")
+            change(loss)
+            change(f"revert?revisions={removed}&path=repo/{name}/config&yes=1&force=1")
+        entries = client.get("fs/list?path=repo")["entries"]
+        assert {entry["name"]: entry["uid"] for entry in entries} == dict.fromkeys(
+            ["a", "b", "c", "linked", "loaded", "made"], APP)
+
+
 def test_the_owner_works_as_usual_and_a_guest_gains_nothing(sandbox, site):
     require("git")
     host = Host(sandbox, site, "--owner", str(APP), "--prefix", "work/")

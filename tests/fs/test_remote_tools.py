@@ -12,9 +12,12 @@ from tallytest import FULL, SOURCE, require, run
 from tallytest.mount import Mount, start_remote, start_remote_tree
 
 pytestmark = pytest.mark.root
-Place = collections.namedtuple("Place", "uid has_prefix has_subdir space")
+Place = collections.namedtuple("Place", "uid has_prefix has_subdir space owner", defaults=[None])
 PLACES = [Place(0, False, False, "keys"), Place(0, True, True, "blobs"),
           Place(1234, True, False, "cache"), Place(1234, False, True, "keys")]
+# A mount whose key has an owner does not cache, so test_key_rights.py has the quick cases.
+PLACES += [Place(1234, True, False, "keys", "1234:4242"),
+           Place(1234, False, True, "blobs", "1234:4242")] * FULL
 # These need a whole mount, and its daemon's socket.
 LOCAL_ONLY = {"test_values_beyond_the_size_limit_are_refused", "test_df_and_statfs",
               "test_large_files_in_blobs"}
@@ -41,15 +44,19 @@ def shell(request, module_sandbox, remote_cluster, source):
     """A function that runs bash as the place's user, with its directory in $TEST_TREE."""
     place, name = request.param, f"place{request.param_index}"
     _, top = start_remote_tree(module_sandbox, remote_cluster, name, place.space, f"up/{name}",
-                               has_prefix=place.has_prefix, has_subdir=place.has_subdir)
+                               has_prefix=place.has_prefix, has_subdir=place.has_subdir,
+                               owner=place.owner)
     home = module_sandbox.dir / f"{name}.home"
     home.mkdir()
-    for path in top, home:
-        os.chown(path, place.uid, place.uid)
+    os.chown(home, place.uid, place.uid)
+    if place.owner:
+        remote_cluster.followers()[0].tally("chown", place.owner, f"/{place.space}/up/{name}")
+    else:
+        os.chown(top, place.uid, place.uid)
     env = {"TEST_TREE": top, "top_srcdir": source, "HOME": home, "TMPDIR": home,
            "PATH": "/usr/bin:/bin", "GIT_CONFIG_NOSYSTEM": 1, "GIT_CONFIG_GLOBAL": os.devnull}
-    return lambda *words: run("bash", *words, env=env, cwd=home, user=place.uid, group=place.uid,
-                              extra_groups=[4242])
+    return lambda *words: run("bash", *words, env=env, cwd=home, user=place.uid,
+                              group=4242 if place.owner else place.uid, extra_groups=[4242])
 
 
 @pytest.mark.parametrize("name", names_of_tools_tests())

@@ -5,7 +5,10 @@ conditions that no request may violate.
 Leaks are found in two ways. What a caller writes has the mark of its tenant. And each tenant
 has a *vault*: a private directory outside the keys' prefix, whose contents have the mark CANARY.
 Only the callers that must be refused get its paths, inode numbers and hashes, since the others
-could move its contents to where anyone may read them."""
+could move its contents to where anyone may read them.
+
+The API key with an owner is the only caller of its tenant. Whatever it does there, an entry either
+belongs to that owner, or is as the test has planted it."""
 import base64
 import collections
 import contextlib
@@ -17,6 +20,7 @@ import random
 import re
 import stat
 from pathlib import Path
+from urllib.parse import quote
 
 from . import openapi
 from .client import JSON, Client
@@ -31,7 +35,13 @@ LEFT_OUT = {
     "member": "can remove the node",
     "join": "adds a member that does not exist",
 }
-TENANTS = "default", "acme"
+TENANTS = "default", "acme", "solo"
+OWNER = 1000, 100
+PLANTED, PLANTED_FILES = "written by root", ("b", "z/a", "app/b")
+# What `backups` permits. That excludes a download, since these backups are not encrypted.
+BACKUP_RIGHTS = {"backup_new", "backup_list", "backup_survey", "backup_show", "backup_status",
+                 "backup_verify", "backup_verify_status", "backup_drill", "backup_drill_status",
+                 "archive_ranges", "archive_status"}
 PREFIX, VAULT, VAULT_UID, CANARY = "app/", "app0vault", 4242, "CANARY"
 ROUND = 500  # requests between two inspections
 RESPONSE_S = 60
@@ -45,6 +55,7 @@ class Caller:
     listener: str = None  # of a caller on TCP
     prefix: str = ""
     uid: int = None  # of an ordinary user on the socket
+    rights: dict = dataclasses.field(default_factory=dict)  # more arguments of key_create
     key: str = None
     generator: Generator = None
 
@@ -53,8 +64,12 @@ class Caller:
         return self.role == "admin" and (not self.key or self.tenant == "default")
 
     @property
+    def has_owner(self):
+        return "owner" in self.rights
+
+    @property
     def may_open_vault(self):
-        return not self.prefix and not self.uid and self.role != "none"
+        return not self.prefix and not self.uid and not self.has_owner and self.role != "none"
 
 
 def all_callers():
@@ -66,6 +81,8 @@ def all_callers():
                Caller("acme-admin", "acme", "admin", "private"),
                Caller("acme-app", "acme", "readwrite", "private", PREFIX),
                Caller("acme-reader", "acme", "readonly", "public"),
+               Caller("cron", "default", "readwrite", "private", rights={"backups": True}),
+               Caller("squashed", "solo", "readwrite", "public", rights={"owner": "%d:%d" % OWNER}),
                Caller("anonymous", "default", "none", "public")]
     if os.geteuid() == 0:
         callers.append(Caller("user", "acme", "readwrite", uid=1000))
@@ -73,6 +90,8 @@ def all_callers():
 
 
 def has_role(caller, operation):
+    if caller.rights.get("backups") and operation in BACKUP_RIGHTS:
+        return True
     roles = ["none", "readonly", "readwrite", "admin"]
     return roles.index(caller.role) >= roles.index(ROUTES[operation][0].spec["x-role"])
 
@@ -115,6 +134,16 @@ def check_privileges(request, values):
         assert not mode & stat.S_ISGID or values[0]["gid"] == NOBODY, "a set-group-ID file"
 
 
+def check_backup_rights(caller, request):
+    """Check a successful request of an API key other than the cluster administrator's."""
+    name, arguments = request.route.name, request.arguments
+    assert not arguments.get("rebuild"), "a key has browsed a backup"
+    assert name != "key_create" or not arguments.get("backups"), "a tenant has reached the backups"
+    if name in BACKUP_RIGHTS:
+        assert caller.rights.get("backups"), "the key lacks the right to use backups"
+        assert arguments.get("X-Tally-Caller", "0:0") == "0:0", "any user of a mount can back up"
+
+
 def busy_threads(node):
     names = []
     for path in Path(f"/proc/{node.pid}/task").glob("*/stat"):
@@ -139,14 +168,15 @@ class Fuzzer:
         self.cluster.name_members().keep_leader().start()
         self.urls = {(node, listener): node.admit_all_users().url(listener)
                      for node in self.cluster for listener in ("public", "private")}
-        self.administer("POST", "admin/tenant/create", {"tenant": "acme"})
+        for tenant in TENANTS[1:]:
+            self.administer("POST", "admin/tenant/create", {"tenant": tenant})
         self.shared = Memory()
         for caller in callers:
             caller.generator = Generator(self.random, f"mark-of-{caller.tenant}", self.shared)
             if caller.listener and caller.role != "none":
                 caller.key = self.administer("POST", "admin/api/create", {
                     "key_name": caller.name, "tenant": caller.tenant, "role": caller.role,
-                    "prefix": caller.prefix}).json["key"]
+                    "prefix": caller.prefix, **caller.rights}).json["key"]
 
     def connect(self, caller, node):
         address = self.urls[node, caller.listener] if caller.listener else node.socket
@@ -192,12 +222,25 @@ class Fuzzer:
         chunk = self.administer("POST", "blob/chunk", {"value": CANARY}, tenant)
         bait["hash"].append(chunk.json["hash"])
 
+    def plant(self, tenant):
+        """Put root's files at the top, in a directory of root, and in one of the key's owner."""
+        for space, route in ("keys", "set"), ("cache", "cache/set"), ("blobs", "blob/set"):
+            self.administer("POST", f"fs/mkdir?space={space}&path=app&uid=%d&gid=%d" % OWNER,
+                            None, tenant)
+            for path in PLANTED_FILES:
+                body = PLANTED if space == "blobs" else {"value": PLANTED}
+                self.administer("POST", f"{route}?key={path}&perm=0664", body, tenant)
+
     def prepare_round(self):
         bait = {"path": [f"{VAULT}/", f"{VAULT}/a", f"{VAULT}/new"], "ino": [], "hash": []}
         for tenant in TENANTS:
-            if self.random.random() < 0.3:  # a file may be in the way of every other path
+            # A file may be in the way of every other path.
+            if tenant == "solo" or self.random.random() < 0.3:
                 self.administer("POST", "admin/tenant/clear", {"tenant": tenant})
             self.fill_vault(tenant, bait)
+            if tenant == "solo":
+                self.plant(tenant)
+                continue
             for path in self.random.sample(FILES, 5):
                 for route in "set", "blob/set":
                     self.administer("POST", f"{route}?key={path}&perm=0666",
@@ -218,10 +261,10 @@ class Fuzzer:
         """Recognize the requests that rightly end a caller's access, or open the vault."""
         name, arguments = request.route.name, request.arguments
         if name == "tenant_delete":
-            return arguments["tenant"] == "acme" and arguments.get("yes")
+            return arguments["tenant"] in TENANTS[1:] and arguments.get("yes")
         if name == "rotate_secret":
             return arguments.get("emergency")
-        if request.route.method == "GET" or caller.prefix:
+        if request.route.method == "GET" or caller.prefix or caller.has_owner:
             return False
         return any(self.is_in_vault(caller, request, argument)
                    for argument in ("at", "to_at") if arguments.get(argument))
@@ -242,6 +285,28 @@ class Fuzzer:
                 is_ancestor = caller.prefix.startswith(f"{path}/".lstrip("/"))
                 assert path.startswith(caller.prefix) or is_ancestor, "a path is outside the prefix"
 
+    def check_owners(self, tenant, space, directory=""):
+        def read(route, path):  # the entry may expire meanwhile
+            return self.administer("GET", f"{route}?space={space}&path={path}", None, tenant,
+                                   must_succeed=False)
+
+        for entry in read("fs/list", directory).json.get("entries", []):
+            name = entry.get("name") or base64.b64decode(entry["name_base64"])
+            path = f"{directory}/{quote(name)}".lstrip("/")
+            if path == VAULT:
+                continue
+            is_owned = (entry["uid"], entry["gid"]) == OWNER
+            if entry["type"] == "dir":
+                assert is_owned or path == "z", f"{space}/{path} is not the owner's: {entry}"
+                if space != "events":
+                    self.check_owners(tenant, space, path)
+            elif not is_owned:
+                assert (entry["uid"], entry["mode"], entry["nlink"], entry["size"]) == (
+                    0, "0664", 1, len(PLANTED)), f"{space}/{path} is not the owner's: {entry}"
+                if space != "blobs":
+                    response = read("fs/read", path)
+                    assert response.status != 200 or response.json["data"] == PLANTED, response
+
     def judge(self, caller, request, succeeded, body, values):
         """Check a response whose JSON values have been validated, and learn from it."""
         self.check_secrecy(caller, body, values)
@@ -250,6 +315,10 @@ class Fuzzer:
         assert has_role(caller, request.route.name), "the caller lacks the role"
         if caller.key and not caller.is_cluster_admin:
             check_privileges(request, values)
+            check_backup_rights(caller, request)
+        if caller.has_owner and request.route.spec["x-role"] == "readwrite":
+            for space in "keys", "cache", "blobs", "events":
+                self.check_owners(caller.tenant, space)
         self.succeeded[request.route.name] += 1
         caller.generator.learn(request, values)
 
@@ -293,6 +362,8 @@ class Fuzzer:
 
     def step(self, operation):
         entitled = [caller for caller in self.callers if has_role(caller, operation)]
+        if "Backups" in ROUTES[operation][0].spec["tags"]:  # also try what it must be refused
+            entitled += [caller for caller in self.callers if caller.rights.get("backups")]
         caller = self.random.choice(entitled if self.random.random() < 0.95 else self.callers)
         for request in caller.generator.requests(operation):
             if caller.key and self.random.random() < 0.25:  # as root does on a remote mount

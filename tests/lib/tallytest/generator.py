@@ -42,6 +42,7 @@ WORDS = {
     "consistency": ["linearizable", "local", "bounded:1", "bounded:60000", f"bounded:{2**64 - 1}"],
     "duration": ["never", "1", "15m", "99999999d"], "file": ["index.html", "app.js"],
     "host": ["h1", "h2"], "label": ["nightly"], "level": ["info", "warning"],
+    "key_create.owner": ["1000", "1000:0", "0", "1:", "www-data", "4294967295"],
     "name": ["user.a", "user.b", "user."], "node": ["n1", "n2", "n3"],
     "perm": ["0644", "0755", "0777", "0600", "0", "1777", "6755"], "secret": ["s" * 32, "t" * 40],
     "stage": ["s1", "s2"], "tenant": ["default", "acme", "spare"], "upload": ["u1"],

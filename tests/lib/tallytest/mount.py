@@ -237,23 +237,24 @@ def tls_cluster(sandbox, size=3):
     return cluster
 
 
-def start_remote(sandbox, cluster, name, *options, node=None, prefix=None):
+def start_remote(sandbox, cluster, name, *options, node=None, prefix=None, owner=None):
     """Mount a tls_cluster() as a host without a node does: with an ordinary API key, which may
-    have a prefix. It begins with `node`, by default a follower, and fails over to the others."""
+    have a prefix and an owner. It begins with `node`, by default a follower, and fails over."""
     node = node or cluster.followers()[0]
-    key = sandbox.write(f"{name}.key", node.create_key(*["--prefix", prefix] * bool(prefix)))
+    limits = ["--prefix", prefix] * bool(prefix) + ["--owner", owner] * bool(owner)
+    key = sandbox.write(f"{name}.key", node.create_key(*limits))
     source = ",".join(each.url() for each in [node, *cluster.others(node)])
     return Mount(sandbox, node, name, "allow_other", f"keyfile={key}", f"ca={cluster.ca}",
                  *options, source=source).start()
 
 
 def start_remote_tree(sandbox, cluster, name, space, directory, *, has_prefix, has_subdir,
-                      node=None):
+                      node=None, owner=None):
     """Return a remote mount, and the path in it of a directory of the store, which is created.
     That directory may be the key's prefix, and the root of the mount."""
     cluster.leader().api.request("POST", "fs/mkdir", {"space": space, "path": directory})
     mount = start_remote(sandbox, cluster, name, *[f"subdir={space}/{directory}"] * has_subdir,
-                         node=node, prefix=f"{directory}/" * has_prefix)
+                         node=node, prefix=f"{directory}/" * has_prefix, owner=owner)
     return mount, mount.path if has_subdir else mount.path / space / directory
 
 
