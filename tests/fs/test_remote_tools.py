@@ -55,6 +55,8 @@ def shell(request, module_sandbox, remote_cluster, source):
         os.chown(top, place.uid, place.uid)
     env = {"TEST_TREE": top, "top_srcdir": source, "HOME": home, "TMPDIR": home,
            "PATH": "/usr/bin:/bin", "GIT_CONFIG_NOSYSTEM": 1, "GIT_CONFIG_GLOBAL": os.devnull}
+    if place.owner:  # the large sizes take minutes without a cache
+        env["TEST_FULL"] = 0
     return lambda *words: run("bash", *words, env=env, cwd=home, user=place.uid,
                               group=4242 if place.owner else place.uid, extra_groups=[4242])
 
