@@ -102,8 +102,8 @@ static void show_common(const struct request *r, struct tally_attr *top)
 
 	if (r->args.common.point)
 		return;
-	/* The owner of an API key shares it as the socket's users do. */
-	if (r->client.key_uid) {
+	/* The owner of an API key may create the key's prefix in it. */
+	if (r->client.key_uid && r->client.caller.prefix.len) {
 		top->mode |= S_IWGRP | S_ISVTX;
 		top->gid = r->client.key_gid;
 	}

@@ -514,6 +514,7 @@ static void ops_fsyncdir(
 	(void)datasync;
 	(void)fi;
 	ops_begin(&o, req);
+	locks_refresh_key(o.fs->locks); /* so that this also tests a new key */
 	ops_done(&o, "sync", NULL, barrier_sync(o.fs, &o.c));
 }
 

@@ -380,9 +380,7 @@ int locks_set(struct locks *l, struct caller *c, const struct lock_request *rq,
 	int err;
 
 	(void)pthread_mutex_lock(&l->mutex);
-	/* A new API key needs a new session, which now costs no lock. */
-	if (list_empty(&l->held) && list_empty(&l->waits))
-		remote_refresh_key(l->remote);
+	session_refresh_key(l);
 	may_replace_lost = locks_may_replace_lost(l, rq);
 	do {
 		contenders = locks_count_contenders(l, rq, &releasing);
@@ -400,6 +398,13 @@ int locks_set(struct locks *l, struct caller *c, const struct lock_request *rq,
 		err = waiter ? locks_enqueue(l, c, rq, waiter) : TALLY_EIO;
 	(void)pthread_mutex_unlock(&l->mutex);
 	return err;
+}
+
+void locks_refresh_key(struct locks *l)
+{
+	(void)pthread_mutex_lock(&l->mutex);
+	session_refresh_key(l);
+	(void)pthread_mutex_unlock(&l->mutex);
 }
 
 void locks_interrupt(struct locks *l, uint64_t id)

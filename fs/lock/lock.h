@@ -99,6 +99,9 @@ int locks_set(struct locks *l, struct caller *c, const struct lock_request *rq,
     const struct lock_waiter *waiter) TALLY_MUST_CHECK;
 /* Complete a queued request with TALLY_EINTR. Unknown IDs are ignored. */
 void locks_interrupt(struct locks *l, uint64_t id);
+/* Change to a new API key in the key file, unless that would lose a lock. The
+ * session's thread also does this, at least once a minute. */
+void locks_refresh_key(struct locks *l);
 /* Release a range. If the daemon is unreachable, the background thread retries
  * until it succeeds or the session ends. */
 void locks_unset(

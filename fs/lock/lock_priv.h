@@ -86,6 +86,8 @@ struct locks {
  * themselves, because a saved grant may have expired when it is received. */
 bool locks_await_retry(struct locks *l, const struct caller *c, int err);
 
+/* As locks_refresh_key(), with the mutex held. */
+void session_refresh_key(struct locks *l);
 /* Ensure that there is a session whose lease is known to be valid, and that
  * no lock is waiting to be reclaimed. */
 int session_ensure(struct locks *l, struct caller *c) TALLY_MUST_CHECK;

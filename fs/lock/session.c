@@ -39,6 +39,13 @@ void session_wake(struct locks *l)
 	(void)pthread_cond_broadcast(&l->changed);
 }
 
+void session_refresh_key(struct locks *l)
+{
+	/* A session, and so each of its locks, belongs to one API key. */
+	if (list_empty(&l->held) && list_empty(&l->waits))
+		remote_refresh_key(l->remote);
+}
+
 /* --- the lease */
 
 /* Account for a successful open or renewal that was sent at sent_ms. */
@@ -706,6 +713,7 @@ static void *session_main(void *arg)
 		tally_msec sleep_ms;
 
 		atomic_store(&l->has_work, false);
+		session_refresh_key(l);
 		sleep_ms = session_step(l);
 		if (sleep_ms && !atomic_load(&l->has_work))
 			(void)tally_cond_wait_ms(

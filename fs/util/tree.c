@@ -82,7 +82,7 @@ static const char tree_readme_text[] =
     "  $ cat cluster/leader/name                 # which node leads\n"
     "  $ rm -r keys/demo blobs/demo events/demo\n"
     "\n"
-    "Root can take a backup, copy backups/latest/data, and browse backups/ID/tree:\n"
+    "Root can back up, copy backups/latest/data, and on a node read backups/ID/tree:\n"
     "  $ echo nightly >backups/new && ls backups\n"
     "\n"
     "Errors:\n"

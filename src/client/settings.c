@@ -49,6 +49,13 @@ static bool has_trusted_owner(const struct stat *st)
 	return st->st_uid == geteuid() || st->st_uid == 0;
 }
 
+/* sudo and su may retain the variables of another user. In a directory such as
+ * /tmp, any user could plant a link or a FIFO. */
+static bool is_trusted_home(const struct stat *st)
+{
+	return has_trusted_owner(st) && !(st->st_mode & S_IWOTH);
+}
+
 /* Return the path of the user's own file, or NULL. The caller frees it. */
 static char *own_path(void)
 {
@@ -62,8 +69,7 @@ static char *own_path(void)
 	}
 	if (!dir || *dir != '/')
 		return NULL;
-	/* sudo and su may retain the variables of another user. */
-	if (stat(dir, &st) == 0 && !has_trusted_owner(&st))
+	if (stat(dir, &st) == 0 && !is_trusted_home(&st))
 		return NULL;
 	return tally_format("%s%s/tally/client.conf", dir, below);
 }
@@ -100,7 +106,6 @@ static int file_read(
 
 	if (fstat(fileno(stream), &st))
 		return tally_fail_errno(msg, "read", f->path);
-	/* Any user can create it if HOME is a directory such as /tmp. */
 	if (strcmp(f->path, HOST_FILE) != 0 && !has_trusted_owner(&st))
 		return tally_fail(msg, TALLY_EINVAL,
 		    "%s belongs to another user; change its owner, or remove "

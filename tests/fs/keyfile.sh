@@ -163,6 +163,19 @@ test_a_lock_that_is_taken_after_a_rotation_outlasts_the_old_key() {
 	flock -w 5 "$all/dot" true || fail "the mount could not release its lock"
 }
 
+test_a_new_key_takes_effect_although_the_old_one_is_valid() {
+	mount_with_key first
+	seq 20 | xargs -P 10 -I N touch "$mnt/keys/fileN"
+	create_key second --read-only
+	mv "$work/second.key" "$work/first.key"
+	sync "$mnt"
+	expect_status 1 rm "$mnt/keys/file1"
+	create_key third
+	mv "$work/third.key" "$work/first.key"
+	sync "$mnt"
+	rm "$mnt/keys/file1"
+}
+
 test_a_lock_outlasts_the_rotation_of_an_alias() {
 	create_key host
 	for alias in old new; do

@@ -73,6 +73,7 @@ CASES = {
     "no home": Case("host", own=OWN, env={"HOME": None}),
     "sudo": Case("host", own=OWN, prepare=f"chown -R {USER} ."),
     "planted file": Case(error="another user", own=OWN, prepare=f"chown -R {USER} .config"),
+    "shared home": Case("host", prepare="chmod 1777 .; mkfifo .config/tally/client.conf"),
     "broken link": Case(error="home/.config", prepare="ln -s absent .config/tally/client.conf"),
     "nothing": Case(error=NO_NODE, host=None),
     "node": Case("default", host=None, prepare="ln -s {socket} /run/tally/tally.sock"),

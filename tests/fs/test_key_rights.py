@@ -3,6 +3,7 @@
 to a follower's public listener. See "The threat model" in doc/dev/TESTING.md."""
 import base64
 import gzip
+import itertools
 import os
 import pwd
 import re
@@ -32,7 +33,10 @@ def site(module_sandbox):
     for node in cluster:
         node.env = {**node.env, "TALLY_BACKUP_KEY_FILE": cluster.backup_key,
                     "TALLY_BACKUP_GROUP": BACKUP_GROUP}
-    return cluster.start()
+    cluster.start()
+    for space in "keys", "cache", "blobs", "events":
+        cluster[1].api.post(f"fs/setattr?path=&space={space}&perm=1777")
+    return cluster
 
 
 class Host:
@@ -202,6 +206,19 @@ def test_the_files_of_root_cannot_be_changed_or_moved(sandbox, site, space):
     assert host.mount.stored(space, "top") == host.mount.stored(space, "etc/file") == b"x"
 
 
+def test_only_the_prefix_can_be_created_in_a_top_directory(sandbox, node):
+    """With HEAD and config in it, root's git would take keys/ for a repository of root."""
+    plain, prefixed = (sandbox.write(name, node.create_key("--owner", str(APP), *options))
+                       for name, options in [("plain", []), ("prefixed", ["--prefix", "app/"])])
+    for space in "keys", "cache", "blobs":
+        node.tally("-k", prefixed, "cp", plain, f"/{space}/app/file")
+        for key in plain, prefixed:
+            node.tally("-k", key, "cp", plain, f"/{space}/HEAD", status=1)
+            node.tally("-k", key, "mv", f"/{space}/app/file", f"/{space}/HEAD", status=1)
+        node.tally("chown", str(APP), f"/{space}/")
+        node.tally("-k", plain, "mv", f"/{space}/app/file", f"/{space}/HEAD")
+
+
 def test_a_file_of_root_cannot_be_linked_or_brought_back(sandbox, site):
     host = Host(sandbox, site, "--owner", str(APP))
     host.tally("mkdir", "home")
@@ -233,7 +250,22 @@ def test_a_directory_cannot_lose_its_owner(site):
             ["a", "b", "c", "linked", "loaded", "made"], APP)
 
 
-def test_the_owner_works_as_usual_and_a_guest_gains_nothing(sandbox, site):
+@pytest.mark.parametrize("policy", ["", "&force=1", "&skip_conflicts=1"])
+def test_no_pair_of_reverted_changes_gives_root_a_directory(node, policy):
+    """The name r is a file and a directory in turn."""
+    steps = ["set?value=1&key={0}/r", "fs/rename?from={0}/r&to={0}/s", "set?value=1&key={0}/r/f",
+             "delete?key={0}/r/f", "set?value=2&key={0}/r"]
+    with node.client(key=node.create_key("--owner", str(APP), "--prefix", "pair")) as client:
+        for i, j in itertools.combinations(range(len(steps)), 2):
+            top = f"pair{i}{j}"
+            client.post(f"fs/mkdir?path={top}")
+            revisions = [client.expect(200, "POST", step.format(top)).revision for step in steps]
+            client.request("POST", f"revert?yes=1&revisions={revisions[i]},{revisions[j]}{policy}")
+            owners = {entry["uid"] for entry in client.get(f"fs/list?path={top}")["entries"]}
+            assert owners <= {APP}, (steps[i], steps[j])
+
+
+def test_the_owner_works_as_usual_and_the_modes_limit_a_guest(sandbox, site):
     require("git")
     host = Host(sandbox, site, "--owner", str(APP), "--prefix", "work/")
     host.sh("""mkdir keys/work; (umask 077; echo 1 >keys/work/n); echo work/n 1 >ctl/bump

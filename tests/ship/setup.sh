@@ -119,9 +119,14 @@ expect hello on ops runuser -u daemon cat /srv/tally/keys/greeting
 
 step "its key is replaced"
 invite ops weaker --client ops
+invite ops owned --client ops --backups --owner daemon
+invite ops renamed --client app --backups
 invite ops next --client ops --backups
 refusals ops <<'END'
 cannot take backups|tallyfs-setup /srv/tally <weaker
+another name|tallyfs-setup /srv/app <renamed
+the new one .*owner=1:1|tallyfs-setup /srv/tally <owned
+key revoke [0-9a-f]|tallyfs-setup /root <next
 would lose these locks|flock /srv/tally/keys/job tallyfs-setup /srv/tally <next
 would lose these locks|flock /srv/tally/blobs/job tallyfs-setup /srv/tally <next
 would lose these locks|tally lock job -- tallyfs-setup /srv/tally <next
@@ -134,9 +139,36 @@ run ops 'echo after >/srv/tally/backups/new'
 
 step "each kind of key mounts, also with new addresses"
 on ops install -d -o daemon /srv/tally/keys/app
-for options in '--owner daemon db1' '--prefix app/ db2' --read-only; do
+for options in '--owner daemon' '--prefix app/ db2' --read-only; do
 	# shellcheck disable=SC2086
 	invite ops limited --client app $options
 	run ops 'tallyfs-setup --force /srv/tally <limited; ls /srv/tally/keys/app'
 	! run ops 'echo changed >/srv/tally/keys/greeting' || fail "$options had no effect"
 done
+
+step "the saved settings rebuild the cluster on other machines"
+run db1 'tally backup create last; tar -C /etc -c tally >settings.tar'
+for n in 3 4; do
+	create_machine $n
+	install_packages db$n
+done
+for node in db1 db2 db3; do on $node systemctl stop tallyd; done
+on db1 cat settings.tar | on db3 tar -C /etc -x
+run db3 'find /var/lib/tally -mindepth 1 -delete
+	tally restore --from s3://tally/site-2 --data-dir /var/lib/tally; tallyd-setup init'
+
+step "a join is interrupted while its daemon is stopped"
+on db3 tallyd-setup invite >"$work/db4/root/root/node"
+run db4 'mkdir bin; printf "#!/bin/sh\nkill \$PPID; exec /usr/bin/install \"\$@\"\n" >bin/install
+	sed -i "2s/^/systemctl -q is-active tallyd || /" bin/install; chmod +x bin/install
+	PATH=/root/bin:$PATH tallyd-setup join <node || :
+	tallyd-setup join <node'
+
+step "invitations follow the members, in the form that init was given"
+on db3 tallyd-setup invite --client app --read-only | on ops tallyfs-setup /srv/tally
+on ops grep -x TALLY_URL=https://db3:8080,https://db4:8080 /etc/tally/client.conf
+expect hello on ops cat /srv/tally/keys/greeting
+for node in db3 db4; do expect hello on ops tally -u https://$node:8080 get greeting; done
+run db3 'tallyd-setup init 10.0.0.3'
+on db3 tallyd-setup invite --client app --read-only | on ops tallyfs-setup /srv/tally
+for n in 3 4; do expect hello on ops tally -u https://10.0.0.$n:8080 get greeting; done

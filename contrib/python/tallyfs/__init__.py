@@ -1026,13 +1026,17 @@ def _has_trusted_owner(file: str | int) -> bool:
     return os.stat(file).st_uid in (0, os.geteuid())
 
 
+def _is_trusted_home(directory: str) -> bool:
+    return _has_trusted_owner(directory) and not os.stat(directory).st_mode & 0o002
+
+
 def _find_conf() -> str:
     if os.environ.get("TEST_TALLY_NO_CONF"):
         return ""
     directory, below = os.environ.get("XDG_CONFIG_HOME", ""), ""
     if not os.path.isabs(directory):
         directory, below = os.environ.get("HOME", ""), "/.config"
-    if os.path.isabs(directory) and os.path.exists(directory) and _has_trusted_owner(directory):
+    if os.path.isabs(directory) and os.path.exists(directory) and _is_trusted_home(directory):
         own = f"{directory}{below}/tally/client.conf"
         if _may_exist(own):
             return own

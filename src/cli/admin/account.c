@@ -183,6 +183,12 @@ int cli_key_create(struct cli *c)
 
 	if (!status)
 		status = cli_execute(c);
+	if (!status && owner && !prefix)
+		(void)fputs(
+		    "tally: note: without --prefix, the key writes only where "
+		    "the modes allow its owner; give it a directory with "
+		    "`tally mkdir DIR` and `tally chown USER DIR`\n",
+		    stderr);
 	if (!status && prefix && *prefix && prefix[strlen(prefix) - 1] != '/')
 		(void)fprintf(stderr,
 		    "tally: warning: the prefix does not end in a slash, so "

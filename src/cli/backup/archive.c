@@ -56,8 +56,11 @@ static int check_bases(struct cli_location *l, bool is_strict)
 						     : TALLY_EAUTH,
 		    "%s", unread->error.text);
 	if (unread)
-		(void)fprintf(
-		    stderr, "tally: warning: %s\n", unread->error.text);
+		(void)fprintf(stderr,
+		    "tally: warning: skipping the base %s (`tally backup "
+		    "status` shows whether it is superseded, and how to delete "
+		    "it): %s\n",
+		    unread->id, unread->error.text);
 	if (has_base)
 		return 0;
 	return tally_fail(

@@ -117,7 +117,7 @@ static int add_file(struct variables *v, const char *dir, const char *name,
 	int err = tally_file_get(path, &text, msg);
 	struct tally_bytes rest = tally_buf_bytes(&text);
 
-	/* A variable such as LD_PRELOAD would run that user's code. */
+	/* That user would choose the files and servers that root uses. */
 	if (!err && (is_writable_by_others(dir) || is_writable_by_others(path)))
 		err = tally_fail(msg, TALLY_EPERM,
 		    "another user can change %s; let only root write to it and "
@@ -162,8 +162,11 @@ static char **daemon_environment(const struct variables *v)
 	while (environ[inherited])
 		inherited++;
 	env = tally_alloc((v->count + inherited + 4) * sizeof(*env));
+	/* A variable such as LD_PRELOAD is meant for the service's user only.
+	 */
 	for (size_t i = v->count; i-- > 0;)
-		env[n++] = v->items[i];
+		if (strncmp(v->items[i], "TALLY_", strlen("TALLY_")) == 0)
+			env[n++] = v->items[i];
 	/* The caller's values of these are compared with the node's. */
 	env[n++] = socket;
 	env[n++] = endpoint;

@@ -121,8 +121,10 @@ static int parse_id(
 		group = is_group ? getgrnam(name) : NULL;
 		if (!user && !group)
 			return cli_misuse(c, name,
-			    is_group ? "there is no such group on this host"
-				     : "there is no such user on this host");
+			    is_group
+				? "there is no such group on this host"
+				: "there is no such user on this host; for a "
+				  "user of another host, give UID:GID");
 		id = user ? user->pw_uid : group->gr_gid;
 	}
 	if (id >= UINT32_MAX)

@@ -437,6 +437,15 @@ static bool is_chown(const struct fsm_entry *cur, const struct entry *wanted)
 	       cur->e.uid != wanted->uid;
 }
 
+/* Report whether a file is removed while entries are added below its name. That
+ * leaves a directory without a record, which belongs to root. */
+static bool becomes_implicit(const struct undo_item *i)
+{
+	if (i->kind_now == TALLY_KIND_DIR || i->kind_wanted)
+		return false;
+	return i->flags & UNDO_FILLED;
+}
+
 static int check_rights(
     struct undo_plan *p, struct undo_item *i, const struct fsm_entry *cur)
 {
@@ -450,6 +459,9 @@ static int check_rights(
 	if (!(flags & (CMD_CALLER_UNPRIVILEGED | CMD_CALLER_FOREIGN |
 			  CMD_CALLER_CHECK_MODES)))
 		return 0;
+	if (flags & CMD_CALLER_CHECK_MODES && becomes_implicit(i) &&
+	    fsm_log_format(store_state(p->txn)) >= CMD_VERSION_KEY_RIGHTS)
+		return TALLY_EPERM;
 	if (added)
 		err = is_carried(p, added, &is_free);
 	if (err || is_free)

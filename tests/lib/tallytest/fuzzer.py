@@ -224,6 +224,8 @@ class Fuzzer:
 
     def plant(self, tenant):
         """Put root's files at the top, in a directory of root, and in one of the key's owner."""
+        for space in "keys", "cache", "blobs", "events":
+            self.administer("POST", f"fs/setattr?space={space}&path=&perm=1777", None, tenant)
         for space, route in ("keys", "set"), ("cache", "cache/set"), ("blobs", "blob/set"):
             self.administer("POST", f"fs/mkdir?space={space}&path=app&uid=%d&gid=%d" % OWNER,
                             None, tenant)
