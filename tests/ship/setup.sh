@@ -133,7 +133,8 @@ would lose these locks|tally lock job -- tallyfs-setup /srv/tally <next
 END
 run ops 'chgrp daemon /etc/tally/key; chmod 640 /etc/tally/key'
 run ops 'tallyfs-setup /srv/tally <next' | grep 'key revoke' | on db1 sh -e
-on db1 tally --json key list | jq -e '[.keys[] | select(.state == "active")] | length == 1'
+on db1 tally --json key list |
+	jq -e '[.keys[] | select(.key_name == "ops" and .state == "active")] | length == 1'
 expect hello on ops runuser -u daemon tally get greeting
 run ops 'echo after >/srv/tally/backups/new'
 
