@@ -21,7 +21,7 @@ binary_ldadd = libcore.a libbase.a $(LLHTTP_LIB) $(binary_static) $(binary_share
 %C%_tallyd_SOURCES = $(tallyd_SOURCES) %D%/builtin.c
 %C%_tallyd_LDFLAGS = $(binary_ldflags)
 %C%_tallyd_LDADD = libdaemon.a $(binary_ldadd)
-%C%_tallyfs_SOURCES = fs/main.c %D%/builtin.c
+%C%_tallyfs_SOURCES = $(tallyfs_SOURCES) %D%/builtin.c
 # This lets the linker drop libarchive.
 %C%_tallyfs_CFLAGS = $(AM_CFLAGS) -fdata-sections
 %C%_tallyfs_LDFLAGS = $(binary_ldflags)
