@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """usage: conf_client.py LIBTALLY|python [OPTION=VALUE...]
 
-For each line of standard input, print the value of the key that it names, through one client."""
+For each line of standard input, print the value of the key that it names, through one client.
+A key named "lock" is locked first, and unlocked at the end of the input."""
+import contextlib
 import ctypes
 import os
 import sys
@@ -11,8 +13,11 @@ def with_python(source, options):
     import tallyfs
     try:
         client = tallyfs.Client(source, timeout=int(options.pop("timeout_ms")) / 1000, **options)
-        for line in sys.stdin:
-            print(client.get(line.strip()).decode(), flush=True)
+        with contextlib.ExitStack() as locks:
+            for line in sys.stdin:
+                if line == "lock\n":
+                    locks.enter_context(client.lock("lock"))
+                print(client.get(line.strip()).decode(), flush=True)
     except (tallyfs.Error, ValueError, OSError) as error:
         sys.exit(str(error))
 
@@ -27,9 +32,14 @@ def with_libtally(source, options):
             sys.exit(lib.tally_last_error().decode())
 
     check(lib.tally_client_open(source and os.fsencode(source), words, ctypes.byref(client)))
+    lease = ctypes.c_void_p()
     for line in sys.stdin.buffer:
+        if line == b"lock\n":
+            check(lib.tally_lease_acquire(client, b"lock", 60, 0, ctypes.byref(lease)))
         check(lib.tally_client_get(client, line.strip(), ctypes.byref(value), None, None))
         print(value.value.decode(), flush=True)
+    if lease:
+        check(lib.tally_lease_release(lease))
 
 
 given = dict(word.split("=", 1) for word in sys.argv[2:])

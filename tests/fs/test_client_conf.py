@@ -297,3 +297,24 @@ def test_running_clients_follow_a_new_key_and_ca(host, sandbox):
     sandbox.write("new", pem.read_text()).rename(ca)
     node.start()
     check("ca")
+
+
+@pytest.mark.parametrize("name", LIBRARIES)
+def test_a_lock_that_is_taken_after_a_rotation_outlasts_the_old_key(host, sandbox, name):
+    old = host.node.tally("--json", "key", "create", "old").json
+    key = sandbox.write("key", old["key"])
+    host.node.tally("set", "lock", "default")
+    program = sandbox.spawn(*host.command(name, {"key_file": str(key)}), stdin=subprocess.PIPE,
+                            stdout=subprocess.PIPE, text=True, log=name,
+                            **host.prepare(Case(host=HOST)))
+
+    def read(path):
+        print(path, file=program.stdin, flush=True)
+        assert program.stdout.readline() == "default\n"
+
+    read("who")
+    sandbox.write("new", host.node.create_key()).rename(key)
+    read("lock")
+    host.node.tally("key", "revoke", old["id"])
+    program.stdin.close()
+    assert program.wait() == 0

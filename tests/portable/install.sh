@@ -83,6 +83,20 @@ done
 documented db1 tarball
 eventually run db1 'tally get site/conf | grep two'
 
+step "the setup commands connect a client"
+create_machine 4
+cp "$TEST_TARBALL"{,.sha256} "$work/db4/root/root"
+documented db4 tarball
+install -m 755 "$(command -v openssl)" "$work/db4/root/usr/bin"
+install -D -m 644 /etc/ssl/openssl.cnf "$work/db4/root/usr/lib/ssl/openssl.cnf"
+on db4 /usr/local/sbin/tallyd-setup init db4
+run db4 'tally backup verify --archive'
+run db3 'rm -r /etc/tally; tallyfs-*/install'
+on db4 /usr/local/sbin/tallyd-setup invite --client db3 --backups |
+	on db3 /usr/local/sbin/tallyfs-setup /srv/unit
+run db3 'echo cron >/srv/unit/backups/new; tally backup verify cron'
+run db3 'tallyfs-*/install --remove; rm -r /etc/tally'
+
 step "a node runs without systemd"
 # hidden COMMAND: run it on db3 where systemd seems to be absent.
 hidden() { on db3 unshare --mount sh -lec "mount -t tmpfs none /run/systemd; $1"; }

@@ -24,6 +24,22 @@ mounts_work() {
 	expect "$1" on db1 tally get b
 }
 
+change_ca() {
+	local node
+	documented db1 create-ca
+	documented ops trust-ca
+	documented db1 renew
+	for node in db2 db3; do
+		documented $node copy-ca
+	done
+	for node in db1 db2 db3; do
+		on $node openssl verify -CAfile /etc/tally/ca.pem /etc/tally/cert.pem
+		on $node systemctl restart tallyd
+		eventually is_redundant on $node tally
+		mounts_work $node
+	done
+}
+
 step "the installation of release 0.12.0"
 for n in 1 2 3 4; do new_node $n; done
 run db1 "cd /etc/tally; $leaf -addext subjectAltName=DNS:db1,DNS:db2,DNS:db3; chown tally: *.pem"
@@ -66,18 +82,14 @@ done
 expect unit on ops tally get a
 
 step "the cluster changes to a private CA"
-documented db1 create-ca
-documented ops trust-ca
-documented db1 renew
-for node in db2 db3; do
-	documented $node copy-ca
-done
-for node in db1 db2 db3; do
-	on $node openssl verify -CAfile /etc/tally/ca.pem /etc/tally/cert.pem
-	on $node systemctl restart tallyd
-	eventually is_redundant on $node tally
-	mounts_work $node
-done
+change_ca
+
+step "a CA whose key has leaked is replaced"
+on db1 mv /etc/tally/ca.key /etc/tally/ca.pem /root
+change_ca
+on db1 tallyd-setup invite --client ops | on ops tallyfs-setup /srv/unit
+mounts_work replaced
+on db1 cat /etc/tally/ca.pem | on ops cmp - /etc/tally/ca.pem
 
 step "a new cluster uses the administrator's CA"
 destroy db3

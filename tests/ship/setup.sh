@@ -117,6 +117,13 @@ run ops 'tallyfs-setup /srv/tally <client'
 expect "$before" state ops
 expect hello on ops runuser -u daemon cat /srv/tally/keys/greeting
 
+step "the unit's restrictions allow nosymfollow"
+run ops 'mkdir /srv/safe /etc/systemd/system/tallyfs@srv-safe.service.d; cd /etc/systemd/system
+	printf "[Service]\nEnvironment=TALLYFS_OPTIONS=-onosymfollow\n" >tallyfs@srv-safe.service.d/o.conf
+	systemctl daemon-reload; systemctl start tallyfs@srv-safe; ln -s /etc/passwd /srv/safe/keys/link'
+refused 1 'Too many levels' on ops cat /srv/safe/keys/link
+on ops systemctl stop tallyfs@srv-safe
+
 step "its key is replaced"
 invite ops weaker --client ops
 invite ops owned --client ops --backups --owner daemon
