@@ -162,10 +162,11 @@ static char **daemon_environment(const struct variables *v)
 	while (environ[inherited])
 		inherited++;
 	env = tally_alloc((v->count + inherited + 4) * sizeof(*env));
-	/* A variable such as LD_PRELOAD is meant for the service's user only.
+	/* tally.yaml may refer to any variable, but the loader's are not for
+	 * root.
 	 */
 	for (size_t i = v->count; i-- > 0;)
-		if (strncmp(v->items[i], "TALLY_", strlen("TALLY_")) == 0)
+		if (strncmp(v->items[i], "LD_", strlen("LD_")) != 0)
 			env[n++] = v->items[i];
 	/* The caller's values of these are compared with the node's. */
 	env[n++] = socket;

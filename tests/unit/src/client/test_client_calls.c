@@ -5,6 +5,7 @@
 #include "lib/run.h"
 
 #include <fcntl.h>
+#include <pwd.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -78,7 +79,8 @@ START_TEST(request_has_the_given_headers)
 				"X-Tally-Revision: 41\r\n\r\n"},
 	    {FAKE_READ, NULL}, {FAKE_SEND, OK_EMPTY}, {FAKE_READ, NULL},
 	    {FAKE_SEND, OK_EMPTY}, {FAKE_END, NULL}};
-	char key_file[160];
+	char key_file[160], head[512];
+	const struct passwd *user;
 	struct fake *f;
 	int fd;
 
@@ -97,11 +99,14 @@ START_TEST(request_has_the_given_headers)
 				 .body = tally_bytes("\0\xff", 2)},
 			     &ans),
 	    0);
-	ck_assert_str_eq(fake_request(f, 0),
+	user = getpwuid(geteuid());
+	(void)snprintf(head, sizeof(head),
 	    "POST /w?a=1 HTTP/1.1\r\nHost: tally\r\n"
 	    "X-Tally-Tenant: shop\r\nAuthorization: Bearer tally_abc\r\n"
 	    "Content-Type: text/plain\r\nIf-Match: \"4\"\r\n"
-	    "Content-Length: 2\r\n\r\n");
+	    "Tally-User: %u:%s\r\nContent-Length: 2\r\n\r\n",
+	    (unsigned)geteuid(), user ? user->pw_name : "");
+	ck_assert_str_eq(fake_request(f, 0), head);
 	ck_assert_int_eq(tally_do(client,
 			     &(struct tally_request){.method = "GET",
 				 .target = "/r?a=1",
