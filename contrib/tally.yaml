@@ -33,6 +33,7 @@ backup:
   # Daily at 02:00 UTC: a full backup, then six incremental ones.
   schedule: 0 2 * * *
   full_every: 7
+  # The 14 newest backups, and the first of each of the 14 latest days.
   keep: 14
   #s3: s3://my-bucket/tally/backups
   # Encrypts backups and the archive. Store a copy elsewhere.

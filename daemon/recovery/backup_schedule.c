@@ -59,14 +59,16 @@ static bool is_full_backup(const struct manifest *m)
 	return !m->is_base && !*m->tenant && m->status == BACKUP_COMPLETE;
 }
 
-/* Return the time of the last scheduled backup. Without one, the schedule
- * begins at the oldest backup. Returns 0 if there is none at all. */
-static int64_t find_last_run(
-    const struct catalog *c, const struct timeline_id *t, int64_t now)
+/* Return the time of the last scheduled backup among the newest `keep`, which
+ * is 0 for all. Without one, the schedule begins at the oldest of those, since
+ * the run before it may have expired. Returns 0 if there is no backup. */
+static int64_t find_last_run(const struct catalog *c,
+    const struct timeline_id *t, size_t keep, int64_t now)
 {
 	int64_t last_s = 0, oldest_s = 0;
+	size_t count = 0;
 
-	for (size_t i = 0; i < c->count; i++) {
+	for (size_t i = c->count; i-- > 0;) {
 		const struct manifest *m = &c->items[i];
 		const int64_t time_s = m->created_ns / NS_PER_S;
 
@@ -78,6 +80,8 @@ static int64_t find_last_run(
 		if (strcmp(m->label, SCHEDULE_LABEL) == 0)
 			last_s = MAX(last_s, time_s);
 		oldest_s = oldest_s ? MIN(oldest_s, time_s) : time_s;
+		if (++count == keep)
+			break;
 	}
 	return last_s ? last_s : oldest_s;
 }
@@ -87,7 +91,7 @@ static bool is_needed(const struct catalog *c, void *arg)
 {
 	struct scheduler *s = list_of(arg, struct scheduler, order);
 	const int64_t now = now_s();
-	const int64_t last_s = find_last_run(c, &s->timeline, now);
+	const int64_t last_s = find_last_run(c, &s->timeline, s->backups->conf->backup.keep, now);
 
 	if (last_s || !s->empty_since_s || s->empty_since_s > now)
 		s->empty_since_s = last_s ? 0 : now;

@@ -23,6 +23,8 @@ enum {
 	MARK_IDLE_S = 360,
 };
 
+enum { DAY_S = 86400, DAYS_MAX = INT64_MAX / NS_PER_S / DAY_S + 1 };
+
 /* Report whether something has reached max_age_ns, unless that is 0. */
 static bool policy_is_older(
     tally_nsec created_ns, tally_nsec max_age_ns, struct repo_time now)
@@ -31,17 +33,51 @@ static bool policy_is_older(
 	       created_ns <= now.ns - now.lag_ns - max_age_ns;
 }
 
-static bool is_expired(tally_nsec created_ns, size_t newer,
-    const struct repo_limits *limits, struct repo_time now)
-{
-	return newer &&
-	       ((limits->keep && newer >= limits->keep) ||
-		   policy_is_older(created_ns, limits->backup_max_age_ns, now));
-}
-
 static bool is_own_backup(const struct manifest *m, const uint8_t *cluster)
 {
 	return !m->is_base && !m->is_file && manifest_is_of(m, cluster);
+}
+
+/* Report whether other is a complete backup with m's scope and branch. */
+static bool can_replace(const struct manifest *other, const struct manifest *m)
+{
+	return is_own_backup(other, m->timeline.cluster) &&
+	       other->status == BACKUP_COMPLETE && other->branch == m->branch &&
+	       strcmp(other->tenant, m->tenant) == 0;
+}
+
+/* Return the day in UTC, counted from the epoch. The ID would not do: it stays
+ * in the future after a clock has been ahead. */
+static size_t day_of(const struct manifest *m)
+{
+	return (size_t)(MAX(m->created_ns, 0) / NS_PER_S / DAY_S);
+}
+
+/* Report whether m is the first backup of one of the latest `days` days.
+ *
+ * Days rank in the order in which they got a backup, so a wrong date takes one
+ * place, and passes like any other. A corrupt backup retains its place, or else
+ * the loss of its day would raise no alarm. */
+static bool begins_recent_day(
+    const struct catalog *c, const struct manifest *m, size_t days)
+{
+	uint8_t seen[howmany(DAYS_MAX, NBBY)] = {0};
+	const struct manifest *other;
+	size_t later_days = 0;
+
+	for (other = c->items; other != m; other++)
+		if (can_replace(other, m))
+			setbit(seen, day_of(other));
+	if (isset(seen, day_of(m)))
+		return false;
+	setbit(seen, day_of(m));
+	for (other = m + 1; other != c->items + c->count; other++) {
+		if (!can_replace(other, m) || isset(seen, day_of(other)))
+			continue;
+		setbit(seen, day_of(other));
+		later_days++;
+	}
+	return later_days < days;
 }
 
 bool policy_backup_is_expired(const struct catalog *c, size_t i,
@@ -54,11 +90,13 @@ bool policy_backup_is_expired(const struct catalog *c, size_t i,
 	if (!is_own_backup(m, cluster))
 		return false;
 	while (++i < c->count)
-		newer += is_own_backup(&c->items[i], cluster) &&
-			 c->items[i].status == BACKUP_COMPLETE &&
-			 c->items[i].branch == m->branch &&
-			 strcmp(c->items[i].tenant, m->tenant) == 0;
-	return is_expired(m->created_ns, newer, limits, now);
+		newer += can_replace(&c->items[i], m);
+	if (!newer)
+		return false;
+	if (policy_is_older(m->created_ns, limits->backup_max_age_ns, now))
+		return true;
+	return limits->keep && newer >= limits->keep &&
+	       !begins_recent_day(c, m, limits->keep);
 }
 
 const struct manifest *policy_oldest_base(const struct catalog *c,

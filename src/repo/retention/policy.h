@@ -10,7 +10,9 @@
 
 /* A limit of 0 is no limit. */
 struct repo_limits {
-	size_t keep; /* backups of each scope */
+	/* Of each scope: the newest backups, and the latest days whose first
+	 * backup is retained as well. */
+	size_t keep;
 	tally_nsec backup_max_age_ns;
 	tally_nsec archive_max_age_ns;
 	uint64_t archive_max_bytes;

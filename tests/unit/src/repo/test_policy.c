@@ -91,6 +91,8 @@ END_TEST
 
 enum { ITEMS_MAX = 8 };
 
+static const tally_nsec day_ns = (tally_nsec)86400 * NS_PER_S;
+
 static const uint8_t ours[STORE_CLUSTER_ID_LEN];
 static struct manifest items[ITEMS_MAX];
 
@@ -117,22 +119,92 @@ static struct catalog catalog_of(const char *letters)
 	return (struct catalog){items, count};
 }
 
-/* Return the letters, with '-' for each backup that expires. */
-static const char *retain(
-    const char *letters, size_t keep, tally_nsec max_age_ns, bool is_confirmed)
+/* Return the letters, with '-' for each backup that expires. days has a digit
+ * for the date of each, and max_age is in days too. */
+static const char *retain_dated(const char *letters, const char *days,
+    size_t keep, int max_age, bool is_confirmed)
 {
 	const struct catalog c = catalog_of(letters);
 	const struct repo_limits limits = {
-	    .keep = keep, .backup_max_age_ns = max_age_ns};
-	const struct repo_time now = {(tally_nsec)c.count, is_confirmed, 0};
+	    .keep = keep, .backup_max_age_ns = max_age * day_ns};
+	const struct repo_time now = {(tally_nsec)c.count * day_ns, is_confirmed, 0};
 	static char out[ITEMS_MAX + 1];
 
+	for (size_t i = 0; i < c.count; i++)
+		items[i].created_ns = (days[i] - '0') * day_ns;
 	(void)snprintf(out, sizeof(out), "%s", letters);
 	for (size_t i = 0; i < c.count; i++)
 		if (policy_backup_is_expired(&c, i, ours, &limits, now))
 			out[i] = '-';
 	return out;
 }
+
+/* Likewise with one backup a day. */
+static const char *retain(
+    const char *letters, size_t keep, int max_age, bool is_confirmed)
+{
+	return retain_dated(letters, "01234567", keep, max_age, is_confirmed);
+}
+
+START_TEST(retention_spares_the_first_backup_of_a_day)
+{
+	static const struct {
+		const char *letters, *days;
+		size_t keep;
+		int max_age;
+		const char *left;
+	} cases[] = {
+	    {"ffff", "1111", 1, 0, "f--f"},
+	    {"ffffffff", "11227777", 2, 0, "--f-f-ff"},
+	    {"ffffffff", "11227777", 2, 3, "----f-ff"},
+	    /* Only a complete backup of the same scope stands for a day. */
+	    {"tobfff", "111111", 1, 0, "tobf-f"},
+	    {"fffFtob", "1112345", 1, 0, "f-fFtob"},
+	    {"FfFff", "11111", 1, 0, "Ff--f"},
+	    /* A wrong date takes one place, and not for ever. */
+	    {"ffffffff", "12929292", 3, 0, "fff--fff"},
+	    {"ffffffff", "12020202", 3, 0, "fff--fff"},
+	    {"ffffffff", "89112222", 2, 0, "--f-f-ff"},
+	};
+
+	for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++)
+		ck_assert_str_eq(retain_dated(cases[i].letters, cases[i].days,
+		    cases[i].keep, cases[i].max_age, true), cases[i].left);
+}
+END_TEST
+
+/* Add a backup to c, and remove those that expire. */
+static void take_backup(struct catalog *c, size_t keep, tally_nsec now_ns)
+{
+	const struct repo_limits limits = {.keep = keep};
+	const struct repo_time now = {now_ns, true, 0};
+
+	c->items[c->count++] = (struct manifest){.is_trusted = true, .created_ns = now_ns};
+	for (size_t i = c->count; i-- > 0;)
+		if (policy_backup_is_expired(c, i, ours, &limits, now))
+			memmove(&c->items[i], &c->items[i + 1], (--c->count - i) * sizeof(*c->items));
+}
+
+/* Each of five days gets from one to four backups, in every combination. */
+START_TEST(more_backups_never_shorten_the_reach)
+{
+	enum { KEEP = 3, DAYS = 5 };
+
+	for (unsigned n = 0; n < 1 << 2 * DAYS; n++) {
+		struct catalog c = {items, 0};
+
+		for (int day = 0; day < DAYS; day++) {
+			const int oldest = day < KEEP ? 0 : day - KEEP + 1;
+
+			for (unsigned i = 0; i <= (n >> 2 * day & 3); i++) {
+				take_backup(&c, KEEP, day * day_ns + i * day_ns / 4);
+				RUN_MUST(items[0].created_ns == oldest * day_ns);
+				RUN_MUST(c.count <= 2 * KEEP);
+			}
+		}
+	}
+}
+END_TEST
 
 START_TEST(retention_applies_both_limits)
 {
@@ -157,9 +229,9 @@ static size_t count_letter(const char *text, char letter)
 }
 
 static void check_retention(
-    const char *letters, size_t keep, tally_nsec max_age_ns)
+    const char *letters, size_t keep, int max_age)
 {
-	const char *left = retain(letters, keep, max_age_ns, true);
+	const char *left = retain(letters, keep, max_age, true);
 
 	for (const char *kind = "olub"; *kind; kind++)
 		RUN_MUST(
@@ -169,7 +241,7 @@ static void check_retention(
 		const size_t before = count_letter(letters, *scope);
 
 		RUN_MUST(!newest || left[newest - letters] == *scope);
-		if (!max_age_ns)
+		if (!max_age)
 			RUN_MUST(count_letter(left, *scope) ==
 				 (keep && keep < before ? keep : before));
 	}
@@ -235,7 +307,7 @@ int main(void)
 	const TTest *tests[] = {schedules_give_the_next_time,
 	    invalid_schedules_are_refused,
 	    ids_increase_and_differ_between_members,
-	    retention_applies_both_limits,
+	    retention_applies_both_limits, retention_spares_the_first_backup_of_a_day, more_backups_never_shorten_the_reach,
 	    retention_spares_the_newest_backups_and_those_of_others,
 	    the_archive_retains_a_base_before_its_window};
 
