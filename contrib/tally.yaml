@@ -26,7 +26,7 @@ listen:
 #  key: /etc/tally/key.pem
 
 # Backups and the archive are on this machine, so they do not survive its loss.
-# Mount another disk on /var/backups/tally, or use S3 with the credentials in
+# Move /var/backups/tally to another disk, or use S3 with the credentials in
 # /etc/tally/tallyd.env. See /usr/share/doc/tallyfs/RECOVERY.md.
 backup:
   dir: /var/backups/tally/backups

@@ -258,6 +258,8 @@ libdaemon_a_SOURCES = \
 	daemon/service/lease.h \
 	daemon/service/lease_expiry.c \
 	daemon/service/lease_expiry.h \
+	daemon/recovery/marker.c \
+	daemon/recovery/marker.h \
 	daemon/recovery/past.c \
 	daemon/recovery/past.h \
 	daemon/recovery/past_journal.c \
@@ -275,6 +277,7 @@ libdaemon_a_SOURCES = \
 	daemon/recovery/restore_source.c \
 	daemon/recovery/job_command.c \
 	daemon/recovery/job_command.h \
+	daemon/recovery/scheduler_volume.c \
 	daemon/recovery/undo_guard.c \
 	daemon/recovery/undo_guard.h \
 	daemon/recovery/undo_preview.c \

@@ -29,6 +29,7 @@ dist_check_SCRIPTS += \
 	tests/integ/backup_chain.sh \
 	tests/integ/backup_cluster.sh \
 	tests/integ/backup_compat.sh \
+	tests/integ/backup_marker.sh \
 	tests/integ/backup_s3.sh \
 	tests/integ/backup_summary.sh \
 	tests/integ/backup_tools.sh \

@@ -251,12 +251,16 @@ static int serve_change(struct serving *s, struct object_store *store)
 {
 	const struct backup_remote *r = &s->request;
 	struct tally_errmsg *msg = &s->job.msg;
-	int err = r->op == BACKUP_REMOTE_DELETE
-		      ? object_delete(store, r->name, msg)
-		  : r->op == BACKUP_REMOTE_PUT
-		      ? object_put(store, r->name, r->data, msg)
-		      : object_create(store, r->name, r->data, msg);
+	int err = scheduler_check_volume(s->host, LOCATION_BACKUPS, msg);
 
+	if (err)
+		return err;
+	if (r->op == BACKUP_REMOTE_DELETE)
+		err = object_delete(store, r->name, msg);
+	else if (r->op == BACKUP_REMOTE_PUT)
+		err = object_put(store, r->name, r->data, msg);
+	else
+		err = object_create(store, r->name, r->data, msg);
 	scheduler_wake(s->host);
 	return err;
 }

@@ -52,9 +52,9 @@ const char *location_path(struct host *h, enum location_kind kind)
 	return locations_of(h)->paths[kind];
 }
 
-/* A volume can go away in the middle of a job. A directory that was then
- * created below its mount point would pass for the location from then on. */
-static int check_root(const char *root, void *arg, struct tally_errmsg *msg)
+/* A volume can go away in the middle of a job. */
+static int check_root(const char *root, const struct tally_dir *dir,
+    bool will_store, void *arg, struct tally_errmsg *msg)
 {
 	struct host *h = arg;
 
@@ -62,7 +62,8 @@ static int check_root(const char *root, void *arg, struct tally_errmsg *msg)
 		const char *path = location_path(h, kind);
 
 		if (path && strcmp(path, root) == 0)
-			return scheduler_check_volume(h, kind, msg);
+			return scheduler_check_change(
+			    h, kind, dir, will_store, msg);
 	}
 	return 0;
 }

@@ -515,6 +515,8 @@ static void on_close(struct host *h, void *state)
 		job_pool_free(sched->places[i].worker.pool);
 		retention_free(sched->places[i].retention);
 		repo_close(sched->places[i].worker.repo);
+		if (sched->phase != SCHEDULER_NEW)
+			marker_fini(&sched->places[i].marker);
 	}
 	tally_buf_fini(&sched->heads.rows);
 	(void)pthread_cond_destroy(&sched->changed);

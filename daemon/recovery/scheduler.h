@@ -26,13 +26,19 @@ bool scheduler_backup_head(
 /* Get the ID of the cluster's newest backup of all tenants according to the
  * heads, or "". Returns false until this node has them. Does not block. */
 bool scheduler_last_backup(struct host *h, char out[BACKUP_ID_LEN + 1]);
-/* Fail with TALLY_EIO if the location's volume is not mounted. Call this
- * before writing to it. */
+/* Fail with TALLY_EIO if the directory at the location's path is not the one
+ * that this node has used, or with a system error. Blocks. */
 int scheduler_check_volume(struct host *h, enum location_kind kind,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
-/* Forget the volumes and backups that are missing from this node's locations.
- * Returns false if there are none. Blocks. */
-bool scheduler_accept(struct host *h);
+/* Likewise before each change; see object_store_opts.check_root. */
+int scheduler_check_change(struct host *h, enum location_kind kind,
+    const struct tally_dir *dir, bool will_store,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Use this node's locations as they are now, and forget the backups that they
+ * lack. *out_has_accepted is false if nothing was missing. Fails with a system
+ * error if a directory cannot be examined or marked. Blocks. */
+int scheduler_accept(struct host *h, bool *out_has_accepted,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Return the branch on which the cluster has agreed; see repo/repo.h. */
 uint32_t scheduler_branch(struct host *h);
 /* Wait, for some seconds at most, while a rollback may be about to change that

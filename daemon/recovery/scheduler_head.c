@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The heads of this node's locations, and the volumes that those are on.
+ * The heads of this node's locations.
  *
  * Besides a row for each location, a member of a cluster has one of its own,
  * from which the others learn its key and its newest backup. The node works
@@ -19,18 +19,10 @@
 
 #include "daemon/recovery/scheduler_priv.h"
 
-#include <dirent.h>
-#include <fcntl.h>
-#include <limits.h>
 #include <sodium.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
-#include "base/libc.h"
-#include "base/log.h"
 #include "base/thread.h"
 #include "fsm/query.h"
 
@@ -39,95 +31,7 @@ enum { ROWS_MAX = LOCATION_KINDS + 2 }; /* in one proposal */
 
 _Static_assert((int)HEAD_BACKUP_LEN == BACKUP_ID_LEN, "backup ID");
 _Static_assert((int)HEAD_KEY_ID_LEN == CRYPT_ID_LEN, "key ID");
-
-/* --- Volumes */
-
-/* Return what identifies the mount that a prefix of path is on, or 0. */
-static uint64_t mount_of(const char *path, size_t len)
-{
-	char prefix[PATH_MAX];
-	struct statx s;
-
-	(void)snprintf(prefix, sizeof(prefix), "%.*s/", (int)len, path);
-	if (statx(AT_FDCWD, prefix, AT_STATX_DONT_SYNC, STATX_MNT_ID, &s))
-		return 0;
-	if (s.stx_mask & STATX_MNT_ID)
-		return s.stx_mnt_id + 1;
-	return ((uint64_t)s.stx_dev_major << 32 | s.stx_dev_minor) + 1;
-}
-
-/* Return the length of the longest prefix of path that is on another mount than
- * the one before it, or 0. It is a mount point, or a link into a volume. */
-static uint16_t mount_len_of(const char *path)
-{
-	uint64_t outer = mount_of(path, 0), inner;
-	size_t len = 0, found = 0;
-
-	while (path[len]) {
-		len += 1 + strcspn(path + len + 1, "/");
-		if (!(inner = mount_of(path, len)))
-			break;
-		found = inner == outer ? found : len;
-		outer = inner;
-	}
-	return (uint16_t)found;
-}
-
-static bool holds_cluster(const char *path, const uint8_t *cluster)
-{
-	char name[sizeof("cluster-") + REPO_CLUSTER_HEX_SIZE];
-	DIR *dir = opendir(path);
-	bool is_found = false;
-	const struct dirent *e;
-
-	(void)snprintf(
-	    name, sizeof(name), "cluster-%s", repo_cluster_hex(cluster).s);
-	while (dir && !is_found && (e = readdir(dir)))
-		is_found = strncmp(e->d_name, name, strlen(name)) == 0;
-	if (dir)
-		(void)closedir(dir);
-	return is_found;
-}
-
-/* Report whether a location has been moved off its volume. What an earlier
- * outage has left below the mount point lacks the newest backup. */
-static bool was_moved(struct host *h, const char *path, const struct head *head)
-{
-	char backup[PATH_MAX];
-
-	if (!holds_cluster(path, store_cluster_id(h->opts.store)))
-		return false;
-	(void)snprintf(backup, sizeof(backup), "%s/%s", path, head->backup);
-	return !*head->backup || access(backup, F_OK) == 0;
-}
-
-int scheduler_check_volume(
-    struct host *h, enum location_kind kind, struct tally_errmsg *msg)
-{
-	struct repo_scheduler *sched = scheduler_lock(h);
-	struct scheduled_location *p = scheduler_place(sched, kind);
-	const struct head head = p ? p->head.known : (struct head){0};
-	bool is_unmounted;
-	uint16_t len;
-
-	scheduler_unlock(sched);
-	if (!p || object_store_is_s3(p->path))
-		return 0;
-	len = mount_len_of(p->path);
-	is_unmounted = len < head.mount_len && !was_moved(h, p->path, &head);
-	(void)scheduler_lock(h);
-	p->is_woken |= p->is_unmounted != is_unmounted;
-	p->is_unmounted = is_unmounted;
-	p->mount_len = len;
-	scheduler_unlock(sched);
-	return is_unmounted
-		   ? tally_fail(msg, TALLY_EIO,
-			 "the volume %.*s is not mounted; mount it, or run "
-			 "`tally backup accept` on this node to continue "
-			 "without it",
-			 (int)head.mount_len, p->path)
-		   : 0;
-}
+_Static_assert((int)HEAD_LOCATION_LEN == MARKER_ID_LEN, "path ID");
 
 /* --- Reading the table */
 
@@ -150,6 +54,8 @@ void heads_init(struct repo_scheduler *sched)
 		name_row(sched, object_store_is_s3(p->path) ? 0 : self, p->path,
 		    &p->head.stored);
 		p->head.known = p->head.stored;
+		marker_init(&p->marker, sched->host->opts.conf->data_dir,
+		    p->head.stored.location);
 	}
 	name_row(sched, self, "", &sched->heads.member.stored);
 	sched->heads.member.known = sched->heads.member.stored;
@@ -342,10 +248,6 @@ static void follow_place(
 		known->revision = archived;
 		memcpy(known->key_id, sched->key_id, CRYPT_ID_LEN);
 	}
-	if (r->is_valid && !p->is_unmounted)
-		known->mount_len = *known->backup || r->bytes || p == a->place
-				       ? p->mount_len
-				       : 0;
 }
 
 static void follow_member(struct repo_scheduler *sched)
@@ -499,8 +401,7 @@ void heads_update(struct repo_scheduler *sched)
 		propose(sched);
 }
 
-/* Have the next tick propose. */
-static void hurry(struct repo_scheduler *sched)
+void heads_hurry(struct repo_scheduler *sched)
 {
 	sched->heads.is_urgent = true;
 	sched->heads.proposed_ms = 0;
@@ -517,38 +418,10 @@ void scheduler_record_backup(struct host *h, const struct manifest *m)
 	if (!*m->tenant && strcmp(m->id, c->known.backup) > 0)
 		strcpy(c->known.backup, m->id);
 	follow_member(sched);
-	hurry(sched);
+	heads_hurry(sched);
 	while (!*m->tenant && strcmp(c->stored.backup, m->id) < 0 &&
 	       !heads_are_settled(sched) && tally_clock_mono_ms() < until_ms)
 		(void)tally_cond_wait_ms(
 		    &sched->changed, &sched->lock, RECORD_MS);
 	scheduler_unlock(sched);
-}
-
-bool scheduler_accept(struct host *h)
-{
-	struct repo_scheduler *sched;
-	bool has_accepted = false;
-
-	/* No job need have examined a volume since it went away or returned. */
-	for (enum location_kind kind = 0; kind < LOCATION_KINDS; kind++)
-		if (scheduler_check_volume(h, kind, NULL))
-			has_accepted = true;
-	sched = scheduler_lock(h);
-	for (struct scheduled_location *p = sched->places;
-	     p < sched->places + sched->place_count; p++) {
-		if (!p->is_unmounted && !*p->report.lost.text)
-			continue;
-		tally_log(TALLY_LOG_WARN,
-		    "accepted the present contents of a location",
-		    F_STR("location", p->path),
-		    F_STR("forgotten_backup", p->head.known.backup), F_END);
-		p->head.known.backup[0] = '\0';
-		p->head.known.mount_len = 0;
-		p->report.is_valid = p->is_unmounted = false;
-		p->is_woken = has_accepted = true;
-	}
-	hurry(sched);
-	scheduler_unlock(sched);
-	return has_accepted;
 }

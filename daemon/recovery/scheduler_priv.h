@@ -2,7 +2,8 @@
  *
  * The state of the scheduler service. scheduler.c runs the workers, with
  * scheduler_archive.c for the journal writer. scheduler_head.c maintains the
- * heads, and scheduler_health.c draws conclusions from all of them.
+ * heads, scheduler_volume.c recognizes the directories, and scheduler_health.c
+ * draws conclusions from all of them.
  *
  * Times in milliseconds are monotonic. The functions declared here require
  * scheduler.lock, which is never held across I/O.
@@ -12,6 +13,7 @@
 
 #include <pthread.h>
 
+#include "daemon/recovery/marker.h"
 #include "daemon/recovery/scheduler.h"
 #include "daemon/util/cluster_clock.h"
 #include "wire/record/head.h"
@@ -47,8 +49,8 @@ struct scheduled_location {
 	enum location_kind kind;
 	const char *path;
 	struct head_copy head;
-	uint16_t mount_len; /* as last seen */
-	bool is_unmounted;
+	struct marker marker; /* from heads_init on; has its own lock */
+	bool is_absent;       /* its directory, as last seen */
 
 	struct worker worker;
 	struct retention_worker
@@ -185,10 +187,12 @@ static inline bool archiver_is_vouched_for(const struct archiver *a)
 	return retention_vouches_for(&a->place->report, &a->view);
 }
 
-/* Name the rows, once the cluster's ID is known. */
+/* Name the rows and the claims, once the cluster's ID is known. */
 void heads_init(struct repo_scheduler *sched);
 /* Read the table, apply this node's evidence, and propose what has changed. */
 void heads_update(struct repo_scheduler *sched);
+/* Have the next tick propose. */
+void heads_hurry(struct repo_scheduler *sched);
 /* Report whether this node has nothing to record, or cannot record it. */
 bool heads_are_settled(const struct repo_scheduler *sched);
 /* Return a revision that the archive once held under this node's key, or 0. */

@@ -46,8 +46,7 @@ struct directory {
 	struct object_store base;
 	char *root;
 	bool root_must_exist;
-	int (*check_root)(
-	    const char *root, void *arg, struct tally_errmsg *msg);
+	object_root_check_fn *check_root;
 	void *check_root_arg;
 	bool is_clean; /* staging_clean() has been called */
 	uint64_t min_free_bytes;
@@ -71,24 +70,45 @@ static int fail(const struct directory *d, const char *verb, const char *name,
 
 /* --- paths */
 
-static int open_root(const struct directory *d, bool for_writing,
-    struct tally_dir *out, struct tally_errmsg *msg)
+static int open_root(
+    const struct directory *d, struct tally_dir *out, struct tally_errmsg *msg)
 {
-	int err = tally_dir_open(NULL, d->root, out, msg);
+	const int err = tally_dir_open(NULL, d->root, out, msg);
 
-	if (err == TALLY_ENOTFOUND && for_writing && !d->root_must_exist) {
-		err = d->check_root
-			  ? d->check_root(d->root, d->check_root_arg, msg)
-			  : 0;
-		if (!err)
-			err = tally_dir_make(NULL, d->root, 0700, msg);
-		return err ? err : tally_dir_open(NULL, d->root, out, msg);
-	}
 	if (err == TALLY_ENOTFOUND)
 		tally_fail(msg, err,
 		    "directory %s is missing; check that its volume is mounted",
 		    d->root);
 	return err;
+}
+
+/* Open the root for a change. The check gets the descriptor that the change
+ * will use, so no other volume can take its place in between. */
+static int open_checked_root(const struct directory *d, bool will_store,
+    struct tally_dir *out, struct tally_errmsg *msg)
+{
+	const int err = open_root(d, out, msg);
+	int refusal;
+
+	if (!d->check_root || (err && err != TALLY_ENOTFOUND))
+		return err;
+	refusal = d->check_root(
+	    d->root, err ? NULL : out, will_store, d->check_root_arg, msg);
+	if (!refusal)
+		return err;
+	tally_dir_close(out);
+	return refusal;
+}
+
+static int open_or_create_root(
+    const struct directory *d, struct tally_dir *out, struct tally_errmsg *msg)
+{
+	int err = open_checked_root(d, true, out, msg);
+
+	if (err != TALLY_ENOTFOUND || d->root_must_exist)
+		return err;
+	err = tally_dir_make(NULL, d->root, 0700, msg);
+	return err ? err : open_checked_root(d, true, out, msg);
 }
 
 static const char *base_name(const char *name)
@@ -177,7 +197,7 @@ static int batch_begin_file(
     struct directory *d, struct batch *b, int *out, struct tally_errmsg *msg)
 {
 	struct tally_dir root;
-	int err = open_root(d, true, &root, msg);
+	int err = open_or_create_root(d, &root, msg);
 
 	if (err)
 		return err;
@@ -282,7 +302,7 @@ static int batch_commit(const struct directory *d, struct batch *b,
     bool exclusive, struct tally_errmsg *msg)
 {
 	struct tally_dir root;
-	int err = open_root(d, false, &root, msg);
+	int err = open_checked_root(d, true, &root, msg);
 
 	if (err)
 		return err;
@@ -361,7 +381,7 @@ static int directory_remove(
 {
 	const struct directory *d = directory_of(s);
 	struct tally_dir root;
-	int err = open_root(d, false, &root, msg);
+	int err = open_checked_root(d, false, &root, msg);
 
 	if (err)
 		return err == TALLY_ENOTFOUND && !d->root_must_exist ? 0 : err;
@@ -383,7 +403,7 @@ static int open_object(const struct directory *d, const char *name, int flags,
     int *out, struct tally_errmsg *msg)
 {
 	struct tally_dir root;
-	int err = open_root(d, false, &root, msg);
+	int err = open_root(d, &root, msg);
 
 	if (!err)
 		err = tally_file_open(&root, name, flags, out, msg);
@@ -492,7 +512,7 @@ static int directory_list(
 {
 	const struct directory *d = directory_of(s);
 	struct tally_dir root;
-	int err = open_root(d, false, &root, msg);
+	int err = open_root(d, &root, msg);
 
 	if (err)
 		return err == TALLY_ENOTFOUND && !d->root_must_exist ? 0 : err;

@@ -21,15 +21,20 @@
 
 enum { OBJECT_NAME_MAX = 512 };
 
+struct tally_dir;
+
+/* Approve a change to the directory with the path root, or fail it with msg.
+ * dir is that directory, or NULL if it does not exist. will_store is false for
+ * a deletion. Called on the thread that makes the change. */
+typedef int object_root_check_fn(const char *root, const struct tally_dir *dir,
+    bool will_store, void *arg, struct tally_errmsg *msg);
+
 struct object_store_opts {
 	/* For directories. Never create the location's own directory: while it
 	 * is missing, as with an unmounted volume, every call fails with
 	 * TALLY_ENOTFOUND, including listings and deletions. */
 	bool root_must_exist;
-	/* Optional; called before a write creates that directory, on the same
-	 * thread. An error, with msg, fails the write instead. */
-	int (*check_root)(
-	    const char *root, void *arg, struct tally_errmsg *msg);
+	object_root_check_fn *check_root; /* optional */
 	void *check_root_arg;
 	/* Writes fail with TALLY_EFULL rather than leave less free space. */
 	uint64_t min_free_bytes;

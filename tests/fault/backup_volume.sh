@@ -19,7 +19,7 @@ start_daemon "$work/node" -c "$work/yaml"
 tally set k 2
 wait_for archive_is '.state == "failing" and (.error | test("not mounted.*tally backup accept"))'
 refused 1 'not mounted' tally backup new
-[ -z "$(ls "$disk")" ] || fail "wrote below the mount point: $(ls "$disk")"
+[ -z "$(ls -A "$disk")" ] || fail "wrote below the mount point: $(ls -A "$disk")"
 mount -o loop "$work/image" "$disk"
 wait_for is_archived
 tally --json archive verify | jq -e '.gaps == 0'
@@ -61,6 +61,8 @@ tally backup new
 
 # That backup, below the mount point, does not hide the next absence.
 mount -t tmpfs none "$disk"
+refused 1 'replaced' tally backup new
+tally backup accept
 tally backup new
 wait_for tally scrub
 cp -a "$disk/repo" "$work/moved"
@@ -72,22 +74,22 @@ mv "$work/moved" "$disk/repo"
 tally backup new
 stop_daemon
 
-# The volume goes away in the middle of a backup.
+# The volume goes away in the middle of a backup, and leaves an empty directory.
 rm -r "$disk/repo"
 truncate -s 64M "$work/third"
 mkfs.ext4 -q "$work/third"
 mount -o loop "$work/third" "$disk"
-printf '%s\n' 'min_free_bytes: 1M' "backup: {dir: $disk/repo, rate_limit: 2M}" >"$work/yaml"
+printf '%s\n' 'min_free_bytes: 1M' "backup: {dir: $disk, rate_limit: 2M}" >"$work/yaml"
 start_daemon "$work/busy" -c "$work/yaml"
 tally backup new
 tally scrub
 head -c 40M /dev/urandom | tally blob put large
-has_chunk() { find "$disk/repo" -type f -size +100k | grep -q .; }
+has_chunk() { find "$disk" -type f -size +100k | grep -q .; }
 tally backup new 2>"$work/interrupted" &
 backup_pid=$!
 wait_for has_chunk
 umount --lazy "$disk"
 expect_status 1 wait "$backup_pid"
-[ -z "$(ls "$disk")" ] || fail "wrote below the mount point: $(ls "$disk")"
+[ -z "$(ls -A "$disk")" ] || fail "wrote below the mount point: $(ls -A "$disk")"
 grep mounted "$work/interrupted"
 stop_daemon

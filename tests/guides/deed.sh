@@ -67,6 +67,7 @@ guide_wait_for_cluster
 
 # --- Backups
 
+avoid_midnight
 equivalent 'backup_mgr.create_full_backup(&graph)' '`tally backup create`'
 expect_status 0 tally backup create first
 prints first backup_labels
@@ -86,14 +87,15 @@ expect_status 0 tally restore --from latest --yes
 guide_expect User/1 Alice
 prints User/1 tally list -r User/
 
-equivalent 'Keep only last 7 backups' '`backup.keep`'
+equivalent 'Keep only last 7 backups' '`backup.keep`, which also retains the first of each day'
+expect_status 0 tally backup create expiring
 expect_status 0 tally backup create second
 expect_status 0 tally backup create third
-prints second,third backup_labels
+prints first,second,third backup_labels
 
 equivalent 'backup_mgr.delete_backup(&backup_id)' '`tally backup delete`'
 expect_status 0 tally backup delete third
-prints second backup_labels
+prints first,second backup_labels
 
 equivalent 'backup_mgr.verify_backup(backup_id)' '`tally backup verify`'
 begin_separate

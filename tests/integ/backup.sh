@@ -172,6 +172,7 @@ test_locks_are_left_out() {
 }
 
 test_delete_and_retention() {
+	avoid_midnight
 	tally set k v
 	take unwanted
 	expect_status 0 tally backup delete "$id"
@@ -182,12 +183,9 @@ test_delete_and_retention() {
 	take k1
 	take k2
 	take k3
-	tally backup list >"$work/list"
-	[ "$(grep -c ' complete ' "$work/list")" -eq 2 ] ||
-		fail "kept $(cat "$work/list")"
-	if grep -q ' k1$' "$work/list"; then
-		fail "the oldest was kept"
-	fi
+	take k4
+	tally --json backup list >"$work/list"
+	prints k1,k3,k4 jq -r '[.backups[].label] | join(",")' "$work/list"
 	stop_daemon
 }
 

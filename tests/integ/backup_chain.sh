@@ -159,6 +159,7 @@ test_drill_and_marks() {
 }
 
 test_a_corrupt_backup_is_no_parent_and_expires() {
+	avoid_midnight
 	make_chain
 	rm "$dir/$(added_chunk "$middle" "$full")"
 	expect_status 1 tally backup verify "$last"
@@ -170,12 +171,13 @@ test_a_corrupt_backup_is_no_parent_and_expires() {
 
 	restart 'keep: 1'
 	tally backup new --incremental child
+	tally backup delete "$full" # the first of its day
 	expect_equal "$(listed .label)" child
 	wait_for lacks_alarm backup_corrupt
 	restores_to last --from child
 	tally backup new -t shop tenant
 	tally backup new whole
-	expect_equal "$(listed .label)" tenant,whole
+	expect_equal "$(listed .label)" child,tenant,whole
 }
 
 # check_encryption SETTING OPTION

@@ -130,14 +130,16 @@ test_schedule_with_a_shared_directory() {
 
 # Each voter gets a first backup without waiting for the schedule.
 test_first_backup_and_retention() {
+	avoid_midnight
 	start_all 'schedule: 3650d, keep: 1'
 	wait_for is_listed '.state' complete,complete,complete
 	expect_equal "$(listed .location | tr , '\n' | sort | xargs)" 'n1 n2 n3'
 
 	# The limit applies to each location separately.
 	use 1
+	tally backup new middle
 	tally backup new last
-	expect_equal "$(listed .label)" scheduled,scheduled,last
+	expect_equal "$(listed .label)" scheduled,scheduled,scheduled,last
 }
 
 # A client may poll another node than the one that takes its backup.

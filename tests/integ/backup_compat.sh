@@ -120,12 +120,14 @@ test_an_older_backup_is_refused_with_the_way_to_convert_it() {
 	done
 
 	# It is neither in the way of new backups, nor deleted by their retention.
+	avoid_midnight
 	TALLY_BACKUP_KEEP=1 TALLY_BACKUP_DIR=$work/mixed start_daemon "$work/local"
 	tally set a 1
 	tally backup new first
 	tally backup new second
-	wait_for is_listed .label ,second
-	expect_equal "$(listed .state)" unreadable,complete
+	tally backup new third
+	wait_for is_listed .label ,first,third
+	expect_equal "$(listed .state)" unreadable,complete,complete
 	refused 1 "$advice" tally restore --from "$id" --yes
 	refused 1 "$advice" tally restore --from "$samples/backup-0.9.0.data" --yes
 	tally backup delete "$id"

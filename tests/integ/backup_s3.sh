@@ -52,6 +52,7 @@ interrupt_upload() {
 }
 
 take_a_chain() {
+	avoid_midnight
 	tally set k one
 	full=$(tally backup new full)
 	tally set k two
@@ -84,11 +85,11 @@ resume_after_a_brief_outage() {
 	start_minio
 	wait_for has_finished "$id"
 	expect_equal "$(state_of "$id")" complete
-	expect_equal "$(listed .label)" child,resumed
+	expect_equal "$(listed .label)" full,child,resumed
 	tally set k four
 	tally backup new --incremental last
-	expect_equal "$(listed .label)" resumed,last
-	if s3_curl "tally/site/one/$full/manifest" -I >/dev/null 2>&1; then
+	expect_equal "$(listed .label)" full,resumed,last
+	if s3_curl "tally/site/one/$child/manifest" -I >/dev/null 2>&1; then
 		fail "an expired backup is still in the bucket"
 	fi
 }

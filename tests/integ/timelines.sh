@@ -122,6 +122,41 @@ test_a_clock_that_jumps_ahead_expires_nothing() {
 	restores first --revision 1
 }
 
+# set_hour HOUR: of the day after tomorrow.
+set_hour() {
+	inject clock $((midnight + $1 * 3600 - $(date +%s)))
+	wait_for is_at_hour "$1"
+}
+
+is_at_hour() {
+	tally set k "$1" && archive_is ".covered[:13] == ($midnight + $1 * 3600 | todate[:13])"
+}
+
+test_the_schedule_does_not_repeat_a_run_that_has_expired() {
+	require_no_sanitizers
+	midnight=$((($(date +%s) / 86400 + 2) * 86400))
+	set -- 'archive: {enabled: true}' 'backup: {keep: 2, schedule: "0 2 * * *"}'
+	with_faults start_configured node "$1"
+	set_hour 1
+	tally backup create first
+	stop_daemon
+	with_faults start_configured node "$@"
+	set_hour 3
+	wait_for is_listed .label first,scheduled
+	tally backup create second
+	tally backup create third
+	is_listed .label first,second,third
+
+	# A node consults its schedule in the first second, as it does for expiry.
+	stop_daemon
+	with_faults start_configured node "$@"
+	tally set timer 1 --ttl 2s
+	wait_for not tally get timer
+	is_listed .label first,second,third
+	set_hour 27
+	wait_for is_listed .label first,third,scheduled
+}
+
 test_the_backup_after_a_purge_is_a_full_one() {
 	start_configured node 'backup: {compression: 0}'
 	tally set password leaked-secret

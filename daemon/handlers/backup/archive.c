@@ -32,8 +32,8 @@ static int run_accept(struct job *j)
 {
 	struct accept_call *call = list_of(j, struct accept_call, job);
 
-	call->has_accepted = scheduler_accept(call->request->host);
-	return 0;
+	return scheduler_accept(
+	    call->request->host, &call->has_accepted, &j->msg);
 }
 
 static void on_accepted(struct job *j)

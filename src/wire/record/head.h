@@ -30,7 +30,7 @@ struct head {
 	uint8_t key_id[HEAD_KEY_ID_LEN];  /* zero without encryption */
 	char backup[HEAD_BACKUP_LEN + 1]; /* an ID, or "" */
 	bool is_scanned;                  /* so "" means that there is none */
-	uint16_t mount_len; /* the prefix of the path that is a mount point */
+	uint16_t mount_len; /* used only by 0.12.0, and preserved for it */
 	uint32_t branch;    /* in the cluster's own row; see repo/repo.h */
 };
 

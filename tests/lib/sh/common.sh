@@ -81,6 +81,14 @@ wait_for() {
 	poll '0.01 0.02 0.03 0.05 0.05 0.1 0.1 0.1 0.15 0.15 0.2 0.2 0.3' "$@"
 }
 
+# avoid_midnight: wait until the next two minutes lie in one day, for a test that
+# depends on which backup is the first of its day.
+avoid_midnight() {
+	while [ $(($(date +%s) % 86400)) -ge $((86400 - 120)) ]; do
+		sleep 1
+	done
+}
+
 # wait_closely COMMAND...: likewise with short pauses, for a state that passes
 # quickly or a command that does some of the work itself.
 wait_closely() {

@@ -60,10 +60,17 @@ START_TEST(the_archive_loses_only_what_expired_bases_need)
 }
 END_TEST
 
+/* The first backup of a day expires only once a later day has one. */
+static void pass_a_day(void)
+{
+	tfsm_sleep_ms(&one->f, 86400 * MS_PER_S);
+}
+
 START_TEST(a_delta_outlives_its_parent)
 {
 	set_blob("a", "1");
 	fix_backup(one);
+	pass_a_day();
 	set_blob("b", "2");
 	fix_delta(one);
 	fix.limits.keep = 1;
@@ -71,6 +78,7 @@ START_TEST(a_delta_outlives_its_parent)
 	ck_assert_uint_eq(fix_count("manifest", NULL), 1);
 	fix_assert_state(NEWEST, tfsm_state(&one->f));
 
+	pass_a_day();
 	set_blob("a", "3");
 	fix_backup(one);
 	fix_keep(one);
@@ -437,6 +445,7 @@ START_TEST(a_full_location_can_be_freed)
 {
 	set_blob("a", "1");
 	fix_backup(one);
+	pass_a_day();
 	set_blob("a", "2");
 	fix_backup(one);
 	fix.opts.store.min_free_bytes = INT64_MAX;
