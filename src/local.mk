@@ -177,6 +177,8 @@ libcore_a_SOURCES = \
 	src/repo/crypt.h \
 	src/repo/envelope.c \
 	src/repo/envelope.h \
+	src/repo/journal/difference.c \
+	src/repo/journal/difference.h \
 	src/repo/journal/journal_writer.c \
 	src/repo/journal/journal_writer.h \
 	src/repo/journal/segment.c \

@@ -11,6 +11,9 @@
 #include "store/journal.h"
 
 enum {
+	FRAME_VERSION = 1,
+	/* Of journal records with a JOURNAL_OVERWRITE. */
+	FRAME_VERSION_OVERWRITES = 2,
 	FRAME_HEAD_LEN = 64,
 	FRAME_RAW_MAX = 1 << 30,
 	REPO_NAME_SIZE = 160,
@@ -84,6 +87,14 @@ int frame_encode(struct repo *r, const struct timeline_id *t,
 int frame_decode(struct repo *r, const struct timeline_id *t,
     const char *context, struct tally_reader *in, struct tally_buf *raw,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Like frame_encode and frame_decode, for data that has later versions than
+ * FRAME_VERSION. */
+int frame_encode_as(struct repo *r, const struct timeline_id *t,
+    uint16_t version, const char *context, struct tally_bytes raw,
+    struct tally_buf *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+int frame_decode_up_to(struct repo *r, const struct timeline_id *t,
+    uint16_t version_max, const char *context, struct tally_reader *in,
+    struct tally_buf *raw, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 
 /* --- objects of one frame */
 

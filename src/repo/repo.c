@@ -17,7 +17,6 @@
 #define TIMELINE_PREFIX "cluster-"
 
 enum {
-	FRAME_VERSION = 1,
 	/* Offsets in the head of a frame. */
 	AT_VERSION = 4,
 	AT_CHECK = 6,
@@ -262,14 +261,17 @@ static uint16_t timeline_check(const uint8_t *head)
 	    head + AT_CLUSTER, AT_RAW_LEN - AT_CLUSTER);
 }
 
-int frame_peek(struct tally_bytes in, struct frame_head *out)
+static int peek(
+    struct tally_bytes in, uint16_t version_max, struct frame_head *out)
 {
+	uint16_t version;
+
 	if (in.len < FRAME_HEAD_LEN || memcmp(in.p, magic, sizeof(magic)) != 0)
 		return TALLY_ECORRUPT;
-	if (get_le16(in.p + AT_VERSION) != FRAME_VERSION)
-		return get_le16(in.p + AT_VERSION) == FRAME_VERSION + 1
-			   ? TALLY_EVERSION
-			   : TALLY_ECORRUPT;
+	version = get_le16(in.p + AT_VERSION);
+	if (version < FRAME_VERSION || version > version_max)
+		return version == version_max + 1 ? TALLY_EVERSION
+						  : TALLY_ECORRUPT;
 	if (get_le16(in.p + AT_CHECK) != timeline_check(in.p))
 		return TALLY_ECORRUPT;
 	memcpy(out->timeline.cluster, in.p + AT_CLUSTER, STORE_CLUSTER_ID_LEN);
@@ -281,6 +283,11 @@ int frame_peek(struct tally_bytes in, struct frame_head *out)
 	return out->raw_len > FRAME_RAW_MAX || out->payload_len > out->raw_len
 		   ? TALLY_ECORRUPT
 		   : 0;
+}
+
+int frame_peek(struct tally_bytes in, struct frame_head *out)
+{
+	return peek(in, FRAME_VERSION, out);
 }
 
 static int no_memory(struct tally_errmsg *msg)
@@ -359,9 +366,9 @@ static void seal(const struct crypt_subkeys *keys, const struct associated *ad,
 	    frame + AT_NONCE, keys->seal);
 }
 
-int frame_wrap(struct repo *r, const struct timeline_id *t, const char *context,
-    struct tally_bytes payload, size_t raw_len, struct tally_buf *out,
-    struct tally_errmsg *msg)
+static int wrap(struct repo *r, const struct timeline_id *t, uint16_t version,
+    const char *context, struct tally_bytes payload, size_t raw_len,
+    struct tally_buf *out, struct tally_errmsg *msg)
 {
 	const bool is_sealed = timeline_is_sealed(t);
 	const size_t len =
@@ -383,7 +390,7 @@ int frame_wrap(struct repo *r, const struct timeline_id *t, const char *context,
 	if (!payload.len)
 		payload.p = p;
 	memcpy(p, magic, sizeof(magic));
-	put_le16(p + AT_VERSION, FRAME_VERSION);
+	put_le16(p + AT_VERSION, version);
 	memcpy(p + AT_CLUSTER, t->cluster, sizeof(t->cluster));
 	memcpy(p + AT_KEY, t->key, sizeof(t->key));
 	put_le16(p + AT_CHECK, timeline_check(p));
@@ -400,15 +407,29 @@ int frame_wrap(struct repo *r, const struct timeline_id *t, const char *context,
 	return 0;
 }
 
+int frame_wrap(struct repo *r, const struct timeline_id *t, const char *context,
+    struct tally_bytes payload, size_t raw_len, struct tally_buf *out,
+    struct tally_errmsg *msg)
+{
+	return wrap(r, t, FRAME_VERSION, context, payload, raw_len, out, msg);
+}
+
 int frame_encode(struct repo *r, const struct timeline_id *t,
     const char *context, struct tally_bytes raw, struct tally_buf *out,
     struct tally_errmsg *msg)
+{
+	return frame_encode_as(r, t, FRAME_VERSION, context, raw, out, msg);
+}
+
+int frame_encode_as(struct repo *r, const struct timeline_id *t,
+    uint16_t version, const char *context, struct tally_bytes raw,
+    struct tally_buf *out, struct tally_errmsg *msg)
 {
 	struct tally_bytes payload;
 	int err = frame_compress(r, raw, &payload, msg);
 
 	return err ? err
-		   : frame_wrap(r, t, context, payload, raw.len, out, msg);
+		   : wrap(r, t, version, context, payload, raw.len, out, msg);
 }
 
 /* Verify a whole frame. Returns 0, TALLY_ECORRUPT or TALLY_ENOMEM. */
@@ -464,9 +485,16 @@ int frame_decode(struct repo *r, const struct timeline_id *t,
     const char *context, struct tally_reader *in, struct tally_buf *raw,
     struct tally_errmsg *msg)
 {
+	return frame_decode_up_to(r, t, FRAME_VERSION, context, in, raw, msg);
+}
+
+int frame_decode_up_to(struct repo *r, const struct timeline_id *t,
+    uint16_t version_max, const char *context, struct tally_reader *in,
+    struct tally_buf *raw, struct tally_errmsg *msg)
+{
 	struct tally_bytes payload = {NULL, 0};
 	struct frame_head head;
-	int err = frame_peek(tally_bytes(in->p, in->left), &head);
+	int err = peek(tally_bytes(in->p, in->left), version_max, &head);
 
 	if (err == TALLY_EVERSION)
 		return tally_fail(

@@ -7,6 +7,7 @@
 #include <xxhash.h>
 
 #include "wire/replication/cmd.h"
+#include "wire/record/chunk_patch.h"
 #include "wire/record/entry.h"
 
 enum {
@@ -27,38 +28,14 @@ static void effect_begin(struct tally_buf *out, enum journal_kind kind,
 void journal_encode_chunk(struct tally_buf *out, const struct journal_effect *e)
 {
 	effect_begin(out, e->kind, STORE_ENTRY, e->key);
-	if (e->kind != JOURNAL_EXTEND)
+	if (e->kind == JOURNAL_CHUNK)
 		return;
 	tally_buf_put(out, e->head.p, e->head.len);
-	tally_buf_le32(out, e->prefix);
+	if (e->kind == JOURNAL_RENAMED)
+		return;
+	tally_buf_le32(out, e->kind == JOURNAL_EXTEND ? e->prefix : e->length);
 	tally_buf_le32(out, (uint32_t)e->data.len);
 	tally_buf_put(out, e->data.p, e->data.len);
-}
-
-static struct tally_bytes hash_at(const struct blob_list *l, size_t i)
-{
-	return tally_bytes(l->hashes + i * BLOB_HASH_LEN, BLOB_HASH_LEN);
-}
-
-static void encode_chunks(
-    struct tally_buf *out, struct tally_bytes value, struct tally_bytes old)
-{
-	const struct blob_list now = entry_chunks(value),
-			       was = entry_chunks(old);
-
-	for (size_t i = 0; i < now.n; i++) {
-		struct journal_effect e = {
-		    .kind = JOURNAL_CHUNK, .key = hash_at(&now, i)};
-
-		if (i < was.n) {
-			e.head = hash_at(&was, i);
-			e.prefix = blob_chunk_len(was.size, i);
-			if (e.prefix < blob_chunk_len(now.size, i))
-				e.kind = JOURNAL_EXTEND;
-		}
-		if (!tally_bytes_eq(e.key, e.head))
-			journal_encode_chunk(out, &e);
-	}
 }
 
 /* Count the equal bytes that follow a and b, up to max. */
@@ -94,8 +71,6 @@ void journal_encode_put(struct tally_buf *out, enum store_db db,
 	size_t prefix = 0, suffix = 0;
 	struct tally_bytes data = value;
 
-	if (db == STORE_ENTRY)
-		encode_chunks(out, value, old);
 	if (db == STORE_ENTRY && shared >= ENTRY_HEAD_LEN + PATCH_SAVING_MIN) {
 		shared -= ENTRY_HEAD_LEN;
 		prefix = common_prefix(
@@ -179,9 +154,17 @@ int journal_next_revision(struct tally_reader *in, struct journal_revision *out)
 	return in->bad ? TALLY_ECORRUPT : 0;
 }
 
+static bool overwrite_is_valid(const struct journal_effect *e)
+{
+	return e->length && e->length <= BLOB_CHUNK &&
+	       chunk_patch_is_valid(e->data, e->length);
+}
+
 static bool effect_is_valid(const struct journal_effect *e)
 {
-	if (e->kind >= JOURNAL_CHUNK)
+	if (e->kind == JOURNAL_OVERWRITE && !overwrite_is_valid(e))
+		return false;
+	if (journal_is_about_chunk(e))
 		return e->key.len == BLOB_HASH_LEN &&
 		       e->prefix + (uint64_t)e->data.len <= BLOB_CHUNK;
 	if (e->key.len > STORE_KEY_MAX || e->data.len > CMD_RESULT_DATA_MAX)
@@ -195,7 +178,7 @@ int journal_next_effect(struct tally_reader *in, struct journal_effect *out)
 {
 	uint8_t kind = rd_u8(in), db = rd_u8(in);
 
-	if (kind < JOURNAL_PUT || kind > JOURNAL_EXTEND ||
+	if (kind < JOURNAL_PUT || kind > JOURNAL_RENAMED ||
 	    (db != STORE_ENTRY && db != STORE_TENANT))
 		return TALLY_ECORRUPT;
 	*out = (struct journal_effect){
@@ -207,11 +190,14 @@ int journal_next_effect(struct tally_reader *in, struct journal_effect *out)
 		out->suffix = rd_le32(in);
 		out->checksum = rd_le32(in);
 	}
-	if (kind == JOURNAL_EXTEND) {
+	if (kind > JOURNAL_CHUNK)
 		out->head = rd_bytes(in, BLOB_HASH_LEN);
+	if (kind == JOURNAL_EXTEND)
 		out->prefix = rd_le32(in);
-	}
-	if (kind != JOURNAL_DELETE && kind != JOURNAL_CHUNK)
+	if (kind == JOURNAL_OVERWRITE)
+		out->length = rd_le32(in);
+	if (kind != JOURNAL_DELETE && kind != JOURNAL_CHUNK &&
+	    kind != JOURNAL_RENAMED)
 		out->data = rd_bytes(in, rd_le32(in));
 	return !in->bad && effect_is_valid(out) ? 0 : TALLY_ECORRUPT;
 }
@@ -232,4 +218,20 @@ int journal_patch(const struct journal_effect *e, struct tally_bytes old,
 		       (uint32_t)XXH3_64bits(out->p, out->len) != e->checksum
 		   ? TALLY_ECORRUPT
 		   : 0;
+}
+
+int journal_patch_chunk(
+    const struct journal_effect *e, uint8_t *chunk, uint32_t *len)
+{
+	if (e->kind == JOURNAL_OVERWRITE) {
+		if (e->length > *len)
+			memset(chunk + *len, 0, e->length - *len);
+		*len = e->length;
+		return chunk_patch_apply(e->data, chunk);
+	}
+	if (e->prefix != *len || !e->data.len)
+		return TALLY_ECORRUPT;
+	memcpy(chunk + *len, e->data.p, e->data.len);
+	*len += (uint32_t)e->data.len;
+	return 0;
 }

@@ -48,6 +48,13 @@ enum journal_kind {
 	/* Likewise, but the chunk replaces a shorter one. In a store, it may be
 	 * an append and data is empty. In the archive, it is one. */
 	JOURNAL_EXTEND = 5,
+	/* The following need CMD_VERSION_CHUNK_DIFFERENCES. */
+	/* Like JOURNAL_CHUNK, but the chunk replaces another. Only the archive
+	 * has their difference in data. */
+	JOURNAL_OVERWRITE = 6,
+	/* Only in a store: a rename has put a chunk that was already referenced
+	 * in the place of the one with the hash head. */
+	JOURNAL_RENAMED = 7,
 };
 
 struct journal_effect {
@@ -57,21 +64,31 @@ struct journal_effect {
 	struct tally_bytes data; /* PUT: the record. Otherwise new bytes. */
 	/* PATCH: the record is head, the prefix bytes after the old head, data,
 	 * and the last suffix bytes of the old record. EXTEND: the chunk is the
-	 * one with the hash head and the length prefix, followed by data. */
+	 * one with the hash head and the length prefix, followed by data.
+	 * OVERWRITE: it is the one with the hash head, resized to length bytes,
+	 * with the extents in data (see chunk_patch.h). */
 	struct tally_bytes head;
 	uint32_t prefix;
 	uint32_t suffix;
 	uint32_t checksum;
+	uint32_t length;
 };
+
+/* Report whether the key of e is the hash of a chunk, not that of a record. */
+static inline bool journal_is_about_chunk(const struct journal_effect *e)
+{
+	return e->kind >= JOURNAL_CHUNK;
+}
 
 /* --- encoding; failures are recorded in out->err */
 
-/* Append the effects of replacing old ({NULL, 0} if none) with value. */
+/* Append the effect of replacing old ({NULL, 0} if none) with value. The
+ * effects for the new chunks of a blob must precede it. */
 void journal_encode_put(struct tally_buf *out, enum store_db db,
     struct tally_bytes key, struct tally_bytes value, struct tally_bytes old);
 void journal_encode_delete(
     struct tally_buf *out, enum store_db db, struct tally_bytes key);
-/* Append e, whose kind is JOURNAL_CHUNK or JOURNAL_EXTEND. */
+/* Append e, which is about a chunk. */
 void journal_encode_chunk(
     struct tally_buf *out, const struct journal_effect *e);
 /* Append r without r->effects, which the caller appends next. */
@@ -92,6 +109,11 @@ int journal_next_head(struct tally_reader *in, struct journal_revision *out,
  * Returns TALLY_ECORRUPT if the patch was made for another record. */
 int journal_patch(const struct journal_effect *e, struct tally_bytes old,
     struct tally_buf *out) TALLY_MUST_CHECK;
+/* Apply a decoded JOURNAL_EXTEND or JOURNAL_OVERWRITE to the *len bytes in
+ * chunk, which has space for BLOB_CHUNK, and update *len. Returns 0 or
+ * TALLY_ECORRUPT. The caller verifies the hash. */
+int journal_patch_chunk(const struct journal_effect *e, uint8_t *chunk,
+    uint32_t *len) TALLY_MUST_CHECK;
 
 /* --- the journal within a store */
 

@@ -473,6 +473,8 @@ void store_close(struct store *s)
 	(void)pthread_mutex_destroy(&s->lock);
 	tally_buf_fini(&s->journal.effects);
 	tally_buf_fini(&s->journal.group);
+	tally_buf_fini(&s->journal.deleted);
+	tally_buf_fini(&s->journal.deleted_before);
 	free(s->dir);
 	free(s);
 }

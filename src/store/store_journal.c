@@ -14,6 +14,7 @@
 
 #include "store/journal.h"
 #include "wire/record/entry.h"
+#include "wire/replication/cmd.h"
 
 enum {
 	JOURNAL_TAG = 'J',
@@ -175,6 +176,69 @@ static int journal_trim(struct store_txn *t)
 	return err == TALLY_ENOTFOUND ? 0 : err;
 }
 
+static void forget_deleted(struct store_journal *j)
+{
+	tally_buf_reset(&j->deleted);
+	tally_buf_reset(&j->deleted_before);
+}
+
+/* Without memory, the chunks of a renamed blob merely count as new. */
+static void remember_deleted(struct store_journal *j, struct blob_list l)
+{
+	const struct tally_buf spare = j->deleted_before;
+
+	j->deleted_before = j->deleted;
+	j->deleted = spare;
+	tally_buf_reset(&j->deleted);
+	tally_buf_put(&j->deleted, l.hashes, (size_t)l.n * BLOB_HASH_LEN);
+}
+
+/* Return hash i of count, or nothing. */
+static struct tally_bytes hash_at(const uint8_t *hashes, size_t count, size_t i)
+{
+	return i < count
+		   ? tally_bytes(hashes + i * BLOB_HASH_LEN, BLOB_HASH_LEN)
+		   : tally_bytes(NULL, 0);
+}
+
+static struct tally_bytes deleted_at(const struct tally_buf *hashes, size_t i)
+{
+	return hash_at(hashes->p, hashes->len / BLOB_HASH_LEN, i);
+}
+
+/* Add an effect for each chunk in which a blob differs from what it was. */
+static void add_chunks(
+    struct store_txn *t, struct blob_list now, struct blob_list was)
+{
+	const bool has_differences =
+	    t->state.log_format >= CMD_VERSION_CHUNK_DIFFERENCES;
+	struct store_journal *j = &t->store->journal;
+
+	for (size_t i = 0; i < now.n; i++) {
+		struct journal_effect e = {.kind = JOURNAL_CHUNK,
+		    .key = hash_at(now.hashes, now.n, i),
+		    .head = hash_at(was.hashes, was.n, i),
+		    .length = blob_chunk_len(now.size, i)};
+
+		if (has_differences &&
+		    tally_bytes_eq(e.key, deleted_at(&j->deleted, i))) {
+			/* The chunk has only moved, so a replay has it. */
+			e.kind = JOURNAL_RENAMED;
+			e.head = deleted_at(&j->deleted_before, i);
+			if (!e.head.len)
+				continue;
+		} else if (i < was.n) {
+			e.prefix = blob_chunk_len(was.size, i);
+			if (e.prefix < e.length)
+				e.kind = JOURNAL_EXTEND;
+			else if (has_differences)
+				e.kind = JOURNAL_OVERWRITE;
+		}
+		if (!tally_bytes_eq(e.key, e.head))
+			journal_encode_chunk(&j->effects, &e);
+	}
+}
+
 void store_journal_begin(struct store_txn *t)
 {
 	struct store_journal *j = &t->store->journal;
@@ -184,9 +248,19 @@ void store_journal_begin(struct store_txn *t)
 	tally_assert(t->phase == STORE_WRITING);
 	j->effects.limit = JOURNAL_REVISION_MAX - JOURNAL_GROUP;
 	j->group.limit = 2 * JOURNAL_GROUP;
+	j->deleted.limit = j->deleted_before.limit = CMD_RESULT_DATA_MAX;
 	buffer_clear(&j->effects);
 	buffer_clear(&j->group);
+	forget_deleted(j);
 	t->is_journaled = t->store->opts.journal_bytes != 0;
+}
+
+void store_journal_rollback(struct store_txn *t)
+{
+	struct store_journal *j = &t->store->journal;
+
+	j->effects.len = j->saved_len;
+	forget_deleted(j);
 }
 
 int store_journal_commit(struct store_txn *t)
@@ -201,16 +275,22 @@ void store_journal_add(struct store_txn *t, enum store_db db,
     struct tally_bytes key, const struct tally_bytes *value,
     struct tally_bytes old)
 {
-	struct tally_buf *effects = &t->store->journal.effects;
+	struct store_journal *j = &t->store->journal;
 
 	if (!t->is_journaled ||
 	    (db != STORE_TENANT &&
 		(db != STORE_ENTRY || key.p[0] == TALLY_SPACE_CACHE)))
 		return;
-	if (value)
-		journal_encode_put(effects, db, key, *value, old);
-	else
-		journal_encode_delete(effects, db, key);
+	if (value) {
+		if (db == STORE_ENTRY)
+			add_chunks(t, entry_chunks(*value), entry_chunks(old));
+		journal_encode_put(&j->effects, db, key, *value, old);
+		forget_deleted(j);
+	} else {
+		if (db == STORE_ENTRY)
+			remember_deleted(j, entry_chunks(old));
+		journal_encode_delete(&j->effects, db, key);
+	}
 }
 
 int store_journal_repeat(
@@ -253,6 +333,7 @@ int store_journal_end(struct store_txn *t, const struct journal_revision *r)
 			err = journal_write(t, &j->effects);
 	}
 	buffer_clear(&j->effects);
+	forget_deleted(j);
 	if (j->group.err)
 		buffer_clear(&j->group);
 	if (err && !t->err)

@@ -92,6 +92,10 @@ struct store_journal {
 	struct tally_buf effects; /* of the current revision */
 	size_t saved_len;         /* of effects, at the savepoint */
 	struct tally_buf group;   /* finished revisions */
+	/* The chunk hashes of the entries that the last effect, and the one
+	 * before it, have deleted. A rename deletes its target and its source,
+	 * and then writes the target. */
+	struct tally_buf deleted, deleted_before;
 	uint64_t group_last;
 	uint64_t large_revision, large_bytes; /* see journal_trim */
 	_Atomic uint64_t keep_from;           /* see store_journal_release */
@@ -223,6 +227,7 @@ void store_journal_begin(struct store_txn *t);
 void store_journal_add(struct store_txn *t, enum store_db db,
     struct tally_bytes key, const struct tally_bytes *value,
     struct tally_bytes old);
+void store_journal_rollback(struct store_txn *t); /* to the savepoint */
 int store_journal_commit(struct store_txn *t) TALLY_MUST_CHECK;
 int store_state_write(struct store_txn *t);
 int store_state_parse(struct tally_bytes raw, struct store_state *state,

@@ -267,7 +267,7 @@ void store_rollback(struct store_txn *t)
 	t->parent = NULL;
 	store_txn_move(t, STORE_WRITING);
 	t->state = t->saved;
-	t->store->journal.effects.len = t->store->journal.saved_len;
+	store_journal_rollback(t);
 	t->integrity = t->saved_integrity;
 }
 

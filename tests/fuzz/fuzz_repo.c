@@ -12,6 +12,7 @@
 #include "repo/snapshot/manifest_priv.h"
 #include "repo/journal/segment_priv.h"
 #include "repo/tar/tar.h"
+#include "wire/record/blob.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -97,6 +98,24 @@ static void memory_close(struct object_store *s)
 
 /* --- decoders */
 
+/* Whatever the decoder accepts must encode as it was, and fit into a chunk. */
+static void check_chunk_effect(const struct journal_effect *e)
+{
+	static uint8_t chunk[BLOB_CHUNK];
+	uint32_t len = e->kind == JOURNAL_EXTEND ? e->prefix : e->length / 2;
+	struct tally_buf out = tally_buf(SIZE_MAX);
+	const size_t key_at = 4;
+
+	journal_encode_chunk(&out, e);
+	tally_assert(!memcmp(out.p + key_at, e->key.p, out.len - key_at));
+	tally_buf_fini(&out);
+	if (e->kind == JOURNAL_OVERWRITE && journal_patch_chunk(e, chunk, &len))
+		abort();
+	if (e->kind == JOURNAL_EXTEND)
+		(void)!journal_patch_chunk(e, chunk, &len);
+	tally_assert(len <= BLOB_CHUNK);
+}
+
 static void decode_journal(struct tally_bytes raw)
 {
 	struct tally_reader in = tally_reader(raw.p, raw.len);
@@ -108,6 +127,8 @@ static void decode_journal(struct tally_bytes raw)
 	tally_buf_init(&out, 1 << 20);
 	while (journal_next_revision(&in, &r) == 0) {
 		while (journal_next_effect(&r.effects, &e) == 0) {
+			if (journal_is_about_chunk(&e))
+				check_chunk_effect(&e);
 			if (e.kind == JOURNAL_PUT)
 				old = e.data;
 			if (e.kind == JOURNAL_PATCH &&

@@ -215,6 +215,31 @@ test_the_archive_of_a_joining_node_starts_with_its_snapshot() {
 	tally --json archive list | jq -e '[.ranges[].first_revision >= 2] == [true]'
 }
 
+test_small_changes_to_a_blob_add_little() {
+	start_configured node 'archive: {dir: archive}'
+	wait_for is_archived
+	head -c 4500000 /dev/urandom >db
+	tally cp ./db /blobs/db
+	wait_for is_archived
+	before=$(du -sb archive | cut -f 1)
+	for size in 4500000 4504096 4000000; do
+		for page in 0 500 1050; do
+			echo $size | dd of=db bs=4096 seek=$page conv=notrunc status=none
+		done
+		truncate -s $size db
+		tally cp ./db /blobs/db
+	done
+	tally mv /blobs/db /blobs/moved
+	wait_for is_archived
+	added=$(($(du -sb archive | cut -f 1) - before))
+	[ $added -lt 20000 ] || fail "the archive has grown by $added bytes"
+	tally archive verify --from archive
+	mkdir copy
+	tally restore --data-dir copy/data --from archive
+	start_daemon "$work/copy"
+	tally blob get moved | cmp - db
+}
+
 test_only_one_location_can_be_configured() {
 	expect_status 2 env TALLY_ARCHIVE_DIR=a TALLY_ARCHIVE_S3=s3://b tallyd -D unused -s unused.sock
 	expect_err 'conflicts with archive.dir'

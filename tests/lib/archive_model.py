@@ -38,13 +38,36 @@ def send(target, body, request_id):
     return wait_for(attempt, f"a node to accept {target}").json["revision"]
 
 
+def edited(old):
+    """Return a blob after a small change, which may undo an earlier one."""
+    new = bytearray(old)
+    for kind in rng.sample(("toggle", "scatter", "grow", "truncate"), rng.randint(1, 2)):
+        if kind == "toggle":
+            new[0] ^= 1
+        elif kind == "scatter":
+            for at in rng.sample(range(len(new)), 3):
+                new[at:at + 8] = rng.randbytes(8)
+        elif kind == "grow":
+            new += rng.randbytes(rng.randint(1, 500))
+        else:
+            del new[-rng.randint(1, 200):]
+    return bytes(new)
+
+
 def operation(keys, blobs, ttls):
     """Apply a random operation to the model, and return its request."""
     key = f"{rng.choice(DIRS)}/{rng.randrange(4)}"
     data = rng.randbytes(rng.choice((1, 30, 600)))
     kind = rng.choice("set set ttl expire append append bump delete move "
-                      "movedir blob unblob".split())
+                      "movedir blob unblob edit edit edit replace".split())
     used = sorted({k[0] for k in keys if k[1] == "/"})
+    if "db.new" in blobs and kind != "edit":
+        blobs["db"] = blobs.pop("db.new")
+        return "fs/rename?space=blobs&from=db.new&to=db", None
+    if kind in ("edit", "replace"):
+        key = "db" if kind == "edit" else "db.new"
+        blobs[key] = edited(blobs.get("db") or rng.randbytes(20000))
+        return f"blob/set?key={key}", blobs[key]
     if kind == "expire":
         return f"set?key=short{rng.randrange(9)}&ttl=1", data
     if kind == "bump":

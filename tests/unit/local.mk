@@ -147,6 +147,7 @@ check_PROGRAMS += \
 	tests/unit/src/repo/test_journal \
 	tests/unit/src/repo/test_retention \
 	tests/unit/src/repo/test_diff \
+	tests/unit/src/repo/test_difference \
 	tests/unit/src/repo/test_policy \
 	tests/unit/src/repo/test_resolve \
 	tests/unit/src/repo/test_restore \

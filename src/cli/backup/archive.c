@@ -348,7 +348,7 @@ static int print_revision(const struct journal_revision *r, void *arg)
 			return tally_fail(&s->location->msg, TALLY_ECORRUPT,
 			    "revision %" PRIu64 " in the archive is invalid",
 			    r->revision);
-		if (e.kind == JOURNAL_CHUNK || e.kind == JOURNAL_EXTEND)
+		if (journal_is_about_chunk(&e))
 			continue;
 		json_begin(&w, &s->line);
 		put_origin(&w, r);

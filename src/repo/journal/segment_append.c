@@ -5,19 +5,16 @@
 #include "repo/journal/segment_priv.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <sys/param.h>
 
-#include "base/mem.h"
 #include "blob/chunk.h"
+#include "repo/journal/difference.h"
 #include "repo/lock.h"
 
 enum {
 	SEGMENT_BYTES = 4 << 20, /* before compression */
 	/* A larger revision is split into frames. Any single effect fits. */
 	PART_BYTES = 6 << 20,
-	/* Appended blob data per frame. Further chunks are stored whole. */
-	APPENDED_BYTES = 8 << 20,
 	TAKE_BYTES = 256 << 10,
 };
 
@@ -39,8 +36,7 @@ struct building {
 	struct tally_buf raw; /* the next frame */
 	struct tally_buf body;
 	struct tally_buf hashes; /* of the chunks that it introduces */
-	size_t appended;         /* bytes of blobs in the frame */
-	uint8_t *chunk;
+	uint32_t log_format;
 	struct tally_errmsg *msg;
 };
 
@@ -152,29 +148,10 @@ int segment_check_history(struct store *store, uint64_t revision,
 
 /* --- frames */
 
-/* Set the appended bytes of an extension. Returns false if it is not an append,
- * or cannot be read. */
-static bool read_appended(struct building *b, struct journal_effect *e)
-{
-	uint8_t hash[BLOB_HASH_LEN];
-	uint32_t len;
-
-	if (!b->chunk)
-		b->chunk = tally_alloc(BLOB_CHUNK);
-	if (b->appended >= APPENDED_BYTES ||
-	    b->origin->get_chunk(e->key.p, b->chunk, &len, b->origin->arg) ||
-	    len <= e->prefix)
-		return false;
-	chunk_hash(tally_bytes(b->chunk, e->prefix), hash);
-	e->data = tally_bytes(b->chunk + e->prefix, len - e->prefix);
-	b->appended += e->data.len;
-	return memcmp(hash, e->head.p, sizeof(hash)) == 0;
-}
-
-/* Copy effects. Each extension either receives its appended bytes, or becomes a
- * reference to the whole chunk. */
-static int copy_effects(
-    struct building *b, struct tally_reader in, struct tally_buf *out)
+/* Copy effects. Each new chunk either receives its difference, or becomes a
+ * reference to an object. */
+static int copy_effects(struct building *b, struct differ *d,
+    struct tally_reader in, struct tally_buf *out)
 {
 	tally_buf_reset(out);
 	while (in.left) {
@@ -183,38 +160,50 @@ static int copy_effects(
 
 		if (journal_next_effect(&in, &e))
 			return TALLY_ECORRUPT;
-		if (e.kind == JOURNAL_EXTEND && !read_appended(b, &e))
-			e.kind = JOURNAL_CHUNK;
+		if (!journal_is_about_chunk(&e)) {
+			tally_buf_put(out, start, (size_t)(in.p - start));
+			continue;
+		}
+		if (e.kind == JOURNAL_RENAMED)
+			continue;
+		if (job_is_cancelled(b->repo->opts.progress))
+			return TALLY_EINTR;
+		differ_convert(d, &e);
 		if (e.kind == JOURNAL_CHUNK)
 			tally_buf_put(&b->hashes, e.key.p, e.key.len);
-		if (e.kind == JOURNAL_CHUNK || e.kind == JOURNAL_EXTEND)
-			journal_encode_chunk(out, &e);
-		else
-			tally_buf_put(out, start, (size_t)(in.p - start));
+		journal_encode_chunk(out, &e);
 	}
 	return out->err ? out->err : b->hashes.err;
 }
 
-/* Add the revisions in b->raw to the body. */
+/* Add the revisions in b->raw to the body. If their differences fill the
+ * frame, the segment ends earlier than planned. */
 static int flush(struct building *b)
 {
 	struct tally_reader in = tally_reader(b->raw.p, b->raw.len);
 	struct tally_buf effects = tally_buf(FRAME_RAW_MAX);
 	struct tally_buf frame = tally_buf(FRAME_RAW_MAX);
+	struct differ *d = NULL;
 	int err = b->raw.err;
 
-	b->appended = 0;
-	while (!err && in.left) {
+	if (!err)
+		err = differ_new(
+		    b->origin, b->log_format, tally_buf_bytes(&b->raw), &d);
+	while (!err && in.left && !differ_is_full(d)) {
 		struct journal_revision r;
 
 		if ((err = journal_next_revision(&in, &r)) ||
-		    (err = copy_effects(b, r.effects, &effects)))
+		    (err = copy_effects(b, d, r.effects, &effects)))
 			break;
 		r.effects = tally_reader(effects.p, effects.len);
 		journal_encode_revision_head(&frame, &r);
 		tally_buf_put(&frame, effects.p, effects.len);
 		err = frame.err;
+		b->segment->last = r.revision;
+		b->segment->time_ns = r.time_ns;
+		b->segment->clock_ns = r.clock_ns;
 	}
+	differ_free(d);
 	err = err ? unreadable(b->msg, err)
 		  : segment_add_frame(b->repo, b->id, b->segment,
 			tally_buf_bytes(&frame), &b->body, b->msg);
@@ -272,8 +261,6 @@ static int fill(struct building *b, uint64_t *out_next)
 		if (h.effects_len > PART_BYTES && s->last >= s->first)
 			break;
 		s->last++;
-		s->time_ns = h.r.time_ns;
-		s->clock_ns = h.r.clock_ns;
 		if (h.effects_len > PART_BYTES)
 			return split(b, h);
 		err = window_take(&b->window, h.len + h.effects_len, &b->raw);
@@ -370,6 +357,7 @@ int segment_append(struct repo *r, const struct timeline_id *t,
 	if (!err) {
 		*out_next =
 		    MAX(store_state(b.window.txn)->revision, s->first) + 1;
+		b.log_format = store_state(b.window.txn)->log_format;
 		err = fill(&b, out_next);
 	}
 	window_close(&b.window);
@@ -382,6 +370,5 @@ int segment_append(struct repo *r, const struct timeline_id *t,
 	tally_buf_fini(&b.raw);
 	tally_buf_fini(&b.body);
 	tally_buf_fini(&b.hashes);
-	free(b.chunk);
 	return err;
 }

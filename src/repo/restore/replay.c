@@ -32,8 +32,13 @@ enum {
 };
 
 /* A scratch store never stages a restore. That database instead maps the hash
- * of each extended chunk to its predecessor's hash and the appended bytes. */
-static const enum store_db EXTENSIONS = STORE_STAGE;
+ * of a chunk to the effect that derives it from its predecessor, or to an empty
+ * value if it is an object.
+ *
+ * A blob may return to earlier contents. To prevent cycles, a predecessor gets
+ * its record before its successor, and a difference never replaces a record. */
+static const enum store_db CHUNKS = STORE_STAGE;
+static const struct tally_bytes is_object = {(const uint8_t *)"", 0};
 
 static const struct tally_bytes none = {NULL, 0};
 
@@ -52,7 +57,8 @@ struct replay {
 	const struct repo_scratch *scratch; /* during the replay */
 	struct store *store;
 	struct store_txn *txn;
-	size_t written; /* records in txn */
+	size_t written;       /* records in txn */
+	uint64_t differences; /* in CHUNKS */
 	struct sorter *sorter;
 	struct tally_buf records[2];       /* the input and output of a patch */
 	struct verification *verification; /* NULL for a restore */
@@ -104,11 +110,38 @@ static int replay_failed(struct replay *p, int err)
 		   : 0;
 }
 
+/* Look up how a chunk is derived. Fails with TALLY_ENOTFOUND for an object. */
+static int find_difference(
+    struct replay *p, const uint8_t *hash, struct journal_effect *out)
+{
+	struct tally_bytes record;
+	struct tally_reader in;
+	int err = store_get(
+	    p->txn, CHUNKS, tally_bytes(hash, BLOB_HASH_LEN), &record);
+
+	if (err || !record.len)
+		return err ? err : TALLY_ENOTFOUND;
+	in = tally_reader(record.p, record.len);
+	return journal_next_effect(&in, out);
+}
+
+/* Make a verification read a chunk's object, unless that has been done. */
+static int note_object(struct replay *p, const uint8_t *hash)
+{
+	struct verification *v = p->verification;
+	struct chunk_ref ref;
+	int err = chunk_ref_init(p->repo, &v->timeline->id, hash, &ref, p->msg);
+
+	if (!err && !chunk_refs_find(v->verified, &ref))
+		tally_buf_put(&v->unread, hash, BLOB_HASH_LEN);
+	return err;
+}
+
 /* --- merging the base with the sorted journal */
 
 /* Note the chunks of a version of a record that have yet to be read. Only the
- * last version is rebuilt from its appends, or a log would take quadratic time.
- * Each earlier append extends a chunk of the version before it. */
+ * last version is rebuilt from its differences, or a log would take quadratic
+ * time. The chains of the others end in objects that have been noted. */
 static int note_chunks(struct replay *p, const struct journal_effect *of,
     struct tally_bytes value, bool is_last)
 {
@@ -123,19 +156,15 @@ static int note_chunks(struct replay *p, const struct journal_effect *of,
 	for (size_t at = 0; !err && at < v->current.len; at += BLOB_HASH_LEN) {
 		const struct tally_bytes hash = {
 		    v->current.p + at, BLOB_HASH_LEN};
-		struct tally_bytes appended;
-		struct chunk_ref ref;
-		bool is_unread = is_last;
+		struct journal_effect e;
 
 		if (!is_last && at < previous.len &&
 		    memcmp(previous.p + at, hash.p, hash.len) == 0)
 			continue;
-		err = store_get(p->txn, EXTENSIONS, hash, &appended);
-		if (err == TALLY_ENOTFOUND &&
-		    !(err = chunk_ref_init(
-			  p->repo, &v->timeline->id, hash.p, &ref, p->msg)))
-			is_unread = !chunk_refs_find(v->verified, &ref);
-		if (is_unread)
+		err = find_difference(p, hash.p, &e);
+		if (err == TALLY_ENOTFOUND)
+			err = note_object(p, hash.p);
+		else if (is_last)
 			tally_buf_put(&v->unread, hash.p, hash.len);
 	}
 	return err ? err : v->current.err;
@@ -212,19 +241,60 @@ static int merge(struct replay *p)
 
 /* --- reading the journal */
 
-static int replay_extension(struct replay *p, const struct journal_effect *e)
+static int put_chunk_record(
+    struct replay *p, struct tally_bytes hash, struct tally_bytes value)
 {
-	struct tally_buf *record = &p->records[0];
+	return replay_wrote(p, store_put(p->txn, CHUNKS, hash, value, none));
+}
 
-	if (!e->data.len)
-		return TALLY_ECORRUPT;
-	tally_buf_reset(record);
-	tally_buf_put(record, e->head.p, e->head.len);
-	tally_buf_put(record, e->data.p, e->data.len);
-	return record->err
-		   ? record->err
-		   : replay_wrote(p, store_put(p->txn, EXTENSIONS, e->key,
-					 tally_buf_bytes(record), none));
+static int replay_difference(struct replay *p, const struct journal_effect *e,
+    struct tally_bytes encoded)
+{
+	struct tally_bytes record;
+	int err = store_get(p->txn, CHUNKS, e->key, &record);
+
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	err = store_get(p->txn, CHUNKS, e->head, &record);
+	if (err == TALLY_ENOTFOUND) {
+		err = put_chunk_record(p, e->head, is_object);
+		if (!err && p->verification)
+			err = note_object(p, e->head.p);
+	}
+	p->differences++;
+	return err ? err : put_chunk_record(p, e->key, encoded);
+}
+
+/* An object supersedes a difference, whose predecessor a base may have lost. */
+static int replay_object(struct replay *p, struct tally_bytes hash)
+{
+	struct journal_effect e;
+	int err = find_difference(p, hash.p, &e);
+
+	if (err)
+		return err == TALLY_ENOTFOUND ? 0 : err;
+	return put_chunk_record(p, hash, is_object);
+}
+
+static int replay_effect(struct replay *p, const struct journal_effect *e,
+    struct tally_bytes encoded)
+{
+	switch (e->kind) {
+	case JOURNAL_PUT:
+	case JOURNAL_PATCH:
+	case JOURNAL_DELETE:
+		return sorter_add(p->sorter, e, encoded);
+	case JOURNAL_CHUNK:
+		return replay_object(p, e->key);
+	case JOURNAL_EXTEND:
+		return e->data.len ? replay_difference(p, e, encoded)
+				   : TALLY_ECORRUPT;
+	case JOURNAL_OVERWRITE:
+		return replay_difference(p, e, encoded);
+	case JOURNAL_RENAMED: /* is never archived */
+		break;
+	}
+	return TALLY_ECORRUPT;
 }
 
 static int replay_apply(struct replay *p, const struct journal_revision *r)
@@ -244,11 +314,9 @@ static int replay_apply(struct replay *p, const struct journal_revision *r)
 		struct journal_effect e;
 
 		err = journal_next_effect(&in, &e);
-		if (!err && e.kind == JOURNAL_EXTEND)
-			err = replay_extension(p, &e);
-		else if (!err && e.kind != JOURNAL_CHUNK)
-			err = sorter_add(p->sorter, &e,
-			    tally_bytes(start, (size_t)(in.p - start)));
+		if (!err)
+			err = replay_effect(
+			    p, &e, tally_bytes(start, (size_t)(in.p - start)));
 	}
 	return err ? tally_fail(p->msg, err,
 			 "cannot replay revision %" PRIu64 ": %s", r->revision,
@@ -353,58 +421,58 @@ static int point_scan(struct recovery_point *point, recovery_record_fn fn,
 	return recovery_scan_store(((struct replay *)point)->txn, fn, arg, msg);
 }
 
-/* Replace the hash in root with that of its first ancestor that is stored
- * whole. Put the bytes appended since then at the end of buf (BLOB_CHUNK
- * bytes), from the offset *out_start. */
-static int collect_extensions(struct replay *p, uint8_t root[BLOB_HASH_LEN],
-    uint8_t *buf, size_t *out_start)
+/* Replace *hash with that of its first ancestor that is an object. Append the
+ * hashes before that to chain, as pointers. The differences remain on disk. */
+static int collect_chain(
+    struct replay *p, const uint8_t **hash, struct tally_buf *chain)
 {
-	struct tally_bytes record;
+	struct journal_effect e;
 	int err;
 
-	*out_start = BLOB_CHUNK;
-	while (!(err = store_get(p->txn, EXTENSIONS,
-		     tally_bytes(root, BLOB_HASH_LEN), &record))) {
-		const size_t len = record.len - BLOB_HASH_LEN;
-
-		if (len > *out_start)
+	for (uint64_t n = 0; !(err = find_difference(p, *hash, &e)); n++) {
+		if (n == p->differences) /* a chunk is its own predecessor */
 			return TALLY_ECORRUPT;
-		*out_start -= len;
-		memcpy(buf + *out_start, record.p + BLOB_HASH_LEN, len);
-		memcpy(root, record.p, BLOB_HASH_LEN);
+		tally_buf_put(chain, hash, sizeof(*hash));
+		*hash = e.head.p;
 	}
-	return err == TALLY_ENOTFOUND ? 0 : err;
+	return err == TALLY_ENOTFOUND ? chain->err : err;
+}
+
+/* Turn the ancestor in buf (BLOB_CHUNK bytes) into the first chunk of chain. */
+static int apply_chain(struct replay *p, const struct tally_buf *chain,
+    uint8_t *buf, uint32_t *len)
+{
+	const uint8_t *const *hashes = (const void *)chain->p;
+	uint8_t actual[BLOB_HASH_LEN];
+
+	for (size_t i = chain->len / sizeof(*hashes); i-- > 0;) {
+		struct journal_effect e;
+		int err = find_difference(p, hashes[i], &e);
+
+		if (err || (err = journal_patch_chunk(&e, buf, len)))
+			return err;
+	}
+	chunk_hash(tally_bytes(buf, *len), actual);
+	return memcmp(actual, hashes[0], sizeof(actual)) ? TALLY_ECORRUPT : 0;
 }
 
 static int point_get_chunk(struct recovery_point *point, const uint8_t *hash,
     uint8_t *buf, uint32_t *out_len, struct tally_errmsg *msg)
 {
 	struct replay *p = (struct replay *)point;
-	uint8_t root[BLOB_HASH_LEN], *appended;
-	size_t start, len;
-	int err;
+	struct tally_buf chain = tally_buf(SIZE_MAX);
+	int err = collect_chain(p, &hash, &chain);
 
-	memcpy(root, hash, sizeof(root));
-	err = collect_extensions(p, root, buf, &start);
 	if (err)
-		return tally_fail(msg, err, "cannot rebuild a blob chunk: %s",
+		(void)tally_fail(msg, err, "cannot rebuild a blob chunk: %s",
 		    tally_err_text(err));
-	len = BLOB_CHUNK - start;
-	appended = (uint8_t *)tally_memdup(buf + start, len);
-	err = snapshot_get_chunk(
-	    p->repo, &p->choice.manifest, root, buf, out_len, msg);
-	if (!err && len) {
-		if (*out_len <= start) {
-			memcpy(buf + *out_len, appended, len);
-			*out_len += (uint32_t)len;
-		}
-		chunk_hash(tally_bytes(buf, *out_len), root);
-		if (memcmp(root, hash, sizeof(root)) != 0)
-			err = tally_fail(msg, TALLY_ECORRUPT,
-			    "the archived appends to a blob do not match its "
-			    "hash");
-	}
-	free(appended);
+	else
+		err = snapshot_get_chunk(
+		    p->repo, &p->choice.manifest, hash, buf, out_len, msg);
+	if (!err && chain.len && (err = apply_chain(p, &chain, buf, out_len)))
+		(void)tally_fail(msg, err,
+		    "the archived changes to a blob do not match its hash");
+	tally_buf_fini(&chain);
 	return err;
 }
 
@@ -439,8 +507,7 @@ static int replay(struct repo *r, const struct repo_choice *choice,
 	    .verification = verification,
 	    .msg = msg};
 	for (int i = 0; i < 2; i++)
-		tally_buf_init(
-		    &p->records[i], BLOB_HASH_LEN + CMD_RESULT_DATA_MAX);
+		tally_buf_init(&p->records[i], CMD_RESULT_DATA_MAX);
 	if (verification)
 		sorter_omit_nothing(p->sorter);
 	err = replay_open_store(p);

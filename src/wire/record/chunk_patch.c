@@ -50,7 +50,8 @@ bool chunk_patch_make(struct tally_bytes data, struct tally_bytes base,
 	return true;
 }
 
-int chunk_patch_apply(struct tally_bytes extents, uint8_t *chunk)
+/* Check the extents against len, and write them unless chunk is NULL. */
+static int walk(struct tally_bytes extents, uint8_t *chunk, size_t len)
 {
 	struct tally_reader r = tally_reader(extents.p, extents.len);
 
@@ -58,11 +59,22 @@ int chunk_patch_apply(struct tally_bytes extents, uint8_t *chunk)
 		const uint64_t at = rd_le32(&r);
 		const struct tally_bytes data = rd_bytes(&r, rd_le32(&r));
 
-		if (r.bad || !data.len || at + data.len > BLOB_CHUNK)
+		if (r.bad || !data.len || at + data.len > len)
 			return TALLY_ECORRUPT;
-		memcpy(chunk + at, data.p, data.len);
+		if (chunk)
+			memcpy(chunk + at, data.p, data.len);
 	}
 	return 0;
+}
+
+int chunk_patch_apply(struct tally_bytes extents, uint8_t *chunk)
+{
+	return walk(extents, chunk, BLOB_CHUNK);
+}
+
+bool chunk_patch_is_valid(struct tally_bytes extents, size_t len)
+{
+	return walk(extents, NULL, len) == 0;
 }
 
 void chunk_patch_chain(struct tally_bytes extents, struct tally_buf *chain)

@@ -26,6 +26,8 @@ bool chunk_patch_make(struct tally_bytes data, struct tally_bytes base,
  * TALLY_ECORRUPT. The caller knows the length, and verifies the hash. */
 int chunk_patch_apply(
     struct tally_bytes extents, uint8_t *chunk) TALLY_MUST_CHECK;
+/* Report whether the extents are well formed, and end within len bytes. */
+bool chunk_patch_is_valid(struct tally_bytes extents, size_t len);
 /* Add extents to a chain in memory, which is then applied in reverse order. */
 void chunk_patch_chain(struct tally_bytes extents, struct tally_buf *chain);
 int chunk_patch_apply_chain(

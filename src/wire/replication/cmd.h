@@ -28,6 +28,8 @@ enum {
 	CMD_VERSION_KEY_USERS = 13,
 	/* Likewise: API keys with an owner, or with the right to back up. */
 	CMD_VERSION_KEY_RIGHTS = 13,
+	/* Likewise: the journal records how a blob chunk was overwritten. */
+	CMD_VERSION_CHUNK_DIFFERENCES = 13,
 	CMD_VERSION_NEWEST = CMD_VERSION_NAME_LOCKS, /* use cmd_version_max */
 	CMD_RESULT_VERSION = 1,
 	CMD_ENTRY_MAGIC = 0x31454c54, /* "TLE1" */

@@ -189,7 +189,9 @@ START_TEST(an_effect_that_no_store_produces_is_refused)
 	ck_assert(decode_effect(JOURNAL_CHUNK, STORE_ENTRY, 8));
 	ck_assert(decode_effect(0, STORE_ENTRY, 8));
 	ck_assert(
-	    decode_effect(JOURNAL_EXTEND + 1, STORE_ENTRY, BLOB_HASH_LEN));
+	    decode_effect(JOURNAL_RENAMED + 1, STORE_ENTRY, BLOB_HASH_LEN));
+	/* No chunk is empty. */
+	ck_assert(decode_effect(JOURNAL_OVERWRITE, STORE_ENTRY, BLOB_HASH_LEN));
 }
 END_TEST
 
