@@ -97,6 +97,14 @@ void call_put_number(struct call *call, const char *name, uint64_t number)
 	call_put_text(call, name, text);
 }
 
+void call_unset(struct call *call, const char *name)
+{
+	struct call_value *v = call_find(call, name);
+
+	tally_assert(v && "the operation has no such argument");
+	v->is_set = false;
+}
+
 const char *call_get(const struct call *call, const char *name)
 {
 	const struct call_value *v = call_find(call, name);

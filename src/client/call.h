@@ -48,6 +48,8 @@ void call_fini(struct call *call);
 void call_put(struct call *call, const char *name, struct tally_bytes value);
 void call_put_text(struct call *call, const char *name, const char *text);
 void call_put_number(struct call *call, const char *name, uint64_t number);
+/* Unset the argument of this name, which the operation must accept. */
+void call_unset(struct call *call, const char *name);
 /* Return the NUL-terminated value of an argument, or NULL if it has none.
  * Numbers are in decimal, and durations in seconds. */
 const char *call_get(const struct call *call, const char *name);
