@@ -229,26 +229,29 @@ static void log_failover(struct remote *r)
 		    F_STR("source", to), F_STR("before", from), F_END);
 }
 
-/* Shorten a deadline by the time that the daemon has been unavailable. */
-static unsigned limit_deadline(
-    struct remote *r, unsigned wanted_ms, enum outage kind)
+/* Return since when no node has responded, or 0. */
+static tally_msec silent_since(struct remote *r)
 {
-	tally_msec since = r->outage_ms[OUTAGE_ALL], other = r->outage_ms[kind],
-		   left;
+	const tally_msec since = r->outage_ms[OUTAGE_ALL];
 
 	/* A node that has returned may need seconds for a fleet's handshakes.
 	 */
 	if (since &&
 	    tally_is_alive_since(r->t,
 		MAX(since + r->away_ms, tally_clock_mono_ms() - POLL_SLOW_MS)))
-		since = 0;
-	if (!since || (other && other < since))
-		since = other;
+		return 0;
+	return since;
+}
+
+/* Shorten a deadline by the duration of an outage, unless since is 0. */
+static unsigned limit_deadline(
+    const struct remote *r, unsigned wanted_ms, tally_msec since)
+{
+	const tally_msec left = since + r->away_ms - tally_clock_mono_ms();
+
 	if (!since)
 		return wanted_ms;
-	left = since + r->away_ms - tally_clock_mono_ms();
-	left = PROBE_MS + (left > 0 ? left : 0);
-	return left < wanted_ms ? (unsigned)left : wanted_ms;
+	return (unsigned)MIN(PROBE_MS + MAX(left, 0), wanted_ms);
 }
 
 /* --- requests */
@@ -260,9 +263,36 @@ struct attempt {
 	bool has_polled;
 	bool is_slow;
 	bool is_open_ended;
-	bool gave_up; /* because of an outage */
+	bool began_in_silence; /* see choose_deadline */
+	bool gave_up;          /* because of an outage */
 	tally_msec began_ms;
 };
+
+/* Return the deadline of an attempt, in milliseconds from now. */
+static unsigned choose_deadline(struct attempt *a, unsigned wanted_ms)
+{
+	struct remote *r = a->r;
+	const tally_msec silence_ms = silent_since(r);
+
+	if (a->c->only_looks)
+		wanted_ms = REMOTE_QUICK_MS;
+	wanted_ms = limit_deadline(r, wanted_ms ? wanted_ms : r->away_ms,
+	    r->outage_ms[a->is_read ? OUTAGE_READ : OUTAGE_WRITE]);
+	/* A daemon that rebuilds a past state misses the short deadline of
+	 * remote_run_fresh, and seems silent until the monitor reaches it. A
+	 * long read therefore ends only if the outage persists. */
+	a->began_in_silence = silence_ms && a->is_open_ended && a->is_read;
+	return a->began_in_silence ? wanted_ms
+				   : limit_deadline(r, wanted_ms, silence_ms);
+}
+
+/* Whether an outage has lasted beyond what limit_deadline would allow. */
+static bool is_overdue(const struct attempt *a, tally_msec since)
+{
+	const tally_msec end_ms = MAX(since + a->r->away_ms, a->began_ms);
+
+	return since && tally_clock_mono_ms() > end_ms + PROBE_MS;
+}
 
 /* Whether an outage ends the request before its deadline. */
 static bool should_give_up(const struct attempt *a, tally_msec now)
@@ -271,6 +301,9 @@ static bool should_give_up(const struct attempt *a, tally_msec now)
 
 	if (a->c->only_looks)
 		return !remote_is_up(a->r);
+	if (a->began_in_silence)
+		return is_overdue(a, silent_since(a->r)) ||
+		       is_overdue(a, a->r->outage_ms[OUTAGE_READ]);
 	if (!since || a->is_open_ended)
 		return false;
 	/* A chunk's longer deadline is for a slow daemon, not for an absent
@@ -439,11 +472,7 @@ static int run_once(struct remote *r, struct caller *c,
 		rq.headers = "X-Tally-Modes: checked\r\n";
 	else if (!user)
 		rq.headers = format_reader(c, reader);
-	rq.deadline_ms = limit_deadline(r,
-	    c->only_looks    ? REMOTE_QUICK_MS
-	    : rq.deadline_ms ? rq.deadline_ms
-			     : r->away_ms,
-	    rq.is_read ? OUTAGE_READ : OUTAGE_WRITE);
+	rq.deadline_ms = choose_deadline(&attempt, rq.deadline_ms);
 	rq.interrupted = on_is_interrupted;
 	rq.arg = &attempt;
 	channel_pass_turn();
@@ -729,6 +758,7 @@ int remote_get(struct remote *r, struct caller *c, const struct remote_ask *ask,
 {
 	struct tally_request call = {.method = "GET",
 	    .target = ask->target,
+	    .has_fallback = ask->has_fallback,
 	    .is_read = true,
 	    .linearizable = ask->linearizable,
 	    .once = ask->any_status,

@@ -77,6 +77,7 @@ struct job_pool *remote_pool(struct remote *r);
 struct remote_ask {
 	const char *target;
 	unsigned deadline_ms; /* 0 = the default */
+	bool has_fallback;    /* as in struct tally_request */
 	bool any_status;      /* accept a 503, as from /readyz */
 	bool linearizable;    /* whatever the mount's options */
 	const char *range;    /* "bytes=0-9", or NULL */

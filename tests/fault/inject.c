@@ -6,11 +6,11 @@
  *   clock SECONDS
  *   suspend SECONDS
  *
- * CALL is write (including log writes), sync, allocate or open (by libuv, for
- * reading). PATH is a substring of the file name. HOW is eio, enospc, short
- * (half is written) or hang (a log write or a sync blocks while the rule
- * exists). The first SKIP matching calls succeed. The rule is reread on every
- * call.
+ * CALL is write (including log writes), sync, allocate, read (pread) or open
+ * (by libuv, for reading). PATH is a substring of the file name. HOW is eio,
+ * enospc, short (half is written) or hang (a log write, a read or a sync blocks
+ * while the rule exists). The first SKIP matching calls succeed. The rule is
+ * reread on every call.
  *
  * The clock rule offsets CLOCK_REALTIME. The suspend rule also offsets
  * CLOCK_BOOTTIME, so the time has really passed. Both are reread every
@@ -174,6 +174,14 @@ ssize_t pwritev64(int fd, const struct iovec *v, int count, off64_t at)
 	if (inject_write(fd, at, inject_len(v, count), &n))
 		return -1;
 	return INJECT_REAL(pwritev64)(fd, v, (int)n, at);
+}
+
+ssize_t pread(int fd, void *p, size_t len, off_t at)
+{
+	if (inject_await("read", fd) == INJECT_NOTHING)
+		return INJECT_REAL(pread)(fd, p, len, at);
+	errno = EIO;
+	return -1;
 }
 
 static bool inject_sync(int fd)
