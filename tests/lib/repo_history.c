@@ -164,7 +164,7 @@ int history_verify(void)
 			err =
 			    snapshot_verify(site.repo, &c->items[i], &fix.msg);
 	if (!err)
-		err = inventory_list_run(&site, NULL, &l, &fix.msg);
+		err = inventory_list_run(&site, NULL, NULL, &l, &fix.msg);
 	for (size_t i = 0; !err && i < l.count; i++)
 		err = inventory_verify_archive(
 		    site.repo, c, &l.items[i], &fix.scratch, &totals, &fix.msg);

@@ -124,7 +124,7 @@ static int run_ranges(struct job *j)
 	err = location_open(
 	    h, LOCATION_ARCHIVE, false, &j->progress, &repo, &j->msg);
 	if (!err)
-		err = catalog_load(repo, &catalog, &j->msg);
+		err = catalog_load_bases(repo, &catalog, &j->msg);
 	count = err ? 0
 		    : catalog_timelines(
 			  &catalog, store_cluster_id(h->opts.store), &list);

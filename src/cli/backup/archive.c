@@ -134,7 +134,10 @@ static int inventory_archive(struct cli_location *l, bool is_strict)
 		return cli_fail(c, NULL, TALLY_ENOTSUP,
 		    "the daemon has no archive; set archive.enabled, or give "
 		    "--from");
-	err = cli_location_inventory(l, from);
+	err = cli_location_open(l, from, false);
+	if (!err)
+		err = inventory_list_run(
+		    &l->source.site, l->cluster, "", &l->inventories, &l->msg);
 	return cli_location_status(l, err ? err : check_bases(l, is_strict));
 }
 

@@ -257,10 +257,12 @@ static int examine_location(
 	struct repo_site *site = &l->source.site;
 	struct repo_choice choice;
 	int err = cli_location_open(l, l->cli->given[CLI_FROM_FILE], true);
+	const char *name = l->cli->n_args ? l->cli->args[0] : l->source.name;
 
 	if (!err && !verifies)
-		err = inventory_list_run(
-		    site, l->cluster, &l->inventories, &l->msg);
+		err = inventory_list_run(site, l->cluster,
+		    backup_id_valid(name) ? name : NULL, &l->inventories,
+		    &l->msg);
 	if (!err)
 		err = choose(l, &choice);
 	if (!err && verifies)

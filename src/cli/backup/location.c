@@ -73,8 +73,8 @@ int cli_location_inventory(struct cli_location *l, const char *from)
 	int err = cli_location_open(l, from, false);
 
 	return err ? err
-		   : inventory_list_run(
-			 &l->source.site, l->cluster, &l->inventories, &l->msg);
+		   : inventory_list_run(&l->source.site, l->cluster, NULL,
+			 &l->inventories, &l->msg);
 }
 
 int cli_location_status(struct cli_location *l, int err)

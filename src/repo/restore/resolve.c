@@ -480,6 +480,21 @@ static void choose_base(struct search *s, size_t site, const struct timeline *t,
 							: r->last_ns;
 }
 
+static void search_inventory(
+    struct search *s, size_t site, const struct timeline_inventory *inventory)
+{
+	s->end = MAX(s->end,
+	    timeline_end(&inventory->timeline, &s->sites[site].catalog));
+	if (inventory->corrupt)
+		s->corruption = inventory->corruption;
+	for (size_t i = 0; i < inventory->range_count; i++) {
+		s->shown[s->range_count++ % SHOWN_MAX] = inventory->ranges[i];
+		if (range_serves(s, &inventory->ranges[i]))
+			choose_base(s, site, &inventory->timeline,
+			    &inventory->ranges[i]);
+	}
+}
+
 static int search_timeline(
     struct search *s, size_t site, const struct timeline_id *id)
 {
@@ -491,18 +506,17 @@ static int search_timeline(
 	for (size_t i = 0; i < at->catalog.count; i++)
 		has_base |= at->catalog.items[i].is_base &&
 			    timeline_id_eq(&at->catalog.items[i].timeline, id);
+	for (size_t i = 0; has_base && i < at->inventory_count; i++) {
+		if (timeline_id_eq(&at->inventories[i].timeline.id, id)) {
+			search_inventory(s, site, &at->inventories[i]);
+			return 0;
+		}
+	}
 	err = has_base
 		  ? inventory_run(at->repo, &at->catalog, &inventory, s->msg)
 		  : timeline_load(at->repo, NULL, &inventory.timeline, s->msg);
-	s->end = MAX(s->end, timeline_end(&inventory.timeline, &at->catalog));
-	if (inventory.corrupt)
-		s->corruption = inventory.corruption;
-	for (size_t i = 0; !err && i < inventory.range_count; i++) {
-		s->shown[s->range_count++ % SHOWN_MAX] = inventory.ranges[i];
-		if (range_serves(s, &inventory.ranges[i]))
-			choose_base(
-			    s, site, &inventory.timeline, &inventory.ranges[i]);
-	}
+	if (!err)
+		search_inventory(s, site, &inventory);
 	inventory_fini(&inventory);
 	return err;
 }
@@ -524,7 +538,7 @@ static int find_branch(struct search *s)
 		if (!at->repo)
 			continue;
 		/* The listing may have omitted the first base of a branch. */
-		if (s->query->kind != REPO_NAME &&
+		if (!at->inventory_count && s->query->kind != REPO_NAME &&
 		    s->query->kind != REPO_NEWEST_BACKUP)
 			err = catalog_complete(
 			    at->repo, &at->catalog, s->cluster, s->msg);

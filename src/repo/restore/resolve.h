@@ -15,6 +15,8 @@
 #include "repo/restore/point.h"
 #include "repo/journal/timeline.h"
 
+struct timeline_inventory;
+
 /* A location to search. The caller owns repo and catalog. */
 struct repo_site {
 	const char *name;
@@ -28,6 +30,10 @@ struct repo_site {
 	bool
 	    is_retired; /* receives no backups, so it cannot hide a newer one */
 	char head[BACKUP_ID_LEN + 1];
+	/* Optional and borrowed: inventories that were just made from the
+	 * completed catalog, which a search then does not repeat. */
+	const struct timeline_inventory *inventories;
+	size_t inventory_count;
 };
 
 enum repo_target_kind {

@@ -17,8 +17,23 @@ static bool is_cluster(const struct timeline_id *t, const uint8_t *cluster)
 	return !cluster || memcmp(t->cluster, cluster, sizeof(t->cluster)) == 0;
 }
 
+/* The newest backup of a timeline remains, since it shows which one is live. */
+static void drop_other_backups(struct catalog *c, const char *id)
+{
+	for (size_t i = c->count; i-- > 0;) {
+		const struct manifest *m = &c->items[i];
+		const struct manifest *newest =
+		    catalog_newest_in(c, &m->timeline);
+
+		if (m->is_base || strcmp(m->id, id) == 0)
+			continue;
+		if (newest && m < newest)
+			catalog_drop(c, i);
+	}
+}
+
 int inventory_list_run(struct repo_site *site, const uint8_t *cluster,
-    struct inventory_list *out, struct tally_errmsg *msg)
+    const char *only_id, struct inventory_list *out, struct tally_errmsg *msg)
 {
 	struct timeline_id *ids;
 	size_t count = inventory_timelines(&site->catalog, &ids);
@@ -29,6 +44,8 @@ int inventory_list_run(struct repo_site *site, const uint8_t *cluster,
 			err = catalog_complete(
 			    site->repo, &site->catalog, ids[i].cluster, msg);
 	free(ids);
+	if (only_id)
+		drop_other_backups(&site->catalog, only_id);
 	count = inventory_timelines(&site->catalog, &ids);
 	*out = (struct inventory_list){
 	    .items = tally_alloc((count + 1) * sizeof(*out->items))};
@@ -279,9 +296,11 @@ static int check_site(struct description *d, size_t i, struct tally_errmsg *msg)
 		put_problem(d, "lost", NULL, msg->text);
 	else if (err)
 		return err;
-	err = inventory_list_run(site, only(d), &d->inventories[i], msg);
+	err = inventory_list_run(site, only(d), NULL, &d->inventories[i], msg);
 	if (err)
 		return err;
+	site->inventories = d->inventories[i].items;
+	site->inventory_count = d->inventories[i].count;
 	put_corruption(d, i);
 	return 0;
 }
@@ -461,8 +480,10 @@ int describe_sites(struct repo_site *sites, size_t count,
 	json_end(w);
 	json_bool(w, "restorable", d.is_restorable);
 	json_bool(w, "damaged", d.is_corrupt);
-	for (size_t i = 0; i < count; i++)
+	for (size_t i = 0; i < count; i++) {
+		sites[i].inventory_count = 0;
 		inventory_list_fini(&d.inventories[i]);
+	}
 	free(d.inventories);
 	tally_buf_fini(&d.clusters);
 	return err;

@@ -15,9 +15,14 @@ struct inventory_list {
 };
 
 /* Scan the timelines of a cluster in a site, or all if cluster is NULL. The
- * caller finalizes *out, even after an error. */
+ * caller finalizes *out, even after an error.
+ *
+ * Unless only_id is NULL, the caller needs no backup but that one, or with ""
+ * none. The others may then be dropped from the catalog, and their indexes are
+ * not read. */
 int inventory_list_run(struct repo_site *site, const uint8_t *cluster,
-    struct inventory_list *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+    const char *only_id, struct inventory_list *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void inventory_list_fini(struct inventory_list *l);
 
 /* Add the ranges of an inventory to the open array. */

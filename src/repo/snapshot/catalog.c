@@ -263,15 +263,17 @@ static int check_file(struct loading *l, struct manifest *m)
 	return 0;
 }
 
-int catalog_load(struct repo *r, struct catalog *c, struct tally_errmsg *msg)
+/* Load the backups whose names have a prefix, unless it is NULL. */
+static int load(struct repo *r, const char *prefix, bool with_bases,
+    struct catalog *c, struct tally_errmsg *msg)
 {
 	struct loading l = {.repo = r, .cache = c, .msg = msg};
 	int err = repo_load_corruption(r, msg);
 
 	tally_buf_init(&l.verdicts, SIZE_MAX);
-	if (!err)
-		err = object_list(r->objects, "2", NULL, on_object, &l, msg);
-	if (!err)
+	if (!err && prefix)
+		err = object_list(r->objects, prefix, NULL, on_object, &l, msg);
+	if (!err && with_bases)
 		err = object_list(
 		    r->objects, MANIFEST_BASES, NULL, on_object, &l, msg);
 	for (size_t i = 0; !err && i < c->count; i++)
@@ -290,6 +292,31 @@ int catalog_load(struct repo *r, struct catalog *c, struct tally_errmsg *msg)
 	if (!err)
 		*c = l.found;
 	return err;
+}
+
+int catalog_load(struct repo *r, struct catalog *c, struct tally_errmsg *msg)
+{
+	return load(r, "2", true, c, msg);
+}
+
+int catalog_load_bases(
+    struct repo *r, struct catalog *out, struct tally_errmsg *msg)
+{
+	*out = (struct catalog){.count = 0};
+	return load(r, NULL, true, out, msg);
+}
+
+int catalog_load_backup(struct repo *r, const char *id, struct catalog *out,
+    struct tally_errmsg *msg)
+{
+	int err;
+
+	*out = (struct catalog){.count = 0};
+	err = load(r, backup_file_name(id, "").s, false, out, msg);
+	if (err || out->count)
+		return err;
+	/* The listing may have omitted it. */
+	return request(r, out, backup_file_name(id, "manifest").s, msg);
 }
 
 /* No manifest mentions the newest ones, so a list of the latest names does. */

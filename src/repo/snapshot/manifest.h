@@ -111,6 +111,12 @@ struct catalog {
  * omits it. On failure, c is unchanged. */
 int catalog_load(struct repo *r, struct catalog *c,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Initialize out with a part of what catalog_load would find: the bases, or the
+ * backup with this valid ID if it exists. On failure, out is empty. */
+int catalog_load_bases(struct repo *r, struct catalog *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
+int catalog_load_backup(struct repo *r, const char *id, struct catalog *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Initialize out with a copy of c. */
 void catalog_copy(const struct catalog *c, struct catalog *out);
 void catalog_fini(struct catalog *c);
