@@ -182,7 +182,7 @@ static int read_effect(struct store_txn *t, const struct edit_scope *scope,
     struct effect *out)
 {
 	struct history_search search = {
-	    scope->tenant, scope->path, {first, 0}, last, FIND_BATCH};
+	    scope->tenant, scope->path, {first, 0}, last, FIND_BATCH, false};
 	struct tally_buf found = tally_buf(SIZE_MAX);
 	size_t count = FIND_BATCH;
 	int err = 0;

@@ -170,6 +170,7 @@ struct history_search {
 	struct history_id from;  /* the first ID to consider */
 	uint64_t until;          /* the last revision to consider */
 	size_t limit;            /* at least 1 */
+	bool only_blobs;
 };
 
 /* Replace out with the first IDs, as an ascending array of struct history_id,

@@ -164,7 +164,7 @@ static int change_from(struct edit_reader *r, const struct history_change *c,
     struct tally_bytes path, struct history_id id, struct history_change *out)
 {
 	const struct history_search search = {
-	    r->scope.tenant, path, id, r->search.until, 1};
+	    r->scope.tenant, path, id, r->search.until, 1, false};
 	int err = history_find(r->txn, &search, &r->ids);
 
 	if (err || !r->ids.len)
@@ -757,7 +757,7 @@ void edit_reader_init(struct edit_reader *r, struct store_txn *t,
 	*r = (struct edit_reader){.txn = t,
 	    .scope = *scope,
 	    .search = {scope->tenant, scope->path, {after + 1, 0}, until,
-		LOAD_CHANGES}};
+		LOAD_CHANGES, scope->space == TALLY_SPACE_BLOBS}};
 	tally_buf_init(&r->edit.revisions, SIZE_MAX);
 	tally_buf_init(&r->steps, SIZE_MAX);
 	tally_buf_init(&r->ids, SIZE_MAX);

@@ -471,6 +471,8 @@ static int log_step(struct finder *f, struct tally_buf *out)
 		return err;
 	if (c.id.revision > f->s.until)
 		return TALLY_ENOTFOUND;
+	if (f->s.only_blobs && c.space != TALLY_SPACE_BLOBS)
+		return 0;
 	if (tally_path_within(c.path, f->s.path) &&
 	    is_listed(f, c.path, c.id, c.kind))
 		tally_buf_put(out, &c.id, sizeof(c.id));
@@ -484,7 +486,10 @@ static int index_begin_range(struct finder *f)
 	    f->ranges / 2 ? TALLY_SPACE_BLOBS : TALLY_SPACE_KEYS, f->s.tenant,
 	    f->s.path);
 
-	f->prefix[prefix.len++] = f->ranges++ % 2 ? '/' : 0;
+	if (f->s.path.len)
+		f->prefix[prefix.len++] = f->ranges++ % 2 ? '/' : 0;
+	else
+		f->ranges += 2; /* a whole namespace is one range */
 	return history_index_seek(&f->index, prefix, prefix);
 }
 
@@ -530,7 +535,7 @@ static int find(struct finder *f, struct tally_buf *out)
 		err = log_step(f, out);
 		if (err)
 			return err == TALLY_ENOTFOUND ? out->err : err;
-		if (f->s.path.len)
+		if (f->s.path.len || f->s.only_blobs)
 			err = index_step(f);
 	}
 	if (err != TALLY_ENOTFOUND)
@@ -546,7 +551,8 @@ static int find(struct finder *f, struct tally_buf *out)
 int history_find(
     struct store_txn *t, const struct history_search *s, struct tally_buf *out)
 {
-	struct finder f = {.s = *s};
+	struct finder f = {
+	    .s = *s, .ranges = s->only_blobs ? INDEX_RANGES / 2 : 0};
 	struct history_window w;
 	int err = history_window(t, s->tenant, &w);
 
