@@ -73,8 +73,10 @@ static void add_attempts(
 }
 
 /* The attempts come first, so that a backup that is just being published is not
- * missed. The caller closes v, even after an error. */
-static int view_open(const struct backup_request *r, struct view *v)
+ * missed. name is as in sites_open_for. The caller closes v, even after an
+ * error. */
+static int view_open(
+    const struct backup_request *r, const char *name, struct view *v)
 {
 	struct host *h = r->backups->host;
 	struct peer_info members[MSG_MEMBERS_MAX];
@@ -85,7 +87,7 @@ static int view_open(const struct backup_request *r, struct view *v)
 	for (const struct peer_info *m = members; m < members + n; m++)
 		if (!m->is_self && m->state != PEER_UNREACHABLE)
 			add_attempts(v, r->backups, m->id, m->name);
-	return sites_open(h, false, r->progress, &v->sites, r->msg);
+	return sites_open_for(h, name, r->progress, &v->sites, r->msg);
 }
 
 static void view_close(struct view *v)
@@ -95,11 +97,12 @@ static void view_close(struct view *v)
 }
 
 /* Find the requested backup. *out_attempt is set instead of *out if it is
- * running, or has failed and left no manifest. */
-static int view_find(const struct backup_request *r, struct view *v,
-    struct repo_choice *out, const struct backup_attempt **out_attempt)
+ * running, or has failed and left no manifest. name is as in sites_open_for. */
+static int view_find(const struct backup_request *r, const char *name,
+    struct view *v, struct repo_choice *out,
+    const struct backup_attempt **out_attempt)
 {
-	int err = view_open(r, v);
+	int err = view_open(r, name, v);
 
 	*out_attempt = NULL;
 	if (err)
@@ -168,15 +171,33 @@ static size_t get_rows(const struct view *v, struct row **out)
 	return n;
 }
 
-static void put_rows(const struct view *v, struct json_writer *w)
+/* Return the ID of the last row with this ID or label, or "". */
+static const char *find_row(const struct row *rows, size_t n, const char *name)
+{
+	while (n-- > 0) {
+		const struct row *r = &rows[n];
+		const char *label =
+		    r->manifest ? r->manifest->label : r->attempt->label;
+
+		if (strcmp(r->id, name) == 0 || strcmp(label, name) == 0)
+			return r->id;
+	}
+	return "";
+}
+
+static void put_rows(
+    const struct view *v, const char *only, struct json_writer *w)
 {
 	struct row *rows;
 	size_t n = get_rows(v, &rows);
+	const char *id = only ? find_row(rows, n, only) : NULL;
 
 	json_array(w, "backups");
 	for (const struct row *r = rows; r < rows + n; r++) {
 		if (r > rows && strcmp(r->id, r[-1].id) == 0)
 			continue; /* members may share a directory */
+		if (id && strcmp(r->id, id) != 0)
+			continue;
 		json_object(w, NULL);
 		if (r->manifest)
 			manifest_put_json(r->manifest, w);
@@ -210,16 +231,18 @@ int backups_list(const struct backup_request *r, struct json_writer *w)
 	const struct backup_attempt *unused;
 	struct repo_choice latest;
 	struct view v;
-	int err = view_find(r, &v, &latest, &unused);
+	const bool finds_latest = !r->only || !backup_id_valid(r->only);
+	int err = finds_latest ? view_find(r, NULL, &v, &latest, &unused)
+			       : view_open(r, r->only, &v);
 
-	put_rows(&v, w);
+	put_rows(&v, r->only, w);
 	put_unreachable(&v.sites, w);
 	json_str(w, "cluster_id",
 	    repo_cluster_hex(store_cluster_id(r->backups->host->opts.store)).s);
-	if (!err) {
+	if (!err && finds_latest) {
 		json_str(w, "latest", latest.manifest.id);
 		put_warning(&latest, w);
-	} else if (err != TALLY_ENOTFOUND) {
+	} else if (err && err != TALLY_ENOTFOUND) {
 		json_str(w, "latest_error", r->msg->text);
 	}
 	if (err != TALLY_EINTR && v.sites.count)
@@ -269,7 +292,7 @@ int backups_show(const struct backup_request *r, struct json_writer *w)
 	const struct backup_attempt *a;
 	struct repo_choice c;
 	struct view v;
-	int err = view_find(r, &v, &c, &a);
+	int err = view_find(r, r->query.name, &v, &c, &a);
 
 	if (a)
 		err = no_data(a, r->msg);
@@ -287,7 +310,7 @@ int backups_status(const struct backup_request *r, struct json_writer *w)
 	const struct backup_attempt *a;
 	struct repo_choice c;
 	struct view v;
-	int err = view_find(r, &v, &c, &a);
+	int err = view_find(r, r->query.name, &v, &c, &a);
 
 	if (a) {
 		attempt_put_json(a, NULL, w);
@@ -380,7 +403,7 @@ int backups_delete(const struct backup_request *r, struct json_writer *w)
 	const struct backup_attempt *a;
 	struct repo_choice c;
 	struct view v;
-	int err = view_find(r, &v, &c, &a);
+	int err = view_find(r, NULL, &v, &c, &a);
 
 	json_bool(w, "deleted", true);
 	if (a) {

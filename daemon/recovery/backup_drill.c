@@ -128,7 +128,7 @@ static int drill_all(struct drill *d)
 	struct backups *b = job_backups(&d->job);
 	const struct backup_request request = {b,
 	    location_query(*d->name ? d->name : "latest", NULL),
-	    &d->job.progress, &d->job.msg};
+	    &d->job.progress, &d->job.msg, NULL};
 	struct repo_choice choice;
 	struct repo *repo;
 	int err = backups_find(&request, &choice, &repo);

@@ -79,6 +79,7 @@ struct backup_request {
 	struct repo_query query; /* from location_query */
 	struct job_progress *progress;
 	struct tally_errmsg *msg;
+	const char *only; /* the ID or label that backups_list lists, or NULL */
 };
 
 /* These add the members of the operation's result to the open object; see

@@ -175,6 +175,15 @@ static int load_cached(struct host *h, size_t slot, uint64_t node_id,
 	return 0;
 }
 
+/* Load one backup, or all if id is NULL. A part does not replace the cache. */
+static int load_wanted(struct host *h, size_t slot, uint64_t node_id,
+    const char *id, struct repo *r, struct catalog *out,
+    struct tally_errmsg *msg)
+{
+	return id ? catalog_load_backup(r, id, out, msg)
+		  : load_cached(h, slot, node_id, r, out, msg);
+}
+
 int location_catalog(struct host *h, struct repo *r, struct catalog *out,
     struct tally_errmsg *msg)
 {
@@ -191,7 +200,8 @@ static void add_site(struct host *h, struct site_list *sites, size_t slot,
 
 	s->name = tally_strdup(name);
 	(void)tally_fail(&s->error, 0, "%s does not respond", name);
-	if (r && !load_cached(h, slot, node_id, r, &s->catalog, &s->error))
+	if (r && !load_wanted(h, slot, node_id, sites->only_id, r, &s->catalog,
+		     &s->error))
 		s->repo = r;
 	else
 		repo_close(r);
@@ -221,8 +231,8 @@ static void add_members(
 
 /* These handles ignore min_free_bytes. They write only small records, and a
  * deletion must work on a full disk. */
-static int open_sites(struct host *h, bool with_archive, bool is_patient,
-    struct job_progress *progress, struct site_list *out,
+static int open_sites(struct host *h, const char *name, bool with_archive,
+    bool is_patient, struct job_progress *progress, struct site_list *out,
     struct tally_errmsg *msg)
 {
 	char *const *paths = locations_of(h)->paths;
@@ -230,7 +240,9 @@ static int open_sites(struct host *h, bool with_archive, bool is_patient,
 	struct repo_opts opts = location_opts(h, progress);
 
 	opts.store.attempts = is_patient ? 0 : IMPATIENT_ATTEMPTS;
-	*out = (struct site_list){tally_alloc(SLOTS * sizeof(*out->items)), 0};
+	*out = (struct site_list){
+	    .items = tally_alloc(SLOTS * sizeof(*out->items)),
+	    .only_id = name && backup_id_valid(name) ? name : NULL};
 	for (size_t i = 0; i < SLOT_MEMBERS; i++) {
 		const char *path = i == LOCATION_ARCHIVE ? archive : paths[i];
 		struct tally_errmsg absent = {""};
@@ -264,7 +276,14 @@ static int open_sites(struct host *h, bool with_archive, bool is_patient,
 int sites_open(struct host *h, bool with_archive, struct job_progress *progress,
     struct site_list *out, struct tally_errmsg *msg)
 {
-	return open_sites(h, with_archive, false, progress, out, msg);
+	return open_sites(h, NULL, with_archive, false, progress, out, msg);
+}
+
+int sites_open_for(struct host *h, const char *name,
+    struct job_progress *progress, struct site_list *out,
+    struct tally_errmsg *msg)
+{
+	return open_sites(h, name, false, false, progress, out, msg);
 }
 
 void sites_close(struct site_list *sites)
@@ -338,7 +357,8 @@ int location_resolve(struct host *h, const struct repo_query *query,
 		return tally_fail(msg, TALLY_ERANGE,
 		    "the data directory was rolled back, so a revision in the "
 		    "archive may be another state; name a time instead");
-	err = open_sites(h, uses_archive, true, progress, &sites, msg);
+	err = open_sites(h, query->kind == REPO_NAME ? query->name : NULL,
+	    uses_archive, true, progress, &sites, msg);
 	if (!err)
 		err = sites_resolve(h, &sites, query, out, msg);
 	if (!err) {

@@ -46,6 +46,7 @@ int location_error(int err, struct tally_errmsg *msg) TALLY_MUST_CHECK;
 struct site_list {
 	struct repo_site *items;
 	size_t count;
+	const char *only_id; /* if set, the catalogs have no other backup */
 };
 
 /* Open them and load their catalogs; that of a separate archive only if
@@ -53,6 +54,12 @@ struct site_list {
  * even after an error. */
 int sites_open(struct host *h, bool with_archive, struct job_progress *progress,
     struct site_list *out, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+/* Like sites_open without the archive, in order to find the backup with this
+ * name, which out borrows and which may be NULL. For an ID, the other backups
+ * are not listed. */
+int sites_open_for(struct host *h, const char *name,
+    struct job_progress *progress, struct site_list *out,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void sites_close(struct site_list *sites);
 
 /* Return the query for an ID, a label or "latest", which is a backup. */

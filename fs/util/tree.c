@@ -402,7 +402,7 @@ static bool tree_is_moving_point(const char *name)
 }
 
 /* Backup IDs have the form 20261121T113200Z-000001. */
-static bool tree_is_backup_id(const char *name)
+bool tree_is_backup_id(const char *name)
 {
 	int len = 0;
 

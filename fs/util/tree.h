@@ -99,4 +99,7 @@ bool tree_spans_tenants(const struct tree_row *row);
 /* Return advice for a user who has tried to change the row, or a name in it. */
 const char *tree_hint(const struct tree_row *row);
 
+/* Return true if a name in backups/ has the form of an ID, not of a label. */
+bool tree_is_backup_id(const char *name);
+
 #endif

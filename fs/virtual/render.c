@@ -25,15 +25,20 @@
 
 enum { RENDER_MAX = 64 << 20, RENDER_DOC_MS = 200 };
 
+struct render_cached {
+	cJSON *root; /* NULL if there is none */
+	/* The rows of a list of backups, which the daemon sorts by ID. */
+	struct tally_buf backups;      /* const cJSON * */
+	char only[TALLY_NAME_MAX + 1]; /* the name that was requested, or "" */
+	tally_msec at_ms;
+	uint64_t epoch; /* remote_epoch before the request */
+	uint32_t uid;   /* the daemon authorized this user only */
+};
+
 struct render {
 	pthread_mutex_t lock;
-	struct render_cached {
-		struct tally_buf body;
-		tally_msec at_ms;
-		uint64_t epoch; /* remote_epoch before the request */
-		uint32_t uid;   /* the daemon authorized this user only */
-		bool valid;
-	} docs[RENDER_DOCS];
+	struct render_cached docs[RENDER_DOCS];
+	struct render_cached backup; /* the last that was requested alone */
 };
 
 static const char *const render_ops[RENDER_DOCS] = {
@@ -44,9 +49,14 @@ struct render *render_new(void)
 	struct render *r = tally_alloc(sizeof(*r));
 
 	(void)pthread_mutex_init(&r->lock, NULL);
-	for (int i = 0; i < RENDER_DOCS; i++)
-		tally_buf_init(&r->docs[i].body, RENDER_MAX);
 	return r;
+}
+
+static void cached_clear(struct render_cached *k)
+{
+	cJSON_Delete(k->root);
+	tally_buf_fini(&k->backups);
+	*k = (struct render_cached){.root = NULL};
 }
 
 void render_free(struct render *r)
@@ -54,43 +64,46 @@ void render_free(struct render *r)
 	if (!r)
 		return;
 	for (int i = 0; i < RENDER_DOCS; i++)
-		tally_buf_fini(&r->docs[i].body);
+		cached_clear(&r->docs[i]);
+	cached_clear(&r->backup);
 	(void)pthread_mutex_destroy(&r->lock);
 	free(r);
 }
 
-/* Copy the cached document to out if it is still valid. */
-static bool render_cached(struct fs *fs, const struct caller *c,
-    enum render_doc which, struct tally_buf *out)
+static bool cached_is_fresh(
+    struct fs *fs, const struct caller *c, const struct render_cached *k)
 {
-	struct render *r = fs->render;
-	struct render_cached *k = &r->docs[which];
-	bool fresh;
-
-	(void)pthread_mutex_lock(&r->lock);
-	fresh = k->valid && k->uid == c->uid &&
-		k->epoch == remote_epoch(fs->remote) &&
-		tally_clock_mono_ms() - k->at_ms < RENDER_DOC_MS;
-	if (fresh)
-		tally_buf_put(out, k->body.p, k->body.len);
-	(void)pthread_mutex_unlock(&r->lock);
-	return fresh;
+	return k->root && k->uid == c->uid &&
+	       k->epoch == remote_epoch(fs->remote) &&
+	       tally_clock_mono_ms() - k->at_ms < RENDER_DOC_MS;
 }
 
-static void render_cache(struct fs *fs, const struct caller *c,
-    enum render_doc which, const struct tally_buf *body, uint64_t epoch)
+static int on_compare_id(const void *id, const void *row)
 {
-	struct render *r = fs->render;
-	struct render_cached *k = &r->docs[which];
+	return strcmp(id, render_id(*(const cJSON *const *)row));
+}
 
-	(void)pthread_mutex_lock(&r->lock);
-	tally_buf_reset(&k->body);
-	tally_buf_put(&k->body, body->p, body->len);
-	k->valid = k->body.err == 0;
-	k->at_ms = tally_clock_mono_ms();
-	k->epoch = epoch;
-	k->uid = c->uid;
-	(void)pthread_mutex_unlock(&r->lock);
+/* Copy a document. If name is the ID of a backup, omit the other backups. */
+static int cached_copy(
+    const struct render_cached *k, const char *name, cJSON **out)
+{
+	const cJSON *const *row;
+	cJSON *list;
+
+	if (!k->backups.len || !tree_is_backup_id(name)) {
+		*out = cJSON_Duplicate(k->root, true);
+		return *out ? 0 : TALLY_ENOMEM;
+	}
+	row = bsearch(name, k->backups.p, k->backups.len / sizeof(cJSON *),
+	    sizeof(cJSON *), on_compare_id);
+	*out = cJSON_Duplicate(k->root, false);
+	list = cJSON_AddArrayToObject(*out, "backups");
+	if (list &&
+	    (!row || cJSON_AddItemToArray(list, cJSON_Duplicate(*row, true))))
+		return 0;
+	cJSON_Delete(*out);
+	*out = NULL;
+	return TALLY_ENOMEM;
 }
 
 void render_forget(struct fs *fs, enum render_doc which)
@@ -98,46 +111,117 @@ void render_forget(struct fs *fs, enum render_doc which)
 	struct render *r = fs->render;
 
 	(void)pthread_mutex_lock(&r->lock);
-	r->docs[which].valid = false;
+	cached_clear(&r->docs[which]);
+	if (which == RENDER_BACKUPS)
+		cached_clear(&r->backup);
 	(void)pthread_mutex_unlock(&r->lock);
 }
 
 /* Status files fail quickly, because they are read when something is wrong.
  * Scripts depend on backups/, which waits as long as any other call. */
+static struct remote_ask render_request(const char *target)
+{
+	return (struct remote_ask){.target = target,
+	    .deadline_ms =
+		strstr(target, "/backups") ? REMOTE_AWAY_MS : REMOTE_QUICK_MS};
+}
+
 static int render_fetch(
     struct fs *fs, struct caller *c, const char *target, struct tally_buf *out)
 {
-	struct remote_ask ask = {.target = target,
-	    .deadline_ms =
-		strstr(target, "/backups") ? REMOTE_AWAY_MS : REMOTE_QUICK_MS};
+	const struct remote_ask ask = render_request(target);
 
 	return remote_get(fs->remote, c, &ask, out);
 }
 
-int render_doc(
-    struct fs *fs, struct caller *c, enum render_doc which, cJSON **out)
+/* Request a document, or unless only is "", that backup. The caller clears out
+ * in any case. */
+static int cached_fetch(struct fs *fs, struct caller *c, enum render_doc which,
+    const char *only, struct render_cached *out)
 {
-	uint64_t epoch = remote_epoch(fs->remote);
 	struct tally_buf body = tally_buf(RENDER_MAX);
-	cJSON *root = NULL;
-	int err = 0;
+	struct remote_target target;
+	struct remote_ask ask;
+	const cJSON *row;
+	int err;
 
-	if (!render_cached(fs, c, which, &body)) {
-		err =
-		    render_fetch(fs, c, remote_route(render_ops[which]), &body);
-		if (!err)
-			render_cache(fs, c, which, &body, epoch);
-	}
-	if (!err)
-		root = json_parse(&body);
-	if (!err && !root)
-		err = tally_fail(&c->msg, TALLY_EIO,
+	*out = (struct render_cached){.backups = tally_buf(SIZE_MAX),
+	    .epoch = remote_epoch(fs->remote),
+	    .uid = c->uid};
+	(void)snprintf(out->only, sizeof(out->only), "%s", only);
+	remote_target_init(&target, render_ops[which], NULL);
+	if (*only)
+		remote_target_text(&target, "only", only);
+	ask = render_request(remote_target_finish(&target));
+	ask.has_fallback = *only;
+	err = remote_get(fs->remote, c, &ask, &body);
+	out->root = err ? NULL : json_parse(&body);
+	remote_target_fini(&target);
+	tally_buf_fini(&body);
+	if (err)
+		return err;
+	if (!out->root)
+		return tally_fail(&c->msg, TALLY_EIO,
 		    "the response from %s is not valid JSON",
 		    remote_route(render_ops[which]));
-	tally_buf_fini(&body);
+	cJSON_ArrayForEach(row, cJSON_GetObjectItem(out->root, "backups"))
+	{
+		if (which == RENDER_BACKUPS && render_id(row))
+			tally_buf_put(&out->backups, &row, sizeof(cJSON *));
+	}
+	out->at_ms = tally_clock_mono_ms();
+	return out->backups.err;
+}
+
+/* Fetch and cache a document, or if is_alone only the backup with this name. */
+static int render_refresh(struct fs *fs, struct caller *c,
+    enum render_doc which, const char *name, bool is_alone, cJSON **out)
+{
+	struct render *r = fs->render;
+	struct render_cached *k = is_alone ? &r->backup : &r->docs[which];
+	struct render_cached fetched;
+	int err = cached_fetch(fs, c, which, is_alone ? name : "", &fetched);
+
 	if (!err)
-		*out = root;
-	return err;
+		err = cached_copy(&fetched, name, out);
+	if (err) {
+		cached_clear(&fetched);
+		return err;
+	}
+	(void)pthread_mutex_lock(&r->lock);
+	cached_clear(k);
+	*k = fetched;
+	(void)pthread_mutex_unlock(&r->lock);
+	return 0;
+}
+
+int render_doc(struct fs *fs, struct caller *c, enum render_doc which,
+    const char *name, cJSON **out)
+{
+	struct render *r = fs->render;
+	bool is_alone = which == RENDER_BACKUPS && *name;
+	int err = TALLY_ENOTFOUND;
+
+	(void)pthread_mutex_lock(&r->lock);
+	if (cached_is_fresh(fs, c, &r->docs[which])) {
+		err = cached_copy(&r->docs[which], name, out);
+	} else if (is_alone && cached_is_fresh(fs, c, &r->backup)) {
+		if (strcmp(r->backup.only, name) == 0)
+			err = cached_copy(&r->backup, name, out);
+		/* A program that goes from ID to ID, as ls -l does, would
+		 * otherwise need a request for each. */
+		is_alone = !tree_is_backup_id(name) ||
+			   !tree_is_backup_id(r->backup.only);
+	}
+	(void)pthread_mutex_unlock(&r->lock);
+	if (err != TALLY_ENOTFOUND)
+		return err;
+	err = render_refresh(fs, c, which, name, is_alone, out);
+	if (err != TALLY_EINVAL || !is_alone)
+		return err;
+	/* A node of 0.12.0 can only list all backups. */
+	c->msg.text[0] = '\0';
+	return render_refresh(fs, c, which, name, false, out);
 }
 
 const char *render_id(const cJSON *object)
@@ -206,17 +290,17 @@ int render_mtime(
 	    strstr(n->row->path, "backups/*") && n->row->render != TREE_LABEL;
 	const cJSON *object;
 	struct inode *parent;
+	const char *id;
 	cJSON *doc = NULL;
 	int err;
 
 	if (!is_backup && !strstr(n->row->path, "auth/keys/*"))
 		return 0;
-	err = render_doc(fs, c, is_backup ? RENDER_BACKUPS : RENDER_KEYS, &doc);
-	if (err)
-		return err;
 	parent = tree_is_any(n->row) ? NULL : inode_parent(fs->inodes, n);
-	object = render_find(doc, is_backup ? "backups" : "keys",
-	    parent ? parent->name : n->name);
+	id = parent ? parent->name : n->name;
+	err = render_doc(
+	    fs, c, is_backup ? RENDER_BACKUPS : RENDER_KEYS, id, &doc);
+	object = render_find(doc, is_backup ? "backups" : "keys", id);
 	if (object) /* an open file may outlive its object */
 		err = render_created(object, mtime);
 	if (parent)
@@ -250,7 +334,7 @@ static int render_field(struct fs *fs, struct caller *c, struct inode *n,
 	struct inode *dir = inode_parent(fs->inodes, n);
 	const cJSON *member;
 	cJSON *doc = NULL;
-	int err = render_doc(fs, c, which, &doc);
+	int err = render_doc(fs, c, which, dir->name, &doc);
 
 	if (!err) {
 		member = render_find(doc, list, dir->name);
@@ -274,7 +358,7 @@ static int render_member_link(
 	const char *name = NULL;
 	const cJSON *id;
 	cJSON *doc = NULL;
-	int err = render_doc(fs, c, RENDER_CLUSTER, &doc);
+	int err = render_doc(fs, c, RENDER_CLUSTER, "", &doc);
 
 	if (err)
 		return err;
@@ -302,7 +386,7 @@ static int render_latest(struct fs *fs, struct caller *c, struct tally_buf *out)
 {
 	const char *id, *refusal;
 	cJSON *doc = NULL;
-	int err = render_doc(fs, c, RENDER_BACKUPS, &doc);
+	int err = render_doc(fs, c, RENDER_BACKUPS, "latest", &doc);
 
 	if (err)
 		return err;
@@ -372,7 +456,7 @@ static int render_alarms(struct fs *fs, struct caller *c, struct tally_buf *out)
 {
 	const cJSON *item;
 	cJSON *doc = NULL;
-	int err = render_doc(fs, c, RENDER_STATUS, &doc);
+	int err = render_doc(fs, c, RENDER_STATUS, "", &doc);
 
 	if (err)
 		return err;
@@ -386,7 +470,7 @@ static int render_status(
     struct fs *fs, struct caller *c, const char *field, struct tally_buf *out)
 {
 	cJSON *doc = NULL;
-	int err = render_doc(fs, c, RENDER_STATUS, &doc);
+	int err = render_doc(fs, c, RENDER_STATUS, "", &doc);
 
 	/* A confined key receives only the status of its tenant. */
 	if (!err && !cJSON_HasObjectItem(doc, field) &&

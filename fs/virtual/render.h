@@ -36,7 +36,8 @@ int render_mtime(struct fs *fs, struct caller *c, struct inode *n,
     struct timespec *mtime) TALLY_MUST_CHECK;
 
 /* render_doc returns one of these documents, at most 200 ms old. Free *out with
- * cJSON_Delete. */
+ * cJSON_Delete. Unless name is "", its list may lack the elements that have
+ * neither this ID nor this label. */
 enum render_doc {
 	RENDER_CLUSTER,
 	RENDER_BACKUPS,
@@ -45,7 +46,7 @@ enum render_doc {
 	RENDER_DOCS
 };
 int render_doc(struct fs *fs, struct caller *c, enum render_doc which,
-    cJSON **out) TALLY_MUST_CHECK;
+    const char *name, cJSON **out) TALLY_MUST_CHECK;
 /* Invalidate a cached document. */
 void render_forget(struct fs *fs, enum render_doc which);
 /* Return the element of the array doc[list] with this id, or else the only one

@@ -123,9 +123,10 @@ static void set_size(struct stat *st, uint64_t size)
 
 /* --- directories */
 
-/* Get the document that lists dir's IDs, and the name of that list. */
+/* Get the document that lists dir's IDs, and the name of that list. id is the
+ * one that is needed, or "" for all. */
 static int get_ids(struct fs *fs, struct caller *c, enum tree_kind dir,
-    cJSON **out, const char **out_list)
+    const char *id, cJSON **out, const char **out_list)
 {
 	*out = NULL;
 	*out_list = dir == TREE_MEMBERS    ? "members"
@@ -135,7 +136,7 @@ static int get_ids(struct fs *fs, struct caller *c, enum tree_kind dir,
 	    dir == TREE_MEMBERS    ? RENDER_CLUSTER
 	    : dir == TREE_API_KEYS ? RENDER_KEYS
 				   : RENDER_BACKUPS,
-	    out);
+	    id, out);
 }
 
 struct item {
@@ -149,7 +150,7 @@ static int find_id(struct fs *fs, struct caller *c, enum tree_kind dir,
 	const cJSON *item;
 	const char *list, *state;
 	cJSON *doc;
-	int err = get_ids(fs, c, dir, &doc, &list);
+	int err = get_ids(fs, c, dir, id, &doc, &list);
 
 	if (err)
 		return err;
@@ -189,7 +190,7 @@ static int check_label(struct fs *fs, struct caller *c, const char *name)
 	const cJSON *item;
 	cJSON *doc = NULL;
 	bool exists = false;
-	int err = render_doc(fs, c, RENDER_BACKUPS, &doc);
+	int err = render_doc(fs, c, RENDER_BACKUPS, name, &doc);
 
 	cJSON_ArrayForEach(item, cJSON_GetObjectItem(doc, "backups"))
 	{
@@ -261,7 +262,7 @@ static int list_ids(struct fs *fs, struct caller *c, struct inode *dir,
 	const cJSON *item;
 	const char *list;
 	cJSON *doc;
-	int err = get_ids(fs, c, dir->row->kind, &doc, &list);
+	int err = get_ids(fs, c, dir->row->kind, "", &doc, &list);
 
 	cJSON_ArrayForEach(item, cJSON_GetObjectItem(doc, list))
 	{

@@ -72,7 +72,7 @@ static const struct cli_cmd table_overrides[] = {
             "--revision` takes it. `tally cat KEY...` prints several values.",
         .example = "tally get app/color\n"
             "tally get /blobs/images/base.img >base.img"},
-    {.op = "history", .omit = "cursor|limit|blob|min_start|max_start|hide_private",
+    {.op = "history", .omit = "cursor|limit|blob|brief|min_start|max_start|hide_private",
         .complete = "k",
         .opts = CLI_BIT(CLI_LIMIT), .run = cli_history,
         .details = "Lists the oldest edit first. With -n N or --limit N, "
@@ -317,7 +317,8 @@ static const struct cli_cmd table_overrides[] = {
             "every acknowledged write, or with --local whatever this node "
             "has. Interrupting the command does not stop the backup.",
         .example = "tally backup create nightly"},
-    {.op = "backup_list", .opts = LOCATION | ARCHIVE | CLI_BIT(CLI_LONG),
+    {.op = "backup_list", .omit = "only",
+        .opts = LOCATION | ARCHIVE | CLI_BIT(CLI_LONG),
         .print = cli_print_backups, .run = cli_backup_list,
         .details = "Covers all reachable members and the S3 location, or with "
             "--from one location, without a daemon. With --archive, lists the "

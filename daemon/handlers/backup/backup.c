@@ -18,6 +18,7 @@ struct backup_call {
 	struct job job;
 	struct request *request;
 	struct repo_query query;
+	const char *only; /* as in struct backup_request */
 	backup_fn run;
 };
 
@@ -42,7 +43,7 @@ static int run_call(struct job *j)
 {
 	struct backup_call *c = list_of(j, struct backup_call, job);
 	const struct backup_request request = {
-	    job_backups(j), c->query, &j->progress, &j->msg};
+	    job_backups(j), c->query, &j->progress, &j->msg, c->only};
 	struct json_writer w;
 	int err;
 
@@ -86,14 +87,16 @@ static struct backup_call *new_call(
 
 /* --- The catalog */
 
-int handle_backup_list(struct request *r)
+int handle_backup_list(struct request *r, const struct backup_list_args *a)
 {
 	const struct client *c = &r->client;
+	struct backup_call *call = new_call(r, "latest", backups_list);
 
 	/* Backups cover all tenants. */
 	if (c->has_key && !c->is_trusted && !c->key_backs_up)
 		return auth_refuse_backups(r);
-	return backup_submit(r, &new_call(r, "latest", backups_list)->job);
+	call->only = a->only;
+	return backup_submit(r, &call->job);
 }
 
 int handle_backup_survey(struct request *r)

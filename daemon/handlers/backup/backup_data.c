@@ -122,7 +122,7 @@ static int run_open(struct job *j)
 {
 	struct download *d = list_of(j, struct download, job);
 	const struct backup_request request = {
-	    job_backups(j), d->query, &j->progress, &j->msg};
+	    job_backups(j), d->query, &j->progress, &j->msg, NULL};
 	struct open_export *e;
 	int err;
 

@@ -22,6 +22,7 @@
 #include <inttypes.h>
 #include <sys/param.h>
 
+#include "base/text.h"
 #include "daemon/api/point.h"
 #include "daemon/handlers/history/compare.h"
 #include "daemon/handlers/history/scan.h"
@@ -54,7 +55,8 @@ struct listing {
 	struct history_search search;
 	uint64_t since;
 	struct store_txn *txn;
-	struct item pending;     /* unless op is NULL */
+	struct item pending; /* unless op is NULL */
+	struct item run;     /* likewise; its row and "also" are still open */
 	struct tally_buf author; /* the pattern */
 
 	struct tally_buf items; /* of the current edit */
@@ -278,16 +280,60 @@ static int put_item(struct listing *l, struct item *i, bool with_patch)
 	return err;
 }
 
+static enum tally_kind kind_of(const struct item *i)
+{
+	return i->pair.has_new ? i->pair.new.kind : i->pair.old.kind;
+}
+
+/* Return true if the open row of a brief listing describes i, but for its path.
+ */
+static bool continues_run(const struct item *run, const struct item *i)
+{
+	if (!run->op || strcmp(run->op, i->op) != 0)
+		return false;
+	/* A rename has two paths, and a binary path has no JSON string. */
+	if (i->from.len || !tally_json_can(i->pair.path))
+		return false;
+	return run->pair.space == i->pair.space && kind_of(run) == kind_of(i);
+}
+
+static void end_run(struct listing *l)
+{
+	if (!l->run.op)
+		return;
+	json_end(&l->scan.request->json);
+	json_end(&l->scan.request->json);
+	l->run.op = NULL;
+}
+
+static int put_row(struct listing *l, struct item *i)
+{
+	struct json_writer *out = &l->scan.request->json;
+	int err;
+
+	end_run(l);
+	begin_row(l, &i->change, i->op);
+	err = put_item(l, i, l->args->patch);
+	if (l->args->brief) {
+		json_array(out, "also");
+		l->run = *i;
+	} else {
+		json_end(out);
+	}
+	return err;
+}
+
 static int put_pending(struct listing *l)
 {
 	struct item *i = &l->pending;
-	int err;
+	int err = 0;
 
 	if (!i->op)
 		return 0;
-	begin_row(l, &i->change, i->op);
-	err = put_item(l, i, l->args->patch);
-	json_end(&l->scan.request->json);
+	if (continues_run(&l->run, i))
+		json_text(&l->scan.request->json, NULL, i->pair.path);
+	else
+		err = put_row(l, i);
 	i->op = NULL;
 	return err;
 }
@@ -380,8 +426,7 @@ static bool is_implied(const struct item *i, const struct item *all, size_t n)
 {
 	const struct pair *p = &i->pair;
 
-	if (i->from.len ||
-	    (p->has_new ? p->new.kind : p->old.kind) != TALLY_KIND_DIR ||
+	if (i->from.len || kind_of(i) != TALLY_KIND_DIR ||
 	    (p->has_old &&
 		(p->has_new ? pair_differs(p) : !p->old.is_automatic)))
 		return false;
@@ -442,6 +487,8 @@ static int put_edit(struct listing *l, const struct history_edit *e)
 	if (is_partial)
 		json_bool(out, "partial", true);
 	json_array(out, "changes");
+	if (l->args->brief)
+		count = 0;
 	for (i = 0; !err && i < count && out->buf->len - len < EDIT_ROW_BYTES;
 	     i++) {
 		json_object(out, NULL);
@@ -577,7 +624,10 @@ static int list_changes(struct listing *l)
 		}
 	}
 	tally_buf_fini(&found);
-	return err ? err : put_pending(l);
+	if (!err)
+		err = put_pending(l);
+	end_run(l);
+	return err;
 }
 
 /* --- Changes that only the archive of an ancestor has */
@@ -819,10 +869,14 @@ int handle_history(struct request *r, const struct history_args *a)
 	l->search = (struct history_search){.tenant = r->view.scope.tenant,
 	    .path = l->compare.top,
 	    .until = store_state(r->view.txn)->revision,
-	    .limit = FIND_BATCH};
+	    .limit = FIND_BATCH,
+	    .only_blobs = a->blob || r->space == TALLY_SPACE_BLOBS};
 	if (!err && a->all && (a->has_min_start || a->has_max_start))
 		err = request_fail(r, TALLY_EINVAL,
 		    "\"min_start\" and \"max_start\" conflict with \"all\"");
+	if (!err && a->brief && a->patch)
+		err = request_fail(
+		    r, TALLY_EINVAL, "\"brief\" conflicts with \"patch\"");
 	if (!err && a->until)
 		err = request_point(r, a->until, &l->search.until);
 	if (!err)

@@ -8,6 +8,7 @@
 #include <ctype.h>
 #include <inttypes.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/hash.h"
@@ -205,6 +206,7 @@ static void begin_listing(
 {
 	*sub = (struct cli){.cmd = c->cmd, .t = c->t, .subject = c->subject};
 	sub->given[CLI_TIMEOUT] = c->given[CLI_TIMEOUT];
+	sub->given[CLI_JSON] = c->given[CLI_JSON];
 	cli_begin(sub, "history");
 	cli_put_space(sub, c->call.space ? c->call.space : c->shorthand);
 	if (c->path && *c->path)
@@ -219,6 +221,50 @@ static void end_listing(struct cli *sub)
 	cli_fini(sub);
 }
 
+/* Like cli_request, but do without "brief" if the node, as in 0.12.0, lacks it.
+ */
+static int request_brief(struct cli *sub)
+{
+	const bool is_brief = call_is_true(&sub->call, "brief");
+	int err;
+
+	cli_wait_begin(sub);
+	err =
+	    cli_request(sub, &(struct tally_request){.has_fallback = is_brief});
+	if (err != TALLY_EINVAL || !is_brief)
+		return err;
+	call_unset(&sub->call, "brief");
+	return cli_request(sub, NULL);
+}
+
+static int status_of(struct cli *sub, int err)
+{
+	return err ? cli_fail(sub, sub->subject, err, sub->response.error.text)
+		   : CLI_DONE;
+}
+
+static void put_operation(const cJSON *change, struct tally_buf *out)
+{
+	tally_buf_printf(
+	    out, "%s%s ", out->len ? ", " : "", cli_field(change, "op"));
+	put_change(change, out);
+}
+
+/* Append the changes that a brief row stands for. This modifies the row. */
+static void put_run(cJSON *row, struct tally_buf *out)
+{
+	cJSON *also = cJSON_GetObjectItem(row, "also");
+
+	put_operation(row, out);
+	cJSON_DeleteItemFromObject(row, "path_base64");
+	while (also && also->child) {
+		cJSON_DeleteItemFromObject(row, "path");
+		(void)cJSON_AddItemToObject(
+		    row, "path", cJSON_DetachItemFromArray(also, 0));
+		put_operation(row, out);
+	}
+}
+
 static bool lacks_changes(const cJSON *edit)
 {
 	return cJSON_HasObjectItem(edit, "partial") ||
@@ -230,24 +276,21 @@ static bool lacks_changes(const cJSON *edit)
 static int put_large_subject(
     const struct cli *c, const cJSON *edit, struct tally_buf *out)
 {
-	const cJSON *change;
+	cJSON *row;
 	struct cli sub;
 	int status;
 
 	begin_listing(c, json_get_u64(edit, "first_revision") - 1,
 	    json_get_u64(edit, "revision"), &sub);
 	call_put_text(&sub.call, "all", "true");
+	call_put_text(&sub.call, "brief", "true");
 	if (json_get_str(edit, "author"))
 		call_put_text(
 		    &sub.call, "author", json_get_str(edit, "author"));
 	for (;;) {
-		status = cli_send(&sub, NULL);
-		cJSON_ArrayForEach(change, member(&sub, "versions"))
-		{
-			tally_buf_printf(out, "%s%s ", out->len ? ", " : "",
-			    cli_field(change, "op"));
-			put_change(change, out);
-		}
+		status = status_of(&sub, request_brief(&sub));
+		cJSON_ArrayForEach(row, member(&sub, "versions"))
+		    put_run(row, out);
 		if (status || !cJSON_IsTrue(member(&sub, "more")))
 			break;
 		advance_history(&sub);
@@ -336,6 +379,162 @@ static int limit_changes(struct cli *c, drop_fn *choose)
 	return status;
 }
 
+/* --- the last rows
+ *
+ * A node lists only forwards. The client therefore counts the rows in ranges of
+ * revisions from the end, and then lists from where enough of them remain. A
+ * range cuts the edits at its ends, so the counts are estimates, and none of
+ * those rows is printed. */
+
+static void copy_argument(
+    const struct cli *c, const char *name, struct cli *sub)
+{
+	if (call_get(&c->call, name))
+		call_put_text(&sub->call, name, call_get(&c->call, name));
+	else
+		call_unset(&sub->call, name);
+}
+
+static uint64_t rows_of(struct cli *c)
+{
+	return (uint64_t)cJSON_GetArraySize(member(c, "versions"));
+}
+
+/* Count the rows of the revisions (low, high], but stop once there are max. */
+static int count_rows(
+    struct cli *sub, uint64_t low, uint64_t high, uint64_t max, uint64_t *out)
+{
+	call_unset(&sub->call, "cursor");
+	call_put_number(&sub->call, "after", low);
+	call_put_number(&sub->call, "until", high);
+	for (*out = 0; *out < max; advance_history(sub)) {
+		int err;
+
+		call_put_number(&sub->call, "limit", max - *out);
+		err = request_brief(sub);
+		if (err)
+			return err;
+		*out += rows_of(sub);
+		if (!cJSON_IsTrue(member(sub, "more")))
+			break;
+	}
+	return 0;
+}
+
+/* Lower *after past at least this many rows, or else to floor. Ranges grow
+ * while they are sparse, and one that has far too many rows is bisected. */
+static int step_back(
+    const struct cli *c, uint64_t floor, uint64_t rows, uint64_t *after)
+{
+	const uint64_t too_many = 2 * rows + 1;
+	uint64_t span = rows, found = 0, count;
+	bool is_bisecting = false;
+	struct cli sub;
+	int err = 0, status;
+
+	begin_listing(c, floor, *after, &sub);
+	copy_argument(c, "author", &sub);
+	call_put_text(
+	    &sub.call, call_is_true(&c->call, "all") ? "all" : "brief", "true");
+	while (!err && found<rows && * after> floor) {
+		const uint64_t low = *after - MIN(span, *after - floor);
+
+		span = *after - low;
+		err = count_rows(&sub, low, *after, too_many, &count);
+		if (count >= too_many && span > 1) {
+			is_bisecting = true;
+			floor = low;
+		} else {
+			found += count;
+			*after = low;
+		}
+		span = is_bisecting ? (*after - floor + 1) / 2
+				    : 4 * MIN(span, UINT64_MAX / 4);
+	}
+	/* That range was trimmed meanwhile, or lost in a recovery. The listing
+	 * reports this if it matters. */
+	if (err == TALLY_ERANGE) {
+		*after = floor;
+		err = 0;
+	}
+	status = status_of(&sub, err);
+	end_listing(&sub);
+	return status;
+}
+
+/* Resolve the points of c's listing and get its notices, in a page without
+ * rows. */
+static int fetch_empty_page(const struct cli *c, struct cli *sub)
+{
+	begin_listing(c, 0, 0, sub);
+	copy_argument(c, "since", sub);
+	copy_argument(c, "after", sub);
+	copy_argument(c, "until", sub);
+	call_put_number(&sub->call, "max_start", 0);
+	/* This omits the changes in the archive of an ancestor. */
+	call_put_text(&sub->call, "patch", "true");
+	return cli_send(sub, NULL);
+}
+
+/* Fill the page in head with the last --limit rows that start after a revision.
+ */
+static int fill_page(const struct cli *c, uint64_t after, struct cli *head)
+{
+	const bool is_all = call_is_true(&c->call, "all");
+	struct cli sub;
+	int status;
+
+	begin_listing(c,
+	    is_all ? after : json_get_u64(cli_json(head), "since_revision"),
+	    json_get_u64(cli_json(head), "until_revision"), &sub);
+	sub.number[CLI_LIMIT] = c->number[CLI_LIMIT];
+	copy_argument(c, "author", &sub);
+	copy_argument(c, "all", &sub);
+	copy_argument(c, "patch", &sub);
+	if (!is_all)
+		call_put_number(&sub.call, "min_start", after + 1);
+	status = cli_send(&sub, NULL);
+	if (!status)
+		status = limit_changes(&sub, oldest_item);
+	if (!status)
+		(void)cJSON_ReplaceItemInObject(head->json, "versions",
+		    cJSON_DetachItemFromObject(sub.json, "versions"));
+	end_listing(&sub);
+	return status;
+}
+
+/* Replace cli_json with one page that has the last --limit rows of c's listing.
+ */
+static int fetch_last_rows(struct cli *c)
+{
+	const uint64_t limit = c->number[CLI_LIMIT];
+	struct cli head;
+	int status = fetch_empty_page(c, &head);
+	const uint64_t floor = json_get_u64(cli_json(&head), "since_revision");
+	uint64_t after = json_get_u64(cli_json(&head), "until_revision");
+
+	for (uint64_t rows = limit; !status && rows_of(&head) < limit;
+	     rows *= 2) {
+		rows = MIN(rows, UINT32_MAX);
+		/* The oldest row may be the end of an edit that starts earlier.
+		 */
+		status = step_back(c, floor, rows + 1, &after);
+		if (status || after <= floor)
+			break;
+		status = fill_page(c, after, &head);
+	}
+	cJSON_Delete(c->json);
+	c->json = head.json;
+	head.json = NULL;
+	end_listing(&head);
+	if (status || (c->json && rows_of(c) == limit))
+		return status;
+	/* The whole listing is short, or begins in the archive of an ancestor.
+	 */
+	status = cli_send(c, NULL);
+	return status ? status : limit_changes(c, oldest_item);
+}
+
 /* In a pipe the history is a log, with exactly one line per edit. */
 int cli_history(struct cli *c)
 {
@@ -344,17 +543,16 @@ int cli_history(struct cli *c)
 	    .print_item = print_change,
 	    .advance = advance_history};
 	struct columns table;
-	int status = cli_send(c, NULL);
-	const bool is_empty = !status &&
-			      !cJSON_GetArraySize(member(c, "versions")) &&
+	int status =
+	    c->given[CLI_LIMIT] ? fetch_last_rows(c) : cli_send(c, NULL);
+	const bool wants_rows = !c->given[CLI_LIMIT] || c->number[CLI_LIMIT];
+	const bool is_empty = !status && wants_rows && !rows_of(c) &&
 			      !cJSON_IsTrue(member(c, "more"));
 
 	columns_begin(&table, "revision|time|operation|author|path");
 	if (isatty(STDOUT_FILENO) && !c->given[CLI_JSON] &&
 	    !call_is_true(&c->call, "patch"))
 		pager.table = &table;
-	if (!status && c->given[CLI_LIMIT])
-		status = limit_changes(c, oldest_item);
 	if (!status && c->given[CLI_LIMIT] && c->given[CLI_JSON])
 		cli_print_json(cli_json(c));
 	else if (!status)

@@ -6,6 +6,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "wire/api/json.h"
 #include "wire/path.h"
@@ -191,7 +192,7 @@ int cli_events(struct cli *c)
 	if (c->given[CLI_FOLLOW])
 		return cli_watch(c);
 	call_put_text(&c->call, "topic", c->args[0]);
-	call_put_number(&c->call, "limit", WATCH_PAGE);
+	call_put_number(&c->call, "limit", MIN(MAX(w.left, 1), WATCH_PAGE));
 	if (c->given[CLI_FROM])
 		call_put_number(&c->call, "from", c->number[CLI_FROM]);
 	do

@@ -28,7 +28,9 @@ OP(backup_new,
         "incremental backup becomes a full one if it has no usable parent.",
     .result = "MANIFEST or {id}; the latter with async, and status 202")
 
-OP_NO_ARGS(backup_list,
+OP(backup_list,
+    ARG(only, TEXT, 0, "list only the newest backup with this ID or label, if "
+        "any; with an ID, latest is not determined", .min = 1, .max = 255),
     .routes = {V1 "backups"}, .methods = OP_GET, .role = OP_READONLY,
     .flags = OP_NO_PREFIX | OP_ANY_TENANT | BACKUP_USERS,
     .cli = "backup list",

@@ -28,6 +28,8 @@ OP(history,
     ARG(patch, BOOL, 0, "show each change as a unified diff")
     ARG(hide_private, BOOL, 0, "mark the patches of private entries, and omit their text")
     ARG(all, BOOL, 0, "list every revision and path instead of edits")
+    ARG(brief, BOOL, 0, "leave the changes of each edit empty; with all, give "
+        "the next paths with the same op, space and kind as also")
     ARG(min_start, U64, 0, "only the edits that start at this revision or "
         "later; unlike after, it cuts none", .max = INT64_MAX)
     ARG(max_start, U64, 0, "only the edits that start at this revision or "
@@ -52,7 +54,7 @@ OP(history,
         "path, kind, from?: bytes, entries?, cause?: string, patch?: bytes, "
         "private?, inherited?: boolean, revisions?: string, first_revision?, "
         "total?: integer, partial?: boolean, patches_omitted?: boolean, "
-        "changes?: [{op: string, space, "
+        "also?: [string], changes?: [{op: string, space, "
         "path, kind, from?: bytes, entries?, patch?: bytes, private?}]}], "
         "cursor?: string, more}; an edit has revisions, which revert takes, "
         "and the first of its total changes, which is a lower bound if partial "

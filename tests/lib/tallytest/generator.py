@@ -56,6 +56,7 @@ SOURCES = {
     "subscribe.from": "sequence", "connection": "debug_connections.id", "expect": "dump.value",
     "api_key": "key_create.id", "key_revoke.key": "key_create.id",
     "key_disable.key": "key_create.id", "key_enable.key": "key_create.id",
+    "backup_list.only": "backup_new.id",
     "id": "backup_new.id", "old": "backup_new.id", "new": "backup_new.id", "saved": "backup_new.id",
 }
 # A request that often precedes an operation, and the arguments with which that then follows.
