@@ -1,10 +1,13 @@
 # Helper programs for the test scripts.
 check_tools += %D%/writers
 tests_fault_writers_LDADD = $(LIBTALLY)
-# This library is loaded with LD_PRELOAD, so it is built without sanitizers.
-check_DATA += %D%/inject.so
-EXTRA_DIST += %D%/inject.c
-CLEANFILES += %D%/inject.so
+# These libraries are loaded with LD_PRELOAD, so they are built without sanitizers.
+check_DATA += %D%/count.so %D%/inject.so
+EXTRA_DIST += %D%/count.c %D%/inject.c
+CLEANFILES += %D%/count.so %D%/inject.so
+%D%/count.so: %D%/count.c
+	$(AM_V_CC)$(MKDIR_P) $(@D) && $(CC) -Wall -Wextra -O1 -D_GNU_SOURCE -fPIC -shared -o $@ \
+		$(srcdir)/%D%/count.c -ldl
 %D%/inject.so: %D%/inject.c
 	$(AM_V_CC)$(MKDIR_P) $(@D) && $(CC) -Wall -Wextra -O1 -D_GNU_SOURCE -fPIC -shared -o $@ \
 		$(srcdir)/%D%/inject.c -ldl
