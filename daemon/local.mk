@@ -233,6 +233,7 @@ libdaemon_a_SOURCES = \
 	daemon/recovery/scheduler_head.c \
 	daemon/recovery/scheduler_health.c \
 	daemon/recovery/scheduler_priv.h \
+	daemon/recovery/scheduler_volume.c \
 	daemon/service/audit_node.c \
 	daemon/service/audit_node.h \
 	daemon/recovery/backup_catalog.c \
@@ -271,13 +272,16 @@ libdaemon_a_SOURCES = \
 	daemon/service/preflight.h \
 	daemon/recovery/restore.c \
 	daemon/recovery/restore.h \
+	daemon/recovery/restore_advice.c \
+	daemon/recovery/restore_advice.h \
 	daemon/recovery/restore_job.c \
 	daemon/recovery/restore_priv.h \
 	daemon/recovery/restore_repair.c \
 	daemon/recovery/restore_source.c \
 	daemon/recovery/job_command.c \
 	daemon/recovery/job_command.h \
-	daemon/recovery/scheduler_volume.c \
+	daemon/recovery/undo_expired.c \
+	daemon/recovery/undo_expired.h \
 	daemon/recovery/undo_guard.c \
 	daemon/recovery/undo_guard.h \
 	daemon/recovery/undo_preview.c \
@@ -304,6 +308,8 @@ libdaemon_a_SOURCES = \
 	daemon/status/copies.c \
 	daemon/status/copies.h \
 	daemon/status/gather.c \
+	daemon/status/history_alarm.c \
+	daemon/status/history_alarm.h \
 	daemon/status/json.c \
 	daemon/status/prometheus.c \
 	daemon/status/relay.c \

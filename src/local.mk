@@ -119,6 +119,8 @@ libcore_a_SOURCES = \
 	src/fsm/history/history_paths.c \
 	src/fsm/history/history_paths.h \
 	src/fsm/history/history_read.c \
+	src/fsm/history/history_usage.c \
+	src/fsm/history/history_usage.h \
 	src/fsm/history/history_window.c \
 	src/fsm/lock/fsm_deadlock.c \
 	src/fsm/lock/fsm_lock.c \

@@ -76,6 +76,7 @@ dist_check_SCRIPTS += \
 	tests/integ/full_store.sh \
 	tests/integ/bursts.sh \
 	tests/integ/history_blobs.sh \
+	tests/integ/history_expired.sh \
 	tests/integ/history_limits.sh \
 	tests/integ/history_log.sh \
 	tests/integ/test_hostile.py \

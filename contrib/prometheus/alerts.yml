@@ -35,7 +35,7 @@ groups:
           runbook: doc/OPERATIONS.md#tallymemberunreachable
 
       - alert: TallyAlarm
-        expr: max by (job, name, kind) (tally_alarm{kind!~"no_leader|unreachable|peer_unreachable|disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|chunk_lost|blob_dir|blob_disk_full|store_deleted|backup_lost|backup_corrupt|archive_hole"})
+        expr: max by (job, name, kind) (tally_alarm{kind!~"no_leader|unreachable|peer_unreachable|disk_full|store_full|disk_stalled|corrupt|diverged|hash_mismatch|lost_writes|chunk_lost|blob_dir|blob_disk_full|store_deleted|backup_lost|backup_corrupt|archive_hole|history_window"})
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -304,6 +304,15 @@ groups:
           summary: Member {{ $labels.name }} has the alarm {{ $labels.kind }}
           description: Some states can no longer be restored. Run tally backup status.
           runbook: doc/OPERATIONS.md#tallyrecoveryatrisk
+
+      - alert: TallyHistoryShort
+        expr: max by (job) (tally_alarm{kind="history_window"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Undo reaches back less far than configured
+          description: The history has used up its budget. sudo tally status shows the cause and the commands that fix it.
+          runbook: doc/OPERATIONS.md#tallyhistoryshort
 
       - alert: TallyArchiveLag
         expr: |

@@ -396,6 +396,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="TallyRecoveryAtRisk",alertstate="firing",severity="critical",job="tally",name="db1",kind="backup_lost"}', value: 1}
 
+  - name: TallyHistoryShort
+    interval: 1m
+    input_series:
+      - {series: 'tally_alarm{job="tally",instance="a",kind="history_window",name="db1"}', values: 1+0x30}
+      - {series: 'tally_alarm{job="tally-quiet",instance="a",kind="clock_skew",name="db1"}', values: 1+0x30}
+    promql_expr_test:
+      - expr: ALERTS{alertname="TallyHistoryShort",alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="TallyHistoryShort",alertstate="firing",severity="warning",job="tally"}', value: 1}
+
   - name: TallyArchiveLag
     interval: 1m
     input_series:

@@ -24,6 +24,7 @@
 #include "daemon/api/read_barrier.h"
 #include "daemon/api/reply.h"
 #include "daemon/recovery/past.h"
+#include "daemon/recovery/restore_advice.h"
 
 enum { GAPS_SHOWN_BYTES = 200 }; /* libtally accepts a little more */
 
@@ -44,6 +45,64 @@ static int run_handler(struct request *r)
 		err = request_access(r, r->view.path,
 		    r->op->flags & OP_METADATA ? 0 : QUERY_READ);
 	return err ? err : r->view.past_read->handler(r);
+}
+
+/* --- Expired states */
+
+struct refusal {
+	struct job job;
+	struct request *request;
+	struct restore_need need;
+	struct tally_errmsg msg;
+};
+
+static int run_advice(struct job *j)
+{
+	struct refusal *f = list_of(j, struct refusal, job);
+
+	restore_advise(j->arg, &f->need, &j->progress, &f->msg);
+	return 0;
+}
+
+static void on_advised(struct job *j)
+{
+	struct refusal *f = list_of(j, struct refusal, job);
+
+	f->request->msg = f->msg;
+	request_finish(f->request, TALLY_ERANGE);
+}
+
+/* Refuse r with TALLY_ERANGE, r->msg and the command that restores its path as
+ * of a time or, if that is 0, a revision. Returns like a handler. */
+static int refuse_expired(struct request *r, int64_t time_ns, uint64_t revision)
+{
+	struct refusal *f = arena_alloc(&r->arena, sizeof(*f));
+	int err;
+
+	*f = (struct refusal){.job = {.run = run_advice, .done = on_advised},
+	    .request = r,
+	    .msg = r->msg};
+	/* Every mirror repeats its dump, which must not load the locations. */
+	if (r->op == op_find("dump"))
+		return TALLY_ERANGE;
+	err = request_open_view(r, 0);
+	if (!err)
+		err =
+		    restore_need_init(&f->need, r->view.txn, &r->client.caller,
+			r->client.tenant, r->space, r->args.path);
+	f->need.time_ns = time_ns;
+	f->need.revision = revision;
+	f->need.is_admin = request_may_administer(r);
+	if (!err && !r->held[SHARE_PAST_READS])
+		err = request_hold(r, SHARE_PAST_READS, 1, PAST_READS_MAX);
+	if (!err)
+		err = past_submit(r->host, &f->job);
+	if (err)
+		return request_fail(r, TALLY_ERANGE,
+		    "%s; cannot search the backups: %s", f->msg.text,
+		    tally_err_text(err));
+	(void)request_ref(r);
+	return 0;
 }
 
 /* --- Gaps */
@@ -82,8 +141,8 @@ int past_read_fail(struct request *r, struct store_txn *t,
 		    (int)path.len, text, until);
 	return request_fail(r, TALLY_ERANGE,
 	    "the contents of \"%.*s\" at revision %" PRIu64
-	    " were not retained: they were purged under another name, or did "
-	    "not fit in the history; a backup may have them",
+	    " were not retained: they were purged under another name, or have "
+	    "expired because they did not fit in the history",
 	    (int)path.len, text, s->past->revision);
 }
 
@@ -141,6 +200,22 @@ static int check_gaps(struct request *r)
 
 /* --- Points in the history */
 
+/* Refuse a read of the request's path that the view has refused. */
+static int refuse_path(struct request *r)
+{
+	const struct view *v = &r->view;
+	const uint64_t revision = v->scope.past->revision;
+	struct tally_bytes gaps;
+	int err = get_gaps(v->txn, &v->scope, &gaps);
+
+	if (!err)
+		err = past_read_fail(r, v->txn, &v->scope, r->args.path);
+	if (err != TALLY_ERANGE ||
+	    history_gaps_until(gaps, r->args.path) > revision)
+		return err;
+	return refuse_expired(r, 0, revision);
+}
+
 static int run_on_history(struct past_read *rd)
 {
 	struct request *r = rd->request;
@@ -157,7 +232,7 @@ static int run_on_history(struct past_read *rd)
 	if (!err)
 		err = run_handler(r);
 	if (err == TALLY_ERANGE && !*r->msg.text)
-		err = past_read_fail(r, v->txn, &v->scope, r->args.path);
+		err = refuse_path(r);
 	v->scope.past = NULL;
 	if (!err || !rd->view.is_paused) {
 		history_view_close(&rd->view);
@@ -193,6 +268,8 @@ struct rebuild {
 	struct request *request;
 	past_rebuilt_fn *done;
 	struct tally_errmsg range; /* why the history has refused the point */
+	struct point_spec expired; /* a time or a revision, if has_expired */
+	bool has_expired;
 };
 
 /* The name may have belonged to another tenant then. */
@@ -239,11 +316,18 @@ static void on_point(struct past_waiter *w, struct past_point *point, int err,
 		past_put(point);
 	else if (msg)
 		point_warn(r, msg);
+	if (!point && err == TALLY_ERANGE && b->has_expired) {
+		request_finish(r,
+		    refuse_expired(r, b->expired.time_ns, b->expired.revision));
+		return;
+	}
 	b->done(r, err ? NULL : point, err);
 }
 
-/* r->msg is empty, or states the range of the history. */
-static int rebuild(struct request *r, const char *name, past_rebuilt_fn *done)
+/* r->msg is empty, or states the range of the history. expired is NULL unless
+ * the history once had the point. */
+static int rebuild(struct request *r, const char *name,
+    const struct point_spec *expired, past_rebuilt_fn *done)
 {
 	struct rebuild *b = arena_alloc(&r->arena, sizeof(*b));
 	int err = host_check_serving(r->host, TALLY_EAGAIN, &r->msg);
@@ -256,6 +340,9 @@ static int rebuild(struct request *r, const char *name, past_rebuilt_fn *done)
 	    .request = request_ref(r),
 	    .done = done,
 	    .range = r->msg};
+	b->has_expired = expired;
+	if (expired)
+		b->expired = *expired;
 	past_get(r->host, name, &b->waiter);
 	return 0;
 }
@@ -267,20 +354,29 @@ int past_read_rebuild(
 	struct tally_errmsg range;
 	struct point_spec spec;
 	char time[32];
+	bool has_expired;
 	int err =
 	    point_resolve(r->view.txn, r->view.scope.tenant, text, &p, &range);
 
 	if (err != TALLY_ERANGE || !point_parse(text, &spec) ||
 	    (!p.is_too_old && spec.kind != POINT_BACKUP))
 		return TALLY_ERANGE;
-	if (!request_is_cluster_admin(r))
-		return request_fail(r, TALLY_ERANGE,
+	/* Nothing precedes a history that begins with revision 0. */
+	has_expired = p.is_too_old && p.revision;
+	spec.time_ns = p.time_ns;
+	if (!request_is_cluster_admin(r)) {
+		err = request_fail(r, TALLY_ERANGE,
 		    "%s; only a cluster administrator can read other points "
 		    "from backups or the archive",
 		    range.text);
+		return has_expired
+			   ? refuse_expired(r, spec.time_ns, spec.revision)
+			   : err;
+	}
 	tally_clock_rfc3339(p.time_ns, time);
 	r->msg = range;
-	return rebuild(r, spec.kind == POINT_AGO ? time : text, done);
+	return rebuild(r, spec.kind == POINT_AGO ? time : text,
+	    has_expired ? &spec : NULL, done);
 }
 
 static void on_rebuilt(struct request *r, struct past_point *point, int err)
@@ -315,7 +411,7 @@ static int read_backup(struct request *r)
 		return request_fail(r, TALLY_EPERM,
 		    "only cluster administrators and members of backup.group "
 		    "can read a backup");
-	return rebuild(r, r->args.common.point, on_rebuilt);
+	return rebuild(r, r->args.common.point, NULL, on_rebuilt);
 }
 
 /* --- Dispatch */

@@ -44,8 +44,9 @@ typedef void past_rebuilt_fn(
 
 /* Rebuild a point that request_point has just refused with TALLY_ERANGE, from a
  * backup or the archive. Returns TALLY_ERANGE again if the point does not
- * precede the history, or the client is not a cluster administrator. After 0,
- * done is called once, possibly within this call. */
+ * precede the history. After 0, done is called once, possibly within this call,
+ * unless the request is refused with the command that restores the point: the
+ * archive lacks it, or the client is not a cluster administrator. */
 int past_read_rebuild(struct request *r, const char *text,
     past_rebuilt_fn *done) TALLY_MUST_CHECK;
 

@@ -41,6 +41,13 @@ int point_fail_range(struct store_txn *t, uint32_t tenant, const char *text,
 	return err ? err : fail_range(&w, text, "is out of range", msg);
 }
 
+static const char *too_old(const struct history_window *w)
+{
+	return w->first && w->first == w->account.floor
+		   ? "is too old, and has expired"
+		   : "is too old";
+}
+
 /* These return NULL, or the reason why the window does not cover the point. */
 
 static const char *check_revision(
@@ -51,7 +58,7 @@ static const char *check_revision(
 	if (p->revision > w->state.jump_from && p->revision < w->state.jump_to)
 		return "was lost or skipped when the cluster was recovered";
 	p->is_too_old = p->revision < w->first;
-	return p->is_too_old ? "is too old" : NULL;
+	return p->is_too_old ? too_old(w) : NULL;
 }
 
 static const char *check_time(const struct history_window *w,
@@ -70,7 +77,7 @@ static const char *check_time(const struct history_window *w,
 	if (spec->kind == POINT_AGO && !spec->ago_s)
 		return NULL;
 	p->is_too_old = p->time_ns < w->first_ns;
-	return p->is_too_old ? "is too old" : NULL;
+	return p->is_too_old ? too_old(w) : NULL;
 }
 
 static int check_lost(const struct history_state *s, const char *text,

@@ -260,6 +260,18 @@ static inline bool request_is_cluster_admin(const struct request *r)
 	return r->client.role == CONF_ROLE_ADMIN && !r->client.is_confined;
 }
 
+/* Report whether the client may administer every tenant over this connection.
+ */
+static inline bool request_may_administer(const struct request *r)
+{
+	const struct http_peer *peer = http_req_peer(r->http);
+
+	if (!peer->is_unix && !peer->is_private)
+		return false;
+	return request_is_cluster_admin(r) &&
+	       !(r->client.caller.flags & CMD_CALLER_UNPRIVILEGED);
+}
+
 /* Report whether the client is the operator's: it has no API key, and acts on
  * the default tenant. */
 static inline bool request_is_operator(const struct request *r)

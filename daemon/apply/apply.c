@@ -327,6 +327,16 @@ struct history_state apply_history(struct apply *a)
 	return s;
 }
 
+struct history_state apply_executed_history(struct apply *a)
+{
+	struct history_state s;
+
+	pthread_mutex_lock(&a->view_lock);
+	s = a->executed_history;
+	pthread_mutex_unlock(&a->view_lock);
+	return s;
+}
+
 size_t apply_hashes(struct apply *a, struct apply_hash *out, size_t max)
 {
 	return hash_history_get(&a->hashes, out, max);

@@ -206,6 +206,8 @@ struct apply_view {
 struct apply_view apply_view(struct apply *a);
 /* Return the history's state at the last commit. Any thread. */
 struct history_state apply_history(struct apply *a);
+/* Likewise, but with the executed entries that are not visible yet. */
+struct history_state apply_executed_history(struct apply *a);
 uint64_t apply_executed(struct apply *a);
 uint64_t apply_executed_revision(struct apply *a);
 /* Return the log format as of the last executed entry. Any thread. */

@@ -134,7 +134,7 @@ struct apply {
 	 * without the lock. No other lock is taken while this one is held. */
 	pthread_mutex_t view_lock; /* protects this group of fields */
 	struct apply_view view;    /* except what progress and backlog hold */
-	struct history_state history;
+	struct history_state history, executed_history;
 	struct lineage lineage; /* of the executed entries */
 
 	/* These synchronize themselves. */

@@ -279,6 +279,9 @@ static void apply_announce(struct apply *a, const struct apply_entry *e)
 {
 	struct store_txn *t = a->group.txn;
 	const struct store_state *st = store_state(t);
+	struct history_state history;
+	/* The commit reads it again, and handles any error. */
+	const bool has_history = !history_state_get(t, &history);
 	bool has_changes;
 
 	tally_assert(e->index == a->last_index);
@@ -292,6 +295,8 @@ static void apply_announce(struct apply *a, const struct apply_entry *e)
 		a->group.changed_ns = tally_clock_mono_ns();
 	atomic_store(&a->progress.executed_revision, st->revision);
 	pthread_mutex_lock(&a->view_lock);
+	if (has_history)
+		a->executed_history = history;
 	a->view.executed_store_bytes = st->bytes;
 	a->view.written_bytes = a->view.committed_bytes + store_dirty_bytes(t);
 	pthread_mutex_unlock(&a->view_lock);
@@ -565,7 +570,7 @@ static void apply_publish(struct apply *a, const struct apply_stats *n)
 	v->cache_bytes = n->cache_bytes;
 	v->sessions = n->locks.sessions;
 	v->lock_events = fsm_lock_events(a->fsm);
-	a->history = n->history;
+	a->history = a->executed_history = n->history;
 	pthread_mutex_unlock(&a->view_lock);
 	hash_history_newest(&a->hashes, a->last_entry, &st->hash);
 	atomic_store(&a->progress.visible_revision, st->revision);

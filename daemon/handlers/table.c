@@ -14,6 +14,7 @@
 #include "daemon/recovery/scheduler.h"
 #include "daemon/service/subscribers.h"
 #include "daemon/status/copies.h"
+#include "daemon/status/history_alarm.h"
 #include "daemon/status/status.h"
 #include "daemon/status/trend_file.h"
 
@@ -59,6 +60,7 @@ static const struct service *const services[] = {
     &restore_service,
     &undo_service,
     &tenant_service,
+    &history_alarm_service,
     &status_service,
     &trend_service,
     &copies_service,

@@ -28,7 +28,7 @@ static const struct {
 	"get write access to it and its directory, and join its group, or "
 	"run this as root"},
     [UNDO_UNRETAINED] = {"not_retained",
-	"has an earlier version that the history does not retain",
+	"has an expired version that the history does not retain",
 	"restore it from a backup"},
     [UNDO_UNRECORDED] = {"excluded",
 	"is excluded from the history, and would be lost",

@@ -12,6 +12,7 @@
 #include "daemon/metrics/metrics.h"
 #include "daemon/recovery/scheduler.h"
 #include "daemon/service/key_store.h"
+#include "daemon/status/history_alarm.h"
 #include "daemon/util/alarm.h"
 #include "daemon/util/cluster_clock.h"
 #include "daemon/util/fd_limit.h"
@@ -219,6 +220,7 @@ static void add_alarm(struct status *s, const struct status_member *m,
 	for (size_t i = s->n_alarms; i-- && s->alarms[i].member == m;)
 		if (!strcmp(s->alarms[i].alarm.kind, kind))
 			return;
+	s->alarms[s->n_alarms].action = alarm_action(kind);
 	s->alarms[s->n_alarms++].member = m;
 	(void)snprintf(a->kind, sizeof(a->kind), "%s", kind);
 	(void)snprintf(a->message, sizeof(a->message), "%s", message);
@@ -265,14 +267,21 @@ static void gather_own_alarms(struct status *s)
 	add_state_alarm(s, s->self, s->self->info.state);
 }
 
-static void gather_alarms(struct host *h, struct status *s, struct arena *arena)
+static void gather_alarms(
+    struct host *h, struct status *s, bool shows_paths, struct arena *arena)
 {
+	const char *history = alarm_name(ALARM_HISTORY_WINDOW);
+	const bool knows_history = history_alarm_update(h);
 	struct msg_alarm reported[MSG_ALARMS_MAX];
 
 	s->alarms = arena_alloc(
 	    arena, (ALARM_KINDS + s->n_members * (MSG_ALARMS_MAX + 1)) *
 		       sizeof(*s->alarms));
 	gather_own_alarms(s);
+	for (size_t i = 0; i < s->n_alarms; i++)
+		if (!strcmp(s->alarms[i].alarm.kind, history))
+			s->alarms[i].action =
+			    history_alarm_action(h, shows_paths, arena);
 	for (size_t i = 0; i < s->n_members; i++) {
 		const struct status_member *m = &s->members[i];
 		size_t n;
@@ -280,8 +289,12 @@ static void gather_alarms(struct host *h, struct status *s, struct arena *arena)
 		if (m == s->self)
 			continue;
 		n = cluster_alarms(h->parts.cluster, m->info.id, reported);
+		/* All have the same history, and reports arrive late. */
 		for (size_t k = 0; k < n; k++)
-			add_alarm(s, m, reported[k].kind, reported[k].message);
+			if (!knows_history ||
+			    strcmp(reported[k].kind, history) != 0)
+				add_alarm(s, m, reported[k].kind,
+				    reported[k].message);
 		add_state_alarm(s, m, m->info.state);
 	}
 }
@@ -330,7 +343,7 @@ static void gather_figures(
 	if (t)
 		s->store = *store_state(t);
 	s->revision = apply_executed_revision(h->parts.apply);
-	s->history = apply_history(h->parts.apply);
+	s->history = apply_executed_history(h->parts.apply);
 	s->history_oldest_s = metrics_get(METRIC_HISTORY_OLDEST);
 	s->file_bytes = metrics_get(METRIC_STORE_USED_BYTES);
 	s->blob_bytes = metrics_get(METRIC_BLOB_BYTES);
@@ -421,7 +434,7 @@ static void gather_dashboard(
 }
 
 struct status *status_gather(struct host *h, enum status_depth depth,
-    struct store_txn *t, struct arena *arena)
+    struct store_txn *t, bool shows_paths, struct arena *arena)
 {
 	struct status *s = arena_alloc(arena, sizeof(*s));
 
@@ -435,7 +448,7 @@ struct status *status_gather(struct host *h, enum status_depth depth,
 	if (t && (depth == STATUS_DASHBOARD ||
 		     s->load.sessions > VERDICT_SESSIONS_MIN))
 		gather_keys(s, t);
-	gather_alarms(h, s, arena);
+	gather_alarms(h, s, shows_paths, arena);
 	s->certificate_omits_node = h->certificate_omits_node;
 	s->limiting_factor = limiting_factor(s);
 	verdict_judge(&s->verdict, s);

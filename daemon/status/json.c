@@ -55,7 +55,7 @@ static void put_alarms(struct json_writer *w, const struct status *s)
 		json_u64_str(w, "node_id", a->member->info.id);
 		json_str(w, "name", a->member->info.name);
 		json_str(w, "message", a->alarm.message);
-		json_str(w, "action", alarm_action(a->alarm.kind));
+		json_str(w, "action", a->action);
 		json_end(w);
 	}
 	json_end(w);

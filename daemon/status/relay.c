@@ -85,7 +85,7 @@ static int render_dashboard(
 	if (err)
 		return err;
 	status_put_dashboard(
-	    status_gather(h, STATUS_DASHBOARD, t, &arena), &extras, out);
+	    status_gather(h, STATUS_DASHBOARD, t, false, &arena), &extras, out);
 	arena_fini(&arena);
 	return out->err;
 }

@@ -108,7 +108,7 @@ static void on_second(struct host *h, void *state)
 	activity_sample(monitor->activity, http_server_stats(h->http));
 	if (h->is_stopping)
 		return;
-	s = status_gather(h, STATUS_VERDICT, NULL, &arena);
+	s = status_gather(h, STATUS_VERDICT, NULL, false, &arena);
 	log_warnings(monitor, s);
 	notify_manager(monitor, s);
 	arena_fini(&arena);

@@ -27,6 +27,7 @@ struct status_member {
 struct status_alarm {
 	const struct status_member *member;
 	struct msg_alarm alarm;
+	const char *action; /* the next step */
 };
 
 /* Each depth includes those before it. The remaining fields are zero. */
@@ -110,9 +111,9 @@ struct activity *status_activity(struct host *h);
 /* Gather a document in arena. It borrows the configuration, so it is valid only
  * in this turn of the event loop. Its cost does not depend on the number of
  * entries. Without the read transaction t, it omits the store's state and the
- * API keys. */
+ * API keys. If shows_paths, it may name the entries of any tenant. */
 struct status *status_gather(struct host *h, enum status_depth depth,
-    struct store_txn *t, struct arena *arena);
+    struct store_txn *t, bool shows_paths, struct arena *arena);
 /* Copy the figures that other modules maintain to the metrics. */
 void status_update_metrics(struct host *h);
 

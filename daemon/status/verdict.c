@@ -162,8 +162,8 @@ static void check_alarm(
 			return;
 		message = "there is no leader, so nothing can be written";
 	}
-	verdict_add(v, severity, kind, subject(a->member), alarm_action(kind),
-	    "%s", message);
+	verdict_add(
+	    v, severity, kind, subject(a->member), a->action, "%s", message);
 }
 
 static void check_size(struct verdict *v, const struct status *s)

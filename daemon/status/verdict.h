@@ -28,7 +28,7 @@ struct verdict_reason {
 	char kind[MSG_ALARM_KIND_MAX + 1];
 	char name[MSG_NAME_MAX + 1]; /* of the node that it concerns */
 	char message[MSG_ALARM_TEXT_MAX + 1];
-	const char *action; /* static */
+	const char *action; /* static, or in the arena of the status */
 };
 
 /* Zero-initialize. The most severe reasons come first. */

@@ -12,7 +12,9 @@
 #include <unistd.h>
 
 #include "base/file.h"
+#include "base/mem.h"
 #include "base/redact.h"
+#include "base/text.h"
 #include "wire/path.h"
 #include "wire/api/point.h"
 
@@ -174,6 +176,62 @@ static void put_message(const char *text, struct tally_buf *out)
 	cli_escape(tally_bytes_str(text), out);
 }
 
+static void put_option(
+    const char *name, const char *value, struct tally_buf *out)
+{
+	if (!value)
+		return;
+	tally_buf_printf(out, " %s ", name);
+	tally_shell_word(out, tally_bytes_str(value));
+}
+
+static void put_connection(
+    const struct cli *c, bool is_admin, struct tally_buf *out)
+{
+	put_option("-s", c->given[CLI_SOCKET], out);
+	/* An administrator has another key, and uses another listener. */
+	if (!is_admin)
+		return;
+	put_option("-u", c->given[CLI_URL], out);
+	put_option("-k", c->given[CLI_KEY], out);
+}
+
+/* Find the closing backquote of the next command that is ready to be run. */
+static const char *find_advice_end(const char *text)
+{
+	static const char *const starts[] = {"run `tally restore ",
+	    "run `tally history limits ", "with `tally history exclude "};
+
+	for (; *text; text++)
+		for (size_t i = 0; i < sizeof(starts) / sizeof(*starts); i++)
+			if (!strncmp(text, starts[i], strlen(starts[i])))
+				return strchr(text + strlen(starts[i]), '`');
+	return NULL;
+}
+
+char *cli_complete_advice(const struct cli *c, const char *text)
+{
+	const bool is_admin = !strstr(text, "an administrator can run `");
+	struct tally_buf b = tally_buf(SIZE_MAX);
+	const char *rest = text, *end;
+	char *result;
+
+	for (; (end = find_advice_end(rest)); rest = end) {
+		/* It may end with a nested command, as the value of --saved. */
+		const size_t nested = strncmp(end - 2, ")\"", 2) ? 0 : 2;
+
+		tally_buf_put(&b, rest, (size_t)(end - rest) - nested);
+		if (nested)
+			put_connection(c, is_admin, &b);
+		tally_buf_put(&b, end - nested, nested);
+		put_connection(c, is_admin, &b);
+	}
+	tally_buf_put(&b, rest, strlen(rest) + 1);
+	result = tally_strdup(b.err ? text : (const char *)b.p);
+	tally_buf_fini(&b);
+	return result;
+}
+
 static bool is_own_name(const struct cli *c, const char *what)
 {
 	return strcmp(what, c->name) == 0 || strcmp(what, c->cmd->name) == 0;
@@ -194,10 +252,13 @@ int cli_fail(const struct cli *c, const char *what, int err, const char *text)
 			json_bytes(&w, "id", tally_bytes_str(repeat));
 		(void)json_finish_line(&w);
 	} else {
+		char *advice = cli_complete_advice(c, text);
+
 		tally_buf_str(&b, "tally: ");
 		put_message(what ? what : "", &b);
 		tally_buf_str(&b, what ? ": " : "");
-		put_message(text, &b);
+		put_message(advice, &b);
+		free(advice);
 		tally_buf_str(&b, cli_hint(c, err, text));
 		if ((err == TALLY_ENOTFOUND || err == TALLY_ENOKEY) && what &&
 		    is_own_name(c, what))

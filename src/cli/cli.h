@@ -503,6 +503,10 @@ void cli_print_history_status(const cJSON *json);
 /* Print a line, after the label, for each part of the history that the budget
  * has made shorter than its age limit. */
 void cli_print_history_shortfall(const cJSON *json, const char *label);
+/* Return a copy of a daemon's message in which the commands that restore or
+ * that change the history have this connection's options. The caller frees it.
+ */
+char *cli_complete_advice(const struct cli *c, const char *text);
 void cli_print_key(const cJSON *json);
 void cli_print_keys(const cJSON *json);
 void cli_print_tenants(const cJSON *json);

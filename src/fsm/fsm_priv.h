@@ -310,6 +310,8 @@ int fsm_history_sweep(struct fsm_ctx *c, int64_t *work);
 /* The work of one command, and that of removing a change. */
 enum { FSM_HISTORY_BATCH = 4096 };
 int64_t fsm_history_work(const struct history_change *change);
+/* Return the bytes that a change takes from the budget, without its chunks. */
+int64_t fsm_history_change_charge(size_t path_len, size_t record_len);
 /* Delete a change of the selected tenant. The caller ensures that a floor or a
  * gap covers it. */
 int fsm_history_remove(struct fsm_ctx *c, const struct history_change *change);
@@ -321,8 +323,7 @@ int fsm_history_drop_oldest(struct fsm_ctx *c, uint64_t bytes, int64_t *work);
 /* Do a bounded amount of work to fit the history into its limit. The tenant
  * with the largest history loses its oldest changes (max-min fairness). */
 int fsm_history_trim(struct fsm_ctx *c);
-/* Read the stored records. Only the state may be TALLY_ENOTFOUND. */
-int history_state_get(struct store_txn *t, struct history_state *out);
+/* Read a tenant's records, which are empty if they do not exist. */
 int history_account_get(
     struct store_txn *t, uint32_t tenant, struct history_account *out);
 int history_gaps_get(

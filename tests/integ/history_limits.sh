@@ -60,9 +60,11 @@ test_the_status_says_what_the_budget_has_cut() {
 		on 2 $command | grep 'shorter than the configured .* old blob contents only since'
 	done
 	expect_history 2 '.changes_since == null'
+	for n in 1 2 3; do wait_for at "$n" has_alarm history_window; done
 	on 1 history limits --bytes 500 --yes
 	wait_for history_is 2 '.changes_since'
 	on 1 history limits --bytes 1G
+	for n in 1 2 3; do at "$n" expect_report '.alarms | any(test("history")) | not' status; done
 }
 
 test_a_quiet_cluster_trims_by_age() {

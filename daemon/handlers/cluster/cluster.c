@@ -26,8 +26,9 @@ int handle_cluster(struct request *r)
 
 	if (err)
 		return err;
-	status_put_cluster(
-	    status_gather(r->host, STATUS_VERDICT, NULL, &r->arena), &r->out);
+	status_put_cluster(status_gather(r->host, STATUS_VERDICT, NULL,
+			       request_may_administer(r), &r->arena),
+	    &r->out);
 	return reply_json(r);
 }
 
@@ -38,7 +39,7 @@ int handle_leader_show(struct request *r)
 
 	if (err)
 		return err;
-	s = status_gather(r->host, STATUS_READINESS, NULL, &r->arena);
+	s = status_gather(r->host, STATUS_READINESS, NULL, false, &r->arena);
 	json_u64_str(reply_begin(r), "leader", s->node.leader_id);
 	json_u64(&r->json, "term", s->node.term);
 	json_u64_str(&r->json, "self", s->node.id);

@@ -17,6 +17,7 @@
 #include "daemon/handlers/history/compare.h"
 #include "daemon/handlers/history/scan.h"
 #include "daemon/recovery/past.h"
+#include "daemon/recovery/restore_advice.h"
 #include "fsm/history/history_paths.h"
 
 /* One of the two states: a rebuilt one, or else a revision in the history. */
@@ -35,6 +36,7 @@ struct diff {
 	uint64_t limit;
 	bool has_patches, hides_private;
 	bool is_of_backups;
+	bool may_restore; /* the client */
 
 	/* The position, and the last namespace to compare. */
 	enum tally_space space, last_space;
@@ -47,6 +49,8 @@ struct diff {
 	uint32_t tenant;         /* in that store */
 	struct tally_buf cursor; /* the namespace and path of the last item */
 	bool has_item;
+	bool has_expired; /* need is the first item whose contents have */
+	struct restore_need need;
 };
 
 static const char KEYS[] = "keys", BLOBS[] = "blobs";
@@ -130,6 +134,16 @@ static int diff_path(struct diff *d, struct tally_bytes path)
 	d->scan.has_more = d->has_item && scan_is_full(&d->scan);
 	if (d->scan.has_more)
 		return 0;
+	if (p.is_lost && !d->has_expired) {
+		d->has_expired = true;
+		err = restore_need_init(&d->need, d->txn, d->compare.caller,
+		    d->request->client.tenant, d->space, path);
+		/* An entry that was added has contents only at the end. */
+		d->need.revision = p.has_old && !d->old.point ? d->old.revision
+							      : d->new.revision;
+		if (err)
+			return err;
+	}
 	scan_begin_item(&d->scan);
 	pair_put_name(&p, out);
 	json_str(out, "change",
@@ -224,6 +238,16 @@ static int put_page(struct diff *d)
 	return err;
 }
 
+static void put_expired(struct diff *d)
+{
+	struct tally_errmsg msg = {
+	    "the old version of a file has expired from the history"};
+
+	d->need.is_admin = d->may_restore;
+	restore_advise(d->request->host, &d->need, &d->scan.job.progress, &msg);
+	json_str(&d->request->json, "warning", msg.text);
+}
+
 static int run_diff(struct job *j)
 {
 	struct diff *d = list_of(j, struct diff, scan.job);
@@ -242,6 +266,8 @@ static int run_diff(struct job *j)
 	source_close(&d->old, &d->compare.old);
 	source_close(&d->new, &d->compare.new);
 	store_abort(d->txn);
+	if (!err && d->has_expired)
+		put_expired(d);
 	return err;
 }
 
@@ -326,6 +352,7 @@ static struct diff *diff_new(struct request *r, uint64_t limit)
 
 	d->request = r;
 	d->limit = limit;
+	d->may_restore = request_may_administer(r);
 	tally_buf_init(&d->cursor, sizeof(BLOBS) + TALLY_PATH_MAX);
 	r->context = d;
 	r->on_free = diff_free;

@@ -27,6 +27,7 @@ struct undos {
 void undo_init(struct undo *u, struct request *r, enum cmd_type type)
 {
 	*u = (struct undo){.request = r,
+	    .may_restore = request_may_administer(r),
 	    .host = r->host,
 	    .out = &r->out,
 	    .cmd = {.type = type,

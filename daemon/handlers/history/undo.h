@@ -20,6 +20,7 @@ struct undo {
 	struct request *request;
 	struct cmd cmd;
 	bool is_dry_run;
+	bool may_restore;   /* the client */
 	bool selects_edits; /* by its ranges, or else the latest at its path */
 	/* Each may be NULL. */
 	const char *since, *until, *revisions;

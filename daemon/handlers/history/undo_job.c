@@ -14,6 +14,7 @@
 #include "daemon/api/point.h"
 #include "daemon/recovery/job_command.h"
 #include "daemon/recovery/restore.h"
+#include "daemon/recovery/undo_expired.h"
 #include "daemon/recovery/undo_guard.h"
 #include "daemon/recovery/undo_preview.h"
 #include "daemon/util/cluster_clock.h"
@@ -35,6 +36,8 @@ struct run {
 	struct tally_bytes given_author;
 
 	char tenant[TALLY_TENANT_MAX + 1]; /* that the client has named */
+
+	struct undo_expired expired; /* of a revert */
 
 	struct restore_facts facts;
 	struct undo_preview preview;
@@ -134,9 +137,17 @@ static int resolve(struct run *r, const char *text, struct resolved_point *out)
 static int resolve_bound(struct run *r, const char *text, uint64_t *out)
 {
 	struct resolved_point p = {0};
+	struct point_spec spec;
 	int err = resolve(r, text, &p);
 
 	*out = p.revision;
+	if (p.is_too_old && p.revision && text == r->undo->since &&
+	    point_parse(text, &spec)) {
+		err = expired_offer_restore(&r->expired, undo_space(r->cmd),
+		    r->cmd->key, spec.revision);
+		r->expired.need.time_ns = p.time_ns;
+		return err ? err : TALLY_ERANGE;
+	}
 	return err == TALLY_ERANGE &&
 		       (p.is_lost || (p.is_too_old && !p.revision))
 		   ? 0
@@ -201,11 +212,8 @@ static int resolve_range(
 static int resolve_edits(struct run *r, uint32_t tenant)
 {
 	struct cmd_undo *u = &r->cmd->undo;
-	const struct edit_scope scope = {.tenant = tenant,
-	    .path = r->cmd->key,
-	    .space = u->omits_keys    ? TALLY_SPACE_BLOBS
-		     : u->omits_blobs ? TALLY_SPACE_KEYS
-				      : 0};
+	const struct edit_scope scope = {
+	    .tenant = tenant, .path = r->cmd->key, .space = undo_space(r->cmd)};
 	struct tally_reader in = tally_reader(u->ranges.p, u->ranges.len);
 	struct edit_reader found;
 	int err = 0;
@@ -213,25 +221,25 @@ static int resolve_edits(struct run *r, uint32_t tenant)
 	if (!in.left) {
 		err = edit_find_latest(r->txn, &scope, &found);
 		if (!err)
+			err = expired_check_removal(
+			    &r->expired, tenant, found.edit.first);
+		if (!err)
 			err =
 			    undo_guard(r->txn, &scope, &found.edit, &r->doubt);
 		err = add_edit(r, &found, err, 0, 0);
 		if (err == TALLY_ENOTFOUND)
-			return undo_explain(r->cmd,
-			    &(struct undo_summary){
-				.n[UNDO_F_PROBLEM] = UNDO_NO_MATCH},
-			    r->msg);
+			return expired_refuse_latest(&r->expired, tenant);
 	}
 	while (!err && in.left) {
 		const uint64_t first = rd_le64(&in), last = rd_le64(&in);
 
-		err = resolve_range(r, tenant, first, last);
+		if (first <= r->first) /* the plan refuses it */
+			add_range(r, first, last);
+		else
+			err = resolve_range(r, tenant, first, last);
 	}
-	if (err == TALLY_ERANGE)
-		return tally_fail(r->msg, err,
-		    "the history no longer has the beginning of that edit, so "
-		    "the file would be left incomplete; restore it from a "
-		    "backup");
+	if (err == TALLY_ERANGE && !r->expired.has_need)
+		return expired_refuse_pieces(&r->expired, tenant);
 	if (err || (err = r->ranges.err) || (err = r->edits.err))
 		return err;
 	u->ranges = tally_bytes(r->ranges.p,
@@ -250,6 +258,11 @@ static int resolve_revert(struct run *r)
 		      ? tenant_get_active(r->txn, r->cmd->tenant, &tenant)
 		      : 0;
 
+	r->expired = (struct undo_expired){.txn = r->txn,
+	    .cmd = r->cmd,
+	    .msg = r->msg,
+	    .may_restore = u->may_restore,
+	    .has_until = u->until};
 	if (!err && u->since)
 		err = resolve_bound(r, u->since, &r->cmd->undo.first);
 	r->cmd->undo.first += u->since != NULL;
@@ -260,7 +273,7 @@ static int resolve_revert(struct run *r)
 	if (u->is_dry_run && !u->until && !u->revisions && !u->selects_edits)
 		r->cmd->undo.last = store_state(r->txn)->revision;
 	if (!err && !(err = history_window(r->txn, tenant.id, &w)))
-		r->first = w.first;
+		r->first = r->expired.first = w.first;
 	return err || !u->selects_edits ? err : resolve_edits(r, tenant.id);
 }
 
@@ -443,6 +456,18 @@ static int check_moved_from_gap(struct run *r, struct undo_plan *p)
 	    (int)MIN(path.len, 200), (const char *)path.p);
 }
 
+/* Whether a restore to a time or revision needs contents that the history has
+ * omitted, and can turn to the archive. What was purged is still refused. */
+static bool needs_archive(const struct run *r, const struct undo_plan *p)
+{
+	if (r->cmd->type != CMD_RESTORE || r->undo->is_outside || p->gaps.len)
+		return false;
+	if (p->summary.n[UNDO_F_PROBLEM] != UNDO_HAS_CONFLICTS)
+		return false;
+	return !is_covered_by_history(p) &&
+	       location_path(r->undo->host, LOCATION_ARCHIVE);
+}
+
 static int preview(struct run *r)
 {
 	struct undo_plan p;
@@ -454,6 +479,13 @@ static int preview(struct run *r)
 	/* A backup has what the history lacks. */
 	if (!err && *r->undo->backup.manifest.id && !is_covered_by_history(&p))
 		r->undo->is_outside = true;
+	if (!err && needs_archive(r, &p)) {
+		r->undo->is_outside = true;
+		err = undo_explain(r->cmd, &p.summary, r->msg);
+	}
+	if (!err && r->cmd->type == CMD_REVERT &&
+	    p.summary.n[UNDO_F_PROBLEM] == UNDO_HAS_CONFLICTS)
+		err = expired_offer_contents(&r->expired, &p);
 	/* A restore promises the whole scope, unlike a revert. */
 	if (r->cmd->type == CMD_RESTORE && p.gaps.len &&
 	    !r->preview.summary.n[UNDO_F_PROBLEM]) {
@@ -472,10 +504,18 @@ static int explain(struct run *r)
 	const uint64_t problem = r->preview.summary.n[UNDO_F_PROBLEM];
 	struct query_scope s = {0};
 
+	/* With only an author or an end, the selection has no lower bound. */
+	if (problem == UNDO_NO_MATCH && r->first && !r->undo->since &&
+	    !r->cmd->undo.ranges.len)
+		return expired_ask_for_time(&r->expired,
+		    undo_explain(r->cmd, &r->preview.summary, r->msg));
 	if (problem != UNDO_OUT_OF_RANGE ||
 	    (r->cmd->tenant.len &&
 		query_scope(r->txn, TALLY_SPACE_KEYS, r->cmd->tenant, &s)))
 		return undo_explain(r->cmd, &r->preview.summary, r->msg);
+	if (r->cmd->undo.ranges.len &&
+	    get_le64(r->cmd->undo.ranges.p) <= r->first)
+		return expired_refuse_ranges(&r->expired, s.tenant);
 	return point_fail_range(r->txn, s.tenant,
 	    r->cmd->type == CMD_REVERT ? "the state before or after a selected "
 					 "revision"
@@ -710,6 +750,7 @@ static int prepare(struct run *r)
 	if (!err && r->doubt.last) {
 		r->preview.summary.n[UNDO_F_PROBLEM] = UNDO_INVALID;
 		r->refusal = explain_doubt(r);
+		r->expired.has_need = false;
 	}
 	store_abort(r->txn);
 	return err;
@@ -943,14 +984,15 @@ static int run_steps(struct run *r)
 	struct undo *u = r->undo;
 	int err = u->is_outside ? 0 : prepare(r);
 
-	if (err)
-		return err;
-	if (!u->is_outside) {
+	if (!err && !u->is_outside) {
 		if (!u->is_dry_run)
 			err = execute(r);
 		else if (!r->refusal)
 			err = ensure_chunks(r);
 	}
+	if (r->expired.has_need && (err || u->is_dry_run))
+		restore_advise(
+		    u->host, &r->expired.need, &u->job.progress, r->msg);
 	if (!err)
 		err = check_expired(r);
 	if (err || u->is_outside)

@@ -18,7 +18,7 @@
 
 static const struct status *readiness(struct request *r)
 {
-	return status_gather(r->host, STATUS_READINESS, NULL, &r->arena);
+	return status_gather(r->host, STATUS_READINESS, NULL, false, &r->arena);
 }
 
 /* A diverged node stays alive, so that it can be inspected. */
@@ -101,7 +101,8 @@ static int reply_status(struct request *r, bool is_current)
 		return err;
 	if (r->client.is_confined)
 		return reply_tenant_status(r, t);
-	s = status_gather(r->host, STATUS_VERDICT, t, &r->arena);
+	s = status_gather(
+	    r->host, STATUS_VERDICT, t, request_may_administer(r), &r->arena);
 	s->is_current = is_current;
 	status_put_node(s, &r->out);
 	return reply_json(r);
@@ -210,7 +211,7 @@ static void put_breaker_metrics(struct tally_buf *out)
 int handle_metrics(struct request *r)
 {
 	const struct status *s =
-	    status_gather(r->host, STATUS_VERDICT, NULL, &r->arena);
+	    status_gather(r->host, STATUS_VERDICT, NULL, false, &r->arena);
 
 	metrics_render_prometheus(&r->out);
 	usage_render_prometheus(&r->out);

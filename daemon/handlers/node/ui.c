@@ -118,7 +118,8 @@ static int reply_dashboard(struct request *r, bool is_current)
 	err = r->host->parts.node ? host_snapshot(r->host, 0, 0, &t) : 0;
 	if (err)
 		return err;
-	s = status_gather(r->host, STATUS_DASHBOARD, t, &r->arena);
+	s = status_gather(
+	    r->host, STATUS_DASHBOARD, t, request_may_administer(r), &r->arena);
 	s->is_current = is_current;
 	if (a->format == FORMAT_JSON) {
 		status_put_dashboard(s, &extras, &r->out);

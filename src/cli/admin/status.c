@@ -4,6 +4,7 @@
 
 #include "cli/cli.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/duration.h"
@@ -69,14 +70,14 @@ static void print_repeats(const cJSON *reason)
 	tally_buf_fini(&text);
 }
 
-static void print_reasons(const cJSON *json)
+static void print_reasons(const struct cli *c, const cJSON *json)
 {
 	const cJSON *r, *reasons = cJSON_GetObjectItem(json, "reasons");
 
 	cJSON_ArrayForEach(r, reasons)
 	{
 		const char *name = cli_field(r, "name");
-		char subject[128];
+		char subject[128], *action;
 
 		if (repeats_earlier(reasons, r))
 			continue;
@@ -86,7 +87,9 @@ static void print_reasons(const cJSON *json)
 		print_filled(
 		    cli_field(r, "severity"), subject, cli_field(r, "message"));
 		print_repeats(r);
-		print_filled("", "Next step:", cli_field(r, "action"));
+		action = cli_complete_advice(c, cli_field(r, "action"));
+		print_filled("", "Next step:", action);
+		free(action);
 	}
 }
 
@@ -167,7 +170,7 @@ static void print_figures(const cJSON *json)
 	print_backup(json);
 }
 
-static void print_summary(const cJSON *json)
+static void print_summary(const struct cli *c, const cJSON *json)
 {
 	const char *name = cli_field(json, "name");
 
@@ -179,7 +182,7 @@ static void print_summary(const cJSON *json)
 	/* A node that is still joining has no store to show. */
 	if (cJSON_HasObjectItem(json, "store"))
 		print_figures(json);
-	print_reasons(json);
+	print_reasons(c, json);
 }
 
 /* Print the first line of a monitoring plug-in, without its end. */
@@ -245,7 +248,7 @@ int cli_node_status(struct cli *c)
 	/* A tenant's API key receives only a few fields, and no verdict. */
 	if (!c->given[CLI_JSON] && !c->given[CLI_LONG] &&
 	    cJSON_HasObjectItem(cli_json(c), "verdict")) {
-		print_summary(cli_json(c));
+		print_summary(c, cli_json(c));
 		return CLI_DONE;
 	}
 	status = cli_print_response(c);

@@ -648,6 +648,15 @@ int cli_print_recent_edits(const struct cli *c, const cJSON *recent)
 
 /* --- diff */
 
+/* Any page of a diff may report contents that have expired. */
+static void print_diff_warning(struct cli *c)
+{
+	const char *text = cli_field(cli_json(c), "warning");
+
+	if (*text && !c->given[CLI_JSON])
+		(void)cli_fail(c, "warning", TALLY_ERANGE, text);
+}
+
 static void print_diff_notices(struct cli *c)
 {
 	if (cli_field_is(cli_json(c), "from", "0"))
@@ -679,6 +688,7 @@ static int print_name_status(
 
 static void advance_diff(struct cli *c)
 {
+	print_diff_warning(c);
 	copy_member(c, "cursor", "cursor");
 	copy_member(c, "from", "from");
 	copy_member(c, "to", "to");
@@ -751,6 +761,8 @@ int cli_diff(struct cli *c)
 	differs = !status && cJSON_GetArraySize(member(c, "changes"));
 	if (!status)
 		status = print_pages(c, &pager);
+	if (!status)
+		print_diff_warning(c);
 	if (!status && (fflush(stdout) != 0 || ferror(stdout)))
 		return DIFF_TROUBLE; /* cli_run reports it */
 	if (status)

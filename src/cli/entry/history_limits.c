@@ -51,7 +51,6 @@ void cli_print_history_shortfall(const cJSON *json, const char *label)
 {
 	static const char *const parts[][2] = {
 	    {"changes_since", "changes"}, {"blobs_since", "old blob contents"}};
-	bool is_short = false;
 
 	for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
 		if (!*cli_field(json, parts[i][0]))
@@ -61,12 +60,7 @@ void cli_print_history_shortfall(const cJSON *json, const char *label)
 		    label,
 		    tally_duration_format(cli_number(json, "max_age_s")).text,
 		    parts[i][1], cli_field(json, parts[i][0]));
-		is_short = true;
 	}
-	if (is_short)
-		(void)printf("%*sto retain more, run `tally history limits "
-			     "--bytes SIZE`\n",
-		    (int)strlen(label), "");
 }
 
 void cli_print_history_status(const cJSON *json)
@@ -86,6 +80,11 @@ void cli_print_history_status(const cJSON *json)
 	    tally_duration_format(cli_number(json, "max_age_s")).text,
 	    units_bytes(cli_number(json, "max_bytes")).text);
 	cli_print_history_shortfall(json, "window     ");
+	if (*cli_field(json, "changes_since") ||
+	    *cli_field(json, "blobs_since"))
+		(void)printf("%-10s to retain more, run `tally history limits "
+			     "--bytes SIZE`\n",
+		    "");
 	if (cJSON_HasObjectItem(json, "omitted_revision"))
 		(void)printf("%-10s some contents before revision %s did not "
 			     "fit the budget, or were purged\n",

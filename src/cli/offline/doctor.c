@@ -382,13 +382,15 @@ static void doctor_alarms(struct doctor *x, const cJSON *status)
 	{
 		const bool is_lost = cli_field_is(a, "kind", "chunk_lost");
 		const bool is_held = cli_field_is(a, "kind", "lost_writes");
+		char *action =
+		    cli_complete_advice(x->c, cli_field(a, "action"));
 
 		has_lost |= is_lost;
 		doctor_report(x, is_lost || is_held ? DOCTOR_FAIL : DOCTOR_WARN,
 		    "alarm %s on %s%s(id %s): %s; %s", cli_field(a, "kind"),
 		    cli_field(a, "name"), *cli_field(a, "name") ? " " : "",
-		    cli_field(a, "node_id"), cli_field(a, "message"),
-		    cli_field(a, "action"));
+		    cli_field(a, "node_id"), cli_field(a, "message"), action);
+		free(action);
 	}
 	if (has_lost)
 		doctor_lost_blobs(x);

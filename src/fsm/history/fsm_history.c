@@ -266,7 +266,7 @@ static int change_bound(struct fsm_ctx *c, struct history_change *change)
 	return 0;
 }
 
-static int64_t change_charge(size_t path_len, size_t record_len)
+int64_t fsm_history_change_charge(size_t path_len, size_t record_len)
 {
 	return (int64_t)(CHANGE_OVERHEAD + HISTORY_CHANGE_KEY_LEN + record_len +
 			 ENTRY_KEY_HEAD_LEN + path_len);
@@ -283,7 +283,7 @@ static int change_store(struct fsm_ctx *c, const struct history_change *change)
 	history_change_encode(change, &h->encoded);
 	if (h->encoded.err)
 		return TALLY_ENOMEM;
-	bytes = change_charge(change->path.len, h->encoded.len);
+	bytes = fsm_history_change_charge(change->path.len, h->encoded.len);
 	err = store_insert(c->txn, STORE_HISTORY,
 	    history_change_key(key, h->tenant, change->id),
 	    tally_buf_bytes(&h->encoded));
@@ -359,8 +359,8 @@ static int record_remove(struct fsm_ctx *c, const struct history_change *change,
 	h->account.changes--;
 	h->state.changes--;
 	h->state.removed++;
-	fsm_history_charge(
-	    h, &h->account.record_bytes, -change_charge(change->path.len, len));
+	fsm_history_charge(h, &h->account.record_bytes,
+	    -fsm_history_change_charge(change->path.len, len));
 	return fsm_history_reference(c, tally_buf_bytes(&h->image), -1);
 }
 

@@ -45,6 +45,8 @@ struct history_window {
 	uint64_t last;    /* the current revision */
 };
 
+/* Get the cluster's record, or TALLY_ENOTFOUND before the first change. */
+int history_state_get(struct store_txn *t, struct history_state *out);
 /* Get a tenant's window. An unknown tenant has the ID 0. */
 int history_window(struct store_txn *t, uint32_t tenant,
     struct history_window *out) TALLY_MUST_CHECK;

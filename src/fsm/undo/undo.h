@@ -119,6 +119,7 @@ static inline uint64_t undo_changes(const struct undo_summary *s)
 
 struct undo_item {
 	struct tally_bytes key; /* of the entry; owned by the plan */
+	uint64_t target;        /* a revision */
 	uint8_t action;         /* enum undo_action */
 	uint8_t conflict;       /* if set, the action is not applied */
 	uint8_t kind_now;       /* enum tally_kind; 0 if there is no record */
@@ -132,7 +133,6 @@ struct undo_item {
 	uint32_t to;     /* the reverse */
 	uint32_t family; /* index in undo_plan.links, with UNDO_LINKED */
 	uint32_t copy;   /* 1 + its offset in undo_plan.copies, or 0 */
-	uint64_t target; /* a revision */
 };
 
 struct undo_plan {

@@ -7,6 +7,8 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "base/text.h"
+
 enum { QUOTE_MAX = 60 }; /* bytes of a name in a message */
 
 #define QUOTED(text) (int)MIN((text).len, QUOTE_MAX), (const char *)(text).p
@@ -88,4 +90,33 @@ const char *tally_name_prefix(enum tally_space space, struct tally_bytes path)
 
 	tally_assert(space <= TALLY_SPACE_EVENTS);
 	return is_plain && space <= TALLY_SPACE_KEYS ? "" : spaces[space].root;
+}
+
+static bool is_printable(struct tally_bytes path)
+{
+	/* The C1 controls begin with 0xc2. */
+	for (size_t i = 0; i < path.len; i++)
+		if (path.p[i] < ' ' || strchr("`\x7f\xc2", path.p[i]))
+			return false;
+	return tally_utf8_valid(path);
+}
+
+void tally_name_quote(
+    enum tally_space space, struct tally_bytes path, struct tally_buf *out)
+{
+	tally_buf_str(out, tally_name_prefix(space, path));
+	if (!path.len)
+		return;
+	if (is_printable(path)) {
+		tally_shell_word(out, path);
+		return;
+	}
+	tally_buf_str(out, "\"$(printf '");
+	for (const uint8_t *p = path.p; p < path.p + path.len; p++)
+		tally_buf_printf(out,
+		    *p < ' ' || *p > '~' || strchr("`'\\%-!", *p) ? "\\%03o"
+								  : "%c",
+		    *p);
+	/* Without the slash, the shell would remove a final newline. */
+	tally_buf_str(out, "/')\"");
 }

@@ -28,4 +28,10 @@ int tally_name_parse(struct tally_bytes word, enum tally_space relative,
  * result to be read back as the same entry. */
 const char *tally_name_prefix(enum tally_space space, struct tally_bytes path);
 
+/* Append the name of a path and all below it as one word of a shell command,
+ * for use between backquotes in a message. The result is valid UTF-8, and has
+ * no control characters or backquotes. */
+void tally_name_quote(
+    enum tally_space space, struct tally_bytes path, struct tally_buf *out);
+
 #endif

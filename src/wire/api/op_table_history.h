@@ -82,8 +82,8 @@ OP(diff,
         "attributes of the entries that the caller may read.",
     .result = "{from: string, to: string, exists: boolean, " GAPS_RESULT ", "
         "changes: [{space, path, kind, change: added|deleted|modified, "
-        "patch?: bytes, private?}], cursor?: string, more}; while more is true, repeat "
-        "the request with from, to and cursor from the response")
+        "patch?: bytes, private?}], cursor?: string, warning?: string, more}; "
+        "while more is true, repeat the request with from, to and cursor from the response")
 
 /* --- Undoing changes */
 

@@ -2,6 +2,7 @@
 /* Tests of the history's limits and gaps. */
 #include <config.h>
 
+#include "fsm/history/history_usage.h"
 #include "fsm/history/history.h"
 
 #include <stdio.h>
@@ -351,6 +352,44 @@ START_TEST(an_invalid_gap_or_age_is_refused)
 }
 END_TEST
 
+START_TEST(only_a_full_budget_with_a_recent_loss_is_short)
+{
+	/* The budget is 1000 bytes, and the time is 1000 s. */
+	static const struct {
+		uint64_t age_s, bytes, chunk_bytes, changes;
+		int64_t begin_s, cut_s, shed_s;
+		bool is_short;
+	} rows[] = {
+	    {100, 990, 0, 99, 990, 0, 0, false},   /* young */
+	    {100, 990, 0, 99, 1, 950, 0, true},    /* half the period */
+	    {100, 990, 0, 99, 1, 905, 0, false},   /* nearly all of it */
+	    {50, 990, 0, 99, 1, 950, 0, false},    /* the loss was accepted */
+	    {100, 600, 0, 99, 1, 950, 0, false},   /* the budget was raised */
+	    {100, 600, 0, 1, 1, 950, 0, true},     /* one large value */
+	    {100, 600, 590, 9, 1, 0, 950, true},   /* one large blob */
+	    {100, 500, 490, 9, 1, 0, 950, false},  /* another would fit */
+	    {0, 990, 0, 99, 1, 950, 0, false},     /* off */
+	    {100, 990, 0, 99, 960, 950, 0, false}, /* and on again */
+	};
+
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+		const struct history_state s = {.max_age_s = rows[i].age_s,
+		    .max_bytes = 1000,
+		    .bytes = rows[i].bytes,
+		    .chunk_bytes = rows[i].chunk_bytes,
+		    .changes = rows[i].changes,
+		    .begin_ns = rows[i].begin_s * NS_PER_S,
+		    .cut_ns = rows[i].cut_s * NS_PER_S,
+		    .shed_ns = rows[i].shed_s * NS_PER_S};
+		struct history_shortfall unused;
+
+		ck_assert_msg(history_is_short(&s, INT64_C(1000) * NS_PER_S,
+				  &unused) == rows[i].is_short,
+		    "row %zu", i);
+	}
+}
+END_TEST
+
 int main(void)
 {
 	const TTest *tests[] = {the_whole_age_remains_readable,
@@ -363,6 +402,7 @@ int main(void)
 	    the_window_begins_anew_when_the_history_is_enabled,
 	    an_excluded_path_is_recorded_again_after_its_inclusion,
 	    a_purge_of_everything_replaces_other_purges_but_no_exclusion,
+	    only_a_full_budget_with_a_recent_loss_is_short,
 	    an_invalid_gap_or_age_is_refused};
 
 	return RUN_TESTS_WITHIN("history_bounds", on_open, on_close, tests);
