@@ -436,7 +436,7 @@ static int step_back(
 	copy_argument(c, "author", &sub);
 	call_put_text(
 	    &sub.call, call_is_true(&c->call, "all") ? "all" : "brief", "true");
-	while (!err && found<rows && * after> floor) {
+	while (!err && found < rows && floor < *after) {
 		const uint64_t low = *after - MIN(span, *after - floor);
 
 		span = *after - low;
