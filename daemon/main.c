@@ -493,6 +493,8 @@ static int main_blobs(struct daemon *d, struct tally_errmsg *msg)
 	    .min_free_bytes = MAIN_BLOBS_FREE * d->conf.min_free_bytes,
 	    .grace_s = d->conf.blobs.grace_s,
 	    .scrub_s = d->conf.blobs.scrub_s,
+	    .is_scrub_limited =
+		d->conf.source[CONF_BLOBS_SCRUB] == CONF_FROM_DEFAULT,
 	    .on_accepted = host_on_job_accepted,
 	    .on_finished = host_on_job_finished,
 	    .arg = d->host};

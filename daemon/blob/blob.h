@@ -57,8 +57,9 @@ struct blob_opts {
 	uint64_t cache_bytes;     /* for chunks from the bucket */
 	const char *scrub_cursor; /* file; must outlive the service */
 	uint64_t min_free_bytes;
-	unsigned grace_s; /* retention of unreferenced chunks */
-	unsigned scrub_s; /* duration of a scrub pass; 0 = never */
+	unsigned grace_s;      /* retention of unreferenced chunks */
+	unsigned scrub_s;      /* duration of a scrub pass; 0 = never */
+	bool is_scrub_limited; /* in a bucket, take longer to save traffic */
 	/* As in job_pool_opts, for the jobs of blob_submit. */
 	void (*on_accepted)(void *arg);
 	void (*on_finished)(struct job *j, void *arg);
@@ -150,6 +151,7 @@ void blob_make_patches(struct blob *b, const struct blob_target *target,
     const struct blob_list *l, struct tally_buf *out);
 /* Verify the local replicas of the chunks of l, and repair bad ones. */
 struct blob_check {
+	uint64_t bytes; /* of the intact chunks; only for a bucket */
 	uint64_t chunks;
 	uint64_t corrupt; /* or missing */
 	uint64_t repaired;

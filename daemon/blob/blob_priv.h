@@ -122,6 +122,7 @@ struct blob_scrub {
 	struct tally_buf hashes; /* sorted */
 	size_t first, next;      /* positions at start_ms and now */
 	tally_msec start_ms;     /* 0 = no pass has begun */
+	tally_msec resume_ms;    /* see blob_opts.is_scrub_limited */
 };
 
 /* Verify the chunks that are due; buf holds one chunk. */

@@ -312,6 +312,13 @@ static void known_set(struct bucket *b, const struct bucket_copy *copy,
 	pthread_mutex_unlock(&b->lock);
 }
 
+void bucket_forget(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN])
+{
+	pthread_mutex_lock(&b->lock);
+	*known_slot(b, hash) = (struct known){0};
+	pthread_mutex_unlock(&b->lock);
+}
+
 /* The result has the generation 0 if no copy is known. */
 static struct known known_get(struct bucket *b, const uint8_t *hash)
 {
@@ -639,9 +646,9 @@ void bucket_cancel(struct bucket *b)
 	bucket_io_cancel(b->io);
 }
 
-bool bucket_probe(struct bucket *b)
+bool bucket_probe(struct bucket *b, tally_msec quiet_ms)
 {
-	return bucket_io_probe(b->io);
+	return bucket_io_probe(b->io, quiet_ms);
 }
 
 bool bucket_is_failing(struct bucket *b)

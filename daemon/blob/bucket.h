@@ -35,9 +35,9 @@ int bucket_open(const struct bucket_opts *opts, const uint8_t *cluster_id,
 void bucket_cancel(struct bucket *b);
 void bucket_close(struct bucket *b); /* accepts NULL */
 
-/* Contact the server unless it has responded in the last seconds and has not
+/* Contact the server unless it has responded within quiet_ms and has not
  * failed since. Returns whether the bucket is usable. */
-bool bucket_probe(struct bucket *b);
+bool bucket_probe(struct bucket *b, tally_msec quiet_ms);
 bool bucket_is_failing(struct bucket *b);
 
 /* Store a live copy of data, unless this process has just stored one. */
@@ -71,12 +71,17 @@ int bucket_delete_position(
 
 struct bucket_collector {
 	tally_msec grace_ms;
+	/* Omit the listing, and the counts, if it is unlikely to find anything.
+	 */
+	bool is_routine;
 	/* Append the hashes that a confirmed state refers to. */
 	int (*mark)(struct tally_buf *out, void *arg);
 	/* Return false to neither condemn nor delete in this pass. */
 	bool (*is_sole_user)(void *arg);
 	/* Return whether no node needs the chunks of an older state. */
 	bool (*may_delete)(void *arg);
+	/* Receive the n sorted, referenced hashes that a listing lacks. */
+	void (*on_unlisted)(const uint8_t *hashes, size_t n, void *arg);
 	void *arg;
 };
 /* Run one pass of garbage collection and add its counts to *stats. Calls on one

@@ -4,7 +4,11 @@
  * A round deletes the condemned copies and condemns the next ones. It takes
  * place when the same lists have been observed for the grace period, by which
  * time every upload that relied on one of their copies has committed. Every
- * pass gives a referenced chunk a live copy if it has only condemned ones. */
+ * pass gives a referenced chunk a live copy if it has only condemned ones.
+ *
+ * While nothing is condemned and the references stay the same, a listing can
+ * find only abandoned uploads and lost objects. Routine passes then list the
+ * less often, the more copies there are. */
 #include <config.h>
 
 #include "daemon/blob/bucket_priv.h"
@@ -14,6 +18,9 @@
 
 #include "base/mem.h"
 #include "daemon/metrics/metrics.h"
+
+/* With a pass every ten minutes, idle listings take about 6 MB a day. */
+enum { COPIES_PER_IDLE_PASS = 100 };
 
 struct pass {
 	struct bucket *bucket;
@@ -132,7 +139,48 @@ static int sweep_chunk(struct pass *p, const struct bucket_object *o, size_t n)
 	return err ? err : p->next.err;
 }
 
-static int sweep(struct pass *p)
+/* o has n copies, sorted by their hashes. */
+static int report_unlisted(const struct pass *p,
+    const struct bucket_collector *c, const struct bucket_object *o, size_t n)
+{
+	struct tally_buf absent = tally_buf(SIZE_MAX);
+	int err;
+
+	for (size_t at = 0, i = 0; at < p->used.len; at += BLOB_HASH_LEN) {
+		const uint8_t *hash = p->used.p + at;
+
+		while (i < n && memcmp(o[i].copy.hash, hash, BLOB_HASH_LEN) < 0)
+			i++;
+		if (i < n && memcmp(o[i].copy.hash, hash, BLOB_HASH_LEN) == 0)
+			continue;
+		bucket_forget(p->bucket, hash);
+		tally_buf_put(&absent, hash, BLOB_HASH_LEN);
+	}
+	err = absent.err;
+	if (!err)
+		c->on_unlisted(absent.p, absent.len / BLOB_HASH_LEN, c->arg);
+	tally_buf_fini(&absent);
+	return err;
+}
+
+/* Count this pass, and report whether it must list the copies. */
+static bool needs_listing(const struct pass *p, bool is_routine)
+{
+	struct bucket_wait *w = bucket_wait(p->bucket);
+	uint8_t hash[BLOB_HASH_LEN];
+
+	chunk_hash(tally_buf_bytes(&p->used), hash);
+	if (!is_routine || p->view.condemned.len ||
+	    memcmp(hash, w->used_hash, sizeof(hash)) != 0)
+		w->idle_passes = 0;
+	memcpy(w->used_hash, hash, sizeof(hash));
+	if (!w->idle_passes)
+		return true;
+	w->idle_passes--;
+	return false;
+}
+
+static int sweep(struct pass *p, const struct bucket_collector *c)
 {
 	const struct bucket_object *o;
 	struct tally_buf all = tally_buf(SIZE_MAX);
@@ -142,12 +190,16 @@ static int sweep(struct pass *p)
 	err = bucket_list_copies(p->bucket, &all);
 	o = (const void *)all.p;
 	n = all.len / sizeof(*o);
+	if (!err)
+		err = report_unlisted(p, c, o, n);
 	for (size_t first = 0, end = 0; !err && end < n; first = end) {
 		while (end < n && memcmp(o[end].copy.hash, o[first].copy.hash,
 				      BLOB_HASH_LEN) == 0)
 			end++;
 		err = sweep_chunk(p, o + first, end - first);
 	}
+	if (!err && !p->stats.unused)
+		bucket_wait(p->bucket)->idle_passes = n / COPIES_PER_IDLE_PASS;
 	tally_buf_fini(&all);
 	return err;
 }
@@ -161,6 +213,7 @@ int bucket_collect(struct bucket *b, const struct bucket_collector *c,
 	int err = bucket_view_load(b, &p.view);
 	/* The mark must follow the end of the grace period. */
 	const bool is_due = !err && has_waited(&p);
+	bool lists = false;
 
 	tally_buf_init(&p.used, SIZE_MAX);
 	tally_buf_init(&p.next, SIZE_MAX);
@@ -172,11 +225,13 @@ int bucket_collect(struct bucket *b, const struct bucket_collector *c,
 		p.is_round = c->is_sole_user(c->arg) &&
 			     (!p.view.condemned.len ||
 				 (is_due && c->may_delete(c->arg)));
-		err = sweep(&p);
+		lists = needs_listing(&p, c->is_routine);
 	}
+	if (lists)
+		err = sweep(&p, c);
 	if (!err && p.is_round && (p.next.len || p.view.condemned.len))
 		err = bucket_view_replace(b, &p.view, tally_buf_bytes(&p.next));
-	if (!err) {
+	if (!err && lists) {
 		metrics_set(METRIC_BLOB_BUCKET_BYTES,
 		    p.stats.bytes - p.stats.removed_bytes);
 		metrics_add(METRIC_BLOB_COLLECTED, p.stats.removed);

@@ -19,7 +19,6 @@ enum {
 	ATTEMPTS = 3,
 	REQUEST_MS = 30000, /* for an object */
 	PROBE_MS = 10000,   /* for the descriptor, which is small */
-	QUIET_MS = 5000, /* without a response, before the bucket is probed */
 };
 
 struct connection {
@@ -139,13 +138,13 @@ static int request_begin(
 	return 0;
 }
 
-bool bucket_io_probe(struct bucket_io *b)
+bool bucket_io_probe(struct bucket_io *b, tally_msec quiet_ms)
 {
 	struct connection *c;
 
 	/* A recent response saves the request. */
 	if (b->is_attached && !b->is_failing &&
-	    tally_clock_mono_ms() - b->responded_ms < QUIET_MS)
+	    tally_clock_mono_ms() - b->responded_ms < quiet_ms)
 		return true;
 	return request_begin(b, true, &c) == 0 && request_end(c, 0) == 0;
 }

@@ -19,7 +19,7 @@ struct bucket_io *bucket_io_new(
 void bucket_io_free(struct bucket_io *b);
 /* See bucket_cancel, bucket_probe and bucket_is_failing. */
 void bucket_io_cancel(struct bucket_io *b);
-bool bucket_io_probe(struct bucket_io *b);
+bool bucket_io_probe(struct bucket_io *b, tally_msec quiet_ms);
 bool bucket_io_is_failing(struct bucket_io *b);
 
 int bucket_io_put(struct bucket_io *b, const char *name,

@@ -27,6 +27,9 @@ struct bucket_view {
 struct bucket_wait {
 	uint8_t lists_hash[BLOB_HASH_LEN];
 	tally_msec since_ms;
+	/* Passes that need no listing while the references have this hash. */
+	uint64_t idle_passes;
+	uint8_t used_hash[BLOB_HASH_LEN];
 };
 struct bucket_wait *bucket_wait(struct bucket *b);
 
@@ -43,6 +46,8 @@ int bucket_view_replace(struct bucket *b, const struct bucket_view *v,
 /* Append all of the cluster's copies to out, as sorted struct bucket_object. */
 int bucket_list_copies(
     struct bucket *b, struct tally_buf *out) TALLY_MUST_CHECK;
+/* Make the next inventory of this chunk list its copies. */
+void bucket_forget(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN]);
 int bucket_read_copy(struct bucket *b, const struct bucket_copy *copy,
     uint8_t *buf, uint32_t *out_len) TALLY_MUST_CHECK;
 int bucket_write_copy(struct bucket *b, const uint8_t hash[BLOB_HASH_LEN],

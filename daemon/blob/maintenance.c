@@ -164,7 +164,7 @@ static int maint_sweep(struct blob *b, const struct tally_buf *used,
 }
 
 /* Collect against a confirmed state only; a stale one may lack references. */
-int blob_collect(struct blob *b, struct chunk_stats *out)
+static int collect(struct blob *b, bool is_routine, struct chunk_stats *out)
 {
 	struct tally_buf used = tally_buf(BLOB_USED_MAX);
 	struct tally_buf current = tally_buf(BLOB_USED_MAX);
@@ -178,12 +178,17 @@ int blob_collect(struct blob *b, struct chunk_stats *out)
 	tally_buf_fini(&used);
 	/* A hold must not keep a referenced chunk from getting a live copy. */
 	if ((!err || err == TALLY_EBUSY) && blob_owns_bucket(b)) {
-		int failed = offload_collect(b->offload, out);
+		int failed = offload_collect(b->offload, is_routine, out);
 
 		err = err ? err : failed;
 	}
 	pthread_mutex_unlock(&b->marking);
 	return err;
+}
+
+int blob_collect(struct blob *b, struct chunk_stats *out)
+{
+	return collect(b, false, out);
 }
 
 /* The rest of the cluster may have been rolled back while such a voter was
@@ -219,7 +224,7 @@ static void maint_collect(struct maintenance *k)
 		return;
 	every_s = every_s < MAINT_COLLECT_MAX_S ? every_s : MAINT_COLLECT_MAX_S;
 	k->collect_ms = now + (every_s ? every_s : 1) * MAINT_MS_PER_S;
-	err = blob_collect(k->blob, &stats);
+	err = collect(k->blob, true, &stats);
 	if (err)
 		tally_log(TALLY_LOG_DEBUG, "chunk collection postponed",
 		    F_ERR(err), F_END);

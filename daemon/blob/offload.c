@@ -21,6 +21,11 @@ enum {
 	OFFLOAD_THREADS = 6,
 	OFFLOAD_ROUNDS = 8, /* of uploading what was condemned meanwhile */
 	OFFLOAD_RECORD_MS = 3000, /* until the leader records an upload */
+	/* The bucket is probed after this long without a response. Soon after a
+	 * transfer has begun, that ends the wait for a server that hangs. */
+	OFFLOAD_QUIET_MS = 5000,
+	OFFLOAD_QUIET_IDLE_MS = 600000,
+	OFFLOAD_IDLE_MS = 20000, /* since the last transfer began */
 };
 
 /* A background transfer. The job owns the buffer while is_busy. */
@@ -40,6 +45,7 @@ struct offload {
 	pthread_mutex_t lock; /* protects the lanes */
 	pthread_cond_t changed;
 	_Atomic tally_msec ensured_ms; /* when offload_ensure last succeeded */
+	_Atomic tally_msec used_ms;    /* when a transfer last began */
 	struct lane lanes[OFFLOAD_THREADS];
 };
 
@@ -48,8 +54,10 @@ struct offload {
 static int upload(
     struct offload *o, const uint8_t *hash, struct tally_bytes data)
 {
-	int err = bucket_put(o->bucket, hash, data);
+	int err;
 
+	o->used_ms = tally_clock_mono_ms();
+	err = bucket_put(o->bucket, hash, data);
 	/* Failing uploads must not evict what is still readable. */
 	if (!err)
 		chunk_cache_put(o->cache, hash, data);
@@ -59,8 +67,10 @@ static int upload(
 static int download(
     struct offload *o, const uint8_t *hash, uint8_t *buf, uint32_t *out_len)
 {
-	int err = bucket_get(o->bucket, hash, BUCKET_ANYWHERE, buf, out_len);
+	int err;
 
+	o->used_ms = tally_clock_mono_ms();
+	err = bucket_get(o->bucket, hash, BUCKET_ANYWHERE, buf, out_len);
 	if (!err)
 		chunk_cache_put(o->cache, hash, tally_bytes(buf, *out_len));
 	return err;
@@ -187,6 +197,7 @@ int offload_verify(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
 	    (err != TALLY_ENOTFOUND || !must_exist))
 		return err;
 	out->chunks++;
+	out->bytes += err ? 0 : len;
 	if (!err)
 		return 0;
 	err = store_again(o, hash, buf);
@@ -228,6 +239,7 @@ int offload_ensure(struct offload *o, const uint8_t *hashes, size_t n)
 	int err = buf ? 0 : TALLY_ENOMEM;
 
 	chunk_states_init(&v, hashes, n);
+	o->used_ms = tally_clock_mono_ms();
 	lanes_wait(o, v.hashes, v.n);
 	/* The grace period starts with an inventory that finds all chunks. */
 	for (int round = 0; !err && !is_complete; round++) {
@@ -259,6 +271,7 @@ int offload_missing(
 	if (n == 0)
 		return 0;
 	chunk_states_init(&v, hashes, n);
+	o->used_ms = tally_clock_mono_ms();
 	err = bucket_inventory(o->bucket, v.hashes, v.n, v.states);
 	for (size_t i = 0; !err && i < v.n; i++)
 		if (v.states[i] != BUCKET_PRESENT)
@@ -406,11 +419,19 @@ static bool on_may_delete(void *blob)
 	return blob_members_are_idle(blob);
 }
 
-int offload_collect(struct offload *o, struct chunk_stats *stats)
+static void on_unlisted(const uint8_t *hashes, size_t n, void *blob)
+{
+	tracker_check(((struct blob *)blob)->tracker, hashes, n);
+}
+
+int offload_collect(
+    struct offload *o, bool is_routine, struct chunk_stats *stats)
 {
 	const struct bucket_collector c = {
 	    .grace_ms = (tally_msec)o->blob->opts.grace_s * 1000,
+	    .is_routine = is_routine,
 	    .mark = on_mark,
+	    .on_unlisted = on_unlisted,
 	    .is_sole_user = on_is_sole_user,
 	    .may_delete = on_may_delete,
 	    .arg = o->blob};
@@ -422,8 +443,12 @@ int offload_collect(struct offload *o, struct chunk_stats *stats)
 
 bool offload_tick(struct offload *o)
 {
+	const bool is_idle =
+	    tally_clock_mono_ms() - o->used_ms >= OFFLOAD_IDLE_MS;
+
 	metrics_set(METRIC_BLOB_CACHE_BYTES, chunk_cache_trim(o->cache));
-	return bucket_probe(o->bucket);
+	return bucket_probe(
+	    o->bucket, is_idle ? OFFLOAD_QUIET_IDLE_MS : OFFLOAD_QUIET_MS);
 }
 
 bool offload_is_failing(struct offload *o)
@@ -439,6 +464,7 @@ int offload_start(struct blob *b, struct tally_errmsg *msg)
 		b->opts.cache_bytes, b->opts.min_free_bytes, &o->cache, msg);
 
 	o->blob = b;
+	o->used_ms = tally_clock_mono_ms();
 	(void)pthread_mutex_init(&o->lock, NULL);
 	(void)pthread_cond_init(&o->changed, NULL);
 	if (!err)

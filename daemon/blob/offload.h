@@ -56,8 +56,9 @@ int offload_verify(struct offload *o, const uint8_t hash[BLOB_HASH_LEN],
  * there. Returns true if its history includes them all. If one proves that a
  * copy of the cluster uses the bucket, raises the alarm bucket_shared. */
 bool offload_check_history(struct offload *o);
-/* Collect garbage in the bucket, adding to *stats. Calls must not overlap. */
-int offload_collect(
-    struct offload *o, struct chunk_stats *stats) TALLY_MUST_CHECK;
+/* Collect garbage in the bucket, adding to *stats. Calls must not overlap.
+ * See struct bucket_collector for is_routine. */
+int offload_collect(struct offload *o, bool is_routine,
+    struct chunk_stats *stats) TALLY_MUST_CHECK;
 
 #endif

@@ -9,12 +9,16 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/clock.h"
 #include "base/mem.h"
 #include "blob/chunk.h"
 #include "daemon/metrics/metrics.h"
+
+/* A limited scrub downloads at most 240 chunks and about 4 MB a day. */
+enum { LIMITED_CHUNK_MS = 360000, LIMITED_BYTE_MS = 20 };
 
 /* Fails only if the bucket is unavailable. */
 static int scrub_chunk(
@@ -188,6 +192,9 @@ static void scrub_begin(struct blob *b, struct blob_scrub *s, tally_msec now_ms)
 					       s->hashes.len / BLOB_HASH_LEN)
 					 : 0;
 	s->start_ms = now_ms;
+	/* A restart must not cut a pause to nothing. */
+	if (b->opts.is_scrub_limited && b->offload)
+		s->resume_ms = now_ms + LIMITED_CHUNK_MS;
 }
 
 void blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf)
@@ -196,7 +203,7 @@ void blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf)
 	size_t n = s->hashes.len / BLOB_HASH_LEN;
 	double due; /* fractional position; each chunk has an equal time slot */
 
-	if (b->opts.scrub_s == 0)
+	if (b->opts.scrub_s == 0 || now_ms < s->resume_ms)
 		return;
 	due = (double)s->first + (double)(n ? n : 1) *
 				     (double)(now_ms - s->start_ms) /
@@ -222,6 +229,12 @@ void blob_scrub_tick(struct blob *b, struct blob_scrub *s, uint8_t *buf)
 			tracker_mark_bad(b->tracker, hash);
 		metrics_add(METRIC_BLOB_SCRUBBED, check.chunks);
 		cursor_save(b, hash);
+		if (b->opts.is_scrub_limited && blob_owns_bucket(b)) {
+			s->resume_ms = now_ms + MAX(LIMITED_CHUNK_MS,
+						    (tally_msec)check.bytes *
+							LIMITED_BYTE_MS);
+			return;
+		}
 	}
 	if (!s->start_ms || due >= (double)(n ? n : 1))
 		scrub_begin(b, s, now_ms);

@@ -477,7 +477,16 @@ static void look_up_in_transit(struct chunk_tracker *c, tally_msec now_ms)
 	tally_buf_fini(&hashes);
 }
 
-/* Listing a bucket has a price, so only its collector audits it. */
+void tracker_check(struct chunk_tracker *c, const uint8_t *hashes, size_t n)
+{
+	pthread_mutex_lock(&c->lock);
+	wanted_add(c, hashes, n,
+	    (struct wanted){.state = TRACKER_UNCHECKED,
+		.due_ms = tally_clock_mono_ms() + TRACKER_TRANSIT_MS});
+	pthread_mutex_unlock(&c->lock);
+}
+
+/* Listing a bucket has a price, so the collector's listing is its audit. */
 static void audit(struct chunk_tracker *c, tally_msec now_ms)
 {
 	struct blob *b = c->blob;
@@ -500,7 +509,7 @@ static void audit(struct chunk_tracker *c, tally_msec now_ms)
 	n = count_of(list) - at;
 	if (!b->offload)
 		n = MIN(n, TRACKER_AUDIT_STEP);
-	if (n && (!b->offload || blob_owns_bucket(b)))
+	if (n && !b->offload)
 		look_up(c, list->p + at * BLOB_HASH_LEN, n,
 		    now_ms + TRACKER_TRANSIT_MS);
 	c->audited += n;

@@ -78,4 +78,8 @@ bool tracker_is_current(struct chunk_tracker *c);
 /* Return true once after each audit pass, when chunk_recount is due. */
 bool tracker_wants_recount(struct chunk_tracker *c);
 
+/* Have n sorted chunks looked up in the bucket if they are still referenced.
+ * Any thread. */
+void tracker_check(struct chunk_tracker *c, const uint8_t *hashes, size_t n);
+
 #endif

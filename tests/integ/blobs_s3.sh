@@ -160,6 +160,11 @@ every_member_names_a_lost_blob() {
 	on 1 blob rm lost
 }
 
+the_leader_replaces_a_deleted_object() {
+	for object in $(copies old); do s3_curl "tally/$object" -X DELETE; done
+	wait_for has_copies old 1
+}
+
 an_outage_refuses_only_blobs() {
 	make_blob refused
 	drop_caches
@@ -362,6 +367,7 @@ a_copy_deletes_nothing() {
 test_faults_of_the_bucket() {
 	start_with_blobs
 	a_corrupt_object_is_repaired
+	the_leader_replaces_a_deleted_object
 	every_member_names_a_lost_blob
 	an_outage_refuses_only_blobs
 	a_wrong_key_is_refused
