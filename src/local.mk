@@ -200,6 +200,8 @@ libcore_a_SOURCES = \
 	src/repo/retention/superseded.h \
 	src/repo/retention/inventory.c \
 	src/repo/retention/inventory.h \
+	src/repo/retention/layer_cache.c \
+	src/repo/retention/layer_cache.h \
 	src/repo/lock.c \
 	src/repo/lock.h \
 	src/repo/object.c \

@@ -224,6 +224,8 @@ static int take_once(struct creation *c)
 	    .label = c->order->label,
 	    .tenant = c->order->tenant,
 	    .layers_max = c->order->layers_max,
+	    .may_repeat =
+		c->is_scheduled && object_store_is_s3(c->repo->location),
 	    .yields = c->order->yields,
 	    .is_needed = c->order->is_needed,
 	    .arg = c->order};
@@ -243,8 +245,9 @@ static int take(struct creation *c)
 	struct host *h = job_backups(&c->job)->host;
 	int err = take_once(c);
 
-	if (err == TALLY_EFULL && scheduler_run(h, LOCATION_BACKUPS,
-				      &c->job.progress, NULL) != TALLY_EINTR)
+	if (err == TALLY_EFULL &&
+	    scheduler_run(h, LOCATION_BACKUPS, PASS_REQUESTED, &c->job.progress,
+		NULL) != TALLY_EINTR)
 		err = take_once(c);
 	for (int i = 0; err == TALLY_EEXIST && i < ID_ATTEMPTS; i++) {
 		err = choose_id(c);
@@ -320,10 +323,9 @@ static void retain(struct creation *c)
 		    (struct repo_time){t.earliest_ns, t.is_confirmed, 0});
 	catalog_fini(&all);
 	if (is_due)
-		err = scheduler_run(
-		    b->host, LOCATION_BACKUPS, &c->job.progress, &msg);
-	else
-		scheduler_wake(b->host);
+		err = scheduler_run(b->host, LOCATION_BACKUPS,
+		    c->is_scheduled ? PASS_CHANGED : PASS_REQUESTED,
+		    &c->job.progress, &msg);
 	if (err && err != TALLY_EINTR)
 		tally_log(TALLY_LOG_WARN, "cannot delete old backups",
 		    F_STR("reason", msg.text), F_END);

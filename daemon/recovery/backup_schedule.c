@@ -25,6 +25,8 @@
 enum {
 	FOLLOWER_DELAY_S = 3,
 	RECHECK_MS = 60000, /* also the delay after a failure */
+	RECHECK_BUCKET_MS =
+	    6 * 3600000, /* while the newest backup is the same */
 	RECHECK_EMPTY_MS =
 	    5000, /* while the retention worker knows of no backup */
 	/* A node that lags by more would store an old state as the newest. */
@@ -42,7 +44,8 @@ struct scheduler {
 	bool has_failed;
 	struct timeline_name superseded; /* whose deletion ends the delay */
 	bool is_leader;
-	struct timeline_id timeline; /* each begins with a backup */
+	char newest[BACKUP_ID_LEN + 1]; /* in the retention worker's report */
+	struct timeline_id timeline;    /* each begins with a backup */
 	tally_msec checked_ms;
 	int64_t
 	    empty_since_s; /* when the location was first seen empty, or 0 */
@@ -177,16 +180,25 @@ static bool should_check(struct scheduler *s, bool has_data, bool is_leader)
 {
 	const tally_msec age_ms = tally_clock_mono_ms() - s->checked_ms;
 	struct retention_report report;
-	bool has_space;
+	const bool is_bucket = object_store_is_s3(
+	    location_path(s->backups->host, LOCATION_BACKUPS));
+	bool has_space, has_other_newest;
 
 	scheduler_report(s->backups->host, LOCATION_BACKUPS, &report);
 	has_space = *s->superseded.s &&
 		    strcmp(s->superseded.s, report.superseded.s) != 0;
 	s->superseded = report.superseded;
-	if (has_space || now_s() >= s->due_s || age_ms >= RECHECK_MS)
+	has_other_newest = strcmp(s->newest, report.backup.id) != 0;
+	strcpy(s->newest, report.backup.id);
+	if (has_space || now_s() >= s->due_s)
 		return true;
 	if (s->has_failed)
-		return false;
+		return age_ms >= RECHECK_MS;
+	if (is_bucket && has_other_newest)
+		return true;
+	if (age_ms >=
+	    (is_bucket && !s->check.err ? RECHECK_BUCKET_MS : RECHECK_MS))
+		return true;
 	if (has_data != s->has_data || is_leader != s->is_leader)
 		return true;
 	/* Data without any backup is checked more often. */

@@ -199,14 +199,13 @@ static struct repo_limits limits_of(const struct conf *c)
 	    .base_every_ns = (tally_nsec)c->archive.base_every_s * NS_PER_S};
 }
 
-/* Report whether it is time for a pass, or the facts of the last one are
- * outdated by f. */
-static bool retention_is_due(const struct repo_scheduler *sched,
+/* Report whether an event, or f, has outdated the last pass. */
+static bool retention_is_outdated(const struct repo_scheduler *sched,
     const struct scheduled_location *p, const struct retention_facts *f)
 {
 	const struct retention_facts *last = &p->facts;
 
-	if (p->is_woken || sched->now_ms >= p->worker.due_ms)
+	if (p->is_woken)
 		return true;
 	/* The last pass may have examined another timeline or journal. */
 	if (p->worker.branch != sched->heads.cluster.stored.branch ||
@@ -236,6 +235,8 @@ static void retention_start_if_due(
 	    .log_format = MAX(sched->expected_format,
 		apply_log_format(sched->host->parts.apply)),
 	    .is_leader = sched->node.is_leader,
+	    .is_bucket = object_store_is_s3(p->path),
+	    .revision = apply_visible_revision(sched->host->parts.apply),
 	    .has_archive = p == a->place};
 
 	if (p->worker.is_busy)
@@ -246,11 +247,17 @@ static void retention_start_if_due(
 		f.writer = a->view;
 		f.is_diverged = a->worker.err == TALLY_ESTALE;
 	}
-	if (!retention_is_due(sched, p, &f))
+	if (p->is_requested)
+		f.reason = PASS_REQUESTED;
+	else if (retention_is_outdated(sched, p, &f))
+		f.reason = PASS_CHANGED;
+	else if (sched->now_ms >= p->worker.due_ms)
+		f.reason = PASS_ROUTINE;
+	else
 		return;
 	tally_assert(!p->is_checked); /* invariant 2 */
 	p->facts = f;
-	p->is_woken = false;
+	p->is_woken = p->is_requested = false;
 	p->wait_ms = RETENTION_RETRY_MS;
 	p->passes_begun++;
 	worker_start(&p->worker, run_check);
@@ -364,10 +371,11 @@ static void tick(struct host *h, void *state)
 
 /* --- Requests */
 
-uint64_t scheduler_request_pass(
-    struct repo_scheduler *sched, struct scheduled_location *p)
+uint64_t scheduler_request_pass(struct repo_scheduler *sched,
+    struct scheduled_location *p, enum pass_reason reason)
 {
 	p->is_woken = true;
+	p->is_requested |= reason == PASS_REQUESTED;
 	(void)uv_async_send(&sched->wake);
 	return p->passes_begun + 1;
 }
@@ -385,16 +393,18 @@ void scheduler_wake(struct host *h)
 	struct repo_scheduler *sched = scheduler_lock(h);
 
 	for (size_t i = 0; i < sched->place_count; i++)
-		(void)scheduler_request_pass(sched, &sched->places[i]);
+		(void)scheduler_request_pass(
+		    sched, &sched->places[i], PASS_REQUESTED);
 	scheduler_unlock(sched);
 }
 
 int scheduler_run(struct host *h, enum location_kind kind,
-    struct job_progress *progress, struct tally_errmsg *msg)
+    enum pass_reason reason, struct job_progress *progress,
+    struct tally_errmsg *msg)
 {
 	struct repo_scheduler *sched = scheduler_lock(h);
 	struct scheduled_location *p = scheduler_place(sched, kind);
-	const uint64_t pass = p ? scheduler_request_pass(sched, p) : 0;
+	const uint64_t pass = p ? scheduler_request_pass(sched, p, reason) : 0;
 	int err =
 	    p ? 0 : tally_fail(msg, TALLY_ENOTSUP, "this node has no archive");
 

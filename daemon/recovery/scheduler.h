@@ -56,13 +56,14 @@ void scheduler_record_backup(struct host *h, const struct manifest *m);
  * that its first base already has it. */
 void scheduler_expect_format(struct host *h, uint32_t log_format);
 
-/* Have the retention workers run a pass soon. Does not block. */
+/* Have the retention workers run a PASS_REQUESTED soon. Does not block. */
 void scheduler_wake(struct host *h);
 /* Have a location's retention worker run a pass that begins after this call,
  * and wait for it. Returns its error, or TALLY_EINTR once progress is
  * cancelled. */
 int scheduler_run(struct host *h, enum location_kind kind,
-    struct job_progress *progress, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+    enum pass_reason reason, struct job_progress *progress,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 /* Copy the last report of a location's retention worker. Does not block. */
 void scheduler_report(
     struct host *h, enum location_kind kind, struct retention_report *out);

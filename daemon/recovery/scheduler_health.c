@@ -392,8 +392,8 @@ void scheduler_scrub(struct host *h)
 	struct health *s = &sched->health;
 
 	for (size_t i = 0; i < sched->place_count; i++)
-		s->scrub_passes[i] =
-		    scheduler_request_pass(sched, &sched->places[i]);
+		s->scrub_passes[i] = scheduler_request_pass(
+		    sched, &sched->places[i], PASS_REQUESTED);
 	s->scrub_finding.text[0] = '\0';
 	if (!s->scrub_ms)
 		s->scrub_ms = tally_clock_mono_ms();

@@ -60,7 +60,8 @@ struct scheduled_location {
 
 	struct age_clock clock;
 	bool is_woken;
-	bool is_checked; /* the pass has to act, or is acting */
+	bool is_requested; /* the next pass is PASS_REQUESTED */
+	bool is_checked;   /* the pass has to act, or is acting */
 	uint64_t passes_begun, passes_ended;
 	struct retention_report report;
 	char report_head[BACKUP_ID_LEN + 1]; /* that it was checked against */
@@ -160,8 +161,8 @@ void scheduler_unlock(struct repo_scheduler *sched);
 struct scheduled_location *scheduler_place(
     struct repo_scheduler *sched, enum location_kind kind);
 /* Request a pass that begins after this call, and return its number. */
-uint64_t scheduler_request_pass(
-    struct repo_scheduler *sched, struct scheduled_location *p);
+uint64_t scheduler_request_pass(struct repo_scheduler *sched,
+    struct scheduled_location *p, enum pass_reason reason);
 
 void worker_start(struct worker *w, int (*run)(struct job *j));
 /* Make the result of the finished job that of the step or pass. */

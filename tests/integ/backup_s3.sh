@@ -127,6 +127,25 @@ failed_schedule() {
 	listed .state | grep -q complete
 }
 
+has_repeated_a_backup() {
+	id=$(listed .id | sed 's/.*,//')
+	[ "$(manifest "$id" '.revision > 0 and .added_bytes == 0')" = true ]
+}
+
+# Even an empty increment would have a parent.
+an_unchanged_store_costs_only_a_manifest() {
+	tally set k unchanged
+	stop_daemon
+	url=s3://tally/idle
+	start_with_bucket 2 'schedule: 1s, full_every: 32'
+	wait_for has_repeated_a_backup
+	stop_daemon
+	start_with_bucket 2 ''
+	expect_equal "$(manifest latest .parent)" null
+	tally backup verify latest
+	tally backup drill
+}
+
 head -c 32 /dev/urandom >"$work/key"
 start_minio
 start_with_bucket 2 ''
@@ -139,4 +158,5 @@ stop_daemon
 rebuild
 backups_from_before_s3
 failed_schedule
+an_unchanged_store_costs_only_a_manifest
 stop_daemon

@@ -150,7 +150,13 @@ static void run_writer(struct task *t, void *arg)
 static void pass(
     struct node *n, struct retention_worker *k, tally_msec *out_wait_ms)
 {
-	struct retention_facts facts = {.now_ms = bucket_now_ms,
+	struct retention_facts facts = {
+	    /* Only a new listing must notice a lost chunk. */
+	    .reason = bucket_loss_ms ? PASS_REQUESTED : PASS_CHANGED,
+	    /* Let nodes that rely on old listings work beside the others. */
+	    .is_bucket = n != sim.nodes,
+	    .revision = sim.revision,
+	    .now_ms = bucket_now_ms,
 	    .time = {now_ns(), true, 0},
 	    .limits = sim.limits,
 	    .is_leader = sim.leader == n,

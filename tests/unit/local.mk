@@ -143,6 +143,7 @@ check_PROGRAMS += \
 	tests/unit/src/repo/test_crypt \
 	tests/unit/src/repo/test_damage \
 	tests/unit/src/repo/test_faults \
+	tests/unit/src/repo/test_idle \
 	tests/unit/src/repo/test_integrity \
 	tests/unit/src/repo/test_journal \
 	tests/unit/src/repo/test_retention \

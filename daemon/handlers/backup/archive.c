@@ -102,7 +102,7 @@ static int put_timeline(struct scan *s, struct repo *repo, struct catalog *c,
 		if (err == TALLY_ECORRUPT) /* the retention worker reports and
 					      repairs it */
 			(void)!scheduler_run(s->request->host, LOCATION_ARCHIVE,
-			    &s->job.progress, NULL);
+			    PASS_REQUESTED, &s->job.progress, NULL);
 	}
 	inventory_fini(&inventory);
 	return err;

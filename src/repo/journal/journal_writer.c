@@ -416,10 +416,15 @@ static int write_mark(struct journal_writer *w, const struct writer_facts *f,
     struct tally_errmsg *msg)
 {
 	struct timeline_mark mark;
-	int err = refresh(w, f, true, msg);
+	int err = mark_get(w->repo, &w->id, &mark, msg);
 
-	if (!err)
-		err = mark_get(w->repo, &w->id, &mark, msg);
+	if (err)
+		return err;
+	take_mark(w, &mark);
+	/* The node that was first has checked the end too. */
+	if (!mark_is_due(w, f))
+		return 0;
+	err = refresh(w, f, true, msg);
 	if (err)
 		return err;
 	take_mark(w, &mark);

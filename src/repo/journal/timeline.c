@@ -196,6 +196,36 @@ int timeline_peek_end(struct repo *r, const struct timeline_id *id,
 	    on_peeked, &(struct peek){id, out}, msg);
 }
 
+struct comparison {
+	const struct timeline *timeline;
+	size_t listed, known;
+};
+
+static int on_compared(const char *name, uint64_t size, void *arg)
+{
+	struct comparison *c = arg;
+	const struct segment *known;
+	struct segment s;
+
+	if (!parse_name(&c->timeline->id, name, &s))
+		return 0;
+	known = lookup(c->timeline, &s);
+	c->listed++;
+	c->known += known && (known->is_corrupt || known->size == size);
+	return 0;
+}
+
+int timeline_is_unchanged(struct repo *r, const struct timeline *t, bool *out,
+    struct tally_errmsg *msg)
+{
+	struct comparison c = {.timeline = t};
+	const int err = object_list(r->objects, repo_name(&t->id, "journal/").s,
+	    NULL, on_compared, &c, msg);
+
+	*out = c.listed == t->count && c.known == t->count;
+	return err;
+}
+
 static bool is_covered(const struct timeline *t, uint64_t revision)
 {
 	const size_t n = count_until(t, revision);

@@ -17,13 +17,18 @@
 #include "repo/restore/resolve.h"
 #include "repo/snapshot/snapshot.h"
 
+/* A result besides the errors: only a new listing can decide. */
+enum { NEEDS_LISTING = 1 };
+
 struct marking {
 	struct repo *repo;
 	struct timeline_inventory *inventory;
 	const struct timeline_id *id;
-	struct tally_buf listed;
-	bool *is_pinned; /* per listed chunk */
-	uint64_t bytes;  /* of those, and of the segments so far */
+	enum chunk_evidence evidence;
+	const struct tally_buf *listed;
+	struct tally_buf unlisted; /* pinned chunks; the new ones if assuming */
+	bool *is_pinned;           /* per listed chunk */
+	uint64_t bytes;            /* of those, and of the segments so far */
 	struct tally_buf refs, blobs;
 	struct tally_errmsg *msg;
 };
@@ -48,6 +53,12 @@ static int reread(struct marking *k, const struct chunk_ref *ref, bool is_blob,
 		   : 0;
 }
 
+static bool is_assumed(const struct marking *k, const struct chunk_ref *ref)
+{
+	return k->evidence == CHUNKS_ASSUME &&
+	       !chunk_refs_find(&k->inventory->cache.absent, ref);
+}
+
 /* Pin a list of chunks, which are those of blobs from index first_blob on.
  * Fails with TALLY_ECORRUPT only after pinning all. */
 static int pin(struct marking *k, const struct tally_buf *refs,
@@ -57,13 +68,18 @@ static int pin(struct marking *k, const struct tally_buf *refs,
 
 	for (size_t i = 0; i < chunk_refs_count(refs); i++) {
 		const struct chunk_ref *ref = chunk_refs_at(refs, i);
-		const struct chunk_ref *found =
-		    chunk_refs_find(&k->listed, ref);
+		const struct chunk_ref *found = chunk_refs_find(k->listed, ref);
 		bool *flag =
-		    found ? &k->is_pinned[found - chunk_refs_at(&k->listed, 0)]
+		    found ? &k->is_pinned[found - chunk_refs_at(k->listed, 0)]
 			  : NULL;
 		int rc = 0;
 
+		if (!found && is_assumed(k, ref)) {
+			tally_buf_put(&k->unlisted, ref, sizeof(*ref));
+			continue;
+		}
+		if (!found && k->evidence != CHUNKS_ASSUME)
+			tally_buf_put(&k->unlisted, ref, sizeof(*ref));
 		if (flag && !*flag) {
 			*flag = true;
 			k->bytes += found->size;
@@ -74,8 +90,11 @@ static int pin(struct marking *k, const struct tally_buf *refs,
 		if (!err || (err == TALLY_ECORRUPT && found &&
 				found->size != ref->size))
 			rc = chunk_ref_check(
-			    k->repo, k->id, &k->listed, ref, why);
+			    k->repo, k->id, k->listed, ref, why);
 		err = rc ? rc : err;
+		/* It has returned, and so may have many others. */
+		if (!err && !found && k->evidence == CHUNKS_ASSUME)
+			return NEEDS_LISTING;
 	}
 	return err;
 }
@@ -109,6 +128,8 @@ static int inventory_segment(struct marking *k, struct segment *s)
 	k->inventory->bytes += s->size;
 	if (!err && s->is_corrupt)
 		err = tally_fail(&why, TALLY_ECORRUPT, "%s is corrupt", name.s);
+	if (err == NEEDS_LISTING)
+		return err;
 	err = confirm_corruption(k, name.s, err, &why);
 	s->is_corrupt = err != 0;
 	if (err == TALLY_ECORRUPT)
@@ -119,6 +140,7 @@ static int inventory_segment(struct marking *k, struct segment *s)
 /* Returns TALLY_ENOTFOUND if the manifest has been deleted. */
 static int inventory_manifest(struct marking *k, struct manifest *m)
 {
+	struct layer_cache *layers = &k->inventory->cache.layers;
 	struct tally_errmsg why = m->error;
 	bool is_opaque = !m->is_trusted;
 	int err = is_opaque ? TALLY_ECORRUPT : 0;
@@ -126,9 +148,9 @@ static int inventory_manifest(struct marking *k, struct manifest *m)
 
 	tally_buf_reset(&k->refs);
 	tally_buf_reset(&k->blobs);
-	for (size_t i = 0; !err && i < m->layer_count; i++)
-		err = layer_list_chunks(
-		    k->repo, k->id, &m->layers[i], &k->refs, &k->blobs, &why);
+	if (!err)
+		err = layer_cache_list(
+		    layers, k->repo, m, &k->refs, &k->blobs, &why);
 	first_blob = chunk_refs_count(&k->refs);
 	tally_buf_put(&k->refs, k->blobs.p, k->blobs.len);
 	if (!err)
@@ -136,6 +158,14 @@ static int inventory_manifest(struct marking *k, struct manifest *m)
 	is_opaque |= err != 0;
 	if (!err)
 		err = pin(k, &k->refs, first_blob, &why);
+	if (!err)
+		layer_cache_settle(layers, m);
+	else /* corrupt backups tend to lack the same chunks */
+		chunk_refs_sort(&k->unlisted);
+	/* The author of that verdict may have seen a later listing. */
+	if (!err && m->status == BACKUP_CORRUPT && m->is_error_of_object &&
+	    k->evidence != CHUNKS_LIST)
+		return NEEDS_LISTING;
 	err = confirm_corruption(k, manifest_name(m).s, err, &why);
 	if (err && err != TALLY_ECORRUPT)
 		return err;
@@ -196,46 +226,125 @@ static int inventory_pins(struct marking *k, struct catalog *c, bool is_base)
 	return err;
 }
 
-int inventory_run(struct repo *r, struct catalog *c,
-    struct timeline_inventory *s, struct tally_errmsg *msg)
+/* Add refs to a set. */
+static int add_all(struct tally_buf *set, const struct tally_buf *refs,
+    struct tally_errmsg *msg)
 {
-	struct marking k = {
-	    .repo = r, .inventory = s, .id = &s->timeline.id, .msg = msg};
-	int err;
+	if (refs->len) {
+		tally_buf_put(set, refs->p, refs->len);
+		chunk_refs_sort(set);
+	}
+	return repo_buf_error(refs->err ? refs : set, msg);
+}
 
+static int list_chunks(
+    struct repo *r, struct timeline_inventory *s, struct tally_errmsg *msg)
+{
+	tally_buf_fini(&s->cache.present);
+	tally_buf_fini(&s->cache.absent);
+	tally_buf_init(&s->cache.absent, SIZE_MAX);
+	s->cache.has_listing = false;
+	return chunk_refs_list(r, &s->timeline.id, &s->cache.present, msg);
+}
+
+static void clear_findings(struct timeline_inventory *s)
+{
 	free(s->ranges);
 	tally_buf_fini(&s->unpinned);
-	*s = (struct timeline_inventory){.timeline = s->timeline};
-	tally_buf_init(&s->unpinned, SIZE_MAX);
-	tally_buf_init(&k.refs, SIZE_MAX);
-	tally_buf_init(&k.blobs, SIZE_MAX);
-	err = timeline_load(r, c, &s->timeline, msg);
-	if (!err)
-		err = chunk_refs_list(r, k.id, &k.listed, msg);
-	k.is_pinned = tally_alloc(chunk_refs_count(&k.listed) + 1);
+	*s = (struct timeline_inventory){.timeline = s->timeline,
+	    .unpinned = tally_buf(SIZE_MAX),
+	    .cache = s->cache};
+}
+
+/* Compare the pins with the chunks. May return NEEDS_LISTING. */
+static int mark(struct repo *r, struct catalog *c, struct timeline_inventory *s,
+    enum chunk_evidence evidence, struct tally_errmsg *msg)
+{
+	struct inventory_cache *cache = &s->cache;
+	struct marking k = {.repo = r,
+	    .inventory = s,
+	    .id = &s->timeline.id,
+	    .evidence = evidence,
+	    .listed = &cache->present,
+	    .unlisted = tally_buf(SIZE_MAX),
+	    .refs = tally_buf(SIZE_MAX),
+	    .blobs = tally_buf(SIZE_MAX),
+	    .msg = msg};
+	int err = evidence == CHUNKS_LIST ? list_chunks(r, s, msg) : 0;
+
+	clear_findings(s);
+	layer_cache_begin(&cache->layers, c);
+	k.is_pinned = tally_alloc(chunk_refs_count(k.listed) + 1);
 	if (!err)
 		err = inventory_pins(&k, c, false);
 	if (!err)
 		err = inventory_pins(&k, c, true);
-	for (size_t i = 0; !err && i < chunk_refs_count(&k.listed); i++) {
-		const struct chunk_ref *ref = chunk_refs_at(&k.listed, i);
+	for (size_t i = 0; !err && i < chunk_refs_count(k.listed); i++) {
+		const struct chunk_ref *ref = chunk_refs_at(k.listed, i);
 
 		s->bytes += ref->size;
 		if (!k.is_pinned[i])
 			tally_buf_put(&s->unpinned, ref, sizeof(*ref));
 	}
 	if (!err)
-		s->range_count = timeline_ranges(&s->timeline, c, &s->ranges);
+		err = add_all(evidence == CHUNKS_ASSUME ? &cache->present
+							: &cache->absent,
+		    &k.unlisted, msg);
+	cache->has_listing = !err;
 	free(k.is_pinned);
-	tally_buf_fini(&k.listed);
+	tally_buf_fini(&k.unlisted);
 	tally_buf_fini(&k.refs);
 	tally_buf_fini(&k.blobs);
 	return err;
 }
 
+int inventory_update(struct repo *r, struct catalog *c,
+    struct timeline_inventory *s, enum chunk_evidence evidence,
+    struct tally_errmsg *msg)
+{
+	const size_t known = s->cache.present.len;
+	int err = timeline_load(r, c, &s->timeline, msg);
+
+	clear_findings(s);
+	if (!s->cache.has_listing)
+		evidence = CHUNKS_LIST;
+	if (!err)
+		err = mark(r, c, s, evidence, msg);
+	/* Count the chunks that have just been assumed. */
+	if (!err && evidence == CHUNKS_ASSUME && s->cache.present.len != known)
+		err = mark(r, c, s, evidence, msg);
+	if (err == NEEDS_LISTING)
+		err = mark(r, c, s, CHUNKS_LIST, msg);
+	if (!err)
+		s->range_count = timeline_ranges(&s->timeline, c, &s->ranges);
+	return err;
+}
+
+int inventory_run(struct repo *r, struct catalog *c,
+    struct timeline_inventory *s, struct tally_errmsg *msg)
+{
+	return inventory_update(r, c, s, CHUNKS_LIST, msg);
+}
+
+void inventory_forget_unpinned(struct timeline_inventory *s)
+{
+	struct tally_buf *present = &s->cache.present;
+	size_t n = 0;
+
+	for (size_t i = 0; i < chunk_refs_count(present); i++)
+		if (!chunk_refs_find(&s->unpinned, chunk_refs_at(present, i)))
+			*chunk_refs_at(present, n++) =
+			    *chunk_refs_at(present, i);
+	present->len = n * sizeof(struct chunk_ref);
+	tally_buf_reset(&s->unpinned);
+}
+
 void inventory_fini(struct timeline_inventory *s)
 {
 	timeline_fini(&s->timeline);
+	layer_cache_fini(&s->cache.layers);
+	tally_buf_fini(&s->cache.present);
+	tally_buf_fini(&s->cache.absent);
 	free(s->ranges);
 	tally_buf_fini(&s->unpinned);
 	*s = (struct timeline_inventory){.timeline = s->timeline};

@@ -226,3 +226,70 @@ tally_nsec policy_mark_due_ns(tally_nsec changed_ns, tally_nsec marked_ns)
 		       ? MAX(idle_ns / 4, NS_PER_S)
 		       : (tally_nsec)MARK_IDLE_S * NS_PER_S);
 }
+
+/* --- Scans
+ *
+ * Three idle nodes may download 50 MB and send 10,000 requests a day. Marks
+ * take 1,500 requests, and blobs in a bucket 1,500 and 11 MB. The leader's
+ * shares of the rest are below. */
+
+enum {
+	DAY_MS = 86400000,
+	PROBE_BYTES_PER_DAY = 12000000,
+	PROBES_PER_DAY = 1440, /* of two requests */
+	PINS_BYTES_PER_DAY = 3000000,
+	PINS_REQUESTS_PER_DAY = 768,
+	CHUNKS_BYTES_PER_DAY = 5000000,
+	CONTENTS_BYTES_PER_DAY = 8000000, /* in a directory */
+	FOLLOWER_DIVISOR = 8,             /* of those shares */
+
+	LISTED_BYTES = 350, /* per object, in the response to a listing */
+	PINS_REQUESTS = 32, /* most are for names that may have been omitted */
+	CHEAP_BYTES = 1000000,
+};
+
+static tally_msec time_to_afford(uint64_t price, uint64_t per_day)
+{
+	return (tally_msec)((double)price * DAY_MS / (double)per_day);
+}
+
+static tally_msec leader_period_ms(
+    enum scan_depth depth, const struct scan_size *s)
+{
+	/* A backup has a digest beside its manifest. */
+	const uint64_t pins = 2 * s->manifests + s->segments;
+	const tally_msec pins_ms =
+	    MAX(time_to_afford(pins * LISTED_BYTES, PINS_BYTES_PER_DAY),
+		time_to_afford(
+		    PINS_REQUESTS + s->extra_requests, PINS_REQUESTS_PER_DAY));
+
+	if (depth == SCAN_PROBE)
+		return MAX(time_to_afford(1, PROBES_PER_DAY),
+		    time_to_afford(
+			s->own_segments * LISTED_BYTES, PROBE_BYTES_PER_DAY));
+	if (depth == SCAN_PINS)
+		return pins_ms;
+	return MAX(pins_ms,
+	    time_to_afford(s->chunks * LISTED_BYTES, CHUNKS_BYTES_PER_DAY));
+}
+
+tally_msec policy_scan_period_ms(enum scan_depth depth,
+    const struct scan_size *size, bool is_bucket, bool is_leader)
+{
+	/* A file can decay without changing its size. A bucket has checksums of
+	 * its own. */
+	if (depth == SCAN_CONTENTS)
+		return is_bucket ? INT64_MAX
+				 : time_to_afford(size->content_bytes,
+				       CONTENTS_BYTES_PER_DAY);
+	/* Listing a directory is free. */
+	if (!is_bucket || depth == SCAN_NONE)
+		return 0;
+	return leader_period_ms(depth, size) *
+	       (is_leader ? 1 : FOLLOWER_DIVISOR);
+}
+
+bool policy_scan_is_cheap(const struct scan_size *size)
+{
+	return size->chunks * LISTED_BYTES + size->content_bytes <= CHEAP_BYTES;
+}

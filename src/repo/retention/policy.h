@@ -62,4 +62,29 @@ bool policy_find_merge(const struct catalog *c, const struct timeline *t,
  * the time up to marked_ns is covered. */
 tally_nsec policy_mark_due_ns(tally_nsec changed_ns, tally_nsec marked_ns);
 
+/* The ways to examine a location. Each includes the ones before it. */
+enum scan_depth {
+	SCAN_NONE,
+	SCAN_PROBE,    /* the newest backup and the known segments exist */
+	SCAN_PINS,     /* list manifests and segments, and read the new ones */
+	SCAN_CHUNKS,   /* list the chunks */
+	SCAN_CONTENTS, /* read all manifests and indexes again */
+	SCAN_DEPTHS
+};
+
+/* What determines the price of a scan. */
+struct scan_size {
+	uint64_t manifests, segments, chunks;
+	uint64_t own_segments;   /* in the live timeline */
+	uint64_t extra_requests; /* for other timelines, unreadable manifests */
+	uint64_t content_bytes;  /* of the manifests and indexes */
+};
+
+/* Return the time between routine scans of this depth, which is proportional
+ * to their price, or INT64_MAX if there are none. */
+tally_msec policy_scan_period_ms(enum scan_depth depth,
+    const struct scan_size *size, bool is_bucket, bool is_leader);
+/* Report whether every node can afford SCAN_CONTENTS of a bucket each night. */
+bool policy_scan_is_cheap(const struct scan_size *size);
+
 #endif

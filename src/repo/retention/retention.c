@@ -3,7 +3,12 @@
  *
  * Chunks are deleted only if two inventories, the second under the exclusive
  * lock, have found them unpinned. One inventory could have read the manifests
- * while the volume was absent, and the chunks after it returned. */
+ * while the volume was absent, and the chunks after it returned.
+ *
+ * A pass scans only as deeply as its reason requires, or as the policy can
+ * afford by now, and otherwise reports what earlier scans have found. That is
+ * enough to notice that something should be deleted, but not to delete it: only
+ * a pass that has reached SCAN_CONTENTS expires pins and sweeps chunks. */
 #include <config.h>
 
 #include "repo/retention/retention.h"
@@ -30,8 +35,9 @@ enum {
 	RETRY_MS = 5000,
 	PATIENCE_MS = 3000, /* of a node that is neither leader nor writer */
 	WAITING_MS = 250,
-	SWEEP_MS = 5000,     /* for which writers may have to wait */
-	BYTES_PER_MS = 1024, /* at which a size limit is assumed to fill */
+	TIMELINE_REQUESTS = 8, /* to load one that is unchanged */
+	SWEEP_MS = 5000,       /* for which writers may have to wait */
+	BYTES_PER_MS = 1024,   /* at which a size limit is assumed to fill */
 };
 
 struct retention_worker {
@@ -54,6 +60,15 @@ struct retention_worker {
 	tally_msec waiting_ms; /* since when a base has been needed */
 	bool is_cut;           /* a size limit has shortened the window */
 	bool has_changed;
+
+	enum scan_depth depth; /* that this pass has reached */
+	/* When each depth was last reached, and the store's revision then. */
+	struct {
+		tally_msec ms;
+		uint64_t revision;
+	} scanned[SCAN_DEPTHS];
+	bool is_complete; /* the last pass has left nothing for the next */
+	bool is_sweeping; /* it has run out of time for that */
 };
 
 struct retention_worker *retention_new(
@@ -289,7 +304,8 @@ static void report_backups(struct retention_worker *worker)
 /* Scan all timelines and renew the report. Within a pass, they remain the
  * same ones. */
 static int observe(struct retention_worker *worker,
-    const struct retention_facts *f, bool begins_pass, struct tally_errmsg *msg)
+    const struct retention_facts *f, bool begins_pass,
+    enum chunk_evidence evidence, struct tally_errmsg *msg)
 {
 	struct retention_report *r = &worker->report;
 	struct timeline_inventory *own = &worker->own;
@@ -301,6 +317,8 @@ static int observe(struct retention_worker *worker,
 	struct tally_errmsg lost = {""};
 	int err = catalog_load(worker->repo, &worker->catalog, msg);
 
+	if (!f->is_bucket)
+		evidence = CHUNKS_LIST;
 	own->ranges = NULL;
 	own->range_count = 0;
 	if (!err && (err = catalog_check_head(worker->repo, &worker->catalog,
@@ -313,13 +331,14 @@ static int observe(struct retention_worker *worker,
 		err = catalog_complete(
 		    worker->repo, &worker->catalog, cluster(worker), msg);
 	if (!err)
-		err = inventory_run(worker->repo, &worker->catalog, own, msg);
+		err = inventory_update(
+		    worker->repo, &worker->catalog, own, evidence, msg);
 	if (!err && begins_pass)
 		superseded_load(
 		    &worker->catalog, &own->timeline.id, &worker->others);
 	if (!err)
-		err = superseded_inventory(
-		    worker->repo, &worker->catalog, &worker->others, msg);
+		err = superseded_inventory(worker->repo, &worker->catalog,
+		    &worker->others, evidence, msg);
 	if (err) { /* the next inventory is compared with the last good one */
 		free(own->ranges);
 		own->ranges = old;
@@ -356,30 +375,6 @@ static int find_timeline(
 	worker->report.is_valid = worker->is_cut = false;
 	worker->corrupt = 0;
 	return 0;
-}
-
-int retention_check(struct retention_worker *worker,
-    const struct retention_facts *f, struct tally_errmsg *msg)
-{
-	int err;
-
-	worker->checked_ms = repo_now_ms(worker->repo);
-	if (!worker->has_begun && f->has_archive &&
-	    !store_begin_read(worker->origin.store, &worker->cut))
-		worker->cut_ns = f->time.ns;
-	worker->has_begun = true;
-	/* Read the manifests again, instead of relying on their cached copies.
-	 */
-	for (size_t i = 0; i < worker->catalog.count; i++)
-		if (!worker->catalog.items[i].is_file)
-			worker->catalog.items[i].stored_size = UINT64_MAX;
-	err = find_timeline(worker, msg);
-	if (!err)
-		err = observe(worker, f, true, msg);
-	worker->inventory_ms = repo_now_ms(worker->repo) - worker->checked_ms;
-	if (err)
-		end_cut(worker);
-	return err;
 }
 
 /* --- bases */
@@ -490,18 +485,64 @@ static int write_base(struct retention_worker *worker,
 
 /* --- retention */
 
+static bool is_expired_backup(const struct retention_worker *worker,
+    const struct retention_facts *f, size_t i)
+{
+	return timeline_id_eq(&worker->catalog.items[i].timeline,
+		   &worker->own.timeline.id) &&
+	       policy_backup_is_expired(
+		   &worker->catalog, i, cluster(worker), &f->limits, f->time);
+}
+
+static bool base_precedes(
+    const struct manifest *m, const struct manifest *oldest)
+{
+	return m->is_base && timeline_id_eq(&m->timeline, &oldest->timeline) &&
+	       m->state.revision <= oldest->state.revision;
+}
+
+static bool segment_precedes(
+    const struct segment *s, const struct manifest *oldest)
+{
+	return MAX(s->first, s->last) <= oldest->state.revision;
+}
+
+/* Report whether expire would delete anything. */
+static bool has_expired(
+    const struct retention_worker *worker, const struct retention_facts *f)
+{
+	const struct catalog *c = &worker->catalog;
+	const struct timeline *t = &worker->own.timeline;
+	bool is_cut;
+	const struct manifest *oldest =
+	    policy_oldest_base(c, &worker->own, &f->limits, f->time, &is_cut);
+
+	if (f->is_diverged)
+		return false;
+	for (size_t i = 0; i < c->count; i++)
+		if (is_expired_backup(worker, f, i))
+			return true;
+	if (!f->has_archive || !oldest)
+		return false;
+	for (const struct manifest *m = c->items; m != oldest; m++)
+		if (base_precedes(m, oldest))
+			return true;
+	for (size_t i = 0; i < t->count; i++)
+		if (segment_precedes(&t->segments[i], oldest))
+			return true;
+	return false;
+}
+
 /* Delete the bases and segments that precede oldest. */
 static int expire_archive(struct retention_worker *worker,
     const struct manifest *oldest, struct tally_errmsg *msg)
 {
 	const struct timeline *t = &worker->own.timeline;
-	const uint64_t revision = oldest->state.revision;
 	int err = 0;
 
 	for (const struct manifest *m = worker->catalog.items;
 	     !err && m != oldest; m++) {
-		if (!m->is_base || !timeline_id_eq(&m->timeline, &t->id) ||
-		    m->state.revision > revision)
+		if (!base_precedes(m, oldest))
 			continue;
 		err = manifest_delete(worker->repo, m, msg);
 		worker->has_changed |= !err;
@@ -509,7 +550,7 @@ static int expire_archive(struct retention_worker *worker,
 	for (size_t i = 0; !err && i < t->count; i++) {
 		const struct segment *s = &t->segments[i];
 
-		if (MAX(s->first, s->last) > revision)
+		if (!segment_precedes(s, oldest))
 			continue;
 		err = repo_delete(worker->repo, &t->id,
 		    segment_name(&t->id, s->level, s->first).s, msg);
@@ -529,10 +570,7 @@ static int expire(struct retention_worker *worker,
 	if (f->is_diverged)
 		return 0;
 	for (size_t i = 0; !err && i < worker->catalog.count; i++) {
-		if (!timeline_id_eq(&worker->catalog.items[i].timeline,
-			&worker->own.timeline.id) ||
-		    !policy_backup_is_expired(&worker->catalog, i,
-			cluster(worker), &f->limits, f->time))
+		if (!is_expired_backup(worker, f, i))
 			continue;
 		err = manifest_delete(
 		    worker->repo, &worker->catalog.items[i], msg);
@@ -595,11 +633,13 @@ static int sweep(struct retention_worker *worker,
 	struct tally_buf before = s->unpinned;
 	struct repo_lock lock;
 	tally_msec until_ms;
+	size_t deleted = 0;
 	int err = repo_lock(worker->repo, t, true, &lock, msg);
 
 	tally_buf_init(&s->unpinned, SIZE_MAX);
+	/* This pass has listed the candidates. Only new pins can save one. */
 	if (!err)
-		err = observe(worker, f, false, msg);
+		err = observe(worker, f, false, CHUNKS_ASSUME, msg);
 	until_ms =
 	    repo_now_ms(worker->repo) + MAX(SWEEP_MS, worker->inventory_ms);
 	for (size_t i = 0;
@@ -614,14 +654,205 @@ static int sweep(struct retention_worker *worker,
 		if (!err)
 			err = repo_delete(
 			    worker->repo, t, chunk_ref_name(t, ref).s, msg);
-		worker->has_changed |= !err;
+		deleted += !err;
 	}
+	worker->has_changed |= deleted > 0;
+	if (deleted == chunk_refs_count(&s->unpinned))
+		inventory_forget_unpinned(s);
+	else
+		worker->is_sweeping |= deleted > 0;
 	repo_unlock(&lock);
 	tally_buf_fini(&before);
 	return err;
 }
 
+/* --- the depth of a check */
+
+static void add_size(struct scan_size *size, const struct timeline_inventory *s)
+{
+	size->segments += s->timeline.count;
+	size->chunks += chunk_refs_count(&s->cache.present);
+	size->content_bytes += s->cache.layers.index_bytes;
+}
+
+static struct scan_size measure(const struct retention_worker *worker)
+{
+	struct scan_size size = {.manifests = worker->catalog.count,
+	    .own_segments = worker->own.timeline.count,
+	    .extra_requests = worker->others.count * TIMELINE_REQUESTS};
+
+	for (size_t i = 0; i < worker->catalog.count; i++) {
+		const struct manifest *m = &worker->catalog.items[i];
+
+		size.extra_requests += !m->is_trusted || m->is_file;
+		if (m->stored_size != UINT64_MAX) /* see forget_contents */
+			size.content_bytes += m->stored_size;
+	}
+	add_size(&size, &worker->own);
+	for (size_t i = 0; i < worker->others.count; i++)
+		add_size(&size, &worker->others.items[i].inventory);
+	return size;
+}
+
+static bool has_garbage(const struct retention_worker *worker)
+{
+	for (const struct superseded *s = worker->others.items;
+	     s != worker->others.items + worker->others.count; s++)
+		if (!s->is_divergent && may_sweep(worker, &s->inventory))
+			return true;
+	return may_sweep(worker, &worker->own);
+}
+
+/* Report whether there is something to delete, and it is worth the scan. */
+static bool should_delete(
+    const struct retention_worker *worker, const struct retention_facts *f)
+{
+	const struct scan_size size = measure(worker);
+
+	if (!has_garbage(worker) && !has_expired(worker, f))
+		return false;
+	if (worker->depth >= SCAN_CHUNKS || policy_scan_is_cheap(&size))
+		return true;
+	/* An idle cluster adds nothing, so it can wait for the next listing. */
+	if (f->revision == worker->scanned[SCAN_CONTENTS].revision)
+		return false;
+	return f->is_leader || f->writer.is_writer;
+}
+
+/* Report whether the pins must be scanned, whatever that costs. */
+static bool needs_pins(
+    struct retention_worker *worker, const struct retention_facts *f)
+{
+	const struct retention_report *r = &worker->report;
+	const struct store_state st = {
+	    .revision = f->revision, .log_format = f->log_format};
+
+	if (f->reason != PASS_ROUTINE || !worker->is_complete)
+		return true;
+	/* An alarm must end soon after its cause. */
+	if (*r->corrupt.text || *r->lost.text || *r->blocked.text)
+		return true;
+	if (f->has_archive && (!r->is_sound || needs_base(worker, f, &st)))
+		return true;
+	/* New segments must be merged, and count towards the limits. */
+	if (f->writer.is_writer && f->writer.archived > r->range.last)
+		return true;
+	return should_delete(worker, f);
+}
+
+static enum scan_depth depth_due(
+    struct retention_worker *worker, const struct retention_facts *f)
+{
+	const struct scan_size size = measure(worker);
+	enum scan_depth depth = SCAN_CONTENTS;
+
+	if (f->reason == PASS_REQUESTED || !worker->report.is_valid ||
+	    worker->is_sweeping)
+		return depth;
+	while (
+	    depth > SCAN_NONE &&
+	    worker->checked_ms - worker->scanned[depth].ms <
+		policy_scan_period_ms(depth, &size, f->is_bucket, f->is_leader))
+		depth--;
+	return depth < SCAN_PINS && needs_pins(worker, f) ? SCAN_PINS : depth;
+}
+
+/* Raise *depth if the report is outdated. */
+static int probe(struct retention_worker *worker,
+    const struct retention_facts *f, enum scan_depth *depth,
+    struct tally_errmsg *msg)
+{
+	const struct manifest *newest = &worker->report.backup;
+	uint64_t size = newest->stored_size;
+	bool is_unchanged = true;
+	int err = 0;
+
+	if (worker->report.has_backup)
+		err = object_stat(
+		    worker->repo->objects, manifest_name(newest).s, &size, msg);
+	if (!err && f->has_archive)
+		err = timeline_is_unchanged(
+		    worker->repo, &worker->own.timeline, &is_unchanged, msg);
+	if (err && err != TALLY_ENOTFOUND)
+		return err;
+	/* Whatever has deleted a backup may have deleted chunks too. */
+	if (err || size != newest->stored_size)
+		*depth = SCAN_CHUNKS;
+	else if (!is_unchanged)
+		*depth = SCAN_PINS;
+	return 0;
+}
+
+static void forget_contents(
+    struct retention_worker *worker, const struct retention_facts *f)
+{
+	/* No listing shows this size, so the manifest is read again. */
+	for (size_t i = 0; i < worker->catalog.count; i++)
+		if (!worker->catalog.items[i].is_file)
+			worker->catalog.items[i].stored_size = UINT64_MAX;
+	layer_cache_fini(&worker->own.cache.layers);
+	for (struct superseded *s = worker->others.items;
+	     s != worker->others.items + worker->others.count; s++) {
+		layer_cache_fini(&s->inventory.cache.layers);
+		if (!s->summary.is_readable && f->reason == PASS_REQUESTED)
+			inventory_fini(&s->inventory);
+	}
+}
+
+/* Take this pass to a greater depth. */
+static int scan(struct retention_worker *worker,
+    const struct retention_facts *f, enum scan_depth depth,
+    struct tally_errmsg *msg)
+{
+	int err = depth == SCAN_PROBE ? probe(worker, f, &depth, msg) : 0;
+	enum chunk_evidence evidence = CHUNKS_ASSUME;
+
+	if (depth >= SCAN_CHUNKS) /* one listing per pass is enough */
+		evidence =
+		    worker->depth < SCAN_CHUNKS ? CHUNKS_LIST : CHUNKS_REQUEST;
+	if (depth == SCAN_CONTENTS)
+		forget_contents(worker, f);
+	if (depth >= SCAN_PINS)
+		err = observe(worker, f, true, evidence, msg);
+	if (err)
+		return err;
+	worker->depth = depth;
+	for (enum scan_depth d = SCAN_NONE; d <= depth; d++) {
+		worker->scanned[d].ms = worker->checked_ms;
+		worker->scanned[d].revision = f->revision;
+	}
+	return 0;
+}
+
 /* --- a pass */
+
+int retention_check(struct retention_worker *worker,
+    const struct retention_facts *f, struct tally_errmsg *msg)
+{
+	int err;
+
+	worker->checked_ms = repo_now_ms(worker->repo);
+	if (!worker->has_begun && f->has_archive &&
+	    !store_begin_read(worker->origin.store, &worker->cut))
+		worker->cut_ns = f->time.ns;
+	worker->has_begun = true;
+	worker->depth = SCAN_NONE;
+	err = find_timeline(worker, msg);
+	if (!err)
+		err = scan(worker, f, depth_due(worker, f), msg);
+	worker->inventory_ms = repo_now_ms(worker->repo) - worker->checked_ms;
+	if (!err && worker->depth < SCAN_CONTENTS && should_delete(worker, f))
+		err = scan(worker, f, SCAN_CONTENTS, msg);
+	/* The window grows with time alone. */
+	if (!err && worker->depth < SCAN_PINS && f->has_archive) {
+		*worker->report.short_window.text = '\0';
+		report_window(worker, f);
+	}
+	worker->is_complete = worker->is_sweeping = false;
+	if (err)
+		end_cut(worker);
+	return err;
+}
 
 static tally_msec period_ms(
     const struct retention_worker *worker, const struct retention_facts *f)
@@ -644,35 +875,40 @@ static tally_msec period_ms(
 
 /* Scan again if the last step has changed something. */
 static int settle(struct retention_worker *worker,
-    const struct retention_facts *f, bool *has_changed,
-    struct tally_errmsg *msg)
+    const struct retention_facts *f, enum chunk_evidence evidence,
+    bool *has_changed, struct tally_errmsg *msg)
 {
 	const bool is_outdated = worker->has_changed;
 
 	*has_changed |= is_outdated;
 	worker->has_changed = false;
-	return is_outdated ? observe(worker, f, false, msg) : 0;
+	return is_outdated ? observe(worker, f, false, evidence, msg) : 0;
 }
 
 static int tidy(struct retention_worker *worker,
     const struct retention_facts *f, bool *has_changed,
     struct tally_errmsg *msg)
 {
-	int err = expire(worker, f, msg);
+	const bool may_delete = worker->depth == SCAN_CONTENTS;
+	int err = may_delete ? expire(worker, f, msg) : 0;
 
 	if (!err)
-		err = settle(worker, f, has_changed, msg);
+		err = settle(worker, f, CHUNKS_ASSUME, has_changed, msg);
 	if (!err)
 		err = merge(worker, f, msg);
 	/* Only a lasting handle can see a lock become stale, and remove it. */
 	if (!err)
 		(void)!repo_check_idle(
 		    worker->repo, &worker->own.timeline.id, NULL);
-	if (!err && may_sweep(worker, &worker->own))
+	/* The leader sweeps them, so they would only accumulate here. */
+	if (!may_delete && !f->is_leader && may_sweep(worker, &worker->own))
+		inventory_forget_unpinned(&worker->own);
+	if (!err && may_delete && may_sweep(worker, &worker->own))
 		err = sweep(worker, f, &worker->own, msg);
 	for (struct superseded *s = worker->others.items;
 	     !err && s != worker->others.items + worker->others.count; s++)
-		if (!s->is_divergent && may_sweep(worker, &s->inventory))
+		if (may_delete && !s->is_divergent &&
+		    may_sweep(worker, &s->inventory))
 			err = sweep(worker, f, &s->inventory, msg);
 	*has_changed |= worker->has_changed;
 	worker->has_changed = false;
@@ -684,14 +920,21 @@ int retention_act(struct retention_worker *worker,
     struct tally_errmsg *msg)
 {
 	struct tally_errmsg why = {""};
-	const int base_err = f->has_archive ? write_base(worker, f, &why) : 0;
 	bool has_changed = false;
-	int err;
+	int base_err, err;
 
+	if (worker->depth < SCAN_PINS) {
+		worker->is_complete = true;
+		*out_wait_ms = period_ms(worker, f);
+		return 0;
+	}
+	base_err = f->has_archive ? write_base(worker, f, &why) : 0;
 	if (worker->own.range_count)
 		end_cut(worker);
 	worker->has_changed |= base_err != 0; /* it has reloaded the catalog */
-	err = settle(worker, f, &has_changed, msg);
+	err = settle(worker, f,
+	    worker->depth >= SCAN_CHUNKS ? CHUNKS_LIST : CHUNKS_ASSUME,
+	    &has_changed, msg);
 	if (!err)
 		err = tidy(worker, f, &has_changed, msg);
 	if (base_err)
@@ -700,6 +943,7 @@ int retention_act(struct retention_worker *worker,
 	*out_wait_ms = period_ms(worker, f);
 	if (worker->is_waiting)
 		*out_wait_ms = MIN(*out_wait_ms, WAITING_MS);
+	worker->is_complete = !err && !has_changed && !worker->is_waiting;
 	if (err == TALLY_EBUSY) /* another writer holds a lock */
 		err = 0;
 	if (err)

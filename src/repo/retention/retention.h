@@ -13,8 +13,18 @@
 #include "repo/journal/journal_writer.h"
 #include "repo/retention/policy.h"
 
+/* Why a pass runs, in descending order of the scan that it needs. */
+enum pass_reason {
+	PASS_REQUESTED, /* by a command, so it relies on no earlier scan */
+	PASS_CHANGED,   /* the manifests or the facts may have changed */
+	PASS_ROUTINE,   /* only time has passed */
+};
+
 /* What the node knows at the start of a pass. */
 struct retention_facts {
+	enum pass_reason reason;
+	bool is_bucket;    /* requests and downloads have a price */
+	uint64_t revision; /* of the store */
 	tally_msec now_ms; /* monotonic */
 	struct repo_time time;
 	struct repo_limits limits;
@@ -71,8 +81,9 @@ struct retention_worker *retention_new(
 /* worker may be NULL. */
 void retention_free(struct retention_worker *worker);
 
-/* Scan the location and update the report. After a success, call retention_act
- * without delay, because the first check holds a snapshot of the store. */
+/* Scan the location as deeply as is due, and update the report. After a
+ * success, call retention_act without delay, because the first check holds a
+ * snapshot of the store. */
 int retention_check(struct retention_worker *worker,
     const struct retention_facts *facts,
     struct tally_errmsg *msg) TALLY_MUST_CHECK;

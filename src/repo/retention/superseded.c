@@ -52,21 +52,26 @@ void superseded_load(const struct catalog *c, const struct timeline_id *own,
 }
 
 int superseded_inventory(struct repo *r, struct catalog *c,
-    struct superseded_list *l, struct tally_errmsg *msg)
+    struct superseded_list *l, enum chunk_evidence evidence,
+    struct tally_errmsg *msg)
 {
 	int err = 0;
 
 	for (struct superseded *s = l->items; !err && s != l->items + l->count;
 	     s++) {
 		if (s->summary.is_readable) {
-			err = inventory_run(r, c, &s->inventory, msg);
+			err = inventory_update(
+			    r, c, &s->inventory, evidence, msg);
 			s->is_divergent =
 			    timeline_is_divergent(&s->inventory.timeline, c,
 				s->summary.branch, r->opts.branch);
-		} else {
+		} else if (!s->inventory.bytes ||
+			   s->inventory.cache.has_listing) {
 			inventory_fini(&s->inventory);
 			err = repo_purge_timeline(r, c, &s->summary.id, true,
 			    &s->inventory.bytes, msg);
+			if (err)
+				s->inventory.bytes = 0;
 		}
 	}
 	return err;

@@ -32,9 +32,11 @@ struct superseded_list {
  * own. This invalidates pointers into l. */
 void superseded_load(const struct catalog *c, const struct timeline_id *own,
     struct superseded_list *l);
-/* Scan those timelines, and find those that diverge from r's branch. */
+/* Scan those timelines, and find those that diverge from r's branch. An
+ * unreadable one is measured only once, unless its inventory is finalized. */
 int superseded_inventory(struct repo *r, struct catalog *c,
-    struct superseded_list *l, struct tally_errmsg *msg) TALLY_MUST_CHECK;
+    struct superseded_list *l, enum chunk_evidence evidence,
+    struct tally_errmsg *msg) TALLY_MUST_CHECK;
 void superseded_fini(struct superseded_list *l);
 
 #endif

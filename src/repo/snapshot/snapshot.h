@@ -22,6 +22,9 @@ struct snapshot_order {
 	/* Store a delta if the newest backup of this scope in this timeline is
 	 * intact and has fewer layers than this. */
 	size_t layers_max;
+	/* If the newest backup of all tenants has this very state, store only
+	 * another manifest for its layers, without checking their chunks. */
+	bool may_repeat;
 	/* Fail with TALLY_EBUSY if another node is writing to this timeline. */
 	bool yields;
 	/* Optional. Called under the lock with the reloaded catalog. If it

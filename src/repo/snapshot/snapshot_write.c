@@ -43,6 +43,7 @@ struct writing {
 	struct tally_buf pinned;     /* by the manifest */
 	struct tally_buf new_records, new_blobs;
 	tally_msec paced_until_ms;
+	const struct manifest *repeated; /* see may_repeat; or NULL */
 
 	/* The layer that is being written. */
 	struct layer_cursor *parent; /* NULL for a snapshot */
@@ -427,16 +428,44 @@ static int check_pinned(struct writing *w)
 	return err;
 }
 
-static bool allows_delta(const struct writing *w, const struct manifest *parent,
-    tally_nsec purged_ns)
+static bool may_share_layers(const struct writing *w,
+    const struct manifest *parent, tally_nsec purged_ns)
 {
 	if (parent->is_file ||
 	    !timeline_id_eq(&parent->timeline, &w->m.timeline))
 		return false;
 	/* A delta includes its parent's layers, and with them what was purged
 	 * since. */
-	if (parent->state.clock_ns < purged_ns)
+	return parent->state.clock_ns >= purged_ns;
+}
+
+static bool can_repeat(const struct writing *w, const struct catalog *c,
+    const struct manifest *parent)
+{
+	if (!w->order->may_repeat || w->order->tenant)
 		return false;
+	/* Only a real backup replaces corrupt and missing chunks. */
+	if (w->repo->corrupt.len)
+		return false;
+	for (const struct manifest *m = parent; m < c->items + c->count; m++)
+		if (m->status == BACKUP_CORRUPT)
+			return false;
+	return state_hash_eq(&parent->state.hash, &w->expected.hash);
+}
+
+static void repeat(struct writing *w, const struct manifest *parent)
+{
+	w->repeated = parent;
+	w->m.state = w->expected;
+	w->m.page_bytes = parent->page_bytes;
+	w->m.member_bytes = parent->member_bytes;
+	w->m.layer_count = parent->layer_count;
+	memcpy(w->m.layers, parent->layers, sizeof(w->m.layers));
+	memcpy(w->m.parent, parent->parent, sizeof(w->m.parent));
+}
+
+static bool allows_delta(const struct writing *w, const struct manifest *parent)
+{
 	return parent->layer_count < w->order->layers_max &&
 	       parent->layer_count != MANIFEST_LAYERS_MAX;
 }
@@ -451,8 +480,17 @@ static int write_pages(struct writing *w, const struct catalog *catalog)
 
 	if (err)
 		return store_failed(w, err);
+	if (parent && !may_share_layers(w, parent, purged_ns))
+		parent = NULL;
+	if (parent && can_repeat(w, catalog, parent)) {
+		repeat(w, parent);
+		return 0;
+	}
+	err = chunk_refs_list(w->repo, &w->m.timeline, &w->listed, w->msg);
+	if (err)
+		return err;
 	w->m.layer_count = 1;
-	if (!parent || !allows_delta(w, parent, purged_ns))
+	if (!parent || !allows_delta(w, parent))
 		return diff_all(w, NULL);
 	err = list_pinned(w, parent);
 	if (!err)
@@ -471,17 +509,24 @@ static int write_pages(struct writing *w, const struct catalog *catalog)
 
 /* --- verifying and publishing */
 
-static int encode_manifest(
-    struct writing *w, const struct catalog *catalog, struct tally_buf *out)
+static int measure_members(struct writing *w)
 {
-	struct tally_buf known = tally_buf(SIZE_MAX);
-	struct tally_buf raw = tally_buf(SIZE_MAX);
-	int err = list_pinned(w, &w->m);
+	const int err = list_pinned(w, &w->m);
 
 	w->m.member_bytes = 0;
 	for (size_t i = 0; i < chunk_refs_count(&w->pinned); i++)
 		w->m.member_bytes +=
 		    tar_member_bytes(chunk_refs_at(&w->pinned, i)->size);
+	return err;
+}
+
+static int encode_manifest(
+    struct writing *w, const struct catalog *catalog, struct tally_buf *out)
+{
+	struct tally_buf known = tally_buf(SIZE_MAX);
+	struct tally_buf raw = tally_buf(SIZE_MAX);
+	int err = w->repeated ? 0 : measure_members(w);
+
 	for (size_t i = 0; i < catalog->count; i++) {
 		const struct repo_name name = manifest_name(&catalog->items[i]);
 
@@ -525,6 +570,8 @@ static int finish(
 	const size_t pages_len = w->index.len;
 	int err = TALLY_ECORRUPT;
 
+	if (w->repeated)
+		return encode_manifest(w, catalog, object);
 	for (int attempt = 0; attempt < 2 && err == TALLY_ECORRUPT; attempt++) {
 		if ((err = put_layer(w, pages_len)))
 			return err;
@@ -543,7 +590,16 @@ static int finish(
 static int confirm(struct writing *w)
 {
 	int err = repo_lock_renew(&w->lock, w->msg);
+	uint64_t size;
 
+	/* It has spared them for as long as the repeated backup exists. */
+	if (!err && w->repeated) {
+		err = object_stat(w->repo->objects,
+		    manifest_name(w->repeated).s, &size, w->msg);
+		if (err != TALLY_ENOTFOUND)
+			return err;
+		err = list_pinned(w, &w->m);
+	}
 	while (!err && w->lock.has_lapsed) {
 		w->lock.has_lapsed = false;
 		tally_buf_fini(&w->listed);
@@ -615,7 +671,7 @@ static int begin(struct writing *w, struct catalog *catalog)
 	if (!err && !o->is_base && catalog_find(catalog, o->id))
 		err =
 		    tally_fail(w->msg, TALLY_EEXIST, "backup %s exists", o->id);
-	return err ? err : chunk_refs_list(r, t, &w->listed, w->msg);
+	return err;
 }
 
 int snapshot_take(struct repo *r, struct catalog *catalog,
