@@ -52,16 +52,19 @@ SHAPES = {
         xattrs?: [{name: bytes, value}], revision?, version?, entries?, digest?: bytes, origin?: string, chunks?: bytes, fixed?: boolean}""",
     "LOCK": """{kind: flock|posix, type: shared|exclusive, granted, session, owner, pid, wait, fence?,
         start?, end?, holder?: bytes, revoked?: boolean, space?, key?, ino?: string}""",
-    "MANIFEST": """{id, label, state: complete|corrupt|unreadable, error?: string, incremental?, parent?, tenant?,
+    "MANIFEST": """{id, label, state: complete|corrupt|unreadable|'not encrypted', error?: string,
+        incremental?, parent?, tenant?,
         encrypted?, timeline_id, created?, revision?, index?, term?, entries?, bytes?, size?, added_bytes?, data_hash?,
         sha256?: string, state_hash?, cluster_id?, parent_cluster_id?: string, fork_revision?, format?,
         compression?, location?, warning?: string}""",
     "PROGRESS": """{id, state, label, entries_done, entries_total, bytes_written, percent, error: string?,
         warning?: string}""",
-    "LOCATION": """{location, path?: string, problems: [{kind: corrupt|lost|unreadable|unreachable, message, cluster_id?,
+    "LOCATION": """{location, path?: string, problems: [{kind: corrupt|lost|unreadable|unreachable|'not encrypted',
+        message, cluster_id?,
         backup?: string, base?: string}], clusters: [{cluster_id, parent_cluster_id?: string, fork_revision?,
         backups: integer, bytes, newest_backups: [{MANIFEST..., age_s}], timelines: [{timeline_id,
-        state: live|superseded|rival, readable: boolean, backups: integer, bases: integer, time, bytes?}],
+        state: live|superseded|rival, readable: boolean, not_encrypted?: boolean,
+        backups: integer, bases: integer, time, bytes?}],
         ranges: [{timeline, timeline_id, from: string,
         to: string, first_revision, last_revision, after_gap: boolean, bases: integer, segments: integer,
         bytes}]}]}""",
@@ -116,7 +119,7 @@ INTEGER = {"type": "integer", "format": "int64"}
 
 class Parser:
     def __init__(self, text):
-        self.tokens = re.findall(r"\.\.\.|[\w/|+-]+|\S", text)
+        self.tokens = re.findall(r"\.\.\.|(?:[\w/|+-]|'[\w ]+')+|\S", text)
 
     def peek(self):
         return self.tokens[0] if self.tokens else "the end"
@@ -153,7 +156,7 @@ class Parser:
         if token == "any":
             return {}
         if "|" in token:
-            return {"type": "string", "enum": token.split("|")}
+            return {"type": "string", "enum": token.replace("'", "").split("|")}
         raise ValueError(f'"{token}" is not a type')
 
     def object(self):

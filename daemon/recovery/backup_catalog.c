@@ -324,7 +324,7 @@ int backups_status(const struct backup_request *r, struct json_writer *w)
 		memcpy(done.label, m->label, sizeof(done.label));
 		if (m->status != BACKUP_COMPLETE)
 			done.error = m->error;
-		attempt_put_json(&done, backup_state_name(m->status), w);
+		attempt_put_json(&done, backup_state_name(m), w);
 		put_warning(&c, w);
 	}
 	view_close(&v);
@@ -435,10 +435,16 @@ int backups_find(const struct backup_request *r, struct repo_choice *out,
 		return err;
 	repo_close(*out_repo);
 	*out_repo = NULL;
+	/* Not TALLY_EAUTH, for which the advice is to check the key. */
+	if (m->is_refused_plaintext)
+		return tally_fail(r->msg, TALLY_EINVAL,
+		    "backup %s is not encrypted, so the key cannot "
+		    "authenticate "
+		    "it; `tally backup status` shows how to read or delete it",
+		    m->id);
 	return tally_fail(r->msg,
 	    m->status == BACKUP_CORRUPT ? TALLY_ECORRUPT : TALLY_EAUTH,
-	    "backup %s is %s: %s", m->id, backup_state_name(m->status),
-	    m->error.text);
+	    "backup %s is %s: %s", m->id, backup_state_name(m), m->error.text);
 }
 
 /* --- Verification */

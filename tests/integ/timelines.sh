@@ -68,6 +68,33 @@ test_a_rollback_without_a_write_begins_a_timeline() {
 	restores first
 }
 
+test_a_timeline_from_before_the_key_is_called_not_encrypted() {
+	diverge
+	make_secret key
+	start_configured node "backup: {dir: repo, key_file: $work/key}" 'archive: {enabled: true}'
+	tally set k third
+	tally backup create
+	wait_for is_archived
+	tally status --check
+	key="--encryption-key-file $work/key"
+	for command in list "show $backup" "list --from repo $key" "status --from repo $key" status; do
+		# shellcheck disable=SC2086 # several words
+		tally backup $command >shown
+		grep 'not encrypted' shown
+		not grep unreadable shown
+	done
+	grep "timeline $old: superseded, not encrypted" shown
+	refused 1 "$backup is not encrypted.*tally backup status" tally backup verify "$backup"
+	tally doctor | not grep unreadable
+
+	# shellcheck disable=SC2046,SC2086 # several words
+	restores second $key $(sed -n 's/.*with --from: //p' shown)
+	eval "$(grep 'tally backup prune' shown) --yes"
+	tally backup status | not grep 'not encrypted'
+	tally scrub
+	wait_for tally status --check
+}
+
 test_latest_does_not_reach_back_before_a_rollback() {
 	diverge
 	start copy

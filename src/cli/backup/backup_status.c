@@ -59,14 +59,29 @@ static void print_prune(const cJSON *t, const cJSON *location, const char *own)
 static void print_timeline(
     const cJSON *t, const cJSON *location, const char *own)
 {
+	const bool is_plaintext = cli_flag(t, "not_encrypted");
+	const char *obstacle =
+	    is_plaintext ? ", not encrypted" : ", unreadable";
+
 	(void)printf(
 	    "    timeline %s: %s%s, %s backups and %s bases up to %s\n",
 	    cli_field(t, "timeline_id"), cli_field(t, "state"),
-	    cli_flag(t, "readable") ? "" : ", unreadable",
-	    cli_field(t, "backups"), cli_field(t, "bases"),
-	    cli_field(t, "time"));
+	    cli_flag(t, "readable") ? "" : obstacle, cli_field(t, "backups"),
+	    cli_field(t, "bases"), cli_field(t, "time"));
+	if (is_plaintext)
+		(void)printf("      the key cannot authenticate it; if you "
+			     "trust it, set backup.allow_plaintext,\n"
+			     "      or add this to a command with --from: "
+			     "--timeline %s --allow-plaintext\n",
+		    cli_field(t, "timeline_id"));
 	if (cJSON_HasObjectItem(t, "bytes"))
 		print_prune(t, location, own);
+}
+
+static bool shows_timelines(const cJSON *cluster)
+{
+	return cJSON_GetArraySize(cJSON_GetObjectItem(cluster, "timelines")) >
+	       1;
 }
 
 static void print_cluster(
@@ -87,12 +102,29 @@ static void print_cluster(
 	{
 		print_backup(b);
 	}
-	if (cJSON_GetArraySize(timelines) > 1)
+	if (shows_timelines(cluster))
 		cJSON_ArrayForEach(b, timelines)
 		    print_timeline(b, location, own);
 	if (cJSON_GetArraySize(ranges))
 		(void)puts("    archive:");
 	cli_print_ranges(ranges, "    ");
+}
+
+/* Report whether print_timeline has described a problem, which would otherwise
+ * be repeated for each backup and base. */
+static bool is_described(const cJSON *problem, const cJSON *clusters)
+{
+	const cJSON *c;
+
+	if (!cli_field_is(problem, "kind", "not encrypted"))
+		return false;
+	cJSON_ArrayForEach(c, clusters)
+	{
+		if (cli_field_is(
+			c, "cluster_id", cli_field(problem, "cluster_id")))
+			return shows_timelines(c);
+	}
+	return false;
 }
 
 static void print_location(const cJSON *location, const char *own)
@@ -110,6 +142,8 @@ static void print_location(const cJSON *location, const char *own)
 	{
 		const char *backup = cli_field(item, "backup");
 
+		if (is_described(item, clusters))
+			continue;
 		(void)printf("  %s%s%s: %s\n", cli_field(item, "kind"),
 		    *backup ? " backup " : "", backup,
 		    cli_field(item, "message"));

@@ -181,6 +181,8 @@ static void put_timelines(
 		    : is_divergent                ? "rival"
 						  : "superseded");
 		json_bool(d->w, "readable", s->is_readable);
+		if (s->is_refused_plaintext)
+			json_bool(d->w, "not_encrypted", true);
 		json_u64(d->w, "backups", s->backups);
 		json_u64(d->w, "bases", s->bases);
 		json_time(d->w, "time", s->newest_ns);
@@ -271,8 +273,8 @@ static void put_corruption(struct description *d, size_t i)
 		    (m->is_trusted &&
 			(m->is_base || !is_cluster(&m->timeline, only(d)))))
 			continue;
-		begin_problem(d, backup_state_name(m->status), &m->timeline,
-		    m->error.text);
+		begin_problem(
+		    d, backup_state_name(m), &m->timeline, m->error.text);
 		json_str(d->w, m->is_base ? "base" : "backup", m->id);
 		json_end(d->w);
 	}

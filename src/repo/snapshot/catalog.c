@@ -122,6 +122,7 @@ size_t catalog_timelines(const struct catalog *c, const uint8_t *cluster,
 			memmove(&list[i], &list[i + 1], (--n - i) * sizeof(s));
 		}
 		s.is_readable |= m->is_trusted;
+		s.is_refused_plaintext |= m->is_refused_plaintext;
 		s.branch = MAX(s.branch, m->branch);
 		*(m->is_base ? &s.bases : &s.backups) += 1;
 		s.newest_ns = backup_id_time(m->id);

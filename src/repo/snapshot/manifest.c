@@ -24,12 +24,12 @@ enum {
 	ID_EARLIEST_S = 946684800,
 };
 
-const char *backup_state_name(enum backup_state state)
+const char *backup_state_name(const struct manifest *m)
 {
 	static const char *const names[] = {
 	    "complete", "corrupt", "unreadable"};
 
-	return names[state];
+	return m->is_refused_plaintext ? "not encrypted" : names[m->status];
 }
 
 bool backup_id_valid(const char *id)
@@ -103,7 +103,7 @@ void manifest_put_json(const struct manifest *m, struct json_writer *w)
 
 	json_str(w, "id", m->id);
 	json_str(w, "label", m->label);
-	json_str(w, "state", backup_state_name(m->status));
+	json_str(w, "state", backup_state_name(m));
 	if (m->status != BACKUP_COMPLETE)
 		json_str(w, "error", m->error.text);
 	if (timeline_is_sealed(&m->timeline))
@@ -318,6 +318,8 @@ int manifest_load(struct repo *r, struct manifest *m, struct tally_buf *known,
 	if (!repo_is_untrusted(err))
 		return err ? tally_fail(msg, err, "%s", why.text) : 0;
 	manifest_distrust(m, err, &why);
+	m->is_refused_plaintext =
+	    err == TALLY_EAUTH && !timeline_is_sealed(&m->timeline);
 	return 0;
 }
 

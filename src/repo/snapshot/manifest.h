@@ -65,6 +65,9 @@ struct manifest {
 	 * are set, and an unauthenticated timeline, which may be zero. */
 	bool is_trusted;
 	uint32_t branch; /* of its timeline */
+	/* It is unreadable only because the reader has a key, and it has none.
+	 */
+	bool is_refused_plaintext;
 	/* Not objects, but ID/data (tar.h) beside ID/manifest.json, as left by
 	 * copying a backup's directory out of a mount. */
 	bool is_file;
@@ -83,7 +86,8 @@ struct manifest {
 	uint8_t sha256[BACKUP_HASH_LEN], data_hash[BACKUP_HASH_LEN];
 };
 
-const char *backup_state_name(enum backup_state state);
+/* Return the state of m as users see it, in static storage. */
+const char *backup_state_name(const struct manifest *m);
 /* Check that id has the form YYYYMMDDTHHMMSSZ-NNNNNN. */
 bool backup_id_valid(const char *id);
 /* Return the time in a valid ID, which is known even without the key. */
@@ -134,7 +138,8 @@ const struct manifest *catalog_newest_in(
 struct timeline_summary {
 	struct timeline_id id;
 	bool is_readable;
-	uint32_t branch; /* if it is readable */
+	bool is_refused_plaintext; /* see struct manifest */
+	uint32_t branch;           /* if it is readable */
 	size_t backups, bases;
 	tally_nsec newest_ns; /* in the ID of its newest manifest */
 };
