@@ -147,7 +147,8 @@ static void report_window(
 	(void)policy_oldest_base(&worker->catalog, s, limits, f->time, &is_cut);
 	if (!oldest)
 		return;
-	tally_clock_rfc3339(oldest->created_ns, since);
+	/* Round up, so that a restore accepts this time. */
+	tally_clock_rfc3339(oldest->created_ns + NS_PER_MS - 1, since);
 	if (is_cut && limits->archive_max_age_ns)
 		(void)tally_fail(&worker->report.short_window, 0,
 		    "the archive needs %" PRIu64
