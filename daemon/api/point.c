@@ -43,9 +43,12 @@ int point_fail_range(struct store_txn *t, uint32_t tenant, const char *text,
 
 static const char *too_old(const struct history_window *w)
 {
-	return w->first && w->first == w->account.floor
-		   ? "is too old, and has expired"
-		   : "is too old";
+	/* Otherwise the history began later, as it does after a restore. */
+	const bool was_trimmed =
+	    w->first == w->account.floor || !history_is_on(&w->state);
+
+	return w->first && was_trimmed ? "is too old, and has expired"
+				       : "is too old";
 }
 
 /* These return NULL, or the reason why the window does not cover the point. */

@@ -59,7 +59,6 @@ int restore_need_init(struct restore_need *out, struct store_txn *t,
 		return 0;
 	if (err)
 		return err;
-	out->entry_created = e.create_revision;
 	out->needs_saving |= entry_size(&e) > w.state.max_bytes / 2;
 	return 0;
 }
@@ -147,16 +146,24 @@ static int find_source(struct host *h, const struct restore_need *n,
 	return err;
 }
 
-/* --- The command */
-
-static bool needs_preview(
-    const struct restore_need *n, const struct manifest *m)
+/* Like find_source, but from the last scan of the archive, since any client
+ * could otherwise cause downloads, and occupy a worker while a location hangs.
+ * Fails with TALLY_EPERM if only a search can tell. */
+static int recall_source(
+    struct host *h, const struct restore_need *n, struct manifest *out)
 {
-	if (n->needs_preview || !n->path_len)
-		return true;
-	/* The backup may lack the entry, which a restore would then remove. */
-	return !m->is_base && m->state.revision < n->entry_created;
+	struct retention_report r;
+
+	scheduler_report(h, LOCATION_ARCHIVE, &r);
+	*out = (struct manifest){.is_base = true};
+	if (!r.is_sound)
+		return TALLY_EPERM;
+	if (n->time_ns)
+		return n->time_ns >= r.range.first_ns ? 0 : TALLY_EPERM;
+	return n->revision >= r.range.first ? 0 : TALLY_EPERM;
 }
+
+/* --- The command */
 
 static void put_scope(const struct restore_need *n, struct tally_buf *out)
 {
@@ -174,8 +181,7 @@ static void put_advice(const struct restore_need *n, const struct manifest *m,
 {
 	char time[32];
 
-	tally_buf_printf(out, "; to %s %s, %srun `tally restore ",
-	    needs_preview(n, m) ? "preview a restore from" : "restore it from",
+	tally_buf_printf(out, "; to restore it from %s, %srun `tally restore ",
 	    m->is_base ? "the archive" : "the last backup until then",
 	    n->is_admin ? "" : "an administrator can ");
 	tally_clock_rfc3339(n->time_ns, time);
@@ -191,11 +197,9 @@ static void put_advice(const struct restore_need *n, const struct manifest *m,
 		tally_buf_str(out, " PATH");
 	if (*n->tenant)
 		tally_buf_printf(out, " -t %s", n->tenant);
-	if (!needs_preview(n, m))
-		tally_buf_str(out, " --yes");
 	if (n->needs_saving)
 		tally_buf_str(out, " --saved \"$(tally backup create)\"");
-	tally_buf_str(out, "`");
+	tally_buf_str(out, "`, check its preview, and add --yes");
 }
 
 /* A command must never be cut, since the rest would have a wider scope. */
@@ -222,7 +226,8 @@ void restore_advise(struct host *h, const struct restore_need *need,
 	if (need->time_ns ? need->time_ns < need->tenant_created_ns
 			  : need->revision < need->tenant_created)
 		return;
-	err = find_source(h, need, progress, &source, &why);
+	err = need->is_admin ? find_source(h, need, progress, &source, &why)
+			     : recall_source(h, need, &source);
 	if (!err)
 		put_advice(need, &source, true, &text);
 	if (text.len > ADVICE_MAX) {
@@ -232,10 +237,13 @@ void restore_advise(struct host *h, const struct restore_need *need,
 	if (err == TALLY_ENOTFOUND)
 		tally_buf_str(
 		    &text, "; no archive or backup reaches back that far");
-	else if (err) /* only an administrator may learn of locations */
+	else if (err && !need->is_admin)
+		tally_buf_str(&text,
+		    "; a backup may have it, and the same command shows "
+		    "an administrator how to restore it");
+	else if (err)
 		tally_buf_printf(&text, "; cannot search the backups: %.200s",
-		    need->is_admin && *why.text ? why.text
-						: tally_err_text(err));
+		    *why.text ? why.text : tally_err_text(err));
 	if (!text.err)
 		append(msg, tally_buf_bytes(&text));
 	tally_buf_fini(&text);

@@ -13,12 +13,11 @@ struct restore_need {
 	/* The caller sets these after restore_need_init. */
 	int64_t time_ns; /* of the state; if 0, it is that of revision */
 	uint64_t revision;
-	bool is_admin;      /* the client may restore */
-	bool needs_preview; /* a restore may undo more than was requested */
+	bool is_admin; /* the client may restore */
 
 	/* Private. */
 	char tenant[TALLY_TENANT_MAX + 1];
-	uint64_t tenant_created, entry_created; /* revisions */
+	uint64_t tenant_created; /* a revision */
 	int64_t tenant_created_ns;
 	enum tally_space space;
 	size_t path_len;
@@ -35,7 +34,10 @@ int restore_need_init(struct restore_need *out, struct store_txn *t,
 
 /* Search the archive for that state, or else the backups for the newest one up
  * to it. Append the command to msg, or why there is none; the earlier text is
- * shortened if necessary. Reads no entries. Blocks; job threads only. */
+ * shortened if necessary. Reads no entries. Blocks; job threads only.
+ *
+ * The command lacks --yes, because a restore also undoes all later changes.
+ * Only an administrator's need causes requests to the locations. */
 void restore_advise(struct host *h, const struct restore_need *need,
     struct job_progress *progress, struct tally_errmsg *msg);
 

@@ -16,18 +16,26 @@ struct expired_edit {
 	uint64_t first;          /* revision */
 	enum tally_space space;  /* 0 if it has changed both */
 	struct tally_bytes path; /* has all its changes; points into t or cmd */
+	bool has_moved_in;       /* an entry from outside that path */
+};
+
+/* What is known about the edit that is sought. */
+enum shape {
+	SHAPE_UNKNOWN,
+	SHAPE_RANGE,   /* it has all selected changes */
+	SHAPE_PIECES,  /* it has written one file in several revisions */
+	SHAPE_REMOVAL, /* it has only removed entries */
 };
 
 struct search {
 	const struct cmd *cmd;
 	uint32_t tenant;
 	uint64_t first, last;
-	bool is_range, is_piecewise;
+	enum shape shape;
 	struct history_window window;
 	struct fsm_change previous;
 	bool has_removed; /* the edit began with a removal */
-	bool
-	    is_new; /* the changes since the last pause began with a creation */
+	bool is_new;      /* the first change after the pause was a creation */
 	struct store_txn *txn;
 	struct expired_edit *edit;
 };
@@ -79,13 +87,19 @@ static bool begins_edit(const struct search *s, const struct fsm_change *c)
 
 	if (!s->edit->first)
 		return true;
-	if (s->is_range || c->revision == s->previous.revision)
+	if (s->shape == SHAPE_RANGE || c->revision == s->previous.revision)
 		return false;
-	if (s->is_piecewise)
+	if (s->shape == SHAPE_PIECES)
 		return pause_ms >= WRITE_MS;
 	if (pause_ms >= PAUSE_MS)
 		return true;
-	/* An rm -r goes on, or an editor writes the file that it moved away. */
+	if (s->shape == SHAPE_REMOVAL)
+		return !is_removal(s, &s->previous);
+	/* Below a directory, only a pause is certain to precede a deployment.
+	 */
+	if (!tally_bytes_eq(c->path, s->cmd->key))
+		return false;
+	/* An rm -r ends, or an editor writes the file that it moved away. */
 	if (s->has_removed)
 		return is_removal(s, c) && !is_removal(s, &s->previous);
 	if (c->kind == FSM_CHANGE_ATTR)
@@ -116,7 +130,7 @@ static int on_change(const struct fsm_change *c, void *arg)
 	if (begins_edit(s, c)) {
 		*s->edit = (struct expired_edit){c->revision,
 		    (enum tally_space)c->space,
-		    s->cmd->key.len ? s->cmd->key : c->path};
+		    s->cmd->key.len ? s->cmd->key : c->path, false};
 		s->has_removed = is_removal(s, c);
 	}
 	if (s->edit->space != c->space)
@@ -125,6 +139,8 @@ static int on_change(const struct fsm_change *c, void *arg)
 		widen(s, c->path);
 		widen(s, c->from.len ? c->from : c->path);
 	}
+	if (c->from.len && !tally_path_within(c->from, s->cmd->key))
+		s->edit->has_moved_in = true;
 	s->previous = *c;
 	return 0;
 }
@@ -154,7 +170,7 @@ static int search_feed(struct store_txn *t, struct search *s)
 	    s->first <= a->last_clear)
 		s->first = a->last_clear + 1;
 	err = query_changes(t, s->first - 1, &oldest, on_change, s);
-	if (err == TALLY_ERANGE && !s->is_range)
+	if (err == TALLY_ERANGE && s->shape != SHAPE_RANGE)
 		err = query_changes(t, oldest - 1, &oldest, on_change, s);
 	if (err && err != TALLY_ERANGE)
 		return err;
@@ -182,24 +198,23 @@ static int search_file(
 			   : err;
 	if (e.kind == TALLY_KIND_DIR || e.revision > s->last)
 		return TALLY_ENOTFOUND;
-	*s->edit = (struct expired_edit){e.revision, space, cmd->key};
+	*s->edit = (struct expired_edit){e.revision, space, cmd->key, false};
 	return 0;
 }
 
-/* Find the last edit that has a change up to the revision last. is_piecewise
- * says that it is known to have written one file in several revisions. */
+/* Find the last edit that has a change up to the revision last. */
 static int find_latest(struct store_txn *t, const struct cmd *cmd,
-    uint32_t tenant, uint64_t last, bool is_piecewise, struct expired_edit *out)
+    uint32_t tenant, uint64_t last, enum shape shape, struct expired_edit *out)
 {
 	struct search s = {.cmd = cmd,
 	    .tenant = tenant,
 	    .first = 1,
 	    .last = last,
-	    .is_piecewise = is_piecewise,
+	    .shape = shape,
 	    .edit = out};
 	int err = search_feed(t, &s);
 
-	if (is_piecewise)
+	if (shape == SHAPE_PIECES)
 		return err;
 	if (err == TALLY_ENOTFOUND)
 		err = search_file(t, &s, TALLY_SPACE_KEYS);
@@ -216,7 +231,7 @@ static int find_range(struct store_txn *t, const struct cmd *cmd,
 	    .tenant = tenant,
 	    .first = first,
 	    .last = last,
-	    .is_range = true,
+	    .shape = SHAPE_RANGE,
 	    .edit = out};
 
 	return search_feed(t, &s);
@@ -243,8 +258,6 @@ int expired_offer_restore(struct undo_expired *r, enum tally_space space,
 	r->has_need = !err;
 	r->need.revision = revision;
 	r->need.is_admin = r->may_restore;
-	/* It cannot spare later changes, or those of other authors. */
-	r->need.needs_preview = r->has_until || cmd->undo.author.len;
 	return err;
 }
 
@@ -256,9 +269,13 @@ static int refuse_edit(struct undo_expired *r, const struct expired_edit *e)
 	return err ? err
 		   : tally_fail(r->msg, TALLY_ERANGE,
 			 "the state before revision %" PRIu64
-			 ", where that edit begins, has expired from the "
-			 "history",
-			 e->first);
+			 ", where that edit seems to begin, has expired from "
+			 "the history%s",
+			 e->first,
+			 e->has_moved_in
+			     ? " (it renamed another path to this one, so you "
+			       "may have to restore both)"
+			     : "");
 }
 
 int expired_ask_for_time(struct undo_expired *r, int err)
@@ -283,7 +300,8 @@ int expired_refuse_latest(struct undo_expired *r, uint32_t tenant)
 		return err;
 	if (!w.first || history_gaps_until(w.gaps, r->cmd->key) > w.first)
 		return undo_explain(r->cmd, &none, r->msg);
-	err = find_latest(r->txn, r->cmd, tenant, w.first, false, &edit);
+	err =
+	    find_latest(r->txn, r->cmd, tenant, w.first, SHAPE_UNKNOWN, &edit);
 	if (err != TALLY_ENOTFOUND)
 		return err ? err : refuse_edit(r, &edit);
 	return expired_ask_for_time(r, undo_explain(r->cmd, &none, r->msg));
@@ -293,7 +311,7 @@ int expired_refuse_pieces(struct undo_expired *r, uint32_t tenant)
 {
 	struct expired_edit edit;
 	const int err = r->cmd->key.len ? find_latest(r->txn, r->cmd, tenant,
-					      r->first, true, &edit)
+					      r->first, SHAPE_PIECES, &edit)
 					: TALLY_ENOTFOUND;
 
 	if (err != TALLY_ENOTFOUND)
@@ -319,7 +337,8 @@ int expired_check_removal(
 	if (err || c.command != CMD_DELETE ||
 	    c.time_ns - w.account.floor_ns > NS_PER_S)
 		return err;
-	err = find_latest(r->txn, r->cmd, tenant, revision, false, &edit);
+	err =
+	    find_latest(r->txn, r->cmd, tenant, revision, SHAPE_REMOVAL, &edit);
 	if (err)
 		return err == TALLY_ENOTFOUND ? 0 : err;
 	return edit.first <= w.first ? refuse_edit(r, &edit) : 0;
@@ -331,25 +350,15 @@ int expired_refuse_ranges(struct undo_expired *r, uint32_t tenant)
 	const uint64_t first = get_le64(ranges.p);
 	const uint64_t last = MIN(
 	    get_le64(ranges.p + ranges.len - 8), store_state(r->txn)->revision);
-	struct expired_edit edit, later;
-	struct cmd narrow = *r->cmd;
+	struct expired_edit edit;
 	int err = find_range(r->txn, r->cmd, tenant, first, last, &edit);
-	const bool is_known = !err;
 
 	if (err == TALLY_ENOTFOUND)
 		edit = (struct expired_edit){
-		    first, undo_space(r->cmd), r->cmd->key};
+		    first, undo_space(r->cmd), r->cmd->key, false};
 	else if (err)
 		return err;
-	narrow.key = edit.path;
-	err = find_range(r->txn, &narrow, tenant, last + 1, UINT64_MAX, &later);
-	if (err && err != TALLY_ENOTFOUND)
-		return err;
-	err = refuse_edit(r, &edit);
-	/* A restore also undoes what came later, or between the ranges. */
-	r->need.needs_preview |=
-	    !is_known || later.first || ranges.len > UNDO_RANGE_LEN;
-	return err;
+	return refuse_edit(r, &edit);
 }
 
 int expired_offer_contents(struct undo_expired *r, const struct undo_plan *p)

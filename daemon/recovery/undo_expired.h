@@ -20,7 +20,7 @@ struct undo_expired {
 	const struct cmd *cmd; /* a CMD_REVERT */
 	struct tally_errmsg *msg;
 	uint64_t first; /* revision of the tenant's window */
-	bool may_restore, has_until;
+	bool may_restore;
 
 	bool has_need; /* the caller is to pass need to restore_advise */
 	struct restore_need need;

@@ -180,8 +180,9 @@ static void put_largest(const struct largest *l, const struct history_state *s,
 	    l->tenant, units_bytes((double)l->usage.bytes).text);
 	if (is_short_without(*s, l->usage.bytes))
 		return;
-	tally_buf_str(out, "; if it needs no undo, you can instead discard its "
-			   "history with `tally history exclude ");
+	tally_buf_str(out,
+	    "; if neither the keys nor the blobs at that path need undo, you "
+	    "can instead discard their history with `tally history exclude ");
 	tally_name_quote(TALLY_SPACE_KEYS, path, out);
 	tally_buf_printf(out, " -t %s --yes`", l->tenant);
 }

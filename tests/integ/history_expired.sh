@@ -33,6 +33,10 @@ flood() { # ARGUMENT...: of a command that stores its input
 follow() {
 	command=$(cat out err | grep -o "\`tally $1[^\`]*" | cut -c 2-)
 	[ -n "$command" ] || fail "no tally $1 in: $(cat out err)"
+	if [ "$1" = restore ]; then
+		case $command in *--yes*) fail "a restore without a preview: $command" ;; esac
+		command="$command --yes"
+	fi
 	echo "$command"
 	expect_status 0 env -u TALLY_SOCKET TALLY_TENANT=other sh -c "$command"
 	[ ! -e pwned ] || fail "a name was executed"
@@ -96,6 +100,7 @@ make_mistakes() { # COMMAND: that precedes them
 	for name; do
 		tally -t shop set "$name" bad
 	done
+	sleep 1.1 # the pause that ends an edit
 	tally -t shop delete tree/a
 	tally -t shop delete tree/b
 }
@@ -135,8 +140,9 @@ test_a_backup_has_what_has_expired() {
 	check_recovery
 	recovers get 1 get get --at "$time"
 	refused 1 'no archive or backup' tally -t shop get get --at $((good - 1))
-	refused 2 'to preview a restore' tally -t shop diff "$time"
-	not grep -e --yes err
+	refused 2 'check its preview' tally -t shop diff "$time"
+	tally key create shop -t shop --role readonly >shop.key
+	refused 1 'expired.*a backup may have it' tally -s "$TALLY_SOCKET" -k shop.key get get --at "$time"
 	tally history limits --age off --yes
 	recovers diff 2 diff "$time" diff/
 	stop_daemon
@@ -154,19 +160,27 @@ test_half_a_removal_is_not_reverted() {
 	stop_daemon
 }
 
-test_half_a_file_is_not_restored() {
+test_half_an_edit_is_not_restored() {
 	start pieces 'archive: {dir: pieces-archive}'
 	wait_for is_archived
 	tally -t shop set pieces good
 	tally -t shop set whole old
+	for name in draft site/a site/b; do tally -t shop set $name good; done
 	sleep 1.1 # the pause that ends an edit
 	tally -t shop set pieces b
 	tally -t shop append pieces ad
 	tally -t shop set whole good
 	tally -t shop set whole bad
+	for name in a b; do # as rsync does
+		tally -t shop set site/.$name bad
+		tally -t shop mv site/.$name site/$name
+	done
+	tally -t shop mv draft final
 	flood -t shop set jobs/report -
 	recovers pieces 1 revert pieces
 	recovers whole 1 revert whole
+	recovers site/a 1 revert site
+	refused 1 'restore both' tally -t shop revert final
 	stop_daemon
 }
 

@@ -261,8 +261,7 @@ static int resolve_revert(struct run *r)
 	r->expired = (struct undo_expired){.txn = r->txn,
 	    .cmd = r->cmd,
 	    .msg = r->msg,
-	    .may_restore = u->may_restore,
-	    .has_until = u->until};
+	    .may_restore = u->may_restore};
 	if (!err && u->since)
 		err = resolve_bound(r, u->since, &r->cmd->undo.first);
 	r->cmd->undo.first += u->since != NULL;
