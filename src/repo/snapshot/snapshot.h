@@ -23,7 +23,8 @@ struct snapshot_order {
 	 * intact and has fewer layers than this. */
 	size_t layers_max;
 	/* If the newest backup of all tenants has this very state, store only
-	 * another manifest for its layers, without checking their chunks. */
+	 * another manifest for its layers. Their chunks are not read, and
+	 * are listed only if there are few. */
 	bool may_repeat;
 	/* Fail with TALLY_EBUSY if another node is writing to this timeline. */
 	bool yields;

@@ -453,6 +453,18 @@ static bool can_repeat(const struct writing *w, const struct catalog *c,
 	return state_hash_eq(&parent->state.hash, &w->expected.hash);
 }
 
+/* Report whether a nightly listing of m's chunks would exceed the traffic that
+ * an idle cluster may cause. The retention worker then checks them alone. */
+static bool is_costly_to_check(const struct manifest *m)
+{
+	enum { INDEX_BYTES_MAX = 360000 }; /* about 10,000 chunks */
+	uint64_t bytes = 0;
+
+	for (size_t i = 0; i < m->layer_count; i++)
+		bytes += m->layers[i].size;
+	return bytes > INDEX_BYTES_MAX;
+}
+
 static void repeat(struct writing *w, const struct manifest *parent)
 {
 	w->repeated = parent;
@@ -476,13 +488,15 @@ static int write_pages(struct writing *w, const struct catalog *catalog)
 	const struct manifest *parent =
 	    catalog_newest(catalog, w->m.timeline.cluster, w->m.tenant);
 	tally_nsec purged_ns;
+	bool repeats;
 	int err = changes_purged_ns(w->txn, &purged_ns);
 
 	if (err)
 		return store_failed(w, err);
 	if (parent && !may_share_layers(w, parent, purged_ns))
 		parent = NULL;
-	if (parent && can_repeat(w, catalog, parent)) {
+	repeats = parent && can_repeat(w, catalog, parent);
+	if (repeats && is_costly_to_check(parent)) {
 		repeat(w, parent);
 		return 0;
 	}
@@ -490,11 +504,15 @@ static int write_pages(struct writing *w, const struct catalog *catalog)
 	if (err)
 		return err;
 	w->m.layer_count = 1;
-	if (!parent || !allows_delta(w, parent))
+	if (!parent || (!repeats && !allows_delta(w, parent)))
 		return diff_all(w, NULL);
 	err = list_pinned(w, parent);
 	if (!err)
 		err = check_pinned(w);
+	if (!err && repeats) {
+		repeat(w, parent);
+		return 0;
+	}
 	if (!err)
 		err = diff_changes(w, parent);
 	if (err)

@@ -152,6 +152,8 @@ static int get_chunk(
 	    bsearch(hash, chunks, chunk_count, sizeof(*c), chunk_ref_compare);
 
 	(void)arg;
+	if (!c)
+		return TALLY_ECORRUPT;
 	memcpy(buf, &c->data, *out_len = sizeof(c->data));
 	return 0;
 }
@@ -388,6 +390,15 @@ START_TEST(a_lost_chunk_is_reported_and_replaced)
 }
 END_TEST
 
+START_TEST(a_backup_of_few_chunks_repeats_no_loss)
+{
+	populate(TOO_MANY_CHUNKS, 1);
+	lose_chunk();
+	take_scheduled_backup();
+	OK(snapshot_verify(nodes->repo, &newest, &fix.msg));
+}
+END_TEST
+
 START_TEST(an_old_listing_withdraws_no_verdict)
 {
 	populate(CHUNKS_PER_BLOB, 1);
@@ -455,6 +466,7 @@ int main(void)
 	    a_lost_backup_is_reported_within_a_minute,
 	    a_lost_segment_is_reported_within_a_minute,
 	    a_lost_chunk_is_reported_and_replaced,
+	    a_backup_of_few_chunks_repeats_no_loss,
 	    an_old_listing_withdraws_no_verdict,
 	    nothing_expires_on_the_evidence_of_a_cache,
 	    an_idle_cluster_deletes_at_its_next_listing,
