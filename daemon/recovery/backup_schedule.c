@@ -94,7 +94,8 @@ static bool is_needed(const struct catalog *c, void *arg)
 {
 	struct scheduler *s = list_of(arg, struct scheduler, order);
 	const int64_t now = now_s();
-	const int64_t last_s = find_last_run(c, &s->timeline, s->backups->conf->backup.keep, now);
+	const int64_t last_s =
+	    find_last_run(c, &s->timeline, s->backups->conf->backup.keep, now);
 
 	if (last_s || !s->empty_since_s || s->empty_since_s > now)
 		s->empty_since_s = last_s ? 0 : now;

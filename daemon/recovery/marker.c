@@ -181,7 +181,7 @@ int marker_claim(struct marker *m, const struct tally_dir *dir, bool may_create,
 		name = spare;
 		err = create_marker(dir, name.s, msg);
 	}
-	/* Whoever has created the marker, it must last as long as the record.
+	/* Another node may not have synced its new marker yet.
 	 */
 	if (!err)
 		err = tally_dir_sync(dir, ".", msg);

@@ -19,7 +19,8 @@
 
 #include "base/file.h"
 
-#define MARKER_PREFIX ".location-"
+/* Not hidden, so that the pattern * moves or removes it with the contents. */
+#define MARKER_PREFIX "location-"
 
 enum { MARKER_ID_LEN = 16 };
 

@@ -21,6 +21,7 @@ prepare() {
 	tally backup create first
 	mkdir outdated empty
 	cp -a volume/repo/* outdated
+	rm outdated/location-*
 	tally backup create second
 }
 
@@ -47,7 +48,8 @@ test_only_the_marked_directory_is_used() {
 	stop_daemon
 	start node
 	refuses_impostors
-	cp -a real volume/repo
+	mkdir volume/repo
+	cp -a real/* volume/repo
 	recovers
 	tally backup accept | grep 'misses neither'
 
@@ -69,13 +71,13 @@ test_only_the_marked_directory_is_used() {
 test_an_existing_location_is_adopted_once() {
 	prepare
 	stop_daemon
-	rm node/data/claim-* volume/repo/.location-*
+	rm node/data/claim-* volume/repo/location-*
 	mv volume/repo real
 	start node
 	refuses_impostors
 	mv real volume/repo
 	recovers
-	rm volume/repo/.location-*
+	rm volume/repo/location-*
 	refused 1 'lost its file' tally backup create
 }
 
@@ -85,7 +87,7 @@ test_a_shared_location_has_one_marker() {
 		tally backup create
 		stop_daemon
 	done
-	expect_equal "$(find volume -name '.location-*' | wc -l)" 1
+	expect_equal "$(find volume -name 'location-*' | wc -l)" 1
 	rm -r volume
 	for name in node other; do
 		start $name

@@ -127,7 +127,8 @@ static const char *retain_dated(const char *letters, const char *days,
 	const struct catalog c = catalog_of(letters);
 	const struct repo_limits limits = {
 	    .keep = keep, .backup_max_age_ns = max_age * day_ns};
-	const struct repo_time now = {(tally_nsec)c.count * day_ns, is_confirmed, 0};
+	const struct repo_time now = {
+	    (tally_nsec)c.count * day_ns, is_confirmed, 0};
 	static char out[ITEMS_MAX + 1];
 
 	for (size_t i = 0; i < c.count; i++)
@@ -169,7 +170,8 @@ START_TEST(retention_spares_the_first_backup_of_a_day)
 
 	for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++)
 		ck_assert_str_eq(retain_dated(cases[i].letters, cases[i].days,
-		    cases[i].keep, cases[i].max_age, true), cases[i].left);
+				     cases[i].keep, cases[i].max_age, true),
+		    cases[i].left);
 }
 END_TEST
 
@@ -179,10 +181,12 @@ static void take_backup(struct catalog *c, size_t keep, tally_nsec now_ns)
 	const struct repo_limits limits = {.keep = keep};
 	const struct repo_time now = {now_ns, true, 0};
 
-	c->items[c->count++] = (struct manifest){.is_trusted = true, .created_ns = now_ns};
+	c->items[c->count++] =
+	    (struct manifest){.is_trusted = true, .created_ns = now_ns};
 	for (size_t i = c->count; i-- > 0;)
 		if (policy_backup_is_expired(c, i, ours, &limits, now))
-			memmove(&c->items[i], &c->items[i + 1], (--c->count - i) * sizeof(*c->items));
+			memmove(&c->items[i], &c->items[i + 1],
+			    (--c->count - i) * sizeof(*c->items));
 }
 
 /* Each of five days gets from one to four backups, in every combination. */
@@ -197,8 +201,10 @@ START_TEST(more_backups_never_shorten_the_reach)
 			const int oldest = day < KEEP ? 0 : day - KEEP + 1;
 
 			for (unsigned i = 0; i <= (n >> 2 * day & 3); i++) {
-				take_backup(&c, KEEP, day * day_ns + i * day_ns / 4);
-				RUN_MUST(items[0].created_ns == oldest * day_ns);
+				take_backup(
+				    &c, KEEP, day * day_ns + i * day_ns / 4);
+				RUN_MUST(
+				    items[0].created_ns == oldest * day_ns);
 				RUN_MUST(c.count <= 2 * KEEP);
 			}
 		}
@@ -228,8 +234,7 @@ static size_t count_letter(const char *text, char letter)
 	return n;
 }
 
-static void check_retention(
-    const char *letters, size_t keep, int max_age)
+static void check_retention(const char *letters, size_t keep, int max_age)
 {
 	const char *left = retain(letters, keep, max_age, true);
 
@@ -307,7 +312,9 @@ int main(void)
 	const TTest *tests[] = {schedules_give_the_next_time,
 	    invalid_schedules_are_refused,
 	    ids_increase_and_differ_between_members,
-	    retention_applies_both_limits, retention_spares_the_first_backup_of_a_day, more_backups_never_shorten_the_reach,
+	    retention_applies_both_limits,
+	    retention_spares_the_first_backup_of_a_day,
+	    more_backups_never_shorten_the_reach,
 	    retention_spares_the_newest_backups_and_those_of_others,
 	    the_archive_retains_a_base_before_its_window};
 
