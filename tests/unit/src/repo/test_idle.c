@@ -322,10 +322,10 @@ static void teardown(void)
 /* --- tests */
 
 /* Periods grow with the size, so a small store shows the same average sooner.
- * IDLE_FULL=1 selects the promised size, and takes a minute. */
+ * TEST_FULL=1 selects the promised size, and takes a minute. */
 START_TEST(idle_days_are_within_the_budget)
 {
-	const bool is_full = getenv("IDLE_FULL");
+	const bool is_full = run_is_full();
 	const uint64_t days = is_full ? 16 : 2;
 
 	populate(is_full ? CHUNKS_MAX : CHUNKS_MAX / 10, 100);
