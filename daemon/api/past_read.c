@@ -82,9 +82,6 @@ static int refuse_expired(struct request *r, int64_t time_ns, uint64_t revision)
 	*f = (struct refusal){.job = {.run = run_advice, .done = on_advised},
 	    .request = r,
 	    .msg = r->msg};
-	/* Every mirror repeats its dump, which must not load the locations. */
-	if (r->op == op_find("dump"))
-		return TALLY_ERANGE;
 	err = request_open_view(r, 0);
 	if (!err)
 		err =
