@@ -53,6 +53,16 @@ static size_t day_of(const struct manifest *m)
 	return (size_t)(MAX(m->created_ns, 0) / NS_PER_S / DAY_S);
 }
 
+/* Add m's day to a bitmap, and report whether it was new. */
+static bool add_day(uint8_t *days, const struct manifest *m)
+{
+	uint8_t *byte = &days[day_of(m) / NBBY];
+	const uint8_t before = *byte;
+
+	*byte = (uint8_t)(before | 1U << day_of(m) % NBBY);
+	return *byte != before;
+}
+
 /* Report whether m is the first backup of one of the latest `days` days.
  *
  * Days rank in the order in which they got a backup, so a wrong date takes one
@@ -67,16 +77,12 @@ static bool begins_recent_day(
 
 	for (other = c->items; other != m; other++)
 		if (can_replace(other, m))
-			setbit(seen, day_of(other));
-	if (isset(seen, day_of(m)))
+			(void)add_day(seen, other);
+	if (!add_day(seen, m))
 		return false;
-	setbit(seen, day_of(m));
-	for (other = m + 1; other != c->items + c->count; other++) {
-		if (!can_replace(other, m) || isset(seen, day_of(other)))
-			continue;
-		setbit(seen, day_of(other));
-		later_days++;
-	}
+	for (other = m + 1; other != c->items + c->count; other++)
+		if (can_replace(other, m) && add_day(seen, other))
+			later_days++;
 	return later_days < days;
 }
 
