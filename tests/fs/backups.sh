@@ -91,6 +91,7 @@ tally restore --from "$work"/copies/*.backup --data-dir "$work/offsite"
 for hour in 1T01 2T01 2T02 3T01 3T02 3T03 3T04; do
 	touch -d 2020-01-04 "$work/copies/tally-2020010${hour}0000Z-000001.backup"
 done
+touch -d 2020-01-04 "$work/copies/tally-2020-renamed.backup"
 rm "$work/copies/tally-$(readlink "$b/latest").backup"
 "$top_srcdir/contrib/cron/offsite-backup" "$mnt" "$work/copies" 3
 expect_equal "$(cd "$work/copies" && printf '%s\n' tally-2020* | cut -c 14-17 | xargs)" '2T01 3T01 3T03 3T04'
