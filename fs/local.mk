@@ -67,6 +67,8 @@ libfs_a_SOURCES = \
 	fs/lock/session.c \
 	fs/options.c \
 	fs/options.h \
+	fs/rpc/outage_log.c \
+	fs/rpc/outage_log.h \
 	fs/rpc/remote.c \
 	fs/rpc/remote.h \
 	fs/rpc/remote_fs.c \

@@ -21,6 +21,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "fs/rpc/outage_log.h"
 #include "fs/supervisor/channel.h"
 #include "fs/supervisor/supervisor.h"
 #include "wire/path.h"
@@ -76,6 +77,7 @@ struct remote {
 	_Atomic uint64_t max_blob, max_inline_blob;
 	_Atomic unsigned grace_s;
 	_Atomic tally_msec outage_ms[OUTAGES]; /* its start; 0 = none */
+	struct outage_log outage_log;
 	_Atomic tally_msec local_until_ms;
 	_Atomic tally_msec next_warning_ms; /* of a malformed request */
 	pthread_t thread;
@@ -194,27 +196,26 @@ static bool is_refusing(const struct remote *r)
 	return r->outage_ms[OUTAGE_READ] || r->outage_ms[OUTAGE_WRITE];
 }
 
-/* since_ms is the start of the outage, or 0 to end it. reason may be NULL. */
+/* since_ms is the start of the outage, or 0 to end it. Only OUTAGE_ALL needs
+ * a reason. */
 static void set_outage(struct remote *r, enum outage which, tally_msec since_ms,
     const char *reason)
 {
 	tally_msec old = r->outage_ms[which];
+	const bool has_changed =
+	    !old != !since_ms && atomic_compare_exchange_strong(
+				     &r->outage_ms[which], &old, since_ms);
 
-	if (!old == !since_ms ||
-	    !atomic_compare_exchange_strong(
-		&r->outage_ms[which], &old, since_ms) ||
-	    which != OUTAGE_ALL)
+	if (which != OUTAGE_ALL)
 		return;
-	if (since_ms)
+	if (since_ms && has_changed)
 		request_poll(r);
 	if (is_refusing(r))
 		return;
 	if (since_ms)
-		tally_log(TALLY_LOG_WARN, "daemon is unreachable",
-		    F_STR("source", r->source), F_STR("reason", reason), F_END);
+		outage_log_failure(&r->outage_log, r->source, reason);
 	else
-		tally_log(TALLY_LOG_INFO, "daemon is reachable again",
-		    F_STR("source", r->source), F_END);
+		outage_log_end(&r->outage_log, r->source);
 }
 
 static void log_failover(struct remote *r)

@@ -139,6 +139,11 @@ REPLACEMENTS = {
 def test_another_server_replaces_the_only_node(site, sandbox, replacement):
     start, message = REPLACEMENTS[replacement]
 
+    def sees_no_server(client):  # so the outage begins for another reason than it continues
+        if type(client) is Mounted:
+            wait_for(lambda: client.shell("df $0") and "is unreachable" in client.mount.log(),
+                     "the outage")
+
     def fails(client):
         for action in [client.list] if type(client) is Mirror else [client.bump, client.list]:
             with pytest.raises(Failure, match=message):
@@ -154,6 +159,7 @@ def test_another_server_replaces_the_only_node(site, sandbox, replacement):
     clients.each(works)
     proxy.kill()
     proxy.wait()
+    clients.each(sees_no_server)
     start(site, sandbox)
     clients.each(fails)
 
