@@ -2,15 +2,13 @@
 /* A single-threaded load generator. Each client has one request in flight, and
  * connections are distributed over the addresses.
  *
- * usage: load ADDRESS[,ADDRESS...] tally|redis|etcd OPERATION CLIENTS
+ * usage: load ADDRESS[,ADDRESS...] tally|etcd OPERATION CLIENTS
  * SECONDS|COUNT KEYS [WIDTH]
  * output: ops/s p50_us p99_us errors
  *
- * OPERATION is set, get, local, fill or, except for etcd, cacheset, cacheget or
- * publish. fill writes the last COUNT of KEYS keys in batches of PROTO_BATCH,
- * and scatter (TallyFS only) does so with names in random order. With etcd,
- * WIDTH clients share each connection. See proto.h for past, history and
- * change. */
+ * OPERATION is set, get, local, fill or scatter. fill writes the last COUNT of
+ * KEYS keys in batches of PROTO_BATCH, and scatter (TallyFS only) does so with
+ * names in random order. With etcd, WIDTH clients share each connection. */
 #include <config.h>
 
 #include "bench/proto.h"
@@ -193,9 +191,8 @@ static void load_run(struct load *l)
 
 static bool load_parse(struct load *l, int argc, char **argv)
 {
-	static const char *const ops[] = {"set", "get", "local", "fill",
-	    "cacheset", "cacheget", "publish", "scatter", "past", "history",
-	    "change"};
+	static const char *const ops[] = {
+	    "set", "get", "local", "fill", "scatter"};
 	const unsigned op_count = sizeof(ops) / sizeof(ops[0]);
 	unsigned op = 0;
 
@@ -215,8 +212,7 @@ static bool load_parse(struct load *l, int argc, char **argv)
 	l->width = argc > 7 ? (unsigned)strtoul(argv[7], NULL, 10) : 1;
 	if (l->is_fill && l->keys > l->count * PROTO_BATCH)
 		l->first = l->keys - l->count * PROTO_BATCH;
-	if (op >= PROTO_SCATTER && strcmp(argv[2], "tally") != 0 &&
-	    (op != PROTO_PAST || strcmp(argv[2], "etcd") != 0))
+	if (op == PROTO_SCATTER && strcmp(argv[2], "tally") != 0)
 		return false;
 	return op < op_count && l->proto && l->clients > 0 && l->keys > 0 &&
 	       l->clients <= LOAD_CLIENTS_MAX && l->width > 0 &&
@@ -230,9 +226,8 @@ int main(int argc, char **argv)
 
 	if (!load_parse(&l, argc, argv)) {
 		(void)fprintf(stderr,
-		    "usage: load ADDRESS[,ADDRESS...] tally|redis|etcd "
-		    "set|get|local|fill|scatter|cacheset|cacheget|publish|"
-		    "past|history|change "
+		    "usage: load ADDRESS[,ADDRESS...] tally|etcd "
+		    "set|get|local|fill|scatter "
 		    "CLIENTS SECONDS|COUNT KEYS [WIDTH]\n");
 		return 2;
 	}

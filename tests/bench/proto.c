@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/* The HTTP and Redis protocols, and connection handling for all protocols. */
+/* The HTTP protocol, and connection handling for both protocols. */
 #include <config.h>
 
 #include "bench/proto.h"
@@ -21,22 +21,13 @@ const char proto_value[PROTO_VALUE_LEN + 1] =
     "vvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvv"
     "vvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvv";
 
-enum { PROTO_TOPICS = 16 };
-
 void proto_drop(struct proto_conn *c, size_t len)
 {
 	c->in_len -= len;
 	memmove(c->in, c->in + len, c->in_len);
 }
 
-uint64_t proto_revision(void)
-{
-	const char *text = getenv("BENCH_REVISION");
-
-	return text ? strtoull(text, NULL, 10) : 0;
-}
-
-/* --- HTTP and Redis: one request at a time */
+/* --- HTTP: one request at a time */
 
 /* Permute the 32-bit numbers with the finalizer of MurmurHash3. */
 static uint64_t proto_scatter(uint64_t key)
@@ -69,24 +60,6 @@ static size_t proto_http_fill(enum proto_op op, uint64_t key,
 	    bearer ? bearer : "", bearer ? "\r\n" : "", body);
 }
 
-static size_t proto_http_lock(const struct proto_conn *c, enum proto_op op,
-    uint64_t key, char out[PROTO_REQUEST_MAX])
-{
-	char route[96];
-
-	if (op == PROTO_SESSION)
-		(void)snprintf(
-		    route, sizeof(route), "open?ttl=%d", PROTO_LEASE_S);
-	else
-		(void)snprintf(route, sizeof(route),
-		    "%s?key=bench/k%09" PRIu64 "&session=%" PRIu64,
-		    op == PROTO_LOCK ? "acquire" : "release", key, c->session);
-	return (size_t)snprintf(out, PROTO_REQUEST_MAX,
-	    "POST /db/api/v1/lock/%s HTTP/1.1\r\nHost: x\r\n"
-	    "Content-Length: 0\r\n\r\n",
-	    route);
-}
-
 /* If BENCH_KEY is set, every request carries it as the API key. */
 static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
     uint64_t key, uint8_t out[PROTO_REQUEST_MAX], uint32_t *out_id)
@@ -95,29 +68,19 @@ static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
 	    [PROTO_SET] = "set?key=bench/k",
 	    [PROTO_GET] = "get?key=bench/k",
 	    [PROTO_LOCAL] = "get?consistency=local&key=bench/k",
-	    [PROTO_CACHE_SET] = "cache/set?key=bench/k",
-	    [PROTO_CACHE_GET] = "cache/get?key=bench/k",
-	    [PROTO_PUBLISH] = "events?topic=bench",
-	    [PROTO_HISTORY] = "history?key=bench/k",
-	    /* As a mount does. The request's key is the feed number. */
-	    [PROTO_WATCH] = "watch?prefix=bench/c&early=1&progress=100&feed=",
-	    [PROTO_CHANGE] = "set?key=bench/k",
 	    [PROTO_PROBE_SET] = "set?key=probe/k",
 	    [PROTO_PROBE_GET] = "get?key=probe/k",
 	    [PROTO_COUNT_SET] = "set?key=bench/count",
 	    [PROTO_COUNT_GET] = "get?consistency=local&key=bench/count"};
 	const char *bearer = getenv("BENCH_KEY");
 	bool is_read = op == PROTO_GET || op == PROTO_LOCAL ||
-		       op == PROTO_CACHE_GET || op == PROTO_COUNT_GET ||
-		       op == PROTO_PAST || op == PROTO_HISTORY ||
-		       op == PROTO_WATCH || op == PROTO_PROBE_GET;
+		       op == PROTO_COUNT_GET || op == PROTO_PROBE_GET;
 	char *text = (char *)out;
 	const char *value = proto_value;
-	char body[80] = "", count[PROTO_VALUE_LEN + 1], past[64];
+	char body[80] = "", count[PROTO_VALUE_LEN + 1];
 
+	(void)c;
 	*out_id = 0;
-	if (op == PROTO_SESSION || op == PROTO_LOCK || op == PROTO_UNLOCK)
-		return proto_http_lock(c, op, key, text);
 	if (op == PROTO_FILL || op == PROTO_SCATTER)
 		return proto_http_fill(op, key, bearer, text);
 	if (op == PROTO_COUNT_SET || op == PROTO_COUNT_GET) {
@@ -125,16 +88,6 @@ static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
 		value = count;
 		key = 0;
 	}
-	if (op == PROTO_CHANGE) {
-		static unsigned changes;
-
-		memset(count, 'a' + (int)(changes++ % 26), PROTO_VALUE_LEN);
-		count[PROTO_VALUE_LEN] = '\0';
-		value = count;
-	}
-	if (op == PROTO_PAST)
-		(void)snprintf(past, sizeof(past),
-		    "get?point=%" PRIu64 "&key=bench/k", proto_revision());
 	if (!is_read)
 		(void)snprintf(body, sizeof(body),
 		    "Content-Type: application/octet-stream\r\n"
@@ -143,8 +96,7 @@ static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
 	return (size_t)snprintf(text, PROTO_REQUEST_MAX,
 	    "%s /db/api/v1/%s%09" PRIu64 " HTTP/1.1\r\nHost: x\r\n"
 	    "Accept: application/octet-stream\r\n%s%s%s%s\r\n%s",
-	    is_read ? "GET" : "POST", op == PROTO_PAST ? past : routes[op],
-	    op == PROTO_PUBLISH ? key % PROTO_TOPICS : key,
+	    is_read ? "GET" : "POST", routes[op], key,
 	    bearer ? "Authorization: Bearer " : "", bearer ? bearer : "",
 	    bearer ? "\r\n" : "", body, is_read ? "" : value);
 }
@@ -152,7 +104,6 @@ static size_t proto_http_request(struct proto_conn *c, enum proto_op op,
 static bool proto_http_take(
     struct proto_conn *c, uint32_t *out_id, bool *out_ok)
 {
-	static const char session[] = "{\"session\":\"";
 	const char *in = (const char *)c->in, *end, *len;
 	size_t all;
 
@@ -165,67 +116,7 @@ static bool proto_http_take(
 	if (c->in_len < all)
 		return false;
 	*out_id = 0;
-	if (strncmp(end + 4, session, sizeof(session) - 1) == 0)
-		c->session = strtoull(end + 3 + sizeof(session), NULL, 10);
 	*out_ok = memcmp(in + 9, "200", 3) == 0;
-	proto_drop(c, all);
-	return true;
-}
-
-static size_t proto_redis_fill(uint64_t key, char out[PROTO_REQUEST_MAX])
-{
-	size_t len = (size_t)snprintf(out, PROTO_REQUEST_MAX,
-	    "*%d\r\n$4\r\nMSET\r\n", 1 + 2 * PROTO_BATCH);
-
-	for (uint64_t i = 0; i < PROTO_BATCH; i++)
-		len += (size_t)snprintf(out + len, PROTO_REQUEST_MAX - len,
-		    "$16\r\nbench/k%09" PRIu64 "\r\n$%d\r\n%s\r\n", key + i,
-		    PROTO_VALUE_LEN, proto_value);
-	return len;
-}
-
-static size_t proto_redis_request(struct proto_conn *c, enum proto_op op,
-    uint64_t key, uint8_t out[PROTO_REQUEST_MAX], uint32_t *out_id)
-{
-	char name[32];
-	int n = snprintf(name, sizeof(name), "bench/k%09" PRIu64, key);
-
-	(void)c;
-	*out_id = 0;
-	if (op == PROTO_FILL)
-		return proto_redis_fill(key, (char *)out);
-	if (op == PROTO_PUBLISH)
-		n = snprintf((char *)out, PROTO_REQUEST_MAX,
-		    "*5\r\n$4\r\nXADD\r\n$15\r\ntopic%010" PRIu64
-		    "\r\n$1\r\n*\r\n$1\r\nd\r\n$%d\r\n%s\r\n",
-		    key % PROTO_TOPICS, PROTO_VALUE_LEN, proto_value);
-	else if (op == PROTO_SET || op == PROTO_CACHE_SET)
-		n = snprintf((char *)out, PROTO_REQUEST_MAX,
-		    "*3\r\n$3\r\nSET\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", n, name,
-		    PROTO_VALUE_LEN, proto_value);
-	else
-		n = snprintf((char *)out, PROTO_REQUEST_MAX,
-		    "*2\r\n$3\r\nGET\r\n$%d\r\n%s\r\n", n, name);
-	return (size_t)n;
-}
-
-static bool proto_redis_take(
-    struct proto_conn *c, uint32_t *out_id, bool *out_ok)
-{
-	const char *in = (const char *)c->in, *end;
-	size_t all;
-
-	c->in[c->in_len] = '\0';
-	end = strstr(in, "\r\n");
-	if (!end)
-		return false;
-	all = (size_t)(end - in) + 2;
-	if (in[0] == '$' && in[1] != '-')
-		all += strtoul(in + 1, NULL, 10) + 2;
-	if (c->in_len < all)
-		return false;
-	*out_id = 0;
-	*out_ok = in[0] != '-';
 	proto_drop(c, all);
 	return true;
 }
@@ -237,10 +128,7 @@ const struct proto *proto_find(const char *name)
 	static const struct proto http = {.name = "tally",
 	    .request = proto_http_request,
 	    .take = proto_http_take};
-	static const struct proto redis = {.name = "redis",
-	    .request = proto_redis_request,
-	    .take = proto_redis_take};
-	const struct proto *const all[] = {&http, &redis, &proto_etcd};
+	const struct proto *const all[] = {&http, &proto_etcd};
 
 	for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++)
 		if (strcmp(all[i]->name, name) == 0)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * Client protocols for TallyFS, Redis and etcd, so that one load generator
- * measures all three. Writes are blocking, because requests fit in the socket
+ * Client protocols for TallyFS and etcd, so that one load generator
+ * measures both. Writes are blocking, because requests fit in the socket
  * buffer.
  */
 #ifndef TALLY_BENCH_PROTO_H
@@ -18,28 +18,17 @@ enum {
 	PROTO_BATCH = 100, /* keys per PROTO_FILL request */
 	PROTO_IN = 65536,  /* size of the response buffer */
 	PROTO_STREAMS = 1024,
-	PROTO_LEASE_S = 300, /* the most that TallyFS allows */
 };
 
 enum proto_op {
 	PROTO_SET,
-	PROTO_GET,   /* linearizable, if supported */
-	PROTO_LOCAL, /* read the node's local state */
-	PROTO_FILL,  /* set PROTO_BATCH consecutive keys */
-	PROTO_CACHE_SET,
-	PROTO_CACHE_GET,
-	PROTO_PUBLISH, /* publish a persistent event */
+	PROTO_GET,     /* linearizable */
+	PROTO_LOCAL,   /* read the node's local state */
+	PROTO_FILL,    /* set PROTO_BATCH consecutive keys */
 	PROTO_SCATTER, /* set PROTO_BATCH keys in random order; TallyFS only */
-	PROTO_PAST,    /* read at $BENCH_REVISION; TallyFS and etcd only */
-	PROTO_HISTORY, /* list the changes of a key; TallyFS only */
-	PROTO_CHANGE,  /* set a value unlike the last one; TallyFS only */
-	PROTO_COUNT_SET, /* set the counter; TallyFS and etcd only */
+	PROTO_COUNT_SET, /* set the counter */
 	PROTO_COUNT_GET, /* read it from the node's local state */
-	PROTO_SESSION,   /* open a session or lease; TallyFS and etcd only */
-	PROTO_LOCK,      /* acquire a free lock in the connection's session */
-	PROTO_UNLOCK,
-	PROTO_WATCH,     /* the counter's prefix; TallyFS and etcd only */
-	PROTO_PROBE_SET, /* in another directory; TallyFS and etcd only */
+	PROTO_PROBE_SET, /* in another directory */
 	PROTO_PROBE_GET,
 	PROTO_OPS
 };
@@ -53,7 +42,6 @@ struct proto_conn {
 	struct ssl_st *tls; /* OpenSSL connection, or NULL */
 	uint8_t in[PROTO_IN];
 	size_t in_len;
-	uint64_t session;             /* from PROTO_SESSION */
 	uint32_t stream;              /* last HTTP/2 stream ID */
 	uint32_t bytes;               /* received since WINDOW_UPDATE */
 	uint32_t data[PROTO_STREAMS]; /* streams that received a message */
@@ -87,8 +75,6 @@ ssize_t proto_read(struct proto_conn *c);
 void proto_address(const char *list, unsigned n, char out[256]);
 /* Discard the first len bytes of c->in. */
 void proto_drop(struct proto_conn *c, size_t len);
-/* Return $BENCH_REVISION, or 0. */
-uint64_t proto_revision(void);
 extern const char proto_value[PROTO_VALUE_LEN + 1];
 
 extern const struct proto proto_etcd; /* proto_etcd.c */

@@ -129,11 +129,7 @@ static void etcd_put_headers(
 	    [PROTO_SET] = "/etcdserverpb.KV/Put",
 	    [PROTO_COUNT_SET] = "/etcdserverpb.KV/Put",
 	    [PROTO_PROBE_SET] = "/etcdserverpb.KV/Put",
-	    [PROTO_FILL] = "/etcdserverpb.KV/Txn",
-	    [PROTO_SESSION] = "/etcdserverpb.Lease/LeaseGrant",
-	    [PROTO_LOCK] = "/etcdserverpb.KV/Txn",
-	    [PROTO_WATCH] = "/etcdserverpb.Watch/Watch",
-	    [PROTO_UNLOCK] = "/etcdserverpb.KV/DeleteRange"};
+	    [PROTO_FILL] = "/etcdserverpb.KV/Txn"};
 	size_t at = etcd_frame(o, ETCD_HEADERS, ETCD_END_HEADERS, stream);
 
 	etcd_u8(o, 0x83); /* :method POST */
@@ -171,9 +167,6 @@ static void etcd_put(struct etcd_out *o, enum proto_op op, uint64_t key)
 	} else if (op == PROTO_LOCAL || op == PROTO_COUNT_GET) {
 		etcd_u8(o, 7 << 3); /* serializable */
 		etcd_u8(o, 1);
-	} else if (op == PROTO_PAST) {
-		etcd_u8(o, 4 << 3); /* revision */
-		etcd_len(o, proto_revision());
 	}
 }
 
@@ -195,67 +188,6 @@ static void etcd_fill(struct etcd_out *o, uint64_t key)
 	}
 }
 
-static void etcd_number(struct etcd_out *o, unsigned field, uint64_t v)
-{
-	etcd_u8(o, field << 3);
-	etcd_len(o, v);
-}
-
-static void etcd_message(
-    struct etcd_out *o, unsigned field, const struct etcd_out *m)
-{
-	etcd_u8(o, field << 3 | 2);
-	etcd_len(o, m->len);
-	etcd_bytes(o, (const char *)m->p, m->len);
-}
-
-/* As the Mutex of etcd's Go client does when a lock is free, create a key with
- * a lease in one transaction, and delete it to unlock. */
-static void etcd_lock(
-    struct etcd_out *o, struct proto_conn *c, enum proto_op op, uint64_t key)
-{
-	uint8_t bytes[3][64];
-	struct etcd_out compare = {.p = bytes[0]}, put = {.p = bytes[1]},
-			step = {.p = bytes[2]};
-	char name[32];
-
-	(void)snprintf(name, sizeof(name), "bench/l%09" PRIu64, key);
-	if (op == PROTO_SESSION) {
-		c->session = key + 1;
-		etcd_number(o, 1, PROTO_LEASE_S);
-		etcd_number(o, 2, c->session);
-		return;
-	}
-	if (op == PROTO_UNLOCK) {
-		etcd_u8(o, 1 << 3 | 2);
-		etcd_text(o, name);
-		return;
-	}
-	etcd_number(&compare, 2, 1); /* the target is CREATE */
-	etcd_u8(&compare, 3 << 3 | 2);
-	etcd_text(&compare, name);
-	etcd_number(&compare, 5, 0); /* create_revision */
-	etcd_message(o, 1, &compare);
-	etcd_u8(&put, 1 << 3 | 2);
-	etcd_text(&put, name);
-	etcd_number(&put, 3, c->session);
-	etcd_message(&step, 2, &put);
-	etcd_message(o, 2, &step);
-}
-
-/* Append a WatchRequest that creates a watch of a range of keys. */
-static void etcd_watch(struct etcd_out *o)
-{
-	uint8_t bytes[64];
-	struct etcd_out create = {.p = bytes};
-
-	etcd_u8(&create, 1 << 3 | 2); /* key */
-	etcd_text(&create, "bench/c");
-	etcd_u8(&create, 2 << 3 | 2); /* range_end */
-	etcd_text(&create, "bench/d");
-	etcd_message(o, 1, &create);
-}
-
 static size_t etcd_request(struct proto_conn *c, enum proto_op op, uint64_t key,
     uint8_t out[PROTO_REQUEST_MAX], uint32_t *out_id)
 {
@@ -265,17 +197,12 @@ static size_t etcd_request(struct proto_conn *c, enum proto_op op, uint64_t key,
 	c->stream = c->stream ? c->stream + 2 : 1;
 	*out_id = c->stream;
 	etcd_put_headers(&o, op, c->stream);
-	at = etcd_frame(
-	    &o, ETCD_DATA, op == PROTO_WATCH ? 0 : ETCD_END_STREAM, c->stream);
+	at = etcd_frame(&o, ETCD_DATA, ETCD_END_STREAM, c->stream);
 	etcd_u8(&o, 0); /* not compressed */
 	message = o.len;
 	etcd_u32(&o, 0);
 	if (op == PROTO_FILL)
 		etcd_fill(&o, key);
-	else if (op == PROTO_WATCH)
-		etcd_watch(&o);
-	else if (op == PROTO_SESSION || op == PROTO_LOCK || op == PROTO_UNLOCK)
-		etcd_lock(&o, c, op, key);
 	else
 		etcd_put(&o, op, key);
 	out[message + 2] = (uint8_t)((o.len - message - 4) >> 8);

@@ -96,7 +96,17 @@ check_threats() {
 	done < <(grep -oP '[\w/.]+::\w+' <<<"$map")
 }
 
+# Each generated table has a row besides its heading.
+check_benchmarks() {
+	awk '/^<!-- bench: / { rows = 0 }
+		/^\| / { rows++ }
+		/^<!-- end: / && rows < 2 { print FILENAME ":" FNR ": " $3; bad = 1 }
+		END { exit bad }' "${documents[@]}" ||
+		complain "these tables are empty; run make bench BENCH_ONLY=NAME, or remove the benchmark"
+}
+
 check_width
+check_benchmarks
 check_threats
 check_links
 check_alerts
