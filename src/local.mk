@@ -51,6 +51,8 @@ libbase_a_SOURCES = \
 	src/base/log_recent.h \
 	src/base/mem.c \
 	src/base/mem.h \
+	src/base/memory_limit.c \
+	src/base/memory_limit.h \
 	src/base/notify.c \
 	src/base/notify.h \
 	src/base/openssl.c \
@@ -245,8 +247,11 @@ libcore_a_SOURCES = \
 	src/store/chunk_index.h \
 	src/store/journal.c \
 	src/store/journal.h \
+	src/store/page_format.h \
 	src/store/page_reader.c \
 	src/store/page_reader.h \
+	src/store/prefetch.c \
+	src/store/prefetch.h \
 	src/store/salvage.h \
 	src/store/state_hash.c \
 	src/store/state_hash.h \
@@ -262,6 +267,7 @@ libcore_a_SOURCES = \
 	src/store/store_record.c \
 	src/store/store_revision_jump.c \
 	src/store/store_salvage.c \
+	src/store/store_scan.c \
 	src/store/store_scrub.c \
 	src/store/store_swap.c \
 	src/store/store_txn.c \

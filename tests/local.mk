@@ -66,6 +66,7 @@ dist_check_SCRIPTS += \
 	tests/integ/cors.sh \
 	tests/integ/hardening.sh \
 	tests/integ/events.sh \
+	tests/integ/test_cold_store.py \
 	tests/integ/test_copy_modes.py \
 	tests/integ/test_current_reads.py \
 	tests/integ/test_feeds.py \

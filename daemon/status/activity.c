@@ -10,6 +10,7 @@
 #include <time.h>
 
 #include "base/mem.h"
+#include "base/memory_limit.h"
 #include "daemon/metrics/metrics.h"
 #include "daemon/metrics/usage.h"
 
@@ -49,13 +50,10 @@ _Static_assert(sizeof(struct activity) <= 100 << 10,
 struct activity *activity_new(void)
 {
 	struct activity *a = tally_new(struct activity);
-	const uint64_t cgroup = uv_get_constrained_memory();
 
 	a->tenants_since_ns = tally_clock_mono_ns();
 	a->processors = uv_available_parallelism();
-	a->memory_limit = uv_get_total_memory();
-	if (cgroup && cgroup < a->memory_limit)
-		a->memory_limit = cgroup;
+	a->memory_limit = tally_memory_limit();
 	metrics_set(METRIC_PROCESSORS, a->processors);
 	metrics_set(METRIC_MEMORY_LIMIT, a->memory_limit);
 	return a;

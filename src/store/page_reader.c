@@ -13,34 +13,10 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "store/page_format.h"
 #include "store/store_priv.h"
 
-enum {
-	TYPE_BRANCH = 1,
-	TYPE_LEAF = 2,
-	TYPE_OVERFLOW = 4,
-	TYPE_META = 8,
-	TYPE_MASK = 0xff,
-	NODE_OVERFLOW = 1, /* the node holds the number of an overflow page */
-	NODE_TREE = 2,     /* the node holds a struct page_tree */
-	PAGE_SIZE_MIN = 4096,
-	PAGE_SIZE_MAX = 32768,
-	DEPTH_MAX = 32,
-};
 static const uint32_t META_MAGIC = 0xbeefc0de;
-
-struct page_head {
-	size_t number;
-	uint16_t unused;
-	uint16_t type;
-	union {
-		struct {
-			uint16_t slots_end;
-			uint16_t nodes_start;
-		};
-		uint32_t span; /* pages of an overflow value */
-	};
-};
 
 struct page_meta {
 	struct page_head head;
@@ -51,12 +27,6 @@ struct page_meta {
 	struct page_tree catalog;
 	size_t last_page;
 	size_t commit;
-};
-
-struct node_head {
-	uint32_t size;  /* leaf: value length; branch: child page, low bits */
-	uint16_t flags; /* branch: child page, high bits */
-	uint16_t key_len;
 };
 
 /* State of the traversal of one tree. */
@@ -70,6 +40,7 @@ struct walk {
 	uint8_t bound[STORE_KEY_MAX]; /* the last key or separator */
 	size_t bound_len;
 	bool bound_is_separator;
+	struct prefetch *ahead; /* optional */
 };
 
 void page_reader_defect(
@@ -145,6 +116,14 @@ static bool read_overflow(
 	return read_at(r, out->offset, value, len);
 }
 
+/* Request the next batch when the walk has reached the end of the last. */
+static void walk_prefetch(struct prefetch *p, struct tally_bytes key)
+{
+	if (p && !p->is_finished &&
+	    tally_bytes_cmp(key, tally_bytes(p->key, p->key_len)) >= 0)
+		(void)prefetch_tree(p, PREFETCH_PAGES);
+}
+
 /* Report a leaf node whose value starts at page[at]. */
 static void walk_record(struct walk *w, const uint8_t *page, uint64_t number,
     const struct node_head *node, size_t at)
@@ -158,6 +137,7 @@ static void walk_record(struct walk *w, const uint8_t *page, uint64_t number,
 	};
 	size_t first;
 
+	walk_prefetch(w->ahead, record.key);
 	if ((node->flags & ~(unsigned)NODE_OVERFLOW) != w->node_flags)
 		(void)page_fail(r, number, "invalid record flags");
 	if ((is_overflow ? sizeof(first) : node->size) > r->page_size - at) {
@@ -216,11 +196,8 @@ static void walk_nodes(struct walk *w, const uint8_t *page,
 		if (depth == 1)
 			walk_record(
 			    w, page, head->number, &node, at + node.key_len);
-		else if (sizeof(size_t) > sizeof(node.size))
-			walk_page(w, (uint64_t)node.flags << 32 | node.size,
-			    depth - 1);
 		else
-			walk_page(w, node.size, depth - 1);
+			walk_page(w, node_child(&node), depth - 1);
 	}
 	if (lowest != head->nodes_start || lowest < head->slots_end)
 		(void)page_fail(r, head->number, "invalid page bounds");
@@ -252,12 +229,16 @@ static void walk_page(struct walk *w, uint64_t number, unsigned depth)
 void page_reader_walk(struct page_reader *r, const struct page_tree *tree,
     page_record_fn fn, void *arg)
 {
+	struct prefetch ahead = {
+	    .fd = r->fd, .page_size = r->page_size, .tree = *tree};
 	struct walk w = {.reader = r,
 	    .fn = fn,
 	    .arg = arg,
 	    .is_ordered = tree != &r->free_list,
 	    .node_flags = tree == &r->catalog ? NODE_TREE : 0};
 
+	if (w.is_ordered && !r->is_cached)
+		w.ahead = &ahead;
 	if (tree->depth > 0 && tree->depth <= DEPTH_MAX)
 		walk_page(&w, tree->root, tree->depth);
 	if (w.records != tree->records ||
@@ -392,6 +373,11 @@ int page_reader_open(struct page_reader *r, const char *path, bool use_previous)
 	r->file_pages = (size_t)((uint64_t)st.st_size / r->page_size);
 	r->use = calloc(r->file_pages + 1, 1);
 	return r->use ? r->err : TALLY_ENOMEM;
+}
+
+void page_reader_expect_all(struct page_reader *r)
+{
+	r->is_cached = prefetch_file(r->fd, UINT64_MAX, NULL, NULL);
 }
 
 void page_reader_close(struct page_reader *r)

@@ -35,6 +35,7 @@ struct page_reader {
 	struct page_tree free_list;
 	struct page_tree catalog; /* database name -> struct page_tree */
 	bool is_new;              /* nothing was ever committed */
+	bool is_cached;           /* the whole file has been prefetched */
 	struct tally_buf overflow;
 	int err; /* a system error, which proves nothing about the file */
 	uint64_t defects;
@@ -54,6 +55,8 @@ typedef void (*page_record_fn)(const struct page_record *record, void *arg);
 int page_reader_open(struct page_reader *r, const char *path,
     bool use_previous) TALLY_MUST_CHECK;
 void page_reader_close(struct page_reader *r);
+/* Prepare for walks of all trees, which may read the whole file at once. */
+void page_reader_expect_all(struct page_reader *r);
 /* Count a defect at a byte offset. */
 void page_reader_defect(
     struct page_reader *r, uint64_t offset, const char *what);

@@ -5,6 +5,7 @@
 #include "store/store_priv.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <sodium.h>
 #include <stdio.h>
@@ -297,7 +298,8 @@ static uint64_t wanted_map_bytes(const struct store *s)
 static int env_open_mdb(struct store_env *e, const char *dir)
 {
 	const struct store_opts *opts = &e->store->opts;
-	unsigned flags = MDB_NOTLS | MDB_NORDAHEAD;
+	unsigned flags = MDB_NOTLS | MDB_NORDAHEAD; /* see prefetch.h */
+	MDB_stat st = {0};
 	int dead;
 	int rc;
 
@@ -313,6 +315,14 @@ static int env_open_mdb(struct store_env *e, const char *dir)
 		rc = env_open_readers(e->mdb, dir, flags);
 	if (rc == 0)
 		rc = mdb_reader_check(e->mdb, &dead);
+	if (rc == 0)
+		rc = mdb_env_get_fd(e->mdb, &e->fd);
+	if (rc == 0)
+		rc = mdb_env_stat(e->mdb, &st);
+	e->page_size = st.ms_psize;
+	/* MDB_NORDAHEAD covers only the mapping. */
+	if (rc == 0)
+		(void)posix_fadvise(e->fd, 0, 0, POSIX_FADV_RANDOM);
 	return store_err(rc, dir);
 }
 
@@ -451,9 +461,8 @@ bool store_is_unlinked(struct store *s)
 {
 	struct store_env *e = store_env_ref(s);
 	struct stat st;
-	int fd;
-	bool is_unlinked = !mdb_env_get_fd(e->mdb, &fd) && !fstat(fd, &st) &&
-			   st.st_nlink == 0 && !e->is_replaced;
+	bool is_unlinked =
+	    !fstat(e->fd, &st) && st.st_nlink == 0 && !e->is_replaced;
 
 	store_env_unref(e);
 	return is_unlinked;
@@ -499,11 +508,12 @@ uint64_t store_used_bytes(struct store *s)
 
 uint64_t store_live_bytes(struct store_txn *t)
 {
-	enum { FREE_DBI, MAIN_DBI, META_PAGES = 2 }; /* as mdb_stat(1) */
+	enum { FREE_DBI, META_PAGES = 2 }; /* as mdb_stat(1) */
 	uint64_t pages = META_PAGES;
 	MDB_stat st = {0};
 
-	for (MDB_dbi i = FREE_DBI; i <= MAIN_DBI + STORE_DB_COUNT + 1; i++)
+	for (MDB_dbi i = FREE_DBI; i <= STORE_MAIN_DBI + STORE_DB_COUNT + 1;
+	     i++)
 		if (!STORE_CALL(mdb_stat(t->txn, i, &st), "stat"))
 			pages += st.ms_branch_pages + st.ms_leaf_pages +
 				 st.ms_overflow_pages;

@@ -180,7 +180,8 @@ int store_compact(struct store *s) TALLY_MUST_CHECK;
  * result of fn aborts the copy and is returned. Readers and the writer
  * continue, but freed pages are not reused meanwhile.
  * is_compact omits free pages. It fails with TALLY_ENOTSUP if LMDB has leaked
- * pages; a plain copy still works then. */
+ * pages; a plain copy still works then. len is 0 while the file is prefetched.
+ */
 typedef int (*store_copy_fn)(const void *p, size_t len, void *arg);
 int store_copy(struct store *s, bool is_compact, store_copy_fn fn,
     void *arg) TALLY_MUST_CHECK;
@@ -325,9 +326,17 @@ int store_remove(struct store_txn *t, enum store_db db, struct tally_bytes key,
 int store_append(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value) TALLY_MUST_CHECK;
 
+/* Announce that t is about to read that many scattered records of STORE_ENTRY.
+ * If that is cheaper, and the file fits into memory, this reads all of it and
+ * blocks meanwhile. It stops early if is_cancelled(arg) returns true. */
+typedef bool (*store_cancel_fn)(void *arg);
+void store_expect_reads(struct store_txn *t, uint64_t entries,
+    store_cancel_fn is_cancelled, void *arg);
+
 /* Cursors. seek moves to the first key >= key. Every move returns
  * TALLY_ENOTFOUND at the end. If out_value is NULL, it verifies only the key.
- * Close a cursor before its transaction ends. */
+ * A long run of store_iter_next reads ahead. Close a cursor before its
+ * transaction ends. */
 int store_iter_open(struct store_txn *t, enum store_db db,
     struct store_iter **out) TALLY_MUST_CHECK;
 void store_iter_close(struct store_iter *it);

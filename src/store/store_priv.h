@@ -40,11 +40,13 @@
 #include "base/list.h"
 #include "store/store.h"
 #include "store/page_reader.h"
+#include "store/prefetch.h"
 
 #define STORE_COMPACT_DIR "compact"
 
 enum {
-	STORE_META = 255, /* number of the meta database in checksums */
+	STORE_META = 255,   /* number of the meta database in checksums */
+	STORE_MAIN_DBI = 1, /* LMDB's catalog of the named databases */
 };
 
 /* Further corruption codes for store_err, outside the range of LMDB's. */
@@ -79,6 +81,8 @@ struct store_integrity {
 struct store_env {
 	struct store *store;
 	MDB_env *mdb;
+	int fd; /* of data.mdb; owned by mdb */
+	size_t page_size;
 	MDB_dbi dbi[STORE_DB_COUNT];
 	MDB_dbi meta;
 	_Atomic uint64_t commits; /* as of the last commit by this process */
@@ -199,6 +203,30 @@ int store_write(struct store_txn *t, enum store_db db, struct tally_bytes key,
     struct tally_bytes value, uint64_t checksum) TALLY_MUST_CHECK;
 bool store_scrub_has_passed(
     const struct store_scrub *s, enum store_db db, struct tally_bytes key);
+
+/* The progress of a cursor through consecutive records; see store_scan.c. */
+struct store_scan {
+	uintptr_t at, previous; /* addresses of the last keys; only compared */
+	size_t pages;           /* passed so far */
+	size_t value_pages;     /* of the current record, outside its leaf */
+	size_t check_at;        /* in pages */
+	long reads;             /* by the thread, at the last check */
+	bool reads_values;      /* and not only their heads */
+};
+
+/* Report that a cursor has jumped to key, which points into its page. */
+void store_scan_start(
+    struct store_scan *s, enum store_db db, struct tally_bytes key);
+/* Report that it has moved to the next record, and prefetch within prefix if
+ * that is due. Returns an LMDB code. */
+int store_scan_step(struct store_scan *s, struct store_txn *t, enum store_db db,
+    struct tally_bytes prefix, struct tally_bytes key, size_t raw_len);
+/* Let this thread's next cursor continue s if it starts where s has ended. */
+void store_scan_suspend(const struct store_scan *s, enum store_db db);
+/* Set *out to the start of the named database, as last committed before t. It
+ * is valid as long as t. Returns an LMDB code. */
+int store_prefetch_init(
+    struct store_txn *t, const char *name, struct prefetch *out);
 
 /* Open or create the environment in dir. The caller installs or frees it. */
 int store_env_open(struct store *s, const char *dir, bool is_new,

@@ -24,6 +24,7 @@ struct store_iter {
 	struct tally_bytes key;    /* current key; tracked for readers only */
 	struct tally_bytes prefix; /* see store_iter_limit */
 	struct tally_bytes found_key, found_raw; /* by the last move */
+	struct store_scan scan;
 };
 
 /* --- checksums */
@@ -146,6 +147,10 @@ static int raw_move(struct store_iter *it, MDB_val k, MDB_cursor_op op)
 	/* In a write transaction, a modification invalidates the pointer. */
 	if (it->txn->phase == STORE_READING)
 		it->key = it->found_key;
+	if (op == MDB_NEXT)
+		return store_scan_step(&it->scan, it->txn, it->db, it->prefix,
+		    it->found_key, v.mv_size);
+	store_scan_start(&it->scan, it->db, it->found_key);
 	return 0;
 }
 
@@ -360,6 +365,7 @@ void store_iter_close(struct store_iter *it)
 {
 	if (!it)
 		return;
+	store_scan_suspend(&it->scan, it->db);
 	mdb_cursor_close(it->cursor);
 	free(it);
 }
@@ -371,6 +377,7 @@ void store_iter_limit(struct store_iter *it, struct tally_bytes prefix)
 
 int store_iter_value(struct store_iter *it, struct tally_bytes *out)
 {
+	it->scan.reads_values = true;
 	return record_fail(
 	    it->txn, record_read(it->db, it->found_key, it->found_raw, out));
 }

@@ -172,6 +172,7 @@ static void copier_walk(struct copier *c)
 	struct page_reader *r = &c->file.reader;
 	bool has_catalog = !r->defects;
 
+	page_reader_expect_all(r);
 	c->result->has_state = c->file.integrity.commits > 0;
 	for (c->db = 0; c->db < STORE_DB_COUNT; c->db++) {
 		uint64_t defects = r->defects;

@@ -20,7 +20,11 @@
 #include "base/mem.h"
 #include "base/thread.h"
 
-enum { SWAP_PIPE_BYTES = 1 << 20 };
+enum {
+	SWAP_PIPE_BYTES = 1 << 20,
+	/* More than the pipe and LMDB's two buffers of 1 MiB can hold. */
+	SWAP_AHEAD_BYTES = 6 << 20,
+};
 
 /* --- creating a snapshot */
 
@@ -66,19 +70,17 @@ static int swap_drain(int fd, store_copy_fn fn, void *arg)
 	return err;
 }
 
-int store_copy(struct store *s, bool is_compact, store_copy_fn fn, void *arg)
+static int swap_copy(
+    struct store_env *e, bool is_compact, store_copy_fn fn, void *arg)
 {
-	struct store_env *e = store_env_ref(s);
 	struct swap_copy c = {
 	    .mdb = e->mdb, .flags = is_compact ? MDB_CP_COMPACT : 0};
 	int fds[2] = {-1, -1};
 	pthread_t thread;
 	int err = 0;
 
-	if (pipe2(fds, O_CLOEXEC) < 0) {
-		store_env_unref(e);
+	if (pipe2(fds, O_CLOEXEC) < 0)
 		return tally_err_from_errno(errno);
-	}
 	(void)fcntl(fds[1], F_SETPIPE_SZ, SWAP_PIPE_BYTES);
 	c.fd = fds[1];
 	if (tally_thread_start(&thread, "store-copy", swap_copy_main, &c)) {
@@ -89,10 +91,98 @@ int store_copy(struct store *s, bool is_compact, store_copy_fn fn, void *arg)
 		err = swap_drain(fds[0], fn, arg);
 		(void)pthread_join(thread, NULL);
 	}
-	store_env_unref(e);
 	if (!err && c.rc == MDB_INCOMPATIBLE)
 		return TALLY_ENOTSUP;
 	return err ? err : store_err(c.rc, "copy");
+}
+
+/* LMDB's copy has no hook for prefetching, but it writes each page that it
+ * reads, so the length of its output gives its position. A compacting copy
+ * walks the databases in the order of their names. */
+struct swap_ahead {
+	struct store_txn *txn;
+	bool is_compact;
+	const char *name; /* of the database in tree; NULL after the last */
+	struct prefetch tree;
+	uint64_t copied, requested; /* bytes */
+	store_copy_fn fn;
+	void *arg;
+	int err; /* of fn, before the copy */
+};
+
+static const char *next_name(const char *after)
+{
+	const char *next = NULL;
+
+	for (int db = 0; db <= STORE_DB_COUNT; db++) {
+		const char *name =
+		    db < STORE_DB_COUNT ? store_names[db] : "meta";
+
+		if (strcmp(name, after) > 0 &&
+		    (!next || strcmp(name, next) < 0))
+			next = name;
+	}
+	return next;
+}
+
+static int swap_prefetch(struct swap_ahead *a)
+{
+	const struct store_env *e = a->txn->env;
+	int err = 0;
+
+	while (!err && a->name && a->requested < a->copied + SWAP_AHEAD_BYTES) {
+		if (!a->is_compact) {
+			prefetch_range(e->fd, a->requested, SWAP_PIPE_BYTES);
+			a->requested += SWAP_PIPE_BYTES;
+		} else if (!a->tree.is_finished) {
+			a->requested +=
+			    prefetch_tree(&a->tree, PREFETCH_PAGES) *
+			    e->page_size;
+		} else if ((a->name = next_name(a->name))) {
+			err = STORE_CALL(
+			    store_prefetch_init(a->txn, a->name, &a->tree),
+			    "copy");
+		}
+	}
+	return err;
+}
+
+static int on_copied(const void *p, size_t len, void *arg)
+{
+	struct swap_ahead *a = arg;
+	int err = a->fn(p, len, a->arg);
+
+	a->copied += len;
+	return err ? err : swap_prefetch(a);
+}
+
+static bool is_copy_cancelled(void *arg)
+{
+	struct swap_ahead *a = arg;
+
+	a->err = a->fn("", 0, a->arg);
+	return a->err != 0;
+}
+
+int store_copy(struct store *s, bool is_compact, store_copy_fn fn, void *arg)
+{
+	struct swap_ahead a = {.is_compact = is_compact,
+	    .name = "",
+	    .tree.is_finished = true,
+	    .fn = fn,
+	    .arg = arg};
+	int err = store_begin_read(s, &a.txn);
+
+	if (err)
+		return err;
+	if (prefetch_file(
+		a.txn->env->fd, store_live_bytes(a.txn), is_copy_cancelled, &a))
+		a.name = NULL;
+	err = a.err ? a.err : swap_prefetch(&a);
+	if (!err)
+		err = swap_copy(a.txn->env, is_compact, on_copied, &a);
+	store_abort(a.txn);
+	return err;
 }
 
 /* --- inspecting a snapshot */

@@ -130,6 +130,7 @@ int store_file_verify(struct store_file *f)
 	struct page_reader *r = &f->reader;
 	struct totals t = {.reader = r};
 
+	page_reader_expect_all(r);
 	for (t.db = 0; t.db < STORE_DB_COUNT; t.db++)
 		page_reader_walk(r, &f->trees[t.db], on_record, &t);
 	(void)page_reader_walk_free(r);

@@ -336,6 +336,11 @@ static int diff(struct writing *w, const struct manifest *parent,
 	return err ? err : flush_page(w);
 }
 
+static bool is_cancelled(void *repo)
+{
+	return repo_check_cancel(repo, NULL) != 0;
+}
+
 static int diff_all(struct writing *w, const struct manifest *parent)
 {
 	static const uint8_t bounds[][2] = {
@@ -345,6 +350,7 @@ static int diff_all(struct writing *w, const struct manifest *parent)
 
 	if (w->repo->opts.progress)
 		w->repo->opts.progress->done = 0;
+	store_expect_reads(w->txn, w->expected.entries, is_cancelled, w->repo);
 	return diff(w, parent, all, sizeof(all) / sizeof(*all));
 }
 
@@ -355,8 +361,10 @@ static int diff_changes(struct writing *w, const struct manifest *parent)
 	int err = TALLY_ESTALE;
 
 	if (!w->order->tenant &&
-	    !key_ranges_since(w->txn, parent->state.revision, &ranges))
+	    !key_ranges_since(w->txn, parent->state.revision, &ranges)) {
+		store_expect_reads(w->txn, ranges.count, is_cancelled, w->repo);
 		err = diff(w, parent, ranges.items, ranges.count);
+	}
 	key_ranges_fini(&ranges);
 	return err == TALLY_ESTALE ? diff_all(w, parent) : err;
 }
