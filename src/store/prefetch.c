@@ -223,8 +223,8 @@ size_t prefetch_tree(struct prefetch *p, size_t pages)
 	struct batch b = {.scan = p, .wanted = pages};
 	uint8_t byte;
 
-	p->is_finished =
-	    true; /* unless visit_leaf finds a record to resume at */
+	/* Unless visit_leaf finds a record to resume at. */
+	p->is_finished = true;
 	if (p->tree.depth == 0 || p->tree.depth > DEPTH_MAX)
 		return 0;
 	batch_add(&b, p->tree.root, 1);

@@ -101,6 +101,7 @@ def test_a_scan_reads_ahead(node, command):
     check_scan(node, command)
 
 
+@pytest.mark.full  # a container may not be allowed to create a cgroup
 @pytest.mark.root
 @pytest.mark.parametrize("command, passes", [("backup create", 1), ("compact", 2)])
 def test_a_scan_reads_ahead_with_little_memory(node, command, passes):
