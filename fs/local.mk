@@ -32,6 +32,8 @@ libfs_a_SOURCES = \
 	fs/core/handle.h \
 	fs/core/inode.c \
 	fs/core/inode.h \
+	fs/core/inode_hash.c \
+	fs/core/inode_hash.h \
 	fs/core/inode_io.c \
 	fs/core/invalidator.c \
 	fs/core/invalidator.h \

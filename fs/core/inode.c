@@ -11,12 +11,12 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/thread.h"
+#include "fs/core/inode_hash.h"
 #include "fs/rpc/remote.h"
 #include "fs/supervisor/supervisor.h"
 #include "fs/util/tree.h"
 
 enum {
-	SLOTS_MIN = 256,  /* a power of two */
 	FIXED_IDS = 4096, /* private node IDs reserved for tree_id() */
 	EXTRA_NAMES = 1024,
 	CONTENDED_NAMES = 1024, /* slots; a collision only costs requests */
@@ -27,7 +27,7 @@ enum {
 
 /* A recent lookup of an extra name. */
 struct extra_name {
-	uint64_t key; /* name_key() */
+	uint64_t key; /* inode_hash_name() */
 	uint64_t id;
 };
 
@@ -36,8 +36,7 @@ struct inode_table {
 	inode_select_fn *select;
 	struct inode *root;
 	const char *root_path;
-	struct inode **slots[INODE_INDEXES];
-	size_t nslots;
+	struct inode_hash hash;
 	size_t count;
 	uint64_t next_id;
 	struct list pending;
@@ -69,77 +68,15 @@ const char *inode_space_name(enum inode_space space)
 	return space == SPACE_CACHE ? REMOTE_CACHE : NULL;
 }
 
-/* --- hash indexes */
-
-static struct inode **slot_of(
-    struct inode_table *t, enum inode_index by, uint64_t key)
-{
-	key *= UINT64_C(0x9E3779B97F4A7C15);
-	return &t->slots[by][(key ^ key >> 32) & (t->nslots - 1)];
-}
-
-static uint64_t name_key(const struct inode *dir, const char *name)
-{
-	return tally_hash_add(dir->id, tally_bytes_str(name));
-}
-
-static uint64_t key_of(const struct inode *n, enum inode_index by)
-{
-	if (by == INODE_BY_NAME)
-		return name_key(n->parent, n->name);
-	return by == INODE_BY_ID ? n->id : n->ino;
-}
-
-static void index_add(
-    struct inode_table *t, struct inode *n, enum inode_index by)
-{
-	struct inode **slot = slot_of(t, by, key_of(n, by));
-
-	n->next[by] = *slot;
-	n->indexed[by] = true;
-	*slot = n;
-}
-
-static void index_remove(
-    struct inode_table *t, struct inode *n, enum inode_index by)
-{
-	struct inode **p;
-
-	if (!n->indexed[by])
-		return;
-	for (p = slot_of(t, by, key_of(n, by)); *p && *p != n;
-	     p = &(*p)->next[by])
-		;
-	if (*p)
-		*p = n->next[by];
-	n->indexed[by] = false;
-}
-
-static void index_grow(struct inode_table *t)
-{
-	size_t old_count = t->nslots;
-
-	t->nslots = MAX(2 * old_count, (size_t)SLOTS_MIN);
-	for (enum inode_index by = 0; by < INODE_INDEXES; by++) {
-		struct inode **old = t->slots[by];
-
-		t->slots[by] = tally_alloc(t->nslots * sizeof(*old));
-		for (size_t i = 0; i < old_count; i++)
-			for (struct inode *n = old[i], *next; n; n = next) {
-				next = n->next[by];
-				index_add(t, n, by);
-			}
-		free(old);
-	}
-}
+/* --- searches */
 
 /* By inode number, this passes over superseded inodes. */
 static struct inode *find(
     struct inode_table *t, enum inode_index by, uint64_t number)
 {
-	struct inode *n = *slot_of(t, by, number);
+	struct inode *n = inode_hash_chain(&t->hash, by, number);
 
-	while (n && (key_of(n, by) != number ||
+	while (n && (inode_hash_key(n, by) != number ||
 			(by == INODE_BY_INO && n->is_superseded)))
 		n = n->next[by];
 	return n;
@@ -154,7 +91,8 @@ static struct inode *find_node(struct inode_table *t, uint64_t id)
 static struct inode *find_name(
     struct inode_table *t, const struct inode *dir, const char *name)
 {
-	struct inode *n = *slot_of(t, INODE_BY_NAME, name_key(dir, name));
+	struct inode *n = inode_hash_chain(
+	    &t->hash, INODE_BY_NAME, inode_hash_name(dir, name));
 
 	while (n && (n->parent != dir || strcmp(n->name, name) != 0))
 		n = n->next[INODE_BY_NAME];
@@ -165,8 +103,9 @@ static struct inode *find_name(
 static struct inode *next_twin(
     struct inode_table *t, uint64_t ino, const struct inode *previous)
 {
-	struct inode *n = previous ? previous->next[INODE_BY_INO]
-				   : *slot_of(t, INODE_BY_INO, ino);
+	struct inode *n = previous
+			      ? previous->next[INODE_BY_INO]
+			      : inode_hash_chain(&t->hash, INODE_BY_INO, ino);
 
 	while (n && (n->ino != ino || n->kind != TALLY_KIND_DIR))
 		n = n->next[INODE_BY_INO];
@@ -252,7 +191,7 @@ static void collect(struct inode_table *t, struct inode *n)
 {
 	for (; !n->refs && !n->lookups; n = n->parent) {
 		for (enum inode_index by = 0; by < INODE_INDEXES; by++)
-			index_remove(t, n, by);
+			inode_hash_remove(&t->hash, n, by);
 		list_del(&n->pending);
 		supervisor_inode_free(n->record);
 		t->count--;
@@ -293,8 +232,7 @@ static struct inode *inode_new(struct inode_table *t, uint64_t id,
 {
 	struct inode *n = tally_new(struct inode);
 
-	if (t->count++ >= t->nslots)
-		index_grow(t);
+	inode_hash_fit(&t->hash, ++t->count);
 	n->id = id;
 	n->row = row;
 	n->space = space;
@@ -310,7 +248,7 @@ static struct inode *inode_new(struct inode_table *t, uint64_t id,
 	list_init(&n->handles);
 	list_init(&n->content.link);
 	list_init(&n->deferred.link);
-	index_add(t, n, INODE_BY_ID);
+	inode_hash_add(&t->hash, n, INODE_BY_ID);
 	return n;
 }
 
@@ -354,14 +292,12 @@ const char *inode_root_path(const struct inode_table *t)
 
 void inode_table_free(struct inode_table *t)
 {
-	for (size_t i = 0; i < t->nslots; i++)
-		for (struct inode *n = t->slots[INODE_BY_ID][i], *next; n;
-		     n = next) {
-			next = n->next[INODE_BY_ID];
-			inode_free(n);
-		}
-	for (enum inode_index by = 0; by < INODE_INDEXES; by++)
-		free(t->slots[by]);
+	for (struct inode *n = inode_hash_next(&t->hash, NULL), *next; n;
+	     n = next) {
+		next = inode_hash_next(&t->hash, n);
+		inode_free(n);
+	}
+	inode_hash_fini(&t->hash);
 	(void)pthread_cond_destroy(&t->names_unlocked);
 	(void)pthread_mutex_destroy(&t->lock);
 	free(t);
@@ -385,12 +321,10 @@ void inode_each(
 
 	table_lock(t);
 	all = tally_alloc(t->count * sizeof(*all));
-	for (size_t i = 0; i < t->nslots; i++)
-		for (struct inode *n = t->slots[INODE_BY_ID][i]; n;
-		     n = n->next[INODE_BY_ID]) {
-			n->refs++;
-			all[count++] = n;
-		}
+	for (struct inode *n = NULL; (n = inode_hash_next(&t->hash, n));) {
+		n->refs++;
+		all[count++] = n;
+	}
 	table_unlock(t);
 	for (size_t i = 0; i < count; i++) {
 		visit(all[i], arg);
@@ -448,7 +382,7 @@ struct inode *inode_child(
 struct inode *inode_named(struct inode_table *t, const struct inode *dir,
     const char *name, bool *out_extra)
 {
-	const uint64_t key = name_key(dir, name);
+	const uint64_t key = inode_hash_name(dir, name);
 	const struct extra_name *x = &t->extra[key % EXTRA_NAMES];
 	struct inode *n;
 
@@ -551,7 +485,7 @@ static void detach(struct inode *n)
 static void displace(struct inode_table *t, struct inode *n)
 {
 	detach(n);
-	index_remove(t, n, INODE_BY_NAME);
+	inode_hash_remove(&t->hash, n, INODE_BY_NAME);
 }
 
 static void reparent(struct inode_table *t, struct inode *n, struct inode *dir)
@@ -612,23 +546,23 @@ static void place(struct inode_table *t, struct inode *n, struct inode *dir,
 	if (old)
 		displace(t, old);
 	break_cycle(t, n, dir);
-	index_remove(t, n, INODE_BY_NAME);
+	inode_hash_remove(&t->hash, n, INODE_BY_NAME);
 	free(n->name);
 	n->name = tally_strdup(name);
 	reparent(t, n, dir);
-	index_add(t, n, INODE_BY_NAME);
+	inode_hash_add(&t->hash, n, INODE_BY_NAME);
 	record(n);
 }
 
 /* A file that is not first in the index is an alias, which is never cached. */
 static void renumber(struct inode_table *t, struct inode *n, uint64_t ino)
 {
-	index_remove(t, n, INODE_BY_INO);
+	inode_hash_remove(&t->hash, n, INODE_BY_INO);
 	n->ino = ino;
 	if (inode_is_addressable(ino) &&
 	    (n->kind == TALLY_KIND_DIR || n->is_superseded ||
 		!find(t, INODE_BY_INO, ino)))
-		index_add(t, n, INODE_BY_INO);
+		inode_hash_add(&t->hash, n, INODE_BY_INO);
 	else if (inode_is_addressable(ino))
 		detach(n);
 	if (n->record)
@@ -651,8 +585,9 @@ static uint64_t generation_ino(uint64_t ino, uint64_t generation)
 /* Return true if the readers of an older generation know a file as ino. */
 static bool is_ino_in_use(struct inode_table *t, uint64_t ino)
 {
-	for (const struct inode *n = *slot_of(t, INODE_BY_INO, ino); n;
-	     n = n->next[INODE_BY_INO])
+	for (const struct inode *n =
+		 inode_hash_chain(&t->hash, INODE_BY_INO, ino);
+	     n; n = n->next[INODE_BY_INO])
 		if (n->ino == ino && n->is_superseded && n->opens && !n->st_ino)
 			return true;
 	return false;
@@ -833,7 +768,7 @@ static void leave_old_path(
 static void enter_extra(
     struct inode_table *t, struct inode *n, const struct inode_where *w)
 {
-	const uint64_t key = name_key(w->parent, w->name);
+	const uint64_t key = inode_hash_name(w->parent, w->name);
 	struct inode *old = find_name(t, w->parent, w->name);
 
 	if (old)
@@ -877,7 +812,7 @@ void inode_move(struct inode_table *t, struct inode *n, struct inode *dir,
 	if (other && other != n && n->kind != TALLY_KIND_DIR &&
 	    !n->is_superseded) { /* from a lookup during the rename */
 		detach(other);
-		index_remove(t, other, INODE_BY_INO);
+		inode_hash_remove(&t->hash, other, INODE_BY_INO);
 	}
 	renumber(t, n, n->ino);
 	if (n->name_revision <= revision) {
@@ -912,7 +847,7 @@ void inode_drop_name(struct inode_table *t, struct inode *n)
 {
 	table_lock(t);
 	if (n->is_detached)
-		index_remove(t, n, INODE_BY_NAME);
+		inode_hash_remove(&t->hash, n, INODE_BY_NAME);
 	table_unlock(t);
 }
 
@@ -920,7 +855,7 @@ void inode_retire(struct inode_table *t, struct inode *n)
 {
 	table_lock(t);
 	displace(t, n);
-	index_remove(t, n, INODE_BY_INO);
+	inode_hash_remove(&t->hash, n, INODE_BY_INO);
 	table_unlock(t);
 }
 
@@ -1175,7 +1110,7 @@ void inode_table_restore(struct inode_table *t)
 			reparent(t, n, dir);
 		n->is_detached |= !dir || find_name(t, dir, n->name);
 		if (!n->is_detached)
-			index_add(t, n, INODE_BY_NAME);
+			inode_hash_add(&t->hash, n, INODE_BY_NAME);
 		if (!n->is_detached || n->kind == TALLY_KIND_DIR)
 			renumber(t, n, r->ino);
 	}
@@ -1184,17 +1119,14 @@ void inode_table_restore(struct inode_table *t)
 void inode_table_forget_numbers(struct inode_table *t)
 {
 	table_lock(t);
-	for (size_t i = 0; i < t->nslots; i++)
-		for (struct inode *n = t->slots[INODE_BY_ID][i]; n;
-		     n = n->next[INODE_BY_ID]) {
-			n->name_revision = 0;
-			if (n->row || n->is_pending)
-				continue;
-			renumber(t, n, 0);
-			n->is_obsolete = n->is_removed =
-			    n->kind != TALLY_KIND_DIR;
-			if (n->is_obsolete)
-				displace(t, n);
-		}
+	for (struct inode *n = NULL; (n = inode_hash_next(&t->hash, n));) {
+		n->name_revision = 0;
+		if (n->row || n->is_pending)
+			continue;
+		renumber(t, n, 0);
+		n->is_obsolete = n->is_removed = n->kind != TALLY_KIND_DIR;
+		if (n->is_obsolete)
+			displace(t, n);
+	}
 	table_unlock(t);
 }
