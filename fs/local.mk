@@ -40,6 +40,8 @@ libfs_a_SOURCES = \
 	fs/core/ops_table.h \
 	fs/core/removals.c \
 	fs/core/removals.h \
+	fs/core/trimmer.c \
+	fs/core/trimmer.h \
 	fs/core/writeback.c \
 	fs/core/writeback.h \
 	fs/fuse/ops.c \

@@ -31,6 +31,7 @@
 #include "fs/core/content_cache.h"
 #include "fs/core/invalidator.h"
 #include "fs/core/removals.h"
+#include "fs/core/trimmer.h"
 #include "fs/core/writeback.h"
 #include "fs/lock/lock.h"
 #include "fs/nosymfollow.h"
@@ -102,6 +103,7 @@ static int fs_init(
 	fs->writeback = writeback_new(fs);
 	fs->barrier = barrier_new();
 	fs->removals = removals_new();
+	fs->trimmer = trimmer_new(fs);
 	fs->locks = locks_new(fs->remote, opts->lease_s, holder);
 	fs->incomplete = incomplete_new();
 	fs->keepalive = chunk_keepalive_new(fs->remote);
@@ -125,6 +127,7 @@ static void fs_fini(struct fs *fs)
 	barrier_free(fs->barrier);
 	writeback_free(fs->writeback);
 	removals_free(fs->removals);
+	trimmer_free(fs->trimmer);
 	content_cache_free(fs->content);
 	inode_table_free(fs->inodes);
 	for (unsigned space = 0; space < SPACES; space++) {
@@ -300,7 +303,6 @@ static int serve(
 	int rc;
 
 	tally_assert(loop);
-	tally_mem_keep();
 	fuse_loop_cfg_set_max_threads(loop,
 	    remote_patience_ms(fs->remote) ? THREADS_PATIENT_MAX : THREADS_MAX);
 	/* The kernel wakes workers in turn, so a few stay in the CPU's cache.
@@ -323,6 +325,7 @@ static int serve(
 		    F_STR("mountpoint", opts->mountpoint), F_END);
 	}
 	invalidator_start(fs->invalidators[first_space(fs)]);
+	trimmer_start(fs->trimmer);
 	rc = fuse_session_loop_mt(se, loop);
 	if (rc < 0)
 		tally_log(TALLY_LOG_CRITICAL,
@@ -334,6 +337,7 @@ static int serve(
 	if (supervisor_is_kept())
 		_exit(0); /* the service's next process needs the records */
 	locks_stop(fs->locks);
+	trimmer_stop(fs->trimmer);
 	remote_stop(fs->remote);
 	watches_stop(fs->watches);
 	for (unsigned space = 0; space < SPACES; space++)
@@ -494,6 +498,7 @@ int main(int argc, char **argv)
 	int status;
 
 	tally_env_reserve_streams();
+	tally_mem_keep_until_release();
 	status = options_parse(argc, argv, &opts) ? opts.usage_status : 0;
 	tally_env_warn_unknown("tallyfs");
 	if (!status && !opts.done) {

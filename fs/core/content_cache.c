@@ -28,7 +28,7 @@ struct content_cache *content_cache_new(struct inode_table *t, size_t max_bytes)
 
 static size_t charge(const struct shared_buf *buf)
 {
-	return CONTENT_CACHE_OVERHEAD + (buf ? buf->len : 0);
+	return CONTENT_CACHE_OVERHEAD + (buf ? buf->len + buf->spare : 0);
 }
 
 static void evict(struct content_cache *k, struct inode *n)
@@ -87,5 +87,18 @@ void content_cache_drop(struct content_cache *k, struct inode *n)
 {
 	(void)pthread_mutex_lock(&k->lock);
 	evict(k, n);
+	(void)pthread_mutex_unlock(&k->lock);
+}
+
+void content_cache_clear(struct content_cache *k)
+{
+	(void)pthread_mutex_lock(&k->lock);
+	list_each_safe(p, next, &k->lru)
+	{
+		struct inode *n = list_of(p, struct inode, content.link);
+
+		if (!inode_is_reserved(n))
+			evict(k, n);
+	}
 	(void)pthread_mutex_unlock(&k->lock);
 }

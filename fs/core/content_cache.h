@@ -11,7 +11,10 @@
 
 enum {
 	CONTENT_CACHE_BYTES = 64 << 20,
-	CONTENT_CACHE_OVERHEAD = 1024, /* bytes charged per inode */
+	CONTENT_CACHE_ITEM_MAX = CONTENT_CACHE_BYTES / 4,
+	/* Bytes charged for an inode, with its name, its recovery record and
+	 * the header of its buffer. */
+	CONTENT_CACHE_OVERHEAD = 1536,
 };
 
 struct content_cache;
@@ -28,5 +31,7 @@ void content_cache_put(
     struct content_cache *k, struct inode *n, struct shared_buf *buf);
 /* Evict n, to which the caller must hold a reference. */
 void content_cache_drop(struct content_cache *k, struct inode *n);
+/* Evict every inode that is not reserved (inode_is_reserved()). */
+void content_cache_clear(struct content_cache *k);
 
 #endif

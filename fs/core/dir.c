@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "fs/core/trimmer.h"
 
 void dir_init(struct dir *d)
 {
@@ -133,9 +134,20 @@ static void dir_free(struct handle *h)
 	h->data = NULL;
 }
 
+static int dir_release(struct fs *fs, struct caller *c, struct handle *h)
+{
+	const size_t names = h->data ? dir_count(h->data) : 0;
+
+	(void)c;
+	dir_free(h);
+	trimmer_count_freed(fs->trimmer, names);
+	return 0;
+}
+
 int dir_open(struct fs *fs, struct caller *c, struct handle *h)
 {
-	static const struct file_ops ops = {.free = dir_free};
+	static const struct file_ops ops = {
+	    .release = dir_release, .free = dir_free};
 
 	(void)fs;
 	(void)c;

@@ -43,6 +43,7 @@ struct fs {
 	struct writeback *writeback;
 	struct barrier *barrier;
 	struct removals *removals;
+	struct trimmer *trimmer;
 	/* Features, which are opaque to the core. */
 	struct incomplete *incomplete;
 	struct chunk_keepalive *keepalive;

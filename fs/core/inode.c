@@ -40,6 +40,9 @@ struct inode_table {
 	size_t count;
 	uint64_t next_id;
 	struct list pending;
+	struct list
+	    recent; /* inodes of the kernel, least recently used first */
+	size_t nrecent;
 	struct extra_name extra[EXTRA_NAMES];
 	pthread_cond_t names_unlocked;
 	_Atomic uint64_t corrections;
@@ -186,18 +189,31 @@ static struct inode *table_return(struct inode_table *t, struct inode *n)
 	return n;
 }
 
-/* Remove n if it is unreferenced, and then its ancestors likewise. */
+static void leave_recent(struct inode_table *t, struct inode *n)
+{
+	t->nrecent -= !list_empty(&n->recent);
+	list_del(&n->recent);
+}
+
+/* n has lost a reference. Remove it if that was the last, and then its
+ * ancestors likewise. The first that remains counts as recently used. */
 static void collect(struct inode_table *t, struct inode *n)
 {
 	for (; !n->refs && !n->lookups; n = n->parent) {
 		for (enum inode_index by = 0; by < INODE_INDEXES; by++)
 			inode_hash_remove(&t->hash, n, by);
 		list_del(&n->pending);
+		leave_recent(t, n);
 		supervisor_inode_free(n->record);
 		t->count--;
 		n->parent->refs--;
 		n->next[INODE_BY_ID] = t->dead;
 		t->dead = n;
+	}
+	leave_recent(t, n);
+	if (n->lookups) {
+		list_add_tail(&t->recent, &n->recent);
+		t->nrecent++;
 	}
 }
 
@@ -245,6 +261,7 @@ static struct inode *inode_new(struct inode_table *t, uint64_t id,
 	(void)pthread_mutex_init(&n->lock, NULL);
 	tally_cond_init(&n->io_done);
 	list_init(&n->pending);
+	list_init(&n->recent);
 	list_init(&n->handles);
 	list_init(&n->content.link);
 	list_init(&n->deferred.link);
@@ -262,6 +279,7 @@ struct inode_table *inode_table_new(inode_select_fn *select)
 	t->root_path = "";
 	t->next_id = INODE_PRIVATE + FIXED_IDS;
 	list_init(&t->pending);
+	list_init(&t->recent);
 	t->root = inode_new(
 	    t, INODE_ROOT, tree_root(), SPACE_VIRTUAL, TALLY_KIND_DIR);
 	t->root->refs = 1;
@@ -470,7 +488,26 @@ void inode_forget(struct inode_table *t, uint64_t id, uint64_t count)
 			n->record->lookups = n->lookups;
 		collect(t, n);
 	}
+	inode_hash_fit(&t->hash, t->count);
 	table_unlock(t);
+}
+
+size_t inode_take_unused(
+    struct inode_table *t, size_t retained, uint64_t *out_ids, size_t max)
+{
+	size_t count = 0;
+
+	table_lock(t);
+	while (t->nrecent > retained && count < max) {
+		struct inode *n = list_of(t->recent.next, struct inode, recent);
+
+		leave_recent(t, n);
+		/* Otherwise it returns to the list when it is released. */
+		if (!n->refs)
+			out_ids[count++] = n->id;
+	}
+	table_unlock(t);
+	return count;
 }
 
 /* --- names */

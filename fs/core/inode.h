@@ -166,6 +166,7 @@ struct inode {
 	struct inode *next[INODE_INDEXES];
 	unsigned refs; /* other than lookups; includes children */
 	struct list pending;
+	struct list recent;
 	struct supervisor_inode *record; /* recovery record */
 
 	pthread_mutex_t lock; /* never held during a request to the daemon */
@@ -293,6 +294,11 @@ void inode_put(struct inode_table *t, struct inode *n); /* accepts NULL */
 /* Add or drop references of the kernel. */
 void inode_looked_up(struct inode_table *t, struct inode *n);
 void inode_forget(struct inode_table *t, uint64_t id, uint64_t count);
+/* Store up to max node IDs to which only the kernel refers, and return their
+ * number. The "retained" most recently used inodes are exempt. An inode is not
+ * returned again until it has been used again. */
+size_t inode_take_unused(
+    struct inode_table *t, size_t retained, uint64_t *out_ids, size_t max);
 
 /* --- names */
 

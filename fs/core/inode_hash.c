@@ -92,6 +92,9 @@ void inode_hash_fit(struct inode_hash *h, size_t count)
 
 	while (nslots < count)
 		nslots *= 2;
+	/* The margin keeps a varying count from resizing them every time. */
+	while (nslots > SLOTS_MIN && nslots / 4 > count)
+		nslots /= 2;
 	if (nslots != h->nslots)
 		resize(h, nslots);
 }

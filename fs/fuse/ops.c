@@ -4,7 +4,6 @@
 
 #include "fs/fuse/ops_priv.h"
 
-#include <linux/fuse.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -32,15 +31,6 @@
 #include "wire/replication/cmd.h"
 
 enum { READAHEADS_MAX = 9 /* the kernel's default */ };
-
-/* From FUSE 7.45, which is newer than some installed linux/fuse.h. */
-enum { NOTIFY_PRUNE = 9 };
-struct notify_prune {
-	struct fuse_out_header head;
-	uint32_t count;
-	uint32_t reserved[3];
-	uint64_t id;
-};
 
 static struct fuse_session *_Atomic session;
 
@@ -87,15 +77,10 @@ int ops_invalidate(uint64_t id, bool pages)
 
 void ops_prune(uint64_t id)
 {
-	const struct notify_prune prune = {
-	    .head = {.len = sizeof(prune), .error = NOTIFY_PRUNE},
-	    .count = 1,
-	    .id = id};
 	struct fuse_session *se = session;
-	ssize_t written =
-	    se ? write(fuse_session_fd(se), &prune, sizeof(prune)) : 0;
 
-	(void)written;
+	if (se)
+		channel_prune(se, &id, 1);
 }
 
 static bool is_exiting(void)

@@ -24,6 +24,7 @@
 #include "base/libc.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/barrier.h"
+#include "fs/core/trimmer.h"
 #include "fs/supervisor/supervisor.h"
 
 enum { NOOPEN_NAME_MS = 1000 };
@@ -48,6 +49,7 @@ int ops_entry(struct ops_call *o, struct inode *n, struct fuse_entry_param *out)
 
 	/* First, so that the feed can recall what is lent below. */
 	inode_looked_up(o->fs->inodes, n);
+	trimmer_count_lookup(o->fs->trimmer);
 	err = n->ops->getattr(o->fs, &o->c, n, &s);
 	if (err) {
 		inode_forget(o->fs->inodes, n->id, 1);
@@ -276,6 +278,7 @@ static void ops_forget(fuse_req_t req, fuse_ino_t id, uint64_t count)
 	const struct fs *fs = fuse_req_userdata(req);
 
 	inode_forget(fs->inodes, id, count);
+	trimmer_count_freed(fs->trimmer, 1);
 	fuse_reply_none(req);
 }
 
@@ -286,6 +289,7 @@ static void ops_forget_multi(
 
 	for (size_t i = 0; i < count; i++)
 		inode_forget(fs->inodes, forgets[i].ino, forgets[i].nlookup);
+	trimmer_count_freed(fs->trimmer, count);
 	fuse_reply_none(req);
 }
 

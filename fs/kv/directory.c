@@ -276,7 +276,9 @@ static int list_stored(
 
 	if (!err)
 		err = dir_fetch(fs, c, &at, NULL, out);
-	if (!err && invalidation_map_is_on(fs->cache[dir->space]))
+	if (out->records.len > CONTENT_CACHE_ITEM_MAX)
+		content_cache_drop(fs->content, dir);
+	else if (!err && invalidation_map_is_on(fs->cache[dir->space]))
 		list = shared_buf_copy(tally_buf_bytes(&out->records),
 		    &(struct tally_attr){.revision = out->seen.revision,
 			.expires_at_ms = first_expiry_ms(out)});

@@ -4,6 +4,7 @@
 #include "fs/supervisor/channel.h"
 
 #include <errno.h>
+#include <linux/fuse.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -50,6 +51,14 @@ enum {
 
 /* In bytes: the smallest page, and enough for any request but a large write. */
 enum { CHANNEL_PAGE = 4096, CHANNEL_RESIDENT = 2 * CHANNEL_PAGE };
+
+/* From FUSE 7.45, which is newer than some installed linux/fuse.h. */
+enum { CHANNEL_NOTIFY_PRUNE = 9 };
+struct channel_prune {
+	struct fuse_out_header head;
+	uint32_t count; /* of the node IDs that follow */
+	uint32_t reserved[3];
+};
 
 /* The unanswered INIT, if the kernel offers CHANNEL_MMAP; otherwise 0. */
 static _Atomic uint64_t channel_init;
@@ -212,4 +221,17 @@ int channel_start(struct fuse_session *se, bool maps_shared,
 	    "survive a crash of tallyfs",
 	    F_END);
 	return 0;
+}
+
+void channel_prune(struct fuse_session *se, uint64_t *ids, size_t count)
+{
+	const size_t len = count * sizeof(*ids);
+	struct channel_prune prune = {
+	    .head = {.len = (uint32_t)(sizeof(prune) + len),
+		.error = CHANNEL_NOTIFY_PRUNE},
+	    .count = (uint32_t)count};
+	const struct iovec v[] = {{&prune, sizeof(prune)}, {ids, len}};
+	ssize_t written = writev(fuse_session_fd(se), v, 2);
+
+	(void)written; /* it fails on an older kernel, and after the unmount */
 }

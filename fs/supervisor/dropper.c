@@ -39,6 +39,8 @@ struct drop {
 	uint64_t id;
 	uint64_t size;
 	uint64_t last_byte;
+	uint64_t npruned; /* if not 0, prune these instead of dropping id */
+	uint64_t pruned[DROPPER_PRUNE_MAX]; /* only npruned are sent */
 };
 
 /* Shared by the dropper and all workers. Tickets are served in order. */
@@ -118,8 +120,11 @@ static _Noreturn void dropper_main(int socket)
 	if (pthread_create(&rescuer, NULL, dropper_rescue, NULL) ||
 	    pthread_detach(rescuer))
 		_exit(1);
-	while (recv(socket, &d, sizeof(d), 0) == sizeof(d)) {
-		dropper_drop(&d);
+	while (recv(socket, &d, sizeof(d), 0) > 0) {
+		if (d.npruned)
+			channel_prune(state.se, d.pruned, d.npruned);
+		else
+			dropper_drop(&d);
 		state.shared->done = d.ticket;
 		state.shared->futex++;
 		(void)syscall(SYS_futex, &state.shared->futex, FUTEX_WAKE,
@@ -168,21 +173,37 @@ void dropper_start(struct fuse_session *se)
 		(void)waitpid(child, NULL, 0);
 }
 
-uint64_t dropper_send(uint64_t id, uint64_t size, uint8_t last_byte)
+static uint64_t dropper_queue(struct drop *d)
 {
-	struct drop d = {.id = id, .size = size, .last_byte = last_byte};
+	const size_t len =
+	    offsetof(struct drop, pruned) + d->npruned * sizeof(*d->pruned);
 
 	if (!state.shared)
 		return 0;
 	(void)pthread_mutex_lock(&state.lock);
-	d.ticket = ++state.shared->sent;
-	if (send(state.socket, &d, sizeof(d), MSG_DONTWAIT | MSG_NOSIGNAL) <
-	    0) {
+	d->ticket = ++state.shared->sent;
+	if (send(state.socket, d, len, MSG_DONTWAIT | MSG_NOSIGNAL) < 0) {
 		dropper_report();
-		d.ticket = 0;
+		d->ticket = 0;
 	}
 	(void)pthread_mutex_unlock(&state.lock);
-	return d.ticket;
+	return d->ticket;
+}
+
+uint64_t dropper_send(uint64_t id, uint64_t size, uint8_t last_byte)
+{
+	struct drop d = {.id = id, .size = size, .last_byte = last_byte};
+
+	return dropper_queue(&d);
+}
+
+uint64_t dropper_prune(const uint64_t *ids, size_t count)
+{
+	struct drop d = {.npruned = count};
+
+	tally_assert(count > 0 && count <= DROPPER_PRUNE_MAX);
+	memcpy(d.pruned, ids, count * sizeof(*ids));
+	return dropper_queue(&d);
 }
 
 static bool dropper_is_running(void)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  *
- * The process that makes the kernel drop a file's cached pages.
+ * The process that makes the kernel drop a file's cached pages, or unused
+ * inodes together with theirs.
  *
  * That notification waits, uninterruptibly, for each READ of the file that is
  * in progress. A worker that sent it could not exit or dump core while one was
@@ -20,9 +21,12 @@
 #ifndef TALLY_FS_SUPERVISOR_DROPPER_H
 #define TALLY_FS_SUPERVISOR_DROPPER_H
 
+#include <stddef.h>
 #include <stdint.h>
 
 struct fuse_session;
+
+enum { DROPPER_PRUNE_MAX = 256 };
 
 /* Fork the dropper, before supervisor_serve(). A failure is logged. */
 void dropper_start(struct fuse_session *se);
@@ -31,6 +35,8 @@ void dropper_start(struct fuse_session *se);
  * is then raised to it; last_byte is the content at size - 1. Does not block.
  * Returns a ticket, or 0 if there is no dropper. Any thread. */
 uint64_t dropper_send(uint64_t id, uint64_t size, uint8_t last_byte);
+/* The same for channel_prune() of 1 to DROPPER_PRUNE_MAX node IDs. */
+uint64_t dropper_prune(const uint64_t *ids, size_t count);
 /* Wait for the drop with this ticket, which may be 0, within the limits above.
  * Any thread, with no lock held. */
 void dropper_wait(uint64_t ticket);

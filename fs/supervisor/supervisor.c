@@ -13,6 +13,7 @@
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
+#include <sys/param.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -44,7 +45,7 @@ struct supervisor_shared {
 	uint64_t stamp; /* identifies the layout */
 	uint64_t id;
 	uint32_t generation;
-	uint32_t ninodes; /* high-water marks */
+	uint32_t ninodes; /* all later records are unused */
 	uint32_t nhandles;
 	bool has_clone; /* the last worker's requests ended with it */
 	uint64_t session;
@@ -67,14 +68,18 @@ static struct {
 	bool is_stopping;      /* a termination signal was forwarded */
 	bool suspects_request; /* a request may be causing the crashes */
 	_Atomic int clone;     /* this worker's clone of /dev/fuse, or -1 */
-	pthread_mutex_t lock;  /* protects the free lists */
-	/* Index + 1 of the first free record, or 0. Free records are linked
-	 * through their parent and inode fields. */
-	uint64_t free_inode;
+	pthread_mutex_t lock;  /* protects the allocation of records */
+	uint32_t free_inode;   /* no inode record before this one is free */
+	/* Index + 1 of the first free handle record, or 0. They are linked
+	 * through their inode fields. */
 	uint64_t free_handle;
 	struct supervisor_pair *pairs;
 	size_t npairs;
 } state = {.clone = -1, .lock = PTHREAD_MUTEX_INITIALIZER};
+
+/* Which inode records are allocated. A free one holds no information, so that
+ * its page can be released; it then reads as zeros. Protected by state.lock. */
+static bool supervisor_used[SUPERVISOR_INODES_MAX];
 
 static const char supervisor_fuse_name[] = "tallyfs-fuse";
 static const char supervisor_records_name[] = "tallyfs-records";
@@ -308,17 +313,13 @@ static bool supervisor_should_restart(
 	return !why;
 }
 
-/* Rebuild the free lists from the unused records. */
+/* Find the records that the previous worker left unused. */
 static void supervisor_find_free(void)
 {
 	struct supervisor_shared *s = state.shared;
 
-	for (uint32_t i = 0; i < s->ninodes; i++) {
-		if (s->inodes[i].id)
-			continue;
-		s->inodes[i].parent = state.free_inode;
-		state.free_inode = i + 1;
-	}
+	for (uint32_t i = 0; i < s->ninodes; i++)
+		supervisor_used[i] = s->inodes[i].id != 0;
 	for (uint32_t i = 0; i < s->nhandles; i++) {
 		if (s->handles[i].fh)
 			continue;
@@ -407,6 +408,16 @@ void supervisor_go_on(struct fuse_session *se)
 
 /* --- recovery records */
 
+/* Return the first such inode record at or after "from", or else ninodes. */
+static uint32_t supervisor_find_inode(uint32_t from, bool is_used)
+{
+	const uint32_t end = state.shared->ninodes;
+	const bool *p = memchr(supervisor_used + from, is_used, end - from);
+
+	return p ? (uint32_t)(p - supervisor_used) : end;
+}
+
+/* Taking the first free record concentrates the used ones in few pages. */
 struct supervisor_inode *supervisor_inode_new(void)
 {
 	struct supervisor_shared *s = state.shared;
@@ -415,11 +426,11 @@ struct supervisor_inode *supervisor_inode_new(void)
 	if (!s)
 		return NULL;
 	(void)pthread_mutex_lock(&state.lock);
-	if (state.free_inode) {
-		n = &s->inodes[state.free_inode - 1];
-		state.free_inode = n->parent;
-	} else if (s->ninodes < SUPERVISOR_INODES_MAX) {
-		n = &s->inodes[s->ninodes++];
+	state.free_inode = supervisor_find_inode(state.free_inode, false);
+	if (state.free_inode < SUPERVISOR_INODES_MAX) {
+		supervisor_used[state.free_inode] = true;
+		n = &s->inodes[state.free_inode++];
+		s->ninodes = MAX(s->ninodes, state.free_inode);
 	}
 	(void)pthread_mutex_unlock(&state.lock);
 	return n;
@@ -427,12 +438,56 @@ struct supervisor_inode *supervisor_inode_new(void)
 
 void supervisor_inode_free(struct supervisor_inode *n)
 {
+	uint32_t index;
+
 	if (!n)
 		return;
+	index = (uint32_t)(n - state.shared->inodes);
 	n->id = 0;
 	(void)pthread_mutex_lock(&state.lock);
-	n->parent = state.free_inode;
-	state.free_inode = (uint64_t)(n - state.shared->inodes) + 1;
+	supervisor_used[index] = false;
+	state.free_inode = MIN(state.free_inode, index);
+	(void)pthread_mutex_unlock(&state.lock);
+}
+
+/* Release the pages that lie wholly within the inode records [from, to). */
+static void supervisor_release_range(uint32_t from, uint32_t to)
+{
+	const size_t page = (size_t)getpagesize();
+	const size_t base = offsetof(struct supervisor_shared, inodes);
+	const size_t size = sizeof(struct supervisor_inode);
+	const size_t start = (base + from * size + page - 1) / page * page;
+	const size_t end = (base + to * size) / page * page;
+	static bool has_warned;
+
+	if (start >= end)
+		return;
+	if (madvise((char *)state.shared + start, end - start, MADV_REMOVE) ==
+	    0)
+		return;
+	if (!has_warned)
+		tally_log(TALLY_LOG_WARN,
+		    "cannot release the memory of unused recovery records",
+		    F_STR("error", strerror(errno)), F_END);
+	has_warned = true;
+}
+
+void supervisor_release_records(void)
+{
+	struct supervisor_shared *s = state.shared;
+
+	if (!s)
+		return;
+	(void)pthread_mutex_lock(&state.lock);
+	for (uint32_t to = state.free_inode; to < s->ninodes;) {
+		const uint32_t from = supervisor_find_inode(to, false);
+
+		to = supervisor_find_inode(from, true);
+		supervisor_release_range(from, to);
+		if (to ==
+		    s->ninodes) /* a restarted worker need not read these */
+			s->ninodes = from;
+	}
 	(void)pthread_mutex_unlock(&state.lock);
 }
 

@@ -121,6 +121,8 @@ struct supervisor_inode *supervisor_inode_new(void);
 void supervisor_inode_free(struct supervisor_inode *n);
 struct supervisor_handle *supervisor_handle_new(void);
 void supervisor_handle_free(struct supervisor_handle *h);
+/* Return the pages of free inode records to the system. Thread-safe. */
+void supervisor_release_records(void);
 /* Iterate over the records in use, from *at = 0 until NULL is returned. */
 struct supervisor_inode *supervisor_inode_next(uint32_t *at);
 struct supervisor_handle *supervisor_handle_next(uint32_t *at);

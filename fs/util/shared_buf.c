@@ -20,6 +20,7 @@ struct shared_buf *shared_buf_new(struct tally_buf *b)
 	}
 	p = tally_new(struct shared_buf);
 	p->refs = 1;
+	p->spare = b->cap - b->len;
 	p->p = tally_buf_take(b, &p->len);
 	p->made_ms = tally_clock_mono_ms();
 	total_bytes += p->len;
@@ -29,10 +30,14 @@ struct shared_buf *shared_buf_new(struct tally_buf *b)
 struct shared_buf *shared_buf_copy(
     struct tally_bytes bytes, const struct tally_attr *attr)
 {
+	/* A buffer that grows by itself would have up to twice the size. */
+	struct tally_buf b = {.p = tally_try_alloc(bytes.len),
+	    .cap = bytes.len,
+	    .limit = bytes.len};
 	struct shared_buf *p;
-	struct tally_buf b;
 
-	tally_buf_init(&b, bytes.len);
+	if (!b.p)
+		return NULL;
 	tally_buf_put(&b, bytes.p, bytes.len);
 	p = shared_buf_new(&b);
 	if (p)

@@ -20,6 +20,7 @@ struct shared_buf {
 	_Atomic unsigned refs;
 	uint8_t *p;
 	size_t len;
+	size_t spare;           /* bytes allocated beyond len */
 	struct tally_attr attr; /* of the entry in this version */
 	tally_msec made_ms;     /* monotonic */
 	tally_nsec mtime_ns;    /* virtual file: when the content changed */

@@ -85,3 +85,19 @@ void tally_mem_keep(void)
 	(void)mallopt(M_ARENA_MAX, get_nprocs());
 #endif
 }
+
+void tally_mem_keep_until_release(void)
+{
+	tally_mem_keep();
+#ifdef M_TRIM_THRESHOLD
+	/* malloc_trim() leaves up to MEM_TRIM at the end of any other arena. */
+	(void)mallopt(M_ARENA_MAX, 1);
+#endif
+}
+
+void tally_mem_release(void)
+{
+#ifdef M_TRIM_THRESHOLD
+	(void)malloc_trim(0);
+#endif
+}

@@ -36,5 +36,10 @@ void *tally_try_realloc(void *p, size_t size) TALLY_MUST_CHECK;
 /* Make malloc retain large freed blocks, since faulting their pages in again
  * costs more than filling them. Call once at startup. */
 void tally_mem_keep(void);
+/* The same for a program that calls tally_mem_release(). Its threads share one
+ * heap. Call before starting any. */
+void tally_mem_keep_until_release(void);
+/* Return the heap's free pages to the system. Any thread. */
+void tally_mem_release(void);
 
 #endif

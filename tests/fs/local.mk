@@ -65,6 +65,7 @@ dist_check_SCRIPTS += \
 	tests/fs/test_matrix_faults.py \
 	tests/fs/test_matrix_readers.py \
 	tests/fs/test_matrix_writers.py \
+	tests/fs/test_memory.py \
 	tests/fs/test_model.py \
 	tests/fs/test_moved.py \
 	tests/fs/test_open_blobs.py \
